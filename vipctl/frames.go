@@ -72,7 +72,7 @@ func GratuitousARP(addr netip.Addr, mac net.HardwareAddr, form Form) ([]byte, er
 	case Reply:
 		return arpFrame(ethernet.Broadcast, arp.OperationReply, mac, addr, mac, addr)
 	default:
-		return nil, fmt.Errorf("gratuitous ARP for %s: no such form: %v", addr, form)
+		return nil, fmt.Errorf("gratuitous ARP for %s: unknown form: %v", addr, form)
 	}
 }
 
@@ -95,7 +95,7 @@ func ProbeARP(addr netip.Addr, mac net.HardwareAddr) ([]byte, error) {
 //   - Filters do not drop it, because every host receives such requests all the time.
 func TellARP(addr netip.Addr, mac net.HardwareAddr, to Neighbour) ([]byte, error) {
 	if !addr.Is4() || !to.Addr.Is4() {
-		return nil, fmt.Errorf("tell %s of %s: not two IPv4 addresses", to.Addr, addr)
+		return nil, fmt.Errorf("unicast ARP to %s for %s: both must be IPv4 addresses", to.Addr, addr)
 	}
 	return arpFrame(to.MAC[:], arp.OperationRequest, mac, addr, zeroMAC, to.Addr)
 }
@@ -135,7 +135,7 @@ func UnsolicitedNA(addr netip.Addr, mac net.HardwareAddr, router bool, to Audien
 	case AllRouters:
 		return naFrame(allRouters, addr, mac, router)
 	default:
-		return nil, fmt.Errorf("neighbor advertisement for %s: no such audience: %v", addr, to)
+		return nil, fmt.Errorf("neighbor advertisement for %s: unknown audience: %v", addr, to)
 	}
 }
 
@@ -145,10 +145,10 @@ func UnsolicitedNA(addr netip.Addr, mac net.HardwareAddr, router bool, to Audien
 // if it drops unsolicited advertisements (drop_unsolicited_na) or has no cache entry yet.
 func TellNS(addr netip.Addr, mac net.HardwareAddr, to Neighbour) ([]byte, error) {
 	if err := checkTarget(addr, mac); err != nil {
-		return nil, fmt.Errorf("tell %s of %s: %w", to.Addr, addr, err)
+		return nil, fmt.Errorf("unicast neighbor solicitation to %s for %s: %w", to.Addr, addr, err)
 	}
 	if !to.Addr.Is6() || to.Addr.Is4In6() {
-		return nil, fmt.Errorf("tell %s of %s: not two IPv6 addresses", to.Addr, addr)
+		return nil, fmt.Errorf("unicast neighbor solicitation to %s for %s: both must be IPv6 addresses", to.Addr, addr)
 	}
 	return ndpFrame(to.MAC[:], mac, addr.WithZone(""), to.Addr.WithZone(""), &ndp.NeighborSolicitation{
 		TargetAddress: to.Addr.WithZone(""),
@@ -218,7 +218,7 @@ func checkTarget(addr netip.Addr, mac net.HardwareAddr) error {
 
 func checkMAC(mac net.HardwareAddr) error {
 	if len(mac) != macLen {
-		return fmt.Errorf("hardware address %q has %d bytes, an Ethernet address has %d", mac, len(mac), macLen)
+		return fmt.Errorf("MAC address %q has %d bytes, want %d", mac, len(mac), macLen)
 	}
 	return nil
 }

@@ -49,7 +49,8 @@ func (a Auth) GoString() string { return "vrrpcompat.Auth(" + a.Type.String() + 
 // error: keepalived silently truncates it, so the excess would protect nothing.
 func SimplePassword(password string) (Auth, error) {
 	if n := len(password); n == 0 || n > AuthLen {
-		return Auth{}, fmt.Errorf("vrrp password of %d bytes: must be 1 to %d; keepalived sends only the first %d of a longer one, so write those", n, AuthLen, AuthLen)
+		return Auth{}, fmt.Errorf("vrrp password of %d bytes: must be 1 to %d; keepalived sends only the first %d "+
+			"bytes of a longer one, so use those", n, AuthLen, AuthLen)
 	}
 	a := Auth{Type: AuthSimple}
 	copy(a.Data[:], password)

@@ -71,7 +71,7 @@ type Difference struct {
 
 // String formats the difference as a single line.
 func (d Difference) String() string {
-	return fmt.Sprintf("%v: here %s, there %s: %s", d.Field, d.Here, d.There, d.Advice)
+	return fmt.Sprintf("%v: local %s, remote %s: %s", d.Field, d.Here, d.There, d.Advice)
 }
 
 // Differences returns the mismatches between the virtual router and a neighbour on the same
@@ -90,41 +90,47 @@ func (v *Virtual) Differences(n *Neighbour, p Priority, sum Checksum) (out []Dif
 		return nil
 	case n.VRID != v.VRID:
 		addIf(n.Dialect == SpeaksVRRP && same > 0, FieldVRID, v.VRID, n.VRID, true,
-			"it answers for some of our addresses and does not hear us: write the same id in both files, or take the addresses out of one")
+			"it advertises some of this group's VIPs under a different id: use the same id on both routers, or "+
+				"remove the addresses from one")
 		return out
 	case n.Dialect == SpeaksCARP:
-		addIf(true, FieldProtocol, "VRRP", "CARP", false, "both use one virtual MAC address and do not understand each other: give one of them another id")
+		addIf(true, FieldProtocol, "VRRP", "CARP", false, "both protocols use the same virtual MAC address for this "+
+			"id: change the id of one of them")
 		return out
 	case n.Dialect == Unreadable:
 		addIf(true, FieldPacket, "a VRRP advert", n.Reject.Reason, true, n.Reject.Error())
 		return out
 	case same == 0:
-		addIf(true, FieldCollision, formatAddrs(v.Addresses), formatAddrs(n.Addresses), true, "another virtual router uses the VRID: give one of the two another")
+		addIf(true, FieldCollision, formatAddrs(v.Addresses), formatAddrs(n.Addresses), true, "another virtual router uses the VRID: "+
+			"change the VRID of one of them")
 		return out
 	}
 	interval := v.Advert(n.Version, Default).Interval
 	onlyV2 := n.Version == V2 && v.Version == V2
-	addIf(n.Version != v.Version && !(v.AlsoV2 && n.Version == V2), FieldVersion, v.Version, n.Version, true, "write the same version in both files")
-	addIf(n.Version == V2 && n.AuthType != v.Auth.Type, FieldAuth, v.Auth, n.AuthType, true, "write the same in both files")
-	addIf(n.Version == V2 && n.AuthType == v.Auth.Type && n.auth != v.Auth, FieldAuth, "our password", "another password", true, "write the same in both files")
-	addIf(n.Interval != interval && onlyV2, FieldInterval, interval.Duration(), n.Interval.Duration(), true, "version 2 wants the same everywhere")
+	addIf(n.Version != v.Version && !(v.AlsoV2 && n.Version == V2), FieldVersion, v.Version, n.Version, true, "configure the same version on both routers")
+	addIf(n.Version == V2 && n.AuthType != v.Auth.Type, FieldAuth, v.Auth, n.AuthType, true, "configure the same value on both routers")
+	addIf(n.Version == V2 && n.AuthType == v.Auth.Type && n.auth != v.Auth, FieldAuth, "the configured password", "a different password", true, "configure the same value on both routers")
+	addIf(n.Interval != interval && onlyV2, FieldInterval, interval.Duration(), n.Interval.Duration(), true, "version 2 requires the same interval on all routers")
 	addIf(n.Interval != interval && !onlyV2, FieldInterval, interval.Duration(), n.Interval.Duration(), false,
-		"a backup learns it from who is Active, and so waits for longer or less long after a change")
+		"a backup adopts the Active router's interval, so the failover time depends on which router is Active")
 	addIf(n.Version == V3 && n.Family == IPv4 && n.Checksum != sum && sum != 0, FieldChecksum, sum, n.Checksum, true,
-		"keepalived and FRR refuse what is not in their form: write checksum: auto here, or v3_checksum_as_v2 there")
+		"keepalived and FRR reject other checksum variants: set checksum: auto in quorate, or v3_checksum_as_v2 in keepalived")
 	addIf(!all, FieldAddresses, formatExtraAddrs(slicesx.Difference(v.Addresses, n.Addresses)), formatExtraAddrs(slicesx.Difference(n.Addresses, v.Addresses)), true,
-		"version 2, and keepalived before 2.3.3 in either, refuse another list: write the same in both files")
+		"version 2, and keepalived before 2.3.3 in any version, reject a different address list: configure the same "+
+			"list on both routers")
 	first, theirs := v.Addresses[0], n.Addresses[0]
 	addIf(first.Is6() && first.IsLinkLocalUnicast() != theirs.IsLinkLocalUnicast(), FieldFirstAddress, first, theirs, false,
-		"the first must be link-local (RFC 9568, section 5.2.9), and some routers ignore other adverts: write the same one first in both files")
-	addIf(n.Priority == p, FieldPriority, p, n.Priority, false, "the higher source address decides who wins: give one of the two another priority")
+		"the first address must be link-local (RFC 9568, section 5.2.9), or some routers ignore the advert: list "+
+			"the same one first on both routers")
+	addIf(n.Priority == p, FieldPriority, p, n.Priority, false, "with equal priorities the higher source address "+
+		"wins: change the priority of one of them")
 	return out
 }
 
 // formatExtraAddrs describes the addresses that only one side advertises.
 func formatExtraAddrs(addrs []netip.Addr) string {
 	if len(addrs) == 0 {
-		return "nothing more"
+		return "no additional addresses"
 	}
 	return formatAddrs(addrs) + " only"
 }

@@ -52,14 +52,14 @@ func TestDifferences(t *testing.T) {
 			[]diff{{FieldCollision, "192.0.2.10, 192.0.2.11", "192.0.2.98, 192.0.2.99", true}}},
 		{"version", virtual3(), func(n *Neighbour) { n.Version = V2 }, []diff{{FieldVersion, "3", "2", true}}},
 		{"auth type", secret, func(n *Neighbour) { n.AuthType, n.auth = AuthNone, Auth{} }, []diff{{FieldAuth, "simple password", "none", true}}},
-		{"password", secret, func(n *Neighbour) { n.auth.Data[0] = 'b' }, []diff{{FieldAuth, "our password", "another password", true}}},
+		{"password", secret, func(n *Neighbour) { n.auth.Data[0] = 'b' }, []diff{{FieldAuth, "the configured password", "a different password", true}}},
 		{"v2 interval", virtual2(), func(n *Neighbour) { n.Interval = 200 }, []diff{{FieldInterval, "1s", "2s", true}}},
 		{"v3 interval", virtual3(), func(n *Neighbour) { n.Interval = 50 }, []diff{{FieldInterval, "1s", "500ms", false}}},
 		{"v2 copy with another interval", both, func(n *Neighbour) { n.Version, n.Interval = V2, 300 }, []diff{{FieldInterval, "1s", "3s", false}}},
 		{"checksum", virtual3(), func(n *Neighbour) { n.Checksum = PseudoHeader }, []diff{{FieldChecksum, "plain", "pseudo-header", true}}},
 		{"addresses", virtual3(), func(n *Neighbour) { n.Addresses = addrs("192.0.2.11", "192.0.2.12") },
 			[]diff{{FieldAddresses, "192.0.2.10 only", "192.0.2.12 only", true}}},
-		{"one address less", virtual3(), func(n *Neighbour) { n.Addresses = n.Addresses[:1] }, []diff{{FieldAddresses, "192.0.2.11 only", "nothing more", true}}},
+		{"one address less", virtual3(), func(n *Neighbour) { n.Addresses = n.Addresses[:1] }, []diff{{FieldAddresses, "192.0.2.11 only", "no additional addresses", true}}},
 		{"first address", v6, func(n *Neighbour) { slices.Reverse(n.Addresses) }, []diff{{FieldFirstAddress, "fe80::7", "2001:db8::7", false}}},
 		{"first address of ours", v6Reversed, func(n *Neighbour) { slices.Reverse(n.Addresses) }, []diff{{FieldFirstAddress, "2001:db8::7", "fe80::7", false}}},
 		{"priority", virtual3(), func(n *Neighbour) { n.Priority = 254 }, []diff{{FieldPriority, "254", "254", false}}},
@@ -72,7 +72,7 @@ func TestDifferences(t *testing.T) {
 			var got []diff
 			for _, d := range c.v.Differences(&n, 254, Plain) {
 				got = append(got, diff{d.Field, d.Here, d.There, d.Breaks})
-				if d.Advice == "" || !strings.HasPrefix(d.String(), d.Field.String()+": here "+d.Here+", there "+d.There+": ") {
+				if d.Advice == "" || !strings.HasPrefix(d.String(), d.Field.String()+": local "+d.Here+", remote "+d.There+": ") {
 					t.Errorf("it reads %q", d)
 				}
 			}

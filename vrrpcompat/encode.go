@@ -17,7 +17,7 @@ func (a Advert) AppendTo(dst []byte, from, to netip.Addr, sum Checksum) ([]byte,
 		return dst, fmt.Errorf("encode advert of vrid %d: source %v and destination %v must be two addresses of one family", a.VRID, from, to)
 	}
 	if sum < PseudoHeader || sum > GroupPseudoHeader {
-		return dst, fmt.Errorf("encode advert of vrid %d: checksum form %v is none of %v, %v and %v", a.VRID, sum, PseudoHeader, Plain, GroupPseudoHeader)
+		return dst, fmt.Errorf("encode advert of vrid %d: checksum form %v is not one of %v, %v and %v", a.VRID, sum, PseudoHeader, Plain, GroupPseudoHeader)
 	}
 	if err := a.validate(family); err != nil {
 		return dst, fmt.Errorf("encode advert of vrid %d: %w", a.VRID, err)
@@ -46,7 +46,7 @@ func (a Advert) AppendTo(dst []byte, from, to netip.Addr, sum Checksum) ([]byte,
 func (a Advert) validate(family Family) error {
 	switch {
 	case !a.Version.supports(family):
-		return fmt.Errorf("there is no VRRP %v for %v: version 3 is for both families, version 2 for %v", a.Version, family, IPv4)
+		return fmt.Errorf("VRRP %v does not support %v: version 3 supports both families, version 2 only %v", a.Version, family, IPv4)
 	case a.VRID == 0:
 		return fmt.Errorf("vrid is 0, must be 1 to 255")
 	case a.Version == V2 && !a.Interval.isValidFor(V2):
@@ -61,10 +61,10 @@ func (a Advert) validate(family Family) error {
 	}
 	for _, addr := range a.Addresses {
 		if FamilyOf(addr) != family {
-			return fmt.Errorf("virtual address %v is not of family %v: the families have adverts of their own", addr, family)
+			return fmt.Errorf("virtual address %v is not of family %v: each family needs its own advert", addr, family)
 		}
 		if addr.Zone() != "" {
-			return fmt.Errorf("virtual address %v has a zone, which the packet cannot carry: write it without", addr)
+			return fmt.Errorf("virtual address %v has a zone, which the packet cannot carry: remove it", addr)
 		}
 	}
 	return nil
@@ -74,7 +74,7 @@ func (a Advert) validate(family Family) error {
 func (a Auth) validate(v Version) error {
 	switch {
 	case v != V2 && a != Auth{}:
-		return fmt.Errorf("version %v has no authentication, the advert says %v: leave it out, or use version 2", v, a.Type)
+		return fmt.Errorf("version %v has no authentication, but the advert has %v: remove it, or use version 2", v, a.Type)
 	case a.Type == AuthNone && a != Auth{}:
 		return fmt.Errorf("authentication data without a type: use SimplePassword, or leave it zero")
 	case a.Type != AuthNone && a.Type != AuthSimple:

@@ -107,11 +107,11 @@ func NewGate(now election.Instant, cfg GateConfig) (*Gate, error) {
 	}
 	switch {
 	case cfg.Priority == 0:
-		return nil, fmt.Errorf("virtual router %d: priority is 0, must be 1 to 255: 0 is how a router says that it stops", cfg.Virtual.VRID)
+		return nil, fmt.Errorf("virtual router %d: priority is 0, must be 1 to 255: 0 is reserved for a router that is stopping", cfg.Virtual.VRID)
 	case cfg.Outranked != PolicyYield && cfg.Outranked != PolicyHold:
 		return nil, fmt.Errorf("virtual router %d: outranked is %v, must be %v or %v", cfg.Virtual.VRID, cfg.Outranked, PolicyYield, PolicyHold)
 	case cfg.Listen < 0:
-		return nil, fmt.Errorf("virtual router %d: time to listen is %s, must not be negative", cfg.Virtual.VRID, cfg.Listen)
+		return nil, fmt.Errorf("virtual router %d: listen time is %s, must not be negative", cfg.Virtual.VRID, cfg.Listen)
 	}
 	return &Gate{cfg: cfg, listening: cfg.Listen > 0, listenUntil: now.Add(cfg.Listen)}, nil
 }

@@ -37,10 +37,10 @@ func IntervalOf(v Version, d time.Duration) (Centis, error) {
 	case V2:
 		step, longest = centisPerSecond.Duration(), MaxCentisV2
 	default:
-		return 0, fmt.Errorf("advert interval %s: there is no VRRP %v; use %v or %v", d, v, V2, V3)
+		return 0, fmt.Errorf("advert interval %s: unsupported VRRP %v; use %v or %v", d, v, V2, V3)
 	}
 	if d < step || d > longest.Duration() {
-		return 0, fmt.Errorf("advert interval %s: VRRPv%v carries %s to %s", d, v, step, longest.Duration())
+		return 0, fmt.Errorf("advert interval %s: VRRPv%v supports %s to %s", d, v, step, longest.Duration())
 	}
 	if rest := d % step; rest != 0 {
 		return 0, fmt.Errorf("advert interval %s: VRRPv%v counts in steps of %s; use %s or %s", d, v, step, d-rest, d-rest+step)

@@ -112,7 +112,7 @@ type Reject struct {
 
 // Error describes the problem, with the offending and expected values and a likely cause.
 func (r *Reject) Error() string {
-	return fmt.Sprintf("advert of vrid %d refused (%v): %s", r.VRID, r.Reason, r.detail())
+	return fmt.Sprintf("advert of vrid %d rejected (%v): %s", r.VRID, r.Reason, r.detail())
 }
 
 func (r *Reject) detail() string {
@@ -133,25 +133,30 @@ func (r *Reject) detail() string {
 // rejectFormats holds the message format for each reason. Argument 1 is Got, and argument 2 is
 // Want.
 var rejectFormats = map[Reason]string{
-	ReasonFamilyMismatch:   "source and destination must be addresses of one family",
-	ReasonNotMulticast:     "it was sent neither to 224.0.0.18 or ff02::12 nor to an address at which unicast is expected",
-	ReasonHopLimit:         "hop limit is %[1]v, must be %[2]v: it crossed a router, or its sender is not set up for VRRP",
-	ReasonTooShort:         "%[1]v bytes, the fixed fields alone take %[2]v",
-	ReasonCARP:             "it is CARP's (ucarp, or carp of a BSD), which is another protocol: give one of the two another VRID, so that they do not share a virtual MAC",
-	ReasonVersion:          "version is %[1]v, must be %[2]v, or 2 for IPv4",
-	ReasonType:             "type is %[1]v, must be %[2]v (ADVERTISEMENT)",
-	ReasonNoAddresses:      "it names no virtual address, at least one is required",
-	ReasonLength:           "%[1]v bytes, the address count says %[2]v: cut off, bytes too many, or version 2 without its 8 bytes of authentication data",
-	ReasonHMACTrailer:      "%[1]v bytes instead of %[2]v: keepalived's auth_hmac is not spoken; take it out of the sender's file",
-	ReasonChecksum:         "checksum is 0x%04[1]x, must be 0x%04[2]x: damaged, or an address was rewritten on the way",
+	ReasonFamilyMismatch: "source and destination must be addresses of one family",
+	ReasonNotMulticast:   "it is addressed neither to 224.0.0.18 or ff02::12 nor to a configured unicast address",
+	ReasonHopLimit:       "hop limit is %[1]v, must be %[2]v: it crossed a router, or its sender is misconfigured",
+	ReasonTooShort:       "%[1]v bytes, the header alone needs %[2]v",
+	ReasonCARP: "it is a CARP packet (ucarp or BSD carp): change the VRID of one of the two, so that " +
+		"they do not share a virtual MAC",
+	ReasonVersion:     "version is %[1]v, must be %[2]v, or 2 for IPv4",
+	ReasonType:        "type is %[1]v, must be %[2]v (ADVERTISEMENT)",
+	ReasonNoAddresses: "it lists no virtual address, at least one is required",
+	ReasonLength: "%[1]v bytes, but the address count implies %[2]v: it is truncated, has trailing bytes, " +
+		"or is version 2 without the 8 bytes of authentication data",
+	ReasonHMACTrailer: "%[1]v bytes instead of %[2]v: keepalived's auth_hmac is not supported; remove it from " +
+		"the sender's configuration",
+	ReasonChecksum:         "checksum is 0x%04[1]x, must be 0x%04[2]x: it is corrupt, or an address was rewritten in transit",
 	ReasonVRIDZero:         "vrid must be 1 to 255",
 	ReasonIntervalZero:     "interval is 0, must be 1 to 4095 cs, or 1 to 255 s in version 2",
-	ReasonOwnSource:        "it bears the address that we send from: a switch sends adverts back, two hosts have one address, or somebody pretends",
-	ReasonVRIDUnknown:      "no virtual router here has the VRID",
-	ReasonVersionMismatch:  "version is %[1]v, here it is %[2]v: write the same in both files",
-	ReasonAuthType:         "authentication is %[1]v, here it is %[2]v: write the same in both files",
-	ReasonAuthData:         "the password is another than ours: write the same in both files",
-	ReasonIntervalMismatch: "interval is %[1]v, here it is %[2]v: version 2 wants the same everywhere",
-	ReasonAddressList:      "of its virtual addresses and our %[2]v, %[1]v are the same: version 2 wants the same list everywhere",
-	ReasonCollision:        "it names none of our virtual addresses: another virtual router uses our VRID; give one of the two another",
+	ReasonOwnSource:        "it has this node's source address: a switch loops adverts back, or the address is duplicated or spoofed",
+	ReasonVRIDUnknown:      "no local virtual router has the VRID",
+	ReasonVersionMismatch:  "version is %[1]v, the local one is %[2]v: configure the same version on both routers",
+	ReasonAuthType:         "authentication is %[1]v, the local one is %[2]v: configure the same type on both routers",
+	ReasonAuthData:         "the password does not match: configure the same password on both routers",
+	ReasonIntervalMismatch: "interval is %[1]v, the local one is %[2]v: version 2 requires the same interval on all routers",
+	ReasonAddressList: "only %[1]v of its virtual addresses match the %[2]v local ones: version 2 requires the " +
+		"same list on all routers",
+	ReasonCollision: "it lists none of the local virtual addresses: another virtual router uses the VRID; " +
+		"change the VRID of one of them",
 }

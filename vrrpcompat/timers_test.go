@@ -88,7 +88,7 @@ func TestIntervalOfVersion2(t *testing.T) {
 			t.Errorf("IntervalOf(2, %s) = %d, %v; want an error with %q", d, got, err, want)
 		}
 	}
-	if _, err := IntervalOf(0, time.Second); err == nil || !strings.Contains(err.Error(), "no VRRP version(0)") {
+	if _, err := IntervalOf(0, time.Second); err == nil || !strings.Contains(err.Error(), "unsupported VRRP") {
 		t.Errorf("IntervalOf of no version: %v", err)
 	}
 }

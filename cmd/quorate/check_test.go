@@ -186,7 +186,7 @@ func TestCheckWitness(t *testing.T) {
 		t.Errorf("the witness serves %v", served)
 	}
 	end()
-	check(`(?s)^note: could not measure the latency to the witness: reach the witness at 10.0.0.1:7960: .*refused.*this lease allows a one-way latency of up to 41.6 ms\n`)
+	check(`(?s)^note: could not measure the latency to the witness: connect to the witness at 10.0.0.1:7960: .*refused.*this lease allows a one-way latency of up to 41.6 ms\n`)
 }
 
 func TestCheckNoFile(t *testing.T) {

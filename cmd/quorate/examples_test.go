@@ -84,8 +84,8 @@ var refusing = map[string]string{
 	"quorate serve-invitation /etc/quorate/quorate.yaml":                                                                                 "the join token is empty",
 	"quorate init --peers 10.0.0.2 --vip 10.0.0.200/24 --witness 198.51.100.7:7950/copdsqhgjnkjc4rardm2bv2bmiaqeayeaudaocajbifqy6jodxyq": "already exists",
 	"quorate witness --token":     "no witness has run",
-	"quorate witness list":        "no witness runs",
-	"quorate witness forget shop": "no witness runs",
+	"quorate witness list":        "no witness is running",
+	"quorate witness forget shop": "no witness is running",
 }
 
 // TestExamples runs every example in the help texts unmodified in a shell, against a daemon with a

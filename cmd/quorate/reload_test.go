@@ -154,7 +154,7 @@ func TestReload(t *testing.T) {
 		return err == nil && info.Mode()&os.ModeNamedPipe != 0
 	})
 	eventually(t, "an answer by http", func() bool { return strings.Contains(asked(t, "127.0.0.1:7951", "/metrics"), "200") })
-	d.said(`"msg":"taken over from the configuration file","key":"http","was":"none","is":"127.0.0.1:7951"`)
+	d.said(`"msg":"applied configuration change","key":"http","was":"none","is":"127.0.0.1:7951"`)
 
 	// Another port: the one before is given back.
 	write("http: 127.0.0.1:7952\n", "")
@@ -168,10 +168,10 @@ func TestReload(t *testing.T) {
 	if got := asked(t, "127.0.0.1:7952", "/metrics"); !strings.Contains(got, "200") {
 		t.Errorf("after a bad file: %s", got)
 	}
-	if s := status(); !strings.Contains(s, "the configuration file was not taken over when it was read again") || !strings.Contains(s, "log.level: must be debug, info, warn or error") {
+	if s := status(); !strings.Contains(s, "the last reload of the configuration file failed") || !strings.Contains(s, "log.level: must be debug, info, warn or error") {
 		t.Errorf("status: %s", s)
 	}
-	d.said("the configuration file has an error, and changes nothing")
+	d.said("reload failed: the configuration file is invalid")
 
 	// What cannot change is named.
 	write("http: 127.0.0.1:7952\nnode: n9\n", "")
@@ -180,8 +180,8 @@ func TestReload(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.hangUp()
-	if s := status(); !strings.Contains(s, "the configuration file has node: n9, and in force is n1: restart the daemon") ||
-		!strings.Contains(s, "other vips, checks or hooks than are in force: restart the daemon") || strings.Contains(s, "was not taken over") {
+	if s := status(); !strings.Contains(s, "the configuration file has node: n9, but the active value is n1: restart the daemon") ||
+		!strings.Contains(s, "differ from the active ones: restart the daemon") || strings.Contains(s, "the last reload") {
 		t.Errorf("status: %s", s)
 	}
 
@@ -218,10 +218,10 @@ func TestReloadCluster(t *testing.T) {
 
 	write(three, "lease: 400ms\n", "10.0.0.201/24")
 	d.hangUp()
-	d.said(`msg="taken over from the configuration file" key=peers`)
-	differs := "quorate apply " + file + " makes them the cluster's"
+	d.said(`msg="applied configuration change" key=peers`)
+	differs := "quorate apply " + file + "` activates them"
 	d.said(differs)
-	if s := status(); !strings.Contains(s, "the configuration file has lease: 400ms, and in force is 250ms: restart the daemon; one node after the other") ||
+	if s := status(); !strings.Contains(s, "the configuration file has lease: 400ms, but the active value is 250ms: restart the daemon; do this one node at a time") ||
 		!strings.Contains(s, differs) || strings.Contains(s, "file has renew") {
 		t.Errorf("status: %s", s)
 	}
@@ -233,12 +233,12 @@ func TestReloadCluster(t *testing.T) {
 	}
 	write(three, "", "10.0.0.201/24")
 	d.hangUp()
-	if s := status(); strings.Contains(s, "configuration file") || strings.Contains(s, "read again") {
+	if s := status(); strings.Contains(s, "configuration file") || strings.Contains(s, "differ from the cluster configuration") {
 		t.Errorf("status with a file as it is in force: %s", s)
 	}
 	b = bytes.Replace(b, []byte("web:"), []byte("db:"), 1)
 	write(three, "", "10.0.0.205/24")
 	d.hangUp()
-	d.said("write web into the file, since quorate apply would take that from the cluster")
+	d.said("add web to the file, because `quorate apply` would remove that from the cluster")
 	d.end()
 }

@@ -45,11 +45,11 @@ func TestWitnessClusters(t *testing.T) {
 	golden(t, "witness-list", dir, "witness", "list", "--dir", dir)
 	golden(t, "witness-list-json", dir, "witness", "list", "--json", "--dir", dir)
 	golden(t, "witness-forget-json", dir, "witness", "forget", "--json", "--dir", dir, damaged)
-	if code, _, stderr := quorate(t, "witness", "forget", "--dir", dir, "shop"); code != exitFailed || !strings.Contains(stderr, "has just started, and does not know yet") {
+	if code, _, stderr := quorate(t, "witness", "forget", "--dir", dir, "shop"); code != exitFailed || !strings.Contains(stderr, "has just started and does not know yet") {
 		t.Errorf("exit %d, %s", code, stderr)
 	}
 	golden(t, "witness-forget-unknown", dir, "witness", "forget", "--dir", dir, "web")
-	if code, stdout, _ := quorate(t, "__complete", "witness", "forget", "--dir", dir, ""); code != exitOK || !strings.HasPrefix(stdout, "01000000\tshop, last seen: not since the start\n:4") {
+	if code, stdout, _ := quorate(t, "__complete", "witness", "forget", "--dir", dir, ""); code != exitOK || !strings.HasPrefix(stdout, "01000000\tshop, last seen: not since startup\n:4") {
 		t.Errorf("completion: exit %d, %q", code, stdout)
 	}
 }

@@ -122,7 +122,7 @@ func TestReady(t *testing.T) {
 		"voter waits": {func(s *nodestatus.Status) { s.Ready = false }, "does not confirm leases yet"},
 		"no vote": {func(s *nodestatus.Status) {
 			s.Members = []nodestatus.MemberStatus{{Name: s.Node, Alive: true, Ready: true}}
-		}, "no vote yet"},
+		}, "not a voter yet"},
 	} {
 		st := healthy()
 		tc.change(&st)

@@ -47,7 +47,7 @@ func (b addressBook) read() (map[string]bookEntry, error) {
 		err = json.Unmarshal(text, &entries)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read where the cluster's nodes are: %s: %w", b, err)
+		return nil, fmt.Errorf("read the saved node addresses: %s: %w", b, err)
 	}
 	return entries, nil
 }
@@ -101,7 +101,7 @@ func (n *Member) updateAddressBook() {
 	err := n.book.save(addrs, n.cfg.Cluster, n.secrets.Keys()[0].Fingerprint())
 	wasUnwritable := n.bookUnwritable.Swap(err != nil)
 	if err != nil && !wasUnwritable {
-		n.log.Info("cannot write down where the cluster's nodes are; `peers` in the configuration has to do", "error", err)
+		n.log.Info("failed to save the node addresses; relying on `peers` in the configuration file", "error", err)
 	}
 }
 
@@ -118,7 +118,7 @@ func (n *Member) describeAddressBook(s *nodestatus.Status) {
 		}
 	}
 	if others := sortedAddresses(n.keyHolders(st)); len(others) > 1 {
-		s.Problems = append(s.Problems, "`peers` in this node's file names no other node: should the host lose its data_dir, it could form a second cluster; "+
-			"write there: "+strings.TrimSpace(string(config.Render(config.Config{Peers: others}))))
+		s.Problems = append(s.Problems, "`peers` in this node's configuration file lists no other node, so the host "+
+			"could form a second cluster if it lost its data_dir; set: "+strings.TrimSpace(string(config.Render(config.Config{Peers: others}))))
 	}
 }

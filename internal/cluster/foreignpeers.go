@@ -77,7 +77,7 @@ func (n *Member) loadAddressBook() {
 	}
 	addrs, err := n.book.lookup(n.cfg.Cluster, n.secrets.Keys().Fingerprints())
 	if err != nil {
-		n.log.Warn("it is not known whether this host was in a cluster before", "error", err)
+		n.log.Warn("cannot determine whether this host belonged to a cluster before", "error", err)
 	}
 	n.foreignPeers.add(addrs...)
 }

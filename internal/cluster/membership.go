@@ -54,7 +54,7 @@ func (n *Member) announceAddress(ctx context.Context) {
 	defer cancel()
 	if n.raft.Leader().Self {
 		if err := n.handleJoin(ctx, n.self); err != nil {
-			n.log.Debug("the cluster does not take this node's new address", "error", err)
+			n.log.Debug("the cluster rejected this node's new address", "error", err)
 		}
 		return
 	}
@@ -63,7 +63,7 @@ func (n *Member) announceAddress(ctx context.Context) {
 		if errors.Is(err, fsm.ErrRetired) || peerlink.ReasonOf(err) == peerlink.OtherFormation && n.wasDroppedByRecovery(ctx, addr) {
 			n.markRemoved()
 		} else if err != nil {
-			n.log.Debug("no answer to where this node is", "peer", addr, "error", err)
+			n.log.Debug("peer did not acknowledge this node's address", "peer", addr, "error", err)
 		}
 	})
 }
@@ -92,7 +92,7 @@ func (n *Member) wasDroppedByRecovery(ctx context.Context, addr netip.AddrPort) 
 // markRemoved records that this node was removed from the cluster, and logs it once.
 func (n *Member) markRemoved() {
 	if !n.removed.Swap(true) {
-		n.log.Error("this node was removed from the cluster; stop it, and remove its data_dir if it is to join again", "data_dir", n.cfg.DataDir)
+		n.log.Error("this node was removed from the cluster; stop it, and delete its data_dir if it should rejoin", "data_dir", n.cfg.DataDir)
 	}
 }
 
@@ -106,10 +106,10 @@ func (n *Member) syncRaftAddresses(ctx context.Context) {
 			continue
 		}
 		if err := n.raft.AddNonvoter(ctx, node); err != nil {
-			n.log.Warn("a node's new address is not taken up; it is tried again", "node", node.Name, "address", node.Address, "error", err)
+			n.log.Warn("failed to update a node's address; retrying", "node", node.Name, "address", node.Address, "error", err)
 			return
 		}
-		n.log.Info("a node has another address", "node", node.Name, "address", node.Address, "was", m.Address)
+		n.log.Info("node address changed", "node", node.Name, "address", node.Address, "was", m.Address)
 	}
 }
 
@@ -121,7 +121,8 @@ func (n *Member) handleJoin(ctx context.Context, node fsm.Node) error {
 	}
 	for _, other := range st.Nodes {
 		if other.ID != node.ID && other.Address == node.Address {
-			return fmt.Errorf("the address %s belongs to node %s (instance %s), and this is instance %s: %w; if that one is lost for good: quorate remove %s",
+			return fmt.Errorf("the address %s belongs to node %s (instance %s), but this is instance %s: %w; if "+
+				"that node is permanently lost, run: quorate remove %s",
 				node.Address, other.Name, other.ID.Short(), node.ID.Short(), fsm.ErrNameTaken, other.Name)
 		}
 	}
@@ -130,7 +131,7 @@ func (n *Member) handleJoin(ctx context.Context, node fsm.Node) error {
 	}
 	if _, known := st.Nodes[node.ID]; !known {
 		if n.secrets.isRotating() {
-			return errors.New("the cluster's key is being changed: it is tried again")
+			return errors.New("the cluster key is being rotated; retrying")
 		}
 		if err := n.checkCapacity(st); err != nil {
 			return err

@@ -25,12 +25,12 @@ func (n *Member) describeClashes() (out []string) {
 	for i, one := range all {
 		for _, other := range all[i+1:] {
 			if one.Name == other.Name && one.Address != other.Address && !n.isBenignNameClash(gossip.Change{Kind: gossip.NameClash, Member: one, Other: other}) {
-				out = append(out, fmt.Sprintf("two nodes are called %s, at %s and at %s: give one of them another `node` name, or stop it", one.Name, one.Address, other.Address))
+				out = append(out, fmt.Sprintf("two nodes are named %s, at %s and at %s: change `node` on one of them, or stop it", one.Name, one.Address, other.Address))
 			}
 		}
 	}
 	if c := n.lastInstanceClash.Load(); c != nil && time.Since(c.at) < 2*time.Minute {
-		out = append(out, fmt.Sprintf("the hosts at %s and %s have one data_dir: stop one of them, and give it an empty data_dir", c.one.Address, c.other.Address))
+		out = append(out, fmt.Sprintf("the hosts at %s and %s use copies of the same data_dir: stop one of them, and empty its data_dir", c.one.Address, c.other.Address))
 	}
 	return out
 }
@@ -44,7 +44,8 @@ func (n *Member) describeClashes() (out []string) {
 func describeUnknownNames(st *fsm.State, speaksFor []string) (out []string) {
 	for _, name := range speaksFor {
 		if _, ok := st.Document.Group(name); !ok && st.Document.Revision > 0 {
-			out = append(out, fmt.Sprintf("`speaks_for` in this node's file has %s, and the cluster has no group of this name: correct the file, and restart the daemon", name))
+			out = append(out, fmt.Sprintf("`speaks_for` in this node's configuration file lists %s, but the cluster "+
+				"has no such group: correct the file, and restart quorate", name))
 		}
 	}
 	var names, removed []string
@@ -61,11 +62,12 @@ func describeUnknownNames(st *fsm.State, speaksFor []string) (out []string) {
 			if slices.Contains(names, name) || p > 0 && slices.Contains(removed, name) {
 				continue
 			}
-			text := fmt.Sprintf("%s: `priority` has %s: %d, and no node has this name, so it counts for nobody", g.Name, name, p)
+			text := fmt.Sprintf("%s: `priority` has %s: %d, but no node has this name, so it has no effect", g.Name, name, p)
 			if p == 0 {
-				text = fmt.Sprintf("%s: `priority` has %s: 0 (never there), and no node has this name, so the host that was meant may get the group", g.Name, name)
+				text = fmt.Sprintf("%s: `priority` has %s: 0, but no node has this name, so the host that it should "+
+					"exclude may get the group", g.Name, name)
 			}
-			out = append(out, fmt.Sprintf("%s. The nodes are called %s: correct the file, and quorate apply it", text, strings.Join(names, ", ")))
+			out = append(out, fmt.Sprintf("%s. The nodes are named %s: correct the file, and run `quorate apply`", text, strings.Join(names, ", ")))
 		}
 	}
 	return out

@@ -16,12 +16,12 @@ func TestUnknownNames(t *testing.T) {
 			{Name: "db", Priority: map[string]uint8{"lb2": 0, "n3": 0, "lb2.example.com": 120}},
 		}},
 	}
-	const called = ". The nodes are called lb2.example.com, n1: correct the file, and quorate apply it"
-	const may = ": 0 (never there), and no node has this name, so the host that was meant may get the group"
+	const called = ". The nodes are named lb2.example.com, n1: correct the file, and run `quorate apply`"
+	const may = ": 0, but no node has this name, so the host that it should exclude may get the group"
 	st.Document.Revision = 1
 	want := []string{
-		"`speaks_for` in this node's file has dbs, and the cluster has no group of this name: correct the file, and restart the daemon",
-		"web: `priority` has N1: 150, and no node has this name, so it counts for nobody" + called,
+		"`speaks_for` in this node's configuration file lists dbs, but the cluster has no such group: correct the file, and restart quorate",
+		"web: `priority` has N1: 150, but no node has this name, so it has no effect" + called,
 		"db: `priority` has lb2" + may + called,
 		"db: `priority` has n3" + may + called,
 	}

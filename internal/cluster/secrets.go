@@ -80,11 +80,11 @@ func (s *Secrets) ReloadTask(log *slog.Logger) func(context.Context) error {
 	return Periodic(peerlink.FilesEvery, func(context.Context) {
 		changed, err := s.reload()
 		if err != nil && limiter.Allow(err.Error()) {
-			log.Warn("the files of the cluster's key and certificates are not taken over as they are", "error", err)
+			log.Warn("failed to reload the cluster key or certificates", "error", err)
 		}
 		if changed {
 			keys, creds := s.current()
-			log.Info("other keys or certificates are in force", "keys", keys.Fingerprints(), "certificate_ends", creds.Ends())
+			log.Info("reloaded keys or certificates", "keys", keys.Fingerprints(), "certificate_ends", creds.Ends())
 		}
 	})
 }
@@ -104,7 +104,8 @@ func (s *Secrets) reload() (changed bool, err error) {
 	case credsErr != nil:
 	case slices.Equal(keys, s.keys) && creds.Same(s.creds):
 	case s.tls != nil && !creds.MayFollow(s.creds):
-		credsErr = fmt.Errorf("tls.ca %s is another authority than the one in force, and the other nodes would be refused, or refuse this one: first have both authorities in it on every node, then change the certificates, then take the old one out", s.tls.CA)
+		credsErr = fmt.Errorf("tls.ca %s is a different CA than the active one, so the nodes would reject each "+
+			"other: first put both CAs into the file on every node, then replace the certificates, then remove the old CA", s.tls.CA)
 	default:
 		credsErr = s.activate(keys, creds, false)
 		changed = credsErr == nil
@@ -125,9 +126,11 @@ func (s *Secrets) readKeys() (peerlink.Keys, error) {
 	case slices.Equal(keys, s.keys):
 		return s.keys, nil
 	case s.fromRotation && len(s.keys) > 1:
-		return s.keys, fmt.Errorf("key_file %s was changed while the cluster's key is: run quorate keys rotate, which finishes that and writes the file anew", s.file)
+		return s.keys, fmt.Errorf("key_file %s was modified during a key rotation: run `quorate keys rotate`, which "+
+			"finishes the rotation and rewrites the file", s.file)
 	case !keys.MayFollow(s.keys):
-		return s.keys, fmt.Errorf("key_file %s has another key than the one in force (%s), by which the other nodes know this one: change it with quorate keys rotate, or put the old file back",
+		return s.keys, fmt.Errorf("key_file %s differs from the active key (%s), which the other nodes use: restore "+
+			"the old file, and change the key with `quorate keys rotate`",
 			s.file, s.keys[0].Fingerprint())
 	}
 	return keys, nil
@@ -165,11 +168,11 @@ func (s *Secrets) applyRotationStep(step peerlink.Rekeying) ([]string, error) {
 	s.fileMu.Lock()
 	defer s.fileMu.Unlock()
 	if step.Change != 0 && !s.claimRotation(step) {
-		return nil, fmt.Errorf("another change of the key was under way here less than %s ago: let it finish, and try again", rotationLockTimeout)
+		return nil, fmt.Errorf("another key rotation was in progress on this node less than %s ago: let it finish, then retry", rotationLockTimeout)
 	}
 	if keys := step.Keys; step.Change != 0 && len(keys) > 0 && !slices.Equal(keys, s.keys) {
 		if !keys.MayFollow(s.keys) {
-			return nil, fmt.Errorf("the keys %s cannot follow %s: the nodes would no longer understand each other", strings.Join(keys.Fingerprints(), ", "), strings.Join(s.keys.Fingerprints(), ", "))
+			return nil, fmt.Errorf("the keys %s cannot replace %s: the nodes could no longer communicate", strings.Join(keys.Fingerprints(), ", "), strings.Join(s.keys.Fingerprints(), ", "))
 		}
 		if err := s.saveAndActivate(keys); err != nil {
 			return nil, err
@@ -224,7 +227,7 @@ func (s *Secrets) Describe(st *nodestatus.Status, now time.Time) {
 		addProblem(s.reloadErr.Error())
 	}
 	if len(s.keys) > 1 && now.Sub(s.lastRotationStep) > rotationLockTimeout {
-		addProblem("the cluster's key is being changed, and this node accepts two: quorate keys rotate finishes it")
+		addProblem("a key rotation is unfinished, and this node accepts two keys: run `quorate keys rotate` to finish it")
 	}
 	st.CertificateExpiry = s.creds.Ends()
 	if st.CertificateExpiry.IsZero() {
@@ -233,6 +236,6 @@ func (s *Secrets) Describe(st *nodestatus.Status, now time.Time) {
 	if err := s.creds.InTime(now); err != nil {
 		addProblem(err.Error())
 	} else if left := st.CertificateExpiry.Sub(now); left < certExpiryWarning {
-		addProblem(fmt.Sprintf("tls.cert %s ends on %s: after that no other node is reached; put a new one in its place", s.tls.Cert, st.CertificateExpiry.Format(time.DateOnly+" 15:04 MST")))
+		addProblem(fmt.Sprintf("tls.cert %s expires on %s, after which connections to other nodes fail: replace it", s.tls.Cert, st.CertificateExpiry.Format(time.DateOnly+" 15:04 MST")))
 	}
 }

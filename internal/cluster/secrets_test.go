@@ -91,7 +91,7 @@ func TestSecretsReload(t *testing.T) {
 		return strings.Join(st.Problems, "\n")
 	}
 	look(false, "")
-	if got := problems(); !strings.Contains(got, "ends on ") {
+	if got := problems(); !strings.Contains(got, "expires on ") {
 		t.Errorf("a certificate that ends in an hour: %q", got)
 	}
 	later := time.Now().Add(365 * 24 * time.Hour)
@@ -101,13 +101,13 @@ func TestSecretsReload(t *testing.T) {
 		t.Errorf("the new certificate is in force until %v, want %v; problems %q", s.creds.Ends(), later, got)
 	}
 	write(b)
-	look(false, "has another key than the one in force")
+	look(false, "differs from the active key")
 	if got := problems(); !strings.Contains(got, "quorate keys rotate") {
 		t.Errorf("problems %q", got)
 	}
 	write(a, b)
 	look(true, "")
-	if !slices.Equal(used, peerlink.Keys{a, b}) || !strings.Contains(problems(), "is being changed") {
+	if !slices.Equal(used, peerlink.Keys{a, b}) || !strings.Contains(problems(), "key rotation is unfinished") {
 		t.Errorf("keys %v, problems %q", used.Fingerprints(), problems())
 	}
 	must.Do(t, os.Remove(cfg.TLS.Cert))
@@ -115,7 +115,7 @@ func TestSecretsReload(t *testing.T) {
 	certify(t, cfg.TLS, later.Add(time.Hour), first)
 	look(true, "")
 	certify(t, cfg.TLS, later, second)
-	look(false, "first have both authorities in it")
+	look(false, "first put both CAs into the file")
 	for _, by := range [][]authority{{first, second}, {second, first}, {second}} {
 		certify(t, cfg.TLS, later, by...)
 		look(true, "")
@@ -123,7 +123,7 @@ func TestSecretsReload(t *testing.T) {
 	// While the key is changed, a file that somebody puts back does not cut the node off.
 	must.Get(s.applyRotationStep(peerlink.Rekeying{Change: 1, Keys: peerlink.Keys{b, a}}))(t)
 	write(a)
-	look(false, "was changed while the cluster's key is")
+	look(false, "was modified during a key rotation")
 	if !slices.Equal(s.keys, peerlink.Keys{b, a}) || !s.isRotating() {
 		t.Errorf("keys %v, busy: %v", s.keys.Fingerprints(), s.isRotating())
 	}

@@ -154,7 +154,7 @@ func (n duplicateDetector) restoreSuperseded() {
 	// The file exists only if this node has yielded to a duplicate cluster, so keep yielding even
 	// if it is unreadable.
 	if err != nil {
-		n.log.Error("this node's cluster stands back for another, and it cannot be read for which", "error", err)
+		n.log.Error("this node's cluster was superseded, but the record of the other cluster is unreadable", "error", err)
 		s = &raftnode.Superior{}
 	}
 	if s != nil {
@@ -177,15 +177,15 @@ func (n duplicateDetector) setSuperseded(s *raftnode.Superior) {
 	n.agent.Post(core.Superseded{Err: cause})
 	// The gossip metadata names the cluster that this node has yielded to, which prompts the other
 	// nodes to check for a duplicate too.
-	n.publishMeta("that this cluster stands back")
+	n.publishMeta("that this cluster is superseded")
 	if err := write(); err != nil {
-		n.log.Warn("cannot write down whether this cluster stands back: after a restart it is found out anew", "error", err)
+		n.log.Warn("failed to save whether this cluster is superseded; it will be detected again after a restart", "error", err)
 	}
 }
 
 func (n duplicateDetector) reason(s raftnode.Superior) string {
-	return fmt.Sprintf("there is another cluster of the same name and key, led by %s (%s), and this one holds nothing any more for its sake",
-		cmp.Or(s.Leader.Name, "a node that is not known"), s.Leader.Address)
+	return fmt.Sprintf("this cluster was superseded by another with the same name and key, led by %s (%s), and no longer holds VIPs",
+		cmp.Or(s.Leader.Name, "an unknown node"), s.Leader.Address)
 }
 
 // remedy returns the steps that an operator must take for this node to join s, the duplicate
@@ -197,11 +197,11 @@ func (n duplicateDetector) remedy(s raftnode.Superior) string {
 			steps = append(steps, fmt.Sprintf("run `quorate remove %s` on %s", m.Name, s.Leader.Name))
 		}
 	}
-	steps = append(steps, "stop quorate here")
+	steps = append(steps, "stop quorate on this host")
 	if n.bookUnwritable.Load() && !slices.Contains(*n.peers.Load(), s.Leader.Address) {
-		steps = append(steps, fmt.Sprintf("add %s to `peers` in its file", s.Leader.Address))
+		steps = append(steps, fmt.Sprintf("add %s to `peers` in its configuration file", s.Leader.Address))
 	}
-	return strings.Join(steps, ", ") + fmt.Sprintf(", rm -r %s, and start it again: it joins that cluster", n.dir.Path())
+	return strings.Join(steps, ", ") + fmt.Sprintf(", run `rm -r %s`, and start quorate again to join that cluster", n.dir.Path())
 }
 
 func sortedAddresses(nodes []fsm.Node) (out []netip.AddrPort) {

@@ -72,7 +72,7 @@ func (n *Member) probeVoters(ctx context.Context) {
 		return
 	}
 	n.voterConns.unreachable.Store(&list)
-	n.publishMeta("which voters this one does not reach")
+	n.publishMeta("this node's unreachable voters")
 }
 
 // findUnreachable returns the short IDs of the instances to which two attempts to open a Raft

@@ -45,7 +45,7 @@ func TestWitnessRemembers(t *testing.T) {
 			}
 			err = nil
 		}
-		if (err != nil) != tt.forgot || tt.forgot && (peerlink.ReasonOf(err) != peerlink.RolledBack || !strings.Contains(err.Error(), "earlier copy")) {
+		if (err != nil) != tt.forgot || tt.forgot && (peerlink.ReasonOf(err) != peerlink.RolledBack || !strings.Contains(err.Error(), "older copy")) {
 			t.Errorf("%s: %v", what, err)
 		}
 		if (b.rejectedID == id) != tt.forgot || b.highWater.Term != tt.term || b.highWater.Index != tt.latest {

@@ -43,18 +43,18 @@ func noSessionReason(r bgp.RouteStatus) string {
 	case r.V4 && r.V6:
 		return ""
 	case r.V4:
-		return "there is no session with any IPv6 BGP neighbour"
+		return "no session with any IPv6 BGP neighbour"
 	case r.V6:
-		return "there is no session with any IPv4 BGP neighbour"
+		return "no session with any IPv4 BGP neighbour"
 	}
-	return "there is no session with any BGP neighbour"
+	return "no session with any BGP neighbour"
 }
 
 // bgpTasks returns the task that runs the BGP speaker. If BGP is not configured, it tells the agent
 // so and returns nil.
 func (n *node) bgpTasks() []cluster.Task {
 	if n.BGPSpeaker == nil {
-		n.post(core.BGPChanged{Reason: "this node's file has no `bgp:`, by which routers would be told"})
+		n.post(core.BGPChanged{Reason: "this node's configuration file has no `bgp:` section"})
 		return nil
 	}
 	return []cluster.Task{{Name: "bgp", Run: n.BGPSpeaker.Run}}
@@ -68,7 +68,7 @@ func (n *node) bgpProblems() (out []string) {
 	}
 	for _, s := range n.BGPSpeaker.Sessions() {
 		if !s.Up {
-			out = append(out, fmt.Sprintf("there is no BGP session with %s: %s", s.Neighbor, s.Problem))
+			out = append(out, fmt.Sprintf("the BGP session with %s is down: %s", s.Neighbor, s.Problem))
 		}
 	}
 	return out

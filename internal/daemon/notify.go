@@ -98,7 +98,7 @@ func (n *notifier) flush(timeout time.Duration) {
 func newWatchdogFunc(log *slog.Logger) (beat func()) {
 	interval, err := sd.SdWatchdogEnabled(false)
 	if err != nil {
-		log.Warn("the service manager's watchdog is not fed", "error", err)
+		log.Warn("failed to notify the systemd watchdog", "error", err)
 	}
 	var last election.Instant
 	return func() {

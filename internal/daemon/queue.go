@@ -24,7 +24,7 @@ type queueMonitor struct {
 func (m *queueMonitor) measure() {
 	waits, err := traffic.Waits(m.n.Kernel)
 	if err != nil {
-		m.n.Log.Warn("cannot look at the queues of the devices; what was known of them counts on", "error", err)
+		m.n.Log.Warn("failed to read the interfaces' transmit queues; using the last known values", "error", err)
 		return
 	}
 	if len(waits) > 0 || m.hasSlowQueue {
@@ -64,7 +64,7 @@ func (m *queueMonitor) watchQueues(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		m.n.Log.Warn("changes of queueing disciplines may be noticed late", "error", err)
+		m.n.Log.Warn("queueing discipline changes may be detected late", "error", err)
 		syncx.Sleep(ctx, fenceCheckInterval)
 	}
 	return nil

@@ -35,11 +35,11 @@ func TestDiffConfig(t *testing.T) {
 		{"key_file", func(c *config.Config) { c.KeyFile = "/k" }, true, "restart"},
 		{"tls", func(c *config.Config) { c.TLS = &config.TLSFiles{CA: "/ca"} }, true, "restart"},
 		{"bgp", func(c *config.Config) { c.BGP = &config.BGP{AS: 64512, Password: "hush"} }, true, "restart"},
-		{"data_dir", func(c *config.Config) { c.DataDir = "/d" }, true, "move the directory before"},
+		{"data_dir", func(c *config.Config) { c.DataDir = "/d" }, true, "move the directory first"},
 		{"role", func(c *config.Config) { c.Role = 2 }, true, "restart"},
 		{"witness", func(c *config.Config) { c.Witness.Addr = netip.MustParseAddrPort("10.0.0.9:7950") }, true, "restart"},
 		{"election", func(c *config.Config) { c.Election = config.ElectVRRP }, true, "stop all nodes"},
-		{"lease", func(c *config.Config) { c.Lease = time.Second }, true, "one node after the other"},
+		{"lease", func(c *config.Config) { c.Lease = time.Second }, true, "do this one node at a time"},
 		{"renew", func(c *config.Config) { c.Renew = time.Second }, true, "restart"},
 		{"fence", func(c *config.Config) { c.Fence = config.Lifetime }, true, "restart"},
 		{"speaks_for", func(c *config.Config) { c.SpeaksFor = []string{"web"} }, true, "restart"},
@@ -89,7 +89,7 @@ func TestFileComparedOncePerRevision(t *testing.T) {
 	}{
 		{nil, "quorate apply quorate.yaml"},
 		{[]fsm.Group{web}, ""},
-		{[]fsm.Group{db, web}, "write db into the file"},
+		{[]fsm.Group{db, web}, "add db to the file"},
 		{[]fsm.Group{web}, ""},
 	} {
 		have := fsm.Document{Revision: uint64(i + 1), Groups: step.cluster}

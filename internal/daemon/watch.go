@@ -76,7 +76,8 @@ func (n *node) onFenceAttachResult(result fence.News) {
 		n.Log.Debug("fence attached", "devices", result.Attached, "kind", kind)
 	}
 	if len(result.Again) > 0 {
-		n.Log.Warn("the fence was taken off a device, or another program put before it; it stands first again",
+		n.Log.Warn("the fence was detached from an interface, or another program was attached before it; reattached "+
+			"it in first position",
 			"devices", result.Again, "kind", kind)
 	}
 	if result.Err != nil || n.attachErr != nil {

@@ -69,7 +69,7 @@ func processProbe(proc, name string) probe {
 		for {
 			names, err := dir.Readdirnames(256)
 			if errors.Is(err, io.EOF) {
-				return fmt.Errorf("no process named %s runs", name)
+				return fmt.Errorf("no process named %s is running", name)
 			}
 			if err != nil {
 				return fmt.Errorf("read %s: %w", proc, err)
@@ -138,14 +138,14 @@ func fileProbe(c fsm.FileCheck) (probe, error) {
 		if info, err := f.Stat(); err != nil {
 			return err
 		} else if mode := info.Mode(); !mode.IsRegular() {
-			return fmt.Errorf("%s is %s, want a plain file", c.Path, describeFileType(mode))
+			return fmt.Errorf("%s is %s, want a regular file", c.Path, describeFileType(mode))
 		}
 		b, err := io.ReadAll(io.LimitReader(f, maxReadBytes))
 		if err != nil {
 			return err
 		}
 		if match != nil && !match.Match(b) {
-			return fmt.Errorf("%s does not match %q: %d bytes were read", c.Path, c.Match, len(b))
+			return fmt.Errorf("%s does not match %q (read %d bytes)", c.Path, c.Match, len(b))
 		}
 		return nil
 	}, nil

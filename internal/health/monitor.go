@@ -80,7 +80,7 @@ func (m *monitor) run(ctx context.Context) {
 			m.startAttempt(ctx, probe)
 		case <-m.attempt.hangTimer:
 			m.attempt.hung = true
-			m.recordResult(fmt.Errorf("%w (timeout %s), and it cannot be stopped", errTimeout, m.timeout()))
+			m.recordResult(fmt.Errorf("%w (timeout %s), and cannot be cancelled", errTimeout, m.timeout()))
 		case err := <-m.attempt.result:
 			if ctx.Err() == nil { // the result of a cancelled run says nothing about the service
 				m.finishAttempt(err)
@@ -94,8 +94,8 @@ func (m *monitor) run(ctx context.Context) {
 func (m *monitor) startAttempt(ctx context.Context, probe probe) {
 	if a := m.attempt; a.result != nil {
 		if a.hung {
-			m.recordResult(fmt.Errorf("the run that began %s ago has not ended although it was told to: it hangs in the kernel, as on a "+
-				"network filesystem that does not answer", time.Since(a.started).Round(time.Second)))
+			m.recordResult(fmt.Errorf("the run that started %s ago cannot be cancelled: it is stuck in the kernel, "+
+				"for example on an unresponsive network file system", time.Since(a.started).Round(time.Second)))
 		}
 		return
 	}
@@ -125,7 +125,7 @@ func (m *monitor) recordResult(err error) {
 	name := m.spec.check.Name
 	if err != nil {
 		m.state.lastFailure = subprocess.OneLine(err.Error(), maxReasonLen)
-		m.c.opt.Log.Debug("a run of a check failed", "check", name, "error", m.state.lastFailure)
+		m.c.opt.Log.Debug("health check attempt failed", "check", name, "error", m.state.lastFailure)
 	}
 	before := m.state
 	if !m.state.observe(err == nil) {
@@ -135,9 +135,9 @@ func (m *monitor) recordResult(err error) {
 	case before.known && before.pass == after.pass:
 		// The check was reconfigured, but its result is the same.
 	case after.pass:
-		m.c.opt.Log.Info("check passes", "check", name)
+		m.c.opt.Log.Info("health check passed", "check", name)
 	default:
-		m.c.opt.Log.Warn("check fails", "check", name, "error", m.state.lastFailure)
+		m.c.opt.Log.Warn("health check failed", "check", name, "error", m.state.lastFailure)
 	}
 	reason := m.state.lastFailure
 	if m.state.pass {
@@ -178,5 +178,5 @@ func newProbe(s spec, node string) (probe, error) {
 	case c.Systemd != "":
 		return systemdProbe(c.Systemd), nil
 	}
-	return nil, errors.New("the check says nothing of what is to be checked: this node is of an older version than the document's; upgrade it")
+	return nil, errors.New("unknown health check type: this node is too old for the cluster configuration; upgrade it")
 }

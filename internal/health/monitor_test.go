@@ -162,7 +162,7 @@ func TestHungRun(t *testing.T) {
 		})
 		b.expect(t, "well true")
 		time.Sleep(700 * time.Millisecond)
-		b.expect(t, "deaf false no answer in time (timeout 500ms), and it cannot be stopped")
+		b.expect(t, "deaf false timed out (timeout 500ms), and cannot be cancelled")
 		time.Sleep(time.Minute)
 		if n := b.count("deaf"); n != 1 {
 			t.Errorf("%d runs beside each other", n)
@@ -188,7 +188,7 @@ func TestHangAfterPassing(t *testing.T) {
 		b.set("web", func(context.Context) error { <-release; return nil })
 		time.Sleep(4 * time.Second)
 		synctest.Wait()
-		if len(b.told) != 1 || !strings.HasPrefix(b.told[0], "web false the run that began ") {
+		if len(b.told) != 1 || !strings.HasPrefix(b.told[0], "web false the run that started ") {
 			t.Errorf("reported %q", b.told)
 		}
 		close(release)
@@ -203,7 +203,7 @@ func TestTimeoutLongerThanInterval(t *testing.T) {
 		c.Timeout, c.Interval = 2500*time.Millisecond, time.Second
 		b := start(t, document(c), map[string]func(context.Context) error{"slow": until})
 		time.Sleep(2500 * time.Millisecond)
-		b.expect(t, "slow false no answer in time (timeout 2.5s)")
+		b.expect(t, "slow false timed out (timeout 2.5s)")
 		b.set("slow", func(ctx context.Context) error { return lasts(ctx, 2400*time.Millisecond) })
 		time.Sleep(7 * time.Second)
 		b.expect(t, "slow true")

@@ -80,7 +80,7 @@ func checkResponse(ctx context.Context, c fsm.HTTPCheck, match *regexp.Regexp, r
 			want = fmt.Sprintf("%d to %d", c.StatusMin, c.StatusMax)
 		}
 		if to := r.Header.Get("Location"); to != "" {
-			return fmt.Errorf("status %d, want %s: it redirects to %s, which is not followed", r.StatusCode, want, to)
+			return fmt.Errorf("status %d, want %s: the redirect to %s is not followed", r.StatusCode, want, to)
 		}
 		return fmt.Errorf("status %d, want %s", r.StatusCode, want)
 	}
@@ -92,7 +92,7 @@ func checkResponse(ctx context.Context, c fsm.HTTPCheck, match *regexp.Regexp, r
 		return fmt.Errorf("after %d bytes of the body: %w", len(body), netError(ctx, err))
 	}
 	if !match.Match(body) {
-		return fmt.Errorf("the body does not match %q: %d bytes were read", c.Match, len(body))
+		return fmt.Errorf("the body does not match %q (read %d bytes)", c.Match, len(body))
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func tlsConfig(c fsm.HTTPCheck) (*tls.Config, error) {
 	}
 	config.RootCAs = x509.NewCertPool()
 	if !config.RootCAs.AppendCertsFromPEM(b) {
-		return nil, fmt.Errorf("ca: %s holds no certificate in PEM form", c.CA)
+		return nil, fmt.Errorf("ca: %s contains no PEM certificate", c.CA)
 	}
 	return config, nil
 }
@@ -130,7 +130,7 @@ func tcpProbe(address string) probe {
 }
 
 // errTimeout is returned by a run that timed out while waiting for the network.
-var errTimeout = errors.New("no answer in time")
+var errTimeout = errors.New("timed out")
 
 // netError returns errTimeout if ctx is done or err is a network timeout, and err otherwise.
 func netError(ctx context.Context, err error) error {

@@ -117,13 +117,13 @@ func TestHTTP(t *testing.T) {
 		"bad url":         {fsm.HTTPCheck{URL: "ftp://x/", StatusMin: 200, StatusMax: 200}, plenty, "want http://"},
 		"status":          {plain("/broken", ""), plenty, "status 503, want 200 to 299"},
 		"one status":      {fsm.HTTPCheck{URL: server.URL + "/ok", StatusMin: 204, StatusMax: 204}, plenty, "status 200, want 204"},
-		"redirect":        {plain("/elsewhere", ""), plenty, "redirects to /ok, which is not followed"},
+		"redirect":        {plain("/elsewhere", ""), plenty, "the redirect to /ok is not followed"},
 		"redirect wanted": {fsm.HTTPCheck{URL: server.URL + "/elsewhere", StatusMin: 302, StatusMax: 302}, plenty, ""},
-		"silent":          {plain("/silent", ""), little, "no answer in time"},
+		"silent":          {plain("/silent", ""), little, "timed out"},
 		"endless":         {plain("/endless", "^begun x+$"), plenty, ""},
 		"endless, unread": {plain("/endless", ""), plenty, ""},
-		"slow":            {plain("/slow", "never"), 2 * time.Second, "of the body: no answer in time"},
-		"too late":        {plain("/late", "needle"), plenty, "65536 bytes were read"},
+		"slow":            {plain("/slow", "never"), 2 * time.Second, "of the body: timed out"},
+		"too late":        {plain("/late", "needle"), plenty, "read 65536 bytes"},
 		"long headers":    {plain("/headers", ""), plenty, "exceeded"},
 		"closes":          {plain("/closes", ""), plenty, "EOF"},
 		"password":        {fsm.HTTPCheck{URL: strings.Replace(server.URL, "//", "//me:pass@", 1) + "/secret", StatusMin: 200, StatusMax: 200}, plenty, ""},
@@ -134,7 +134,7 @@ func TestHTTP(t *testing.T) {
 		"tls name":        {fsm.HTTPCheck{URL: secure.URL + "/ok", Host: "example.com:8443", StatusMin: 200, StatusMax: 200, CA: ca}, plenty, ""},
 		"tls other name":  {fsm.HTTPCheck{URL: secure.URL + "/ok", Host: "elsewhere.example", StatusMin: 200, StatusMax: 200, CA: ca}, plenty, "not elsewhere.example"},
 		"no ca":           {fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200, CA: "/nowhere.pem"}, plenty, "ca: open /nowhere.pem"},
-		"empty ca":        {fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200, CA: empty}, plenty, "no certificate"},
+		"empty ca":        {fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200, CA: empty}, plenty, "no PEM certificate"},
 		"not http":        {fsm.HTTPCheck{URL: strings.Replace(secure.URL, "https", "http", 1) + "/ok", StatusMin: 200, StatusMax: 200}, plenty, "status 400"},
 	} {
 		t.Run(name, func(t *testing.T) { expectRun(t, fsm.Check{Name: "web", HTTP: &c.check}, c.timeout, c.want) })
@@ -147,9 +147,9 @@ func TestTCP(t *testing.T) {
 	defer l.Close()
 	expectRun(t, fsm.Check{TCP: l.Addr().String()}, plenty, "")
 	silent := fsm.HTTPCheck{URL: "http://" + l.Addr().String(), StatusMin: 200, StatusMax: 200}
-	expectRun(t, fsm.Check{HTTP: &silent}, little, "no answer in time")
+	expectRun(t, fsm.Check{HTTP: &silent}, little, "timed out")
 	silent.URL = "https://" + l.Addr().String()
-	expectRun(t, fsm.Check{HTTP: &silent}, little, "no answer in time")
+	expectRun(t, fsm.Check{HTTP: &silent}, little, "timed out")
 	_ = l.Close()
 	expectRun(t, fsm.Check{TCP: l.Addr().String()}, plenty, "connection refused")
 	expectRun(t, fsm.Check{HTTP: &silent}, plenty, "connection refused")
@@ -172,7 +172,7 @@ func TestICMP(t *testing.T) {
 		expectRun(t, fsm.Check{ICMP: "::1"}, plenty, "")
 	}
 	expectRun(t, fsm.Check{ICMP: "localhost"}, plenty, "")
-	expectRun(t, fsm.Check{ICMP: "fe80::1%nodevice"}, plenty, "ping fe80::1%nodevice: device nodevice: ")
+	expectRun(t, fsm.Check{ICMP: "fe80::1%nodevice"}, plenty, "ping fe80::1%nodevice: interface nodevice: ")
 }
 
 // TestICMPIgnoresUnrelatedReplies: answers to others come in between, and an answer of another kind

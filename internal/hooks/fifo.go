@@ -34,7 +34,7 @@ func (f *fifo) open(path string) error {
 	}
 	f.close()
 	if err := unix.Mkfifo(path, 0o600); err != nil && !errors.Is(err, unix.EEXIST) {
-		return fmt.Errorf("make the pipe %s: %w; its directory must exist", path, err)
+		return fmt.Errorf("create the FIFO %s: %w; its directory must exist", path, err)
 	}
 	// With O_RDWR, the open succeeds without a reader, and lines stay buffered in the pipe until a
 	// reader arrives. keepalived does the same.
@@ -46,7 +46,7 @@ func (f *fifo) open(path string) error {
 		}
 		_ = unix.Close(fd)
 	}
-	return fmt.Errorf("%s is not a named pipe: remove it, or write another path for fifo (%v)", path, err)
+	return fmt.Errorf("%s is not a named pipe: delete it, or set fifo to another path (%v)", path, err)
 }
 
 func (f *fifo) close() {

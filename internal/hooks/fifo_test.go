@@ -131,7 +131,7 @@ func TestFIFORemovedOrReplaced(t *testing.T) {
 	} {
 		must.Do(t, os.Remove(path))
 		must.Do(t, put())
-		if err := f.write(path, "c\n"); err == nil || !strings.Contains(err.Error(), "is not a named pipe: remove it") {
+		if err := f.write(path, "c\n"); err == nil || !strings.Contains(err.Error(), "is not a named pipe: delete it") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -148,7 +148,7 @@ func TestHooksRunWithoutUsableFIFO(t *testing.T) {
 	r.Transition(to("web", backup, active))
 	rec.await(t, 1)
 	end()
-	if !strings.Contains(rec.String(), "cannot write to the pipe") {
+	if !strings.Contains(rec.String(), "failed to write to the notification FIFO") {
 		t.Errorf("nothing of it in the log:\n%s", rec.String())
 	}
 }

@@ -216,7 +216,7 @@ func TestStopKills(t *testing.T) {
 	if got := rec.lines(); len(got) != 1 {
 		t.Errorf("noted %q", got)
 	}
-	if got := rec.String(); !strings.Contains(got, "have not ended in time and are killed") {
+	if got := rec.String(); !strings.Contains(got, "did not exit in time; killing them") {
 		t.Errorf("log:\n%s", got)
 	}
 }

@@ -61,7 +61,7 @@ func (l *LAN) watchClaims(ctx context.Context, link string, addrs []netip.Addr) 
 	for pause := claimWatchDebounce; syncx.Sleep(ctx, pause); pause = claimWatchRetryInterval {
 		err := l.kernel.WatchClaims(ctx, link, addrs, func(c lan.Claim) { l.onClaim(link, c) })
 		if err != nil && l.logLimit.Allow("claims "+link) {
-			l.log.Warn("cannot listen for others that say they have an address of ours; it is tried again", "link", link, "error", err)
+			l.log.Warn("failed to watch for address conflicts; retrying", "link", link, "error", err)
 		}
 	}
 }

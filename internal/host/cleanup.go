@@ -78,7 +78,7 @@ func RemoveStaleState(f *fence.Fence, k *kernel.Kernel, tag string, kept []core.
 		err = RemoveStaleInterfaces(k, tag)
 	}
 	if err != nil {
-		return removed, fmt.Errorf("%w; the fence stays shut for what is left", err)
+		return removed, fmt.Errorf("%w; the remaining addresses stay fenced", err)
 	}
 	return removed, f.Delete(guarded)
 }
@@ -146,9 +146,10 @@ func Teardown(f *fence.Fence, k *kernel.Kernel, tag string, doc fsm.Document, un
 // ManualVIPMessage returns a message about s, a manually added VIP. It explains that the BPF packet
 // filter stays in place to block that VIP, and how to resolve that.
 func ManualVIPMessage(s kernel.Found) string {
-	return fmt.Sprintf("%s stands on %s, put there by somebody else, and another node may have it: the fence stays, and keeps this host from "+
-		"answering for it. Remove it (ip address del %[1]s dev %[2]s, and from this host's own network settings), and run quorate release. "+
-		"If this host is to answer for it, and no node of the cluster: quorate release --unguard", s.Prefix, s.Link)
+	return fmt.Sprintf("%s is configured on %s outside quorate, and another node may hold it, so the fence stays "+
+		"attached and blocks it. Remove it (`ip address del %[1]s dev %[2]s`, and from the host's network "+
+		"configuration), then run `quorate release`. If this host, and not the cluster, should use the "+
+		"address, run `quorate release --unguard`", s.Prefix, s.Link)
 }
 
 // EndConnections ends the connections that would keep sending from one of the cluster's VIPs once

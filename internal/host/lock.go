@@ -25,11 +25,11 @@ func LockFence(cluster string) (unlock func(), err error) {
 	}
 	label := fmt.Sprintf("of cluster %q", cluster)
 	if cluster == "" {
-		label = "without a cluster's name"
+		label = "without a cluster name"
 	}
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return nil, fmt.Errorf("%w %s runs in this network namespace, and the addresses and the fence are its: "+
-			"stop that one first, or give this one another cluster or a network namespace of its own", ErrFenceLocked, label)
+		return nil, fmt.Errorf("%w %s is running in this network namespace and controls the VIPs and the fence: "+
+			"stop it first, or use a different cluster name or network namespace", ErrFenceLocked, label)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("lock the fence %s: %w", label, err)

@@ -82,7 +82,7 @@ func (o *OtherClusters) heldAddrs() map[netip.Addr]bool {
 	held := map[netip.Addr]bool{}
 	others, daemons, err := o.discover()
 	if err != nil {
-		o.log.Warn("cannot tell what other clusters have on this host", "error", err)
+		o.log.Warn("failed to read the addresses of other clusters on this host", "error", err)
 	}
 	for _, other := range others {
 		for a, until := range other.Entries {
@@ -113,7 +113,7 @@ type conflictCheckingFence struct {
 // on this host has any of them, it fails and writes nothing.
 func (s conflictCheckingFence) Set(addrs []netip.Addr, until election.Instant) error {
 	if a, ok := s.others.findConflict(addrs); ok {
-		return fmt.Errorf("the daemon of another cluster on this host has %s: take it out of the document of one of the two", a)
+		return fmt.Errorf("the daemon of another cluster on this host holds %s: remove it from the configuration of one of the clusters", a)
 	}
 	return s.Fence.Set(addrs, until)
 }
@@ -159,7 +159,7 @@ func (o *OtherClusters) refresh(vips []netip.Addr, own *fence.Fence) []netip.Add
 	}
 	if o.checkedAt == 0 || clock.Now().Sub(o.checkedAt) >= otherClustersInterval {
 		if err := o.resolveOverlaps(vips, own); err != nil {
-			o.log.Warn("cannot settle with other clusters on this host whose an address is; it is tried again", "error", err)
+			o.log.Warn("failed to coordinate addresses with other clusters on this host; retrying", "error", err)
 		}
 		o.checkedAt = clock.Now()
 	}
@@ -220,10 +220,10 @@ func (o *OtherClusters) resolveOverlaps(vips []netip.Addr, own *fence.Fence) err
 // DuplicateVIPMessage returns a message that explains how to fix a VIP that is also configured in
 // another cluster on this host.
 func DuplicateVIPMessage(a netip.Addr) string {
-	text := fmt.Sprintf("%s is in the document of this cluster and in that of another one whose daemon runs on this host. "+
-		"Both keep the other from answering for it, so that two hosts never do: take it out of one document", a)
+	text := fmt.Sprintf("%s is configured both in this cluster and in another whose daemon runs on this host. Each "+
+		"blocks the other from using it, so that two hosts never hold it: remove it from one cluster's configuration", a)
 	if fsm.OneLink(a) {
-		text += ". That counts on all links; one cluster can have it on several"
+		text += ". This applies to all links; a single cluster can use it on several"
 	}
 	return text
 }
@@ -255,7 +255,7 @@ func (o *OtherClusters) reclaimFromDeadDaemon(other fence.Other, vips []netip.Ad
 			return fmt.Errorf("lock the fence of another cluster: %w", err)
 		}
 		defer lock.Close()
-		o.log.Warn("a dead daemon of another cluster has left a fence on this host that guards addresses of this one; they are taken out of it", "tag", other.Tag)
+		o.log.Warn("removing this cluster's VIPs from a stale fence left by another cluster's daemon", "tag", other.Tag)
 		return removeFromFence(other.Tag, ours)
 	})
 }
@@ -318,7 +318,7 @@ func (o *OtherClusters) scanSockets() (n liveDaemons, err error) {
 	n = liveDaemons{map[string]bool{}, map[netip.Addr]bool{}}
 	f, err := os.Open("/proc/thread-self/net/unix")
 	if err != nil {
-		return n, fmt.Errorf("see which other daemons live: %w", err)
+		return n, fmt.Errorf("list the other running daemons: %w", err)
 	}
 	defer f.Close()
 	lines := bufio.NewScanner(f)
@@ -355,7 +355,7 @@ func (o *OtherClusters) publishMarkers(vips []netip.Addr, wanted map[netip.Addr]
 			}
 			s, err := net.ListenPacket("unixgram", vipMarkerPrefix+o.tag+"-"+a.String())
 			if err != nil {
-				return fmt.Errorf("tell another cluster's daemon that %s is in two documents: %w", a, err)
+				return fmt.Errorf("notify another cluster's daemon that %s is configured in both clusters: %w", a, err)
 			}
 			o.markerSockets[a] = s
 		}

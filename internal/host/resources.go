@@ -162,7 +162,7 @@ func (h Host) repair(v *kernel.View, g core.Desired, missing core.Resources, lif
 		addrs = g.Addrs
 	}
 	if lifetime <= 0 {
-		return errors.New("put back what is missing: the lease is over")
+		return errors.New("restore missing resources: the lease has expired")
 	}
 	if len(addrs) > 0 {
 		err := h.macs.addAddresses(addrs, func(at []vipctl.Address) error { return h.RenewAddresses(v, at, lifetime) })

@@ -18,29 +18,31 @@ func newFamily(name, help string, labels ...string) *prometheus.Desc {
 }
 
 var (
-	buildInfo = newFamily("build_info", "The version of the daemon; always 1.", "version")
-	up        = newFamily("up", "Whether the daemon's loop answers within a second.")
+	buildInfo = newFamily("build_info", "Version of the daemon; the value is always 1.", "version")
+	up        = newFamily("up", "Whether the daemon's event loop responds within one second.")
 
-	quorum           = newFamily("quorum", "Whether this node hears a majority of the voters.")
-	failureTolerance = newFamily("voters_may_fail", "How many voters may fail so that the rest can still name an owner; -1: they cannot now.")
-	ready            = newFamily("ready", "Whether this node's vote counts; rolling restarts wait for it.")
-	leaseLength      = newFamily("lease_seconds", "The configured length of a lease.")
-	revision         = newFamily("document_revision", "The revision of the document that this node has applied.")
-	problems         = newFamily("problems", "How many problems the status names of the node as a whole.")
-	findings         = newFamily("findings", "How many findings the status has of each kind.", "id", "grade")
-	memberAlive      = newFamily("member_alive", "Whether this node hears the other one.", "member")
-	refused          = newFamily("connections_refused_total", "Connections between nodes that were refused, by reason.", "reason")
-	certificate      = newFamily("certificate_end_timestamp_seconds", "When the certificate of this node's own tls.cert ends, in seconds since 1970.")
-	foreign          = newFamily("foreign_datagrams_total", "Datagrams that were not of this cluster, by reason.", "reason")
+	quorum           = newFamily("quorum", "Whether this node can reach a majority of the voters.")
+	failureTolerance = newFamily("voters_may_fail", "Number of voter failures that the cluster tolerates; -1 if it "+
+		"cannot assign owners now.")
+	ready       = newFamily("ready", "Whether this node's vote counts; rolling restarts wait for it.")
+	leaseLength = newFamily("lease_seconds", "Configured lease duration.")
+	revision    = newFamily("document_revision", "Revision of the cluster configuration that this node has applied.")
+	problems    = newFamily("problems", "Number of node-level problems in the status.")
+	findings    = newFamily("findings", "Number of findings in the status, by id and grade.", "id", "grade")
+	memberAlive = newFamily("member_alive", "Whether the member is reachable from this node.", "member")
+	refused     = newFamily("connections_refused_total", "Rejected connections between nodes, by reason.", "reason")
+	certificate = newFamily("certificate_end_timestamp_seconds", "Expiry time of this node's tls.cert, in "+
+		"seconds since the Unix epoch.")
+	foreign = newFamily("foreign_datagrams_total", "Received datagrams that do not belong to this cluster, by reason.", "reason")
 
 	raftLeader      = newFamily("raft_leader", "Whether this node is the Raft leader.")
-	raftTerm        = newFamily("raft_term", "The Raft term.")
-	raftLast        = newFamily("raft_last_index", "The index of the last entry of the log.")
-	raftCommitted   = newFamily("raft_commit_index", "The index of the last entry that is known to be committed.")
-	raftApplied     = newFamily("raft_applied_index", "The index of the last entry that was applied.")
-	raftLastContact = newFamily("raft_last_contact_seconds", "Since when the leader was not heard; 0 on the leader.")
-	raftWrites      = newFamily("raft_write_seconds", "How long it took to make Raft's entries and votes durable.")
-	raftCommits     = newFamily("raft_commit_seconds", "How long it took to commit what was proposed on this node as the leader.")
+	raftTerm        = newFamily("raft_term", "Current Raft term.")
+	raftLast        = newFamily("raft_last_index", "Index of the last Raft log entry.")
+	raftCommitted   = newFamily("raft_commit_index", "Index of the last Raft log entry known to be committed.")
+	raftApplied     = newFamily("raft_applied_index", "Index of the last applied Raft log entry.")
+	raftLastContact = newFamily("raft_last_contact_seconds", "Time since the last contact with the leader; 0 on the leader.")
+	raftWrites      = newFamily("raft_write_seconds", "Latency of writing Raft entries and votes to disk.")
+	raftCommits     = newFamily("raft_commit_seconds", "Latency of committing proposals while this node is the leader.")
 )
 
 // A writer emits the metrics of one scrape.

@@ -89,16 +89,17 @@ var durationBuckets = []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 
 func New(s Source) *Metrics {
 	m := &Metrics{
 		source: s, registry: prometheus.NewRegistry(), countedIndex: s.StartIndex, groups: map[string]*groupCounts{}, lastDrops: map[string]uint64{},
-		transitions: counterVec("vip_transitions_total", "How often the group began to be held by this node, or ceased to be, by reason.", "vip", "reason"),
-		claims:      counterVec("foreign_claims_total", "ARP and NA by which other hosts claimed an address of the group while it was held here.", "vip", "mac"),
+		transitions: counterVec("vip_transitions_total", "Number of times that this node took over or released the group, by reason.", "vip", "reason"),
+		claims: counterVec("foreign_claims_total", "ARP and NA packets in which other hosts claimed a VIP of "+
+			"the group while this node held it.", "vip", "mac"),
 		failover: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "quorate_failover_seconds",
-			Help:    "How long the phases of the changes of owner took that brought a group to this node.",
+			Help:    "Duration of each phase of the failovers to this node.",
 			Buckets: durationBuckets,
 		}, []string{"phase"}),
 		outage: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "quorate_failover_outage_seconds",
-			Help:    "For how long, at most, nobody held a group that came to this node.",
+			Help:    "Upper bound on the time that a group was down before this node took it over.",
 			Buckets: durationBuckets,
 		}),
 	}

@@ -86,20 +86,20 @@ func dial(ctx context.Context, network peerlink.Network, t witnesstoken.Token) (
 	conn, err := WithPreface(fsm.ClusterID{}, network).Dial(ctx, t.Addr)
 	rtt := time.Since(start)
 	if err != nil {
-		return nil, 0, fmt.Errorf("reach the witness at %s: %w", t.Addr, err)
+		return nil, 0, fmt.Errorf("connect to the witness at %s: %w", t.Addr, err)
 	}
 	// BareTLS can fail only when it is given a private key, and none is passed here.
 	tlsConfig, _ := peerlink.BareTLS(nil, func(key ed25519.PublicKey) error {
 		if !t.MatchesKey(key) {
-			return errors.New("who answers there is not the witness of this line: another one has its address, or it has a new key; " +
-				"copy the line that `quorate witness` prints there now into `witness:` on every node")
+			return errors.New("the server does not match the witness token: another witness uses the address, or " +
+				"the witness has a new key; copy the output of `quorate witness --token` into `witness:` on every node")
 		}
 		return nil
 	})
 	secure := tls.Client(conn, tlsConfig)
 	if err := secure.HandshakeContext(ctx); err != nil {
 		_ = conn.Close() // the handshake error is the one to report
-		return nil, 0, fmt.Errorf("speak with the witness at %s: %w", t.Addr, err)
+		return nil, 0, fmt.Errorf("handshake with the witness at %s: %w", t.Addr, err)
 	}
 	return secure, rtt, nil
 }
@@ -117,10 +117,10 @@ func Register(ctx context.Context, network peerlink.Network, t witnesstoken.Toke
 	req.Ticket = t.Ticket()
 	var resp RegisterResponse
 	if err := errors.Join(json.NewEncoder(conn).Encode(req), json.NewDecoder(io.LimitReader(conn, maxMessageSize)).Decode(&resp)); err != nil {
-		return resp, fmt.Errorf("speak with the witness at %s: %w", t.Addr, err)
+		return resp, fmt.Errorf("register with the witness at %s: %w", t.Addr, err)
 	}
 	if resp.Error != "" {
-		return resp, fmt.Errorf("the witness at %s refuses this cluster: %s", t.Addr, resp.Error)
+		return resp, fmt.Errorf("the witness at %s rejects this cluster: %s", t.Addr, resp.Error)
 	}
 	resp.RTT = rtt
 	return resp, nil
@@ -139,10 +139,10 @@ func ServeRegistration(conn net.Conn, key ed25519.PrivateKey, handle func(Regist
 	secure := tls.Server(conn, tlsConfig)
 	var req RegisterRequest
 	if err := json.NewDecoder(io.LimitReader(secure, maxMessageSize)).Decode(&req); err != nil {
-		return fmt.Errorf("understand a cluster that introduces itself: %w", err)
+		return fmt.Errorf("decode cluster registration: %w", err)
 	}
 	if err := json.NewEncoder(secure).Encode(handle(req)); err != nil {
-		return fmt.Errorf("answer a cluster that introduces itself: %w", err)
+		return fmt.Errorf("reply to cluster registration: %w", err)
 	}
 	return secure.CloseWrite()
 }

@@ -39,10 +39,10 @@ func appendPreface(b []byte, cluster fsm.ClusterID) []byte {
 func ReadPreface(r io.Reader) (cluster fsm.ClusterID, err error) {
 	var b [prefaceSize]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {
-		return cluster, fmt.Errorf("read for whom a connection is: %w", err)
+		return cluster, fmt.Errorf("read connection preface: %w", err)
 	}
 	if string(b[:4]) != prefaceMagic || b[4] != prefaceVersion {
-		return cluster, errors.New("what came is not for a witness")
+		return cluster, errors.New("the connection is not for a witness")
 	}
 	copy(cluster[:], b[8:])
 	return cluster, nil
@@ -81,7 +81,7 @@ func (n prefaceNetwork) Dial(ctx context.Context, to netip.AddrPort) (net.Conn, 
 		return nil, err
 	}
 	if _, err := conn.Write(appendPreface(nil, n.cluster)); err != nil {
-		return nil, errors.Join(fmt.Errorf("say for which cluster this is: %w", err), conn.Close())
+		return nil, errors.Join(fmt.Errorf("send connection preface: %w", err), conn.Close())
 	}
 	return conn, nil
 }

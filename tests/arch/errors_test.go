@@ -15,18 +15,18 @@ import (
 // core.ProblemChanged, which the core tells to both. Errors of the core are compared with the
 // status by coretest.ErrorsMissingFromStatus, in every test that steps a node.
 var told = map[string]string{
-	"internal/api/http.go: cannot start the HTTP server for metrics and status, retrying":                                             "WebServer.Problems",
-	"internal/daemon/host.go: the fence stays on this host: not every address could be removed":                                       "the process ends; quorate leftovers",
-	"internal/daemon/host.go: host.ManualVIPMessage(s)":                                                                               "the process ends; quorate leftovers",
-	"internal/daemon/reload.go: the configuration file has an error, and changes nothing":                                             "a problem until the file is read again",
-	"internal/daemon/reload.go: the configuration file cannot be taken over, and changes nothing":                                     "a problem until the file is read again",
-	"internal/host/otherclusters.go: p":                                                                                               "OtherClusters.Problems",
-	"internal/cluster/adapters.go: two nodes claim one identity: one of them is misconfigured or a copy":                              "Member.describeClashes",
-	"internal/cluster/supersede.go: this node's cluster stands back for another, and it cannot be read for which":                     "the state superseded",
-	"internal/cluster/membership.go: this node was removed from the cluster; stop it, and remove its data_dir if it is to join again": "the state removed",
-	"internal/witness/server/tenant.go: a cluster is not served: the witness begins anew there if it has to, when a host calls":       "quorate witness list",
-	"internal/witness/server/server.go: this witness may soon be no help to its clusters":                                             "quorate witness list, and quorate status on the hosts",
-	"internal/witness/server/tenant.go: the witness cannot deal with what a cluster says":                                             "quorate witness list",
+	"internal/api/http.go: cannot start the HTTP server for metrics and status, retrying":                                                  "WebServer.Problems",
+	"internal/daemon/host.go: leaving the fence attached: not all VIPs could be removed":                                                   "the process ends; quorate leftovers",
+	"internal/daemon/host.go: host.ManualVIPMessage(s)":                                                                                    "the process ends; quorate leftovers",
+	"internal/daemon/reload.go: reload failed: the configuration file is invalid; keeping the active configuration":                        "a problem until the file is read again",
+	"internal/daemon/reload.go: reload failed: cannot apply the configuration file; keeping the active configuration":                      "a problem until the file is read again",
+	"internal/host/otherclusters.go: p":                                                                                                    "OtherClusters.Problems",
+	"internal/cluster/adapters.go: two nodes have the same identity: one of them is misconfigured or cloned":                               "Member.describeClashes",
+	"internal/cluster/supersede.go: this node's cluster was superseded, but the record of the other cluster is unreadable":                 "the state superseded",
+	"internal/cluster/membership.go: this node was removed from the cluster; stop it, and delete its data_dir if it should rejoin":         "the state removed",
+	"internal/witness/server/tenant.go: stopped serving a cluster; service resumes when a host connects, with a new identity if necessary": "quorate witness list",
+	"internal/witness/server/server.go: this witness may soon be unable to vote":                                                           "quorate witness list, and quorate status on the hosts",
+	"internal/witness/server/tenant.go: panic while handling a cluster's request":                                                          "quorate witness list",
 }
 
 // TestErrorsAreInTheStatus fails for an error that is logged but not reported in the status.

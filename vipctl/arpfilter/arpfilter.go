@@ -73,7 +73,7 @@ func (f *Filter) Set(addrs []netip.Addr, devices []int) error {
 		return nil
 	}
 	if err := f.replaceTable(want); err != nil {
-		return errors.Join(fmt.Errorf("write table arp %s of nftables: %w", f.table.Name, err), f.Remove())
+		return errors.Join(fmt.Errorf("write nftables table arp %s: %w", f.table.Name, err), f.Remove())
 	}
 	return nil
 }
@@ -94,7 +94,7 @@ func (f *Filter) Remove() error {
 	c := &nftables.Conn{}
 	c.DelTable(f.table)
 	if err := c.Flush(); err != nil && !errors.Is(err, unix.ENOENT) && !isUnavailable(err) {
-		return fmt.Errorf("remove table arp %s of nftables: %w", f.table.Name, err)
+		return fmt.Errorf("delete nftables table arp %s: %w", f.table.Name, err)
 	}
 	f.removed = true
 	return nil

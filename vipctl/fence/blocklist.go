@@ -50,7 +50,7 @@ func (f *Fence) Guard(addrs []netip.Addr) error {
 			continue
 		}
 		if err := f.maps[blocklistMap].Delete(a.As16()); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
-			errs = append(errs, fmt.Errorf("guard %s no more: %w", a, err))
+			errs = append(errs, fmt.Errorf("remove %s from the blocklist: %w", a, err))
 		}
 	}
 	return errors.Join(errs...)
@@ -73,7 +73,7 @@ const (
 func (f *Fence) Serve(addrs []netip.Addr) error {
 	have, err := readMap[uint32](f.maps[blocklistMap])
 	if err != nil {
-		return fmt.Errorf("read which addresses are guarded: %w", err)
+		return fmt.Errorf("read the blocklist: %w", err)
 	}
 	changed := map[uint32][]addrKey{}
 	for a, value := range have {
@@ -87,7 +87,7 @@ func (f *Fence) Serve(addrs []netip.Addr) error {
 	}
 	for value, keys := range changed {
 		if done, err := batchUpdate(f.maps[blocklistMap], keys, value); err != nil {
-			return fmt.Errorf("have this host serve as %s, or not any more: %w", netip.AddrFrom16(keys[done]).Unmap(), err)
+			return fmt.Errorf("update the blocklist exemption for %s: %w", netip.AddrFrom16(keys[done]).Unmap(), err)
 		}
 	}
 	return nil
@@ -96,7 +96,7 @@ func (f *Fence) Serve(addrs []netip.Addr) error {
 func (f *Fence) addToBlocklist(keys []addrKey) error {
 	done, err := batchUpdate(f.maps[blocklistMap], keys, ownerUnknown)
 	if err != nil {
-		return fmt.Errorf("guard %s, which is not leased here: %w", netip.AddrFrom16(keys[done]).Unmap(), err)
+		return fmt.Errorf("add %s to the blocklist: %w", netip.AddrFrom16(keys[done]).Unmap(), err)
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func (f *Fence) addToBlocklist(keys []addrKey) error {
 func (f *Fence) Guarded() ([]netip.Addr, error) {
 	guarded, err := readMap[uint32](f.maps[blocklistMap])
 	if err != nil {
-		return nil, fmt.Errorf("read which addresses are guarded: %w", err)
+		return nil, fmt.Errorf("read the blocklist: %w", err)
 	}
 	return slices.SortedFunc(maps.Keys(guarded), netip.Addr.Compare), nil
 }
@@ -147,7 +147,7 @@ func (f *Fence) addVirtualMACOutlet(index int, mac net.HardwareAddr) error {
 		return nil
 	}
 	if err := f.maps[outletsMap].Put(uint32(index), outletValue{MAC: [6]byte(mac)}); err != nil {
-		return fmt.Errorf("tell the fence of the device of %s: %w", mac, err)
+		return fmt.Errorf("register the interface of %s with the fence: %w", mac, err)
 	}
 	return nil
 }
@@ -195,7 +195,7 @@ func (f *Fence) Outlets() (func(device int) bool, error) {
 func (f *Fence) readOutlets() (map[uint32]outletValue, error) {
 	have, err := readSmallMap[uint32, outletValue](f.maps[outletsMap])
 	if err != nil {
-		return nil, fmt.Errorf("read which devices are guarded: %w", err)
+		return nil, fmt.Errorf("read the fence's egress interfaces: %w", err)
 	}
 	return have, nil
 }

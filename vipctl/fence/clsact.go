@@ -98,8 +98,8 @@ func (c clsact) attach(d device, dir direction, prog *ebpf.Program, name string)
 		Fd: prog.FD(), Name: name, DirectAction: true,
 	})
 	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EEXIST) {
-		return fmt.Errorf("preference %d may be taken by a filter of another kind (see tc filter show dev %s %s); "+
-			"move that one to a higher preference: %w", filterPref, d.name, dir, err)
+		return fmt.Errorf("preference %d may be used by another type of filter (see `tc filter show dev %s %s`); "+
+			"move that filter to a higher preference: %w", filterPref, d.name, dir, err)
 	}
 	return err
 }
@@ -107,9 +107,10 @@ func (c clsact) attach(d device, dir direction, prog *ebpf.Program, name string)
 // ingressQdiscError returns an error explaining that the ingress qdisc on d prevents attaching the
 // fence, and how to fix that.
 func ingressQdiscError(d device) error {
-	return fmt.Errorf("cover %s: it has the queueing discipline ingress, which has no outgoing side and leaves no room for clsact, which has both; "+
-		"so this host could go on speaking there as an address that another has, and holds nothing. Where ingress is set up write clsact instead, "+
-		"and in its filters `ingress` instead of `parent ffff:`, and run `tc qdisc del dev %[1]s ingress` now. From Linux 6.6 on there is room for both", d.name)
+	return fmt.Errorf("attach the fence to %s: its ingress queueing discipline has no egress hook and conflicts "+
+		"with clsact, so this node cannot hold VIPs. Replace ingress with clsact wherever it is configured "+
+		"(in its filters, use `ingress` instead of `parent ffff:`), and run `tc qdisc del dev %[1]s ingress` "+
+		"now. Linux 6.6 and later support both together", d.name)
 }
 
 func clsactQdisc(d device) *netlink.GenericQdisc {

@@ -30,7 +30,7 @@ func (f *Fence) findExisting(devices []device) (*existingFence, error) {
 		for _, dir := range directions {
 			if err := f.findExistingOn(d, dir, existing); err != nil {
 				existing.close()
-				return nil, fmt.Errorf("look at the fence on %s: %w", d.name, err)
+				return nil, fmt.Errorf("inspect the fence on %s: %w", d.name, err)
 			}
 		}
 	}

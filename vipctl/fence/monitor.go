@@ -44,7 +44,7 @@ func (f *Fence) Keep(ctx context.Context, interval time.Duration, notify func(Ne
 		groups = append(groups, unix.RTNLGRP_TC, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR)
 	}
 	if err := (rtnetlink.Follower{In: f.ns.Do, Groups: groups, Look: mon.resync, Every: interval, Hear: mon.handleMessage}).Run(ctx); err != nil {
-		return fmt.Errorf("keep the fence on every device: %w", err)
+		return fmt.Errorf("keep the fence attached to every interface: %w", err)
 	}
 	return nil
 }
@@ -96,7 +96,7 @@ func (mon *monitor) handleMessage(m syscall.NetlinkMessage) error {
 		}
 		l, err := netlink.LinkDeserialize(nil, m.Data)
 		if err != nil {
-			return fmt.Errorf("read the news of a device: %w", err)
+			return fmt.Errorf("parse link notification: %w", err)
 		}
 		if m.Header.Type == unix.RTM_DELLINK {
 			mon.notifyIfChanged(News{}, mon.forget(l.Attrs().Index))

@@ -339,7 +339,7 @@ func TestIngress(t *testing.T) {
 	}
 	holder.AddAddr(t, "eth0", "192.0.2.3/24") // a LAN
 	holder.Run(t, func() error {
-		if kind, err := examine(Clsact); kind != Clsact || err == nil || !strings.Contains(err.Error(), "cover eth0") {
+		if kind, err := examine(Clsact); kind != Clsact || err == nil || !strings.Contains(err.Error(), "attach the fence to eth0") {
 			t.Errorf("examined: %v, %v", kind, err)
 		}
 		if kind, err := examine(TCX); hasTCX() && (kind != TCX || err != nil) {
@@ -355,7 +355,7 @@ func TestIngress(t *testing.T) {
 	f = open(t, holder, Clsact) // a later life takes over what there is of it
 	k := keep(t, f, seldom)
 	nstest.Eventually(t, "the error is said", func() bool { return k.problem() != nil })
-	for _, want := range []string{"cover eth0", "tc qdisc del dev eth0 ingress", "clsact"} {
+	for _, want := range []string{"attach the fence to eth0", "tc qdisc del dev eth0 ingress", "clsact"} {
 		if got := k.problem().Error(); !strings.Contains(got, want) {
 			t.Errorf("%q does not say %q", got, want)
 		}

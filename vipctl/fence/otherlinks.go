@@ -32,7 +32,7 @@ const helloTimeout = uint64(10 * time.Second)
 func (f *Fence) SetElsewhere(places map[vipctl.Place]bool) error {
 	have, err := readSmallMap[placeKey, helloTimes](f.maps[otherLinksMap])
 	if err != nil {
-		return fmt.Errorf("read which devices lead to other links: %w", err)
+		return fmt.Errorf("read the fence's link-local exemptions: %w", err)
 	}
 	wanted := make(map[placeKey]helloTimes, len(places))
 	for p, hostOnly := range places {

@@ -23,7 +23,7 @@ func newAttacher(want Kind) (attacher, error) {
 	case want == 0 && (errors.Is(err, unix.EINVAL) || errors.Is(err, ebpf.ErrNotSupported)):
 		return clsact{}, nil // before Linux 6.6
 	default:
-		return nil, unavailableError("the kernel must allow BPF programs on devices", err)
+		return nil, unavailableError("the kernel must allow attaching BPF programs to interfaces", err)
 	}
 }
 

@@ -14,10 +14,9 @@ import (
 var ErrUnavailable = errors.New("the BPF fence is not available")
 
 func unavailableError(requirement string, cause error) error {
-	return fmt.Errorf("%w: %s: %w. `fence: lifetime` in the configuration does without it, and loses: "+
-		"addresses go by the kernel's clock of whole seconds, not exactly at the end of the lease; a process "+
-		"that was frozen can re-arm that clock late, so two hosts may answer for a while; and the lease must "+
-		"be at least 3s", ErrUnavailable, requirement, cause)
+	return fmt.Errorf("%w: %s: %w. Setting `fence: lifetime` works without BPF, but is weaker: addresses expire in "+
+		"whole seconds instead of exactly with the lease; a frozen process can renew them late, so two hosts "+
+		"may briefly hold a VIP; and the lease must be at least 3s", ErrUnavailable, requirement, cause)
 }
 
 // requiredCaps lists the capabilities that the fence needs. Opening programs and maps by ID, which
@@ -27,8 +26,8 @@ var requiredCaps = []struct {
 	bit  uint
 	name string
 }{
-	{unix.CAP_SYS_ADMIN, "CAP_SYS_ADMIN (to find the fence of an earlier life)"},
-	{unix.CAP_NET_ADMIN, "CAP_NET_ADMIN (to attach to devices)"},
+	{unix.CAP_SYS_ADMIN, "CAP_SYS_ADMIN (to find the fence of a previous run)"},
+	{unix.CAP_NET_ADMIN, "CAP_NET_ADMIN (to attach to interfaces)"},
 }
 
 func checkCapabilities() error {
@@ -46,7 +45,7 @@ func checkCapabilities() error {
 	if missing == nil {
 		return nil
 	}
-	return fmt.Errorf("%w: this process lacks %s: run it as root, or as the systemd unit of quorate does",
+	return fmt.Errorf("%w: this process lacks %s: run it as root, or with the capabilities of quorate's systemd unit",
 		ErrUnavailable, strings.Join(missing, " and "))
 }
 
@@ -63,8 +62,8 @@ func explainSELinux(err error, label string) error {
 	if !errors.Is(err, os.ErrPermission) || len(parts) < 3 || !strings.HasPrefix(parts[2], "container") {
 		return err
 	}
-	return fmt.Errorf("SELinux lets no container of type %s use BPF: run it with `docker run --security-opt label=disable`, "+
-		"in Kubernetes with `seLinuxOptions: {type: spc_t}`: %w", parts[2], err)
+	return fmt.Errorf("SELinux does not allow containers of type %s to use BPF: with Docker use `docker run "+
+		"--security-opt label=disable`, in Kubernetes `seLinuxOptions: {type: spc_t}`: %w", parts[2], err)
 }
 
 const offsetsFile = "/proc/self/timens_offsets"
@@ -93,8 +92,8 @@ func checkOffsets(text string) error {
 			continue
 		}
 		if f[1] != "0" || f[2] != "0" {
-			return fmt.Errorf("%s: boottime is shifted by %s s %s ns: the fence compares with the host's clock, "+
-				"so every lease would end at the wrong time; start the daemon outside that time namespace",
+			return fmt.Errorf("%s: boottime is offset by %s s %s ns: the fence uses the host's clock, so every "+
+				"lease would expire at the wrong time; start the daemon outside that time namespace",
 				offsetsFile, f[1], f[2])
 		}
 	}

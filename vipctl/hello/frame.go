@@ -85,11 +85,11 @@ func Head(cluster Tag) (first, mask, second uint32) {
 func Parse(b []byte) (h Hello, err error) {
 	switch {
 	case len(b) < headerLen:
-		return h, fmt.Errorf("%w: %d bytes, want %d at least", ErrMalformed, len(b), headerLen)
+		return h, fmt.Errorf("%w: %d bytes, want at least %d", ErrMalformed, len(b), headerLen)
 	case string(b[:2]) != magic || b[2] != version:
 		return h, fmt.Errorf("%w: it begins with %x, want %x%02x", ErrMalformed, b[:3], magic, version)
 	case b[3] > MaxHears || len(b) < headerLen+int(b[3])*tagLen:
-		return h, fmt.Errorf("%w: %d nodes in %d bytes, want %d nodes at most", ErrMalformed, b[3], len(b), MaxHears)
+		return h, fmt.Errorf("%w: %d nodes in %d bytes, the maximum is %d nodes", ErrMalformed, b[3], len(b), MaxHears)
 	}
 	h.Cluster, h.From = Tag(binary.BigEndian.Uint32(b[4:])), Tag(binary.BigEndian.Uint32(b[8:]))
 	for i := range int(b[3]) {

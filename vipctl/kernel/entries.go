@@ -28,7 +28,7 @@ func deleteEntries[E routeOrRule](k *Kernel, entries []E) error {
 		// The entry may have been removed along with its interface or source address.
 		gone := errors.Is(err, unix.ESRCH) || errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENODEV)
 		if err != nil && !gone {
-			errs = append(errs, fmt.Errorf("take out the %s: %w", e, err))
+			errs = append(errs, fmt.Errorf("delete the %s: %w", e, err))
 		}
 	}
 	return joinErrors(errs)
@@ -46,7 +46,7 @@ func deleteUntilGone[E routeOrRule](k *Kernel, find func() ([]E, error)) error {
 			return err
 		}
 		if attempt == maxAttempts {
-			return fmt.Errorf("take out the %s: it came back each of %d times", found[0], maxAttempts)
+			return fmt.Errorf("delete the %s: it reappeared %d times", found[0], maxAttempts)
 		}
 		if err := deleteEntries(k, found); err != nil {
 			return err

@@ -49,7 +49,7 @@ const sendTimeout = 20 * time.Millisecond
 // and the error wraps ENOBUFS.
 func (f Frames) Send(frames [][]byte) error {
 	if err := f.SetWriteDeadline(time.Now().Add(sendTimeout)); err != nil {
-		return fmt.Errorf("set the time for sending: %w", err)
+		return fmt.Errorf("set write deadline: %w", err)
 	}
 	raw, err := f.SyscallConn()
 	if err != nil {
@@ -87,13 +87,13 @@ func (f Frames) Send(frames [][]byte) error {
 		// scheduled in time. Retry with a new deadline.
 		return f.Send(frames)
 	case errors.Is(waitErr, os.ErrDeadlineExceeded):
-		return fmt.Errorf("send: the device has taken nothing for %s: %w", sendTimeout, waitErr)
+		return fmt.Errorf("send: the interface has accepted no frame for %s: %w", sendTimeout, waitErr)
 	case waitErr != nil:
 		return fmt.Errorf("send: %w", waitErr)
 	}
 	if dropped > 0 {
-		return fmt.Errorf("send: %d frames dropped on the way out, by the fence if the address is in it "+
-			"and past its deadline, else by a full queue: %w", dropped, unix.ENOBUFS)
+		return fmt.Errorf("send: %d frames dropped on egress, by the fence if the address's lease has expired, "+
+			"otherwise by a full queue: %w", dropped, unix.ENOBUFS)
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func (f Frames) Stamp() error {
 	}
 	var optErr error
 	err = raw.Control(func(fd uintptr) { optErr = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_TIMESTAMPNS, 1) })
-	return errors.Join(err, os.NewSyscallError("have frames stamped", optErr))
+	return errors.Join(err, os.NewSyscallError("enable frame timestamps", optErr))
 }
 
 // Hear receives frames and calls handle for each one with its arrival time. The frame is valid only

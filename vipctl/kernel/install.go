@@ -129,21 +129,21 @@ func (p *addPlan) explainError(a vipctl.Address, err error) error {
 	case errors.Is(err, unix.ENODEV):
 		err = fmt.Errorf("%w: %w", ErrNoLink, err)
 	case errors.Is(err, unix.EEXIST):
-		err = fmt.Errorf("another program has put it there meanwhile: %w", err)
+		err = fmt.Errorf("another program added it concurrently: %w", err)
 	case errors.Is(err, unix.EINVAL) && p.hasScopeConflict(a):
-		err = fmt.Errorf("on one device all IPv4 addresses of one network have one scope, and those that are there have another than %s; "+
-			"give it a length of 32, or their scope: %w", cmp.Or(a.Spec.Scope, fsm.ScopeGlobal), err)
+		err = fmt.Errorf("all IPv4 addresses of one subnet on an interface must have the same scope, and that of "+
+			"the existing ones is not %s; use prefix length 32, or their scope: %w", cmp.Or(a.Spec.Scope, fsm.ScopeGlobal), err)
 	case errors.Is(err, unix.EACCES) && a.Prefix.Addr().Is6():
-		err = fmt.Errorf("IPv6 is switched off there; set sysctl net.ipv6.conf.%s.disable_ipv6=0, %s: %w", a.Link, splitGroupHint, err)
+		err = fmt.Errorf("IPv6 is disabled on the interface; set sysctl net.ipv6.conf.%s.disable_ipv6=0, %s: %w", a.Link, splitGroupHint, err)
 	case errors.Is(err, unix.EOPNOTSUPP) && a.Prefix.Addr().Is6():
-		err = fmt.Errorf("this kernel has no IPv6; have one that has, %s: %w", splitGroupHint, err)
+		err = fmt.Errorf("this kernel has no IPv6 support; use one that does, %s: %w", splitGroupHint, err)
 	}
 	return fmt.Errorf("add %s to %s: %w", a.Prefix, a.Link, err)
 }
 
 // splitGroupHint is appended to the error for adding an IPv6 address on a host without IPv6. It
 // suggests a separate group because a host holds either all addresses of a group or none.
-const splitGroupHint = "or give the IPv6 addresses a group of their own, so that IPv4 at least is served"
+const splitGroupHint = "or move the IPv6 addresses to a separate group so that IPv4 is still served"
 
 // hasScopeConflict reports whether another IPv4 address in the same network on the interface has a
 // different scope. The kernel rejects that, but only newer versions give the reason.
@@ -172,7 +172,7 @@ func (k *Kernel) rollBack(p *addPlan, results []error) error {
 		for _, a := range addrs {
 			k.recordAdded(p.v, a)
 		}
-		return fmt.Errorf("and what was added could not be taken off again: %w", err)
+		return fmt.Errorf("rolling back the added addresses also failed: %w", err)
 	}
 	return nil
 }
@@ -253,15 +253,16 @@ func (k *Kernel) enablePromoteSecondaries(link string) error {
 	for _, scope := range []string{"all", link} {
 		value, err := k.Setting("ipv4", scope, name)
 		if err != nil {
-			return fmt.Errorf("see whether other addresses of %s would go with ours: %w", link, err)
+			return fmt.Errorf("check promote_secondaries of %s: %w", link, err)
 		}
 		if value != "0" {
 			return nil
 		}
 	}
 	if err := k.Set("ipv4", link, name, "1"); err != nil {
-		return fmt.Errorf("when one of ours goes, the kernel would remove later addresses of the same network from %s with it; "+
-			"write net.ipv4.conf.all.%s=1 into /etc/sysctl.d/90-quorate.conf, of the host itself if this is a container, and run `sysctl --system` there: %w",
+		return fmt.Errorf("removing a VIP would make the kernel also remove the secondary addresses of its subnet "+
+			"from %s; add net.ipv4.conf.all.%s=1 to /etc/sysctl.d/90-quorate.conf (on the host, if this is a "+
+			"container), and run `sysctl --system` there: %w",
 			link, name, err)
 	}
 	return nil
@@ -291,7 +292,7 @@ func (k *Kernel) RemoveAddresses(addrs []vipctl.Address) error {
 		}
 		if len(ours) == 0 || attempt == maxAttempts {
 			for _, a := range ours {
-				errs = append(errs, fmt.Errorf("remove %s: it came back each of %d times; another program puts it there", a.prefix, maxAttempts))
+				errs = append(errs, fmt.Errorf("remove %s: it reappeared %d times; another program keeps adding it", a.prefix, maxAttempts))
 			}
 			return joinErrors(errs)
 		}

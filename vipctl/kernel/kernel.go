@@ -29,7 +29,7 @@ import (
 )
 
 // ErrNoLink means that no interface has the given name. One may appear later.
-var ErrNoLink = errors.New("no such device")
+var ErrNoLink = errors.New("no such interface")
 
 // A Kernel operates on one network namespace. It is safe for concurrent use.
 type Kernel struct {
@@ -76,7 +76,7 @@ func Open() (*Kernel, error) {
 		return nil, errors.Join(fmt.Errorf("open netlink: %w", err), ns.Close())
 	}
 	if err := k.nl.SetSocketTimeout(rtnetlink.AnswerTime); err != nil {
-		return nil, errors.Join(fmt.Errorf("set netlink's timeout: %w", err), k.Close())
+		return nil, errors.Join(fmt.Errorf("set netlink timeout: %w", err), k.Close())
 	}
 	return k, nil
 }
@@ -171,10 +171,10 @@ func (k *Kernel) Link(name string) (LinkInfo, error) {
 func (k *Kernel) Device(name string) (netlink.Link, error) {
 	l, err := k.nl.LinkByName(name)
 	if errors.As(err, &netlink.LinkNotFoundError{}) || errors.Is(err, unix.ENODEV) {
-		return nil, fmt.Errorf("device %s: %w", name, ErrNoLink)
+		return nil, fmt.Errorf("interface %s: %w", name, ErrNoLink)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("look up device %s: %w", name, err)
+		return nil, fmt.Errorf("look up interface %s: %w", name, err)
 	}
 	return l, nil
 }

@@ -70,7 +70,8 @@ func (v *View) LinkFor(addr netip.Addr, current string) (string, error) {
 		return names[0], nil
 	case 0:
 		if addr.Is6() && k.isIPv6Disabled() {
-			return "", fmt.Errorf("no device's network contains %s, because IPv6 is switched off on this host; set sysctl net.ipv6.conf.all.disable_ipv6=0, %s",
+			return "", fmt.Errorf("no interface's subnet contains %s, because IPv6 is disabled on this host; set "+
+				"sysctl net.ipv6.conf.all.disable_ipv6=0, %s",
 				addr, splitGroupHint)
 		}
 		for index, p := range v.hostAddrsByLink {
@@ -78,10 +79,10 @@ func (v *View) LinkFor(addr netip.Addr, current string) (string, error) {
 				networks = append(networks, fmt.Sprintf("%s on %s", p.Masked(), l.Name))
 			}
 		}
-		return "", fmt.Errorf("no device's network contains %s (there are: %s); say which device with `interface:`",
+		return "", fmt.Errorf("no interface's subnet contains %s (subnets: %s); specify the interface with `interface:`",
 			addr, strings.Join(networks, ", "))
 	default:
-		return "", fmt.Errorf("%s lies in the network of %s; say which with `interface:`",
+		return "", fmt.Errorf("%s is in the subnet of %s; choose one with `interface:`",
 			addr, strings.Join(names, " and of "))
 	}
 }

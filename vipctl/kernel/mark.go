@@ -30,7 +30,7 @@ func (k *Kernel) supportsMarks(all []address) bool {
 func Release() string {
 	var u unix.Utsname
 	if unix.Uname(&u) != nil {
-		return "of an unknown release" // uname(2) fails only for a bad pointer
+		return "(unknown release)" // uname(2) fails only for a bad pointer
 	}
 	return unix.ByteSliceToString(u.Release[:])
 }

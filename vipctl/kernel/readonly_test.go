@@ -49,7 +49,7 @@ func TestReadOnlySettings(t *testing.T) {
 	remount(unix.MS_RDONLY)
 	vip := netip.MustParsePrefix("192.0.2.200/24")
 	err := k.AddAddresses([]vipctl.Address{{Link: "eth0", Prefix: vip}}, time.Minute)
-	if !errors.Is(err, unix.EROFS) || !strings.Contains(err.Error(), "write net.ipv4.conf.all.promote_secondaries=1 into /etc/sysctl.d/90-quorate.conf, of the host itself") {
+	if !errors.Is(err, unix.EROFS) || !strings.Contains(err.Error(), "add net.ipv4.conf.all.promote_secondaries=1 to /etc/sysctl.d/90-quorate.conf (on the host") {
 		t.Errorf("the error is %v", err)
 	}
 	if find(t, k, vip) != nil {

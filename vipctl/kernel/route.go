@@ -152,7 +152,7 @@ func (v *View) routeLinkIndex(r fsm.Route, addrs []vipctl.Address) (int, error) 
 		return indices[0], nil
 	case 0:
 	default:
-		return 0, fmt.Errorf("%s lies in the network of several devices; say which with `interface:`", r.Via)
+		return 0, fmt.Errorf("%s is in the subnet of several interfaces; choose one with `interface:`", r.Via)
 	}
 	bits, link := -1, ""
 	for _, a := range addrs {
@@ -161,7 +161,7 @@ func (v *View) routeLinkIndex(r fsm.Route, addrs []vipctl.Address) (int, error) 
 		}
 	}
 	if link == "" {
-		return 0, fmt.Errorf("no device's network contains the next hop %s; say which device with `interface:`", r.Via)
+		return 0, fmt.Errorf("no interface's subnet contains the next hop %s; specify the interface with `interface:`", r.Via)
 	}
 	return v.k.linkIndex(link)
 }
@@ -224,16 +224,17 @@ func routeError(r fsm.Route, err error) error {
 	switch {
 	case errors.Is(err, unix.EEXIST):
 		key := newRouteKey(r)
-		hint = fmt.Sprintf("the host has a route to %s with metric %d in table %d already, which is not replaced; "+
-			"remove that one, or give this one another metric: ", key.to, key.metric, key.table)
+		hint = fmt.Sprintf("the host already has a route to %s with metric %d in table %d, which quorate does not "+
+			"replace; remove it, or use a different metric: ", key.to, key.metric, key.table)
 	case errors.Is(err, unix.ENETUNREACH), errors.Is(err, unix.EHOSTUNREACH):
-		hint = fmt.Sprintf("no network of the device contains the next hop %s; if it is there all the same, say `onlink: true`: ", r.Via)
+		hint = fmt.Sprintf("no subnet of the interface contains the next hop %s; if it is directly reachable "+
+			"anyway, set `onlink: true`: ", r.Via)
 	case errors.Is(err, unix.EINVAL) && (strings.Contains(err.Error(), "source") || strings.Contains(err.Error(), "prefsrc")):
-		hint = fmt.Sprintf("the source %s is no address of this host: ", r.Source)
+		hint = fmt.Sprintf("the source %s is not an address of this host: ", r.Source)
 	case errors.Is(err, unix.ENETDOWN):
-		hint = "the device is down: "
+		hint = "the interface is down: "
 	}
-	return fmt.Errorf("put the route to %s: %s%w", r, hint, err)
+	return fmt.Errorf("add the route to %s: %s%w", r, hint, err)
 }
 
 // TakeRoutes removes routes in reverse order. It returns nil only after a new dump confirms that

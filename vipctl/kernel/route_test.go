@@ -63,7 +63,7 @@ func TestRoutes(t *testing.T) {
 	}
 	// The address first: without it there is no such source.
 	err := k.PutRoutes(routes, at)
-	if err == nil || !strings.Contains(err.Error(), "no address of this host") {
+	if err == nil || !strings.Contains(err.Error(), "not an address of this host") {
 		t.Errorf("a source that is not there: %v", err)
 	}
 	put(t, k, at...)
@@ -134,7 +134,7 @@ func TestForeignRoute(t *testing.T) {
 		ours := foreign
 		ours.Via = foreign.Via.Next()
 		err := k.PutRoutes([]fsm.Route{{To: pfx("10.1.0.0/16"), Via: ip("192.0.2.254")}, ours}, nil)
-		if err == nil || !strings.Contains(err.Error(), "another metric") || !errors.Is(err, unix.EEXIST) {
+		if err == nil || !strings.Contains(err.Error(), "a different metric") || !errors.Is(err, unix.EEXIST) {
 			t.Errorf("%v: %v", foreign.To, err)
 		}
 		if err := k.TakeRoutes([]fsm.Route{ours, foreign}); err != nil {
@@ -214,7 +214,7 @@ func TestRules(t *testing.T) {
 		r.Src, r.Table, r.Priority = netlinkAddr(rules[0].From).IPNet, 100, 100
 		return netlink.RuleAdd(r)
 	})
-	if err := k.PutRules(rules); err != nil && !strings.Contains(err.Error(), "another priority") { // before the kernel did so
+	if err := k.PutRules(rules); err != nil && !strings.Contains(err.Error(), "a different priority") { // before the kernel did so
 		t.Errorf("beside the host's rule: %v", err)
 	}
 	if _, got := marked(t, k); len(got) != 5 {

@@ -132,7 +132,7 @@ func (k *Kernel) PutRules(rules []fsm.Rule) error {
 	var added []rule
 	for _, r := range rules {
 		if r.Table == 0 { // given table 0, the kernel would pick an arbitrary empty table
-			return errors.Join(fmt.Errorf("put the %s: it has no table", kernelRules(r)[0]), deleteEntries(k, added))
+			return errors.Join(fmt.Errorf("add the %s: it has no table", kernelRules(r)[0]), deleteEntries(k, added))
 		}
 		for _, want := range v.missingRules(r) {
 			err := k.nl.RuleAdd(want.toNetlink())
@@ -154,10 +154,10 @@ func (k *Kernel) PutRules(rules []fsm.Rule) error {
 
 func ruleError(r rule, err error) error {
 	if errors.Is(err, unix.EEXIST) {
-		return fmt.Errorf("put the %s: the host has the same rule already, which is not taken over; "+
-			"remove that one, or give this one another priority: %w", r, err)
+		return fmt.Errorf("add the %s: the host already has the same rule, which quorate does not adopt; remove it, "+
+			"or use a different priority: %w", r, err)
 	}
-	return fmt.Errorf("put the %s: %w", r, err)
+	return fmt.Errorf("add the %s: %w", r, err)
 }
 
 // TakeRules removes rules in reverse order. It returns nil only after a new dump confirms that all

@@ -15,7 +15,7 @@ func sysctlPath(version, device, name string) string {
 func readSetting(file string) (string, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return "", fmt.Errorf("read setting: %w", err)
+		return "", fmt.Errorf("read sysctl: %w", err)
 	}
 	return strings.TrimSpace(string(text)), nil
 }

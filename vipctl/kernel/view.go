@@ -227,9 +227,9 @@ func (k *Kernel) linkIndex(link string) (int, error) {
 	index, err := k.conn.Index(link)
 	switch {
 	case errors.Is(err, unix.ENODEV):
-		return 0, fmt.Errorf("device %q: %w", link, ErrNoLink)
+		return 0, fmt.Errorf("interface %q: %w", link, ErrNoLink)
 	case err != nil:
-		return 0, fmt.Errorf("look up device %s: %w", link, err)
+		return 0, fmt.Errorf("look up interface %s: %w", link, err)
 	}
 	return index, nil
 }

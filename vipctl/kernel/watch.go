@@ -133,7 +133,7 @@ func (w *watcher) handleLinkMessage(m syscall.NetlinkMessage) error {
 	}
 	l, err := netlink.LinkDeserialize(nil, m.Data)
 	if err != nil {
-		return fmt.Errorf("read the news of a device: %w", err)
+		return fmt.Errorf("parse link notification: %w", err)
 	}
 	c := newLinkChange(InfoOf(l.Attrs()))
 	if m.Header.Type == unix.RTM_DELLINK {

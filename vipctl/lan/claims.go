@@ -44,7 +44,7 @@ type Claim struct {
 func (lans LANs) WatchClaims(ctx context.Context, link string, addrs []netip.Addr, onClaim func(Claim)) error {
 	l, err := lans.kernel.Link(link)
 	if err != nil {
-		return fmt.Errorf("watch for other owners: %w", err)
+		return fmt.Errorf("watch for address conflicts: %w", err)
 	}
 	if !l.HasNeighbours() {
 		<-ctx.Done()
@@ -60,7 +60,7 @@ func (lans LANs) WatchClaims(ctx context.Context, link string, addrs []netip.Add
 		g.Go(func() error { return lans.readClaims(groupCtx, conn, slicesx.Set(p.addrs), onClaim) })
 	}
 	if err := g.Wait(); err != nil && ctx.Err() == nil {
-		return fmt.Errorf("watch %s for other owners: %w", link, err)
+		return fmt.Errorf("watch %s for address conflicts: %w", link, err)
 	}
 	return nil
 }

@@ -44,14 +44,14 @@ const ethernetHeaderLen = 14
 func (lans LANs) Greeter(link string, cluster hello.Tag) (*Greeter, error) {
 	l, err := lans.kernel.Link(link)
 	if err != nil {
-		return nil, fmt.Errorf("say hello: %w", err)
+		return nil, fmt.Errorf("open hello socket: %w", err)
 	}
 	if !l.HasNeighbours() {
-		return nil, fmt.Errorf("say hello on %s, which has no neighbours: %w", link, errors.ErrUnsupported)
+		return nil, fmt.Errorf("open hello socket on %s, which is not Ethernet: %w", link, errors.ErrUnsupported)
 	}
 	g := &Greeter{mac: l.MAC, frame: make([]byte, 1024)}
 	if err := lans.kernel.In(func() error { return g.open(l, cluster) }); err != nil {
-		return nil, fmt.Errorf("say hello on %s: %w", link, err)
+		return nil, fmt.Errorf("open hello socket on %s: %w", link, err)
 	}
 	return g, nil
 }
@@ -103,7 +103,7 @@ func (g *Greeter) Say(h hello.Hello) error {
 		return fmt.Errorf("encode a hello: %w", err)
 	}
 	if _, err = unix.Write(g.socket, b); err != nil && !errors.Is(err, unix.ENOBUFS) && !errors.Is(err, unix.EAGAIN) {
-		return os.NewSyscallError("say hello", err)
+		return os.NewSyscallError("send hello", err)
 	}
 	return nil
 }
@@ -121,7 +121,7 @@ func (g *Greeter) Heard(handle func(ago time.Duration, h hello.Hello)) (overflow
 		case errors.Is(err, unix.EINTR):
 			continue
 		case err != nil: // the interface is down or gone
-			return false, os.NewSyscallError("hear hellos", err)
+			return false, os.NewSyscallError("receive hello", err)
 		case n < ethernetHeaderLen:
 			continue
 		}

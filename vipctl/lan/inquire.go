@@ -26,13 +26,13 @@ import (
 // they are indistinguishable.
 func (lans LANs) Inquire(ctx context.Context, link string, addr netip.Addr, interval time.Duration,
 	onSent func(time.Time), onReply func(time.Time, net.HardwareAddr)) error {
-	fail := func(err error) error { return fmt.Errorf("ask who has %s on %s: %w", addr, link, err) }
+	fail := func(err error) error { return fmt.Errorf("resolve %s on %s: %w", addr, link, err) }
 	l, err := lans.kernel.Link(link)
 	if err != nil {
 		return fail(err)
 	}
 	if !l.HasNeighbours() {
-		return fail(errors.New("the device has no Ethernet address, so nobody can be asked"))
+		return fail(errors.New("the interface has no Ethernet address, so it cannot send probes"))
 	}
 	p := &probe{lans: lans, link: l, addrs: []netip.Addr{addr.WithZone("")}}
 	frames, err := p.buildFrames()

@@ -77,7 +77,7 @@ func TestInquireOnUnusableInterface(t *testing.T) {
 	on, _, _ := lan(t)
 	none := func(time.Time) {}
 	heard := func(time.Time, net.HardwareAddr) {}
-	for link, want := range map[string]string{"eth9": "no such device", "lo": "no Ethernet address"} {
+	for link, want := range map[string]string{"eth9": "no such interface", "lo": "no Ethernet address"} {
 		if err := on.Inquire(t.Context(), link, vip4.Addr(), time.Second, none, heard); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", link, err, want)
 		}

@@ -64,7 +64,7 @@ func (lans LANs) Neighbours(link string) (none vipctl.Segment, err error) {
 func (lans LANs) Acquaint(link string, neighbours []vipctl.Neighbour) error {
 	l, err := lans.kernel.Link(link)
 	if err != nil {
-		return fmt.Errorf("get to know neighbours: %w", err)
+		return fmt.Errorf("add neighbour entries: %w", err)
 	}
 	var firstErr error
 	for _, n := range neighbours {
@@ -72,7 +72,7 @@ func (lans LANs) Acquaint(link string, neighbours []vipctl.Neighbour) error {
 			LinkIndex: l.Index, State: netlink.NUD_STALE, IP: n.Addr.AsSlice(), HardwareAddr: n.MAC[:],
 		})
 		if err != nil && !errors.Is(err, unix.EEXIST) && firstErr == nil {
-			firstErr = fmt.Errorf("get to know neighbour %s on %s: %w", n.Addr, link, err)
+			firstErr = fmt.Errorf("add neighbour entry %s on %s: %w", n.Addr, link, err)
 		}
 	}
 	return firstErr

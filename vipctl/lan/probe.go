@@ -28,7 +28,7 @@ const (
 
 // errAddressInUse is returned by a probe that found a conflict. It cancels the probe of the other
 // address family.
-var errAddressInUse = errors.New("an address is taken")
+var errAddressInUse = errors.New("an address is in use")
 
 // Probe checks whether another host on the interface's LAN uses one of addrs. It sends ARP probes
 // or Neighbor Solicitations, which do not change any neighbor's cache. Each round probes all
@@ -152,7 +152,7 @@ func (p *probe) listen() (kernel.Frames, error) {
 	}
 	// The reply goes to the all-nodes group, which an interface with IPv6 disabled has not joined.
 	if err := conn.JoinGroup(vipctl.AllNodesMAC()); err != nil {
-		return kernel.Frames{}, errors.Join(fmt.Errorf("listen to all nodes: %w", err), conn.Close())
+		return kernel.Frames{}, errors.Join(fmt.Errorf("join the all-nodes multicast group: %w", err), conn.Close())
 	}
 	return conn, nil
 }
@@ -223,7 +223,7 @@ func claimFilter(addrs []netip.Addr, limit int) []bpf.Instruction {
 // returns errAddressInUse if one does.
 func (p *probe) waitForClaim(ctx context.Context, conn kernel.Frames, timeout time.Duration) error {
 	if err := conn.SetReadDeadline(time.Now().Add(timeout)); err != nil {
-		return fmt.Errorf("set the time for listening: %w", err)
+		return fmt.Errorf("set read deadline: %w", err)
 	}
 	err := conn.Hear(ctx, func(_ time.Time, frame []byte) error {
 		claimed, mac, ok := vipctl.ParseConflict(frame)

@@ -99,7 +99,7 @@ func (f Follower) runOnce(ctx context.Context) (synced bool, err error) {
 		s, err = subscribe(f.Groups, f.Filter)
 		return err
 	}); err != nil {
-		return false, fmt.Errorf("subscribe to the kernel's news: %w", err)
+		return false, fmt.Errorf("subscribe to netlink notifications: %w", err)
 	}
 	defer s.file.Close()
 	defer context.AfterFunc(ctx, func() { s.file.Close() })()

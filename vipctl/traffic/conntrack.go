@@ -184,10 +184,10 @@ func flushConntrack(k *kernel.Kernel, addrs []netip.Addr, match func(flow) bool)
 	})
 	switch {
 	case errors.Is(err, rtnetlink.ErrTooSlow):
-		return n, fmt.Errorf("forget tracked connections: the table of connections (%s) was not read within %s; "+
-			"the others end when nothing was said in them for a while", conntrackCountFile, conntrackTimeout)
+		return n, fmt.Errorf("flush tracked connections: reading the conntrack table (%s) timed out after %s; the "+
+			"remaining entries expire when idle", conntrackCountFile, conntrackTimeout)
 	case err != nil:
-		return n, fmt.Errorf("forget tracked connections (%d done): %w", n, err)
+		return n, fmt.Errorf("flush tracked connections (%d done): %w", n, err)
 	}
 	return n, nil
 }

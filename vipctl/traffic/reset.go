@@ -115,7 +115,7 @@ func withNetlinkConn(k *kernel.Kernel, protocol int, fn func(*rtnetlink.Conn) (i
 	return n, errors.Join(err, c.Close())
 }
 
-var errTooSlow = fmt.Errorf("not done within %s; the others end when the programs at the other end find the address elsewhere", resetTimeout)
+var errTooSlow = fmt.Errorf("timed out after %s; the remaining connections are reset when their clients reach the new owner", resetTimeout)
 
 func destroyMatching(c *rtnetlink.Conn, kind socketKind, wanted map[netip.Addr][]int, deadline time.Time) (n int, err error) {
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
@@ -209,7 +209,7 @@ func destroySockets(c *rtnetlink.Conn, kind socketKind, family byte, found []soc
 				n++
 			case errors.Is(err, unix.ENOENT): // already closed
 			case errors.Is(err, unix.EOPNOTSUPP):
-				return n, fmt.Errorf("this kernel cannot (CONFIG_INET_DIAG_DESTROY): %w", errors.ErrUnsupported)
+				return n, fmt.Errorf("this kernel lacks CONFIG_INET_DIAG_DESTROY: %w", errors.ErrUnsupported)
 			default:
 				return n, err
 			}

@@ -105,10 +105,10 @@ func TestVirtualMACErrorsAreActionable(t *testing.T) {
 		{with(func(v *Device) { v.VRID = 0 }), "vrid is 0"},
 		{with(func(v *Device) { v.Family = 0 }), "family(0) is neither"},
 		{with(func(v *Device) { v.Parent = "nosuch0" }), "nosuch0"},
-		{with(func(v *Device) { v.Parent = "lo" }), "no Ethernet device"},
-		{with(func(v *Device) { v.Parent = "mv0" }), "use the device below it"},
+		{with(func(v *Device) { v.Parent = "lo" }), "not an Ethernet interface"},
+		{with(func(v *Device) { v.Parent = "mv0" }), "use its parent interface"},
 		{with(func(v *Device) { v.Parent = "port0" }), "use the bridge or bond"},
-		{with(func(v *Device) { v.VRID = 9 }), "not this cluster's"},
+		{with(func(v *Device) { v.VRID = 9 }), "does not belong to this cluster"},
 	} {
 		if l, err := l.ka.Ensure(c.v); err == nil || !strings.Contains(err.Error(), c.want) || l.Index != 0 {
 			t.Errorf("%+v: %v; want an error with %q", c.v, err, c.want)

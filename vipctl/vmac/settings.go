@@ -56,16 +56,16 @@ func (ds *Devices) checkGlobalSysctls(d Device, parent kernel.LinkInfo) error {
 		return err
 	}
 	if filter != "0" {
-		return fmt.Errorf("net.ipv4.conf.all.arp_filter is %s: the kernel then answers ARP only on the device of the route back, "+
-			"which is %s, and nobody would find the virtual addresses; set it to 0", filter, parent.Name)
+		return fmt.Errorf("net.ipv4.conf.all.arp_filter is %s: the kernel then answers ARP only on the interface of "+
+			"the return route, which is %s, so the VIPs would be unreachable; set it to 0", filter, parent.Name)
 	}
 	ignore, err := ds.kernel.Setting("ipv4", "all", "arp_ignore")
 	if err != nil {
 		return err
 	}
 	if ignore > "2" {
-		return fmt.Errorf("net.ipv4.conf.all.arp_ignore is %s: with that either %s would answer for the virtual addresses too, "+
-			"or no device would; set it to 0, 1 or 2", ignore, parent.Name)
+		return fmt.Errorf("net.ipv4.conf.all.arp_ignore is %s: either %s would also answer ARP for the VIPs, or no "+
+			"interface would; set it to 0, 1 or 2", ignore, parent.Name)
 	}
 	return nil
 }

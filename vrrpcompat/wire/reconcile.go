@@ -249,7 +249,7 @@ func (t *Transport) watchKernel(ctx context.Context) error {
 		select {
 		case err := <-done:
 			if err != nil {
-				return fmt.Errorf("vrrp transport: follow devices and addresses: %w", err)
+				return fmt.Errorf("vrrp transport: watch interfaces and addresses: %w", err)
 			}
 			return nil
 		case <-t.sourcesDirty:

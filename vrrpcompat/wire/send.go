@@ -270,15 +270,15 @@ func (s *sender) send(b []byte, source, to netip.Addr) error {
 func (s *sender) errorHint(err error, length int, source netip.Addr) string {
 	switch {
 	case errors.Is(err, unix.ENOBUFS), errors.Is(err, unix.EAGAIN):
-		return fmt.Sprintf(" (no room in the socket, or the fence drops it: %s does not take packets; this advert is lost)", s.key.via)
+		return fmt.Sprintf(" (the socket buffer is full, or the fence dropped it: %s is not accepting packets; this advert is lost)", s.key.via)
 	case errors.Is(err, unix.EMSGSIZE):
-		return fmt.Sprintf(" (%d bytes and the IP header are more than the MTU; give some of the virtual addresses a VRID of their own)", length)
+		return fmt.Sprintf(" (%d bytes plus the IP header exceed the MTU; move some of the virtual addresses to another VRID)", length)
 	case errors.Is(err, unix.EINVAL), errors.Is(err, unix.EADDRNOTAVAIL), errors.Is(err, unix.ENETUNREACH), errors.Is(err, unix.ENETDOWN):
-		return fmt.Sprintf(" (is %s up, and %v an address of it that has passed duplicate address detection?)", s.key.via, source)
+		return fmt.Sprintf(" (check that %s is up, and that %v is configured on it and has passed duplicate address detection)", s.key.via, source)
 	case errors.Is(err, unix.ENODEV), errors.Is(err, unix.ENXIO):
 		return fmt.Sprintf(" (%s was deleted)", s.key.via)
 	case errors.Is(err, unix.EPERM):
-		return " (a firewall on this host forbids protocol 112 out)"
+		return " (a firewall on this host blocks outgoing protocol 112)"
 	}
 	return ""
 }

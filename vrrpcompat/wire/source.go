@@ -120,11 +120,11 @@ func chooseSource(addrs []hostAddr, family vrrpcompat.Family, to netip.Addr, isV
 	if best.IsValid() {
 		return best, ""
 	}
-	need := "a primary IPv4 address of its own, such as from `ip addr add`"
+	need := "a permanent primary IPv4 address, such as from `ip addr add`"
 	if family == vrrpcompat.IPv6 {
 		need = "an IPv6 link-local address (the interface must be up, with IPv6 not disabled on it)"
 		if needsGlobalSource(to) {
-			need = fmt.Sprintf("an IPv6 address of its own that is not link-local, to reach %v", to)
+			need = fmt.Sprintf("a permanent IPv6 address that is not link-local, to reach %v", to)
 		}
 	}
 	if len(skipped) == 0 {

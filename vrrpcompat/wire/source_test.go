@@ -28,8 +28,8 @@ func TestChooseSource(t *testing.T) {
 		want  string // an address, or part of why not
 	}{
 		{"the first", group4, []hostAddr{own, at("198.51.100.1/24", 0)}, "192.0.2.1"},
-		{"none", group4, nil, "it has no address of the family; adverts need a primary IPv4 address"},
-		{"none of the family", group4, []hostAddr{ll, global}, "it has no address of the family; adverts need a primary IPv4 address"},
+		{"none", group4, nil, "it has no address of the family; adverts need a permanent primary IPv4 address"},
+		{"none of the family", group4, []hostAddr{ll, global}, "it has no address of the family; adverts need a permanent primary IPv4 address"},
 		{"none of the family", group6, []hostAddr{own}, "it has no address of the family; adverts need an IPv6 link-local address"},
 		{"behind a virtual one", group4, []hostAddr{vip, at("198.51.100.1/24", 0)}, "198.51.100.1"},
 		{"virtual only", group4, []hostAddr{vip}, "192.0.2.100 is a virtual address; adverts need"},
@@ -52,7 +52,7 @@ func TestChooseSource(t *testing.T) {
 		{"to a peer elsewhere", "2001:db8:9::9", []hostAddr{ll, global}, "2001:db8::1"},
 		{"to a peer of the network", "2001:db8:9::9", []hostAddr{ll, global, at("2001:db8:9::1/64", 0)}, "2001:db8:9::1"},
 		{"temporary", "2001:db8:9::9", []hostAddr{at("2001:db8::7/64", temporary), global}, "2001:db8::1"},
-		{"to a peer elsewhere without a global one", "2001:db8:9::9", []hostAddr{ll}, "fe80::1 is link-local; adverts need an IPv6 address of its own that is not link-local, to reach 2001:db8:9::9"},
+		{"to a peer elsewhere without a global one", "2001:db8:9::9", []hostAddr{ll}, "fe80::1 is link-local; adverts need a permanent IPv6 address that is not link-local, to reach 2001:db8:9::9"},
 	} {
 		to := netip.MustParseAddr(c.to)
 		virtual := []string{"192.0.2.100", "192.0.2.101", "fe80::33"}

@@ -89,7 +89,7 @@ func (k portKey) String() string { return fmt.Sprintf("%v on %s", k.family, k.de
 // caller must call Close.
 func New(opts Options) (*Transport, error) {
 	if opts.Receive == nil {
-		return nil, errors.New("vrrp transport: Options.Receive is required: without it nobody would hear the others")
+		return nil, errors.New("vrrp transport: Options.Receive is required")
 	}
 	if opts.IsVirtual == nil {
 		opts.IsVirtual = func(netip.Addr) bool { return false }
@@ -201,7 +201,7 @@ func (t *Transport) Run(ctx context.Context) error {
 	t.mu.Lock()
 	if t.closed || t.runCtx != nil {
 		t.mu.Unlock()
-		return errors.New("run vrrp transport: it is closed, or runs already")
+		return errors.New("run vrrp transport: it is closed or already running")
 	}
 	t.runCtx = ctx
 	for _, l := range t.listeners {

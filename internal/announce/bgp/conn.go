@@ -78,7 +78,7 @@ func (n *session) sourceAddr(to string) (from netip.Addr, err error) {
 		switch {
 		case a.Is4() != n.neighbor.Is4():
 		case n.speaker.cfg.IsVirtual(a):
-			return from, fmt.Errorf("%s is a virtual IP, which moves from host to host: write another one as bgp.source", a)
+			return from, fmt.Errorf("%s is a VIP and moves between hosts: set bgp.source to a permanent address", a)
 		default:
 			return a, nil
 		}
@@ -106,7 +106,8 @@ func (n *session) sourceAddr(to string) (from netip.Addr, err error) {
 			return a, nil
 		}
 	}
-	return from, errors.New("this host has only virtual IPs to speak to it from: give the device on the way, or lo, an address of the same family")
+	return from, errors.New("this host has only VIPs as source addresses for this neighbour: add a permanent " +
+		"address of the same family to the outgoing interface or to lo")
 }
 
 // discardNextHop returns the next hop to announce to a routing daemon on this host, which
@@ -137,7 +138,7 @@ func setMD5Key(fd int, to netip.Addr, password string) error {
 		return nil
 	}
 	if len(password) > unix.TCP_MD5SIG_MAXKEYLEN {
-		return fmt.Errorf("the password has %d bytes, want at most %d", len(password), unix.TCP_MD5SIG_MAXKEYLEN)
+		return fmt.Errorf("the password has %d bytes, the maximum is %d", len(password), unix.TCP_MD5SIG_MAXKEYLEN)
 	}
 	sig := unix.TCPMD5Sig{Keylen: uint16(len(password))}
 	copy(sig.Key[:], password)
@@ -216,11 +217,11 @@ func (c *conn) handshake(ctx context.Context, cfg Config, restarted bool) (p pee
 	}
 	kind, body, err := c.read()
 	if err != nil {
-		return p, fmt.Errorf("it said nothing of itself: %w", err)
+		return p, fmt.Errorf("no OPEN received from the neighbour: %w", err)
 	}
 	if kind != bgp.BGP_MSG_OPEN {
 		return p, bgp.NewMessageError(bgp.BGP_ERROR_FSM_ERROR, bgp.BGP_ERROR_SUB_RECEIVE_UNEXPECTED_MESSAGE_IN_OPENSENT_STATE, nil,
-			fmt.Sprintf("its first message is of type %d, want an OPEN", kind))
+			fmt.Sprintf("the neighbour's first message has type %d, want OPEN", kind))
 	}
 	p, err = parseOpen(body, f)
 	switch {
@@ -228,14 +229,14 @@ func (c *conn) handshake(ctx context.Context, cfg Config, restarted bool) (p pee
 		return p, err
 	case p.as == cfg.AS:
 		return p, bgp.NewMessageError(bgp.BGP_ERROR_OPEN_MESSAGE_ERROR, bgp.BGP_ERROR_SUB_BAD_PEER_AS, nil,
-			fmt.Sprintf("it has the same AS %d: write another one for the hosts, such as 64512, since only a path between two ASes has a length", p.as))
+			fmt.Sprintf("the neighbour is in the same AS %d, but eBGP is required: use a different AS for the hosts, such as 64512", p.as))
 	}
 	if err := c.sendKeepalive(); err != nil {
 		return p, c.preferNotification(err)
 	}
 	for kind != bgp.BGP_MSG_KEEPALIVE {
 		if kind, _, err = c.read(); err != nil {
-			return p, fmt.Errorf("it did not agree: %w", err)
+			return p, fmt.Errorf("the neighbour did not accept the OPEN: %w", err)
 		}
 	}
 	return p, nil
@@ -259,7 +260,7 @@ func (c *conn) read() (kind uint8, body []byte, err error) {
 	}
 	n := int(binary.BigEndian.Uint16(head[16:]))
 	if !bytes.Equal(head[:16], marker) || n < len(head) || n > bgp.BGP_MAX_MESSAGE_LENGTH {
-		return 0, nil, bgp.NewMessageError(bgp.BGP_ERROR_MESSAGE_HEADER_ERROR, bgp.BGP_ERROR_SUB_CONNECTION_NOT_SYNCHRONIZED, nil, "what it sends is not BGP")
+		return 0, nil, bgp.NewMessageError(bgp.BGP_ERROR_MESSAGE_HEADER_ERROR, bgp.BGP_ERROR_SUB_CONNECTION_NOT_SYNCHRONIZED, nil, "the neighbour sent a message that is not BGP")
 	}
 	body = make([]byte, n-len(head))
 	if _, err := io.ReadFull(c, body); err != nil {
@@ -300,7 +301,7 @@ func (c *conn) readLoop(hold time.Duration, resend syncx.Signal, query *atomic.P
 		kind, body, err := c.read()
 		if err != nil {
 			if t := net.Error(nil); errors.As(err, &t) && t.Timeout() {
-				return bgp.NewMessageError(bgp.BGP_ERROR_HOLD_TIMER_EXPIRED, 0, nil, fmt.Sprintf("it has said nothing for %s", hold))
+				return bgp.NewMessageError(bgp.BGP_ERROR_HOLD_TIMER_EXPIRED, 0, nil, fmt.Sprintf("hold timer expired: nothing received for %s", hold))
 			}
 			return err
 		}

@@ -69,7 +69,7 @@ func (n *session) echo(ctx context.Context) error {
 	n.mu.Unlock()
 	to := slices.SortedFunc(maps.Keys(n.speaker.desiredRoutes(from.Is4())), netip.Addr.Compare)
 	if len(to) == 0 {
-		return errors.New("nothing is announced")
+		return errors.New("no route is announced")
 	}
 	link, mac, err := lookupNeighbor(n.neighbor)
 	if err != nil {
@@ -107,7 +107,7 @@ func (n *session) echo(ctx context.Context) error {
 func lookupNeighbor(neighbor netip.Addr) (link int, mac net.HardwareAddr, err error) {
 	routes, err := netlink.RouteGet(neighbor.AsSlice())
 	if err != nil {
-		return 0, nil, fmt.Errorf("find the device that it is at: %w", err)
+		return 0, nil, fmt.Errorf("find the neighbour's interface: %w", err)
 	}
 	for _, r := range routes {
 		if r.Type != unix.RTN_UNICAST {
@@ -123,7 +123,7 @@ func lookupNeighbor(neighbor netip.Addr) (link int, mac net.HardwareAddr, err er
 			}
 		}
 	}
-	return 0, nil, errors.New("it is not on a link of this host")
+	return 0, nil, errors.New("the neighbour is not directly connected")
 }
 
 // echoFilter returns a socket filter that accepts UDP packets for echoPort. The arguments are the

@@ -51,7 +51,7 @@ ip addr add fe80::3/64 dev up3 nodad; ip route add 2001:db8:3::/64 dev up3`)
 			{"", "10.0.2.254", ""},
 			{"", "127.0.0.1", ""},
 			{"", "10.0.3.254", "10.0.1.1"},
-			{"", "2001:db8:3::254", "only virtual IPs"},
+			{"", "2001:db8:3::254", "only VIPs"},
 			{"ip addr add 2001:db9::7/128 dev lo", "2001:db8:3::254", "2001:db9::7"},
 			{"ip addr add 2001:db8:3::1/64 dev up3 nodad", "2001:db8:3::254", ""},
 		} {

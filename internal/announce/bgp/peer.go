@@ -31,12 +31,12 @@ func parseOpen(b []byte, fam bgp.Family) (p peerInfo, err error) {
 	openError := func(sub uint8, data []byte, format string, args ...any) error {
 		return bgp.NewMessageError(bgp.BGP_ERROR_OPEN_MESSAGE_ERROR, sub, data, fmt.Sprintf(format, args...))
 	}
-	errTruncated := openError(0, nil, "its OPEN is not complete")
+	errTruncated := openError(0, nil, "the neighbour's OPEN is truncated")
 	if len(b) < 10 {
 		return p, errTruncated
 	}
 	if b[0] != 4 {
-		return p, openError(bgp.BGP_ERROR_SUB_UNSUPPORTED_VERSION_NUMBER, []byte{0, 4}, "it speaks version %d of BGP, want 4", b[0])
+		return p, openError(bgp.BGP_ERROR_SUB_UNSUPPORTED_VERSION_NUMBER, []byte{0, 4}, "the neighbour uses BGP version %d, want 4", b[0])
 	}
 	p.hold = min(HoldTime, time.Duration(binary.BigEndian.Uint16(b[3:]))*time.Second)
 	rest, size := b[9:], 1
@@ -56,11 +56,12 @@ func parseOpen(b []byte, fam bgp.Family) (p peerInfo, err error) {
 		return p, errTruncated
 	case p.as == 0:
 		return p, openError(bgp.BGP_ERROR_SUB_UNSUPPORTED_CAPABILITY, []byte{uint8(bgp.BGP_CAP_FOUR_OCTET_AS_NUMBER), 0},
-			"it does not know AS numbers of four octets (RFC 6793)")
+			"the neighbour does not support four-octet AS numbers (RFC 6793)")
 	case p.hold == 0: // without keepalives, the neighbor would keep a dead host's routes forever
-		return p, openError(bgp.BGP_ERROR_SUB_UNACCEPTABLE_HOLD_TIME, nil, "its hold time is 0: set one there, such as 9 s")
+		return p, openError(bgp.BGP_ERROR_SUB_UNACCEPTABLE_HOLD_TIME, nil, "the neighbour's hold time is 0: "+
+			"configure one on it, such as 9 s")
 	case p.hold < 3*time.Second:
-		return p, openError(bgp.BGP_ERROR_SUB_UNACCEPTABLE_HOLD_TIME, nil, "its hold time is %s, want 3 s at least", p.hold)
+		return p, openError(bgp.BGP_ERROR_SUB_UNACCEPTABLE_HOLD_TIME, nil, "the neighbour's hold time is %s, want at least 3 s", p.hold)
 	}
 	return p, nil
 }
@@ -118,11 +119,11 @@ func parseNotification(b []byte) (n notification) {
 func (n notification) Error() string {
 	switch {
 	case n.code == 0:
-		return "it ends the session without a reason"
+		return "the neighbour closed the session without a reason"
 	case n.text == "":
-		return fmt.Sprintf("it ends the session: %s", bgp.NewNotificationErrorCode(n.code, n.sub))
+		return fmt.Sprintf("the neighbour closed the session: %s", bgp.NewNotificationErrorCode(n.code, n.sub))
 	}
-	return fmt.Sprintf("it ends the session: %s: %q", bgp.NewNotificationErrorCode(n.code, n.sub), n.text)
+	return fmt.Sprintf("the neighbour closed the session: %s: %q", bgp.NewNotificationErrorCode(n.code, n.sub), n.text)
 }
 
 // isPermanent reports whether the neighbor has dropped the routes and will accept none until its

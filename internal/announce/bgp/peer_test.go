@@ -33,12 +33,12 @@ var opens = map[string]struct {
 	"long lengths (RFC 9072)":         {text: "04 fde8 0009 0a000001 ff ff 0009 02 0006 4104 0000fde8", want: peerInfo{as: 65000, hold: HoldTime}},
 	"long lengths, length not 255":    {text: "04 fde8 0009 0a000001 01 ff 0009 02 0006 4104 0000fde8", want: peerInfo{as: 65000, hold: HoldTime}},
 	"another parameter":               {text: "04 fde8 0009 0a000001 0b 0101 00 0206 4104 0000fde8", want: peerInfo{as: 65000, hold: HoldTime}},
-	"no capability":                   {text: "04 fde8 0009 0a000001 00", err: "four octets"},
+	"no capability":                   {text: "04 fde8 0009 0a000001 00", err: "four-octet"},
 	"version 3":                       {text: "03 fde8 0009 0a000001 00", err: "version 3"},
-	"too short":                       {text: "04 fde8 0009 0a000001", err: "not complete"},
-	"a parameter beyond the end":      {text: "04 fde8 0009 0a000001 08 0207 4104 0000fde8", err: "not complete"},
-	"a capability beyond the end":     {text: "04 fde8 0009 0a000001 08 0206 4105 0000fde8", err: "not complete"},
-	"a hold time that it cannot have": {text: "04 fde8 0002 0a000001 08 0206 4104 0000fde8", err: "3 s at least"},
+	"too short":                       {text: "04 fde8 0009 0a000001", err: "truncated"},
+	"a parameter beyond the end":      {text: "04 fde8 0009 0a000001 08 0207 4104 0000fde8", err: "truncated"},
+	"a capability beyond the end":     {text: "04 fde8 0009 0a000001 08 0206 4105 0000fde8", err: "truncated"},
+	"a hold time that it cannot have": {text: "04 fde8 0002 0a000001 08 0206 4104 0000fde8", err: "at least 3 s"},
 }
 
 func unhex(t testing.TB, text string) []byte {
@@ -150,7 +150,7 @@ func TestShutDown(t *testing.T) {
 	}
 	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(5 * time.Millisecond) {
 		got := s.Sessions()[0].Problem
-		if strings.Contains(got, "since then") && strings.Contains(got, `"new disk"`) {
+		if strings.Contains(got, "latest error") && strings.Contains(got, `"new disk"`) {
 			break
 		}
 		if time.Now().After(deadline) {

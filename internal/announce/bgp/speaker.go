@@ -109,7 +109,7 @@ func New(cfg Config) *Speaker {
 	cfg.Port = cmp.Or(cfg.Port, Port)
 	s := &Speaker{cfg: cfg, startedAt: time.Now(), changed: syncx.NewSignal(), routes: map[string]Route{}, withdrawAt: map[string]time.Time{}}
 	for _, n := range cfg.Neighbors {
-		s.sessions = append(s.sessions, &session{speaker: s, neighbor: n, routesChanged: syncx.NewSignal(), refreshRequested: syncx.NewSignal(), dropped: syncx.NewSignal(), state: State{Neighbor: n.String(), Problem: "not asked yet"}})
+		s.sessions = append(s.sessions, &session{speaker: s, neighbor: n, routesChanged: syncx.NewSignal(), refreshRequested: syncx.NewSignal(), dropped: syncx.NewSignal(), state: State{Neighbor: n.String(), Problem: "not connected yet"}})
 	}
 	return s
 }
@@ -301,7 +301,7 @@ func (n *session) run(ctx context.Context) {
 			reason = err
 		} else if reason != nil {
 			// Later connection errors must not hide the neighbor's NOTIFICATION.
-			err = fmt.Errorf("%w (and since then: %w)", reason, err)
+			err = fmt.Errorf("%w (latest error: %w)", reason, err)
 		}
 		n.updateState(func(s *State) { *s = State{Neighbor: s.Neighbor, Problem: err.Error()} })
 		switch {
@@ -311,7 +311,7 @@ func (n *session) run(ctx context.Context) {
 			n.dropped.Notify()
 		}
 		if wasUp || err.Error() != lastLogged {
-			n.speaker.cfg.Log.Warn("there is no BGP session with a neighbour; it is tried again", "neighbor", n.neighbor, "error", err)
+			n.speaker.cfg.Log.Warn("BGP session is down; retrying", "neighbor", n.neighbor, "error", err)
 			lastLogged = err.Error()
 		}
 		if time.Since(start) > HoldTime {
@@ -339,7 +339,7 @@ func (n *session) runOnce(ctx context.Context) (err error) {
 	n.mu.Lock()
 	n.peer, n.local = peer, c.local
 	n.mu.Unlock()
-	n.speaker.cfg.Log.Info("a BGP session with a neighbour is up", "neighbor", n.neighbor, "as", peer.as, "hold_time", peer.hold)
+	n.speaker.cfg.Log.Info("BGP session established", "neighbor", n.neighbor, "as", peer.as, "hold_time", peer.hold)
 	n.updateState(func(s *State) { *s = State{Neighbor: s.Neighbor, Up: true, AS: peer.as, HoldTime: peer.hold} })
 	readErr, resend := make(chan error, 1), syncx.NewSignal()
 	go func() { readErr <- c.readLoop(peer.hold, resend, &n.speaker.query) }()

@@ -180,7 +180,7 @@ func TestAnnounce(t *testing.T) {
 	r.expect("a group closes", "-10.99.0.1/32")
 	end()
 	r.expect("the daemon ends", "-10.99.0.2/32")
-	r.expect("it says goodbye", "ends the session")
+	r.expect("it says goodbye", "closed the session")
 }
 
 // TestWithdrawalIsDelayed checks that a released group's route is withdrawn after a short delay,
@@ -375,10 +375,10 @@ func TestBadNeighbors(t *testing.T) {
 		told string // what the neighbour hears
 	}{
 		"rubbish":       {open: func(c net.Conn) { _, _ = c.Write([]byte(strings.Repeat("rubbish", 99))) }, want: "not BGP"},
-		"nothing":       {open: func(net.Conn) {}, want: "said nothing of itself"},
+		"nothing":       {open: func(net.Conn) {}, want: "no OPEN received"},
 		"the same AS":   {as: 4200000001, hold: 9, want: "same AS", told: "bad peer as"},
 		"no hold time":  {as: 1, hold: 0, want: "hold time is 0", told: "unacceptable hold time"},
-		"it wants none": {open: func(c net.Conn) { _ = (&conn{Conn: c}).sendCease(); time.Sleep(50 * time.Millisecond) }, want: "ends the session: "},
+		"it wants none": {open: func(c net.Conn) { _ = (&conn{Conn: c}).sendCease(); time.Sleep(50 * time.Millisecond) }, want: "closed the session: "},
 	} {
 		r := newRouter(t)
 		r.as, r.hold, r.open = tt.as, tt.hold, tt.open

@@ -140,16 +140,19 @@ func packetOrigin(p *wire.Packet) vrrpcompat.Origin {
 
 // wireReasonText holds a human-readable explanation for each wire.Reason.
 var wireReasonText = map[wire.Reason]string{
-	wire.ReasonIPHeader:    "its IP header is damaged",
-	wire.ReasonFragment:    "it is a fragment; no router fragments adverts",
+	wire.ReasonIPHeader:    "its IP header is invalid",
+	wire.ReasonFragment:    "it is an IP fragment, and adverts are never fragmented",
 	wire.ReasonOversize:    "it is longer than any advert",
-	wire.ReasonDestination: "it was sent neither to the VRRP group nor to this host",
-	wire.ReasonOwn:         "the network sent our own packet back",
-	wire.ReasonSpoofed:     "it bears an address of this host and the hardware address of another: two hosts have one address, or somebody pretends",
-	wire.ReasonAH:          "it is behind an IPsec authentication header, which is not spoken; take auth_type AH out of the sender's file",
-	wire.ReasonMulticast:   "it was sent by multicast, and the virtual router has unicast peers: write unicast in both files, or in none",
-	wire.ReasonUnicast:     "it was sent to this host alone, and the virtual router has no unicast peers: write unicast in both files, or in none",
-	wire.ReasonNotPeer:     "its sender is not one of the virtual router's unicast peers: add it there",
+	wire.ReasonDestination: "it is addressed neither to the VRRP multicast group nor to this host",
+	wire.ReasonOwn:         "the network looped this node's own packet back",
+	wire.ReasonSpoofed:     "it has this host's source address but another host's MAC address: the address is duplicated or spoofed",
+	wire.ReasonAH: "it uses an IPsec authentication header, which is not supported; remove auth_type AH " +
+		"from the sender's configuration",
+	wire.ReasonMulticast: "it was sent by multicast, but the virtual router has unicast peers: configure unicast " +
+		"on both routers or on neither",
+	wire.ReasonUnicast: "it was sent by unicast, but the virtual router has no unicast peers: configure unicast " +
+		"on both routers or on neither",
+	wire.ReasonNotPeer: "its sender is not among the virtual router's unicast peers: add it to vrrp.unicast",
 }
 
 // countResult counts the packet under its result. The caller must hold s.mu.
@@ -185,13 +188,13 @@ func (s *Speaker) learnChecksum(r *virtualRouter, res *packetResult) {
 func (s *Speaker) logResult(res packetResult) {
 	switch {
 	case res.err != nil && !res.quiet && s.logLimit.Allow(res.result):
-		s.log.Warn("refused a VRRP advert", "link", res.key.link, "vrid", uint8(res.key.vrid), "source", res.from, "mac", res.mac.String(),
+		s.log.Warn("rejected VRRP advert", "link", res.key.link, "vrid", uint8(res.key.vrid), "source", res.from, "mac", res.mac.String(),
 			"reason", res.result, "error", res.err)
 	case res.lesson == vrrpcompat.LessonLearned && s.logLimit.Allow("learned "+res.group+res.key.link):
-		s.log.Info("adverts now have the checksum of a router outside", "group", res.group, "link", res.key.link, "vrid", uint8(res.key.vrid),
+		s.log.Info("switched to the VRRP checksum variant of a router outside the cluster", "group", res.group, "link", res.key.link, "vrid", uint8(res.key.vrid),
 			"checksum", res.checksum.String(), "of", res.from)
 	case res.lesson == vrrpcompat.LessonConflict && s.logLimit.Allow("conflict "+res.group+res.key.link):
-		s.log.Warn("routers outside use different checksums, and no form pleases both; write the same in all of them",
+		s.log.Warn("VRRP routers outside the cluster use incompatible checksum variants; configure the same variant on all of them",
 			"group", res.group, "link", res.key.link, "vrid", uint8(res.key.vrid), "source", res.from, "checksum", res.checksum.String())
 	}
 }

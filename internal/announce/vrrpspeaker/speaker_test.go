@@ -237,7 +237,7 @@ func TestSpeakerLearnsChecksum(t *testing.T) {
 		t.Errorf("form %v, log %q", form(), st.log.String())
 	}
 	st.multicast(netip.MustParseAddr("10.0.0.8"), theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader)
-	if form() != vrrpcompat.Plain || !strings.Contains(st.log.String(), "use different checksums") {
+	if form() != vrrpcompat.Plain || !strings.Contains(st.log.String(), "incompatible checksum variants") {
 		t.Errorf("form %v, log %q", form(), st.log.String())
 	}
 	to := st.View(st.now).Routers[0].To

@@ -32,7 +32,7 @@ func TestAddressOfAnotherCluster(t *testing.T) {
 			r := Report{Plan: &Plan{clusterPlan: &clusterPlan{}}}
 			r.checkFence(&config.Config{Cluster: cluster, Role: fsm.Member, Election: config.ElectRaft, Fence: config.BPF,
 				Document: fsm.Document{Groups: []fsm.Group{{Addresses: []netip.Prefix{gateway}}}}})
-			if len(r.Warnings) != warnings || warnings > 0 && !strings.Contains(r.Warnings[0], "one cluster can have it on several") {
+			if len(r.Warnings) != warnings || warnings > 0 && !strings.Contains(r.Warnings[0], "a single cluster can use it on several") {
 				t.Errorf("cluster %s: %q", cluster, r.Warnings)
 			}
 		}

@@ -137,9 +137,9 @@ func handleOpenError(l Blocklist, err error) error {
 		// The BPF programs of another quorate version are attached and still block the VIPs.
 		return nil
 	case errors.Is(err, fence.ErrUnavailable) && blockARP(l) == nil:
-		return errors.New("without the fence this host is kept from answering ARP for the cluster's addresses, and from nothing else")
+		return errors.New("the BPF fence is unavailable: only ARP replies for the cluster's VIPs are blocked on this host")
 	}
-	return fmt.Errorf("nothing keeps this host from answering for addresses of the cluster that stand on it: %w", err)
+	return fmt.Errorf("nothing blocks this host from using cluster VIPs that are configured on it: %w", err)
 }
 
 // blockARP stops the host from answering ARP for the addresses in l, which is all that a process

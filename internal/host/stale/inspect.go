@@ -79,13 +79,13 @@ func Inspect(file, socket string) Report {
 		return report
 	}
 	if socket != "" && socket != cfg.Socket {
-		unknown("this host", fmt.Errorf("%s is of the daemon at %s, not of the one that was asked; name its own with "+
-			"--config instead of --socket", file, cfg.Socket))
+		unknown("this host", fmt.Errorf("%s belongs to the daemon at %s, not to the one that was queried; pass that "+
+			"daemon's file with --config instead of --socket", file, cfg.Socket))
 		return report
 	}
 	report.Node, report.Cluster, report.Socket = cfg.Node, cfg.Cluster, cfg.Socket
 	if report.ExitError, err = readExitError(cfg.DataDir); err != nil {
-		unknown("why the daemon ended", err)
+		unknown("why the daemon exited", err)
 	}
 	var entries map[netip.Addr]election.Instant
 	if cfg.Election != config.ElectVRRP && cfg.Fence == config.BPF {

@@ -47,7 +47,7 @@ func TestInspectSkipsOtherDaemonsConfig(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "quorate.yaml")
 	text := "election: vrrp\nnode: n1\nsocket: /run/s\nvips: {web: {addresses: [192.0.2.200/24], vrrp: {id: 51}}}\n"
 	must.Do(t, os.WriteFile(file, []byte(text), 0o600))
-	if r := Inspect(file, "/run/other"); len(r.Unknown) != 1 || !strings.Contains(r.Unknown[0], "is of the daemon at /run/s") || r.Node != "" {
+	if r := Inspect(file, "/run/other"); len(r.Unknown) != 1 || !strings.Contains(r.Unknown[0], "belongs to the daemon at /run/s") || r.Node != "" {
 		t.Errorf("%+v", r)
 	}
 	if r := Inspect(file, "/run/s"); r.Node != "n1" {

@@ -80,7 +80,7 @@ func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (r
 	res, err := host.Teardown(f, k, tag, cfg.Document, unguard, ours...)
 	removed = describe(res.Removed)
 	if res.ConnResetErr != nil {
-		warn(fmt.Errorf("connections of addresses that have left this host may go on: %w", res.ConnResetErr))
+		warn(fmt.Errorf("connections to released VIPs may stay open: %w", res.ConnResetErr))
 	}
 	if err == nil && res.HadFenceEntries {
 		removed = append(removed, "the fence")

@@ -42,21 +42,21 @@ func TestInvalidMessagesAreRejected(t *testing.T) {
 		snapshot string
 		want     string
 	}{
-		{"a list of servers that is none", after(3, entry(5, 4, raft.LogConfiguration, "x")), "", "list of servers is damaged"},
+		{"a list of servers that is none", after(3, entry(5, 4, raft.LogConfiguration, "x")), "", "invalid server list"},
 		{"a very long one", after(3, entry(5, 4, raft.LogConfiguration, strings.Repeat("x", maxConfigurationSize+1))), "", "65537 bytes"},
-		{"a gap", after(3, noop(5, 4), noop(5, 7)), "", "not followed by the next one"},
-		{"a gap at once", after(3, noop(5, 5)), "", "not followed by the next one"},
-		{"terms that fall", after(3, noop(5, 4), noop(4, 5)), "", "not followed by the next one"},
-		{"an entry of the future", after(3, noop(6, 4)), "", "not followed by the next one"},
-		{"no entry", after(3, nil), "", "not followed by the next one"},
-		{"a term near the end", &raft.AppendEntriesRequest{RPCHeader: from(1), Term: ^uint64(0) - 1}, "", "no leader sends this"},
-		{"nobody", &raft.AppendEntriesRequest{Term: 5}, "", "no leader sends this"},
-		{"another past", after(1, noop(5, 2)), "", "two histories"},
-		{"an earlier entry of another term", &raft.AppendEntriesRequest{RPCHeader: from(1), Term: 5, PrevLogEntry: 2, PrevLogTerm: 1}, "", "two histories"},
+		{"a gap", after(3, noop(5, 4), noop(5, 7)), "", "not followed by the next entry"},
+		{"a gap at once", after(3, noop(5, 5)), "", "not followed by the next entry"},
+		{"terms that fall", after(3, noop(5, 4), noop(4, 5)), "", "not followed by the next entry"},
+		{"an entry of the future", after(3, noop(6, 4)), "", "not followed by the next entry"},
+		{"no entry", after(3, nil), "", "not followed by the next entry"},
+		{"a term near the end", &raft.AppendEntriesRequest{RPCHeader: from(1), Term: ^uint64(0) - 1}, "", "invalid request"},
+		{"nobody", &raft.AppendEntriesRequest{Term: 5}, "", "invalid request"},
+		{"another past", after(1, noop(5, 2)), "", "has diverged"},
+		{"an earlier entry of another term", &raft.AppendEntriesRequest{RPCHeader: from(1), Term: 5, PrevLogEntry: 2, PrevLogTerm: 1}, "", "has diverged"},
 		{"a command of nobody", after(3, entry(5, 4, raft.LogCommand, "{}")), "", "apply entry 4"},
 		{"a snapshot that is none", &raft.InstallSnapshotRequest{RPCHeader: from(1), Term: 5, LastLogIndex: 9, LastLogTerm: 5}, "x", "snapshot"},
 		{"a snapshot that grows", &raft.InstallSnapshotRequest{RPCHeader: from(1), Term: 5, LastLogIndex: 9, LastLogTerm: 5}, strings.Repeat("{}", maxJSONObjects+1), "400001 objects"},
-		{"to lead", &raft.TimeoutNowRequest{RPCHeader: from(1)}, "", "does not lead"},
+		{"to lead", &raft.TimeoutNowRequest{RPCHeader: from(1)}, "", "cannot become the leader"},
 	} {
 		_, news, err := f.Handle(now, tt.request, []byte(tt.snapshot))
 		if err == nil || !strings.Contains(err.Error(), tt.want) || f.applied != 2 {
@@ -195,7 +195,7 @@ func TestRefusedSnapshot(t *testing.T) {
 	large := must.Get((&fsm.State{Cluster: fsm.ClusterID{1}, Document: fsm.Document{Groups: []fsm.Group{{Name: strings.Repeat("x", maxStateSize)}}}}).Encode())(t)
 	for range 2 {
 		s := &raft.InstallSnapshotRequest{RPCHeader: from(1), Term: 5, LastLogIndex: 9, LastLogTerm: 5, Configuration: raft.EncodeConfiguration(raft.Configuration{})}
-		if _, _, err := f.Handle(time.Unix(0, 0), s, large); err == nil || !strings.Contains(err.Error(), "are allowed") || f.MemoryUsage() != 0 {
+		if _, _, err := f.Handle(time.Unix(0, 0), s, large); err == nil || !strings.Contains(err.Error(), "the maximum is") || f.MemoryUsage() != 0 {
 			t.Errorf("%v; it counts as %d bytes", err, f.MemoryUsage())
 		}
 	}

@@ -47,9 +47,10 @@ func controlRequest[T any](ctx context.Context, dir, method, path string) (T, er
 	out, err := api.Request[T](ctx, filepath.Join(dir, fileControl), method, path)
 	switch {
 	case errors.Is(err, api.ErrNoDaemon):
-		err = fmt.Errorf("no witness runs with --dir %s: start it first, because only a running one hears which clusters still live", dir)
+		err = fmt.Errorf("no witness is running with --dir %s: start it first, because only a running witness knows "+
+			"which clusters are still active", dir)
 	case errors.Is(err, fs.ErrPermission):
-		err = fmt.Errorf("no permission to use --dir %s: ask as root, or as the user that the witness runs as", dir)
+		err = fmt.Errorf("permission denied for --dir %s: run the command as root, or as the witness's user", dir)
 	}
 	return out, err
 }
@@ -103,10 +104,11 @@ func (w *Server) forgetByName(nameOrID string, force bool) (Cluster, error) {
 	switch {
 	case force || t == nil || t.ctx.Err() != nil:
 	case !c.Silent:
-		return c, fmt.Errorf("cluster %s was heard %s, and would be served again within a minute: first stop quorate on its hosts, "+
-			"or give them another witness; --force has the witness begin anew there, for which both hosts must be up", c, c.LastHeard())
+		return c, fmt.Errorf("cluster %s is still active (last seen %s) and would register again within a minute: "+
+			"first stop quorate on its hosts, or configure another witness there; --force resets the witness's "+
+			"state for it, which requires both hosts to be up", c, c.LastHeard())
 	case uptime < silenceTimeout:
-		return c, fmt.Errorf("this witness has just started, and does not know yet whether cluster %s still lives: try again in %d s",
+		return c, fmt.Errorf("this witness has just started and does not know yet whether cluster %s is still active: retry in %d s",
 			c, (silenceTimeout-uptime)/time.Second+1)
 	}
 	if err = w.deleteTenant(c.ID); err == nil {
@@ -117,7 +119,7 @@ func (w *Server) forgetByName(nameOrID string, force bool) (Cluster, error) {
 	if err != nil {
 		return c, fmt.Errorf("forget cluster %s: %w", c, err)
 	}
-	w.opt.Log.Info("a cluster was ended here by a command", "cluster", c.Name, "id", c.ID.Short())
+	w.opt.Log.Info("forgot cluster on request", "cluster", c.Name, "id", c.ID.Short())
 	return c, nil
 }
 
@@ -131,9 +133,9 @@ func findCluster(all []Cluster, nameOrID string) (found Cluster, err error) {
 	}
 	switch len(ids) {
 	case 0:
-		return found, errors.New("no cluster of that name or id is served here: see quorate witness list")
+		return found, errors.New("this witness serves no cluster with that name or id: see `quorate witness list`")
 	case 1:
 		return found, nil
 	}
-	return Cluster{}, fmt.Errorf("%d clusters are called %s: say which one by its id: %s", len(ids), nameOrID, strings.Join(ids, ", "))
+	return Cluster{}, fmt.Errorf("%d clusters are named %s: specify one by its id: %s", len(ids), nameOrID, strings.Join(ids, ", "))
 }

@@ -22,7 +22,7 @@ func TestForget(t *testing.T) {
 			t.Errorf("forget %s: %v, want %q", which, err, refused)
 		}
 	}
-	forget("shop", "no witness runs with --dir "+dir)
+	forget("shop", "no witness is running with --dir "+dir)
 	w, end := serve(t, dir, freePort(t), 9)
 	ids := []fsm.ClusterID{{1}, {2}, {3}}
 	keys := peerlink.NewKey()
@@ -35,7 +35,7 @@ func TestForget(t *testing.T) {
 		return is
 	}
 	was := introduce(ids[0])
-	forget("shop", "has just started, and does not know yet whether cluster shop (01000000) still lives: try again in 10 s")
+	forget("shop", "has just started and does not know yet whether cluster shop (01000000) is still active: retry in 10 s")
 	for _, id := range ids[1:] {
 		introduce(id)
 	}
@@ -45,12 +45,12 @@ func TestForget(t *testing.T) {
 	w.tenants[ids[2]].lastSeen.Store(&now)
 	w.mu.Unlock()
 
-	forget("shop", "3 clusters are called shop: say which one by its id: ")
-	forget("web", "no cluster of that name or id")
-	forget(fsm.ClusterID{9}.String(), "no cluster of that name or id")
-	forget(ids[2].Short(), " s ago, and would be served again within a minute: first stop quorate")
+	forget("shop", "3 clusters are named shop: specify one by its id: ")
+	forget("web", "no cluster with that name or id")
+	forget(fsm.ClusterID{9}.String(), "no cluster with that name or id")
+	forget(ids[2].Short(), " s ago) and would register again within a minute: first stop quorate")
 	forget(ids[0].Short(), "")
-	forget(ids[0].Short(), "no cluster of that name or id")
+	forget(ids[0].Short(), "no cluster with that name or id")
 	if _, err := os.Stat(w.clusterDir(ids[0])); !os.IsNotExist(err) {
 		t.Errorf("its files are still there: %v", err)
 	}
@@ -63,7 +63,7 @@ func TestForget(t *testing.T) {
 	}
 
 	end()
-	forget(ids[1].String(), "no witness runs")
+	forget(ids[1].String(), "no witness is running")
 	must.Do(t, os.Remove(w.clusterDir(ids[1])+"/"+fileTenantMeta))
 	w, end = serve(t, dir, freePort(t), 9)
 	defer end()

@@ -300,7 +300,7 @@ func TestStoppedTenantKeepsVotes(t *testing.T) {
 			t.Errorf("%s, and it was %s; %q, want %q", is.Short(), was.Short(), problem, want)
 		}
 	}
-	says(other, "another key")
+	says(other, "a different key")
 	says(key, "keeps its votes")
 	unlock()
 	must.Do(t, os.WriteFile(filepath.Join(w.clusterDir(c.id), fileKeys), nil, 0o600))
@@ -332,7 +332,7 @@ func TestPanic(t *testing.T) {
 	for healthy(w) != 1 {
 		time.Sleep(time.Millisecond)
 	}
-	if c := w.Clusters()[0]; c.ID != all[0].id || !strings.Contains(c.Problem, "cannot be dealt with") {
+	if c := w.Clusters()[0]; c.ID != all[0].id || !strings.Contains(c.Problem, "panic while handling") {
 		t.Errorf("%+v", w.Clusters())
 	}
 	if is, problem := all[0].says(witness.RegisterRequest{}, key); is != was.dir.Instance() || problem != "" {
@@ -354,7 +354,7 @@ func TestRenewToken(t *testing.T) {
 		if is, problem := known.says(witness.RegisterRequest{}, key); is != was || problem != "" {
 			t.Errorf("a cluster with the old line: %s, %s", is, problem)
 		}
-		if _, problem := late.says(witness.RegisterRequest{}, key); !strings.Contains(problem, "was changed since") {
+		if _, problem := late.says(witness.RegisterRequest{}, key); !strings.Contains(problem, "was renewed") {
 			t.Errorf("a new cluster with the old line: %q", problem)
 		}
 		end()
@@ -365,7 +365,7 @@ func TestRenewToken(t *testing.T) {
 		t.Errorf("a new cluster with the new line: %s", problem)
 	}
 	must.Get(Forget(t.Context(), dir, known.id.String(), true))(t)
-	if _, problem := known.says(witness.RegisterRequest{}, key); !strings.Contains(problem, "was changed since") {
+	if _, problem := known.says(witness.RegisterRequest{}, key); !strings.Contains(problem, "was renewed") {
 		t.Errorf("it was forgotten, and comes back with the old line: %q", problem)
 	}
 }

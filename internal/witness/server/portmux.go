@@ -117,7 +117,7 @@ func (m *portMux) readLoop(ctx context.Context) error {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("receive packets of clusters: %w", err)
+			return fmt.Errorf("receive cluster packets: %w", err)
 		}
 		m.mu.RLock()
 		if tp := m.ports[witness.PacketCluster(buf[:n])]; tp != nil && n <= maxPacketSize {
@@ -170,7 +170,7 @@ func (tp *tenantPort) Listen(netip.AddrPort) (net.Listener, error) {
 // Dial always fails. Nodes can be behind NAT, where the witness cannot reach them, so only they
 // open connections.
 func (tp *tenantPort) Dial(context.Context, netip.AddrPort) (net.Conn, error) {
-	return nil, errors.New("a witness of many clusters calls nobody")
+	return nil, errors.New("a shared witness makes no outgoing connections")
 }
 
 // enqueue adds a packet to the cluster's receive queue, or drops it if the queue is full.

@@ -26,8 +26,8 @@ const (
 )
 
 var (
-	errMemoryQuota = errors.New("it had more of this witness's memory than any other cluster, and there was not enough for all")
-	errFileQuota   = errors.New("it had more connections to this witness than any other cluster, and the process may not open enough for all")
+	errMemoryQuota = errors.New("the witness reached its memory limit, and this cluster used the most")
+	errFileQuota   = errors.New("the witness reached its open file limit, and this cluster had the most connections")
 )
 
 // A quota shares a limited resource, either bytes of memory or file descriptors, among the tenants

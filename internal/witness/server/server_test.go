@@ -79,12 +79,12 @@ func TestRegistration(t *testing.T) {
 		refused string
 	}{
 		{"again", witness.RegisterRequest{}, peerlink.Keys{old}, ""},
-		{"another cluster of that id", witness.RegisterRequest{FromLeader: true}, peerlink.Keys{last}, "has another key"},
+		{"another cluster of that id", witness.RegisterRequest{FromLeader: true}, peerlink.Keys{last}, "with a different key"},
 		{"a node that does not lead has another key too", witness.RegisterRequest{}, peerlink.Keys{old, next}, ""},
-		{"that was not taken over", witness.RegisterRequest{}, peerlink.Keys{next}, "has another key"},
+		{"that was not taken over", witness.RegisterRequest{}, peerlink.Keys{next}, "with a different key"},
 		{"the leader has it", witness.RegisterRequest{FromLeader: true}, peerlink.Keys{next, old}, ""},
 		{"the leader has only that", witness.RegisterRequest{FromLeader: true}, peerlink.Keys{next}, ""},
-		{"the key of before", witness.RegisterRequest{}, peerlink.Keys{old}, "has another key"},
+		{"the key of before", witness.RegisterRequest{}, peerlink.Keys{old}, "with a different key"},
 		{"the key changed at once, and the last one proves who that is", witness.RegisterRequest{FromLeader: true, PreviousKeys: before}, peerlink.Keys{last}, ""},
 	} {
 		id, problem := c.says(tt.i, tt.keys...)
@@ -93,7 +93,7 @@ func TestRegistration(t *testing.T) {
 		}
 	}
 	other := &fakeCluster{t, w.Token(), fsm.ClusterID{2}}
-	if _, problem := other.says(witness.RegisterRequest{}, old); !strings.Contains(problem, "--most") {
+	if _, problem := other.says(witness.RegisterRequest{}, old); !strings.Contains(problem, "--max-clusters") {
 		t.Errorf("one cluster too many: %q", problem)
 	}
 
@@ -116,7 +116,7 @@ func TestRegistration(t *testing.T) {
 
 	_, end = serve(t, t.TempDir(), at, 1)
 	defer end()
-	if _, problem := c.says(witness.RegisterRequest{}, last); !strings.Contains(problem, "not the witness of this line") {
+	if _, problem := c.says(witness.RegisterRequest{}, last); !strings.Contains(problem, "does not match the witness token") {
 		t.Errorf("another witness at that address: %q", problem)
 	}
 }

@@ -54,7 +54,7 @@ func listenUDP(addr netip.AddrPort) (UDPConn, error) {
 		err = errors.Join(err, optErr)
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("ask the kernel to which address packets are sent: %w", err), conn.Close())
+		return nil, errors.Join(fmt.Errorf("enable packet destination information: %w", err), conn.Close())
 	}
 	return conn, nil
 }

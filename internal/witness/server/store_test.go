@@ -88,26 +88,26 @@ func TestCopiedVotes(t *testing.T) {
 			all, _ := filepath.Glob(filepath.Join(dir, markerPrefix+"*"))
 			return errors.Join(os.Rename(all[0], filepath.Join(dir, markerPrefix+"1")), os.Chtimes(file, earlier, earlier))
 		}, ""},
-		"cp": {func(dir, _ string) error { writtenAt(t, dir, earlier); return nil }, "somebody else has written"},
+		"cp": {func(dir, _ string) error { writtenAt(t, dir, earlier); return nil }, "another process has modified"},
 		"cp -p": {func(dir, file string) error {
 			writtenAt(t, dir, earlier)
 			return os.Chtimes(file, earlier, earlier)
-		}, "an earlier content"},
+		}, "content is older"},
 		"another file": {func(dir, file string) error {
 			writtenAt(t, dir, earlier)
 			text, err := os.ReadFile(file)
 			return errors.Join(err, os.WriteFile(file+"+", text, 0o600), os.Rename(file+"+", file), os.Chtimes(file, earlier, earlier))
-		}, "put there by somebody else"},
-		"the end is lost": {func(_, file string) error { return os.Truncate(file, 8192) }, "damaged"},
+		}, "the file was replaced"},
+		"the end is lost": {func(_, file string) error { return os.Truncate(file, 8192) }, "corrupt"},
 		"a page is nonsense": {func(_, file string) error {
 			f, err := os.OpenFile(file, os.O_WRONLY, 0)
 			if err == nil {
 				_, err = f.WriteAt(make([]byte, 20_000), 8192)
 			}
 			return errors.Join(err, f.Close())
-		}, "damaged"},
-		"nonsense": {func(_, file string) error { return os.WriteFile(file, make([]byte, 1<<16), 0o600) }, "damaged"},
-		"nothing is in it, as if the disk had been full": {func(_, file string) error { return os.Truncate(file, 0) }, "its votes are gone"},
+		}, "corrupt"},
+		"nonsense": {func(_, file string) error { return os.WriteFile(file, make([]byte, 1<<16), 0o600) }, "corrupt"},
+		"nothing is in it, as if the disk had been full": {func(_, file string) error { return os.Truncate(file, 0) }, "its votes are lost"},
 	} {
 		dir, id := t.TempDir(), fsm.ClusterID{1}
 		j := voteStoreAt(t, dir)
@@ -143,7 +143,7 @@ func TestDamagedKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	j = voteStoreAt(t, dir)
-	if !strings.Contains(j.resetReason, "damaged") {
+	if !strings.Contains(j.resetReason, "corrupt") {
 		t.Errorf("the votes are removed because %q", j.resetReason)
 	}
 	must.Do(t, j.close())
@@ -225,7 +225,7 @@ func TestDiskProblem(t *testing.T) {
 			must.Do(t, j.db.Close())
 		}
 		_ = j.save(fsm.ClusterID{1}, raftvoter.Record{}) // the journal remembers the result
-		if strings.Contains(j.diskProblem(), "cannot write its votes") != wrong {
+		if strings.Contains(j.diskProblem(), "cannot persist its votes") != wrong {
 			t.Errorf("the file is closed: %v, and it says %q", wrong, j.diskProblem())
 		}
 	}

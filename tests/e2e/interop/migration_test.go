@@ -235,7 +235,7 @@ func TestMigrationGuide(t *testing.T) {
 	}
 	until(t, "one may fail", time.Minute, func() bool {
 		out, _ := hosts["n1"].command("quorate status").Output()
-		return bytes.Contains(out, []byte("can lose 1"))
+		return bytes.Contains(out, []byte("tolerates 1 failure"))
 	})
 	for _, h := range []string{"n1", "n2"} { // else each would warn for ever that its file is another one
 		hosts[h].run(t, "quorate diff --exit-code /etc/quorate/quorate.yaml")
@@ -295,7 +295,7 @@ func TestQuickMigration(t *testing.T) {
 	}
 	until(t, "one may fail", time.Minute-time.Since(began), func() bool {
 		out, _ := hosts["n1"].command("quorate status").Output()
-		return bytes.Contains(out, []byte("can lose 1"))
+		return bytes.Contains(out, []byte("tolerates 1 failure"))
 	})
 	t.Logf("after %s one may fail", time.Since(began).Round(time.Second/10))
 }

@@ -128,5 +128,5 @@ func silent(t *testing.T, b *leaf, n *node) {
 func shutDown(t *testing.T, b *leaf, n *node) {
 	both(t, b, n)
 	must.Get(b.frr.Vtysh("-c", "configure terminal", "-c", "router bgp", "-c", "neighbor "+n.host.IPv4.String()+" shutdown message new disk"))(t)
-	says(t, n, "new disk", "since then")
+	says(t, n, "new disk", "latest error")
 }

@@ -125,7 +125,7 @@ func TestBadInput(t *testing.T) {
 		config := strings.NewReplacer("address: 10.0.0.1:", "address: 10.0.0.2:", dir+"/sock", dir+"/first").Replace(string(sound))
 		must(t, os.WriteFile(filepath.Join(dir, "first.yaml"), []byte(config), 0o644))
 		p := need(first.Start(Command{Name: "quorate", Args: []string{path, "run", "--config", filepath.Join(dir, "first.yaml")}}))(t)
-		until(t, "the first daemon runs", 5*time.Second, func() bool { return strings.Contains(output(t, p), "quorate runs") })
+		until(t, "the first daemon runs", 5*time.Second, func() bool { return strings.Contains(output(t, p), "quorate started") })
 		refusesToRun(t, h, path, dir, []string{"another quorate process (pid " + itoa(p.Pid()) + ") is using DIR/data", "stop it first"})
 		if !p.Running() {
 			t.Errorf("the first daemon ended:\n%s", output(t, p))

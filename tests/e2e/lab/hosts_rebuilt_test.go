@@ -91,7 +91,7 @@ func rebuilt(t *testing.T, spoilt eventually.RetryFunc, c *Cluster, probe *Probe
 		answered := len(probe.TraceBetween(Now().Add(-10*DefaultPeriod), Now()).Replies) > 0
 		able := owner != n || strings.HasPrefix(there, to.device)
 		if to.device == "" {
-			able = owner != n && strings.Contains(problem(n), "no device's network contains 10.9.0.200")
+			able = owner != n && strings.Contains(problem(n), "no interface's subnet contains 10.9.0.200")
 		}
 		return answered && whole && able && problem(owner) == "" && (to.device == "" || problem(n) == "")
 	})

@@ -84,7 +84,7 @@ var sabotages = []sabotage{
 		must(t, os.WriteFile(n.binary, []byte(script), 0o755))
 		return func() { n.binary = whole }
 	}},
-	{name: "fence of another layout", says: "has maps of another layout", boots: true,
+	{name: "fence of another layout", says: "has an incompatible map layout", boots: true,
 		prepare: func(t *testing.T, c *Cluster, n *Node) {
 			must(t, n.proc.Stop(20*time.Second))
 			present := n.binary

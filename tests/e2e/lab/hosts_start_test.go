@@ -45,7 +45,7 @@ func TestHostsMissingPrerequisites(t *testing.T) {
 			return hasAll(v.Problem, words...) && hasAll(strings.Join(strings.Fields(out), " "), words...)
 		})
 	}
-	says("six", "IPv6 is switched off", "disable_ipv6=0", "a group of their own")
+	says("six", "IPv6 is disabled", "disable_ipv6=0", "a separate group")
 	says("db", "card1")
 	for _, card := range []string{"card2", "card3", "card1"} {
 		ip(t, n.Host, "link", "add", card, "type", "veth", "peer", "name", card+"-far")

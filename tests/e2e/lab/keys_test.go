@@ -62,7 +62,7 @@ func testKeys(t *testing.T, spoilt eventually.RetryFunc) {
 	// One that is away would be cut off, so it is waited for; and what was begun is finished by the
 	// next.
 	must(t, third.proc.Stop(20*time.Second))
-	order(t, c, owner, 1, []string{third.Name, "run quorate keys rotate again"}, "keys", "rotate", "--socket", owner.Socket)
+	order(t, c, owner, 1, []string{third.Name, "run `quorate keys rotate` again"}, "keys", "rotate", "--socket", owner.Socket)
 	must(t, third.Start())
 	healthy(t, c)
 	again(third, append(read(owner), old...))

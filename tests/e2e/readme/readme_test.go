@@ -318,7 +318,7 @@ func (n *newcomer) replace(t *testing.T) {
 	}
 	until(t, "one may fail again", func() error {
 		out, err := n.hosts[0].run("quorate status")
-		if !strings.Contains(out, "3 of 3 voters heard, can lose 1") {
+		if !strings.Contains(out, "3 of 3 voters reachable, tolerates 1 failure") {
 			return fmt.Errorf("%w: %s", errors.Join(err, errors.New("status says otherwise")), out)
 		}
 		return nil

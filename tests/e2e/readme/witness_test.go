@@ -48,13 +48,13 @@ func TestTwoHostsAndAWitness(t *testing.T) {
 			return nil
 		})
 	}
-	says(hosts[0], "3 of 3 voters heard, can lose 1")
+	says(hosts[0], "3 of 3 voters reachable, tolerates 1 failure")
 	t.Logf("either host may fail %v after the first command", time.Since(begun).Round(time.Second))
 
 	show(t, hosts[2], "kill -9 $(cat "+witnessPID+")", hosts[2].run)
-	says(hosts[0], "2 of 3 voters heard, no fault tolerance")
+	says(hosts[0], "2 of 3 voters reachable, no fault tolerance")
 	startWitness(t, hosts[2], commands[0][1])
-	says(hosts[0], "3 of 3 voters heard, can lose 1")
+	says(hosts[0], "3 of 3 voters reachable, tolerates 1 failure")
 
 	owner, other := hosts[0], hosts[1]
 	if out, err := owner.run("ip -o address show | grep -w 10.0.0.200"); err != nil {

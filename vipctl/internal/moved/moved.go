@@ -63,5 +63,5 @@ var (
 // Missing returns the error for a call to a deprecated method whose implementing package pkg is not
 // linked into the program.
 func Missing(method, pkg string) error {
-	return fmt.Errorf("kernel.%s is done by package vipctl/%s: call that, or add to the program: import _ %q", method, pkg, "github.com/quorate/quorate/vipctl/"+pkg)
+	return fmt.Errorf("kernel.%s is implemented by package vipctl/%s: call it directly, or add to the program: import _ %q", method, pkg, "github.com/quorate/quorate/vipctl/"+pkg)
 }

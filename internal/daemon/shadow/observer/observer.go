@@ -77,7 +77,7 @@ func (o *Observer) Compare(ctx context.Context) {
 	ours := slicesx.Set(doc.Addrs())
 	local, err := o.n.Kernel.Foreign(func(a netip.Addr) bool { return ours[a] })
 	if err != nil {
-		o.n.Log.Warn("cannot look at this host's addresses", "error", err)
+		o.n.Log.Warn("failed to read this host's addresses", "error", err)
 		return
 	}
 	o.mu.Lock()
@@ -121,12 +121,12 @@ func (o *Observer) recordSources(members []nodestatus.MemberStatus) {
 
 // logVerdict logs a changed verdict or owner. o.mu must be held.
 func (o *Observer) logVerdict(s shadow.GroupReport) {
-	level, text := slog.LevelInfo, "quorate would have it where it is"
+	level, text := slog.LevelInfo, "quorate would choose the same owner"
 	switch s.Verdict {
 	case shadow.VerdictDiffers:
-		level, text = slog.LevelWarn, "quorate would have it elsewhere"
+		level, text = slog.LevelWarn, "quorate would choose a different owner"
 	case shadow.VerdictNobody:
-		level, text = slog.LevelWarn, "nobody was heard to have it"
+		level, text = slog.LevelWarn, "no current owner was observed"
 	}
 	predicted := s.PredictedOwner
 	if predicted == "" {
@@ -156,9 +156,9 @@ func (o *Observer) Transition(t core.Transition) {
 	switch {
 	case t.To == t.From:
 	case t.To == nodestatus.GroupActive:
-		o.n.Log.Info("would take the group", "group", t.Group, "addresses", addrs, "reason", t.Reason)
+		o.n.Log.Info("would take over the group", "group", t.Group, "addresses", addrs, "reason", t.Reason)
 	case t.From == nodestatus.GroupActive:
-		o.n.Log.Info("would let the group go", "group", t.Group, "addresses", addrs, "reason", t.Reason, "to", t.To)
+		o.n.Log.Info("would release the group", "group", t.Group, "addresses", addrs, "reason", t.Reason, "to", t.To)
 	}
 }
 

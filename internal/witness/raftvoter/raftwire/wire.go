@@ -66,12 +66,12 @@ func (s *Stream) Next() (request any, snapshot []byte, err error) {
 	case 4:
 		request = new(raft.RequestPreVoteRequest)
 	default:
-		return nil, nil, fmt.Errorf("a request of kind %d", kind)
+		return nil, nil, fmt.Errorf("unknown request type %d", kind)
 	}
 	err = s.dec.Decode(request)
 	if i, ok := request.(*raft.InstallSnapshotRequest); ok && err == nil {
 		if i.Size < 0 || i.Size > MaxSnapshotSize {
-			return nil, nil, fmt.Errorf("a snapshot of %d bytes, and %d are allowed", i.Size, MaxSnapshotSize)
+			return nil, nil, fmt.Errorf("the snapshot has %d bytes, the maximum is %d", i.Size, MaxSnapshotSize)
 		}
 		s.limit.N = i.Size
 		snapshot, err = io.ReadAll(io.LimitReader(s.in, i.Size))
@@ -88,7 +88,7 @@ func (s *Stream) readAppendEntries() (*raft.AppendEntriesRequest, error) {
 	}
 	if err := s.dec.Decode(&a); err != nil {
 		if s.limit.N <= 0 {
-			err = fmt.Errorf("entries of more than %d MB at once: install the same version of quorate on the hosts", MaxRequestSize>>20)
+			err = fmt.Errorf("more than %d MB of entries in one request: install the same version of quorate on the hosts", MaxRequestSize>>20)
 		}
 		return nil, err
 	}
@@ -98,7 +98,7 @@ func (s *Stream) readAppendEntries() (*raft.AppendEntriesRequest, error) {
 	}
 	var count []struct{}
 	if err := codec.NewDecoderBytes(a.Entries, &codec.MsgpackHandle{}).Decode(&count); err != nil || len(count) > maxEntries {
-		return nil, errors.Join(fmt.Errorf("%d entries at once, and %d are allowed", len(count), maxEntries), err)
+		return nil, errors.Join(fmt.Errorf("%d entries in one request, the maximum is %d", len(count), maxEntries), err)
 	}
 	return out, codec.NewDecoderBytes(a.Entries, &codec.MsgpackHandle{}).Decode(&out.Entries)
 }
