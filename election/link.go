@@ -40,7 +40,7 @@ func (q LinkQuality) Loss() float64 { return max(q.LossOut, q.LossIn) }
 
 const (
 	// lossHalfLife is the time after which a renewal has half its weight in the loss estimate.
-	lossHalfLife = 10 * time.Second
+	lossHalfLife = 5 * time.Second
 	// minLossSample is the smallest denominator of the loss estimate, so that one lost renewal on a
 	// new or rarely used link does not look like heavy loss.
 	minLossSample = 40

@@ -21,7 +21,9 @@ type Explanation struct {
 	// Log index of the entry that assigned the owner; 0 if the group never had one.
 	Epoch uint64 `json:"epoch"`
 	// Why the owner was assigned; empty if the group never had one.
-	Reason   string   `json:"reason"`
+	Reason string `json:"reason"`
+	// Why the previous owner was lost, if that node has reported it.
+	Cause    string   `json:"cause,omitempty"`
 	Together []string `json:"together,omitempty"` // other groups that move with this one
 	// The owner, followed by the other nodes in the order in which they would be chosen.
 	Candidates []Candidate `json:"candidates"`
@@ -49,6 +51,9 @@ func Explain(s *State, v View, group string) (Explanation, error) {
 	e := Explanation{Group: group, Placement: g.placement().String(), Owner: displayName(s, a.Owner), Epoch: a.Epoch}
 	if a.Epoch != 0 {
 		e.Reason = a.Reason.String()
+	}
+	if change, ok := s.Change(group, a.Epoch); ok {
+		e.Cause = s.ExplainCause(change)
 	}
 	p := newPlan(s, v)
 	var u *unit                      // the set of groups that are placed together with this one

@@ -68,6 +68,9 @@ func renderExplanation(p *termui.Page, e fsm.Explanation) {
 		head += fmt.Sprintf(" since epoch %d (%s)", e.Epoch, e.Reason)
 	}
 	p.StyledLine(termui.Strong, "%s; placement: %s", head, e.Placement)
+	if e.Cause != "" {
+		p.Line("cause: %s", e.Cause)
+	}
 	if len(e.Together) > 0 {
 		p.Line("moves together with %s", humanize.Join(e.Together))
 	}

@@ -45,7 +45,7 @@ func renderMembers(p *termui.Page, st nodestatus.Status) {
 			applied = strconv.FormatUint(m.Applied, 10)
 		}
 		rows.Add(m.Name, m.Address, m.Role, termui.YesNo(m.Voter).Text, termui.YesNo(m.Alive), termui.YesNo(diagnose.IsMemberReady(st, m)), applied, instance,
-			statustext.MemberLabels(st, m))
+			strings.TrimSpace(statustext.MemberLabels(st, m)+"  "+describeLink(m.Link)))
 	}
 	// Keep the version summary on the header line, because scripts written for earlier releases
 	// treat every later line as a node. It moves below the table only on a terminal that is too
@@ -55,6 +55,15 @@ func renderMembers(p *termui.Page, st nodestatus.Status) {
 		defer p.Line("%s", versionSummary(st))
 	}
 	p.AddTable(rows)
+}
+
+// describeLink returns the round-trip time and the packet loss between this node and another, or ""
+// if they are not measured.
+func describeLink(q *nodestatus.LinkQuality) string {
+	if q == nil {
+		return ""
+	}
+	return fmt.Sprintf("rtt %.1f ms, loss %.0f%% in, %.0f%% out", q.RTTMS, 100*q.LossIn, 100*q.LossOut)
 }
 
 // versionSummary describes the software versions that the nodes run and the cluster format version

@@ -51,11 +51,25 @@ type Event struct {
 	// Why the owner changed; docs/monitoring.md lists the reasons.
 	Reason string `json:"reason,omitempty"`
 	// The health checks that failed on the previous owner, if they caused the change.
-	Checks string  `json:"checks,omitempty"`
+	Checks string `json:"checks,omitempty"`
+	// Why the lease expired, as reported by the node that held it; absent until that node is back.
+	Cause  *Cause  `json:"cause,omitempty"`
 	Phases *Phases `json:"phases,omitempty"` // the duration of each phase of the change
 	// an upper bound on how long the group's VIPs were down; absent if not known (yet), or if there
 	// was no previous owner
 	OutageMS *float64 `json:"outage_ms,omitempty"`
+}
+
+// A Cause explains why an owner could not renew its lease.
+type Cause struct {
+	// One of paused (the daemon did not run), clock-stopped (the machine was paused together with
+	// its clock), packet-loss or unreachable.
+	Kind        string  `json:"kind"`
+	DurationMS  float64 `json:"duration_ms,omitempty"`  // How long the node was paused or unreachable.
+	LossPercent uint8   `json:"loss_percent,omitempty"` // The packet loss, for the kind packet-loss.
+	// A lease that would have outlasted the interruption; absent if none is reasonable.
+	SufficientLeaseMS float64 `json:"sufficient_lease_ms,omitempty"`
+	Message           string  `json:"message"` // The same information as a sentence.
 }
 
 // Phases holds the durations of the phases of an owner change, in milliseconds. The last three are

@@ -20,6 +20,12 @@ func toAPIEvent(st *fsm.State, e *fsm.Event) Event {
 	if d, known := e.Outage(); known {
 		out.OutageMS = new(election.Millis(d))
 	}
+	if c := e.Cause; c.Kind != 0 {
+		out.Cause = &Cause{
+			Kind: c.Kind.String(), DurationMS: election.Millis(c.For), LossPercent: c.LossPercent,
+			SufficientLeaseMS: election.Millis(c.SufficientLease()), Message: st.ExplainCause(e),
+		}
+	}
 	switch e.Kind {
 	case fsm.EventReopened:
 		out.Group, out.To, out.Reason = e.Group, st.NameOf(e.To), e.Why

@@ -24,14 +24,17 @@ var (
 	quorum           = newFamily("quorum", "Whether this node can reach a majority of the voters.")
 	failureTolerance = newFamily("voters_may_fail", "Number of voter failures that the cluster tolerates; -1 if it "+
 		"cannot assign owners now.")
-	ready       = newFamily("ready", "Whether this node's vote counts; rolling restarts wait for it.")
-	leaseLength = newFamily("lease_seconds", "Configured lease duration.")
-	revision    = newFamily("document_revision", "Revision of the cluster configuration that this node has applied.")
-	problems    = newFamily("problems", "Number of node-level problems in the status.")
-	findings    = newFamily("findings", "Number of findings in the status, by id and grade.", "id", "grade")
-	memberAlive = newFamily("member_alive", "Whether the member is reachable from this node.", "member")
-	refused     = newFamily("connections_refused_total", "Rejected connections between nodes, by reason.", "reason")
-	certificate = newFamily("certificate_end_timestamp_seconds", "Expiry time of this node's tls.cert, in "+
+	ready        = newFamily("ready", "Whether this node's vote counts; rolling restarts wait for it.")
+	leaseLength  = newFamily("lease_seconds", "Configured lease duration.")
+	revision     = newFamily("document_revision", "Revision of the cluster configuration that this node has applied.")
+	problems     = newFamily("problems", "Number of node-level problems in the status.")
+	findings     = newFamily("findings", "Number of findings in the status, by id and grade.", "id", "grade")
+	memberAlive  = newFamily("member_alive", "Whether the member is reachable from this node.", "member")
+	memberLoss   = newFamily("member_packet_loss_ratio", "Recent fraction of the packets to (out) or from (in) the other node that were lost.", "member", "direction")
+	memberRTT    = newFamily("member_round_trip_seconds", "Round-trip time to the other node.", "member")
+	longestPause = newFamily("longest_pause_seconds", "Longest time for which the daemon did not run in the last ten minutes.")
+	refused      = newFamily("connections_refused_total", "Rejected connections between nodes, by reason.", "reason")
+	certificate  = newFamily("certificate_end_timestamp_seconds", "Expiry time of this node's tls.cert, in "+
 		"seconds since the Unix epoch.")
 	foreign = newFamily("foreign_datagrams_total", "Received datagrams that do not belong to this cluster, by reason.", "reason")
 
@@ -86,7 +89,13 @@ func (m *Metrics) collectNode(out writer, st nodestatus.Status) {
 	out.gauge(revision, float64(st.Revision))
 	for _, n := range st.Members {
 		out.gauge(memberAlive, boolToFloat(n.Alive), n.Name)
+		if n.Link != nil {
+			out.gauge(memberLoss, n.Link.LossIn, n.Name, "in")
+			out.gauge(memberLoss, n.Link.LossOut, n.Name, "out")
+			out.gauge(memberRTT, n.Link.RTTMS/1000, n.Name)
+		}
 	}
+	out.gauge(longestPause, st.LongestPauseMS/1000)
 	for reason, n := range st.Refused {
 		out.counter(refused, n, reason)
 	}

@@ -42,7 +42,8 @@ func newFake() *fake {
 		}},
 		status: nodestatus.Status{
 			Node: "n1", ClusterID: "fedc", Quorum: true, Ready: true, LeaseMS: 250, Revision: 3, Election: "raft", Problems: []string{"the disk is full"},
-			Members: []nodestatus.MemberStatus{{Name: "n1", Voter: true, Alive: true}, {Name: "n2"}},
+			Members:        []nodestatus.MemberStatus{{Name: "n1", Voter: true, Alive: true}, {Name: "n2", Link: &nodestatus.LinkQuality{LossIn: 0.6, RTTMS: 2}}},
+			LongestPauseMS: 1400,
 			Around: nodestatus.Around{FenceDrops: map[string]uint64{"10.0.0.200": 3, "2001:db8::200": 4, "10.0.0.201": 9},
 				Refused: map[string]uint64{"other-cluster": 2}, Foreign: map[string]uint64{"undecryptable": 5}},
 			VIPs: []nodestatus.VIPStatus{
@@ -111,6 +112,8 @@ func TestScrape(t *testing.T) {
 	text := scrape(t, m)
 	want(t, text,
 		`quorate_build_info{version="1.2.3"} 1`, `quorate_up 1`, `quorate_quorum 1`, `quorate_voters_may_fail -1`, `quorate_ready 1`, `quorate_lease_seconds 0.25`,
+		`quorate_member_packet_loss_ratio{direction="in",member="n2"} 0.6`, `quorate_member_packet_loss_ratio{direction="out",member="n2"} 0`,
+		`quorate_member_round_trip_seconds{member="n2"} 0.002`, `quorate_longest_pause_seconds 1.4`,
 		`quorate_document_revision 3`, `quorate_problems 1`, `quorate_member_alive{member="n1"} 1`, `quorate_member_alive{member="n2"} 0`,
 		`quorate_connections_refused_total{reason="other-cluster"} 2`, `quorate_foreign_datagrams_total{reason="undecryptable"} 5`,
 		`quorate_vip_active{vip="web"} 1`, `quorate_vip_active{vip="db"} 0`, `quorate_vip_problem{vip="web"} 1`, `quorate_vip_problem{vip="db"} 0`,

@@ -5,6 +5,7 @@ package eventtext
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	"time"
 
@@ -50,6 +51,9 @@ func Columns(e api.Event, now time.Time) []string {
 		row[2] = fmt.Sprint("leads, term ", e.Term)
 	default: // print the kind as it is, which also covers kinds from a newer daemon
 		row[2] = e.Kind
+	}
+	if e.Cause != nil {
+		row[4] = strings.TrimPrefix(row[4]+"; "+e.Cause.Message, "; ")
 	}
 	return row
 }

@@ -31,6 +31,10 @@ func WriteStatus(p *termui.Page, st nodestatus.Status, findings []diagnose.Findi
 		p.WriteString("\n")
 		p.AddTable(nodeRows(st))
 	}
+	if advice := diagnose.DescribeLeaseAdvice(st); advice != "" {
+		p.WriteString("\n")
+		p.HangingLine("      ", "note: %s", advice)
+	}
 	if len(findings) < 2 {
 		return
 	}

@@ -49,10 +49,11 @@ type pause struct {
 type peerClock struct {
 	boot           election.BootID
 	offset, atTick time.Duration
+	updated        bool // a renewal has arrived since the last tick
 }
 
 func (c *peerClock) update(now election.Instant, stamp election.Stamp) {
-	c.offset = stamp.At.Sub(now)
+	c.offset, c.updated = stamp.At.Sub(now), true
 	if c.boot != stamp.Boot {
 		c.boot, c.atTick = stamp.Boot, c.offset
 	}
@@ -69,19 +70,32 @@ func (m *Manager) observeInterruptions(due election.Instant) {
 			log.add(now.Add(-length), now, fsm.Cause{Kind: fsm.CausePaused, For: length})
 		}
 	}
-	var clockJump time.Duration
-	for _, p := range m.retransmit.paths {
-		clockJump = max(clockJump, p.clock.offset-p.clock.atTick)
-		p.clock.atTick = p.clock.offset
-	}
-	if clockJump > threshold {
+	if clockJump := m.measureClockJump(); clockJump > threshold {
 		log.add(now, now, fsm.Cause{Kind: fsm.CauseClockStopped, For: clockJump})
+		log.addPause(pause{now, clockJump})
 	}
 	contact := m.majorityTime(func(p *peerPath) election.Instant { return p.lastDelivered })
 	if gap := contact.Sub(log.lastContact); log.lastContact != 0 && gap > threshold+m.shared.RenewInterval {
 		log.add(log.lastContact, contact, m.networkCause(gap-m.shared.RenewInterval))
 	}
 	log.lastContact = max(log.lastContact, contact)
+}
+
+// measureClockJump returns by how much the peers' clocks have jumped ahead since the last tick. It
+// takes the smallest jump, because a stopped clock shows in the renewals of every peer, whereas one
+// delayed datagram does not.
+func (m *Manager) measureClockJump() time.Duration {
+	jump, found := time.Duration(0), false
+	for _, p := range m.retransmit.paths {
+		if c := &p.clock; c.updated {
+			if !found || c.offset-c.atTick < jump {
+				jump, found = c.offset-c.atTick, true
+			}
+			// Follow a falling offset slowly: that is enough for drift, and ignores a late datagram.
+			c.atTick, c.updated = max(c.offset, c.atTick-m.shared.RenewInterval/8), false
+		}
+	}
+	return jump
 }
 
 func (l *interruptionLog) add(start, end election.Instant, cause fsm.Cause) {
@@ -145,8 +159,7 @@ func causeRank(c fsm.Cause) time.Duration {
 	return c.For
 }
 
-// LongestPause returns the longest time by which this node's periodic work was delayed in the last
-// ten minutes.
+// LongestPause returns the longest time for which this node did not run in the last ten minutes.
 func (m *Manager) LongestPause(now election.Instant) (longest time.Duration) {
 	for _, p := range m.interruptions.pauses {
 		if now.Sub(p.at) <= pauseMemory*time.Minute {

@@ -51,7 +51,7 @@ export const dark = (e) => e.outage_ms === undefined ? '' : `${length(e.outage_m
 export const hurt = (e) => e.outage_ms > 0 && (e.kind === 'reopened' || lost.has(e.reason));
 
 // line describes an event in one line, for screen readers.
-export const line = (e) => [moment(e.at), subject(e), what(e), e.reason, e.by && `by ${e.by}`, dark(e)].filter(Boolean).join(', ');
+export const line = (e) => [moment(e.at), subject(e), what(e), e.reason, e.by && `by ${e.by}`, dark(e), e.cause?.message].filter(Boolean).join(', ');
 
 // shown renders the details of a change: cause, outage and phases.
 export function shown(e, reasons, close, zoom) {
@@ -65,6 +65,7 @@ export function shown(e, reasons, close, zoom) {
     h('dl', {},
       ...row('When', moment(e.at)),
       ...row('Cause', e.reason && (reasons[e.reason] ? `${reasons[e.reason]} (${e.reason})` : e.reason)),
+      ...row('Explanation', e.cause?.message),
       ...row('Requested by', e.by),
       ...row('Outage', isOwner(e) && (dark(e) || outageUnknown(e)))));
   if (total > 0) {

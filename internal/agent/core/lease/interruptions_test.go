@@ -1,0 +1,56 @@
+package lease
+
+import (
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+)
+
+// TestPausesAreAttributed checks the two ways in which a node learns that it was paused: from a
+// late tick, and from a peer's clock if its own clock stood still.
+func TestPausesAreAttributed(t *testing.T) {
+	const (
+		lease, renew = 240 * time.Millisecond, 60 * time.Millisecond
+		length       = 1400 * time.Millisecond
+	)
+	for _, kind := range []fsm.CauseKind{fsm.CausePaused, fsm.CauseClockStopped} {
+		self, peer := fsm.InstanceID{1}, fsm.InstanceID{2}
+		s := core.NewNodeState(core.Config{Self: fsm.Node{ID: self}, StartedAt: 1, Lease: lease, RenewInterval: renew})
+		s.SetVoterLog(election.VoterLog{Last: election.VoterSet{Voters: []fsm.InstanceID{self, peer}}, LastCommitted: true})
+		m, peerClock := New(s), election.Instant(time.Hour)
+		// step lets one renewal interval pass, plus the given extra time on each clock.
+		step := func(ownExtra, peerExtra time.Duration) {
+			due := s.Now.Add(renew)
+			s.BeginStep(due.Add(ownExtra))
+			peerClock = peerClock.Add(renew + peerExtra)
+			m.OnPeerRenewal(election.Renewal{
+				Sender: election.Sender{From: peer}, Stamp: election.Stamp{Boot: election.BootID{1}, At: peerClock}, Hears: []election.Hearsay{{Node: self}},
+			})
+			m.Tick(due)
+		}
+		for range 100 {
+			step(0, 0)
+		}
+		deadline := s.Now.Add(lease)
+		if cause := m.CauseOfExpiry(deadline); cause.Kind != 0 {
+			t.Errorf("without an interruption: %+v", cause)
+		}
+		var ownPause time.Duration
+		if kind == fsm.CausePaused {
+			ownPause = length
+		}
+		step(ownPause, length)
+		if cause := m.CauseOfExpiry(deadline); cause.Kind != kind || (cause.For-length).Abs() > renew {
+			t.Errorf("got %+v, want %v for %v", cause, kind, length)
+		}
+		if got := m.LongestPause(s.Now.Add(9 * time.Minute)); got != length {
+			t.Errorf("%v: the longest pause is %v, want %v", kind, got, length)
+		}
+		if got := m.LongestPause(s.Now.Add(11 * time.Minute)); got != 0 {
+			t.Errorf("%v: a pause of %v is still reported after 11 minutes", kind, got)
+		}
+	}
+}

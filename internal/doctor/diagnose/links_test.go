@@ -1,0 +1,31 @@
+package diagnose
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/internal/nodestatus"
+)
+
+func TestLinkFindings(t *testing.T) {
+	s := nodestatus.Status{Node: "n1", Members: []nodestatus.MemberStatus{
+		{Name: "n1", Alive: true},
+		{Name: "n2", Alive: true, Link: &nodestatus.LinkQuality{LossOut: 0.02, LossIn: 0.6}},
+		{Name: "n3", Link: &nodestatus.LinkQuality{LossOut: 0.9}},
+	}}
+	got := linkFindings(s)
+	if len(got) != 1 || got[0].Grade != Warning || got[0].Message != "packet loss between nodes: 60% from n2 to n1" {
+		t.Errorf("got %+v", got)
+	}
+	s.Members[1].Link.LossIn = 0.05
+	if got := linkFindings(s); len(got) > 0 {
+		t.Errorf("with little loss: %+v", got)
+	}
+}
+
+func TestDescribeLeaseAdvice(t *testing.T) {
+	got := DescribeLeaseAdvice(nodestatus.Status{LeaseAdvice: &nodestatus.LeaseAdvice{Interruptions: 3, LongestMS: 1400, LeaseMS: 2000}})
+	if !strings.Contains(got, "3 times in the last 24 hours, for up to 1.4 s; lease: 2s would") {
+		t.Errorf("got %q", got)
+	}
+}
