@@ -73,7 +73,7 @@ func (h Host) Reconcile(held []core.Desired, vips []netip.Addr, lifetime func(un
 	}
 	own := v.Foreign()
 	h.cache.hostAddrs.Store(&hostAddrSnapshot{own, at})
-	out := core.ReconcileResult{Foreign: append(own, otherClusters...)}
+	out := core.ReconcileResult{Foreign: append(own, otherClusters...), Uninstallable: h.findUninstallable(v)}
 	h.egress.updateLinkLocalExemptions(v)
 	if out.Loopback, err = InspectLoopback(h.Kernel, v); err != nil {
 		return core.ReconcileResult{Err: err}

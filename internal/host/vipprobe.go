@@ -2,8 +2,10 @@ package host
 
 import (
 	"context"
+	"maps"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/quorate/quorate/fsm"
@@ -12,10 +14,13 @@ import (
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
-// Standby nodes probe a group's VIPs on the LAN as a client would, and report the unanswered ones
-// to each other in their hellos (periodic broadcasts on the LAN). A result is meaningful only if
-// the probing node and the owner reach each other on that LAN. It is purely diagnostic and never
-// affects ownership.
+// Standby nodes probe a group's VIPs on the LAN with ARP or Neighbor Discovery, and report the
+// unanswered ones to each other. The result is purely diagnostic and never affects ownership.
+//
+// A probe has no sender address, and some switches and firewalls drop such packets although they
+// pass those of clients. A VIP therefore counts as unanswered only if the owner's own address on
+// that LAN does reply to the same kind of probe. If no such address is known, the VIP counts if the
+// two nodes receive each other's hellos (periodic broadcasts) on the LAN.
 
 const (
 	// vipProbeInterval is the time between two rounds of probes. vipReprobeInterval applies instead
@@ -24,6 +29,9 @@ const (
 	// maxVIPProbesPerRound is how many VIPs are probed in a round, in addition to those that did
 	// not reply. The rest wait for later rounds.
 	maxVIPProbesPerRound = 8
+	// maxFailingVIPs limits the VIPs that are probed again in every round, so that a round stays
+	// shorter than vipReportTTL.
+	maxFailingVIPs = hello.MaxSilent
 	// unansweredThreshold is the number of consecutive failed probes after which a VIP is reported.
 	// It keeps a failover or a busy host from raising a false alarm.
 	unansweredThreshold = 3
@@ -32,20 +40,26 @@ const (
 // A probeTarget is a VIP together with the current owner assignment (epoch) of its group. A change
 // of owner yields a new target, which resets the failure count.
 type probeTarget struct {
-	addr  netip.Addr
+	vip   netip.Prefix
 	epoch uint64
 	owner hello.Tag
 }
 
-// ProbeRemoteVIPs returns a task that periodically probes the VIPs served by other nodes, until its
-// context is cancelled.
+// ProbeRemoteVIPs returns a task that periodically probes the VIPs served by other nodes, and
+// replies to the other nodes' requests about local VIPs, until its context is cancelled.
 func (l *LAN) ProbeRemoteVIPs(status func(context.Context) (nodestatus.Status, error)) func(context.Context) error {
 	return func(ctx context.Context) error {
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() { l.serveHostAddrs(ctx) })
+
 		failures := map[probeTarget]int{} // consecutive failed probes
 		for round, pause := 0, vipProbeInterval; syncx.Sleep(ctx, pause); round++ {
 			st, err := status(ctx)
 			if h := l.hellos.Load(); err == nil && h != nil {
-				failures = h.probeVIPs(ctx, st, failures, round)
+				prev := failures
+				failures = h.probeVIPs(ctx, st, prev, round)
+				h.publishUnanswered(st, listUnanswered(prev), listUnanswered(failures))
 			}
 			pause = syncx.AlignedDelay(vipProbeInterval)
 			if len(failures) > 0 {
@@ -56,42 +70,104 @@ func (l *LAN) ProbeRemoteVIPs(status func(context.Context) (nodestatus.Status, e
 	}
 }
 
-// probeVIPs runs one round of probes and returns the number of consecutive failures for each VIP
-// that did not reply. Those VIPs are probed again in every round.
-func (h *helloRunner) probeVIPs(ctx context.Context, st nodestatus.Status, prevFailures map[probeTarget]int, round int) map[probeTarget]int {
-	var targets []probeTarget
-	tags, failures := helloTagsByNode(st), map[probeTarget]int{}
+// probeTargets returns the VIPs that other nodes serve on a LAN.
+func probeTargets(st nodestatus.Status) (targets []probeTarget) {
+	tags := helloTagsByNode(st)
 	for _, v := range st.VIPs {
 		if v.Owner == st.Node || !v.Open || v.Announce != "" {
 			continue
 		}
 		for _, text := range v.Addresses {
 			if p, err := netip.ParsePrefix(text); err == nil {
-				targets = append(targets, probeTarget{p.Addr(), v.Epoch, tags[v.Owner]})
+				targets = append(targets, probeTarget{p, v.Epoch, tags[v.Owner]})
 			}
 		}
 	}
-	for i, q := range targets {
-		if prevFailures[q] == 0 && (i+round*maxVIPProbesPerRound)%len(targets) >= maxVIPProbesPerRound {
+	return targets
+}
+
+// probeVIPs runs one round of probes and returns the number of consecutive failures for each VIP
+// that did not reply. Those VIPs are probed again in every round.
+func (h *helloRunner) probeVIPs(ctx context.Context, st nodestatus.Status, prevFailures map[probeTarget]int, round int) map[probeTarget]int {
+	targets, failures := probeTargets(st), map[probeTarget]int{}
+	canAskOwner := st.FormatVersion >= vipMessageLevel
+	freeSlots := maxFailingVIPs - len(prevFailures)
+	for i, target := range targets {
+		isNew := prevFailures[target] == 0
+		isDue := (i+round*maxVIPProbesPerRound)%len(targets) < maxVIPProbesPerRound
+		if isNew && (!isDue || freeSlots <= 0) {
 			continue
 		}
-		if link := h.linkSharedWithOwner(q); link != "" {
-			if _, _, found, err := h.lan.kernel.Probe(ctx, link, []netip.Addr{q.addr}, 1, 0, hello.AnswerWithin); !found && err == nil {
-				failures[q] = prevFailures[q] + 1
+		if h.isUnanswered(ctx, target, canAskOwner) {
+			failures[target] = prevFailures[target] + 1
+			if isNew {
+				freeSlots--
 			}
 		}
+	}
+	return failures
+}
+
+// isUnanswered probes a VIP once, and reports whether it failed to reply although its owner is
+// reachable on the same LAN.
+func (h *helloRunner) isUnanswered(ctx context.Context, target probeTarget, canAskOwner bool) bool {
+	link, paired := h.findLink(target)
+	if link == "" || !paired && !canAskOwner {
+		return false
+	}
+	if replied, err := h.lan.probeAny(ctx, link, []netip.Addr{target.vip.Addr()}); replied || err != nil {
+		return false
+	}
+	var controls []netip.Addr
+	if canAskOwner {
+		for _, p := range h.lan.requestHostAddrs(ctx, target.vip.Addr()) {
+			// Without hellos the network may not be a real LAN. A cloud routes a VIP from outside
+			// the host's subnet to its owner, and nothing replies to ARP for it.
+			if paired || p.Overlaps(target.vip) {
+				controls = append(controls, p.Addr())
+			}
+		}
+	}
+	if len(controls) == 0 {
+		return paired
+	}
+	replied, err := h.lan.probeAny(ctx, link, controls)
+	return replied && err == nil
+}
+
+// probeAny probes the addresses once, and reports whether another host replied for any of them.
+func (l *LAN) probeAny(ctx context.Context, link string, addrs []netip.Addr) (replied bool, err error) {
+	_, _, replied, err = l.kernel.Probe(ctx, link, addrs, 1, 0, hello.AnswerWithin)
+	return replied, err
+}
+
+// listUnanswered returns the VIPs that have reached unansweredThreshold, sorted by address.
+func listUnanswered(failures map[probeTarget]int) (out []unansweredVIP) {
+	for target, count := range failures {
+		if count >= unansweredThreshold {
+			out = append(out, unansweredVIP{target.vip.Addr(), target.epoch})
+		}
+	}
+	slices.SortFunc(out, func(a, b unansweredVIP) int { return a.Addr.Compare(b.Addr) })
+	return out
+}
+
+// publishUnanswered makes the result of a round known to this node's status and to the peers. prev
+// is the result of the round before.
+func (h *helloRunner) publishUnanswered(st nodestatus.Status, prev, unanswered []unansweredVIP) {
+	if st.FormatVersion >= vipMessageLevel && len(prev)+len(unanswered) > 0 {
+		h.lan.sendVIPMessage(vipMessage{Report: &vipReport{Node: st.Node, Unanswered: unanswered}})
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, p := range h.ports {
 		p.Silent = nil
-		for q, count := range failures {
-			if count >= unansweredThreshold && p.carriesVIP(q.addr) {
-				p.Silent = append(p.Silent, q.addr)
+		for _, vip := range unanswered {
+			if p.carriesVIP(vip.Addr) {
+				p.Silent = append(p.Silent, vip.Addr)
 			}
 		}
 	}
-	return failures
 }
 
 // carriesVIP reports whether the VIP belongs on this interface.
@@ -99,17 +175,21 @@ func (p *helloPort) carriesVIP(a netip.Addr) bool {
 	return slices.ContainsFunc(p.Networks, func(n netip.Prefix) bool { return n.Addr() == a })
 }
 
-// linkSharedWithOwner returns the interface of the target's VIP if this host and the VIP's owner
-// receive each other's hello broadcasts on it, and "" otherwise.
-func (h *helloRunner) linkSharedWithOwner(target probeTarget) string {
+// findLink returns the interface on which this host can probe the target's VIP, or "" if there is
+// none. paired is true if this host and the VIP's owner receive each other's hellos on it.
+func (h *helloRunner) findLink(target probeTarget) (link string, paired bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for link, p := range h.ports {
-		if p.carriesVIP(target.addr) && p.Pairs(target.owner, h.lan.now()) {
-			return link
+	for _, name := range slices.Sorted(maps.Keys(h.ports)) {
+		switch p := h.ports[name]; {
+		case p.Gen == 0 || !p.carriesVIP(target.vip.Addr()):
+		case p.Pairs(target.owner, h.lan.now()):
+			return name, true
+		case link == "" && p.socket != nil: // only an Ethernet interface has a socket
+			link = name
 		}
 	}
-	return ""
+	return link, false
 }
 
 func helloTagsByNode(st nodestatus.Status) map[string]hello.Tag {
@@ -131,29 +211,39 @@ func (l *LAN) AnnotateStatus(st *nodestatus.Status) {
 	if h == nil {
 		return
 	}
-	missing, tags := map[netip.Addr][]hello.Tag{}, helloTagsByNode(*st)
-	h.mu.Lock()
-	for _, p := range h.ports {
-		for a, by := range p.Misses(l.now()) {
-			missing[a] = append(missing[a], by...)
-		}
-		for _, a := range p.Silent {
-			missing[a] = append(missing[a], tags[st.Node])
-		}
-	}
-	h.mu.Unlock()
-	if len(missing) == 0 {
+	tags := helloTagsByNode(*st)
+	fromHellos, fromReports := h.unansweredBy(tags[st.Node]), l.vipInbox.reporters(l.now())
+	if len(fromHellos)+len(fromReports) == 0 {
 		return
 	}
 	for i := range st.VIPs {
 		v := &st.VIPs[i]
-		for _, text := range v.Addresses {
-			p, _ := netip.ParsePrefix(text)
-			for _, m := range st.Members {
-				if slices.Contains(missing[p.Addr()], tags[m.Name]) && !slices.Contains(v.Unanswered, m.Name) {
-					v.Unanswered = append(v.Unanswered, m.Name)
-				}
+		for _, m := range st.Members {
+			reported := slices.ContainsFunc(v.Addresses, func(text string) bool {
+				p, _ := netip.ParsePrefix(text)
+				return slices.Contains(fromHellos[p.Addr()], tags[m.Name]) ||
+					slices.Contains(fromReports[unansweredVIP{p.Addr(), v.Epoch}], m.Name)
+			})
+			if reported {
+				v.Unanswered = append(v.Unanswered, m.Name)
 			}
 		}
 	}
+}
+
+// unansweredBy returns, for each VIP, the nodes that list it as unanswered in their hellos. self is
+// the tag of this node.
+func (h *helloRunner) unansweredBy(self hello.Tag) map[netip.Addr][]hello.Tag {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	out := map[netip.Addr][]hello.Tag{}
+	for _, p := range h.ports {
+		for addr, by := range p.Misses(h.lan.now()) {
+			out[addr] = append(out[addr], by...)
+		}
+		for _, addr := range p.Silent {
+			out[addr] = append(out[addr], self)
+		}
+	}
+	return out
 }

@@ -51,6 +51,7 @@ func DescribeInterfaces(uses []InterfaceUse, waits map[string]vipctl.Wait) []doc
 			d.Up, d.Carrier, d.NoARP = a.RawFlags&unix.IFF_UP != 0, a.RawFlags&unix.IFF_LOWER_UP != 0, a.RawFlags&unix.IFF_NOARP != 0
 			d.Sysctls = effectiveSysctls(u.Interface)
 			d.OffSubnet = offSubnetVIPs(u, l)
+			d.Misrouted, d.ReturnPath = misroutedVIPs(u, l)
 			// Check only strict rp_filter. Skip virtual MAC interfaces, which have their own
 			// setting.
 			if d.Sysctls["rp_filter"] == 1 && !u.VMAC {

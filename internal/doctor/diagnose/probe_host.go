@@ -243,6 +243,10 @@ func (e hostEvaluator) checkInterface(d doctor.Interface) {
 	if v4 != nil {
 		e.checkIPv4Sysctls(d, v4)
 	}
+	if len(d.Misrouted) > 0 {
+		e.addBlockingSetting("return-path", d.Misrouted, "%s instead of being sent on %s, which affects %s",
+			d.ReturnPath, d.Name, humanize.JoinTruncated(d.Misrouted))
+	}
 	if e.Host.Fence.Mode != "" && d.QueueDelayMS > allowedQueueDelayMS {
 		e.addHostFinding(Warning, "queue", "%s can delay frames for %s", d.Queue, humanize.FixedMillis(d.QueueDelayMS))
 	}

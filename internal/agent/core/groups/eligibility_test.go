@@ -1,6 +1,8 @@
 package groups_test
 
 import (
+	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -59,5 +61,36 @@ func TestReassignmentReleasesGroup(t *testing.T) {
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
 	if got := coretest.Effects[SetFence](s.Emitted); len(got) == 0 || got[len(got)-1].Until != 0 {
 		t.Fatalf("another is named, and the fence is set to %v; want it shut", got)
+	}
+}
+
+// A standby that could not install the group must report that before it is chosen. The same
+// prediction must not make an owner give up a group that it is serving.
+func TestUninstallableGroup(t *testing.T) {
+	predict := func(s *coretest.SingleNode, errs map[string]error) {
+		s.ReplyToReconcile(func(e Reconcile) ReconcileResult {
+			result := coretest.AllPresent(e, nil)
+			result.Uninstallable = errs
+			return result
+		})
+	}
+	noIPv6 := map[string]error{"web": errors.New("IPv6 is disabled on eth0")}
+
+	s := coretest.NewOwner(t)
+	predict(s, noIPv6)
+	if v := s.VIP(); v.State != "active" || v.Problem != "" {
+		t.Fatalf("the owner has state %s and problem %q, want active without a problem", v.State, v.Problem)
+	}
+
+	s = coretest.NewOwner(t)
+	s.AssignToOther()
+	s.Advance(time.Second)
+	predict(s, noIPv6)
+	if got := s.NextGroupState().Unfit; got != election.UnfitKernel || !strings.Contains(s.VIP().Problem, "IPv6 is disabled") {
+		t.Fatalf("the standby reports %q with problem %q, want the predicted error", got, s.VIP().Problem)
+	}
+	predict(s, nil)
+	if got := s.NextGroupState().Unfit; got != 0 {
+		t.Fatalf("the standby still reports %q after the host was fixed", got)
 	}
 }

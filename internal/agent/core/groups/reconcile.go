@@ -98,6 +98,7 @@ func (h *Groups) onReconcileResult(ev core.ReconcileResult) {
 		}
 		return
 	}
+	h.setUninstallable(ev.Uninstallable)
 	if ev.NetworksChanged {
 		for _, g := range h.table.all() {
 			g.resolveLinks()

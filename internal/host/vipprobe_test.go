@@ -1,0 +1,165 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/vipctl"
+	"github.com/quorate/quorate/vipctl/hello"
+)
+
+func (f *fakeLAN) UsableAddrs(string) ([]netip.Prefix, error) { return nil, nil }
+
+// A filteredLAN is a LAN on which only some addresses reply to probes.
+type filteredLAN struct {
+	*fakeLAN
+	hostAddrs []netip.Prefix
+	replies   func(netip.Addr) bool
+}
+
+func (f filteredLAN) UsableAddrs(string) ([]netip.Prefix, error) { return f.hostAddrs, nil }
+
+func (f filteredLAN) Probe(_ context.Context, _ string, addrs []netip.Addr, _ int, _, _ time.Duration) (netip.Addr, net.HardwareAddr, bool, error) {
+	return addrs[0], nil, slices.ContainsFunc(addrs, f.replies), nil
+}
+
+// TestUnansweredNeedsReplyFromOwner runs the standby n1 and the owner n2 of a VIP that does not
+// reply to probes. Both must report an outage only if the probes themselves get through.
+func TestUnansweredNeedsReplyFromOwner(t *testing.T) {
+	vip := netip.MustParsePrefix("10.0.0.200/24")
+	for _, tt := range []struct {
+		name         string
+		hellos       bool
+		ownerAddr    string // empty if the owner has no address on the LAN
+		ownerReplies bool
+		level        uint8
+		want         bool
+	}{
+		{"port security", true, "10.0.0.2/24", true, fsm.Level, true},
+		{"port security that drops hellos", false, "10.0.0.2/24", true, fsm.Level, true},
+		{"switch drops all probes", true, "10.0.0.2/24", false, fsm.Level, false},
+		{"standby is cut off", false, "10.0.0.2/24", false, fsm.Level, false},
+		{"cloud routes the VIP", false, "172.31.0.2/20", true, fsm.Level, false},
+		{"owner has no address", true, "", false, fsm.Level, true},
+		{"owner has no address, and no hellos", false, "", false, fsm.Level, false},
+		{"old peers", false, "10.0.0.2/24", true, vipMessageLevel - 1, false},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var fixed atomic.Bool
+				k := filteredLAN{hostAddrs: []netip.Prefix{vip, netip.MustParsePrefix("fe80::2/64")}}
+				k.replies = func(a netip.Addr) bool { return fixed.Load() || tt.ownerReplies && a != vip.Addr() }
+				if tt.ownerAddr != "" {
+					k.hostAddrs = append(k.hostAddrs, netip.MustParsePrefix(tt.ownerAddr))
+				}
+				k.fakeLAN = &fakeLAN{greeter: &fakeGreeter{there: tt.hellos}}
+				p := startProbePair(t, k, vip, tt.level)
+
+				time.Sleep(30 * time.Second)
+				p.wantUnanswered(t, tt.want)
+				if tt.level < vipMessageLevel && p.sent.Load() > 0 {
+					t.Errorf("sent %d messages that old nodes reject", p.sent.Load())
+				}
+				fixed.Store(true)
+				time.Sleep(3 * time.Second)
+				p.wantUnanswered(t, false)
+				before := p.sent.Load()
+				time.Sleep(30 * time.Second)
+				if n := p.sent.Load() - before; n > 0 {
+					t.Errorf("sent %d messages while the VIP replies", n)
+				}
+			})
+		})
+	}
+}
+
+// A probePair is the standby n1 and the owner n2 of one VIP, connected by the cluster network.
+type probePair struct {
+	lans   [2]*LAN
+	status func(node int) nodestatus.Status
+	sent   atomic.Int64
+}
+
+func startProbePair(t *testing.T, k lanKernel, vip netip.Prefix, level uint8) *probePair {
+	p := &probePair{status: func(node int) nodestatus.Status {
+		st := nodestatus.Status{Node: fmt.Sprint("n", node+1), FormatVersion: level,
+			VIPs: []nodestatus.VIPStatus{{Name: "web", Owner: "n2", Epoch: 5, Open: true, Addresses: []string{vip.String()}}}}
+		for i := 1; i <= 2; i++ {
+			st.Members = append(st.Members, nodestatus.MemberStatus{Name: fmt.Sprint("n", i), Instance: fmt.Sprintf("%08d%024d", i, 0)})
+		}
+		return st
+	}}
+	start := time.Now()
+	doc := fsm.Document{Groups: []fsm.Group{{Name: "web", Addresses: []netip.Prefix{vip}}}}
+	for i := range p.lans {
+		l := newLAN(k, func() fsm.Document { return doc }, func(core.Event) {}, slog.New(slog.DiscardHandler))
+		l.now = func() election.Instant { return election.Instant(time.Hour + time.Since(start)) }
+		l.SetPeerSender(func(payload []byte) {
+			p.sent.Add(1)
+			p.lans[1-i].HandlePeerNeighbours(netip.AddrPort{}, payload)
+		})
+		p.lans[i] = l
+	}
+	p.lans[1].setHeld([]vipctl.Address{{Link: "eth1", Prefix: vip}}, true)
+	Host{lan: p.lans[0]}.SetHelloLinks(core.SetHelloLinks{Cluster: 9, Self: 1, Nodes: []hello.Tag{1, 2},
+		Links: []core.HelloLink{{Link: "eth1", Gen: 1, Networks: []netip.Prefix{vip}}}})
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	for i, l := range p.lans {
+		probe := l.ProbeRemoteVIPs(func(context.Context) (nodestatus.Status, error) { return p.status(i), nil })
+		wg.Go(func() { _ = l.RunHellos(t.Context()) })
+		wg.Go(func() { _ = probe(t.Context()) })
+	}
+	return p
+}
+
+func (p *probePair) wantUnanswered(t *testing.T, want bool) {
+	t.Helper()
+	synctest.Wait()
+	for i, l := range p.lans {
+		st := p.status(i)
+		l.AnnotateStatus(&st)
+		if got := st.VIPs[0].Unanswered; slices.Equal(got, []string{"n1"}) != want || len(got) > 1 {
+			t.Errorf("%s lists %q as getting no reply, want n1: %v", st.Node, got, want)
+		}
+	}
+}
+
+// A report must not outlive its sender, and malformed or excessive input must not be stored.
+func TestVIPInboxLimits(t *testing.T) {
+	in, now := newVIPInbox(), election.Instant(time.Hour)
+	if err := in.receive(now, []byte(`{"request":"no address"}`)); err == nil {
+		t.Error("accepted a malformed request")
+	}
+	for i := range 2 * maxVIPReports {
+		for _, body := range []string{
+			`{"request":"10.0.0.200"}`,
+			`{"reply":{"vip":"10.0.0.200"}}`,
+			fmt.Sprintf(`{"report":{"node":"n%d","unanswered":[{"addr":"10.0.0.200","epoch":5}]}}`, i),
+		} {
+			if err := in.receive(now, []byte(body)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	vip := unansweredVIP{netip.MustParseAddr("10.0.0.200"), 5}
+	if got := len(in.reporters(now)[vip]); got != maxVIPReports {
+		t.Errorf("stored %d reports, want %d", got, maxVIPReports)
+	}
+	if got := in.reporters(now.Add(vipReportTTL + 1)); len(got) > 0 {
+		t.Errorf("expired reports still count: %v", got)
+	}
+}
