@@ -161,6 +161,20 @@ func TestOldVIPStaysUpDuringMove(t *testing.T) {
 	}
 }
 
+// TestControlPlaneVIPIsRefused checks that an address that a node rejects never enters the cluster
+// configuration, not even for the other nodes.
+func TestControlPlaneVIPIsRefused(t *testing.T) {
+	f := newFixture(t)
+	f.cluster.onHost = "10.0.0.220"
+	web := f.addService("web", 80)
+	f.settle()
+	web.Annotations["quorate/address"] = "10.0.0.220"
+	f.expect(web, "[10.0.0.208] n1 False AddressRefused")
+	if n := len(f.cluster.doc.Groups); n != 1 {
+		t.Errorf("%d groups, want 1", n)
+	}
+}
+
 func TestForeignAddressesAreNotAssigned(t *testing.T) {
 	f := newFixture(t)
 	foreign := f.addService("foreign", 80)

@@ -42,6 +42,7 @@ type fakeDaemon struct {
 	noQuorum  bool
 	applyErr  error
 	conflicts []string // VIPs that another host uses
+	onHost    string   // an address that another cluster holds on n1
 	unhealthy []string // nodes on which the health checks fail
 }
 
@@ -74,6 +75,9 @@ func (d *fakeDaemon) Apply(_ context.Context, req api.ApplyRequest) (api.Applied
 		allowed := filter(nodes, func(n string) bool { _, excluded := g.Priority[n]; return !excluded })
 		if owners[g.Name] = d.owners[g.Name]; len(allowed) > 0 && !slices.Contains(allowed, owners[g.Name]) {
 			owners[g.Name] = allowed[0]
+		}
+		if addr := g.Addresses[0].Addr().String(); addr == d.onHost {
+			refused += fmt.Sprintf("n1: services:2:3: vips.%s.addresses[%s]: is in use on this host\n", g.Name, addr)
 		}
 		for _, n := range allowed {
 			if g.Interface != "" && g.Interface != "eth0" {

@@ -1,0 +1,20 @@
+package admin
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/vipctl/kernel"
+)
+
+func TestForeignVIPProblems(t *testing.T) {
+	got := foreignVIPProblems(parsed(t, before), []kernel.Found{
+		{Link: "eth0", Prefix: netip.MustParsePrefix("10.0.0.5/24"), Valid: time.Hour},     // not a VIP
+		{Link: "eth0", Prefix: netip.MustParsePrefix("10.0.0.201/32"), Valid: time.Second}, // another cluster's
+		{Link: "eth0", Prefix: netip.MustParsePrefix("10.0.0.202/24")},                     // permanent
+	})
+	if len(got) != 1 || got[0].Path != "vips.web.addresses[10.0.0.201]" {
+		t.Errorf("problems = %v, want one for 10.0.0.201", got)
+	}
+}
