@@ -35,6 +35,10 @@ func True(t testing.TB, desc string, timeout time.Duration, cond func() bool) {
 // final.
 const maxAttempts = 3
 
+// retryPause is the pause before the second attempt; the third waits four times as long. Load comes
+// in bursts, and attempts that follow each other immediately tend to fall into the same one.
+var retryPause = 5 * time.Second
+
 // A RetryFunc reports a failure that a busy machine can cause, such as an owner losing its group
 // because its process stalled for longer than the lease.
 type RetryFunc func(format string, args ...any)
@@ -53,13 +57,14 @@ func Passes(t *testing.T, run func(*testing.T, RetryFunc)) {
 				if n == maxAttempts {
 					t.Errorf(format, args...)
 				} else {
-					t.Logf("to be tried again, for this machine may be busy: "+format, args...)
+					t.Logf("retrying, because this machine may be busy: "+format, args...)
 				}
 			})
 		})
 		if !passed || softFailures == 0 {
 			return
 		}
+		time.Sleep(time.Duration(n*n) * retryPause)
 	}
 }
 

@@ -3,6 +3,7 @@ package eventually
 import "testing"
 
 func TestPasses(t *testing.T) {
+	retryPause = 0
 	tried := 0
 	Passes(t, func(t *testing.T, spoilt RetryFunc) {
 		if tried++; tried < maxAttempts {
