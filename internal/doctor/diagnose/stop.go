@@ -1,0 +1,35 @@
+package diagnose
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/humanize"
+)
+
+// StopWarning returns a warning if stopping the named node would cost the cluster its quorum, and
+// "" otherwise.
+func StopWarning(s nodestatus.Status, node string) string {
+	members := slices.Clone(s.Members)
+	i := slices.IndexFunc(members, func(m nodestatus.MemberStatus) bool { return m.Name == node })
+	if i < 0 || !members[i].Voter || !members[i].Alive {
+		return ""
+	}
+	members[i].Alive = false
+	if FaultTolerance(members) >= 0 {
+		return ""
+	}
+	var missing []string
+	for _, m := range members {
+		if m.Voter && m.Name != node && (!isWorkingVoter(m) || m.Lagging) {
+			missing = append(missing, m.Name)
+		}
+	}
+	text := fmt.Sprintf("do not stop %s now: the cluster would lose its quorum", node)
+	if len(missing) == 0 {
+		return text + ", because it has no fault tolerance; run `quorate status` for details"
+	}
+	return fmt.Sprintf("%s. Unreachable or not ready: %s; wait until `quorate members` shows READY yes",
+		text, humanize.JoinTruncated(missing))
+}
