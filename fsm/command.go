@@ -46,6 +46,9 @@ type Assign struct {
 	// Detected and Elected record how long the decision took, for the history. See Phases.
 	Detected time.Duration `json:",omitempty"`
 	Elected  time.Duration `json:",omitempty"`
+	// StartUnknown means that the proposer does not know when the group went down. It requires
+	// format version 7 (see Level).
+	StartUnknown bool `json:",omitempty"`
 }
 
 // Replace installs a new cluster configuration if the current revision still equals Seen.

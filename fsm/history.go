@@ -63,6 +63,9 @@ type Event struct {
 	// because earlier assignees did not bring it up or because all nodes failed its health checks.
 	// For EventReopened it is the whole outage. It is zero if unknown.
 	Before time.Duration `json:",omitzero"`
+	// StartUnknown means that the group may have gone down earlier than Before and Phases indicate,
+	// for example while no node was running. It requires format version 7 (see Level).
+	StartUnknown bool `json:",omitzero"`
 	// For EventReopened (an owner resumed serving its group), why it had stopped. For EventOwner
 	// (the owner changed), which health checks failed on the previous owner.
 	Why string `json:",omitzero"`
@@ -94,6 +97,22 @@ type Phases struct {
 // was lost, the outage is measured from its last contact. That can overestimate by up to one lease,
 // because a host on which only the daemon died keeps serving until its lease expires.
 func (e *Event) Outage() (time.Duration, bool) {
+	if e.StartUnknown {
+		return 0, false
+	}
+	return e.measuredOutage()
+}
+
+// MinOutage returns the measured part of an outage whose start is unknown. It returns false for
+// any other event, and until the new owner has reported its timings.
+func (e *Event) MinOutage() (time.Duration, bool) {
+	if !e.StartUnknown {
+		return 0, false
+	}
+	return e.measuredOutage()
+}
+
+func (e *Event) measuredOutage() (time.Duration, bool) {
 	if e.Kind == EventReopened {
 		return e.Before, e.Before > 0
 	}
@@ -229,6 +248,14 @@ func (s *State) priorOutage(e Event, prevEpoch uint64) time.Duration {
 		return last.Before + last.Phases.Detected + last.Phases.Elected + last.Phases.Committed
 	}
 	return 0
+}
+
+// continuesUnknownOutage reports whether the owner change e follows one whose outage had an unknown
+// start and has not ended.
+func (s *State) continuesUnknownOutage(e Event, prevEpoch uint64) bool {
+	last, ok := s.Change(e.Group, prevEpoch)
+	stillDown := e.Reason == ReasonNotOpen || e.Reason == ReasonRestore
+	return ok && stillDown && last.StartUnknown && !last.Opened
 }
 
 // applyReport applies a Report. Only the first report of each measurement for an assignment counts.

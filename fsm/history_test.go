@@ -111,6 +111,9 @@ func TestOutage(t *testing.T) {
 		{"moved to one that does not open", []Command{change(b, 2, ReasonMove, 0, at), change(w, 4, ReasonNotOpen, 700*ms, at), opened(5)}, 5, 716 * ms, true},
 		{"nobody had it", []Command{change(InstanceID{}, 2, ReasonAllFail, 0, at), change(b, 4, ReasonRestore, 0, at.Add(time.Minute)), opened(5)}, 5, time.Minute + 6*ms, true},
 		{"nobody has it", []Command{change(InstanceID{}, 2, ReasonAllFail, 0, at)}, 4, 0, false},
+		{"start unknown", []Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)), opened(4)}, 4, 0, false},
+		{"start unknown, then not opened", []Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)), change(w, 4, ReasonNotOpen, 700*ms, at), opened(5)}, 5, 0, false},
+		{"start unknown, then lost again", []Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)), opened(4), change(a, 4, ReasonLost, 250*ms, at), opened(6)}, 6, 266 * ms, true},
 		{"renamed", []Command{change(a, 2, ReasonDocument, 0, at), opened(4)}, 4, 0, false},
 	}
 	for _, tt := range tests {
@@ -154,5 +157,21 @@ func TestHistoryInSnapshot(t *testing.T) {
 		if !e.At.Equal(s.Events[i].At) || *e != *s.Events[i] {
 			t.Errorf("%+v, was %+v", *e, *s.Events[i])
 		}
+	}
+}
+
+func startUnknown(c Command) Command {
+	c.Assign.StartUnknown = true
+	return c
+}
+
+func TestMinOutage(t *testing.T) {
+	e := Event{Kind: EventOwner, From: a, To: b, Reason: ReasonGone, Opened: true, Phases: Phases{Detected: time.Second, Waited: time.Second}}
+	if d, ok := e.MinOutage(); ok {
+		t.Errorf("got a lower bound of %v for an outage with a known start", d)
+	}
+	e.StartUnknown = true
+	if d, ok := e.MinOutage(); d != 2*time.Second || !ok {
+		t.Errorf("got %v, %v; want 2s, true", d, ok)
 	}
 }

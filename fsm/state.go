@@ -198,6 +198,7 @@ func (s *State) setOwner(index uint64, a Assign, c Command) {
 	e := Event{Index: index, At: c.At, Kind: EventOwner, Group: a.Group, From: prev.Owner, To: a.Owner, Reason: a.Reason,
 		Phases: Phases{Detected: max(0, a.Detected), Elected: max(0, a.Elected)}}
 	e.Before = s.priorOutage(e, prev.Epoch)
+	e.StartUnknown = a.StartUnknown || s.continuesUnknownOutage(e, prev.Epoch)
 	s.Events = append(s.Events, &e)
 	s.Events = s.Events[max(0, len(s.Events)-HistoryLength):]
 }

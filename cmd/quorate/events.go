@@ -46,7 +46,8 @@ milliseconds:
   bound      until the VIPs were added to the interface
   announced  until the first gratuitous ARP or neighbour advertisement was sent
 
-See docs/monitoring.md for details.`,
+If no running node saw the outage begin, the time is a lower bound and is marked "at least". See
+docs/monitoring.md for details.`,
 		Example: "  quorate events\n  quorate events -n 5 --group web\n  quorate events --since 1h --json | jq '.events[].reason'",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

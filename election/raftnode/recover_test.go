@@ -40,6 +40,11 @@ func checkRecovered(t *testing.T, self fsm.Node, d *DataDir, lost []fsm.Node, ep
 	if !st.Formed() || st.Cluster != instance(77) || st.Name != "prod" || len(st.Nodes) != 1 || st.Nodes[self.ID] != self {
 		t.Errorf("cluster %s (%s) with nodes %v", st.Cluster, st.Name, st.Nodes)
 	}
+	for _, e := range st.Events {
+		if e.Kind == fsm.EventRemoved && e.At.IsZero() {
+			t.Errorf("the removal of %s has no time", st.NameOf(e.Node))
+		}
+	}
 	if len(st.Document.Groups) != 1 || st.Document.Revision != 1 || len(st.Drained) != 0 {
 		t.Errorf("document %+v, drained %v", st.Document, st.Drained)
 	}

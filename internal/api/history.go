@@ -26,6 +26,9 @@ func toAPIEvent(st *fsm.State, e *fsm.Event) Event {
 			SufficientLeaseMS: election.Millis(c.SufficientLease()), Message: st.ExplainCause(e),
 		}
 	}
+	if d, ok := e.MinOutage(); ok {
+		out.MinOutageMS = new(election.Millis(d))
+	}
 	switch e.Kind {
 	case fsm.EventReopened:
 		out.Group, out.To, out.Reason = e.Group, st.NameOf(e.To), e.Why

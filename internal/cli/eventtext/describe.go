@@ -24,6 +24,9 @@ func Columns(e api.Event, now time.Time) []string {
 		layout = "2006-01-02 " + layout
 	}
 	row := []string{at.Format(layout), cmp.Or(e.Group, e.Node, "cluster"), "", e.Reason, ""}
+	if e.At.IsZero() { // earlier releases did not record the time of `quorate recover`
+		row[0] = "unknown"
+	}
 	if e.By != "" {
 		row[3] = "by " + e.By
 	}
@@ -37,10 +40,7 @@ func Columns(e api.Event, now time.Time) []string {
 			row[2] = "stays on " + e.To
 		}
 	case fsm.EventReopened.String():
-		row[2] = e.To + " again"
-		if e.OutageMS != nil {
-			row[4] = humanize.ShortDuration(*e.OutageMS) + " without an owner"
-		}
+		row[2], row[4] = e.To+" again", cmp.Or(describeDowntime(e), "down for an unknown time")
 	case fsm.EventDocument.String():
 		row[2] = fmt.Sprint("revision ", e.Revision)
 	case fsm.EventDrain.String():
@@ -85,9 +85,16 @@ func DescribeOutage(e api.Event) string {
 		add("bound", *e.Phases.BoundMS)
 		add("announced", *e.Phases.AnnouncedMS)
 	}
-	text := "(" + humanize.Join(parts) + " ms)"
-	if e.OutageMS != nil {
-		text = humanize.ShortDuration(*e.OutageMS) + " without an owner " + text
+	return humanize.JoinNonEmpty(" ", describeDowntime(e), "("+humanize.Join(parts)+" ms)")
+}
+
+// describeDowntime describes how long a group had no owner, or returns "" if that is unknown.
+func describeDowntime(e api.Event) string {
+	switch {
+	case e.OutageMS != nil:
+		return humanize.ShortDuration(*e.OutageMS) + " without an owner"
+	case e.MinOutageMS != nil:
+		return "at least " + humanize.ShortDuration(*e.MinOutageMS) + " without an owner"
 	}
-	return text
+	return ""
 }

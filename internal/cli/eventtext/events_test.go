@@ -60,3 +60,18 @@ func TestFollower(t *testing.T) {
 		t.Errorf("shown twice: %v", got)
 	}
 }
+
+// TestUnknownValues checks that times and durations that were not recorded are not shown as exact.
+func TestUnknownValues(t *testing.T) {
+	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
+	phases := &api.Phases{WaitedMS: number(1837)}
+	for want, e := range map[string]api.Event{
+		"at least 1837 ms without an owner": {At: now, Kind: "owner", From: "n1", To: "n3", Phases: phases, MinOutageMS: number(1837)},
+		"down for an unknown time":          {At: now, Kind: "reopened", To: "n1"},
+		"unknown n2 removed":                {Kind: "removed", Node: "n2"},
+	} {
+		if got := lines([]api.Event{e}, now); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

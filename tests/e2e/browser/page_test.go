@@ -191,3 +191,15 @@ func TestFailingCheckNamesItsNode(t *testing.T) {
 	until(t, b, `[...document.querySelectorAll('#groups p')].map((p) => p.textContent).join('|') == `+
 		`'On n1: check postgres: connection refused|On n3: a health check is failing'`)
 }
+
+// TestOutageWithUnknownStart checks that the timeline does not show a group as owned before an
+// outage whose start is unknown.
+func TestOutageWithUnknownStart(t *testing.T) {
+	n := well(time.Now())
+	last := &n.events[len(n.events)-1]
+	last.OutageMS, last.MinOutageMS = nil, last.OutageMS
+	b, end := shown(t, n)
+	defer end()
+	until(t, b, `/at least 297 ms without an owner/.test(document.querySelector('.event')?.innerText)`)
+	until(t, b, `/^n2 from .*, then down since an unknown time$/.test(document.querySelector('#lanes .unknown')?.title)`)
+}

@@ -74,6 +74,7 @@ func (lc *Controller) recordDecisionTimes(a *fsm.Assign) {
 	if prev.Owner.IsZero() || o == nil || o.epoch != prev.Epoch {
 		return
 	}
+	a.StartUnknown = lc.shared.State.Level >= 7 && lc.isOutageStartUnknown(o, a.Reason)
 	from, detected := o.since, lc.shared.Now
 	switch a.Reason {
 	case fsm.ReasonLost:
@@ -87,6 +88,18 @@ func (lc *Controller) recordDecisionTimes(a *fsm.Assign) {
 		return
 	}
 	a.Detected, a.Elected = max(0, detected.Sub(from)), max(0, lc.shared.Since(detected))
+}
+
+// isOutageStartUnknown reports whether a group that is about to move may have been down for longer
+// than this node can measure. That is the case if it has never seen the current owner serve the
+// group, and either the assignment predates this process or the owner failed. The history itself
+// accounts for an owner that merely did not bring the group up in time.
+func (lc *Controller) isOutageStartUnknown(o *openProgress, reason fsm.Reason) bool {
+	if o.openedAt != 0 {
+		return false
+	}
+	predatesProcess := o.epoch <= lc.shared.LogAtStart.LastCommand
+	return predatesProcess || !reason.UntilTold() && reason != fsm.ReasonNotOpen
 }
 
 // lossTimes returns when a lost owner was last known to hold its group, and when its loss became

@@ -1,7 +1,9 @@
 package leader_test
 
 import (
+	"cmp"
 	"testing"
+	"time"
 
 	"github.com/quorate/quorate/fsm"
 	. "github.com/quorate/quorate/internal/agent/core"
@@ -27,5 +29,26 @@ func TestReportsAreBatched(t *testing.T) {
 	}
 	if len(all) != 3 || len(all[0].Opened) != maxReportItems || len(all[2].Opened) != 1 || all[2].Opened[0].Epoch != 2*maxReportItems {
 		t.Errorf("%d reports", len(all))
+	}
+}
+
+// TestOutageStartUnknown checks that the leader does not claim to know the length of an outage
+// unless it has seen the previous owner serve the group.
+func TestOutageStartUnknown(t *testing.T) {
+	for _, served := range []bool{false, true} {
+		c := coretest.NewCluster(t, 3, 0)
+		c.Apply(fsm.Command{Raise: &fsm.Raise{Level: fsm.Level}})
+		c.Run(time.Second)
+		c.Assign(1)
+		if served {
+			c.Core.Controller.OnGroupOpened("web", c.State.Assignments["web"].Epoch)
+		}
+		var got *fsm.Assign
+		for _, p := range coretest.Effects[Propose](c.EffectsDuring(func() { c.RemoveNode(c.Nodes[1]) })) {
+			got = cmp.Or(p.Command.Assign, got)
+		}
+		if got == nil || got.Reason != fsm.ReasonGone || got.StartUnknown == served {
+			t.Errorf("owner seen serving: %v; proposed %+v", served, got)
+		}
 	}
 }

@@ -19,7 +19,7 @@ export function parts(e) {
   if (!e.phases) return [];
   const all = phases.filter(([key], i) => e.phases[key] !== undefined && (i >= 2 || e.from && lost.has(e.reason)))
     .map(([key, name, ends]) => ({ name, ends, ms: e.phases[key] }));
-  const before = (e.outage_ms ?? 0) - all.reduce((sum, p) => sum + p.ms, 0);
+  const before = (e.outage_ms ?? e.outage_at_least_ms ?? 0) - all.reduce((sum, p) => sum + p.ms, 0);
   return before > 1 ? [{ name: 'before', ends: 'an eligible node was available', ms: before }, ...all] : all;
 }
 
@@ -45,10 +45,17 @@ export function what(e) {
 export const subject = (e) => e.group ?? e.node ?? 'cluster';
 
 // dark describes how long the group had no owner.
-export const dark = (e) => e.outage_ms === undefined ? '' : `${length(e.outage_ms)} without an owner`;
+export function dark(e) {
+  if (e.outage_ms !== undefined) return `${length(e.outage_ms)} without an owner`;
+  if (e.outage_at_least_ms !== undefined) return `at least ${length(e.outage_at_least_ms)} without an owner`;
+  return startUnknown(e) ? 'down for an unknown time' : '';
+}
+
+// startUnknown reports whether an event ends an outage whose start no node recorded.
+export const startUnknown = (e) => e.outage_at_least_ms !== undefined || e.kind === 'reopened' && e.outage_ms === undefined;
 
 // hurt reports whether a change caused an unplanned outage.
-export const hurt = (e) => e.outage_ms > 0 && (e.kind === 'reopened' || lost.has(e.reason));
+export const hurt = (e) => startUnknown(e) || e.outage_ms > 0 && (e.kind === 'reopened' || lost.has(e.reason));
 
 // line describes an event in one line, for screen readers.
 export const line = (e) => [moment(e.at), subject(e), what(e), e.reason, e.by && `by ${e.by}`, dark(e), e.cause?.message].filter(Boolean).join(', ');

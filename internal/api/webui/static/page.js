@@ -44,7 +44,10 @@ function listen() {
   on('events', (e) => {
     say($('no-events'), e.error ? `The history is not available: ${e.error}` : '');
     if (!e.after) seen.changes.clear();
-    for (const one of e.events ?? []) seen.changes.set(key(one), one);
+    for (const one of e.events ?? []) {
+      // Earlier releases stored the removals of `quorate recover` without a time.
+      if (!one.at.startsWith('0001')) seen.changes.set(key(one), one);
+    }
     Object.assign(seen.reasons, e.reasons);
     draw();
   });

@@ -1,6 +1,6 @@
 // The ownership timeline: one lane per group, with a button for each change.
 import { $, h, length, moment, say, sync } from './dom.js';
-import { dark, hurt, isOwner, key, line, parts, shown, subject } from './change.js';
+import { dark, hurt, isOwner, key, line, parts, shown, startUnknown, subject } from './change.js';
 import { answered, colours } from './tables.js';
 
 const fewLanes = 12;
@@ -156,14 +156,21 @@ export class Timeline {
     return out;
   }
 
-  // owners draws who owned a group from when to when, and when nobody did.
+  // owners draws the periods in which each node owned a group, and the outages between them.
   owners({ vip, changes }, bar) {
     const first = changes[0];
     if (!first && vip.since) bar(vip.owner, Date.parse(vip.since), this.now, vip.owner, vip.owner);
-    if (first?.from) bar(first.from, 0, gap(first)[0], first.from, first.from);
+    // An owner's period ends with the next change. If that change ends an outage with an unknown
+    // start, the owner is not known to have held the group for any particular part of the period.
+    const held = (owner, since, next, title) => {
+      const until = next ? gap(next)[0] : this.now;
+      if (next && startUnknown(next)) bar('gap unknown', since, until, `${owner}, then down`, `${title}, then down since an unknown time`);
+      else bar(owner, since, until, owner, title);
+    };
+    if (first?.from) held(first.from, 0, first, first.from);
     changes.forEach((e, i) => {
       const [from, to] = gap(e), next = changes[i + 1], until = next ? gap(next)[0] : this.now;
-      if (e.to) bar(e.to, to, until, e.to, `${e.to} from ${moment(e.at)}`);
+      if (e.to) held(e.to, to, next, `${e.to} from ${moment(e.at)}`);
       else bar('gap', to, until, 'no owner', 'no node is eligible');
       let at = from;
       for (const p of to > from ? parts(e) : []) {
@@ -208,11 +215,11 @@ export class Timeline {
 // gap is from when to when nobody held a group, by the clock of who proposed the change: the phases before the proposal
 // count back from it.
 function gap(e) {
-  const at = Date.parse(e.at);
-  if (!e.outage_ms) return [at, at];
-  if (e.kind === 'reopened') return [at - e.outage_ms, at];
+  const at = Date.parse(e.at), outage = e.outage_ms ?? e.outage_at_least_ms;
+  if (!outage) return [at, at];
+  if (e.kind === 'reopened') return [at - outage, at];
   const after = e.phases ? (e.phases.waited_ms ?? 0) + (e.phases.bound_ms ?? 0) + (e.phases.announced_ms ?? 0) : 0;
-  return [at + after - e.outage_ms, at + after];
+  return [at + after - outage, at + after];
 }
 
 const second = 1000, minute = 60 * second, hour = 60 * minute, day = 24 * hour;
