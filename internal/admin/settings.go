@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"net/netip"
 	"sync"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/vipctl/kernel"
+	"github.com/quorate/quorate/vipctl/traffic"
 )
 
 // settingsCacheTTL is how long the result of inspecting the interfaces and their settings is
@@ -44,6 +46,10 @@ func (s *SettingsCache) Get(n *Node) []nodestatus.SettingStatus {
 	if s.cachedAt.IsZero() || time.Since(s.cachedAt) >= settingsCacheTTL || s.revision != doc.Revision {
 		s.cachedAt, s.revision = time.Now(), doc.Revision
 		s.problems = findBlockingSettings(doc, n.Kernel)
+		s.problems = append(s.problems, findSourceNAT(n.Config, doc, func(dst netip.AddrPort) netip.Addr {
+			source, _ := traffic.TranslatedSource(n.Kernel, n.Config.Address, dst) // on an error, report nothing
+			return source
+		})...)
 	}
 	return s.problems
 }
