@@ -11,6 +11,7 @@ func DisableSystemdAdvice() {
 	const log = "the daemon's log"
 	noSystemdReplacer = strings.NewReplacer(
 		" (systemctl start quorate)", "", " (systemctl restart quorate)", "", " (systemctl stop quorate)", "", " (systemctl disable --now quorate)", "",
+		"journalctl -u quorate-witness", "the witness's log", // before its prefix, which names the daemon's unit
 		"systemctl enable --now quorate", "start the daemon", "systemctl start quorate", "start the daemon",
 		"systemctl restart quorate", "restart the daemon", "systemctl status quorate", log, "journalctl -u quorate", log)
 }

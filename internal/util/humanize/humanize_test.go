@@ -76,6 +76,7 @@ func TestAdaptAdvice(t *testing.T) {
 	for said, want := range map[string]string{
 		text: "correct that; then start the daemon: the daemon's log says more",
 		"restart the daemon with the installed one (systemctl restart quorate)": "restart the daemon with the installed one",
+		"see journalctl -u quorate-witness":                                     "see the witness's log",
 		"look at systemctl status quorate there":                                "look at the daemon's log there",
 	} {
 		if got := AdaptAdvice(said); got != want {
