@@ -80,19 +80,13 @@ The command exits on SIGINT, SIGTERM or SIGHUP, or after --for.`,
 		if err := printResult(cmd, report, func(p *termui.Page) { renderShadowReport(p, report) }); err != nil {
 			return err
 		}
-		return writeOutput(cmd.ErrOrStderr(), shadowNextSteps)
+		return writeOutput(cmd.ErrOrStderr(), shadowNextSteps(cfg, file))
 	}
 	c.Flags().StringVar(&file, "config", file, "configuration file")
 	c.Flags().Var(durationFlag(&duration, 0), "for", "exit after this time; 0 runs until stopped")
 	addJSONFlag(c)
 	return c
 }
-
-// shadowNextSteps lists the commands to run after a shadow run. It is printed to stderr, because
-// stdout carries the report.
-var shadowNextSteps = formatNextSteps("next, if quorate chose the owners that you want: switch the keepalived "+
-	"Backup first,\nwith vrrp.priority below keepalived's so that the VIPs do not move (docs/migrate.md)",
-	"systemctl disable --now keepalived && systemctl enable --now quorate", "quorate status", "quorate vrrp")
 
 // renderShadowReport renders the summary of `quorate shadow`, which shows what quorate would have
 // done without letting it serve any VIP.
