@@ -230,6 +230,9 @@ func (o *initOptions) checkAndStartDaemon(cmd *cobra.Command, files setup.Files)
 	if err != nil {
 		return err
 	}
+	if note := setup.LeaseNote(os.DirFS("/"), files.Config); note != "" && o.joinToken == "" {
+		r.Notes = append(r.Notes, note)
+	}
 	if err := printCheckReport(cmd, r); err != nil && !r.Starts {
 		return fmt.Errorf("%w; correct the file, then run: systemctl enable --now quorate", err)
 	}
