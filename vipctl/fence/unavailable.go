@@ -31,6 +31,9 @@ var requiredCaps = []struct {
 }
 
 func checkCapabilities() error {
+	if err := CheckUserNamespace(); err != nil {
+		return err
+	}
 	hdr := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var data [2]unix.CapUserData
 	if err := unix.Capget(&hdr, &data[0]); err != nil {

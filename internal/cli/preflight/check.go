@@ -17,7 +17,6 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
-	"github.com/quorate/quorate/internal/config/installed"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/doctor/collect"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
@@ -67,6 +66,7 @@ func Check(ctx context.Context, in io.Reader, file string) (Report, error) {
 		return r, r.addConfigErrors(err)
 	}
 	r.Notes, r.Warnings = cfg.Taken, append(r.Warnings, cfg.Warnings...)
+	r.warnProblems(cfg, config.IneffectiveWeights(cfg.Document, cfg.Election, len(cfg.Peers)))
 	if reason := notANodeReason(cfg, links); reason != "" {
 		r.Notes = append([]string{reason}, cfg.Taken...)
 		if err := config.CheckLimits(cfg); err != nil {
@@ -84,13 +84,10 @@ func Check(ctx context.Context, in io.Reader, file string) (Report, error) {
 		return r, err
 	}
 	n := len(r.Errors)
-	if cfg.Role == fsm.Member {
-		for _, p := range installed.Missing(cfg.Document) {
-			r.Warnings = append(r.Warnings, cfg.ErrorFor(p).Error())
-		}
-	}
+	r.checkPrograms(cfg)
 	if cfg.Election == config.ElectRaft {
 		r.checkKeys(cfg)
+		r.checkContainer(cfg)
 	}
 	r.Starts = len(r.Errors) == n && selectStartupCheck(file, cfg)(cfg, present) == nil
 	r.OK = len(r.Errors) == 0

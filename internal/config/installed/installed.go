@@ -1,13 +1,11 @@
 // Package installed verifies that the programs, users and CA files that a cluster configuration
-// refers to exist on this host.
+// refers to exist on this host, and that its health checks and hooks will work under the daemon.
 package installed
 
 import (
 	"errors"
 	"io/fs"
 	"os"
-	"os/user"
-	"strconv"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
@@ -42,6 +40,9 @@ func (p *problemList) checkProgram(path string, argv []string) {
 	}
 	info, err := os.Stat(argv[0])
 	switch {
+	case errors.Is(err, fs.ErrPermission) && PackagedSandbox().hiddenBy(argv[0]) == "ProtectHome":
+		p.add(path, "cannot access the program: "+errorWithoutPath(err), argv[0],
+			"move it to /usr/local/bin, because the daemon's systemd sandbox hides /root and /home (ProtectHome)")
 	case errors.Is(err, fs.ErrNotExist):
 		p.add(path, "no such program on this host", argv[0], "install it, or correct the path")
 	case err != nil:
@@ -58,11 +59,7 @@ func (p *problemList) checkUser(path, name string) {
 	if name == "" {
 		return
 	}
-	_, err := user.Lookup(name)
-	if _, parseErr := strconv.ParseUint(name, 10, 32); err != nil && parseErr == nil {
-		_, err = user.LookupId(name)
-	}
-	if err != nil {
+	if _, err := lookupUser(name); err != nil {
 		p.add(path, "no such user on this host", name, "create the user, or use another one")
 	}
 }

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// TestCheckWarnsAboutKeepalivedHabits checks that these findings are reported, and that they do not
+// change the exit status, on which reloads depend.
+func TestCheckWarnsAboutKeepalivedHabits(t *testing.T) {
+	enterNetns(t)
+	dir := t.TempDir()
+	script := filepath.Join(dir, "check.sh")
+	must.Do(t, os.WriteFile(script, []byte("#!/bin/sh\npidof nginx || systemctl stop keepalived\n"), 0o755))
+	file := configure(t, dir, "checks: {app: {command: ["+script+"], weight: -2}}\n"+
+		"vips: {web: {addresses: [10.0.0.200/24], placement: priority, priority: {n1: 150, n2: 100}, checks: [app]}}\n")
+	code, stdout, stderr := quorate(t, "check", file)
+	for _, want := range []string{"check.sh (line 2) fails over by stopping keepalived", "the weights can never move this group"} {
+		if code != exitOK || !strings.Contains(stdout, want) {
+			t.Errorf("exit %d, want %q in:\n%s%s", code, want, stdout, stderr)
+		}
+	}
+}
+
+// TestUnprivilegedContainer runs the command as root of a user namespace, as in unprivileged LXC.
+func TestUnprivilegedContainer(t *testing.T) {
+	dir := t.TempDir()
+	key, file := filepath.Join(dir, "key"), filepath.Join(dir, "quorate.yaml")
+	if code, _, stderr := quorate(t, "keygen", "--out", key); code != exitOK {
+		t.Fatal(stderr)
+	}
+	inContainer := func(fence, command string) (string, error) {
+		must.Do(t, os.WriteFile(file, []byte("{cluster: c, node: n1, peers: [127.0.0.1:7950], vips: {}, fence: "+fence+
+			", key_file: "+key+", data_dir: "+dir+"/data, socket: "+dir+"/sock}"), 0o600))
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", `ip link set lo up && exec timeout 60 "$0" `+command+` "$1"`, must.Get(os.Executable())(t), file)
+		cmd.Env = append(os.Environ(), exampleRoot+"="+dir)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET,
+			UidMappings: []syscall.SysProcIDMap{{HostID: os.Geteuid(), Size: 1}}, GidMappings: []syscall.SysProcIDMap{{HostID: os.Getegid(), Size: 1}}}
+		out, err := cmd.CombinedOutput()
+		if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited {
+			t.Skipf("cannot create a user namespace: %v", err)
+		}
+		return string(out), err
+	}
+	if _, err := exec.LookPath("ip"); err != nil {
+		t.Skip("needs ip from iproute2")
+	}
+	for _, command := range []string{"check", "run --config"} {
+		out, err := inContainer("bpf", command)
+		if err == nil || !strings.Contains(out, "unprivileged container") || !strings.Contains(out, "fence: lifetime") || strings.Contains(out, "5.11") {
+			t.Errorf("%s: %v\n%s", command, err, out)
+		}
+	}
+	if out, err := inContainer("lifetime", "check"); err != nil {
+		t.Errorf("check with fence: lifetime: %v\n%s", err, out)
+	}
+}

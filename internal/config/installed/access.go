@@ -1,0 +1,98 @@
+package installed
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+)
+
+// ReviewOnHost is like Review for this host's scripts and systemd unit. It also follows symbolic
+// links, and checks that each program's user is permitted to execute it.
+func ReviewOnHost(doc fsm.Document) []config.Problem {
+	root := os.DirFS("/")
+	sandbox := LoadSandbox(root)
+	return append(Review(root, doc, sandbox), reviewAccess(doc, sandbox)...)
+}
+
+func reviewAccess(doc fsm.Document, sandbox Sandbox) []config.Problem {
+	var p problemList
+	for _, a := range doc.Actions() {
+		c, ok := a.Does.(fsm.CommandCheck)
+		if !ok || len(c.Argv) == 0 || sandbox.hiddenBy(c.Argv[0]) != "" { // Review reports hidden programs
+			continue
+		}
+		program, err := filepath.EvalSymlinks(c.Argv[0])
+		if err != nil {
+			continue // Missing reports it
+		}
+		r := reviewer{problems: &p, key: a.Path, sandbox: sandbox}
+		r.checkVisible("the symbolic link "+c.Argv[0], program)
+		if len(r.hints) == 0 {
+			r.checkPermissions(program, cmp.Or(c.User, "0"))
+		}
+	}
+	return p
+}
+
+// checkPermissions warns if file modes keep the user from executing the program.
+func (r *reviewer) checkPermissions(program, userName string) {
+	u, err := lookupUser(userName)
+	if err != nil || u.Uid == "0" && !r.sandbox.NoDACOverride {
+		return
+	}
+	if info, err := os.Stat(program); err != nil || info.Mode().Perm()&0o111 == 0 {
+		return // Missing reports it
+	}
+	groups, _ := u.GroupIds() // on an error, only the primary group is known
+	groups = append(groups, u.Gid)
+	for name := program; name != "/"; name = filepath.Dir(name) {
+		if canExecute(name, u.Uid, groups) {
+			continue
+		}
+		text := fmt.Sprintf("user %s cannot run %s because of the permissions of %s", u.Username, program, name)
+		if u.Uid == "0" {
+			text += ", which apply to root too in the daemon's systemd sandbox"
+		}
+		r.warn(text, "change its owner or mode, or move the program to /usr/local/bin")
+		return
+	}
+}
+
+// canExecute reports whether the user may execute a file or search a directory. It returns true if
+// that cannot be told from the mode bits, because the file is inaccessible or has an ACL.
+func canExecute(name, uid string, groups []string) bool {
+	info, err := os.Stat(name)
+	if err != nil {
+		return true
+	}
+	if _, err := unix.Getxattr(name, "system.posix_acl_access", nil); err == nil {
+		return true
+	}
+	stat, mode := info.Sys().(*syscall.Stat_t), info.Mode().Perm()
+	switch {
+	case fmt.Sprint(stat.Uid) == uid:
+		return mode&0o100 != 0
+	case slices.Contains(groups, fmt.Sprint(stat.Gid)):
+		return mode&0o010 != 0
+	}
+	return mode&0o001 != 0
+}
+
+// lookupUser finds a user by name or, failing that, by UID.
+func lookupUser(name string) (*user.User, error) {
+	u, err := user.Lookup(name)
+	if _, parseErr := strconv.ParseUint(name, 10, 32); err != nil && parseErr == nil {
+		return user.LookupId(name)
+	}
+	return u, err
+}

@@ -1,0 +1,204 @@
+package installed
+
+import (
+	"fmt"
+	"io/fs"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// Review returns warnings about health checks and hooks that will not do under quorate what they do
+// in a shell or under keepalived: those that the sandbox breaks, that depend on keepalived, or that
+// cannot fail. It reads scripts from root, skips those that are missing, and executes nothing.
+func Review(root fs.FS, doc fsm.Document, sandbox Sandbox) []config.Problem {
+	var p problemList
+	// Thousands of groups can share a script, so it is examined once as a check and once as a hook.
+	seen := map[bool]map[string]bool{true: {}, false: {}}
+	for _, a := range doc.Actions() {
+		r := reviewer{problems: &p, key: a.Path, sandbox: sandbox, isCheck: strings.HasPrefix(a.Path, "checks.")}
+		switch action := a.Does.(type) {
+		case fsm.CommandCheck:
+			r.reviewCommand(action, loadSources(root, action.Argv, seen[r.isCheck]))
+		case fsm.FileCheck:
+			r.checkVisible("the health check", action.Path)
+		case fsm.HTTPCheck:
+			r.checkVisible("the health check", action.CA)
+		case fsm.Local:
+			if action == "keepalived" || action == "keepalived.service" {
+				r.warn("the health check tests keepalived, so it fails on every node once keepalived is stopped", hintTestService)
+			}
+		}
+	}
+	return p
+}
+
+const (
+	hintTestService = "test the service behind the VIP instead, or remove the health check"
+	hintEditUnit    = " with `systemctl edit quorate`"
+	hintOwnService  = "do this in a separate service, and start it with `systemctl start`"
+)
+
+// A reviewer collects the warnings about one health check or hook.
+type reviewer struct {
+	problems *problemList
+	key      string // configuration key of the health check or hook
+	isCheck  bool
+	sandbox  Sandbox
+	hints    []string // hints given so far
+}
+
+// warn adds a warning, unless an earlier one for this key has the same remedy.
+func (r *reviewer) warn(text, hint string) {
+	if !slices.Contains(r.hints, hint) {
+		r.hints = append(r.hints, hint)
+		r.problems.add(r.key, text, "", hint)
+	}
+}
+
+func (r *reviewer) reviewCommand(c fsm.CommandCheck, sources []source) {
+	usesKeepalived := false
+	for _, s := range sources {
+		usesKeepalived = r.checkKeepalived(s) || usesKeepalived
+		if !s.isSystemScript() {
+			r.checkPaths(s)
+			r.checkPrivileges(s, c.User)
+		}
+	}
+	if r.isCheck && !usesKeepalived {
+		r.checkCanFail(c.Argv, sources)
+	}
+}
+
+// checkVisible warns if the sandbox hides a file that subject uses.
+func (r *reviewer) checkVisible(subject, name string) {
+	setting := r.sandbox.hiddenBy(name)
+	if setting == "" {
+		return
+	}
+	r.warn(fmt.Sprintf("%s uses %s, which the daemon cannot see because of %s in its systemd sandbox", subject, name, setting),
+		"move it to a directory such as /usr/local/bin, /etc/quorate or /run, or set "+setting+"=no"+hintEditUnit)
+}
+
+// writtenPath matches a file that is the target of a redirection, tee or touch.
+var writtenPath = regexp.MustCompile(`(?:>|\b(?:tee(?:\s+-a)?|touch)\s)\s*["']?(/[\w.+@/-]+)`)
+
+// checkPaths warns about files that s cannot see or write in the sandbox.
+func (r *reviewer) checkPaths(s source) {
+	written := map[string]bool{}
+	for _, l := range s.lines {
+		for _, m := range writtenPath.FindAllStringSubmatch(l.text, -1) {
+			written[m[1]] = true
+			if r.sandbox.isReadOnly(m[1]) {
+				r.warn(fmt.Sprintf("%s writes to %s, which is read-only because of ProtectSystem in the daemon's systemd sandbox", s.location(l), m[1]),
+					"write to /run or /var instead, or add the path to ReadWritePaths"+hintEditUnit)
+			}
+		}
+		for _, name := range findPaths(l.text) {
+			// A script's own temporary files work in a private /tmp too.
+			isScratch := r.sandbox.hiddenBy(name) == "PrivateTmp" && (written[name] || strings.Contains(l.text, "mktemp"))
+			if !isScratch {
+				r.checkVisible(s.location(l), name)
+			}
+		}
+	}
+}
+
+var (
+	mountCommand  = commandPattern("mount|umount")
+	moduleCommand = commandPattern("modprobe|insmod|rmmod")
+	sudoCommand   = commandPattern("sudo")
+)
+
+// checkPrivileges warns about commands in s that fail, or have no effect, in the sandbox.
+func (r *reviewer) checkPrivileges(s source, user string) {
+	isRoot := user == "" || user == "root" || user == "0"
+	for _, l := range s.lines {
+		// A health check that runs mount usually only lists the mounts.
+		if m := mountCommand.FindStringSubmatch(l.text); m != nil && !r.isCheck && r.sandbox.hasMountNamespace() {
+			r.warn(fmt.Sprintf("%s runs %s, which has no effect outside the daemon's systemd sandbox", s.location(l), m[1]),
+				"use a systemd mount unit, and start or stop it with systemctl")
+		}
+		if m := moduleCommand.FindStringSubmatch(l.text); m != nil && r.sandbox.NoModules {
+			r.warn(fmt.Sprintf("%s runs %s, but the daemon's systemd sandbox lacks CAP_SYS_MODULE", s.location(l), m[1]), hintOwnService)
+		}
+		if !isRoot && r.sandbox.NoNewPrivileges && sudoCommand.MatchString(l.text) {
+			r.warn(fmt.Sprintf("%s runs sudo as user %s, which fails because of NoNewPrivileges in the daemon's systemd sandbox", s.location(l), user),
+				"remove user, so that the health check runs as root")
+		}
+	}
+}
+
+var (
+	// keepalivedUse matches a command that controls or looks for the keepalived process. It does
+	// not match other paths with that name, such as /etc/keepalived/check.sh.
+	keepalivedUse = regexp.MustCompile(`\b(?:systemctl|service|rc-service|supervisorctl|killall|pkill|pidof|pgrep|ps)(?:\s[^>]*?)?` +
+		`[\s"']keepalived(?:\.service)?(?:$|[\s"';&|)` + "`" + `])|/init\.d/keepalived\b|/keepalived\.pid\b`)
+	commandSeparator = regexp.MustCompile(`;|&&|\|\|`)
+	stopsProcess     = regexp.MustCompile(`\b(?:stop|restart|kill|killall|pkill)\b`)
+	nullSignal       = regexp.MustCompile(`\s(?:-0|-s 0)\s`)
+)
+
+// checkKeepalived warns if s controls or tests keepalived, and reports whether it does.
+func (r *reviewer) checkKeepalived(s source) (found bool) {
+	for _, l := range s.lines {
+		command, ok := slicesx.Find(commandSeparator.Split(l.text, -1), keepalivedUse.MatchString)
+		if !ok {
+			continue
+		}
+		found = true
+		switch {
+		case !r.isCheck:
+			r.warn(s.location(l)+" controls or tests keepalived, which no longer manages the VIPs",
+				"remove that command, unless keepalived still runs as a load balancer")
+		case stopsProcess.MatchString(command) && !nullSignal.MatchString(command):
+			r.warn(s.location(l)+" fails over by stopping keepalived, which has no effect on quorate, so the VIP would stay on a node whose service is down",
+				"replace that command with `exit 1`")
+		default:
+			r.warn(s.location(l)+" tests keepalived, which will no longer be running", hintTestService)
+		}
+	}
+	return found
+}
+
+var (
+	// alwaysSucceeds matches a line whose last command cannot fail.
+	alwaysSucceeds = regexp.MustCompile(`(?:(?:^|;|\|\|)\s*(?:exit 0|(?:/usr)?(?:/bin/)?true|:)|^[^&]*\|\s*wc(?: -\w+)?)\s*;?$`)
+	// exitsEarly matches anything with which a script could fail before its last command.
+	exitsEarly = regexp.MustCompile(`\b(?:exit|exec|kill|source|trap|eval|errexit|pipefail)\b|\bset\s+-\w*[eu]|(?:^|[;&|]\s*)\.\s|\$\{\w+:?\?`)
+	// grepsItself matches a search of the full process list, which always finds the grep process.
+	grepsItself = regexp.MustCompile(`^(?:/\S*/)?ps\s+(?:-ef|-?aux|ax)\w*\s*\|\s*(?:/\S*/)?grep\s+(?:-[qic]+\s+)?["']?\w[\w-]*["']?\s*(?:>\s*/dev/null)?$`)
+)
+
+// checkCanFail warns about a health check that passes whatever the state of the service.
+func (r *reviewer) checkCanFail(argv []string, sources []source) {
+	s := sources[0]
+	switch {
+	case len(sources) > 1 && sources[1].file == argv[0] && shellName.MatchString(sources[1].shebang):
+		s = sources[1]
+	case !isShellCommand(argv) && path.Base(argv[0]) != "true":
+		return
+	}
+	if len(s.lines) == 0 || strings.Contains(s.shebang, " -") { // options such as -e
+		return
+	}
+	last := s.lines[len(s.lines)-1]
+	reason := "always exits with status 0"
+	if grepsItself.MatchString(last.text) {
+		reason = "always finds its own grep process"
+	} else if !alwaysSucceeds.MatchString(last.text) {
+		return
+	}
+	for _, l := range s.lines {
+		if exitsEarly.MatchString(strings.ReplaceAll(l.text, "exit 0", "")) {
+			return
+		}
+	}
+	r.warn(s.location(last)+" "+reason+", so the health check can never move a group",
+		"make it exit with a nonzero status when the service is down, or use an http, tcp or process health check")
+}

@@ -1,0 +1,158 @@
+package installed
+
+import (
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+func commandCheck(user string, argv ...string) fsm.Document {
+	return fsm.Document{Checks: []fsm.Check{{Name: "c", Command: &fsm.CommandCheck{Argv: argv, User: user}}}}
+}
+
+// wantProblem checks that there is exactly one problem, which contains want, or none if want is "".
+func wantProblem(t *testing.T, name string, got []config.Problem, want string) {
+	t.Helper()
+	if want == "" && len(got) == 0 || want != "" && len(got) == 1 && strings.Contains(got[0].String(), want) {
+		return
+	}
+	t.Errorf("%s: got %q, want %q", name, got, want)
+}
+
+func TestReviewCheckScript(t *testing.T) {
+	const stops, tests, passes = "fails over by stopping keepalived", "tests keepalived", "can never move a group"
+	for body, want := range map[string]string{
+		"if ! pidof nginx; then\n systemctl stop keepalived\nfi": "/opt/c.sh (line 3) " + stops,
+		"pidof nginx || service keepalived stop":                 stops,
+		"pidof nginx || /etc/init.d/keepalived stop\nexit 0":     stops,
+		"pidof nginx || killall -9 keepalived":                   stops,
+		"pidof nginx || kill $(cat /run/keepalived.pid)":         stops,
+		"killall -0 keepalived":                                  tests,
+		"systemctl is-active keepalived.service":                 tests,
+		"ps -C keepalived --no-header":                           tests,
+		"# systemctl stop keepalived\npidof nginx":               "",
+		"pidof nginx || logger -t keepalived down; pidof nginx":  "",
+		"systemctl status nginx >>/var/log/keepalived":           "",
+		"pgrep -F /etc/keepalived/nginx.pid":                     "",
+
+		". /root/env\npidof nginx":                 "(line 2) uses /root/env, which the daemon cannot see because of ProtectHome",
+		"mysqladmin --socket=/tmp/mysql.sock ping": "PrivateTmp",
+		"[ ! -f /var/tmp/down ]":                   "PrivateTmp",
+		"curl -f x >/tmp/out\ngrep ok /tmp/out":    "",
+		"curl -f http://127.0.0.1/home/tmp":        "",
+		"test -f /rootfs/ready":                    "",
+		"pidof nginx >/etc/keepalived/pid":         "writes to /etc/keepalived/pid, which is read-only",
+		"pidof nginx >/etc/quorate/pid":            "",
+		"mount | grep -q /srv":                     "",
+		"sudo pidof nginx":                         "",
+
+		"pidof nginx\nexit 0":                  passes,
+		"pidof nginx || true":                  passes,
+		"ps -C nginx --no-header | wc -l":      passes,
+		"ps -ef | grep nginx":                  "always finds its own grep process",
+		"ps -ef | grep nginx | grep -v grep":   "",
+		"ps -ef | grep '[n]ginx'":              "",
+		"pidof nginx || exit 1\nexit 0":        "",
+		"pidof nginx && exit 0":                "",
+		"set -e\npidof nginx\nexit 0":          "",
+		". /etc/functions\nrequire_ok\nexit 0": "",
+		"pidof nginx && ps -C nginx | wc -l":   "",
+		"[ $(ps -C nginx | wc -l) -gt 1 ]":     "",
+	} {
+		root := fstest.MapFS{"opt/c.sh": {Data: []byte("#!/bin/sh\n" + body + "\n")}}
+		wantProblem(t, body, Review(root, commandCheck("", "/opt/c.sh"), PackagedSandbox()), want)
+	}
+}
+
+func TestReviewConfiguration(t *testing.T) {
+	root := fstest.MapFS{
+		"opt/stop.sh":      {Data: []byte("pidof nginx || pkill keepalived\n")},
+		"opt/strict.sh":    {Data: []byte("#!/bin/sh -e\npidof nginx\nexit 0\n")},
+		"opt/binary":       {Data: []byte("#!\x00 pkill keepalived")},
+		"usr/sbin/service": {Data: []byte("#!/bin/sh\ncd /root\nexec $1\n")},
+	}
+	check := func(c fsm.Check) fsm.Document { return fsm.Document{Checks: []fsm.Check{c}} }
+	hook := func(script string) fsm.Document {
+		return fsm.Document{Hooks: fsm.Hooks{Active: []string{"/bin/sh", "-c", script}}}
+	}
+	for name, tt := range map[string]struct {
+		doc  fsm.Document
+		want string
+	}{
+		"program in /root":     {commandCheck("", "/root/check.sh"), "checks.c.command: the command uses /root/check.sh"},
+		"argument in /home":    {commandCheck("", "/usr/bin/python3", "/home/a/check.py"), "ProtectHome=no"},
+		"file in /tmp":         {check(fsm.Check{File: &fsm.FileCheck{Path: "/tmp/ready"}}), "PrivateTmp=no"},
+		"CA in /root":          {check(fsm.Check{HTTP: &fsm.HTTPCheck{CA: "/root/ca.pem"}}), "/root/ca.pem"},
+		"no CA":                {check(fsm.Check{HTTP: &fsm.HTTPCheck{}}), ""},
+		"keepalived process":   {check(fsm.Check{Process: "keepalived"}), "fails on every node"},
+		"keepalived unit":      {check(fsm.Check{Systemd: "keepalived.service"}), "fails on every node"},
+		"via an interpreter":   {commandCheck("", "/bin/bash", "/opt/stop.sh"), "/opt/stop.sh (line 1) fails over"},
+		"true":                 {commandCheck("", "/bin/true"), "always exits with status 0"},
+		"inline exit 0":        {commandCheck("", "/bin/sh", "-c", "exit 0"), "always exits with status 0"},
+		"errexit in shebang":   {commandCheck("", "/opt/strict.sh"), ""},
+		"binary":               {commandCheck("", "/opt/binary"), ""},
+		"script of a package":  {commandCheck("", "/usr/sbin/service", "nginx", "status"), ""},
+		"sudo as another user": {commandCheck("nagios", "/usr/bin/sudo", "pidof", "nginx"), "NoNewPrivileges"},
+		"hook that mounts":     {hook("drbdadm primary r0 && mount /dev/drbd0 /srv"), "runs mount"},
+		"hook with modprobe":   {hook("/sbin/modprobe ip_vs"), "CAP_SYS_MODULE"},
+		"hook for keepalived":  {hook("systemctl reload keepalived"), "hooks.active: the command controls or tests keepalived"},
+		"hook that succeeds":   {hook("systemctl start srv.mount || true"), ""},
+	} {
+		wantProblem(t, name, Review(root, tt.doc, PackagedSandbox()), tt.want)
+	}
+	twice := commandCheck("", "/opt/stop.sh")
+	twice.Checks = append(twice.Checks, twice.Checks[0])
+	wantProblem(t, "shared script", Review(root, twice, PackagedSandbox()), "stopping keepalived")
+	wantProblem(t, "no sandbox", Review(root, commandCheck("", "/root/check.sh"), Sandbox{}), "")
+}
+
+func TestLoadSandbox(t *testing.T) {
+	unit := &fstest.MapFile{Data: must.Get(os.ReadFile("../../../deploy/systemd/quorate.service"))(t)}
+	root := fstest.MapFS{"usr/lib/systemd/system/quorate.service": unit}
+	check := func(name string, want Sandbox) {
+		t.Helper()
+		if got := LoadSandbox(root); !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %+v, want %+v", name, got, want)
+		}
+	}
+	check("systemd is not running", Sandbox{})
+	root["run/systemd/system/other.service"] = &fstest.MapFile{}
+	check("packaged unit", PackagedSandbox())
+
+	root["usr/lib/systemd/system/quorate.service.d/override.conf"] = &fstest.MapFile{Data: []byte("PrivateTmp=no\n")}
+	root["etc/systemd/system/quorate.service.d/override.conf"] = &fstest.MapFile{Data: []byte(
+		"[Service]\r\nProtectHome = read-only\r\nCapabilityBoundingSet=CAP_DAC_OVERRIDE\nBindReadOnlyPaths=-/srv/a:/tmp/a\nReadWritePaths=/etc/a/\n")}
+	want := PackagedSandbox()
+	want.ProtectHome, want.NoDACOverride = false, false
+	want.Visible, want.Writable = []string{"/tmp/a"}, append(want.Writable, "/etc/a")
+	check("drop-in", want)
+	wantProblem(t, "bind mount", Review(root, commandCheck("", "/tmp/a/check"), want), "")
+
+	delete(root, "usr/lib/systemd/system/quorate.service")
+	check("unit is not installed", Sandbox{})
+}
+
+func TestReviewAccess(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root to change the owner of a file")
+	}
+	dir := must.Get(filepath.EvalSymlinks(t.TempDir()))(t)
+	program, link := filepath.Join(dir, "check"), filepath.Join(dir, "link")
+	must.Do(t, os.WriteFile(program, nil, 0o700))
+	noOverride := Sandbox{NoDACOverride: true}
+	wantProblem(t, "another user", reviewAccess(commandCheck("nobody", program), Sandbox{}), "user nobody cannot run "+program)
+	must.Do(t, os.Chown(program, 4711, 4711))
+	wantProblem(t, "root with CAP_DAC_OVERRIDE", reviewAccess(commandCheck("", program), Sandbox{}), "")
+	wantProblem(t, "root without it", reviewAccess(commandCheck("", program), noOverride), "permissions of "+program+", which apply to root too")
+
+	must.Do(t, os.Symlink("/root", link))
+	sandbox := Sandbox{ProtectHome: true, Visible: []string{dir}}
+	wantProblem(t, "symbolic link", reviewAccess(commandCheck("", link), sandbox), "the symbolic link "+link+" uses /root")
+}

@@ -1,0 +1,82 @@
+package keepalived
+
+import (
+	"cmp"
+	"io/fs"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/config/installed"
+)
+
+// This file reports where the imported configuration, although translated faithfully, will not
+// behave as it did under keepalived.
+
+// reviewScripts reports health checks and hooks that quorate's systemd sandbox breaks, that depend
+// on keepalived, or that cannot fail. Scripts that exist in fsys are read too.
+func (t *translation) reviewScripts(fsys fs.FS, doc fsm.Document) {
+	origins := map[string]*statement{} // by the first two elements of the key path
+	for _, c := range t.checkByRef {
+		origins["checks."+c.Name] = c.stmt
+	}
+	for _, g := range t.groups {
+		in := g.origin.firstWith((*instance).hasHooks)
+		origins["vips."+g.Name] = cmp.Or(in.byKeyword["notify"], in.stmt)
+	}
+	for _, p := range installed.Review(fsys, doc, installed.PackagedSandbox()) {
+		path := strings.SplitN(p.Path, ".", 3)
+		t.report(origins[path[0]+"."+path[1]], Decision, joinHint(p.Text, p.Hint))
+	}
+}
+
+// reviewWeights reports weights that cannot move a group, and those that could not under keepalived
+// but now can.
+func (t *translation) reviewWeights(doc fsm.Document) {
+	problems := map[string]config.Problem{}
+	for _, p := range config.IneffectiveWeights(doc, t.Election, len(t.nodes)) {
+		problems[p.Path] = p
+	}
+	weighted := map[string]bool{}
+	for _, c := range doc.Checks {
+		weighted[c.Name] = c.Weight != 0
+	}
+	for _, g := range t.groups {
+		hasWeights := slices.ContainsFunc(g.Checks, func(name string) bool { return weighted[name] }) ||
+			slices.ContainsFunc(g.TrackInterfaces, func(track fsm.Track) bool { return track.Weight != 0 })
+		if p, ok := problems["vips."+g.Name]; ok {
+			t.report(g.origin.first().stmt, Trap, joinHint(p.Text, p.Hint))
+		} else if hasWeights && !g.Preempt.Yes {
+			t.report(g.origin.first().stmt, Changed, "keepalived's weights do not move a VIP under nopreempt, but in "+
+				"quorate a failing weighted health check or interface does")
+		}
+	}
+}
+
+// missedAdverts is the number of advert intervals after which a VRRP backup takes over, apart from
+// the skew time (RFC 9568, section 6.1).
+const missedAdverts = 3
+
+// reportPauseTolerance reports that keepalived rode out pauses of the owner that cause a failover
+// with quorate's default lease. The lease is the same for all groups, so it is derived from the
+// instance with the shortest advert interval.
+func (t *translation) reportPauseTolerance() {
+	instances := make([]*instance, len(t.groups))
+	for i, g := range t.groups {
+		instances[i] = g.origin.first()
+	}
+	in := slices.MinFunc(instances, func(a, b *instance) int { return cmp.Compare(a.Interval, b.Interval) })
+	tolerated := missedAdverts * in.Interval
+	if t.isStandalone() || tolerated < 2*config.DefaultLease {
+		return
+	}
+	const maxSuggestedLease = 30 * time.Second
+	t.addFinding(cmp.Or(in.byKeyword["advert_int"], in.stmt).pos, Changed, "advert_int",
+		"keepalived tolerated pauses of about %s, for example of a VM, but quorate fails over after %s and resets open "+
+			"connections. To keep that tolerance, either set lease: %s on every node (slower failover; may need a longer "+
+			"vrrp.interval), or set keep_connections_on_failover: 5s on the group (never for a database primary). "+
+			"See docs/failover.md",
+		config.FormatDuration(tolerated), config.FormatDuration(config.DefaultLease), config.FormatDuration(min(tolerated, maxSuggestedLease)))
+}

@@ -1,0 +1,71 @@
+package keepalived
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// importPair imports two nodes with priorities 150 and 100 whose instance tracks one script, and
+// returns the report.
+func importPair(t *testing.T, e config.Election, script, instance string) string {
+	t.Helper()
+	fsys := fstest.MapFS{"opt/stop.sh": {Data: []byte("#!/bin/sh\npidof nginx || systemctl stop keepalived\n")}}
+	opt := Options{Election: e, Cluster: "prod"}
+	var sources []Source
+	for i, priority := range []int{150, 100} {
+		name := fmt.Sprint("n", i+1)
+		fsys[name] = &fstest.MapFile{Data: fmt.Appendf(nil, "vrrp_script app {\n%s\n}\nvrrp_instance web {\ninterface eth0\n"+
+			"virtual_router_id 51\npriority %d\n%s\nvirtual_ipaddress {\n10.0.0.200/24\n}\ntrack_script {\napp\n}\n}\n", script, priority, instance)}
+		sources = append(sources, Source{Node: name, Path: name})
+	}
+	for _, a := range []string{"10.0.0.1:7950", "10.0.0.2:7950", "10.0.0.3:7950"} {
+		opt.Peers = append(opt.Peers, Peer{Address: netip.MustParseAddrPort(a)})
+	}
+	res := must.Get(Import(fsys, sources, opt))(t)
+	if res.Report.IsLossy() {
+		t.Errorf("the report would fail --strict: %v", res.Report.Findings)
+	}
+	var report strings.Builder
+	must.Get(res.Report.WriteTo(&report))(t)
+	return report.String()
+}
+
+func TestReview(t *testing.T) {
+	const plain = "script /opt/check"
+	for _, tt := range []struct {
+		election         config.Election
+		script, instance string
+		want, wantNot    string
+	}{
+		{script: "script /root/check.sh", want: "n1:1: needs a decision: vrrp_script app: the command uses /root/check.sh"},
+		{script: plain, instance: "notify_master /home/a/up.sh", want: "n1:8: needs a decision: notify_master /home/a/up.sh: the command uses"},
+		{script: "script /opt/stop.sh", want: "/opt/stop.sh (line 2) fails over by stopping keepalived"},
+		{script: `script "killall -0 keepalived"`, want: "fails on every node once keepalived is stopped"},
+		{script: `script "exit 0"`, want: "can never move a group"},
+		{script: plain, wantNot: "vrrp_script"},
+
+		{script: plain + "\nweight -20", want: "trap: vrrp_instance web: the weights can never move this group off its preferred node"},
+		{script: plain + "\nweight -60", wantNot: "weights"},
+		{script: plain + "\nweight -60", instance: "nopreempt", want: "do not move a VIP under nopreempt"},
+		{election: config.ElectVRRP, script: plain + "\nweight 2", want: "the next node has at most 102"},
+		{election: config.ElectVRRP, script: plain + "\nweight -60", instance: "nopreempt", want: "without preempt"},
+
+		{script: plain, want: "pauses of about 3s"},
+		{script: plain, want: "keep_connections_on_failover: 5s on the group (never for a database primary)"},
+		{script: plain, instance: "advert_int 2", want: "set lease: 6s"},
+		{script: plain, instance: "advert_int 20", want: "set lease: 30s"},
+		{script: plain, instance: "version 3\nadvert_int 0.1", wantNot: "pauses"},
+		{election: config.ElectVRRP, script: plain, wantNot: "pauses"},
+	} {
+		report := importPair(t, max(tt.election, config.ElectRaft), tt.script, tt.instance)
+		if !strings.Contains(report, tt.want) || tt.wantNot != "" && strings.Contains(report, tt.wantNot) {
+			t.Errorf("%+v: got\n%s", tt, report)
+		}
+	}
+}
