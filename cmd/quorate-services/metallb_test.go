@@ -141,7 +141,7 @@ func TestRecordRefusals(t *testing.T) {
 			for _, n := range nodes {
 				never := slices.Contains(g.excludedNodes, n)
 				if n == "n2" && g.services[0].Name == "own" || !never && (g.services[0].Name == "bad" || g.services[0].Name == "lonely" && n != "n1") {
-					refused += fmt.Sprintf("%s: services:2:3: vips.%s.addresses[%s]: is in no network of this host\n", n, g.name, g.addr)
+					refused += fmt.Sprintf("%s: services:2:3: vips.%s.addresses[%s]: is not in any subnet of this host\n", n, g.name, g.addr)
 				}
 			}
 		}
@@ -162,7 +162,7 @@ func TestRecordRefusals(t *testing.T) {
 		t.Errorf("%v, want %v", got, want)
 	}
 	for _, cl := range pl.claims[2:] {
-		if cl.reason != "AddressRefused" || !strings.Contains(cl.message, "is in no network") {
+		if cl.reason != "AddressRefused" || !strings.Contains(cl.message, "is not in any subnet") {
 			t.Errorf("%s: %s", cl.svc.Name, cl.message)
 		}
 	}

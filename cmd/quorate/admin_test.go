@@ -112,8 +112,8 @@ var changed = api.Applied{PrevRevision: 3, Revision: 4, Diff: "@@ vips.web @@\n 
 
 // webExplained is web on n1, which n2 could not take.
 var webExplained = fsm.Explanation{Group: "web", Placement: "priority", Owner: "n1", Epoch: 17, Reason: "first", Together: []string{"mail"},
-	Candidates: []fsm.Candidate{{Name: "n1", Score: 150, Fit: true, Why: []string{"owns it"}},
-		{Name: "n2", Score: 80, Why: []string{"fails a check of it"}}, {Name: "n3", Why: []string{"is a witness and never holds an address"}}},
+	Candidates: []fsm.Candidate{{Name: "n1", Score: 150, Fit: true, Why: []string{"owns the group"}},
+		{Name: "n2", Score: 80, Why: []string{"fails a health check for this group"}}, {Name: "n3", Why: []string{"is a witness and never holds a VIP"}}},
 	Next: []string{"if n1 is lost, it stays without an owner"}}
 
 func TestAdminCommands(t *testing.T) {

@@ -86,7 +86,7 @@ func TestClientLANFailure(t *testing.T) {
 	if said := says(t, c, next, "events"); !strings.Contains(said, "no-lan") {
 		t.Errorf("the events do not say no-lan:\n%s", said)
 	}
-	if said := says(t, c, owner, "explain", edge); !strings.Contains(said, "does not reach the LAN") {
+	if said := says(t, c, owner, "explain", edge); !strings.Contains(said, "cannot reach the LAN") {
 		t.Errorf("explain does not say why %s is not chosen:\n%s", owner.Name, said)
 	}
 }
