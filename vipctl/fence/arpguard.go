@@ -14,9 +14,9 @@ import (
 // interfaces without the fence's BPF programs: those that have just been created, and those created
 // after this process has died.
 type arpGuard struct {
-	// blocklist holds the VIPs that this host must not use without a lease. They come from the last
-	// call to Fence.Guard, possibly by a previous run of the daemon. It is atomic because Guard
-	// must not block on Fence.mu.
+	// blocklist holds the sorted VIPs that this host must not use without a lease. They come from
+	// the last call to Fence.Guard, possibly by a previous run of the daemon, and from later calls
+	// to Fence.Delete. It is atomic because those methods must not block on Fence.mu.
 	blocklist atomic.Pointer[[]netip.Addr]
 
 	// Fence.mu guards the fields below.
@@ -49,6 +49,24 @@ func (f *Fence) GuardNewDevices() error {
 func (g *arpGuard) reset(tag string, blocklist []netip.Addr) {
 	g.blocklist.Store(&blocklist)
 	g.filter, g.covered, g.dirty = arpfilter.New(tag), map[int]bool{}, true
+}
+
+// block adds the IPv4 addresses among addrs to the blocklist. The next apply writes them to the
+// filter. Only the goroutine that owns the deadlines may call block.
+func (g *arpGuard) block(addrs []netip.Addr) {
+	listed := *g.blocklist.Load()
+	var missing []netip.Addr
+	for _, a := range addrs {
+		a = a.Unmap()
+		if _, found := slices.BinarySearchFunc(listed, a, netip.Addr.Compare); a.Is4() && !found {
+			missing = append(missing, a)
+		}
+	}
+	if len(missing) > 0 {
+		all := slices.Concat(listed, missing)
+		slices.SortFunc(all, netip.Addr.Compare)
+		g.blocklist.Store(&all)
+	}
 }
 
 func (g *arpGuard) isUpToDate() bool { return !g.dirty && g.applied == g.blocklist.Load() }

@@ -61,6 +61,25 @@ func TestNewDevice(t *testing.T) {
 	})
 }
 
+// TestDeleteBlocksARPOnNewDevices checks that Delete has the effect of Guard on an interface
+// without the fence, too.
+func TestDeleteBlocksARPOnNewDevices(t *testing.T) {
+	holder, asker := pair(t)
+	f := open(t, holder, 0)
+	cover(t, f)
+	set(t, f, vip4, 0)
+	must.Do(t, f.Delete([]netip.Addr{vip4}))
+	must.Do(t, f.GuardNewDevices())
+	nstest.Connect(t, holder, "late0", asker, "late0")
+	conn, mac := asker.ListenPacket(t, "late0"), asker.MAC(t, "late0")
+	if _, ok := nstest.ProbeAddr(t, conn, mac, netip.MustParseAddr("192.0.2.1"), long); !ok {
+		t.Error("the interface does not answer for the host's own address")
+	}
+	if _, ok := nstest.ProbeAddr(t, conn, mac, vip4, short); ok {
+		t.Errorf("the interface answers for %s", vip4)
+	}
+}
+
 // TestNewDeviceARPRequests: a host that has the address without a lease does not name it as its own
 // either when it asks for a neighbour by such a device.
 func TestNewDeviceARPRequests(t *testing.T) {

@@ -42,7 +42,7 @@ func (f *Fence) Guard(addrs []netip.Addr) error {
 	if err := f.addToBlocklist(keys); err != nil {
 		return err
 	}
-	listed := slices.Collect(maps.Keys(wanted))
+	listed := slices.SortedFunc(maps.Keys(wanted), netip.Addr.Compare)
 	f.arpGuard.blocklist.Store(&listed)
 	var errs []error
 	for _, a := range have {
