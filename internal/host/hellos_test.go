@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -51,6 +52,8 @@ func (g *fakeGreeter) Heard(take func(time.Duration, hello.Hello)) (bool, error)
 	}
 	return false, nil
 }
+
+func (g *fakeGreeter) MACOf(hello.Tag) net.HardwareAddr { return nil }
 
 func (g *fakeGreeter) Close() error {
 	g.mu.Lock()

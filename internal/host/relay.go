@@ -1,12 +1,11 @@
 package host
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"net/netip"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -15,13 +14,12 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/util/clock"
 	"github.com/quorate/quorate/internal/util/netns"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/fence"
 	"github.com/quorate/quorate/vipctl/kernel"
-	"github.com/quorate/quorate/vipctl/lan"
-	"github.com/quorate/quorate/vipctl/traffic"
 )
 
 // A ConnRelay keeps established connections alive on this host after their VIP has moved, with the
@@ -36,6 +34,10 @@ import (
 // The veth's peer is in a network namespace that only this process references. However the process
 // dies, the kernel then removes the interface and with it the parked addresses.
 type ConnRelay struct {
+	// NodeMAC returns another node's MAC address on an interface, or nil if it is unknown. It must
+	// be set before ResetUnrelayable is called.
+	NodeMAC func(link string, node fsm.InstanceID) net.HardwareAddr
+
 	fence *fence.Fence
 	k     *kernel.Kernel
 	name  string // name of the veth interface
@@ -48,14 +50,12 @@ type ConnRelay struct {
 	// handover, to its original interface.
 	parked       map[netip.Addr]string
 	rules        map[relayRuleKey]bool // the installed routing rules
-	pendingReset []netip.Addr          // VIPs whose connections await a reset
+	pendingReset []vipctl.Address      // VIPs whose connections await a reset
 
-	countMu sync.Mutex // guards the fields below; also held while connections are reset
-	counts  map[netip.Addr]int
-	// For each VIP, a client whose connection cannot be relayed through the VIP's new owner,
-	// because this host does not reach that client through the VIP's original interface.
-	unroutablePeers map[netip.Addr]netip.Addr
-	nextCountAt     time.Time // when the cached counts expire
+	countMu     sync.Mutex // guards the fields below; also held while connections are reset
+	counts      map[netip.Addr]int
+	broken      map[netip.Addr]error // for each VIP, why one of its connections cannot be relayed
+	nextCountAt time.Time            // when the cached counts expire
 }
 
 // A relayRuleKey identifies the routing rule for packets of one address family that arrive on one
@@ -71,9 +71,12 @@ func NewConnRelay(f *fence.Fence, k *kernel.Kernel, tag string) *ConnRelay {
 }
 
 // RelayToPrevious makes this host, the new owner, forward to the previous owner the packets of
-// connections that are still established there.
-func (r *ConnRelay) RelayToPrevious(addrs []vipctl.Address) error {
-	return forEachLink(groupByLink(addrs), r.fence.Share)
+// connections that are still established there. It withholds resets for unknown connections while
+// it waits for that host's first keepalive: for wait, or for fence.Greeted if wait is zero.
+func (r *ConnRelay) RelayToPrevious(vips []vipctl.Address, wait time.Duration) error {
+	return forEachLink(groupByLink(vips), func(link string, addrs []netip.Addr) error {
+		return r.fence.ShareWaiting(link, addrs, cmp.Or(wait, fence.Greeted))
+	})
 }
 
 // groupByLink groups the addresses by interface name.
@@ -92,7 +95,8 @@ func (r *ConnRelay) Reclaim(addrs []vipctl.Address) error { return r.unpark(r.fi
 
 // RetainConns moves addresses that are about to be removed from their interfaces to the relay's
 // veth interface, so that their connections continue for at most the given duration. On error it
-// removes them from the veth interface again.
+// removes them from the veth interface again. The addresses may also have been removed already,
+// provided that the fence blocks them.
 func (r *ConnRelay) RetainConns(vips []vipctl.Address, duration time.Duration) error {
 	err := r.Prepare()
 	for _, a := range vips {
@@ -117,19 +121,43 @@ func (r *ConnRelay) RetainConns(vips []vipctl.Address, duration time.Duration) e
 func (r *ConnRelay) Prepare() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	return r.ensureLink()
+}
+
+// ensureLink creates the veth interface unless it exists and is up. The caller must hold r.mu.
+func (r *ConnRelay) ensureLink() error {
+	rt := r.k.Netlink()
 	if r.link != nil {
-		return nil
+		// Another program may have deleted the interface or set it down.
+		if l, err := rt.LinkByIndex(r.link.Attrs().Index); err == nil && l.Attrs().Flags&net.FlagUp != 0 {
+			return nil
+		}
+		if err := r.deleteLink(); err != nil {
+			return err
+		}
 	}
 	ns, err := netns.New()
 	if err != nil {
 		return err
 	}
 	link := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: r.name, TxQLen: -1}, PeerName: r.name, PeerNamespace: netlink.NsFd(ns.Fd())}
-	if err := r.k.Netlink().LinkAdd(link); err != nil {
-		return errors.Join(fmt.Errorf("make device %s: %w", r.name, err), ns.Close())
+	if err := rt.LinkAdd(link); err != nil {
+		return errors.Join(fmt.Errorf("create interface %s: %w", r.name, err), ns.Close())
 	}
 	r.peerNamespace, r.link = ns, link
-	return r.k.Netlink().LinkSetUp(link)
+	if err := rt.LinkSetUp(link); err != nil {
+		return errors.Join(fmt.Errorf("set interface %s up: %w", r.name, err), r.deleteLink())
+	}
+	return nil
+}
+
+// deleteLink deletes the veth interface, which must have been created. The caller must hold r.mu.
+func (r *ConnRelay) deleteLink() error {
+	if err := r.k.Netlink().LinkDel(r.link); ignoreNotFound(err) != nil {
+		return fmt.Errorf("delete interface %s: %w", r.name, err)
+	}
+	r.link = nil
+	return r.peerNamespace.Close()
 }
 
 // localRoute returns the route in the given table that delivers packets for a to local programs.
@@ -147,15 +175,24 @@ func singleHostNet(a netip.Addr) *net.IPNet {
 func (r *ConnRelay) park(vip vipctl.Address) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	a, rt := vip.Prefix.Addr(), r.k.Netlink()
-	r.parked[a] = vip.Link
-	if key := (relayRuleKey{vip.Link, nl.GetIPFamily(a.AsSlice())}); !r.rules[key] {
+	r.parked[vip.Prefix.Addr()] = vip.Link
+	return r.startDelivery(vip.Prefix.Addr())
+}
+
+// startDelivery installs the rule, route and address that deliver packets for the parked VIP a to
+// local programs. The caller must hold r.mu.
+func (r *ConnRelay) startDelivery(a netip.Addr) error {
+	rt := r.k.Netlink()
+	if r.link == nil {
+		return fmt.Errorf("interface %s does not exist", r.name)
+	}
+	if key := (relayRuleKey{r.parked[a], nl.GetIPFamily(a.AsSlice())}); !r.rules[key] {
 		// Let the kernel choose the rule's priority. An explicit one would change the default
 		// priority of rules that are added later.
 		rule := netlink.NewRule()
 		rule.Family, rule.IifName, rule.Table = key.family, key.link, r.table
 		if err := rt.RuleAdd(rule); err != nil && !errors.Is(err, unix.EEXIST) {
-			return err
+			return fmt.Errorf("add the routing rule for %s: %w", key.link, err)
 		}
 		r.rules[key] = true
 	}
@@ -168,6 +205,85 @@ func (r *ConnRelay) park(vip vipctl.Address) error {
 	// Delete the route that the kernel added to its local table, or local programs would connect to
 	// this host instead of the new owner.
 	return ignoreNotFound(rt.RouteDel(r.localRoute(a, unix.RT_TABLE_LOCAL)))
+}
+
+// ensureDelivery verifies that packets from client to the parked VIP a reach local programs, and
+// reinstalls what is missing. By default, systemd-networkd removes the rules of other programs.
+func (r *ConnRelay) ensureDelivery(a, client netip.Addr) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	link := r.parked[a]
+	if link == "" {
+		return nil // the VIP has returned to this host in the meantime
+	}
+	lookUp := func() (isLocal bool, err error) {
+		routes, err := r.k.Netlink().RouteGetWithOptions(a.AsSlice(), &netlink.RouteGetOptions{Iif: link, SrcAddr: client.AsSlice()})
+		return len(routes) > 0 && routes[0].Type == unix.RTN_LOCAL, err
+	}
+	if isLocal, _ := lookUp(); isLocal {
+		return nil
+	}
+	if err := r.reinstall(); err != nil {
+		return err
+	}
+	// A failed lookup proves nothing, because real packets may have a firewall mark.
+	if isLocal, err := lookUp(); err == nil && !isLocal {
+		return fmt.Errorf("a routing rule takes precedence over `iif %s lookup %d`; see `ip rule`", link, r.table)
+	}
+	return nil
+}
+
+// reinstall restores the veth interface, and the rules, routes and addresses of all parked VIPs.
+// The caller must hold r.mu.
+func (r *ConnRelay) reinstall() error {
+	if err := errors.Join(r.ensureLink(), r.readRules()); err != nil {
+		return err
+	}
+	for a := range r.parked {
+		if err := r.startDelivery(a); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readRules updates r.rules from the kernel. The caller must hold r.mu.
+func (r *ConnRelay) readRules() error {
+	rules, err := r.listRules()
+	if err != nil {
+		return err
+	}
+	clear(r.rules)
+	for _, rule := range rules {
+		r.rules[relayRuleKey{rule.IifName, rule.Family}] = true
+	}
+	return nil
+}
+
+func (r *ConnRelay) listRules() ([]netlink.Rule, error) {
+	return r.k.Netlink().RuleListFiltered(netlink.FAMILY_ALL, &netlink.Rule{Table: r.table}, netlink.RT_FILTER_TABLE)
+}
+
+// stopDelivery stops delivering packets for the parked VIPs to local programs. It ignores errors,
+// because unpark repeats the work.
+func (r *ConnRelay) stopDelivery(addrs []netip.Addr) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, a := range addrs {
+		_ = r.removeFromLink(a)
+	}
+}
+
+// removeFromLink deletes the route and address of a parked VIP. The caller must hold r.mu.
+func (r *ConnRelay) removeFromLink(a netip.Addr) error {
+	if r.link == nil {
+		return nil
+	}
+	err := ignoreNotFound(r.k.Netlink().RouteDel(r.localRoute(a, r.table)))
+	if a.Is4() {
+		err = errors.Join(err, ignoreNotFound(r.k.Netlink().AddrDel(r.link, &netlink.Addr{IPNet: singleHostNet(a)})))
+	}
+	return err
 }
 
 // filterParked returns those of the VIPs that are parked, that is, kept on the relay's veth
@@ -194,10 +310,7 @@ func (r *ConnRelay) unpark(addrs []netip.Addr) error {
 		if r.parked[a] == "" {
 			continue // another caller has already removed it from the veth interface
 		}
-		err := errors.Join(r.fence.EndBehind(a), ignoreNotFound(r.k.Netlink().RouteDel(r.localRoute(a, r.table))))
-		if a.Is4() {
-			err = errors.Join(err, ignoreNotFound(r.k.Netlink().AddrDel(r.link, &netlink.Addr{IPNet: singleHostNet(a)})))
-		}
+		err := errors.Join(r.fence.EndBehind(a), r.removeFromLink(a))
 		errs = append(errs, err)
 		if err == nil {
 			delete(r.parked, a)
@@ -218,108 +331,6 @@ func ignoreNotFound(err error) error {
 	return err
 }
 
-// PollRelay sends a keepalive that tells the new owner that this host still has connections for the
-// addresses, and returns the number of those connections.
-func (r *ConnRelay) PollRelay(addrs []vipctl.Address) (remaining int, err error) {
-	// Send the usual address announcements for the VIPs. On this host, the previous owner, the BPF
-	// packet filter turns each one into a keepalive for the new owner.
-	err = forEachLink(groupByLink(addrs), lan.Of(r.k).FirstWord)
-	remaining, countErr := r.countConnections(r.filterParked(addrs))
-	// ENOBUFS is expected: the BPF packet filter drops the keepalive until it has seen the VIP's
-	// new owner.
-	if errors.Is(err, unix.ENOBUFS) {
-		err = nil
-	}
-	return remaining, errors.Join(err, countErr)
-}
-
-// countConnections returns the number of connections of the addresses. It counts those of all
-// groups at once, and caches the result for longer if counting is slow.
-//
-// If the new owner cannot relay the packets of one connection, countConnections returns zero and an
-// error, so that this host resets all connections. The new owner would not reset that one
-// connection, because it resets none while it receives keepalives from this host.
-func (r *ConnRelay) countConnections(addrs []netip.Addr) (total int, err error) {
-	if len(addrs) == 0 {
-		return 0, nil
-	}
-	r.countMu.Lock()
-	defer r.countMu.Unlock()
-	if began := time.Now(); began.After(r.nextCountAt) {
-		err = r.refreshCounts()
-		r.nextCountAt = time.Now().Add(max(time.Second/2, 20*time.Since(began)))
-		if err != nil {
-			r.counts = nil // counting failed, so assume that some connections remain
-			return 1, err
-		}
-	}
-	for _, a := range addrs {
-		if peer, ok := r.unroutablePeers[a]; ok {
-			return 0, fmt.Errorf("all are reset, because this host does not reach %s by the device of %s, and so cannot answer it through the owner", peer, a)
-		}
-		n, known := r.counts[a]
-		total += n
-		if !known {
-			total++
-		}
-	}
-	return total, nil
-}
-
-func (r *ConnRelay) refreshCounts() error {
-	r.mu.Lock()
-	parked := maps.Clone(r.parked)
-	r.mu.Unlock()
-	r.counts, r.unroutablePeers = map[netip.Addr]int{}, map[netip.Addr]netip.Addr{}
-	devices, seen := map[string]int{}, map[[2]netip.Addr]bool{}
-	for a, name := range parked {
-		r.counts[a] = 0
-		if devices[name] == 0 {
-			l, _ := r.k.Link(name) // if the interface is gone, no client is routable through it
-			devices[name] = l.Index
-		}
-	}
-	egress, err := r.fence.Outlets()
-	if err != nil {
-		return err
-	}
-	return traffic.Connections(r.k, slices.Collect(maps.Keys(parked)), egress, func(own, peer netip.Addr) {
-		r.counts[own]++
-		if ends := [2]netip.Addr{own, peer}; !seen[ends] && !peer.IsLinkLocalUnicast() {
-			seen[ends] = true
-			routes, _ := r.k.Netlink().RouteGetWithOptions(peer.AsSlice(), &netlink.RouteGetOptions{SrcAddr: own.AsSlice()})
-			if len(routes) == 0 || routes[0].LinkIndex != devices[parked[own]] {
-				r.unroutablePeers[own] = peer
-			}
-		}
-	})
-}
-
-// StopRelay resets the connections that remain on this host for the addresses, and stops relaying
-// their packets through the new owner. If some cannot be reset, for example on a firewall that
-// tracks a million connections, the new owner resets them once this host stops responding for them.
-//
-// After a node is drained, StopRelay is called for hundreds of groups concurrently. The caller that
-// gets the lock does the work of all waiting callers in one batch.
-func (r *ConnRelay) StopRelay(vips []vipctl.Address) error {
-	addrs := r.filterParked(vips)
-	r.mu.Lock()
-	r.pendingReset = append(r.pendingReset, addrs...)
-	r.mu.Unlock()
-	r.countMu.Lock()
-	defer r.countMu.Unlock()
-	r.mu.Lock()
-	batch := r.pendingReset
-	r.pendingReset, r.nextCountAt = nil, time.Time{} // invalidate the cached counts
-	r.mu.Unlock()
-	if egress, err := r.fence.Outlets(); err == nil && len(batch) > 0 {
-		_, _ = traffic.EndConnections(r.k, batch, egress)
-		_ = r.unpark(batch) // ignore the error: each caller retries below for its own addresses
-		_ = traffic.Follow(r.k, batch, egress)
-	}
-	return r.unpark(addrs)
-}
-
 // Close removes the relay's veth interface and routing rules. The BPF packet filter that enforces
 // leases must not be removed until Close has succeeded.
 func (r *ConnRelay) Close() error {
@@ -328,16 +339,15 @@ func (r *ConnRelay) Close() error {
 	if r.link == nil {
 		return nil
 	}
-	if err := r.k.Netlink().LinkDel(r.link); ignoreNotFound(err) != nil {
+	if err := r.deleteLink(); err != nil {
 		return err
 	}
-	r.link = nil
-	return errors.Join(r.peerNamespace.Close(), r.deleteRules())
+	return r.deleteRules()
 }
 
 func (r *ConnRelay) deleteRules() error {
 	clear(r.rules)
-	rules, err := r.k.Netlink().RuleListFiltered(netlink.FAMILY_ALL, &netlink.Rule{Table: r.table}, netlink.RT_FILTER_TABLE)
+	rules, err := r.listRules()
 	errs := []error{err}
 	for _, rule := range rules {
 		errs = append(errs, r.k.Netlink().RuleDel(&rule))

@@ -1,28 +1,34 @@
 // SPDX-License-Identifier: Apache-2.0
-// This file is the part of fence.bpf.c that relays connections: after a planned move, open TCP
-// connections can stay with the previous owner of a VIP.
+// This file is the part of fence.bpf.c that relays connections: after a move, open TCP connections
+// can stay with the previous owner of a VIP.
 //
-//   - The previous owner sends its packets from the VIP only to the current owner, as "parcels". A
-//     parcel is a frame with the EtherType ETH_PARCEL, so no host treats it as IP, wherever a
-//     switch delivers it.
-//   - The owner turns parcels back into IP packets and sends them on, but only before its own
-//     deadline. All traffic from the VIP that the LAN sees thus comes from the owner.
-//   - The owner forwards incoming packets of these connections to the previous owner. It recognizes
-//     such a connection when its own kernel tries to reset it.
+// The previous owner sends only to the MAC address of the current owner, and never a frame that
+// another host could take for a packet from the VIP. It uses one of two encapsulations:
 //
-// The previous owner sends a keepalive once per second: it announces the VIP, and the announcement
-// also leaves as a parcel. When the keepalives stop, the owner lets its own kernel handle the
-// packets.
+//   - A "parcel" is the original frame with the EtherType ETH_PARCEL. Every version understands
+//     parcels, but NICs and hypervisors cannot segment or checksum them.
+//   - An "aliased" packet has the VIP's alias as its source: a reserved address with the same
+//     Internet checksum as the VIP (see aliasOf in alias.go). It remains an ordinary TCP packet, so
+//     all offloads work. The previous owner uses it while the owner acknowledges its probes.
+//
+// The owner restores the packets and sends them on, but only before its own deadline. All traffic
+// from the VIP that the LAN sees thus comes from the owner.
+//
+// The owner does not know in advance which host has a connection. It delivers a client's packet to
+// both until one of them responds, and withholds the reset with which the other one responds. This
+// works even if a firewall silently drops the copy for the wrong host.
+//
+// The previous owner sends a keepalive and a probe once per second; see parcel.go. When the
+// keepalives stop, the owner lets its own kernel handle all packets.
 
 // This host's role in relaying the connections of one VIP.
 struct part {
 	// When relaying of the previous owner's connections ends, on both the old and the new owner.
 	u64 until;
 	u32 dev;    // index of the VIP's interface
-	u8 mac[6];  // the other host's MAC address; zero until learned
+	u16 mac[3]; // the other host's MAC address; zero until learned
 	u16 behind; // nonzero if this host is the previous owner
-	// The VIP's owner ignores connections in the map "flows" whose timestamp is before this time.
-	// The unit is about a quarter of a second; see MOMENT.
+	// Notes from before this time are ignored, because clients reuse their ports. See MOMENT.
 	u32 since;
 };
 
@@ -37,53 +43,78 @@ struct {
 	__type(value, struct part);
 } parts SEC(".maps");
 
-// A TCP connection, from the point of view of the VIP's owner.
+struct alias {
+	struct addr other; // the alias if the key is a VIP, and the VIP if the key is an alias
+	u64 acked_until;   // on the previous owner: when the last acknowledged probe expires
+	u16 acked_by[3];   // the MAC address of the owner that acknowledged it
+	u16 pad;
+};
+
+// Maps a VIP to its alias on the previous owner, and an alias to its VIP on the current owner. User
+// space creates the entries.
+struct {
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(max_entries, 8192);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__type(key, struct addr);
+	__type(value, struct alias);
+} aliases SEC(".maps");
+
+// A TCP connection of a VIP.
 struct flow {
 	struct addr peer, vip;
 	u16 port, service;
 };
 
-#define OURS 1   // the connection belongs to this host, the VIP's current owner
-#define THEIRS 2 // the connection belongs to the previous owner
+// What this host has observed about a connection.
+struct note {
+	u32 moment; // when the note was written
+	u16 mac[3]; // the previous owner that sent packets of the connection, or zero
+	u16 state;
+};
 
-// MOMENT converts CLOCK_BOOTTIME, which keeps running during suspend, to units of about a quarter
-// of a second. NOTE packs such a time into 32 bits together with the host that a connection belongs
-// to (OURS or THEIRS).
+// The bits of a note's state. If HERE and THERE are both set, each host has a connection with these
+// ports, of which one is stale. Both then get the client's packets.
+#define OPENED 1 // this host has seen the connection's SYN since the move
+#define HERE 2   // this host, the current owner, has the connection
+#define THERE 4  // the previous owner has the connection, or at least this host does not
+
+// MOMENT converts CLOCK_BOOTTIME to units of about a quarter of a second.
 #define MOMENT(now) ((u32)((now) >> 28 & 0x3fffffff))
-#define NOTE(whose, now) (MOMENT(now) << 2 | (whose))
 
-// Maps a connection to a NOTE: whether it belongs to this host or to the VIP's previous owner, and
-// when this host learned that. Evicted entries are learned again.
+// Evicted notes are learned again.
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
 	__uint(max_entries, 16384);
 	__type(key, struct flow);
-	__type(value, u32);
-} flows SEC(".maps");
+	__type(value, struct note);
+} notes SEC(".maps");
 
-// The keepalive timeout in nanoseconds. After it, the owner treats the previous owner's connections
-// as lost.
+// How long a keepalive or an acknowledged probe is valid, in nanoseconds.
 #define GREETED 4000000000ULL
 
-// part_of returns this host's state for relaying the connections of the VIP a. It returns 0 on any
-// interface but the VIP's own, because the same frame also passes through lower and upper
-// interfaces.
-INLINE struct part *part_of(struct __sk_buff *skb, const struct addr *a)
-{
-	struct part *p = map_lookup(&parts, a);
+// The payload of the parcel with which the owner acknowledges a probe.
+struct probe_ack {
+	u32 kind; // PROBE_ACK; the first four bits differ from those of IPv4, IPv6 and ARP
+	struct addr vip;
+};
 
-	return p && p->dev == skb->ifindex && !skb->vlan_present ? p : 0;
-}
+#define PROBE_ACK 0xf0
 
-// meet runs on the previous owner. It records the source MAC address of a frame in which the new
-// owner claims the VIP.
-INLINE void meet(struct __sk_buff *skb, const struct addr *a)
-{
-	struct part *p = part_of(skb, a);
+// RELAYED is the skb->hash value that marks the packets that the owner sends on behalf of the
+// previous owner. It must differ from stamp(), which marks ordinary forwarded traffic and lets it
+// pass even without a lease. Otherwise a packet that waits for neighbor resolution could still
+// leave after another host has taken over the VIP.
+#define RELAYED(a) (stamp(a) ^ 1)
 
-	if (p && p->behind)
-		load_bytes(skb, 6, p->mac, 6);
-}
+// COPIED is the skb->hash value that marks a packet of which a lower interface has already sent a
+// copy to the previous owner. Connection tracking takes a repeated FIN for the end of a connection.
+#define COPIED(a) (stamp(a) ^ 2)
+
+// The addresses at the start of an Ethernet header.
+struct macs {
+	u16 to[3], from[3];
+};
 
 struct ipv4 {
 	u8 length, tos;
@@ -100,6 +131,12 @@ struct ipv6 {
 	struct addr from, to;
 };
 
+// The start of an IPv6 extension header. Only the fragment header has the field fragment.
+struct extension {
+	u8 next, length;
+	u16 fragment;
+};
+
 struct tcp {
 	u16 from, to;
 	u32 seq, ack;
@@ -110,222 +147,464 @@ struct tcp {
 #define TCP_RST 4
 #define TCP_ACK 16
 
-// ends reads the addresses of an IP packet into f and its protocol into next. It returns the offset
-// of the next header, or 0 on failure. from_vip is set if the VIP is the source.
-INLINE u32 ends(struct __sk_buff *skb, u16 proto, u32 off, int from_vip, struct flow *f, u8 *next)
+#define PROTO_HOPOPTS 0
+#define PROTO_ROUTING 43
+#define PROTO_DSTOPTS 60
+
+// The maximum number of IPv6 extension headers that are skipped. RFC 8200, section 4.1, allows five
+// outside IPsec.
+#define MAX_EXTENSIONS 5
+
+INLINE int same_mac(const u16 *a, const u16 *b) { return !((a[0] ^ b[0]) | (a[1] ^ b[1]) | (a[2] ^ b[2])); }
+
+INLINE int has_mac(const u16 *a) { return a[0] | a[1] | a[2]; }
+
+INLINE void copy_mac(u16 *to, const u16 *from) { to[0] = from[0], to[1] = from[1], to[2] = from[2]; }
+
+INLINE int same_addr(const struct addr *a, const struct addr *b)
 {
+	return !((a->w[0] ^ b->w[0]) | (a->w[1] ^ b->w[1]) | (a->w[2] ^ b->w[2]) | (a->w[3] ^ b->w[3]));
+}
+
+INLINE int is_extension(u8 next)
+{
+	return next == PROTO_HOPOPTS || next == PROTO_ROUTING || next == PROTO_FRAGMENT || next == PROTO_DSTOPTS;
+}
+
+// The results of read_ip() and read_flow() for packets without TCP flags.
+#define UNREAD -1         // another protocol, or a truncated packet
+#define LATER_FRAGMENT -2 // a fragment, other than the first, of what may be a TCP segment
+#define NEIGHBOR -3       // ARP or ICMPv6, which the previous owner uses as keepalives
+
+// read_ip reads the addresses of an IP packet into f and its transport protocol into next. It
+// returns the offset of the transport header, UNREAD or LATER_FRAGMENT. from_vip is set if the VIP
+// is the source.
+INLINE int read_ip(struct __sk_buff *skb, u16 proto, u32 off, int from_vip, struct flow *f, u8 *next)
+{
+	struct extension e;
+	int i;
+
 	if (proto == ETH_IPV4) {
 		struct ipv4 h;
 
 		if (load_bytes(skb, off, &h, sizeof(h)))
-			return 0;
+			return UNREAD;
 		f->peer.w[2] = f->vip.w[2] = 0xffff0000;
 		f->peer.w[3] = from_vip ? h.to : h.from;
 		f->vip.w[3] = from_vip ? h.from : h.to;
 		*next = h.next;
+		if (h.fragment & NET16(0x1fff))
+			return h.next == PROTO_TCP ? LATER_FRAGMENT : UNREAD;
 		return off + (h.length & 15) * 4;
-	} else {
-		struct ipv6 h;
-
-		if (load_bytes(skb, off, &h, sizeof(h)))
-			return 0;
-		f->peer = from_vip ? h.to : h.from;
-		f->vip = from_vip ? h.from : h.to;
-		*next = h.next;
-		return off + sizeof(h);
 	}
+	if (load_bytes(skb, off + 6, next, 1) || load_bytes(skb, off + 8, from_vip ? &f->vip : &f->peer, 16) ||
+	    load_bytes(skb, off + 24, from_vip ? &f->peer : &f->vip, 16))
+		return UNREAD;
+	off += sizeof(struct ipv6);
+#pragma unroll
+	for (i = 0; i < MAX_EXTENSIONS; i++) {
+		if (!is_extension(*next))
+			break;
+		if (load_bytes(skb, off, &e, sizeof(e)))
+			return UNREAD;
+		if (*next == PROTO_FRAGMENT && e.fragment & NET16(0xfff8))
+			return e.next == PROTO_TCP || e.next == PROTO_DSTOPTS ? LATER_FRAGMENT : UNREAD;
+		off += *next == PROTO_FRAGMENT ? 8 : (e.length + 1) * 8;
+		*next = e.next;
+	}
+	return off;
 }
 
-#define NO_TCP -1
-#define UNREAD -2
-
-// connection reads the addresses and ports of a packet into f. It returns the TCP flags, NO_TCP for
-// ICMPv6, or UNREAD for anything else.
-INLINE int connection(struct __sk_buff *skb, u16 proto, u32 off, int from_vip, struct flow *f)
+// read_flow reads the addresses and ports of a packet from a VIP into f. It returns the TCP flags,
+// or one of the negative values above.
+INLINE int read_flow(struct __sk_buff *skb, u16 proto, u32 off, struct flow *f)
 {
 	struct tcp t;
 	u8 next = 0;
-	u32 l4 = ends(skb, proto, off, from_vip, f, &next);
+	int l4 = read_ip(skb, proto, off, 1, f, &next);
 
+	if (l4 < 0)
+		return l4;
 	if (next == PROTO_ICMPV6)
-		return NO_TCP;
-	if (!l4 || next != PROTO_TCP || load_bytes(skb, l4, &t, 14))
+		return NEIGHBOR;
+	if (next != PROTO_TCP || load_bytes(skb, l4, &t, 14))
 		return UNREAD;
-	f->port = from_vip ? t.to : t.from;
-	f->service = from_vip ? t.from : t.to;
+	f->port = t.to;
+	f->service = t.from;
 	return t.flags;
 }
 
-INLINE int same(const u16 *a, const u16 *b) { return a[0] == b[0] && a[1] == b[1] && a[2] == b[2]; }
-
-// whose returns OURS if a connection was opened to this host, THEIRS if it belongs to the VIP's
-// previous owner, or 0 if that is unknown. It ignores records from before the current period of
-// relaying for that owner began, because clients reuse their ports.
-INLINE u32 whose(const struct part *p, const struct flow *f)
+// read_client_flow is like read_flow for a packet to a VIP. It treats an ICMP error, such as
+// "packet too big", as a segment without flags of the connection that the error refers to.
+INLINE int read_client_flow(struct __sk_buff *skb, u16 proto, u32 off, struct flow *f)
 {
-	u32 *note = map_lookup(&flows, f);
+	struct tcp t;
+	u8 next = 0, type;
+	int l4 = read_ip(skb, proto, off, 0, f, &next);
 
-	return note && p && (*note >> 2) >= p->since ? *note & 3 : 0;
+	if (l4 < 0)
+		return l4;
+	if (next == PROTO_TCP) {
+		if (load_bytes(skb, l4, &t, 14))
+			return UNREAD;
+		f->port = t.from;
+		f->service = t.to;
+		return t.flags;
+	}
+	if (next != (proto == ETH_IPV4 ? PROTO_ICMP : PROTO_ICMPV6) || load_bytes(skb, l4, &type, 1))
+		return UNREAD;
+	if (proto == ETH_IPV4 ? type != 3 && type != 11 && type != 12 : type > 4)
+		return UNREAD;
+	l4 = read_ip(skb, proto, l4 + 8, 1, f, &next);
+	if (l4 < 0 || next != PROTO_TCP || load_bytes(skb, l4, &t, 4))
+		return UNREAD;
+	f->port = t.to;
+	f->service = t.from;
+	return 0;
 }
 
-INLINE int heard_of(const struct part *p) { return *(u32 *)p->mac | *(u16 *)(p->mac + 4); }
+INLINE int is_syn(int flags) { return flags >= 0 && (flags & (TCP_SYN | TCP_ACK)) == TCP_SYN; }
 
-// wrap runs on the previous owner. It turns the frame into a parcel: it sets the EtherType to
-// ETH_PARCEL and the destination to the current owner's MAC address, which must be known. It
-// returns nonzero on success.
-INLINE int wrap(struct __sk_buff *skb, const struct addr *a)
+// write_source replaces the source address of an IP packet and returns 0 on success. A VIP and its
+// alias have the same Internet checksum, so no checksum changes.
+INLINE int write_source(struct __sk_buff *skb, u16 proto, u32 off, const struct addr *a)
+{
+	struct addr copy = *a; // old kernels want the argument on the stack
+
+	if (proto == ETH_IPV4)
+		return store_bytes(skb, off + 12, &copy.w[3], 4, 0);
+	return store_bytes(skb, off + 8, &copy, 16, 0);
+}
+
+// part_of returns this host's state for relaying the connections of the VIP a. It returns 0 on any
+// interface but the VIP's own, because the same frame also passes through lower and upper
+// interfaces.
+INLINE struct part *part_of(struct __sk_buff *skb, const struct addr *a)
+{
+	struct part *p = map_lookup(&parts, a);
+
+	return p && p->dev == skb->ifindex && !skb->vlan_present ? p : 0;
+}
+
+// arriving_part is like part_of for an incoming frame, but also accepts the frame on a lower
+// interface if it has the MAC address of the VIP's interface as its destination. On a bridge with
+// br_netfilter, NAT and firewall rules run between the port and the bridge interface.
+INLINE struct part *arriving_part(struct __sk_buff *skb, const struct addr *a, u32 off, const struct macs *m)
+{
+	struct part *p = map_lookup(&parts, a);
+	struct outlet *o;
+	u32 dev;
+
+	if (!p || skb->vlan_present || off != 14)
+		return 0;
+	dev = p->dev;
+	if (dev == skb->ifindex)
+		return skb->pkt_type == PACKET_OTHERHOST ? 0 : p;
+	o = map_lookup(&outlets, &dev);
+	return o && same_mac(m->to, (u16 *)o->mac) ? p : 0;
+}
+
+INLINE struct note *note_of(const struct part *p, const struct flow *f)
+{
+	struct note *n = map_lookup(&notes, f);
+
+	return n && n->moment >= p->since ? n : 0;
+}
+
+// write_note replaces the note of a connection. mac may be 0.
+INLINE void write_note(const struct flow *f, u16 state, const u16 *mac)
+{
+	struct note n = {};
+
+	n.moment = MOMENT(ktime_get_boot_ns());
+	n.state = state;
+	if (mac)
+		copy_mac(n.mac, mac);
+	map_update(&notes, f, &n, 0);
+}
+
+// The following functions run on the previous owner.
+
+// meet records the source MAC address of a frame in which the new owner claims the VIP.
+INLINE void meet(struct __sk_buff *skb, const struct addr *a)
 {
 	struct part *p = part_of(skb, a);
+
+	if (p && p->behind)
+		load_bytes(skb, 6, p->mac, 6);
+}
+
+// sending_part returns the relay state of the VIP a if this host may send through its owner.
+INLINE struct part *sending_part(struct __sk_buff *skb, const struct addr *a)
+{
+	struct part *p = part_of(skb, a);
+
+	return p && p->behind && has_mac(p->mac) && ktime_get_boot_ns() < p->until ? p : 0;
+}
+
+// wrap turns a frame from the VIP a into a parcel for the owner. It returns nonzero on success.
+INLINE int wrap(struct __sk_buff *skb, const struct addr *a)
+{
+	struct part *p = sending_part(skb, a);
 	u16 type = ETH_PARCEL;
 
-	if (!p || !p->behind || !heard_of(p) || ktime_get_boot_ns() >= p->until)
-		return 0;
-	return !store_bytes(skb, 0, p->mac, 6, 0) && !store_bytes(skb, 12, &type, 2, 0);
+	return p && !store_bytes(skb, 0, p->mac, 6, 0) && !store_bytes(skb, 12, &type, 2, 0);
 }
 
-// parcel runs on the previous owner and redirects an IP packet sent from the VIP to the current
-// owner; see wrap(). SYN packets are excluded, so new connections get no reply from this host and
-// go to the owner.
-INLINE int parcel(struct __sk_buff *skb, const struct addr *a, u16 proto, u32 off)
+// encapsulate turns an IP packet from the VIP a into an aliased packet or a parcel for the owner.
+// It returns nonzero on success; otherwise the caller must drop the packet. Handshakes that began
+// before the move complete, but this host opens and accepts no new connections.
+INLINE int encapsulate(struct __sk_buff *skb, const struct addr *a, u16 proto, u32 off)
 {
+	struct part *p = sending_part(skb, a);
 	struct flow f = {};
-	int flags = connection(skb, proto, off, 1, &f);
+	struct alias *al;
+	int flags;
 
-	return off == 14 && flags != UNREAD && (flags == NO_TCP || !(flags & TCP_SYN)) && wrap(skb, a);
+	if (!p || off != 14)
+		return 0;
+	flags = read_flow(skb, proto, off, &f);
+	if (flags == UNREAD || is_syn(flags) || (flags >= 0 && flags & TCP_SYN && note_of(p, &f)))
+		return 0;
+	al = map_lookup(&aliases, a);
+	if (!al || flags == NEIGHBOR || map_lookup(&ours, &al->other))
+		return wrap(skb, a);
+	if (ktime_get_boot_ns() >= al->acked_until || !same_mac(al->acked_by, p->mac))
+		return wrap(skb, a);
+	return !store_bytes(skb, 0, p->mac, 6, 0) && !write_source(skb, proto, off, &al->other);
 }
 
-// unpack runs on a VIP's current owner. It turns a frame that the previous owner has encapsulated
-// (EtherType ETH_PARCEL) back into an IP packet, and reinjects it on ingress, where relay()
-// forwards it.
+// on_probe_ack records that the sender of the frame receives and restores aliased packets.
+INLINE int on_probe_ack(struct __sk_buff *skb, u32 off, const struct macs *m)
+{
+	struct probe_ack ack;
+	struct alias *al;
+
+	if (load_bytes(skb, off, &ack, sizeof(ack)) || !part_of(skb, &ack.vip))
+		return PASS;
+	al = map_lookup(&aliases, &ack.vip);
+	if (al) {
+		copy_mac(al->acked_by, m->from);
+		al->acked_until = ktime_get_boot_ns() + GREETED;
+	}
+	return DROP;
+}
+
+// The following functions run on the current owner.
+
+// is_shared reports whether this host holds a valid lease for the VIP a and relays for it.
+INLINE int is_shared(const struct part *p, const struct addr *a)
+{
+	u64 *deadline = map_lookup(&deadlines, a);
+
+	return !p->behind && deadline && *deadline & SHARED && ktime_get_boot_ns() < *deadline;
+}
+
+// admit reports whether to relay a packet of the previous owner to the client, and records that
+// the sender has the connection.
+INLINE int admit(struct part *p, const struct flow *f, int flags, const struct macs *m)
+{
+	struct note *n;
+	u16 state;
+
+	if (ktime_get_boot_ns() >= p->until)
+		return 0;
+	if (!has_mac(p->mac))
+		copy_mac(p->mac, m->from);
+	if (flags < 0)
+		return flags == LATER_FRAGMENT;
+	n = note_of(p, f);
+	state = n ? n->state : 0;
+	if (state & OPENED || (state & HERE && !(state & THERE) && flags & TCP_RST))
+		return 0;
+	// A RST without other flags means that the sender does not know the connection. It reaches the
+	// client only if this host does not have the connection either.
+	if (flags == TCP_RST) {
+		if (n && state & HERE)
+			n->state = HERE;
+		return state == THERE;
+	}
+	if (!n || !(state & THERE) || !same_mac(n->mac, m->from))
+		write_note(f, state | THERE, m->from);
+	return 1;
+}
+
+// send_to_client routes a restored packet from the VIP a. The egress program then checks it against
+// the lease deadline like any packet of this host.
+INLINE int send_to_client(struct __sk_buff *skb, const struct part *p, const struct addr *a)
+{
+	set_hash(skb, RELAYED(a));
+	return relays ? redirect_neigh(p->dev, 0, 0, 0) : DROP;
+}
+
+// unpack handles an incoming parcel. It restores an IP packet and reinjects it on ingress, so that
+// the kernel parses its EtherType again. relay() then recognizes the packet by its MAC addresses,
+// which are both this host's.
 INLINE int unpack(struct __sk_buff *skb, u32 off)
 {
-	u64 *deadline, now = ktime_get_boot_ns();
 	struct flow f = {};
 	struct part *p;
-	u32 theirs = NOTE(THEIRS, now), of;
+	struct macs m;
 	u16 proto;
-	u8 version, mac[6];
-	int flags = NO_TCP;
+	u8 first;
+	int flags = NEIGHBOR;
 
-	if (off != 14 || load_bytes(skb, off, &version, 1))
+	if (off != 14 || load_bytes(skb, off, &first, 1) || load_bytes(skb, 0, &m, sizeof(m)))
 		return PASS;
-	proto = version >> 4 == 4 ? ETH_IPV4 : ETH_IPV6;
-	if (version >> 4) {
-		flags = connection(skb, proto, off, 1, &f);
+	if (first == PROBE_ACK)
+		return on_probe_ack(skb, off, &m);
+	proto = first >> 4 == 4 ? ETH_IPV4 : ETH_IPV6;
+	if (first >> 4) {
+		flags = read_flow(skb, proto, off, &f);
 	} else { // ARP
 		f.vip.w[2] = 0xffff0000;
 		load_bytes(skb, off + 14, &f.vip.w[3], 4);
 	}
-	deadline = map_lookup(&deadlines, &f.vip);
 	p = part_of(skb, &f.vip);
-	if (!deadline || now >= *deadline || !(*deadline & SHARED) || !p || p->behind || load_bytes(skb, 6, mac, 6))
+	if (!p || !is_shared(p, &f.vip))
 		return PASS;
-	__builtin_memcpy(p->mac, mac, 6);
-	if (flags == NO_TCP) { // a keepalive
-		p->until = now + GREETED;
+	if (flags == NEIGHBOR) { // a keepalive
+		copy_mac(p->mac, m.from);
+		p->until = ktime_get_boot_ns() + GREETED;
 		return DROP;
 	}
-	of = whose(p, &f);
-	if (now >= p->until || flags < 0 || of == OURS)
-		return DROP;
-	// A RST without other flags means that the previous owner does not know the connection. If no
-	// packet of that connection has been relayed, the RST answers a late packet that reached the
-	// previous owner directly. Drop it, because the connection could belong to this host, from an
-	// earlier time when it held the VIP.
-	if (!of && flags == TCP_RST)
-		return DROP;
-	if (!of)
-		map_update(&flows, &f, &theirs, 0);
-	if (load_bytes(skb, 0, mac, 6) || store_bytes(skb, 6, mac, 6, 0) || store_bytes(skb, 12, &proto, 2, 0))
+	if (!admit(p, &f, flags, &m) || store_bytes(skb, 6, m.to, 6, 0) || store_bytes(skb, 12, &proto, 2, 0))
 		return DROP;
 	return redirect(skb->ifindex, BPF_F_INGRESS);
 }
 
-// RELAYED is the skb->hash value with which relay() marks the packets that it sends out on behalf
-// of a VIP's previous owner. It must differ from stamp(), which marks ordinary forwarded traffic
-// and lets it pass even without a lease. Otherwise a packet that waits for neighbor resolution
-// could still leave after another host has taken over the VIP.
-//
-// The previous owner's packets reach relay() from unpack(), and are recognized by having this
-// host's MAC address as both source and destination.
-#define RELAYED(a) (stamp(a) ^ 1)
-
+// relay sends a packet that unpack() has reinjected to the client. It returns 0 for other packets.
 INLINE int relay(struct __sk_buff *skb, const struct addr *a)
 {
 	struct part *p = part_of(skb, a);
-	u16 mac[6]; // destination and source
+	struct macs m;
 
-	if (!p || ktime_get_boot_ns() >= p->until || load_bytes(skb, 0, mac, 12) || !same(mac, mac + 3))
+	if (!p || ktime_get_boot_ns() >= p->until || load_bytes(skb, 0, &m, sizeof(m)) || !same_mac(m.to, m.from))
 		return 0;
-	set_hash(skb, RELAYED(a));
-	return relays ? redirect_neigh(skb->ifindex, 0, 0, 0) : DROP;
+	return send_to_client(skb, p, a);
 }
 
-// disowns runs on the owner. It reports whether an outgoing packet is the kernel's RST for a
-// connection that it does not know, and if so records that connection as the previous owner's. The
-// client then retransmits, and pass_on() forwards the packet. The kernel is the authority on which
-// connections are local, because it knows both its sockets and what it NATs for containers and
-// proxies.
-INLINE int disowns(struct __sk_buff *skb, const struct addr *a, u16 proto, u32 off)
+// acknowledge_probe returns a probe to its sender as a parcel.
+INLINE int acknowledge_probe(struct __sk_buff *skb, const struct part *p, const struct addr *a, const struct macs *m)
 {
-	u64 now = ktime_get_boot_ns();
-	u32 theirs = NOTE(THEIRS, now);
-	struct flow f = {};
-	struct part *p;
+	struct probe_ack ack = {PROBE_ACK, *a};
+	u16 type = ETH_PARCEL;
 
-	if (connection(skb, proto, off, 1, &f) != TCP_RST || (skb->hash & 0xffffff) == RELAYED(a))
-		return 0;
-	p = part_of(skb, a);
-	if (!p || p->behind || now >= p->until || whose(p, &f) == OURS)
-		return 0;
-	map_update(&flows, &f, &theirs, 0);
-	return 1;
-}
-
-// pass_on runs on the owner. It forwards packets of the previous owner's connections to that host
-// before connection tracking sees them. This includes ICMP errors about such connections, such as
-// "packet too big".
-INLINE int pass_on(struct __sk_buff *skb, u16 proto, u32 off)
-{
-	struct flow f = {};
-	struct tcp t = {};
-	struct part *p;
-	u32 *note, ours, l4;
-	u64 now;
-	u8 next = 0, type = 0;
-	u16 mac[6]; // destination and source
-	int error;
-
-	l4 = ends(skb, proto, off, 0, &f, &next);
-	error = next == PROTO_ICMP || next == PROTO_ICMPV6;
-	if (error) {
-		if (load_bytes(skb, l4, &type, 1) || (next == PROTO_ICMP ? type != 3 && type != 11 && type != 12 : type > 4))
-			return 0;
-		l4 = ends(skb, proto, l4 + 8, 1, &f, &next);
-	}
-	if (!l4 || next != PROTO_TCP || load_bytes(skb, l4, &t, error ? 4 : 14))
-		return 0;
-	f.port = error ? t.to : t.from;
-	f.service = error ? t.from : t.to;
-	if (!error && (t.flags & (TCP_SYN | TCP_ACK)) == TCP_SYN) {
-		p = part_of(skb, &f.vip);
-		now = ktime_get_boot_ns();
-		ours = NOTE(OURS, now);
-		if (p && now < p->until)
-			map_update(&flows, &f, &ours, 0);
-		return 0;
-	}
-	// Look up the flow first, because almost no packet belongs to a connection that remains on a
-	// VIP's previous owner.
-	note = map_lookup(&flows, &f);
-	if (!note || (*note & 3) == OURS)
-		return 0;
-	p = part_of(skb, &f.vip);
-	if (!p || p->behind || (*note >> 2) < p->since || ktime_get_boot_ns() >= p->until || load_bytes(skb, 0, mac, 12))
-		return 0;
-	if (same(mac + 3, (u16 *)p->mac))
-		return 0; // the VIP's previous owner routed the packet back, so do not send it there again
-	if (!heard_of(p) || store_bytes(skb, 6, mac, 6, 0) || store_bytes(skb, 0, p->mac, 6, 0))
+	if (store_bytes(skb, 0, m->from, 6, 0) || store_bytes(skb, 6, m->to, 6, 0) || store_bytes(skb, 12, &type, 2, 0) ||
+	    store_bytes(skb, 14, &ack, sizeof(ack), 0))
 		return DROP;
-	return redirect(skb->ifindex, 0);
+	return redirect(p->dev, 0);
+}
+
+// unalias handles an incoming IP packet with the given source. If that is the alias of a VIP, it
+// restores the packet and sends it to the client. Otherwise it returns 0.
+INLINE int unalias(struct __sk_buff *skb, const struct addr *source, u16 proto, u32 off)
+{
+	struct flow f = {};
+	struct alias *al;
+	struct part *p;
+	struct macs m;
+	int flags;
+
+	// Aliases are in 240.0.0.0/4 and 100::/64. This check spares all other packets a lookup.
+	if (proto == ETH_IPV4 ? (source->w[3] & 0xf0) != 0xf0 : source->w[0] != 1)
+		return 0;
+	al = map_lookup(&aliases, source);
+	if (!al || load_bytes(skb, 0, &m, sizeof(m)))
+		return 0;
+	flags = read_flow(skb, proto, off, &f);
+	f.vip = al->other;
+	p = arriving_part(skb, &f.vip, off, &m);
+	if (!p)
+		return 0;
+	if (!is_shared(p, &f.vip))
+		return DROP;
+	if (same_addr(&f.peer, &f.vip)) // a probe
+		return acknowledge_probe(skb, p, &f.vip, &m);
+	if (!admit(p, &f, flags, &m) || write_source(skb, proto, off, &f.vip))
+		return DROP;
+	return send_to_client(skb, p, &f.vip);
+}
+
+// withholds checks a packet that this host sends from the VIP a, and learns from it whether this
+// host has the connection. It reports whether the packet is a RST that must be dropped, because the
+// previous owner may have the connection. The kernel is the authority on which connections are
+// local, because it knows both its sockets and what it NATs for containers and proxies.
+INLINE int withholds(struct __sk_buff *skb, const struct addr *a, u16 proto, u32 off)
+{
+	struct part *p = part_of(skb, a);
+	struct flow f = {};
+	struct note *n;
+	u16 state;
+	int flags;
+
+	if (!p || p->behind || ktime_get_boot_ns() >= p->until || (skb->hash & 0xffffff) == RELAYED(a))
+		return 0;
+	flags = read_flow(skb, proto, off, &f);
+	if (flags < 0)
+		return 0;
+	n = note_of(p, &f);
+	state = n ? n->state : 0;
+	if (state & OPENED || state == HERE)
+		return 0;
+	if (flags == TCP_RST) {
+		write_note(&f, THERE, n ? n->mac : 0);
+		return 1;
+	}
+	if (is_syn(flags))
+		write_note(&f, OPENED, 0);
+	else if (!(flags & TCP_RST) && !(state & HERE))
+		write_note(&f, state | HERE, n ? n->mac : 0);
+	return 0;
+}
+
+// dispatch handles an incoming packet to the VIP a before connection tracking sees it. It forwards
+// the packet to the previous owner if that host has the connection, and forwards a copy if it
+// might. It returns 0 if this host is to process the packet.
+//
+// On the previous owner, dispatch only records SYN packets, for encapsulate().
+INLINE int dispatch(struct __sk_buff *skb, const struct addr *a, u16 proto, u32 off)
+{
+	struct flow f = {};
+	struct macs m, out;
+	struct note *n = 0;
+	struct part *p;
+	u16 state;
+	int flags;
+
+	if (load_bytes(skb, 0, &m, sizeof(m)))
+		return 0;
+	p = arriving_part(skb, a, off, &m);
+	if (!p || ktime_get_boot_ns() >= p->until)
+		return 0;
+	flags = read_client_flow(skb, proto, off, &f);
+	if (is_syn(flags)) {
+		write_note(&f, OPENED, 0);
+		return 0;
+	}
+	if (flags == UNREAD || p->behind)
+		return 0;
+	// Later fragments have no ports, so both hosts get them. The host that lacks the first
+	// fragment discards them silently.
+	if (flags != LATER_FRAGMENT)
+		n = note_of(p, &f);
+	state = n ? n->state : 0;
+	if (state & OPENED || state == HERE || skb->hash == COPIED(a))
+		return 0;
+	copy_mac(out.from, m.to);
+	if (n && has_mac(n->mac))
+		copy_mac(out.to, n->mac);
+	else
+		copy_mac(out.to, p->mac);
+	// Do not return a packet that the previous owner has routed back to this host.
+	if (!has_mac(out.to) || same_mac(out.to, m.from))
+		return 0;
+	if (store_bytes(skb, 0, &out, sizeof(out), 0))
+		return DROP;
+	if (state == THERE)
+		return redirect(p->dev, 0);
+	clone_redirect(skb, p->dev, 0);
+	if (skb->ifindex != p->dev)
+		set_hash(skb, COPIED(a));
+	return store_bytes(skb, 0, &m, sizeof(m), 0) ? DROP : 0;
 }

@@ -3,6 +3,7 @@ package fence
 import (
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"sync"
 	"time"
@@ -15,9 +16,9 @@ import (
 )
 
 // This file controls connection relaying: after a planned move, the previous owner of a VIP can
-// keep its open TCP connections. It sends its packets only to the new owner, in frames that no host
-// treats as IP. The owner relays these connections in both directions, but only before its own
-// deadline. It recognizes such a connection when its own kernel tries to reset it. See kept.bpf.h.
+// keep its open TCP connections. It sends its packets only to the new owner, in a form that no host
+// takes for a packet from the VIP. The owner relays these connections in both directions, but only
+// before its own deadline. See kept.bpf.h.
 
 // Greeted is the keepalive timeout of the connection relay: the owner keeps relaying for this long
 // after the previous owner last announced the VIP (GREETED in kept.bpf.h). It is unrelated to the
@@ -50,8 +51,14 @@ var haveRedirectNeigh = sync.OnceValue(func() bool {
 // the next SetUntil and lasts until Delete. CoverDevice must have been called for link. Share must
 // be called from the same goroutine as SetUntil; see Fence.
 func (f *Fence) Share(link string, addrs []netip.Addr) error {
-	now := clock.Read().Boot
-	if err := f.putRelayEntries(link, addrs, relayEntry{Until: uint64(now) + uint64(Greeted), Since: coarseTime(now)}); err != nil {
+	return f.ShareWaiting(link, addrs, Greeted)
+}
+
+// ShareWaiting is like Share, but sets how long this host waits for the previous owner's first
+// keepalive. Until then it does not reset connections that it does not know. Share waits for
+// Greeted.
+func (f *Fence) ShareWaiting(link string, addrs []netip.Addr, wait time.Duration) error {
+	if err := f.putRelayEntries(link, addrs, relayEntry{Until: uint64(clock.Read().Boot) + uint64(max(wait, 0))}); err != nil {
 		return err
 	}
 	for _, a := range addrs {
@@ -77,8 +84,8 @@ func (f *Fence) stopRelay(keys []addrKey) error {
 }
 
 // KeepBehind makes this host, the previous owner of addrs on the interface link, continue its open
-// connections through the next owner until the given time. It must be called before the next owner
-// can announce the VIPs, because this host learns that owner's MAC address from the announcement.
+// connections through the next owner until the given time. This host learns that owner's MAC address
+// from its next announcement of the VIP, or from its reply to a probe; see OwnerMAC.
 // CoverDevice must have been called for link.
 func (f *Fence) KeepBehind(link string, addrs []netip.Addr, until clock.Boottime) error {
 	return f.putRelayEntries(link, addrs, relayEntry{Until: uint64(until), Behind: 1})
@@ -93,11 +100,24 @@ func (f *Fence) putRelayEntries(link string, addrs []netip.Addr, p relayEntry) e
 	if !known {
 		return fmt.Errorf("keep the open connections of %v: CoverDevice was not called for %s", addrs, link)
 	}
-	p.Device = uint32(device.(int))
+	p.Device, p.Since = uint32(device.(int)), coarseTime(clock.Read().Boot)
+	for _, k := range keys {
+		f.putAlias(k, p.Behind != 0)
+	}
 	if done, err := batchUpdate(f.maps[relaysMap], keys, p); err != nil {
 		return fmt.Errorf("keep the open connections of %s: %w", addrs[done], err)
 	}
 	return nil
+}
+
+// OwnerMAC returns the MAC address of the owner through which this host, the previous owner of
+// addr, sends its packets. It returns nil until that owner has announced addr; see KeepBehind.
+func (f *Fence) OwnerMAC(addr netip.Addr) net.HardwareAddr {
+	var p relayEntry
+	if f.maps[relaysMap].Lookup(addrKey(addr.As16()), &p) != nil || p.Behind == 0 || p.MAC == [6]byte{} {
+		return nil
+	}
+	return p.MAC[:]
 }
 
 // EndBehind undoes KeepBehind for addr: this host, the VIP's previous owner, stops sending the
@@ -109,6 +129,7 @@ func (f *Fence) EndBehind(addr netip.Addr) error { return f.deleteRelayEntry(add
 // k from its new owner to its previous one. It does so only if the entry gives this host the role
 // in behind: 1 for the previous owner, 0 for the new owner.
 func (f *Fence) deleteRelayEntry(k addrKey, behind uint16) error {
+	f.deleteAlias(k, behind != 0)
 	var p relayEntry
 	err := f.maps[relaysMap].Lookup(k, &p)
 	if err == nil && p.Behind == behind {
@@ -131,6 +152,7 @@ func (f *Fence) restoreRelays() error {
 	for a, p := range entries {
 		if p.Behind == 0 {
 			f.relayed[a.As16()] = true
+			f.putAlias(a.As16(), false) // the previous run may be a release without aliases
 		} else {
 			err = errors.Join(err, f.EndBehind(a))
 		}

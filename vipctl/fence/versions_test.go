@@ -24,9 +24,12 @@ func withObject(t testing.TB, other []byte, do func()) {
 }
 
 // released is the program of add7414.
-func released(t testing.TB) []byte {
+func released(t testing.TB) []byte { return releasedObject(t, "add7414") }
+
+// releasedObject returns the program of a release.
+func releasedObject(t testing.TB, commit string) []byte {
 	t.Helper()
-	packed := must.Get(os.ReadFile("testdata/add7414.bpf.o.gz"))(t)
+	packed := must.Get(os.ReadFile("testdata/" + commit + ".bpf.o.gz"))(t)
 	unpacked := must.Get(gzip.NewReader(bytes.NewReader(packed)))(t)
 	return must.Get(io.ReadAll(unpacked))(t)
 }
@@ -35,7 +38,8 @@ func released(t testing.TB) []byte {
 // the other's deadlines, blocklist and outlets.
 func TestOtherVersions(t *testing.T) {
 	nstest.RequireRoot(t)
-	for name, versions := range map[string][2][]byte{"upgrade": {released(t), bpfObject}, "downgrade": {bpfObject, released(t)}} {
+	for name, versions := range map[string][2][]byte{"upgrade": {released(t), bpfObject}, "downgrade": {bpfObject, released(t)},
+		"upgrade from 004fe3d9": {releasedObject(t, "004fe3d9"), bpfObject}, "downgrade to 004fe3d9": {bpfObject, releasedObject(t, "004fe3d9")}} {
 		t.Run(name, func(t *testing.T) { // not parallel: the program is the package's
 			holder, asker := pair(t)
 			until := now(t).Add(time.Hour)

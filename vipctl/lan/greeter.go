@@ -22,9 +22,10 @@ import (
 // registered with Go's network poller, so incoming frames do not wake the process. The caller polls
 // for them with Heard.
 type Greeter struct {
-	socket int
-	mac    net.HardwareAddr
-	frame  []byte
+	socket  int
+	mac     net.HardwareAddr
+	frame   []byte
+	senders map[hello.Tag][6]byte // the source MAC address of each node's last hello
 }
 
 // Limits for receiving hello frames. Greeter.Heard reads at most maxHellosPerRead frames per call.
@@ -49,7 +50,7 @@ func (lans LANs) Greeter(link string, cluster hello.Tag) (*Greeter, error) {
 	if !l.HasNeighbours() {
 		return nil, fmt.Errorf("open hello socket on %s, which is not Ethernet: %w", link, errors.ErrUnsupported)
 	}
-	g := &Greeter{mac: l.MAC, frame: make([]byte, 1024)}
+	g := &Greeter{mac: l.MAC, frame: make([]byte, 1024), senders: map[hello.Tag][6]byte{}}
 	if err := lans.kernel.In(func() error { return g.open(l, cluster) }); err != nil {
 		return nil, fmt.Errorf("open hello socket on %s: %w", link, err)
 	}
@@ -126,10 +127,30 @@ func (g *Greeter) Heard(handle func(ago time.Duration, h hello.Hello)) (overflow
 			continue
 		}
 		if h, err := hello.Parse(g.frame[ethernetHeaderLen:n]); err == nil {
+			g.recordSender(h.From, [6]byte(g.frame[6:]))
 			handle(kernel.Since(control[:controlLen]), h)
 		}
 	}
 	return true, nil
+}
+
+// maxSenders is the maximum number of nodes whose MAC addresses a Greeter stores.
+const maxSenders = 1024
+
+func (g *Greeter) recordSender(node hello.Tag, mac [6]byte) {
+	if len(g.senders) >= maxSenders {
+		clear(g.senders) // current nodes are learned again within a second
+	}
+	g.senders[node] = mac
+}
+
+// MACOf returns the source address of the last hello that Heard read from a node, or nil.
+func (g *Greeter) MACOf(node hello.Tag) net.HardwareAddr {
+	mac, known := g.senders[node]
+	if !known {
+		return nil
+	}
+	return mac[:]
 }
 
 // Close closes the socket.

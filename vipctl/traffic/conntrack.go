@@ -3,7 +3,6 @@ package traffic
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"os"
 	"time"
@@ -104,64 +103,6 @@ func (f flow) isStale(isLocal map[netip.Addr]bool, isExternal func(netip.Addr) b
 	}
 	local, moved = isLocal[f.reply.dst]
 	return moved && !local && f.reply.dst != f.orig.src
-}
-
-// Connections calls fn for every TCP connection between one of addrs and another host, including
-// established NAT connections. As a side effect, it resets the sockets whose peer is a local
-// program or container, because their traffic goes to the new owner. isOutlet reports whether an
-// interface index leads to other hosts.
-func Connections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool, fn func(own, peer netip.Addr)) error {
-	linksByAddr, err := resolveZones(k, addrs)
-	if err != nil || len(addrs) == 0 {
-		return err
-	}
-	wanted, isExternal, deadline := slicesx.Set(addrs), routedVia(k, isOutlet), time.Now().Add(resetTimeout)
-	_, err = withNetlinkConn(k, unix.NETLINK_INET_DIAG, func(c *rtnetlink.Conn) (_ int, err error) {
-		for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
-			found, listErr := listSockets(c, tcpConnections, family, linksByAddr, deadline)
-			var hostLocal []socketID
-			for _, id := range found {
-				if peer := id.peer(family); !wanted[peer] && (peer.IsLinkLocalUnicast() || isExternal(peer)) {
-					fn(id.local(family), peer)
-				} else {
-					hostLocal = append(hostLocal, id)
-				}
-			}
-			// Ignore errors: sockets that survive are reset later, along with the VIP's other
-			// connections.
-			_, _ = destroySockets(c, tcpConnections, family, hostLocal, deadline)
-			err = errors.Join(err, listErr)
-		}
-		return 0, err
-	})
-	if err != nil || !hasConntrackEntries(k) {
-		return err
-	}
-	_, err = withNetlinkConn(k, unix.NETLINK_NETFILTER, func(c *rtnetlink.Conn) (int, error) {
-		return 0, forEachFlow(c, time.Now().Add(conntrackTimeout), func(f flow, entry []byte) {
-			vip := f.orig.dst
-			if !wanted[vip] {
-				vip = f.reply.dst
-			}
-			peer, ok := f.natPeer(wanted)
-			if !ok || wanted[peer] {
-				return
-			}
-			if isExternal(peer) && isEstablished(entry) {
-				fn(vip, peer)
-			}
-		})
-	})
-	return err
-}
-
-// isEstablished reports whether a conntrack entry is an established TCP connection.
-func isEstablished(entry []byte) bool {
-	attr := entry[nl.SizeofNfgenmsg:]
-	for _, kind := range []uint16{nl.CTA_PROTOINFO, nl.CTA_PROTOINFO_TCP, nl.CTA_PROTOINFO_TCP_STATE} {
-		attr = maps.Collect(rtnetlink.Attributes(attr))[kind]
-	}
-	return len(attr) == 1 && attr[0] == nl.TCP_CONNTRACK_ESTABLISHED
 }
 
 // conntrackTimeout is the time limit for reading the conntrack table, which can have a million

@@ -143,6 +143,20 @@ func destroyMatching(c *rtnetlink.Conn, kind socketKind, wanted map[netip.Addr][
 // with the same ports.
 type socketID [48]byte
 
+// A socket is an entry of a socket dump.
+type socket struct {
+	id    socketID
+	state uint8 // from include/net/tcp_states.h
+}
+
+// conn returns both ends of the socket.
+func (id socketID) conn(family byte) Conn {
+	return Conn{
+		Own:  netip.AddrPortFrom(id.local(family), binary.BigEndian.Uint16(id[:])),
+		Peer: netip.AddrPortFrom(id.peer(family), binary.BigEndian.Uint16(id[2:])),
+	}
+}
+
 // local and peer return the socket's local and remote address.
 func (id socketID) local(family byte) netip.Addr { return parseAddr(id[4:], family) }
 func (id socketID) peer(family byte) netip.Addr  { return parseAddr(id[20:], family) }
@@ -173,7 +187,7 @@ const (
 // listSockets lists the sockets of one kind and address family whose local address is in wanted.
 // The kernel prefilters by networks that contain those addresses, so the host's other connections
 // cost little.
-func listSockets(c *rtnetlink.Conn, kind socketKind, family byte, wanted map[netip.Addr][]int, deadline time.Time) (found []socketID, err error) {
+func listSockets(c *rtnetlink.Conn, kind socketKind, family byte, wanted map[netip.Addr][]int, deadline time.Time) (found []socket, err error) {
 	filter := buildDiagFilter(family, wanted)
 	if filter == nil {
 		return nil, nil
@@ -186,22 +200,22 @@ func listSockets(c *rtnetlink.Conn, kind socketKind, family byte, wanted map[net
 		}
 		id := socketID(entry[4:52])
 		if links, ok := wanted[id.local(family)]; ok && (len(links) == 0 || slices.Contains(links, id.device())) {
-			found = append(found, id)
+			found = append(found, socket{id, entry[1]})
 		}
 	})
 	return found, err
 }
 
 // destroySockets terminates the given sockets and returns how many of them still existed.
-func destroySockets(c *rtnetlink.Conn, kind socketKind, family byte, found []socketID, deadline time.Time) (n int, err error) {
+func destroySockets(c *rtnetlink.Conn, kind socketKind, family byte, found []socket, deadline time.Time) (n int, err error) {
 	const batchSize = 128 // the deadline is checked between batches
 	for batch := range slices.Chunk(found, batchSize) {
 		if time.Now().After(deadline) {
 			return n, errTooSlow
 		}
 		var b rtnetlink.Batch
-		for _, id := range batch {
-			b.Add(unix.SOCK_DESTROY, 0, diagRequest(family, kind.protocol, 0, id))
+		for _, s := range batch {
+			b.Add(unix.SOCK_DESTROY, 0, diagRequest(family, kind.protocol, 0, s.id))
 		}
 		for _, err := range c.Run(&b, false) {
 			switch {

@@ -23,7 +23,7 @@ func TestHostsKept(t *testing.T) {
 		healthy(t, c)
 		old := ownerOf(t, c)
 		move(old, c.OtherNode(old))
-		return hasAll(output(t, old.proc), "open connections go on here")
+		return hasAll(output(t, old.proc), "keeping open connections on this host")
 	})
 	for _, tt := range []struct {
 		name string
@@ -43,7 +43,7 @@ func TestHostsKept(t *testing.T) {
 		{name: "the old host has no way to a client", then: func(old, _, _ *Node) { route(old, "add") }, ends: true,
 			heal: func(old, _, _ *Node) {
 				route(old, "del")
-				logged(t, old, eventually.Slack, "all are reset, because this host does not reach")
+				logged(t, old, eventually.Slack, "are reset: this host does not route client")
 			}},
 		{name: "the time is over", then: func(_, _, _ *Node) { pause(keep) }, ends: true},
 	} {

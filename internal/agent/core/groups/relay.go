@@ -56,12 +56,11 @@ func (g *group) shouldRelayForPreviousOwner() bool {
 	return !prev.id.IsZero() && prev.id != g.shared.Self.ID && g.shared.Since(prev.since) < g.def.KeepFor
 }
 
-// tryKeepConnections handles a planned move of a group with keep_connections: it arranges for the
-// established connections to continue on this host, and stops serving the group. If the connections
-// must be reset instead, it returns false and keeps serving. Keeping them requires that the next
-// owner can relay packets, that both nodes reach each other on the group's LAN, and that the BPF
-// packet filter hides the connections from all other hosts.
-func (g *group) tryKeepConnections(reason string) bool {
+// canKeepConnections reports whether the group's connections can continue on this host after a
+// planned move, and logs the reason if keep_connections is set and they cannot. Keeping them
+// requires that the next owner can relay packets, that both nodes reach each other on the group's
+// LAN, and that the BPF packet filter hides the connections from all other hosts.
+func (g *group) canKeepConnections() bool {
 	if g.def.KeepFor == 0 || g.prevOwner.id != g.shared.Self.ID {
 		return false
 	}
@@ -69,25 +68,27 @@ func (g *group) tryKeepConnections(reason string) bool {
 	obstacle := ""
 	switch p := g.shared.Peer(next); {
 	case g.canSendWithoutLease():
-		obstacle = "this host may speak for the group without owning it (speaks_for), so the LAN would hear two owners"
+		obstacle = "this host may send from the group's VIPs without owning them (speaks_for, or a real server), so the LAN would see two owners"
 	case len(g.installed.leaving.Addrs) > 0:
 		// Open connections cannot be kept across this move. Addresses that were just deleted from
 		// the group are removed in the same request as the other VIPs, so their connections would
 		// be kept too.
-		obstacle = "the document has just taken addresses out of the group"
+		obstacle = "a configuration change is still removing VIPs from the group"
 	case !p.Health.Relays:
-		obstacle = "it cannot pass on what belongs to them: that takes Linux 5.10 and fence: bpf"
+		obstacle = "the next owner cannot relay connections, which requires Linux 5.10 and fence: bpf"
 	case !g.groups.LANs.SharesLANs(g.name, p):
-		obstacle = "the two are not heard on the same LAN"
+		obstacle = "this node and the next owner do not reach each other on the group's LAN"
 	}
 	if obstacle != "" {
-		g.LogForGroup(core.Warn, "open connections are reset, although the group has keep_connections", "next", g.shared.NodeName(next), "reason", obstacle)
-		return false
+		g.LogForGroup(core.Warn, "resetting open connections although the group has keep_connections", "next", g.shared.NodeName(next), "reason", obstacle)
 	}
+	return obstacle == ""
+}
+
+// startRelay makes the closeGroup that follows keep the group's connections on this host.
+func (g *group) startRelay() {
 	g.lifecycle.relay = relayState{addrs: g.installed.bound, until: g.shared.Now.Add(g.def.KeepFor), nextPollAt: g.shared.Now.Add(firstRelayPollDelay), connCount: 1}
-	g.LogForGroup(core.Info, "open connections go on here behind the next owner", "for", g.def.KeepFor)
-	g.closeGroup(reason)
-	return true
+	g.LogForGroup(core.Info, "keeping open connections on this host; the next owner relays them", "for", g.def.KeepFor)
 }
 
 // canSendWithoutLease reports whether the packet filter lets this host send from the group's VIPs
@@ -152,9 +153,9 @@ func (h *Groups) onRelayStopped(ev core.RelayStopped) {
 	if g == nil || g.lifecycle.relay.stopGen != ev.Gen {
 		return
 	}
-	h.shared.SetProblem("connections of "+ev.Group+" that went on here cannot be ended, and the fence stays until they are", ev.Err)
+	h.shared.SetProblem("cannot end the kept connections of "+ev.Group+"; the fence stays in place until that succeeds", ev.Err)
 	if ev.Err == nil {
-		g.LogForGroup(core.Info, "no connection of the group goes on here any more")
+		g.LogForGroup(core.Info, "stopped keeping connections on this host")
 		g.lifecycle.relay = relayState{}
 		g.MarkDirty()
 		return

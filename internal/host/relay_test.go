@@ -1,0 +1,242 @@
+package host
+
+import (
+	"bytes"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/nstest"
+)
+
+// strictFirewall silently drops every packet of a connection whose SYN the host has not seen.
+const strictFirewall = `nft 'table inet wall { chain in { type filter hook prerouting priority 0;
+	meta l4proto tcp ct state invalid drop; ct state new tcp flags != syn drop; }; }'`
+
+// TestKeptConnections checks on several kinds of host that connections continue after a move, that
+// the old host notices when their clients end them, and that it resets the others in the end, even
+// if their clients send nothing.
+func TestKeptConnections(t *testing.T) {
+	for name, tt := range map[string]struct {
+		relayOptions
+		firewall bool
+	}{
+		"plain":                {},
+		"firewall":             {firewall: true},
+		"container":            {relayOptions: relayOptions{container: true}},
+		"bridge and container": {relayOptions{bridge: true, container: true}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newRelayRig(t, tt.relayOptions)
+			if tt.firewall {
+				r.sh(r.old.Host, strictFirewall)
+				r.sh(r.next.Host, strictFirewall)
+			}
+			active, idle, halfClosed := r.connect(r.client, "a"), r.connect(r.client, "a"), r.connect(r.client, "a")
+			closed, aborted := r.connect(r.client, "a"), r.connect(r.client, "a")
+			r.send(halfClosed, string(downloadRequest))
+			for _, c := range halfClosed {
+				closeWrite(t, c)
+			}
+			r.move()
+			r.echo(active, "hello")
+			r.download(halfClosed, 8<<20)
+			fresh := r.connect(r.client, "b")
+			r.awaitCount(10)
+			for i := range relayVIPs {
+				must.Do(t, aborted[i].SetLinger(0))
+				must.Do(t, aborted[i].Close())
+				must.Do(t, closed[i].Close())
+			}
+			r.awaitCount(6)
+			r.stopPolling()
+			must.Do(t, r.old.relay.StopRelay(r.old.vips()))
+			r.expectReset(slices.Concat(active, idle, halfClosed))
+			r.echo(fresh, "hello")
+		})
+	}
+}
+
+// closeWrite closes the sending side of a connection and waits until the FIN is acknowledged.
+func closeWrite(t *testing.T, c *net.TCPConn) {
+	must.Do(t, c.CloseWrite())
+	nstest.Eventually(t, "the FIN is acknowledged", func() bool {
+		var info *unix.TCPInfo
+		withSocket(t, c, func(fd int) (err error) {
+			info, err = unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+			return err
+		})
+		return info.State == unix.BPF_TCP_FIN_WAIT2
+	})
+}
+
+// TestKeptDownloadOnVirtio checks that a kept download uses segmentation offload, which a
+// hypervisor performs only for IP packets.
+func TestKeptDownloadOnVirtio(t *testing.T) {
+	t.Parallel()
+	r := newRelayRig(t, relayOptions{virtio: true})
+	conns := r.connect(r.client, "a")
+	r.move()
+	r.send(conns, string(downloadRequest))
+	r.download(conns, 64<<20) // takes minutes if large frames are dropped
+}
+
+// TestConnectionsAreKeptLate checks that the owner withholds its resets while the old host is
+// silent, and that the old host finds the owner although it has missed the announcement.
+func TestConnectionsAreKeptLate(t *testing.T) {
+	t.Parallel()
+	r := newRelayRig(t, relayOptions{})
+	conns := r.connect(r.client, "a")
+	must.Do(t, r.old.fence.SetUntil(relayVIPs, 0))
+	r.takeOver()
+	r.connect(r.client, "b")
+	r.send(conns, "hello")
+	r.connect(r.client, "b") // by now the owner has handled the segments above
+	must.Do(t, r.old.relay.RetainConns(r.old.vips(), time.Hour))
+	r.startPolling()
+	r.expect(conns, "hello")
+}
+
+// TestKeptHandshake delays the last ACK of a handshake until after the move. The service speaks
+// first, so the client sends nothing further. The old host must not accept new connections.
+func TestKeptHandshake(t *testing.T) {
+	t.Parallel()
+	r := newRelayRig(t, relayOptions{})
+	r.sh(r.router, `nft 'table inet slow { chain f { type filter hook forward priority 0; tcp dport 80 tcp flags == ack drop; }; }'`)
+	conns := r.dial(r.client)
+	r.move()
+	r.awaitCount(2)
+	r.sh(r.router, "nft delete table inet slow")
+	r.expect(conns, "a")
+
+	for _, vip := range relayVIPs {
+		r.sh(r.router, fmt.Sprintf("ip neigh replace %s dev eth0 lladdr %s", vip, r.old.MAC(t, "eth0")))
+		r.client.Run(t, func() error {
+			c, err := net.DialTimeout("tcp", netip.AddrPortFrom(vip, 80).String(), nstest.QuietPeriod)
+			if err != nil {
+				return nil
+			}
+			t.Errorf("the old host accepted a new connection to %s", vip)
+			return c.Close()
+		})
+	}
+}
+
+func withSocket(t *testing.T, c *net.TCPConn, f func(fd int) error) {
+	t.Helper()
+	must.Do(t, must.Get(c.SyscallConn())(t).Control(func(fd uintptr) { must.Do(t, f(int(fd))) }))
+}
+
+// TestKeptConnectionsWithUnusualPackets covers IPv4 fragments, IPv6 extension headers, and the ICMP
+// errors of path MTU discovery.
+func TestKeptConnectionsWithUnusualPackets(t *testing.T) {
+	t.Parallel()
+	r := newRelayRig(t, relayOptions{})
+	conns := r.connect(r.client, "a")
+	r.move()
+	withSocket(t, conns[0], func(fd int) error {
+		return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_DONT)
+	})
+	for _, header := range []int{unix.IPV6_HOPOPTS, unix.IPV6_DSTOPTS} {
+		const padding = "\x00\x00\x01\x04\x00\x00\x00\x00"
+		withSocket(t, conns[1], func(fd int) error { return unix.SetsockoptString(fd, unix.IPPROTO_IPV6, header, padding) })
+	}
+	r.sh(r.router, `ip route add 192.0.2.200 dev eth0 mtu lock 600
+		ip route add 198.51.100.2 dev far mtu lock 1280; ip route add 2001:db8:1::2 dev far mtu lock 1280`)
+	r.echo(conns, strings.Repeat("x", 8000))
+}
+
+// TestLaterIPv6FragmentReachesOldHost checks that the owner forwards a fragment that has no ports.
+func TestLaterIPv6FragmentReachesOldHost(t *testing.T) {
+	t.Parallel()
+	r := newRelayRig(t, relayOptions{})
+	r.move()
+	fragment := slices.Concat[[]byte]([]byte{0x86, 0xdd, 0x60, 0, 0, 0, 0, 16, unix.IPPROTO_FRAGMENT, 64}, netip.MustParseAddr("2001:db8::9").AsSlice(), relayVIPs[1].AsSlice(),
+		[]byte{unix.IPPROTO_TCP, 0, 0, 64, 0, 0, 0, 1}, []byte("the tail"))
+	atOld := r.old.ListenPacket(t, "eth0")
+	nstest.Send(t, r.router.ListenPacket(t, "eth0"), slices.Concat[[]byte](r.next.MAC(t, "eth0"), r.router.MAC(t, "eth0"), fragment))
+	toOld := slices.Concat[[]byte](r.old.MAC(t, "eth0"), r.next.MAC(t, "eth0"), fragment)
+	if !nstest.WaitForFrame(t, atOld, nstest.LongTimeout, func(frame []byte) bool { return bytes.Equal(frame, toOld) }) {
+		t.Error("the fragment did not reach the old host")
+	}
+}
+
+// TestRelayStateIsRestored removes, one by one, the kernel objects that kept connections need.
+func TestRelayStateIsRestored(t *testing.T) {
+	t.Parallel()
+	r := newRelayRig(t, relayOptions{})
+	conns := r.connect(r.client, "a")
+	r.move()
+	for _, damage := range []string{
+		"ip rule del iif eth0; ip -6 rule del iif eth0",
+		fmt.Sprintf("ip -6 route flush table %d", r.old.relay.table),
+		"ip link del " + r.old.relay.name,
+	} {
+		r.sh(r.old.Host, damage)
+		r.echo(conns, damage)
+	}
+}
+
+// TestUnrelayableConnectionsAreReset checks that clients on the next owner, and clients that are
+// routed through another interface, are reset before the move, and that the others continue.
+func TestUnrelayableConnectionsAreReset(t *testing.T) {
+	t.Parallel()
+	r := newRelayRig(t, relayOptions{})
+	nstest.Connect(t, r.old.Host, "eth1", r.router, "eth1")
+	r.sh(r.router, "ip addr add 203.0.113.9/24 dev eth1; ip addr add 2001:db8:2::9/64 dev eth1 nodad; echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter")
+	r.sh(r.old.Host, `ip addr add 203.0.113.1/24 dev eth1; ip addr add 2001:db8:2::1/64 dev eth1 nodad; echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter
+		ip addr add fe80::1/64 dev eth1 nodad
+		ip route replace default via 203.0.113.9; ip route replace default via 2001:db8:2::9`)
+	must.Do(t, SetEgressInterfaces(r.old.fence, r.old.kernel, relayVIPs, []string{"eth0", "eth1"}))
+	far, onNext, near := r.connect(r.client, "a"), r.connect(r.next.Host, "a"), r.connect(r.router, "a")
+	err := r.old.relay.resetUnrelayable(r.old.vips(), fsm.InstanceID{}, time.Minute)
+	if err == nil || !strings.Contains(err.Error(), "does not route client") {
+		t.Errorf("resetUnrelayable = %v; want an error that names a client", err)
+	}
+	r.move()
+	r.expectReset(slices.Concat(far, onNext))
+	r.echo(near, "hello")
+	r.awaitCount(len(near))
+}
+
+// TestPrepareRecovers checks that a veth interface that is not up is not reused.
+func TestPrepareRecovers(t *testing.T) {
+	t.Parallel()
+	r := newRelayRig(t, relayOptions{})
+	r.sh(r.old.Host, "ip link set "+r.old.relay.name+" down")
+	conns := r.connect(r.client, "a")
+	r.move()
+	r.echo(conns, "hello")
+}
+
+// BenchmarkKeptDownload compares a download through virtio NICs, with offloads on, before and after
+// a move.
+func BenchmarkKeptDownload(b *testing.B) {
+	const size = 256 << 20
+	var direct, kept time.Duration
+	for b.Loop() {
+		r := newRelayRig(b, relayOptions{virtio: true})
+		conns := r.connect(r.client, "a")
+		r.send(conns, string(downloadRequest))
+		measure := func() time.Duration {
+			r.download(conns, size/8) // empties the buffers, and recovers from the move
+			start := time.Now()
+			r.download(conns, size)
+			return time.Since(start)
+		}
+		direct += measure()
+		r.move()
+		kept += measure()
+	}
+	b.ReportMetric(float64(b.N*len(relayVIPs)*size)/1e6/direct.Seconds(), "direct-MB/s")
+	b.ReportMetric(direct.Seconds()/kept.Seconds(), "kept/direct")
+}

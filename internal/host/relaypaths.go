@@ -1,0 +1,114 @@
+package host
+
+import (
+	"bytes"
+	"fmt"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/quorate/quorate/vipctl/kernel"
+	"github.com/quorate/quorate/vipctl/traffic"
+)
+
+// A clientPath says how this host reaches the client of a VIP.
+type clientPath uint8
+
+const (
+	_ clientPath = iota
+	// Through the VIP's interface. Only these connections can be relayed.
+	viaVIPLink
+	// Through another interface, or not at all.
+	viaOtherLink
+	// The client is the VIP's new owner, or behind it, such as one of its containers.
+	viaOwner
+)
+
+// A pathFinder looks up and caches the paths to the clients of VIPs.
+type pathFinder struct {
+	k     *kernel.Kernel
+	vips  map[netip.Addr]relayedVIP
+	links map[string]int // interface indexes by name; 0 if the interface is gone
+	// The MAC addresses in the neighbour table, by interface index.
+	neighbours map[int]map[netip.Addr]net.HardwareAddr
+	paths      map[[2]netip.Addr]clientPath // by VIP and client
+	spent      time.Duration                // total time of the lookups
+}
+
+type relayedVIP struct {
+	link     string
+	ownerMAC net.HardwareAddr // nil if unknown
+}
+
+func newPathFinder(k *kernel.Kernel) *pathFinder {
+	return &pathFinder{
+		k: k, vips: map[netip.Addr]relayedVIP{}, links: map[string]int{},
+		neighbours: map[int]map[netip.Addr]net.HardwareAddr{}, paths: map[[2]netip.Addr]clientPath{},
+	}
+}
+
+// addVIP records the interface of a VIP and the MAC address of its new owner, which may be nil.
+func (f *pathFinder) addVIP(vip netip.Addr, link string, ownerMAC net.HardwareAddr) {
+	f.vips[vip] = relayedVIP{link, ownerMAC}
+}
+
+func pathKey(c traffic.Conn) [2]netip.Addr { return [2]netip.Addr{c.Own.Addr(), c.Peer.Addr()} }
+
+func (f *pathFinder) isKnown(c traffic.Conn) bool { return f.paths[pathKey(c)] != 0 }
+
+// find returns the path to the client of a connection.
+func (f *pathFinder) find(c traffic.Conn) clientPath {
+	if !f.isKnown(c) {
+		start := time.Now()
+		f.paths[pathKey(c)] = f.lookUp(c.Own.Addr(), c.Peer.Addr())
+		f.spent += time.Since(start)
+	}
+	return f.paths[pathKey(c)]
+}
+
+func (f *pathFinder) lookUp(own, client netip.Addr) clientPath {
+	vip := f.vips[own]
+	index, nextHop := f.linkIndex(vip.link), client
+	if !client.IsLinkLocalUnicast() {
+		routes, _ := f.k.Netlink().RouteGetWithOptions(client.AsSlice(), &netlink.RouteGetOptions{SrcAddr: own.AsSlice()})
+		if len(routes) == 0 || routes[0].LinkIndex != index {
+			return viaOtherLink
+		}
+		if gateway, ok := netip.AddrFromSlice(routes[0].Gw); ok {
+			nextHop = gateway.Unmap()
+		}
+	}
+	if vip.ownerMAC != nil && bytes.Equal(f.neighboursOn(index)[nextHop], vip.ownerMAC) {
+		return viaOwner
+	}
+	return viaVIPLink
+}
+
+func (f *pathFinder) linkIndex(name string) int {
+	if _, known := f.links[name]; !known {
+		link, _ := f.k.Link(name) // if the interface is gone, no client is routed through it
+		f.links[name] = link.Index
+	}
+	return f.links[name]
+}
+
+func (f *pathFinder) neighboursOn(index int) map[netip.Addr]net.HardwareAddr {
+	if f.neighbours[index] == nil {
+		f.neighbours[index] = map[netip.Addr]net.HardwareAddr{}
+		list, _ := f.k.Netlink().NeighList(index, netlink.FAMILY_ALL) // the next poll retries
+		for _, n := range list {
+			if addr, ok := netip.AddrFromSlice(n.IP); ok {
+				f.neighbours[index][addr.Unmap()] = n.HardwareAddr
+			}
+		}
+	}
+	return f.neighbours[index]
+}
+
+// explain returns the reason why a connection with the path viaOtherLink cannot be relayed.
+func (f *pathFinder) explain(c traffic.Conn) error {
+	return fmt.Errorf("this host does not route client %s through %s, the interface of %s, so the new owner cannot relay the replies",
+		c.Peer.Addr(), f.vips[c.Own.Addr()].link, c.Own.Addr())
+}

@@ -1,0 +1,311 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/util/clock"
+	"github.com/quorate/quorate/internal/util/syncx"
+	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/nstest"
+	"github.com/quorate/quorate/tests/testutil/virtionic"
+	"github.com/quorate/quorate/vipctl"
+	"github.com/quorate/quorate/vipctl/fence"
+	"github.com/quorate/quorate/vipctl/kernel"
+	"github.com/quorate/quorate/vipctl/lan"
+)
+
+var relayVIPs = []netip.Addr{netip.MustParseAddr("192.0.2.200"), netip.MustParseAddr("2001:db8::200")}
+
+// relayOptions selects how the two hosts of a relayRig are set up.
+type relayOptions struct {
+	virtio    bool // their NICs behave like virtio
+	bridge    bool // the VIPs are on a bridge, with br_netfilter
+	container bool // the service is behind a published port
+}
+
+// A relayRig has two hosts and a router on one LAN, and a client behind the router. The test plays
+// the part of the daemons. The VIPs start on the host old.
+type relayRig struct {
+	t                   testing.TB
+	lan, router, client *nstest.Host
+	old, next           *relayHost
+	stopPolling         func()
+}
+
+// A relayHost serves port 80. It greets with its name, and then echoes. After it has received
+// downloadRequest it sends data without end.
+type relayHost struct {
+	*nstest.Host
+	link   string
+	fence  *fence.Fence
+	kernel *kernel.Kernel
+	relay  *ConnRelay
+}
+
+const downloadRequest = 'D'
+
+func newRelayRig(t testing.TB, opt relayOptions) *relayRig {
+	r := &relayRig{t: t, lan: nstest.New(t), router: nstest.New(t), client: nstest.New(t)}
+	nstest.Connect(t, r.router, "eth0", r.lan, "router")
+	nstest.Connect(t, r.router, "far", r.client, "eth0")
+	r.sh(r.lan, "ip link add br0 up type bridge mcast_snooping 0; ip link set router master br0")
+	r.sh(r.router, enableForwarding+`
+		ip addr add 192.0.2.9/24 dev eth0; ip addr add 2001:db8::9/64 dev eth0 nodad; ip addr add fe80::9/64 dev eth0 nodad
+		ip addr add 198.51.100.1/24 dev far; ip addr add 2001:db8:1::1/64 dev far nodad; ip addr add fe80::9/64 dev far nodad`)
+	r.sh(r.client, `ip addr add 198.51.100.2/24 dev eth0; ip addr add 2001:db8:1::2/64 dev eth0 nodad
+		ip route add default via 198.51.100.1; ip route add default via 2001:db8:1::1`)
+	r.old, r.next = r.addHost("a", 1, opt), r.addHost("b", 2, opt)
+	if !r.next.fence.Relays() {
+		t.Skip("relaying connections requires Linux 5.10")
+	}
+	r.old.relay.NodeMAC = func(string, fsm.InstanceID) net.HardwareAddr { return r.next.MAC(t, r.next.link) }
+	r.serveVIPs(r.old)
+	return r
+}
+
+const enableForwarding = "echo 1 >/proc/sys/net/ipv4/ip_forward; echo 1 >/proc/sys/net/ipv6/conf/all/forwarding"
+
+// sh runs a shell script in a namespace.
+func (r *relayRig) sh(h *nstest.Host, script string) {
+	r.t.Helper()
+	h.Run(r.t, func() error {
+		if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
+			return fmt.Errorf("%s: %w: %s", script, err, out)
+		}
+		return nil
+	})
+}
+
+func (r *relayRig) addHost(name string, number int, opt relayOptions) *relayHost {
+	t, h, port := r.t, &relayHost{Host: nstest.New(r.t), link: "eth0"}, "port-"+name
+	if opt.virtio {
+		cable := must.Get(virtionic.Connect(h, "eth0", r.lan, port))(t)
+		t.Cleanup(func() { cable.Close() })
+	} else {
+		nstest.Connect(t, h.Host, "eth0", r.lan, port)
+	}
+	r.sh(r.lan, "ip link set "+port+" master br0 up")
+	r.sh(h.Host, "ip link set eth0 up")
+	if opt.bridge {
+		if _, err := os.Stat("/proc/sys/net/bridge"); err != nil {
+			t.Skip("br_netfilter is not loaded")
+		}
+		h.link = "br0"
+		r.sh(h.Host, fmt.Sprintf(`ip link add br0 up address 02:00:00:00:00:0%d type bridge mcast_snooping 0; ip link set eth0 master br0
+			cd /proc/sys/net/bridge; echo 1 >bridge-nf-call-iptables; echo 1 >bridge-nf-call-ip6tables`, number))
+	}
+	r.sh(h.Host, fmt.Sprintf(`ip addr add 192.0.2.%[1]d/24 dev %[2]s; ip addr add 2001:db8::%[1]d/64 dev %[2]s nodad
+		ip addr add fe80::%[1]d/64 dev %[2]s nodad; ip route add default via 192.0.2.9; ip route add default via 2001:db8::9`, number, h.link))
+	server := h.Host
+	if opt.container {
+		server = r.addContainer(h)
+	}
+	r.startService(server, name)
+	h.Run(t, func() (err error) {
+		if h.kernel, err = kernel.Open(); err == nil {
+			h.fence, err = fence.Open(fence.Options{Tag: "abc123"})
+		}
+		return err
+	})
+	h.relay = NewConnRelay(h.fence, h.kernel, "abc123")
+	t.Cleanup(func() { must.Do(t, errors.Join(h.relay.Close(), h.fence.Close(), h.kernel.Close())) })
+	must.Do(t, errors.Join(h.fence.CoverDevice("eth0"), h.fence.CoverDevice(h.link), h.fence.Guard(relayVIPs), h.relay.Prepare()))
+	must.Do(t, SetEgressInterfaces(h.fence, h.kernel, relayVIPs, []string{h.link}))
+	return h
+}
+
+func (r *relayRig) addContainer(h *relayHost) *nstest.Host {
+	container := nstest.New(r.t)
+	nstest.Connect(r.t, h.Host, "dock", container, "eth0")
+	r.sh(h.Host, enableForwarding+`
+		ip addr add 172.17.0.1/24 dev dock; ip addr add fd17::1/64 dev dock nodad; ip addr add fe80::1/64 dev dock nodad
+		nft 'table inet published { chain pre { type nat hook prerouting priority -100;
+			fib daddr type local tcp dport 80 dnat ip to 172.17.0.2; fib daddr type local tcp dport 80 dnat ip6 to fd17::2; }; }'`)
+	r.sh(container, `ip addr add 172.17.0.2/24 dev eth0; ip addr add fd17::2/64 dev eth0 nodad
+		ip route add default via 172.17.0.1; ip route add default via fd17::1`)
+	return container
+}
+
+func (r *relayRig) startService(h *nstest.Host, name string) {
+	var l net.Listener
+	h.Run(r.t, func() (err error) {
+		// No TCP keepalives: an idle connection must be silent.
+		config := net.ListenConfig{KeepAlive: -1}
+		config.SetMultipathTCP(false)
+		l, err = config.Listen(context.Background(), "tcp", ":80")
+		return err
+	})
+	r.t.Cleanup(func() { l.Close() })
+	go func() {
+		for {
+			c, err := l.Accept()
+			if err != nil {
+				return
+			}
+			context.AfterFunc(r.t.Context(), func() { c.Close() })
+			go serveRelayClient(c, name)
+		}
+	}()
+}
+
+func serveRelayClient(c net.Conn, name string) {
+	defer c.Close()
+	buf := make([]byte, 1<<18)
+	_, err := io.WriteString(c, name)
+	for err == nil {
+		var n int
+		n, err = c.Read(buf)
+		for n == 1 && buf[0] == downloadRequest && err == nil {
+			_, err = c.Write(buf)
+		}
+		_, _ = c.Write(buf[:n]) // the next read reports any error
+	}
+}
+
+func (h *relayHost) vips() []vipctl.Address {
+	return []vipctl.Address{
+		{Link: h.link, Prefix: netip.PrefixFrom(relayVIPs[0], 24)},
+		{Link: h.link, Prefix: netip.PrefixFrom(relayVIPs[1], 64)},
+	}
+}
+
+func (r *relayRig) serveVIPs(h *relayHost) {
+	must.Do(r.t, h.fence.SetUntil(relayVIPs, clock.Read().Boot+clock.Boottime(time.Hour)))
+	must.Do(r.t, h.kernel.AddAddresses(h.vips(), time.Hour))
+	must.Do(r.t, lan.Of(h.kernel).Announce(h.link, relayVIPs))
+}
+
+// move moves the VIPs from old to next in the order that the daemons use, and polls the relay until
+// stopPolling is called.
+func (r *relayRig) move() {
+	t, old := r.t, r.old
+	must.Do(t, old.fence.SetUntil(relayVIPs, 0))
+	must.Do(t, old.relay.RetainConns(old.vips(), time.Hour))
+	r.takeOver()
+	r.startPolling()
+}
+
+// takeOver removes the VIPs from old, whose fence must be closed, and serves them on next.
+func (r *relayRig) takeOver() {
+	t, old := r.t, r.old
+	r.sh(old.Host, fmt.Sprintf("ip addr del %s dev %[3]s; ip addr del %[2]s dev %[3]s", old.vips()[0].Prefix, old.vips()[1].Prefix, old.link))
+	must.Do(t, old.fence.Delete(relayVIPs))
+	must.Do(t, r.next.relay.RelayToPrevious(r.next.vips(), time.Hour))
+	r.serveVIPs(r.next)
+}
+
+func (r *relayRig) startPolling() {
+	t, old := r.t, r.old
+	ctx, cancel := context.WithCancel(t.Context())
+	var poller sync.WaitGroup
+	r.stopPolling = func() { cancel(); poller.Wait() }
+	t.Cleanup(r.stopPolling)
+	poller.Go(func() {
+		for syncx.Sleep(ctx, 50*time.Millisecond) {
+			_, _ = old.relay.PollRelay(old.vips()) // awaitCount checks the result
+		}
+	})
+	nstest.Eventually(t, "the old host knows the new owner", func() bool {
+		return old.fence.OwnerMAC(relayVIPs[0]) != nil && old.fence.OwnerMAC(relayVIPs[1]) != nil
+	})
+	must.Do(t, old.relay.sendKeepalives(old.link, relayVIPs))
+}
+
+// awaitCount waits until the old host counts want connections.
+func (r *relayRig) awaitCount(want int) {
+	r.t.Helper()
+	nstest.Eventually(r.t, fmt.Sprintf("the old host counts %d connections", want), func() bool {
+		n, err := r.old.relay.PollRelay(r.old.vips())
+		return n == want && err == nil
+	})
+}
+
+// dial opens a connection from a host to each VIP.
+func (r *relayRig) dial(from *nstest.Host) (conns []*net.TCPConn) {
+	r.t.Helper()
+	from.Run(r.t, func() error {
+		for _, vip := range relayVIPs {
+			dialer := net.Dialer{Timeout: eventually.Slack, KeepAlive: -1}
+			c, err := dialer.Dial("tcp", netip.AddrPortFrom(vip, 80).String())
+			if err != nil {
+				return err
+			}
+			r.t.Cleanup(func() { c.Close() })
+			conns = append(conns, c.(*net.TCPConn))
+		}
+		return nil
+	})
+	return conns
+}
+
+// connect is like dial, and also waits for the greeting of the named host.
+func (r *relayRig) connect(from *nstest.Host, name string) []*net.TCPConn {
+	r.t.Helper()
+	conns := r.dial(from)
+	r.expect(conns, name)
+	return conns
+}
+
+func (r *relayRig) send(conns []*net.TCPConn, text string) {
+	r.t.Helper()
+	for _, c := range conns {
+		must.Do(r.t, c.SetDeadline(time.Now().Add(eventually.Slack)))
+		must.Get(io.WriteString(c, text))(r.t)
+	}
+}
+
+func (r *relayRig) expect(conns []*net.TCPConn, want string) {
+	r.t.Helper()
+	for _, c := range conns {
+		must.Do(r.t, c.SetDeadline(time.Now().Add(eventually.Slack)))
+		got := make([]byte, len(want))
+		if _, err := io.ReadFull(c, got); err != nil || string(got) != want {
+			r.t.Fatalf("read from %s: %.20q, %v; want %.20q", c.RemoteAddr(), got, err, want)
+		}
+	}
+}
+
+func (r *relayRig) echo(conns []*net.TCPConn, text string) {
+	r.t.Helper()
+	r.send(conns, text)
+	r.expect(conns, text)
+}
+
+// download reads n bytes from each connection.
+func (r *relayRig) download(conns []*net.TCPConn, n int) {
+	r.t.Helper()
+	buf := make([]byte, 1<<18)
+	for _, c := range conns {
+		must.Do(r.t, c.SetDeadline(time.Now().Add(eventually.Slack)))
+		for total := 0; total < n; {
+			read, err := c.Read(buf)
+			if total += read; err != nil {
+				r.t.Fatalf("download from %s: %v after %d of %d bytes", c.RemoteAddr(), err, total, n)
+			}
+		}
+	}
+}
+
+// expectReset waits, without sending anything, until the connections are reset.
+func (r *relayRig) expectReset(conns []*net.TCPConn) {
+	r.t.Helper()
+	for _, c := range conns {
+		must.Do(r.t, c.SetDeadline(time.Now().Add(eventually.Slack)))
+		if _, err := io.Copy(io.Discard, c); !errors.Is(err, syscall.ECONNRESET) {
+			r.t.Errorf("connection to %s ended with %v; want a reset", c.RemoteAddr(), err)
+		}
+	}
+}

@@ -1,0 +1,59 @@
+package fence
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/quorate/quorate/internal/util/tcpsegment"
+	"github.com/quorate/quorate/vipctl"
+)
+
+// This file builds the frames that the previous owner of a VIP sends to the current owner from user
+// space. They are already encapsulated, so they are harmless even on an interface without a fence.
+
+// EtherTypes; etherTypeParcel is ETH_PARCEL in fence.bpf.c.
+var (
+	etherTypeIPv4   = []byte{0x08, 0x00}
+	etherTypeIPv6   = []byte{0x86, 0xdd}
+	etherTypeParcel = []byte{0x88, 0xb6}
+)
+
+const ethernetHeaderLen = 14
+
+// Parcel returns a frame with the source address mac that asks the owner of vip to send an IP packet
+// from vip on behalf of this host, the previous owner. It returns nil if OwnerMAC does.
+func (f *Fence) Parcel(vip netip.Addr, mac net.HardwareAddr, packet []byte) []byte {
+	owner := f.OwnerMAC(vip)
+	if owner == nil {
+		return nil
+	}
+	return slices.Concat([]byte(owner), mac, etherTypeParcel, packet)
+}
+
+// Keepalives returns the frames, with the source address mac, that the previous owner of vip must
+// send more often than every Greeted for the owner to keep relaying. It returns none if OwnerMAC
+// returns nil.
+//
+// The first frame is an announcement of vip in a parcel. The second probes whether the owner
+// receives and restores aliased packets. It is a TCP reset, which older releases ignore silently.
+func (f *Fence) Keepalives(vip netip.Addr, mac net.HardwareAddr) ([][]byte, error) {
+	owner := f.OwnerMAC(vip)
+	if owner == nil {
+		return nil, nil
+	}
+	announcement, err := vipctl.GratuitousARP(vip, mac, vipctl.Request)
+	etherType := etherTypeIPv4
+	if vip.Is6() {
+		announcement, err = vipctl.UnsolicitedNA(vip, mac, false, vipctl.AllNodes)
+		etherType = etherTypeIPv6
+	}
+	if err != nil {
+		return nil, err
+	}
+	probe := tcpsegment.Header{From: netip.AddrPortFrom(aliasOf(vip), 0), To: netip.AddrPortFrom(vip, 0), Flags: tcpsegment.RST}
+	return [][]byte{
+		slices.Concat([]byte(owner), mac, etherTypeParcel, announcement[ethernetHeaderLen:]),
+		slices.Concat([]byte(owner), mac, etherType, probe.Packet()),
+	}, nil
+}

@@ -1,0 +1,154 @@
+package traffic
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"time"
+
+	"golang.org/x/net/bpf"
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/internal/util/tcpsegment"
+	"github.com/quorate/quorate/vipctl/kernel"
+)
+
+const (
+	// Abort probes each connection up to abortRounds times, and waits abortRoundTime for replies
+	// each time. Linux answers one probe per 500 ms at most (tcp_invalid_ratelimit).
+	abortRounds    = 3
+	abortRoundTime = 300 * time.Millisecond
+	// abortBatch is the number of probes sent at once. Their replies must fit into the socket's
+	// receive buffer.
+	abortBatch = 128
+
+	ethernetHeaderLen = 14
+)
+
+// Abort resets TCP connections of which this host has no state, or whose sequence numbers it cannot
+// read, as with NAT. It needs neither a route to the peers nor their addresses on this host.
+//
+// A peer accepts only a RST with the exact sequence number that it expects (RFC 5961, section 3.2).
+// Abort therefore sends an empty segment outside the window, and answers the resulting ACK, and any
+// other, with a RST. This also reaches a peer that only receives. A stateful firewall in front of
+// the peer may drop the probe.
+//
+// The peers' packets must reach this host. encapsulate turns an IP packet from a VIP into the frame
+// to send on link, or returns nil to skip the packet. Abort returns when every peer has confirmed
+// that its connection is gone, or after 900 ms.
+func Abort(k *kernel.Kernel, link kernel.LinkInfo, conns []Conn, encapsulate func(vip netip.Addr, packet []byte) []byte) error {
+	if len(conns) == 0 {
+		return nil
+	}
+	// Listen on all interfaces. On a bridge, firewall and NAT rules can run before the bridge
+	// interface sees a packet.
+	socket, err := k.Listen(kernel.LinkInfo{Name: "all interfaces"}, unix.ETH_P_ALL, incomingHeadersFilter(conns))
+	if err != nil {
+		return fmt.Errorf("reset connections: %w", err)
+	}
+	defer socket.Close()
+	a := &aborter{socket: socket, pending: slicesx.Set(conns), encapsulate: encapsulate, kernel: k, link: link}
+	for range abortRounds {
+		if err := a.runRound(time.Now().Add(abortRoundTime)); errors.Is(err, errAllAborted) {
+			break
+		} else if err != nil {
+			return fmt.Errorf("reset connections on %s: %w", link.Name, err)
+		}
+	}
+	return nil
+}
+
+var errAllAborted = errors.New("all connections are reset")
+
+// An aborter holds the state of one call to Abort.
+type aborter struct {
+	kernel      *kernel.Kernel
+	link        kernel.LinkInfo
+	socket      kernel.Frames // for receiving
+	pending     map[Conn]bool // connections that the peer may still have
+	encapsulate func(vip netip.Addr, packet []byte) []byte
+}
+
+// runRound probes the pending connections and handles replies until the deadline.
+func (a *aborter) runRound(deadline time.Time) error {
+	for batch := range slices.Chunk(slices.Collect(maps.Keys(a.pending)), abortBatch) {
+		probes := make([]tcpsegment.Header, len(batch))
+		for i, c := range batch {
+			probes[i] = tcpsegment.Header{From: c.Own, To: c.Peer, Seq: rand.Uint32(), Ack: rand.Uint32(), Flags: tcpsegment.ACK}
+		}
+		if err := a.send(probes...); err != nil {
+			return err
+		}
+		if err := a.receiveUntil(time.Now().Add(time.Millisecond)); err != nil || time.Now().After(deadline) {
+			return err
+		}
+	}
+	return a.receiveUntil(deadline)
+}
+
+func (a *aborter) receiveUntil(deadline time.Time) error {
+	if err := a.socket.SetReadDeadline(deadline); err != nil {
+		return err
+	}
+	return a.socket.Hear(context.Background(), func(_ time.Time, frame []byte) error {
+		h, ok := tcpsegment.Parse(frame[min(ethernetHeaderLen, len(frame)):])
+		c := Conn{Own: h.To, Peer: h.From}
+		switch {
+		case !ok || !a.pending[c]:
+		case h.Flags&tcpsegment.RST != 0:
+			if delete(a.pending, c); len(a.pending) == 0 {
+				return errAllAborted
+			}
+		case h.Flags&tcpsegment.ACK != 0:
+			return a.send(tcpsegment.Header{From: c.Own, To: c.Peer, Seq: h.Ack, Flags: tcpsegment.RST})
+		}
+		return nil
+	})
+}
+
+func (a *aborter) send(segments ...tcpsegment.Header) error {
+	var frames [][]byte
+	for _, s := range segments {
+		if frame := a.encapsulate(s.From.Addr(), s.Packet()); frame != nil {
+			frames = append(frames, frame)
+		}
+	}
+	// The next round makes up for frames that a full queue has dropped.
+	if err := a.kernel.Send(a.link, frames); !errors.Is(err, unix.ENOBUFS) {
+		return err
+	}
+	return nil
+}
+
+// incomingHeadersFilter returns a socket filter that passes the headers of the packets to the VIPs
+// of conns. It compares only the last four bytes of an address, and none if there are many VIPs.
+func incomingHeadersFilter(conns []Conn) []bpf.Instruction {
+	const maxCompared, headersLen = 200, 256 // a conditional jump skips at most 255 instructions
+	accept := bpf.RetConstant{Val: headersLen}
+	suffixes := map[uint32]bool{}
+	for _, c := range conns {
+		a := c.Own.Addr().As16()
+		suffixes[uint32(a[12])<<24|uint32(a[13])<<16|uint32(a[14])<<8|uint32(a[15])] = true
+	}
+	if len(suffixes) > maxCompared {
+		return []bpf.Instruction{accept}
+	}
+	filter := []bpf.Instruction{
+		bpf.LoadAbsolute{Off: 12, Size: 2},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: unix.ETH_P_IPV6, SkipTrue: 2},
+		bpf.LoadAbsolute{Off: ethernetHeaderLen + 16, Size: 4},
+		bpf.Jump{Skip: 1},
+		bpf.LoadAbsolute{Off: ethernetHeaderLen + 36, Size: 4},
+	}
+	remaining := len(suffixes)
+	for suffix := range suffixes {
+		filter = append(filter, bpf.JumpIf{Cond: bpf.JumpEqual, Val: suffix, SkipTrue: uint8(remaining)})
+		remaining--
+	}
+	return append(filter, bpf.RetConstant{}, accept)
+}

@@ -1,0 +1,117 @@
+package traffic
+
+import (
+	"errors"
+	"maps"
+	"net/netip"
+	"time"
+
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/vipctl/kernel"
+	"github.com/quorate/quorate/vipctl/rtnetlink"
+)
+
+// A Conn is a TCP connection between a VIP and another host, as that host sees it.
+type Conn struct{ Own, Peer netip.AddrPort }
+
+// Connections calls fn for every TCP connection between one of addrs and another host, including
+// NAT connections. It has the side effects of SweepSockets. isOutlet reports whether an interface
+// index leads to other hosts.
+func Connections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool, fn func(own, peer netip.Addr)) error {
+	report := func(c Conn) { fn(c.Own.Addr(), c.Peer.Addr()) }
+	if err := SweepSockets(k, addrs, isOutlet, func(c Conn) bool { report(c); return true }); err != nil {
+		return err
+	}
+	return NATConnections(k, addrs, isOutlet, report)
+}
+
+// SweepSockets calls keep for every TCP socket that connects one of addrs with another host, and
+// resets the socket if keep returns false. It also resets the sockets that cannot outlive a move:
+// those that are still connecting, and those whose peer is a local program or container. isOutlet
+// reports whether an interface index leads to other hosts.
+func SweepSockets(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool, keep func(Conn) bool) error {
+	linksByAddr, err := resolveZones(k, addrs)
+	if err != nil || len(addrs) == 0 {
+		return err
+	}
+	isExternal, deadline := routedVia(k, isOutlet), time.Now().Add(resetTimeout)
+	isRemote := func(peer netip.Addr) bool {
+		_, isVIP := linksByAddr[peer]
+		return !isVIP && (peer.IsLinkLocalUnicast() || isExternal(peer))
+	}
+	_, err = withNetlinkConn(k, unix.NETLINK_INET_DIAG, func(c *rtnetlink.Conn) (_ int, err error) {
+		for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
+			found, listErr := listSockets(c, tcpConnections, family, linksByAddr, deadline)
+			var unwanted []socket
+			for _, s := range found {
+				conn := s.id.conn(family)
+				if s.state == unix.BPF_TCP_SYN_SENT || !isRemote(conn.Peer.Addr()) || !keep(conn) {
+					unwanted = append(unwanted, s)
+				}
+			}
+			// Ignore errors: sockets that survive are reset later, along with the VIP's other
+			// connections.
+			_, _ = destroySockets(c, tcpConnections, family, unwanted, deadline)
+			err = errors.Join(err, listErr)
+		}
+		return 0, err
+	})
+	return err
+}
+
+// NATConnections calls fn for every open TCP connection between one of addrs and another host that
+// this host translates, for example for a container. isOutlet reports whether an interface index
+// leads to other hosts.
+func NATConnections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool, fn func(Conn)) error {
+	if len(addrs) == 0 || !hasConntrackEntries(k) {
+		return nil
+	}
+	wanted, isExternal := slicesx.Set(addrs), routedVia(k, isOutlet)
+	_, err := withNetlinkConn(k, unix.NETLINK_NETFILTER, func(c *rtnetlink.Conn) (int, error) {
+		return 0, forEachFlow(c, time.Now().Add(conntrackTimeout), func(f flow, entry []byte) {
+			peer, ok := f.natPeer(wanted)
+			if !ok || wanted[peer] || !isOpenTCP(entry) || !isExternal(peer) {
+				return
+			}
+			if wanted[f.orig.dst] && peer == f.orig.src {
+				fn(incomingConn(entry, nl.CTA_TUPLE_ORIG))
+			} else {
+				fn(incomingConn(entry, nl.CTA_TUPLE_REPLY))
+			}
+		})
+	})
+	return err
+}
+
+// conntrackAttr returns a nested attribute of a conntrack entry, or nil.
+func conntrackAttr(entry []byte, path ...uint16) []byte {
+	attr := entry[nl.SizeofNfgenmsg:]
+	for _, kind := range path {
+		attr = maps.Collect(rtnetlink.Attributes(attr))[kind]
+	}
+	return attr
+}
+
+// incomingConn returns the connection for the direction of a conntrack entry in which the peer
+// sends to the VIP.
+func incomingConn(entry []byte, direction uint16) Conn {
+	port := func(kind uint16) uint16 {
+		b := conntrackAttr(entry, direction, nl.CTA_TUPLE_PROTO, kind)
+		if len(b) != 2 {
+			return 0
+		}
+		return uint16(b[0])<<8 | uint16(b[1])
+	}
+	addrs := parseTuple(conntrackAttr(entry, direction))
+	return Conn{Own: netip.AddrPortFrom(addrs.dst, port(nl.CTA_PROTO_DST_PORT)), Peer: netip.AddrPortFrom(addrs.src, port(nl.CTA_PROTO_SRC_PORT))}
+}
+
+// isOpenTCP reports whether a conntrack entry is a TCP connection on which a peer may be waiting:
+// one whose SYN has been answered, and that has been neither reset nor closed by both sides.
+func isOpenTCP(entry []byte) bool {
+	state := conntrackAttr(entry, nl.CTA_PROTOINFO, nl.CTA_PROTOINFO_TCP, nl.CTA_PROTOINFO_TCP_STATE)
+	return len(state) == 1 && state[0] >= nl.TCP_CONNTRACK_SYN_RECV && state[0] <= nl.TCP_CONNTRACK_CLOSE_WAIT
+}
