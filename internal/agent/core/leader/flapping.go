@@ -24,7 +24,7 @@ const (
 	// lossOnsetWindow is how soon after a takeover the loss must begin to be blamed on the VIP.
 	lossOnsetWindow = time.Minute
 	// An owner that never served for briefTenure without interruption has served only briefly.
-	briefTenure = 2 * time.Second
+	briefTenure = time.Second
 	// maxBriefTenures is the number of consecutive brief tenures after which failovers are delayed.
 	maxBriefTenures = 3
 	// A delayed failover waits for flapDelay. The delay doubles with each further one, at most
