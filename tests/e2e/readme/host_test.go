@@ -1,7 +1,9 @@
 package readme
 
 import (
+	"errors"
 	"fmt"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -48,4 +50,15 @@ func until(t *testing.T, what string, try func() error) {
 		}
 	}()
 	eventually.True(t, what, 0, func() bool { err = try(); return err == nil })
+}
+
+// exitStatus returns the exit status of a command that returned err, or -1 if it did not exit.
+func exitStatus(err error) int {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		return exit.ExitCode()
+	}
+	if err != nil {
+		return -1
+	}
+	return 0
 }

@@ -1,5 +1,5 @@
-// Package readme tests the README as a new user would follow it, by running each command verbatim
-// on separate hosts.
+// Package readme tests the README and the manual's procedures as a new user would follow them, by
+// running each command verbatim on separate hosts. It also checks the manual's links.
 package readme
 
 import (

@@ -1,9 +1,7 @@
 package readme
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,9 +20,8 @@ import (
 )
 
 const (
-	english    = "../../../README.md"
-	chinese    = "../../../README.zh.md"
-	operations = "../../../docs/operations.md"
+	english = "../../../README.md"
+	chinese = "../../../README.zh.md"
 )
 
 // notRun are the commands that are only looked up in the Makefile, and why.
@@ -34,7 +31,7 @@ var notRun = map[string]string{
 }
 
 // places are where the comments of the commands say that they are to be run.
-var places = map[string][]int{"on each host": {1, 2, 3}, "on one:": {1}, "on the others:": {2, 3}}
+var places = map[string][]int{"on each host": {1, 2, 3}, "on the first host:": {1}, "on the other hosts:": {2, 3}}
 
 // TestSameCommands checks that the READMEs have the same commands. The Docker Compose commands,
 // which only the Chinese README has, must match those on the examples' own pages.
@@ -70,77 +67,6 @@ func TestSameCommands(t *testing.T) {
 	}
 }
 
-// TestLinks checks that every link between pages of the manual points to an existing page and
-// heading, including in the layout that the packages install.
-func TestLinks(t *testing.T) {
-	installed := t.TempDir()
-	cmd := exec.Command("deploy/package/manual.sh", installed)
-	cmd.Dir = "../../.."
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	for name, root := range map[string]string{"sources": "../../..", "package": installed} {
-		t.Run(name, func(t *testing.T) { linked(t, root) })
-	}
-}
-
-func linked(t *testing.T, root string) {
-	var pages []string
-	for _, pattern := range []string{"*.md", "docs/*.md", "docs/maintainers/*.md", "deploy/*/*.md", "deploy/*/*/*.md"} {
-		found := must.Get(filepath.Glob(filepath.Join(root, pattern)))(t)
-		pages = append(pages, found...)
-	}
-	if len(pages) < 20 {
-		t.Errorf("only %d pages are there", len(pages))
-	}
-	for _, p := range pages {
-		text := must.Get(os.ReadFile(p))(t)
-		for _, l := range links(string(text)) {
-			if strings.Contains(l, "://") {
-				continue
-			}
-			file, anchor, _ := strings.Cut(l, "#")
-			to := p
-			if file != "" {
-				to = filepath.Join(filepath.Dir(p), file)
-			}
-			if _, err := os.Stat(to); err != nil {
-				t.Errorf("%s: %s: %v", p, l, err)
-			} else if anchor != "" && strings.HasSuffix(to, ".md") {
-				target := must.Get(os.ReadFile(to))(t)
-				if !anchors(string(target))[anchor] {
-					t.Errorf("%s: %s has no heading #%s", p, to, anchor)
-				}
-			}
-		}
-	}
-}
-
-// TestNamedTests checks that the tests cited by the safety argument exist.
-func TestNamedTests(t *testing.T) {
-	there := map[string]bool{}
-	must.Do(t, filepath.WalkDir("../../..", func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(path, "_test.go") {
-			return err
-		}
-		text, err := os.ReadFile(path)
-		for _, m := range regexp.MustCompile(`(?m)^func (Test\w+)\(`).FindAllStringSubmatch(string(text), -1) {
-			there[m[1]] = true
-		}
-		return err
-	}))
-	text := must.Get(os.ReadFile("../../../docs/maintainers/argument.md"))(t)
-	named := regexp.MustCompile("`(Test\\w+)`").FindAllStringSubmatch(string(text), -1)
-	if len(named) < 50 {
-		t.Errorf("only %d tests are named", len(named))
-	}
-	for _, m := range named {
-		if !there[m[1]] {
-			t.Errorf("argument.md names %s, which is no test", m[1])
-		}
-	}
-}
-
 // TestCommands installs quorate on three hosts and runs every command of the README verbatim.
 func TestCommands(t *testing.T) {
 	l, dist := packed(t)
@@ -156,8 +82,6 @@ func TestCommands(t *testing.T) {
 	for _, line := range p.inline {
 		n.doInline(t, line)
 	}
-
-	n.replace(t)
 
 	// The other way to begin asks nothing, and gives the same file.
 	alone := newHost(t, lab.NewForTest(t), 1, dist)
@@ -179,15 +103,16 @@ func isInstall(c command) bool { return strings.HasPrefix(c.line, "dpkg -i ") }
 // buildDir takes the package for the whole test run.
 var buildDir string
 
-func TestMain(m *testing.M) { os.Exit(lab.RunTests(m, 2, &buildDir)) }
+// The tests mostly wait for timers, so they all run in parallel.
+func TestMain(m *testing.M) { os.Exit(lab.RunTests(m, 5, &buildDir)) }
 
 // pack does `make package` for this processor, once.
 var pack = sync.OnceValues(func() ([]byte, error) {
 	return exec.Command("make", "-C", "../../..", "package", "ARCHES="+runtime.GOARCH, "DIST="+filepath.Join(buildDir, "dist")).CombinedOutput()
 })
 
-// packed begins a test that installs the package, beside the other one. It returns a lab, and the
-// folder of the package.
+// packed starts a parallel test that installs the package. It returns a lab and the directory that
+// holds the package.
 func packed(t *testing.T) (*lab.Lab, string) {
 	t.Helper()
 	if testing.Short() {
@@ -207,7 +132,7 @@ func packed(t *testing.T) (*lab.Lab, string) {
 // A newcomer has three hosts, and does what the page says.
 type newcomer struct {
 	hosts []*host
-	token string // of the line that `quorate init` printed
+	token string // the join token that `quorate init` printed
 }
 
 func (n *newcomer) do(t *testing.T, c command) {
@@ -235,7 +160,7 @@ func (n *newcomer) do(t *testing.T, c command) {
 	for _, number := range where {
 		h := n.hosts[number-1]
 		if c.line != "quorate init" {
-			show(t, h, strings.Replace(c.line, "LINE", n.token, 1), h.run)
+			show(t, h, strings.Replace(c.line, "TOKEN", n.token, 1), h.run)
 			continue
 		}
 		out := show(t, h, c.line, func(line string) (string, error) {
@@ -243,7 +168,7 @@ func (n *newcomer) do(t *testing.T, c command) {
 		})
 		m := invited.FindStringSubmatch(out)
 		if m == nil {
-			t.Fatal("it printed no line for the others")
+			t.Fatal("it printed no join token")
 		}
 		n.token = m[1]
 	}
@@ -260,21 +185,12 @@ func (n *newcomer) look(t *testing.T, c command) {
 			_, _ = h.run("quorate move web n1") // where the page has it
 		}
 		out, err = h.run(c.line)
-		if d := cmp.Diff(alike(c.output), alike(out)); err != nil || d != "" {
-			return fmt.Errorf("%w (-page +host):\n%s\n%s", err, d, out)
+		if err != nil || !matchesOutput(c.output, out) {
+			return fmt.Errorf("exit status %d, output:\n%s\nthe page shows:\n%s", exitStatus(err), out, c.output)
 		}
 		return nil
 	})
 	t.Logf("n1# %s\n%s", c.line, out)
-}
-
-// alike takes from an output what differs from one time or kernel to the next: numbers, the width
-// of columns, who leads and who owns.
-func alike(out string) string {
-	out = strings.ReplaceAll(out, "(clsact)", "(tcx)")
-	out = regexp.MustCompile(`,? *leader,? ?`).ReplaceAllString(out, " ")
-	out = regexp.MustCompile(`\d[\d.:-]*`).ReplaceAllString(out, "0")
-	return strings.TrimSpace(regexp.MustCompile(` *\n`).ReplaceAllString(regexp.MustCompile(` +`).ReplaceAllString(out, " "), "\n"))
 }
 
 // doInline runs a command of the text on the first host.
@@ -290,42 +206,7 @@ func (n *newcomer) doInline(t *testing.T, line string) {
 	}
 }
 
-// replace does what the manual says of a lost host: the third one loses its disk, and votes again
-// in the end.
-func (n *newcomer) replace(t *testing.T) {
-	t.Helper()
-	text := must.Get(os.ReadFile(operations))(t)
-	_, section, _ := strings.Cut(string(text), "\n## Replace or remove a node\n")
-	commands := strings.Split(strings.TrimSpace(codeBlockPattern.FindStringSubmatch(section)[2]), "\n")
-	if len(commands) != 3 {
-		t.Fatalf("%s: %q: want three commands", operations, commands)
-	}
-	lost := n.hosts[2]
-	show(t, lost, "kill -9 $(cat /run/quorate/quorate.pid) && sleep 0.2 && quorate release && rm -rf /etc/quorate/* /var/lib/quorate/*", lost.run)
-	until(t, "n3 is missed", func() error {
-		_, err := n.hosts[0].run("quorate members --json | grep -q '\"alive\": false'")
-		return err
-	})
-	for i, line := range commands {
-		line = strings.TrimSpace(strings.Split(line, "#")[0])
-		if i == 2 {
-			show(t, lost, strings.Replace(line, "LINE", n.token, 1), lost.run)
-			continue
-		}
-		if m := invited.FindStringSubmatch(show(t, n.hosts[0], line, n.hosts[0].run)); m != nil {
-			n.token = m[1]
-		}
-	}
-	until(t, "one may fail again", func() error {
-		out, err := n.hosts[0].run("quorate status")
-		if !strings.Contains(out, "3 of 3 voters reachable, tolerates 1 failure") {
-			return fmt.Errorf("%w: %s", errors.Join(err, errors.New("status says otherwise")), out)
-		}
-		return nil
-	})
-}
-
-// invited finds the line for the others in what `quorate init` prints.
+// invited finds the join token in the output of `quorate init`.
 var invited = regexp.MustCompile(`(?m)^  quorate init --join (\S+)$`)
 
 // compareConfig: the hosts have the configuration of the page, each with its own name and address.

@@ -1,0 +1,45 @@
+package readme
+
+import (
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+func TestParseSteps(t *testing.T) {
+	const section = "1. Run:\n\n   ```console\n   n1# a\n     out\n   all# b\n   ```\n\n" +
+		"```yaml\n# /etc/f on all hosts\nk: v\n```\n\n```sh\nonly an example\n```\n"
+	want := []step{
+		{host: "n1", command: "a", output: "  out\n"},
+		{host: "all", command: "b"},
+		{host: "all", path: "/etc/f", content: "# /etc/f on all hosts\nk: v\n"},
+	}
+	if d := cmp.Diff(want, must.Get(parseSteps(section))(t), cmp.AllowUnexported(step{})); d != "" {
+		t.Errorf("(-want +got):\n%s", d)
+	}
+	if _, err := parseSteps("```console\nquorate status\n```\n"); err == nil {
+		t.Error("a command without a host was accepted")
+	}
+}
+
+func TestMatchesOutput(t *testing.T) {
+	for _, tc := range []struct {
+		shown, got string
+		want       bool
+	}{
+		{"moved  web in 14 ms\n", "moved web in 1.2 s\n", true},
+		{"moved web\n", "moved db\n", false},
+		{"OK\n", "OK\nmore\n", false},
+		{"OK\n...\n", "OK\nmore\nand more\n", true},
+		{"OK\n...\n", "WARNING\nOK\n", false},
+		{"...\nlast\n", "last\n", true},
+		{"a ... c\n", "a b c\n", true},
+		{"a ... c\n", "a b\nb c\n", false},
+	} {
+		if got := matchesOutput(tc.shown, tc.got); got != tc.want {
+			t.Errorf("matchesOutput(%q, %q) = %v, want %v", tc.shown, tc.got, got, tc.want)
+		}
+	}
+}

@@ -1,0 +1,228 @@
+package readme
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"go.yaml.in/yaml/v4"
+
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+const configFile = "/etc/quorate/quorate.yaml"
+
+// A site is a set of hosts on which a test follows procedures of the manual. The hosts have a
+// stand-in for systemctl. The prompt "all#" means n1, n2 and n3.
+type site struct {
+	hosts                   map[string]*host
+	joinToken, witnessToken string // as last printed
+}
+
+var allHosts = []string{"n1", "n2", "n3"}
+
+// newSite boots the hosts n1 to nN. quorate is not installed on them yet.
+func newSite(t *testing.T, n int) *site {
+	t.Helper()
+	l, dist := packed(t)
+	s := &site{hosts: map[string]*host{}}
+	for i := range n {
+		h := newHost(t, l, i+1, dist)
+		s.hosts[h.Name] = h
+		s.run(t, h.Name, "mkdir -p /run/systemd/system /var/backups && rm -f /usr/bin/systemctl")
+		h.writeFile(t, "/usr/bin/systemctl", string(must.Get(os.ReadFile("testdata/systemctl"))(t)))
+		s.run(t, h.Name, "chmod +x /usr/bin/systemctl")
+	}
+	t.Cleanup(func() {
+		if !t.Failed() {
+			return
+		}
+		for _, name := range slices.Sorted(maps.Keys(s.hosts)) {
+			logs, _ := s.hosts[name].run("tail -n 40 /run/units/*.log")
+			t.Logf("logs of %s:\n%s", name, logs)
+		}
+	})
+	return s
+}
+
+func (h *host) writeFile(t *testing.T, path, content string) {
+	t.Helper()
+	cmd := h.Command("sh", "-c", `cat >"$0"`, path)
+	cmd.Stdin = strings.NewReader(content)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("write %s on %s: %v: %s", path, h.Name, err, out)
+	}
+}
+
+// writeStepFile writes a file from the manual. The manual shows only the changed top-level keys of
+// the configuration file, so its other keys are kept.
+func (h *host) writeStepFile(t *testing.T, st step) {
+	t.Helper()
+	content := st.content
+	if st.path == configFile {
+		var keys, changed map[string]any
+		must.Do(t, yaml.Unmarshal([]byte(must.Get(h.run("cat "+configFile))(t)), &keys))
+		must.Do(t, yaml.Unmarshal([]byte(content), &changed))
+		maps.Copy(keys, changed)
+		content = string(must.Get(yaml.Marshal(keys))(t))
+	}
+	h.writeFile(t, st.path, content)
+}
+
+func readSection(t *testing.T, page, title string) string {
+	t.Helper()
+	return must.Get(findSection(string(must.Get(os.ReadFile("../../../docs/"+page))(t)), title))(t)
+}
+
+// follow performs the steps in a section of the manual. It retries a command that fails, because a
+// test is faster than a reader and the machine may be busy.
+func (s *site) follow(t *testing.T, page, title string) {
+	t.Helper()
+	must.Do(t, s.followSection(t, page, title, patience{command: eventually.Slack, query: eventually.Slack}))
+}
+
+// followRepeatable is like follow, for a section whose output depends on which node owns the VIP. A
+// busy machine can cause a failover at any time, so after an unexpected result the section starts
+// over. The command reset runs on n1 before each attempt.
+func (s *site) followRepeatable(t *testing.T, page, title, reset string) {
+	t.Helper()
+	until(t, page+": "+title, func() error {
+		s.run(t, "n1", reset)
+		err := s.followSection(t, page, title, patience{query: 20 * time.Second})
+		if err != nil {
+			t.Logf("starting over: %v", err)
+		}
+		return err
+	})
+}
+
+// patience is how long to retry a command that changes something, and one that only reads.
+type patience struct{ command, query time.Duration }
+
+func (s *site) followSection(t *testing.T, page, title string, p patience) error {
+	t.Helper()
+	steps := must.Get(parseSteps(readSection(t, page, title)))(t)
+	if len(steps) == 0 {
+		t.Fatalf("%s: section %q has no steps", page, title)
+	}
+	for _, st := range steps {
+		if err := s.perform(t, st, p); err != nil {
+			return fmt.Errorf("%s, %s: %w", page, title, err)
+		}
+	}
+	return nil
+}
+
+// run runs a command that is not from the manual, and retries it until it succeeds.
+func (s *site) run(t *testing.T, host, command string) {
+	t.Helper()
+	must.Do(t, s.perform(t, step{host: host, command: command}, patience{eventually.Slack, eventually.Slack}))
+}
+
+func (s *site) perform(t *testing.T, st step, p patience) error {
+	t.Helper()
+	names := []string{st.host}
+	if st.host == "all" {
+		names = allHosts
+	}
+	for _, name := range names {
+		if st.command == "" {
+			s.hosts[name].writeStepFile(t, st)
+		} else if err := s.runStep(t, s.hosts[name], st, p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+var (
+	// queryPattern matches the commands that change nothing, and so can be repeated until their
+	// output is as expected.
+	queryPattern = regexp.MustCompile(`^(curl|tail|quorate (status|members|events|witness --token))\b`)
+	// overlapPattern matches a report of `quorate try` that saw two owners.
+	overlapPattern = regexp.MustCompile(`(?m)^two owners: (?:[^0]|0\.)`)
+)
+
+func (s *site) runStep(t *testing.T, h *host, st step, p patience) error {
+	t.Helper()
+	isQuery, limit := queryPattern.MatchString(st.command), p.command
+	if isQuery {
+		limit = p.query
+	}
+	for start := time.Now(); ; time.Sleep(250 * time.Millisecond) {
+		out, err := h.run(s.expand(st.command))
+		if overlapPattern.MatchString(out) {
+			t.Fatalf("%s# %s: two hosts held the VIP:\n%s", h.Name, st.command, out)
+		}
+		if st.command == "quorate recover" && exitStatus(err) == 1 {
+			err = nil // as documented for the preview
+		}
+		matches := st.output == "" || matchesOutput(st.output, out)
+		if err == nil && matches {
+			t.Logf("%s# %s (%v)\n%s", h.Name, st.command, time.Since(start).Round(100*time.Millisecond), out)
+			s.rememberTokens(st.command, out)
+			return nil
+		}
+		if mayRetry := isQuery || err != nil; !mayRetry || time.Since(start) > limit {
+			return fmt.Errorf("%s# %s: exit status %d, output:\n%s\nthe page shows:\n%s", h.Name, st.command, exitStatus(err), out, st.output)
+		}
+	}
+}
+
+// expand replaces the placeholders in a command of the manual. The test has only one package, which
+// serves as both the old and the new version; tests/e2e/lab upgrades from real releases. The hosts
+// have no package mirror, so apt-get only verifies that the programs are installed.
+func (s *site) expand(command string) string {
+	return strings.NewReplacer(
+		"JOIN_TOKEN", s.joinToken, "WITNESS_TOKEN", s.witnessToken,
+		"_NEW_", "_*_", "_OLD_", "_*_", "apt-get install -y", "which",
+	).Replace(command)
+}
+
+func (s *site) rememberTokens(command, out string) {
+	if m := invited.FindStringSubmatch(out); m != nil {
+		s.joinToken = m[1]
+	}
+	if command == "quorate witness --token" {
+		s.witnessToken = strings.TrimSpace(out)
+	}
+}
+
+// destroy simulates the loss of a host and its replacement by a fresh one.
+func (s *site) destroy(t *testing.T, name string) {
+	t.Helper()
+	s.run(t, name, "systemctl crash quorate && dpkg --purge quorate && test ! -e /var/lib/quorate")
+}
+
+// waitStatus waits until the status of n1 satisfies cond.
+func (s *site) waitStatus(t *testing.T, what string, cond func(nodestatus.Status) bool) {
+	t.Helper()
+	until(t, what, func() error {
+		out, _ := s.hosts["n1"].Command("quorate", "status", "--json").Output() // fails without a quorum
+		var st nodestatus.Status
+		if err := json.Unmarshal(out, &st); err != nil || !cond(st) {
+			return fmt.Errorf("status of n1: %s", out)
+		}
+		return nil
+	})
+}
+
+// waitHealthy waits until the cluster consists of the given number of ready voters, none of them
+// drained, and all its groups are served.
+func (s *site) waitHealthy(t *testing.T, voters int) {
+	t.Helper()
+	s.waitStatus(t, fmt.Sprintf("a healthy cluster of %d voters", voters), func(st nodestatus.Status) bool {
+		unready := func(m nodestatus.MemberStatus) bool { return !m.Voter || !m.Alive || !m.Ready || m.Drained }
+		down := func(v nodestatus.VIPStatus) bool { return !v.Open }
+		return len(st.Members) == voters && !slices.ContainsFunc(st.Members, unready) &&
+			len(st.VIPs) > 0 && !slices.ContainsFunc(st.VIPs, down)
+	})
+}
