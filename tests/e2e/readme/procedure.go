@@ -72,6 +72,8 @@ var variableOutput = []struct {
 	{regexp.MustCompile(`\S+:79\d\d/\S+`), "TOKEN"},
 	{regexp.MustCompile(`\b[0-9a-f]{8}\b`), "ID"},
 	{regexp.MustCompile(`\d+\.\d+\.\d+~[\w.+~-]+`), "0"}, // a development version
+	// The reason in a row of `quorate status`, which a failover on a busy machine changes.
+	{regexp.MustCompile(`(:\d\d +)(?:move|owner-lost|not-open)\b`), "${1}first"},
 	{regexp.MustCompile(`\(clsact\)`), "(tcx)"},
 	{regexp.MustCompile(`,? *leader,? ?`), " "},
 	{regexp.MustCompile(`\d+(?:[.:-]\d+)*`), "0"},

@@ -181,9 +181,7 @@ func (n *newcomer) look(t *testing.T, c command) {
 	h := n.hosts[0]
 	var out string
 	until(t, c.line, func() (err error) {
-		if strings.HasPrefix(c.line, "quorate move web ") {
-			_, _ = h.run("quorate move web n1") // where the page has it
-		}
+		_, _ = h.run("quorate move web n1") // the page shows n1 as the owner
 		out, err = h.run(c.line)
 		if err != nil || !matchesOutput(c.output, out) {
 			return fmt.Errorf("exit status %d, output:\n%s\nthe page shows:\n%s", exitStatus(err), out, c.output)
