@@ -18,10 +18,15 @@ type host struct {
 	folder string // where commands are typed
 }
 
+// shrinkPackageDatabase reduces the host's private dpkg database to the package's one dependency.
+// Otherwise every run of dpkg takes seconds to read the file lists of the whole machine.
+const shrinkPackageDatabase = `cd /var/lib/dpkg && dpkg-query -s passwd >status.new && mv status.new status && : >triggers/File`
+
 func newHost(t *testing.T, l *lab.Lab, n int, folder string) *host {
 	t.Helper()
 	h := must.Get(l.AddHost(fmt.Sprintf("n%d", n), n))(t)
 	s := must.Get(h.Boot(t.Context()))(t)
+	must.Get(s.Run(shrinkPackageDatabase))(t)
 	return &host{s, folder}
 }
 

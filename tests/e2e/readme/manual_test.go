@@ -12,7 +12,8 @@ const (
 	// addSecondGroup changes the cluster configuration on n1, so that a test can tell whether a
 	// snapshot took effect.
 	addSecondGroup = "echo 'vips: {web: {addresses: [10.0.0.200/24]}, db: {addresses: [10.0.0.201/24]}}' | quorate apply -"
-	resetOwner     = "quorate status --wait 2m && quorate undrain n1 && quorate move web n1"
+	// resetOwner makes n1 the owner. `quorate move` fails if it already is.
+	resetOwner = "quorate status --wait 2m && quorate undrain n1 && (quorate move web n1 || quorate status | grep -q '^web  *n1 ')"
 )
 
 func hasGroups(n int) func(nodestatus.Status) bool {
@@ -26,15 +27,19 @@ func TestTutorialAndOperations(t *testing.T) {
 		t.Skip("SKIPPED: haproxy is not installed")
 	}
 	s := newSite(t, 3)
+	reset := func() { s.run(t, "n1", resetOwner) }
 	s.follow(t, "tutorial.md", "1. Set up HAProxy")
 	s.follow(t, "tutorial.md", "2. Create the cluster")
 	s.follow(t, "tutorial.md", "3. Add a health check and a hook")
-	s.followRepeatable(t, "tutorial.md", "4. Test a service failure", "systemctl start haproxy && "+resetOwner)
-	s.followRepeatable(t, "tutorial.md", "5. Test a crash", "quorate status --wait 2m")
+	s.followRepeatable(t, "tutorial.md", "4. Test a service failure", func() {
+		s.run(t, "n2", "systemctl start haproxy")
+		reset()
+	})
+	s.followRepeatable(t, "tutorial.md", "5. Test a crash", reset)
 	s.waitHealthy(t, 3)
 
-	s.followRepeatable(t, "maintenance.md", "Drain a node", resetOwner)
-	s.followRepeatable(t, "maintenance.md", "Move a VIP manually", resetOwner)
+	s.followRepeatable(t, "maintenance.md", "Drain a node", reset)
+	s.followRepeatable(t, "maintenance.md", "Move a VIP manually", reset)
 	s.waitHealthy(t, 3)
 
 	s.follow(t, "backup.md", "Back up the cluster configuration")
@@ -62,7 +67,7 @@ func TestNodeProcedures(t *testing.T) {
 			s.run(t, name, rule)
 		}
 	}
-	s.follow(t, "tutorial.md", "2. Create the cluster")
+	s.formCluster(t)
 	s.destroy(t, "n3")
 	s.follow(t, "nodes.md", "Replace a node")
 	s.waitHealthy(t, 3)
@@ -75,7 +80,7 @@ func TestNodeProcedures(t *testing.T) {
 // TestDisasterRecovery recovers from the loss of two nodes, and then from the loss of all three.
 func TestDisasterRecovery(t *testing.T) {
 	s := newSite(t, 3)
-	s.follow(t, "tutorial.md", "2. Create the cluster")
+	s.formCluster(t)
 	s.destroy(t, "n2")
 	s.destroy(t, "n3")
 	s.waitStatus(t, "the quorum is lost", func(st nodestatus.Status) bool { return !st.Quorum })

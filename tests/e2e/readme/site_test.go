@@ -37,9 +37,8 @@ func newSite(t *testing.T, n int) *site {
 	for i := range n {
 		h := newHost(t, l, i+1, dist)
 		s.hosts[h.Name] = h
-		s.run(t, h.Name, "mkdir -p /run/systemd/system /var/backups && rm -f /usr/bin/systemctl")
-		h.writeFile(t, "/usr/bin/systemctl", string(must.Get(os.ReadFile("testdata/systemctl"))(t)))
-		s.run(t, h.Name, "chmod +x /usr/bin/systemctl")
+		h.writeFile(t, "/run/systemctl", string(must.Get(os.ReadFile("testdata/systemctl"))(t)))
+		must.Get(h.Run("install /run/systemctl /usr/bin/systemctl && mkdir -p /run/systemd/system /var/backups"))(t)
 	}
 	t.Cleanup(func() {
 		if !t.Failed() {
@@ -91,11 +90,11 @@ func (s *site) follow(t *testing.T, page, title string) {
 
 // followRepeatable is like follow, for a section whose output depends on which node owns the VIP. A
 // busy machine can cause a failover at any time, so after an unexpected result the section starts
-// over. The command reset runs on n1 before each attempt.
-func (s *site) followRepeatable(t *testing.T, page, title, reset string) {
+// over. It calls reset before each attempt.
+func (s *site) followRepeatable(t *testing.T, page, title string, reset func()) {
 	t.Helper()
 	until(t, page+": "+title, func() error {
-		s.run(t, "n1", reset)
+		reset()
 		err := s.followSection(t, page, title, patience{query: 20 * time.Second})
 		if err != nil {
 			t.Logf("starting over: %v", err)
@@ -194,6 +193,16 @@ func (s *site) rememberTokens(command, out string) {
 	if command == "quorate witness --token" {
 		s.witnessToken = strings.TrimSpace(out)
 	}
+}
+
+// formCluster installs quorate on n1, n2 and n3, and forms a cluster with the group web.
+func (s *site) formCluster(t *testing.T) {
+	t.Helper()
+	s.run(t, "all", "dpkg -i quorate_*_amd64.deb")
+	s.run(t, "n1", "quorate init --peers 10.0.0.2,10.0.0.3 --vip 10.0.0.200/24")
+	s.run(t, "n2", "quorate init --join JOIN_TOKEN")
+	s.run(t, "n3", "quorate init --join JOIN_TOKEN")
+	s.waitHealthy(t, 3)
 }
 
 // destroy simulates the loss of a host and its replacement by a fresh one.

@@ -23,7 +23,7 @@ func TestTwoHostsAndAWitness(t *testing.T) {
 	s.run(t, "n3", "systemctl start quorate-witness")
 	s.waitHealthy(t, 3)
 
-	s.run(t, "n1", "quorate status --wait 2m && quorate move web n2")
+	s.run(t, "n1", resetOwner+" && quorate move web n2")
 	s.run(t, "n2", "quorate status --wait 2m && systemctl crash quorate")
 	s.run(t, "n1", "ip -o address show | grep -w 10.0.0.200")
 }
