@@ -2,6 +2,7 @@ package bgp
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -150,7 +151,10 @@ func echoPacket(from, to netip.Addr, payload []byte) []byte {
 	datagram := be.AppendUint16(be.AppendUint16(be.AppendUint16(be.AppendUint16(nil, echoPort), echoPort), uint16(size)), 0)
 	addrs := slices.Concat(from.AsSlice(), to.AsSlice())
 	datagram = append(datagram, payload...)
-	be.PutUint16(datagram[6:], checksum.Sum(unix.IPPROTO_UDP+size).Add(addrs).Add(datagram).Checksum())
+	// A computed checksum of zero is sent as all ones, because zero means "no checksum" (RFC 768),
+	// which IPv6 does not allow (RFC 8200, section 8.1).
+	sum := checksum.Sum(unix.IPPROTO_UDP + size).Add(addrs).Add(datagram).Checksum()
+	be.PutUint16(datagram[6:], cmp.Or(sum, 0xffff))
 	if from.Is6() {
 		// Version and traffic class, payload length, next header, hop limit.
 		head := []byte{0x6c, 0, 0, 0, 0, byte(size), unix.IPPROTO_UDP, 255}

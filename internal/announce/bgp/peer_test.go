@@ -224,3 +224,14 @@ func TestEchoPacket(t *testing.T) {
 		}
 	}
 }
+
+// A UDP checksum of zero means "no checksum", which IPv6 receivers drop.
+func TestEchoChecksumIsNeverZero(t *testing.T) {
+	const checksumOffset = 40 + 6
+	from, to := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::200")
+	// With a packet's own checksum as the payload instead of zeros, the computed checksum is zero.
+	sum := echoPacket(from, to, []byte{0, 0})[checksumOffset:][:2]
+	if got := echoPacket(from, to, sum)[checksumOffset:][:2]; got[0] != 0xff || got[1] != 0xff {
+		t.Errorf("checksum = %x, want ffff", got)
+	}
+}
