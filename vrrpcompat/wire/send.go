@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"syscall"
 
 	"golang.org/x/net/bpf"
@@ -152,6 +153,21 @@ func (t *Transport) sender(key senderKey) (*sender, error) {
 	}
 	t.senders[key] = s
 	return s, nil
+}
+
+// closeUnicastSenders closes the port's sockets for all unicast peers except those in keep. Send
+// reopens a socket that is needed again.
+func (t *Transport) closeUnicastSenders(port portKey, keep []netip.Addr) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for key, s := range t.senders {
+		onPort := key.via == port.device && key.family == port.family
+		kept := slices.ContainsFunc(keep, func(a netip.Addr) bool { return a.WithZone("") == key.peer })
+		if onPort && key.peer.IsValid() && !kept {
+			delete(t.senders, key)
+			_ = s.close() // the socket is being discarded, so the error is irrelevant
+		}
+	}
 }
 
 // A senderKey identifies a sending socket by its settings.

@@ -89,6 +89,29 @@ func TestUnicastPastDeadPeers(t *testing.T) {
 	decoded(t, sb.next(t), Peer{Addr: a.source(t, vrrpcompat.IPv4)})
 }
 
+// The socket of a unicast peer is closed when the peer or its virtual router is removed.
+func TestRemovedPeerSocketIsClosed(t *testing.T) {
+	t.Parallel()
+	a, _ := newHosts(t)
+	sa, p := a.station(t, nil), a.path(vrrpcompat.IPv4)
+	kept := netip.MustParseAddr("192.0.2.2")
+	p.Peers = []Peer{{Addr: kept}, {Addr: netip.MustParseAddr("192.0.2.9")}}
+	must.Do(t, sa.Send(p, encoding(advert(vrrpcompat.IPv4), vrrpcompat.PseudoHeader)))
+	wantSockets := func(want int) {
+		t.Helper()
+		sa.mu.Lock()
+		defer sa.mu.Unlock()
+		if len(sa.senders) != want {
+			t.Errorf("%d sockets, want %d", len(sa.senders), want)
+		}
+	}
+	wantSockets(2)
+	sa.Follow(p.Device, p.Family, []netip.Addr{kept})
+	wantSockets(1)
+	sa.Unlisten(p.Device, p.Family)
+	wantSockets(0)
+}
+
 // TestVia checks that, with Path.Via, the source MAC address is that of the Via interface while the
 // IP source is still that of Device.
 func TestVia(t *testing.T) {

@@ -148,11 +148,13 @@ func (t *Transport) Listen(device string, family vrrpcompat.Family) error {
 
 // Follow sets the unicast peers for which Options.SourceChanged reports the local source address,
 // as it always does for the multicast group. Reports are made only while the Transport listens on
-// the interface and family. Follow replaces the previous peers and does not block.
+// the interface and family. Follow replaces the previous peers, closes the sending sockets of those
+// that were removed, and does not block.
 func (t *Transport) Follow(device string, family vrrpcompat.Family, peers []netip.Addr) {
 	t.mu.Lock()
 	t.peers[portKey{device, family}] = slices.Clone(peers)
 	t.mu.Unlock()
+	t.closeUnicastSenders(portKey{device, family}, peers)
 	t.sourcesDirty.Notify()
 }
 
@@ -169,6 +171,7 @@ func (t *Transport) Unlisten(device string, family vrrpcompat.Family) {
 	delete(t.listenErrs, key)
 	t.mu.Unlock()
 	t.closeListener(l)
+	t.closeUnicastSenders(key, nil)
 	t.sourcesDirty.Notify()
 }
 
