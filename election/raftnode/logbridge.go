@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -18,17 +19,38 @@ func newRaftLogger(log *slog.Logger) hclog.Logger {
 		level = hclog.Debug
 	}
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Output: io.Discard, Level: level})
-	l.RegisterSink(slogSink{log})
+	l.RegisterSink(&slogSink{log: log, lastSeen: map[string]time.Time{}})
 	return l
 }
 
-type slogSink struct{ log *slog.Logger }
+type slogSink struct {
+	log *slog.Logger
+
+	mu       sync.Mutex
+	lastSeen map[string]time.Time // when each message of demotedToInfo last occurred
+}
+
+// repeatWindow is how long a message must be absent before it is logged at the info level again.
+const repeatWindow = 30 * time.Second
+
+// isRepeat records an occurrence of msg, and reports whether the previous one was recent. A node
+// without quorum fails an election about once a second, for as long as the outage lasts.
+func (b *slogSink) isRepeat(now time.Time, msg string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	last, seen := b.lastSeen[msg]
+	b.lastSeen[msg] = now
+	return seen && now.Sub(last) < repeatWindow
+}
 
 // Accept implements hclog.SinkAdapter. It is called for every log line.
-func (b slogSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
+func (b *slogSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	to := slogLevels[level]
 	if slices.Contains(demotedToInfo, msg) {
 		to = slog.LevelInfo
+		if b.isRepeat(time.Now(), msg) {
+			to = slog.LevelDebug
+		}
 	} else if slices.Contains(demotedToDebug, msg) {
 		to = slog.LevelDebug
 	}

@@ -122,7 +122,9 @@ func TestLogBridge(t *testing.T) {
 	b.Error("failed to heartbeat to", "peer", "x") // repeats; debug here
 	b.Debug("a detail")
 	b.Named("net").With("node", "n1").Warn("odd", "error", fmt.Errorf("broken"), "took", hclog.Fmt("%d ms", 3))
-	b.Warn("heartbeat timeout reached, starting election")
+	for range 3 { // a node without quorum repeats this for as long as the outage lasts
+		b.Warn("heartbeat timeout reached, starting election")
+	}
 	var lines []map[string]any
 	for _, l := range strings.Split(strings.TrimSpace(out.String()), "\n") {
 		m := map[string]any{}
@@ -139,6 +141,22 @@ func TestLogBridge(t *testing.T) {
 	}
 	if l := lines[1]; l["level"] != "INFO" {
 		t.Errorf("an election at level %v, want INFO", l["level"])
+	}
+}
+
+// An election message is logged again only after it has been absent for a while.
+func TestRepeatedElectionMessage(t *testing.T) {
+	sink, now := &slogSink{lastSeen: map[string]time.Time{}}, time.Now()
+	for i, step := range []struct {
+		gap    time.Duration
+		repeat bool
+	}{
+		{0, false}, {repeatWindow - 1, true}, {repeatWindow - 1, true}, {repeatWindow, false},
+	} {
+		now = now.Add(step.gap)
+		if got := sink.isRepeat(now, "election"); got != step.repeat {
+			t.Errorf("step %d: isRepeat = %t, want %t", i, got, step.repeat)
+		}
 	}
 }
 
