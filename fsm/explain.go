@@ -125,7 +125,8 @@ func (p *plan) describeNode(u *unit, g *Group, c nodeRank) []string {
 		cause := humanize.Prefixed(": ", nodeView.Cause[name])
 		addIf(p.groups[m].priority(node.Name) == 0, "has priority 0 for %s and is excluded", subject)
 		addIf(nodeView.Unfit[name], "is ineligible for %s%s", subject, cause)
-		addIf(nodeView.Failing[name], "fails a health check for %s%s", subject, cause)
+		addIf(nodeView.Failing[name] && !nodeView.NoAdverts[name], "fails a health check for %s%s", subject, cause)
+		addIf(nodeView.NoAdverts[name], "cannot advertise %s%s", subject, cause)
 		addIf(nodeView.NoLAN[name], "cannot reach the LAN of %s, although other nodes can", subject)
 		addIf(nodeView.Overdue[name], "did not bring up %s in time", subject)
 	}

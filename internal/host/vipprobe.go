@@ -56,6 +56,7 @@ func (l *LAN) ProbeRemoteVIPs(status func(context.Context) (nodestatus.Status, e
 		failures := map[probeTarget]int{} // consecutive failed probes
 		for round, pause := 0, vipProbeInterval; syncx.Sleep(ctx, pause); round++ {
 			st, err := status(ctx)
+			l.probeClaimedVIPs(ctx, st)
 			if h := l.hellos.Load(); err == nil && h != nil {
 				prev := failures
 				failures = h.probeVIPs(ctx, st, prev, round)

@@ -59,6 +59,9 @@ const (
 // IsServed reports whether any node serves the group.
 func (v *VIPStatus) IsServed() bool { return v.Open || v.State == GroupActive }
 
+// IsDown reports whether the group is not served, as far as the reporting node can tell.
+func (v *VIPStatus) IsDown() bool { return !v.IsServed() && !v.PresumedOpen }
+
 // VoterCounts returns the total number of voters and the number of reachable ones.
 func (s *Status) VoterCounts() (total, reachable int) {
 	for _, m := range s.Members {

@@ -22,9 +22,12 @@ func WriteStatus(p *termui.Page, st nodestatus.Status, findings []diagnose.Findi
 		p.Line("SHADOW: this node only observes. OWNER is the node that quorate would choose, and ACTUAL is the host that holds the VIPs")
 	}
 	WriteHeadline(p, st, findings)
-	if len(st.VIPs) == 0 {
+	switch {
+	case st.Formation != nil && st.Formation.AwaitingQuorum:
+		p.WriteString("VIP groups are listed once this node has a quorum\n")
+	case len(st.VIPs) == 0:
 		p.WriteString("no VIP groups\n")
-	} else {
+	default:
 		p.AddTable(groupRows(st))
 	}
 	if len(st.Members) > 0 {
@@ -134,7 +137,7 @@ func StateCell(st nodestatus.Status, v nodestatus.VIPStatus) termui.Cell {
 	case st.Election == nodestatus.ElectionVRRP:
 	case diagnose.IsOutranked(v):
 		c.Style = termui.Warn
-	case !v.Open && !v.Moving:
+	case v.IsDown() && !v.Moving:
 		c = termui.Bad.Cell(c.Text + ", NOT SERVED")
 	}
 	if old := v.OldConnections; old != nil {

@@ -85,10 +85,16 @@ func unformedFinding(s nodestatus.Status) Finding {
 	case f == nil:
 		return newFinding("quorum", Outage, fmt.Sprintf("the cluster is not formed yet (%s)", s.State),
 			"start quorate on every node in `peers`; each must be reachable once to form the cluster")
+	case f.AwaitingQuorum:
+		return awaitingQuorumFinding(s)
 	case f.Step == nodestatus.FormationPhase(election.StepJoin):
 		return newFinding("joining", Warning, "this node is joining its cluster: "+f.Reason, "wait until `quorate members` shows READY yes")
 	}
-	return newFinding("quorum", Outage, "this node has no cluster: "+f.Reason, f.Hint)
+	advice := f.Hint
+	if unreachable := unreachableLinks(s); len(unreachable) > 0 && f.Step == nodestatus.FormationPhase(election.StepWait) {
+		advice += "; if quorate is running there, " + firewallAdvice(unreachable...)
+	}
+	return newFinding("quorum", Outage, "this node has not joined a cluster yet: "+f.Reason, strings.TrimPrefix(advice, "; "))
 }
 
 // addressGoneFinding reports that the node address is no longer configured on the host, so the
@@ -106,7 +112,7 @@ func addressGoneFinding(s nodestatus.Status) Finding {
 // noQuorumFinding reports the loss of quorum. It names the unreachable voters and suggests what to
 // check first.
 func noQuorumFinding(s nodestatus.Status) Finding {
-	var unreachable, stopped []string
+	var unreachable, stopped, addresses []string
 	others := 0
 	for _, m := range s.Members {
 		if m.Instance == s.Instance || !m.Voter {
@@ -116,7 +122,7 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 		if m.Alive {
 			continue
 		}
-		unreachable = append(unreachable, m.Name)
+		unreachable, addresses = append(unreachable, m.Name), append(addresses, m.Address)
 		if linkStateTo(s, m.Address) == nodestatus.LinkClosed {
 			stopped = append(stopped, m.Name)
 		}
@@ -137,9 +143,13 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 	}
 	switch responds := func(l nodestatus.LinkStatus) bool { return l.State != nodestatus.LinkNoReply }; {
 	case stopped != nil:
-		f.Advice = "start quorate on " + strings.Join(stopped, " and ")
+		f.Advice = "start quorate on " + strings.Join(stopped, " and ") + "; if it is running, " + firewallAdvice(addresses...)
 	case len(unreachable) == others && len(s.Links) > 0 && !slices.ContainsFunc(s.Links, responds):
-		f.Advice = "this node cannot reach any other host: check its own cable, interface and network first"
+		f.Advice = "this node cannot reach any other host: check its own cable, interface and network, and " +
+			firewallAdvice(addresses...)
+	default:
+		f.Advice = "start the unreachable nodes, and " + firewallAdvice(addresses...) +
+			"; if a majority is permanently lost, see `quorate recover --help`"
 	}
 	return f
 }
@@ -168,8 +178,8 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 	if m.Address == s.Witness {
 		service, lostAdvice = "quorate-witness", "see docs/witness.md to replace it"
 	}
-	f := newFinding("node-silent", Warning, "node "+name+" is unreachable", fmt.Sprintf("check its host, its network, and "+
-		"`systemctl status %s` on it; if it is permanently lost: %s", service, lostAdvice))
+	f := newFinding("node-silent", Warning, "node "+name+" is unreachable", fmt.Sprintf("check its host and "+
+		"`systemctl status %s` on it, and %s; if it is permanently lost: %s", service, firewallAdvice(m.Address), lostAdvice))
 	if m.Voter && FaultTolerance(s.Members) < 1 {
 		f.Grade = Broken
 	}
@@ -179,12 +189,16 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 		f.Advice = fmt.Sprintf("if the old data_dir is lost, run `quorate remove %s`; the node then rejoins automatically", m.Name)
 	case !m.Voter && m.Version != "": // visible through gossip, but not yet taking part in leases
 		f = newFinding("joining", Warning, "node "+name+" is joining", "wait until `quorate members` shows READY yes")
+	case m.Indirect:
+		f.Message += " from this node, although a majority of voters reaches it"
+		f.Advice = "check the network between the two nodes, and " + firewallAdvice(m.Address)
 	case m.FailureReason != "":
 		f.Message = "quorate fails to start on node " + name + ": " + m.FailureReason
 		f.Advice = "fix that error on the node; the fence blocks its VIPs in the meantime"
 	case link == nodestatus.LinkClosed:
 		f.Message += ": quorate is not running on it"
-		f.Advice = fmt.Sprintf("run `systemctl start %s` on it; `journalctl -u %[1]s` shows why it exited", service)
+		f.Advice = fmt.Sprintf("run `systemctl start %s` on it (`journalctl -u %[1]s` shows why it exited); if it is running, %s",
+			service, firewallAdvice(m.Address))
 	case link == nodestatus.LinkHung:
 		f.Message += ": its host responds, but quorate does not"
 		f.Advice = fmt.Sprintf("run `systemctl restart %s` on it; `journalctl -u %[1]s` shows its last activity", service)

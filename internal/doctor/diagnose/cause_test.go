@@ -40,7 +40,7 @@ func TestRootCauseComesFirst(t *testing.T) {
 		what, do string
 		not      string // in no advice at all
 	}{
-		"waits for a peer": {alone("waiting", waits, "start quorate there", link("2", "well"), link("3", "silent")), Outage, "this node has no cluster: " + waits, "start quorate there", ""},
+		"waits for a peer": {alone("waiting", waits, "start quorate there", link("2", "well"), link("3", "silent")), Outage, "this node has not joined a cluster yet: " + waits, "start quorate there", ""},
 		"an older daemon":  {nodestatus.Status{State: "waiting"}, Outage, "the cluster is not formed yet (waiting)", "start quorate on every node in `peers`", ""},
 		"joins":            {alone("joining", "requesting to join the cluster through 10.0.0.2:7950", ""), Warning, "this node is joining its cluster", "wait", "remove"},
 		"removed":          {alone("removed", "this node was removed from the cluster", "stop it"), Warning, "this node was removed", "stop it", "quorate remove"},

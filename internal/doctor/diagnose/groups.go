@@ -16,8 +16,8 @@ const batchedAssignmentAdvice = "check again shortly: hundreds of new groups are
 	"active groups are not affected"
 
 // allGroupFindings returns the findings of all groups, each prefixed with the group's name. A
-// finding that many groups share is merged into one.
-func allGroupFindings(s nodestatus.Status) (out []Finding) {
+// finding that many groups share is merged into one. total is the number of groups in the cluster.
+func allGroupFindings(s nodestatus.Status, total int) (out []Finding) {
 	type kind struct {
 		id    string
 		grade Grade
@@ -42,7 +42,7 @@ func allGroupFindings(s nodestatus.Status) (out []Finding) {
 			// When groups have no standby node, the cause is missing nodes rather than any one
 			// group, so "standby" findings are merged even if there are only a few.
 			f.groups, groupsByKind[k] = groupsByKind[k], nil
-			f.Message = fmt.Sprintf("%d of %d groups, such as %s: %s", n, len(s.VIPs), group, f.Message)
+			f.Message = fmt.Sprintf("%d of %d groups, such as %s: %s", n, total, group, f.Message)
 			if k.what == noOwnerYet {
 				f.Advice = batchedAssignmentAdvice
 			}

@@ -34,7 +34,7 @@ func hostFindings(s nodestatus.Status, explained []string) (out findingList) {
 // escalateIfOutage raises a finding about m to at least Outage if m owns a group that is not being
 // served, so that the cause sorts before its effect.
 func escalateIfOutage(s nodestatus.Status, m nodestatus.MemberStatus, f Finding) Finding {
-	if slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Owner == m.Name && !v.IsServed() }) {
+	if slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Owner == m.Name && v.IsDown() }) {
 		f.Grade = max(f.Grade, Outage)
 	}
 	return f

@@ -31,6 +31,7 @@ var reasons = map[string]string{
 	"released-by-hand":  "an operator released the group",
 	"kernel-refused":    "the kernel rejected a VIP or the fence",
 	"clock-slewed":      "the clock was being slewed",
+	"no-source-address": "the interface has no address to send VRRP adverts from",
 	"address-by-hand":   "a VIP was added to the host outside quorate",
 	"group-deleted":     "the group is no longer in the configuration",
 	"no-virtual-router": "VRRP adverts cannot be sent for the group",

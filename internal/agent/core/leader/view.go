@@ -101,7 +101,7 @@ func (lc *Controller) nodeView(id fsm.InstanceID) fsm.NodeView {
 func addGroupReport(n *fsm.NodeView, s election.GroupState) {
 	switch s.Unfit {
 	case 0:
-	case election.UnfitCheck:
+	case election.UnfitCheck, election.UnfitNoSource:
 		setLazy(&n.Failing, s.Group, true)
 	case election.UnfitNoLAN:
 		setLazy(&n.NoLAN, s.Group, true)

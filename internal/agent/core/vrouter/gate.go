@@ -115,7 +115,7 @@ func (v View) LogNoSourceChange() {
 }
 
 // ShouldHandOff reports whether the group should be on another node because this node cannot send
-// adverts. The condition is reported like a failing health check (election.UnfitCheck), and the
+// adverts. The condition (election.UnfitNoSource) is treated like a failing health check, and the
 // owner keeps serving until the group is reassigned.
 //
 // An owner reports the condition only while another node could take the group. If every node

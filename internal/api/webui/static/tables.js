@@ -28,7 +28,7 @@ export function findings([, ...more]) { // the headline shows the most severe on
 }
 
 // answered reports whether any node serves a group, as far as this node knows.
-export const answered = (v) => v.open || v.state === 'active';
+export const answered = (v) => v.open || v.presumed_open || v.state === 'active';
 
 // problems describes a group's problems, each with the node on which it occurs. The group's own
 // fields describe the node that serves this page, which need not be the owner.

@@ -1,0 +1,186 @@
+package diagnose
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/internal/nodestatus"
+)
+
+// ownerAndStandby returns the status of a healthy cluster as seen from n1, which owns the group web,
+// and from n3.
+func ownerAndStandby() (owner, standby nodestatus.Status) {
+	owner, standby = healthyStatus(), healthyStatus()
+	standby.Node, standby.VIPs[0].State = "n3", nodestatus.GroupBackup
+	return owner, standby
+}
+
+var testClaim = nodestatus.ClaimStatus{Address: "10.0.0.200", MAC: "02::9", Count: 1}
+
+// TestSameVerdictOnEveryNode checks that a standby reaches the owner's verdict for each condition
+// that only the owner can observe.
+func TestSameVerdictOnEveryNode(t *testing.T) {
+	outranked := &nodestatus.VRRPStatus{Routers: []nodestatus.RouterStatus{{Outranked: &nodestatus.RivalStatus{}}}}
+	for name, tc := range map[string]struct {
+		change func(s *nodestatus.Status, v *nodestatus.VIPStatus)
+		id     string
+		grade  Grade
+	}{
+		"another host claims the VIP": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
+			v.Claims = []nodestatus.ClaimStatus{testClaim}
+		}, "duplicate-address", Unsafe},
+		"another host has the VIP": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
+			v.State, v.Open, v.Conflict = nodestatus.GroupFault, false, &nodestatus.TakenStatus{Address: "10.0.0.200"}
+		}, "duplicate-address", Outage},
+		"the owner yields to a VRRP router": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
+			v.State, v.Open, v.Problem, v.VRRP = nodestatus.GroupYielded, false, "router takes precedence", outranked
+		}, "outranked", Warning},
+		"the owner and a VRRP router both hold the VIP": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
+			v.VRRP = &nodestatus.VRRPStatus{Routers: []nodestatus.RouterStatus{{Alarm: true}}}
+		}, "outranked", Unsafe},
+		"a health check fails on the owner": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
+			v.Failing, v.FailingReasons = true, []string{"check page"}
+		}, "check", Warning},
+		"a sysctl blocks clients": {func(s *nodestatus.Status, v *nodestatus.VIPStatus) {
+			v.Addresses = []string{"10.0.0.200/24"}
+			s.Settings = []nodestatus.SettingStatus{{ID: "arp-ignore", Addresses: []string{"10.0.0.200"}}}
+		}, "arp-ignore", Outage},
+		"the weaker fence": {func(s *nodestatus.Status, _ *nodestatus.VIPStatus) {
+			s.Fence = nodestatus.FenceLifetime
+		}, "fence", Warning},
+		"packet loss between the owner and another node": {func(s *nodestatus.Status, _ *nodestatus.VIPStatus) {
+			s.Members[1].Link = &nodestatus.LinkQuality{LossOut: 0.3}
+		}, "packet-loss", Warning},
+		"only the owner cannot reach a node": {func(s *nodestatus.Status, _ *nodestatus.VIPStatus) {
+			s.Members[1].Alive, s.Members[1].Indirect = false, true
+		}, "node-silent", Broken},
+	} {
+		t.Run(name, func(t *testing.T) {
+			owner, standby := ownerAndStandby()
+			tc.change(&owner, &owner.VIPs[0])
+			standby.VIPs[0].Open = owner.VIPs[0].Open
+			standby.Members[0].Findings = FindingsToReport(owner)
+			for _, s := range []nodestatus.Status{owner, standby} {
+				if got := Findings(s); len(got) != 1 || got[0].ID != tc.id || got[0].Grade != tc.grade {
+					t.Errorf("findings on %s = %+v, want only %s with grade %s", s.Node, got, tc.id, tc.grade)
+				}
+			}
+			if got := Summarize(standby, Findings(standby)).Message; strings.Contains(got, "this node") || !strings.Contains(got, "reported by n1") {
+				t.Errorf("the standby's message %q does not name the owner", got)
+			}
+			if got := FindingsToReport(standby); len(got) != 0 {
+				t.Errorf("the standby forwards %+v", got)
+			}
+		})
+	}
+}
+
+// TestIgnoredReports checks the reports that must not become findings.
+func TestIgnoredReports(t *testing.T) {
+	for name, change := range map[string]func(s *nodestatus.Status, r *nodestatus.ReportedFinding){
+		"the group has moved":    func(s *nodestatus.Status, _ *nodestatus.ReportedFinding) { s.VIPs[0].Owner = "n2" },
+		"the group is deleted":   func(s *nodestatus.Status, _ *nodestatus.ReportedFinding) { s.VIPs = nil },
+		"an earlier epoch":       func(s *nodestatus.Status, _ *nodestatus.ReportedFinding) { s.VIPs[0].Epoch++ },
+		"the group is up by now": func(_ *nodestatus.Status, r *nodestatus.ReportedFinding) { r.Open = false },
+		"an unknown grade":       func(_ *nodestatus.Status, r *nodestatus.ReportedFinding) { r.Grade = "dire" },
+		"no grade":               func(_ *nodestatus.Status, r *nodestatus.ReportedFinding) { r.Grade = "" },
+	} {
+		owner, standby := ownerAndStandby()
+		owner.VIPs[0].Claims = []nodestatus.ClaimStatus{testClaim}
+		standby.Members[0].Findings = FindingsToReport(owner)
+		change(&standby, &standby.Members[0].Findings[0])
+		if got := Findings(standby); len(got) != 0 {
+			t.Errorf("%s: findings = %+v, want none", name, got)
+		}
+	}
+}
+
+// TestNothingToReport checks that a node reports neither what its peers see for themselves, nor
+// anything while its own view is unreliable.
+func TestNothingToReport(t *testing.T) {
+	claimed := []nodestatus.ClaimStatus{testClaim}
+	for name, change := range map[string]func(*nodestatus.Status){
+		"healthy":              func(*nodestatus.Status) {},
+		"no standby":           func(s *nodestatus.Status) { s.VIPs[0].NoStandby = true },
+		"another node's group": func(s *nodestatus.Status) { s.VIPs[1].Open = false },
+		"a node is down":       func(s *nodestatus.Status) { s.Members[2].Alive = false },
+		"starting":             func(s *nodestatus.Status) { s.Starting, s.VIPs[0].Claims = true, claimed },
+		"no quorum":            func(s *nodestatus.Status) { s.Quorum, s.VIPs[0].Claims = false, claimed },
+	} {
+		s := healthyStatus()
+		change(&s)
+		if got := FindingsToReport(s); len(got) != 0 {
+			t.Errorf("%s: reports %+v", name, got)
+		}
+	}
+}
+
+// TestMergedReport checks that one report about many groups replaces the standby's merged finding.
+func TestMergedReport(t *testing.T) {
+	owner, standby := ownerAndStandby()
+	for i := range 2 * maxUnmergedFindings {
+		v := nodestatus.VIPStatus{Name: fmt.Sprint("g", i), Owner: "n1", State: nodestatus.GroupBackup}
+		standby.VIPs = append(standby.VIPs, v)
+		v.State, v.Problem = nodestatus.GroupFault, "the kernel rejected the VIP"
+		owner.VIPs = append(owner.VIPs, v)
+	}
+	standby.Members[0].Findings = FindingsToReport(owner)
+	got := Findings(standby)
+	if len(got) != 1 || !strings.Contains(got[0].Message, "16 of 18 groups") || !strings.Contains(got[0].Message, "the kernel rejected") {
+		t.Errorf("findings = %+v, want one with the owner's cause", got)
+	}
+}
+
+// TestSingleHostWithWitness covers steps 3 and 4 of the migration from keepalived, in which the
+// witness is a voter and the second host has not joined.
+func TestSingleHostWithWitness(t *testing.T) {
+	s := healthyStatus()
+	s.Witness, s.Members, s.VIPs, s.Leader = "198.51.100.7:7950", s.Members[:2], s.VIPs[:1], "n1"
+	s.Members[1].Role, s.Members[1].Address = "witness", s.Witness
+	if got := Findings(s); len(got) != 0 || WaitReason(s) != "" {
+		t.Errorf("findings = %+v and wait reason %q, want none", got, WaitReason(s))
+	}
+	isNote := func(f Finding) bool { return f.ID == "voters" && strings.Contains(f.Message, "only one host") }
+	if got := findingsWithNotes(s); !slices.ContainsFunc(got, isNote) {
+		t.Errorf("notes = %+v, want one about the missing host", got)
+	}
+	s.Members[1].Alive = false
+	if got := Findings(s); len(got) == 0 || got[0].ID != "node-silent" {
+		t.Errorf("with an unreachable witness: findings = %+v", got)
+	}
+}
+
+// TestBlockedPortIsNamed checks that the headline names the peer, the port and the firewall,
+// whether the port is dropped or rejected, and whether or not the node has had a quorum.
+func TestBlockedPortIsNamed(t *testing.T) {
+	for _, state := range []nodestatus.LinkState{nodestatus.LinkNoReply, nodestatus.LinkClosed} {
+		for name, change := range map[string]func(*nodestatus.Status){
+			"one peer":  func(s *nodestatus.Status) { s.Members[1].Alive, s.Links = true, s.Links[1:] },
+			"all peers": func(s *nodestatus.Status) { s.Quorum = false },
+			"since startup": func(s *nodestatus.Status) {
+				s.ClusterID, s.Members, s.Quorum = "", nil, false
+				s.Formation = &nodestatus.FormationStatus{Step: "waiting", AwaitingQuorum: true}
+			},
+			"before the cluster forms": func(s *nodestatus.Status) {
+				s.ClusterID, s.Members, s.Quorum = "", nil, false
+				s.Formation = &nodestatus.FormationStatus{Step: "waiting", Reason: "waiting for 10.0.0.3:7000", Hint: "start it"}
+			},
+		} {
+			s := healthyStatus()
+			s.VIPs, s.Instance, s.Members[0].Instance = nil, "1", "1"
+			for i := 1; i < 3; i++ {
+				m := &s.Members[i]
+				m.Alive, m.Address = false, fmt.Sprintf("10.0.0.%d:7000", i+1)
+				s.Links = append(s.Links, nodestatus.LinkStatus{Address: m.Address, State: state})
+			}
+			change(&s)
+			got := Summarize(s, Findings(s))
+			namesPeer := strings.Contains(got.Message, "n3") || strings.Contains(got.Message, "10.0.0.3")
+			if !namesPeer || !strings.Contains(got.Advice, "firewall allows TCP and UDP on port 7000") {
+				t.Errorf("%s, %s: %q; %q", name, state, got.Message, got.Advice)
+			}
+		}
+	}
+}

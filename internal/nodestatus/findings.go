@@ -1,0 +1,21 @@
+package nodestatus
+
+// A ReportedFinding is a finding about the cluster or a VIP that only one node can observe, such as
+// an address conflict on the owner. That node sends it to the others, so that every node reaches
+// the same verdict.
+type ReportedFinding struct {
+	// ID of the finding; docs/findings.md lists each one.
+	ID string `json:"id"`
+	// Severity: warning, broken (the next failover would fail), outage or unsafe.
+	Grade   string `json:"grade"`
+	Message string `json:"what"`         // Human-readable description of the finding.
+	Advice  string `json:"do,omitempty"` // Recommended action.
+	// First affected group, which the reporting node owns; absent if the finding is about no group.
+	Group string `json:"group,omitempty"`
+	// Number of affected groups.
+	GroupCount int `json:"group_count,omitempty"`
+	// Epoch of the first affected group when the finding was made.
+	Epoch uint64 `json:"epoch,omitempty"`
+	// The reporting node served the first affected group when the finding was made.
+	Open bool `json:"open,omitempty"`
+}

@@ -1,0 +1,66 @@
+package bubble
+
+import (
+	"net/netip"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+)
+
+// wantVerdict fails unless the host's status has the given grade.
+func (h *host) wantVerdict(want diagnose.Grade) {
+	h.c.t.Helper()
+	if found := diagnose.Findings(h.status()); diagnose.WorstGrade(found) != want {
+		h.c.fail("%s reports %+v, want the verdict %s", h.name(), found, want)
+	}
+}
+
+// TestVerdictOfPartitionedHosts partitions two hosts from each other while both reach the witness.
+// Clients are served, so neither host may report an outage.
+func TestVerdictOfPartitionedHosts(t *testing.T) {
+	pairs(t, func(c *testCluster, w *shared) {
+		c.form()
+		c.whole()
+		owner := c.owner()
+		standby := c.hosts[1-owner.i]
+		wantWarnings := func() {
+			c.run(10 * time.Second)
+			if c.judge.server(vips[0]) == nil {
+				c.fail("the VIP is down")
+			}
+			owner.wantVerdict(diagnose.Warning)
+			standby.wantVerdict(diagnose.Warning)
+		}
+		partitionOwnerFrom := func(other netip.AddrPort, blocked bool) {
+			c.net.cut(owner.addr.Addr(), other.Addr(), blocked)
+			c.net.cut(other.Addr(), owner.addr.Addr(), blocked)
+		}
+		partitionOwnerFrom(standby.addr, true)
+		wantWarnings()
+
+		// The owner loses the witness too, and regains it after the standby has taken over.
+		partitionOwnerFrom(w.at, true)
+		c.run(10 * time.Second)
+		owner.wantVerdict(diagnose.Outage)
+		partitionOwnerFrom(w.at, false)
+		wantWarnings()
+	})
+}
+
+// TestVerdictOfSingleHostWithWitness covers the middle of a migration from keepalived, when only one
+// host has joined.
+func TestVerdictOfSingleHostWithWitness(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newHostsWithWitness(t, 1, 1)
+		c.form()
+		c.run(voteBound)
+		s := c.hosts[0].status()
+		if voters, _ := s.VoterCounts(); voters != 2 {
+			c.fail("%d voters, want the host and the witness", voters)
+		}
+		c.hosts[0].wantVerdict(diagnose.Healthy)
+		c.killAll()
+	})
+}
