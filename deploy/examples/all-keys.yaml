@@ -57,6 +57,11 @@ key_file: /etc/quorate/cluster.key
 # /var/lib/quorate)
 data_dir: /var/lib/quorate
 
+# Lets a reinstalled or removed host rejoin without an operator. A node with an empty data_dir then
+# forms a new cluster only if data_dir contains the file allow-bootstrap. (the same on every node;
+# default: false)
+# auto_rejoin: false
+
 # The role of this node. A witness votes but never holds a VIP. (member or witness; default: member)
 role: member
 

@@ -91,7 +91,7 @@ func (n *Member) wasDroppedByRecovery(ctx context.Context, addr netip.AddrPort) 
 
 // markRemoved records that this node was removed from the cluster, and logs it once.
 func (n *Member) markRemoved() {
-	if !n.removed.Swap(true) {
+	if !n.removed.Swap(true) && !n.cfg.AutoRejoin {
 		n.log.Error("this node was removed from the cluster; stop it, and delete its data_dir if it should rejoin", "data_dir", n.cfg.DataDir)
 	}
 }

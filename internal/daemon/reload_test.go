@@ -42,6 +42,7 @@ func TestDiffConfig(t *testing.T) {
 		{"lease", func(c *config.Config) { c.Lease = time.Second }, true, "do this one node at a time"},
 		{"renew", func(c *config.Config) { c.Renew = time.Second }, true, "restart"},
 		{"fence", func(c *config.Config) { c.Fence = config.Lifetime }, true, "restart"},
+		{"auto_rejoin", func(c *config.Config) { c.AutoRejoin = true }, true, "restart"},
 		{"speaks_for", func(c *config.Config) { c.SpeaksFor = []string{"web"} }, true, "restart"},
 		{"socket", func(c *config.Config) { c.Socket = "/s" }, true, "restart"},
 	}

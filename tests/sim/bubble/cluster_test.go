@@ -19,21 +19,23 @@ import (
 // A cluster is the hosts of one bubble and what is between them. It belongs to the
 // goroutine of its test, which does everything to it.
 type testCluster struct {
-	t         *testing.T
-	seed      uint64
-	rng       *rand.Rand
-	verbose   bool
-	judge     *judge
-	net       *network
-	hosts     []*host
-	founders  int           // how many of them form the cluster; the others join it
-	shared    *shared       // the witness of many clusters, if they have one
-	lease     time.Duration // of the hosts; zero: the constants lease and renew
-	keys      peerlink.Keys
-	rekeys    bool // the hosts have key files, and the key is changed
-	slowDisks atomic.Bool
-	due       []errand
-	stats     stats
+	t        *testing.T
+	seed     uint64
+	rng      *rand.Rand
+	verbose  bool
+	judge    *judge
+	net      *network
+	hosts    []*host
+	founders int           // how many of them form the cluster; the others join it
+	shared   *shared       // the witness of many clusters, if they have one
+	lease    time.Duration // of the hosts; zero: the constants lease and renew
+	keys     peerlink.Keys
+	rekeys   bool // the hosts have key files, and the key is changed
+	// autoRejoin sets auto_rejoin on every host.
+	autoRejoin bool
+	slowDisks  atomic.Bool
+	due        []errand
+	stats      stats
 }
 
 // stats is what one run showed.

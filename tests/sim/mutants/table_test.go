@@ -181,6 +181,9 @@ var mutants = []mutant{
 	// One cluster.
 	{rule: "known-must-answer", body: `return nil`, test: "./election TestDecideFormation"},
 	{rule: "listen-first", body: `return false`, test: "./election/raftnode TestWipedFirstHostFormsNoSecondCluster"},
+	{rule: "join-only", body: `return true`, test: "./tests/sim/bubble TestWipedFoundersFormNoSecondCluster"},
+	{rule: "replace-asserts-nothing", body: `return core.Removal{Node: old.Name, IfUnreachable: old.ID, Stopped: true, By: by}`,
+		test: "./tests/sim/bubble TestPartitionedHolderIsNotReplaced"},
 	{rule: "recover-waits", body: `return 0`, test: "./cmd/quorate TestRecoverWaitsForOldLeases"},
 	{rule: "only-for-a-majority", body: `return true`, test: "./election TestJudgeSupersedesExactlyOneCluster"},
 	{rule: "one-yields", body: `return false`, test: "./election TestJudgeSupersedesExactlyOneCluster"},

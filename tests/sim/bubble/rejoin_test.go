@@ -1,0 +1,235 @@
+package bubble
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// rejoinBound limits the wait for a replacement: the leader's delay, and two voter changes.
+const rejoinBound = 30 * time.Second
+
+// withAutoRejoin runs f on a cluster with auto_rejoin that has three founders and the given number
+// of members. One more host exists but is not started.
+func withAutoRejoin(t *testing.T, members int, f func(c *testCluster, spare *host)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, members+1, 1)
+		c.founders, c.autoRejoin = 3, true
+		for _, h := range c.hosts[:c.founders] {
+			must.Do(t, os.MkdirAll(h.dir, 0o700))
+			must.Do(t, os.WriteFile(filepath.Join(h.dir, "allow-bootstrap"), nil, 0o600))
+		}
+		c.form()
+		for _, h := range c.hosts[c.founders:members] {
+			h.start()
+		}
+		c.awaitVoters(c.hosts[:members]...)
+		f(c, c.hosts[members])
+		if wrong := c.judge.verdict(); len(wrong) > 0 {
+			c.fail("%q", wrong)
+		}
+		c.killAll()
+	})
+}
+
+func (h *host) instance() fsm.InstanceID { return h.life.part.Self().ID }
+
+// awaitVoters waits until the running instances of exactly these hosts are the voters.
+func (c *testCluster) awaitVoters(hosts ...*host) {
+	c.t.Helper()
+	c.await("the voters to be the expected instances", rejoinBound, func() bool {
+		return !slices.ContainsFunc(hosts, func(h *host) bool {
+			log := h.life.part.Raft().VoterLog()
+			return len(log.Last.Voters) != len(hosts) || !log.LastCommitted || !log.Last.Has(h.instance())
+		})
+	})
+}
+
+func (h *host) reimage() {
+	h.life.kill(true)
+	h.loseDisk()
+	h.start()
+}
+
+// restartAfterDiscard waits for the daemon to exit by itself, and starts it as a supervisor would.
+func (h *host) restartAfterDiscard() {
+	h.c.t.Helper()
+	old := h.instance()
+	h.c.await(h.name()+" to discard its state", rejoinBound, h.life.over)
+	if h.start(); h.instance() == old {
+		h.c.fail("%s kept its instance ID", h.name())
+	}
+}
+
+// without returns the running hosts other than h.
+func (c *testCluster) without(h *host) []*host {
+	return slices.DeleteFunc(slices.Clone(c.hosts), func(o *host) bool { return o == h || !o.up() })
+}
+
+func (h *host) hasMember(id fsm.InstanceID) bool {
+	_, ok := h.life.part.Raft().State().Nodes[id]
+	return ok
+}
+
+func TestReimagedHostsRejoin(t *testing.T) {
+	withAutoRejoin(t, 3, func(c *testCluster, _ *host) {
+		id := c.hosts[0].cluster()
+		for _, h := range c.hosts[:3] {
+			h.reimage()
+			c.awaitVoters(c.hosts[:3]...)
+			c.settle(takeoverBound)
+			if h.cluster() != id {
+				c.fail("%s is in another cluster", h.name())
+			}
+		}
+	})
+}
+
+// TestPartitionedHostIsReplaced starts a new host under the name of an owner that is still running
+// behind a partition. When the partition heals, the old host must not displace the new one.
+func TestPartitionedHostIsReplaced(t *testing.T) {
+	withAutoRejoin(t, 3, func(c *testCluster, spare *host) {
+		old := c.owner()
+		c.cutOff(old)
+		spare.nodeName = old.name()
+		spare.start()
+		members := c.without(old)
+		c.awaitVoters(members...)
+		c.net.mendAll()
+		old.restartAfterDiscard()
+		c.run(rejoinBound)
+		if old.formed() {
+			c.fail("two hosts joined under one name")
+		}
+		c.awaitVoters(members...)
+		c.servedBy(takeoverBound, members...)
+	})
+}
+
+// TestPartitionedHolderIsNotReplaced checks that a matching name does not count as proof that an
+// owner with on_quorum_loss: hold is off. Only the operator can state that.
+func TestPartitionedHolderIsNotReplaced(t *testing.T) {
+	withAutoRejoin(t, 3, func(c *testCluster, spare *host) {
+		doc := document()
+		for i := range doc.Groups {
+			doc.Groups[i].OnQuorumLoss = fsm.QuorumLossHold
+		}
+		agent := c.hosts[0].life.part.Agent()
+		cmd, err := agent.PlanApply(c.t.Context(), doc, 0, "test")
+		if err == nil {
+			err = agent.Commit(c.t.Context(), cmd)
+		}
+		if err != nil {
+			c.fail("apply: %v", err)
+		}
+		c.settle(takeoverBound)
+		old := c.owner()
+		survivor := c.without(old)[0]
+		c.cutOff(old)
+		spare.nodeName = old.name()
+		spare.start()
+		c.run(rejoinBound)
+		if !survivor.hasMember(old.instance()) || spare.formed() {
+			c.fail("%s was replaced although it may hold its VIPs without a quorum", old.name())
+		}
+
+		// Both sides have served the VIPs, as this setting permits.
+		old.life.kill(true)
+		c.judge.mu.Lock()
+		c.judge.violations = nil
+		c.judge.mu.Unlock()
+		if err := survivor.life.part.Agent().Remove(c.t.Context(), core.Removal{Node: old.name(), Stopped: true}); err != nil {
+			c.fail("remove --stopped: %v", err)
+		}
+		c.awaitVoters(c.without(old)...)
+	})
+}
+
+func TestRemovedHostRejoins(t *testing.T) {
+	withAutoRejoin(t, 3, func(c *testCluster, _ *host) {
+		h := c.hosts[2]
+		h.life.kill(true)
+		c.run(time.Second)
+		if err := c.hosts[0].life.part.Agent().Remove(c.t.Context(), core.Removal{Node: h.name()}); err != nil {
+			c.fail("remove: %v", err)
+		}
+		c.awaitVoters(c.hosts[:2]...)
+		h.start()
+		h.restartAfterDiscard()
+		c.awaitVoters(c.hosts[:3]...)
+	})
+}
+
+// TestRemovedHostKeepsStateWhileItVotes removes a running node whose vote the cluster still needs.
+func TestRemovedHostKeepsStateWhileItVotes(t *testing.T) {
+	withAutoRejoin(t, 3, func(c *testCluster, _ *host) {
+		removed, down := c.hosts[1], c.hosts[2]
+		down.life.kill(true)
+		c.run(3 * time.Second)
+		if err := c.hosts[0].life.part.Agent().Remove(c.t.Context(), core.Removal{Node: removed.name(), Force: true}); err != nil {
+			c.fail("remove --force: %v", err)
+		}
+		c.run(rejoinBound)
+		if !removed.up() {
+			c.fail("%s discarded its state while the cluster needed its vote", removed.name())
+		}
+		down.start()
+		removed.restartAfterDiscard()
+		c.awaitVoters(c.hosts[:3]...)
+	})
+}
+
+// TestWipedFoundersFormNoSecondCluster wipes all hosts that formed the cluster while the remaining
+// member is partitioned. They must wait, also after the partition heals, until an operator recovers.
+func TestWipedFoundersFormNoSecondCluster(t *testing.T) {
+	withAutoRejoin(t, 4, func(c *testCluster, _ *host) {
+		founders, survivor := c.hosts[:3], c.hosts[3]
+		c.cutOff(survivor)
+		for _, h := range founders {
+			h.life.kill(true)
+		}
+		for _, h := range founders {
+			h.loseDisk()
+			h.start()
+		}
+		for range 2 {
+			c.run(rejoinBound)
+			if slices.ContainsFunc(founders, (*host).formed) || c.judge.server(vips[0]) != nil {
+				c.fail("a cluster runs without a majority of the original voters")
+			}
+			c.net.mendAll()
+		}
+		survivor.life.kill(false)
+		c.recover(survivor)
+		survivor.start()
+		for _, h := range founders {
+			h.knows = []*host{survivor}
+			h.life.kill(false)
+			h.start()
+		}
+		c.awaitVoters(c.hosts[:4]...)
+		c.settle(takeoverBound)
+	})
+}
+
+// TestSurvivorRejoinsAfterRecovery checks that a survivor on which `quorate recover` was not run
+// discards its state and joins the recovered cluster.
+func TestSurvivorRejoinsAfterRecovery(t *testing.T) {
+	withAutoRejoin(t, 4, func(c *testCluster, _ *host) {
+		for _, h := range c.hosts[:4] {
+			h.life.kill(true)
+		}
+		c.recover(c.hosts[0])
+		c.hosts[0].start()
+		c.hosts[1].start()
+		c.hosts[1].restartAfterDiscard()
+		c.awaitVoters(c.hosts[:2]...)
+	})
+}
