@@ -18,7 +18,7 @@ import (
 )
 
 // capabilities are what the daemon needs in a container.
-var capabilities = []string{"NET_ADMIN", "NET_RAW", "SYS_ADMIN"}
+var capabilities = []string{"NET_ADMIN", "NET_RAW", "SYS_ADMIN", "IPC_LOCK"}
 
 const (
 	configPath = "/etc/quorate/quorate.yaml"

@@ -1,5 +1,6 @@
 # The quorate image contains two static binaries and their directories. The second binary is the
-# controller for Kubernetes Services. See docs/docker.md for how to run it.
+# controller for Kubernetes Services. See docs/docker.md for how to run it. archive.sh builds the
+# same image without a container engine.
 #
 #   docker build -t quorate -f deploy/image/Dockerfile .
 #
@@ -8,6 +9,7 @@
 #   NET_RAW    send and receive VRRP (protocol 112), ARP and Neighbor Advertisements
 #   SYS_ADMIN  load the fence's programs and maps, and find those of a previous run by ID. BPF and
 #              PERFMON would suffice for loading, but Docker before 23.0 does not support them
+#   IPC_LOCK   lock the daemon's memory, so that a slow disk cannot stall it
 FROM golang:1.26-alpine AS build
 WORKDIR /src
 COPY go.mod go.sum ./

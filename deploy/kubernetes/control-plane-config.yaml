@@ -1,17 +1,17 @@
-# /etc/quorate/quorate.yaml for control-plane.yaml, the same on all control-plane hosts: each is named by its host name, and
-# finds its own address among the peers. How the first host begins without the others: docs/kubernetes.md.
+# /etc/quorate/quorate.yaml for control-plane.yaml. The file is the same on all control-plane hosts:
+# each node uses its host name, and finds its own address in `peers`. See docs/kubernetes.md.
 cluster: control-plane
 peers: [10.0.0.11:7950, 10.0.0.12:7950, 10.0.0.13:7950]
 key_file: /etc/quorate/cluster.key
 http: 127.0.0.1:7951
 
 checks:
-  # It passes while this host's API server serves. Where that knows nobody without credentials, as with k3s and RKE2, it answers
-  # 401, which only a server that lives does: 5xx is one that does not serve, or the rest of k3s without it. The certificate is
-  # for other names than 127.0.0.1.
+  # Passes while the local API server is live. Servers that reject anonymous requests, such as those
+  # of k3s and RKE2, reply with 401, which also shows that they are running. The certificate is not
+  # verified, because it may not be valid for 127.0.0.1.
   apiserver: {http: {url: "https://127.0.0.1:6443/livez", insecure: true, status: [200, 403], match: "^ok|Unauthorized|Forbidden"}}
-  # A 401 says nothing of the etcd behind the server. If each control-plane host has one (not with SQLite or a database outside),
-  # take this check in too, here and in the group.
+  # A 401 does not show whether etcd works. If etcd runs on each control-plane host, enable this
+  # health check too, and add it to the group.
   #etcd: {http: "http://127.0.0.1:2381/health"}
 
 vips:
@@ -19,5 +19,5 @@ vips:
     interface: eth0
     addresses: [10.0.0.10/24]
     checks: [apiserver]
-    # Before the first API server is up no host passes, and one of them must have the address all the same.
+    # Until the first API server is up, the check fails everywhere, but one host must hold the VIP.
     when_all_fail: keep

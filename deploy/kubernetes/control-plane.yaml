@@ -1,6 +1,6 @@
-# The address of the control plane, as a static pod: the kubelet runs it without an API server, which has to be found by
-# this address first. Copy it to each control-plane host, into /etc/kubernetes/manifests (kubeadm),
-# /var/lib/rancher/k3s/agent/pod-manifests or /var/lib/rancher/rke2/agent/pod-manifests. docs/kubernetes.md has the order.
+# A static pod that holds the control plane's VIP. It does not use the API server, because clients
+# need this VIP to reach the API server. Copy it to the static pod directory of each control-plane
+# host. See "Control-plane VIP" in docs/kubernetes.md.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -10,7 +10,7 @@ metadata:
 spec:
   hostNetwork: true
   priorityClassName: system-node-critical
-  # A clean stop hands the address over first, in milliseconds.
+  # On a clean shutdown the daemon first hands the VIP over, which takes milliseconds.
   terminationGracePeriodSeconds: 15
   containers:
     - name: quorate
@@ -18,16 +18,17 @@ spec:
       imagePullPolicy: IfNotPresent
       args: [run]
       resources:
-        # By this the daemon is scheduled before ordinary work. There is no limit: a daemon that is throttled loses its lease.
+        # The CPU request is the daemon's scheduling weight on a saturated node. There is no
+        # limit, because a throttled daemon loses its lease.
         requests: {cpu: 500m, memory: 64Mi}
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
-        # Addresses, ARP and VRRP, the fence: deploy/image/Dockerfile says what each is for. Before Linux 5.11 add SYS_RESOURCE.
-        capabilities: {drop: [ALL], add: [NET_ADMIN, NET_RAW, SYS_ADMIN]}
-        # SELinux lets no ordinary container use BPF. Where there is none this has no effect.
+        # deploy/image/Dockerfile explains each one. Add SYS_RESOURCE on Linux before 5.11.
+        capabilities: {drop: [ALL], add: [NET_ADMIN, NET_RAW, SYS_ADMIN, IPC_LOCK]}
+        # SELinux denies BPF to ordinary containers. Without SELinux this has no effect.
         seLinuxOptions: {type: spc_t}
-      # No liveness probe: a node without a quorum waits for the others, and a restart would cost it its vote for a moment.
+      # No liveness probe: a restart cannot restore a lost quorum, and briefly costs a vote.
       readinessProbe:
         httpGet: {host: 127.0.0.1, port: 7951, path: /readyz}
         periodSeconds: 2
@@ -38,9 +39,9 @@ spec:
   volumes:
     - name: config
       hostPath: {path: /etc/quorate, type: Directory}
-    # What this node has confirmed: it must outlive the pod, and never be copied to another host.
+    # The node's Raft state. It must outlive the pod and must never be copied to another host.
     - name: data
       hostPath: {path: /var/lib/quorate, type: DirectoryOrCreate}
-    # With the binary on the host, `quorate status` works there as well.
+    # Makes `quorate status` work on the host too, if the binary is installed there.
     - name: run
       hostPath: {path: /run/quorate, type: DirectoryOrCreate}

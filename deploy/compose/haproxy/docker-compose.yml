@@ -15,7 +15,7 @@ x-quorate: &quorate
   image: quorate
   pull_policy: never # built by the key service
   cap_drop: [ALL]
-  cap_add: [NET_ADMIN, NET_RAW, SYS_ADMIN]
+  cap_add: [NET_ADMIN, NET_RAW, SYS_ADMIN, IPC_LOCK]
   security_opt: [label=disable] # SELinux denies BPF to confined containers
   depends_on: {key: {condition: service_completed_successfully}}
   volumes: ["./quorate:/etc/quorate:ro", "key:/key:ro"]
