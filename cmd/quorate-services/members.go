@@ -50,7 +50,7 @@ func (c *controller) syncMembers(ctx context.Context, st nodestatus.Status) erro
 	addrs, gone := findDepartedMembers(st, c.nodesByMemberName(st))
 	gone = slices.DeleteFunc(gone, func(m nodestatus.MemberStatus) bool { return c.refusals[m.Instance].reason != "" })
 	if text := strings.Join(addrs, ","); text != c.publishedPeers {
-		if err := c.applyObject(ctx, corev1.SchemeGroupVersion.WithResource("configmaps"), "ConfigMap", "quorate-members", jsonObject{}, "data", jsonObject{"peers": text}); err != nil {
+		if err := c.applyObject(ctx, corev1.SchemeGroupVersion.WithResource("configmaps"), "ConfigMap", membersConfigMap, jsonObject{}, "data", jsonObject{"peers": text}); err != nil {
 			return err
 		}
 		c.publishedPeers = text

@@ -4,7 +4,7 @@
 #
 # NFPM is the packaging command. VERSION defaults to the output of deploy/version.sh. ARCHES lists
 # the architectures (amd64, arm64), and defaults to this machine's. With RELEASE=1, the output also
-# includes the binaries, the man pages and the deploy scripts.
+# includes the binaries, the man pages, the deploy scripts, the image archives and the Helm chart.
 set -euo pipefail
 out=$1 built=out/package
 say() { echo "$*" >&2; }
@@ -26,6 +26,16 @@ rm -rf "$out" "$built"
 mkdir -p "$out" "$built"
 program() { CGO_ENABLED=0 GOOS=linux GOARCH=$1 go build -trimpath -buildvcs=false -ldflags "$LDFLAGS" -o "$built/quorate" ./cmd/quorate; }
 
+# Image tags and chart versions do not allow the tilde of a release candidate.
+tag=${VERSION//\~/-}
+
+# image_archive ARCH packs the daemon that was just built, and the Kubernetes controller.
+image_archive() {
+	CGO_ENABLED=0 GOOS=linux GOARCH=$1 go build -C cmd/quorate-services -trimpath -buildvcs=false -ldflags "-s -w" -o "$PWD/$built/quorate-services" .
+	deploy/image/archive.sh "quorate:$tag" "$1" "$built/image.tar" "$built/quorate" "$built/quorate-services"
+	gzip -9n <"$built/image.tar" >"$out/quorate_${VERSION}_image_$1.tar.gz"
+}
+
 say "compiling quorate $VERSION (the first build takes a few minutes)"
 # Man pages and shell completions are the same for all architectures.
 program "$(go env GOHOSTARCH)"
@@ -41,6 +51,7 @@ for ARCH in ${ARCHES:-$(go env GOHOSTARCH)}; do
 	! command -v jq >/dev/null || go version -m -json "$built/quorate" |
 		jq --arg version "$VERSION" -f deploy/package/sbom.jq >"$out/quorate_${VERSION}_$ARCH.cdx.json"
 	[ -z "${RELEASE:-}" ] || cp "$built/quorate" "$out/quorate_${VERSION}_linux_$ARCH"
+	[ -z "${RELEASE:-}" ] || image_archive $ARCH
 	for packager in deb rpm; do $NFPM package --config deploy/package/nfpm.yaml --packager $packager --target "$out"; done
 done
 
@@ -49,12 +60,13 @@ packed() {
 	name=$1 folder=$2
 	shift 2
 	tar -C "$folder" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner --mode=u+rw,go+r,go-w \
-		--transform "s,^\./,," --transform "s,^,quorate-$VERSION/," -c "$@" | gzip -9n >"$out/quorate_${VERSION}_$name.tar.gz"
+		--transform "s,^\./,,S" --transform "s,^,quorate-$VERSION/,S" -c "$@" | gzip -9n >"$out/quorate_${VERSION}_$name.tar.gz"
 }
 if [ -n "${RELEASE:-}" ]; then
 	packed manual "$built" man
 	scripts=$(git ls-files deploy | grep -v '_test\.go$' | grep -v '^deploy/package/')
 	packed deploy . $scripts
+	deploy/helm/package.sh "$tag" "$out/quorate-$tag.tgz"
 fi
 (cd "$out" && sha256sum -- * >SHA256SUMS)
 ls -l "$out"

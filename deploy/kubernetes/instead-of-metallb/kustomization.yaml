@@ -1,4 +1,5 @@
-# ../services for a cluster that had MetalLB, whose Services have no class. If it had --lb-class, write --class with the same name here.
+# ../services for a cluster that used MetalLB, whose Services have no loadBalancerClass. If MetalLB
+# ran with --lb-class, pass that name with --class instead.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [../services]

@@ -4,7 +4,7 @@ metadata:
   name: quorate
 spec:
   selector: {matchLabels: {app.kubernetes.io/name: quorate, app.kubernetes.io/component: nodes}}
-  # One node after the other, and the next only when the vote of the last one counts again.
+  # One node at a time, and the next only when the previous one votes again.
   updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 1}}
   template:
     metadata: {labels: {app.kubernetes.io/name: quorate, app.kubernetes.io/component: nodes}}
@@ -12,11 +12,11 @@ spec:
       hostNetwork: true
       priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 15
-      # The hosts that `peers` names.
+      # Label the hosts that `peers` lists.
       nodeSelector: {quorate/member: "true"}
       tolerations: [{operator: Exists}]
       initContainers:
-        # It adds to the configuration where this host is, and where the cluster's nodes are by now.
+        # Writes this node's configuration file, with the current members as its peers.
         - name: configure
           image: quorate
           imagePullPolicy: IfNotPresent
@@ -33,15 +33,17 @@ spec:
           imagePullPolicy: IfNotPresent
           args: [run, --config, /run/quorate/quorate.yaml]
           resources:
-            # By this the daemon is scheduled before ordinary work. There is no limit: a daemon that is throttled loses its lease.
-            requests: {cpu: 500m, memory: 64Mi}
+            # The CPU request is the daemon's scheduling weight on a saturated node. There is no
+            # limit, because a throttled daemon loses its lease.
+            requests: {cpu: 100m, memory: 64Mi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL], add: [NET_ADMIN, NET_RAW, SYS_ADMIN]} # and SYS_RESOURCE before Linux 5.11
-            # SELinux lets no ordinary container use BPF. Where there is none this has no effect.
+            # deploy/image/Dockerfile explains each one. Add SYS_RESOURCE on Linux before 5.11.
+            capabilities: {drop: [ALL], add: [NET_ADMIN, NET_RAW, SYS_ADMIN, IPC_LOCK]}
+            # SELinux denies BPF to ordinary containers. Without SELinux this has no effect.
             seLinuxOptions: {type: spc_t}
-          # No liveness probe: a node without a quorum waits for the others, and a restart would cost it its vote for a moment.
+          # No liveness probe: a restart cannot restore a lost quorum, and briefly costs a vote.
           readinessProbe:
             httpGet: {host: 127.0.0.1, port: 7961, path: /readyz}
             periodSeconds: 2
@@ -53,13 +55,14 @@ spec:
       volumes:
         - name: config
           configMap: {name: quorate}
-        # quorate-services writes it, so that a new node finds the cluster when all that formed it are gone.
+        # Written by quorate-services, so that a new node finds the cluster even after all of the
+        # original nodes are gone.
         - name: members
           configMap: {name: quorate-members, optional: true}
         - name: key
           secret: {secretName: quorate-key, defaultMode: 0600}
-        # What this node has confirmed: it must outlive the pod, and never be copied to another host. The names differ from
-        # those of the control plane's quorate, which may run on the same host.
+        # The node's Raft state. It must outlive the pod and must never be copied to another host.
+        # The paths differ from those of the control plane's quorate, which may run on this host.
         - name: data
           hostPath: {path: /var/lib/quorate-nodes, type: DirectoryOrCreate}
         - name: run

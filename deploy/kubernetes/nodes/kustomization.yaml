@@ -1,10 +1,11 @@
-# Addresses on the cluster's nodes: for ingress controllers, or Services of type LoadBalancer.
+# VIPs on a fixed set of nodes, for example for an ingress controller. This base does not use the
+# Kubernetes API. ../services adds Services of type LoadBalancer and automatic membership.
 #
 #   kubectl apply -f namespace.yaml
 #   quorate keygen | kubectl -n quorate create secret generic quorate-key --from-file=cluster.key=/dev/stdin
 #   kubectl apply -k .
 #
-# Take it as the base of your own: quorate.yaml and the image are what differs.
+# Set your own quorate.yaml and image, here or in an overlay.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: quorate
@@ -13,5 +14,5 @@ configMapGenerator:
   - name: quorate
     files: [quorate.yaml]
 generatorOptions:
-  # Another name would restart every pod, and a changed group needs none: `quorate apply` (docs/kubernetes.md).
+  # A new name would restart every pod. Groups are changed with `quorate apply`, without a restart.
   disableNameSuffixHash: true

@@ -3,5 +3,5 @@ kind: Namespace
 metadata:
   name: quorate
   labels:
-    # The host's network and capabilities are more than the stricter profiles allow.
+    # The stricter profiles allow neither the host network nor the daemon's capabilities.
     pod-security.kubernetes.io/enforce: privileged

@@ -1,4 +1,4 @@
-# One file for all nodes: each is named by its host name, and finds its own address among the peers.
+# The file is the same on all nodes: each uses its host name, and finds its own address in `peers`.
 cluster: nodes
 peers: [10.0.0.21:7960, 10.0.0.22:7960, 10.0.0.23:7960]
 key_file: /key/cluster.key

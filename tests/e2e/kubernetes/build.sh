@@ -1,21 +1,21 @@
 #!/bin/sh
-# Prints where kube-apiserver and kube-proxy are: in the folder KUBE, from conda-forge by micromamba, which takes a minute, or built from
-# their Go module, which takes half an hour on two processors.
+# Prints the directory that contains the Kubernetes programs and Helm. It is KUBE if that is set.
+# Otherwise micromamba installs them from conda-forge, which takes a minute. Without micromamba, only
+# kube-apiserver and kube-proxy are built, in half an hour; the tests with kubelets then fail.
 set -eu
 version=${1:-1.37.2}
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/kubernetes
 dir=$cache/v$version
-for have in "${KUBE:-$cache/conda/bin}" "$cache/conda/bin" "$dir"; do
-	if [ -x "$have/kube-apiserver" ] && [ -x "$have/kube-proxy" ]; then
-		echo "$have"
-		exit
-	fi
-done
-if command -v micromamba >&2 && micromamba create -y -p "$cache/conda" -c conda-forge kubernetes-server kubernetes-node >&2; then
-	echo "$cache/conda/bin"
-	exit
+# use DIRECTORY PROGRAM prints the directory and exits if it contains the program.
+use() { if [ -x "$1/$2" ]; then echo "$1" && exit; fi; }
+[ -z "${KUBE:-}" ] || use "$KUBE" kube-apiserver
+use "$cache/conda/bin" helm
+if command -v micromamba >&2 && micromamba create -y -p "$cache/conda" -c conda-forge \
+	kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 'kubernetes-helm>=4' >&2; then
+	use "$cache/conda/bin" helm
 fi
-echo "kube-apiserver and kube-proxy are built now, for half an hour: with micromamba they would be here in a minute, and KUBE may name a folder that has them" >&2
+use "$dir" kube-apiserver
+echo "building kube-apiserver and kube-proxy, which takes half an hour; to avoid this, install micromamba or set KUBE" >&2
 mkdir -p "$dir"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -23,7 +23,7 @@ cd "$work"
 printf 'module build\n\ngo 1.26.0\n\nrequire k8s.io/kubernetes v%s\n' "$version" >go.mod
 export GOFLAGS=-mod=mod CGO_ENABLED=0
 source=$(go mod download -json "k8s.io/kubernetes@v$version" | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')
-# Kubernetes names its own modules without a version, because it has them in its tree. They are released as v0.
+# Kubernetes requires its staging modules at v0.0.0. They are published as v0.MINOR.PATCH.
 awk -v v="v0.${version#*.}" '$2 == "v0.0.0" { print "replace " $1 " => " $1 " " v }' "$source/go.mod" >>go.mod
 for program in kube-proxy kube-apiserver; do
 	echo "building $program $version" >&2

@@ -54,7 +54,7 @@ func TestNodes(t *testing.T) {
 // TestServices checks that one kustomization has everything that Services need, including on a
 // cluster that used MetalLB before.
 func TestServices(t *testing.T) {
-	set := build(t, "instead-of-metallb", "ClusterRole", "ClusterRoleBinding", "ConfigMap", "DaemonSet", "Namespace", "Role", "RoleBinding", "ServiceAccount",
+	set := build(t, "instead-of-metallb", "ClusterRole", "ClusterRoleBinding", "ConfigMap", "DaemonSet", "Namespace", "Role", "Role", "RoleBinding", "RoleBinding", "ServiceAccount",
 		"ValidatingAdmissionPolicy", "ValidatingAdmissionPolicy", "ValidatingAdmissionPolicy",
 		"ValidatingAdmissionPolicyBinding", "ValidatingAdmissionPolicyBinding", "ValidatingAdmissionPolicyBinding")
 	spec := set.Spec.Template.Spec
@@ -138,7 +138,7 @@ func check(t *testing.T, spec core.PodSpec) {
 	if c.Resources.Limits != nil {
 		t.Error("a daemon that is throttled loses its lease")
 	}
-	for _, want := range []core.Capability{"NET_ADMIN", "NET_RAW", "SYS_ADMIN"} {
+	for _, want := range []core.Capability{"NET_ADMIN", "NET_RAW", "SYS_ADMIN", "IPC_LOCK"} {
 		if !slices.Contains(c.SecurityContext.Capabilities.Add, want) {
 			t.Errorf("capability %s is missing", want)
 		}

@@ -1,0 +1,1 @@
+../../../kubernetes/metallb/definitions.yaml

@@ -1,0 +1,1 @@
+../../../kubernetes/services/access.yaml

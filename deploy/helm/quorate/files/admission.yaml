@@ -1,0 +1,1 @@
+../../../kubernetes/services/admission.yaml

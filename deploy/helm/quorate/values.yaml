@@ -1,0 +1,47 @@
+# See docs/kubernetes.md. Only the image is required.
+image:
+  repository: quorate
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# The number of nodes that must start before the cluster forms: 1, or 3 to 7. All other nodes join
+# it. The value matters only for the first installation.
+firstMembers: 3
+
+# The nodes that run quorate. A cluster has at most 128 nodes.
+nodeSelector: {kubernetes.io/os: linux}
+tolerations: [{operator: Exists}]
+priorityClassName: system-node-critical
+
+daemon:
+  # The CPU request is the daemon's scheduling weight on a saturated node. Do not set a CPU limit:
+  # a throttled daemon loses its lease.
+  resources: {requests: {cpu: 100m, memory: 64Mi}}
+  # Add SYS_RESOURCE on Linux before 5.11.
+  extraCapabilities: []
+
+# The Job that creates the cluster key.
+createKey:
+  tolerations: [{key: node-role.kubernetes.io/control-plane, operator: Exists}]
+
+# Keys of the daemon's configuration file, such as lease, log, vips and checks.
+config:
+  cluster: nodes
+  vips: {}
+
+# The controller that assigns VIPs to Services.
+services:
+  # The loadBalancerClass to serve.
+  class: quorate/vip
+  # Also serve Services without a loadBalancerClass, as MetalLB and kube-vip do.
+  unclassed: false
+  # Further flags, such as --pool=10.0.0.208/28 or --preempt=1m.
+  extraArgs: []
+  resources: {requests: {cpu: 10m, memory: 48Mi}}
+
+# A PodMonitor for the Prometheus Operator, with the labels by which your Prometheus selects it.
+podMonitor:
+  enabled: false
+  labels: {}
