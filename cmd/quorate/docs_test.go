@@ -116,3 +116,13 @@ func printed(t *testing.T, command string) string {
 	text, _, _ = strings.Cut(text, "\n---")
 	return strings.ReplaceAll(text, ": N", ": 1")
 }
+
+// TestCommandReference checks that docs/commands.md has a row for every command.
+func TestCommandReference(t *testing.T) {
+	page := manual(t)["../../docs/commands.md"]
+	for _, cmd := range newRootCommand().Commands() {
+		if !cmd.Hidden && !regexp.MustCompile("(?m)^\\| `quorate "+cmd.Name()+"[ `]").MatchString(page) {
+			t.Errorf("docs/commands.md has no row for quorate %s", cmd.Name())
+		}
+	}
+}
