@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/vipctl"
 )
@@ -72,6 +74,12 @@ func testEdgeNeighbours(t *testing.T, spoilt eventually.RetryFunc) {
 		must(t, send(need(vipctl.UnsolicitedNA(VIP6.Addr(), printer.MAC[:], false, vipctl.AllNodes))(t)))
 		g, _ := status(t, owner).Group()
 		return len(g.Claims) == 2 && g.Claims[0].MAC == printer.MAC.String() && g.Claims[1].MAC == printer.MAC.String()
+	})
+	until(t, "every node reports the conflict", eventually.Slack, func() bool {
+		all := c.reachableStatuses(t.Context(), owner)
+		return len(all) == len(c.Nodes) && !slices.ContainsFunc(all, func(s nodestatus.Status) bool {
+			return diagnose.WorstGrade(diagnose.Findings(s)) != diagnose.Unsafe
+		})
 	})
 	for _, n := range c.Nodes {
 		if there := ip(t, n.Host, "addr", "show", "dev", "eth0"); hasAll(there, "10.0.0.201/") || hasAll(there, "::201/") {

@@ -30,6 +30,9 @@ type Fault struct {
 	// Verify, if not nil, runs after recovery and checks that the fault really occurred and had the
 	// expected effect.
 	Verify func(context.Context, *Injection) error
+	// During, if not nil, runs at the end of Duration, while the fault is still in effect. Its error
+	// is returned after the fault has been undone.
+	During func(context.Context, *Injection) error
 }
 
 // Title returns the fault's description with its duration filled in.
@@ -236,6 +239,10 @@ func (c *Cluster) RunFault(ctx context.Context, f Fault) (res FaultResult, err e
 	if err := Sleep(ctx, f.Duration); err != nil {
 		return res, err
 	}
+	var duringErr error
+	if f.During != nil {
+		duringErr = f.During(ctx, inj)
+	}
 	if undo != nil {
 		res.Restored = Now()
 		if err := undo(); err != nil {
@@ -250,7 +257,7 @@ func (c *Cluster) RunFault(ctx context.Context, f Fault) (res FaultResult, err e
 			return res, fmt.Errorf("check %q at %s: %w", f.Title(), inj.Node.Name, err)
 		}
 	}
-	return res, nil
+	return res, duringErr
 }
 
 // selectTarget waits until the cluster is healthy and selects the node to inject f into. If the

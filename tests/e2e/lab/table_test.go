@@ -159,6 +159,9 @@ func squeezed(opt ClusterOptions) lane {
 
 func (l *lane) add(f Fault, times int, leads bool) {
 	f = f.WithDuration(lastingLeases * cmp.Or(l.opt.Lease, 250*time.Millisecond))
+	if !f.FixedDuration {
+		f.During = awaitSameVerdict
+	}
 	l.faults = append(l.faults, laneFault{Fault: f, times: times, leads: leads})
 }
 
