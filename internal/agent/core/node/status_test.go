@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
@@ -15,6 +17,21 @@ func TestStatusOfNodes(t *testing.T) {
 	s := c.Core.Status(c.Now)
 	if s.Revision != c.State.Document.Revision || s.Members[0].Drained || !s.Members[1].Drained {
 		t.Fatalf("status %+v", s)
+	}
+}
+
+// After `quorate release`, the other nodes warn at once, like the released node itself.
+func TestReleasedPeerIsIneligible(t *testing.T) {
+	c := coretest.NewCluster(t, 3, 0)
+	c.Run(6 * time.Second)
+	c.EditRenewal = func(n fsm.Node, r *election.Renewal) {
+		if n.ID == c.Nodes[2].ID {
+			r.Groups = []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Unfit: election.UnfitReleased}}
+		}
+	}
+	c.Run(2 * coretest.RenewInterval)
+	if got := c.Core.Status(c.Now).Members[2].Ineligible; len(got["released-by-hand"]) != 1 {
+		t.Errorf("Ineligible = %v, want web as released-by-hand", got)
 	}
 }
 
