@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
@@ -92,9 +93,9 @@ func unformedFinding(s nodestatus.Status) Finding {
 	}
 	advice := f.Hint
 	if unreachable := unreachableLinks(s); len(unreachable) > 0 && f.Step == nodestatus.FormationPhase(election.StepWait) {
-		advice += "; if quorate is running there, " + firewallAdvice(unreachable...)
+		advice = firewallAdvice(unreachable...) + humanize.Prefixed("; ", advice)
 	}
-	return newFinding("quorum", Outage, "this node has not joined a cluster yet: "+f.Reason, strings.TrimPrefix(advice, "; "))
+	return newFinding("quorum", Outage, "this node has not joined a cluster yet: "+f.Reason, advice)
 }
 
 // addressGoneFinding reports that the node address is no longer configured on the host, so the
