@@ -92,7 +92,7 @@ func (r *relayRig) sh(h *nstest.Host, script string) {
 func (r *relayRig) addHost(name string, number int, opt relayOptions) *relayHost {
 	t, h, port := r.t, &relayHost{Host: nstest.New(r.t), link: "eth0"}, "port-"+name
 	if opt.virtio {
-		cable := must.Get(virtionic.Connect(h, "eth0", r.lan, port))(t)
+		cable := must.Get(virtionic.Connect(h.Do, "eth0", r.lan.Do, port))(t)
 		t.Cleanup(func() { cable.Close() })
 	} else {
 		nstest.Connect(t, h.Host, "eth0", r.lan, port)

@@ -50,6 +50,7 @@ type ClusterOptions struct {
 	PrivateMounts  bool          // run each daemon in its own mount namespace; see [Command]
 	Disks          bool          // put each data directory on its own [Disk]
 	MemoryCgroups  bool          // run each daemon in its own memory cgroup
+	Virtio         bool          // give the nodes NICs that behave like virtio instead of veth
 	HTTP           bool          // serve `http` on HTTPPort on each node
 	Nice           int           // niceness of the daemons, as for `nice -n`; see PackagedNice
 	// How long one owner must serve for the cluster to be healthy; default 2 s.
@@ -142,7 +143,7 @@ func (c *Cluster) prepare(ctx context.Context) error {
 
 // makeNode creates a node on host number i, with its data directory and configuration file.
 func (c *Cluster) makeNode(name string, i int) (*Node, error) {
-	h, err := c.Lab.AddHost(name, i)
+	h, err := c.Lab.addHost(name, i, c.opt.Virtio)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/util/enum"
+	"github.com/quorate/quorate/tests/testutil/virtionic"
 )
 
 // A MAC is an Ethernet address. It is comparable, and is encoded as a string in JSON.
@@ -69,7 +70,11 @@ type Host struct {
 
 // AddHost creates host number n, from 1 to MaxHost, and attaches it to the bridge. The name
 // consists of at most 13 lower-case letters and digits.
-func (l *Lab) AddHost(name string, n int) (*Host, error) {
+func (l *Lab) AddHost(name string, n int) (*Host, error) { return l.addHost(name, n, false) }
+
+// addHost is like AddHost. With virtio, the host's eth0 behaves like the NIC of a virtual machine;
+// see package virtionic.
+func (l *Lab) addHost(name string, n int, virtio bool) (*Host, error) {
 	if n < 1 || n > MaxHost {
 		return nil, fmt.Errorf("host %s: number %d is outside 1 to %d", name, n, MaxHost)
 	}
@@ -78,7 +83,7 @@ func (l *Lab) AddHost(name string, n int) (*Host, error) {
 		return nil, err
 	}
 	h.IPv4, h.IPv6 = netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}), numberedIPv6(0, n)
-	if err := h.attachToBridge(); err != nil {
+	if err := h.attachToBridge(virtio); err != nil {
 		return nil, fmt.Errorf("make host %s: %w", name, err)
 	}
 	return h, nil
@@ -106,12 +111,22 @@ func numberedIPv6(group uint16, n int) netip.Addr {
 	return netip.MustParseAddr(fmt.Sprintf("2001:db8::%x:%d", group, n))
 }
 
-func (h *Host) attachToBridge() error {
+func (h *Host) attachToBridge(virtio bool) error {
 	var thread int
 	if err := h.ns.do(func() error { thread = unix.Gettid(); return disableDADAndRA() }); err != nil {
 		return err
 	}
+	if virtio {
+		cable, err := virtionic.Connect(h.Do, "eth0", h.lab.bridge.do, h.port)
+		if err != nil {
+			return err
+		}
+		h.lab.onClose(func() { _ = cable.Close() })
+	}
 	err := h.lab.bridge.do(func() error {
+		if virtio {
+			return errors.Join(netlink.LinkSetMaster(namedLink(h.port), namedLink("br0")), netlink.LinkSetUp(namedLink(h.port)))
+		}
 		cable := netlink.NewVeth(netlink.LinkAttrs{Name: h.port, Flags: net.FlagUp, TxQLen: -1})
 		cable.PeerName, cable.PeerNamespace = "eth0", netlink.NsPid(thread)
 		return errors.Join(netlink.LinkAdd(cable), netlink.LinkSetMaster(cable, namedLink("br0")))

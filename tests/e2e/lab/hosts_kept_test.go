@@ -1,7 +1,11 @@
 package lab
 
 import (
+	"errors"
+	"net"
+	"net/netip"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -86,4 +90,38 @@ func TestHostsKept(t *testing.T) {
 		}
 		t.Run(tt.name, func(t *testing.T) { eventually.Passes(t, attempt) })
 	}
+}
+
+// TestHostsKeptOnVirtio moves a group between virtual machines. A transfer in large blocks must
+// continue, and a client on the next owner, which cannot be relayed, must be reset although it only
+// receives.
+func TestHostsKeptOnVirtio(t *testing.T) {
+	t.Parallel()
+	c := formedCluster(t, ClusterOptions{IPv6: true, Virtio: true, Lease: time.Second, ExtraGroupKeys: "keep_connections: 10m"})
+	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
+		healthy(t, c)
+		old := ownerOf(t, c)
+		next := c.OtherNode(old)
+		streams := need(c.StartStreams(1, 1<<16, 0))(t)
+		defer func() { _ = streams.Close() }()
+		var onNext net.Conn
+		must(t, next.Host.Do(func() (err error) {
+			onNext, err = net.DialTimeout("tcp", netip.AddrPortFrom(VIP4.Addr(), EchoPort).String(), eventually.Slack)
+			return err
+		}))
+		defer onNext.Close()
+		must(t, old.Move(t.Context(), next))
+
+		// At most 0.3 MB/s pass if the hypervisor drops large frames.
+		goal := streams.BytesEchoed.Load() + 100<<20
+		until(t, "100 MB have passed", eventually.Slack, func() bool { return streams.BytesEchoed.Load() > goal || streams.NumFailed() > 0 })
+		// Both are legitimate if the nodes have not exchanged hellos yet, or were not scheduled.
+		if err := streams.Close(); err != nil {
+			retry("the transfer failed: %v", err)
+		}
+		must(t, onNext.SetReadDeadline(time.Now().Add(time.Second)))
+		if _, err := onNext.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+			retry("the client on the next owner got %v; want a reset", err)
+		}
+	})
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // A Namespace runs a function on a thread in a network namespace.
-type Namespace interface{ Do(func() error) error }
+type Namespace func(func() error) error
 
 // A Cable copies frames between two tap interfaces.
 type Cable struct {
@@ -28,10 +28,10 @@ type Cable struct {
 // interfaces are down, and exist until Close.
 func Connect(a Namespace, aName string, b Namespace, bName string) (*Cable, error) {
 	c := &Cable{}
-	if err := a.Do(func() (err error) { c.a, err = openTap(aName); return err }); err != nil {
+	if err := a(func() (err error) { c.a, err = openTap(aName); return err }); err != nil {
 		return nil, err
 	}
-	if err := b.Do(func() (err error) { c.b, err = openTap(bName); return err }); err != nil {
+	if err := b(func() (err error) { c.b, err = openTap(bName); return err }); err != nil {
 		return nil, errors.Join(err, c.a.Close())
 	}
 	c.copiers.Go(func() { copyFrames(c.a, c.b) })

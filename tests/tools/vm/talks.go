@@ -47,7 +47,7 @@ func (c *cluster) moveTalking(ctx context.Context, owner *machine, then func(con
 		return err
 	}
 	defer func() { _ = talks.Close() }() // the reasons are in talks.Broken
-	_, err = owner.do(ctx, "quorate move web "+c.machines[owner.number%len(c.machines)].name)
+	err = c.moveUnderLoad(ctx, owner)
 	if err == nil {
 		err = goesOn(ctx, talks)
 	}
@@ -58,6 +58,50 @@ func (c *cluster) moveTalking(ctx context.Context, owner *machine, then func(con
 		err = errors.Join(err, fmt.Errorf("%d of %d connections broke, one by %w", n, talkers, talks.Errors[0]))
 	}
 	return err
+}
+
+const (
+	loadStreams, loadBlockSize = 4, 1 << 16
+	// minKeptShare is the share of its throughput that a transfer must keep after a move. The relay
+	// adds a second emulated machine to the path. If large frames are lost, about 1% is left.
+	minKeptShare = 0.15
+)
+
+// moveUnderLoad moves the group away from its owner, and compares the throughput of a transfer before
+// and after the move.
+func (c *cluster) moveUnderLoad(ctx context.Context, owner *machine) error {
+	load, err := c.outside.StartStreams([]netip.Addr{lab.VIP4.Addr()}, loadStreams, loadBlockSize, 0)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = load.Close() }() // a broken stream shows in the throughput
+	direct, err := throughput(ctx, load)
+	if err != nil {
+		return err
+	}
+	if _, err := owner.do(ctx, "quorate move web "+c.machines[owner.number%len(c.machines)].name); err != nil {
+		return err
+	}
+	kept, err := throughput(ctx, load)
+	if err != nil {
+		return err
+	}
+	fmt.Printf("         throughput: %.2f MB/s direct, %.2f MB/s kept\n", direct/1e6, kept/1e6)
+	if kept <= minKeptShare*direct {
+		return fmt.Errorf("a kept transfer runs at %.2f MB/s, against %.2f MB/s before the move", kept/1e6, direct/1e6)
+	}
+	return nil
+}
+
+// throughput returns the bytes per second that the streams echo, once they have settled.
+func throughput(ctx context.Context, streams *lab.TCPStreams) (float64, error) {
+	const settle, period = 5 * time.Second, 10 * time.Second
+	if err := lab.Sleep(ctx, settle); err != nil {
+		return 0, err
+	}
+	before := streams.BytesEchoed.Load()
+	err := lab.Sleep(ctx, period)
+	return float64(streams.BytesEchoed.Load()-before) / period.Seconds(), err
 }
 
 // goesOn waits, and fails if nothing passes any more.
