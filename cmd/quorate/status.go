@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -64,7 +65,7 @@ root). The exit code is 1 in that case, and when this node has no quorum.`,
 		request: func(ctx context.Context, client *api.Client, _ []string) (statusReport, error) {
 			st, err := client.Status(ctx)
 			deadline := time.Now().Add(wait)
-			for err != nil || diagnose.WaitReason(st) != "" {
+			for err != nil || waitReason(st, wait > 0) != "" {
 				if !time.Now().Before(deadline) || ctx.Err() != nil {
 					break
 				}
@@ -72,7 +73,7 @@ root). The exit code is 1 in that case, and when this node has no quorum.`,
 				st, err = client.Status(ctx)
 			}
 			all := diagnose.Findings(st)
-			return statusReport{Verdict: diagnose.WorstGrade(all), Findings: append([]diagnose.Finding{}, all...), Wait: diagnose.WaitReason(st), Status: &st}, err
+			return statusReport{Verdict: diagnose.WorstGrade(all), Findings: append([]diagnose.Finding{}, all...), Wait: waitReason(st, wait > 0), Status: &st}, err
 		},
 		offline: func(_ context.Context, t *daemonTarget, cause error) (statusReport, error) {
 			host := stale.Inspect(cmp.Or(t.configFile, defaultConfig), t.socket)
@@ -100,4 +101,15 @@ root). The exit code is 1 in that case, and when this node has no quorum.`,
 			return errReportedIf(needsQuorum && !r.Quorum)
 		},
 	})
+}
+
+// waitReason returns the condition to wait for before stopping a node, or "". With --wait, that
+// includes the connections that the reporting node keeps although it is not drained. Without the
+// flag it does not, because scripts check the reason before they drain the node.
+func waitReason(st nodestatus.Status, waiting bool) string {
+	reason := diagnose.WaitReason(st)
+	if reason == "" && waiting && slices.ContainsFunc(st.VIPs, func(v nodestatus.VIPStatus) bool { return v.OldConnections != nil }) {
+		return diagnose.KeptConnectionsReason(st.Node)
+	}
+	return reason
 }

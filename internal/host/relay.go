@@ -52,10 +52,12 @@ type ConnRelay struct {
 	rules        map[relayRuleKey]bool // the installed routing rules
 	pendingReset []vipctl.Address      // VIPs whose connections await a reset
 
-	countMu     sync.Mutex // guards the fields below; also held while connections are reset
-	counts      map[netip.Addr]int
-	broken      map[netip.Addr]error // for each VIP, why one of its connections cannot be relayed
-	nextCountAt time.Time            // when the cached counts expire
+	countMu sync.Mutex // guards the fields below; also held while connections are reset
+	counts  map[netip.Addr]int
+	broken  map[netip.Addr]error // for each VIP, why one of its connections cannot be relayed
+	// For each VIP, the connections that resetAll has reset and StopRelay has yet to report.
+	resetCounts map[netip.Addr]int
+	nextCountAt time.Time // when the cached counts expire
 }
 
 // A relayRuleKey identifies the routing rule for packets of one address family that arrive on one
@@ -67,7 +69,8 @@ type relayRuleKey struct {
 
 func NewConnRelay(f *fence.Fence, k *kernel.Kernel, tag string) *ConnRelay {
 	id, _ := strconv.ParseUint(tag, 16, 24) // see FenceTag
-	return &ConnRelay{fence: f, k: k, name: relayLinkName(tag), table: 0x71<<24 | int(id), parked: map[netip.Addr]string{}, rules: map[relayRuleKey]bool{}}
+	return &ConnRelay{fence: f, k: k, name: relayLinkName(tag), table: 0x71<<24 | int(id), parked: map[netip.Addr]string{}, rules: map[relayRuleKey]bool{},
+		resetCounts: map[netip.Addr]int{}}
 }
 
 // RelayToPrevious makes this host, the new owner, forward to the previous owner the packets of

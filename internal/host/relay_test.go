@@ -13,12 +13,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
+	"github.com/quorate/quorate/vipctl/traffic"
 )
 
 // strictFirewall silently drops every packet of a connection whose SYN the host has not seen.
-const strictFirewall = `nft 'table inet wall { chain in { type filter hook prerouting priority 0;
+const strictFirewall = `nft 'table inet wall { chain pre { type filter hook prerouting priority 0;
 	meta l4proto tcp ct state invalid drop; ct state new tcp flags != syn drop; }; }'`
 
 // TestKeptConnections checks on several kinds of host that connections continue after a move, that
@@ -59,7 +61,9 @@ func TestKeptConnections(t *testing.T) {
 			}
 			r.awaitCount(6)
 			r.stopPolling()
-			must.Do(t, r.old.relay.StopRelay(r.old.vips()))
+			if n, err := r.old.relay.StopRelay(r.old.vips()); n != 6 || err != nil {
+				t.Errorf("StopRelay = %d, %v; want 6", n, err)
+			}
 			r.expectReset(slices.Concat(active, idle, halfClosed))
 			r.echo(fresh, "hello")
 		})
@@ -110,11 +114,22 @@ func TestConnectionsAreKeptLate(t *testing.T) {
 // first, so the client sends nothing further. The old host must not accept new connections.
 func TestKeptHandshake(t *testing.T) {
 	t.Parallel()
+	eventually.Passes(t, testKeptHandshake)
+}
+
+func testKeptHandshake(t *testing.T, retry eventually.RetryFunc) {
 	r := newRelayRig(t, relayOptions{})
 	r.sh(r.router, `nft 'table inet slow { chain f { type filter hook forward priority 0; tcp dport 80 tcp flags == ack drop; }; }'`)
 	conns := r.dial(r.client)
 	r.move()
-	r.awaitCount(2)
+	// The kernel abandons a handshake if it retransmits the SYN-ACK, after a second, while no host
+	// owns the VIP.
+	var handshakes int
+	must.Do(t, r.old.relay.sweep(relayVIPs, func(traffic.Conn) bool { handshakes++; return true }))
+	if handshakes != len(conns) {
+		retry("%d of %d handshakes have survived the move", handshakes, len(conns))
+		return
+	}
 	r.sh(r.router, "nft delete table inet slow")
 	r.expect(conns, "a")
 

@@ -189,9 +189,11 @@ func (r *ConnRelay) sweep(addrs []netip.Addr, keep func(traffic.Conn) bool) erro
 // their packets through the new owner. If some cannot be reset, for example on a firewall that
 // tracks a million connections, the new owner resets them once this host stops responding for them.
 //
+// It returns the number of connections that were still open.
+//
 // After a node is drained, StopRelay is called for hundreds of groups concurrently. The caller that
 // gets the lock does the work of all waiting callers in one batch.
-func (r *ConnRelay) StopRelay(vips []vipctl.Address) error {
+func (r *ConnRelay) StopRelay(vips []vipctl.Address) (reset int, err error) {
 	addrs := r.filterParked(vips)
 	r.mu.Lock()
 	r.pendingReset = append(r.pendingReset, vips...)
@@ -203,7 +205,11 @@ func (r *ConnRelay) StopRelay(vips []vipctl.Address) error {
 	r.pendingReset, r.nextCountAt = nil, time.Time{} // invalidate the cached counts
 	r.mu.Unlock()
 	r.resetAll(batch)
-	return r.unpark(addrs)
+	for _, vip := range vips {
+		reset += r.resetCounts[vip.Prefix.Addr()]
+		delete(r.resetCounts, vip.Prefix.Addr())
+	}
+	return reset, r.unpark(addrs)
 }
 
 // maxAborted is the maximum number of connections that resetAll probes. More could not be sent
@@ -220,6 +226,7 @@ func (r *ConnRelay) resetAll(vips []vipctl.Address) {
 	}
 	conns, total := map[netip.Addr][]traffic.Conn{}, 0
 	_ = r.sweep(addrs, func(c traffic.Conn) bool {
+		r.resetCounts[c.Own.Addr()]++
 		if total++; total <= maxAborted {
 			conns[c.Own.Addr()] = append(conns[c.Own.Addr()], c)
 		}

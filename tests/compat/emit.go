@@ -130,6 +130,7 @@ func datagrams(level uint8) (out [][]byte) {
 		renewal.Others = election.Others{Say: election.HearsOnly, Nodes: []uint32{5}}
 	}
 	renewal.Health.Relays = level > 5
+	renewal.Health.KeepsConnections = level > 6
 	if level > 6 {
 		renewal.Links = []election.LinkCounters{{Voter: 6, Sent: 7, Received: 8, Echo: 9}}
 	}
@@ -141,7 +142,7 @@ func datagrams(level uint8) (out [][]byte) {
 // laterFields names the fields that format versions 4 and later added, which populate leaves zero.
 var laterFields = map[string]bool{
 	"Proven": true, "Reaches": true, "Others": true, "Relays": true, "Failed": true,
-	"Links": true, "Lapsed": true, "Cause": true,
+	"Links": true, "KeepsConnections": true, "Lapsed": true, "Cause": true,
 }
 
 // populate recursively sets all fields of v. Numbers get distinct values where their type allows.

@@ -41,6 +41,9 @@ func coarseTime(t clock.Boottime) uint32 { return uint32(t >> 28 & 0x3fffffff) }
 // Linux 5.10).
 func (f *Fence) Relays() bool { return haveRedirectNeigh() }
 
+// KernelRelays is like Fence.Relays, but needs no open fence.
+func KernelRelays() bool { return haveRedirectNeigh() }
+
 var haveRedirectNeigh = sync.OnceValue(func() bool {
 	return features.HaveProgramHelper(ebpf.SchedCLS, asm.FnRedirectNeigh) == nil
 })

@@ -200,6 +200,9 @@ func MemberLabels(s nodestatus.Status, m nodestatus.MemberStatus) string {
 	if m.Drained {
 		notes = append(notes, "drained")
 	}
+	if m.KeepsConnections {
+		notes = append(notes, "has open connections")
+	}
 	if m.Lagging {
 		notes = append(notes, "catching up")
 	}

@@ -23,6 +23,7 @@ func checkFenceSupport(out *doctor.Fence) {
 		out.Problem = err.Error()
 		return
 	}
+	out.CannotRelay = !fence.KernelRelays()
 	filter := arpfilter.New("doctor")
 	if err := errors.Join(filter.Set([]netip.Addr{unusedAddr}, nil), filter.Remove()); err != nil {
 		out.NewInterfaceProblem = err.Error()

@@ -25,8 +25,9 @@ type InterfaceUse struct {
 	Slash32   []netip.Addr // the IPv4 VIPs with a prefix length of 32
 	// The VIPs whose group installs routes or rules, which then decide the return path.
 	WithRoutes         []netip.Addr
-	Adverts4, Adverts6 bool // whether VRRP adverts are multicast on the interface
-	VMAC               bool // whether any group uses a virtual MAC address
+	Keeping            []netip.Addr // the VIPs whose group has keep_connections
+	Adverts4, Adverts6 bool         // whether VRRP adverts are multicast on the interface
+	VMAC               bool         // whether any group uses a virtual MAC address
 }
 
 // AddInterfaces sets f.Interfaces to the interfaces that the groups in doc use on this host,
@@ -52,6 +53,7 @@ func DescribeInterfaces(uses []InterfaceUse, waits map[string]vipctl.Wait) []doc
 			d.Sysctls = effectiveSysctls(u.Interface)
 			d.OffSubnet = offSubnetVIPs(u, l)
 			d.Misrouted, d.ReturnPath = misroutedVIPs(u, l)
+			d.KeepsConnections, d.DefaultRouteVia = len(u.Keeping) > 0, otherDefaultRoute(u.Keeping, l)
 			// Check only strict rp_filter. Skip virtual MAC interfaces, which have their own
 			// setting.
 			if d.Sysctls["rp_filter"] == 1 && !u.VMAC {

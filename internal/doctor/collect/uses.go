@@ -53,6 +53,9 @@ func InterfaceUses(doc fsm.Document, resolve InterfaceResolver) []InterfaceUse {
 			if len(g.Routes)+len(g.Rules) > 0 {
 				u.WithRoutes = append(u.WithRoutes, addr)
 			}
+			if g.KeepFor > 0 {
+				u.Keeping = append(u.Keeping, addr)
+			}
 			u.VMAC = u.VMAC || g.VMAC
 			if g.VRRP.ID != 0 && len(g.VRRP.Unicast) == 0 {
 				u.Adverts4, u.Adverts6 = u.Adverts4 || addr.Is4(), u.Adverts6 || addr.Is6()

@@ -247,6 +247,13 @@ func (e hostEvaluator) checkInterface(d doctor.Interface) {
 		e.addBlockingSetting("return-path", d.Misrouted, "%s instead of being sent on %s, which affects %s",
 			d.ReturnPath, d.Name, humanize.JoinTruncated(d.Misrouted))
 	}
+	if d.KeepsConnections && e.Host.Fence.CannotRelay {
+		e.addHostFinding(Warning, "keep-connections", "this kernel cannot relay connections, so they are reset when a group moves to %s on this node", d.Name)
+	}
+	if d.DefaultRouteVia != "" {
+		e.addHostFinding(Note, "keep-connections", "the default route uses %s instead of %s, so connections of remote clients are reset when a group leaves this node",
+			d.DefaultRouteVia, d.Name)
+	}
 	if e.Host.Fence.Mode != "" && d.QueueDelayMS > allowedQueueDelayMS {
 		e.addHostFinding(Warning, "queue", "%s can delay frames for %s", d.Queue, humanize.FixedMillis(d.QueueDelayMS))
 	}

@@ -91,6 +91,17 @@ func (g *group) startRelay() {
 	g.LogForGroup(core.Info, "keeping open connections on this host; the next owner relays them", "for", g.def.KeepFor)
 }
 
+// KeepsConnections reports whether this host serves connections of a group that has moved away.
+// It is true from the moment at which this node has applied the move.
+func (h *Groups) KeepsConnections() bool {
+	for _, g := range h.table.all() {
+		if len(g.lifecycle.relay.addrs) > 0 || g.handover.keep {
+			return true
+		}
+	}
+	return false
+}
+
 // canSendWithoutLease reports whether the packet filter lets this host send from the group's VIPs
 // without owning them. If so, connections cannot be kept after a move, because their packets would
 // reach other hosts directly instead of through the new owner.
@@ -154,8 +165,9 @@ func (h *Groups) onRelayStopped(ev core.RelayStopped) {
 		return
 	}
 	h.shared.SetProblem("cannot end the kept connections of "+ev.Group+"; the fence stays in place until that succeeds", ev.Err)
+	g.keptConnsReset += ev.Reset
 	if ev.Err == nil {
-		g.LogForGroup(core.Info, "stopped keeping connections on this host")
+		g.LogForGroup(core.Info, "stopped keeping connections on this host", "reset", ev.Reset)
 		g.lifecycle.relay = relayState{}
 		g.MarkDirty()
 		return
