@@ -237,3 +237,19 @@ func TestDescribePriorityChanges(t *testing.T) {
 		}
 	}
 }
+
+// TestCheckSize checks that a configuration that does not fit into a message between nodes is
+// rejected with advice, unless there is no other node to send it to.
+func TestCheckSize(t *testing.T) {
+	doc := parsed(t, before)
+	if err := checkSize(&doc, 3); err != nil {
+		t.Errorf("small configuration: %v", err)
+	}
+	doc.Hooks.Active = []string{"/bin/true", strings.Repeat("x", 1<<20)}
+	if err := checkSize(&doc, 3); err == nil || !strings.Contains(err.Error(), "use fewer groups") {
+		t.Errorf("large configuration: got %v, want advice", err)
+	}
+	if err := checkSize(&doc, 1); err != nil {
+		t.Errorf("large configuration on a single node: %v", err)
+	}
+}

@@ -30,7 +30,12 @@ func limitProblems(cfg *Config) []Problem {
 	if len(cfg.Peers) == 1 {
 		return nil
 	}
-	encoded, err := json.Marshal(cfg.Document)
+	return EncodedSizeProblems(&cfg.Document)
+}
+
+// EncodedSizeProblems reports a cluster configuration that is too large to send to other nodes.
+func EncodedSizeProblems(doc *fsm.Document) []Problem {
+	encoded, err := json.Marshal(doc)
 	if err != nil {
 		return []Problem{{Path: "vips", Text: "cannot be encoded for the other nodes: " + err.Error()}}
 	}
