@@ -20,7 +20,7 @@ func TestActionsCoverEveryField(t *testing.T) {
 		{Group{}, "Name Part Addresses Interface Placement Announce VRRP VMAC Priority Preempt Weight Apart Together Specs " +
 			"KeepConnections KeepFor KeepOnFailover Checks TrackInterfaces WhenAllFail OnQuorumLoss", func(v any) Document { return Document{Groups: []Group{v.(Group)}} }},
 		{Check{}, "Name Part Interval Timeout Rise Fall Weight", func(v any) Document { return Document{Checks: []Check{v.(Check)}} }},
-		{Hooks{}, "Timeout", func(v any) Document { return Document{Hooks: v.(Hooks)} }},
+		{Hooks{}, "Timeout Retries", func(v any) Document { return Document{Hooks: v.(Hooks)} }},
 	} {
 		for i := range reflect.TypeOf(tt.of).NumField() {
 			f, v := reflect.TypeOf(tt.of).Field(i), reflect.New(reflect.TypeOf(tt.of)).Elem()

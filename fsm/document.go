@@ -215,6 +215,7 @@ func (h Hooks) validate(s section) {
 	if h.Any() {
 		checkRange(s, "timeout", h.Timeout, minTimeout, maxDelay)
 	}
+	checkRange(s, "retries", h.Retries, 0, maxHookRetries)
 }
 
 // validateAffinity validates the apart and together lists. Groups that are together, directly or

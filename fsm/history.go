@@ -17,22 +17,25 @@ type EventKind uint8
 
 // Event kinds.
 const (
-	_             EventKind = iota
-	EventFormed             // the cluster was formed
-	EventOwner              // a group got a new owner, or was assigned to the same owner again
-	EventDocument           // the cluster configuration changed
-	EventDrain              // a node was drained
-	EventUndrain            // a node was undrained
-	EventJoined             // a node joined the cluster
-	EventChanged            // a node's name, address or role changed
-	EventRemoved            // a node was removed
-	EventLeader             // a node became the leader of a new term
-	EventReopened           // an owner resumed serving its group after an interruption
+	_                  EventKind = iota
+	EventFormed                  // the cluster was formed
+	EventOwner                   // a group got a new owner, or was assigned to the same owner again
+	EventDocument                // the cluster configuration changed
+	EventDrain                   // a node was drained
+	EventUndrain                 // a node was undrained
+	EventJoined                  // a node joined the cluster
+	EventChanged                 // a node's name, address or role changed
+	EventRemoved                 // a node was removed
+	EventLeader                  // a node became the leader of a new term
+	EventReopened                // an owner resumed serving its group after an interruption
+	EventHookFailed              // a group's active hook failed on its owner; requires format version 7
+	EventHookSucceeded           // that hook has succeeded since; requires format version 7
 )
 
 // String returns the name of the kind as used in JSON output and on the command line.
 func (k EventKind) String() string {
-	return enum.Name(k, "event", "formed", "owner", "document", "drain", "undrain", "joined", "changed", "removed", "leader", "reopened")
+	return enum.Name(k, "event", "formed", "owner", "document", "drain", "undrain", "joined", "changed", "removed", "leader", "reopened",
+		"hook-failed", "hook-succeeded")
 }
 
 // An Event is one entry of the cluster's history. Kind determines which fields are set. An Event is
@@ -44,7 +47,7 @@ type Event struct {
 	// Proposer's wall clock; also used to compute outages and AS path lengths.
 	At   time.Time `json:",omitzero"`
 	Kind EventKind // type of the event
-	// Set for drain, undrain, joined, changed, removed and leader events.
+	// Set for drain, undrain, joined, changed, removed, leader and hook events.
 	Node InstanceID `json:",omitzero"`
 	By   string     `json:",omitzero"` // requester, such as root@n1; empty if there was none
 	// Revision is the revision of a new configuration, and Term is the term of a new leader.
@@ -67,7 +70,8 @@ type Event struct {
 	// for example while no node was running. It requires format version 7 (see Level).
 	StartUnknown bool `json:",omitzero"`
 	// For EventReopened (an owner resumed serving its group), why it had stopped. For EventOwner
-	// (the owner changed), which health checks failed on the previous owner.
+	// (the owner changed), which health checks failed on the previous owner. For EventHookFailed,
+	// the hook's error.
 	Why string `json:",omitzero"`
 	// Cause says why the lease of the previous owner expired, or for EventReopened that of the
 	// owner. It requires format version 7 (see Level).
@@ -137,7 +141,7 @@ func (r Reason) UntilTold() bool {
 }
 
 // Report adds measurements to the history that only the nodes involved can make. It changes nothing
-// else, and ignores events that are no longer in the history.
+// else except State.HookFailures, and ignores events that are no longer in the history.
 type Report struct {
 	Opened   []Opened   `json:",omitempty"` // reported by the owner
 	Reopened []Reopened `json:",omitempty"` // reported by the owner
@@ -147,6 +151,8 @@ type Report struct {
 	Failed []Failed `json:",omitempty"`
 	// Reported by the previous owner when it returns; requires format version 7.
 	Lapsed []Lapsed `json:",omitempty"`
+	// Reported by the owner; requires format version 7.
+	Hooks []HookResult `json:",omitempty"`
 }
 
 // Failed records which health checks failed on the previous owner and caused a group to move.
@@ -289,6 +295,7 @@ func (s *State) applyReport(index uint64, c Command) {
 			update(i).Cause = l.Cause
 		}
 	}
+	s.applyHookResults(index, c)
 	for _, c := range r.Committed {
 		if i := s.findOwnerEvent(c.Group, c.Epoch); i >= 0 && s.Events[i].Phases.Committed == 0 {
 			update(i).Phases.Committed = max(0, c.Took)

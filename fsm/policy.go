@@ -71,6 +71,8 @@ type Hooks struct {
 	Active, Backup, Fault []string `secret:"arguments"`
 	// Time after which the command and its children are killed; 10 ms to 1 h if any hook is set.
 	Timeout time.Duration
+	// How often a failed Active command is retried; 0 to 10000. It requires format version 7.
+	Retries int `json:",omitempty"`
 }
 
 // Any reports whether at least one hook is set.

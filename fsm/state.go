@@ -37,6 +37,8 @@ type State struct {
 	Assignments map[string]Assignment // keyed by group name; absent if the group never had an owner
 	Events      []*Event              // the history, oldest first; at most HistoryLength
 	HeldOn      []HeldOn              `json:",omitempty"` // requires format version 4 (see Level)
+	// The failures of active hooks, by group; read them with HookFailure. Requires format version 7.
+	HookFailures map[string]HookResult `json:",omitempty"`
 }
 
 // A Revision is a current or past version of the cluster configuration.

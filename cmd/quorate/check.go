@@ -2,11 +2,15 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/preflight"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/util/humanize"
@@ -22,6 +26,9 @@ func newCheckCommand() *cobra.Command {
 show what the daemon will do with it: the interface of each VIP, routes, rules, VRRP adverts,
 timers and the worst-case failover time. If a witness is configured, its latency is measured.
 Nothing is changed. FILE defaults to /etc/quorate/quorate.yaml; use - for standard input.
+
+On a node of a cluster, the command also warns if the file's vips, checks or hooks were edited but
+not applied. Only "quorate apply" activates them; a restart does not.
 
 On a machine that is not a node, such as a laptop or a CI runner, only the file is validated. If
 it is valid, the command prints "valid" and exits with status 3.
@@ -53,6 +60,7 @@ validation in an editor.`,
 			if err != nil {
 				return err
 			}
+			r.CompareWithCluster(func(socket string) (*fsm.State, error) { return fetchState(cmd.Context(), socket) })
 			return printCheckReport(cmd, r)
 		},
 	}
@@ -60,6 +68,17 @@ validation in an editor.`,
 	c.Flags().BoolVar(&example, "example", false, "print a commented example file with every key")
 	c.Flags().BoolVar(&schema, "json-schema", false, "print the JSON Schema of the configuration file (draft 2020-12)")
 	return c
+}
+
+// fetchStateTimeout limits how long `quorate check` waits for a daemon, which it does not need.
+const fetchStateTimeout = 2 * time.Second
+
+func fetchState(ctx context.Context, socket string) (*fsm.State, error) {
+	ctx, cancel := context.WithTimeout(ctx, fetchStateTimeout)
+	defer cancel()
+	client := api.NewClient(socket, version)
+	defer client.Close()
+	return client.State(ctx)
 }
 
 // printCheckReport prints the result of a configuration check. Errors go to stderr in compiler

@@ -219,7 +219,7 @@ func TestReloadCluster(t *testing.T) {
 	write(three, "lease: 400ms\n", "10.0.0.201/24")
 	d.hangUp()
 	d.said(`msg="applied configuration change" key=peers`)
-	differs := "quorate apply " + file + "` activates them"
+	differs := "then `quorate apply " + file + "`"
 	d.said(differs)
 	if s := status(); !strings.Contains(s, "the configuration file has lease: 400ms, but the active value is 250ms: restart the daemon; do this one node at a time") ||
 		!strings.Contains(s, differs) || strings.Contains(s, "file has renew") {

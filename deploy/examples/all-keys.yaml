@@ -175,6 +175,9 @@ vips:
     #   fault: [/usr/local/bin/alarm]
     #   # The time after which a hook and its child processes are killed. (10ms to 1h; default: 30s)
     #   timeout: 30s
+    #   # How often a failed active hook is retried while this node holds the group. The delay
+    #   # starts at 1s and doubles up to 1m. (0 to 10000; default: 0)
+    #   retries: 0
     # Routes to install on the owner. They are added after the VIPs and removed before them.
     # Keys of each entry:
     #   to: The destination network. For a default route, use 0.0.0.0/0, ::/0, or default, which
@@ -336,3 +339,6 @@ checks:
 #   fault: [/usr/local/bin/alarm]
 #   # The time after which a hook and its child processes are killed. (10ms to 1h; default: 30s)
 #   timeout: 30s
+#   # How often a failed active hook is retried while this node holds the group. The delay starts at
+#   # 1s and doubles up to 1m. (0 to 10000; default: 0)
+#   retries: 0

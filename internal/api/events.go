@@ -37,15 +37,16 @@ type Event struct {
 	// durations
 	Updated uint64    `json:"updated,omitempty"`
 	At      time.Time `json:"at"` // the wall-clock time on the node that proposed the change
-	// the kind of event: owner, document, drain, undrain, joined, changed, removed, leader, formed
-	// or reopened (the owner resumed serving a group that it had released)
+	// the kind of event: owner, document, drain, undrain, joined, changed, removed, leader, formed,
+	// reopened (the owner resumed serving a group that it had released), hook-failed or
+	// hook-succeeded (a group's active hook succeeded after a failure)
 	Kind     string `json:"kind"`
 	Node     string `json:"node,omitempty"`     // the node that the event is about
 	By       string `json:"by,omitempty"`       // who requested the change, such as root@n1
 	Revision uint64 `json:"revision,omitempty"` // the configuration revision that was applied
 	Term     uint64 `json:"term,omitempty"`     // the term of the new leader
 
-	Group string `json:"group,omitempty"` // the group whose owner changed, or resumed serving it
+	Group string `json:"group,omitempty"` // the group that the event is about
 	From  string `json:"from,omitempty"`  // the previous owner; absent if there was none
 	To    string `json:"to,omitempty"`    // the new owner; absent if there is none
 	// Why the owner changed; docs/monitoring.md lists the reasons.
@@ -53,7 +54,9 @@ type Event struct {
 	// The health checks that failed on the previous owner, if they caused the change.
 	Checks string `json:"checks,omitempty"`
 	// Why the lease expired, as reported by the node that held it; absent until that node is back.
-	Cause  *Cause  `json:"cause,omitempty"`
+	Cause *Cause `json:"cause,omitempty"`
+	// For the kind hook-failed, the error of the hook.
+	Error  string  `json:"error,omitempty"`
 	Phases *Phases `json:"phases,omitempty"` // the duration of each phase of the change
 	// an upper bound on how long the group's VIPs were down; absent if not known (yet), or if there
 	// was no previous owner

@@ -30,6 +30,8 @@ func toAPIEvent(st *fsm.State, e *fsm.Event) Event {
 		out.MinOutageMS = new(election.Millis(d))
 	}
 	switch e.Kind {
+	case fsm.EventHookFailed, fsm.EventHookSucceeded:
+		out.Group, out.Error = e.Group, e.Why
 	case fsm.EventReopened:
 		out.Group, out.To, out.Reason = e.Group, st.NameOf(e.To), e.Why
 	case fsm.EventOwner:

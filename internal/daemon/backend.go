@@ -41,13 +41,12 @@ func (b apiBackend) Status(ctx context.Context) (nodestatus.Status, error) {
 	s.Cluster = cmp.Or(s.Cluster, n.Config.Cluster)
 	if n.Member != nil {
 		n.Member.Describe(&s)
+		s.UnappliedFile, _ = n.drift.compare(n.Member.Raft().State())
 	}
 	if problems := n.reloader.problems.Load(); problems != nil {
 		s.Problems = append(s.Problems, *problems...)
 	}
-	if text := n.reloader.reloaded.Load().problem(n.Document()); text != "" {
-		s.Problems = append(s.Problems, text)
-	}
+	n.describeHooks(&s)
 	s.NodeAddressMissing = n.nodeAddressProblem()
 	if n.web != nil {
 		s.Problems = append(s.Problems, n.web.Problems()...)

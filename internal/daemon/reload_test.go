@@ -10,6 +10,8 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/nodestatus"
 )
 
 // TestDiffConfig: what can change while the daemon runs, and what is named instead.
@@ -83,25 +85,27 @@ func TestDiffConfig(t *testing.T) {
 func TestFileComparedOncePerRevision(t *testing.T) {
 	web := fsm.Group{Name: "web", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}}
 	db := fsm.Group{Name: "db", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.201/24")}}
-	file := &reloadedFile{path: "quorate.yaml", document: fsm.Document{Groups: []fsm.Group{web}}}
+	m := &driftMonitor{path: "quorate.yaml", file: fsm.Document{Groups: []fsm.Group{web}}}
 	for i, step := range []struct {
 		cluster []fsm.Group
 		want    string // part of the problem; empty for none
 	}{
 		{nil, "quorate apply quorate.yaml"},
-		{[]fsm.Group{web}, ""},
 		{[]fsm.Group{db, web}, "add db to the file"},
 		{[]fsm.Group{web}, ""},
+		{[]fsm.Group{db, web}, ""}, // another file was applied after this one
 	} {
 		have := fsm.Document{Revision: uint64(i + 1), Groups: step.cluster}
-		first := file.problem(have)
+		st := &fsm.State{Cluster: fsm.ClusterID{1}, Document: have}
+		result, _ := m.compare(st)
+		first := diagnose.DescribeUnappliedFile(result)
 		if (first == "") != (step.want == "") || !strings.Contains(first, step.want) {
 			t.Errorf("revision %d: problem = %q, want %q", have.Revision, first, step.want)
 		}
-		var again string
-		allocs := testing.AllocsPerRun(100, func() { again = file.problem(have) })
-		if allocs != 0 || again != first {
-			t.Errorf("revision %d: a repeated call allocates %v times and returns %q, want 0 and %q", have.Revision, allocs, again, first)
+		var again *nodestatus.UnappliedFile
+		allocs := testing.AllocsPerRun(100, func() { again, _ = m.compare(st) })
+		if allocs != 0 || again != result {
+			t.Errorf("revision %d: a repeated call allocates %v times and returns %v, want 0 and %v", have.Revision, allocs, again, result)
 		}
 	}
 }

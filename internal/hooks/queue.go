@@ -11,6 +11,7 @@ type job struct {
 	transition  core.Transition
 	skipped     int // number of transitions dropped immediately before this one
 	invocations []invocation
+	activation  *activation // nil unless the transition makes the group active
 }
 
 // A queue holds the transitions of one group whose hooks have not run yet, oldest first. It is

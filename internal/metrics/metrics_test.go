@@ -47,7 +47,7 @@ func newFake() *fake {
 			Around: nodestatus.Around{FenceDrops: map[string]uint64{"10.0.0.200": 3, "2001:db8::200": 4, "10.0.0.201": 9},
 				Refused: map[string]uint64{"other-cluster": 2}, Foreign: map[string]uint64{"undecryptable": 5}},
 			VIPs: []nodestatus.VIPStatus{
-				{Name: "web", Addresses: []string{"10.0.0.200/24", "2001:db8::200/64"}, State: "active", LeaseRemainingMS: 231.5, Unconfirmed: true,
+				{Name: "web", Addresses: []string{"10.0.0.200/24", "2001:db8::200/64"}, State: "active", LeaseRemainingMS: 231.5, Unconfirmed: true, HookFailure: "exit status 1",
 					Problem: "somebody claims it", Claims: []nodestatus.ClaimStatus{{Address: "10.0.0.200", MAC: "02:00:00:00:00:99", Count: 2}}},
 				{Name: "db", Addresses: []string{"10.0.0.201/24"}, State: "backup"},
 			},
@@ -116,7 +116,7 @@ func TestScrape(t *testing.T) {
 		`quorate_member_round_trip_seconds{member="n2"} 0.002`, `quorate_longest_pause_seconds 1.4`,
 		`quorate_document_revision 3`, `quorate_problems 1`, `quorate_member_alive{member="n1"} 1`, `quorate_member_alive{member="n2"} 0`,
 		`quorate_connections_refused_total{reason="other-cluster"} 2`, `quorate_foreign_datagrams_total{reason="undecryptable"} 5`,
-		`quorate_vip_active{vip="web"} 1`, `quorate_vip_active{vip="db"} 0`, `quorate_vip_problem{vip="web"} 1`, `quorate_vip_problem{vip="db"} 0`,
+		`quorate_vip_active{vip="web"} 1`, `quorate_vip_active{vip="db"} 0`, `quorate_vip_problem{vip="web"} 1`, `quorate_vip_hook_failed{vip="web"} 1`, `quorate_vip_hook_failed{vip="db"} 0`, `quorate_vip_problem{vip="db"} 0`,
 		`quorate_without_proof{vip="web"} 1`, `quorate_lease_remaining_seconds{vip="web"} 0.2315`, `quorate_lease_remaining_seconds{vip="db"} 0`,
 		`quorate_fence_drops_total{vip="web"} 7`, `quorate_fence_drops_total{vip="db"} 9`,
 		`quorate_foreign_claims_total{mac="02:00:00:00:00:99",vip="web"} 2`,

@@ -41,6 +41,10 @@ func Columns(e api.Event, now time.Time) []string {
 		}
 	case fsm.EventReopened.String():
 		row[2], row[4] = e.To+" again", cmp.Or(describeDowntime(e), "down for an unknown time")
+	case fsm.EventHookFailed.String():
+		row[2], row[4] = "hook failed on "+e.Node, e.Error
+	case fsm.EventHookSucceeded.String():
+		row[2] = "hook succeeded on " + e.Node
 	case fsm.EventDocument.String():
 		row[2] = fmt.Sprint("revision ", e.Revision)
 	case fsm.EventDrain.String():

@@ -61,6 +61,17 @@ func TestFollower(t *testing.T) {
 	}
 }
 
+func TestHookEvents(t *testing.T) {
+	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
+	got := lines([]api.Event{
+		{At: now, Kind: "hook-failed", Group: "web", Node: "n1", Error: "/bin/eip: exit status 1"},
+		{At: now, Kind: "hook-succeeded", Group: "web", Node: "n1"},
+	}, now)
+	if want := "03:04:05.000 web hook failed on n1  /bin/eip: exit status 1\n03:04:05.000 web hook succeeded on n1\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 // TestUnknownValues checks that times and durations that were not recorded are not shown as exact.
 func TestUnknownValues(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)

@@ -42,6 +42,8 @@ type Report struct {
 	Errors   config.Errors `json:"errors"` // all errors that were found
 	// What the daemon will do; absent if there are errors.
 	Plan *Plan `json:"plan,omitempty"`
+
+	config *config.Config // the parsed file; nil unless OK is true
 }
 
 // Check validates a configuration file. If file is "-", the configuration is read from in. Problems
@@ -93,6 +95,7 @@ func Check(ctx context.Context, in io.Reader, file string) (Report, error) {
 	r.OK = len(r.Errors) == 0
 	if r.OK {
 		r.Plan = newPlan(cfg, config.WithoutVIPs(cfg.Document, links))
+		r.config = cfg
 		r.checkFence(cfg)
 		r.checkHostSettings(cfg, links)
 		r.checkWitness(ctx, cfg)

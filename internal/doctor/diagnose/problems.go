@@ -11,12 +11,16 @@ import (
 const noStandbyReasons = "every other node is drained, unreachable, ineligible, a witness, or has priority 0"
 
 // DerivedProblems returns the entries of Status.Problems that repeat other fields of the status:
-// one for each host setting that blocks clients, and one for all groups without a standby. The
-// daemon appends them because scripts read .problems and alert rules read quorate_problems.
+// one for each host setting that blocks clients, one for a file with unapplied edits, and one for
+// all groups without a standby. The daemon appends them because scripts read .problems and alert
+// rules read quorate_problems.
 func DerivedProblems(s nodestatus.Status) []string {
 	var problems []string
 	for _, setting := range s.Settings {
 		problems = append(problems, setting.Description+": "+setting.Hint)
+	}
+	if s.UnappliedFile != nil {
+		problems = append(problems, DescribeUnappliedFile(s.UnappliedFile))
 	}
 	var groups []string
 	for _, v := range s.VIPs {

@@ -34,6 +34,8 @@ export function what(e) {
     case 'owner':
       return e.from === e.to ? `stays on ${e.to}` : `${e.from ?? 'nobody'} → ${e.to ?? 'nobody'}`;
     case 'reopened': return `${e.to} again`;
+    case 'hook-failed': return `hook failed on ${e.node}`;
+    case 'hook-succeeded': return `hook succeeded on ${e.node}`;
     case 'document': return `revision ${e.revision}`;
     case 'drain': return 'drained';
     case 'undrain': return 'no longer drained';
@@ -74,6 +76,7 @@ export function shown(e, reasons, close, zoom) {
       ...row('Cause', e.reason && (reasons[e.reason] ? `${reasons[e.reason]} (${e.reason})` : e.reason)),
       ...row('Explanation', e.cause?.message),
       ...row('Requested by', e.by),
+      ...row('Error', e.error),
       ...row('Outage', isOwner(e) && (dark(e) || outageUnknown(e)))));
   if (total > 0) {
     box.append(h('div', { class: 'phases', 'aria-hidden': 'true' }, ...of.map((p) => {

@@ -125,7 +125,7 @@ export class Timeline {
     if (!this.all && vips.length > fewLanes) vips = vips.sort((a, b) => a.rank - b.rank).slice(0, fewLanes);
     vips.sort((a, b) => a.v.name < b.v.name ? -1 : 1);
     const others = this.changes.filter((e) => !isOwner(e));
-    return [...vips.map(({ v }) => ({ name: v.name, vip: v, changes: this.changes.filter((e) => e.group === v.name) })),
+    return [...vips.map(({ v }) => ({ name: v.name, vip: v, changes: this.changes.filter((e) => e.group === v.name && isOwner(e)) })),
       { name: ' cluster', changes: others }];
   }
 

@@ -1,0 +1,118 @@
+package drift
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// version returns one of several different configurations. Version 0 is empty.
+func version(t *testing.T, n int) fsm.Document {
+	t.Helper()
+	if n == 0 {
+		return fsm.Document{}
+	}
+	text := fmt.Sprintf("vips: {web: {addresses: [10.0.0.%d/24], checks: [proxy]}, db: {addresses: [10.0.1.1/24]}}\n"+
+		"checks: {proxy: {tcp: '127.0.0.1:80'}}", n)
+	return must.Get(config.ParseDocument("quorate.yaml", []byte(text)))(t)
+}
+
+// cluster returns the state of a cluster that has applied the given versions in order. A negative
+// version is a revision that is no longer retained.
+func cluster(t *testing.T, versions ...int) *fsm.State {
+	st := &fsm.State{Cluster: fsm.ClusterID{1}}
+	for i, n := range versions {
+		st.Document = version(t, max(n, -n))
+		st.Document.Revision = uint64(i + 1)
+		if n >= 0 {
+			st.Revisions = append(st.Revisions, fsm.Revision{Revision: st.Document.Revision, Document: st.Document})
+		}
+	}
+	return st
+}
+
+func TestCompare(t *testing.T) {
+	for _, tc := range []struct {
+		name     string
+		applied  []int
+		baseline uint64 // the revision that the file last agreed with
+		file     int
+		edited   bool
+		next     uint64
+	}{
+		{"first agreement", []int{1}, 0, 1, false, 1},
+		{"edited", []int{1}, 1, 2, true, 1},
+		{"edited and applied", []int{1, 2}, 1, 2, false, 2},
+		{"another file applied", []int{1, 2}, 1, 1, false, 1},
+		{"another file applied long ago", []int{-1, 2}, 1, 1, false, 1},
+		{"edited after another file was applied", []int{1, 2}, 1, 3, true, 1},
+		{"applied and superseded while the node was down", []int{1, 2, 3}, 1, 2, false, 2},
+		{"reverted without a rollback", []int{1, 2}, 2, 1, true, 2},
+		{"edited again after a rollback", []int{1, 2, 1}, 3, 2, true, 3},
+		{"upgraded node with an old file", []int{1, 2}, 0, 1, false, 1},
+		{"joined with other groups", []int{1}, 0, 2, true, 0},
+		{"joined without groups", []int{1}, 0, 0, false, 0},
+		{"all groups deleted from the file", []int{1}, 1, 0, true, 1},
+	} {
+		st, b := cluster(t, tc.applied...), Baseline{}
+		if tc.baseline > 0 {
+			b = Baseline{st.Cluster, tc.baseline, cluster(t, tc.applied[:tc.baseline]...).Document}
+		}
+		if edited, next := Compare(version(t, tc.file), st, b); edited != tc.edited || next.Revision != tc.next {
+			t.Errorf("%s: edited %v, baseline %d; want %v, %d", tc.name, edited, next.Revision, tc.edited, tc.next)
+		}
+	}
+}
+
+// TestCompareDuringReplay checks that replaying the log at startup does not lower the baseline.
+func TestCompareDuringReplay(t *testing.T) {
+	st := cluster(t, 1)
+	if _, next := Compare(version(t, 1), st, Baseline{st.Cluster, 2, version(t, 2)}); next.Revision != 2 {
+		t.Errorf("the baseline fell to revision %d", next.Revision)
+	}
+}
+
+func TestCompareIgnoresPartsOrderAndLease(t *testing.T) {
+	st := cluster(t, -1, 1)
+	doc := &st.Revisions[0].Document
+	doc.Part, doc.Groups = "app", append(slices.Clone(doc.Groups), fsm.Group{Name: "app", Part: "app"})
+	file := version(t, 1)
+	slices.Reverse(file.Groups)
+	file.MaxHold *= 2
+	for _, b := range []Baseline{{}, {st.Cluster, 1, version(t, 1)}} {
+		if edited, next := Compare(file, st, b); edited || next.IsZero() || !b.IsZero() && next.Revision != b.Revision {
+			t.Errorf("baseline %d: edited %v, next baseline %d", b.Revision, edited, next.Revision)
+		}
+	}
+}
+
+func TestAdvice(t *testing.T) {
+	if got := Advice("f", version(t, 2), version(t, 1)); !strings.Contains(got, "then `quorate apply f`") {
+		t.Errorf("got %q, want the advice to apply the file", got)
+	}
+	if got := Advice("f", version(t, 0), version(t, 1)); !strings.Contains(got, "add web, db to the file") {
+		t.Errorf("got %q, want a warning about the missing groups", got)
+	}
+}
+
+func TestSaveAndLoad(t *testing.T) {
+	dir := t.TempDir()
+	if b, err := Load(dir); err != nil || !b.IsZero() {
+		t.Errorf("empty directory: %+v, %v", b, err)
+	}
+	must.Do(t, Baseline{fsm.ClusterID{1}, 3, version(t, 1)}.Save(dir))
+	if b, err := Load(dir); err != nil || b.Revision != 3 || !b.Matches(version(t, 1)) || b.Matches(version(t, 2)) {
+		t.Errorf("loaded %+v, %v", b, err)
+	}
+	must.Do(t, os.WriteFile(filepath.Join(dir, baselineFile), []byte("{"), 0o600))
+	if b, err := Load(dir); err == nil || !b.IsZero() {
+		t.Errorf("damaged file: %+v, %v", b, err)
+	}
+}

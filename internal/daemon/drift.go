@@ -1,0 +1,109 @@
+package daemon
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/config/drift"
+	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/syncx"
+)
+
+// driftSettleTime is how long the drift task waits after a change. A node that has just started
+// may still be catching up with the revision that its file agrees with.
+const driftSettleTime = 2 * time.Second
+
+// A driftMonitor compares the configuration file, as loaded at startup or by the last reload, with
+// the cluster configuration. See package drift.
+type driftMonitor struct {
+	changed syncx.Signal // the file or the cluster configuration has changed
+
+	mu       sync.Mutex // guards the fields below
+	path     string
+	file     fsm.Document
+	baseline drift.Baseline
+	// The comparison renders all groups, so its result is cached for one revision; 0 means none.
+	revision uint64
+	result   *nodestatus.UnappliedFile
+}
+
+func newDriftMonitor(cfg *config.Config) *driftMonitor {
+	m := &driftMonitor{changed: syncx.NewSignal()}
+	m.setFile(cfg)
+	return m
+}
+
+// setFile replaces the file that is compared.
+func (m *driftMonitor) setFile(cfg *config.Config) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.path, m.file, m.revision = cfg.Path(), cfg.Document, 0
+	m.changed.Notify()
+}
+
+// compare returns a description of the file if it has unapplied edits, and the current baseline.
+func (m *driftMonitor) compare(st *fsm.State) (*nodestatus.UnappliedFile, drift.Baseline) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !st.Formed() {
+		return nil, m.baseline
+	}
+	if m.revision != st.Document.Revision {
+		edited, baseline := drift.Compare(m.file, st, m.baseline)
+		m.revision, m.baseline, m.result = st.Document.Revision, baseline, nil
+		if edited {
+			m.result = &nodestatus.UnappliedFile{Path: m.path, Hint: drift.Advice(m.path, m.file, st.Document)}
+		}
+	}
+	return m.result, m.baseline
+}
+
+// loadDriftBaseline restores the baseline of the previous run. It must be called before the first
+// comparison.
+func (n *node) loadDriftBaseline() {
+	baseline, err := drift.Load(n.Config.DataDir)
+	if err != nil {
+		n.Log.Warn("ignoring the saved configuration baseline", "error", err)
+	}
+	n.drift.baseline = baseline
+}
+
+// watchDrift logs unapplied edits and saves each new baseline, until ctx is done.
+func (n *node) watchDrift(ctx context.Context) error {
+	saved, _ := drift.Load(n.Config.DataDir) // loadDriftBaseline has logged any error
+	logged := ""
+	for ctx.Err() == nil {
+		select {
+		case <-n.drift.changed:
+			syncx.Sleep(ctx, driftSettleTime)
+		case <-ctx.Done():
+		}
+		unapplied, baseline := n.drift.compare(n.Member.Raft().State())
+		if baseline.Cluster != saved.Cluster || baseline.Revision != saved.Revision {
+			if err := baseline.Save(n.Config.DataDir); err != nil {
+				n.Log.Warn("cannot save the configuration baseline", "error", err)
+			} else {
+				saved = baseline
+			}
+		}
+		problem := diagnose.DescribeUnappliedFile(unapplied)
+		if problem != "" && problem != logged {
+			n.Log.Warn(problem)
+		}
+		logged = problem
+	}
+	return nil
+}
+
+// onDocument is called with the cluster configuration of each new state, before the agent acts on
+// that state.
+func (n *node) onDocument(doc fsm.Document) {
+	if doc.Revision != n.services.revision {
+		n.drift.changed.Notify()
+	}
+	n.services.onConfig(doc)
+}
