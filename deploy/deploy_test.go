@@ -185,7 +185,25 @@ const unitFile = "systemd/quorate.service"
 
 func readUnit(t *testing.T) map[string][]string {
 	t.Helper()
-	f := must.Get(os.Open(unitFile))(t)
+	return readUnitFile(t, unitFile)
+}
+
+// TestUnitsAllowLocking checks that the daemon and the witness may lock all their memory, and are
+// not swapped.
+func TestUnitsAllowLocking(t *testing.T) {
+	for _, file := range []string{unitFile, "systemd/quorate-witness.service"} {
+		u := readUnitFile(t, file)
+		for key, want := range map[string]string{"Service.LimitMEMLOCK": "infinity", "Service.MemorySwapMax": "0"} {
+			if got := u[key]; !slices.Equal(got, []string{want}) {
+				t.Errorf("%s: %s = %q, want %q", file, key, got, want)
+			}
+		}
+	}
+}
+
+func readUnitFile(t *testing.T, path string) map[string][]string {
+	t.Helper()
+	f := must.Get(os.Open(path))(t)
 	defer f.Close()
 	sections := must.Get(unit.DeserializeSections(f))(t)
 	opts := map[string][]string{}

@@ -1,8 +1,9 @@
-// Package memlock keeps a memory-mapped database file resident.
+// Package memlock keeps the process and its memory-mapped database files resident.
 //
-// bbolt reads its file through a mapping. If a page has been evicted and the disk hangs, the
-// goroutine waits in a page fault, which the Go runtime cannot preempt. The next garbage collection
-// then stops every goroutine, including the lease loop, which needs no disk.
+// Under memory pressure the kernel evicts pages of the executable and swaps out the heap. Reading
+// them back from a busy disk takes longer than a lease. The same applies to bbolt, which reads its
+// file through a mapping. A goroutine that waits in a page fault cannot be preempted, so the next
+// garbage collection stops every goroutine, including the lease loop, which needs no disk.
 //
 // bbolt's own Mlock option is not used: it fails the write that grows the file past RLIMIT_MEMLOCK,
 // and it locks a file of any size. A node that cannot lock its file must still vote.
@@ -14,6 +15,7 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -77,9 +79,26 @@ func (f *File) extend() error {
 		return fmt.Errorf("lock %d bytes: %w; raise the limit for locked memory (ulimit -l) or grant CAP_IPC_LOCK", f.attemptedSize, err)
 	}
 	if f.attemptedSize > MaxSize {
-		return fmt.Errorf("the file has %d bytes, and only the first %d are locked", f.attemptedSize, MaxSize)
+		err := fmt.Errorf("the file has %d bytes, and only the first %d are locked", f.attemptedSize, MaxSize)
+		return errors.Join(err, f.unlockExcess())
 	}
 	return nil
+}
+
+// unlockExcess unlocks everything beyond MaxSize in the other mappings of the file. After
+// LockProcess, the kernel would otherwise lock each page that bbolt reads. bbolt remaps the file
+// only when it grows.
+func (f *File) unlockExcess() error {
+	mappings, err := mappingsOfFileAt(uintptr(unsafe.Pointer(&f.mapping[0])))
+	for _, m := range mappings {
+		if m.offset < MaxSize {
+			m.start += uintptr(MaxSize - m.offset)
+		}
+		if m.start < m.end {
+			err = errors.Join(err, m.unlock())
+		}
+	}
+	return err
 }
 
 // Close unlocks the file.
