@@ -24,7 +24,9 @@ const diskSize = 32 << 20
 // NewDisk creates a disk and mounts it at path. The last element of path must start with the lab's
 // ID, so that [CleanUpStale] recognises it. Closing the lab unmounts the disk. The error wraps
 // [ErrNoDisks] if the machine lacks a prerequisite.
-func (l *Lab) NewDisk(path string) (*Disk, error) {
+func (l *Lab) NewDisk(path string) (*Disk, error) { return l.newDisk(path, diskSize) }
+
+func (l *Lab) newDisk(path string, size int64) (*Disk, error) {
 	if _, err := exec.LookPath("mkfs.ext4"); err != nil {
 		return nil, fmt.Errorf("%w: mkfs.ext4 is not installed (apt-get install e2fsprogs)", ErrNoDisks)
 	}
@@ -35,7 +37,7 @@ func (l *Lab) NewDisk(path string) (*Disk, error) {
 	if err := os.WriteFile(d.image, nil, 0o600); err != nil {
 		return nil, fmt.Errorf("make a disk: %w", err)
 	}
-	if err := os.Truncate(d.image, diskSize); err != nil {
+	if err := os.Truncate(d.image, size); err != nil {
 		return nil, fmt.Errorf("make a disk: %w", err)
 	}
 	if err := run("mkfs.ext4", "-q", "-m", "0", d.image); err != nil {

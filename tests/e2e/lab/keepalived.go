@@ -47,7 +47,12 @@ const LogDetail = "--log-detail"
 
 // RunKeepalived starts keepalived with the given configuration text and additional flags.
 func (h *Host) RunKeepalived(config string, flags ...string) (*Process, error) {
-	path, err := exec.LookPath("keepalived")
+	return h.RunKeepalivedFrom("keepalived", config, flags...)
+}
+
+// RunKeepalivedFrom is like [Host.RunKeepalived], with the name or path of the program.
+func (h *Host) RunKeepalivedFrom(program, config string, flags ...string) (*Process, error) {
+	path, err := exec.LookPath(program)
 	if err != nil {
 		return nil, fmt.Errorf("keepalived is not installed (apt-get install keepalived): %w", err)
 	}

@@ -15,10 +15,13 @@ import (
 // ErrNoMemoryCgroups indicates that memory cgroups cannot be created on this machine.
 var ErrNoMemoryCgroups = errors.New("no memory groups here")
 
+// A cgroup is a control group of any controller.
+type cgroup struct{ dir string }
+
 // A MemoryCgroup is a control group with a memory limit. It uses cgroup v1 or v2, whichever the
 // machine has. The kernel kills processes in the cgroup if they exceed the limit.
 type MemoryCgroup struct {
-	dir                              string
+	cgroup
 	limitFile, usageFile, eventsFile string // file names within dir
 }
 
@@ -47,7 +50,7 @@ func (l *Lab) NewMemoryCgroup(name string) (*MemoryCgroup, error) {
 
 // remove deletes the cgroup. It retries, because the kernel can take a moment to notice that the
 // last process has exited.
-func (g *MemoryCgroup) remove() error {
+func (g *cgroup) remove() error {
 	deadline := Now().Add(5 * time.Second)
 	for {
 		err := unix.Rmdir(g.dir)
@@ -55,14 +58,14 @@ func (g *MemoryCgroup) remove() error {
 			return nil
 		}
 		if Now() > deadline {
-			return fmt.Errorf("remove memory group %s: %w", g.dir, err)
+			return fmt.Errorf("remove cgroup %s: %w", g.dir, err)
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
 }
 
 // wrap returns a command line that joins the cgroup and then executes args.
-func (g *MemoryCgroup) wrap(args []string) []string {
+func (g *cgroup) wrap(args []string) []string {
 	return append([]string{"sh", "-c", `echo $$ > "$0" && exec "$@"`, filepath.Join(g.dir, "cgroup.procs")}, args...)
 }
 

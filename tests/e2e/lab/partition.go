@@ -94,3 +94,16 @@ func (l *Lab) updateBlocks(pairs [][2]string, delta int) error {
 	}
 	return nil
 }
+
+// SetLossTowards randomly drops the given percentage of the frames that the senders send to one
+// host. Frames from other hosts, such as clients, pass. Each call replaces the previous one, and a
+// percentage of 0 ends the loss.
+func (l *Lab) SetLossTowards(to *Host, senders []*Host, percent int) error {
+	script := "table bridge lossy { chain towards { type filter hook forward priority 0; }; }\nflush chain bridge lossy towards\n"
+	if percent > 0 {
+		for _, from := range senders {
+			script += fmt.Sprintf("add rule bridge lossy towards iifname %q oifname %q %s\n", from.port, to.port, dropRule(percent))
+		}
+	}
+	return l.nft(script)
+}

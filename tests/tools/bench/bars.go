@@ -99,7 +99,11 @@ func (r *report) cell(s *Series) string {
 
 // table is all of it, for a terminal.
 func (r *report) table() string {
-	return "At the default lease:\n" + r.faultTable(usual) + "\nAt a heartbeat of 50 ms:\n" + r.faultTable(quick) + "\n" + r.sizeTable() + "\n" + r.idleTable() + "\n" + r.fabricTable()
+	if len(r.Series) == 0 {
+		return r.pauseTable()
+	}
+	return "At the default lease:\n" + r.faultTable(usual) + "\nAt a heartbeat of 50 ms:\n" + r.faultTable(quick) + "\n" +
+		r.pauseTable() + "\n" + r.sizeTable() + "\n" + r.idleTable() + "\n" + r.fabricTable()
 }
 
 // sizeTable has groups of many addresses.

@@ -41,8 +41,9 @@ func main() {
 	flag.StringVar(&opt.out, "out", "out", "directory for bench.json and bench.svg")
 	flag.StringVar(&opt.page, "page", "", "write this page of the manual too, and its picture beside it")
 	flag.StringVar(&opt.from, "from", "", "measure nothing, and take the figures of this bench.json")
-	flag.StringVar(&opt.only, "only", "", "measure only the parts that have this word in their title")
-	flag.DurationVar(&opt.limit, "time", 25*time.Minute, "how long it may take; the more, the more runs of each fault")
+	flag.StringVar(&opt.only, "only", "", "measure only the parts that have this word in their title; "+
+		"with -page it must be "+pausesTitle+", and only that section is updated")
+	flag.DurationVar(&opt.limit, "time", 29*time.Minute, "how long it may take; the more, the more runs of each fault")
 	flag.IntVar(&opt.runs, "runs", 3, "runs of each fault at least, however long they take")
 	flag.Parse()
 
@@ -56,13 +57,16 @@ func main() {
 }
 
 func bench(ctx context.Context, opt options) error {
+	if opt.page != "" && opt.only != "" && opt.only != pausesTitle {
+		return fmt.Errorf("cannot update %s from only %q: measure everything, or only %s", opt.page, opt.only, pausesTitle)
+	}
 	r := &report{}
 	var failed error
 	if opt.from != "" {
 		if err := r.read(opt.from); err != nil {
 			return err
 		}
-	} else if failed = r.measure(ctx, opt); len(r.Series) == 0 {
+	} else if failed = r.measure(ctx, opt); len(r.Series) == 0 && len(r.Pauses) == 0 {
 		return failed
 	}
 	fmt.Print("\n", r.table(), "\n", r.Machine.Busy(), "\n")
@@ -146,11 +150,12 @@ type part struct {
 
 func (b *run) parts() []part {
 	return []part{
-		{"one address, at the heartbeat of the default lease", 0.33, b.faultsAt(usual)},
-		{"one address, at a heartbeat of 50 ms", 0.56, b.faultsAt(quick)},
-		{"idle", 0.74, b.idle},
-		{"many addresses", 0.86, b.takeOvers},
-		{"a routed fabric", 1, b.fabric},
+		{"one address, at the heartbeat of the default lease", 0.28, b.faultsAt(usual)},
+		{"one address, at a heartbeat of 50 ms", 0.48, b.faultsAt(quick)},
+		{"idle", 0.64, b.idle},
+		{"many addresses", 0.74, b.takeOvers},
+		{"a routed fabric", 0.86, b.fabric},
+		{pausesTitle, 1, b.pauses},
 	}
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -165,10 +166,11 @@ func (p *pair) do(fault string) (undo func() error, err error) {
 
 // A keepalived is the machine's.
 type keepalived struct {
-	host   *lab.Host
-	config []lab.KeepalivedOptions
-	track  string // path of the number that is added to its priority
-	proc   *lab.Process
+	host    *lab.Host
+	program string // path of a copy to run instead; optional
+	config  []lab.KeepalivedOptions
+	track   string // path of the number that is added to its priority
+	proc    *lab.Process
 }
 
 // startKeepalived starts a pair with these groups, each an instance of its own. The first has the
@@ -185,7 +187,7 @@ func (b *run) startKeepalived(ctx context.Context, heartbeat time.Duration, of [
 }
 
 func (k *keepalived) start() (err error) {
-	k.proc, err = k.host.RunKeepalived(lab.KeepalivedConfig(k.host.Name, k.config...))
+	k.proc, err = k.host.RunKeepalivedFrom(cmp.Or(k.program, "keepalived"), lab.KeepalivedConfig(k.host.Name, k.config...))
 	return err
 }
 

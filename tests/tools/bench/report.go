@@ -30,9 +30,10 @@ var contenders = []string{ours, theirs, tuned, frr}
 
 // A report is what bench.json has.
 type report struct {
-	Machine machine  `json:"machine"`
-	Took    string   `json:"took"`
-	Series  []Series `json:"series"`
+	Machine machine      `json:"machine"`
+	Took    string       `json:"took"`
+	Series  []Series     `json:"series"`
+	Pauses  []pauseTrial `json:"pauses,omitempty"`
 }
 
 // A Series is one thing that was measured of one contender, several times.
@@ -91,6 +92,11 @@ func (r *report) broken() error {
 	for _, s := range r.Series {
 		if two := s.twoOwners(); s.Who == ours && two > 0 {
 			errs = append(errs, fmt.Errorf("%s (%d): two hosts answered for %s", s.What, s.Size, number(two, "ms")))
+		}
+	}
+	for _, t := range r.Pauses {
+		if (t.Who == ours || t.Who == oursKeeping) && t.TwoOwnersMS > 0 {
+			errs = append(errs, fmt.Errorf("%s, %s: two hosts answered for %s", t.Who, t.What, number(t.TwoOwnersMS, "ms")))
 		}
 	}
 	return errors.Join(errs...)
