@@ -3,9 +3,10 @@
 //
 // Three machines install the package and form a cluster, and time services correct their clocks.
 // The owner is then killed, frozen, restarted, rebooted, upgraded and powered off, while an
-// external probe records which host answers. Finally the kernel-dependent tests run on the
-// machines. The exit code is 0 only if two owners were never observed, every failover succeeded and
-// all tests passed.
+// external probe records which host answers. Next the owner is paused together with its clock.
+// Finally the kernel-dependent tests run on the machines. The exit code is 0 only if two owners were
+// never observed except for one lease after such a pause, every failover succeeded and all tests
+// passed.
 //
 // It requires root and the packages listed in the Makefile. The image is built once per release;
 // see image.sh.
@@ -75,8 +76,8 @@ func run(ctx context.Context, opt options) (err error) {
 	if os.Geteuid() != 0 {
 		return errors.New("the machines are plugged into a network namespace, which needs root: run it with sudo")
 	}
-	if !slices.ContainsFunc(faults, opt.picks) {
-		return fmt.Errorf("no fault has %q in its name; tests/tools/vm/faults.go has them all", opt.fault)
+	if !slices.ContainsFunc(faults, opt.picks) && !slices.ContainsFunc(pauses, opt.picksPause) {
+		return fmt.Errorf("no fault has %q in its name; faults.go and pause.go in tests/tools/vm list them all", opt.fault)
 	}
 	for _, path := range []*string{&opt.binary, &opt.images, &opt.out} {
 		if *path, err = filepath.Abs(*path); err != nil {
@@ -107,7 +108,7 @@ func run(ctx context.Context, opt options) (err error) {
 	if err != nil {
 		return fmt.Errorf("%w\nlogs, and the machines' disks: %s", err, opt.out)
 	}
-	disks, _ := filepath.Glob(filepath.Join(opt.out, "*.qcow2")) // fails only for a wrong pattern
+	disks, _ := filepath.Glob(filepath.Join(opt.out, "*.qcow2*")) // fails only for a wrong pattern
 	for _, d := range append(disks, share) {
 		err = errors.Join(err, os.RemoveAll(d))
 	}
@@ -117,12 +118,13 @@ func run(ctx context.Context, opt options) (err error) {
 // A report is what came of it all.
 type report struct {
 	started time.Time
-	Debian  string   `json:"debian"`
-	Linux   string   `json:"linux"`
-	Fence   string   `json:"fence"` // how it is attached
-	Faults  []row    `json:"faults"`
-	Whole   verdict  `json:"whole"` // from the first answer to the end of the last fault
-	Tests   []*suite `json:"tests"`
+	Debian  string        `json:"debian"`
+	Linux   string        `json:"linux"`
+	Fence   string        `json:"fence"` // how it is attached
+	Faults  []row         `json:"faults"`
+	Whole   verdict       `json:"whole"` // from the first answer to the end of the last fault
+	Pauses  []pauseResult `json:"pauses"`
+	Tests   []*suite      `json:"tests"`
 }
 
 // image returns the folder of the release's image, which it builds when there is none that is
@@ -236,8 +238,10 @@ func (r *report) cluster(ctx context.Context, l *lab.Lab, opt options, machines 
 		r.Faults = append(r.Faults, result)
 		r.say("  %s", result.verdict)
 	}
-	r.Whole, err = p.judge(from, lab.Now())
-	return err
+	if r.Whole, err = p.judge(from, lab.Now()); err != nil {
+		return err
+	}
+	return r.runPauses(ctx, c, opt)
 }
 
 // tests runs the packages' tests, on two machines at once. The cluster is ended first: they would

@@ -19,14 +19,20 @@ const (
 	talkFor  = 20 * time.Second // after each step, longer than the unit's TimeoutStopSec
 )
 
-// moveTalking moves the group away from its owner while clients talk to a service there, and goes
-// on with then.
-func (c *cluster) moveTalking(ctx context.Context, owner *machine, then func(context.Context, *machine, *lab.TCPStreams) error) error {
+// serveEcho starts a TCP echo service on every machine.
+func (c *cluster) serveEcho(ctx context.Context) error {
 	serve := fmt.Sprintf(`
 		printf '[Socket]\nListenStream=%d\nAccept=yes\nMaxConnections=%d\n' >/run/systemd/system/echo.socket
 		printf '[Service]\nExecStart=/bin/cat\nStandardInput=socket\n' >/run/systemd/system/echo@.service
 		systemctl daemon-reload && systemctl start echo.socket`, lab.EchoPort, 2*talkers)
-	if _, err := c.everywhere(ctx, serve); err != nil {
+	_, err := c.everywhere(ctx, serve)
+	return err
+}
+
+// moveTalking moves the group away from its owner while clients talk to a service there, and goes
+// on with then.
+func (c *cluster) moveTalking(ctx context.Context, owner *machine, then func(context.Context, *machine, *lab.TCPStreams) error) error {
+	if err := c.serveEcho(ctx); err != nil {
 		return err
 	}
 	if err := c.settle(ctx); err != nil {
