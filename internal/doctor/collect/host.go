@@ -21,6 +21,7 @@ import (
 
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/util/memlock"
 	"github.com/quorate/quorate/vipctl/fence"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
@@ -50,6 +51,7 @@ func Gather(ctx context.Context, opt Options) doctor.Host {
 	}
 	h.AddressProto = kernel.MarksAddresses()
 	h.SockDestroy = sockDestroySupport()
+	h.Memory = memoryLocks()
 	h.Fence = doctor.Fence{Mode: opt.Fence}
 	var wg sync.WaitGroup
 	if opt.DataDir != "" {
@@ -60,6 +62,22 @@ func Gather(ctx context.Context, opt Options) doctor.Host {
 	}
 	wg.Wait()
 	return h
+}
+
+// memoryLocks reports what the daemon has locked in memory. It returns nil in any other process.
+func memoryLocks() *doctor.Memory {
+	result, isDaemon := memlock.ProcessResult()
+	if !isDaemon {
+		return nil
+	}
+	m := &doctor.Memory{Swap: memlock.HostHasSwap()}
+	if result.Program != nil {
+		m.ProgramProblem = result.Program.Error()
+	}
+	if result.Heap != nil {
+		m.HeapProblem = result.Heap.Error()
+	}
+	return m
 }
 
 // requiredCaps lists the capabilities that the daemon needs, with their bit numbers

@@ -71,6 +71,7 @@ func (e hostEvaluator) checkHost() {
 	e.checkKernel()
 	e.checkFence()
 	e.checkDisk()
+	e.checkMemory()
 	for _, d := range e.Interfaces {
 		e.forInterface(d.Name).checkInterface(d)
 	}
@@ -135,6 +136,22 @@ func (e hostEvaluator) checkDisk() {
 		e.addHostFinding(Note, "disk", "%s: one of %d fsync calls took %s; the median is %s", d.Path, d.Writes, humanize.FixedMillis(d.MaxMS), humanize.FixedMillis(d.MedianMS))
 	default:
 		e.addHostFinding(Healthy, "disk", "fsync takes %s (maximum %s)", humanize.FixedMillis(d.MedianMS), humanize.FixedMillis(d.MaxMS))
+	}
+}
+
+// checkMemory checks that memory pressure cannot make the daemon wait for a disk. An unlocked heap
+// matters only on a host with swap.
+func (e hostEvaluator) checkMemory() {
+	m := e.Host.Memory
+	if m == nil {
+		return
+	}
+	e.countCheck("memory-lock")
+	switch {
+	case m.ProgramProblem != "":
+		e.addHostFinding(Warning, "memory-lock", "the daemon's executable is not locked in memory: %s", m.ProgramProblem)
+	case m.HeapProblem != "" && m.Swap:
+		e.addHostFinding(Warning, "memory-lock", "the host has swap, and the daemon's heap is not locked in memory: %s", m.HeapProblem)
 	}
 }
 

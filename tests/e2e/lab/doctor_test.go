@@ -262,6 +262,9 @@ func (c *clinic) nothing(t *testing.T) {
 			t.Errorf("not looked at on %s: %s", f.Node, f.Message)
 		}
 	}
+	if !slices.ContainsFunc(r.Findings, func(f doctor.Finding) bool { return f.ID == "memory-lock" && f.Severity == doctor.OK }) {
+		t.Error("no finding says that the daemons are locked in memory")
+	}
 	for _, n := range r.Nodes {
 		if !n.Replied {
 			t.Errorf("%s did not answer: %s", n.Name, n.Problem)
