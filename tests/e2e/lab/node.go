@@ -181,7 +181,10 @@ type StatusVIP struct {
 	LeaseRemainingMS float64       `json:"lease_remaining_ms"`
 	Problem          string        `json:"problem"`
 	Claims           []StatusClaim `json:"claims"`
-	VRRP             struct {
+	OldConnections   *struct {
+		Count int `json:"count"`
+	} `json:"old_connections"`
+	VRRP struct {
 		ID       int    `json:"id"`
 		State    string `json:"state"`
 		Priority int    `json:"priority"`

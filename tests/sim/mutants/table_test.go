@@ -155,6 +155,7 @@ var mutants = []mutant{
 	{rule: "kept-gone-first", body: `return s.phase != idle`, test: "./tests/sim TestStories/connections-stay"},
 	{rule: "kept-aliased", body: `return vip`, test: "./vipctl/fence TestAlias"},
 	{rule: "kept-silent", body: `return false`, test: "./internal/agent/core/groups TestConnectionsAreResetWithoutRelay"},
+	{rule: "resume-behind-fence", body: `return true`, test: "./internal/agent/core/groups TestLostOwnerResetsConnections"},
 	{rule: "last-word-first", body: `a.Post(ev)`},
 	{rule: "nothing-late", body: `return false`},
 	{rule: "announce-guard", body: `return deadline`},

@@ -24,6 +24,9 @@ type relayState struct {
 	// Number that matches the pending core.StopRelay request to its result; zero if none is
 	// pending.
 	stopGen uint64
+	// The connections were resumed after a failover, instead of being kept in a planned move.
+	afterFailover bool
+	starting      bool // the removal that keeps the connections has not begun yet
 }
 
 const (
@@ -38,7 +41,7 @@ const (
 )
 
 // A previousOwner records which node owned the group before the current owner, and when this
-// process learned that. See fsm.State.Former.
+// process learned that. See fsm.State.PreviousOwners.
 type previousOwner struct {
 	id    fsm.InstanceID
 	epoch uint64
@@ -87,7 +90,7 @@ func (g *group) canKeepConnections() bool {
 
 // startRelay makes the closeGroup that follows keep the group's connections on this host.
 func (g *group) startRelay() {
-	g.lifecycle.relay = relayState{addrs: g.installed.bound, until: g.shared.Now.Add(g.def.KeepFor), nextPollAt: g.shared.Now.Add(firstRelayPollDelay), connCount: 1}
+	g.lifecycle.relay = relayState{addrs: g.installed.bound, until: g.shared.Now.Add(g.def.KeepFor), nextPollAt: g.shared.Now.Add(firstRelayPollDelay), connCount: 1, starting: true}
 	g.LogForGroup(core.Info, "keeping open connections on this host; the next owner relays them", "for", g.def.KeepFor)
 }
 
@@ -149,7 +152,10 @@ func (g *group) shouldContinueRelay() bool {
 	if g.def.KeepFor <= 0 || g.lifecycle.deleted {
 		return false
 	}
-	if g.prevOwner.id != g.shared.Self.ID && !g.isOwner() {
+	if relay.afterFailover && len(g.healthStatus().failing) > 0 {
+		return false
+	}
+	if g.prevOwner.id != g.shared.Self.ID && !g.wasLostHere() && !g.isOwner() {
 		// The group has moved on again, and its owner relays packets only to the previous owner.
 		return false
 	}

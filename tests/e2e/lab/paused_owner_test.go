@@ -1,0 +1,62 @@
+package lab
+
+import (
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
+
+// TestPausedOwnerKeepsConnections pauses the owner of a group with keep_connections_on_failover
+// until it has been replaced. Its IPv4 and IPv6 connections must continue when it returns, and
+// there must never be two owners.
+func TestPausedOwnerKeepsConnections(t *testing.T) {
+	t.Parallel()
+	c := formedCluster(t, ClusterOptions{IPv6: true, ExtraGroupKeys: "keep_connections_on_failover: 1m"})
+	for _, tt := range []struct {
+		name       string
+		movedFirst bool // the owner got the group in a planned move just before
+		cutOff     bool // the whole host is paused, and not only its daemon
+	}{
+		{name: "the host is paused", cutOff: true},
+		{name: "the daemon stalls after a planned move", movedFirst: true},
+	} {
+		attempt := func(t *testing.T, retry eventually.RetryFunc) {
+			healthy(t, c)
+			if old := ownerOf(t, c); tt.movedFirst {
+				must(t, old.Move(t.Context(), c.OtherNode(old)))
+				healthy(t, c)
+			}
+			until(t, "no earlier owner has connections", 5*time.Second, func() bool { return !anyKeepsConnections(t, c) })
+			paused := ownerOf(t, c)
+			streams := need(c.StartStreams(10, 100, 100*time.Millisecond))(t)
+			defer func() { _ = streams.Close() }()
+			if tt.cutOff {
+				must(t, paused.Host.Isolate())
+			}
+			must(t, paused.proc.Freeze())
+			healthy(t, c.without(paused))
+			must(t, paused.Host.ClearLoss())
+			must(t, paused.proc.Thaw())
+			echoed := streams.BytesEchoed.Load()
+			until(t, "the connections continue", 20*time.Second, func() bool {
+				return streams.BytesEchoed.Load() > echoed+20*10*100 || streams.NumFailed() > 0
+			})
+			if err := streams.Close(); err != nil {
+				retry("%d of 20 connections broke: %.300v", len(streams.Errors), err)
+			}
+		}
+		t.Run(tt.name, func(t *testing.T) { eventually.Passes(t, attempt) })
+	}
+}
+
+// anyKeepsConnections reports whether a previous owner of the group still has connections.
+func anyKeepsConnections(t *testing.T, c *Cluster) bool {
+	t.Helper()
+	for _, n := range c.Nodes {
+		if groupOf(t, n).OldConnections != nil {
+			return true
+		}
+	}
+	return false
+}
