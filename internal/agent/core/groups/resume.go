@@ -122,8 +122,13 @@ func (g *group) isHiddenByFence() bool {
 	return g.shared.IsFenced() && !g.groups.isFenceMissing() && !g.canSendWithoutLease()
 }
 
-// usesRelay reports whether another previous owner last reported that it keeps connections.
+// usesRelay reports whether another previous owner might still have connections of the group. A
+// node reports only whether it keeps connections of any group. Its last report can be as old as
+// this node's pause.
 func (g *group) usesRelay(o previousOwner) bool {
-	return o.id != g.shared.Self.ID && g.shared.Peer(o.id).Health.KeepsConnections &&
-		g.shared.Since(o.since) < g.def.KeepFor
+	if o.id == g.shared.Self.ID || g.shared.Since(o.since) >= g.def.KeepFor {
+		return false
+	}
+	alive := g.shared.Detector.HeardWithin(g.shared.Now, o.id, 2*g.def.KeepOnFailover)
+	return alive && g.shared.Peer(o.id).Health.KeepsConnections
 }

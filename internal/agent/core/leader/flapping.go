@@ -31,7 +31,8 @@ const (
 	// maxFlapDoublings times.
 	flapDelay        = 4 * time.Second
 	maxFlapDoublings = 3
-	// deadAfter is the silence after which an owner with a lossy link is replaced in any case.
+	// deadAfter is the silence after which an owner may really have failed. It is then replaced
+	// after flapDelay at the latest.
 	deadAfter = 3 * time.Second
 )
 
@@ -98,11 +99,14 @@ func (lc *Controller) delaysFailover(a fsm.Assign) bool {
 		return false
 	}
 	f := &o.flaps
-	delay := flapDelay << min(f.delays, maxFlapDoublings)
+	delay, alive := flapDelay, lc.shared.Detector.HeardWithin(lc.shared.Now, owner, deadAfter)
+	if alive {
+		delay <<= min(f.delays, maxFlapDoublings)
+	}
 	if lc.shared.Since(o.since) >= delay {
 		return false
 	}
-	lossy := f.lossFollowed && lc.hasHeavyLoss(owner) && lc.shared.Detector.HeardWithin(lc.shared.Now, owner, deadAfter)
+	lossy := f.lossFollowed && lc.hasHeavyLoss(owner) && alive
 	circling := f.briefTenures >= maxBriefTenures && !f.steady
 	if !lossy && !circling {
 		return false

@@ -76,7 +76,7 @@ func (m *Manager) observeInterruptions(due election.Instant) {
 	}
 	contact := m.majorityTime(func(p *peerPath) election.Instant { return p.lastDelivered })
 	if gap := contact.Sub(log.lastContact); log.lastContact != 0 && gap > threshold+m.shared.RenewInterval {
-		log.add(log.lastContact, contact, m.networkCause(gap-m.shared.RenewInterval))
+		log.add(log.lastContact, contact, m.networkCause(log.lastContact, gap-m.shared.RenewInterval))
 	}
 	log.lastContact = max(log.lastContact, contact)
 }
@@ -113,50 +113,61 @@ func (l *interruptionLog) addPause(p pause) {
 }
 
 // networkCause classifies a period without contact in which this node was running.
-func (m *Manager) networkCause(length time.Duration) fsm.Cause {
-	var loss float64
-	for _, id := range m.shared.VoterLog.Last.Voters {
-		if q, ok := m.LinkQuality(id); ok {
-			loss = max(loss, q.Loss())
-		}
-	}
-	if loss >= lossCauseThreshold {
+func (m *Manager) networkCause(start election.Instant, length time.Duration) fsm.Cause {
+	if loss := m.majorityLoss(start); loss >= lossCauseThreshold {
 		return fsm.Cause{Kind: fsm.CausePacketLoss, LossPercent: uint8(math.Round(100 * loss))}
 	}
 	return fsm.Cause{Kind: fsm.CauseUnreachable, For: length}
 }
 
-// CauseOfExpiry returns why this node did not renew a lease with the given deadline, or the zero
-// Cause if it has observed nothing that explains it. A pause takes precedence, because it also
-// interrupts the contact with the voters.
-func (m *Manager) CauseOfExpiry(deadline election.Instant) fsm.Cause {
-	from, to := deadline.Add(-m.shared.Lease), deadline.Add(m.shared.Lease)
-	var best fsm.Cause
-	for _, in := range m.interruptions.recent {
-		if in.end < from || in.start > to {
-			continue
+// majorityLoss returns the packet loss to the best majority of the voters. It ignores voters that
+// had already fallen silent before the given time, because their measurements are out of date.
+func (m *Manager) majorityLoss(at election.Instant) float64 {
+	voters := m.shared.VoterLog.Last
+	var losses []float64
+	for _, id := range voters.Voters {
+		if id == m.shared.Self.ID {
+			losses = append(losses, 0)
+		} else if p := m.retransmit.paths[id]; p != nil && at.Sub(p.lastReceived) < 2*m.shared.Detector.LeaseOf(id) {
+			q, _ := p.meter.Quality()
+			losses = append(losses, q.Loss())
 		}
-		if best.Kind == 0 || causeRank(in.cause) > causeRank(best) {
-			best = in.cause
-		}
 	}
-	if best.Kind != 0 {
-		return best
+	if len(losses) < voters.Majority() {
+		return 0
 	}
-	if c := m.networkCause(0); c.Kind == fsm.CausePacketLoss {
-		return c
-	}
-	return fsm.Cause{}
+	slices.Sort(losses)
+	return losses[voters.Majority()-1]
 }
 
-// causeRank orders overlapping interruptions by how well they explain an expired lease. The longest
+// CauseOfExpiry returns why this node did not renew a lease with the given deadline, or the zero
+// Cause if it has observed nothing that explains it.
+func (m *Manager) CauseOfExpiry(deadline election.Instant) fsm.Cause {
+	from, to := deadline.Add(-m.shared.Lease), deadline.Add(m.shared.Lease)
+	var best interruption
+	for _, in := range m.interruptions.recent {
+		if in.end >= from && in.start <= to && in.weight() > best.weight() {
+			best = in
+		}
+	}
+	// Packet loss can cost a lease without a long silence, and makes a short stall matter.
+	if best.cause.For < m.shared.Lease-m.shared.RenewInterval {
+		if c := m.networkCause(from, 0); c.Kind == fsm.CausePacketLoss {
+			return c
+		}
+	}
+	return best.cause
+}
+
+// weight orders overlapping interruptions by how well they explain an expired lease: the longest
 // wins. A pause counts double, because it causes a slightly longer loss of contact, and also makes
 // the peers' clocks appear to jump when their queued datagrams are read.
-func causeRank(c fsm.Cause) time.Duration {
-	if c.Kind == fsm.CausePaused {
-		return 2 * c.For
+func (in interruption) weight() time.Duration {
+	length := max(in.cause.For, in.end.Sub(in.start))
+	if in.cause.Kind == fsm.CausePaused {
+		return 2 * length
 	}
-	return c.For
+	return length
 }
 
 // LongestPause returns the longest time for which this node did not run in the last ten minutes.
