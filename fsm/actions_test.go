@@ -19,7 +19,7 @@ func TestActionsCoverEveryField(t *testing.T) {
 		{Document{}, "Part Revision MaxHold", func(v any) Document { return v.(Document) }},
 		{Group{}, "Name Part Addresses Interface Placement Announce VRRP VMAC Priority Preempt Weight Apart Together Specs " +
 			"KeepConnections KeepFor KeepOnFailover Checks TrackInterfaces WhenAllFail OnQuorumLoss", func(v any) Document { return Document{Groups: []Group{v.(Group)}} }},
-		{Check{}, "Name Part Interval Timeout Rise Fall Weight", func(v any) Document { return Document{Checks: []Check{v.(Check)}} }},
+		{Check{}, "Name Part Interval Timeout Rise Fall Weight SelectsRole OwnerOnly StartPeriod", func(v any) Document { return Document{Checks: []Check{v.(Check)}} }},
 		{Hooks{}, "Timeout Retries", func(v any) Document { return Document{Hooks: v.(Hooks)} }},
 	} {
 		for i := range reflect.TypeOf(tt.of).NumField() {

@@ -73,6 +73,7 @@ func (d Document) CodedProblems() []CodedProblem {
 		s.checkRefs("checks", g.Checks, checks, "health check")
 	}
 	d.validateAffinity(root, groups)
+	d.validateOwnerOnlyUse(root)
 	return problems
 }
 

@@ -128,6 +128,7 @@ func (p *plan) describeNode(u *unit, g *Group, c nodeRank) []string {
 		addIf(nodeView.Failing[name] && !nodeView.NoAdverts[name], "fails a health check for %s%s", subject, cause)
 		addIf(nodeView.NoAdverts[name], "cannot advertise %s%s", subject, cause)
 		addIf(nodeView.NoLAN[name], "cannot reach the LAN of %s, although other nodes can", subject)
+		addIf(nodeView.Unproven[name], "failed an owner-only health check when it last held %s, so it does not preempt", subject)
 		addIf(nodeView.Overdue[name], "did not bring up %s in time", subject)
 	}
 	addIf(c.failedOpens > 0, "failed to bring up the group %d×", c.failedOpens)

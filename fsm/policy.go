@@ -87,8 +87,8 @@ func (h Hooks) forEach(fn func(key string, argv []string)) {
 	}
 }
 
-// A Check is a health check that every member runs locally. Exactly one of the fields from HTTP to
-// Systemd is set.
+// A Check is a health check that members run locally. Exactly one of the fields from HTTP to Systemd
+// is set.
 type Check struct {
 	Name    string
 	Part    string        `json:",omitempty"` // see Group.Part
@@ -107,6 +107,17 @@ type Check struct {
 	// Weight works like Track.Weight. With zero, a node that fails the check is ineligible for the
 	// group.
 	Weight int
+
+	// SelectsRole marks a health check that is expected to fail on standby nodes, such as a test
+	// for the primary of a database. It changes what is reported, not where the group is placed. It
+	// requires cluster format version 7 (see Level).
+	SelectsRole bool `json:",omitempty"`
+	// OwnerOnly makes the health check run only on the node that holds the group, for a service
+	// that the active hook starts. It requires cluster format version 7.
+	OwnerOnly bool `json:",omitempty"`
+	// StartPeriod is how long an OwnerOnly health check may fail after a takeover, until it first
+	// passes. It ranges from 1 s to 1 h, and is zero for any other health check.
+	StartPeriod time.Duration `json:",omitempty"`
 }
 
 // An HTTPCheck passes if the response status is in range and, when Match is set, the body matches.

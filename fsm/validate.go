@@ -13,6 +13,7 @@ func (c Check) validate(s section) {
 	checkRange(s, "rise", c.Rise, 1, maxRiseFall)
 	checkRange(s, "fall", c.Fall, 1, maxRiseFall)
 	checkRange(s, "weight", c.Weight, -maxScore, maxScore)
+	c.validateMode(s)
 	kinds := c.kinds()
 	for i, k := range kinds {
 		k.validate(s.child(k.key))

@@ -326,6 +326,16 @@ checks:
     # takes over. Any other weight is added to the node's priority: a positive one while the check
     # passes, a negative one while it fails. (-254 to 254; default: 0)
     weight: 0
+    # The health check selects a role, such as the primary of a database, so a failure on a standby
+    # node is normal and causes no warning. (not with weight or owner_only; default: false)
+    # selects_role: true
+    # Run the health check only on the node that holds the group, for a service that the active hook
+    # starts. After a failure the group moves, and the node backs off. (used by one group; not with
+    # weight or selects_role; default: false)
+    # owner_only: true
+    # How long the service may take to pass the health check for the first time after a takeover.
+    # (1s to 1h; only with owner_only; longer than interval; default: 30s with owner_only)
+    # start_period: 30s
 
 # Hooks that run for every group, after the group's own hooks.
 # hooks:

@@ -164,6 +164,13 @@ func defaultCheckTimeout(section any, _ Election) any {
 	return min(500*time.Millisecond, section.(fsm.Check).Interval)
 }
 
+func defaultStartPeriod(section any, _ Election) any {
+	if section.(fsm.Check).OwnerOnly {
+		return 30 * time.Second
+	}
+	return time.Duration(0)
+}
+
 // FormatDuration formats d without trailing zero units, for example as 2m instead of 2m0s.
 func FormatDuration(d time.Duration) string {
 	s := d.String()

@@ -165,7 +165,9 @@ func Warnings(doc fsm.Document) []Problem {
 	}
 	out, targets := pasteWarnings(Config{Document: doc}), map[string]netip.Addr{}
 	for _, k := range doc.Checks {
-		targets[k.Name] = healthCheckTarget(k)
+		if !k.OwnerOnly { // the owner may probe its own VIP
+			targets[k.Name] = healthCheckTarget(k)
+		}
 		path := "checks." + k.Name
 		if !used[k.Name] {
 			out = append(out, Problem{Path: path, Text: "no group uses this health check, so it has no effect",

@@ -167,7 +167,7 @@ var ruled = []string{
 	"addresses", "address", "interface", "scope", "label", "advertise", "placement", "preempt", "vmac", "apart", "together", "checks", "name",
 	"to", "via", "source", "onlink", "from", "mark", "table", "metric", "id", "version", "checksum", "password", "min_ttl", "max_ttl",
 	"http", "tcp", "icmp", "command", "process", "file", "systemd", "url", "host", "match", "ca", "insecure", "argv", "user", "path", "active", "backup", "fault",
-	"priority", "status",
+	"priority", "status", "selects_role", "owner_only", "start_period",
 }
 
 // sprinkle gives each other key a value that the table allows. So a new key is tested without a

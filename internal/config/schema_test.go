@@ -59,6 +59,7 @@ func TestExample(t *testing.T) {
 		}
 	}
 	instead := []string{"password", "tcp", "icmp", "command", "process", "file", "systemd"} // of the checks: one kind each
+	instead = append(instead, "start_period")                                               // requires owner_only
 	lines := strings.Split(text, "\n")
 	tried := 0
 	for i, l := range lines {

@@ -124,10 +124,11 @@ func (n *node) metricsSource() metrics.Source {
 // operator's hooks.
 type transitionListeners struct{ n *node }
 
-// Transition delivers one state change to the metrics and the hooks.
+// Transition delivers one state change to the metrics, the hooks and the health checks.
 func (l transitionListeners) Transition(t core.Transition) {
 	if l.n.metrics != nil {
 		l.n.metrics.Transition(t)
 	}
 	l.n.services.hooks.Transition(t)
+	l.n.services.checks.SetActive(t.Group, t.To == nodestatus.GroupActive)
 }

@@ -136,6 +136,10 @@ func (m *monitor) recordResult(err error) {
 		// The check was reconfigured, but its result is the same.
 	case after.pass:
 		m.c.opt.Log.Info("health check passed", "check", name)
+	case m.spec.check.SelectsRole:
+		m.c.opt.Log.Info("role check fails; this node is in another role", "check", name, "error", m.state.lastFailure)
+	case after.starting:
+		m.c.opt.Log.Info("owner-only health check has not passed yet", "check", name, "error", m.state.lastFailure)
 	default:
 		m.c.opt.Log.Warn("health check failed", "check", name, "error", m.state.lastFailure)
 	}
@@ -143,7 +147,7 @@ func (m *monitor) recordResult(err error) {
 	if m.state.pass {
 		reason = ""
 	}
-	m.c.opt.Report(name, m.state.pass, reason)
+	m.c.report(m.spec, m.state.pass, reason)
 }
 
 // A probe performs one run of a check. It returns nil if the check passes, and otherwise an error

@@ -13,6 +13,7 @@ type checkState struct {
 	known       bool
 	pass        bool
 	reported    bool   // if false, the next result is reported even if the state is unchanged
+	starting    bool   // an owner-only check has not passed yet, so its first success counts at once
 	streak      int    // number of consecutive results that differ from pass
 	lastFailure string // error text of the most recent failure
 }
@@ -21,8 +22,8 @@ type checkState struct {
 // Options.Report.
 func (v *checkState) observe(ok bool) (report bool) {
 	switch {
-	case !v.known:
-		v.known, v.pass = true, ok
+	case !v.known, v.starting && ok:
+		v.known, v.pass, v.starting = true, ok, v.starting && !ok
 		report = true
 	case ok == v.pass:
 		v.streak = 0

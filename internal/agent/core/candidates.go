@@ -1,6 +1,9 @@
 package core
 
-import "github.com/quorate/quorate/fsm"
+import (
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+)
 
 // HasNoOtherCandidate reports whether every other node has declared that it cannot hold the group,
 // because it is stopping or has recently reported itself ineligible. A node that is merely
@@ -25,5 +28,6 @@ func (s *NodeState) CanTakeOver(g fsm.Group, n fsm.Node) bool {
 	if !allowed || p.Applied < s.State.Assignments[g.Name].Epoch {
 		return false
 	}
-	return !p.Health.Stopping && s.ReceivesFrom(n.ID) && p.Groups[g.Name].Unfit == 0
+	u := p.Groups[g.Name].Unfit
+	return !p.Health.Stopping && s.ReceivesFrom(n.ID) && (u == 0 || u == election.UnfitUnproven)
 }

@@ -28,10 +28,17 @@ type healthCheckPlan struct {
 	// The adjustment to the node's priority; absent if a failure makes the node ineligible for the
 	// group.
 	Weight int `json:"weight,omitempty"`
+	// The health check selects a role, so a failure on a standby node is normal.
+	SelectsRole bool `json:"selects_role,omitempty"`
+	// The health check runs only on the node that holds the group.
+	OwnerOnly bool `json:"owner_only,omitempty"`
+	// How long an owner-only health check may take to pass after a takeover.
+	StartPeriodMS float64 `json:"start_period_ms,omitempty"`
 }
 
 func newHealthCheckPlan(c fsm.Check) healthCheckPlan {
 	out := healthCheckPlan{Name: c.Name, IntervalMS: election.Millis(c.Interval), TimeoutMS: election.Millis(c.Timeout), Rise: c.Rise, Fall: c.Fall, Weight: c.Weight}
+	out.SelectsRole, out.OwnerOnly, out.StartPeriodMS = c.SelectsRole, c.OwnerOnly, election.Millis(c.StartPeriod)
 	// A valid health check has exactly one action.
 	for _, a := range (fsm.Document{Checks: []fsm.Check{c}}).Actions() {
 		out.Kind = a.Path[strings.LastIndexByte(a.Path, '.')+1:]
@@ -58,6 +65,12 @@ func newHealthCheckPlan(c fsm.Check) healthCheckPlan {
 func (c healthCheckPlan) text() string {
 	s := fmt.Sprintf("health check %s: %s %s, every %s; fails after %s in a row, passes after %d", c.Name, c.Kind, c.Target, humanize.PreciseDuration(c.IntervalMS),
 		humanize.Count(c.Fall, "failure"), c.Rise)
+	if c.SelectsRole {
+		s += "; selects a role, so it may fail on standby nodes"
+	}
+	if c.OwnerOnly {
+		s += "; runs only on the owner, with a start period of " + humanize.PreciseDuration(c.StartPeriodMS)
+	}
 	return s + humanize.Prefixed("; changes the node's priority by ", c.Weight)
 }
 

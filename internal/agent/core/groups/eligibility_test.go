@@ -94,3 +94,24 @@ func TestUninstallableGroup(t *testing.T) {
 		t.Fatalf("the standby still reports %q after the host was fixed", got)
 	}
 }
+
+// A node that can never hold a group does not need the group's interface.
+func TestUnneededInterfaceIsNoProblem(t *testing.T) {
+	for _, tt := range []struct {
+		role        fsm.Role
+		priority    uint8
+		wantProblem bool
+	}{{fsm.Member, 100, true}, {fsm.Member, 0, false}, {fsm.Witness, 100, false}} {
+		s := coretest.NewSingleNode(t, time.Hour)
+		s.Core.Shared.Self.Role = tt.role
+		doc := coretest.Document()
+		doc.Groups[0].Priority = map[string]uint8{s.Self.Name: tt.priority}
+		s.Form(doc)
+		s.FinishCleanup()
+		s.Advance(time.Second)
+		s.Step(LinkChanged{Name: "eth0"})
+		if got := s.VIP().Problem; (got != "") != tt.wantProblem {
+			t.Errorf("%s with priority %d: problem %q, want one: %v", tt.role, tt.priority, got, tt.wantProblem)
+		}
+	}
+}

@@ -1,30 +1,30 @@
 package groups
 
 import (
+	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// A healthCheckSet holds the weights of the configured health checks and their latest results on
-// this node.
+// A healthCheckSet holds the configured health checks and their latest results on this node.
 type healthCheckSet struct {
-	weights map[string]int
+	defs    map[string]*fsm.Check
 	results map[string]core.CheckResult // no entry until the check has produced a result
 }
 
 // setDefinitions replaces the health checks with those of a new cluster configuration. It discards
 // the results of removed checks, because a later check with the same name may test something else.
 func (c *healthCheckSet) setDefinitions(defs []fsm.Check) {
-	weights := map[string]int{}
-	for _, check := range defs {
-		weights[check.Name] = check.Weight
+	byName := map[string]*fsm.Check{}
+	for i := range defs {
+		byName[defs[i].Name] = &defs[i]
 	}
-	for name := range c.weights {
-		if _, exists := weights[name]; !exists {
+	for name := range c.defs {
+		if byName[name] == nil {
 			delete(c.results, name)
 		}
 	}
-	c.weights = weights
+	c.defs = byName
 }
 
 // maxPriorityAdjustment bounds the sum of the weights in both directions. Priorities range from 1
@@ -37,6 +37,14 @@ type healthSummary struct {
 	// failing describes the failing health checks and tracked interfaces of weight zero. An owner
 	// with such a failure keeps serving until the leader assigns the group to another node.
 	failing []string
+	// otherRole names the health checks in failing that select a role, and otherRoleReasons has
+	// their entries of failing.
+	otherRole, otherRoleReasons []string
+	// backingOff is true if failing has an entry for the backoff after an owner-only health check
+	// failed.
+	backingOff bool
+	// starting describes the owner-only health checks that are in their start period.
+	starting []string
 	// pending describes the health checks of weight zero that have no result yet. They do not make
 	// a node lose a group that it already serves.
 	pending []string
@@ -54,7 +62,17 @@ func (g *group) healthStatus() (out healthSummary) {
 	}
 	for _, name := range g.def.Checks {
 		r, known := g.groups.healthChecks.results[name]
-		switch w := g.groups.healthChecks.weights[name]; {
+		def := g.groups.healthChecks.defs[name]
+		if def == nil {
+			continue // the group was deleted together with its health checks
+		}
+		switch w := def.Weight; {
+		case def.OwnerOnly:
+			g.addOwnerCheckStatus(&out, def)
+		case known && !r.Pass && def.SelectsRole:
+			out.add(0, false, "check "+name, r.Reason)
+			out.otherRole = append(out.otherRole, name)
+			out.otherRoleReasons = append(out.otherRoleReasons, out.failing[len(out.failing)-1])
 		case known:
 			out.add(w, r.Pass, "check "+name, r.Reason)
 		case w == 0:
@@ -65,6 +83,7 @@ func (g *group) healthStatus() (out healthSummary) {
 			out.add(w, g.lifecycle.isOpen() || g.mayInherit(), "check "+name, "")
 		}
 	}
+	g.addBackoffStatus(&out)
 	for _, t := range g.def.TrackInterfaces {
 		down, known := g.groups.ports.IsDown(t.Interface)
 		up := !down
@@ -75,6 +94,29 @@ func (g *group) healthStatus() (out healthSummary) {
 	}
 	out.priorityAdjustment = min(max(out.priorityAdjustment, -maxPriorityAdjustment), maxPriorityAdjustment)
 	return out
+}
+
+// ineligibleReason classifies the entries of failing. It returns zero if there are none.
+func (s *healthSummary) ineligibleReason() election.Unfit {
+	faults := len(s.failing) - len(s.otherRole)
+	if s.backingOff {
+		faults--
+	}
+	switch {
+	case faults > 0:
+		return election.UnfitCheck
+	case len(s.otherRole) > 0:
+		return election.UnfitRole
+	case s.backingOff:
+		return election.UnfitBackoff
+	}
+	return 0
+}
+
+// isOtherRoleExpected reports whether it is normal for a health check that selects a role to fail
+// on this node. It is not normal on the owner, or while no node has the role.
+func (g *group) isOtherRoleExpected() bool {
+	return g.shared.Unfenced || !g.assignment().Owner.IsZero() && !g.isOwner()
 }
 
 func (s *healthSummary) add(weight int, pass bool, subject, reason string) {

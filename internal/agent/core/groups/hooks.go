@@ -31,6 +31,7 @@ func (h *Groups) EmitTransitions() {
 		epoch := g.assignment().Epoch
 		h.shared.Emit(core.Transition{Group: g.name, To: to, From: g.notified.state, Epoch: epoch, Reason: reason, Addresses: g.def.Addresses})
 		g.notified.state, g.notified.rerun = to, false
+		g.setOwnerChecksRunning(to == nodestatus.GroupActive)
 	})
 }
 
@@ -53,7 +54,7 @@ func (g *group) hookState() (state nodestatus.GroupState, reason string) {
 		return nodestatus.GroupFault, u.String()
 	case g.vrrp.Err != "":
 		return nodestatus.GroupFault, nodestatus.ReasonNoRouter
-	case len(health.failing) > 0:
+	case len(health.failing) > len(health.otherRole): // a node in another role is an ordinary backup
 		return nodestatus.GroupFault, election.UnfitCheck.String()
 	case g.notified.closeReason != "":
 		return nodestatus.GroupBackup, g.notified.closeReason

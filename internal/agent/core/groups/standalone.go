@@ -58,7 +58,8 @@ func (g *group) adjustStandaloneStatus(v *nodestatus.VIPStatus) {
 	if g.vrrp.Cause != 0 {
 		v.Reason = g.vrrp.Cause.String()
 	}
-	if v.State == nodestatus.GroupWaiting && g.vrrpBlockReason() == strings.ToLower(vrrpcompat.Backup.String()) {
+	isBackup := g.vrrpBlockReason() == strings.ToLower(vrrpcompat.Backup.String()) || len(v.OtherRole) > 0 && !v.Failing
+	if v.State == nodestatus.GroupWaiting && isBackup {
 		v.State = nodestatus.GroupBackup
 	}
 }

@@ -85,9 +85,9 @@ func (lc *Controller) nodeView(id fsm.InstanceID) fsm.NodeView {
 		p := lc.shared.Peer(id)
 		n.Stopping = p.Health.Stopping
 		for name, g := range p.Groups {
-			if a := lc.shared.State.Assignments[name]; g.Unfit == election.UnfitNoLAN && a.Owner == id && p.Applied < a.Epoch {
-				// Ignore a "LAN unreachable" report from before the node became the group's owner:
-				// an operator might have moved the group there despite the report.
+			if a := lc.shared.State.Assignments[name]; isOverridable(g.Unfit) && a.Owner == id && p.Applied < a.Epoch {
+				// Ignore such a report from before the node became the group's owner: an operator
+				// might have moved the group there despite the report.
 				g.Unfit = 0
 			}
 			addGroupReport(&n, g.GroupState)
@@ -97,12 +97,19 @@ func (lc *Controller) nodeView(id fsm.InstanceID) fsm.NodeView {
 	return n
 }
 
+// isOverridable reports whether an operator may move a group to a node that reports the reason u.
+func isOverridable(u election.Unfit) bool {
+	return u == election.UnfitNoLAN || u == election.UnfitBackoff
+}
+
 // addGroupReport adds a node's report about one group to the node's view.
 func addGroupReport(n *fsm.NodeView, s election.GroupState) {
 	switch s.Unfit {
 	case 0:
-	case election.UnfitCheck, election.UnfitNoSource:
+	case election.UnfitCheck, election.UnfitNoSource, election.UnfitRole, election.UnfitBackoff:
 		setLazy(&n.Failing, s.Group, true)
+	case election.UnfitUnproven:
+		setLazy(&n.Unproven, s.Group, true)
 	case election.UnfitNoLAN:
 		setLazy(&n.NoLAN, s.Group, true)
 	default:
