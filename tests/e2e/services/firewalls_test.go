@@ -174,6 +174,7 @@ func TestFirewalls(t *testing.T) {
 	stopped := g.fail(t, "quorate is stopped", func() { g.owner.signal(t, "quorate", "TERM") })
 	stopped.startQuorate(t)
 	g.whole(t)
+	g.wantHealthy(t)
 	cut := g.fail(t, "the firewall is cut off", func() { must.Do(t, g.owner.Isolate()) })
 	must.Do(t, cut.ClearLoss())
 	cable := "-n " + g.wan.Namespace() + " link set "

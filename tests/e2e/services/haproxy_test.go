@@ -104,6 +104,7 @@ func TestHAProxy(t *testing.T) {
 	c.movesFrom(t, s, "quorate is dead", fourth, func() { fourth.signal(t, "quorate", "KILL") })
 	fourth.startQuorate(t)
 	s.whole(t)
+	s.wantHealthy(t)
 	s.listenAtAddress(t, c)
 
 	from := lab.Now()
@@ -117,6 +118,7 @@ func TestHAProxy(t *testing.T) {
 			return strings.Contains(out, `"failing": true`)
 		})
 	}
+	s.wantAlert(t, "QuorateProblem")
 	last := s.answers(t)
 	time.Sleep(time.Second)
 	if now := s.answers(t); now != last {

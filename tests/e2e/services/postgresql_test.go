@@ -139,6 +139,7 @@ func TestPostgreSQL(t *testing.T) {
 	})
 
 	d.paired(t)
+	d.wantHealthy(t)
 	d.writes.step(t, "PostgreSQL is dead", func() {
 		d.answers(t).run(t, "kill -9 $(head -n 1 /var/lib/postgresql/patroni/postmaster.pid)")
 		time.Sleep(time.Second)

@@ -74,6 +74,7 @@ func TestResolver(t *testing.T) {
 	second.signal(t, "unbound", "CONT")
 	last := c.movesFrom(t, s, "the host is cut off", third, func() { must.Do(t, third.Isolate()) })
 	must.Do(t, third.ClearLoss())
+	s.wantHealthy(t)
 
 	// What the comment in the file warns of.
 	for _, h := range s.hosts {

@@ -47,6 +47,12 @@ type host struct{ *lab.System }
 // However the test ends, nobody may have seen two owners of the address.
 func newSite(t *testing.T, config string, programs ...string) *site {
 	t.Helper()
+	return newSiteOf(t, threeHosts, config, programs...)
+}
+
+// newSiteOf is like newSite, for the hosts with the given numbers.
+func newSiteOf(t *testing.T, hosts []int, config string, programs ...string) *site {
+	t.Helper()
 	l := lab.NewForTest(t)
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
@@ -57,8 +63,8 @@ func newSite(t *testing.T, config string, programs ...string) *site {
 	s := &site{Lab: l}
 	t.Cleanup(func() { s.close(t) })
 	key := must.Get(exec.Command(binary, "keygen").Output())(t)
-	for i := range 3 {
-		h := must.Get(l.AddHost(fmt.Sprintf("n%d", i+1), i+1))(t)
+	for _, i := range hosts {
+		h := must.Get(l.AddHost(fmt.Sprintf("n%d", i), i))(t)
 		system := must.Get(h.Boot(t.Context()))(t)
 		n := &host{system}
 		s.hosts = append(s.hosts, n)
@@ -76,7 +82,7 @@ func newSite(t *testing.T, config string, programs ...string) *site {
 func (h *host) configure(t *testing.T, config string) {
 	t.Helper()
 	text := must.Get(os.ReadFile(examples + config))(t)
-	h.put(t, "/etc/quorate/quorate.yaml", h.own(string(text)))
+	h.put(t, "/etc/quorate/quorate.yaml", h.own(string(text))+"http: "+metricsAddress+"\n")
 }
 
 // apply takes a cluster that runs to another example, as docs/recipes.md says.
@@ -91,7 +97,7 @@ func (s *site) apply(t *testing.T, config string) {
 // own is a file of n1 as the comments in it say that it is to be on this host.
 func (h *host) own(text string) string {
 	for _, key := range []string{"node: ", "name: "} {
-		text = strings.ReplaceAll(text, key+"n1\n", key+h.Name+"\n")
+		text = strings.NewReplacer(key+"n1\n", key+h.Name+"\n", key+"n1 ", key+h.Name+" ").Replace(text)
 	}
 	for _, key := range []string{"address: ", "IPv4_interface ", "URLS=http://"} {
 		text = strings.ReplaceAll(text, key+"10.0.0.1", key+h.IPv4.String())
