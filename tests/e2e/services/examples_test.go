@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -59,7 +60,7 @@ var notInExampleSetups = map[string]string{
 	"haproxy.yaml":   "TestHAProxy checks it",
 	"resolver.yaml":  "TestResolver checks it",
 	"firewalls.yaml": "TestFirewalls checks it",
-	"fabric.yaml":    "it needs BGP routers; see tests/e2e/interop",
+	"fabric.yaml":    "TestExamplesAreHealthyWithBGP checks it",
 	"all-keys.yaml":  "it is a reference, not an installation",
 }
 
@@ -96,6 +97,30 @@ func TestExamplesAreHealthy(t *testing.T) {
 			s.wantHealthy(t, deliberateWarnings[name]...)
 		})
 	}
+}
+
+// TestExamplesAreHealthyWithBGP installs fabric.yaml, with all nodes behind one BIRD router.
+func TestExamplesAreHealthyWithBGP(t *testing.T) {
+	if !*withExamples {
+		t.Skip("SKIPPED: make services-test runs it")
+	}
+	t.Parallel()
+	s := newSite(t, "fabric.yaml", "bird")
+	leaf := s.client
+	onLAN := strings.NewReplacer("10.0.1.254", leaf.IPv4.String(), "2001:db8:1::254", leaf.IPv6.String(),
+		"10.0.1.0/24", "10.0.0.0/24", "2001:db8:1::/64", "2001:db8::/64",
+		"10.0.1.1:", "10.0.0.1:", "10.0.2.1:", "10.0.0.2:", "10.0.3.1:", "10.0.0.3:")
+	read := func(name string) string { return onLAN.Replace(string(must.Get(os.ReadFile(examples + name))(t))) }
+	conf := filepath.Join(t.TempDir(), "bird.conf")
+	must.Do(t, os.WriteFile(conf, []byte(read("fabric-leaf-bird.conf")), 0o600))
+	must.Get(leaf.Start(lab.Command{Name: "bird", Args: []string{"bird", "-f", "-c", conf, "-s", conf + ".ctl", "-P", conf + ".pid"}}))(t)
+	for _, h := range s.hosts {
+		h.put(t, "/etc/quorate/quorate.yaml", h.own(read("fabric.yaml"))+"http: "+metricsAddress+"\n")
+	}
+	s.startQuorate(t)
+	s.whole(t)
+	time.Sleep(slowestWarning)
+	s.wantHealthy(t)
 }
 
 // serveOK returns a function that makes a host reply to all HTTP requests at address with 200.
