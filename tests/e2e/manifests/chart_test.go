@@ -147,6 +147,18 @@ func TestChartMatchesKustomization(t *testing.T) {
 	}
 }
 
+// TestChartDefinitions checks the chart's copy of the resource definitions. It cannot be a link,
+// because the original also has a Namespace, which Helm does not allow in crds/.
+func TestChartDefinitions(t *testing.T) {
+	original, err := os.ReadFile(manifests + "/metallb/definitions.yaml")
+	noError(t, err)
+	_, want, _ := strings.Cut(string(original), "\n---\n")
+	if got, err := (chartFiles{}).Get("crds/metallb.yaml"); err != nil || got != want {
+		t.Errorf("the chart's definitions are out of date (%v); run: "+
+			"sed '1,/^---$/d' deploy/kubernetes/metallb/definitions.yaml >deploy/helm/quorate/crds/metallb.yaml", err)
+	}
+}
+
 // TestChartHasNoKey checks that rendering twice gives the same objects, and that Helm owns nothing
 // that must survive an uninstallation.
 func TestChartHasNoKey(t *testing.T) {
