@@ -142,7 +142,7 @@ func datagrams(level uint8) (out [][]byte) {
 // laterFields names the fields that format versions 4 and later added, which populate leaves zero.
 var laterFields = map[string]bool{
 	"Proven": true, "Reaches": true, "Others": true, "Relays": true, "Failed": true,
-	"Links": true, "KeepsConnections": true, "Lapsed": true, "Cause": true,
+	"Links": true, "KeepsConnections": true, "Lapsed": true, "Cause": true, "Hooks": true, "StartUnknown": true,
 }
 
 // populate recursively sets all fields of v. Numbers get distinct values where their type allows.
