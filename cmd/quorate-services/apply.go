@@ -69,10 +69,11 @@ func (c *controller) recordRefusals(pl *plan, all []group, text string) (learned
 		}
 		reason := match[2]
 		node, _, _ := strings.Cut(line, ":")
-		if !exclude(placementKey{g.addr, g.Interface, node}, reason) && !exclude(g.addr, "was rejected: "+reason) {
+		rejection := "was rejected by " + node + ": " + reason
+		if !exclude(placementKey{g.addr, g.Interface, node}, reason) && !exclude(g.addr, rejection) {
 			// The address is already barred from new allocations, but a Service that has it as its
 			// VIP keeps it. Exclude the VIP on all nodes as well.
-			exclude(placementKey{addr: g.addr}, reason)
+			exclude(placementKey{addr: g.addr}, rejection)
 		}
 		if !slices.ContainsFunc(pl.members, func(n string) bool {
 			return !slices.Contains(g.excludedNodes, n) && c.refusals[placementKey{g.addr, g.Interface, n}].reason == ""

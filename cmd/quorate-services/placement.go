@@ -90,7 +90,7 @@ func (pl *plan) placeGroup(g *group) bool {
 	reason := pl.refusals[placementKey{addr: g.addr}].reason
 	for _, c := range claims {
 		if reason != "" {
-			c.setProblem("AddressRefused", "VIP %s was rejected: %s", g.addr, reason)
+			c.setProblem("AddressRefused", "VIP %s %s", g.addr, reason)
 		} else if len(scope.nodes) == 0 {
 			c.setProblem("NotAnnounced", "VIP %s is not announced: no L2Advertisement selects its pool, this Service and at least one node", g.addr)
 		}
