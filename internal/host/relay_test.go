@@ -98,7 +98,12 @@ func TestKeptDownloadOnVirtio(t *testing.T) {
 // silent, and that the old host finds the owner although it has missed the announcement.
 func TestConnectionsAreKeptLate(t *testing.T) {
 	t.Parallel()
-	r := newRelayRig(t, relayOptions{})
+	t.Run("host", func(t *testing.T) { testKeptLate(t, relayOptions{}) })
+	t.Run("container", func(t *testing.T) { testKeptLate(t, relayOptions{container: true}) })
+}
+
+func testKeptLate(t *testing.T, opt relayOptions) {
+	r := newRelayRig(t, opt)
 	conns := r.connect(r.client, "a")
 	must.Do(t, r.old.fence.SetUntil(relayVIPs, 0))
 	r.takeOver()
