@@ -203,7 +203,7 @@ func MemberLabels(s nodestatus.Status, m nodestatus.MemberStatus) string {
 	if m.KeepsConnections {
 		notes = append(notes, "has open connections")
 	}
-	if m.Lagging {
+	if m.Lagging && m.Alive {
 		notes = append(notes, "catching up")
 	}
 	return humanize.Join(notes)

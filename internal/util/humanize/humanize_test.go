@@ -76,6 +76,8 @@ func TestAdaptAdvice(t *testing.T) {
 	for said, want := range map[string]string{
 		text: "correct that; then start the daemon: the daemon's log says more",
 		"restart the daemon with the installed one (systemctl restart quorate)": "restart the daemon with the installed one",
+		"run `systemctl start quorate` (`journalctl -u quorate` shows why)":     "start the daemon (the daemon's log shows why)",
+		"run `systemctl restart quorate-witness` on it":                         "restart the witness on it",
 		"see journalctl -u quorate-witness":                                     "see the witness's log",
 		"look at systemctl status quorate there":                                "look at the daemon's log there",
 	} {
