@@ -138,8 +138,8 @@ func TestExamplesMatchTheirNames(t *testing.T) {
 	if c := parse(t, "spread-five.yaml"); len(c.Peers) != 5 || slices.ContainsFunc(c.Document.Groups, func(g fsm.Group) bool { return g.Placement != fsm.PlacementSpread }) {
 		t.Errorf("spread-five.yaml: %+v", c)
 	}
-	for _, name := range []string{"haproxy.yaml", "resolver.yaml", "postgresql.yaml"} {
-		if g := parse(t, name).Document.Groups[0]; len(g.Checks) != 1 || (name == "postgresql.yaml") != (g.WhenAllFail == fsm.AllFailRelease) {
+	for name, checks := range map[string]int{"haproxy.yaml": 1, "resolver.yaml": 1, "postgresql.yaml": 2} {
+		if g := parse(t, name).Document.Groups[0]; len(g.Checks) != checks || (name == "postgresql.yaml") != (g.WhenAllFail == fsm.AllFailRelease) {
 			t.Errorf("%s: checks %v, when all fail %v", name, g.Checks, g.WhenAllFail)
 		}
 	}

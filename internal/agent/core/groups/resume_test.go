@@ -111,10 +111,10 @@ func TestLostOwnerResetsConnections(t *testing.T) {
 		},
 		"a health check fails": func(s *coretest.SingleNode) {
 			doc := s.State.Document
-			doc.Groups, doc.Checks = slices.Clone(doc.Groups), coretest.DocumentWithChecks().Checks[:1]
-			doc.Groups[0].Checks = []string{doc.Checks[0].Name}
+			doc.Groups, doc.Checks = slices.Clone(doc.Groups), coretest.DocumentWithChecks().Checks
+			doc.Groups[0].Checks = []string{"must"}
 			s.ReplaceConfig(doc)
-			s.SetCheckResult(doc.Checks[0].Name, false)
+			s.SetCheckResult("must", false)
 		},
 		"it returns after keep_connections": func(s *coretest.SingleNode) { s.Advance(2 * keepFor) },
 		"only keep_connections is set": func(s *coretest.SingleNode) {
