@@ -141,6 +141,9 @@ func TestHostRoutesAreRestored(t *testing.T) {
 // of the interface again after it is removed and added back, also if the VIP is a /32.
 func TestSingleVIPMovesBehindHostAddress(t *testing.T) {
 	k, host, _ := lan(t)
+	for _, scope := range []string{"all", "eth0"} {
+		host.Run(t, func() error { return os.WriteFile(sysctlPath("ipv4", scope, "promote_secondaries"), []byte("0"), 0) })
+	}
 	at := []vipctl.Address{{Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.202/32")}}
 	put(t, k, at...)
 	if d, err := look(t, k).Audit(at, nil, nil); err != nil || !d.Empty() {
@@ -159,5 +162,8 @@ func TestSingleVIPMovesBehindHostAddress(t *testing.T) {
 	})
 	if d, err := look(t, k).Audit(at, nil, nil); err != nil || !d.Empty() {
 		t.Errorf("audit after the repair: %v, %v", d, err)
+	}
+	if got := must.Get(k.Setting("ipv4", "eth0", "promote_secondaries"))(t); got != "0" {
+		t.Errorf("promote_secondaries = %s; the repair must not need it, because a container cannot set it", got)
 	}
 }

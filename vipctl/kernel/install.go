@@ -218,7 +218,8 @@ func (p *addPlan) planAddress(a vipctl.Address, lifetime time.Duration) error {
 			old = &have
 		default:
 			p.stale = append(p.stale, have)
-			if have.addr().Is4() && have.flags&unix.IFA_F_SECONDARY == 0 {
+			// A /32 has no secondaries. Do not ask for the sysctl, which a container cannot set.
+			if have.addr().Is4() && !have.prefix.IsSingleIP() && have.flags&unix.IFA_F_SECONDARY == 0 {
 				p.promote[a.Link] = true
 			}
 		}
