@@ -61,6 +61,10 @@ command with a join token to run on each other node. Keep the join token secret:
 to the cluster key for 15 minutes, or until all nodes have joined. --invite prints a new join
 token and revokes the previous one.
 
+--witness has two uses. On the first of two hosts, --witness TOKEN adds a shared witness as the
+third voter; "quorate witness" prints that token. With --join, --witness takes no token and makes
+this host a dedicated witness, which votes but never holds a VIP.
+
 Existing files are never overwritten. To start over, use --undo, which stops the daemon and
 removes its data directory, the cluster key and the configuration file. It refuses to run while
 the node is in a cluster with other nodes.`,
@@ -119,9 +123,9 @@ the node is in a cluster with other nodes.`,
 	f.StringVar(&o.Interface, "interface", "", "interface for the VIPs (default the interface in their subnet)")
 	f.StringVar(&o.joinToken, "join", "", "join a cluster with the join `TOKEN` that the first node printed; - "+
 		"reads it from standard input")
-	f.StringVar(&o.witness, "witness", "", "witness `TOKEN` printed by quorate witness; gives two nodes a third "+
-		"vote.\nWith --join and no token: this node votes but never holds a VIP")
-	f.Lookup("witness").NoOptDefVal = witnessFlagNoValue
+	f.StringVar(&o.witness, "witness", "", "use the shared witness that printed `TOKEN`; with --join and "+
+		"no token, make this host a witness")
+	makeValueOptional(c, "witness", witnessFlagNoValue)
 	f.BoolVar(&o.invite, "invite", false, "print a new join token")
 	f.BoolVar(&o.undo, "undo", false, "undo the setup: stop the daemon and remove its data directory, the cluster "+
 		"key and the configuration file")
@@ -129,6 +133,19 @@ the node is in a cluster with other nodes.`,
 	f.BoolVar(&o.noStart, "no-start", false, "write the files and do not start the daemon")
 	f.StringVar(&o.file, "config", o.file, "configuration file to write")
 	return c
+}
+
+// makeValueOptional gives a flag the value placeholder if it is used without one. The placeholder
+// is hidden from the help, where pflag would print it as if it were meant to be typed.
+func makeValueOptional(c *cobra.Command, name, placeholder string) {
+	flag := c.Flags().Lookup(name)
+	flag.NoOptDefVal = placeholder
+	printUsage := c.UsageFunc()
+	c.SetUsageFunc(func(cmd *cobra.Command) error {
+		flag.NoOptDefVal = ""
+		defer func() { flag.NoOptDefVal = placeholder }()
+		return printUsage(cmd)
+	})
 }
 
 // validateFlags rejects contradictory flags and an out-of-range --valid.

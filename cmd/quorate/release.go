@@ -44,6 +44,9 @@ it is not, the command removes the addresses and the fence (packet filter) that 
 kernel. If there is nothing to release, the command prints nothing and succeeds. It finds the
 daemon through --config, by default /etc/quorate/quorate.yaml.
 
+A running node becomes eligible again after 10 seconds, so the VIPs can come back. To keep them
+away during maintenance, use "quorate drain" instead.
+
 systemd runs this command after a stop, but not after a crash, because the restarted daemon then
 resumes its groups.
 

@@ -37,6 +37,10 @@ refused if the cluster could not recover from it.
 --kill requires root and must be run on a node other than the owner. The killed daemon must be
 restarted by its service manager or by you.
 
+"outage" is how long the probes got no reply. The time "without an owner" in the history line is
+the cluster's own upper bound, counted from the old owner's last lease renewal. After --kill it is
+usually longer, because the old host keeps replying until its lease expires.
+
 The exit code is 1 if the drill was not run, the outage exceeded the worst-case failover time
 (see "quorate explain timing"), two hosts answered, or no node took over.`,
 		Example: "  quorate try --move web\n  quorate try --move web --to n2 --yes\n  quorate try --kill database --yes --json | jq .outage_ms",

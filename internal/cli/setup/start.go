@@ -51,6 +51,9 @@ func StartDaemon(ctx context.Context, file string, cfg *config.Config) (how stri
 	return "as a service: systemctl status quorate", nil
 }
 
+// DefaultLogFile is the log of a daemon that `quorate init` started on a host without systemd.
+const DefaultLogFile = "/var/log/quorate.log"
+
 // startDetached starts the daemon in a new session, so that it outlives this process.
 func startDetached(ctx context.Context, file string, cfg *config.Config) (string, error) {
 	runDir := filepath.Dir(cfg.Socket)
@@ -59,7 +62,7 @@ func startDetached(ctx context.Context, file string, cfg *config.Config) (string
 	}
 	path := filepath.Join(filepath.Dir(cfg.DataDir), "quorate.log")
 	if cfg.DataDir == config.DefaultDataDir {
-		path = "/var/log/quorate.log"
+		path = DefaultLogFile
 	}
 	log, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o640)
 	if err != nil {

@@ -72,17 +72,23 @@ func TestAdaptAdvice(t *testing.T) {
 		t.Errorf("with systemd: %q", got)
 	}
 	defer func() { noSystemdReplacer = nil }()
-	DisableSystemdAdvice()
+	DisableSystemdAdvice("")
 	for said, want := range map[string]string{
 		text: "correct that; then start the daemon: the daemon's log says more",
-		"restart the daemon with the installed one (systemctl restart quorate)": "restart the daemon with the installed one",
-		"run `systemctl start quorate` (`journalctl -u quorate` shows why)":     "start the daemon (the daemon's log shows why)",
-		"run `systemctl restart quorate-witness` on it":                         "restart the witness on it",
-		"see journalctl -u quorate-witness":                                     "see the witness's log",
-		"look at systemctl status quorate there":                                "look at the daemon's log there",
+		"restart the daemon with the installed one (systemctl restart quorate)":     "restart the daemon with the installed one",
+		"run `systemctl start quorate` (`journalctl -u quorate` shows why)":         "start the daemon (the daemon's log shows why)",
+		"run `systemctl restart quorate-witness` on it":                             "restart the witness on it",
+		"correct the file, then run: systemctl enable --now quorate":                "correct the file, then start the daemon",
+		"run: systemctl disable --now keepalived && systemctl enable --now quorate": "stop keepalived and start the daemon",
+		"see journalctl -u quorate-witness":                                         "see the witness's log",
+		"look at systemctl status quorate there":                                    "look at the daemon's log there",
 	} {
 		if got := AdaptAdvice(said); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
+	}
+	DisableSystemdAdvice("/var/log/quorate.log")
+	if got := AdaptAdvice("check `systemctl status quorate` on it"); got != "check /var/log/quorate.log on it" {
+		t.Errorf("with a log file: %q", got)
 	}
 }
