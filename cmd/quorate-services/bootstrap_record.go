@@ -82,7 +82,7 @@ func (r founderRecord) register(self founder, configured []string) (founderRecor
 	}
 	members := slices.Clone(r.Members)
 	if len(configured) > 0 {
-		if !slices.Contains(configured, self.Address) || slices.Contains(r.addresses(), self.Address) {
+		if !r.allowsList(configured, self) || slices.Contains(r.addresses(), self.Address) {
 			return r, false
 		}
 	} else {
@@ -95,6 +95,14 @@ func (r founderRecord) register(self founder, configured []string) (founderRecor
 	}
 	r.Members = append(members, self)
 	return r, true
+}
+
+// allowsList reports whether self may form a cluster with the configured peers. The list may be
+// corrected before the cluster forms, but must keep the node that registered first. Forming needs
+// every node of the list, and that node takes part only once, so two lists cannot both succeed.
+func (r founderRecord) allowsList(configured []string, self founder) bool {
+	keepsFirst := len(r.Members) == 0 || slices.Contains(configured, r.Members[0].Address)
+	return keepsFirst && slices.Contains(configured, self.Address)
 }
 
 // A startPlan says how the daemon of a node without state starts.
@@ -114,7 +122,7 @@ func (r founderRecord) plan(self founder, configured, members []string) (startPl
 		case !slices.Contains(r.Members, self):
 		case len(configured) == 0:
 			return startPlan{peers: r.addresses(), mayForm: true}, nil
-		case slices.Contains(configured, self.Address):
+		case r.allowsList(configured, self):
 			return startPlan{peers: configured, mayForm: true}, nil
 		}
 	}

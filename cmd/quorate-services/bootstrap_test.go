@@ -287,3 +287,29 @@ func TestOnlyMembersStartWithoutAPIServer(t *testing.T) {
 		}
 	})
 }
+
+// TestOtherPeersFormNoSecondCluster changes the configured peers after the first ones have
+// registered, while nothing records that they formed a cluster.
+func TestOtherPeersFormNoSecondCluster(t *testing.T) {
+	var record founderRecord
+	start := func(address string, configured ...string) bool {
+		self := founder{Address: address, Instance: "instance of " + address}
+		record, _ = record.register(self, configured)
+		plan, err := record.plan(self, configured, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return plan.mayForm
+	}
+	if !start("a", "a", "b", "typo") || !start("b", "a", "b", "c") || !start("c", "a", "b", "c") {
+		t.Error("the nodes of a corrected list may not form the cluster")
+	}
+	for _, address := range []string{"d", "e", "f"} {
+		if start(address, "d", "e", "f") {
+			t.Errorf("%s may form a second cluster", address)
+		}
+	}
+	if start("c", "c") {
+		t.Error("c may form a second cluster alone")
+	}
+}
