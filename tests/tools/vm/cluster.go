@@ -50,6 +50,9 @@ type cluster struct {
 	outside  *lab.Host
 	probe    *probe
 	kind     string // how the fence is attached
+	// claimsExpected makes settle accept warnings that another host has claimed the VIP. A resumed
+	// machine causes one, and it stays for minutes.
+	claimsExpected bool
 }
 
 // startCluster installs quorate on the machines, and returns when it serves.
@@ -127,7 +130,11 @@ func (c *cluster) well(ctx context.Context) error {
 			if err == nil {
 				err = json.Unmarshal([]byte(out), &st)
 			}
-			if err == nil && st.Verdict != "ok" {
+			onlyClaims := len(st.Findings) > 0
+			for _, f := range st.Findings {
+				onlyClaims = onlyClaims && strings.Contains(f.What, "claimed")
+			}
+			if err == nil && st.Verdict != "ok" && !(c.claimsExpected && onlyClaims) {
 				err = fmt.Errorf("%s says %s: %s %v", m.name, st.Verdict, st.Error, st.Findings)
 			}
 			said[i], kinds[i] = err, st.FenceAttached

@@ -66,6 +66,7 @@ func (r pauseResult) String() string {
 
 // runPauses runs the selected pauses. Two owners are expected here, but for no longer than a lease.
 func (r *report) runPauses(ctx context.Context, c *cluster, opt options) error {
+	c.claimsExpected = true
 	for _, p := range pauses {
 		if !opt.picksPause(p) {
 			continue
