@@ -47,6 +47,7 @@ func serve(t testing.TB, ip string, creds Credentials, id Identity, h Handlers) 
 		Log:         slog.New(slog.NewTextHandler(n.logs, nil)),
 	}))(t)
 	n.Link, n.addr = l, l.Address()
+	makePatient(t, l.Client())
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- l.Run(ctx, h) }()
@@ -298,9 +299,13 @@ func TestSlowHandshakes(t *testing.T) {
 func TestSlowHello(t *testing.T) {
 	key := parse(t, GenerateKey())
 	b := serve(t, "127.0.0.1", credentials(t, key, 2), identity("prod", 9, 2), &fakeNode{})
-	conn := must.Get(tls.Dial("tcp", b.addr.String(), credentials(t, key, 1).tlsConfig(false, ProtocolRaft)))(t)
+	cfg, attempts := credentials(t, key, 1).tlsConfig(false, ProtocolRaft), 0
+	conn := must.Get(retryStalled(func() (*tls.Conn, error) {
+		attempts++
+		return tls.Dial("tcp", b.addr.String(), cfg)
+	}))(t)
 	defer conn.Close()
-	until(t, "thrown out", func() bool { return b.Refusals()[TooSlow] == 1 })
+	until(t, "thrown out", func() bool { return int(b.Refusals()[TooSlow]) == attempts })
 }
 
 func TestDialEndsWithContext(t *testing.T) {

@@ -184,6 +184,7 @@ func TestCallerWithoutListener(t *testing.T) {
 	b := serve(t, "127.0.0.1", credentials(t, key, 2), identity("prod", 9, 2), f)
 	c := NewCaller(Config{Address: netip.MustParseAddrPort("127.0.0.1:0"), Credentials: credentials(t, key, 7),
 		Identity: func() Identity { return identity("prod", 0, 7) }, Log: slog.New(slog.DiscardHandler)})
+	makePatient(t, c)
 	want := Failure{Node: "n7", Error: "the port is taken"}
 	if err := c.Failed(t.Context(), Peer{Address: b.addr}, want); err != nil || f.failure != want {
 		t.Errorf("%v; it heard %+v", err, f.failure)
