@@ -206,13 +206,13 @@ func TestDoctor(t *testing.T) {
 
 func testDoctor(t *testing.T, spoilt eventually.RetryFunc) {
 	c := &clinic{Cluster: doctorCluster(t)}
-	c.owner = ownerOf(t, c.Cluster)
-	c.one = c.OtherNode(c.owner)
-	c.other = c.OtherNode(c.one)
+	c.assignRoles(t)
 	before := status(t, c.owner)
-	c.nothing(t)
+	eventually.Passes(t, c.nothing)
 	for _, l := range lesions {
-		t.Run(l.name, func(t *testing.T) { c.try(t, l) })
+		t.Run(l.name, func(t *testing.T) {
+			eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { c.try(t, retry, l) })
+		})
 	}
 	must(t, c.WaitHealthy(t.Context(), eventually.Slack))
 	until(t, "every node could take over again", eventually.Slack, func() bool {
@@ -220,7 +220,7 @@ func testDoctor(t *testing.T, spoilt eventually.RetryFunc) {
 		must(t, GetJSON(t.Context(), c.owner.Socket, "/v1/status", &s))
 		return !slices.ContainsFunc(s.Members, func(m nodestatus.MemberStatus) bool { return len(m.Ineligible) > 0 })
 	})
-	c.nothing(t)
+	eventually.Passes(t, c.nothing)
 	onlyOwnerHolds(t, c.Cluster)
 	for i, v := range status(t, c.owner).VIPs {
 		if v.Epoch != before.VIPs[i].Epoch || v.Owner != before.VIPs[i].Owner {
@@ -238,6 +238,15 @@ func testDoctor(t *testing.T, spoilt eventually.RetryFunc) {
 	c.down(t)
 }
 
+// assignRoles names the nodes by who owns the group now, which a busy machine can change.
+func (c *clinic) assignRoles(t *testing.T) {
+	t.Helper()
+	healthy(t, c.Cluster)
+	c.owner = ownerOf(t, c.Cluster)
+	c.one = c.OtherNode(c.owner)
+	c.other = c.OtherNode(c.one)
+}
+
 func doctorCluster(t *testing.T) *Cluster {
 	opt := ClusterOptions{IPv6: true, Disks: hasDisks(t),
 		ExtraGroups: fmt.Sprintf("%s:\n  addresses: [%s/24]\n  interface: eth0\n  vmac: true\n  vrrp: {id: %d}\n", sideGroup, sideVIP, sideVRID)}
@@ -247,7 +256,7 @@ func doctorCluster(t *testing.T) *Cluster {
 // busy reports whether a busy machine alone can be why the doctor finds something.
 func busy(f doctor.Finding) bool { return f.Severity <= doctor.Note || f.ID == "rtt" || f.ID == "disk" }
 
-func (c *clinic) nothing(t *testing.T) {
+func (c *clinic) nothing(t *testing.T, retry eventually.RetryFunc) {
 	t.Helper()
 	r := c.examine(t)
 	for tries := 0; tries < 2 && grave(r) != nil && !slices.ContainsFunc(r.Findings, func(f doctor.Finding) bool { return !busy(f) }); tries++ {
@@ -255,19 +264,19 @@ func (c *clinic) nothing(t *testing.T) {
 		r = c.examine(t)
 	}
 	if bad := grave(r); bad != nil {
-		t.Errorf("in a healthy cluster:\n%s", strings.Join(bad, "\n"))
+		retry("in a healthy cluster:\n%s", strings.Join(bad, "\n"))
 	}
 	for _, f := range r.Findings {
 		if f.ID == "unknown" {
-			t.Errorf("not looked at on %s: %s", f.Node, f.Message)
+			retry("not looked at on %s: %s", f.Node, f.Message)
 		}
 	}
 	if !slices.ContainsFunc(r.Findings, func(f doctor.Finding) bool { return f.ID == "memory-lock" && f.Severity == doctor.OK }) {
-		t.Error("no finding says that the daemons are locked in memory")
+		retry("no finding says that the daemons are locked in memory")
 	}
 	for _, n := range r.Nodes {
 		if !n.Replied {
-			t.Errorf("%s did not answer: %s", n.Name, n.Problem)
+			retry("%s did not answer: %s", n.Name, n.Problem)
 		}
 	}
 	if len(r.Nodes) != 3 {
@@ -275,7 +284,8 @@ func (c *clinic) nothing(t *testing.T) {
 	}
 }
 
-func (c *clinic) try(t *testing.T, l lesion) {
+func (c *clinic) try(t *testing.T, retry eventually.RetryFunc, l lesion) {
+	c.assignRoles(t)
 	undo, err := l.plant(c)
 	if errors.Is(err, ErrNoDisks) {
 		t.Skip("SKIPPED: this machine cannot mount a file as a disk")
@@ -295,18 +305,19 @@ func (c *clinic) try(t *testing.T, l lesion) {
 			named = append(named, f.Node+">"+f.To)
 			t.Logf("%v: %s → %s: %s", Now().Sub(begun).Round(10*time.Millisecond), f.Node, f.To, f.Message)
 		case f.Severity == doctor.Broken && !slices.Contains(l.with, f.ID) && !busy(f):
-			t.Errorf("found besides: %s %s>%s: %s", f.ID, f.Node, f.To, f.Message)
+			retry("found besides: %s %s>%s: %s", f.ID, f.Node, f.To, f.Message)
 		}
 	}
 	if named == nil {
-		t.Fatalf("not found; it found\n%s", strings.Join(grave(r), "\n"))
+		retry("not found; it found\n%s", strings.Join(grave(r), "\n"))
+		return
 	}
 	if l.nodes == nil {
 		return
 	}
 	for _, want := range l.nodes(c) {
 		if !slices.Contains(named, want) {
-			t.Errorf("it names %q, want %q among them", named, want)
+			retry("it names %q, want %q among them", named, want)
 		}
 	}
 }

@@ -23,7 +23,8 @@ func TestObserve(t *testing.T) {
 	if path == "" {
 		t.Skip("no chromium here: apt-get install chromium")
 	}
-	c := formedCluster(t, ClusterOptions{HTTP: true})
+	// The test expects exactly one outage, so the lease must outlast a stall on a busy machine.
+	c := formedCluster(t, ClusterOptions{HTTP: true, Lease: 5 * time.Second, AdvertInterval: 5 * time.Second})
 	owner := ownerOf(t, c)
 	rest := c.without(owner)
 	address, end, err := rest.Nodes[0].ProxyHTTP()

@@ -44,8 +44,20 @@ func TestOwnerOnlyCheck(t *testing.T) {
 		}
 		return n
 	}
+	// crash ends the service on the given nodes. The test repeats it while it waits, because on a
+	// busy machine a lease can expire, and the active hook then starts the service again.
+	crash := func(nodes ...*Node) {
+		for _, n := range nodes {
+			must(t, os.RemoveAll(filepath.Join(dir, n.Name)))
+		}
+	}
+	// waitForService waits until the service runs on the owner. If except is not nil, it crashes the
+	// service on that node and waits for another owner.
 	waitForService := func(what string, except *Node) (owner *Node) {
 		until(t, what, eventually.Slack, func() bool {
+			if except != nil {
+				crash(except)
+			}
 			if owner = c.Node(group(c.Nodes[0]).Owner); owner == nil || owner == except {
 				return false
 			}
@@ -57,12 +69,11 @@ func TestOwnerOnlyCheck(t *testing.T) {
 	}
 
 	first := waitForService("the service runs on the first owner", nil)
-	must(t, os.RemoveAll(filepath.Join(dir, first.Name)))
-	second := waitForService("the service runs on another node", first)
+	waitForService("the service runs on another node", first)
 
 	must(t, os.WriteFile(filepath.Join(dir, "broken"), nil, 0o600))
-	must(t, os.RemoveAll(filepath.Join(dir, second.Name)))
 	until(t, "two nodes back off, and the third keeps the group", eventually.Slack, func() bool {
+		crash(c.Nodes...)
 		return count("check app: ") == 3 && count("backing off") == 2
 	})
 

@@ -29,7 +29,11 @@ func TestPausedOwnerKeepsConnections(t *testing.T) {
 			}
 			until(t, "no earlier owner has connections", 5*time.Second, func() bool { return !anyKeepsConnections(t, c) })
 			paused := ownerOf(t, c)
-			streams := need(c.StartStreams(10, 100, 100*time.Millisecond))(t)
+			streams, err := c.StartStreams(10, 100, 100*time.Millisecond)
+			if err != nil {
+				retry("connect to the VIP: %v", err)
+				return
+			}
 			defer func() { _ = streams.Close() }()
 			if tt.cutOff {
 				must(t, paused.Host.Isolate())

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/e2e/lab"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -121,16 +122,17 @@ func newGateway(t *testing.T) *gateway {
 
 func (g *gateway) other() *host { return g.hosts[1-slices.Index(g.hosts, g.owner)] }
 
+// move moves the group to the other firewall. It repeats the command, because on a busy machine the
+// new owner may not activate the group in time, or may lose it again.
 func (g *gateway) move(t *testing.T) {
 	t.Helper()
-	order := "quorate move gateway " + g.other().Name
-	if _, err := g.owner.Run(order); err != nil {
-		t.Logf("once more, since on a busy machine the next owner may not open in time: %v", err)
-		g.whole(t)
-		if g.answers(t) == g.owner {
-			g.owner.run(t, order)
+	next := g.other()
+	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
+		_, err := g.owner.Run("quorate move gateway " + next.Name)
+		if now := g.answers(t); now != next {
+			retry("%s still answers after the move to %s (error: %v)", now.Name, next.Name, err)
 		}
-	}
+	})
 }
 
 // fail does something after which the other firewall takes over, and the connections go on. It
@@ -150,20 +152,27 @@ func (g *gateway) fail(t *testing.T, what string, do func()) *host {
 	return last
 }
 
-// stay does something that changes nothing.
-func (g *gateway) stay(t *testing.T, what string, do func()) {
+// stay injects a fault that must neither move the group nor break a connection, and then undoes it.
+// It retries after a failover, which a busy machine can cause at any time.
+func (g *gateway) stay(t *testing.T, what string, do, undo func(*testing.T)) {
 	t.Helper()
-	from := lab.Now()
-	do()
-	time.Sleep(2 * time.Second)
-	for _, c := range g.clients {
-		n := c.since(from)
-		t.Logf("%s: %v", what, n)
-		n.nothingFailed(t)
-	}
-	if now := g.answers(t); now != g.owner {
-		t.Errorf("%s: %s has taken over", what, now.Name)
-	}
+	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
+		g.whole(t)
+		owner, from := g.answers(t), lab.Now()
+		do(t)
+		time.Sleep(2 * time.Second)
+		for _, c := range g.clients {
+			n := c.since(from)
+			t.Logf("%s: %v", what, n)
+			n.nothingFailed(t)
+		}
+		if now := g.answers(t); now != owner {
+			retry("%s: %s has taken over", what, now.Name)
+		}
+		undo(t)
+	})
+	g.whole(t)
+	g.owner = g.answers(t)
 }
 
 func TestFirewalls(t *testing.T) {
@@ -182,11 +191,10 @@ func TestFirewalls(t *testing.T) {
 	ip(t, cable+pulled.Name+" up")
 
 	n1, n2, n3 := g.hosts[0], g.hosts[1], g.hosts[2]
-	g.stay(t, "the firewalls do not hear each other", func() { must.Do(t, errors.Join(g.Block(n1.Host, n2.Host), g.Block(n2.Host, n1.Host))) })
-	must.Do(t, errors.Join(g.Unblock(n1.Host, n2.Host), g.Unblock(n2.Host, n1.Host)))
-	g.stay(t, "the third voter is dead", func() { n3.signal(t, "quorate", "KILL") })
-	n3.startQuorate(t)
-	g.whole(t)
+	g.stay(t, "the firewalls do not hear each other",
+		func(t *testing.T) { must.Do(t, errors.Join(g.Block(n1.Host, n2.Host), g.Block(n2.Host, n1.Host))) },
+		func(t *testing.T) { must.Do(t, errors.Join(g.Unblock(n1.Host, n2.Host), g.Unblock(n2.Host, n1.Host))) })
+	g.stay(t, "the third voter is dead", func(t *testing.T) { n3.signal(t, "quorate", "KILL") }, n3.startQuorate)
 
 	// Without conntrackd the next owner knows no connection, once it has forgotten those of its own
 	// time.

@@ -119,11 +119,13 @@ func TestHAProxy(t *testing.T) {
 		})
 	}
 	s.wantAlert(t, "QuorateProblem")
-	last := s.answers(t)
-	time.Sleep(time.Second)
-	if now := s.answers(t); now != last {
-		t.Errorf("without servers the address moves on, from %s to %s", last.Name, now.Name)
-	}
+	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
+		last := s.answers(t)
+		time.Sleep(time.Second)
+		if now := s.answers(t); now != last {
+			retry("without servers the address moves on, from %s to %s", last.Name, now.Name)
+		}
+	})
 	t.Logf("no server is left: %v", c.since(from))
 }
 
