@@ -8,4 +8,4 @@ cd "$(dirname "$0")"
 "${CLANG:-clang}" -target bpfel -O2 -g -Wall -Wextra -Werror \
 	-fdebug-compilation-dir=. -c fence.bpf.c -o fence.bpf.o
 "${LLVM_STRIP:-llvm-strip}" -g fence.bpf.o
-cat fence.bpf.c kept.bpf.h | sha256sum | cut -d' ' -f1 >fence.bpf.c.sha256
+cat fence.bpf.c kept.bpf.h kept_previous.bpf.h kept_owner.bpf.h | sha256sum | cut -d' ' -f1 >fence.bpf.c.sha256
