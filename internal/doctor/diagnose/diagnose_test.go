@@ -53,9 +53,11 @@ func TestMostSevereFirst(t *testing.T) {
 		"this node has just started": {func(s *nodestatus.Status) { s.Ready, s.Leader, s.Members[1].Alive = false, "", false }, Warning,
 			"this node does not confirm leases yet", "2 of 3"},
 		"two answer, and a group is not served": {func(s *nodestatus.Status) {
-			s.VIPs[0].Claims, s.VIPs[1].Open = []nodestatus.ClaimStatus{{Address: "10.0.0.200", MAC: "02::9", Count: 1, LastAgoMS: maxClaimAgeMS - 1}}, false
+			s.VIPs[0].Claims, s.VIPs[1].Open = []nodestatus.ClaimStatus{{Address: "10.0.0.200", MAC: "02::9", Count: 1, LastAgoMS: nodestatus.MaxClaimAgeMS - 1}}, false
 		}, Unsafe, "web: address conflict: another host", "3 of 3"},
-		"two answered long ago": {func(s *nodestatus.Status) { s.VIPs[0].Claims = []nodestatus.ClaimStatus{{LastAgoMS: maxClaimAgeMS}} }, Healthy, "all VIPs are up", "3 of 3"},
+		"two answered long ago": {func(s *nodestatus.Status) {
+			s.VIPs[0].Claims = []nodestatus.ClaimStatus{{LastAgoMS: nodestatus.MaxClaimAgeMS}}
+		}, Healthy, "all VIPs are up", "3 of 3"},
 		"one voter is cut off by TCP": {func(s *nodestatus.Status) {
 			s.Members[0].UnreachableVoters, s.Members[1].UnreachableVoters, s.Members[2].UnreachableVoters = []string{"n3"}, []string{"n3"}, []string{"n1", "n2"}
 		}, Warning, "cannot connect over TCP: n1 → n3, n2 → n3, n3 → n1, n3 → n2; if a voter fails", "3 of 3 voters reachable, no fault tolerance"},

@@ -30,6 +30,10 @@ func TestClaimIsReportedAndDefended(t *testing.T) {
 	if did := s.ReceiveClaim(); len(coretest.Effects[Announce](did)) != 1 {
 		t.Fatal("not defended any more")
 	}
+	s.Advance(time.Minute)
+	if v := s.VIP(); len(v.Claims) != 1 || v.Problem != "" {
+		t.Errorf("a minute after the last claim: claims %+v and problem %q, want the record without a problem", v.Claims, v.Problem)
+	}
 }
 
 // Alternating claims from two hosts must be counted without flooding the log.
