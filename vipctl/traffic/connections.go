@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/vishvananda/netlink/nl"
@@ -43,12 +44,17 @@ func SweepSockets(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int
 		return !isVIP && (peer.IsLinkLocalUnicast() || isExternal(peer))
 	}
 	_, err = withNetlinkConn(k, unix.NETLINK_INET_DIAG, func(c *rtnetlink.Conn) (_ int, err error) {
+		localEnds := map[Conn]bool{}
 		for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
 			found, listErr := listSockets(c, tcpConnections, family, linksByAddr, deadline)
 			var unwanted []socket
 			for _, s := range found {
 				conn := s.id.conn(family)
-				if s.state == unix.BPF_TCP_SYN_SENT || !isRemote(conn.Peer.Addr()) || !keep(conn) {
+				isLocal := !isRemote(conn.Peer.Addr())
+				if isLocal {
+					localEnds[Conn{Own: conn.Peer, Peer: conn.Own}] = true
+				}
+				if s.state == unix.BPF_TCP_SYN_SENT || isLocal || !keep(conn) {
 					unwanted = append(unwanted, s)
 				}
 			}
@@ -57,9 +63,29 @@ func SweepSockets(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int
 			_, _ = destroySockets(c, tcpConnections, family, unwanted, deadline)
 			err = errors.Join(err, listErr)
 		}
+		destroyConns(c, localEnds, deadline)
 		return 0, err
 	})
 	return err
+}
+
+// destroyConns resets the sockets of this host that have the given ends. It is for the local
+// clients of a VIP, which miss the RST of the other end if the VIP is being moved at that moment.
+// Such a client would hang, because the new owner withholds its resets.
+func destroyConns(c *rtnetlink.Conn, conns map[Conn]bool, deadline time.Time) {
+	if len(conns) == 0 {
+		return
+	}
+	addrs := map[netip.Addr][]int{}
+	for conn := range conns {
+		addrs[conn.Own.Addr()] = nil
+	}
+	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
+		// The sockets are listed first, because a request without a cookie could hit a listener.
+		found, _ := listSockets(c, tcpConnections, family, addrs, deadline) // best effort, like the RST
+		found = slices.DeleteFunc(found, func(s socket) bool { return !conns[s.id.conn(family)] })
+		_, _ = destroySockets(c, tcpConnections, family, found, deadline)
+	}
 }
 
 // NATConnections calls fn for every open TCP connection between one of addrs and another host that
