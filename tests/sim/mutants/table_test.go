@@ -82,7 +82,7 @@ var mutants = []mutant{
 	{rule: "answer-boot", body: `return true`, test: "./election TestHolderRejectsInvalidAnswers"},
 	{rule: "answer-not-of-the-future", body: `return true`, behind: "answer-boot", script: "late answer to an earlier boot"},
 	{rule: "answer-since", body: `return true`, script: "late answer after a release"},
-	{rule: "this-life", body: `return &Holder{boot: boot, notBefore: -1 << 62, answers: map[fsm.InstanceID][]confirmation{}}`, behind: "release-voids", script: "late answer to an earlier life"},
+	{rule: "this-life", body: `return &Holder{boot: boot, notBefore: -1 << 62, answers: map[fsm.InstanceID][]confirmation{}}`, test: "./election TestHolderRejectsInvalidAnswers"},
 	{rule: "epoch-forgets", body: `h.epoch = epoch`, test: "./election TestNewEpochForgetsAnswers"},
 	{rule: "own-vote", body: `
 		a, need := m.shared.Voter.Renewal(m.voterInput(), r)
