@@ -170,6 +170,11 @@ func (b *run) pauseRound(ctx context.Context, sites []*site) error {
 // try runs a disturbance while a client uses a connection to the VIP.
 func (s *site) try(ctx context.Context, d disturbance) (pauseTrial, error) {
 	trial := pauseTrial{Who: s.name, What: d.name}
+	if s.awaitDrained != nil {
+		if err := s.awaitDrained(ctx); err != nil {
+			return trial, err
+		}
+	}
 	owner, ok := s.owner()
 	if !ok {
 		return trial, errors.New("the VIP is down before the disturbance")

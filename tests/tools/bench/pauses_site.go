@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
 	"os/exec"
 	"time"
@@ -36,6 +37,8 @@ type site struct {
 	client  *lab.Host
 	probe   *lab.Probe
 	settle  func(context.Context) error // waits until one host has served the VIP for a while
+	// awaitDrained waits until no previous owner has connections. It is nil for keepalived.
+	awaitDrained func(context.Context) error
 }
 
 // A member is a host that can hold the VIP.
@@ -87,6 +90,7 @@ func (s *site) startQuorate(ctx context.Context, b *run, c pauseContender) (err 
 		s.members = append(s.members, member{n.Host, n.Process()})
 	}
 	s.probe = cluster.Probes4[0]
+	s.awaitDrained = func(ctx context.Context) error { return awaitDrained(ctx, cluster) }
 	s.settle = func(ctx context.Context) error { return cluster.WaitHealthy(ctx, settled) }
 	// Connections are kept only once the nodes have exchanged hellos on the VIP's LAN.
 	return lab.Sleep(ctx, 3*time.Second)
@@ -130,4 +134,26 @@ func (s *site) owner() (member, bool) {
 		}
 	}
 	return member{}, false
+}
+
+// awaitDrained waits until no node keeps connections from an earlier failover. The new owner relays
+// for only one host, so these would make the next trial depend on the previous one.
+func awaitDrained(ctx context.Context, cluster *lab.Cluster) error {
+	ctx, cancel := context.WithTimeout(ctx, settled)
+	defer cancel()
+	for _, n := range cluster.Nodes {
+		for {
+			status, err := n.APIStatus(ctx)
+			if err != nil {
+				return err
+			}
+			if g, _ := status.Group(); g.OldConnections == nil {
+				break
+			}
+			if err := lab.Sleep(ctx, 100*time.Millisecond); err != nil {
+				return fmt.Errorf("%s still has connections of an earlier trial: %w", n.Name, err)
+			}
+		}
+	}
+	return nil
 }
