@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os/exec"
 	"slices"
 	"sync"
 	"time"
@@ -178,6 +179,11 @@ func (s *site) try(ctx context.Context, d disturbance) (pauseTrial, error) {
 	owner, ok := s.owner()
 	if !ok {
 		return trial, errors.New("the VIP is down before the disturbance")
+	}
+	// After two VRRP masters, the client's ARP cache can still name the one that stepped down.
+	flush := exec.CommandContext(ctx, "ip", "-n", s.client.Namespace(), "neigh", "flush", "to", lab.VIP4.Addr().String())
+	if out, err := flush.CombinedOutput(); err != nil {
+		return trial, fmt.Errorf("flush the client's ARP cache: %w: %s", err, out)
 	}
 	conn, err := s.client.StartStreams([]netip.Addr{lab.VIP4.Addr()}, 1, 1, echoInterval)
 	if err != nil {
