@@ -107,16 +107,32 @@ func (c *client) since(from lab.Instant) (n notice) {
 // servedBy waits until a host alone has served a client for so many questions in a row.
 func (c *client) servedBy(t *testing.T, name string) {
 	t.Helper()
-	const enough = 5
 	from := lab.Now()
-	until(t, cmp.Or(name, "anybody")+" serves", func() bool {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		last := c.replies[max(0, len(c.replies)-enough):]
-		return len(last) == enough && !slices.ContainsFunc(last, func(r reply) bool {
-			return r.err != nil || r.asked < from || name != "" && r.who != name
-		})
+	until(t, cmp.Or(name, "anybody")+" serves", func() bool { return c.isServedBy(name, from) })
+}
+
+// isServedBy reports whether the last requests were all sent after from, and were answered by the
+// named host, or by any host if name is empty.
+func (c *client) isServedBy(name string, from lab.Instant) bool {
+	const enough = 5
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	last := c.replies[max(0, len(c.replies)-enough):]
+	return len(last) == enough && !slices.ContainsFunc(last, func(r reply) bool {
+		return r.err != nil || r.asked < from || name != "" && r.who != name
 	})
+}
+
+// servedByOwner waits until the host that holds the VIP serves the client, and returns that host.
+// The owner is determined again on each poll, because a busy machine can cause a failover.
+func (c *client) servedByOwner(t *testing.T, s *site) (owner *host) {
+	t.Helper()
+	from := lab.Now()
+	until(t, "the owner of the VIP serves", func() bool {
+		owner = s.answers(t)
+		return c.isServedBy(owner.Name, from)
+	})
+	return owner
 }
 
 // step does something to the services, waits until the client is served again, and returns what it
@@ -149,8 +165,7 @@ func (c *client) movesFrom(t *testing.T, s *site, what string, owner *host, do f
 		who := lab.Owners(s.probe.TraceBetween(from, n).Replies, from, n)
 		return len(who) > 0 && who[len(who)-1] != owner.Name
 	})
-	next := s.answers(t)
-	c.servedBy(t, next.Name)
+	next := c.servedByOwner(t, s)
 	t.Logf("%s: %v", what, c.since(from))
 	return next
 }

@@ -76,9 +76,8 @@ func TestHAProxy(t *testing.T) {
 		h.start(t, "haproxy", startHAProxy)
 	}
 	s.startQuorate(t)
-	first := s.answers(t)
 	c := ask(t, s.client, 20*time.Millisecond, func() (string, error) { return get("10.0.0.200:80") })
-	c.servedBy(t, first.Name)
+	first := c.servedByOwner(t, s)
 
 	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
 		n := c.step(t, "HAProxy is reloaded", func() {

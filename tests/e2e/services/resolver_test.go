@@ -63,9 +63,8 @@ func TestResolver(t *testing.T) {
 		h.start(t, "unbound", start)
 	}
 	s.apply(t, "resolver.yaml")
-	first := s.answers(t)
 	c := ask(t, s.client, 20*time.Millisecond, func() (string, error) { return resolve("10.0.0.200:53") })
-	c.servedBy(t, first.Name)
+	first := c.servedByOwner(t, s)
 
 	c.step(t, "unbound is reloaded", func() { first.signal(t, "unbound", "HUP"); time.Sleep(time.Second) })
 	second := c.movesFrom(t, s, "unbound is dead", first, func() { first.signal(t, "unbound", "KILL") })
