@@ -162,7 +162,7 @@ func (h *Host) ListenPacket(t testing.TB, name string) *packet.Conn {
 }
 
 // ProbeAddr sends one ARP probe or Neighbor Solicitation for addr. It returns the MAC address of
-// the host that replied, and reports whether a reply arrived within the timeout.
+// the host that replied, or nil and false if no reply arrived within the timeout.
 func ProbeAddr(t testing.TB, conn *packet.Conn, from net.HardwareAddr, addr netip.Addr, timeout time.Duration) (net.HardwareAddr, bool) {
 	t.Helper()
 	build := vipctl.ProbeARP
@@ -176,14 +176,16 @@ func ProbeAddr(t testing.TB, conn *packet.Conn, from net.HardwareAddr, addr neti
 	// Discard earlier frames, which cannot be replies to this probe.
 	WaitForFrame(t, conn, time.Millisecond, func([]byte) bool { return false })
 	Send(t, conn, frame)
-	var mac net.HardwareAddr
-	ok := WaitForFrame(t, conn, timeout, func(b []byte) bool {
-		var a netip.Addr
-		var ok bool
-		a, mac, ok = vipctl.ParseConflict(b)
-		return ok && a == addr && mac.String() != from.String()
+	var replier net.HardwareAddr
+	replied := WaitForFrame(t, conn, timeout, func(b []byte) bool {
+		claimed, mac, ok := vipctl.ParseConflict(b)
+		if !ok || claimed != addr || slices.Equal(mac, from) {
+			return false
+		}
+		replier = mac
+		return true
 	})
-	return mac, ok
+	return replier, replied
 }
 
 // Send transmits a frame. It ignores ENOBUFS, which the kernel returns when traffic control drops
