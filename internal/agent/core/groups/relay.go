@@ -40,12 +40,38 @@ const (
 	firstRelayPollDelay = 20 * time.Millisecond
 )
 
-// A previousOwner records which node owned the group before the current owner, and when this
-// process learned that. See fsm.State.PreviousOwners.
+// A previousOwner is a node that owned the group before the current owner. See
+// fsm.State.PreviousOwners.
 type previousOwner struct {
-	id    fsm.InstanceID
-	epoch uint64
-	since election.Instant
+	fsm.PreviousOwner
+	learnedAt election.Instant // when this process learned that the group had left the node
+}
+
+// updatePreviousOwners reads from the replicated state which nodes might still have connections to
+// the group's VIPs.
+func (g *group) updatePreviousOwners() {
+	var owners []previousOwner
+	for _, o := range g.shared.State.PreviousOwners(g.name) {
+		owner := previousOwner{PreviousOwner: o, learnedAt: g.shared.Now}
+		for _, known := range g.previousOwners {
+			if known.Epoch == o.Epoch {
+				owner.learnedAt = known.learnedAt
+			}
+		}
+		owners = append(owners, owner)
+	}
+	g.previousOwners = owners
+}
+
+// plannedMoveSource returns the previous owner that gave the group away in a planned move, or the
+// zero value if there is none.
+func (g *group) plannedMoveSource() previousOwner {
+	for _, o := range g.previousOwners {
+		if !o.Lost {
+			return o
+		}
+	}
+	return previousOwner{}
 }
 
 // shouldRelayForPreviousOwner reports whether this host, which is about to start serving the
@@ -55,8 +81,8 @@ func (g *group) shouldRelayForPreviousOwner() bool {
 	if g.def.KeepFor <= 0 || !g.shared.CanRelay || !g.shared.IsFenced() {
 		return false
 	}
-	prev := &g.prevOwner
-	return !prev.id.IsZero() && prev.id != g.shared.Self.ID && g.shared.Since(prev.since) < g.def.KeepFor
+	prev := g.plannedMoveSource()
+	return !prev.Node.IsZero() && prev.Node != g.shared.Self.ID && g.shared.Since(prev.learnedAt) < g.def.KeepFor
 }
 
 // canKeepConnections reports whether the group's connections can continue on this host after a
@@ -64,7 +90,7 @@ func (g *group) shouldRelayForPreviousOwner() bool {
 // requires that the next owner can relay packets, that both nodes reach each other on the group's
 // LAN, and that the BPF packet filter hides the connections from all other hosts.
 func (g *group) canKeepConnections() bool {
-	if g.def.KeepFor == 0 || g.prevOwner.id != g.shared.Self.ID {
+	if g.def.KeepFor == 0 || g.plannedMoveSource().Node != g.shared.Self.ID {
 		return false
 	}
 	next := g.assignment().Owner
@@ -155,7 +181,7 @@ func (g *group) shouldContinueRelay() bool {
 	if relay.afterFailover && len(g.healthStatus().failing) > 0 {
 		return false
 	}
-	if g.prevOwner.id != g.shared.Self.ID && !g.wasLostHere() && !g.isOwner() {
+	if g.plannedMoveSource().Node != g.shared.Self.ID && !g.wasLostHere() && !g.isOwner() {
 		// The group has moved on again, and its owner relays packets only to the previous owner.
 		return false
 	}

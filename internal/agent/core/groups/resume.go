@@ -14,32 +14,10 @@ import (
 // of its successor, it resumes them through the same relay as after a planned move. It never opens
 // its fence for that, and the failover itself does not wait for it.
 
-// updatePreviousOwners reads from the replicated state which nodes might still have connections to
-// the group's VIPs.
-func (g *group) updatePreviousOwners() {
-	var planned previousOwner
-	var lost []previousOwner
-	for _, o := range g.shared.State.PreviousOwners(g.name) {
-		owner := previousOwner{id: o.Node, epoch: o.Epoch, since: g.shared.Now}
-		for _, known := range append(g.lostOwners, g.prevOwner) {
-			if known.epoch == o.Epoch {
-				owner.since = known.since
-			}
-		}
-		switch {
-		case !o.Lost:
-			planned = owner
-		case g.def.KeepOnFailover > 0:
-			lost = append(lost, owner)
-		}
-	}
-	g.prevOwner, g.lostOwners = planned, lost
-}
-
 // wasLostHere reports whether this node is one of the lost owners whose connections may continue.
 func (g *group) wasLostHere() bool {
-	isSelf := func(o previousOwner) bool { return o.id == g.shared.Self.ID }
-	return g.def.KeepOnFailover > 0 && slices.ContainsFunc(g.lostOwners, isSelf)
+	isSelf := func(o previousOwner) bool { return o.Lost && o.Node == g.shared.Self.ID }
+	return g.def.KeepOnFailover > 0 && slices.ContainsFunc(g.previousOwners, isSelf)
 }
 
 // relayForLostOwner reports whether this host, which is about to serve the group, must relay for an
@@ -49,12 +27,15 @@ func (g *group) relayForLostOwner() (wait time.Duration, relay bool) {
 	if g.def.KeepOnFailover == 0 || !g.shared.CanRelay || !g.shared.IsFenced() {
 		return 0, false
 	}
-	for _, o := range g.lostOwners {
-		age := g.shared.Since(o.since)
+	for _, o := range g.previousOwners {
+		if !o.Lost {
+			continue
+		}
+		age := g.shared.Since(o.learnedAt)
 		if age < g.def.KeepOnFailover {
 			return g.def.KeepOnFailover - age, true
 		}
-		if age < g.def.KeepFor && g.shared.Peer(o.id).Health.KeepsConnections {
+		if age < g.def.KeepFor && g.shared.Peer(o.Node).Health.KeepsConnections {
 			relay = true
 		}
 	}
@@ -65,7 +46,8 @@ func (g *group) relayForLostOwner() (wait time.Duration, relay bool) {
 func (g *group) requestRelay() {
 	wait, relay := g.relayForLostOwner()
 	if g.shouldRelayForPreviousOwner() {
-		if relay = true; wait < 2*relayPollInterval {
+		relay = true
+		if wait < 2*relayPollInterval {
 			wait = 0 // the default leaves that owner enough time for its next keepalive
 		}
 	}
@@ -107,7 +89,7 @@ func (g *group) resumeObstacle(addrs []vipctl.Address, until election.Instant) s
 		return "this node is stopping or was released manually"
 	case !g.shared.Peer(g.assignment().Owner).Health.Relays:
 		return "the new owner cannot relay connections, which requires Linux 5.10 and fence: bpf"
-	case slices.ContainsFunc(append(g.lostOwners, g.prevOwner), g.usesRelay):
+	case slices.ContainsFunc(g.previousOwners, g.usesRelay):
 		return "an earlier owner still has connections, and the new owner relays for only one host"
 	}
 	return ""
@@ -126,9 +108,9 @@ func (g *group) isHiddenByFence() bool {
 // node reports only whether it keeps connections of any group. Its last report can be as old as
 // this node's pause.
 func (g *group) usesRelay(o previousOwner) bool {
-	if o.id == g.shared.Self.ID || g.shared.Since(o.since) >= g.def.KeepFor {
+	if o.Node == g.shared.Self.ID || g.shared.Since(o.learnedAt) >= g.def.KeepFor {
 		return false
 	}
-	alive := g.shared.Detector.HeardWithin(g.shared.Now, o.id, 2*g.def.KeepOnFailover)
-	return alive && g.shared.Peer(o.id).Health.KeepsConnections
+	alive := g.shared.Detector.HeardWithin(g.shared.Now, o.Node, 2*g.def.KeepOnFailover)
+	return alive && g.shared.Peer(o.Node).Health.KeepsConnections
 }
