@@ -25,7 +25,7 @@ func sampleRenewal(groups int) Renewal {
 		Others:  Others{HearsOnly, []uint32{9, 1 << 30}},
 	}
 	for i := range groups {
-		r.Groups = append(r.Groups, GroupState{Group: fmt.Sprintf("group-%d", i), Epoch: uint64(i), Phase: Phase(1 + i%5), Since: time.Second, Unfit: UnfitCheck, Adjust: int16(i - 200)})
+		r.Groups = append(r.Groups, GroupState{Group: fmt.Sprintf("group-%d", i), Epoch: uint64(i), Phase: Phase(1 + i%5), Since: time.Second, Unfit: UnfitCheck, Adjust: int16(i - 200), KeepsConnections: i%2 == 1})
 	}
 	return r
 }
@@ -270,6 +270,7 @@ func TestDigestMismatch(t *testing.T) {
 		"phase":   func(r *Renewal) { r.Groups[1].Phase++ },
 		"unfit":   func(r *Renewal) { r.Groups[1].Unfit = 0 },
 		"adjust":  func(r *Renewal) { r.Groups[1].Adjust++ },
+		"keeps":   func(r *Renewal) { r.Groups[1].KeepsConnections = false },
 		"since":   func(r *Renewal) { r.Groups[1].Since++ },
 		"not all": func(r *Renewal) { r.Groups[1].Since = 0 },
 		"name":    func(r *Renewal) { r.Groups[1].Group = "other" },

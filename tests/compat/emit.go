@@ -132,6 +132,7 @@ func datagrams(level uint8) (out [][]byte) {
 	renewal.Health.Relays = level > 5
 	renewal.Health.KeepsConnections = level > 6
 	if level > 6 {
+		renewal.Groups[0].KeepsConnections = true
 		renewal.Links = []election.LinkCounters{{Voter: 6, Sent: 7, Received: 8, Echo: 9}}
 	}
 	out = election.AppendRenewal(out, renewal)

@@ -1,6 +1,8 @@
 package lab
 
 import (
+	"errors"
+	"syscall"
 	"testing"
 	"time"
 
@@ -51,6 +53,52 @@ func TestPausedOwnerKeepsConnections(t *testing.T) {
 			}
 		}
 		t.Run(tt.name, func(t *testing.T) { eventually.Passes(t, attempt) })
+	}
+	t.Run("an earlier owner still has connections", func(t *testing.T) {
+		eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { pauseAfterDrain(t, c, retry) })
+	})
+}
+
+// pauseAfterDrain pauses the owner while its drained predecessor still has connections. The third
+// node relays for only one host, so the paused owner's connections must be reset rather than hang,
+// and those of the drained node must continue.
+func pauseAfterDrain(t *testing.T, c *Cluster, retry eventually.RetryFunc) {
+	healthy(t, c)
+	drained := ownerOf(t, c)
+	kept, err := c.StartStreams(2, 100, 20*time.Millisecond)
+	if err != nil {
+		retry("connect to the VIP: %v", err)
+		return
+	}
+	defer func() { _ = kept.Close() }()
+	command(t, c, c.OtherNode(drained), "drain", drained.Name)
+	defer command(t, c, drained, "undrain", drained.Name)
+	healthy(t, c)
+	paused := ownerOf(t, c)
+	lost, err := c.StartStreams(2, 100, 20*time.Millisecond)
+	if err != nil {
+		retry("connect to the VIP: %v", err)
+		return
+	}
+	const numStreams = 4 // two each for IPv4 and IPv6
+	echoesMore := func(s *TCPStreams, blocks int64) func() bool {
+		want := s.BytesEchoed.Load() + numStreams*blocks*100
+		return func() bool { return s.BytesEchoed.Load() > want }
+	}
+	must(t, paused.Host.Isolate())
+	must(t, paused.proc.Freeze())
+	onOtherHost := echoesMore(lost, 10) // the group had moved again before they were opened
+	until(t, "the paused owner's connections end", 5*time.Second, func() bool { return lost.NumFailed() == numStreams || onOtherHost() })
+	must(t, paused.Host.ClearLoss())
+	must(t, paused.proc.Thaw())
+	if err := lost.Close(); len(lost.Errors) < numStreams || !errors.Is(err, syscall.ECONNRESET) {
+		retry("%d of the paused owner's %d connections ended, with %.300v; want all to be reset", len(lost.Errors), numStreams, err)
+	}
+	healthy(t, c)
+	continued := echoesMore(kept, 10)
+	until(t, "the drained node's connections continue", 20*time.Second, func() bool { return continued() || kept.NumFailed() > 0 })
+	if err := kept.Close(); err != nil {
+		retry("connections of the drained node broke: %.300v", err)
 	}
 }
 

@@ -120,16 +120,14 @@ func (g *group) startRelay() {
 	g.LogForGroup(core.Info, "keeping open connections on this host; the next owner relays them", "for", g.def.KeepFor)
 }
 
-// KeepsConnections reports whether this host serves connections of a group that has moved away.
-// It is true from the moment at which this node has applied the move.
+// KeepsConnections reports whether this host serves connections of any group that has moved away.
 func (h *Groups) KeepsConnections() bool {
-	for _, g := range h.table.all() {
-		if len(g.lifecycle.relay.addrs) > 0 || g.handover.keep {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(h.table.all(), (*group).keepsConnections)
 }
+
+// keepsConnections reports whether this host serves connections of the group although it has moved
+// away. It is true from the moment at which this node has applied the move.
+func (g *group) keepsConnections() bool { return len(g.lifecycle.relay.addrs) > 0 || g.handover.keep }
 
 // canSendWithoutLease reports whether the packet filter lets this host send from the group's VIPs
 // without owning them. If so, connections cannot be kept after a move, because their packets would
@@ -178,7 +176,7 @@ func (g *group) shouldContinueRelay() bool {
 	if g.def.KeepFor <= 0 || g.lifecycle.deleted {
 		return false
 	}
-	if relay.afterFailover && len(g.healthStatus().failing) > 0 {
+	if relay.afterFailover && (len(g.healthStatus().failing) > 0 || g.earlierOwnerUsesRelay()) {
 		return false
 	}
 	if g.plannedMoveSource().Node != g.shared.Self.ID && !g.wasLostHere() && !g.isOwner() {

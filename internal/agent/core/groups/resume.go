@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/vipctl"
 )
@@ -35,7 +36,7 @@ func (g *group) relayForLostOwner() (wait time.Duration, relay bool) {
 		if age < g.def.KeepOnFailover {
 			return g.def.KeepOnFailover - age, true
 		}
-		if age < g.def.KeepFor && g.shared.Peer(o.Node).Health.KeepsConnections {
+		if age < g.def.KeepFor && g.peerKeepsConnections(o.Node) {
 			relay = true
 		}
 	}
@@ -90,7 +91,7 @@ func (g *group) resumeObstacle(addrs []vipctl.Address, until election.Instant) s
 	case !g.shared.Peer(g.assignment().Owner).Health.Relays:
 		return "the new owner cannot relay connections, which requires Linux 5.10 and fence: bpf"
 	case slices.ContainsFunc(g.previousOwners, g.usesRelay):
-		return "an earlier owner still has connections, and the new owner relays for only one host"
+		return "another previous owner still has connections of this group, and the new owner relays for only one host"
 	}
 	return ""
 }
@@ -104,13 +105,28 @@ func (g *group) isHiddenByFence() bool {
 	return g.shared.IsFenced() && !g.groups.isFenceMissing() && !g.canSendWithoutLease()
 }
 
-// usesRelay reports whether another previous owner might still have connections of the group. A
-// node reports only whether it keeps connections of any group. Its last report can be as old as
-// this node's pause.
+// usesRelay reports whether another previous owner might still have connections of the group. Its
+// last report can be as old as this node's pause.
 func (g *group) usesRelay(o previousOwner) bool {
 	if o.Node == g.shared.Self.ID || g.shared.Since(o.learnedAt) >= g.def.KeepFor {
 		return false
 	}
 	alive := g.shared.Detector.HeardWithin(g.shared.Now, o.Node, 2*g.def.KeepOnFailover)
-	return alive && g.shared.Peer(o.Node).Health.KeepsConnections
+	return alive && g.peerKeepsConnections(o.Node)
+}
+
+// earlierOwnerUsesRelay reports whether a node that owned the group before this one might still
+// have connections of it. This node may have resumed without knowing that, for example because both
+// were paused. It must then give way, because the new owner would send packets to the wrong host.
+func (g *group) earlierOwnerUsesRelay() bool {
+	self := slices.IndexFunc(g.previousOwners, func(o previousOwner) bool { return o.Node == g.shared.Self.ID })
+	return self >= 0 && slices.ContainsFunc(g.previousOwners[self+1:], g.usesRelay)
+}
+
+// peerKeepsConnections reports whether a peer's renewals say that it has connections of the group.
+// The node-wide flag is checked too, because it arrives with every renewal, whereas the list of
+// groups has to be requested again if it changed while this node was paused.
+func (g *group) peerKeepsConnections(id fsm.InstanceID) bool {
+	p := g.shared.Peer(id)
+	return p.Health.KeepsConnections && p.Groups[g.name].KeepsConnections
 }
