@@ -81,21 +81,28 @@ func run(ctx context.Context, j Job) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	var out tailBuffer
-	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := cmd.Start(); err != nil {
+	pipe, writeEnd, err := os.Pipe()
+	if err != nil {
+		return "", fmt.Errorf("create a pipe for the output: %w", err)
+	}
+	cmd.Stdout, cmd.Stderr = writeEnd, writeEnd
+	err = cmd.Start()
+	writeEnd.Close() // the program has its own copy
+	if err != nil {
+		pipe.Close()
 		return "", startError(j, err)
 	}
+	output := readOutput(pipe)
 	resetOOMScore(cmd.Process.Pid)
 	killed := waitForExit(ctx, cmd.Process.Pid, j.KillOrphans)
 	err = cmd.Wait()
 	if errors.Is(err, exec.ErrWaitDelay) {
-		err = nil // the program succeeded, but another process still has its output open
+		err = nil // the program succeeded, but another process still has its input open
 	}
 	if killed {
 		err = ErrKilled
 	}
-	return out.String(), err
+	return output.finish(outputTimeout), err
 }
 
 // buildCommand returns the exec.Cmd for a job.
