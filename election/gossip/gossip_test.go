@@ -19,13 +19,14 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/ports"
 	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
 
 // patience bounds every wait for real sockets. It is long: the machine may be busy.
-const patience = 20 * time.Second
+const patience = eventually.Slack
 
 // A node is a Gossip with what it received.
 type node struct {

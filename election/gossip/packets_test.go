@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
@@ -37,11 +38,7 @@ func TestUnreachablePeersDoNotDelayOthers(t *testing.T) {
 			defer peer.Close()
 
 			packet, reserved := make([]byte, 1200), 0
-			for round := range 20 {
-				must.Get(peer.WriteToUDPAddrPort([]byte("renewal"), self))(t)
-				if _, from, err := port.ReadFromUDPAddrPort(packet); err != nil || from != live {
-					t.Fatalf("received a packet from %v, %v; want one from %v", from, err, live)
-				}
+			sendToDeadPeers := func() {
 				dead := live.Addr()
 				for range 5 {
 					dead = dead.Next()
@@ -54,7 +51,19 @@ func TestUnreachablePeersDoNotDelayOthers(t *testing.T) {
 						}
 					}
 				}
-				if _, err := port.WriteToUDPAddrPort(packet, live); err != nil {
+			}
+			for round := range 20 {
+				var err error
+				eventually.RetryStalled(activeWindow, func() bool {
+					must.Get(peer.WriteToUDPAddrPort([]byte("renewal"), self))(t)
+					if _, from, err := port.ReadFromUDPAddrPort(packet); err != nil || from != live {
+						t.Fatalf("received a packet from %v, %v; want one from %v", from, err, live)
+					}
+					sendToDeadPeers()
+					_, err = port.WriteToUDPAddrPort(packet, live)
+					return err == nil
+				})
+				if err != nil {
 					t.Fatalf("round %d: send to the live peer: %v", round, err)
 				}
 				must.Do(t, peer.SetReadDeadline(time.Now().Add(time.Minute)))

@@ -59,7 +59,7 @@ func TestWitnessHasItsOwnKey(t *testing.T) {
 	must.Do(t, n.SetWitness(Witness{Address: w.cfg.Address, Label: label, Keys: [][]byte{keyOf(2)}, Take: func(b []byte) { fromWitness.Datagram(w.cfg.Address, b) }}))
 	exchange := func(what string, send func() error, to recordingSink, want string) {
 		t.Helper()
-		for deadline := time.Now().Add(20 * time.Second); time.Now().Before(deadline); {
+		for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
 			if err := send(); err != nil && !strings.Contains(err.Error(), ErrNotRunning.Error()) {
 				t.Fatal(err)
 			}

@@ -19,13 +19,14 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/ports"
 	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
 
 // patience bounds every wait for real sockets. It is long: the machine may be busy.
-const patience = 20 * time.Second
+const patience = eventually.Slack
 
 type node struct {
 	*Link
@@ -171,6 +172,7 @@ func TestRefusalsOnBothSides(t *testing.T) {
 			b := serve(t, "127.0.0.1", credentials(t, key, 2), identity("prod", 9, 2), &fakeNode{})
 			a := serve(t, "127.0.0.1", credentials(t, tt.key, 1), tt.id, &fakeNode{})
 			const attempts = 3
+			failedBefore := failedAttempts.Load()
 			for range attempts {
 				conn, err := a.DialRaft(t.Context(), b.addr, tt.expect)
 				if conn != nil || ReasonOf(err) != tt.want || !strings.Contains(err.Error(), tt.text) {
@@ -178,7 +180,8 @@ func TestRefusalsOnBothSides(t *testing.T) {
 				}
 			}
 			for side, n := range map[string]*node{"dialler": a, "acceptor": b} {
-				until(t, side+" counts and logs", func() bool { return n.Refusals()[tt.want] == attempts && strings.Contains(n.logs.String(), "reason=") })
+				expectCount(t, side+"'s refusals", attempts, failedBefore, func() uint64 { return n.Refusals()[tt.want] })
+				until(t, side+" logs", func() bool { return strings.Contains(n.logs.String(), "reason=") })
 				if lines := strings.Count(n.logs.String(), "reason="+tt.want.String()); lines != 1 {
 					t.Errorf("%s: %d log lines for %d attempts:\n%s", side, lines, attempts, n.logs)
 				}
@@ -271,21 +274,28 @@ func TestSlowHandshakes(t *testing.T) {
 	a := serve(t, "127.0.0.1", credentials(t, key, 1), identity("prod", 9, 1), &fakeNode{})
 	stranger := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}
 	var silent []net.Conn
-	for range maxHandshakesPerAddr + 10 {
-		conn := must.Get(stranger.Dial("tcp", b.addr.String()))(t)
-		defer conn.Close()
-		silent = append(silent, conn)
-	}
+	failedBefore := failedAttempts.Load()
+	// The quota is exceeded only if the connections arrive within one handshake timeout.
+	eventually.RetryStalled(handshakeTimeout, func() bool {
+		for range maxHandshakesPerAddr + 10 {
+			conn := must.Get(stranger.Dial("tcp", b.addr.String()))(t)
+			t.Cleanup(func() { conn.Close() })
+			silent = append(silent, conn)
+		}
+		until(t, "a refusal", func() bool { return b.Refusals()[TooMany] > 0 || int(b.Refusals()[TooSlow]) == len(silent) })
+		return b.Refusals()[TooMany] > 0
+	})
 	until(t, "the surplus", func() bool { return b.Refusals()[TooMany] > 0 })
 	conn, err := a.DialRaft(t.Context(), b.addr, fsm.InstanceID{15: 2})
 	if err != nil {
 		t.Fatalf("a node beside silent strangers: %v", err)
 	}
 	conn.Close()
-	until(t, "all thrown out", func() bool {
+	expectCount(t, "closed connections", uint64(len(silent)), failedBefore, func() uint64 {
 		r := b.Refusals()
-		return r[TooSlow] >= maxHandshakesPerAddr && int(r[TooSlow]+r[TooMany]) == len(silent)
+		return r[TooSlow] + r[TooMany]
 	})
+	until(t, "the timeouts", func() bool { return b.Refusals()[TooSlow] >= maxHandshakesPerAddr })
 	for _, conn := range silent {
 		conn.SetReadDeadline(time.Now().Add(patience))
 		if _, err := conn.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {

@@ -5,8 +5,8 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/testutil/eventually"
@@ -16,15 +16,31 @@ import (
 // stall for longer. The helpers in this file keep such a stall from failing a test.
 
 // retryStalled calls op, and calls it again if it failed only after the handshake timeout had
-// passed. It returns any earlier failure, such as a refusal, and every success immediately.
-func retryStalled[T any](op func() (T, error)) (T, error) {
-	const maxAttempts = 5
-	for attempt := 1; ; attempt++ {
-		start := time.Now()
-		result, err := op()
-		if err == nil || time.Since(start) < handshakeTimeout || attempt == maxAttempts {
-			return result, err
+// passed. A refusal for any other reason than a timeout is final.
+func retryStalled[T any](op func() (T, error)) (result T, err error) {
+	eventually.RetryStalled(handshakeTimeout, func() bool {
+		result, err = op()
+		reason := ReasonOf(err)
+		if err == nil || reason != 0 && reason != TooSlow {
+			return true
 		}
+		failedAttempts.Add(1)
+		return false
+	})
+	return result, err
+}
+
+// failedAttempts counts the attempts of retryStalled that ended without a verdict. The accepting
+// side may have counted each of them as a refusal. No tests of this package run in parallel.
+var failedAttempts atomic.Uint64
+
+// expectCount waits until count returns at least want. It fails the test if the count is higher
+// than the attempts that failed since failedAttempts was failedBefore can explain.
+func expectCount(t *testing.T, what string, want, failedBefore uint64, count func() uint64) {
+	t.Helper()
+	until(t, what, func() bool { return count() >= want })
+	if got := count(); got > want+failedAttempts.Load()-failedBefore {
+		t.Errorf("%s: got %d, want %d", what, got, want)
 	}
 }
 

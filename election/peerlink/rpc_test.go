@@ -209,11 +209,12 @@ func TestCallsWithWrongIdentityAreRefused(t *testing.T) {
 		{"not its certificate", credentials(t, key, 5), identity("prod", 9, 1), fsm.InstanceID{}, BadHello},
 	} {
 		a := serve(t, "127.0.0.1", tt.creds, tt.id, &fakeNode{})
+		failedBefore := failedAttempts.Load()
 		err := a.Client().Campaign(t.Context(), Peer{b.addr, tt.to})
 		if ReasonOf(err) != tt.want {
 			t.Errorf("%s: %v, want reason %s", tt.name, err, tt.want)
 		}
-		until(t, tt.name+" counted", func() bool { return b.Refusals()[tt.want] == 1 })
+		expectCount(t, "refusals for "+tt.name, 1, failedBefore, func() uint64 { return b.Refusals()[tt.want] })
 	}
 	if f.campaign != 0 {
 		t.Error("a refused call reached its handler")

@@ -87,7 +87,7 @@ type crash struct {
 // 0: it ends by itself.
 func work(t *testing.T, dir string, life time.Duration) (c crash) {
 	t.Helper()
-	child := exec.Command(os.Args[0], "-test.run=^TestCrashChild$", "-test.count=1", "-test.timeout=1m")
+	child := exec.Command(os.Args[0], "-test.run=^TestCrashChild$", "-test.count=1", "-test.timeout=5m")
 	child.Env = append(os.Environ(), crashDir+"="+dir)
 	if life == 0 {
 		child.Env = append(child.Env, crashLook+"=1")

@@ -16,13 +16,12 @@ import (
 // lostCluster is a cluster of three that has stopped. web was assigned to n3.
 func lostCluster(t *testing.T) (selves []fsm.Node, dirs []*DataDir, epoch uint64) {
 	nodes, selves, dirs, stops := realCluster(t, 0)
-	await1(t, "n1 leads", func() bool { return nodes[0].Leader().Self })
 	for _, c := range []fsm.Command{
 		{Form: &fsm.Form{Cluster: instance(9), Name: "prod", Nodes: selves, Document: document()}},
 		{Drain: &fsm.Drain{Node: selves[1].ID, Drained: true}},
 		{Assign: &fsm.Assign{Group: "web", Owner: selves[2].ID, Reason: fsm.ReasonFirst}},
 	} {
-		must.Do(t, nodes[0].Propose(t.Context(), c))
+		commitReal(t, nodes[0], c)
 	}
 	epoch = nodes[0].State().Assignments["web"].Epoch
 	for _, stop := range stops {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/util/rafttiming"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/ports"
 	"github.com/quorate/quorate/tests/testutil/resident"
@@ -39,8 +41,8 @@ func listen(t testing.TB, addr string) plainTCP {
 	return plainTCP{l}
 }
 
-// runReal starts a node on TCP and on a real disk, and stops it with the test. By its long lease a
-// leader outlasts the pauses of a busy machine.
+// runReal starts a node on TCP and on a real disk, and stops it when the test ends. The node has
+// the longest Raft timeout, but a stall can still end its leadership.
 func runReal(t testing.TB, self fsm.Node, d *DataDir, s Stream, commit time.Duration) (*Node, func()) {
 	t.Helper()
 	n := must.Get(Open(Config{Self: self, Dir: d, Stream: s, Sink: &recorder{}, Log: quiet(), CommitTimeout: commit, Lease: rafttiming.MaxTimeout}))(t)
@@ -59,11 +61,7 @@ func runReal(t testing.TB, self fsm.Node, d *DataDir, s Stream, commit time.Dura
 		}
 	}
 	t.Cleanup(stop)
-	for deadline := time.Now().Add(10 * time.Second); n.raft.Load() == nil; <-time.After(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the node does not run")
-		}
-	}
+	eventually.True(t, self.Name+" runs", 0, func() bool { return n.raft.Load() != nil })
 	return n, stop
 }
 
@@ -74,7 +72,7 @@ func realDir(t testing.TB) *DataDir {
 	return d
 }
 
-// realCluster is three nodes on TCP and the real disk, the first of which leads.
+// realCluster starts three nodes on TCP and the real disk, and bootstraps on the first.
 func realCluster(t testing.TB, commit time.Duration) (nodes []*Node, selves []fsm.Node, dirs []*DataDir, stops []func()) {
 	for i := range 3 {
 		d, s := realDir(t), listen(t, address(t))
@@ -83,27 +81,65 @@ func realCluster(t testing.TB, commit time.Duration) (nodes []*Node, selves []fs
 		nodes, selves, dirs, stops = append(nodes, n), append(selves, self), append(dirs, d), append(stops, stop)
 	}
 	must.Do(t, nodes[0].Bootstrap(t.Context(), selves))
-	must.Do(t, nodes[0].Campaign(t.Context()))
 	return nodes, selves, dirs, stops
+}
+
+// makeLeader makes n the leader of a real cluster. It campaigns again if the election is lost.
+func makeLeader(t *testing.T, n *Node) {
+	t.Helper()
+	var campaigned time.Time
+	eventually.True(t, n.cfg.Self.Name+" leads", 0, func() bool {
+		if !n.Leader().Self && time.Since(campaigned) > 3*rafttiming.MaxTimeout {
+			if err := n.Campaign(t.Context()); err != nil { // the request has a timeout
+				t.Log(err)
+			}
+			campaigned = time.Now()
+		}
+		return n.Leader().Self
+	})
+}
+
+// commitReal commits c with n as the leader of a real cluster. If n loses its leadership, it takes
+// it back and proposes c again.
+func commitReal(t *testing.T, n *Node, c fsm.Command) {
+	t.Helper()
+	mayBeApplied := false
+	eventually.True(t, "the command is committed", 0, func() bool {
+		makeLeader(t, n)
+		err := n.Propose(t.Context(), c)
+		switch {
+		case errors.Is(err, ErrNotLeader), errors.Is(err, ErrBusy):
+			return false
+		case errors.Is(err, ErrUnknownOutcome):
+			mayBeApplied = true
+			return false
+		case !mayBeApplied: // the state machine rejects a command that it has already applied
+			must.Do(t, err)
+		}
+		return true
+	})
 }
 
 func TestClusterOnTCPAndDisk(t *testing.T) {
 	nodes, selves, dirs, stops := realCluster(t, 0)
-	await1(t, "n1 leads", func() bool { return nodes[0].Leader().Self })
-	must.Do(t, nodes[0].Propose(t.Context(), fsm.Command{Form: &fsm.Form{Cluster: instance(9), Name: "prod", Nodes: selves, Document: document()}}))
-	must.Do(t, nodes[0].Propose(t.Context(), fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: selves[2].ID, Reason: fsm.ReasonFirst}}))
+	commitReal(t, nodes[0], fsm.Command{Form: &fsm.Form{Cluster: instance(9), Name: "prod", Nodes: selves, Document: document()}})
+	commitReal(t, nodes[0], fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: selves[2].ID, Reason: fsm.ReasonFirst}})
 	for _, n := range nodes {
-		await1(t, "assigned", func() bool { return n.State().Assignments["web"].Owner == selves[2].ID })
+		eventually.True(t, "web is assigned", 0, func() bool { return n.State().Assignments["web"].Owner == selves[2].ID })
 	}
+
 	stops[2]()
+	applied, term := nodes[2].AppliedIndex(), nodes[2].State().Term
 	n, _ := runReal(t, selves[2], dirs[2], listen(t, selves[2].Address.String()), 0)
-	if at := n.AtStart(); at.LastCommand != nodes[0].AppliedIndex() || !n.HasState() {
-		t.Errorf("after the restart: state %v, log at start %+v; applied elsewhere %d", n.HasState(), at, nodes[0].AppliedIndex())
+	at := n.AtStart()
+	reelected := at.LastTerm > term // each new leader adds a command
+	if !n.HasState() || at.LastCommand < applied || at.LastCommand > applied && !reelected {
+		t.Errorf("after the restart: state %v, log at start %+v; applied before: %d", n.HasState(), at, applied)
 	}
-	await1(t, "caught up", func() bool { return n.AppliedIndex() >= n.AtStart().LastCommand })
-	must.Do(t, n.Campaign(t.Context()))
-	await1(t, "n3 leads and all know", func() bool {
-		return n.Leader().Self && nodes[0].Leader().ID == selves[2].ID && nodes[1].Leader().ID == selves[2].ID
+	eventually.True(t, "n3 has caught up", 0, func() bool { return n.AppliedIndex() >= applied })
+	eventually.True(t, "all nodes follow n3", 0, func() bool {
+		makeLeader(t, n)
+		return nodes[0].Leader().ID == selves[2].ID && nodes[1].Leader().ID == selves[2].ID
 	})
 }
 
