@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/witness"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -35,19 +36,30 @@ func TestForget(t *testing.T) {
 		return is
 	}
 	was := introduce(ids[0])
-	forget("shop", "has just started and does not know yet whether cluster shop (01000000) is still active: retry in 10 s")
+	var err error
+	const tooEarly = "has just started and does not know yet whether cluster shop (01000000) is still active: retry in 10 s"
+	eventually.RetryStalled(time.Second, func() bool { // the message counts down in seconds
+		w.mu.Lock()
+		w.started = time.Now()
+		w.mu.Unlock()
+		_, err = Forget(t.Context(), dir, "shop", false)
+		return err == nil || strings.Contains(err.Error(), tooEarly)
+	})
+	if err == nil || !strings.Contains(err.Error(), tooEarly) {
+		t.Errorf("forget shop: %v, want %q", err, tooEarly)
+	}
 	for _, id := range ids[1:] {
 		introduce(id)
 	}
 	w.mu.Lock()
 	w.started = w.started.Add(-silenceTimeout)
-	now := time.Now()
-	w.tenants[ids[2]].lastSeen.Store(&now)
+	active := w.tenants[ids[2]]
 	w.mu.Unlock()
 
 	forget("shop", "3 clusters are named shop: specify one by its id: ")
 	forget("web", "no cluster with that name or id")
 	forget(fsm.ClusterID{9}.String(), "no cluster with that name or id")
+	active.lastSeen.Store(new(time.Now()))
 	forget(ids[2].Short(), " s ago) and would register again within a minute: first stop quorate")
 	forget(ids[0].Short(), "")
 	forget(ids[0].Short(), "no cluster with that name or id")
@@ -57,6 +69,7 @@ func TestForget(t *testing.T) {
 	if now := introduce(ids[0]); now == was {
 		t.Errorf("it came back, and the witness is %s there as before", now.Short())
 	}
+	active.lastSeen.Store(new(time.Now()))
 	all, err := ListClusters(t.Context(), dir)
 	if err != nil || len(all) != 3 || all[2].ID != ids[2] || all[2].Silent || time.Since(all[2].LastSeen) > time.Minute {
 		t.Errorf("%v, %+v", err, all)

@@ -25,6 +25,7 @@ import (
 	"github.com/quorate/quorate/internal/witness"
 	"github.com/quorate/quorate/internal/witness/raftvoter"
 	"github.com/quorate/quorate/internal/witness/raftvoter/raftwire"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -42,7 +43,7 @@ func newHostileCluster(t testing.TB, line witnesstoken.Token, i int) *hostileClu
 	t.Helper()
 	v := &hostileCluster{id: fsm.ClusterID{0x66, 0x66, byte(i)}, self: fsm.InstanceID{9}, to: line.Addr}
 	key := peerlink.Keys{peerlink.NewKey()}
-	a := must.Get(witness.Register(t.Context(), peerlink.HostNetwork(loopback), line, witness.RegisterRequest{Cluster: v.id, Name: "\x1b]0;title\x07\x1b[2J", Keys: string(key.Text())}))(t)
+	a := must.Get(register(t.Context(), line, witness.RegisterRequest{Cluster: v.id, Name: "\x1b]0;title\x07\x1b[2J", Keys: string(key.Text())}))(t)
 	v.is = a.Instance
 	creds, err := key.Credentials(v.self)
 	if err == nil {
@@ -59,9 +60,18 @@ func newHostileCluster(t testing.TB, line witnesstoken.Token, i int) *hostileClu
 	return v
 }
 
-// says sends a request of Raft, and what follows it. It returns false if that gets no answer.
+// dial opens a Raft connection to the witness. It repeats a handshake that has timed out.
+func (v *hostileCluster) dial(ctx context.Context) (conn net.Conn, err error) {
+	eventually.RetryStalled(prefaceTimeout, func() bool {
+		conn, err = v.link.DialRaft(ctx, v.to, v.is)
+		return err == nil
+	})
+	return conn, err
+}
+
+// says sends a Raft request followed by more. It returns false if there is no response.
 func (v *hostileCluster) says(ctx context.Context, kind byte, what any, more []byte) bool {
-	conn, err := v.link.DialRaft(ctx, v.to, v.is)
+	conn, err := v.dial(ctx)
 	if err != nil {
 		return false
 	}
@@ -219,6 +229,7 @@ func TestLongErrorsAreTruncated(t *testing.T) {
 	defer end()
 	v := newHostileCluster(t, w.Token(), 0)
 	v.says(t.Context(), 0, v.entries(1, &raft.Log{Data: []byte(`{"` + strings.Repeat("x", 1<<20) + `\u001b":1}`)}), nil)
+	eventually.True(t, "the cluster has a problem", 0, func() bool { return healthy(w) == 0 })
 	if all, err := ListClusters(t.Context(), dir); err != nil || len(all) != 1 || !strings.Contains(all[0].Problem, "apply entry 1") || len(all[0].Problem) > 1000 {
 		t.Errorf("%v, and it lists %.2000v", err, all)
 	}
@@ -269,9 +280,7 @@ func TestDamagedFiles(t *testing.T) {
 	must.Do(t, os.Chmod(filepath.Join(w.clusterDir(all[0].id), fileKeys), 0o644))
 	w, end = serve(t, dir, at, 9)
 	defer end()
-	for len(w.Clusters()) < 2 { // until Run has read them
-		time.Sleep(time.Millisecond)
-	}
+	eventually.True(t, "Run has loaded both clusters", 0, func() bool { return len(w.Clusters()) == 2 })
 	if c := w.Clusters()[0]; healthy(w) != 1 || c.ID != all[0].id || !strings.Contains(c.Problem, fileKeys) {
 		t.Errorf("%+v", w.Clusters())
 	}
@@ -329,9 +338,7 @@ func TestPanic(t *testing.T) {
 	was.core = nil
 	was.coreMu.Unlock()
 	was.step(core.TimerFired{})
-	for healthy(w) != 1 {
-		time.Sleep(time.Millisecond)
-	}
+	eventually.True(t, "one cluster is stopped", 0, func() bool { return healthy(w) == 1 })
 	if c := w.Clusters()[0]; c.ID != all[0].id || !strings.Contains(c.Problem, "panic while handling") {
 		t.Errorf("%+v", w.Clusters())
 	}

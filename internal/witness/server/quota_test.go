@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/witness"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
 // TestMemoryQuota has clusters send more than the witness has room for. The one that has most goes,
@@ -72,10 +73,11 @@ func TestFileQuota(t *testing.T) {
 	w.fileQuota.limit = 20
 	w.fileQuota.mu.Unlock()
 	for range 20 {
-		if conn, err := v.link.DialRaft(t.Context(), v.to, v.is); err == nil {
+		if conn, err := v.dial(t.Context()); err == nil {
 			defer conn.Close()
 		}
 	}
+	eventually.True(t, "a cluster is stopped", 0, func() bool { return healthy(w) < 2 })
 	if why := context.Cause(w.tenants[v.id].ctx); !errors.Is(why, errFileQuota) || healthy(w) != 1 {
 		t.Errorf("it is ended: %v, and %d clusters are served", why, healthy(w))
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -73,21 +75,32 @@ func comesBack(t *testing.T, n int) {
 		}},
 		{pair: 2, what: "an operator ends the cluster there, and it comes back", then: func() {
 			s.kill()
-			w.mu.Lock() // nobody wants to wait until it counts as silent
-			w.started = w.started.Add(-silenceTimeout)
-			for _, site := range w.tenants {
-				site.lastSeen.Store(&time.Time{})
-			}
-			w.mu.Unlock()
-			must.Get(Forget(t.Context(), dir, "shop", false))(t)
+			// A packet that is still queued makes the cluster count as active again.
+			s.await(t, "the witness to forget the cluster", func() bool {
+				w.mu.Lock() // skip the wait for silenceTimeout
+				w.started = w.started.Add(-silenceTimeout)
+				for _, site := range w.tenants {
+					site.lastSeen.Store(&time.Time{})
+				}
+				w.mu.Unlock()
+				_, err := Forget(t.Context(), dir, "shop", false)
+				if err != nil && !strings.Contains(err.Error(), "is still active") {
+					t.Fatal(err)
+				}
+				return err == nil
+			})
 			startAll(t, []*pair{s})
 		}},
 		{what: "an operator removes it", then: func() {
-			for _, h := range s.hosts {
-				if h.raft().Leader().Self {
-					must.Do(t, h.part.Agent().Remove(t.Context(), core.Removal{Node: "witness", Force: true, By: "the test"}))
+			s.await(t, "a leader to remove the witness", func() bool {
+				if listed() != was { // an attempt that reported an error was committed after all
+					return true
 				}
-			}
+				return slices.ContainsFunc(s.hosts[:], func(h *pairHost) bool {
+					removal := core.Removal{Node: "witness", Force: true, By: "the test"}
+					return h.raft().Leader().Self && h.part.Agent().Remove(t.Context(), removal) == nil
+				})
+			})
 		}},
 	} {
 		if tt.pair != n {

@@ -16,6 +16,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/token/witnesstoken"
 	"github.com/quorate/quorate/internal/witness"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/ports"
 	"github.com/quorate/quorate/tests/testutil/resident"
@@ -41,7 +42,16 @@ func serve(t *testing.T, dir string, at netip.AddrPort, most int) (w *Server, en
 	}
 }
 
-// A cluster is a cluster that a test introduces to the witness.
+// register is like witness.Register, but repeats a request that timed out because of a stall.
+func register(ctx context.Context, token witnesstoken.Token, req witness.RegisterRequest) (resp witness.RegisterResponse, err error) {
+	eventually.RetryStalled(prefaceTimeout, func() bool {
+		resp, err = witness.Register(ctx, peerlink.HostNetwork(loopback), token, req)
+		return err == nil || resp.Error != ""
+	})
+	return resp, err
+}
+
+// A fakeCluster is a cluster that a test registers with the witness.
 type fakeCluster struct {
 	t    *testing.T
 	line witnesstoken.Token
@@ -52,7 +62,7 @@ type fakeCluster struct {
 func (c *fakeCluster) says(i witness.RegisterRequest, keys ...peerlink.Key) (fsm.InstanceID, string) {
 	c.t.Helper()
 	i.Cluster, i.Name, i.Keys = c.id, "shop", string(peerlink.Keys(keys).Text())
-	a, err := witness.Register(c.t.Context(), peerlink.HostNetwork(loopback), c.line, i)
+	a, err := register(c.t.Context(), c.line, i)
 	if err != nil {
 		return a.Instance, err.Error()
 	}
