@@ -39,36 +39,38 @@ func flood(ctx context.Context, c tap, frame []byte, perSecond int) (sent int, e
 }
 
 // TestFlood sends 10,000 bad packets per second. Each must be counted as received or dropped, no
-// outgoing advert may be a whole interval late, and valid adverts must still be received.
+// outgoing advert may be lost or delayed by a whole interval, and valid adverts must still be
+// received.
 func TestFlood(t *testing.T) {
 	if testing.Short() {
 		t.Skip("SKIPPED, NOT TESTED: takes some seconds of flood")
 	}
-	const attempts = 4 // on a machine that is busy with other things a ticker of any program may be late
+	const attempts = 4 // a busy machine can stall the process in the middle of a call
 	for _, f := range families {
 		t.Run(f.String(), func(t *testing.T) {
-			var late []time.Duration
+			var delays []time.Duration
 			for range attempts {
-				gap := underFlood(t, f)
-				if gap < 2*floodInterval {
+				delay := underFlood(t, f)
+				if delay < floodInterval {
 					return
 				}
-				late = append(late, gap)
+				delays = append(delays, delay)
 			}
-			t.Errorf("the interval is %s; the longest times between two adverts, in %d attempts: %v", floodInterval, attempts, late)
+			t.Errorf("the interval is %s; the slowest Send in each of %d attempts: %v", floodInterval, attempts, delays)
 		})
 	}
 }
 
 const floodInterval = 200 * time.Millisecond
 
-// underFlood returns the longest time between two of our adverts while a flood comes in, and sees
-// that every packet is accounted for.
-func underFlood(t *testing.T, f vrrpcompat.Family) time.Duration {
+// underFlood checks that every packet is accounted for during a flood, and returns the duration of
+// the slowest Send on the flooded host. The time between two adverts is not measured, because that
+// depends on when the test itself is scheduled.
+func underFlood(t *testing.T, f vrrpcompat.Family) (slowest time.Duration) {
 	t.Helper()
 	const rate, lasts = 10_000, 3 * time.Second
 	a, b := newHosts(t)
-	var bad, good atomic.Int64
+	var bad, good, delivered atomic.Int64
 	us, them := &station{host: a}, &station{host: b}
 	us.start(t, Options{Receive: func(p *Packet) {
 		meta, why := p.Admit(nil)
@@ -80,14 +82,18 @@ func underFlood(t *testing.T, f vrrpcompat.Family) time.Duration {
 		}
 		bad.Add(1)
 	}})
-	them.start(t, Options{Receive: func(*Packet) {}})
-	must.Do(t, us.Listen(a.ifname, f))
+	source := a.source(t, f)
+	them.start(t, Options{Receive: func(p *Packet) {
+		if p.Source == source && p.Reason == 0 {
+			delivered.Add(1)
+		}
+	}})
+	must.Do(t, errors.Join(us.Listen(a.ifname, f), them.Listen(b.ifname, f)))
+	tap, frame := b.tap(t), badFrame(t, b, f)
 	ctx, cancel := context.WithTimeout(t.Context(), lasts)
 	defer cancel()
-	gap, flooded := make(chan time.Duration, 1), make(chan error, 1)
-	go func() { gap <- longestGap(ctx, b, t, f, a.source(t, f).String()) }()
+	flooded := make(chan error, 1)
 	sent := 0
-	tap, frame := b.tap(t), badFrame(t, b, f)
 	go func() {
 		var err error
 		sent, err = flood(ctx, tap, frame, rate)
@@ -95,7 +101,10 @@ func underFlood(t *testing.T, f vrrpcompat.Family) time.Duration {
 	}()
 	began, said := processor(t), int64(0)
 	for usual := time.Tick(floodInterval); ctx.Err() == nil; said++ {
-		if err := errors.Join(us.say(advert(f)), them.say(advert(f))); err != nil {
+		start := time.Now()
+		err := us.say(advert(f))
+		slowest = max(slowest, time.Since(start))
+		if err := errors.Join(err, them.say(advert(f))); err != nil {
 			t.Error(err)
 		}
 		select {
@@ -109,15 +118,17 @@ func underFlood(t *testing.T, f vrrpcompat.Family) time.Duration {
 		if got := bad.Load() + good.Load() + int64(us.Overruns()); got != int64(sent)+said {
 			return fmt.Errorf("%d of %d accounted for", got, int64(sent)+said)
 		}
+		if got := delivered.Load(); got != said {
+			return fmt.Errorf("the neighbour received %d of %d adverts", got, said)
+		}
 		return nil
 	})
 	if good.Load() > said || good.Load()+int64(us.Overruns()) < said {
 		t.Errorf("%d of %d good adverts heard", good.Load(), said)
 	}
-	longest := <-gap
-	t.Logf("%d bad packets in %s, %d overruns, %d of %d good ones heard; at most %s between two of ours; %s of processor for both sides",
-		sent, lasts, us.Overruns(), good.Load(), said, longest, used)
-	return longest
+	t.Logf("%d bad packets in %s, %d overruns, %d of %d good ones heard; the slowest Send took %s; %s of processor for both sides",
+		sent, lasts, us.Overruns(), good.Load(), said, slowest, used)
+	return slowest
 }
 
 // processor is the time that this process has had of the processors.
@@ -135,37 +146,6 @@ func badFrame(t *testing.T, from host, f vrrpcompat.Family) []byte {
 	message := must.Get(advert(f).AppendTo(nil, source, f.Group(), vrrpcompat.PseudoHeader))(t)
 	message[0] = 0x51
 	return forged{from: source, to: f.Group(), hops: 255, payload: message}.frame(from.mac(t), nil)
-}
-
-// longestGap listens as a neighbour to the adverts from one address, and returns the longest time
-// between two.
-func longestGap(ctx context.Context, h host, t *testing.T, f vrrpcompat.Family, from string) time.Duration {
-	var longest time.Duration
-	var last atomic.Int64
-	s := &station{host: h}
-	tr, err := New(Options{In: s.in(t), Receive: func(p *Packet) {
-		if p.Source.String() != from || p.Reason != 0 {
-			return
-		}
-		if l := last.Swap(int64(p.Arrival)); l != 0 {
-			longest = max(longest, time.Duration(int64(p.Arrival)-l))
-		}
-	}})
-	if err != nil {
-		t.Error(err)
-		return 0
-	}
-	defer tr.Close()
-	if err := tr.Listen(h.ifname, f); err != nil {
-		t.Error(err)
-	}
-	if err := tr.Run(ctx); err != nil {
-		t.Error(err)
-	}
-	if last.Load() == 0 {
-		t.Error("the neighbour heard nothing")
-	}
-	return longest
 }
 
 // TestOverrun checks that packets dropped while the receiver is blocked are counted, and that the

@@ -23,7 +23,7 @@ import (
 
 // patience bounds every wait for the kernel or keepalived to do something; it is no measure of
 // speed.
-const patience = 20 * time.Second
+const patience = 3 * time.Minute
 
 var netnsCount atomic.Int32
 
