@@ -11,10 +11,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/vishvananda/netlink"
 
 	"github.com/quorate/quorate/election/peerlink"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -177,7 +179,13 @@ func TestCheckWitness(t *testing.T) {
 	file := configure(t, dir, "witness: "+w.Token().String()+"\n")
 	check := func(want string) {
 		t.Helper()
-		if code, stdout, stderr := quorate(t, "check", file); code != exitOK || stderr != "" || !regexp.MustCompile(want).MatchString(stdout) {
+		var code int
+		var stdout, stderr string
+		eventually.RetryStalled(time.Second, func() bool { // the timeout of the measurement
+			code, stdout, stderr = quorate(t, "check", file)
+			return regexp.MustCompile(want).MatchString(stdout)
+		})
+		if code != exitOK || stderr != "" || !regexp.MustCompile(want).MatchString(stdout) {
 			t.Errorf("exit %d, want %s\n%s%s", code, want, stdout, stderr)
 		}
 	}

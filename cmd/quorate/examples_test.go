@@ -21,6 +21,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
@@ -225,7 +226,7 @@ func (r *exampleRun) untilServedOn(socket string) {
 	r.cmd.Stdout, r.cmd.Stderr = &out, &out
 	must.Do(r.t, r.cmd.Start())
 	served := false
-	for deadline := time.Now().Add(20 * time.Second); !served && time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(eventually.Slack); !served && time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		if conn, err := net.Dial("unix", socket); err == nil {
 			served = true
 			conn.Close()
@@ -307,7 +308,7 @@ type screenText struct{ syncbuf.Buffer }
 // wait returns when a text was written so many times.
 func (s *screenText) wait(t *testing.T, want string, times int) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); strings.Count(s.String(), want) < times; time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(eventually.Slack); strings.Count(s.String(), want) < times; time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("it does not show %q: %q", want, s.String())
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -61,9 +62,9 @@ func lostNodeWithMaxHold(t *testing.T, maxHold time.Duration, others ...fsm.Node
 		assign.Assign.Owner = others[0].ID
 	}
 	// The only voter, so that there is one to commit.
-	eventually(t, "a voter", func() bool { return n.Bootstrap(t.Context(), []fsm.Node{self}) == nil })
+	eventually.True(t, "a voter", 0, func() bool { return n.Bootstrap(t.Context(), []fsm.Node{self}) == nil })
 	for _, c := range []fsm.Command{form, assign} {
-		eventually(t, "a commit", func() bool { return n.Propose(t.Context(), c) == nil })
+		eventually.True(t, "a commit", 0, func() bool { return n.Propose(t.Context(), c) == nil })
 	}
 	cancel()
 	must.Do(t, <-ended)

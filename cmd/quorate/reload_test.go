@@ -14,12 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
-
-// patience is for how long something of a process is waited for.
-const patience = 20 * time.Second
 
 // A daemonProcess is a real quorate run.
 type daemonProcess struct {
@@ -32,7 +30,7 @@ type daemonProcess struct {
 // said waits for a text in the log.
 func (d *daemonProcess) said(text string) {
 	d.t.Helper()
-	eventually(d.t, "in the log: "+text, func() bool {
+	eventually.True(d.t, "in the log: "+text, 0, func() bool {
 		return strings.Contains(d.String(), text)
 	})
 }
@@ -71,7 +69,7 @@ func startProcess(t *testing.T, dir, file string) *daemonProcess {
 // message that has it.
 func (d *daemonProcess) told(text string) string {
 	d.t.Helper()
-	if err := d.notify.SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := d.notify.SetReadDeadline(time.Now().Add(eventually.Slack)); err != nil {
 		d.t.Fatal(err)
 	}
 	b := make([]byte, 4096)
@@ -101,29 +99,38 @@ func (d *daemonProcess) hangUp() {
 	d.told("READY=1")
 }
 
-// asked is the first line of the answer to a GET.
+// asked returns the first line of the response to a GET request, or the text of the error.
 func asked(t *testing.T, address, path string) string {
 	t.Helper()
 	// By hand: the goroutines of a client would be in another network namespace.
-	c, err := net.DialTimeout("tcp", address, time.Second)
+	c, err := net.Dial("tcp", address)
 	if err != nil {
 		return err.Error()
 	}
 	defer c.Close()
-	must.Get(fmt.Fprintf(c, "GET %s HTTP/1.0\r\n\r\n", path))(t)
-	line := must.Get(bufio.NewReader(c).ReadString('\n'))(t)
+	if _, err := fmt.Fprintf(c, "GET %s HTTP/1.0\r\n\r\n", path); err != nil {
+		return err.Error()
+	}
+	line, err := bufio.NewReader(c).ReadString('\n')
+	if err != nil { // the daemon may be closing this listener
+		return err.Error()
+	}
 	return strings.TrimSpace(line)
 }
 
-// eventually waits for something that the daemon does beside telling so.
-func eventually(t *testing.T, what string, is func() bool) {
+// daemonStatus returns the output of `quorate status --json`. It repeats a query that timed out
+// because the daemon stalled.
+func daemonStatus(t *testing.T, socket string) (status string) {
 	t.Helper()
-	for end := time.Now().Add(patience); !is(); {
-		if time.Now().After(end) {
-			t.Fatalf("not within %s: %s", patience, what)
-		}
-		time.Sleep(10 * time.Millisecond)
+	var stderr string
+	eventually.RetryStalled(time.Second, func() bool {
+		_, status, stderr = quorate(t, "status", "--json", "--socket", socket)
+		return strings.Contains(status, `"vips"`)
+	})
+	if !strings.Contains(status, `"vips"`) {
+		t.Fatalf("status: %s%s", status, stderr)
 	}
+	return status
 }
 
 // TestReload sends SIGHUP to a real daemon and checks that it reloads its configuration file.
@@ -136,10 +143,7 @@ func TestReload(t *testing.T) {
 		text := "election: vrrp\nnode: n1\nsocket: " + dir + "/s\n" + more + "vips: {web: {addresses: [10.0.0.200/24]" + group + ", vrrp: {id: 51}}}\n"
 		must.Do(t, os.WriteFile(file, []byte(text), 0o600))
 	}
-	status := func() string {
-		_, out, stderr := quorate(t, "status", "--json", "--socket", dir+"/s")
-		return out + stderr
-	}
+	status := func() string { return daemonStatus(t, dir+"/s") }
 	write("", "")
 	d := startProcess(t, dir, file)
 	d.told("READY=1")
@@ -149,23 +153,28 @@ func TestReload(t *testing.T) {
 
 	write("log: {level: debug, format: json}\nfifo: "+dir+"/pipe\nhttp: 127.0.0.1:7951\n", "")
 	d.hangUp()
-	eventually(t, "the pipe", func() bool {
+	eventually.True(t, "the pipe", 0, func() bool {
 		info, err := os.Stat(dir + "/pipe")
 		return err == nil && info.Mode()&os.ModeNamedPipe != 0
 	})
-	eventually(t, "an answer by http", func() bool { return strings.Contains(asked(t, "127.0.0.1:7951", "/metrics"), "200") })
+	eventually.True(t, "an answer by http", 0, func() bool { return strings.Contains(asked(t, "127.0.0.1:7951", "/metrics"), "200") })
 	d.said(`"msg":"applied configuration change","key":"http","was":"none","is":"127.0.0.1:7951"`)
 
 	// Another port: the one before is given back.
 	write("http: 127.0.0.1:7952\n", "")
 	d.hangUp()
-	eventually(t, "an answer at the other port", func() bool { return strings.Contains(asked(t, "127.0.0.1:7952", "/metrics"), "200") })
-	eventually(t, "none at the one before", func() bool { return strings.Contains(asked(t, "127.0.0.1:7951", "/metrics"), "refused") })
+	eventually.True(t, "an answer at the other port", 0, func() bool { return strings.Contains(asked(t, "127.0.0.1:7952", "/metrics"), "200") })
+	eventually.True(t, "none at the one before", 0, func() bool { return strings.Contains(asked(t, "127.0.0.1:7951", "/metrics"), "refused") })
 
 	// A bad file changes nothing, and the status says so until it is right again.
 	write("http: 127.0.0.1:7953\nlog: {level: loud}\n", "")
 	d.hangUp()
-	if got := asked(t, "127.0.0.1:7952", "/metrics"); !strings.Contains(got, "200") {
+	var got string
+	eventually.RetryStalled(time.Second, func() bool {
+		got = asked(t, "127.0.0.1:7952", "/metrics")
+		return strings.Contains(got, "200")
+	})
+	if !strings.Contains(got, "200") {
 		t.Errorf("after a bad file: %s", got)
 	}
 	if s := status(); !strings.Contains(s, "the last reload of the configuration file failed") || !strings.Contains(s, "log.level: must be debug, info, warn or error") {
@@ -206,15 +215,12 @@ func TestReloadCluster(t *testing.T) {
 		text := strings.NewReplacer(three, peers, "10.0.0.200/24", address).Replace(string(b)) + more
 		must.Do(t, os.WriteFile(file, []byte(text), 0o600))
 	}
-	status := func() string {
-		_, out, stderr := quorate(t, "status", "--json", "--socket", dir+"/s")
-		return out + stderr
-	}
+	status := func() string { return daemonStatus(t, dir+"/s") }
 	const one = "peers: [10.0.0.1:7950]\n"
 	write(one, "", "10.0.0.200/24")
 	d := startProcess(t, dir, file)
 	d.told("READY=1")
-	eventually(t, "a cluster of one", func() bool { return strings.Contains(status(), `"owner": "n1"`) })
+	eventually.True(t, "a cluster of one", 0, func() bool { return strings.Contains(status(), `"owner": "n1"`) })
 
 	write(three, "lease: 400ms\n", "10.0.0.201/24")
 	d.hangUp()

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -46,13 +47,19 @@ func (n *singleNode) run(args ...string) string {
 // await repeats a command until its output contains want.
 func (n *singleNode) await(want string, args ...string) {
 	n.t.Helper()
-	eventually(n.t, args[0]+" prints "+want, func() bool { return strings.Contains(n.run(args...), want) })
+	eventually.True(n.t, args[0]+" prints "+want, 0, func() bool { return strings.Contains(n.run(args...), want) })
 }
 
 // check runs `quorate check`, which must succeed and print want.
 func (n *singleNode) check(want string) {
 	n.t.Helper()
-	if code, stdout, stderr := quorate(n.t, "check", n.file); code != exitOK || !strings.Contains(stdout, want) {
+	var code int
+	var stdout, stderr string
+	eventually.RetryStalled(fetchStateTimeout, func() bool {
+		code, stdout, stderr = quorate(n.t, "check", n.file)
+		return strings.Contains(stdout, want)
+	})
+	if code != exitOK || !strings.Contains(stdout, want) {
 		n.t.Errorf("check: exit %d, want 0 and %q in:\n%s%s", code, want, stdout, stderr)
 	}
 }
@@ -73,7 +80,7 @@ func TestUnappliedEdit(t *testing.T) {
 	must.Do(t, os.WriteFile(other, []byte("vips: {web: {addresses: [10.0.0.202/24]}}"), 0o600))
 	n.await("revision 2 → 3", "apply", other)
 	n.daemon.hangUp()
-	if status := n.run("status", "--json"); strings.Contains(status, "unapplied_file") {
+	if status := daemonStatus(t, n.dir+"/s"); strings.Contains(status, "unapplied_file") {
 		t.Errorf("after applying another file:\n%s", status)
 	}
 	n.check("note: the cluster uses vips, checks and hooks that were applied from another file")
@@ -89,7 +96,7 @@ func TestActiveHookFailure(t *testing.T) {
 	n.await("hook failed on n1", "events")
 	must.Do(t, os.WriteFile(fixed, nil, 0o600))
 	n.await("hook succeeded on n1", "events")
-	if status := n.run("status", "--json"); strings.Contains(status, "hook_failed") {
+	if status := daemonStatus(t, n.dir+"/s"); strings.Contains(status, "hook_failed") {
 		t.Errorf("after the hook succeeded:\n%s", status)
 	}
 	n.daemon.end()

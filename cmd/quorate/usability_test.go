@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"net"
 	"os"
@@ -16,6 +17,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -115,6 +118,17 @@ func TestHangingDaemon(t *testing.T) {
 	golden(t, "hangs", dir, "status", "--socket", socket)
 }
 
+// complete runs shell completion. It tries again if there are no candidates because the test
+// stalled for longer than completionTimeout.
+func complete(t *testing.T, args ...string) (code int, stdout string) {
+	t.Helper()
+	eventually.RetryStalled(completionTimeout, func() bool {
+		code, stdout, _ = quorate(t, append([]string{"__complete"}, args...)...)
+		return stdout != ":4\n"
+	})
+	return code, stdout
+}
+
 // TestCompletion checks that shell completion offers names from the live cluster and never prints
 // anything else.
 func TestCompletion(t *testing.T) {
@@ -134,8 +148,7 @@ func TestCompletion(t *testing.T) {
 		"explain a ": nil,
 	} {
 		words := strings.Split(args, " ")
-		line := slices.Concat([]string{"__complete", words[0], "--socket", socket}, words[1:])
-		code, stdout, _ := quorate(t, line...)
+		code, stdout := complete(t, slices.Concat([]string{words[0], "--socket", socket}, words[1:])...)
 		got := strings.Split(strings.TrimSpace(stdout), "\n")
 		if directive := got[len(got)-1]; code != exitOK || directive != ":4" {
 			t.Errorf("%q: exit %d, directive %q", args, code, directive)
@@ -158,8 +171,23 @@ func TestCompletionIsQuick(t *testing.T) {
 	if code, stdout, _ := quorate(t, "__complete", "move", "--socket", socket, ""); code != exitOK || stdout != ":4\n" {
 		t.Errorf("exit %d, %q", code, stdout)
 	}
-	if took := time.Since(began); took < completionTimeout || took > 10*completionTimeout {
-		t.Errorf("it took %s, want some %s", took, completionTimeout)
+	if took := time.Since(began); took < completionTimeout {
+		t.Errorf("completion gave up after %s, want %s", took, completionTimeout)
+	}
+
+	// A busy machine can take any time, so check the upper limit on the deadline itself.
+	cmd := &cobra.Command{}
+	cmd.SetContext(t.Context())
+	cmd.Flags().String("socket", socket, "")
+	limit := time.Hour
+	runCompleter(cmd, func(ctx context.Context, _ *api.Client) ([]string, error) {
+		if deadline, ok := ctx.Deadline(); ok {
+			limit = time.Until(deadline)
+		}
+		return nil, nil
+	})
+	if limit > time.Second {
+		t.Errorf("completion waits for up to %s, want at most 1s", limit)
 	}
 }
 

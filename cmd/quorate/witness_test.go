@@ -8,11 +8,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/witness"
 	"github.com/quorate/quorate/internal/witness/server"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -41,15 +43,22 @@ func TestWitnessClusters(t *testing.T) {
 	w, end := runWitness(t, dir, at)
 	defer end()
 	keys := peerlink.Keys{peerlink.NewKey()}
-	must.Get(witness.Register(t.Context(), peerlink.HostNetwork(at.Addr()), w.Token(), witness.RegisterRequest{Cluster: fsm.ClusterID{1}, Name: "shop", Keys: string(keys.Text())}))(t)
-	golden(t, "witness-list", dir, "witness", "list", "--dir", dir)
-	golden(t, "witness-list-json", dir, "witness", "list", "--json", "--dir", dir)
-	golden(t, "witness-forget-json", dir, "witness", "forget", "--json", "--dir", dir, damaged)
+	request := witness.RegisterRequest{Cluster: fsm.ClusterID{1}, Name: "shop", Keys: string(keys.Text())}
+	var err error
+	eventually.RetryStalled(2*time.Second, func() bool { // the witness waits this long for a client
+		_, err = witness.Register(t.Context(), peerlink.HostNetwork(at.Addr()), w.Token(), request)
+		return err == nil
+	})
+	must.Do(t, err)
+	// This comes first, because the witness refuses only during its first 10 s.
 	if code, _, stderr := quorate(t, "witness", "forget", "--dir", dir, "shop"); code != exitFailed || !strings.Contains(stderr, "has just started and does not know yet") {
 		t.Errorf("exit %d, %s", code, stderr)
 	}
+	golden(t, "witness-list", dir, "witness", "list", "--dir", dir)
+	golden(t, "witness-list-json", dir, "witness", "list", "--json", "--dir", dir)
+	golden(t, "witness-forget-json", dir, "witness", "forget", "--json", "--dir", dir, damaged)
 	golden(t, "witness-forget-unknown", dir, "witness", "forget", "--dir", dir, "web")
-	if code, stdout, _ := quorate(t, "__complete", "witness", "forget", "--dir", dir, ""); code != exitOK || !strings.HasPrefix(stdout, "01000000\tshop, last seen: not since startup\n:4") {
+	if code, stdout := complete(t, "witness", "forget", "--dir", dir, ""); code != exitOK || !strings.HasPrefix(stdout, "01000000\tshop, last seen: not since startup\n:4") {
 		t.Errorf("completion: exit %d, %q", code, stdout)
 	}
 }

@@ -2,11 +2,9 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"net/netip"
-	"syscall"
 	"testing"
 	"time"
 
@@ -21,13 +19,14 @@ import (
 	"github.com/quorate/quorate/tests/testutil/background"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/ports"
 )
 
 // TestLeaderUpdatesRaftAddress checks that the leader updates Raft's configuration when a node
 // enrols with a new address. Otherwise Raft would keep dialing the old address forever.
 func TestLeaderUpdatesRaftAddress(t *testing.T) {
-	oldAddr, _ := reserveLoopbackPort(t)
-	newAddr, _ := reserveLoopbackPort(t)
+	oldAddr := deadPeerAddress(t)
+	newAddr := deadPeerAddress(t)
 	leader := startSingleNodeCluster(t)
 	peer := fsm.Node{ID: fsm.InstanceID{2}, Name: "n2", Role: fsm.Member, Address: oldAddr}
 	enrolPeer := func() bool {
@@ -62,8 +61,7 @@ func startSingleNodeCluster(t *testing.T) *Member {
 	dir := must.Get(raftnode.OpenDataDir(dataDir))(t)
 	t.Cleanup(func() { dir.Close() })
 	secrets := must.Get(NewSecrets(peerlink.Keys{peerlink.NewKey()}, dir.Instance()))(t)
-	addr, release := reserveLoopbackPort(t)
-	release()
+	addr := reserveAddress(t)
 	n := must.Get(Join(Config{
 		Config: &config.Config{
 			Cluster: "test", Node: "n1", Role: fsm.Member, Address: addr, Peers: []netip.AddrPort{addr},
@@ -82,28 +80,21 @@ func startSingleNodeCluster(t *testing.T) *Member {
 	return n
 }
 
-// reserveLoopbackPort binds one port for both TCP and UDP until release is called or the test
-// ends. Incoming connections are closed immediately.
-func reserveLoopbackPort(t *testing.T) (addr netip.AddrPort, release func()) {
+// reserveAddress returns a loopback address whose port no other process takes during the test.
+func reserveAddress(t *testing.T) netip.AddrPort {
+	return netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), ports.Reserve(t))
+}
+
+// deadPeerAddress returns a loopback address that closes every connection immediately.
+func deadPeerAddress(t *testing.T) netip.AddrPort {
 	t.Helper()
-	for {
-		tcp := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
-		udp, err := net.ListenPacket("udp", tcp.Addr().String())
-		if errors.Is(err, syscall.EADDRINUSE) {
-			tcp.Close()
-			continue
+	addr := reserveAddress(t)
+	l := must.Get(net.Listen("tcp", addr.String()))(t)
+	t.Cleanup(func() { l.Close() })
+	go func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			conn.Close()
 		}
-		must.Do(t, err)
-		go func() {
-			for conn, err := tcp.Accept(); err == nil; conn, err = tcp.Accept() {
-				conn.Close()
-			}
-		}()
-		release = func() {
-			tcp.Close()
-			udp.Close()
-		}
-		t.Cleanup(release)
-		return netip.MustParseAddrPort(tcp.Addr().String()), release
-	}
+	}()
+	return addr
 }

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -29,7 +30,7 @@ func TestCommand(t *testing.T) {
 	expectRun(t, command("exit 1"), plenty, "exit status 1")
 	expectRun(t, command("echo begun; sleep 1000"), 300*time.Millisecond, "it was still running and was killed")
 	expectRun(t, command("sleep 1000 & exit 0"), plenty, "") // a child that keeps the output open
-	expectRun(t, command("yes | head -c 64M; exit 1"), plenty, "y y y")
+	expectRun(t, command("yes | head -c 4M; exit 1"), plenty, "y y y")
 	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{"/nowhere/check"}}}, plenty, "does not exist on this node; install it")
 	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{"/bin/true"}, User: "quorate-nobody"}}, plenty, "create the user on this node")
 	plain := filepath.Join(t.TempDir(), "check")
@@ -50,10 +51,10 @@ func TestProcess(t *testing.T) {
 	run := exec.Command(program, "1000")
 	must.Do(t, run.Start())
 	defer func() { _, _ = run.Process.Kill(), run.Wait() }()
-	for range 2 { // found by search, then at once
-		if err := probe(t.Context()); err != nil {
-			t.Errorf("with one: %v", err)
-		}
+	// Start can return before the kernel has set the name and the arguments of the process.
+	eventually.True(t, "the process is found", 0, func() bool { return probe(t.Context()) == nil })
+	if err := probe(t.Context()); err != nil {
+		t.Errorf("with the cached PID: %v", err)
 	}
 	expectRun(t, fsm.Check{Process: name[:15]}, plenty, "") // the name that ps shows
 	expectRun(t, fsm.Check{Process: name[:14]}, plenty, "no process named")

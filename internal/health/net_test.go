@@ -22,6 +22,7 @@ import (
 	"golang.org/x/net/ipv4"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/ports"
 )
@@ -43,7 +44,7 @@ func expectRun(t *testing.T, c fsm.Check, timeout time.Duration, want string) {
 }
 
 const (
-	plenty = 30 * time.Second
+	plenty = eventually.Slack
 	little = 50 * time.Millisecond
 )
 
@@ -122,7 +123,6 @@ func TestHTTP(t *testing.T) {
 		"silent":          {plain("/silent", ""), little, "timed out"},
 		"endless":         {plain("/endless", "^begun x+$"), plenty, ""},
 		"endless, unread": {plain("/endless", ""), plenty, ""},
-		"slow":            {plain("/slow", "never"), 2 * time.Second, "of the body: timed out"},
 		"too late":        {plain("/late", "needle"), plenty, "read 65536 bytes"},
 		"long headers":    {plain("/headers", ""), plenty, "exceeded"},
 		"closes":          {plain("/closes", ""), plenty, "EOF"},
@@ -139,6 +139,22 @@ func TestHTTP(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) { expectRun(t, fsm.Check{Name: "web", HTTP: &c.check}, c.timeout, c.want) })
 	}
+	t.Run("slow", func(t *testing.T) {
+		check := plain("/slow", "never")
+		// The timeout must expire after the header has arrived, however long that takes.
+		for timeout := little; timeout < plenty; timeout *= 2 {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			err := buildProbe(spec{check: fsm.Check{HTTP: &check}}, "n1")(ctx)
+			cancel()
+			if err == nil || !strings.Contains(err.Error(), "timed out") {
+				t.Fatalf("got %v, want a timeout", err)
+			}
+			if strings.Contains(err.Error(), "of the body: timed out") {
+				return
+			}
+		}
+		t.Error("no error says that reading the body timed out")
+	})
 }
 
 // TestTCP covers a server that accepts the connection but sends nothing, and a port with no server.

@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
 // awaitResult waits until the outcome of the active hooks of the group web satisfies ok.
 func awaitResult(t *testing.T, r *Runner, ok func(failure string) bool) string {
 	t.Helper()
-	for timeout := time.After(20 * time.Second); ; {
+	for timeout := time.After(eventually.Slack); ; {
 		if failure, known := r.ActiveResults()["web"]; known && ok(failure) {
 			return failure
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -35,8 +36,7 @@ func TestFIFO(t *testing.T) {
 	r.Transition(to("web", "", backup))
 	r.Transition(to("web", backup, active))
 	r.Transition(to("db", backup, fault)) // not in the document any more
-	f, err := openWhenThere(path)
-	must.Do(t, err)
+	f := openFIFO(t, path)
 	defer f.Close()
 	in := bufio.NewScanner(f)
 	for _, want := range []string{`INSTANCE "web" BACKUP 150`, `INSTANCE "web" MASTER 150`, `INSTANCE "db" FAULT 150`} {
@@ -55,10 +55,10 @@ func TestSetFIFO(t *testing.T) {
 	first, second := filepath.Join(t.TempDir(), "first"), filepath.Join(t.TempDir(), "second")
 	r, _, end := begin(t, func(r *Runner) { r.SetFIFO(first) })
 	r.Update(fsm.Document{Groups: []fsm.Group{{Name: "web"}}})
-	was := must.Get(openWhenThere(first))(t)
+	was := openFIFO(t, first)
 	defer was.Close()
 	r.SetFIFO(second)
-	f := must.Get(openWhenThere(second))(t)
+	f := openFIFO(t, second)
 	defer f.Close()
 	r.Transition(to("web", "", backup))
 	if in := bufio.NewScanner(f); !in.Scan() || in.Text() != `INSTANCE "web" BACKUP 150` {
@@ -72,14 +72,14 @@ func TestSetFIFO(t *testing.T) {
 	}
 }
 
-// openWhenThere opens the pipe as soon as the Runner has made it.
-func openWhenThere(path string) (f *os.File, err error) {
-	for range 1_000_000 {
-		if f, err = os.Open(path); !errors.Is(err, os.ErrNotExist) {
-			break
-		}
-	}
-	return f, err
+// openFIFO waits for the Runner to create the pipe, and opens it.
+func openFIFO(t *testing.T, path string) *os.File {
+	t.Helper()
+	eventually.True(t, path+" exists", 0, func() bool {
+		_, err := os.Stat(path)
+		return err == nil
+	})
+	return must.Get(os.Open(path))(t)
 }
 
 // TestFIFOWithoutReader checks that lines are dropped without blocking once the pipe is full, and

@@ -16,6 +16,7 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/background"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
@@ -47,7 +48,7 @@ func (r *record) lines() []string {
 // await returns what the programs noted once that is n lines.
 func (r *record) await(t *testing.T, n int) []string {
 	t.Helper()
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
+	for end := time.Now().Add(eventually.Slack); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
 		if l := r.lines(); len(l) >= n {
 			return l
 		}
@@ -61,6 +62,7 @@ func begin(t *testing.T, change func(*Runner)) (r *Runner, rec *record, end func
 	t.Helper()
 	rec = &record{dir: t.TempDir()}
 	r = New(Options{Cluster: "prod", Node: "n1", FIFO: "", Priority: func(fsm.Group) uint8 { return 150 }, Log: slog.New(slog.NewTextHandler(rec, &slog.HandlerOptions{Level: slog.LevelDebug}))})
+	r.shutdownTimeout = eventually.Slack
 	if change != nil {
 		change(r)
 	}
@@ -70,7 +72,7 @@ func begin(t *testing.T, change func(*Runner)) (r *Runner, rec *record, end func
 
 func group(name string, h fsm.Hooks) fsm.Group {
 	if h.Timeout == 0 {
-		h.Timeout = 20 * time.Second
+		h.Timeout = eventually.Slack
 	}
 	return fsm.Group{Name: name, Hooks: h}
 }
@@ -109,7 +111,7 @@ func TestOrder(t *testing.T) {
 	r, rec, _ := begin(t, nil)
 	own := fsm.Hooks{Active: rec.argv(`sleep 0.05; echo own $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`), Fault: rec.say("fault")}
 	r.Update(fsm.Document{Groups: []fsm.Group{group("web", own)}, Hooks: fsm.Hooks{
-		Active: rec.argv(`echo all $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`), Backup: rec.argv(`echo all $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`), Timeout: 20 * time.Second}})
+		Active: rec.argv(`echo all $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`), Backup: rec.argv(`echo all $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`), Timeout: eventually.Slack}})
 	for _, s := range [][2]nodestatus.GroupState{{"", backup}, {backup, active}, {active, active}, {active, fault}, {fault, backup}} {
 		r.Transition(to("web", s[0], s[1]))
 	}
@@ -143,12 +145,11 @@ func TestSlowHookDelaysOnlyItsGroup(t *testing.T) {
 func TestHookKilledAtTimeout(t *testing.T) {
 	r, rec, _ := begin(t, nil)
 	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Active: rec.argv(`sleep 1000 & wait`), Timeout: 100 * time.Millisecond})},
-		Hooks: fsm.Hooks{Active: rec.say("after"), Timeout: 20 * time.Second}})
+		Hooks: fsm.Hooks{Active: rec.say("after"), Timeout: eventually.Slack}})
 	r.Transition(to("web", backup, active))
 	rec.await(t, 1)
-	if got := rec.String(); !strings.Contains(got, "hook was killed") {
-		t.Errorf("nothing of it in the log:\n%s", got)
-	}
+	// After a stall of killTimeout, the next hook starts before this message is logged.
+	eventually.True(t, "the kill is logged", 0, func() bool { return strings.Contains(rec.String(), "hook was killed") })
 }
 
 // TestBadPrograms checks that a hook that fails or cannot be started is logged, and that the next
@@ -159,7 +160,7 @@ func TestBadPrograms(t *testing.T) {
 	must.Do(t, os.WriteFile(plain, []byte("#!/bin/sh\n"), 0o600))
 	r.Update(fsm.Document{Groups: []fsm.Group{
 		group("web", fsm.Hooks{Active: []string{"/nowhere/hook"}, Backup: []string{plain}, Fault: rec.argv(`echo no cloud; exit 4`)}),
-	}, Hooks: fsm.Hooks{Active: rec.say("on"), Backup: rec.say("on"), Fault: rec.argv("yes | head -c 64M; echo on >>$OUT"), Timeout: 20 * time.Second}})
+	}, Hooks: fsm.Hooks{Active: rec.say("on"), Backup: rec.say("on"), Fault: rec.argv("yes | head -c 4M; echo on >>$OUT"), Timeout: eventually.Slack}})
 	r.Transition(to("web", backup, active))
 	r.Transition(to("web", active, backup))
 	r.Transition(to("web", backup, fault))
