@@ -20,6 +20,7 @@ import (
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/fence"
 	"github.com/quorate/quorate/vipctl/kernel"
+	"github.com/quorate/quorate/vipctl/traffic"
 )
 
 // A ConnRelay keeps established connections alive on this host after their VIP has moved, with the
@@ -43,21 +44,24 @@ type ConnRelay struct {
 	name  string // name of the veth interface
 	table int    // routing table ID, derived from FenceTag because a host can run several clusters
 
+	abortConns abortFunc      // traffic.Abort, except in tests
+	aborts     sync.WaitGroup // the goroutines that call abortConns
+
 	mu            sync.Mutex // guards the fields below
 	peerNamespace *netns.Handle
 	link          netlink.Link // nil until the veth interface is created
 	// Maps each VIP that was moved to the veth interface, to keep its connections alive after a
 	// handover, to its original interface.
-	parked       map[netip.Addr]string
-	rules        map[relayRuleKey]bool // the installed routing rules
-	pendingReset []vipctl.Address      // VIPs whose connections await a reset
+	parked map[netip.Addr]string
+	// The parked VIPs whose connections have been ended, so that delivery must not be restored.
+	stopped   map[netip.Addr]bool
+	rules     map[relayRuleKey]bool // the installed routing rules
+	nextBatch *resetBatch           // the VIPs whose connections await a reset, or nil
 
-	countMu sync.Mutex // guards the fields below; also held while connections are reset
-	counts  map[netip.Addr]int
-	broken  map[netip.Addr]error // for each VIP, why one of its connections cannot be relayed
-	// For each VIP, the connections that resetAll has reset and StopRelay has yet to report.
-	resetCounts map[netip.Addr]int
-	nextCountAt time.Time // when the cached counts expire
+	countMu     sync.Mutex // guards the fields below; also held while connections are reset
+	counts      map[netip.Addr]int
+	broken      map[netip.Addr]error // for each VIP, why one of its connections cannot be relayed
+	nextCountAt time.Time            // when the cached counts expire
 }
 
 // A relayRuleKey identifies the routing rule for packets of one address family that arrive on one
@@ -69,8 +73,10 @@ type relayRuleKey struct {
 
 func NewConnRelay(f *fence.Fence, k *kernel.Kernel, tag string) *ConnRelay {
 	id, _ := strconv.ParseUint(tag, 16, 24) // see FenceTag
-	return &ConnRelay{fence: f, k: k, name: relayLinkName(tag), table: 0x71<<24 | int(id), parked: map[netip.Addr]string{}, rules: map[relayRuleKey]bool{},
-		resetCounts: map[netip.Addr]int{}}
+	return &ConnRelay{
+		fence: f, k: k, name: relayLinkName(tag), table: 0x71<<24 | int(id), abortConns: traffic.Abort,
+		parked: map[netip.Addr]string{}, stopped: map[netip.Addr]bool{}, rules: map[relayRuleKey]bool{},
+	}
 }
 
 // RelayToPrevious makes this host, the new owner, forward to the previous owner the packets of
@@ -179,6 +185,7 @@ func (r *ConnRelay) park(vip vipctl.Address) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.parked[vip.Prefix.Addr()] = vip.Link
+	delete(r.stopped, vip.Prefix.Addr())
 	return r.startDelivery(vip.Prefix.Addr())
 }
 
@@ -216,8 +223,8 @@ func (r *ConnRelay) ensureDelivery(a, client netip.Addr) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	link := r.parked[a]
-	if link == "" {
-		return nil // the VIP has returned to this host in the meantime
+	if link == "" || r.stopped[a] {
+		return nil // the VIP has returned to this host, or StopRelay was called, in the meantime
 	}
 	lookUp := func() (isLocal bool, err error) {
 		routes, err := r.k.Netlink().RouteGetWithOptions(a.AsSlice(), &netlink.RouteGetOptions{Iif: link, SrcAddr: client.AsSlice()})
@@ -243,6 +250,9 @@ func (r *ConnRelay) reinstall() error {
 		return err
 	}
 	for a := range r.parked {
+		if r.stopped[a] {
+			continue
+		}
 		if err := r.startDelivery(a); err != nil {
 			return err
 		}
@@ -273,6 +283,7 @@ func (r *ConnRelay) stopDelivery(addrs []netip.Addr) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, a := range addrs {
+		r.stopped[a] = true
 		_ = r.removeFromLink(a)
 	}
 }
@@ -317,6 +328,7 @@ func (r *ConnRelay) unpark(addrs []netip.Addr) error {
 		errs = append(errs, err)
 		if err == nil {
 			delete(r.parked, a)
+			delete(r.stopped, a)
 		}
 	}
 	if len(r.parked) == 0 && len(r.rules) > 0 {
@@ -337,6 +349,7 @@ func ignoreNotFound(err error) error {
 // Close removes the relay's veth interface and routing rules. The BPF packet filter that enforces
 // leases must not be removed until Close has succeeded.
 func (r *ConnRelay) Close() error {
+	r.aborts.Wait()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.link == nil {

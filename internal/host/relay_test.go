@@ -61,7 +61,7 @@ func TestKeptConnections(t *testing.T) {
 			}
 			r.awaitCount(6)
 			r.stopPolling()
-			if n, err := r.old.relay.StopRelay(r.old.vips()); n != 6 || err != nil {
+			if n, err := r.old.relay.StopRelay(t.Context(), r.old.vips()); n != 6 || err != nil {
 				t.Errorf("StopRelay = %d, %v; want 6", n, err)
 			}
 			r.expectReset(slices.Concat(active, idle, halfClosed))

@@ -1,12 +1,14 @@
 package host
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"net"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -14,6 +16,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/vipctl"
+	"github.com/quorate/quorate/vipctl/kernel"
 	"github.com/quorate/quorate/vipctl/traffic"
 )
 
@@ -189,44 +192,69 @@ func (r *ConnRelay) sweep(addrs []netip.Addr, keep func(traffic.Conn) bool) erro
 // their packets through the new owner. If some cannot be reset, for example on a firewall that
 // tracks a million connections, the new owner resets them once this host stops responding for them.
 //
-// It returns the number of connections that were still open.
-//
-// After a node is drained, StopRelay is called for hundreds of groups concurrently. The caller that
-// gets the lock does the work of all waiting callers in one batch.
-func (r *ConnRelay) StopRelay(vips []vipctl.Address) (reset int, err error) {
+// It returns the number of connections that were still open. Before that it waits for the clients to
+// confirm the resets, unless ctx is cancelled. In either case nothing that it has started affects
+// the addresses after a successful return, so this host can serve them again.
+func (r *ConnRelay) StopRelay(ctx context.Context, vips []vipctl.Address) (reset int, err error) {
 	addrs := r.filterParked(vips)
-	r.mu.Lock()
-	r.pendingReset = append(r.pendingReset, vips...)
-	r.mu.Unlock()
-	r.countMu.Lock()
-	defer r.countMu.Unlock()
-	r.mu.Lock()
-	batch := r.pendingReset
-	r.pendingReset, r.nextCountAt = nil, time.Time{} // invalidate the cached counts
-	r.mu.Unlock()
-	r.resetAll(batch)
-	for _, vip := range vips {
-		reset += r.resetCounts[vip.Prefix.Addr()]
-		delete(r.resetCounts, vip.Prefix.Addr())
+	batch := r.joinResetBatch(vips)
+	batch.once.Do(func() { r.resetAll(batch) })
+	select {
+	case <-batch.aborted:
+	case <-ctx.Done():
+		// The abort goes on for the other VIPs of the batch. It skips those that are unparked,
+		// because the fence then knows no owner to address their packets to.
+	}
+	for _, a := range addrs {
+		reset += batch.counts[a]
 	}
 	return reset, r.unpark(addrs)
+}
+
+// A resetBatch is a set of VIPs whose connections are reset together. After a node is drained,
+// StopRelay is called for hundreds of groups concurrently, and one caller does the work of all that
+// are waiting.
+type resetBatch struct {
+	vips    []vipctl.Address
+	once    sync.Once          // runs resetAll
+	counts  map[netip.Addr]int // the number of connections of each VIP; written by resetAll
+	aborted chan struct{}      // closed when the clients have confirmed the resets, or timed out
+}
+
+// joinResetBatch adds vips to the batch that has not started yet, and returns it.
+func (r *ConnRelay) joinResetBatch(vips []vipctl.Address) *resetBatch {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.nextBatch == nil {
+		r.nextBatch = &resetBatch{counts: map[netip.Addr]int{}, aborted: make(chan struct{})}
+	}
+	r.nextBatch.vips = append(r.nextBatch.vips, vips...)
+	return r.nextBatch
 }
 
 // maxAborted is the maximum number of connections that resetAll probes. More could not be sent
 // within the time limit of traffic.Abort.
 const maxAborted = 1 << 16
 
-// resetAll resets the connections of the parked addresses among vips, and unparks them. It is best
-// effort: each caller of StopRelay then unparks its own addresses and reports the result.
-func (r *ConnRelay) resetAll(vips []vipctl.Address) {
-	addrs := r.filterParked(vips)
+// resetAll ends the connections of the batch's parked VIPs on this host, and starts to reset their
+// clients. It is best effort: each caller of StopRelay then unparks its own addresses and reports
+// the result.
+func (r *ConnRelay) resetAll(batch *resetBatch) {
+	r.countMu.Lock()
+	defer r.countMu.Unlock()
+	r.nextCountAt = time.Time{} // invalidate the cached counts
+	r.mu.Lock()
+	r.nextBatch = nil
+	r.mu.Unlock()
+	addrs := r.filterParked(batch.vips)
 	egress, err := r.fence.Outlets()
 	if err != nil || len(addrs) == 0 {
+		close(batch.aborted)
 		return
 	}
 	conns, total := map[netip.Addr][]traffic.Conn{}, 0
 	_ = r.sweep(addrs, func(c traffic.Conn) bool {
-		r.resetCounts[c.Own.Addr()]++
+		batch.counts[c.Own.Addr()]++
 		if total++; total <= maxAborted {
 			conns[c.Own.Addr()] = append(conns[c.Own.Addr()], c)
 		}
@@ -236,10 +264,15 @@ func (r *ConnRelay) resetAll(vips []vipctl.Address) {
 	r.stopDelivery(addrs)
 	_ = traffic.Follow(r.k, addrs, egress)
 	// The kernel sends no RST for a NAT connection, and a client that has missed data ignores the
-	// RST of a socket.
-	_ = forEachLink(groupByLink(vips), func(link string, addrs []netip.Addr) error { return r.abort(link, addrs, conns) })
-	_ = r.unpark(addrs)
+	// RST of a socket. Aborting can take 900 ms, which must not delay other batches.
+	r.aborts.Go(func() {
+		defer close(batch.aborted)
+		_ = forEachLink(groupByLink(batch.vips), func(link string, addrs []netip.Addr) error { return r.abort(link, addrs, conns) })
+	})
 }
+
+// An abortFunc has the signature of traffic.Abort.
+type abortFunc func(*kernel.Kernel, kernel.LinkInfo, []traffic.Conn, func(netip.Addr, []byte) []byte) error
 
 // abort resets the connections of the addresses on one interface through their owner.
 func (r *ConnRelay) abort(name string, addrs []netip.Addr, connsByVIP map[netip.Addr][]traffic.Conn) error {
@@ -260,5 +293,5 @@ func (r *ConnRelay) abort(name string, addrs []netip.Addr, connsByVIP map[netip.
 	if err := r.sendKeepalives(name, addrs); err != nil {
 		return err
 	}
-	return traffic.Abort(r.k, link, conns, func(vip netip.Addr, packet []byte) []byte { return r.fence.Parcel(vip, link.MAC, packet) })
+	return r.abortConns(r.k, link, conns, func(vip netip.Addr, packet []byte) []byte { return r.fence.Parcel(vip, link.MAC, packet) })
 }

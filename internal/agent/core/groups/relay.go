@@ -24,6 +24,8 @@ type relayState struct {
 	// Number that matches the pending core.StopRelay request to its result; zero if none is
 	// pending.
 	stopGen uint64
+	// The stopGen of the last request for which a core.InterruptStopRelay was emitted.
+	interruptedGen uint64
 	// The connections were resumed after a failover, instead of being kept in a planned move.
 	afterFailover bool
 	starting      bool // the removal that keeps the connections has not begun yet
@@ -143,7 +145,11 @@ func (g *group) canSendWithoutLease() bool {
 // longer forward packets to this host.
 func (g *group) advanceRelay() {
 	relay := &g.lifecycle.relay
-	if len(relay.addrs) == 0 || relay.stopGen != 0 {
+	if len(relay.addrs) == 0 {
+		return
+	}
+	if relay.stopGen != 0 {
+		g.interruptStopRelayIfWaiting()
 		return
 	}
 	// Do not poll or terminate the connections that remain from an earlier move while the group is
@@ -154,6 +160,7 @@ func (g *group) advanceRelay() {
 	if !g.shouldContinueRelay() {
 		relay.stopGen = g.shared.NextGen()
 		g.shared.Emit(core.StopRelay{Group: g.name, Gen: relay.stopGen, Addrs: relay.addrs})
+		g.interruptStopRelayIfWaiting()
 		return
 	}
 	if g.shared.Now >= relay.nextPollAt {
@@ -161,6 +168,17 @@ func (g *group) advanceRelay() {
 		relay.nextPollAt = g.shared.Now.Add(min(relayPollInterval, max(firstRelayPollDelay, 2*g.shared.Since(g.lifecycle.since))))
 	}
 	g.WakeAt(min(relay.nextPollAt, relay.until))
+}
+
+// interruptStopRelayIfWaiting shortens the pending core.StopRelay if this node is about to serve the
+// group again, which it must not do before the result (see isAddressInUse). Waiting for the clients
+// to confirm the resets would only prolong the outage, because no owner is left to relay them.
+func (g *group) interruptStopRelayIfWaiting() {
+	relay := &g.lifecycle.relay
+	if g.lifecycle.phase == waiting && relay.interruptedGen != relay.stopGen {
+		relay.interruptedGen = relay.stopGen
+		g.shared.Emit(core.InterruptStopRelay{Gen: relay.stopGen})
+	}
 }
 
 func (g *group) shouldContinueRelay() bool {

@@ -1,0 +1,81 @@
+package host
+
+import (
+	"context"
+	"net/netip"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/internal/util/clock"
+	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/vipctl/kernel"
+	"github.com/quorate/quorate/vipctl/lan"
+	"github.com/quorate/quorate/vipctl/traffic"
+)
+
+// TestInterruptedStopRelay treats each VIP as a group, and takes the first one back while the old
+// host is resetting the clients of both. The takeover must wait for neither abort, and the other
+// group's client must still be reset.
+func TestInterruptedStopRelay(t *testing.T) {
+	t.Parallel()
+	r := newRelayRig(t, relayOptions{container: true}) // only an abort resets these clients
+	old, returning, staying := r.old, r.old.vips()[:1], r.old.vips()[1:]
+	conns := r.connect(r.client, "a")
+	r.move()
+	r.echo(conns, "hello")
+
+	// Hold the aborts back, as clients that do not respond would.
+	started, resume := make(chan struct{}, 2), make(chan struct{})
+	resumeAborts := sync.OnceFunc(func() { close(resume) })
+	old.relay.abortConns = func(k *kernel.Kernel, link kernel.LinkInfo, conns []traffic.Conn, encapsulate func(netip.Addr, []byte) []byte) error {
+		started <- struct{}{}
+		<-resume
+		return traffic.Abort(k, link, conns, encapsulate)
+	}
+	var stops sync.WaitGroup
+	defer stops.Wait()
+	defer resumeAborts()
+	stop := func(ctx context.Context, i int) <-chan struct{} {
+		done := make(chan struct{})
+		stops.Go(func() {
+			defer close(done)
+			if n, err := old.relay.StopRelay(ctx, old.vips()[i:i+1]); n != 1 || err != nil {
+				t.Errorf("StopRelay(%s) = %d, %v; want 1", relayVIPs[i], n, err)
+			}
+		})
+		awaitSignal(t, started, "the abort starts")
+		return done
+	}
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	stayingDone, returningDone := stop(t.Context(), 1), stop(ctx, 0)
+	interrupt()
+	awaitSignal(t, returningDone, "the interrupted StopRelay returns")
+	if parked := old.relay.filterParked(old.vips()); len(parked) != 1 || parked[0] != staying[0].Prefix.Addr() {
+		t.Fatalf("parked VIPs: %v; want only %s", parked, staying[0].Prefix.Addr())
+	}
+
+	must.Do(t, r.next.fence.SetUntil(relayVIPs[:1], 0))
+	must.Do(t, old.fence.SetUntil(relayVIPs[:1], clock.Read().Boot+clock.Boottime(time.Hour)))
+	must.Do(t, old.kernel.AddAddresses(returning, time.Hour))
+	must.Do(t, lan.Of(old.kernel).Announce(old.link, relayVIPs[:1]))
+	fresh := r.dial(r.client)[:1]
+	r.expect(fresh, "a")
+
+	resumeAborts()
+	awaitSignal(t, stayingDone, "the other StopRelay returns")
+	r.expectReset(conns[1:])
+	old.relay.aborts.Wait()
+	r.echo(fresh, "hello")
+}
+
+func awaitSignal(t *testing.T, signal <-chan struct{}, what string) {
+	t.Helper()
+	select {
+	case <-signal:
+	case <-time.After(eventually.Slack):
+		t.Fatalf("timed out waiting until %s", what)
+	}
+}
