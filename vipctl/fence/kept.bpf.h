@@ -78,6 +78,7 @@ struct note {
 #define OPENED 1 // this host has seen the connection's SYN since the move
 #define HERE 2   // this host, the current owner, has the connection
 #define THERE 4  // the previous owner has the connection, or at least this host does not
+#define REFUSED 8 // with OPENED: the SYN arrived while this host was the previous owner
 
 // MOMENT converts CLOCK_BOOTTIME to units of about a quarter of a second.
 #define MOMENT(now) ((u32)((now) >> 28 & 0x3fffffff))
@@ -264,6 +265,8 @@ INLINE int read_client_flow(struct __sk_buff *skb, u16 proto, u32 off, struct fl
 }
 
 INLINE int is_syn(int flags) { return flags >= 0 && (flags & (TCP_SYN | TCP_ACK)) == TCP_SYN; }
+
+INLINE int is_syn_ack(int flags) { return flags >= 0 && (flags & (TCP_SYN | TCP_ACK)) == (TCP_SYN | TCP_ACK); }
 
 // write_source replaces the source address of an IP packet and returns 0 on success. A VIP and its
 // alias have the same Internet checksum, so no checksum changes.

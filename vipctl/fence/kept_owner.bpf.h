@@ -172,7 +172,7 @@ INLINE int withholds(struct __sk_buff *skb, const struct addr *a, u16 proto, u32
 // the packet to the previous owner if that host has the connection, and forwards a copy if it
 // might. It returns 0 if this host is to process the packet.
 //
-// On the previous owner, dispatch only records SYN packets, for encapsulate().
+// On the previous owner, dispatch only records SYN packets, for is_kept().
 INLINE int dispatch(struct __sk_buff *skb, const struct addr *a, u16 proto, u32 off)
 {
 	struct flow f = {};
@@ -189,7 +189,7 @@ INLINE int dispatch(struct __sk_buff *skb, const struct addr *a, u16 proto, u32 
 		return 0;
 	flags = read_client_flow(skb, proto, off, &f);
 	if (is_syn(flags)) {
-		write_note(&f, OPENED, 0);
+		write_note(&f, p->behind ? OPENED | REFUSED : OPENED, 0);
 		return 0;
 	}
 	if (flags == UNREAD || p->behind)

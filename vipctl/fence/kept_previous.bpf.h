@@ -29,19 +29,14 @@ INLINE int wrap(struct __sk_buff *skb, const struct addr *a)
 }
 
 // encapsulate turns an IP packet from the VIP a into an aliased packet or a parcel for the owner.
-// It returns nonzero on success; otherwise the caller must drop the packet. Handshakes that began
-// before the move complete, but this host opens and accepts no new connections.
-INLINE int encapsulate(struct __sk_buff *skb, const struct addr *a, u16 proto, u32 off)
+// flags is the result of read_flow(). It returns nonzero on success; otherwise the caller must drop
+// the packet.
+INLINE int encapsulate(struct __sk_buff *skb, const struct addr *a, u16 proto, u32 off, int flags)
 {
 	struct part *p = sending_part(skb, a);
-	struct flow f = {};
 	struct alias *al;
-	int flags;
 
-	if (!p || off != 14)
-		return 0;
-	flags = read_flow(skb, proto, off, &f);
-	if (flags == UNREAD || is_syn(flags) || (flags >= 0 && flags & TCP_SYN && note_of(p, &f)))
+	if (!p || off != 14 || flags == UNREAD)
 		return 0;
 	al = map_lookup(&aliases, a);
 	if (!al || flags == NEIGHBOR || map_lookup(&ours, &al->other))
@@ -49,6 +44,47 @@ INLINE int encapsulate(struct __sk_buff *skb, const struct addr *a, u16 proto, u
 	if (ktime_get_boot_ns() >= al->acked_until || !same_mac(al->acked_by, p->mac))
 		return wrap(skb, a);
 	return !store_bytes(skb, 0, p->mac, 6, 0) && !write_source(skb, proto, off, &al->other);
+}
+
+// drop_silently returns a verdict that discards an outgoing packet like DROP, but reports success
+// to its sender. TCP forgets a handshake if it fails to retransmit the SYN-ACK, and a client that
+// waits for a greeting would never notice.
+//
+// No interface has the index 0, so the kernel frees a packet that is redirected there. The verdict
+// TC_ACT_STOLEN must not be used instead, because tcx would pass the packet.
+INLINE int drop_silently(void) { return redirect(0, 0); }
+
+// is_kept reports whether this host is the previous owner of the VIP a, and may continue the
+// connection f. Handshakes that began before the move complete, but this host opens and accepts no
+// new connections.
+INLINE int is_kept(struct __sk_buff *skb, const struct addr *a, const struct flow *f, int flags)
+{
+	struct part *p = part_of(skb, a);
+	struct note *n;
+
+	if (!p || !p->behind || is_syn(flags))
+		return 0;
+	if (!is_syn_ack(flags))
+		return 1;
+	n = note_of(p, f);
+	return !n || !(n->state & REFUSED);
+}
+
+// divert handles an IP packet that this host must not send from the VIP a. shut is set if the VIP
+// still has its expired deadline. divert returns 0 if it has encapsulated the packet for the owner,
+// and otherwise drops it with 1 or a verdict.
+INLINE int divert(struct __sk_buff *skb, const struct addr *a, u16 proto, u32 off, int shut)
+{
+	struct flow f = {};
+	int flags = read_flow(skb, proto, off, &f);
+	int kept = !shut && is_kept(skb, a, &f, flags);
+
+	if (kept && encapsulate(skb, a, proto, off, flags))
+		return 0;
+	count(a);
+	// A handshake must survive from the moment at which the fence closes until the next owner is
+	// known. A closed fence admits no SYN, so such a handshake began under the lease.
+	return (shut || kept) && is_syn_ack(flags) ? drop_silently() : 1;
 }
 
 // on_probe_ack records that the sender of the frame receives and restores aliased packets.

@@ -1,0 +1,66 @@
+package host
+
+import (
+	"bytes"
+	"os/exec"
+	"regexp"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/internal/util/clock"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/nstest"
+)
+
+// TestHandshakeSurvivesGapBetweenOwners loses the last ACK of a handshake, and stretches one step of
+// the move until the old host has retransmitted its SYN-ACK. The service speaks first, so the client
+// would wait forever if the old host forgot the handshake.
+func TestHandshakeSurvivesGapBetweenOwners(t *testing.T) {
+	t.Parallel()
+	for name, parked := range map[string]bool{"before the VIPs are parked": false, "after the VIPs are parked": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newRelayRig(t, relayOptions{})
+			old := r.old
+			// The old host relays for an earlier owner, so its fence records the SYNs. It must not
+			// mistake them for SYNs from after the move.
+			must.Do(t, old.relay.RelayToPrevious(old.vips(), time.Hour))
+			must.Do(t, old.fence.SetUntil(relayVIPs, clock.Read().Boot+clock.Boottime(time.Hour)))
+			r.sh(r.router, `nft 'table inet lossy { chain f { type filter hook forward priority 0; tcp dport 80 tcp flags == ack drop; }; }'`)
+			conns := r.dial(r.client)
+			must.Do(t, old.fence.SetUntil(relayVIPs, 0))
+			if !parked {
+				awaitSYNACKRetransmission(t, old.Host, len(conns))
+			}
+			must.Do(t, old.relay.RetainConns(old.vips(), time.Hour))
+			if parked {
+				must.Do(t, old.fence.Delete(relayVIPs))
+				awaitSYNACKRetransmission(t, old.Host, len(conns))
+			}
+			r.sh(r.router, "nft delete table inet lossy")
+			r.takeOver()
+			r.startPolling()
+			r.expect(conns, "a")
+		})
+	}
+}
+
+// retransmittedTimer matches the timer that ss shows for a socket with retransmissions.
+var retransmittedTimer = regexp.MustCompile(`timer:\(on,[^,]*,[1-9]`)
+
+// awaitSYNACKRetransmission waits until h has retransmitted the SYN-ACKs of n handshakes, and fails
+// the test if h forgets one of them.
+func awaitSYNACKRetransmission(t *testing.T, h *nstest.Host, n int) {
+	t.Helper()
+	nstest.Eventually(t, "the SYN-ACKs are retransmitted", func() bool {
+		var sockets []byte
+		h.Run(t, func() (err error) {
+			sockets, err = exec.Command("ss", "-Htno", "state", "syn-recv").Output()
+			return err
+		})
+		if got := bytes.Count(sockets, []byte("\n")); got != n {
+			t.Fatalf("the host has %d handshakes in progress, want %d:\n%s", got, n, sockets)
+		}
+		return len(retransmittedTimer.FindAll(sockets, -1)) == n
+	})
+}

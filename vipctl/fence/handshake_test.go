@@ -1,0 +1,73 @@
+package fence
+
+import (
+	"errors"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/mdlayher/packet"
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/util/clock"
+	"github.com/quorate/quorate/internal/util/tcpsegment"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/nstest"
+)
+
+// TestBlockedSYNACKIsDroppedSilently takes a host through the stages of a move before the next owner
+// is known. No segment from a VIP may leave, and the sender must get an error for each one, except
+// for the SYN-ACK of a handshake that can still complete.
+func TestBlockedSYNACKIsDroppedSilently(t *testing.T) {
+	eachKind(t, func(t *testing.T, kind Kind) {
+		holder, peer := pair(t)
+		f, vips := open(t, holder, kind), []netip.Addr{vip4, vip6}
+		must.Do(t, f.CoverDevice("eth0"))
+		must.Do(t, f.SetOutlets([]Outlet{{Index: indexOf(t, holder, "eth0"), MAC: holder.MAC(t, "eth0")}}))
+		guard(t, f, vips...)
+		sender, receiver := holder.ListenPacket(t, "eth0"), peer.ListenPacket(t, "eth0")
+		macs := slices.Concat([]byte(peer.MAC(t, "eth0")), holder.MAC(t, "eth0"))
+		send := func(vip netip.Addr, flags uint8) error {
+			to, etherType := at("192.0.2.9", 4000), etherTypeIPv4
+			if vip.Is6() {
+				to, etherType = at("2001:db8::9", 4000), etherTypeIPv6
+			}
+			segment := tcpsegment.Header{From: netip.AddrPortFrom(vip, 80), To: to, Flags: flags}
+			_, err := sender.WriteTo(slices.Concat(macs, etherType, segment.Packet()), &packet.Addr{HardwareAddr: macs[:6]})
+			return err
+		}
+		const synAck = tcpsegment.SYN | tcpsegment.ACK
+		check := func(stage string, wantForSYNACK error) {
+			for _, vip := range vips {
+				for flags, want := range map[uint8]error{synAck: wantForSYNACK, tcpsegment.SYN: unix.ENOBUFS, tcpsegment.ACK: unix.ENOBUFS} {
+					if err := send(vip, flags); !errors.Is(err, want) {
+						t.Errorf("%s: sending flags %#x from %s = %v, want %v", stage, flags, vip, err, want)
+					}
+				}
+			}
+		}
+
+		check("standby", unix.ENOBUFS)
+		must.Do(t, f.SetUntil(vips, clock.Read().Boot-clock.Boottime(time.Millisecond)))
+		check("lease expired", nil)
+		must.Do(t, f.SetUntil(vips, 0))
+		check("fence closed", nil)
+		must.Do(t, f.KeepBehind("eth0", vips, clock.Read().Boot+clock.Boottime(time.Hour)))
+		must.Do(t, f.Delete(vips))
+		check("owner unknown", nil)
+
+		fromVIP := func(frame []byte) bool {
+			h, ok := tcpsegment.Parse(frame[ethernetHeaderLen:])
+			return ok && h.From.Port() == 80
+		}
+		if nstest.WaitForFrame(t, receiver, short, fromVIP) {
+			t.Error("a segment has left the host without a lease")
+		}
+		must.Do(t, f.SetUntil(vips, clock.Read().Boot+clock.Boottime(time.Hour)))
+		must.Do(t, send(vip4, synAck))
+		if !nstest.WaitForFrame(t, receiver, long, fromVIP) {
+			t.Error("the SYN-ACK does not arrive with a lease either")
+		}
+	})
+}
