@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/internal/util/checksum"
+	"github.com/quorate/quorate/internal/util/vipalias"
 )
 
 // TestAlias checks that an alias cannot be taken for the VIP and leaves all checksums valid.
@@ -16,7 +17,7 @@ func TestAlias(t *testing.T) {
 		raw := make([]byte, 4+i%2*12)
 		_, _ = random.Read(raw) // never fails
 		vip, _ := netip.AddrFromSlice(raw)
-		alias := aliasOf(vip)
+		alias := vipalias.Of(vip)
 		if !reserved4.Contains(alias) && !reserved6.Contains(alias) || alias.Is4() != vip.Is4() || addrKey(alias.As16()).isMAC() {
 			t.Fatalf("the alias of %s is %s, which is not in the reserved range", vip, alias)
 		}
@@ -29,8 +30,8 @@ func TestAlias(t *testing.T) {
 // TestAliasIsStable fails if the wire format changes.
 func TestAliasIsStable(t *testing.T) {
 	for vip, want := range map[netip.Addr]string{vip4: "242.62.208.137", vip6: "100::71c4:7544:9fe2:a7cd"} {
-		if got := aliasOf(vip).String(); got != want {
-			t.Errorf("aliasOf(%s) = %s, want %s", vip, got, want)
+		if got := vipalias.Of(vip).String(); got != want {
+			t.Errorf("vipalias.Of(%s) = %s, want %s", vip, got, want)
 		}
 	}
 }

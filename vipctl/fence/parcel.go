@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/internal/util/tcpsegment"
+	"github.com/quorate/quorate/internal/util/vipalias"
 	"github.com/quorate/quorate/vipctl"
 )
 
@@ -51,7 +52,7 @@ func (f *Fence) Keepalives(vip netip.Addr, mac net.HardwareAddr) ([][]byte, erro
 	if err != nil {
 		return nil, err
 	}
-	probe := tcpsegment.Header{From: netip.AddrPortFrom(aliasOf(vip), 0), To: netip.AddrPortFrom(vip, 0), Flags: tcpsegment.RST}
+	probe := tcpsegment.Header{From: netip.AddrPortFrom(vipalias.Of(vip), 0), To: netip.AddrPortFrom(vip, 0), Flags: tcpsegment.RST}
 	return [][]byte{
 		slices.Concat([]byte(owner), mac, etherTypeParcel, announcement[ethernetHeaderLen:]),
 		slices.Concat([]byte(owner), mac, etherType, probe.Packet()),

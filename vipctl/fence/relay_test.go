@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate/quorate/internal/util/clock"
 	"github.com/quorate/quorate/internal/util/tcpsegment"
+	"github.com/quorate/quorate/internal/util/vipalias"
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
@@ -175,7 +176,7 @@ func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
 	if wantAliases {
 		wait = long
 	}
-	if got := nstest.WaitForFrame(t, aliasEar, wait, func(frame []byte) bool { return speaksAs(frame, aliasOf(vip4)) }); got != wantAliases {
+	if got := nstest.WaitForFrame(t, aliasEar, wait, func(frame []byte) bool { return speaksAs(frame, vipalias.Of(vip4)) }); got != wantAliases {
 		t.Errorf("the previous owner sends aliased packets: %v, want %v", got, wantAliases)
 	}
 	own := dial(vip4) // as if the group had come back to it, and a late packet went to the host that had it meanwhile

@@ -153,7 +153,7 @@ var mutants = []mutant{
 	{rule: "part-briefly", body: `return g.handover.closeAt != 0`, test: "./internal/agent/core/groups TestHandoverIsBounded"},
 	{rule: "reset-over", body: `return true`},
 	{rule: "kept-gone-first", body: `return s.phase != idle`, test: "./tests/sim TestStories/connections-stay"},
-	{rule: "kept-aliased", body: `return vip`, test: "./vipctl/fence TestAlias"},
+	{rule: "kept-aliased", body: `return vip`, test: "./tests/sim TestStories/kept-download-is-flooded"},
 	{rule: "kept-silent", body: `return false`, test: "./internal/agent/core/groups TestConnectionsAreResetWithoutRelay"},
 	{rule: "resume-behind-fence", body: `return true`, test: "./internal/agent/core/groups TestLostOwnerResetsConnections"},
 	{rule: "last-word-first", body: `a.Post(ev)`},

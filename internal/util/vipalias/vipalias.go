@@ -1,0 +1,42 @@
+// Package vipalias computes the aliases with which the previous owner of a VIP sends the packets of
+// its kept connections. See vipctl/fence/kept.bpf.h for the protocol.
+package vipalias
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"net/netip"
+)
+
+// Of returns the source address that replaces vip in the packets that its previous owner sends
+// to its current owner. Both hosts compute it, so it is part of the wire format.
+//
+// An alias is in 240.0.0.0/4 (RFC 1112) or 100::/64 (RFC 6666), so a host that receives such a
+// packet by mistake does not take it for a packet from the VIP. Its last 16 bits give it the same
+// Internet checksum as vip. The IP and TCP checksums thus stay valid, whether the kernel or the NIC
+// computes them.
+//
+//quorate:rule kept-aliased
+func Of(vip netip.Addr) netip.Addr {
+	original := vip.AsSlice()
+	hash := sha256.Sum256(original)
+	alias := make([]byte, len(original))
+	if vip.Is4() {
+		alias[0], alias[1] = 240+hash[0]%15, hash[1] // 255.255.255.255 is the broadcast address
+	} else {
+		alias[0], alias[8] = 1, 0x71 // byte 8 separates aliases from the results of fence.OfMAC
+		copy(alias[9:14], hash[:])
+	}
+	adjustment := (wordSum(original) + 0xffff - wordSum(alias)) % 0xffff
+	binary.BigEndian.PutUint16(alias[len(alias)-2:], uint16(adjustment))
+	result, _ := netip.AddrFromSlice(alias)
+	return result
+}
+
+// wordSum returns the one's complement sum of the 16-bit words of b, with 0xffff written as 0.
+func wordSum(b []byte) (sum uint32) {
+	for ; len(b) >= 2; b = b[2:] {
+		sum += uint32(binary.BigEndian.Uint16(b))
+	}
+	return sum % 0xffff
+}
