@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
 // The directories of Debian's FRR package. A pathspace is a subdirectory of the configuration and
@@ -22,8 +24,10 @@ const (
 	frrConfigDir = "/etc/frr"
 	frrRunDir    = "/var/run/frr"
 	frrDaemonDir = "/usr/lib/frr"
-	vtyshTimeout = 10 * time.Second
 )
+
+// vtyshTimeout is generous because vtysh can take more than 10 s on a busy machine.
+const vtyshTimeout = eventually.Slack
 
 // An FRR is an instance of the system's FRR on one host. It runs either zebra and vrrpd, or zebra,
 // staticd and bgpd.
