@@ -8,12 +8,21 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
+// addSecondGroup changes the cluster configuration on n1, so that a test can tell whether a snapshot
+// took effect.
+const addSecondGroup = "echo 'vips: {web: {addresses: [10.0.0.200/24]}, db: {addresses: [10.0.0.201/24]}}' | quorate apply -"
+
+// Steps that occur in several procedures.
 const (
-	// addSecondGroup changes the cluster configuration on n1, so that a test can tell whether a
-	// snapshot took effect.
-	addSecondGroup = "echo 'vips: {web: {addresses: [10.0.0.200/24]}, db: {addresses: [10.0.0.201/24]}}' | quorate apply -"
-	// resetOwner makes n1 the owner. `quorate move` fails if it already is.
-	resetOwner = "quorate status --wait 2m && quorate undrain n1 && (quorate move web n1 || quorate status | grep -q '^web  *n1 ')"
+	curlVIP  = "n3# curl -s http://10.0.0.200/"
+	moveToN2 = "n1# quorate move web n2"
+	waitOnN1 = "n1# quorate status --wait 2m"
+)
+
+// Sets of owners.
+var (
+	onlyN1, onlyN2      = []string{"n1"}, []string{"n2"}
+	notN1, notN2, notN3 = []string{"n2", "n3"}, []string{"n1", "n3"}, []string{"n1", "n2"}
 )
 
 func hasGroups(n int) func(nodestatus.Status) bool {
@@ -27,32 +36,63 @@ func TestTutorialAndOperations(t *testing.T) {
 		t.Skip("SKIPPED: haproxy is not installed")
 	}
 	s := newSite(t, 3)
-	reset := func() { s.run(t, "n1", resetOwner) }
-	s.follow(t, "tutorial.md", "1. Set up HAProxy")
-	s.follow(t, "tutorial.md", "2. Create the cluster")
-	s.follow(t, "tutorial.md", "3. Add a health check and a hook")
-	s.followRepeatable(t, "tutorial.md", "4. Test a service failure", func() {
-		s.run(t, "n2", "systemctl start haproxy")
-		reset()
-	})
-	s.followRepeatable(t, "tutorial.md", "5. Test a crash", reset)
-	s.waitHealthy(t, 3)
-
-	s.followRepeatable(t, "maintenance.md", "Drain a node", reset)
-	s.followRepeatable(t, "maintenance.md", "Move a VIP manually", reset)
-	s.waitHealthy(t, 3)
+	followTutorial(t, s)
+	followMaintenance(t, s)
 
 	s.follow(t, "backup.md", "Back up the cluster configuration")
 	s.run(t, "n1", addSecondGroup)
 	s.waitStatus(t, "the second group is added", hasGroups(2))
-	s.follow(t, "backup.md", "Restore a snapshot")
+	s.follow(t, "backup.md", "Restore a snapshot", promise{step: "n1# quorate status", owners: allHosts})
 	s.waitStatus(t, "the restore removes the second group", hasGroups(1))
 
-	s.follow(t, "security.md", "Rotate the cluster key")
-	s.follow(t, "upgrade.md", "Rolling upgrade")
-	s.follow(t, "upgrade.md", "Downgrade")
+	s.follow(t, "security.md", "Rotate the cluster key", promise{step: "n1# quorate keys rotate", owners: allHosts})
+	s.followRepeatable(t, "upgrade.md", "Rolling upgrade", func() { s.makeOwner(t, "n1") },
+		promise{step: "n1# dpkg -i quorate_NEW_amd64.deb", owners: notN1},
+		promise{step: "n2# dpkg -i quorate_NEW_amd64.deb", owners: notN2},
+		promise{step: "n3# dpkg -i quorate_NEW_amd64.deb", owners: notN3})
+	s.follow(t, "upgrade.md", "Downgrade", promise{step: waitOnN1, owners: allHosts})
 	s.waitHealthy(t, 3)
 	s.run(t, "n3", "curl -sf -m 2 http://10.0.0.200/")
+}
+
+func followTutorial(t *testing.T, s *site) {
+	t.Helper()
+	s.follow(t, "tutorial.md", "1. Set up HAProxy")
+	s.follow(t, "tutorial.md", "2. Create the cluster", promise{step: curlVIP, owners: allHosts, example: "n1"})
+	s.follow(t, "tutorial.md", "3. Add a health check and a hook", promise{step: "all# systemctl reload quorate", owners: allHosts})
+	reset := func() {
+		s.run(t, "n2", "systemctl start haproxy")
+		s.makeOwner(t, "n1")
+	}
+	const tailLog = "n2# tail -n 1 /var/log/vip-changes.log"
+	s.followRepeatable(t, "tutorial.md", "4. Test a service failure", reset,
+		promise{step: moveToN2, owners: onlyN2},
+		promise{step: curlVIP, owners: onlyN2},
+		promise{step: curlVIP, owners: notN2, example: "n1"},
+		promise{step: "n1# quorate events --group web", owners: notN2, example: "n1"},
+		promise{step: tailLog, owners: notN2},
+		promise{step: tailLog, owners: notN2}) // no failback after HAProxy has recovered
+	s.followRepeatable(t, "tutorial.md", "5. Test a crash", reset,
+		promise{step: moveToN2, owners: onlyN2},
+		promise{step: "n1# quorate try --kill web --yes", owners: notN2, example: "n3"},
+		promise{step: waitOnN1, owners: notN2})
+	s.waitHealthy(t, 3)
+}
+
+func followMaintenance(t *testing.T, s *site) {
+	t.Helper()
+	reset := func() {
+		s.unban(t, "n1")
+		s.run(t, "n1", "quorate undrain n1")
+		s.makeOwner(t, "n1")
+	}
+	s.followRepeatable(t, "maintenance.md", "Drain a node", reset,
+		promise{step: "n1# quorate drain n1", owners: notN1, bans: "n1"},
+		promise{step: "n1# systemctl restart quorate", owners: notN1},
+		promise{step: waitOnN1, owners: notN1},
+		promise{step: "n1# quorate undrain n1", unbans: "n1", owners: notN1}) // no failback
+	s.followRepeatable(t, "maintenance.md", "Move a VIP manually", reset, promise{step: moveToN2, owners: onlyN2})
+	s.waitHealthy(t, 3)
 }
 
 // TestNodeProcedures replaces, adds and removes a node. The hosts drop all traffic except that
@@ -68,12 +108,21 @@ func TestNodeProcedures(t *testing.T) {
 		}
 	}
 	s.formCluster(t)
+	s.makeOwner(t, "n3")
 	s.destroy(t, "n3")
-	s.follow(t, "nodes.md", "Replace a node")
+	s.follow(t, "nodes.md", "Replace a node",
+		promise{step: "n1# quorate status", owners: notN3},
+		promise{step: "n1# quorate remove n3", owners: notN3},
+		promise{step: "n3# quorate init --join JOIN_TOKEN", unbans: "n3"})
 	s.waitHealthy(t, 3)
+	s.makeOwner(t, "n3") // the replacement can serve
 	s.follow(t, "nodes.md", "Add a node")
 	s.waitHealthy(t, 4)
-	s.follow(t, "nodes.md", "Remove a node")
+	s.makeOwner(t, "n4") // so can the new node, and draining it must move the VIP
+	s.follow(t, "nodes.md", "Remove a node",
+		promise{step: "n1# quorate drain n4", owners: allHosts, bans: "n4"},
+		promise{step: "n1# quorate remove n4", owners: allHosts},
+		promise{step: waitOnN1, owners: allHosts})
 	s.waitHealthy(t, 3)
 }
 
@@ -84,7 +133,12 @@ func TestDisasterRecovery(t *testing.T) {
 	s.destroy(t, "n2")
 	s.destroy(t, "n3")
 	s.waitStatus(t, "the quorum is lost", func(st nodestatus.Status) bool { return !st.Quorum })
-	s.follow(t, "disaster-recovery.md", "Recover from the loss of a majority")
+	s.follow(t, "disaster-recovery.md", "Recover from the loss of a majority",
+		promise{step: "n1# systemctl stop quorate", bans: "n1"},
+		promise{step: "n1# systemctl start quorate", unbans: "n1", owners: onlyN1},
+		promise{step: "n2# quorate init --join JOIN_TOKEN", unbans: "n2"},
+		promise{step: "n3# quorate init --join JOIN_TOKEN", unbans: "n3"},
+		promise{step: waitOnN1, owners: allHosts})
 	s.waitHealthy(t, 3)
 
 	s.run(t, "n1", addSecondGroup)
@@ -93,7 +147,12 @@ func TestDisasterRecovery(t *testing.T) {
 	for _, name := range allHosts {
 		s.destroy(t, name)
 	}
-	s.follow(t, "disaster-recovery.md", "Rebuild the cluster from a backup")
+	s.follow(t, "disaster-recovery.md", "Rebuild the cluster from a backup",
+		promise{step: "n1# quorate init --peers 10.0.0.2,10.0.0.3 --vip 10.0.0.200/24", unbans: "n1"},
+		promise{step: "n2# quorate init --join JOIN_TOKEN", unbans: "n2"},
+		promise{step: "n3# quorate init --join JOIN_TOKEN", unbans: "n3"},
+		promise{step: waitOnN1, owners: allHosts},
+		promise{step: "n1# quorate apply /var/backups/vips.yaml", owners: allHosts})
 	s.waitStatus(t, "both groups are back", hasGroups(2))
 	s.waitHealthy(t, 3)
 }

@@ -69,25 +69,33 @@ var variableOutput = []struct {
 	pattern     *regexp.Regexp
 	replacement string
 }{
+	// After repeated stalls on a busy machine, `quorate status` recommends a longer lease for a day.
+	{regexp.MustCompile(`(?m)^note: owners were paused or unreachable .*(?:\n +.*)*`), ""},
 	{regexp.MustCompile(`\S+:79\d\d/\S+`), "TOKEN"},
 	{regexp.MustCompile(`\b[0-9a-f]{8}\b`), "ID"},
 	{regexp.MustCompile(`\d+\.\d+\.\d+~[\w.+~-]+`), "0"}, // a development version
 	// The reason in a row of `quorate status`, which a failover on a busy machine changes.
 	{regexp.MustCompile(`(:\d\d +)(?:move|owner-lost|not-open)\b`), "${1}first"},
 	{regexp.MustCompile(`\(clsact\)`), "(tcx)"},
-	{regexp.MustCompile(`,? *leader,? ?`), " "},
-	{regexp.MustCompile(`\d+(?:[.:-]\d+)*`), "0"},
-	{regexp.MustCompile(`\b0 s\b`), "0 ms"},
+	{regexp.MustCompile(`,? *leader(?: n\d)?,? ?`), " "},
+	// Numbers are dropped, except in node names, IP addresses, and counts of voters and failures.
+	{regexp.MustCompile(`(\bn\d\b|\d+(?:\.\d+){3}(?:[:/]\d+)?|\d+ (?:of \d+ )?(?:voter|failure))|\d+(?:[.:-]\d+)*`), "${1}#"},
+	{regexp.MustCompile(`# s\b`), "# ms"},
 	{regexp.MustCompile(` +`), " "},
 	{regexp.MustCompile(`(?m)^ | $`), ""},
 }
 
-// normalizeOutput removes secrets, numbers, column widths and the identity of the leader.
+// normalizeOutput removes secrets, measurements, column widths and the identity of the leader.
 func normalizeOutput(text string) string {
 	for _, v := range variableOutput {
 		text = v.pattern.ReplaceAllString(text, v.replacement)
 	}
 	return strings.TrimSpace(text) + "\n"
+}
+
+// swapNodes exchanges the names of two nodes in text.
+func swapNodes(text, a, b string) string {
+	return regexp.MustCompile(`\bn\d\b`).ReplaceAllStringFunc(text, strings.NewReplacer(a, b, b, a).Replace)
 }
 
 // matchesOutput reports whether a command's output is the one that the manual shows. In the manual,

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"go.yaml.in/yaml/v4"
@@ -174,8 +175,8 @@ func (n *newcomer) do(t *testing.T, c command) {
 	}
 }
 
-// look runs a command of which the page shows the output, until it is like that: the reader types
-// more slowly than nodes start.
+// look runs a command until its output is the one that the page shows, because a test is faster than
+// a reader and a busy machine can cause a failover.
 func (n *newcomer) look(t *testing.T, c command) {
 	t.Helper()
 	h := n.hosts[0]
@@ -184,6 +185,7 @@ func (n *newcomer) look(t *testing.T, c command) {
 		_, _ = h.run("quorate move web n1") // the page shows n1 as the owner
 		out, err = h.run(c.line)
 		if err != nil || !matchesOutput(c.output, out) {
+			time.Sleep(pollInterval)
 			return fmt.Errorf("exit status %d, output:\n%s\nthe page shows:\n%s", exitStatus(err), out, c.output)
 		}
 		return nil
@@ -191,17 +193,27 @@ func (n *newcomer) look(t *testing.T, c command) {
 	t.Logf("n1# %s\n%s", c.line, out)
 }
 
-// doInline runs a command of the text on the first host.
+// doInline runs a command from an inline code span on the first host. These commands only read, and
+// some fail during a failover or an election, so doInline retries them.
 func (n *newcomer) doInline(t *testing.T, line string) {
 	t.Helper()
-	h := n.hosts[0]
-	switch {
-	case strings.HasPrefix(line, initByFlags): // it is for a host that is no node yet
-	case line == "quorate watch":
-		show(t, h, line, func(line string) (string, error) { return h.typed(line, "q") })
-	default:
-		show(t, h, strings.Replace(line, "FILE", "/etc/quorate/quorate.yaml", 1), h.run)
+	if strings.HasPrefix(line, initByFlags) {
+		return // TestCommands runs it on a host that is not a node yet
 	}
+	h := n.hosts[0]
+	run := h.run
+	if line == "quorate watch" {
+		run = func(line string) (string, error) { return h.typed(line, "q") }
+	}
+	line = strings.Replace(line, "FILE", configFile, 1)
+	until(t, line, func() error {
+		out, err := run(line)
+		t.Logf("%s# %s\n%s", h.Name, line, out)
+		if err != nil {
+			time.Sleep(pollInterval)
+		}
+		return err
+	})
 }
 
 // invited finds the join token in the output of `quorate init`.

@@ -14,26 +14,36 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-const configFile = "/etc/quorate/quorate.yaml"
+const (
+	configFile = "/etc/quorate/quorate.yaml"
+	// pollInterval is the pause before a command is repeated. Each run starts several processes.
+	pollInterval = 500 * time.Millisecond
+)
 
 // A site is a set of hosts on which a test follows procedures of the manual. The hosts have a
 // stand-in for systemctl. The prompt "all#" means n1, n2 and n3.
 type site struct {
 	hosts                   map[string]*host
-	joinToken, witnessToken string // as last printed
+	probe                   *lab.Probe     // of the VIP
+	bans                    map[string]ban // by node
+	joinToken, witnessToken string         // as last printed
 }
 
 var allHosts = []string{"n1", "n2", "n3"}
 
-// newSite boots the hosts n1 to nN. quorate is not installed on them yet.
+// newSite boots the hosts n1 to nN. quorate is not installed on them yet. The test fails if two
+// hosts ever serve the VIP at once.
 func newSite(t *testing.T, n int) *site {
 	t.Helper()
 	l, dist := packed(t)
-	s := &site{hosts: map[string]*host{}}
+	s := &site{hosts: map[string]*host{}, bans: map[string]ban{}}
+	judge := must.Get(l.AddHost("judge", 102))(t)
+	s.probe = must.Get(judge.StartProbe(lab.VIP4.Addr(), lab.DefaultPeriod, 0))(t)
 	for i := range n {
 		h := newHost(t, l, i+1, dist)
 		s.hosts[h.Name] = h
@@ -49,6 +59,7 @@ func newSite(t *testing.T, n int) *site {
 			t.Logf("logs of %s:\n%s", name, logs)
 		}
 	})
+	t.Cleanup(func() { s.checkSafety(t) })
 	return s
 }
 
@@ -81,21 +92,23 @@ func readSection(t *testing.T, page, title string) string {
 	return must.Get(findSection(string(must.Get(os.ReadFile("../../../docs/"+page))(t)), title))(t)
 }
 
-// follow performs the steps in a section of the manual. It retries a command that fails, because a
-// test is faster than a reader and the machine may be busy.
-func (s *site) follow(t *testing.T, page, title string) {
+// follow performs the steps in a section of the manual, and checks the promises, which must be in
+// the order of their steps. It retries a command that fails, because a test is faster than a reader
+// and the machine may be busy.
+func (s *site) follow(t *testing.T, page, title string, promises ...promise) {
 	t.Helper()
-	must.Do(t, s.followSection(t, page, title, patience{command: eventually.Slack, query: eventually.Slack}))
+	must.Do(t, s.followSection(t, page, title, patience{command: eventually.Slack, query: eventually.Slack}, promises))
 }
 
-// followRepeatable is like follow, for a section whose output depends on which node owns the VIP. A
+// followRepeatable is like follow, for a section whose results depend on which node owns the VIP. A
 // busy machine can cause a failover at any time, so after an unexpected result the section starts
-// over. It calls reset before each attempt.
-func (s *site) followRepeatable(t *testing.T, page, title string, reset func()) {
+// over. It calls reset before each attempt. Two owners, a banned owner, and a wrong owner that no
+// failover explains fail the test at once.
+func (s *site) followRepeatable(t *testing.T, page, title string, reset func(), promises ...promise) {
 	t.Helper()
 	until(t, page+": "+title, func() error {
 		reset()
-		err := s.followSection(t, page, title, patience{query: 20 * time.Second})
+		err := s.followSection(t, page, title, patience{query: 20 * time.Second}, promises)
 		if err != nil {
 			t.Logf("starting over: %v", err)
 		}
@@ -106,16 +119,23 @@ func (s *site) followRepeatable(t *testing.T, page, title string, reset func()) 
 // patience is how long to retry a command that changes something, and one that only reads.
 type patience struct{ command, query time.Duration }
 
-func (s *site) followSection(t *testing.T, page, title string, p patience) error {
+func (s *site) followSection(t *testing.T, page, title string, p patience, promises []promise) error {
 	t.Helper()
 	steps := must.Get(parseSteps(readSection(t, page, title)))(t)
 	if len(steps) == 0 {
 		t.Fatalf("%s: section %q has no steps", page, title)
 	}
 	for _, st := range steps {
-		if err := s.perform(t, st, p); err != nil {
+		var want promise
+		if len(promises) > 0 && promises[0].step == st.host+"# "+st.command {
+			want, promises = promises[0], promises[1:]
+		}
+		if err := s.perform(t, st, p, want); err != nil {
 			return fmt.Errorf("%s, %s: %w", page, title, err)
 		}
+	}
+	if len(promises) > 0 {
+		t.Fatalf("%s: section %q lacks the step %q", page, title, promises[0].step)
 	}
 	return nil
 }
@@ -123,23 +143,30 @@ func (s *site) followSection(t *testing.T, page, title string, p patience) error
 // run runs a command that is not from the manual, and retries it until it succeeds.
 func (s *site) run(t *testing.T, host, command string) {
 	t.Helper()
-	must.Do(t, s.perform(t, step{host: host, command: command}, patience{eventually.Slack, eventually.Slack}))
+	must.Do(t, s.perform(t, step{host: host, command: command}, patience{eventually.Slack, eventually.Slack}, promise{}))
 }
 
-func (s *site) perform(t *testing.T, st step, p patience) error {
+func (s *site) perform(t *testing.T, st step, p patience, want promise) error {
 	t.Helper()
 	names := []string{st.host}
 	if st.host == "all" {
 		names = allHosts
 	}
+	s.unban(t, want.unbans)
 	for _, name := range names {
 		if st.command == "" {
 			s.hosts[name].writeStepFile(t, st)
-		} else if err := s.runStep(t, s.hosts[name], st, p); err != nil {
+		} else if err := s.runStep(t, s.hosts[name], st, p, want); err != nil {
 			return err
 		}
 	}
-	return nil
+	if want.bans != "" {
+		s.ban(want.bans, want.step)
+	}
+	if want.owners == nil {
+		return nil
+	}
+	return s.checkOwner(t, want.step, want.owners...)
 }
 
 var (
@@ -148,15 +175,18 @@ var (
 	queryPattern = regexp.MustCompile(`^(curl|tail|quorate (status|members|events|witness --token))\b`)
 	// overlapPattern matches a report of `quorate try` that saw two owners.
 	overlapPattern = regexp.MustCompile(`(?m)^two owners: (?:[^0]|0\.)`)
+	// alreadyDonePattern matches the output of apply, restore and remove if they have nothing to do.
+	// A command that fails during an election may still take effect, and its retry then prints this.
+	alreadyDonePattern = regexp.MustCompile(`(?m)^no changes: the cluster already has|^quorate: .*node "n\d" was removed`)
 )
 
-func (s *site) runStep(t *testing.T, h *host, st step, p patience) error {
+func (s *site) runStep(t *testing.T, h *host, st step, p patience, want promise) error {
 	t.Helper()
 	isQuery, limit := queryPattern.MatchString(st.command), p.command
 	if isQuery {
 		limit = p.query
 	}
-	for start := time.Now(); ; time.Sleep(250 * time.Millisecond) {
+	for start, attempt := time.Now(), 1; ; attempt++ {
 		out, err := h.run(s.expand(st.command))
 		if overlapPattern.MatchString(out) {
 			t.Fatalf("%s# %s: two hosts held the VIP:\n%s", h.Name, st.command, out)
@@ -164,8 +194,9 @@ func (s *site) runStep(t *testing.T, h *host, st step, p patience) error {
 		if st.command == "quorate recover" && exitStatus(err) == 1 {
 			err = nil // as documented for the preview
 		}
-		matches := st.output == "" || matchesOutput(st.output, out)
-		if err == nil && matches {
+		matches := st.output == "" || want.matches(st.output, out)
+		alreadyDone := attempt > 1 && !isQuery && alreadyDonePattern.MatchString(out)
+		if err == nil && matches || alreadyDone {
 			t.Logf("%s# %s (%v)\n%s", h.Name, st.command, time.Since(start).Round(100*time.Millisecond), out)
 			s.rememberTokens(st.command, out)
 			return nil
@@ -173,6 +204,7 @@ func (s *site) runStep(t *testing.T, h *host, st step, p patience) error {
 		if mayRetry := isQuery || err != nil; !mayRetry || time.Since(start) > limit {
 			return fmt.Errorf("%s# %s: exit status %d, output:\n%s\nthe page shows:\n%s", h.Name, st.command, exitStatus(err), out, st.output)
 		}
+		time.Sleep(pollInterval)
 	}
 }
 
@@ -205,23 +237,32 @@ func (s *site) formCluster(t *testing.T) {
 	s.waitHealthy(t, 3)
 }
 
-// destroy simulates the loss of a host and its replacement by a fresh one.
+// destroy simulates the loss of a host and its replacement by a fresh one. It bans the node.
 func (s *site) destroy(t *testing.T, name string) {
 	t.Helper()
 	s.run(t, name, "systemctl crash quorate && dpkg --purge quorate && test ! -e /var/lib/quorate")
+	s.ban(name, "the loss of its host")
 }
 
 // waitStatus waits until the status of n1 satisfies cond.
 func (s *site) waitStatus(t *testing.T, what string, cond func(nodestatus.Status) bool) {
 	t.Helper()
 	until(t, what, func() error {
-		out, _ := s.hosts["n1"].Command("quorate", "status", "--json").Output() // fails without a quorum
-		var st nodestatus.Status
-		if err := json.Unmarshal(out, &st); err != nil || !cond(st) {
+		st, out := s.hosts["n1"].status()
+		if st.Node == "" || !cond(st) {
+			time.Sleep(pollInterval)
 			return fmt.Errorf("status of n1: %s", out)
 		}
 		return nil
 	})
+}
+
+// status returns the status of the host's daemon, parsed and as JSON. Both are empty if the daemon
+// does not respond.
+func (h *host) status() (st nodestatus.Status, text []byte) {
+	text, _ = h.Command("quorate", "status", "--json").Output() // fails without a quorum
+	_ = json.Unmarshal(text, &st)
+	return st, text
 }
 
 // waitHealthy waits until the cluster consists of the given number of ready voters, none of them

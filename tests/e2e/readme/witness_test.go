@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 // TestTwoHostsAndAWitness follows the witness guide. The VIP must be served, and must survive the
@@ -12,7 +13,8 @@ import (
 func TestTwoHostsAndAWitness(t *testing.T) {
 	s := newSite(t, 3)
 	s.run(t, "all", "dpkg -i quorate_*_amd64.deb")
-	s.follow(t, "witness.md", "Set up a shared witness")
+	s.ban("n3", "it was chosen as the witness host")
+	s.follow(t, "witness.md", "Set up a shared witness", promise{step: waitOnN1, owners: notN3})
 	s.waitHealthy(t, 3)
 
 	s.run(t, "n3", "systemctl crash quorate-witness")
@@ -20,10 +22,12 @@ func TestTwoHostsAndAWitness(t *testing.T) {
 		unreachable := func(m nodestatus.MemberStatus) bool { return !m.Alive }
 		return st.Quorum && slices.ContainsFunc(st.Members, unreachable) && st.VIPs[0].Open
 	})
+	must.Do(t, s.checkOwner(t, "the crash of the witness", notN3...))
 	s.run(t, "n3", "systemctl start quorate-witness")
 	s.waitHealthy(t, 3)
 
-	s.run(t, "n1", resetOwner+" && quorate move web n2")
+	s.makeOwner(t, "n2")
 	s.run(t, "n2", "quorate status --wait 2m && systemctl crash quorate")
-	s.run(t, "n1", "ip -o address show | grep -w 10.0.0.200")
+	s.ban("n2", "its crash")
+	must.Do(t, s.checkOwner(t, "the crash of n2", onlyN1...))
 }
