@@ -154,18 +154,24 @@ func (n notice) nothingFailed(t *testing.T) {
 	}
 }
 
-// movesFrom does something to the owner's host, after which another one is to serve. It returns
-// that.
-func (c *client) movesFrom(t *testing.T, s *site, what string, owner *host, do func()) *host {
+// failOwner injects a fault into the current owner, and waits until another host serves the client.
+// It returns the host with the fault. The owner is looked up right before the fault, because a busy
+// machine can cause a failover at any time.
+func (c *client) failOwner(t *testing.T, s *site, what string, inject func(owner *host)) *host {
+	t.Helper()
+	owner := c.servedByOwner(t, s)
+	c.movesFrom(t, s, what, owner, func() { inject(owner) })
+	return owner
+}
+
+// movesFrom calls inject, and waits until a host other than owner serves the client.
+func (c *client) movesFrom(t *testing.T, s *site, what string, owner *host, inject func()) {
 	t.Helper()
 	from := lab.Now()
-	do()
-	until(t, what+": another host answers", func() bool {
-		n := lab.Now()
-		who := lab.Owners(s.probe.TraceBetween(from, n).Replies, from, n)
-		return len(who) > 0 && who[len(who)-1] != owner.Name
+	inject()
+	until(t, what+": another host serves", func() bool {
+		next := s.answers(t)
+		return next != owner && c.isServedBy(next.Name, from)
 	})
-	next := c.servedByOwner(t, s)
 	t.Logf("%s: %v", what, c.since(from))
-	return next
 }

@@ -7,10 +7,13 @@ import (
 	"net"
 	"net/netip"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/vishvananda/netlink"
 
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
@@ -74,7 +77,7 @@ func (s *site) addOutside(t *testing.T) {
 func (s *site) connect(t *testing.T, port uint16, hosts ...*lab.Host) (clients []*client) {
 	t.Helper()
 	for _, h := range hosts {
-		d := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(h.IPv4, port)), Timeout: 10 * time.Second}
+		d := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(h.IPv4, port)), Timeout: eventually.Slack}
 		var conn net.Conn
 		must.Do(t, h.Do(func() (err error) {
 			conn, err = d.Dial("tcp", outside)
@@ -99,7 +102,6 @@ func (s *site) connect(t *testing.T, port uint16, hosts ...*lab.Host) (clients [
 // them.
 type gateway struct {
 	*site
-	owner   *host
 	clients []*client
 }
 
@@ -112,44 +114,60 @@ func newGateway(t *testing.T) *gateway {
 		h.example(t, "firewalls.nft")
 		h.run(t, "sysctl -qw net.ipv4.ip_forward=1 && nft -f /etc/nftables.conf")
 		h.start(t, "conntrackd", "conntrackd")
+		h.runUntilOK(t, "conntrackd -s") // the hooks fail until it listens
 	}
 	s.startQuorate(t)
 	second := must.Get(s.AddHost("second", 105))(t)
 	ip(t, "-n "+second.Namespace()+" route add default via "+vip.String())
-	owner := s.answers(t)
-	return &gateway{s, owner, s.connect(t, 40000, s.client, second)}
+	s.answers(t)
+	g := &gateway{s, s.connect(t, 40000, s.client, second)}
+	until(t, "conntrackd has replicated the connections to the standby", func() bool {
+		cache, _ := g.other(g.answers(t)).Run("conntrackd -e")
+		return len(replicatedPattern.FindAllString(cache, -1)) == len(g.clients)
+	})
+	return g
 }
 
-func (g *gateway) other() *host { return g.hosts[1-slices.Index(g.hosts, g.owner)] }
+// replicatedPattern matches a client's connection in the output of `conntrackd -e`.
+var replicatedPattern = regexp.MustCompile(`ESTABLISHED .* sport=40000 dport=7 `)
 
-// move moves the group to the other firewall. It repeats the command, because on a busy machine the
-// new owner may not activate the group in time, or may lose it again.
-func (g *gateway) move(t *testing.T) {
+// other returns the firewall that is not h.
+func (g *gateway) other(h *host) *host { return g.hosts[1-slices.Index(g.hosts, h)] }
+
+// move moves the group to the other firewall, and waits until the connections continue. It repeats
+// the move if the new owner loses the group again, which a busy machine can cause.
+func (g *gateway) move(t *testing.T, what string) {
 	t.Helper()
-	next := g.other()
 	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
-		_, err := g.owner.Run("quorate move gateway " + next.Name)
-		if now := g.answers(t); now != next {
-			retry("%s still answers after the move to %s (error: %v)", now.Name, next.Name, err)
+		owner := g.answers(t)
+		next, from := g.other(owner), lab.Now()
+		owner.runUntilOK(t, fmt.Sprintf("quorate move gateway %s 2>&1 | grep -e '→ %[1]s' -e 'is on %[1]s already'", next.Name))
+		if g.answers(t) != next {
+			retry("%s still answers after the move to %s", owner.Name, next.Name)
 		}
+		g.waitForClients(t, what, from)
 	})
 }
 
-// fail does something after which the other firewall takes over, and the connections go on. It
-// returns the earlier owner.
-func (g *gateway) fail(t *testing.T, what string, do func()) *host {
+// fail injects a fault into the owner, and waits until the connections continue through the other
+// firewall. It returns the host with the fault.
+func (g *gateway) fail(t *testing.T, what string, inject func(owner *host)) *host {
 	t.Helper()
-	time.Sleep(time.Second)
-	g.owner = g.answers(t) // one that stood still has lost the group
-	from, last, next := lab.Now(), g.owner, g.other()
-	do()
-	until(t, what+": the other firewall answers", func() bool { return g.answers(t) == next })
-	g.owner = next
+	time.Sleep(time.Second) // lets conntrackd resynchronize after the previous step
+	owner, from := g.answers(t), lab.Now()
+	inject(owner)
+	until(t, what+": the other firewall answers", func() bool { return g.answers(t) != owner })
+	g.waitForClients(t, what, from)
+	return owner
+}
+
+// waitForClients waits until all connections work, and logs what each has noticed since from.
+func (g *gateway) waitForClients(t *testing.T, what string, from lab.Instant) {
+	t.Helper()
 	for _, c := range g.clients {
 		c.servedBy(t, "")
 		t.Logf("%s: %v", what, c.since(from))
 	}
-	return last
 }
 
 // stay injects a fault that must neither move the group nor break a connection, and then undoes it.
@@ -172,22 +190,22 @@ func (g *gateway) stay(t *testing.T, what string, do, undo func(*testing.T)) {
 		undo(t)
 	})
 	g.whole(t)
-	g.owner = g.answers(t)
 }
 
 func TestFirewalls(t *testing.T) {
 	t.Parallel()
 	g := newGateway(t)
-	g.fail(t, "a planned move", func() { g.move(t) })
-	g.fail(t, "a planned move back", func() { g.move(t) })
-	stopped := g.fail(t, "quorate is stopped", func() { g.owner.signal(t, "quorate", "TERM") })
+	g.move(t, "a planned move")
+	g.move(t, "a planned move back")
+	stop := func(h *host) { h.signal(t, "quorate", "TERM") }
+	stopped := g.fail(t, "quorate is stopped", stop)
 	stopped.startQuorate(t)
 	g.whole(t)
 	g.wantHealthy(t)
-	cut := g.fail(t, "the firewall is cut off", func() { must.Do(t, g.owner.Isolate()) })
+	cut := g.fail(t, "the firewall is cut off", func(h *host) { must.Do(t, h.Isolate()) })
 	must.Do(t, cut.ClearLoss())
 	cable := "-n " + g.wan.Namespace() + " link set "
-	pulled := g.fail(t, "the outer cable is out", func() { ip(t, cable+g.owner.Name+" down") })
+	pulled := g.fail(t, "the outer cable is out", func(h *host) { ip(t, cable+h.Name+" down") })
 	ip(t, cable+pulled.Name+" up")
 
 	n1, n2, n3 := g.hosts[0], g.hosts[1], g.hosts[2]
@@ -196,18 +214,20 @@ func TestFirewalls(t *testing.T) {
 		func(t *testing.T) { must.Do(t, errors.Join(g.Unblock(n1.Host, n2.Host), g.Unblock(n2.Host, n1.Host))) })
 	g.stay(t, "the third voter is dead", func(t *testing.T) { n3.signal(t, "quorate", "KILL") }, n3.startQuorate)
 
-	// Without conntrackd the next owner knows no connection, once it has forgotten those of its own
-	// time.
-	next, from := g.other(), lab.Now()
-	next.run(t, "conntrackd -F")
+	// Without conntrackd, the next owner knows no connections once its own table is flushed. The old
+	// owner still knows them, so it is stopped and cannot take the group back.
+	owner, from := g.answers(t), lab.Now()
+	next := g.other(owner)
 	next.signal(t, "conntrackd", "KILL")
-	g.move(t)
+	must.Do(t, next.Do(func() error { return netlink.ConntrackTableFlush(netlink.ConntrackTable) }))
+	stop(owner)
 	until(t, "the other firewall answers", func() bool { return g.answers(t) == next })
+	moved := lab.Now()
 	time.Sleep(time.Second)
 	for _, c := range g.clients {
 		t.Logf("the next owner has no conntrackd: %v", c.since(from))
-		if c.since(lab.Now().Add(-500*time.Millisecond)).asked > 0 {
-			t.Error("a connection goes on that the firewall cannot know: the steps before prove nothing")
+		if c.since(moved).asked > 0 {
+			t.Error("a connection continues although the firewall cannot know it, so the earlier steps prove nothing")
 		}
 	}
 	g.connect(t, 40001, g.client)

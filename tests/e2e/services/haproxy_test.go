@@ -77,31 +77,30 @@ func TestHAProxy(t *testing.T) {
 	}
 	s.startQuorate(t)
 	c := ask(t, s.client, 20*time.Millisecond, func() (string, error) { return get("10.0.0.200:80") })
-	first := c.servedByOwner(t, s)
 
 	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
+		owner := c.servedByOwner(t, s)
 		n := c.step(t, "HAProxy is reloaded", func() {
-			worker := first.run(t, "pgrep -P $(cat /run/haproxy.main)")
-			first.signal(t, "haproxy", "USR2")
-			until(t, "the earlier worker has ended", func() bool { _, err := first.Run("kill -0 " + worker); return err != nil })
+			worker := owner.run(t, "pgrep -P $(cat /run/haproxy.main)")
+			owner.signal(t, "haproxy", "USR2")
+			owner.runUntilOK(t, "! kill -0 "+worker)
 		})
 		if n.failed > 0 { // a pause of the machine makes a request time out too
 			retry("the client noticed the reload")
 		}
-		if now := s.answers(t); now != first {
+		if now := s.answers(t); now != owner {
 			retry("a reload has moved the address to %s", now.Name)
-			first = now
 		}
 	})
-	second := c.movesFrom(t, s, "HAProxy is dead", first, func() { first.signal(t, "haproxy", "KILL") })
-	first.start(t, "haproxy", startHAProxy)
-	third := c.movesFrom(t, s, "HAProxy is frozen", second, func() { second.signal(t, "haproxy", "STOP") })
-	second.signal(t, "haproxy", "CONT")
-	fourth := c.movesFrom(t, s, "the host is cut off", third, func() { must.Do(t, third.Isolate()) })
-	must.Do(t, third.ClearLoss())
+	dead := c.failOwner(t, s, "HAProxy is dead", func(h *host) { h.signal(t, "haproxy", "KILL") })
+	dead.start(t, "haproxy", startHAProxy)
+	frozen := c.failOwner(t, s, "HAProxy is frozen", func(h *host) { h.signal(t, "haproxy", "STOP") })
+	frozen.signal(t, "haproxy", "CONT")
+	isolated := c.failOwner(t, s, "the host is cut off", func(h *host) { must.Do(t, h.Isolate()) })
+	must.Do(t, isolated.ClearLoss())
 	s.whole(t)
-	c.movesFrom(t, s, "quorate is dead", fourth, func() { fourth.signal(t, "quorate", "KILL") })
-	fourth.startQuorate(t)
+	dead = c.failOwner(t, s, "quorate is dead", func(h *host) { h.signal(t, "quorate", "KILL") })
+	dead.startQuorate(t)
 	s.whole(t)
 	s.wantHealthy(t)
 	s.listenAtAddress(t, c)
@@ -128,7 +127,7 @@ func TestHAProxy(t *testing.T) {
 	t.Logf("no server is left: %v", c.since(from))
 }
 
-// listenAtAddress has HAProxy listen in the other way, which the comment in the file has.
+// listenAtAddress makes HAProxy bind to the VIP, as the comment in haproxy.cfg suggests.
 func (s *site) listenAtAddress(t *testing.T, c *client) {
 	t.Helper()
 	for _, h := range s.hosts {
@@ -136,8 +135,6 @@ func (s *site) listenAtAddress(t *testing.T, c *client) {
 		h.run(t, `cd /etc/haproxy && sed -i -e 's/^    bind :80$//' -e 's/^    #   bind/    bind/' haproxy.cfg && grep -q '^    bind 10.*transparent' haproxy.cfg`)
 		h.start(t, "haproxy", startHAProxy)
 	}
-	c.servedBy(t, "")
-	owner := s.answers(t)
-	c.movesFrom(t, s, "HAProxy is dead, and listens at the address alone", owner, func() { owner.signal(t, "haproxy", "KILL") })
-	owner.start(t, "haproxy", startHAProxy)
+	dead := c.failOwner(t, s, "HAProxy is dead, and was bound to the VIP", func(h *host) { h.signal(t, "haproxy", "KILL") })
+	dead.start(t, "haproxy", startHAProxy)
 }

@@ -64,30 +64,30 @@ func TestResolver(t *testing.T) {
 	}
 	s.apply(t, "resolver.yaml")
 	c := ask(t, s.client, 20*time.Millisecond, func() (string, error) { return resolve("10.0.0.200:53") })
-	first := c.servedByOwner(t, s)
+	owner := c.servedByOwner(t, s)
 
-	c.step(t, "unbound is reloaded", func() { first.signal(t, "unbound", "HUP"); time.Sleep(time.Second) })
-	second := c.movesFrom(t, s, "unbound is dead", first, func() { first.signal(t, "unbound", "KILL") })
-	first.start(t, "unbound", start)
-	third := c.movesFrom(t, s, "unbound is frozen", second, func() { second.signal(t, "unbound", "STOP") })
-	second.signal(t, "unbound", "CONT")
-	last := c.movesFrom(t, s, "the host is cut off", third, func() { must.Do(t, third.Isolate()) })
-	must.Do(t, third.ClearLoss())
+	c.step(t, "unbound is reloaded", func() { owner.signal(t, "unbound", "HUP"); time.Sleep(time.Second) })
+	dead := c.failOwner(t, s, "unbound is dead", func(h *host) { h.signal(t, "unbound", "KILL") })
+	dead.start(t, "unbound", start)
+	frozen := c.failOwner(t, s, "unbound is frozen", func(h *host) { h.signal(t, "unbound", "STOP") })
+	frozen.signal(t, "unbound", "CONT")
+	isolated := c.failOwner(t, s, "the host is cut off", func(h *host) { must.Do(t, h.Isolate()) })
+	must.Do(t, isolated.ClearLoss())
 	s.wantHealthy(t)
 
-	// What the comment in the file warns of.
+	// The comment in the file warns that clients discard the replies if unbound listens on 0.0.0.0.
 	for _, h := range s.hosts {
 		h.signal(t, "unbound", "TERM")
 		h.run(t, `sed -i -e 's/interface: 10.0.0.200/interface: 0.0.0.0/' -e '/interface: 127/d' /etc/unbound/unbound.conf.d/resolver-unbound.conf`)
 		h.start(t, "unbound", start)
 	}
-	until(t, "unbound answers at the host's own address", func() bool {
-		_, err := last.Run("dig +time=1 +tries=1 @127.0.0.1 localhost")
-		return err == nil
-	})
+	for _, h := range s.hosts {
+		h.runUntilOK(t, "dig +time=1 +tries=1 @127.0.0.1 localhost")
+	}
+	s.answers(t)
 	from := lab.Now()
-	time.Sleep(time.Second)
-	if n := c.since(from); n.failed < n.asked || n.asked == 0 {
-		t.Errorf("with interface: 0.0.0.0: %v; clients were to throw the answers away", n)
+	until(t, "the client has sent several queries", func() bool { return c.since(from).asked >= 3 })
+	if n := c.since(from); n.failed < n.asked {
+		t.Errorf("with interface: 0.0.0.0: %v; want all queries to fail", n)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -85,13 +86,13 @@ func (h *host) configure(t *testing.T, config string) {
 	h.put(t, "/etc/quorate/quorate.yaml", h.own(string(text))+"http: "+metricsAddress+"\n")
 }
 
-// apply takes a cluster that runs to another example, as docs/recipes.md says.
+// apply switches a running cluster to another example, as described in docs/recipes.md.
 func (s *site) apply(t *testing.T, config string) {
 	t.Helper()
 	for _, h := range s.hosts {
 		h.configure(t, config)
 	}
-	s.hosts[0].run(t, "quorate apply /etc/quorate/quorate.yaml")
+	s.hosts[0].runUntilOK(t, "quorate apply /etc/quorate/quorate.yaml") // can fail during an election
 }
 
 // own is a file of n1 as the comments in it say that it is to be on this host.
@@ -147,13 +148,39 @@ func (h *host) run(t *testing.T, line string) string {
 	return must.Get(h.Run(line))(t)
 }
 
-// start starts a service: a program that stays in the foreground.
-func (h *host) start(t *testing.T, name, line string) {
+// runUntilOK repeats a shell command line until it succeeds.
+func (h *host) runUntilOK(t *testing.T, line string) {
 	t.Helper()
-	h.run(t, fmt.Sprintf(`mkdir -p /run/log; setsid nohup %s >>/run/log/%s 2>&1 </dev/null & echo $! >/run/%[2]s.main`, line, name))
+	var err error
+	defer func() {
+		if err != nil {
+			t.Log(err)
+		}
+	}()
+	until(t, h.Name+"# "+line, func() bool { _, err = h.Run(line); return err == nil })
 }
 
-// signal reaches a service with all its processes.
+// startScript runs a service in a new session, and prints the ID of that session. With autogroups,
+// nice ranks a process only within its session, so the script raises the session's priority. That
+// keeps the rest of a busy machine from starving the service and failing its health check.
+const startScript = `mkdir -p /run/log
+setsid -f sh -c '[ ! -e /proc/self/autogroup ] || echo "$1" >/proc/self/autogroup
+	echo $$; exec >>"/run/log/$0" 2>&1 </dev/null; eval "exec $2"' "$@"`
+
+// start starts a service, which is a program that stays in the foreground. It first waits for the
+// previous instance to exit. The service can be signalled as soon as start returns.
+func (h *host) start(t *testing.T, name, line string) {
+	t.Helper()
+	pidFile := "/run/" + name + ".main"
+	h.runUntilOK(t, fmt.Sprintf(`[ ! -e %s ] || ! kill -0 $(cat %[1]s)`, pidFile))
+	pid, err := h.Command("sh", "-c", startScript, "sh", name, strconv.Itoa(lab.PackagedNice), line).CombinedOutput()
+	if _, perr := strconv.Atoi(strings.TrimSpace(string(pid))); err != nil || perr != nil {
+		t.Fatalf("start %s on %s: %v: %s", name, h.Name, err, pid)
+	}
+	h.put(t, pidFile, string(pid))
+}
+
+// signal sends a signal to all processes of a service.
 func (h *host) signal(t *testing.T, name, signal string) {
 	t.Helper()
 	h.run(t, fmt.Sprintf("kill -%s -$(cat /run/%s.main)", signal, name))
