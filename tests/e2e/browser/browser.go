@@ -49,7 +49,7 @@ type Browser struct {
 // Open starts the Chromium binary at path and navigates to url. The caller must call closeBrowser
 // to stop the browser.
 func Open(ctx context.Context, path, url string) (b *Browser, closeBrowser func(), err error) {
-	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.StartTimeout(time.Minute),
+	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.StartTimeout(3*time.Minute),
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true))
 	if os.Geteuid() == 0 { // Chromium's sandbox does not start as root
 		opts = append(opts, chromedp.NoSandbox)

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/background"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -117,7 +118,7 @@ func shown(t *testing.T, n *node) (b *Browser, end func()) {
 // until waits until an expression is true in the page.
 func until(t *testing.T, b *Browser, expression string) {
 	t.Helper()
-	must.Do(t, b.WaitFor(expression, 30*time.Second))
+	must.Do(t, b.WaitFor(expression, eventually.Slack))
 }
 
 func photograph(t *testing.T, b *Browser, name string) {

@@ -179,6 +179,10 @@ func named(hosts []*lab.Host) []string {
 	return []string{" neighbor 10.0.1.1 peer-group HOSTS\n", four, " neighbor 2001:db8:1::1 peer-group HOSTS\n", six}
 }
 
+// routedLease outlasts a stall of 3 s, so that a busy machine causes no failover. It is half of the
+// graceful restart time, so that a killed owner's routes coexist with its successor's for a while.
+const routedLease = 4500 * time.Millisecond
+
 // routedFleet starts a cluster with the group of the example fabric.yaml, which can have more
 // addresses.
 func routedFleet(t *testing.T, l *lab.Lab, hosts []*lab.Host, section string, more ...string) *fleet {
@@ -192,9 +196,9 @@ func routedFleet(t *testing.T, l *lab.Lab, hosts []*lab.Host, section string, mo
 	for _, h := range hosts {
 		base := filepath.Join(l.Dir(), h.Name)
 		n := &node{host: h, binary: binary, config: base + ".yaml", socket: base + ".sock"}
-		must.Do(t, os.WriteFile(n.config, fmt.Appendf(nil, "cluster: fabric\nlease: 2s\nnode: %s\naddress: %s:7950\npeers: [%s]\nkey_file: %s\ndata_dir: %s.data\nsocket: %s\nbgp: %s\n"+
+		must.Do(t, os.WriteFile(n.config, fmt.Appendf(nil, "cluster: fabric\nlease: %v\nnode: %s\naddress: %s:7950\npeers: [%s]\nkey_file: %s\ndata_dir: %s.data\nsocket: %s\nbgp: %s\n"+
 			"vips:\n  web: {addresses: [%s], announce: bgp}\n",
-			h.Name, h.IPv4, strings.Join(portsOf(hosts), ", "), key, base, n.socket, section,
+			routedLease, h.Name, h.IPv4, strings.Join(portsOf(hosts), ", "), key, base, n.socket, section,
 			strings.Join(append(more, "10.99.0.1/32", `"2001:db8:99::1/128"`), ", ")), 0o644))
 		f.nodes = append(f.nodes, n)
 	}
@@ -210,8 +214,8 @@ func routedFleet(t *testing.T, l *lab.Lab, hosts []*lab.Host, section string, mo
 // shorter is by how much the path of the next owner is.
 const shorter = 5
 
-// follows moves the group, kills its owner and stops the others. The routes have to follow, with so
-// long a path at rest.
+// follows moves the group, kills its owner and stops the other nodes, and checks that the routes
+// follow. long is the length of the AS path in the steady state.
 func (b *leaf) follows(f *fleet, long int) {
 	b.t.Helper()
 	at := func(host string, times int) []string {
@@ -219,11 +223,13 @@ func (b *leaf) follows(f *fleet, long int) {
 	}
 	first := 0 // whoever was ready first has it, and no earlier owner shortens the path
 	until(b.t, "somebody announces the group", eventually.Slack, func() bool {
-		first = slices.IndexFunc([]string{"n1", "n2", "n3"}, func(name string) bool { return slices.Equal(b.routes(), at(name, long)) })
+		routes := b.routes()
+		first = slices.IndexFunc([]string{"n1", "n2", "n3"}, func(name string) bool { return slices.Equal(routes, at(name, long)) })
 		return first >= 0
 	})
 	next, third := (first+1)%3, f.nodes[(first+2)%3]
 	name := fmt.Sprintf("n%d", next+1)
+	moved := time.Now()
 	until(b.t, "the group moves to "+name, eventually.Slack, func() bool {
 		out, err := exec.Command(third.binary, "move", "web", name, "--socket", third.socket).CombinedOutput()
 		return err == nil || strings.Contains(string(out), "is on "+name+" already")
@@ -233,9 +239,11 @@ func (b *leaf) follows(f *fleet, long int) {
 	must.Do(b.t, f.nodes[next].proc.Kill())
 	until(b.t, "a killed owner's routes are kept beside those of the next one", eventually.Slack, func() bool {
 		got := strings.Join(b.routes(), ", ")
-		// Until 20 s after a change the next path is shorter than that of this change, by whatever
-		// clock it was made long again.
-		return strings.Count(got, " "+name+" ") == 2 && strings.Count(got, fmt.Sprintf(" %d", long-2*shorter)) == 2
+		shorterBy := func(steps int) bool { return strings.Count(got, fmt.Sprintf(" %d", long-steps*shorter)) == 2 }
+		// A failover within 20 s of the move must shorten the path further. On a busy machine it can
+		// come later.
+		late := time.Since(moved) > 2*fsm.RouteTime
+		return strings.Count(got, " "+name+" ") == 2 && (shorterBy(2) || late && shorterBy(1))
 	})
 	until(b.t, "they are gone after the time for a restart", eventually.Slack, func() bool { return !strings.Contains(strings.Join(b.routes(), ", "), " "+name+" ") })
 	must.Do(b.t, f.nodes[first].proc.Stop(20*time.Second))

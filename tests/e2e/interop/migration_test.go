@@ -73,7 +73,7 @@ start() {
 	keepalived) set -- "$1" keepalived --vrrp --dont-fork --log-console --log-detail;;
 	esac
 	unit=$1; shift
-	nohup nice -n -10 "$@" >>"/run/$unit.log" 2>&1 </dev/null &
+	prioritized "$@" >>"/run/$unit.log" 2>&1 </dev/null &
 	echo $! >"/run/$unit.main"
 }
 case "$1 $2" in
@@ -82,6 +82,12 @@ case "$1 $2" in
 "reload quorate") quorate check /etc/quorate/quorate.yaml && kill -HUP "$(cat /run/quorate.main)";;
 *) echo "systemctl $*: not known here" >&2; exit 1;;
 esac
+`
+
+// prioritized runs a daemon with the priority of the packaged unit. With autogroups, nice ranks a
+// process only within its session, so the daemon gets its own session with that priority.
+const prioritized = `#!/bin/sh
+exec setsid sh -c '[ ! -e /proc/self/autogroup ] || echo -10 >/proc/self/autogroup; exec nice -n -10 "$@"' sh "$@"
 `
 
 // scp copies a file to another host of the lab: scp -p FILE HOST:DIRECTORY.
@@ -100,7 +106,7 @@ type bookHost struct {
 func newBookHost(t *testing.T, h *lab.Host, dir, conf string) *bookHost {
 	t.Helper()
 	own := filepath.Join(dir, h.Name)
-	for _, d := range []string{"etc/quorate", "etc/keepalived", "run/quorate", "var/lib/quorate"} {
+	for _, d := range []string{"etc/quorate", "etc/keepalived", "run/quorate"} {
 		must.Do(t, os.MkdirAll(filepath.Join(own, d), 0o755))
 	}
 	if conf != "" {
@@ -113,9 +119,10 @@ cd /etc; cp -a passwd group nsswitch.conf protocols services ld.so.cache alterna
 hostname %[2]s
 mount --bind %[1]s/etc /etc
 mount --bind %[1]s/run /run
-mount --bind %[1]s/var/lib /var/lib
+mount -t tmpfs lib /var/lib # a busy disk would stall Raft
+mkdir /var/lib/quorate
 touch /run/up
-while sleep 0.2; do :; done`, own, h.Name)
+while sleep 1d; do :; done`, own, h.Name)
 	p := must.Get(h.Start(lab.Command{Name: "init", Args: []string{"unshare", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", setup}}))(t)
 	until(t, h.Name+" is up", 20*time.Second, func() bool {
 		_, err := os.Stat(filepath.Join(own, "run/up"))
@@ -139,7 +146,7 @@ func (h *bookHost) run(t *testing.T, line string) string {
 	began := time.Now()
 	out, err := h.command(line).CombinedOutput()
 	for err != nil && strings.HasPrefix(line, "quorate ") && time.Since(began) < eventually.Slack {
-		time.Sleep(100 * time.Millisecond) // the page's readers type more slowly than nodes start and join
+		time.Sleep(500 * time.Millisecond) // a test is faster than a reader, so the nodes may not be ready
 		out, err = h.command(line).CombinedOutput()
 	}
 	t.Logf("%s# %s (%v)\n%s", h.Name, line, time.Since(began).Round(time.Millisecond), out)
@@ -185,7 +192,7 @@ func bookHosts(t *testing.T, l *lab.Lab, confs ...string) (hosts map[string]*boo
 	dir := l.Dir()
 	must.Do(t, os.MkdirAll(filepath.Join(dir, "bin"), 0o755))
 	must.Do(t, os.Symlink(binary, filepath.Join(dir, "bin", "quorate")))
-	for name, text := range map[string]string{"systemctl": systemctl, "scp": strings.ReplaceAll(scp, "HOSTS", dir)} {
+	for name, text := range map[string]string{"systemctl": systemctl, "prioritized": prioritized, "scp": strings.ReplaceAll(scp, "HOSTS", dir)} {
 		must.Do(t, os.WriteFile(filepath.Join(dir, "bin", name), []byte(text), 0o755))
 	}
 	hosts = map[string]*bookHost{}
@@ -242,23 +249,25 @@ func TestMigrationGuide(t *testing.T) {
 	}
 }
 
-// shadowByTheBook starts all shadows, and stops them when they have something to say: the
-// page has them run for a day.
+// shadowByTheBook starts all shadow nodes, and stops them once they have something to report. The
+// page lets them run for a day.
 func shadowByTheBook(t *testing.T, hosts map[string]*bookHost, s step) {
 	t.Helper()
 	var out []*bytes.Buffer
 	var cmds []*exec.Cmd
 	for _, line := range s.lines {
 		b := &bytes.Buffer{}
-		cmd := hosts[line[0]].command("echo $$ > /run/shadow.main && exec " + line[1])
+		cmd := hosts[line[0]].command("echo $$ > /run/shadow.main && exec prioritized " + line[1])
 		cmd.Stdout, cmd.Stderr = b, b
 		must.Do(t, cmd.Start())
 		out, cmds = append(out, b), append(cmds, cmd)
 	}
-	until(t, "the shadows agree with keepalived", time.Minute, func() bool {
-		b, _ := hosts["n2"].command("quorate status --socket /run/quorate/quorate.sock.shadow").Output()
-		return bytes.Contains(b, []byte("web"))
-	})
+	for _, line := range s.lines {
+		until(t, "the shadow on "+line[0]+" knows the groups", time.Minute, func() bool {
+			b, _ := hosts[line[0]].command("quorate status --socket /run/quorate/quorate.sock.shadow").Output()
+			return bytes.Contains(b, []byte("web"))
+		})
+	}
 	pause(3 * time.Second)
 	for _, line := range s.lines {
 		must.Do(t, hosts[line[0]].command("kill -INT $(cat /run/shadow.main)").Run())

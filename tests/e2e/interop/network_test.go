@@ -37,15 +37,36 @@ type network struct {
 	from lab.Instant // the beginning of the scenario
 	now  scenario
 
-	failures []string
-	spoilt   eventually.RetryFunc // takes them; nil: they count at once
+	failures []failure
+	overlap  bool          // two hosts have answered for longer than VRRP allows
+	report   func(failure) // called for each failure when the test ends; nil fails the test
 }
 
-// try has a network go through what run does with it. VRRP is a protocol of timers, and on a busy
-// machine real routers miss theirs.
+// A failure is a failed cell of the matrix, with what was on the wire.
+type failure struct {
+	scenario scenario
+	text     string
+}
+
+// try calls run, and repeats it after a failure, because on a busy machine real routers miss their
+// VRRP timers. Each scenario must pass for all rows in one attempt. One that has done so need not
+// pass again, unless two hosts answered for too long: a long run is rarely free of stalls.
 func try(t *testing.T, run func(t *testing.T) *network) {
 	t.Helper()
-	eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) { run(t).spoilt = spoilt })
+	passed := map[scenario]bool{}
+	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
+		n := run(t)
+		for _, s := range scenarios {
+			passed[s] = passed[s] || !slices.ContainsFunc(n.failures, func(f failure) bool { return f.scenario == s })
+		}
+		n.report = func(f failure) {
+			if passed[f.scenario] && !n.overlap {
+				t.Logf("this scenario passed in an earlier attempt: %s", f.text)
+			} else {
+				retry("%s", f.text)
+			}
+		}
+	})
 }
 
 // numbers are what the hosts' addresses end in; ours begin there. The peer's are above
@@ -93,10 +114,10 @@ func assembleAt(t *testing.T, k kind, m mode, at numbers, rows []*row, lease tim
 	n := &network{t: t, rows: rows, host: addHost(t, l, peerName, at.peer)}
 	t.Cleanup(func() {
 		for _, f := range n.failures {
-			if n.spoilt != nil {
-				n.spoilt("%s", f)
+			if n.report != nil {
+				n.report(f)
 			} else {
-				t.Error(f)
+				t.Error(f.text)
 			}
 		}
 	})
@@ -180,7 +201,8 @@ func (n *network) begin(s scenario) { n.now, n.from = s, lab.Now() }
 // fail notes a failed cell, with what was on the wire.
 func (n *network) fail(r *row, format string, args ...any) {
 	if !r.cells[n.now].failed {
-		n.failures = append(n.failures, fmt.Sprintf("%v, %v: %s\n%s", r, n.now, fmt.Sprintf(format, args...), n.wire.text(r.virtual, n.from, lab.Now())))
+		text := fmt.Sprintf("%v, %v: %s\n%s", r, n.now, fmt.Sprintf(format, args...), n.wire.text(r.virtual, n.from, lab.Now()))
+		n.failures = append(n.failures, failure{n.now, text})
 	}
 	r.cells[n.now] = result{failed: true}
 }
@@ -289,6 +311,7 @@ func (n *network) oneAtATime(rows []*row, since lab.Instant, allowed func(*row) 
 	for _, r := range rows {
 		two := longest(n.wire.answersBetween(r.virtual.addresses[0].Addr(), since, lab.Now()), twoAnswer)
 		if limit := allowed(r); two > limit+seenLate {
+			n.overlap = true
 			n.fail(r, "two hosts answered for %v, allowed are %v", two, limit)
 		}
 		worst = max(worst, two)

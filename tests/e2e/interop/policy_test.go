@@ -37,17 +37,13 @@ func outrankedHold(t *testing.T) *network {
 	until(t, "keepalived advertises", longestDown+grace, func() bool { return len(n.speakers(r.virtual, n.them(), from, lab.Now())) > 0 })
 	pause(longestDown)
 	n.undisturbed(r, r.virtual, from)
-	var problems []string
-	for _, node := range n.ours.nodes {
-		var s lab.Status
-		must.Do(t, lab.GetJSON(t.Context(), node.socket, "/v1/status", &s))
-		for _, v := range s.VIPs {
-			problems = append(problems, v.Problem)
-		}
-	}
-	if !slices.ContainsFunc(problems, func(p string) bool { return strings.Contains(p, n.host.IPv4.String()) }) {
-		t.Errorf("no node names the router that has the better claim: %q", problems)
-	}
+	until(t, "a node names the router that outranks it", 0, func() bool {
+		return slices.ContainsFunc(n.ours.nodes, func(node *node) bool {
+			var s lab.Status
+			namesPeer := func(v lab.StatusVIP) bool { return strings.Contains(v.Problem, n.host.IPv4.String()) }
+			return lab.GetJSON(t.Context(), node.socket, "/v1/status", &s) == nil && slices.ContainsFunc(s.VIPs, namesPeer)
+		})
+	})
 	if two := longest(n.wire.answersBetween(r.virtual.addresses[0].Addr(), from, lab.Now()), twoAnswer); two < longestDown/2 {
 		n.fail(r, "two hosts answered for %v, and both should all the time", two)
 	}
@@ -75,8 +71,8 @@ func preempt(t *testing.T) *network {
 	from := lab.Now()
 	must.Do(t, n.ours.start(t.Context()))
 	took := n.await([]*row{later}, n.us(), "we take over after the delay", from, delay+longestDown+grace)
-	if took[later] < delay {
-		t.Errorf("we answered %v after we came, the delay is %v", took[later], delay)
+	if took[later] < delay { // also if keepalived stalls for longer than our down timer
+		n.fail(later, "we answered %v after we started, but the delay is %v", took[later], delay)
 	}
 	two := n.oneAtATime(n.rows, from, anInterval)
 	t.Logf("with preempt: %v we answered after %v; two hosts answered for at most %v", delay, took[later], two)

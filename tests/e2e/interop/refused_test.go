@@ -32,7 +32,7 @@ func (n *network) refuses(all []spoilt, before map[*row]uint64, since lab.Instan
 	last := map[*row]string{}
 	least := since.Add(2*interval2 + grace/4) // in which adverts of ours are due in every row
 	for deadline := since.Add(limit + eventually.Slack); (len(left) > 0 || lab.Now() < least) && lab.Now() < deadline; pause(100 * time.Millisecond) {
-		all := must.Get(n.hear())(n.t)
+		all := n.hear()
 		n.wire.catchUp()
 		left = slices.DeleteFunc(left, func(s spoilt) bool {
 			count, reasons, err := n.refusedByActive(all, s.router)
@@ -65,28 +65,34 @@ func (n *network) undisturbed(r *row, v virtual, since lab.Instant) {
 	n.steady(r, mine, qs, since, now)
 }
 
-// hear asks every node of ours what it hears.
-func (n *network) hear() (map[string]map[uint8][]heard, error) {
+// hear asks each of our nodes which routers it hears. It retries while a stalled node times out.
+func (n *network) hear() map[string]map[uint8][]heard {
+	n.t.Helper()
 	out := map[string]map[uint8][]heard{}
 	for _, node := range n.ours.nodes {
-		var err error
-		if out[node.host.Name], err = node.heard(n.t.Context()); err != nil {
-			return nil, err
-		}
+		until(n.t, node.host.Name+" responds", 0, func() bool {
+			routers, err := node.heard(n.t.Context())
+			if err != nil && !node.proc.Running() {
+				n.t.Fatalf("%s has exited: %v", node.host.Name, err)
+			}
+			out[node.host.Name] = routers
+			return err == nil
+		})
 	}
-	return out, nil
+	return out
 }
 
 // refusedSoFar is what refuses counts from.
 func (n *network) refusedSoFar(all []spoilt) map[*row]uint64 {
 	n.t.Helper()
-	now, err := n.hear()
-	must.Do(n.t, err)
+	now := n.hear()
 	out := map[*row]uint64{}
 	for _, s := range all {
-		if out[s.row], _, err = n.refusedByActive(now, s.router); err != nil {
+		count, _, err := n.refusedByActive(now, s.router)
+		if err != nil {
 			n.fail(s.row, "%v", err)
 		}
+		out[s.row] = count
 	}
 	return out
 }
@@ -243,9 +249,8 @@ func (n *network) wrongList() {
 
 // differs fails a row in which no node of ours names the difference.
 func (n *network) differs(r *row, field string) {
-	all := must.Get(n.hear())(n.t)
 	var said []string
-	for _, node := range all {
+	for _, node := range n.hear() {
 		for _, h := range node[r.virtual.vrid] {
 			for _, d := range h.Differences {
 				said = append(said, d.Field)

@@ -59,8 +59,14 @@ func shadowed(t *testing.T, spoilt eventually.RetryFunc, m mode) {
 		k := must.Get(h.StartKeepalived(shadowKeepalived(i)))(t)
 		pair = append(pair, k)
 	}
-	onlyAnswers(t, w, hosts[0]) // so that the shadows find the addresses in place
-	begun, before := lab.Now(), hostState(t, hosts[2])
+	awaitN1 := func() lab.Instant {
+		onlyAnswersFor(t, w, shadowVIP4, hosts[0])
+		onlyAnswersFor(t, w, shadowVIP6, hosts[0])
+		return lab.Now()
+	}
+	var times shadowTimes
+	times.begun = awaitN1() // so that the shadows find the addresses in place
+	before, takeoversBefore := hostState(t, hosts[2]), takeovers(t, pair[1])
 	for _, n := range nodes {
 		must.Do(t, n.start())
 	}
@@ -68,20 +74,27 @@ func shadowed(t *testing.T, spoilt eventually.RetryFunc, m mode) {
 	nodes[2].awaitStatus(t, "n1", "10.0.0.1")
 	pause(3 * time.Second) // in which all have looked twice since n1 would be the master
 
-	stopped := lab.Now()
+	times.stopping = lab.Now()
 	must.Do(t, pair[0].Stop(10*time.Second))
+	times.stopped = lab.Now()
 	nodes[1].awaitStatus(t, "", "n2 (this host, on eth0)")
 	nodes[2].awaitStatus(t, "n1", "10.0.0.2")
 	if got := hostState(t, hosts[2]); got != before {
 		t.Errorf("n3 was changed:\n%s\nbefore:\n%s", got, before)
 	}
 	pause(time.Second)
-	returned := lab.Now()
+	times.restarted = lab.Now()
 	k := must.Get(hosts[0].StartKeepalived(shadowKeepalived(0)))(t)
 	nodes[0].awaitStatus(t, "n1", "n1 (this host, on eth0)")
 	nodes[2].awaitStatus(t, "n1", "10.0.0.1")
+	times.returned = awaitN1()
 	pause(time.Second)
-	ended := lab.Now()
+	times.ended = lab.Now()
+	// n2 takes over once in each address family, unless a keepalived has stalled.
+	if n := takeovers(t, pair[1]) - takeoversBefore; n > 2 {
+		spoilt("the keepalived on n2 became the master %d times, want 2", n)
+		times.stalled = true
+	}
 
 	reports := make([]shadow.GroupReport, len(nodes))
 	for i, n := range slices.Backward(nodes) { // n1 last: who ends hands over what it would have
@@ -91,7 +104,7 @@ func shadowed(t *testing.T, spoilt eventually.RetryFunc, m mode) {
 	if got := hostState(t, hosts[2]); got != before {
 		t.Errorf("n3 was changed:\n%s\nbefore:\n%s", got, before)
 	}
-	keepalivedOnly(t, w, sent, begun, stopped, returned, ended)
+	keepalivedOnly(t, w, sent, times)
 	if m == alone {
 		sent.nothingFrom(t, "n3")
 	}
@@ -146,20 +159,38 @@ func told(t *testing.T, spoilt eventually.RetryFunc, m mode, reports []shadow.Gr
 	}
 }
 
-// keepalivedOnly: every advert and every claim comes from the keepalived that has the
-// addresses.
-func keepalivedOnly(t *testing.T, w *wire, sent *sentFrames, begun, stopped, returned, ended lab.Instant) {
+// takeovers returns how often the instances of a keepalived have become the master, by its own log.
+func takeovers(t *testing.T, keepalived *lab.Process) int {
 	t.Helper()
-	const slack = 2 * time.Second // until a keepalived has ended, or come
-	may := func(host string, at lab.Instant) bool {
-		switch host {
-		case "n1":
-			return at < stopped.Add(slack) || at > returned
-		case "n2":
-			return at < begun || at > stopped && at < returned.Add(10*time.Second) || at > ended
-		}
-		return false
+	return strings.Count(string(must.Get(os.ReadFile(keepalived.Log))(t)), "Entering MASTER STATE")
+}
+
+// shadowTimes records when the steps of a shadow test took place.
+type shadowTimes struct {
+	begun             lab.Instant // n1 alone served the VIPs
+	stopping, stopped lab.Instant // before and after the keepalived on n1 was stopped
+	restarted         lab.Instant // before it was started again
+	returned          lab.Instant // n1 alone served the VIPs again
+	ended             lab.Instant // before all processes were stopped
+	stalled           bool        // the keepalived on n2 has also taken over at another time
+}
+
+// mayServe reports whether the host's keepalived may have held the VIPs at the given time.
+func (s shadowTimes) mayServe(host string, at lab.Instant) bool {
+	switch host {
+	case "n1":
+		return at < s.stopped || at > s.restarted
+	case "n2":
+		return s.stalled || at < s.begun || at > s.stopping && at < s.returned || at > s.ended
 	}
+	return false
+}
+
+// keepalivedOnly checks that every advert and every claim comes from a keepalived that holds the
+// VIPs.
+func keepalivedOnly(t *testing.T, w *wire, sent *sentFrames, times shadowTimes) {
+	t.Helper()
+	may := times.mayServe
 	priorities := map[string]uint8{"n1": 150, "n2": 100}
 	adverts := w.between(51, 0, lab.Now())
 	if len(adverts) < 10 {
@@ -229,7 +260,8 @@ func shadowNodes(t *testing.T, l *lab.Lab, m mode, hosts []*lab.Host) []*shadowN
 		} else {
 			text += fmt.Sprintf("cluster: prod\naddress: %s:7950\npeers: [%s]\nkey_file: %s\ndata_dir: %s\nhttp: %s:7951\n",
 				h.IPv4, strings.Join(portsOf(hosts), ", "), key, base, h.IPv4) + group +
-				"    placement: priority\n    priority: {n1: 150, n2: 100, n3: 0}\n    vrrp: {id: 51}\n"
+				// With preempt, the choice returns to n1 if its shadow starts late or stalls.
+				"    placement: priority\n    preempt: true\n    priority: {n1: 150, n2: 100, n3: 0}\n    vrrp: {id: 51}\n"
 		}
 		n := &shadowNode{&node{host: h, binary: binary, config: base + ".yaml", socket: base + ".sock.shadow"}, base + ".report"}
 		must.Do(t, os.WriteFile(n.config, []byte(text), 0o644))
