@@ -1,6 +1,7 @@
 package election
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/quorate/quorate/fsm"
@@ -34,6 +35,24 @@ func (s VoterSet) Most(match func(fsm.InstanceID) bool) bool {
 		}
 	}
 	return n >= s.Majority()
+}
+
+// MajorityValue returns the highest value that a majority of the set reaches or exceeds. valueOf
+// returns a voter's value, or false if it has none. The result is zero if the set is empty or fewer
+// than a majority have a value.
+func MajorityValue[T cmp.Ordered](s VoterSet, valueOf func(fsm.InstanceID) (T, bool)) T {
+	values := make([]T, 0, MaxVoters) // the constant capacity keeps the slice on the stack
+	for _, id := range s.Voters {
+		if v, ok := valueOf(id); ok {
+			values = append(values, v)
+		}
+	}
+	if len(values) < s.Majority() {
+		var zero T
+		return zero
+	}
+	slices.Sort(values)
+	return values[len(values)-s.Majority()]
 }
 
 // isNewerThan reports whether s comes after o in Raft's log order: by term, then by index.

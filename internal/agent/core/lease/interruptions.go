@@ -123,21 +123,18 @@ func (m *Manager) networkCause(start election.Instant, length time.Duration) fsm
 // majorityLoss returns the packet loss to the best majority of the voters. It ignores voters that
 // had already fallen silent before the given time, because their measurements are out of date.
 func (m *Manager) majorityLoss(at election.Instant) float64 {
-	voters := m.shared.VoterLog.Last
-	var losses []float64
-	for _, id := range voters.Voters {
+	// MajorityValue picks the majority with the highest values, so the losses are negated.
+	return -election.MajorityValue(m.shared.VoterLog.Last, func(id fsm.InstanceID) (float64, bool) {
 		if id == m.shared.Self.ID {
-			losses = append(losses, 0)
-		} else if p := m.retransmit.paths[id]; p != nil && at.Sub(p.lastReceived) < 2*m.shared.Detector.LeaseOf(id) {
-			q, _ := p.meter.Quality()
-			losses = append(losses, q.Loss())
+			return 0, true
 		}
-	}
-	if len(losses) < voters.Majority() {
-		return 0
-	}
-	slices.Sort(losses)
-	return losses[voters.Majority()-1]
+		p := m.retransmit.paths[id]
+		if p == nil || at.Sub(p.lastReceived) >= 2*m.shared.Detector.LeaseOf(id) {
+			return 0, false
+		}
+		q, _ := p.meter.Quality()
+		return -q.Loss(), true
+	})
 }
 
 // CauseOfExpiry returns why this node did not renew a lease with the given deadline, or the zero

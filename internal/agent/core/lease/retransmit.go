@@ -240,21 +240,13 @@ func (m *Manager) firstUnconfirmed() election.Instant {
 // majorityTime returns the latest instant that a majority of the voters has reached or passed,
 // according to timeOf. This node counts with the current time.
 func (m *Manager) majorityTime(timeOf func(*peerPath) election.Instant) election.Instant {
-	voters := m.shared.VoterLog.Last
-	if voters.IsZero() {
-		return 0
-	}
-	times := make([]election.Instant, 0, election.MaxVoters)
-	for _, id := range voters.Voters {
-		switch p := m.retransmit.paths[id]; {
-		case id == m.shared.Self.ID:
-			times = append(times, m.shared.Now)
-		case p != nil:
-			times = append(times, timeOf(p))
-		default:
-			times = append(times, 0)
+	return election.MajorityValue(m.shared.VoterLog.Last, func(id fsm.InstanceID) (election.Instant, bool) {
+		if id == m.shared.Self.ID {
+			return m.shared.Now, true
 		}
-	}
-	slices.Sort(times)
-	return times[len(times)-voters.Majority()]
+		if p := m.retransmit.paths[id]; p != nil {
+			return timeOf(p), true
+		}
+		return 0, true
+	})
 }
