@@ -99,6 +99,9 @@ func (m *LinkMeter) OnReceived(now Instant, r Renewal, self fsm.InstanceID, leas
 	}
 }
 
+// LastReceived returns when the peer's last renewal arrived, or zero if none has.
+func (m *LinkMeter) LastReceived() Instant { return m.lastArrival }
+
 // Counters returns this node's counters for the peer, which is the given voter.
 func (m *LinkMeter) Counters(now Instant, voter fsm.InstanceID) LinkCounters {
 	echo := microseconds(m.lastStamp.Add(now.Sub(m.lastArrival)))

@@ -34,9 +34,8 @@ type peerPath struct {
 	meter election.LinkMeter
 	clock peerClock
 	// replyTime is the smoothed time that the peer takes to reply to a renewal, or zero if unknown.
-	replyTime    time.Duration
-	lastSent     election.Instant
-	lastReceived election.Instant // when the peer's last renewal arrived
+	replyTime time.Duration
+	lastSent  election.Instant
 	// lastDelivered is the latest time at which the peer is known to have received a renewal.
 	lastDelivered election.Instant
 	lastConfirmed election.Instant // the stamp of the newest renewal that the peer confirmed
@@ -109,7 +108,6 @@ func (m *Manager) recordReply(a election.Answer) {
 // OnPeerRenewal updates the path to a peer from a renewal that AcceptRenewal has accepted.
 func (m *Manager) OnPeerRenewal(r election.Renewal) {
 	p := m.pathTo(r.From)
-	p.lastReceived = m.shared.Now
 	p.clock.update(m.shared.Now, r.Stamp)
 	p.meter.OnReceived(m.shared.Now, r, m.shared.Self.ID, m.shared.Detector.LeaseOf(r.From))
 	age := r.Heard(m.shared.Self.ID)
@@ -136,7 +134,7 @@ func (m *Manager) LinkQuality(id fsm.InstanceID) (election.LinkQuality, bool) {
 // linkCounters returns the counters from which the voters measure their links to this node.
 func (m *Manager) linkCounters() (counters []election.LinkCounters) {
 	for _, id := range m.shared.VoterLog.Last.Voters {
-		if p := m.retransmit.paths[id]; p != nil && p.lastReceived != 0 {
+		if p := m.retransmit.paths[id]; p != nil && p.meter.LastReceived() != 0 {
 			counters = append(counters, p.meter.Counters(m.shared.Now, id))
 		}
 	}
@@ -214,7 +212,7 @@ func (m *Manager) retransmitTime(id fsm.InstanceID, unconfirmed election.Instant
 		at = core.Earliest(at, p.lastSent.Add(interval/2))
 	}
 	if !isWitness && isVoter && m.shared.IsVoterOrOwner(m.shared.Self.ID) {
-		overdueAt := p.lastReceived.Add(lease * 3 / 8) // one and a half default renewal intervals
+		overdueAt := p.meter.LastReceived().Add(lease * 3 / 8) // one and a half default renewal intervals
 		at = core.Earliest(at, max(overdueAt, p.lastSent.Add(2*interval)))
 	}
 	if p.lastDelivered == 0 || max(at, m.shared.Now).Sub(p.lastDelivered) > 2*lease {
