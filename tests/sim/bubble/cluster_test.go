@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/cluster"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -36,6 +37,8 @@ type testCluster struct {
 	slowDisks  atomic.Bool
 	due        []errand
 	stats      stats
+	// editConfig, if not nil, modifies the configuration of each process before it starts.
+	editConfig func(*life, *cluster.Config)
 }
 
 // stats is what one run showed.
