@@ -109,9 +109,16 @@ func (f Frames) Stamp() error {
 	return errors.Join(err, os.NewSyscallError("enable frame timestamps", optErr))
 }
 
+// maxOverdueFrames is the maximum number of queued frames that Hear reads after its deadline. It is
+// about as many as a socket buffer holds, and keeps a flood from extending the deadline.
+const maxOverdueFrames = 256
+
 // Hear receives frames and calls handle for each one with its arrival time. The frame is valid only
 // during the call. Hear returns nil when ctx is done or the read deadline passes. If handle returns
 // an error, Hear stops and returns it.
+//
+// Frames that are already queued at the deadline are still handled. Otherwise a process that is
+// scheduled late would miss a reply that arrived in time.
 func (f Frames) Hear(ctx context.Context, handle func(at time.Time, frame []byte) error) error {
 	raw, err := f.SyscallConn()
 	if err != nil {
@@ -120,15 +127,20 @@ func (f Frames) Hear(ctx context.Context, handle func(at time.Time, frame []byte
 	// A deadline in the past interrupts a blocked read.
 	defer context.AfterFunc(ctx, func() { _ = f.SetReadDeadline(time.Unix(1, 0)) })()
 	frame, control := make([]byte, 2048), make([]byte, 128)
+	var n, controlLen int
 	var recvErr error
-	for {
-		var n, controlLen int
-		err := raw.Read(func(fd uintptr) bool {
-			n, controlLen, _, _, recvErr = unix.Recvmsg(int(fd), frame, control, 0)
-			return !errors.Is(recvErr, unix.EAGAIN) && !errors.Is(recvErr, unix.EINTR)
-		})
+	receive := func(fd uintptr) (done bool) {
+		n, controlLen, _, _, recvErr = unix.Recvmsg(int(fd), frame, control, 0)
+		return !errors.Is(recvErr, unix.EAGAIN) && !errors.Is(recvErr, unix.EINTR)
+	}
+	for overdue := 0; overdue < maxOverdueFrames; {
+		received, err := true, raw.Read(receive)
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			overdue++
+			err = raw.Control(func(fd uintptr) { received = receive(fd) })
+		}
 		switch {
-		case errors.Is(err, os.ErrDeadlineExceeded):
+		case !received:
 			return nil // the deadline is the normal way to stop
 		case err != nil:
 			return fmt.Errorf("listen: %w", err)
@@ -141,6 +153,7 @@ func (f Frames) Hear(ctx context.Context, handle func(at time.Time, frame []byte
 			return err
 		}
 	}
+	return nil
 }
 
 // Since returns how long ago the kernel received a frame, given the frame's socket control

@@ -3,6 +3,7 @@ package kernel
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/vishvananda/netlink"
 
@@ -30,4 +31,28 @@ func TestSendersOfDeletedInterfacesAreClosed(t *testing.T) {
 	if len(k.senders) > minSendersToPrune {
 		t.Errorf("%d sockets are open, and no device is left", len(k.senders))
 	}
+}
+
+// TestHearAfterDeadline checks that Hear handles the frames that are queued when its deadline has
+// passed, and that a steady stream of frames does not keep it from returning.
+func TestHearAfterDeadline(t *testing.T) {
+	const etherType = 0x88b5 // reserved for experiments
+	k, _, neighbour := lan(t)
+	in := must.Get(k.Listen(must.Get(k.Link("eth0"))(t), etherType, nil))(t)
+	defer in.Close()
+	out, frame := neighbour.ListenPacket(t, "eth0"), make([]byte, 60)
+	copy(frame, []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 2, 12: etherType >> 8, etherType & 0xff})
+	must.Do(t, in.SetReadDeadline(time.Unix(1, 0)))
+	nstest.Send(t, out, frame)
+	nstest.Eventually(t, "Hear handles the queued frame", func() bool {
+		handled := 0
+		must.Do(t, in.Hear(t.Context(), func(time.Time, []byte) error {
+			if handled++; handled > maxOverdueFrames {
+				return fmt.Errorf("handled %d frames after the deadline", handled)
+			}
+			nstest.Send(t, out, frame)
+			return nil
+		}))
+		return handled > 0
+	})
 }
