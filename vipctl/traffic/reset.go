@@ -42,9 +42,9 @@ const resetStates = 1<<unix.BPF_TCP_ESTABLISHED | 1<<unix.BPF_TCP_SYN_SENT | 1<<
 // filter that enforces leases) still lets its packets out. Connections established during the call
 // may be missed.
 //
-// ResetConnections takes at most half a second, and returns an error if that was not enough. The
-// error wraps errors.ErrUnsupported if the kernel lacks support (CONFIG_INET_DIAG_DESTROY, Linux
-// 4.5).
+// With more than 128 connections, ResetConnections stops after half a second, and returns an error
+// if that was not enough. The error wraps errors.ErrUnsupported if the kernel lacks support
+// (CONFIG_INET_DIAG_DESTROY, Linux 4.5).
 func ResetConnections(k *kernel.Kernel, addrs []netip.Addr) (int, error) {
 	return closeSockets(k, tcpConnections, addrs)
 }
@@ -208,9 +208,11 @@ func listSockets(c *rtnetlink.Conn, kind socketKind, family byte, wanted map[net
 
 // destroySockets terminates the given sockets and returns how many of them still existed.
 func destroySockets(c *rtnetlink.Conn, kind socketKind, family byte, found []socket, deadline time.Time) (n int, err error) {
-	const batchSize = 128 // the deadline is checked between batches
+	// The deadline does not apply to a single batch, so that a process that is scheduled late still
+	// resets a few connections.
+	const batchSize = 128
 	for batch := range slices.Chunk(found, batchSize) {
-		if time.Now().After(deadline) {
+		if len(found) > batchSize && time.Now().After(deadline) {
 			return n, errTooSlow
 		}
 		var b rtnetlink.Batch

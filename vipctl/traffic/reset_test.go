@@ -70,6 +70,7 @@ func TestResetConnections(t *testing.T) {
 	number(t, host, "1")
 	number(t, neighbour, "9")
 	put(t, k, vip4, vip6)
+	host.WaitForIPv6(t)
 	any6, only4 := listen(t, host, "[::]:0"), listen(t, host, vip4.Addr().String()+":0")
 	leaving := map[string]client{
 		"IPv4":        dial(t, neighbour, only4, vip4.Addr()),
@@ -112,25 +113,35 @@ func TestResetConnections(t *testing.T) {
 	}
 }
 
-// TestResetIsBounded checks that running out of time is reported as an error.
+// TestResetIsBounded checks that running out of time is reported as an error if there are many
+// connections, and that a few connections are reset however late the process is scheduled.
 func TestResetIsBounded(t *testing.T) {
-	k, host, neighbour := pair(t)
+	_, host, neighbour := pair(t)
 	number(t, host, "1")
 	number(t, neighbour, "9")
-	c := dial(t, neighbour, listen(t, host, "[::]:0"), ip("192.0.2.1"))
-	var s *rtnetlink.Conn
-	host.Run(t, func() (err error) {
-		s, err = rtnetlink.Open(unix.NETLINK_INET_DIAG)
-		return err
-	})
-	defer s.Close()
-	if n, err := destroyMatching(s, tcpConnections, map[netip.Addr][]int{ip("192.0.2.1"): nil}, time.Now().Add(-time.Second)); !errors.Is(err, errTooSlow) || n != 0 {
-		t.Errorf("reset %d, %v", n, err)
+	l, addr := listen(t, host, "[::]:0"), ip("192.0.2.1")
+	resetLate := func() (int, error) {
+		var s *rtnetlink.Conn
+		host.Run(t, func() (err error) {
+			s, err = rtnetlink.Open(unix.NETLINK_INET_DIAG)
+			return err
+		})
+		defer s.Close()
+		return destroyMatching(s, tcpConnections, map[netip.Addr][]int{addr: nil}, time.Now().Add(-time.Second))
+	}
+	c := dial(t, neighbour, l, addr)
+	if n, err := resetLate(); err != nil || n != 1 || c.alive(t) {
+		t.Errorf("reset %d connections, %v; want the only one", n, err)
+	}
+	for range 129 {
+		c = dial(t, neighbour, l, addr)
+	}
+	if n, err := resetLate(); !errors.Is(err, errTooSlow) || n != 0 {
+		t.Errorf("reset %d connections, %v; want none and a timeout", n, err)
 	}
 	if !c.alive(t) {
-		t.Error("reset all the same")
+		t.Error("a connection was reset after the deadline")
 	}
-	_ = k
 }
 
 func TestCoveringNetworks(t *testing.T) {
