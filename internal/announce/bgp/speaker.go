@@ -264,6 +264,10 @@ func (n *session) updateState(change func(*State)) {
 	wasUp := n.state.Up
 	change(&n.state)
 	isUp := n.state.Up
+	if wasUp && !isUp {
+		// Start the grace period under the same lock, or RouteStatus could see the session as down.
+		n.upUntil = time.Now().Add(HoldTime)
+	}
 	n.mu.Unlock()
 	switch {
 	case !wasUp && isUp:
