@@ -4,12 +4,12 @@
 package nstest
 
 import (
-	"context"
 	"errors"
 	"net"
 	"net/netip"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -109,7 +109,7 @@ func SetLinkUp(name string) error {
 	return netlink.LinkSetUp(l)
 }
 
-// AddAddr adds a permanent address to the named interface.
+// AddAddr adds a permanent address to the named interface, and waits until it is usable.
 func (h *Host) AddAddr(t testing.TB, name, prefix string) {
 	t.Helper()
 	h.Run(t, func() error {
@@ -126,6 +126,49 @@ func (h *Host) AddAddr(t testing.TB, name, prefix string) {
 		}
 		return netlink.AddrAdd(l, a)
 	})
+	if strings.Contains(prefix, ":") {
+		h.WaitForIPv6(t)
+	}
+}
+
+// WaitForIPv6 waits until the host receives packets for its IPv6 addresses. Even without duplicate
+// address detection, the kernel activates a new address from a work queue that all namespaces
+// share, which can take seconds on a busy machine. Addresses that are tentative, or whose interface
+// has no carrier, are ignored.
+func (h *Host) WaitForIPv6(t testing.TB) {
+	t.Helper()
+	Eventually(t, "the IPv6 addresses are usable", func() (ready bool) {
+		h.Run(t, func() (err error) {
+			if ready, err = isIPv6Ready(); errors.Is(err, netlink.ErrDumpInterrupted) {
+				return nil
+			}
+			return err
+		})
+		return ready
+	})
+}
+
+// isIPv6Ready looks for the local route of each address, which is the last step of activation.
+func isIPv6Ready() (bool, error) {
+	addrs, err := netlink.AddrList(nil, netlink.FAMILY_V6)
+	if err != nil {
+		return false, err
+	}
+	routes, err := netlink.RouteListFiltered(netlink.FAMILY_V6, &netlink.Route{Table: unix.RT_TABLE_LOCAL}, netlink.RT_FILTER_TABLE)
+	if err != nil {
+		return false, err
+	}
+	for _, a := range addrs {
+		isLocalRoute := func(r netlink.Route) bool { return r.LinkIndex == a.LinkIndex && r.Dst.IP.Equal(a.IP) }
+		if a.Flags&unix.IFA_F_TENTATIVE != 0 || slices.ContainsFunc(routes, isLocalRoute) {
+			continue
+		}
+		l, err := netlink.LinkByIndex(a.LinkIndex)
+		if err != nil || l.Attrs().RawFlags&unix.IFF_LOWER_UP != 0 {
+			return false, err
+		}
+	}
+	return true, nil
 }
 
 // MAC returns the MAC address of the named interface.
@@ -161,8 +204,12 @@ func (h *Host) ListenPacket(t testing.TB, name string) *packet.Conn {
 	return conn
 }
 
-// ProbeAddr sends one ARP probe or Neighbor Solicitation for addr. It returns the MAC address of
-// the host that replied, or nil and false if no reply arrived within the timeout.
+// probeInterval is the interval at which ProbeAddr and CanReach retry.
+const probeInterval = time.Second
+
+// ProbeAddr sends an ARP probe or Neighbor Solicitation for addr, and repeats it every second. It
+// returns the MAC address of the host that replied, or nil and false if no reply arrived within the
+// timeout.
 func ProbeAddr(t testing.TB, conn *packet.Conn, from net.HardwareAddr, addr netip.Addr, timeout time.Duration) (net.HardwareAddr, bool) {
 	t.Helper()
 	build := vipctl.ProbeARP
@@ -174,18 +221,23 @@ func ProbeAddr(t testing.TB, conn *packet.Conn, from net.HardwareAddr, addr neti
 		t.Fatal(err)
 	}
 	// Discard earlier frames, which cannot be replies to this probe.
-	WaitForFrame(t, conn, time.Millisecond, func([]byte) bool { return false })
-	Send(t, conn, frame)
+	drainFrames(t, conn)
 	var replier net.HardwareAddr
-	replied := WaitForFrame(t, conn, timeout, func(b []byte) bool {
+	isReply := func(b []byte) bool {
 		claimed, mac, ok := vipctl.ParseConflict(b)
 		if !ok || claimed != addr || slices.Equal(mac, from) {
 			return false
 		}
 		replier = mac
 		return true
-	})
-	return replier, replied
+	}
+	for ; timeout > 0; timeout -= probeInterval {
+		Send(t, conn, frame)
+		if WaitForFrame(t, conn, min(timeout, probeInterval), isReply) {
+			return replier, true
+		}
+	}
+	return nil, false
 }
 
 // Send transmits a frame. It ignores ENOBUFS, which the kernel returns when traffic control drops
@@ -248,25 +300,50 @@ func drainFrames(t testing.TB, conn *packet.Conn) (frames [][]byte) {
 	return frames
 }
 
-// CanReach reports whether a host replies to IP traffic for addr. It connects to a closed TCP port,
-// and treats a refused connection as a reply.
+// CanReach reports whether a host replies to IP traffic for addr within the timeout. It connects to
+// a closed TCP port, and treats a refused connection as a reply. It sends at least one SYN, however
+// late the process is scheduled.
 func (h *Host) CanReach(t testing.TB, addr netip.Addr, timeout time.Duration) bool {
 	t.Helper()
-	var answered bool
-	h.Run(t, func() error {
-		ctx, cancel := context.WithTimeout(t.Context(), timeout)
-		defer cancel()
-		var d net.Dialer
-		// The socket must be created on this thread. Go may dial on another thread in general, but
-		// does not for a single literal address.
-		conn, err := d.DialContext(ctx, "tcp", netip.AddrPortFrom(addr, 9).String())
-		if err == nil {
-			return errors.Join(errors.New("port 9 is open: the test expects it closed"), conn.Close())
+	for ; timeout > 0; timeout -= probeInterval {
+		var refused bool
+		h.Run(t, func() (err error) {
+			refused, err = isRefused(addr, min(timeout, probeInterval))
+			return err
+		})
+		if refused {
+			return true
 		}
-		answered = errors.Is(err, unix.ECONNREFUSED)
-		return nil
-	})
-	return answered
+	}
+	return false
+}
+
+// isRefused connects to port 9 of addr, and reports whether the connection is refused within wait.
+// It does not use net.Dialer, which sends nothing if its deadline passes before the system call.
+func isRefused(addr netip.Addr, wait time.Duration) (bool, error) {
+	const port = 9
+	family, to := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Addr: addr.As16(), Port: port})
+	if addr.Is4() {
+		family, to = unix.AF_INET, &unix.SockaddrInet4{Addr: addr.As4(), Port: port}
+	}
+	fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return false, err
+	}
+	defer unix.Close(fd)
+	const pollInterval = 10 * time.Millisecond
+	for ; ; wait -= pollInterval {
+		// Calling connect again returns the result of the pending attempt.
+		switch err := unix.Connect(fd, to); {
+		case err == nil:
+			return false, errors.New("port 9 is open: the test expects it closed")
+		case errors.Is(err, unix.ECONNREFUSED):
+			return true, nil
+		case wait <= 0:
+			return false, nil
+		}
+		time.Sleep(pollInterval)
+	}
 }
 
 // Boottime reads CLOCK_BOOTTIME, in nanoseconds.
