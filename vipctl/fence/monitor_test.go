@@ -20,17 +20,18 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// kept is the news of a Keep that runs.
+// kept collects the notifications of a running Keep.
 type kept struct {
 	mu       sync.Mutex
 	attached map[string]bool
 	again    map[string]bool
 	err      error
-	errs     int // how often there was one
+	errs     int // number of notifications with an error
+	notified bool
 }
 
-// keep has Keep run until the test ends. With seldom it looks at all devices once, and goes by
-// news.
+// keep runs Keep until the test ends, and waits for its first full scan. With the interval seldom,
+// that is the only scan, and Keep depends on the kernel's notifications.
 func keep(t *testing.T, f *Fence, every time.Duration) *kept {
 	t.Helper()
 	k := &kept{attached: map[string]bool{}, again: map[string]bool{}}
@@ -43,9 +44,10 @@ func keep(t *testing.T, f *Fence, every time.Duration) *kept {
 			t.Errorf("Keep: %v", err)
 		}
 	})
-	nstest.Eventually(t, "the first look", func() bool {
-		got, err := f.Covered()
-		return err == nil && len(got) > 0
+	nstest.Eventually(t, "the first scan has finished", func() bool {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		return k.notified
 	})
 	return k
 }
@@ -55,6 +57,7 @@ const seldom = time.Hour
 func (k *kept) take(n News) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.notified = true
 	for _, d := range n.Attached {
 		k.attached[d] = true
 	}

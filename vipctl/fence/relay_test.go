@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/internal/util/clock"
 	"github.com/quorate/quorate/internal/util/tcpsegment"
 	"github.com/quorate/quorate/internal/util/vipalias"
+	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
@@ -40,6 +41,16 @@ func TestRelayedConnectionsAcrossVersions(t *testing.T) {
 type relayCase struct {
 	objects [2][]byte // the programs of the previous and the new owner; nil for the current one
 	probe   bool      // the previous owner probes for support of aliases
+}
+
+// extendRelay makes the owner relay until the given time. A keepalive lasts only four seconds, and
+// on a busy machine the test takes longer.
+func extendRelay(t *testing.T, owner *Fence, until clock.Boottime) {
+	t.Helper()
+	for a, entry := range must.Get(readMap[relayEntry](owner.maps[relaysMap]))(t) {
+		entry.Until = uint64(until)
+		must.Do(t, owner.maps[relaysMap].Put(a.As16(), entry))
+	}
 }
 
 func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
@@ -126,6 +137,7 @@ func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
 	hour := clock.Read().Boot + clock.Boottime(time.Hour)
 	must(old.SetUntil(both, hour))
 	w.run(t, last, "ip addr add "+vip4.String()+"/24 dev eth0", "ip addr add "+vip6.String()+"/64 dev eth0 nodad")
+	last.WaitForIPv6(t)
 	conns := []net.Conn{dial(vip4), dial(vip6)}
 	for _, c := range conns {
 		says(c, "a")
@@ -149,13 +161,16 @@ func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
 	earlier(conns[0])
 	earlier(conns[1])
 	must(owner.Share("eth0", both))
+	extendRelay(t, owner, hour)
 	must(owner.SetUntil(both, hour))
 	w.run(t, next, "ip addr add "+vip4.String()+"/24 dev eth0", "ip addr add "+vip6.String()+"/64 dev eth0 nodad")
+	next.WaitForIPv6(t)
 	for _, a := range both {
 		w.announce(t, next, "eth0", a)
 	}
 	for _, a := range both {
 		w.announce(t, last, "eth0", a) // a keepalive
+		extendRelay(t, owner, hour)
 	}
 	wantAliases := tt.probe && tt.objects[1] == nil
 	for _, a := range both {
@@ -163,10 +178,14 @@ func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
 		if must(err); tt.probe {
 			packetFrom(t, last, "eth0", frames[1], nil)
 		}
+		var entry [32]byte // struct alias
 		nstest.Eventually(t, "the probe is acknowledged", func() bool {
-			var entry [32]byte
 			return !wantAliases || old.maps[aliasesMap].Lookup(a.As16(), &entry) == nil && [8]byte(entry[16:]) != [8]byte{}
 		})
+		if wantAliases { // the acknowledgement expires like a keepalive
+			binary.NativeEndian.PutUint64(entry[16:], uint64(hour))
+			must(old.maps[aliasesMap].Put(a.As16(), entry))
+		}
 	}
 	aliasEar := lan.ListenPacket(t, "p0")
 	for _, c := range conns {

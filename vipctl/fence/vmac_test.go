@@ -59,6 +59,7 @@ func withVirtualMACs(t *testing.T, between func(*nstest.Host)) (holder, asker *n
 		must.Do(t, errors.Join(devices.Raise(v.Device), k.AddAddresses([]vipctl.Address{{Link: l.Name, Prefix: netip.PrefixFrom(v.vip, bits)}}, time.Hour)))
 		vmacs = append(vmacs, v)
 	}
+	holder.WaitForIPv6(t)
 	return holder, asker, k, vmacs
 }
 

@@ -76,14 +76,15 @@ func TestAddRefreshRemove(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
 	for _, p := range append(vips, netip.MustParsePrefix("198.51.100.7/32"), netip.MustParsePrefix("2001:db8:1::7/128")) {
-		for _, valid := range []time.Duration{9500 * time.Millisecond, 20 * time.Second, 5 * time.Second} {
+		for _, valid := range []time.Duration{59500 * time.Millisecond, 100 * time.Second, 30 * time.Second} {
+			began := time.Now()
 			add(t, k, p, valid)
 			a := find(t, k, p)
 			if a == nil {
 				t.Fatalf("%s: not there", p)
 			}
 			most := time.Duration(math.Ceil(valid.Seconds())) * time.Second
-			if a.permanent || a.lifetime > most || a.lifetime < valid-3*time.Second {
+			if a.permanent || a.lifetime > most || a.lifetime < valid-time.Since(began)-time.Second {
 				t.Errorf("%s: valid for %s, want about %s and at most %s", p, a.lifetime, valid, most)
 			}
 			if a.flags&(unix.IFA_F_TENTATIVE|unix.IFA_F_DADFAILED) != 0 {

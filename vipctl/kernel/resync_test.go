@@ -147,8 +147,8 @@ func TestWatchFiltersOwnAddresses(t *testing.T) {
 	}
 }
 
-// TestAddDuringResync: an address that comes while the watch compares afresh is not said to be
-// gone.
+// TestAddDuringResync checks that an address that is added during a resynchronization is not
+// reported as removed.
 func TestAddDuringResync(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
@@ -157,7 +157,7 @@ func TestAddDuringResync(t *testing.T) {
 	go func() {
 		defer close(ended)
 		for _, a := range manyAt(400) { // one by one, and no two the same
-			if err := k.AddAddresses([]vipctl.Address{a}, time.Minute); err != nil {
+			if err := k.AddAddresses([]vipctl.Address{a}, 2*time.Minute); err != nil {
 				t.Error(err)
 			}
 		}
@@ -168,7 +168,10 @@ func TestAddDuringResync(t *testing.T) {
 			done = true
 		default:
 		}
-		must.Do(t, w.resync())
+		// The additions can interrupt every attempt at a dump. Watch then tries again, too.
+		if err := w.resync(); done || !errors.Is(err, netlink.ErrDumpInterrupted) {
+			must.Do(t, err)
+		}
 	}
 	for _, s := range *said {
 		if !strings.Contains(s, "gone=false") {

@@ -118,7 +118,7 @@ func TestAltNames(t *testing.T) {
 	defer cancel()
 	var told []string
 	err := k.Watch(ctx, func(c LinkChange) {
-		if c.Name != "eth0" {
+		if c.Name != "eth0" || ctx.Err() != nil { // setting it down may cause several events
 			return
 		}
 		if told = append(told, c.AltNames...); len(told) == 1 { // now with the next message of the kernel
@@ -264,7 +264,10 @@ func TestWatchSurvivesOverflow(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		for i := range 4000 { // many times what the buffer holds: the news of a device is long
+		for i := range 4000 { // several times what the socket buffer holds
+			if i%200 == 0 {
+				add(t, k, vip4, time.Minute) // on a busy machine the flood can outlast the lifetime
+			}
 			if err := netlink.LinkSetAlias(l, fmt.Sprint("flood ", i)); err != nil {
 				return err
 			}

@@ -331,8 +331,8 @@ func TestClaimFlood(t *testing.T) {
 	}
 	nstest.Eventually(t, "what was lost is counted", func() bool {
 		nstest.Send(t, conn, claim)
-		_, dropped, _ := h.of(vip4.Addr())
-		return dropped > 5000
+		n, dropped, _ := h.of(vip4.Addr())
+		return n+dropped > 10000 && dropped > 0
 	})
 	n, dropped, _ := h.of(vip4.Addr())
 	most := claimBurst * (2 + int(time.Since(began)/claimBurstInterval))

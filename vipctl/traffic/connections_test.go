@@ -29,7 +29,7 @@ func TestSweepResetsLocalClients(t *testing.T) {
 	host.Run(t, exec.Command("nft", "table inet t { chain o { type filter hook output priority 0; tcp flags & rst == rst drop; }; }").Run)
 
 	must.Do(t, SweepSockets(k, []netip.Addr{vip4.Addr()}, lanOnly(t, k), func(Conn) bool { return true }))
-	must.Do(t, local.here.SetReadDeadline(time.Now().Add(5*time.Second)))
+	must.Do(t, local.here.SetReadDeadline(time.Now().Add(long)))
 	if _, err := local.here.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("the local client's read returned %v, want an aborted connection", err)
 	}

@@ -32,8 +32,8 @@ func TestEndNATConnections(t *testing.T) {
 	number(t, host, "1")
 	number(t, neighbour, "9")
 	other4, other6 := netip.MustParsePrefix("192.0.2.201/24"), netip.MustParsePrefix("2001:db8::201/64")
-	put(t, k, vip4, vip6,
-		other4, other6)
+	put(t, k, vip4, vip6, other4, other6)
+	host.WaitForIPv6(t)
 	for _, a := range []struct{ box, host string }{{"198.51.100.2/24", "198.51.100.1/24"}, {"2001:db8:b::2/64", "2001:db8:b::1/64"}} {
 		box.AddAddr(t, "eth0", a.box)
 		host.AddAddr(t, "box", a.host)

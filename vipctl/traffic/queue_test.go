@@ -10,6 +10,7 @@ import (
 
 	"github.com/mdlayher/packet"
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
@@ -88,24 +89,19 @@ func TestDrain(t *testing.T) {
 	here, there := queuedPair(t, tbf(8*mbit, 200_000))
 	k := open(t, here)
 	in, out := there.ListenPacket(t, "eth0"), here.ListenPacket(t, "eth0")
-	frames := kernel.Frames{Conn: in}
-	must.Do(t, frames.Stamp())
+	must.Do(t, kernel.Frames{Conn: in}.Stamp())
 	frame := func(mark byte) []byte {
 		f := make([]byte, 1000)
 		copy(f, bytes.Repeat([]byte{0xff}, 6))
 		f[6], f[12], f[13], f[14] = 2, 0x88, 0xb5, mark
 		return f
 	}
-	nstest.Eventually(t, "the kernel stamps frames when they come", func() bool { // it begins to a while after it was asked
+	// The kernel enables timestamps asynchronously. Until then it stamps a frame when it is read.
+	nstest.Eventually(t, "the kernel stamps frames on arrival", func() bool {
 		nstest.Send(t, out, frame(3))
 		time.Sleep(time.Millisecond)
-		begun, stamped := time.Now(), false
-		must.Do(t, in.SetReadDeadline(begun.Add(time.Millisecond)))
-		err := frames.Hear(t.Context(), func(at time.Time, _ []byte) error {
-			stamped = stamped || at.Before(begun)
-			return nil
-		})
-		return err == nil && stamped
+		beforeRead := time.Now()
+		return readArrival(t, in, frame(3)).Before(beforeRead)
 	})
 	const first = 60 // some 60 ms
 	for range first {
@@ -125,21 +121,34 @@ func TestDrain(t *testing.T) {
 	drained := time.Now()
 	stop()
 	<-followed
-	came := 0
-	if err := in.SetReadDeadline(time.Now().Add(500 * time.Millisecond)); err != nil { // longer than the queue
-		t.Fatal(err)
+	for i := range first {
+		if at := readArrival(t, in, frame(1)); at.After(drained) {
+			t.Errorf("frame %d arrived %v after Drain had returned", i, at.Sub(drained))
+		}
 	}
-	err := frames.Hear(t.Context(), func(at time.Time, f []byte) error {
-		if len(f) > 14 && f[12] == 0x88 && f[13] == 0xb5 && f[14] == 1 {
-			if came++; at.After(drained) {
-				t.Errorf("frame %d came %v after Drain had returned", came, at.Sub(drained))
+}
+
+// readArrival reads frames until it finds want, and returns the kernel's timestamp for it.
+// Frames.Hear would replace a timestamp that is a second old with the current time.
+func readArrival(t *testing.T, conn *packet.Conn, want []byte) time.Time {
+	t.Helper()
+	must.Do(t, conn.SetReadDeadline(time.Now().Add(long)))
+	frame, control := make([]byte, 2048), make([]byte, 128)
+	must.Do(t, must.Get(conn.SyscallConn())(t).Read(func(fd uintptr) bool {
+		for {
+			n, controlLen, _, _, err := unix.Recvmsg(int(fd), frame, control, 0)
+			if err != nil {
+				return false
+			}
+			if bytes.Equal(frame[:n], want) {
+				control = control[:controlLen]
+				return true
 			}
 		}
-		return nil
-	})
-	if err != nil || came != first {
-		t.Errorf("%d of %d frames came: %v", came, first, err)
-	}
+	}))
+	var stamp unix.Timespec
+	must.Get(binary.Decode(must.Get(unix.ParseSocketControlMessage(control))(t)[0].Data, binary.NativeEndian, &stamp))(t)
+	return time.Unix(stamp.Unix())
 }
 
 // TestDrainStopsWithContext checks that Drain waits for a stuck queue until the context is done.

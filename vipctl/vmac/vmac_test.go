@@ -187,7 +187,7 @@ func TestVirtualMACAnswers(t *testing.T) {
 	}
 }
 
-// answers asks once and collects who answers.
+// answers probes for addr and returns the distinct MAC addresses that claim it.
 func answers(t *testing.T, conn *packet.Conn, from net.HardwareAddr, addr netip.Addr) (macs []string) {
 	t.Helper()
 	first, ok := nstest.ProbeAddr(t, conn, from, addr, long)
@@ -196,7 +196,7 @@ func answers(t *testing.T, conn *packet.Conn, from net.HardwareAddr, addr netip.
 	}
 	macs = append(macs, first.String())
 	nstest.WaitForFrame(t, conn, short, func(b []byte) bool {
-		if a, mac, ok := vipctl.ParseConflict(b); ok && a == addr {
+		if a, mac, ok := vipctl.ParseConflict(b); ok && a == addr && !slices.Contains(macs, mac.String()) {
 			macs = append(macs, mac.String())
 		}
 		return false
@@ -291,6 +291,7 @@ func TestFramesFromSameMACReachParent(t *testing.T) {
 	l := newSwitched(t)
 	for _, v := range vmacs {
 		take(t, l.kb, v)
+		l.b.WaitForIPv6(t)
 		ensure(t, l.ka, v.Device)
 		_, mac, found, err := lan.Of(l.ka.kernel).Probe(t.Context(), "eth0", []netip.Addr{v.vip.Addr()}, 3, 50*time.Millisecond, long)
 		if err != nil || !found || mac.String() != v.MAC().String() {
