@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
 // inNamespace runs f in a network namespace of its own, with a function that runs a script there.
@@ -41,7 +43,7 @@ func inNamespace(t *testing.T, f func(do func(script string))) {
 // link-local IPv6 one.
 func TestSource(t *testing.T) {
 	inNamespace(t, func(do func(string)) {
-		do(`ip link set lo up; ip addr add 10.99.0.1/32 dev lo; ip addr add 2001:db8:99::1/128 dev lo
+		do(`ip link set lo up; ip addr add 10.99.0.1/32 dev lo; ip addr add 2001:db8:99::1/128 dev lo nodad
 for i in 1 2 3; do ip link add up$i type veth peer name leaf$i; ip link set up$i up; ip link set leaf$i up; done
 ip addr add 10.0.1.1/24 dev up1; ip addr add 10.0.2.1/24 dev up2; ip route add 10.0.3.0/24 dev up3
 ip addr add fe80::3/64 dev up3 nodad; ip route add 2001:db8:3::/64 dev up3`)
@@ -52,7 +54,7 @@ ip addr add fe80::3/64 dev up3 nodad; ip route add 2001:db8:3::/64 dev up3`)
 			{"", "127.0.0.1", ""},
 			{"", "10.0.3.254", "10.0.1.1"},
 			{"", "2001:db8:3::254", "only VIPs"},
-			{"ip addr add 2001:db9::7/128 dev lo", "2001:db8:3::254", "2001:db9::7"},
+			{"ip addr add 2001:db9::7/128 dev lo nodad", "2001:db8:3::254", "2001:db9::7"},
 			{"ip addr add 2001:db8:3::1/64 dev up3 nodad", "2001:db8:3::254", ""},
 		} {
 			do(tt.before)
@@ -96,7 +98,7 @@ func TestEcho(t *testing.T) {
 		on := func(script string) { do(fmt.Sprintf("nsenter -t %d -n sh -ec '%s'", leaf.Process.Pid, script)) }
 		do(fmt.Sprintf(`until [ "$(readlink /proc/%[1]d/ns/net)" != "$(readlink /proc/self/ns/net)" ]; do sleep 0.01; done
 ip link set lo up; ip link add eth0 type veth peer name leaf address 02:00:00:00:00:fe; ip link set leaf netns %[1]d; ip link set eth0 up
-ip addr add 10.0.1.1/24 dev eth0; ip addr add 2001:db8:1::1/64 dev eth0 nodad; ip addr add 10.99.0.1/32 dev lo; ip addr add 2001:db8:99::1/128 dev lo`, leaf.Process.Pid))
+ip addr add 10.0.1.1/24 dev eth0; ip addr add 2001:db8:1::1/64 dev eth0 nodad; ip addr add 10.99.0.1/32 dev lo; ip addr add 2001:db8:99::1/128 dev lo nodad`, leaf.Process.Pid))
 		on(`ip link set leaf up; ip addr add 10.0.1.254/24 dev leaf; ip addr add 2001:db8:1::254/64 dev leaf nodad
 ip route add 10.99.0.1 via 10.0.1.1; ip route add 2001:db8:99::1 via 2001:db8:1::1`)
 		do("for a in 10.0.1.254 2001:db8:1::254; do ip neigh replace $a lladdr 02:00:00:00:00:fe dev eth0; done") // as the session has done
@@ -113,8 +115,12 @@ ip route add 10.99.0.1 via 10.0.1.1; ip route add 2001:db8:99::1 via 2001:db8:1:
 			on(tt.before)
 			for neighbor, local := range map[string]string{"10.0.1.254": "10.0.1.1", "2001:db8:1::254": "2001:db8:1::1", "127.0.0.1": "192.0.2.1", "10.0.1.1": "10.0.1.1"} {
 				n := &session{speaker: s, neighbor: netip.MustParseAddr(neighbor), local: netip.MustParseAddr(local)}
-				if err := n.echo(t.Context()); (err == nil) != (tt.back && strings.HasSuffix(neighbor, "254")) {
-					t.Errorf("%s: %s: %v", tt.what, neighbor, err)
+				if tt.back && strings.HasSuffix(neighbor, "254") {
+					// An echo times out after a second, and the neighbor may need longer until its
+					// IPv6 addresses are usable.
+					eventually.True(t, "an echo returns from "+neighbor, 0, func() bool { return n.echo(t.Context()) == nil })
+				} else if n.echo(t.Context()) == nil {
+					t.Errorf("%s: an echo returned from %s", tt.what, neighbor)
 				}
 			}
 		}

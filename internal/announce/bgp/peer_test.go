@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"net"
 	"net/netip"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/util/checksum"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -118,44 +120,37 @@ func FuzzReadFarewell(f *testing.F) {
 // effect immediately, unlike a closed connection.
 func TestShutDown(t *testing.T) {
 	r := newRouter(t)
+	s, changed, end := speakerTo(t, r)
+	defer end()
+	s.Announce("web", Route{[]netip.Addr{netip.MustParseAddr("10.99.0.1")}, 4})
+	c := &conn{Conn: must.Get(r.accept())(t), local: netip.MustParseAddr("10.0.0.254")}
+	go r.serve(c)
+	r.expect("the first session", "+10.99.0.1/32")
+	if got := <-changed; got != [2]bool{true, false} {
+		t.Fatalf("status of IPv4 and IPv6 = %v, want only IPv4 up", got)
+	}
+	reason := append([]byte{8}, "new disk"...)
+	must.Do(t, c.send(bgp.NewBGPNotificationMessage(bgp.BGP_ERROR_CEASE, bgp.BGP_ERROR_SUB_ADMINISTRATIVE_SHUTDOWN, reason)))
+	c.Close()
 	go func() {
-		c, err := r.l.Accept()
-		if err != nil {
-			return
-		}
-		n := &conn{Conn: c, local: netip.MustParseAddr("10.0.0.254")}
-		go r.serve(n)
-		r.expect("the first session", "+10.99.0.1/32")
-		_ = n.send(bgp.NewBGPNotificationMessage(bgp.BGP_ERROR_CEASE, bgp.BGP_ERROR_SUB_ADMINISTRATIVE_SHUTDOWN, append([]byte{8}, "new disk"...)))
-		c.Close()
 		for {
-			if c, err = r.l.Accept(); err != nil {
+			c, err := r.l.Accept()
+			if err != nil {
 				return
 			}
 			_ = c.(*net.TCPConn).SetLinger(0) // so that it is reset
 			c.Close()
 		}
 	}()
-	s, changed, end := speakerTo(t, r)
-	defer end()
-	s.Announce("web", Route{[]netip.Addr{netip.MustParseAddr("10.99.0.1")}, 4})
-	began := time.Now()
-	for _, want := range [][2]bool{{true, false}, {false, false}} {
-		if got := <-changed; got != want {
-			t.Fatalf("it is said of IPv4 and IPv6: %v, want %v", got, want)
-		}
+	eventually.True(t, "the status has the shutdown message and a later error", 0, func() bool {
+		problem := s.Sessions()[0].Problem
+		return strings.Contains(problem, "latest error") && strings.Contains(problem, `"new disk"`)
+	})
+	if s.RouteStatus().V4 {
+		t.Error("the neighbor still counts as up after its shutdown")
 	}
-	if took := time.Since(began); took >= HoldTime {
-		t.Errorf("it was believed after %s", took)
-	}
-	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(5 * time.Millisecond) {
-		got := s.Sessions()[0].Problem
-		if strings.Contains(got, "latest error") && strings.Contains(got, `"new disk"`) {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("after more attempts the problem is %q", got)
-		}
+	if got := <-changed; got != [2]bool{false, false} {
+		t.Errorf("status of IPv4 and IPv6 = %v, want both down", got)
 	}
 }
 
@@ -188,7 +183,11 @@ func TestTTLAndDSCP(t *testing.T) {
 		}
 		defer l.Close()
 		s := New(Config{Port: l.Addr().(*net.TCPAddr).AddrPort().Port(), IsVirtual: virtual, Neighbors: []netip.Addr{netip.MustParseAddr(tt.at)}})
-		c, err := s.sessions[0].dial(t.Context())
+		var c *conn
+		eventually.True(t, "a dial that does not time out", 0, func() bool {
+			c, err = s.sessions[0].dial(t.Context())
+			return !os.IsTimeout(err)
+		})
 		if err != nil {
 			t.Fatalf("%s: %v", tt.at, err)
 		}

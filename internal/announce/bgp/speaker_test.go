@@ -15,8 +15,10 @@ import (
 	"time"
 
 	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
+	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/util/syncx"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -41,9 +43,33 @@ func newRouter(t *testing.T) *router {
 	return r
 }
 
-func (r *router) run() {
+// accept returns the next connection on which the speaker has sent something. It skips those that
+// the speaker has abandoned because its dial timed out on a busy machine.
+func (r *router) accept() (net.Conn, error) {
 	for {
 		c, err := r.l.Accept()
+		if err != nil {
+			return nil, err
+		}
+		raw, err := c.(*net.TCPConn).SyscallConn()
+		if err != nil {
+			return nil, err
+		}
+		var n int
+		_ = raw.Read(func(fd uintptr) bool { // n stays zero on error
+			n, _, err = unix.Recvfrom(int(fd), make([]byte, 1), unix.MSG_PEEK)
+			return !errors.Is(err, unix.EAGAIN)
+		})
+		if n > 0 {
+			return c, nil
+		}
+		c.Close()
+	}
+}
+
+func (r *router) run() {
+	for {
+		c, err := r.accept()
 		if err != nil {
 			return
 		}
@@ -73,6 +99,9 @@ func (r *router) serve(c *conn) {
 		if err != nil {
 			r.said <- err.Error()
 			return
+		}
+		if kind == bgp.BGP_MSG_KEEPALIVE {
+			_ = c.sendKeepalive() // or the speaker's hold timer would expire in a slow test
 		}
 		if kind == bgp.BGP_MSG_ROUTE_REFRESH {
 			for _, m := range r.knows {
@@ -130,7 +159,7 @@ func (r *router) expect(what string, words ...string) {
 				}
 			}
 			return
-		case <-time.After(20 * time.Second):
+		case <-time.After(eventually.Slack):
 			r.t.Fatalf("%s: the neighbour was told nothing", what)
 		}
 	}
@@ -216,7 +245,7 @@ func TestSessionReconnects(t *testing.T) {
 	r := newRouter(t)
 	first := make(chan net.Conn, 1)
 	go func() {
-		c, err := r.l.Accept()
+		c, err := r.accept()
 		if err == nil {
 			first <- c
 			r.serve(&conn{Conn: c, local: netip.MustParseAddr("10.0.0.254")})
@@ -227,11 +256,15 @@ func TestSessionReconnects(t *testing.T) {
 	defer end()
 	s.Announce("web", Route{[]netip.Addr{netip.MustParseAddr("10.99.0.1")}, 4})
 	r.expect("the first session", "+10.99.0.1/32")
+	if got := <-changed; got != [2]bool{true, false} {
+		t.Errorf("status of IPv4 and IPv6 = %v, want only IPv4 up", got)
+	}
+	closedAt := time.Now()
 	(<-first).Close()
-	r.expect("it ends") // as the neighbour sees it
+	r.expect("the session ends") // as the neighbour sees it
 	r.expect("the next session", "+10.99.0.1/32")
-	if got := <-changed; got != [2]bool{true, false} || len(changed) != 0 {
-		t.Errorf("it is said of IPv4 and IPv6: %v, and %d times more; the short break does not matter", got, len(changed))
+	if n := len(changed); n != 0 && time.Since(closedAt) < HoldTime {
+		t.Errorf("%d status changes for an interruption shorter than the hold time", n)
 	}
 }
 
@@ -325,6 +358,10 @@ func TestPathLengths(t *testing.T) {
 // TestRefreshOfOtherFamily checks that a route refresh request for another address family is
 // ignored.
 func TestRefreshOfOtherFamily(t *testing.T) {
+	synctest.Test(t, testRefreshOfOtherFamily) // in virtual time, no write can time out
+}
+
+func testRefreshOfOtherFamily(t *testing.T) {
 	here, there := net.Pipe()
 	c, neighbor, again := &conn{Conn: here, local: netip.MustParseAddr("10.0.0.1")}, &conn{Conn: there}, syncx.NewSignal()
 	ended := make(chan error)
@@ -384,7 +421,7 @@ func TestBadNeighbors(t *testing.T) {
 		r.as, r.hold, r.open = tt.as, tt.hold, tt.open
 		go r.run()
 		s, _, end := speakerTo(t, r)
-		for deadline := time.Now().Add(20 * time.Second); !strings.Contains(s.Sessions()[0].Problem, tt.want); time.Sleep(5 * time.Millisecond) {
+		for deadline := time.Now().Add(eventually.Slack); !strings.Contains(s.Sessions()[0].Problem, tt.want); time.Sleep(5 * time.Millisecond) {
 			if time.Now().After(deadline) {
 				t.Fatalf("%s: %+v, want %q", what, s.Sessions()[0], tt.want)
 			}

@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/tests/testutil/background"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vrrpcompat"
@@ -74,7 +75,7 @@ func TestSpeakerFollowsPeers(t *testing.T) {
 	last := map[netip.Addr]netip.Addr{}
 	wait := func(what string, ok func() bool) {
 		t.Helper()
-		for deadline := time.After(10 * time.Second); !ok(); {
+		for deadline := time.After(eventually.Slack); !ok(); {
 			select {
 			case n := <-told:
 				last[n.peer] = n.source
