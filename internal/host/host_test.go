@@ -6,10 +6,13 @@ import (
 	"net"
 	"net/netip"
 	"testing"
+	"time"
 
 	"github.com/vishvananda/netlink"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/nstest"
 	"github.com/quorate/quorate/vipctl/kernel"
 	"github.com/quorate/quorate/vipctl/vmac"
 )
@@ -30,17 +33,22 @@ func TestRecentlyHadAddress(t *testing.T) {
 		}
 		h := New(k, NewVMACManager(vmac.Of(k), "", func() fsm.Document { return fsm.Document{} }, nil, slog.New(slog.DiscardHandler)), nil, nil, nil)
 		at, own := &netlink.Addr{IPNet: netlink.NewIPNet(net.IPv4(192, 0, 2, 1))}, netip.MustParseAddr("192.0.2.1")
-		for _, there := range []bool{false, true, false} {
-			if there {
-				err = netlink.AddrAdd(eth0, at)
-			} else if h.RecentlyHadAddress(own) {
-				err = netlink.AddrDel(eth0, at)
+		for _, step := range []struct {
+			change func(netlink.Link, *netlink.Addr) error
+			want   bool
+		}{{nil, false}, {netlink.AddrAdd, true}, {netlink.AddrDel, false}} {
+			if step.change != nil {
+				must.Do(t, step.change(eth0, at))
 			}
-			if seen := h.Reconcile(nil, nil, nil); err != nil || seen.Err != nil {
-				t.Error(err, seen.Err)
-			}
-			if h.RecentlyHadAddress(own) != there {
-				t.Errorf("the look says %v, and the address is there: %v", !there, there)
+			var got bool
+			nstest.Eventually(t, "a result from a snapshot that has not expired", func() bool {
+				began := time.Now()
+				must.Do(t, h.Reconcile(nil, nil, nil).Err)
+				got = h.RecentlyHadAddress(own)
+				return time.Since(began) < hostAddrsTTL
+			})
+			if got != step.want {
+				t.Errorf("RecentlyHadAddress = %v, want %v", got, step.want)
 			}
 		}
 	})

@@ -3,54 +3,25 @@ package host
 import (
 	"log/slog"
 	"net/netip"
-	"os"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
-
 	"github.com/quorate/quorate/internal/util/clock"
+	"github.com/quorate/quorate/tests/testutil/nstest"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/fence"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// inNamespace runs a test in a network namespace of its own, which has a device eth0.
+// inNamespace runs a test in a new network namespace with an interface eth0. The interface is up
+// and gets no automatic addresses, so nothing changes during the test by itself.
 func inNamespace(t *testing.T, test func()) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: needs root, to make a network namespace; run: sudo go test")
-	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		runtime.LockOSThread() // never unlocked, so the thread and its namespace end with the goroutine
-		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-			t.Error(err)
-			return
-		}
-		veth := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "eth0"}, PeerName: "peer0"}
-		if err := netlink.LinkAdd(veth); err != nil {
-			t.Error(err)
-			return
-		}
-		for _, name := range []string{"lo", "eth0", "peer0"} {
-			l, err := netlink.LinkByName(name)
-			if err == nil {
-				err = netlink.LinkSetUp(l)
-			}
-			if err != nil {
-				t.Error(err)
-				return
-			}
-		}
-		test()
-	}()
-	<-done
+	h := nstest.New(t)
+	nstest.Connect(t, h, "eth0", h, "peer0")
+	h.Run(t, func() error { test(); return nil })
 }
 
 // A tenant has what the daemon of one cluster has on a host that several clusters share.
@@ -67,8 +38,7 @@ func newTenant(t *testing.T, cluster string, guards ...netip.Addr) *tenant {
 	d := &tenant{t: t, cluster: cluster}
 	var err error
 	if d.die, err = LockFence(cluster); err != nil {
-		t.Error(err)
-		runtime.Goexit()
+		t.Fatal(err)
 	}
 	if d.kernel, err = kernel.Open(); err == nil {
 		d.fence, err = fence.Open(fence.Options{Tag: FenceTag(cluster)})
@@ -80,8 +50,7 @@ func newTenant(t *testing.T, cluster string, guards ...netip.Addr) *tenant {
 		_, err = d.fence.Cover()
 	}
 	if err != nil {
-		t.Error(err)
-		runtime.Goexit()
+		t.Fatal(err)
 	}
 	d.others = NewOtherClusters(d.kernel, cluster, slog.New(slog.DiscardHandler))
 	return d

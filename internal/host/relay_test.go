@@ -13,10 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
-	"github.com/quorate/quorate/vipctl/traffic"
 )
 
 // strictFirewall silently drops every packet of a connection whose SYN the host has not seen.
@@ -45,13 +43,16 @@ func TestKeptConnections(t *testing.T) {
 			}
 			active, idle, halfClosed := r.connect(r.client, "a"), r.connect(r.client, "a"), r.connect(r.client, "a")
 			closed, aborted := r.connect(r.client, "a"), r.connect(r.client, "a")
+			for _, c := range halfClosed {
+				must.Do(t, c.SetReadBuffer(64<<10)) // most of the download must follow the move
+			}
 			r.send(halfClosed, string(downloadRequest))
 			for _, c := range halfClosed {
 				closeWrite(t, c)
 			}
 			r.move()
 			r.echo(active, "hello")
-			r.download(halfClosed, 8<<20)
+			r.download(halfClosed, 1<<20)
 			fresh := r.connect(r.client, "b")
 			r.awaitCount(10)
 			for i := range relayVIPs {
@@ -91,7 +92,17 @@ func TestKeptDownloadOnVirtio(t *testing.T) {
 	conns := r.connect(r.client, "a")
 	r.move()
 	r.send(conns, string(downloadRequest))
-	r.download(conns, 64<<20) // takes minutes if large frames are dropped
+	for i, vip := range relayVIPs {
+		atClient := r.client.ListenPacket(t, "eth0")
+		isOffloaded := func(frame []byte) bool {
+			const maxFrameLen, headersLen = 1514, 54
+			return len(frame) > maxFrameLen && bytes.Contains(frame[:headersLen], vip.AsSlice())
+		}
+		nstest.Eventually(t, "an unsegmented packet from "+vip.String()+" reaches the client", func() bool {
+			r.download(conns[i:i+1], 1<<20)
+			return nstest.WaitForFrame(t, atClient, 0, isOffloaded)
+		})
+	}
 }
 
 // TestConnectionsAreKeptLate checks that the owner withholds its resets while the old host is
@@ -119,22 +130,11 @@ func testKeptLate(t *testing.T, opt relayOptions) {
 // first, so the client sends nothing further. The old host must not accept new connections.
 func TestKeptHandshake(t *testing.T) {
 	t.Parallel()
-	eventually.Passes(t, testKeptHandshake)
-}
-
-func testKeptHandshake(t *testing.T, retry eventually.RetryFunc) {
 	r := newRelayRig(t, relayOptions{})
 	r.sh(r.router, `nft 'table inet slow { chain f { type filter hook forward priority 0; tcp dport 80 tcp flags == ack drop; }; }'`)
 	conns := r.dial(r.client)
 	r.move()
-	// The kernel abandons a handshake if it retransmits the SYN-ACK, after a second, while no host
-	// owns the VIP.
-	var handshakes int
-	must.Do(t, r.old.relay.sweep(relayVIPs, func(traffic.Conn) bool { handshakes++; return true }))
-	if handshakes != len(conns) {
-		retry("%d of %d handshakes have survived the move", handshakes, len(conns))
-		return
-	}
+	r.awaitCount(len(conns))
 	r.sh(r.router, "nft delete table inet slow")
 	r.expect(conns, "a")
 
@@ -202,6 +202,7 @@ func TestRelayStateIsRestored(t *testing.T) {
 		"ip link del " + r.old.relay.name,
 	} {
 		r.sh(r.old.Host, damage)
+		r.awaitCount(len(conns)) // counting also repairs the damage
 		r.echo(conns, damage)
 	}
 }
@@ -216,6 +217,8 @@ func TestUnrelayableConnectionsAreReset(t *testing.T) {
 	r.sh(r.old.Host, `ip addr add 203.0.113.1/24 dev eth1; ip addr add 2001:db8:2::1/64 dev eth1 nodad; echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter
 		ip addr add fe80::1/64 dev eth1 nodad
 		ip route replace default via 203.0.113.9; ip route replace default via 2001:db8:2::9`)
+	r.router.WaitForIPv6(t)
+	r.old.WaitForIPv6(t)
 	must.Do(t, SetEgressInterfaces(r.old.fence, r.old.kernel, relayVIPs, []string{"eth0", "eth1"}))
 	far, onNext, near := r.connect(r.client, "a"), r.connect(r.next.Host, "a"), r.connect(r.router, "a")
 	err := r.old.relay.resetUnrelayable(r.old.vips(), fsm.InstanceID{}, time.Minute)

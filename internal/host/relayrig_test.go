@@ -67,6 +67,8 @@ func newRelayRig(t testing.TB, opt relayOptions) *relayRig {
 		ip addr add 198.51.100.1/24 dev far; ip addr add 2001:db8:1::1/64 dev far nodad; ip addr add fe80::9/64 dev far nodad`)
 	r.sh(r.client, `ip addr add 198.51.100.2/24 dev eth0; ip addr add 2001:db8:1::2/64 dev eth0 nodad
 		ip route add default via 198.51.100.1; ip route add default via 2001:db8:1::1`)
+	r.router.WaitForIPv6(t)
+	r.client.WaitForIPv6(t)
 	r.old, r.next = r.addHost("a", 1, opt), r.addHost("b", 2, opt)
 	if !r.next.fence.Relays() {
 		t.Skip("relaying connections requires Linux 5.10")
@@ -113,6 +115,7 @@ func (r *relayRig) addHost(name string, number int, opt relayOptions) *relayHost
 	if opt.container {
 		server = r.addContainer(h)
 	}
+	h.WaitForIPv6(t)
 	r.startService(server, name)
 	h.Run(t, func() (err error) {
 		if h.kernel, err = kernel.Open(); err == nil {
@@ -136,6 +139,7 @@ func (r *relayRig) addContainer(h *relayHost) *nstest.Host {
 			fib daddr type local tcp dport 80 dnat ip to 172.17.0.2; fib daddr type local tcp dport 80 dnat ip6 to fd17::2; }; }'`)
 	r.sh(container, `ip addr add 172.17.0.2/24 dev eth0; ip addr add fd17::2/64 dev eth0 nodad
 		ip route add default via 172.17.0.1; ip route add default via fd17::1`)
+	container.WaitForIPv6(r.t)
 	return container
 }
 
@@ -185,11 +189,11 @@ func (h *relayHost) vips() []vipctl.Address {
 func (r *relayRig) serveVIPs(h *relayHost) {
 	must.Do(r.t, h.fence.SetUntil(relayVIPs, clock.Read().Boot+clock.Boottime(time.Hour)))
 	must.Do(r.t, h.kernel.AddAddresses(h.vips(), time.Hour))
+	h.WaitForIPv6(r.t)
 	must.Do(r.t, lan.Of(h.kernel).Announce(h.link, relayVIPs))
 }
 
-// move moves the VIPs from old to next in the order that the daemons use, and polls the relay until
-// stopPolling is called.
+// move moves the VIPs from old to next in the order that the daemons use, and calls startPolling.
 func (r *relayRig) move() {
 	t, old := r.t, r.old
 	must.Do(t, old.fence.SetUntil(relayVIPs, 0))
@@ -207,28 +211,42 @@ func (r *relayRig) takeOver() {
 	r.serveVIPs(r.next)
 }
 
+// startPolling polls the relay until the old host knows the new owner, and then sends keepalives
+// until stopPolling is called. It does not count connections in the background, because on a busy
+// machine that could delay a keepalive beyond its timeout.
 func (r *relayRig) startPolling() {
 	t, old := r.t, r.old
+	nstest.Eventually(t, "the old host knows the new owner", func() bool {
+		_, _ = r.poll() // awaitCount checks the result
+		return old.fence.OwnerMAC(relayVIPs[0]) != nil && old.fence.OwnerMAC(relayVIPs[1]) != nil
+	})
+	must.Do(t, old.relay.sendKeepalives(old.link, relayVIPs))
 	ctx, cancel := context.WithCancel(t.Context())
 	var poller sync.WaitGroup
 	r.stopPolling = func() { cancel(); poller.Wait() }
 	t.Cleanup(r.stopPolling)
 	poller.Go(func() {
-		for syncx.Sleep(ctx, 50*time.Millisecond) {
-			_, _ = old.relay.PollRelay(old.vips()) // awaitCount checks the result
+		for syncx.Sleep(ctx, 100*time.Millisecond) {
+			_ = old.relay.sendKeepalives(old.link, relayVIPs) // a failure shows as a reset
 		}
 	})
-	nstest.Eventually(t, "the old host knows the new owner", func() bool {
-		return old.fence.OwnerMAC(relayVIPs[0]) != nil && old.fence.OwnerMAC(relayVIPs[1]) != nil
-	})
-	must.Do(t, old.relay.sendKeepalives(old.link, relayVIPs))
+}
+
+// poll calls PollRelay on the old host, bypassing its cache. A count is cached for twenty times as
+// long as it took, which on a busy machine can be minutes.
+func (r *relayRig) poll() (int, error) {
+	relay := r.old.relay
+	relay.countMu.Lock()
+	relay.nextCountAt = time.Time{}
+	relay.countMu.Unlock()
+	return relay.PollRelay(r.old.vips())
 }
 
 // awaitCount waits until the old host counts want connections.
 func (r *relayRig) awaitCount(want int) {
 	r.t.Helper()
 	nstest.Eventually(r.t, fmt.Sprintf("the old host counts %d connections", want), func() bool {
-		n, err := r.old.relay.PollRelay(r.old.vips())
+		n, err := r.poll()
 		return n == want && err == nil
 	})
 }
