@@ -109,6 +109,9 @@ func Analyze(r Record) Analysis {
 	}
 	considerGap(last, r.Requests[nextRequest:])
 	s.TwoOwnersMS = election.Millis(r.twoOwnerDuration())
+	// The record can end before the reply to its last request has been read. If the observer paused
+	// before that request, the missing reply must not make the VIP appear to be down.
+	upAfter := r.Requests[max(0, len(r.Requests)-2)] - finalReplyWindow
 	at := map[string]int{}
 	for _, a := range r.Replies {
 		i, known := at[a.MAC]
@@ -119,7 +122,7 @@ func Analyze(r Record) Analysis {
 		}
 		s.Hosts[i].Replies++
 		s.Hosts[i].LastMS = election.Millis(a.At - first)
-		s.UpAtEnd = a.At >= last-finalReplyWindow
+		s.UpAtEnd = a.At >= upAfter
 	}
 	return s
 }

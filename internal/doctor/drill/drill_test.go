@@ -99,3 +99,17 @@ func TestIsSteady(t *testing.T) {
 		}
 	}
 }
+
+// TestPauseBeforeLastRequest checks that the VIP counts as up if the observer pauses, and the record
+// ends before the reply to the next request.
+func TestPauseBeforeLastRequest(t *testing.T) {
+	r := observed(1000, [2]int{}, stretch{one, 0, 1000})
+	r.Requests = append(r.Requests, 1200*time.Millisecond)
+	if !Analyze(r).UpAtEnd {
+		t.Error("the VIP counts as down although only the last request has no reply yet")
+	}
+	r.Requests = append(r.Requests, 1200*time.Millisecond+RequestInterval)
+	if Analyze(r).UpAtEnd {
+		t.Error("the VIP counts as up although a request after the pause got no reply")
+	}
+}
