@@ -180,8 +180,11 @@ func TestRefusalsOnBothSides(t *testing.T) {
 				}
 			}
 			for side, n := range map[string]*node{"dialler": a, "acceptor": b} {
-				expectCount(t, side+"'s refusals", attempts, failedBefore, func() uint64 { return n.Refusals()[tt.want] })
-				until(t, side+" logs", func() bool { return strings.Contains(n.logs.String(), "reason=") })
+				expectCount(t, side+"'s refusals", attempts, failedBefore, func() uint64 {
+					// The acceptor can time out before it reads that the dialler has refused it.
+					return n.Refusals()[tt.want] + n.Refusals()[TooSlow]
+				})
+				until(t, side+" logs", func() bool { return strings.Contains(n.logs.String(), "reason="+tt.want.String()) })
 				if lines := strings.Count(n.logs.String(), "reason="+tt.want.String()); lines != 1 {
 					t.Errorf("%s: %d log lines for %d attempts:\n%s", side, lines, attempts, n.logs)
 				}

@@ -209,12 +209,15 @@ func TestCallsWithWrongIdentityAreRefused(t *testing.T) {
 		{"not its certificate", credentials(t, key, 5), identity("prod", 9, 1), fsm.InstanceID{}, BadHello},
 	} {
 		a := serve(t, "127.0.0.1", tt.creds, tt.id, &fakeNode{})
-		failedBefore := failedAttempts.Load()
+		failedBefore, timeouts := failedAttempts.Load(), b.Refusals()[TooSlow]
 		err := a.Client().Campaign(t.Context(), Peer{b.addr, tt.to})
 		if ReasonOf(err) != tt.want {
 			t.Errorf("%s: %v, want reason %s", tt.name, err, tt.want)
 		}
-		expectCount(t, "refusals for "+tt.name, 1, failedBefore, func() uint64 { return b.Refusals()[tt.want] })
+		expectCount(t, "refusals for "+tt.name, 1, failedBefore, func() uint64 {
+			// The acceptor can time out before it reads that the caller has refused it.
+			return b.Refusals()[tt.want] + b.Refusals()[TooSlow] - timeouts
+		})
 	}
 	if f.campaign != 0 {
 		t.Error("a refused call reached its handler")

@@ -3,6 +3,7 @@ package health
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -40,7 +41,7 @@ func TestCommand(t *testing.T) {
 
 // TestProcess covers a running process with the exact name, a zombie, and a process that is gone.
 func TestProcess(t *testing.T) {
-	const name = "quorate-test-with-a-long-name"
+	name := fmt.Sprintf("q%d-test-with-a-long-name", os.Getpid()) // unique on this machine
 	sleep := must.Get(exec.LookPath("sleep"))(t)
 	program := filepath.Join(t.TempDir(), name)
 	must.Do(t, copyFile(program, sleep))

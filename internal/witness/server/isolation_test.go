@@ -280,7 +280,6 @@ func TestDamagedFiles(t *testing.T) {
 	must.Do(t, os.Chmod(filepath.Join(w.clusterDir(all[0].id), fileKeys), 0o644))
 	w, end = serve(t, dir, at, 9)
 	defer end()
-	eventually.True(t, "Run has loaded both clusters", 0, func() bool { return len(w.Clusters()) == 2 })
 	if c := w.Clusters()[0]; healthy(w) != 1 || c.ID != all[0].id || !strings.Contains(c.Problem, fileKeys) {
 		t.Errorf("%+v", w.Clusters())
 	}

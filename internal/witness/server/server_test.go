@@ -27,13 +27,21 @@ var loopback = netip.MustParseAddr("127.0.0.1")
 // freePort returns a port on which the witness can be started again and again.
 func freePort(t *testing.T) netip.AddrPort { return netip.AddrPortFrom(loopback, ports.Reserve(t)) }
 
-// serve runs a witness until end is called.
+// serve runs a witness until end is called. It returns once Run has loaded the stored clusters and
+// serves the control socket.
 func serve(t *testing.T, dir string, at netip.AddrPort, most int) (w *Server, end func()) {
 	t.Helper()
 	w = must.Get(Open(Options{Dir: dir, Listen: at, Advertise: at, MaxClusters: most, Version: "1.2.3", Log: slog.New(slog.DiscardHandler)}))(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- w.Run(ctx) }()
+	eventually.True(t, "the witness serves its control socket", 0, func() bool {
+		if len(ended) > 0 {
+			t.Fatalf("the witness did not start: %v", <-ended)
+		}
+		_, err := ListClusters(ctx, dir)
+		return err == nil
+	})
 	return w, func() {
 		cancel()
 		if err := <-ended; err != nil {

@@ -13,7 +13,6 @@ import (
 	"github.com/quorate/quorate/election/peerlink"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/witness"
-	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -48,9 +47,8 @@ func openStored(t *testing.T, file string) {
 	if now.Addr = was.Addr; now != was {
 		t.Errorf("the witness is %s, and was %s", now, was)
 	}
-	eventually.True(t, "Run has loaded the cluster", 0, func() bool { return len(w.Clusters()) > 0 })
 	all := w.Clusters()
-	if c := all[0]; len(all) != 1 || c.Name != "shop" || !slices.Equal(c.Hosts, []string{"n1", "n2"}) {
+	if len(all) != 1 || all[0].Name != "shop" || !slices.Equal(all[0].Hosts, []string{"n1", "n2"}) {
 		t.Fatalf("it serves %+v", all)
 	}
 	site := w.tenants[all[0].ID]
