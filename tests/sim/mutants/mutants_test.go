@@ -33,8 +33,9 @@ const (
 	// mostRuns is how many one process makes. It makes them all, also when the first one has shown
 	// the mutant.
 	mostRuns = 50
-	// runPatience bounds one run of a mutated binary; one that takes longer hangs.
-	runPatience = 10 * time.Minute
+	// runPatience limits one run of a mutated binary. It only detects hangs: at low priority on a
+	// busy machine, a run takes twenty times its CPU time.
+	runPatience = time.Hour
 )
 
 // TestMutants disables each safety rule in turn and requires a test to detect it. Only a reported
@@ -165,9 +166,10 @@ func (l *mutantLab) run(t *testing.T, without []string, of proof, args ...string
 	if sub != "" {
 		pattern += "/^" + sub + "$"
 	}
+	binary := l.binary(t, of.pkg) // building does not count toward the timeout
 	ctx, cancel := context.WithTimeout(t.Context(), runPatience)
 	defer cancel()
-	c := exec.CommandContext(ctx, l.binary(t, of.pkg), append([]string{"-test.run", pattern, "-test.v"}, args...)...)
+	c := exec.CommandContext(ctx, binary, append([]string{"-test.run", pattern, "-test.v"}, args...)...)
 	c.Dir = filepath.Join(l.top, of.pkg)
 	c.Env = append(os.Environ(), mutantsVar+"="+strings.Join(without, ","), "GOMAXPROCS=1")
 	var out bytes.Buffer
