@@ -65,7 +65,7 @@ root). The exit code is 1 in that case, and when this node has no quorum.`,
 		request: func(ctx context.Context, client *api.Client, _ []string) (statusReport, error) {
 			st, err := client.Status(ctx)
 			deadline := time.Now().Add(wait)
-			for err != nil || waitReason(st, wait > 0) != "" {
+			for err != nil || waitReason(st, wait > 0) != "" || isVerdictPending(st) {
 				if !time.Now().Before(deadline) || ctx.Err() != nil {
 					break
 				}
@@ -101,6 +101,12 @@ root). The exit code is 1 in that case, and when this node has no quorum.`,
 			return errReportedIf(needsQuorum && !r.Quorum)
 		},
 	})
+}
+
+// isVerdictPending reports whether the node has just started and has findings that might resolve
+// within seconds. --wait waits for the real verdict, but does not fail for the lack of one.
+func isVerdictPending(st nodestatus.Status) bool {
+	return st.Starting && diagnose.WorstGrade(diagnose.Findings(st)) > diagnose.Note
 }
 
 // waitReason returns the condition to wait for before stopping a node, or "". With --wait, that

@@ -235,7 +235,8 @@ func (h *handler) handleMove(r *http.Request, req MoveRequest) (any, error) {
 	h.opts.Log.Info("moved group on request", "group", req.Group, "from", before.Owner, "to", req.Node, "epoch", after.Epoch)
 	m := Moved{Epoch: after.Epoch, From: before.Owner, To: req.Node}
 	if slices.Contains(before.NoLAN, req.Node) {
-		m.Warning = fmt.Sprintf("%s cannot reach the LAN of %s (no-lan); if this lasts for a minute, the group moves to a node that can", req.Node, req.Group)
+		m.Warning = fmt.Sprintf("%s has not confirmed that it can reach the LAN of %s (no-lan), which is normal just after a start; "+
+			"if this lasts for a minute, the group moves to another node", req.Node, req.Group)
 	}
 	return m, nil
 }

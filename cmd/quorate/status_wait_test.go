@@ -1,0 +1,31 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/internal/nodestatus"
+)
+
+// TestStatusWaitsForVerdict checks that status --wait does not tell the user to check again if the
+// node has just started, and that a timeout in that state is not an error.
+func TestStatusWaitsForVerdict(t *testing.T) {
+	f := &fakeAgent{state: formed()}
+	f.state.Starting, f.state.Problems = true, []string{"a problem that resolves itself"}
+	_, socket := startDaemon(t, f)
+	code, stdout, stderr := quorate(t, "status", "--wait", "1ns", "--socket", socket)
+	if code != exitOK || !strings.Contains(stdout, "has just started") {
+		t.Errorf("after the timeout: exit %d\n%s%s", code, stdout, stderr)
+	}
+
+	f.mu.Lock()
+	f.next = []func(*nodestatus.Status){
+		func(*nodestatus.Status) {},
+		func(s *nodestatus.Status) { s.Starting, s.Problems = false, nil },
+	}
+	f.mu.Unlock()
+	code, stdout, stderr = quorate(t, "status", "--wait", "3m", "--socket", socket)
+	if code != exitOK || !strings.HasPrefix(stdout, "OK") {
+		t.Errorf("after the start: exit %d\n%s%s", code, stdout, stderr)
+	}
+}
