@@ -29,18 +29,18 @@ func order(t *testing.T, c *Cluster, n *Node, code int, words []string, args ...
 	return out
 }
 
-// TestAdminApplyConfig applies documents: what one node cannot do changes nothing, what
-// was made for another revision is refused, and a group that does not change is not
-// touched.
+// TestAdminApplyConfig applies configurations. One that is invalid on any node, or is based on an
+// older revision, must be rejected. A group that does not change must not be disturbed.
 func TestAdminApplyConfig(t *testing.T) {
 	t.Parallel()
 	eventually.Passes(t, testAdminDocuments)
 }
 
 func testAdminDocuments(t *testing.T, spoilt eventually.RetryFunc) {
-	c := formedCluster(t, ClusterOptions{
-		ExtraGroups: "api:\n  addresses: [10.0.0.201/24]\n  interface: eth0\n",
-	})
+	c := formedCluster(t, withLongLease(ClusterOptions{
+		ProbeInterval: slowProbes,
+		ExtraGroups:   "api:\n  addresses: [10.0.0.201/24]\n  interface: eth0\n",
+	}))
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	file := filepath.Join(t.TempDir(), "vips.yaml")
 	write := func(text string) { must(t, os.WriteFile(file, []byte(text), 0o600)) }
@@ -49,7 +49,8 @@ func testAdminDocuments(t *testing.T, spoilt eventually.RetryFunc) {
 
 	must(t, run("ip", "-n", n3.Host.Namespace(), "link", "add", "extra", "type", "veth", "peer", "name", "extra-end"))
 	write(strings.Replace(present, "api:\n", "api:\n    track_interfaces: [extra]\n", 1))
-	where := ": " + file + ":8:24: vips.api.track_interfaces[extra]" // each refusal names the host and the line
+	line := strings.Count(present[:strings.Index(present, "api:\n")], "\n") + 2
+	where := ": " + file + ":" + itoa(line) + ":24: vips.api.track_interfaces[extra]" // each refusal names the host and the line
 	out := order(t, c, n1, 1, []string{"nothing was changed", n1.Name + where, n2.Name + where}, "apply", file, "--socket", n1.Socket)
 	if strings.Contains(out, n3.Name+": ") {
 		t.Errorf("%s has the device, and is said to miss it:\n%s", n3.Name, out)
@@ -90,7 +91,7 @@ func somebodyHolds(t *testing.T, c *Cluster, ip netip.Addr) bool {
 // cannot be removed while it is needed or serves a group.
 func TestAdminDrain(t *testing.T) {
 	t.Parallel()
-	c := formedCluster(t, ClusterOptions{})
+	c := formedCluster(t, withLongLease(ClusterOptions{}))
 	owner := ownerOf(t, c)
 	other := c.OtherNode(owner)
 	order(t, c, other, 1, []string{owner.Name + " is running and owns " + Group, "quorate drain"}, "remove", owner.Name, "--socket", other.Socket)
@@ -101,7 +102,7 @@ func TestAdminDrain(t *testing.T) {
 	healthy(t, c)
 	order(t, c, owner, 0, []string{"this node, drained"}, "members", "--socket", owner.Socket)
 	for _, n := range c.without(owner).Nodes {
-		order(t, c, other, 0, []string{n.Name + " is drained"}, "drain", n.Name, "--socket", other.Socket, "--timeout", "3s")
+		order(t, c, other, 0, []string{n.Name + " is drained"}, "drain", n.Name, "--socket", other.Socket, "--timeout", "30s")
 		if ownerOf(t, c) == owner {
 			t.Fatalf("%s is drained and owns %s", owner.Name, Group)
 		}

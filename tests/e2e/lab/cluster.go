@@ -56,6 +56,7 @@ type ClusterOptions struct {
 	// How long one owner must serve for the cluster to be healthy; default 2 s.
 	StablePeriod   time.Duration
 	ClientInterval time.Duration // between client datagrams; default DefaultPeriod
+	ProbeInterval  time.Duration // between the requests of each probe; default DefaultPeriod
 	ExtraGroupKeys string        // additional YAML keys of the group, one per line
 	ExtraGroups    string        // additional groups, as YAML under `vips:`
 	Checks         string        // the complete `checks:` section, as YAML
@@ -114,6 +115,7 @@ func NewCluster(ctx context.Context, l *Lab, opt ClusterOptions) (*Cluster, erro
 	opt.Nodes = cmp.Or(opt.Nodes, 3)
 	opt.Lease = cmp.Or(opt.Lease, 250*time.Millisecond)
 	opt.AdvertInterval = cmp.Or(opt.AdvertInterval, time.Second)
+	opt.ProbeInterval = cmp.Or(opt.ProbeInterval, DefaultPeriod)
 	opt.StablePeriod = cmp.Or(opt.StablePeriod, 2*time.Second)
 	c := &Cluster{Lab: l, opt: opt, Watches: map[string]*VRRPWatch{}}
 	if err := c.prepare(ctx); err != nil {
@@ -268,7 +270,7 @@ func (c *Cluster) startObservers() error {
 }
 
 func (c *Cluster) startProbes(h *Host, index int) error {
-	p, err := h.StartProbe(VIP4.Addr(), DefaultPeriod, index)
+	p, err := h.StartProbe(VIP4.Addr(), c.opt.ProbeInterval, index)
 	if err != nil {
 		return err
 	}
@@ -276,7 +278,7 @@ func (c *Cluster) startProbes(h *Host, index int) error {
 	if !c.opt.IPv6 {
 		return nil
 	}
-	if p, err = h.StartProbe(VIP6.Addr(), DefaultPeriod, index); err != nil {
+	if p, err = h.StartProbe(VIP6.Addr(), c.opt.ProbeInterval, index); err != nil {
 		return err
 	}
 	c.Probes6 = append(c.Probes6, p)
@@ -462,38 +464,3 @@ func (c *Cluster) OtherNode(n *Node) *Node {
 
 // Move asks the daemon of node from to move the group to node to.
 func (c *Cluster) Move(ctx context.Context, from, to *Node) error { return from.Move(ctx, to) }
-
-// retryTransient calls op, and retries it for up to eventually.Slack while it fails with an error
-// that a busy machine can cause.
-func retryTransient(ctx context.Context, op func() error) error {
-	for deadline := Now().Add(eventually.Slack); ; {
-		err := op()
-		if err == nil || !isTransient(err.Error()) || Now() > deadline {
-			return err
-		}
-		if serr := Sleep(ctx, pollInterval); serr != nil {
-			return errors.Join(serr, err)
-		}
-	}
-}
-
-// transientErrors lists substrings of the errors that a command returns when a node was short of
-// CPU time or waited for its disk.
-var transientErrors = []string{
-	"(not-open", "(owner-lost", "did not start serving it within", "no response within", "did not answer for it within", "no answer within", "is unreachable from a majority", "is not heard by a majority", // The new owner was slow
-	"the outcome is unknown", "the outcome is not known", "no Raft leader is known", "this node is not the Raft leader", "the Raft leader is busy", // The leader was slow
-}
-
-func isTransient(msg string) bool {
-	return slices.ContainsFunc(transientErrors, func(e string) bool { return strings.Contains(msg, e) })
-}
-
-// Sleep waits for d. If ctx is cancelled first, Sleep returns the cause.
-func Sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(d):
-		return nil
-	}
-}

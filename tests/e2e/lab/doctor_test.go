@@ -204,7 +204,7 @@ func TestDoctor(t *testing.T) {
 	eventually.Passes(t, testDoctor)
 }
 
-func testDoctor(t *testing.T, spoilt eventually.RetryFunc) {
+func testDoctor(t *testing.T, retry eventually.RetryFunc) {
 	c := &clinic{Cluster: doctorCluster(t)}
 	c.assignRoles(t)
 	before := status(t, c.owner)
@@ -216,15 +216,13 @@ func testDoctor(t *testing.T, spoilt eventually.RetryFunc) {
 	}
 	must(t, c.WaitHealthy(t.Context(), eventually.Slack))
 	until(t, "every node could take over again", eventually.Slack, func() bool {
-		var s nodestatus.Status
-		must(t, GetJSON(t.Context(), c.owner.Socket, "/v1/status", &s))
-		return !slices.ContainsFunc(s.Members, func(m nodestatus.MemberStatus) bool { return len(m.Ineligible) > 0 })
+		return !slices.ContainsFunc(fullStatus(t, c.owner).Members, func(m nodestatus.MemberStatus) bool { return len(m.Ineligible) > 0 })
 	})
 	eventually.Passes(t, c.nothing)
 	onlyOwnerHolds(t, c.Cluster)
 	for i, v := range status(t, c.owner).VIPs {
 		if v.Epoch != before.VIPs[i].Epoch || v.Owner != before.VIPs[i].Owner {
-			spoilt("the doctor is not to move anything: %+v was %+v", v, before.VIPs[i])
+			retry("the doctor must not move a group: %+v was %+v", v, before.VIPs[i])
 		}
 	}
 	for _, n := range c.Nodes {
@@ -248,9 +246,9 @@ func (c *clinic) assignRoles(t *testing.T) {
 }
 
 func doctorCluster(t *testing.T) *Cluster {
-	opt := ClusterOptions{IPv6: true, Disks: hasDisks(t),
-		ExtraGroups: fmt.Sprintf("%s:\n  addresses: [%s/24]\n  interface: eth0\n  vmac: true\n  vrrp: {id: %d}\n", sideGroup, sideVIP, sideVRID)}
-	return formedCluster(t, opt)
+	opt := ClusterOptions{ProbeInterval: slowProbes, IPv6: true, Disks: hasDisks(t),
+		ExtraGroups: fmt.Sprintf("%s:\n  addresses: [%s/24]\n  interface: eth0\n  vmac: true\n  vrrp: {id: %d, interval: 3s}\n", sideGroup, sideVIP, sideVRID)}
+	return formedCluster(t, withLongLease(opt))
 }
 
 // busy reports whether a busy machine alone can be why the doctor finds something.

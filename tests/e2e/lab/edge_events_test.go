@@ -9,10 +9,10 @@ import (
 	"github.com/quorate/quorate/internal/api"
 )
 
-// fetch asks what a node serves over TCP, from its own host.
+// fetch sends a GET request to a node's HTTP server from the node's own host.
 func fetch(t *testing.T, n *Node, path string) (int, string) {
 	t.Helper()
-	web := http.Client{Timeout: apiTimeout, Transport: &http.Transport{DisableKeepAlives: true, DialContext: n.dial}}
+	web := http.Client{Timeout: commandTimeout, Transport: &http.Transport{DisableKeepAlives: true, DialContext: n.dial}}
 	req := need(http.NewRequestWithContext(t.Context(), http.MethodGet, n.httpURL().String()+path, nil))(t)
 	answer := need(web.Do(req))(t)
 	defer func() { _ = answer.Body.Close() }()

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/doctor/diagnose"
-	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/vipctl"
 )
@@ -68,17 +67,21 @@ func testEdgeNeighbours(t *testing.T, spoilt eventually.RetryFunc) {
 		}
 	}
 
-	owner, send := ownerOf(t, c), sender(t, printer)
-	until(t, "who claims the owner's addresses is named", 15*time.Second, func() bool { // at first it may be a predecessor's last word
+	// The claims are repeated, because each owner counts only those that it has seen itself.
+	send := sender(t, printer)
+	claim := func() {
 		must(t, send(need(vipctl.GratuitousARP(VIP4.Addr(), printer.MAC[:], vipctl.Request))(t)))
 		must(t, send(need(vipctl.UnsolicitedNA(VIP6.Addr(), printer.MAC[:], false, vipctl.AllNodes))(t)))
-		g, _ := status(t, owner).Group()
+	}
+	until(t, "the owner identifies the host that claims its VIPs", 15*time.Second, func() bool {
+		claim()
+		g := groupOf(t, ownerOf(t, c))
 		return len(g.Claims) == 2 && g.Claims[0].MAC == printer.MAC.String() && g.Claims[1].MAC == printer.MAC.String()
 	})
 	until(t, "every node reports the conflict", eventually.Slack, func() bool {
-		all := c.reachableStatuses(t.Context(), owner)
-		return len(all) == len(c.Nodes) && !slices.ContainsFunc(all, func(s nodestatus.Status) bool {
-			return diagnose.WorstGrade(diagnose.Findings(s)) != diagnose.Unsafe
+		claim()
+		return !slices.ContainsFunc(c.Nodes, func(n *Node) bool {
+			return diagnose.WorstGrade(diagnose.Findings(fullStatus(t, n))) != diagnose.Unsafe
 		})
 	})
 	for _, n := range c.Nodes {

@@ -83,7 +83,7 @@ func moveEdge(t *testing.T, c *Cluster, to *Node) {
 	t.Helper()
 	until(t, "the move is accepted", 10*time.Second, func() bool { // its device may just have come
 		_, err := runCLI(t.Context(), c.opt.Binary, "move", edge, to.Name, "--socket", to.Socket)
-		return err == nil
+		return err == nil || strings.Contains(err.Error(), "is on "+to.Name+" already")
 	})
 	held(t, to, edge, to, 5*time.Second)
 }
@@ -91,18 +91,19 @@ func moveEdge(t *testing.T, c *Cluster, to *Node) {
 // edgeThings is what a host has of the group edge.
 func edgeThings(t *testing.T, h *Host) (have []string) {
 	t.Helper()
+	addrs, routes, rules := ip(t, h, "addr", "show"), ip(t, h, "-4", "route", "show", "table", "all"), ip(t, h, "rule", "show")
 	for _, thing := range []struct {
-		name  string
-		words []string // of one line
-		show  []string
+		name    string
+		words   []string // all in one line
+		listing string
 	}{
-		{"address", []string{" 10.9.0.200/24 "}, []string{"addr", "show"}},
-		{"second", []string{" 10.9.0.201/32 scope link ", " eth1:edge"}, []string{"addr", "show"}},
-		{"route", []string{"192.0.2.0/24 via 10.9.0.254 dev eth1 ", " src 10.9.0.200"}, []string{"route", "show"}},
-		{"default", []string{"default via 10.9.0.254 dev eth1 table 100 "}, []string{"route", "show", "table", "all"}},
-		{"rule", []string{"100:", "from 10.9.0.200 lookup 100"}, []string{"rule", "show"}},
+		{"address", []string{" 10.9.0.200/24 "}, addrs},
+		{"second", []string{" 10.9.0.201/32 scope link ", " eth1:edge"}, addrs},
+		{"route", []string{"192.0.2.0/24 via 10.9.0.254 dev eth1 proto ", " src 10.9.0.200"}, routes},
+		{"default", []string{"default via 10.9.0.254 dev eth1 table 100 "}, routes},
+		{"rule", []string{"100:", "from 10.9.0.200 lookup 100"}, rules},
 	} {
-		for line := range strings.Lines(ip(t, h, thing.show...)) {
+		for line := range strings.Lines(thing.listing) {
 			if hasAll(line, thing.words...) {
 				have = append(have, thing.name)
 			}
@@ -175,7 +176,7 @@ func absence(t *testing.T, h *Host, addr netip.Addr, takeOff func()) time.Durati
 // them, move with the group, are installed completely or not at all, and exist on no other host.
 func TestEdgeAddress(t *testing.T) {
 	t.Parallel()
-	c := edgeCluster(t, ClusterOptions{IPv6: true})
+	c := edgeCluster(t, withLongLease(ClusterOptions{IPv6: true}))
 
 	t.Run("taken off by hand", func(t *testing.T) {
 		eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) {
@@ -235,10 +236,10 @@ func TestEdgeAddress(t *testing.T) {
 		next := edgeOwner(t, c)
 		until(t, "another node has "+edge, 10*time.Second, func() bool { next = edgeOwner(t, c); return next != broken })
 		if have := edgeThings(t, broken.Host); len(have) > 0 {
-			t.Errorf("%s, where a route could not be put in, has %v of the group", broken.Name, have)
+			t.Errorf("%s failed to install a route, but has %v of the group", broken.Name, have)
 		}
 		ip(t, broken.Host, "route", "del", "192.0.2.0/24")
-		onlyHas(t, c, next, 3*time.Second)
+		onlyHas(t, c, nil, 3*time.Second)
 	})
 	t.Run("where it is not held", func(t *testing.T) {
 		other := c.OtherNode(edgeOwner(t, c))
@@ -254,12 +255,15 @@ func TestEdgeAddress(t *testing.T) {
 		logged(t, other, time.Second, "that this node does not hold", edgeVIP.String())
 	})
 	t.Run("left by a dead daemon", func(t *testing.T) {
-		owner := edgeOwner(t, c)
-		must(t, owner.proc.Kill())
-		next := edgeOwner(t, c.without(owner))
-		must(t, owner.Start())
-		onlyHas(t, c, next, 5*time.Second)
-		logged(t, owner, time.Second, "removed stale addresses from previous run", edgeVIP.String())
+		must(t, repeatOnStall(t, c, func(w *stallWatch) error {
+			owner := edgeOwner(t, c)
+			w.expectLoss(owner)
+			killed := Now()
+			must(t, owner.proc.Kill())
+			edgeOwner(t, c.without(owner))
+			return restartAfterKill(t, w, owner, killed, edgeVIP)
+		}))
+		onlyHas(t, c, nil, 5*time.Second)
 	})
 }
 
@@ -271,7 +275,7 @@ func talk(t *testing.T, c *Cluster, owner *Node) (conn net.Conn) {
 		l, err = net.Listen("tcp4", "0.0.0.0:9999")
 		return err
 	}))
-	t.Cleanup(func() { l.Close() })
+	defer l.Close()
 	served := make(chan net.Conn, 1)
 	go func() {
 		if s, err := l.Accept(); err == nil {

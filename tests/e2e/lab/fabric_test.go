@@ -25,7 +25,7 @@ func TestFabric(t *testing.T) {
 
 // failOverOnFabric is one attempt of TestFabric. A pause of the machine can move the group.
 func failOverOnFabric(t *testing.T, retry eventually.RetryFunc) {
-	f, _ := newFabric(t)
+	f, _ := newFabric(t, 250*time.Millisecond)
 	owner := ledTo(t, f, nil)
 
 	t.Log("moved on purpose")
@@ -65,9 +65,9 @@ func failOverOnFabric(t *testing.T, retry eventually.RetryFunc) {
 	}
 }
 
-// newFabric starts a fabric, its nodes and its clients. The routers can have more lines about BGP.
-// However the test ends, no two owners may ever have answered.
-func newFabric(t *testing.T, bgp ...string) (f *Fabric, binary string) {
+// newFabric starts a fabric, its nodes and its clients. The lines in bgp are added to the routers'
+// configuration. The test fails if two owners ever replied at once.
+func newFabric(t *testing.T, lease time.Duration, bgp ...string) (f *Fabric, binary string) {
 	t.Helper()
 	l := NewForTest(t)
 	binary, err := buildQuorate()
@@ -78,6 +78,7 @@ func newFabric(t *testing.T, bgp ...string) (f *Fabric, binary string) {
 	}
 	must(t, err)
 	for _, n := range f.Nodes {
+		edit(t, n, "vips:", fmt.Sprintf("lease: %v\nvips:", lease))
 		must(t, n.Start())
 	}
 	must(t, f.StartClients(10*time.Millisecond))
@@ -104,7 +105,7 @@ func TestFabricLeafRestarts(t *testing.T) {
 // restartLeaf is one attempt of TestFabricLeafRestarts. On a busy machine, FRR can refuse the first
 // session after its restart and then drop the stale route, which rightly moves the group.
 func restartLeaf(t *testing.T, retry eventually.RetryFunc) {
-	f, _ := newFabric(t, "bgp graceful-restart", "bgp graceful-restart preserve-fw-state")
+	f, _ := newFabric(t, longLease, "bgp graceful-restart", "bgp graceful-restart preserve-fw-state")
 	first := f.Nodes[0] // alone at its leaf
 	leaf := f.LeafOf(first)
 	// When BGP is back on the leaf, FRR drops all ways for a moment, which is longer than a lease.
@@ -128,7 +129,7 @@ func restartLeaf(t *testing.T, retry eventually.RetryFunc) {
 		ip(t, leaf.Host, "route", "add", "blackhole", vip, "metric", "1")
 	}
 	until(t, "another node is owner", eventually.Slack, func() bool {
-		s, err := f.Nodes[2].Status(t.Context())
+		s, err := f.Nodes[2].APIStatus(t.Context())
 		g, ok := s.Group()
 		return err == nil && ok && g.Owner != first.Name
 	})
@@ -138,7 +139,7 @@ func restartLeaf(t *testing.T, retry eventually.RetryFunc) {
 // and reports nothing for a fabric that leaves the path unchanged.
 func TestFabricDoctor(t *testing.T) {
 	t.Parallel()
-	f, binary := newFabric(t)
+	f, binary := newFabric(t, longLease)
 	at := well(t, f)
 	other := f.Nodes[(slices.Index(f.Nodes, at.Owner)+1)%3]
 	<-time.After(2*fsm.RouteTime + time.Second) // until then the path may be short

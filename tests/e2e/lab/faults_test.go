@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/testbin"
 )
 
@@ -22,6 +23,10 @@ func TestMain(m *testing.M) {
 	for os.Getenv(tellTime) != "" {
 		fmt.Println(time.Now().Unix(), int64(Now()))
 		pause(20 * time.Millisecond)
+	}
+	if err := raisePriority(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
 	}
 	os.Exit(RunTests(m, 6, &buildDir))
 }
@@ -61,26 +66,20 @@ func TestKillAll(t *testing.T) {
 	t.Parallel()
 	const (
 		lease = 250 * time.Millisecond
-		// What the fence tells voters that it may be late by (design, section 3.3), and
-		// the way to the probe.
-		late = 20 * time.Millisecond
-		gone = 12 * time.Second
+		gone  = 12 * time.Second
 	)
 	c := formedCluster(t, ClusterOptions{IPv6: true, Lease: lease})
-	owner := need(c.Owner(t.Context()))(t)
+	onlyOwnerHolds(t, c)
 	for _, vip := range c.vips() {
-		a, held, err := owner.Host.LookupAddress(vip.Addr())
-		must(t, err)
-		if !held || a.Prefix != vip {
-			t.Fatalf("owner %s holds %v (%v), want %v", owner.Name, a.Prefix, held, vip)
-		}
-		if a.ValidLft == InfiniteLifetime || a.ValidLft > 11 {
-			t.Errorf("owner %s holds %v for %d s, want a lifetime of about 10 s", owner.Name, vip, a.ValidLft)
-		}
-		for _, n := range c.Nodes {
-			if _, held, err := n.Host.LookupAddress(vip.Addr()); err != nil || held && n != owner {
-				t.Errorf("%s beside owner %s: holds %v: %v, %v", n.Name, owner.Name, vip, held, err)
-			}
+		var a Address
+		until(t, "the owner has "+vip.String(), eventually.Slack, func() (held bool) {
+			var err error
+			a, held, err = ownerOf(t, c).Host.LookupAddress(vip.Addr())
+			must(t, err)
+			return held
+		})
+		if a.Prefix != vip || a.ValidLft > 11 {
+			t.Errorf("the owner has %v for %d s, want %v with a lifetime of about 10 s", a.Prefix, a.ValidLft, vip)
 		}
 	}
 
@@ -99,7 +98,7 @@ func TestKillAll(t *testing.T) {
 	})
 	t.Logf("the address was gone %v after the daemons", Now().Sub(killed))
 
-	end := killed.Add(lease + late)
+	end := killed.Add(lease + fenceLate)
 	for _, p := range append(c.Probes4, c.Probes6...) {
 		tr := p.Trace()
 		must(t, p.Err())

@@ -14,7 +14,7 @@ import (
 // nodes hear each other by the first.
 func clientsCluster(t *testing.T, keys string) (c *Cluster, client *Client) {
 	t.Helper()
-	c = newCluster(t, ClusterOptions{Lease: time.Second, ExtraGroups: "edge: {addresses: [" + edgeVIP.String() + "], interface: eth1, " + keys + "}\n"})
+	c = newCluster(t, withLongLease(ClusterOptions{ProbeInterval: slowProbes, ExtraGroups: "edge: {addresses: [" + edgeVIP.String() + "], interface: eth1, " + keys + "}\n"}))
 	br := c.Lab.bridge.name
 	must(t, run("ip", "-n", br, "link", "add", "clients", "type", "bridge", "stp_state", "0", "forward_delay", "0", "mcast_snooping", "0"))
 	must(t, run("ip", "-n", br, "link", "set", "clients", "up"))
@@ -83,10 +83,10 @@ func TestClientLANFailure(t *testing.T) {
 		}
 	}
 	next := edgeOwner(t, c)
-	if said := says(t, c, next, "events"); !strings.Contains(said, "no-lan") {
-		t.Errorf("the events do not say no-lan:\n%s", said)
-	}
-	if said := says(t, c, owner, "explain", edge); !strings.Contains(said, "cannot reach the LAN") {
-		t.Errorf("explain does not say why %s is not chosen:\n%s", owner.Name, said)
-	}
+	until(t, "the events give no-lan as the reason", eventually.Slack, func() bool {
+		return strings.Contains(says(t, c, next, "events"), "no-lan")
+	})
+	until(t, "explain says why "+owner.Name+" is not chosen", eventually.Slack, func() bool {
+		return strings.Contains(says(t, c, owner, "explain", edge), "cannot reach the LAN")
+	})
 }

@@ -19,11 +19,17 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// newCluster is startCluster up to where the nodes would be started. However the test
-// ends, nobody may ever have seen two owners, and no daemon may have panicked.
+// slowProbes is the ProbeInterval for tests whose subject is not a handover of the default group.
+// Probes are the largest CPU cost of the test process, because every host processes each request.
+// A move and its reversal must be more than three intervals apart; see judge.go.
+const slowProbes = 4 * DefaultPeriod
+
+// newCluster creates a cluster without starting its nodes. The test fails if the probes ever saw
+// two owners, or if a daemon panicked.
 func newCluster(t *testing.T, opt ClusterOptions) *Cluster {
 	t.Helper()
 	l := NewForTest(t)
@@ -130,16 +136,29 @@ func hasAll(text string, words ...string) bool {
 	return true
 }
 
-// status asks a node that is there to answer, again if it is too busy.
-func status(t *testing.T, n *Node) Status {
+// status returns the status of a running node, and waits for it if the node is busy.
+func status(t *testing.T, n *Node) (s Status) {
+	t.Helper()
+	getStatus(t, n, &s)
+	return s
+}
+
+// fullStatus is like status, but returns all fields.
+func fullStatus(t *testing.T, n *Node) (s nodestatus.Status) {
+	t.Helper()
+	getStatus(t, n, &s)
+	return s
+}
+
+func getStatus(t *testing.T, n *Node, into any) {
 	t.Helper()
 	for deadline := Now().Add(eventually.Slack); ; pause(pollInterval) {
-		s, err := n.Status(t.Context())
+		err := GetJSON(t.Context(), n.Socket, "/v1/status", into)
 		if err == nil {
-			return s
+			return
 		}
 		if Now() > deadline {
-			t.Fatal(err)
+			t.Fatalf("get the status of %s: %v", n.Name, err)
 		}
 	}
 }
@@ -234,8 +253,8 @@ func holds(t *testing.T, n *Node, ip netip.Addr) bool {
 // onlyOwnerHolds waits until the group's addresses are on the owner and nowhere else.
 func onlyOwnerHolds(t *testing.T, c *Cluster) {
 	t.Helper()
-	owner := ownerOf(t, c)
-	until(t, "the addresses are on "+owner.Name+" alone", 15*time.Second, func() bool {
+	until(t, "only the owner has the VIPs", 15*time.Second, func() bool {
+		owner := ownerOf(t, c)
 		for _, n := range c.Nodes {
 			for _, vip := range c.vipAddrs() {
 				if holds(t, n, vip) != (n == owner) {

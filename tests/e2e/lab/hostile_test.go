@@ -44,7 +44,7 @@ func testHostile(t *testing.T, spoilt eventually.RetryFunc) {
 		spoilt("the group was moved to %s; nobody answered for %v", g.Owner, v.Outage)
 	}
 	if now.Refused["too-many"] == 0 || now.Foreign["format"] == 0 {
-		t.Error("this was no flood")
+		spoilt("the flood was too slow to reach the limit on connections")
 	}
 
 	healthy(t, c)

@@ -26,7 +26,7 @@ func TestHostsContainers(t *testing.T) {
 }
 
 func testHostsContainers(t *testing.T, spoilt eventually.RetryFunc) {
-	c := edgeCluster(t, ClusterOptions{})
+	c := edgeCluster(t, ClusterOptions{ProbeInterval: slowProbes})
 	inside := addHost(t, c.Lab, "inside", 110)
 	pull := func(owner *Node) time.Duration {
 		from, port := Now(), "e"+owner.Name

@@ -17,11 +17,14 @@ func TestHostsDeadDaemon(t *testing.T) {
 	t.Parallel()
 	const backstop = 10 * time.Second // the lifetime of the addresses
 	c := formedCluster(t, ClusterOptions{IPv6: true})
-	dead := ownerOf(t, c)
-	must(t, dead.proc.Kill())
-	killed := Now()
+	var dead *Node
+	must(t, repeatOnStall(t, c, func(w *stallWatch) (err error) {
+		dead, err = killOwner(t, c, w)
+		return err
+	}))
 	_, out := call(t, dead.Host, dead.binary, "status", "--config", dead.Config)
-	if soon := Now().Sub(killed) < backstop; soon && !hasAll(out, VIP4.String(), VIP6.Addr().String(), "OWNER REACHABLE", "in ") {
+	stillThere := holds(t, dead, VIP4.Addr()) && holds(t, dead, VIP6.Addr())
+	if stillThere && !hasAll(out, VIP4.String(), VIP6.Addr().String(), "OWNER REACHABLE", "in ") {
 		t.Errorf("status on the host of the dead daemon:\n%s", out)
 	}
 	rest := c.without(dead)

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"strings"
@@ -12,84 +13,144 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
+// keepFor is the value of keep_connections in TestHostsKept.
+const keepFor = 8 * time.Second
+
+// A keptMove is a planned move from old to owner, after which old keeps its connections.
+type keptMove struct {
+	t                 *testing.T
+	stalls            *stallWatch
+	old, owner, third *Node
+	client            *Host
+}
+
+// A keptCase is something that happens while connections are kept.
+type keptCase struct {
+	name    string
+	conns   int                          // per VIP; default 10
+	inject  func(keptMove) (undo func()) // nil if nothing happens; undo may be nil too
+	resets  bool                         // the connections must be reset, instead of continuing
+	wantLog string                       // the reason for the reset that the old host must log, if any
+}
+
+var keptCases = []keptCase{
+	{name: "moved", conns: 500},
+	{name: "moved back", inject: func(m keptMove) func() { return m.moveTo(m.old) }},
+	{name: "the owner's daemon is killed", inject: func(m keptMove) func() { return m.kill(m.owner) }},
+	{name: "the owner is cut off", inject: func(m keptMove) func() { return m.isolate(m.owner) }},
+	{name: "moved on to a third", resets: true, inject: func(m keptMove) func() { return m.moveTo(m.third) }},
+	{name: "the old host's daemon is killed", resets: true, inject: func(m keptMove) func() { return m.kill(m.old) }},
+	{name: "the old host is cut off", resets: true, inject: func(m keptMove) func() { return m.isolate(m.old) }},
+	{name: "the old host's daemon is frozen", resets: true, inject: func(m keptMove) func() { return m.freeze(m.old) }},
+	{name: "the old host has no route to a client", resets: true, inject: keptMove.removeRoute,
+		wantLog: "are reset: this host does not route client"},
+	{name: "the time is over", resets: true},
+}
+
+func (m keptMove) moveTo(n *Node) (undo func()) {
+	must(m.t, m.owner.Move(m.t.Context(), n))
+	return nil
+}
+
+func (m keptMove) kill(n *Node) (undo func()) {
+	m.stalls.expectLoss(n)
+	must(m.t, n.proc.Kill())
+	return func() { must(m.t, n.Start()) }
+}
+
+func (m keptMove) isolate(n *Node) (undo func()) {
+	m.stalls.expectLoss(n)
+	must(m.t, n.Host.Isolate())
+	return func() { must(m.t, n.Host.ClearLoss()) }
+}
+
+func (m keptMove) freeze(n *Node) (undo func()) {
+	m.stalls.expectLoss(n)
+	must(m.t, n.proc.Freeze())
+	return func() { must(m.t, n.proc.Thaw()) }
+}
+
+func (m keptMove) removeRoute() (undo func()) {
+	ip(m.t, m.old.Host, "route", "add", "unreachable", m.client.IPv4.String())
+	return func() { ip(m.t, m.old.Host, "route", "del", "unreachable", m.client.IPv4.String()) }
+}
+
 // TestHostsKept moves a group with keep_connections under load. Open connections must continue on
 // the previous owner through every daemon or host fault that they can survive, and must be reset
 // promptly otherwise. There must never be two owners.
 func TestHostsKept(t *testing.T) {
 	t.Parallel()
-	const keep = 8 * time.Second
-	c := formedCluster(t, ClusterOptions{IPv6: true, ExtraGroupKeys: "keep_connections: " + keep.String()})
-	move := func(from, to *Node) { must(t, from.Move(t.Context(), to)) }
-	route := func(n *Node, verb string) {
-		call(t, n.Host, "ip", "route", verb, "unreachable", c.Client.host.IPv4.String())
+	c := formedCluster(t, ClusterOptions{IPv6: true, ExtraGroupKeys: "keep_connections: " + keepFor.String()})
+	for _, tt := range keptCases {
+		t.Run(tt.name, func(t *testing.T) {
+			must(t, repeatOnStall(t, c, func(w *stallWatch) error { return tt.run(t, c, w) }))
+		})
 	}
-	until(t, "the nodes have heard each other on the LAN", eventually.Slack, func() bool {
-		healthy(t, c)
-		old := ownerOf(t, c)
-		move(old, c.OtherNode(old))
-		return hasAll(output(t, old.proc), "keeping open connections on this host")
-	})
-	for _, tt := range []struct {
-		name string
-		each int // connections to each address
-		then func(old, owner, third *Node)
-		ends bool // the connections are reset
-		heal func(old, owner, third *Node)
-	}{
-		{name: "moved", each: 500},
-		{name: "moved back", then: func(old, owner, _ *Node) { move(owner, old) }},
-		{name: "the owner's daemon is killed", then: func(_, owner, _ *Node) { must(t, owner.proc.Kill()) }, heal: func(_, owner, _ *Node) { must(t, owner.Start()) }},
-		{name: "the owner is cut off", then: func(_, owner, _ *Node) { must(t, owner.Host.Isolate()) }, heal: func(_, owner, _ *Node) { must(t, owner.Host.ClearLoss()) }},
-		{name: "moved on to a third", then: func(_, owner, third *Node) { move(owner, third) }, ends: true},
-		{name: "the old host's daemon is killed", then: func(old, _, _ *Node) { must(t, old.proc.Kill()) }, ends: true, heal: func(old, _, _ *Node) { must(t, old.Start()) }},
-		{name: "the old host is cut off", then: func(old, _, _ *Node) { must(t, old.Host.Isolate()) }, ends: true, heal: func(old, _, _ *Node) { must(t, old.Host.ClearLoss()) }},
-		{name: "the old host's daemon is frozen", then: func(old, _, _ *Node) { must(t, old.proc.Freeze()) }, ends: true, heal: func(old, _, _ *Node) { must(t, old.proc.Thaw()) }},
-		{name: "the old host has no way to a client", then: func(old, _, _ *Node) { route(old, "add") }, ends: true,
-			heal: func(old, _, _ *Node) {
-				route(old, "del")
-				logged(t, old, eventually.Slack, "are reset: this host does not route client")
-			}},
-		{name: "the time is over", then: func(_, _, _ *Node) { pause(keep) }, ends: true},
-	} {
-		attempt := func(t *testing.T, spoilt eventually.RetryFunc) {
-			healthy(t, c)
-			old := ownerOf(t, c)
-			owner := c.OtherNode(old)
-			third := c.thirdNode(old, owner)
-			stalls := func() int {
-				return strings.Count(output(t, old.proc)+output(t, owner.proc)+output(t, third.proc), "reason=not-open")
-			}
-			each, stalled := max(tt.each, 10), stalls()
-			talks, err := c.StartStreams(each, 100, 300*time.Millisecond)
-			must(t, err)
-			defer func() { _ = talks.Close() }()
-			own := need(old.Host.StartStreams(c.vipAddrs(), 1, 100, 100*time.Millisecond))(t)
-			move(old, owner)
-			until(t, "those of the old host's own programs are reset", eventually.Slack, func() bool { return own.NumFailed() == 2 })
-			_ = own.Close()
-			if tt.then != nil {
-				pause(500 * time.Millisecond)
-				tt.then(old, owner, third)
-			}
-			if tt.ends {
-				until(t, "all connections are reset", eventually.Slack, func() bool { return talks.NumFailed() == 2*each })
-			} else {
-				pause(3 * time.Second)
-				passed := talks.BytesEchoed.Load()
-				until(t, "they go on", eventually.Slack, func() bool { return talks.BytesEchoed.Load() > passed || talks.NumFailed() > 0 })
-				if stalls() == stalled { // only an owner that did not open in time, and so lost the group, is an excuse
-					spoilt = t.Errorf
-				}
-				if err := talks.Close(); err != nil {
-					spoilt("%d of %d connections are broken: %.300v", len(talks.Errors), 2*each, err)
-				}
-			}
-			if tt.heal != nil {
-				tt.heal(old, owner, third)
-			}
+}
+
+func (tt keptCase) run(t *testing.T, c *Cluster, w *stallWatch) error {
+	m := keptMove{t: t, stalls: w, old: ownerOf(t, c), client: c.Client.host}
+	m.owner = c.OtherNode(m.old)
+	m.third = c.thirdNode(m.old, m.owner)
+	perVIP := max(tt.conns, 10)
+	streams, err := c.StartStreams(perVIP, 100, 300*time.Millisecond)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = streams.Close() }()
+	movedAt, logOffset := Now(), len(output(t, m.old.proc))
+	oldLog := func() string { return output(t, m.old.proc)[logOffset:] }
+	checkDeadline := func() {
+		if Now().Sub(movedAt) > keepFor {
+			w.invalidate("the case took longer than connections are kept")
 		}
-		t.Run(tt.name, func(t *testing.T) { eventually.Passes(t, attempt) })
 	}
+	if err := m.moveWithLocalClients(c, oldLog); err != nil {
+		return err
+	}
+	if tt.inject != nil {
+		pause(500 * time.Millisecond)
+		if undo := tt.inject(m); undo != nil {
+			defer undo()
+		}
+	}
+	if tt.resets {
+		if err := w.until("all connections are reset", func() bool { return streams.NumFailed() == 2*perVIP }); err != nil {
+			return err
+		}
+		return w.until("the old host logs the reason", func() bool {
+			checkDeadline()
+			return strings.Contains(oldLog(), tt.wantLog)
+		})
+	}
+	pause(3 * time.Second)
+	echoed := streams.BytesEchoed.Load()
+	until(t, "the connections continue", eventually.Slack, func() bool { return streams.BytesEchoed.Load() > echoed || streams.NumFailed() > 0 })
+	if err := streams.Close(); err != nil {
+		checkDeadline()
+		return fmt.Errorf("%d of %d connections broke: %.300v", len(streams.Errors), 2*perVIP, err)
+	}
+	return nil
+}
+
+// moveWithLocalClients makes the move while programs on the old host are connected to the VIPs.
+// Their connections must be reset, and the old host must keep the others.
+func (m keptMove) moveWithLocalClients(c *Cluster, oldLog func() string) error {
+	local, err := m.old.Host.StartStreams(c.vipAddrs(), 1, 100, 100*time.Millisecond)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = local.Close() }()
+	must(m.t, m.old.Move(m.t.Context(), m.owner))
+	if err := m.stalls.until("the old host's own connections are reset", func() bool { return local.NumFailed() == 2 }); err != nil {
+		return err
+	}
+	// A node that has just started or resumed has not exchanged hello frames yet.
+	if strings.Contains(oldLog(), "resetting open connections although") {
+		m.stalls.invalidate("the nodes were not ready to keep connections")
+		return fmt.Errorf("%s did not keep its connections:\n%s", m.old.Name, oldLog())
+	}
+	return nil
 }
 
 // TestHostsKeptOnVirtio moves a group between virtual machines. A transfer in large blocks must
@@ -97,7 +158,7 @@ func TestHostsKept(t *testing.T) {
 // receives.
 func TestHostsKeptOnVirtio(t *testing.T) {
 	t.Parallel()
-	c := formedCluster(t, ClusterOptions{IPv6: true, Virtio: true, Lease: time.Second, ExtraGroupKeys: "keep_connections: 10m"})
+	c := formedCluster(t, withLongLease(ClusterOptions{IPv6: true, Virtio: true, ExtraGroupKeys: "keep_connections: 10m"}))
 	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
 		healthy(t, c)
 		old := ownerOf(t, c)
@@ -112,16 +173,27 @@ func TestHostsKeptOnVirtio(t *testing.T) {
 		defer onNext.Close()
 		must(t, old.Move(t.Context(), next))
 
-		// At most 0.3 MB/s pass if the hypervisor drops large frames.
-		goal := streams.BytesEchoed.Load() + 100<<20
-		until(t, "100 MB have passed", eventually.Slack, func() bool { return streams.BytesEchoed.Load() > goal || streams.NumFailed() > 0 })
+		waitForFullSpeed(t, streams)
 		// Both are legitimate if the nodes have not exchanged hellos yet, or were not scheduled.
 		if err := streams.Close(); err != nil {
 			retry("the transfer failed: %v", err)
 		}
-		must(t, onNext.SetReadDeadline(time.Now().Add(time.Second)))
+		must(t, onNext.SetReadDeadline(time.Now().Add(hiccup)))
 		if _, err := onNext.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 			retry("the client on the next owner got %v; want a reset", err)
 		}
+	})
+}
+
+// waitForFullSpeed waits until streams has failed, or has been faster than the 0.3 MB/s that pass if
+// the hypervisor drops large frames. One fast period is enough, because load can slow down the rest.
+func waitForFullSpeed(t *testing.T, streams *TCPStreams) {
+	t.Helper()
+	const minRate = 1 << 20 // bytes per second
+	until(t, "the transfer reaches 1 MB/s", eventually.Slack, func() bool {
+		from, before := Now(), streams.BytesEchoed.Load()
+		pause(time.Second)
+		echoed := streams.BytesEchoed.Load() - before
+		return float64(echoed) > minRate*Now().Sub(from).Seconds() || streams.NumFailed() > 0
 	})
 }

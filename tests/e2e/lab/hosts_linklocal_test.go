@@ -60,7 +60,7 @@ func TestHostsGatewayOfManyLANs(t *testing.T) {
 	for i, lan := range lans {
 		groups += fmt.Sprintf("%s: {addresses: [\"fe80::1/64\"], interface: %[1]s, vmac: %v, vrrp: {id: %d}}\n", lan, i > 0, 100+i)
 	}
-	c := newCluster(t, ClusterOptions{ExtraGroups: groups})
+	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes, ExtraGroups: groups})
 	client := addHost(t, c.Lab, "guest", 110)
 	hosts := []*Host{client}
 	for _, n := range c.Nodes {
@@ -102,8 +102,20 @@ func TestHostsGatewayOfManyLANs(t *testing.T) {
 	if other.Name == owner {
 		other = c.Nodes[1]
 	}
-	must(t, retryTransient(t.Context(), func() error { return run(other.binary, "move", "green", other.Name, "--socket", other.Socket) }))
-	owner = served("after one was moved", func(now string) bool { return now == other.Name })
+	moveGreen := func() error {
+		err := run(other.binary, "move", "green", other.Name, "--socket", other.Socket)
+		if err != nil && strings.Contains(err.Error(), "is on "+other.Name+" already") {
+			return nil
+		}
+		return err
+	}
+	must(t, repeatOnStall(t, c, func(*stallWatch) error {
+		must(t, retryTransient(t.Context(), moveGreen))
+		if owner = served("after one was moved", func(string) bool { return true }); owner != other.Name {
+			return fmt.Errorf("%s serves the LANs after a move to %s", owner, other.Name)
+		}
+		return nil
+	}))
 	ip(t, other.Host, "link", "set", "blue", "down")
 	owner = served("after the owner has lost one of them", func(now string) bool { return now != owner })
 	ip(t, other.Host, "link", "set", "blue", "up")
@@ -121,7 +133,7 @@ func TestHostsGatewayOfManyLANs(t *testing.T) {
 // other router loses, and on both LANs when the other router exits.
 func TestHostsGatewayByVRRP(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, ClusterOptions{Nodes: 2})
+	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes, Nodes: 2})
 	client, lans := addHost(t, c.Lab, "guest", 110), []string{"red", "green"}
 	for _, lan := range lans {
 		plugLAN(t, lan, client, c.Nodes[0].Host, c.Nodes[1].Host)

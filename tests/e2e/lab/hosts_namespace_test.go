@@ -11,7 +11,7 @@ import (
 func TestOtherNamespace(t *testing.T) {
 	t.Parallel()
 	const lease = 10 * time.Second // longer than a daemon takes to start on a busy machine
-	c := formedCluster(t, ClusterOptions{Lease: lease, AdvertInterval: 6 * time.Second})
+	c := formedCluster(t, ClusterOptions{ProbeInterval: slowProbes, Lease: lease, AdvertInterval: 6 * time.Second})
 	spare := need(c.Lab.AddHost("spare", 9))(t)
 	must(t, c.ArrangeOwner(t.Context(), false))
 	owner := ownerOf(t, c)

@@ -139,6 +139,9 @@ func TestHostsRealServerUpgrade(t *testing.T) {
 	n := c.OtherNode(ownerOf(t, c))
 	must(t, n.Host.Do(func() error { return os.WriteFile("/proc/sys/net/ipv4/conf/all/arp_ignore", []byte("0"), 0) }))
 	until(t, "the host that answers ARP is silent, and says so", eventually.Slack, func() bool {
+		if ownerOf(t, c) == n { // after a stall of the previous owner
+			must(t, c.Move(t.Context(), n, c.OtherNode(n)))
+		}
 		return strings.Contains(statusText(t, n), "arp_ignore=1") && servedBy(t, balancer, net.JoinHostPort(VIP4.Addr().String(), strconv.Itoa(EchoPort))) != n.Host.Name
 	})
 	judgeWhole(t, c)

@@ -29,7 +29,7 @@ type change struct {
 }
 
 func testHostsRebuilt(t *testing.T, spoilt eventually.RetryFunc) {
-	c := newCluster(t, ClusterOptions{ExtraGroups: "edge: {addresses: [10.9.0.200/24, {address: 10.9.0.201/24, interface: lan}, {address: \"2001:db8::200/64\", interface: lan}]}\n"})
+	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes, ExtraGroups: "edge: {addresses: [10.9.0.200/24, {address: 10.9.0.201/24, interface: lan}, {address: \"2001:db8::200/64\", interface: lan}]}\n"})
 	br := c.Lab.bridge.name
 	for _, lan := range []string{"clients", "elsewhere"} {
 		must(t, run("ip", "-n", br, "link", "add", lan, "type", "bridge", "stp_state", "0", "forward_delay", "0", "mcast_snooping", "0"))

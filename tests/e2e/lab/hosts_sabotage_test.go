@@ -3,6 +3,7 @@ package lab
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"os"
@@ -18,7 +19,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/doctor/diagnose"
-	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
@@ -143,28 +143,22 @@ func TestHostsSabotage(t *testing.T) {
 }
 
 func (s sabotage) try(t *testing.T, c *Cluster) {
-	owner := ownerOf(t, c)
-	n := c.OtherNode(owner)
+	n := c.OtherNode(ownerOf(t, c))
 	if s.prepare != nil {
 		s.prepare(t, c, n)
 	}
-	until(t, "the status is OK", eventually.Slack, func() bool { return len(complaints(t, owner)) == 0 })
-	since := Now()
+	since := s.stopWithStaticVIPs(t, c, n)
 	mend := func() {}
 	defer func() { // also after a failure, for the next row
 		must(t, n.proc.Kill())
-		for _, vip := range s.addresses() {
-			call(t, n.Host, "ip", "addr", "del", vip.String(), "dev", "eth0")
-		}
+		s.unconfigure(t, n.Host)
 		mend()
 		must(t, n.Start())
 		healthy(t, c)
-		must(t, c.Move(t.Context(), owner, n)) // it can serve again
+		must(t, c.Move(t.Context(), c.OtherNode(n), n)) // it can serve again
 		healthy(t, c)
 	}()
 
-	s.configure(t, n.Host, "eth0")
-	must(t, n.proc.Stop(20*time.Second))
 	s.silent(t, c, n, since, "stopped", false)
 
 	mend = s.spoil(t, c, n)
@@ -176,7 +170,36 @@ func (s sabotage) try(t *testing.T, c *Cluster) {
 	s.silent(t, c, n, since, "stopped again", false)
 }
 
-// addresses are those of the cluster that are in the host's own network settings.
+// stopWithStaticVIPs adds the VIPs to the host of the standby n, and stops its daemon. It returns
+// the time from which the host must be silent.
+func (s sabotage) stopWithStaticVIPs(t *testing.T, c *Cluster, n *Node) (since Instant) {
+	t.Helper()
+	other := c.OtherNode(n)
+	must(t, repeatOnStall(t, c, func(*stallWatch) error {
+		until(t, "the status is OK", eventually.Slack, func() bool { return len(complaints(t, other)) == 0 })
+		if ownerOf(t, c) == n {
+			must(t, c.Move(t.Context(), other, other))
+			healthy(t, c)
+		}
+		logOffset := len(output(t, n.proc))
+		since = Now()
+		wasOwner := groupOf(t, n).Owner == n.Name
+		if !wasOwner {
+			s.configure(t, n.Host, "eth0")
+		}
+		must(t, n.proc.Stop(20*time.Second))
+		// A failover can reach n before the leader has learned of its static addresses.
+		if wasOwner || strings.Contains(output(t, n.proc)[logOffset:], "vip active") {
+			s.unconfigure(t, n.Host)
+			must(t, n.Start())
+			return fmt.Errorf("%s became the owner", n.Name)
+		}
+		return nil
+	}))
+	return since
+}
+
+// addresses returns the VIPs that are in the host's static network configuration.
 func (s sabotage) addresses() []netip.Prefix {
 	if s.only4 {
 		return []netip.Prefix{VIP4}
@@ -184,11 +207,19 @@ func (s sabotage) addresses() []netip.Prefix {
 	return []netip.Prefix{VIP4, VIP6}
 }
 
-// configure has the host bring them up, without a question whether somebody has them.
+// configure adds the VIPs to a device, without duplicate address detection.
 func (s sabotage) configure(t *testing.T, h *Host, device string) {
 	t.Helper()
 	for _, vip := range s.addresses() {
-		ip(t, h, "addr", "add", vip.String(), "dev", device, "nodad")
+		ip(t, h, "addr", "replace", vip.String(), "dev", device, "nodad")
+	}
+}
+
+// unconfigure removes the VIPs from eth0, if they are there.
+func (s sabotage) unconfigure(t *testing.T, h *Host) {
+	t.Helper()
+	for _, vip := range s.addresses() {
+		call(t, h, "ip", "addr", "del", vip.String(), "dev", "eth0")
 	}
 }
 
@@ -230,12 +261,10 @@ func (s sabotage) silent(t *testing.T, c *Cluster, n *Node, since Instant, when 
 	quietFrom(t, c, n.Host, since)
 }
 
-// complaints is what a node's status has to say.
+// complaints returns the messages of all warnings and errors in a node's status.
 func complaints(t *testing.T, n *Node) (all []string) {
 	t.Helper()
-	var s nodestatus.Status
-	until(t, n.Name+" answers", eventually.Slack, func() bool { return GetJSON(t.Context(), n.Socket, "/v1/status", &s) == nil })
-	for _, f := range diagnose.Findings(s) {
+	for _, f := range diagnose.Findings(fullStatus(t, n)) {
 		if f.Grade > diagnose.Healthy {
 			all = append(all, f.Message)
 		}

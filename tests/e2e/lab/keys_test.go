@@ -2,6 +2,7 @@ package lab
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -20,11 +21,11 @@ func TestKeys(t *testing.T) {
 	eventually.Passes(t, testKeys)
 }
 
-func testKeys(t *testing.T, spoilt eventually.RetryFunc) {
-	c := newCluster(t, ClusterOptions{IPv6: true})
+func testKeys(t *testing.T, retry eventually.RetryFunc) {
+	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes, IPv6: true})
 	file := func(n *Node) string { return filepath.Join(filepath.Dir(n.Config), n.Name+".key") }
 	read := func(n *Node) []byte { return need(os.ReadFile(file(n)))(t) }
-	again := func(n *Node, key []byte) { // with this file
+	restartWithKey := func(n *Node, key []byte) {
 		t.Helper()
 		must(t, n.proc.Kill())
 		must(t, os.WriteFile(file(n), key, 0o600))
@@ -37,44 +38,64 @@ func testKeys(t *testing.T, spoilt eventually.RetryFunc) {
 	}
 	healthy(t, c)
 	owner := ownerOf(t, c)
-	epoch, third := groupOf(t, owner).Epoch, c.OtherNode(owner)
+	third := c.OtherNode(owner)
 	agreed(t, c, fsm.Level)
 	rotate := func() {
 		t.Helper()
-		from := Now()
-		said := command(t, c, owner, "keys", "rotate")
-		var all []api.NodeKeys
-		must(t, json.Unmarshal([]byte(command(t, c, owner, "keys", "--json")), &all))
-		for _, n := range all {
-			if len(n.Keys) != 1 || !strings.HasPrefix(said, "all nodes use the new key "+n.Keys[0]+";") {
-				t.Errorf("%+v, and it said %s", n, said)
-			}
-		}
-		pause(2 * time.Second)
-		v := need(c.Judge(from, Now()))(t)
-		if len(v.Owners) != 1 || max(v.Outage, v.Outage6) > hiccup || groupOf(t, owner).Epoch != epoch {
-			spoilt("while the key was changed: %+v", v)
+		if err := repeatOnStall(t, c, func(*stallWatch) error { return rotateKey(t, c, owner) }); err != nil {
+			retry("%v", err)
 		}
 	}
 	old := read(third)
 	rotate()
 
-	// One that is away would be cut off, so it is waited for; and what was begun is finished by the
-	// next.
+	// A rotation must fail while a node is down, because that node would be locked out. The next
+	// rotation completes the interrupted one.
 	must(t, third.proc.Stop(20*time.Second))
 	order(t, c, owner, 1, []string{third.Name, "run `quorate keys rotate` again"}, "keys", "rotate", "--socket", owner.Socket)
 	must(t, third.Start())
 	healthy(t, c)
-	again(third, append(read(owner), old...))
+	restartWithKey(third, append(read(owner), old...))
 	healthy(t, c)
 	rotate()
 
 	present := read(third)
-	again(third, old)
+	restartWithKey(third, old)
 	until(t, "the old key is refused", eventually.Slack, func() bool {
 		s, err := third.APIStatus(t.Context())
 		return err == nil && s.Refused["other-key"] > 0
 	})
-	again(third, present)
+	restartWithKey(third, present)
 	healthy(t, c)
+}
+
+// rotateKey runs `quorate keys rotate` on n, and returns an error if that fails or disturbs the
+// group.
+func rotateKey(t *testing.T, c *Cluster, n *Node) error {
+	t.Helper()
+	epoch, from := groupOf(t, n).Epoch, Now()
+	out, err := runCLI(t.Context(), c.opt.Binary, "keys", "rotate", "--socket", n.Socket)
+	if err != nil {
+		return err
+	}
+	listing, err := runCLI(t.Context(), c.opt.Binary, "keys", "--json", "--socket", n.Socket)
+	if err != nil {
+		return err
+	}
+	var all []api.NodeKeys
+	must(t, json.Unmarshal(listing, &all))
+	for _, node := range all {
+		if len(node.Keys) == 0 {
+			return fmt.Errorf("a node did not list its keys: %+v", node)
+		}
+		if len(node.Keys) != 1 || !strings.HasPrefix(string(out), "all nodes use the new key "+node.Keys[0]+";") {
+			t.Errorf("the keys are %+v after the rotation printed %s", node, out)
+		}
+	}
+	pause(2 * time.Second)
+	v := need(c.Judge(from, Now()))(t)
+	if len(v.Owners) != 1 || max(v.Outage, v.Outage6) > hiccup || groupOf(t, n).Epoch != epoch {
+		return fmt.Errorf("the rotation disturbed the group: %+v", v)
+	}
+	return nil
 }

@@ -105,8 +105,9 @@ func TestFaults_atPort(t *testing.T) {
 	must(t, a.SetLoss(50))
 	since := Now()
 	until(t, "200 questions", 10*time.Second, func() bool { return len(p4.Trace().Between(since, Now()).Requests) >= 200 })
-	// Each of question and answer gets through half the time: a quarter of 200 is 50.
-	if got := len(p4.Trace().Between(since, Now()).Replies); got < 10 || got > 120 {
+	// Requests and replies each get through half the time, so about 50 of 200 are answered.
+	last := p4.TraceBetween(since, Now()).Requests[199]
+	if got := len(p4.TraceBetween(since, last).Replies); got < 10 || got > 120 {
 		t.Errorf("with half of the frames lost each way, %d of 200 questions were answered", got)
 	}
 	if err := a.SetLoss(101); err == nil {
@@ -183,8 +184,9 @@ func TestJudge_seesDuplicateAddress(t *testing.T) {
 		t.Errorf("one owner: Overlaps = %v", got)
 	}
 	give(b, "replace")
-	at := Now()
-	until(t, "both answer for 200 ms", 5*time.Second, func() bool { return Now().Sub(at) > 200*time.Millisecond })
+	until(t, "both probes have seen two owners for 150 ms", 5*time.Second, func() bool {
+		return min(TotalLength(Overlaps([]Trace{p4.Trace()})), TotalLength(Overlaps([]Trace{p6.Trace()}))) >= 150*time.Millisecond
+	})
 	give(a, "del")
 	for name, p := range map[string]*Probe{"ARP": p4, "NDP": p6} {
 		since := Now()

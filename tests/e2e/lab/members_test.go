@@ -5,17 +5,11 @@ import (
 	"os"
 	"testing"
 	"time"
-
-	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
 // TestJoinAndWipe adds a fourth node, and then wipes a node's state and lets it rejoin.
 func TestJoinAndWipe(t *testing.T) {
 	t.Parallel()
-	eventually.Passes(t, testJoinAndWipe)
-}
-
-func testJoinAndWipe(t *testing.T, spoilt eventually.RetryFunc) {
 	c := formedCluster(t, ClusterOptions{})
 	id := status(t, c.Nodes[0]).ClusterID
 	inCluster := func(t *testing.T, nodes ...*Node) {
@@ -50,27 +44,29 @@ func testJoinAndWipe(t *testing.T, spoilt eventually.RetryFunc) {
 		t.FailNow()
 	}
 
-	owner := ownerOf(t, c)
-	group, _ := status(t, owner).Group()
-	wiped := c.OtherNode(owner)
+	wiped := c.OtherNode(ownerOf(t, c))
+	rest := c.without(wiped)
 	must(t, wiped.proc.Stop(10*time.Second))
 	must(t, os.RemoveAll(wiped.Data))
-	rest := c.without(wiped)
-	must(t, wiped.Start())
-	s := problem(t, wiped, 10*time.Second, "refused", fmt.Sprintf("the name %q belongs to instance", wiped.Name), "quorate remove "+wiped.Name)
-	logged(t, wiped, 5*time.Second, "step=refused", "belongs to instance")
-	pause(3 * time.Second)
-	if s = status(t, wiped); s.State != "refused" || s.ClusterID != "" {
-		t.Errorf("%s: state %q, cluster %q, want refused and none", wiped.Name, s.State, s.ClusterID)
-	}
-	inCluster(t, rest.Nodes...)
-	g, _ := status(t, owner).Group()
-	if g.Owner != group.Owner || g.Epoch != group.Epoch || g.State != "active" {
-		spoilt("the group was disturbed: %+v, and was %+v", g, group)
-	}
+	must(t, repeatOnStall(t, rest, func(*stallWatch) error {
+		owner := ownerOf(t, rest)
+		before := groupOf(t, owner)
+		must(t, wiped.Start())
+		defer func() { must(t, wiped.proc.Stop(10*time.Second)) }()
+		problem(t, wiped, 10*time.Second, "refused", fmt.Sprintf("the name %q belongs to instance", wiped.Name), "quorate remove "+wiped.Name)
+		logged(t, wiped, 5*time.Second, "step=refused", "belongs to instance")
+		pause(3 * time.Second)
+		if s := status(t, wiped); s.State != "refused" || s.ClusterID != "" {
+			t.Errorf("%s: state %q, cluster %q, want refused and none", wiped.Name, s.State, s.ClusterID)
+		}
+		inCluster(t, rest.Nodes...)
+		if g := groupOf(t, owner); g.Owner != before.Owner || g.Epoch != before.Epoch || g.State != "active" {
+			return fmt.Errorf("the group was disturbed: %+v, and was %+v", g, before)
+		}
+		return nil
+	}))
 
-	// Under another name and another address it is welcome.
-	must(t, wiped.proc.Stop(10*time.Second))
+	// The node may join with another name and address.
 	must(t, run("ip", "-n", wiped.Host.Namespace(), "addr", "add", "10.0.0.9/24", "dev", "eth0"))
 	edit(t, wiped, "node: "+wiped.Name+"\n", "node: n9\n")
 	edit(t, wiped, "address: "+wiped.Host.IPv4.String()+":7950", "address: 10.0.0.9:7950")

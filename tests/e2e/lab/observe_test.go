@@ -24,7 +24,7 @@ func TestObserve(t *testing.T) {
 		t.Skip("no chromium here: apt-get install chromium")
 	}
 	// The test expects exactly one outage, so the lease must outlast a stall on a busy machine.
-	c := formedCluster(t, ClusterOptions{HTTP: true, Lease: 5 * time.Second, AdvertInterval: 5 * time.Second})
+	c := formedCluster(t, ClusterOptions{ProbeInterval: slowProbes, HTTP: true, Lease: 5 * time.Second, AdvertInterval: 5 * time.Second})
 	owner := ownerOf(t, c)
 	rest := c.without(owner)
 	address, end, err := rest.Nodes[0].ProxyHTTP()

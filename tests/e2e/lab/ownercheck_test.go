@@ -18,7 +18,8 @@ func TestOwnerOnlyCheck(t *testing.T) {
 	dir := t.TempDir()
 	stop := fmt.Sprintf(`[/bin/sh, -c, 'rm -f %s/$QUORATE_NODE']`, dir)
 	c := formedCluster(t, ClusterOptions{
-		Lease: time.Second,
+		ProbeInterval: slowProbes,
+		Lease:         time.Second,
 		ExtraGroups: fmt.Sprintf(`app:
   addresses: [10.0.0.210/24]
   checks: [app]

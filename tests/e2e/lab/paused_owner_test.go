@@ -2,6 +2,7 @@ package lab
 
 import (
 	"errors"
+	"fmt"
 	"syscall"
 	"testing"
 	"time"
@@ -23,8 +24,7 @@ func TestPausedOwnerKeepsConnections(t *testing.T) {
 		{name: "the host is paused", cutOff: true},
 		{name: "the daemon stalls after a planned move", movedFirst: true},
 	} {
-		attempt := func(t *testing.T, retry eventually.RetryFunc) {
-			healthy(t, c)
+		attempt := func(t *testing.T, w *stallWatch) error {
 			if old := ownerOf(t, c); tt.movedFirst {
 				must(t, old.Move(t.Context(), c.OtherNode(old)))
 				healthy(t, c)
@@ -33,10 +33,10 @@ func TestPausedOwnerKeepsConnections(t *testing.T) {
 			paused := ownerOf(t, c)
 			streams, err := c.StartStreams(10, 100, 100*time.Millisecond)
 			if err != nil {
-				retry("connect to the VIP: %v", err)
-				return
+				return fmt.Errorf("connect to the VIP: %w", err)
 			}
 			defer func() { _ = streams.Close() }()
+			w.expectLoss(paused)
 			if tt.cutOff {
 				must(t, paused.Host.Isolate())
 			}
@@ -49,10 +49,11 @@ func TestPausedOwnerKeepsConnections(t *testing.T) {
 				return streams.BytesEchoed.Load() > echoed+20*10*100 || streams.NumFailed() > 0
 			})
 			if err := streams.Close(); err != nil {
-				retry("%d of 20 connections broke: %.300v", len(streams.Errors), err)
+				return fmt.Errorf("%d of 20 connections broke: %.300v", len(streams.Errors), err)
 			}
+			return nil
 		}
-		t.Run(tt.name, func(t *testing.T) { eventually.Passes(t, attempt) })
+		t.Run(tt.name, func(t *testing.T) { passesDespiteStalls(t, c, attempt) })
 	}
 	t.Run("an earlier owner still has connections", func(t *testing.T) {
 		eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { pauseAfterDrain(t, c, retry) })

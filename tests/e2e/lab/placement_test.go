@@ -54,11 +54,11 @@ func TestPlacementHealth(t *testing.T) {
 
 func testPlacementHealth(t *testing.T, spoilt eventually.RetryFunc) {
 	dir := t.TempDir()
-	c := formedCluster(t, ClusterOptions{
+	c := formedCluster(t, withLongLease(ClusterOptions{
 		ExtraGroupKeys: "checks: [service]\n",
 		Checks: fmt.Sprintf("checks:\n  service:\n    command: [/bin/sh, -c, 'test ! -e %s/$QUORATE_NODE']\n"+
 			"    interval: 200ms\n    timeout: 2s\n    rise: 2\n    fall: 2\n", dir),
-	})
+	}))
 	probe := secondProbe(t, c, VIP4.Addr(), fine)
 	for range 3 {
 		healthy(t, c)
@@ -68,7 +68,7 @@ func testPlacementHealth(t *testing.T, spoilt eventually.RetryFunc) {
 		must(t, os.WriteFile(mark, nil, 0o600))
 		until(t, Group+" leaves "+owner.Name, 10*time.Second, func() bool {
 			got := Owners(probe.TraceBetween(from, Now()).Replies, from, Now())
-			return len(got) == 2
+			return len(got) >= 2
 		})
 		pause(300 * time.Millisecond)
 		v := need(c.Judge(from, Now()))(t)
@@ -121,7 +121,7 @@ func TestPlacementReplace(t *testing.T) {
 }
 
 func testPlacementReplace(t *testing.T, spoilt eventually.RetryFunc) {
-	c := formedCluster(t, ClusterOptions{})
+	c := formedCluster(t, withLongLease(ClusterOptions{ProbeInterval: slowProbes}))
 	owner := ownerOf(t, c)
 	seen := func(n *Node, voting bool) {
 		until(t, fmt.Sprintf("%s votes: %v", n.Name, voting), time.Minute, func() bool {

@@ -29,7 +29,7 @@ type Command struct {
 	// PrivateMounts starts the process through `ip netns exec`, which gives it a private mount
 	// namespace with a fresh /sys and no bpffs mount.
 	PrivateMounts bool
-	Nice          int // added to the test process's niceness
+	Nice          int // added to the test process's original niceness
 	// Memory is the cgroup to start the process in. If it is nil, the process inherits the test
 	// process's cgroup.
 	Memory *MemoryCgroup
@@ -85,7 +85,7 @@ func (l *Lab) start(ns *netns, c Command) (*Process, error) {
 	if l.closed {
 		return nil, errClosed
 	}
-	if err := ns.do(p.cmd.Start); err != nil {
+	if err := ns.do(func() error { return withOriginalPriority(p.cmd.Start) }); err != nil {
 		return nil, fmt.Errorf("start %s: %w", p.Name, err)
 	}
 	l.procs, p.startedAt = append(l.procs, p), Now()

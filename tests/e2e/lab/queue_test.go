@@ -1,8 +1,10 @@
 package lab
 
 import (
+	"fmt"
 	"net"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -32,10 +34,10 @@ func TestQueue(t *testing.T) {
 	}
 	healthy(t, c)
 	owner := ownerOf(t, c)
-	code, out := call(t, owner.Host, owner.binary, "doctor", "--socket", owner.Socket, "--node", owner.Name)
-	if !hasAll(out, "tbf on eth0", "150.0 ms") {
-		t.Errorf("the doctor (exit code %d) says nothing of the queue:\n%s", code, out)
-	}
+	until(t, "the doctor reports the queue", eventually.Slack, func() bool {
+		_, out := call(t, owner.Host, owner.binary, "doctor", "--socket", owner.Socket, "--node", owner.Name)
+		return hasAll(out, "tbf on eth0", "150.0 ms")
+	})
 
 	t.Run("killed", func(t *testing.T) {
 		must(t, c.ArrangeOwner(t.Context(), false)) // who leads goes on, and names another as soon as it may
@@ -46,25 +48,41 @@ func TestQueue(t *testing.T) {
 		until(t, "another node answers", eventually.Slack, func() bool { return wordOf(c, owner.Host, from, false) > from })
 		pause(300 * time.Millisecond) // longer than a frame can wait
 		stop()
-		inTurn(t, c, owner.Host, from)
+		if err := checkInTurn(t, c, owner.Host, from); err != nil {
+			t.Error(err)
+		}
 		must(t, owner.Start())
 		healthy(t, c)
 	})
 	t.Run("moved", func(t *testing.T) {
-		owner := ownerOf(t, c)
-		stop := flood(t, owner.Host, c.Client)
-		from := Now()
-		must(t, c.Move(t.Context(), owner, c.OtherNode(owner)))
-		until(t, "another node answers", eventually.Slack, func() bool { return wordOf(c, owner.Host, from, false) > from })
-		pause(300 * time.Millisecond)
-		stop()
-		inTurn(t, c, owner.Host, from)
-		healthy(t, c)
+		must(t, repeatOnStall(t, c, func(*stallWatch) error { return moveWithFullQueue(t, c) }))
 	})
 }
 
-// inTurn compares the last word of the earlier owner with the first of another one.
-func inTurn(t *testing.T, c *Cluster, was *Host, from Instant) {
+// moveWithFullQueue moves the group away from an owner whose queue is full. It returns an error if
+// the group came back, because the old owner's later frames then prove nothing.
+func moveWithFullQueue(t *testing.T, c *Cluster) error {
+	owner := ownerOf(t, c)
+	stop := flood(t, owner.Host, c.Client)
+	from, logOffset := Now(), len(output(t, owner.proc))
+	must(t, c.Move(t.Context(), owner, c.OtherNode(owner)))
+	until(t, "another node answers", eventually.Slack, func() bool { return wordOf(c, owner.Host, from, false) > from })
+	pause(300 * time.Millisecond)
+	stop()
+	violation := checkInTurn(t, c, owner.Host, from)
+	healthy(t, c)
+	if strings.Contains(output(t, owner.proc)[logOffset:], "vip active") {
+		return fmt.Errorf("%s activated the group again", owner.Name)
+	}
+	if violation != nil {
+		t.Error(violation)
+	}
+	return nil
+}
+
+// checkInTurn returns an error unless the last frame of the previous owner preceded the first frame
+// of any other host.
+func checkInTurn(t *testing.T, c *Cluster, was *Host, from Instant) error {
 	t.Helper()
 	var late time.Duration
 	for _, p := range append(c.Probes4[:1:1], c.Probes6...) {
@@ -79,8 +97,9 @@ func inTurn(t *testing.T, c *Cluster, was *Host, from Instant) {
 	t.Logf("answers waited for up to %v; the last one of %s came %v before the first of the next owner",
 		late.Round(time.Millisecond), was.Name, next.Sub(last).Round(time.Millisecond))
 	if last >= next {
-		t.Errorf("%s was heard for %v beside the next owner", was.Name, last.Sub(next))
+		return fmt.Errorf("%s was still sending %v after the next owner had begun", was.Name, last.Sub(next))
 	}
+	return nil
 }
 
 // wordOf is when the host was last heard to have an address of the group; or, of the others,

@@ -54,7 +54,7 @@ func fillDisk(ctx context.Context, inj *Injection) (func() error, error) {
 	if err := inj.Node.disk.Fill(); err != nil {
 		return nil, err
 	}
-	return inj.Node.disk.Unfill, inj.waitForOtherLeader(ctx)
+	return inj.Node.disk.Unfill, inj.waitForOtherLeader(ctx, diskErrorMessage)
 }
 
 // diskErrorMessage is the message that a node logs when its disk is full or has failed.
@@ -83,19 +83,21 @@ func failDisk(ctx context.Context, inj *Injection) (func() error, error) {
 	if err := inj.Node.disk.FailReadOnly(); err != nil {
 		return nil, err
 	}
-	return func() error { return errors.Join(inj.Node.proc.Kill(), inj.Node.disk.Replace(), inj.Node.Start()) }, inj.waitForOtherLeader(ctx)
+	return func() error { return errors.Join(inj.Node.proc.Kill(), inj.Node.disk.Replace(), inj.Node.Start()) },
+		inj.waitForOtherLeader(ctx, diskErrorMessage)
 }
 
 func freezeDisk(ctx context.Context, inj *Injection) (func() error, error) {
 	if err := inj.Node.disk.Freeze(); err != nil {
 		return nil, err
 	}
-	return inj.Node.disk.Thaw, inj.waitForOtherLeader(ctx)
+	return inj.Node.disk.Thaw, inj.waitForOtherLeader(ctx, "")
 }
 
 // waitForOtherLeader generates Raft commits, which a leader with a faulty disk cannot write, until
-// another node becomes leader.
-func (inj *Injection) waitForOtherLeader(ctx context.Context) error {
+// another node is leader and the target has logged wantLog. The new leader alone proves nothing,
+// because a stall can also cause an election.
+func (inj *Injection) waitForOtherLeader(ctx context.Context, wantLog string) error {
 	ctx, cancel := context.WithTimeout(ctx, eventually.Slack)
 	defer cancel()
 	var last error // result of the last move
@@ -103,15 +105,17 @@ func (inj *Injection) waitForOtherLeader(ctx context.Context) error {
 	wg.Go(func() { last = inj.moveRepeatedly(ctx) })
 	for ctx.Err() == nil {
 		s, err := inj.Peer.APIStatus(ctx)
-		if err == nil && s.Leader != "" && s.Leader != inj.Node.Name {
+		logText, logErr := inj.logSinceStart(inj.Node)
+		hasOtherLeader := err == nil && s.Leader != "" && s.Leader != inj.Node.Name
+		if hasOtherLeader && logErr == nil && strings.Contains(logText, wantLog) {
 			cancel()
 			wg.Wait()
 			return nil
 		}
-		_ = Sleep(ctx, DefaultPeriod) // the loop condition handles cancellation
+		_ = Sleep(ctx, 4*DefaultPeriod) // the loop condition handles cancellation
 	}
 	wg.Wait()
-	return fmt.Errorf("after %v %s still leads, with a disk that takes nothing; the last move said: %w", eventually.Slack, inj.Node.Name, last)
+	return fmt.Errorf("after %v, %s is still the leader or has not logged its disk error; the last move returned: %w", eventually.Slack, inj.Node.Name, last)
 }
 
 // moveRepeatedly moves the group back and forth between the two other nodes until ctx is cancelled.
@@ -147,7 +151,7 @@ const memoryHeadroom = 32 << 20 // bytes
 
 // exhaustMemory starts a process in the daemon's cgroup that fills all remaining memory with page
 // cache, so that the kernel must reclaim memory for each allocation of the daemon.
-func exhaustMemory(_ context.Context, inj *Injection) (func() error, error) {
+func exhaustMemory(ctx context.Context, inj *Injection) (func() error, error) {
 	n, path := inj.Node, filepath.Join(inj.Cluster.Lab.dir, "long")
 	if err := errors.Join(createUncachedFile(path, 4*memoryHeadroom), n.memory.LimitHeadroom(memoryHeadroom)); err != nil {
 		return nil, err
@@ -156,7 +160,14 @@ func exhaustMemory(_ context.Context, inj *Injection) (func() error, error) {
 	if err != nil {
 		return nil, err
 	}
-	return func() error { return errors.Join(p.Kill(), n.memory.RemoveLimit(), os.Remove(path)) }, nil
+	undo := func() error { return errors.Join(p.Kill(), n.memory.RemoveLimit(), os.Remove(path)) }
+	// The fault begins only when the reader has had enough CPU time to fill the memory.
+	for deadline := Now().Add(eventually.Slack); verifyMemoryLimitHit(ctx, inj) != nil && Now() < deadline; {
+		if err := Sleep(ctx, pollInterval); err != nil {
+			return undo, err
+		}
+	}
+	return undo, nil
 }
 
 // verifyMemoryLimitHit checks that the node's cgroup reached its memory limit many times.

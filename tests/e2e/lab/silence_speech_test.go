@@ -92,14 +92,28 @@ func forwarded(frame []byte) bool {
 	return false
 }
 
-// between returns the speeches of a time that please, after a look that no tap is broken.
-func (s *speeches) between(t *testing.T, from, to Instant, pleases func(speech) bool) []speech {
+// between returns the matching frames in [from, to]. It fails the test if a capture has failed.
+func (s *speeches) between(t *testing.T, from, to Instant, match func(speech) bool) (out []speech) {
 	t.Helper()
 	for _, tap := range s.taps {
 		tap.CatchUp(min(to, Now()))
 		must(t, tap.Err())
 	}
-	return slices.DeleteFunc(s.all(), func(f speech) bool { return f.at < from || f.at > to || !pleases(f) })
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, f := range s.heard {
+		if from <= f.at && f.at <= to && match(f) {
+			out = append(out, f)
+		}
+	}
+	return out
+}
+
+// reset discards the frames recorded so far.
+func (s *speeches) reset() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.heard = nil
 }
 
 func (s *speeches) all() []speech {

@@ -132,39 +132,67 @@ func (s *silence) toFar(t *testing.T, n, through *Node) {
 	}
 }
 
-// begin has both callers talk to every service of the owner. The one keeps it for good in its table
-// of neighbours. What is returned judges all that was heard since, when the heir is the owner;
-// allowed are the services that may go on.
+// begin connects two callers to every service on the owner. One of them has a permanent neighbour
+// entry for the owner. The returned function checks all frames since then, once heir has taken over.
+// The services in allowed may continue to send.
 func (s *silence) begin(t *testing.T) (owner *Node, end func(heir *Node, forwards bool, allowed ...string)) {
 	t.Helper()
-	healthy(t, s.Cluster)
-	owner = ownerOf(t, s.Cluster)
+	var from Instant
+	must(t, repeatOnStall(t, s.Cluster, func(w *stallWatch) (err error) {
+		owner = ownerOf(t, s.Cluster)
+		from, err = s.connectCallers(t, w, owner)
+		return err
+	}))
+	t.Cleanup(s.forgetCallers)
+	return owner, func(heir *Node, forwards bool, allowed ...string) {
+		t.Helper()
+		s.listen(t, owner, heir)
+		if forwards {
+			s.forwards(t, owner)
+		}
+		s.judge(t, owner, from, allowed)
+	}
+}
+
+// connectCallers starts the callers and waits until they receive from every service on owner. It
+// returns a time after which owner has sent frames. On error, it stops the callers.
+func (s *silence) connectCallers(t *testing.T, w *stallWatch, owner *Node) (from Instant, err error) {
+	t.Helper()
+	s.heard.reset()
 	for _, vip := range s.vipAddrs() {
 		ip(t, s.pinned, "neigh", "replace", vip.String(), "lladdr", owner.Host.MAC.String(), "dev", "eth0", "nud", "permanent")
 	}
 	for _, h := range []*Host{s.near, s.pinned} {
 		c := callAll(t, h)
+		defer func() {
+			if err != nil {
+				c.close()
+				s.forgetCallers()
+			}
+		}()
 		for _, v := range services {
 			if v.calls {
 				s.behind[owner].tell(v.port, netip.AddrPortFrom(h.IPv4, v.port))
 			}
 		}
-		until(t, h.Name+" hears every service of "+owner.Name, 10*time.Second, func() bool { return c.everyone(owner.Name) })
-	}
-	t.Cleanup(func() {
-		for _, b := range s.behind {
-			b.forget()
+		if err := w.until(h.Name+" receives from every service on "+owner.Name, func() bool { return c.everyone(owner.Name) }); err != nil {
+			return 0, err
 		}
-	})
-	from := Now()
-	return owner, func(heir *Node, forwards bool, allowed ...string) {
-		t.Helper()
-		s.listen(t, owner, heir)
-		if forwards {
-			s.forwards(t, owner, heir)
-		}
-		s.judge(t, owner, from, allowed)
 	}
+	from = Now()
+	return from, w.until(owner.Name+" sends frames", func() bool { return len(s.sentBy(t, owner, from)) > 0 })
+}
+
+func (s *silence) forgetCallers() {
+	for _, b := range s.behind {
+		b.forget()
+	}
+}
+
+// sentBy returns the frames from a VIP that have originated on n since the given time.
+func (s *silence) sentBy(t *testing.T, n *Node, from Instant) []speech {
+	t.Helper()
+	return s.heard.between(t, from, Now(), func(f speech) bool { return f.by == n.Name && f.begun == f.by })
 }
 
 // settled waits until all is well and another node than the earlier owner has the group. On a busy
@@ -207,29 +235,33 @@ func (s *silence) listen(t *testing.T, earlier, heir *Node) {
 	}
 }
 
-// forwards has the heir use the earlier owner as its gateway to the far host: what it says as
-// the address is to arrive there.
-func (s *silence) forwards(t *testing.T, earlier, heir *Node) {
+// forwards makes the current owner reach the far host through the earlier owner. Its packets from
+// the VIPs must arrive there.
+func (s *silence) forwards(t *testing.T, earlier *Node) {
 	t.Helper()
-	s.toFar(t, heir, earlier)
-	defer s.toFar(t, heir, nil)
-	from := Now()
-	for i, vip := range s.vipAddrs() {
-		until(t, fmt.Sprintf("%s forwards what %s says as %s", earlier.Name, heir.Name, vip), 10*time.Second, func() bool {
-			forwarded := s.heard.between(t, from, Now(), func(f speech) bool {
-				return f.as == vip && f.by == earlier.Name && f.begun == heir.Name
+	must(t, repeatOnStall(t, s.Cluster, func(w *stallWatch) error {
+		heir := s.settled(t, earlier)
+		s.toFar(t, heir, earlier)
+		defer s.toFar(t, heir, nil)
+		from := Now()
+		for i, vip := range s.vipAddrs() {
+			isForwarded := func(f speech) bool { return f.as == vip && f.by == earlier.Name && f.begun == heir.Name }
+			err := w.until(fmt.Sprintf("%s forwards the packets of %s from %s", earlier.Name, heir.Name, vip), func() bool {
+				return len(s.heard.between(t, from, Now(), isForwarded)) >= 10 && answering(s.distant[i].Trace, from)
 			})
-			return len(forwarded) >= 10 && answering(s.distant[i].Trace, from)
-		})
-	}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}))
 }
 
 // judge fails the test for each frame of somebody who was not the owner, but for those of the
 // allowed services.
 func (s *silence) judge(t *testing.T, earlier *Node, from Instant, allowed []string) {
 	t.Helper()
-	said := s.heard.between(t, from, Now(), func(f speech) bool { return f.by == earlier.Name && f.begun == f.by })
-	if len(said) == 0 {
+	if len(s.sentBy(t, earlier, from)) == 0 {
 		t.Errorf("%s was not heard at all: this test proves nothing", earlier.Name)
 	}
 	count, first := map[string]int{}, map[string]speech{}

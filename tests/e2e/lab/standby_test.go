@@ -12,7 +12,7 @@ import (
 // in quorate_problems, which the shipped alert reads, and doctor must report it only once.
 func TestNoStandbyIsAProblem(t *testing.T) {
 	t.Parallel()
-	c := formedCluster(t, ClusterOptions{HTTP: true})
+	c := formedCluster(t, withLongLease(ClusterOptions{ProbeInterval: slowProbes, HTTP: true}))
 	owner := ownerOf(t, c)
 	standbys := c.without(owner).Nodes
 	for _, n := range standbys {

@@ -68,25 +68,53 @@ func agree(t *testing.T, s nodestatus.Status) {
 // so for a moment, and nothing is wrong then.
 func behind(m nodestatus.MemberStatus) bool { return m.Lagging }
 
-// wantNoFalseOK demands that no status was OK while a client had got no answer for longer than two
-// leases and a second. An OK is not false if the client has its answer within a second: an owner is
-// there a moment before it is asked.
+// wantNoFalseOK fails the test if a status was OK although the client's requests had been lost for
+// more than two leases and a second, and were still lost a second later.
 func (c *Cluster) wantNoFalseOK(t *testing.T, seen []glance, from, to Instant) {
 	t.Helper()
 	late := 2*c.opt.Lease + time.Second
-	times := []Instant{from}
-	for _, a := range c.Client.TraceBetween(from, to).Replies {
-		times = append(times, a.At)
-	}
-	times = append(times, to)
-	slices.Sort(times)
-	for i, at := range times[1:] {
+	for _, lost := range lostRequests(c.Client.Trace(), from, to) {
 		for _, g := range seen {
-			if g.Grade == diagnose.Healthy && g.from > times[i].Add(late) && g.to.Add(time.Second) < at {
-				t.Errorf("%s says %q %v after the client had its last answer; the next one came %v later", g.node, g.Message, g.from.Sub(times[i]), at.Sub(g.from))
+			if g.Grade == diagnose.Healthy && g.from > lost.From.Add(late) && g.to.Add(time.Second) < lost.To {
+				t.Errorf("%s says %q %v after the client's requests began to be lost, which continued for another %v",
+					g.node, g.Message, g.from.Sub(lost.From), lost.To.Sub(g.from))
 				return
 			}
 		}
+	}
+}
+
+// lostRequests returns the spans of [from, to] in which a client kept sending requests and none was
+// ever answered. Late replies, and pauses between requests, only show that the test process stalled.
+func lostRequests(tr Trace, from, to Instant) (spans []Span) {
+	const maxPause = 500 * time.Millisecond
+	answered := map[int]bool{}
+	for _, r := range tr.Replies {
+		answered[r.Seq] = true
+	}
+	open := false
+	for seq, sent := range tr.Requests {
+		switch {
+		case sent < from || sent > to || answered[seq]:
+			open = false
+		case open && sent.Sub(spans[len(spans)-1].To) <= maxPause:
+			spans[len(spans)-1].To = sent
+		default:
+			spans, open = append(spans, Span{sent, sent}), true
+		}
+	}
+	return spans
+}
+
+func TestLostRequests(t *testing.T) {
+	const ms = Instant(time.Millisecond)
+	tr := Trace{
+		Requests: []Instant{0, 50 * ms, 100 * ms, 150 * ms, 200 * ms, 250 * ms, 3000 * ms, 3050 * ms},
+		Replies:  []Reply{{Seq: 0}, {Seq: 3, At: 2900 * ms}},
+	}
+	want := []Span{{50 * ms, 100 * ms}, {200 * ms, 250 * ms}, {3000 * ms, 3000 * ms}}
+	if got := lostRequests(tr, 0, 3000*ms); !slices.Equal(got, want) {
+		t.Errorf("lostRequests = %v, want %v", got, want)
 	}
 }
 
@@ -95,11 +123,10 @@ func (c *Cluster) wantNoFalseOK(t *testing.T, seen []glance, from, to Instant) {
 // failure happens.
 func TestVoterWithoutTCP(t *testing.T) {
 	t.Parallel()
-	c := formedCluster(t, ClusterOptions{})
+	c := formedCluster(t, withLongLease(ClusterOptions{ProbeInterval: slowProbes}))
 	owner := need(c.Owner(t.Context()))(t)
 	summary := func() diagnose.Summary {
-		var s nodestatus.Status
-		must(t, GetJSON(t.Context(), owner.Socket, "/v1/status", &s))
+		s := fullStatus(t, owner)
 		return diagnose.Summarize(s, diagnose.Findings(s))
 	}
 	until(t, "the status is OK", eventually.Slack, func() bool { return summary().Grade == diagnose.Healthy })

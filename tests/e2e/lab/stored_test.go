@@ -3,6 +3,7 @@ package lab
 import (
 	"encoding/json"
 	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -40,33 +41,51 @@ func TestStored(t *testing.T) {
 
 func startStored(t *testing.T, r release) {
 	t.Helper()
-	c := newCluster(t, ClusterOptions{IPv6: true})
+	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes, IPv6: true})
 	untar(t, r.stored("data.tar.gz"), c.Lab.Dir())
 	for _, n := range c.Nodes {
 		must(t, n.Start())
 	}
 	healthy(t, c)
 	for name, args := range asked {
-		var was, is any
-		b := need(os.ReadFile(r.stored(name + ".json")))(t)
-		must(t, json.Unmarshal(b, &was))
-		must(t, json.Unmarshal([]byte(command(t, c, c.Nodes[0], append(args, "--json")...)), &is))
-		for _, path := range lacking(was, is, name) {
-			if path == "status.fence_drops" || path == "status.vrrp_heard" {
-				continue // each is there when there was something to count
-			}
-			t.Errorf("quorate %v --json has no %s any more", args, path)
-		}
+		var was any
+		must(t, json.Unmarshal(need(os.ReadFile(r.stored(name+".json")))(t), &was))
+		passesDespiteStalls(t, c, func(t *testing.T, _ *stallWatch) error { return compareJSON(t, c, was, name, args) })
 	}
 	var before, after struct {
 		ClusterID string `json:"cluster_id"`
 	}
 	b := need(os.ReadFile(r.stored("status.json")))(t)
 	must(t, json.Unmarshal(b, &before))
-	must(t, json.Unmarshal([]byte(command(t, c, c.Nodes[1], "status", "--json")), &after))
+	getStatus(t, c.Nodes[1], &after)
 	if after.ClusterID != before.ClusterID || after.ClusterID == "" {
 		t.Errorf("this is cluster %q, and was %q", after.ClusterID, before.ClusterID)
 	}
+}
+
+// compareJSON runs a command on the first node, and returns an error if its JSON output lacks a field
+// of was.
+func compareJSON(t *testing.T, c *Cluster, was any, name string, args []string) error {
+	t.Helper()
+	// The recorded node was a standby, and some fields exist only there.
+	n := c.Nodes[0]
+	if ownerOf(t, c) == n {
+		must(t, c.Move(t.Context(), n, c.OtherNode(n)))
+		healthy(t, c)
+	}
+	out, err := runCLI(t.Context(), c.opt.Binary, append(args, "--json", "--socket", n.Socket)...)
+	if err != nil {
+		return err
+	}
+	var is any
+	must(t, json.Unmarshal(out, &is))
+	missing := slices.DeleteFunc(lacking(was, is, name), func(path string) bool {
+		return path == "status.fence_drops" || path == "status.vrrp_heard" // omitted while zero
+	})
+	if len(missing) > 0 {
+		return fmt.Errorf("quorate %v --json no longer has %v", args, missing)
+	}
+	return nil
 }
 
 // lacking are the fields that the one has and the other has not. A list has what any of its

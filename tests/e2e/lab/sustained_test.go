@@ -21,7 +21,7 @@ func TestHostsStayOff(t *testing.T) {
 	t.Parallel()
 	const groups, lease = 100, time.Second
 	longNames := strings.ReplaceAll(idleGroups(groups), ":\n  addresses", strings.Repeat("-x", 29)+":\n  addresses")
-	c := formedCluster(t, ClusterOptions{Nodes: 5, ExtraGroups: longNames, Lease: lease, AdvertInterval: 2 * lease})
+	c := formedCluster(t, ClusterOptions{ProbeInterval: slowProbes, Nodes: 5, ExtraGroups: longNames, Lease: lease, AdvertInterval: 2 * lease})
 	owner := ownerOf(t, c)
 	served := func() bool {
 		s, err := owner.APIStatus(t.Context())
@@ -78,7 +78,7 @@ func sendBufferErrors(t *testing.T, h *Host) string {
 func TestMixedClusterKeepsLeader(t *testing.T) {
 	t.Parallel()
 	old := buildRelease(t, "004fe3d9")
-	c := newCluster(t, ClusterOptions{})
+	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes})
 	upgraded := c.Nodes[0].binary
 	restart := func(n *Node, binary string) {
 		if n.proc != nil {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
 const (
@@ -196,10 +198,18 @@ func flapLink(ctx context.Context, inj *Injection) (func() error, error) {
 	return nil, nil
 }
 
-// releaseManually runs `quorate release` on the target and expects it to succeed.
+// releaseManually runs `quorate release` on the target and expects it to succeed. It retries while
+// the daemon does not respond, because the command cannot tell a stalled daemon from a frozen one.
 func releaseManually(ctx context.Context, inj *Injection) (func() error, error) {
-	_, err := inj.runRelease(ctx)
-	return nil, err
+	for deadline := Now().Add(eventually.Slack); ; {
+		_, err := inj.runRelease(ctx)
+		if err == nil || !strings.Contains(err.Error(), "does not respond") || Now() > deadline {
+			return nil, err
+		}
+		if serr := Sleep(ctx, pollInterval); serr != nil {
+			return nil, errors.Join(serr, err)
+		}
+	}
 }
 
 // releaseWhileFrozen runs `quorate release` while the daemon is frozen. The command must refuse to

@@ -36,7 +36,10 @@ func buildRelease(t *testing.T, commit string) string {
 	const script = `mkdir -p "$2/sources" && git -C ../../.. archive "$1" | tar -x -C "$2/sources" && cd "$2/sources" &&
 		CGO_ENABLED=0 GOGC=400 go run -trimpath -buildvcs=false -gcflags='./...=-N -l -dwarf=false' -exec 'cp -t ..' ./cmd/quorate`
 	dir := filepath.Join(buildDir, commit)
-	build, _ := built.LoadOrStore(commit, sync.OnceValue(func() error { return run("sh", "-ec", script, "sh", commit, dir) }))
+	build, _ := built.LoadOrStore(commit, sync.OnceValue(func() error {
+		// The compiler must not inherit the effect of raisePriority.
+		return run("nice", "-n", itoa(-PackagedNice), "sh", "-ec", script, "sh", commit, dir)
+	}))
 	must(t, build.(func() error)())
 	return filepath.Join(dir, "quorate")
 }
@@ -84,7 +87,7 @@ func upgrade(t *testing.T, r release) {
 		healthy(t, c)
 		v := need(c.Judge(from, Now()))(t)
 		t.Logf("%s is replaced, the owner: %v; nobody answered for %v", n.Name, owned, max(v.Outage, v.Outage6, v.ClientOutage))
-		if bound := Handover.MaxOutage(0) + hiccup; max(v.Outage, v.Outage6, v.ClientOutage) > bound {
+		if bound := Handover.MaxOutage(0) + hiccup + v.ProbeGap; max(v.Outage, v.Outage6, v.ClientOutage) > bound {
 			t.Errorf("nobody answered for %v, %v and %v, want what a planned move costs", v.Outage, v.Outage6, v.ClientOutage)
 		}
 	}

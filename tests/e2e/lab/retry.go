@@ -1,0 +1,46 @@
+package lab
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
+
+// retryTransient calls op, and retries it for up to eventually.Slack while it fails with an error
+// that a busy machine can cause.
+func retryTransient(ctx context.Context, op func() error) error {
+	for deadline := Now().Add(eventually.Slack); ; {
+		err := op()
+		if err == nil || !isTransient(err.Error()) || Now() > deadline {
+			return err
+		}
+		if serr := Sleep(ctx, pollInterval); serr != nil {
+			return errors.Join(serr, err)
+		}
+	}
+}
+
+// transientErrors lists substrings of the errors that a command returns when a node was short of
+// CPU time or waited for its disk.
+var transientErrors = []string{
+	"(not-open", "(owner-lost", "did not start serving it within", "no response within", "did not answer for it within", "no answer within", "is unreachable from a majority", "is not heard by a majority", // The new owner was slow
+	"the outcome is unknown", "the outcome is not known", "no Raft leader is known", "this node is not the Raft leader", "the Raft leader is busy", // The leader was slow
+}
+
+func isTransient(msg string) bool {
+	return slices.ContainsFunc(transientErrors, func(e string) bool { return strings.Contains(msg, e) })
+}
+
+// Sleep waits for d. If ctx is cancelled first, Sleep returns the cause.
+func Sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-time.After(d):
+		return nil
+	}
+}
