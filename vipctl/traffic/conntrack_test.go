@@ -47,7 +47,7 @@ func TestEndNATConnections(t *testing.T) {
 		}
 		return os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0)
 	})
-	command(t, host, "nft", `table inet published { chain in { type nat hook prerouting priority -100
+	command(t, host, "nft", `table inet published { chain incoming { type nat hook prerouting priority -100
 		ip daddr { 192.0.2.200, 192.0.2.201 } udp dport 7 dnat ip to 198.51.100.2
 		ip6 daddr { 2001:db8::200, 2001:db8::201 } udp dport 7 dnat ip6 to 2001:db8:b::2
 	}; }`)
@@ -129,8 +129,8 @@ func TestFollow(t *testing.T) {
 	}
 	host.Run(t, func() error { return os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0) })
 	command(t, host, "nft", `table ip published {
-		chain in { type nat hook prerouting priority -100; fib daddr type local meta l4proto { tcp, udp } th dport 7 dnat to 198.51.100.2; }
-		chain out { type nat hook output priority -100; fib daddr type local meta l4proto { tcp, udp } th dport 7 dnat to 198.51.100.2; }
+		chain incoming { type nat hook prerouting priority -100; fib daddr type local meta l4proto { tcp, udp } th dport 7 dnat to 198.51.100.2; }
+		chain outgoing { type nat hook output priority -100; fib daddr type local meta l4proto { tcp, udp } th dport 7 dnat to 198.51.100.2; }
 		chain post { type nat hook postrouting priority 100; ip saddr 203.0.113.0/24 oifname eth0 masquerade; }
 	}`)
 	neighbour.Run(t, func() error { return os.WriteFile("/proc/sys/net/ipv4/ip_nonlocal_bind", []byte("1"), 0) })

@@ -16,7 +16,7 @@ func TestTranslatedSource(t *testing.T) {
 	k, host, neighbour := pair(t)
 	number(t, host, "1")
 	number(t, neighbour, "9")
-	command(t, host, "nft", `table inet fw { chain out { type nat hook postrouting priority 100
+	command(t, host, "nft", `table inet fw { chain outgoing { type nat hook postrouting priority 100
 		udp dport 7950 snat ip to 192.0.2.200
 		udp dport 7950 snat ip6 to 2001:db8::200
 	}; }`)
