@@ -38,11 +38,16 @@ const (
 
 	keepOnFailover = `sed 's/keep_connections: 10m/&, keep_connections_on_failover: 1m/' /etc/quorate/quorate.yaml >/run/keep.yaml
 cat /run/keep.yaml >/etc/quorate/quorate.yaml`
+	// The nft of Debian 11 reserves "in" and "out", so they cannot be chain names.
 	blockPeers = `nft -f - <<END
-table inet cutoff {
-	chain in { type filter hook input priority 0; th dport 7950 drop; th sport 7950 drop; }
-	chain out { type filter hook output priority 0; th dport 7950 drop; th sport 7950 drop; }
-}
+add table inet cutoff
+add chain inet cutoff incoming { type filter hook input priority 0; }
+add chain inet cutoff outgoing { type filter hook output priority 0; }
+add rule inet cutoff incoming udp dport 7950 drop
+add rule inet cutoff incoming tcp dport 7950 drop
+add rule inet cutoff outgoing udp dport 7950 drop
+add rule inet cutoff outgoing tcp dport 7950 drop
+add rule inet cutoff outgoing tcp sport 7950 drop
 END`
 	unblockPeers = "nft delete table inet cutoff"
 )
