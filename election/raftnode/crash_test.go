@@ -2,9 +2,11 @@ package raftnode
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
+	"net"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -49,7 +51,14 @@ func TestCrashChild(t *testing.T) {
 	if !n.HasState() {
 		must.Do(t, n.Bootstrap(t.Context(), []fsm.Node{self}))
 	}
-	must.Do(t, n.Campaign(t.Context()))
+	await1(t, "the election has started", func() bool {
+		err := n.Campaign(t.Context())
+		if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
+			return false // the process stalled while it was connecting to itself
+		}
+		must.Do(t, err)
+		return true
+	})
 	await1(t, "it leads, and has applied its log", func() bool {
 		return n.Leader().Self && n.State().Index >= n.AtStart().LastCommand && n.State().Term == n.Leader().Term
 	})

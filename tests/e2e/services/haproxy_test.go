@@ -78,19 +78,15 @@ func TestHAProxy(t *testing.T) {
 	s.startQuorate(t)
 	c := ask(t, s.client, 20*time.Millisecond, func() (string, error) { return get("10.0.0.200:80") })
 
-	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
+	// On a busy machine a request can time out at any time, so one undisturbed reload is enough.
+	until(t, "a reload fails no request and does not move the VIP", func() bool {
 		owner := c.servedByOwner(t, s)
 		n := c.step(t, "HAProxy is reloaded", func() {
 			worker := owner.run(t, "pgrep -P $(cat /run/haproxy.main)")
 			owner.signal(t, "haproxy", "USR2")
 			owner.runUntilOK(t, "! kill -0 "+worker)
 		})
-		if n.failed > 0 { // a pause of the machine makes a request time out too
-			retry("the client noticed the reload")
-		}
-		if now := s.answers(t); now != owner {
-			retry("a reload has moved the address to %s", now.Name)
-		}
+		return n.failed == 0 && s.answers(t) == owner
 	})
 	dead := c.failOwner(t, s, "HAProxy is dead", func(h *host) { h.signal(t, "haproxy", "KILL") })
 	dead.start(t, "haproxy", startHAProxy)
