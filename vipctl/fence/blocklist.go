@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"net/netip"
 	"slices"
 
@@ -109,93 +108,4 @@ func (f *Fence) Guarded() ([]netip.Addr, error) {
 		return nil, fmt.Errorf("read the blocklist: %w", err)
 	}
 	return slices.SortedFunc(maps.Keys(guarded), netip.Addr.Compare), nil
-}
-
-// An Outlet is an egress interface through which frames leave this host toward the LAN of a group.
-type Outlet struct {
-	Index int
-	MAC   net.HardwareAddr // empty if the interface has no MAC address
-	// Proxies is true if the interface does proxy ARP or proxy Neighbor Discovery for other hosts.
-	// The fence then allows proxy replies for a VIP that another host owns, provided that the owner
-	// was last seen on an interface that is not an Outlet.
-	Proxies bool
-	// Private is true if the interface proxies for hosts on its own LAN that are isolated from each
-	// other (private VLAN). The fence then allows proxy replies for a VIP that another host owns,
-	// provided that the owner was last seen on this interface.
-	Private bool
-}
-
-// An outletValue holds the settings of one egress interface. It mirrors struct outlet in
-// fence.bpf.c.
-type outletValue struct {
-	MAC     [6]byte
-	Proxies uint8 // proxyFlag and pvlanFlag
-	_       uint8
-}
-
-const (
-	proxyFlag = 1 << iota
-	pvlanFlag
-)
-
-// addVirtualMACOutlet tells the BPF packet filter that an interface leads to the LAN, if the
-// interface has a virtual router MAC address. This must happen before the interface can send
-// anything, or the filter would mistake packets routed through it for bridged frames. SetOutlets
-// does the same, but only seconds later.
-func (f *Fence) addVirtualMACOutlet(index int, mac net.HardwareAddr) error {
-	if !OfMAC(mac).IsValid() {
-		return nil
-	}
-	if err := f.maps[outletsMap].Put(uint32(index), outletValue{MAC: [6]byte(mac)}); err != nil {
-		return fmt.Errorf("register the interface of %s with the fence: %w", mac, err)
-	}
-	return nil
-}
-
-// SetOutlets sets the interfaces that lead to the LAN. The VIPs passed to Guard, which this host
-// must not send from without a lease, are blocked only on these interfaces.
-func (f *Fence) SetOutlets(list []Outlet) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	wanted := make(map[uint32]outletValue, len(list))
-	for _, o := range list {
-		v := outletValue{}
-		copy(v.MAC[:], o.MAC)
-		if o.Proxies {
-			v.Proxies = proxyFlag
-		}
-		if o.Private {
-			v.Proxies |= pvlanFlag
-		}
-		wanted[uint32(o.Index)] = v
-	}
-	have, err := f.readOutlets()
-	if err != nil {
-		return err
-	}
-	return syncMap(f.maps[outletsMap], have, wanted)
-}
-
-// Outlets returns a function that reports whether an interface leads to other hosts, according to
-// the last SetOutlets call, possibly by a previous run of the daemon. If no interfaces were set,
-// the function returns true for every interface.
-func (f *Fence) Outlets() (func(device int) bool, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	have, err := f.readOutlets()
-	if err != nil {
-		return nil, err
-	}
-	return func(device int) bool {
-		_, ok := have[uint32(device)]
-		return ok || len(have) == 0
-	}, nil
-}
-
-func (f *Fence) readOutlets() (map[uint32]outletValue, error) {
-	have, err := readSmallMap[uint32, outletValue](f.maps[outletsMap])
-	if err != nil {
-		return nil, fmt.Errorf("read the fence's egress interfaces: %w", err)
-	}
-	return have, nil
 }

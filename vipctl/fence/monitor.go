@@ -36,6 +36,9 @@ type News struct {
 // tcx programs. Changes to those are found by a full scan, which runs every interval and whenever
 // the kernel has dropped notifications.
 //
+// Keep also adds new interfaces that lead to other hosts to the outlets (see SetOutlets), and
+// follows changes of their MAC addresses.
+//
 // Keep returns nil when ctx is done, and an error only after five seconds of continuous failure.
 func (f *Fence) Keep(ctx context.Context, interval time.Duration, notify func(News)) error {
 	mon := &monitor{f: f, notify: notify, devices: map[int]deviceStatus{}}
@@ -124,7 +127,7 @@ func (mon *monitor) handleMessage(m syscall.NetlinkMessage) error {
 // handleLinkChange handles a new or changed interface.
 func (mon *monitor) handleLinkChange(d device) {
 	s, known := mon.devices[d.index]
-	unchanged := known && s.master == d.master && s.up == d.up
+	unchanged := known && s.master == d.master && s.mac == d.mac && s.up == d.up
 	if unchanged && s.err == nil {
 		s.device = d // the name may have changed
 		mon.devices[d.index] = s
@@ -147,9 +150,14 @@ func (mon *monitor) reconcileAndNotify(d device) {
 }
 
 // reconcile attaches the fence's BPF programs to one interface if needed, adds the result to n, and
-// reports whether anything changed.
+// reports whether anything changed. It also updates the outlets if the interface is new or changed.
 func (mon *monitor) reconcile(d device, n *News) (changed bool) {
 	prev, known := mon.devices[d.index]
+	if !known || prev.mac != d.mac || prev.master != d.master {
+		// This must come first, because attaching the programs ends the protection by the ARP
+		// filter. It fails if the interface is gone, or for a reason that SetOutlets will report.
+		_ = mon.f.updateOutlet(d.index)
+	}
 	s, attached, err := mon.f.attachUnlessInactive(d)
 	// Forget an interface that is down; the kernel sends a notification when it comes up.
 	if s == stateInactive {

@@ -1,0 +1,108 @@
+package fence
+
+import (
+	"bytes"
+	"net"
+	"testing"
+
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/nstest"
+)
+
+// A standby is a host that has the VIPs on eth0 but no lease. Keep is running, and SetOutlets has
+// been called once.
+type standby struct {
+	host, client *nstest.Host
+	fence        *Fence
+	outlets      []Outlet // the argument of SetOutlets
+}
+
+func newStandby(t *testing.T, kind Kind) standby {
+	t.Helper()
+	var s standby
+	s.host, s.client = pair(t)
+	s.fence = open(t, s.host, kind)
+	guard(t, s.fence, vip4, vip6)
+	cover(t, s.fence)
+	s.outlets = []Outlet{{Index: indexOf(t, s.host, "eth0"), MAC: s.host.MAC(t, "eth0")}}
+	must.Do(t, s.fence.SetOutlets(s.outlets))
+	keep(t, s.fence, seldom)
+	return s
+}
+
+func (s standby) run(t *testing.T, commands ...string) {
+	t.Helper()
+	new(town).run(t, s.host, commands...)
+}
+
+// isOutlet reports whether the fence has the named interface as an outlet, with its current MAC
+// address.
+func (s standby) isOutlet(t *testing.T, name string) bool {
+	t.Helper()
+	o, ok := must.Get(s.fence.readOutlets())(t)[uint32(indexOf(t, s.host, name))]
+	return ok && bytes.Equal(o.MAC[:], s.host.MAC(t, name))
+}
+
+// checkSilent fails the test if the host answers ARP for the VIP. As a control, the host must
+// answer from the given MAC address while it has a lease.
+func (s standby) checkSilent(t *testing.T, from net.HardwareAddr) {
+	t.Helper()
+	conn, mac := s.client.ListenPacket(t, "eth0"), s.client.MAC(t, "eth0")
+	if by, ok := nstest.ProbeAddr(t, conn, mac, vip4, short); ok {
+		t.Errorf("%s answers for %s without a lease", by, vip4)
+	}
+	set(t, s.fence, vip4, now(t).Add(10*long))
+	nstest.ProbeAddr(t, s.client.ListenPacket(t, "eth0"), mac, vip4, long)
+	if !nstest.WaitForFrame(t, conn, long, func(frame []byte) bool { return speaksAs(frame, vip4) && bytes.Equal(frame[6:12], from) }) {
+		t.Errorf("%s does not answer for %s with a lease, so the test proves nothing", from, vip4)
+	}
+}
+
+// TestNewInterfaceIsOutlet checks that a new interface on the LAN is an outlet by the time that it
+// has the fence, because the ARP filter stops protecting it then. A SetOutlets call with a list that
+// was made before the interface existed must not change that.
+func TestNewInterfaceIsOutlet(t *testing.T) {
+	eachKind(t, func(t *testing.T, kind Kind) {
+		s := newStandby(t, kind)
+		s.run(t, "ip link add late0 link eth0 type macvlan mode bridge", "ip link set late0 up")
+		nstest.Eventually(t, "late0 has the fence", func() bool { return covers(t, s.fence, "late0") })
+		must.Do(t, s.fence.SetOutlets(s.outlets))
+		s.checkSilent(t, s.host.MAC(t, "late0"))
+
+		must.Do(t, s.fence.SetOutlets(s.outlets))
+		if s.isOutlet(t, "late0") {
+			t.Error("late0 is still an outlet after an up-to-date list has omitted it")
+		}
+	})
+}
+
+// TestOutletChangesMAC checks that the fence still recognizes the host's own frames after the MAC
+// address of an outlet has changed, even if SetOutlets is then called with the old address.
+func TestOutletChangesMAC(t *testing.T) {
+	eachKind(t, func(t *testing.T, kind Kind) {
+		s := newStandby(t, kind)
+		s.run(t, "ip link set eth0 address 02:00:00:00:00:77")
+		nstest.Eventually(t, "the fence has the new MAC address", func() bool { return s.isOutlet(t, "eth0") })
+		must.Do(t, s.fence.SetOutlets(s.outlets))
+		s.checkSilent(t, s.host.MAC(t, "eth0"))
+	})
+}
+
+// TestBridgeBecomesOutlet checks that a bridge is an outlet as soon as it has an uplink, but not
+// while it only connects containers.
+func TestBridgeBecomesOutlet(t *testing.T) {
+	eachKind(t, func(t *testing.T, kind Kind) {
+		s := newStandby(t, kind)
+		s.run(t, "ip link add br0 address 02:00:00:00:00:77 type bridge", "ip link set br0 up",
+			"ip link add guest0 type veth peer name guest1", "ip link set guest0 master br0 up",
+			"ip link add uplink0 link eth0 type macvlan mode bridge")
+		nstest.Eventually(t, "uplink0 is an outlet", func() bool { return s.isOutlet(t, "uplink0") })
+		for _, name := range []string{"lo", "br0", "guest0", "guest1"} {
+			if s.isOutlet(t, name) {
+				t.Errorf("%s is an outlet, but does not lead to other hosts", name)
+			}
+		}
+		s.run(t, "ip link set uplink0 master br0")
+		nstest.Eventually(t, "br0 is an outlet", func() bool { return s.isOutlet(t, "br0") })
+	})
+}
