@@ -116,7 +116,7 @@ func Teardown(f *fence.Fence, k *kernel.Kernel, tag string, doc fsm.Document, un
 		return res, err
 	}
 	var manual []netip.Addr
-	names := configuredInterfaces(doc)
+	names := ConfiguredInterfaces(doc)
 	for _, s := range res.ManualVIPs {
 		manual, names = append(manual, s.Prefix.Addr()), append(names, s.Link)
 	}

@@ -91,6 +91,27 @@ func TestBlocklistSurvivesClusterRename(t *testing.T) {
 	check("with that of a member", addrs("192.0.2.1", "192.0.2.2"))
 }
 
+// TestInterfacesSurviveClusterRename checks that a file that names another cluster does not remove
+// the stored interfaces. At boot, an interface that has no address yet would be unprotected.
+func TestInterfacesSurviveClusterRename(t *testing.T) {
+	dir := t.TempDir()
+	must.Do(t, os.WriteFile(filepath.Join(dir, "state"), nil, 0o600))
+	stored, inFile := netip.MustParseAddr("fe80::1"), netip.MustParsePrefix("fe80::2/64")
+	cfg := &config.Config{Cluster: "other", DataDir: dir,
+		Document: fsm.Document{Groups: []fsm.Group{{Name: "web", Interface: "eth1", Addresses: []netip.Prefix{inFile}}}}}
+	store := NewStore(filepath.Join(dir, "quorate.yaml"), cfg)
+	must.Do(t, store.Write(Blocklist{Cluster: "c", Addresses: []netip.Addr{stored}, Interfaces: []string{"eth0"},
+		LinkLocal: map[netip.Addr][]string{stored: {"eth0"}}}))
+
+	got := must.Get(store.ForConfig(cfg))(t)
+	if want := []string{"eth0", "eth1"}; !slices.Equal(got.Interfaces, want) {
+		t.Errorf("Interfaces = %q, want %q", got.Interfaces, want)
+	}
+	if d := cmp.Diff(map[netip.Addr][]string{stored: {"eth0"}, inFile.Addr(): {"eth1"}}, got.LinkLocal); d != "" {
+		t.Errorf("LinkLocal: -want +got\n%s", d)
+	}
+}
+
 // TestDataDirFromInvalidConfig: where the file's own directory is read-only, the only list is in
 // data_dir.
 func TestDataDirFromInvalidConfig(t *testing.T) {

@@ -290,7 +290,7 @@ func (s sabotage) reboot(t *testing.T, n *Node) {
 	ready, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	must(t, err)
 	defer func() { _ = ready.Close() }()
-	_, err = n.Host.Start(Command{
+	guard, err := n.Host.Start(Command{
 		Name: "guard", Args: []string{n.binary, "guard", "--for", "1m", "--config", n.Config}, Env: []string{"NOTIFY_SOCKET=" + path},
 	})
 	must(t, err)
@@ -298,6 +298,8 @@ func (s sabotage) reboot(t *testing.T, n *Node) {
 	for b, said := make([]byte, 1024), ""; said != "READY=1"; {
 		said = string(b[:need(ready.Read(b))(t)])
 	}
+	// Once it is ready, the guard must not need any CPU time to keep the host silent.
+	must(t, guard.Freeze())
 	device := "eth0"
 	if s.bridge {
 		device = "lan"
@@ -307,6 +309,8 @@ func (s sabotage) reboot(t *testing.T, n *Node) {
 	}
 	ownAddresses(t, n.Host, device)
 	s.configure(t, n.Host, device)
+	time.Sleep(20 * DefaultPeriod) // let the probes ask
+	must(t, guard.Thaw())
 	must(t, n.Start())
 }
 
