@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -80,7 +81,8 @@ func compareJSON(t *testing.T, c *Cluster, was any, name string, args []string) 
 	var is any
 	must(t, json.Unmarshal(out, &is))
 	missing := slices.DeleteFunc(lacking(was, is, name), func(path string) bool {
-		return path == "status.fence_drops" || path == "status.vrrp_heard" // omitted while zero
+		// These are maps of counters, each of which is omitted while it is zero.
+		return strings.HasPrefix(path, "status.fence_drops") || strings.HasPrefix(path, "status.vrrp_heard")
 	})
 	if len(missing) > 0 {
 		return fmt.Errorf("quorate %v --json no longer has %v", args, missing)
