@@ -213,7 +213,7 @@ func (p *addPlan) planAddress(a vipctl.Address, lifetime time.Duration) error {
 	for _, have := range p.v.entriesOn(d.Index, a.Prefix.Addr()) {
 		switch {
 		case !p.v.isOurs(have):
-			return errors.New(foreignReason(have))
+			return errors.New(p.v.foreignReason(have))
 		case p.v.matchesSpec(have, a, d):
 			old = &have
 		default:
@@ -354,7 +354,7 @@ func (v *View) findRemovable(addrs []vipctl.Address) (ours []address, foreignErr
 			case v.isOurs(have):
 				ours, gone = append(ours, have), false
 			case have.index == index:
-				foreignErrs, gone = append(foreignErrs, fmt.Errorf("remove %s from %s: %s", a.Prefix, a.Link, foreignReason(have))), false
+				foreignErrs, gone = append(foreignErrs, fmt.Errorf("remove %s from %s: %s", a.Prefix, a.Link, v.foreignReason(have))), false
 			}
 		}
 		if gone {
