@@ -106,7 +106,7 @@ root). The exit code is 1 in that case, and when this node has no quorum.`,
 // isVerdictPending reports whether the node has just started and has findings that might resolve
 // within seconds. --wait waits for the real verdict, but does not fail for the lack of one.
 func isVerdictPending(st nodestatus.Status) bool {
-	return st.Starting && diagnose.WorstGrade(diagnose.Findings(st)) > diagnose.Note
+	return slices.ContainsFunc(diagnose.Findings(st), func(f diagnose.Finding) bool { return f.ID == "starting" })
 }
 
 // waitReason returns the condition to wait for before stopping a node, or "". With --wait, that
