@@ -2,11 +2,9 @@ package raftnode
 
 import (
 	"bufio"
-	"errors"
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
-	"net"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -51,27 +49,18 @@ func TestCrashChild(t *testing.T) {
 	if !n.HasState() {
 		must.Do(t, n.Bootstrap(t.Context(), []fsm.Node{self}))
 	}
-	await1(t, "the election has started", func() bool {
-		err := n.Campaign(t.Context())
-		if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
-			return false // the process stalled while it was connecting to itself
-		}
-		must.Do(t, err)
-		return true
-	})
-	await1(t, "it leads, and has applied its log", func() bool {
-		return n.Leader().Self && n.State().Index >= n.AtStart().LastCommand && n.State().Term == n.Leader().Term
-	})
+	makeLeader(t, n)
+	waitUntilTermApplied(t, n)
 	fmt.Printf("\nfound %d %d\n", n.State().Index, d.LongestHold().Milliseconds())
 	if os.Getenv(crashLook) != "" {
 		return
 	}
 	if !n.State().Formed() {
-		must.Do(t, n.Propose(t.Context(), fsm.Command{Form: &fsm.Form{Cluster: instance(9), Name: "prod", Nodes: []fsm.Node{self}, Document: document()}}))
+		commitReal(t, n, fsm.Command{Form: &fsm.Form{Cluster: instance(9), Name: "prod", Nodes: []fsm.Node{self}, Document: document()}})
 	}
 	for i := 1; ; i++ {
 		seen := n.State().Assignments["web"].Epoch
-		must.Do(t, n.Propose(t.Context(), fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: self.ID, Seen: seen, Reason: fsm.ReasonFirst}}))
+		commitReal(t, n, fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: self.ID, Seen: seen, Reason: fsm.ReasonFirst}})
 		fmt.Printf("\nentry %d\n", n.State().Index)
 		if i%5 == 0 {
 			hold := d.LongestHold() + time.Millisecond

@@ -34,7 +34,7 @@ func lostCluster(t *testing.T) (selves []fsm.Node, dirs []*DataDir, epoch uint64
 func checkRecovered(t *testing.T, self fsm.Node, d *DataDir, lost []fsm.Node, epoch uint64) {
 	t.Helper()
 	n, _ := runReal(t, self, d, listen(t, self.Address.String()), 0)
-	await1(t, "the node leads by itself", func() bool { return n.Leader().Self })
+	waitUntilTermApplied(t, n)
 	st := n.State()
 	if !st.Formed() || st.Cluster != instance(77) || st.Name != "prod" || len(st.Nodes) != 1 || st.Nodes[self.ID] != self {
 		t.Errorf("cluster %s (%s) with nodes %v", st.Cluster, st.Name, st.Nodes)

@@ -99,6 +99,16 @@ func makeLeader(t *testing.T, n *Node) {
 	})
 }
 
+// waitUntilTermApplied waits until n leads and has applied its log, including the first command of
+// its term. After a stall, a node can be the leader and still reject proposals until then.
+func waitUntilTermApplied(t *testing.T, n *Node) {
+	t.Helper()
+	eventually.True(t, n.cfg.Self.Name+" leads and has applied its log", 0, func() bool {
+		leader, state := n.Leader(), n.State()
+		return leader.Self && state.Index >= n.AtStart().LastCommand && state.Term == leader.Term
+	})
+}
+
 // commitReal commits c with n as the leader of a real cluster. If n loses its leadership, it takes
 // it back and proposes c again.
 func commitReal(t *testing.T, n *Node, c fsm.Command) {
