@@ -17,8 +17,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
 // passedFile keeps what has passed, for make resume.
@@ -104,11 +102,7 @@ func (r *runner) everything(resume bool, all []pkg, runs int) (ok bool, err erro
 	}
 	defer f.Close()
 	r.passed = f
-	var wg sync.WaitGroup
-	for _, lane := range everything(all, runs, eventually.HasLargeNeighborTable()) {
-		wg.Go(func() { r.inOrder(lane) })
-	}
-	wg.Wait()
+	r.runSchedule(everything(all, runs))
 	ok = r.end() && !r.stop.Load()
 	switch {
 	case !ok:
@@ -117,6 +111,19 @@ func (r *runner) everything(resume bool, all []pkg, runs int) (ok bool, err erro
 		fmt.Println("\nAll has passed, though not all since the last change: make test runs everything.")
 	}
 	return ok, nil
+}
+
+func (r *runner) runSchedule(s schedule) {
+	var wg sync.WaitGroup
+	start := func(lanes [][]step) {
+		for _, lane := range lanes {
+			wg.Go(func() { r.inOrder(lane) })
+		}
+	}
+	start(s.background)
+	r.inOrder([]step{s.lab})
+	start(s.afterLab)
+	wg.Wait()
 }
 
 func (r *runner) inOrder(steps []step) {

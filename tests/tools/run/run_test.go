@@ -44,7 +44,7 @@ func TestFailures(t *testing.T) {
 	must.Do(t, os.Symlink(".", "x"))
 	var out, noted bytes.Buffer
 	r := &runner{report: report{out: &out, passed: &noted}}
-	r.inOrder([]step{s, {name: "tool", kind: true, tool: []string{"sh", "-c"}, packages: []string{"echo a finding; false"}}})
+	r.inOrder([]step{s, {name: "tool", niced: true, tool: []string{"sh", "-c"}, packages: []string{"echo a finding; false"}}})
 	if r.end() {
 		t.Error("all is said to be well")
 	}
@@ -120,7 +120,8 @@ func TestEverything(t *testing.T) {
 	for _, p := range unraced {
 		steps[p] = -1
 	}
-	for _, s := range slices.Concat(everything(all, 1, true)...) {
+	plan := everything(all, 1)
+	for _, s := range append(slices.Concat(slices.Concat(plan.afterLab, plan.background)...), plan.lab) {
 		for _, p := range s.packages {
 			steps[p]++
 		}

@@ -17,7 +17,7 @@ type step struct {
 	tool     []string // in the place of go test; it says by its exit code whether all is well
 	dir      string   // of a module of its own; "" for the one that we are in
 	race     bool     // with the race detector
-	kind     bool     // leaves the processors to the others: it does not measure time
+	niced    bool     // runs at a low priority, because it does not depend on real time
 	args     []string // for go test
 	skip     []string // tests that are left out
 	packages []string // such as ./fsm
@@ -45,10 +45,22 @@ var unraced = map[string]string{
 // named is the pattern by which go test finds just these tests.
 func named(tests []string) string { return "^(" + strings.Join(tests, "|") + ")$" }
 
-// everything returns the steps of make test, in lanes: those of one run one after the other, and
-// beside them those of the others. Go's cache answers for each package of which nothing has
-// changed, neither its sources nor the program under test nor a file that it reads.
-func everything(all []pkg, runs int, room bool) (lanes [][]step) {
+// A schedule holds the steps of make test. The steps of a lane run in order, and the lanes run in
+// parallel.
+type schedule struct {
+	// lab runs before all other steps that use real time. Its daemons and probes have a raised
+	// priority and can occupy two processors, which would stall those steps for seconds.
+	lab step
+	// afterLab are the lanes that start when lab has finished.
+	afterLab [][]step
+	// background are the lanes that do not depend on real time. They start at once, and use the
+	// processor time that the other steps leave.
+	background [][]step
+}
+
+// everything returns the schedule of make test. Go's test cache skips a package if its sources, the
+// program under test and the files that it reads are unchanged.
+func everything(all []pkg, runs int) schedule {
 	var vipctl, race, bubbles, plain []string
 	for _, p := range all {
 		switch name := "./" + p.Dir; {
@@ -68,34 +80,31 @@ func everything(all []pkg, runs int, room bool) (lanes [][]step) {
 		lab.flags = []string{"-runs", fmt.Sprint(runs)}
 	}
 	large := slices.Sorted(maps.Keys(unraced))
-	first := []step{lab, {name: "unraced", args: []string{"-run", named(large)}, packages: slices.Compact(slices.Sorted(maps.Values(unraced)))}}
-	others := []step{
+	network := []step{
 		{name: "network", args: []string{"-p", "1"}, packages: []string{"./tests/e2e/interop", "./tests/e2e/services"}},
-		// It installs a package that make has made.
+		// It installs a package that make has built.
 		{name: "readme", args: []string{"-count", "1"}, packages: []string{"./tests/e2e/readme"}},
 		{name: "vipctl", race: true, args: []string{"-p", "1"}, packages: vipctl},
 	}
-	// The kind steps take the processor time that the others leave while they wait. Two lanes that
-	// compute keep the processors busy, and more would only make the hosts of the lab wait.
-	computes := []step{
+	units := []step{
 		// The race detector crashes if two threads fire timers of virtual time at once
-		// (golang/go#78156). It sees races on one thread too. First, so that vipctl finds compiled
-		// what it needs.
+		// (golang/go#78156). It finds races on one thread too. This step is first, so that it
+		// compiles the dependencies of vipctl with the race detector.
 		{name: "bubbles", race: true, args: []string{"-cpu", "1", "-parallel", "8"}, skip: large, packages: bubbles},
 		{name: "raced", race: true, args: []string{"-parallel", "8"}, skip: large, packages: race},
+		{name: "unraced", args: []string{"-run", named(large)}, packages: slices.Compact(slices.Sorted(maps.Values(unraced)))},
 		{name: "plain", packages: plain},
-		{name: "services", kind: true, dir: "cmd/quorate-services", packages: []string{"."}},
-		{name: "manifests", kind: true, dir: "tests/e2e/manifests", packages: []string{"."}},
-		{name: "lint", kind: true, tool: []string{"make", "--no-print-directory"}, packages: []string{"lint"}},
 	}
 	search := []step{
-		{name: "seeds", kind: true, packages: []string{"./tests/sim", "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants", "./tests/sim/bubble"}},
-		{name: "models", kind: true, packages: []string{"./tests/sim/model"}},
+		{name: "seeds", niced: true, packages: []string{"./tests/sim", "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants", "./tests/sim/bubble"}},
 	}
-	if !room {
-		return [][]step{append(first, others...), computes, search}
+	checks := []step{
+		{name: "lint", niced: true, tool: []string{"make", "--no-print-directory"}, packages: []string{"lint"}},
+		{name: "models", niced: true, packages: []string{"./tests/sim/model"}},
+		{name: "manifests", niced: true, dir: "tests/e2e/manifests", packages: []string{"."}},
+		{name: "services", niced: true, dir: "cmd/quorate-services", packages: []string{"."}},
 	}
-	return [][]step{first, others, computes, search}
+	return schedule{lab: lab, afterLab: [][]step{network, units}, background: [][]step{search, checks}}
 }
 
 // brief returns the steps that need neither root nor more than a minute. What needs root skips
@@ -128,7 +137,7 @@ func (s step) command() *exec.Cmd {
 		tool = append(tool, "-skip", named(s.skip))
 	}
 	args := slices.Concat(tool, s.args, s.packages, s.flags)
-	if s.kind {
+	if s.niced {
 		args = append([]string{"nice", "-n", "5"}, args...)
 	}
 	cmd := exec.Command(args[0], args[1:]...)
