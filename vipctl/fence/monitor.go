@@ -154,9 +154,7 @@ func (mon *monitor) reconcileAndNotify(d device) {
 func (mon *monitor) reconcile(d device, n *News) (changed bool) {
 	prev, known := mon.devices[d.index]
 	if !known || prev.mac != d.mac || prev.master != d.master {
-		// This must come first, because attaching the programs ends the protection by the ARP
-		// filter. It fails if the interface is gone, or for a reason that SetOutlets will report.
-		_ = mon.f.updateOutlet(d.index)
+		mon.f.updateOutlet(d.index)
 	}
 	s, attached, err := mon.f.attachUnlessInactive(d)
 	// Forget an interface that is down; the kernel sends a notification when it comes up.
@@ -179,6 +177,7 @@ func (mon *monitor) forget(index int) bool {
 	prev := mon.devices[index]
 	delete(mon.devices, index)
 	mon.f.markUncovered(index)
+	mon.f.removeOutletIfGone(index)
 	return prev.err != nil
 }
 

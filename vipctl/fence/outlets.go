@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/cilium/ebpf"
 	"github.com/vishvananda/netlink"
 
 	"github.com/quorate/quorate/internal/util/linktopo"
@@ -40,8 +39,8 @@ const (
 
 // addVirtualMACOutlet tells the BPF packet filter that an interface leads to the LAN, if the
 // interface has a virtual router MAC address. This must happen before the interface can send
-// anything, or the filter would mistake packets routed through it for bridged frames. Keep does
-// the same, but only after the kernel's notification.
+// anything, or the filter would mistake packets routed through it for bridged frames. Unlike
+// updateOutlet, it does not depend on the type of the interface.
 func (f *Fence) addVirtualMACOutlet(index int, mac net.HardwareAddr) error {
 	if !OfMAC(mac).IsValid() {
 		return nil
@@ -55,8 +54,8 @@ func (f *Fence) addVirtualMACOutlet(index int, mac net.HardwareAddr) error {
 // SetOutlets sets the interfaces that lead to the LAN. The VIPs passed to Guard, which this host
 // must not send from without a lease, are blocked only on these interfaces.
 //
-// Keep adds outlets too, and updates their MAC addresses. Its changes since the previous SetOutlets
-// call take precedence, because list may have been made before them.
+// Cover, CoverDevice and Keep add outlets too, and update their MAC addresses. Their changes since
+// the previous SetOutlets call take precedence, because list may have been made before them.
 func (f *Fence) SetOutlets(list []Outlet) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -85,54 +84,53 @@ func (f *Fence) SetOutlets(list []Outlet) error {
 	return syncMap(f.maps[outletsMap], have, wanted)
 }
 
+// maxMasterDepth is the kernel's limit on nested interfaces (MAX_NEST_DEV).
+const maxMasterDepth = 8
+
 // updateOutlet brings the outlets up to date after an interface was created, or changed its MAC
 // address or its master. Until then the fence mistakes the host's own frames on that interface for
-// local or bridged traffic, and lets them pass.
+// local or bridged traffic, and lets them pass. Call it before attaching the programs to the
+// interface, because that ends its protection by the ARP filter.
 //
-// It adds only interfaces whose type shows that they lead to other hosts, and never removes one.
-// SetOutlets does the rest.
-func (f *Fence) updateOutlet(index int) error {
-	l, err := netlink.LinkByIndex(index) // a notification may be out of date
-	if err != nil {
-		return fmt.Errorf("look up interface %d: %w", index, err)
-	}
-	links := []netlink.Link{l}
-	// A bridge leads to other hosts as soon as one of its ports does.
-	if master := l.Attrs().MasterIndex; master != 0 {
-		if m, err := netlink.LinkByIndex(master); err == nil {
-			links = append(links, m)
+// updateOutlet adds only interfaces whose type shows that they lead to other hosts, and leaves the
+// rest to SetOutlets. It reports no errors: either the interface is gone, or the next SetOutlets
+// call fails in the same way.
+func (f *Fence) updateOutlet(index int) {
+	// Include the masters, because a bridge leads to other hosts as soon as one of its ports does.
+	var links []netlink.Link
+	for index != 0 && len(links) <= maxMasterDepth {
+		l, err := netlink.LinkByIndex(index)
+		if err != nil {
+			break
 		}
+		links, index = append(links, l), l.Attrs().MasterIndex
 	}
 	internal := linktopo.HostInternal(links)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	var errs []error
 	for _, l := range links {
 		a := l.Attrs()
-		errs = append(errs, f.putOutlet(a, a.Index != loopbackIndex && !internal[a.Index]))
+		key, mac := uint32(a.Index), macOf(a)
+		var v outletValue
+		isOutlet := f.maps[outletsMap].Lookup(key, &v) == nil
+		leadsOut := a.Index != loopbackIndex && !internal[a.Index]
+		if leadsOut || isOutlet && v.MAC != mac {
+			v.MAC = mac
+			_ = f.maps[outletsMap].Put(key, v)
+			f.recentOutlets[key] = mac
+		}
 	}
-	return errors.Join(errs...)
 }
 
-// putOutlet stores the MAC address of an interface if it is an outlet already or add is true. The
-// caller must hold f.mu.
-func (f *Fence) putOutlet(a *netlink.LinkAttrs, add bool) error {
-	index := uint32(a.Index)
-	var v outletValue
-	err := f.maps[outletsMap].Lookup(index, &v)
-	if err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
-		return fmt.Errorf("read the fence's egress interfaces: %w", err)
+// removeOutletIfGone removes a deleted interface from the outlets. It queries the kernel, because
+// an interface that returns from another namespace can get its old index back.
+func (f *Fence) removeOutletIfGone(index int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if _, err := netlink.LinkByIndex(index); errors.As(err, &netlink.LinkNotFoundError{}) {
+		_ = f.maps[outletsMap].Delete(uint32(index)) // most interfaces are not in the map
+		delete(f.recentOutlets, uint32(index))
 	}
-	exists, mac := err == nil, macOf(a)
-	if exists && v.MAC == mac || !exists && !add {
-		return nil
-	}
-	v.MAC = mac
-	if err := f.maps[outletsMap].Put(index, v); err != nil {
-		return fmt.Errorf("add %s to the fence's egress interfaces: %w", a.Name, err)
-	}
-	f.recentOutlets[index] = mac
-	return nil
 }
 
 // macOf returns the MAC address of an interface, or all zeros if it has none.
@@ -141,9 +139,9 @@ func macOf(a *netlink.LinkAttrs) (mac [6]byte) {
 	return mac
 }
 
-// Outlets returns a function that reports whether an interface leads to other hosts, according to
-// the last SetOutlets call, possibly by a previous run of the daemon. If no interfaces were set,
-// the function returns true for every interface.
+// Outlets returns a function that reports whether an interface leads to other hosts (see
+// SetOutlets). A previous run of the daemon may have written that list. If the list is empty, the
+// function returns true for every interface.
 func (f *Fence) Outlets() (func(device int) bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

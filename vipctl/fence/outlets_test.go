@@ -9,8 +9,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// A standby is a host that has the VIPs on eth0 but no lease. Keep is running, and SetOutlets has
-// been called once.
+// A standby is a host that has the VIPs on eth0 but no lease. SetOutlets has been called once.
 type standby struct {
 	host, client *nstest.Host
 	fence        *Fence
@@ -26,7 +25,6 @@ func newStandby(t *testing.T, kind Kind) standby {
 	cover(t, s.fence)
 	s.outlets = []Outlet{{Index: indexOf(t, s.host, "eth0"), MAC: s.host.MAC(t, "eth0")}}
 	must.Do(t, s.fence.SetOutlets(s.outlets))
-	keep(t, s.fence, seldom)
 	return s
 }
 
@@ -64,6 +62,7 @@ func (s standby) checkSilent(t *testing.T, from net.HardwareAddr) {
 func TestNewInterfaceIsOutlet(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		s := newStandby(t, kind)
+		keep(t, s.fence, seldom)
 		s.run(t, "ip link add late0 link eth0 type macvlan mode bridge", "ip link set late0 up")
 		nstest.Eventually(t, "late0 has the fence", func() bool { return covers(t, s.fence, "late0") })
 		must.Do(t, s.fence.SetOutlets(s.outlets))
@@ -76,11 +75,43 @@ func TestNewInterfaceIsOutlet(t *testing.T) {
 	})
 }
 
+// TestCoverAddsOutlets is like TestNewInterfaceIsOutlet, for an interface that was created while no
+// daemon was running. The next daemon may stall or die right after attaching its programs.
+func TestCoverAddsOutlets(t *testing.T) {
+	for name, attach := range map[string]func(*testing.T, *Fence){
+		"Cover":       func(t *testing.T, f *Fence) { cover(t, f) },
+		"CoverDevice": func(t *testing.T, f *Fence) { must.Do(t, f.CoverDevice("late0")) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newStandby(t, 0)
+			s.run(t, "ip link add late0 link eth0 type macvlan mode bridge", "ip link set late0 up")
+			attach(t, s.fence)
+			s.checkSilent(t, s.host.MAC(t, "late0"))
+		})
+	}
+}
+
+// TestDeletedOutletIsForgotten checks that interfaces that come and go cannot fill the map, even if
+// SetOutlets is not called.
+func TestDeletedOutletIsForgotten(t *testing.T) {
+	s := newStandby(t, 0)
+	keep(t, s.fence, seldom)
+	s.run(t, "ip link add late0 link eth0 type macvlan mode bridge")
+	nstest.Eventually(t, "late0 is an outlet", func() bool { return s.isOutlet(t, "late0") })
+	s.run(t, "ip link del late0")
+	nstest.Eventually(t, "only eth0 is an outlet", func() bool { return len(must.Get(s.fence.readOutlets())(t)) == 1 })
+	must.Do(t, s.fence.SetOutlets(s.outlets))
+	if left := must.Get(s.fence.readOutlets())(t); len(left) != 1 {
+		t.Errorf("after SetOutlets the outlets are %v, want only eth0", left)
+	}
+}
+
 // TestOutletChangesMAC checks that the fence still recognizes the host's own frames after the MAC
 // address of an outlet has changed, even if SetOutlets is then called with the old address.
 func TestOutletChangesMAC(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		s := newStandby(t, kind)
+		keep(t, s.fence, seldom)
 		s.run(t, "ip link set eth0 address 02:00:00:00:00:77")
 		nstest.Eventually(t, "the fence has the new MAC address", func() bool { return s.isOutlet(t, "eth0") })
 		must.Do(t, s.fence.SetOutlets(s.outlets))
@@ -93,6 +124,7 @@ func TestOutletChangesMAC(t *testing.T) {
 func TestBridgeBecomesOutlet(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		s := newStandby(t, kind)
+		keep(t, s.fence, seldom)
 		s.run(t, "ip link add br0 address 02:00:00:00:00:77 type bridge", "ip link set br0 up",
 			"ip link add guest0 type veth peer name guest1", "ip link set guest0 master br0 up",
 			"ip link add uplink0 link eth0 type macvlan mode bridge")
