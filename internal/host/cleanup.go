@@ -116,14 +116,13 @@ func Teardown(f *fence.Fence, k *kernel.Kernel, tag string, doc fsm.Document, un
 		return res, err
 	}
 	var manual []netip.Addr
-	names := ConfiguredInterfaces(doc)
 	for _, s := range res.ManualVIPs {
-		manual, names = append(manual, s.Prefix.Addr()), append(names, s.Link)
+		manual = append(manual, s.Prefix.Addr())
 	}
 	// To block manually added VIPs, the BPF packet filter must know through which interfaces their
 	// traffic would leave the host.
 	if len(manual) > 0 {
-		if err := SetEgressInterfaces(f, k, append(doc.Addrs(), manual...), names); err != nil {
+		if err := SetEgressInterfaces(f, k, append(doc.Addrs(), manual...), ConfiguredInterfaces(doc)); err != nil {
 			return res, err
 		}
 	}

@@ -102,9 +102,7 @@ func (h Host) Reconcile(held []core.Desired, vips []netip.Addr, lifetime func(un
 	if err == nil {
 		out.NetworksChanged = h.updateNetworks(v)
 	}
-	if out.NetworksChanged {
-		h.egress.refresh()
-	}
+	h.egress.finishReconcile(out)
 	return out
 }
 

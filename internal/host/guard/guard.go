@@ -25,7 +25,7 @@ import (
 // Enforce makes the BPF packet filter f drop traffic that this host sends from the VIPs in l.
 // Addresses that f already blocks stay blocked, and existing lease deadlines are not changed.
 func (l Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
-	addrs, devices := slices.Clone(l.Addresses), slices.Clone(l.Interfaces)
+	addrs := slices.Clone(l.Addresses)
 	manual, err := k.Foreign(func(a netip.Addr) bool { return slices.Contains(l.Addresses, a) || slices.Contains(l.SpeaksFor, a) })
 	if err != nil {
 		return err
@@ -34,9 +34,9 @@ func (l Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
 	// includes the VIPs that the host is otherwise allowed to send from without a lease
 	// (SpeaksFor), because it would now answer ARP for them.
 	for _, s := range manual {
-		addrs, devices = append(addrs, s.Prefix.Addr()), append(devices, s.Link)
+		addrs = append(addrs, s.Prefix.Addr())
 	}
-	if err := host.SetEgressInterfaces(f, k, addrs, devices); err != nil {
+	if err := host.SetEgressInterfaces(f, k, addrs, l.Interfaces); err != nil {
 		return err
 	}
 	current, err := f.Guarded()
