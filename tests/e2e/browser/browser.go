@@ -100,8 +100,11 @@ func (b *Browser) WaitFor(expression string, timeout time.Duration) error {
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("it did not come to this within %s: %s\nthe page:\n%s\nthe console: %q", timeout, expression, text, b.ConsoleMessages())
+	return fmt.Errorf("not true within %s: %s\npage:\n%s\nconsole: %q", timeout, expression, text, b.ConsoleMessages())
 }
+
+// Reload reloads the page.
+func (b *Browser) Reload() error { return chromedp.Do(b.ctx, chromedp.Reload()) }
 
 // Type sends key presses, named as in chromedp's kb package.
 func (b *Browser) Type(keys string) error { return chromedp.Do(b.ctx, chromedp.KeyEvent(keys)) }

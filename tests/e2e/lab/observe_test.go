@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/tests/e2e/browser"
+	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
 // TestObserve kills an owner while the cluster is being monitored. The web UI must show the
@@ -33,7 +34,17 @@ func TestObserve(t *testing.T) {
 	b, closeBrowser, err := browser.Open(t.Context(), path, address)
 	must(t, err)
 	t.Cleanup(closeBrowser)
-	const limit = time.Minute
+	const limit = eventually.Slack
+	// The headline changes within seconds once the page's scripts run. If one of them has failed
+	// to load, only a reload helps.
+	until(t, "the page's scripts run", limit, func() bool {
+		err := b.WaitFor(`!document.querySelector('h1').innerText.includes('Connecting')`, 30*time.Second)
+		if err != nil {
+			t.Logf("reloading: %v", err)
+			must(t, b.Reload())
+		}
+		return err == nil
+	})
 	must(t, b.WaitFor(`/^OK /.test(document.querySelector('h1').innerText)`, limit))
 	must(t, b.WaitFor(fmt.Sprintf(`document.querySelector('#groups .chip').textContent == %q`, owner.Name), limit))
 

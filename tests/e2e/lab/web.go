@@ -13,8 +13,10 @@ import (
 // HTTPPort is the port on which a node serves `http` if [ClusterOptions].HTTP is set.
 const HTTPPort = "7951"
 
-// httpTimeout limits how long the proxy waits to connect to a node or to read a request header.
-const httpTimeout = time.Second
+// httpTimeout limits how long the proxy waits to connect to a node or to read a request header. It
+// is long because a browser on a busy machine can stall between connecting and sending its request,
+// and does not retry a script that failed to load.
+const httpTimeout = time.Minute
 
 // httpURL returns the URL of the node's HTTP server on the lab's LAN.
 func (n *Node) httpURL() *url.URL {
