@@ -129,6 +129,7 @@ func (n *Node) Campaign(ctx context.Context) error {
 	if r.State() == raft.Leader {
 		return nil
 	}
+	n.abortPreVote(ctx, r)
 	err := runWithContext(ctx, func() error {
 		request := raft.TimeoutNowRequest{RPCHeader: n.rpcHeader(n.id, n.addr)}
 		return n.trans.TimeoutNow(n.id, n.addr, &request, new(raft.TimeoutNowResponse))

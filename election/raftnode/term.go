@@ -25,20 +25,37 @@ func (n *Node) reportHigherTerm(term uint64) {
 
 // adoptTerms raises this node's Raft term to the highest one that it has seen in a reply while it
 // was the leader (see reportHigherTerm). It runs until ctx is done.
-//
-// hashicorp/raft has no call to set the term, so adoptTerms delivers a vote request with that term
-// for a candidate with an empty log. Raft adopts the term and refuses the vote, because the log of
-// a node that has been a leader is not empty.
-func (n *Node) adoptTerms(ctx context.Context, r *raft.Raft, requests serialTransport) {
+func (n *Node) adoptTerms(ctx context.Context, r *raft.Raft) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-n.termRaised:
 		}
-		if term := n.highestTerm.Load(); term > r.CurrentTerm() {
-			request := &raft.RequestVoteRequest{RPCHeader: n.rpcHeader(n.id, n.addr), Term: term, LeadershipTransfer: true}
-			requests.deliver(ctx, raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)})
-		}
+		n.raiseTerm(ctx, r, n.highestTerm.Load())
+	}
+}
+
+// raiseTerm makes this node a follower in the given term, unless it has already reached that term.
+// The node's log must not be empty.
+//
+// hashicorp/raft has no call to set the term, so raiseTerm delivers a vote request with that term
+// for a candidate with an empty log. Raft adopts the term and refuses the vote.
+func (n *Node) raiseTerm(ctx context.Context, r *raft.Raft, term uint64) {
+	if term > r.CurrentTerm() {
+		request := &raft.RequestVoteRequest{RPCHeader: n.rpcHeader(n.id, n.addr), Term: term, LeadershipTransfer: true}
+		n.requests.deliver(ctx, raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)})
+	}
+}
+
+// abortPreVote makes this node a follower if it is a candidate whose pre-vote has not succeeded.
+// hashicorp/raft ignores TimeoutNow while it is a candidate, and remains one for a whole election
+// timeout after a failed pre-vote.
+//
+// An election that has passed its pre-vote is not disturbed, because it already has the pre-vote's
+// term. On a slow disk, repeated campaigns could otherwise keep it from ever finishing.
+func (n *Node) abortPreVote(ctx context.Context, r *raft.Raft) {
+	if r.State() == raft.Candidate {
+		n.raiseTerm(ctx, r, n.preVoteTerm.Load())
 	}
 }

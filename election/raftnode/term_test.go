@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -58,4 +59,32 @@ func TestClusterAdoptsHigherTerm(t *testing.T) {
 			}
 		})
 	}
+}
+
+// preVoteDropper fails every pre-vote, so that Raft's own timers cannot elect a leader.
+type preVoteDropper struct{ voteTransport }
+
+func (preVoteDropper) RequestPreVote(raft.ServerID, raft.ServerAddress, *raft.RequestPreVoteRequest, *raft.RequestPreVoteResponse) error {
+	return errors.New("dropped")
+}
+
+// A voter whose own pre-vote has just failed is already a candidate. Campaign must start an election
+// nevertheless, without waiting for Raft's election timeout.
+func TestCampaignAfterFailedPreVote(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, l *lan) {
+		l.wrapTransports(func(_ *host, inner voteTransport) voteTransport { return preVoteDropper{inner} })
+		l.form()
+		next := l.hosts[2]
+		l.everywhere("the log is replicated", func(h *host) bool { return h.AppliedIndex() == l.hosts[0].AppliedIndex() })
+		must.Do(t, l.hosts[0].stop())
+		await1(t, "n3 is a candidate", func() bool { return next.raft.Load().State() == raft.Candidate })
+		time.Sleep(10 * time.Millisecond) // let the pre-vote fail
+
+		start := time.Now()
+		must.Do(t, next.Campaign(t.Context()))
+		await1(t, "n3 leads", func() bool { return next.Leader().Self })
+		if took := time.Since(start); took > Timeout(l.lease)/4 {
+			t.Errorf("the election took %v", took)
+		}
+	})
 }
