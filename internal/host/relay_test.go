@@ -231,6 +231,19 @@ func TestUnrelayableConnectionsAreReset(t *testing.T) {
 	r.awaitCount(len(near))
 }
 
+// TestClientOnNextOwnerIsResetWithoutBudget checks that a client on the next owner is reset even if
+// the time for route lookups has run out, because no later reset would reach it.
+func TestClientOnNextOwnerIsResetWithoutBudget(t *testing.T) {
+	t.Parallel()
+	r := newRelayRig(t, relayOptions{})
+	others, onNext := r.connect(r.client, "a"), r.connect(r.next.Host, "a")
+	must.Do(t, r.old.relay.resetUnrelayable(r.old.vips(), fsm.InstanceID{}, -1))
+	r.move()
+	r.awaitCount(len(others))
+	r.expectReset(onNext)
+	r.echo(others, "hello")
+}
+
 // TestPrepareRecovers checks that a veth interface that is not up is not reused.
 func TestPrepareRecovers(t *testing.T) {
 	t.Parallel()

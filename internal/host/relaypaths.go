@@ -69,8 +69,7 @@ func (f *pathFinder) find(c traffic.Conn) clientPath {
 }
 
 func (f *pathFinder) lookUp(own, client netip.Addr) clientPath {
-	vip := f.vips[own]
-	index, nextHop := f.linkIndex(vip.link), client
+	index, nextHop := f.linkIndex(f.vips[own].link), client
 	if !client.IsLinkLocalUnicast() {
 		routes, _ := f.k.Netlink().RouteGetWithOptions(client.AsSlice(), &netlink.RouteGetOptions{SrcAddr: own.AsSlice()})
 		if len(routes) == 0 || routes[0].LinkIndex != index {
@@ -80,10 +79,17 @@ func (f *pathFinder) lookUp(own, client netip.Addr) clientPath {
 			nextHop = gateway.Unmap()
 		}
 	}
-	if vip.ownerMAC != nil && bytes.Equal(f.neighboursOn(index)[nextHop], vip.ownerMAC) {
+	if f.isOwner(own, nextHop) {
 		return viaOwner
 	}
 	return viaVIPLink
+}
+
+// isOwner reports whether neighbour is an address of the new owner of the VIP own. It needs no route
+// lookup.
+func (f *pathFinder) isOwner(own, neighbour netip.Addr) bool {
+	vip := f.vips[own]
+	return vip.ownerMAC != nil && bytes.Equal(f.neighboursOn(f.linkIndex(vip.link))[neighbour], vip.ownerMAC)
 }
 
 func (f *pathFinder) linkIndex(name string) int {
