@@ -17,9 +17,11 @@ import (
 func TestTry(t *testing.T) {
 	t.Parallel()
 	const six = "six"
-	c := formedCluster(t, ClusterOptions{
-		ExtraGroups: fmt.Sprintf("%s:\n  addresses: [2001:db8::201/64]\n  interface: eth0\n  vmac: true\n  vrrp: {id: 53}\n%s:\n  addresses: [%s/24]\n  interface: eth0\n",
-			six, sideGroup, sideVIP)})
+	// A drill fails if the outage exceeds the worst case for the lease, which is below a second by
+	// default. A stall of the machine can take longer.
+	c := formedCluster(t, withLongLease(ClusterOptions{
+		ExtraGroups: fmt.Sprintf("%s:\n  addresses: [2001:db8::201/64]\n  interface: eth0\n  vmac: true\n  vrrp: {id: 53, interval: 3s}\n%s:\n  addresses: [%s/24]\n  interface: eth0\n",
+			six, sideGroup, sideVIP)}))
 	t.Run("move", func(t *testing.T) {
 		passesDespiteStalls(t, c, func(t *testing.T, _ *stallWatch) error {
 			owner := ownerOf(t, c)
@@ -51,7 +53,7 @@ func TestTry(t *testing.T) {
 		passesDespiteStalls(t, c, func(t *testing.T, _ *stallWatch) error {
 			ip(t, c.Client.host, "addr", "add", sideVIP.String()+"/32", "dev", "eth0")
 			defer ip(t, c.Client.host, "addr", "del", sideVIP.String()+"/32", "dev", "eth0")
-			r, err := c.runDrill(t, c.Nodes[0], 1, "--move", sideGroup, "--for", "2s")
+			r, err := c.runDrill(t, c.Nodes[0], 1, "--move", sideGroup, "--for", "7s")
 			if err == nil && (r.TwoOwnersMS == 0 || len(r.Failures) == 0 || !hasAll(r.Failures[0], "two hosts answered", sideVIP.String())) {
 				err = fmt.Errorf("the report says %+v", r)
 			}
