@@ -3,6 +3,7 @@ package lab
 import (
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"testing"
@@ -28,7 +29,10 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	os.Exit(RunTests(m, 6, &buildDir))
+	// A test uses a quarter of a CPU on average, and much more in bursts. With more than two tests
+	// per CPU, leases expire all the time. More than six tests can fill the kernel's neighbour
+	// table, which all namespaces share.
+	os.Exit(RunTests(m, min(2*runtime.NumCPU(), 6), &buildDir))
 }
 
 // buildQuorate builds quorate once.

@@ -7,8 +7,6 @@ import (
 	"runtime"
 	"strconv"
 	"testing"
-
-	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
 // NewForTest cleans up after killed test runs, and returns a lab that is closed when the test ends.
@@ -40,9 +38,8 @@ func NewForTest(t testing.TB) *Lab {
 
 // RunTests runs the tests of a package and returns the exit code. It is meant for tests that mostly
 // wait for timers, so parallel may exceed the number of CPUs. Unless -parallel is given, RunTests
-// runs that many tests at once, or 50% more if the kernel's neighbour table is large enough. It
-// sets *dir to a temporary directory for building the program under test, and removes the directory
-// afterwards.
+// runs that many tests at once. It sets *dir to a temporary directory for building the program under
+// test, and removes the directory afterwards.
 func RunTests(m interface{ Run() int }, parallel int, dir *string) int {
 	flag.Parse()
 	code, err := runTests(m, parallel, dir)
@@ -54,9 +51,6 @@ func RunTests(m interface{ Run() int }, parallel int, dir *string) int {
 }
 
 func runTests(m interface{ Run() int }, parallel int, dir *string) (code int, err error) {
-	if eventually.HasLargeNeighborTable() {
-		parallel += parallel / 2
-	}
 	// On a busy machine each thread gets little CPU time. With few threads, all tests would wait
 	// for one that has been preempted.
 	runtime.GOMAXPROCS(max(runtime.GOMAXPROCS(0), parallel))

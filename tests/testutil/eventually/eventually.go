@@ -8,9 +8,6 @@ package eventually
 
 import (
 	"fmt"
-	"os"
-	"strconv"
-	"strings"
 	"testing"
 	"time"
 )
@@ -66,17 +63,4 @@ func Passes(t *testing.T, run func(*testing.T, RetryFunc)) {
 		}
 		time.Sleep(time.Duration(n*n) * retryPause)
 	}
-}
-
-// HasLargeNeighborTable reports whether the kernel's neighbour table, which all namespaces share,
-// can hold the hosts of two test packages. The default limit is 1,024 entries, and one package uses
-// half of that. Frames are lost when the table is full.
-func HasLargeNeighborTable() bool {
-	for _, family := range []string{"ipv4", "ipv6"} {
-		text, _ := os.ReadFile("/proc/sys/net/" + family + "/neigh/default/gc_thresh3")
-		if n, err := strconv.Atoi(strings.TrimSpace(string(text))); err != nil || n < 4096 {
-			return false
-		}
-	}
-	return true
 }

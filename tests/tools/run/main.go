@@ -102,7 +102,9 @@ func (r *runner) everything(resume bool, all []pkg, runs int) (ok bool, err erro
 	}
 	defer f.Close()
 	r.passed = f
-	r.runSchedule(everything(all, runs))
+	for _, p := range everything(all, runs) {
+		r.runPhase(p)
+	}
 	ok = r.end() && !r.stop.Load()
 	switch {
 	case !ok:
@@ -113,16 +115,11 @@ func (r *runner) everything(resume bool, all []pkg, runs int) (ok bool, err erro
 	return ok, nil
 }
 
-func (r *runner) runSchedule(s schedule) {
+func (r *runner) runPhase(p phase) {
 	var wg sync.WaitGroup
-	start := func(lanes [][]step) {
-		for _, lane := range lanes {
-			wg.Go(func() { r.inOrder(lane) })
-		}
+	for _, lane := range p {
+		wg.Go(func() { r.inOrder(lane) })
 	}
-	start(s.background)
-	r.inOrder([]step{s.lab})
-	start(s.afterLab)
 	wg.Wait()
 }
 

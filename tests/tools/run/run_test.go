@@ -120,8 +120,8 @@ func TestEverything(t *testing.T) {
 	for _, p := range unraced {
 		steps[p] = -1
 	}
-	plan := everything(all, 1)
-	for _, s := range append(slices.Concat(slices.Concat(plan.afterLab, plan.background)...), plan.lab) {
+	lanes := slices.Concat(everything(all, 1)...)
+	for _, s := range slices.Concat(lanes...) {
 		for _, p := range s.packages {
 			steps[p]++
 		}

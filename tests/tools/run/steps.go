@@ -45,22 +45,16 @@ var unraced = map[string]string{
 // named is the pattern by which go test finds just these tests.
 func named(tests []string) string { return "^(" + strings.Join(tests, "|") + ")$" }
 
-// A schedule holds the steps of make test. The steps of a lane run in order, and the lanes run in
-// parallel.
-type schedule struct {
-	// lab runs before all other steps that use real time. Its daemons and probes have a raised
-	// priority and can occupy two processors, which would stall those steps for seconds.
-	lab step
-	// afterLab are the lanes that start when lab has finished.
-	afterLab [][]step
-	// background are the lanes that do not depend on real time. They start at once, and use the
-	// processor time that the other steps leave.
-	background [][]step
-}
+// A phase is a set of lanes that run in parallel. The steps of a lane run in order.
+type phase [][]step
 
-// everything returns the schedule of make test. Go's test cache skips a package if its sources, the
-// program under test and the files that it reads are unchanged.
-func everything(all []pkg, runs int) schedule {
+// everything returns the phases of make test, which run in order. Go's test cache skips a package if
+// its sources, the program under test and the files that it reads are unchanged.
+//
+// The first phase uses all processors. The later ones run daemons with real leases, and must leave
+// processor time unused: a hypervisor may pause a virtual machine that exhausts its CPU quota, and
+// no priority inside the machine prevents that.
+func everything(all []pkg, runs int) []phase {
 	var vipctl, race, bubbles, plain []string
 	for _, p := range all {
 		switch name := "./" + p.Dir; {
@@ -80,16 +74,13 @@ func everything(all []pkg, runs int) schedule {
 		lab.flags = []string{"-runs", fmt.Sprint(runs)}
 	}
 	large := slices.Sorted(maps.Keys(unraced))
-	network := []step{
-		{name: "network", args: []string{"-p", "1"}, packages: []string{"./tests/e2e/interop", "./tests/e2e/services"}},
-		// It installs a package that make has built.
-		{name: "readme", args: []string{"-count", "1"}, packages: []string{"./tests/e2e/readme"}},
-		{name: "vipctl", race: true, args: []string{"-p", "1"}, packages: vipctl},
-	}
+	network := step{name: "network", args: []string{"-p", "1"}, packages: []string{"./tests/e2e/interop", "./tests/e2e/services"}}
+	// This step is never cached, because it installs a package that make has built.
+	readme := step{name: "readme", args: []string{"-count", "1"}, packages: []string{"./tests/e2e/readme"}}
+	kernel := step{name: "vipctl", race: true, args: []string{"-p", "1"}, packages: vipctl}
 	units := []step{
 		// The race detector crashes if two threads fire timers of virtual time at once
-		// (golang/go#78156). It finds races on one thread too. This step is first, so that it
-		// compiles the dependencies of vipctl with the race detector.
+		// (golang/go#78156). It finds races on one thread too.
 		{name: "bubbles", race: true, args: []string{"-cpu", "1", "-parallel", "8"}, skip: large, packages: bubbles},
 		{name: "raced", race: true, args: []string{"-parallel", "8"}, skip: large, packages: race},
 		{name: "unraced", args: []string{"-run", named(large)}, packages: slices.Compact(slices.Sorted(maps.Values(unraced)))},
@@ -104,7 +95,7 @@ func everything(all []pkg, runs int) schedule {
 		{name: "manifests", niced: true, dir: "tests/e2e/manifests", packages: []string{"."}},
 		{name: "services", niced: true, dir: "cmd/quorate-services", packages: []string{"."}},
 	}
-	return schedule{lab: lab, afterLab: [][]step{network, units}, background: [][]step{search, checks}}
+	return []phase{{units, search, checks}, {{lab}}, {{network}}, {{readme}, {kernel}}}
 }
 
 // brief returns the steps that need neither root nor more than a minute. What needs root skips
