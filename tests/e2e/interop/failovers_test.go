@@ -39,7 +39,7 @@ const (
 // A beside is a cluster with one group in both families, and a Backup outside.
 type beside struct {
 	t       *testing.T
-	spoilt  eventually.RetryFunc
+	retry   eventually.RetryFunc
 	cluster *lab.Cluster
 	router  *lab.Host
 	watch   *lab.VRRPWatch
@@ -48,14 +48,14 @@ type beside struct {
 
 func testFailovers(t *testing.T, start func(*testing.T, *lab.Host) peer) {
 	t.Helper()
-	eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) { failOver(t, spoilt, start) })
+	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { failOver(t, retry, start) })
 }
 
-func failOver(t *testing.T, spoilt eventually.RetryFunc, start func(*testing.T, *lab.Host) peer) {
+func failOver(t *testing.T, retry eventually.RetryFunc, start func(*testing.T, *lab.Host) peer) {
 	t.Helper()
 	l := lab.NewForTest(t)
 	binary := must.Get(build())(t)
-	b := &beside{t: t, spoilt: spoilt, router: addHost(t, l, "outside", 104)}
+	b := &beside{t: t, retry: retry, router: addHost(t, l, "outside", 104)}
 	b.watch = must.Get(b.router.StartVRRPWatch(lab.VIP4.Addr(), lab.VIP6.Addr()))(t)
 	outside := start(t, b.router)
 	b.cluster = must.Get(lab.StartCluster(t.Context(), l, lab.ClusterOptions{
@@ -93,7 +93,7 @@ func (b *beside) failovers(began lab.Instant) {
 			}
 			row := must.Get(b.cluster.RunFault(b.t.Context(), f.WithDuration(faultFor)))(b.t)
 			if b.watch.WasActive(began, lab.Now()) {
-				b.spoilt("the outside router left Backup during %s at %s: outage %v, IPv6 %v; its adverts: %+v",
+				b.retry("the outside router left Backup during %s at %s: outage %v, IPv6 %v; its adverts: %+v",
 					row.Fault, row.Node, row.Verdict.Outage, row.Verdict.Outage6, b.watch.Adverts(began, lab.Now()))
 				return
 			}
@@ -139,14 +139,14 @@ func (b *beside) wholeClusterAway(how string, away func() error) {
 	two := longestSpan(b.overlaps(from, lab.Now()))
 	b.t.Logf("the whole cluster back: healthy after %v; two hosts answered for at most %v", lab.Now().Sub(back).Round(time.Millisecond), two)
 	if two > besideInterval+seenLate {
-		b.spoilt("two hosts answered for %v, the interval is %v", two, besideInterval)
+		b.retry("two hosts answered for %v, the interval is %v", two, besideInterval)
 	}
 	b.worst = max(b.worst, two)
 	settled := lab.Now()
 	pause(2 * besideInterval)
 	if last := b.watch.Adverts(settled, lab.Now()); len(last) > 0 {
 		// A stall of the owner or the router can exceed the router's down timer.
-		b.spoilt("the outside router still advertises: %+v", last)
+		b.retry("the outside router still advertises: %+v", last)
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A spoilt is a virtual router whose packets from the peer have to be refused.
-type spoilt struct {
+// A mismatch is a virtual router for which quorate must reject the packets of the peer.
+type mismatch struct {
 	row    *row
 	router virtual // the row's, or its twin
 	reason string  // one of vrrpcompat's names
@@ -26,7 +26,7 @@ const counted = 1
 // refuses waits until our Active node has counted the peer's packets under their name,
 // and fails the rows in which they moved anything: our adverts and answers since the
 // instant.
-func (n *network) refuses(all []spoilt, before map[*row]uint64, since lab.Instant, limit time.Duration) {
+func (n *network) refuses(all []mismatch, before map[*row]uint64, since lab.Instant, limit time.Duration) {
 	n.t.Helper()
 	left := slices.Clone(all)
 	last := map[*row]string{}
@@ -34,7 +34,7 @@ func (n *network) refuses(all []spoilt, before map[*row]uint64, since lab.Instan
 	for deadline := since.Add(limit + eventually.Slack); (len(left) > 0 || lab.Now() < least) && lab.Now() < deadline; pause(100 * time.Millisecond) {
 		all := n.hear()
 		n.wire.catchUp()
-		left = slices.DeleteFunc(left, func(s spoilt) bool {
+		left = slices.DeleteFunc(left, func(s mismatch) bool {
 			count, reasons, err := n.refusedByActive(all, s.router)
 			last[s.row] = fmt.Sprintf("%d packets, the last %q, %v", count-before[s.row], reasons, err)
 			return err == nil && slices.Contains(reasons, s.reason) && count >= before[s.row]+counted
@@ -83,7 +83,7 @@ func (n *network) hear() map[string]map[uint8][]heard {
 }
 
 // refusedSoFar is what refuses counts from.
-func (n *network) refusedSoFar(all []spoilt) map[*row]uint64 {
+func (n *network) refusedSoFar(all []mismatch) map[*row]uint64 {
 	n.t.Helper()
 	now := n.hear()
 	out := map[*row]uint64{}
@@ -122,11 +122,11 @@ func (n *network) wrongAuth() {
 	n.begin(wrongAuth)
 	twins := n.twins()
 	rows, _ := split(n.rows, isV2)
-	var all []spoilt
+	var all []mismatch
 	for _, r := range rows {
-		s := spoilt{r, r.virtual, "auth-data"}
+		s := mismatch{r, r.virtual, "auth-data"}
 		if v, ok := twins[r]; ok {
-			s = spoilt{r, v, "auth-type"}
+			s = mismatch{r, v, "auth-type"}
 		} else if r.virtual.password == "" {
 			s.reason = "auth-type"
 		}
@@ -151,9 +151,9 @@ func (n *network) wrongInterval() {
 	n.begin(wrongInterval)
 	const theirs = 2 * time.Second
 	v2, v3 := split(n.rows, isV2)
-	var all []spoilt
+	var all []mismatch
 	for _, r := range v2 {
-		all = append(all, spoilt{r, r.virtual, "interval-mismatch"})
+		all = append(all, mismatch{r, r.virtual, "interval-mismatch"})
 	}
 	from, before := lab.Now(), n.refusedSoFar(all)
 	n.sayAll(n.rows, wrongPriority, func(_ *row, s *saying) { s.interval = theirs })
@@ -206,12 +206,12 @@ func (n *network) wrongList() {
 	n.begin(wrongList)
 	v2, v3 := split(n.rows, isV2)
 	nothing, some := split(v3, func(r *row) bool { return r.vmac })
-	var all []spoilt
+	var all []mismatch
 	for _, r := range v2 {
-		all = append(all, spoilt{r, r.virtual, "address-list"})
+		all = append(all, mismatch{r, r.virtual, "address-list"})
 	}
 	for _, r := range nothing {
-		all = append(all, spoilt{r, r.virtual, "vrid-collision"})
+		all = append(all, mismatch{r, r.virtual, "vrid-collision"})
 	}
 	from, before := lab.Now(), n.refusedSoFar(all)
 	n.sayAll(n.rows, wrongPriority, func(r *row, s *saying) {
@@ -266,9 +266,9 @@ func (n *network) badChecksum() {
 	n.begin(badChecksum)
 	f := must.Get(newForger(n.host))(n.t)
 	defer f.close()
-	var all []spoilt
+	var all []mismatch
 	for _, r := range n.rows {
-		all = append(all, spoilt{r, r.virtual, "checksum"})
+		all = append(all, mismatch{r, r.virtual, "checksum"})
 	}
 	from, before := lab.Now(), n.refusedSoFar(all)
 	const rounds = 5

@@ -36,15 +36,15 @@ func TestShadowBesideKeepalived(t *testing.T) {
 	t.Parallel()
 	t.Run("router", func(t *testing.T) {
 		t.Parallel()
-		eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) { shadowed(t, spoilt, alone) })
+		eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { shadowed(t, retry, alone) })
 	})
 	t.Run("cluster", func(t *testing.T) {
 		t.Parallel()
-		eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) { shadowed(t, spoilt, cluster) })
+		eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { shadowed(t, retry, cluster) })
 	})
 }
 
-func shadowed(t *testing.T, spoilt eventually.RetryFunc, m mode) {
+func shadowed(t *testing.T, retry eventually.RetryFunc, m mode) {
 	t.Helper()
 	needs(t, "keepalived", "keepalived")
 	l := lab.NewForTest(t)
@@ -92,7 +92,7 @@ func shadowed(t *testing.T, spoilt eventually.RetryFunc, m mode) {
 	times.ended = lab.Now()
 	// n2 takes over once in each address family, unless a keepalived has stalled.
 	if n := takeovers(t, pair[1]) - takeoversBefore; n > 2 {
-		spoilt("the keepalived on n2 became the master %d times, want 2", n)
+		retry("the keepalived on n2 became the master %d times, want 2", n)
 		times.stalled = true
 	}
 
@@ -108,11 +108,11 @@ func shadowed(t *testing.T, spoilt eventually.RetryFunc, m mode) {
 	if m == alone {
 		sent.nothingFrom(t, "n3")
 	}
-	told(t, spoilt, m, reports)
+	told(t, retry, m, reports)
 }
 
 // told: the summaries have what happened.
-func told(t *testing.T, spoilt eventually.RetryFunc, m mode, reports []shadow.GroupReport) {
+func told(t *testing.T, retry eventually.RetryFunc, m mode, reports []shadow.GroupReport) {
 	t.Helper()
 	moves := []string{"n1", "n2", "n1"}
 	if m == alone { // nobody tells it which node an address is of
@@ -122,7 +122,7 @@ func told(t *testing.T, spoilt eventually.RetryFunc, m mode, reports []shadow.Gr
 		t.Logf("n%d: agreed %gs, differed %gs, nobody %gs; changes %+v; decisions %+v", i+1, r.AgreedMS/1000, r.DifferedMS/1000, r.NobodyMS/1000, r.Changes, r.Decisions)
 		tooLong := func(b shadow.Overlap) bool { return b.Until.Sub(b.At) > time.Second } // VRRP lets both answer until the next advert
 		if r.AgreedMS < 1000 || slices.ContainsFunc(r.Overlaps, tooLong) || r.Verdict != "agreed" {
-			spoilt("n%d: agreed %g ms, two hosts %v, at the end %s", i+1, r.AgreedMS, r.Overlaps, r.Verdict)
+			retry("n%d: agreed %g ms, two hosts %v, at the end %s", i+1, r.AgreedMS, r.Overlaps, r.Verdict)
 		}
 		var seen []string
 		for _, c := range r.Changes {
@@ -147,14 +147,14 @@ func told(t *testing.T, spoilt eventually.RetryFunc, m mode, reports []shadow.Gr
 			}
 		}
 		if len(seen) != 3 || !strings.Contains(seen[0], want[0]) || !strings.Contains(seen[1], want[1]) || !strings.Contains(seen[2], want[2]) {
-			spoilt("n%d saw the addresses at %q, want %q", i+1, seen, want)
+			retry("n%d saw the addresses at %q, want %q", i+1, seen, want)
 		}
 		// Only of n1 is it known to a router of its own that it would go on. One of the looks, a
 		// second apart, can fall between the steps of keepalived and of the shadow.
 		if differs := m == cluster || i == 0; differs != (r.DifferedMS > 1100) || differs != slices.ContainsFunc(r.Differences, func(d shadow.Difference) bool {
 			return d.PredictedOwner == "n1" && strings.Contains(d.ActualOwner, moves[1])
 		}) {
-			spoilt("n%d: differed %g ms, %+v", i+1, r.DifferedMS, r.Differences)
+			retry("n%d: differed %g ms, %+v", i+1, r.DifferedMS, r.Differences)
 		}
 	}
 }

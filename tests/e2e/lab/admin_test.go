@@ -36,7 +36,7 @@ func TestAdminApplyConfig(t *testing.T) {
 	eventually.Passes(t, testAdminDocuments)
 }
 
-func testAdminDocuments(t *testing.T, spoilt eventually.RetryFunc) {
+func testAdminDocuments(t *testing.T, retry eventually.RetryFunc) {
 	c := formedCluster(t, withLongLease(ClusterOptions{
 		ProbeInterval: slowProbes,
 		ExtraGroups:   "api:\n  addresses: [10.0.0.201/24]\n  interface: eth0\n",
@@ -69,11 +69,11 @@ func testAdminDocuments(t *testing.T, spoilt eventually.RetryFunc) {
 	})
 	order(t, c, n1, 0, []string{"root@" + n2.Name, "root@" + n3.Name + " (rollback to 1)"}, "history", "--socket", n1.Socket)
 	if got, _ := status(t, n1).Group(); got.Owner != web.Owner || got.Epoch != web.Epoch {
-		spoilt("web was %+v and is %+v, and no document changed it", web, got)
+		retry("web was %+v and is %+v, and no document changed it", web, got)
 	}
 	v := need(c.Judge(from, Now()))(t)
 	if len(v.Owners) != 1 || v.Outage > hiccup {
-		spoilt("web: answered by %v, longest outage %v, while documents were applied that leave it alone", v.Owners, v.Outage)
+		retry("web: answered by %v, longest outage %v, while documents were applied that leave it alone", v.Owners, v.Outage)
 	}
 }
 

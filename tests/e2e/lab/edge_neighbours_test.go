@@ -26,7 +26,7 @@ func TestEdgeNeighbours(t *testing.T) {
 	eventually.Passes(t, testEdgeNeighbours)
 }
 
-func testEdgeNeighbours(t *testing.T, spoilt eventually.RetryFunc) {
+func testEdgeNeighbours(t *testing.T, retry eventually.RetryFunc) {
 	c := newCluster(t, ClusterOptions{IPv6: true, ExtraGroups: "taken: {addresses: [10.0.0.201/24, \"2001:db8::201/64\"], interface: eth0}\n"})
 	filter(t, c.Client.host, deaf)
 	clients := []*Client{c.Client, need(c.Client.host.StartClient(VIP6.Addr(), DefaultPeriod))(t)}
@@ -63,7 +63,7 @@ func testEdgeNeighbours(t *testing.T, spoilt eventually.RetryFunc) {
 	for _, client := range clients {
 		away := Outage(client.TraceBetween(from, Now()).Replies, from, Now()).Length()
 		if t.Logf("the client does not reach %s for %v", client.trace.Target, away); away > 2*time.Second { // who is not told needs more than 3 s
-			spoilt("who hears no announcement does not reach %s for %v", client.trace.Target, away)
+			retry("who hears no announcement does not reach %s for %v", client.trace.Target, away)
 		}
 	}
 

@@ -179,7 +179,7 @@ func TestEdgeAddress(t *testing.T) {
 	c := edgeCluster(t, withLongLease(ClusterOptions{IPv6: true}))
 
 	t.Run("taken off by hand", func(t *testing.T) {
-		eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) {
+		eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
 			owner := ownerOf(t, c)
 			time.Sleep(300 * time.Millisecond) // news of an address within a moment of the takeover may be old
 			var quickest time.Duration
@@ -191,7 +191,7 @@ func TestEdgeAddress(t *testing.T) {
 				}
 			}
 			if quickest > 200*time.Millisecond {
-				spoilt("an address was gone for %v at least: it is put back by the look of each second, and not at once", quickest)
+				retry("an address was gone for %v at least: it is put back by the look of each second, and not at once", quickest)
 			}
 		})
 	})

@@ -25,7 +25,7 @@ func TestHostile(t *testing.T) {
 	eventually.Passes(t, testHostile)
 }
 
-func testHostile(t *testing.T, spoilt eventually.RetryFunc) {
+func testHostile(t *testing.T, retry eventually.RetryFunc) {
 	c := formedCluster(t, ClusterOptions{})
 	stranger := addHost(t, c.Lab, "stranger", 60)
 	dead := ownerOf(t, c)
@@ -41,10 +41,10 @@ func testHostile(t *testing.T, spoilt eventually.RetryFunc) {
 	now, v := status(t, dead), need(c.Judge(from, Now()))(t)
 	t.Logf("%s refused %v and %v; nobody answered for %v; %d datagrams were heard", dead.Name, now.Refused, now.Foreign, v.Outage, len(frames))
 	if g, _ := now.Group(); g.Epoch != epoch || v.Outage > hiccup {
-		spoilt("the group was moved to %s; nobody answered for %v", g.Owner, v.Outage)
+		retry("the group was moved to %s; nobody answered for %v", g.Owner, v.Outage)
 	}
 	if now.Refused["too-many"] == 0 || now.Foreign["format"] == 0 {
-		spoilt("the flood was too slow to reach the limit on connections")
+		retry("the flood was too slow to reach the limit on connections")
 	}
 
 	healthy(t, c)
@@ -68,7 +68,7 @@ func testHostile(t *testing.T, spoilt eventually.RetryFunc) {
 	}
 	v = need(c.Judge(from, Now()))(t)
 	if g, _ := s.Group(); g.Epoch != epoch || v.Outage > hiccup {
-		spoilt("the group moved again, to %s; nobody answered for %v", g.Owner, v.Outage)
+		retry("the group moved again, to %s; nobody answered for %v", g.Owner, v.Outage)
 	}
 	must(t, dead.Start())
 	again(time.Second)

@@ -25,7 +25,7 @@ func TestHostsContainers(t *testing.T) {
 	eventually.Passes(t, testHostsContainers)
 }
 
-func testHostsContainers(t *testing.T, spoilt eventually.RetryFunc) {
+func testHostsContainers(t *testing.T, retry eventually.RetryFunc) {
 	c := edgeCluster(t, ClusterOptions{ProbeInterval: slowProbes})
 	inside := addHost(t, c.Lab, "inside", 110)
 	pull := func(owner *Node) time.Duration {
@@ -60,7 +60,7 @@ func testHostsContainers(t *testing.T, spoilt eventually.RetryFunc) {
 
 	t.Logf("the cable of the owner comes out: another holds the group after %v, while containers start after %v", quiet, busy)
 	if busy > 10*max(quiet, 250*time.Millisecond) { // with a look at every device for each new one it was some hundred times as long
-		spoilt("while containers start another holds the group after %v, else after %v", busy, quiet)
+		retry("while containers start another holds the group after %v, else after %v", busy, quiet)
 	}
 	if said := output(t, owner.proc); strings.Contains(said, "without the fence") || strings.Count(said, "\n") > containers {
 		t.Errorf("%s let go of everything because devices came, or has logged much of them:\n%s", owner.Name, said)

@@ -28,7 +28,7 @@ type change struct {
 	device string // on which the host would have the address then; empty if another host must be the owner
 }
 
-func testHostsRebuilt(t *testing.T, spoilt eventually.RetryFunc) {
+func testHostsRebuilt(t *testing.T, retry eventually.RetryFunc) {
 	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes, ExtraGroups: "edge: {addresses: [10.9.0.200/24, {address: 10.9.0.201/24, interface: lan}, {address: \"2001:db8::200/64\", interface: lan}]}\n"})
 	br := c.Lab.bridge.name
 	for _, lan := range []string{"clients", "elsewhere"} {
@@ -48,10 +48,10 @@ func testHostsRebuilt(t *testing.T, spoilt eventually.RetryFunc) {
 
 	n := edgeOwner(t, c)
 	for _, one := range bridged(t) {
-		rebuilt(t, spoilt, c, probe, n, one)
+		rebuilt(t, retry, c, probe, n, one)
 	}
 	for _, one := range reset(t) {
-		rebuilt(t, spoilt, c, probe, edgeOwner(t, c), one)
+		rebuilt(t, retry, c, probe, edgeOwner(t, c), one)
 	}
 	if both := Overlaps([]Trace{probe.Trace()}); len(both) > 0 {
 		t.Errorf("two owners for %v", TotalLength(both))
@@ -73,7 +73,7 @@ func testHostsRebuilt(t *testing.T, spoilt eventually.RetryFunc) {
 
 // rebuilt changes the networks of a node's host, and waits until the group is served as it should
 // be.
-func rebuilt(t *testing.T, spoilt eventually.RetryFunc, c *Cluster, probe *Probe, n *Node, to change) {
+func rebuilt(t *testing.T, retry eventually.RetryFunc, c *Cluster, probe *Probe, n *Node, to change) {
 	from := Now()
 	to.do(n.Host)
 	problem := func(of *Node) string {
@@ -97,7 +97,7 @@ func rebuilt(t *testing.T, spoilt eventually.RetryFunc, c *Cluster, probe *Probe
 	})
 	t.Logf("%s: all was well after %v", to.name, Now().Sub(from).Round(time.Millisecond))
 	if away := Outage(probe.TraceBetween(from, Now()).Replies, from, Now()).Length(); away > served {
-		spoilt("%s: nobody answered for %v, want %v at most", to.name, away, served)
+		retry("%s: nobody answered for %v, want %v at most", to.name, away, served)
 	}
 }
 

@@ -28,7 +28,7 @@ func TestPairs(t *testing.T) {
 	for _, r := range covering() {
 		t.Run(r.String(), func(t *testing.T) {
 			t.Parallel()
-			eventually.Passes(t, func(t *testing.T, spoilt eventually.RetryFunc) { newTrial(t, r).run(t, spoilt) })
+			eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { newTrial(t, r).run(t, retry) })
 		})
 	}
 }
@@ -188,7 +188,7 @@ func (c *trial) vrrp(i int) string {
 	return fmt.Sprintf("    vrrp: {id: %d, interval: %s%s}\n", VRID+i, interval, more)
 }
 
-func (c *trial) run(t *testing.T, spoilt eventually.RetryFunc) {
+func (c *trial) run(t *testing.T, retry eventually.RetryFunc) {
 	for _, n := range c.nodes {
 		must(t, n.Start())
 	}
@@ -219,7 +219,7 @@ func (c *trial) run(t *testing.T, spoilt eventually.RetryFunc) {
 			for _, p := range c.probes[g] {
 				tr := p.TraceBetween(from, Now())
 				if gap, blind := Outage(tr.Replies, from, Now()).Length(), LongestProbeGap(tr, from, Now()).Length(); gap > 300*time.Millisecond+blind {
-					spoilt("%s was killed, and %v of %s, on %s, was silent for %v", n.Name, tr.Target, g, owners[g], gap)
+					retry("%s was killed, and %v of %s, on %s, was silent for %v", n.Name, tr.Target, g, owners[g], gap)
 				}
 			}
 		}

@@ -52,7 +52,7 @@ func TestPlacementHealth(t *testing.T) {
 	eventually.Passes(t, testPlacementHealth)
 }
 
-func testPlacementHealth(t *testing.T, spoilt eventually.RetryFunc) {
+func testPlacementHealth(t *testing.T, retry eventually.RetryFunc) {
 	dir := t.TempDir()
 	c := formedCluster(t, withLongLease(ClusterOptions{
 		ExtraGroupKeys: "checks: [service]\n",
@@ -98,7 +98,7 @@ func testPlacementHealth(t *testing.T, spoilt eventually.RetryFunc) {
 	v := need(c.Judge(from, Now()))(t)
 	t.Logf("the checks fail everywhere: before on %s, answered by %v, outage %v", owner.Name, v.Owners, v.Outage)
 	if len(v.Owners) > 2 { // who is the first to fail may lose it to one that does not fail yet
-		spoilt("the checks fail everywhere, and the group is passed round: %v", v.Owners)
+		retry("the checks fail everywhere, and the group is passed round: %v", v.Owners)
 	}
 }
 
@@ -120,7 +120,7 @@ func TestPlacementReplace(t *testing.T) {
 	eventually.Passes(t, testPlacementReplace)
 }
 
-func testPlacementReplace(t *testing.T, spoilt eventually.RetryFunc) {
+func testPlacementReplace(t *testing.T, retry eventually.RetryFunc) {
 	c := formedCluster(t, withLongLease(ClusterOptions{ProbeInterval: slowProbes}))
 	owner := ownerOf(t, c)
 	seen := func(n *Node, voting bool) {
@@ -152,7 +152,7 @@ func testPlacementReplace(t *testing.T, spoilt eventually.RetryFunc) {
 	must(t, rest.WaitHealthy(t.Context(), eventually.Slack))
 	v := need(c.Judge(from, Now()))(t)
 	if len(v.Owners) != 1 || v.Outage > Handover.MaxOutage(0)+hiccup {
-		spoilt("answered by %v, longest outage %v; want %s all the time", v.Owners, v.Outage, owner.Name)
+		retry("answered by %v, longest outage %v; want %s all the time", v.Owners, v.Outage, owner.Name)
 	}
 	t.Logf("a dead node was replaced twice: longest time without an answer %v, in which the probe itself asked nothing for %v", v.Outage, v.ProbeGap)
 	c.Nodes = rest.Nodes

@@ -5,9 +5,9 @@ import "testing"
 func TestPasses(t *testing.T) {
 	retryPause = 0
 	tried := 0
-	Passes(t, func(t *testing.T, spoilt RetryFunc) {
+	Passes(t, func(t *testing.T, retry RetryFunc) {
 		if tried++; tried < maxAttempts {
-			spoilt("%d of %d", tried, maxAttempts)
+			retry("%d of %d", tried, maxAttempts)
 		}
 	})
 	if tried != maxAttempts {
@@ -15,6 +15,6 @@ func TestPasses(t *testing.T) {
 	}
 	Passes(t, func(*testing.T, RetryFunc) { tried++ })
 	if tried != maxAttempts+1 {
-		t.Error("what was well is tried again")
+		t.Error("a test that passed was run again")
 	}
 }
