@@ -22,9 +22,9 @@ import (
 
 // This file holds the methods of ConnRelay that count and reset connections.
 
-// routeCheckBudget is how long ResetUnrelayable may spend on route lookups, because the handover
-// waits for it. PollRelay checks the remaining clients after the move. The budget does not apply to
-// clients on the next owner, because no reset can reach them after the move.
+// routeCheckBudget is how long ResetUnrelayable may spend on route lookups, because the next owner
+// cannot start until it returns. PollRelay checks the remaining clients after the move. Clients with
+// an address of the next owner are always checked, because no reset can reach them after the move.
 const routeCheckBudget = 10 * time.Millisecond
 
 // ResetUnrelayable resets the sockets of vips that could not continue through the node next: those
@@ -45,7 +45,7 @@ func (r *ConnRelay) resetUnrelayable(vips []vipctl.Address, next fsm.InstanceID,
 	}
 	var misrouted traffic.Conn
 	err = traffic.SweepSockets(r.k, core.ZonedAddrs(vips), egress, func(c traffic.Conn) bool {
-		if paths.spent > budget && !paths.isKnown(c) && !paths.isOwner(c.Own.Addr(), c.Peer.Addr()) {
+		if paths.spent > budget && !paths.isKnown(c) && !paths.isNewOwnerAddr(c.Own.Addr(), c.Peer.Addr()) {
 			return true
 		}
 		path := paths.find(c)

@@ -79,17 +79,17 @@ func (f *pathFinder) lookUp(own, client netip.Addr) clientPath {
 			nextHop = gateway.Unmap()
 		}
 	}
-	if f.isOwner(own, nextHop) {
+	if f.isNewOwnerAddr(own, nextHop) {
 		return viaOwner
 	}
 	return viaVIPLink
 }
 
-// isOwner reports whether neighbour is an address of the new owner of the VIP own. It needs no route
-// lookup.
-func (f *pathFinder) isOwner(own, neighbour netip.Addr) bool {
-	vip := f.vips[own]
-	return vip.ownerMAC != nil && bytes.Equal(f.neighboursOn(f.linkIndex(vip.link))[neighbour], vip.ownerMAC)
+// isNewOwnerAddr reports whether the neighbour table maps addr to the new owner of vip. It needs no
+// route lookup.
+func (f *pathFinder) isNewOwnerAddr(vip, addr netip.Addr) bool {
+	v := f.vips[vip]
+	return v.ownerMAC != nil && bytes.Equal(f.neighboursOn(f.linkIndex(v.link))[addr], v.ownerMAC)
 }
 
 func (f *pathFinder) linkIndex(name string) int {
