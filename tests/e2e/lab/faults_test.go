@@ -29,9 +29,9 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	// A test uses a quarter of a CPU on average, and much more in bursts. With more than two tests
-	// per CPU, leases expire all the time. More than six tests can fill the kernel's neighbour
-	// table, which all namespaces share.
+	// A test uses a quarter of a CPU on average, and much more in bursts. Leases expire when the
+	// machine is saturated, so run only two tests per CPU. Six tests already use half of the
+	// kernel's neighbour table, which all namespaces share.
 	os.Exit(RunTests(m, min(2*runtime.NumCPU(), 6), &buildDir))
 }
 
