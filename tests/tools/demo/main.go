@@ -145,6 +145,10 @@ func play(ctx context.Context, l *lab.Lab, opt options) (*show, error) {
 // frozenFor is how long the keepalived is frozen: as long as quorate is after it.
 const frozenFor = 5 * time.Second
 
+// settleTime is the pause before each fault, so that a row measures only its own fault. A node that
+// has just returned from the previous fault takes about 50 ms longer to take over.
+const settleTime = time.Second
+
 // attempts is how often a fault is tried when the machine disturbed the measurement.
 const attempts = 3
 
@@ -152,6 +156,9 @@ const attempts = 3
 // and the outage is over its bound; what such an attempt says of two owners and of
 // keepalived counts, since the whole run is judged as well.
 func (s *show) try(ctx context.Context, f lab.Fault) error {
+	if err := lab.Sleep(ctx, settleTime); err != nil {
+		return err
+	}
 	s.say("%s", f.Title())
 	for n := 1; ; n++ {
 		row, err := s.cluster.RunFault(ctx, f)
