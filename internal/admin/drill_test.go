@@ -112,7 +112,7 @@ func TestEvaluateDrill(t *testing.T) {
 // refused.
 func TestInvalidDrillRequests(t *testing.T) {
 	n := NewDrills(&Node{})
-	n.kill = func() { t.Error("killed") }
+	n.Host = nil // an invalid request must not reach the host
 	for question, want := range map[string]string{
 		`{`:                      "decode the request",
 		`{}`:                     "does not support the request",
