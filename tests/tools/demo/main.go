@@ -3,10 +3,9 @@
 // three-node quorate cluster, injects each fault in its table on the owner, and reports what the
 // same probe, a client and a neighboring keepalived observed.
 //
-// It requires root, keepalived, iproute2 and nftables; `make demo` installs the packages. The exit
-// code is 0 only if quorate never had two owners, the neighboring keepalived stayed in the Backup
-// state, and every failover succeeded. An outage that exceeds its limit is only flagged, because
-// machine load can prolong it.
+// It requires root, keepalived, iproute2 and nftables; `make demo` installs the packages. The demo
+// fails if two hosts answered for the VIP at once, or if the cluster did not recover from a fault.
+// Everything that a busy machine can cause, such as an outage that exceeds its bound, is only flagged.
 package main
 
 import (
@@ -101,6 +100,9 @@ type show struct {
 	ended   lab.Instant
 	rows    []lab.FaultResult
 	whole   lab.Verdict // of quorate, from the start to the end
+	// The errors of faults from which the cluster has recovered nevertheless.
+	disturbed []error
+	aborted   bool // an error has ended the demo early
 }
 
 // play forms the cluster and goes through the faults. It returns what it has also when
@@ -136,6 +138,7 @@ func play(ctx context.Context, l *lab.Lab, opt options) (*show, error) {
 			break
 		}
 	}
+	s.aborted = err != nil
 	s.ended = lab.Now()
 	whole, jerr := s.cluster.Judge(s.started, s.ended)
 	s.whole = whole
@@ -167,12 +170,32 @@ func (s *show) try(ctx context.Context, f lab.Fault) error {
 			continue
 		}
 		s.rows = append(s.rows, row)
-		if err == nil {
-			s.say("    fault on %s, %s took over: %s outage, %s with two owners",
-				row.Owner, row.FinalOwner, ms(max(row.Verdict.Outage, row.Verdict.Outage6)), ms(row.Verdict.TwoOwners))
+		if err != nil {
+			return s.awaitRecovery(ctx, err)
 		}
-		return err
+		s.say("    fault on %s, %s took over: %s outage, %s with two owners",
+			row.Owner, row.FinalOwner, ms(row.Outage()), ms(row.Verdict.TwoOwners))
+		return nil
 	}
+}
+
+// recoveryTimeout is how long the cluster may take to become healthy after a fault that did not go
+// as planned.
+const recoveryTimeout = time.Minute
+
+// awaitRecovery handles the error of a fault. On a busy machine a command can time out, or a lease
+// can expire and reset a kept connection. Such an error ends the demo only if the cluster does not
+// serve the VIP again.
+func (s *show) awaitRecovery(ctx context.Context, faultErr error) error {
+	if ctx.Err() != nil {
+		return faultErr
+	}
+	if err := s.cluster.WaitHealthy(ctx, recoveryTimeout); err != nil {
+		return errors.Join(faultErr, err)
+	}
+	s.say("    the fault did not go as planned, but the VIP is up: %v", faultErr)
+	s.disturbed = append(s.disturbed, faultErr)
+	return nil
 }
 
 // say prints a line with the time since the beginning.

@@ -55,7 +55,8 @@ func (r *report) page() ([]byte, error) {
 	}
 	var b bytes.Buffer
 	err := pageTemplate.Execute(&b, map[string]any{
-		"OK": r.OK, "Problems": r.Problems, "Late": r.Late, "WhyLate": whyLate, "VIPs": r.VIPs, "Lease": ms(r.lease), "Formed": ms(r.show.formed.Sub(r.show.started)),
+		"OK": r.OK, "Problems": r.Problems, "Warnings": r.Warnings, "Late": r.Late, "WhyLate": whyLate,
+		"VIPs": r.VIPs, "Lease": ms(r.lease), "Formed": ms(r.show.formed.Sub(r.show.started)),
 		"Rows": rows, "Zooms": zooms, "Overview": template.HTML(r.overview()),
 	})
 	if err != nil {

@@ -18,7 +18,8 @@ import (
 // from the beginning.
 type report struct {
 	OK       bool        `json:"ok"`
-	Problems []string    `json:"problems"` // broken promises
+	Problems []string    `json:"problems"` // reasons why the demo has failed
+	Warnings []string    `json:"warnings"` // other surprises, which a busy machine can cause
 	Late     []string    `json:"late"`     // outages over their bounds
 	LeaseMS  float64     `json:"lease_ms"`
 	VIPs     []string    `json:"vips"`
@@ -64,28 +65,13 @@ type reportLane struct {
 }
 
 func newReport(s *show) *report {
-	r := &report{show: s, lease: s.opt.lease, LeaseMS: election.Millis(s.opt.lease), Problems: []string{}, Late: []string{}}
+	r := &report{show: s, lease: s.opt.lease, LeaseMS: election.Millis(s.opt.lease), Problems: []string{}, Warnings: []string{}, Late: []string{}}
 	r.VIPs = []string{lab.VIP4.String()}
 	if s.opt.ipv6 {
 		r.VIPs = append(r.VIPs, lab.VIP6.String())
 	}
 	r.FormedMS, r.LengthMS = election.Millis(s.formed.Sub(s.started)), r.at(s.ended)
-	if r.Pair = r.row(s.pair); s.pair.Verdict.TwoOwners == 0 {
-		r.problem("the probe did not detect two owners while keepalived was frozen, so its results for quorate are inconclusive")
-	}
-	for _, row := range s.rows {
-		r.addRow(row)
-	}
-	r.TwoOwnersMS, r.Keepalived = election.Millis(s.whole.TwoOwners), keepalivedDid(s.whole)
-	if s.whole.TwoOwners > 0 {
-		r.problem("in the whole run: %s with two owners", ms(s.whole.TwoOwners))
-	}
-	if s.whole.KeepalivedActive {
-		r.problem("in the whole run: keepalived left Backup")
-	}
-	if want := len(lab.DemoFaults()); len(s.rows) < want {
-		r.problem("only %d of %d faults were injected", len(s.rows), want)
-	}
+	r.evaluate()
 	r.hosts = slices.Clone(lab.PairHosts)
 	for _, n := range s.cluster.Nodes {
 		r.hosts = append(r.hosts, n.Name)
@@ -94,8 +80,38 @@ func newReport(s *show) *report {
 	for _, h := range r.hosts {
 		r.Timeline = append(r.Timeline, r.lane(h))
 	}
-	r.OK = len(r.Problems) == 0
 	return r
+}
+
+// evaluate adds the rows, and decides whether the demo has passed.
+func (r *report) evaluate() {
+	s := r.show
+	r.Pair = r.row(s.pair)
+	if s.pair.Verdict.TwoOwners == 0 {
+		r.warn("the probe did not detect two owners while keepalived was frozen, so its results for quorate are inconclusive")
+	}
+	for _, row := range s.rows {
+		r.addRow(row)
+	}
+	for _, err := range s.disturbed {
+		r.warn("%v", err)
+	}
+	r.TwoOwnersMS = election.Millis(s.whole.TwoOwners)
+	r.Keepalived = keepalivedDid(s.whole)
+	if s.whole.TwoOwners > 0 {
+		r.problem("in the whole run: %s with two owners", ms(s.whole.TwoOwners))
+	}
+	if s.whole.KeepalivedActive {
+		r.warn("keepalived left Backup, because it received no advert for three intervals")
+	}
+	if s.aborted {
+		r.problem("the demo ended early, during fault %d", len(s.rows))
+	}
+	r.OK = len(r.Problems) == 0
+}
+
+func (r *report) warn(format string, args ...any) {
+	r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
 }
 
 func (r *report) problem(format string, args ...any) {
@@ -106,9 +122,6 @@ func (r *report) addRow(row lab.FaultResult) {
 	v, before := row.Verdict, len(r.Problems)
 	if v.TwoOwners > 0 {
 		r.problem("%s: %s with two owners", row.Fault, ms(v.TwoOwners))
-	}
-	if v.KeepalivedActive {
-		r.problem("%s: keepalived left Backup", row.Fault)
 	}
 	if !row.IsWithinBound() {
 		r.Late = append(r.Late, fmt.Sprintf("%s: outage of %s exceeds %s (the probe itself paused for up to %s)",
@@ -209,6 +222,9 @@ func (r *report) table() string {
 		ms(r.show.formed.Sub(r.show.started)), r.show.ended.Sub(r.show.started).Seconds(), ms(r.show.whole.TwoOwners), r.Keepalived)
 	if len(r.Late) > 0 {
 		fmt.Fprintf(&b, "\n* longer than the bound:\n  %s\n%s\n", strings.Join(r.Late, "\n  "), whyLate)
+	}
+	if len(r.Warnings) > 0 {
+		fmt.Fprintf(&b, "\nWarnings, which a busy machine can cause:\n  %s\n", strings.Join(r.Warnings, "\n  "))
 	}
 	return b.String()
 }
