@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -36,21 +35,26 @@ func TestUnprivilegedContainer(t *testing.T) {
 	if code, _, stderr := quorate(t, "keygen", "--out", key); code != exitOK {
 		t.Fatal(stderr)
 	}
+	inNamespaces := func(name string, args ...string) (string, error) {
+		cmd := exec.CommandContext(t.Context(), name, args...)
+		cmd.Env = append(os.Environ(), exampleRoot+"="+dir)
+		cmd.SysProcAttr = &syscall.SysProcAttr{
+			Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET,
+			UidMappings: []syscall.SysProcIDMap{{HostID: os.Geteuid(), Size: 1}},
+			GidMappings: []syscall.SysProcIDMap{{HostID: os.Getegid(), Size: 1}},
+		}
+		out, err := cmd.CombinedOutput()
+		return string(out), err
+	}
+	// Ubuntu 24.04 lets any user create a user namespace, but denies all capabilities inside it.
+	if out, err := inNamespaces("ip", "link", "set", "lo", "up"); err != nil {
+		t.Skipf("cannot configure a network in a user namespace: %v: %s", err, out)
+	}
 	inContainer := func(fence, command string) (string, error) {
 		must.Do(t, os.WriteFile(file, []byte("{cluster: c, node: n1, peers: [127.0.0.1:7950], vips: {}, fence: "+fence+
 			", key_file: "+key+", data_dir: "+dir+"/data, socket: "+dir+"/sock}"), 0o600))
-		cmd := exec.CommandContext(t.Context(), "sh", "-c", `ip link set lo up && exec timeout 60 "$0" `+command+` "$1"`, must.Get(os.Executable())(t), file)
-		cmd.Env = append(os.Environ(), exampleRoot+"="+dir)
-		cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET,
-			UidMappings: []syscall.SysProcIDMap{{HostID: os.Geteuid(), Size: 1}}, GidMappings: []syscall.SysProcIDMap{{HostID: os.Getegid(), Size: 1}}}
-		out, err := cmd.CombinedOutput()
-		if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited {
-			t.Skipf("cannot create a user namespace: %v", err)
-		}
-		return string(out), err
-	}
-	if _, err := exec.LookPath("ip"); err != nil {
-		t.Skip("needs ip from iproute2")
+		script := `ip link set lo up && exec timeout 60 "$0" ` + command + ` "$1"`
+		return inNamespaces("sh", "-c", script, must.Get(os.Executable())(t), file)
 	}
 	for _, command := range []string{"check", "run --config"} {
 		out, err := inContainer("bpf", command)
