@@ -197,9 +197,11 @@ func TestAlertsAndManual(t *testing.T) {
 			t.Errorf("the manual does not mention %s", name)
 		}
 	}
-	if promtool, err := exec.LookPath("promtool"); err == nil {
-		if out, err := exec.Command(promtool, "test", "rules", rulesFile+".test.yaml").CombinedOutput(); err != nil {
-			t.Errorf("promtool: %v\n%s", err, out)
-		}
+	promtool, err := exec.LookPath("promtool")
+	if err != nil {
+		t.Skip("needs promtool (apt-get install prometheus)")
+	}
+	if out, err := exec.Command(promtool, "test", "rules", rulesFile+".test.yaml").CombinedOutput(); err != nil {
+		t.Errorf("promtool: %v\n%s", err, out)
 	}
 }

@@ -181,7 +181,7 @@ func TestCheckWitness(t *testing.T) {
 		t.Helper()
 		var code int
 		var stdout, stderr string
-		eventually.RetryStalled(time.Second, func() bool { // the timeout of the measurement
+		eventually.RetryStalled(t, time.Second, func() bool { // the timeout of the measurement
 			code, stdout, stderr = quorate(t, "check", file)
 			return regexp.MustCompile(want).MatchString(stdout)
 		})

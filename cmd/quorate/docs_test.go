@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // manual returns the pages that people read, by their paths.
@@ -69,9 +70,7 @@ func TestManual(t *testing.T) {
 // TestGoInstall follows the manual's instructions for installing with Go instead of a package,
 // using the sources of this checkout.
 func TestGoInstall(t *testing.T) {
-	if testing.Short() {
-		t.Skip("SKIPPED: it builds the program")
-	}
+	tier.Long(t)
 	m := regexp.MustCompile(`(?m)^go install (\S+)@latest$`).FindStringSubmatch(manual(t)["../../docs/install.md"])
 	if m == nil {
 		t.Fatal("docs/install.md does not say how to install by go install")
@@ -93,11 +92,10 @@ func TestDocumentedJSON(t *testing.T) {
 	if len(examples) < 5 {
 		t.Errorf("there are only %d examples", len(examples))
 	}
+	if _, err := exec.LookPath("jq"); err != nil {
+		t.Skip("needs jq (apt-get install jq)")
+	}
 	for _, e := range examples {
-		if _, err := exec.LookPath("jq"); err != nil {
-			t.Log("there is no jq here, so the examples were not tried")
-			break
-		}
 		jq := exec.Command("sh", "-c", e[2])
 		jq.Stdin = strings.NewReader(printed(t, e[1]))
 		if out, err := jq.CombinedOutput(); err != nil {

@@ -128,7 +128,7 @@ func newExampleRun(t *testing.T, e example) *exampleRun {
 	t.Helper()
 	if strings.Contains(e.line, "jq ") {
 		if _, err := exec.LookPath("jq"); err != nil {
-			t.Skip("SKIPPED: needs jq (apt-get install jq)")
+			t.Skip("needs jq (apt-get install jq)")
 		}
 	}
 	r := &exampleRun{t: t, root: t.TempDir()}
@@ -319,7 +319,7 @@ func openTerminal(t *testing.T) (master, slave *os.File) {
 	t.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
-		t.Skip("SKIPPED: there are no terminals to be had here:", err)
+		t.Skip("there are no terminals to be had here:", err)
 	}
 	fd := int(master.Fd())
 	n, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)

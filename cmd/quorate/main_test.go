@@ -203,7 +203,7 @@ func formed() nodestatus.Status {
 func enterNetns(t *testing.T) {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: needs root, to make a network namespace; run: sudo go test")
+		t.Skip("needs root, to make a network namespace; run: sudo go test")
 	}
 	runtime.LockOSThread() // for good
 	must.Do(t, unix.Unshare(unix.CLONE_NEWNET))
@@ -311,7 +311,7 @@ func TestVersion(t *testing.T) {
 func TestFullDisk(t *testing.T) {
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
-		t.Skip("SKIPPED: no /dev/full:", err)
+		t.Skip("no /dev/full:", err)
 	}
 	defer full.Close()
 	_, socket := startDaemon(t, &fakeAgent{state: formed()})

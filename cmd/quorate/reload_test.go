@@ -123,7 +123,7 @@ func asked(t *testing.T, address, path string) string {
 func daemonStatus(t *testing.T, socket string) (status string) {
 	t.Helper()
 	var stderr string
-	eventually.RetryStalled(time.Second, func() bool {
+	eventually.RetryStalled(t, time.Second, func() bool {
 		_, status, stderr = quorate(t, "status", "--json", "--socket", socket)
 		return strings.Contains(status, `"vips"`)
 	})
@@ -170,7 +170,7 @@ func TestReload(t *testing.T) {
 	write("http: 127.0.0.1:7953\nlog: {level: loud}\n", "")
 	d.hangUp()
 	var got string
-	eventually.RetryStalled(time.Second, func() bool {
+	eventually.RetryStalled(t, time.Second, func() bool {
 		got = asked(t, "127.0.0.1:7952", "/metrics")
 		return strings.Contains(got, "200")
 	})

@@ -44,7 +44,7 @@ func TestHelpGroupsEveryCommand(t *testing.T) {
 // required.
 func TestNoPermission(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: needs root, to be nobody for a moment; run: sudo go test")
+		t.Skip("needs root, to be nobody for a moment; run: sudo go test")
 	}
 	dir, socket := startDaemon(t, &fakeAgent{state: formed()})
 	const nobody = 65534
@@ -122,7 +122,7 @@ func TestHangingDaemon(t *testing.T) {
 // stalled for longer than completionTimeout.
 func complete(t *testing.T, args ...string) (code int, stdout string) {
 	t.Helper()
-	eventually.RetryStalled(completionTimeout, func() bool {
+	eventually.RetryStalled(t, completionTimeout, func() bool {
 		code, stdout, _ = quorate(t, append([]string{"__complete"}, args...)...)
 		return stdout != ":4\n"
 	})
@@ -219,8 +219,7 @@ func TestManPages(t *testing.T) {
 	goldenText(t, "man-move", strings.Replace(string(b), version, "dev", 1)) // whatever the next release is called
 	groff, err := exec.LookPath("groff")
 	if err != nil {
-		t.Log("there is no groff here: the pages were not formatted")
-		return
+		t.Skip("needs groff to format the pages (apt-get install groff)")
 	}
 	pages, err := filepath.Glob(filepath.Join(dir, "*.1"))
 	must.Do(t, err)

@@ -45,7 +45,7 @@ func TestWitnessClusters(t *testing.T) {
 	keys := peerlink.Keys{peerlink.NewKey()}
 	request := witness.RegisterRequest{Cluster: fsm.ClusterID{1}, Name: "shop", Keys: string(keys.Text())}
 	var err error
-	eventually.RetryStalled(2*time.Second, func() bool { // the witness waits this long for a client
+	eventually.RetryStalled(t, 2*time.Second, func() bool { // the witness waits this long for a client
 		_, err = witness.Register(t.Context(), peerlink.HostNetwork(at.Addr()), w.Token(), request)
 		return err == nil
 	})

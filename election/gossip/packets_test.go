@@ -54,7 +54,7 @@ func TestUnreachablePeersDoNotDelayOthers(t *testing.T) {
 			}
 			for round := range 20 {
 				var err error
-				eventually.RetryStalled(activeWindow, func() bool {
+				eventually.RetryStalled(t, activeWindow, func() bool {
 					must.Get(peer.WriteToUDPAddrPort([]byte("renewal"), self))(t)
 					if _, from, err := port.ReadFromUDPAddrPort(packet); err != nil || from != live {
 						t.Fatalf("received a packet from %v, %v; want one from %v", from, err, live)

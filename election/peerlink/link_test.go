@@ -30,6 +30,7 @@ const patience = eventually.Slack
 
 type node struct {
 	*Link
+	t    testing.TB
 	addr netip.AddrPort
 	logs *syncbuf.Buffer
 	stop func()
@@ -40,7 +41,7 @@ func (n *node) peer() Peer { return Peer{Address: n.addr} }
 // serve starts a node on a loopback address.
 func serve(t testing.TB, ip string, creds Credentials, id Identity, h Handlers) *node {
 	t.Helper()
-	n := &node{logs: &syncbuf.Buffer{}}
+	n := &node{t: t, logs: &syncbuf.Buffer{}}
 	l := must.Get(Listen(Config{
 		Address:     netip.AddrPortFrom(netip.MustParseAddr(ip), ports.Reserve(t)),
 		Credentials: creds,
@@ -279,7 +280,7 @@ func TestSlowHandshakes(t *testing.T) {
 	var silent []net.Conn
 	failedBefore := failedAttempts.Load()
 	// The quota is exceeded only if the connections arrive within one handshake timeout.
-	eventually.RetryStalled(handshakeTimeout, func() bool {
+	eventually.RetryStalled(t, handshakeTimeout, func() bool {
 		for range maxHandshakesPerAddr + 10 {
 			conn := must.Get(stranger.Dial("tcp", b.addr.String()))(t)
 			t.Cleanup(func() { conn.Close() })
@@ -313,7 +314,7 @@ func TestSlowHello(t *testing.T) {
 	key := parse(t, GenerateKey())
 	b := serve(t, "127.0.0.1", credentials(t, key, 2), identity("prod", 9, 2), &fakeNode{})
 	cfg, attempts := credentials(t, key, 1).tlsConfig(false, ProtocolRaft), 0
-	conn := must.Get(retryStalled(func() (*tls.Conn, error) {
+	conn := must.Get(retryStalled(t, func() (*tls.Conn, error) {
 		attempts++
 		return tls.Dial("tcp", b.addr.String(), cfg)
 	}))(t)

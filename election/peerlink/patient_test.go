@@ -17,8 +17,8 @@ import (
 
 // retryStalled calls op, and calls it again if it failed only after the handshake timeout had
 // passed. A refusal for any other reason than a timeout is final.
-func retryStalled[T any](op func() (T, error)) (result T, err error) {
-	eventually.RetryStalled(handshakeTimeout, func() bool {
+func retryStalled[T any](t testing.TB, op func() (T, error)) (result T, err error) {
+	eventually.RetryStalled(t, handshakeTimeout, func() bool {
 		result, err = op()
 		reason := ReasonOf(err)
 		if err == nil || reason != 0 && reason != TooSlow {
@@ -46,12 +46,12 @@ func expectCount(t *testing.T, what string, want, failedBefore uint64, count fun
 
 // DialRaft is like Link.DialRaft, but retries a handshake that has timed out.
 func (n *node) DialRaft(ctx context.Context, to netip.AddrPort, expect fsm.InstanceID) (net.Conn, error) {
-	return retryStalled(func() (net.Conn, error) { return n.Link.DialRaft(ctx, to, expect) })
+	return retryStalled(n.t, func() (net.Conn, error) { return n.Link.DialRaft(ctx, to, expect) })
 }
 
 // DialGossip is like Link.DialGossip, but retries a handshake that has timed out.
 func (n *node) DialGossip(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
-	return retryStalled(func() (net.Conn, error) { return n.Link.DialGossip(ctx, to) })
+	return retryStalled(n.t, func() (net.Conn, error) { return n.Link.DialGossip(ctx, to) })
 }
 
 // makePatient makes a client ignore the deadlines of its calls and retry handshakes that have timed
@@ -59,17 +59,18 @@ func (n *node) DialGossip(ctx context.Context, to netip.AddrPort) (net.Conn, err
 func makePatient(t testing.TB, c *Client) {
 	ctx, cancel := context.WithTimeout(context.Background(), eventually.Slack)
 	t.Cleanup(cancel)
-	c.http.Transport = patientTransport{c.http.Transport.(*http.Transport), ctx}
+	c.http.Transport = patientTransport{c.http.Transport.(*http.Transport), t, ctx}
 }
 
 // A patientTransport sends each request with ctx in place of the request's own context.
 type patientTransport struct {
 	*http.Transport
+	t   testing.TB
 	ctx context.Context
 }
 
 func (p patientTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	return retryStalled(func() (_ *http.Response, err error) {
+	return retryStalled(p.t, func() (_ *http.Response, err error) {
 		attempt := r.Clone(p.ctx)
 		if attempt.Body, err = r.GetBody(); err != nil {
 			return nil, err

@@ -6,15 +6,13 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // However often owners change, the log and the state stay small, and a restarted node restores the
 // same state.
 func TestCompaction(t *testing.T) {
-	changes := 100_000
-	if testing.Short() {
-		changes = 10_000
-	}
+	changes := tier.Size(10_000, 100_000)
 	bubble(t, 1, func(t *testing.T, l *lan) {
 		l.form()
 		h := l.hosts[0]

@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // crashDir says in which data directory the child works, and crashLook that it is only to open it.
@@ -25,7 +26,7 @@ const crashDir, crashLook = "QUORATE_CRASH_DIR", "QUORATE_CRASH_LOOK"
 func TestCrashChild(t *testing.T) {
 	path := os.Getenv(crashDir)
 	if path == "" {
-		t.Skip("it is for TestCrash")
+		t.Skip("a helper process of another test")
 	}
 	d, err := OpenDataDir(path)
 	if err != nil {
@@ -118,10 +119,7 @@ func work(t *testing.T, dir string, life time.Duration) (c crash) {
 // power failure might. At the next start, either all acknowledged writes are present, or the node
 // fails with advice for the operator.
 func TestCrash(t *testing.T) {
-	rounds := 12
-	if testing.Short() {
-		rounds = 3
-	}
+	rounds := tier.Size(3, 12)
 	r := rand.New(rand.NewPCG(1, 2))
 	dir := t.TempDir()
 	var last crash

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // lostCluster is a cluster of three that has stopped. web was assigned to n3.
@@ -92,6 +93,7 @@ func TestRecover(t *testing.T) {
 
 // A recovery that is interrupted after writing its snapshot still takes effect.
 func TestInterruptedRecover(t *testing.T) {
+	tier.Long(t)
 	selves, dirs, epoch := lostCluster(t)
 	s := must.Get(openStores(dirs[0], nil, newRaftLogger(quiet()), newDiskMonitor(time.Hour, func(DiskHealth) {})))(t)
 	left := must.Get(s.readSurvivor())(t)

@@ -61,7 +61,7 @@ func TestClientNoDaemon(t *testing.T) {
 
 func TestClientPermission(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: needs root, to become nobody")
+		t.Skip("needs root, to become nobody")
 	}
 	c := client(t, serve(t, &fakeAgent{status: answers(healthy())}))
 	tr := c.http.Transport.(*http.Transport)

@@ -39,7 +39,7 @@ func TestListenMode(t *testing.T) {
 func TestListenGroup(t *testing.T) {
 	g, err := user.LookupGroup("daemon")
 	if err != nil || os.Geteuid() != 0 {
-		t.Skipf("SKIPPED: needs root to give a socket away, and a group daemon (%v)", err)
+		t.Skipf("needs root to give a socket away, and a group daemon (%v)", err)
 	}
 	path := filepath.Join(t.TempDir(), "s")
 	l, err := ListenUnix(path)
@@ -124,7 +124,7 @@ func TestListenRefuses(t *testing.T) {
 // after a boot and in a container.
 func TestListenMakesRunDir(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: needs root, to write in /run")
+		t.Skip("needs root, to write in /run")
 	}
 	dir := "/run/quorate-test-" + strconv.Itoa(os.Getpid())
 	t.Cleanup(func() { os.RemoveAll(dir) })
@@ -139,7 +139,7 @@ func TestListenMakesRunDir(t *testing.T) {
 
 func TestListenPermission(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: needs root, to become nobody")
+		t.Skip("needs root, to become nobody")
 	}
 	dir := t.TempDir()
 	must.Do(t, os.Chmod(dir, 0o755))

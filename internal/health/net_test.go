@@ -180,7 +180,7 @@ func TestTCP(t *testing.T) {
 // TestICMP pings the loopback address over IPv4 and IPv6.
 func TestICMP(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: this test opens raw sockets, which needs root")
+		t.Skip("this test opens raw sockets, which needs root")
 	}
 	expectRun(t, fsm.Check{ICMP: "127.0.0.1"}, plenty, "")
 	expectRun(t, fsm.Check{ICMP: "::ffff:127.0.0.1"}, plenty, "")
@@ -197,7 +197,7 @@ func TestICMPIgnoresUnrelatedReplies(t *testing.T) {
 	f, to := icmpFamilies[true], netip.MustParseAddr("127.0.0.1")
 	conn, err := icmp.ListenPacket(f.network, f.listenAddr)
 	if err != nil {
-		t.Skipf("SKIPPED: this test opens a raw socket, which needs root: %v", err)
+		t.Skipf("this test opens a raw socket, which needs root: %v", err)
 	}
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), plenty)

@@ -85,7 +85,9 @@ func to(group string, from, state nodestatus.GroupState) core.Transition {
 
 func TestHookInput(t *testing.T) {
 	r, rec, _ := begin(t, nil)
-	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Active: rec.argv(`cat >>$OUT; env -u QUORATE_BINARY | grep ^QUORATE_ | sort >>$OUT`)})}})
+	// The hook also inherits the variables that the test runner sets.
+	const script = `cat >>$OUT; env -u QUORATE_BINARY -u QUORATE_LONG_TESTS | grep ^QUORATE_ | sort >>$OUT`
+	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Active: rec.argv(script)})}})
 	r.Transition(to("web", backup, active))
 	got := rec.await(t, 9)
 	var m map[string]any

@@ -25,7 +25,7 @@ func TestBootIDForNamespace(t *testing.T) {
 // TestBootIDOfNamespaces creates network namespaces on a real kernel and checks their boot IDs.
 func TestBootIDOfNamespaces(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: needs root, to make network namespaces; run: sudo go test")
+		t.Skip("needs root, to make network namespaces; run: sudo go test")
 	}
 	type ids struct{ first, again election.BootID }
 	seen := map[election.BootID]bool{}

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/samples"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // runReal starts keepalived with a file, in a network namespace with the devices that the file
@@ -42,6 +43,7 @@ var theirs = flag.String("files", "", "a directory of other keepalived.conf file
 // TestMatchesRealKeepalived compares how the importer and the installed keepalived understand each
 // sample. If keepalived does not start with a sample, there is nothing to compare.
 func TestMatchesRealKeepalived(t *testing.T) {
+	tier.Long(t)
 	version, err := exec.Command("keepalived", "--version").CombinedOutput()
 	if os.Geteuid() != 0 || err != nil || !strings.Contains(string(version), "v2.2.7") {
 		t.Skip("needs root and keepalived 2.2.7")

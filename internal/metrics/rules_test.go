@@ -122,18 +122,20 @@ func TestRules(t *testing.T) {
 	promtool(t, nil, "test", "rules", casesFile)
 }
 
-// promtool runs Prometheus' own judge, where it is installed.
+// promtool runs Prometheus' validation tool in a subtest, which is skipped if the tool is missing.
 func promtool(t *testing.T, input io.Reader, args ...string) {
 	t.Helper()
-	path, err := exec.LookPath("promtool")
-	if err != nil {
-		return
-	}
-	cmd := exec.CommandContext(t.Context(), path, args...)
-	cmd.Stdin = input
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
+	t.Run("promtool", func(t *testing.T) {
+		path, err := exec.LookPath("promtool")
+		if err != nil {
+			t.Skip("needs promtool (apt-get install prometheus)")
+		}
+		cmd := exec.CommandContext(t.Context(), path, args...)
+		cmd.Stdin = input
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
+		}
+	})
 }
 
 // helps reports whether an address is of a heading in the manual that is there.

@@ -384,7 +384,7 @@ func TestExpiredEntryStopsBlockingForwarding(t *testing.T) {
 		}{{time.Second, false}, {10 * time.Second, false}, {16 * time.Second, true}, {time.Hour, true}} {
 			at := now(t).Add(-c.over)
 			if at <= 0 {
-				t.Skipf("SKIPPED: this machine runs for less than %s", c.over)
+				t.Skipf("this machine runs for less than %s", c.over)
 			}
 			set(t, f, vip4, at)
 			if got := w.container.CanReach(t, vip4, map[bool]time.Duration{true: long, false: short}[c.reaches]); got != c.reaches {

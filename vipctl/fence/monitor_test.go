@@ -338,7 +338,7 @@ func TestCoverDeviceOverridesExemption(t *testing.T) {
 func TestIngress(t *testing.T) {
 	holder, asker := pair(t)
 	if err := addIngress(t, holder, "eth0"); err != nil {
-		t.Skipf("SKIPPED: this kernel has no ingress queueing discipline: %v", err)
+		t.Skipf("this kernel has no ingress queueing discipline: %v", err)
 	}
 	holder.AddAddr(t, "eth0", "192.0.2.3/24") // a LAN
 	holder.Run(t, func() error {
@@ -390,7 +390,7 @@ func TestIngressOfAGuest(t *testing.T) {
 	holder, guest := pair(t)
 	nstest.Connect(t, holder, "guest0", guest, "guest0")
 	if err := addIngress(t, holder, "guest0"); err != nil {
-		t.Skipf("SKIPPED: this kernel has no ingress queueing discipline: %v", err)
+		t.Skipf("this kernel has no ingress queueing discipline: %v", err)
 	}
 	f := open(t, holder, Clsact)
 	k := keep(t, f, seldom)
@@ -434,7 +434,7 @@ func TestDetachKeepsIngressQdisc(t *testing.T) {
 	holder, guest := pair(t)
 	nstest.Connect(t, holder, "guest0", guest, "guest0")
 	if err := addIngress(t, holder, "guest0"); err != nil {
-		t.Skipf("SKIPPED: this kernel has no ingress queueing discipline: %v", err)
+		t.Skipf("this kernel has no ingress queueing discipline: %v", err)
 	}
 	f := open(t, holder, Clsact)
 	cover(t, f)

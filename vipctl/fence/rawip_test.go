@@ -22,7 +22,7 @@ func tun(t *testing.T, h *nstest.Host, name string) *os.File {
 	h.Run(t, func() error {
 		fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 		if errors.Is(err, unix.ENOENT) {
-			t.Skip("SKIPPED: this kernel has no tun devices: the fence on devices without Ethernet header is untested")
+			t.Skip("this kernel has no tun devices: the fence on devices without Ethernet header is untested")
 		}
 		if err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
 	"github.com/quorate/quorate/vipctl"
@@ -67,6 +68,9 @@ func announce(t *testing.T, on LANs, addrs ...netip.Addr) {
 		err := on.Announce("eth0", addrs)
 		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatal(err)
+		}
+		if err != nil {
+			eventually.RecordRetry(t, "%v", err)
 		}
 		return err == nil
 	})

@@ -25,7 +25,7 @@ func TestEndNATConnections(t *testing.T) {
 		t.Fatalf("on a host without connections: %d, %v", n, err)
 	}
 	if _, err := exec.LookPath("nft"); err != nil {
-		t.Skip("SKIPPED: needs nft, to translate addresses; run: apt-get install nftables")
+		t.Skip("needs nft, to translate addresses; run: apt-get install nftables")
 	}
 	box := nstest.New(t)
 	nstest.Connect(t, host, "box", box, "eth0")
@@ -115,7 +115,7 @@ func TestEndNATConnections(t *testing.T) {
 func TestFollow(t *testing.T) {
 	k, host, neighbour := pair(t)
 	if _, err := exec.LookPath("nft"); err != nil {
-		t.Skip("SKIPPED: needs nft, to translate addresses; run: apt-get install nftables")
+		t.Skip("needs nft, to translate addresses; run: apt-get install nftables")
 	}
 	number(t, host, "1")
 	number(t, neighbour, "9")

@@ -11,7 +11,7 @@ import (
 
 func TestTranslatedSource(t *testing.T) {
 	if _, err := exec.LookPath("nft"); err != nil {
-		t.Skip("SKIPPED: needs nft; run: apt-get install nftables")
+		t.Skip("needs nft; run: apt-get install nftables")
 	}
 	k, host, neighbour := pair(t)
 	number(t, host, "1")

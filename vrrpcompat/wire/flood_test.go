@@ -13,7 +13,9 @@ import (
 	"github.com/mdlayher/packet"
 	"golang.org/x/sys/unix"
 
+	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -42,9 +44,7 @@ func flood(ctx context.Context, c tap, frame []byte, perSecond int) (sent int, e
 // outgoing advert may be lost or delayed by a whole interval, and valid adverts must still be
 // received.
 func TestFlood(t *testing.T) {
-	if testing.Short() {
-		t.Skip("SKIPPED, NOT TESTED: takes some seconds of flood")
-	}
+	tier.Long(t)
 	const attempts = 4 // a busy machine can stall the process in the middle of a call
 	for _, f := range families {
 		t.Run(f.String(), func(t *testing.T) {
@@ -55,6 +55,7 @@ func TestFlood(t *testing.T) {
 					return
 				}
 				delays = append(delays, delay)
+				eventually.RecordRetry(t, "the slowest Send took %v, want less than %v", delay, floodInterval)
 			}
 			t.Errorf("the interval is %s; the slowest Send in each of %d attempts: %v", floodInterval, attempts, delays)
 		})
@@ -114,7 +115,7 @@ func underFlood(t *testing.T, f vrrpcompat.Family) (slowest time.Duration) {
 	}
 	must.Do(t, <-flooded)
 	used := processor(t) - began
-	eventually(t, "all packets", func() error {
+	waitFor(t, "all packets", func() error {
 		if got := bad.Load() + good.Load() + int64(us.Overruns()); got != int64(sent)+said {
 			return fmt.Errorf("%d of %d accounted for", got, int64(sent)+said)
 		}
@@ -175,7 +176,7 @@ func TestOverrun(t *testing.T) {
 			}
 			began, got := time.Now(), 0
 			letGo()
-			eventually(t, "another advert", func() error {
+			waitFor(t, "another advert", func() error {
 				if err := them.say(marked(f, 99)); err != nil {
 					return err
 				}

@@ -31,7 +31,7 @@ var netnsCount atomic.Int32
 func newNetns(t *testing.T) string {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED, NOT TESTED: network namespaces and raw sockets need root")
+		t.Skip("network namespaces and raw sockets need root")
 	}
 	name := fmt.Sprintf("qt-wire-%d-%d", os.Getpid(), netnsCount.Add(1))
 	run(t, "ip", "netns", "add", name)
@@ -70,6 +70,15 @@ func in[T any](t *testing.T, netns string, f func() (T, error)) (T, error) {
 	return r.v, r.err
 }
 
+// setSysctl sets a kernel parameter in the host's namespace. name is a path below /proc/sys.
+func (h host) setSysctl(t *testing.T, name, value string) {
+	t.Helper()
+	_, err := in(t, h.netns, func() (any, error) { return nil, os.WriteFile("/proc/sys/"+name, []byte(value), 0) })
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 func enter(netns string) error {
 	fd, err := unix.Open("/run/netns/"+netns, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -105,7 +114,7 @@ func connectAs(t *testing.T, a, b host, network string) {
 	t.Helper()
 	run(t, "ip", "-n", a.netns, "link", "add", a.ifname, "type", "veth", "peer", "name", b.ifname, "netns", b.netns)
 	for _, h := range []host{a, b} {
-		run(t, "ip", "netns", "exec", h.netns, "sysctl", "-qw", "net.ipv6.conf."+h.ifname+".accept_dad=0")
+		h.setSysctl(t, "net/ipv6/conf/"+h.ifname+"/accept_dad", "0")
 	}
 	run(t, "ip", "-n", a.netns, "addr", "add", network+".1/24", "dev", a.ifname)
 	run(t, "ip", "-n", b.netns, "addr", "add", network+".2/24", "dev", b.ifname)
@@ -128,7 +137,7 @@ func (h host) source(t *testing.T, f vrrpcompat.Family) netip.Addr {
 	tr := must.Get(New(Options{Receive: func(*Packet) {}, In: h.in(t)}))(t)
 	defer tr.Close()
 	var addr netip.Addr
-	eventually(t, "a source address on "+h.ifname, func() error {
+	waitFor(t, "a source address on "+h.ifname, func() error {
 		var err error
 		addr, err = tr.Source(h.ifname, f, f.Group())
 		return err
@@ -228,8 +237,8 @@ func decoded(t *testing.T, p Packet, peers ...Peer) (vrrpcompat.Advert, vrrpcomp
 	return a, sum
 }
 
-// eventually polls until try returns nil.
-func eventually(t *testing.T, what string, try func() error) {
+// waitFor polls until try returns nil.
+func waitFor(t *testing.T, what string, try func() error) {
 	t.Helper()
 	for deadline := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
 		err := try()

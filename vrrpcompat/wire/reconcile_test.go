@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
 // hears waits until the station hears the other one's adverts, which are sent again and again.
 func (s *station) hears(t *testing.T, from *station, f vrrpcompat.Family, mark vrrpcompat.VRID) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%v adverts from %s to %s", f, from.ifname, s.ifname), func() error {
+	waitFor(t, fmt.Sprintf("%v adverts from %s to %s", f, from.ifname, s.ifname), func() error {
 		err := from.say(marked(f, mark))
 		for {
 			select {
@@ -83,7 +84,7 @@ func TestInterfaceRemovedAndRestored(t *testing.T) {
 		}},
 		{"without IPv6 for a while", func(t *testing.T, a, _ host) {
 			for _, v := range []string{"1", "0"} {
-				run(t, "ip", "netns", "exec", a.netns, "sysctl", "-qw", "net.ipv6.conf."+a.ifname+".disable_ipv6="+v)
+				a.setSysctl(t, "net/ipv6/conf/"+a.ifname+"/disable_ipv6", v)
 			}
 		}},
 	} {
@@ -99,7 +100,7 @@ func TestInterfaceRemovedAndRestored(t *testing.T) {
 			for _, f := range families {
 				sa.hears(t, sb, f, 3)
 				sb.hears(t, sa, f, 4)
-				eventually(t, "membership", func() error {
+				waitFor(t, "membership", func() error {
 					if !a.member(t, f) {
 						return fmt.Errorf("%s is not in %v", a.ifname, f.Group())
 					}
@@ -137,7 +138,7 @@ func TestIPv6SwitchedOff(t *testing.T) {
 	t.Parallel()
 	a, _ := newHosts(t)
 	switchOff := func(v string) {
-		run(t, "ip", "netns", "exec", a.netns, "sysctl", "-qw", "net.ipv6.conf."+a.ifname+".disable_ipv6="+v)
+		a.setSysctl(t, "net/ipv6/conf/"+a.ifname+"/disable_ipv6", v)
 	}
 	switchOff("1")
 	s := &station{host: a}
@@ -147,18 +148,19 @@ func TestIPv6SwitchedOff(t *testing.T) {
 		t.Errorf("Send = %v", err)
 	}
 	switchOff("0")
-	eventually(t, "listening", func() error {
+	waitFor(t, "listening", func() error {
 		if !s.Listening(a.ifname, vrrpcompat.IPv6) || !a.member(t, vrrpcompat.IPv6) {
 			return os.ErrNotExist
 		}
 		return nil
 	})
-	eventually(t, "Send to work", func() error { return s.say(advert(vrrpcompat.IPv6)) })
+	waitFor(t, "Send to work", func() error { return s.say(advert(vrrpcompat.IPv6)) })
 }
 
 // TestSourceIsFollowed checks that changes of the source address are tracked and reported, and that
 // the source is never a VIP.
 func TestSourceIsFollowed(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	a, b := newHosts(t)
 	vip := netip.MustParseAddr("192.0.2.100")
@@ -189,7 +191,7 @@ func TestSourceIsFollowed(t *testing.T) {
 	told("192.0.2.1")
 	comesFrom("192.0.2.1")
 	ip := func(args ...string) { run(t, append([]string{"ip", "-n", a.netns, "addr"}, args...)...) }
-	run(t, "ip", "netns", "exec", a.netns, "sysctl", "-qw", "net.ipv4.conf.all.promote_secondaries=1")
+	a.setSysctl(t, "net/ipv4/conf/all/promote_secondaries", "1")
 	ip("add", vip.String()+"/24", "dev", a.ifname, "valid_lft", "60", "preferred_lft", "60")
 	ip("del", "192.0.2.1/24", "dev", a.ifname)
 	told("invalid IP") // the virtual one is all that is left
@@ -203,7 +205,7 @@ func TestSourceIsFollowed(t *testing.T) {
 	// once.
 	ip("del", "192.0.2.3/24", "dev", a.ifname)
 	ip("add", "192.0.2.4/24", "dev", a.ifname)
-	eventually(t, "an advert from the new address", func() error {
+	waitFor(t, "an advert from the new address", func() error {
 		if err := sa.say(advert(vrrpcompat.IPv4)); err != nil {
 			return err
 		}
@@ -218,6 +220,7 @@ func TestSourceIsFollowed(t *testing.T) {
 // addresses are added and removed, is retracted when the peer is no longer tracked, and matches the
 // one that Send uses.
 func TestSourceTowardsPeersIsFollowed(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	a, b := newHosts(t)
 	sa, sb := a.station(t, nil), b.station(t, nil)
@@ -242,7 +245,7 @@ func TestSourceTowardsPeersIsFollowed(t *testing.T) {
 		f := vrrpcompat.FamilyOf(peer)
 		p := a.path(f)
 		p.Peers = []Peer{{Addr: peer}}
-		eventually(t, "an advert", func() error { return sa.Send(p, encoding(advert(f), vrrpcompat.PseudoHeader)) })
+		waitFor(t, "an advert", func() error { return sa.Send(p, encoding(advert(f), vrrpcompat.PseudoHeader)) })
 		if got := sb.next(t); got.Source.String() != want {
 			t.Errorf("advert to %v from %v, want %s", peer, got.Source, want)
 		}

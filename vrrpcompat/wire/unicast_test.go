@@ -145,7 +145,7 @@ func TestVia(t *testing.T) {
 	for _, f := range families {
 		p := a.path(f)
 		p.Via = "vm"
-		eventually(t, "an advert via the new device", func() error { return sa.Send(p, encoding(advert(f), vrrpcompat.PseudoHeader)) })
+		waitFor(t, "an advert via the new device", func() error { return sa.Send(p, encoding(advert(f), vrrpcompat.PseudoHeader)) })
 		if got := sb.next(t); got.MAC.String() != vmac {
 			t.Errorf("heard from %v, want %s", got.MAC, vmac)
 		}

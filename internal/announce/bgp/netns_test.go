@@ -19,7 +19,7 @@ import (
 func inNamespace(t *testing.T, f func(do func(script string))) {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED, NOT TESTED: network namespaces need root")
+		t.Skip("network namespaces need root")
 	}
 	done := make(chan bool)
 	go func() {

@@ -179,7 +179,7 @@ func TestTTLAndDSCP(t *testing.T) {
 	}{{"127.0.0.1", unix.IPPROTO_IP, unix.IP_TTL, unix.IP_TOS}, {"::1", unix.IPPROTO_IPV6, unix.IPV6_UNICAST_HOPS, unix.IPV6_TCLASS}} {
 		l, err := net.Listen("tcp", net.JoinHostPort(tt.at, "0"))
 		if err != nil {
-			t.Skip("SKIPPED, NOT TESTED: ", err)
+			t.Skip(err)
 		}
 		defer l.Close()
 		s := New(Config{Port: l.Addr().(*net.TCPAddr).AddrPort().Port(), IsVirtual: virtual, Neighbors: []netip.Addr{netip.MustParseAddr(tt.at)}})

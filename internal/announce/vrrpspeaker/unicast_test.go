@@ -52,7 +52,7 @@ func TestSpeakerUnicastSource(t *testing.T) {
 // of every group on an interface, and a retraction once no group uses the peer.
 func TestSpeakerFollowsPeers(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: this test listens for VRRP on the loopback device and needs root")
+		t.Skip("this test listens for VRRP on the loopback device and needs root")
 	}
 	type news struct{ peer, source netip.Addr }
 	told := make(chan news, 64)

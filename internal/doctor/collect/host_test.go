@@ -19,7 +19,7 @@ import (
 // TestGather gathers the facts about the test machine, which must support the fence.
 func TestGather(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: this test makes a network namespace and attaches BPF programs, which needs root")
+		t.Skip("this test makes a network namespace and attaches BPF programs, which needs root")
 	}
 	dir := t.TempDir()
 	h := Gather(t.Context(), Options{DataDir: dir, Fence: "bpf"})

@@ -38,7 +38,7 @@ func TestForget(t *testing.T) {
 	was := introduce(ids[0])
 	var err error
 	const tooEarly = "has just started and does not know yet whether cluster shop (01000000) is still active: retry in 10 s"
-	eventually.RetryStalled(time.Second, func() bool { // the message counts down in seconds
+	eventually.RetryStalled(t, time.Second, func() bool { // the message counts down in seconds
 		w.mu.Lock()
 		w.started = time.Now()
 		w.mu.Unlock()

@@ -27,10 +27,12 @@ import (
 	"github.com/quorate/quorate/internal/witness/raftvoter/raftwire"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // A hostileCluster is a cluster that has nothing but a line, and means harm.
 type hostileCluster struct {
+	t    testing.TB
 	id   fsm.ClusterID
 	self fsm.InstanceID
 	is   fsm.InstanceID // who the witness is there
@@ -41,9 +43,9 @@ type hostileCluster struct {
 
 func newHostileCluster(t testing.TB, line witnesstoken.Token, i int) *hostileCluster {
 	t.Helper()
-	v := &hostileCluster{id: fsm.ClusterID{0x66, 0x66, byte(i)}, self: fsm.InstanceID{9}, to: line.Addr}
+	v := &hostileCluster{t: t, id: fsm.ClusterID{0x66, 0x66, byte(i)}, self: fsm.InstanceID{9}, to: line.Addr}
 	key := peerlink.Keys{peerlink.NewKey()}
-	a := must.Get(register(t.Context(), line, witness.RegisterRequest{Cluster: v.id, Name: "\x1b]0;title\x07\x1b[2J", Keys: string(key.Text())}))(t)
+	a := must.Get(register(t, line, witness.RegisterRequest{Cluster: v.id, Name: "\x1b]0;title\x07\x1b[2J", Keys: string(key.Text())}))(t)
 	v.is = a.Instance
 	creds, err := key.Credentials(v.self)
 	if err == nil {
@@ -62,7 +64,7 @@ func newHostileCluster(t testing.TB, line witnesstoken.Token, i int) *hostileClu
 
 // dial opens a Raft connection to the witness. It repeats a handshake that has timed out.
 func (v *hostileCluster) dial(ctx context.Context) (conn net.Conn, err error) {
-	eventually.RetryStalled(prefaceTimeout, func() bool {
+	eventually.RetryStalled(v.t, prefaceTimeout, func() bool {
 		conn, err = v.link.DialRaft(ctx, v.to, v.is)
 		return err == nil
 	})
@@ -159,7 +161,7 @@ func intrude(ctx context.Context, at netip.AddrPort, victim fsm.ClusterID) {
 func TestVillains(t *testing.T) {
 	f := strings.Fields(os.Getenv("VILLAINS"))
 	if len(f) != 3 {
-		t.Skip("nobody asks for it")
+		t.Skip("a helper process of another test")
 	}
 	line, err := witnesstoken.Parse(f[0])
 	victim, wrong := fsm.ParseInstanceID(f[1])
@@ -177,6 +179,7 @@ func TestVillains(t *testing.T) {
 // mean harm. They want more memory than there is for all. The host must go on, and the other one
 // must be able to come back.
 func TestHostileClustersAreIsolated(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	w, end := serve(t, dir, freePort(t), 9)

@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // TestLargeDocuments repeatedly applies a configuration of the maximum size to a two-host cluster.
 // A restarted witness must catch up with all of it, even if a host fails in the meantime.
 func TestLargeDocuments(t *testing.T) {
+	tier.Long(t)
 	defer func(usual time.Duration) { *pairLease = usual }(*pairLease)
 	*pairLease = 4 * time.Second // a busy machine needs more than a second for so many groups
 	dir, at := t.TempDir(), freePort(t)

@@ -51,9 +51,9 @@ func serve(t *testing.T, dir string, at netip.AddrPort, most int) (w *Server, en
 }
 
 // register is like witness.Register, but repeats a request that timed out because of a stall.
-func register(ctx context.Context, token witnesstoken.Token, req witness.RegisterRequest) (resp witness.RegisterResponse, err error) {
-	eventually.RetryStalled(prefaceTimeout, func() bool {
-		resp, err = witness.Register(ctx, peerlink.HostNetwork(loopback), token, req)
+func register(t testing.TB, token witnesstoken.Token, req witness.RegisterRequest) (resp witness.RegisterResponse, err error) {
+	eventually.RetryStalled(t, prefaceTimeout, func() bool {
+		resp, err = witness.Register(t.Context(), peerlink.HostNetwork(loopback), token, req)
 		return err == nil || resp.Error != ""
 	})
 	return resp, err
@@ -70,7 +70,7 @@ type fakeCluster struct {
 func (c *fakeCluster) says(i witness.RegisterRequest, keys ...peerlink.Key) (fsm.InstanceID, string) {
 	c.t.Helper()
 	i.Cluster, i.Name, i.Keys = c.id, "shop", string(peerlink.Keys(keys).Text())
-	a, err := register(c.t.Context(), c.line, i)
+	a, err := register(c.t, c.line, i)
 	if err != nil {
 		return a.Instance, err.Error()
 	}

@@ -22,7 +22,7 @@ func TestReplySourceAddress(t *testing.T) {
 			port := s.(interface{ LocalAddr() net.Addr }).LocalAddr().(*net.UDPAddr).AddrPort().Port()
 			node, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(tt.asked), port)))
 			if err != nil {
-				t.Skip("SKIPPED: this host has no such address: ", err)
+				t.Skip("this host has no such address: ", err)
 			}
 			defer node.Close()
 			must.Get(node.Write([]byte("question")))(t)

@@ -26,7 +26,7 @@ import (
 func RequireRoot(t testing.TB) {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: needs root, to make network namespaces; run: sudo go test")
+		t.Skip("needs root, to make network namespaces; run: sudo go test")
 	}
 }
 

@@ -50,8 +50,9 @@ func Sources(packages ...string) (files []string, err error) {
 
 func runGo(args ...string) (string, error) {
 	cmd := exec.Command("go", args...)
-	// The tests themselves may have cgo enabled for the race detector.
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	// The tests themselves may have cgo enabled for the race detector. The compiler is a fifth
+	// faster if it collects garbage less often.
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOGC=400")
 	out, err := cmd.Output()
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
 		err = fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, exit.Stderr)

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // A conn is what comes by a connection, and what goes.
@@ -67,6 +68,7 @@ func TestRequests(t *testing.T) {
 
 // TestSizeLimits sends what would take much memory.
 func TestSizeLimits(t *testing.T) {
+	tier.Long(t)
 	many := append([]byte{0, 0x81, 0xa7}, "Entries\xdd\x00\xff\xff\xff"...)
 	for what, sent := range map[string][]byte{
 		"16 million empty entries": append(many, bytes.Repeat([]byte{0x80}, 0xffffff)...),
