@@ -108,7 +108,7 @@ func TestVIPMovesBetweenGroups(t *testing.T) {
 // TestDocuments is like TestChaos with frequent changes of the cluster configuration, most of which
 // keep some of a group's VIPs in place.
 func TestDocuments(t *testing.T) {
-	manyRuns(t, (*chaosSeeds+3)/4, func(seed uint64, story bool) *Chaos {
+	manyRuns(t, (numSeeds()+3)/4, func(seed uint64, story bool) *Chaos {
 		env := chaosEnv(seed)
 		env.Weights.Document, env.Weights.Member = 16, min(env.Weights.Member, 2)
 		return runChaos(env, seed, story)

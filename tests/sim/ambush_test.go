@@ -31,7 +31,7 @@ func TestAmbush(t *testing.T) {
 	for _, m := range scripts {
 		t.Run(m.name, func(t *testing.T) {
 			t.Parallel()
-			played, runs := 0, (*chaosSeeds+23)/24
+			played, runs := 0, (numSeeds()+23)/24
 			for i := range runs {
 				seed := *chaosFirst + uint64(i)
 				a, ok := runAmbush(m, seed, false)

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -14,25 +15,32 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// usualSeeds are for make test, which adds the later ones in which a rule shows
-// (mutants/testdata/seeds.txt). make seeds asks for far more.
-const usualSeeds = 480
+// The default numbers of seeds in the two test tiers. Both tiers add the seeds in
+// mutants/testdata/seeds.txt. make seeds asks for far more.
+const (
+	shortSeeds = 48
+	longSeeds  = 480
+)
 
 var (
-	chaosSeeds = flag.Int("seeds", usualSeeds, "how many runs TestChaos makes; others make a part of that")
+	chaosSeeds = flag.Int("seeds", 0, "number of runs of TestChaos, of which other tests make a fraction; 0 for the default of the tier")
 	chaosFirst = flag.Uint64("first", 0, "the seed of the first of them")
 	chaosSeed  = flag.Int64("seed", -1, "make only this run of TestChaos, and tell its story")
 )
 
-// some is how many of its n runs a slow test makes: a fifth, and all when -seeds asks for more than
-// is usual.
+// numSeeds returns the number of runs of TestChaos.
+func numSeeds() int { return cmp.Or(*chaosSeeds, tier.Size(shortSeeds, longSeeds)) }
+
+// some returns how many of its n runs a slow test makes: a twentieth in the short tier, a fifth in the
+// long tier, and all if -seeds asks for more than the long tier has.
 func some(n int) int {
-	if *chaosSeeds > usualSeeds {
+	if numSeeds() > longSeeds {
 		return n
 	}
-	return (n + 4) / 5
+	return tier.Size((n+19)/20, (n+4)/5)
 }
 
 // TestChaos runs many simulations with faults of every kind. It checks that two hosts never answer
@@ -41,26 +49,26 @@ func some(n int) int {
 // requires that enough processes keep their VIPs across a restart for that case to be covered.
 func TestChaos(t *testing.T) {
 	var kept atomic.Int64
-	manyRuns(t, *chaosSeeds, func(seed uint64, story bool) *Chaos {
+	manyRuns(t, numSeeds(), func(seed uint64, story bool) *Chaos {
 		x := RunChaos(seed, story)
 		kept.Add(int64(x.monitor.inherited))
 		return x
 	})
-	if t.Logf("%d addresses were kept over a restart", kept.Load()); *chaosSeed < 0 && *chaosSeeds == usualSeeds && kept.Load() < usualSeeds/25 {
-		t.Errorf("want %d at least", usualSeeds/25)
+	if t.Logf("%d addresses were kept over a restart", kept.Load()); *chaosSeed < 0 && numSeeds() == longSeeds && kept.Load() < longSeeds/25 {
+		t.Errorf("want %d at least", longSeeds/25)
 	}
 }
 
 // TestMaintenance asks the same while nodes are drained and removed, services fail, and the
 // placement moves groups for all of that.
-func TestMaintenance(t *testing.T) { manyRuns(t, (*chaosSeeds+3)/4, RunMaintenance) }
+func TestMaintenance(t *testing.T) { manyRuns(t, (numSeeds()+3)/4, RunMaintenance) }
 
 // TestNonvoters asks the same of clusters in which some nodes have no vote, and say little to each
 // other.
-func TestNonvoters(t *testing.T) { manyRuns(t, (*chaosSeeds+7)/8, RunWithNonvoters) }
+func TestNonvoters(t *testing.T) { manyRuns(t, (numSeeds()+7)/8, RunWithNonvoters) }
 
 // TestSharedWitness asks the same of two hosts that seldom ask their third vote.
-func TestSharedWitness(t *testing.T) { manyRuns(t, (*chaosSeeds+7)/8, RunSharedWitness) }
+func TestSharedWitness(t *testing.T) { manyRuns(t, (numSeeds()+7)/8, RunSharedWitness) }
 
 func manyRuns(t *testing.T, runs int, run func(seed uint64, story bool) *Chaos) {
 	if *chaosSeed >= 0 {
@@ -77,7 +85,7 @@ func manyRuns(t *testing.T, runs int, run func(seed uint64, story bool) *Chaos) 
 	for i := range seeds {
 		seeds[i] = *chaosFirst + uint64(i)
 	}
-	if *chaosSeeds == usualSeeds {
+	if *chaosSeeds == 0 {
 		seeds = append(seeds, lateSeeds(t, uint64(runs))...)
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(800)) // a run leaves much and keeps nothing

@@ -10,12 +10,12 @@ import (
 // TestPlacedByPolicy makes runs in which operators work on the cluster, services fail and
 // everything else fails too.
 func TestPlacedByPolicy(t *testing.T) {
-	estateRuns(t, (*chaosSeeds+7)/8, RunPlacement, "first", "owner-lost", "not-open", "owner-unfit", "move", "shutdown", "document", "owner-gone", "check-failed", "drain",
+	estateRuns(t, (numSeeds()+7)/8, RunPlacement, "first", "owner-lost", "not-open", "owner-unfit", "move", "shutdown", "document", "owner-gone", "check-failed", "drain",
 		"preempt", "apart", "together", "all-fail", "restore", "removed", "joined", "refused")
 }
 
 // TestHold runs simulations in which some groups use on_quorum_loss: hold.
-func TestHold(t *testing.T) { estateRuns(t, (*chaosSeeds+47)/48, RunHold, "both") }
+func TestHold(t *testing.T) { estateRuns(t, (numSeeds()+47)/48, RunHold, "both") }
 
 // estateRuns makes runs, which together must be about all that they are for.
 func estateRuns(t *testing.T, runs int, run func(seed uint64, story bool) *Chaos, about ...string) {
@@ -34,7 +34,7 @@ func estateRuns(t *testing.T, runs int, run func(seed uint64, story bool) *Chaos
 		t.Logf("%-14s %d", what, seen[what])
 	}
 	for _, what := range about {
-		if *chaosSeed < 0 && *chaosSeeds >= usualSeeds && seen[what] == 0 {
+		if *chaosSeed < 0 && numSeeds() >= longSeeds && seen[what] == 0 {
 			t.Errorf("in %d runs there was no %s: they are too tame", runs, what)
 		}
 	}
@@ -42,7 +42,7 @@ func estateRuns(t *testing.T, runs int, run func(seed uint64, story bool) *Chaos
 
 // TestStandingFaults makes runs in which something fails and stays so: nothing is passed round
 // for ever, and what can be served is.
-func TestStandingFaults(t *testing.T) { manyRuns(t, (*chaosSeeds+79)/80, RunPersistentFaults) }
+func TestStandingFaults(t *testing.T) { manyRuns(t, (numSeeds()+79)/80, RunPersistentFaults) }
 
 // TestPlacedRunsAreDeterministic checks that a seed always produces the same placement run.
 func TestPlacedRunsAreDeterministic(t *testing.T) {

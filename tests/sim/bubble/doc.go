@@ -22,6 +22,7 @@
 // A checker observes all kernels in true time. It verifies that two hosts can never answer for the
 // same VIP and that no host sends from a VIP without an open fence, and it measures outages.
 //
+//	export QUORATE_LONG_TESTS=1                                        # all tests, with ten seeds
 //	go test ./tests/sim/bubble -v                                      # statistics for each run
 //	go test ./tests/sim/bubble -bubble.seeds 500 -timeout 1h           # more runs
 //	go test ./tests/sim/bubble -run Meet -bubble.seeds 500 -timeout 0  # two clusters of one name

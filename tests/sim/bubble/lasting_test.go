@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // The tests in this file keep a fault in place, to find failures that a short fault hides.
@@ -68,8 +69,11 @@ func TestOwnerStopsReceiving(t *testing.T) {
 	for _, topo := range topologies {
 		for _, lease := range []time.Duration{config.DefaultLease, time.Second, 4 * time.Second} {
 			t.Run(fmt.Sprintf("%s/%v", topo.name, lease), func(t *testing.T) {
+				if lease != config.DefaultLease {
+					tier.Long(t)
+				}
 				var took []time.Duration
-				for s := range from(max(1, *seeds/3)) {
+				for s := range from(max(1, numSeeds()/3)) {
 					synctest.Test(t, func(t *testing.T) {
 						c := topo.build(t, s)
 						c.lease = lease
@@ -124,6 +128,7 @@ func TestStandbyStopsReceiving(t *testing.T) {
 // TestHostsStayPartitioned partitions two hosts for minutes while both reach the witness. The
 // witness must keep its leader, so that either host can still take over if the other fails.
 func TestHostsStayPartitioned(t *testing.T) {
+	tier.Long(t)
 	pairs(t, func(c *testCluster, _ *shared) {
 		c.form()
 		owner := c.owner()
@@ -163,6 +168,7 @@ func (c *testCluster) finish() {
 // but passes its datagrams. The status must stop claiming fault tolerance within 20 s, and claim it
 // again once the firewall is fixed.
 func TestBlockedConnectionsAreReported(t *testing.T) {
+	tier.Long(t)
 	for _, wait := range []time.Duration{0, 4 * time.Second, 8 * time.Second} { // the attempts to connect are periodic
 		inBubble(t, func(t *testing.T, c *testCluster) {
 			leader := c.owner()

@@ -21,6 +21,7 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/coretest"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 	"github.com/quorate/quorate/vipctl"
 )
 
@@ -32,6 +33,7 @@ const observationPeriod = 6 * time.Second
 // that no node reports a finding or a problem. Health checks, hooks, BGP sessions and the kernel
 // are simulated and succeed. tests/e2e/services runs the files in deploy/examples on a real kernel.
 func TestManualExamplesAreHealthy(t *testing.T) {
+	tier.Long(t)
 	for _, e := range readManualExamples(t) {
 		t.Run(e.name, func(t *testing.T) {
 			if e.parse(t, 1).Election == config.ElectVRRP {

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/election/raftnode"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // silentBound is for how long nobody may serve while two clusters meet.
@@ -190,7 +191,8 @@ func (c *testCluster) servers() (who []*host) {
 // exactly one must serve and the other must be superseded. Two hosts of the same cluster must never
 // serve at once.
 func TestTwoClustersMeet(t *testing.T) {
-	for s := range from(max(*seeds, len(meetings))) {
+	tier.Long(t)
+	for s := range from(max(numSeeds(), len(meetings))) {
 		k := meetings[s%uint64(len(meetings))]
 		synctest.Test(t, func(t *testing.T) {
 			m := &meeting{}

@@ -2,4 +2,4 @@
 
 package bubble
 
-const usualSeeds = 10
+const longSeeds = 10

@@ -4,4 +4,4 @@ package bubble
 
 // The race detector makes a run five times as long. It sees a race whether or not that does harm,
 // and so it needs few runs.
-const usualSeeds = 2
+const longSeeds = 2

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // rejoinBound limits the wait for a replacement: the leader's delay, and two voter changes.
@@ -79,6 +80,7 @@ func (h *host) hasMember(id fsm.InstanceID) bool {
 }
 
 func TestReimagedHostsRejoin(t *testing.T) {
+	tier.Long(t)
 	withAutoRejoin(t, 3, func(c *testCluster, _ *host) {
 		id := c.hosts[0].cluster()
 		for _, h := range c.hosts[:3] {
@@ -189,6 +191,7 @@ func TestRemovedHostKeepsStateWhileItVotes(t *testing.T) {
 // TestWipedFoundersFormNoSecondCluster wipes all hosts that formed the cluster while the remaining
 // member is partitioned. They must wait, also after the partition heals, until an operator recovers.
 func TestWipedFoundersFormNoSecondCluster(t *testing.T) {
+	tier.Long(t)
 	withAutoRejoin(t, 4, func(c *testCluster, _ *host) {
 		founders, survivor := c.hosts[:3], c.hosts[3]
 		c.cutOff(survivor)

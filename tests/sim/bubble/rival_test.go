@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // rivalBound is within how long after two clusters of one name can speak to each other only one
@@ -147,6 +148,7 @@ func TestYoungerClusterIsSuperseded(t *testing.T) {
 // resumes while one of its hosts is down. That host must learn of this from its own cluster,
 // because no node of the other cluster remains.
 func TestAbsentNodeLearnsClusterResumed(t *testing.T) {
+	tier.Long(t)
 	grown(t, 5, 0, func(c *testCluster) {
 		young, old, away := c.hosts[0], c.hosts[1:4], c.hosts[4]
 		young.life.kill(true)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 var (
@@ -45,7 +46,7 @@ var scenes = []struct {
 // counters. It plays the number of scenes given by -scene.
 func TestScene(t *testing.T) {
 	if *scene < 0 {
-		t.Skip("for TestWorkScalesLinearly")
+		t.Skip("a helper process of another test")
 	}
 	w := formed(t, Env{Nodes: *sceneNodes, Document: Document(1)})
 	w.Run(3 * time.Second)
@@ -117,9 +118,7 @@ func profile(t *testing.T, program string, scenes, nodes, groups int) work {
 // TestWorkScalesLinearly checks that ten times as many groups or nodes take about ten times the
 // work. It counts executed statements instead of time, so machine load does not affect it.
 func TestWorkScalesLinearly(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long")
-	}
+	tier.Long(t)
 	program := counted(t)
 	few, many := play(t, program, 0, len(scenes)-1, 3, 100), play(t, program, 0, len(scenes)-1, 3, 1000)
 	for i, s := range scenes {

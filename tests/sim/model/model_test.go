@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // The bounds under which a rule shows, as defines of lease.pml. Each is searched
@@ -70,6 +71,7 @@ var takings = []taking{
 // TestExclusion exhaustively checks, within the model's bounds, that two hosts never serve at the
 // same time.
 func TestExclusion(t *testing.T) {
+	tier.Long(t)
 	for _, bounds := range []string{smallest, leases, freezes, documents, epochs, majority, three} {
 		t.Run("bounds "+bounds, func(t *testing.T) {
 			t.Parallel()
@@ -85,6 +87,7 @@ func TestExclusion(t *testing.T) {
 // TestRules disables each rule in turn and requires the model checker to find two hosts that serve
 // at the same time.
 func TestRules(t *testing.T) {
+	tier.Long(t)
 	for _, k := range takings {
 		t.Run(strings.Join(k.rules, " and "), func(t *testing.T) {
 			t.Parallel()
@@ -133,7 +136,7 @@ func search(t *testing.T, bounds string, rules ...string) string {
 	t.Helper()
 	for _, tool := range []string{"spin", "gcc"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("SKIPPED: %s is not installed (apt-get install %s)", tool, tool)
+			t.Skipf("%s is not installed (apt-get install %s)", tool, tool)
 		}
 	}
 	turns <- struct{}{}

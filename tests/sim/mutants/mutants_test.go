@@ -20,6 +20,7 @@ import (
 
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/testbin"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 var (
@@ -38,19 +39,23 @@ const (
 	runPatience = time.Hour
 )
 
+// shortSample lists the mutants of the short tier. TestChaos detects each of them in many seeds, so
+// they need only one binary, and a short search after a change has outdated the recorded seeds.
+var shortSample = []string{"anew", "blocked", "majority", "note", "shut-first", "start-after-blocked", "stated-lease"}
+
 // TestMutants disables each safety rule in turn and requires a test to detect it. Only a reported
 // violation counts as detection. A mutant that fails to compile, hangs or panics does not count as
 // caught.
 func TestMutants(t *testing.T) {
-	if testing.Short() {
-		t.Skip("SKIPPED: it builds the tests of many packages")
-	}
 	t.Parallel()
 	top := must.Get(filepath.Abs("../../.."))(t)
 	lab := newMutantLab(t, top)
 	t.Run("each", func(t *testing.T) {
 		for _, m := range mutants {
 			t.Run(m.rule, func(t *testing.T) {
+				if !slices.Contains(shortSample, m.rule) {
+					tier.Long(t)
+				}
 				t.Parallel()
 				lab.try(t, m)
 			})
@@ -76,6 +81,11 @@ func TestMutantsMatchRules(t *testing.T) {
 		listed[m.rule] = true
 		if _, ok := rules[m.rule]; !ok {
 			t.Errorf("the mutant of %s has no function marked %s%s", m.rule, ruleMark, m.rule)
+		}
+	}
+	for _, name := range shortSample {
+		if !listed[name] {
+			t.Errorf("shortSample names the rule %s, which has no mutant", name)
 		}
 	}
 	for name, r := range rules {
@@ -171,7 +181,7 @@ func (l *mutantLab) run(t *testing.T, without []string, of proof, args ...string
 	defer cancel()
 	c := exec.CommandContext(ctx, binary, append([]string{"-test.run", pattern, "-test.v"}, args...)...)
 	c.Dir = filepath.Join(l.top, of.pkg)
-	c.Env = append(os.Environ(), mutantsVar+"="+strings.Join(without, ","), "GOMAXPROCS=1")
+	c.Env = append(os.Environ(), mutantsVar+"="+strings.Join(without, ","), "GOMAXPROCS=1", tier.EnvVar+"=1")
 	var out bytes.Buffer
 	c.Stdout, c.Stderr = &out, &out
 	err := c.Run()

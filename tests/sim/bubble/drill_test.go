@@ -1,0 +1,126 @@
+package bubble
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorate/quorate/internal/admin"
+	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/cluster"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/doctor/drill"
+	linux "github.com/quorate/quorate/vipctl/kernel"
+)
+
+// TestDrill runs `quorate try` at the default lease. The drill must pass, which requires an outage
+// within the worst case that `quorate check` prints, and must report the outage that really occurred.
+func TestDrill(t *testing.T) {
+	for _, tt := range []struct {
+		kill       bool
+		ownerLeads bool
+		maxOutage  time.Duration
+	}{
+		{kill: false, ownerLeads: true, maxOutage: 50 * time.Millisecond},
+		{kill: false, ownerLeads: false, maxOutage: 50 * time.Millisecond},
+		{kill: true, ownerLeads: true, maxOutage: 858 * time.Millisecond},
+		{kill: true, ownerLeads: false, maxOutage: 858 * time.Millisecond},
+	} {
+		t.Run(fmt.Sprintf("kill=%t,ownerLeads=%t", tt.kill, tt.ownerLeads), func(t *testing.T) {
+			for s := range from(max(1, numSeeds()/3)) {
+				synctest.Test(t, func(t *testing.T) {
+					c, drills := formWithDrills(t, s)
+					owner := c.owner()
+					asker := c.otherHost(owner)
+					if tt.ownerLeads {
+						c.prepare(owner)
+					} else {
+						c.prepare(asker)
+					}
+					c.checkDrill(drills[asker], tt.kill, tt.maxOutage)
+					c.finish()
+				})
+			}
+		})
+	}
+}
+
+// formWithDrills forms a cluster of three hosts that take part in drills.
+func formWithDrills(t *testing.T, seed uint64) (*testCluster, map[*host]*admin.Drills) {
+	c := newCluster(t, 3, seed)
+	c.lease = config.DefaultLease
+	drills := map[*host]*admin.Drills{}
+	c.editConfig = func(l *life, cfg *cluster.Config) {
+		d := admin.NewDrills(&admin.Node{Config: cfg.Config, Log: l.log()})
+		d.Host = drillHost{l}
+		cfg.Operator = admin.PeerHandler{Drills: d}
+		drills[l.host] = d
+	}
+	c.form()
+	for h, d := range drills {
+		d.Member = h.life.part
+		d.Agent = h.life.part.Agent()
+	}
+	return c, drills
+}
+
+// checkDrill runs one drill on the group web, and compares the report with the simulated kernels.
+func (c *testCluster) checkDrill(d *admin.Drills, kill bool, maxOutage time.Duration) {
+	c.t.Helper()
+	old := c.owner()
+	var report api.TryReport
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		report, err = d.Try(c.t.Context(), api.TryRequest{Group: "web", Kill: kill}, "root")
+		done <- err
+	}()
+	actual := c.gap(3 * time.Second)
+	if err := <-done; err != nil || !report.Passed {
+		c.fail("Try = %+v, %v; want a drill that passes", report, err)
+	}
+	if now := c.owner(); now == old || report.Owner != old.name() || report.NewOwner != now.name() {
+		c.fail("the drill reports a change from %s to %s; the owner was %s and is %s",
+			report.Owner, report.NewOwner, old.name(), now.name())
+	}
+	reported := time.Duration(report.OutageMS * float64(time.Millisecond))
+	if reported > maxOutage {
+		c.fail("the drill reports an outage of %v, want at most %v", reported, maxOutage)
+	}
+	// The probe notices both ends of the outage up to one interval late, and gap samples every 1 ms.
+	if (reported - actual).Abs() > 2*drill.RequestInterval+time.Millisecond {
+		c.fail("the drill reports an outage of %v, but the VIP was down for %v", reported, actual)
+	}
+}
+
+// A drillHost is the admin.DrillHost of a simulated process.
+type drillHost struct{ life *life }
+
+func (h *host) mac() net.HardwareAddr { return net.HardwareAddr{2, 0, 0, 0, 0, byte(h.i + 1)} }
+
+func (d drillHost) LinkFor(netip.Addr, string) (linux.LinkInfo, error) {
+	return linux.LinkInfo{Name: "eth0", MAC: d.life.host.mac()}, nil
+}
+
+// Probe gets a reply from every other host that serves addr when the request is sent.
+func (d drillHost) Probe(ctx context.Context, _ string, addr netip.Addr, onRequest func(time.Time),
+	onReply func(time.Time, net.HardwareAddr)) error {
+	c := d.life.host.c
+	for pause(ctx, drill.RequestInterval) == nil {
+		onRequest(time.Now())
+		c.judge.mu.Lock()
+		for _, h := range c.hosts {
+			if h != d.life.host && h.kernel.serves(addr) {
+				onReply(time.Now(), h.mac())
+			}
+		}
+		c.judge.mu.Unlock()
+	}
+	return nil
+}
+
+func (d drillHost) Kill() { d.life.kill(false) }
