@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // order gives a node an order on its own host; it must end with the code and say the words.
@@ -17,7 +17,7 @@ func order(t *testing.T, c *Cluster, n *Node, code int, words []string, args ...
 	t.Helper()
 	var got int
 	var out string
-	_ = retryTransient(t.Context(), func() error { // what it said is judged below
+	_ = c.Lab.retryTransient(t.Context(), func() error { // what it said is judged below
 		if got, out = call(t, n.Host, append([]string{c.opt.Binary}, args...)...); got != code {
 			return errors.New(out)
 		}
@@ -32,15 +32,12 @@ func order(t *testing.T, c *Cluster, n *Node, code int, words []string, args ...
 // TestAdminApplyConfig applies configurations. One that is invalid on any node, or is based on an
 // older revision, must be rejected. A group that does not change must not be disturbed.
 func TestAdminApplyConfig(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
-	eventually.Passes(t, testAdminDocuments)
-}
-
-func testAdminDocuments(t *testing.T, retry eventually.RetryFunc) {
-	c := formedCluster(t, withLongLease(ClusterOptions{
+	c := formedCluster(t, ClusterOptions{
 		ProbeInterval: slowProbes,
 		ExtraGroups:   "api:\n  addresses: [10.0.0.201/24]\n  interface: eth0\n",
-	}))
+	})
 	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	file := filepath.Join(t.TempDir(), "vips.yaml")
 	write := func(text string) { must(t, os.WriteFile(file, []byte(text), 0o600)) }
@@ -69,11 +66,11 @@ func testAdminDocuments(t *testing.T, retry eventually.RetryFunc) {
 	})
 	order(t, c, n1, 0, []string{"root@" + n2.Name, "root@" + n3.Name + " (rollback to 1)"}, "history", "--socket", n1.Socket)
 	if got, _ := status(t, n1).Group(); got.Owner != web.Owner || got.Epoch != web.Epoch {
-		retry("web was %+v and is %+v, and no document changed it", web, got)
+		t.Errorf("web was %+v and is %+v, and no document changed it", web, got)
 	}
 	v := need(c.Judge(from, Now()))(t)
 	if len(v.Owners) != 1 || v.Outage > hiccup {
-		retry("web: answered by %v, longest outage %v, while documents were applied that leave it alone", v.Owners, v.Outage)
+		t.Errorf("web: answered by %v, longest outage %v, while documents were applied that leave it alone", v.Owners, v.Outage)
 	}
 }
 
@@ -90,8 +87,9 @@ func somebodyHolds(t *testing.T, c *Cluster, ip netip.Addr) bool {
 // TestAdminDrain checks that a drained node owns no groups, even after a restart, and that a node
 // cannot be removed while it is needed or serves a group.
 func TestAdminDrain(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
-	c := formedCluster(t, withLongLease(ClusterOptions{}))
+	c := formedCluster(t, ClusterOptions{})
 	owner := ownerOf(t, c)
 	other := c.OtherNode(owner)
 	order(t, c, other, 1, []string{owner.Name + " is running and owns " + Group, "quorate drain"}, "remove", owner.Name, "--socket", other.Socket)

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // soundConfig is what each case of TestBadInput spoils: %[1]s is its directory.
@@ -104,6 +106,7 @@ var badInputs = []badInput{
 // TestBadInput starts daemons that cannot run. Each must exit promptly with code 1, explain why,
 // and leave no state on the host.
 func TestBadInput(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	l := NewForTest(t)
 	path := need(buildQuorate())(t)

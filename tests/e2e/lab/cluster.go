@@ -33,11 +33,21 @@ const (
 	apiTimeout     = 2 * time.Second        // for one API request to a daemon
 )
 
+const (
+	// DefaultLease is quorate's default lease. It can expire whenever a busy machine stalls a daemon.
+	DefaultLease = 250 * time.Millisecond
+	// LongLease outlasts a stall of 3 s, so the owner changes only when a test causes that. It is
+	// below the maximum that voters accept by default. Every failover and restart takes a lease.
+	LongLease = 4500 * time.Millisecond
+	// LongAdvertInterval is a VRRP advert interval that outlasts a failover with LongLease.
+	LongAdvertInterval = 3 * time.Second
+)
+
 // ClusterOptions configures a lab cluster. Binary is required.
 type ClusterOptions struct {
 	Binary string        // path of the quorate binary
 	Nodes  int           // number of nodes; default 3
-	Lease  time.Duration // default 250 ms
+	Lease  time.Duration // default DefaultLease
 	Fence  string        // value of `fence:`; empty for the daemon's default
 	IPv6   bool          // add VIP6 to the group
 	// Keepalived starts a keepalived with priority 100 and the same VIPs on the LAN, once the
@@ -113,7 +123,7 @@ func (c *Cluster) Form(ctx context.Context) error {
 // nodes, call [Cluster.Form], or [Node.Start] and [Cluster.WaitHealthy].
 func NewCluster(ctx context.Context, l *Lab, opt ClusterOptions) (*Cluster, error) {
 	opt.Nodes = cmp.Or(opt.Nodes, 3)
-	opt.Lease = cmp.Or(opt.Lease, 250*time.Millisecond)
+	opt.Lease = cmp.Or(opt.Lease, DefaultLease)
 	opt.AdvertInterval = cmp.Or(opt.AdvertInterval, time.Second)
 	opt.ProbeInterval = cmp.Or(opt.ProbeInterval, DefaultPeriod)
 	opt.StablePeriod = cmp.Or(opt.StablePeriod, 2*time.Second)

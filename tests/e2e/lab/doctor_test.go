@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -198,13 +199,10 @@ func forgeAdverts(h *Host, a vrrpcompat.Advert) (undo func() error, err error) {
 
 // TestDoctor checks that the doctor finds nothing in a healthy cluster. It then injects many faults
 // one at a time. The doctor must report each by its ID, and report nothing else that would break a
-// failover.
+// failover. Each examination may be retried, because the doctor measures in real time.
 func TestDoctor(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
-	eventually.Passes(t, testDoctor)
-}
-
-func testDoctor(t *testing.T, retry eventually.RetryFunc) {
 	c := &clinic{Cluster: doctorCluster(t)}
 	c.assignRoles(t)
 	before := status(t, c.owner)
@@ -222,7 +220,7 @@ func testDoctor(t *testing.T, retry eventually.RetryFunc) {
 	onlyOwnerHolds(t, c.Cluster)
 	for i, v := range status(t, c.owner).VIPs {
 		if v.Epoch != before.VIPs[i].Epoch || v.Owner != before.VIPs[i].Owner {
-			retry("the doctor must not move a group: %+v was %+v", v, before.VIPs[i])
+			t.Errorf("the doctor must not move a group: %+v was %+v", v, before.VIPs[i])
 		}
 	}
 	for _, n := range c.Nodes {
@@ -248,7 +246,7 @@ func (c *clinic) assignRoles(t *testing.T) {
 func doctorCluster(t *testing.T) *Cluster {
 	opt := ClusterOptions{ProbeInterval: slowProbes, IPv6: true, Disks: hasDisks(t),
 		ExtraGroups: fmt.Sprintf("%s:\n  addresses: [%s/24]\n  interface: eth0\n  vmac: true\n  vrrp: {id: %d, interval: 3s}\n", sideGroup, sideVIP, sideVRID)}
-	return formedCluster(t, withLongLease(opt))
+	return formedCluster(t, opt)
 }
 
 // busy reports whether a busy machine alone can be why the doctor finds something.
@@ -258,7 +256,7 @@ func (c *clinic) nothing(t *testing.T, retry eventually.RetryFunc) {
 	t.Helper()
 	r := c.examine(t)
 	for tries := 0; tries < 2 && grave(r) != nil && !slices.ContainsFunc(r.Findings, func(f doctor.Finding) bool { return !busy(f) }); tries++ {
-		t.Logf("this machine is busy, or the doctor is wrong: %q", grave(r))
+		eventually.RecordRetry(t, "the doctor finds a healthy cluster slow: %q", grave(r))
 		r = c.examine(t)
 	}
 	if bad := grave(r); bad != nil {
@@ -286,7 +284,7 @@ func (c *clinic) try(t *testing.T, retry eventually.RetryFunc, l lesion) {
 	c.assignRoles(t)
 	undo, err := l.plant(c)
 	if errors.Is(err, ErrNoDisks) {
-		t.Skip("SKIPPED: this machine cannot mount a file as a disk")
+		t.Skip("this machine cannot mount a file as a disk")
 	}
 	defer func() {
 		if undo != nil {

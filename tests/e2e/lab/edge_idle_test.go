@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // TestEdgeIdle checks the memory usage of an idle node with hundreds of groups; tests/tools/bench
 // measures the other idle costs. The test then kills the owner, and finally simulates a power
 // failure on all hosts. Every group must be served again after each fault.
 func TestEdgeIdle(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const most = 56 << 20 // a third more than usual
 	// With a short lease, three such nodes on one busy machine pass the groups round, and take the

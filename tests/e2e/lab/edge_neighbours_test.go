@@ -1,12 +1,14 @@
 package lab
 
 import (
+	"os"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 	"github.com/quorate/quorate/vipctl"
 )
 
@@ -17,16 +19,23 @@ const deaf = `table netdev deaf { chain in { type filter hook ingress device "et
 }
 }`
 
+// keepNeighbourEntries stops a host from verifying its neighbour entries for an hour. The host can
+// then learn of a new owner only if it is notified.
+func keepNeighbourEntries(t *testing.T, h *Host) {
+	t.Helper()
+	for _, family := range []string{"ipv4", "ipv6"} {
+		path := "/proc/sys/net/" + family + "/neigh/eth0/delay_first_probe_time"
+		must(t, h.Do(func() error { return os.WriteFile(path, []byte("3600"), 0) }))
+	}
+}
+
 // TestEdgeNeighbours checks that a client that receives no broadcast announcements reaches a new
-// owner immediately, because the owner notifies it individually. It also runs a host that has the
+// owner without asking again, because the owner notifies it. It also runs a host that has the
 // VIPs of another group, which no node may hold until that host removes them. When the host claims
 // the owner's VIPs, it must be identified.
 func TestEdgeNeighbours(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
-	eventually.Passes(t, testEdgeNeighbours)
-}
-
-func testEdgeNeighbours(t *testing.T, retry eventually.RetryFunc) {
 	c := newCluster(t, ClusterOptions{IPv6: true, ExtraGroups: "taken: {addresses: [10.0.0.201/24, \"2001:db8::201/64\"], interface: eth0}\n"})
 	filter(t, c.Client.host, deaf)
 	clients := []*Client{c.Client, need(c.Client.host.StartClient(VIP6.Addr(), DefaultPeriod))(t)}
@@ -56,16 +65,15 @@ func testEdgeNeighbours(t *testing.T, retry eventually.RetryFunc) {
 
 	next := c.OtherNode(ownerOf(t, c))
 	until(t, "the next owner knows the neighbours", 15*time.Second, func() bool { return status(t, next).Neighbours >= 4 }) // two of the judge and two of the client
-	from := Now()
+	keepNeighbourEntries(t, c.Client.host)
 	must(t, c.Move(t.Context(), next, next))
-	healthy(t, c)
-	pause(3 * time.Second)
 	for _, client := range clients {
-		away := Outage(client.TraceBetween(from, Now()).Replies, from, Now()).Length()
-		if t.Logf("the client does not reach %s for %v", client.trace.Target, away); away > 2*time.Second { // who is not told needs more than 3 s
-			retry("who hears no announcement does not reach %s for %v", client.trace.Target, away)
-		}
+		until(t, "the new owner serves the client at "+client.trace.Target.String(), time.Second, func() bool {
+			replies := client.Trace().Replies
+			return len(replies) > 0 && replies[len(replies)-1].Host == next.Name
+		})
 	}
+	healthy(t, c)
 
 	// The claims are repeated, because each owner counts only those that it has seen itself.
 	send := sender(t, printer)

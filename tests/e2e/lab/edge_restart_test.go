@@ -8,49 +8,45 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 var restartRounds = flag.Int("restart-rounds", 1, "how often TestEdgeRestart kills and starts each kind of owner")
 
 // TestEdgeRestart kills owners with SIGKILL and restarts them immediately. An owner that returns
 // within its lease must keep its VIPs, with no visible outage and no move.
-//
-// On a busy machine the daemon can take several seconds to start, so each attempt uses a longer
-// lease than the one before.
 func TestEdgeRestart(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
-	lease := time.Second
-	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
-		lease *= 3
-		c := formedCluster(t, ClusterOptions{IPv6: true, Lease: lease, AdvertInterval: lease})
-		for _, leads := range []bool{false, true} {
-			for range *restartRounds {
-				must(t, c.ArrangeOwner(t.Context(), leads))
-				restartOwner(t, retry, c, lease)
-			}
+	const lease = 2 * LongLease // on a busy machine, a daemon can take several seconds to start
+	c := formedCluster(t, ClusterOptions{IPv6: true, Lease: lease, AdvertInterval: lease})
+	for _, leads := range []bool{false, true} {
+		for range *restartRounds {
+			must(t, c.ArrangeOwner(t.Context(), leads))
+			restartOwner(t, c, lease)
 		}
-		stopOwner(t, retry, c, lease)
-		onlyOwnerHolds(t, c)
-	})
+	}
+	stopOwner(t, c, lease)
+	onlyOwnerHolds(t, c)
 }
 
 // stopOwner stops the owner gracefully and starts it again. The daemon must exit as soon as it has
 // released its VIPs, and the next owner must not wait for the lease to expire.
-func stopOwner(t *testing.T, retry eventually.RetryFunc, c *Cluster, lease time.Duration) {
+func stopOwner(t *testing.T, c *Cluster, lease time.Duration) {
 	t.Helper()
 	owner, from := ownerOf(t, c), Now()
 	must(t, owner.proc.Stop(lease+20*time.Second))
 	took := Now().Sub(from)
 	healthy(t, c.without(owner))
 	if v := need(c.Judge(from, Now()))(t); max(took, v.Outage) >= lease {
-		retry("the stop took %v and the VIP was down for %v, with a lease of %v", took, v.Outage, lease)
+		t.Errorf("the stop took %v and the VIP was down for %v, with a lease of %v", took, v.Outage, lease)
 	}
 	must(t, owner.Start())
 	healthy(t, c)
 }
 
 // restartOwner kills the owner, starts it again and watches for two leases.
-func restartOwner(t *testing.T, retry eventually.RetryFunc, c *Cluster, lease time.Duration) {
+func restartOwner(t *testing.T, c *Cluster, lease time.Duration) {
 	t.Helper()
 	owner := ownerOf(t, c)
 	epoch := groupOf(t, owner).Epoch
@@ -67,7 +63,7 @@ func restartOwner(t *testing.T, retry eventually.RetryFunc, c *Cluster, lease ti
 	})
 	took := Now().Sub(from)
 	if !kept {
-		retry("%s was ready %v after the kill, and has kept nothing", owner.Name, took.Round(time.Millisecond))
+		t.Errorf("%s was ready %v after the kill, and has kept nothing", owner.Name, took.Round(time.Millisecond))
 		return
 	}
 	until(t, "the lease is asked for", 2*lease, func() bool { return Now() > from.Add(lease) && groupOf(t, owner).State == "active" })
@@ -75,15 +71,16 @@ func restartOwner(t *testing.T, retry eventually.RetryFunc, c *Cluster, lease ti
 	v := need(c.Judge(from.Add(-20*DefaultPeriod), Now()))(t)
 	t.Logf("kept %v after the kill; the client got nothing for %v", took.Round(time.Millisecond), v.ClientOutage.Round(time.Millisecond))
 	for _, p := range append(c.Probes4[:1:1], c.Probes6...) {
-		tr := p.TraceBetween(v.From, v.To)
-		gap, blind := Outage(tr.Replies, v.From, v.To).Length(), LongestProbeGap(tr, v.From, v.To).Length()
-		t.Logf("%s unanswered for %v at most, not asked for %v", tr.Target, gap.Round(time.Millisecond), blind.Round(time.Millisecond))
-		if gap > blind+4*DefaultPeriod {
-			retry("%s was unanswered for %v, and asked all the time but for %v", tr.Target, gap, blind)
+		tr := p.Trace()
+		// The replies to the last requests may still be on their way.
+		for _, lost := range lostRequests(tr, v.From, v.To.Add(-c.opt.StablePeriod)) {
+			if lost.Length() > 2*DefaultPeriod {
+				t.Errorf("requests for %s got no reply for %v during the restart, want no outage", tr.Target, lost.Length())
+			}
 		}
 	}
 	if now := groupOf(t, owner); !slices.Equal(v.Owners, []string{owner.Host.Name}) || now.Epoch != epoch {
-		retry("answered by %v; owner %s by epoch %d, want %s by %d: it was moved", v.Owners, now.Owner, now.Epoch, owner.Name, epoch)
+		t.Errorf("answered by %v; owner %s by epoch %d, want %s by %d: it was moved", v.Owners, now.Owner, now.Epoch, owner.Name, epoch)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
@@ -175,25 +176,24 @@ func absence(t *testing.T, h *Host, addr netip.Addr, takeOff func()) time.Durati
 // TestEdgeAddress checks that a group's resources on the owner are restored when something removes
 // them, move with the group, are installed completely or not at all, and exist on no other host.
 func TestEdgeAddress(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
-	c := edgeCluster(t, withLongLease(ClusterOptions{IPv6: true}))
+	c := edgeCluster(t, ClusterOptions{IPv6: true})
 
 	t.Run("taken off by hand", func(t *testing.T) {
-		eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
-			owner := ownerOf(t, c)
-			time.Sleep(300 * time.Millisecond) // news of an address within a moment of the takeover may be old
-			var quickest time.Duration
-			for _, vip := range []netip.Prefix{VIP4, VIP6, VIP4, VIP6, VIP4} {
-				was := absence(t, owner.Host, vip.Addr(), func() { ip(t, owner.Host, "addr", "del", vip.String(), "dev", "eth0") })
-				t.Logf("%s was gone for %v", vip, was.Round(10*time.Microsecond))
-				if quickest == 0 || was < quickest {
-					quickest = was
-				}
+		owner := ownerOf(t, c)
+		time.Sleep(300 * time.Millisecond) // news of an address within a moment of the takeover may be old
+		var quickest time.Duration
+		for _, vip := range []netip.Prefix{VIP4, VIP6, VIP4, VIP6, VIP4} {
+			was := absence(t, owner.Host, vip.Addr(), func() { ip(t, owner.Host, "addr", "del", vip.String(), "dev", "eth0") })
+			t.Logf("%s was gone for %v", vip, was.Round(10*time.Microsecond))
+			if quickest == 0 || was < quickest {
+				quickest = was
 			}
-			if quickest > 200*time.Millisecond {
-				retry("an address was gone for %v at least: it is put back by the look of each second, and not at once", quickest)
-			}
-		})
+		}
+		if quickest > 200*time.Millisecond {
+			t.Errorf("the fastest of five repairs took %v; want a repair at once, and not by the periodic check", quickest)
+		}
 	})
 	t.Run("connections", func(t *testing.T) {
 		const tries = 10 // a reset gets 5 ms, which a busy machine may let pass
@@ -210,6 +210,7 @@ func TestEdgeAddress(t *testing.T) {
 			if n == tries {
 				t.Fatal("no client of a group that moved away was sent a reset")
 			}
+			eventually.RecordRetry(t, "the client got %v after a move, want a reset", err)
 			healthy(t, c)
 		}
 	})

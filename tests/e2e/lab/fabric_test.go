@@ -13,19 +13,21 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // TestFabric moves a group between hosts that share no LAN, and makes its owners fail in every
 // possible way, three of them within one BGP hold time. The routers keep forwarding some clients to
 // a lost owner, but two owners must never reply at once.
 func TestFabric(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	eventually.Passes(t, failOverOnFabric)
 }
 
 // failOverOnFabric is one attempt of TestFabric. A pause of the machine can move the group.
 func failOverOnFabric(t *testing.T, retry eventually.RetryFunc) {
-	f, _ := newFabric(t, 250*time.Millisecond)
+	f, _ := newFabric(t, DefaultLease)
 	owner := ledTo(t, f, nil)
 
 	t.Log("moved on purpose")
@@ -74,7 +76,7 @@ func newFabric(t *testing.T, lease time.Duration, bgp ...string) (f *Fabric, bin
 	must(t, err)
 	f, err = l.NewFabric(binary, bgp...)
 	if errors.Is(err, fs.ErrNotExist) {
-		t.Skip("SKIPPED: ", err)
+		t.Skip(err)
 	}
 	must(t, err)
 	for _, n := range f.Nodes {
@@ -98,6 +100,7 @@ func newFabric(t *testing.T, lease time.Duration, bgp ...string) (f *Fabric, bin
 // leaf keeps forwarding (RFC 4724). The group must not move. The leaf then restarts again without
 // forwarding, which looks the same to BGP, and the group must move.
 func TestFabricLeafRestarts(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	eventually.Passes(t, restartLeaf)
 }
@@ -105,7 +108,7 @@ func TestFabricLeafRestarts(t *testing.T) {
 // restartLeaf is one attempt of TestFabricLeafRestarts. On a busy machine, FRR can refuse the first
 // session after its restart and then drop the stale route, which rightly moves the group.
 func restartLeaf(t *testing.T, retry eventually.RetryFunc) {
-	f, _ := newFabric(t, longLease, "bgp graceful-restart", "bgp graceful-restart preserve-fw-state")
+	f, _ := newFabric(t, LongLease, "bgp graceful-restart", "bgp graceful-restart preserve-fw-state")
 	first := f.Nodes[0] // alone at its leaf
 	leaf := f.LeafOf(first)
 	// When BGP is back on the leaf, FRR drops all ways for a moment, which is longer than a lease.
@@ -138,8 +141,9 @@ func restartLeaf(t *testing.T, retry eventually.RetryFunc) {
 // TestFabricDoctor checks that the doctor detects routers that strip the hosts' AS from the path,
 // and reports nothing for a fabric that leaves the path unchanged.
 func TestFabricDoctor(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
-	f, binary := newFabric(t, longLease)
+	f, binary := newFabric(t, LongLease)
 	at := well(t, f)
 	other := f.Nodes[(slices.Index(f.Nodes, at.Owner)+1)%3]
 	<-time.After(2*fsm.RouteTime + time.Second) // until then the path may be short

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/testbin"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // buildDir takes the program under test for the whole test run.
@@ -29,10 +30,9 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	// A test uses a quarter of a CPU on average, and much more in bursts. Leases expire when the
-	// machine is saturated, so run only two tests per CPU. Six tests already use half of the
-	// kernel's neighbour table, which all namespaces share.
-	os.Exit(RunTests(m, min(2*runtime.NumCPU(), 6), &buildDir))
+	// Short leases expire when the machine is saturated, so run only three tests per CPU. Six tests
+	// already use half of the kernel's neighbour table, which all namespaces share.
+	os.Exit(RunTests(m, min(3*runtime.NumCPU(), 6), &buildDir))
 }
 
 // buildQuorate builds quorate once.
@@ -67,6 +67,7 @@ func testFault(t *testing.T, c *Cluster, f Fault) (FaultResult, error) {
 // fence must stop the replies when the lease expires, and the address lifetime must remove the VIP
 // later. All daemons then restart with that stale state in place.
 func TestKillAll(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const (
 		lease = 250 * time.Millisecond

@@ -8,13 +8,14 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // clientsCluster has the group edge on a second LAN, with a client that asks for it there. The
 // nodes hear each other by the first.
 func clientsCluster(t *testing.T, keys string) (c *Cluster, client *Client) {
 	t.Helper()
-	c = newCluster(t, withLongLease(ClusterOptions{ProbeInterval: slowProbes, ExtraGroups: "edge: {addresses: [" + edgeVIP.String() + "], interface: eth1, " + keys + "}\n"}))
+	c = newCluster(t, ClusterOptions{ProbeInterval: slowProbes, ExtraGroups: "edge: {addresses: [" + edgeVIP.String() + "], interface: eth1, " + keys + "}\n"})
 	br := c.Lab.bridge.name
 	must(t, run("ip", "-n", br, "link", "add", "clients", "type", "bridge", "stp_state", "0", "forward_delay", "0", "mcast_snooping", "0"))
 	must(t, run("ip", "-n", br, "link", "set", "clients", "up"))
@@ -65,6 +66,7 @@ func says(t *testing.T, c *Cluster, n *Node, args ...string) string {
 // TestClientLANFailure makes the owner's switch port on the client LAN drop all traffic. Another
 // node must take over, and the reported reason must name the cause.
 func TestClientLANFailure(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	c, client := clientsCluster(t, "placement: leader")
 	greeted(t, c)

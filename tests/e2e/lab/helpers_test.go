@@ -19,6 +19,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
@@ -29,11 +30,16 @@ import (
 const slowProbes = 4 * DefaultPeriod
 
 // newCluster creates a cluster without starting its nodes. The test fails if the probes ever saw
-// two owners, or if a daemon panicked.
+// two owners, or if a daemon panicked. The lease is LongLease unless opt sets one, which only a test
+// about lease expiry should do.
 func newCluster(t *testing.T, opt ClusterOptions) *Cluster {
 	t.Helper()
 	l := NewForTest(t)
 	path := need(buildQuorate())(t)
+	if opt.Lease == 0 {
+		opt.Lease = LongLease
+		opt.AdvertInterval = LongAdvertInterval
+	}
 	opt.Binary, opt.Nice, opt.StablePeriod = path, PackagedNice, cmp.Or(opt.StablePeriod, 500*time.Millisecond)
 	opt.ClientInterval = 10 * DefaultPeriod // what the client notices is judged in seconds here, and two owners are seen by the probes
 	c := need(NewCluster(t.Context(), l, opt))(t)
@@ -69,6 +75,18 @@ func hasDisks(t *testing.T) bool {
 func healthy(t *testing.T, c *Cluster) {
 	t.Helper()
 	must(t, c.WaitHealthy(t.Context(), eventually.Slack))
+}
+
+// waitUntilFaultTolerant waits until the cluster is healthy and every node reports that it tolerates
+// a failure. A node that has restarted does not vote for one lease.
+func waitUntilFaultTolerant(t *testing.T, c *Cluster) {
+	t.Helper()
+	healthy(t, c)
+	for _, n := range c.Nodes {
+		until(t, n.Name+" reports that the cluster tolerates a failure", c.opt.Lease, func() bool {
+			return diagnose.WaitReason(fullStatus(t, n)) == ""
+		})
+	}
 }
 
 func ownerOf(t *testing.T, c *Cluster) *Node {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 const (
@@ -21,6 +22,7 @@ const (
 // Failover must be as fast as without containers, and their interfaces must not cause any release
 // or report.
 func TestHostsContainers(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	eventually.Passes(t, testHostsContainers)
 }

@@ -8,20 +8,22 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 	"github.com/quorate/quorate/vipctl/fence"
 )
 
 // TestHostsDeadDaemon kills an owner permanently. Its stale kernel state may keep its host from
 // reaching the new owner only for the time that the status reports.
 func TestHostsDeadDaemon(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const backstop = 10 * time.Second // the lifetime of the addresses
 	c := formedCluster(t, ClusterOptions{IPv6: true})
-	var dead *Node
-	must(t, repeatOnStall(t, c, func(w *stallWatch) (err error) {
-		dead, err = killOwner(t, c, w)
-		return err
-	}))
+	dead := ownerOf(t, c)
+	must(t, dead.proc.Kill())
+	if !holds(t, dead, VIP4.Addr()) || !holds(t, dead, VIP6.Addr()) {
+		t.Fatalf("%s lacks a VIP right after its daemon was killed, want both to remain", dead.Name)
+	}
 	_, out := call(t, dead.Host, dead.binary, "status", "--config", dead.Config)
 	stillThere := holds(t, dead, VIP4.Addr()) && holds(t, dead, VIP6.Addr())
 	if stillThere && !hasAll(out, VIP4.String(), VIP6.Addr().String(), "OWNER REACHABLE", "in ") {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // keepFor is the value of keep_connections in TestHostsKept.
@@ -79,8 +80,9 @@ func (m keptMove) removeRoute() (undo func()) {
 // the previous owner through every daemon or host fault that they can survive, and must be reset
 // promptly otherwise. There must never be two owners.
 func TestHostsKept(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
-	c := formedCluster(t, ClusterOptions{IPv6: true, ExtraGroupKeys: "keep_connections: " + keepFor.String()})
+	c := formedCluster(t, ClusterOptions{IPv6: true, Lease: DefaultLease, ExtraGroupKeys: "keep_connections: " + keepFor.String()})
 	for _, tt := range keptCases {
 		t.Run(tt.name, func(t *testing.T) {
 			must(t, repeatOnStall(t, c, func(w *stallWatch) error { return tt.run(t, c, w) }))
@@ -157,43 +159,31 @@ func (m keptMove) moveWithLocalClients(c *Cluster, oldLog func() string) error {
 // continue, and a client on the next owner, which cannot be relayed, must be reset although it only
 // receives.
 func TestHostsKeptOnVirtio(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
-	c := formedCluster(t, withLongLease(ClusterOptions{IPv6: true, Virtio: true, ExtraGroupKeys: "keep_connections: 10m"}))
-	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
-		healthy(t, c)
-		old := ownerOf(t, c)
-		next := c.OtherNode(old)
-		streams := need(c.StartStreams(1, 1<<16, 0))(t)
-		defer func() { _ = streams.Close() }()
-		var onNext net.Conn
-		must(t, next.Host.Do(func() (err error) {
-			onNext, err = net.DialTimeout("tcp", netip.AddrPortFrom(VIP4.Addr(), EchoPort).String(), eventually.Slack)
-			return err
-		}))
-		defer onNext.Close()
-		must(t, old.Move(t.Context(), next))
+	c := formedCluster(t, ClusterOptions{IPv6: true, Virtio: true, ExtraGroupKeys: "keep_connections: 10m"})
+	greeted(t, c)
+	old := ownerOf(t, c)
+	next := c.OtherNode(old)
+	streams := need(c.StartStreams(1, 1<<16, 0))(t)
+	defer func() { _ = streams.Close() }()
+	var onNext net.Conn
+	must(t, next.Host.Do(func() (err error) {
+		onNext, err = net.DialTimeout("tcp", netip.AddrPortFrom(VIP4.Addr(), EchoPort).String(), eventually.Slack)
+		return err
+	}))
+	defer onNext.Close()
+	must(t, old.Move(t.Context(), next))
 
-		waitForFullSpeed(t, streams)
-		// Both are legitimate if the nodes have not exchanged hellos yet, or were not scheduled.
-		if err := streams.Close(); err != nil {
-			retry("the transfer failed: %v", err)
-		}
-		must(t, onNext.SetReadDeadline(time.Now().Add(hiccup)))
-		if _, err := onNext.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-			retry("the client on the next owner got %v; want a reset", err)
-		}
-	})
-}
-
-// waitForFullSpeed waits until streams has failed, or has been faster than the 0.3 MB/s that pass if
-// the hypervisor drops large frames. One fast period is enough, because load can slow down the rest.
-func waitForFullSpeed(t *testing.T, streams *TCPStreams) {
-	t.Helper()
-	const minRate = 1 << 20 // bytes per second
-	until(t, "the transfer reaches 1 MB/s", eventually.Slack, func() bool {
-		from, before := Now(), streams.BytesEchoed.Load()
-		pause(time.Second)
-		echoed := streams.BytesEchoed.Load() - before
-		return float64(echoed) > minRate*Now().Sub(from).Seconds() || streams.NumFailed() > 0
-	})
+	// At most 0.3 MB/s pass if the hypervisor drops large frames, so the wait then times out.
+	// BenchmarkKeptDownload in internal/host compares the speed with that of a direct transfer.
+	goal := streams.BytesEchoed.Load() + 100<<20
+	until(t, "100 MB have passed", time.Second, func() bool { return streams.BytesEchoed.Load() > goal || streams.NumFailed() > 0 })
+	if err := streams.Close(); err != nil {
+		t.Errorf("the transfer failed after the move: %v", err)
+	}
+	must(t, onNext.SetReadDeadline(time.Now().Add(hiccup)))
+	if _, err := onNext.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the client on the next owner got %v, want a reset", err)
+	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // plugLAN gives the hosts a card on a LAN of its own.
@@ -54,11 +55,13 @@ func gateway(t *testing.T, h *Host, device string) string {
 // after a move, a restart, and the loss of the owner or of one LAN. Each host also has that address
 // on an unrelated link, where it must stay.
 func TestHostsGatewayOfManyLANs(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	lans := []string{"red", "green", "blue"}
 	groups := ""
 	for i, lan := range lans {
-		groups += fmt.Sprintf("%s: {addresses: [\"fe80::1/64\"], interface: %[1]s, vmac: %v, vrrp: {id: %d}}\n", lan, i > 0, 100+i)
+		groups += fmt.Sprintf("%s: {addresses: [\"fe80::1/64\"], interface: %[1]s, vmac: %v, vrrp: {id: %d, interval: %v}}\n",
+			lan, i > 0, 100+i, LongAdvertInterval)
 	}
 	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes, ExtraGroups: groups})
 	client := addHost(t, c.Lab, "guest", 110)
@@ -102,20 +105,11 @@ func TestHostsGatewayOfManyLANs(t *testing.T) {
 	if other.Name == owner {
 		other = c.Nodes[1]
 	}
-	moveGreen := func() error {
-		err := run(other.binary, "move", "green", other.Name, "--socket", other.Socket)
-		if err != nil && strings.Contains(err.Error(), "is on "+other.Name+" already") {
-			return nil
-		}
-		return err
+	waitUntilFaultTolerant(t, c)
+	command(t, c, other, "move", "green", other.Name)
+	if owner = served("after one was moved", func(string) bool { return true }); owner != other.Name {
+		t.Fatalf("%s serves the LANs after a move to %s", owner, other.Name)
 	}
-	must(t, repeatOnStall(t, c, func(*stallWatch) error {
-		must(t, retryTransient(t.Context(), moveGreen))
-		if owner = served("after one was moved", func(string) bool { return true }); owner != other.Name {
-			return fmt.Errorf("%s serves the LANs after a move to %s", owner, other.Name)
-		}
-		return nil
-	}))
 	ip(t, other.Host, "link", "set", "blue", "down")
 	owner = served("after the owner has lost one of them", func(now string) bool { return now != owner })
 	ip(t, other.Host, "link", "set", "blue", "up")
@@ -132,6 +126,7 @@ func TestHostsGatewayOfManyLANs(t *testing.T) {
 // The backup receives the other router's adverts on each LAN. It must take over on a LAN that the
 // other router loses, and on both LANs when the other router exits.
 func TestHostsGatewayByVRRP(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes, Nodes: 2})
 	client, lans := addHost(t, c.Lab, "guest", 110), []string{"red", "green"}

@@ -3,12 +3,15 @@ package lab
 import (
 	"testing"
 	"time"
+
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // TestOtherNamespace kills an owner and immediately restarts it in another network namespace, with
 // the same data directory and node address. The first namespace keeps serving the VIP until the
 // lease expires. The new process cannot prevent that, so it must wait like any other node.
 func TestOtherNamespace(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const lease = 10 * time.Second // longer than a daemon takes to start on a busy machine
 	c := formedCluster(t, ClusterOptions{ProbeInterval: slowProbes, Lease: lease, AdvertInterval: 6 * time.Second})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // asRealServer puts the virtual address on the loopback device of a host, with the settings of LVS
@@ -44,6 +45,7 @@ func balance(t *testing.T, balancer *Host, n *Node) {
 // one host must reply to ARP for the VIP, before and after a move, and every host must serve the
 // traffic that a load balancer sends to its MAC address.
 func TestHostsRealServer(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	c := newCluster(t, ClusterOptions{})
 	for _, n := range c.Nodes {
@@ -87,6 +89,7 @@ func TestHostsRealServer(t *testing.T) {
 // balancer's traffic, the VIP must have one owner, and the status must say what to configure. A
 // host that would reply to ARP for the VIP must be kept silent.
 func TestHostsRealServerUpgrade(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	old := buildRelease(t, releases[0].commit)
 	c := newCluster(t, ClusterOptions{})

@@ -6,17 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
-
-// TestHostsRebuilt reconfigures the hosts' networks while their daemons run. One VIP has no
-// configured interface, so it must follow its subnet. The others name an interface whose name
-// passes to another interface. Clients and nodes use separate LANs, so the nodes stay connected
-// throughout.
-func TestHostsRebuilt(t *testing.T) {
-	t.Parallel()
-	eventually.Passes(t, testHostsRebuilt)
-}
 
 // served is how soon somebody has to answer again after each change.
 const served = 5 * time.Second
@@ -28,7 +19,13 @@ type change struct {
 	device string // on which the host would have the address then; empty if another host must be the owner
 }
 
-func testHostsRebuilt(t *testing.T, retry eventually.RetryFunc) {
+// TestHostsRebuilt reconfigures the hosts' networks while their daemons run. One VIP has no
+// configured interface, so it must follow its subnet. The others name an interface whose name
+// passes to another interface. Clients and nodes use separate LANs, so the nodes stay connected
+// throughout.
+func TestHostsRebuilt(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
 	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes, ExtraGroups: "edge: {addresses: [10.9.0.200/24, {address: 10.9.0.201/24, interface: lan}, {address: \"2001:db8::200/64\", interface: lan}]}\n"})
 	br := c.Lab.bridge.name
 	for _, lan := range []string{"clients", "elsewhere"} {
@@ -48,10 +45,10 @@ func testHostsRebuilt(t *testing.T, retry eventually.RetryFunc) {
 
 	n := edgeOwner(t, c)
 	for _, one := range bridged(t) {
-		rebuilt(t, retry, c, probe, n, one)
+		rebuilt(t, c, probe, n, one)
 	}
 	for _, one := range reset(t) {
-		rebuilt(t, retry, c, probe, edgeOwner(t, c), one)
+		rebuilt(t, c, probe, edgeOwner(t, c), one)
 	}
 	if both := Overlaps([]Trace{probe.Trace()}); len(both) > 0 {
 		t.Errorf("two owners for %v", TotalLength(both))
@@ -73,7 +70,7 @@ func testHostsRebuilt(t *testing.T, retry eventually.RetryFunc) {
 
 // rebuilt changes the networks of a node's host, and waits until the group is served as it should
 // be.
-func rebuilt(t *testing.T, retry eventually.RetryFunc, c *Cluster, probe *Probe, n *Node, to change) {
+func rebuilt(t *testing.T, c *Cluster, probe *Probe, n *Node, to change) {
 	from := Now()
 	to.do(n.Host)
 	problem := func(of *Node) string {
@@ -97,7 +94,7 @@ func rebuilt(t *testing.T, retry eventually.RetryFunc, c *Cluster, probe *Probe,
 	})
 	t.Logf("%s: all was well after %v", to.name, Now().Sub(from).Round(time.Millisecond))
 	if away := Outage(probe.TraceBetween(from, Now()).Replies, from, Now()).Length(); away > served {
-		retry("%s: nobody answered for %v, want %v at most", to.name, away, served)
+		t.Errorf("%s: nobody answered for %v, want %v at most", to.name, away, served)
 	}
 }
 

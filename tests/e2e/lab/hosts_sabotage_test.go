@@ -3,13 +3,14 @@ package lab
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // A sabotage keeps a member's daemon from running.
@@ -58,7 +60,7 @@ var sabotages = []sabotage{
 	}},
 	{name: "data_dir full", spoil: func(t *testing.T, _ *Cluster, n *Node) func() {
 		if n.disk == nil {
-			t.Skip("SKIPPED: this machine cannot mount a file as a disk")
+			t.Skip("this machine cannot mount a file as a disk")
 		}
 		must(t, n.disk.Fill())
 		return func() { must(t, n.disk.Unfill()) }
@@ -115,7 +117,7 @@ func otherLayout(t *testing.T, c *Cluster, binary string) string {
 	whole := need(os.ReadFile(binary))(t)
 	at := bytes.Index(whole, program)
 	if at < 0 {
-		t.Skip("SKIPPED: this quorate has another program for its fence than this source")
+		t.Skip("this quorate has another program for its fence than this source")
 	}
 	// The size of a map is that of an array type in BTF: no name, kind 3, no size, two types, 4096
 	// elements.
@@ -135,11 +137,21 @@ func otherLayout(t *testing.T, c *Cluster, binary string) string {
 // its daemon from running. The standby is stopped, started and rebooted. It must never serve the
 // VIP, and the other nodes must report a problem with it.
 func TestHostsSabotage(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
-	c := formedCluster(t, ClusterOptions{IPv6: true, Disks: hasDisks(t)})
-	for _, s := range sabotages {
-		t.Run(strings.ReplaceAll(s.name, " ", "_"), func(t *testing.T) { s.try(t, c) })
+	// Every restart waits for a lease, so three clusters share the cases and run at the same time.
+	var wg sync.WaitGroup
+	for cases := range slices.Chunk(sabotages, (len(sabotages)+2)/3) {
+		wg.Go(func() {
+			t.Run("from "+cases[0].name, func(t *testing.T) {
+				c := formedCluster(t, ClusterOptions{IPv6: true, Disks: hasDisks(t)})
+				for _, s := range cases {
+					t.Run(s.name, func(t *testing.T) { s.try(t, c) })
+				}
+			})
+		})
 	}
+	wg.Wait()
 }
 
 func (s sabotage) try(t *testing.T, c *Cluster) {
@@ -175,27 +187,14 @@ func (s sabotage) try(t *testing.T, c *Cluster) {
 func (s sabotage) stopWithStaticVIPs(t *testing.T, c *Cluster, n *Node) (since Instant) {
 	t.Helper()
 	other := c.OtherNode(n)
-	must(t, repeatOnStall(t, c, func(*stallWatch) error {
-		until(t, "the status is OK", eventually.Slack, func() bool { return len(complaints(t, other)) == 0 })
-		if ownerOf(t, c) == n {
-			must(t, c.Move(t.Context(), other, other))
-			healthy(t, c)
-		}
-		logOffset := len(output(t, n.proc))
-		since = Now()
-		wasOwner := groupOf(t, n).Owner == n.Name
-		if !wasOwner {
-			s.configure(t, n.Host, "eth0")
-		}
-		must(t, n.proc.Stop(20*time.Second))
-		// A failover can reach n before the leader has learned of its static addresses.
-		if wasOwner || strings.Contains(output(t, n.proc)[logOffset:], "vip active") {
-			s.unconfigure(t, n.Host)
-			must(t, n.Start())
-			return fmt.Errorf("%s became the owner", n.Name)
-		}
-		return nil
-	}))
+	until(t, "the status is OK", eventually.Slack, func() bool { return len(complaints(t, other)) == 0 })
+	if ownerOf(t, c) == n {
+		must(t, c.Move(t.Context(), other, other))
+		healthy(t, c)
+	}
+	since = Now()
+	s.configure(t, n.Host, "eth0")
+	must(t, n.proc.Stop(20*time.Second))
 	return since
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // needy are groups that need what a host does not have when its node starts.
@@ -26,6 +27,7 @@ six: {addresses: ["2001:db8::201/64"], interface: eth0}
 // explain name what is missing. A group is held as soon as it is there, and a node starts again
 // when it has gone.
 func TestHostsMissingPrerequisites(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes, ExtraGroups: needy, Checks: "checks:\n  gone: {command: [/nowhere/check], weight: 1}\n"})
 	for _, n := range c.Nodes {

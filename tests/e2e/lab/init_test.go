@@ -14,11 +14,13 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // TestInit forms a cluster of three hosts using only `quorate init` and the join token that it
 // prints.
 func TestInit(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	binary := need(buildQuorate())(t)
 	l := need(New(Options{Dir: t.TempDir()}))(t)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // keepalivedPair is two keepalived of the machine's version, 150 and 100, as the
@@ -24,7 +25,7 @@ type keepalivedPair struct {
 func startPair(t *testing.T, interval time.Duration) *keepalivedPair {
 	t.Helper()
 	if _, err := exec.LookPath("keepalived"); err != nil {
-		t.Skip("SKIPPED: keepalived is not installed (apt-get install keepalived)")
+		t.Skip("keepalived is not installed (apt-get install keepalived)")
 	}
 	l := NewForTest(t)
 	k := &keepalivedPair{lab: l}
@@ -96,6 +97,7 @@ func (k *keepalivedPair) verdict(t *testing.T, row string, from Instant) (two, o
 // leave keepalived with two owners (design.md, section 1) must show an overlap, and a clean stop
 // must not. The result of replugging a pulled cable is only logged.
 func TestJudge_seesKeepalivedSplitBrain(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	t.Run("kill -9", func(t *testing.T) {
 		t.Parallel() // they wait most of the time
@@ -131,7 +133,11 @@ func TestJudge_seesKeepalivedSplitBrain(t *testing.T) {
 			must(t, k.hosts[0].ClearLoss())
 			pause(2500 * time.Millisecond)
 			two, outage := k.verdict(t, "cut and mended", from)
-			return two > 0 && outage >= time.Second
+			if two == 0 || outage < time.Second {
+				eventually.RecordRetry(t, "an outage of %v was followed by %v with two owners", outage, two)
+				return false
+			}
+			return true
 		})
 	})
 	t.Run("pull, clean stop", func(t *testing.T) {

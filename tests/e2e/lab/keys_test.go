@@ -12,16 +12,14 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // TestKeys rotates the cluster key while a client sends requests. No group may move and no request
 // may be lost. Afterwards, a node that has only the old key must be rejected.
 func TestKeys(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
-	eventually.Passes(t, testKeys)
-}
-
-func testKeys(t *testing.T, retry eventually.RetryFunc) {
 	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes, IPv6: true})
 	file := func(n *Node) string { return filepath.Join(filepath.Dir(n.Config), n.Name+".key") }
 	read := func(n *Node) []byte { return need(os.ReadFile(file(n)))(t) }
@@ -40,14 +38,8 @@ func testKeys(t *testing.T, retry eventually.RetryFunc) {
 	owner := ownerOf(t, c)
 	third := c.OtherNode(owner)
 	agreed(t, c, fsm.Level)
-	rotate := func() {
-		t.Helper()
-		if err := repeatOnStall(t, c, func(*stallWatch) error { return rotateKey(t, c, owner) }); err != nil {
-			retry("%v", err)
-		}
-	}
 	old := read(third)
-	rotate()
+	must(t, rotateKey(t, c, owner))
 
 	// A rotation must fail while a node is down, because that node would be locked out. The next
 	// rotation completes the interrupted one.
@@ -57,7 +49,7 @@ func testKeys(t *testing.T, retry eventually.RetryFunc) {
 	healthy(t, c)
 	restartWithKey(third, append(read(owner), old...))
 	healthy(t, c)
-	rotate()
+	must(t, rotateKey(t, c, owner))
 
 	present := read(third)
 	restartWithKey(third, old)

@@ -68,13 +68,16 @@ type Options struct {
 	Dir string
 	// MulticastSnooping enables IGMP and MLD snooping on the bridge.
 	MulticastSnooping bool
+	// OnRetry, if not nil, is called when the lab repeats a command that has failed.
+	OnRetry func(err error)
 }
 
 // A Lab is one LAN and its hosts. Its methods are safe for concurrent use.
 type Lab struct {
-	id     string
-	dir    string
-	bridge *netns
+	id      string
+	dir     string
+	bridge  *netns
+	onRetry func(error) // may be nil
 
 	mu             sync.Mutex
 	hosts          []*Host
@@ -108,6 +111,7 @@ func New(opt Options) (*Lab, error) {
 	l := &Lab{
 		id:      fmt.Sprintf("%s-%d-%d", namePrefix, os.Getpid(), labCounter.Add(1)),
 		dir:     dir,
+		onRetry: opt.OnRetry,
 		blocked: map[[2]string]int{},
 	}
 	br, err := newNetns(l.id + "-switch")

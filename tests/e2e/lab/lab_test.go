@@ -14,6 +14,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 var until = eventually.True
@@ -62,6 +63,7 @@ func silent(t *testing.T, what string, tr func() Trace) {
 }
 
 func TestFaults_atPort(t *testing.T) {
+	tier.Long(t)
 	l := NewForTest(t)
 	a, judge, user := addHost(t, l, "a", 1), addHost(t, l, "judge", 12), addHost(t, l, "user", 13)
 	must(t, a.ServeEcho())
@@ -168,6 +170,7 @@ func carrier(t *testing.T, h *Host) (up bool) {
 // TestJudge_seesDuplicateAddress checks the simplest case of two owners: two hosts configured with
 // the same address.
 func TestJudge_seesDuplicateAddress(t *testing.T) {
+	tier.Long(t)
 	l := NewForTest(t)
 	a, b, judge := addHost(t, l, "a", 1), addHost(t, l, "b", 2), addHost(t, l, "judge", 12)
 	vip6 := netip.MustParsePrefix("2001:db8::200/64")
@@ -202,6 +205,7 @@ func TestJudge_seesDuplicateAddress(t *testing.T) {
 // TestJudge_seesHandOvers checks that handovers made by two consecutive system calls are never
 // reported as two owners.
 func TestJudge_seesHandOvers(t *testing.T) {
+	tier.Long(t)
 	l := NewForTest(t)
 	hosts := [2]*Host{addHost(t, l, "a", 1), addHost(t, l, "b", 2)}
 	judge := addHost(t, l, "judge", 12)
@@ -232,6 +236,7 @@ func TestJudge_seesHandOvers(t *testing.T) {
 // TestStepWallClock steps the time of day of a process that tells it, ahead and back, while its
 // other clock and everybody else's go on as they were.
 func TestStepWallClock(t *testing.T) {
+	tier.Long(t)
 	l := NewForTest(t)
 	self := need(os.Executable())(t)
 	p := need(addHost(t, l, "a", 1).Start(Command{Name: "time", Args: []string{self}, Env: []string{tellTime + "=1"}}))(t)
@@ -248,7 +253,7 @@ func TestStepWallClock(t *testing.T) {
 	for _, by := range []time.Duration{0, 40 * time.Hour, 10 * time.Hour, -50 * time.Hour} {
 		err := p.StepWallClock(by)
 		if errors.Is(err, ErrNoClockStep) {
-			t.Skip("SKIPPED: ", err)
+			t.Skip(err)
 		}
 		must(t, err)
 		want := map[time.Duration]time.Duration{0: 0, 40 * time.Hour: 40 * time.Hour, 10 * time.Hour: 50 * time.Hour, -50 * time.Hour: 0}[by]
@@ -263,6 +268,7 @@ func TestStepWallClock(t *testing.T) {
 }
 
 func TestProcess(t *testing.T) {
+	tier.Long(t)
 	l := NewForTest(t)
 	a := addHost(t, l, "a", 1)
 	inode := func(c Command) string {

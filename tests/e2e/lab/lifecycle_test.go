@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // fenceLate is the fence's grace period plus the time that a reply takes to reach the probe.
@@ -17,6 +18,7 @@ const fenceLate = 20 * time.Millisecond
 // TestKillInPrivateMountNamespace kills an owner whose mount namespace is destroyed with it. The
 // daemon's kernel state must stay in effect, and the next run must find it.
 func TestKillInPrivateMountNamespace(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const lease = 250 * time.Millisecond
 	c := formedCluster(t, ClusterOptions{IPv6: true, Lease: lease, PrivateMounts: true})
@@ -42,13 +44,10 @@ func TestKillInPrivateMountNamespace(t *testing.T) {
 // TestSecondSignal sends SIGTERM to the owner while no node can take over, and then a second
 // SIGTERM to force an immediate exit.
 func TestSecondSignal(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
-	eventually.Passes(t, testSecondSignal)
-}
-
-func testSecondSignal(t *testing.T, retry eventually.RetryFunc) {
-	const lease = time.Second
-	c := formedCluster(t, ClusterOptions{Lease: lease})
+	const lease = LongLease
+	c := formedCluster(t, ClusterOptions{})
 	owner := ownerOf(t, c)
 	rest := c.without(owner).Nodes
 	frozen := Now()
@@ -62,7 +61,7 @@ func testSecondSignal(t *testing.T, retry eventually.RetryFunc) {
 	until(t, "the probe has sent more requests", lease, func() bool { return len(probe.TraceBetween(seen, Now()).Requests) >= 5 })
 	// Otherwise a stall has used up the rest of the lease.
 	if seen.Sub(frozen) < lease/2 && !answering(probe.Trace, seen) {
-		retry("the owner stopped serving the VIP although no node could take over")
+		t.Errorf("the owner stopped serving the VIP although no node could take over")
 	}
 	must(t, kill(owner.proc.Pid(), unix.SIGTERM))
 	sent := Now()
@@ -74,7 +73,7 @@ func testSecondSignal(t *testing.T, retry eventually.RetryFunc) {
 	}
 	t.Logf("it ended %v after the second signal: %v", Now().Sub(sent), err)
 	if held && !hasAll(output(t, owner.proc), "second signal, exiting immediately") {
-		retry("the owner did not log the second signal")
+		t.Errorf("the owner did not log the second signal")
 	}
 	until(t, "the lease is over", 5*time.Second, func() bool { return Now() > sent.Add(lease+fenceLate) })
 	silent(t, "after the second signal", c.Probes4[0].Trace)
@@ -91,6 +90,7 @@ func testSecondSignal(t *testing.T, retry eventually.RetryFunc) {
 // TestLifetimeFence kills an owner that is fenced only by its address lifetimes. It does not test a
 // freeze, which can cause two owners as docs/safety.md explains.
 func TestLifetimeFence(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const (
 		lease = 3 * time.Second
@@ -119,6 +119,7 @@ func TestLifetimeFence(t *testing.T) {
 
 // TestShortLease runs five nodes with a lease close to the configurable minimum.
 func TestShortLease(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	c := formedCluster(t, ClusterOptions{Nodes: 5, Lease: 60 * time.Millisecond})
 	if _, err := testFault(t, c, DemoFaults()[0]); err != nil {

@@ -5,10 +5,13 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // TestJoinAndWipe adds a fourth node, and then wipes a node's state and lets it rejoin.
 func TestJoinAndWipe(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	c := formedCluster(t, ClusterOptions{})
 	id := status(t, c.Nodes[0]).ClusterID
@@ -40,31 +43,29 @@ func TestJoinAndWipe(t *testing.T) {
 	c.Nodes = append(c.Nodes, fourth)
 	voter(t, fourth)
 	inCluster(t, c.Nodes...)
-	if _, err := testFault(t, c, DemoFaults()[0]); err != nil {
+	if _, err := testFault(t, c, DemoFaults()[0].WithDuration(LongLease+2*time.Second)); err != nil {
 		t.FailNow()
 	}
 
+	waitUntilFaultTolerant(t, c)
 	wiped := c.OtherNode(ownerOf(t, c))
 	rest := c.without(wiped)
 	must(t, wiped.proc.Stop(10*time.Second))
 	must(t, os.RemoveAll(wiped.Data))
-	must(t, repeatOnStall(t, rest, func(*stallWatch) error {
-		owner := ownerOf(t, rest)
-		before := groupOf(t, owner)
-		must(t, wiped.Start())
-		defer func() { must(t, wiped.proc.Stop(10*time.Second)) }()
-		problem(t, wiped, 10*time.Second, "refused", fmt.Sprintf("the name %q belongs to instance", wiped.Name), "quorate remove "+wiped.Name)
-		logged(t, wiped, 5*time.Second, "step=refused", "belongs to instance")
-		pause(3 * time.Second)
-		if s := status(t, wiped); s.State != "refused" || s.ClusterID != "" {
-			t.Errorf("%s: state %q, cluster %q, want refused and none", wiped.Name, s.State, s.ClusterID)
-		}
-		inCluster(t, rest.Nodes...)
-		if g := groupOf(t, owner); g.Owner != before.Owner || g.Epoch != before.Epoch || g.State != "active" {
-			return fmt.Errorf("the group was disturbed: %+v, and was %+v", g, before)
-		}
-		return nil
-	}))
+	owner := ownerOf(t, rest)
+	before := groupOf(t, owner)
+	must(t, wiped.Start())
+	problem(t, wiped, 10*time.Second, "refused", fmt.Sprintf("the name %q belongs to instance", wiped.Name), "quorate remove "+wiped.Name)
+	logged(t, wiped, 5*time.Second, "step=refused", "belongs to instance")
+	pause(3 * time.Second)
+	if s := status(t, wiped); s.State != "refused" || s.ClusterID != "" {
+		t.Errorf("%s: state %q, cluster %q, want refused and none", wiped.Name, s.State, s.ClusterID)
+	}
+	inCluster(t, rest.Nodes...)
+	if g := groupOf(t, owner); g.Owner != before.Owner || g.Epoch != before.Epoch || g.State != "active" {
+		t.Fatalf("the group was disturbed: %+v, and was %+v", g, before)
+	}
+	must(t, wiped.proc.Stop(10*time.Second))
 
 	// The node may join with another name and address.
 	must(t, run("ip", "-n", wiped.Host.Namespace(), "addr", "add", "10.0.0.9/24", "dev", "eth0"))

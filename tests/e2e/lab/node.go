@@ -70,7 +70,7 @@ func (n *Node) exitError() error {
 // Move asks this node's daemon to move the group to the given node, and retries on transient
 // errors.
 func (n *Node) Move(ctx context.Context, to *Node) error {
-	return retryTransient(ctx, func() error {
+	return n.Host.lab.retryTransient(ctx, func() error {
 		err := n.moveOnce(ctx, to)
 		// An earlier attempt, or a failover after the owner stalled, has moved the group.
 		if err != nil && strings.Contains(err.Error(), "is on "+to.Name+" already") {

@@ -13,12 +13,14 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/tests/e2e/browser"
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // TestObserve kills an owner while the cluster is being monitored. The web UI must show the
 // failover live. The web UI, events, metrics and log must agree on the new owner, the reason, the
 // time and the length of the outage.
 func TestObserve(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	path := browser.FindChromium()
 	if path == "" {
@@ -40,7 +42,7 @@ func TestObserve(t *testing.T) {
 	until(t, "the page's scripts run", limit, func() bool {
 		err := b.WaitFor(`!document.querySelector('h1').innerText.includes('Connecting')`, 30*time.Second)
 		if err != nil {
-			t.Logf("reloading: %v", err)
+			eventually.RecordRetry(t, "reloading the page: %v", err)
 			must(t, b.Reload())
 		}
 		return err == nil

@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // TestOwnerOnlyCheck runs a service that real hooks start and stop. The service is a file that the
 // active hook creates after a delay, unless the service is broken.
 func TestOwnerOnlyCheck(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	stop := fmt.Sprintf(`[/bin/sh, -c, 'rm -f %s/$QUORATE_NODE']`, dir)

@@ -18,12 +18,14 @@ import (
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // TestPairs starts a small cluster for each row returned by covering, and kills each host in turn.
 // Another host must take over that host's groups with their routes, rules and hooks, and all other
 // groups must be unaffected.
 func TestPairs(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for _, r := range covering() {
 		t.Run(r.String(), func(t *testing.T) {

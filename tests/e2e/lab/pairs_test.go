@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // A setting is something that the author of a configuration chooses, with the choices that are
@@ -181,6 +182,7 @@ func completed(r *rand.Rand, todo map[pair]bool, begin pair) row {
 }
 
 func TestCovering(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	rows := covering()
 	for _, r := range rows {

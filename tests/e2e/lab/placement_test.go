@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // fine is how often a probe asks that measures planned moves.
@@ -48,17 +49,18 @@ func secondProbe(t *testing.T, c *Cluster, addr netip.Addr, period time.Duration
 // TestPlacementHealth fails a health check on the owner. The group moves while the old owner is
 // still serving, so the outage must be no longer than for a planned move.
 func TestPlacementHealth(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	eventually.Passes(t, testPlacementHealth)
 }
 
 func testPlacementHealth(t *testing.T, retry eventually.RetryFunc) {
 	dir := t.TempDir()
-	c := formedCluster(t, withLongLease(ClusterOptions{
+	c := formedCluster(t, ClusterOptions{
 		ExtraGroupKeys: "checks: [service]\n",
 		Checks: fmt.Sprintf("checks:\n  service:\n    command: [/bin/sh, -c, 'test ! -e %s/$QUORATE_NODE']\n"+
 			"    interval: 200ms\n    timeout: 2s\n    rise: 2\n    fall: 2\n", dir),
-	}))
+	})
 	probe := secondProbe(t, c, VIP4.Addr(), fine)
 	for range 3 {
 		healthy(t, c)
@@ -106,7 +108,7 @@ func testPlacementHealth(t *testing.T, retry eventually.RetryFunc) {
 func command(t *testing.T, c *Cluster, n *Node, args ...string) string {
 	t.Helper()
 	var out []byte
-	must(t, retryTransient(t.Context(), func() (err error) {
+	must(t, c.Lab.retryTransient(t.Context(), func() (err error) {
 		out, err = runCLI(t.Context(), c.opt.Binary, append(args, "--socket", n.Socket)...)
 		return err
 	}))
@@ -116,12 +118,9 @@ func command(t *testing.T, c *Cluster, n *Node, args ...string) string {
 // TestPlacementReplace replaces a dead node with a new one as docs/nodes.md describes, once
 // with the same name and once with a different name.
 func TestPlacementReplace(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
-	eventually.Passes(t, testPlacementReplace)
-}
-
-func testPlacementReplace(t *testing.T, retry eventually.RetryFunc) {
-	c := formedCluster(t, withLongLease(ClusterOptions{ProbeInterval: slowProbes}))
+	c := formedCluster(t, ClusterOptions{ProbeInterval: slowProbes})
 	owner := ownerOf(t, c)
 	seen := func(n *Node, voting bool) {
 		until(t, fmt.Sprintf("%s votes: %v", n.Name, voting), time.Minute, func() bool {
@@ -152,7 +151,7 @@ func testPlacementReplace(t *testing.T, retry eventually.RetryFunc) {
 	must(t, rest.WaitHealthy(t.Context(), eventually.Slack))
 	v := need(c.Judge(from, Now()))(t)
 	if len(v.Owners) != 1 || v.Outage > Handover.MaxOutage(0)+hiccup {
-		retry("answered by %v, longest outage %v; want %s all the time", v.Owners, v.Outage, owner.Name)
+		t.Errorf("answered by %v, longest outage %v; want %s all the time", v.Owners, v.Outage, owner.Name)
 	}
 	t.Logf("a dead node was replaced twice: longest time without an answer %v, in which the probe itself asked nothing for %v", v.Outage, v.ProbeGap)
 	c.Nodes = rest.Nodes

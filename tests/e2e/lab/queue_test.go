@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // A device that sends 20 Mbit/s and holds back what comes faster, for up to 150 ms.
@@ -26,6 +27,7 @@ func shape(t *testing.T, h *Host) {
 // TestQueue delays frames in a queue behind the owner's fence while the owner loses the group. All
 // of its frames from the VIP must leave before the next owner sends any.
 func TestQueue(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	c := newCluster(t, ClusterOptions{IPv6: true, Lease: 500 * time.Millisecond})
 	for _, n := range c.Nodes {

@@ -125,7 +125,7 @@ func (inj *Injection) moveRepeatedly(ctx context.Context) (last error) {
 	for turn := 0; ; turn++ {
 		// Errors are expected: the group may be on the target already, or the leader cannot write.
 		moveCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
-		err := inj.Cluster.Move(moveCtx, inj.Peer, to[turn%2])
+		err := inj.Peer.moveOnce(moveCtx, to[turn%2])
 		cancel()
 		// Pause, because a move and its reversal within three probe periods would be reported as
 		// two owners. See judge.go.

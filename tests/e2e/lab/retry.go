@@ -12,15 +12,26 @@ import (
 
 // retryTransient calls op, and retries it for up to eventually.Slack while it fails with an error
 // that a busy machine can cause.
-func retryTransient(ctx context.Context, op func() error) error {
-	for deadline := Now().Add(eventually.Slack); ; {
+func (l *Lab) retryTransient(ctx context.Context, op func() error) error {
+	deadline := Now().Add(eventually.Slack)
+	for attempt := 1; ; attempt++ {
 		err := op()
 		if err == nil || !isTransient(err.Error()) || Now() > deadline {
 			return err
 		}
+		if attempt == 1 {
+			l.recordRetry(err)
+		}
 		if serr := Sleep(ctx, pollInterval); serr != nil {
 			return errors.Join(serr, err)
 		}
+	}
+}
+
+// recordRetry reports that the lab repeats a command that has failed with err.
+func (l *Lab) recordRetry(err error) {
+	if l.onRetry != nil {
+		l.onRetry(err)
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // The far host's own addresses, which the nodes reach through whom they are told to.
@@ -27,6 +29,7 @@ type silence struct {
 // reach the network after the new owner's first frame. Frames that the previous owner only forwards
 // for the new owner must still pass.
 func TestSilence(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	s := newSilence(t)
 	t.Run("a planned move", func(t *testing.T) {
@@ -91,7 +94,7 @@ func TestSilence(t *testing.T) {
 
 func newSilence(t *testing.T) *silence {
 	t.Helper()
-	s := &silence{Cluster: newCluster(t, ClusterOptions{IPv6: true}), behind: map[*Node]*backend{}}
+	s := &silence{Cluster: newCluster(t, ClusterOptions{IPv6: true, Lease: DefaultLease}), behind: map[*Node]*backend{}}
 	s.near, s.pinned = addHost(t, s.Lab, "near", 20), addHost(t, s.Lab, "pinned", 21)
 	far := addHost(t, s.Lab, "far", 22)
 	for _, args := range [][]string{

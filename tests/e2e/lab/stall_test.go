@@ -11,18 +11,8 @@ import (
 )
 
 // On a busy machine any process can stall for a few seconds. With the default lease, the owner then
-// loses its group. This file has the two ways in which a test can deal with that: withLongLease
-// prevents it, and repeatOnStall detects it.
-
-// longLease outlasts a stall of 3 s, and is below the maximum that voters accept by default.
-const longLease = 4500 * time.Millisecond
-
-// withLongLease returns opt with a lease under which the owner changes only when the test causes
-// that. Such a cluster also uses less CPU time, but every failover and restart takes a lease.
-func withLongLease(opt ClusterOptions) ClusterOptions {
-	opt.Lease, opt.AdvertInterval = longLease, 3*time.Second
-	return opt
-}
+// loses its group. Most tests prevent that with LongLease. Tests that are about lease expiry need a
+// short lease, and use repeatOnStall to detect a stall.
 
 // A stallWatch detects, from the daemons' logs, expired leases and failovers that the test did not
 // cause.
@@ -114,19 +104,8 @@ func repeatOnStall(t *testing.T, c *Cluster, step func(*stallWatch) error) error
 		if !w.stalled() || Now() > deadline {
 			return err
 		}
-		t.Logf("repeating after a stall (%s): %v", w.cause, err)
+		eventually.RecordRetry(t, "after a stall (%s): %v", w.cause, err)
 	}
-}
-
-// passesDespiteStalls is like eventually.Passes, but does not count the attempts that failed during
-// a stall. It is for steps that load can also disturb without a trace in the logs.
-func passesDespiteStalls(t *testing.T, c *Cluster, step func(*testing.T, *stallWatch) error) {
-	t.Helper()
-	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
-		if err := repeatOnStall(t, c, func(w *stallWatch) error { return step(t, w) }); err != nil {
-			retry("%v", err)
-		}
-	})
 }
 
 // killOwner kills the owner's daemon. If the node had just lost a VIP, killOwner restarts it and

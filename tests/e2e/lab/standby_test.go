@@ -6,13 +6,15 @@ import (
 
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // TestNoStandbyIsAProblem drains both standbys. Every node must list that in .problems and count it
 // in quorate_problems, which the shipped alert reads, and doctor must report it only once.
 func TestNoStandbyIsAProblem(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
-	c := formedCluster(t, withLongLease(ClusterOptions{ProbeInterval: slowProbes, HTTP: true}))
+	c := formedCluster(t, ClusterOptions{ProbeInterval: slowProbes, HTTP: true})
 	owner := ownerOf(t, c)
 	standbys := c.without(owner).Nodes
 	for _, n := range standbys {

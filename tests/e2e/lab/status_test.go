@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // A glance is the first line of `quorate status` at one instant, on the node that is asked first.
@@ -122,8 +123,9 @@ func TestLostRequests(t *testing.T) {
 // unaffected, but no node could take over from a failed owner. The status must report that before a
 // failure happens.
 func TestVoterWithoutTCP(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
-	c := formedCluster(t, withLongLease(ClusterOptions{ProbeInterval: slowProbes}))
+	c := formedCluster(t, ClusterOptions{ProbeInterval: slowProbes})
 	owner := need(c.Owner(t.Context()))(t)
 	summary := func() diagnose.Summary {
 		s := fullStatus(t, owner)

@@ -2,15 +2,19 @@ package lab
 
 import (
 	"encoding/json"
+	"errors"
 	"flag"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/tests/testutil/tier"
+	"github.com/quorate/quorate/vipctl"
 )
 
 var record = flag.String("record", "", "have TestStored build this `commit`, which counts as released, and write anew what its nodes store and say")
@@ -28,6 +32,7 @@ var asked = map[string][]string{
 // TestStored starts this version on the data directories written by the nodes of a release. It must
 // recover all their state, and its JSON output must have every field that theirs had.
 func TestStored(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for _, r := range releases {
 		t.Run(r.commit, func(t *testing.T) {
@@ -48,10 +53,22 @@ func startStored(t *testing.T, r release) {
 		must(t, n.Start())
 	}
 	healthy(t, c)
+	// The recorded node was a standby, and some fields exist only there.
+	standby := c.Nodes[0]
+	waitUntilFaultTolerant(t, c)
+	if ownerOf(t, c) == standby {
+		must(t, c.Move(t.Context(), standby, c.OtherNode(standby)))
+		healthy(t, c)
+	}
+	raiseCounters(t, standby)
 	for name, args := range asked {
-		var was any
-		must(t, json.Unmarshal(need(os.ReadFile(r.stored(name+".json")))(t), &was))
-		passesDespiteStalls(t, c, func(t *testing.T, _ *stallWatch) error { return compareJSON(t, c, was, name, args) })
+		var want, got any
+		must(t, json.Unmarshal(need(os.ReadFile(r.stored(name+".json")))(t), &want))
+		out := need(runCLI(t.Context(), c.opt.Binary, append(args, "--json", "--socket", standby.Socket)...))(t)
+		must(t, json.Unmarshal(out, &got))
+		if missing := lacking(want, got, name); len(missing) > 0 {
+			t.Errorf("quorate %v --json lacks the fields %v of release %s", args, missing, r.commit)
+		}
 	}
 	var before, after struct {
 		ClusterID string `json:"cluster_id"`
@@ -64,30 +81,25 @@ func startStored(t *testing.T, r release) {
 	}
 }
 
-// compareJSON runs a command on the first node, and returns an error if its JSON output lacks a field
-// of was.
-func compareJSON(t *testing.T, c *Cluster, was any, name string, args []string) error {
+// raiseCounters makes a standby count a dropped frame for each VIP and an accepted advert, because the
+// status omits a counter while it is zero.
+func raiseCounters(t *testing.T, standby *Node) {
 	t.Helper()
-	// The recorded node was a standby, and some fields exist only there.
-	n := c.Nodes[0]
-	if ownerOf(t, c) == n {
-		must(t, c.Move(t.Context(), n, c.OtherNode(n)))
-		healthy(t, c)
+	mac := standby.Host.MAC[:]
+	claims := [][]byte{
+		need(vipctl.GratuitousARP(VIP4.Addr(), mac, vipctl.Request))(t),
+		need(vipctl.UnsolicitedNA(VIP6.Addr(), mac, false, vipctl.AllNodes))(t),
 	}
-	out, err := runCLI(t.Context(), c.opt.Binary, append(args, "--json", "--socket", n.Socket)...)
-	if err != nil {
-		return err
+	send := sender(t, standby.Host)
+	for _, frame := range claims {
+		// The kernel reports a frame that the fence has dropped as ENOBUFS.
+		if err := send(frame); !errors.Is(err, unix.ENOBUFS) {
+			t.Fatalf("sending a claim for a VIP from the standby returned %v, want ENOBUFS", err)
+		}
 	}
-	var is any
-	must(t, json.Unmarshal(out, &is))
-	missing := slices.DeleteFunc(lacking(was, is, name), func(path string) bool {
-		// These are maps of counters, each of which is omitted while it is zero.
-		return strings.HasPrefix(path, "status.fence_drops") || strings.HasPrefix(path, "status.vrrp_heard")
+	until(t, "the standby has received an advert", LongAdvertInterval, func() bool {
+		return len(fullStatus(t, standby).VRRPReceived) > 0
 	})
-	if len(missing) > 0 {
-		return fmt.Errorf("quorate %v --json no longer has %v", args, missing)
-	}
-	return nil
 }
 
 // lacking are the fields that the one has and the other has not. A list has what any of its
@@ -124,7 +136,7 @@ func lacking(was, is any, path string) (out []string) {
 func recordStored(t *testing.T, r release) {
 	t.Helper()
 	old := buildRelease(t, r.commit)
-	c := newCluster(t, ClusterOptions{IPv6: true})
+	c := newCluster(t, ClusterOptions{IPv6: true, Lease: DefaultLease})
 	for _, n := range c.Nodes {
 		n.binary = old
 		must(t, n.Start())

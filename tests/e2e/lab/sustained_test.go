@@ -11,6 +11,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // TestHostsStayOff powers off two of five hosts and leaves them off until the owner's kernel has
@@ -18,6 +19,7 @@ import (
 // must never fill the owner's UDP socket. The ARP timers are shortened so that seconds stand for
 // minutes, and long group names make up for the longer lease.
 func TestHostsStayOff(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const groups, lease = 100, time.Second
 	longNames := strings.ReplaceAll(idleGroups(groups), ":\n  addresses", strings.Repeat("-x", 29)+":\n  addresses")
@@ -76,9 +78,10 @@ func sendBufferErrors(t *testing.T, h *Host) string {
 // attempt without an election is enough; followers that miss their leader have one in every
 // attempt.
 func TestMixedClusterKeepsLeader(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	old := buildRelease(t, "004fe3d9")
-	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes})
+	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes, Lease: DefaultLease})
 	upgraded := c.Nodes[0].binary
 	restart := func(n *Node, binary string) {
 		if n.proc != nil {
@@ -104,6 +107,7 @@ func TestMixedClusterKeepsLeader(t *testing.T) {
 			return
 		}
 		changes = append(changes, fmt.Sprintf("%s to %s", leader.Name, now.Name))
+		eventually.RecordRetry(t, "the leadership moved from %s to %s", leader.Name, now.Name)
 	}
 	t.Errorf("the leadership moved in every attempt: %s", strings.Join(changes, ", "))
 }

@@ -206,6 +206,7 @@ func releaseManually(ctx context.Context, inj *Injection) (func() error, error) 
 		if err == nil || !strings.Contains(err.Error(), "does not respond") || Now() > deadline {
 			return nil, err
 		}
+		inj.Cluster.Lab.recordRetry(err)
 		if serr := Sleep(ctx, pollInterval); serr != nil {
 			return nil, errors.Join(serr, err)
 		}

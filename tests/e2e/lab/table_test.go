@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 var runs = flag.Int("runs", 1, "how often TestFaults does each fault")
@@ -36,8 +38,9 @@ type laneFault struct {
 // TestFaults injects every fault in the table *runs times. The group includes an IPv6 VIP, and a
 // keepalived with a lower priority runs on the LAN. The observers must never see two owners.
 func TestFaults(t *testing.T) {
+	tier.Long(t)
 	if _, err := exec.LookPath("keepalived"); err != nil {
-		t.Skip("SKIPPED: keepalived is not installed (apt-get install keepalived)")
+		t.Skip("keepalived is not installed (apt-get install keepalived)")
 	}
 	usual := ClusterOptions{
 		IPv6: true, Keepalived: true, InsideProbe: true, StablePeriod: 500 * time.Millisecond,
@@ -158,7 +161,7 @@ func squeezed(opt ClusterOptions) lane {
 }
 
 func (l *lane) add(f Fault, times int, leads bool) {
-	f = f.WithDuration(lastingLeases * cmp.Or(l.opt.Lease, 250*time.Millisecond))
+	f = f.WithDuration(lastingLeases * cmp.Or(l.opt.Lease, DefaultLease))
 	if !f.FixedDuration {
 		f.During = awaitSameVerdict
 	}
@@ -191,7 +194,7 @@ func (l lane) round(t *testing.T, c *Cluster, n int, all *results) (well bool) {
 		well = true
 		t.Run(f.Name, func(t *testing.T) {
 			if err := c.CheckSupported(f.Fault); err != nil {
-				t.Skip("SKIPPED: ", err)
+				t.Skip(err)
 			}
 			well = false
 			must(t, c.ArrangeOwner(t.Context(), f.leads != (f.also && n%2 == 1)))

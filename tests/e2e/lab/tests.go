@@ -7,6 +7,8 @@ import (
 	"runtime"
 	"strconv"
 	"testing"
+
+	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
 // NewForTest cleans up after killed test runs, and returns a lab that is closed when the test ends.
@@ -14,12 +16,12 @@ import (
 func NewForTest(t testing.TB) *Lab {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: this test makes network namespaces and needs root")
+		t.Skip("this test makes network namespaces and needs root")
 	}
 	if _, err := CleanUpStale(); err != nil {
 		t.Fatal(err)
 	}
-	l, err := New(Options{})
+	l, err := New(Options{OnRetry: func(err error) { eventually.RecordRetry(t, "%v", err) }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // A release is a commit that counts as released: what it wrote and said is understood by every
@@ -25,20 +26,16 @@ var releases = []release{{"8e083f1", 0}, {"add7414", 1}, {"1c6c6ae", 4}, {"52ef5
 // built has a function for each commit that builds it once.
 var built sync.Map
 
-// buildRelease builds the quorate of an earlier commit of this repository. With -trimpath Go
-// compiles an earlier release once, and not each time. go run keeps also the linked program in its
-// cache, which go build does not. Without optimizing, that takes a quarter less time.
+// buildRelease builds quorate from an earlier commit of this repository, and returns its path.
 func buildRelease(t *testing.T, commit string) string {
 	t.Helper()
 	if out, err := exec.Command("git", "-C", "../../..", "cat-file", "-e", commit).CombinedOutput(); err != nil {
-		t.Skipf("SKIPPED, NOT TESTED: git does not give commit %s, which counts as released (a shallow clone? git fetch --unshallow): %v\n%s", commit, err, out)
+		t.Skipf("git does not give commit %s, which counts as released (a shallow clone? git fetch --unshallow): %v\n%s", commit, err, out)
 	}
-	const script = `mkdir -p "$2/sources" && git -C ../../.. archive "$1" | tar -x -C "$2/sources" && cd "$2/sources" &&
-		CGO_ENABLED=0 GOGC=400 go run -trimpath -buildvcs=false -gcflags='./...=-N -l -dwarf=false' -exec 'cp -t ..' ./cmd/quorate`
 	dir := filepath.Join(buildDir, commit)
 	build, _ := built.LoadOrStore(commit, sync.OnceValue(func() error {
 		// The compiler must not inherit the effect of raisePriority.
-		return run("nice", "-n", itoa(-PackagedNice), "sh", "-ec", script, "sh", commit, dir)
+		return run("nice", "-n", itoa(-PackagedNice), "../../compat/build-release.sh", commit, dir)
 	}))
 	must(t, build.(func() error)())
 	return filepath.Join(dir, "quorate")
@@ -55,6 +52,7 @@ func agreed(t *testing.T, c *Cluster, level uint8) {
 // TestUpgrade performs a rolling upgrade to this version, in which each node keeps its stored data
 // and one node is rolled back once. Nodes of both versions must interoperate throughout.
 func TestUpgrade(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for _, r := range releases {
 		t.Run(r.commit, func(t *testing.T) {
@@ -67,7 +65,7 @@ func TestUpgrade(t *testing.T) {
 func upgrade(t *testing.T, r release) {
 	t.Helper()
 	old := buildRelease(t, r.commit)
-	c := newCluster(t, ClusterOptions{IPv6: true, Keepalived: true})
+	c := newCluster(t, ClusterOptions{IPv6: true, Lease: DefaultLease, Keepalived: true})
 	present := c.Nodes[0].binary
 	for _, n := range c.Nodes {
 		n.binary = old
