@@ -19,6 +19,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/background"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 var pictures = flag.String("pictures", "", "a directory for pictures of what the tests see")
@@ -145,6 +146,7 @@ func uncomplaining(t *testing.T, b *Browser) {
 // TestPage checks that the summary line of the web UI follows the cluster's state, that names are
 // rendered as plain text, and that an event can be selected with the keyboard.
 func TestPage(t *testing.T) {
+	tier.Long(t)
 	n := well(time.Now())
 	b, end := shown(t, n)
 	until(t, b, `document.title == "OK: all VIPs are up"`)
@@ -184,6 +186,7 @@ func TestPage(t *testing.T) {
 // TestFailingCheckNamesItsNode checks that a health check that fails on a standby is attributed to
 // that standby and not to the group's owner.
 func TestFailingCheckNamesItsNode(t *testing.T) {
+	tier.Long(t)
 	n := well(time.Now())
 	n.status.VIPs[0].Problem = "check postgres: connection refused" // n2 owns the group
 	n.status.Members[2].Ineligible = map[string][]string{"check-failed": {"database"}}
@@ -196,6 +199,7 @@ func TestFailingCheckNamesItsNode(t *testing.T) {
 // TestOutageWithUnknownStart checks that the timeline does not show a group as owned before an
 // outage whose start is unknown.
 func TestOutageWithUnknownStart(t *testing.T) {
+	tier.Long(t)
 	n := well(time.Now())
 	last := &n.events[len(n.events)-1]
 	last.OutageMS, last.MinOutageMS = nil, last.OutageMS

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 var failoversFor = flag.Duration("failovers", 15*time.Second, "how long the failovers inside a cluster beside an outside Backup go on")
@@ -18,12 +19,14 @@ var failoversFor = flag.Duration("failovers", 15*time.Second, "how long the fail
 // TestFailoversBesideKeepalived runs keepalived as Backup next to a cluster whose group fails over
 // repeatedly. It then stops the whole cluster and brings it back.
 func TestFailoversBesideKeepalived(t *testing.T) {
+	tier.Long(t)
 	t.Parallel() // it waits most of the time
 	testFailovers(t, func(t *testing.T, h *lab.Host) peer { return startKeepalived(t, h, nil) })
 }
 
 // TestFailoversBesideFRR is like TestFailoversBesideKeepalived, with FRR's vrrpd.
 func TestFailoversBesideFRR(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	testFailovers(t, func(t *testing.T, h *lab.Host) peer { return startFRR(t, h) })
 }
@@ -139,7 +142,7 @@ func (b *beside) wholeClusterAway(how string, away func() error) {
 	two := longestSpan(b.overlaps(from, lab.Now()))
 	b.t.Logf("the whole cluster back: healthy after %v; two hosts answered for at most %v", lab.Now().Sub(back).Round(time.Millisecond), two)
 	if two > besideInterval+seenLate {
-		b.retry("two hosts answered for %v, the interval is %v", two, besideInterval)
+		b.t.Errorf("two hosts answered for %v, the interval is %v", two, besideInterval)
 	}
 	b.worst = max(b.worst, two)
 	settled := lab.Now()

@@ -25,7 +25,7 @@ func startFRR(t *testing.T, h *lab.Host) *frr {
 	needs(t, "vtysh", "frr")
 	base, err := h.NewFRR()
 	if errors.Is(err, fs.ErrNotExist) {
-		t.Skipf("SKIPPED, NOT TESTED: %v", err)
+		t.Skip(err)
 	}
 	must.Do(t, err)
 	must.Do(t, base.Start())

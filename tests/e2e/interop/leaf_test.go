@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // A leaf is a routing daemon that the nodes announce to.
@@ -89,7 +90,7 @@ func startFRRouting(t *testing.T, h *lab.Host, name string, oldnew ...string) *l
 	needs(t, "vtysh", "frr")
 	f, err := h.NewBGP("")
 	if errors.Is(err, fs.ErrNotExist) {
-		t.Skipf("SKIPPED, NOT TESTED: %v", err)
+		t.Skip(err)
 	}
 	must.Do(t, err)
 	must.Do(t, f.Start())
@@ -139,6 +140,7 @@ func (b *leaf) await(what string, want ...string) {
 // families. The nodes peer with the leaf either directly or through a routing daemon on their own
 // host. All configurations are the examples from the manual.
 func TestLeaf(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for _, tt := range []struct {
 		by, way string

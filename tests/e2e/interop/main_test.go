@@ -27,7 +27,7 @@ func needs(t *testing.T, program, debian string) string {
 	t.Helper()
 	path, err := exec.LookPath(program)
 	if err != nil {
-		t.Skipf("SKIPPED, NOT TESTED: %s is not installed (apt-get install %s)", program, debian)
+		t.Skipf("%s is not installed (apt-get install %s)", program, debian)
 	}
 	return path
 }

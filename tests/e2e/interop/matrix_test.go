@@ -11,11 +11,13 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // TestMatrix runs every combination of VRRP version, address family, transport, MAC address and
 // mode against every implementation in every scenario, and prints the results.
 func TestMatrix(t *testing.T) {
+	tier.Long(t)
 	t.Parallel() // it waits most of the time
 	rows := matrix()
 	t.Run("beside", func(t *testing.T) {

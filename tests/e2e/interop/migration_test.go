@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // bookConf returns the keepalived.conf of n1 or n2, the pair that docs/migrate.md is about. Each is
@@ -208,6 +209,7 @@ func bookHosts(t *testing.T, l *lab.Lab, confs ...string) (hosts map[string]*boo
 // of both hosts. After each step the addresses are where the page's table says, and in the end one
 // host may fail.
 func TestMigrationGuide(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	l := lab.NewForTest(t)
 	hosts, all := bookHosts(t, l, bookConf(1), bookConf(2), "")
@@ -283,6 +285,7 @@ func shadowByTheBook(t *testing.T, hosts map[string]*bookHost, s step) {
 // TestQuickMigration moves an ordinary pair of keepalived over at once: from the first command to
 // the answer that one host may fail.
 func TestQuickMigration(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	l := lab.NewForTest(t)
 	hosts, _ := bookHosts(t, l, bookConf(1), bookConf(2), "")

@@ -37,36 +37,16 @@ type network struct {
 	from lab.Instant // the beginning of the scenario
 	now  scenario
 
-	failures []failure
-	overlap  bool          // two hosts have answered for longer than VRRP allows
-	report   func(failure) // called for each failure when the test ends; nil fails the test
-}
-
-// A failure is a failed cell of the matrix, with what was on the wire.
-type failure struct {
-	scenario scenario
-	text     string
+	failures []string             // the failed cells, each with what was on the wire
+	retry    eventually.RetryFunc // receives the failures when the test ends; nil fails the test
 }
 
 // try calls run, and repeats it after a failure, because on a busy machine real routers miss their
-// VRRP timers. Each scenario must pass for all rows in one attempt. One that has done so need not
-// pass again, unless two hosts answered for too long: a long run is rarely free of stalls.
+// VRRP timers. All scenarios must pass in the same attempt, and two routers that answer for too long
+// fail the test at once. TestMatrixTimeBounds in vrrpcompat checks the exact bounds in virtual time.
 func try(t *testing.T, run func(t *testing.T) *network) {
 	t.Helper()
-	passed := map[scenario]bool{}
-	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
-		n := run(t)
-		for _, s := range scenarios {
-			passed[s] = passed[s] || !slices.ContainsFunc(n.failures, func(f failure) bool { return f.scenario == s })
-		}
-		n.report = func(f failure) {
-			if passed[f.scenario] && !n.overlap {
-				t.Logf("this scenario passed in an earlier attempt: %s", f.text)
-			} else {
-				retry("%s", f.text)
-			}
-		}
-	})
+	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { run(t).retry = retry })
 }
 
 // numbers are what the hosts' addresses end in; ours begin there. The peer's are above
@@ -114,10 +94,10 @@ func assembleAt(t *testing.T, k kind, m mode, at numbers, rows []*row, lease tim
 	n := &network{t: t, rows: rows, host: addHost(t, l, peerName, at.peer)}
 	t.Cleanup(func() {
 		for _, f := range n.failures {
-			if n.report != nil {
-				n.report(f)
+			if n.retry != nil && !t.Failed() {
+				n.retry("%s", f)
 			} else {
-				t.Error(f.text)
+				t.Error(f)
 			}
 		}
 	})
@@ -202,7 +182,7 @@ func (n *network) begin(s scenario) { n.now, n.from = s, lab.Now() }
 func (n *network) fail(r *row, format string, args ...any) {
 	if !r.cells[n.now].failed {
 		text := fmt.Sprintf("%v, %v: %s\n%s", r, n.now, fmt.Sprintf(format, args...), n.wire.text(r.virtual, n.from, lab.Now()))
-		n.failures = append(n.failures, failure{n.now, text})
+		n.failures = append(n.failures, text)
 	}
 	r.cells[n.now] = result{failed: true}
 }
@@ -309,10 +289,10 @@ func (n *network) oneAtATime(rows []*row, since lab.Instant, allowed func(*row) 
 	n.t.Helper()
 	n.wire.catchUp()
 	for _, r := range rows {
-		two := longest(n.wire.answersBetween(r.virtual.addresses[0].Addr(), since, lab.Now()), twoAnswer)
+		two := longestOverlap(n.wire.answersBetween(r.virtual.addresses[0].Addr(), since, lab.Now()))
 		if limit := allowed(r); two > limit+seenLate {
-			n.overlap = true
-			n.fail(r, "two hosts answered for %v, allowed are %v", two, limit)
+			n.t.Errorf("%v, %v: two hosts answered for %v, want at most %v", r, n.now, two, limit)
+			n.fail(r, "two hosts answered")
 		}
 		worst = max(worst, two)
 	}

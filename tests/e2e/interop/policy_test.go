@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // plainRow is a row of version 3, IPv4, multicast, for what the matrix leaves as it is by default.
@@ -22,6 +23,7 @@ func plainRow(m mode, number int, change func(*virtual)) *row {
 // to a keepalived with a higher priority. Both hosts then serve the VIPs, as configured, and the
 // cluster reports that.
 func TestOutrankedHold(t *testing.T) {
+	tier.Long(t)
 	t.Parallel() // it waits most of the time
 	try(t, outrankedHold)
 }
@@ -56,6 +58,7 @@ func outrankedHold(t *testing.T) *network {
 // TestPreempt checks that a standalone VRRP router that joins a keepalived with a lower priority
 // does not preempt it before the configured time.
 func TestPreempt(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	try(t, preempt)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // A setting is what a leaf has beside the example of the manual, and what follows for a host.
@@ -67,6 +68,7 @@ var settings = map[string]setting{
 // TestLeafSettings runs a leaf router with each setting that is known to have caused
 // interoperability problems.
 func TestLeafSettings(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for what, s := range settings {
 		t.Run(s.by+" "+what, func(t *testing.T) {

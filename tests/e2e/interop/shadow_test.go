@@ -21,6 +21,7 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 var (
@@ -33,6 +34,7 @@ var (
 // host, while the first keepalived stops and restarts. Only keepalived may send frames for the VIPs
 // or change the hosts, and the shadow nodes must report what they observed.
 func TestShadowBesideKeepalived(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	t.Run("router", func(t *testing.T) {
 		t.Parallel()

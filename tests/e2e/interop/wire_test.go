@@ -284,6 +284,20 @@ func longest(qs []question, ok func(question) bool) (worst time.Duration) {
 	return worst
 }
 
+// longestOverlap returns the longest time for which two hosts answered every question. It counts
+// askEvery for each question, so a pause of the whole machine, in which no router can act, adds nothing.
+func longestOverlap(qs []question) (worst time.Duration) {
+	var current time.Duration
+	for _, q := range qs {
+		current += askEvery
+		if !twoAnswer(q) {
+			current = 0
+		}
+		worst = max(worst, current)
+	}
+	return worst
+}
+
 func twoAnswer(q question) bool   { return len(q.by) > 1 }
 func noneAnswers(q question) bool { return len(q.by) == 0 }
 

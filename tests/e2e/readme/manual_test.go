@@ -33,7 +33,7 @@ func hasGroups(n int) func(nodestatus.Status) bool {
 // cluster.
 func TestTutorialAndOperations(t *testing.T) {
 	if _, err := exec.LookPath("haproxy"); err != nil {
-		t.Skip("SKIPPED: haproxy is not installed")
+		t.Skip("haproxy is not installed")
 	}
 	s := newSite(t, 3)
 	followTutorial(t, s)

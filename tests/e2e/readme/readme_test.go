@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 const (
@@ -116,11 +117,9 @@ var pack = sync.OnceValues(func() ([]byte, error) {
 // holds the package.
 func packed(t *testing.T) (*lab.Lab, string) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("SKIPPED: it takes half a minute")
-	}
+	tier.Long(t)
 	if _, err := exec.LookPath("dpkg"); err != nil || runtime.GOARCH != "amd64" {
-		t.Skip("SKIPPED: the page installs the deb for amd64, which this machine cannot")
+		t.Skip("the page installs the deb for amd64, which this machine cannot")
 	}
 	t.Parallel()
 	l := lab.NewForTest(t)

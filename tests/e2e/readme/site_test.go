@@ -110,7 +110,7 @@ func (s *site) followRepeatable(t *testing.T, page, title string, reset func(), 
 		reset()
 		err := s.followSection(t, page, title, patience{query: 20 * time.Second}, promises)
 		if err != nil {
-			t.Logf("starting over: %v", err)
+			eventually.RecordRetry(t, "%v", err)
 		}
 		return err
 	})
@@ -203,6 +203,9 @@ func (s *site) runStep(t *testing.T, h *host, st step, p patience, want promise)
 		}
 		if mayRetry := isQuery || err != nil; !mayRetry || time.Since(start) > limit {
 			return fmt.Errorf("%s# %s: exit status %d, output:\n%s\nthe page shows:\n%s", h.Name, st.command, exitStatus(err), out, st.output)
+		}
+		if !isQuery && attempt == 1 {
+			eventually.RecordRetry(t, "%s# %s: exit status %d: %s", h.Name, st.command, exitStatus(err), out)
 		}
 		time.Sleep(pollInterval)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 var withExamples = flag.Bool("examples", false, "also install every other example and check that it is healthy, which takes a minute")
@@ -78,11 +79,12 @@ func TestEveryExampleIsListed(t *testing.T) {
 // TestExamplesAreHealthy installs each example, and requires that it says OK and fires no alert.
 // Without -examples it runs only postgresql.yaml, whose health check fails on a healthy replica.
 func TestExamplesAreHealthy(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for name, setup := range exampleSetups {
 		t.Run(name, func(t *testing.T) {
 			if !*withExamples && name != "postgresql.yaml" {
-				t.Skip("SKIPPED: make services-test runs it")
+				t.Skip("make services-test runs it")
 			}
 			t.Parallel()
 			s := newSiteOf(t, setup.hosts, name)
@@ -101,8 +103,9 @@ func TestExamplesAreHealthy(t *testing.T) {
 
 // TestExamplesAreHealthyWithBGP installs fabric.yaml, with all nodes behind one BIRD router.
 func TestExamplesAreHealthyWithBGP(t *testing.T) {
+	tier.Long(t)
 	if !*withExamples {
-		t.Skip("SKIPPED: make services-test runs it")
+		t.Skip("make services-test runs it")
 	}
 	t.Parallel()
 	s := newSite(t, "fabric.yaml", "bird")

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // outside is a server beyond the firewalls.
@@ -108,6 +109,7 @@ type gateway struct {
 func newGateway(t *testing.T) *gateway {
 	t.Helper()
 	s := newSite(t, "firewalls.yaml", "conntrackd", "nft")
+	s.useLongLease(t)
 	s.addOutside(t)
 	for _, h := range s.hosts[:2] {
 		h.example(t, "firewalls-conntrackd.conf")
@@ -134,19 +136,16 @@ var replicatedPattern = regexp.MustCompile(`ESTABLISHED .* sport=40000 dport=7 `
 // other returns the firewall that is not h.
 func (g *gateway) other(h *host) *host { return g.hosts[1-slices.Index(g.hosts, h)] }
 
-// move moves the group to the other firewall, and waits until the connections continue. It repeats
-// the move if the new owner loses the group again, which a busy machine can cause.
+// move moves the group to the other firewall, and waits until the connections continue.
 func (g *gateway) move(t *testing.T, what string) {
 	t.Helper()
-	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
-		owner := g.answers(t)
-		next, from := g.other(owner), lab.Now()
-		owner.runUntilOK(t, fmt.Sprintf("quorate move gateway %s 2>&1 | grep -e '→ %[1]s' -e 'is on %[1]s already'", next.Name))
-		if g.answers(t) != next {
-			retry("%s still answers after the move to %s", owner.Name, next.Name)
-		}
-		g.waitForClients(t, what, from)
-	})
+	owner := g.answers(t)
+	next, from := g.other(owner), lab.Now()
+	owner.runUntilOK(t, fmt.Sprintf("quorate move gateway %s 2>&1 | grep -e '→ %[1]s' -e 'is on %[1]s already'", next.Name))
+	if g.answers(t) != next {
+		t.Errorf("%s still answers after the move to %s", owner.Name, next.Name)
+	}
+	g.waitForClients(t, what, from)
 }
 
 // fail injects a fault into the owner, and waits until the connections continue through the other
@@ -171,28 +170,26 @@ func (g *gateway) waitForClients(t *testing.T, what string, from lab.Instant) {
 }
 
 // stay injects a fault that must neither move the group nor break a connection, and then undoes it.
-// It retries after a failover, which a busy machine can cause at any time.
 func (g *gateway) stay(t *testing.T, what string, do, undo func(*testing.T)) {
 	t.Helper()
-	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
-		g.whole(t)
-		owner, from := g.answers(t), lab.Now()
-		do(t)
-		time.Sleep(2 * time.Second)
-		for _, c := range g.clients {
-			n := c.since(from)
-			t.Logf("%s: %v", what, n)
-			n.nothingFailed(t)
-		}
-		if now := g.answers(t); now != owner {
-			retry("%s: %s has taken over", what, now.Name)
-		}
-		undo(t)
-	})
+	g.whole(t)
+	owner, from := g.answers(t), lab.Now()
+	do(t)
+	time.Sleep(2 * time.Second)
+	for _, c := range g.clients {
+		n := c.since(from)
+		t.Logf("%s: %v", what, n)
+		n.nothingFailed(t)
+	}
+	if now := g.answers(t); now != owner {
+		t.Errorf("%s: %s has taken over", what, now.Name)
+	}
+	undo(t)
 	g.whole(t)
 }
 
 func TestFirewalls(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	g := newGateway(t)
 	g.move(t, "a planned move")

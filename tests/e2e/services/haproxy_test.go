@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,16 +14,22 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // get asks for a page on a connection of its own, and returns the header that says who served it.
 func get(address string) (string, error) {
-	conn, err := net.DialTimeout("tcp", address, 300*time.Millisecond)
+	return getWithin(address, 300*time.Millisecond, 2*time.Second)
+}
+
+// getWithin is like get, with the given timeouts.
+func getWithin(address string, connectTimeout, responseTimeout time.Duration) (string, error) {
+	conn, err := net.DialTimeout("tcp", address, connectTimeout)
 	if err != nil {
 		return "", err
 	}
 	defer func() { _ = conn.Close() }()
-	_ = conn.SetDeadline(time.Now().Add(2 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(responseTimeout))
 	if _, err := fmt.Fprintf(conn, "GET / HTTP/1.1\r\nHost: web\r\nConnection: close\r\n\r\n"); err != nil {
 		return "", err
 	}
@@ -67,27 +74,24 @@ func (s *site) serveWeb(t *testing.T) (end func()) {
 
 const startHAProxy = "haproxy -Ws -f /etc/haproxy/haproxy.cfg"
 
-func TestHAProxy(t *testing.T) {
-	t.Parallel()
-	s := newSite(t, "haproxy.yaml", "haproxy")
-	endWeb := s.serveWeb(t)
+// startHAProxy starts HAProxy with the example's configuration on all hosts.
+func (s *site) startHAProxy(t *testing.T) {
+	t.Helper()
 	for _, h := range s.hosts {
 		h.example(t, "haproxy.cfg")
 		h.start(t, "haproxy", startHAProxy)
 	}
+}
+
+func TestHAProxy(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	s := newSite(t, "haproxy.yaml", "haproxy")
+	endWeb := s.serveWeb(t)
+	s.startHAProxy(t)
 	s.startQuorate(t)
 	c := ask(t, s.client, 20*time.Millisecond, func() (string, error) { return get("10.0.0.200:80") })
 
-	// On a busy machine a request can time out at any time, so one undisturbed reload is enough.
-	until(t, "a reload fails no request and does not move the VIP", func() bool {
-		owner := c.servedByOwner(t, s)
-		n := c.step(t, "HAProxy is reloaded", func() {
-			worker := owner.run(t, "pgrep -P $(cat /run/haproxy.main)")
-			owner.signal(t, "haproxy", "USR2")
-			owner.runUntilOK(t, "! kill -0 "+worker)
-		})
-		return n.failed == 0 && s.answers(t) == owner
-	})
 	dead := c.failOwner(t, s, "HAProxy is dead", func(h *host) { h.signal(t, "haproxy", "KILL") })
 	dead.start(t, "haproxy", startHAProxy)
 	frozen := c.failOwner(t, s, "HAProxy is frozen", func(h *host) { h.signal(t, "haproxy", "STOP") })
@@ -121,6 +125,37 @@ func TestHAProxy(t *testing.T) {
 		}
 	})
 	t.Logf("no server is left: %v", c.since(from))
+}
+
+// TestHAProxyReload reloads the owner's HAProxy several times. No request may fail, and the VIP must
+// not move.
+func TestHAProxyReload(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	s := newSite(t, "haproxy.yaml", "haproxy")
+	s.useLongLease(t)
+	s.serveWeb(t)
+	s.startHAProxy(t)
+	s.startQuorate(t)
+	s.wantHealthy(t)
+	// This client waits out a stall, so a request fails only if it is refused, reset or never served.
+	c := ask(t, s.client, 20*time.Millisecond, func() (string, error) {
+		return getWithin("10.0.0.200:80", time.Minute, time.Minute)
+	})
+	owner := c.servedByOwner(t, s)
+	for range 3 {
+		n := c.step(t, "HAProxy is reloaded", func() {
+			worker := owner.run(t, "pgrep -P $(cat /run/haproxy.main)")
+			owner.signal(t, "haproxy", "USR2")
+			owner.runUntilOK(t, "! kill -0 "+worker)
+		})
+		if n.failed > 0 || !slices.Equal(n.who, []string{owner.Name}) {
+			t.Errorf("during a reload: %v; want every request to be served by %s", n, owner.Name)
+		}
+	}
+	if now := s.answers(t); now != owner {
+		t.Errorf("the VIP is on %s after the reloads, want it to stay on %s", now.Name, owner.Name)
+	}
 }
 
 // listenAtAddress makes HAProxy bind to the VIP, as the comment in haproxy.cfg suggests.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 var withPostgreSQL = flag.Bool("postgresql", false, "also try the example with PostgreSQL and Patroni, which takes minutes")
@@ -130,8 +131,9 @@ func (d *database) paired(t *testing.T) {
 }
 
 func TestPostgreSQL(t *testing.T) {
+	tier.Long(t)
 	if !*withPostgreSQL {
-		t.Skip("SKIPPED: it takes minutes; make services-test does it")
+		t.Skip("it takes minutes; make services-test does it")
 	}
 	d := newDatabase(t)
 	d.failover(t, "a switchover", func(owner, other *host) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // resolve asks a resolver for its own name, as its clients ask: a socket that is connected to the
@@ -52,6 +53,7 @@ func resolve(address string) (string, error) {
 }
 
 func TestResolver(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	s := newSite(t, "three-nodes.yaml", "unbound", "dig")
 	s.startQuorate(t)

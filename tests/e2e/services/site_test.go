@@ -57,7 +57,7 @@ func newSiteOf(t *testing.T, hosts []int, config string, programs ...string) *si
 	l := lab.NewForTest(t)
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
-			t.Skipf("SKIPPED, NOT TESTED: %s is not installed (make needs)", p)
+			t.Skipf("%s is not installed (make needs)", p)
 		}
 	}
 	binary := must.Get(build())(t)
@@ -84,6 +84,15 @@ func (h *host) configure(t *testing.T, config string) {
 	t.Helper()
 	text := must.Get(os.ReadFile(examples + config))(t)
 	h.put(t, "/etc/quorate/quorate.yaml", h.own(string(text))+"http: "+metricsAddress+"\n")
+}
+
+// useLongLease configures all hosts with a lease that a stall does not outlast, so that only the
+// test causes failovers. It must be called before quorate is started.
+func (s *site) useLongLease(t *testing.T) {
+	t.Helper()
+	for _, h := range s.hosts {
+		h.run(t, fmt.Sprintf("echo 'lease: %v' >>/etc/quorate/quorate.yaml", lab.LongLease))
+	}
 }
 
 // apply switches a running cluster to another example, as described in docs/recipes.md.
