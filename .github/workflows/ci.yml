@@ -19,15 +19,34 @@ concurrency:
 # Each job installs the latest patch release of the Go version in go.mod. The go-version-file input
 # would select the exact minimum version, which is too old for nfpm, the package builder.
 jobs:
-  check:
-    name: make ${{ matrix.target }}
+  test:
+    name: make test
     if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    strategy:
-      fail-fast: false
-      matrix:
-        target: [lint, quick]
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - name: Read the Go version from go.mod
+        id: go
+        run: sed -nE 's/^go ([0-9]+\.[0-9]+).*/version=\1/p' go.mod >>"$GITHUB_OUTPUT"
+      - uses: actions/setup-go@v6
+        with:
+          go-version: ${{ steps.go.outputs.version }}
+          check-latest: true
+          cache: false # root does not use the runner user's Go caches
+      - name: Allow root to use the checkout
+        run: sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      # The tests create network namespaces and load BPF programs, which requires root. sudo resets
+      # PATH, so pass it on to keep the Go version installed above.
+      - run: sudo -H env "PATH=$PATH" make test
+
+  unprivileged:
+    name: go test without root
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v6
         with:
@@ -40,13 +59,17 @@ jobs:
           go-version: ${{ steps.go.outputs.version }}
           check-latest: true
           cache-dependency-path: "**/go.sum"
-      - run: make ${{ matrix.target }}
+      - run: go test ./...
 
-  test:
-    name: make test
+  test-all:
+    name: make test-all SUITE=${{ matrix.suite }}
     if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [lint, unit, search, e2e]
     steps:
       - uses: actions/checkout@v6
         with:
@@ -63,9 +86,7 @@ jobs:
           cache: false # root does not use the runner user's Go caches
       - name: Allow root to use the checkout
         run: sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      # The tests create network namespaces and load BPF programs, which requires root. sudo resets
-      # PATH, so pass it on to keep the Go version installed above.
-      - run: sudo -H env "PATH=$PATH" make test
+      - run: sudo -H env "PATH=$PATH" make test-all SUITE=${{ matrix.suite }}
 
   seeds:
     name: make seeds

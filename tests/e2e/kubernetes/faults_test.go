@@ -32,7 +32,7 @@ func (k *kube) owner(a netip.Addr) *lab.Node {
 // fault.
 func TestServices(t *testing.T) {
 	if *programs == "" {
-		t.Skip("SKIPPED: it needs Kubernetes' own programs; make kubernetes-test builds them")
+		t.Skip("it needs Kubernetes' own programs; make kubernetes-test builds them")
 	}
 	k := start(t, *programs)
 	begun := time.Now()

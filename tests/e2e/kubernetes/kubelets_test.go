@@ -60,7 +60,7 @@ type kubeNode struct {
 // and quorate:COMMIT for each of the given releases.
 func startPodLab(t *testing.T, releases ...string) *podLab {
 	if *programs == "" || *runtimePath == "" {
-		t.Skip("SKIPPED: this test needs Kubernetes and a container runtime; run make kubernetes-test")
+		t.Skip("this test needs Kubernetes and a container runtime; run make kubernetes-test")
 	}
 	for _, name := range []string{"kubelet", "kubectl", "kube-controller-manager", "kube-scheduler", "helm"} {
 		if _, err := os.Stat(filepath.Join(*programs, name)); err != nil {

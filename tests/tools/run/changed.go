@@ -43,13 +43,13 @@ func (r *runner) changed(since string, all []pkg) error {
 		return nil
 	}
 	begun := time.Now()
-	r.inOrder(brief(own))
+	r.runLane(changedSteps(own))
 	for len(importers) > 0 && time.Since(begun) < enough && !r.stop.Load() {
 		next := importers[:min(4, len(importers))]
 		importers = importers[len(next):]
-		r.inOrder(brief(next))
+		r.runLane(changedSteps(next))
 	}
-	left := slices.DeleteFunc(own, func(p string) bool { return !measured.MatchString(p) })
+	left := slices.DeleteFunc(own, func(p string) bool { return !isSlow(p) })
 	if left = append(left, importers...); len(left) > 0 {
 		fmt.Println("\nnot tested, since it takes longer:", strings.Join(left, " "))
 	}

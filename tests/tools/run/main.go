@@ -1,6 +1,6 @@
-// Command run runs the project's tests and prints a summary of the slowest tests, the failures, and
-// the commands to rerun them. `make test` uses it to run all tests, `make resume` to run those that
-// have not passed yet, and `make changed` to run those affected by changed files.
+// Command run runs the project's tests and prints a summary: the slowest tests, the skipped ones,
+// the retries, and each failure with the command that repeats it. It implements make test, make
+// test-all, make resume and make changed.
 package main
 
 import (
@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -19,16 +18,24 @@ import (
 	"time"
 )
 
-// passedFile keeps what has passed, for make resume.
-const passedFile = "out/passed"
+// options holds the command-line flags.
+type options struct {
+	all    bool
+	suite  string
+	resume bool
+	runs   int
+	since  string
+}
 
 func main() {
-	resume := flag.Bool("resume", false, "run only what has not passed since all was begun")
-	runs := flag.Int("runs", 1, "how often the lab does each fault")
-	quick := flag.Bool("quick", false, "leave out what needs root or takes long")
-	since := flag.String("since", "", "run only what belongs to the files that changed since this commit")
+	var opt options
+	flag.BoolVar(&opt.all, "all", false, "run lint and the long tier instead of the short tier")
+	flag.StringVar(&opt.suite, "suite", "", "with -all, run only this suite: "+strings.Join(suites, ", "))
+	flag.BoolVar(&opt.resume, "resume", false, "with -all, run only what has not passed in the last run")
+	flag.IntVar(&opt.runs, "runs", 1, "with -all, how often the lab injects each fault")
+	flag.StringVar(&opt.since, "since", "", "test only the packages that have changed since this commit")
 	flag.Parse()
-	ok, err := run(*resume, *quick, *runs, *since)
+	ok, err := run(opt)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "tests/tools/run:", err)
 	}
@@ -37,170 +44,125 @@ func main() {
 	}
 }
 
-func run(resume, quick bool, runs int, since string) (ok bool, err error) {
-	all, err := list()
+// run runs the selected tests, and reports whether all of them have passed.
+func run(opt options) (ok bool, err error) {
+	if opt.suite != "" && !slices.Contains(suites, opt.suite) {
+		return false, fmt.Errorf("unknown suite %q; use one of %s", opt.suite, strings.Join(suites, ", "))
+	}
+	packages, err := list()
 	if err != nil {
 		return false, err
 	}
-	var packages []string
-	for _, p := range all {
-		packages = append(packages, "./"+p.Dir)
-	}
-	r := &runner{report: report{out: os.Stdout, passed: io.Discard}}
+	r := &runner{report: report{out: os.Stdout, passed: io.Discard}, suite: opt.suite}
 	interrupted := make(chan os.Signal, 1)
-	signal.Notify(interrupted, os.Interrupt) // the tests get it too, and end
+	signal.Notify(interrupted, os.Interrupt) // the tests receive the signal too, and exit
 	go func() {
 		<-interrupted
 		r.stop.Store(true)
 	}()
 	switch {
-	case since != "":
-		err = r.changed(since, all)
-	case quick:
-		if err = buildTested(); err == nil {
-			r.inOrder(brief(packages))
-		}
+	case opt.since != "":
+		err = r.changed(opt.since, packages)
+	case opt.all:
+		err = r.runLong(longPlan(packages, opt.runs), opt.resume)
 	default:
-		if err := buildTested(); err != nil {
-			return false, err
-		}
-		return r.everything(resume, all, runs)
+		err = r.runPlan(shortPlan(packages))
 	}
-	return r.end() && !r.stop.Load(), err
+	if err != nil {
+		return false, err
+	}
+	ok = r.summarize()
+	if r.stop.Load() {
+		return false, errors.New("interrupted before all tests had run")
+	}
+	return ok, nil
 }
 
-// explained is the error of a command with what it said.
+// explained adds the standard error output of a failed command to its error.
 func explained(err error) error {
-	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return fmt.Errorf("%w: %s", err, exit.Stderr)
 	}
 	return err
 }
 
-// A runner runs steps.
+// A runner runs steps and collects their results.
 type runner struct {
 	report
-	before passed
+	suite  string // if not empty, steps of other suites are left out
+	before passed // what has passed in the run that is being resumed
 	stop   atomic.Bool
 }
 
-// everything runs all tests, or all that have not passed before.
-func (r *runner) everything(resume bool, all []pkg, runs int) (ok bool, err error) {
-	mode := os.O_TRUNC
-	if resume {
-		mode = os.O_APPEND
-		if r.before, err = readPassed(passedFile); err != nil {
-			return false, fmt.Errorf("there is nothing to go on from; make test runs all: %w", err)
-		}
-	}
-	if err := os.MkdirAll(filepath.Dir(passedFile), 0o755); err != nil {
-		return false, err
-	}
-	f, err := os.OpenFile(passedFile, mode|os.O_CREATE|os.O_WRONLY, 0o644)
+// runLong is like runPlan, and records its progress for make resume.
+func (r *runner) runLong(plan []phase, resume bool) error {
+	f, before, err := openPassed(resume)
 	if err != nil {
-		return false, err
+		return err
 	}
 	defer f.Close()
 	r.passed = f
-	for _, p := range everything(all, runs) {
-		r.runPhase(p)
+	r.before = before
+	if err := r.runPlan(plan); err != nil {
+		return err
 	}
-	ok = r.end() && !r.stop.Load()
 	switch {
-	case !ok:
-		fmt.Println("\nmake resume runs these again, and what has not run yet.")
+	case len(r.failed) > 0 || r.stop.Load():
+		r.print("\nmake resume runs the tests that have failed or have not run yet.\n")
 	case resume:
-		fmt.Println("\nAll has passed, though not all since the last change: make test runs everything.")
+		r.print("\nThe other tests passed in an earlier run. Run make test-all to repeat them.\n")
 	}
-	return ok, nil
+	return nil
 }
 
-func (r *runner) runPhase(p phase) {
-	var wg sync.WaitGroup
-	for _, lane := range p {
-		wg.Go(func() { r.inOrder(lane) })
+// runPlan builds the binary under test, and runs the phases in order.
+func (r *runner) runPlan(plan []phase) error {
+	if err := buildTested(); err != nil {
+		return err
 	}
-	wg.Wait()
+	for _, p := range plan {
+		var wg sync.WaitGroup
+		for _, lane := range p {
+			wg.Go(func() { r.runLane(lane) })
+		}
+		wg.Wait()
+	}
+	return nil
 }
 
-func (r *runner) inOrder(steps []step) {
+func (r *runner) runLane(steps []step) {
 	for _, s := range steps {
-		for _, call := range r.before.without(s) {
+		if r.suite != "" && s.suite != r.suite {
+			continue
+		}
+		for _, call := range r.before.remaining(s) {
 			if !r.stop.Load() {
-				r.call(call)
+				r.runStep(call)
 			}
 		}
 	}
 }
 
-// call runs a step, or what is left of it.
-func (r *runner) call(s step) {
+func (r *runner) runStep(s step) {
 	cmd := s.command()
+	start := time.Now()
+	defer func() { r.endStep(s, time.Since(start), cmd.ProcessState) }()
 	if s.tool != nil {
-		begun := time.Now()
 		out, err := cmd.CombinedOutput()
 		r.endTool(s, string(out), err)
-		r.endStep(s, time.Since(begun), cmd.ProcessState)
 		return
 	}
 	cmd.Stderr = os.Stderr
-	from, err := cmd.StdoutPipe()
+	events, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
 	}
-	begun, failed := time.Now(), false
+	reported := false
 	if err == nil {
-		failed = r.read(s, from)
+		reported = r.read(s, events)
 		err = cmd.Wait()
 	}
-	if err != nil && !failed {
+	if err != nil && !reported {
 		r.fail(failure{"step " + s.name, err.Error(), strings.Join(cmd.Args, " ")})
 	}
-	r.endStep(s, time.Since(begun), cmd.ProcessState)
-}
-
-// passed is what has passed: a step and a package, and perhaps a test.
-type passed map[string]bool
-
-// whole, in the place of a test, says that the package failed and none of its tests did: all of
-// them have to run again.
-const whole = "*"
-
-func readPassed(file string) (passed, error) {
-	b, err := os.ReadFile(file)
-	all := passed{}
-	for line := range strings.Lines(string(b)) {
-		all[strings.TrimSpace(line)] = true
-	}
-	return all, err
-}
-
-// without returns the calls that are left of a step: one for all packages of which nothing has
-// passed, and one for each other.
-func (p passed) without(s step) (calls []step) {
-	rest := s
-	rest.packages = nil
-	for _, pkg := range s.packages {
-		var tests []string
-		for line := range p {
-			if test, ok := strings.CutPrefix(line, s.name+" "+pkg+" "); ok {
-				tests = append(tests, test)
-			}
-		}
-		switch {
-		case p[s.name+" "+pkg]:
-		case len(tests) == 0 || slices.Contains(tests, whole):
-			rest.packages = append(rest.packages, pkg)
-		default:
-			slices.Sort(tests)
-			alone := s
-			alone.packages = []string{pkg}
-			alone.skip = slices.Concat(s.skip, tests)
-			calls = append(calls, alone)
-		}
-	}
-	if len(rest.packages) > 0 {
-		calls = append(calls, rest)
-	}
-	return calls
 }

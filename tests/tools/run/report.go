@@ -2,22 +2,21 @@ package main
 
 import (
 	"bufio"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
 	"iter"
 	"maps"
 	"os"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"time"
-)
 
-// slowest is how many tests are named in the end.
-const slowest = 20
+	"github.com/quorate/quorate/tests/testutil/eventually"
+)
 
 // A report prints what people read of the tests, and remembers what they are told in the end.
 // Several steps may write to it at once.
@@ -28,7 +27,16 @@ type report struct {
 	ended  []ended
 	failed []failure
 	steps  []string // with the time that each took
-	tests  int
+
+	numPassed int // top-level tests
+	skipped   []note
+	retries   []note
+}
+
+// A note is the reason why a test was skipped or has repeated a step.
+type note struct {
+	test   string // the package and the name
+	reason string
 }
 
 type ended struct {
@@ -44,6 +52,7 @@ type failure struct {
 type event struct {
 	Action, Package, Test, Output string
 	Elapsed                       float64
+	Key, Value                    string // of a test attribute
 }
 
 // A spoken is a line of output, and the test that it is of.
@@ -88,11 +97,16 @@ func (r *report) read(s step, from io.Reader) (failed bool) {
 }
 
 func (r *report) take(s step, pkg string, p *running, e event) {
+	name := "./" + path.Join(s.dir, pkg) + " " + e.Test
 	switch e.Action {
 	case "run", "cont":
 		p.open[e.Test] = true
 	case "pause":
 		p.open[e.Test] = false
+	case "attr":
+		if e.Key == eventually.RetryAttr {
+			r.addNote(&r.retries, note{name, e.Value})
+		}
 	case "output":
 		p.cached = p.cached || e.Test == "" && strings.HasSuffix(e.Output, "(cached)\n")
 		if !strings.HasPrefix(e.Output, "=== ") {
@@ -108,6 +122,9 @@ func (r *report) take(s step, pkg string, p *running, e event) {
 		if e.Action == "fail" {
 			p.failed[e.Test] = true
 		}
+		if e.Action == "skip" {
+			r.addNote(&r.skipped, note{name, p.skipReason(e.Test)})
+		}
 		if !strings.Contains(e.Test, "/") {
 			r.endTest(s, pkg, p, e.Test, e.Action, took)
 		}
@@ -120,7 +137,9 @@ func (r *report) endTest(s step, pkg string, p *running, test, how string, took 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	p.ended = append(p.ended, ended{pkg, test, took})
-	r.tests++
+	if how == "pass" {
+		r.numPassed++
+	}
 	of := func(name string) bool { return name == test || strings.HasPrefix(name, test+"/") }
 	if how != "fail" {
 		fmt.Fprintln(r.passed, s.name, pkg, test)
@@ -132,7 +151,7 @@ func (r *report) endTest(s step, pkg string, p *running, test, how string, took 
 	}
 	for name := range p.failed {
 		if of(name) && !hasPart(name, maps.Keys(p.failed)) {
-			r.failed = append(r.failed, failure{pkg + " " + name, p.why(name), s.again(pkg, name)})
+			r.failed = append(r.failed, failure{pkg + " " + name, p.why(name), s.rerunCommand(pkg, name)})
 		}
 	}
 	p.said = slices.DeleteFunc(p.said, func(line spoken) bool { return of(line.test) })
@@ -148,6 +167,22 @@ func (p *running) why(test string) string {
 		}
 	}
 	return strings.Join(lines[max(0, len(lines)-8):], "\n        ")
+}
+
+// skipReason returns the first line of the last message that a skipped test has logged.
+func (p *running) skipReason(test string) string {
+	for _, line := range slices.Backward(p.said) {
+		if line.test == test && place.MatchString(line.text) {
+			return strings.TrimSpace(place.ReplaceAllString(line.text, ""))
+		}
+	}
+	return "no reason given"
+}
+
+func (r *report) addNote(list *[]note, n note) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	*list = append(*list, n)
 }
 
 // place is the place in a source that package testing puts before what a test says.
@@ -177,12 +212,12 @@ func (r *report) endPackage(s step, pkg string, p *running, failed bool, took ti
 	for test, runs := range p.open {
 		if runs && !hasPart(test, maps.Keys(p.open)) {
 			known++
-			r.failed = append(r.failed, failure{pkg + " " + test, "it still ran when its package ended, after " + took.Round(time.Second).String(), s.again(pkg, test)})
+			r.failed = append(r.failed, failure{pkg + " " + test, "it still ran when its package ended, after " + took.Round(time.Second).String(), s.rerunCommand(pkg, test)})
 		}
 	}
 	if known == 0 {
 		fmt.Fprintln(r.passed, s.name, pkg, whole)
-		r.failed = append(r.failed, failure{pkg, "it does not build, or ended before its tests", s.again(pkg, "")})
+		r.failed = append(r.failed, failure{pkg, "it does not build, or ended before its tests", s.rerunCommand(pkg, "")})
 	}
 }
 
@@ -231,29 +266,4 @@ func (r *report) endStep(s step, took time.Duration, of *os.ProcessState) {
 		line += fmt.Sprintf(" (processors %v)", (of.UserTime() + of.SystemTime()).Round(time.Second))
 	}
 	r.steps = append(r.steps, line)
-}
-
-// end prints what took longest and what failed, and reports whether nothing did.
-func (r *report) end() bool {
-	slices.SortFunc(r.ended, func(a, b ended) int { return cmp.Compare(b.took, a.took) })
-	slow := r.ended[:min(slowest, len(r.ended))]
-	slow = slices.DeleteFunc(slow, func(e ended) bool { return e.took < time.Second })
-	if len(slow) > 0 {
-		fmt.Fprintf(r.out, "\n%s; the slowest of %d tests:\n", strings.Join(r.steps, ", "), r.tests)
-	}
-	for _, e := range slow {
-		fmt.Fprintf(r.out, "%7.1f s  %s %s\n", e.took.Seconds(), e.pkg, e.test)
-	}
-	if len(r.failed) == 0 {
-		return true
-	}
-	fmt.Fprintf(r.out, "\n%d FAILED:\n", len(r.failed))
-	for _, f := range r.failed {
-		fmt.Fprintf(r.out, "\nFAILED  %s\n", f.what)
-		if f.said != "" {
-			fmt.Fprintf(r.out, "        %s\n", f.said)
-		}
-		fmt.Fprintf(r.out, "again:  %s\n", f.again)
-	}
-	return false
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -29,23 +30,27 @@ func TestBad(t *testing.T) {
 	"broken/a_test.go": "package a\nfunc TestBroken(t *testing.T) {}\n",
 }
 
+// enterModule writes the files to a new directory and changes to it. A step finds them in the
+// directory x.
+func enterModule(t *testing.T, files map[string]string) {
+	t.Helper()
+	t.Chdir(t.TempDir())
+	for name, text := range files {
+		must.Do(t, os.MkdirAll(filepath.Dir(name), 0o755))
+		must.Do(t, os.WriteFile(name, []byte(text), 0o644))
+	}
+	must.Do(t, os.Symlink(".", "x"))
+}
+
 // TestFailures: every failure is told in the end, with its name and the command that repeats it,
 // and what has passed is not run again.
 func TestFailures(t *testing.T) {
-	dir := t.TempDir()
-	for name, text := range examples {
-		file := filepath.Join(dir, name)
-		must.Do(t, os.MkdirAll(filepath.Dir(file), 0o755))
-		must.Do(t, os.WriteFile(file, []byte(text), 0o644))
-	}
-	t.Chdir(dir)
-	// A step in a folder of its own; here it is the present one.
+	enterModule(t, examples)
 	s := step{name: "some", dir: "x", packages: []string{"./good", "./bad", "./panics", "./cut", "./ends", "./broken"}}
-	must.Do(t, os.Symlink(".", "x"))
 	var out, noted bytes.Buffer
 	r := &runner{report: report{out: &out, passed: &noted}}
-	r.inOrder([]step{s, {name: "tool", niced: true, tool: []string{"sh", "-c"}, packages: []string{"echo a finding; false"}}})
-	if r.end() {
+	r.runLane([]step{s, {name: "tool", niced: true, tool: []string{"sh", "-c"}, packages: []string{"echo a finding; false"}}})
+	if r.summarize() {
 		t.Error("all is said to be well")
 	}
 	said, told, _ := strings.Cut(out.String(), " FAILED:\n")
@@ -69,13 +74,13 @@ func TestFailures(t *testing.T) {
 	if got := strings.Count(told, "FAILED  "); got != 6 {
 		t.Errorf("%d failures, want 6:\n%s", got, told)
 	}
-
-	before := passed{}
-	for line := range strings.Lines(noted.String()) {
-		before[strings.TrimSpace(line)] = true
+	if want := "\n3 passed, 6 failed\n"; !strings.HasSuffix(told, want) {
+		t.Errorf("the summary does not end with %q:\n%s", want, told)
 	}
+
+	before := parsePassed(noted.String())
 	var left []string
-	for _, call := range before.without(s) {
+	for _, call := range before.remaining(s) {
 		left = append(left, strings.Join(append(call.skip, call.packages...), " "))
 	}
 	if want := []string{"TestGood ./bad", "./panics ./cut ./ends ./broken"}; !slices.Equal(left, want) {
@@ -112,23 +117,64 @@ func TestAffected(t *testing.T) {
 	}
 }
 
-// TestEverything: every package is in one step, and the steps that are to run alone are.
-func TestEverything(t *testing.T) {
-	t.Chdir("../../..")
-	all := must.Get(list())(t)
-	steps := map[string]int{"./tests/sim/bubble": -1} // it has more seeds without the race detector
-	for _, p := range unraced {
-		steps[p] = -1
+// TestSummary checks that the summary names skipped tests and retries, and ends with the totals.
+func TestSummary(t *testing.T) {
+	enterModule(t, map[string]string{
+		"go.mod": examples["go.mod"],
+		"a/a_test.go": `package a
+import "testing"
+func TestRetried(t *testing.T) { t.Run("move", func(t *testing.T) { t.Attr("retry", "n1 stalled") }) }
+func TestSkipped(t *testing.T) { t.Log("a note"); t.Skip("needs root") }
+func TestPartly(t *testing.T) { t.Run("kernel", func(t *testing.T) { t.Skip("needs root") }) }
+`,
+	})
+	const want = `
+2 skipped:
+    2  needs root
+       ./x/a TestPartly/kernel, ./x/a TestSkipped
+
+1 RETRIED; a busy machine or an intermittent defect made an attempt fail:
+RETRIED ./x/a TestRetried/move: n1 stalled
+
+2 passed, 0 failed
+`
+	if got := summaryOf(t, step{name: "some", dir: "x", packages: []string{"./a"}}); !strings.HasSuffix(got, want) {
+		t.Errorf("the output is:\n%s\nwant it to end with:\n%s", got, want)
 	}
-	lanes := slices.Concat(everything(all, 1)...)
-	for _, s := range slices.Concat(lanes...) {
-		for _, p := range s.packages {
-			steps[p]++
-		}
+}
+
+// TestSkipIsNotCached checks that a test that was skipped for lack of a program runs once the
+// program has been installed.
+func TestSkipIsNotCached(t *testing.T) {
+	programs := t.TempDir()
+	t.Setenv("PATH", programs+string(os.PathListSeparator)+os.Getenv("PATH"))
+	enterModule(t, map[string]string{
+		"go.mod": examples["go.mod"],
+		"a/a_test.go": `package a
+import ("os/exec"; "testing")
+func TestTool(t *testing.T) { if _, err := exec.LookPath("some-tool"); err != nil { t.Skip(err) } }
+`,
+	})
+	s := step{name: "some", dir: "x", packages: []string{"./a"}}
+	summaryOf(t, s)
+	if got := summaryOf(t, s); !strings.Contains(got, "(cached)") || !strings.Contains(got, "1 skipped") {
+		t.Errorf("the second run without the program printed:\n%s\nwant a cached skip", got)
 	}
-	for _, p := range all {
-		if name := "./" + p.Dir; steps[name] != 1 {
-			t.Errorf("%s is in %d steps", name, steps[name])
-		}
+	must.Do(t, os.WriteFile(filepath.Join(programs, "some-tool"), nil, 0o755))
+	if got := summaryOf(t, s); !strings.HasSuffix(got, "\n1 passed, 0 failed\n") {
+		t.Errorf("the run with the program printed:\n%s\nwant the test to pass", got)
 	}
+}
+
+// summaryOf runs a step that must pass, and returns the runner's output.
+func summaryOf(t *testing.T, s step) string {
+	t.Helper()
+	t.Setenv("GOFLAGS", strings.ReplaceAll(os.Getenv("GOFLAGS"), "-count=1", "")) // keeps the test cache on
+	var out bytes.Buffer
+	r := &runner{report: report{out: &out, passed: io.Discard}}
+	r.runLane([]step{s})
+	if !r.summarize() {
+		t.Fatalf("the step failed:\n%s", &out)
+	}
+	return out.String()
 }

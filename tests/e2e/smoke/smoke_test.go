@@ -1,0 +1,72 @@
+package smoke
+
+import (
+	"context"
+	"os/exec"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/tests/e2e/lab"
+	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/testbin"
+)
+
+// TestCluster injects each fault into the owner of an IPv4 and an IPv6 VIP. Another node must take
+// over while the fault lasts, two hosts must never answer at once, and keepalived must stay a Backup.
+//
+// The test runs beside the compiler and other tests, so it has a long lease and asserts no time.
+func TestCluster(t *testing.T) {
+	l := lab.NewForTest(t)
+	if _, err := exec.LookPath("keepalived"); err != nil {
+		t.Skip("needs keepalived (apt-get install keepalived)")
+	}
+	c := must.Get(lab.StartCluster(t.Context(), l, lab.ClusterOptions{
+		Binary:         must.Get(testbin.Build(t.TempDir()))(t),
+		Nice:           lab.PackagedNice,
+		Lease:          lab.LongLease,
+		AdvertInterval: 10 * time.Second, // keepalived waits for three intervals
+		IPv6:           true,
+		Keepalived:     true,
+		InsideProbe:    true,
+		ProbeInterval:  4 * lab.DefaultPeriod,
+		ClientInterval: 10 * lab.DefaultPeriod,
+		StablePeriod:   500 * time.Millisecond,
+	}))(t)
+	for _, name := range []string{"kill", "partition", "move"} {
+		if !t.Run(name, func(t *testing.T) { runFault(t, c, name) }) {
+			break
+		}
+	}
+	verdict := must.Get(c.Judge(0, lab.Now()))(t)
+	if verdict.TwoOwners != 0 {
+		t.Errorf("two hosts answered for %v at %v, want never", verdict.TwoOwners, verdict.Overlaps)
+	}
+	if verdict.KeepalivedActive {
+		t.Error("keepalived became the master, want it to stay a Backup")
+	}
+}
+
+// runFault injects the named fault, and undoes it once another host answers in both address families.
+func runFault(t *testing.T, c *lab.Cluster, name string) {
+	fault, ok := lab.FaultByName(name)
+	if !ok {
+		t.Fatalf("the lab has no fault %q", name)
+	}
+	fault.Duration = 0
+	fault.During = func(_ context.Context, inj *lab.Injection) error {
+		for _, probe := range []*lab.Probe{c.Probes4[0], c.Probes6[0]} {
+			eventually.True(t, "another host than "+inj.Node.Name+" answers", lab.LongLease, func() bool {
+				now := lab.Now()
+				replies := probe.TraceBetween(now.Add(-time.Second), now).Replies
+				return len(replies) > 0 && replies[len(replies)-1].Host != inj.Node.Name
+			})
+		}
+		return nil
+	}
+	result := must.Get(c.RunFault(t.Context(), fault))(t)
+	t.Logf("the VIPs moved from %s to %s with an outage of %v", result.Owner, result.FinalOwner, result.Outage())
+	if result.FinalOwner == result.Owner {
+		t.Errorf("the VIPs returned to %s after the fault, want them to stay on the new owner", result.Owner)
+	}
+}

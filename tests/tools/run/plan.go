@@ -1,0 +1,175 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// A phase is a set of lanes that run in parallel. The steps of a lane run in order.
+type phase [][]step
+
+// The suites of make test-all. They are independent, so each can run on a machine of its own.
+const (
+	suiteLint   = "lint"
+	suiteUnit   = "unit"
+	suiteSearch = "search"
+	suiteE2E    = "e2e"
+)
+
+var suites = []string{suiteLint, suiteUnit, suiteSearch, suiteE2E}
+
+const (
+	smokePackage  = "./tests/e2e/smoke"
+	bubblePackage = "./tests/sim/bubble"
+)
+
+var (
+	// realDaemons matches the packages that start daemons in network namespaces.
+	realDaemons = regexp.MustCompile(`^\./tests/e2e/(lab|interop|readme|services|smoke)$`)
+	// searches matches the packages that check many seeds or states.
+	searches = regexp.MustCompile(`^\./tests/(sim|sim/crowd|sim/model|sim/mutants|sim/raftmodel)$`)
+	// product matches the packages of the product.
+	product = regexp.MustCompile(`^\./(cmd|election|fsm|internal|vipctl|vrrpcompat)(/|$)`)
+	// longOnly matches the packages that make test does not even compile. They test nothing of the
+	// product in the short tier, and some have large dependencies.
+	longOnly = regexp.MustCompile(`^\./tests/e2e/(browser|interop|kubernetes|lab|services)(/|$)`)
+)
+
+// unraced maps tests to their packages. These tests are so large that the race detector would make
+// them too slow. Other tests of the same packages cover their concurrency.
+var unraced = map[string]string{
+	"TestCompaction":          "./election/raftnode",
+	"TestFloodDelaysNoAdvert": "./internal/announce/vrrpspeaker",
+	"TestLargeDocuments":      "./internal/witness/server",
+}
+
+// shortPlan returns the phases of make test. The cluster of the smoke test has a long lease and
+// mostly waits, so it runs beside the other packages.
+func shortPlan(all []pkg) []phase {
+	// go test starts the packages in order. These take longest, and mostly wait.
+	packages := []string{"./vipctl/fence", "./cmd/quorate", "./vrrpcompat/wire"}
+	for _, p := range all {
+		name := "./" + p.Dir
+		if name != smokePackage && !longOnly.MatchString(name) && !slices.Contains(packages, name) {
+			packages = append(packages, name)
+		}
+	}
+	// Many tests wait for timers, so more packages run at once than there are processors.
+	units := step{name: "packages", args: []string{"-p", "4"}, packages: packages}
+	smoke := step{name: "smoke", packages: []string{smokePackage}}
+	return []phase{{{units}, {smoke}, {controllerStep}}}
+}
+
+// packageClasses divides the packages of the main module by how make test-all runs them.
+type packageClasses struct {
+	bubbles []string // concurrent, with tests in virtual time
+	raced   []string // concurrent, and all of vipctl
+	plain   []string // all others, except for the searches and the tests with real daemons
+}
+
+// classify sorts the packages into classes. The race detector makes a test ten times as slow, so it
+// runs only on packages in which goroutines share data.
+func classify(all []pkg) (c packageClasses) {
+	for _, p := range all {
+		name := "./" + p.Dir
+		needsRace := p.concurrent && product.MatchString(name)
+		usesSynctest := slices.Contains(slices.Concat(p.TestImports, p.XTestImports), "testing/synctest")
+		switch {
+		case realDaemons.MatchString(name) || searches.MatchString(name):
+		case strings.HasPrefix(name, "./vipctl"):
+			c.raced = append(c.raced, name)
+		case name == bubblePackage || needsRace && usesSynctest:
+			c.bubbles = append(c.bubbles, name)
+		case needsRace:
+			c.raced = append(c.raced, name)
+		default:
+			c.plain = append(c.plain, name)
+		}
+	}
+	return c
+}
+
+// longPlan returns the phases of make test-all. runs is how often the lab injects each fault.
+//
+// The first phase uses all processors. The later ones run daemons with real leases, and must leave
+// processor time unused: a hypervisor may pause a virtual machine that exhausts its CPU quota, and
+// no priority inside the machine prevents that.
+func longPlan(all []pkg, runs int) []phase {
+	classes := classify(all)
+	lab := step{name: "lab", packages: []string{"./tests/e2e/lab"}}
+	if runs > 1 {
+		lab.flags = []string{"-runs", fmt.Sprint(runs)}
+	}
+	interop := step{name: "interop", packages: []string{"./tests/e2e/interop"}}
+	services := step{name: "services", packages: []string{"./tests/e2e/services", smokePackage}}
+	// This step is never cached, because it installs a package that make has built.
+	readme := step{name: "readme", args: []string{"-count", "1"}, packages: []string{"./tests/e2e/readme"}}
+	return []phase{
+		{
+			inSuite(suiteUnit, unitSteps(classes)...),
+			inSuite(suiteSearch, searchSteps()...),
+			// Both steps need the Kubernetes client. In one lane, it is compiled only once.
+			slices.Concat(inSuite(suiteUnit, controllerStep), inSuite(suiteLint, lintStep)),
+			inSuite(suiteE2E, prebuildStep),
+		},
+		{inSuite(suiteE2E, lab)},
+		{inSuite(suiteE2E, interop), inSuite(suiteE2E, services, readme)},
+	}
+}
+
+var (
+	controllerStep = step{name: "controller", dir: "cmd/quorate-services", packages: []string{"."}}
+	lintStep       = step{name: "lint", niced: true, tool: []string{"make", "--no-print-directory"}, packages: []string{"lint"}}
+	// prebuildStep fills Go's build cache with the programs that the end-to-end tests build, so that
+	// the compiler does not compete with their daemons.
+	prebuildStep = step{name: "prebuild", niced: true, tool: []string{"make", "--no-print-directory"}, packages: []string{"prebuild"}}
+)
+
+func unitSteps(classes packageClasses) []step {
+	large := slices.Sorted(maps.Keys(unraced))
+	largePackages := slices.Compact(slices.Sorted(maps.Values(unraced)))
+	return []step{
+		// The race detector crashes if two threads fire timers of virtual time at once
+		// (golang/go#78156). It finds races on one thread too.
+		{name: "bubbles", race: true, args: []string{"-cpu", "1", "-parallel", "8"}, skip: large, packages: classes.bubbles},
+		{name: "raced", race: true, args: []string{"-parallel", "8"}, skip: large, packages: classes.raced},
+		{name: "unraced", args: []string{"-run", exactly(large)}, packages: largePackages},
+		{name: "plain", packages: classes.plain},
+		{name: "manifests", dir: "tests/e2e/manifests", packages: []string{"."}},
+	}
+}
+
+func searchSteps() []step {
+	simulators := []string{"./tests/sim", "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants", bubblePackage}
+	return []step{
+		{name: "seeds", niced: true, packages: simulators},
+		{name: "models", niced: true, packages: []string{"./tests/sim/model"}},
+	}
+}
+
+// inSuite returns a lane of the long tier whose steps belong to the given suite.
+func inSuite(suite string, steps ...step) (lane []step) {
+	for _, s := range steps {
+		s.suite = suite
+		s.long = true
+		lane = append(lane, s)
+	}
+	return lane
+}
+
+// changedSteps returns the step that make changed runs for the given packages. It leaves out those
+// that take more than a few seconds even in the short tier.
+func changedSteps(packages []string) []step {
+	packages = slices.DeleteFunc(slices.Clone(packages), isSlow)
+	if len(packages) == 0 {
+		return nil
+	}
+	return []step{{name: "changed", packages: packages}}
+}
+
+func isSlow(pkg string) bool {
+	return pkg == smokePackage || pkg == "./tests/sim/mutants" || longOnly.MatchString(pkg)
+}

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/tests/testutil/must"
+)
+
+// countSteps returns the number of steps that run each package of the main module.
+func countSteps(plan []phase) map[string]int {
+	counts := map[string]int{}
+	for _, s := range slices.Concat(slices.Concat(plan...)...) {
+		for _, p := range s.packages {
+			counts[p]++
+		}
+	}
+	return counts
+}
+
+// TestPlansCoverEveryPackage checks that make test-all runs every package, and that make test leaves
+// out only end-to-end packages.
+func TestPlansCoverEveryPackage(t *testing.T) {
+	t.Chdir("../../..")
+	all := must.Get(list())(t)
+	short := countSteps(shortPlan(all))
+	long := countSteps(longPlan(all, 1))
+	// These packages run both with and without the race detector.
+	twice := map[string]bool{bubblePackage: true}
+	for _, p := range unraced {
+		twice[p] = true
+	}
+	for _, p := range all {
+		name := "./" + p.Dir
+		want := 1
+		if twice[name] {
+			want = 2
+		}
+		if long[name] != want {
+			t.Errorf("make test-all runs %s in %d steps, want %d", name, long[name], want)
+		}
+		isOptional := strings.HasPrefix(name, "./tests/e2e/") && name != smokePackage
+		if short[name] > 1 || short[name] == 0 && !isOptional {
+			t.Errorf("make test runs %s in %d steps, want 1", name, short[name])
+		}
+	}
+}
+
+// TestWorkflowRunsEverySuite checks that the parallel jobs of the GitHub workflow add up to make
+// test-all.
+func TestWorkflowRunsEverySuite(t *testing.T) {
+	for _, s := range slices.Concat(slices.Concat(longPlan(nil, 1)...)...) {
+		if !slices.Contains(suites, s.suite) || !s.long {
+			t.Errorf("step %s has suite %q and long = %t, want one of %q and true", s.name, s.suite, s.long, suites)
+		}
+	}
+	const file = "../../../.github/workflows/ci.yml"
+	want := "suite: [" + strings.Join(suites, ", ") + "]\n"
+	if text := must.Get(os.ReadFile(file))(t); !strings.Contains(string(text), want) {
+		t.Errorf("%s lacks the line %q", file, want)
+	}
+}
