@@ -5,7 +5,7 @@
 //
 // It requires root, keepalived, iproute2 and nftables; `make demo` installs the packages. The demo
 // fails if two hosts answered for the VIP at once, or if the cluster did not recover from a fault.
-// Everything that a busy machine can cause, such as an outage that exceeds its bound, is only flagged.
+// Anything else, such as an outage that exceeds its bound on a busy machine, is only flagged.
 package main
 
 import (
@@ -61,10 +61,15 @@ func demo(ctx context.Context, opt options) (err error) {
 	if err != nil {
 		return err
 	}
+	hasWarnings := false
 	defer func() {
 		err = errors.Join(err, l.Close())
 		if err != nil {
 			err = fmt.Errorf("%w\nlogs and configurations of the daemons: %s", err, l.Dir())
+			return
+		}
+		if hasWarnings {
+			fmt.Printf("The logs and configurations of the daemons are in %s\n", l.Dir())
 			return
 		}
 		err = os.RemoveAll(l.Dir())
@@ -74,6 +79,7 @@ func demo(ctx context.Context, opt options) (err error) {
 		return err
 	}
 	r := newReport(s)
+	hasWarnings = len(r.Warnings) > 0
 	fmt.Print("\n", r.table())
 	return errors.Join(err, r.write(opt.out), r.failure())
 }
@@ -169,10 +175,14 @@ func (s *show) try(ctx context.Context, f lab.Fault) error {
 			s.say("    the machine was too busy to measure (the probe paused for %s); retrying", ms(row.Verdict.ProbeGap))
 			continue
 		}
-		s.rows = append(s.rows, row)
 		if err != nil {
+			if row.Injected != 0 {
+				row.Fault += " (disturbed)"
+				s.rows = append(s.rows, row)
+			}
 			return s.awaitRecovery(ctx, err)
 		}
+		s.rows = append(s.rows, row)
 		s.say("    fault on %s, %s took over: %s outage, %s with two owners",
 			row.Owner, row.FinalOwner, ms(row.Outage()), ms(row.Verdict.TwoOwners))
 		return nil

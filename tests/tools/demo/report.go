@@ -102,10 +102,10 @@ func (r *report) evaluate() {
 		r.problem("in the whole run: %s with two owners", ms(s.whole.TwoOwners))
 	}
 	if s.whole.KeepalivedActive {
-		r.warn("keepalived left Backup, because it received no advert for three intervals")
+		r.warn("in the whole run: keepalived left Backup")
 	}
 	if s.aborted {
-		r.problem("the demo ended early, during fault %d", len(s.rows))
+		r.problem("the demo ended before all faults were injected and undone")
 	}
 	r.OK = len(r.Problems) == 0
 }
