@@ -8,16 +8,30 @@ import (
 	"os"
 	"path/filepath"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/quorate/quorate/tests/testutil/testbin"
 )
 
-// testedDir keeps the program that all tests start.
-const testedDir = "out/tested"
+// testedDir returns the directory for the binary that all tests run. It is out/tested, unless an
+// earlier run under sudo has left that unwritable.
+func testedDir() (string, error) {
+	const dir = "out/tested"
+	if os.MkdirAll(dir, 0o755) == nil && unix.Access(dir, unix.W_OK) == nil {
+		return dir, nil
+	}
+	cache, err := os.UserCacheDir()
+	return filepath.Join(cache, "quorate", "tested"), err
+}
 
-// buildTested builds that program, and tells the tests where it is. Its folder is named by its
-// content: so Go's cache answers for the tests that start it, as long as it is the same.
+// buildTested builds the binary, and tells the tests where it is. Its directory is named after its
+// contents, so the cached results of the tests that run it stay valid until it changes.
 func buildTested() error {
-	built, err := testbin.Build(testedDir)
+	parent, err := testedDir()
+	if err != nil {
+		return err
+	}
+	built, err := testbin.Build(parent)
 	if err != nil {
 		return err
 	}
@@ -25,7 +39,7 @@ func buildTested() error {
 	if err != nil {
 		return err
 	}
-	dir, err := filepath.Abs(filepath.Join(testedDir, fmt.Sprintf("%.8x", sha256.Sum256(content))))
+	dir, err := filepath.Abs(filepath.Join(parent, fmt.Sprintf("%.8x", sha256.Sum256(content))))
 	if err != nil {
 		return err
 	}
@@ -40,7 +54,7 @@ func buildTested() error {
 
 // replaceTested keeps a new program in the place of those before it.
 func replaceTested(dir, program string, content []byte) error {
-	old, _ := filepath.Glob(testedDir + "/*/quorate")
+	old, _ := filepath.Glob(filepath.Dir(dir) + "/*/quorate")
 	for _, file := range old {
 		if err := os.RemoveAll(filepath.Dir(file)); err != nil {
 			return err
