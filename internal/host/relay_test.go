@@ -255,7 +255,8 @@ func TestPrepareRecovers(t *testing.T) {
 }
 
 // BenchmarkKeptDownload compares a download through virtio NICs, with offloads on, before and after
-// a move.
+// a move. It fails if the kept download is ten times slower. If the hypervisor dropped large frames,
+// the factor would be several hundred.
 func BenchmarkKeptDownload(b *testing.B) {
 	const size = 256 << 20
 	var direct, kept time.Duration
@@ -274,5 +275,9 @@ func BenchmarkKeptDownload(b *testing.B) {
 		kept += measure()
 	}
 	b.ReportMetric(float64(b.N*len(relayVIPs)*size)/1e6/direct.Seconds(), "direct-MB/s")
-	b.ReportMetric(direct.Seconds()/kept.Seconds(), "kept/direct")
+	ratio := direct.Seconds() / kept.Seconds()
+	b.ReportMetric(ratio, "kept/direct")
+	if ratio < 0.1 {
+		b.Errorf("a kept download has %.3f times the speed of a direct one, want at least 0.1", ratio)
+	}
 }
