@@ -75,6 +75,9 @@ func (n *network) hear() map[string]map[uint8][]heard {
 			if err != nil && !node.proc.Running() {
 				n.t.Fatalf("%s has exited: %v", node.host.Name, err)
 			}
+			if err != nil {
+				eventually.RecordRetry(n.t, "%v", err)
+			}
 			out[node.host.Name] = routers
 			return err == nil
 		})

@@ -57,8 +57,9 @@ func restartOwner(t *testing.T, c *Cluster, lease time.Duration) {
 	must(t, owner.Start())
 	kept := false
 	until(t, owner.Name+" keeps the addresses, or is ready without them", lease, func() bool {
-		kept = strings.Count(output(t, owner.proc), said) > before
+		// The daemon logs the adoption before it is ready, so the status must be read first.
 		s, err := owner.APIStatus(t.Context())
+		kept = strings.Count(output(t, owner.proc), said) > before
 		return kept || err == nil && s.Ready
 	})
 	took := Now().Sub(from)

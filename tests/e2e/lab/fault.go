@@ -202,6 +202,7 @@ func (c *Cluster) ArrangeOwner(ctx context.Context, ownerIsLeader bool) error {
 		}
 		if err := c.Move(ctx, owner, to); err != nil {
 			// The target may be in a back-off period, which a restart clears.
+			c.Lab.recordRetriedMove(err)
 			if rerr := errors.Join(to.proc.Stop(stopTimeout), to.Start()); rerr != nil {
 				return errors.Join(err, rerr)
 			}

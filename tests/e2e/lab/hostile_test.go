@@ -24,30 +24,29 @@ const clusterPort = 7950
 func TestHostile(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	c := formedCluster(t, ClusterOptions{})
+	eventually.Passes(t, testHostile)
+}
+
+func testHostile(t *testing.T, retry eventually.RetryFunc) {
+	c := formedCluster(t, ClusterOptions{Lease: DefaultLease}) // a flood must not make even a short lease expire
 	stranger := addHost(t, c.Lab, "stranger", 60)
 	dead := ownerOf(t, c)
 	epoch, from := groupOf(t, dead).Epoch, Now()
 	record := recordDatagrams(t, c)
-	until(t, "the flood reaches the owner's limit on connections", time.Second, func() bool {
-		var all sync.WaitGroup
-		for _, n := range c.Nodes {
-			all.Go(func() { talkNonsense(t, stranger, n.Host) })
-		}
-		all.Wait()
-		pause(time.Second)
-		s := status(t, dead)
-		reached := s.Refused["too-many"] > 0 && s.Foreign["format"] > 0
-		if !reached {
-			eventually.RecordRetry(t, "the flood was too slow to reach the limit on connections")
-		}
-		return reached
-	})
+	var all sync.WaitGroup
+	for _, n := range c.Nodes {
+		all.Go(func() { talkNonsense(t, stranger, n.Host) })
+	}
+	all.Wait()
+	pause(time.Second)
 	frames := record()
 	now, v := status(t, dead), need(c.Judge(from, Now()))(t)
 	t.Logf("%s refused %v and %v; nobody answered for %v; %d datagrams were heard", dead.Name, now.Refused, now.Foreign, v.Outage, len(frames))
 	if g, _ := now.Group(); g.Epoch != epoch || v.Outage > hiccup {
-		t.Errorf("the group was moved to %s; nobody answered for %v", g.Owner, v.Outage)
+		retry("the group was moved to %s; nobody answered for %v", g.Owner, v.Outage)
+	}
+	if now.Refused["too-many"] == 0 || now.Foreign["format"] == 0 {
+		retry("the flood was too slow to reach the limit on connections")
 	}
 
 	healthy(t, c)
@@ -61,7 +60,7 @@ func TestHostile(t *testing.T) {
 			}
 		}
 	}
-	again(LongLease + 3*time.Second)
+	again(3 * time.Second)
 	owner := ownerOf(t, c.without(dead))
 	epoch = groupOf(t, owner).Epoch
 	again(5 * time.Second)
@@ -70,8 +69,8 @@ func TestHostile(t *testing.T) {
 		t.Errorf("%s is dead, and %s thinks that it hears it", dead.Name, owner.Name)
 	}
 	v = need(c.Judge(from, Now()))(t)
-	if g, _ := s.Group(); g.Epoch != epoch || v.Outage > LongLease+hiccup {
-		t.Errorf("the group moved again, to %s; nobody answered for %v", g.Owner, v.Outage)
+	if g, _ := s.Group(); g.Epoch != epoch || v.Outage > hiccup {
+		retry("the group moved again, to %s; nobody answered for %v", g.Owner, v.Outage)
 	}
 	must(t, dead.Start())
 	again(time.Second)

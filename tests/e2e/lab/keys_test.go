@@ -15,12 +15,12 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// TestKeys rotates the cluster key while a client sends requests. No group may move and no request
-// may be lost. Afterwards, a node that has only the old key must be rejected.
+// TestKeys rotates the cluster key while a client sends requests. Even a short lease must not
+// expire, and no request may be lost. Afterwards, a node that has only the old key must be rejected.
 func TestKeys(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes, IPv6: true})
+	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes, IPv6: true, Lease: DefaultLease})
 	file := func(n *Node) string { return filepath.Join(filepath.Dir(n.Config), n.Name+".key") }
 	read := func(n *Node) []byte { return need(os.ReadFile(file(n)))(t) }
 	restartWithKey := func(n *Node, key []byte) {
@@ -38,8 +38,12 @@ func TestKeys(t *testing.T) {
 	owner := ownerOf(t, c)
 	third := c.OtherNode(owner)
 	agreed(t, c, fsm.Level)
+	rotate := func() {
+		t.Helper()
+		must(t, repeatOnStall(t, c, func(*stallWatch) error { return rotateKey(t, c, owner) }))
+	}
 	old := read(third)
-	must(t, rotateKey(t, c, owner))
+	rotate()
 
 	// A rotation must fail while a node is down, because that node would be locked out. The next
 	// rotation completes the interrupted one.
@@ -49,7 +53,7 @@ func TestKeys(t *testing.T) {
 	healthy(t, c)
 	restartWithKey(third, append(read(owner), old...))
 	healthy(t, c)
-	must(t, rotateKey(t, c, owner))
+	rotate()
 
 	present := read(third)
 	restartWithKey(third, old)

@@ -57,7 +57,7 @@ func TestJoinAndWipe(t *testing.T) {
 	must(t, wiped.Start())
 	problem(t, wiped, 10*time.Second, "refused", fmt.Sprintf("the name %q belongs to instance", wiped.Name), "quorate remove "+wiped.Name)
 	logged(t, wiped, 5*time.Second, "step=refused", "belongs to instance")
-	pause(3 * time.Second)
+	pause(LongLease + time.Second) // long enough for a disturbed owner to lose the group
 	if s := status(t, wiped); s.State != "refused" || s.ClusterID != "" {
 		t.Errorf("%s: state %q, cluster %q, want refused and none", wiped.Name, s.State, s.ClusterID)
 	}

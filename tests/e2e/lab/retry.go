@@ -35,6 +35,14 @@ func (l *Lab) recordRetry(err error) {
 	}
 }
 
+// recordRetriedMove is like recordRetry for a move. It ignores the rejection of a target that is not
+// eligible yet, which is the documented result after a restart or a manual release.
+func (l *Lab) recordRetriedMove(err error) {
+	if !strings.Contains(err.Error(), "cannot hold group") {
+		l.recordRetry(err)
+	}
+}
+
 // transientErrors lists substrings of the errors that a command returns when a node was short of
 // CPU time or waited for its disk.
 var transientErrors = []string{

@@ -140,6 +140,7 @@ func moveToPeer(ctx context.Context, inj *Injection) (func() error, error) {
 		if err == nil || Now() > deadline {
 			return nil, err
 		}
+		inj.Cluster.Lab.recordRetriedMove(err)
 		if serr := Sleep(ctx, pollInterval); serr != nil {
 			return nil, errors.Join(serr, err)
 		}

@@ -29,7 +29,7 @@ const (
 // notRun are the commands that are only looked up in the Makefile, and why.
 var notRun = map[string]string{
 	"sudo make demo": "it takes minutes, and fails by itself when something is wrong",
-	"sudo make test": "it is what runs this test",
+	"sudo make test": "it takes minutes, and CI runs it before this test",
 }
 
 // places are where the comments of the commands say that they are to be run.

@@ -139,9 +139,10 @@ func (g *gateway) other(h *host) *host { return g.hosts[1-slices.Index(g.hosts, 
 // move moves the group to the other firewall, and waits until the connections continue.
 func (g *gateway) move(t *testing.T, what string) {
 	t.Helper()
+	g.whole(t)
 	owner := g.answers(t)
 	next, from := g.other(owner), lab.Now()
-	owner.runUntilOK(t, fmt.Sprintf("quorate move gateway %s 2>&1 | grep -e '→ %[1]s' -e 'is on %[1]s already'", next.Name))
+	owner.runWithRetries(t, fmt.Sprintf("quorate move gateway %s 2>&1 | grep -e '→ %[1]s' -e 'is on %[1]s already'", next.Name))
 	if g.answers(t) != next {
 		t.Errorf("%s still answers after the move to %s", owner.Name, next.Name)
 	}
@@ -175,7 +176,7 @@ func (g *gateway) stay(t *testing.T, what string, do, undo func(*testing.T)) {
 	g.whole(t)
 	owner, from := g.answers(t), lab.Now()
 	do(t)
-	time.Sleep(2 * time.Second)
+	time.Sleep(lab.LongLease + 2*time.Second) // an owner that cannot renew its lease would lose it
 	for _, c := range g.clients {
 		n := c.since(from)
 		t.Logf("%s: %v", what, n)

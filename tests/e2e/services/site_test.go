@@ -101,7 +101,7 @@ func (s *site) apply(t *testing.T, config string) {
 	for _, h := range s.hosts {
 		h.configure(t, config)
 	}
-	s.hosts[0].runUntilOK(t, "quorate apply /etc/quorate/quorate.yaml") // can fail during an election
+	s.hosts[0].runWithRetries(t, "quorate apply /etc/quorate/quorate.yaml") // can fail during an election
 }
 
 // own is a file of n1 as the comments in it say that it is to be on this host.
@@ -167,6 +167,16 @@ func (h *host) runUntilOK(t *testing.T, line string) {
 		}
 	}()
 	until(t, h.Name+"# "+line, func() bool { _, err = h.Run(line); return err == nil })
+}
+
+// runWithRetries is like runUntilOK for a command that should succeed at once, and records a retry if
+// it does not.
+func (h *host) runWithRetries(t *testing.T, line string) {
+	t.Helper()
+	if _, err := h.Run(line); err != nil {
+		eventually.RecordRetry(t, "%v", err)
+		h.runUntilOK(t, line)
+	}
 }
 
 // startScript runs a service in a new session, and prints the ID of that session. With autogroups,

@@ -12,6 +12,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/testbin"
 )
 
+// advertInterval makes keepalived wait for 18 s, which outlasts a failover on a busy machine.
+const advertInterval = 5 * time.Second
+
 // TestCluster injects each fault into the owner of an IPv4 and an IPv6 VIP. Another node must take
 // over while the fault lasts, two hosts must never answer at once, and keepalived must stay a Backup.
 //
@@ -25,7 +28,7 @@ func TestCluster(t *testing.T) {
 		Binary:         must.Get(testbin.Build(t.TempDir()))(t),
 		Nice:           lab.PackagedNice,
 		Lease:          lab.LongLease,
-		AdvertInterval: 10 * time.Second, // keepalived waits for three intervals
+		AdvertInterval: advertInterval,
 		IPv6:           true,
 		Keepalived:     true,
 		InsideProbe:    true,
@@ -33,11 +36,14 @@ func TestCluster(t *testing.T) {
 		ClientInterval: 10 * lab.DefaultPeriod,
 		StablePeriod:   500 * time.Millisecond,
 	}))(t)
+	// By then keepalived would have taken over if it had received no adverts.
+	keepalivedTimeout := time.After(4 * advertInterval)
 	for _, name := range []string{"kill", "partition", "move"} {
 		if !t.Run(name, func(t *testing.T) { runFault(t, c, name) }) {
 			break
 		}
 	}
+	<-keepalivedTimeout
 	verdict := must.Get(c.Judge(0, lab.Now()))(t)
 	if verdict.TwoOwners != 0 {
 		t.Errorf("two hosts answered for %v at %v, want never", verdict.TwoOwners, verdict.Overlaps)

@@ -3,8 +3,8 @@
 //
 // Such a test should assert only what holds on every machine: safety properties and eventual
 // outcomes. Latency is measured separately, in tests/tools/bench and in virtual time. A retry is the
-// last resort, because an intermittent defect passes a second attempt too. Every retry is therefore
-// recorded with [RecordRetry], and appears in the summary of `make test`.
+// last resort, because an intermittent defect passes a second attempt too. Record each retry with
+// [RecordRetry], so that it appears in the summary of `make test`.
 package eventually
 
 import (

@@ -57,7 +57,13 @@ func Passes(t Parent, run func(*testing.T, RetryFunc)) {
 				}
 			})
 		})
-		if !passed || len(reasons) == 0 {
+		if len(reasons) == 0 {
+			return
+		}
+		if !passed {
+			if n < maxAttempts {
+				t.Logf("the failed attempt also reported:\n%s", strings.Join(reasons, "\n"))
+			}
 			return
 		}
 		RecordRetry(t, "%s", strings.Join(reasons, "\n"))
