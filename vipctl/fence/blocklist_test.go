@@ -57,7 +57,8 @@ func newTown(t *testing.T) *town {
 	} {
 		a.h.AddAddr(t, a.link, a.prefix)
 	}
-	w.run(t, w.member, "sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1 net.ipv4.ip_nonlocal_bind=1 net.ipv6.ip_nonlocal_bind=1")
+	w.member.SetSysctls(t, "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1",
+		"net.ipv4.ip_nonlocal_bind=1", "net.ipv6.ip_nonlocal_bind=1")
 	w.run(t, w.container, "ip route add default via 10.9.0.1", "ip -6 route add default via fd09::1")
 	w.run(t, w.owner, "ip route add default via 10.8.0.1", "ip -6 route add default via fd08::1")
 	// The client still believes that the member has the addresses.

@@ -54,8 +54,9 @@ func TestProxies(t *testing.T) {
 		outlets := w.outlet(t)
 		outlets[0].Proxies = true
 		must.Do(t, f.SetOutlets(outlets))
-		w.run(t, w.member, "sysctl -qw net.ipv4.conf.eth0.proxy_arp=1 net.ipv6.conf.eth0.proxy_ndp=1 net.ipv4.neigh.eth0.proxy_delay=0 net.ipv6.neigh.eth0.proxy_delay=0",
-			"ip route add "+vip4.String()+" via 10.8.0.2", "ip -6 route add "+vip6.String()+" via fd08::2", "ip neigh add proxy "+vip6.String()+" dev eth0")
+		w.member.SetSysctls(t, "net.ipv4.conf.eth0.proxy_arp=1", "net.ipv6.conf.eth0.proxy_ndp=1",
+			"net.ipv4.neigh.eth0.proxy_delay=0", "net.ipv6.neigh.eth0.proxy_delay=0")
+		w.run(t, w.member, "ip route add "+vip4.String()+" via 10.8.0.2", "ip -6 route add "+vip6.String()+" via fd08::2", "ip neigh add proxy "+vip6.String()+" dev eth0")
 		for _, vip := range []netip.Addr{vip4, vip6} {
 			check := func(when string, want bool) {
 				t.Helper()
@@ -89,7 +90,7 @@ func TestPrivateLAN(t *testing.T) {
 		f := open(t, w.member, kind)
 		cover(t, f)
 		guard(t, f, vip4)
-		w.run(t, w.member, "sysctl -qw net.ipv4.conf.eth0.proxy_arp_pvlan=1 net.ipv4.neigh.eth0.proxy_delay=0")
+		w.member.SetSysctls(t, "net.ipv4.conf.eth0.proxy_arp_pvlan=1", "net.ipv4.neigh.eth0.proxy_delay=0")
 		w.announce(t, w.client, "eth0", vip4)
 		for _, private := range []bool{true, false} {
 			outlets := w.outlet(t)

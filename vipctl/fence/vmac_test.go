@@ -316,7 +316,8 @@ func TestRouterWithVirtualMAC(t *testing.T) {
 	nstest.Connect(t, holder, "g0", guest, "eth0")
 	holder.AddAddr(t, "g0", "10.9.0.1/24")
 	guest.AddAddr(t, "eth0", "10.9.0.2/24")
-	w.run(t, holder, "sysctl -qw net.ipv4.ip_forward=1", "ip route add 10.7.0.0/24 via 192.0.2.9 dev "+v.link+" onlink")
+	holder.SetSysctls(t, "net.ipv4.ip_forward=1")
+	w.run(t, holder, "ip route add 10.7.0.0/24 via 192.0.2.9 dev "+v.link+" onlink")
 	w.run(t, guest, "ip route add default via 10.9.0.1")
 	ear := asker.ListenPacket(t, "eth0")
 	for _, c := range []struct {

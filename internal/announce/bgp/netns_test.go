@@ -104,12 +104,13 @@ ip route add 10.99.0.1 via 10.0.1.1; ip route add 2001:db8:99::1 via 2001:db8:1:
 		do("for a in 10.0.1.254 2001:db8:1::254; do ip neigh replace $a lladdr 02:00:00:00:00:fe dev eth0; done") // as the session has done
 		s := New(Config{})
 		s.Announce("web", Route{[]netip.Addr{netip.MustParseAddr("10.99.0.1"), netip.MustParseAddr("2001:db8:99::1")}, 4})
+		const forwarding = "/proc/sys/net/ipv4/ip_forward /proc/sys/net/ipv6/conf/all/forwarding"
 		for _, tt := range []struct {
 			what, before string
 			back         bool
 		}{
-			{"it does not forward", "sysctl -w net.ipv4.ip_forward=0 net.ipv6.conf.all.forwarding=0", false},
-			{"it forwards", "sysctl -w net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1", true},
+			{"it does not forward", "echo 0 | tee " + forwarding, false},
+			{"it forwards", "echo 1 | tee " + forwarding, true},
 			{"it leads elsewhere", "ip route replace blackhole 10.99.0.1; ip route add blackhole 2001:db8:99::1 metric 1", false},
 		} {
 			on(tt.before)

@@ -63,6 +63,17 @@ func (h *Host) Run(t testing.TB, f func() error) {
 	}
 }
 
+// SetSysctls sets kernel parameters in the host's namespace. Each setting has the form that sysctl(8)
+// takes, such as net.ipv4.ip_forward=1.
+func (h *Host) SetSysctls(t testing.TB, settings ...string) {
+	t.Helper()
+	for _, setting := range settings {
+		name, value, _ := strings.Cut(setting, "=")
+		path := "/proc/sys/" + strings.ReplaceAll(name, ".", "/")
+		h.Run(t, func() error { return os.WriteFile(path, []byte(value), 0) })
+	}
+}
+
 // Connect joins two hosts with a veth pair whose ends have the given names. On return both
 // interfaces are up with carrier, and have no automatic IPv6 link-local address.
 func Connect(t testing.TB, a *Host, aName string, b *Host, bName string) {
