@@ -47,7 +47,7 @@ var unraced = map[string]string{
 }
 
 // shortPlan returns the phases of make test. The cluster of the smoke test has a long lease and
-// mostly waits, so it runs beside the other packages.
+// mostly waits, so it runs alongside the other packages.
 func shortPlan(all []pkg) []phase {
 	// go test starts the packages in order. These take longest, and mostly wait.
 	packages := []string{"./vipctl/fence", "./cmd/quorate", "./vrrpcompat/wire"}
@@ -57,7 +57,7 @@ func shortPlan(all []pkg) []phase {
 			packages = append(packages, name)
 		}
 	}
-	// Many tests wait for timers, so more packages run at once than there are processors.
+	// Many tests wait for timers, so more packages run at once than there are CPUs.
 	units := step{name: "packages", args: []string{"-p", "4"}, packages: packages}
 	smoke := step{name: "smoke", packages: []string{smokePackage}}
 	return []phase{{{units}, {smoke}, {controllerStep}}}
@@ -94,8 +94,8 @@ func classify(all []pkg) (c packageClasses) {
 
 // longPlan returns the phases of make test-all. runs is how often the lab injects each fault.
 //
-// The first phase uses all processors. The later ones run daemons with real leases, and must leave
-// processor time unused: a hypervisor may pause a virtual machine that exhausts its CPU quota, and
+// The first phase uses all CPUs. The later ones run daemons with real leases, and must leave
+// CPU time unused: a hypervisor may pause a virtual machine that exhausts its CPU quota, and
 // no priority inside the machine prevents that.
 func longPlan(all []pkg, runs int) []phase {
 	classes := classify(all)

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// passedFile lists what has passed in the last make test-all, for make resume.
+// passedFile lists the tests that have passed in the last make test-all, for make resume.
 const passedFile = "out/passed"
 
 // passed is the set of the lines in passedFile. A line has the form "STEP PACKAGE" if the whole

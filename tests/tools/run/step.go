@@ -26,7 +26,7 @@ type step struct {
 	flags    []string // flags of the test binaries
 }
 
-// testTimeout only detects a package that hangs. With a load average of 40 on two processors, the
+// testTimeout only detects a package that hangs. With a load average of 40 on two CPUs, the
 // searches take longer than 40 minutes.
 const testTimeout = "3h"
 
