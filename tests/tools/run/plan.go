@@ -59,7 +59,7 @@ func shortPlan(all []pkg) []phase {
 	}
 	// Many tests wait for timers, so more packages run at once than there are CPUs.
 	units := step{name: "packages", args: []string{"-p", "4"}, packages: packages}
-	smoke := step{name: "smoke", packages: []string{smokePackage}}
+	smoke := step{name: "smoke", daemons: true, packages: []string{smokePackage}}
 	return []phase{{{units}, {smoke}, {controllerStep}}}
 }
 
@@ -99,14 +99,14 @@ func classify(all []pkg) (c packageClasses) {
 // no priority inside the machine prevents that.
 func longPlan(all []pkg, runs int) []phase {
 	classes := classify(all)
-	lab := step{name: "lab", packages: []string{"./tests/e2e/lab"}}
+	lab := step{name: "lab", daemons: true, packages: []string{"./tests/e2e/lab"}}
 	if runs > 1 {
 		lab.flags = []string{"-runs", fmt.Sprint(runs)}
 	}
-	interop := step{name: "interop", packages: []string{"./tests/e2e/interop"}}
-	services := step{name: "services", packages: []string{"./tests/e2e/services", smokePackage}}
+	interop := step{name: "interop", daemons: true, packages: []string{"./tests/e2e/interop"}}
+	services := step{name: "services", daemons: true, packages: []string{"./tests/e2e/services", smokePackage}}
 	// This step is never cached, because it installs a package that make has built.
-	readme := step{name: "readme", args: []string{"-count", "1"}, packages: []string{"./tests/e2e/readme"}}
+	readme := step{name: "readme", daemons: true, args: []string{"-count", "1"}, packages: []string{"./tests/e2e/readme"}}
 	return []phase{
 		{
 			inSuite(suiteUnit, unitSteps(classes)...),

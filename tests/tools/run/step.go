@@ -20,6 +20,7 @@ type step struct {
 	long     bool     // selects the long tier
 	race     bool     // enables the race detector
 	niced    bool     // runs at a low priority, because it does not depend on real time
+	daemons  bool     // starts real daemons, which inherit the environment
 	args     []string // flags of go test
 	skip     []string // tests to leave out
 	packages []string // relative import paths, such as ./fsm
@@ -45,7 +46,7 @@ func (s step) command() *exec.Cmd {
 	cmd.Env = slices.Concat(os.Environ(), []string{"CGO_ENABLED=0", tier.EnvVar + "="}, s.environment())
 	// Collecting garbage less often saves a fifth of the time of the compiler and the tests. The
 	// daemons of an end-to-end test must not inherit the setting.
-	if !slices.ContainsFunc(s.packages, realDaemons.MatchString) {
+	if !s.daemons {
 		cmd.Env = append(cmd.Env, "GOGC=400", "GOMEMLIMIT=2GiB")
 	}
 	return cmd
