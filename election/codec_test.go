@@ -18,11 +18,11 @@ func sampleRenewal(groups int) Renewal {
 	r := Renewal{
 		Sender: Sender{fsm.ClusterID{9}, n1}, Stamp: Stamp{boot, 123456789}, Lease: lease, Grace: grace, Applied: 77,
 		Health:  Health{VoterReady: true, Stopping: true},
-		Hears:   []Hearsay{{n0, time.Millisecond}, {n2, time.Hour}},
+		Hears:   []PeerContact{{n0, time.Millisecond}, {n2, time.Hour}},
 		Sources: []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fe80::1")},
-		Raft:    RaftView{Role: RaftFollows, Term: 1 << 40},
+		Raft:    RaftView{Role: RaftFollower, Term: 1 << 40},
 		Reaches: []uint32{7, 1 << 31},
-		Others:  Others{HearsOnly, []uint32{9, 1 << 30}},
+		Others:  NonvoterReport{ReachableOnlyListed, []uint32{9, 1 << 30}},
 	}
 	for i := range groups {
 		r.Groups = append(r.Groups, GroupState{Group: fmt.Sprintf("group-%d", i), Epoch: uint64(i), Phase: Phase(1 + i%5), Since: time.Second, Unfit: UnfitCheck, Adjust: int16(i - 200), KeepsConnections: i%2 == 1})
@@ -36,7 +36,7 @@ func sampleAnswer(groups int) Answer {
 		Log: VoterLog{Last: set(2, 7, n0, n1, n2, n3), Previous: trio, LastCommitted: true},
 	}
 	for i := range groups {
-		a.Groups = append(a.Groups, GroupAnswer{Group: fmt.Sprintf("group-%d", i), Epoch: uint64(i), Verdict: Confirmed, Blocked: time.Millisecond})
+		a.Groups = append(a.Groups, GroupAnswer{Group: fmt.Sprintf("group-%d", i), Epoch: uint64(i), Verdict: VerdictConfirmed, Blocked: time.Millisecond})
 	}
 	return a
 }
@@ -100,7 +100,7 @@ func decode(t *testing.T, d []byte) any {
 // (format version 1 and later) may be missing.
 func TestDecodeRejectsTruncatedDatagram(t *testing.T) {
 	r := sampleRenewal(2)
-	r.Raft, r.Reaches, r.Others = RaftView{}, nil, Others{}
+	r.Raft, r.Reaches, r.Others = RaftView{}, nil, NonvoterReport{}
 	for _, d := range [][]byte{AppendRenewal(nil, r)[0], AppendAnswer(nil, sampleAnswer(2))[0], AppendRelease(nil, release(n1, 1))[0]} {
 		for n := range d {
 			if m, err := Decode(d[:n]); !errors.Is(err, ErrMalformed) {
@@ -134,7 +134,7 @@ func TestDecodeIsForwardCompatible(t *testing.T) {
 // The largest renewal of the largest cluster still has room for its groups.
 func TestLargestRenewalFits(t *testing.T) {
 	r := sampleRenewal(0)
-	r.Hears, r.Sources, r.Reaches, r.Others.Nodes = make([]Hearsay, MaxVoters), nil, make([]uint32, MaxReaches), make([]uint32, maxOthers)
+	r.Hears, r.Sources, r.Reaches, r.Others.Nodes = make([]PeerContact, MaxVoters), nil, make([]uint32, MaxReportedLANs), make([]uint32, maxOthers)
 	for range MaxSources {
 		r.Sources = append(r.Sources, netip.MustParseAddr("fe80::1"))
 	}
@@ -154,7 +154,7 @@ func TestLargestRenewalFits(t *testing.T) {
 // groups, the longest names, and all other fields set.
 func TestRenewalOfManyParts(t *testing.T) {
 	r := sampleRenewal(0)
-	r.Hears, r.Reaches, r.Others.Nodes = make([]Hearsay, MaxVoters), make([]uint32, MaxReaches), make([]uint32, maxOthers)
+	r.Hears, r.Reaches, r.Others.Nodes = make([]PeerContact, MaxVoters), make([]uint32, MaxReportedLANs), make([]uint32, maxOthers)
 	r.Sources = slices.Repeat([]netip.Addr{netip.MustParseAddr("fe80::1")}, MaxSources)
 	for i := range 2000 {
 		r.Groups = append(r.Groups, GroupState{Group: fmt.Sprintf("%s%04d", strings.Repeat("g", fsm.MaxGroupName-4), i), Phase: PhaseOpen})
@@ -217,7 +217,7 @@ func TestBriefRenewal(t *testing.T) {
 	r := sampleRenewal(300)
 	r.Parts = 1
 	r.List = r.Digest()
-	var told List
+	var told GroupListCache
 	for _, d := range AppendRenewal(nil, r) {
 		told.Add(decode(t, d).(Renewal))
 	}
@@ -230,28 +230,28 @@ func TestBriefRenewal(t *testing.T) {
 	if later.List = later.Digest(); later.List != r.List {
 		t.Fatal("time alone makes another list")
 	}
-	brief := AppendRenewal(nil, later.Brief())
+	brief := AppendRenewal(nil, later.Compact())
 	if len(brief) != 1 {
 		t.Fatalf("%d datagrams for a list that is known", len(brief))
 	}
-	got, known := told.Spell(decode(t, brief[0]).(Renewal))
+	got, known := told.Expand(decode(t, brief[0]).(Renewal))
 	if !known || !reflect.DeepEqual(got, later) {
 		t.Fatalf("known %v: it reads %+v, want %+v", known, got, later)
 	}
 
-	a := Answer{Sender: Sender{fsm.ClusterID{9}, n0}, Echo: later.Stamp, Lease: lease, Log: committed(trio), Groups: later.Yes()}
-	short := AppendAnswer(nil, a.About(got, true))
-	if want := (Known{List: r.List, All: true}); len(short) != 1 || decode(t, short[0]).(Answer).Known != want {
+	a := Answer{Sender: Sender{fsm.ClusterID{9}, n0}, Echo: later.Stamp, Lease: lease, Log: committed(trio), Groups: later.ConfirmAll()}
+	short := AppendAnswer(nil, a.WithCacheStatus(got, true))
+	if want := (CacheStatus{List: r.List, All: true}); len(short) != 1 || decode(t, short[0]).(Answer).Known != want {
 		t.Errorf("%d datagrams for a yes to all, the first %+v", len(short), decode(t, short[0]))
 	}
 	for what, not := range map[string]func(*Answer){
-		"a no":                 func(a *Answer) { a.Groups[7].Verdict = Stale },
+		"a no":                 func(a *Answer) { a.Groups[7].Verdict = VerdictStale },
 		"a wait":               func(a *Answer) { a.Groups[7].Blocked = 1 },
 		"a group is left out":  func(a *Answer) { a.Groups = a.Groups[1:] },
 		"a group of elsewhere": func(a *Answer) { a.Groups[7].Epoch++ },
 	} {
-		a.Groups = later.Yes()
-		if not(&a); a.About(got, true).Known.All {
+		a.Groups = later.ConfirmAll()
+		if not(&a); a.WithCacheStatus(got, true).Known.All {
 			t.Errorf("%s is a yes to all", what)
 		}
 	}
@@ -262,7 +262,7 @@ func TestBriefRenewal(t *testing.T) {
 func TestDigestMismatch(t *testing.T) {
 	r := sampleRenewal(3)
 	r.Parts, r.List = 1, r.Digest()
-	var told List
+	var told GroupListCache
 	told.Add(r)
 	for what, change := range map[string]func(*Renewal){
 		"boot":    func(r *Renewal) { r.Stamp.Boot[0]++ },
@@ -281,7 +281,7 @@ func TestDigestMismatch(t *testing.T) {
 		other.Groups = slices.Clone(r.Groups)
 		change(&other)
 		other.List = other.Digest()
-		if got, known := told.Spell(other.Brief()); known || other.List == r.List {
+		if got, known := told.Expand(other.Compact()); known || other.List == r.List {
 			t.Errorf("%s: known as %+v", what, got.Groups)
 		}
 	}

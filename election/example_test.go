@@ -31,7 +31,7 @@ func Example() {
 	for _, id := range ids {
 		voters[id] = election.NewVoter(id, start, 0, election.LogAtStart{})
 		// A real node writes this value to disk first, and passes it to NewVoter after a restart.
-		voters[id].SetLongest(lease + grace)
+		voters[id].SetMaxLeaseBound(lease + grace)
 	}
 
 	// commit stands in for Raft: it applies a command and reports the new state to every voter.
@@ -42,7 +42,7 @@ func Example() {
 			log.Fatal(err)
 		}
 		for _, v := range voters {
-			v.Applied(state)
+			v.SetAppliedState(state)
 		}
 	}
 	commit(fsm.Command{Form: &fsm.Form{
@@ -70,7 +70,7 @@ func Example() {
 	renew := func(now election.Instant, owner, voter fsm.InstanceID) {
 		epoch := state.Assignments["web"].Epoch
 		holders[owner].SetEpoch(epoch)
-		poll := election.Poll{Now: now, State: state, Log: voterLog, ClockOK: true}
+		poll := election.VoterInput{Now: now, State: state, Log: voterLog, ClockOK: true}
 		answer, _ := voters[voter].Renewal(poll, election.Renewal{
 			Sender: election.Sender{Cluster: state.Cluster, From: owner},
 			Stamp:  election.Stamp{Boot: boots[owner], At: now},

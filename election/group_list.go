@@ -34,18 +34,18 @@ func (r Renewal) Digest() (d Digest) {
 	return Digest(sum[:])
 }
 
-// Brief returns a copy of r that carries only the digest of its groups, for a voter that has cached
+// Compact returns a copy of r that carries only the digest of its groups, for a voter that has cached
 // the list of groups.
-func (r Renewal) Brief() Renewal {
+func (r Renewal) Compact() Renewal {
 	r.Groups = nil
 	return r
 }
 
-// IsBrief reports whether the renewal identifies its groups only by their digest.
-func (r Renewal) IsBrief() bool { return len(r.Groups) == 0 && r.List != Digest{} }
+// IsCompact reports whether the renewal identifies its groups only by their digest.
+func (r Renewal) IsCompact() bool { return len(r.Groups) == 0 && r.List != Digest{} }
 
-// A List is a cached copy of the group states in another node's renewal.
-type List struct {
+// A GroupListCache is a cached copy of the group states in another node's renewal.
+type GroupListCache struct {
 	digest Digest
 	stamp  Instant // when the renewal was sent, on the sender's clock
 	groups []GroupState
@@ -53,21 +53,21 @@ type List struct {
 
 // Add appends the groups from one datagram of a renewal that lists its groups in full, not just by
 // digest. A datagram of a different renewal resets the list first.
-func (l *List) Add(r Renewal) {
+func (l *GroupListCache) Add(r Renewal) {
 	if l.stamp != r.Stamp.At || l.digest != r.List {
-		*l = List{digest: r.List, stamp: r.Stamp.At}
+		*l = GroupListCache{digest: r.List, stamp: r.Stamp.At}
 	}
 	if r.List != (Digest{}) {
 		l.groups = append(l.groups, r.Groups...)
 	}
 }
 
-// Is reports whether d is nonzero and is the digest of the list.
-func (l *List) Is(d Digest) bool { return l.digest == d && d != Digest{} }
+// HasDigest reports whether d is nonzero and is the digest of the list.
+func (l *GroupListCache) HasDigest(d Digest) bool { return l.digest == d && d != Digest{} }
 
-// Spell fills in the groups of a digest-only renewal from the cached list. It returns false if the
+// Expand fills in the groups of a digest-only renewal from the cached list. It returns false if the
 // digest is that of a different list.
-func (l *List) Spell(r Renewal) (Renewal, bool) {
+func (l *GroupListCache) Expand(r Renewal) (Renewal, bool) {
 	if !l.matches(r) {
 		return r, false
 	}
@@ -84,34 +84,34 @@ func (l *List) Spell(r Renewal) (Renewal, bool) {
 // would confirm groups that were never requested.
 //
 //quorate:rule same-list
-func (l *List) matches(r Renewal) bool { return l.Is(r.List) }
+func (l *GroupListCache) matches(r Renewal) bool { return l.HasDigest(r.List) }
 
-// Known is the part of an Answer that refers to the renewal's list of groups.
-type Known struct {
+// CacheStatus is the part of an Answer that refers to the renewal's list of groups.
+type CacheStatus struct {
 	List Digest // the digest of the list that the voter has cached; zero if none
 	All  bool   // all requested groups are confirmed, and none must wait for another node's lease
 }
 
-// About returns a copy of the answer to renewal r with its Known field filled in. cached says
+// WithCacheStatus returns a copy of the answer to renewal r with its Known field filled in. cached says
 // whether the voter has cached the renewal's list of groups. If so, and if the answer confirms
 // every group without making the sender wait for another node's lease, the single flag Known.All
 // replaces the per-group replies.
-func (a Answer) About(r Renewal, cached bool) Answer {
+func (a Answer) WithCacheStatus(r Renewal, cached bool) Answer {
 	if !cached {
 		return a
 	}
 	a.Known.List = r.List
-	if whole := r.Parts == 1; whole && slices.Equal(a.Groups, r.Yes()) {
+	if whole := r.Parts == 1; whole && slices.Equal(a.Groups, r.ConfirmAll()) {
 		a.Groups, a.Known.All = nil, true
 	}
 	return a
 }
 
-// Yes returns the per-group replies of a voter that confirms every group that the renewal requests.
-func (r Renewal) Yes() (all []GroupAnswer) {
+// ConfirmAll returns the per-group replies of a voter that confirms every group that the renewal requests.
+func (r Renewal) ConfirmAll() (all []GroupAnswer) {
 	for _, g := range r.Groups {
-		if g.Asks() {
-			all = append(all, GroupAnswer{Group: g.Group, Epoch: g.Epoch, Verdict: Confirmed})
+		if g.RequestsLease() {
+			all = append(all, GroupAnswer{Group: g.Group, Epoch: g.Epoch, Verdict: VerdictConfirmed})
 		}
 	}
 	return all

@@ -11,20 +11,20 @@ const renew = 30 * time.Millisecond
 
 // newReadyHearing returns the hearing of n0 that has ticked in time until now and has
 // just heard everyone, who all hear each other.
-func newReadyHearing(now Instant) *Hearing {
-	h := NewHearing(n0, now-Instant(10*lease), lease, renew)
+func newReadyHearing(now Instant) *FailureDetector {
+	h := NewFailureDetector(n0, now-Instant(10*lease), lease, renew)
 	for at := now - Instant(10*lease); at <= now; at += Instant(renew) {
 		h.Tick(at)
 	}
 	h.Tick(now)
 	for _, id := range []fsm.InstanceID{n1, n2} {
-		h.Heard(now, id)
-		h.Reported(now, id, lease, []Hearsay{{n0, 0}, {n1, 0}, {n2, 0}})
+		h.RecordRenewal(now, id)
+		h.RecordReport(now, id, lease, []PeerContact{{n0, 0}, {n1, 0}, {n2, 0}})
 	}
 	return h
 }
 
-func isLost(h *Hearing, now Instant, id fsm.InstanceID) bool {
+func isLost(h *FailureDetector, now Instant, id fsm.InstanceID) bool {
 	_, lost := h.Lost(now, id, trio)
 	return lost
 }
@@ -33,20 +33,20 @@ func isLost(h *Hearing, now Instant, id fsm.InstanceID) bool {
 func TestLostNeedsAMajority(t *testing.T) {
 	h := newReadyHearing(0)
 	now := Instant(lease)
-	h.Heard(now-msec, n2)
-	h.Reported(now-msec, n2, lease, []Hearsay{{n1, 50 * time.Millisecond}, {n0, 0}})
-	h.Reported(now-msec, n1, lease, []Hearsay{{n2, 0}})
-	if !h.Silent(now, n1) {
+	h.RecordRenewal(now-msec, n2)
+	h.RecordReport(now-msec, n2, lease, []PeerContact{{n1, 50 * time.Millisecond}, {n0, 0}})
+	h.RecordReport(now-msec, n1, lease, []PeerContact{{n2, 0}})
+	if !h.Unreachable(now, n1) {
 		t.Fatal("n1 is not silent after a lease")
 	}
 	if isLost(h, now, n1) {
 		t.Fatal("n1 is lost although n2 hears it")
 	}
-	h.Reported(now, n2, lease, []Hearsay{{n1, lease}, {n0, 0}})
+	h.RecordReport(now, n2, lease, []PeerContact{{n1, lease}, {n0, 0}})
 	if !isLost(h, now, n1) {
 		t.Fatal("n1 is not lost although nobody hears it")
 	}
-	h.Heard(now+msec, n1)
+	h.RecordRenewal(now+msec, n1)
 	if isLost(h, now+msec, n1) {
 		t.Fatal("n1 is still lost after it was heard")
 	}
@@ -58,11 +58,11 @@ func TestIsolatedNodeIsLost(t *testing.T) {
 	if isLost(h, 0, n1) {
 		t.Fatal("n1 is lost at the start")
 	}
-	h.Reported(msec, n1, lease, []Hearsay{{n0, lease}, {n2, lease}})
+	h.RecordReport(msec, n1, lease, []PeerContact{{n0, lease}, {n2, lease}})
 	if !isLost(h, msec, n1) {
 		t.Fatal("n1 is not lost although it hears nobody")
 	}
-	h.Reported(2*msec, n1, lease, []Hearsay{{n0, lease}, {n2, 0}})
+	h.RecordReport(2*msec, n1, lease, []PeerContact{{n0, lease}, {n2, 0}})
 	if isLost(h, 2*msec, n1) {
 		t.Fatal("n1 is lost although it hears a majority, itself included")
 	}
@@ -73,25 +73,25 @@ func TestIsolatedNodeIsLost(t *testing.T) {
 func TestRarelyPolledWitnessIsNotLost(t *testing.T) {
 	h := newReadyHearing(0)
 	pair := VoterSet{Voters: []fsm.InstanceID{n0, n1}}
-	h.Heard(0, n2)
+	h.RecordRenewal(0, n2)
 	for ago, want := range map[time.Duration]bool{3 * lease: false, 6 * lease: true} {
-		h.Reported(0, n2, 6*lease, []Hearsay{{n0, 0}, {n1, ago}})
+		h.RecordReport(0, n2, 6*lease, []PeerContact{{n0, 0}, {n1, ago}})
 		if _, lost := h.Lost(0, n2, pair); lost != want {
 			t.Errorf("it has heard n1 %v ago, with a lease of %v: lost: %v, want %v", ago, 6*lease, lost, want)
 		}
 	}
 }
 
-// After Begin, a node must listen for a whole lease again before MayJudge is true.
+// After RestartListening, a node must listen for a whole lease again before CanDeclareLost is true.
 func TestBeginResetsListeningPeriod(t *testing.T) {
 	h := newReadyHearing(0)
-	h.Begin(msec)
-	if h.MayJudge(msec) || h.MayJudge(Instant(lease)) {
+	h.RestartListening(msec)
+	if h.CanDeclareLost(msec) || h.CanDeclareLost(Instant(lease)) {
 		t.Fatal("judges at once")
 	}
 	h.Tick(Instant(lease) / 2)
 	h.Tick(Instant(lease))
-	if !h.MayJudge(Instant(lease) + msec) {
+	if !h.CanDeclareLost(Instant(lease) + msec) {
 		t.Fatal("does not judge after a lease")
 	}
 }
@@ -109,13 +109,13 @@ func TestOldReportDoesNotCount(t *testing.T) {
 func TestPausedProcessDoesNotJudge(t *testing.T) {
 	h := newReadyHearing(0)
 	woke := Instant(time.Second)
-	if h.MayJudge(woke) {
+	if h.CanDeclareLost(woke) {
 		t.Fatal("judges before its first tick after the pause")
 	}
 	h.Tick(woke)
 	for at := woke; at < woke.Add(lease); at += Instant(renew) {
 		h.Tick(at)
-		if h.MayJudge(at) {
+		if h.CanDeclareLost(at) {
 			t.Fatalf("judges %v after waking", at.Sub(woke))
 		}
 		if _, ok := h.CampaignAt(at, n1, trio, 0); ok {
@@ -123,7 +123,7 @@ func TestPausedProcessDoesNotJudge(t *testing.T) {
 		}
 	}
 	h.Tick(woke.Add(lease))
-	if !h.MayJudge(woke.Add(lease)) {
+	if !h.CanDeclareLost(woke.Add(lease)) {
 		t.Fatal("does not judge after a lease of listening")
 	}
 }
@@ -132,11 +132,11 @@ func TestPausedProcessDoesNotJudge(t *testing.T) {
 func TestTickLateness(t *testing.T) {
 	h := newReadyHearing(0)
 	h.Tick(Instant(3 * renew))
-	if !h.MayJudge(Instant(3 * renew)) {
+	if !h.CanDeclareLost(Instant(3 * renew)) {
 		t.Fatal("a tick late by two renewals counts as a pause")
 	}
 	h.Tick(Instant(3*renew) + Instant(3*renew) + 1)
-	if h.MayJudge(Instant(6*renew) + 1) {
+	if h.CanDeclareLost(Instant(6*renew) + 1) {
 		t.Fatal("a tick late by more does not")
 	}
 }
@@ -146,7 +146,7 @@ func TestTickLateness(t *testing.T) {
 func TestCampaignTurns(t *testing.T) {
 	now := Instant(lease)
 	at := func(self fsm.InstanceID, silent ...fsm.InstanceID) (Instant, bool) {
-		h := NewHearing(self, -1e12, lease, renew)
+		h := NewFailureDetector(self, -1e12, lease, renew)
 		for i := Instant(-1e9); i <= now; i += Instant(renew) {
 			h.Tick(i)
 		}
@@ -160,8 +160,8 @@ func TestCampaignTurns(t *testing.T) {
 				quiet = quiet || s == id
 			}
 			for at := Instant(0); !quiet && at <= now; at += Instant(lease / 2) {
-				h.Heard(at, id)
-				h.Reported(at, id, lease, []Hearsay{{n2, lease}, {n0, 0}, {n1, 0}, {n3, 0}, {n4, 0}})
+				h.RecordRenewal(at, id)
+				h.RecordReport(at, id, lease, []PeerContact{{n2, lease}, {n0, 0}, {n1, 0}, {n3, 0}, {n4, 0}})
 			}
 		}
 		return h.CampaignAt(now, n2, set(1, 1, n0, n1, n2, n3, n4), 0)
@@ -186,8 +186,8 @@ func TestCampaignTurns(t *testing.T) {
 	h := newReadyHearing(0)
 	for at := now / 2; at <= now; at += now / 2 {
 		h.Tick(at)
-		h.Heard(at, n2)
-		h.Reported(at, n2, lease, []Hearsay{{n1, lease}})
+		h.RecordRenewal(at, n2)
+		h.RecordReport(at, n2, lease, []PeerContact{{n1, lease}})
 	}
 	if got, ok := h.CampaignAt(now, n1, trio, now); !ok || got != now.Add(3*CampaignStep+lease) {
 		t.Errorf("second campaign at %v %v", got, ok)
@@ -202,23 +202,23 @@ func TestWitnessCampaignsLast(t *testing.T) {
 		n0: missed.Add(lease/5 + 2*lease + CampaignStep), // after n2
 		n2: missed,                                       // first, though n0 has the lower id
 	} {
-		h := NewHearing(self, -1e12, lease, renew)
+		h := NewFailureDetector(self, -1e12, lease, renew)
 		other := n0
 		if self == n0 {
 			other = n2
 		}
 		for at := Instant(-1e9); at <= missed; at += Instant(renew) {
 			h.Tick(at)
-			h.Heard(at, other)
-			h.Reported(at, other, lease, []Hearsay{{self, 0}, {n1, max(0, at.Sub(0))}})
+			h.RecordRenewal(at, other)
+			h.RecordReport(at, other, lease, []PeerContact{{self, 0}, {n1, max(0, at.Sub(0))}})
 			if at <= 0 {
-				h.Heard(at, n1)
+				h.RecordRenewal(at, n1)
 			}
 		}
 		h.Tick(missed)
-		h.Heard(missed, other)
-		h.Reported(missed, other, lease, []Hearsay{{self, 0}, {n1, missed.Sub(0)}})
-		if got, stands := h.CampaignTurn(missed, n1, trio, witness, 0); !stands || got != want {
+		h.RecordRenewal(missed, other)
+		h.RecordReport(missed, other, lease, []PeerContact{{self, 0}, {n1, missed.Sub(0)}})
+		if got, stands := h.NextCampaign(missed, n1, trio, witness, 0); !stands || got != want {
 			t.Errorf("%s stands at %v, %v, want %v", self.Short(), got, stands, want)
 		}
 	}
@@ -234,8 +234,8 @@ func TestCampaignStartsBeforeLeaseExpires(t *testing.T) {
 		for at := Instant(renew); at <= missed; at += Instant(renew) {
 			h.Tick(at)
 			if !alone {
-				h.Heard(at, n2)
-				h.Reported(at, n2, lease, []Hearsay{{n0, 0}, {n1, at.Sub(0)}})
+				h.RecordRenewal(at, n2)
+				h.RecordReport(at, n2, lease, []PeerContact{{n0, 0}, {n1, at.Sub(0)}})
 			}
 			if _, stands := h.CampaignAt(at, n1, trio, 0); stands && at < missed {
 				t.Errorf("stands %v after the leader's last word", at.Sub(0))
@@ -243,7 +243,7 @@ func TestCampaignStartsBeforeLeaseExpires(t *testing.T) {
 		}
 		h.Tick(missed)
 		if !alone {
-			h.Reported(missed, n2, lease, []Hearsay{{n0, 0}, {n1, missed.Sub(0)}})
+			h.RecordReport(missed, n2, lease, []PeerContact{{n0, 0}, {n1, missed.Sub(0)}})
 		}
 		if _, stands := h.CampaignAt(missed, n1, trio, 0); stands == alone {
 			t.Errorf("alone %v: stands %v", alone, stands)
@@ -262,8 +262,8 @@ func TestNoCampaignRightAfterPartition(t *testing.T) {
 		h.Tick(at)
 	}
 	back := Instant(4 * lease)
-	h.Heard(back, n2)
-	h.Reported(back, n2, lease, []Hearsay{{n0, 0}, {n1, lease}})
+	h.RecordRenewal(back, n2)
+	h.RecordReport(back, n2, lease, []PeerContact{{n0, 0}, {n1, lease}})
 	if _, stands := h.CampaignAt(back, n1, trio, 0); stands {
 		t.Error("stands for leader by the first word that it hears")
 	}
@@ -271,14 +271,14 @@ func TestNoCampaignRightAfterPartition(t *testing.T) {
 
 func TestNextSilence(t *testing.T) {
 	h := newReadyHearing(0)
-	h.Heard(20*msec, n2)
-	if at, ok := h.NextSilence(30*msec, n3, trio); !ok || at != Instant(lease) {
+	h.RecordRenewal(20*msec, n2)
+	if at, ok := h.NextTimeout(30*msec, n3, trio); !ok || at != Instant(lease) {
 		t.Fatalf("next silence %v %v, want n1's at %v", at, ok, lease)
 	}
-	if at, ok := h.NextSilence(Instant(lease), n3, trio); !ok || at != 20*msec+Instant(lease) {
+	if at, ok := h.NextTimeout(Instant(lease), n3, trio); !ok || at != 20*msec+Instant(lease) {
 		t.Fatalf("next silence %v %v, want n2's", at, ok)
 	}
-	if at, ok := h.NextSilence(30*msec, n1, trio); !ok || at != Instant(lease-lease/5) {
+	if at, ok := h.NextTimeout(30*msec, n1, trio); !ok || at != Instant(lease-lease/5) {
 		t.Fatalf("next silence %v %v, want the leader's, sooner", at, ok)
 	}
 }
@@ -287,7 +287,7 @@ func TestNextSilence(t *testing.T) {
 // by that lease. Otherwise a rolling restart with a new lease setting would move its groups between
 // any two renewals.
 func TestSilenceUsesLongerLease(t *testing.T) {
-	h := NewHearing(n0, 0, lease, lease/3)
+	h := NewFailureDetector(n0, 0, lease, lease/3)
 	voters := VoterSet{Voters: []fsm.InstanceID{n0, n1, n2}}
 	tick := func(to Instant) {
 		for at := h.lastTick; at < to; at = at.Add(lease / 3) {
@@ -297,19 +297,19 @@ func TestSilenceUsesLongerLease(t *testing.T) {
 	tick(Instant(10 * lease))
 	now := Instant(10 * lease)
 	for _, id := range []fsm.InstanceID{n1, n2} {
-		h.Heard(now, id)
+		h.RecordRenewal(now, id)
 	}
-	h.Reported(now, n1, 4*lease, []Hearsay{{n0, 0}, {n2, 0}})
-	h.Reported(now, n2, lease, []Hearsay{{n0, 0}, {n1, 0}})
+	h.RecordReport(now, n1, 4*lease, []PeerContact{{n0, 0}, {n2, 0}})
+	h.RecordReport(now, n2, lease, []PeerContact{{n0, 0}, {n1, 0}})
 	later := now.Add(2 * lease)
-	h.Heard(later, n2)
-	h.Reported(later, n2, lease, []Hearsay{{n0, 0}, {n1, 2 * lease}})
-	if _, lost := h.Lost(later, n1, voters); lost || h.Silent(later, n1) {
+	h.RecordRenewal(later, n2)
+	h.RecordReport(later, n2, lease, []PeerContact{{n0, 0}, {n1, 2 * lease}})
+	if _, lost := h.Lost(later, n1, voters); lost || h.Unreachable(later, n1) {
 		t.Error("lost after half of the lease that it states")
 	}
 	end := now.Add(4 * lease)
-	h.Heard(end, n2)
-	h.Reported(end, n2, lease, []Hearsay{{n0, 0}, {n1, 4 * lease}})
+	h.RecordRenewal(end, n2)
+	h.RecordReport(end, n2, lease, []PeerContact{{n0, 0}, {n1, 4 * lease}})
 	if _, lost := h.Lost(end, n1, voters); !lost {
 		t.Error("not lost after the whole lease that it states")
 	}

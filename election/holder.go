@@ -120,7 +120,7 @@ func (h *Holder) newConfirmation(receipt Instant, a Answer, g GroupAnswer) confi
 }
 
 func (h *Holder) isValidAnswer(receipt Instant, sent Stamp, g GroupAnswer) bool {
-	if g.Verdict != Confirmed || h.epoch == 0 || !h.isCurrentEpoch(g.Epoch) {
+	if g.Verdict != VerdictConfirmed || h.epoch == 0 || !h.isCurrentEpoch(g.Epoch) {
 		return false
 	}
 	return h.isCurrentBoot(sent) && isSentBeforeReceipt(sent, receipt) && h.isSentAfterCutoff(sent)
@@ -188,9 +188,9 @@ func (h *Holder) Deadline(now Instant, own VoterLog) (Instant, bool) {
 	return d, ok && d.After(now)
 }
 
-// Latest returns the latest deadline that any single reply has ever granted. Deadline never returns
+// MaxDeadline returns the latest deadline that any single reply has ever granted. Deadline never returns
 // a later time.
-func (h *Holder) Latest() Instant { return h.latest }
+func (h *Holder) MaxDeadline() Instant { return h.latest }
 
 // NextStart returns the earliest time after now at which the stored replies will allow the node to
 // hold the group, or false if there is none.
@@ -235,7 +235,7 @@ func (h *Holder) deadlineAt(now, at Instant, own VoterLog) (Instant, bool) {
 			grants = append(grants, best)
 		}
 	}
-	newest, previous := Required(knownLogs(own, logs))
+	newest, previous := RequiredVoterSets(knownLogs(own, logs))
 	if newest.IsZero() {
 		return 0, false
 	}

@@ -2,10 +2,10 @@ package election
 
 import "github.com/quorate/quorate/fsm"
 
-// LastHeard returns the latest time at which a majority of the voters had received a renewal from
+// LastSeenByMajority returns the latest time at which a majority of the voters had received a renewal from
 // node id, or zero if no such time is known. It combines this node's own observations with the
 // latest report of each other voter. A node always counts as receiving from itself.
-func (h *Hearing) LastHeard(now Instant, id fsm.InstanceID, voters VoterSet) Instant {
+func (h *FailureDetector) LastSeenByMajority(now Instant, id fsm.InstanceID, voters VoterSet) Instant {
 	return MajorityValue(voters, func(v fsm.InstanceID) (Instant, bool) {
 		r, reported := h.reports[v]
 		ago, listed := r.renewalAge[id]
@@ -19,7 +19,7 @@ func (h *Hearing) LastHeard(now Instant, id fsm.InstanceID, voters VoterSet) Ins
 		case reported && r.others.receivesFrom(id):
 			return r.received, true
 		case reported && r.others.Say != 0:
-			return r.received.Add(-h.LeaseOf(id)), true
+			return r.received.Add(-h.SilenceTimeout(id)), true
 		}
 		return 0, false
 	})

@@ -18,8 +18,8 @@ type LinkCounters struct {
 	Echo uint32
 }
 
-// LinkWith returns the sender's counters for the given voter, if the renewal has them.
-func (r Renewal) LinkWith(voter fsm.InstanceID) (LinkCounters, bool) {
+// CountersFor returns the sender's counters for the given voter, if the renewal has them.
+func (r Renewal) CountersFor(voter fsm.InstanceID) (LinkCounters, bool) {
 	for _, c := range r.Links {
 		if c.Voter == idPrefix(voter) {
 			return c, true
@@ -77,7 +77,7 @@ func (m *LinkMeter) OnReceived(now Instant, r Renewal, self fsm.InstanceID, leas
 	gap := now.Sub(m.lastArrival)
 	m.received++
 	m.lastStamp, m.lastArrival = r.Stamp.At, now
-	c, ok := r.LinkWith(self)
+	c, ok := r.CountersFor(self)
 	if m.measured = ok; !ok {
 		m.out, m.in = lossEstimate{}, lossEstimate{}
 		return
@@ -89,7 +89,7 @@ func (m *LinkMeter) OnReceived(now Instant, r Renewal, self fsm.InstanceID, leas
 		m.out.hasBase, m.in.hasBase = false, false
 	}
 	m.in.update(c.Sent, m.received)
-	if r.Heard(self) >= lease {
+	if r.ContactAge(self) >= lease {
 		m.out.hasBase = false
 		return
 	}

@@ -15,41 +15,43 @@ const MaxNodes = 128
 // unreachable nodes, whichever are fewer, so it never has more than half of all nodes.
 const maxOthers = MaxNodes / 2
 
-// Others reports which nodes the sender of a renewal can receive from, for the nodes that
+// NonvoterReport reports which nodes the sender of a renewal can receive from, for the nodes that
 // Renewal.Hears does not cover. It lists either the reachable or the unreachable nodes, whichever
 // are fewer.
-type Others struct {
-	Say   Saying
+type NonvoterReport struct {
+	Say   ReachabilityMode
 	Nodes []uint32 // the first four bytes of each node's instance ID
 }
 
-// A Saying specifies whether Others.Nodes lists the nodes that the sender can reach or those that
+// A ReachabilityMode specifies whether Others.Nodes lists the nodes that the sender can reach or those that
 // it cannot. Zero means that the sender reports nothing about other nodes.
-type Saying uint8
+type ReachabilityMode uint8
 
 const (
-	_           Saying = iota
-	HearsAllBut        // all other nodes are reachable, except the listed ones
-	HearsOnly          // only the listed nodes are reachable
+	_                     ReachabilityMode = iota
+	ReachableExceptListed                  // all other nodes are reachable, except the listed ones
+	ReachableOnlyListed                    // only the listed nodes are reachable
 )
 
-func (s Saying) isKnown() bool { return s == HearsAllBut || s == HearsOnly }
+func (s ReachabilityMode) isKnown() bool {
+	return s == ReachableExceptListed || s == ReachableOnlyListed
+}
 
 // receivesFrom reports whether the sender reports node id as reachable.
-func (o Others) receivesFrom(id fsm.InstanceID) bool {
-	return o.Say != 0 && slices.Contains(o.Nodes, idPrefix(id)) == (o.Say == HearsOnly)
+func (o NonvoterReport) receivesFrom(id fsm.InstanceID) bool {
+	return o.Say != 0 && slices.Contains(o.Nodes, idPrefix(id)) == (o.Say == ReachableOnlyListed)
 }
 
 func idPrefix(id fsm.InstanceID) uint32 { return binary.BigEndian.Uint32(id[:]) }
 
-// Tells returns this node's reachability report for format version 4 and later: the age of the last
+// Report returns this node's reachability report for format version 4 and later: the age of the last
 // renewal from each voter, and whether each other node is reachable. Earlier format versions list
 // an age for every node (see Hears), which does not fit for more than 33 nodes.
-func (h *Hearing) Tells(now Instant, voters VoterSet, nodes []fsm.Node) (hears []Hearsay, others Others) {
+func (h *FailureDetector) Report(now Instant, voters VoterSet, nodes []fsm.Node) (hears []PeerContact, others NonvoterReport) {
 	var reachable, unreachable []uint32
 	for _, id := range voters.Voters {
 		if at, ok := h.lastRenewal[id]; ok {
-			hears = append(hears, Hearsay{Node: id, Ago: now.Sub(at)})
+			hears = append(hears, PeerContact{Node: id, Ago: now.Sub(at)})
 		} else if id != h.self {
 			// No renewal has ever arrived from this voter, so list it as unreachable instead of
 			// reporting the age of its last renewal.
@@ -59,28 +61,28 @@ func (h *Hearing) Tells(now Instant, voters VoterSet, nodes []fsm.Node) (hears [
 	for _, n := range nodes {
 		switch {
 		case n.ID == h.self || voters.Has(n.ID):
-		case h.Silent(now, n.ID):
+		case h.Unreachable(now, n.ID):
 			unreachable = append(unreachable, idPrefix(n.ID))
 		default:
 			reachable = append(reachable, idPrefix(n.ID))
 		}
 	}
 	if len(unreachable) <= len(reachable) {
-		return hears, Others{HearsAllBut, unreachable}
+		return hears, NonvoterReport{ReachableExceptListed, unreachable}
 	}
-	return hears, Others{HearsOnly, reachable}
+	return hears, NonvoterReport{ReachableOnlyListed, reachable}
 }
 
-// ReportedOthers records the Others field of a node's renewal, which says which nodes it receives
-// from apart from those in Renewal.Hears. Call it after Reported.
-func (h *Hearing) ReportedOthers(from fsm.InstanceID, o Others) {
+// RecordNonvoterReport records the Others field of a node's renewal, which says which nodes it receives
+// from apart from those in Renewal.Hears. Call it after RecordReport.
+func (h *FailureDetector) RecordNonvoterReport(from fsm.InstanceID, o NonvoterReport) {
 	r := h.reports[from]
 	r.others = o
 	h.reports[from] = r
 }
 
-// HeardByVoters reports whether, as far as this node knows, a majority of the voters receives from
+// ReachableByMajority reports whether, as far as this node knows, a majority of the voters receives from
 // node id and that node does not report being isolated.
-func (h *Hearing) HeardByVoters(now Instant, id fsm.InstanceID, voters VoterSet) bool {
-	return h.isReachable(now, id, voters, h.LeaseOf(id))
+func (h *FailureDetector) ReachableByMajority(now Instant, id fsm.InstanceID, voters VoterSet) bool {
+	return h.isReachable(now, id, voters, h.SilenceTimeout(id))
 }

@@ -16,23 +16,23 @@ func TestReachabilityInLargestCluster(t *testing.T) {
 	}
 	voters := VoterSet{Voters: []fsm.InstanceID{all[0].ID, all[1].ID, all[2].ID}}
 	for _, silent := range []int{0, 1, 40, 62, 63, 100, MaxNodes - 3} {
-		at, judge := Instant(10*lease), NewHearing(voters.Voters[0], 0, lease, renew)
+		at, judge := Instant(10*lease), NewFailureDetector(voters.Voters[0], 0, lease, renew)
 		for _, id := range voters.Voters[1:] {
-			voter := NewHearing(id, 0, lease, renew)
+			voter := NewFailureDetector(id, 0, lease, renew)
 			for i, n := range all {
 				if i < len(all)-silent {
-					voter.Heard(at-1, n.ID)
+					voter.RecordRenewal(at-1, n.ID)
 				}
 			}
-			hears, others := voter.Tells(at, voters, all)
+			hears, others := voter.Report(at, voters, all)
 			r := decode(t, AppendRenewal(nil, Renewal{Hears: hears, Others: others})[0]).(Renewal)
-			judge.Heard(at, id)
-			judge.Reported(at, id, lease, r.Hears)
-			judge.ReportedOthers(id, r.Others)
+			judge.RecordRenewal(at, id)
+			judge.RecordReport(at, id, lease, r.Hears)
+			judge.RecordNonvoterReport(id, r.Others)
 		}
 		for i, n := range all[1:] {
 			_, lost := judge.Lost(at, n.ID, voters)
-			if want := i+1 >= len(all)-silent; lost != want || judge.HeardByVoters(at, n.ID, voters) == want {
+			if want := i+1 >= len(all)-silent; lost != want || judge.ReachableByMajority(at, n.ID, voters) == want {
 				t.Errorf("%d are silent: node %d is lost: %v, want %v", silent, i+1, lost, want)
 			}
 		}
@@ -43,19 +43,19 @@ func TestReachabilityInLargestCluster(t *testing.T) {
 // that it receives from the current voters.
 func TestReportWithOutdatedVoterSet(t *testing.T) {
 	h := newReadyHearing(0)
-	n := NewHearing(n3, 0, lease, renew)
+	n := NewFailureDetector(n3, 0, lease, renew)
 	for _, id := range []fsm.InstanceID{n0, n1, n2} {
-		n.Heard(0, id)
+		n.RecordRenewal(0, id)
 	}
-	hears, others := n.Tells(1, set(1, 1, n3, n4), []fsm.Node{{ID: n0}, {ID: n1}, {ID: n2}, {ID: n3}, {ID: n4}})
-	if slices.ContainsFunc(hears, func(s Hearsay) bool { return s.Node != n4 }) {
+	hears, others := n.Report(1, set(1, 1, n3, n4), []fsm.Node{{ID: n0}, {ID: n1}, {ID: n2}, {ID: n3}, {ID: n4}})
+	if slices.ContainsFunc(hears, func(s PeerContact) bool { return s.Node != n4 }) {
 		t.Errorf("names %v, want its voters", hears)
 	}
-	h.Heard(1, n3)
-	h.Reported(1, n3, lease, append(hears, Hearsay{Node: n3}))
-	h.ReportedOthers(n3, others)
+	h.RecordRenewal(1, n3)
+	h.RecordReport(1, n3, lease, append(hears, PeerContact{Node: n3}))
+	h.RecordNonvoterReport(n3, others)
 	for _, id := range []fsm.InstanceID{n1, n2} {
-		h.Reported(1, id, lease, []Hearsay{{n0, 0}, {n3, 0}})
+		h.RecordReport(1, id, lease, []PeerContact{{n0, 0}, {n3, 0}})
 	}
 	if isLost(h, 1, n3) {
 		t.Error("it is taken for deaf")
@@ -66,12 +66,12 @@ func TestReportWithOutdatedVoterSet(t *testing.T) {
 // not count that voter as reachable.
 func TestNeverSeenVoterIsUnreachable(t *testing.T) {
 	voters, all := set(1, 1, n0, n1, n2), []fsm.Node{{ID: n0}, {ID: n1}, {ID: n2}}
-	at, judge, started := Instant(10*lease), NewHearing(n0, 0, lease, renew), NewHearing(n2, 0, lease, renew)
-	started.Heard(at-1, n0)
-	hears, others := started.Tells(at, voters, all)
-	judge.Heard(at, n2)
-	judge.Reported(at, n2, lease, hears)
-	judge.ReportedOthers(n2, others)
+	at, judge, started := Instant(10*lease), NewFailureDetector(n0, 0, lease, renew), NewFailureDetector(n2, 0, lease, renew)
+	started.RecordRenewal(at-1, n0)
+	hears, others := started.Report(at, voters, all)
+	judge.RecordRenewal(at, n2)
+	judge.RecordReport(at, n2, lease, hears)
+	judge.RecordNonvoterReport(n2, others)
 	if !isLost(judge, at, n1) {
 		t.Error("nobody hears n1, and it is not lost")
 	}

@@ -13,9 +13,9 @@ import (
 // of both clusters, obtained over authenticated connections, so replayed or cached data has no
 // effect. Both sides see the same replies and reach the same result without using a clock.
 
-// A Stance is the information that a node reports to resolve a conflict with another cluster that
+// A ConflictState is the information that a node reports to resolve a conflict with another cluster that
 // has the same name and key.
-type Stance struct {
+type ConflictState struct {
 	Serves bool // the node's cluster is able to serve a group
 	// Turns is a generation counter: how many times the node's cluster has been superseded (has
 	// stepped down in favour of another cluster) or has resumed, as far as the node knows. The
@@ -30,16 +30,16 @@ type Stance struct {
 //quorate:rule only-for-a-majority
 func (h Hello) isLeader() bool { return h.Leader == h.Node.Address }
 
-// Judge resolves a conflict between clusters that have the same name and key, all but one of which
+// ResolveClusterConflict resolves a conflict between clusters that have the same name and key, all but one of which
 // must step down. replies holds the current replies from the nodes of all these clusters.
-// self.Stance must be set. Judge returns the new Stance.Turns for the cluster of self, which counts
-// how often that cluster has stepped down or resumed. If it must step down, Judge also returns the
+// self.Stance must be set. ResolveClusterConflict returns the new Stance.Turns for the cluster of self, which counts
+// how often that cluster has stepped down or resumed. If it must step down, ResolveClusterConflict also returns the
 // leader of the winning cluster.
 //
 // Two clusters can each step down in favour of the other if they decided on different replies. The
 // one that wins according to mustYield then resumes. A cluster does not resume merely because it
 // finds a third cluster that has also stepped down, since the winner may still be active.
-func Judge(self Hello, replies []Hello) (turns uint, winner *Hello) {
+func ResolveClusterConflict(self Hello, replies []Hello) (turns uint, winner *Hello) {
 	all := append([]Hello{self}, replies...)
 	turns = maxTurns(self.ClusterID, all)
 	superseded, mutual, yielding := turns%2 == 1, false, false

@@ -36,14 +36,14 @@ func (w clusterFixture) with(change func(*Hello)) clusterFixture { change(&w[len
 // without has all nodes say which clusters can serve: all but one.
 func (w clusterFixture) without(cannot byte) clusterFixture {
 	for i := range w {
-		w[i].Stance = &Stance{Serves: w[i].ClusterID != fsm.ClusterID{cannot}}
+		w[i].Stance = &ConflictState{Serves: w[i].ClusterID != fsm.ClusterID{cannot}}
 	}
 	return w
 }
 
 // Of two clusters that can serve, exactly one is superseded, and it is the expected one, regardless
 // of which node decides.
-func TestJudgeSupersedesExactlyOneCluster(t *testing.T) {
+func TestConflictSupersedesExactlyOneCluster(t *testing.T) {
 	removed := func(id, at byte) func(*Hello) {
 		return func(h *Hello) { h.Removed = append(h.Removed, conflictNode(id, at)) }
 	}
@@ -85,7 +85,7 @@ func TestJudgeSupersedesExactlyOneCluster(t *testing.T) {
 				if self.StandsBack {
 					continue
 				}
-				if _, to := Judge(self, heard); (to != nil) != (self.ClusterID == fsm.ClusterID{tt.back}) {
+				if _, to := ResolveClusterConflict(self, heard); (to != nil) != (self.ClusterID == fsm.ClusterID{tt.back}) {
 					t.Errorf("%s of cluster %s stands back for %v", self.Node.Name, self.ClusterID.Short(), to)
 				}
 			}
@@ -101,7 +101,7 @@ func TestSupersededByThirdCluster(t *testing.T) {
 		w[i].StandsBack, w[i].Stance.Turns, w[i].Peers = true, 1, []netip.AddrPort{formNode(3).Address}
 	}
 	for i, self := range w {
-		if turns, _ := Judge(self, w[1-i:][:1]); turns != 1 {
+		if turns, _ := ResolveClusterConflict(self, w[1-i:][:1]); turns != 1 {
 			t.Errorf("%s goes on", self.Node.Name)
 		}
 	}
@@ -135,7 +135,7 @@ func (f *clusterConflict) answers(at int, lost float64) (self Hello, heard []Hel
 
 // judged does what the member does with the result.
 func (f *clusterConflict) judged(at int, self Hello, heard []Hello) {
-	if turns, to := Judge(self, heard); turns%2 == 0 || to != nil {
+	if turns, to := ResolveClusterConflict(self, heard); turns%2 == 0 || to != nil {
 		f.nodes[at].Stance.Turns = turns
 	}
 }

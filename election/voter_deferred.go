@@ -22,11 +22,11 @@ func (v *Voter) deferRequest(now Instant, r Renewal, g GroupState) {
 	v.deferred[groupKey{g.Group, r.From}] = deferredRequest{now, r}
 }
 
-// Again retries the lease requests that could not be confirmed earlier, and returns the replies to
-// those that are now confirmed. Call it after applying log entries or after SetLongest. A request
+// RetryDeferred retries the lease requests that could not be confirmed earlier, and returns the replies to
+// those that are now confirmed. Call it after applying log entries or after SetMaxLeaseBound. A request
 // that has waited longer than the lease it asks for is dropped. As with Renewal, a positive need is
-// a duration that the caller must write to disk and pass to SetLongest.
-func (v *Voter) Again(p Poll) (replies []Reply, need time.Duration) {
+// a duration that the caller must write to disk and pass to SetMaxLeaseBound.
+func (v *Voter) RetryDeferred(p VoterInput) (replies []Reply, need time.Duration) {
 	keys := slices.SortedFunc(maps.Keys(v.deferred), func(a, b groupKey) int {
 		return cmp.Or(cmp.Compare(a.group, b.group), a.node.Compare(b.node))
 	})
@@ -42,7 +42,7 @@ func (v *Voter) Again(p Poll) (replies []Reply, need time.Duration) {
 		}
 		a, n := v.Renewal(p, q.renewal)
 		need = max(need, n)
-		if len(a.Groups) == 1 && a.Groups[0].Verdict == Confirmed {
+		if len(a.Groups) == 1 && a.Groups[0].Verdict == VerdictConfirmed {
 			replies = mergeReply(replies, q.renewal.From, a)
 		} else if _, kept := v.deferred[k]; kept {
 			v.deferred[k] = q // keep the original arrival time

@@ -25,9 +25,9 @@ func (s VoterSet) Has(id fsm.InstanceID) bool { return slices.Contains(s.Voters,
 //quorate:rule majority
 func (s VoterSet) Majority() int { return len(s.Voters)/2 + 1 }
 
-// Most reports whether match returns true for a majority of the set. It returns false for an empty
+// MajorityMatches reports whether match returns true for a majority of the set. It returns false for an empty
 // set.
-func (s VoterSet) Most(match func(fsm.InstanceID) bool) bool {
+func (s VoterSet) MajorityMatches(match func(fsm.InstanceID) bool) bool {
 	n := 0
 	for _, id := range s.Voters {
 		if match(id) {
@@ -70,11 +70,11 @@ type VoterLog struct {
 	LastCommitted  bool
 }
 
-// Required returns the voter sets whose majorities a lease holder needs. logs describes the
+// RequiredVoterSets returns the voter sets whose majorities a lease holder needs. logs describes the
 // holder's own Raft log and the logs reported in all unexpired replies from voters. newest is the
 // newest set in any of them, and is zero if no voters are known. previous is the set before it, and
 // is zero (not required) if any log shows that newest is committed.
-func Required(logs []VoterLog) (newest, previous VoterSet) {
+func RequiredVoterSets(logs []VoterLog) (newest, previous VoterSet) {
 	for _, l := range logs {
 		if l.Last.isNewerThan(newest) {
 			newest = l.Last

@@ -2,23 +2,23 @@ package election
 
 import "slices"
 
-// A VoterTrail tracks the voter sets in one node's Raft log and snapshots as entries are stored,
+// A VoterSetTracker tracks the voter sets in one node's Raft log and snapshots as entries are stored,
 // truncated, committed and compacted. Leases depend only on the last two sets and their log
 // positions, which View returns (lease.md, V5 and section 3, detail 7).
 //
-// The zero value represents an empty log. A VoterTrail is not safe for concurrent use, and a copy
+// The zero value represents an empty log. A VoterSetTracker is not safe for concurrent use, and a copy
 // must not be modified alongside the original. The methods that update it report whether the view
 // has changed.
-type VoterTrail struct {
+type VoterSetTracker struct {
 	sets      []VoterSet // in log order; consecutive sets have different voters
 	committed uint64     // highest index known to be committed
 	view      VoterLog
 }
 
-// Stored records that entries were written to the log, starting at index first. sets holds the
+// RecordAppend records that entries were written to the log, starting at index first. sets holds the
 // configuration changes among them in log order, each with sorted voters. The new entries replace
-// any previous ones from first on, whether or not Deleted was called for those.
-func (t *VoterTrail) Stored(first uint64, sets ...VoterSet) bool {
+// any previous ones from first on, whether or not RecordDeletion was called for those.
+func (t *VoterSetTracker) RecordAppend(first uint64, sets ...VoterSet) bool {
 	t.dropUncommitted(first, ^uint64(0))
 	for _, s := range sets {
 		t.appendSet(s)
@@ -28,29 +28,29 @@ func (t *VoterTrail) Stored(first uint64, sets ...VoterSet) bool {
 
 // appendSet records the voter set s, unless its Raft log entry is already known or it has the same
 // voters as the previous set.
-func (t *VoterTrail) appendSet(s VoterSet) {
+func (t *VoterSetTracker) appendSet(s VoterSet) {
 	if n := len(t.sets); n > 0 && (t.sets[n-1].Index >= s.Index || slices.Equal(t.sets[n-1].Voters, s.Voters)) {
 		return
 	}
 	t.sets = append(t.sets, s)
 }
 
-// Deleted records that the entries from first to last were removed from the Raft log. Committed
+// RecordDeletion records that the entries from first to last were removed from the Raft log. Committed
 // voter sets in that range remain in effect, because they were only compacted into a snapshot.
 // Uncommitted ones were truncated in favour of another leader's log, and are dropped.
-func (t *VoterTrail) Deleted(first, last uint64) bool {
+func (t *VoterSetTracker) RecordDeletion(first, last uint64) bool {
 	t.dropUncommitted(first, last)
 	return t.updateView()
 }
 
-func (t *VoterTrail) dropUncommitted(first, last uint64) {
+func (t *VoterSetTracker) dropUncommitted(first, last uint64) {
 	t.sets = slices.DeleteFunc(t.sets, func(s VoterSet) bool {
 		return s.Index > t.committed && s.Index >= first && s.Index <= last
 	})
 }
 
 // Commit records that all entries up to index are committed.
-func (t *VoterTrail) Commit(index uint64) bool {
+func (t *VoterSetTracker) Commit(index uint64) bool {
 	if index <= t.committed {
 		return false
 	}
@@ -69,7 +69,7 @@ func (t *VoterTrail) Commit(index uint64) bool {
 //
 // A snapshot that is older than the known commit index, for example from a delayed message, is
 // ignored.
-func (t *VoterTrail) Snapshot(term, index uint64, set VoterSet) bool {
+func (t *VoterSetTracker) Snapshot(term, index uint64, set VoterSet) bool {
 	if index < t.committed {
 		return false
 	}
@@ -92,11 +92,11 @@ func (t *VoterTrail) Snapshot(term, index uint64, set VoterSet) bool {
 
 // View returns the voter sets that the log currently has. The caller must not modify their Voters
 // slices.
-func (t *VoterTrail) View() VoterLog { return t.view }
+func (t *VoterSetTracker) View() VoterLog { return t.view }
 
 // updateView drops the old voter sets that the lease rules no longer need, recomputes the summary
 // that View returns, and reports whether that summary has changed.
-func (t *VoterTrail) updateView() bool {
+func (t *VoterSetTracker) updateView() bool {
 	for len(t.sets) > 2 && t.sets[1].Index <= t.committed && t.sets[2].Index <= t.committed {
 		t.sets = slices.Clone(t.sets[1:])
 	}

@@ -76,13 +76,13 @@ func (p *referenceLog) view() VoterLog {
 
 // step does one thing to the log and to a trail, and says what, and whether the trail
 // reported a change.
-func (p *referenceLog) step(trail *VoterTrail) (string, bool) {
+func (p *referenceLog) step(trail *VoterSetTracker) (string, bool) {
 	switch end := p.end(); p.rng.IntN(8) {
 	case 0:
-		return "cut off", trail.Deleted(p.cut(), end)
+		return "cut off", trail.RecordDeletion(p.cut(), end)
 	case 1:
 		first := p.cut()
-		return "replaced without a word", trail.Stored(first, p.store()...)
+		return "replaced without a word", trail.RecordAppend(first, p.store()...)
 	case 2:
 		p.committed = p.someOpen()
 		return "committed", trail.Commit(p.committed)
@@ -91,7 +91,7 @@ func (p *referenceLog) step(trail *VoterTrail) (string, bool) {
 			break
 		}
 		changed := trail.Snapshot(p.terms[p.committed-1], p.committed, p.committedSet())
-		return "compacted", trail.Deleted(1, p.committed) || changed
+		return "compacted", trail.RecordDeletion(1, p.committed) || changed
 	case 4:
 		if p.committed == 0 {
 			break
@@ -101,15 +101,15 @@ func (p *referenceLog) step(trail *VoterTrail) (string, bool) {
 		return "told again what is old", trail.Snapshot(p.term, old, VoterSet{Index: old, Voters: p.someVoters()}) || changed
 	}
 	first := p.end() + 1
-	return "stored", trail.Stored(first, p.store()...)
+	return "stored", trail.RecordAppend(first, p.store()...)
 }
 
 // After any sequence of stores, replacements, truncations, commits and compactions, the view
 // matches a reference log that is never compacted. A change is reported exactly when the view
 // changes.
-func TestVoterTrail(t *testing.T) {
+func TestVoterSetTracker(t *testing.T) {
 	for seed := range uint64(200) {
-		var trail VoterTrail
+		var trail VoterSetTracker
 		log := referenceLog{rng: rand.New(rand.NewPCG(seed, 3)), term: 1}
 		for range 200 {
 			was := trail.View()

@@ -13,49 +13,49 @@ import (
 // makes failure detection expect those prompt replies. Otherwise the witness's long lease would
 // hide for several seconds that a node has stopped receiving.
 
-// ReportedByWitness marks the report just passed to Reported as coming from a witness that replies
+// MarkWitnessReport marks the report just passed to RecordReport as coming from a witness that replies
 // to every poll. Do not call it for a witness that renews only on its own schedule.
-func (h *Hearing) ReportedByWitness(from fsm.InstanceID) {
+func (h *FailureDetector) MarkWitnessReport(from fsm.InstanceID) {
 	r := h.reports[from]
 	r.polled = true
 	h.reports[from] = r
 	h.sawPolled = true
 }
 
-// PollAfter returns how long another node must be silent before this node starts polling the
+// WitnessPollDelay returns how long another node must be silent before this node starts polling the
 // witness. The delay is only slightly longer than a renewal interval: when the link between the
 // leader and another host fails, that host must learn from the witness that the leader is still
 // polling, before it starts an election.
-func (h *Hearing) PollAfter() time.Duration { return h.renew * 5 / 4 }
+func (h *FailureDetector) WitnessPollDelay() time.Duration { return h.renew * 5 / 4 }
 
 // Isolated reports whether this node has been listening for at least one lease period and does not
 // receive from a majority of the voters. The other nodes conclude the same from this node's
 // renewals, and consider it lost.
-func (h *Hearing) Isolated(now Instant, voters VoterSet) bool {
+func (h *FailureDetector) Isolated(now Instant, voters VoterSet) bool {
 	receives := func(v fsm.InstanceID) bool { return h.receivesFrom(now, h.self, v, h.maxSilence(v)) }
-	return h.MayJudge(now) && !voters.IsZero() && !voters.Most(receives)
+	return h.CanDeclareLost(now) && !voters.IsZero() && !voters.MajorityMatches(receives)
 }
 
 // maxSilence returns how long a voter can be silent before it counts as unreachable for a node that
 // needs it for a majority. Such a node is polling the witness, so for a witness the result is this
 // node's lease, not the witness's own long one.
-func (h *Hearing) maxSilence(voter fsm.InstanceID) time.Duration {
+func (h *FailureDetector) maxSilence(voter fsm.InstanceID) time.Duration {
 	if h.sawPolled && h.reports[voter].polled {
 		return h.lease
 	}
-	return h.LeaseOf(voter)
+	return h.SilenceTimeout(voter)
 }
 
 // pollDeadline returns the time at which a voter's continued silence takes effect. For an ordinary
 // voter, that is when this node must start polling the witness. For the witness, it is when this
 // node loses contact with a majority. It returns zero if there is no such time.
-func (h *Hearing) pollDeadline(now Instant, voter fsm.InstanceID, voters VoterSet) Instant {
+func (h *FailureDetector) pollDeadline(now Instant, voter fsm.InstanceID, voters VoterSet) Instant {
 	isPolled := func(v fsm.InstanceID) bool { return h.reports[v].polled }
 	switch {
 	case !h.sawPolled, !slices.ContainsFunc(voters.Voters, isPolled):
 		return 0
 	case !isPolled(voter):
-		return h.lastDatagram[voter].Add(h.PollAfter())
+		return h.lastDatagram[voter].Add(h.WitnessPollDelay())
 	case h.hasQuorumWithoutWitness(now, voters):
 		return 0
 	}
@@ -64,15 +64,15 @@ func (h *Hearing) pollDeadline(now Instant, voter fsm.InstanceID, voters VoterSe
 
 // hasQuorumWithoutWitness reports whether this node receives messages from a majority of the
 // voters, not counting a shared witness.
-func (h *Hearing) hasQuorumWithoutWitness(now Instant, voters VoterSet) bool {
-	return voters.Most(func(v fsm.InstanceID) bool { return !h.reports[v].polled && !h.Silent(now, v) })
+func (h *FailureDetector) hasQuorumWithoutWitness(now Instant, voters VoterSet) bool {
+	return voters.MajorityMatches(func(v fsm.InstanceID) bool { return !h.reports[v].polled && !h.Unreachable(now, v) })
 }
 
 // reportIsOutdated reports whether the witness's last reachability report is too old to say
 // anything about the voters that are now silent. This node starts polling the witness when a voter
 // falls silent, and only a reply to those polls is recent enough. Otherwise a node that has itself
 // stopped receiving would take an old report as confirmation that the other nodes are down.
-func (h *Hearing) reportIsOutdated(now Instant, witness fsm.InstanceID, voters VoterSet) bool {
+func (h *FailureDetector) reportIsOutdated(now Instant, witness fsm.InstanceID, voters VoterSet) bool {
 	r := h.reports[witness]
 	if !r.polled {
 		return false
@@ -82,7 +82,7 @@ func (h *Hearing) reportIsOutdated(now Instant, witness fsm.InstanceID, voters V
 			continue
 		}
 		last, known := h.reports[v]
-		beforePolling := known && r.received.Sub(last.received) < h.PollAfter()
+		beforePolling := known && r.received.Sub(last.received) < h.WitnessPollDelay()
 		if beforePolling || now.Sub(r.received) >= h.lease {
 			return true
 		}

@@ -5,7 +5,7 @@ package fsm
 type Action struct {
 	Path string // configuration key, such as checks.page.http or vips.web.hooks.active
 	// Does describes the action. It is a CommandCheck (run a program), an HTTPCheck or Target
-	// (contact a service), a FileCheck (read a file), a Local (look up a process or unit), or a
+	// (contact a service), a FileCheck (read a file), a ProcessOrUnit (look up a process or unit), or a
 	// Route or Rule (install it on the host). Callers must reject types that they do not recognise.
 	Does any
 }
@@ -13,8 +13,8 @@ type Action struct {
 // A Target is the host, with or without a port, that a TCP or ICMP health check probes.
 type Target string
 
-// A Local is the name of a process or systemd unit that a health check looks up on the host.
-type Local string
+// A ProcessOrUnit is the name of a process or systemd unit that a health check looks up on the host.
+type ProcessOrUnit string
 
 // Actions returns every side effect of the configuration: the programs that nodes run, the files
 // that they read, the services that they contact, and the routes and rules that they install.
@@ -65,10 +65,10 @@ func (c Check) kinds() (out []checkKind) {
 		add("command", true, *c.Command, c.Command.validate)
 	}
 	// Process names may contain spaces.
-	add("process", c.Process != "", Local(c.Process), func(s section) { s.checkText("", c.Process, "\r\n\x00") })
+	add("process", c.Process != "", ProcessOrUnit(c.Process), func(s section) { s.checkText("", c.Process, "\r\n\x00") })
 	if c.File != nil {
 		add("file", true, *c.File, c.File.validate)
 	}
-	add("systemd", c.Systemd != "", Local(c.Systemd), func(s section) { s.checkWord("", c.Systemd) })
+	add("systemd", c.Systemd != "", ProcessOrUnit(c.Systemd), func(s section) { s.checkWord("", c.Systemd) })
 	return out
 }

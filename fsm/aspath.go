@@ -8,42 +8,42 @@ import (
 // Routers keep using a dead owner's route until the BGP hold timer expires, unless another path is
 // better. Each new owner therefore prepends its AS fewer times, so that its path wins at once.
 const (
-	// LongestPath is the number of times an owner's AS appears in the AS path in the steady state.
-	LongestPath = 1 + 4*pathStep
+	// MaxASPathLength is the number of times an owner's AS appears in the AS path in the steady state.
+	MaxASPathLength = 1 + 4*pathStep
 	// pathStep is how much shorter each new owner's AS path is. The router next to the dead host
 	// compares that host's route with one that has crossed the fabric, which adds two ASes, or four
 	// in a three-tier fabric.
 	pathStep = 5
-	// RouteTime is how long a route can outlive its owner: the BGP hold time or graceful restart
+	// StaleRouteTime is how long a route can outlive its owner: the BGP hold time or graceful restart
 	// time, plus one second. Routes may last longer if a leaf router restarts; see
 	// State.PathLength.
-	RouteTime = 10 * time.Second
+	StaleRouteTime = 10 * time.Second
 )
 
 // PathLength returns the number of times the owner's AS appears in the AS path while routes of
 // earlier owners may still exist.
 func (a Assignment) PathLength() int {
 	if a.Rank == 0 {
-		return LongestPath
+		return MaxASPathLength
 	}
 	return int(a.Rank)
 }
 
 // PathLength returns the number of times the group's owner puts its AS into the AS path, given that
 // routers may keep an earlier owner's route for the duration retention. Each node learns that
-// duration from its leaf routers; it is not replicated. If it exceeds RouteTime, the length is
+// duration from its leaf routers; it is not replicated. If it exceeds StaleRouteTime, the length is
 // recomputed from the changes of owner in the history.
 func (s *State) PathLength(group string, retention time.Duration) int {
 	length := s.Assignments[group].PathLength()
-	if retention <= RouteTime {
+	if retention <= StaleRouteTime {
 		return length
 	}
-	shortest, last := LongestPath, time.Time{}
+	shortest, last := MaxASPathLength, time.Time{}
 	for _, e := range slices.Backward(s.Events) {
 		if e.Kind != EventOwner || e.Group != group {
 			continue
 		}
-		if shortest < LongestPath && last.Sub(e.At) >= 2*retention {
+		if shortest < MaxASPathLength && last.Sub(e.At) >= 2*retention {
 			break
 		}
 		shortest, last = shortest-pathStep, e.At
@@ -58,14 +58,14 @@ func (s *State) PathLength(group string, retention time.Duration) int {
 func (s *State) nextRank(group string, now time.Time) uint8 {
 	g, _ := s.Document.Group(group)
 	prev, ok := s.Assignments[group]
-	if !g.Routed() || !ok {
+	if !g.UsesBGP() || !ok {
 		return 0
 	}
-	last := LongestPath
-	// An owner announces a shortened AS path only for RouteTime, measured on its own clock, and
-	// then reverts to LongestPath. The previous owner's shorter path therefore matters only if it
+	last := MaxASPathLength
+	// An owner announces a shortened AS path only for StaleRouteTime, measured on its own clock, and
+	// then reverts to MaxASPathLength. The previous owner's shorter path therefore matters only if it
 	// got the group recently.
-	if e, known := s.Change(group, prev.Epoch); known && now.Sub(e.At) < 2*RouteTime {
+	if e, known := s.OwnerChange(group, prev.Epoch); known && now.Sub(e.At) < 2*StaleRouteTime {
 		last = prev.PathLength()
 	}
 	return uint8(max(1, last-pathStep))

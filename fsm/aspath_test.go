@@ -24,9 +24,9 @@ func TestRank(t *testing.T) {
 		after time.Duration
 		want  int
 	}{
-		{0, LongestPath}, // nobody was owner before
-		{time.Hour, 16}, {2*RouteTime - 1, 11}, {time.Second, 6}, {time.Second, 1}, {time.Second, 1},
-		{2 * RouteTime, 16}, {0, 11},
+		{0, MaxASPathLength}, // nobody was owner before
+		{time.Hour, 16}, {2*StaleRouteTime - 1, 11}, {time.Second, 6}, {time.Second, 1}, {time.Second, 1},
+		{2 * StaleRouteTime, 16}, {0, 11},
 	} {
 		at = at.Add(step.after)
 		c := assign("web", []InstanceID{a, b}[i%2], s.Assignments["web"].Epoch)
@@ -53,13 +53,13 @@ func TestPathLength(t *testing.T) {
 	s, at := formed(t, routed()), time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for i, step := range []struct {
 		after       time.Duration
-		short, long int // with leaves that keep routes for RouteTime, and for longer
+		short, long int // with leaves that keep routes for StaleRouteTime, and for longer
 	}{{0, 21, 16}, {time.Hour, 16, 16}, {time.Minute, 16, 11}, {time.Second, 11, 6}, {3 * time.Minute, 16, 1}, {time.Minute, 16, 1}, {2 * kept, 16, 16}} {
 		at = at.Add(step.after)
 		c := assign("web", []InstanceID{a, b}[i%2], s.Assignments["web"].Epoch)
 		c.At = at
 		s = applying(t, s, c)
-		if short, long := s.PathLength("web", RouteTime), s.PathLength("web", kept); short != step.short || long != step.long {
+		if short, long := s.PathLength("web", StaleRouteTime), s.PathLength("web", kept); short != step.short || long != step.long {
 			t.Errorf("owner %d, %v after the last: %d, and %d with long restarts; want %d and %d", i, step.after, short, long, step.short, step.long)
 		}
 	}

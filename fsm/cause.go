@@ -33,8 +33,8 @@ type Cause struct {
 	LossPercent uint8         `json:",omitzero"` // set for CausePacketLoss
 }
 
-// Lapsed records why the previous owner of a group was lost.
-type Lapsed struct {
+// LeaseLapse records why the previous owner of a group was lost.
+type LeaseLapse struct {
 	Group string
 	Epoch uint64 // log index of the entry that assigned the new owner
 	Cause Cause

@@ -15,9 +15,9 @@ func TestCauseInHistory(t *testing.T) {
 		"n1 had 93% packet loss": {Kind: CausePacketLoss, LossPercent: 93},
 	} {
 		s := applying(t, formed(t, web), assign("web", a, 0), assign("web", b, 2),
-			Command{Report: &Report{Lapsed: []Lapsed{{Group: "web", Epoch: 3, Cause: cause}, {Group: "db", Epoch: 3, Cause: cause}}}},
-			Command{Report: &Report{Lapsed: []Lapsed{{Group: "web", Epoch: 3, Cause: Cause{Kind: CausePaused, For: time.Hour}}}}})
-		e, _ := s.ChangeAfter("web", 2)
+			Command{Report: &Report{Lapsed: []LeaseLapse{{Group: "web", Epoch: 3, Cause: cause}, {Group: "db", Epoch: 3, Cause: cause}}}},
+			Command{Report: &Report{Lapsed: []LeaseLapse{{Group: "web", Epoch: 3, Cause: Cause{Kind: CausePaused, For: time.Hour}}}}})
+		e, _ := s.NextOwnerChange("web", 2)
 		if got := s.ExplainCause(e); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}

@@ -123,14 +123,14 @@ func (g Group) validate(s section, seen seenPaths) {
 	if len(g.Addresses) == 0 {
 		s.addCodedProblem(ProblemNoAddresses, "addresses", "", "must contain at least one address")
 	}
-	for i, a := range g.OnLinks() {
+	for i, a := range g.ScopedAddrs() {
 		s.item("addresses", i).child("address").checkUnique(ProblemDuplicate, seen, a, "duplicate address")
 	}
 	if g.VMAC && g.VRRP.ID == 0 {
 		s.addCodedProblem(ProblemVMACWithoutVRRP, "vmac", true, "requires vrrp.id, from which the virtual MAC address "+
 			"is derived (RFC 9568, section 7.3)")
 	}
-	if g.Routed() {
+	if g.UsesBGP() {
 		g.validateRouted(s)
 	}
 	g.VRRP.validate(s.child("vrrp"), g.Advertised())
@@ -171,7 +171,7 @@ func (g Group) validateKeepFor(s section) {
 	if g.KeepConnections {
 		reject("cannot be combined with reset_connections: false; remove one of the two")
 	}
-	if g.Routed() {
+	if g.UsesBGP() {
 		reject("cannot be combined with announce: bgp, because relaying connections requires a shared LAN")
 	}
 	if g.VMAC {
@@ -223,7 +223,7 @@ func (h Hooks) validate(s section) {
 // transitively, are placed as one unit. They therefore must not also be apart, and must have the
 // same placement and preempt settings.
 func (d Document) validateAffinity(top section, indexes map[string]int) {
-	roots, linkLocal := d.Heads(), d.linkLocalRoots()
+	roots, linkLocal := d.AffinityRoots(), d.linkLocalRoots()
 	for i, g := range d.Groups {
 		s, first, format := top.child("vips."+g.Name), d.Groups[roots[i]], togetherMismatchFormat
 		if linkLocal[i] == linkLocal[roots[i]] {
@@ -263,14 +263,14 @@ func (s section) checkGroupRefs(key string, g Group, names []string, indexes map
 	s.checkRefs(key, names, indexes, "group")
 }
 
-// Heads partitions the groups into sets that must share a node, and returns, for each group, the
+// AffinityRoots partitions the groups into sets that must share a node, and returns, for each group, the
 // index of the first group in its set. The sets are the transitive closure of Group.Together,
 // ignoring unknown names. Groups that share a link-local address are always in the same set. An
 // unconstrained group maps to its own index.
-func (d Document) Heads() []int { return d.findRoots(true) }
+func (d Document) AffinityRoots() []int { return d.findRoots(true) }
 
 // linkLocalRoots partitions the groups into sets and returns the index of the first group in each
-// group's set. Unlike Heads, it joins only groups that have the same link-local address on
+// group's set. Unlike AffinityRoots, it joins only groups that have the same link-local address on
 // different links.
 //
 // One node must own all such groups. Voters compare addresses without their links, because two
@@ -300,7 +300,7 @@ func (d Document) findRoots(includeTogether bool) []int {
 	first := map[netip.Addr]int{}
 	for i, g := range d.Groups {
 		for _, p := range g.Addresses {
-			if a := p.Addr(); OneLink(a) {
+			if a := p.Addr(); IsIPv6LinkLocal(a) {
 				if _, shared := first[a]; !shared {
 					first[a] = i
 				}

@@ -213,7 +213,7 @@ func TestHeads(t *testing.T) {
 	d := doc(web, db, group("a", "10.0.0.3/24"), group("b", "10.0.0.4/24"), group("c", "10.0.0.5/24"))
 	d.Groups[3].Together = []string{"c", "nosuch"}
 	d.Groups[4].Together = []string{"db"}
-	if got := d.Heads(); !slices.Equal(got, []int{0, 1, 2, 1, 1}) {
+	if got := d.AffinityRoots(); !slices.Equal(got, []int{0, 1, 2, 1, 1}) {
 		t.Fatalf("heads %v", got)
 	}
 }

@@ -52,7 +52,7 @@ func Explain(s *State, v View, group string) (Explanation, error) {
 	if a.Epoch != 0 {
 		e.Reason = a.Reason.String()
 	}
-	if change, ok := s.Change(group, a.Epoch); ok {
+	if change, ok := s.OwnerChange(group, a.Epoch); ok {
 		e.Cause = s.ExplainCause(change)
 	}
 	p := newPlan(s, v)
@@ -149,7 +149,7 @@ func (p *plan) describeNode(u *unit, g *Group, c nodeRank) []string {
 // would cause one.
 func (p *plan) describeNext(u *unit, group int) []string {
 	g := &p.groups[group]
-	if reason := p.state.AwaitedWhy(g); reason != "" {
+	if reason := p.state.WaitReason(g); reason != "" {
 		return []string{reason}
 	}
 	plan := Place(p.state, p.view)
@@ -247,20 +247,20 @@ func (p *plan) unitName(u *unit) string { return strings.Join(p.groupNames(u.mem
 
 // reasonDescriptions maps each Reason to a human-readable explanation.
 var reasonDescriptions = map[Reason]string{
-	ReasonFirst:    "it has no owner",
-	ReasonLost:     "its owner is unreachable from a majority of voters",
-	ReasonNotOpen:  "its owner did not bring it up in time",
-	ReasonUnfit:    "its owner is ineligible",
-	ReasonShutdown: "its owner is stopping",
-	ReasonDocument: "its owner has priority 0 in the cluster configuration",
-	ReasonGone:     "its owner is no longer a member of the cluster",
-	ReasonCheck:    "its owner fails a health check, or a weighted one has lowered its score",
-	ReasonDrain:    "its owner is drained",
-	ReasonPreempt:  "that node is preferred, and preempt is on",
-	ReasonApart:    "it must be apart from another group",
-	ReasonTogether: "it must be together with groups on that node",
-	ReasonRestore:  "that node passes the health checks",
-	ReasonNoLAN:    "its owner cannot reach the LAN of the VIPs",
+	ReasonFirst:           "it has no owner",
+	ReasonLost:            "its owner is unreachable from a majority of voters",
+	ReasonTakeoverTimeout: "its owner did not bring it up in time",
+	ReasonUnfit:           "its owner is ineligible",
+	ReasonShutdown:        "its owner is stopping",
+	ReasonDocument:        "its owner has priority 0 in the cluster configuration",
+	ReasonGone:            "its owner is no longer a member of the cluster",
+	ReasonCheck:           "its owner fails a health check, or a weighted one has lowered its score",
+	ReasonDrain:           "its owner is drained",
+	ReasonPreempt:         "that node is preferred, and preempt is on",
+	ReasonApart:           "it must be apart from another group",
+	ReasonTogether:        "it must be together with groups on that node",
+	ReasonRestore:         "that node passes the health checks",
+	ReasonNoLAN:           "its owner cannot reach the LAN of the VIPs",
 }
 
 func findAssign(all []Assign, group string) (Assign, bool) {

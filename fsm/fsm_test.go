@@ -263,7 +263,7 @@ func TestPlace(t *testing.T) {
 		{"nobody else", owned, alive(w), InstanceID{}, 0},
 		{"stopping", owned, with(alive(b), a, NodeView{Alive: true, Stopping: true}), b, ReasonShutdown},
 		{"unfit", owned, with(alive(b), a, NodeView{Alive: true, Unfit: mark}), b, ReasonUnfit},
-		{"overdue", owned, with(alive(b), a, NodeView{Alive: true, Overdue: mark}), b, ReasonNotOpen},
+		{"overdue", owned, with(alive(b), a, NodeView{Alive: true, Overdue: mark}), b, ReasonTakeoverTimeout},
 		{"the next one is unfit too", owned, with(alive(), b, NodeView{Alive: true, Unfit: mark}), InstanceID{}, 0},
 		{"role taken away", func(t *testing.T) *State {
 			return applying(t, owned(t), Command{Enrol: &Enrol{node(a, "n1", Witness)}})

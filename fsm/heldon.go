@@ -7,11 +7,11 @@ import (
 	"slices"
 )
 
-// A HeldOn lists VIPs that a node might still be serving without a confirmed lease
+// An UnconfirmedHold lists VIPs that a node might still be serving without a confirmed lease
 // (QuorumLossHold). A change of owner or of the configuration has taken them from the node, but the
 // node might not know that yet. Until it does, no other node brings up these VIPs for a group that
-// guarantees a single owner. See State.Awaited.
-type HeldOn struct {
+// guarantees a single owner. See State.UnconfirmedHolders.
+type UnconfirmedHold struct {
 	Node InstanceID
 	// Before is the index of the log entry that took the VIPs from the node. Once the node has
 	// applied that entry, it no longer holds them.
@@ -41,8 +41,8 @@ func (s *State) addHeldOn(index uint64, node InstanceID, lost []netip.Addr) {
 	if _, removed := s.Retired[node]; s.Level <= 1 || removed || node.IsZero() || len(lost) == 0 {
 		return
 	}
-	same := func(h HeldOn) bool { return h.Node == node && slices.Equal(h.Addresses, lost) }
-	s.HeldOn = append(slices.DeleteFunc(slices.Clone(s.HeldOn), same), HeldOn{Node: node, Before: index, Addresses: lost})
+	same := func(h UnconfirmedHold) bool { return h.Node == node && slices.Equal(h.Addresses, lost) }
+	s.HeldOn = append(slices.DeleteFunc(slices.Clone(s.HeldOn), same), UnconfirmedHold{Node: node, Before: index, Addresses: lost})
 }
 
 // trackOwnerChange records the VIPs that the current owner of a group may still hold after the
@@ -102,24 +102,24 @@ func (s *State) initHeldOn(index uint64) {
 //
 //quorate:rule removed-by-state
 func (s *State) mayHoldUnconfirmed(id InstanceID) bool {
-	return slices.ContainsFunc(s.HeldOn, func(h HeldOn) bool { return h.Node == id }) || slices.ContainsFunc(s.Document.Groups, func(g Group) bool {
+	return slices.ContainsFunc(s.HeldOn, func(h UnconfirmedHold) bool { return h.Node == id }) || slices.ContainsFunc(s.Document.Groups, func(g Group) bool {
 		return g.OnQuorumLoss == QuorumLossHold && s.Assignments[g.Name].Owner == id
 	})
 }
 
 // removeHeldOn deletes the matching entries. An empty list becomes nil, as it is after restoring a
 // snapshot.
-func (s *State) removeHeldOn(match func(HeldOn) bool) {
+func (s *State) removeHeldOn(match func(UnconfirmedHold) bool) {
 	s.HeldOn = slices.DeleteFunc(slices.Clone(s.HeldOn), match)
 	if len(s.HeldOn) == 0 {
 		s.HeldOn = nil
 	}
 }
 
-// AwaitedWhy returns a human-readable reason why the group's owner must wait for another node
-// before it brings the group up (see Awaited). It returns "" if there is no need to wait.
-func (s *State) AwaitedWhy(g *Group) string {
-	holders := s.Awaited(g, s.Assignments[g.Name].Owner)
+// WaitReason returns a human-readable reason why the group's owner must wait for another node
+// before it brings the group up (see UnconfirmedHolders). It returns "" if there is no need to wait.
+func (s *State) WaitReason(g *Group) string {
+	holders := s.UnconfirmedHolders(g, s.Assignments[g.Name].Owner)
 	if len(holders) == 0 {
 		return ""
 	}
@@ -128,12 +128,12 @@ func (s *State) AwaitedWhy(g *Group) string {
 		"permanently and run `quorate remove %[1]s --stopped`", displayName(s, holders[0].Node), holders[0].Addresses[0])
 }
 
-// Awaited returns the other nodes that might still serve VIPs of g without a confirmed lease, with
+// UnconfirmedHolders returns the other nodes that might still serve VIPs of g without a confirmed lease, with
 // the VIPs concerned. The given node must not bring the group up until the result is empty. The
 // result is always empty for a group with QuorumLossHold, which tolerates a second owner.
 //
 //quorate:rule held-on-awaited
-func (s *State) Awaited(g *Group, node InstanceID) (holders []HeldOn) {
+func (s *State) UnconfirmedHolders(g *Group, node InstanceID) (holders []UnconfirmedHold) {
 	if g.OnQuorumLoss == QuorumLossHold {
 		return nil
 	}

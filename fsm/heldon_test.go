@@ -20,7 +20,7 @@ func holdsOn(g Group) Group {
 // awaited says by name for whom a group waits.
 func awaited(s *State, name string) (by []string) {
 	g, _ := s.Document.Group(name)
-	for _, h := range s.Awaited(&g, s.Assignments[name].Owner) {
+	for _, h := range s.UnconfirmedHolders(&g, s.Assignments[name].Owner) {
 		by = append(by, s.Nodes[h.Node].Name)
 	}
 	return by
@@ -92,7 +92,7 @@ func TestHeldOnList(t *testing.T) {
 			t.Errorf("%s: %s waits for %q, want %q; the list is %v", c.name, c.group, got, c.want, s.HeldOn)
 		}
 		g, _ := s.Document.Group(c.group)
-		if why := s.AwaitedWhy(&g); c.want != "" && !strings.Contains(why, "`quorate remove "+c.want+" --stopped`") || c.want == "" && why != "" {
+		if why := s.WaitReason(&g); c.want != "" && !strings.Contains(why, "`quorate remove "+c.want+" --stopped`") || c.want == "" && why != "" {
 			t.Errorf("%s: people are told %q", c.name, why)
 		}
 		if b, err := s.Encode(); err != nil {
@@ -121,7 +121,7 @@ func TestHeldOnIsBounded(t *testing.T) {
 	s := applying(t, formed(t, holdsOn(web)), raise(4), assign("web", a, 0))
 	s.HeldOn = nil
 	for i := range maxHeldOn {
-		s.HeldOn = append(s.HeldOn, HeldOn{Node: a, Before: s.Index, Addresses: []netip.Addr{netip.AddrFrom4([4]byte{10, 1, byte(i / 250), byte(i % 250)})}})
+		s.HeldOn = append(s.HeldOn, UnconfirmedHold{Node: a, Before: s.Index, Addresses: []netip.Addr{netip.AddrFrom4([4]byte{10, 1, byte(i / 250), byte(i % 250)})}})
 	}
 	if _, err := s.Apply(s.Index+1, 1, replaceBy(s, web)); !errors.Is(err, ErrBadDocument) || !strings.Contains(err.Error(), "quorate remove") {
 		t.Errorf("one more: %v", err)

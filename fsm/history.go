@@ -124,17 +124,17 @@ func (e *Event) measuredOutage() (time.Duration, bool) {
 		return 0, false
 	}
 	out := e.Before + e.Phases.Waited + e.Phases.Bound + e.Phases.Announced
-	if !e.From.IsZero() && !e.Reason.UntilTold() {
+	if !e.From.IsZero() && !e.Reason.ServesUntilApplied() {
 		out += e.Phases.Detected + e.Phases.Elected + e.Phases.Committed
 	}
 	return out, true
 }
 
-// UntilTold reports whether, in a move for this reason, the old owner keeps serving the group until
+// ServesUntilApplied reports whether, in a move for this reason, the old owner keeps serving the group until
 // it applies the change.
-func (r Reason) UntilTold() bool {
+func (r Reason) ServesUntilApplied() bool {
 	switch r {
-	case ReasonLost, ReasonNotOpen, ReasonUnfit, ReasonGone, ReasonNoLAN:
+	case ReasonLost, ReasonTakeoverTimeout, ReasonUnfit, ReasonGone, ReasonNoLAN:
 		return false
 	}
 	return true
@@ -143,35 +143,35 @@ func (r Reason) UntilTold() bool {
 // Report adds measurements to the history that only the nodes involved can make. It changes nothing
 // else except State.HookFailures, and ignores events that are no longer in the history.
 type Report struct {
-	Opened   []Opened   `json:",omitempty"` // reported by the owner
-	Reopened []Reopened `json:",omitempty"` // reported by the owner
+	Opened   []TakeoverTiming `json:",omitempty"` // reported by the owner
+	Reopened []Interruption   `json:",omitempty"` // reported by the owner
 	// Reported by the leader that proposed the change of owner.
-	Committed []Committed `json:",omitempty"`
+	Committed []CommitTiming `json:",omitempty"`
 	// Reported by the previous owner; requires format version 6 (see Level).
-	Failed []Failed `json:",omitempty"`
+	Failed []CheckFailure `json:",omitempty"`
 	// Reported by the previous owner when it returns; requires format version 7.
-	Lapsed []Lapsed `json:",omitempty"`
+	Lapsed []LeaseLapse `json:",omitempty"`
 	// Reported by the owner; requires format version 7.
 	Hooks []HookResult `json:",omitempty"`
 }
 
-// Failed records which health checks failed on the previous owner and caused a group to move.
-type Failed struct {
+// CheckFailure records which health checks failed on the previous owner and caused a group to move.
+type CheckFailure struct {
 	Group string
 	Epoch uint64 // log index of the entry that assigned the new owner
 	Why   string
 }
 
-// Opened records how long a new owner took to bring a group up.
-type Opened struct {
+// TakeoverTiming records how long a new owner took to bring a group up.
+type TakeoverTiming struct {
 	Group                    string
 	Epoch                    uint64
 	Waited, Bound, Announced time.Duration // see Phases
 }
 
-// Reopened records that an owner released its group and later resumed serving it under the same
+// Interruption records that an owner released its group and later resumed serving it under the same
 // assignment. It creates an EventReopened if that assignment is still current.
-type Reopened struct {
+type Interruption struct {
 	Group string
 	Epoch uint64
 	Dark  time.Duration // how long the group was down; zero if unknown
@@ -179,8 +179,8 @@ type Reopened struct {
 	Cause Cause         `json:",omitzero"` // why the lease expired; requires format version 7
 }
 
-// Committed records how long a change of owner took to commit.
-type Committed struct {
+// CommitTiming records how long a change of owner took to commit.
+type CommitTiming struct {
 	Group string
 	Epoch uint64
 	Took  time.Duration
@@ -197,18 +197,18 @@ func (s *State) appendEvent(e Event) {
 	s.Events = append(slices.Clone(s.Events[max(0, len(s.Events)+1-HistoryLength):]), &e)
 }
 
-// Change returns the event for the group's assignment with the given epoch (its log index), if that
+// OwnerChange returns the event for the group's assignment with the given epoch (its log index), if that
 // event is still in the history.
-func (s *State) Change(group string, epoch uint64) (*Event, bool) {
+func (s *State) OwnerChange(group string, epoch uint64) (*Event, bool) {
 	if i := s.findOwnerEvent(group, epoch); i >= 0 {
 		return s.Events[i], true
 	}
 	return nil, false
 }
 
-// ChangeAfter returns the group's first change of owner after the assignment with the given epoch,
+// NextOwnerChange returns the group's first change of owner after the assignment with the given epoch,
 // if that event is still in the history.
-func (s *State) ChangeAfter(group string, epoch uint64) (*Event, bool) {
+func (s *State) NextOwnerChange(group string, epoch uint64) (*Event, bool) {
 	i, _ := slices.BinarySearchFunc(s.Events, epoch+1, func(e *Event, index uint64) int { return cmp.Compare(e.Index, index) })
 	for _, e := range s.Events[i:] {
 		if e.Kind == EventOwner && e.Group == group && e.From != e.To {
@@ -244,13 +244,13 @@ func (s *State) EventsAfter(index uint64) (out []*Event) {
 // priorOutage returns how long the group had already been down before the change of owner e, not
 // counting the phases of e itself.
 func (s *State) priorOutage(e Event, prevEpoch uint64) time.Duration {
-	last, ok := s.Change(e.Group, prevEpoch)
+	last, ok := s.OwnerChange(e.Group, prevEpoch)
 	switch {
 	case !ok:
 		return 0
 	case e.Reason == ReasonRestore:
 		return max(0, e.At.Sub(last.At))
-	case e.Reason == ReasonNotOpen && !last.Opened && !last.Reason.UntilTold():
+	case e.Reason == ReasonTakeoverTimeout && !last.Opened && !last.Reason.ServesUntilApplied():
 		return last.Before + last.Phases.Detected + last.Phases.Elected + last.Phases.Committed
 	}
 	return 0
@@ -259,8 +259,8 @@ func (s *State) priorOutage(e Event, prevEpoch uint64) time.Duration {
 // continuesUnknownOutage reports whether the owner change e follows one whose outage had an unknown
 // start and has not ended.
 func (s *State) continuesUnknownOutage(e Event, prevEpoch uint64) bool {
-	last, ok := s.Change(e.Group, prevEpoch)
-	stillDown := e.Reason == ReasonNotOpen || e.Reason == ReasonRestore
+	last, ok := s.OwnerChange(e.Group, prevEpoch)
+	stillDown := e.Reason == ReasonTakeoverTimeout || e.Reason == ReasonRestore
 	return ok && stillDown && last.StartUnknown && !last.Opened
 }
 
@@ -343,9 +343,9 @@ func (s *State) recordCommand(prev *State, index uint64, c Command) {
 	s.appendEvent(e)
 }
 
-// Given returns, for each group, the most recent event that changed its owner. Groups without such
+// LastOwnerChanges returns, for each group, the most recent event that changed its owner. Groups without such
 // an event in the history are omitted.
-func (s *State) Given() map[string]*Event {
+func (s *State) LastOwnerChanges() map[string]*Event {
 	out := map[string]*Event{}
 	for _, e := range slices.Backward(s.Events) {
 		if _, later := out[e.Group]; !later && e.Kind == EventOwner && e.From != e.To {

@@ -11,7 +11,7 @@ import (
 
 const ms = time.Millisecond
 
-func report(o ...Opened) Command { return Command{Report: &Report{Opened: o}} }
+func report(o ...TakeoverTiming) Command { return Command{Report: &Report{Opened: o}} }
 
 func kinds(s *State) (out []string) {
 	for _, e := range s.Events {
@@ -63,12 +63,12 @@ func TestReport(t *testing.T) {
 	}
 	before := s
 	s = applying(t, s,
-		report(Opened{"web", 3, 20 * ms, 6 * ms, 4 * ms}, Opened{"db", 3, ms, ms, ms}, Opened{"web", 99, ms, ms, ms}),
-		report(Opened{"web", 3, ms, ms, ms}),
-		Command{Report: &Report{Committed: []Committed{{"web", 3, 8 * ms}, {"web", 1, ms}}}},
-		Command{Report: &Report{Committed: []Committed{{"web", 3, ms}}}},
+		report(TakeoverTiming{"web", 3, 20 * ms, 6 * ms, 4 * ms}, TakeoverTiming{"db", 3, ms, ms, ms}, TakeoverTiming{"web", 99, ms, ms, ms}),
+		report(TakeoverTiming{"web", 3, ms, ms, ms}),
+		Command{Report: &Report{Committed: []CommitTiming{{"web", 3, 8 * ms}, {"web", 1, ms}}}},
+		Command{Report: &Report{Committed: []CommitTiming{{"web", 3, ms}}}},
 	)
-	e, ok := s.Change("web", 3)
+	e, ok := s.OwnerChange("web", 3)
 	want := Phases{250 * ms, 30 * ms, 8 * ms, 20 * ms, 6 * ms, 4 * ms}
 	if !ok || e.Phases != want || !e.Opened || e.Updated != 6 {
 		t.Fatalf("%+v", e)
@@ -96,7 +96,7 @@ func TestOutage(t *testing.T) {
 		c.At, c.Assign.Reason, c.Assign.Detected, c.Assign.Elected = at, why, detected, 10*ms
 		return c
 	}
-	opened := func(epoch uint64) Command { return report(Opened{"web", epoch, 3 * ms, 2 * ms, ms}) }
+	opened := func(epoch uint64) Command { return report(TakeoverTiming{"web", epoch, 3 * ms, 2 * ms, ms}) }
 	tests := []struct {
 		name  string
 		then  []Command // after a has it at epoch 2, which is reported at 3
@@ -107,18 +107,18 @@ func TestOutage(t *testing.T) {
 		{"first", nil, 2, 0, false},
 		{"moved", []Command{change(b, 2, ReasonMove, 0, at), opened(4)}, 4, 6 * ms, true},
 		{"lost", []Command{change(b, 2, ReasonLost, 250*ms, at), opened(4)}, 4, 266 * ms, true},
-		{"given to one that does not open", []Command{change(b, 2, ReasonLost, 250*ms, at), change(w, 4, ReasonNotOpen, 700*ms, at), opened(5)}, 5, 976 * ms, true},
-		{"moved to one that does not open", []Command{change(b, 2, ReasonMove, 0, at), change(w, 4, ReasonNotOpen, 700*ms, at), opened(5)}, 5, 716 * ms, true},
+		{"given to one that does not open", []Command{change(b, 2, ReasonLost, 250*ms, at), change(w, 4, ReasonTakeoverTimeout, 700*ms, at), opened(5)}, 5, 976 * ms, true},
+		{"moved to one that does not open", []Command{change(b, 2, ReasonMove, 0, at), change(w, 4, ReasonTakeoverTimeout, 700*ms, at), opened(5)}, 5, 716 * ms, true},
 		{"nobody had it", []Command{change(InstanceID{}, 2, ReasonAllFail, 0, at), change(b, 4, ReasonRestore, 0, at.Add(time.Minute)), opened(5)}, 5, time.Minute + 6*ms, true},
 		{"nobody has it", []Command{change(InstanceID{}, 2, ReasonAllFail, 0, at)}, 4, 0, false},
 		{"start unknown", []Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)), opened(4)}, 4, 0, false},
-		{"start unknown, then not opened", []Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)), change(w, 4, ReasonNotOpen, 700*ms, at), opened(5)}, 5, 0, false},
+		{"start unknown, then not opened", []Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)), change(w, 4, ReasonTakeoverTimeout, 700*ms, at), opened(5)}, 5, 0, false},
 		{"start unknown, then lost again", []Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)), opened(4), change(a, 4, ReasonLost, 250*ms, at), opened(6)}, 6, 266 * ms, true},
 		{"renamed", []Command{change(a, 2, ReasonDocument, 0, at), opened(4)}, 4, 0, false},
 	}
 	for _, tt := range tests {
 		s := applying(t, formed(t, web), append([]Command{change(a, 0, ReasonFirst, 0, at), opened(2)}, tt.then...)...)
-		e, ok := s.Change("web", tt.epoch)
+		e, ok := s.OwnerChange("web", tt.epoch)
 		if !ok {
 			t.Errorf("%s: no event of epoch %d", tt.name, tt.epoch)
 			continue
@@ -131,7 +131,7 @@ func TestOutage(t *testing.T) {
 
 // TestReopened checks that a Reopened report creates an event only for the group's current epoch.
 func TestReopened(t *testing.T) {
-	s := applying(t, formed(t, web), assign("web", a, 0), assign("web", b, 2), Command{Report: &Report{Reopened: []Reopened{
+	s := applying(t, formed(t, web), assign("web", a, 0), assign("web", b, 2), Command{Report: &Report{Reopened: []Interruption{
 		{Group: "web", Epoch: 2, Dark: time.Second, Why: "lease-expired"},
 		{Group: "web", Epoch: 3, Dark: 5 * time.Second, Why: strings.Repeat("x", 99)},
 		{Group: "db", Epoch: 3, Dark: time.Second},
@@ -147,7 +147,7 @@ func TestReopened(t *testing.T) {
 
 // TestHistoryInSnapshot checks that the history survives a snapshot unchanged.
 func TestHistoryInSnapshot(t *testing.T) {
-	s := applying(t, formed(t, web), assign("web", a, 0), report(Opened{"web", 2, ms, ms, ms}), Command{Drain: &Drain{Node: b, Drained: true}})
+	s := applying(t, formed(t, web), assign("web", a, 0), report(TakeoverTiming{"web", 2, ms, ms, ms}), Command{Drain: &Drain{Node: b, Drained: true}})
 	b := must.Get(s.Encode())(t)
 	back := must.Get(DecodeState(b))(t)
 	if len(back.Events) != len(s.Events) {

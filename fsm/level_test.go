@@ -23,20 +23,20 @@ func TestLevel(t *testing.T) {
 		said[id] = Level + 1
 	}
 	can := func(id InstanceID) (uint8, bool) { level, ok := said[id]; return level, ok }
-	if got := s.Agreed(can); got != Level {
+	if got := s.CommonLevel(can); got != Level {
 		t.Errorf("all understand more than this version, and it would raise to %d, want %d", got, Level)
 	}
 	said[b] = 0
-	if got := s.Agreed(can); got != 0 {
+	if got := s.CommonLevel(can); got != 0 {
 		t.Errorf("one understands level 0 only, and it would raise to %d", got)
 	}
 	delete(said, b)
-	if got := s.Agreed(can); got != 0 {
+	if got := s.CommonLevel(can); got != 0 {
 		t.Errorf("one said nothing, and it would raise to %d", got)
 	}
 	s = applying(t, s, raise(1))
-	if s.Level != 1 || s.Agreed(can) != 1 {
-		t.Errorf("level %d, and agreed are %d, want 1", s.Level, s.Agreed(can))
+	if s.Level != 1 || s.CommonLevel(can) != 1 {
+		t.Errorf("level %d, and agreed are %d, want 1", s.Level, s.CommonLevel(can))
 	}
 	if _, err := s.Apply(9, 1, raise(1)); !errors.Is(err, ErrStale) {
 		t.Errorf("raised to where it is: %v", err)

@@ -123,7 +123,7 @@ func TestSharedLinkLocal(t *testing.T) {
 	if s = applying(t, s, replace); len(s.Document.Groups) != 3 {
 		t.Errorf("%+v", s.Document)
 	}
-	if addrs := s.Document.Groups[1].OnLinks(); !slices.Equal(addrs, []netip.Addr{netip.MustParseAddr("fe80::1%lan-green"), netip.MustParseAddr("10.0.2.1")}) {
+	if addrs := s.Document.Groups[1].ScopedAddrs(); !slices.Equal(addrs, []netip.Addr{netip.MustParseAddr("fe80::1%lan-green"), netip.MustParseAddr("10.0.2.1")}) {
 		t.Errorf("on the links: %v", addrs)
 	}
 }

@@ -24,9 +24,9 @@ type AddressSpec struct {
 	Unadvertised  bool // omit the VIP from VRRP adverts, hiding it from external routers
 }
 
-// Standing returns the settings with which the VIP a is configured on a host's interface. It clears
+// InstalledSpec returns the settings with which the VIP a is configured on a host's interface. It clears
 // Unadvertised, which affects only VRRP adverts.
-func (g Group) Standing(a netip.Addr) AddressSpec {
+func (g Group) InstalledSpec(a netip.Addr) AddressSpec {
 	s := g.Specs[a]
 	s.Unadvertised = false
 	return s

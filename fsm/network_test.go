@@ -109,7 +109,7 @@ func TestRoutesAreUniqueAcrossGroups(t *testing.T) {
 	}
 }
 
-// TestSameReachOfSpecs checks that SameReach compares per-address settings but ignores routes and
+// TestSameReachOfSpecs checks that SameVIPConfig compares per-address settings but ignores routes and
 // rules.
 func TestSameReachOfSpecs(t *testing.T) {
 	was := reaching(func(*Group) {}).Groups[0]
@@ -128,7 +128,7 @@ func TestSameReachOfSpecs(t *testing.T) {
 	} {
 		is := was
 		tt.change(&is)
-		if got := SameReach(was, is); got != tt.want {
+		if got := SameVIPConfig(was, is); got != tt.want {
 			t.Errorf("%s: %v, want %v", name, got, tt.want)
 		}
 	}

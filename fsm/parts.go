@@ -13,9 +13,9 @@ import (
 // evicted first.
 const minPartRevisions = 4
 
-// Only returns the configuration reduced to one part (a separately maintained section; see
+// OnlyPart returns the configuration reduced to one part (a separately maintained section; see
 // Document). The global hooks belong to the unnamed part.
-func (d Document) Only(part string) Document {
+func (d Document) OnlyPart(part string) Document {
 	d = d.filterParts(func(p string) bool { return p == part })
 	d.Part = part
 	if part != "" {
@@ -44,9 +44,9 @@ func (d Document) partsByKey() map[string]string {
 	return part
 }
 
-// With returns the configuration with the part next.Part replaced by the contents of next. Group
+// WithPart returns the configuration with the part next.Part replaced by the contents of next. Group
 // and health check names must be unique across all parts; a clash returns an ErrBadDocument.
-func (d Document) With(next Document) (Document, error) {
+func (d Document) WithPart(next Document) (Document, error) {
 	rest := d.filterParts(func(p string) bool { return p != next.Part })
 	taken := rest.partsByKey()
 	for _, key := range slices.Sorted(maps.Keys(next.partsByKey())) {
@@ -93,9 +93,9 @@ func (s *State) checkParts(d Document) error {
 	return nil
 }
 
-// Changed returns the revision that last changed a part of the configuration. If that revision is
+// PartRevision returns the revision that last changed a part of the configuration. If that revision is
 // no longer retained, it returns the latest revision that could have done so.
-func (s *State) Changed(part string) uint64 {
+func (s *State) PartRevision(part string) uint64 {
 	for _, r := range slices.Backward(s.Revisions) {
 		if r.Document.Part == part {
 			return r.Revision

@@ -50,7 +50,7 @@ func TestWithPart(t *testing.T) {
 		{ofPart("k8s", "db"), "error: vips.db: this name is already defined outside any part"},
 		{ofPart("", "x"), "error: vips.x: this name is already defined in part tf"},
 	} {
-		next, err := d.With(c.next)
+		next, err := d.WithPart(c.next)
 		got := groupNames(next)
 		if err != nil {
 			got = "error: " + err.Error()
@@ -79,14 +79,14 @@ func TestPartsAreIndependent(t *testing.T) {
 			for i := range r.IntN(4) {
 				names = append(names, fmt.Sprintf("%s%d", part, i))
 			}
-			doc := must.Get(s.Document.With(ofPart(part, names...)))(t)
+			doc := must.Get(s.Document.WithPart(ofPart(part, names...)))(t)
 			s = applying(t, s, Command{Replace: &Replace{Seen: s.Document.Revision, Document: doc}})
-			written[part], last[part] = doc.Only(part), s.Document.Revision
+			written[part], last[part] = doc.OnlyPart(part), s.Document.Revision
 			for other, want := range written {
-				if got := s.Document.Only(other); !slices.EqualFunc(got.Groups, want.Groups, func(a, b Group) bool { return reflect.DeepEqual(a, b) }) {
+				if got := s.Document.OnlyPart(other); !slices.EqualFunc(got.Groups, want.Groups, func(a, b Group) bool { return reflect.DeepEqual(a, b) }) {
 					t.Fatalf("seed %d: part %q has %s, and was written as %s", seed, other, groupNames(got), groupNames(want))
 				}
-				if got := s.Changed(other); got != last[other] {
+				if got := s.PartRevision(other); got != last[other] {
 					t.Fatalf("seed %d: part %q was changed at %d, and it says %d", seed, other, last[other], got)
 				}
 			}
@@ -102,7 +102,7 @@ func TestPartsAreIndependent(t *testing.T) {
 func TestBusyPartDoesNotEvictRevisions(t *testing.T) {
 	s := applying(t, formed(t, web), raise(5))
 	apply := func(part, name string) {
-		doc := must.Get(s.Document.With(ofPart(part, name)))(t)
+		doc := must.Get(s.Document.WithPart(ofPart(part, name)))(t)
 		s = applying(t, s, Command{Replace: &Replace{Seen: s.Document.Revision, Document: doc}})
 	}
 	for i := range RevisionsKept {
@@ -120,10 +120,10 @@ func TestBusyPartDoesNotEvictRevisions(t *testing.T) {
 	if want := RevisionsKept - minPartRevisions; people != want {
 		t.Errorf("%d revisions of people are left, want %d", people, want)
 	}
-	if got := s.Changed(""); got != RevisionsKept+1 {
+	if got := s.PartRevision(""); got != RevisionsKept+1 {
 		t.Errorf("what people wrote was changed at %d, and it says %d", RevisionsKept+1, got)
 	}
-	if got := s.Changed("never"); got >= s.Revisions[0].Revision {
+	if got := s.PartRevision("never"); got >= s.Revisions[0].Revision {
 		t.Errorf("a part that never was counts as changed at %d", got)
 	}
 }
@@ -132,7 +132,7 @@ func TestBusyPartDoesNotEvictRevisions(t *testing.T) {
 // stop at them.
 func TestPartsLevel(t *testing.T) {
 	s := applying(t, formed(t, web), raise(4))
-	next := must.Get(s.Document.With(ofPart("k8s", "a")))(t)
+	next := must.Get(s.Document.WithPart(ofPart("k8s", "a")))(t)
 	replace := Command{Replace: &Replace{Seen: 1, Document: next}}
 	if _, err := s.Apply(9, 1, replace); !errors.Is(err, ErrBadDocument) || !strings.Contains(err.Error(), "require cluster format version 5") {
 		t.Errorf("at level 4 it was taken: %v", err)

@@ -468,16 +468,16 @@ func TestViewEqual(t *testing.T) {
 	}
 }
 
-// TestFit checks that priority 0 affects Fit but not Well, and that a failing health check affects
+// TestFit checks that priority 0 affects Fit but not Healthy, and that a failing health check affects
 // both, even at priority 0.
 func TestFit(t *testing.T) {
 	sc := newScene(t, 3, doc(preferring("web", "10.0.0.1/24", map[string]uint8{"n1": 0, "n2": 0}, Preempt{})))
 	sc.failing("web", "n2")
 	for name, want := range map[string]bool{"n1": true, "n2": false, "n3": true, "w": false} {
-		if got := Well(sc.s, sc.v, &sc.s.Document.Groups[0], sc.id(name)); got != want {
+		if got := Healthy(sc.s, sc.v, &sc.s.Document.Groups[0], sc.id(name)); got != want {
 			t.Errorf("%s: well %v, want %v", name, got, want)
 		}
-		if got := Fit(sc.s, sc.v, &sc.s.Document.Groups[0], sc.id(name)); got != (want && name != "n1") { // which has priority 0
+		if got := Eligible(sc.s, sc.v, &sc.s.Document.Groups[0], sc.id(name)); got != (want && name != "n1") { // which has priority 0
 			t.Errorf("%s: fit %v", name, got)
 		}
 	}

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestFormer checks which previous owner may have relayed connections after each change of owner.
-func TestFormer(t *testing.T) {
+// TestPlannedPredecessor checks which previous owner may have relayed connections after each change of owner.
+func TestPlannedPredecessor(t *testing.T) {
 	c := InstanceID{3}
 	s := formed(t, web)
 	for _, step := range []struct {
@@ -30,7 +30,7 @@ func TestFormer(t *testing.T) {
 	} {
 		s.Nodes[c] = Node{ID: c, Name: "n3", Role: Member}
 		s = applying(t, s, Command{Assign: &Assign{Group: "web", Owner: step.to, Seen: s.Assignments["web"].Epoch, Reason: step.reason}})
-		if who, _ := s.Former("web"); who != step.want {
+		if who, _ := s.PlannedPredecessor("web"); who != step.want {
 			t.Errorf("to %v by %v: %v has connections, want %v", step.to, step.reason, who, step.want)
 		}
 	}

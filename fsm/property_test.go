@@ -356,7 +356,7 @@ func TestApplyAll(t *testing.T) {
 			case m.odds(50):
 				c.Lead = &Lead{Node: InstanceID{1}}
 			default:
-				c.Report = &Report{Opened: []Opened{{Group: g, Epoch: one.Assignments[g].Epoch}}}
+				c.Report = &Report{Opened: []TakeoverTiming{{Group: g, Epoch: one.Assignments[g].Epoch}}}
 			}
 			e := Entry{Index: before.Index + 1 + uint64(i), Term: before.Term + uint64(i/10), Command: c}
 			entries = append(entries, e)

@@ -36,7 +36,7 @@ type State struct {
 	Revisions   []Revision
 	Assignments map[string]Assignment // keyed by group name; absent if the group never had an owner
 	Events      []*Event              // the history, oldest first; at most HistoryLength
-	HeldOn      []HeldOn              `json:",omitempty"` // requires format version 4 (see Level)
+	HeldOn      []UnconfirmedHold     `json:",omitempty"` // requires format version 4 (see Level)
 	// The failures of active hooks, by group; read them with HookFailure. Requires format version 7.
 	HookFailures map[string]HookResult `json:",omitempty"`
 }
@@ -109,7 +109,7 @@ func (s *State) Apply(index, term uint64, c Command) (*State, error) {
 	case c.Raise != nil:
 		err = next.applyRaise(index, *c.Raise)
 	case c.LetGo != nil:
-		next.removeHeldOn(func(h HeldOn) bool { return h.Node == c.LetGo.Node && h.Before <= c.LetGo.Index })
+		next.removeHeldOn(func(h UnconfirmedHold) bool { return h.Node == c.LetGo.Node && h.Before <= c.LetGo.Index })
 	}
 	if err != nil {
 		unchanged := *s
@@ -237,7 +237,7 @@ func (s *State) applyReplace(index uint64, c Command) error {
 	}
 	for _, g := range doc.Groups {
 		prev, existed := old.Group(g.Name)
-		if a := s.Assignments[g.Name]; !a.Owner.IsZero() && existed && !SameReach(prev, g) {
+		if a := s.Assignments[g.Name]; !a.Owner.IsZero() && existed && !SameVIPConfig(prev, g) {
 			s.setOwner(index, Assign{Group: g.Name, Owner: a.Owner, Reason: ReasonDocument}, c)
 		}
 	}
@@ -254,15 +254,15 @@ func (s *State) recordRevision(c Command, by string) {
 	}
 }
 
-// SameReach reports whether two versions of a group serve the same VIPs on the same interfaces with
+// SameVIPConfig reports whether two versions of a group serve the same VIPs on the same interfaces with
 // the same settings. If they do not, the group must be assigned again, with a new Assignment.Epoch.
 // Routes and rules are ignored, because they follow the VIPs and no other node depends on them.
 //
 //quorate:rule reach-is-epoch
-func SameReach(a, b Group) bool {
-	sameDevice := a.Interface == b.Interface && a.Routed() == b.Routed() && a.VMAC == b.VMAC && (!a.VMAC || a.VRRP.ID == b.VRRP.ID)
+func SameVIPConfig(a, b Group) bool {
+	sameDevice := a.Interface == b.Interface && a.UsesBGP() == b.UsesBGP() && a.VMAC == b.VMAC && (!a.VMAC || a.VRRP.ID == b.VRRP.ID)
 	return sameDevice && slices.Equal(a.Addresses, b.Addresses) &&
-		!slices.ContainsFunc(b.Addresses, func(p netip.Prefix) bool { return a.Standing(p.Addr()) != b.Standing(p.Addr()) })
+		!slices.ContainsFunc(b.Addresses, func(p netip.Prefix) bool { return a.InstalledSpec(p.Addr()) != b.InstalledSpec(p.Addr()) })
 }
 
 // missingField returns the first required field that n lacks, or "" if n is complete.
@@ -326,7 +326,7 @@ func (s *State) applyRetire(r Retire) error {
 	}
 	s.Nodes, s.Drained, s.Retired = withoutKey(s.Nodes, id), withoutKey(s.Drained, id), cloneMap(s.Retired)
 	s.Retired[id] = n
-	s.removeHeldOn(func(h HeldOn) bool { return h.Node == id })
+	s.removeHeldOn(func(h UnconfirmedHold) bool { return h.Node == id })
 	return nil
 }
 

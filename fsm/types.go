@@ -123,7 +123,7 @@ type Node struct {
 }
 
 // A Document is one revision of the cluster configuration, the state that the operator wants.
-// Several writers can share it by each maintaining a named part (see With). Everything written
+// Several writers can share it by each maintaining a named part (see WithPart). Everything written
 // without a part name belongs to the unnamed part, which also holds the global hooks. Every change
 // creates a new Document.
 type Document struct {
@@ -215,27 +215,27 @@ type Group struct {
 // Addrs returns the group's VIPs without their prefix lengths.
 func (g Group) Addrs() []netip.Addr { return slicesx.Map(g.Addresses, netip.Prefix.Addr) }
 
-// OneLink reports whether a is an IPv6 link-local unicast address. Such an address is scoped to one
+// IsIPv6LinkLocal reports whether a is an IPv6 link-local unicast address. Such an address is scoped to one
 // link (RFC 4291, section 2.5.6), so the same value on another link is a different address.
-func OneLink(a netip.Addr) bool { return a.Is6() && !a.Is4In6() && a.IsLinkLocalUnicast() }
+func IsIPv6LinkLocal(a netip.Addr) bool { return a.Is6() && !a.Is4In6() && a.IsLinkLocalUnicast() }
 
-// DeviceOf returns the configured interface for the VIP a: its own, or else the group's, or else
+// InterfaceOf returns the configured interface for the VIP a: its own, or else the group's, or else
 // "lo" if the group is announced by BGP. It returns "" if each host must find the interface by
 // subnet.
-func (g *Group) DeviceOf(a netip.Addr) string {
-	if named := cmp.Or(g.Specs[a].Interface, g.Interface); named != "" || !g.Routed() {
+func (g *Group) InterfaceOf(a netip.Addr) string {
+	if named := cmp.Or(g.Specs[a].Interface, g.Interface); named != "" || !g.UsesBGP() {
 		return named
 	}
 	return "lo"
 }
 
-// OnLinks returns the group's VIPs, with the interface name as the zone of each IPv6 link-local
+// ScopedAddrs returns the group's VIPs, with the interface name as the zone of each IPv6 link-local
 // address, so that equal addresses on different links are distinct.
-func (g Group) OnLinks() []netip.Addr {
+func (g Group) ScopedAddrs() []netip.Addr {
 	out := g.Addrs()
 	for i, a := range out {
-		if OneLink(a) {
-			out[i] = a.WithZone(g.DeviceOf(a))
+		if IsIPv6LinkLocal(a) {
+			out[i] = a.WithZone(g.InterfaceOf(a))
 		}
 	}
 	return out
@@ -275,9 +275,9 @@ const (
 // String returns the method as written in a configuration file.
 func (b AnnounceBy) String() string { return enum.Name(b+1, "announce", "lan", "bgp") }
 
-// Routed reports whether the group is announced by BGP, in which case its possible owners need not
+// UsesBGP reports whether the group is announced by BGP, in which case its possible owners need not
 // share a LAN.
-func (g Group) Routed() bool { return g.Announce.By == ByBGP }
+func (g Group) UsesBGP() bool { return g.Announce.By == ByBGP }
 
 // An Assignment records the owner of a group.
 type Assignment struct {
@@ -287,7 +287,7 @@ type Assignment struct {
 	Epoch  uint64
 	Reason Reason
 	// Rank is how many times the owner of a BGP group repeats its AS number in the AS path. It
-	// applies until the routes of earlier owners have expired. Zero means LongestPath. See
+	// applies until the routes of earlier owners have expired. Zero means MaxASPathLength. See
 	// Assignment.PathLength.
 	Rank uint8 `json:",omitempty"`
 }
@@ -296,13 +296,13 @@ type Assignment struct {
 type Reason uint8
 
 const (
-	_              Reason = iota
-	ReasonFirst           // the group had no owner
-	ReasonLost            // the owner was unreachable from a majority of voters for one lease
-	ReasonNotOpen         // the owner did not bring the group up in time
-	ReasonUnfit           // the owner reported itself ineligible (no carrier, address conflict)
-	ReasonMove            // an operator requested the move
-	ReasonShutdown        // the owner is shutting down
+	_                     Reason = iota
+	ReasonFirst                  // the group had no owner
+	ReasonLost                   // the owner was unreachable from a majority of voters for one lease
+	ReasonTakeoverTimeout        // the owner did not bring the group up in time
+	ReasonUnfit                  // the owner reported itself ineligible (no carrier, address conflict)
+	ReasonMove                   // an operator requested the move
+	ReasonShutdown               // the owner is shutting down
 	// The group's VIPs or interfaces changed, or the owner's priority became 0.
 	ReasonDocument
 	ReasonGone     // the owner is no longer a cluster member

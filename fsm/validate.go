@@ -27,9 +27,9 @@ func (c Check) validate(s section) {
 	}
 }
 
-// OwnHost reports whether the URL has a port but no host. Each node then sends the request to its
+// UsesNodeAddress reports whether the URL has a port but no host. Each node then sends the request to its
 // own node address.
-func (h HTTPCheck) OwnHost() bool {
+func (h HTTPCheck) UsesNodeAddress() bool {
 	_, rest, _ := strings.Cut(h.URL, "://")
 	return strings.HasPrefix(rest, ":")
 }

@@ -83,7 +83,7 @@ func TestSameReachOfVirtualMAC(t *testing.T) {
 		was, is := g, g
 		tt.was(&was)
 		tt.is(&is)
-		if got := SameReach(was, is); got != tt.want {
+		if got := SameVIPConfig(was, is); got != tt.want {
 			t.Errorf("%s: %v, want %v", name, got, tt.want)
 		}
 	}

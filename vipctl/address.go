@@ -16,11 +16,11 @@ type Address struct {
 	Spec fsm.AddressSpec
 }
 
-// OnLink returns the address in a form that is unique on a host. An IPv6 link-local address gets
+// ScopedAddr returns the address in a form that is unique on a host. An IPv6 link-local address gets
 // its interface as the zone, using the name from the cluster configuration, as in
-// fsm.Group.OnLinks. Other addresses are returned without a zone.
-func (a Address) OnLink() netip.Addr {
-	if addr := a.Prefix.Addr(); fsm.OneLink(addr) {
+// fsm.Group.ScopedAddrs. Other addresses are returned without a zone.
+func (a Address) ScopedAddr() netip.Addr {
+	if addr := a.Prefix.Addr(); fsm.IsIPv6LinkLocal(addr) {
 		return addr.WithZone(cmp.Or(a.Spec.Interface, a.Link))
 	}
 	return a.Prefix.Addr()
@@ -29,14 +29,14 @@ func (a Address) OnLink() netip.Addr {
 // Is reports whether a and b are the same address on a host. IPv6 link-local addresses must also be
 // on the same interface, because only they can exist twice on one host.
 func (a Address) Is(b Address) bool {
-	return a.Prefix.Addr() == b.Prefix.Addr() && (a.Link == b.Link || !fsm.OneLink(a.Prefix.Addr()))
+	return a.Prefix.Addr() == b.Prefix.Addr() && (a.Link == b.Link || !fsm.IsIPv6LinkLocal(a.Prefix.Addr()))
 }
 
 // String returns the address and its interface, such as "192.0.2.10/24 on eth0".
 func (a Address) String() string { return a.Prefix.String() + " on " + a.Link }
 
-// A Place identifies an interface, or one VLAN of the tagged frames that pass through it.
-type Place struct {
+// An InterfaceVLAN identifies an interface, or one VLAN of the tagged frames that pass through it.
+type InterfaceVLAN struct {
 	Index int // interface index
 	VLAN  int // VLAN ID, or 0 for untagged frames
 }

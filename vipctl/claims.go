@@ -15,9 +15,9 @@ const (
 	maxClaimsPerWindow = 10
 )
 
-// Claims counts claims by other hosts to this host's VIPs (see ParseConflict) and rate-limits how
+// ClaimLimiter counts claims by other hosts to this host's VIPs (see ParseConflict) and rate-limits how
 // often they are reported. The zero value is ready to use. It is not safe for concurrent use.
-type Claims struct {
+type ClaimLimiter struct {
 	counters map[netip.Addr]*claimCounter
 }
 
@@ -27,10 +27,10 @@ type claimCounter struct {
 	unreported  int              // claims since the last report
 }
 
-// Heard records n frames in which another host claimed addr, and returns whether the caller should
+// Record records n frames in which another host claimed addr, and returns whether the caller should
 // report them now. If so, count is the number of such claims since the last report, including these
 // n.
-func (c *Claims) Heard(now election.Instant, addr netip.Addr, n int) (count int, report bool) {
+func (c *ClaimLimiter) Record(now election.Instant, addr netip.Addr, n int) (count int, report bool) {
 	if c.counters == nil {
 		c.counters = map[netip.Addr]*claimCounter{}
 	}
@@ -52,7 +52,7 @@ func (c *Claims) Heard(now election.Instant, addr netip.Addr, n int) (count int,
 }
 
 // Keep discards the counters of all addresses for which keep returns false.
-func (c *Claims) Keep(keep func(netip.Addr) bool) {
+func (c *ClaimLimiter) Keep(keep func(netip.Addr) bool) {
 	for a := range c.counters {
 		if !keep(a) {
 			delete(c.counters, a)

@@ -1,8 +1,87 @@
 package vipctl
 
-import "github.com/quorate/quorate/election"
+import (
+	"net"
+	"net/netip"
+
+	"github.com/quorate/quorate/election"
+)
 
 // Instant is an alias for election.Instant.
 //
 // Deprecated: use election.Instant.
 type Instant = election.Instant
+
+// The declarations below forward the names of release 9e9ceb67 to their replacements.
+
+// Deprecated: use [MaxUnicastAnnouncements].
+const MaxTold = MaxUnicastAnnouncements
+
+// Deprecated: use [MaxAnnouncementsPerNeighbour].
+const MaxToldEach = MaxAnnouncementsPerNeighbour
+
+// Deprecated: use [SameNeighbours].
+func Same(a, b []Neighbour) bool { return SameNeighbours(a, b) }
+
+// Deprecated: use [LowerInterfaces].
+func Stack(devices map[int]QueuedDevice, top int) [][]int { return LowerInterfaces(devices, top) }
+
+// Deprecated: use [UnicastARP].
+func TellARP(addr netip.Addr, mac net.HardwareAddr, to Neighbour) ([]byte, error) {
+	return UnicastARP(addr, mac, to)
+}
+
+// Deprecated: use [UnicastNS].
+func TellNS(addr netip.Addr, mac net.HardwareAddr, to Neighbour) ([]byte, error) {
+	return UnicastNS(addr, mac, to)
+}
+
+// Deprecated: use [UnicastAnnouncement].
+type Telling = UnicastAnnouncement
+
+// Deprecated: use [PlanUnicastAnnouncements].
+func Tellings(addrs []netip.Addr, to []Neighbour, limit int) []UnicastAnnouncement {
+	return PlanUnicastAnnouncements(addrs, to, limit)
+}
+
+// Deprecated: use [QueueDelays].
+func Waits(devices map[int]QueuedDevice) map[string]QueueDelay { return QueueDelays(devices) }
+
+// Deprecated: use [QueueDelay].
+type Wait = QueueDelay
+
+// Deprecated: use [MaxQueueDelay].
+func LongestWait(queues []Queue, maxFrameLen uint64) QueueDelay {
+	return MaxQueueDelay(queues, maxFrameLen)
+}
+
+// Deprecated: use [Address.ScopedAddr].
+func (a Address) OnLink() netip.Addr { return a.ScopedAddr() }
+
+// Deprecated: use [NeighbourCache].
+type Book = NeighbourCache
+
+// Deprecated: use [NeighbourCache.Expire].
+func (b *NeighbourCache) Forget(now election.Instant) int { return b.Expire(now) }
+
+// Deprecated: use [NeighbourCache.OnNetworks].
+func (b *NeighbourCache) Near(now election.Instant, networks []netip.Prefix) []Neighbour {
+	return b.OnNetworks(now, networks)
+}
+
+// Deprecated: use [ClaimLimiter].
+type Claims = ClaimLimiter
+
+// Deprecated: use [ClaimLimiter.Record].
+func (c *ClaimLimiter) Heard(now election.Instant, addr netip.Addr, n int) (count int, report bool) {
+	return c.Record(now, addr, n)
+}
+
+// Deprecated: use [NewestNeighbours].
+func Newest(all []Neighbour, limit int) []Neighbour { return NewestNeighbours(all, limit) }
+
+// Deprecated: use [InterfaceVLAN].
+type Place = InterfaceVLAN
+
+// Deprecated: use [QueueState.DrainedSince].
+func (s QueueState) Passed(earlier QueueState) bool { return s.DrainedSince(earlier) }

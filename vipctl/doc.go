@@ -26,7 +26,7 @@
 //		send(frame) // for example, on a packet socket
 //	}
 //
-// Some neighbors ignore gratuitous announcements. [TellARP] and [TellNS] build unicast requests
+// Some neighbors ignore gratuitous announcements. [UnicastARP] and [UnicastNS] build unicast requests
 // that update the cache of one such neighbor, and [Tellings] plans which of these to send. To let a
 // new owner know the neighbors of the previous one, nodes exchange their neighbor tables as a
 // [Segment] (see [AppendSegment] and [DecodeSegment]) and store them in a [Book].
@@ -40,7 +40,7 @@
 // # Egress queueing delay
 //
 // A frame that was sent just before a lease expired can still be waiting in a traffic control queue
-// afterwards. [Queue] describes a queueing discipline or class, and [LongestWait] and [Waits]
+// afterwards. [Queue] describes a queueing discipline or class, and [MaxQueueDelay] and [Waits]
 // compute an upper bound on that delay from the queue settings.
 //
 // # Subpackages

@@ -83,7 +83,7 @@ func ProbeARP(addr netip.Addr, mac net.HardwareAddr) ([]byte, error) {
 	return arpFrame(ethernet.Broadcast, arp.OperationRequest, mac, netip.IPv4Unspecified(), zeroMAC, addr)
 }
 
-// TellARP returns a unicast Ethernet frame announcing to one neighbor that the IPv4 address addr is
+// UnicastARP returns a unicast Ethernet frame announcing to one neighbor that the IPv4 address addr is
 // now at mac. The frame is an ARP request from addr for the neighbor's own address.
 //
 // Under RFC 826, the receiver of a request records the sender's address before it replies. This has
@@ -93,7 +93,7 @@ func ProbeARP(addr netip.Addr, mac net.HardwareAddr) ([]byte, error) {
 //   - Linux applies it even if gratuitous ARP is disabled (arp_accept, drop_gratuitous_arp),
 //     because the request is not gratuitous.
 //   - Filters do not drop it, because every host receives such requests all the time.
-func TellARP(addr netip.Addr, mac net.HardwareAddr, to Neighbour) ([]byte, error) {
+func UnicastARP(addr netip.Addr, mac net.HardwareAddr, to Neighbour) ([]byte, error) {
 	if !addr.Is4() || !to.Addr.Is4() {
 		return nil, fmt.Errorf("unicast ARP to %s for %s: both must be IPv4 addresses", to.Addr, addr)
 	}
@@ -139,11 +139,11 @@ func UnsolicitedNA(addr netip.Addr, mac net.HardwareAddr, router bool, to Audien
 	}
 }
 
-// TellNS returns a unicast Ethernet frame announcing to one neighbor that the IPv6 address addr is
-// now at mac. Like TellARP it uses a request: a Neighbor Solicitation from addr for the neighbor's
+// UnicastNS returns a unicast Ethernet frame announcing to one neighbor that the IPv6 address addr is
+// now at mac. Like UnicastARP it uses a request: a Neighbor Solicitation from addr for the neighbor's
 // own address. The receiver records the sender's link-layer address (RFC 4861, section 7.2.3), even
 // if it drops unsolicited advertisements (drop_unsolicited_na) or has no cache entry yet.
-func TellNS(addr netip.Addr, mac net.HardwareAddr, to Neighbour) ([]byte, error) {
+func UnicastNS(addr netip.Addr, mac net.HardwareAddr, to Neighbour) ([]byte, error) {
 	if err := checkTarget(addr, mac); err != nil {
 		return nil, fmt.Errorf("unicast neighbor solicitation to %s for %s: %w", to.Addr, addr, err)
 	}

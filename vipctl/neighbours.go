@@ -55,19 +55,19 @@ const (
 	// MaxNeighbours is the maximum number of neighbors that are stored per interface and address
 	// family.
 	MaxNeighbours = 128
-	// MaxTold is the maximum number of unicast announcements (see Telling) in one takeover. At
+	// MaxUnicastAnnouncements is the maximum number of unicast announcements (see UnicastAnnouncement) in one takeover. At
 	// 5,000 frames per second, they are all sent within a second.
-	MaxTold = 4096
-	// MaxToldEach is the maximum number of VIPs announced by unicast to one neighbor in one
+	MaxUnicastAnnouncements = 4096
+	// MaxAnnouncementsPerNeighbour is the maximum number of VIPs announced by unicast to one neighbor in one
 	// takeover. Each VIP creates an entry in the neighbor's table. On Linux that table holds 1,024
 	// entries (gc_thresh3), and filling it displaces hosts that the neighbor really uses.
-	MaxToldEach = 64
+	MaxAnnouncementsPerNeighbour = 64
 )
 
-// Newest returns the most recently seen neighbors, newest first, with each IP address listed once
+// NewestNeighbours returns the most recently seen neighbors, newest first, with each IP address listed once
 // and at most limit entries per address family. Entries without a usable unicast IP and MAC address
 // are omitted.
-func Newest(all []Neighbour, limit int) []Neighbour {
+func NewestNeighbours(all []Neighbour, limit int) []Neighbour {
 	all = slices.DeleteFunc(slices.Clone(all), func(n Neighbour) bool { return !n.isValid() })
 	slices.SortFunc(all, func(a, b Neighbour) int {
 		return cmp.Or(cmp.Compare(a.Age, b.Age), a.Addr.Compare(b.Addr), slices.Compare(a.MAC[:], b.MAC[:]))
@@ -84,18 +84,18 @@ func Newest(all []Neighbour, limit int) []Neighbour {
 	})
 }
 
-// A Telling is one unicast announcement to send: it informs the neighbor To that the VIP Addr is
-// now on this host. See TellARP and TellNS.
-type Telling struct {
+// A UnicastAnnouncement is one unicast announcement to send: it informs the neighbor To that the VIP Addr is
+// now on this host. See UnicastARP and UnicastNS.
+type UnicastAnnouncement struct {
 	Addr netip.Addr
 	To   Neighbour
 }
 
-// Tellings plans at most limit unicast announcements of addrs to the given neighbors. Each neighbor
+// PlanUnicastAnnouncements plans at most limit unicast announcements of addrs to the given neighbors. Each neighbor
 // gets all addresses of its own family before the next neighbor gets any. If the neighbors are
-// sorted newest first (see Newest), the limit therefore cuts off the least recently seen ones.
-func Tellings(addrs []netip.Addr, to []Neighbour, limit int) []Telling {
-	var out []Telling
+// sorted newest first (see NewestNeighbours), the limit therefore cuts off the least recently seen ones.
+func PlanUnicastAnnouncements(addrs []netip.Addr, to []Neighbour, limit int) []UnicastAnnouncement {
+	var out []UnicastAnnouncement
 	for _, n := range to {
 		for _, a := range addrs {
 			if a.Is4() != n.Addr.Is4() {
@@ -104,7 +104,7 @@ func Tellings(addrs []netip.Addr, to []Neighbour, limit int) []Telling {
 			if len(out) == limit {
 				return out
 			}
-			out = append(out, Telling{a, n})
+			out = append(out, UnicastAnnouncement{a, n})
 		}
 	}
 	return out
@@ -143,17 +143,17 @@ func overlaps(a, b []netip.Prefix) bool {
 	return slices.ContainsFunc(a, func(p netip.Prefix) bool { return slices.ContainsFunc(b, p.Overlaps) })
 }
 
-// bookEntryTTL is how long a Book keeps a neighbor after it was last reported. Hosts that hold a
+// bookEntryTTL is how long a NeighbourCache keeps a neighbor after it was last reported. Hosts that hold a
 // VIP report their neighbors every minute.
 const bookEntryTTL = 20 * time.Minute
 
-// maxBookEntries limits the size of a Book. It is enough for several interfaces on each of seven
+// maxBookEntries limits the size of a NeighbourCache. It is enough for several interfaces on each of seven
 // nodes.
 const maxBookEntries = 8192
 
-// A Book is a cache of the neighbors that the nodes of a cluster have reported to each other. The
+// A NeighbourCache is a cache of the neighbors that the nodes of a cluster have reported to each other. The
 // zero value is empty and ready to use. It is not safe for concurrent use.
-type Book struct {
+type NeighbourCache struct {
 	entries map[bookKey]bookEntry
 }
 
@@ -171,13 +171,13 @@ type bookEntry struct {
 }
 
 // Learn adds or refreshes the neighbors of s, which may come from another node or from this host.
-// It ignores invalid neighbors, and new ones while the Book is full.
-func (b *Book) Learn(now election.Instant, s Segment) {
+// It ignores invalid neighbors, and new ones while the NeighbourCache is full.
+func (b *NeighbourCache) Learn(now election.Instant, s Segment) {
 	if b.entries == nil {
 		b.entries = map[bookKey]bookEntry{}
 	}
 	if len(b.entries)+len(s.Neighbours) > maxBookEntries {
-		b.Forget(now)
+		b.Expire(now)
 	}
 	networks := slices.Clone(s.Networks)
 	for _, n := range s.Neighbours {
@@ -189,9 +189,9 @@ func (b *Book) Learn(now election.Instant, s Segment) {
 	}
 }
 
-// Forget removes the entries that have not been reported for 20 minutes and returns the number of
+// Expire removes the entries that have not been reported for 20 minutes and returns the number of
 // remaining entries.
-func (b *Book) Forget(now election.Instant) int {
+func (b *NeighbourCache) Expire(now election.Instant) int {
 	for k, e := range b.entries {
 		if now.Sub(e.learnedAt) > bookEntryTTL {
 			delete(b.entries, k)
@@ -200,9 +200,9 @@ func (b *Book) Forget(now election.Instant) int {
 	return len(b.entries)
 }
 
-// Near returns the neighbors on any LAN that overlaps one of the given networks, in unspecified
+// OnNetworks returns the neighbors on any LAN that overlaps one of the given networks, in unspecified
 // order.
-func (b *Book) Near(now election.Instant, networks []netip.Prefix) []Neighbour {
+func (b *NeighbourCache) OnNetworks(now election.Instant, networks []netip.Prefix) []Neighbour {
 	var out []Neighbour
 	for k, e := range b.entries {
 		if now.Sub(e.learnedAt) <= bookEntryTTL && overlaps(e.networks, networks) {
@@ -212,8 +212,8 @@ func (b *Book) Near(now election.Instant, networks []netip.Prefix) []Neighbour {
 	return out
 }
 
-// Same reports whether a and b contain the same neighbors, ignoring order and age.
-func Same(a, b []Neighbour) bool {
+// SameNeighbours reports whether a and b contain the same neighbors, ignoring order and age.
+func SameNeighbours(a, b []Neighbour) bool {
 	if len(a) != len(b) {
 		return false
 	}

@@ -38,10 +38,10 @@ func TestUnicastAnnouncementFrames(t *testing.T) {
 		want  string
 	}{
 		"ARP": {
-			func() ([]byte, error) { return TellARP(vip4, mac, host4(9)) },
+			func() ([]byte, error) { return UnicastARP(vip4, mac, host4(9)) },
 			"020000000109 020000000001 0806 0001 0800 06 04 0001 020000000001 c00002c8 000000000000 c0000209" + pad18},
 		"NS": {
-			func() ([]byte, error) { return TellNS(vip6, mac, host6(9)) },
+			func() ([]byte, error) { return UnicastNS(vip6, mac, host6(9)) },
 			"020000000109 020000000001 86dd 60000000 0020 3a ff" +
 				"20010db8000000000000000000000200 20010db8000000000000000000000009" +
 				"87 00 " + checks + " 00000000 20010db8000000000000000000000009 01 01 020000000001"},
@@ -62,10 +62,10 @@ func TestUnicastAnnouncementFrames(t *testing.T) {
 		}
 	}
 	for name, build := range map[string]func() ([]byte, error){
-		"an IPv6 neighbour by ARP": func() ([]byte, error) { return TellARP(vip4, mac, host6(9)) },
-		"of IPv6 by ARP":           func() ([]byte, error) { return TellARP(vip6, mac, host4(9)) },
-		"an IPv4 neighbour by NS":  func() ([]byte, error) { return TellNS(vip6, mac, host4(9)) },
-		"of IPv4 by NS":            func() ([]byte, error) { return TellNS(vip4, mac, host6(9)) },
+		"an IPv6 neighbour by ARP": func() ([]byte, error) { return UnicastARP(vip4, mac, host6(9)) },
+		"of IPv6 by ARP":           func() ([]byte, error) { return UnicastARP(vip6, mac, host4(9)) },
+		"an IPv4 neighbour by NS":  func() ([]byte, error) { return UnicastNS(vip6, mac, host4(9)) },
+		"of IPv4 by NS":            func() ([]byte, error) { return UnicastNS(vip4, mac, host6(9)) },
 		"nobody":                   func() ([]byte, error) { return UnsolicitedNA(vip6, mac, false, 0) },
 	} {
 		if b, err := build(); err == nil {
@@ -79,7 +79,7 @@ func TestNewest(t *testing.T) {
 	moved.MAC, moved.Age = MAC{2, 0, 0, 0, 9, 9}, time.Millisecond
 	group := host4(4)
 	group.MAC = MAC{1, 0, 0x5e, 0, 0, 1}
-	got := Newest([]Neighbour{host4(5), host4(2), host6(7), host4(3), host6(6), moved, group, {}, host4(1), host6(8)}, 2)
+	got := NewestNeighbours([]Neighbour{host4(5), host4(2), host6(7), host4(3), host6(6), moved, group, {}, host4(1), host6(8)}, 2)
 	want := []Neighbour{moved, host4(1), host6(6), host6(7)}
 	if !slices.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
@@ -92,13 +92,13 @@ func TestNewest(t *testing.T) {
 	}
 }
 
-func TestTellings(t *testing.T) {
+func TestPlanUnicastAnnouncements(t *testing.T) {
 	second := vip4.Next()
 	to := []Neighbour{host4(1), host6(2), host4(3)}
-	all := []Telling{{vip4, host4(1)}, {second, host4(1)}, {vip6, host6(2)}, {vip4, host4(3)}, {second, host4(3)}}
+	all := []UnicastAnnouncement{{vip4, host4(1)}, {second, host4(1)}, {vip6, host6(2)}, {vip4, host4(3)}, {second, host4(3)}}
 	addrs := []netip.Addr{vip4, vip6, second}
 	for limit := range len(all) + 2 {
-		if got, want := Tellings(addrs, to, limit), all[:min(limit, len(all))]; !slices.Equal(got, want) {
+		if got, want := PlanUnicastAnnouncements(addrs, to, limit), all[:min(limit, len(all))]; !slices.Equal(got, want) {
 			t.Errorf("limit %d:\n got %v\nwant %v", limit, got, want)
 		}
 	}
@@ -119,10 +119,10 @@ func TestNetworks(t *testing.T) {
 	}
 }
 
-// TestBook checks that neighbors reported by one host can be looked up by network, and expire 20
+// TestNeighbourCache checks that neighbors reported by one host can be looked up by network, and expire 20
 // minutes after the last report.
-func TestBook(t *testing.T) {
-	var b Book
+func TestNeighbourCache(t *testing.T) {
+	var b NeighbourCache
 	lan, elsewhere := prefixes("192.0.2.0/24", "2001:db8::/64"), prefixes("198.51.100.0/24")
 	gateway := Neighbour{netip.MustParseAddr("fe80::1"), MAC{2, 0, 0, 0, 1, 1}, 0}
 	now := election.Instant(time.Hour)
@@ -130,7 +130,7 @@ func TestBook(t *testing.T) {
 	b.Learn(now, Segment{elsewhere, []Neighbour{{gateway.Addr, MAC{2, 0, 0, 0, 7, 7}, 0}}})
 	now += election.Instant(time.Minute)
 	b.Learn(now, Segment{lan, []Neighbour{host4(1)}})
-	near := func(at ...string) []Neighbour { return Newest(b.Near(now, prefixes(at...)), 10) }
+	near := func(at ...string) []Neighbour { return NewestNeighbours(b.OnNetworks(now, prefixes(at...)), 10) }
 	gateway.Age = time.Minute
 	old := host4(9)
 	old.Age += time.Minute
@@ -147,7 +147,7 @@ func TestBook(t *testing.T) {
 	if got := near("192.0.2.0/24"); len(got) != 1 || got[0].Addr != host4(1).Addr {
 		t.Errorf("after twenty minutes: %v", got)
 	}
-	if n := b.Forget(now); n != 1 {
+	if n := b.Expire(now); n != 1 {
 		t.Errorf("%d are left, want 1", n)
 	}
 	for i := range 2 * maxBookEntries / 256 {
@@ -157,7 +157,7 @@ func TestBook(t *testing.T) {
 		}
 		b.Learn(now, Segment{lan, list})
 	}
-	if n := b.Forget(now); n != maxBookEntries {
+	if n := b.Expire(now); n != maxBookEntries {
 		t.Errorf("%d in the book, want no more than %d", n, maxBookEntries)
 	}
 }
@@ -167,10 +167,10 @@ func TestSame(t *testing.T) {
 	older.Age *= 2
 	moved := host4(1)
 	moved.MAC[5]++
-	if !Same([]Neighbour{host4(1), host4(2)}, []Neighbour{host4(2), older}) || !Same(nil, nil) {
+	if !SameNeighbours([]Neighbour{host4(1), host4(2)}, []Neighbour{host4(2), older}) || !SameNeighbours(nil, nil) {
 		t.Error("the same hosts are not the same")
 	}
-	if Same([]Neighbour{host4(1)}, []Neighbour{moved}) || Same([]Neighbour{host4(1)}, nil) {
+	if SameNeighbours([]Neighbour{host4(1)}, []Neighbour{moved}) || SameNeighbours([]Neighbour{host4(1)}, nil) {
 		t.Error("other hosts are the same")
 	}
 }
@@ -250,18 +250,18 @@ func FuzzDecodeSegment(f *testing.F) {
 				t.Fatalf("%x reads as %v, which is %x", b, s, again)
 			}
 		}
-		var book Book
+		var book NeighbourCache
 		book.Learn(0, s)
-		book.Near(0, s.Networks)
+		book.OnNetworks(0, s.Networks)
 	})
 }
 
 // TestClaims checks that a flood causes ten reports per second and that every claim is counted.
 func TestClaims(t *testing.T) {
-	var c Claims
+	var c ClaimLimiter
 	events, counted := 0, 0
 	for i := range 30000 { // ten thousand a second, and two lost with each
-		if n, tell := c.Heard(election.Instant(time.Duration(i)*100*time.Microsecond), vip4, 3); tell {
+		if n, tell := c.Record(election.Instant(time.Duration(i)*100*time.Microsecond), vip4, 3); tell {
 			events++
 			counted += n
 		}
@@ -269,10 +269,10 @@ func TestClaims(t *testing.T) {
 	if events != 30 {
 		t.Errorf("%d events in three seconds", events)
 	}
-	if n, tell := c.Heard(election.Instant(4*time.Second), vip4, 1); !tell || counted+n != 90001 {
+	if n, tell := c.Record(election.Instant(4*time.Second), vip4, 1); !tell || counted+n != 90001 {
 		t.Errorf("counted %d, told %v", counted+n, tell)
 	}
-	if n, tell := c.Heard(election.Instant(4*time.Second), vip6, 1); !tell || n != 1 {
+	if n, tell := c.Record(election.Instant(4*time.Second), vip6, 1); !tell || n != 1 {
 		t.Errorf("another address: %d, %v", n, tell)
 	}
 	c.Keep(func(a netip.Addr) bool { return a == vip6 })

@@ -39,10 +39,10 @@ type QueueState struct {
 // Empty reports whether the queue has no backlog.
 func (s QueueState) Empty() bool { return s.Waiting == 0 && s.Frames == 0 }
 
-// Passed reports whether the bytes sent since the earlier sample amount to at least that sample's
+// DrainedSince reports whether the bytes sent since the earlier sample amount to at least that sample's
 // backlog. If so, and the queue preserves frame order, every frame that was waiting then has been
 // sent.
-func (s QueueState) Passed(earlier QueueState) bool {
+func (s QueueState) DrainedSince(earlier QueueState) bool {
 	return s.Sent >= earlier.Sent && s.Sent-earlier.Sent >= earlier.Waiting
 }
 
@@ -55,22 +55,22 @@ func KeepsOrder(queues []Queue) bool {
 // fifoKinds lists the qdisc kinds that have a single queue and preserve its order.
 var fifoKinds = []string{"tbf", "bfifo", "pfifo", "codel", "pie", "red"}
 
-// A Wait is the maximum time that a frame can spend in egress queues, with the interface and the
+// A QueueDelay is the maximum time that a frame can spend in egress queues, with the interface and the
 // kind of queue that contribute most to it.
-type Wait struct {
+type QueueDelay struct {
 	For    time.Duration
 	Device string
 	Kind   string // kind of the qdisc that contributes most to the wait
 }
 
-// LongestWait returns the maximum time that a frame can wait in the queues of one interface,
+// MaxQueueDelay returns the maximum time that a frame can wait in the queues of one interface,
 // according to their settings. That is the longest time any queue needs to send its full capacity
 // at its rate, plus all configured delays. Queues without a rate of their own add no send time,
 // because they drain as fast as the interface accepts frames. maxFrameLen is the length of the
 // longest frame on the interface.
-func LongestWait(queues []Queue, maxFrameLen uint64) Wait {
+func MaxQueueDelay(queues []Queue, maxFrameLen uint64) QueueDelay {
 	capacity := capacities(queues, maxFrameLen)
-	var worst, delay Wait
+	var worst, delay QueueDelay
 	for i, q := range queues {
 		delay.For = addSaturating(delay.For, q.Delay)
 		if q.Delay > 0 {
@@ -80,7 +80,7 @@ func LongestWait(queues []Queue, maxFrameLen uint64) Wait {
 			continue
 		}
 		if w := transmitTime(max(capacity[i], q.Waiting), q.Rate); w > worst.For {
-			worst = Wait{For: w, Kind: q.Kind}
+			worst = QueueDelay{For: w, Kind: q.Kind}
 		}
 	}
 	if delay.For > worst.For {
@@ -181,11 +181,11 @@ type QueuedDevice struct {
 	Below  []int // indexes of the lower interfaces
 }
 
-// Waits returns the maximum egress queueing delay of each interface, by name: the wait in its own
+// QueueDelays returns the maximum egress queueing delay of each interface, by name: the wait in its own
 // queues plus the wait on the slowest path through its lower interfaces. Interfaces without a delay
 // are omitted. devices is keyed by interface index.
-func Waits(devices map[int]QueuedDevice) map[string]Wait {
-	out := map[string]Wait{}
+func QueueDelays(devices map[int]QueuedDevice) map[string]QueueDelay {
+	out := map[string]QueueDelay{}
 	for _, d := range devices {
 		if w := egressWait(devices, d, 0); w.For > 0 {
 			out[d.Name] = w
@@ -194,11 +194,11 @@ func Waits(devices map[int]QueuedDevice) map[string]Wait {
 	return out
 }
 
-func egressWait(devices map[int]QueuedDevice, d QueuedDevice, depth int) Wait {
+func egressWait(devices map[int]QueuedDevice, d QueuedDevice, depth int) QueueDelay {
 	const linkHeaderLen = 18 // Ethernet header with a VLAN tag, in bytes
-	own := LongestWait(d.Queues, uint64(max(d.MTU, 0))+linkHeaderLen)
+	own := MaxQueueDelay(d.Queues, uint64(max(d.MTU, 0))+linkHeaderLen)
 	own.Device = d.Name
-	var below Wait
+	var below QueueDelay
 	for _, i := range d.Below {
 		if o, ok := devices[i]; ok && depth < maxDepth {
 			if w := egressWait(devices, o, depth+1); w.For > below.For {
@@ -213,10 +213,10 @@ func egressWait(devices map[int]QueuedDevice, d QueuedDevice, depth int) Wait {
 	return own
 }
 
-// Stack returns the indexes of the interfaces that a frame can traverse when it leaves through the
+// LowerInterfaces returns the indexes of the interfaces that a frame can traverse when it leaves through the
 // interface top. They are grouped by level: the first level holds only top, and each further level
 // holds the interfaces directly below the previous one.
-func Stack(devices map[int]QueuedDevice, top int) [][]int {
+func LowerInterfaces(devices map[int]QueuedDevice, top int) [][]int {
 	var out [][]int
 	for level := []int{top}; len(level) > 0 && len(out) <= maxDepth; {
 		out = append(out, level)

@@ -53,8 +53,8 @@ func TestLongestWait(t *testing.T) {
 			{Kind: "htb", Class: true, Handle: 0x10002, Parent: 0x10001, Rate: mbit},
 		}, 0},
 	} {
-		if got := LongestWait(tt.queues, frame); got.For != tt.want {
-			t.Errorf("%s: LongestWait = %v by %q, want %v", name, got.For, got.Kind, tt.want)
+		if got := MaxQueueDelay(tt.queues, frame); got.For != tt.want {
+			t.Errorf("%s: MaxQueueDelay = %v by %q, want %v", name, got.For, got.Kind, tt.want)
 		}
 	}
 }
@@ -72,16 +72,16 @@ func TestWaitsOfStackedDevices(t *testing.T) {
 		5: {Name: "bond0.7", Below: []int{4}, Queues: shaped(100_000)},
 		6: {Name: "ring", Below: []int{6}},
 	}
-	got := Waits(devices)
-	want := map[string]Wait{
+	got := QueueDelays(devices)
+	want := map[string]QueueDelay{
 		"eth0": {20 * time.Millisecond, "eth0", "tbf"}, "eth1": {30 * time.Millisecond, "eth1", "tbf"},
 		"bond0": {30 * time.Millisecond, "eth1", "tbf"}, "bond0.7": {130 * time.Millisecond, "bond0.7", "tbf"},
 	}
 	if !maps.Equal(got, want) {
-		t.Errorf("Waits = %v, want %v", got, want)
+		t.Errorf("QueueDelays = %v, want %v", got, want)
 	}
-	if got := Stack(devices, 5); !slices.EqualFunc(got, [][]int{{5}, {4}, {2, 3}}, slices.Equal) {
-		t.Errorf("Stack = %v, want the VLAN, the bond, and the bond's two devices together", got)
+	if got := LowerInterfaces(devices, 5); !slices.EqualFunc(got, [][]int{{5}, {4}, {2, 3}}, slices.Equal) {
+		t.Errorf("LowerInterfaces = %v, want the VLAN, the bond, and the bond's two devices together", got)
 	}
 }
 
@@ -97,8 +97,8 @@ func TestQueueStatePassed(t *testing.T) {
 		"all, and more came": {QueueState{Sent: 1500, Waiting: 900, Frames: 2}, true},
 		"a newer queue":      {QueueState{Sent: 10, Waiting: 10, Frames: 1}, false},
 	} {
-		if got := tt.now.Passed(then); got != tt.want {
-			t.Errorf("%s: Passed = %v, want %v", name, got, tt.want)
+		if got := tt.now.DrainedSince(then); got != tt.want {
+			t.Errorf("%s: DrainedSince = %v, want %v", name, got, tt.want)
 		}
 	}
 	if !KeepsOrder([]Queue{{Kind: "tbf"}, {Kind: "bfifo"}}) || KeepsOrder([]Queue{{Kind: "tbf"}, {Kind: "fq_codel"}}) || KeepsOrder([]Queue{{Kind: "htb"}}) {

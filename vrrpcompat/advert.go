@@ -45,14 +45,14 @@ type VRID uint8
 type Priority uint8
 
 const (
-	// Release means that the sender has stopped being Active, so backups wait only for their skew
+	// PriorityRelease means that the sender has stopped being Active, so backups wait only for their skew
 	// time. It takes no part in the election.
-	Release Priority = 0
-	// Default is the priority of a backup for which none is configured.
-	Default Priority = 100
-	// Owner is the priority of the address owner, the router whose own interface addresses are the
+	PriorityRelease Priority = 0
+	// PriorityDefault is the priority of a backup for which none is configured.
+	PriorityDefault Priority = 100
+	// PriorityOwner is the priority of the address owner, the router whose own interface addresses are the
 	// virtual addresses.
-	Owner Priority = 255
+	PriorityOwner Priority = 255
 )
 
 // A Family is the address family of a virtual router. The same VRID in the two families identifies

@@ -29,7 +29,7 @@ func TestPasswordIsNotPrinted(t *testing.T) {
 	secret := must.Get(SimplePassword("tell-no1"))(t)
 	a := Advert{Version: V2, VRID: 7, Auth: secret}
 	v := Virtual{VRID: 7, Version: V2}
-	reject := v.Refuse(a, byHand[0].meta.Source, byHand[0].meta.Destination)
+	reject := v.CheckAdvert(a, byHand[0].meta.Source, byHand[0].meta.Destination)
 	for _, text := range []string{fmt.Sprintf("%v", a), fmt.Sprintf("%+v", a), fmt.Sprintf("%#v", a), fmt.Sprint(secret), reject.Error(), fmt.Sprintf("%#v", *reject)} {
 		if strings.Contains(text, "tell") || strings.Contains(text, "116 101 108 108") || strings.Contains(text, "0x74, 0x65") {
 			t.Errorf("the password is in %s", text)

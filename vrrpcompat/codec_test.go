@@ -109,7 +109,7 @@ func firstForm(a Advert, m Meta, sum Checksum, length int) Checksum {
 // TestChecksumVariantsCoincide covers address pairs whose pseudo-header sums to zero, so that both
 // variants produce the same bytes.
 func TestChecksumVariantsCoincide(t *testing.T) {
-	a := Advert{V3, 7, Default, 100, Auth{}, addrs("192.0.2.10")}
+	a := Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.10")}
 	from := netip.MustParseAddr("31.0.0.113") // 1f00+0071+e000+0012+0070+000c = ffff
 	plain, err := a.AppendTo(nil, from, GroupIPv4, Plain)
 	must.Do(t, err)
@@ -125,7 +125,7 @@ func TestChecksumVariantsCoincide(t *testing.T) {
 // TestBothZeroChecksums checks that a zero checksum is accepted as 0x0000 and as 0xffff, the two
 // zeros of one's complement.
 func TestBothZeroChecksums(t *testing.T) {
-	a := Advert{V3, 7, Default, 100, Auth{}, addrs("192.0.170.146")} // 5777 + (aa92 - 020a) = ffff
+	a := Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.170.146")} // 5777 + (aa92 - 020a) = ffff
 	from := byHand[0].meta.Source
 	b, err := a.AppendTo(nil, from, GroupIPv4, Plain)
 	if err != nil || b[6] != 0 || b[7] != 0 {
@@ -141,7 +141,7 @@ func TestBothZeroChecksums(t *testing.T) {
 
 func TestAppendToRefuses(t *testing.T) {
 	from4, from6 := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("fe80::1")
-	good := Advert{V3, 7, Default, 100, Auth{}, addrs("192.0.2.10")}
+	good := Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.10")}
 	with := func(f func(a *Advert)) Advert { a := good; f(&a); return a }
 	cases := []struct {
 		name     string
@@ -158,7 +158,7 @@ func TestAppendToRefuses(t *testing.T) {
 		{"other family's address", with(func(a *Advert) { a.Addresses = addrs("192.0.2.10", "fe80::7") }), from4, GroupIPv4, Plain, "fe80::7 is not of family ipv4"},
 		{"no version", with(func(a *Advert) { a.Version = 0 }), from4, GroupIPv4, Plain, "VRRP version(0) does not support"},
 		{"version 4", with(func(a *Advert) { a.Version = 4 }), from4, GroupIPv4, Plain, "VRRP version(4) does not support"},
-		{"version 2 for ipv6", Advert{V2, 7, Default, 100, Auth{}, addrs("fe80::7")}, from6, GroupIPv6, Plain, "VRRP 2 does not support ipv6"},
+		{"version 2 for ipv6", Advert{V2, 7, PriorityDefault, 100, Auth{}, addrs("fe80::7")}, from6, GroupIPv6, Plain, "VRRP 2 does not support ipv6"},
 		{"version 2 with half a second", with(func(a *Advert) { a.Version, a.Interval = V2, 50 }), from4, GroupIPv4, Plain, "interval is 50 cs, must be whole seconds"},
 		{"version 2 with 256 seconds", with(func(a *Advert) { a.Version, a.Interval = V2, 25600 }), from4, GroupIPv4, Plain, "1 to 255"},
 		{"version 2 with interval 0", with(func(a *Advert) { a.Version, a.Interval = V2, 0 }), from4, GroupIPv4, Plain, "interval is 0 cs"},

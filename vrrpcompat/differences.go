@@ -105,7 +105,7 @@ func (v *Virtual) Differences(n *Neighbour, p Priority, sum Checksum) (out []Dif
 			"change the VRID of one of them")
 		return out
 	}
-	interval := v.Advert(n.Version, Default).Interval
+	interval := v.Advert(n.Version, PriorityDefault).Interval
 	onlyV2 := n.Version == V2 && v.Version == V2
 	addIf(n.Version != v.Version && !(v.AlsoV2 && n.Version == V2), FieldVersion, v.Version, n.Version, true, "configure the same version on both routers")
 	addIf(n.Version == V2 && n.AuthType != v.Auth.Type, FieldAuth, v.Auth, n.AuthType, true, "configure the same value on both routers")

@@ -16,7 +16,7 @@
 //
 //   - [Decode] parses an IP payload into an [Advert], or returns a [Reject] if the packet is
 //     malformed.
-//   - [Virtual.Refuse] checks the advert against the configuration of the local virtual router.
+//   - [Virtual.CheckAdvert] checks the advert against the configuration of the local virtual router.
 //   - [Listening] keeps a table of the routers seen on the network, and [Virtual.Differences]
 //     reports where their settings conflict with the local ones. Both are for diagnostics only.
 //   - [Mirror] detects which checksum variant the other routers expect.

@@ -101,22 +101,22 @@ type (
 
 // Events accepted only by a Gate, which also accepts LinkUp, LinkDown, Received and Tick.
 type (
-	// Speaking reports whether this node is serving the VIPs and sending adverts.
-	Speaking struct{ Yes bool }
-	// Insiders sets the source addresses from which the cluster's other nodes send adverts on this
+	// SetServing reports whether this node is serving the VIPs and sending adverts.
+	SetServing struct{ Yes bool }
+	// SetClusterSources sets the source addresses from which the cluster's other nodes send adverts on this
 	// interface, replacing the previous list. Zones are ignored.
-	Insiders struct{ From []netip.Addr }
+	SetClusterSources struct{ From []netip.Addr }
 )
 
-func (Speaking) event()    {}
-func (Insiders) event()    {}
-func (Startup) event()     {}
-func (Shutdown) event()    {}
-func (LinkUp) event()      {}
-func (LinkDown) event()    {}
-func (Received) event()    {}
-func (SetPriority) event() {}
-func (Tick) event()        {}
+func (SetServing) event()        {}
+func (SetClusterSources) event() {}
+func (Startup) event()           {}
+func (Shutdown) event()          {}
+func (LinkUp) event()            {}
+func (LinkDown) event()          {}
+func (Received) event()          {}
+func (SetPriority) event()       {}
+func (Tick) event()              {}
 
 // An Effect is an action that the caller of Step must perform. Effects must be performed in order.
 type Effect interface{ effect() }

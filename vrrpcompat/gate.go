@@ -50,7 +50,7 @@ type GateConfig struct {
 // holds the lease, so that a new owner already knows the external routers. Only Step modifies a
 // Gate.
 //
-// An external router outranks this node if Virtual.Refuse accepts its adverts and they carry a
+// An external router outranks this node if Virtual.CheckAdvert accepts its adverts and they carry a
 // higher priority, or the same priority and a higher source address. So does a router that local
 // adverts cannot reach (Received.Unheard), because it stays Active regardless. The router's claim
 // expires after the Active_Down_Interval of a backup with the local priority. An advert that does
@@ -156,9 +156,9 @@ func (g *Gate) Step(now election.Instant, ev Event) []Effect {
 		g.source = ev.Source.WithZone("")
 	case LinkDown:
 		g.source = netip.Addr{}
-	case Insiders:
+	case SetClusterSources:
 		return g.setClusterSources(ev.From)
-	case Speaking:
+	case SetServing:
 		if ev.Yes != g.advertising {
 			g.advertising, g.conflict = ev.Yes, conflictState{}
 		}
@@ -188,11 +188,11 @@ func (g *Gate) onAdvert(now election.Instant, ev Received) []Effect {
 	if slices.Contains(g.clusterSources, from) {
 		return nil
 	}
-	if reject := g.cfg.Virtual.Refuse(a, from, self); reject != nil {
+	if reject := g.cfg.Virtual.CheckAdvert(a, from, self); reject != nil {
 		return []Effect{Refused{from, reject}}
 	}
 	switch {
-	case a.Priority == Release:
+	case a.Priority == PriorityRelease:
 		return g.onRelease(now, from)
 	case ev.Unheard, claim{a.Priority, from}.outranks(claim{g.cfg.Priority, self}):
 		return g.applyChange(func() { g.recordClaim(now, from, a) })

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// MaxNeighbours is the maximum number of routers that a Listening tracks. An entry takes up to
+	// MaxNeighbours is the maximum number of routers that a NeighbourTable tracks. An entry takes up to
 	// about six kilobytes.
 	MaxNeighbours = 256
 	// neighbourTTL is how long a router stays in the table after its last packet, so that an
@@ -34,11 +34,11 @@ type Origin struct {
 	MAC net.HardwareAddr
 }
 
-// A Dialect is the protocol that a neighbour uses. Zero is invalid.
-type Dialect uint8
+// A NeighbourProtocol is the protocol that a neighbour uses. Zero is invalid.
+type NeighbourProtocol uint8
 
 const (
-	_ Dialect = iota
+	_ NeighbourProtocol = iota
 	// SpeaksVRRP means that the neighbour's adverts were decoded as VRRP.
 	SpeaksVRRP
 	// SpeaksCARP means that the neighbour uses CARP, which shares only its protocol number,
@@ -50,7 +50,9 @@ const (
 )
 
 // String returns "vrrp", "carp" or "unreadable".
-func (d Dialect) String() string { return enum.Name(d, "dialect", "vrrp", "carp", "unreadable") }
+func (d NeighbourProtocol) String() string {
+	return enum.Name(d, "dialect", "vrrp", "carp", "unreadable")
+}
 
 // A Neighbour is a virtual router on another host, as observed from this host. There is one per
 // interface, VRID, source address and version, so a router that sends both versions appears twice.
@@ -63,7 +65,7 @@ type Neighbour struct {
 	From netip.Addr
 	// MAC is the source MAC address, or nil if unknown.
 	MAC     net.HardwareAddr
-	Dialect Dialect
+	Dialect NeighbourProtocol
 
 	// Fields of the latest advert. They are zero unless Dialect is SpeaksVRRP.
 	Version   Version
@@ -87,14 +89,14 @@ type Neighbour struct {
 	RejectedAt  election.Instant
 }
 
-// Speaking reports whether the neighbour appears to be Active: its latest advert did not have
+// IsActive reports whether the neighbour appears to be Active: its latest advert did not have
 // priority 0, and the down timer of the slowest possible backup has not expired. For CARP the
 // timeout is three of the neighbour's intervals.
-func (n *Neighbour) Speaking(now election.Instant) bool {
+func (n *Neighbour) IsActive(now election.Instant) bool {
 	idle := now.Sub(n.Last)
 	switch n.Dialect {
 	case SpeaksVRRP:
-		return n.Priority != Release && idle < n.Version.DownInterval(1, n.Interval)
+		return n.Priority != PriorityRelease && idle < n.Version.DownInterval(1, n.Interval)
 	case SpeaksCARP:
 		return idle < downAdverts*(time.Duration(n.CARP.AdvBase)*time.Second+time.Duration(n.CARP.AdvSkew)*time.Second/256)
 	}
@@ -122,7 +124,7 @@ type neighbourKey struct {
 	from    netip.Addr
 }
 
-// A Listening is a table of the routers whose packets this host receives, with counters of rejected
+// A NeighbourTable is a table of the routers whose packets this host receives, with counters of rejected
 // packets. It is for diagnostics only and affects no decision.
 //
 // The table holds at most MaxNeighbours entries. When it is full, a new router replaces one that
@@ -130,7 +132,7 @@ type neighbourKey struct {
 // new router is not tracked. Forged sources can therefore neither grow the table nor evict a router
 // that has sent two packets and is still advertising. During a flood of thousands of forged
 // sources, however, new routers do not stay in the table.
-type Listening struct {
+type NeighbourTable struct {
 	ownAddrs   map[netip.Addr]bool
 	neighbours map[neighbourKey]*Neighbour
 	refused    [reasonEnd]uint64
@@ -139,23 +141,23 @@ type Listening struct {
 	evicted    uint64
 }
 
-// NewListening returns an empty Listening.
-func NewListening() *Listening {
-	return &Listening{ownAddrs: map[netip.Addr]bool{}, neighbours: make(map[neighbourKey]*Neighbour, MaxNeighbours)}
+// NewNeighbourTable returns an empty NeighbourTable.
+func NewNeighbourTable() *NeighbourTable {
+	return &NeighbourTable{ownAddrs: map[netip.Addr]bool{}, neighbours: make(map[neighbourKey]*Neighbour, MaxNeighbours)}
 }
 
 // SetOwn sets this host's own addresses. Packets from them are counted under ReasonOwnSource and
 // create no neighbour.
-func (l *Listening) SetOwn(addrs []netip.Addr) {
+func (l *NeighbourTable) SetOwn(addrs []netip.Addr) {
 	clear(l.ownAddrs)
 	for _, a := range addrs {
 		l.ownAddrs[a.WithZone("")] = true
 	}
 }
 
-// Heard records an advert that Decode accepted, and its checksum variant. refused is the result of
-// Virtual.Refuse, which may be nil. Heard copies a.Addresses.
-func (l *Listening) Heard(now election.Instant, o Origin, a Advert, sum Checksum, refused *Reject) {
+// RecordAdvert records an advert that Decode accepted, and its checksum variant. refused is the result of
+// Virtual.CheckAdvert, which may be nil. RecordAdvert copies a.Addresses.
+func (l *NeighbourTable) RecordAdvert(now election.Instant, o Origin, a Advert, sum Checksum, refused *Reject) {
 	if l.ownAddrs[o.From.WithZone("")] {
 		l.refused[ReasonOwnSource]++
 		return
@@ -175,9 +177,9 @@ func (l *Listening) Heard(now election.Instant, o Origin, a Advert, sum Checksum
 	n.Addresses = append(n.Addresses[:0], a.Addresses...)
 }
 
-// Undecoded records a packet that Decode rejected. payload is the input to Decode and is not
+// RecordMalformed records a packet that Decode rejected. payload is the input to Decode and is not
 // retained.
-func (l *Listening) Undecoded(now election.Instant, o Origin, refused *Reject, payload []byte) {
+func (l *NeighbourTable) RecordMalformed(now election.Instant, o Origin, refused *Reject, payload []byte) {
 	if l.ownAddrs[o.From.WithZone("")] {
 		l.refused[ReasonOwnSource]++
 		return
@@ -194,7 +196,7 @@ func (l *Listening) Undecoded(now election.Instant, o Origin, refused *Reject, p
 }
 
 // recordReject counts a rejected packet, and records the rejection in n unless n is nil.
-func (l *Listening) recordReject(now election.Instant, n *Neighbour, reject *Reject) {
+func (l *NeighbourTable) recordReject(now election.Instant, n *Neighbour, reject *Reject) {
 	if reject.Reason < reasonEnd {
 		l.refused[reject.Reason]++
 	}
@@ -206,7 +208,7 @@ func (l *Listening) recordReject(now election.Instant, n *Neighbour, reject *Rej
 
 // findOrAdd returns the entry for a packet's sender, creating it if necessary, and updates its
 // timestamp and MAC address. It returns nil if the table is full and no entry can be evicted.
-func (l *Listening) findOrAdd(now election.Instant, o Origin, vrid VRID, version Version) *Neighbour {
+func (l *NeighbourTable) findOrAdd(now election.Instant, o Origin, vrid VRID, version Version) *Neighbour {
 	from := o.From.WithZone("")
 	key := neighbourKey{o.Interface, vrid, version, from}
 	n := l.neighbours[key]
@@ -231,11 +233,11 @@ func (l *Listening) findOrAdd(now election.Instant, o Origin, vrid VRID, version
 
 // allocNeighbour returns storage for a new entry, reusing an evicted one if the table is full. It
 // returns nil if no entry can be evicted.
-func (l *Listening) allocNeighbour(now election.Instant) *Neighbour {
+func (l *NeighbourTable) allocNeighbour(now election.Instant) *Neighbour {
 	if len(l.neighbours) < MaxNeighbours {
 		return &Neighbour{}
 	}
-	for _, evictable := range []func(*Neighbour) bool{(*Neighbour).seenOnce, func(n *Neighbour) bool { return !n.Speaking(now) }} {
+	for _, evictable := range []func(*Neighbour) bool{(*Neighbour).seenOnce, func(n *Neighbour) bool { return !n.IsActive(now) }} {
 		for key, n := range l.neighbours {
 			if evictable(n) {
 				delete(l.neighbours, key)
@@ -250,16 +252,16 @@ func (l *Listening) allocNeighbour(now election.Instant) *Neighbour {
 	return nil
 }
 
-// Forget removes neighbours that have been idle for an hour, or for a minute if they sent only one
+// Expire removes neighbours that have been idle for an hour, or for a minute if they sent only one
 // packet. Call it periodically.
-func (l *Listening) Forget(now election.Instant) {
+func (l *NeighbourTable) Expire(now election.Instant) {
 	maps.DeleteFunc(l.neighbours, func(_ neighbourKey, n *Neighbour) bool { return n.isExpired(now) })
 }
 
 // Neighbours returns copies of all neighbours, ordered by interface, family, VRID, address and
 // version.
-func (l *Listening) Neighbours(now election.Instant) []Neighbour {
-	l.Forget(now)
+func (l *NeighbourTable) Neighbours(now election.Instant) []Neighbour {
+	l.Expire(now)
 	out := make([]Neighbour, 0, len(l.neighbours))
 	for _, n := range l.neighbours {
 		c := *n
@@ -275,7 +277,7 @@ func (l *Listening) Neighbours(now election.Instant) []Neighbour {
 	return out
 }
 
-// Counts holds the cumulative packet counters of a Listening.
+// Counts holds the cumulative packet counters of a NeighbourTable.
 type Counts struct {
 	// Accepted is the number of valid adverts.
 	Accepted uint64
@@ -286,7 +288,7 @@ type Counts struct {
 }
 
 // Counts returns a snapshot of the counters.
-func (l *Listening) Counts() Counts {
+func (l *NeighbourTable) Counts() Counts {
 	c := Counts{Accepted: l.accepted, Refused: make(map[Reason]uint64, reasonEnd), Crowded: l.untracked}
 	for _, r := range Reasons() {
 		c.Refused[r] = l.refused[r]

@@ -18,15 +18,15 @@ var eth0 = Origin{Interface: "eth0", From: highAddr, MAC: net.HardwareAddr{0, 0,
 
 func advert3(p Priority) Advert { v := virtual3(); return v.Advert(V3, p) }
 
-func TestListeningRecordsNeighbours(t *testing.T) {
-	l := NewListening()
+func TestNeighbourTableRecordsNeighbours(t *testing.T) {
+	l := NewNeighbourTable()
 	mac, list := slices.Clone(eth0.MAC), addrs("192.0.2.10", "192.0.2.11")
 	a := advert3(150)
 	a.Addresses = list
-	l.Heard(10, Origin{"eth0", highAddr, mac}, a, Plain, nil)
+	l.RecordAdvert(10, Origin{"eth0", highAddr, mac}, a, Plain, nil)
 	reject := &Reject{ReasonCollision, 7, 0, 2}
 	a.Priority, a.Interval = 160, 200
-	l.Heard(20, Origin{"eth0", highAddr, mac}, a, PseudoHeader, reject)
+	l.RecordAdvert(20, Origin{"eth0", highAddr, mac}, a, PseudoHeader, reject)
 	clear(mac) // both were copied
 	clear(list)
 	want := []Neighbour{{
@@ -48,11 +48,11 @@ func TestListeningRecordsNeighbours(t *testing.T) {
 	}
 }
 
-// TestListeningDistinguishesNeighbours checks each field that identifies a neighbour, and the sort
+// TestNeighbourTableDistinguishesNeighbours checks each field that identifies a neighbour, and the sort
 // order of the list.
-func TestListeningDistinguishesNeighbours(t *testing.T) {
-	l := NewListening()
-	hear := func(o Origin, a Advert) { l.Heard(1, o, a, Plain, nil) }
+func TestNeighbourTableDistinguishesNeighbours(t *testing.T) {
+	l := NewNeighbourTable()
+	hear := func(o Origin, a Advert) { l.RecordAdvert(1, o, a, Plain, nil) }
 	other := advert3(1)
 	other.VRID = 8
 	v2 := advert3(1)
@@ -77,36 +77,36 @@ func TestListeningDistinguishesNeighbours(t *testing.T) {
 	}
 }
 
-func TestListeningIgnoresOwnAddresses(t *testing.T) {
-	l := NewListening()
+func TestNeighbourTableIgnoresOwnAddresses(t *testing.T) {
+	l := NewNeighbourTable()
 	l.SetOwn([]netip.Addr{lowAddr})
 	l.SetOwn([]netip.Addr{ourAddr, ourAddr6.WithZone("eth0")})
-	l.Heard(1, Origin{Interface: "eth0", From: ourAddr}, advert3(100), Plain, nil)
-	l.Undecoded(1, Origin{Interface: "eth0", From: ourAddr6.WithZone("eth1")}, &Reject{Reason: ReasonType, VRID: 7}, nil)
+	l.RecordAdvert(1, Origin{Interface: "eth0", From: ourAddr}, advert3(100), Plain, nil)
+	l.RecordMalformed(1, Origin{Interface: "eth0", From: ourAddr6.WithZone("eth1")}, &Reject{Reason: ReasonType, VRID: 7}, nil)
 	if n := l.Neighbours(1); len(n) != 0 {
 		t.Errorf("heard %+v", n)
 	}
 	if c := l.Counts(); c.Refused[ReasonOwnSource] != 2 || c.Accepted != 0 || c.Refused[ReasonType] != 0 {
 		t.Errorf("counts are %+v", c)
 	}
-	l.Heard(1, Origin{Interface: "eth0", From: lowAddr}, advert3(100), Plain, nil)
+	l.RecordAdvert(1, Origin{Interface: "eth0", From: lowAddr}, advert3(100), Plain, nil)
 	if n := l.Neighbours(1); len(n) != 1 {
 		t.Errorf("an address that is no longer ours: %+v", n)
 	}
 }
 
-func TestListeningUndecoded(t *testing.T) {
-	l := NewListening()
+func TestNeighbourTableUndecoded(t *testing.T) {
+	l := NewNeighbourTable()
 	reject := &Reject{ReasonChecksum, 7, 1, 2}
-	l.Undecoded(5, eth0, reject, nil)
+	l.RecordMalformed(5, eth0, reject, nil)
 	carp := append([]byte{0x21, 9, 240, 7, 3, 1}, make([]byte, 30)...)
 	_, _, err := Decode(carp, byHand[0].meta, nil)
-	l.Undecoded(6, eth0, err.(*Reject), carp)
+	l.RecordMalformed(6, eth0, err.(*Reject), carp)
 	got := l.Neighbours(6)
 	if len(got) != 2 {
 		t.Fatalf("heard %+v", got)
 	}
-	if n := got[0]; n.Dialect != Unreadable || n.Reject != *reject || n.Refused != 1 || n.Adverts != 0 || n.Speaking(6) {
+	if n := got[0]; n.Dialect != Unreadable || n.Reject != *reject || n.Refused != 1 || n.Adverts != 0 || n.IsActive(6) {
 		t.Errorf("unreadable: %+v", n)
 	}
 	n := got[1]
@@ -114,7 +114,7 @@ func TestListeningUndecoded(t *testing.T) {
 		t.Errorf("carp: %+v", n)
 	}
 	const three = 3*sec + 3*240*sec/256
-	if !n.Speaking(election.Instant(6).Add(three-1)) || n.Speaking(election.Instant(6).Add(three)) {
+	if !n.IsActive(election.Instant(6).Add(three-1)) || n.IsActive(election.Instant(6).Add(three)) {
 		t.Errorf("a carp speaker is heard for three of its intervals")
 	}
 	if c := l.Counts(); c.Refused[ReasonChecksum] != 1 || c.Refused[ReasonCARP] != 1 {
@@ -123,7 +123,7 @@ func TestListeningUndecoded(t *testing.T) {
 }
 
 func TestParseCARPRejectsOtherPackets(t *testing.T) {
-	five := Advert{V2, 7, Default, 100, Auth{}, addrs("192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4", "192.0.2.5")}
+	five := Advert{V2, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4", "192.0.2.5")}
 	b, err := five.AppendTo(nil, highAddr, GroupIPv4, Plain)
 	if err != nil || len(b) != carpLen {
 		t.Fatalf("%d bytes, %v: the advert was chosen to be as long as CARP's", len(b), err)
@@ -136,24 +136,24 @@ func TestParseCARPRejectsOtherPackets(t *testing.T) {
 }
 
 func TestNeighbourSpeaking(t *testing.T) {
-	l := NewListening()
-	l.Heard(0, eth0, advert3(200), Plain, nil)
+	l := NewNeighbourTable()
+	l.RecordAdvert(0, eth0, advert3(200), Plain, nil)
 	n := l.Neighbours(0)[0]
 	const wait = 3*sec + 996093750
-	if !n.Speaking(election.Instant(wait-1)) || n.Speaking(election.Instant(wait)) {
+	if !n.IsActive(election.Instant(wait-1)) || n.IsActive(election.Instant(wait)) {
 		t.Error("it counts as Active for as long as the least backup would wait")
 	}
-	l.Heard(1, eth0, advert3(Release), Plain, nil)
-	if n := l.Neighbours(1)[0]; n.Speaking(1) {
+	l.RecordAdvert(1, eth0, advert3(PriorityRelease), Plain, nil)
+	if n := l.Neighbours(1)[0]; n.IsActive(1) {
 		t.Error("who released counts as Active")
 	}
 }
 
-func TestListeningExpiresNeighbours(t *testing.T) {
-	l := NewListening()
-	l.Heard(0, eth0, advert3(200), Plain, nil)
-	l.Heard(0, eth0, advert3(200), Plain, nil)
-	l.Heard(0, Origin{Interface: "eth0", From: lowAddr}, advert3(200), Plain, nil) // once
+func TestNeighbourTableExpiresNeighbours(t *testing.T) {
+	l := NewNeighbourTable()
+	l.RecordAdvert(0, eth0, advert3(200), Plain, nil)
+	l.RecordAdvert(0, eth0, advert3(200), Plain, nil)
+	l.RecordAdvert(0, Origin{Interface: "eth0", From: lowAddr}, advert3(200), Plain, nil) // once
 	for _, c := range []struct {
 		at   time.Duration
 		want int
@@ -164,42 +164,42 @@ func TestListeningExpiresNeighbours(t *testing.T) {
 	}
 }
 
-func TestListeningReaddsExpiredNeighbour(t *testing.T) {
-	l := NewListening()
-	l.Heard(0, eth0, advert3(200), Plain, nil)
-	l.Forget(election.Instant(time.Hour))
-	l.Heard(election.Instant(time.Hour), eth0, advert3(200), Plain, nil)
+func TestNeighbourTableReaddsExpiredNeighbour(t *testing.T) {
+	l := NewNeighbourTable()
+	l.RecordAdvert(0, eth0, advert3(200), Plain, nil)
+	l.Expire(election.Instant(time.Hour))
+	l.RecordAdvert(election.Instant(time.Hour), eth0, advert3(200), Plain, nil)
 	if got := l.Neighbours(election.Instant(time.Hour)); len(got) != 1 || got[0].First != election.Instant(time.Hour) || got[0].Adverts != 1 {
 		t.Errorf("heard %+v", got)
 	}
 }
 
-// TestListeningKeepsTheMAC checks that a packet without a MAC address does not erase a known one.
-func TestListeningKeepsTheMAC(t *testing.T) {
-	l := NewListening()
-	l.Heard(0, eth0, advert3(200), Plain, nil)
-	l.Heard(1, Origin{Interface: "eth0", From: highAddr}, advert3(200), Plain, nil)
+// TestNeighbourTableKeepsTheMAC checks that a packet without a MAC address does not erase a known one.
+func TestNeighbourTableKeepsTheMAC(t *testing.T) {
+	l := NewNeighbourTable()
+	l.RecordAdvert(0, eth0, advert3(200), Plain, nil)
+	l.RecordAdvert(1, Origin{Interface: "eth0", From: highAddr}, advert3(200), Plain, nil)
 	if got := l.Neighbours(1); len(got) != 1 || !slices.Equal(got[0].MAC, eth0.MAC) {
 		t.Errorf("heard %+v", got)
 	}
 }
 
-// TestListeningUnknownReason checks that an undefined Reason is harmless and is not counted.
-func TestListeningUnknownReason(t *testing.T) {
-	l := NewListening()
-	l.Undecoded(0, eth0, &Reject{Reason: reasonEnd, VRID: 7}, nil)
+// TestNeighbourTableUnknownReason checks that an undefined Reason is harmless and is not counted.
+func TestNeighbourTableUnknownReason(t *testing.T) {
+	l := NewNeighbourTable()
+	l.RecordMalformed(0, eth0, &Reject{Reason: reasonEnd, VRID: 7}, nil)
 	if got := l.Neighbours(0); len(got) != 1 || got[0].Refused != 1 {
 		t.Errorf("heard %+v", got)
 	}
 }
 
-// TestListeningResetsReusedEntries checks that each new neighbour in a full table gets its own
+// TestNeighbourTableResetsReusedEntries checks that each new neighbour in a full table gets its own
 // entry, with no data left from the evicted one.
-func TestListeningResetsReusedEntries(t *testing.T) {
-	l := NewListening()
+func TestNeighbourTableResetsReusedEntries(t *testing.T) {
+	l := NewNeighbourTable()
 	flood(l, 0, MaxNeighbours, 0)
-	l.Heard(1, Origin{Interface: "eth0", From: highAddr}, advert3(1), Plain, nil)
-	l.Heard(1, Origin{Interface: "eth0", From: lowAddr}, advert3(1), Plain, nil)
+	l.RecordAdvert(1, Origin{Interface: "eth0", From: highAddr}, advert3(1), Plain, nil)
+	l.RecordAdvert(1, Origin{Interface: "eth0", From: lowAddr}, advert3(1), Plain, nil)
 	found := 0
 	for _, n := range l.Neighbours(1) {
 		if n.From == highAddr || n.From == lowAddr {
@@ -215,28 +215,28 @@ func TestListeningResetsReusedEntries(t *testing.T) {
 }
 
 // flood delivers n adverts from forged sources, one each every.
-func flood(l *Listening, now election.Instant, n int, every time.Duration) election.Instant {
+func flood(l *NeighbourTable, now election.Instant, n int, every time.Duration) election.Instant {
 	a, mac := advert3(255), slices.Clone(eth0.MAC)
 	for i := range n {
 		var from [4]byte
 		binary.BigEndian.PutUint32(from[:], 10<<24|uint32(i))
 		mac[5] = byte(i)
-		l.Heard(now, Origin{"eth0", netip.AddrFrom4(from), mac}, a, Plain, nil)
+		l.RecordAdvert(now, Origin{"eth0", netip.AddrFrom4(from), mac}, a, Plain, nil)
 		now = now.Add(every)
 	}
 	return now
 }
 
-// TestListeningFlood sends 10,000 packets per second from distinct sources for ten seconds, and
+// TestNeighbourTableFlood sends 10,000 packets per second from distinct sources for ten seconds, and
 // checks that a real router stays in the table and that memory does not grow.
-func TestListeningFlood(t *testing.T) {
-	l := NewListening()
+func TestNeighbourTableFlood(t *testing.T) {
+	l := NewNeighbourTable()
 	var now election.Instant
 	second := func() {
-		l.Heard(now, eth0, advert3(200), Plain, nil)
+		l.RecordAdvert(now, eth0, advert3(200), Plain, nil)
 		now = flood(l, now, 10_000, 100*time.Microsecond)
 	}
-	l.Heard(now, eth0, advert3(200), Plain, nil)
+	l.RecordAdvert(now, eth0, advert3(200), Plain, nil)
 	second()
 	var before, after runtime.MemStats
 	runtime.GC()
@@ -259,46 +259,46 @@ func TestListeningFlood(t *testing.T) {
 	}
 	// When the flood is over a new router gets in.
 	now = now.Add(time.Minute)
-	l.Heard(now, Origin{Interface: "eth0", From: lowAddr}, advert3(100), Plain, nil)
+	l.RecordAdvert(now, Origin{Interface: "eth0", From: lowAddr}, advert3(100), Plain, nil)
 	if got := l.Neighbours(now); len(got) != 2 && len(got) != 3 {
 		t.Errorf("a minute later: %d remembered", len(got))
 	}
 }
 
-// TestListeningTableFull checks that a new sender is counted but not tracked when every entry
+// TestNeighbourTableFull checks that a new sender is counted but not tracked when every entry
 // belongs to an advertising router.
-func TestListeningTableFull(t *testing.T) {
-	l := NewListening()
+func TestNeighbourTableFull(t *testing.T) {
+	l := NewNeighbourTable()
 	flood(l, 0, MaxNeighbours, 0)
 	flood(l, 1, MaxNeighbours, 0) // all heard twice
-	l.Heard(2, eth0, advert3(100), Plain, nil)
-	l.Undecoded(2, eth0, &Reject{Reason: ReasonType, VRID: 7}, nil)
+	l.RecordAdvert(2, eth0, advert3(100), Plain, nil)
+	l.RecordMalformed(2, eth0, &Reject{Reason: ReasonType, VRID: 7}, nil)
 	if c := l.Counts(); c.Crowded != 2 || c.Accepted != 2*MaxNeighbours+1 || c.Refused[ReasonType] != 1 {
 		t.Errorf("counts are accepted %d, crowded %d, type %d", c.Accepted, c.Crowded, c.Refused[ReasonType])
 	}
 	const silent = 4 * sec
-	l.Heard(election.Instant(silent), eth0, advert3(100), Plain, nil) // they have fallen silent: there is room
+	l.RecordAdvert(election.Instant(silent), eth0, advert3(100), Plain, nil) // they have fallen silent: there is room
 	if got := l.Neighbours(election.Instant(silent)); len(got) != MaxNeighbours || !slices.ContainsFunc(got, func(n Neighbour) bool { return n.From == highAddr }) {
 		t.Errorf("%d remembered, without the new one", len(got))
 	}
 }
 
-func TestListeningDoesNotAllocateForKnownNeighbour(t *testing.T) {
-	l := NewListening()
+func TestNeighbourTableDoesNotAllocateForKnownNeighbour(t *testing.T) {
+	l := NewNeighbourTable()
 	a := advert3(200)
-	l.Heard(0, eth0, a, Plain, nil)
-	if n := testing.AllocsPerRun(100, func() { l.Heard(1, eth0, a, Plain, nil) }); n != 0 {
+	l.RecordAdvert(0, eth0, a, Plain, nil)
+	if n := testing.AllocsPerRun(100, func() { l.RecordAdvert(1, eth0, a, Plain, nil) }); n != 0 {
 		t.Errorf("%v allocations, want none", n)
 	}
 }
 
 func TestDialectNames(t *testing.T) {
-	for d, want := range map[Dialect]string{SpeaksVRRP: "vrrp", SpeaksCARP: "carp", Unreadable: "unreadable", 0: "dialect(0)"} {
+	for d, want := range map[NeighbourProtocol]string{SpeaksVRRP: "vrrp", SpeaksCARP: "carp", Unreadable: "unreadable", 0: "dialect(0)"} {
 		if got := d.String(); got != want {
 			t.Errorf("%d prints %q, want %q", uint8(d), got, want)
 		}
 	}
-	for l, want := range map[Lesson]string{LessonKnown: "known", LessonLearned: "learned", LessonConflict: "conflict", 0: "lesson(0)"} {
+	for l, want := range map[DetectResult]string{DetectUnchanged: "known", DetectSwitched: "learned", DetectConflict: "conflict", 0: "lesson(0)"} {
 		if got := l.String(); got != want {
 			t.Errorf("%d prints %q, want %q", uint8(l), got, want)
 		}

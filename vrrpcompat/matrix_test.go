@@ -12,7 +12,7 @@ import (
 const (
 	peerLow        Priority = 100
 	matrixPriority Priority = 254
-	peerHigh                = Owner
+	peerHigh                = PriorityOwner
 )
 
 // TestMatrixTimeBounds runs the takeover scenarios of TestMatrix in tests/e2e/interop in one sequence
@@ -85,9 +85,9 @@ func (m *matrixLAN) stopOurs() {
 		return
 	}
 	// In a cluster, the agent sends the last advert.
-	m.send(m.ours, Release)
+	m.send(m.ours, PriorityRelease)
 	m.ours.answers = false
-	m.step(m.ours, Speaking{false})
+	m.step(m.ours, SetServing{false})
 }
 
 // startPeer replaces the other router, which must not be Active, with one of the given priority.

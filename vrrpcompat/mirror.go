@@ -14,60 +14,60 @@ import (
 // neither router would reliably accept the local adverts.
 const checksumHoldTime = 10 * time.Second
 
-// A Mirror detects which checksum variant external routers use, so that one virtual router can send
+// A ChecksumDetector detects which checksum variant external routers use, so that one virtual router can send
 // its version 3 IPv4 adverts with the same variant ("checksum: auto"). A keepalived that rejects
-// the local checksum soon becomes Active, and its first advert reveals its variant. The Mirror
+// the local checksum soon becomes Active, and its first advert reveals its variant. The ChecksumDetector
 // keeps the variant after that router stops advertising, because the router stops as soon as it
 // accepts the local adverts.
 //
 // The zero value is ready to use and selects PseudoHeader, the default of keepalived and FRR. With
-// unicast, use one Mirror per peer.
-type Mirror struct {
+// unicast, use one ChecksumDetector per peer.
+type ChecksumDetector struct {
 	form     Checksum
 	from     netip.Addr
 	lastSeen election.Instant
 }
 
-// A Lesson is the result of Mirror.Learn. Zero is invalid.
-type Lesson uint8
+// A DetectResult is the result of ChecksumDetector.Learn. Zero is invalid.
+type DetectResult uint8
 
 const (
-	_ Lesson = iota
-	// LessonKnown means that the Mirror already uses the other router's checksum variant.
-	LessonKnown
-	// LessonLearned means that the Mirror has switched to the checksum variant that the other
+	_ DetectResult = iota
+	// DetectUnchanged means that the ChecksumDetector already uses the other router's checksum variant.
+	DetectUnchanged
+	// DetectSwitched means that the ChecksumDetector has switched to the checksum variant that the other
 	// router uses.
-	LessonLearned
-	// LessonConflict means that another router recently used a different checksum variant, which
+	DetectSwitched
+	// DetectConflict means that another router recently used a different checksum variant, which
 	// this node keeps using. No variant suits both routers.
-	LessonConflict
+	DetectConflict
 )
 
 // String returns "known", "learned" or "conflict".
-func (l Lesson) String() string { return enum.Name(l, "lesson", "known", "learned", "conflict") }
+func (l DetectResult) String() string { return enum.Name(l, "lesson", "known", "learned", "conflict") }
 
-// Form returns the checksum variant to send.
-func (m *Mirror) Form() Checksum { return cmp.Or(m.form, PseudoHeader) }
+// Variant returns the checksum variant to send.
+func (m *ChecksumDetector) Variant() Checksum { return cmp.Or(m.form, PseudoHeader) }
 
-// Teacher returns the router from whose adverts the VRRP checksum variant was learned, or false if
+// Source returns the router from whose adverts the VRRP checksum variant was learned, or false if
 // none has been learned yet.
-func (m *Mirror) Teacher() (netip.Addr, bool) { return m.from, m.form != 0 }
+func (m *ChecksumDetector) Source() (netip.Addr, bool) { return m.from, m.form != 0 }
 
 // Learn records the checksum variant that Decode found in an advert. Call it only for adverts that
-// Virtual.Refuse accepts, and not for those from the cluster's other nodes, which learn their
+// Virtual.CheckAdvert accepts, and not for those from the cluster's other nodes, which learn their
 // variant in the same way.
-func (m *Mirror) Learn(now election.Instant, from netip.Addr, form Checksum) Lesson {
+func (m *ChecksumDetector) Learn(now election.Instant, from netip.Addr, form Checksum) DetectResult {
 	switch {
 	case m.form == form:
 		m.from, m.lastSeen = from, now
-		return LessonKnown
+		return DetectUnchanged
 	case m.form != 0 && m.from != from && now.Sub(m.lastSeen) < checksumHoldTime:
-		return LessonConflict
+		return DetectConflict
 	}
-	known := m.Form() == form
+	known := m.Variant() == form
 	m.form, m.from, m.lastSeen = form, from, now
 	if known {
-		return LessonKnown
+		return DetectUnchanged
 	}
-	return LessonLearned
+	return DetectSwitched
 }

@@ -160,8 +160,8 @@ func (r *Router) onLinkUp(now election.Instant, source netip.Addr) []Effect {
 // the RFC requires. A Backup's timer adjusts at once, because downDeadline uses the priority. An
 // Active router sends the new value in its next advert.
 func (r *Router) setPriority(p Priority) {
-	if r.cfg.Priority != Owner {
-		r.priority = min(max(p, 1), Owner-1)
+	if r.cfg.Priority != PriorityOwner {
+		r.priority = min(max(p, 1), PriorityOwner-1)
 	}
 }
 
@@ -171,7 +171,7 @@ func (r *Router) start(now election.Instant, cause Cause) []Effect {
 	if r.state != Initialize || !r.enabled || !r.source.IsValid() {
 		return nil
 	}
-	if r.priority == Owner {
+	if r.priority == PriorityOwner {
 		return r.becomeActive(now, cause)
 	}
 	v := &r.cfg.Virtual
@@ -191,7 +191,7 @@ func (r *Router) stop(cause Cause) []Effect {
 	case Active:
 		out = append(out, Unbind{})
 		if r.source.IsValid() {
-			out = append(out, Send{Release})
+			out = append(out, Send{PriorityRelease})
 		}
 	}
 	return append(out, r.transition(Initialize, cause)...)
@@ -208,7 +208,7 @@ func (r *Router) transition(s State, cause Cause) []Effect {
 // another Active router steps down before this host starts serving.
 func (r *Router) becomeActive(now election.Instant, cause Cause) []Effect {
 	r.nextAdvertAt = now.Add(r.cfg.Virtual.Interval.Duration())
-	out := []Effect{Send{r.priority}, Bind{r.cfg.Accept || r.priority == Owner}, Announce{}}
+	out := []Effect{Send{r.priority}, Bind{r.cfg.Accept || r.priority == PriorityOwner}, Announce{}}
 	return append(out, r.transition(Active, cause)...)
 }
 
@@ -266,14 +266,14 @@ func (r *Router) onAdvert(now election.Instant, ev Received) []Effect {
 		return nil
 	}
 	from, self, a := ev.From.WithZone(""), ev.localAddr(r.source), ev.Advert
-	if reject := r.cfg.Virtual.Refuse(a, from, self); reject != nil {
+	if reject := r.cfg.Virtual.CheckAdvert(a, from, self); reject != nil {
 		return []Effect{Refused{from, reject}}
 	}
 	if a.Version == V2 && from == r.active.v3From && now < r.active.v3Until {
 		return nil // ignore the version 2 copy of a version 3 advert (RFC 9568, section 8.4.2)
 	}
 	var out []Effect
-	if a.Priority == Owner && r.cfg.Priority == Owner {
+	if a.Priority == PriorityOwner && r.cfg.Priority == PriorityOwner {
 		out = append(out, OwnerConflict{from})
 	}
 	if r.state == Backup {
@@ -286,7 +286,7 @@ func (r *Router) onAdvert(now election.Instant, ev Received) []Effect {
 // onAdvertInBackup handles an advert in the Backup state (RFC 9568, section 6.4.2).
 func (r *Router) onAdvertInBackup(now election.Instant, from netip.Addr, a Advert) {
 	switch {
-	case a.Priority == Release:
+	case a.Priority == PriorityRelease:
 		if r.wait != skewWait {
 			r.timerStart, r.wait = now, skewWait
 		}
@@ -302,7 +302,7 @@ func (r *Router) onAdvertInBackup(now election.Instant, from netip.Addr, a Adver
 // The first such advert starts the preempt delay.
 func (r *Router) shouldPreempt(now election.Instant) bool {
 	switch {
-	case r.cfg.Priority == Owner:
+	case r.cfg.Priority == PriorityOwner:
 		return true
 	case !r.cfg.Preempt:
 		return false
@@ -325,7 +325,7 @@ func (r *Router) followActive(now election.Instant, from netip.Addr, a Advert) {
 func (r *Router) onAdvertInActive(now election.Instant, from, self netip.Addr, a Advert) []Effect {
 	v := &r.cfg.Virtual
 	switch {
-	case a.Priority == Release:
+	case a.Priority == PriorityRelease:
 		if !r.conflict.allowReply(now, v.Interval) {
 			return nil
 		}

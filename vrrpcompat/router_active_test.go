@@ -12,7 +12,7 @@ func toBackup() []Effect { return []Effect{Unbind{}, Changed{Active, Backup, Cau
 func TestActive_6_4_3_L655_Shutdown(t *testing.T) {
 	g := active(t)
 	// 665, 670: silent on the addresses before the others are told to take them
-	g.step(Shutdown{}, Unbind{}, Send{Release}, Changed{Active, Initialize, CauseShutdown})
+	g.step(Shutdown{}, Unbind{}, Send{PriorityRelease}, Changed{Active, Initialize, CauseShutdown})
 	g.idle() // 660
 	g.step(g.advert(highAddr, 200))
 }
@@ -48,8 +48,8 @@ func TestActive_6_4_3_L685_OwnInterval(t *testing.T) {
 
 func TestActive_6_4_3_L705_PriorityZeroIsAnswered(t *testing.T) {
 	g := active(t)
-	g.after(400*ms).step(g.advert(highAddr, Release), Send{100}) // 710
-	g.due(sec)                                                   // 715
+	g.after(400*ms).step(g.advert(highAddr, PriorityRelease), Send{100}) // 710
+	g.due(sec)                                                           // 715
 	g.in(Active)
 }
 
@@ -135,7 +135,7 @@ func TestActive_AnnouncesAgainAfterLosingAdvertsStop(t *testing.T) {
 
 // A flood of losing adverts neither causes a flood of replies nor suppresses the regular adverts.
 func TestActive_FloodOfLosingAdverts(t *testing.T) {
-	for name, p := range map[string]Priority{"losing": 99, "releases": Release} {
+	for name, p := range map[string]Priority{"losing": 99, "releases": PriorityRelease} {
 		t.Run(name, func(t *testing.T) {
 			g := active(t)
 			sent, announced := 0, 0
@@ -188,7 +188,7 @@ func TestActive_TwoOwners(t *testing.T) {
 		g := newRig(t, asOwner)
 		g.step(LinkUp{ourAddr})
 		g.r.Step(g.now, Startup{})
-		g.step(g.advert(c.from, Owner), c.want...)
+		g.step(g.advert(c.from, PriorityOwner), c.want...)
 	}
 }
 

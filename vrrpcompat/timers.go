@@ -31,20 +31,20 @@ func (v Version) DownInterval(p Priority, active Centis) time.Duration {
 	return downAdverts*active.Duration() + v.Skew(p, active)
 }
 
-// EarliestClaim returns the minimum time between the failure of the Active router and a takeover by
+// EarliestTakeover returns the minimum time between the failure of the Active router and a takeover by
 // an external backup with priority p. It is one interval less than DownInterval, because the
 // backup's timer runs from the last advert, and the failure may occur just before the next one. If
 // the backups' priorities are unknown, pass that of the Active router: a better backup would
 // already be Active, and a worse one waits longer.
-func (v Version) EarliestClaim(p Priority, active Centis) time.Duration {
+func (v Version) EarliestTakeover(p Priority, active Centis) time.Duration {
 	return v.DownInterval(p, active) - active.Duration()
 }
 
-// Outruns reports whether an external backup with priority p could take over the VIPs before a
+// BackupBeatsFailover reports whether an external backup with priority p could take over the VIPs before a
 // failover within the cluster has finished. worst is the maximum duration of that failover. A
 // takeover at the very instant that it finishes also counts.
-func (v Version) Outruns(p Priority, active Centis, worst time.Duration) bool {
-	return v.EarliestClaim(p, active) <= worst
+func (v Version) BackupBeatsFailover(p Priority, active Centis, worst time.Duration) bool {
+	return v.EarliestTakeover(p, active) <= worst
 }
 
 // ShortestInterval returns the minimum advertisement interval at which no external backup takes
@@ -56,7 +56,7 @@ func (v Version) ShortestInterval(p Priority, worst time.Duration) (Centis, bool
 		step, longest = centisPerSecond, MaxCentisV2
 	}
 	for c := step; c <= longest; c += step {
-		if !v.Outruns(p, c, worst) {
+		if !v.BackupBeatsFailover(p, c, worst) {
 			return c, true
 		}
 	}

@@ -16,12 +16,12 @@ func TestTimers(t *testing.T) {
 	}{
 		{100, 100, 609375 * time.Microsecond, 3609375 * time.Microsecond},
 		{254, 100, 7812500, 3007812500},
-		{Owner, 100, 3906250, 3003906250},
-		{Release, 100, time.Second, 4 * time.Second},
-		{Owner, 1, 39063, 30039063}, // 39062.5 ns: half goes up
+		{PriorityOwner, 100, 3906250, 3003906250},
+		{PriorityRelease, 100, time.Second, 4 * time.Second},
+		{PriorityOwner, 1, 39063, 30039063}, // 39062.5 ns: half goes up
 		{254, 1, 78125, 30078125},
 		{1, 4095, 40790039063, 163640039063}, // 40790039062.5 ns
-		{Release, 4095, 40950 * time.Millisecond, 163800 * time.Millisecond},
+		{PriorityRelease, 4095, 40950 * time.Millisecond, 163800 * time.Millisecond},
 	}
 	for _, c := range cases {
 		if got := SkewTime(c.priority, c.active); got != c.skew {
@@ -106,7 +106,7 @@ func TestTimersOfBothVersions(t *testing.T) {
 		{V2, 100, 100, 609375 * time.Microsecond, 3609375 * time.Microsecond, 2609375 * time.Microsecond},
 		{V3, 254, 300, 23437500, 9023437500, 6023437500},
 		{V2, 254, 300, 7812500, 9007812500, 6007812500},
-		{V2, Owner, 25500, 3906250, 765003906250, 510003906250},
+		{V2, PriorityOwner, 25500, 3906250, 765003906250, 510003906250},
 		{V2, 1, 100, 996093750, 3996093750, 2996093750},
 	} {
 		if got := c.v.Skew(c.p, c.active); got != c.skew {
@@ -115,11 +115,11 @@ func TestTimersOfBothVersions(t *testing.T) {
 		if got := c.v.DownInterval(c.p, c.active); got != c.down {
 			t.Errorf("version %v, priority %d, %d cs: down %d, want %d", c.v, c.p, c.active, got, c.down)
 		}
-		if got := c.v.EarliestClaim(c.p, c.active); got != c.claim {
+		if got := c.v.EarliestTakeover(c.p, c.active); got != c.claim {
 			t.Errorf("version %v, priority %d, %d cs: earliest claim %d, want %d", c.v, c.p, c.active, got, c.claim)
 		}
-		if !c.v.Outruns(c.p, c.active, c.claim) || c.v.Outruns(c.p, c.active, c.claim-1) {
-			t.Errorf("version %v, priority %d, %d cs: the bound of Outruns is not the earliest claim", c.v, c.p, c.active)
+		if !c.v.BackupBeatsFailover(c.p, c.active, c.claim) || c.v.BackupBeatsFailover(c.p, c.active, c.claim-1) {
+			t.Errorf("version %v, priority %d, %d cs: the bound of BackupBeatsFailover is not the earliest claim", c.v, c.p, c.active)
 		}
 	}
 }

@@ -37,7 +37,7 @@ func (v *Virtual) Validate() error {
 		return fmt.Errorf("virtual router %d: cannot also send version 2 with version %v for %v: that requires version 3 and %v", v.VRID, v.Version, v.Family, IPv4)
 	}
 	for _, version := range v.versions() {
-		if err := v.Advert(version, Default).validate(v.Family); err != nil {
+		if err := v.Advert(version, PriorityDefault).validate(v.Family); err != nil {
 			return fmt.Errorf("virtual router %d: %w", v.VRID, err)
 		}
 	}
@@ -79,7 +79,7 @@ func (v *Virtual) Advert(version Version, p Priority) Advert {
 	return a
 }
 
-// Refuse returns the reason to ignore an advert, or nil if it is acceptable. The advert must have
+// CheckAdvert returns the reason to ignore an advert, or nil if it is acceptable. The advert must have
 // passed Decode and arrived on the virtual router's interface and family. self is this host's
 // source address, or the zero netip.Addr if there is none. The checks follow section 7.1 of RFC
 // 9568 and RFC 3768, with two exceptions:
@@ -90,9 +90,9 @@ func (v *Virtual) Advert(version Version, p Priority) Advert {
 //     any priority, because its sender does not serve them.
 //
 // As in RFC 9568, a version 3 advert with a partly different address list or a different interval
-// is accepted; Differences reports such mismatches. Refuse allocates only when it rejects an
+// is accepted; Differences reports such mismatches. CheckAdvert allocates only when it rejects an
 // advert.
-func (v *Virtual) Refuse(a Advert, from, self netip.Addr) *Reject {
+func (v *Virtual) CheckAdvert(a Advert, from, self netip.Addr) *Reject {
 	refuse := func(r Reason, got, want int) *Reject { return &Reject{r, a.VRID, got, want} }
 	switch {
 	case a.VRID != v.VRID:
@@ -118,7 +118,7 @@ func (v *Virtual) Refuse(a Advert, from, self netip.Addr) *Reject {
 		return nil
 	case same == 0:
 		return refuse(ReasonCollision, 0, len(v.Addresses))
-	case a.Version == V2 && a.Priority != Owner:
+	case a.Version == V2 && a.Priority != PriorityOwner:
 		return refuse(ReasonAddressList, same, len(v.Addresses))
 	}
 	return nil

@@ -43,7 +43,7 @@ func virtualRejects() []virtualReject {
 	both.AlsoV2, both.Interval = true, 50
 	same := func(*Advert) {}
 	list := func(ss ...string) func(*Advert) { return func(a *Advert) { a.Addresses = addrs(ss...) } }
-	asOwner := func(f func(*Advert)) func(*Advert) { return func(a *Advert) { f(a); a.Priority = Owner } }
+	asOwner := func(f func(*Advert)) func(*Advert) { return func(a *Advert) { f(a); a.Priority = PriorityOwner } }
 	partly, disjoint := list("192.0.2.10", "192.0.2.99"), list("192.0.2.98", "192.0.2.99")
 	accepted := Reject{}
 	return []virtualReject{
@@ -81,9 +81,9 @@ func TestVirtualRefuses(t *testing.T) {
 	for _, c := range virtualRejects() {
 		t.Run(c.name, func(t *testing.T) {
 			must.Do(t, c.v.Validate())
-			a := c.v.Advert(c.v.Version, Default)
+			a := c.v.Advert(c.v.Version, PriorityDefault)
 			c.edit(&a)
-			got := c.v.Refuse(a, c.from, ourAddr)
+			got := c.v.CheckAdvert(a, c.from, ourAddr)
 			if got == nil {
 				got = &Reject{}
 			} else if !strings.Contains(got.Error(), c.want.Reason.String()) {
@@ -100,7 +100,7 @@ func TestVirtualRefuses(t *testing.T) {
 // advert for its own.
 func TestVirtualAcceptsWithoutOwnSource(t *testing.T) {
 	v := virtual3()
-	if r := v.Refuse(v.Advert(V3, Default), netip.Addr{}, netip.Addr{}); r != nil {
+	if r := v.CheckAdvert(v.Advert(V3, PriorityDefault), netip.Addr{}, netip.Addr{}); r != nil {
 		t.Errorf("refused with %v", r)
 	}
 }
@@ -173,7 +173,7 @@ func TestVirtualAdverts(t *testing.T) {
 		t.Errorf("both versions: %+v, want %+v", got, want)
 	}
 	v2 := virtual2()
-	if got, want := v2.Adverts(Release), []Advert{{V2, 7, 0, 100, Auth{}, v2.Addresses}}; !slices.EqualFunc(got, want, sameAdvert) {
+	if got, want := v2.Adverts(PriorityRelease), []Advert{{V2, 7, 0, 100, Auth{}, v2.Addresses}}; !slices.EqualFunc(got, want, sameAdvert) {
 		t.Errorf("version 2: %+v, want %+v", got, want)
 	}
 }

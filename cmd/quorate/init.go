@@ -325,7 +325,7 @@ func queryClusterInfo(ctx context.Context, cfg *config.Config) (c setup.ClusterI
 		}
 	}
 	if state, err := client.State(ctx); err == nil {
-		c.Document = new(state.Document.Only(""))
+		c.Document = new(state.Document.OnlyPart(""))
 	}
 	return c
 }

@@ -108,7 +108,7 @@ func TestRecoverCommand(t *testing.T) {
 	}
 	d, err := raftnode.OpenDataDir(filepath.Join(dir, "data"))
 	must.Do(t, err)
-	left, err := raftnode.ReadSurvivor(d, slog.New(slog.DiscardHandler))
+	left, err := raftnode.ReadRecoveryInfo(d, slog.New(slog.DiscardHandler))
 	d.Close()
 	if err != nil || len(left.State.Nodes) != 1 || left.State.Retired[fsm.InstanceID{2}].Name != "n2" || left.State.Cluster == (fsm.ClusterID{9}) {
 		t.Errorf("recovered %+v, %v", left.State, err)
@@ -138,7 +138,7 @@ func TestRecoverWaitsForOldLeases(t *testing.T) {
 	}
 	d := must.Get(raftnode.OpenDataDir(filepath.Join(dir, "data")))(t)
 	defer d.Close()
-	state := must.Get(raftnode.ReadSurvivor(d, slog.New(slog.DiscardHandler)))(t).State
+	state := must.Get(raftnode.ReadRecoveryInfo(d, slog.New(slog.DiscardHandler)))(t).State
 	if state.Cluster != (fsm.ClusterID{9}) || len(state.Nodes) != 2 {
 		t.Error("recover replaced the cluster before the old leases expired")
 	}

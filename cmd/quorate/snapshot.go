@@ -129,7 +129,7 @@ cluster.`,
 			if err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}
-			return printf(cmd, "%s", config.RenderDocument(st.Document.Only(part)))
+			return printf(cmd, "%s", config.RenderDocument(st.Document.OnlyPart(part)))
 		},
 	}
 	addPartFlag(c, &part, "print this named part of the cluster configuration (default: everything outside named parts)")

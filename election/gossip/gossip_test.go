@@ -319,7 +319,7 @@ func TestForeignPacketsAreClassified(t *testing.T) {
 	}
 	want := map[ForeignReason]uint64{ForeignCluster: n + 1, ForeignKey: n + 1, ForeignFormat: 3}
 	for reason, count := range want {
-		a.until(t, reason.String(), func() bool { return a.Foreign()[reason] == count })
+		a.until(t, reason.String(), func() bool { return a.RejectedCounts()[reason] == count })
 		if lines := strings.Count(a.logs.String(), "reason="+reason.String()); lines != 1 {
 			t.Errorf("%s: %d log lines, want one for all", reason, lines)
 		}
@@ -338,7 +338,7 @@ func TestForeignNodeDoesNotJoin(t *testing.T) {
 	cfg, nd := prepare(t, "127.0.0.1", 2, a.addr)
 	cfg.Cluster = "staging"
 	b := run(t, cfg, nd)
-	a.until(t, "the refusal", func() bool { return a.Foreign()[ForeignCluster] > 0 })
+	a.until(t, "the refusal", func() bool { return a.RejectedCounts()[ForeignCluster] > 0 })
 	if len(a.Members()) != 0 || len(b.Members()) != 0 {
 		t.Errorf("members: %v and %v", a.Members(), b.Members())
 	}
@@ -415,7 +415,7 @@ func TestPayloadKinds(t *testing.T) {
 		t.Errorf("heard %q, want %q", got, want)
 	}
 	must.Do(t, n.send(appendEnvelope(nil, 77, n.addr), n.addr, []byte("of tomorrow")))
-	n.until(t, "an unknown kind", func() bool { return n.Foreign()[ForeignKind] == 1 })
+	n.until(t, "an unknown kind", func() bool { return n.RejectedCounts()[ForeignKind] == 1 })
 	if n.received(1)() || len(heard) != 0 {
 		t.Errorf("a lease came out of it: %v", n.all())
 	}

@@ -21,7 +21,7 @@ func TestSendTogether(t *testing.T) {
 
 	long := strings.Repeat("x", MaxPayload)
 	payloads := [][]byte{[]byte("one"), []byte("two"), []byte(long), []byte("three"), []byte("four")}
-	must.Do(t, a.SendTogether(b.addr, payloads))
+	must.Do(t, a.SendBatch(b.addr, payloads))
 	b.until(t, "all that was sent", b.received(5))
 	for i, got := range b.all() {
 		if got.from != a.addr || got.payload != string(payloads[i]) {
@@ -52,7 +52,7 @@ func TestSendTogether(t *testing.T) {
 func TestSendRejectsOversizedPayload(t *testing.T) {
 	cfg, a := prepare(t, "127.0.0.1", 1)
 	run(t, cfg, a)
-	err := a.SendTogether(a.addr, [][]byte{make([]byte, hardMaxPayload+1), []byte("fits"), make([]byte, hardMaxPayload)})
+	err := a.SendBatch(a.addr, [][]byte{make([]byte, hardMaxPayload+1), []byte("fits"), make([]byte, hardMaxPayload)})
 	if err == nil || !strings.Contains(err.Error(), "the maximum datagram size is 5120") {
 		t.Errorf("the error is %v", err)
 	}

@@ -18,8 +18,8 @@ func TestSurvey(t *testing.T) {
 	if got, want := <-heard, n.addr.String()+" a test"; got != want {
 		t.Errorf("heard %q, want %q", got, want)
 	}
-	if len(n.Foreign()) > 0 && n.Foreign()[ForeignKind] > 0 {
-		t.Errorf("%v", n.Foreign())
+	if len(n.RejectedCounts()) > 0 && n.RejectedCounts()[ForeignKind] > 0 {
+		t.Errorf("%v", n.RejectedCounts())
 	}
 }
 

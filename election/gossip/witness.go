@@ -22,10 +22,10 @@ type Witness struct {
 	Take func(payload []byte)
 }
 
-// A Learner is a PacketConn on a host that other nodes reach through NAT. After each received lease
-// datagram, Learn is called with the sender's listening address. The Learner can then send packets
+// A ReturnPathLearner is a PacketConn on a host that other nodes reach through NAT. After each received lease
+// datagram, Learn is called with the sender's listening address. The ReturnPathLearner can then send packets
 // for that address back along the path on which the datagram arrived.
-type Learner interface{ Learn(from netip.AddrPort) }
+type ReturnPathLearner interface{ Learn(from netip.AddrPort) }
 
 // A witnessPeer is a Witness with its encoded label and its ciphers.
 type witnessPeer struct {

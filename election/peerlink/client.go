@@ -71,12 +71,12 @@ func newLink(cfg Config) *Link {
 	return l
 }
 
-// NewCaller returns a Client for a process that does not listen for connections.
-func NewCaller(cfg Config) *Client { return newLink(cfg).client }
+// NewClient returns a Client for a process that does not listen for connections.
+func NewClient(cfg Config) *Client { return newLink(cfg).client }
 
-// Failed sends the peer a report, f, of why a node's daemon is not running. Peers of older versions
+// ReportFailure sends the peer a report, f, of why a node's daemon is not running. Peers of older versions
 // reply with a *RemoteError.
-func (c *Client) Failed(ctx context.Context, to Peer, f Failure) error {
+func (c *Client) ReportFailure(ctx context.Context, to Peer, f Failure) error {
 	return c.call(ctx, to, pathFailed, helloTimeout, f, &struct{}{})
 }
 
@@ -93,7 +93,7 @@ func (c *Client) Hello(ctx context.Context, to Peer) (election.Hello, error) {
 
 // Pledge asks a node to promise that it will join the new cluster described by p and no other. A
 // nil result means that the node has agreed and has written the promise to disk.
-func (c *Client) Pledge(ctx context.Context, to Peer, p election.Pledge) error {
+func (c *Client) Pledge(ctx context.Context, to Peer, p election.BootstrapPromise) error {
 	return c.call(ctx, to, pathPledge, pledgeTimeout, p, &struct{}{})
 }
 
@@ -134,7 +134,7 @@ func (c *Client) Try(ctx context.Context, to Peer, request json.RawMessage) (jso
 
 // Rekey asks a node to perform one step of a key rotation. It returns the fingerprints of the keys
 // that the node has after the step.
-func (c *Client) Rekey(ctx context.Context, to Peer, step Rekeying) ([]string, error) {
+func (c *Client) Rekey(ctx context.Context, to Peer, step RekeyStep) ([]string, error) {
 	if conns, _ := c.link.route(to.Address); conns == c.link.witnessConns {
 		return nil, fmt.Errorf("refusing to send the cluster key to %s: a witness must not have it", to.Address)
 	}

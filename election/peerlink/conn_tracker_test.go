@@ -81,7 +81,7 @@ func TestMayFollow(t *testing.T) {
 		{Keys{a}, Keys{a}, true}, {Keys{a}, Keys{a, b}, true}, {Keys{a, b}, Keys{b, a}, true}, {Keys{b, a}, Keys{b}, true}, {Keys{a, b}, Keys{a, c}, true},
 		{Keys{a}, Keys{b}, false}, {Keys{a}, Keys{b, a}, false}, {Keys{a, b}, Keys{b}, false}, {Keys{a, b}, Keys{c, a}, false}, {Keys{a}, nil, false},
 	} {
-		if got := tt.next.MayFollow(tt.now); got != tt.want {
+		if got := tt.next.CanReplace(tt.now); got != tt.want {
 			t.Errorf("%v after %v: %v", tt.next.Fingerprints(), tt.now.Fingerprints(), got)
 		}
 	}
@@ -117,10 +117,10 @@ func TestCertificateTimes(t *testing.T) {
 			}
 			c, err := files.Credentials()
 			must.Do(t, err)
-			if !c.Ends().Equal(leaf.NotAfter) {
-				t.Errorf("it ends %v, want %v", c.Ends(), leaf.NotAfter)
+			if !c.NotAfter().Equal(leaf.NotAfter) {
+				t.Errorf("it ends %v, want %v", c.NotAfter(), leaf.NotAfter)
 			}
-			switch err := c.InTime(now); {
+			switch err := c.CheckValidity(now); {
 			case tt.want == "" && err != nil, tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)):
 				t.Errorf("in time: %v, want %q", err, tt.want)
 			}

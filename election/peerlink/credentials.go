@@ -46,11 +46,11 @@ type Credentials struct {
 // Same reports whether c and o were read from files with identical contents.
 func (c Credentials) Same(o Credentials) bool { return c.checksum == o.checksum }
 
-// MayFollow reports whether a running node may replace its current credentials with c. The two must
+// CanReplace reports whether a running node may replace its current credentials with c. The two must
 // trust each other, so that the node can still connect to nodes that have not switched yet. Any
 // replacement is allowed if the current certificate is outside its validity period.
-func (c Credentials) MayFollow(current Credentials) bool {
-	if current.InTime(time.Now()) != nil {
+func (c Credentials) CanReplace(current Credentials) bool {
+	if current.CheckValidity(time.Now()) != nil {
 		return true // other nodes already refuse the current certificate
 	}
 	return current.trusts(c) && c.trusts(current)
@@ -71,18 +71,18 @@ func timeWithinValidity(leaf *x509.Certificate) time.Time {
 	return leaf.NotAfter
 }
 
-// Ends returns the expiry time of an operator-supplied certificate, or zero for a certificate that
+// NotAfter returns the expiry time of an operator-supplied certificate, or zero for a certificate that
 // is derived from the cluster key.
-func (c Credentials) Ends() time.Time {
+func (c Credentials) NotAfter() time.Time {
 	if c.certFile == "" {
 		return time.Time{}
 	}
 	return c.leaf.Leaf.NotAfter
 }
 
-// InTime returns nil if the certificate is within its validity period at now. Otherwise the error
+// CheckValidity returns nil if the certificate is within its validity period at now. Otherwise the error
 // explains why other nodes refuse it.
-func (c Credentials) InTime(now time.Time) error {
+func (c Credentials) CheckValidity(now time.Time) error {
 	const day = time.DateOnly + " 15:04 MST"
 	switch from, until := c.leaf.Leaf.NotBefore, c.leaf.Leaf.NotAfter; {
 	case now.Before(from):
@@ -90,14 +90,14 @@ func (c Credentials) InTime(now time.Time) error {
 			"nodes fail until then; check the clock", c.certFile, from.Format(day), now.Format(day))
 	case now.After(until):
 		return fmt.Errorf("tls.cert %s expired at %s, and this host's time is %s: connections to other nodes fail; "+
-			"replace the certificate, which is reloaded within %s", c.certFile, until.Format(day), now.Format(day), FilesEvery)
+			"replace the certificate, which is reloaded within %s", c.certFile, until.Format(day), now.Format(day), ReloadInterval)
 	}
 	return nil
 }
 
-// FilesEvery is the interval at which a running node checks its key and certificate files for
+// ReloadInterval is the interval at which a running node checks its key and certificate files for
 // changes.
-const FilesEvery = 10 * time.Second
+const ReloadInterval = 10 * time.Second
 
 // Credentials generates a TLS identity for an instance. The certificate is signed by the cluster's
 // own authority, which every node derives from the first key. The authorities of all the keys are
@@ -161,11 +161,11 @@ func signCertificate(template, parent *x509.Certificate, public any, signer ed25
 	return x509.ParseCertificate(der)
 }
 
-// BareTLS returns the TLS configuration for one side of a connection that is authenticated by
+// PublicKeyTLS returns the TLS configuration for one side of a connection that is authenticated by
 // public keys alone. Names and validity periods in certificates are not checked. This side proves
 // possession of ownKey, and verifyPeer checks the key that the other side proves to possess. On
 // each side, one of the two may be nil.
-func BareTLS(ownKey ed25519.PrivateKey, verifyPeer func(ed25519.PublicKey) error) (*tls.Config, error) {
+func PublicKeyTLS(ownKey ed25519.PrivateKey, verifyPeer func(ed25519.PublicKey) error) (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true}
 	if ownKey != nil {
 		template := &x509.Certificate{NotAfter: validUntil}
@@ -215,7 +215,7 @@ func (t TLSFiles) Credentials() (none Credentials, err error) {
 	}
 	c := Credentials{leaf: leaf, roots: roots, authoritySetting: "tls.ca", certFile: t.Cert, checksum: sha256.Sum256(slices.Concat(caText, certText, keyText))}
 	// Validate at a time when the certificate is valid, so that a wrong clock or an expired
-	// certificate does not make the files invalid. The InTime method reports those problems.
+	// certificate does not make the files invalid. The CheckValidity method reports those problems.
 	at := timeWithinValidity(leaf.Leaf)
 	for _, use := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		if err := c.verifyChain(leaf.Leaf, leaf.Certificate[1:], use, at); err != nil {

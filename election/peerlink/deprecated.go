@@ -1,6 +1,14 @@
 package peerlink
 
-import "github.com/quorate/quorate/fsm"
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/tls"
+	"net/netip"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+)
 
 // This file keeps the API of release 8e083f1 for programs that were written against it. A key file
 // can hold two keys during a key rotation. These functions use only the first, which is the key
@@ -37,3 +45,54 @@ func (k Key) Credentials(id fsm.InstanceID) (Credentials, error) { return Keys{k
 //
 // Deprecated: use Keys.Gossip.
 func (k Key) Gossip() []byte { return Keys{k}.Gossip()[0] }
+
+// The declarations below forward the names of release 9e9ceb67 to their replacements.
+
+// Deprecated: use [ReloadInterval].
+const FilesEvery = ReloadInterval
+
+// Deprecated: use [PublicKeyTLS].
+func BareTLS(ownKey ed25519.PrivateKey, verifyPeer func(ed25519.PublicKey) error) (*tls.Config, error) {
+	return PublicKeyTLS(ownKey, verifyPeer)
+}
+
+// Deprecated: use [NewClient].
+func NewCaller(cfg Config) *Client { return NewClient(cfg) }
+
+// Deprecated: use [Client.ReportFailure].
+func (c *Client) Failed(ctx context.Context, to Peer, f Failure) error {
+	return c.ReportFailure(ctx, to, f)
+}
+
+// Deprecated: use [Credentials.NotAfter].
+func (c Credentials) Ends() time.Time { return c.NotAfter() }
+
+// Deprecated: use [Credentials.CheckValidity].
+func (c Credentials) InTime(now time.Time) error { return c.CheckValidity(now) }
+
+// Deprecated: use [Credentials.CanReplace].
+func (c Credentials) MayFollow(current Credentials) bool { return c.CanReplace(current) }
+
+// Deprecated: use [Keys.CanReplace].
+func (ks Keys) MayFollow(current Keys) bool { return ks.CanReplace(current) }
+
+// Deprecated: use [Link.DialResults].
+func (l *Link) Ways() map[netip.AddrPort]error { return l.DialResults() }
+
+// Deprecated: use [RaftPosition].
+type Memory = RaftPosition
+
+// Deprecated: use [RaftPosition.IsBehind].
+func (m RaftPosition) Lacks(before RaftPosition) bool { return m.IsBehind(before) }
+
+// Deprecated: use [RekeyStep].
+type Rekeying = RekeyStep
+
+// Deprecated: use [OtherClusterID].
+const OtherFormation = OtherClusterID
+
+// Deprecated: use [HandshakeTimedOut].
+const TooSlow = HandshakeTimedOut
+
+// Deprecated: use [TooManyHandshakes].
+const TooMany = TooManyHandshakes

@@ -14,7 +14,7 @@ import (
 // with it. If expect is not zero, DialRaft fails unless the node is that instance. It times out
 // after two seconds.
 func (l *Link) DialRaft(ctx context.Context, to netip.AddrPort, expect fsm.InstanceID) (net.Conn, error) {
-	checkMemory := func(Memory) error { return nil }
+	checkMemory := func(RaftPosition) error { return nil }
 	if l.cfg.Recall != nil {
 		checkMemory = l.cfg.Recall(expect)
 	}

@@ -33,9 +33,9 @@ func (d *dialResults) record(to netip.AddrPort, err error, identityChecked bool)
 	d.last[to] = err
 }
 
-// Ways returns the outcome of this node's last connection to each address: nil for success, a
+// DialResults returns the outcome of this node's last connection to each address: nil for success, a
 // *Refused, or a network error.
-func (l *Link) Ways() map[netip.AddrPort]error {
+func (l *Link) DialResults() map[netip.AddrPort]error {
 	l.dialResults.mu.Lock()
 	defer l.dialResults.mu.Unlock()
 	return maps.Clone(l.dialResults.last)

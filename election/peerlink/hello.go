@@ -42,26 +42,28 @@ type helloFrame struct {
 	Expects fsm.InstanceID
 }
 
-// A Memory is the high-water mark of a node's Raft state, used to detect a rollback of its disk.
+// A RaftPosition is the high-water mark of a node's Raft state, used to detect a rollback of its disk.
 // Unless the disk is restored from an earlier copy, the term never decreases, and the index never
 // falls below an entry that the node has applied.
-type Memory struct {
+type RaftPosition struct {
 	Term  uint64 // the newest term that the node has taken part in
 	Index uint64 // the index of the last entry in the node's log
 }
 
-// Lacks reports whether m has a lower Raft term or log index than before, an earlier report from
+// IsBehind reports whether m has a lower Raft term or log index than before, an earlier report from
 // the same node. That indicates that the node's disk was rolled back.
-func (m Memory) Lacks(before Memory) bool { return m.Term < before.Term || m.Index < before.Index }
+func (m RaftPosition) IsBehind(before RaftPosition) bool {
+	return m.Term < before.Term || m.Index < before.Index
+}
 
-func (m Memory) encode() (b fsm.InstanceID) {
+func (m RaftPosition) encode() (b fsm.InstanceID) {
 	binary.BigEndian.PutUint64(b[:8], m.Term)
 	binary.BigEndian.PutUint64(b[8:], m.Index)
 	return b
 }
 
-func decodeMemory(b fsm.InstanceID) Memory {
-	return Memory{binary.BigEndian.Uint64(b[:8]), binary.BigEndian.Uint64(b[8:])}
+func decodeMemory(b fsm.InstanceID) RaftPosition {
+	return RaftPosition{binary.BigEndian.Uint64(b[:8]), binary.BigEndian.Uint64(b[8:])}
 }
 
 var frameMagic = [4]byte([]byte("QRTE"))
@@ -98,7 +100,7 @@ func checkIdentity(local, remote Identity, wanted, found fsm.InstanceID) *Refuse
 		return &Refused{Reason: OtherCluster, Cluster: remote.Cluster, localCluster: local.Cluster, Detail: fmt.Sprintf(
 			"it belongs to cluster %q and this node to %q: check `cluster:` and `peers:` on both nodes", remote.Cluster, local.Cluster)}
 	case !remote.ClusterID.IsZero() && !local.ClusterID.IsZero() && remote.ClusterID != local.ClusterID:
-		return &Refused{Reason: OtherFormation, Detail: fmt.Sprintf(
+		return &Refused{Reason: OtherClusterID, Detail: fmt.Sprintf(
 			"both clusters are named %q, but the peer's has id %s and this node's %s: they were formed separately; "+
 				"choose one to keep, and empty data_dir on the nodes of the other", local.Cluster, remote.ClusterID.Short(), local.ClusterID.Short())}
 	case !wanted.IsZero() && wanted != found:
@@ -120,7 +122,7 @@ func checkFrame(local Identity, f helloFrame, wanted, found fsm.InstanceID) *Ref
 
 // acceptHello exchanges identities on the accepting side of a Raft stream: it reads the peer's
 // helloFrame, checks it, and replies with its own.
-func acceptHello(conn io.ReadWriter, local Identity, certified fsm.InstanceID, hasCert bool, admit func(fsm.InstanceID) bool, memory Memory) error {
+func acceptHello(conn io.ReadWriter, local Identity, certified fsm.InstanceID, hasCert bool, admit func(fsm.InstanceID) bool, memory RaftPosition) error {
 	f, err := readFrame(conn)
 	if err != nil {
 		return err
@@ -143,24 +145,24 @@ func acceptHello(conn io.ReadWriter, local Identity, certified fsm.InstanceID, h
 
 // dialHello exchanges identities on the dialling side of a Raft stream: it sends a helloFrame, then
 // reads and checks the reply. It returns the Raft term and last log index that the peer reported.
-func dialHello(conn io.ReadWriter, local Identity, expects, certified fsm.InstanceID, hasCert bool) (Memory, error) {
+func dialHello(conn io.ReadWriter, local Identity, expects, certified fsm.InstanceID, hasCert bool) (RaftPosition, error) {
 	if err := local.writeFrame(conn, 0, expects); err != nil {
-		return Memory{}, fmt.Errorf("send handshake: %w", err)
+		return RaftPosition{}, fmt.Errorf("send handshake: %w", err)
 	}
 	f, err := readFrame(conn)
 	if err != nil {
-		return Memory{}, err
+		return RaftPosition{}, err
 	}
 	// Check the peer's identity here before looking at whether the peer refused the connection.
 	// This node's own check gives a better explanation, and it applies even if the peer accepts.
 	if refusal := checkFrame(local, f, expects, f.Instance); refusal != nil {
-		return Memory{}, refusal
+		return RaftPosition{}, refusal
 	}
 	if hasCert && certified != f.Instance {
-		return Memory{}, certMismatch(certified, f.Instance)
+		return RaftPosition{}, certMismatch(certified, f.Instance)
 	}
 	if f.Verdict != 0 {
-		return Memory{}, &Refused{Reason: f.Verdict, ByPeer: true, Detail: "see the peer's log"}
+		return RaftPosition{}, &Refused{Reason: f.Verdict, ByPeer: true, Detail: "see the peer's log"}
 	}
 	return decodeMemory(f.Expects), nil
 }

@@ -47,7 +47,7 @@ func TestHello(t *testing.T) {
 		{"longest name", identity(strings.Repeat("x", 64), 9, 1), identity(strings.Repeat("x", 64), 9, 2), 0, 0},
 		{"other name", identity("prod", 9, 1), identity("staging", 9, 2), 2, OtherCluster},
 		{"name is a prefix", identity("prod", 9, 1), identity("prod2", 9, 2), 2, OtherCluster},
-		{"formed apart", identity("prod", 9, 1), identity("prod", 8, 2), 2, OtherFormation},
+		{"formed apart", identity("prod", 9, 1), identity("prod", 8, 2), 2, OtherClusterID},
 		{"other instance", identity("prod", 9, 1), identity("prod", 9, 2), 3, OtherInstance},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -56,14 +56,14 @@ func TestHello(t *testing.T) {
 			accepted := make(chan error, 1)
 			go func() {
 				defer b.Close()
-				accepted <- acceptHello(b, tt.accepts, tt.dialler.Instance, true, nil, Memory{Term: 3, Index: 70})
+				accepted <- acceptHello(b, tt.accepts, tt.dialler.Instance, true, nil, RaftPosition{Term: 3, Index: 70})
 			}()
 			var expect fsm.InstanceID
 			if tt.expect != 0 {
 				expect = fsm.InstanceID{15: tt.expect}
 			}
 			remembers, dialled := dialHello(a, tt.dialler, expect, tt.accepts.Instance, true)
-			if want := (Memory{Term: 3, Index: 70}); tt.want == 0 && remembers != want {
+			if want := (RaftPosition{Term: 3, Index: 70}); tt.want == 0 && remembers != want {
 				t.Errorf("the dialler hears that the other side remembers %+v, want %+v", remembers, want)
 			}
 			for side, err := range map[string]error{"dialler": dialled, "acceptor": <-accepted} {
@@ -78,7 +78,7 @@ func TestHello(t *testing.T) {
 // A refusal by the accepting side applies even if the dialling side finds no problem, for example
 // when the acceptor knows a newer reason.
 func TestHelloRefusedByPeer(t *testing.T) {
-	for _, verdict := range []Reason{OtherFormation, Reason(99)} {
+	for _, verdict := range []Reason{OtherClusterID, Reason(99)} {
 		a, b := net.Pipe()
 		go func() {
 			defer b.Close()
@@ -99,7 +99,7 @@ func TestHelloOfAnotherVersion(t *testing.T) {
 	future := said(identity("prod", 9, 1), 0)
 	future[4], future[6] = 2, 200 // what it means then is not ours to check
 	var answer bytes.Buffer
-	err := acceptHello(readWriter{bytes.NewReader(future), &answer}, identity("prod", 9, 2), fsm.InstanceID{}, false, nil, Memory{})
+	err := acceptHello(readWriter{bytes.NewReader(future), &answer}, identity("prod", 9, 2), fsm.InstanceID{}, false, nil, RaftPosition{})
 	if ReasonOf(err) != OtherVersion {
 		t.Fatalf("accepting version 2 = %v", err)
 	}
@@ -112,7 +112,7 @@ func TestHelloOfAnotherVersion(t *testing.T) {
 func TestHelloAgainstCertificate(t *testing.T) {
 	hello := said(identity("prod", 9, 1), 0)
 	var answer bytes.Buffer
-	err := acceptHello(readWriter{bytes.NewReader(hello), &answer}, identity("prod", 9, 2), fsm.InstanceID{15: 7}, true, nil, Memory{})
+	err := acceptHello(readWriter{bytes.NewReader(hello), &answer}, identity("prod", 9, 2), fsm.InstanceID{15: 7}, true, nil, RaftPosition{})
 	if ReasonOf(err) != BadHello {
 		t.Errorf("a hello that contradicts its certificate = %v", err)
 	}
@@ -144,7 +144,7 @@ func TestHelloNotAdmitted(t *testing.T) {
 	var answer bytes.Buffer
 	hello := said(identity("prod", 9, 1), 0)
 	other := func(id fsm.InstanceID) bool { return id != fsm.InstanceID{15: 1} }
-	err := acceptHello(readWriter{bytes.NewReader(hello), &answer}, identity("prod", 9, 2), fsm.InstanceID{}, false, other, Memory{})
+	err := acceptHello(readWriter{bytes.NewReader(hello), &answer}, identity("prod", 9, 2), fsm.InstanceID{}, false, other, RaftPosition{})
 	if ReasonOf(err) != NotAdmitted {
 		t.Fatalf("error %v", err)
 	}

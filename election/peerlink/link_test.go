@@ -166,7 +166,7 @@ func TestRefusalsOnBothSides(t *testing.T) {
 	}{
 		{"other key", other, identity("prod", 9, 1), fsm.InstanceID{}, OtherKey, "key_file"},
 		{"other cluster", key, identity("staging", 9, 1), fsm.InstanceID{}, OtherCluster, "staging"},
-		{"other formation", key, identity("prod", 8, 1), fsm.InstanceID{}, OtherFormation, "data_dir"},
+		{"other formation", key, identity("prod", 8, 1), fsm.InstanceID{}, OtherClusterID, "data_dir"},
 		{"other instance", key, identity("prod", 9, 1), fsm.InstanceID{15: 3}, OtherInstance, "00000000"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -183,7 +183,7 @@ func TestRefusalsOnBothSides(t *testing.T) {
 			for side, n := range map[string]*node{"dialler": a, "acceptor": b} {
 				expectCount(t, side+"'s refusals", attempts, failedBefore, func() uint64 {
 					// The acceptor can time out before it reads that the dialler has refused it.
-					return n.Refusals()[tt.want] + n.Refusals()[TooSlow]
+					return n.Refusals()[tt.want] + n.Refusals()[HandshakeTimedOut]
 				})
 				until(t, side+" logs", func() bool { return strings.Contains(n.logs.String(), "reason="+tt.want.String()) })
 				if lines := strings.Count(n.logs.String(), "reason="+tt.want.String()); lines != 1 {
@@ -286,10 +286,12 @@ func TestSlowHandshakes(t *testing.T) {
 			t.Cleanup(func() { conn.Close() })
 			silent = append(silent, conn)
 		}
-		until(t, "a refusal", func() bool { return b.Refusals()[TooMany] > 0 || int(b.Refusals()[TooSlow]) == len(silent) })
-		return b.Refusals()[TooMany] > 0
+		until(t, "a refusal", func() bool {
+			return b.Refusals()[TooManyHandshakes] > 0 || int(b.Refusals()[HandshakeTimedOut]) == len(silent)
+		})
+		return b.Refusals()[TooManyHandshakes] > 0
 	})
-	until(t, "the surplus", func() bool { return b.Refusals()[TooMany] > 0 })
+	until(t, "the surplus", func() bool { return b.Refusals()[TooManyHandshakes] > 0 })
 	conn, err := a.DialRaft(t.Context(), b.addr, fsm.InstanceID{15: 2})
 	if err != nil {
 		t.Fatalf("a node beside silent strangers: %v", err)
@@ -297,9 +299,9 @@ func TestSlowHandshakes(t *testing.T) {
 	conn.Close()
 	expectCount(t, "closed connections", uint64(len(silent)), failedBefore, func() uint64 {
 		r := b.Refusals()
-		return r[TooSlow] + r[TooMany]
+		return r[HandshakeTimedOut] + r[TooManyHandshakes]
 	})
-	until(t, "the timeouts", func() bool { return b.Refusals()[TooSlow] >= maxHandshakesPerAddr })
+	until(t, "the timeouts", func() bool { return b.Refusals()[HandshakeTimedOut] >= maxHandshakesPerAddr })
 	for _, conn := range silent {
 		conn.SetReadDeadline(time.Now().Add(patience))
 		if _, err := conn.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
@@ -319,7 +321,7 @@ func TestSlowHello(t *testing.T) {
 		return tls.Dial("tcp", b.addr.String(), cfg)
 	}))(t)
 	defer conn.Close()
-	until(t, "thrown out", func() bool { return int(b.Refusals()[TooSlow]) == attempts })
+	until(t, "thrown out", func() bool { return int(b.Refusals()[HandshakeTimedOut]) == attempts })
 }
 
 func TestDialEndsWithContext(t *testing.T) {

@@ -21,7 +21,7 @@ func retryStalled[T any](t testing.TB, op func() (T, error)) (result T, err erro
 	eventually.RetryStalled(t, handshakeTimeout, func() bool {
 		result, err = op()
 		reason := ReasonOf(err)
-		if err == nil || reason != 0 && reason != TooSlow {
+		if err == nil || reason != 0 && reason != HandshakeTimedOut {
 			return true
 		}
 		failedAttempts.Add(1)

@@ -64,13 +64,13 @@ type Config struct {
 	Admit func(fsm.InstanceID) bool
 	// Memory returns the high-water mark of this node's Raft state, which is sent to nodes that
 	// open a Raft stream. If Memory is nil, zeros are sent.
-	Memory func() Memory
+	Memory func() RaftPosition
 	// Recall is used to detect that a peer's disk was restored from an earlier copy. It is called
 	// before the peer is dialled for Raft, and returns a function that checks the Raft term and log
 	// index (Memory) in the peer's reply. That function must return an error if the peer had
 	// reported higher values before the dial began. It must ignore values reported during the dial,
 	// which can legitimately be newer than the reply. If Recall is nil, the check is skipped.
-	Recall func(fsm.InstanceID) func(Memory) error
+	Recall func(fsm.InstanceID) func(RaftPosition) error
 	// UserAgent identifies the program to other nodes, for example "quorate/1.0.0". If it is empty,
 	// the default of net/http is sent.
 	UserAgent string
@@ -122,7 +122,7 @@ func Listen(cfg Config) (*Link, error) {
 		return nil, err
 	}
 	l.handshakes = connlimit.Limiter{MaxTotal: maxHandshakes, MaxPerAddr: maxHandshakesPerAddr, OnDrop: func(conn net.Conn) {
-		l.refusals.record(&Refused{Reason: TooMany, Peer: AddrOf(conn), Detail: "too many concurrent handshakes"})
+		l.refusals.record(&Refused{Reason: TooManyHandshakes, Peer: AddrOf(conn), Detail: "too many concurrent handshakes"})
 	}}
 	for _, q := range []**connlimit.Queue{&l.raft, &l.gossip, &l.rpc} {
 		*q = connlimit.NewQueue(l.tcp, backlog)
@@ -195,7 +195,7 @@ func (l *Link) handleConn(ctx context.Context, conn net.Conn) {
 		return
 	}
 	if ReasonOf(err) == 0 && errors.Is(err, context.DeadlineExceeded) {
-		err = &Refused{Reason: TooSlow, Detail: fmt.Sprintf("the handshake timed out after %s", handshakeTimeout)}
+		err = &Refused{Reason: HandshakeTimedOut, Detail: fmt.Sprintf("the handshake timed out after %s", handshakeTimeout)}
 	}
 	err = l.refusals.recordError(handshakeError(err, peer, l.conns.credentials().authoritySetting))
 	if ReasonOf(err) == 0 {
@@ -215,7 +215,7 @@ func (l *Link) handshake(ctx context.Context, conn net.Conn) (*tls.Conn, error) 
 			return nil
 		}
 		id, ok := certInstance(state)
-		memory := Memory{}
+		memory := RaftPosition{}
 		if l.cfg.Memory != nil {
 			memory = l.cfg.Memory()
 		}

@@ -24,15 +24,15 @@ const (
 	OtherKey        // a different key_file, or certificates from a different authority
 	// The authority is right, but the certificate is expired or not valid for this use.
 	BadCertificate
-	OtherVersion   // an unsupported protocol version
-	OtherCluster   // a different cluster name
-	OtherFormation // the same cluster name, but a separately formed cluster
-	OtherInstance  // the address belongs to a different instance than expected
-	BadHello       // not a quorate node, or an identity that contradicts the certificate
-	TooSlow        // the handshake timed out
-	TooMany        // too many handshakes are in progress
-	NotAdmitted    // the node does not currently accept Raft streams from the instance
-	RolledBack     // the peer's disk was restored from an earlier copy
+	OtherVersion      // an unsupported protocol version
+	OtherCluster      // a different cluster name
+	OtherClusterID    // the same cluster name, but a separately formed cluster
+	OtherInstance     // the address belongs to a different instance than expected
+	BadHello          // not a quorate node, or an identity that contradicts the certificate
+	HandshakeTimedOut // the handshake timed out
+	TooManyHandshakes // too many handshakes are in progress
+	NotAdmitted       // the node does not currently accept Raft streams from the instance
+	RolledBack        // the peer's disk was restored from an earlier copy
 )
 
 var reasonNames = [...]string{"", "other-key", "bad-certificate", "other-version", "other-cluster", "other-formation",

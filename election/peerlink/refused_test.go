@@ -36,7 +36,7 @@ func TestReasonNames(t *testing.T) {
 	for _, c := range errorCodes {
 		seen[c.code] = true
 	}
-	for r := OtherKey; r <= TooMany; r++ {
+	for r := OtherKey; r <= TooManyHandshakes; r++ {
 		if back, ok := parseReason(r.String()); !ok || back != r || seen[r.String()] {
 			t.Errorf("%d is %q, which reads as %d", r, r, back)
 		}

@@ -25,14 +25,14 @@ var ErrNotLeader = errors.New("this node is not the leader")
 // instance ID.
 //
 // The caller receives the text of a returned error. On the caller's side, errors.Is also works for
-// the errors of package fsm, the errors of election.AcceptPledge, ErrNotLeader and
+// the errors of package fsm, the errors of election.CheckBootstrapPromise, ErrNotLeader and
 // context.DeadlineExceeded.
 type Handlers interface {
 	// Hello returns this node's description of itself.
 	Hello(ctx context.Context) (election.Hello, error)
 	// Pledge asks this node for a bootstrap promise: to help form the given cluster and no other.
 	// It must return nil only after the node has agreed and has written the promise to disk.
-	Pledge(ctx context.Context, from fsm.InstanceID, p election.Pledge) error
+	Pledge(ctx context.Context, from fsm.InstanceID, p election.BootstrapPromise) error
 	// Propose appends an encoded fsm.Command to the log. The command's syntax has already been
 	// checked.
 	Propose(ctx context.Context, from fsm.InstanceID, command []byte) (Proposed, error)
@@ -60,7 +60,7 @@ type Operator interface {
 type Rekeyer interface {
 	// Rekey performs one step of a key rotation. It returns the fingerprints of this node's keys
 	// after the step, starting with the key that the node sends with.
-	Rekey(ctx context.Context, from fsm.InstanceID, step Rekeying) ([]string, error)
+	Rekey(ctx context.Context, from fsm.InstanceID, step RekeyStep) ([]string, error)
 }
 
 // A Failure says why a node's daemon is not running.
@@ -83,9 +83,9 @@ type Validation struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// A Rekeying is one step of a key rotation. The zero value changes nothing and only requests the
+// A RekeyStep is one step of a key rotation. The zero value changes nothing and only requests the
 // fingerprints.
-type Rekeying struct {
+type RekeyStep struct {
 	Change uint64 // identifies the rotation; steps of other rotations are refused until it is over
 	Keys   Keys   // the node's keys after the step; if empty, its keys do not change
 	Over   bool   // true for the last step
@@ -160,8 +160,8 @@ var errorCodes = []struct {
 	{fsm.ErrNotFormed, "not-formed", http.StatusConflict},
 	{fsm.ErrBadDocument, "bad-document", http.StatusUnprocessableEntity},
 	{election.ErrHasState, "has-state", http.StatusConflict},
-	{election.ErrPledged, "pledged", http.StatusConflict},
-	{election.ErrBadPledge, "bad-pledge", http.StatusUnprocessableEntity},
+	{election.ErrAlreadyPromised, "pledged", http.StatusConflict},
+	{election.ErrBadPromise, "bad-pledge", http.StatusUnprocessableEntity},
 	{ErrNotLeader, "not-leader", http.StatusMisdirectedRequest},
 	{context.DeadlineExceeded, "timeout", http.StatusGatewayTimeout},
 }

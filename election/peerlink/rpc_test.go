@@ -26,13 +26,13 @@ import (
 
 // A fakeNode answers with what it was given.
 type fakeNode struct {
-	step     Rekeying
+	step     RekeyStep
 	failure  Failure
 	hello    election.Hello
 	err      error
 	block    chan struct{} // calls of Campaign wait for it, or their context
 	from     fsm.InstanceID
-	pledge   election.Pledge
+	pledge   election.BootstrapPromise
 	command  []byte
 	joined   fsm.Node
 	entered  chan struct{}
@@ -46,7 +46,7 @@ func (f *fakeNode) Failed(_ context.Context, why Failure) error { f.failure = wh
 
 func (f *fakeNode) Hello(context.Context) (election.Hello, error) { return f.hello, f.err }
 
-func (f *fakeNode) Pledge(_ context.Context, from fsm.InstanceID, p election.Pledge) error {
+func (f *fakeNode) Pledge(_ context.Context, from fsm.InstanceID, p election.BootstrapPromise) error {
 	f.from, f.pledge = from, p
 	return f.err
 }
@@ -93,7 +93,7 @@ func (f *fakeNode) Try(_ context.Context, from fsm.InstanceID, question json.Raw
 	return question, f.err
 }
 
-func (f *fakeNode) Rekey(_ context.Context, from fsm.InstanceID, step Rekeying) ([]string, error) {
+func (f *fakeNode) Rekey(_ context.Context, from fsm.InstanceID, step RekeyStep) ([]string, error) {
 	f.from, f.step = from, step
 	return step.Keys.Fingerprints(), f.err
 }
@@ -108,7 +108,7 @@ func pair(t *testing.T, h Handlers) (caller, callee *node) {
 func TestRPCRoundTrip(t *testing.T) {
 	addr := netip.MustParseAddrPort("[2001:db8::1]:7950")
 	node := fsm.Node{ID: fsm.InstanceID{15: 3}, Name: "n3", Address: addr, Role: fsm.Member}
-	p := election.Pledge{Cluster: fsm.ClusterID{9}, Name: "prod", Former: fsm.InstanceID{15: 1}, Nodes: []fsm.Node{node},
+	p := election.BootstrapPromise{Cluster: fsm.ClusterID{9}, Name: "prod", Former: fsm.InstanceID{15: 1}, Nodes: []fsm.Node{node},
 		Document: fsm.Document{Revision: 1, MaxHold: time.Second, Groups: []fsm.Group{{Name: "web",
 			Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}, Placement: fsm.PlacementLeader}}}}
 	f := &fakeNode{hello: election.Hello{Cluster: "prod", Node: node, Peers: []netip.AddrPort{addr}, HasState: true, Pledge: p,
@@ -144,7 +144,7 @@ func TestRPCRoundTrip(t *testing.T) {
 	if got, err := c.Try(t.Context(), b.peer(), json.RawMessage(`{"nonce":8}`)); err != nil || string(bytes.TrimSpace(got)) != `{"nonce":8}` || string(f.command) != `{"nonce":8}` {
 		t.Errorf("try: %s, %v; callee saw %s", got, err, f.command)
 	}
-	step := Rekeying{77, Keys{NewKey(), NewKey()}, true}
+	step := RekeyStep{77, Keys{NewKey(), NewKey()}, true}
 	if got, err := c.Rekey(t.Context(), b.peer(), step); err != nil || !reflect.DeepEqual(f.step, step) || !slices.Equal(got, step.Keys.Fingerprints()) {
 		t.Errorf("rekey: %v, %v; callee saw %+v", got, err, f.step)
 	}
@@ -182,11 +182,11 @@ func TestCallerWithoutListener(t *testing.T) {
 	f := &fakeNode{}
 	key := parse(t, GenerateKey())
 	b := serve(t, "127.0.0.1", credentials(t, key, 2), identity("prod", 9, 2), f)
-	c := NewCaller(Config{Address: netip.MustParseAddrPort("127.0.0.1:0"), Credentials: credentials(t, key, 7),
+	c := NewClient(Config{Address: netip.MustParseAddrPort("127.0.0.1:0"), Credentials: credentials(t, key, 7),
 		Identity: func() Identity { return identity("prod", 0, 7) }, Log: slog.New(slog.DiscardHandler)})
 	makePatient(t, c)
 	want := Failure{Node: "n7", Error: "the port is taken"}
-	if err := c.Failed(t.Context(), Peer{Address: b.addr}, want); err != nil || f.failure != want {
+	if err := c.ReportFailure(t.Context(), Peer{Address: b.addr}, want); err != nil || f.failure != want {
 		t.Errorf("%v; it heard %+v", err, f.failure)
 	}
 }
@@ -204,19 +204,19 @@ func TestCallsWithWrongIdentityAreRefused(t *testing.T) {
 	}{
 		{"other key", credentials(t, parse(t, GenerateKey()), 1), identity("prod", 9, 1), fsm.InstanceID{}, OtherKey},
 		{"other cluster", credentials(t, key, 1), identity("ünï cödé/\n", 9, 1), fsm.InstanceID{}, OtherCluster},
-		{"other formation", credentials(t, key, 1), identity("prod", 8, 1), fsm.InstanceID{}, OtherFormation},
+		{"other formation", credentials(t, key, 1), identity("prod", 8, 1), fsm.InstanceID{}, OtherClusterID},
 		{"other instance", credentials(t, key, 1), identity("prod", 9, 1), fsm.InstanceID{15: 7}, OtherInstance},
 		{"not its certificate", credentials(t, key, 5), identity("prod", 9, 1), fsm.InstanceID{}, BadHello},
 	} {
 		a := serve(t, "127.0.0.1", tt.creds, tt.id, &fakeNode{})
-		failedBefore, timeouts := failedAttempts.Load(), b.Refusals()[TooSlow]
+		failedBefore, timeouts := failedAttempts.Load(), b.Refusals()[HandshakeTimedOut]
 		err := a.Client().Campaign(t.Context(), Peer{b.addr, tt.to})
 		if ReasonOf(err) != tt.want {
 			t.Errorf("%s: %v, want reason %s", tt.name, err, tt.want)
 		}
 		expectCount(t, "refusals for "+tt.name, 1, failedBefore, func() uint64 {
 			// The acceptor can time out before it reads that the caller has refused it.
-			return b.Refusals()[tt.want] + b.Refusals()[TooSlow] - timeouts
+			return b.Refusals()[tt.want] + b.Refusals()[HandshakeTimedOut] - timeouts
 		})
 	}
 	if f.campaign != 0 {

@@ -83,7 +83,7 @@ func (l *Link) rpcHandler(h Handlers) http.Handler {
 		registerCall(mux, pathFailed, withEmptyReply(func(ctx context.Context, _ fsm.InstanceID, in Failure) error { return f.Failed(ctx, in) }))
 	}
 	registerCall(mux, pathRekey, func(ctx context.Context, from fsm.InstanceID, in rekeyRequest) (rekeyReply, error) {
-		step := Rekeying{Change: in.Change, Over: in.Over}
+		step := RekeyStep{Change: in.Change, Over: in.Over}
 		for _, secret := range in.Keys {
 			k, err := newKey(secret)
 			if err != nil {

@@ -25,9 +25,9 @@ import (
 type formationCluster struct {
 	*lan
 	mu      sync.Mutex
-	formers map[netip.AddrPort]*Former // reachable ones
-	lost    map[netip.AddrPort]bool    // pledges to these get lost on the way
-	busy    time.Duration              // until a question is answered
+	formers map[netip.AddrPort]*Bootstrapper // reachable ones
+	lost    map[netip.AddrPort]bool          // pledges to these get lost on the way
+	busy    time.Duration                    // until a question is answered
 	doing   map[string]election.Formation
 	stops   map[int]func()
 	listen  time.Duration
@@ -35,11 +35,11 @@ type formationCluster struct {
 }
 
 func newFormationCluster(t *testing.T, n int) *formationCluster {
-	return &formationCluster{lan: newLAN(t, n), formers: map[netip.AddrPort]*Former{}, lost: map[netip.AddrPort]bool{},
+	return &formationCluster{lan: newLAN(t, n), formers: map[netip.AddrPort]*Bootstrapper{}, lost: map[netip.AddrPort]bool{},
 		doing: map[string]election.Formation{}, stops: map[int]func(){}}
 }
 
-func (v *formationCluster) at(a netip.AddrPort) (*Former, error) {
+func (v *formationCluster) at(a netip.AddrPort) (*Bootstrapper, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if f := v.formers[a]; f != nil {
@@ -49,7 +49,7 @@ func (v *formationCluster) at(a netip.AddrPort) (*Former, error) {
 }
 
 // reach is at, with the time that it takes.
-func (v *formationCluster) reach(ctx context.Context, a netip.AddrPort) (*Former, error) {
+func (v *formationCluster) reach(ctx context.Context, a netip.AddrPort) (*Bootstrapper, error) {
 	select {
 	case <-time.After(v.busy):
 		return v.at(a)
@@ -66,7 +66,7 @@ func (v *formationCluster) Hello(ctx context.Context, a netip.AddrPort) (electio
 	return f.Hello(), nil
 }
 
-func (v *formationCluster) Pledge(ctx context.Context, a netip.AddrPort, p election.Pledge) error {
+func (v *formationCluster) Pledge(ctx context.Context, a netip.AddrPort, p election.BootstrapPromise) error {
 	v.mu.Lock()
 	lost := v.lost[a]
 	v.mu.Unlock()
@@ -74,7 +74,7 @@ func (v *formationCluster) Pledge(ctx context.Context, a netip.AddrPort, p elect
 	if lost || err != nil {
 		return errors.Join(err, errors.New("no answer"))
 	}
-	return f.TakePledge(p)
+	return f.AcceptPromise(p)
 }
 
 func (v *formationCluster) Join(ctx context.Context, a netip.AddrPort, self fsm.Node) error {
@@ -109,7 +109,7 @@ func (v *formationCluster) addNode(i int, d *DataDir, peers ...netip.AddrPort) {
 	h.self.ID = d.Instance()
 	v.adjust = func(h *host, n *Node) { n.cfg.Dir = d }
 	v.start(i)
-	f := NewFormer(FormerConfig{Node: h.Node, Cluster: "prod", Peers: peers, Document: document(), Ask: v, Log: quiet(), Known: v.heard, Listen: v.listen,
+	f := NewBootstrapper(BootstrapperConfig{Node: h.Node, Cluster: "prod", Peers: peers, Document: document(), Ask: v, Log: quiet(), Known: v.heard, Listen: v.listen,
 		Progress: func(p election.Formation) { v.mu.Lock(); v.doing[h.self.Name] = p; v.mu.Unlock() }})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -220,14 +220,14 @@ func TestBootstrapPlanSurvivesRestart(t *testing.T) {
 		for i := range v.hosts {
 			v.addNode(i, dirs[i], peers...)
 		}
-		await1(t, "n2 pledged", func() bool { return !dirs[1].Pledge().IsZero() })
+		await1(t, "n2 pledged", func() bool { return !dirs[1].BootstrapPromise().IsZero() })
 		await1(t, "n1 waits for n3", func() bool {
 			return strings.Contains(v.progress("n1").Reason, "request bootstrap agreement from n3 (10.0.0.3:7950)")
 		})
 		if h := v.hosts[1].Node; !h.AcceptsFrom(v.hosts[0].self.ID) || h.AcceptsFrom(instance('q')) {
 			t.Error("a pledged node must listen to the nodes of its pledge, and only to them")
 		}
-		planned := dirs[1].Pledge().Cluster
+		planned := dirs[1].BootstrapPromise().Cluster
 		v.stops[0]()
 		v.losePledgesTo(peers[2], false)
 		time.Sleep(time.Minute)
@@ -244,7 +244,7 @@ func TestBootstrapPlanSurvivesRestart(t *testing.T) {
 
 func TestPeerProposesFormWhenBootstrapperIsGone(t *testing.T) {
 	withFormationCluster(t, 3, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
-		plan := election.Pledge{Cluster: instance(77), Name: "prod", Former: dirs[0].Instance(), Document: document()}
+		plan := election.BootstrapPromise{Cluster: instance(77), Name: "prod", Former: dirs[0].Instance(), Document: document()}
 		for i, h := range v.hosts {
 			h.self.ID = dirs[i].Instance()
 			plan.Nodes = append(plan.Nodes, h.self)
@@ -252,7 +252,7 @@ func TestPeerProposesFormWhenBootstrapperIsGone(t *testing.T) {
 		older := plan // of which n2 did not hear that it was replaced
 		older.Cluster, older.Nodes = instance(66), append(slices.Clone(plan.Nodes[:2]), fsm.Node{ID: instance('q'), Name: "n3", Address: plan.Nodes[2].Address})
 		for i, d := range dirs {
-			pledge := []election.Pledge{{}, older, plan}[i] // n1 has none, or it could declare the plan before it is gone
+			pledge := []election.BootstrapPromise{{}, older, plan}[i] // n1 has none, or it could declare the plan before it is gone
 			must.Do(t, d.setPledge(pledge))
 			v.addNode(i, d, netip.MustParseAddrPort("10.9.9.9:1")) // so none of them forms
 		}
@@ -315,15 +315,15 @@ func TestPledgeIsGivenOnce(t *testing.T) {
 		ask := func(former byte, cluster byte) error {
 			n1 := v.hosts[0].self
 			n1.ID = instance(former)
-			return f.TakePledge(election.Pledge{Cluster: instance(cluster), Name: "prod", Former: n1.ID, Nodes: []fsm.Node{n1, v.hosts[1].self}})
+			return f.AcceptPromise(election.BootstrapPromise{Cluster: instance(cluster), Name: "prod", Former: n1.ID, Nodes: []fsm.Node{n1, v.hosts[1].self}})
 		}
 		if err := errors.Join(ask(1, 10), ask(1, 11)); err != nil {
 			t.Errorf("the same former asks again: %v", err)
 		}
-		if err := ask(2, 12); !errors.Is(err, election.ErrPledged) || !strings.Contains(fmt.Sprint(err), instance(1).String()) {
-			t.Errorf("another former asks: %v; want ErrPledged with the first", err)
+		if err := ask(2, 12); !errors.Is(err, election.ErrAlreadyPromised) || !strings.Contains(fmt.Sprint(err), instance(1).String()) {
+			t.Errorf("another former asks: %v; want ErrAlreadyPromised with the first", err)
 		}
-		if got := dirs[1].Pledge().Cluster; got != instance(11) {
+		if got := dirs[1].BootstrapPromise().Cluster; got != instance(11) {
 			t.Errorf("pledged to cluster %s", got)
 		}
 	})
@@ -388,15 +388,15 @@ func TestNoPledgeWhileClusterExists(t *testing.T) {
 		time.Sleep(formInterval / 2)
 		v.hosts[0].self.ID = instance(1)
 		f := must.Get(v.at(v.hosts[1].self.Address))(t)
-		plan := election.Pledge{Cluster: instance(10), Name: "prod", Former: instance(1), Nodes: []fsm.Node{v.hosts[0].self, v.hosts[1].self}}
-		if err := f.TakePledge(plan); !errors.Is(err, election.ErrBadPledge) {
+		plan := election.BootstrapPromise{Cluster: instance(10), Name: "prod", Former: instance(1), Nodes: []fsm.Node{v.hosts[0].self, v.hosts[1].self}}
+		if err := f.AcceptPromise(plan); !errors.Is(err, election.ErrBadPromise) {
 			t.Errorf("%v, want a refusal", err)
 		}
 		v.mu.Lock()
 		v.speaks = nil
 		v.mu.Unlock()
 		time.Sleep(time.Second)
-		if err := f.TakePledge(plan); err != nil {
+		if err := f.AcceptPromise(plan); err != nil {
 			t.Errorf("with nobody else about: %v", err)
 		}
 	})

@@ -52,7 +52,7 @@ func TestCrashChild(t *testing.T) {
 	}
 	makeLeader(t, n)
 	waitUntilTermApplied(t, n)
-	fmt.Printf("\nfound %d %d\n", n.State().Index, d.LongestHold().Milliseconds())
+	fmt.Printf("\nfound %d %d\n", n.State().Index, d.MaxLeaseBound().Milliseconds())
 	if os.Getenv(crashLook) != "" {
 		return
 	}
@@ -64,8 +64,8 @@ func TestCrashChild(t *testing.T) {
 		commitReal(t, n, fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: self.ID, Seen: seen, Reason: fsm.ReasonFirst}})
 		fmt.Printf("\nentry %d\n", n.State().Index)
 		if i%5 == 0 {
-			hold := d.LongestHold() + time.Millisecond
-			must.Do(t, d.SetLongestHold(hold))
+			hold := d.MaxLeaseBound() + time.Millisecond
+			must.Do(t, d.SetMaxLeaseBound(hold))
 			fmt.Printf("\nhold %d\n", hold.Milliseconds())
 		}
 		if i%7 == 0 {

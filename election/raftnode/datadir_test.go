@@ -32,21 +32,21 @@ func TestDataDirPersistsAcrossReopen(t *testing.T) {
 		t.Fatalf("made with mode %v, error %v; want 0700", info.Mode(), err)
 	}
 	id := d.Instance()
-	pledge := election.Pledge{Cluster: instance(9), Name: "prod", Former: instance(1), Nodes: []fsm.Node{{ID: instance(1), Name: "n1", Role: fsm.Witness}}}
-	if d.LongestHold() != 0 || !d.Pledge().IsZero() || id.IsZero() {
-		t.Fatalf("a new directory remembers %v, %v, instance %v", d.LongestHold(), d.Pledge(), id)
+	pledge := election.BootstrapPromise{Cluster: instance(9), Name: "prod", Former: instance(1), Nodes: []fsm.Node{{ID: instance(1), Name: "n1", Role: fsm.Witness}}}
+	if d.MaxLeaseBound() != 0 || !d.BootstrapPromise().IsZero() || id.IsZero() {
+		t.Fatalf("a new directory remembers %v, %v, instance %v", d.MaxLeaseBound(), d.BootstrapPromise(), id)
 	}
-	must.Do(t, errors.Join(d.SetLongestHold(1500*time.Millisecond), d.setPledge(pledge)))
+	must.Do(t, errors.Join(d.SetMaxLeaseBound(1500*time.Millisecond), d.setPledge(pledge)))
 	d.Close()
 
 	d = openDir(t, path)
 	if d.Instance() != id {
 		t.Errorf("instance %s, was %s", d.Instance(), id)
 	}
-	if got := d.LongestHold(); got != 1500*time.Millisecond {
+	if got := d.MaxLeaseBound(); got != 1500*time.Millisecond {
 		t.Errorf("longest hold %v, was 1.5s", got)
 	}
-	if got := d.Pledge(); got.Former != pledge.Former || got.Cluster != pledge.Cluster || got.Nodes[0] != pledge.Nodes[0] {
+	if got := d.BootstrapPromise(); got.Former != pledge.Former || got.Cluster != pledge.Cluster || got.Nodes[0] != pledge.Nodes[0] {
 		t.Errorf("pledge %+v, was %+v", got, pledge)
 	}
 	if left, _ := filepath.Glob(filepath.Join(path, ".*")); len(left) != 0 {
@@ -135,14 +135,14 @@ func TestDataDirDiskFullAndReadOnly(t *testing.T) {
 			t.Error(err)
 			return
 		}
-		if err := d.SetLongestHold(time.Second); err != nil {
+		if err := d.SetMaxLeaseBound(time.Second); err != nil {
 			t.Error(err)
 		}
 		_ = os.WriteFile(filepath.Join(path, "ballast"), make([]byte, 1<<20), 0o600) // fails when full, as it should
-		if err := d.SetLongestHold(2 * time.Second); err == nil || !strings.Contains(err.Error(), "the disk is full") {
+		if err := d.SetMaxLeaseBound(2 * time.Second); err == nil || !strings.Contains(err.Error(), "the disk is full") {
 			t.Errorf("on a full disk: %v", err)
 		}
-		if got := d.LongestHold(); got != time.Second {
+		if got := d.MaxLeaseBound(); got != time.Second {
 			t.Errorf("after a failed write the longest hold is %v, want the old 1s", got)
 		}
 		if _, err := Open(Config{Self: fsm.Node{ID: d.Instance()}, Dir: d, Sink: &recorder{}, Log: quiet()}); err == nil || !strings.Contains(err.Error(), "the disk is full") {
@@ -165,7 +165,7 @@ func TestCorruptWitnessedFile(t *testing.T) {
 	d := must.Get(OpenDataDir(t.TempDir()))(t)
 	defer d.Close()
 	must.Do(t, os.WriteFile(filepath.Join(d.Path(), fileWitnessed), []byte("{\n"), 0o600))
-	if _, err := d.Witnessed(); err == nil || !strings.Contains(err.Error(), damagedAdvice) {
+	if _, err := d.WitnessPosition(); err == nil || !strings.Contains(err.Error(), damagedAdvice) {
 		t.Errorf("a damaged file: %v", err)
 	}
 }

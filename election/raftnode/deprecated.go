@@ -1,6 +1,12 @@
 package raftnode
 
-import "time"
+import (
+	"log/slog"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+)
 
 // These constants keep the API of release 8e083f1 for programs that were written against it.
 const (
@@ -13,3 +19,78 @@ const (
 	// Deprecated: the timeout depends on the lease; use Timeout.
 	ElectionTimeout = 500 * time.Millisecond
 )
+
+// The declarations below forward the names of release 9e9ceb67 to their replacements.
+
+// Deprecated: use [ErrIsLeader].
+var ErrLeads = ErrIsLeader
+
+// Deprecated: use [CheckReplyTerm].
+func Credible(requestTerm, replyTerm uint64) error { return CheckReplyTerm(requestTerm, replyTerm) }
+
+// Deprecated: use [SupersedingCluster].
+type Superior = SupersedingCluster
+
+// Deprecated: use [DataDir.ClearSupersededBy].
+func (d *DataDir) ForgetSuperior() error { return d.ClearSupersededBy() }
+
+// Deprecated: use [DataDir.SetSupersededBy].
+func (d *DataDir) SetSuperior(s SupersedingCluster) error { return d.SetSupersededBy(s) }
+
+// Deprecated: use [DataDir.SupersededBy].
+func (d *DataDir) Superior() (s *SupersedingCluster, err error) { return d.SupersededBy() }
+
+// Deprecated: use [DataDir.MaxLeaseBound].
+func (d *DataDir) LongestHold() time.Duration { return d.MaxLeaseBound() }
+
+// Deprecated: use [DataDir.SetMaxLeaseBound].
+func (d *DataDir) SetLongestHold(bound time.Duration) error { return d.SetMaxLeaseBound(bound) }
+
+// Deprecated: use [DataDir.BootstrapPromise].
+func (d *DataDir) Pledge() election.BootstrapPromise { return d.BootstrapPromise() }
+
+// Deprecated: use [WitnessPosition].
+type Witnessed = WitnessPosition
+
+// Deprecated: use [DataDir.WitnessPosition].
+func (d *DataDir) Witnessed() (w WitnessPosition, err error) { return d.WitnessPosition() }
+
+// Deprecated: use [DataDir.SetWitnessPosition].
+func (d *DataDir) SetWitnessed(w WitnessPosition) error { return d.SetWitnessPosition(w) }
+
+// Deprecated: use [DiskHealth.Healthy].
+func (h DiskHealth) Well() bool { return h.Healthy() }
+
+// Deprecated: use [Bootstrapper].
+type Former = Bootstrapper
+
+// Deprecated: use [NewBootstrapper].
+func NewFormer(cfg BootstrapperConfig) *Bootstrapper { return NewBootstrapper(cfg) }
+
+// Deprecated: use [BootstrapperConfig].
+type FormerConfig = BootstrapperConfig
+
+// Deprecated: use [Bootstrapper.AcceptPromise].
+func (f *Bootstrapper) TakePledge(p election.BootstrapPromise) error { return f.AcceptPromise(p) }
+
+// Deprecated: use [Node.LogAtStart].
+func (n *Node) AtStart() election.LogAtStart { return n.LogAtStart() }
+
+// Deprecated: use [Node.RecordRenewal].
+func (n *Node) Contact(from fsm.InstanceID, view election.RaftView, renewalAge time.Duration) {
+	n.RecordRenewal(from, view, renewalAge)
+}
+
+// Deprecated: use [Node.IsLagging].
+func (n *Node) Lacks(id fsm.InstanceID) bool { return n.IsLagging(id) }
+
+// Deprecated: use [Node.TermAndIndex].
+func (n *Node) Remembers() (term, index uint64) { return n.TermAndIndex() }
+
+// Deprecated: use [RecoveryInfo].
+type Survivor = RecoveryInfo
+
+// Deprecated: use [ReadRecoveryInfo].
+func ReadSurvivor(d *DataDir, log *slog.Logger) (RecoveryInfo, error) {
+	return ReadRecoveryInfo(d, log)
+}

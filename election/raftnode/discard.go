@@ -9,7 +9,7 @@ import (
 const (
 	// fileDiscard marks a data directory whose state is deleted when it is next opened.
 	fileDiscard = "discard"
-	// fileAllowBootstrap lets a node with FormerConfig.JoinOnly take part in forming a cluster. It
+	// fileAllowBootstrap lets a node with BootstrapperConfig.JoinOnly take part in forming a cluster. It
 	// is in the data directory so that the permission is lost together with the node's state.
 	fileAllowBootstrap = "allow-bootstrap"
 )
@@ -57,7 +57,7 @@ func (d *DataDir) removeDurably(names []string) error {
 }
 
 // AllowBootstrap grants or revokes the permission to form a cluster, for a node that otherwise only
-// joins (FormerConfig.JoinOnly). The permission ends when the node belongs to a cluster.
+// joins (BootstrapperConfig.JoinOnly). The permission ends when the node belongs to a cluster.
 func (d *DataDir) AllowBootstrap(allow bool) error {
 	if !allow {
 		return d.removeDurably([]string{fileAllowBootstrap})
@@ -68,7 +68,7 @@ func (d *DataDir) AllowBootstrap(allow bool) error {
 // mayBootstrap reports whether this node may form a cluster, or promise another node to help.
 //
 //quorate:rule join-only
-func (f *Former) mayBootstrap() bool {
+func (f *Bootstrapper) mayBootstrap() bool {
 	if !f.cfg.JoinOnly {
 		return true
 	}

@@ -22,8 +22,8 @@ type DiskHealth struct {
 	Err error
 }
 
-// Well reports whether the disk is healthy: writes succeed, and none is stalled.
-func (h DiskHealth) Well() bool { return h.StalledSince.IsZero() && h.Err == nil }
+// Healthy reports whether the disk is healthy: writes succeed, and none is stalled.
+func (h DiskHealth) Healthy() bool { return h.StalledSince.IsZero() && h.Err == nil }
 
 // A diskMonitor times the writes in progress and records whether the last one failed.
 type diskMonitor struct {

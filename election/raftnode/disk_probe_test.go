@@ -19,7 +19,7 @@ func TestDiskProbe(t *testing.T) {
 		go w.runProbes(ctx, dir+"/missing")
 		time.Sleep(3 * probeInterval)
 		synctest.Wait()
-		if len(told) != 1 || told[0].Well() || !strings.Contains(told[0].Err.Error(), "cannot write to the disk") {
+		if len(told) != 1 || told[0].Healthy() || !strings.Contains(told[0].Err.Error(), "cannot write to the disk") {
 			t.Fatalf("reported %+v, want once that it takes no writes", told)
 		}
 		stop()
@@ -27,7 +27,7 @@ func TestDiskProbe(t *testing.T) {
 		go w.runProbes(t.Context(), dir)
 		time.Sleep(probeInterval + 1)
 		synctest.Wait()
-		if len(told) != 2 || !told[1].Well() {
+		if len(told) != 2 || !told[1].Healthy() {
 			t.Errorf("reported %+v, want that it works again", told)
 		}
 	})

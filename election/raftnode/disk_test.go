@@ -85,7 +85,7 @@ func TestHungDiskOfTheLeaderIsReported(t *testing.T) {
 		close(hang)
 		await1(t, "n1 follows and its disk is well", func() bool {
 			_, disk, _ := h.sink.all()
-			return disk[len(disk)-1].Well() && h.Leader().ID == l.hosts[1].self.ID
+			return disk[len(disk)-1].Healthy() && h.Leader().ID == l.hosts[1].self.ID
 		})
 	})
 }
@@ -108,7 +108,7 @@ func TestFullDiskIsReportedAndNothingPanics(t *testing.T) {
 		f.set(nil, nil)
 		await1(t, "n1 follows", func() bool { i := h.Leader(); return !i.ID.IsZero() && !i.Self && h.Stats().Term == i.Term })
 		_, disk, _ = h.sink.all()
-		if !disk[len(disk)-1].Well() {
+		if !disk[len(disk)-1].Healthy() {
 			t.Errorf("the disk is still reported as %+v", disk)
 		}
 		// And stopping does not hang on a term that cannot be written.

@@ -127,13 +127,13 @@ func (l *lan) renew(ctx context.Context, from fsm.InstanceID, n *Node) {
 		case <-tick.C:
 		}
 		leader := n.Leader()
-		as := election.RaftView{Role: election.RaftFollows, Term: leader.Term}
+		as := election.RaftView{Role: election.RaftFollower, Term: leader.Term}
 		if leader.Self {
-			as.Role = election.RaftLeads
+			as.Role = election.RaftLeader
 		}
 		l.running.Range(func(id, other any) bool {
 			if id != from && n.State().Formed() { // before that a node asks for nothing
-				other.(*Node).Contact(from, as, 0)
+				other.(*Node).RecordRenewal(from, as, 0)
 			}
 			return true
 		})

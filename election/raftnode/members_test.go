@@ -19,7 +19,7 @@ func TestRemoveServer(t *testing.T) {
 		if err := l.hosts[1].RemoveServer(t.Context(), gone.self.ID, l.hosts[1].VoterLog().Last); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("on a follower: %v", err)
 		}
-		if err := h.RemoveServer(t.Context(), h.self.ID, h.VoterLog().Last); !errors.Is(err, ErrLeads) {
+		if err := h.RemoveServer(t.Context(), h.self.ID, h.VoterLog().Last); !errors.Is(err, ErrIsLeader) {
 			t.Errorf("the leader itself: %v", err)
 		}
 		if err := h.RemoveServer(t.Context(), instance('z'), h.VoterLog().Last); err != nil {

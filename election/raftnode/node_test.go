@@ -191,7 +191,7 @@ func TestRestartReportsLogAtStart(t *testing.T) {
 		want := election.LogAtStart{LastCommand: h.State().Index, LastTerm: h.State().Term}
 		must.Do(t, h.stop())
 		l.start(2)
-		if got := h.AtStart(); got != want {
+		if got := h.LogAtStart(); got != want {
 			t.Errorf("at start %+v, want %+v", got, want)
 		}
 		if !h.HasState() || h.VoterLog().Last.IsZero() {
@@ -216,8 +216,8 @@ func TestRestartedLeaderResumes(t *testing.T) {
 			return term
 		}
 		before := back()
-		if now := h.Leader(); !now.Self || now.Term != before+1 || h.AppliedIndex() < h.AtStart().LastCommand {
-			t.Fatalf("%v after its start: %+v, applied %d of %d", rafttiming.MinTimeout/5, now, h.AppliedIndex(), h.AtStart().LastCommand)
+		if now := h.Leader(); !now.Self || now.Term != before+1 || h.AppliedIndex() < h.LogAtStart().LastCommand {
+			t.Fatalf("%v after its start: %+v, applied %d of %d", rafttiming.MinTimeout/5, now, h.AppliedIndex(), h.LogAtStart().LastCommand)
 		}
 		must.Do(t, l.hosts[1].Campaign(t.Context()))
 		l.everywhere("n2 leads", func(h *host) bool { return h.Leader().ID == l.hosts[1].self.ID })
@@ -253,7 +253,7 @@ func TestRestartedFollowerLearnsCommitIndex(t *testing.T) {
 			time.Sleep(rafttiming.MinTimeout / 4)
 			began := time.Now()
 			l.start(2)
-			await1(t, "applied again", func() bool { return h.AppliedIndex() >= h.AtStart().LastCommand })
+			await1(t, "applied again", func() bool { return h.AppliedIndex() >= h.LogAtStart().LastCommand })
 			if took := time.Since(began); took > 2*notifyFastInterval {
 				t.Errorf("applied again %v after its start", took)
 			}
@@ -309,7 +309,7 @@ func TestSnapshotRestoresNodeThatFellBehind(t *testing.T) {
 		atEnd := h.State()
 		must.Do(t, h.stop())
 		l.start(2)
-		if got := h.AtStart(); got.LastCommand != atEnd.Index || got.LastTerm != atEnd.Term {
+		if got := h.LogAtStart(); got.LastCommand != atEnd.Index || got.LastTerm != atEnd.Term {
 			t.Errorf("at start %+v, want command %d of term %d", got, atEnd.Index, atEnd.Term)
 		}
 		if v := h.VoterLog(); !v.LastCommitted || len(v.Last.Voters) != 3 {
@@ -337,7 +337,7 @@ func TestAtStartCountsCommandsNotTheSnapshotsEnd(t *testing.T) {
 		must.Do(t, h.stop())
 		h.log, h.term = raft.NewInmemStore(), h.log.(*raft.InmemStore) // all of the log is in the snapshot
 		l.start(0)
-		if got := h.AtStart().LastCommand; got != last {
+		if got := h.LogAtStart().LastCommand; got != last {
 			t.Errorf("must have applied %d, the last command is %d", got, last)
 		}
 	})

@@ -33,8 +33,8 @@ var (
 	ErrVotersChanged = errors.New("the set of voters changed concurrently")
 	// ErrLastVoter means that the removal would leave the cluster without a voter.
 	ErrLastVoter = errors.New("it is the cluster's last voter")
-	// ErrLeads means that the server cannot be removed because it is the leader.
-	ErrLeads = errors.New("it is the Raft leader")
+	// ErrIsLeader means that the server cannot be removed because it is the leader.
+	ErrIsLeader = errors.New("it is the Raft leader")
 )
 
 // enqueueTimeout limits how long an entry waits for Raft's main loop.
@@ -188,7 +188,7 @@ func (n *Node) AddVoter(ctx context.Context, node fsm.Node, expected election.Vo
 
 // RemoveServer removes a voter or non-voter from the Raft configuration. Removing an unknown server
 // is not an error. The preconditions and the meaning of expected are the same as for AddVoter.
-// RemoveServer fails with ErrLastVoter for the only voter, and with ErrLeads for this node itself.
+// RemoveServer fails with ErrLastVoter for the only voter, and with ErrIsLeader for this node itself.
 func (n *Node) RemoveServer(ctx context.Context, id fsm.InstanceID, expected election.VoterSet) error {
 	r, err := n.raftIfLeader()
 	if err != nil {
@@ -213,7 +213,7 @@ func (n *Node) RemoveServer(ctx context.Context, id fsm.InstanceID, expected ele
 	case voters == 0:
 		return fmt.Errorf("remove server %s: %w", id.Short(), ErrLastVoter)
 	case id == n.cfg.Self.ID:
-		return fmt.Errorf("remove server %s: transfer leadership first: %w", id.Short(), ErrLeads)
+		return fmt.Errorf("remove server %s: transfer leadership first: %w", id.Short(), ErrIsLeader)
 	}
 	return n.changeMembership(ctx, "remove server "+id.Short(), func() raft.IndexFuture { return r.RemoveServer(serverID(id), last, enqueueTimeout) })
 }

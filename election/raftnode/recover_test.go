@@ -60,10 +60,10 @@ func checkRecovered(t *testing.T, self fsm.Node, d *DataDir, lost []fsm.Node, ep
 	if got := n.VoterLog(); len(got.Last.Voters) != 1 || !got.Last.Has(self.ID) || !got.LastCommitted || !got.Previous.IsZero() {
 		t.Errorf("voters %+v", got)
 	}
-	voter := election.NewVoter(self.ID, 0, 0, n.AtStart())
-	voter.Applied(st)
+	voter := election.NewVoter(self.ID, 0, 0, n.LogAtStart())
+	voter.SetAppliedState(st)
 	if !voter.Ready(1) {
-		t.Errorf("the voter waits for what the log no longer has: %+v, state at %d", n.AtStart(), st.Index)
+		t.Errorf("the voter waits for what the log no longer has: %+v, state at %d", n.LogAtStart(), st.Index)
 	}
 	// The log goes on behind what there was: no epoch comes twice.
 	must.Do(t, n.Propose(t.Context(), fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: self.ID, Seen: epoch, Reason: fsm.ReasonGone}}))
@@ -74,18 +74,18 @@ func checkRecovered(t *testing.T, self fsm.Node, d *DataDir, lost []fsm.Node, ep
 
 func TestRecover(t *testing.T) {
 	selves, dirs, epoch := lostCluster(t)
-	must.Do(t, dirs[0].SetSuperior(Superior{Cluster: instance(8), Nodes: selves[2:], Leader: selves[2]}))
-	if s, err := dirs[0].Superior(); err != nil || s.Cluster != instance(8) || s.Leader != selves[2] {
+	must.Do(t, dirs[0].SetSupersededBy(SupersedingCluster{Cluster: instance(8), Nodes: selves[2:], Leader: selves[2]}))
+	if s, err := dirs[0].SupersededBy(); err != nil || s.Cluster != instance(8) || s.Leader != selves[2] {
 		t.Errorf("it stands back for %+v, %v", s, err)
 	}
-	left := must.Get(ReadSurvivor(dirs[0], quiet()))(t)
+	left := must.Get(ReadRecoveryInfo(dirs[0], quiet()))(t)
 	if left.State.Assignments["web"].Epoch != epoch || left.LastIndex < epoch || left.LastTerm == 0 || len(left.Voters) != 3 {
 		t.Errorf("survivor %+v of state %+v; want web at epoch %d", left, left.State, epoch)
 	}
 	moved := selves[0] // its address may be another by now
 	moved.Address = netip.MustParseAddrPort(address(t))
 	must.Do(t, Recover(dirs[0], moved, instance(77), quiet()))
-	if s, err := dirs[0].Superior(); s != nil || err != nil {
+	if s, err := dirs[0].SupersededBy(); s != nil || err != nil {
 		t.Errorf("recovered, it stands back for %+v, %v", s, err)
 	}
 	checkRecovered(t, moved, dirs[0], selves[1:], epoch)
@@ -104,7 +104,7 @@ func TestInterruptedRecover(t *testing.T) {
 
 func TestRecoverWithoutCluster(t *testing.T) {
 	d := realDir(t)
-	if _, err := ReadSurvivor(d, quiet()); !errors.Is(err, ErrNothingToRecover) {
+	if _, err := ReadRecoveryInfo(d, quiet()); !errors.Is(err, ErrNothingToRecover) {
 		t.Errorf("a directory without a cluster: %v", err)
 	}
 	if err := Recover(d, fsm.Node{ID: d.Instance(), Name: "n1"}, instance(77), quiet()); !errors.Is(err, ErrNothingToRecover) {

@@ -12,31 +12,31 @@ import (
 // node's cluster.
 const fileSuperseded = "superseded"
 
-// A Superior describes another cluster that has the same name and key as this node's cluster, and
+// A SupersedingCluster describes another cluster that has the same name and key as this node's cluster, and
 // has superseded it: the other cluster stays active, and this node's cluster has stepped down
 // permanently.
-type Superior struct {
+type SupersedingCluster struct {
 	Cluster fsm.ClusterID `json:"cluster"`
 	Nodes   []fsm.Node    `json:"nodes"` // the cluster's members at the time it was discovered
 	Leader  fsm.Node      `json:"leader"`
 }
 
-// Superior returns the cluster that has superseded (permanently replaced) this node's cluster, or
+// SupersededBy returns the cluster that has superseded (permanently replaced) this node's cluster, or
 // nil if there is none.
-func (d *DataDir) Superior() (s *Superior, err error) {
+func (d *DataDir) SupersededBy() (s *SupersedingCluster, err error) {
 	err = d.readJSON(fileSuperseded, &s)
 	return s, err
 }
 
-// ForgetSuperior removes the record that another cluster has superseded (replaced) this node's
+// ClearSupersededBy removes the record that another cluster has superseded (replaced) this node's
 // cluster.
-func (d *DataDir) ForgetSuperior() error {
+func (d *DataDir) ClearSupersededBy() error {
 	if err := os.Remove(d.file(fileSuperseded)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return wrapDirError(d.path, "remove "+fileSuperseded+" in the data directory", err)
 	}
 	return nil
 }
 
-// SetSuperior durably records that the cluster s has superseded (permanently replaced) this node's
+// SetSupersededBy durably records that the cluster s has superseded (permanently replaced) this node's
 // cluster.
-func (d *DataDir) SetSuperior(s Superior) error { return d.writeJSON(fileSuperseded, s) }
+func (d *DataDir) SetSupersededBy(s SupersedingCluster) error { return d.writeJSON(fileSuperseded, s) }

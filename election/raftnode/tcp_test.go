@@ -105,7 +105,7 @@ func waitUntilTermApplied(t *testing.T, n *Node) {
 	t.Helper()
 	eventually.True(t, n.cfg.Self.Name+" leads and has applied its log", 0, func() bool {
 		leader, state := n.Leader(), n.State()
-		return leader.Self && state.Index >= n.AtStart().LastCommand && state.Term == leader.Term
+		return leader.Self && state.Index >= n.LogAtStart().LastCommand && state.Term == leader.Term
 	})
 }
 
@@ -141,7 +141,7 @@ func TestClusterOnTCPAndDisk(t *testing.T) {
 	stops[2]()
 	applied, term := nodes[2].AppliedIndex(), nodes[2].State().Term
 	n, _ := runReal(t, selves[2], dirs[2], listen(t, selves[2].Address.String()), 0)
-	at := n.AtStart()
+	at := n.LogAtStart()
 	reelected := at.LastTerm > term // each new leader adds a command
 	if !n.HasState() || at.LastCommand < applied || at.LastCommand > applied && !reelected {
 		t.Errorf("after the restart: state %v, log at start %+v; applied before: %d", n.HasState(), at, applied)

@@ -11,12 +11,12 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// A voterTracker feeds an election.VoterTrail with the entries and snapshots that hashicorp/raft
+// A voterTracker feeds an election.VoterSetTracker with the entries and snapshots that hashicorp/raft
 // stores. Leases need the last two voter sets with their log positions (lease.md, V5), and
 // Raft.GetConfiguration returns no index. A voterTracker is safe for concurrent use.
 type voterTracker struct {
 	mu    sync.Mutex
-	trail election.VoterTrail
+	trail election.VoterSetTracker
 	// Called with mu held, which keeps the reports in order; nil until attach is called.
 	onChange func(election.VoterLog)
 
@@ -32,7 +32,7 @@ func (v *voterTracker) onStored(entries []*raft.Log) {
 	if len(entries) == 0 {
 		return
 	}
-	v.update(func(t *election.VoterTrail) bool {
+	v.update(func(t *election.VoterSetTracker) bool {
 		var sets []election.VoterSet
 		v.configs = slices.DeleteFunc(v.configs, func(i uint64) bool { return i >= entries[0].Index })
 		for _, e := range entries {
@@ -41,30 +41,30 @@ func (v *voterTracker) onStored(entries []*raft.Log) {
 				sets = append(sets, election.VoterSet{Term: e.Term, Index: e.Index, Voters: sortedVoters(raft.DecodeConfiguration(e.Data))})
 			}
 		}
-		return t.Stored(entries[0].Index, sets...)
+		return t.RecordAppend(entries[0].Index, sets...)
 	})
 }
 
 // onDeleted records that entries were removed from the log.
 func (v *voterTracker) onDeleted(first, last uint64) {
-	v.update(func(t *election.VoterTrail) bool {
+	v.update(func(t *election.VoterSetTracker) bool {
 		// Forget the deleted configurations only if the log's tail was truncated. Those compacted
 		// into a snapshot remain in effect.
 		if last > v.snapshotIndex {
 			v.configs = slices.DeleteFunc(v.configs, func(i uint64) bool { return i >= first && i <= last })
 		}
-		return t.Deleted(first, last)
+		return t.RecordDeletion(first, last)
 	})
 }
 
 // onCommit records that all entries up to index are committed.
 func (v *voterTracker) onCommit(index uint64) {
-	v.update(func(t *election.VoterTrail) bool { return t.Commit(index) })
+	v.update(func(t *election.VoterSetTracker) bool { return t.Commit(index) })
 }
 
 // onSnapshot records a durable snapshot, whether taken locally or received from the leader.
 func (v *voterTracker) onSnapshot(meta raft.SnapshotMeta) {
-	v.update(func(t *election.VoterTrail) bool {
+	v.update(func(t *election.VoterSetTracker) bool {
 		v.snapshotIndex = max(v.snapshotIndex, meta.Index)
 		later := slices.DeleteFunc(v.configs, func(i uint64) bool { return i <= meta.Index })
 		v.configs = slices.Insert(later, 0, meta.ConfigurationIndex)
@@ -72,9 +72,9 @@ func (v *voterTracker) onSnapshot(meta raft.SnapshotMeta) {
 	})
 }
 
-// update applies change to the VoterTrail with v.mu held, and calls onChange if the resulting
+// update applies change to the VoterSetTracker with v.mu held, and calls onChange if the resulting
 // VoterLog has changed.
-func (v *voterTracker) update(change func(*election.VoterTrail) bool) {
+func (v *voterTracker) update(change func(*election.VoterSetTracker) bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if change(&v.trail) && v.onChange != nil {

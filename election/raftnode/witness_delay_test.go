@@ -62,7 +62,7 @@ func TestWitnessReceivesEntriesLast(t *testing.T) {
 			t.Errorf("while the other host writes nothing, a decision takes %v, and the next one %v", first, next)
 		}
 		for _, late := range []bool{true, false} {
-			if l.hosts[0].Lacks(other.self.ID) != late {
+			if l.hosts[0].IsLagging(other.self.ID) != late {
 				t.Errorf("the other host lacks something: want %v", late)
 			}
 			time.Sleep(5 * time.Second)
@@ -76,7 +76,7 @@ func TestWitnessKnownWithoutDisk(t *testing.T) {
 	d := must.Get(OpenDataDir(t.TempDir()))(t)
 	defer d.Close()
 	id := fsm.InstanceID{7}
-	must.Do(t, d.SetWitnessed(Witnessed{Instance: id}))
+	must.Do(t, d.SetWitnessPosition(WitnessPosition{Instance: id}))
 	d.mu.Lock() // as during a write
 	defer d.mu.Unlock()
 	is := make(chan bool, 1)

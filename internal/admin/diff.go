@@ -74,7 +74,7 @@ func describeEffects(a, b fsm.Document) []string {
 		switch {
 		case !existed:
 			out = append(out, fmt.Sprintf("%s: added, with %s", g.Name, formatPrefixes(g.Addresses)))
-		case !fsm.SameReach(old, g):
+		case !fsm.SameVIPConfig(old, g):
 			out = append(out, g.Name+": "+describeBindingChange(old, g)+"; the owner stays and obtains a new lease")
 		case !reflect.DeepEqual(old, g):
 			out = append(out, g.Name+": its addresses are unchanged")
@@ -146,7 +146,7 @@ func describeBindingChange(a, b fsm.Group) string {
 		parts = append(parts, "the interface changes")
 	case a.VMAC != b.VMAC || b.VMAC && a.VRRP.ID != b.VRRP.ID:
 		parts = append(parts, "the MAC address changes")
-	case len(parts) == 0 && slices.ContainsFunc(b.Addresses, func(p netip.Prefix) bool { return a.Standing(p.Addr()) != b.Standing(p.Addr()) }):
+	case len(parts) == 0 && slices.ContainsFunc(b.Addresses, func(p netip.Prefix) bool { return a.InstalledSpec(p.Addr()) != b.InstalledSpec(p.Addr()) }):
 		parts = append(parts, "the options of an address change")
 	case len(parts) == 0:
 		parts = append(parts, "the order of its addresses changes")

@@ -45,7 +45,7 @@ func (h linuxHost) LinkFor(addr netip.Addr, name string) (kernel.LinkInfo, error
 
 func (h linuxHost) Probe(ctx context.Context, link string, addr netip.Addr, onRequest func(time.Time),
 	onReply func(time.Time, net.HardwareAddr)) error {
-	return lan.Of(h.node.Kernel).Inquire(ctx, link, addr, drill.RequestInterval, onRequest, onReply)
+	return lan.Of(h.node.Kernel).Ping(ctx, link, addr, drill.RequestInterval, onRequest, onReply)
 }
 
 func (linuxHost) Kill() {

@@ -12,15 +12,15 @@ import (
 
 // foreignAddrs returns the addresses on this host that this daemon does not manage. It returns
 // none if they cannot be read, because the daemon checks again before it adds a VIP.
-func (n Commands) foreignAddrs() []kernel.Found {
+func (n Commands) foreignAddrs() []kernel.InterfaceAddress {
 	if n.Kernel == nil {
 		return nil
 	}
-	v, err := n.Kernel.Look()
+	v, err := n.Kernel.Snapshot()
 	if err != nil {
 		return nil
 	}
-	found, _ := v.Others(func(netip.Addr) bool { return true })
+	found, _ := v.FindUnmanaged(func(netip.Addr) bool { return true })
 	return found
 }
 
@@ -29,7 +29,7 @@ func (n Commands) foreignAddrs() []kernel.Found {
 // committed, because the fence would then block it and cut off its real user.
 //
 // Only addresses with a lifetime are reported; config.CheckDocument finds the permanent ones.
-func foreignVIPProblems(doc fsm.Document, foreign []kernel.Found) (out []config.Problem) {
+func foreignVIPProblems(doc fsm.Document, foreign []kernel.InterfaceAddress) (out []config.Problem) {
 	for _, f := range foreign {
 		if f.Valid == 0 {
 			continue

@@ -9,7 +9,7 @@ import (
 )
 
 func TestForeignVIPProblems(t *testing.T) {
-	got := foreignVIPProblems(parsed(t, before), []kernel.Found{
+	got := foreignVIPProblems(parsed(t, before), []kernel.InterfaceAddress{
 		{Link: "eth0", Prefix: netip.MustParsePrefix("10.0.0.5/24"), Valid: time.Hour},     // not a VIP
 		{Link: "eth0", Prefix: netip.MustParsePrefix("10.0.0.201/32"), Valid: time.Second}, // another cluster's
 		{Link: "eth0", Prefix: netip.MustParsePrefix("10.0.0.202/24")},                     // permanent

@@ -26,7 +26,7 @@ func (n Commands) Snapshot(context.Context) (none api.Snapshot, err error) {
 // configuration file can. MaxHold (the limit on a lease including its grace period) does not come
 // from the file and is left unchanged.
 func sanitizeSnapshotDocument(doc fsm.Document) (fsm.Document, error) {
-	out, err := config.ParseDocument("the snapshot's configuration", config.RenderDocument(doc.Only("")))
+	out, err := config.ParseDocument("the snapshot's configuration", config.RenderDocument(doc.OnlyPart("")))
 	if err != nil {
 		return fsm.Document{}, fmt.Errorf("the snapshot was not restored, because its configuration is invalid:\n%w", err)
 	}

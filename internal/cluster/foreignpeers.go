@@ -51,7 +51,7 @@ func (n *Member) observeRenewal(from netip.AddrPort, r election.Renewal) {
 		return
 	}
 	n.foreignPeers.add(from)
-	if r.Raft.Role != election.RaftFollows && r.Raft.Role != election.RaftSeeks {
+	if r.Raft.Role != election.RaftFollower && r.Raft.Role != election.RaftNoLeader {
 		n.foreignPeers.leaderSeen.Notify()
 	}
 }

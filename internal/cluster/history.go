@@ -6,7 +6,7 @@ import "github.com/quorate/quorate/election/raftnode"
 // replicated event history is complete, which takes a report from both the leader and the new
 // owner.
 func (n *Member) logOwnerChange(a raftnode.Applied) {
-	if a.Command.Report == nil || a.State.Index <= n.raft.AtStart().LastCommand {
+	if a.Command.Report == nil || a.State.Index <= n.raft.LogAtStart().LastCommand {
 		return
 	}
 	for _, e := range a.State.Events {

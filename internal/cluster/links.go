@@ -16,7 +16,7 @@ import (
 // linkStatuses returns the result of the latest connection attempt to each peer that has been
 // dialed.
 func (n *Member) linkStatuses() []nodestatus.LinkStatus {
-	dialResults := n.link.Ways()
+	dialResults := n.link.DialResults()
 	others := n.peerAddresses()
 	slices.SortFunc(others, netip.AddrPort.Compare)
 	var out []nodestatus.LinkStatus

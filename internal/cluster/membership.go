@@ -60,7 +60,7 @@ func (n *Member) announceAddress(ctx context.Context) {
 	}
 	forEachPeer(n.peerAddresses(), n.self.Address, func(addr netip.AddrPort) {
 		err := bootstrapClient{n}.Join(ctx, addr, n.self)
-		if errors.Is(err, fsm.ErrRetired) || peerlink.ReasonOf(err) == peerlink.OtherFormation && n.wasDroppedByRecovery(ctx, addr) {
+		if errors.Is(err, fsm.ErrRetired) || peerlink.ReasonOf(err) == peerlink.OtherClusterID && n.wasDroppedByRecovery(ctx, addr) {
 			n.markRemoved()
 		} else if err != nil {
 			n.log.Debug("peer did not acknowledge this node's address", "peer", addr, "error", err)

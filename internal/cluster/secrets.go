@@ -77,14 +77,14 @@ func (s *Secrets) credentials(keys peerlink.Keys) (peerlink.Credentials, error) 
 // ReloadTask returns a task function that periodically reloads the key and certificate files.
 func (s *Secrets) ReloadTask(log *slog.Logger) func(context.Context) error {
 	var limiter loglimit.Limiter
-	return Periodic(peerlink.FilesEvery, func(context.Context) {
+	return Periodic(peerlink.ReloadInterval, func(context.Context) {
 		changed, err := s.reload()
 		if err != nil && limiter.Allow(err.Error()) {
 			log.Warn("failed to reload the cluster key or certificates", "error", err)
 		}
 		if changed {
 			keys, creds := s.current()
-			log.Info("reloaded keys or certificates", "keys", keys.Fingerprints(), "certificate_ends", creds.Ends())
+			log.Info("reloaded keys or certificates", "keys", keys.Fingerprints(), "certificate_ends", creds.NotAfter())
 		}
 	})
 }
@@ -103,7 +103,7 @@ func (s *Secrets) reload() (changed bool, err error) {
 	switch {
 	case credsErr != nil:
 	case slices.Equal(keys, s.keys) && creds.Same(s.creds):
-	case s.tls != nil && !creds.MayFollow(s.creds):
+	case s.tls != nil && !creds.CanReplace(s.creds):
 		credsErr = fmt.Errorf("tls.ca %s is a different CA than the active one, so the nodes would reject each "+
 			"other: first put both CAs into the file on every node, then replace the certificates, then remove the old CA", s.tls.CA)
 	default:
@@ -128,7 +128,7 @@ func (s *Secrets) readKeys() (peerlink.Keys, error) {
 	case s.fromRotation && len(s.keys) > 1:
 		return s.keys, fmt.Errorf("key_file %s was modified during a key rotation: run `quorate keys rotate`, which "+
 			"finishes the rotation and rewrites the file", s.file)
-	case !keys.MayFollow(s.keys):
+	case !keys.CanReplace(s.keys):
 		return s.keys, fmt.Errorf("key_file %s differs from the active key (%s), which the other nodes use: restore "+
 			"the old file, and change the key with `quorate keys rotate`",
 			s.file, s.keys[0].Fingerprint())
@@ -164,14 +164,14 @@ func (s *Secrets) isRotating() bool {
 // applyRotationStep applies one step of a key rotation and returns the fingerprints of the active
 // keys. New keys are written to the file before they are used. A rotation blocks all others until
 // it finishes or has been idle for rotationLockTimeout.
-func (s *Secrets) applyRotationStep(step peerlink.Rekeying) ([]string, error) {
+func (s *Secrets) applyRotationStep(step peerlink.RekeyStep) ([]string, error) {
 	s.fileMu.Lock()
 	defer s.fileMu.Unlock()
 	if step.Change != 0 && !s.claimRotation(step) {
 		return nil, fmt.Errorf("another key rotation was in progress on this node less than %s ago: let it finish, then retry", rotationLockTimeout)
 	}
 	if keys := step.Keys; step.Change != 0 && len(keys) > 0 && !slices.Equal(keys, s.keys) {
-		if !keys.MayFollow(s.keys) {
+		if !keys.CanReplace(s.keys) {
 			return nil, fmt.Errorf("the keys %s cannot replace %s: the nodes could no longer communicate", strings.Join(keys.Fingerprints(), ", "), strings.Join(s.keys.Fingerprints(), ", "))
 		}
 		if err := s.saveAndActivate(keys); err != nil {
@@ -202,7 +202,7 @@ func (s *Secrets) saveAndActivate(keys peerlink.Keys) error {
 
 // claimRotation takes or refreshes the rotation lock for a step, and releases it after the final
 // step. It returns false if a different rotation holds the lock.
-func (s *Secrets) claimRotation(step peerlink.Rekeying) bool {
+func (s *Secrets) claimRotation(step peerlink.RekeyStep) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.rotationID != 0 && s.rotationID != step.Change && time.Since(s.lastRotationStep) < rotationLockTimeout {
@@ -229,11 +229,11 @@ func (s *Secrets) Describe(st *nodestatus.Status, now time.Time) {
 	if len(s.keys) > 1 && now.Sub(s.lastRotationStep) > rotationLockTimeout {
 		addProblem("a key rotation is unfinished, and this node accepts two keys: run `quorate keys rotate` to finish it")
 	}
-	st.CertificateExpiry = s.creds.Ends()
+	st.CertificateExpiry = s.creds.NotAfter()
 	if st.CertificateExpiry.IsZero() {
 		return
 	}
-	if err := s.creds.InTime(now); err != nil {
+	if err := s.creds.CheckValidity(now); err != nil {
 		addProblem(err.Error())
 	} else if left := st.CertificateExpiry.Sub(now); left < certExpiryWarning {
 		addProblem(fmt.Sprintf("tls.cert %s expires on %s, after which connections to other nodes fail: replace it", s.tls.Cert, st.CertificateExpiry.Format(time.DateOnly+" 15:04 MST")))

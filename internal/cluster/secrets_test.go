@@ -97,8 +97,8 @@ func TestSecretsReload(t *testing.T) {
 	later := time.Now().Add(365 * 24 * time.Hour)
 	certify(t, cfg.TLS, later, first)
 	look(true, "")
-	if got := problems(); got != "" || s.creds.Ends().Unix() != later.Unix() {
-		t.Errorf("the new certificate is in force until %v, want %v; problems %q", s.creds.Ends(), later, got)
+	if got := problems(); got != "" || s.creds.NotAfter().Unix() != later.Unix() {
+		t.Errorf("the new certificate is in force until %v, want %v; problems %q", s.creds.NotAfter(), later, got)
 	}
 	write(b)
 	look(false, "differs from the active key")
@@ -121,7 +121,7 @@ func TestSecretsReload(t *testing.T) {
 		look(true, "")
 	}
 	// While the key is changed, a file that somebody puts back does not cut the node off.
-	must.Get(s.applyRotationStep(peerlink.Rekeying{Change: 1, Keys: peerlink.Keys{b, a}}))(t)
+	must.Get(s.applyRotationStep(peerlink.RekeyStep{Change: 1, Keys: peerlink.Keys{b, a}}))(t)
 	write(a)
 	look(false, "was modified during a key rotation")
 	if !slices.Equal(s.keys, peerlink.Keys{b, a}) || !s.isRotating() {
@@ -138,19 +138,19 @@ func TestOneKeyRotationAtATime(t *testing.T) {
 	s := must.Get(OpenSecrets(cfg, fsm.InstanceID{1}))(t)
 	s.install = func(peerlink.Keys, peerlink.Credentials) error { return nil }
 	for i, tt := range []struct {
-		step peerlink.Rekeying
+		step peerlink.RekeyStep
 		want peerlink.Keys // nil: refused
 	}{
-		{peerlink.Rekeying{}, peerlink.Keys{a}},
-		{peerlink.Rekeying{Change: 1}, peerlink.Keys{a}},
-		{peerlink.Rekeying{Change: 1, Keys: peerlink.Keys{b}}, nil}, // the others would not understand it
-		{peerlink.Rekeying{Change: 1, Keys: peerlink.Keys{a, b}}, peerlink.Keys{a, b}},
-		{peerlink.Rekeying{Change: 2, Keys: peerlink.Keys{a, c}}, nil},
-		{peerlink.Rekeying{Change: 1, Keys: peerlink.Keys{b, a}}, peerlink.Keys{b, a}},
-		{peerlink.Rekeying{Change: 1, Keys: peerlink.Keys{b}}, peerlink.Keys{b}},
-		{peerlink.Rekeying{Change: 2}, nil},
-		{peerlink.Rekeying{Change: 1, Over: true}, peerlink.Keys{b}},
-		{peerlink.Rekeying{Change: 2, Keys: peerlink.Keys{b, c}}, peerlink.Keys{b, c}},
+		{peerlink.RekeyStep{}, peerlink.Keys{a}},
+		{peerlink.RekeyStep{Change: 1}, peerlink.Keys{a}},
+		{peerlink.RekeyStep{Change: 1, Keys: peerlink.Keys{b}}, nil}, // the others would not understand it
+		{peerlink.RekeyStep{Change: 1, Keys: peerlink.Keys{a, b}}, peerlink.Keys{a, b}},
+		{peerlink.RekeyStep{Change: 2, Keys: peerlink.Keys{a, c}}, nil},
+		{peerlink.RekeyStep{Change: 1, Keys: peerlink.Keys{b, a}}, peerlink.Keys{b, a}},
+		{peerlink.RekeyStep{Change: 1, Keys: peerlink.Keys{b}}, peerlink.Keys{b}},
+		{peerlink.RekeyStep{Change: 2}, nil},
+		{peerlink.RekeyStep{Change: 1, Over: true}, peerlink.Keys{b}},
+		{peerlink.RekeyStep{Change: 2, Keys: peerlink.Keys{b, c}}, peerlink.Keys{b, c}},
 	} {
 		got, err := s.applyRotationStep(tt.step)
 		if (err != nil) != (tt.want == nil) || !slices.Equal(got, tt.want.Fingerprints()) {

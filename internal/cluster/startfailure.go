@@ -32,14 +32,14 @@ func ReportStartFailure(ctx context.Context, cfg *config.Config, cause error) {
 		return
 	}
 	known, _ := addressBookFor(cfg.KeyFile).lookup(cfg.Cluster, secrets.keys.Fingerprints())
-	c := peerlink.NewCaller(peerlink.Config{
+	c := peerlink.NewClient(peerlink.Config{
 		Address: cfg.Address, Credentials: secrets.creds, Log: slog.New(slog.DiscardHandler),
 		Identity: func() peerlink.Identity { return peerlink.Identity{Cluster: cfg.Cluster, Instance: caller} },
 	})
 	ctx, cancel := context.WithTimeout(ctx, failureReportTimeout)
 	defer cancel()
 	forEachPeer(slices.Concat(cfg.Peers, known), cfg.Address, func(a netip.AddrPort) {
-		_ = c.Failed(ctx, peerlink.Peer{Address: a}, peerlink.Failure{Node: cfg.Node, Error: cause.Error()})
+		_ = c.ReportFailure(ctx, peerlink.Peer{Address: a}, peerlink.Failure{Node: cfg.Node, Error: cause.Error()})
 	})
 }
 

@@ -96,10 +96,10 @@ func (n duplicateDetector) evaluate(ctx context.Context) {
 		}
 	}
 	hellos = append(hellos, n.collectHellos(ctx, all, hellos)...)
-	turns, winner := election.Judge(self, hellos)
+	turns, winner := election.ResolveClusterConflict(self, hellos)
 	switch superseded := n.supersededBy.Load() != nil; {
 	case winner != nil && !superseded:
-		n.setSuperseded(&raftnode.Superior{Cluster: winner.ClusterID, Nodes: winner.Members, Leader: winner.Node})
+		n.setSuperseded(&raftnode.SupersedingCluster{Cluster: winner.ClusterID, Nodes: winner.Members, Leader: winner.Node})
 	case winner == nil && turns%2 == 1:
 		// An odd value of turns means that this cluster has stepped down in favour of a duplicate
 		// (same name and key). No such cluster was found this time, so change nothing.
@@ -143,19 +143,19 @@ func (n *Member) localHello(ctx context.Context) (election.Hello, error) {
 		return h, nil
 	}
 	can, err := n.agent.CanServe(ctx)
-	h.Stance = &election.Stance{Serves: can, Turns: uint(n.supersedeCount.Load())}
+	h.Stance = &election.ConflictState{Serves: can, Turns: uint(n.supersedeCount.Load())}
 	return h, err
 }
 
 // restoreSuperseded restores, after a restart, the saved decision that this node has stepped down
 // in favor of another cluster with the same name and key.
 func (n duplicateDetector) restoreSuperseded() {
-	s, err := n.dir.Superior()
+	s, err := n.dir.SupersededBy()
 	// The file exists only if this node has yielded to a duplicate cluster, so keep yielding even
 	// if it is unreadable.
 	if err != nil {
 		n.log.Error("this node's cluster was superseded, but the record of the other cluster is unreadable", "error", err)
-		s = &raftnode.Superior{}
+		s = &raftnode.SupersedingCluster{}
 	}
 	if s != nil {
 		n.supersedeCount.Store(1)
@@ -166,13 +166,13 @@ func (n duplicateDetector) restoreSuperseded() {
 // setSuperseded makes this node yield to s, a duplicate cluster with the same name and key, and
 // saves that across restarts. The node then holds no VIPs and confirms no leases. A nil s clears
 // the state.
-func (n duplicateDetector) setSuperseded(s *raftnode.Superior) {
+func (n duplicateDetector) setSuperseded(s *raftnode.SupersedingCluster) {
 	n.supersededBy.Store(s)
 	var cause error
-	write := n.dir.ForgetSuperior
+	write := n.dir.ClearSupersededBy
 	if s != nil {
 		cause = fmt.Errorf("%s; %s", n.reason(*s), n.remedy(*s))
-		write = func() error { return n.dir.SetSuperior(*s) }
+		write = func() error { return n.dir.SetSupersededBy(*s) }
 	}
 	n.agent.Post(core.Superseded{Err: cause})
 	// The gossip metadata names the cluster that this node has yielded to, which prompts the other
@@ -183,14 +183,14 @@ func (n duplicateDetector) setSuperseded(s *raftnode.Superior) {
 	}
 }
 
-func (n duplicateDetector) reason(s raftnode.Superior) string {
+func (n duplicateDetector) reason(s raftnode.SupersedingCluster) string {
 	return fmt.Sprintf("this cluster was superseded by another with the same name and key, led by %s (%s), and no longer holds VIPs",
 		cmp.Or(s.Leader.Name, "an unknown node"), s.Leader.Address)
 }
 
 // remedy returns the steps that an operator must take for this node to join s, the duplicate
 // cluster that it has yielded to.
-func (n duplicateDetector) remedy(s raftnode.Superior) string {
+func (n duplicateDetector) remedy(s raftnode.SupersedingCluster) string {
 	var steps []string
 	for _, m := range s.Nodes {
 		if m.ID != n.self.ID && (m.Name == n.self.Name || m.Address == n.self.Address) {

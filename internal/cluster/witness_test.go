@@ -24,22 +24,22 @@ func TestWitnessRemembers(t *testing.T) {
 	id := fsm.InstanceID{1}
 	for what, tt := range map[string]struct {
 		id           fsm.InstanceID
-		says         peerlink.Memory
+		says         peerlink.RaftPosition
 		forgot       bool
 		term, latest uint64
 	}{
-		"as much":          {id, peerlink.Memory{Term: 5, Index: 70}, false, 5, 70},
-		"more":             {id, peerlink.Memory{Term: 6, Index: 90}, false, 6, 70},
-		"an earlier term":  {id, peerlink.Memory{Term: 4, Index: 90}, true, 5, 70},
-		"fewer entries":    {id, peerlink.Memory{Term: 5, Index: 69}, true, 5, 70},
-		"damaged votes":    {id, peerlink.Memory{Term: 1 << 62, Index: 90}, true, 5, 70},
-		"nothing is said":  {id, peerlink.Memory{}, false, 5, 70}, // while it starts: it may be a copy
-		"another instance": {fsm.InstanceID{2}, peerlink.Memory{Term: 1, Index: 1}, false, 5, 70},
+		"as much":          {id, peerlink.RaftPosition{Term: 5, Index: 70}, false, 5, 70},
+		"more":             {id, peerlink.RaftPosition{Term: 6, Index: 90}, false, 6, 70},
+		"an earlier term":  {id, peerlink.RaftPosition{Term: 4, Index: 90}, true, 5, 70},
+		"fewer entries":    {id, peerlink.RaftPosition{Term: 5, Index: 69}, true, 5, 70},
+		"damaged votes":    {id, peerlink.RaftPosition{Term: 1 << 62, Index: 90}, true, 5, 70},
+		"nothing is said":  {id, peerlink.RaftPosition{}, false, 5, 70}, // while it starts: it may be a copy
+		"another instance": {fsm.InstanceID{2}, peerlink.RaftPosition{Term: 1, Index: 1}, false, 5, 70},
 	} {
 		b := witnessClient{Member: &Member{cfg: &config.Config{}, log: slog.New(slog.DiscardHandler)}, info: witness.RegisterResponse{Instance: id},
-			highWater: raftnode.Witnessed{Instance: id, Term: 5, Index: 70}}
+			highWater: raftnode.WitnessPosition{Instance: id, Term: 5, Index: 70}}
 		err := b.rollbackChecker(tt.id)(tt.says)
-		if tt.says == (peerlink.Memory{}) {
+		if tt.says == (peerlink.RaftPosition{}) {
 			if err == nil || !strings.Contains(err.Error(), "is starting") {
 				t.Errorf("%s: %v", what, err)
 			}
@@ -58,8 +58,8 @@ func TestWitnessRemembers(t *testing.T) {
 // host failed right after the witness became a voter and has no high-water mark yet.
 func TestWitnessIsAhead(t *testing.T) {
 	id := fsm.InstanceID{1}
-	b := witnessClient{Member: &Member{}, highWater: raftnode.Witnessed{Instance: id}}
-	if err := b.rollbackChecker(id)(peerlink.Memory{Term: 5, Index: 70}); err != nil || b.lastIndex != 70 {
+	b := witnessClient{Member: &Member{}, highWater: raftnode.WitnessPosition{Instance: id}}
+	if err := b.rollbackChecker(id)(peerlink.RaftPosition{Term: 5, Index: 70}); err != nil || b.lastIndex != 70 {
 		t.Errorf("the witness has 70 entries, and this host knows of %d: %v", b.lastIndex, err)
 	}
 }
@@ -107,11 +107,11 @@ func TestWitnessNewIdentity(t *testing.T) {
 // release 1c6c6ae still reports itself ineligible for groups whose health checks have no result
 // there.
 func TestWitnessGroupReportsAreIgnored(t *testing.T) {
-	said := election.Renewal{Sender: election.Sender{From: fsm.InstanceID{1}}, Lease: time.Second, Applied: 7, Raft: election.RaftView{Role: election.RaftLeads, Term: 3},
+	said := election.Renewal{Sender: election.Sender{From: fsm.InstanceID{1}}, Lease: time.Second, Applied: 7, Raft: election.RaftView{Role: election.RaftLeader, Term: 3},
 		Groups: []election.GroupState{{Group: "web", Unfit: election.UnfitCheck}}, Sources: []netip.Addr{netip.MustParseAddr("10.0.0.3")}, Reaches: []uint32{1}}
 	said.List = said.Digest()
 	got := sanitizeWitnessRenewal(said)
-	if len(got.Groups)+len(got.Sources)+len(got.Reaches) > 0 || got.IsBrief() || got.Raft != (election.RaftView{}) {
+	if len(got.Groups)+len(got.Sources)+len(got.Reaches) > 0 || got.IsCompact() || got.Raft != (election.RaftView{}) {
 		t.Errorf("the node takes over %+v", got)
 	}
 	if got.Applied != 7 || got.From != said.From {

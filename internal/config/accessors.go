@@ -88,7 +88,7 @@ var priorityAccessor = newAccessor(
 
 func defaultVRRPPriority(_ any, e Election) any {
 	if e == ElectVRRP {
-		return vrrpPriority{single: int64(vrrpcompat.Default)}
+		return vrrpPriority{single: int64(vrrpcompat.PriorityDefault)}
 	}
 	return vrrpPriority{single: DefaultPriority}
 }

@@ -115,7 +115,7 @@ func ParseDocument(name string, b []byte) (fsm.Document, error) {
 
 // ParsePart is like ParseDocumentWithPositions, but assigns the parsed groups and health checks to
 // part, a named subset of the cluster configuration that can be replaced on its own (see
-// fsm.Document.With). A named part must not have top-level hooks.
+// fsm.Document.WithPart). A named part must not have top-level hooks.
 func ParsePart(part, name string, b []byte) (doc fsm.Document, locate func(problem string) string, err error) {
 	if text, hint := values.CheckName(part); part != "" && text != "" {
 		return doc, nil, fmt.Errorf("part %q: the name %s: %s", part, text, hint)

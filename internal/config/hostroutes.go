@@ -31,7 +31,7 @@ func WithoutAddresses(links []Link, drop func(LinkAddress) bool) []Link {
 // group names one, it selects the interface whose subnet contains the VIP, and returns "" unless
 // there is exactly one.
 func VIPInterface(g fsm.Group, a netip.Addr, links []Link) string {
-	if named := g.DeviceOf(a); named != "" {
+	if named := g.InterfaceOf(a); named != "" {
 		if i := slices.IndexFunc(links, func(l Link) bool { return l.hasName(named) }); i >= 0 {
 			return links[i].Name
 		}

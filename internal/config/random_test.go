@@ -244,7 +244,7 @@ func randomDocument(r *rand.Rand) fsm.Document {
 		}
 	}
 	head := map[string]int{}
-	for i, h := range doc.Heads() {
+	for i, h := range doc.AffinityRoots() {
 		head[doc.Groups[i].Name] = h
 	}
 	for i := range doc.Groups {
@@ -261,13 +261,13 @@ func randomDocument(r *rand.Rand) fsm.Document {
 	}
 	for i := range cfg.Document.Groups {
 		g := &cfg.Document.Groups[i]
-		if g.Routed() || g.VMAC || g.KeepConnections {
+		if g.UsesBGP() || g.VMAC || g.KeepConnections {
 			g.KeepFor = 0
 		}
 		if g.KeepFor < g.KeepOnFailover || g.OnQuorumLoss == fsm.QuorumLossHold {
 			g.KeepOnFailover = 0
 		}
-		if g.Routed() { // single addresses, and no VRRP
+		if g.UsesBGP() { // single addresses, and no VRRP
 			g.VRRP, g.VMAC = fsm.VRRP{}, false
 			for i, p := range g.Addresses {
 				g.Addresses[i] = netip.PrefixFrom(p.Addr(), p.Addr().BitLen())

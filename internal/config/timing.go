@@ -42,7 +42,7 @@ func (c *Config) Grace() time.Duration {
 func CheckAdvertInterval(v fsm.VRRP, worstFailover time.Duration) (text, hint string) {
 	version, priority := vrrpcompat.Version(v.Version), vrrpcompat.Priority(v.Priority)
 	interval, err := vrrpcompat.IntervalOf(version, v.Interval)
-	if v.ID == 0 || err != nil || !version.Outruns(priority, interval, worstFailover) {
+	if v.ID == 0 || err != nil || !version.BackupBeatsFailover(priority, interval, worstFailover) {
 		return "", ""
 	}
 	hint = "use a shorter lease"
@@ -54,5 +54,5 @@ func CheckAdvertInterval(v fsm.VRRP, worstFailover time.Duration) (text, hint st
 	}
 	return fmt.Sprintf("with adverts every %s, an external backup router takes over %s after the owner fails, but this "+
 		"cluster's failover can take %s",
-		interval.Duration(), version.EarliestClaim(priority, interval).Round(time.Millisecond), worstFailover.Round(time.Millisecond)), hint
+		interval.Duration(), version.EarliestTakeover(priority, interval).Round(time.Millisecond), worstFailover.Round(time.Millisecond)), hint
 }

@@ -52,11 +52,11 @@ func (c *checker) checkVRRPPriority(v *value, r *fsm.VRRP) {
 	case c.election == ElectVRRP && p.parsed == nil:
 		r.Priority = c.localPriority(p)
 	case c.election == ElectVRRP:
-		c.checkRouterPriority(p, fmt.Sprintf("use a priority in this range, or omit the key for the default of %d", vrrpcompat.Default))
+		c.checkRouterPriority(p, fmt.Sprintf("use a priority in this range, or omit the key for the default of %d", vrrpcompat.PriorityDefault))
 	case p.parsed == nil:
 		c.reject(p, "must be a single number, because the whole cluster appears to external routers as one router",
 			hint+"; to prefer a node, set placement: priority and priority: {n1: 150, n2: 100} in the group")
-	case own.single == int64(vrrpcompat.Owner):
+	case own.single == int64(vrrpcompat.PriorityOwner):
 		c.reject(p,
 			"must be 1 to 254: 255 is reserved for the router that owns the address (RFC 9568, section 5.2.4)",
 			hint)
@@ -81,7 +81,7 @@ func (c *checker) checkRouterPriority(p *value, hint string) int64 {
 // priority. The mapping must include this node, because otherwise a default that the user never
 // chose would apply.
 func (c *checker) localPriority(p *value) uint8 {
-	own, found := uint8(vrrpcompat.Default), false
+	own, found := uint8(vrrpcompat.PriorityDefault), false
 	nodeByPriority := map[int64]string{}
 	for _, node := range p.items {
 		found = found || node.name == c.cfg.Node

@@ -115,7 +115,7 @@ func (n *node) metricsSource() metrics.Source {
 	s := metrics.Source{Version: n.Version, Status: n.backend().Status, Adverts: n.Speaker.Adverts()}
 	if n.Member != nil {
 		s.Raft, s.State = n.Member.Raft().Stats, n.Member.Raft().State
-		s.Self, s.StartIndex = n.Member.Self().ID, n.Member.Raft().AtStart().LastCommand
+		s.Self, s.StartIndex = n.Member.Self().ID, n.Member.Raft().LogAtStart().LastCommand
 	}
 	return s
 }

@@ -63,7 +63,7 @@ func (n *node) bgpTasks() []cluster.Task {
 // bgpProblems returns a status message for each BGP session that is down, provided that a group is
 // announced by BGP.
 func (n *node) bgpProblems() (out []string) {
-	if n.BGPSpeaker == nil || !slices.ContainsFunc(n.Document().Groups, fsm.Group.Routed) {
+	if n.BGPSpeaker == nil || !slices.ContainsFunc(n.Document().Groups, fsm.Group.UsesBGP) {
 		return nil
 	}
 	for _, s := range n.BGPSpeaker.Sessions() {

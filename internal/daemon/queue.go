@@ -22,7 +22,7 @@ type queueMonitor struct {
 // measure determines the queue delays of all interfaces and posts them to the agent. After startup
 // only run may call it.
 func (m *queueMonitor) measure() {
-	waits, err := traffic.Waits(m.n.Kernel)
+	waits, err := traffic.QueueDelays(m.n.Kernel)
 	if err != nil {
 		m.n.Log.Warn("failed to read the interfaces' transmit queues; using the last known values", "error", err)
 		return
@@ -60,7 +60,7 @@ func (m *queueMonitor) watchQueues(ctx context.Context) error {
 	// A standalone VRRP router need not watch its transmit queues, because other routers do not
 	// wait for them to drain before taking over.
 	for !m.n.isStandalone() && ctx.Err() == nil {
-		err := traffic.FollowQueues(ctx, m.n.Kernel, m.queuesChanged.Notify)
+		err := traffic.WatchQueues(ctx, m.n.Kernel, m.queuesChanged.Notify)
 		if ctx.Err() != nil {
 			return nil
 		}

@@ -67,7 +67,7 @@ func ShadowConfig(base *config.Config) *config.Config {
 
 // openObserver initialises the components that can run without changing the host.
 func (n *node) openObserver() (err error) {
-	n.Kernel.Virtual(n.isVIP)
+	n.Kernel.SetVIPFunc(n.isVIP)
 	n.macs = host.NewVMACManager(nil, n.tag, n.Document, n.attachFence, n.Log)
 	cfg := n.speakerConfig()
 	cfg.OnAdvert = n.shadow.OnAdvert

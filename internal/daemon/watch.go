@@ -63,14 +63,14 @@ func (n *node) keepFenceAttached(ctx context.Context) error {
 	if n.fence == nil {
 		return nil
 	}
-	return n.fence.Keep(ctx, fenceCheckInterval, n.onFenceAttachResult)
+	return n.fence.Monitor(ctx, fenceCheckInterval, n.onFenceAttachResult)
 }
 
 // onFenceAttachResult logs the result of attaching the fence's BPF programs and reports errors to
 // the agent. An interface without them could serve a VIP after its lease has expired, so an error
 // stops this node from holding any group. Attaching to new interfaces, which is frequent with
 // containers, is only logged at debug level.
-func (n *node) onFenceAttachResult(result fence.News) {
+func (n *node) onFenceAttachResult(result fence.AttachEvent) {
 	kind := n.fence.Kind().String()
 	if len(result.Attached) > 0 {
 		n.Log.Debug("fence attached", "devices", result.Attached, "kind", kind)
@@ -92,5 +92,5 @@ func (n *node) attachFence(name string) error {
 	if n.fence == nil {
 		return nil
 	}
-	return n.fence.CoverDevice(name)
+	return n.fence.Attach(name)
 }

@@ -82,7 +82,7 @@ func (l *LAN) onClaim(link string, c lan.Claim) {
 	if !held[c.Addr] {
 		return
 	}
-	if count, report := l.claims.Heard(l.now(), c.Addr, 1+c.Dropped); report {
+	if count, report := l.claims.Record(l.now(), c.Addr, 1+c.Dropped); report {
 		l.post(core.AddressClaimed{Link: link, Addr: c.Addr, MAC: c.MAC.String(), Count: count})
 	}
 }

@@ -28,23 +28,23 @@ func FindInheritable(f *fence.Fence, k *kernel.Kernel, now clock.Reading) ([]cor
 		return nil, err
 	}
 	open := func(a netip.Addr) bool { return clock.Boottime(entries[a]) > now.Boot }
-	found, err := k.Leftovers(open)
+	found, err := k.ManagedAddresses(open)
 	if err != nil {
 		return nil, err
 	}
-	foreign, err := k.Foreign(open)
+	foreign, err := k.UnmanagedAddresses(open)
 	if err != nil {
 		return nil, err
 	}
 	occurrences := map[netip.Addr]int{}
 	for _, on := range toAddresses(slices.Concat(found, foreign)) {
-		occurrences[on.OnLink()]++
+		occurrences[on.ScopedAddr()]++
 	}
 	var left []core.InheritedAddr
 	for _, on := range found {
 		link, err := k.Link(on.Link)
 		addr := vipctl.Address{Link: on.Link, Prefix: on.Prefix}
-		if err != nil || link.VirtualOn != 0 || occurrences[addr.OnLink()] > 1 {
+		if err != nil || link.VirtualOn != 0 || occurrences[addr.ScopedAddr()] > 1 {
 			continue
 		}
 		until, over := now.Inherit(clock.Boottime(entries[on.Prefix.Addr()]))
@@ -61,7 +61,7 @@ func FindInheritable(f *fence.Fence, k *kernel.Kernel, now clock.Reading) ([]cor
 // The caller must have exclusive use of the fence. An address that quorate did not install, such as
 // one without a lifetime, stays on the host. The fence then blocks it like any VIP that is not
 // leased here, so the caller must have called SetEgressInterfaces beforehand.
-func RemoveStaleState(f *fence.Fence, k *kernel.Kernel, tag string, kept []core.InheritedAddr, extra ...netip.Addr) ([]kernel.Found, error) {
+func RemoveStaleState(f *fence.Fence, k *kernel.Kernel, tag string, kept []core.InheritedAddr, extra ...netip.Addr) ([]kernel.InterfaceAddress, error) {
 	entries, err := f.Entries()
 	if err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ func RemoveStaleState(f *fence.Fence, k *kernel.Kernel, tag string, kept []core.
 	if err := f.SetUntil(guarded, 0); err != nil {
 		return nil, err
 	}
-	removed, err := k.RemoveLeftovers(slices.Concat(guarded, extra))
+	removed, err := k.RemoveManagedAddresses(slices.Concat(guarded, extra))
 	if err == nil {
 		err = RemoveStaleInterfaces(k, tag)
 	}
@@ -85,11 +85,11 @@ func RemoveStaleState(f *fence.Fence, k *kernel.Kernel, tag string, kept []core.
 
 // A TeardownResult describes the outcome of Teardown.
 type TeardownResult struct {
-	Removed         []kernel.Found // quorate's addresses that were removed
-	HadFenceEntries bool           // the fence had entries
+	Removed         []kernel.InterfaceAddress // quorate's addresses that were removed
+	HadFenceEntries bool                      // the fence had entries
 	// VIPs added by an operator or another program. The fence's BPF programs stay attached to block
 	// them.
-	ManualVIPs []kernel.Found
+	ManualVIPs []kernel.InterfaceAddress
 	// The error from resetting the connections of the removed VIPs. If it is not nil, some
 	// connections may survive (docs/safety.md#what-is-not-guaranteed).
 	ConnResetErr error
@@ -103,7 +103,7 @@ type TeardownResult struct {
 // fence stays to keep the host from serving it, unless unguard is true. After an error the fence
 // also stays, and blocks the VIPs.
 func Teardown(f *fence.Fence, k *kernel.Kernel, tag string, doc fsm.Document, unguard bool, extra ...netip.Addr) (res TeardownResult, err error) {
-	blocked, err := f.Guarded()
+	blocked, err := f.Blocklist()
 	if err != nil {
 		return res, err
 	}
@@ -112,7 +112,7 @@ func Teardown(f *fence.Fence, k *kernel.Kernel, tag string, doc fsm.Document, un
 		return res, err
 	}
 	blocked = slices.AppendSeq(blocked, maps.Keys(entries))
-	if res.ManualVIPs, err = k.Foreign(func(a netip.Addr) bool { return slices.Contains(blocked, a) }); err != nil {
+	if res.ManualVIPs, err = k.UnmanagedAddresses(func(a netip.Addr) bool { return slices.Contains(blocked, a) }); err != nil {
 		return res, err
 	}
 	var manual []netip.Addr
@@ -134,17 +134,17 @@ func Teardown(f *fence.Fence, k *kernel.Kernel, tag string, doc fsm.Document, un
 		res.ManualVIPs = nil
 		return res, f.Detach()
 	}
-	if err := f.Guard(manual); err != nil {
+	if err := f.SetBlocklist(manual); err != nil {
 		return res, err
 	}
 	// Fails if the kernel lacks support, which the daemon and quorate doctor report.
-	_ = f.GuardNewDevices()
+	_ = f.UpdateARPFilter()
 	return res, nil
 }
 
 // ManualVIPMessage returns a message about s, a manually added VIP. It explains that the BPF packet
 // filter stays in place to block that VIP, and how to resolve that.
-func ManualVIPMessage(s kernel.Found) string {
+func ManualVIPMessage(s kernel.InterfaceAddress) string {
 	return fmt.Sprintf("%s is configured on %s outside quorate, and another node may hold it, so the fence stays "+
 		"attached and blocks it. Remove it (`ip address del %[1]s dev %[2]s`, and from the host's network "+
 		"configuration), then run `quorate release`. If this host, and not the cluster, should use the "+
@@ -159,11 +159,11 @@ func ManualVIPMessage(s kernel.Found) string {
 // on the host after quorate's own were removed. Those belong to another program that has taken
 // over, or to a real server on the loopback interface.
 func EndConnections(f *fence.Fence, k *kernel.Kernel, doc fsm.Document) error {
-	guarded, err := f.Guarded()
+	guarded, err := f.Blocklist()
 	if err != nil {
 		return err
 	}
-	egress, err := f.Outlets()
+	egress, err := f.UplinkFunc()
 	if err != nil {
 		return err
 	}
@@ -173,11 +173,11 @@ func EndConnections(f *fence.Fence, k *kernel.Kernel, doc fsm.Document) error {
 			toEnd[a] = !g.KeepConnections
 		}
 	}
-	v, err := k.Look()
+	v, err := k.Snapshot()
 	if err != nil {
 		return err
 	}
-	for _, a := range slices.Concat(v.Foreign(), v.OnLoopback()) {
+	for _, a := range slices.Concat(v.UnmanagedAddrs(), v.OnLoopback()) {
 		toEnd[a] = false
 	}
 	maps.DeleteFunc(toEnd, func(_ netip.Addr, end bool) bool { return !end })

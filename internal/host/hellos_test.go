@@ -21,8 +21,8 @@ import (
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
-// A fakeGreeter is a device on which another node hears this one, as long as that node is there.
-type fakeGreeter struct {
+// A fakeHelloSocket is a device on which another node hears this one, as long as that node is there.
+type fakeHelloSocket struct {
 	mu     sync.Mutex
 	said   []time.Time
 	there  bool
@@ -30,20 +30,20 @@ type fakeGreeter struct {
 }
 
 // hellos returns the hellos that were sent so far.
-func (g *fakeGreeter) hellos() []time.Time {
+func (g *fakeHelloSocket) hellos() []time.Time {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return slices.Clone(g.said)
 }
 
-func (g *fakeGreeter) Say(hello.Hello) error {
+func (g *fakeHelloSocket) Broadcast(hello.Hello) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.said = append(g.said, time.Now())
 	return nil
 }
 
-func (g *fakeGreeter) Heard(take func(time.Duration, hello.Hello)) (bool, error) {
+func (g *fakeHelloSocket) Poll(take func(time.Duration, hello.Hello)) (bool, error) {
 	g.mu.Lock()
 	there := g.there
 	g.mu.Unlock()
@@ -53,9 +53,9 @@ func (g *fakeGreeter) Heard(take func(time.Duration, hello.Hello)) (bool, error)
 	return false, nil
 }
 
-func (g *fakeGreeter) MACOf(hello.Tag) net.HardwareAddr { return nil }
+func (g *fakeHelloSocket) MACOf(hello.Tag) net.HardwareAddr { return nil }
 
-func (g *fakeGreeter) Close() error {
+func (g *fakeHelloSocket) Close() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.closed++
@@ -63,7 +63,7 @@ func (g *fakeGreeter) Close() error {
 }
 
 // leave removes the other node, so that nobody hears this one any more.
-func (g *fakeGreeter) leave() {
+func (g *fakeHelloSocket) leave() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.there = false
@@ -103,7 +103,7 @@ func greeting(t *testing.T, f *fakeLAN, test func(l *LAN, told func() []hello.St
 }
 
 func TestHellos(t *testing.T) {
-	g := &fakeGreeter{there: true}
+	g := &fakeHelloSocket{there: true}
 	f := &fakeLAN{greeter: g, watched: map[string]int{}}
 	f.table.Neighbours = []vipctl.Neighbour{{Addr: netip.MustParseAddr("10.0.0.7"), MAC: vipctl.MAC{2}}}
 	greeting(t, f, func(l *LAN, told func() []hello.State) {
@@ -111,7 +111,7 @@ func TestHellos(t *testing.T) {
 		if n := len(g.hellos()); n < 9 || n > 11 {
 			t.Errorf("%d hellos in 10 s", n)
 		}
-		if got := told(); !slices.Equal(got, []hello.State{hello.Reached}) {
+		if got := told(); !slices.Equal(got, []hello.State{hello.Reachable}) {
 			t.Errorf("it is told %v", got)
 		}
 		g.leave()
@@ -134,7 +134,7 @@ func TestHellos(t *testing.T) {
 // TestUnansweredVIPIsReported: an address that is silent while its owner is heard on the LAN counts
 // after some turns, and as long as the same owner has it.
 func TestUnansweredVIPIsReported(t *testing.T) {
-	g := &fakeGreeter{there: true}
+	g := &fakeHelloSocket{there: true}
 	f := &fakeLAN{greeter: g}
 	greeting(t, f, func(l *LAN, _ func() []hello.State) {
 		st := nodestatus.Status{Node: "n1", Members: []nodestatus.MemberStatus{{Name: "n1", Instance: fmt.Sprintf("%08d%024d", 1, 0)}, {Name: "n2", Instance: fmt.Sprintf("%08d%024d", 2, 0)}},

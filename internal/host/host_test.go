@@ -87,7 +87,7 @@ func TestNetworksChanged(t *testing.T) {
 			t.Error("it stays without a device")
 		}
 		for value, fits := range map[string]bool{"1": false, "0": true} {
-			must(k.Set("ipv6", "eth0", "disable_ipv6", value))
+			must(k.SetSysctl("ipv6", "eth0", "disable_ipv6", value))
 			for addr, want := range map[string]bool{"192.0.2.200": true, "2001:db8::200": fits} {
 				if _, err := h.LinkByName("eth0", netip.MustParseAddr(addr)); (err == nil) != want {
 					t.Errorf("disable_ipv6 is %s: %s: %v", value, addr, err)

@@ -9,7 +9,7 @@ import (
 )
 
 // A GroupIndex finds the groups of a cluster configuration by address. An IPv6 link-local address
-// has its interface name as the zone, as in fsm.Group.OnLinks. Configurations are immutable, so the
+// has its interface name as the zone, as in fsm.Group.ScopedAddrs. Configurations are immutable, so the
 // index is built once for each. It is safe for concurrent use, and the zero value is ready to use.
 type GroupIndex struct {
 	mu     sync.Mutex
@@ -25,7 +25,7 @@ func (x *GroupIndex) GroupsWith(d fsm.Document, a netip.Addr) (groups []*fsm.Gro
 		return nil
 	}
 	for i := range d.Groups {
-		if g := &d.Groups[i]; g == first || (fsm.OneLink(a) && slices.Contains(g.Addrs(), a)) {
+		if g := &d.Groups[i]; g == first || (fsm.IsIPv6LinkLocal(a) && slices.Contains(g.Addrs(), a)) {
 			groups = append(groups, g)
 		}
 	}
@@ -43,7 +43,7 @@ func (x *GroupIndex) ByAddress(d fsm.Document) map[netip.Addr]*fsm.Group {
 	}
 	x.groups, x.byAddr = d.Groups, map[netip.Addr]*fsm.Group{}
 	for i := range d.Groups {
-		for _, a := range d.Groups[i].OnLinks() {
+		for _, a := range d.Groups[i].ScopedAddrs() {
 			x.byAddr[a] = &d.Groups[i]
 			if plain := a.WithZone(""); x.byAddr[plain] == nil {
 				x.byAddr[plain] = &d.Groups[i]

@@ -18,7 +18,7 @@ import (
 // It is used for one reconciliation, and caches what it has read for the sake of large clusters.
 type installChecker struct {
 	kernel *kernel.Kernel
-	view   *kernel.View
+	view   *kernel.Snapshot
 	links  map[string]linkSupport // by configured name
 }
 
@@ -27,7 +27,7 @@ type linkSupport struct{ exists, up, ipv6 bool }
 
 // findUninstallable returns the reason for each configured group that cannot be installed on this
 // host, by group name.
-func (h Host) findUninstallable(v *kernel.View) map[string]error {
+func (h Host) findUninstallable(v *kernel.Snapshot) map[string]error {
 	if h.lan == nil {
 		return nil
 	}
@@ -49,7 +49,7 @@ func (h Host) findUninstallable(v *kernel.View) map[string]error {
 func (c installChecker) checkGroup(g *fsm.Group) error {
 	for _, p := range g.Addresses {
 		// A virtual MAC interface has its own IPv6 setting.
-		name := g.DeviceOf(p.Addr())
+		name := g.InterfaceOf(p.Addr())
 		if !p.Addr().Is6() || name == "" || g.VMAC {
 			continue
 		}
@@ -74,7 +74,7 @@ func (c installChecker) checkRoute(g *fsm.Group, r fsm.Route) error {
 		_, err := c.view.LinkFor(r.Via, "")
 		return err
 	}
-	carriesVIP := slices.ContainsFunc(g.Addresses, func(p netip.Prefix) bool { return g.DeviceOf(p.Addr()) == r.Interface })
+	carriesVIP := slices.ContainsFunc(g.Addresses, func(p netip.Prefix) bool { return g.InterfaceOf(p.Addr()) == r.Interface })
 	switch l := c.link(r.Interface); {
 	case carriesVIP && !l.up:
 	case !l.exists:
@@ -101,7 +101,7 @@ func (c installChecker) link(name string) linkSupport {
 		// A virtual MAC interface is brought up only when its group is installed.
 		l.up = info.Up || info.VirtualOn != 0
 		// The sysctl is missing if the kernel has no IPv6, or the MTU is below the IPv6 minimum.
-		disabled, err := c.kernel.Setting("ipv6", info.Name, "disable_ipv6")
+		disabled, err := c.kernel.Sysctl("ipv6", info.Name, "disable_ipv6")
 		l.ipv6 = !errors.Is(err, fs.ErrNotExist) && (err != nil || disabled == "0")
 	}
 	c.links[name] = l

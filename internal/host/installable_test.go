@@ -56,7 +56,7 @@ func TestInstallChecker(t *testing.T) {
 				g.Routes = []fsm.Route{tt.route}
 			}
 			host := Host{Kernel: k, lan: &LAN{doc: func() fsm.Document { return fsm.Document{Groups: []fsm.Group{g}} }}}
-			predicted := host.findUninstallable(must.Get(k.Look())(t))["web"]
+			predicted := host.findUninstallable(must.Get(k.Snapshot())(t))["web"]
 			if (predicted != nil) != (tt.want != "") || predicted != nil && !strings.Contains(predicted.Error(), tt.want) {
 				t.Errorf("predicted %v, want %q", predicted, tt.want)
 			}
@@ -64,7 +64,7 @@ func TestInstallChecker(t *testing.T) {
 			addrs := []vipctl.Address{{Link: "eth0", Prefix: g.Addresses[0]}}
 			actual := k.AddAddresses(addrs, time.Minute)
 			if actual == nil {
-				actual = k.PutRoutes(g.Routes, addrs)
+				actual = k.AddRoutes(g.Routes, addrs)
 			}
 			if (actual != nil) != (predicted != nil) {
 				t.Errorf("predicted %v, but the kernel returned %v", predicted, actual)

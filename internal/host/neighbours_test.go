@@ -45,7 +45,7 @@ func (f *fakeLAN) Neighbours(string) (vipctl.Segment, error) {
 	return s, f.failing
 }
 
-func (f *fakeLAN) Tell(link string, tell []vipctl.Telling) error {
+func (f *fakeLAN) AnnounceUnicast(link string, tell []vipctl.UnicastAnnouncement) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, t := range tell {
@@ -54,7 +54,7 @@ func (f *fakeLAN) Tell(link string, tell []vipctl.Telling) error {
 	return f.failing
 }
 
-func (f *fakeLAN) Acquaint(link string, with []vipctl.Neighbour) error {
+func (f *fakeLAN) AddNeighbours(link string, with []vipctl.Neighbour) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, n := range with {
@@ -63,7 +63,9 @@ func (f *fakeLAN) Acquaint(link string, with []vipctl.Neighbour) error {
 	return f.failing
 }
 
-func (f *fakeLAN) Greeter(string, hello.Tag) (helloSocket, error) { return f.greeter, f.failing }
+func (f *fakeLAN) OpenHelloSocket(string, hello.Tag) (helloSocket, error) {
+	return f.greeter, f.failing
+}
 
 func (f *fakeLAN) Probe(_ context.Context, link string, addrs []netip.Addr, _ int, _, _ time.Duration) (netip.Addr, net.HardwareAddr, bool, error) {
 	f.mu.Lock()
@@ -294,8 +296,8 @@ func TestUnicastAnnouncementsAreFair(t *testing.T) {
 		each[words[len(words)-1]]++
 	}
 	for neighbour, n := range each {
-		if n > vipctl.MaxToldEach {
-			t.Errorf("%s was told of %d addresses, want %d at most", neighbour, n, vipctl.MaxToldEach)
+		if n > vipctl.MaxAnnouncementsPerNeighbour {
+			t.Errorf("%s was told of %d addresses, want %d at most", neighbour, n, vipctl.MaxAnnouncementsPerNeighbour)
 		}
 	}
 	for _, name := range order {
@@ -303,8 +305,8 @@ func TestUnicastAnnouncementsAreFair(t *testing.T) {
 			t.Errorf("%s was told to %d neighbours of 128", name, per[name])
 		}
 	}
-	if len(f.told) != vipctl.MaxTold {
-		t.Errorf("%d frames in all, want %d", len(f.told), vipctl.MaxTold)
+	if len(f.told) != vipctl.MaxUnicastAnnouncements {
+		t.Errorf("%d frames in all, want %d", len(f.told), vipctl.MaxUnicastAnnouncements)
 	}
 	now += election.Instant(time.Minute)
 	before := len(f.told)

@@ -63,7 +63,7 @@ const otherClustersInterval = 5 * time.Second
 // daemons untouched.
 func NewOtherClusters(k *kernel.Kernel, cluster string, log *slog.Logger) *OtherClusters {
 	o := &OtherClusters{kernel: k, tag: FenceTag(cluster), log: log, markerSockets: map[netip.Addr]net.PacketConn{}}
-	k.HeldByOthers(o.heldAddrs)
+	k.SetOtherDaemonsFunc(o.heldAddrs)
 	return o
 }
 
@@ -136,9 +136,9 @@ func (o *OtherClusters) findConflict(addrs []netip.Addr) (taken netip.Addr, ok b
 // discover returns the fences (the BPF packet filters that enforce leases) of other clusters on
 // this host, and what is known about their daemons. It finds none if this process lacks permission
 // to use BPF.
-func (o *OtherClusters) discover() (others []fence.Other, n liveDaemons, err error) {
-	err = o.kernel.In(func() error {
-		if others, err = fence.Others(o.tag); errors.Is(err, fence.ErrUnavailable) {
+func (o *OtherClusters) discover() (others []fence.OtherFence, n liveDaemons, err error) {
+	err = o.kernel.InNamespace(func() error {
+		if others, err = fence.OtherFences(o.tag); errors.Is(err, fence.ErrUnavailable) {
 			return nil
 		}
 		if err != nil || len(others) == 0 {
@@ -222,7 +222,7 @@ func (o *OtherClusters) resolveOverlaps(vips []netip.Addr, own *fence.Fence) err
 func DuplicateVIPMessage(a netip.Addr) string {
 	text := fmt.Sprintf("%s is configured both in this cluster and in another whose daemon runs on this host. Each "+
 		"blocks the other from using it, so that two hosts never hold it: remove it from one cluster's configuration", a)
-	if fsm.OneLink(a) {
+	if fsm.IsIPv6LinkLocal(a) {
 		text += ". This applies to all links; a single cluster can use it on several"
 	}
 	return text
@@ -232,11 +232,11 @@ func DuplicateVIPMessage(a netip.Addr) string {
 // cluster's dead daemon has left on this host. A VIP is removed only once that daemon's lease has
 // expired and this cluster's own fence blocks it. If that leaves the other fence empty, its
 // programs are detached.
-func (o *OtherClusters) reclaimFromDeadDaemon(other fence.Other, vips []netip.Addr, own *fence.Fence) error {
+func (o *OtherClusters) reclaimFromDeadDaemon(other fence.OtherFence, vips []netip.Addr, own *fence.Fence) error {
 	guarded := vips // without a BPF fence, address lifetimes enforce the leases of all VIPs
 	if own != nil {
 		var err error
-		if guarded, err = own.Guarded(); err != nil {
+		if guarded, err = own.Blocklist(); err != nil {
 			return err
 		}
 	}
@@ -246,7 +246,7 @@ func (o *OtherClusters) reclaimFromDeadDaemon(other fence.Other, vips []netip.Ad
 	if !slices.ContainsFunc(slices.AppendSeq(slices.Clone(other.Guarded), maps.Keys(other.Entries)), ours) {
 		return nil
 	}
-	return o.kernel.In(func() error {
+	return o.kernel.InNamespace(func() error {
 		lock, err := net.Listen("unix", fenceLockPrefix+other.Tag)
 		if errors.Is(err, syscall.EADDRINUSE) {
 			return nil // the other daemon has just started
@@ -273,7 +273,7 @@ func removeFromFence(tag string, match func(netip.Addr) bool) (err error) {
 	if err != nil {
 		return err
 	}
-	guarded, err := f.Guarded()
+	guarded, err := f.Blocklist()
 	if err != nil {
 		return err
 	}
@@ -288,10 +288,10 @@ func removeFromFence(tag string, match func(netip.Addr) bool) (err error) {
 	if err := f.Delete(toDelete); err != nil {
 		return err
 	}
-	if err := f.Guard(guarded); err != nil {
+	if err := f.SetBlocklist(guarded); err != nil {
 		return err
 	}
-	_, err = f.Cover()
+	_, err = f.AttachAll()
 	return err
 }
 
@@ -348,7 +348,7 @@ func (o *OtherClusters) publishMarkers(vips []netip.Addr, wanted map[netip.Addr]
 			delete(o.markerSockets, a)
 		}
 	}
-	return o.kernel.In(func() error {
+	return o.kernel.InNamespace(func() error {
 		for _, a := range vips {
 			if !wanted[a] || o.markerSockets[a] != nil {
 				continue

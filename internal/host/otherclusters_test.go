@@ -44,10 +44,10 @@ func newTenant(t *testing.T, cluster string, guards ...netip.Addr) *tenant {
 		d.fence, err = fence.Open(fence.Options{Tag: FenceTag(cluster)})
 	}
 	if err == nil {
-		err = d.fence.Guard(guards)
+		err = d.fence.SetBlocklist(guards)
 	}
 	if err == nil {
-		_, err = d.fence.Cover()
+		_, err = d.fence.AttachAll()
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -72,7 +72,7 @@ func (d *tenant) look(vips ...netip.Addr) []netip.Addr {
 // tookOff returns the addresses that the daemon removes as leftovers.
 func (d *tenant) tookOff(a netip.Addr) bool {
 	d.t.Helper()
-	removed, err := d.kernel.RemoveLeftovers([]netip.Addr{a})
+	removed, err := d.kernel.RemoveManagedAddresses([]netip.Addr{a})
 	if err != nil {
 		d.t.Error(err)
 	}
@@ -167,19 +167,19 @@ func TestFenceOfADeadCluster(t *testing.T) {
 				}
 				second := newTenant(t, "second")
 				second.look(both.Addr())
-				if left, err := fence.Others(FenceTag("second")); err != nil || len(left) != 1 || len(left[0].Entries) != 1 {
+				if left, err := fence.OtherFences(FenceTag("second")); err != nil || len(left) != 1 || len(left[0].Entries) != 1 {
 					t.Errorf("the fence of a living daemon was changed: %v, %v", left, err)
 				}
 				first.die()
 				second.look(both.Addr())
-				if left, err := fence.Others(FenceTag("second")); err != nil || len(left) != 1 || len(left[0].Entries) != 1 {
+				if left, err := fence.OtherFences(FenceTag("second")); err != nil || len(left) != 1 || len(left[0].Entries) != 1 {
 					t.Errorf("an address was taken out that no other fence guards: %v, %v", left, err)
 				}
-				if err := second.fence.Guard([]netip.Addr{both.Addr()}); err != nil {
+				if err := second.fence.SetBlocklist([]netip.Addr{both.Addr()}); err != nil {
 					t.Error(err)
 				}
 				second.look(both.Addr())
-				left, err := fence.Others(FenceTag("second"))
+				left, err := fence.OtherFences(FenceTag("second"))
 				if err != nil || len(left) != len(rest) {
 					t.Errorf("fences left: %v, %v", left, err)
 				}

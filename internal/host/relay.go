@@ -81,10 +81,10 @@ func NewConnRelay(f *fence.Fence, k *kernel.Kernel, tag string) *ConnRelay {
 
 // RelayToPrevious makes this host, the new owner, forward to the previous owner the packets of
 // connections that are still established there. It withholds resets for unknown connections while
-// it waits for that host's first keepalive: for wait, or for fence.Greeted if wait is zero.
+// it waits for that host's first keepalive: for wait, or for fence.KeepaliveTimeout if wait is zero.
 func (r *ConnRelay) RelayToPrevious(vips []vipctl.Address, wait time.Duration) error {
 	return forEachLink(groupByLink(vips), func(link string, addrs []netip.Addr) error {
-		return r.fence.ShareWaiting(link, addrs, cmp.Or(wait, fence.Greeted))
+		return r.fence.RelayConnsWithTimeout(link, addrs, cmp.Or(wait, fence.KeepaliveTimeout))
 	})
 }
 
@@ -116,8 +116,8 @@ func (r *ConnRelay) RetainConns(vips []vipctl.Address, duration time.Duration) e
 	if err == nil {
 		// Let the packet filter forward this host's connections a little longer than duration, so
 		// that those still open at the end can be reset.
-		until := clock.Read().Boot + clock.Boottime(duration+fence.Greeted)
-		err = forEachLink(groupByLink(vips), func(link string, addrs []netip.Addr) error { return r.fence.KeepBehind(link, addrs, until) })
+		until := clock.Read().Boot + clock.Boottime(duration+fence.KeepaliveTimeout)
+		err = forEachLink(groupByLink(vips), func(link string, addrs []netip.Addr) error { return r.fence.RetainConns(link, addrs, until) })
 	}
 	if err != nil {
 		err = errors.Join(err, r.unpark(r.filterParked(vips)))
@@ -209,7 +209,7 @@ func (r *ConnRelay) startDelivery(a netip.Addr) error {
 	if err := rt.RouteReplace(r.localRoute(a, r.table)); err != nil || a.Is6() {
 		return err
 	}
-	if err := rt.AddrReplace(r.link, &netlink.Addr{IPNet: singleHostNet(a), Scope: unix.RT_SCOPE_HOST, Label: r.name + kernel.Kept}); err != nil {
+	if err := rt.AddrReplace(r.link, &netlink.Addr{IPNet: singleHostNet(a), Scope: unix.RT_SCOPE_HOST, Label: r.name + kernel.RetainedLabelSuffix}); err != nil {
 		return err
 	}
 	// Delete the route that the kernel added to its local table, or local programs would connect to
@@ -324,7 +324,7 @@ func (r *ConnRelay) unpark(addrs []netip.Addr) error {
 		if r.parked[a] == "" {
 			continue // another caller has already removed it from the veth interface
 		}
-		err := errors.Join(r.fence.EndBehind(a), r.removeFromLink(a))
+		err := errors.Join(r.fence.ReleaseConns(a), r.removeFromLink(a))
 		errs = append(errs, err)
 		if err == nil {
 			delete(r.parked, a)

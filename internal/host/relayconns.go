@@ -35,7 +35,7 @@ func (r *ConnRelay) ResetUnrelayable(vips []vipctl.Address, next fsm.InstanceID)
 }
 
 func (r *ConnRelay) resetUnrelayable(vips []vipctl.Address, next fsm.InstanceID, budget time.Duration) error {
-	egress, err := r.fence.Outlets()
+	egress, err := r.fence.UplinkFunc()
 	if err != nil {
 		return err
 	}
@@ -179,7 +179,7 @@ func (r *ConnRelay) refreshCounts() error {
 
 // sweep calls keep for every connection of addrs, and resets the sockets for which it returns false.
 func (r *ConnRelay) sweep(addrs []netip.Addr, keep func(traffic.Conn) bool) error {
-	egress, err := r.fence.Outlets()
+	egress, err := r.fence.UplinkFunc()
 	if err != nil {
 		return err
 	}
@@ -248,7 +248,7 @@ func (r *ConnRelay) resetAll(batch *resetBatch) {
 	r.nextBatch = nil
 	r.mu.Unlock()
 	addrs := r.filterParked(batch.vips)
-	egress, err := r.fence.Outlets()
+	egress, err := r.fence.UplinkFunc()
 	if err != nil || len(addrs) == 0 {
 		close(batch.aborted)
 		return
@@ -263,7 +263,7 @@ func (r *ConnRelay) resetAll(batch *resetBatch) {
 	})
 	_, _ = traffic.EndConnections(r.k, addrs, egress)
 	r.stopDelivery(addrs)
-	_ = traffic.Follow(r.k, addrs, egress)
+	_ = traffic.DeleteStaleConntrack(r.k, addrs, egress)
 	// The kernel sends no RST for a NAT connection, and a client that has missed data ignores the
 	// RST of a socket. Aborting can take 900 ms, which must not delay other batches.
 	r.aborts.Go(func() {
@@ -294,5 +294,5 @@ func (r *ConnRelay) abort(name string, addrs []netip.Addr, connsByVIP map[netip.
 	if err := r.sendKeepalives(name, addrs); err != nil {
 		return err
 	}
-	return r.abortConns(r.k, link, conns, func(vip netip.Addr, packet []byte) []byte { return r.fence.Parcel(vip, link.MAC, packet) })
+	return r.abortConns(r.k, link, conns, func(vip netip.Addr, packet []byte) []byte { return r.fence.Encapsulate(vip, link.MAC, packet) })
 }

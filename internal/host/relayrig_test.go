@@ -70,7 +70,7 @@ func newRelayRig(t testing.TB, opt relayOptions) *relayRig {
 	r.router.WaitForIPv6(t)
 	r.client.WaitForIPv6(t)
 	r.old, r.next = r.addHost("a", 1, opt), r.addHost("b", 2, opt)
-	if !r.next.fence.Relays() {
+	if !r.next.fence.CanRelay() {
 		t.Skip("relaying connections requires Linux 5.10")
 	}
 	r.old.relay.NodeMAC = func(string, fsm.InstanceID) net.HardwareAddr { return r.next.MAC(t, r.next.link) }
@@ -125,7 +125,7 @@ func (r *relayRig) addHost(name string, number int, opt relayOptions) *relayHost
 	})
 	h.relay = NewConnRelay(h.fence, h.kernel, "abc123")
 	t.Cleanup(func() { must.Do(t, errors.Join(h.relay.Close(), h.fence.Close(), h.kernel.Close())) })
-	must.Do(t, errors.Join(h.fence.CoverDevice("eth0"), h.fence.CoverDevice(h.link), h.fence.Guard(relayVIPs), h.relay.Prepare()))
+	must.Do(t, errors.Join(h.fence.Attach("eth0"), h.fence.Attach(h.link), h.fence.SetBlocklist(relayVIPs), h.relay.Prepare()))
 	must.Do(t, SetEgressInterfaces(h.fence, h.kernel, relayVIPs, []string{h.link}))
 	return h
 }

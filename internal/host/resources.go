@@ -32,11 +32,11 @@ func (h Host) Install(res core.Resources, lifetime time.Duration) error {
 
 func (h Host) installRoutesAndRules(res core.Resources) error {
 	if routes := filterByType[fsm.Route](res.RoutesAndRules); len(routes) > 0 {
-		if err := h.PutRoutes(routes, h.macs.locate(res.Addrs)); err != nil {
+		if err := h.AddRoutes(routes, h.macs.locate(res.Addrs)); err != nil {
 			return err
 		}
 	}
-	return h.PutRules(filterByType[fsm.Rule](res.RoutesAndRules))
+	return h.AddRules(filterByType[fsm.Rule](res.RoutesAndRules))
 }
 
 // filterByType returns the items of type T, that is, either the routes or the rules.
@@ -53,7 +53,7 @@ func filterByType[T any](items []core.RouteOrRule) (all []T) {
 // and returns all errors joined.
 func (h Host) Remove(res core.Resources) error {
 	h.lan.setHeld(res.Addrs, false)
-	errs := []error{h.TakeRules(filterByType[fsm.Rule](res.RoutesAndRules)), h.TakeRoutes(filterByType[fsm.Route](res.RoutesAndRules))}
+	errs := []error{h.RemoveRules(filterByType[fsm.Rule](res.RoutesAndRules)), h.RemoveRoutes(filterByType[fsm.Route](res.RoutesAndRules))}
 	if len(res.Addrs) > 0 {
 		errs = append(errs, h.macs.removeAddresses(res.Addrs, h.RemoveAddresses))
 	}
@@ -67,11 +67,11 @@ func (h Host) Reconcile(held []core.Desired, vips []netip.Addr, lifetime func(un
 	h.egress.refresh()
 	otherClusters := h.otherClusters.refresh(vips, h.egress.fenceOrNil())
 	at := time.Now()
-	v, err := h.Kernel.Look()
+	v, err := h.Kernel.Snapshot()
 	if err != nil {
 		return core.ReconcileResult{Err: err}
 	}
-	own := v.Foreign()
+	own := v.UnmanagedAddrs()
 	h.cache.hostAddrs.Store(&hostAddrSnapshot{own, at})
 	out := core.ReconcileResult{Foreign: append(own, otherClusters...), Uninstallable: h.findUninstallable(v)}
 	h.egress.updateLinkLocalExemptions(v)
@@ -97,7 +97,7 @@ func (h Host) Reconcile(held []core.Desired, vips []netip.Addr, lifetime func(un
 	}
 	// Orphans are addresses that this daemon installed, but that it no longer holds or that are on
 	// the wrong interface.
-	orphans, err := v.Strays(vips, all)
+	orphans, err := v.UnwantedAddresses(vips, all)
 	out.Orphans, out.Err = slices.DeleteFunc(toAddresses(orphans), h.macs.managesLinkLocal), err
 	if err == nil {
 		out.NetworksChanged = h.updateNetworks(v)
@@ -108,29 +108,29 @@ func (h Host) Reconcile(held []core.Desired, vips []netip.Addr, lifetime func(un
 
 // InspectLoopback returns the addresses that other programs have added to the loopback interface,
 // and whether the host exposes them to neighbours through ARP.
-func InspectLoopback(k *kernel.Kernel, v *kernel.View) (lo core.Loopback, err error) {
+func InspectLoopback(k *kernel.Kernel, v *kernel.Snapshot) (lo core.Loopback, err error) {
 	lo.Addrs = v.OnLoopback()
 	// Most hosts have no extra loopback addresses, so the ARP check is usually skipped.
 	if len(lo.Addrs) > 0 {
-		lo.RepliesToARP, lo.UsedAsARPSender, err = k.LoopbackOnLAN()
+		lo.RepliesToARP, lo.UsedAsARPSender, err = k.LoopbackARPBehaviour()
 	}
 	return lo, err
 }
 
 // findManualVIPs returns the VIPs that an operator or another program has added to this host, with
 // their interfaces. VIPs that this node holds are excluded.
-func findManualVIPs(v *kernel.View, held []vipctl.Address, vips []netip.Addr) ([]vipctl.Address, error) {
+func findManualVIPs(v *kernel.Snapshot, held []vipctl.Address, vips []netip.Addr) ([]vipctl.Address, error) {
 	candidates := slicesx.Set(vips)
 	for _, a := range held {
-		if !fsm.OneLink(a.Prefix.Addr()) {
+		if !fsm.IsIPv6LinkLocal(a.Prefix.Addr()) {
 			delete(candidates, a.Prefix.Addr())
 		}
 	}
-	found, err := v.Others(func(a netip.Addr) bool { return candidates[a] })
+	found, err := v.FindUnmanaged(func(a netip.Addr) bool { return candidates[a] })
 	return slices.DeleteFunc(toAddresses(found), func(a vipctl.Address) bool { return slices.ContainsFunc(held, a.Is) }), err
 }
 
-func toAddresses(found []kernel.Found) (out []vipctl.Address) {
+func toAddresses(found []kernel.InterfaceAddress) (out []vipctl.Address) {
 	for _, f := range found {
 		out = append(out, vipctl.Address{Link: f.Link, Prefix: f.Prefix})
 	}
@@ -139,7 +139,7 @@ func toAddresses(found []kernel.Found) (out []vipctl.Address) {
 
 // findMissing returns the resources that are absent from the host or differ from the desired state.
 // actual lists the addresses of res, in the same order, with the interfaces that really carry them.
-func findMissing(v *kernel.View, res core.Resources, actual []vipctl.Address) (core.Resources, error) {
+func findMissing(v *kernel.Snapshot, res core.Resources, actual []vipctl.Address) (core.Resources, error) {
 	d, err := v.Audit(actual, filterByType[fsm.Route](res.RoutesAndRules), filterByType[fsm.Rule](res.RoutesAndRules))
 	missing := core.Resources{RoutesAndRules: core.RoutesAndRules(&fsm.Group{Routes: d.Routes, Rules: d.Rules})}
 	if err != nil || len(d.Addresses) == 0 {
@@ -157,7 +157,7 @@ func findMissing(v *kernel.View, res core.Resources, actual []vipctl.Address) (c
 // repair reinstalls missing resources, and refreshes all address lifetimes if that is due. Removing
 // an address also removes dependent state, such as routes through its network, so repair reinstalls
 // all routes and rules whenever anything is missing.
-func (h Host) repair(v *kernel.View, g core.Desired, missing core.Resources, lifetime time.Duration) error {
+func (h Host) repair(v *kernel.Snapshot, g core.Desired, missing core.Resources, lifetime time.Duration) error {
 	addrs := missing.Addrs
 	if g.RefreshLifetime {
 		addrs = g.Addrs
@@ -190,17 +190,17 @@ func (h Host) RerouteLocalClients(addrs []netip.Addr) error {
 	if f == nil {
 		return nil
 	}
-	outlets, err := f.Outlets()
+	outlets, err := f.UplinkFunc()
 	if err != nil {
 		return err
 	}
-	return traffic.Follow(h.Kernel, addrs, outlets)
+	return traffic.DeleteStaleConntrack(h.Kernel, addrs, outlets)
 }
 
 // DrainQueues blocks until the interfaces' transmit queues have sent the frames that they currently
 // hold, or until ctx is cancelled.
 func (h Host) DrainQueues(ctx context.Context, links []string) error {
-	return traffic.Drain(ctx, h.Kernel, links)
+	return traffic.WaitForQueuedFrames(ctx, h.Kernel, links)
 }
 
 // Announce sends gratuitous ARP or unsolicited neighbour advertisements for the addresses. The
@@ -211,7 +211,7 @@ func (h Host) Announce(link string, addrs []netip.Addr) error {
 
 // AnnounceOnce is like Announce, but sends only one frame for each address.
 func (h Host) AnnounceOnce(link string, addrs []netip.Addr) error {
-	return forEachLink(h.macs.groupByActualLink(link, addrs), lan.Of(h.Kernel).FirstWord)
+	return forEachLink(h.macs.groupByActualLink(link, addrs), lan.Of(h.Kernel).AnnounceFast)
 }
 
 // forEachLink calls fn for each interface and its addresses. It continues after an error and
@@ -245,10 +245,10 @@ func (f fenceAdapter) Set(addrs []netip.Addr, until election.Instant) error {
 // It then allows this host to send from the addresses in serves, as a real server behind a load
 // balancer does.
 func (f fenceAdapter) SetBlocklist(addrs, serves []netip.Addr) error {
-	if err := f.fence.Guard(addrs); err != nil {
+	if err := f.fence.SetBlocklist(addrs); err != nil {
 		return err
 	}
-	return f.fence.Serve(serves)
+	return f.fence.SetRealServerVIPs(serves)
 }
 
 // Delete removes the fence entries of as many of the addresses as possible.

@@ -75,10 +75,10 @@ func (f *sharedFence) updateShared(addrs []netip.Addr, groups map[netip.Addr]*fs
 // withoutLinkLocal returns the addresses that are not link-local. Only those have an entry of their
 // own in the BPF packet filter.
 func withoutLinkLocal(addrs []netip.Addr) []netip.Addr {
-	if !slices.ContainsFunc(addrs, fsm.OneLink) {
+	if !slices.ContainsFunc(addrs, fsm.IsIPv6LinkLocal) {
 		return addrs
 	}
-	return slices.DeleteFunc(slices.Clone(addrs), fsm.OneLink)
+	return slices.DeleteFunc(slices.Clone(addrs), fsm.IsIPv6LinkLocal)
 }
 
 // sharedEntries returns the packet filter entries that addr can share with other VIPs: those for a
@@ -88,11 +88,11 @@ func (f *sharedFence) sharedEntries(addr netip.Addr, groups map[netip.Addr]*fsm.
 	if entries, known := f.entriesByAddr[addr]; known {
 		return entries
 	}
-	if fsm.OneLink(addr) {
+	if fsm.IsIPv6LinkLocal(addr) {
 		entries = append(entries, addr.WithZone(""))
 	}
 	if g := groups[addr]; g != nil && g.VMAC {
-		entries = append(entries, fence.OfMAC(virtualMAC(g, addr).MAC()))
+		entries = append(entries, fence.KeyForMAC(virtualMAC(g, addr).MAC()))
 	}
 	if len(entries) == 0 {
 		// Not cached: a later configuration might make addr share a packet filter entry with other

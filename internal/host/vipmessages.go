@@ -119,7 +119,7 @@ func (in *vipInbox) storeReport(now election.Instant, r vipReport) {
 		}
 	}
 	if len(r.Unanswered) > 0 && len(in.reports) < maxVIPReports {
-		r.Unanswered, r.receivedAt = r.Unanswered[:min(len(r.Unanswered), hello.MaxSilent)], now
+		r.Unanswered, r.receivedAt = r.Unanswered[:min(len(r.Unanswered), hello.MaxUnreachableVIPs)], now
 		in.reports[r.Node] = r
 	}
 }

@@ -31,7 +31,7 @@ const (
 	maxVIPProbesPerRound = 8
 	// maxFailingVIPs limits the VIPs that are probed again in every round, so that a round stays
 	// shorter than vipReportTTL.
-	maxFailingVIPs = hello.MaxSilent
+	maxFailingVIPs = hello.MaxUnreachableVIPs
 	// unansweredThreshold is the number of consecutive failed probes after which a VIP is reported.
 	// It keeps a failover or a busy host from raising a false alarm.
 	unansweredThreshold = 3
@@ -184,7 +184,7 @@ func (h *helloRunner) findLink(target probeTarget) (link string, paired bool) {
 	for _, name := range slices.Sorted(maps.Keys(h.ports)) {
 		switch p := h.ports[name]; {
 		case p.Gen == 0 || !p.carriesVIP(target.vip.Addr()):
-		case p.Pairs(target.owner, h.lan.now()):
+		case p.IsPaired(target.owner, h.lan.now()):
 			return name, true
 		case link == "" && p.socket != nil: // only an Ethernet interface has a socket
 			link = name
@@ -239,7 +239,7 @@ func (h *helloRunner) unansweredBy(self hello.Tag) map[netip.Addr][]hello.Tag {
 	defer h.mu.Unlock()
 	out := map[netip.Addr][]hello.Tag{}
 	for _, p := range h.ports {
-		for addr, by := range p.Misses(h.lan.now()) {
+		for addr, by := range p.UnreachableReports(h.lan.now()) {
 			out[addr] = append(out[addr], by...)
 		}
 		for _, addr := range p.Silent {

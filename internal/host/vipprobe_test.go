@@ -65,7 +65,7 @@ func TestUnansweredNeedsReplyFromOwner(t *testing.T) {
 				if tt.ownerAddr != "" {
 					k.hostAddrs = append(k.hostAddrs, netip.MustParsePrefix(tt.ownerAddr))
 				}
-				k.fakeLAN = &fakeLAN{greeter: &fakeGreeter{there: tt.hellos}}
+				k.fakeLAN = &fakeLAN{greeter: &fakeHelloSocket{there: tt.hellos}}
 				p := startProbePair(t, k, vip, tt.level)
 
 				time.Sleep(30 * time.Second)

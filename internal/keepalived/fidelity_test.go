@@ -82,7 +82,7 @@ func TestInterfaceAndMACOfVIPs(t *testing.T) {
 			var got []string
 			for _, g := range groups {
 				for _, a := range g.Addrs() {
-					device := g.DeviceOf(a)
+					device := g.InterfaceOf(a)
 					if device == "" {
 						device = "any"
 					}

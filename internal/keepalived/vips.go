@@ -23,7 +23,7 @@ type vip struct {
 // zonedAddr returns the address that identifies the VIP on a host. An IPv6 link-local address gets
 // its interface as the zone, because it is a distinct address on each interface.
 func (v vip) zonedAddr() netip.Addr {
-	if fsm.OneLink(v.Addr()) {
+	if fsm.IsIPv6LinkLocal(v.Addr()) {
 		return v.Addr().WithZone(v.spec.Interface)
 	}
 	return v.Addr()

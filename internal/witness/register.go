@@ -88,8 +88,8 @@ func dial(ctx context.Context, network peerlink.Network, t witnesstoken.Token) (
 	if err != nil {
 		return nil, 0, fmt.Errorf("connect to the witness at %s: %w", t.Addr, err)
 	}
-	// BareTLS can fail only when it is given a private key, and none is passed here.
-	tlsConfig, _ := peerlink.BareTLS(nil, func(key ed25519.PublicKey) error {
+	// PublicKeyTLS can fail only when it is given a private key, and none is passed here.
+	tlsConfig, _ := peerlink.PublicKeyTLS(nil, func(key ed25519.PublicKey) error {
 		if !t.MatchesKey(key) {
 			return errors.New("the server does not match the witness token: another witness uses the address, or " +
 				"the witness has a new key; copy the output of `quorate witness --token` into `witness:` on every node")
@@ -132,7 +132,7 @@ func ServeRegistration(conn net.Conn, key ed25519.PrivateKey, handle func(Regist
 	defer conn.Close()
 	// Fails only if the connection is already closed.
 	_ = conn.SetDeadline(time.Now().Add(registerTimeout))
-	tlsConfig, err := peerlink.BareTLS(key, nil)
+	tlsConfig, err := peerlink.PublicKeyTLS(key, nil)
 	if err != nil {
 		return err
 	}

@@ -45,8 +45,8 @@ var nodeStateWriters = map[string]string{
 // mutatingMethods lists, by field of core.NodeState, the methods that change the object in that
 // field. A call to one of them counts as a write to the field.
 var mutatingMethods = map[string][]string{
-	"Voter":    {"Again", "Applied", "Release", "Renewal", "SetLongest"},
-	"Detector": {"Begin", "Came", "Heard", "Reported", "ReportedByWitness", "ReportedOthers", "Tick"},
+	"Voter":    {"Again", "Applied", "Release", "Renewal", "SetMaxLeaseBound"},
+	"Detector": {"Begin", "Came", "Heard", "Reported", "MarkWitnessReport", "RecordNonvoterReport", "Tick"},
 }
 
 // TestNodeStateWriters fails if product code writes a field of core.NodeState that belongs to

@@ -55,7 +55,7 @@ func TestFixtureDataDir(t *testing.T) {
 			}
 			d := must.Get(raftnode.OpenDataDir(dir))(t)
 			defer d.Close()
-			if got := d.LongestHold(); got != 1234567890 {
+			if got := d.MaxLeaseBound(); got != 1234567890 {
 				t.Errorf("the longest hold is %v", got)
 			}
 			l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)

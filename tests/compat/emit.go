@@ -122,12 +122,12 @@ func datagrams(level uint8) (out [][]byte) {
 		populate(reflect.ValueOf(v).Elem(), &n)
 	}
 	if level > 0 {
-		renewal.Raft, renewal.List = election.RaftView{Role: election.RaftLeads, Term: 2}, election.Digest{1, 2}
-		answer.Known = election.Known{List: election.Digest{1, 2}, All: true}
+		renewal.Raft, renewal.List = election.RaftView{Role: election.RaftLeader, Term: 2}, election.Digest{1, 2}
+		answer.Known = election.CacheStatus{List: election.Digest{1, 2}, All: true}
 	}
 	if level > 1 {
 		renewal.Health.Proven, renewal.Reaches = true, []uint32{3, 4}
-		renewal.Others = election.Others{Say: election.HearsOnly, Nodes: []uint32{5}}
+		renewal.Others = election.NonvoterReport{Say: election.ReachableOnlyListed, Nodes: []uint32{5}}
 	}
 	renewal.Health.Relays = level > 5
 	renewal.Health.KeepsConnections = level > 6
@@ -149,7 +149,7 @@ var laterFields = map[string]bool{
 // populate recursively sets all fields of v. Numbers get distinct values where their type allows.
 func populate(v reflect.Value, n *int) {
 	switch v.Type() {
-	case reflect.TypeFor[election.RaftView](), reflect.TypeFor[election.Digest](), reflect.TypeFor[election.Known]():
+	case reflect.TypeFor[election.RaftView](), reflect.TypeFor[election.Digest](), reflect.TypeFor[election.CacheStatus]():
 		// Added in format version 1.
 		return
 	}

@@ -66,16 +66,16 @@ func (p *process) scheduleHello(d time.Duration, gen uint64) {
 		case p.frozen:
 			p.scheduleHello(time.Millisecond, gen)
 		default:
-			do := on.Turn(p.clock())
+			do := on.Step(p.clock())
 			if do.News != nil {
 				on.state = do.News.State
-				p.post(core.HelloResult{Link: on.Link, Gen: gen, News: *do.News})
+				p.post(core.HelloResult{Link: on.Link, Gen: gen, Status: *do.News})
 			}
 			if do.Say != nil {
 				p.broadcastHello(*do.Say)
 			}
 			if do.Ask && p.w.lan.hasNeighbor && p.w.lanDelivers(p.i, neighborIndex) && p.w.lanDelivers(neighborIndex, p.i) {
-				on.Answered(p.clock())
+				on.RecordReply(p.clock())
 			}
 			p.scheduleHello(max(p.timerDelay(do.Next), time.Millisecond), gen)
 		}
@@ -87,7 +87,7 @@ func (p *process) scheduleHello(d time.Duration, gen uint64) {
 func (p *process) broadcastHello(h hello.Hello) {
 	for _, to := range p.w.hosts {
 		if o := to.process; to != p.host && o.alive && o.hellos.Gen != 0 && p.w.lanDelivers(p.i, to.i) {
-			o.hellos.Hear(o.clock(), h)
+			o.hellos.Receive(o.clock(), h)
 		}
 	}
 }

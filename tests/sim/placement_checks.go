@@ -44,13 +44,13 @@ func (e *placementRun) checkApplied(h *host, a raftmodel.Applied) {
 		}
 		e.moves[g.Name]++
 		e.coverage[now.Reason.String()]++
-		if now.Reason == fsm.ReasonNotOpen || now.Reason == fsm.ReasonUnfit {
+		if now.Reason == fsm.ReasonTakeoverTimeout || now.Reason == fsm.ReasonUnfit {
 			e.failedOpens[g.Name]++
 		}
 		e.tracef("  %s: epoch %d, %s to %s (%v)", g.Name, now.Epoch, prev.Nodes[old.Owner].Name, st.Nodes[now.Owner].Name, now.Reason)
 		if prev.Document.Revision != st.Document.Revision {
 			before, had := prev.Document.Group(g.Name)
-			if !had || fsm.SameReach(before, g) {
+			if !had || fsm.SameVIPConfig(before, g) {
 				e.violatef("a document gives %s a new epoch, and its addresses are the same", g.Name)
 			}
 		}
@@ -96,7 +96,7 @@ func (e *placementRun) healthyView(st *fsm.State, l *host) fsm.View {
 		v.Nodes[id] = n
 	}
 	for _, h := range e.hosts { // a host that regained the LAN gets no new groups for a while
-		if n, in := v.Nodes[h.node.ID]; in && h.process != nil && h.hellos.state == hello.Rests {
+		if n, in := v.Nodes[h.node.ID]; in && h.process != nil && h.hellos.state == hello.HoldDown {
 			n.NoLAN = map[string]bool{}
 			for _, g := range st.Document.Groups {
 				n.NoLAN[g.Name] = st.Assignments[g.Name].Owner != h.node.ID

@@ -47,10 +47,10 @@ func (p *process) notifyQueueDelay() {
 	if p.txQueue == (egressQueue{}) {
 		return
 	}
-	waits := map[string]vipctl.Wait{}
+	waits := map[string]vipctl.QueueDelay{}
 	// Includes frames that are already queued.
 	if w := max(p.txQueue.limit, p.txQueue.drainedAt-p.w.now); w > election.GraceBPF {
-		waits[device] = vipctl.Wait{For: w, Device: device, Kind: "tbf"}
+		waits[device] = vipctl.QueueDelay{For: w, Device: device, Kind: "tbf"}
 	}
 	p.post(core.QueueDelaysChanged{Delays: waits})
 }

@@ -26,7 +26,7 @@ func (u *upgrade) raise() {
 	}
 	if l := u.leader(); l != nil && l != u.apart {
 		st := u.state(l)
-		level := st.Agreed(func(id fsm.InstanceID) (uint8, bool) { return u.understands[id], u.now-u.heard[id] < 3*time.Second })
+		level := st.CommonLevel(func(id fsm.InstanceID) (uint8, bool) { return u.understands[id], u.now-u.heard[id] < 3*time.Second })
 		if level > st.Level {
 			u.submitCommand(fsm.Command{Raise: &fsm.Raise{Level: level}})
 		}

@@ -10,12 +10,12 @@ import (
 	"github.com/quorate/quorate/vipctl/arpfilter"
 )
 
-// An arpGuard maintains the nftables filter that blocks ARP for the VIPs passed to Guard on
+// An arpGuard maintains the nftables filter that blocks ARP for the VIPs passed to SetBlocklist on
 // interfaces without the fence's BPF programs: those that have just been created, and those created
 // after this process has died.
 type arpGuard struct {
 	// blocklist holds the sorted VIPs that this host must not use without a lease. They come from
-	// the last call to Fence.Guard, possibly by a previous run of the daemon, and from later calls
+	// the last call to Fence.SetBlocklist, possibly by a previous run of the daemon, and from later calls
 	// to Fence.Delete. It is atomic because those methods must not block on Fence.mu.
 	blocklist atomic.Pointer[[]netip.Addr]
 
@@ -28,14 +28,14 @@ type arpGuard struct {
 	err     error // error of the last write, or nil
 }
 
-// GuardNewDevices makes the kernel drop ARP for the VIPs on every interface that lacks the fence's
-// BPF programs, even after this process has died. The VIPs are those last passed to the Guard
-// method. The Cover and Keep methods do the same after attaching the programs to an interface. Call
-// GuardNewDevices soon after Guard, from a goroutine that is allowed to block on the kernel.
+// UpdateARPFilter makes the kernel drop ARP for the VIPs on every interface that lacks the fence's
+// BPF programs, even after this process has died. The VIPs are those last passed to the SetBlocklist
+// method. The AttachAll and Monitor methods do the same after attaching the programs to an interface. Call
+// UpdateARPFilter soon after SetBlocklist, from a goroutine that is allowed to block on the kernel.
 //
 // If it returns an error, an interface might reply to ARP for the VIPs until the programs are
 // attached to it.
-func (f *Fence) GuardNewDevices() error {
+func (f *Fence) UpdateARPFilter() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.arpGuard.isUpToDate() {

@@ -61,7 +61,7 @@ func TestNewDevice(t *testing.T) {
 	})
 }
 
-// TestDeleteBlocksARPOnNewDevices checks that Delete has the effect of Guard on an interface
+// TestDeleteBlocksARPOnNewDevices checks that Delete has the effect of SetBlocklist on an interface
 // without the fence, too.
 func TestDeleteBlocksARPOnNewDevices(t *testing.T) {
 	holder, asker := pair(t)
@@ -69,7 +69,7 @@ func TestDeleteBlocksARPOnNewDevices(t *testing.T) {
 	cover(t, f)
 	set(t, f, vip4, 0)
 	must.Do(t, f.Delete([]netip.Addr{vip4}))
-	must.Do(t, f.GuardNewDevices())
+	must.Do(t, f.UpdateARPFilter())
 	nstest.Connect(t, holder, "late0", asker, "late0")
 	conn, mac := asker.ListenPacket(t, "late0"), asker.MAC(t, "late0")
 	if _, ok := nstest.ProbeAddr(t, conn, mac, netip.MustParseAddr("192.0.2.1"), long); !ok {
@@ -100,7 +100,7 @@ func TestNewDeviceARPRequests(t *testing.T) {
 		t.Fatal("the host does not ask from the address: this test proves nothing")
 	}
 	guard(t, f, vip4)
-	must.Do(t, f.GuardNewDevices())
+	must.Do(t, f.UpdateARPFilter())
 	if asks() {
 		t.Error("the host asks from an address that is guarded, on a device without the fence")
 	}
@@ -143,14 +143,14 @@ func TestARPFilterIsRestored(t *testing.T) {
 		if tables(t, holder) == before {
 			t.Fatalf("%s changes nothing", change)
 		}
-		k := &monitor{f: f, notify: func(News) {}, devices: map[int]deviceStatus{}}
+		k := &monitor{f: f, notify: func(AttachEvent) {}, devices: map[int]deviceStatus{}}
 		holder.Run(t, k.resync)
 		if after := tables(t, holder); after != before {
 			t.Errorf("after %s there is\n%s\nwant\n%s", change, after, before)
 		}
 	}
 	guard(t, f, vip6)
-	if err := f.GuardNewDevices(); err != nil {
+	if err := f.UpdateARPFilter(); err != nil {
 		t.Error(err)
 	}
 	if left := tables(t, holder); left != "" {
@@ -167,9 +167,9 @@ func TestManyAddresses(t *testing.T) {
 		all = append(all, a)
 	}
 	guard(t, f, all...)
-	must.Do(t, f.GuardNewDevices())
+	must.Do(t, f.UpdateARPFilter())
 	guard(t, f, all[1:]...)
-	must.Do(t, f.GuardNewDevices())
+	must.Do(t, f.UpdateARPFilter())
 	if list := tables(t, holder); strings.Contains(list, " 10.0.0.1,") || !strings.Contains(list, "10.0.16.0") {
 		t.Errorf("the table has not all addresses but the first:\n%.500s", list)
 	}
@@ -184,7 +184,7 @@ func BenchmarkCoverDevice(b *testing.B) {
 		return err
 	})
 	defer f.Close()
-	if err := f.Guard([]netip.Addr{vip4}); err != nil {
+	if err := f.SetBlocklist([]netip.Addr{vip4}); err != nil {
 		b.Fatal(err)
 	}
 	pair := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "new0"}, PeerName: "new1"}
@@ -192,7 +192,7 @@ func BenchmarkCoverDevice(b *testing.B) {
 		b.StopTimer()
 		holder.Run(b, func() error { return netlink.LinkAdd(pair) })
 		b.StartTimer()
-		if err := f.CoverDevice("new0"); err != nil {
+		if err := f.Attach("new0"); err != nil {
 			b.Fatal(err)
 		}
 		b.StopTimer()

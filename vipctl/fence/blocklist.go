@@ -12,15 +12,15 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// Guard sets the list of VIPs that nothing on this host is allowed to send from, unless SetUntil
+// SetBlocklist sets the list of VIPs that nothing on this host is allowed to send from, unless SetUntil
 // has given them a future deadline. This applies to sockets, NAT connections and manually
 // configured addresses, but only to frames that leave through one of the egress interfaces (see
 // Outlets). The list replaces the previous one, even if a previous run wrote that.
 //
 // If an address cannot be added, the error names it. Earlier addresses were added, and none was
-// removed. Guard must be called from the goroutine that owns the deadlines; see Fence.
-func (f *Fence) Guard(addrs []netip.Addr) error {
-	have, err := f.Guarded()
+// removed. SetBlocklist must be called from the goroutine that owns the deadlines; see Fence.
+func (f *Fence) SetBlocklist(addrs []netip.Addr) error {
+	have, err := f.Blocklist()
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (f *Fence) Guard(addrs []netip.Addr) error {
 	return errors.Join(errs...)
 }
 
-// Values in the blocklist (see Guard), which is the map "ours" in fence.bpf.c. ownerUnknown means
+// Values in the blocklist (see SetBlocklist), which is the map "ours" in fence.bpf.c. ownerUnknown means
 // that the VIP's owner has not been seen on any interface yet. realServerBit marks a VIP for which
 // this host is a real server, that is, a load balancer backend that replies from the VIP.
 const (
@@ -63,13 +63,13 @@ const (
 	realServerBit uint32 = 1 << 24
 )
 
-// Serve marks this host as a real server (a load balancer backend that replies from the VIP) for
-// those of addrs that it is otherwise blocked from sending from (see Guard). It clears the mark on
+// SetRealServerVIPs marks this host as a real server (a load balancer backend that replies from the VIP) for
+// those of addrs that it is otherwise blocked from sending from (see SetBlocklist). It clears the mark on
 // all other addresses. A real server is allowed to send IP packets from the VIP, but no frames that
-// could make a neighbor mistake it for the owner. Addresses that Guard or Delete block later start
-// without the mark. Serve must be called from the one goroutine that writes the lease deadlines;
+// could make a neighbor mistake it for the owner. Addresses that SetBlocklist or Delete block later start
+// without the mark. SetRealServerVIPs must be called from the one goroutine that writes the lease deadlines;
 // see Fence.
-func (f *Fence) Serve(addrs []netip.Addr) error {
+func (f *Fence) SetRealServerVIPs(addrs []netip.Addr) error {
 	have, err := readMap[uint32](f.maps[blocklistMap])
 	if err != nil {
 		return fmt.Errorf("read the blocklist: %w", err)
@@ -100,9 +100,9 @@ func (f *Fence) addToBlocklist(keys []addrKey) error {
 	return nil
 }
 
-// Guarded returns the sorted list of VIPs that this host must not send from without a lease (see
+// Blocklist returns the sorted list of VIPs that this host must not send from without a lease (see
 // Guard). A previous run of the daemon may have written the list.
-func (f *Fence) Guarded() ([]netip.Addr, error) {
+func (f *Fence) Blocklist() ([]netip.Addr, error) {
 	guarded, err := readMap[uint32](f.maps[blocklistMap])
 	if err != nil {
 		return nil, fmt.Errorf("read the blocklist: %w", err)

@@ -230,7 +230,7 @@ var voices = []voice{
 		packetFrom(t, w.member, w.port, frame, err)
 	}},
 	{"a question by hand", vip6, true, true, func(t *testing.T, w *town) {
-		frame, err := vipctl.TellNS(vip6, w.member.MAC(t, w.port), vipctl.Neighbour{Addr: client6, MAC: vipctl.MAC(w.client.MAC(t, "eth0"))})
+		frame, err := vipctl.UnicastNS(vip6, w.member.MAC(t, w.port), vipctl.Neighbour{Addr: client6, MAC: vipctl.MAC(w.client.MAC(t, "eth0"))})
 		packetFrom(t, w.member, w.port, frame, err)
 	}},
 	{"the owner behind this host as its gateway", vip4, false, false, func(t *testing.T, w *town) {
@@ -254,7 +254,7 @@ var voices = []voice{
 }
 
 // outlet is the member's device towards the client.
-func (w *town) outlet(t *testing.T) []Outlet {
+func (w *town) outlet(t *testing.T) []Uplink {
 	t.Helper()
 	var index int
 	w.member.Run(t, func() error {
@@ -264,12 +264,12 @@ func (w *town) outlet(t *testing.T) []Outlet {
 		}
 		return err
 	})
-	return []Outlet{{Index: index, MAC: w.member.MAC(t, w.port)}}
+	return []Uplink{{Index: index, MAC: w.member.MAC(t, w.port)}}
 }
 
 func guard(t *testing.T, f *Fence, addrs ...netip.Addr) {
 	t.Helper()
-	must.Do(t, f.Guard(addrs))
+	must.Do(t, f.SetBlocklist(addrs))
 }
 
 // TestGuard makes a host without a lease send from a VIP in every possible way. Locally originated
@@ -283,7 +283,7 @@ func TestGuard(t *testing.T) {
 				w := newTown(t)
 				f := open(t, w.member, kind)
 				cover(t, f)
-				must.Do(t, f.SetOutlets(w.outlet(t)))
+				must.Do(t, f.SetUplinks(w.outlet(t)))
 				check := func(when string, want bool) {
 					t.Helper()
 					ear := w.client.ListenPacket(t, "eth0")
@@ -300,9 +300,9 @@ func TestGuard(t *testing.T) {
 				check("not guarded", true)
 				guard(t, f, vip4, vip6)
 				check("guarded", !v.here)
-				must.Do(t, f.Serve([]netip.Addr{vip4, vip6}))
+				must.Do(t, f.SetRealServerVIPs([]netip.Addr{vip4, vip6}))
 				check("served", !v.claim)
-				must.Do(t, f.Serve(nil))
+				must.Do(t, f.SetRealServerVIPs(nil))
 				check("served no more", !v.here)
 				if v.here {
 					set(t, f, v.as, now(t).Add(time.Hour))
@@ -322,7 +322,7 @@ func TestGuardedTraffic(t *testing.T) {
 		w := newTown(t)
 		f := open(t, w.member, kind)
 		cover(t, f)
-		must.Do(t, f.SetOutlets(w.outlet(t)))
+		must.Do(t, f.SetUplinks(w.outlet(t)))
 		guard(t, f, vip4)
 		w.nat(t, "in", "ip daddr "+vip4.String()+" udp dport 5300 dnat ip to 10.8.0.2")
 		w.echo(t, w.owner, "10.8.0.2:5300")
@@ -341,7 +341,7 @@ func TestBlocklistSurvivesRestart(t *testing.T) {
 		w := newTown(t)
 		f := open(t, w.member, kind)
 		cover(t, f)
-		must.Do(t, f.SetOutlets(w.outlet(t)))
+		must.Do(t, f.SetUplinks(w.outlet(t)))
 		guard(t, f, vip4, vip6, vip4)
 		must.Do(t, f.Close())
 		ear := w.client.ListenPacket(t, "eth0")
@@ -355,14 +355,14 @@ func TestBlocklistSurvivesRestart(t *testing.T) {
 		silent("between two lives")
 		g := open(t, w.member, kind)
 		silent("in the second life")
-		if got, err := g.Guarded(); err != nil || !slices.Equal(got, []netip.Addr{vip4, vip6}) {
+		if got, err := g.Blocklist(); err != nil || !slices.Equal(got, []netip.Addr{vip4, vip6}) {
 			t.Errorf("Guarded() = %v, %v", got, err)
 		}
 		guard(t, g, vip6)
-		if got, err := g.Guarded(); err != nil || !slices.Equal(got, []netip.Addr{vip6}) {
+		if got, err := g.Blocklist(); err != nil || !slices.Equal(got, []netip.Addr{vip6}) {
 			t.Errorf("with another list Guarded() = %v, %v", got, err)
 		}
-		must.Do(t, g.SetOutlets(nil))
+		must.Do(t, g.SetUplinks(nil))
 		if left, err := g.readOutlets(); err != nil || len(left) != 0 {
 			t.Errorf("outlets that are none any more: %v, %v", left, err)
 		}
@@ -377,7 +377,7 @@ func TestExpiredEntryStopsBlockingForwarding(t *testing.T) {
 		w := newTown(t)
 		f := open(t, w.member, kind)
 		cover(t, f)
-		must.Do(t, f.SetOutlets(w.outlet(t)))
+		must.Do(t, f.SetUplinks(w.outlet(t)))
 		w.run(t, w.member, "ip route add "+vip4.String()+" via 10.8.0.2")
 		for _, c := range []struct {
 			over    time.Duration
@@ -418,7 +418,7 @@ func TestBridge(t *testing.T) {
 		cover(t, f)
 		guard(t, f, vip4, vip6)
 		w.port = "br0"
-		must.Do(t, f.SetOutlets(w.outlet(t)))
+		must.Do(t, f.SetUplinks(w.outlet(t)))
 		asks := func(h *nstest.Host, vip netip.Addr, within time.Duration) string {
 			by, _ := nstest.ProbeAddr(t, h.ListenPacket(t, "eth0"), h.MAC(t, "eth0"), vip, within)
 			return by.String()
@@ -432,7 +432,7 @@ func TestBridge(t *testing.T) {
 				}
 			}
 			set(t, f, vip, 0)
-			set(t, f, OfMAC(virtual), 0)
+			set(t, f, KeyForMAC(virtual), 0)
 			for _, h := range []*nstest.Host{machine, lan} {
 				if by := asks(h, vip, short); by != "" || h.CanReach(t, vip, short) {
 					t.Errorf("%s: the host speaks through the bridge past the deadline, by ARP or ND as %q", vip, by)

@@ -7,10 +7,10 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Examine returns how the fence's BPF programs would be attached in the calling thread's network
+// DetectKind returns how the fence's BPF programs would be attached in the calling thread's network
 // namespace, without changing anything. The error names each interface to which they could not be
 // attached. The Kind is zero if this process is not permitted to query the kernel.
-func Examine() (Kind, error) { return examine(0) }
+func DetectKind() (Kind, error) { return examine(0) }
 
 func examine(want Kind) (Kind, error) {
 	if err := checkCapabilities(); err != nil {

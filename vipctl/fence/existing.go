@@ -9,10 +9,10 @@ import (
 	"github.com/cilium/ebpf"
 )
 
-// Leftover is how long after a VIP's deadline this host still drops packets to the VIP instead of
+// InboundDropPeriod is how long after a VIP's deadline this host still drops packets to the VIP instead of
 // forwarding them to the new owner (LEFTOVER in fence.bpf.c). Forwarding then resumes, even if the
 // stale state of a dead daemon has not been cleaned up.
-const Leftover = 15 * time.Second
+const InboundDropPeriod = 15 * time.Second
 
 // An existingFence describes the BPF programs and maps found in the kernel for one cluster tag,
 // whether they belong to a running daemon or were left by a previous run.

@@ -35,7 +35,7 @@ func BenchmarkFrame(b *testing.B) {
 					for a := netip.MustParseAddr("10.0.0.1"); len(guarded) < 1000; a = a.Next() {
 						guarded = append(guarded, a)
 					}
-					if err := f.Guard(guarded); err != nil {
+					if err := f.SetBlocklist(guarded); err != nil {
 						b.Fatal(err)
 					}
 					own := []netip.Addr{netip.MustParseAddr("192.0.2.1")}
@@ -43,7 +43,7 @@ func BenchmarkFrame(b *testing.B) {
 						own[0] = netip.MustParseAddr("192.0.2.2")
 					}
 					if frame == "shared" {
-						if err := errors.Join(f.CoverDevice("lo"), f.Share("lo", own)); err != nil {
+						if err := errors.Join(f.Attach("lo"), f.RelayConns("lo", own)); err != nil {
 							b.Fatal(err)
 						}
 					}

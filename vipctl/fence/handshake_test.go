@@ -23,8 +23,8 @@ func TestBlockedSYNACKIsDroppedSilently(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		holder, peer := pair(t)
 		f, vips := open(t, holder, kind), []netip.Addr{vip4, vip6}
-		must.Do(t, f.CoverDevice("eth0"))
-		must.Do(t, f.SetOutlets([]Outlet{{Index: indexOf(t, holder, "eth0"), MAC: holder.MAC(t, "eth0")}}))
+		must.Do(t, f.Attach("eth0"))
+		must.Do(t, f.SetUplinks([]Uplink{{Index: indexOf(t, holder, "eth0"), MAC: holder.MAC(t, "eth0")}}))
 		guard(t, f, vips...)
 		sender, receiver := holder.ListenPacket(t, "eth0"), peer.ListenPacket(t, "eth0")
 		macs := slices.Concat([]byte(peer.MAC(t, "eth0")), holder.MAC(t, "eth0"))
@@ -53,7 +53,7 @@ func TestBlockedSYNACKIsDroppedSilently(t *testing.T) {
 		check("lease expired", nil)
 		must.Do(t, f.SetUntil(vips, 0))
 		check("fence closed", nil)
-		must.Do(t, f.KeepBehind("eth0", vips, clock.Read().Boot+clock.Boottime(time.Hour)))
+		must.Do(t, f.RetainConns("eth0", vips, clock.Read().Boot+clock.Boottime(time.Hour)))
 		must.Do(t, f.Delete(vips))
 		check("owner unknown", nil)
 

@@ -6,11 +6,11 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// Look returns the lease deadline of each address in the BPF packet filter (fence) that has the
+// ReadDeadlines returns the lease deadline of each address in the BPF packet filter (fence) that has the
 // given cluster tag, in the calling thread's network namespace. It is read-only, and can be used to
 // inspect the state left by a dead daemon. The result is empty if there is no such fence. The error
 // wraps ErrUnavailable if this process is not permitted to query the kernel.
-func Look(tag string) (map[netip.Addr]election.Instant, error) {
+func ReadDeadlines(tag string) (map[netip.Addr]election.Instant, error) {
 	if err := checkTag(tag); err != nil {
 		return nil, err
 	}

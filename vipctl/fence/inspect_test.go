@@ -19,7 +19,7 @@ func TestLook(t *testing.T) {
 	look := func(tag string) (got map[netip.Addr]election.Instant) {
 		t.Helper()
 		h.Run(t, func() (err error) {
-			got, err = Look(tag)
+			got, err = ReadDeadlines(tag)
 			return err
 		})
 		return got

@@ -16,9 +16,9 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// News describes a change in the set of interfaces to which the fence's BPF programs are attached.
-// The Keep method reports such changes.
-type News struct {
+// AttachEvent describes a change in the set of interfaces to which the fence's BPF programs are attached.
+// The Monitor method reports such changes.
+type AttachEvent struct {
 	// Attached lists the interfaces to which the fence's BPF programs were just attached. Again
 	// lists those among them that needed reattaching, because the programs had been detached or
 	// another program had been inserted ahead of them.
@@ -28,7 +28,7 @@ type News struct {
 	Err error
 }
 
-// Keep keeps the fence attached to every interface until ctx is done, and calls notify for each
+// Monitor keeps the fence attached to every interface until ctx is done, and calls notify for each
 // change. The calls are never concurrent.
 //
 // The fence is attached immediately to an interface that is created, comes up or leaves a bridge
@@ -36,26 +36,26 @@ type News struct {
 // tcx programs. Changes to those are found by a full scan, which runs every interval and whenever
 // the kernel has dropped notifications.
 //
-// Keep also adds new interfaces that lead to other hosts to the outlets (see SetOutlets), and
+// Monitor also adds new interfaces that lead to other hosts to the outlets (see SetUplinks), and
 // follows changes of their MAC addresses.
 //
-// Keep returns nil when ctx is done, and an error only after five seconds of continuous failure.
-func (f *Fence) Keep(ctx context.Context, interval time.Duration, notify func(News)) error {
+// Monitor returns nil when ctx is done, and an error only after five seconds of continuous failure.
+func (f *Fence) Monitor(ctx context.Context, interval time.Duration, notify func(AttachEvent)) error {
 	mon := &monitor{f: f, notify: notify, devices: map[int]deviceStatus{}}
 	groups := []uint{unix.RTNLGRP_LINK}
 	if f.Kind() == Clsact {
 		groups = append(groups, unix.RTNLGRP_TC, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR)
 	}
-	if err := (rtnetlink.Follower{In: f.ns.Do, Groups: groups, Look: mon.resync, Every: interval, Hear: mon.handleMessage}).Run(ctx); err != nil {
+	if err := (rtnetlink.Subscriber{In: f.ns.Do, Groups: groups, Look: mon.resync, Every: interval, Hear: mon.handleMessage}).Run(ctx); err != nil {
 		return fmt.Errorf("keep the fence attached to every interface: %w", err)
 	}
 	return nil
 }
 
-// A monitor holds the state of one call to Keep.
+// A monitor holds the state of one call to Monitor.
 type monitor struct {
 	f       *Fence
-	notify  func(News)
+	notify  func(AttachEvent)
 	devices map[int]deviceStatus // by interface index
 }
 
@@ -71,7 +71,7 @@ func (mon *monitor) resync() error {
 	if err != nil {
 		return err
 	}
-	var n News
+	var n AttachEvent
 	changed := len(mon.devices) == 0
 	present := map[int]bool{}
 	for _, d := range devices {
@@ -84,7 +84,7 @@ func (mon *monitor) resync() error {
 		}
 	}
 	mon.f.mu.Lock()
-	_ = mon.f.arpGuard.verify() // GuardNewDevices reports the error
+	_ = mon.f.arpGuard.verify() // UpdateARPFilter reports the error
 	mon.f.mu.Unlock()
 	mon.notifyIfChanged(n, changed)
 	return nil
@@ -102,7 +102,7 @@ func (mon *monitor) handleMessage(m syscall.NetlinkMessage) error {
 			return fmt.Errorf("parse link notification: %w", err)
 		}
 		if m.Header.Type == unix.RTM_DELLINK {
-			mon.notifyIfChanged(News{}, mon.forget(l.Attrs().Index))
+			mon.notifyIfChanged(AttachEvent{}, mon.forget(l.Attrs().Index))
 			return nil
 		}
 		mon.handleLinkChange(deviceFromLink(l))
@@ -143,15 +143,15 @@ func (mon *monitor) handleLinkChange(d device) {
 }
 
 func (mon *monitor) reconcileAndNotify(d device) {
-	var n News
+	var n AttachEvent
 	changed := mon.reconcile(d, &n)
-	_ = mon.f.GuardNewDevices()
+	_ = mon.f.UpdateARPFilter()
 	mon.notifyIfChanged(n, changed)
 }
 
 // reconcile attaches the fence's BPF programs to one interface if needed, adds the result to n, and
 // reports whether anything changed. It also updates the outlets if the interface is new or changed.
-func (mon *monitor) reconcile(d device, n *News) (changed bool) {
+func (mon *monitor) reconcile(d device, n *AttachEvent) (changed bool) {
 	prev, known := mon.devices[d.index]
 	if !known || prev.mac != d.mac || prev.master != d.master {
 		mon.f.updateOutlet(d.index)
@@ -181,7 +181,7 @@ func (mon *monitor) forget(index int) bool {
 	return prev.err != nil
 }
 
-func (mon *monitor) notifyIfChanged(n News, changed bool) {
+func (mon *monitor) notifyIfChanged(n AttachEvent, changed bool) {
 	if !changed {
 		return
 	}

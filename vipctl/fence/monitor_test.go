@@ -20,7 +20,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// kept collects the notifications of a running Keep.
+// kept collects the notifications of a running Monitor.
 type kept struct {
 	mu       sync.Mutex
 	attached map[string]bool
@@ -30,14 +30,14 @@ type kept struct {
 	notified bool
 }
 
-// keep runs Keep until the test ends, and waits for its first full scan. With the interval seldom,
-// that is the only scan, and Keep depends on the kernel's notifications.
+// keep runs Monitor until the test ends, and waits for its first full scan. With the interval seldom,
+// that is the only scan, and Monitor depends on the kernel's notifications.
 func keep(t *testing.T, f *Fence, every time.Duration) *kept {
 	t.Helper()
 	k := &kept{attached: map[string]bool{}, again: map[string]bool{}}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
-	go func() { done <- f.Keep(ctx, every, k.take) }()
+	go func() { done <- f.Monitor(ctx, every, k.take) }()
 	t.Cleanup(func() {
 		cancel()
 		if err := <-done; err != nil {
@@ -54,7 +54,7 @@ func keep(t *testing.T, f *Fence, every time.Duration) *kept {
 
 const seldom = time.Hour
 
-func (k *kept) take(n News) {
+func (k *kept) take(n AttachEvent) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.notified = true
@@ -83,7 +83,7 @@ func (k *kept) saidAgain(device string) bool {
 
 func covers(t *testing.T, f *Fence, device string) bool {
 	t.Helper()
-	got := must.Get(f.Covered())(t)
+	got := must.Get(f.Attached())(t)
 	return slices.Contains(got, device)
 }
 
@@ -217,7 +217,7 @@ func TestChurn(t *testing.T) {
 		}
 		k.mu.Unlock()
 		nstest.Eventually(t, "all that stayed have the fence", func() bool {
-			got, err := f.Covered()
+			got, err := f.Attached()
 			return err == nil && len(got) == stay+2
 		})
 	})
@@ -322,12 +322,12 @@ func TestCoverDeviceOverridesExemption(t *testing.T) {
 	if covers(t, f, "port0") {
 		t.Error("a guest's port is covered")
 	}
-	must.Do(t, f.CoverDevice("port0"))
+	must.Do(t, f.Attach("port0"))
 	cover(t, f)
 	if !covers(t, f, "port0") {
 		t.Error("port0 is without the fence")
 	}
-	if err := f.CoverDevice("none"); err == nil {
+	if err := f.Attach("none"); err == nil {
 		t.Error("there is no such device, and no error")
 	}
 }
@@ -351,7 +351,7 @@ func TestIngress(t *testing.T) {
 		return nil
 	})
 	f := open(t, holder, Clsact)
-	if _, err := f.Cover(); err == nil {
+	if _, err := f.AttachAll(); err == nil {
 		t.Error("no word of eth0")
 	}
 	set(t, f, vip4, 0)
@@ -373,7 +373,7 @@ func TestIngress(t *testing.T) {
 	holder.Run(t, func() error {
 		return f.attacher.attach(deviceNamed(t, holder, "eth0"), egress, f.progs[0].variants[egress][ethernetFraming], "late")
 	})
-	if _, err := f.Cover(); err == nil {
+	if _, err := f.AttachAll(); err == nil {
 		t.Error("the program of the outgoing side is taken for one of the incoming side")
 	}
 	alter(t, holder, "eth0", delIngress)
@@ -424,7 +424,7 @@ func TestIngressOfAGuest(t *testing.T) {
 	nstest.Eventually(t, "the incoming side is covered again", func() bool { return !asks() })
 	holder.AddAddr(t, "guest0", "198.51.100.1/24") // it may be a LAN
 	nstest.Eventually(t, "an address on guest0 needs the whole fence", func() bool { return k.problem() != nil })
-	if err := f.CoverDevice("guest0"); err == nil {
+	if err := f.Attach("guest0"); err == nil {
 		t.Error("a virtual address may be placed on guest0")
 	}
 }

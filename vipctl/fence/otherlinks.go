@@ -21,7 +21,7 @@ type (
 // hello broadcasts before it counts as not connected to the cluster's LANs (QUIET in fence.bpf.c).
 const helloTimeout = uint64(10 * time.Second)
 
-// SetElsewhere sets the interfaces and VLANs that, as far as this host knows, are not connected to
+// SetOtherLinks sets the interfaces and VLANs that, as far as this host knows, are not connected to
 // any LAN of the cluster. On those, an IPv6 link-local address equal to one of the cluster's VIPs
 // is a different address (RFC 4291, section 2.5.6), and the fence ignores it.
 //
@@ -29,7 +29,7 @@ const helloTimeout = uint64(10 * time.Second)
 // takes effect only after its interface or VLAN has gone ten seconds without a hello, the frame
 // that the nodes of every cluster broadcast periodically. An entry with the value true leads to no
 // other host, and takes effect immediately.
-func (f *Fence) SetElsewhere(places map[vipctl.Place]bool) error {
+func (f *Fence) SetOtherLinks(places map[vipctl.InterfaceVLAN]bool) error {
 	have, err := readSmallMap[placeKey, helloTimes](f.maps[otherLinksMap])
 	if err != nil {
 		return fmt.Errorf("read the fence's link-local exemptions: %w", err)
@@ -52,11 +52,11 @@ func (f *Fence) SetElsewhere(places map[vipctl.Place]bool) error {
 	return syncMap(f.maps[otherLinksMap], have, wanted)
 }
 
-// Greeted reports whether an interface that was believed not to be on any of the cluster's LANs
-// (see SetElsewhere) has received a node's periodic broadcast in the last ten seconds. If so, it is
-// on such a LAN after all. device is the interface index. Greeted returns true if the BPF map
+// HelloSeen reports whether an interface that was believed not to be on any of the cluster's LANs
+// (see SetOtherLinks) has received a node's periodic broadcast in the last ten seconds. If so, it is
+// on such a LAN after all. device is the interface index. HelloSeen returns true if the BPF map
 // cannot be read.
-func (f *Fence) Greeted(device int) bool {
+func (f *Fence) HelloSeen(device int) bool {
 	var c helloTimes
 	err := f.maps[otherLinksMap].Lookup(placeKey{Dev: uint32(device)}, &c)
 	if err != nil {

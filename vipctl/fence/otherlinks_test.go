@@ -41,15 +41,15 @@ func TestLinkLocalOnOtherLink(t *testing.T) {
 				}
 			}
 		}
-		elsewhere := map[vipctl.Place]bool{{Index: indexOf(t, holder, "docker0")}: true}
+		elsewhere := map[vipctl.InterfaceVLAN]bool{{Index: indexOf(t, holder, "docker0")}: true}
 		set(t, f, vip, 0)
 		check("shut on every device", false, false)
-		must.Do(t, f.SetElsewhere(elsewhere))
+		must.Do(t, f.SetOtherLinks(elsewhere))
 		check("shut", false, true)
 		if err := f.Delete([]netip.Addr{vip}); err != nil { // from here on it is guarded
 			t.Fatal(err)
 		}
-		if err := f.SetOutlets([]Outlet{{Index: indexOf(t, holder, "eth0"), MAC: holder.MAC(t, "eth0")},
+		if err := f.SetUplinks([]Uplink{{Index: indexOf(t, holder, "eth0"), MAC: holder.MAC(t, "eth0")},
 			{Index: indexOf(t, holder, "docker0"), MAC: holder.MAC(t, "docker0")}}); err != nil {
 			t.Fatal(err)
 		}
@@ -61,14 +61,14 @@ func TestLinkLocalOnOtherLink(t *testing.T) {
 			t.Fatal(err)
 		}
 		nstest.Send(t, conns[inside].conn, said)
-		nstest.Eventually(t, "a node is heard", func() bool { return f.Greeted(indexOf(t, holder, "docker0")) })
-		if err := f.SetElsewhere(elsewhere); err != nil { // the next look at the devices does not forget that
+		nstest.Eventually(t, "a node is heard", func() bool { return f.HelloSeen(indexOf(t, holder, "docker0")) })
+		if err := f.SetOtherLinks(elsewhere); err != nil { // the next look at the devices does not forget that
 			t.Fatal(err)
 		}
 		check("where a node was heard", false, false)
-		must.Do(t, f.SetElsewhere(nil))
-		elsewhere[vipctl.Place{Index: indexOf(t, holder, "docker0")}] = false
-		must.Do(t, f.SetElsewhere(elsewhere))
+		must.Do(t, f.SetOtherLinks(nil))
+		elsewhere[vipctl.InterfaceVLAN{Index: indexOf(t, holder, "docker0")}] = false
+		must.Do(t, f.SetOtherLinks(elsewhere))
 		check("while nobody knows yet where the device leads", false, false)
 	})
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/quorate/quorate/internal/util/linktopo"
 )
 
-// An Outlet is an egress interface through which frames leave this host toward the LAN of a group.
-type Outlet struct {
+// An Uplink is an egress interface through which frames leave this host toward the LAN of a group.
+type Uplink struct {
 	Index int
 	MAC   net.HardwareAddr // empty if the interface has no MAC address
 	// Proxies is true if the interface does proxy ARP or proxy Neighbor Discovery for other hosts.
 	// The fence then allows proxy replies for a VIP that another host owns, provided that the owner
-	// was last seen on an interface that is not an Outlet.
+	// was last seen on an interface that is not an Uplink.
 	Proxies bool
 	// Private is true if the interface proxies for hosts on its own LAN that are isolated from each
 	// other (private VLAN). The fence then allows proxy replies for a VIP that another host owns,
@@ -42,7 +42,7 @@ const (
 // anything, or the filter would mistake packets routed through it for bridged frames. Unlike
 // updateOutlet, it does not depend on the type of the interface.
 func (f *Fence) addVirtualMACOutlet(index int, mac net.HardwareAddr) error {
-	if !OfMAC(mac).IsValid() {
+	if !KeyForMAC(mac).IsValid() {
 		return nil
 	}
 	if err := f.maps[outletsMap].Put(uint32(index), outletValue{MAC: [6]byte(mac)}); err != nil {
@@ -51,12 +51,12 @@ func (f *Fence) addVirtualMACOutlet(index int, mac net.HardwareAddr) error {
 	return nil
 }
 
-// SetOutlets sets the interfaces that lead to the LAN. The VIPs passed to Guard, which this host
+// SetUplinks sets the interfaces that lead to the LAN. The VIPs passed to SetBlocklist, which this host
 // must not send from without a lease, are blocked only on these interfaces.
 //
-// Cover, CoverDevice and Keep add outlets too, and update their MAC addresses. Their changes since
-// the previous SetOutlets call take precedence, because list may have been made before them.
-func (f *Fence) SetOutlets(list []Outlet) error {
+// Cover, Attach and Monitor add outlets too, and update their MAC addresses. Their changes since
+// the previous SetUplinks call take precedence, because list may have been made before them.
+func (f *Fence) SetUplinks(list []Uplink) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	wanted := make(map[uint32]outletValue, len(list))
@@ -93,7 +93,7 @@ const maxMasterDepth = 8
 // interface, because that ends its protection by the ARP filter.
 //
 // updateOutlet adds only interfaces whose type shows that they lead to other hosts, and leaves the
-// rest to SetOutlets. It reports no errors: either the interface is gone, or the next SetOutlets
+// rest to SetUplinks. It reports no errors: either the interface is gone, or the next SetUplinks
 // call fails in the same way.
 func (f *Fence) updateOutlet(index int) {
 	// Include the masters, because a bridge leads to other hosts as soon as one of its ports does.
@@ -139,10 +139,10 @@ func macOf(a *netlink.LinkAttrs) (mac [6]byte) {
 	return mac
 }
 
-// Outlets returns a function that reports whether an interface leads to other hosts (see
-// SetOutlets). A previous run of the daemon may have written that list. If the list is empty, the
+// UplinkFunc returns a function that reports whether an interface leads to other hosts (see
+// SetUplinks). A previous run of the daemon may have written that list. If the list is empty, the
 // function returns true for every interface.
-func (f *Fence) Outlets() (func(device int) bool, error) {
+func (f *Fence) UplinkFunc() (func(device int) bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	have, err := f.readOutlets()

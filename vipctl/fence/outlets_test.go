@@ -9,11 +9,11 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// A standby is a host that has the VIPs on eth0 but no lease. SetOutlets has been called once.
+// A standby is a host that has the VIPs on eth0 but no lease. SetUplinks has been called once.
 type standby struct {
 	host, client *nstest.Host
 	fence        *Fence
-	outlets      []Outlet // the argument of SetOutlets
+	outlets      []Uplink // the argument of SetUplinks
 }
 
 func newStandby(t *testing.T, kind Kind) standby {
@@ -23,8 +23,8 @@ func newStandby(t *testing.T, kind Kind) standby {
 	s.fence = open(t, s.host, kind)
 	guard(t, s.fence, vip4, vip6)
 	cover(t, s.fence)
-	s.outlets = []Outlet{{Index: indexOf(t, s.host, "eth0"), MAC: s.host.MAC(t, "eth0")}}
-	must.Do(t, s.fence.SetOutlets(s.outlets))
+	s.outlets = []Uplink{{Index: indexOf(t, s.host, "eth0"), MAC: s.host.MAC(t, "eth0")}}
+	must.Do(t, s.fence.SetUplinks(s.outlets))
 	return s
 }
 
@@ -57,7 +57,7 @@ func (s standby) checkSilent(t *testing.T, from net.HardwareAddr) {
 }
 
 // TestNewInterfaceIsOutlet checks that a new interface on the LAN is an outlet by the time that it
-// has the fence, because the ARP filter stops protecting it then. A SetOutlets call with a list that
+// has the fence, because the ARP filter stops protecting it then. A SetUplinks call with a list that
 // was made before the interface existed must not change that.
 func TestNewInterfaceIsOutlet(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
@@ -65,10 +65,10 @@ func TestNewInterfaceIsOutlet(t *testing.T) {
 		keep(t, s.fence, seldom)
 		s.run(t, "ip link add late0 link eth0 type macvlan mode bridge", "ip link set late0 up")
 		nstest.Eventually(t, "late0 has the fence", func() bool { return covers(t, s.fence, "late0") })
-		must.Do(t, s.fence.SetOutlets(s.outlets))
+		must.Do(t, s.fence.SetUplinks(s.outlets))
 		s.checkSilent(t, s.host.MAC(t, "late0"))
 
-		must.Do(t, s.fence.SetOutlets(s.outlets))
+		must.Do(t, s.fence.SetUplinks(s.outlets))
 		if s.isOutlet(t, "late0") {
 			t.Error("late0 is still an outlet after an up-to-date list has omitted it")
 		}
@@ -80,7 +80,7 @@ func TestNewInterfaceIsOutlet(t *testing.T) {
 func TestCoverAddsOutlets(t *testing.T) {
 	for name, attach := range map[string]func(*testing.T, *Fence){
 		"Cover":       func(t *testing.T, f *Fence) { cover(t, f) },
-		"CoverDevice": func(t *testing.T, f *Fence) { must.Do(t, f.CoverDevice("late0")) },
+		"Attach": func(t *testing.T, f *Fence) { must.Do(t, f.Attach("late0")) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newStandby(t, 0)
@@ -92,7 +92,7 @@ func TestCoverAddsOutlets(t *testing.T) {
 }
 
 // TestDeletedOutletIsForgotten checks that interfaces that come and go cannot fill the map, even if
-// SetOutlets is not called.
+// SetUplinks is not called.
 func TestDeletedOutletIsForgotten(t *testing.T) {
 	s := newStandby(t, 0)
 	keep(t, s.fence, seldom)
@@ -100,21 +100,21 @@ func TestDeletedOutletIsForgotten(t *testing.T) {
 	nstest.Eventually(t, "late0 is an outlet", func() bool { return s.isOutlet(t, "late0") })
 	s.run(t, "ip link del late0")
 	nstest.Eventually(t, "only eth0 is an outlet", func() bool { return len(must.Get(s.fence.readOutlets())(t)) == 1 })
-	must.Do(t, s.fence.SetOutlets(s.outlets))
+	must.Do(t, s.fence.SetUplinks(s.outlets))
 	if left := must.Get(s.fence.readOutlets())(t); len(left) != 1 {
-		t.Errorf("after SetOutlets the outlets are %v, want only eth0", left)
+		t.Errorf("after SetUplinks the outlets are %v, want only eth0", left)
 	}
 }
 
 // TestOutletChangesMAC checks that the fence still recognizes the host's own frames after the MAC
-// address of an outlet has changed, even if SetOutlets is then called with the old address.
+// address of an outlet has changed, even if SetUplinks is then called with the old address.
 func TestOutletChangesMAC(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		s := newStandby(t, kind)
 		keep(t, s.fence, seldom)
 		s.run(t, "ip link set eth0 address 02:00:00:00:00:77")
 		nstest.Eventually(t, "the fence has the new MAC address", func() bool { return s.isOutlet(t, "eth0") })
-		must.Do(t, s.fence.SetOutlets(s.outlets))
+		must.Do(t, s.fence.SetUplinks(s.outlets))
 		s.checkSilent(t, s.host.MAC(t, "eth0"))
 	})
 }

@@ -22,9 +22,9 @@ var (
 
 const ethernetHeaderLen = 14
 
-// Parcel returns a frame with the source address mac that asks the owner of vip to send an IP packet
+// Encapsulate returns a frame with the source address mac that asks the owner of vip to send an IP packet
 // from vip on behalf of this host, the previous owner. It returns nil if OwnerMAC does.
-func (f *Fence) Parcel(vip netip.Addr, mac net.HardwareAddr, packet []byte) []byte {
+func (f *Fence) Encapsulate(vip netip.Addr, mac net.HardwareAddr, packet []byte) []byte {
 	owner := f.OwnerMAC(vip)
 	if owner == nil {
 		return nil

@@ -53,7 +53,7 @@ func TestProxies(t *testing.T) {
 		cover(t, f)
 		outlets := w.outlet(t)
 		outlets[0].Proxies = true
-		must.Do(t, f.SetOutlets(outlets))
+		must.Do(t, f.SetUplinks(outlets))
 		w.member.SetSysctls(t, "net.ipv4.conf.eth0.proxy_arp=1", "net.ipv6.conf.eth0.proxy_ndp=1",
 			"net.ipv4.neigh.eth0.proxy_delay=0", "net.ipv6.neigh.eth0.proxy_delay=0")
 		w.run(t, w.member, "ip route add "+vip4.String()+" via 10.8.0.2", "ip -6 route add "+vip6.String()+" via fd08::2", "ip neigh add proxy "+vip6.String()+" dev eth0")
@@ -95,7 +95,7 @@ func TestPrivateLAN(t *testing.T) {
 		for _, private := range []bool{true, false} {
 			outlets := w.outlet(t)
 			outlets[0].Proxies, outlets[0].Private = true, private
-			must.Do(t, f.SetOutlets(outlets))
+			must.Do(t, f.SetUplinks(outlets))
 			if got := w.asks(t, vip4, map[bool]time.Duration{true: long, false: short}[private]); got != private {
 				t.Errorf("private %v: the member answers: %v", private, got)
 			}

@@ -20,10 +20,10 @@ import (
 // takes for a packet from the VIP. The owner relays these connections in both directions, but only
 // before its own deadline. See kept.bpf.h.
 
-// Greeted is the keepalive timeout of the connection relay: the owner keeps relaying for this long
+// KeepaliveTimeout is the keepalive timeout of the connection relay: the owner keeps relaying for this long
 // after the previous owner last announced the VIP (GREETED in kept.bpf.h). It is unrelated to the
-// method Fence.Greeted.
-const Greeted = 4 * time.Second
+// method Fence.HelloSeen.
+const KeepaliveTimeout = 4 * time.Second
 
 // A relayEntry mirrors struct part in kept.bpf.h.
 type relayEntry struct {
@@ -37,30 +37,30 @@ type relayEntry struct {
 // coarseTime converts t to units of about a quarter of a second, like MOMENT in kept.bpf.h.
 func coarseTime(t clock.Boottime) uint32 { return uint32(t >> 28 & 0x3fffffff) }
 
-// Relays reports whether the kernel can relay connections to a previous owner (bpf_redirect_neigh,
+// CanRelay reports whether the kernel can relay connections to a previous owner (bpf_redirect_neigh,
 // Linux 5.10).
-func (f *Fence) Relays() bool { return haveRedirectNeigh() }
+func (f *Fence) CanRelay() bool { return haveRedirectNeigh() }
 
-// KernelRelays is like Fence.Relays, but needs no open fence.
-func KernelRelays() bool { return haveRedirectNeigh() }
+// KernelCanRelay is like Fence.CanRelay, but needs no open fence.
+func KernelCanRelay() bool { return haveRedirectNeigh() }
 
 var haveRedirectNeigh = sync.OnceValue(func() bool {
 	return features.HaveProgramHelper(ebpf.SchedCLS, asm.FnRedirectNeigh) == nil
 })
 
-// Share makes this host, the new owner of addrs on the interface named link, relay the packets of
+// RelayConns makes this host, the new owner of addrs on the interface named link, relay the packets of
 // connections that are still open on the previous owner. Relaying starts once the previous owner
-// sends keepalives, and happens only before the lease deadline of addrs. Share takes effect with
-// the next SetUntil and lasts until Delete. CoverDevice must have been called for link. Share must
+// sends keepalives, and happens only before the lease deadline of addrs. RelayConns takes effect with
+// the next SetUntil and lasts until Delete. Attach must have been called for link. RelayConns must
 // be called from the same goroutine as SetUntil; see Fence.
-func (f *Fence) Share(link string, addrs []netip.Addr) error {
-	return f.ShareWaiting(link, addrs, Greeted)
+func (f *Fence) RelayConns(link string, addrs []netip.Addr) error {
+	return f.RelayConnsWithTimeout(link, addrs, KeepaliveTimeout)
 }
 
-// ShareWaiting is like Share, but sets how long this host waits for the previous owner's first
+// RelayConnsWithTimeout is like RelayConns, but sets how long this host waits for the previous owner's first
 // keepalive. Until then it does not reset connections that it does not know. Share waits for
 // Greeted.
-func (f *Fence) ShareWaiting(link string, addrs []netip.Addr, wait time.Duration) error {
+func (f *Fence) RelayConnsWithTimeout(link string, addrs []netip.Addr, wait time.Duration) error {
 	if err := f.putRelayEntries(link, addrs, relayEntry{Until: uint64(clock.Read().Boot) + uint64(max(wait, 0))}); err != nil {
 		return err
 	}
@@ -70,8 +70,8 @@ func (f *Fence) ShareWaiting(link string, addrs []netip.Addr, wait time.Duration
 	return nil
 }
 
-// stopRelay undoes Share, so that this host stops relaying the previous owner's connections. If a
-// VIP has since moved on and this host is now its previous owner, the entry that KeepBehind wrote
+// stopRelay undoes RelayConns, so that this host stops relaying the previous owner's connections. If a
+// VIP has since moved on and this host is now its previous owner, the entry that RetainConns wrote
 // for it is kept.
 func (f *Fence) stopRelay(keys []addrKey) error {
 	for _, k := range keys {
@@ -86,11 +86,11 @@ func (f *Fence) stopRelay(keys []addrKey) error {
 	return nil
 }
 
-// KeepBehind makes this host, the previous owner of addrs on the interface link, continue its open
+// RetainConns makes this host, the previous owner of addrs on the interface link, continue its open
 // connections through the next owner until the given time. This host learns that owner's MAC address
 // from its next announcement of the VIP, or from its reply to a probe; see OwnerMAC.
-// CoverDevice must have been called for link.
-func (f *Fence) KeepBehind(link string, addrs []netip.Addr, until clock.Boottime) error {
+// Attach must have been called for link.
+func (f *Fence) RetainConns(link string, addrs []netip.Addr, until clock.Boottime) error {
 	return f.putRelayEntries(link, addrs, relayEntry{Until: uint64(until), Behind: 1})
 }
 
@@ -114,7 +114,7 @@ func (f *Fence) putRelayEntries(link string, addrs []netip.Addr, p relayEntry) e
 }
 
 // OwnerMAC returns the MAC address of the owner through which this host, the previous owner of
-// addr, sends its packets. It returns nil until that owner has announced addr; see KeepBehind.
+// addr, sends its packets. It returns nil until that owner has announced addr; see RetainConns.
 func (f *Fence) OwnerMAC(addr netip.Addr) net.HardwareAddr {
 	var p relayEntry
 	if f.maps[relaysMap].Lookup(addrKey(addr.As16()), &p) != nil || p.Behind == 0 || p.MAC == [6]byte{} {
@@ -123,10 +123,10 @@ func (f *Fence) OwnerMAC(addr netip.Addr) net.HardwareAddr {
 	return p.MAC[:]
 }
 
-// EndBehind undoes KeepBehind for addr: this host, the VIP's previous owner, stops sending the
+// ReleaseConns undoes RetainConns for addr: this host, the VIP's previous owner, stops sending the
 // packets of its old connections through the new owner. If this host has since become the owner
-// again and called Share, the map entry is left unchanged.
-func (f *Fence) EndBehind(addr netip.Addr) error { return f.deleteRelayEntry(addr.As16(), 1) }
+// again and called RelayConns, the map entry is left unchanged.
+func (f *Fence) ReleaseConns(addr netip.Addr) error { return f.deleteRelayEntry(addr.As16(), 1) }
 
 // deleteRelayEntry deletes the BPF map entry for forwarding the established connections of the VIP
 // k from its new owner to its previous one. It does so only if the entry gives this host the role
@@ -157,7 +157,7 @@ func (f *Fence) restoreRelays() error {
 			f.relayed[a.As16()] = true
 			f.putAlias(a.As16(), false) // the previous run may be a release without aliases
 		} else {
-			err = errors.Join(err, f.EndBehind(a))
+			err = errors.Join(err, f.ReleaseConns(a))
 		}
 	}
 	return err

@@ -79,8 +79,8 @@ func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
 			withObject(t, tt.objects[i], func() { f = open(t, h, kind) })
 		}
 		cover(t, f)
-		must(f.CoverDevice("eth0"))
-		if err := f.SetOutlets([]Outlet{{Index: indexOf(t, h, "eth0"), MAC: h.MAC(t, "eth0")}}); err != nil {
+		must(f.Attach("eth0"))
+		if err := f.SetUplinks([]Uplink{{Index: indexOf(t, h, "eth0"), MAC: h.MAC(t, "eth0")}}); err != nil {
 			t.Fatal(err)
 		}
 		guard(t, f, vip4, vip6)
@@ -144,7 +144,7 @@ func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
 	}
 	must(old.SetUntil(both, 0))
 	ear := lan.ListenPacket(t, "p0") // all that the last owner says
-	must(old.KeepBehind("eth0", both, hour))
+	must(old.RetainConns("eth0", both, hour))
 	w.run(t, last, "ip link add k0 type veth peer name k1", "ip link set k0 up", "ip addr add "+vip4.String()+"/32 dev k0 scope host",
 		"ip route del table local local "+vip4.String()+" dev k0", "ip addr del "+vip4.String()+"/24 dev eth0", "ip addr del "+vip6.String()+"/64 dev eth0",
 		"ip route add local "+vip4.String()+" dev k0 table 7950", "ip -6 route add local "+vip6.String()+" dev k0 table 7950",
@@ -160,7 +160,7 @@ func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
 	}
 	earlier(conns[0])
 	earlier(conns[1])
-	must(owner.Share("eth0", both))
+	must(owner.RelayConns("eth0", both))
 	extendRelay(t, owner, hour)
 	must(owner.SetUntil(both, hour))
 	w.run(t, next, "ip addr add "+vip4.String()+"/24 dev eth0", "ip addr add "+vip6.String()+"/64 dev eth0 nodad")

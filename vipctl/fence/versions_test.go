@@ -49,13 +49,13 @@ func TestOtherVersions(t *testing.T) {
 			set(t, f, vip4, 0)
 			set(t, f, vip6, until)
 			guard(t, f, vip4, vip6)
-			must.Do(t, f.SetOutlets([]Outlet{{Index: 2, MAC: holder.MAC(t, "eth0")}}))
+			must.Do(t, f.SetUplinks([]Uplink{{Index: 2, MAC: holder.MAC(t, "eth0")}}))
 			must.Do(t, f.Close())
 			withObject(t, versions[1], func() { g = open(t, holder, 0) })
 			if entries, err := g.Entries(); err != nil || len(entries) != 2 || entries[vip4] != 0 || entries[vip6] != until {
 				t.Errorf("entries = %v, %v", entries, err)
 			}
-			if guarded, err := g.Guarded(); err != nil || !slices.Equal(guarded, []netip.Addr{vip4, vip6}) {
+			if guarded, err := g.Blocklist(); err != nil || !slices.Equal(guarded, []netip.Addr{vip4, vip6}) {
 				t.Errorf("guarded = %v, %v", guarded, err)
 			}
 			if outlets, err := g.readOutlets(); err != nil || len(outlets) != 1 {

@@ -88,8 +88,8 @@ func TestVirtualMAC(t *testing.T) {
 					"on the device below": {"eth0", "lo"},
 					"on its own device":   {"lo", vmacs[0].link, vmacs[1].link},
 				}[where]
-				if got, err := f.Covered(); err != nil || !equalSorted(got, want) {
-					t.Fatalf("Covered() = %v, %v, want %v", got, err, want)
+				if got, err := f.Attached(); err != nil || !equalSorted(got, want) {
+					t.Fatalf("Attached() = %v, %v, want %v", got, err, want)
 				}
 				conn, mac := asker.ListenPacket(t, "eth0"), asker.MAC(t, "eth0")
 				for _, v := range vmacs {
@@ -185,7 +185,7 @@ func TestGuardedMAC(t *testing.T) {
 		cover(t, f)
 		conn := asker.ListenPacket(t, "eth0")
 		for i, v := range vmacs {
-			key := OfMAC(v.MAC())
+			key := KeyForMAC(v.MAC())
 			out, below := holder.ListenPacket(t, v.link), holder.ListenPacket(t, "eth0")
 			leaves := func(by *packet.Conn, frame []byte, within time.Duration) bool {
 				t.Helper()
@@ -209,7 +209,7 @@ func TestGuardedMAC(t *testing.T) {
 			}{
 				{"without an entry", func() {}, true},
 				{"before its deadline", func() { set(t, f, key, now(t).Add(time.Hour)) }, true},
-				{"long past its deadline", func() { set(t, f, key, max(now(t).Add(-2*Leftover), 1)) }, false},
+				{"long past its deadline", func() { set(t, f, key, max(now(t).Add(-2*InboundDropPeriod), 1)) }, false},
 				{"shut", func() { set(t, f, key, 0) }, false},
 				{"deleted", func() {
 					if drops, err := f.Drops(); err != nil || drops[key] == 0 {
@@ -261,8 +261,8 @@ func TestOfMAC(t *testing.T) {
 		if err != nil && mac != "" {
 			t.Fatal(err)
 		}
-		if got := OfMAC(hw).String(); got != want {
-			t.Errorf("OfMAC(%s) = %s, want %s", mac, got, want)
+		if got := KeyForMAC(hw).String(); got != want {
+			t.Errorf("KeyForMAC(%s) = %s, want %s", mac, got, want)
 		}
 	}
 }
@@ -285,7 +285,7 @@ func TestMulticastQueriesAfterDeadline(t *testing.T) {
 		t.Fatal("the kernel does not answer a query by the virtual MAC: this test shows nothing")
 	}
 	set(t, f, v.vip, 0)
-	set(t, f, OfMAC(v.MAC()), 0)
+	set(t, f, KeyForMAC(v.MAC()), 0)
 	if reports(time.Second) {
 		t.Error("it answers a query past the deadline")
 	}
@@ -306,13 +306,13 @@ func mldQuery(mac net.HardwareAddr) []byte {
 
 // TestRouterWithVirtualMAC checks that a host that keeps routing after its daemon has died does not
 // send routed packets from the virtual MAC address, which would attract the switches' traffic. This
-// must hold even if the daemon died before calling SetOutlets for the interface.
+// must hold even if the daemon died before calling SetUplinks for the interface.
 func TestRouterWithVirtualMAC(t *testing.T) {
 	var f *Fence
 	holder, asker, _, vmacs := withVirtualMACs(t, func(h *nstest.Host) { f = open(t, h, 0) })
 	cover(t, f)
 	w, v, guest := &town{}, vmacs[0], nstest.New(t)
-	must.Do(t, f.CoverDevice(v.link))
+	must.Do(t, f.Attach(v.link))
 	nstest.Connect(t, holder, "g0", guest, "eth0")
 	holder.AddAddr(t, "g0", "10.9.0.1/24")
 	guest.AddAddr(t, "eth0", "10.9.0.2/24")
@@ -324,7 +324,7 @@ func TestRouterWithVirtualMAC(t *testing.T) {
 		until election.Instant
 		want  bool
 	}{{now(t).Add(time.Hour), true}, {0, false}} {
-		set(t, f, OfMAC(v.MAC()), c.until)
+		set(t, f, KeyForMAC(v.MAC()), c.until)
 		within := long
 		if !c.want {
 			within = short

@@ -17,13 +17,13 @@ const EtherType = 0x88b5
 //	offset  content
 //	0       "qH"
 //	2       version, 1
-//	3       number of node tags at offset 12, at most MaxHears
+//	3       number of node tags at offset 12, at most MaxPeers
 //	4       cluster tag
 //	8       sender tag
 //	12      tags of the nodes recently seen on this LAN, 4 bytes each
 //
 // An optional trailer follows, which older versions ignore: the number of unreachable VIPs, at most
-// MaxSilent, and then those addresses, 16 bytes each.
+// MaxUnreachableVIPs, and then those addresses, 16 bytes each.
 const (
 	magic     = "qH"
 	version   = 1
@@ -31,12 +31,12 @@ const (
 	tagLen    = 4
 )
 
-// MaxHears is the maximum number of nodes that a frame can list as recently received from
+// MaxPeers is the maximum number of nodes that a frame can list as recently received from
 // (Hello.Hears).
-const MaxHears = 64
+const MaxPeers = 64
 
-// MaxSilent is the maximum number of unreachable VIPs that one frame can report (Hello.Silent).
-const MaxSilent = 8
+// MaxUnreachableVIPs is the maximum number of unreachable VIPs that one frame can report (Hello.Silent).
+const MaxUnreachableVIPs = 8
 
 // A Tag identifies a cluster or node by the first four bytes of its random ID.
 type Tag uint32
@@ -57,14 +57,14 @@ type Hello struct {
 var ErrMalformed = errors.New("malformed hello")
 
 // Append appends the frame payload for h to b and returns the extended slice. Lists longer than
-// MaxHears or MaxSilent are truncated.
+// MaxPeers or MaxUnreachableVIPs are truncated.
 func (h Hello) Append(b []byte) []byte {
-	hears := h.Hears[:min(len(h.Hears), MaxHears)]
+	hears := h.Hears[:min(len(h.Hears), MaxPeers)]
 	b = append(append(b, magic...), version, byte(len(hears)))
 	for _, t := range append([]Tag{h.Cluster, h.From}, hears...) {
 		b = binary.BigEndian.AppendUint32(b, uint32(t))
 	}
-	if silent := h.Silent[:min(len(h.Silent), MaxSilent)]; len(silent) > 0 {
+	if silent := h.Silent[:min(len(h.Silent), MaxUnreachableVIPs)]; len(silent) > 0 {
 		b = append(b, byte(len(silent)))
 		for _, a := range silent {
 			raw := a.As16()
@@ -74,10 +74,10 @@ func (h Hello) Append(b []byte) []byte {
 	return b
 }
 
-// Head returns the bytes that start the payload of every hello frame of a cluster, for use in a
+// FilterWords returns the bytes that start the payload of every hello frame of a cluster, for use in a
 // socket filter. The results first and second are the big-endian 32-bit words at offsets 0 and 4.
 // In first, only the bits set in mask are significant.
-func Head(cluster Tag) (first, mask, second uint32) {
+func FilterWords(cluster Tag) (first, mask, second uint32) {
 	return uint32(magic[0])<<24 | uint32(magic[1])<<16 | version<<8, 0xffffff00, uint32(cluster)
 }
 
@@ -88,15 +88,15 @@ func Parse(b []byte) (h Hello, err error) {
 		return h, fmt.Errorf("%w: %d bytes, want at least %d", ErrMalformed, len(b), headerLen)
 	case string(b[:2]) != magic || b[2] != version:
 		return h, fmt.Errorf("%w: it begins with %x, want %x%02x", ErrMalformed, b[:3], magic, version)
-	case b[3] > MaxHears || len(b) < headerLen+int(b[3])*tagLen:
-		return h, fmt.Errorf("%w: %d nodes in %d bytes, the maximum is %d nodes", ErrMalformed, b[3], len(b), MaxHears)
+	case b[3] > MaxPeers || len(b) < headerLen+int(b[3])*tagLen:
+		return h, fmt.Errorf("%w: %d nodes in %d bytes, the maximum is %d nodes", ErrMalformed, b[3], len(b), MaxPeers)
 	}
 	h.Cluster, h.From = Tag(binary.BigEndian.Uint32(b[4:])), Tag(binary.BigEndian.Uint32(b[8:]))
 	for i := range int(b[3]) {
 		h.Hears = append(h.Hears, Tag(binary.BigEndian.Uint32(b[headerLen+i*tagLen:])))
 	}
 	if rest := b[headerLen+int(b[3])*tagLen:]; len(rest) > 0 {
-		for i := range min(int(rest[0]), MaxSilent, (len(rest)-1)/16) {
+		for i := range min(int(rest[0]), MaxUnreachableVIPs, (len(rest)-1)/16) {
 			h.Silent = append(h.Silent, netip.AddrFrom16([16]byte(rest[1+16*i:])).Unmap())
 		}
 	}

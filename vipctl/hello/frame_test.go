@@ -28,7 +28,7 @@ func TestFrame(t *testing.T) {
 			t.Errorf("%d of %d bytes: %+v, %v", n, len(b), got, err)
 		}
 	}
-	if h.Hears = make([]Tag, 300); len(h.Append(nil)) != headerLen+MaxHears*tagLen {
+	if h.Hears = make([]Tag, 300); len(h.Append(nil)) != headerLen+MaxPeers*tagLen {
 		t.Errorf("300 nodes take %d bytes", len(h.Append(nil)))
 	}
 }

@@ -32,7 +32,7 @@ func newLAN(n int, r *rand.Rand) *lan {
 	}
 	for i := range n {
 		p := &Port{Cluster: 9, Self: all[i], Nodes: all, Asks: true}
-		l.due[i] = l.now + election.Instant(r.Int64N(int64(Every)))
+		l.due[i] = l.now + election.Instant(r.Int64N(int64(Interval)))
 		l.ports = append(l.ports, p)
 		p.Begin(l.due[i])
 	}
@@ -45,12 +45,12 @@ func (l *lan) pass(d time.Duration) {
 		for i, p := range l.ports {
 			if at := l.asked[i]; at != 0 && l.now >= at {
 				l.asked[i], l.due[i] = 0, l.now
-				p.Answered(l.now)
+				p.RecordReply(l.now)
 			}
 			if l.now < l.due[i] {
 				continue
 			}
-			do := p.Turn(l.now)
+			do := p.Step(l.now)
 			l.due[i] = do.Next
 			if do.News != nil {
 				l.state[i], l.at[i] = do.News.State, l.now
@@ -61,7 +61,7 @@ func (l *lan) pass(d time.Duration) {
 			}
 			for o, to := range l.ports {
 				if do.Say != nil && o != i && !l.cut(i, o) {
-					to.Hear(l.now, *do.Say)
+					to.Receive(l.now, *do.Say)
 				}
 			}
 		}
@@ -72,7 +72,7 @@ func TestPort(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	l := newLAN(3, r)
 	l.pass(5 * time.Second)
-	if !slices.Equal(l.state, []State{Reached, Reached, Reached}) {
+	if !slices.Equal(l.state, []State{Reachable, Reachable, Reachable}) {
 		t.Fatalf("at first %v", l.told)
 	}
 	l.told = nil
@@ -103,10 +103,10 @@ func TestPortHoldDown(t *testing.T) {
 		off = true
 		l.pass(6 * time.Second)
 		off = false
-		for l.state[0] != Rests {
+		for l.state[0] != HoldDown {
 			l.pass(100 * time.Millisecond)
 		}
-		for began := l.now; l.state[0] == Rests; d = time.Duration(l.now - began) {
+		for began := l.now; l.state[0] == HoldDown; d = time.Duration(l.now - began) {
 			l.pass(100 * time.Millisecond)
 		}
 		return d.Round(time.Second)
@@ -130,21 +130,21 @@ func TestAllNodesDoubtBeforeAnyLoses(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		l := newLAN(2+r.IntN(4), r)
 		l.other = r.IntN(2) == 0
-		l.pass(5*time.Second + time.Duration(r.Int64N(int64(Every))))
+		l.pass(5*time.Second + time.Duration(r.Int64N(int64(Interval))))
 		l.cut = func(int, int) bool { return true }
 		var doubted, lost election.Instant
 		for range 5000 {
 			l.pass(time.Millisecond)
 			for i, s := range l.state {
 				switch {
-				case s == Doubted:
+				case s == Unconfirmed:
 					doubted = max(doubted, l.at[i])
 				case s == Lost && lost == 0:
 					lost = l.at[i]
 				}
 			}
 		}
-		if gap := time.Duration(lost - doubted); lost == 0 || slices.Contains(l.state, Reached) || gap < time.Second/3 {
+		if gap := time.Duration(lost - doubted); lost == 0 || slices.Contains(l.state, Reachable) || gap < time.Second/3 {
 			t.Fatalf("seed %d: the last is in doubt %v before the first calls it lost: %v", seed, gap, l.told)
 		}
 	}
@@ -157,7 +157,7 @@ func TestPortProbes(t *testing.T) {
 	l.pass(5 * time.Second)
 	l.told = nil
 	l.pass(time.Minute)
-	if !slices.Equal(l.state, []State{Reached, Reached}) || l.told != nil {
+	if !slices.Equal(l.state, []State{Reachable, Reachable}) || l.told != nil {
 		t.Errorf("%v, and then %v", l.state, l.told)
 	}
 	l.other = false
@@ -174,15 +174,15 @@ func TestPortIgnoresForeignHellos(t *testing.T) {
 	p := &Port{Cluster: 9, Self: 1, Nodes: []Tag{1, 2}}
 	p.Begin(now)
 	for _, h := range []Hello{{Cluster: 8, From: 2, Hears: []Tag{1}}, {Cluster: 9, From: 1, Hears: []Tag{1}}, {Cluster: 9, From: 3, Hears: []Tag{1}}} {
-		p.Hear(now, h)
+		p.Receive(now, h)
 	}
-	if do := p.Turn(now); do.News.State != Doubted || len(do.Say.Hears) != 0 {
+	if do := p.Step(now); do.News.State != Unconfirmed || len(do.Say.Hears) != 0 {
 		t.Errorf("after hellos of others it says %+v, %v", do.Say, do.News)
 	}
 	for range 10 {
-		now += election.Instant(Every)
-		p.Flooded(now)
-		if do := p.Turn(now); do.News != nil {
+		now += election.Instant(Interval)
+		p.RecordOverflow(now)
+		if do := p.Step(now); do.News != nil {
 			t.Errorf("in a flood it is %v", do.News.State)
 		}
 	}

@@ -7,8 +7,10 @@ import (
 	"regexp"
 	"time"
 
+	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/internal/moved"
+	"github.com/quorate/quorate/vipctl/rtnetlink"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -16,14 +18,14 @@ import (
 // methods here require the package that now implements them to be linked into the program, and
 // otherwise return an error that names the package.
 
-// Acquaint calls lan.LANs.Acquaint.
+// Acquaint calls lan.LANs.AddNeighbours.
 //
-// Deprecated: use lan.Of(k).Acquaint.
+// Deprecated: use lan.Of(k).AddNeighbours.
 func (k *Kernel) Acquaint(link string, with []vipctl.Neighbour) error {
 	if moved.LANOf == nil {
 		return moved.Missing("Acquaint", "lan")
 	}
-	return moved.LANOf(k).Acquaint(link, with)
+	return moved.LANOf(k).AddNeighbours(link, with)
 }
 
 // Announce calls lan.LANs.Announce.
@@ -36,14 +38,14 @@ func (k *Kernel) Announce(link string, addrs []netip.Addr) error {
 	return moved.LANOf(k).Announce(link, addrs)
 }
 
-// Tell calls lan.LANs.Tell.
+// Tell calls lan.LANs.AnnounceUnicast.
 //
-// Deprecated: use lan.Of(k).Tell.
-func (k *Kernel) Tell(link string, tell []vipctl.Telling) error {
+// Deprecated: use lan.Of(k).AnnounceUnicast.
+func (k *Kernel) Tell(link string, tell []vipctl.UnicastAnnouncement) error {
 	if moved.LANOf == nil {
 		return moved.Missing("Tell", "lan")
 	}
-	return moved.LANOf(k).Tell(link, tell)
+	return moved.LANOf(k).AnnounceUnicast(link, tell)
 }
 
 // Neighbours calls lan.LANs.Neighbours.
@@ -56,15 +58,15 @@ func (k *Kernel) Neighbours(link string) (vipctl.Segment, error) {
 	return moved.LANOf(k).Neighbours(link)
 }
 
-// Inquire calls lan.LANs.Inquire.
+// Inquire calls lan.LANs.Ping.
 //
-// Deprecated: use lan.Of(k).Inquire.
+// Deprecated: use lan.Of(k).Ping.
 func (k *Kernel) Inquire(ctx context.Context, link string, addr netip.Addr, every time.Duration,
 	asked func(time.Time), answered func(time.Time, net.HardwareAddr)) error {
 	if moved.LANOf == nil {
 		return moved.Missing("Inquire", "lan")
 	}
-	return moved.LANOf(k).Inquire(ctx, link, addr, every, asked, answered)
+	return moved.LANOf(k).Ping(ctx, link, addr, every, asked, answered)
 }
 
 // Probe calls lan.LANs.Probe.
@@ -150,14 +152,14 @@ func (k *Kernel) EnsureVirtualMAC(v VirtualMAC) (LinkInfo, error) {
 	return l.(LinkInfo), nil
 }
 
-// LeftoverVirtualMACs calls vmac.Devices.Leftovers.
+// LeftoverVirtualMACs calls vmac.Devices.List.
 //
-// Deprecated: use vmac.Of(k).Leftovers.
+// Deprecated: use vmac.Of(k).List.
 func (k *Kernel) LeftoverVirtualMACs(tag string) (all []VirtualMAC, err error) {
 	if moved.DevicesOf == nil {
 		return nil, moved.Missing("LeftoverVirtualMACs", "vmac")
 	}
-	found, err := moved.DevicesOf(k).Leftovers(tag)
+	found, err := moved.DevicesOf(k).List(tag)
 	for _, d := range found {
 		all = append(all, VirtualMAC(d))
 	}
@@ -198,3 +200,126 @@ func (k *Kernel) RemoveVirtualMAC(v VirtualMAC) error {
 //
 // Deprecated: use vipctl.Address.
 type Address = vipctl.Address
+
+// The declarations below forward the names of release 9e9ceb67 to their replacements.
+
+// Deprecated: use [RetainedLabelSuffix].
+const Kept = RetainedLabelSuffix
+
+// Deprecated: use [VirtualMACAliasPrefix].
+const VirtualMark = VirtualMACAliasPrefix
+
+// Deprecated: use [RepliesToLoopbackARP].
+func AnswersForLoopback() bool { return RepliesToLoopbackARP() }
+
+// Deprecated: use [FrameAge].
+func Since(control []byte) time.Duration { return FrameAge(control) }
+
+// Deprecated: use [InterfaceAddress].
+type Found = InterfaceAddress
+
+// Deprecated: use [PacketSocket].
+type Frames = PacketSocket
+
+// Deprecated: use [PacketSocket.Receive].
+func (f PacketSocket) Hear(ctx context.Context, handle func(at time.Time, frame []byte) error) error {
+	return f.Receive(ctx, handle)
+}
+
+// Deprecated: use [PacketSocket.EnableTimestamps].
+func (f PacketSocket) Stamp() error { return f.EnableTimestamps() }
+
+// Deprecated: use [Uplink].
+type Outlet = Uplink
+
+// Deprecated: use [Snapshot].
+type View = Snapshot
+
+// Deprecated: use [Kernel.Dump].
+func (k *Kernel) Ask(list *rtnetlink.Batch, fn func(entry []byte)) error { return k.Dump(list, fn) }
+
+// Deprecated: use [Kernel.RouteInterface].
+func (k *Kernel) DeviceTo(addr netip.Addr) (int, bool) { return k.RouteInterface(addr) }
+
+// Deprecated: use [Kernel.UnmanagedAddresses].
+func (k *Kernel) Foreign(match func(netip.Addr) bool) ([]InterfaceAddress, error) {
+	return k.UnmanagedAddresses(match)
+}
+
+// Deprecated: use [Kernel.SetOtherDaemonsFunc].
+func (k *Kernel) HeldByOthers(addrs func() map[netip.Addr]bool) { k.SetOtherDaemonsFunc(addrs) }
+
+// Deprecated: use [Kernel.InNamespace].
+func (k *Kernel) In(f func() error) error { return k.InNamespace(f) }
+
+// Deprecated: use [Kernel.ManagedAddresses].
+func (k *Kernel) Leftovers(match func(netip.Addr) bool) ([]InterfaceAddress, error) {
+	return k.ManagedAddresses(match)
+}
+
+// Deprecated: use [Kernel.RemoveManagedAddresses].
+func (k *Kernel) RemoveLeftovers(addrs []netip.Addr) (removed []InterfaceAddress, err error) {
+	return k.RemoveManagedAddresses(addrs)
+}
+
+// Deprecated: use [Kernel.SetLinkLocalScope].
+func (k *Kernel) LinkLocalOn(linksByAddr func() map[netip.Addr][]string, helloSeen func(device int) bool) {
+	k.SetLinkLocalScope(linksByAddr, helloSeen)
+}
+
+// Deprecated: use [Kernel.Snapshot].
+func (k *Kernel) Look() (*Snapshot, error) { return k.Snapshot() }
+
+// Deprecated: use [Kernel.LoopbackARPBehaviour].
+func (k *Kernel) LoopbackOnLAN() (answers, asks bool, err error) { return k.LoopbackARPBehaviour() }
+
+// Deprecated: use [Kernel.Uplinks].
+func (k *Kernel) Outlets(vips []netip.Addr, names []string) ([]Uplink, error) {
+	return k.Uplinks(vips, names)
+}
+
+// Deprecated: use [Kernel.AddRoutes].
+func (k *Kernel) PutRoutes(routes []fsm.Route, addrs []vipctl.Address) error {
+	return k.AddRoutes(routes, addrs)
+}
+
+// Deprecated: use [Kernel.AddRules].
+func (k *Kernel) PutRules(rules []fsm.Rule) error { return k.AddRules(rules) }
+
+// Deprecated: use [Kernel.RemoveRoutes].
+func (k *Kernel) TakeRoutes(routes []fsm.Route) error { return k.RemoveRoutes(routes) }
+
+// Deprecated: use [Kernel.RemoveRules].
+func (k *Kernel) TakeRules(rules []fsm.Rule) error { return k.RemoveRules(rules) }
+
+// Deprecated: use [Kernel.SetSysctl].
+func (k *Kernel) Set(version, device, name, value string) error {
+	return k.SetSysctl(version, device, name, value)
+}
+
+// Deprecated: use [Kernel.Sysctl].
+func (k *Kernel) Setting(version, device, name string) (value string, err error) {
+	return k.Sysctl(version, device, name)
+}
+
+// Deprecated: use [Kernel.SetVIPFunc].
+func (k *Kernel) Virtual(isVIP func(netip.Addr) bool) { k.SetVIPFunc(isVIP) }
+
+// Deprecated: use [Snapshot.OtherLinks].
+func (v *Snapshot) Elsewhere() (map[vipctl.InterfaceVLAN]bool, error) { return v.OtherLinks() }
+
+// Deprecated: use [Snapshot.UnmanagedAddrs].
+func (v *Snapshot) Foreign() []netip.Addr { return v.UnmanagedAddrs() }
+
+// Deprecated: use [Snapshot.SawVIPOnOtherLink].
+func (v *Snapshot) OnOtherLinks() bool { return v.SawVIPOnOtherLink() }
+
+// Deprecated: use [Snapshot.FindUnmanaged].
+func (v *Snapshot) Others(match func(netip.Addr) bool) ([]InterfaceAddress, error) {
+	return v.FindUnmanaged(match)
+}
+
+// Deprecated: use [Snapshot.UnwantedAddresses].
+func (v *Snapshot) Strays(candidates []netip.Addr, want []vipctl.Address) ([]InterfaceAddress, error) {
+	return v.UnwantedAddresses(candidates, want)
+}

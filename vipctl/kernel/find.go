@@ -9,32 +9,32 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// A Found is an address found on an interface.
-type Found struct {
+// An InterfaceAddress is an address found on an interface.
+type InterfaceAddress struct {
 	Link   string
 	Prefix netip.Prefix
 	Valid  time.Duration // remaining lifetime, or 0 if the address is permanent
 }
 
-// Leftovers returns the matching managed addresses on all interfaces, such as stale addresses from
+// ManagedAddresses returns the matching managed addresses on all interfaces, such as stale addresses from
 // a previous run. A managed address has a lifetime of at most two minutes and, if the kernel
 // supports marks, is marked with Protocol.
-func (k *Kernel) Leftovers(match func(netip.Addr) bool) ([]Found, error) {
-	return k.find(func(v *View, a address) bool { return match(a.addr()) && v.isOurs(a) })
+func (k *Kernel) ManagedAddresses(match func(netip.Addr) bool) ([]InterfaceAddress, error) {
+	return k.find(func(v *Snapshot, a address) bool { return match(a.addr()) && v.isOurs(a) })
 }
 
-// Foreign returns the matching addresses on all interfaces that are not managed by this daemon.
+// UnmanagedAddresses returns the matching addresses on all interfaces that are not managed by this daemon.
 // They are part of the host's own configuration, or were added or modified by another program.
 //
 // A real server behind a load balancer has such addresses on the loopback interface. Those are
 // included only if this host replies to ARP for them. A link-local address on a different link than
-// the cluster's is never included (see LinkLocalOn).
-func (k *Kernel) Foreign(match func(netip.Addr) bool) ([]Found, error) {
-	answers, _, err := k.LoopbackOnLAN()
+// the cluster's is never included (see SetLinkLocalScope).
+func (k *Kernel) UnmanagedAddresses(match func(netip.Addr) bool) ([]InterfaceAddress, error) {
+	answers, _, err := k.LoopbackARPBehaviour()
 	if err != nil {
 		return nil, err
 	}
-	return k.find(func(v *View, a address) bool {
+	return k.find(func(v *Snapshot, a address) bool {
 		if a.index == loopbackIndex && (a.addr().Is6() || !answers) {
 			return false
 		}
@@ -42,22 +42,22 @@ func (k *Kernel) Foreign(match func(netip.Addr) bool) ([]Found, error) {
 	})
 }
 
-// AnswersForLoopback reports whether this host replies to ARP requests for the IPv4 addresses of
+// RepliesToLoopbackARP reports whether this host replies to ARP requests for the IPv4 addresses of
 // its loopback interface, as Linux does by default on every interface. With arp_ignore set to 1 or
 // 2, each interface replies only for its own addresses, which is always the case for IPv6.
-func AnswersForLoopback() bool {
+func RepliesToLoopbackARP() bool {
 	value, _ := readSetting(sysctlPath("ipv4", "all", "arp_ignore")) // on error, assume the default
 	return value != "1" && value != "2"
 }
 
-// LoopbackOnLAN reports how neighbors can learn the IPv4 addresses of the loopback interface. The
-// result answers is true if this host replies to ARP requests for them (see AnswersForLoopback).
+// LoopbackARPBehaviour reports how neighbors can learn the IPv4 addresses of the loopback interface. The
+// result answers is true if this host replies to ARP requests for them (see RepliesToLoopbackARP).
 // The result asks is true if the host's own ARP requests can carry one of them as the sender
 // address, which by default happens when a packet from that address triggers the request.
-func (k *Kernel) LoopbackOnLAN() (answers, asks bool, err error) {
+func (k *Kernel) LoopbackARPBehaviour() (answers, asks bool, err error) {
 	err = k.ns.Do(func() error {
 		value, _ := readSetting(sysctlPath("ipv4", "all", "arp_announce"))
-		answers, asks = AnswersForLoopback(), value != "2"
+		answers, asks = RepliesToLoopbackARP(), value != "2"
 		return nil
 	})
 	return answers, asks, err
@@ -65,17 +65,17 @@ func (k *Kernel) LoopbackOnLAN() (answers, asks bool, err error) {
 
 // OnLoopback returns the unmanaged addresses on the loopback interface, other than 127.0.0.0/8 and
 // ::1.
-func (v *View) OnLoopback() []netip.Addr {
+func (v *Snapshot) OnLoopback() []netip.Addr {
 	return v.foreignAddrs(func(a address) bool { return a.index == loopbackIndex && !a.addr().IsLoopback() })
 }
 
-// Foreign returns the host's unmanaged addresses, except those on the loopback interface and
-// link-local ones on other links (see LinkLocalOn).
-func (v *View) Foreign() []netip.Addr {
+// UnmanagedAddrs returns the host's unmanaged addresses, except those on the loopback interface and
+// link-local ones on other links (see SetLinkLocalScope).
+func (v *Snapshot) UnmanagedAddrs() []netip.Addr {
 	return v.foreignAddrs(func(a address) bool { return a.index != loopbackIndex && !v.isOnOtherLink(a) })
 }
 
-func (v *View) foreignAddrs(match func(address) bool) (addrs []netip.Addr) {
+func (v *Snapshot) foreignAddrs(match func(address) bool) (addrs []netip.Addr) {
 	v.k.configMu.Lock()
 	defer v.k.configMu.Unlock()
 	for _, a := range v.addresses {
@@ -86,9 +86,9 @@ func (v *View) foreignAddrs(match func(address) bool) (addrs []netip.Addr) {
 	return addrs
 }
 
-// Others returns those of the host's unmanaged addresses (see View.Foreign) for which match returns
+// FindUnmanaged returns those of the host's unmanaged addresses (see Snapshot.UnmanagedAddrs) for which match returns
 // true, together with their interfaces.
-func (v *View) Others(match func(netip.Addr) bool) ([]Found, error) {
+func (v *Snapshot) FindUnmanaged(match func(netip.Addr) bool) ([]InterfaceAddress, error) {
 	return v.find(func(a address) bool {
 		if a.index == loopbackIndex || !match(a.addr()) {
 			return false
@@ -100,8 +100,8 @@ func (v *View) Others(match func(netip.Addr) bool) ([]Found, error) {
 // loopbackIndex is the index of the loopback interface in every network namespace.
 const loopbackIndex = 1
 
-func (k *Kernel) find(match func(*View, address) bool) ([]Found, error) {
-	v, err := k.Look()
+func (k *Kernel) find(match func(*Snapshot, address) bool) ([]InterfaceAddress, error) {
+	v, err := k.Snapshot()
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (k *Kernel) find(match func(*View, address) bool) ([]Found, error) {
 }
 
 // find returns the matching addresses with the names of their interfaces.
-func (v *View) find(match func(address) bool) (found []Found, err error) {
+func (v *Snapshot) find(match func(address) bool) (found []InterfaceAddress, err error) {
 	v.k.configMu.Lock()
 	defer v.k.configMu.Unlock()
 	var links map[int]LinkInfo
@@ -123,7 +123,7 @@ func (v *View) find(match func(address) bool) (found []Found, err error) {
 			}
 		}
 		if l, ok := links[a.index]; ok {
-			f := Found{l.Name, a.prefix, a.lifetime}
+			f := InterfaceAddress{l.Name, a.prefix, a.lifetime}
 			if a.permanent {
 				f.Valid = 0
 			}
@@ -133,9 +133,9 @@ func (v *View) find(match func(address) bool) (found []Found, err error) {
 	return found, nil
 }
 
-// Strays returns the addresses among candidates that this daemon manages (see Leftovers) but that
+// UnwantedAddresses returns the addresses among candidates that this daemon manages (see ManagedAddresses) but that
 // should not be on the host: want either omits them or lists them on a different interface.
-func (v *View) Strays(candidates []netip.Addr, want []vipctl.Address) ([]Found, error) {
+func (v *Snapshot) UnwantedAddresses(candidates []netip.Addr, want []vipctl.Address) ([]InterfaceAddress, error) {
 	expected, err := v.addrKeys(want)
 	if err != nil {
 		return nil, err
@@ -147,7 +147,7 @@ func (v *View) Strays(candidates []netip.Addr, want []vipctl.Address) ([]Found, 
 }
 
 // addrKeys returns the set of keys for addrs, skipping those whose interface does not exist.
-func (v *View) addrKeys(addrs []vipctl.Address) (map[addrKey]bool, error) {
+func (v *Snapshot) addrKeys(addrs []vipctl.Address) (map[addrKey]bool, error) {
 	v.k.configMu.Lock()
 	defer v.k.configMu.Unlock()
 	out := make(map[addrKey]bool, len(addrs))

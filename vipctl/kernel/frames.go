@@ -14,26 +14,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Frames is a packet socket on one interface that sends and receives whole Ethernet frames.
-type Frames struct{ *packet.Conn }
+// PacketSocket is a packet socket on one interface that sends and receives whole Ethernet frames.
+type PacketSocket struct{ *packet.Conn }
 
 // Listen opens a packet socket in the calling thread's network namespace. It receives the frames of
 // the given EtherType that pass the filter, or no frames if protocol is 0.
-func Listen(l LinkInfo, protocol int, filter []bpf.Instruction) (Frames, error) {
+func Listen(l LinkInfo, protocol int, filter []bpf.Instruction) (PacketSocket, error) {
 	program, err := bpf.Assemble(filter)
 	if err != nil {
-		return Frames{}, fmt.Errorf("assemble socket filter: %w", err)
+		return PacketSocket{}, fmt.Errorf("assemble socket filter: %w", err)
 	}
 	conn, err := packet.Listen(&net.Interface{Index: l.Index, MTU: l.MTU, Name: l.Name, HardwareAddr: l.MAC},
 		packet.Raw, protocol, &packet.Config{Filter: program})
 	if err != nil {
-		return Frames{}, fmt.Errorf("open a packet socket on %s: %w", l.Name, err)
+		return PacketSocket{}, fmt.Errorf("open a packet socket on %s: %w", l.Name, err)
 	}
-	return Frames{conn}, nil
+	return PacketSocket{conn}, nil
 }
 
 // Listen is like the function Listen, but opens the socket in the Kernel's network namespace.
-func (k *Kernel) Listen(l LinkInfo, protocol int, filter []bpf.Instruction) (f Frames, err error) {
+func (k *Kernel) Listen(l LinkInfo, protocol int, filter []bpf.Instruction) (f PacketSocket, err error) {
 	err = k.ns.Do(func() error {
 		f, err = Listen(l, protocol, filter)
 		return err
@@ -47,7 +47,7 @@ const sendTimeout = 20 * time.Millisecond
 
 // Send transmits frames on the interface. If some are dropped on egress, the rest are still sent
 // and the error wraps ENOBUFS.
-func (f Frames) Send(frames [][]byte) error {
+func (f PacketSocket) Send(frames [][]byte) error {
 	if err := f.SetWriteDeadline(time.Now().Add(sendTimeout)); err != nil {
 		return fmt.Errorf("set write deadline: %w", err)
 	}
@@ -98,8 +98,8 @@ func (f Frames) Send(frames [][]byte) error {
 	return nil
 }
 
-// Stamp enables kernel receive timestamps, which Hear uses. They take effect after a short delay.
-func (f Frames) Stamp() error {
+// EnableTimestamps enables kernel receive timestamps, which Hear uses. They take effect after a short delay.
+func (f PacketSocket) EnableTimestamps() error {
 	raw, err := f.SyscallConn()
 	if err != nil {
 		return err
@@ -113,13 +113,13 @@ func (f Frames) Stamp() error {
 // about as many as a socket buffer holds, and keeps a flood from extending the deadline.
 const maxOverdueFrames = 256
 
-// Hear receives frames and calls handle for each one with its arrival time. The frame is valid only
-// during the call. Hear returns nil when ctx is done or the read deadline passes. If handle returns
-// an error, Hear stops and returns it.
+// Receive receives frames and calls handle for each one with its arrival time. The frame is valid only
+// during the call. Receive returns nil when ctx is done or the read deadline passes. If handle returns
+// an error, Receive stops and returns it.
 //
 // Frames that are already queued at the deadline are still handled. Otherwise a process that is
 // scheduled late would miss a reply that arrived in time.
-func (f Frames) Hear(ctx context.Context, handle func(at time.Time, frame []byte) error) error {
+func (f PacketSocket) Receive(ctx context.Context, handle func(at time.Time, frame []byte) error) error {
 	raw, err := f.SyscallConn()
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
@@ -156,10 +156,10 @@ func (f Frames) Hear(ctx context.Context, handle func(at time.Time, frame []byte
 	return nil
 }
 
-// Since returns how long ago the kernel received a frame, given the frame's socket control
+// FrameAge returns how long ago the kernel received a frame, given the frame's socket control
 // messages. It returns about zero if the timestamp is missing, in the future, or ten or more
 // seconds old.
-func Since(control []byte) time.Duration { return time.Since(arrivalTime(control, 10*time.Second)) }
+func FrameAge(control []byte) time.Duration { return time.Since(arrivalTime(control, 10*time.Second)) }
 
 // arrivalTime returns when the kernel received a frame, with a monotonic clock reading. The
 // kernel's timestamp is wall-clock time, so it is replaced by the current time if it is missing, in
@@ -183,11 +183,11 @@ func arrivalTime(control []byte, maxAge time.Duration) time.Time {
 // A sender is a cached packet socket for one interface. It must be replaced if the interface is
 // recreated.
 type sender struct {
-	Frames
+	PacketSocket
 	index int
 }
 
-// Send is like Frames.Send, but uses a socket that the Kernel keeps open for the interface.
+// Send is like PacketSocket.Send, but uses a socket that the Kernel keeps open for the interface.
 func (k *Kernel) Send(l LinkInfo, frames [][]byte) error {
 	k.sendMu.Lock()
 	defer k.sendMu.Unlock()

@@ -46,7 +46,7 @@ func TestHearAfterDeadline(t *testing.T) {
 	nstest.Send(t, out, frame)
 	nstest.Eventually(t, "Hear handles the queued frame", func() bool {
 		handled := 0
-		must.Do(t, in.Hear(t.Context(), func(time.Time, []byte) error {
+		must.Do(t, in.Receive(t.Context(), func(time.Time, []byte) error {
 			if handled++; handled > maxOverdueFrames {
 				return fmt.Errorf("handled %d frames after the deadline", handled)
 			}

@@ -18,7 +18,7 @@ import (
 //
 // It also reports /32 VIPs that precede all of the host's own addresses on the interface, because
 // many programs take the first address of an interface to be the host's address.
-func (v *View) findMisordered(index int) map[netip.Addr]bool {
+func (v *Snapshot) findMisordered(index int) map[netip.Addr]bool {
 	type row struct {
 		// VIPs that the kernel lists before the first non-VIP address of the network.
 		ours []netip.Addr
@@ -52,7 +52,7 @@ func (v *View) findMisordered(index int) map[netip.Addr]bool {
 // findLeadingSingleVIPs returns the global /32 VIPs on an interface that the kernel lists before
 // the host's first global address with a subnet. Addresses of a narrower scope are ignored, because
 // the kernel always lists them first.
-func (v *View) findLeadingSingleVIPs(index int) map[netip.Addr]bool {
+func (v *Snapshot) findLeadingSingleVIPs(index int) map[netip.Addr]bool {
 	leading := map[netip.Addr]bool{}
 	for _, a := range v.addresses {
 		global := a.index == index && a.addr().Is4() && a.scope == unix.RT_SCOPE_UNIVERSE

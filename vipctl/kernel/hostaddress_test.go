@@ -163,7 +163,7 @@ func TestSingleVIPMovesBehindHostAddress(t *testing.T) {
 	if d, err := look(t, k).Audit(at, nil, nil); err != nil || !d.Empty() {
 		t.Errorf("audit after the repair: %v, %v", d, err)
 	}
-	if got := must.Get(k.Setting("ipv4", "eth0", "promote_secondaries"))(t); got != "0" {
+	if got := must.Get(k.Sysctl("ipv4", "eth0", "promote_secondaries"))(t); got != "0" {
 		t.Errorf("promote_secondaries = %s; the repair must not need it, because a container cannot set it", got)
 	}
 }

@@ -30,7 +30,7 @@ const lostRouteTTL = time.Minute
 
 // linksLosingIPv4 returns the indexes of the interfaces that will have no IPv4 address left once
 // the given addresses are removed.
-func (v *View) linksLosingIPv4(removing []address) (devices []int) {
+func (v *Snapshot) linksLosingIPv4(removing []address) (devices []int) {
 	removed, remaining := map[addrKey]bool{}, map[int]bool{}
 	for _, a := range removing {
 		removed[a.key()] = true
@@ -55,7 +55,7 @@ func (k *Kernel) saveHostRoutes(devices []int) {
 	for _, device := range devices {
 		body := make([]byte, unix.SizeofRtMsg)
 		body[0] = unix.AF_INET
-		list := rtnetlink.List(unix.RTM_GETROUTE, body)
+		list := rtnetlink.DumpRequest(unix.RTM_GETROUTE, body)
 		list.Attr32(unix.RTA_OIF, uint32(device)) // kernels before 4.20 ignore this filter
 		routes, _ := dump(k, "routes", list, func(entry []byte) (hostRoute, bool) { return parseHostRoute(entry, device) })
 		for _, r := range routes {

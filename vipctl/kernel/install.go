@@ -36,14 +36,14 @@ import (
 // is enabled permanently for that interface. Otherwise the kernel would delete the later addresses
 // along with it.
 //
-// It is an error if an address already exists and is not managed (see Leftovers). A managed address
+// It is an error if an address already exists and is not managed (see ManagedAddresses). A managed address
 // with a different prefix length, label or scope predates a configuration change, and is replaced.
 //
 // The error wraps ErrNoLink if an interface does not exist.
 func (k *Kernel) AddAddresses(addrs []vipctl.Address, lifetime time.Duration) error {
 	k.configMu.Lock()
 	defer k.configMu.Unlock()
-	v, err := k.Look()
+	v, err := k.Snapshot()
 	if err != nil {
 		return err
 	}
@@ -52,13 +52,13 @@ func (k *Kernel) AddAddresses(addrs []vipctl.Address, lifetime time.Duration) er
 
 // RenewAddresses is like AddAddresses, but uses the snapshot v, so that the renewals of many groups
 // need only one dump. v must be at most a second old. Addresses that are not in v are added.
-func (k *Kernel) RenewAddresses(v *View, addrs []vipctl.Address, lifetime time.Duration) error {
+func (k *Kernel) RenewAddresses(v *Snapshot, addrs []vipctl.Address, lifetime time.Duration) error {
 	k.configMu.Lock()
 	defer k.configMu.Unlock()
 	err := k.addAddresses(v, addrs, lifetime)
 	// The snapshot is stale: an address has appeared or an interface was recreated.
 	if errors.Is(err, unix.EEXIST) || errors.Is(err, ErrNoLink) {
-		if v, err = k.Look(); err == nil {
+		if v, err = k.Snapshot(); err == nil {
 			err = k.addAddresses(v, addrs, lifetime)
 		}
 	}
@@ -67,7 +67,7 @@ func (k *Kernel) RenewAddresses(v *View, addrs []vipctl.Address, lifetime time.D
 
 // An addPlan holds the changes that one call to AddAddresses is about to make.
 type addPlan struct {
-	v           *View
+	v           *Snapshot
 	renewed     []vipctl.Address
 	missing     []vipctl.Address // addresses that do not exist yet
 	renewBatch  rtnetlink.Batch
@@ -83,7 +83,7 @@ type linkNetwork struct {
 	prefix netip.Prefix
 }
 
-func (k *Kernel) addAddresses(v *View, addrs []vipctl.Address, lifetime time.Duration) error {
+func (k *Kernel) addAddresses(v *Snapshot, addrs []vipctl.Address, lifetime time.Duration) error {
 	p := &addPlan{v: v, promote: map[string]bool{}, newNetworks: map[linkNetwork]bool{}}
 	for _, a := range addrs {
 		if err := p.planAddress(a, lifetime); err != nil {
@@ -178,7 +178,7 @@ func (k *Kernel) rollBack(p *addPlan, results []error) error {
 }
 
 // recordAdded records that this Kernel added a. The caller must hold k.configMu.
-func (k *Kernel) recordAdded(v *View, a vipctl.Address) {
+func (k *Kernel) recordAdded(v *Snapshot, a vipctl.Address) {
 	index := v.linkStates[a.Link].Index
 	k.added[identityKey(index, a.Prefix.Addr())] = addedAddr{index, a.Link}
 }
@@ -187,7 +187,7 @@ func (k *Kernel) recordAdded(v *View, a vipctl.Address) {
 // hold k.configMu.
 func (k *Kernel) forgetAdded(a vipctl.Address) {
 	addr := a.Prefix.Addr()
-	if !fsm.OneLink(addr) {
+	if !fsm.IsIPv6LinkLocal(addr) {
 		delete(k.added, identityKey(0, addr))
 		return
 	}
@@ -252,7 +252,7 @@ func (p *addPlan) planAddress(a vipctl.Address, lifetime time.Duration) error {
 func (k *Kernel) enablePromoteSecondaries(link string) error {
 	const name = "promote_secondaries"
 	for _, scope := range []string{"all", link} {
-		value, err := k.Setting("ipv4", scope, name)
+		value, err := k.Sysctl("ipv4", scope, name)
 		if err != nil {
 			return fmt.Errorf("check promote_secondaries of %s: %w", link, err)
 		}
@@ -260,7 +260,7 @@ func (k *Kernel) enablePromoteSecondaries(link string) error {
 			return nil
 		}
 	}
-	if err := k.Set("ipv4", link, name, "1"); err != nil {
+	if err := k.SetSysctl("ipv4", link, name, "1"); err != nil {
 		return fmt.Errorf("removing a VIP would make the kernel also remove the secondary addresses of its subnet "+
 			"from %s; add net.ipv4.conf.all.%s=1 to /etc/sysctl.d/90-quorate.conf (on the host, if this is a "+
 			"container), and run `sysctl --system` there: %w",
@@ -275,7 +275,7 @@ func (k *Kernel) enablePromoteSecondaries(link string) error {
 // link-local address is left alone on other links, where it is a different address.
 //
 // RemoveAddresses returns nil only after a new dump confirms that all addresses are gone. A
-// nonexistent address or interface counts as gone. An unmanaged address (see Leftovers) on the
+// nonexistent address or interface counts as gone. An unmanaged address (see ManagedAddresses) on the
 // given interface is left in place and reported as an error. RemoveAddresses continues after an
 // error, and the error lists what remains.
 func (k *Kernel) RemoveAddresses(addrs []vipctl.Address) error {
@@ -283,7 +283,7 @@ func (k *Kernel) RemoveAddresses(addrs []vipctl.Address) error {
 	defer k.configMu.Unlock()
 	const maxAttempts = 3
 	for attempt := 0; ; attempt++ {
-		v, err := k.Look()
+		v, err := k.Snapshot()
 		if err != nil {
 			return err
 		}
@@ -303,12 +303,12 @@ func (k *Kernel) RemoveAddresses(addrs []vipctl.Address) error {
 	}
 }
 
-// RemoveLeftovers removes the managed addresses (see Leftovers) among addrs, and returns those that
+// RemoveManagedAddresses removes the managed addresses (see ManagedAddresses) among addrs, and returns those that
 // are confirmed to be gone. It continues after an error, and the error lists what remains.
-func (k *Kernel) RemoveLeftovers(addrs []netip.Addr) (removed []Found, err error) {
+func (k *Kernel) RemoveManagedAddresses(addrs []netip.Addr) (removed []InterfaceAddress, err error) {
 	set := slicesx.Set(addrs)
 	match := func(a netip.Addr) bool { return set[a] }
-	found, err := k.Leftovers(match)
+	found, err := k.ManagedAddresses(match)
 	if err != nil || len(found) == 0 {
 		return nil, err
 	}
@@ -317,19 +317,19 @@ func (k *Kernel) RemoveLeftovers(addrs []netip.Addr) (removed []Found, err error
 		toRemove = append(toRemove, vipctl.Address{Link: f.Link, Prefix: f.Prefix})
 	}
 	err = k.RemoveAddresses(toRemove)
-	remaining, listErr := k.Leftovers(match)
+	remaining, listErr := k.ManagedAddresses(match)
 	if listErr != nil {
 		return nil, errors.Join(err, listErr)
 	}
-	return slices.DeleteFunc(found, func(f Found) bool {
-		return slices.ContainsFunc(remaining, func(l Found) bool { return l.Link == f.Link && l.Prefix == f.Prefix })
+	return slices.DeleteFunc(found, func(f InterfaceAddress) bool {
+		return slices.ContainsFunc(remaining, func(l InterfaceAddress) bool { return l.Link == f.Link && l.Prefix == f.Prefix })
 	}), err
 }
 
 // findRemovable looks up addrs in the kernel and returns those that quorate manages. It also
 // returns an error for each address that is on the requested interface but is not managed by
 // quorate, and drops its records of addresses that no longer exist.
-func (v *View) findRemovable(addrs []vipctl.Address) (ours []address, foreignErrs []error, err error) {
+func (v *Snapshot) findRemovable(addrs []vipctl.Address) (ours []address, foreignErrs []error, err error) {
 	indices := map[string]int{}
 	for _, a := range addrs {
 		index, known := indices[a.Link]
@@ -346,7 +346,7 @@ func (v *View) findRemovable(addrs []vipctl.Address) (ours []address, foreignErr
 			// The same link-local address on another interface is a different address, so skip it.
 			// The exception is one that this Kernel added there while that interface was named
 			// a.Link.
-			elsewhere := a.Link != "" && have.index != index && fsm.OneLink(a.Prefix.Addr())
+			elsewhere := a.Link != "" && have.index != index && fsm.IsIPv6LinkLocal(a.Prefix.Addr())
 			if elsewhere && v.k.added[identityKey(have.index, a.Prefix.Addr())].link != a.Link {
 				continue
 			}
@@ -367,7 +367,7 @@ func (v *View) findRemovable(addrs []vipctl.Address) (ours []address, foreignErr
 // deleteAddresses deletes addrs in reverse order. If it started with the primary IPv4 address of a
 // network, the kernel would promote the next address and rebuild all routes for every deletion. v
 // is the snapshot from before the deletion.
-func (k *Kernel) deleteAddresses(v *View, addrs []address) error {
+func (k *Kernel) deleteAddresses(v *Snapshot, addrs []address) error {
 	if len(addrs) == 0 {
 		return nil
 	}

@@ -46,10 +46,10 @@ type Kernel struct {
 	added      map[addrKey]addedAddr
 	lostRoutes []hostRoute // routes deleted with the last address of their interface
 
-	otherDaemonAddrs func() map[netip.Addr]bool     // set by HeldByOthers; may be nil
-	linkLocal        func() map[netip.Addr][]string // set by LinkLocalOn; may be nil
+	otherDaemonAddrs func() map[netip.Addr]bool     // set by SetOtherDaemonsFunc; may be nil
+	linkLocal        func() map[netip.Addr][]string // set by SetLinkLocalScope; may be nil
 	helloSeen        func(device int) bool
-	isVIP            func(netip.Addr) bool // set by Virtual; may be nil
+	isVIP            func(netip.Addr) bool // set by SetVIPFunc; may be nil
 
 	sendMu            sync.Mutex // guards the fields below
 	senders           map[string]sender
@@ -75,42 +75,42 @@ func Open() (*Kernel, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open netlink: %w", err), ns.Close())
 	}
-	if err := k.nl.SetSocketTimeout(rtnetlink.AnswerTime); err != nil {
+	if err := k.nl.SetSocketTimeout(rtnetlink.ReplyTimeout); err != nil {
 		return nil, errors.Join(fmt.Errorf("set netlink timeout: %w", err), k.Close())
 	}
 	return k, nil
 }
 
-// HeldByOthers sets a callback that returns the addresses held by other quorate daemons in this
+// SetOtherDaemonsFunc sets a callback that returns the addresses held by other quorate daemons in this
 // network namespace, which mark their addresses with the same Protocol. This Kernel neither adopts
 // nor removes those addresses. The callback runs after the host's addresses have been listed, and
-// only if one of them appears to be quorate's but was not added by this Kernel. Call HeldByOthers
+// only if one of them appears to be quorate's but was not added by this Kernel. Call SetOtherDaemonsFunc
 // before using the Kernel.
-func (k *Kernel) HeldByOthers(addrs func() map[netip.Addr]bool) { k.otherDaemonAddrs = addrs }
+func (k *Kernel) SetOtherDaemonsFunc(addrs func() map[netip.Addr]bool) { k.otherDaemonAddrs = addrs }
 
-// Virtual sets a callback that reports whether an address is a VIP, regardless of which program
-// added it. Without it, only addresses added by quorate are treated as VIPs. Call Virtual before
+// SetVIPFunc sets a callback that reports whether an address is a VIP, regardless of which program
+// added it. Without it, only addresses added by quorate are treated as VIPs. Call SetVIPFunc before
 // using the Kernel.
-func (k *Kernel) Virtual(isVIP func(netip.Addr) bool) { k.isVIP = isVIP }
+func (k *Kernel) SetVIPFunc(isVIP func(netip.Addr) bool) { k.isVIP = isVIP }
 
-// In runs f on a thread in the Kernel's network namespace.
-func (k *Kernel) In(f func() error) error { return k.ns.Do(f) }
+// InNamespace runs f on a thread in the Kernel's network namespace.
+func (k *Kernel) InNamespace(f func() error) error { return k.ns.Do(f) }
 
 // Netlink returns the vishvananda/netlink handle for the Kernel's network namespace. Its requests
 // time out after two seconds.
 func (k *Kernel) Netlink() *netlink.Handle { return k.nl }
 
-// Ask sends a dump request and calls fn for each entry, without its netlink header. It returns
+// Dump sends a dump request and calls fn for each entry, without its netlink header. It returns
 // netlink.ErrDumpInterrupted if a concurrent change made the dump inconsistent.
-func (k *Kernel) Ask(list *rtnetlink.Batch, fn func(entry []byte)) error {
-	return k.conn.Ask(list, time.Time{}, fn)
+func (k *Kernel) Dump(list *rtnetlink.Batch, fn func(entry []byte)) error {
+	return k.conn.Dump(list, time.Time{}, fn)
 }
 
 // dump runs a dump request, retrying if it is interrupted, and returns the entries that parse
 // accepts.
 func dump[T any](k *Kernel, description string, list *rtnetlink.Batch, parse func(entry []byte) (T, bool)) ([]T, error) {
 	return rtnetlink.Dump(description, func() (all []T, err error) {
-		err = k.Ask(list, func(entry []byte) {
+		err = k.Dump(list, func(entry []byte) {
 			if one, ok := parse(entry); ok {
 				all = append(all, one)
 			}
@@ -179,14 +179,14 @@ func (k *Kernel) Device(name string) (netlink.Link, error) {
 	return l, nil
 }
 
-// VirtualMark is the prefix of the alias that identifies a virtual MAC interface.
-const VirtualMark = "quorate vmac "
+// VirtualMACAliasPrefix is the prefix of the alias that identifies a virtual MAC interface.
+const VirtualMACAliasPrefix = "quorate vmac "
 
 // InfoOf converts netlink link attributes to a LinkInfo.
 func InfoOf(a *netlink.LinkAttrs) LinkInfo {
 	l := LinkInfo{Name: a.Name, AltNames: a.AltNames, Index: a.Index, MAC: a.HardwareAddr, MTU: a.MTU, Master: a.MasterIndex,
 		Up: a.RawFlags&unix.IFF_UP != 0, Carrier: a.RawFlags&unix.IFF_LOWER_UP != 0}
-	if strings.HasPrefix(a.Alias, VirtualMark) {
+	if strings.HasPrefix(a.Alias, VirtualMACAliasPrefix) {
 		l.VirtualOn = a.ParentIndex
 	}
 	return l

@@ -244,7 +244,7 @@ func TestNoLink(t *testing.T) {
 	}
 }
 
-func TestLeftovers(t *testing.T) {
+func TestManagedAddresses(t *testing.T) {
 	k, host, neighbour := lan(t)
 	nstest.Connect(t, host, "eth1", neighbour, "eth1")
 	number(t, host, "1")
@@ -255,7 +255,7 @@ func TestLeftovers(t *testing.T) {
 	must.Do(t, k.AddAddresses([]vipctl.Address{{Link: "eth1", Prefix: netip.MustParsePrefix("192.0.2.202/32")}}, time.Minute))
 	add(t, k, netip.MustParsePrefix("192.0.2.99/24"), time.Minute) // finite, but not asked for
 	again := open(t, host)                                         // another life
-	found := must.Get(again.Leftovers(func(a netip.Addr) bool {
+	found := must.Get(again.ManagedAddresses(func(a netip.Addr) bool {
 		return strings.HasSuffix(a.String(), ".1") || strings.Contains(a.String(), "20")
 	}))(t)
 	var got []string
@@ -308,8 +308,8 @@ func TestLinkForKeepsCurrentInterface(t *testing.T) {
 	number(t, host, "1")
 	host.AddAddr(t, "eth1", "192.0.2.2/25")
 	vip := netip.MustParseAddr("192.0.2.20")
-	look := func() *View {
-		return must.Get(k.Look())(t)
+	look := func() *Snapshot {
+		return must.Get(k.Snapshot())(t)
 	}
 	before := look().Networks()
 	add(t, k, netip.MustParsePrefix("10.9.9.9/8"), time.Minute)
@@ -317,7 +317,7 @@ func TestLinkForKeepsCurrentInterface(t *testing.T) {
 		t.Errorf("with a virtual address the networks are %v, and before %v", now, before)
 	}
 	host.AddAddr(t, "eth1", "10.8.8.8/8")
-	k.Virtual(func(a netip.Addr) bool { return a == netip.MustParseAddr("10.8.8.8") })
+	k.SetVIPFunc(func(a netip.Addr) bool { return a == netip.MustParseAddr("10.8.8.8") })
 	if now := look().Networks(); !slices.Equal(before, now) {
 		t.Errorf("with a virtual address of another program the networks are %v, and before %v", now, before)
 	}

@@ -21,7 +21,7 @@ type Network struct {
 
 // isIPv6Disabled reports whether the kernel lacks IPv6 or has it disabled on all interfaces.
 func (k *Kernel) isIPv6Disabled() bool {
-	off, err := k.Setting("ipv6", "all", "disable_ipv6")
+	off, err := k.Sysctl("ipv6", "all", "disable_ipv6")
 	return err != nil || off == "1"
 }
 
@@ -29,7 +29,7 @@ func (k *Kernel) isIPv6Disabled() bool {
 // addresses. If several networks contain addr, the longest prefix wins. It returns an error if no
 // interface matches, or more than one.
 func (k *Kernel) LinkFor(addr netip.Addr) (string, error) {
-	v, err := k.Look()
+	v, err := k.Snapshot()
 	if err != nil {
 		return "", err
 	}
@@ -40,7 +40,7 @@ func (k *Kernel) LinkFor(addr netip.Addr) (string, error) {
 // interface that addr already uses, or "". That interface is kept as long as one of its networks
 // contains addr, even if another interface now matches better. The exception is a bridge port,
 // which is not kept if the bridge also matches.
-func (v *View) LinkFor(addr netip.Addr, current string) (string, error) {
+func (v *Snapshot) LinkFor(addr netip.Addr, current string) (string, error) {
 	if v.links == nil {
 		var err error
 		if v.links, err = v.k.Links(); err != nil {
@@ -89,14 +89,14 @@ func (v *View) LinkFor(addr netip.Addr, current string) (string, error) {
 
 // hasHostNetwork reports whether the network of one of the host's own addresses on an interface
 // contains addr. The caller must hold k.configMu.
-func (v *View) hasHostNetwork(index int, addr netip.Addr) bool {
+func (v *Snapshot) hasHostNetwork(index int, addr netip.Addr) bool {
 	return slices.ContainsFunc(v.hostAddrs(), func(a address) bool { return a.index == index && subnets.Covers(a.prefix, addr) })
 }
 
 // hostAddrs returns the host's own addresses. It omits VIPs, of which there can be thousands, and
 // addresses on the loopback interface, which lead to no other host. The caller must hold
 // k.configMu.
-func (v *View) hostAddrs() []address {
+func (v *Snapshot) hostAddrs() []address {
 	if v.hostAddrCache == nil {
 		v.hostAddrCache = slices.DeleteFunc(slices.Clone(v.addresses), func(a address) bool { return a.index == loopbackIndex || v.isVIP(a) })
 	}
@@ -106,7 +106,7 @@ func (v *View) hostAddrs() []address {
 // Networks returns the host's own networks, on which LinkFor bases its choice, sorted by interface
 // index and prefix. It omits single-host prefixes, and link-local networks because every interface
 // has one, including those of short-lived containers.
-func (v *View) Networks() (all []Network) {
+func (v *Snapshot) Networks() (all []Network) {
 	v.k.configMu.Lock()
 	defer v.k.configMu.Unlock()
 	for _, a := range v.hostAddrs() {
@@ -122,7 +122,7 @@ func (v *View) Networks() (all []Network) {
 
 // hostAddrsByLink yields the interface index and prefix of each address of hostAddrs. The caller
 // must hold k.configMu.
-func (v *View) hostAddrsByLink(yield func(int, netip.Prefix) bool) {
+func (v *Snapshot) hostAddrsByLink(yield func(int, netip.Prefix) bool) {
 	for _, a := range v.hostAddrs() {
 		if !yield(a.index, a.prefix) {
 			return

@@ -16,7 +16,7 @@ import (
 //
 // The value is the IP protocol number of VRRP. It is unassigned in include/uapi/linux/rtnetlink.h
 // and in iproute2's rt_protos and rt_addrprotos (keepalived uses 18). Daemons of different clusters
-// in one network namespace share the mark; see Kernel.HeldByOthers.
+// in one network namespace share the mark; see Kernel.SetOtherDaemonsFunc.
 const Protocol = rtnetlink.Mark
 
 // supportsMarks reports whether the kernel records which program added an address (IFA_PROTO). That
@@ -50,7 +50,7 @@ func MarksAddresses() bool {
 // Linux 6.3 it survives when another program replaces the address. An address that this Kernel
 // added stays managed as long as it is not permanent, even if another program's change removed the
 // mark. The caller must hold k.configMu.
-func (v *View) isOurs(a address) bool {
+func (v *Snapshot) isOurs(a address) bool {
 	if _, ok := v.k.added[identityKey(a.index, a.addr())]; ok {
 		return !a.permanent
 	}
@@ -58,15 +58,15 @@ func (v *View) isOurs(a address) bool {
 }
 
 // isMarked reports whether a appears to have been added by a quorate daemon, this one or another.
-func (v *View) isMarked(a address) bool {
+func (v *Snapshot) isMarked(a address) bool {
 	shortLived := !a.permanent && a.lifetime <= maxLifetime
 	return shortLived && (a.protocol == Protocol || !v.hasMarks)
 }
 
 // isHeldByOtherDaemon reports whether another cluster's daemon on this host holds addr. Each daemon
-// registers an address before adding it to an interface, so any such address that this View has
+// registers an address before adding it to an interface, so any such address that this Snapshot has
 // seen is already registered.
-func (v *View) isHeldByOtherDaemon(addr netip.Addr) bool {
+func (v *Snapshot) isHeldByOtherDaemon(addr netip.Addr) bool {
 	if v.otherDaemonAddrs == nil {
 		v.otherDaemonAddrs = map[netip.Addr]bool{}
 		if v.k.otherDaemonAddrs != nil {
@@ -78,7 +78,7 @@ func (v *View) isHeldByOtherDaemon(addr netip.Addr) bool {
 
 // isVIP reports whether a is a VIP rather than one of the host's own addresses. The caller must
 // hold k.configMu.
-func (v *View) isVIP(a address) bool {
+func (v *Snapshot) isVIP(a address) bool {
 	if _, added := v.k.added[identityKey(a.index, a.addr())]; added {
 		return true
 	}

@@ -11,23 +11,23 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// LinkLocalOn sets the callbacks that tell the Kernel which links the cluster's IPv6 link-local
-// VIPs belong to. On any other link the same address is not a VIP (see fsm.OneLink). Without
-// LinkLocalOn, an address is treated as the same address on every interface. Call it before using
+// SetLinkLocalScope sets the callbacks that tell the Kernel which links the cluster's IPv6 link-local
+// VIPs belong to. On any other link the same address is not a VIP (see fsm.IsIPv6LinkLocal). Without
+// SetLinkLocalScope, an address is treated as the same address on every interface. Call it before using
 // the Kernel.
 //
 // linksByAddr returns the link-local VIPs, each with the names of its interfaces. helloSeen reports
 // whether an interface has received a hello, the frame that cluster nodes broadcast every second.
 // That shows that the interface is connected to a LAN of the cluster, regardless of the host's
 // topology. helloSeen may be nil.
-func (k *Kernel) LinkLocalOn(linksByAddr func() map[netip.Addr][]string, helloSeen func(device int) bool) {
+func (k *Kernel) SetLinkLocalScope(linksByAddr func() map[netip.Addr][]string, helloSeen func(device int) bool) {
 	k.linkLocal, k.helloSeen = linksByAddr, helloSeen
 }
 
 // isOnOtherLink reports whether a equals one of the cluster's link-local VIPs but is on a different
 // link, and is therefore a different address.
-func (v *View) isOnOtherLink(a address) bool {
-	if v.k.linkLocal == nil || !fsm.OneLink(a.addr()) {
+func (v *Snapshot) isOnOtherLink(a address) bool {
+	if v.k.linkLocal == nil || !fsm.IsIPv6LinkLocal(a.addr()) {
 		return false
 	}
 	if v.linkLocal == nil {
@@ -37,8 +37,8 @@ func (v *View) isOnOtherLink(a address) bool {
 		return false
 	}
 	// On error, assume that the address is on the same link as the link-local VIP.
-	places, _ := v.Elsewhere()
-	if _, ok := places[vipctl.Place{Index: a.index}]; !ok {
+	places, _ := v.OtherLinks()
+	if _, ok := places[vipctl.InterfaceVLAN{Index: a.index}]; !ok {
 		return false
 	}
 	v.foundOnOtherLink = true
@@ -46,18 +46,18 @@ func (v *View) isOnOtherLink(a address) bool {
 	return !helloSeen || v.isHeldByOtherDaemon(a.addr())
 }
 
-// OnOtherLinks reports whether View.Foreign has come across an address that equals one of the
+// SawVIPOnOtherLink reports whether Snapshot.UnmanagedAddrs has come across an address that equals one of the
 // cluster's link-local VIPs but is on a different link than that VIP.
-func (v *View) OnOtherLinks() bool { return v.foundOnOtherLink }
+func (v *Snapshot) SawVIPOnOtherLink() bool { return v.foundOnOtherLink }
 
-// Elsewhere returns the interfaces and VLANs that, as far as this host knows, share no link with
-// any interface that has a link-local VIP (see LinkLocalOn). The map value is true for an interface
+// OtherLinks returns the interfaces and VLANs that, as far as this host knows, share no link with
+// any interface that has a link-local VIP (see SetLinkLocalScope). The map value is true for an interface
 // that leads to no other host. The result is empty if the cluster has no link-local VIP.
-func (v *View) Elsewhere() (map[vipctl.Place]bool, error) {
+func (v *Snapshot) OtherLinks() (map[vipctl.InterfaceVLAN]bool, error) {
 	if v.otherLinks != nil || v.k.linkLocal == nil {
 		return v.otherLinks, nil
 	}
-	v.otherLinks = map[vipctl.Place]bool{}
+	v.otherLinks = map[vipctl.InterfaceVLAN]bool{}
 	names := slices.Concat(slices.Collect(maps.Values(v.k.linkLocal()))...)
 	if len(names) == 0 {
 		return v.otherLinks, nil

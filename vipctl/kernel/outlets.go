@@ -12,24 +12,24 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// An Outlet is an egress interface through which this host's frames reach other hosts.
-type Outlet struct {
+// An Uplink is an egress interface through which this host's frames reach other hosts.
+type Uplink struct {
 	LinkInfo
 	Proxies bool // does proxy ARP or proxy Neighbor Discovery
 	// Does proxy ARP even between isolated hosts on the interface's own LAN (private VLAN).
 	Private bool
 }
 
-// Outlets returns the interfaces through which this host reaches other hosts. It omits interfaces
+// Uplinks returns the interfaces through which this host reaches other hosts. It omits interfaces
 // that stay within the host, such as those to local containers, unless they are listed in names or
 // have an address in the network of one of the vips. The host is allowed to reply to its own
 // containers from a VIP, because no other host sees that traffic.
-func (k *Kernel) Outlets(vips []netip.Addr, names []string) ([]Outlet, error) {
+func (k *Kernel) Uplinks(vips []netip.Addr, names []string) ([]Uplink, error) {
 	list, err := rtnetlink.Dump("devices", k.nl.LinkList)
 	if err != nil {
 		return nil, err
 	}
-	v, err := k.Look()
+	v, err := k.Snapshot()
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (k *Kernel) Outlets(vips []netip.Addr, names []string) ([]Outlet, error) {
 		return nil, err
 	}
 	hostOnly := linktopo.HostInternal(list)
-	var out []Outlet
+	var out []Uplink
 	for _, l := range list {
 		a := l.Attrs()
 		staysOnHost := hostOnly[a.Index] && !lan[a.Index] && !slices.Contains(names, a.Name)
@@ -54,14 +54,14 @@ func (k *Kernel) Outlets(vips []netip.Addr, names []string) ([]Outlet, error) {
 			continue
 		}
 		private := k.isEnabled("ipv4", a.Name, "proxy_arp_pvlan")
-		out = append(out, Outlet{InfoOf(a), private || proxied[a.Index] || k.hasProxySysctl(a.Name), private})
+		out = append(out, Uplink{InfoOf(a), private || proxied[a.Index] || k.hasProxySysctl(a.Name), private})
 	}
 	return out, nil
 }
 
-// DeviceTo returns the index of the interface through which addr is routed, or false if there is no
+// RouteInterface returns the index of the interface through which addr is routed, or false if there is no
 // route.
-func (k *Kernel) DeviceTo(addr netip.Addr) (int, bool) {
+func (k *Kernel) RouteInterface(addr netip.Addr) (int, bool) {
 	routes, err := k.nl.RouteGet(addr.AsSlice())
 	if err != nil || len(routes) == 0 {
 		return 0, false
@@ -79,7 +79,7 @@ func (k *Kernel) hasProxySysctl(link string) bool {
 // the safe choice for the proxy ARP and NDP sysctls: the fence (the BPF packet filter that enforces
 // leases) then blocks proxy replies just as it blocks the host's own replies.
 func (k *Kernel) isEnabled(version, device, name string) bool {
-	value, err := k.Setting(version, device, name)
+	value, err := k.Sysctl(version, device, name)
 	return err == nil && value == "1"
 }
 

@@ -51,7 +51,7 @@ func TestOutlets(t *testing.T) {
 			os.WriteFile(sysctlPath("ipv4", "eth0", "proxy_arp_pvlan"), []byte("1"), 0))
 	})
 	k := open(t, a)
-	found, err := k.Outlets([]netip.Addr{netip.MustParseAddr("10.0.0.200")}, []string{"named"})
+	found, err := k.Uplinks([]netip.Addr{netip.MustParseAddr("10.0.0.200")}, []string{"named"})
 	must.Do(t, err)
 	var got []string
 	for _, o := range found {
@@ -72,8 +72,8 @@ func TestOutlets(t *testing.T) {
 	// The card "pod" may lead to the LAN of a link-local address, which somebody puts there too.
 	a.AddAddr(t, "pod", "fe80::1/64")
 	a.AddAddr(t, "pod", "fe80::2/64")
-	found, err = k.Outlets([]netip.Addr{netip.MustParseAddr("fe80::1")}, []string{"eth0"})
-	if err != nil || !slices.ContainsFunc(found, func(o Outlet) bool { return o.Name == "pod" }) {
+	found, err = k.Uplinks([]netip.Addr{netip.MustParseAddr("fe80::1")}, []string{"eth0"})
+	if err != nil || !slices.ContainsFunc(found, func(o Uplink) bool { return o.Name == "pod" }) {
 		t.Errorf("a second card on the LAN of a link-local address is not among %+v, %v", found, err)
 	}
 }

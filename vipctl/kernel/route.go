@@ -66,7 +66,7 @@ func addrFamily(addr netip.Addr) byte {
 func (k *Kernel) routes() ([]route, error) {
 	body := make([]byte, unix.SizeofRtMsg)
 	body[5] = Protocol // filter in the kernel, where supported
-	return dump(k, "routes", rtnetlink.List(unix.RTM_GETROUTE, body), parseRoute)
+	return dump(k, "routes", rtnetlink.DumpRequest(unix.RTM_GETROUTE, body), parseRoute)
 }
 
 // parseRoute parses struct rtmsg and its attributes (rtnetlink(7)). ok is false if the route is not
@@ -135,7 +135,7 @@ func (r route) delete(k *Kernel) error { return r.request(k, unix.RTM_DELROUTE, 
 
 // resolveRoute converts r to a kernel route, including its interface index. The caller must hold
 // k.configMu.
-func (v *View) resolveRoute(r fsm.Route, addrs []vipctl.Address) (route, error) {
+func (v *Snapshot) resolveRoute(r fsm.Route, addrs []vipctl.Address) (route, error) {
 	device, err := v.routeLinkIndex(r, addrs)
 	return route{key: newRouteKey(r), via: r.Via, source: r.Source, device: device, onLink: r.OnLink}, err
 }
@@ -143,7 +143,7 @@ func (v *View) resolveRoute(r fsm.Route, addrs []vipctl.Address) (route, error) 
 // routeLinkIndex returns the index of the interface for r. In order of preference, that is the
 // interface that r names, the interface on which a network of the host contains the next hop, or
 // the interface of the group address in addrs whose network contains it.
-func (v *View) routeLinkIndex(r fsm.Route, addrs []vipctl.Address) (int, error) {
+func (v *Snapshot) routeLinkIndex(r fsm.Route, addrs []vipctl.Address) (int, error) {
 	if r.Interface != "" {
 		return v.k.linkIndex(r.Interface)
 	}
@@ -167,25 +167,25 @@ func (v *View) routeLinkIndex(r fsm.Route, addrs []vipctl.Address) (int, error) 
 }
 
 // hasRoute reports whether r exists with the right settings.
-func (v *View) hasRoute(r fsm.Route, addrs []vipctl.Address) bool {
+func (v *Snapshot) hasRoute(r fsm.Route, addrs []vipctl.Address) bool {
 	want, err := v.resolveRoute(r, addrs)
 	return err == nil && slices.Contains(v.routes, want)
 }
 
-// PutRoutes adds routes in order. The call is all or nothing: on error, the routes that it added
+// AddRoutes adds routes in order. The call is all or nothing: on error, the routes that it added
 // are removed again in reverse order. Existing routes are left unchanged, except that a managed
 // route with a different next hop, interface or source is replaced. A route of the host with the
 // same destination, metric and table is left alone and causes an error.
 //
 // A route's Source must already be an address of the host. addrs holds the group's VIPs, which
 // determine the interface for a next hop outside the host's own networks.
-func (k *Kernel) PutRoutes(routes []fsm.Route, addrs []vipctl.Address) error {
+func (k *Kernel) AddRoutes(routes []fsm.Route, addrs []vipctl.Address) error {
 	if len(routes) == 0 {
 		return nil
 	}
 	k.configMu.Lock()
 	defer k.configMu.Unlock()
-	v, err := k.Look()
+	v, err := k.Snapshot()
 	if err != nil {
 		return err
 	}
@@ -237,10 +237,10 @@ func routeError(r fsm.Route, err error) error {
 	return fmt.Errorf("add the route to %s: %s%w", r, hint, err)
 }
 
-// TakeRoutes removes routes in reverse order. It returns nil only after a new dump confirms that
+// RemoveRoutes removes routes in reverse order. It returns nil only after a new dump confirms that
 // all of them are gone. It touches only routes marked with Protocol, and a nonexistent route is not
 // an error.
-func (k *Kernel) TakeRoutes(routes []fsm.Route) error {
+func (k *Kernel) RemoveRoutes(routes []fsm.Route) error {
 	if len(routes) == 0 {
 		return nil
 	}

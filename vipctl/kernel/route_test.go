@@ -62,13 +62,13 @@ func TestRoutes(t *testing.T) {
 		{To: pfx("::/0"), Via: ip("2001:db8::fe"), Interface: "eth0", Table: 100, Metric: 7},
 	}
 	// The address first: without it there is no such source.
-	err := k.PutRoutes(routes, at)
+	err := k.AddRoutes(routes, at)
 	if err == nil || !strings.Contains(err.Error(), "not an address of this host") {
 		t.Errorf("a source that is not there: %v", err)
 	}
 	put(t, k, at...)
 	for range 2 {
-		must.Do(t, k.PutRoutes(routes, at))
+		must.Do(t, k.AddRoutes(routes, at))
 		if got, _ := marked(t, k); len(got) != len(routes) {
 			t.Fatalf("%d routes are there: %v", len(got), got)
 		}
@@ -92,12 +92,12 @@ func TestRoutes(t *testing.T) {
 	if err != nil || !slices.Equal(d.Routes, []fsm.Route{routes[2], routes[3]}) {
 		t.Errorf("audit: %v, %v", d.Routes, err)
 	}
-	must.Do(t, k.PutRoutes(d.Routes, at))
+	must.Do(t, k.AddRoutes(d.Routes, at))
 	if d, err := look(t, k).Audit(at, routes, nil); err != nil || !d.Empty() {
 		t.Errorf("audit after mending: %v, %v", d, err)
 	}
 	for range 2 {
-		must.Do(t, k.TakeRoutes(routes))
+		must.Do(t, k.RemoveRoutes(routes))
 		if got, _ := marked(t, k); len(got) != 0 {
 			t.Errorf("left: %v", got)
 		}
@@ -133,21 +133,21 @@ func TestForeignRoute(t *testing.T) {
 		})
 		ours := foreign
 		ours.Via = foreign.Via.Next()
-		err := k.PutRoutes([]fsm.Route{{To: pfx("10.1.0.0/16"), Via: ip("192.0.2.254")}, ours}, nil)
+		err := k.AddRoutes([]fsm.Route{{To: pfx("10.1.0.0/16"), Via: ip("192.0.2.254")}, ours}, nil)
 		if err == nil || !strings.Contains(err.Error(), "a different metric") || !errors.Is(err, unix.EEXIST) {
 			t.Errorf("%v: %v", foreign.To, err)
 		}
-		if err := k.TakeRoutes([]fsm.Route{ours, foreign}); err != nil {
+		if err := k.RemoveRoutes([]fsm.Route{ours, foreign}); err != nil {
 			t.Errorf("taking what is not ours: %v", err)
 		}
 		if got, _ := marked(t, k); len(got) != 0 || there() != 1 {
 			t.Errorf("%v: left %v, the host's is there %d times", foreign.To, got, there())
 		}
 		ours.Metric += 20 // beside it there is room
-		if err := k.PutRoutes([]fsm.Route{ours}, nil); err != nil {
+		if err := k.AddRoutes([]fsm.Route{ours}, nil); err != nil {
 			t.Error(err)
 		}
-		if err := k.TakeRoutes([]fsm.Route{ours}); err != nil || there() != 1 {
+		if err := k.RemoveRoutes([]fsm.Route{ours}); err != nil || there() != 1 {
 			t.Errorf("%v: %v; the host's is there %d times", foreign.To, err, there())
 		}
 	}
@@ -164,7 +164,7 @@ func TestRouteErrorsAreActionable(t *testing.T) {
 		"several":      {To: pfx("10.1.0.0/16"), Via: ip("192.0.2.254")},
 		"eth9":         {To: pfx("10.1.0.0/16"), Interface: "eth9"},
 	} {
-		err := k.PutRoutes([]fsm.Route{r}, nil)
+		err := k.AddRoutes([]fsm.Route{r}, nil)
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "10.1.0.0/16") {
 			t.Errorf("%v: the error does not say %q: %v", r, want, err)
 		}
@@ -181,7 +181,7 @@ func TestRules(t *testing.T) {
 		{To: pfx("10.0.0.0/8"), Mark: 3, Table: 254, Priority: 90},
 	}
 	for range 2 {
-		must.Do(t, k.PutRules(rules))
+		must.Do(t, k.AddRules(rules))
 		if _, got := marked(t, k); len(got) != 5 {
 			t.Fatalf("there are %v", got)
 		}
@@ -202,7 +202,7 @@ func TestRules(t *testing.T) {
 		t.Errorf("audit: %v, %v", d.Rules, err)
 	}
 	// What came before a rule that is refused is undone.
-	if err := k.PutRules([]fsm.Rule{{From: pfx("10.9.0.0/16"), Table: 7}, {From: pfx("10.8.0.0/16")}}); err == nil {
+	if err := k.AddRules([]fsm.Rule{{From: pfx("10.9.0.0/16"), Table: 7}, {From: pfx("10.8.0.0/16")}}); err == nil {
 		t.Error("a rule without a table was taken")
 	}
 	if _, got := marked(t, k); len(got) != 4 {
@@ -214,14 +214,14 @@ func TestRules(t *testing.T) {
 		r.Src, r.Table, r.Priority = netlinkAddr(rules[0].From).IPNet, 100, 100
 		return netlink.RuleAdd(r)
 	})
-	if err := k.PutRules(rules); err != nil && !strings.Contains(err.Error(), "a different priority") { // before the kernel did so
+	if err := k.AddRules(rules); err != nil && !strings.Contains(err.Error(), "a different priority") { // before the kernel did so
 		t.Errorf("beside the host's rule: %v", err)
 	}
 	if _, got := marked(t, k); len(got) != 5 {
 		t.Errorf("there are %v", got)
 	}
 	for range 2 {
-		must.Do(t, k.TakeRules(rules))
+		must.Do(t, k.RemoveRules(rules))
 		if _, got := marked(t, k); len(got) != 0 {
 			t.Errorf("left: %v", got)
 		}
@@ -242,13 +242,13 @@ func TestRemoveEntriesOfPreviousRun(t *testing.T) {
 	number(t, host, "1")
 	routes := []fsm.Route{{To: pfx("203.0.113.0/24"), Via: ip("192.0.2.254")}, {To: pfx("2001:db8:9::/48"), Via: ip("2001:db8::fe"), Table: 500}}
 	rules := []fsm.Rule{{From: pfx("192.0.2.200/32"), Table: 500}, {Mark: 5, Table: 500}}
-	must.Do(t, errors.Join(k.PutRoutes(routes, nil), k.PutRules(rules)))
+	must.Do(t, errors.Join(k.AddRoutes(routes, nil), k.AddRules(rules)))
 	next := open(t, host)
 	gotRoutes, gotRules := marked(t, next)
 	if len(gotRoutes) != 2 || len(gotRules) != 3 {
 		t.Fatalf("found %v and %v", gotRoutes, gotRules)
 	}
-	must.Do(t, errors.Join(next.TakeRules(gotRules), next.TakeRoutes(gotRoutes)))
+	must.Do(t, errors.Join(next.RemoveRules(gotRules), next.RemoveRoutes(gotRoutes)))
 	if gotRoutes, gotRules = marked(t, next); len(gotRoutes)+len(gotRules) != 0 {
 		t.Errorf("left %v and %v", gotRoutes, gotRules)
 	}

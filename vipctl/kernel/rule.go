@@ -105,7 +105,7 @@ func toIPNet(p netip.Prefix) *net.IPNet {
 func (h rule) delete(k *Kernel) error { return k.nl.RuleDel(h.toNetlink()) }
 
 // missingRules returns the kernel rules for r that do not exist yet.
-func (v *View) missingRules(r fsm.Rule) (missing []rule) {
+func (v *Snapshot) missingRules(r fsm.Rule) (missing []rule) {
 	for _, want := range kernelRules(r) {
 		if !slices.ContainsFunc(v.rules, want.matches) {
 			missing = append(missing, want)
@@ -114,11 +114,11 @@ func (v *View) missingRules(r fsm.Rule) (missing []rule) {
 	return missing
 }
 
-// PutRules adds policy routing rules in order. The call is all or nothing: on error, the rules that
+// AddRules adds policy routing rules in order. The call is all or nothing: on error, the rules that
 // it added are removed again in reverse order. Existing rules are left unchanged. If the host has
 // an identical rule of its own, that rule is left alone and the managed one is added next to it,
 // which is an error if the kernel cannot distinguish the two.
-func (k *Kernel) PutRules(rules []fsm.Rule) error {
+func (k *Kernel) AddRules(rules []fsm.Rule) error {
 	if len(rules) == 0 {
 		return nil
 	}
@@ -128,7 +128,7 @@ func (k *Kernel) PutRules(rules []fsm.Rule) error {
 	if err != nil {
 		return err
 	}
-	v := &View{k: k, rules: have}
+	v := &Snapshot{k: k, rules: have}
 	var added []rule
 	for _, r := range rules {
 		if r.Table == 0 { // given table 0, the kernel would pick an arbitrary empty table
@@ -160,10 +160,10 @@ func ruleError(r rule, err error) error {
 	return fmt.Errorf("add the %s: %w", r, err)
 }
 
-// TakeRules removes rules in reverse order. It returns nil only after a new dump confirms that all
+// RemoveRules removes rules in reverse order. It returns nil only after a new dump confirms that all
 // of them are gone. It touches only rules marked with Protocol, and a nonexistent rule is not an
 // error.
-func (k *Kernel) TakeRules(rules []fsm.Rule) error {
+func (k *Kernel) RemoveRules(rules []fsm.Rule) error {
 	if len(rules) == 0 {
 		return nil
 	}

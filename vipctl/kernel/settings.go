@@ -20,9 +20,9 @@ func readSetting(file string) (string, error) {
 	return strings.TrimSpace(string(text)), nil
 }
 
-// Setting reads the sysctl net.VERSION.conf.DEVICE.NAME in the Kernel's network namespace. version
+// Sysctl reads the sysctl net.VERSION.conf.DEVICE.NAME in the Kernel's network namespace. version
 // is "ipv4" or "ipv6", and device is an interface name or "all".
-func (k *Kernel) Setting(version, device, name string) (value string, err error) {
+func (k *Kernel) Sysctl(version, device, name string) (value string, err error) {
 	err = k.ns.Do(func() error {
 		value, err = readSetting(sysctlPath(version, device, name))
 		return err
@@ -30,10 +30,10 @@ func (k *Kernel) Setting(version, device, name string) (value string, err error)
 	return value, err
 }
 
-// Set writes a sysctl, named as in Setting. It skips the write if the value is already correct,
+// SetSysctl writes a sysctl, named as in Sysctl. It skips the write if the value is already correct,
 // because the file may be read-only.
-func (k *Kernel) Set(version, device, name, value string) error {
-	have, err := k.Setting(version, device, name)
+func (k *Kernel) SetSysctl(version, device, name, value string) error {
+	have, err := k.Sysctl(version, device, name)
 	if err != nil || have == value {
 		return err
 	}

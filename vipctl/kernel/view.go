@@ -13,19 +13,19 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// A View is a snapshot of the host's addresses, so that one dump can serve all groups. The routes
-// and rules marked with Protocol are loaded on first use. A View is not safe for concurrent use,
+// A Snapshot is a snapshot of the host's addresses, so that one dump can serve all groups. The routes
+// and rules marked with Protocol are loaded on first use. A Snapshot is not safe for concurrent use,
 // and should not be used for more than about a second.
-type View struct {
+type Snapshot struct {
 	k                *Kernel
 	addresses        []address
-	hasMarks         bool                    // the kernel reports IFA_PROTO
-	byAddr           map[netip.Addr][]int    // positions in addresses
-	otherDaemonAddrs map[netip.Addr]bool     // loaded lazily by isHeldByOtherDaemon
-	otherLinks       map[vipctl.Place]bool   // loaded lazily by Elsewhere
-	linkLocal        map[netip.Addr][]string // loaded lazily by isOnOtherLink
-	foundOnOtherLink bool                    // see OnOtherLinks
-	linkStates       map[string]*linkState   // cache of lookupLink, by name
+	hasMarks         bool                          // the kernel reports IFA_PROTO
+	byAddr           map[netip.Addr][]int          // positions in addresses
+	otherDaemonAddrs map[netip.Addr]bool           // loaded lazily by isHeldByOtherDaemon
+	otherLinks       map[vipctl.InterfaceVLAN]bool // loaded lazily by OtherLinks
+	linkLocal        map[netip.Addr][]string       // loaded lazily by isOnOtherLink
+	foundOnOtherLink bool                          // see SawVIPOnOtherLink
+	linkStates       map[string]*linkState         // cache of lookupLink, by name
 	routes           []route
 	rules            []rule
 	routesLoaded     bool
@@ -33,18 +33,18 @@ type View struct {
 	hostAddrCache    []address // cache of hostAddrs
 }
 
-// Look returns a snapshot of the host's addresses. It is read-only.
-func (k *Kernel) Look() (*View, error) {
+// Snapshot returns a snapshot of the host's addresses. It is read-only.
+func (k *Kernel) Snapshot() (*Snapshot, error) {
 	all, err := k.addresses()
 	if err != nil {
 		return nil, err
 	}
-	return &View{k: k, addresses: all, hasMarks: k.supportsMarks(all)}, nil
+	return &Snapshot{k: k, addresses: all, hasMarks: k.supportsMarks(all)}, nil
 }
 
 // positions returns the positions in v.addresses of all entries for addr, on any interface and with
 // any prefix length.
-func (v *View) positions(addr netip.Addr) []int {
+func (v *Snapshot) positions(addr netip.Addr) []int {
 	if v.byAddr == nil {
 		v.byAddr = make(map[netip.Addr][]int, len(v.addresses))
 		for i, a := range v.addresses {
@@ -55,7 +55,7 @@ func (v *View) positions(addr netip.Addr) []int {
 }
 
 // entriesOn returns the entries for addr on one interface, with any prefix length.
-func (v *View) entriesOn(index int, addr netip.Addr) (entries []address) {
+func (v *Snapshot) entriesOn(index int, addr netip.Addr) (entries []address) {
 	for _, i := range v.positions(addr) {
 		if v.addresses[i].index == index {
 			entries = append(entries, v.addresses[i])
@@ -64,8 +64,8 @@ func (v *View) entriesOn(index int, addr netip.Addr) (entries []address) {
 	return entries
 }
 
-// loadRoutesAndRules loads the routes and rules marked with Protocol, once per View.
-func (v *View) loadRoutesAndRules() (err error) {
+// loadRoutesAndRules loads the routes and rules marked with Protocol, once per Snapshot.
+func (v *Snapshot) loadRoutesAndRules() (err error) {
 	if v.routesLoaded {
 		return nil
 	}
@@ -96,9 +96,9 @@ type linkState struct {
 	misordered map[netip.Addr]bool
 }
 
-// lookupLink returns the state of the named interface, cached per View. The caller must hold
+// lookupLink returns the state of the named interface, cached per Snapshot. The caller must hold
 // k.configMu.
-func (v *View) lookupLink(name string) (*linkState, error) {
+func (v *Snapshot) lookupLink(name string) (*linkState, error) {
 	if d := v.linkStates[name]; d != nil {
 		return d, nil
 	}
@@ -129,7 +129,7 @@ func (v *View) lookupLink(name string) (*linkState, error) {
 
 // needsNoPrefixRoute reports whether a must be added without a prefix route: if its Spec sets
 // NoPrefixRoute, if it is a single-host prefix, or if the host already has a route to the network.
-func (v *View) needsNoPrefixRoute(a vipctl.Address, d *linkState) bool {
+func (v *Snapshot) needsNoPrefixRoute(a vipctl.Address, d *linkState) bool {
 	return a.Spec.NoPrefixRoute || a.Prefix.IsSingleIP() || anyNetworkContains(d.networks, a) || anyNetworkContains(d.masterNetworks, a)
 }
 
@@ -147,7 +147,7 @@ func anyNetworkContains(networks []address, a vipctl.Address) bool {
 // on the interface, or the host's address is on the bridge that the interface is a port of. An
 // address without a prefix route stops matching when the host loses its own address in that
 // network, and the route with it.
-func (v *View) matchesSpec(have address, a vipctl.Address, d *linkState) bool {
+func (v *Snapshot) matchesSpec(have address, a vipctl.Address, d *linkState) bool {
 	if have.prefix != a.Prefix || d.misordered[a.Prefix.Addr()] {
 		return false
 	}
@@ -176,9 +176,9 @@ func (d Difference) Empty() bool {
 }
 
 // Audit compares the host with the desired addresses, routes and rules. The result can be passed
-// directly to AddAddresses, PutRoutes and PutRules. Everything on a nonexistent interface is
+// directly to AddAddresses, AddRoutes and AddRules. Everything on a nonexistent interface is
 // reported as missing. Lifetimes are ignored, because the caller renews them.
-func (v *View) Audit(addrs []vipctl.Address, routes []fsm.Route, rules []fsm.Rule) (Difference, error) {
+func (v *Snapshot) Audit(addrs []vipctl.Address, routes []fsm.Route, rules []fsm.Rule) (Difference, error) {
 	v.k.configMu.Lock()
 	defer v.k.configMu.Unlock()
 	var d Difference
@@ -212,7 +212,7 @@ func (v *View) Audit(addrs []vipctl.Address, routes []fsm.Route, rules []fsm.Rul
 
 // isInstalled reports whether a exists exactly once on its interface, is managed by this daemon,
 // and has the right settings.
-func (v *View) isInstalled(a vipctl.Address) (bool, error) {
+func (v *Snapshot) isInstalled(a vipctl.Address) (bool, error) {
 	d, err := v.lookupLink(a.Link)
 	if err != nil {
 		return false, err

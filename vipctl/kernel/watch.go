@@ -63,10 +63,10 @@ type watcher struct {
 	addrs      map[addrKey]bool
 }
 
-func (w *watcher) follower() rtnetlink.Follower {
-	return rtnetlink.Follower{
-		In: w.k.In, Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
-		Filter: rtnetlink.WithoutOurs(), Look: w.resync, Hear: w.handleMessage,
+func (w *watcher) follower() rtnetlink.Subscriber {
+	return rtnetlink.Subscriber{
+		In: w.k.InNamespace, Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
+		Filter: rtnetlink.IgnoreManagedAddresses(), Look: w.resync, Hear: w.handleMessage,
 	}
 }
 
@@ -107,7 +107,7 @@ func (w *watcher) resync() error {
 
 // trackOwnAddrs copies the addresses that this Kernel has added into w.addrs. The watcher would
 // otherwise miss them, because its socket filter drops the notifications that they were added (see
-// rtnetlink.WithoutOurs).
+// rtnetlink.IgnoreManagedAddresses).
 func (w *watcher) trackOwnAddrs() {
 	w.k.configMu.Lock()
 	defer w.k.configMu.Unlock()

@@ -67,11 +67,11 @@ func (lans LANs) WatchClaims(ctx context.Context, link string, addrs []netip.Add
 
 // readClaims reads claims from one socket until ctx is done or an error occurs, and then closes the
 // socket.
-func (lans LANs) readClaims(ctx context.Context, conn kernel.Frames, watched map[netip.Addr]bool, onClaim func(Claim)) error {
+func (lans LANs) readClaims(ctx context.Context, conn kernel.PacketSocket, watched map[netip.Addr]bool, onClaim func(Claim)) error {
 	defer conn.Close()
 	macs := ownMACs{kernel: lans.kernel}
 	start, read, dropped := time.Now(), 0, 0
-	return conn.Hear(ctx, func(_ time.Time, frame []byte) error {
+	return conn.Receive(ctx, func(_ time.Time, frame []byte) error {
 		if addr, mac, ok := vipctl.ParseConflict(frame); ok && watched[addr] {
 			own, err := macs.contains(mac)
 			if err != nil {

@@ -17,18 +17,18 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// A Greeter sends and receives hellos on one interface. Hellos are the frames that nodes broadcast
+// A HelloSocket sends and receives hellos on one interface. Hellos are the frames that nodes broadcast
 // every second to check that they can reach the LAN (see package hello). The socket is not
 // registered with Go's network poller, so incoming frames do not wake the process. The caller polls
-// for them with Heard.
-type Greeter struct {
+// for them with Poll.
+type HelloSocket struct {
 	socket  int
 	mac     net.HardwareAddr
 	frame   []byte
 	senders map[hello.Tag][6]byte // the source MAC address of each node's last hello
 }
 
-// Limits for receiving hello frames. Greeter.Heard reads at most maxHellosPerRead frames per call.
+// Limits for receiving hello frames. HelloSocket.Poll reads at most maxHellosPerRead frames per call.
 // If floodThreshold or more were queued, the socket buffer was nearly full and others may have been
 // lost.
 const (
@@ -39,10 +39,10 @@ const (
 
 const ethernetHeaderLen = 14
 
-// Greeter opens a Greeter, which exchanges one cluster's LAN reachability broadcasts (hellos) on an
+// OpenHelloSocket opens an OpenHelloSocket, which exchanges one cluster's LAN reachability broadcasts (hellos) on an
 // interface. The error wraps errors.ErrUnsupported if the interface has no Ethernet address, as
 // with loopback.
-func (lans LANs) Greeter(link string, cluster hello.Tag) (*Greeter, error) {
+func (lans LANs) OpenHelloSocket(link string, cluster hello.Tag) (*HelloSocket, error) {
 	l, err := lans.kernel.Link(link)
 	if err != nil {
 		return nil, fmt.Errorf("open hello socket: %w", err)
@@ -50,14 +50,14 @@ func (lans LANs) Greeter(link string, cluster hello.Tag) (*Greeter, error) {
 	if !l.HasNeighbours() {
 		return nil, fmt.Errorf("open hello socket on %s, which is not Ethernet: %w", link, errors.ErrUnsupported)
 	}
-	g := &Greeter{mac: l.MAC, frame: make([]byte, 1024), senders: map[hello.Tag][6]byte{}}
-	if err := lans.kernel.In(func() error { return g.open(l, cluster) }); err != nil {
+	g := &HelloSocket{mac: l.MAC, frame: make([]byte, 1024), senders: map[hello.Tag][6]byte{}}
+	if err := lans.kernel.InNamespace(func() error { return g.open(l, cluster) }); err != nil {
 		return nil, fmt.Errorf("open hello socket on %s: %w", link, err)
 	}
 	return g, nil
 }
 
-func (g *Greeter) open(l kernel.LinkInfo, cluster hello.Tag) (err error) {
+func (g *HelloSocket) open(l kernel.LinkInfo, cluster hello.Tag) (err error) {
 	if g.socket, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0); err != nil {
 		return os.NewSyscallError("socket", err)
 	}
@@ -78,7 +78,7 @@ func (g *Greeter) open(l kernel.LinkInfo, cluster hello.Tag) (err error) {
 // out its hellos while the other nodes still receive theirs.
 func helloFilter(cluster hello.Tag) []bpf.Instruction {
 	const broadcast = 1 // PACKET_BROADCAST
-	first, mask, second := hello.Head(cluster)
+	first, mask, second := hello.FilterWords(cluster)
 	return slices.Concat(
 		dropUnless(broadcast, bpf.LoadExtension{Num: bpf.ExtType}),
 		// Tagged frames belong to another VLAN on the same link.
@@ -95,9 +95,9 @@ func dropUnless(value uint32, load ...bpf.Instruction) []bpf.Instruction {
 	return append(load, bpf.JumpIf{Cond: bpf.JumpEqual, Val: value, SkipTrue: 1}, bpf.RetConstant{Val: 0})
 }
 
-// Say broadcasts a hello, the periodic frame with which nodes check that they can reach the LAN. A
+// Broadcast broadcasts a hello, the periodic frame with which nodes check that they can reach the LAN. A
 // frame dropped by a full queue is not an error, because the next hello follows within a second.
-func (g *Greeter) Say(h hello.Hello) error {
+func (g *HelloSocket) Broadcast(h hello.Hello) error {
 	f := ethernet.Frame{Destination: ethernet.Broadcast, Source: g.mac, EtherType: hello.EtherType, Payload: h.Append(nil)}
 	b, err := f.MarshalBinary()
 	if err != nil {
@@ -109,10 +109,10 @@ func (g *Greeter) Say(h hello.Hello) error {
 	return nil
 }
 
-// Heard calls handle for each hello (a node's LAN reachability broadcast) received since the
+// Poll calls handle for each hello (a node's LAN reachability broadcast) received since the
 // previous call, with the time since its arrival. It does not block. overflow is true if so many
 // frames were queued that others may have been lost.
-func (g *Greeter) Heard(handle func(ago time.Duration, h hello.Hello)) (overflow bool, err error) {
+func (g *HelloSocket) Poll(handle func(ago time.Duration, h hello.Hello)) (overflow bool, err error) {
 	control := make([]byte, 64)
 	for i := range maxHellosPerRead {
 		n, controlLen, _, _, err := unix.Recvmsg(g.socket, g.frame, control, 0)
@@ -128,7 +128,7 @@ func (g *Greeter) Heard(handle func(ago time.Duration, h hello.Hello)) (overflow
 		}
 		if h, err := hello.Parse(g.frame[ethernetHeaderLen:n]); err == nil {
 			g.recordSender(h.From, [6]byte(g.frame[6:]))
-			handle(kernel.Since(control[:controlLen]), h)
+			handle(kernel.FrameAge(control[:controlLen]), h)
 		}
 	}
 	return true, nil
@@ -137,15 +137,15 @@ func (g *Greeter) Heard(handle func(ago time.Duration, h hello.Hello)) (overflow
 // maxSenders is the maximum number of nodes whose MAC addresses a Greeter stores.
 const maxSenders = 1024
 
-func (g *Greeter) recordSender(node hello.Tag, mac [6]byte) {
+func (g *HelloSocket) recordSender(node hello.Tag, mac [6]byte) {
 	if len(g.senders) >= maxSenders {
 		clear(g.senders) // current nodes are learned again within a second
 	}
 	g.senders[node] = mac
 }
 
-// MACOf returns the source address of the last hello that Heard read from a node, or nil.
-func (g *Greeter) MACOf(node hello.Tag) net.HardwareAddr {
+// MACOf returns the source address of the last hello that Poll read from a node, or nil.
+func (g *HelloSocket) MACOf(node hello.Tag) net.HardwareAddr {
 	mac, known := g.senders[node]
 	if !known {
 		return nil
@@ -154,4 +154,4 @@ func (g *Greeter) MACOf(node hello.Tag) net.HardwareAddr {
 }
 
 // Close closes the socket.
-func (g *Greeter) Close() error { return unix.Close(g.socket) }
+func (g *HelloSocket) Close() error { return unix.Close(g.socket) }

@@ -14,9 +14,9 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// TestGreeter checks that two nodes receive each other's hellos on an interface without an address,
+// TestHelloSocket checks that two nodes receive each other's hellos on an interface without an address,
 // and that other frames are filtered out.
-func TestGreeter(t *testing.T) {
+func TestHelloSocket(t *testing.T) {
 	on, host, neighbour := lan(t)
 	var k *kernel.Kernel
 	neighbour.Run(t, func() (err error) {
@@ -24,8 +24,8 @@ func TestGreeter(t *testing.T) {
 		return err
 	})
 	t.Cleanup(func() { k.Close() })
-	greeter := func(on LANs, cluster hello.Tag) *Greeter {
-		g := must.Get(on.Greeter("eth0", cluster))(t)
+	greeter := func(on LANs, cluster hello.Tag) *HelloSocket {
+		g := must.Get(on.OpenHelloSocket("eth0", cluster))(t)
 		t.Cleanup(func() { g.Close() })
 		return g
 	}
@@ -41,12 +41,12 @@ func TestGreeter(t *testing.T) {
 		b := must.Get(f.MarshalBinary())(t)
 		nstest.Send(t, raw, b)
 	}
-	for _, err := range []error{foreign.Say(hello.Hello{Cluster: 8, From: 6}), here.Say(hello.Hello{Cluster: 7, From: 9}), there.Say(said)} {
+	for _, err := range []error{foreign.Broadcast(hello.Hello{Cluster: 8, From: 6}), here.Broadcast(hello.Hello{Cluster: 7, From: 9}), there.Broadcast(said)} {
 		must.Do(t, err)
 	}
 	var got []hello.Hello
 	nstest.Eventually(t, "the hello comes", func() bool {
-		many, err := here.Heard(func(ago time.Duration, h hello.Hello) {
+		many, err := here.Poll(func(ago time.Duration, h hello.Hello) {
 			if got = append(got, h); ago < 0 || ago > long {
 				t.Errorf("it came %v ago", ago)
 			}
@@ -60,17 +60,17 @@ func TestGreeter(t *testing.T) {
 		t.Errorf("heard %+v, want %+v", got, said)
 	}
 	for range 2 * floodThreshold {
-		must.Do(t, there.Say(said))
+		must.Do(t, there.Broadcast(said))
 	}
 	nstest.Eventually(t, "a flood is told", func() bool {
-		many, err := here.Heard(func(time.Duration, hello.Hello) {})
+		many, err := here.Poll(func(time.Duration, hello.Hello) {})
 		return err == nil && many
 	})
-	if _, err := on.Greeter("lo", 7); !errors.Is(err, errors.ErrUnsupported) {
+	if _, err := on.OpenHelloSocket("lo", 7); !errors.Is(err, errors.ErrUnsupported) {
 		t.Errorf("on the loopback device: %v", err)
 	}
 	host.Run(t, func() error { return setDown("eth0") })
-	if err := here.Say(said); err == nil {
+	if err := here.Broadcast(said); err == nil {
 		t.Error("a device that is down takes a hello")
 	}
 }

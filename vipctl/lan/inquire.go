@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// Inquire pings addr on an interface with an ARP probe or Neighbor Solicitation every interval
+// Ping pings addr on an interface with an ARP probe or Neighbor Solicitation every interval
 // until ctx is done, and then returns nil. The probes do not change any neighbor's cache.
 //
 // It calls onSent with the send time of each probe, except for probes dropped by the fence (the BPF
@@ -24,7 +24,7 @@ import (
 // kernel received it and the MAC address that it gives. The two callbacks run on separate
 // goroutines. For IPv6, announcements and replies to other hosts also count as replies, because
 // they are indistinguishable.
-func (lans LANs) Inquire(ctx context.Context, link string, addr netip.Addr, interval time.Duration,
+func (lans LANs) Ping(ctx context.Context, link string, addr netip.Addr, interval time.Duration,
 	onSent func(time.Time), onReply func(time.Time, net.HardwareAddr)) error {
 	fail := func(err error) error { return fmt.Errorf("resolve %s on %s: %w", addr, link, err) }
 	l, err := lans.kernel.Link(link)
@@ -44,12 +44,12 @@ func (lans LANs) Inquire(ctx context.Context, link string, addr netip.Addr, inte
 		return fail(err)
 	}
 	defer conn.Close()
-	if err := conn.Stamp(); err != nil {
+	if err := conn.EnableTimestamps(); err != nil {
 		return fail(err)
 	}
 	g, groupCtx := errgroup.WithContext(ctx)
 	g.Go(func() error {
-		return conn.Hear(groupCtx, func(at time.Time, frame []byte) error {
+		return conn.Receive(groupCtx, func(at time.Time, frame []byte) error {
 			claimed, mac, ok := vipctl.ParseConflict(frame)
 			if !ok || claimed != p.addrs[0] {
 				return nil

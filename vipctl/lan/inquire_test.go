@@ -26,7 +26,7 @@ func TestInquire(t *testing.T) {
 			ended := make(chan error, 1)
 			begun := time.Now()
 			go func() {
-				ended <- on.Inquire(ctx, "eth0", p.Addr(), 2*time.Millisecond, func(at time.Time) {
+				ended <- on.Ping(ctx, "eth0", p.Addr(), 2*time.Millisecond, func(at time.Time) {
 					mu.Lock()
 					defer mu.Unlock()
 					if at.Before(begun) {
@@ -78,7 +78,7 @@ func TestInquireOnUnusableInterface(t *testing.T) {
 	none := func(time.Time) {}
 	heard := func(time.Time, net.HardwareAddr) {}
 	for link, want := range map[string]string{"eth9": "no such interface", "lo": "no Ethernet address"} {
-		if err := on.Inquire(t.Context(), link, vip4.Addr(), time.Second, none, heard); err == nil || !strings.Contains(err.Error(), want) {
+		if err := on.Ping(t.Context(), link, vip4.Addr(), time.Second, none, heard); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", link, err, want)
 		}
 	}

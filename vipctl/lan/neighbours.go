@@ -53,15 +53,15 @@ func (lans LANs) Neighbours(link string) (none vipctl.Segment, err error) {
 			known = append(known, vipctl.Neighbour{Addr: addr.Unmap(), MAC: mac, Age: age})
 		}
 	}
-	return vipctl.Segment{Networks: vipctl.Networks(own), Neighbours: vipctl.Newest(known, vipctl.MaxNeighbours)}, nil
+	return vipctl.Segment{Networks: vipctl.Networks(own), Neighbours: vipctl.NewestNeighbours(known, vipctl.MaxNeighbours)}, nil
 }
 
-// Acquaint adds neighbors to the kernel's neighbor table for an interface, in the state STALE. The
+// AddNeighbours adds neighbors to the kernel's neighbor table for an interface, in the state STALE. The
 // kernel can then send to them without first resolving their MAC addresses, which would fail for
 // hosts that do not receive broadcasts. Existing entries are left unchanged. If a neighbor has
-// moved, the kernel resolves it again after a few seconds, as usual. Acquaint continues after an
+// moved, the kernel resolves it again after a few seconds, as usual. AddNeighbours continues after an
 // error and returns the first one.
-func (lans LANs) Acquaint(link string, neighbours []vipctl.Neighbour) error {
+func (lans LANs) AddNeighbours(link string, neighbours []vipctl.Neighbour) error {
 	l, err := lans.kernel.Link(link)
 	if err != nil {
 		return fmt.Errorf("add neighbour entries: %w", err)

@@ -88,7 +88,7 @@ func TestAcquaint(t *testing.T) {
 	nstest.Eventually(t, "the neighbour is known", func() bool { return known()["192.0.2.9"] != "" })
 	told := vipctl.MAC{2, 0, 0, 0, 0, 0x77}
 	for range 2 {
-		must.Do(t, on.Acquaint("eth0", []vipctl.Neighbour{
+		must.Do(t, on.AddNeighbours("eth0", []vipctl.Neighbour{
 			{Addr: netip.MustParseAddr("192.0.2.9"), MAC: told}, {Addr: netip.MustParseAddr("fe80::7"), MAC: told},
 		}))
 	}
@@ -97,12 +97,12 @@ func TestAcquaint(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	host.Run(t, func() error { return os.WriteFile("/proc/sys/net/ipv6/conf/eth0/disable_ipv6", []byte("1"), 0) })
-	if err := on.Acquaint("eth0", []vipctl.Neighbour{
+	if err := on.AddNeighbours("eth0", []vipctl.Neighbour{
 		{Addr: netip.MustParseAddr("2001:db8::7"), MAC: told}, {Addr: netip.MustParseAddr("192.0.2.7"), MAC: told},
 	}); err == nil || known()["192.0.2.7"] != told.String() {
 		t.Errorf("without IPv6: %v, and %v is known", err, known())
 	}
-	if err := on.Acquaint("eth9", nil); err == nil {
+	if err := on.AddNeighbours("eth9", nil); err == nil {
 		t.Error("a device that is not there has neighbours")
 	}
 }
@@ -169,7 +169,7 @@ func TestTell(t *testing.T) {
 			t.Fatalf("the neighbour believes an announcement of %s: this test proves nothing", p.Addr())
 		}
 	}
-	must.Do(t, on.Tell("eth0", []vipctl.Telling{
+	must.Do(t, on.AnnounceUnicast("eth0", []vipctl.UnicastAnnouncement{
 		{Addr: vip4.Addr(), To: vipctl.Neighbour{Addr: netip.MustParseAddr("192.0.2.9"), MAC: m}},
 		{Addr: vip6.Addr(), To: vipctl.Neighbour{Addr: netip.MustParseAddr("2001:db8::9"), MAC: m}},
 	}))
@@ -177,10 +177,10 @@ func TestTell(t *testing.T) {
 	for _, p := range vips {
 		nstest.Eventually(t, p.Addr().String()+" is ours in the neighbour's table", func() bool { return entry(p.Addr()) == want })
 	}
-	if err := on.Tell("eth9", []vipctl.Telling{{}}); err == nil {
+	if err := on.AnnounceUnicast("eth9", []vipctl.UnicastAnnouncement{{}}); err == nil {
 		t.Error("a device that is not there tells somebody")
 	}
-	if err := on.Tell("lo", []vipctl.Telling{{}}); err != nil {
+	if err := on.AnnounceUnicast("lo", []vipctl.UnicastAnnouncement{{}}); err != nil {
 		t.Errorf("where there is nobody to tell: %v", err)
 	}
 }

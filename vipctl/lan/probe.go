@@ -145,21 +145,21 @@ func (p *probe) buildFrames() ([][]byte, error) {
 
 // listen opens a socket that receives the ARP packets or Neighbor Advertisements in which a host
 // claims one of the probed addresses.
-func (p *probe) listen() (kernel.Frames, error) {
+func (p *probe) listen() (kernel.PacketSocket, error) {
 	conn, err := p.lans.listenClaims(p.link, p.addrs)
 	if err != nil || p.addrs[0].Is4() {
 		return conn, err
 	}
 	// The reply goes to the all-nodes group, which an interface with IPv6 disabled has not joined.
 	if err := conn.JoinGroup(vipctl.AllNodesMAC()); err != nil {
-		return kernel.Frames{}, errors.Join(fmt.Errorf("join the all-nodes multicast group: %w", err), conn.Close())
+		return kernel.PacketSocket{}, errors.Join(fmt.Errorf("join the all-nodes multicast group: %w", err), conn.Close())
 	}
 	return conn, nil
 }
 
 // listenClaims opens a socket that receives only the ARP packets or Neighbor Advertisements that
 // claim one of addrs. The addresses must all be of one family.
-func (lans LANs) listenClaims(l kernel.LinkInfo, addrs []netip.Addr) (kernel.Frames, error) {
+func (lans LANs) listenClaims(l kernel.LinkInfo, addrs []netip.Addr) (kernel.PacketSocket, error) {
 	protocol := unix.ETH_P_IPV6
 	if addrs[0].Is4() {
 		protocol = unix.ETH_P_ARP
@@ -221,11 +221,11 @@ func claimFilter(addrs []netip.Addr, limit int) []bpf.Instruction {
 
 // waitForClaim waits up to timeout for another host to claim one of the probed addresses. It
 // returns errAddressInUse if one does.
-func (p *probe) waitForClaim(ctx context.Context, conn kernel.Frames, timeout time.Duration) error {
+func (p *probe) waitForClaim(ctx context.Context, conn kernel.PacketSocket, timeout time.Duration) error {
 	if err := conn.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		return fmt.Errorf("set read deadline: %w", err)
 	}
-	err := conn.Hear(ctx, func(_ time.Time, frame []byte) error {
+	err := conn.Receive(ctx, func(_ time.Time, frame []byte) error {
 		claimed, mac, ok := vipctl.ParseConflict(frame)
 		if !ok || !slices.Contains(p.addrs, claimed) {
 			return nil

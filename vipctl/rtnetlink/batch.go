@@ -1,6 +1,6 @@
 // Package rtnetlink is a small netlink client for the cases in which github.com/vishvananda/netlink
 // is too slow or reports too little. [Conn.Run] sends a [Batch] of many requests with few system
-// calls, [Conn.Ask] streams a large dump entry by entry, and [Follower] subscribes to notifications
+// calls, [Conn.Dump] streams a large dump entry by entry, and [Follower] subscribes to notifications
 // and recovers when some are lost.
 package rtnetlink
 
@@ -20,9 +20,9 @@ type Batch struct {
 	starts []int // offset of each request in buf
 }
 
-// List returns a dump request for Conn.Ask, with body as in Add. The caller may add attributes by
+// DumpRequest returns a dump request for Conn.Dump, with body as in Add. The caller may add attributes by
 // which the kernel filters the dump.
-func List(kind uint16, body []byte) *Batch {
+func DumpRequest(kind uint16, body []byte) *Batch {
 	b := &Batch{}
 	b.Add(kind, unix.NLM_F_DUMP, body)
 	return b

@@ -49,9 +49,9 @@ func PrefixOf(n *net.IPNet) netip.Prefix {
 	return netip.PrefixFrom(a.Unmap(), bits)
 }
 
-// A Follower subscribes to rtnetlink notifications, such as interface and address changes, and
+// A Subscriber subscribes to rtnetlink notifications, such as interface and address changes, and
 // resynchronizes when notifications are lost.
-type Follower struct {
+type Subscriber struct {
 	// In runs a function in the network namespace to be watched.
 	In func(func() error) error
 	// Groups lists the multicast groups to subscribe to, such as unix.RTNLGRP_LINK.
@@ -69,7 +69,7 @@ type Follower struct {
 
 // Run processes notifications until ctx is done, and then returns nil. It retries after errors, and
 // returns an error only after five seconds of continuous failure.
-func (f Follower) Run(ctx context.Context) error {
+func (f Subscriber) Run(ctx context.Context) error {
 	// Pause even after a successful resynchronization. If notifications arrive faster than they can
 	// be processed, resynchronizing must not use all CPU time.
 	const maxFailures, pause = 500, 10 * time.Millisecond
@@ -93,7 +93,7 @@ func (f Follower) Run(ctx context.Context) error {
 
 // runOnce subscribes, resynchronizes, and then processes notifications until an error occurs.
 // synced reports whether Look succeeded at least once.
-func (f Follower) runOnce(ctx context.Context) (synced bool, err error) {
+func (f Subscriber) runOnce(ctx context.Context) (synced bool, err error) {
 	var s *subscription
 	if err := f.In(func() (err error) {
 		s, err = subscribe(f.Groups, f.Filter)
@@ -146,7 +146,7 @@ func subscribe(groups []uint, filter []bpf.Instruction) (*subscription, error) {
 		return nil, err
 	}
 	s := &subscription{file: os.NewFile(uintptr(fd), "netlink"), buf: make([]byte, receiveBufferSize)}
-	err = GiveRoom(fd)
+	err = GrowReceiveBuffer(fd)
 	if err == nil && filter != nil {
 		err = Attach(fd, filter)
 	}
@@ -194,10 +194,10 @@ func (s *subscription) receive(deadline time.Time) ([]syscall.NetlinkMessage, er
 // See kernel.Protocol.
 const Mark = 112
 
-// WithoutOurs returns a socket filter that drops notifications about added or renewed addresses
+// IgnoreManagedAddresses returns a socket filter that drops notifications about added or renewed addresses
 // that have the protocol Mark. The process already knows about those, and a thousand renewals every
 // few seconds would otherwise wake it a thousand times.
-func WithoutOurs() []bpf.Instruction {
+func IgnoreManagedAddresses() []bpf.Instruction {
 	// Classic BPF loads values in network byte order.
 	var kind [2]byte
 	binary.NativeEndian.PutUint16(kind[:], unix.RTM_NEWADDR)
@@ -220,10 +220,10 @@ func WithoutOurs() []bpf.Instruction {
 	}
 }
 
-// GiveRoom sets the receive buffer of a socket to 1 MiB, enough for about a thousand messages that
+// GrowReceiveBuffer sets the receive buffer of a socket to 1 MiB, enough for about a thousand messages that
 // arrive while the reader waits for a CPU. Exceeding the system limit requires CAP_NET_ADMIN;
 // without it the size is capped at that limit.
-func GiveRoom(fd int) error {
+func GrowReceiveBuffer(fd int) error {
 	const size = 1 << 20
 	if unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, size) == nil {
 		return nil

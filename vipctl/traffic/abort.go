@@ -69,8 +69,8 @@ var errAllAborted = errors.New("all connections are reset")
 type aborter struct {
 	kernel      *kernel.Kernel
 	link        kernel.LinkInfo
-	socket      kernel.Frames // for receiving
-	pending     map[Conn]bool // connections that the peer may still have
+	socket      kernel.PacketSocket // for receiving
+	pending     map[Conn]bool       // connections that the peer may still have
 	encapsulate func(vip netip.Addr, packet []byte) []byte
 }
 
@@ -95,7 +95,7 @@ func (a *aborter) receiveUntil(deadline time.Time) error {
 	if err := a.socket.SetReadDeadline(deadline); err != nil {
 		return err
 	}
-	return a.socket.Hear(context.Background(), func(_ time.Time, frame []byte) error {
+	return a.socket.Receive(context.Background(), func(_ time.Time, frame []byte) error {
 		h, ok := tcpsegment.Parse(frame[min(ethernetHeaderLen, len(frame)):])
 		c := Conn{Own: h.To, Peer: h.From}
 		switch {

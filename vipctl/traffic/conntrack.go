@@ -42,7 +42,7 @@ func EndConnections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device i
 	return tcp + udp + translated, errors.Join(tcpErr, udpErr, err)
 }
 
-// Follow deletes stale connection tracking entries so that local programs and containers reach
+// DeleteStaleConntrack deletes stale connection tracking entries so that local programs and containers reach
 // addrs at their current location. Call it after the addresses have been added to or removed from
 // this host.
 //
@@ -52,7 +52,7 @@ func EndConnections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device i
 //
 // isOutlet reports whether an interface index leads to other hosts. Connections from those hosts
 // are kept, unless they go to a local container through an address that has left.
-func Follow(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool) error {
+func DeleteStaleConntrack(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool) error {
 	if !hasConntrackEntries(k) {
 		return nil
 	}
@@ -77,7 +77,7 @@ func Follow(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool
 
 // hasConntrackEntries reports whether the kernel is tracking any connections.
 func hasConntrackEntries(k *kernel.Kernel) (tracking bool) {
-	_ = k.In(func() error {
+	_ = k.InNamespace(func() error {
 		n, err := os.ReadFile(conntrackCountFile)
 		tracking = err == nil && string(n) != "0\n"
 		return nil
@@ -140,7 +140,7 @@ func routedVia(k *kernel.Kernel, match func(int) bool) func(netip.Addr) bool {
 	return func(a netip.Addr) bool {
 		result, ok := known[a]
 		if !ok {
-			device, reached := k.DeviceTo(a)
+			device, reached := k.RouteInterface(a)
 			result = !reached || match(device)
 			known[a] = result
 		}
@@ -180,7 +180,7 @@ func deleteFlows(c *rtnetlink.Conn, match func(flow) bool, deadline time.Time) (
 
 func forEachFlow(c *rtnetlink.Conn, deadline time.Time, fn func(f flow, entry []byte)) error {
 	header := make([]byte, nl.SizeofNfgenmsg) // AF_UNSPEC selects all families
-	return c.Ask(rtnetlink.List(conntrackSubsystem|nl.IPCTNL_MSG_CT_GET, header), deadline, func(entry []byte) {
+	return c.Dump(rtnetlink.DumpRequest(conntrackSubsystem|nl.IPCTNL_MSG_CT_GET, header), deadline, func(entry []byte) {
 		if len(entry) >= nl.SizeofNfgenmsg {
 			fn(parseFlow(entry), entry)
 		}

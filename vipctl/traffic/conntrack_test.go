@@ -186,7 +186,7 @@ func TestFollow(t *testing.T) {
 				t.Errorf("%s asks the %s by itself: this test proves nothing", name, got)
 			}
 		}
-		must.Do(t, Follow(k, []netip.Addr{vip4.Addr()}, lanOnly(t, k)))
+		must.Do(t, DeleteStaleConntrack(k, []netip.Addr{vip4.Addr()}, lanOnly(t, k)))
 		if owner == "neighbour" { // where nobody knows the connection
 			nstest.Eventually(t, "the TCP connection of a program is reset", func() bool {
 				_, err := long.here.Write([]byte("?"))

@@ -22,10 +22,10 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// Waits returns, by interface name, the maximum time that a frame can wait in the egress queues of
+// QueueDelays returns, by interface name, the maximum time that a frame can wait in the egress queues of
 // each interface and its lower interfaces, computed from the queue settings. It omits interfaces
 // whose queues drain as fast as the interface accepts frames.
-func Waits(k *kernel.Kernel) (map[string]vipctl.Wait, error) {
+func QueueDelays(k *kernel.Kernel) (map[string]vipctl.QueueDelay, error) {
 	queues, err := listQueues(k, unix.RTM_GETQDISC, 0, true)
 	if err != nil || !slices.ContainsFunc(queues, func(q linkQueue) bool { return q.Rate > 0 || q.Delay > 0 || hasClasses(q.Queue) }) {
 		return nil, err
@@ -49,7 +49,7 @@ func Waits(k *kernel.Kernel) (map[string]vipctl.Wait, error) {
 			devices[q.device] = d
 		}
 	}
-	return vipctl.Waits(devices), nil
+	return vipctl.QueueDelays(devices), nil
 }
 
 // hasClasses reports whether a qdisc sets rates per class rather than for the whole interface.
@@ -67,11 +67,11 @@ func listQueues(k *kernel.Kernel, kind uint16, device int, includeInvisible bool
 	body := make([]byte, sizeofTcMsg)
 	binary.NativeEndian.PutUint32(body[4:], uint32(device))
 	return rtnetlink.Dump("queueing disciplines", func() (out []linkQueue, err error) {
-		list := rtnetlink.List(kind, body)
+		list := rtnetlink.DumpRequest(kind, body)
 		if includeInvisible {
 			list.Attr(tcaDumpInvisible, nil)
 		}
-		err = k.Ask(list, func(entry []byte) {
+		err = k.Dump(list, func(entry []byte) {
 			if device, q, ok := parseQueue(entry, kind == unix.RTM_GETTCLASS); ok {
 				out = append(out, linkQueue{device, q})
 			}
@@ -112,13 +112,13 @@ func linkStack(k *kernel.Kernel) (map[int]vipctl.QueuedDevice, error) {
 // stackedKinds lists the interface types whose frames leave through their parent.
 var stackedKinds = []string{"vlan", "macvlan", "macvtap", "ipvlan", "ipvtap", "macsec"}
 
-// drainPollInterval is the interval at which Drain polls queues that have not drained yet.
+// drainPollInterval is the interval at which WaitForQueuedFrames polls queues that have not drained yet.
 const drainPollInterval = time.Millisecond
 
-// Drain waits until all frames currently queued on the named interfaces and their lower interfaces
-// have been sent. If a queue can reorder frames, Drain waits until it is empty. If all queues are
-// already empty, Drain needs only one netlink request. It returns an error if ctx is done first.
-func Drain(ctx context.Context, k *kernel.Kernel, links []string) error {
+// WaitForQueuedFrames waits until all frames currently queued on the named interfaces and their lower interfaces
+// have been sent. If a queue can reorder frames, WaitForQueuedFrames waits until it is empty. If all queues are
+// already empty, WaitForQueuedFrames needs only one netlink request. It returns an error if ctx is done first.
+func WaitForQueuedFrames(ctx context.Context, k *kernel.Kernel, links []string) error {
 	now, err := rootQueues(k)
 	if err != nil || allEmpty(now) {
 		return err
@@ -132,7 +132,7 @@ func Drain(ctx context.Context, k *kernel.Kernel, links []string) error {
 		if !slices.Contains(links, d.Name) {
 			continue
 		}
-		for n, level := range vipctl.Stack(devices, i) {
+		for n, level := range vipctl.LowerInterfaces(devices, i) {
 			if n == len(levels) {
 				levels = append(levels, nil)
 			}
@@ -173,7 +173,7 @@ type rootQueue struct {
 }
 
 func (q rootQueue) isDrained(initial rootQueue) bool {
-	return q.Empty() || q.ordered && q.Passed(initial.QueueState)
+	return q.Empty() || q.ordered && q.DrainedSince(initial.QueueState)
 }
 
 func allEmpty(queues map[int]rootQueue) bool {
@@ -206,14 +206,14 @@ func rootQueues(k *kernel.Kernel) (map[int]rootQueue, error) {
 	return out, nil
 }
 
-// FollowQueues calls changed once at the start, and then whenever a qdisc or class may have been
+// WatchQueues calls changed once at the start, and then whenever a qdisc or class may have been
 // added, changed or removed on any interface. It returns nil when ctx is done.
-func FollowQueues(ctx context.Context, k *kernel.Kernel, changed func()) error {
+func WatchQueues(ctx context.Context, k *kernel.Kernel, changed func()) error {
 	resync := func() error {
 		changed()
 		return nil
 	}
-	return rtnetlink.Follower{In: k.In, Groups: []uint{unix.RTNLGRP_TC}, Look: resync, Hear: func(m syscall.NetlinkMessage) error {
+	return rtnetlink.Subscriber{In: k.InNamespace, Groups: []uint{unix.RTNLGRP_TC}, Look: resync, Hear: func(m syscall.NetlinkMessage) error {
 		if m.Header.Type >= unix.RTM_NEWQDISC && m.Header.Type <= unix.RTM_DELTCLASS {
 			changed()
 		}

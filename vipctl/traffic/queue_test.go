@@ -42,9 +42,9 @@ func tbf(rate uint64, limit uint32) func(netlink.QdiscAttrs) netlink.Qdisc {
 	}
 }
 
-func waitsOf(t testing.TB, k *kernel.Kernel) map[string]vipctl.Wait {
+func waitsOf(t testing.TB, k *kernel.Kernel) map[string]vipctl.QueueDelay {
 	t.Helper()
-	return must.Get(Waits(k))(t)
+	return must.Get(QueueDelays(k))(t)
 }
 
 func TestWaits(t *testing.T) {
@@ -57,9 +57,9 @@ func TestWaits(t *testing.T) {
 		return netlink.LinkAdd(&netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{Name: "above", ParentIndex: l.Attrs().Index}, Mode: netlink.MACVLAN_MODE_BRIDGE})
 	})
 	k := open(t, here)
-	want := vipctl.Wait{For: 150 * time.Millisecond, Device: "eth0", Kind: "tbf"}
+	want := vipctl.QueueDelay{For: 150 * time.Millisecond, Device: "eth0", Kind: "tbf"}
 	if got := waitsOf(t, k); len(got) != 2 || got["eth0"] != want || got["above"] != want {
-		t.Errorf("Waits = %v, want %v for eth0 and for the device on it alone", got, want)
+		t.Errorf("QueueDelays = %v, want %v for eth0 and for the device on it alone", got, want)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestWaitsOfClasses(t *testing.T) {
 	here, _ := queuedPair(t, func(a netlink.QdiscAttrs) netlink.Qdisc { return netlink.NewHtb(a) })
 	k := open(t, here)
 	if got := waitsOf(t, k); len(got) != 0 {
-		t.Errorf("Waits = %v, want none: no class has a rate", got)
+		t.Errorf("QueueDelays = %v, want none: no class has a rate", got)
 	}
 	here.Run(t, func() error {
 		l, err := netlink.LinkByName("eth0")
@@ -83,13 +83,13 @@ func TestWaitsOfClasses(t *testing.T) {
 	}
 }
 
-// TestDrain checks that the initial backlog has been sent when Drain returns, however much traffic
+// TestDrain checks that the initial backlog has been sent when WaitForQueuedFrames returns, however much traffic
 // follows it.
 func TestDrain(t *testing.T) {
 	here, there := queuedPair(t, tbf(8*mbit, 200_000))
 	k := open(t, here)
 	in, out := there.ListenPacket(t, "eth0"), here.ListenPacket(t, "eth0")
-	must.Do(t, kernel.Frames{Conn: in}.Stamp())
+	must.Do(t, kernel.PacketSocket{Conn: in}.EnableTimestamps())
 	frame := func(mark byte) []byte {
 		f := make([]byte, 1000)
 		copy(f, bytes.Repeat([]byte{0xff}, 6))
@@ -117,19 +117,19 @@ func TestDrain(t *testing.T) {
 			time.Sleep(500 * time.Microsecond)
 		}
 	}()
-	must.Do(t, Drain(ctx, k, []string{"eth0"}))
+	must.Do(t, WaitForQueuedFrames(ctx, k, []string{"eth0"}))
 	drained := time.Now()
 	stop()
 	<-followed
 	for i := range first {
 		if at := readArrival(t, in, frame(1)); at.After(drained) {
-			t.Errorf("frame %d arrived %v after Drain had returned", i, at.Sub(drained))
+			t.Errorf("frame %d arrived %v after WaitForQueuedFrames had returned", i, at.Sub(drained))
 		}
 	}
 }
 
 // readArrival reads frames until it finds want, and returns the kernel's timestamp for it.
-// Frames.Hear would replace a timestamp that is a second old with the current time.
+// PacketSocket.Receive would replace a timestamp that is a second old with the current time.
 func readArrival(t *testing.T, conn *packet.Conn, want []byte) time.Time {
 	t.Helper()
 	must.Do(t, conn.SetReadDeadline(time.Now().Add(long)))
@@ -151,7 +151,7 @@ func readArrival(t *testing.T, conn *packet.Conn, want []byte) time.Time {
 	return time.Unix(stamp.Unix())
 }
 
-// TestDrainStopsWithContext checks that Drain waits for a stuck queue until the context is done.
+// TestDrainStopsWithContext checks that WaitForQueuedFrames waits for a stuck queue until the context is done.
 func TestDrainStopsWithContext(t *testing.T) {
 	here, _ := queuedPair(t, tbf(1000, 100_000))
 	k := open(t, here)
@@ -161,10 +161,10 @@ func TestDrainStopsWithContext(t *testing.T) {
 	}
 	ctx, stop := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer stop()
-	if err := Drain(ctx, k, []string{"eth0"}); err == nil {
+	if err := WaitForQueuedFrames(ctx, k, []string{"eth0"}); err == nil {
 		t.Error("Drain returned without an error although 20,000 bytes wait at 1,000 a second")
 	}
-	if err := Drain(t.Context(), k, []string{"lo"}); err != nil {
+	if err := WaitForQueuedFrames(t.Context(), k, []string{"lo"}); err != nil {
 		t.Errorf("Drain of another device = %v, want nil at once", err)
 	}
 }
@@ -176,7 +176,7 @@ func TestFollowQueues(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() {
-		ended <- FollowQueues(ctx, k, func() {
+		ended <- WatchQueues(ctx, k, func() {
 			select {
 			case news <- struct{}{}:
 			default:
@@ -260,7 +260,7 @@ func FuzzQueue(f *testing.F) {
 		if !ok {
 			return
 		}
-		if w := vipctl.LongestWait([]vipctl.Queue{q}, 1518); w.For < 0 || w.For > 24*time.Hour {
+		if w := vipctl.MaxQueueDelay([]vipctl.Queue{q}, 1518); w.For < 0 || w.For > 24*time.Hour {
 			t.Errorf("%+v: a wait of %v", q, w.For)
 		}
 	})

@@ -105,7 +105,7 @@ const noDevice = -1
 // cannot be shared, because the rest of an abandoned dump stays queued in it.
 func withNetlinkConn(k *kernel.Kernel, protocol int, fn func(*rtnetlink.Conn) (int, error)) (n int, err error) {
 	var c *rtnetlink.Conn
-	if err := k.In(func() (err error) {
+	if err := k.InNamespace(func() (err error) {
 		c, err = rtnetlink.Open(protocol)
 		return err
 	}); err != nil {
@@ -192,9 +192,9 @@ func listSockets(c *rtnetlink.Conn, kind socketKind, family byte, wanted map[net
 	if filter == nil {
 		return nil, nil
 	}
-	list := rtnetlink.List(sockDiagByFamily, diagRequest(family, kind.protocol, kind.states, socketID{}))
+	list := rtnetlink.DumpRequest(sockDiagByFamily, diagRequest(family, kind.protocol, kind.states, socketID{}))
 	list.Attr(inetDiagReqBytecode, filter)
-	err = c.Ask(list, deadline, func(entry []byte) {
+	err = c.Dump(list, deadline, func(entry []byte) {
 		if len(entry) < sizeofInetDiagMsg || entry[0] != family {
 			return
 		}

@@ -23,7 +23,7 @@ func TranslatedSource(k *kernel.Kernel, src, dst netip.AddrPort) (translated net
 		return translated, nil
 	}
 	_, err := withNetlinkConn(k, unix.NETLINK_NETFILTER, func(c *rtnetlink.Conn) (int, error) {
-		return 0, c.Ask(udpFlowQuery(src, dst), time.Now().Add(conntrackTimeout), func(entry []byte) {
+		return 0, c.Dump(udpFlowQuery(src, dst), time.Now().Add(conntrackTimeout), func(entry []byte) {
 			if len(entry) < nl.SizeofNfgenmsg {
 				return
 			}

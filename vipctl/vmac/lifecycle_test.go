@@ -171,7 +171,7 @@ func TestParentIsRenamed(t *testing.T) {
 		})
 		must.Do(t, l.ka.Remove(v.Device))
 	}
-	if left, err := l.ka.Leftovers(vmacs[0].Tag); err != nil || len(left) > 0 {
+	if left, err := l.ka.List(vmacs[0].Tag); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
 }

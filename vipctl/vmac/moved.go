@@ -24,8 +24,8 @@ func (m movedDevices) Raise(d moved.Device) error         { return m.Devices.Rai
 func (m movedDevices) Lower(d moved.Device) error         { return m.Devices.Lower(Device(d)) }
 func (m movedDevices) Remove(d moved.Device) error        { return m.Devices.Remove(Device(d)) }
 
-func (m movedDevices) Leftovers(tag string) (out []moved.Device, err error) {
-	found, err := m.Devices.Leftovers(tag)
+func (m movedDevices) List(tag string) (out []moved.Device, err error) {
+	found, err := m.Devices.List(tag)
 	for _, d := range found {
 		out = append(out, moved.Device(d))
 	}

@@ -29,7 +29,7 @@ const (
 // setSysctl sets a sysctl of an interface. It writes only if the value differs, because the file
 // may be read-only and already correct.
 func (ds *Devices) setSysctl(version, device, name, value string) error {
-	if err := ds.kernel.Set(version, device, name, value); err != nil {
+	if err := ds.kernel.SetSysctl(version, device, name, value); err != nil {
 		return fmt.Errorf("set net.%s.conf.%s.%s to %s (a virtual MAC needs it; in a container /proc/sys must be writable): %w",
 			version, device, name, value, err)
 	}
@@ -51,7 +51,7 @@ func (ds *Devices) checkGlobalSysctls(d Device, parent kernel.LinkInfo) error {
 	if d.Family != vrrpcompat.IPv4 {
 		return nil
 	}
-	filter, err := ds.kernel.Setting("ipv4", "all", "arp_filter")
+	filter, err := ds.kernel.Sysctl("ipv4", "all", "arp_filter")
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (ds *Devices) checkGlobalSysctls(d Device, parent kernel.LinkInfo) error {
 		return fmt.Errorf("net.ipv4.conf.all.arp_filter is %s: the kernel then answers ARP only on the interface of "+
 			"the return route, which is %s, so the VIPs would be unreachable; set it to 0", filter, parent.Name)
 	}
-	ignore, err := ds.kernel.Setting("ipv4", "all", "arp_ignore")
+	ignore, err := ds.kernel.Sysctl("ipv4", "all", "arp_ignore")
 	if err != nil {
 		return err
 	}
@@ -78,10 +78,10 @@ func (ds *Devices) originalSettings(parent kernel.LinkInfo, all []installedDevic
 			return m.original, nil
 		}
 	}
-	if s.arpIgnore, err = ds.kernel.Setting("ipv4", parent.Name, "arp_ignore"); err != nil {
+	if s.arpIgnore, err = ds.kernel.Sysctl("ipv4", parent.Name, "arp_ignore"); err != nil {
 		return s, err
 	}
-	s.arpAnnounce, err = ds.kernel.Setting("ipv4", parent.Name, "arp_announce")
+	s.arpAnnounce, err = ds.kernel.Sysctl("ipv4", parent.Name, "arp_announce")
 	return s, err
 }
 
@@ -101,7 +101,7 @@ func (ds *Devices) restoreParent(m installedDevice) error {
 		{"arp_ignore", arpIgnoreOthers, m.original.arpIgnore},
 		{"arp_announce", arpAnnounceOwn, m.original.arpAnnounce},
 	} {
-		have, err := ds.kernel.Setting("ipv4", parent.Name, s.name)
+		have, err := ds.kernel.Sysctl("ipv4", parent.Name, s.name)
 		if err == nil && s.before != "" && have == s.ours {
 			err = ds.setSysctl("ipv4", parent.Name, s.name, s.before)
 		}
@@ -113,7 +113,7 @@ func (ds *Devices) restoreParent(m installedDevice) error {
 // configure sets the sysctls of the virtual MAC interface and, for IPv4, of its parent, so that
 // each interface replies to address resolution only for its own addresses.
 func (ds *Devices) configure(d Device, name string) error {
-	forwarding, err := ds.kernel.Setting(d.Family.String(), d.Parent, "forwarding")
+	forwarding, err := ds.kernel.Sysctl(d.Family.String(), d.Parent, "forwarding")
 	if err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (ds *Devices) configure(d Device, name string) error {
 }
 
 func (ds *Devices) configureParent(parent string) error {
-	ignore, err := ds.kernel.Setting("ipv4", parent, "arp_ignore")
+	ignore, err := ds.kernel.Sysctl("ipv4", parent, "arp_ignore")
 	if err != nil {
 		return err
 	}

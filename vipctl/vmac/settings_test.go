@@ -88,7 +88,7 @@ func TestParentSettingsAreRestored(t *testing.T) {
 			}
 			want("with virtual MACs", c.wantIgnore, c.wantAnnounce)
 			life := open(t, l.a) // a later one, that knows nothing
-			left, err := life.Leftovers("abc123")
+			left, err := life.List("abc123")
 			if err != nil || len(left) != 3 || !slices.Contains(left, first) || !slices.Contains(left, second) || !slices.Contains(left, six) {
 				t.Fatalf("Leftovers = %v, %v", left, err)
 			}
@@ -103,7 +103,7 @@ func TestParentSettingsAreRestored(t *testing.T) {
 				want("afterwards", c.ignore, c.announce)
 				t.Error("the parent is not as it was found")
 			}
-			if left, err := life.Leftovers("abc123"); err != nil || len(left) != 0 {
+			if left, err := life.List("abc123"); err != nil || len(left) != 0 {
 				t.Errorf("left: %v, %v", left, err)
 			}
 		})

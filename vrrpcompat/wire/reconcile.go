@@ -232,9 +232,9 @@ const (
 // addresses, until ctx is cancelled.
 func (t *Transport) watchKernel(ctx context.Context) error {
 	changed := syncx.NewSignal()
-	follower := rtnetlink.Follower{
+	follower := rtnetlink.Subscriber{
 		In: t.opts.In, Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
-		Filter: rtnetlink.WithoutOurs(), Look: t.reconcile, Every: pollInterval,
+		Filter: rtnetlink.IgnoreManagedAddresses(), Look: t.reconcile, Every: pollInterval,
 		Hear: func(m syscall.NetlinkMessage) error {
 			if t.isRelevant(m) {
 				changed.Notify()
@@ -256,7 +256,7 @@ func (t *Transport) watchKernel(ctx context.Context) error {
 			t.notifySources(reported)
 		case <-changed:
 			if t.reconcile() != nil {
-				// Retry. This cannot loop forever: the rtnetlink.Follower also calls reconcile, and
+				// Retry. This cannot loop forever: the rtnetlink.Subscriber also calls reconcile, and
 				// stops with an error if the failure persists.
 				changed.Notify()
 			}

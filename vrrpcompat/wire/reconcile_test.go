@@ -254,7 +254,7 @@ func TestSourceTowardsPeersIsFollowed(t *testing.T) {
 	ip(b, "add", "198.51.100.2/24", "dev", b.ifname)
 	told(netip.Addr{}, "192.0.2.1")
 
-	sa.Follow(a.ifname, vrrpcompat.IPv6, []netip.Addr{global})
+	sa.SetPeers(a.ifname, vrrpcompat.IPv6, []netip.Addr{global})
 	told(global, "invalid IP") // a link-local address does not reach it
 	ip(a, "add", "2001:db8::1/64", "dev", a.ifname, "nodad")
 	told(global, "2001:db8::1")
@@ -265,7 +265,7 @@ func TestSourceTowardsPeersIsFollowed(t *testing.T) {
 	told(global, "2001:db8::3")
 	comesFrom(global, "2001:db8::3")
 
-	sa.Follow(a.ifname, vrrpcompat.IPv4, []netip.Addr{far})
+	sa.SetPeers(a.ifname, vrrpcompat.IPv4, []netip.Addr{far})
 	told(far, "192.0.2.1") // for want of one in its network
 	ip(a, "add", "198.51.100.1/24", "dev", a.ifname)
 	told(far, "198.51.100.1")
@@ -274,11 +274,11 @@ func TestSourceTowardsPeersIsFollowed(t *testing.T) {
 		t.Errorf("to the group from %s, want 192.0.2.1", got)
 	}
 
-	sa.Follow(a.ifname, vrrpcompat.IPv4, nil)
+	sa.SetPeers(a.ifname, vrrpcompat.IPv4, nil)
 	told(far, "invalid IP")
 	sa.Unlisten(a.ifname, vrrpcompat.IPv6)
 	told(global, "invalid IP")
 	must.Do(t, sa.Listen(a.ifname, vrrpcompat.IPv6))
-	sa.Follow(a.ifname, vrrpcompat.IPv6, []netip.Addr{global})
+	sa.SetPeers(a.ifname, vrrpcompat.IPv6, []netip.Addr{global})
 	told(global, "2001:db8::3")
 }

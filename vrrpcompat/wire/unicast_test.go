@@ -106,7 +106,7 @@ func TestRemovedPeerSocketIsClosed(t *testing.T) {
 		}
 	}
 	wantSockets(2)
-	sa.Follow(p.Device, p.Family, []netip.Addr{kept})
+	sa.SetPeers(p.Device, p.Family, []netip.Addr{kept})
 	wantSockets(1)
 	sa.Unlisten(p.Device, p.Family)
 	wantSockets(0)

@@ -46,7 +46,7 @@ type Options struct {
 	// SourceChanged, if not nil, reports the source address that adverts to a destination use. It
 	// is called initially and after every change, for each destination on the interfaces that the
 	// Transport listens on. peer is the zero address for the multicast group, or one of the
-	// addresses passed to Follow. A zero source means that no address is usable, or that the
+	// addresses passed to SetPeers. A zero source means that no address is usable, or that the
 	// destination is no longer tracked.
 	SourceChanged func(device string, family vrrpcompat.Family, peer, source netip.Addr)
 
@@ -71,7 +71,7 @@ type Transport struct {
 	runCtx      context.Context // context of Run; nil while Run is not running
 	readers     sync.WaitGroup
 	listeners   map[portKey]*listener    // a nil value is a requested listener that is not open
-	peers       map[portKey][]netip.Addr // peers passed to Follow
+	peers       map[portKey][]netip.Addr // peers passed to SetPeers
 	listenErrs  map[portKey]error        // why a requested listener is not open
 	senders     map[senderKey]*sender
 	closedDrops uint64 // packets dropped by listeners that are now closed
@@ -146,11 +146,11 @@ func (t *Transport) Listen(device string, family vrrpcompat.Family) error {
 	return t.listenErrs[key]
 }
 
-// Follow sets the unicast peers for which Options.SourceChanged reports the local source address,
+// SetPeers sets the unicast peers for which Options.SourceChanged reports the local source address,
 // as it always does for the multicast group. Reports are made only while the Transport listens on
-// the interface and family. Follow replaces the previous peers, closes the sending sockets of those
+// the interface and family. SetPeers replaces the previous peers, closes the sending sockets of those
 // that were removed, and does not block.
-func (t *Transport) Follow(device string, family vrrpcompat.Family, peers []netip.Addr) {
+func (t *Transport) SetPeers(device string, family vrrpcompat.Family, peers []netip.Addr) {
 	t.mu.Lock()
 	t.peers[portKey{device, family}] = slices.Clone(peers)
 	t.mu.Unlock()
@@ -158,7 +158,7 @@ func (t *Transport) Follow(device string, family vrrpcompat.Family, peers []neti
 	t.sourcesDirty.Notify()
 }
 
-// Unlisten undoes Listen and Follow for the interface and family, and leaves the multicast group.
+// Unlisten undoes Listen and SetPeers for the interface and family, and leaves the multicast group.
 // No further packets are delivered, although a call to Receive may still be in progress.
 func (t *Transport) Unlisten(device string, family vrrpcompat.Family) {
 	key := portKey{device, family}

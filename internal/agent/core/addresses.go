@@ -35,9 +35,9 @@ func RoutesAndRules(def *fsm.Group) (all []RouteOrRule) {
 
 // AddressOnLink returns the group's VIP p on the given interface, with its configured settings.
 func AddressOnLink(def fsm.Group, link string, p netip.Prefix) vipctl.Address {
-	spec := def.Standing(p.Addr())
-	if fsm.OneLink(p.Addr()) {
-		spec.Interface = def.DeviceOf(p.Addr())
+	spec := def.InstalledSpec(p.Addr())
+	if fsm.IsIPv6LinkLocal(p.Addr()) {
+		spec.Interface = def.InterfaceOf(p.Addr())
 	}
 	return vipctl.Address{Link: link, Prefix: p, Spec: spec}
 }
@@ -56,9 +56,9 @@ func PlainAddrs(addrs []vipctl.Address) []netip.Addr {
 }
 
 // ZonedAddrs returns the IP addresses in the form that is unique on a host, in which link-local
-// addresses have a zone. See vipctl.Address.OnLink.
+// addresses have a zone. See vipctl.Address.ScopedAddr.
 func ZonedAddrs(addrs []vipctl.Address) []netip.Addr {
-	return slicesx.Map(addrs, vipctl.Address.OnLink)
+	return slicesx.Map(addrs, vipctl.Address.ScopedAddr)
 }
 
 // Earliest returns the earliest nonzero instant, or zero if there is none.
@@ -111,5 +111,5 @@ func OtherNodeOwnsAny(st *fsm.State, self fsm.InstanceID, addrs []vipctl.Address
 //
 //quorate:rule announce-guard
 func SendCutoff(deadline election.Instant) election.Instant {
-	return deadline.Add(-election.AnnounceGuard)
+	return deadline.Add(-election.AnnounceMargin)
 }

@@ -26,9 +26,9 @@ type Config struct {
 	// without the BPF packet filter. Each lifetime must then track the lease deadline exactly.
 	// Otherwise lifetimes are only a second line of defence.
 	LifetimeFence bool
-	// Unfenced is true if there is no cluster, so that only the process itself stops the host from
+	// Standalone is true if there is no cluster, so that only the process itself stops the host from
 	// serving a VIP.
-	Unfenced bool
+	Standalone bool
 	// CanRelay is true if this host can forward the packets of established connections to the
 	// previous owner of a group.
 	CanRelay bool

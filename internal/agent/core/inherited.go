@@ -21,7 +21,7 @@ type InheritedAddr struct {
 // failoverMargin is how much of the lease must remain after a daemon restart for the other nodes
 // not to notice the restart. With less left, they might start a Raft election because of the
 // missing renewals.
-const failoverMargin = 150*time.Millisecond + election.CampaignEarly
+const failoverMargin = 150*time.Millisecond + election.CampaignHeadStart
 
 // RestartUnnoticed reports whether the daemon restarted so quickly that the other nodes still
 // consider it alive. That is so if the last lease of its previous run has enough time left, because

@@ -39,7 +39,7 @@ type packetResult struct {
 	matchedGroup string // like group, but also set for refused packets
 	advert       vrrpcompat.Advert
 	forward      bool // the advert must be posted to the agent
-	lesson       vrrpcompat.Lesson
+	lesson       vrrpcompat.DetectResult
 	checksum     vrrpcompat.Checksum
 }
 
@@ -99,7 +99,7 @@ func (s *Speaker) validatePacket(p *wire.Packet, router *virtualRouter, res *pac
 	origin := packetOrigin(p)
 	a, sum, err := vrrpcompat.Decode(p.Payload, meta, s.scratch)
 	if reject, ok := errors.AsType[*vrrpcompat.Reject](err); ok {
-		s.listening.Undecoded(res.arrival, origin, reject, p.Payload)
+		s.listening.RecordMalformed(res.arrival, origin, reject, p.Payload)
 		res.result, res.err = reject.Reason.String(), reject
 		return
 	}
@@ -107,9 +107,9 @@ func (s *Speaker) validatePacket(p *wire.Packet, router *virtualRouter, res *pac
 	if router == nil {
 		reject = &vrrpcompat.Reject{Reason: vrrpcompat.ReasonVRIDUnknown, VRID: a.VRID, Got: int(a.VRID)}
 	} else {
-		reject = router.virtual.Refuse(a, p.Source, s.matchOwnSource(res.key.port, router, p.Source))
+		reject = router.virtual.CheckAdvert(a, p.Source, s.matchOwnSource(res.key.port, router, p.Source))
 	}
-	s.listening.Heard(res.arrival, origin, a, sum, reject)
+	s.listening.RecordAdvert(res.arrival, origin, a, sum, reject)
 	res.result, res.advert, res.checksum = resultAccepted, a, sum
 	if reject != nil {
 		res.result, res.err, res.quiet = reject.Reason.String(), reject, router == nil
@@ -130,7 +130,7 @@ func (s *Speaker) recordRefusedSender(p *wire.Packet, reason wire.Reason) {
 	}
 	a, sum, err := vrrpcompat.Decode(p.Payload, p.Meta(vrrpcompat.Hops{Min: 1, Max: vrrpcompat.HopLimit}), s.scratch)
 	if err == nil {
-		s.listening.Heard(p.Arrival, packetOrigin(p), a, sum, reject)
+		s.listening.RecordAdvert(p.Arrival, packetOrigin(p), a, sum, reject)
 	}
 }
 
@@ -190,10 +190,10 @@ func (s *Speaker) logResult(res packetResult) {
 	case res.err != nil && !res.quiet && s.logLimit.Allow(res.result):
 		s.log.Warn("rejected VRRP advert", "link", res.key.link, "vrid", uint8(res.key.vrid), "source", res.from, "mac", res.mac.String(),
 			"reason", res.result, "error", res.err)
-	case res.lesson == vrrpcompat.LessonLearned && s.logLimit.Allow("learned "+res.group+res.key.link):
+	case res.lesson == vrrpcompat.DetectSwitched && s.logLimit.Allow("learned "+res.group+res.key.link):
 		s.log.Info("switched to the VRRP checksum variant of a router outside the cluster", "group", res.group, "link", res.key.link, "vrid", uint8(res.key.vrid),
 			"checksum", res.checksum.String(), "of", res.from)
-	case res.lesson == vrrpcompat.LessonConflict && s.logLimit.Allow("conflict "+res.group+res.key.link):
+	case res.lesson == vrrpcompat.DetectConflict && s.logLimit.Allow("conflict "+res.group+res.key.link):
 		s.log.Warn("VRRP routers outside the cluster use incompatible checksum variants; configure the same variant on all of them",
 			"group", res.group, "link", res.key.link, "vrid", uint8(res.key.vrid), "source", res.from, "checksum", res.checksum.String())
 	}

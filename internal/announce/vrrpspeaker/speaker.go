@@ -29,7 +29,7 @@ import (
 )
 
 // A Speaker sends and receives the VRRP adverts of this node's groups. It records all senders for
-// diagnostics (see vrrpcompat.Listening), and posts adverts for local virtual routers to the agent.
+// diagnostics (see vrrpcompat.NeighbourTable), and posts adverts for local virtual routers to the agent.
 // Its methods are safe for concurrent use.
 type Speaker struct {
 	cfg       Config
@@ -43,7 +43,7 @@ type Speaker struct {
 	// Source addresses of local adverts; absent if unavailable or not yet known.
 	sources        map[route]netip.Addr
 	clusterSources map[netip.Addr]bool // advert sources of the cluster's other nodes
-	listening      *vrrpcompat.Listening
+	listening      *vrrpcompat.NeighbourTable
 	results        map[string]*resultCounter // keyed by resultAccepted or the reason for refusal
 	// Reusable buffer for the addresses of the advert being decoded.
 	scratch []netip.Addr
@@ -97,7 +97,7 @@ type virtualRouter struct {
 	// Unicast peers in the router's family; empty for multicast.
 	peers []wire.Peer
 	// Keyed by peer; the zero Addr denotes the multicast group.
-	mirrors map[netip.Addr]*vrrpcompat.Mirror
+	mirrors map[netip.Addr]*vrrpcompat.ChecksumDetector
 	limiter advertLimiter
 }
 
@@ -106,7 +106,7 @@ type virtualRouter struct {
 func New(cfg Config) (*Speaker, error) {
 	s := &Speaker{
 		cfg: cfg, log: cfg.Log, adverts: metrics.NewAdverts(), routers: map[routerKey]*virtualRouter{}, sources: map[route]netip.Addr{},
-		listening: vrrpcompat.NewListening(), results: map[string]*resultCounter{}, scratch: make([]netip.Addr, 0, vrrpcompat.MaxAddresses),
+		listening: vrrpcompat.NewNeighbourTable(), results: map[string]*resultCounter{}, scratch: make([]netip.Addr, 0, vrrpcompat.MaxAddresses),
 	}
 	var err error
 	s.transport, err = wire.New(wire.Options{Receive: func(p *wire.Packet) {
@@ -126,7 +126,7 @@ func (s *Speaker) Run(ctx context.Context) error {
 	g.Go(func() error {
 		for syncx.Sleep(ctx, expireInterval) {
 			s.mu.Lock()
-			s.listening.Forget(s.cfg.Now())
+			s.listening.Expire(s.cfg.Now())
 			s.mu.Unlock()
 		}
 		return nil
@@ -209,17 +209,17 @@ func (s *Speaker) updateFollowedPeers() {
 	}
 	for p, all := range peers {
 		slices.SortFunc(all, netip.Addr.Compare)
-		s.transport.Follow(p.link, p.family, slices.Compact(all))
+		s.transport.SetPeers(p.link, p.family, slices.Compact(all))
 	}
 }
 
 func newVirtualRouter(g fsm.Group, v vrrpcompat.Virtual) *virtualRouter {
-	r := &virtualRouter{group: g.Name, virtual: v, vrrp: g.VRRP, vmac: g.VMAC, mirrors: map[netip.Addr]*vrrpcompat.Mirror{}, peers: unicastPeers(g.VRRP, v.Family)}
+	r := &virtualRouter{group: g.Name, virtual: v, vrrp: g.VRRP, vmac: g.VMAC, mirrors: map[netip.Addr]*vrrpcompat.ChecksumDetector{}, peers: unicastPeers(g.VRRP, v.Family)}
 	for _, p := range r.peers {
-		r.mirrors[p.Addr] = &vrrpcompat.Mirror{}
+		r.mirrors[p.Addr] = &vrrpcompat.ChecksumDetector{}
 	}
 	if len(r.peers) == 0 {
-		r.mirrors[netip.Addr{}] = &vrrpcompat.Mirror{}
+		r.mirrors[netip.Addr{}] = &vrrpcompat.ChecksumDetector{}
 	}
 	return r
 }
@@ -344,14 +344,14 @@ func (r *virtualRouter) checksumFor(to netip.Addr) vrrpcompat.Checksum {
 		return vrrpcompat.Plain
 	}
 	if m := r.mirror(to); m != nil && r.vrrp.Checksum == fsm.ChecksumAuto {
-		return m.Form()
+		return m.Variant()
 	}
 	return vrrpcompat.PseudoHeader
 }
 
 // mirror returns the checksum detector for an external router. With unicast, it returns nil if that
 // router is not a peer.
-func (r *virtualRouter) mirror(peer netip.Addr) *vrrpcompat.Mirror {
+func (r *virtualRouter) mirror(peer netip.Addr) *vrrpcompat.ChecksumDetector {
 	if len(r.peers) == 0 {
 		peer = netip.Addr{}
 	}

@@ -106,7 +106,7 @@ func (r *virtualRouter) destination(to netip.Addr) api.VRRPDestination {
 		d.Mirrored = r.vrrp.Checksum == fsm.ChecksumAuto
 	}
 	if m := r.mirror(to); d.Mirrored && m != nil {
-		if from, ok := m.Teacher(); ok {
+		if from, ok := m.Source(); ok {
 			d.LearnedFrom = from.String()
 		}
 	}
@@ -116,7 +116,7 @@ func (r *virtualRouter) destination(to netip.Addr) api.VRRPDestination {
 func viewNeighbour(now election.Instant, n vrrpcompat.Neighbour) api.VRRPNeighbour {
 	out := api.VRRPNeighbour{
 		Device: n.Interface, Family: n.Family.String(), VRID: uint8(n.VRID), Address: n.From.String(), MAC: n.MAC.String(),
-		Dialect: n.Dialect.String(), Active: n.Speaking(now), FirstAgoMS: election.Millis(now.Sub(n.First)), LastAgoMS: election.Millis(now.Sub(n.Last)),
+		Dialect: n.Dialect.String(), Active: n.IsActive(now), FirstAgoMS: election.Millis(now.Sub(n.First)), LastAgoMS: election.Millis(now.Sub(n.Last)),
 		Adverts: n.Adverts, Refused: n.Refused,
 	}
 	switch n.Dialect {

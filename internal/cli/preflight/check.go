@@ -111,7 +111,7 @@ func (r *Report) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) 
 	var held []netip.Addr
 	serves := func(l config.Link, addr netip.Addr) bool {
 		return slices.ContainsFunc(cfg.Document.Groups, func(g fsm.Group) bool {
-			return slices.Contains(g.Addrs(), addr) && (!fsm.OneLink(addr) || config.VIPInterface(g, addr, links) == l.Name)
+			return slices.Contains(g.Addrs(), addr) && (!fsm.IsIPv6LinkLocal(addr) || config.VIPInterface(g, addr, links) == l.Name)
 		})
 	}
 	for _, l := range links {
@@ -137,7 +137,7 @@ func (r *Report) checkFence(cfg *config.Config) {
 	if cfg.Election != config.ElectRaft || cfg.Fence != config.BPF {
 		return
 	}
-	kind, err := fence.Examine()
+	kind, err := fence.DetectKind()
 	if kind == 0 {
 		return
 	}
@@ -149,9 +149,9 @@ func (r *Report) checkFence(cfg *config.Config) {
 		r.warnf("fence: this node could not hold any VIP: %v", err)
 	}
 	// If other clusters' packet filters cannot be read, skip the duplicate VIP warning below.
-	others, _ := fence.Others(host.FenceTag(cfg.Cluster))
+	others, _ := fence.OtherFences(host.FenceTag(cfg.Cluster))
 	for _, a := range cfg.Document.Addrs() {
-		if slices.ContainsFunc(others, func(o fence.Other) bool { return slices.Contains(o.Guarded, a) }) {
+		if slices.ContainsFunc(others, func(o fence.OtherFence) bool { return slices.Contains(o.Guarded, a) }) {
 			r.warnf("%s", host.DuplicateVIPMessage(a))
 			// One warning is enough; after a cluster rename, every VIP would be reported as a
 			// duplicate.

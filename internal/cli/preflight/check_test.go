@@ -22,10 +22,10 @@ func TestAddressOfAnotherCluster(t *testing.T) {
 			return err
 		}
 		defer f.Close()
-		if err := f.Guard([]netip.Addr{gateway.Addr()}); err != nil {
+		if err := f.SetBlocklist([]netip.Addr{gateway.Addr()}); err != nil {
 			return err
 		}
-		if _, err := f.Cover(); err != nil {
+		if _, err := f.AttachAll(); err != nil {
 			return err
 		}
 		for cluster, warnings := range map[string]int{"first": 0, "second": 1} {

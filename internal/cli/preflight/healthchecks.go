@@ -55,7 +55,7 @@ func newHealthCheckPlan(c fsm.Check) healthCheckPlan {
 			out.Target = action.Path
 		case fsm.Target:
 			out.Target = string(action)
-		case fsm.Local:
+		case fsm.ProcessOrUnit:
 			out.Target = string(action)
 		}
 	}

@@ -92,7 +92,7 @@ func Links(doc fsm.Document) ([]config.Link, error) {
 				link.MacvlanParent = parent
 			}
 		}
-		link.AnswersARP = link.Loopback && kernel.AnswersForLoopback()
+		link.AnswersARP = link.Loopback && kernel.RepliesToLoopbackARP()
 		for _, addr := range addrs {
 			if addr.LinkIndex == a.Index {
 				link.Addresses = append(link.Addresses, config.LinkAddress{

@@ -150,7 +150,7 @@ func newPlan(cfg *config.Config, links []config.Link) *Plan {
 			Witness:         newWitnessPlan(cfg),
 		}
 	}
-	heads := cfg.Document.Heads()
+	heads := cfg.Document.AffinityRoots()
 	for i, g := range cfg.Document.Groups {
 		p.VIPs = append(p.VIPs, newGroupPlan(cfg, g, links))
 		if p.SingleOwner && heads[i] != i {

@@ -15,7 +15,7 @@ var errWrongSecret = errors.New("the peer does not know the join token's secret"
 // with the key local and accepts only a peer that has the key remote.
 func joinTLSConfig(local, remote ed25519.PrivateKey) (*tls.Config, error) {
 	want := remote.Public().(ed25519.PublicKey)
-	return peerlink.BareTLS(local, func(key ed25519.PublicKey) error {
+	return peerlink.PublicKeyTLS(local, func(key ed25519.PublicKey) error {
 		if !want.Equal(key) {
 			return errWrongSecret
 		}

@@ -105,16 +105,16 @@ func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 	add("grace", grace, "how long after the lease expires a frame may still leave the host")
 	add("note", recordLifetime, "how long a voter blocks other nodes after confirming a lease: lease plus grace, "+
 		"plus 1 % for clock drift")
-	add("announce-guard", election.AnnounceGuard, "no announcements are sent this close to the lease's expiry")
+	add("announce-guard", election.AnnounceMargin, "no announcements are sent this close to the lease's expiry")
 	add("campaign-step", election.CampaignStep, "delay between the voters' election campaigns, in a fixed order, if "+
 		"the leader is lost too")
-	add("not-open", election.NotOpenLeases*lease, "an owner that is not serving its group after this time is "+
+	add("not-open", election.TakeoverTimeoutLeases*lease, "an owner that is not serving its group after this time is "+
 		"replaced; doubles with each consecutive failure")
 	add("probe", host.ProbeDuration, "duration of the address conflict probe before a node serves a group for the first time")
 	add("restart-wait", restartWait, "how long a voter confirms no leases after starting; wait until it is ready "+
 		"before restarting the next node")
 	add("max-hold", doc.MaxHold, "maximum lease plus grace that the cluster configuration allows any node")
-	add("voter-spacing", election.Spacing(doc.MaxHold), "minimum time between changes of the voters; a node gains "+
+	add("voter-spacing", election.VoterChangeInterval(doc.MaxHold), "minimum time between changes of the voters; a node gains "+
 		"or loses its vote after this delay")
 	add("raft-heartbeat", raftnode.Timeout(lease), "Raft heartbeat timeout: fallback election if a follower has no "+
 		"contact with a leader for one to two times this")
@@ -153,8 +153,8 @@ func groupTiming(g fsm.Group, worst time.Duration) Group {
 	if interval, err := vrrpcompat.IntervalOf(version, g.VRRP.Interval); err == nil && g.VRRP.ID != 0 {
 		t.AdvertMS = election.Millis(g.VRRP.Interval)
 		t.DownMS = election.Millis(version.DownInterval(priority, interval))
-		t.ClaimMS = election.Millis(version.EarliestClaim(priority, interval))
-		t.BackupMayClaimFirst = version.Outruns(priority, interval, worst)
+		t.ClaimMS = election.Millis(version.EarliestTakeover(priority, interval))
+		t.BackupMayClaimFirst = version.BackupBeatsFailover(priority, interval, worst)
 	}
 	return t
 }

@@ -58,7 +58,7 @@ func Compare(file fsm.Document, st *fsm.State, b Baseline) (edited bool, next Ba
 		if doc.Part != "" && oldest > 0 && b.Matches(file) {
 			return false, b // only a named part has changed
 		}
-		return false, Baseline{Cluster: st.Cluster, Revision: doc.Revision, Document: doc.Only("")}
+		return false, Baseline{Cluster: st.Cluster, Revision: doc.Revision, Document: doc.OnlyPart("")}
 	}
 	if b.IsZero() {
 		// A file without these sections leaves them to `quorate apply`.
@@ -88,7 +88,7 @@ func ownRevisions(st *fsm.State) []fsm.Document {
 func Equal(a, b fsm.Document) bool { return bytes.Equal(render(a), render(b)) }
 
 func render(doc fsm.Document) []byte {
-	doc = doc.Only("")
+	doc = doc.OnlyPart("")
 	return config.RenderDocument(fsm.Document{
 		Groups: slices.SortedFunc(slices.Values(doc.Groups), func(a, b fsm.Group) int { return cmp.Compare(a.Name, b.Name) }),
 		Checks: slices.SortedFunc(slices.Values(doc.Checks), func(a, b fsm.Check) int { return cmp.Compare(a.Name, b.Name) }),
@@ -100,7 +100,7 @@ func render(doc fsm.Document) []byte {
 // applying a file that lacks some of the groups in current, the cluster configuration.
 func Advice(path string, file, current fsm.Document) string {
 	var missing []string
-	for _, g := range current.Only("").Groups {
+	for _, g := range current.OnlyPart("").Groups {
 		if _, ok := file.Group(g.Name); !ok {
 			missing = append(missing, g.Name)
 		}

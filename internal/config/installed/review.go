@@ -29,7 +29,7 @@ func Review(root fs.FS, doc fsm.Document, sandbox Sandbox) []config.Problem {
 			r.checkVisible("the health check", action.Path)
 		case fsm.HTTPCheck:
 			r.checkVisible("the health check", action.CA)
-		case fsm.Local:
+		case fsm.ProcessOrUnit:
 			if action == "keepalived" || action == "keepalived.service" {
 				r.warn("the health check tests keepalived, so it fails on every node once keepalived is stopped", hintTestService)
 			}

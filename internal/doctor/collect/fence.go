@@ -15,7 +15,7 @@ var unusedAddr = netip.AddrFrom4([4]byte{255, 255, 255, 255})
 // checkFenceSupport tests whether this host can run the BPF fence and the ARP filter for new
 // interfaces, and stores the result in out.
 func checkFenceSupport(out *doctor.Fence) {
-	kind, err := fence.Examine()
+	kind, err := fence.DetectKind()
 	if kind != 0 {
 		out.Kind = kind.String()
 	}
@@ -23,7 +23,7 @@ func checkFenceSupport(out *doctor.Fence) {
 		out.Problem = err.Error()
 		return
 	}
-	out.CannotRelay = !fence.KernelRelays()
+	out.CannotRelay = !fence.KernelCanRelay()
 	filter := arpfilter.New("doctor")
 	if err := errors.Join(filter.Set([]netip.Addr{unusedAddr}, nil), filter.Remove()); err != nil {
 		out.NewInterfaceProblem = err.Error()

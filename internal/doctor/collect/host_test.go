@@ -68,7 +68,7 @@ func TestInterfaceUses(t *testing.T) {
 		{Addresses: []netip.Prefix{p("10.0.2.1/24")}},
 	}}
 	got := InterfaceUses(doc, func(g fsm.Group, a netip.Addr) string {
-		return cmp.Or(g.DeviceOf(a), map[string]string{"10.0.1.1": "eth2"}[a.String()])
+		return cmp.Or(g.InterfaceOf(a), map[string]string{"10.0.1.1": "eth2"}[a.String()])
 	})
 	a := netip.MustParseAddr
 	want := []InterfaceUse{

@@ -33,7 +33,7 @@ type InterfaceUse struct {
 // AddInterfaces sets f.Interfaces to the interfaces that the groups in doc use on this host,
 // including their queueing delays.
 func AddInterfaces(f *doctor.Facts, doc fsm.Document, k *kernel.Kernel) {
-	waits, err := traffic.Waits(k)
+	waits, err := traffic.QueueDelays(k)
 	if err != nil {
 		f.Skipped = append(f.Skipped, doctor.SkippedCheck{ID: "queue", Reason: err.Error()})
 	}
@@ -42,7 +42,7 @@ func AddInterfaces(f *doctor.Facts, doc fsm.Document, k *kernel.Kernel) {
 
 // DescribeInterfaces reads the link state and sysctls of the given interfaces. waits holds the
 // maximum queueing delay by interface name and need not cover all of them.
-func DescribeInterfaces(uses []InterfaceUse, waits map[string]vipctl.Wait) []doctor.Interface {
+func DescribeInterfaces(uses []InterfaceUse, waits map[string]vipctl.QueueDelay) []doctor.Interface {
 	var out []doctor.Interface
 	for _, u := range uses {
 		d := doctor.Interface{Name: u.Interface, VIPs: humanize.Strings(u.VIPs), Adverts4: u.Adverts4, Adverts6: u.Adverts6, VMAC: u.VMAC}

@@ -58,7 +58,7 @@ func (s *interfaceProbe) run(ctx context.Context) {
 
 // listen opens a packet socket for each frame type that the probe receives. The first socket is
 // also used for sending. The caller must close the returned sockets even if there is an error.
-func (s *interfaceProbe) listen() (conns []kernel.Frames, err error) {
+func (s *interfaceProbe) listen() (conns []kernel.PacketSocket, err error) {
 	d := kernel.LinkInfo{Index: s.iface.Index, MTU: s.iface.MTU, Name: s.iface.Name, MAC: s.mac}
 	for _, l := range []struct {
 		protocol int
@@ -100,8 +100,8 @@ var multicastFilter6 = []bpf.Instruction{
 }
 
 // readFrames handles incoming frames until ctx is done.
-func (s *interfaceProbe) readFrames(ctx context.Context, conn kernel.Frames) {
-	err := conn.Hear(ctx, func(_ time.Time, frame []byte) error {
+func (s *interfaceProbe) readFrames(ctx context.Context, conn kernel.PacketSocket) {
+	err := conn.Receive(ctx, func(_ time.Time, frame []byte) error {
 		s.handleFrame(frame)
 		return nil
 	})
@@ -130,7 +130,7 @@ func (s *interfaceProbe) newTag(k doctor.Kind) doctor.Tag {
 const queryRounds = 2 // number of rounds in which the VIPs are queried
 
 // sendRounds sends all test packets once per round, and then blocks until ctx is done.
-func (s *interfaceProbe) sendRounds(ctx context.Context, conn kernel.Frames) {
+func (s *interfaceProbe) sendRounds(ctx context.Context, conn kernel.PacketSocket) {
 	frames := s.buildFrames()
 	tests := s.openMulticastTests()
 	defer func() {
@@ -159,7 +159,7 @@ func (s *interfaceProbe) sendRounds(ctx context.Context, conn kernel.Frames) {
 	<-ctx.Done()
 }
 
-func (s *interfaceProbe) sendFrame(conn kernel.Frames, frame []byte) {
+func (s *interfaceProbe) sendFrame(conn kernel.PacketSocket, frame []byte) {
 	err := conn.Send([][]byte{frame})
 	// ENOBUFS means that a queue is full or that quorate's own BPF packet filter dropped the frame.
 	if err != nil && !errors.Is(err, unix.ENOBUFS) && !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -210,7 +210,7 @@ const (
 
 // queryVIPs sends an ARP probe or Neighbor Solicitation for each VIP to find out which hosts hold
 // it. The queries do not change any host's neighbour table.
-func (s *interfaceProbe) queryVIPs(ctx context.Context, conn kernel.Frames) {
+func (s *interfaceProbe) queryVIPs(ctx context.Context, conn kernel.PacketSocket) {
 	for i, text := range s.iface.VIPs {
 		if i == maxQueriedVIPs {
 			s.skipf("duplicate-address", "only the first %d addresses were probed", maxQueriedVIPs)

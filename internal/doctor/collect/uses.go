@@ -19,9 +19,9 @@ type InterfaceResolver func(fsm.Group, netip.Addr) string
 // NewInterfaceResolver returns a resolver backed by a single snapshot of the kernel's state,
 // because it may be called for thousands of VIPs.
 func NewInterfaceResolver(k *kernel.Kernel) InterfaceResolver {
-	v, err := k.Look()
+	v, err := k.Snapshot()
 	return func(g fsm.Group, a netip.Addr) string {
-		name := g.DeviceOf(a)
+		name := g.InterfaceOf(a)
 		if name == "" && err == nil {
 			name, _ = v.LinkFor(a, "")
 		}
@@ -34,7 +34,7 @@ func NewInterfaceResolver(k *kernel.Kernel) InterfaceResolver {
 func InterfaceUses(doc fsm.Document, resolve InterfaceResolver) []InterfaceUse {
 	var out []InterfaceUse
 	for _, g := range doc.Groups {
-		if g.Routed() {
+		if g.UsesBGP() {
 			continue // clients reach the group through routers, not on a LAN
 		}
 		for _, p := range g.Addresses {

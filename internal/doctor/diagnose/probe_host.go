@@ -183,12 +183,12 @@ func (e hostEvaluator) checkRoutes() {
 		if r.ASPathLen > 0 {
 			e.countCheck("path")
 		}
-		// The owner announces an AS path of length fsm.LongestPath, and each router on the way
+		// The owner announces an AS path of length fsm.MaxASPathLength, and each router on the way
 		// should add its own AS. The path seen here should therefore be longer, unless something
 		// has shortened it.
-		if r.ASPathLen > 0 && r.ASPathLen <= fsm.LongestPath {
+		if r.ASPathLen > 0 && r.ASPathLen <= fsm.MaxASPathLength {
 			e.addHostFinding(Warning, "path", "the AS path to %s of group %q has length %d, but its owner announces length %d",
-				r.Address, r.Group, r.ASPathLen, fsm.LongestPath)
+				r.Address, r.Group, r.ASPathLen, fsm.MaxASPathLength)
 		}
 	}
 }

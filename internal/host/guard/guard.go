@@ -26,7 +26,7 @@ import (
 // Addresses that f already blocks stay blocked, and existing lease deadlines are not changed.
 func (l Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
 	addrs := slices.Clone(l.Addresses)
-	manual, err := k.Foreign(func(a netip.Addr) bool { return slices.Contains(l.Addresses, a) || slices.Contains(l.SpeaksFor, a) })
+	manual, err := k.UnmanagedAddresses(func(a netip.Addr) bool { return slices.Contains(l.Addresses, a) || slices.Contains(l.SpeaksFor, a) })
 	if err != nil {
 		return err
 	}
@@ -39,25 +39,25 @@ func (l Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
 	if err := host.SetEgressInterfaces(f, k, addrs, l.Interfaces); err != nil {
 		return err
 	}
-	current, err := f.Guarded()
+	current, err := f.Blocklist()
 	if err != nil {
 		return err
 	}
-	if err := f.Guard(slices.Concat(current, addrs)); err != nil {
+	if err := f.SetBlocklist(slices.Concat(current, addrs)); err != nil {
 		return err
 	}
 	if err := l.allowRealServer(f, k); err != nil {
 		return err
 	}
 	// Fails if the kernel lacks support, which the daemon and quorate doctor report.
-	_ = f.GuardNewDevices()
+	_ = f.UpdateARPFilter()
 	return nil
 }
 
 // allowRealServer lets a backend (real server) behind a load balancer send from the VIPs on its
 // loopback interface, which l would otherwise block.
 func (l Blocklist) allowRealServer(f *fence.Fence, k *kernel.Kernel) error {
-	v, err := k.Look()
+	v, err := k.Snapshot()
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (l Blocklist) allowRealServer(f *fence.Fence, k *kernel.Kernel) error {
 	if err != nil {
 		return err
 	}
-	return f.Serve(slices.DeleteFunc(lo.Addrs, func(a netip.Addr) bool { return !slices.Contains(l.Addresses, a) || !inherit.IsRealServerSetup(a, lo) }))
+	return f.SetRealServerVIPs(slices.DeleteFunc(lo.Addrs, func(a netip.Addr) bool { return !slices.Contains(l.Addresses, a) || !inherit.IsRealServerSetup(a, lo) }))
 }
 
 // An offlineFence is the BPF packet filter that blocks the VIPs on a host whose daemon is not
@@ -88,11 +88,11 @@ func openOfflineFence(l Blocklist) (p *offlineFence, err error) {
 	if p.kernel, err = kernel.Open(); err != nil {
 		return p, err
 	}
-	p.kernel.LinkLocalOn(func() map[netip.Addr][]string { return l.LinkLocal }, func(device int) bool { return p.fence.Greeted(device) })
+	p.kernel.SetLinkLocalScope(func() map[netip.Addr][]string { return l.LinkLocal }, func(device int) bool { return p.fence.HelloSeen(device) })
 	if p.fence, err = fence.Open(fence.Options{Tag: host.FenceTag(l.Cluster)}); err != nil {
 		return p, err
 	}
-	_, p.attachErr = p.fence.Cover()
+	_, p.attachErr = p.fence.AttachAll()
 	return p, l.Enforce(p.fence, p.kernel)
 }
 
@@ -178,7 +178,7 @@ func EnforceUntilDaemonStarts(ctx context.Context, l Blocklist, ready func()) er
 	g, ctx := errgroup.WithContext(ctx)
 	changed := syncx.NewSignal() // coalesces the bursts of changes during boot
 	g.Go(func() error { return watchInterfaces(ctx, changed) })
-	g.Go(func() error { return p.fence.Keep(ctx, recheckInterval, func(fence.News) {}) })
+	g.Go(func() error { return p.fence.Monitor(ctx, recheckInterval, func(fence.AttachEvent) {}) })
 	g.Go(func() error {
 		defer cancel()
 		for {
@@ -203,7 +203,7 @@ func watchInterfaces(ctx context.Context, changed syncx.Signal) error {
 		changed.Notify()
 		return nil
 	}
-	return rtnetlink.Follower{
+	return rtnetlink.Subscriber{
 		In:     func(do func() error) error { return do() },
 		Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
 		Look:   notify, Every: recheckInterval, Hear: func(syscall.NetlinkMessage) error { return notify() },

@@ -57,7 +57,7 @@ type Address struct {
 }
 
 // vmacEntryPrefix is the prefix of the pseudo-addresses that stand for virtual MAC addresses in the
-// BPF packet filter. See fence.OfMAC.
+// BPF packet filter. See fence.KeyForMAC.
 var vmacEntryPrefix = netip.MustParsePrefix("100::/64")
 
 // Inspect reports the stale state on this host without changing it. If socket is not empty and
@@ -89,7 +89,7 @@ func Inspect(file, socket string) Report {
 	}
 	var entries map[netip.Addr]election.Instant
 	if cfg.Election != config.ElectVRRP && cfg.Fence == config.BPF {
-		if entries, err = fence.Look(host.FenceTag(cfg.Cluster)); err != nil {
+		if entries, err = fence.ReadDeadlines(host.FenceTag(cfg.Cluster)); err != nil {
 			unknown("the fence", err)
 		}
 		maps.DeleteFunc(entries, func(a netip.Addr, _ election.Instant) bool { return vmacEntryPrefix.Contains(a) })
@@ -105,25 +105,25 @@ func Inspect(file, socket string) Report {
 // findVIPs returns the installed addresses that are in the configuration or in entries, the lease
 // deadlines of the BPF packet filter. The result ours lists those that the daemon installed, and
 // foreign all others.
-func findVIPs(cfg *config.Config, entries map[netip.Addr]election.Instant) (ours, foreign []kernel.Found, err error) {
+func findVIPs(cfg *config.Config, entries map[netip.Addr]election.Instant) (ours, foreign []kernel.InterfaceAddress, err error) {
 	k, err := kernel.Open()
 	if err != nil {
 		return nil, nil, err
 	}
 	defer func() { err = errors.Join(err, k.Close()) }()
-	k.LinkLocalOn(func() map[netip.Addr][]string { return host.LinkLocalInterfaces(cfg.Document) }, nil)
+	k.SetLinkLocalScope(func() map[netip.Addr][]string { return host.LinkLocalInterfaces(cfg.Document) }, nil)
 	isVIP := func(a netip.Addr) bool {
 		_, guarded := entries[a]
 		return guarded || slices.Contains(cfg.Document.Addrs(), a)
 	}
-	if ours, err = k.Leftovers(isVIP); err != nil {
+	if ours, err = k.ManagedAddresses(isVIP); err != nil {
 		return nil, nil, err
 	}
-	foreign, err = k.Foreign(isVIP)
+	foreign, err = k.UnmanagedAddresses(isVIP)
 	return ours, foreign, err
 }
 
-func buildAddressList(ours, foreign []kernel.Found, entries map[netip.Addr]election.Instant, now election.Instant) []Address {
+func buildAddressList(ours, foreign []kernel.InterfaceAddress, entries map[netip.Addr]election.Instant, now election.Instant) []Address {
 	var out []Address
 	add := func(a netip.Addr, l Address) {
 		l.Fence = "none"
@@ -146,7 +146,7 @@ func buildAddressList(ours, foreign []kernel.Found, entries map[netip.Addr]elect
 		add(f.Prefix.Addr(), Address{Address: f.Prefix.String(), Interface: f.Link, ExpiresMS: election.Millis(f.Valid), Foreign: i >= len(ours)})
 	}
 	for a := range entries {
-		if !slices.ContainsFunc(found, func(f kernel.Found) bool { return f.Prefix.Addr() == a }) {
+		if !slices.ContainsFunc(found, func(f kernel.InterfaceAddress) bool { return f.Prefix.Addr() == a }) {
 			add(a, Address{Address: a.String()})
 		}
 	}

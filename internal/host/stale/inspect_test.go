@@ -19,14 +19,14 @@ import (
 // TestBuildAddressList: what stands here and what is guarded are put together, each address once.
 func TestBuildAddressList(t *testing.T) {
 	const now = election.Instant(time.Hour)
-	on := func(prefix string, valid time.Duration) kernel.Found {
-		return kernel.Found{Link: "eth0", Prefix: netip.MustParsePrefix(prefix), Valid: valid}
+	on := func(prefix string, valid time.Duration) kernel.InterfaceAddress {
+		return kernel.InterfaceAddress{Link: "eth0", Prefix: netip.MustParsePrefix(prefix), Valid: valid}
 	}
-	ours := []kernel.Found{on("10.0.0.2/24", 2*time.Second), on("10.0.0.1/24", time.Second)}
-	foreign := []kernel.Found{on("10.0.0.3/24", 0), on("10.0.0.6/24", time.Hour)} // the second one by DHCP
+	ours := []kernel.InterfaceAddress{on("10.0.0.2/24", 2*time.Second), on("10.0.0.1/24", time.Second)}
+	foreign := []kernel.InterfaceAddress{on("10.0.0.3/24", 0), on("10.0.0.6/24", time.Hour)} // the second one by DHCP
 	entries := map[netip.Addr]election.Instant{
 		netip.MustParseAddr("10.0.0.2"): now.Add(time.Second),
-		netip.MustParseAddr("10.0.0.4"): now.Add(-fence.Leftover),
+		netip.MustParseAddr("10.0.0.4"): now.Add(-fence.InboundDropPeriod),
 		netip.MustParseAddr("10.0.0.5"): 0,
 	}
 	want := []Address{

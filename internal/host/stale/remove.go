@@ -59,7 +59,7 @@ func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (r
 	defer unlock()
 	// Makes k leave the addresses of other clusters untouched.
 	host.NewOtherClusters(k, cfg.Cluster, slog.Default())
-	k.LinkLocalOn(func() map[netip.Addr][]string { return host.LinkLocalInterfaces(cfg.Document) }, nil)
+	k.SetLinkLocalScope(func() map[netip.Addr][]string { return host.LinkLocalInterfaces(cfg.Document) }, nil)
 	ours, tag := cfg.Document.Addrs(), host.FenceTag(cfg.Cluster)
 	var f *fence.Fence
 	var fenceErr error
@@ -73,7 +73,7 @@ func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (r
 	if f == nil {
 		// Remove the addresses even if there is no BPF packet filter, because no daemon renews
 		// their lease.
-		found, err := k.RemoveLeftovers(ours)
+		found, err := k.RemoveManagedAddresses(ours)
 		return describe(found), errors.Join(err, host.RemoveStaleInterfaces(k, tag), arpfilter.New(tag).Remove(), fenceErr)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
@@ -91,7 +91,7 @@ func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (r
 	return removed, err
 }
 
-func describe(found []kernel.Found) []string {
+func describe(found []kernel.InterfaceAddress) []string {
 	var out []string
 	for _, f := range found {
 		out = append(out, fmt.Sprintf("%s from %s", f.Prefix, f.Link))

@@ -56,7 +56,7 @@ func HostInternal(list []netlink.Link) map[int]bool {
 // out to be that one.
 //
 //quorate:rule other-link
-func OtherLinks(list []netlink.Link, names []string) map[vipctl.Place]bool {
+func OtherLinks(list []netlink.Link, names []string) map[vipctl.InterfaceVLAN]bool {
 	// The loopback interface always has index 1 and is on no link.
 	sets, own := groupByLink(list), map[int]bool{1: true}
 	ports, missing := map[int][]int{}, slicesx.Set(names)
@@ -70,7 +70,7 @@ func OtherLinks(list []netlink.Link, names []string) map[vipctl.Place]bool {
 			}
 		}
 	}
-	inside, out := HostInternal(list), map[vipctl.Place]bool{}
+	inside, out := HostInternal(list), map[vipctl.InterfaceVLAN]bool{}
 	for _, l := range list {
 		a := l.Attrs()
 		if own[sets.find(a.Index)] {
@@ -79,7 +79,7 @@ func OtherLinks(list []netlink.Link, names []string) map[vipctl.Place]bool {
 		// Only bridges and their ports can be known to stay inside the host. The peer of a
 		// standalone veth could be on any LAN.
 		bridge := l.Type() == "bridge" || a.MasterIndex != 0
-		out[vipctl.Place{Index: a.Index}] = inside[a.Index] && bridge && len(missing) == 0
+		out[vipctl.InterfaceVLAN{Index: a.Index}] = inside[a.Index] && bridge && len(missing) == 0
 		vlan, is := l.(*netlink.Vlan)
 		if !is || vlan.VlanProtocol == netlink.VLAN_PROTOCOL_8021AD {
 			continue
@@ -87,7 +87,7 @@ func OtherLinks(list []netlink.Link, names []string) map[vipctl.Place]bool {
 		// The VLAN's frames leave through its parent or one of the parent's ports.
 		below := []int{a.ParentIndex}
 		for i := 0; i < len(below); i++ {
-			out[vipctl.Place{Index: below[i], VLAN: vlan.VlanId}] = false
+			out[vipctl.InterfaceVLAN{Index: below[i], VLAN: vlan.VlanId}] = false
 			below = append(below, ports[below[i]]...)
 		}
 	}

@@ -24,7 +24,7 @@ func Of(vip netip.Addr) netip.Addr {
 	if vip.Is4() {
 		alias[0], alias[1] = 240+hash[0]%15, hash[1] // 255.255.255.255 is the broadcast address
 	} else {
-		alias[0], alias[8] = 1, 0x71 // byte 8 separates aliases from the results of fence.OfMAC
+		alias[0], alias[8] = 1, 0x71 // byte 8 separates aliases from the results of fence.KeyForMAC
 		copy(alias[9:14], hash[:])
 	}
 	adjustment := (wordSum(original) + 0xffff - wordSum(alias)) % 0xffff

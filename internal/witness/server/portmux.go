@@ -148,7 +148,7 @@ type tenantPort struct {
 	returnPaths map[netip.AddrPort]returnPath
 }
 
-var _ gossip.Learner = (*tenantPort)(nil)
+var _ gossip.ReturnPathLearner = (*tenantPort)(nil)
 
 // Close removes the cluster from the shared port. Connections that were already accepted stay open
 // until their users close them.

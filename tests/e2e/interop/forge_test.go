@@ -88,7 +88,7 @@ func (e envelope) frame(message []byte) []byte {
 // badSums returns messages whose checksum is wrong in every form: one that would take
 // everything over and one that would give everything up, if it were believed.
 func badSums(v virtual, e envelope) (all [][]byte, err error) {
-	for _, p := range []vrrpcompat.Priority{vrrpcompat.Owner, vrrpcompat.Release} {
+	for _, p := range []vrrpcompat.Priority{vrrpcompat.PriorityOwner, vrrpcompat.PriorityRelease} {
 		m, err := advertOf(v, p).AppendTo(nil, e.from, e.to, vrrpcompat.PseudoHeader)
 		if err != nil {
 			return nil, err

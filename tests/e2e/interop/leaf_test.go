@@ -166,7 +166,7 @@ func TestLeaf(t *testing.T) {
 					tt.start(t, h, "fabric-host-"+tt.by+".conf", append(here, "10.0.1.1", h.IPv4.String())...)
 				}
 			}
-			b.follows(routedFleet(t, l, hosts, section), fsm.LongestPath+more)
+			b.follows(routedFleet(t, l, hosts, section), fsm.MaxASPathLength+more)
 		})
 	}
 }
@@ -244,7 +244,7 @@ func (b *leaf) follows(f *fleet, long int) {
 		shorterBy := func(steps int) bool { return strings.Count(got, fmt.Sprintf(" %d", long-steps*shorter)) == 2 }
 		// A failover within 20 s of the move must shorten the path further. On a busy machine it can
 		// come later.
-		late := time.Since(moved) > 2*fsm.RouteTime
+		late := time.Since(moved) > 2*fsm.StaleRouteTime
 		return strings.Count(got, " "+name+" ") == 2 && (shorterBy(2) || late && shorterBy(1))
 	})
 	until(b.t, "they are gone after the time for a restart", eventually.Slack, func() bool { return !strings.Contains(strings.Join(b.routes(), ", "), " "+name+" ") })

@@ -237,7 +237,7 @@ func (n *network) taken(v virtual, by side, since lab.Instant) bool {
 	if len(mine) < len(seen) || len(mine) == 0 {
 		return false
 	}
-	if last := mine[len(mine)-1]; last.err != nil || last.advert.Priority == vrrpcompat.Release {
+	if last := mine[len(mine)-1]; last.err != nil || last.advert.Priority == vrrpcompat.PriorityRelease {
 		return false
 	}
 	qs := n.wire.answersBetween(v.addresses[0].Addr(), since, lab.Now())

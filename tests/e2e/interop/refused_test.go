@@ -186,7 +186,7 @@ func (n *network) wrongInterval() {
 // theirEnd is when the peer said that it ends, after an instant.
 func (n *network) theirEnd(r *row, since lab.Instant) lab.Instant {
 	for _, s := range n.wire.between(r.virtual.vrid, since, lab.Now()) {
-		if s.host == peerName && s.err == nil && s.advert.Priority == vrrpcompat.Release {
+		if s.host == peerName && s.err == nil && s.advert.Priority == vrrpcompat.PriorityRelease {
 			return s.at
 		}
 	}

@@ -146,7 +146,7 @@ func TestFabricDoctor(t *testing.T) {
 	f, binary := newFabric(t, LongLease)
 	at := well(t, f)
 	other := f.Nodes[(slices.Index(f.Nodes, at.Owner)+1)%3]
-	<-time.After(2*fsm.RouteTime + time.Second) // until then the path may be short
+	<-time.After(2*fsm.StaleRouteTime + time.Second) // until then the path may be short
 	found := func() (out []string) {
 		_, text := call(t, other.Host, binary, "doctor", "--json", "--time", "2s", "--socket", other.Socket)
 		var r doctor.Report

@@ -32,7 +32,7 @@ func TestHostsDeadDaemon(t *testing.T) {
 	rest := c.without(dead)
 	healthy(t, rest)
 	for _, vip := range c.vipAddrs() {
-		until(t, dead.Name+" reaches "+vip.String()+" at its new owner", backstop+fence.Leftover+eventually.Slack, func() bool {
+		until(t, dead.Name+" reaches "+vip.String()+" at its new owner", backstop+fence.InboundDropPeriod+eventually.Slack, func() bool {
 			return servedBy(t, dead.Host, net.JoinHostPort(vip.String(), strconv.Itoa(EchoPort))) == ownerOf(t, rest).Host.Name
 		})
 	}

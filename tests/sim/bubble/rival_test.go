@@ -164,7 +164,7 @@ func TestAbsentNodeLearnsClusterResumed(t *testing.T) {
 			dir, err := raftnode.OpenDataDir(h.dir)
 			if err == nil {
 				other := map[bool]*host{true: old[0], false: young}[h == young]
-				err = dir.SetSuperior(raftnode.Superior{Cluster: fsm.ClusterID{9}, Nodes: []fsm.Node{{ID: fsm.InstanceID{9}, Address: other.addr}}})
+				err = dir.SetSupersededBy(raftnode.SupersedingCluster{Cluster: fsm.ClusterID{9}, Nodes: []fsm.Node{{ID: fsm.InstanceID{9}, Address: other.addr}}})
 				dir.Close()
 			}
 			if err != nil {

@@ -23,7 +23,7 @@ var mutants = []mutant{
 	{rule: "asked-in-order", body: `return false`, test: "./election TestVoterRefuses"},
 	{rule: "asked-since-release", body: `return false`, test: "./election TestReleaseVoidsOlderRenewal"},
 	{rule: "parts-numbered", body: `return true`, test: "./election TestRenewalOfManyParts"},
-	{rule: "whole-list", body: `return told.Is(r.List)`, test: "./internal/agent/core/node TestWronglyNumberedParts"},
+	{rule: "whole-list", body: `return told.HasDigest(r.List)`, test: "./internal/agent/core/node TestWronglyNumberedParts"},
 	{rule: "same-list", body: `return true`, test: "./election TestDigestMismatch"},
 	{rule: "hold-bounded", body: `return true`, test: "./election TestVoterRefuses"},
 	{rule: "note", body: `v.lastConfirmed[groupKey{g.Group, r.From}] = r.Stamp
@@ -172,9 +172,9 @@ var mutants = []mutant{
 		}
 		return alone`, test: "./tests/sim TestStories/one-gateway-of-two-links"},
 	{rule: "other-link", body: `
-		out := map[vipctl.Place]bool{}
+		out := map[vipctl.InterfaceVLAN]bool{}
 		for _, l := range list {
-			out[vipctl.Place{Index: l.Attrs().Index}] = true
+			out[vipctl.InterfaceVLAN{Index: l.Attrs().Index}] = true
 		}
 		return out`, test: "./tests/sim TestStories/gateway-of-a-frozen-owner"},
 	{rule: "guard-newest", body: `return false`, test: "./internal/host/guard TestNewestCopyWins"},
@@ -186,8 +186,8 @@ var mutants = []mutant{
 	{rule: "replace-asserts-nothing", body: `return core.Removal{Node: old.Name, IfUnreachable: old.ID, Stopped: true, By: by}`,
 		test: "./tests/sim/bubble TestPartitionedHolderIsNotReplaced"},
 	{rule: "recover-waits", body: `return 0`, test: "./cmd/quorate TestRecoverWaitsForOldLeases"},
-	{rule: "only-for-a-majority", body: `return true`, test: "./election TestJudgeSupersedesExactlyOneCluster"},
-	{rule: "one-yields", body: `return false`, test: "./election TestJudgeSupersedesExactlyOneCluster"},
+	{rule: "only-for-a-majority", body: `return true`, test: "./election TestConflictSupersedesExactlyOneCluster"},
+	{rule: "one-yields", body: `return false`, test: "./election TestConflictSupersedesExactlyOneCluster"},
 	{rule: "back-for-good", body: `return true`, test: "./election TestExactlyOneClusterSurvives"},
 	{rule: "younger-holds-nothing", body: `return false`, test: "./internal/agent/core/groups TestSupersededClusterReleasesGroups"},
 	{rule: "younger-confirms-nothing", body: `return true`, test: "./internal/agent/core/groups TestSupersededClusterReleasesGroups"},

@@ -119,7 +119,7 @@ func (c *Cluster) store(s int, entries ...Entry) {
 		}
 	}
 	sv.log = append(sv.log, entries...)
-	c.notifyVoters(s, sv.voterTrail.Stored(entries[0].Index, c.voterSetsIn(entries, 0, ^uint64(0))...))
+	c.notifyVoters(s, sv.voterTrail.RecordAppend(entries[0].Index, c.voterSetsIn(entries, 0, ^uint64(0))...))
 }
 
 // recordMatch records on the leader l that s has its log up to index. Non-voters are ignored,

@@ -41,14 +41,14 @@ func (c *Cluster) Start(s int) Started {
 // covered by the snapshot are read first, because a snapshot does not record the term of its voter
 // set.
 func (c *Cluster) loadVoterTrail(sv *server, snap *Snapshot) {
-	sv.voterTrail = election.VoterTrail{}
+	sv.voterTrail = election.VoterSetTracker{}
 	from := uint64(0)
 	if snap != nil {
 		from = snap.Index + 1
-		sv.voterTrail.Stored(0, c.voterSetsIn(sv.log, 0, from)...)
+		sv.voterTrail.RecordAppend(0, c.voterSetsIn(sv.log, 0, from)...)
 		sv.voterTrail.Snapshot(snap.Term, snap.Index, c.snapshotVoterSet(snap))
 	}
-	sv.voterTrail.Stored(from, c.voterSetsIn(sv.log, from, ^uint64(0))...)
+	sv.voterTrail.RecordAppend(from, c.voterSetsIn(sv.log, from, ^uint64(0))...)
 }
 
 func (c *Cluster) snapshotVoterSet(snap *Snapshot) election.VoterSet {
@@ -66,7 +66,7 @@ func (c *Cluster) voterSetsIn(log []Entry, from, before uint64) []election.Voter
 	return sets
 }
 
-// atStart mirrors Node.AtStart in raftnode. Only commands count as entries that must be replayed,
+// atStart mirrors Node.LogAtStart in raftnode. Only commands count as entries that must be replayed,
 // not no-ops or configurations.
 func (s *server) atStart() election.LogAtStart {
 	at := election.LogAtStart{LastTerm: s.snapshotPosition().Term, LastCommand: s.state.Index}
@@ -162,7 +162,7 @@ func (c *Cluster) compactLog(s int, index uint64) {
 	}
 	if to := min(index, last-c.Trailing); to >= first {
 		sv.log = sv.log[:copy(sv.log, sv.log[to-first+1:])]
-		c.notifyVoters(s, sv.voterTrail.Deleted(first, to))
+		c.notifyVoters(s, sv.voterTrail.RecordDeletion(first, to))
 	}
 }
 

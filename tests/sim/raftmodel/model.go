@@ -167,7 +167,7 @@ type server struct {
 	applied     uint64 // highest index that the state machine has processed
 	state       *fsm.State
 	lastSeen    Position // last applied entry that is not a no-op
-	voterTrail  election.VoterTrail
+	voterTrail  election.VoterSetTracker
 	replication // valid only on a leader
 }
 

@@ -40,7 +40,7 @@ type Cluster struct {
 func NewCluster(t *testing.T, voters, nonvoters int) *Cluster {
 	t.Helper()
 	c := &Cluster{SingleNode: NewSingleNode(t, time.Hour), Dead: map[fsm.InstanceID]bool{}, Lagging: map[fsm.InstanceID]bool{}, index: 1,
-		AppliedIndex: map[fsm.InstanceID]uint64{}, PriorityAdjust: map[fsm.InstanceID]int16{}, Verdict: election.Confirmed}
+		AppliedIndex: map[fsm.InstanceID]uint64{}, PriorityAdjust: map[fsm.InstanceID]int16{}, Verdict: election.VerdictConfirmed}
 	for i := range voters + nonvoters {
 		c.Nodes = append(c.Nodes, fsm.Node{ID: fsm.InstanceID{byte(i + 1)}, Name: fmt.Sprintf("n%d", i+1), Role: fsm.Member,
 			Address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}), 7950)})
@@ -136,7 +136,7 @@ func (c *Cluster) replyToRenewal(e core.Send) {
 		}
 		a := election.Answer{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID}, Echo: r.Stamp, Lease: r.Lease, Log: c.Core.Shared.VoterLog}
 		for _, g := range r.Groups {
-			if g.Asks() {
+			if g.RequestsLease() {
 				a.Groups = append(a.Groups, election.GroupAnswer{Group: g.Group, Epoch: g.Epoch, Verdict: c.Verdict, Blocked: max(0, c.BlockedUntil.Sub(c.Now))})
 			}
 		}
@@ -145,10 +145,10 @@ func (c *Cluster) replyToRenewal(e core.Send) {
 }
 
 func (c *Cluster) deliverRenewals() {
-	var reachable []election.Hearsay
+	var reachable []election.PeerContact
 	for _, n := range c.Nodes {
 		if !c.Dead[n.ID] {
-			reachable = append(reachable, election.Hearsay{Node: n.ID})
+			reachable = append(reachable, election.PeerContact{Node: n.ID})
 		}
 	}
 	for _, n := range c.Nodes[1:] {
@@ -209,7 +209,7 @@ func (c *Cluster) SetPriorities(p map[string]uint8) {
 func (c *Cluster) ReportIneligible(i int, u election.Unfit) {
 	n := c.Nodes[i]
 	c.Step(core.Datagram{Message: election.Renewal{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID}, Lease: Lease,
-		Stamp: election.Stamp{Boot: election.BootID{n.ID[0]}, At: c.Now}, Hears: []election.Hearsay{{Node: c.Self.ID}, {Node: c.Nodes[2].ID}},
+		Stamp: election.Stamp{Boot: election.BootID{n.ID[0]}, At: c.Now}, Hears: []election.PeerContact{{Node: c.Self.ID}, {Node: c.Nodes[2].ID}},
 		Groups: []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Unfit: u}}}})
 }
 

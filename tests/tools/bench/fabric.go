@@ -95,7 +95,7 @@ func (b *run) fabric(ctx context.Context, until time.Time) (err error) {
 		}
 		// Then the changes of the last run do not count any more, and the next owner has the
 		// longest path but one.
-		if err := lab.Sleep(ctx, 2*fsm.RouteTime+steady); err != nil {
+		if err := lab.Sleep(ctx, 2*fsm.StaleRouteTime+steady); err != nil {
 			return err
 		}
 		for _, fault := range fabricFaults {

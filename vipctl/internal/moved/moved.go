@@ -16,12 +16,12 @@ import (
 
 // LAN is the part of lan.LANs that the deprecated methods use.
 type LAN interface {
-	Acquaint(link string, with []vipctl.Neighbour) error
+	AddNeighbours(link string, with []vipctl.Neighbour) error
 	Announce(link string, addrs []netip.Addr) error
-	Inquire(ctx context.Context, link string, addr netip.Addr, every time.Duration, asked func(time.Time), answered func(time.Time, net.HardwareAddr)) error
+	Ping(ctx context.Context, link string, addr netip.Addr, every time.Duration, asked func(time.Time), answered func(time.Time, net.HardwareAddr)) error
 	Neighbours(link string) (vipctl.Segment, error)
 	Probe(ctx context.Context, link string, addrs []netip.Addr, count int, gap, wait time.Duration) (netip.Addr, net.HardwareAddr, bool, error)
-	Tell(link string, tell []vipctl.Telling) error
+	AnnounceUnicast(link string, tell []vipctl.UnicastAnnouncement) error
 }
 
 // A Device has the same fields as vmac.Device.
@@ -48,7 +48,7 @@ type Devices interface {
 	Raise(Device) error
 	Lower(Device) error
 	Remove(Device) error
-	Leftovers(tag string) ([]Device, error)
+	List(tag string) ([]Device, error)
 }
 
 // These functions are set by the init functions of the implementing packages, and are nil if the

@@ -87,7 +87,7 @@ type unicastState struct {
 }
 
 func (a *Gratuitous) announce(v View, m Trigger) {
-	if v.Def.Routed() {
+	if v.Def.UsesBGP() {
 		return
 	}
 	switch m {

@@ -59,7 +59,7 @@ func TestThousandAddressesAreAnnounced(t *testing.T) {
 				if len(e.Addrs) > vipctl.AnnounceChunk || late < -2*time.Millisecond || said != nil && late > 10*time.Millisecond {
 					t.Fatalf("%d addresses %v after those before", len(e.Addrs), s.Now.Sub(last))
 				}
-				if quiet := s.Deadline.Add(-election.AnnounceGuard); e.Until > quiet || e.First != (said == nil) {
+				if quiet := s.Deadline.Add(-election.AnnounceMargin); e.Until > quiet || e.First != (said == nil) {
 					t.Fatalf("announced until %v, and nothing is to be said from %v; first: %v", e.Until, quiet, e.First)
 				}
 				said, last = append(said, PlainAddrs(e.Addrs)...), s.Now

@@ -33,7 +33,7 @@ type pathKey struct {
 }
 
 func (r *Routes) announce(v View, m Trigger) {
-	if !v.Def.Routed() && r.announced == nil {
+	if !v.Def.UsesBGP() && r.announced == nil {
 		return
 	}
 	switch m {
@@ -58,16 +58,16 @@ func (r *Routes) update(v View, addrs []vipctl.Address, first bool) {
 	if r.announced == nil {
 		r.since = v.Shared.Now
 	}
-	retention := max(fsm.RouteTime, v.Shared.RouteRetention+time.Second)
+	retention := max(fsm.StaleRouteTime, v.Shared.RouteRetention+time.Second)
 	if key := (pathKey{v.Shared.State.Assignments[v.Def.Name].Epoch, retention}); key != r.shortKey {
 		r.shortKey, r.shortPathLength = key, v.Shared.State.PathLength(v.Def.Name, retention)
 	}
 	pathLength := r.shortPathLength
-	if steadyAt := r.since.Add(retention); pathLength < fsm.LongestPath && len(addrs) > 0 {
+	if steadyAt := r.since.Add(retention); pathLength < fsm.MaxASPathLength && len(addrs) > 0 {
 		if v.Shared.Now < steadyAt {
 			v.WakeAt(steadyAt)
 		} else {
-			pathLength = fsm.LongestPath
+			pathLength = fsm.MaxASPathLength
 		}
 	}
 	if len(addrs) == 0 {

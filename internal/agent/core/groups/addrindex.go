@@ -14,7 +14,7 @@ func (r *groupTable) groupsWithAddr(addr netip.Addr) []*group {
 	if r.byAddr == nil {
 		r.byAddr = map[netip.Addr][]*group{}
 		for _, g := range r.all() {
-			r.indexAddrs(g, g.def.OnLinks())
+			r.indexAddrs(g, g.def.ScopedAddrs())
 			r.indexAddrs(g, core.ZonedAddrs(g.installed.bound))
 			r.indexAddrs(g, core.ZonedAddrs(g.installed.leaving.Addrs))
 		}

@@ -37,7 +37,7 @@ func TestAdoptsInheritedAddresses(t *testing.T) {
 	r.Step(Datagram{Message: election.Answer{ // from a voter that this process has not heard before
 		Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: r.Other.ID}, Lease: coretest.Lease,
 		Echo:   election.Stamp{Boot: election.BootID{1}, At: r.Core.Shared.StartedAt.Add(-time.Millisecond)},
-		Groups: []election.GroupAnswer{{Group: "web", Epoch: r.Group("web").Epoch, Verdict: election.Confirmed}},
+		Groups: []election.GroupAnswer{{Group: "web", Epoch: r.Group("web").Epoch, Verdict: election.VerdictConfirmed}},
 		Log:    election.VoterLog{Last: election.VoterSet{Term: 2, Index: 2, Voters: []fsm.InstanceID{r.Other.ID}}, LastCommitted: true},
 	}})
 	if w := coretest.Effects[SetFence](r.Emitted); len(w) != 0 {

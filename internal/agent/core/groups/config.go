@@ -25,7 +25,7 @@ func (h *Groups) OnConfigChanged() {
 			g = h.newGroup(def)
 			h.table.add(g)
 			g.resolveLinks()
-		case !fsm.SameReach(*g.def, def):
+		case !fsm.SameVIPConfig(*g.def, def):
 			g.changeAddresses(def)
 		default:
 			g.updateDefinition(def)

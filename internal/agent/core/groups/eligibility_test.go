@@ -45,7 +45,7 @@ func TestSupersededClusterReleasesGroups(t *testing.T) {
 	s.ReceiveRenewal(election.Renewal{Parts: 1, Groups: []election.GroupState{{Group: "web", Epoch: s.State.Index, Phase: election.PhaseWaiting}}})
 	for _, e := range coretest.Effects[Send](s.Emitted) {
 		if a, ok := coretest.DecodeFirst(t, e).(election.Answer); ok {
-			if a.Groups[0].Verdict == election.Confirmed {
+			if a.Groups[0].Verdict == election.VerdictConfirmed {
 				t.Fatal("it confirms a lease of another node")
 			}
 			return

@@ -116,7 +116,7 @@ func (s *healthSummary) ineligibleReason() election.Unfit {
 // isOtherRoleExpected reports whether it is normal for a health check that selects a role to fail
 // on this node. It is not normal on the owner, or while no node has the role.
 func (g *group) isOtherRoleExpected() bool {
-	return g.shared.Unfenced || !g.assignment().Owner.IsZero() && !g.isOwner()
+	return g.shared.Standalone || !g.assignment().Owner.IsZero() && !g.isOwner()
 }
 
 func (s *healthSummary) add(weight int, pass bool, subject, reason string) {

@@ -67,7 +67,7 @@ func (g *group) usesLink(link string) bool {
 // configuresLink reports whether the cluster configuration names the interface for one of the
 // group's addresses.
 func (g *group) configuresLink(link string) bool {
-	return slices.ContainsFunc(g.def.Addresses, func(p netip.Prefix) bool { return g.def.DeviceOf(p.Addr()) == link })
+	return slices.ContainsFunc(g.def.Addresses, func(p netip.Prefix) bool { return g.def.InterfaceOf(p.Addr()) == link })
 }
 
 // isLinkAwaited reports whether the interface is configured for a group whose interfaces have not

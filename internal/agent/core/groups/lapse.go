@@ -22,23 +22,23 @@ func (g *group) recordLapse() {
 	if g.timings.deadline == 0 { // this process never served the group under that assignment
 		return
 	}
-	if e, ok := g.shared.State.ChangeAfter(g.name, g.timings.epoch); ok && e.Reason == fsm.ReasonLost {
+	if e, ok := g.shared.State.NextOwnerChange(g.name, g.timings.epoch); ok && e.Reason == fsm.ReasonLost {
 		g.lapse = lapse{epoch: e.Index, deadline: g.timings.deadline, learnedAt: g.shared.Now}
 	}
 }
 
 // explainLapse returns the cause of a recorded lapse, once. It first waits until the node has been
 // back in contact for some renewals, because only then is the length of the interruption known.
-func (g *group) explainLapse() (fsm.Lapsed, bool) {
+func (g *group) explainLapse() (fsm.LeaseLapse, bool) {
 	l := g.lapse
 	if l.epoch == 0 || g.shared.Since(l.learnedAt) < g.shared.Lease || !g.shared.HasQuorum() {
-		return fsm.Lapsed{}, false
+		return fsm.LeaseLapse{}, false
 	}
 	g.lapse = lapse{}
 	cause := g.groups.voters.CauseOfExpiry(l.deadline)
 	if cause.Kind == 0 {
-		return fsm.Lapsed{}, false
+		return fsm.LeaseLapse{}, false
 	}
 	g.LogForGroup(core.Warn, "the group failed over because "+cause.Describe("this node"), "epoch", l.epoch, "cause", cause.Kind.String())
-	return fsm.Lapsed{Group: g.name, Epoch: l.epoch, Cause: cause}, true
+	return fsm.LeaseLapse{Group: g.name, Epoch: l.epoch, Cause: cause}, true
 }

@@ -18,12 +18,12 @@ type groupLease struct {
 	groupEnv
 	replies *election.Holder // the voters' replies
 	// heldElsewhere lists the addresses that another node might still serve without a quorum
-	// (on_quorum_loss: hold). See fsm.State.Awaited.
+	// (on_quorum_loss: hold). See fsm.State.UnconfirmedHolders.
 	heldElsewhere []netip.Addr
 	// queueDelay is how long the group's frames can wait in transmit queues after passing the
 	// packet filter, if that is longer than usual. The voters make the next owner wait for this
 	// time too.
-	queueDelay vipctl.Wait
+	queueDelay vipctl.QueueDelay
 
 	// unconfirmedSince is when this node began to hold the group without a majority confirming its
 	// lease, or zero if the lease is confirmed. This happens only with on_quorum_loss: hold, which
@@ -48,7 +48,7 @@ const standaloneLifetime = 10 * time.Second
 // allowedDeadline returns the time until which this node is allowed to hold the group, and whether
 // it is allowed to now. Its counterpart earliestStart returns the time from which it is allowed to.
 func (l *groupLease) allowedDeadline() (until election.Instant, ok bool) {
-	if l.shared.Unfenced {
+	if l.shared.Standalone {
 		return (l.shared.Now - l.shared.Now%election.Instant(time.Second)).Add(standaloneLifetime), true
 	}
 	return l.replies.Deadline(l.shared.Now, l.shared.VoterLog)
@@ -80,7 +80,7 @@ func (l *groupLease) extend() (moved, reconfirmed bool) {
 	}
 	var d election.Instant
 	// Compute a new lease deadline only if some voter's reply allows a later one than the current.
-	ok := l.shared.Unfenced || l.replies.Latest().After(l.lifecycle.deadline)
+	ok := l.shared.Standalone || l.replies.MaxDeadline().After(l.lifecycle.deadline)
 	if ok {
 		d, ok = l.allowedDeadline()
 	}
@@ -172,17 +172,17 @@ func (l *groupLease) clearUnconfirmed(msg string) bool {
 // onReply handles a voter's reply for this group.
 func (l *groupLease) onReply(a election.Answer, ga election.GroupAnswer) {
 	switch ga.Verdict {
-	case election.Confirmed:
+	case election.VerdictConfirmed:
 		l.replies.Confirm(l.shared.Now, a, ga)
-	case election.Stale:
+	case election.VerdictStale:
 		l.onStaleReply(a, ga)
-	case election.Renewed:
+	case election.VerdictOldEpoch:
 		// The voter has applied a newer assignment of the group, again to this node. If the lease
 		// is still confirmed, keep it until this node applies that assignment too.
 		if l.unconfirmedSince != 0 {
 			l.onStaleReply(a, ga)
 		}
-	case election.Cloned, election.TooLong:
+	case election.VerdictClonedInstance, election.VerdictLeaseTooLong:
 		l.onRefusal(a, ga)
 	}
 }
@@ -193,7 +193,7 @@ func (l *groupLease) onReply(a election.Answer, ga election.GroupAnswer) {
 // per second.
 func (l *groupLease) isReplyRelevant(a election.Answer, ga election.GroupAnswer) bool {
 	confirmed := l.lifecycle.confirmedEpoch == l.lifecycle.epoch && l.unconfirmedSince == 0
-	if ga.Verdict != election.Confirmed || l.lifecycle.phase != active || !confirmed {
+	if ga.Verdict != election.VerdictConfirmed || l.lifecycle.phase != active || !confirmed {
 		return true
 	}
 	singleVoter := len(l.shared.VoterLog.Last.Voters) == 1
@@ -226,7 +226,7 @@ func (l *groupLease) onRefusal(a election.Answer, ga election.GroupAnswer) {
 		return
 	}
 	msg := fmt.Sprintf("voter %s rejects this node's lease: the lease plus its grace period exceeds the cluster's maximum of %v", l.shared.NodeName(a.From), l.shared.State.Document.MaxHold)
-	if ga.Verdict == election.Cloned {
+	if ga.Verdict == election.VerdictClonedInstance {
 		msg = fmt.Sprintf("voter %s sees this instance id on two machines: a data_dir was copied to another host. "+
 			"Stop one of them and empty its data_dir", l.shared.NodeName(a.From))
 	}
@@ -263,7 +263,7 @@ func (l *groupLease) releaseStamp() election.Instant { return l.releasedAt }
 func (l *groupLease) updateHeldElsewhere() bool {
 	prevCount := len(l.heldElsewhere)
 	l.heldElsewhere = nil
-	for _, h := range l.shared.State.Awaited(l.def, l.shared.Self.ID) {
+	for _, h := range l.shared.State.UnconfirmedHolders(l.def, l.shared.Self.ID) {
 		l.heldElsewhere = append(l.heldElsewhere, h.Addresses...)
 	}
 	return len(l.heldElsewhere) != prevCount
@@ -278,7 +278,7 @@ func (l *groupLease) anyHeldElsewhere(addrs []vipctl.Address) bool {
 // setQueueDelay records how long the group's frames can currently wait in transmit queues. It
 // reports whether a longer delay has shortened the lease deadline of a group that this node is
 // serving.
-func (l *groupLease) setQueueDelay(wait vipctl.Wait) (moved bool) {
+func (l *groupLease) setQueueDelay(wait vipctl.QueueDelay) (moved bool) {
 	prev := max(l.queueDelay.For, election.GraceBPF)
 	l.queueDelay = wait
 	if wait.For <= prev {

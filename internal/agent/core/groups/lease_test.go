@@ -70,7 +70,7 @@ func TestUnconfirmedHoldEnds(t *testing.T) {
 			p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Self.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
 		},
 		"the voters are heard and do not answer": func(p *coretest.Cluster) { p.Partitioned, p.NoReplies = false, true },
-		"the voters are heard and say no":        func(p *coretest.Cluster) { p.Partitioned, p.Verdict = false, election.NotReady },
+		"the voters are heard and say no":        func(p *coretest.Cluster) { p.Partitioned, p.Verdict = false, election.VerdictNotReady },
 		"the device is down": func(p *coretest.Cluster) {
 			p.Step(LinkChanged{Name: "eth0"})
 			p.Run(coretest.Lease)
@@ -152,6 +152,6 @@ func callStale(s *coretest.SingleNode) {
 	s.Step(Datagram{Message: election.Answer{
 		Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID},
 		Echo:   election.Stamp{Boot: election.BootID{1}, At: s.Now}, Lease: coretest.Lease,
-		Groups: []election.GroupAnswer{{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Verdict: election.Stale}},
+		Groups: []election.GroupAnswer{{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Verdict: election.VerdictStale}},
 	}})
 }

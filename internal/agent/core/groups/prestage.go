@@ -16,7 +16,7 @@ import (
 //
 // While the addresses are installed, packets that this host sends to them are delivered locally. A
 // group is therefore prestaged only after the previous owner's lease has expired, when no node can
-// be serving it. See election.NoteOutlasts.
+// be serving it. See election.LeaseRecordMargin.
 type prestageState struct {
 	// ID of the core.Ensure request that installs the VIPs in advance of a takeover; zero if there
 	// is none.
@@ -38,7 +38,7 @@ type prestageState struct {
 func (g *group) maybePrestage() {
 	start, known := g.lease.earliestStart()
 	g.WakeAt(start)
-	margin := election.NoteOutlasts(g.shared.Lease, g.shared.Grace)
+	margin := election.LeaseRecordMargin(g.shared.Lease, g.shared.Grace)
 	from := start.Add(-margin)
 	ownerLost := g.assignment().Reason == fsm.ReasonLost && g.installed.prestagedEpoch != g.lifecycle.epoch && g.lifecycle.confirmedEpoch != g.lifecycle.epoch
 	if g.installed.prestaged.gen != 0 || g.isAddressInUse() || !g.canPrestage() {
@@ -74,7 +74,7 @@ func (g *group) canPrestage() bool {
 // the resources that it installed in advance.
 func (g *group) shouldStayPrestaged() bool {
 	start, known := g.lease.earliestStart()
-	soon := g.shared.Now < g.installed.prestaged.until || known && start.Sub(g.shared.Now) <= election.NoteOutlasts(g.shared.Lease, g.shared.Grace)
+	soon := g.shared.Now < g.installed.prestaged.until || known && start.Sub(g.shared.Now) <= election.LeaseRecordMargin(g.shared.Lease, g.shared.Grace)
 	if !soon || g.shared.Now < g.fault.until {
 		return false
 	}

@@ -51,15 +51,15 @@ func (h *Groups) UpdateQueueDelays() {
 // is removed, even if the configuration no longer announces it by BGP.
 //
 //quorate:rule queue-of-routes
-func (g *group) maxQueueDelay(addrLists ...[]vipctl.Address) vipctl.Wait {
-	if g.def.Routed() || g.lifecycle.phase == closing && g.installed.removal.routed {
+func (g *group) maxQueueDelay(addrLists ...[]vipctl.Address) vipctl.QueueDelay {
+	if g.def.UsesBGP() || g.lifecycle.phase == closing && g.installed.removal.routed {
 		return g.groups.queues.MaxDelay(g.shared.Now)
 	}
 	return g.maxLinkQueueDelay(addrLists)
 }
 
 // maxLinkQueueDelay returns the longest queue delay among the interfaces of the given addresses.
-func (g *group) maxLinkQueueDelay(addrLists [][]vipctl.Address) (longest vipctl.Wait) {
+func (g *group) maxLinkQueueDelay(addrLists [][]vipctl.Address) (longest vipctl.QueueDelay) {
 	for _, addrs := range addrLists {
 		for _, p := range addrs {
 			if w := g.groups.queues.Delay(g.shared.Now, p.Link); w.For > longest.For {
@@ -79,7 +79,7 @@ func (g *group) watchQueuesFlush(r *removal) {
 		for _, p := range r.Addrs {
 			links = append(links, p.Link)
 		}
-		if g.def.Routed() {
+		if g.def.UsesBGP() {
 			links = g.groups.queues.Links()
 		}
 		slices.Sort(links)

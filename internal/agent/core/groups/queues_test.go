@@ -21,7 +21,7 @@ func TestQueueDelayExceedsLeaseBound(t *testing.T) {
 	const device = "eth0"
 	queued := func(d time.Duration) []Effect {
 		return s.EffectsDuring(func() {
-			s.Step(QueueDelaysChanged{Delays: map[string]vipctl.Wait{device: {For: d, Device: device, Kind: "tbf"}}})
+			s.Step(QueueDelaysChanged{Delays: map[string]vipctl.QueueDelay{device: {For: d, Device: device, Kind: "tbf"}}})
 		})
 	}
 	if got := coretest.Effects[SetFence](queued(10 * time.Second)); len(got) == 0 || got[0].Until != 0 {
@@ -58,7 +58,7 @@ func TestRoutedGroupCountsAllQueues(t *testing.T) {
 	}
 	queued := func(d time.Duration) []Effect {
 		return s.EffectsDuring(func() {
-			s.Step(QueueDelaysChanged{Delays: map[string]vipctl.Wait{"eth7": {For: d, Device: "eth7", Kind: "tbf"}}})
+			s.Step(QueueDelaysChanged{Delays: map[string]vipctl.QueueDelay{"eth7": {For: d, Device: "eth7", Kind: "tbf"}}})
 		})
 	}
 	queued(20 * time.Millisecond)
@@ -85,7 +85,7 @@ func TestRoutedQueueDelayOutlastsConfigChange(t *testing.T) {
 		s.Step(BGPChanged{V4: true})
 		s.Step(LeaderChanged{ID: s.Other.ID, Term: 1})
 		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonMove}})
-		s.Step(QueueDelaysChanged{Delays: map[string]vipctl.Wait{"eth7": {For: 100 * time.Millisecond, Device: "eth7", Kind: "tbf"}}})
+		s.Step(QueueDelaysChanged{Delays: map[string]vipctl.QueueDelay{"eth7": {For: 100 * time.Millisecond, Device: "eth7", Kind: "tbf"}}})
 		s.Advance(time.Second)
 		if v := s.VIP(); v.State != "active" {
 			t.Fatalf("the group is %s (%s)", v.State, v.Problem)

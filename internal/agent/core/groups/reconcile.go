@@ -113,7 +113,7 @@ func (h *Groups) onReconcileResult(ev core.ReconcileResult) {
 			}
 		}
 	}
-	if !h.shared.Unfenced {
+	if !h.shared.Standalone {
 		if changed := h.VIPBlocklist.Update(ev.Foreign, ev.Loopback, ev.ManualVIPs); changed {
 			h.onEligibilityChanged()
 		}
@@ -182,7 +182,7 @@ func (g *group) onRefreshResult(ev core.EnsureResult) {
 // of a group that it has started serving since then is not an orphan.
 func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 	addr := p.Prefix.Addr()
-	if fsm.OneLink(addr) && h.isAddressManaged(p) {
+	if fsm.IsIPv6LinkLocal(addr) && h.isAddressManaged(p) {
 		// Keep this link-local VIP: a group now uses it on this link, even if other groups have it
 		// elsewhere.
 		return
@@ -250,7 +250,7 @@ func (g *group) refresh() {
 // from the host.
 func (h *Groups) onAddressGone(ev core.AddressRemoved) {
 	groups := h.table.all()
-	if !fsm.OneLink(ev.Addr) {
+	if !fsm.IsIPv6LinkLocal(ev.Addr) {
 		groups = h.table.groupsWithAddr(ev.Addr)
 	}
 	for _, g := range groups {

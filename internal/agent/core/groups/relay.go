@@ -34,7 +34,7 @@ type relayState struct {
 const (
 	// relayPollInterval is the maximum time between two counts of the connections that remain here
 	// after a move. Each count also sends a keepalive to the new owner, which forwards their
-	// packets, so the interval must be well below the keepalive timeout, fence.Greeted.
+	// packets, so the interval must be well below the keepalive timeout, fence.KeepaliveTimeout.
 	relayPollInterval = time.Second
 	// firstRelayPollDelay is the delay before the first keepalive to the group's new owner. It is
 	// short because that owner cannot forward packets of established connections to this host until

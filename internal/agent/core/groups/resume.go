@@ -111,7 +111,7 @@ func (g *group) usesRelay(o previousOwner) bool {
 	if o.Node == g.shared.Self.ID || g.shared.Since(o.learnedAt) >= g.def.KeepFor {
 		return false
 	}
-	alive := g.shared.Detector.HeardWithin(g.shared.Now, o.Node, 2*g.def.KeepOnFailover)
+	alive := g.shared.Detector.ReceivedWithin(g.shared.Now, o.Node, 2*g.def.KeepOnFailover)
 	return alive && g.peerKeepsConnections(o.Node)
 }
 

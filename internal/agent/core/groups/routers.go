@@ -57,7 +57,7 @@ func (g *group) vrrpBlockReason() string {
 
 // addrsToProbe returns those of the addresses that need a conflict probe.
 func (g *group) addrsToProbe(addrs []vipctl.Address) []vipctl.Address {
-	if g.def.Routed() {
+	if g.def.UsesBGP() {
 		return nil // a group announced by BGP has no LAN to probe
 	}
 	return g.vrrp.AddrsToProbe(g.def, addrs)
@@ -112,6 +112,6 @@ func (h *Groups) RefreshClusterAdvertSources() {
 	}
 	h.shared.Emit(core.SetClusterSources{Sources: sources})
 	for _, g := range h.table.all() {
-		g.routerView().NotifyGates(vrrpcompat.Insiders{From: sources})
+		g.routerView().NotifyGates(vrrpcompat.SetClusterSources{From: sources})
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// This file contains what differs in standalone mode (election: vrrp, core.Config.Unfenced). No
+// This file contains what differs in standalone mode (election: vrrp, core.Config.Standalone). No
 // leader assigns owners there, and each group is held as its vrrpcompat.Router instances decide. In
 // a cluster, by contrast, outside routers can only restrict what the voters allow.
 
@@ -19,16 +19,16 @@ import (
 // allows 1 to 254 and reserves 255 for the address owner, whose priority is never adjusted.
 func (g *group) advertPriority() vrrpcompat.Priority {
 	p := vrrpcompat.Priority(g.def.VRRP.Priority)
-	if !g.shared.Unfenced || p == vrrpcompat.Owner {
+	if !g.shared.Standalone || p == vrrpcompat.PriorityOwner {
 		return p
 	}
-	return vrrpcompat.Priority(min(max(int(p)+g.healthStatus().priorityAdjustment, 1), int(vrrpcompat.Owner)-1))
+	return vrrpcompat.Priority(min(max(int(p)+g.healthStatus().priorityAdjustment, 1), int(vrrpcompat.PriorityOwner)-1))
 }
 
 // prepareFinalAdverts decides which VRRP adverts to send after this node stops serving the group.
 // It must be called while the group is still being served.
 func (g *group) prepareFinalAdverts() {
-	if g.shared.Unfenced {
+	if g.shared.Standalone {
 		g.routerView().RestartActive()
 	} else if g.def.VRRP.ID != 0 && g.vrrpBlockReason() == "" && g.isLastHolder() {
 		g.announcers.Adverts.Resign(g.installed.bound)
@@ -38,7 +38,7 @@ func (g *group) prepareFinalAdverts() {
 // probeWhileBackup starts the conflict probe in standalone mode while the virtual routers are still
 // waiting to become active.
 func (g *group) probeWhileBackup() {
-	if !g.shared.Unfenced || !g.needsProbe() {
+	if !g.shared.Standalone || !g.needsProbe() {
 		return
 	}
 	at := g.vrrp.ProbeAt(g.shared.Now)

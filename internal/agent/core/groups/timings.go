@@ -39,7 +39,7 @@ func (h *Groups) UpdateTimings() (r fsm.Report) {
 		m := &g.timings
 		if m.ownedHere && !g.isOwner() {
 			if failed := g.failedChecks(); failed != "" {
-				r.Failed = append(r.Failed, fsm.Failed{Group: g.name, Epoch: g.lifecycle.epoch, Why: failed})
+				r.Failed = append(r.Failed, fsm.CheckFailure{Group: g.name, Epoch: g.lifecycle.epoch, Why: failed})
 			}
 			g.recordLapse()
 		}
@@ -118,18 +118,18 @@ func (h *Groups) OnFirstAnnouncement(ev core.Announced) (r fsm.Report) {
 	}
 	m := &g.timings
 	if m.firstOpenPending {
-		r.Opened = []fsm.Opened{{
+		r.Opened = []fsm.TakeoverTiming{{
 			Group: ev.Group, Epoch: m.epoch, Waited: m.leaseGrantedAt.Sub(m.assignedAt), Bound: m.installedAt.Sub(m.leaseGrantedAt), Announced: h.shared.Since(m.installedAt),
 		}}
 	} else {
-		reopened := fsm.Reopened{Group: ev.Group, Epoch: m.epoch, Why: m.closeReason}
+		reopened := fsm.Interruption{Group: ev.Group, Epoch: m.epoch, Why: m.closeReason}
 		if m.closedAt != 0 {
 			reopened.Dark = h.shared.Since(m.closedAt)
 		}
 		if m.closeReason == reasonLeaseExpired {
 			reopened.Cause = h.voters.CauseOfExpiry(m.closedAt)
 		}
-		r.Reopened = []fsm.Reopened{reopened}
+		r.Reopened = []fsm.Interruption{reopened}
 	}
 	m.firstOpenPending, m.leaseGrantedAt, m.installedAt = false, 0, 0
 	return r

@@ -231,9 +231,9 @@ func addGroupResources(to *core.Resources, def *fsm.Group) {
 // a virtual MAC address, because its interface is recreated.
 func (c *Cleanup) adoptableAddrs(def fsm.Group) (out []core.InheritedAddr) {
 	for _, want := range def.Addresses {
-		zoned := core.AddressOnLink(def, "", want).OnLink()
+		zoned := core.AddressOnLink(def, "", want).ScopedAddr()
 		l, found := slicesx.Find(c.open, func(l core.InheritedAddr) bool {
-			return l.Addr.Prefix == want && l.Addr.OnLink() == zoned && l.Until > c.shared.Now
+			return l.Addr.Prefix == want && l.Addr.ScopedAddr() == zoned && l.Until > c.shared.Now
 		})
 		if !found || def.VMAC {
 			return nil
@@ -283,7 +283,7 @@ func (c *Cleanup) Start() {
 // the lease of such a group too early.
 //
 //quorate:rule sweep-replayed
-func (c *Cleanup) isLogReplayed() bool { return c.shared.Voter.Caught() }
+func (c *Cleanup) isLogReplayed() bool { return c.shared.Voter.CaughtUp() }
 
 // isRevisionCurrent reports whether the configuration is unchanged since this node began removing
 // the VIPs left by the daemon's previous run. If it has changed, the removal must be repeated,

@@ -36,7 +36,7 @@ func routedOnLoopback(doc fsm.Document, lo core.Loopback) (out []netip.Addr) {
 	}
 	for _, g := range doc.Groups {
 		for _, a := range g.Addrs() {
-			if g.Routed() && slices.Contains(lo.Addrs, a) {
+			if g.UsesBGP() && slices.Contains(lo.Addrs, a) {
 				out = append(out, a)
 			}
 		}

@@ -87,7 +87,7 @@ func (a *admission) Tick() {
 // partition, which may last.
 func (a *admission) isOverloaded() bool {
 	return a.shared.Since(a.lastTick) > a.shared.RenewInterval*5/4 || a.shared.AnyOtherNode(func(n fsm.Node) bool {
-		gap, lease := a.shared.Detector.QuietFor(a.shared.Now, n.ID), a.shared.Detector.LeaseOf(n.ID)
+		gap, lease := a.shared.Detector.SinceLastDatagram(a.shared.Now, n.ID), a.shared.Detector.SilenceTimeout(n.ID)
 		return gap >= lease*2/3 && gap < 2*lease && a.shared.IsAlive(n.ID)
 	})
 }

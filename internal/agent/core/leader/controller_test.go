@@ -101,7 +101,7 @@ func TestRefusedMoves(t *testing.T) {
 // failures are not reset when another node opens the group, but only after the node itself has held
 // it for ten leases.
 func TestFailuresAreRemembered(t *testing.T) {
-	for name, reason := range map[string]fsm.Reason{"not open in time": fsm.ReasonNotOpen, "unfit before it was open": fsm.ReasonUnfit} {
+	for name, reason := range map[string]fsm.Reason{"not open in time": fsm.ReasonTakeoverTimeout, "unfit before it was open": fsm.ReasonUnfit} {
 		t.Run(name, func(t *testing.T) {
 			c := coretest.NewCluster(t, 3, 0)
 			doc := c.State.Document

@@ -48,7 +48,7 @@ type flapState struct {
 	delaying     bool             // the replacement of the current owner has been delayed
 }
 
-func isFailover(r fsm.Reason) bool { return r == fsm.ReasonLost || r == fsm.ReasonNotOpen }
+func isFailover(r fsm.Reason) bool { return r == fsm.ReasonLost || r == fsm.ReasonTakeoverTimeout }
 
 // recordOwnerChange updates a group's flapState for a new assignment. It must run before o is reset.
 func (lc *Controller) recordOwnerChange(o *openProgress, reason fsm.Reason) {
@@ -99,7 +99,7 @@ func (lc *Controller) delaysFailover(a fsm.Assign) bool {
 		return false
 	}
 	f := &o.flaps
-	delay, alive := flapDelay, lc.shared.Detector.HeardWithin(lc.shared.Now, owner, deadAfter)
+	delay, alive := flapDelay, lc.shared.Detector.ReceivedWithin(lc.shared.Now, owner, deadAfter)
 	if alive {
 		delay <<= min(f.delays, maxFlapDoublings)
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // spaced is the time between two changes of the voters.
-var spaced = election.Spacing(coretest.Document().MaxHold)
+var spaced = election.VoterChangeInterval(coretest.Document().MaxHold)
 
 // A removed node must lose its vote, with the same spacing as any other voter change.
 func TestRemovedVoter(t *testing.T) {
@@ -253,7 +253,7 @@ func TestRemovedOwnerKeepsServing(t *testing.T) {
 		}
 		return got
 	}
-	if got := answers(ask); !slices.Equal(got, []election.Verdict{election.Confirmed}) {
+	if got := answers(ask); !slices.Equal(got, []election.Verdict{election.VerdictConfirmed}) {
 		t.Fatalf("the removed owner is answered %v", got)
 	}
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonGone}})
@@ -275,7 +275,7 @@ func TestChangeWaitsForTheCommit(t *testing.T) {
 	s.Form(coretest.Document())
 	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 	s.Apply(fsm.Command{Lead: &fsm.Lead{Node: s.Self.ID}})
-	s.AdvanceWithoutInstall(election.Spacing(5 * time.Second))
+	s.AdvanceWithoutInstall(election.VoterChangeInterval(5 * time.Second))
 	if !s.Core.Controller.Members.MayChangeVoters() {
 		t.Fatal("a change is not allowed after the whole spacing")
 	}

@@ -82,7 +82,7 @@ func (lc *Controller) recordDecisionTimes(a *fsm.Assign) {
 	case fsm.ReasonNoLAN:
 		// The owner lost the LAN, so clients have had no service for at least hello.LostAfter.
 		from = max(o.openedAt, lc.shared.Now.Add(-hello.LostAfter))
-	case fsm.ReasonUnfit, fsm.ReasonNotOpen, fsm.ReasonGone:
+	case fsm.ReasonUnfit, fsm.ReasonTakeoverTimeout, fsm.ReasonGone:
 		from = max(from, lc.releasedAt(a.Group, prev.Owner, o))
 	default:
 		return
@@ -99,7 +99,7 @@ func (lc *Controller) isOutageStartUnknown(o *openProgress, reason fsm.Reason) b
 		return false
 	}
 	predatesProcess := o.epoch <= lc.shared.LogAtStart.LastCommand
-	return predatesProcess || !reason.UntilTold() && reason != fsm.ReasonNotOpen
+	return predatesProcess || !reason.ServesUntilApplied() && reason != fsm.ReasonTakeoverTimeout
 }
 
 // lossTimes returns when a lost owner was last known to hold its group, and when its loss became
@@ -108,7 +108,7 @@ func (lc *Controller) isOutageStartUnknown(o *openProgress, reason fsm.Reason) b
 // having no quorum, it is known to have held the group until its last report of holding it.
 func (lc *Controller) lossTimes(owner fsm.InstanceID, o *openProgress) (from, detected election.Instant) {
 	since, _ := lc.shared.Detector.Lost(lc.shared.Now, owner, lc.shared.VoterLog.Last)
-	lastSeen, lease := lc.shared.Detector.LastHeard(lc.shared.Now, owner, lc.shared.VoterLog.Last), lc.shared.Detector.LeaseOf(owner)
+	lastSeen, lease := lc.shared.Detector.LastSeenByMajority(lc.shared.Now, owner, lc.shared.VoterLog.Last), lc.shared.Detector.SilenceTimeout(owner)
 	from = max(o.since, lastSeen)
 	if lc.shared.Since(from) >= lease {
 		return from, min(since, from.Add(lease))
@@ -147,7 +147,7 @@ func (lc *Controller) MeasureProposals() {
 		delete(waiting, name)
 		if a.Owner == p.to && a.Reason == p.reason && !a.Owner.IsZero() {
 			lc.scheduleReport()
-			lc.timings.Committed = append(lc.timings.Committed, fsm.Committed{Group: name, Epoch: a.Epoch, Took: lc.shared.Since(p.at)})
+			lc.timings.Committed = append(lc.timings.Committed, fsm.CommitTiming{Group: name, Epoch: a.Epoch, Took: lc.shared.Since(p.at)})
 		}
 	}
 }

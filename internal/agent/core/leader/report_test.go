@@ -17,7 +17,7 @@ const maxReportItems = 128
 func TestReportsAreBatched(t *testing.T) {
 	s := coretest.NewFollowerOwner(t, func(*coretest.SingleNode) {})
 	for i := range 2*maxReportItems + 1 {
-		s.Core.Controller.AddTimings(fsm.Report{Opened: []fsm.Opened{{Group: "web", Epoch: uint64(i)}}})
+		s.Core.Controller.AddTimings(fsm.Report{Opened: []fsm.TakeoverTiming{{Group: "web", Epoch: uint64(i)}}})
 	}
 	var all []fsm.Report
 	for range 5 {

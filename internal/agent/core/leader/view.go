@@ -66,7 +66,7 @@ func (lc *Controller) CanServe() bool {
 			keeps := lc.shared.GroupOwner(g.Name) == id && v.Nodes[id].Alive
 			u := lc.LastReport(id, g.Name).Unfit
 			noLink := informed && (u == election.UnfitNoDevice || u == election.UnfitNoCarrier)
-			if (keeps || fsm.Fit(lc.shared.State, v, g, id)) && !noLink {
+			if (keeps || fsm.Eligible(lc.shared.State, v, g, id)) && !noLink {
 				return true
 			}
 		}

@@ -24,7 +24,7 @@ func TestConfirmationOfOldListIsIgnored(t *testing.T) {
 	now := p.NextRenewal(coretest.RenewInterval)
 	yes := func(list election.Digest) {
 		p.Step(Datagram{Message: election.Answer{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: p.Other.ID}, Echo: now.Stamp,
-			Lease: now.Lease, Log: p.Core.Shared.VoterLog, Known: election.Known{List: list, All: true}}})
+			Lease: now.Lease, Log: p.Core.Shared.VoterLog, Known: election.CacheStatus{List: list, All: true}}})
 		p.Advance(20 * time.Millisecond)
 	}
 	yes(before.List)

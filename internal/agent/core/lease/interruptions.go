@@ -129,7 +129,7 @@ func (m *Manager) majorityLoss(at election.Instant) float64 {
 			return 0, true
 		}
 		p := m.retransmit.paths[id]
-		if p == nil || at.Sub(p.meter.LastReceived()) >= 2*m.shared.Detector.LeaseOf(id) {
+		if p == nil || at.Sub(p.meter.LastReceived()) >= 2*m.shared.Detector.SilenceTimeout(id) {
 			return 0, false
 		}
 		q, _ := p.meter.Quality()

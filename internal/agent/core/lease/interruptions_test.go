@@ -27,7 +27,7 @@ func TestPausesAreAttributed(t *testing.T) {
 			s.BeginStep(due.Add(ownExtra))
 			peerClock = peerClock.Add(renew + peerExtra)
 			m.OnPeerRenewal(election.Renewal{
-				Sender: election.Sender{From: peer}, Stamp: election.Stamp{Boot: election.BootID{1}, At: peerClock}, Hears: []election.Hearsay{{Node: self}},
+				Sender: election.Sender{From: peer}, Stamp: election.Stamp{Boot: election.BootID{1}, At: peerClock}, Hears: []election.PeerContact{{Node: self}},
 			})
 			m.Tick(due)
 		}

@@ -55,10 +55,10 @@ func TestCopiedDataDirIsBlocked(t *testing.T) {
 	}
 	ask(2, 1)
 	s.AdvanceWithoutInstall(10 * time.Millisecond) // the longest hold is on disk by then
-	if a := ask(2, 2); a.Verdict != election.Confirmed || a.Blocked != 0 {
+	if a := ask(2, 2); a.Verdict != election.VerdictConfirmed || a.Blocked != 0 {
 		t.Fatalf("answer to the first: %+v, want an unblocked yes", a)
 	}
-	if a := ask(3, 1); a.Verdict == election.Confirmed && a.Blocked < coretest.Lease {
+	if a := ask(3, 1); a.Verdict == election.VerdictConfirmed && a.Blocked < coretest.Lease {
 		t.Fatalf("answer to the copy: %+v; it must wait for the other one's lease", a)
 	}
 }

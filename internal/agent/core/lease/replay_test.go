@@ -36,14 +36,14 @@ func TestReplayedDatagramsAreIgnored(t *testing.T) {
 		s.Step(Datagram{Message: after})
 		s.Step(Datagram{Message: asks(3, 20*time.Second)})
 	}
-	if !s.Core.Shared.Detector.Silent(s.Now, s.Other.ID) {
+	if !s.Core.Shared.Detector.Unreachable(s.Now, s.Other.ID) {
 		t.Error("a dead node lives by what it said long ago")
 	}
 	did := s.EffectsDuring(func() { s.Step(Datagram{Message: asks(3, 30*time.Second)}) })
 	for _, e := range coretest.Effects[Send](did) {
 		if a, ok := coretest.DecodeFirst(t, e).(election.Answer); ok {
 			for _, g := range a.Groups {
-				if g.Verdict == election.Cloned {
+				if g.Verdict == election.VerdictClonedInstance {
 					t.Error("the node counts as two machines")
 				}
 			}

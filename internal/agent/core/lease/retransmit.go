@@ -97,7 +97,7 @@ func (m *Manager) recordReply(a election.Answer) {
 	}
 	p := m.pathTo(a.From)
 	p.lastDelivered = max(p.lastDelivered, a.Echo.At)
-	confirms := slices.ContainsFunc(a.Groups, func(g election.GroupAnswer) bool { return g.Verdict == election.Confirmed })
+	confirms := slices.ContainsFunc(a.Groups, func(g election.GroupAnswer) bool { return g.Verdict == election.VerdictConfirmed })
 	p.refused = len(a.Groups) > 0 && !confirms
 	if confirms && a.Echo.At > p.lastConfirmed {
 		p.lastConfirmed = a.Echo.At
@@ -109,8 +109,8 @@ func (m *Manager) recordReply(a election.Answer) {
 func (m *Manager) OnPeerRenewal(r election.Renewal) {
 	p := m.pathTo(r.From)
 	p.clock.update(m.shared.Now, r.Stamp)
-	p.meter.OnReceived(m.shared.Now, r, m.shared.Self.ID, m.shared.Detector.LeaseOf(r.From))
-	age := r.Heard(m.shared.Self.ID)
+	p.meter.OnReceived(m.shared.Now, r, m.shared.Self.ID, m.shared.Detector.SilenceTimeout(r.From))
+	age := r.ContactAge(m.shared.Self.ID)
 	if age < 0 {
 		return
 	}
@@ -206,7 +206,7 @@ func (m *Manager) retransmitTime(id fsm.InstanceID, unconfirmed election.Instant
 	if isVoter && unconfirmed != 0 && !p.refused && p.lastConfirmed < unconfirmed {
 		at = max(unconfirmed.Add(replyTimeout), p.lastSent.Add(interval))
 	}
-	lease := m.shared.Detector.LeaseOf(id)
+	lease := m.shared.Detector.SilenceTimeout(id)
 	if !isWitness && m.retransmit.missedBy[id] {
 		// Half the interval lets this node respond to each extra renewal of the peer.
 		at = core.Earliest(at, p.lastSent.Add(interval/2))

@@ -30,7 +30,7 @@ var standaloneID = fsm.InstanceID{1}
 func NewStandalone(cfg core.StandaloneConfig) *Standalone {
 	s := core.NewNodeState(core.Config{
 		Self:      fsm.Node{ID: standaloneID, Name: cfg.Node, Role: fsm.Member},
-		StartedAt: cfg.StartedAt, Lease: standaloneTickInterval, RenewInterval: standaloneTickInterval, Unfenced: true,
+		StartedAt: cfg.StartedAt, Lease: standaloneTickInterval, RenewInterval: standaloneTickInterval, Standalone: true,
 	})
 	doc := cfg.Document
 	doc.Revision = max(doc.Revision, 1)

@@ -18,7 +18,7 @@ import (
 // just started sends the same report, which is not a problem.
 func TestUnableVoterIsReported(t *testing.T) {
 	for name, say := range map[string]func(n fsm.Node, r *election.Renewal){
-		"deaf":            func(n fsm.Node, r *election.Renewal) { r.Hears = []election.Hearsay{{Node: n.ID}} },
+		"deaf":            func(n fsm.Node, r *election.Renewal) { r.Hears = []election.PeerContact{{Node: n.ID}} },
 		"without a disk":  func(_ fsm.Node, r *election.Renewal) { r.Health.VoterReady = false },
 		"as it should be": func(fsm.Node, *election.Renewal) {},
 	} {
@@ -93,7 +93,7 @@ func TestStatusReportsLostOutboundTraffic(t *testing.T) {
 		t.Error("a node that is heard says that it is not")
 	}
 	c.EditRenewal = func(_ fsm.Node, r *election.Renewal) {
-		r.Hears = slices.DeleteFunc(r.Hears, func(h election.Hearsay) bool { return h.Node == c.Nodes[0].ID })
+		r.Hears = slices.DeleteFunc(r.Hears, func(h election.PeerContact) bool { return h.Node == c.Nodes[0].ID })
 	}
 	c.Run(4 * coretest.Lease)
 	if !said() {

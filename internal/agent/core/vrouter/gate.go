@@ -81,7 +81,7 @@ func (v View) cannotSendTo(s *VRouter, from netip.Addr) bool {
 func (v View) NoSourceProblem() string {
 	// Without a cluster (election: vrrp, which sets Unfenced) there is nothing to report here: a
 	// Router that cannot send already shows that by being in the VRRP state Initialize.
-	if v.Shared.Unfenced || v.Def.VRRP.ID == 0 {
+	if v.Shared.Standalone || v.Def.VRRP.ID == 0 {
 		return ""
 	}
 	var where []string

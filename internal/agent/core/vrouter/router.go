@@ -57,7 +57,7 @@ func (v View) inactiveState() string {
 func (v View) deliverToRouter(i int, ev core.AdvertReceived) {
 	s := v.Routers[i]
 	was := s.Router.State()
-	if was == vrrpcompat.Active && !v.Open && !v.Def.Preempt.Yes && s.Router.Priority() != vrrpcompat.Owner {
+	if was == vrrpcompat.Active && !v.Open && !v.Def.Preempt.Yes && s.Router.Priority() != vrrpcompat.PriorityOwner {
 		// This Router is Active only internally: it sends no adverts until the group's other
 		// Routers are Active too. It must therefore not preempt a router that is already
 		// advertising.

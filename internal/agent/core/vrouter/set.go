@@ -101,10 +101,10 @@ func (v View) Configure(addrs []vipctl.Address) {
 // initRouter creates the Gate or Router of a new virtual router and passes it the current state of
 // this node.
 func (v View) initRouter(s, prev *VRouter) (err error) {
-	if !v.Shared.Unfenced {
+	if !v.Shared.Standalone {
 		if s.Gate, err = v.newGate(s, prev); err == nil {
-			s.Step(v.Shared.Now, vrrpcompat.Insiders{From: v.Ports.clusterSources})
-			s.Step(v.Shared.Now, vrrpcompat.Speaking{Yes: v.Active})
+			s.Step(v.Shared.Now, vrrpcompat.SetClusterSources{From: v.Ports.clusterSources})
+			s.Step(v.Shared.Now, vrrpcompat.SetServing{Yes: v.Active})
 		}
 		return err
 	}
@@ -164,10 +164,10 @@ func (v View) startListening() {
 // HandleAdvert processes an advert from another router.
 func (v View) HandleAdvert(ev core.AdvertReceived) {
 	for i, s := range v.Routers {
-		if s.Link != ev.Link || s.Family != vrrpcompat.FamilyOf(ev.From) || s.Refuse(ev.Advert, ev.From, s.LocalAddrFor(ev.From)) != nil {
+		if s.Link != ev.Link || s.Family != vrrpcompat.FamilyOf(ev.From) || s.CheckAdvert(ev.Advert, ev.From, s.LocalAddrFor(ev.From)) != nil {
 			continue
 		}
-		if !s.ExternalSeen && ev.Advert.Priority != vrrpcompat.Release && !slices.Contains(v.Ports.clusterSources, ev.From.WithZone("")) {
+		if !s.ExternalSeen && ev.Advert.Priority != vrrpcompat.PriorityRelease && !slices.Contains(v.Ports.clusterSources, ev.From.WithZone("")) {
 			s.ExternalSeen = true
 			v.OnExternalAdvert(s.Addrs)
 		}
@@ -221,7 +221,7 @@ func (v View) applyEffect(s *VRouter, cause vrrpcompat.Event, e vrrpcompat.Effec
 	case vrrpcompat.Send:
 		_, isReply := cause.(vrrpcompat.Received)
 		switch {
-		case e.Priority == vrrpcompat.Release:
+		case e.Priority == vrrpcompat.PriorityRelease:
 			if v.Open { // send the priority 0 advert only if this host has claimed the VIPs
 				v.Resign(s.Addrs)
 			}
@@ -253,7 +253,7 @@ func (v View) BlockReason(free bool) string {
 	switch {
 	case len(v.Routers) == 0 && v.Def.VRRP.ID != 0:
 		return nodestatus.ReasonNoRouter
-	case v.Shared.Unfenced:
+	case v.Shared.Standalone:
 		return v.inactiveState()
 	case v.Def.VRRP.ID == 0:
 		// The group no longer uses VRRP. Any leftover virtual routers are dropped once its

@@ -61,7 +61,7 @@ func (o *Observer) OnAddressRemoved(link string, addr netip.Addr) {
 // belongsToGroup reports whether addr on the given interface is one of the group's VIPs. A
 // link-local address matches only on its configured interface.
 func belongsToGroup(g fsm.Group, link string, addr netip.Addr) bool {
-	if device := g.DeviceOf(addr); fsm.OneLink(addr) && device != "" && device != link {
+	if device := g.InterfaceOf(addr); fsm.IsIPv6LinkLocal(addr) && device != "" && device != link {
 		return false
 	}
 	return slices.Contains(g.Addrs(), addr)
@@ -75,7 +75,7 @@ func (o *Observer) Compare(ctx context.Context) {
 	}
 	doc := o.n.Document()
 	ours := slicesx.Set(doc.Addrs())
-	local, err := o.n.Kernel.Foreign(func(a netip.Addr) bool { return ours[a] })
+	local, err := o.n.Kernel.UnmanagedAddresses(func(a netip.Addr) bool { return ours[a] })
 	if err != nil {
 		o.n.Log.Warn("failed to read this host's addresses", "error", err)
 		return

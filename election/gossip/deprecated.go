@@ -1,0 +1,18 @@
+package gossip
+
+import (
+	"net/netip"
+)
+
+// The declarations below forward the names of release 9e9ceb67 to their replacements.
+
+// Deprecated: use [ReturnPathLearner].
+type Learner = ReturnPathLearner
+
+// Deprecated: use [Gossip.RejectedCounts].
+func (g *Gossip) Foreign() map[ForeignReason]uint64 { return g.RejectedCounts() }
+
+// Deprecated: use [Gossip.SendBatch].
+func (g *Gossip) SendTogether(to netip.AddrPort, payloads [][]byte) error {
+	return g.SendBatch(to, payloads)
+}

@@ -1,0 +1,111 @@
+package fsm
+
+import (
+	"net/netip"
+)
+
+// The declarations below forward the names of release 9e9ceb67 to their replacements.
+
+// Deprecated: use [MaxASPathLength].
+const LongestPath = MaxASPathLength
+
+// Deprecated: use [StaleRouteTime].
+const RouteTime = StaleRouteTime
+
+// Deprecated: use [Eligible].
+func Fit(s *State, v View, g *Group, id InstanceID) bool { return Eligible(s, v, g, id) }
+
+// Deprecated: use [Healthy].
+func Well(s *State, v View, g *Group, id InstanceID) bool { return Healthy(s, v, g, id) }
+
+// Deprecated: use [IsIPv6LinkLocal].
+func OneLink(a netip.Addr) bool { return IsIPv6LinkLocal(a) }
+
+// Deprecated: use [SameVIPConfig].
+func SameReach(a, b Group) bool { return SameVIPConfig(a, b) }
+
+// Deprecated: use [CommitTiming].
+type Committed = CommitTiming
+
+// Deprecated: use [TakeoverTiming].
+type Opened = TakeoverTiming
+
+// Deprecated: use [CheckFailure].
+type Failed = CheckFailure
+
+// Deprecated: use [LeaseLapse].
+type Lapsed = LeaseLapse
+
+// Deprecated: use [Interruption].
+type Reopened = Interruption
+
+// Deprecated: use [UnconfirmedHold].
+type HeldOn = UnconfirmedHold
+
+// Deprecated: use [ProcessOrUnit].
+type Local = ProcessOrUnit
+
+// Deprecated: use [Document.AffinityRoots].
+func (d Document) Heads() []int { return d.AffinityRoots() }
+
+// Deprecated: use [Document.OnlyPart].
+func (d Document) Only(part string) Document { return d.OnlyPart(part) }
+
+// Deprecated: use [Document.WithPart].
+func (d Document) With(next Document) (Document, error) { return d.WithPart(next) }
+
+// Deprecated: use [Group.InterfaceOf].
+func (g *Group) DeviceOf(a netip.Addr) string { return g.InterfaceOf(a) }
+
+// Deprecated: use [Group.ScopedAddrs].
+func (g Group) OnLinks() []netip.Addr { return g.ScopedAddrs() }
+
+// Deprecated: use [Group.UsesBGP].
+func (g Group) Routed() bool { return g.UsesBGP() }
+
+// Deprecated: use [Group.InstalledSpec].
+func (g Group) Standing(a netip.Addr) AddressSpec { return g.InstalledSpec(a) }
+
+// Deprecated: use [HTTPCheck.UsesNodeAddress].
+func (h HTTPCheck) OwnHost() bool { return h.UsesNodeAddress() }
+
+// Deprecated: use [ReasonTakeoverTimeout].
+const ReasonNotOpen = ReasonTakeoverTimeout
+
+// Deprecated: use [Reason.OwnerKeepsServing].
+func (r Reason) Serves() bool { return r.OwnerKeepsServing() }
+
+// Deprecated: use [Reason.ServesUntilApplied].
+func (r Reason) UntilTold() bool { return r.ServesUntilApplied() }
+
+// Deprecated: use [State.CommonLevel].
+func (s *State) Agreed(supported func(InstanceID) (level uint8, reported bool)) uint8 {
+	return s.CommonLevel(supported)
+}
+
+// Deprecated: use [State.UnconfirmedHolders].
+func (s *State) Awaited(g *Group, node InstanceID) (holders []UnconfirmedHold) {
+	return s.UnconfirmedHolders(g, node)
+}
+
+// Deprecated: use [State.WaitReason].
+func (s *State) AwaitedWhy(g *Group) string { return s.WaitReason(g) }
+
+// Deprecated: use [State.OwnerChange].
+func (s *State) Change(group string, epoch uint64) (*Event, bool) { return s.OwnerChange(group, epoch) }
+
+// Deprecated: use [State.NextOwnerChange].
+func (s *State) ChangeAfter(group string, epoch uint64) (*Event, bool) {
+	return s.NextOwnerChange(group, epoch)
+}
+
+// Deprecated: use [State.PartRevision].
+func (s *State) Changed(part string) uint64 { return s.PartRevision(part) }
+
+// Deprecated: use [State.PlannedPredecessor].
+func (s *State) Former(group string) (node InstanceID, epoch uint64) {
+	return s.PlannedPredecessor(group)
+}
+
+// Deprecated: use [State.LastOwnerChanges].
+func (s *State) Given() map[string]*Event { return s.LastOwnerChanges() }
