@@ -83,7 +83,7 @@ func (l *GroupListCache) Expand(r Renewal) (Renewal, bool) {
 // matches reports whether a digest-only renewal refers to this list. With the wrong list, a voter
 // would confirm groups that were never requested.
 //
-//quorate:rule same-list
+//quorate:rule digest-matches-cached-list
 func (l *GroupListCache) matches(r Renewal) bool { return l.HasDigest(r.List) }
 
 // CacheStatus is the part of an Answer that refers to the renewal's list of groups.

@@ -40,7 +40,7 @@ type confirmation struct {
 // NewHolder returns a Holder for a process that started at the given time. It ignores replies to
 // renewals from a previous run (lease.md, V2b).
 //
-//quorate:rule this-life
+//quorate:rule restart-voids-requests
 func NewHolder(boot BootID, started Instant) *Holder {
 	return &Holder{boot: boot, notBefore: started, answers: map[fsm.InstanceID][]confirmation{}}
 }
@@ -49,7 +49,7 @@ func NewHolder(boot BootID, started Instant) *Holder {
 // assignment). If the epoch changes, the stored replies are discarded. A deadline that was already
 // written to the kernel's packet filter (the fence) is allowed to run to its end.
 //
-//quorate:rule epoch-forgets
+//quorate:rule new-epoch-discards-replies
 func (h *Holder) SetEpoch(epoch uint64) {
 	if h.epoch != epoch {
 		h.epoch = epoch
@@ -60,7 +60,7 @@ func (h *Holder) SetEpoch(epoch uint64) {
 // Released records that the node released the group at the given time. It discards all replies,
 // including those still in flight: a renewal sent before a release is void after it (lease.md, V2).
 //
-//quorate:rule release-forgets
+//quorate:rule release-discards-replies
 func (h *Holder) Released(at Instant) {
 	h.voidBefore(at)
 	clear(h.answers)
@@ -68,7 +68,7 @@ func (h *Holder) Released(at Instant) {
 
 // voidBefore invalidates in-flight replies to renewals that were sent before the given time.
 //
-//quorate:rule release-voids
+//quorate:rule release-voids-requests
 func (h *Holder) voidBefore(at Instant) { h.notBefore = max(h.notBefore, at) }
 
 // Confirm records one voter's reply for the group, received at the given time, and reports whether
@@ -110,7 +110,7 @@ func (c confirmation) replaces(o confirmation, now Instant) bool {
 // newConfirmation returns the lease period that one reply from a voter grants. Start and deadline
 // must both come from this reply, never from two different replies of the same voter.
 //
-//quorate:rule one-answer
+//quorate:rule start-and-deadline-from-one-reply
 func (h *Holder) newConfirmation(receipt Instant, a Answer, g GroupAnswer) confirmation {
 	return confirmation{
 		start:    earliestStart(startBase(a.Echo.At, receipt), g.Blocked),
@@ -129,46 +129,46 @@ func (h *Holder) isValidAnswer(receipt Instant, sent Stamp, g GroupAnswer) bool 
 // isCurrentEpoch reports whether a reply is for the current owner assignment (epoch). Confirming an
 // earlier assignment implies nothing about this one.
 //
-//quorate:rule answer-epoch
+//quorate:rule reply-matches-epoch
 func (h *Holder) isCurrentEpoch(epoch uint64) bool { return epoch == h.epoch }
 
 // isCurrentBoot reports whether the renewal was sent during this boot. Instants from another boot
 // belong to a different clock.
 //
-//quorate:rule answer-boot
+//quorate:rule reply-matches-boot
 func (h *Holder) isCurrentBoot(sent Stamp) bool { return sent.Boot == h.boot }
 
 // isSentBeforeReceipt reports whether the renewal was sent no later than its reply arrived. A
 // genuine reply cannot precede its request.
 //
-//quorate:rule answer-not-of-the-future
+//quorate:rule ignore-future-reply
 func isSentBeforeReceipt(sent Stamp, receipt Instant) bool { return sent.At <= receipt }
 
 // isSentAfterCutoff reports whether this process sent the renewal, and sent it after its last
 // release.
 //
-//quorate:rule answer-since
+//quorate:rule ignore-reply-to-void-request
 func (h *Holder) isSentAfterCutoff(sent Stamp) bool { return sent.At > h.notBefore }
 
 // deadlineBase returns the time from which the holder measures its lease: the earlier of sending
 // the renewal and receiving the reply. That is safe because every voter measures from a later time,
 // the arrival of the renewal.
 //
-//quorate:rule let-go-from-sending
+//quorate:rule deadline-from-send-time
 func deadlineBase(sent, receipt Instant) Instant { return min(sent, receipt) }
 
 // startBase returns the time from which the holder counts its wait for other nodes' leases
 // (GroupAnswer.Blocked): the later of sending the renewal and receiving the reply. The voter
 // counted from sending its reply, which is earlier.
 //
-//quorate:rule claim-from-receipt
+//quorate:rule start-from-receipt-time
 func startBase(sent, receipt Instant) Instant { return max(sent, receipt) }
 
 // leaseDeadline returns when the holder must have stopped serving. It uses the lease duration
 // stated in the renewal, because that is the duration that the voter recorded. The configured lease
 // may have changed since.
 //
-//quorate:rule stated-lease
+//quorate:rule use-requested-lease
 func leaseDeadline(from Instant, stated time.Duration) Instant { return from.Add(stated) }
 
 // earliestStart returns when a reply allows the holder to start serving: when every lease that the
@@ -182,7 +182,7 @@ func earliestStart(from Instant, blocked time.Duration) Instant { return from.Ad
 // Raft log. A reply that tells the node to wait for another instance's lease is not usable before
 // that wait is over, even if the node is already serving the group.
 //
-//quorate:rule anew
+//quorate:rule recompute-start-each-renewal
 func (h *Holder) Deadline(now Instant, own VoterLog) (Instant, bool) {
 	d, ok := h.deadlineAt(now, now, own)
 	return d, ok && d.After(now)
@@ -253,7 +253,7 @@ func (h *Holder) deadlineAt(now, at Instant, own VoterLog) (Instant, bool) {
 // ignored. Otherwise the lease holder would forever need a majority of a voter set that Raft has
 // since rolled back.
 //
-//quorate:rule unexpired
+//quorate:rule ignore-expired-reply
 func (c confirmation) isExpired(now Instant) bool { return c.deadline <= now }
 
 // A leaseGrant is the deadline that one voter allows.
@@ -283,5 +283,5 @@ func majorityDeadline(set VoterSet, grants []leaseGrant) (Instant, bool) {
 // commonDeadline returns the latest deadline that at least need voters all allow. One voter's later
 // deadline cannot make up for another's earlier one.
 //
-//quorate:rule every-member
+//quorate:rule whole-majority-allows-deadline
 func commonDeadline(ascending []Instant, need int) Instant { return ascending[len(ascending)-need] }

@@ -27,7 +27,7 @@ type ConflictState struct {
 // with a majority steps down within a second, so a cluster with a leader is able to serve. A node
 // that merely remembers a leader proves nothing.
 //
-//quorate:rule only-for-a-majority
+//quorate:rule yield-only-to-a-majority
 func (h Hello) isLeader() bool { return h.Leader == h.Node.Address }
 
 // ResolveClusterConflict resolves a conflict between clusters that have the same name and key, all but one of which
@@ -89,7 +89,7 @@ func maxTurns(cluster fsm.ClusterID, replies []Hello) (turns uint) {
 // another with the same name and key. A cluster that stepped down resumes only if the winning
 // cluster has stepped down too.
 //
-//quorate:rule back-for-good
+//quorate:rule resume-only-if-rival-yielded
 func (h Hello) isSuperseded(all []Hello) bool {
 	return h.Stance == nil && h.StandsBack || maxTurns(h.ClusterID, all)%2 == 1
 }
@@ -97,7 +97,7 @@ func (h Hello) isSuperseded(all []Hello) bool {
 // mustYield reports which of two clusters with the same name and key must step down: true for own,
 // false for other. For any two clusters, exactly one must.
 //
-//quorate:rule one-yields
+//quorate:rule exactly-one-cluster-yields
 func mustYield(own, other fsm.ClusterID, replies []Hello) bool {
 	a, b := representativeHello(own, replies), representativeHello(other, replies)
 	// Older releases neither report nor compare whether a cluster is able to serve a group

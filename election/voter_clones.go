@@ -36,7 +36,7 @@ func (v *Voter) bootHistoryFor(id fsm.InstanceID) *bootHistory {
 // detectClone records a boot ID, and reports whether the instance is currently suspected of running
 // on two machines because an earlier boot ID has reappeared.
 //
-//quorate:rule clone-refused
+//quorate:rule refuse-cloned-instance
 func (h *bootHistory) detectClone(now Instant, boot BootID) bool {
 	switch {
 	case h.current == BootID{}:

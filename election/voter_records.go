@@ -33,7 +33,7 @@ type recordTimes struct {
 // blockedFor returns the time until all leases that this voter has confirmed to other instances for
 // any of the group's VIPs have expired.
 //
-//quorate:rule blocked
+//quorate:rule report-blocked-time
 func (v *Voter) blockedFor(now Instant, st *fsm.State, group string, renewal Renewal) time.Duration {
 	var longest time.Duration
 	for n := range v.groupRecords(v.groups.find(st, group)) {
@@ -49,7 +49,7 @@ func (v *Voter) blockedFor(now Instant, st *fsm.State, group string, renewal Ren
 // must expire first. Either the host has rebooted, in which case that wait is short, or its data
 // directory was copied to another host.
 //
-//quorate:rule boots-block
+//quorate:rule other-boot-blocks
 func (k recordKey) belongsToOther(renewal Renewal) bool {
 	return k.node != renewal.From || k.boot != renewal.Stamp.Boot
 }
@@ -57,7 +57,7 @@ func (k recordKey) belongsToOther(renewal Renewal) bool {
 // groupRecords returns the records of the confirmed leases on the group's VIPs, regardless of which
 // group each VIP was in when its lease was confirmed (lease.md, V7).
 //
-//quorate:rule note-per-address
+//quorate:rule block-by-address
 func (v *Voter) groupRecords(g *fsm.Group) iter.Seq[leaseRecord] {
 	return func(yield func(leaseRecord) bool) {
 		for _, p := range g.Addresses {
@@ -83,7 +83,7 @@ func (v *Voter) RemainingLease(now Instant, st *fsm.State, group string, owner f
 
 // recordLease records that the sender of r holds a lease on each of the group's VIPs.
 //
-//quorate:rule note
+//quorate:rule record-each-lease
 func (v *Voter) recordLease(now Instant, st *fsm.State, r Renewal, g GroupState) {
 	expiry := now.Add(WithDrift(leaseBound(r)))
 	k := recordKey{g.Group, r.From, r.Stamp.Boot}
@@ -109,7 +109,7 @@ func (v *Voter) upsertRecord(addr netip.Addr, record leaseRecord) {
 // renewal timestamp. A shorter lease or an older renewal thus never shortens an earlier
 // confirmation (lease.md, V3).
 //
-//quorate:rule note-max
+//quorate:rule never-shorten-record
 func (n recordTimes) extended(other recordTimes) recordTimes {
 	return recordTimes{expiry: max(n.expiry, other.expiry), stamp: max(n.stamp, other.stamp)}
 }
@@ -141,7 +141,7 @@ func (v *Voter) Release(now Instant, r Release) {
 // in the same boot of the holder's host, and before the release. A later renewal belongs to a later
 // period of ownership (lease.md, V1).
 //
-//quorate:rule release-order
+//quorate:rule release-keeps-newer-records
 func (n recordTimes) isReleasedBy(boot BootID, released Stamp) bool {
 	return boot == released.Boot && n.stamp < released.At
 }

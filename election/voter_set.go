@@ -22,7 +22,7 @@ func (s VoterSet) Has(id fsm.InstanceID) bool { return slices.Contains(s.Voters,
 
 // Majority returns the number of voters that form a majority of the set.
 //
-//quorate:rule majority
+//quorate:rule majority-exceeds-half
 func (s VoterSet) Majority() int { return len(s.Voters)/2 + 1 }
 
 // MajorityMatches reports whether match returns true for a majority of the set. It returns false for an empty
@@ -91,7 +91,7 @@ func RequiredVoterSets(logs []VoterLog) (newest, previous VoterSet) {
 // competing successors can have disjoint majorities. An uncommitted set is therefore never
 // sufficient by itself (lease.md, V5).
 //
-//quorate:rule predecessor
+//quorate:rule require-previous-voter-set
 func requiredPredecessor(newest VoterSet, logs []VoterLog) (previous VoterSet) {
 	for _, l := range logs {
 		if l.Last.isNewerThan(newest) || newest.isNewerThan(l.Last) {
@@ -110,5 +110,5 @@ func requiredPredecessor(newest VoterSet, logs []VoterLog) (previous VoterSet) {
 // knownLogs returns all available information about voter sets: the logs from unexpired replies,
 // and the node's own log. The node's own log alone may lack later sets.
 //
-//quorate:rule sets-of-answers
+//quorate:rule require-newest-voter-set
 func knownLogs(own VoterLog, answered []VoterLog) []VoterLog { return append(answered, own) }

@@ -277,7 +277,7 @@ func (d Document) AffinityRoots() []int { return d.findRoots(true) }
 // hosts may use different interface names for the same LAN. If two nodes owned such groups, each
 // would wait for the other to release the address.
 //
-//quorate:rule one-node-on-all-links
+//quorate:rule shared-link-local-has-one-owner
 func (d Document) linkLocalRoots() []int { return d.findRoots(false) }
 
 func (d Document) findRoots(includeTogether bool) []int {

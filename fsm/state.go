@@ -258,7 +258,7 @@ func (s *State) recordRevision(c Command, by string) {
 // the same settings. If they do not, the group must be assigned again, with a new Assignment.Epoch.
 // Routes and rules are ignored, because they follow the VIPs and no other node depends on them.
 //
-//quorate:rule reach-is-epoch
+//quorate:rule new-epoch-on-vip-change
 func SameVIPConfig(a, b Group) bool {
 	sameDevice := a.Interface == b.Interface && a.UsesBGP() == b.UsesBGP() && a.VMAC == b.VMAC && (!a.VMAC || a.VRRP.ID == b.VRRP.ID)
 	return sameDevice && slices.Equal(a.Addresses, b.Addresses) &&

@@ -67,7 +67,7 @@ func (d *DataDir) AllowBootstrap(allow bool) error {
 
 // mayBootstrap reports whether this node may form a cluster, or promise another node to help.
 //
-//quorate:rule join-only
+//quorate:rule rejoin-never-bootstraps
 func (f *Bootstrapper) mayBootstrap() bool {
 	if !f.cfg.JoinOnly {
 		return true

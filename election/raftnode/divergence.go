@@ -18,7 +18,7 @@ import (
 // knows to be committed, or from one that this node has with the same index and term. Requests from
 // a deposed leader are ignored, because they can legitimately differ.
 //
-//quorate:rule one-history
+//quorate:rule detect-diverged-log
 func (n *Node) checkDivergence(a *raft.AppendEntriesRequest) error {
 	r := n.raft.Load()
 	if r == nil || len(a.Entries) == 0 {

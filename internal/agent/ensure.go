@@ -173,7 +173,7 @@ func (a *Agent) rerouteLocalClients(addrs []netip.Addr) {
 // postAfterLANFlush posts ev to the event loop once all announcements that are now queued for the
 // LAN have been sent or dropped.
 //
-//quorate:rule last-word-first
+//quorate:rule flush-announcements-before-release
 func (a *Agent) postAfterLANFlush(ev core.Event) { a.cfg.Executor.SubmitLAN(func() { a.Post(ev) }) }
 
 func (a *Agent) resetConns(group string, addrs []netip.Addr) {

@@ -87,5 +87,5 @@ func (a *Agent) handleItem(item any) {
 // eventTime returns the timestamp for an event. It must be called after the event is dequeued: with
 // an earlier clock reading, a voter would consider a lease that it confirms to expire too soon.
 //
-//quorate:rule clock-read-after
+//quorate:rule read-clock-after-dequeue
 func (a *Agent) eventTime() election.Instant { return a.cfg.Now() }

@@ -139,7 +139,7 @@ func (r *rejoiner) removeReplaced(ctx context.Context, old fsm.Node) {
 // automaticRemoval returns the request to remove a replaced member. It asserts nothing about the
 // old host, which may be running on the other side of a network partition.
 //
-//quorate:rule replace-asserts-nothing
+//quorate:rule rejoin-never-forces-removal
 func automaticRemoval(old fsm.Node, by string) core.Removal {
 	return core.Removal{Node: old.Name, IfUnreachable: old.ID, By: by}
 }

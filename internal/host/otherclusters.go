@@ -96,7 +96,7 @@ func (o *OtherClusters) heldAddrs() map[netip.Addr]bool {
 // still belongs to that daemon: the daemon is running, or its lease deadline for the address has
 // not passed.
 //
-//quorate:rule others-keep-theirs
+//quorate:rule leave-other-daemons-vips
 func belongsToOtherDaemon(alive bool, until, now clock.Boottime) bool { return alive || now < until }
 
 // WrapFence wraps the packet filter f so that it refuses to store a lease deadline for an address

@@ -109,7 +109,7 @@ func OtherNodeOwnsAny(st *fsm.State, self fsm.InstanceID, addrs []vipctl.Address
 // nothing more for a group. The margin keeps a frame that is still in a transmit queue from leaving
 // after the first frames of the next owner.
 //
-//quorate:rule announce-guard
+//quorate:rule no-announcement-near-deadline
 func SendCutoff(deadline election.Instant) election.Instant {
 	return deadline.Add(-election.AnnounceMargin)
 }

@@ -35,7 +35,7 @@ func RestartUnnoticed(inherited []InheritedAddr, now election.Instant) bool {
 // interruption: an address on another interface would not be found during removal, and an address
 // that is not on the host has no packet filter entry.
 //
-//quorate:rule inherit-in-place
+//quorate:rule adopt-only-intact-group
 func InheritedInPlace(addrs []vipctl.Address, left []InheritedAddr) bool {
 	return !slices.ContainsFunc(addrs, func(p vipctl.Address) bool {
 		return !slices.ContainsFunc(left, func(l InheritedAddr) bool { return l.Addr.Link == p.Link && l.Addr.Prefix == p.Prefix })
@@ -45,7 +45,7 @@ func InheritedInPlace(addrs []vipctl.Address, left []InheritedAddr) bool {
 // InheritedDeadline returns the earliest lease deadline that the previous run left in the kernel
 // for the addresses of a group. Only replies from the voters can extend it.
 //
-//quorate:rule inherited-deadline
+//quorate:rule adopt-earliest-deadline
 func InheritedDeadline(left []InheritedAddr) election.Instant {
 	return slices.MinFunc(left, func(a, b InheritedAddr) int { return cmp.Compare(a.Until, b.Until) }).Until
 }

@@ -29,7 +29,7 @@ const maxSlewPercent = 10
 // is slowed by maxSlewPercent. It applies to CLOCK_BOOTTIME and to the other kernel clocks that run
 // at the same rate.
 //
-//quorate:rule slowed-fence
+//quorate:rule shorten-deadline-for-slew
 func ShortenForSlew(d time.Duration) time.Duration {
 	return d - (max(d, 0)*maxSlewPercent+99)/100
 }

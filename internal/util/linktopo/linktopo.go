@@ -55,7 +55,7 @@ func HostInternal(list []netlink.Link) map[int]bool {
 // hosts. All values are false while a named interface is missing, because any interface could turn
 // out to be that one.
 //
-//quorate:rule other-link
+//quorate:rule link-local-exempt-only-on-other-link
 func OtherLinks(list []netlink.Link, names []string) map[vipctl.InterfaceVLAN]bool {
 	// The loopback interface always has index 1 and is on no link.
 	sets, own := groupByLink(list), map[int]bool{1: true}

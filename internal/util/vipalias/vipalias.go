@@ -16,7 +16,7 @@ import (
 // Internet checksum as vip. The IP and TCP checksums thus stay valid, whether the kernel or the NIC
 // computes them.
 //
-//quorate:rule kept-aliased
+//quorate:rule relay-from-alias-address
 func Of(vip netip.Addr) netip.Addr {
 	original := vip.AsSlice()
 	hash := sha256.Sum256(original)

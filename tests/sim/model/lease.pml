@@ -84,7 +84,7 @@ byte toWrite[OWNERS];	/* as fence, computed and not written yet; 0: nothing */
 #else
 #define AWAKE(o) true
 #endif
-#ifdef WITHOUT_ANEW
+#ifdef WITHOUT_RECOMPUTE_START_EACH_RENEWAL
 bit started[OWNERS];	/* since it was named */
 #endif
 
@@ -125,31 +125,31 @@ inline clearAnswer(p) {
 
 /* ==== The rules of the owner ==== */
 
-/* answer-epoch, answer-since: an answer counts only for its epoch, and if its question
+/* reply-matches-epoch, ignore-reply-to-void-request: an answer counts only for its epoch, and if its question
  * was asked after the start and the last release. */
-#if !defined(EPOCHS) || defined(WITHOUT_ANSWER_EPOCH)
+#if !defined(EPOCHS) || defined(WITHOUT_REPLY_MATCHES_EPOCH)
 #define OF_EPOCH(o, e) true
 #else
 #define OF_EPOCH(o, e) (knows[o] == (e))
 #endif
-#ifdef WITHOUT_ANSWER_SINCE
+#ifdef WITHOUT_IGNORE_REPLY_TO_VOID_REQUEST
 #define ASKED_SINCE(o, at) true
 #else
 #define ASKED_SINCE(o, at) ((at) < notBefore[o])
 #endif
 #define COUNTS(o, p) (answer[p] && OF_EPOCH(o, answer[p]) && ASKED_SINCE(o, age[p]))
 
-/* let-go-from-sending, stated-lease */
-#if defined(WITHOUT_LET_GO_FROM_SENDING)
+/* deadline-from-send-time, use-requested-lease */
+#if defined(WITHOUT_DEADLINE_FROM_SEND_TIME)
 #define LEFT(p) USEFUL
-#elif defined(WITHOUT_STATED_LEASE)
+#elif defined(WITHOUT_USE_REQUESTED_LEASE)
 #define LEFT(p) (USEFUL - age[p])
 #else
 #define LEFT(p) (LEASE_IF(ECHOES_SHORT(p)) + DRIFT - age[p])
 #endif
 
-/* claim-from-receipt, start-after-blocked */
-#if defined(WITHOUT_CLAIM_FROM_RECEIPT)
+/* start-from-receipt-time, start-after-blocked */
+#if defined(WITHOUT_START_FROM_RECEIPT_TIME)
 #define WAIT(p) (blocked[p] > age[p] -> blocked[p] - age[p] : 0)
 #elif defined(WITHOUT_START_AFTER_BLOCKED)
 #define WAIT(p) 0
@@ -157,10 +157,10 @@ inline clearAnswer(p) {
 #define WAIT(p) blocked[p]
 #endif
 
-/* one-answer: start and deadline come from the same one. Of several of one voter, any may
+/* start-and-deadline-from-one-reply: start and deadline come from the same one. Of several of one voter, any may
  * be the last to arrive. */
 inline receive(p) {
-#ifdef WITHOUT_ONE_ANSWER
+#ifdef WITHOUT_START_AND_DEADLINE_FROM_ONE_REPLY
 	wait[p] = (left[p] && wait[p] < WAIT(p) -> wait[p] : WAIT(p));
 	left[p] = (left[p] > LEFT(p) -> left[p] : LEFT(p))
 #else
@@ -170,15 +170,15 @@ inline receive(p) {
 }
 
 /* anew: both are judged each time. */
-#ifdef WITHOUT_ANEW
+#ifdef WITHOUT_RECOMPUTE_START_EACH_RENEWAL
 #define MAY_START(o, p) (wait[p] == 0 || started[o])
 #else
 #define MAY_START(o, p) (wait[p] == 0)
 #endif
 
-/* majority, every-member: n is the latest that each of a majority allows, as the ticks
+/* majority, whole-majority-allows-deadline: n is the latest that each of a majority allows, as the ticks
  * until then and the grace; 0: nothing. */
-#ifdef WITHOUT_MAJORITY
+#ifdef WITHOUT_MAJORITY_EXCEEDS_HALF
 #define MAJORITY 1
 #else
 #define MAJORITY (VOTERS / 2 + 1)
@@ -186,7 +186,7 @@ inline receive(p) {
 inline deadline(o) {
 	n = 0; most = 0;
 	for (d : 1 .. USEFUL) {
-#ifdef WITHOUT_EVERY_MEMBER
+#ifdef WITHOUT_WHOLE_MAJORITY_ALLOWS_DEADLINE
 		for (v : 0 .. VOTERS - 1) { most = most + (left[VO(v, o)] > 0 && MAY_START(o, VO(v, o))) }
 		for (v : 0 .. VOTERS - 1) { n = (most >= MAJORITY && left[VO(v, o)] >= d -> d + GRACE : n) }
 #else
@@ -200,7 +200,7 @@ inline deadline(o) {
 
 /* The fence is opened until n, and the promise is looked at. */
 inline write(o) {
-#ifdef WITHOUT_ANEW
+#ifdef WITHOUT_RECOMPUTE_START_EACH_RENEWAL
 	started[o] = (n > GRACE -> 1 : started[o]);
 #endif
 	fence[o] = (n > GRACE && n > fence[o] -> n : fence[o]);
@@ -218,21 +218,21 @@ inline write(o) {
 /* Shutting leaves what the kernel has accepted already: that is gone within the grace. */
 inline shut(o) { fence[o] = (fence[o] > GRACE -> GRACE : fence[o]) }
 
-/* gone-first, drained-first: a release is said when nothing of the tenure can be heard. */
-#if defined(WITHOUT_GONE_FIRST)
+/* remove-before-release, drain-queues-before-release: a release is said when nothing of the tenure can be heard. */
+#if defined(WITHOUT_REMOVE_BEFORE_RELEASE)
 #define MAY_RELEASE(o) true
-#elif defined(WITHOUT_DRAINED_FIRST)
+#elif defined(WITHOUT_DRAIN_QUEUES_BEFORE_RELEASE)
 #define MAY_RELEASE(o) (fence[o] <= GRACE)
 #else
 #define MAY_RELEASE(o) (fence[o] == 0)
 #endif
-/* release-voids, release-forgets */
+/* release-voids-requests, release-discards-replies */
 inline sayReleased(o) {
 	said[o] = said[o] | 1;
-#ifndef WITHOUT_RELEASE_VOIDS
+#ifndef WITHOUT_RELEASE_VOIDS_REQUESTS
 	notBefore[o] = 0;
 #endif
-#ifndef WITHOUT_RELEASE_FORGETS
+#ifndef WITHOUT_RELEASE_DISCARDS_REPLIES
 	forgetAnswers(o);
 #endif
 	skip
@@ -243,10 +243,10 @@ inline forgetAnswers(o) {
 	v = 0
 }
 
-/* this-life: a process that ends and starts again is one that was frozen, but that it
+/* restart-voids-requests: a process that ends and starts again is one that was frozen, but that it
  * forgets. The fence goes on without it, and here it need not even shut it at its start. */
 inline restartOwner(o) {
-#ifdef WITHOUT_THIS_LIFE
+#ifdef WITHOUT_RESTART_VOIDS_REQUESTS
 	notBefore[o] = USEFUL;
 #else
 	notBefore[o] = 0;
@@ -257,7 +257,7 @@ inline restartOwner(o) {
 #ifdef FREEZE_BEFORE_WRITE
 	toWrite[o] = 0;
 #endif
-#ifdef WITHOUT_ANEW
+#ifdef WITHOUT_RECOMPUTE_START_EACH_RENEWAL
 	started[o] = 0;
 #endif
 	forgetAnswers(o)
@@ -265,35 +265,35 @@ inline restartOwner(o) {
 
 /* ==== The rules of the voter ==== */
 
-#ifdef WITHOUT_DRIFT
+#ifdef WITHOUT_RECORD_INCLUDES_DRIFT
 #define WITH_DRIFT(d) (d)
 #else
 #define WITH_DRIFT(d) ((d) + DRIFT)
 #endif
 
-/* applied-only, never-superseded */
+/* confirm-only-applied-epoch, refuse-superseded-epoch */
 #if !defined(EPOCHS)
 #define STATE_SAYS(v, e, o) true
 #else
 #define STATE_NAMES(v, e, o) (applied[v] == (e) && owner[applied[v]] == (o))
-#if defined(WITHOUT_APPLIED_ONLY)
+#if defined(WITHOUT_CONFIRM_ONLY_APPLIED_EPOCH)
 #define STATE_SAYS(v, e, o) (applied[v] < (e) || STATE_NAMES(v, e, o))
-#elif defined(WITHOUT_NEVER_SUPERSEDED)
+#elif defined(WITHOUT_REFUSE_SUPERSEDED_EPOCH)
 #define STATE_SAYS(v, e, o) (applied[v] > (e) || STATE_NAMES(v, e, o))
 #else
 #define STATE_SAYS(v, e, o) STATE_NAMES(v, e, o)
 #endif
 #endif
 
-/* log-replayed: rule (a) */
-#if !defined(EPOCHS) || defined(WITHOUT_LOG_REPLAYED)
+/* replay-log-before-confirming: rule (a) */
+#if !defined(EPOCHS) || defined(WITHOUT_REPLAY_LOG_BEFORE_CONFIRMING)
 #define REPLAYED(v) true
 #else
 #define REPLAYED(v) (applied[v] >= mustApply[v])
 #endif
 
-/* restart-wait: rule (b) */
-#if defined(WITHOUT_RESTART_WAIT)
+/* wait-after-restart: rule (b) */
+#if defined(WITHOUT_WAIT_AFTER_RESTART)
 #define RESTART_WAIT(v) 0
 #elif defined(WITH_RESTART_WAIT_OF_TODAY)
 #define RESTART_WAIT(v) WITH_DRIFT(SHORT + GRACE)
@@ -303,15 +303,15 @@ inline restartOwner(o) {
 #define RESTART_WAIT(v) (LONGEST(v) -> WITH_DRIFT(LONGEST(v)) : 0)
 #endif
 
-/* longest-written-first */
-#ifdef WITHOUT_LONGEST_WRITTEN_FIRST
+/* write-bound-before-confirming */
+#ifdef WITHOUT_WRITE_BOUND_BEFORE_CONFIRMING
 #define WRITTEN(v, hold) true
 #else
 #define WRITTEN(v, hold) (LONGEST(v) >= (hold))
 #endif
 
-/* asked-in-order, as long as the note stands. */
-#ifdef WITHOUT_ASKED_IN_ORDER
+/* refuse-reordered-renewal, as long as the note stands. */
+#ifdef WITHOUT_REFUSE_REORDERED_RENEWAL
 #define IN_ORDER(p, at) true
 #else
 #define IN_ORDER(p, at) (note[p] == 0 || (at) < stamp[p])
@@ -320,12 +320,12 @@ inline restartOwner(o) {
 #define MAY_CONFIRM(v, o, at, isShort) (ASKED(o, at) && IN_ORDER(VO(v, o), at) && silent[v] == 0 && REPLAYED(v) \
 	&& STATE_SAYS(v, EPOCH(o), o) && WRITTEN(v, LEASE_IF(isShort) + GRACE))
 
-/* blocked, note-per-address, boots-block: the longest note of anyone else. */
-#if defined(WITHOUT_BLOCKED)
+/* blocked, block-by-address, other-boot-blocks: the longest note of anyone else. */
+#if defined(WITHOUT_REPORT_BLOCKED_TIME)
 #define BLOCKS(i, o) false
-#elif defined(WITHOUT_NOTE_PER_ADDRESS)
+#elif defined(WITHOUT_BLOCK_BY_ADDRESS)
 #define BLOCKS(i, o) ((i) == (o) && (i) != (o))	/* each knows the address in a group of its own */
-#elif defined(WITHOUT_BOOTS_BLOCK)
+#elif defined(WITHOUT_OTHER_BOOT_BLOCKS)
 #define BLOCKS(i, o) ((i) / 2 != (o) / 2)	/* 0 and 1 are one instance on two boots */
 #else
 #define BLOCKS(i, o) ((i) != (o))
@@ -337,16 +337,16 @@ inline restartOwner(o) {
 #define HAS_ADDRESS(v, o) true
 #endif
 
-/* grace-counts */
-#ifdef WITHOUT_GRACE_COUNTS
+/* record-includes-grace */
+#ifdef WITHOUT_RECORD_INCLUDES_GRACE
 #define NOTED(isShort) WITH_DRIFT(LEASE_IF(isShort))
 #else
 #define NOTED(isShort) WITH_DRIFT(LEASE_IF(isShort) + GRACE)
 #endif
-/* note, note-max */
+/* note, never-shorten-record */
 inline take(p, at, isShort) {
-#ifndef WITHOUT_NOTE
-#ifdef WITHOUT_NOTE_MAX
+#ifndef WITHOUT_RECORD_EACH_LEASE
+#ifdef WITHOUT_NEVER_SHORTEN_RECORD
 	note[p] = 0;
 #endif
 	stamp[p] = (note[p] == 0 || stamp[p] > at -> at : stamp[p]);
@@ -382,8 +382,8 @@ inline confirm(v, o, at, isShort) {
 #endif
 }
 
-/* release-order: only a note with an older stamp goes. */
-#ifdef WITHOUT_RELEASE_ORDER
+/* release-keeps-newer-records: only a note with an older stamp goes. */
+#ifdef WITHOUT_RELEASE_KEEPS_NEWER_RECORDS
 #define ENDED_BY(p, at) (note[p] > 0)
 #else
 #define ENDED_BY(p, at) (note[p] > 0 && stamp[p] > (at))
@@ -464,7 +464,7 @@ inline sort() {
 #ifdef FREEZE_BEFORE_WRITE
 		swap(toWrite[0], toWrite[1]);
 #endif
-#ifdef WITHOUT_ANEW
+#ifdef WITHOUT_RECOMPUTE_START_EACH_RENEWAL
 		swap(started[0], started[1]);
 #endif
 		swapPairs(VO(0, 0), VO(0, 1));
@@ -535,10 +535,10 @@ end:	do
 #ifdef EPOCHS
 	:: d_step { AWAKE(o) && knows[o] < committed ->
 		knows[o]++; learnt = (knows[o] == committed -> 1 : learnt);
-#ifdef WITHOUT_ANEW
+#ifdef WITHOUT_RECOMPUTE_START_EACH_RENEWAL
 		started[o] = 0;
 #endif
-#ifndef WITHOUT_EPOCH_FORGETS
+#ifndef WITHOUT_NEW_EPOCH_DISCARDS_REPLIES
 		forgetAnswers(o)
 #endif
 	   }

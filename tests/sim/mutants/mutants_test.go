@@ -41,7 +41,7 @@ const (
 
 // shortSample lists the mutants of the short tier. TestChaos detects each of them in many seeds, so
 // they need only one binary, and a short search after a change has outdated the recorded seeds.
-var shortSample = []string{"anew", "blocked", "majority", "note", "shut-first", "start-after-blocked", "stated-lease"}
+var shortSample = []string{"recompute-start-each-renewal", "report-blocked-time", "majority-exceeds-half", "record-each-lease", "close-fence-before-removing", "start-after-blocked", "use-requested-lease"}
 
 // TestMutants disables each safety rule in turn and requires a test to detect it. Only a reported
 // violation counts as detection. A mutant that fails to compile, hangs or panics does not count as

@@ -17,19 +17,19 @@ const queuedRuns = "./tests/sim TestQueued"
 
 var mutants = []mutant{
 	// The voter.
-	{rule: "applied-only", body: `return false`},
-	{rule: "never-superseded", body: `return false`},
-	{rule: "never-older-state", body: `return false`, behind: "anew", script: "a snapshot that comes late"},
-	{rule: "asked-in-order", body: `return false`, test: "./election TestVoterRefuses"},
-	{rule: "asked-since-release", body: `return false`, test: "./election TestReleaseVoidsOlderRenewal"},
-	{rule: "parts-numbered", body: `return true`, test: "./election TestRenewalOfManyParts"},
-	{rule: "whole-list", body: `return told.HasDigest(r.List)`, test: "./internal/agent/core/node TestWronglyNumberedParts"},
-	{rule: "same-list", body: `return true`, test: "./election TestDigestMismatch"},
-	{rule: "hold-bounded", body: `return true`, test: "./election TestVoterRefuses"},
-	{rule: "note", body: `v.lastConfirmed[groupKey{g.Group, r.From}] = r.Stamp
+	{rule: "confirm-only-applied-epoch", body: `return false`},
+	{rule: "refuse-superseded-epoch", body: `return false`},
+	{rule: "refuse-on-outdated-state", body: `return false`, behind: "recompute-start-each-renewal", script: "a snapshot that comes late"},
+	{rule: "refuse-reordered-renewal", body: `return false`, test: "./election TestVoterRefuses"},
+	{rule: "refuse-renewal-before-release", body: `return false`, test: "./election TestReleaseVoidsOlderRenewal"},
+	{rule: "limit-renewal-parts", body: `return true`, test: "./election TestRenewalOfManyParts"},
+	{rule: "cache-only-complete-list", body: `return told.HasDigest(r.List)`, test: "./internal/agent/core/node TestWronglyNumberedParts"},
+	{rule: "digest-matches-cached-list", body: `return true`, test: "./election TestDigestMismatch"},
+	{rule: "limit-lease-bound", body: `return true`, test: "./election TestVoterRefuses"},
+	{rule: "record-each-lease", body: `v.lastConfirmed[groupKey{g.Group, r.From}] = r.Stamp
 		delete(v.deferred, groupKey{g.Group, r.From})`},
-	{rule: "note-max", body: `return other`, script: "a shorter lease after a restart"},
-	{rule: "note-per-address", body: `
+	{rule: "never-shorten-record", body: `return other`, script: "a shorter lease after a restart"},
+	{rule: "block-by-address", body: `
 		return func(yield func(leaseRecord) bool) {
 			for _, on := range v.records {
 				for _, n := range on {
@@ -39,24 +39,24 @@ var mutants = []mutant{
 				}
 			}
 		}`},
-	{rule: "boots-block", body: `return k.node != renewal.From`, test: "./internal/agent/core/lease TestCopiedDataDirIsBlocked"},
-	{rule: "others-keep-theirs", body: `return false`, test: "./internal/host TestBelongsToOtherDaemon"},
-	{rule: "namespaces-block", body: `return boot`, test: "./internal/host TestBootIDForNamespace"},
-	{rule: "grace-counts", body: `return r.Lease`},
-	{rule: "drift", body: `return d`},
-	{rule: "blocked", body: `return 0`},
-	{rule: "log-replayed", body: `return true`, behind: "anew", script: "a log that is not replayed yet"},
-	{rule: "restart-wait", body: `return 0`},
-	{rule: "longest-written-first", body: `return false`},
-	{rule: "longest-durable", body: `return true`, script: "a longer hold is not on the disk"},
-	{rule: "clone-refused", body: `return false`, test: "./election TestClonedInstance"},
+	{rule: "other-boot-blocks", body: `return k.node != renewal.From`, test: "./internal/agent/core/lease TestCopiedDataDirIsBlocked"},
+	{rule: "leave-other-daemons-vips", body: `return false`, test: "./internal/host TestBelongsToOtherDaemon"},
+	{rule: "other-namespace-blocks", body: `return boot`, test: "./internal/host TestBootIDForNamespace"},
+	{rule: "record-includes-grace", body: `return r.Lease`},
+	{rule: "record-includes-drift", body: `return d`},
+	{rule: "report-blocked-time", body: `return 0`},
+	{rule: "replay-log-before-confirming", body: `return true`, behind: "recompute-start-each-renewal", script: "a log that is not replayed yet"},
+	{rule: "wait-after-restart", body: `return 0`},
+	{rule: "write-bound-before-confirming", body: `return false`},
+	{rule: "await-bound-on-disk", body: `return true`, script: "a longer hold is not on the disk"},
+	{rule: "refuse-cloned-instance", body: `return false`, test: "./election TestClonedInstance"},
 
 	// The owner.
-	{rule: "let-go-from-sending", body: `return receipt`},
-	{rule: "claim-from-receipt", body: `return sent`},
+	{rule: "deadline-from-send-time", body: `return receipt`},
+	{rule: "start-from-receipt-time", body: `return sent`},
 	{rule: "start-after-blocked", body: `return from`},
-	{rule: "stated-lease", body: `return from.Add(max(stated, 400*time.Millisecond))`},
-	{rule: "one-answer", behind: "never-superseded", body: `
+	{rule: "use-requested-lease", body: `return from.Add(max(stated, 400*time.Millisecond))`},
+	{rule: "start-and-deadline-from-one-reply", behind: "refuse-superseded-epoch", body: `
 		c := confirmation{start: earliestStart(startBase(a.Echo.At, receipt), g.Blocked),
 			deadline: leaseDeadline(deadlineBase(a.Echo.At, receipt), a.Lease), log: a.Log}
 		for _, o := range h.answers[a.From] {
@@ -65,7 +65,7 @@ var mutants = []mutant{
 		return c`},
 	// As the rules could be misread: what blocks counts until the group was once open
 	// under this epoch, and then no more.
-	{rule: "anew", behind: "never-superseded", decl: `var startedOnce sync.Map`, body: `
+	{rule: "recompute-start-each-renewal", behind: "refuse-superseded-epoch", decl: `var startedOnce sync.Map`, body: `
 		at := now
 		if e, ok := startedOnce.Load(h); ok && e == h.epoch {
 			at = now.Add(1 << 60)
@@ -75,120 +75,120 @@ var mutants = []mutant{
 			startedOnce.Store(h, h.epoch)
 		}
 		return d, ok`},
-	{rule: "every-member", body: `return ascending[len(ascending)-1]`},
-	{rule: "unexpired", body: `return false`, test: "./election TestRolledBackVoterSetIsForgotten"},
-	{rule: "answer-epoch", body: `return true`, test: "./election TestHolderRejectsInvalidAnswers"},
-	{rule: "same-list-answered", body: `return true`, test: "./internal/agent/core/lease TestConfirmationOfOldListIsIgnored"},
-	{rule: "answer-boot", body: `return true`, test: "./election TestHolderRejectsInvalidAnswers"},
-	{rule: "answer-not-of-the-future", body: `return true`, behind: "answer-boot", script: "late answer to an earlier boot"},
-	{rule: "answer-since", body: `return true`, script: "late answer after a release"},
-	{rule: "this-life", body: `return &Holder{boot: boot, notBefore: -1 << 62, answers: map[fsm.InstanceID][]confirmation{}}`, test: "./election TestHolderRejectsInvalidAnswers"},
-	{rule: "epoch-forgets", body: `h.epoch = epoch`, test: "./election TestNewEpochForgetsAnswers"},
-	{rule: "own-vote", body: `
+	{rule: "whole-majority-allows-deadline", body: `return ascending[len(ascending)-1]`},
+	{rule: "ignore-expired-reply", body: `return false`, test: "./election TestRolledBackVoterSetIsForgotten"},
+	{rule: "reply-matches-epoch", body: `return true`, test: "./election TestHolderRejectsInvalidAnswers"},
+	{rule: "reply-matches-list", body: `return true`, test: "./internal/agent/core/lease TestConfirmationOfOldListIsIgnored"},
+	{rule: "reply-matches-boot", body: `return true`, test: "./election TestHolderRejectsInvalidAnswers"},
+	{rule: "ignore-future-reply", body: `return true`, behind: "reply-matches-boot", script: "late answer to an earlier boot"},
+	{rule: "ignore-reply-to-void-request", body: `return true`, script: "late answer after a release"},
+	{rule: "restart-voids-requests", body: `return &Holder{boot: boot, notBefore: -1 << 62, answers: map[fsm.InstanceID][]confirmation{}}`, test: "./election TestHolderRejectsInvalidAnswers"},
+	{rule: "new-epoch-discards-replies", body: `h.epoch = epoch`, test: "./election TestNewEpochForgetsAnswers"},
+	{rule: "own-vote-can-be-blocked", body: `
 		a, need := m.shared.Voter.Renewal(m.voterInput(), r)
 		m.persistLeaseBound(need)
 		for i := range a.Groups {
 			a.Groups[i].Blocked = 0
 		}
 		m.Holder.HandleReply(a)`},
-	{rule: "shut-when-named-away", body: `return g.shared.State.Assignments[g.def.Name].Owner == g.shared.Self.ID || g.lifecycle.isOpen()`, test: "./internal/agent/core/groups TestReassignmentReleasesGroup"},
-	{rule: "shut-when-stale", body: `return false`, test: "./internal/agent/core/groups TestStaleReplyReleasesGroup"},
-	{rule: "hold-asked", body: `return true`},
-	{rule: "witness-remembers", body: `return nil`, test: "./internal/cluster TestWitnessRemembers"},
-	{rule: "one-history", body: `return nil`, test: "./election/raftnode TestDivergedLogIsDetected"},
-	{rule: "held-on-listed", body: ``, test: "./tests/sim TestHeldOn"},
-	{rule: "held-on-awaited", body: `return nil`, test: "./tests/sim TestHeldOn"},
-	{rule: "held-on-known", body: `return true`, test: "./tests/sim TestHeldOn"},
-	{rule: "held-on-removed", body: `return a, false`, test: "./internal/agent/core/leader TestRemoveUnconfirmedHolder"},
-	{rule: "removed-by-state", body: `return false`, test: "./fsm TestRetireWhoMayHoldOn"},
-	{rule: "removed-holds-by-proof", body: `return true`, test: "./tests/sim TestRemovedNodeDoesNotHoldUnconfirmed"},
-	{rule: "held-on-over", body: `return true`, test: "./tests/sim TestUnconfirmedDeadlineIsAwaited"},
-	{rule: "join-by-answers", body: `return true`, test: "./tests/sim TestAddedVIPDoesNotInheritDeadline"},
+	{rule: "release-when-reassigned", body: `return g.shared.State.Assignments[g.def.Name].Owner == g.shared.Self.ID || g.lifecycle.isOpen()`, test: "./internal/agent/core/groups TestReassignmentReleasesGroup"},
+	{rule: "release-on-stale-reply", body: `return false`, test: "./internal/agent/core/groups TestStaleReplyReleasesGroup"},
+	{rule: "unconfirmed-only-if-configured", body: `return true`},
+	{rule: "detect-witness-rollback", body: `return nil`, test: "./internal/cluster TestWitnessRemembers"},
+	{rule: "detect-diverged-log", body: `return nil`, test: "./election/raftnode TestDivergedLogIsDetected"},
+	{rule: "list-unconfirmed-holders", body: ``, test: "./tests/sim TestHeldOn"},
+	{rule: "await-unconfirmed-holder", body: `return nil`, test: "./tests/sim TestHeldOn"},
+	{rule: "unlist-after-holder-applied", body: `return true`, test: "./tests/sim TestHeldOn"},
+	{rule: "remove-holder-only-if-off", body: `return a, false`, test: "./internal/agent/core/leader TestRemoveUnconfirmedHolder"},
+	{rule: "recheck-holder-on-removal", body: `return false`, test: "./fsm TestRetireWhoMayHoldOn"},
+	{rule: "removed-node-needs-confirmation", body: `return true`, test: "./tests/sim TestRemovedNodeDoesNotHoldUnconfirmed"},
+	{rule: "unlist-after-last-deadline", body: `return true`, test: "./tests/sim TestUnconfirmedDeadlineIsAwaited"},
+	{rule: "added-vip-needs-replies", body: `return true`, test: "./tests/sim TestAddedVIPDoesNotInheritDeadline"},
 
 	// The voter sets.
-	{rule: "majority", body: `return max(1, len(s.Voters)/2)`},
-	{rule: "predecessor", body: `return VoterSet{}`},
-	{rule: "sets-of-answers", body: `return []VoterLog{own}`, script: "two changes past the owner's log"},
-	{rule: "spacing", body: `return true`},
-	{rule: "spacing-from-commit", body: `return termCommitted`},
-	{rule: "change-after-commit", body: `return true`, test: "./internal/agent/core/leader TestChangeWaitsForTheCommit"},
+	{rule: "majority-exceeds-half", body: `return max(1, len(s.Voters)/2)`},
+	{rule: "require-previous-voter-set", body: `return VoterSet{}`},
+	{rule: "require-newest-voter-set", body: `return []VoterLog{own}`, script: "two changes past the owner's log"},
+	{rule: "wait-between-voter-changes", body: `return true`},
+	{rule: "voter-change-wait-from-commit", body: `return termCommitted`},
+	{rule: "commit-before-next-voter-change", body: `return true`, test: "./internal/agent/core/leader TestChangeWaitsForTheCommit"},
 
 	// The release.
-	{rule: "release-order", body: `return boot == released.Boot`},
-	{rule: "release-stamp", body: `return l.shared.Now`},
-	{rule: "release-forgets", body: `h.voidBefore(at)`},
-	{rule: "release-voids", body: ``, script: "late answer after a release"},
+	{rule: "release-keeps-newer-records", body: `return boot == released.Boot`},
+	{rule: "repeat-release-with-same-stamp", body: `return l.shared.Now`},
+	{rule: "release-discards-replies", body: `h.voidBefore(at)`},
+	{rule: "release-voids-requests", body: ``, script: "late answer after a release"},
 
 	// The epoch and the clock.
-	{rule: "reach-is-epoch", body: `return true`},
-	{rule: "clock-read-after", body: `return a.cfg.Now().Add(-a.cfg.Core.Lease / 20)`},
-	{rule: "slowed-fence", body: `return d`, test: "./tests/sim TestStories/slew-after-a-kill"},
+	{rule: "new-epoch-on-vip-change", body: `return true`},
+	{rule: "read-clock-after-dequeue", body: `return a.cfg.Now().Add(-a.cfg.Core.Lease / 20)`},
+	{rule: "shorten-deadline-for-slew", body: `return d`, test: "./tests/sim TestStories/slew-after-a-kill"},
 
 	// The order of things on the host.
-	{rule: "sweep-first", body: `return true`},
-	{rule: "inherit-by-log", body: `return false`, test: "./internal/agent/core/inherit TestEmptyLogInheritsNothing"},
-	{rule: "inherit-in-place", body: `return true`, test: "./internal/agent/core/groups TestAdoptedGroupIsReleased"},
-	{rule: "inherited-deadline", body: `return left[0].Until.Add(1e9)`},
-	{rule: "inherit-when-fit", body: ``, test: "./internal/agent/core/inherit TestIneligibleHostDropsInherited"},
-	{rule: "release-outlives", body: `return true`, script: "addresses in other groups after a restart"},
-	{rule: "sweep-replayed", body: `return true`, test: "./internal/agent/core/inherit TestCleanupWaitsForLogReplay"},
-	{rule: "sweep-all", body: `return true`, test: "./internal/agent/core/inherit TestCleanupFollowsConfig"},
-	{rule: "address-free", body: `return false`},
-	{rule: "own-replies", body: `return 1`},
-	{rule: "fence-first", body: `
+	{rule: "cleanup-before-first-renewal", body: `return true`},
+	{rule: "no-adoption-with-empty-log", body: `return false`, test: "./internal/agent/core/inherit TestEmptyLogInheritsNothing"},
+	{rule: "adopt-only-intact-group", body: `return true`, test: "./internal/agent/core/groups TestAdoptedGroupIsReleased"},
+	{rule: "adopt-earliest-deadline", body: `return left[0].Until.Add(1e9)`},
+	{rule: "no-adoption-without-fence", body: ``, test: "./internal/agent/core/inherit TestIneligibleHostDropsInherited"},
+	{rule: "no-release-while-adopted-open", body: `return true`, script: "addresses in other groups after a restart"},
+	{rule: "replay-log-before-cleanup", body: `return true`, test: "./internal/agent/core/inherit TestCleanupWaitsForLogReplay"},
+	{rule: "cleanup-covers-whole-config", body: `return true`, test: "./internal/agent/core/inherit TestCleanupFollowsConfig"},
+	{rule: "await-address-removal", body: `return false`},
+	{rule: "result-matches-request", body: `return 1`},
+	{rule: "write-fence-before-adding", body: `
 		g.shared.Emit(
 			g.ensureRequest(addrs, gen),
 			core.SetFence{Group: g.def.Name, Addrs: core.PlainAddrs(addrs), Until: g.lifecycle.deadline},
 		)`},
-	{rule: "no-fence-no-address", body: `return false`},
-	{rule: "fence-everywhere", body: `return false`},
-	{rule: "shut-first", body: ``},
-	{rule: "gone-first", body: `return true`},
-	{rule: "drained-first", body: `return gone`},
-	{rule: "queue-stated", body: `return h.shared.Grace`, test: queuedRuns},
-	{rule: "queue-outlasts", body: `return q.current[link]`, test: "./tests/sim TestStories/moved-from-a-shortened-queue"},
-	{rule: "queue-of-routes", body: `return g.maxLinkQueueDelay(addrLists)`, test: "./internal/agent/core/groups TestRoutedGroupCountsAllQueues"},
-	{rule: "queue-lengthened", body: `return false`, test: queuedRuns},
-	{rule: "queue-keeps-nothing", body: `return false`, test: "./tests/sim TestStories/queue-grows-at-a-restart"},
-	{rule: "part-briefly", body: `return g.handover.closeAt != 0`, test: "./internal/agent/core/groups TestHandoverIsBounded"},
-	{rule: "reset-over", body: `return true`},
-	{rule: "kept-gone-first", body: `return s.phase != idle`, test: "./tests/sim TestStories/connections-stay"},
-	{rule: "kept-aliased", body: `return vip`, test: "./tests/sim TestStories/kept-download-is-flooded"},
-	{rule: "kept-silent", body: `return false`, test: "./internal/agent/core/groups TestConnectionsAreResetWithoutRelay"},
+	{rule: "no-address-without-fence", body: `return false`},
+	{rule: "fence-on-every-interface", body: `return false`},
+	{rule: "close-fence-before-removing", body: ``},
+	{rule: "remove-before-release", body: `return true`},
+	{rule: "drain-queues-before-release", body: `return gone`},
+	{rule: "grace-covers-slowest-queue", body: `return h.shared.Grace`, test: queuedRuns},
+	{rule: "old-queue-delay-until-drained", body: `return q.current[link]`, test: "./tests/sim TestStories/moved-from-a-shortened-queue"},
+	{rule: "routed-vip-counts-all-queues", body: `return g.maxLinkQueueDelay(addrLists)`, test: "./internal/agent/core/groups TestRoutedGroupCountsAllQueues"},
+	{rule: "longer-queue-voids-replies", body: `return false`, test: queuedRuns},
+	{rule: "no-adoption-behind-slow-queue", body: `return false`, test: "./tests/sim TestStories/queue-grows-at-a-restart"},
+	{rule: "limit-handover-time", body: `return g.handover.closeAt != 0`, test: "./internal/agent/core/groups TestHandoverIsBounded"},
+	{rule: "keep-fence-until-reset-ends", body: `return true`},
+	{rule: "end-relay-before-exit", body: `return s.phase != idle`, test: "./tests/sim TestStories/connections-stay"},
+	{rule: "relay-from-alias-address", body: `return vip`, test: "./tests/sim TestStories/kept-download-is-flooded"},
+	{rule: "no-relay-for-exempt-vip", body: `return false`, test: "./internal/agent/core/groups TestConnectionsAreResetWithoutRelay"},
 	{rule: "resume-behind-fence", body: `return true`, test: "./internal/agent/core/groups TestLostOwnerResetsConnections"},
-	{rule: "last-word-first", body: `a.Post(ev)`},
-	{rule: "nothing-late", body: `return false`},
-	{rule: "announce-guard", body: `return deadline`},
-	{rule: "guard-by-document", body: `return nil`, test: "./internal/agent/core/inherit TestBlocklistFollowsConfig"},
-	{rule: "guard-after-document", body: `return true`},
-	{rule: "guard-outlives", body: `return nil`, test: "./internal/agent/core/inherit TestBlocklistSurvivesRestart"},
-	{rule: "serve-on-purpose", body: `return true`, test: "./internal/agent/core/inherit TestBlocklistDetectsRealServer"},
-	{rule: "led-by-routes", body: `return nil`, test: "./internal/agent/core/inherit TestNoRealServerOnAFabric"},
-	{rule: "guard-what-is-served", body: `return false`, test: "./internal/agent/core/inherit TestBlocklistIncludesVIPServedElsewhere"},
-	{rule: "one-node-on-all-links", body: `
+	{rule: "flush-announcements-before-release", body: `a.Post(ev)`},
+	{rule: "drop-late-announcement", body: `return false`},
+	{rule: "no-announcement-near-deadline", body: `return deadline`},
+	{rule: "blocklist-all-configured-vips", body: `return nil`, test: "./internal/agent/core/inherit TestBlocklistFollowsConfig"},
+	{rule: "blocklist-keeps-removed-vips", body: `return true`},
+	{rule: "blocklist-survives-restart", body: `return nil`, test: "./internal/agent/core/inherit TestBlocklistSurvivesRestart"},
+	{rule: "real-server-only-if-deliberate", body: `return true`, test: "./internal/agent/core/inherit TestBlocklistDetectsRealServer"},
+	{rule: "no-real-server-for-routed-vip", body: `return nil`, test: "./internal/agent/core/inherit TestNoRealServerOnAFabric"},
+	{rule: "blocklist-vip-served-elsewhere", body: `return false`, test: "./internal/agent/core/inherit TestBlocklistIncludesVIPServedElsewhere"},
+	{rule: "shared-link-local-has-one-owner", body: `
 		alone := make([]int, len(d.Groups))
 		for i := range alone {
 			alone[i] = i
 		}
 		return alone`, test: "./tests/sim TestStories/one-gateway-of-two-links"},
-	{rule: "other-link", body: `
+	{rule: "link-local-exempt-only-on-other-link", body: `
 		out := map[vipctl.InterfaceVLAN]bool{}
 		for _, l := range list {
 			out[vipctl.InterfaceVLAN{Index: l.Attrs().Index}] = true
 		}
 		return out`, test: "./tests/sim TestStories/gateway-of-a-frozen-owner"},
-	{rule: "guard-newest", body: `return false`, test: "./internal/host/guard TestNewestCopyWins"},
+	{rule: "newest-blocklist-wins", body: `return false`, test: "./internal/host/guard TestNewestCopyWins"},
 
 	// One cluster.
-	{rule: "known-must-answer", body: `return nil`, test: "./election TestDecideFormation"},
-	{rule: "listen-first", body: `return false`, test: "./election/raftnode TestWipedFirstHostFormsNoSecondCluster"},
-	{rule: "join-only", body: `return true`, test: "./tests/sim/bubble TestWipedFoundersFormNoSecondCluster"},
-	{rule: "replace-asserts-nothing", body: `return core.Removal{Node: old.Name, IfUnreachable: old.ID, Stopped: true, By: by}`,
+	{rule: "bootstrap-needs-all-known-nodes", body: `return nil`, test: "./election TestDecideFormation"},
+	{rule: "listen-before-bootstrap", body: `return false`, test: "./election/raftnode TestWipedFirstHostFormsNoSecondCluster"},
+	{rule: "rejoin-never-bootstraps", body: `return true`, test: "./tests/sim/bubble TestWipedFoundersFormNoSecondCluster"},
+	{rule: "rejoin-never-forces-removal", body: `return core.Removal{Node: old.Name, IfUnreachable: old.ID, Stopped: true, By: by}`,
 		test: "./tests/sim/bubble TestPartitionedHolderIsNotReplaced"},
-	{rule: "recover-waits", body: `return 0`, test: "./cmd/quorate TestRecoverWaitsForOldLeases"},
-	{rule: "only-for-a-majority", body: `return true`, test: "./election TestConflictSupersedesExactlyOneCluster"},
-	{rule: "one-yields", body: `return false`, test: "./election TestConflictSupersedesExactlyOneCluster"},
-	{rule: "back-for-good", body: `return true`, test: "./election TestExactlyOneClusterSurvives"},
-	{rule: "younger-holds-nothing", body: `return false`, test: "./internal/agent/core/groups TestSupersededClusterReleasesGroups"},
-	{rule: "younger-confirms-nothing", body: `return true`, test: "./internal/agent/core/groups TestSupersededClusterReleasesGroups"},
+	{rule: "wait-before-recovery", body: `return 0`, test: "./cmd/quorate TestRecoverWaitsForOldLeases"},
+	{rule: "yield-only-to-a-majority", body: `return true`, test: "./election TestConflictSupersedesExactlyOneCluster"},
+	{rule: "exactly-one-cluster-yields", body: `return false`, test: "./election TestConflictSupersedesExactlyOneCluster"},
+	{rule: "resume-only-if-rival-yielded", body: `return true`, test: "./election TestExactlyOneClusterSurvives"},
+	{rule: "superseded-closes-groups", body: `return false`, test: "./internal/agent/core/groups TestSupersededClusterReleasesGroups"},
+	{rule: "superseded-confirms-nothing", body: `return true`, test: "./internal/agent/core/groups TestSupersededClusterReleasesGroups"},
 }

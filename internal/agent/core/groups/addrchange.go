@@ -182,7 +182,7 @@ func (g *group) advanceJoining() {
 // replies support. A deadline left by the daemon's previous run can be later, and the voters have
 // recorded it only for the addresses that the group had then.
 //
-//quorate:rule join-by-answers
+//quorate:rule added-vip-needs-replies
 func (g *group) canJoin(allowed election.Instant) bool { return allowed == g.lifecycle.deadline }
 
 // onJoinProbeResult handles the result of a conflict probe for addresses that are being added to a

@@ -123,14 +123,14 @@ func (l *groupLease) canExtendUnconfirmed() bool {
 // holdsOnQuorumLoss reports whether the group is configured with on_quorum_loss: hold. By default a
 // group is released when the quorum is lost.
 //
-//quorate:rule hold-asked
+//quorate:rule unconfirmed-only-if-configured
 func holdsOnQuorumLoss(def *fsm.Group) bool { return def.OnQuorumLoss == fsm.QuorumLossHold }
 
 // nodeMayHoldUnconfirmed reports whether this node is allowed to hold any group without a quorum. A
 // node that was removed from the cluster is not, because the other nodes no longer wait for it to
 // release its VIPs. See fsm.State.HeldOn.
 //
-//quorate:rule removed-holds-by-proof
+//quorate:rule removed-node-needs-confirmation
 func nodeMayHoldUnconfirmed(s *core.NodeState) bool { return !s.IsSelfRemoved() }
 
 // unconfirmedExtensionAt returns the earliest instant at which this node is allowed to extend its
@@ -255,7 +255,7 @@ func (l *groupLease) invalidateReplies() {
 // releaseStamp returns the instant at which the group was released. Every retransmission of the
 // release carries this same stamp, because a later one would cancel leases requested since then.
 //
-//quorate:rule release-stamp
+//quorate:rule repeat-release-with-same-stamp
 func (l *groupLease) releaseStamp() election.Instant { return l.releasedAt }
 
 // updateHeldElsewhere reads from the replicated state which of the group's addresses another node
@@ -293,7 +293,7 @@ func (l *groupLease) setQueueDelay(wait vipctl.QueueDelay) (moved bool) {
 // node's frames are still queued. If this node is serving the group, its lease deadline is
 // shortened by the increase.
 //
-//quorate:rule queue-lengthened
+//quorate:rule longer-queue-voids-replies
 func (l *groupLease) onQueueDelayIncreased(by time.Duration) (moved bool) {
 	l.invalidateReplies()
 	l.shared.RenewSoon()

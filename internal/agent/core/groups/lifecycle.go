@@ -71,7 +71,7 @@ func (s *lifecycle) invalidateChunk() {
 // filter hides them from other hosts, and the process removes that filter on exit if no group is
 // present.
 //
-//quorate:rule kept-gone-first
+//quorate:rule end-relay-before-exit
 func (s *lifecycle) isPresent() bool { return s.phase != idle || len(s.relay.addrs) > 0 }
 
 // isOpen reports whether the fence (the BPF packet filter that enforces leases) might be passing
@@ -109,7 +109,7 @@ func (s *lifecycle) markStale() (changed bool) {
 
 // isStale reports whether a voter knows a newer assignment of the group than this node has applied.
 //
-//quorate:rule shut-when-stale
+//quorate:rule release-on-stale-reply
 func (s *lifecycle) isStale() bool { return s.staleEpoch != 0 && s.staleEpoch == s.epoch }
 
 func (s *lifecycle) markDirty() {

@@ -50,7 +50,7 @@ func (h *Groups) UpdateQueueDelays() {
 // the one that has the address, so the queues of all interfaces count. That applies until the group
 // is removed, even if the configuration no longer announces it by BGP.
 //
-//quorate:rule queue-of-routes
+//quorate:rule routed-vip-counts-all-queues
 func (g *group) maxQueueDelay(addrLists ...[]vipctl.Address) vipctl.QueueDelay {
 	if g.def.UsesBGP() || g.lifecycle.phase == closing && g.installed.removal.routed {
 		return g.groups.queues.MaxDelay(g.shared.Now)

@@ -135,7 +135,7 @@ func (g *group) keepsConnections() bool { return len(g.lifecycle.relay.addrs) > 
 // without owning them. If so, connections cannot be kept after a move, because their packets would
 // reach other hosts directly instead of through the new owner.
 //
-//quorate:rule kept-silent
+//quorate:rule no-relay-for-exempt-vip
 func (g *group) canSendWithoutLease() bool {
 	return slices.Contains(slices.Concat(g.shared.SpeaksFor, g.groups.VIPBlocklist.RealServerGroups()), g.def.Name)
 }

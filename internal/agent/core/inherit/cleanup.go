@@ -59,7 +59,7 @@ func NewCleanup(s *core.NodeState, g *Blocklist, q *QueueDelays) *Cleanup {
 // transmit queues delay frames. Such a VIP is unsafe to keep, because that run might have reported
 // a shorter delay to the voters.
 //
-//quorate:rule queue-keeps-nothing
+//quorate:rule no-adoption-behind-slow-queue
 func (c *Cleanup) hasQueueDelay() bool {
 	return slices.ContainsFunc(c.open, func(l core.InheritedAddr) bool {
 		// A /32 or /128 may be a VIP announced by BGP, whose traffic can leave through any
@@ -75,7 +75,7 @@ func (c *Cleanup) hasQueueDelay() bool {
 // run are kept in that case: this might be a different cluster with the same name, whose voters
 // know nothing of that run's leases.
 //
-//quorate:rule inherit-by-log
+//quorate:rule no-adoption-with-empty-log
 func (c *Cleanup) startedWithEmptyLog() bool { return c.shared.LogAtStart.LastCommand == 0 }
 
 // DropIfIneligible immediately blocks and removes the VIPs left by the previous run if this host is
@@ -86,7 +86,7 @@ func (c *Cleanup) startedWithEmptyLog() bool { return c.shared.LogAtStart.LastCo
 // It also removes such VIPs if their lease expires before their group is known. The full cleanup
 // (see Start) might never run if the rest of the cluster no longer knows this node.
 //
-//quorate:rule inherit-when-fit
+//quorate:rule no-adoption-without-fence
 func (c *Cleanup) DropIfIneligible() {
 	all := c.startedWithEmptyLog() || c.shared.FenceAttachErr != nil || c.shared.SupersededErr != nil || c.hasQueueDelay()
 	if c.Done || len(c.open) == 0 {
@@ -259,7 +259,7 @@ func (c *Cleanup) InheritedUntil() election.Instant {
 // wait until every VIP kept from the previous run is removed or is served only under this process's
 // own lease.
 //
-//quorate:rule release-outlives
+//quorate:rule no-release-while-adopted-open
 func (c *Cleanup) MayRelease() bool { return !c.shared.Now.Before(c.InheritedUntil()) }
 
 // ForgetRemoved is called once addrs are confirmed to be gone from the host. It drops them from the
@@ -282,14 +282,14 @@ func (c *Cleanup) Start() {
 // Until then it might not know every group that the daemon's previous run held, and would release
 // the lease of such a group too early.
 //
-//quorate:rule sweep-replayed
+//quorate:rule replay-log-before-cleanup
 func (c *Cleanup) isLogReplayed() bool { return c.shared.Voter.CaughtUp() }
 
 // isRevisionCurrent reports whether the configuration is unchanged since this node began removing
 // the VIPs left by the daemon's previous run. If it has changed, the removal must be repeated,
 // because that run might have held a VIP that only the newer revision contains.
 //
-//quorate:rule sweep-all
+//quorate:rule cleanup-covers-whole-config
 func (c *Cleanup) isRevisionCurrent() bool { return c.revision == c.shared.State.Document.Revision }
 
 // Finish completes the startup cleanup. It returns, by group, the VIPs of the daemon's previous run

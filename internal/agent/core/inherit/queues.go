@@ -19,7 +19,7 @@ type QueueDelays struct {
 // Delay returns how long a frame can be queued on the interface. After a queue is shortened, the
 // previous delay applies until its backlog has been sent.
 //
-//quorate:rule queue-outlasts
+//quorate:rule old-queue-delay-until-drained
 func (q *QueueDelays) Delay(now election.Instant, link string) vipctl.QueueDelay {
 	if was := q.previous[link]; was.For > q.current[link].For && now.Before(q.previousUntil) {
 		return was
@@ -68,7 +68,7 @@ func (q *QueueDelays) IsEmpty() bool { return len(q.current) == 0 }
 // It is never before gone, when the addresses were removed. If shut is unknown, frames are assumed
 // to have been sent until gone.
 //
-//quorate:rule drained-first
+//quorate:rule drain-queues-before-release
 func DrainedAt(gone, shut, seen election.Instant, longest time.Duration) election.Instant {
 	if shut == 0 {
 		shut, seen = gone, 0

@@ -21,7 +21,7 @@ import (
 // not a second owner. Linux never replies to neighbour solicitations for an IPv6 address on that
 // interface. In either case the fence drops frames that claim the VIP.
 //
-//quorate:rule serve-on-purpose
+//quorate:rule real-server-only-if-deliberate
 func IsRealServerSetup(a netip.Addr, lo core.Loopback) bool { return a.Is6() || !lo.RepliesToARP }
 
 // routedOnLoopback returns the VIPs of BGP-announced groups that other software has added to the
@@ -29,7 +29,7 @@ func IsRealServerSetup(a netip.Addr, lo core.Loopback) bool { return a.Is6() || 
 // any client that has a route to it. It is therefore never accepted as the setup of a load balancer
 // backend.
 //
-//quorate:rule led-by-routes
+//quorate:rule no-real-server-for-routed-vip
 func routedOnLoopback(doc fsm.Document, lo core.Loopback) (out []netip.Addr) {
 	if len(lo.Addrs) == 0 {
 		return nil

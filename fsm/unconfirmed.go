@@ -36,7 +36,7 @@ const maxHeldOn = 4096
 // addHeldOn records that a node may still hold the VIPs that it has just lost. Removed nodes are
 // not recorded, because the operator who removes a node asserts that its host is stopped.
 //
-//quorate:rule held-on-listed
+//quorate:rule list-unconfirmed-holders
 func (s *State) addHeldOn(index uint64, node InstanceID, lost []netip.Addr) {
 	if _, removed := s.Retired[node]; s.Level <= 1 || removed || node.IsZero() || len(lost) == 0 {
 		return
@@ -100,7 +100,7 @@ func (s *State) initHeldOn(index uint64) {
 // mayHoldUnconfirmed reports whether a node might be serving a VIP without a confirmed lease
 // (QuorumLossHold), or would do so as soon as it is partitioned.
 //
-//quorate:rule removed-by-state
+//quorate:rule recheck-holder-on-removal
 func (s *State) mayHoldUnconfirmed(id InstanceID) bool {
 	return slices.ContainsFunc(s.HeldOn, func(h UnconfirmedHold) bool { return h.Node == id }) || slices.ContainsFunc(s.Document.Groups, func(g Group) bool {
 		return g.OnQuorumLoss == QuorumLossHold && s.Assignments[g.Name].Owner == id
@@ -132,7 +132,7 @@ func (s *State) WaitReason(g *Group) string {
 // the VIPs concerned. The given node must not bring the group up until the result is empty. The
 // result is always empty for a group with QuorumLossHold, which tolerates a second owner.
 //
-//quorate:rule held-on-awaited
+//quorate:rule await-unconfirmed-holder
 func (s *State) UnconfirmedHolders(g *Group, node InstanceID) (holders []UnconfirmedHold) {
 	if g.OnQuorumLoss == QuorumLossHold {
 		return nil
