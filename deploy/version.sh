@@ -1,5 +1,5 @@
 #!/bin/sh
-# Prints the version of this checkout. internal/util/release/VERSION names the upcoming or the most
+# Prints the version of this checkout. internal/release/VERSION names the upcoming or the most
 # recent release.
 #
 #   1.0.0                                 the tagged commit, v1.0.0 (v1.0.0-rc1 for 1.0.0~rc1)
@@ -8,7 +8,7 @@
 #   … .dirty                              with uncommitted changes
 set -eu
 cd "$(dirname "$0")/.."
-version=$(cat internal/util/release/VERSION)
+version=$(cat internal/release/VERSION)
 if ! commit=$(TZ=UTC git log -1 --abbrev=7 --date=format-local:%Y%m%d.%H%M%S --format=%cd.%h 2>/dev/null); then
 	echo "$version~dev" # not a git checkout
 	exit

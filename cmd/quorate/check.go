@@ -13,8 +13,8 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/preflight"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
 func newCheckCommand() *cobra.Command {

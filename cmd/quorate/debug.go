@@ -9,12 +9,12 @@ import (
 	"github.com/quorate/quorate/election/durable"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/cli/bugreport"
-	"github.com/quorate/quorate/internal/cli/statustext"
+	"github.com/quorate/quorate/internal/cli/render"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
 func newDebugCommand() *cobra.Command {
@@ -40,7 +40,7 @@ as much as it can; README.txt in the archive lists the missing files. Secrets ar
 			client := api.NewClient(socket, version)
 			defer client.Close()
 			r := bugreport.Gather(cmd.Context(), bugreport.Source{Client: client, Socket: socket, ConfigFile: file, Version: version,
-				RenderStatus: func(p *termui.Page, st nodestatus.Status) { statustext.WriteStatus(p, st, diagnose.Findings(st)) }})
+				RenderStatus: func(p *termui.Page, st nodestatus.Status) { render.WriteStatus(p, st, diagnose.Findings(st)) }})
 			name, summaryOut, err := cmp.Or(output, r.FileName()), cmd.OutOrStdout(), error(nil)
 			if output == "-" {
 				name, summaryOut, err = "the archive", cmd.ErrOrStderr(), writeOutput(cmd.OutOrStdout(), string(r.Archive))

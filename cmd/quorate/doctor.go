@@ -9,7 +9,7 @@ import (
 
 	"github.com/quorate/quorate/internal/admin"
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/cli/doctortext"
+	"github.com/quorate/quorate/internal/cli/render"
 	"github.com/quorate/quorate/internal/doctor"
 )
 
@@ -55,7 +55,7 @@ The exit code is 1 if a finding would break a failover. Notes and warnings do no
 			}
 			return filterByNode(admin.DiagnoseHost(ctx, cfg, version, cause))
 		},
-		render:  doctortext.Write,
+		render:  render.WriteDoctor,
 		exitErr: func(r doctor.Report) error { return errReportedIf(r.Broken > 0) },
 	})
 	c.Flags().StringVar(&node, "node", "", "show only the findings for this node")

@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/cli/eventtext"
+	"github.com/quorate/quorate/internal/cli/render"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/syncx"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // An eventsQuery holds the flags that select and format the output of `quorate events`.
@@ -131,7 +131,7 @@ func (q eventsQuery) tail(cmd *cobra.Command, client *api.Client, first api.Even
 			return nil
 		}
 	}
-	f := eventtext.Follower{After: first.Index}
+	f := render.EventFollower{After: first.Index}
 	for batch, disconnected := first.Events, false; ; {
 		if err := emit(batch); err != nil {
 			return err
@@ -176,7 +176,7 @@ type eventFormatter struct {
 func (f *eventFormatter) format(all []api.Event, now time.Time) string {
 	var rows [][]string
 	for _, e := range all {
-		r := eventtext.Columns(e, now)
+		r := render.EventColumns(e, now)
 		rows = append(rows, r)
 		for i := range f.widths {
 			f.widths[i] = max(f.widths[i], utf8.RuneCountInString(r[i]))

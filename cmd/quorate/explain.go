@@ -11,11 +11,11 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/cli/render"
 	"github.com/quorate/quorate/internal/cli/timing"
-	"github.com/quorate/quorate/internal/cli/timingtext"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // timingTopic is the one argument of `quorate explain` that is not a group name.
@@ -37,7 +37,7 @@ durations. A group named timing cannot be explained.`,
 	}, daemonCommand[any]{request: requestExplanation, render: func(p *termui.Page, answer any) {
 		switch a := answer.(type) {
 		case *timing.Report:
-			timingtext.Write(p, a)
+			render.WriteTiming(p, a)
 		case fsm.Explanation:
 			renderExplanation(p, a)
 		}

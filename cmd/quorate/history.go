@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/util/termui"
+	"github.com/quorate/quorate/internal/termui"
 )
 
 func newHistoryCommand() *cobra.Command {

@@ -23,10 +23,10 @@ import (
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host/stale"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/token/jointoken"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // initOptions holds the flags and prompted settings of one run of `quorate init`.

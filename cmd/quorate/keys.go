@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
 func newKeysCommand() *cobra.Command {

@@ -8,10 +8,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/cli/statustext"
+	"github.com/quorate/quorate/internal/cli/render"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
-	"github.com/quorate/quorate/internal/util/termui"
+	"github.com/quorate/quorate/internal/termui"
 )
 
 func newMembersCommand() *cobra.Command {
@@ -45,7 +45,7 @@ func renderMembers(p *termui.Page, st nodestatus.Status) {
 			applied = strconv.FormatUint(m.Applied, 10)
 		}
 		rows.Add(m.Name, m.Address, m.Role, termui.YesNo(m.Voter).Text, termui.YesNo(m.Alive), termui.YesNo(diagnose.IsMemberReady(st, m)), applied, instance,
-			strings.TrimSpace(statustext.MemberLabels(st, m)+"  "+describeLink(m.Link)))
+			strings.TrimSpace(render.MemberLabels(st, m)+"  "+describeLink(m.Link)))
 	}
 	// Keep the version summary on the header line, because scripts written for earlier releases
 	// treat every later line as a node. It moves below the table only on a terminal that is too

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/internal/util/termui"
+	"github.com/quorate/quorate/internal/termui"
 )
 
 // jsonFlagUsage is the help text of --json. It points to the schemas that document the fields.

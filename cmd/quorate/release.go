@@ -19,8 +19,8 @@ import (
 	"github.com/quorate/quorate/internal/host/guard"
 	"github.com/quorate/quorate/internal/host/stale"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // releaseTimeout is how long the daemon has to release its VIPs after it accepts the request.

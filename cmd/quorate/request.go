@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/values"
-	"github.com/quorate/quorate/internal/util/termui"
+	"github.com/quorate/quorate/internal/termui"
 )
 
 // The default paths for finding the daemon. They are variables so that tests can run the examples

@@ -18,9 +18,9 @@ import (
 	"github.com/quorate/quorate/internal/daemon/logging"
 	"github.com/quorate/quorate/internal/daemon/shadow"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
 func newShadowCommand() *cobra.Command {

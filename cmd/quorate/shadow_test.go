@@ -6,7 +6,7 @@ import (
 
 	"github.com/quorate/quorate/internal/daemon/shadow"
 	"github.com/quorate/quorate/internal/nodestatus"
-	"github.com/quorate/quorate/internal/util/termui"
+	"github.com/quorate/quorate/internal/termui"
 )
 
 // TestShadowText checks that the summary lists events in chronological order and fits the screen.

@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/config/yamlfile"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
 func newSnapshotCommand() *cobra.Command {

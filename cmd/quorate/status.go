@@ -11,13 +11,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/cli/staletext"
-	"github.com/quorate/quorate/internal/cli/statustext"
+	"github.com/quorate/quorate/internal/cli/render"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/host/stale"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/syncx"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // A statusReport is the JSON output of `quorate status`.
@@ -77,7 +76,7 @@ root). The exit code is 1 in that case, and when this node has no quorum.`,
 		},
 		offline: func(_ context.Context, t *daemonTarget, cause error) (statusReport, error) {
 			host := stale.Inspect(cmp.Or(t.configFile, defaultConfig), t.socket)
-			f := staletext.DaemonDownFinding(cause, !errors.Is(cause, api.ErrNoDaemon), host)
+			f := render.DaemonDownFinding(cause, !errors.Is(cause, api.ErrNoDaemon), host)
 			if isUninitializedHost(cause) && t.socket+t.configFile == "" {
 				f.Message, f.Advice = notANodeMessage+host.Config, becomeNodeHint
 			}
@@ -85,10 +84,10 @@ root). The exit code is 1 in that case, and when this node has no quorum.`,
 		},
 		render: func(p *termui.Page, r statusReport) {
 			if r.Host != nil {
-				staletext.WriteReport(p, r.Findings[0], *r.Host)
+				render.WriteDaemonDown(p, r.Findings[0], *r.Host)
 				return
 			}
-			statustext.WriteStatus(p, *r.Status, r.Findings)
+			render.WriteStatus(p, *r.Status, r.Findings)
 		},
 		exitErr: func(r statusReport) error {
 			if wait > 0 && r.Wait != "" {

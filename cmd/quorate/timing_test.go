@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/cli/render"
 	"github.com/quorate/quorate/internal/cli/timing"
-	"github.com/quorate/quorate/internal/cli/timingtext"
 	"github.com/quorate/quorate/internal/nodestatus"
-	"github.com/quorate/quorate/internal/util/termui"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -27,7 +27,7 @@ func TestExplainTiming(t *testing.T) {
 	st := formed()
 	r := timing.NewReport(st, timed())
 	text := func(width int) string {
-		return renderPage(termui.Screen{Width: width}, func(p *termui.Page) { timingtext.Write(p, r) })
+		return renderPage(termui.Screen{Width: width}, func(p *termui.Page) { render.WriteTiming(p, r) })
 	}
 	for _, width := range []int{0, 40, 80, 120} {
 		goldenText(t, fmt.Sprintf("timing-%d", width), text(width))

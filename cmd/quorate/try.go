@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/cli/eventtext"
+	"github.com/quorate/quorate/internal/cli/render"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // drillOptions holds the flags of `quorate try`, which runs a failover drill.
@@ -161,7 +161,7 @@ func renderDrillReport(p *termui.Page, r api.TryReport) {
 	}
 	if e := r.Event; e != nil {
 		p.Line("history: %s → %s (%s): %s", cmp.Or(e.From, "nobody"), cmp.Or(e.To, "nobody"), e.Reason,
-			eventtext.DescribeOutage(*e))
+			render.DescribeOutage(*e))
 	}
 	if len(r.Hosts) > 0 {
 		rows := termui.NewTable("RESPONDER", "MAC", "REPLIES", "FIRST", "LAST")

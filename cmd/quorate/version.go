@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/internal/util/release"
-	"github.com/quorate/quorate/internal/util/termui"
+	"github.com/quorate/quorate/internal/release"
+	"github.com/quorate/quorate/internal/termui"
 )
 
 func init() {

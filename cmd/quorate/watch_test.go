@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/nodestatus"
-	"github.com/quorate/quorate/internal/util/termui"
+	"github.com/quorate/quorate/internal/termui"
 )
 
 // A script is a source whose answers are given by the test; it takes down what was asked.

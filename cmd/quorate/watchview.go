@@ -9,12 +9,11 @@ import (
 	tea "charm.land/bubbletea/v2"
 
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/cli/eventtext"
-	"github.com/quorate/quorate/internal/cli/statustext"
+	"github.com/quorate/quorate/internal/cli/render"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // maxWatchEvents is the number of recent events that the view keeps.
@@ -96,7 +95,7 @@ func (w watchModel) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 func (w *watchModel) mergeEvents(incoming []api.Event) {
 	w.events = slices.Clone(w.events)
 	for _, e := range incoming {
-		if i := slices.IndexFunc(w.events, func(o api.Event) bool { return eventtext.IsSameEvent(o, e) }); i >= 0 {
+		if i := slices.IndexFunc(w.events, func(o api.Event) bool { return render.IsSameEvent(o, e) }); i >= 0 {
 			w.events[i] = e
 			continue
 		}
@@ -147,7 +146,7 @@ func (w watchModel) render(p *termui.Page) {
 	}
 	switch {
 	case w.hasStatus && w.statusErr == nil:
-		statustext.WriteHeadline(p, w.status, diagnose.Findings(w.status))
+		render.WriteHeadline(p, w.status, diagnose.Findings(w.status))
 	case !w.hasStatus && w.statusErr == nil:
 		p.WriteString("connecting to the daemon …\n")
 	}
@@ -170,9 +169,9 @@ func (w watchModel) groupRows() termui.Table {
 		lease := termui.Cell{Text: "-"}
 		if v.State == nodestatus.GroupActive && w.status.LeaseMS > 0 && w.statusErr == nil {
 			left, whole := v.LeaseRemainingMS, w.status.LeaseMS
-			lease = statustext.LeaseStyle(left, whole).Cell(fmt.Sprintf("%s %3.0f ms", progressBar(left/whole, w.barWidth()), left))
+			lease = render.LeaseStyle(left, whole).Cell(fmt.Sprintf("%s %3.0f ms", progressBar(left/whole, w.barWidth()), left))
 		}
-		rows.Add(v.Name, cmp.Or(v.Owner, "none"), statustext.StateCell(w.status, v), lease)
+		rows.Add(v.Name, cmp.Or(v.Owner, "none"), render.StateCell(w.status, v), lease)
 	}
 	return rows
 }
@@ -189,7 +188,7 @@ func progressBar(fraction float64, columns int) string {
 func (w watchModel) nodeRows() termui.Table {
 	rows := termui.NewTable("NODE", "ROLE", "ALIVE", "READY", "")
 	for _, m := range w.status.Members {
-		rows.Add(m.Name, m.Role, termui.YesNo(m.Alive), termui.YesNo(diagnose.IsMemberReady(w.status, m)), statustext.MemberLabels(w.status, m))
+		rows.Add(m.Name, m.Role, termui.YesNo(m.Alive), termui.YesNo(diagnose.IsMemberReady(w.status, m)), render.MemberLabels(w.status, m))
 	}
 	return rows
 }
@@ -198,7 +197,7 @@ func (w watchModel) nodeRows() termui.Table {
 func eventRows(all []api.Event) termui.Table {
 	rows := termui.NewTable("EVENT", "")
 	for _, e := range slices.Backward(all) {
-		row := eventtext.Columns(e, e.At.Local())
+		row := render.EventColumns(e, e.At.Local())
 		rows.Add(termui.Dim.Cell(row[0]), humanize.JoinNonEmpty("  ", row[1:]...))
 	}
 	return rows

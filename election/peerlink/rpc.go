@@ -9,7 +9,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/util/rpclimit"
+	"github.com/quorate/quorate/internal/protocol/rpclimit"
 )
 
 // Proposed is the result of a command that the leader has committed and applied.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/quorate/quorate/internal/util/rafttiming"
+	"github.com/quorate/quorate/internal/protocol/rafttiming"
 )
 
 // wrapTransports puts wrap in front of the transport of every node that starts afterwards.

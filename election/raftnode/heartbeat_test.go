@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/quorate/quorate/internal/util/rafttiming"
+	"github.com/quorate/quorate/internal/protocol/rafttiming"
 )
 
 // fastPathTransport is a transport whose heartbeats the test delivers.

@@ -18,7 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/util/rafttiming"
+	"github.com/quorate/quorate/internal/protocol/rafttiming"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/ports"

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate/quorate/internal/advice"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
-	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
@@ -118,7 +118,7 @@ func (v *viewer) sendUpdate(ctx context.Context) error {
 func (v *viewer) buildStatus(ctx context.Context, st nodestatus.Status) LiveStatus {
 	found := diagnose.Findings(st)
 	for i := range found {
-		found[i].Advice = humanize.AdaptAdvice(found[i].Advice)
+		found[i].Advice = advice.Adapt(found[i].Advice)
 	}
 	sum := diagnose.Summarize(st, found)
 	out := LiveStatus{
@@ -151,7 +151,7 @@ func (v *viewer) sendEvents() error {
 	}
 	out := LiveEvents{After: v.index, Events: e, Reasons: map[string]string{}}
 	for _, ev := range e.Events {
-		if text := humanize.DescribeReason(ev.Reason); text != "" {
+		if text := nodestatus.DescribeReason(ev.Reason); text != "" {
 			out.Reasons[ev.Reason] = text
 		}
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/util/rpclimit"
+	"github.com/quorate/quorate/internal/protocol/rpclimit"
 )
 
 // maxEncodedSize is the maximum size of a cluster configuration, in bytes of JSON. Nodes send it to

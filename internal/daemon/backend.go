@@ -9,12 +9,12 @@ import (
 	"github.com/quorate/quorate/internal/admin"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
+	"github.com/quorate/quorate/internal/clock"
 	"github.com/quorate/quorate/internal/cluster"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/metrics"
 	"github.com/quorate/quorate/internal/nodestatus"
-	"github.com/quorate/quorate/internal/util/clock"
 )
 
 // An apiBackend implements api.Agent. Most methods come from the embedded components, and Status

@@ -10,7 +10,7 @@ import (
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/util/clock"
+	"github.com/quorate/quorate/internal/clock"
 )
 
 // serviceManager sends notifications to systemd, if the daemon runs under it.

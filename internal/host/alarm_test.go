@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/internal/util/clock"
+	"github.com/quorate/quorate/internal/clock"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
-	"github.com/quorate/quorate/internal/util/clock"
+	"github.com/quorate/quorate/internal/clock"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/fence"
@@ -27,7 +27,7 @@ func FindInheritable(f *fence.Fence, k *kernel.Kernel, now clock.Reading) ([]cor
 	if err != nil {
 		return nil, err
 	}
-	open := func(a netip.Addr) bool { return clock.Boottime(entries[a]) > now.Boot }
+	open := func(a netip.Addr) bool { return vipctl.Boottime(entries[a]) > now.Boot }
 	found, err := k.ManagedAddresses(open)
 	if err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func FindInheritable(f *fence.Fence, k *kernel.Kernel, now clock.Reading) ([]cor
 		if err != nil || link.VirtualOn != 0 || occurrences[addr.ScopedAddr()] > 1 {
 			continue
 		}
-		until, over := now.Inherit(clock.Boottime(entries[on.Prefix.Addr()]))
+		until, over := now.Inherit(vipctl.Boottime(entries[on.Prefix.Addr()]))
 		left = append(left, core.InheritedAddr{Addr: addr, Until: until, ClosedBy: over})
 	}
 	return left, nil

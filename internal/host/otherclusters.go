@@ -18,8 +18,9 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent"
-	"github.com/quorate/quorate/internal/util/clock"
+	"github.com/quorate/quorate/internal/clock"
 	"github.com/quorate/quorate/internal/util/slicesx"
+	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/fence"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
@@ -86,7 +87,7 @@ func (o *OtherClusters) heldAddrs() map[netip.Addr]bool {
 	}
 	for _, other := range others {
 		for a, until := range other.Entries {
-			held[a] = held[a] || belongsToOtherDaemon(daemons.alive[other.Tag], clock.Boottime(until), clock.Read().Boot)
+			held[a] = held[a] || belongsToOtherDaemon(daemons.alive[other.Tag], vipctl.Boottime(until), clock.Read().Boot)
 		}
 	}
 	return held
@@ -97,7 +98,7 @@ func (o *OtherClusters) heldAddrs() map[netip.Addr]bool {
 // not passed.
 //
 //quorate:rule leave-other-daemons-vips
-func belongsToOtherDaemon(alive bool, until, now clock.Boottime) bool { return alive || now < until }
+func belongsToOtherDaemon(alive bool, until, now vipctl.Boottime) bool { return alive || now < until }
 
 // WrapFence wraps the packet filter f so that it refuses to store a lease deadline for an address
 // that another cluster's daemon has on this host. Such a deadline would stop that daemon from
@@ -241,7 +242,7 @@ func (o *OtherClusters) reclaimFromDeadDaemon(other fence.OtherFence, vips []net
 		}
 	}
 	ours := func(a netip.Addr) bool {
-		return slices.Contains(vips, a) && slices.Contains(guarded, a) && !belongsToOtherDaemon(false, clock.Boottime(other.Entries[a]), clock.Read().Boot)
+		return slices.Contains(vips, a) && slices.Contains(guarded, a) && !belongsToOtherDaemon(false, vipctl.Boottime(other.Entries[a]), clock.Read().Boot)
 	}
 	if !slices.ContainsFunc(slices.AppendSeq(slices.Clone(other.Guarded), maps.Keys(other.Entries)), ours) {
 		return nil

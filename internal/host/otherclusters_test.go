@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/internal/util/clock"
+	"github.com/quorate/quorate/internal/clock"
 	"github.com/quorate/quorate/tests/testutil/nstest"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/fence"
@@ -58,7 +58,7 @@ func newTenant(t *testing.T, cluster string, guards ...netip.Addr) *tenant {
 
 // hold puts the address on the host in the way in which an owner has it.
 func (d *tenant) hold(a netip.Prefix, lease time.Duration) error {
-	if err := d.fence.SetUntil([]netip.Addr{a.Addr()}, clock.Read().Boot+clock.Boottime(lease)); err != nil {
+	if err := d.fence.SetUntil([]netip.Addr{a.Addr()}, clock.Read().Boot+vipctl.Boottime(lease)); err != nil {
 		return err
 	}
 	return d.kernel.AddAddresses([]vipctl.Address{{Link: "eth0", Prefix: a}}, time.Minute)
@@ -115,7 +115,7 @@ func TestOtherClusterKeepsItsAddresses(t *testing.T) {
 func TestBelongsToOtherDaemon(t *testing.T) {
 	for _, c := range []struct {
 		alive bool
-		until clock.Boottime
+		until vipctl.Boottime
 		want  bool
 	}{{true, 0, true}, {true, 9, true}, {false, 9, true}, {false, 5, false}, {false, 0, false}} {
 		if got := belongsToOtherDaemon(c.alive, c.until, 5); got != c.want {

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/util/clock"
+	"github.com/quorate/quorate/internal/clock"
 	"github.com/quorate/quorate/internal/util/netns"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/fence"
@@ -116,7 +116,7 @@ func (r *ConnRelay) RetainConns(vips []vipctl.Address, duration time.Duration) e
 	if err == nil {
 		// Let the packet filter forward this host's connections a little longer than duration, so
 		// that those still open at the end can be reset.
-		until := clock.Read().Boot + clock.Boottime(duration+fence.KeepaliveTimeout)
+		until := clock.Read().Boot + vipctl.Boottime(duration+fence.KeepaliveTimeout)
 		err = forEachLink(groupByLink(vips), func(link string, addrs []netip.Addr) error { return r.fence.RetainConns(link, addrs, until) })
 	}
 	if err != nil {

@@ -7,9 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/internal/util/clock"
+	"github.com/quorate/quorate/internal/clock"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
+	"github.com/quorate/quorate/vipctl"
 )
 
 // TestHandshakeSurvivesGapBetweenOwners loses the last ACK of a handshake, and stretches one step of
@@ -25,7 +26,7 @@ func TestHandshakeSurvivesGapBetweenOwners(t *testing.T) {
 			// The old host relays for an earlier owner, so its fence records the SYNs. It must not
 			// mistake them for SYNs from after the move.
 			must.Do(t, old.relay.RelayToPrevious(old.vips(), time.Hour))
-			must.Do(t, old.fence.SetUntil(relayVIPs, clock.Read().Boot+clock.Boottime(time.Hour)))
+			must.Do(t, old.fence.SetUntil(relayVIPs, clock.Read().Boot+vipctl.Boottime(time.Hour)))
 			r.sh(r.router, `nft 'table inet lossy { chain f { type filter hook forward priority 0; tcp dport 80 tcp flags == ack drop; }; }'`)
 			conns := r.dial(r.client)
 			must.Do(t, old.fence.SetUntil(relayVIPs, 0))

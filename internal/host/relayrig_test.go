@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/util/clock"
+	"github.com/quorate/quorate/internal/clock"
 	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -187,7 +187,7 @@ func (h *relayHost) vips() []vipctl.Address {
 }
 
 func (r *relayRig) serveVIPs(h *relayHost) {
-	must.Do(r.t, h.fence.SetUntil(relayVIPs, clock.Read().Boot+clock.Boottime(time.Hour)))
+	must.Do(r.t, h.fence.SetUntil(relayVIPs, clock.Read().Boot+vipctl.Boottime(time.Hour)))
 	must.Do(r.t, h.kernel.AddAddresses(h.vips(), time.Hour))
 	h.WaitForIPv6(r.t)
 	must.Do(r.t, lan.Of(h.kernel).Announce(h.link, relayVIPs))

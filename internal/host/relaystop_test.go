@@ -7,9 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/internal/util/clock"
+	"github.com/quorate/quorate/internal/clock"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/kernel"
 	"github.com/quorate/quorate/vipctl/lan"
 	"github.com/quorate/quorate/vipctl/traffic"
@@ -58,7 +59,7 @@ func TestInterruptedStopRelay(t *testing.T) {
 	}
 
 	must.Do(t, r.next.fence.SetUntil(relayVIPs[:1], 0))
-	must.Do(t, old.fence.SetUntil(relayVIPs[:1], clock.Read().Boot+clock.Boottime(time.Hour)))
+	must.Do(t, old.fence.SetUntil(relayVIPs[:1], clock.Read().Boot+vipctl.Boottime(time.Hour)))
 	must.Do(t, old.kernel.AddAddresses(returning, time.Hour))
 	must.Do(t, lan.Of(old.kernel).Announce(old.link, relayVIPs[:1]))
 	fresh := r.dial(r.client)[:1]

@@ -65,6 +65,22 @@ func TestTable(t *testing.T) {
 	}
 }
 
+// TestUtilIsGeneric checks that internal/util holds no domain code: its packages import only each
+// other.
+func TestUtilIsGeneric(t *testing.T) {
+	for _, s := range must.Get(loadSources(os.DirFS("../..")))(t) {
+		if s.isTest() || !strings.HasPrefix(s.pkg, "internal/util/") {
+			continue
+		}
+		for _, imp := range s.ast.Imports {
+			rel, inModule := strings.CutPrefix(strings.Trim(imp.Path.Value, `"`), module+"/")
+			if inModule && !strings.HasPrefix(rel, "internal/util/") {
+				t.Errorf("%s imports %s, want only imports from internal/util: move the code to its subject", s.pkg, rel)
+			}
+		}
+	}
+}
+
 // TestConfigDoesNotImportWitness checks that reading a configuration does not depend on the witness
 // protocol, directly or indirectly. The layers alone would allow that import.
 func TestConfigDoesNotImportWitness(t *testing.T) {

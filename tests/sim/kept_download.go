@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate/quorate/internal/util/vipalias"
+	"github.com/quorate/quorate/internal/vip/vipalias"
 )
 
 // A keptDownload is a TCP connection on which a host sends from a VIP without pause, before and

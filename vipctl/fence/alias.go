@@ -5,7 +5,7 @@ import (
 
 	"github.com/cilium/ebpf"
 
-	"github.com/quorate/quorate/internal/util/vipalias"
+	"github.com/quorate/quorate/internal/vip/vipalias"
 )
 
 // An aliasEntry mirrors struct alias in kept.bpf.h.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/internal/util/checksum"
-	"github.com/quorate/quorate/internal/util/vipalias"
+	"github.com/quorate/quorate/internal/vip/vipalias"
 )
 
 // TestAlias checks that an alias cannot be taken for the VIP and leaves all checksums valid.

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
-	"github.com/quorate/quorate/internal/util/clock"
 	"github.com/quorate/quorate/vipctl"
 )
 
@@ -17,7 +16,7 @@ import (
 // Deprecated: use SetUntil. quorate's own instants come from a different clock, and would let a
 // VIP's traffic pass for too long.
 func (f *Fence) Set(addrs []netip.Addr, until election.Instant) error {
-	return f.SetUntil(addrs, clock.Boottime(until))
+	return f.SetUntil(addrs, vipctl.Boottime(until))
 }
 
 // The declarations below forward the names of release 9e9ceb67 to their replacements.
@@ -65,7 +64,7 @@ func (f *Fence) Covered() ([]string, error) { return f.Attached() }
 func (f *Fence) EndBehind(addr netip.Addr) error { return f.ReleaseConns(addr) }
 
 // Deprecated: use [Fence.RetainConns].
-func (f *Fence) KeepBehind(link string, addrs []netip.Addr, until clock.Boottime) error {
+func (f *Fence) KeepBehind(link string, addrs []netip.Addr, until vipctl.Boottime) error {
 	return f.RetainConns(link, addrs, until)
 }
 

@@ -10,10 +10,10 @@ import (
 	"github.com/mdlayher/packet"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/util/clock"
-	"github.com/quorate/quorate/internal/util/tcpsegment"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
+	"github.com/quorate/quorate/vipctl"
+	"github.com/quorate/quorate/vipctl/internal/tcpsegment"
 )
 
 // TestBlockedSYNACKIsDroppedSilently takes a host through the stages of a move before the next owner
@@ -49,11 +49,11 @@ func TestBlockedSYNACKIsDroppedSilently(t *testing.T) {
 		}
 
 		check("standby", unix.ENOBUFS)
-		must.Do(t, f.SetUntil(vips, clock.Read().Boot-clock.Boottime(time.Millisecond)))
+		must.Do(t, f.SetUntil(vips, Now()-vipctl.Boottime(time.Millisecond)))
 		check("lease expired", nil)
 		must.Do(t, f.SetUntil(vips, 0))
 		check("fence closed", nil)
-		must.Do(t, f.RetainConns("eth0", vips, clock.Read().Boot+clock.Boottime(time.Hour)))
+		must.Do(t, f.RetainConns("eth0", vips, Now()+vipctl.Boottime(time.Hour)))
 		must.Do(t, f.Delete(vips))
 		check("owner unknown", nil)
 
@@ -64,7 +64,7 @@ func TestBlockedSYNACKIsDroppedSilently(t *testing.T) {
 		if nstest.WaitForFrame(t, receiver, short, fromVIP) {
 			t.Error("a segment has left the host without a lease")
 		}
-		must.Do(t, f.SetUntil(vips, clock.Read().Boot+clock.Boottime(time.Hour)))
+		must.Do(t, f.SetUntil(vips, Now()+vipctl.Boottime(time.Hour)))
 		must.Do(t, send(vip4, synAck))
 		if !nstest.WaitForFrame(t, receiver, long, fromVIP) {
 			t.Error("the SYN-ACK does not arrive with a lease either")

@@ -7,7 +7,6 @@ import (
 
 	"github.com/cilium/ebpf"
 
-	"github.com/quorate/quorate/internal/util/clock"
 	"github.com/quorate/quorate/vipctl"
 )
 
@@ -44,7 +43,7 @@ func (f *Fence) SetOtherLinks(places map[vipctl.InterfaceVLAN]bool) error {
 		if !exists || hostOnly != (times.Since == 0) {
 			times.Since = 0
 			if !hostOnly {
-				times.Since = uint64(clock.Read().Boot)
+				times.Since = uint64(Now())
 			}
 		}
 		wanted[key] = times
@@ -62,5 +61,5 @@ func (f *Fence) HelloSeen(device int) bool {
 	if err != nil {
 		return !errors.Is(err, ebpf.ErrKeyNotExist)
 	}
-	return c.Greeted != 0 && uint64(clock.Read().Boot) <= c.Greeted+helloTimeout
+	return c.Greeted != 0 && uint64(Now()) <= c.Greeted+helloTimeout
 }

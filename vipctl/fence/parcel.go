@@ -5,9 +5,9 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/quorate/quorate/internal/util/tcpsegment"
-	"github.com/quorate/quorate/internal/util/vipalias"
+	"github.com/quorate/quorate/internal/vip/vipalias"
 	"github.com/quorate/quorate/vipctl"
+	"github.com/quorate/quorate/vipctl/internal/tcpsegment"
 )
 
 // This file builds the frames that the previous owner of a VIP sends to the current owner from user

@@ -12,7 +12,7 @@ import (
 	"github.com/cilium/ebpf/asm"
 	"github.com/cilium/ebpf/features"
 
-	"github.com/quorate/quorate/internal/util/clock"
+	"github.com/quorate/quorate/vipctl"
 )
 
 // This file controls connection relaying: after a planned move, the previous owner of a VIP can
@@ -35,7 +35,7 @@ type relayEntry struct {
 }
 
 // coarseTime converts t to units of about a quarter of a second, like MOMENT in kept.bpf.h.
-func coarseTime(t clock.Boottime) uint32 { return uint32(t >> 28 & 0x3fffffff) }
+func coarseTime(t vipctl.Boottime) uint32 { return uint32(t >> 28 & 0x3fffffff) }
 
 // CanRelay reports whether the kernel can relay connections to a previous owner (bpf_redirect_neigh,
 // Linux 5.10).
@@ -61,7 +61,7 @@ func (f *Fence) RelayConns(link string, addrs []netip.Addr) error {
 // keepalive. Until then it does not reset connections that it does not know. Share waits for
 // Greeted.
 func (f *Fence) RelayConnsWithTimeout(link string, addrs []netip.Addr, wait time.Duration) error {
-	if err := f.putRelayEntries(link, addrs, relayEntry{Until: uint64(clock.Read().Boot) + uint64(max(wait, 0))}); err != nil {
+	if err := f.putRelayEntries(link, addrs, relayEntry{Until: uint64(Now()) + uint64(max(wait, 0))}); err != nil {
 		return err
 	}
 	for _, a := range addrs {
@@ -90,7 +90,7 @@ func (f *Fence) stopRelay(keys []addrKey) error {
 // connections through the next owner until the given time. This host learns that owner's MAC address
 // from its next announcement of the VIP, or from its reply to a probe; see OwnerMAC.
 // Attach must have been called for link.
-func (f *Fence) RetainConns(link string, addrs []netip.Addr, until clock.Boottime) error {
+func (f *Fence) RetainConns(link string, addrs []netip.Addr, until vipctl.Boottime) error {
 	return f.putRelayEntries(link, addrs, relayEntry{Until: uint64(until), Behind: 1})
 }
 
@@ -103,7 +103,7 @@ func (f *Fence) putRelayEntries(link string, addrs []netip.Addr, p relayEntry) e
 	if !known {
 		return fmt.Errorf("keep the open connections of %v: CoverDevice was not called for %s", addrs, link)
 	}
-	p.Device, p.Since = uint32(device.(int)), coarseTime(clock.Read().Boot)
+	p.Device, p.Since = uint32(device.(int)), coarseTime(Now())
 	for _, k := range keys {
 		f.putAlias(k, p.Behind != 0)
 	}

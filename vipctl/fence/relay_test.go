@@ -11,11 +11,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/internal/util/clock"
-	"github.com/quorate/quorate/internal/util/tcpsegment"
-	"github.com/quorate/quorate/internal/util/vipalias"
+	"github.com/quorate/quorate/internal/vip/vipalias"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
+	"github.com/quorate/quorate/vipctl"
+	"github.com/quorate/quorate/vipctl/internal/tcpsegment"
 )
 
 // TestRelayedConnections moves both addresses from one host to another, and a connection to each
@@ -45,7 +45,7 @@ type relayCase struct {
 
 // extendRelay makes the owner relay until the given time. A keepalive lasts only four seconds, and
 // on a busy machine the test takes longer.
-func extendRelay(t *testing.T, owner *Fence, until clock.Boottime) {
+func extendRelay(t *testing.T, owner *Fence, until vipctl.Boottime) {
 	t.Helper()
 	for a, entry := range must.Get(readMap[relayEntry](owner.maps[relaysMap]))(t) {
 		entry.Until = uint64(until)
@@ -134,7 +134,7 @@ func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
 			t.Fatalf("%s: %q, %v; want %q", c.RemoteAddr(), b, err, want)
 		}
 	}
-	hour := clock.Read().Boot + clock.Boottime(time.Hour)
+	hour := Now() + vipctl.Boottime(time.Hour)
 	must(old.SetUntil(both, hour))
 	w.run(t, last, "ip addr add "+vip4.String()+"/24 dev eth0", "ip addr add "+vip6.String()+"/64 dev eth0 nodad")
 	last.WaitForIPv6(t)

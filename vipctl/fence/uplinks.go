@@ -7,7 +7,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/quorate/quorate/internal/util/linktopo"
+	"github.com/quorate/quorate/internal/vip/linktopo"
 )
 
 // An Uplink is an egress interface through which frames leave this host toward the LAN of a group.

@@ -79,7 +79,7 @@ func TestNewInterfaceIsOutlet(t *testing.T) {
 // daemon was running. The next daemon may stall or die right after attaching its programs.
 func TestCoverAddsOutlets(t *testing.T) {
 	for name, attach := range map[string]func(*testing.T, *Fence){
-		"Cover":       func(t *testing.T, f *Fence) { cover(t, f) },
+		"Cover":  func(t *testing.T, f *Fence) { cover(t, f) },
 		"Attach": func(t *testing.T, f *Fence) { must.Do(t, f.Attach("late0")) },
 	} {
 		t.Run(name, func(t *testing.T) {

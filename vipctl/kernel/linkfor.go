@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/internal/util/subnets"
+	"github.com/quorate/quorate/internal/vip/subnets"
 )
 
 // A Network is an IP network on the interface with the given index.

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/util/subnets"
+	"github.com/quorate/quorate/internal/vip/subnets"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )

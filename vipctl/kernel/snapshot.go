@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/util/subnets"
+	"github.com/quorate/quorate/internal/vip/subnets"
 	"github.com/quorate/quorate/vipctl"
 )
 

@@ -7,8 +7,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/util/linktopo"
-	"github.com/quorate/quorate/internal/util/subnets"
+	"github.com/quorate/quorate/internal/vip/linktopo"
+	"github.com/quorate/quorate/internal/vip/subnets"
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 

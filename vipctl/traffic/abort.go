@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/util/slicesx"
-	"github.com/quorate/quorate/internal/util/tcpsegment"
+	"github.com/quorate/quorate/vipctl/internal/tcpsegment"
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 

@@ -22,9 +22,9 @@ import (
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/redact"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // gatherTimeout limits the time to build a report, which is usually wanted in the middle of an

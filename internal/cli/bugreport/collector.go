@@ -10,14 +10,14 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/admin"
 	"github.com/quorate/quorate/internal/api"
-	"github.com/quorate/quorate/internal/cli/doctortext"
+	"github.com/quorate/quorate/internal/cli/render"
 	"github.com/quorate/quorate/internal/cli/timing"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/doctor"
 	"github.com/quorate/quorate/internal/host/stale"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/redact"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // A collector holds the state that the files of one report share.
@@ -48,7 +48,7 @@ func (col *collector) archiveFiles() []archiveFile {
 			if err != nil {
 				return nil, err
 			}
-			return func(p *termui.Page) { doctortext.Write(p, s.Report) }, nil
+			return func(p *termui.Page) { render.WriteDoctor(p, s.Report) }, nil
 		}},
 		{"nodes.json", "each node's report on its kernel, its interfaces and the cluster", func() (any, error) {
 			s, err := probe()

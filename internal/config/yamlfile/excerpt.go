@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/mattn/go-runewidth"
-	"github.com/quorate/quorate/internal/util/termui"
+	"github.com/quorate/quorate/internal/termui"
 )
 
 // A source holds the lines of a file, for excerpts in error messages.

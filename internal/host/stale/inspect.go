@@ -11,9 +11,9 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/clock"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host"
-	"github.com/quorate/quorate/internal/util/clock"
 	"github.com/quorate/quorate/vipctl/fence"
 	"github.com/quorate/quorate/vipctl/kernel"
 )

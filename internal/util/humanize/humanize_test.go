@@ -1,11 +1,7 @@
 package humanize
 
 import (
-	"os"
-	"strings"
 	"testing"
-
-	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 func TestDurationFormats(t *testing.T) {
@@ -52,43 +48,5 @@ func TestCount(t *testing.T) {
 		if got := Count(n, "voter"); got != want {
 			t.Errorf("Count(%d) = %q, want %q", n, got, want)
 		}
-	}
-}
-
-// TestReasonsInManual checks that the manual lists every reason.
-func TestReasonsInManual(t *testing.T) {
-	manual := must.Get(os.ReadFile("../../../docs/monitoring.md"))(t)
-	for name := range reasons {
-		if !strings.Contains(string(manual), "| `"+name+"` |") {
-			t.Errorf("docs/monitoring.md has no row for %s", name)
-		}
-	}
-}
-
-// TestAdaptAdvice: in a container nobody is told to type what only systemd has.
-func TestAdaptAdvice(t *testing.T) {
-	const text = "correct that; then systemctl start quorate: journalctl -u quorate says more"
-	if got := AdaptAdvice(text); got != text {
-		t.Errorf("with systemd: %q", got)
-	}
-	defer func() { noSystemdReplacer = nil }()
-	DisableSystemdAdvice("")
-	for said, want := range map[string]string{
-		text: "correct that; then start the daemon: the daemon's log says more",
-		"restart the daemon with the installed one (systemctl restart quorate)":     "restart the daemon with the installed one",
-		"run `systemctl start quorate` (`journalctl -u quorate` shows why)":         "start the daemon (the daemon's log shows why)",
-		"run `systemctl restart quorate-witness` on it":                             "restart the witness on it",
-		"correct the file, then run: systemctl enable --now quorate":                "correct the file, then start the daemon",
-		"run: systemctl disable --now keepalived && systemctl enable --now quorate": "stop keepalived and start the daemon",
-		"see journalctl -u quorate-witness":                                         "see the witness's log",
-		"look at systemctl status quorate there":                                    "look at the daemon's log there",
-	} {
-		if got := AdaptAdvice(said); got != want {
-			t.Errorf("%q, want %q", got, want)
-		}
-	}
-	DisableSystemdAdvice("/var/log/quorate.log")
-	if got := AdaptAdvice("check `systemctl status quorate` on it"); got != "check /var/log/quorate.log on it" {
-		t.Errorf("with a log file: %q", got)
 	}
 }

@@ -1,18 +1,16 @@
-// Package timingtext renders a timing.Report as the human-readable output of `quorate explain
-// timing`.
-package timingtext
+package render
 
 import (
 	"fmt"
 
 	"github.com/quorate/quorate/internal/cli/timing"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// Write renders the report to p.
-func Write(p *termui.Page, r *timing.Report) {
+// WriteTiming renders the report to p.
+func WriteTiming(p *termui.Page, r *timing.Report) {
 	p.StyledLine(termui.Strong, "worst-case failover time: %s (%s)", humanize.PreciseDuration(r.WorstFailoverMS), r.Node)
 	p.Line("This assumes a failed election round and a slow disk. A typical failover takes about one lease.")
 	p.WriteString("\n")
@@ -27,15 +25,15 @@ func Write(p *termui.Page, r *timing.Report) {
 	}
 	if len(r.Groups) > 0 {
 		p.Heading("groups")
-		p.AddTable(groupRows(r))
+		p.AddTable(groupTimingRows(r))
 	}
 	p.Heading("other lease durations")
-	p.AddTable(leaseRows(r))
+	p.AddTable(leaseTimingRows(r))
 	p.HangingLine("", "A shorter lease shortens the outage but sends more datagrams. If the daemon or the network "+
 		"stalls for longer than STALL, the lease expires and the VIP is down until it is renewed or fails over.")
 }
 
-func groupRows(r *timing.Report) termui.Table {
+func groupTimingRows(r *timing.Report) termui.Table {
 	rows := termui.NewTable("GROUP", "ANNOUNCED AFTER", "REFRESH", "ADVERT INTERVAL", "EXTERNAL BACKUP TAKES OVER AFTER")
 	for _, g := range r.Groups {
 		refresh, advert, claim := "never", "-", termui.Cell{Text: "-"}
@@ -54,7 +52,7 @@ func groupRows(r *timing.Report) termui.Table {
 	return rows
 }
 
-func leaseRows(r *timing.Report) termui.Table {
+func leaseTimingRows(r *timing.Report) termui.Table {
 	rows := termui.NewTable("LEASE", "RENEW", "WORST FAILOVER", "STALL", "DATAGRAMS/S", "MIN ADVERT INTERVAL", "")
 	for _, c := range r.Leases {
 		row := termui.Row(humanize.PreciseDuration(c.LeaseMS), humanize.PreciseDuration(c.RenewMS), humanize.PreciseDuration(c.WorstFailoverMS),

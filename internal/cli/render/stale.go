@@ -1,14 +1,12 @@
-// Package staletext renders the output of `quorate status` for a daemon that does not respond: the
-// likely cause, and the addresses and fence entries that remain on the host.
-package staletext
+package render
 
 import (
 	"cmp"
 	"time"
 
 	"github.com/quorate/quorate/internal/host/stale"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // addressRow returns the table row for an address that the daemon left behind: its interface,

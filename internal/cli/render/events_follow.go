@@ -1,4 +1,4 @@
-package eventtext
+package render
 
 import (
 	"slices"
@@ -26,9 +26,9 @@ func isComplete(e api.Event) bool {
 	return e.Phases != nil && e.Phases.WaitedMS != nil
 }
 
-// A Follower selects the events to display while the history is being followed live. It briefly
+// An EventFollower selects the events to display while the history is being followed live. It briefly
 // holds back incomplete events, so that each event is usually printed only once.
-type Follower struct {
+type EventFollower struct {
 	After uint64 // the next request should ask for the events after this index
 
 	lastIndex uint64    // the log index that the daemon's last response covered
@@ -40,7 +40,7 @@ type Follower struct {
 // change that still lacks its failover timings is held back along with all later events, and After
 // is rewound so that they are requested again. After holdBackTimeout the event is displayed as it
 // is, and it is displayed a second time when the timings arrive.
-func (f *Follower) Process(resp api.Events, now time.Time) []api.Event {
+func (f *EventFollower) Process(resp api.Events, now time.Time) []api.Event {
 	unseen := slices.DeleteFunc(resp.Events, func(e api.Event) bool { return e.Index <= f.After && e.Updated <= f.lastIndex })
 	f.After, f.lastIndex = resp.Index, resp.Index
 	i := slices.IndexFunc(unseen, func(e api.Event) bool { return !isComplete(e) })

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/vipctl"
 )
 
 // TestNow checks that the clock never goes backwards and runs at about the same rate as other
@@ -44,7 +45,7 @@ var rates = []float64{0.9, 0.917, 1, 1.1}
 // TestFenceDeadline: the fence is shut at the deadline, however its clock is steered, and never
 // much more than a tenth too early.
 func TestFenceDeadline(t *testing.T) {
-	const boot, now = Boottime(7e9), election.Instant(5e9)
+	const boot, now = vipctl.Boottime(7e9), election.Instant(5e9)
 	for _, left := range []time.Duration{1, 9, 3 * time.Millisecond, 250 * time.Millisecond, 30 * time.Second} {
 		entry := Reading{boot, now}.FenceDeadline(now.Add(left))
 		for _, rate := range rates {
@@ -65,12 +66,12 @@ func TestFenceDeadline(t *testing.T) {
 // TestInherit checks that an inherited fence entry is held no longer than the previous run could
 // have held it, and counts as open until the fence has certainly closed.
 func TestInherit(t *testing.T) {
-	const boot, now, lease = Boottime(7e9), election.Instant(5e9), 250 * time.Millisecond
+	const boot, now, lease = vipctl.Boottime(7e9), election.Instant(5e9), 250 * time.Millisecond
 	entry := Reading{boot, now}.FenceDeadline(now.Add(lease))
 	for _, before := range rates { // of the new process
 		for _, after := range rates {
 			const passed = 100 * time.Millisecond
-			r := Reading{boot + Boottime(before*float64(passed)), now.Add(passed)}
+			r := Reading{boot + vipctl.Boottime(before*float64(passed)), now.Add(passed)}
 			until, over := r.Inherit(entry)
 			shut := r.Now.Add(time.Duration(float64(entry-r.Boot) / after))
 			if until.After(now.Add(lease)) || over.Before(shut) {

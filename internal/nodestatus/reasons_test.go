@@ -1,11 +1,13 @@
-package humanize_test
+package nodestatus
 
 import (
+	"os"
+	"strings"
 	"testing"
 
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -22,8 +24,18 @@ func TestReasons(t *testing.T) {
 		named = append(named, c.String())
 	}
 	for _, name := range named {
-		if humanize.DescribeReason(name) == "" {
+		if DescribeReason(name) == "" {
 			t.Errorf("there is no %s in the list", name)
+		}
+	}
+}
+
+// TestReasonsInManual checks that the manual lists every reason.
+func TestReasonsInManual(t *testing.T) {
+	manual := must.Get(os.ReadFile("../../docs/monitoring.md"))(t)
+	for name := range reasons {
+		if !strings.Contains(string(manual), "| `"+name+"` |") {
+			t.Errorf("docs/monitoring.md has no row for %s", name)
 		}
 	}
 }

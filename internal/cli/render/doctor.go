@@ -1,5 +1,4 @@
-// Package doctortext renders a doctor.Report as the human-readable output of `quorate doctor`.
-package doctortext
+package render
 
 import (
 	"cmp"
@@ -7,13 +6,13 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
-// Write renders a report to p. It explains each problem first, then lists the checks that passed,
+// WriteDoctor renders a report to p. It explains each problem first, then lists the checks that passed,
 // and ends with a summary.
-func Write(p *termui.Page, r doctor.Report) {
+func WriteDoctor(p *termui.Page, r doctor.Report) {
 	asked, answered := len(r.Nodes), 0
 	for _, n := range r.Nodes {
 		if n.Replied {

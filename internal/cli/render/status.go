@@ -1,6 +1,4 @@
-// Package statustext renders a node's status for a terminal. It provides the output of `quorate
-// status`, and the headline and table cells that other commands reuse.
-package statustext
+package render
 
 import (
 	"cmp"
@@ -10,8 +8,8 @@ import (
 
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
-	"github.com/quorate/quorate/internal/util/termui"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 

@@ -1,4 +1,4 @@
-package staletext
+package render
 
 import (
 	"cmp"
@@ -6,12 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/internal/cli/statustext"
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/host/stale"
+	"github.com/quorate/quorate/internal/termui"
 	"github.com/quorate/quorate/internal/util/humanize"
 	"github.com/quorate/quorate/internal/util/slicesx"
-	"github.com/quorate/quorate/internal/util/termui"
 )
 
 // DaemonDownFinding returns the finding for a daemon that does not respond, with the likely cause
@@ -44,9 +43,9 @@ func DaemonDownFinding(requestErr error, mayBeRunning bool, h stale.Report) diag
 	return f
 }
 
-// WriteReport renders the finding, followed by the stale state that the daemon left on this host.
-func WriteReport(p *termui.Page, f diagnose.Finding, h stale.Report) {
-	statustext.WriteFinding(p, f.Grade, strings.ToUpper(f.Grade.String())+": "+f.Message, f.Advice)
+// WriteDaemonDown renders the finding, followed by the stale state that the daemon left on this host.
+func WriteDaemonDown(p *termui.Page, f diagnose.Finding, h stale.Report) {
+	WriteFinding(p, f.Grade, strings.ToUpper(f.Grade.String())+": "+f.Message, f.Advice)
 	if h.Node != "" {
 		p.Line("node %s of %s, according to %s", h.Node, cmp.Or(humanize.Prefixed("cluster ", h.Cluster), "no cluster"), h.Config)
 	}

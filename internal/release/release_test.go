@@ -44,7 +44,7 @@ func TestFromBuildInfo(t *testing.T) {
 // oldest.
 func TestVersionOrder(t *testing.T) {
 	dir := t.TempDir()
-	script := must.Get(os.ReadFile("../../../deploy/version.sh"))(t)
+	script := must.Get(os.ReadFile("../../deploy/version.sh"))(t)
 	write := func(name, text string) {
 		t.Helper()
 		file := filepath.Join(dir, name)
@@ -68,7 +68,7 @@ func TestVersionOrder(t *testing.T) {
 	versions := []string{"0.20261221.090927+add7414"}
 	commit := func(version, date string, tags ...string) {
 		t.Helper()
-		write("internal/util/release/VERSION", version+"\n")
+		write("internal/release/VERSION", version+"\n")
 		t.Setenv("GIT_COMMITTER_DATE", date)
 		run("git", "add", "-A")
 		run("git", "commit", "-q", "--allow-empty", "-m", "x")
@@ -86,7 +86,7 @@ func TestVersionOrder(t *testing.T) {
 		t.Errorf("the tagged commit is %q", got)
 	}
 	commit("1.0.0", "2026-12-24T11:00:00Z")
-	write("internal/util/release/VERSION", "1.0.0\n\n")
+	write("internal/release/VERSION", "1.0.0\n\n")
 	versions = append(versions, run("deploy/version.sh"), "1.0.1")
 	for i, older := range versions[:len(versions)-1] {
 		newer := versions[i+1]

@@ -1,4 +1,4 @@
-package eventtext
+package render
 
 import (
 	"strings"
@@ -14,14 +14,14 @@ func number(ms float64) *float64 { return &ms }
 func lines(all []api.Event, now time.Time) string {
 	var b strings.Builder
 	for _, e := range all {
-		b.WriteString(strings.TrimSpace(strings.Join(Columns(e, now), " ")) + "\n")
+		b.WriteString(strings.TrimSpace(strings.Join(EventColumns(e, now), " ")) + "\n")
 	}
 	return b.String()
 }
 
-// TestFollower checks that an event without the new owner's report is held back, along with all
+// TestEventFollower checks that an event without the new owner's report is held back, along with all
 // later events. After the timeout it is displayed as it is, and again when the report arrives.
-func TestFollower(t *testing.T) {
+func TestEventFollower(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
 	early := api.Event{Index: 6, At: now, Kind: "owner", Group: "web", From: "n1", To: "n2", Reason: "owner-lost", Phases: &api.Phases{DetectedMS: 250}}
 	whole := early
@@ -30,7 +30,7 @@ func TestFollower(t *testing.T) {
 	next := api.Event{Index: 7, At: now, Kind: "leader", Node: "n2", Term: 3}
 
 	after := func(all ...api.Event) api.Events { return api.Events{Index: 9, Events: all} }
-	f := Follower{After: 5}
+	f := EventFollower{After: 5}
 	if got := f.Process(after(early, next), now); len(got) > 0 || f.After != 5 {
 		t.Fatalf("shown at once: %v, and asks behind %d", got, f.After)
 	}
@@ -39,7 +39,7 @@ func TestFollower(t *testing.T) {
 		t.Fatalf("with the report: %q", text)
 	}
 
-	f = Follower{After: 5}
+	f = EventFollower{After: 5}
 	f.Process(after(early, next), now)
 	got = f.Process(after(early, next), now.Add(holdBackTimeout))
 	if text := lines(got, now); len(got) != 2 || !strings.Contains(text, "no report from the new owner (detected 250, elected 0 ms)") {
@@ -51,7 +51,7 @@ func TestFollower(t *testing.T) {
 	}
 
 	// What was shown before is not shown again with what comes after the one that is held back.
-	f = Follower{After: 4}
+	f = EventFollower{After: 4}
 	before := api.Event{Index: 5, Updated: 8, At: now, Kind: "owner", Group: "db", To: "n1", Phases: whole.Phases}
 	if got := f.Process(after(before, early), now); len(got) != 1 {
 		t.Fatal(got)

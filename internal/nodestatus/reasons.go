@@ -1,4 +1,4 @@
-package humanize
+package nodestatus
 
 // reasons describes each reason for which a group changes owner or a node releases it. The keys
 // appear in logs, events, metrics, hooks and the API, so they must never change.

@@ -1,4 +1,6 @@
-package humanize
+// Package advice adapts the commands that quorate suggests to the host: without systemd, as in a
+// container, it rewords systemctl and journalctl commands.
+package advice
 
 import (
 	"cmp"
@@ -8,9 +10,9 @@ import (
 // noSystemdReplacer rewrites systemd commands in advice. It is nil on hosts that run systemd.
 var noSystemdReplacer *strings.Replacer
 
-// DisableSystemdAdvice makes AdaptAdvice remove or reword systemd commands from now on, for example
+// DisableSystemd makes Adapt remove or reword systemd commands from now on, for example
 // in a container. logFile is the path of the daemon's log, or "" if it is unknown.
-func DisableSystemdAdvice(logFile string) {
+func DisableSystemd(logFile string) {
 	const takeOver = "systemctl disable --now keepalived && systemctl enable --now quorate"
 	const takeOverPlain = "stop keepalived and start the daemon"
 	pairs := []string{"run: " + takeOver, takeOverPlain, takeOver, takeOverPlain,
@@ -38,9 +40,9 @@ func DisableSystemdAdvice(logFile string) {
 	noSystemdReplacer = strings.NewReplacer(pairs...)
 }
 
-// AdaptAdvice returns text with its suggested commands adapted to this host. The text is unchanged
-// unless DisableSystemdAdvice has been called.
-func AdaptAdvice(text string) string {
+// Adapt returns text with its suggested commands adapted to this host. The text is unchanged
+// unless DisableSystemd has been called.
+func Adapt(text string) string {
 	if noSystemdReplacer == nil {
 		return text
 	}

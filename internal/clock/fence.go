@@ -4,18 +4,14 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/vipctl"
 )
-
-// A Boottime is a reading of CLOCK_BOOTTIME. The fence (the BPF packet filter that enforces leases)
-// uses that clock because, as of Linux 6.18, BPF programs have no clock that is free from slewing.
-// A Boottime cannot be compared with an election.Instant; use a Reading to convert between them.
-type Boottime int64
 
 // A Reading holds the values of CLOCK_BOOTTIME (Boot) and the lease clock (Now) at one instant.
 // Boot is read first, so if the process is descheduled between the reads, a deadline converted to
 // CLOCK_BOOTTIME is too early rather than too late.
 type Reading struct {
-	Boot Boottime
+	Boot vipctl.Boottime
 	Now  election.Instant
 }
 
@@ -37,18 +33,18 @@ func ShortenForSlew(d time.Duration) time.Duration {
 // FenceDeadline converts a lease deadline to CLOCK_BOOTTIME, the clock of the BPF fence. The fence
 // starts to block the VIP no later than deadline, regardless of how that clock is slewed from now
 // on. A zero deadline converts to zero, which keeps the VIP blocked.
-func (r Reading) FenceDeadline(deadline election.Instant) Boottime {
+func (r Reading) FenceDeadline(deadline election.Instant) vipctl.Boottime {
 	if deadline == 0 {
 		return 0
 	}
-	return max(r.Boot+Boottime(ShortenForSlew(deadline.Sub(r.Now))), 1)
+	return max(r.Boot+vipctl.Boottime(ShortenForSlew(deadline.Sub(r.Now))), 1)
 }
 
 // Inherit converts an unexpired deadline, which a previous run of the daemon left in the BPF fence,
 // to two times on the lease clock. This node is allowed to hold the VIP without a renewal until
 // holdUntil, which is no later than the previous run's lease deadline. By closedBy the fence blocks
 // the VIP on its own, even if its clock is slowed by maxSlewPercent.
-func (r Reading) Inherit(fenceDeadline Boottime) (holdUntil, closedBy election.Instant) {
+func (r Reading) Inherit(fenceDeadline vipctl.Boottime) (holdUntil, closedBy election.Instant) {
 	left := time.Duration(fenceDeadline - r.Boot)
 	holdUntil = r.Now.Add(left)
 	return holdUntil, holdUntil.Add(left*maxSlewPercent/(100-maxSlewPercent) + 1)

@@ -1,6 +1,4 @@
-// Package eventtext formats the events in a cluster's history as human-readable text, and decides
-// when to display each event while the history is being followed live.
-package eventtext
+package render
 
 import (
 	"cmp"
@@ -14,10 +12,10 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// Columns returns the five display columns of an event: time, group or node, action, reason and
+// EventColumns returns the five display columns of an event: time, group or node, action, reason and
 // details. A column that does not apply is empty. The time includes the date unless the event
 // happened on the same day as now.
-func Columns(e api.Event, now time.Time) []string {
+func EventColumns(e api.Event, now time.Time) []string {
 	at := e.At.In(now.Location())
 	layout := "15:04:05.000"
 	if at.Format(time.DateOnly) != now.Format(time.DateOnly) {
