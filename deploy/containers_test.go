@@ -130,7 +130,8 @@ func nodeConfig(t *testing.T, node, s types.ServiceConfig) *config.Config {
 func checkAddresses(t *testing.T, p *types.Project, d fsm.Document) {
 	t.Helper()
 	pool := p.Networks["lan"].Ipam.Config[0]
-	subnet, given := netip.MustParsePrefix(pool.Subnet), netip.MustParsePrefix(pool.IPRange)
+	subnet := netip.MustParsePrefix(pool.Subnet)
+	given := netip.MustParsePrefix(pool.IPRange)
 	for _, g := range d.Groups {
 		for _, a := range g.Addresses {
 			if !subnet.Contains(a.Addr()) || a.Bits() != subnet.Bits() || given.Contains(a.Addr()) {

@@ -106,7 +106,8 @@ func TestAPIServerCheck(t *testing.T) {
 			check := cfg.Document.Checks[slices.IndexFunc(cfg.Document.Checks, func(c fsm.Check) bool { return c.Name == "apiserver" })]
 			asked := *check.HTTP
 			asked.URL = strings.Replace(asked.URL, "https://127.0.0.1:6443", s.URL, 1)
-			check.HTTP, check.Timeout = &asked, time.Minute
+			check.HTTP = &asked
+			check.Timeout = time.Minute
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			said := make(chan bool, 16)

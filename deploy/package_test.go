@@ -30,7 +30,8 @@ func TestPackagePrerequisites(t *testing.T) {
 			kept := filepath.Join(t.TempDir(), "kept")
 			must.Do(t, os.WriteFile(kept, nil, 0o644))
 			cmd := exec.Command("bash", "deploy/package/build.sh", filepath.Dir(kept))
-			cmd.Dir, cmd.Env = "..", []string{"PATH=" + tools}
+			cmd.Dir = ".."
+			cmd.Env = []string{"PATH=" + tools}
 			out, err := cmd.CombinedOutput()
 			if err == nil || !strings.Contains(string(out), "requires Go 1.") || !strings.Contains(string(out), tt.want) {
 				t.Errorf("%v\n%s", err, out)

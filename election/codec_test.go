@@ -52,12 +52,14 @@ func TestDatagramRoundTrip(t *testing.T) {
 			if parts := len(AppendRenewal(nil, want)); int(m.Part) != i || int(m.Parts) != parts {
 				t.Fatalf("datagram %d of %d says part %d of %d", i, parts, m.Part, m.Parts)
 			}
-			m.Part, m.Parts = 0, 0
+			m.Part = 0
+			m.Parts = 0
 			if i == 0 {
 				got = m
 			} else {
 				got.Groups = append(got.Groups, m.Groups...)
-				m.Groups, want.Groups = nil, nil
+				m.Groups = nil
+				want.Groups = nil
 				if !reflect.DeepEqual(m, want) {
 					t.Fatalf("part %d: %+v, want %+v", i, m, want)
 				}
@@ -100,7 +102,9 @@ func decode(t *testing.T, d []byte) any {
 // (format version 1 and later) may be missing.
 func TestDecodeRejectsTruncatedDatagram(t *testing.T) {
 	r := sampleRenewal(2)
-	r.Raft, r.Reaches, r.Others = RaftView{}, nil, NonvoterReport{}
+	r.Raft = RaftView{}
+	r.Reaches = nil
+	r.Others = NonvoterReport{}
 	for _, d := range [][]byte{AppendRenewal(nil, r)[0], AppendAnswer(nil, sampleAnswer(2))[0], AppendRelease(nil, release(n1, 1))[0]} {
 		for n := range d {
 			if m, err := Decode(d[:n]); !errors.Is(err, ErrMalformed) {
@@ -113,8 +117,11 @@ func TestDecodeRejectsTruncatedDatagram(t *testing.T) {
 // From format version 1, the decoder accepts additions by later versions: trailing bytes, and
 // unknown reasons and verdicts.
 func TestDecodeIsForwardCompatible(t *testing.T) {
-	r, a := sampleRenewal(2), sampleAnswer(2)
-	r.Parts, r.Groups[1].Unfit, a.Groups[1].Verdict = 1, 200, 201
+	r := sampleRenewal(2)
+	a := sampleAnswer(2)
+	r.Parts = 1
+	r.Groups[1].Unfit = 200
+	a.Groups[1].Verdict = 201
 	for _, want := range []any{r, a, release(n1, 1)} {
 		var d []byte
 		switch m := want.(type) {
@@ -134,7 +141,10 @@ func TestDecodeIsForwardCompatible(t *testing.T) {
 // The largest renewal of the largest cluster still has room for its groups.
 func TestLargestRenewalFits(t *testing.T) {
 	r := sampleRenewal(0)
-	r.Hears, r.Sources, r.Reaches, r.Others.Nodes = make([]PeerContact, MaxVoters), nil, make([]uint32, MaxReportedLANs), make([]uint32, maxOthers)
+	r.Hears = make([]PeerContact, MaxVoters)
+	r.Sources = nil
+	r.Reaches = make([]uint32, MaxReportedLANs)
+	r.Others.Nodes = make([]uint32, maxOthers)
 	for range MaxSources {
 		r.Sources = append(r.Sources, netip.MustParseAddr("fe80::1"))
 	}
@@ -154,7 +164,9 @@ func TestLargestRenewalFits(t *testing.T) {
 // groups, the longest names, and all other fields set.
 func TestRenewalOfManyParts(t *testing.T) {
 	r := sampleRenewal(0)
-	r.Hears, r.Reaches, r.Others.Nodes = make([]PeerContact, MaxVoters), make([]uint32, MaxReportedLANs), make([]uint32, maxOthers)
+	r.Hears = make([]PeerContact, MaxVoters)
+	r.Reaches = make([]uint32, MaxReportedLANs)
+	r.Others.Nodes = make([]uint32, maxOthers)
 	r.Sources = slices.Repeat([]netip.Addr{netip.MustParseAddr("fe80::1")}, MaxSources)
 	for i := range 2000 {
 		r.Groups = append(r.Groups, GroupState{Group: fmt.Sprintf("%s%04d", strings.Repeat("g", fsm.MaxGroupName-4), i), Phase: PhaseOpen})
@@ -198,7 +210,9 @@ func FuzzDecode(f *testing.F) {
 		switch m := m.(type) {
 		case Renewal:
 			again = AppendRenewal(nil, m)
-			m.Part, m.Parts = 0, 1 // by itself
+			// by itself
+			m.Part = 0
+			m.Parts = 1
 			want = m
 		case Answer:
 			again = AppendAnswer(nil, m)

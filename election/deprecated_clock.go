@@ -57,7 +57,9 @@ func RanOff(from, to Clocks) int64 {
 	if from == (Clocks{}) {
 		return 0
 	}
-	steered, minRaw, maxRaw := to.Steered-from.Steered, to.Before-from.After, to.After-from.Before
+	steered := to.Steered - from.Steered
+	minRaw := to.Before - from.After
+	maxRaw := to.After - from.Before
 	off := max(steered-maxRaw, minRaw-steered, 0)
 	ppm := int64(1e6 * off.Seconds() / max(maxRaw, 1).Seconds())
 	if ppm <= MaxClockDeviation {
@@ -198,7 +200,8 @@ func (c *Corrections) Lately(now Instant, correction int64) int64 {
 		if elapsed >= 2*maxCorrectionTail {
 			c.previous = 0
 		}
-		c.windowStart, c.current = now, 0
+		c.windowStart = now
+		c.current = 0
 	}
 	c.current = max(c.current, c.last, correction)
 	c.last = correction

@@ -17,7 +17,9 @@ import (
 // each node reads its own clock, and package peerlink carries the messages.
 func Example() {
 	const lease, grace = 250 * time.Millisecond, election.GraceBPF
-	n1, n2, n3 := fsm.InstanceID{1}, fsm.InstanceID{2}, fsm.InstanceID{3}
+	n1 := fsm.InstanceID{1}
+	n2 := fsm.InstanceID{2}
+	n3 := fsm.InstanceID{3}
 	addr := netip.MustParseAddrPort
 	ids := []fsm.InstanceID{n1, n2, n3}
 	voterLog := election.VoterLog{

@@ -82,7 +82,8 @@ func NewFailureDetector(self fsm.InstanceID, now Instant, lease, renew time.Dura
 // as a sign of life, because only renewals extend a lease: a node that has not renewed for one
 // lease duration has lost every group that it held.
 func (h *FailureDetector) RecordRenewal(now Instant, from fsm.InstanceID) {
-	h.lastRenewal[from], h.lastDatagram[from] = now, now
+	h.lastRenewal[from] = now
+	h.lastDatagram[from] = now
 }
 
 // RecordDatagram records the arrival of any datagram from a node. The datagram may be a replay.
@@ -137,7 +138,8 @@ const peerRetention = time.Hour
 // RestartListening restarts the listening period. The node could not receive anything before now, so earlier
 // silence is not held against other nodes.
 func (h *FailureDetector) RestartListening(now Instant) {
-	h.listeningSince, h.lastTick = now, now
+	h.listeningSince = now
+	h.lastTick = now
 	clear(h.lostSince)
 	clear(h.missedSince)
 }
@@ -275,7 +277,8 @@ func (h *FailureDetector) campaignLeadTime(leader fsm.InstanceID) time.Duration 
 func (h *FailureDetector) NextTimeout(now Instant, leader fsm.InstanceID, voters VoterSet) (next Instant, found bool) {
 	consider := func(at Instant) {
 		if at > now && (!found || at < next) {
-			next, found = at, true
+			next = at
+			found = true
 		}
 	}
 	for _, id := range voters.Voters {
@@ -315,7 +318,8 @@ func (h *FailureDetector) NextCampaign(now Instant, leader fsm.InstanceID, voter
 		round := time.Duration(len(voters.Voters))*CampaignStep + h.lease
 		return last.Add(round), true
 	}
-	slot, witnessDelay := 0, time.Duration(0)
+	slot := 0
+	witnessDelay := time.Duration(0)
 	isWitness := func(id fsm.InstanceID) bool { return witnesses != nil && witnesses(id) }
 	if isWitness(h.self) {
 		witnessDelay = 2 * h.lease

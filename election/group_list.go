@@ -102,7 +102,8 @@ func (a Answer) WithCacheStatus(r Renewal, cached bool) Answer {
 	}
 	a.Known.List = r.List
 	if whole := r.Parts == 1; whole && slices.Equal(a.Groups, r.ConfirmAll()) {
-		a.Groups, a.Known.All = nil, true
+		a.Groups = nil
+		a.Known.All = true
 	}
 	return a
 }

@@ -90,7 +90,8 @@ func (h *Holder) Confirm(receipt Instant, a Answer, g GroupAnswer) bool {
 	if len(kept) >= maxConfirmations {
 		kept = kept[1:]
 	}
-	h.answers[a.From], h.latest = append(kept, c), max(h.latest, c.deadline)
+	h.answers[a.From] = append(kept, c)
+	h.latest = max(h.latest, c.deadline)
 	return true
 }
 
@@ -219,7 +220,8 @@ func (h *Holder) deadlineAt(now, at Instant, own VoterLog) (Instant, bool) {
 		logBuf   [MaxVoters + 1]VoterLog // one extra for the node's own log
 		grantBuf [MaxVoters]leaseGrant
 	)
-	logs, grants := logBuf[:0], grantBuf[:0]
+	logs := logBuf[:0]
+	grants := grantBuf[:0]
 	for id, confirmations := range h.answers {
 		best := leaseGrant{voter: id}
 		for _, c := range confirmations {

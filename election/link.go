@@ -76,17 +76,20 @@ func (m *LinkMeter) OnSent() { m.sent++ }
 func (m *LinkMeter) OnReceived(now Instant, r Renewal, self fsm.InstanceID, lease time.Duration) {
 	gap := now.Sub(m.lastArrival)
 	m.received++
-	m.lastStamp, m.lastArrival = r.Stamp.At, now
+	m.lastStamp = r.Stamp.At
+	m.lastArrival = now
 	c, ok := r.CountersFor(self)
 	if m.measured = ok; !ok {
-		m.out, m.in = lossEstimate{}, lossEstimate{}
+		m.out = lossEstimate{}
+		m.in = lossEstimate{}
 		return
 	}
 	decay := math.Exp2(-float64(gap) / float64(lossHalfLife))
 	m.out.decay(decay)
 	m.in.decay(decay)
 	if gap >= lease {
-		m.out.hasBase, m.in.hasBase = false, false
+		m.out.hasBase = false
+		m.in.hasBase = false
 	}
 	m.in.update(c.Sent, m.received)
 	if r.ContactAge(self) >= lease {
@@ -126,13 +129,17 @@ func SmoothRTT(rtt, sample time.Duration) time.Duration {
 
 func microseconds(at Instant) uint32 { return uint32(at / Instant(time.Microsecond)) }
 
-func (e *lossEstimate) decay(factor float64) { e.sent, e.lost = e.sent*factor, e.lost*factor }
+func (e *lossEstimate) decay(factor float64) {
+	e.sent = e.sent * factor
+	e.lost = e.lost * factor
+}
 
 // update accounts for the renewals since the last update. It waits until the receiver's counter
 // advances, because until then the missing renewals might be the start of an outage. A renewal that
 // is in flight counts as lost at first, and is subtracted again when it arrives.
 func (e *lossEstimate) update(sent, received uint16) {
-	newSent, newReceived := sent-e.baseSent, received-e.baseReceived
+	newSent := sent - e.baseSent
+	newReceived := received - e.baseReceived
 	if e.hasBase && newReceived == 0 {
 		return
 	}
@@ -140,7 +147,9 @@ func (e *lossEstimate) update(sent, received uint16) {
 		e.sent += float64(newSent)
 		e.lost += float64(newSent) - float64(newReceived)
 	}
-	e.hasBase, e.baseSent, e.baseReceived = true, sent, received
+	e.hasBase = true
+	e.baseSent = sent
+	e.baseReceived = received
 }
 
 func (e *lossEstimate) fraction() float64 { return min(max(e.lost/max(e.sent, minLossSample), 0), 1) }

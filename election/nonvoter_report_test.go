@@ -16,7 +16,8 @@ func TestReachabilityInLargestCluster(t *testing.T) {
 	}
 	voters := VoterSet{Voters: []fsm.InstanceID{all[0].ID, all[1].ID, all[2].ID}}
 	for _, silent := range []int{0, 1, 40, 62, 63, 100, MaxNodes - 3} {
-		at, judge := Instant(10*lease), NewFailureDetector(voters.Voters[0], 0, lease, renew)
+		at := Instant(10 * lease)
+		judge := NewFailureDetector(voters.Voters[0], 0, lease, renew)
 		for _, id := range voters.Voters[1:] {
 			voter := NewFailureDetector(id, 0, lease, renew)
 			for i, n := range all {
@@ -65,8 +66,11 @@ func TestReportWithOutdatedVoterSet(t *testing.T) {
 // A voter that has just started has never received from a voter that died earlier. Its report must
 // not count that voter as reachable.
 func TestNeverSeenVoterIsUnreachable(t *testing.T) {
-	voters, all := set(1, 1, n0, n1, n2), []fsm.Node{{ID: n0}, {ID: n1}, {ID: n2}}
-	at, judge, started := Instant(10*lease), NewFailureDetector(n0, 0, lease, renew), NewFailureDetector(n2, 0, lease, renew)
+	voters := set(1, 1, n0, n1, n2)
+	all := []fsm.Node{{ID: n0}, {ID: n1}, {ID: n2}}
+	at := Instant(10 * lease)
+	judge := NewFailureDetector(n0, 0, lease, renew)
+	started := NewFailureDetector(n2, 0, lease, renew)
 	started.RecordRenewal(at-1, n0)
 	hears, others := started.Report(at, voters, all)
 	judge.RecordRenewal(at, n2)

@@ -42,7 +42,9 @@ func (h Hello) isLeader() bool { return h.Leader == h.Node.Address }
 func ResolveClusterConflict(self Hello, replies []Hello) (turns uint, winner *Hello) {
 	all := append([]Hello{self}, replies...)
 	turns = maxTurns(self.ClusterID, all)
-	superseded, mutual, yielding := turns%2 == 1, false, false
+	superseded := turns%2 == 1
+	mutual := false
+	yielding := false
 	for i := range replies {
 		h := &replies[i]
 		formed := h.HasState && !h.ClusterID.IsZero()
@@ -52,7 +54,8 @@ func ResolveClusterConflict(self Hello, replies []Hello) (turns uint, winner *He
 		loses := h.isLeader() && mustYield(self.ClusterID, h.ClusterID, all)
 		switch {
 		case h.isSuperseded(all):
-			mutual, yielding = mutual || h.supersedes(self.ClusterID, all), yielding || loses
+			mutual = mutual || h.supersedes(self.ClusterID, all)
+			yielding = yielding || loses
 		case superseded && h.isLeader():
 			return turns, h
 		case !superseded && loses:
@@ -99,7 +102,8 @@ func (h Hello) isSuperseded(all []Hello) bool {
 //
 //quorate:rule exactly-one-cluster-yields
 func mustYield(own, other fsm.ClusterID, replies []Hello) bool {
-	a, b := representativeHello(own, replies), representativeHello(other, replies)
+	a := representativeHello(own, replies)
+	b := representativeHello(other, replies)
 	// Older releases neither report nor compare whether a cluster is able to serve a group
 	// (Stance.Serves). If either cluster has a node of such a release, skip that comparison so that
 	// both clusters pick the same winner.

@@ -119,7 +119,8 @@ type clusterConflict struct {
 func (f *clusterConflict) answers(at int, lost float64) (self Hello, heard []Hello) {
 	for i, h := range f.nodes {
 		stance := *h.Stance
-		h.Stance, h.StandsBack = &stance, stance.Turns%2 == 1
+		h.Stance = &stance
+		h.StandsBack = stance.Turns%2 == 1
 		for _, o := range f.nodes[3-i/3*3:][:3] {
 			h.Peers = append(h.Peers, o.Node.Address)
 		}

@@ -47,7 +47,8 @@ func (h *bootHistory) detectClone(now Instant, boot BootID) bool {
 		// raise the clone alarm each time their datagrams alternate, while a single delayed
 		// datagram from an earlier boot raises it only once.
 		h.earlier = append(slices.DeleteFunc(h.earlier, func(b BootID) bool { return b == boot }), h.current)
-		h.current, h.alarmUntil = boot, now.Add(cloneAlarmDuration)
+		h.current = boot
+		h.alarmUntil = now.Add(cloneAlarmDuration)
 	default:
 		h.earlier = append(h.earlier[max(0, len(h.earlier)+1-maxEarlierBoots):], h.current)
 		h.current = boot

@@ -18,7 +18,8 @@ type deferredRequest struct {
 }
 
 func (v *Voter) deferRequest(now Instant, r Renewal, g GroupState) {
-	r.Groups, r.Hears = []GroupState{g}, nil
+	r.Groups = []GroupState{g}
+	r.Hears = nil
 	v.deferred[groupKey{g.Group, r.From}] = deferredRequest{now, r}
 }
 

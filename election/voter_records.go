@@ -123,9 +123,11 @@ func (v *Voter) Release(now Instant, r Release) {
 	}
 	newReleases := make(map[string]Stamp, len(r.Groups))
 	for _, g := range r.Groups {
-		k, s := groupKey{g.Group, r.From}, Stamp{r.Boot, g.At}
+		k := groupKey{g.Group, r.From}
+		s := Stamp{r.Boot, g.At}
 		if isNewerStamp(s, v.lastRelease[k]) {
-			v.lastRelease[k], newReleases[g.Group] = s, s
+			v.lastRelease[k] = s
+			newReleases[g.Group] = s
 		}
 	}
 	if len(newReleases) == 0 {

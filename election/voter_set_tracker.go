@@ -103,7 +103,8 @@ func (t *VoterSetTracker) updateView() bool {
 	old := t.view
 	t.view = VoterLog{}
 	if n := len(t.sets); n > 0 {
-		t.view.Last, t.view.LastCommitted = t.sets[n-1], t.sets[n-1].Index <= t.committed
+		t.view.Last = t.sets[n-1]
+		t.view.LastCommitted = t.sets[n-1].Index <= t.committed
 		if n > 1 {
 			t.view.Previous = t.sets[n-2]
 		}

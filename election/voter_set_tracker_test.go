@@ -66,7 +66,8 @@ func (p *referenceLog) view() VoterLog {
 	made := slices.CompactFunc(slices.Clone(p.sets), func(a, b VoterSet) bool { return slices.Equal(a.Voters, b.Voters) })
 	var l VoterLog
 	if n := len(made); n > 0 {
-		l.Last, l.LastCommitted = made[n-1], made[n-1].Index <= p.committed
+		l.Last = made[n-1]
+		l.LastCommitted = made[n-1].Index <= p.committed
 		if n > 1 {
 			l.Previous = made[n-2]
 		}

@@ -23,7 +23,8 @@ func TestActionsCoverEveryField(t *testing.T) {
 		{Hooks{}, "Timeout Retries", func(v any) Document { return Document{Hooks: v.(Hooks)} }},
 	} {
 		for i := range reflect.TypeOf(tt.of).NumField() {
-			f, v := reflect.TypeOf(tt.of).Field(i), reflect.New(reflect.TypeOf(tt.of)).Elem()
+			f := reflect.TypeOf(tt.of).Field(i)
+			v := reflect.New(reflect.TypeOf(tt.of)).Elem()
 			fill(v.Field(i))
 			acts := len(tt.in(v.Interface()).Actions()) > 0
 			if serves := slices.Contains(strings.Fields(tt.serve), f.Name); acts == serves {

@@ -7,7 +7,8 @@ import (
 )
 
 func TestApart(t *testing.T) {
-	one, two := web, db
+	one := web
+	two := db
 	two.Apart = []string{"web"}
 	sc := newScene(t, 2, doc(one, two))
 	sc.want("web=n1:first db=n2:first")
@@ -32,14 +33,16 @@ func TestApartByPriority(t *testing.T) {
 	sc := newScene(t, 2, doc(one, two)).on("web=n2 db=n2", ReasonLost)
 	sc.want("web=n1:apart")
 	// Neither is to have its way at the price of the other's company.
-	one.Preempt, two.Preempt = Preempt{Yes: true}, Preempt{Yes: true}
+	one.Preempt = Preempt{Yes: true}
+	two.Preempt = Preempt{Yes: true}
 	two.Priority = one.Priority
 	sc.do(Command{Replace: &Replace{Seen: 1, Document: doc(one, two)}})
 	sc.want("")
 }
 
 func TestTogether(t *testing.T) {
-	one, two := web, db
+	one := web
+	two := db
 	one.Together = []string{"db"}
 	sc := newScene(t, 3, doc(one, two))
 	sc.want("web=n1:first db=n1:first")
@@ -59,7 +62,8 @@ func TestTogether(t *testing.T) {
 // TestTogetherSplit checks that groups are placed separately, but with their siblings where
 // possible, while no node is eligible for all of them.
 func TestTogetherSplit(t *testing.T) {
-	one, two := web, db
+	one := web
+	two := db
 	one.Together = []string{"db"}
 	sc := newScene(t, 3, doc(one, two)).on("web=n1 db=n1", ReasonFirst)
 	sc.failing("web", "n1")
@@ -79,7 +83,8 @@ func TestTogetherSplit(t *testing.T) {
 // TestTogetherAvoidsNodeThatFailedToOpen checks that a served group does not follow another to the
 // only node eligible for both if that node recently failed to bring one up.
 func TestTogetherAvoidsNodeThatFailedToOpen(t *testing.T) {
-	one, two := web, db
+	one := web
+	two := db
 	one.Together = []string{"db"}
 	sc := newScene(t, 3, doc(one, two)).on("web=n3 db=n2", ReasonFirst)
 	sc.failing("web", "n1", "n2")
@@ -102,13 +107,15 @@ func TestTogetherAvoidsNodeThatFailedToOpen(t *testing.T) {
 // TestApartWaits checks that separating groups avoids nodes that failed to bring them up, and
 // respects the preempt delay.
 func TestApartWaits(t *testing.T) {
-	one, two := preferring("web", "10.0.0.1/24", nil, Preempt{Yes: true, Delay: time.Minute}), db
+	one := preferring("web", "10.0.0.1/24", nil, Preempt{Yes: true, Delay: time.Minute})
+	two := db
 	one.Apart = []string{"db"}
 	sc := newScene(t, 2, doc(two, one)).on("web=n1 db=n1", ReasonLost)
 	sc.node("n2", func(n *NodeView) { n.Failed = map[string]int{"web": 1, "db": 1} })
 	sc.want("")
 	sc.node("n2", func(n *NodeView) {
-		n.Failed, n.FitFor = map[string]int{"db": 1}, map[string]time.Duration{"web": 59 * time.Second}
+		n.Failed = map[string]int{"db": 1}
+		n.FitFor = map[string]time.Duration{"web": 59 * time.Second}
 	})
 	sc.want("")
 	sc.node("n2", func(n *NodeView) { n.FitFor["web"] = time.Minute })
@@ -118,7 +125,8 @@ func TestApartWaits(t *testing.T) {
 // TestApartIsSymmetric checks that it makes no difference whether one or both groups declare apart.
 func TestApartIsSymmetric(t *testing.T) {
 	one, two, three := web, db, group("mail", "10.0.0.3/24")
-	one.Apart, two.Apart = []string{"db", "mail"}, []string{"web"}
+	one.Apart = []string{"db", "mail"}
+	two.Apart = []string{"web"}
 	sc := newScene(t, 2, doc(two, three, one)).on("db=n1 mail=n2", ReasonFirst)
 	sc.node("n1", func(n *NodeView) { n.Unfit = map[string]bool{"mail": true} })
 	sc.node("n2", func(n *NodeView) { n.Unfit = map[string]bool{"db": true} })
@@ -167,7 +175,8 @@ func BenchmarkPlace(b *testing.B) {
 			v := View{Leader: InstanceID{1}, Nodes: map[InstanceID]NodeView{}}
 			for i := range 7 {
 				n := node(InstanceID{byte(i + 1)}, fmt.Sprintf("n%d", i+1), Member)
-				s.Nodes[n.ID], v.Nodes[n.ID] = n, NodeView{Alive: true}
+				s.Nodes[n.ID] = n
+				v.Nodes[n.ID] = NodeView{Alive: true}
 			}
 			for i := range s.Document.Groups {
 				g := &s.Document.Groups[i]

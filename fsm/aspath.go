@@ -38,7 +38,8 @@ func (s *State) PathLength(group string, retention time.Duration) int {
 	if retention <= StaleRouteTime {
 		return length
 	}
-	shortest, last := MaxASPathLength, time.Time{}
+	shortest := MaxASPathLength
+	last := time.Time{}
 	for _, e := range slices.Backward(s.Events) {
 		if e.Kind != EventOwner || e.Group != group {
 			continue
@@ -46,7 +47,8 @@ func (s *State) PathLength(group string, retention time.Duration) int {
 		if shortest < MaxASPathLength && last.Sub(e.At) >= 2*retention {
 			break
 		}
-		shortest, last = shortest-pathStep, e.At
+		shortest = shortest - pathStep
+		last = e.At
 	}
 	return max(1, min(length, shortest))
 }

@@ -19,7 +19,8 @@ func routed() Group {
 // TestRank checks that each owner in quick succession gets a shorter AS path, down to the minimum,
 // and that the sequence restarts after a long quiet period.
 func TestRank(t *testing.T) {
-	s, at := formed(t, routed()), time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	s := formed(t, routed())
+	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for i, step := range []struct {
 		after time.Duration
 		want  int
@@ -50,7 +51,8 @@ func TestRank(t *testing.T) {
 // the path and earlier ones do not.
 func TestPathLength(t *testing.T) {
 	const kept = 2 * time.Minute
-	s, at := formed(t, routed()), time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	s := formed(t, routed())
+	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for i, step := range []struct {
 		after       time.Duration
 		short, long int // with leaves that keep routes for StaleRouteTime, and for longer
@@ -77,11 +79,14 @@ func TestNoRankOnALAN(t *testing.T) {
 // it, and that a cluster formed with one accepts more.
 func TestRoutedNeedsLevel(t *testing.T) {
 	other := routed()
-	other.Name, other.Addresses = "db", []netip.Prefix{netip.MustParsePrefix("10.99.0.2/32")}
+	other.Name = "db"
+	other.Addresses = []netip.Prefix{netip.MustParsePrefix("10.99.0.2/32")}
 	for _, level := range []uint8{0, 1, 4, 5, Level} { // no cluster went by the others
-		old, young := formed(t, web), formed(t, routed())
+		old := formed(t, web)
+		young := formed(t, routed())
 		if level > 0 {
-			old, young = applying(t, old, raise(level)), applying(t, young, raise(level))
+			old = applying(t, old, raise(level))
+			young = applying(t, young, raise(level))
 		}
 		if err := old.Check(doc(web, other)); (err == nil) != (level >= 4) || err != nil && !errors.Is(err, ErrBadDocument) {
 			t.Errorf("the first one at level %d: %v", level, err)

@@ -84,9 +84,11 @@ func (s *State) ExplainCause(e *Event) string {
 	if e.Cause.Kind == 0 {
 		return ""
 	}
-	node, outcome := e.From, "failover"
+	node := e.From
+	outcome := "failover"
 	if e.Kind == EventReopened {
-		node, outcome = e.To, "interruption"
+		node = e.To
+		outcome = "interruption"
 	}
 	text := e.Cause.Describe(s.NameOf(node))
 	if lease := e.Cause.SufficientLease(); lease > 0 {

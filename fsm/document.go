@@ -57,7 +57,8 @@ func (d Document) CodedProblems() []CodedProblem {
 	if d.MaxHold <= 0 {
 		root.addProblem("lease", d.MaxHold, "the maximum lease must be greater than 0")
 	}
-	checks, groups := map[string]int{}, map[string]int{}
+	checks := map[string]int{}
+	groups := map[string]int{}
 	for i, c := range d.Checks {
 		root.registerName("checks", c.Name, checks, i)
 		c.validate(root.child("checks." + c.Name))
@@ -223,9 +224,12 @@ func (h Hooks) validate(s section) {
 // transitively, are placed as one unit. They therefore must not also be apart, and must have the
 // same placement and preempt settings.
 func (d Document) validateAffinity(top section, indexes map[string]int) {
-	roots, linkLocal := d.AffinityRoots(), d.linkLocalRoots()
+	roots := d.AffinityRoots()
+	linkLocal := d.linkLocalRoots()
 	for i, g := range d.Groups {
-		s, first, format := top.child("vips."+g.Name), d.Groups[roots[i]], togetherMismatchFormat
+		s := top.child("vips." + g.Name)
+		first := d.Groups[roots[i]]
+		format := togetherMismatchFormat
 		if linkLocal[i] == linkLocal[roots[i]] {
 			format = linkLocalMismatchFormat
 		}
@@ -284,7 +288,8 @@ func (d Document) findRoots(includeTogether bool) []int {
 	parent := make([]int, len(d.Groups))
 	indexes := make(map[string]int, len(d.Groups))
 	for i, g := range d.Groups {
-		parent[i], indexes[g.Name] = i, i
+		parent[i] = i
+		indexes[g.Name] = i
 	}
 	find := func(i int) int {
 		for parent[i] != i {

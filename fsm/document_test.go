@@ -17,16 +17,20 @@ func check(name string) Check {
 // full is a document with everything in it, at the bounds where there are any.
 func full() Document {
 	one, two, three := web, db, group("mail", "10.0.0.202/24")
-	one.Placement, two.Placement = PlacementPriority, PlacementPriority
+	one.Placement = PlacementPriority
+	two.Placement = PlacementPriority
 	one.Priority = map[string]uint8{"n1": 254, "n2": 0}
 	one.Preempt = Preempt{Yes: true, Delay: time.Hour}
 	two.Preempt = one.Preempt
-	one.Together, three.Apart = []string{"db"}, []string{"web", "db"}
+	one.Together = []string{"db"}
+	three.Apart = []string{"web", "db"}
 	one.Checks = []string{"http", "tcp"}
 	one.TrackInterfaces = []Track{{"eth1", -254}, {"a-device-of-15b", 254}}
-	one.WhenAllFail, one.OnQuorumLoss = AllFailRelease, QuorumLossHold
+	one.WhenAllFail = AllFailRelease
+	one.OnQuorumLoss = QuorumLossHold
 	one.Hooks = Hooks{Active: []string{"/usr/local/bin/up", "now"}, Timeout: time.Hour}
-	three.Placement, three.Weight = PlacementSpread, 1000
+	three.Placement = PlacementSpread
+	three.Weight = 1000
 	d := doc(one, two, three)
 	d.Hooks = Hooks{Fault: []string{"logger"}, Timeout: 10 * time.Millisecond}
 	for _, name := range strings.Fields("http tcp tcp6 icmp command process file systemd") {
@@ -52,8 +56,14 @@ func full() Document {
 		}
 		d.Checks = append(d.Checks, c)
 	}
-	d.Checks[0].Interval, d.Checks[0].Timeout, d.Checks[0].Rise, d.Checks[0].Weight = 100*time.Millisecond, 10*time.Millisecond, 1, -254
-	d.Checks[1].Interval, d.Checks[1].Timeout, d.Checks[1].Fall, d.Checks[1].Weight = time.Hour, 10*time.Minute, 100, 254
+	d.Checks[0].Interval = 100 * time.Millisecond
+	d.Checks[0].Timeout = 10 * time.Millisecond
+	d.Checks[0].Rise = 1
+	d.Checks[0].Weight = -254
+	d.Checks[1].Interval = time.Hour
+	d.Checks[1].Timeout = 10 * time.Minute
+	d.Checks[1].Fall = 100
+	d.Checks[1].Weight = 254
 	return d
 }
 
@@ -97,8 +107,10 @@ func TestValidateGroups(t *testing.T) {
 		"together with itself":  {func(g, _, _ *Group) { g.Together = []string{"web"} }, "vips.web.together[0]: a group cannot list itself in together"},
 		"both":                  {func(_, g, _ *Group) { g.Apart = []string{"web"} }, "vips.db.apart[0]: must also be together with db, directly or through other groups"},
 		"both, by way of others": {func(_, g, h *Group) {
-			g.Together, h.Apart = []string{"mail"}, []string{"web"}
-			h.Placement, h.Preempt = g.Placement, g.Preempt
+			g.Together = []string{"mail"}
+			h.Apart = []string{"web"}
+			h.Placement = g.Placement
+			h.Preempt = g.Preempt
 		}, "vips.mail.apart[0]: must also be together with mail, directly or through other groups"},
 		"together, placed otherwise":    {func(_, g, _ *Group) { g.Placement = PlacementLeader }, "vips.db.placement: must match group web (priority), because the two groups move together"},
 		"together, preempted otherwise": {func(_, g, _ *Group) { g.Preempt.Delay = 0 }, "vips.db.preempt: must match group web (1h0m0s), because the two groups move together"},
@@ -116,32 +128,56 @@ func TestValidateHealthChecks(t *testing.T) {
 		change func(*Check)
 		want   string
 	}{
-		"nothing":           {func(c *Check) { c.TCP = "" }, "checks.c: has no health check type"},
-		"several":           {func(c *Check) { c.ICMP, c.Systemd = "a", "b" }, "checks.c.icmp: cannot be combined with tcp: a health check has exactly one type"},
-		"no name":           {func(c *Check) { c.Name = "" }, "checks: must have a unique name of 1 to 63 bytes"},
-		"long name":         {func(c *Check) { c.Name = strings.Repeat("x", 64) }, "checks.xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"},
-		"interval below":    {func(c *Check) { c.Interval = 99 * time.Millisecond }, "checks.c.interval: must be 100ms to 1h0m0s"},
-		"interval above":    {func(c *Check) { c.Interval = 61 * time.Minute }, "checks.c.interval: must be 100ms to 1h0m0s"},
-		"timeout below":     {func(c *Check) { c.Timeout = 9 * time.Millisecond }, "checks.c.timeout: must be 10ms to 10m0s"},
-		"timeout above":     {func(c *Check) { c.Timeout = 11 * time.Minute }, "checks.c.timeout: must be 10ms to 10m0s"},
-		"rise":              {func(c *Check) { c.Rise = 0 }, "checks.c.rise: must be 1 to 100"},
-		"fall":              {func(c *Check) { c.Fall = 101 }, "checks.c.fall: must be 1 to 100"},
-		"weight above":      {func(c *Check) { c.Weight = 255 }, "checks.c.weight: must be -254 to 254"},
-		"weight below":      {func(c *Check) { c.Weight = -255 }, "checks.c.weight: must be -254 to 254"},
-		"tcp without port":  {func(c *Check) { c.TCP = "localhost" }, "checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
-		"tcp without host":  {func(c *Check) { c.TCP = ":80" }, "checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
-		"tcp port 0":        {func(c *Check) { c.TCP = "a:0" }, "checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
-		"tcp port name":     {func(c *Check) { c.TCP = "a:http" }, "checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
-		"tcp big port":      {func(c *Check) { c.TCP = "a:65536" }, "checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
-		"tcp bare IPv6":     {func(c *Check) { c.TCP = "::1:80" }, "in brackets"},
-		"tcp two words":     {func(c *Check) { c.TCP = "a b:80" }, `checks.c.tcp: must not contain any of " \t\r\n\x00"`},
-		"icmp two words":    {func(c *Check) { c.TCP, c.ICMP = "", "a b" }, `checks.c.icmp: must not contain any of " \t\r\n\x00"`},
-		"process two lines": {func(c *Check) { c.TCP, c.Process = "", "a\nb" }, "process: "},
-		"systemd two words": {func(c *Check) { c.TCP, c.Systemd = "", "a b" }, "systemd: "},
-		"command of none":   {func(c *Check) { c.TCP, c.Command = "", &CommandCheck{} }, "checks.c.command.argv: must be a program and its arguments, at most"},
-		"command's user":    {func(c *Check) { c.TCP, c.Command = "", &CommandCheck{[]string{"x"}, "a b"} }, `checks.c.command.user: must not contain any of " \t\r\n\x00"`},
-		"file not absolute": {func(c *Check) { c.TCP, c.File = "", &FileCheck{Path: "run/ok"} }, "checks.c.file.path: must be an absolute path"},
-		"file's match":      {func(c *Check) { c.TCP, c.File = "", &FileCheck{"/x", strings.Repeat("x", 4097)} }, "checks.c.file.match: must be at most 4096 bytes long"},
+		"nothing": {func(c *Check) { c.TCP = "" }, "checks.c: has no health check type"},
+		"several": {func(c *Check) {
+			c.ICMP = "a"
+			c.Systemd = "b"
+		}, "checks.c.icmp: cannot be combined with tcp: a health check has exactly one type"},
+		"no name":          {func(c *Check) { c.Name = "" }, "checks: must have a unique name of 1 to 63 bytes"},
+		"long name":        {func(c *Check) { c.Name = strings.Repeat("x", 64) }, "checks.xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"},
+		"interval below":   {func(c *Check) { c.Interval = 99 * time.Millisecond }, "checks.c.interval: must be 100ms to 1h0m0s"},
+		"interval above":   {func(c *Check) { c.Interval = 61 * time.Minute }, "checks.c.interval: must be 100ms to 1h0m0s"},
+		"timeout below":    {func(c *Check) { c.Timeout = 9 * time.Millisecond }, "checks.c.timeout: must be 10ms to 10m0s"},
+		"timeout above":    {func(c *Check) { c.Timeout = 11 * time.Minute }, "checks.c.timeout: must be 10ms to 10m0s"},
+		"rise":             {func(c *Check) { c.Rise = 0 }, "checks.c.rise: must be 1 to 100"},
+		"fall":             {func(c *Check) { c.Fall = 101 }, "checks.c.fall: must be 1 to 100"},
+		"weight above":     {func(c *Check) { c.Weight = 255 }, "checks.c.weight: must be -254 to 254"},
+		"weight below":     {func(c *Check) { c.Weight = -255 }, "checks.c.weight: must be -254 to 254"},
+		"tcp without port": {func(c *Check) { c.TCP = "localhost" }, "checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
+		"tcp without host": {func(c *Check) { c.TCP = ":80" }, "checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
+		"tcp port 0":       {func(c *Check) { c.TCP = "a:0" }, "checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
+		"tcp port name":    {func(c *Check) { c.TCP = "a:http" }, "checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
+		"tcp big port":     {func(c *Check) { c.TCP = "a:65536" }, "checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
+		"tcp bare IPv6":    {func(c *Check) { c.TCP = "::1:80" }, "in brackets"},
+		"tcp two words":    {func(c *Check) { c.TCP = "a b:80" }, `checks.c.tcp: must not contain any of " \t\r\n\x00"`},
+		"icmp two words": {func(c *Check) {
+			c.TCP = ""
+			c.ICMP = "a b"
+		}, `checks.c.icmp: must not contain any of " \t\r\n\x00"`},
+		"process two lines": {func(c *Check) {
+			c.TCP = ""
+			c.Process = "a\nb"
+		}, "process: "},
+		"systemd two words": {func(c *Check) {
+			c.TCP = ""
+			c.Systemd = "a b"
+		}, "systemd: "},
+		"command of none": {func(c *Check) {
+			c.TCP = ""
+			c.Command = &CommandCheck{}
+		}, "checks.c.command.argv: must be a program and its arguments, at most"},
+		"command's user": {func(c *Check) {
+			c.TCP = ""
+			c.Command = &CommandCheck{[]string{"x"}, "a b"}
+		}, `checks.c.command.user: must not contain any of " \t\r\n\x00"`},
+		"file not absolute": {func(c *Check) {
+			c.TCP = ""
+			c.File = &FileCheck{Path: "run/ok"}
+		}, "checks.c.file.path: must be an absolute path"},
+		"file's match": {func(c *Check) {
+			c.TCP = ""
+			c.File = &FileCheck{"/x", strings.Repeat("x", 4097)}
+		}, "checks.c.file.match: must be at most 4096 bytes long"},
 	} {
 		d := doc(web)
 		d.Checks = []Check{check("c")}
@@ -178,15 +214,25 @@ func TestValidateHTTPCheck(t *testing.T) {
 		"status above":    {func(h *HTTPCheck) { h.StatusMax = 600 }, "checks.c.http.status: must be 100 to 599, with the lower bound of a range first"},
 		"status backward": {func(h *HTTPCheck) { h.StatusMax = 199 }, "checks.c.http.status: must be 100 to 599, with the lower bound of a range first"},
 		"match":           {func(h *HTTPCheck) { h.Match = strings.Repeat("x", 4097) }, "checks.c.http.match: must be at most 4096 bytes long"},
-		"plain with ca":   {func(h *HTTPCheck) { h.URL, h.CA = "http://a", "/ca" }, "checks.c.http.ca: requires an https URL"},
-		"plain insecure":  {func(h *HTTPCheck) { h.URL, h.Insecure = "http://a", true }, "checks.c.http.insecure: requires an https URL"},
-		"ca and insecure": {func(h *HTTPCheck) { h.CA, h.Insecure = "/ca", true }, "checks.c.http.insecure: cannot be combined with ca, which enables certificate verification"},
+		"plain with ca": {func(h *HTTPCheck) {
+			h.URL = "http://a"
+			h.CA = "/ca"
+		}, "checks.c.http.ca: requires an https URL"},
+		"plain insecure": {func(h *HTTPCheck) {
+			h.URL = "http://a"
+			h.Insecure = true
+		}, "checks.c.http.insecure: requires an https URL"},
+		"ca and insecure": {func(h *HTTPCheck) {
+			h.CA = "/ca"
+			h.Insecure = true
+		}, "checks.c.http.insecure: cannot be combined with ca, which enables certificate verification"},
 		"ca not absolute": {func(h *HTTPCheck) { h.CA = "ca" }, "checks.c.http.ca: must be an absolute path"},
 	} {
 		h := HTTPCheck{URL: "https://127.0.0.1/", StatusMin: 200, StatusMax: 299}
 		tt.change(&h)
 		c := check("c")
-		c.TCP, c.HTTP = "", &h
+		c.TCP = ""
+		c.HTTP = &h
 		d := doc(web)
 		d.Checks = []Check{c}
 		switch err := d.Check(); {

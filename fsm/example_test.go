@@ -13,7 +13,9 @@ import (
 // This example forms a cluster, places a VIP group on the node with the highest priority, and moves
 // the group when that node fails.
 func Example() {
-	n1, n2, n3 := fsm.InstanceID{1}, fsm.InstanceID{2}, fsm.InstanceID{3}
+	n1 := fsm.InstanceID{1}
+	n2 := fsm.InstanceID{2}
+	n3 := fsm.InstanceID{3}
 	addr := netip.MustParseAddrPort
 
 	// commit stands in for Raft, which gives each command a log index and a term. Apply returns a

@@ -47,7 +47,8 @@ func Explain(s *State, v View, group string) (Explanation, error) {
 	if i < 0 {
 		return Explanation{}, UnknownGroup(s.Document, group)
 	}
-	a, g := s.Assignments[group], &s.Document.Groups[i]
+	a := s.Assignments[group]
+	g := &s.Document.Groups[i]
 	e := Explanation{Group: group, Placement: g.placement().String(), Owner: displayName(s, a.Owner), Epoch: a.Epoch}
 	if a.Epoch != 0 {
 		e.Reason = a.Reason.String()
@@ -103,7 +104,8 @@ func (p *plan) candidates(u *unit, g *Group) []Candidate {
 
 // describeNode returns the arguments for and against placing g on the node ranked by c.
 func (p *plan) describeNode(u *unit, g *Group, c nodeRank) []string {
-	node, nodeView := p.nodes[c.node], p.nodeViews[c.node]
+	node := p.nodes[c.node]
+	nodeView := p.nodeViews[c.node]
 	notes := []string{}
 	addIf := func(when bool, format string, args ...any) {
 		if when {
@@ -118,7 +120,8 @@ func (p *plan) describeNode(u *unit, g *Group, c nodeRank) []string {
 	addIf(nodeView.Stopping, "is stopping")
 	addIf(p.state.Drained[node.ID], "is drained")
 	for _, m := range u.members {
-		name, subject := p.groups[m].Name, "this group"
+		name := p.groups[m].Name
+		subject := "this group"
 		if name != g.Name {
 			subject = name + " (which moves with this group)"
 		}

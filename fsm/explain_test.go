@@ -37,7 +37,8 @@ func (sc *scene) explain(group, want string) {
 
 func TestExplainPriority(t *testing.T) {
 	g := preferring("web", "10.0.0.1/24", map[string]uint8{"n1": 150, "n4": 0}, Preempt{Yes: true, Delay: 30 * time.Second})
-	g.Checks, g.Apart = []string{"c"}, []string{"db"}
+	g.Checks = []string{"c"}
+	g.Apart = []string{"db"}
 	d := doc(g, db)
 	d.Checks = []Check{check("c")}
 	d.Checks[0].Weight = -20
@@ -55,7 +56,10 @@ web priority owner="n2" reason="owner-lost" together=[]
   > preempt: the group moves to a node with a higher score once that node has been eligible for 30s
   > if a weighted health check or interface lowers the owner's score below another node's, the group moves regardless of preempt
 `)
-	sc.node("n1", func(n *NodeView) { n.FitFor, n.Failed = nil, map[string]int{"web": 2} })
+	sc.node("n1", func(n *NodeView) {
+		n.FitFor = nil
+		n.Failed = map[string]int{"web": 2}
+	})
 	sc.on("web=n3", ReasonMove)
 	sc.adjust("n3", "web", 0)
 	sc.node("n4", func(n *NodeView) { n.Alive = false })
@@ -75,8 +79,10 @@ web priority owner="n3" reason="move" together=[]
 }
 
 func TestExplainStates(t *testing.T) {
-	one, two := web, db
-	one.Together, one.WhenAllFail = []string{"db"}, AllFailRelease
+	one := web
+	two := db
+	one.Together = []string{"db"}
+	one.WhenAllFail = AllFailRelease
 	sc := newScene(t, 3, doc(one, two))
 	sc.explain("web", `
 web leader owner="" reason="" together=[db]

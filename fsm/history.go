@@ -277,7 +277,9 @@ func (s *State) applyReport(index uint64, c Command) {
 		if i := s.findOwnerEvent(o.Group, o.Epoch); i >= 0 && !s.Events[i].Opened {
 			e := update(i)
 			e.Opened = true
-			e.Phases.Waited, e.Phases.Bound, e.Phases.Announced = max(0, o.Waited), max(0, o.Bound), max(0, o.Announced)
+			e.Phases.Waited = max(0, o.Waited)
+			e.Phases.Bound = max(0, o.Bound)
+			e.Phases.Announced = max(0, o.Announced)
 		}
 	}
 	for _, o := range r.Reopened {
@@ -309,18 +311,22 @@ func (s *State) recordCommand(prev *State, index uint64, c Command) {
 	e := Event{Index: index, At: c.At}
 	switch {
 	case c.Form != nil:
-		e.Kind, e.Revision = EventFormed, s.Document.Revision
+		e.Kind = EventFormed
+		e.Revision = s.Document.Revision
 	case c.Lead != nil:
 		if !s.Formed() || prev.Term == s.Term { // this term's leader is already recorded
 			return
 		}
-		e.Kind, e.Node, e.Term = EventLeader, c.Lead.Node, s.Term
+		e.Kind = EventLeader
+		e.Node = c.Lead.Node
+		e.Term = s.Term
 	case c.Enrol != nil:
 		before, known := prev.Nodes[c.Enrol.Node.ID]
 		if before == c.Enrol.Node {
 			return
 		}
-		e.Kind, e.Node = EventJoined, c.Enrol.Node.ID
+		e.Kind = EventJoined
+		e.Node = c.Enrol.Node.ID
 		if known {
 			e.Kind = EventChanged
 		}
@@ -328,7 +334,9 @@ func (s *State) recordCommand(prev *State, index uint64, c Command) {
 		if prev.Drained[c.Drain.Node] == c.Drain.Drained {
 			return
 		}
-		e.Kind, e.Node, e.By = EventUndrain, c.Drain.Node, c.Drain.By
+		e.Kind = EventUndrain
+		e.Node = c.Drain.Node
+		e.By = c.Drain.By
 		if c.Drain.Drained {
 			e.Kind = EventDrain
 		}
@@ -336,7 +344,9 @@ func (s *State) recordCommand(prev *State, index uint64, c Command) {
 		if len(prev.Retired) == len(s.Retired) {
 			return
 		}
-		e.Kind, e.Node, e.By = EventRemoved, c.Retire.Node, c.Retire.By
+		e.Kind = EventRemoved
+		e.Node = c.Retire.Node
+		e.By = c.Retire.By
 	default:
 		return
 	}

@@ -56,7 +56,9 @@ func TestHistoryRecordsEveryChange(t *testing.T) {
 // TestReport checks that a report updates only the event of its epoch, and only once.
 func TestReport(t *testing.T) {
 	lost := assign("web", b, 2)
-	lost.Assign.Reason, lost.Assign.Detected, lost.Assign.Elected = ReasonLost, 250*ms, 30*ms
+	lost.Assign.Reason = ReasonLost
+	lost.Assign.Detected = 250 * ms
+	lost.Assign.Elected = 30 * ms
 	s := applying(t, formed(t, web, db), assign("web", a, 0), lost)
 	if _, known := s.Events[2].Outage(); known {
 		t.Error("an outage is known before anybody said that it is over")
@@ -93,7 +95,10 @@ func TestOutage(t *testing.T) {
 	at := time.Unix(1000, 0)
 	change := func(to InstanceID, seen uint64, why Reason, detected time.Duration, at time.Time) Command {
 		c := assign("web", to, seen)
-		c.At, c.Assign.Reason, c.Assign.Detected, c.Assign.Elected = at, why, detected, 10*ms
+		c.At = at
+		c.Assign.Reason = why
+		c.Assign.Detected = detected
+		c.Assign.Elected = 10 * ms
 		return c
 	}
 	opened := func(epoch uint64) Command { return report(TakeoverTiming{"web", epoch, 3 * ms, 2 * ms, ms}) }

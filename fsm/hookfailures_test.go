@@ -8,7 +8,8 @@ import (
 
 func TestHookFailures(t *testing.T) {
 	s := applying(t, formed(t, web), Command{Assign: &Assign{Group: "web", Owner: a, Reason: ReasonFirst}})
-	failed, succeeded := map[string]string{"web": "exit status 1"}, map[string]string{"web": ""}
+	failed := map[string]string{"web": "exit status 1"}
+	succeeded := map[string]string{"web": ""}
 	if r := s.ReportHooks(a, failed); r != nil {
 		t.Errorf("below format version 7: got %+v", r)
 	}

@@ -71,7 +71,8 @@ func TestLevelRules(t *testing.T) {
 			// What is there already does not keep the next document out.
 			after := applying(t, before, raise(1))
 			next := doc
-			next.Groups, next.Checks = []Group{web}, nil
+			next.Groups = []Group{web}
+			next.Checks = nil
 			applying(t, after, Command{Replace: &Replace{Seen: after.Document.Revision, Document: next}})
 		})
 	}

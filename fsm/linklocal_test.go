@@ -69,7 +69,10 @@ func TestTied(t *testing.T) {
 		{"the owner is lost, and no other can serve all", func() { sc.alive("n1", false) }, "n3 n3 n3"},
 		{"one LAN is lost everywhere", func() { sc.node("n3", unfit("red", "blue")); sc.node("n2", unfit("red")) }, "n2 n2 n2"},
 		{"the owner failed to open one, and the other cannot serve it", func() {
-			sc.node("n2", func(n *NodeView) { n.Overdue, n.Failed = map[string]bool{"green": true}, map[string]int{"green": 1} })
+			sc.node("n2", func(n *NodeView) {
+				n.Overdue = map[string]bool{"green": true}
+				n.Failed = map[string]int{"green": 1}
+			})
 			sc.node("n3", unfit("green", "blue"))
 		}, "n2 n2 n2"},
 	} {
@@ -140,8 +143,10 @@ func TestSharedLinkLocalGroupsStayTogether(t *testing.T) {
 		for i := range s.Document.Groups {
 			g := &s.Document.Groups[i]
 			if was := *g; i == 0 || m.odds(50) {
-				g.Addresses, g.Interface = append(slices.Clip(g.Addresses), vip), "lan-"+g.Name
-				g.Placement, g.Preempt = one.Placement, one.Preempt
+				g.Addresses = append(slices.Clip(g.Addresses), vip)
+				g.Interface = "lan-" + g.Name
+				g.Placement = one.Placement
+				g.Preempt = one.Preempt
 				if s.Document.Check() != nil {
 					*g = was
 				}

@@ -89,7 +89,8 @@ func TestRoutesAreUniqueAcrossGroups(t *testing.T) {
 		g.Rules = []Rule{{Mark: 1, Table: 100}}
 	})
 	second := d.Groups[0]
-	second.Name, second.Addresses = "second", []netip.Prefix{netip.MustParsePrefix("10.0.0.222/24")}
+	second.Name = "second"
+	second.Addresses = []netip.Prefix{netip.MustParsePrefix("10.0.0.222/24")}
 	for name, tt := range map[string]struct {
 		change func(*Group)
 		want   string

@@ -18,7 +18,8 @@ import (
 // without a name has hooks.
 func ofPart(part string, names ...string) Document {
 	d := doc()
-	d.Part, d.Groups = part, nil
+	d.Part = part
+	d.Groups = nil
 	if part == "" {
 		d.Hooks = Hooks{Active: []string{"/bin/true"}, Timeout: time.Second}
 	}
@@ -81,7 +82,8 @@ func TestPartsAreIndependent(t *testing.T) {
 			}
 			doc := must.Get(s.Document.WithPart(ofPart(part, names...)))(t)
 			s = applying(t, s, Command{Replace: &Replace{Seen: s.Document.Revision, Document: doc}})
-			written[part], last[part] = doc.OnlyPart(part), s.Document.Revision
+			written[part] = doc.OnlyPart(part)
+			last[part] = s.Document.Revision
 			for other, want := range written {
 				if got := s.Document.OnlyPart(other); !slices.EqualFunc(got.Groups, want.Groups, func(a, b Group) bool { return reflect.DeepEqual(a, b) }) {
 					t.Fatalf("seed %d: part %q has %s, and was written as %s", seed, other, groupNames(got), groupNames(want))

@@ -103,7 +103,9 @@ func (sc *scene) want(what string) {
 
 func preferring(name, addr string, p map[string]uint8, preempt Preempt) Group {
 	g := group(name, addr)
-	g.Placement, g.Priority, g.Preempt = PlacementPriority, p, preempt
+	g.Placement = PlacementPriority
+	g.Priority = p
+	g.Preempt = preempt
 	return g
 }
 
@@ -111,7 +113,8 @@ func spread(n int, preempt Preempt) []Group {
 	var out []Group
 	for i := range n {
 		g := group(fmt.Sprintf("s%d", i), fmt.Sprintf("10.2.%d.%d/32", i/250, i%250))
-		g.Placement, g.Preempt = PlacementSpread, preempt
+		g.Placement = PlacementSpread
+		g.Preempt = preempt
 		out = append(out, g)
 	}
 	return out
@@ -191,7 +194,8 @@ func TestPriority(t *testing.T) {
 func TestPositiveWeight(t *testing.T) {
 	byDevice := preferring("web", "10.0.0.1/24", map[string]uint8{"n1": 110}, Preempt{})
 	byCheck := byDevice
-	byDevice.TrackInterfaces, byCheck.Checks = []Track{{"eth1", 20}}, []string{"c"}
+	byDevice.TrackInterfaces = []Track{{"eth1", 20}}
+	byCheck.Checks = []string{"c"}
 	for _, g := range []Group{byDevice, byCheck} {
 		d := doc(g)
 		d.Checks = []Check{check("c")}
@@ -213,7 +217,8 @@ func TestPositiveWeight(t *testing.T) {
 func TestWeightsWithoutPriorities(t *testing.T) {
 	for _, placement := range []Placement{PlacementLeader, PlacementSpread} {
 		g := group("web", "10.0.0.1/24")
-		g.Placement, g.Priority = placement, map[string]uint8{"n2": 10}
+		g.Placement = placement
+		g.Priority = map[string]uint8{"n2": 10}
 		sc := newScene(t, 2, doc(g)).on("web=n1", ReasonFirst)
 		sc.adjust("n1", "web", -1)
 		sc.want("web=n2:check-failed")
@@ -225,7 +230,8 @@ func TestWeightsWithoutPriorities(t *testing.T) {
 }
 
 func TestChecks(t *testing.T) {
-	keep, release := group("web", "10.0.0.1/24"), group("web", "10.0.0.1/24")
+	keep := group("web", "10.0.0.1/24")
+	release := group("web", "10.0.0.1/24")
 	release.WhenAllFail = AllFailRelease
 	for _, g := range []Group{keep, release} {
 		sc := newScene(t, 2, doc(g)).on("web=n1", ReasonFirst)
@@ -400,7 +406,8 @@ func TestSpreadWeights(t *testing.T) {
 // nodes that failed to bring a group up.
 func TestSpreadAvoidsNeedlessMoves(t *testing.T) {
 	groups := spread(3, Preempt{Yes: true})
-	groups[0].Weight, groups[1].Weight = 2, 2
+	groups[0].Weight = 2
+	groups[1].Weight = 2
 	sc := newScene(t, 2, doc(groups...)).on("s0=n1 s1=n1 s2=n2", ReasonLost)
 	sc.want("") // 4 against 1
 	sc.on("s2=n1", ReasonMove).on("s1=n1 s0=n1", ReasonMove)

@@ -80,14 +80,24 @@ func TestKeepConnectionsRules(t *testing.T) {
 	}
 	s := formed(t, web)
 	for name, d := range map[string]Document{
-		"format version 6":             keeps(func(*Group) {}),
-		"1s to 24h":                    keeps(func(g *Group) { g.KeepFor = time.Millisecond }),
-		"1s to 1m":                     keeps(func(g *Group) { g.KeepFor, g.KeepOnFailover = time.Hour, 2*time.Minute }),
-		"longer than keep_connections": keeps(func(g *Group) { g.KeepFor, g.KeepOnFailover = 0, time.Second }),
-		"on_quorum_loss: hold":         keeps(func(g *Group) { g.KeepOnFailover, g.OnQuorumLoss = time.Second, QuorumLossHold }),
-		"reset_connections: false":     keeps(func(g *Group) { g.KeepConnections = true }),
+		"format version 6": keeps(func(*Group) {}),
+		"1s to 24h":        keeps(func(g *Group) { g.KeepFor = time.Millisecond }),
+		"1s to 1m": keeps(func(g *Group) {
+			g.KeepFor = time.Hour
+			g.KeepOnFailover = 2 * time.Minute
+		}),
+		"longer than keep_connections": keeps(func(g *Group) {
+			g.KeepFor = 0
+			g.KeepOnFailover = time.Second
+		}),
+		"on_quorum_loss: hold": keeps(func(g *Group) {
+			g.KeepOnFailover = time.Second
+			g.OnQuorumLoss = QuorumLossHold
+		}),
+		"reset_connections: false": keeps(func(g *Group) { g.KeepConnections = true }),
 		"with vmac": keeps(func(g *Group) {
-			g.VMAC, g.VRRP = true, VRRP{ID: 1, Version: 3, Priority: 254, Interval: time.Second, Checksum: ChecksumAuto, Outranked: OutrankedYield}
+			g.VMAC = true
+			g.VRRP = VRRP{ID: 1, Version: 3, Priority: 254, Interval: time.Second, Checksum: ChecksumAuto, Outranked: OutrankedYield}
 		}),
 		"with announce: bgp": keeps(func(g *Group) { *g = routed(); g.KeepFor = time.Minute }),
 	} {

@@ -49,12 +49,14 @@ func (m maker) company(d *Document) {
 	for range m.IntN(2 * len(d.Groups)) {
 		i, j := m.IntN(len(d.Groups)), m.IntN(len(d.Groups))
 		was := d.Groups[i]
-		g, other := &d.Groups[i], d.Groups[j]
+		g := &d.Groups[i]
+		other := d.Groups[j]
 		if m.odds(60) {
 			g.Apart = append(slices.Clone(g.Apart), other.Name)
 		} else {
 			g.Together = append(slices.Clone(g.Together), other.Name)
-			g.Placement, g.Preempt = other.Placement, other.Preempt
+			g.Placement = other.Placement
+			g.Preempt = other.Preempt
 		}
 		if d.Check() != nil {
 			d.Groups[i] = was
@@ -283,7 +285,8 @@ func TestPlaceDoesNotMoveUnrelatedGroups(t *testing.T) {
 				_ = yield(n)
 			}
 		}))
-		g.Apart, g.Together = was.Apart, was.Together
+		g.Apart = was.Apart
+		g.Together = was.Together
 		s.Document.Groups[changed] = g
 		if s.Document.Check() != nil {
 			continue

@@ -86,7 +86,8 @@ func (s *State) NameOf(id InstanceID) string {
 // Term have advanced, because the entry is in every node's log and every node rejects it.
 func (s *State) Apply(index, term uint64, c Command) (*State, error) {
 	next := *s
-	next.Index, next.Term = index, term
+	next.Index = index
+	next.Term = term
 	var err error
 	switch {
 	case c.Lead != nil: // only advances Index and Term; see Lead
@@ -113,7 +114,8 @@ func (s *State) Apply(index, term uint64, c Command) (*State, error) {
 	}
 	if err != nil {
 		unchanged := *s
-		unchanged.Index, unchanged.Term = index, term
+		unchanged.Index = index
+		unchanged.Term = term
 		return &unchanged, err
 	}
 	next.recordCommand(s, index, c)
@@ -134,7 +136,8 @@ func (s *State) applyForm(c Command) error {
 			return err
 		}
 	}
-	s.Cluster, s.Name = f.Cluster, f.Name
+	s.Cluster = f.Cluster
+	s.Name = f.Name
 	s.Document = f.Document
 	s.Document.Revision = 1
 	s.recordRevision(c, "")
@@ -152,7 +155,8 @@ type Entry struct {
 // equivalent to calling Apply for each entry, but copies the assignments and events only once for a
 // run of Assign commands. The loss of one node can cause hundreds of those.
 func (s *State) ApplyAll(entries []Entry) (next *State, errs []error) {
-	next, errs = s, make([]error, len(entries))
+	next = s
+	errs = make([]error, len(entries))
 	copied := false // whether next has a private copy of the assignments and events
 	for i, e := range entries {
 		if !copied || e.Command.Assign == nil {
@@ -160,7 +164,8 @@ func (s *State) ApplyAll(entries []Entry) (next *State, errs []error) {
 			copied = e.Command.Assign != nil && errs[i] == nil
 			continue
 		}
-		next.Index, next.Term = e.Index, e.Term
+		next.Index = e.Index
+		next.Term = e.Term
 		errs[i] = next.validateAssign(*e.Command.Assign)
 		if errs[i] == nil {
 			next.setOwner(e.Index, *e.Command.Assign, e.Command)
@@ -173,7 +178,8 @@ func (s *State) applyAssign(index uint64, c Command) error {
 	if err := s.validateAssign(*c.Assign); err != nil {
 		return err
 	}
-	s.Assignments, s.Events = cloneMap(s.Assignments), slices.Clone(s.Events)
+	s.Assignments = cloneMap(s.Assignments)
+	s.Events = slices.Clone(s.Events)
 	s.setOwner(index, *c.Assign, c)
 	return nil
 }

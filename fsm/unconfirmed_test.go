@@ -138,7 +138,8 @@ func TestRetireWhoMayHoldOn(t *testing.T) {
 		s = applying(t, s, Command{LetGo: &LetGo{Node: id, Index: s.Index}})
 	}
 	s = applying(t, s, assign("web", a, 0))
-	owns, lost := s, applying(t, s, assign("web", b, s.Assignments["web"].Epoch))
+	owns := s
+	lost := applying(t, s, assign("web", b, s.Assignments["web"].Epoch))
 	knows := applying(t, lost, Command{LetGo: &LetGo{Node: a, Index: lost.Index}})
 	for name, c := range map[string]struct {
 		of      *State

@@ -103,9 +103,13 @@ func (v VRRP) validate(s section, addrs []netip.Addr) {
 }
 
 func (v VRRP) validateInterval(s section) {
-	lo, hi, steps := vrrpTick, maxVRRPInterval, "10ms"
+	lo := vrrpTick
+	hi := maxVRRPInterval
+	steps := "10ms"
 	if v.Version == 2 {
-		lo, hi, steps = time.Second, maxVRRPIntervalV2, "seconds with version 2"
+		lo = time.Second
+		hi = maxVRRPIntervalV2
+		steps = "seconds with version 2"
 	}
 	if v.Interval < lo || v.Interval > hi || v.Interval%lo != 0 {
 		s.addCodedProblem(ProblemVRRPInterval, "interval", v.Interval, "must be %s to %s in whole %s", lo, hi, steps)

@@ -32,19 +32,25 @@ func TestCheckVRRP(t *testing.T) {
 			g.VRRP.AlsoV2 = true
 			g.VRRP.Password = "8 bytes!"
 		}, ""},
-		"version 2":            {func(g *Group) { g.VRRP.Version = 2; g.VRRP.Interval = 255 * time.Second }, ""},
-		"longest":              {func(g *Group) { g.VRRP.Interval = 40950 * time.Millisecond }, ""},
-		"unicast":              {func(g *Group) { g.VRRP.Unicast = []Peer{peer("10.0.0.2", 255, 255), peer("fe80::2", 1, 255)} }, ""},
-		"virtual MAC":          {func(g *Group) { g.VMAC = true }, ""},
-		"version 4":            {func(g *Group) { g.VRRP.Version = 4 }, "vips.web.vrrp.version: is not a valid value"},
-		"no version":           {func(g *Group) { g.VRRP.Version = 0 }, "vips.web.vrrp.version: is not a valid value"},
-		"2 beside 2":           {func(g *Group) { g.VRRP.Version, g.VRRP.AlsoV2 = 2, true }, "vips.web.vrrp.version: must be 3 if version 2 adverts are sent as well"},
-		"2 and IPv6":           {func(g *Group) { g.VRRP.Version = 2; g.Addresses = append(g.Addresses, v6) }, "vips.web.vrrp.version: version 2 does not support the group's IPv6 addresses"},
-		"priority 0":           {func(g *Group) { g.VRRP.Priority = 0 }, "vips.web.vrrp.priority: is not a valid value"},
-		"no checksum":          {func(g *Group) { g.VRRP.Checksum = 0 }, "vips.web.vrrp.checksum: is not a valid value"},
-		"another checksum":     {func(g *Group) { g.VRRP.Checksum = 4 }, "vips.web.vrrp.checksum: is not a valid value"},
-		"no policy":            {func(g *Group) { g.VRRP.Outranked = 0 }, "vips.web.vrrp.outranked: is not a valid value"},
-		"long password":        {func(g *Group) { g.VRRP.Version, g.VRRP.Password = 2, "nine bytes" }, "at most 8"},
+		"version 2":   {func(g *Group) { g.VRRP.Version = 2; g.VRRP.Interval = 255 * time.Second }, ""},
+		"longest":     {func(g *Group) { g.VRRP.Interval = 40950 * time.Millisecond }, ""},
+		"unicast":     {func(g *Group) { g.VRRP.Unicast = []Peer{peer("10.0.0.2", 255, 255), peer("fe80::2", 1, 255)} }, ""},
+		"virtual MAC": {func(g *Group) { g.VMAC = true }, ""},
+		"version 4":   {func(g *Group) { g.VRRP.Version = 4 }, "vips.web.vrrp.version: is not a valid value"},
+		"no version":  {func(g *Group) { g.VRRP.Version = 0 }, "vips.web.vrrp.version: is not a valid value"},
+		"2 beside 2": {func(g *Group) {
+			g.VRRP.Version = 2
+			g.VRRP.AlsoV2 = true
+		}, "vips.web.vrrp.version: must be 3 if version 2 adverts are sent as well"},
+		"2 and IPv6":       {func(g *Group) { g.VRRP.Version = 2; g.Addresses = append(g.Addresses, v6) }, "vips.web.vrrp.version: version 2 does not support the group's IPv6 addresses"},
+		"priority 0":       {func(g *Group) { g.VRRP.Priority = 0 }, "vips.web.vrrp.priority: is not a valid value"},
+		"no checksum":      {func(g *Group) { g.VRRP.Checksum = 0 }, "vips.web.vrrp.checksum: is not a valid value"},
+		"another checksum": {func(g *Group) { g.VRRP.Checksum = 4 }, "vips.web.vrrp.checksum: is not a valid value"},
+		"no policy":        {func(g *Group) { g.VRRP.Outranked = 0 }, "vips.web.vrrp.outranked: is not a valid value"},
+		"long password": {func(g *Group) {
+			g.VRRP.Version = 2
+			g.VRRP.Password = "nine bytes"
+		}, "at most 8"},
 		"password in 3":        {func(g *Group) { g.VRRP.Password = "secret" }, "vips.web.vrrp.password: version 3 has no authentication (RFC 9568,"},
 		"between steps":        {func(g *Group) { g.VRRP.Interval = 1005 * time.Millisecond }, "vips.web.vrrp.interval: must be 10ms to 40.95s in whole 10ms"},
 		"no interval":          {func(g *Group) { g.VRRP.Interval = 0 }, "vips.web.vrrp.interval: must be 10ms to 40.95s in whole 10ms"},
@@ -56,7 +62,10 @@ func TestCheckVRRP(t *testing.T) {
 		"no TTL":               {func(g *Group) { g.VRRP.Unicast = []Peer{peer("10.0.0.2", 0, 255)} }, "vips.web.vrrp.unicast[0].min_ttl: must be at least 1"},
 		"TTL backwards":        {func(g *Group) { g.VRRP.Unicast = []Peer{peer("10.0.0.2", 255, 254)} }, "vips.web.vrrp.unicast[0].min_ttl: must not exceed max_ttl"},
 		"peer of other family": {func(g *Group) { g.VRRP.Unicast = []Peer{peer("fe80::2", 255, 255)} }, "vips.web.vrrp.unicast: has no peer in the address family of 10.0.0.200, so no router would receive its adverts"},
-		"virtual MAC of no id": {func(g *Group) { g.VMAC, g.VRRP = true, VRRP{} }, "vips.web.vmac: requires vrrp.id, from which the virtual MAC address is derived (RFC 9568, section 7.3)"},
+		"virtual MAC of no id": {func(g *Group) {
+			g.VMAC = true
+			g.VRRP = VRRP{}
+		}, "vips.web.vmac: requires vrrp.id, from which the virtual MAC address is derived (RFC 9568, section 7.3)"},
 	} {
 		err := withVRRP(tt.change).Check()
 		switch {
@@ -80,7 +89,8 @@ func TestSameReachOfVirtualMAC(t *testing.T) {
 		"id without one":       {func(*Group) {}, func(g *Group) { g.VRRP.ID = 52 }, true},
 		"something else of it": {func(g *Group) { g.VMAC = true }, func(g *Group) { g.VMAC = true; g.VRRP.Priority = 1 }, true},
 	} {
-		was, is := g, g
+		was := g
+		is := g
 		tt.was(&was)
 		tt.is(&is)
 		if got := SameVIPConfig(was, is); got != tt.want {

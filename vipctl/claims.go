@@ -41,13 +41,15 @@ func (c *ClaimLimiter) Record(now election.Instant, addr netip.Addr, n int) (cou
 	}
 	counter.unreported += n
 	if now.Sub(counter.windowStart) >= claimWindow {
-		counter.windowStart, counter.reported = now, 0
+		counter.windowStart = now
+		counter.reported = 0
 	}
 	if counter.reported == maxClaimsPerWindow {
 		return 0, false
 	}
 	counter.reported++
-	count, counter.unreported = counter.unreported, 0
+	count = counter.unreported
+	counter.unreported = 0
 	return count, true
 }
 

@@ -250,7 +250,8 @@ func AppendSegment(out [][]byte, s Segment, size int) [][]byte {
 	b := slices.Clone(head)
 	for _, n := range s.Neighbours {
 		if len(b) > len(head) && len(b)+1+16+macLen+2 > size {
-			out, b = append(out, b), slices.Clone(head)
+			out = append(out, b)
+			b = slices.Clone(head)
 		}
 		age := min(max(n.Age, 0), maxEncodedAge) / time.Second
 		b = append(append(appendAddr(b, n.Addr), n.MAC[:]...), byte(age>>8), byte(age))
@@ -302,7 +303,8 @@ type segmentReader struct {
 
 func (r *segmentReader) next(n int) []byte {
 	if len(r.b) < n {
-		r.b, r.malformed = nil, true
+		r.b = nil
+		r.malformed = true
 		return make([]byte, n)
 	}
 	out := r.b[:n]

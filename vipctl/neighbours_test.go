@@ -76,7 +76,8 @@ func TestUnicastAnnouncementFrames(t *testing.T) {
 
 func TestNewest(t *testing.T) {
 	moved := host4(3)
-	moved.MAC, moved.Age = MAC{2, 0, 0, 0, 9, 9}, time.Millisecond
+	moved.MAC = MAC{2, 0, 0, 0, 9, 9}
+	moved.Age = time.Millisecond
 	group := host4(4)
 	group.MAC = MAC{1, 0, 0x5e, 0, 0, 1}
 	got := NewestNeighbours([]Neighbour{host4(5), host4(2), host6(7), host4(3), host6(6), moved, group, {}, host4(1), host6(8)}, 2)
@@ -123,7 +124,8 @@ func TestNetworks(t *testing.T) {
 // minutes after the last report.
 func TestNeighbourCache(t *testing.T) {
 	var b NeighbourCache
-	lan, elsewhere := prefixes("192.0.2.0/24", "2001:db8::/64"), prefixes("198.51.100.0/24")
+	lan := prefixes("192.0.2.0/24", "2001:db8::/64")
+	elsewhere := prefixes("198.51.100.0/24")
 	gateway := Neighbour{netip.MustParseAddr("fe80::1"), MAC{2, 0, 0, 0, 1, 1}, 0}
 	now := election.Instant(time.Hour)
 	b.Learn(now, Segment{lan, []Neighbour{host4(9), gateway}})
@@ -259,7 +261,8 @@ func FuzzDecodeSegment(f *testing.F) {
 // TestClaims checks that a flood causes ten reports per second and that every claim is counted.
 func TestClaims(t *testing.T) {
 	var c ClaimLimiter
-	events, counted := 0, 0
+	events := 0
+	counted := 0
 	for i := range 30000 { // ten thousand a second, and two lost with each
 		if n, tell := c.Record(election.Instant(time.Duration(i)*100*time.Microsecond), vip4, 3); tell {
 			events++

@@ -145,7 +145,8 @@ func (q Queue) capacity(maxFrameLen uint64) uint64 {
 // parent of the queues in those classes.
 func parentIndexes(queues []Queue) []int {
 	const major = 0xffff0000
-	classes, disciplines := map[uint32]int{}, map[uint32]int{}
+	classes := map[uint32]int{}
+	disciplines := map[uint32]int{}
 	for i, q := range queues {
 		if q.Class {
 			classes[q.Handle] = i

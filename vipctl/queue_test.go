@@ -12,7 +12,11 @@ const mbit = 1_000_000 / 8
 func TestLongestWait(t *testing.T) {
 	t.Parallel()
 	const frame = 1518
-	root := func(q Queue) Queue { q.Handle, q.Parent = 0x10000, RootQueue; return q }
+	root := func(q Queue) Queue {
+		q.Handle = 0x10000
+		q.Parent = RootQueue
+		return q
+	}
 	for name, tt := range map[string]struct {
 		queues []Queue
 		want   time.Duration

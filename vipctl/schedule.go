@@ -51,7 +51,8 @@ func (a Announcements) At(n int) (time.Duration, bool) {
 	if a.refresh <= 0 {
 		return 0, false
 	}
-	last, k := burstOffset(a.repeat-1), time.Duration(n-a.repeat+1)
+	last := burstOffset(a.repeat - 1)
+	k := time.Duration(n - a.repeat + 1)
 	if k > (math.MaxInt64-last)/a.refresh {
 		return 0, false // the offset would overflow (292 years)
 	}

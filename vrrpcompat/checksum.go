@@ -82,6 +82,7 @@ func checksumError(b []byte, sum checksum.Sum) error {
 // The same code serves both families, because the 16-byte form of an IPv4 address only adds zeros
 // and 0xffff, neither of which changes a one's complement sum.
 func withPseudoHeader(sum checksum.Sum, from, to netip.Addr, length int) checksum.Sum {
-	source, destination := from.As16(), to.As16()
+	source := from.As16()
+	destination := to.As16()
 	return sum.Add(source[:]).Add(destination[:]) + Protocol + checksum.Sum(length)
 }

@@ -59,13 +59,16 @@ func (m *ChecksumDetector) Source() (netip.Addr, bool) { return m.from, m.form !
 func (m *ChecksumDetector) Learn(now election.Instant, from netip.Addr, form Checksum) DetectResult {
 	switch {
 	case m.form == form:
-		m.from, m.lastSeen = from, now
+		m.from = from
+		m.lastSeen = now
 		return DetectUnchanged
 	case m.form != 0 && m.from != from && now.Sub(m.lastSeen) < checksumHoldTime:
 		return DetectConflict
 	}
 	known := m.Variant() == form
-	m.form, m.from, m.lastSeen = form, from, now
+	m.form = form
+	m.from = from
+	m.lastSeen = now
 	if known {
 		return DetectUnchanged
 	}

@@ -41,7 +41,8 @@ func (h Hops) contains(limit int) bool {
 // Decode does not depend on the local configuration. Use Virtual.CheckAdvert to check that an advert
 // belongs to a local virtual router and agrees with its settings.
 func Decode(b []byte, m Meta, into []netip.Addr) (Advert, Checksum, error) {
-	m.Source, m.Destination = m.Source.WithZone(""), m.Destination.WithZone("")
+	m.Source = m.Source.WithZone("")
+	m.Destination = m.Destination.WithZone("")
 	if err := checkEnvelope(b, &m); err != nil {
 		return Advert{}, 0, err
 	}
@@ -56,7 +57,8 @@ func Decode(b []byte, m Meta, into []netip.Addr) (Advert, Checksum, error) {
 		return Advert{}, 0, err
 	}
 	if a.Version == V2 {
-		a.Interval, a.Auth.Type = Centis(b[5])*centisPerSecond, AuthType(b[4])
+		a.Interval = Centis(b[5]) * centisPerSecond
+		a.Auth.Type = AuthType(b[4])
 		if a.Auth.Type != AuthNone {
 			copy(a.Auth.Data[:], b[end:])
 		}

@@ -53,7 +53,8 @@ func TestRoundTrip(t *testing.T) {
 	for i := range 5000 {
 		f := Family(1 + r.IntN(2))
 		sum := Checksum(1 + r.IntN(3))
-		a, m := randomAdvert(r, f), Meta{Source: randomAddr(r, f), Destination: f.Group(), HopLimit: 255, Unicast: Hops{255, 255}}
+		a := randomAdvert(r, f)
+		m := Meta{Source: randomAddr(r, f), Destination: f.Group(), HopLimit: 255, Unicast: Hops{255, 255}}
 		if r.IntN(3) == 0 {
 			m.Destination = randomUnicast(r, f)
 		}
@@ -132,7 +133,8 @@ func TestBothZeroChecksums(t *testing.T) {
 		t.Fatalf("%x, %v: the address was chosen for a checksum of zero", b, err)
 	}
 	for _, zero := range []byte{0x00, 0xff} {
-		b[6], b[7] = zero, zero
+		b[6] = zero
+		b[7] = zero
 		if _, sum, err := Decode(b, byHand[0].meta, nil); err != nil || sum != Plain {
 			t.Errorf("checksum bytes %x: %v, %v; want %v", zero, sum, err, Plain)
 		}
@@ -140,7 +142,8 @@ func TestBothZeroChecksums(t *testing.T) {
 }
 
 func TestAppendToRefuses(t *testing.T) {
-	from4, from6 := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("fe80::1")
+	from4 := netip.MustParseAddr("192.0.2.1")
+	from6 := netip.MustParseAddr("fe80::1")
 	good := Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.10")}
 	with := func(f func(a *Advert)) Advert { a := good; f(&a); return a }
 	cases := []struct {
@@ -159,12 +162,27 @@ func TestAppendToRefuses(t *testing.T) {
 		{"no version", with(func(a *Advert) { a.Version = 0 }), from4, GroupIPv4, Plain, "VRRP version(0) does not support"},
 		{"version 4", with(func(a *Advert) { a.Version = 4 }), from4, GroupIPv4, Plain, "VRRP version(4) does not support"},
 		{"version 2 for ipv6", Advert{V2, 7, PriorityDefault, 100, Auth{}, addrs("fe80::7")}, from6, GroupIPv6, Plain, "VRRP 2 does not support ipv6"},
-		{"version 2 with half a second", with(func(a *Advert) { a.Version, a.Interval = V2, 50 }), from4, GroupIPv4, Plain, "interval is 50 cs, must be whole seconds"},
-		{"version 2 with 256 seconds", with(func(a *Advert) { a.Version, a.Interval = V2, 25600 }), from4, GroupIPv4, Plain, "1 to 255"},
-		{"version 2 with interval 0", with(func(a *Advert) { a.Version, a.Interval = V2, 0 }), from4, GroupIPv4, Plain, "interval is 0 cs"},
+		{"version 2 with half a second", with(func(a *Advert) {
+			a.Version = V2
+			a.Interval = 50
+		}), from4, GroupIPv4, Plain, "interval is 50 cs, must be whole seconds"},
+		{"version 2 with 256 seconds", with(func(a *Advert) {
+			a.Version = V2
+			a.Interval = 25600
+		}), from4, GroupIPv4, Plain, "1 to 255"},
+		{"version 2 with interval 0", with(func(a *Advert) {
+			a.Version = V2
+			a.Interval = 0
+		}), from4, GroupIPv4, Plain, "interval is 0 cs"},
 		{"version 3 with a password", with(func(a *Advert) { a.Auth.Type = AuthSimple }), from4, GroupIPv4, Plain, "version 3 has no authentication"},
-		{"version 2 with an ah type", with(func(a *Advert) { a.Version, a.Auth.Type = V2, AuthAH }), from4, GroupIPv4, Plain, "authentication type ah cannot be sent"},
-		{"version 2 with data and no type", with(func(a *Advert) { a.Version, a.Auth.Data[0] = V2, 1 }), from4, GroupIPv4, Plain, "authentication data without a type"},
+		{"version 2 with an ah type", with(func(a *Advert) {
+			a.Version = V2
+			a.Auth.Type = AuthAH
+		}), from4, GroupIPv4, Plain, "authentication type ah cannot be sent"},
+		{"version 2 with data and no type", with(func(a *Advert) {
+			a.Version = V2
+			a.Auth.Data[0] = 1
+		}), from4, GroupIPv4, Plain, "authentication data without a type"},
 		{"zero address", with(func(a *Advert) { a.Addresses = []netip.Addr{{}} }), from4, GroupIPv4, Plain, "is not of family ipv4"},
 		{"zone", with(func(a *Advert) { a.Addresses = addrs("fe80::7%eth0") }), from6, GroupIPv6, Plain, "has a zone"},
 		{"no checksum form", good, from4, GroupIPv4, 0, "checksum form checksum(0)"},
@@ -189,7 +207,8 @@ func TestAppendToRefuses(t *testing.T) {
 
 func TestCodecDoesNotAllocate(t *testing.T) {
 	for _, g := range byHand {
-		buf, into := make([]byte, 0, MaxLen), make([]netip.Addr, 0, MaxAddresses)
+		buf := make([]byte, 0, MaxLen)
+		into := make([]netip.Addr, 0, MaxAddresses)
 		encode := testing.AllocsPerRun(100, func() {
 			must.Get(g.advert.AppendTo(buf, g.meta.Source, g.meta.Destination, g.sum))(t)
 		})
@@ -209,7 +228,8 @@ func TestCodecDoesNotAllocate(t *testing.T) {
 func TestDecodeIgnoresZones(t *testing.T) {
 	g := byHand[2]
 	m := g.meta
-	m.Source, m.Destination = m.Source.WithZone("eth0"), m.Destination.WithZone("eth0")
+	m.Source = m.Source.WithZone("eth0")
+	m.Destination = m.Destination.WithZone("eth0")
 	if a, _, err := Decode(g.message, m, nil); err != nil || !sameAdvert(a, g.advert) {
 		t.Errorf("decoded %+v, %v", a, err)
 	}
@@ -219,7 +239,8 @@ func TestDecodeIgnoresZones(t *testing.T) {
 // that the rejection can name it.
 func TestDecodeReadsAnAHType(t *testing.T) {
 	b := bytes.Clone(byHand[3].message)
-	b[4], b[19] = byte(AuthAH), 9
+	b[4] = byte(AuthAH)
+	b[19] = 9
 	a, _, err := Decode(resum(b, byHand[3].meta), byHand[3].meta, nil)
 	if want := (Auth{AuthAH, [8]byte{7: 9}}); err != nil || a.Auth != want {
 		t.Errorf("decoded %v %v, %v", a.Auth, a.Auth.Data, err)

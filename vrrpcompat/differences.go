@@ -118,7 +118,8 @@ func (v *Virtual) Differences(n *Neighbour, p Priority, sum Checksum) (out []Dif
 	addIf(!all, FieldAddresses, formatExtraAddrs(slicesx.Difference(v.Addresses, n.Addresses)), formatExtraAddrs(slicesx.Difference(n.Addresses, v.Addresses)), true,
 		"version 2, and keepalived before 2.3.3 in any version, reject a different address list: configure the same "+
 			"list on both routers")
-	first, theirs := v.Addresses[0], n.Addresses[0]
+	first := v.Addresses[0]
+	theirs := n.Addresses[0]
 	addIf(first.Is6() && first.IsLinkLocalUnicast() != theirs.IsLinkLocalUnicast(), FieldFirstAddress, first, theirs, false,
 		"the first address must be link-local (RFC 9568, section 5.2.9), or some routers ignore the advert: list "+
 			"the same one first on both routers")

@@ -18,7 +18,8 @@ func TestDifferences(t *testing.T) {
 	secret := virtual2()
 	secret.Auth = Auth{AuthSimple, [8]byte{'a'}}
 	both := virtual3()
-	both.AlsoV2, both.Interval = true, 50
+	both.AlsoV2 = true
+	both.Interval = 50
 	v6 := Virtual{VRID: 7, Family: IPv6, Version: V3, Interval: 100, Addresses: addrs("fe80::7", "2001:db8::7")}
 	v6Reversed := v6
 	v6Reversed.Addresses = addrs("2001:db8::7", "fe80::7")
@@ -40,22 +41,43 @@ func TestDifferences(t *testing.T) {
 		{"other order, none", virtual3(), func(n *Neighbour) { slices.Reverse(n.Addresses) }, nil},
 		{"other family, none", virtual3(), func(n *Neighbour) { n.Family = IPv6 }, nil},
 		{"other virtual router, none", virtual3(), func(n *Neighbour) { n.VRID, n.Addresses = 8, addrs("192.0.2.99") }, nil},
-		{"carp with another id, none", virtual3(), func(n *Neighbour) { n.VRID, n.Dialect = 8, SpeaksCARP }, nil},
-		{"unreadable with another id, none", virtual3(), func(n *Neighbour) { n.VRID, n.Dialect = 8, Unreadable }, nil},
-		{"v2 copy where both are sent, none", both, func(n *Neighbour) { n.Version, n.Interval = V2, 100 }, nil},
+		{"carp with another id, none", virtual3(), func(n *Neighbour) {
+			n.VRID = 8
+			n.Dialect = SpeaksCARP
+		}, nil},
+		{"unreadable with another id, none", virtual3(), func(n *Neighbour) {
+			n.VRID = 8
+			n.Dialect = Unreadable
+		}, nil},
+		{"v2 copy where both are sent, none", both, func(n *Neighbour) {
+			n.Version = V2
+			n.Interval = 100
+		}, nil},
 		{"carp", virtual3(), func(n *Neighbour) { n.Dialect = SpeaksCARP }, []diff{{FieldProtocol, "VRRP", "CARP", false}}},
-		{"unreadable", virtual3(), func(n *Neighbour) { n.Dialect, n.Reject = Unreadable, Reject{ReasonHMACTrailer, 7, 40, 12} },
+		{"unreadable", virtual3(), func(n *Neighbour) {
+			n.Dialect = Unreadable
+			n.Reject = Reject{ReasonHMACTrailer, 7, 40, 12}
+		},
 			[]diff{{FieldPacket, "a VRRP advert", "hmac-trailer", true}}},
 		{"our address under another id", virtual3(), func(n *Neighbour) { n.VRID, n.Addresses = 8, addrs("192.0.2.11", "192.0.2.99") },
 			[]diff{{FieldVRID, "7", "8", true}}},
-		{"collision", virtual3(), func(n *Neighbour) { n.Addresses, n.Interval = addrs("192.0.2.98", "192.0.2.99"), 300 },
+		{"collision", virtual3(), func(n *Neighbour) {
+			n.Addresses = addrs("192.0.2.98", "192.0.2.99")
+			n.Interval = 300
+		},
 			[]diff{{FieldCollision, "192.0.2.10, 192.0.2.11", "192.0.2.98, 192.0.2.99", true}}},
 		{"version", virtual3(), func(n *Neighbour) { n.Version = V2 }, []diff{{FieldVersion, "3", "2", true}}},
-		{"auth type", secret, func(n *Neighbour) { n.AuthType, n.auth = AuthNone, Auth{} }, []diff{{FieldAuth, "simple password", "none", true}}},
+		{"auth type", secret, func(n *Neighbour) {
+			n.AuthType = AuthNone
+			n.auth = Auth{}
+		}, []diff{{FieldAuth, "simple password", "none", true}}},
 		{"password", secret, func(n *Neighbour) { n.auth.Data[0] = 'b' }, []diff{{FieldAuth, "the configured password", "a different password", true}}},
 		{"v2 interval", virtual2(), func(n *Neighbour) { n.Interval = 200 }, []diff{{FieldInterval, "1s", "2s", true}}},
 		{"v3 interval", virtual3(), func(n *Neighbour) { n.Interval = 50 }, []diff{{FieldInterval, "1s", "500ms", false}}},
-		{"v2 copy with another interval", both, func(n *Neighbour) { n.Version, n.Interval = V2, 300 }, []diff{{FieldInterval, "1s", "3s", false}}},
+		{"v2 copy with another interval", both, func(n *Neighbour) {
+			n.Version = V2
+			n.Interval = 300
+		}, []diff{{FieldInterval, "1s", "3s", false}}},
 		{"checksum", virtual3(), func(n *Neighbour) { n.Checksum = PseudoHeader }, []diff{{FieldChecksum, "plain", "pseudo-header", true}}},
 		{"addresses", virtual3(), func(n *Neighbour) { n.Addresses = addrs("192.0.2.11", "192.0.2.12") },
 			[]diff{{FieldAddresses, "192.0.2.10 only", "192.0.2.12 only", true}}},
@@ -63,7 +85,11 @@ func TestDifferences(t *testing.T) {
 		{"first address", v6, func(n *Neighbour) { slices.Reverse(n.Addresses) }, []diff{{FieldFirstAddress, "fe80::7", "2001:db8::7", false}}},
 		{"first address of ours", v6Reversed, func(n *Neighbour) { slices.Reverse(n.Addresses) }, []diff{{FieldFirstAddress, "2001:db8::7", "fe80::7", false}}},
 		{"priority", virtual3(), func(n *Neighbour) { n.Priority = 254 }, []diff{{FieldPriority, "254", "254", false}}},
-		{"several", virtual2(), func(n *Neighbour) { n.Version, n.Priority, n.Checksum = V3, 254, Plain },
+		{"several", virtual2(), func(n *Neighbour) {
+			n.Version = V3
+			n.Priority = 254
+			n.Checksum = Plain
+		},
 			[]diff{{FieldVersion, "2", "3", true}, {FieldPriority, "254", "254", false}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -13,7 +13,8 @@ import (
 
 // This example encodes a VRRPv3 advertisement and decodes it as a receiver would.
 func Example() {
-	source, group := netip.MustParseAddr("192.0.2.1"), vrrpcompat.GroupIPv4
+	source := netip.MustParseAddr("192.0.2.1")
+	group := vrrpcompat.GroupIPv4
 	advert := vrrpcompat.Advert{
 		Version:   vrrpcompat.V3,
 		VRID:      51,

@@ -14,7 +14,8 @@ func FuzzDecode(f *testing.F) {
 	for _, g := range byHand {
 		f.Add(g.message, g.meta.Source.AsSlice(), g.meta.Destination.AsSlice(), g.meta.HopLimit)
 	}
-	v4, group := []byte{192, 0, 2, 1}, GroupIPv4.AsSlice()
+	v4 := []byte{192, 0, 2, 1}
+	group := GroupIPv4.AsSlice()
 	f.Add([]byte{0x31, 7, 100, 1, 0xf0, 100, 0x15, 0xf7, 192, 0, 2, 10}, v4, group, 255)                            // reserved bits set
 	f.Add([]byte{0x21, 7, 100, 1, 0, 1, 0xb8, 0xea, 192, 0, 2, 10, 0, 0, 0, 0, 0, 0, 0, 1}, v4, group, 255)         // data without a type
 	f.Add([]byte{0x21, 7, 100, 1, 2, 1, 0xb6, 0xeb, 192, 0, 2, 10, 0, 0, 0, 0, 0, 0, 0, 0}, v4, group, 255)         // an AH type
@@ -70,7 +71,8 @@ func decodeAndBack(t *testing.T, b []byte, m Meta) {
 // withoutIgnored clears what a receiver ignores, and takes the checksum from the encoding where it
 // must be another.
 func withoutIgnored(b, encoded []byte) []byte {
-	want, ignored := slices.Clone(b), false
+	want := slices.Clone(b)
+	ignored := false
 	clear := func(i int, mask byte) {
 		ignored = ignored || want[i]&mask != 0
 		want[i] &^= mask

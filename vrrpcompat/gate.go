@@ -160,7 +160,8 @@ func (g *Gate) Step(now election.Instant, ev Event) []Effect {
 		return g.setClusterSources(ev.From)
 	case SetServing:
 		if ev.Yes != g.advertising {
-			g.advertising, g.conflict = ev.Yes, conflictState{}
+			g.advertising = ev.Yes
+			g.conflict = conflictState{}
 		}
 	case Received:
 		return g.onAdvert(now, ev)
@@ -184,7 +185,9 @@ func (g *Gate) setClusterSources(from []netip.Addr) []Effect {
 }
 
 func (g *Gate) onAdvert(now election.Instant, ev Received) []Effect {
-	from, self, a := ev.From.WithZone(""), ev.localAddr(g.source), ev.Advert
+	from := ev.From.WithZone("")
+	self := ev.localAddr(g.source)
+	a := ev.Advert
 	if slices.Contains(g.clusterSources, from) {
 		return nil
 	}
@@ -278,7 +281,8 @@ func expiredDuringPause(r rivalState, now election.Instant) bool {
 // Resume if this node has lost or gained permission to serve the VIPs (see Allows), and Alarm or
 // AlarmOver if the alarm state changed.
 func (g *Gate) applyChange(change func()) []Effect {
-	allowed, outranked := g.Allows(), len(g.rivals) > 0
+	allowed := g.Allows()
+	outranked := len(g.rivals) > 0
 	change()
 	var out []Effect
 	if by, now := g.Outranked(); g.cfg.Outranked == PolicyHold && now != outranked {

@@ -98,7 +98,8 @@ var byHand = []golden{
 // captured are testdata/*.hex, whole IP packets; each file says where it comes from.
 func captured(t *testing.T) []golden {
 	t.Helper()
-	v4, v6 := addrs("192.0.2.100", "192.0.2.101"), addrs("fe80::34", "2001:db8::100")
+	v4 := addrs("192.0.2.100", "192.0.2.101")
+	v6 := addrs("fe80::34", "2001:db8::100")
 	out := []golden{
 		{name: "keepalived-v2-ipv4", advert: Advert{V2, 53, 100, 100, Auth{}, addrs("192.0.2.102")}, sum: Plain},
 		{name: "keepalived-v3-ipv4", advert: Advert{V3, 51, 100, 100, Auth{}, v4}, sum: PseudoHeader},

@@ -31,11 +31,13 @@ func CentisOf(d time.Duration) (Centis, error) { return IntervalOf(V3, d) }
 
 // IntervalOf is like CentisOf, but for the given version.
 func IntervalOf(v Version, d time.Duration) (Centis, error) {
-	step, longest := Centi, MaxCentis
+	step := Centi
+	longest := MaxCentis
 	switch v {
 	case V3:
 	case V2:
-		step, longest = centisPerSecond.Duration(), MaxCentisV2
+		step = centisPerSecond.Duration()
+		longest = MaxCentisV2
 	default:
 		return 0, fmt.Errorf("advert interval %s: unsupported VRRP %v; use %v or %v", d, v, V2, V3)
 	}

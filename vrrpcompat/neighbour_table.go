@@ -173,7 +173,12 @@ func (l *NeighbourTable) RecordAdvert(now election.Instant, o Origin, a Advert, 
 	}
 	n.Adverts++
 	n.Dialect = SpeaksVRRP
-	n.Version, n.Priority, n.Interval, n.AuthType, n.auth, n.Checksum = a.Version, a.Priority, a.Interval, a.Auth.Type, a.Auth, sum
+	n.Version = a.Version
+	n.Priority = a.Priority
+	n.Interval = a.Interval
+	n.AuthType = a.Auth.Type
+	n.auth = a.Auth
+	n.Checksum = sum
 	n.Addresses = append(n.Addresses[:0], a.Addresses...)
 }
 
@@ -189,9 +194,11 @@ func (l *NeighbourTable) RecordMalformed(now election.Instant, o Origin, refused
 	if n == nil {
 		return
 	}
-	n.Dialect, n.CARP = Unreadable, CARP{}
+	n.Dialect = Unreadable
+	n.CARP = CARP{}
 	if carp, ok := ParseCARP(payload); ok {
-		n.Dialect, n.CARP = SpeaksCARP, carp
+		n.Dialect = SpeaksCARP
+		n.CARP = carp
 	}
 }
 
@@ -202,7 +209,8 @@ func (l *NeighbourTable) recordReject(now election.Instant, n *Neighbour, reject
 	}
 	if n != nil {
 		n.Refused++
-		n.Reject, n.RejectedAt = *reject, now
+		n.Reject = *reject
+		n.RejectedAt = now
 	}
 }
 
@@ -265,7 +273,8 @@ func (l *NeighbourTable) Neighbours(now election.Instant) []Neighbour {
 	out := make([]Neighbour, 0, len(l.neighbours))
 	for _, n := range l.neighbours {
 		c := *n
-		c.MAC, c.Addresses = bytes.Clone(n.MAC), slices.Clone(n.Addresses)
+		c.MAC = bytes.Clone(n.MAC)
+		c.Addresses = slices.Clone(n.Addresses)
 		if len(c.MAC) == 0 {
 			c.MAC = nil
 		}

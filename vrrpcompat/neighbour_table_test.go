@@ -20,12 +20,14 @@ func advert3(p Priority) Advert { v := virtual3(); return v.Advert(V3, p) }
 
 func TestNeighbourTableRecordsNeighbours(t *testing.T) {
 	l := NewNeighbourTable()
-	mac, list := slices.Clone(eth0.MAC), addrs("192.0.2.10", "192.0.2.11")
+	mac := slices.Clone(eth0.MAC)
+	list := addrs("192.0.2.10", "192.0.2.11")
 	a := advert3(150)
 	a.Addresses = list
 	l.RecordAdvert(10, Origin{"eth0", highAddr, mac}, a, Plain, nil)
 	reject := &Reject{ReasonCollision, 7, 0, 2}
-	a.Priority, a.Interval = 160, 200
+	a.Priority = 160
+	a.Interval = 200
 	l.RecordAdvert(20, Origin{"eth0", highAddr, mac}, a, PseudoHeader, reject)
 	clear(mac) // both were copied
 	clear(list)
@@ -38,7 +40,9 @@ func TestNeighbourTableRecordsNeighbours(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Fatalf("neighbours\n %+v, want\n %+v", got, want)
 	}
-	got[0].MAC[0], got[0].Addresses[0] = 9, lowAddr // a copy goes out too
+	// a copy goes out too
+	got[0].MAC[0] = 9
+	got[0].Addresses[0] = lowAddr
 	if again := l.Neighbours(30); !reflect.DeepEqual(again, want) {
 		t.Errorf("changed from outside: %+v", again)
 	}
@@ -216,7 +220,8 @@ func TestNeighbourTableResetsReusedEntries(t *testing.T) {
 
 // flood delivers n adverts from forged sources, one each every.
 func flood(l *NeighbourTable, now election.Instant, n int, every time.Duration) election.Instant {
-	a, mac := advert3(255), slices.Clone(eth0.MAC)
+	a := advert3(255)
+	mac := slices.Clone(eth0.MAC)
 	for i := range n {
 		var from [4]byte
 		binary.BigEndian.PutUint32(from[:], 10<<24|uint32(i))

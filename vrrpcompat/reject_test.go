@@ -17,7 +17,8 @@ import (
 // resum puts the right checksum over whatever b says, so that the refusal under test is not the
 // checksum's.
 func resum(b []byte, m Meta) []byte {
-	b[6], b[7] = 0, 0
+	b[6] = 0
+	b[7] = 0
 	binary.BigEndian.PutUint16(b[6:], computeChecksum(b, Version(b[0]>>4), m.Source, m.Destination, PseudoHeader).Checksum())
 	return b
 }
@@ -31,8 +32,10 @@ type decodeReject struct {
 
 // One case or more for each reason of Decode; every one is a good packet with one thing wrong.
 func decodeRejects() []decodeReject {
-	good, v4 := byHand[1].message, byHand[1].meta
-	good6, v6 := byHand[2].message, byHand[2].meta
+	good := byHand[1].message
+	v4 := byHand[1].meta
+	good6 := byHand[2].message
+	v6 := byHand[2].meta
 	good2 := byHand[3].message
 	edit := func(good []byte, f func(b []byte)) []byte {
 		b := slices.Clone(good)
@@ -95,7 +98,10 @@ func decodeRejects() []decodeReject {
 		{"vrid 0", edit(good, func(b []byte) { b[1] = 0 }), v4, Reject{ReasonVRIDZero, 0, 0, 1}},
 		{"version 2, vrid 0", edit(good2, func(b []byte) { b[1] = 0 }), v4, Reject{ReasonVRIDZero, 0, 0, 1}},
 		{"interval 0", edit(good, func(b []byte) { b[5] = 0 }), v4, Reject{ReasonIntervalZero, 7, 0, 1}},
-		{"interval 0 beside reserved bits", edit(good, func(b []byte) { b[4], b[5] = 0xf0, 0 }), v4, Reject{ReasonIntervalZero, 7, 0, 1}},
+		{"interval 0 beside reserved bits", edit(good, func(b []byte) {
+			b[4] = 0xf0
+			b[5] = 0
+		}), v4, Reject{ReasonIntervalZero, 7, 0, 1}},
 		{"version 2, interval 0", edit(good2, func(b []byte) { b[5] = 0 }), v4, Reject{ReasonIntervalZero, 7, 0, 1}},
 		{"unknown authentication", edit(good2, func(b []byte) { b[4] = 3 }), v4, Reject{ReasonAuthType, 7, 3, 0}},
 	}
@@ -137,8 +143,10 @@ func TestEveryReasonHasACase(t *testing.T) {
 // TestIPv6PlainChecksumIsRefused checks that an IPv6 checksum must include the pseudo-header, as
 // RFC 9568 requires.
 func TestIPv6PlainChecksumIsRefused(t *testing.T) {
-	b, m := slices.Clone(byHand[2].message), byHand[2].meta
-	b[6], b[7] = 0, 0
+	b := slices.Clone(byHand[2].message)
+	m := byHand[2].meta
+	b[6] = 0
+	b[7] = 0
 	binary.BigEndian.PutUint16(b[6:], checksum.Sum(0).Add(b).Checksum())
 	_, _, err := Decode(b, m, nil)
 	if r, ok := errors.AsType[*Reject](err); !ok || r.Reason != ReasonChecksum {
@@ -149,7 +157,8 @@ func TestIPv6PlainChecksumIsRefused(t *testing.T) {
 // TestReservedBitsAreIgnored checks that reserved bits are ignored on receipt, although the
 // checksum covers them (RFC 9568, section 5.2.6).
 func TestReservedBitsAreIgnored(t *testing.T) {
-	b, m := slices.Clone(byHand[1].message), byHand[1].meta
+	b := slices.Clone(byHand[1].message)
+	m := byHand[1].meta
 	b[4] |= 0xf0
 	a, _, err := Decode(resum(b, m), m, nil)
 	must.Do(t, err)

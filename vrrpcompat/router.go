@@ -176,7 +176,8 @@ func (r *Router) start(now election.Instant, cause Cause) []Effect {
 	}
 	v := &r.cfg.Virtual
 	r.active = activeRouter{version: v.Version, interval: v.Interval}
-	r.timerStart, r.wait = now, downWait
+	r.timerStart = now
+	r.wait = downWait
 	return r.transition(Backup, cause)
 }
 
@@ -200,7 +201,9 @@ func (r *Router) stop(cause Cause) []Effect {
 // transition enters state s and clears the preempt delay and conflict of the previous state.
 func (r *Router) transition(s State, cause Cause) []Effect {
 	from := r.state
-	r.state, r.preemptPending, r.conflict = s, false, conflictState{}
+	r.state = s
+	r.preemptPending = false
+	r.conflict = conflictState{}
 	return []Effect{Changed{from, s, cause}}
 }
 
@@ -214,7 +217,8 @@ func (r *Router) becomeActive(now election.Instant, cause Cause) []Effect {
 
 // downDeadline returns when the Active_Down_Timer fires.
 func (r *Router) downDeadline() election.Instant {
-	v, interval := r.active.version, r.active.interval
+	v := r.active.version
+	interval := r.active.interval
 	d := v.Skew(r.priority, interval)
 	switch r.wait {
 	case downWait:
@@ -241,7 +245,8 @@ func (r *Router) onTickInBackup(now election.Instant) []Effect {
 	case now < due:
 		return nil
 	case r.wait != pauseWait && now.Sub(due) > r.active.interval.Duration():
-		r.timerStart, r.wait = now, pauseWait
+		r.timerStart = now
+		r.wait = pauseWait
 		return nil
 	case r.wait == skewWait:
 		return r.becomeActive(now, CauseReleased)
@@ -265,7 +270,9 @@ func (r *Router) onAdvert(now election.Instant, ev Received) []Effect {
 	if r.state == Initialize {
 		return nil
 	}
-	from, self, a := ev.From.WithZone(""), ev.localAddr(r.source), ev.Advert
+	from := ev.From.WithZone("")
+	self := ev.localAddr(r.source)
+	a := ev.Advert
 	if reject := r.cfg.Virtual.CheckAdvert(a, from, self); reject != nil {
 		return []Effect{Refused{from, reject}}
 	}
@@ -288,7 +295,8 @@ func (r *Router) onAdvertInBackup(now election.Instant, from netip.Addr, a Adver
 	switch {
 	case a.Priority == PriorityRelease:
 		if r.wait != skewWait {
-			r.timerStart, r.wait = now, skewWait
+			r.timerStart = now
+			r.wait = skewWait
 		}
 	case a.Priority >= r.priority:
 		r.preemptPending = false
@@ -307,15 +315,18 @@ func (r *Router) shouldPreempt(now election.Instant) bool {
 	case !r.cfg.Preempt:
 		return false
 	case !r.preemptPending:
-		r.preemptPending, r.preemptAfter = true, now.Add(r.cfg.PreemptDelay)
+		r.preemptPending = true
+		r.preemptAfter = now.Add(r.cfg.PreemptDelay)
 	}
 	return now >= r.preemptAfter
 }
 
 // followActive records the sender as the Active router and restarts the down timer.
 func (r *Router) followActive(now election.Instant, from netip.Addr, a Advert) {
-	r.active.version, r.active.interval = a.Version, a.Interval
-	r.timerStart, r.wait = now, downWait
+	r.active.version = a.Version
+	r.active.interval = a.Interval
+	r.timerStart = now
+	r.wait = downWait
 	if a.Version == V3 && r.cfg.Virtual.AlsoV2 {
 		r.active.v3From, r.active.v3Until = from, now.Add(2*a.Interval.Duration())
 	}

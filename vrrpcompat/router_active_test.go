@@ -138,7 +138,8 @@ func TestActive_FloodOfLosingAdverts(t *testing.T) {
 	for name, p := range map[string]Priority{"losing": 99, "releases": PriorityRelease} {
 		t.Run(name, func(t *testing.T) {
 			g := active(t)
-			sent, announced := 0, 0
+			sent := 0
+			announced := 0
 			var gap, last time.Duration
 			const every = 100 * time.Microsecond // 10,000 a second
 			for at := time.Duration(0); at < 10*sec; at += every {
@@ -149,7 +150,8 @@ func TestActive_FloodOfLosingAdverts(t *testing.T) {
 				for _, e := range effects {
 					switch e.(type) {
 					case Send:
-						gap, last = max(gap, at-last), at
+						gap = max(gap, at-last)
+						last = at
 						sent++
 					case Announce:
 						announced++
@@ -254,7 +256,10 @@ func TestActive_SetPriority(t *testing.T) {
 // RFC 9568, section 8.4.2: both versions are accepted, and the version 2 copy of a version 3 advert
 // is ignored.
 func TestBothVersions(t *testing.T) {
-	both := func(c *RouterConfig) { c.Virtual.AlsoV2, c.Virtual.Interval = true, 50 }
+	both := func(c *RouterConfig) {
+		c.Virtual.AlsoV2 = true
+		c.Virtual.Interval = 50
+	}
 	v2 := func(g *rig, from netip.Addr, p Priority) Received {
 		return Received{From: from, Advert: g.r.cfg.Virtual.Advert(V2, p)}
 	}

@@ -51,9 +51,11 @@ func (v Version) BackupBeatsFailover(p Priority, active Centis, worst time.Durat
 // over during a failover within the cluster. worst is the maximum duration of that failover.
 // ShortestInterval returns false if even the version's maximum interval is too short.
 func (v Version) ShortestInterval(p Priority, worst time.Duration) (Centis, bool) {
-	step, longest := Centis(1), MaxCentis
+	step := Centis(1)
+	longest := MaxCentis
 	if v == V2 {
-		step, longest = centisPerSecond, MaxCentisV2
+		step = centisPerSecond
+		longest = MaxCentisV2
 	}
 	for c := step; c <= longest; c += step {
 		if !v.BackupBeatsFailover(p, c, worst) {

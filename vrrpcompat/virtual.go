@@ -133,7 +133,8 @@ func compareSets(a, b []netip.Addr) (same int, all bool) {
 		return len(a), true
 	}
 	var storeA, storeB [MaxAddresses]netip.Addr
-	a, b = appendSortedUnique(storeA[:0], a), appendSortedUnique(storeB[:0], b)
+	a = appendSortedUnique(storeA[:0], a)
+	b = appendSortedUnique(storeB[:0], b)
 	for i, j := 0, 0; i < len(a) && j < len(b); {
 		switch c := a[i].Compare(b[j]); {
 		case c < 0:

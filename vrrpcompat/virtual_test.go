@@ -40,11 +40,13 @@ func virtualRejects() []virtualReject {
 	password := virtual2()
 	password.Auth = Auth{AuthSimple, [8]byte{'a'}}
 	both := virtual3()
-	both.AlsoV2, both.Interval = true, 50
+	both.AlsoV2 = true
+	both.Interval = 50
 	same := func(*Advert) {}
 	list := func(ss ...string) func(*Advert) { return func(a *Advert) { a.Addresses = addrs(ss...) } }
 	asOwner := func(f func(*Advert)) func(*Advert) { return func(a *Advert) { f(a); a.Priority = PriorityOwner } }
-	partly, disjoint := list("192.0.2.10", "192.0.2.99"), list("192.0.2.98", "192.0.2.99")
+	partly := list("192.0.2.10", "192.0.2.99")
+	disjoint := list("192.0.2.98", "192.0.2.99")
 	accepted := Reject{}
 	return []virtualReject{
 		{"v3 as ours", virtual3(), same, highAddr, accepted},
@@ -55,7 +57,10 @@ func virtualRejects() []virtualReject {
 		{"own source with a higher priority", virtual3(), asOwner(same), ourAddr, Reject{ReasonOwnSource, 7, 0, 0}},
 		{"v2 where v3 is spoken", virtual3(), func(a *Advert) { a.Version = V2 }, highAddr, Reject{ReasonVersionMismatch, 7, 2, 3}},
 		{"v3 where v2 is spoken", virtual2(), func(a *Advert) { a.Version = V3 }, highAddr, Reject{ReasonVersionMismatch, 7, 3, 2}},
-		{"v2 where both are spoken", both, func(a *Advert) { a.Version, a.Interval = V2, 300 }, highAddr, accepted},
+		{"v2 where both are spoken", both, func(a *Advert) {
+			a.Version = V2
+			a.Interval = 300
+		}, highAddr, accepted},
 		{"password where none is", virtual2(), func(a *Advert) { a.Auth = password.Auth }, highAddr, Reject{ReasonAuthType, 7, 1, 0}},
 		{"no password where one is", password, func(a *Advert) { a.Auth = Auth{} }, highAddr, Reject{ReasonAuthType, 7, 0, 1}},
 		{"ah where none is", virtual2(), func(a *Advert) { a.Auth.Type = AuthAH }, highAddr, Reject{ReasonAuthType, 7, 2, 0}},
@@ -137,8 +142,14 @@ func TestVirtualValidate(t *testing.T) {
 		{"v3", virtual3(), func(*Virtual) {}, ""},
 		{"v2", virtual2(), func(*Virtual) {}, ""},
 		{"v6", v6, func(*Virtual) {}, ""},
-		{"v3 and v2 at half a second", virtual3(), func(v *Virtual) { v.AlsoV2, v.Interval = true, 50 }, ""},
-		{"v3 and v2 with a password", virtual3(), func(v *Virtual) { v.AlsoV2, v.Auth.Type = true, AuthSimple }, ""},
+		{"v3 and v2 at half a second", virtual3(), func(v *Virtual) {
+			v.AlsoV2 = true
+			v.Interval = 50
+		}, ""},
+		{"v3 and v2 with a password", virtual3(), func(v *Virtual) {
+			v.AlsoV2 = true
+			v.Auth.Type = AuthSimple
+		}, ""},
 		{"zero", Virtual{}, func(*Virtual) {}, "VRRP version(0) does not support"},
 		{"v2 for ipv6", v6, func(v *Virtual) { v.Version = V2 }, "VRRP 2 does not support ipv6"},
 		{"no family", virtual3(), func(v *Virtual) { v.Family = 0 }, "VRRP 3 does not support family(0)"},
@@ -163,7 +174,8 @@ func TestVirtualValidate(t *testing.T) {
 // interval in whole seconds (RFC 9568, section 8.4.2).
 func TestVirtualAdverts(t *testing.T) {
 	v := virtual3()
-	v.AlsoV2, v.Interval = true, 130
+	v.AlsoV2 = true
+	v.Interval = 130
 	v.Auth = Auth{AuthSimple, [8]byte{'a'}}
 	want := []Advert{
 		{V3, 7, 150, 130, Auth{}, v.Addresses},

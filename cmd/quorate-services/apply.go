@@ -29,7 +29,8 @@ func (c *controller) applyConfig(ctx context.Context, st nodestatus.Status, all 
 		a, applyErr := c.daemon.Apply(ctx, api.ApplyRequest{Name: "services", Part: c.part, Text: text, BaseRevision: st.Revision})
 		if applyErr == nil {
 			slog.Info("applied cluster configuration", "revision", a.Revision, "vips", len(groups), "effects", len(a.Effects))
-			c.appliedConfig, c.appliedRevision = text, a.Revision
+			c.appliedConfig = text
+			c.appliedRevision = a.Revision
 			return pl, nil
 		}
 		err = applyErr
@@ -57,7 +58,8 @@ func (c *controller) recordRefusals(pl *plan, all []group, text string) (learned
 	exclude := func(target any, reason string) bool {
 		_, known := c.refusals[target]
 		if !known {
-			c.refusals[target], learned = refusal{reason, time.Now().Add(retryInterval)}, true
+			c.refusals[target] = refusal{reason, time.Now().Add(retryInterval)}
+			learned = true
 		}
 		return !known
 	}

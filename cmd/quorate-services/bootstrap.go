@@ -158,7 +158,8 @@ func (b nodeBootstrap) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	configured, port := hostPortPattern.FindAllString(string(peersPattern.Find(text)), -1), b.port
+	configured := hostPortPattern.FindAllString(string(peersPattern.Find(text)), -1)
+	port := b.port
 	if len(configured) > 0 {
 		_, port, _ = net.SplitHostPort(configured[0])
 	}

@@ -172,7 +172,8 @@ func TestKeyIsCreatedOnce(t *testing.T) {
 		if in.key.secret.String() != before {
 			t.Error("a second installation changed the Secret")
 		}
-		in.key.secret, in.members.peers = nil, "10.0.0.1:7960"
+		in.key.secret = nil
+		in.members.peers = "10.0.0.1:7960"
 		if err := in.createKey(t.Context(), 3); err == nil || in.key.secret != nil {
 			t.Errorf("a new key was created for an existing cluster: %v", err)
 		}

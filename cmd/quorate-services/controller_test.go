@@ -37,7 +37,9 @@ func TestLoadBalancerClassFilter(t *testing.T) {
 // later with the nodes that there are by now.
 func TestWriteDaemonConfig(t *testing.T) {
 	dir := t.TempDir()
-	from, known, to := "../../deploy/kubernetes/nodes/quorate.yaml", dir+"/peers", dir+"/quorate.yaml"
+	from := "../../deploy/kubernetes/nodes/quorate.yaml"
+	known := dir + "/peers"
+	to := dir + "/quorate.yaml"
 	for _, tt := range []struct{ host, known, want string }{
 		{"10.0.0.22", "", `peers: ["10.0.0.21:7960", "10.0.0.22:7960", "10.0.0.23:7960"]`},
 		{"10.0.0.30", "", ""},
@@ -73,12 +75,14 @@ func TestPeersPattern(t *testing.T) {
 // TestFindDepartedMembers: a node leaves the cluster when it is not heard and Kubernetes does not
 // have it, but never because nodes have other names there.
 func TestFindDepartedMembers(t *testing.T) {
-	here, none := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "here"}}, &corev1.Node{}
+	here := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "here"}}
+	none := &corev1.Node{}
 	for _, tt := range []struct {
 		nodes [3]*corev1.Node // n1 and n2 run, and n3 does not
 		want  int
 	}{{[3]*corev1.Node{here, here, here}, 0}, {[3]*corev1.Node{here, here, none}, 1}, {[3]*corev1.Node{here, none, none}, 0}, {[3]*corev1.Node{none, none, none}, 0}, {[3]*corev1.Node{here, here, nil}, 0}} {
-		st, nodes := nodestatus.Status{}, map[string]*corev1.Node{}
+		st := nodestatus.Status{}
+		nodes := map[string]*corev1.Node{}
 		for i, n := range tt.nodes {
 			m := nodestatus.MemberStatus{Name: fmt.Sprint("n", i+1), Alive: i < 2}
 			st.Members = append(st.Members, m)

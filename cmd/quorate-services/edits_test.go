@@ -121,7 +121,8 @@ func TestEditedSharerYields(t *testing.T) {
 			s.Annotations["quorate/share"] = "key"
 		}
 		f.settle()
-		edited, other := both[editedIndex], both[1-editedIndex]
+		edited := both[editedIndex]
+		other := both[1-editedIndex]
 		port := edited.Spec.Ports[0].Port
 		edited.Spec.Ports[0].Port = other.Spec.Ports[0].Port
 		for range 2 {
@@ -132,7 +133,8 @@ func TestEditedSharerYields(t *testing.T) {
 		edited.Spec.Ports[0].Port = port
 		f.expect(edited, "[10.0.0.208] n1 True Answered")
 
-		edited.Spec.Ports[0].Port, edited.Annotations["quorate/share"] = other.Spec.Ports[0].Port, ""
+		edited.Spec.Ports[0].Port = other.Spec.Ports[0].Port
+		edited.Annotations["quorate/share"] = ""
 		f.expect(edited, "[10.0.0.209] n1 True Answered")
 		f.expect(other, "[10.0.0.208] n1 True Answered")
 	}
@@ -181,7 +183,8 @@ func TestForeignAddressesAreNotAssigned(t *testing.T) {
 	foreign.Spec.LoadBalancerClass = new("other")
 	foreign.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "10.0.0.208"}}
 	f.node("n3").Status.Addresses = []corev1.NodeAddress{{Address: "10.0.0.209"}}
-	web, wants := f.addService("web", 80), f.addService("wants", 80)
+	web := f.addService("web", 80)
+	wants := f.addService("wants", 80)
 	wants.Annotations["quorate/address"] = "10.0.0.208"
 	f.expect(web, "[10.0.0.210] n1 True Answered")
 	f.expect(wants, "[] False AddressRefused")

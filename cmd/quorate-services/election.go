@@ -86,7 +86,8 @@ type leaseWatch struct {
 // observe records the resource version of the Lease, and reports whether the Lease is vacant.
 func (w *leaseWatch) observe(now time.Time, version string) bool {
 	if w.changedAt.IsZero() || version != w.version {
-		w.version, w.changedAt = version, now
+		w.version = version
+		w.changedAt = now
 	}
 	return now.Sub(w.changedAt) >= leaseVacancyTimeout
 }

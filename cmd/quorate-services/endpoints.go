@@ -47,7 +47,9 @@ func (c *controller) watchEndpointSlices(ctx context.Context) *optionalCache {
 // trimEndpointSlice drops the fields that this program does not read, to save memory.
 func trimEndpointSlice(obj any) (any, error) {
 	if s, ok := obj.(*discoveryv1.EndpointSlice); ok {
-		s.ManagedFields, s.OwnerReferences, s.Ports = nil, nil, nil
+		s.ManagedFields = nil
+		s.OwnerReferences = nil
+		s.Ports = nil
 		for i, e := range s.Endpoints {
 			s.Endpoints[i] = discoveryv1.Endpoint{NodeName: e.NodeName, Conditions: e.Conditions}
 		}
@@ -62,7 +64,8 @@ func sliceServiceKey(s *discoveryv1.EndpointSlice) string {
 // localEndpoints returns the endpoints of the Services that have the Local traffic policy, keyed by
 // serviceKey. nodes is keyed by member name.
 func localEndpoints(services []*corev1.Service, all []*discoveryv1.EndpointSlice, nodes map[string]*corev1.Node) map[string]endpointNodes {
-	out, members := map[string]endpointNodes{}, map[string]string{}
+	out := map[string]endpointNodes{}
+	members := map[string]string{}
 	for _, s := range services {
 		if localBackendsKey(s) != "" {
 			out[serviceKey(s)] = endpointNodes{map[string]bool{}, map[string]bool{}}
@@ -81,7 +84,8 @@ func localEndpoints(services []*corev1.Service, all []*discoveryv1.EndpointSlice
 			ready := e.Conditions.Ready == nil || *e.Conditions.Ready
 			serving := ready || e.Conditions.Serving != nil && *e.Conditions.Serving
 			member := members[*e.NodeName]
-			found.ready[member], found.serving[member] = found.ready[member] || ready, found.serving[member] || serving
+			found.ready[member] = found.ready[member] || ready
+			found.serving[member] = found.serving[member] || serving
 		}
 	}
 	return out
@@ -108,7 +112,8 @@ func (pl *plan) betterOwners(g *group) []string {
 // the change, which can take a second. A move waits until the health check passes on the new node,
 // because that node would drop the traffic before then.
 func (c *controller) followEndpoints(ctx context.Context, pl *plan, groups []group) (pending bool) {
-	load, since := map[string]int{}, map[string]time.Time{}
+	load := map[string]int{}
+	since := map[string]time.Time{}
 	for _, g := range groups {
 		load[g.owner]++
 	}

@@ -70,7 +70,8 @@ func (d *fakeDaemon) Apply(_ context.Context, req api.ApplyRequest) (api.Applied
 	if err != nil {
 		return api.Applied{}, err
 	}
-	owners, refused := map[string]string{}, ""
+	owners := map[string]string{}
+	refused := ""
 	for _, g := range doc.Groups {
 		allowed := filter(nodes, func(n string) bool { _, excluded := g.Priority[n]; return !excluded })
 		if owners[g.Name] = d.owners[g.Name]; len(allowed) > 0 && !slices.Contains(allowed, owners[g.Name]) {
@@ -88,7 +89,8 @@ func (d *fakeDaemon) Apply(_ context.Context, req api.ApplyRequest) (api.Applied
 	if refused != "" {
 		return api.Applied{}, &api.Error{Code: http.StatusConflict, Text: refused}
 	}
-	d.doc, d.owners = doc, owners
+	d.doc = doc
+	d.owners = owners
 	d.revision++
 	return api.Applied{Revision: d.revision}, nil
 }
@@ -151,8 +153,12 @@ func newFixture(t *testing.T) *fixture {
 // restart replaces the controller by one that has nothing in memory.
 func (f *fixture) restart() {
 	c := newController()
-	c.class, c.part, c.namespace, c.poolNamespaces = "quorate/vip", "services", "quorate", []string{"metallb-system"}
-	c.daemon, c.proxyHealthURL = f.cluster, "http://127.0.0.1:10256/healthz"
+	c.class = "quorate/vip"
+	c.part = "services"
+	c.namespace = "quorate"
+	c.poolNamespaces = []string{"metallb-system"}
+	c.daemon = f.cluster
+	c.proxyHealthURL = "http://127.0.0.1:10256/healthz"
 	c.syncFirewall = func([]nodestatus.VIPStatus, map[netip.Addr]vipInterfaces) error { return nil }
 	must.Do(f.t, c.connect(&rest.Config{Host: f.url, ContentConfig: rest.ContentConfig{ContentType: "application/json"}}))
 	c.allServices, c.nodes, c.namespaces = f.services, f.kubeNodes, newStore()
@@ -208,7 +214,8 @@ func (f *fixture) locked(fn func()) {
 // addService adds a managed Service that is newer than all others. Tests edit it in place.
 func (f *fixture) addService(name string, port int32) *corev1.Service {
 	s := service(name, -len(f.services.List()), "", "", port)
-	s.Spec.Type, s.Spec.LoadBalancerClass = corev1.ServiceTypeLoadBalancer, new("quorate/vip")
+	s.Spec.Type = corev1.ServiceTypeLoadBalancer
+	s.Spec.LoadBalancerClass = new("quorate/vip")
 	must.Do(f.t, f.services.Add(s))
 	return s
 }
@@ -216,7 +223,8 @@ func (f *fixture) addService(name string, port int32) *corev1.Service {
 // addLocalService adds a Service with the Local traffic policy and ready pods on the given nodes.
 func (f *fixture) addLocalService(name string, pods ...string) *corev1.Service {
 	s := f.addService(name, 80)
-	s.Spec.ExternalTrafficPolicy, s.Spec.HealthCheckNodePort = corev1.ServiceExternalTrafficPolicyLocal, 31000
+	s.Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
+	s.Spec.HealthCheckNodePort = 31000
 	f.setPods(s, pods...)
 	return s
 }
@@ -308,7 +316,8 @@ func (f *fixture) handle(method, urlPath string, body []byte) any {
 			f.t.Errorf("%s %s: %v", method, urlPath, err)
 		}
 	}
-	last, parent := path.Base(urlPath), path.Base(path.Dir(urlPath))
+	last := path.Base(urlPath)
+	parent := path.Base(path.Dir(urlPath))
 	switch {
 	case last == "services":
 		return corev1.ServiceList{Items: slicesx.Map(listCached[corev1.Service](f.services), func(s *corev1.Service) corev1.Service { return *s })}

@@ -43,7 +43,8 @@ func (f *firewall) sync(groups []nodestatus.VIPStatus, interfaces map[netip.Addr
 		if err := rejectHostPorts(addrs); err != nil {
 			return fmt.Errorf("cannot block the host's own ports at the VIPs: write nftables table inet %s: %w", firewallTable, err)
 		}
-		f.protected, f.protectedTime = addrs, time.Now()
+		f.protected = addrs
+		f.protectedTime = time.Now()
 	}
 	if interfaces == nil {
 		return nil
@@ -60,7 +61,8 @@ func (f *firewall) sync(groups []nodestatus.VIPStatus, interfaces map[netip.Addr
 	if err := confineARP(confined); err != nil {
 		return fmt.Errorf("cannot confine the VIPs to their interfaces: write nftables table arp %s: %w", firewallTable, err)
 	}
-	f.confined, f.confineTime = confined, time.Now()
+	f.confined = confined
+	f.confineTime = time.Now()
 	return nil
 }
 

@@ -103,7 +103,8 @@ func TestNoQuorumIsReported(t *testing.T) {
 	}
 	f.expectNow(web, "[10.0.0.208] n1 True Answered") // another instance may still take over
 
-	f.leaseWatch.changedAt, f.leaseWatch.checked = time.Now().Add(-time.Hour), time.Time{}
+	f.leaseWatch.changedAt = time.Now().Add(-time.Hour)
+	f.leaseWatch.checked = time.Time{}
 	_ = f.pass()
 	f.expectNow(web, "[10.0.0.208] n1 False NoQuorum")
 	f.expectEvent("Service/web Warning NoQuorum")
@@ -167,7 +168,8 @@ func TestDaemonMetrics(t *testing.T) {
 	})}
 	go daemon.Serve(must.Get(net.Listen("unix", socket))(t))
 	defer daemon.Close()
-	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/daemon/metrics?x=1", nil)
+	w := httptest.NewRecorder()
+	r := httptest.NewRequest(http.MethodGet, "/daemon/metrics?x=1", nil)
 	r.Header.Set("X-Test", "header")
 	newController().httpHandler(socket).ServeHTTP(w, r)
 	if body, _ := io.ReadAll(w.Body); string(body) != "GET /metrics" {

@@ -49,7 +49,8 @@ func (c *controller) httpHandler(socket string) http.Handler {
 
 // readiness returns the reason why this instance cannot do its work, or nil.
 func (c *controller) readiness() error {
-	missing, failure := c.missing.Load(), c.failure.Load()
+	missing := c.missing.Load()
+	failure := c.failure.Load()
 	switch {
 	case missing == nil:
 		return errors.New("waiting for the Kubernetes API server")

@@ -176,7 +176,8 @@ func memberMatchesNode(m nodestatus.MemberStatus, n *corev1.Node) bool {
 // applyObject creates or updates an object in this program's namespace, using server-side apply.
 func (s *kubeAPI) applyObject(ctx context.Context, resource schema.GroupVersionResource, kind, name string, labels jsonObject, key string, value jsonObject) error {
 	o := &unstructured.Unstructured{Object: jsonObject{"apiVersion": resource.GroupVersion().String(), "kind": kind, key: value, "metadata": jsonObject{"name": name, "labels": labels}}}
-	r, opts := s.dynamic.Resource(resource).Namespace(s.namespace), metav1.ApplyOptions{FieldManager: "quorate", Force: true}
+	r := s.dynamic.Resource(resource).Namespace(s.namespace)
+	opts := metav1.ApplyOptions{FieldManager: "quorate", Force: true}
 	_, err := r.Apply(ctx, name, o, opts)
 	if err == nil && key == "status" {
 		_, err = r.ApplyStatus(ctx, name, o, opts)

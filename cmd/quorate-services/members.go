@@ -30,7 +30,8 @@ func findDepartedMembers(st nodestatus.Status, nodes map[string]*corev1.Node) (a
 		if n := nodes[m.Name]; n != nil {
 			addrs = append(addrs, m.Address)
 			if n.Name == "" {
-				gone, unmatchedAlive = append(gone, m), unmatchedAlive || m.Alive
+				gone = append(gone, m)
+				unmatchedAlive = unmatchedAlive || m.Alive
 			}
 		}
 	}

@@ -66,7 +66,8 @@ func parseSelectors(lists ...[]metav1.LabelSelector) (out []selectors, err error
 		var all selectors
 		for _, one := range list {
 			s, parseErr := metav1.LabelSelectorAsSelector(&one)
-			all, err = append(all, s), errors.Join(err, parseErr)
+			all = append(all, s)
+			err = errors.Join(err, parseErr)
 		}
 		out = append(out, all)
 	}

@@ -66,7 +66,8 @@ func TestMetalLB(t *testing.T) {
 		{"of an address to avoid", "default", "", "metallb.io/loadBalancerIPs=10.0.0.0", "AddressRefused"},
 	} {
 		s := service("web", 1, "", "", 80)
-		s.Namespace, s.Labels = tt.namespace, map[string]string{"app": tt.app}
+		s.Namespace = tt.namespace
+		s.Labels = map[string]string{"app": tt.app}
 		key, value, _ := strings.Cut(tt.annotation, "=")
 		s.Annotations[key] = value
 		pl := newPlan(planInput{members: nodes, maxVIPs: 1, pools: all, services: []*corev1.Service{s}})
@@ -107,12 +108,14 @@ func TestSharing(t *testing.T) {
 		wants                bool
 		want                 bool
 	}{{"default", "", "", true, true}, {"default", "", "", false, false}, {"default", "k", "k", false, true}, {"default", "k", "", true, false}, {"other", "", "", true, false}, {"other", "k", "k", true, true}, {"other", "k", "l", true, false}} {
-		first, second := service("first", 2, "", "10.0.0.9", 80), service("second", 1, "", "", 81)
+		first := service("first", 2, "", "10.0.0.9", 80)
+		second := service("second", 1, "", "", 81)
 		if tt.wants {
 			second = service("second", 1, "", "10.0.0.9", 81)
 		}
 		second.Namespace = tt.namespace
-		first.Annotations["quorate/share"], second.Annotations["metallb.universe.tf/allow-shared-ip"] = tt.mine, tt.its
+		first.Annotations["quorate/share"] = tt.mine
+		second.Annotations["metallb.universe.tf/allow-shared-ip"] = tt.its
 		got := after(newPlan(planInput{members: nodes, maxVIPs: 4, pools: poolsOf(t, "10.0.0.9"), services: []*corev1.Service{first, second}}))
 		if got["first"] != "10.0.0.9" || (got["second"] != "") != tt.want {
 			t.Errorf("%+v: %v", tt, got)
@@ -136,7 +139,8 @@ func TestRecordRefusals(t *testing.T) {
 	}
 	for range maxApplyAttempts {
 		pl := plan()
-		groups, refused := pl.desiredGroups(), ""
+		groups := pl.desiredGroups()
+		refused := ""
 		for _, g := range groups {
 			for _, n := range nodes {
 				never := slices.Contains(g.excludedNodes, n)
@@ -166,7 +170,8 @@ func TestRecordRefusals(t *testing.T) {
 			t.Errorf("%s: %s", cl.svc.Name, cl.message)
 		}
 	}
-	all, room = append(all, service("fits", -8, "", "", 80), service("too-many", -9, "", "", 80)), 4
+	all = append(all, service("fits", -8, "", "", 80), service("too-many", -9, "", "", 80))
+	room = 4
 	if pl = plan(); len(pl.desiredGroups()) != 3 || !strings.Contains(pl.claims[len(all)-1].message, "at most") {
 		t.Errorf("too long: %v, %s", pl.desiredGroups(), pl.claims[len(all)-1].message)
 	}

@@ -87,7 +87,8 @@ func (c *controller) refreshPools(ctx context.Context, vips []netip.Addr) error 
 	}
 	c.poolObjects = filter(pools, trusted)
 	c.state.poolConfig, c.poolWarnings = c.state.update(decodeObjects[addressPool](c.poolObjects), decodeObjects[l2Advertisement](filter(ads, trusted)), vips)
-	c.poolWarnings, c.poolsKnown = append(c.poolWarnings, misplaced...), true
+	c.poolWarnings = append(c.poolWarnings, misplaced...)
+	c.poolsKnown = true
 	return nil
 }
 
@@ -96,7 +97,8 @@ type warningLog map[objectWarning]time.Time
 
 // record creates an event for each of the current warnings that is new or due to be repeated.
 func (l *warningLog) record(ctx context.Context, kube *kubeAPI, current []objectWarning) {
-	next, budget := warningLog{}, maxWritesPerPass
+	next := warningLog{}
+	budget := maxWritesPerPass
 	for _, w := range current {
 		next[w] = (*l)[w]
 		if time.Since(next[w]) > warningRepeatInterval && budget > 0 {

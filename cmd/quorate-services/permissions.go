@@ -42,7 +42,10 @@ func (p permission) String() string {
 
 // permissions returns the permissions that the controller uses with its current flags.
 func (c *controller) permissions() []permission {
-	read, list, patch, create := []string{"list", "watch"}, []string{"list"}, []string{"patch"}, []string{"create"}
+	read := []string{"list", "watch"}
+	list := []string{"list"}
+	patch := []string{"patch"}
+	create := []string{"create"}
 	poolsNeededFor := ""
 	if len(c.pools) > 0 {
 		poolsNeededFor = "pools other than those in --pool"

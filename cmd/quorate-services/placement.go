@@ -46,7 +46,8 @@ func classifyNodes(st nodestatus.Status, nodes map[string]*corev1.Node) (members
 		}
 		_, labeled := n.Labels[corev1.LabelNodeExcludeBalancers]
 		s.excludedNodes[m.Name] = labeled || s.cannotForward[m.Name] != ""
-		s.cordoned[m.Name], s.unreachable[m.Name] = n.Spec.Unschedulable, !m.Alive
+		s.cordoned[m.Name] = n.Spec.Unschedulable
+		s.unreachable[m.Name] = !m.Alive
 		// The status Unknown is ignored: it only shows that the kubelet lost the API server.
 		s.notReady[m.Name] = hasCondition(n, corev1.NodeReady, corev1.ConditionFalse)
 	}
@@ -75,7 +76,8 @@ func (pl *plan) placeGroup(g *group) bool {
 	for _, c := range claims {
 		g.services = append(g.services, c.svc)
 		for _, s := range pl.scopesFor(c, g.addr) {
-			scope.nodes, scope.interfaces = append(scope.nodes, s.nodes...), append(scope.interfaces, s.interfaces...)
+			scope.nodes = append(scope.nodes, s.nodes...)
+			scope.interfaces = append(scope.interfaces, s.interfaces...)
 			scope.arpInterfaces = append(scope.arpInterfaces, s.arpInterfaces...)
 			anyInterface = anyInterface || len(s.arpInterfaces) == 0
 		}
@@ -124,7 +126,8 @@ func (pl *plan) chooseInterface(g *group, scope announceScope) (capable []string
 	}
 	for i, iface := range slices.Compact(slices.Sorted(slices.Values(scope.interfaces))) {
 		if nodes := nodesFor(iface); i == 0 || len(nodes) > len(capable) {
-			g.Interface, capable = iface, nodes
+			g.Interface = iface
+			capable = nodes
 		}
 	}
 	refusedByAll := slices.ContainsFunc(scope.nodes, pl.isUsable) && !slices.ContainsFunc(capable, pl.isUsable)

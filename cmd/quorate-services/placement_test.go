@@ -36,7 +36,8 @@ func TestCordonOfLocalService(t *testing.T) {
 func TestCordonWithoutEndpointSlices(t *testing.T) {
 	f := newFixture(t)
 	f.endpointSlices = nil
-	local, other := f.addLocalService("local", "n1"), f.addService("other", 80)
+	local := f.addLocalService("local", "n1")
+	other := f.addService("other", 80)
 	f.settle()
 	f.node("n1").Spec.Unschedulable = true
 	f.expect(local, "[10.0.0.208] n1 True Answered")

@@ -87,7 +87,8 @@ func acceptPools(previous, pools []addressPool) (accepted []addressPool, warning
 	var all []*candidate
 	revert := func(c *candidate, err error) {
 		warnings = append(warnings, notApplied("IPAddressPool", &c.spec, c.last != nil, err))
-		c.parsed, c.edited = nil, false
+		c.parsed = nil
+		c.edited = false
 		if c.last != nil {
 			c.spec = *c.last
 			c.parsed, _ = c.spec.toPool(nil)

@@ -41,7 +41,8 @@ func (c *controller) loadState(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read ConfigMap %s/%s: %w", c.namespace, stateName, err)
 	}
-	c.state, c.savedText = savedState{}, cm.Data[stateKey]
+	c.state = savedState{}
+	c.savedText = cm.Data[stateKey]
 	if err := json.Unmarshal([]byte(c.savedText), &c.state); err != nil {
 		slog.Warn("ignoring invalid saved state", "configmap", stateName, "error", err)
 		c.state = savedState{}
@@ -53,7 +54,8 @@ func (c *controller) loadState(ctx context.Context) error {
 
 // saveState records the outcome of an applied plan, and stores the state if it has changed.
 func (c *controller) saveState(ctx context.Context, pl *plan, groups []group) error {
-	c.state.Sharers, c.state.Interfaces = pl.nextSharers(), map[netip.Addr]vipInterfaces{}
+	c.state.Sharers = pl.nextSharers()
+	c.state.Interfaces = map[netip.Addr]vipInterfaces{}
 	for _, g := range groups {
 		c.state.Interfaces[g.addr] = g.vipInterfaces
 	}

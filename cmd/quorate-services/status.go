@@ -77,7 +77,8 @@ func (c *controller) computeStatuses(ctx context.Context, pl *plan, all []*corev
 
 // addClaim computes the status of one Service. A VIP is published only once a node serves it.
 func (p *statusPass) addClaim(ctx context.Context, cl *claim) {
-	publish, allUp := true, len(cl.addrs) > 0
+	publish := true
+	allUp := len(cl.addrs) > 0
 	var owners []string
 	for _, a := range cl.addrs {
 		v := p.groupsByAddr[a]
@@ -202,7 +203,8 @@ func (p *statusPass) explainDown(ctx context.Context, v nodestatus.VIPStatus) (r
 // reportOutage sets the condition to False for each managed Service that has no VIP, or whose VIPs
 // are not all up in st. It changes no address, so it needs no plan.
 func (c *controller) reportOutage(ctx context.Context, st nodestatus.Status, reason, message string) error {
-	groups, up := indexGroups(st), map[types.NamespacedName]bool{}
+	groups := indexGroups(st)
+	up := map[types.NamespacedName]bool{}
 	var updates []statusUpdate
 	for _, s := range filter(listCached[corev1.Service](c.allServices), c.managesService) {
 		published := publishedAddrs(s)

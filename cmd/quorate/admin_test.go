@@ -39,9 +39,12 @@ func (a *adminCommand) Drain(_ context.Context, node string, yes bool, _ string)
 		defer a.f.mu.Unlock()
 		for i := range a.f.state.VIPs {
 			if v := &a.f.state.VIPs[i]; v.Owner == node {
-				v.Owner, v.State, v.Open = "n2", "backup", true
+				v.Owner = "n2"
+				v.State = "backup"
+				v.Open = true
 				if node == "n2" {
-					v.Owner, v.State = "n1", "active"
+					v.Owner = "n1"
+					v.State = "active"
 				}
 			}
 		}

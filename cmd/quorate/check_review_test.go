@@ -31,7 +31,8 @@ func TestCheckWarnsAboutKeepalivedHabits(t *testing.T) {
 // TestUnprivilegedContainer runs the command as root of a user namespace, as in unprivileged LXC.
 func TestUnprivilegedContainer(t *testing.T) {
 	dir := t.TempDir()
-	key, file := filepath.Join(dir, "key"), filepath.Join(dir, "quorate.yaml")
+	key := filepath.Join(dir, "key")
+	file := filepath.Join(dir, "quorate.yaml")
 	if code, _, stderr := quorate(t, "keygen", "--out", key); code != exitOK {
 		t.Fatal(stderr)
 	}

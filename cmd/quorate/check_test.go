@@ -55,7 +55,8 @@ func TestCheckExample(t *testing.T) {
 	if code != exitOK || stderr != "" {
 		t.Fatalf("exit %d, %s", code, stderr)
 	}
-	key, file := filepath.Join(dir, "key"), filepath.Join(dir, "quorate.yaml")
+	key := filepath.Join(dir, "key")
+	file := filepath.Join(dir, "quorate.yaml")
 	if code, _, stderr := quorate(t, "keygen", "--out", key); code != exitOK {
 		t.Fatal(stderr)
 	}
@@ -105,7 +106,8 @@ func TestCheckVRRP(t *testing.T) {
 func TestCheckKey(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()
-	file, key := configure(t, dir, ""), filepath.Join(dir, "key")
+	file := configure(t, dir, "")
+	key := filepath.Join(dir, "key")
 	must.Do(t, os.Chmod(key, 0o644))
 	golden(t, "check-key-open", dir, "check", file)
 	must.Do(t, os.Remove(key))
@@ -136,7 +138,8 @@ func TestCheckWithKeepalivedRunning(t *testing.T) {
 		err = netlink.AddrAdd(eth0, &netlink.Addr{IPNet: &net.IPNet{IP: net.IPv4(10, 0, 0, 200), Mask: net.CIDRMask(24, 32)}})
 	}
 	must.Do(t, err)
-	program, conf := filepath.Join(dir, "keepalived"), filepath.Join(dir, "keepalived.conf")
+	program := filepath.Join(dir, "keepalived")
+	conf := filepath.Join(dir, "keepalived.conf")
 	for name, text := range map[string]string{program: "#!/bin/sh\necho up\nread end\n",
 		conf: "vrrp_instance web {\n interface eth0\n virtual_router_id 51\n virtual_ipaddress {\n 10.0.0.200/24\n }\n}\n"} {
 		must.Do(t, os.WriteFile(name, []byte(text), 0o700))

@@ -15,10 +15,12 @@ import (
 func TestHeadlineWithoutDaemon(t *testing.T) {
 	begins := func(t *testing.T, file, line, more, do string) {
 		t.Helper()
-		before, socket := defaultConfig, defaultSocket
+		before := defaultConfig
+		socket := defaultSocket
 		defaultConfig, defaultSocket = file, t.TempDir()+"/s"
 		_, out, _ := quorate(t, "status")
-		defaultConfig, defaultSocket = before, socket
+		defaultConfig = before
+		defaultSocket = socket
 		first, rest, _ := strings.Cut(out, "\n")
 		if !strings.HasPrefix(first, line) || !strings.Contains(first, more) || !strings.HasPrefix(rest, "  fix: "+do+"\n") {
 			t.Errorf("it says\n%s\nand should begin with\n%s … %s\n  fix: %s", out, line, more, do)
@@ -29,9 +31,13 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 			"run quorate init to create a cluster, or quorate init --join TOKEN to join one")
 	})
 	t.Run("other commands there", func(t *testing.T) {
-		before, socket := defaultConfig, defaultSocket
+		before := defaultConfig
+		socket := defaultSocket
 		defaultConfig, defaultSocket = t.TempDir()+"/quorate.yaml", t.TempDir()+"/s"
-		defer func() { defaultConfig, defaultSocket = before, socket }()
+		defer func() {
+			defaultConfig = before
+			defaultSocket = socket
+		}()
 		for _, args := range [][]string{{"doctor"}, {"members"}, {"move", "web", "n2"}, {"run"}, {"init", "--invite"}, {"shadow", "--for", "1s"}} {
 			if code, _, errs := quorate(t, args...); code != exitFailed || !strings.Contains(errs, notANodeMessage+defaultConfig+"; "+becomeNodeHint) {
 				t.Errorf("%v: code %d, and %s", args, code, errs)

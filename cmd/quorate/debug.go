@@ -41,7 +41,9 @@ as much as it can; README.txt in the archive lists the missing files. Secrets ar
 			defer client.Close()
 			r := bugreport.Gather(cmd.Context(), bugreport.Source{Client: client, Socket: socket, ConfigFile: file, Version: version,
 				RenderStatus: func(p *termui.Page, st nodestatus.Status) { render.WriteStatus(p, st, diagnose.Findings(st)) }})
-			name, summaryOut, err := cmp.Or(output, r.FileName()), cmd.OutOrStdout(), error(nil)
+			name := cmp.Or(output, r.FileName())
+			summaryOut := cmd.OutOrStdout()
+			err := error(nil)
 			if output == "-" {
 				name, summaryOut, err = "the archive", cmd.ErrOrStderr(), writeOutput(cmd.OutOrStdout(), string(r.Archive))
 			} else {

@@ -154,7 +154,8 @@ func (q eventsQuery) tail(cmd *cobra.Command, client *api.Client, first api.Even
 		disconnected = false
 		got.Events = q.filter(got.Events, time.Now())
 		if q.asJSON { // JSON output prints an event at once, and again whenever it is updated
-			batch, f.After = got.Events, got.Index
+			batch = got.Events
+			f.After = got.Index
 			continue
 		}
 		batch = f.Process(got, time.Now())

@@ -98,7 +98,8 @@ func follow(t *testing.T, flags ...string) []string {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	var mu sync.Mutex
-	asked, failed := 0, 0
+	asked := 0
+	failed := 0
 	agent := &storied{tell: func(after uint64) (api.Events, error) {
 		mu.Lock()
 		defer mu.Unlock()

@@ -36,7 +36,9 @@ func TestMain(m *testing.M) {
 		time.Local = time.UTC // for the golden files
 		os.Exit(m.Run())
 	}
-	defaultConfig, defaultSocket, defaultWitnessDir = root+defaultConfig, root+defaultSocket, root+defaultWitnessDir
+	defaultConfig = root + defaultConfig
+	defaultSocket = root + defaultSocket
+	defaultWitnessDir = root + defaultWitnessDir
 	os.Exit(execute(context.Background(), os.Args[1:], os.Stdout, os.Stderr))
 }
 
@@ -139,7 +141,8 @@ func newExampleRun(t *testing.T, e example) *exampleRun {
 		}
 		t.Cleanup(func() { _ = os.RemoveAll(r.root) })
 	}
-	work, bin := r.folder("work"), r.folder("bin")
+	work := r.folder("work")
+	bin := r.folder("bin")
 	r.folder("etc/bash_completion.d")
 	r.folder("var/backups")
 	config := r.folder("etc/quorate") + "/quorate.yaml"
@@ -203,7 +206,10 @@ func (r *exampleRun) rename(from, to string) {
 func (r *exampleRun) serve() {
 	a := &adminCommand{applied: changed, explain: webExplained}
 	f := &fakeAgent{state: formed(), Admin: a, move: func(s *nodestatus.Status, _, node string) error {
-		s.VIPs[0].Owner, s.VIPs[0].Epoch, s.VIPs[0].State, s.VIPs[0].Open = node, 18, "backup", true
+		s.VIPs[0].Owner = node
+		s.VIPs[0].Epoch = 18
+		s.VIPs[0].State = "backup"
+		s.VIPs[0].Open = true
 		return nil
 	}, release: func(s *nodestatus.Status) {
 		for i := range s.VIPs {
@@ -223,7 +229,8 @@ func (r *exampleRun) untilShadowServed() { r.untilServedOn(r.socket + ".shadow")
 func (r *exampleRun) untilServedOn(socket string) {
 	var out bytes.Buffer
 	r.cmd.Args[2] = "exec " + r.cmd.Args[2] // so that the signal is for it
-	r.cmd.Stdout, r.cmd.Stderr = &out, &out
+	r.cmd.Stdout = &out
+	r.cmd.Stderr = &out
 	must.Do(r.t, r.cmd.Start())
 	served := false
 	for deadline := time.Now().Add(eventually.Slack); !served && time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
@@ -274,7 +281,9 @@ func (r *exampleRun) startOnTerminal() (*screenText, *os.File) {
 	r.t.Cleanup(func() { master.Close() })
 	resize(r.t, master, 80, 24)
 	r.cmd.Args[2] = "exec " + r.cmd.Args[2] // so that signals are for it
-	r.cmd.Stdin, r.cmd.Stdout, r.cmd.Stderr = slave, slave, slave
+	r.cmd.Stdin = slave
+	r.cmd.Stdout = slave
+	r.cmd.Stderr = slave
 	r.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	must.Do(r.t, r.cmd.Start())
 	slave.Close()

@@ -154,7 +154,8 @@ func (f importFlags) options() (keepalived.Options, error) {
 	for _, id := range f.configID {
 		name, value, ok := strings.Cut(id, "=")
 		if !ok {
-			name, value = "", id
+			name = ""
+			value = id
 		}
 		opt.ConfigID[name] = value
 	}
@@ -175,7 +176,8 @@ func (f importFlags) options() (keepalived.Options, error) {
 func parseImportPeer(s string) (p keepalived.Peer, err error) {
 	address := s
 	if name, rest, ok := strings.Cut(s, "="); ok {
-		p.Node, address = name, rest
+		p.Node = name
+		address = rest
 	}
 	var problem, hint string
 	p.Address, problem, hint = values.ParseAddrPort(values.WithDefaultPort(address))
@@ -194,7 +196,8 @@ func parseImportSources(args []string) ([]keepalived.Source, error) {
 	for _, a := range args {
 		s := keepalived.Source{Name: a}
 		if name, file, ok := strings.Cut(a, "="); ok && !strings.Contains(name, "/") {
-			s.Node, s.Name = name, file
+			s.Node = name
+			s.Name = file
 		}
 		abs, err := filepath.Abs(s.Name)
 		if err != nil {

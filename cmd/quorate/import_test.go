@@ -26,7 +26,8 @@ func importDir(t *testing.T) string {
 
 func TestImport(t *testing.T) {
 	dir := importDir(t)
-	n1, n2 := filepath.Join(dir, "n1", "keepalived.conf"), filepath.Join(dir, "n2", "keepalived.conf")
+	n1 := filepath.Join(dir, "n1", "keepalived.conf")
+	n2 := filepath.Join(dir, "n2", "keepalived.conf")
 	peers := "--peers=10.0.0.1,n2=10.0.0.2:7000,10.0.0.3"
 	for name, args := range map[string][]string{
 		"import":          {n1, n2, peers, "--cluster", "edge"},

@@ -184,7 +184,9 @@ func (o *initOptions) initFirstNode(cmd *cobra.Command) error {
 		return err
 	}
 	name, _ := os.Hostname() // an empty name is prompted for or rejected later
-	o.Cluster, o.Node, o.Witness = cmp.Or(o.Cluster, "prod"), cmp.Or(o.Node, name), o.witness
+	o.Cluster = cmp.Or(o.Cluster, "prod")
+	o.Node = cmp.Or(o.Node, name)
+	o.Witness = o.witness
 	if o.Address == "" && len(o.Peers) > 0 {
 		o.Address = setup.GuessNodeAddress(localAddrs, o.Peers, setup.RouteSource)
 	}

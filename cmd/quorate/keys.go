@@ -47,7 +47,8 @@ command again to finish it. Requires root.`,
 func renderKeys(p *termui.Page, all []api.NodeKeys) {
 	rows := termui.NewTable("NODE", "PRIMARY", "SECONDARY", "")
 	for _, n := range all {
-		sends, accepts := "-", "-"
+		sends := "-"
+		accepts := "-"
 		if len(n.Keys) > 0 {
 			sends, accepts = n.Keys[0], cmp.Or(humanize.Join(n.Keys[1:]), "-")
 		}

@@ -49,7 +49,8 @@ func goldenIn(ctx context.Context, t *testing.T, name, dir string, args ...strin
 	t.Helper()
 	var out, errors strings.Builder
 	code := execute(ctx, args, &out, &errors)
-	stdout, stderr := out.String(), errors.String()
+	stdout := out.String()
+	stderr := errors.String()
 	stdout = strings.ReplaceAll(stdout, "\x1b", "ESC") // so that colours can be read
 	got := fmt.Sprintf("$ quorate %s\n%s", strings.Join(args, " "), stdout)
 	if stderr != "" {
@@ -109,7 +110,8 @@ func (f *fakeAgent) Status(ctx context.Context) (nodestatus.Status, error) {
 		f.over()
 	}
 	s := f.state // the answer is written while others change the state: it shares nothing with it
-	s.Members, s.VIPs = slices.Clone(s.Members), append([]nodestatus.VIPStatus{}, s.VIPs...)
+	s.Members = slices.Clone(s.Members)
+	s.VIPs = append([]nodestatus.VIPStatus{}, s.VIPs...)
 	return s, nil
 }
 

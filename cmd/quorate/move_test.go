@@ -11,7 +11,11 @@ import (
 // assign is a move that is committed: the owner is named, and nobody is open.
 func assign(s *nodestatus.Status, _, node string) error {
 	v := &s.VIPs[0]
-	v.Owner, v.Epoch, v.Open, v.State, v.Reason = node, 18, false, "backup", "move"
+	v.Owner = node
+	v.Epoch = 18
+	v.Open = false
+	v.State = "backup"
+	v.Reason = "move"
 	if node == s.Node {
 		v.State = "waiting"
 	}
@@ -41,8 +45,11 @@ func TestMove(t *testing.T) {
 			args: []string{"web", "n1"},
 		},
 		"move-first": {
-			state: func(s *nodestatus.Status) { s.VIPs[0].Owner, s.VIPs[0].Epoch = "", 0 },
-			move:  assign, next: []func(*nodestatus.Status){same, open}, args: []string{"web", "n2"},
+			state: func(s *nodestatus.Status) {
+				s.VIPs[0].Owner = ""
+				s.VIPs[0].Epoch = 0
+			},
+			move: assign, next: []func(*nodestatus.Status){same, open}, args: []string{"web", "n2"},
 		},
 		"move-refused": {
 			move: func(*nodestatus.Status, string, string) error {
@@ -57,7 +64,9 @@ func TestMove(t *testing.T) {
 		"move-went-on": {
 			move: assign,
 			next: []func(*nodestatus.Status){same, same, func(s *nodestatus.Status) {
-				s.VIPs[0].Owner, s.VIPs[0].Epoch, s.VIPs[0].Reason = "n1", 19, "not-open"
+				s.VIPs[0].Owner = "n1"
+				s.VIPs[0].Epoch = 19
+				s.VIPs[0].Reason = "not-open"
 			}},
 			args: []string{"web", "n2"},
 		},

@@ -14,7 +14,8 @@ func TestShadowText(t *testing.T) {
 	at := func(s float64) time.Time {
 		return time.Date(2026, 11, 23, 2, 23, 47, 0, time.UTC).Add(time.Duration(s * float64(time.Second)))
 	}
-	n1, n2 := "n1 (10.0.0.1, priority 150)", "n2 (10.0.0.2, priority 100)"
+	n1 := "n1 (10.0.0.1, priority 150)"
+	n2 := "n2 (10.0.0.2, priority 100)"
 	web := shadow.GroupReport{
 		Group: "web", Addresses: []string{"10.0.0.200/24"}, ActualOwner: n1, PredictedOwner: "n1", Verdict: "agreed", AgreedMS: 3000, DifferedMS: 5000, Priority: 254,
 		Routers:     []shadow.Router{{Address: "10.0.0.1", Node: "n1", Priority: 150}, {Address: "10.0.0.2", Node: "n2", Priority: 100}},

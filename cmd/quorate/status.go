@@ -78,7 +78,8 @@ root). The exit code is 1 in that case, and when this node has no quorum.`,
 			host := stale.Inspect(cmp.Or(t.configFile, defaultConfig), t.socket)
 			f := render.DaemonDownFinding(cause, !errors.Is(cause, api.ErrNoDaemon), host)
 			if isUninitializedHost(cause) && t.socket+t.configFile == "" {
-				f.Message, f.Advice = notANodeMessage+host.Config, becomeNodeHint
+				f.Message = notANodeMessage + host.Config
+				f.Advice = becomeNodeHint
 			}
 			return statusReport{Verdict: f.Grade, Findings: []diagnose.Finding{f}, Error: cause.Error(), Host: &host}, nil
 		},

@@ -11,20 +11,27 @@ import (
 
 func TestStatus(t *testing.T) {
 	for name, change := range map[string]func(*nodestatus.Status){
-		"status":      func(*nodestatus.Status) {},
-		"status-solo": func(s *nodestatus.Status) { s.VIPs, s.Members = []nodestatus.VIPStatus{}, s.Members[:1] },
+		"status": func(*nodestatus.Status) {},
+		"status-solo": func(s *nodestatus.Status) {
+			s.VIPs = []nodestatus.VIPStatus{}
+			s.Members = s.Members[:1]
+		},
 		"status-forming": func(s *nodestatus.Status) {
 			*s = nodestatus.Status{Cluster: "prod", Node: "n1", Instance: instance1, Fence: "bpf", LeaseMS: 250, State: "pledging",
 				Problems: []string{"10.0.0.3:7950 does not answer: all of peers must be reached once"}, VIPs: []nodestatus.VIPStatus{}, Members: []nodestatus.MemberStatus{}}
 		},
 		"status-alone": func(s *nodestatus.Status) {
-			s.Quorum, s.Leader = false, ""
-			s.Members[1].Alive, s.Members[2].Alive = false, false
+			s.Quorum = false
+			s.Leader = ""
+			s.Members[1].Alive = false
+			s.Members[2].Alive = false
 			for i := range s.VIPs {
 				v := &s.VIPs[i]
-				v.Open, v.LeaseRemainingMS = false, 0
+				v.Open = false
+				v.LeaseRemainingMS = 0
 				if v.Owner == s.Node {
-					v.State, v.VRRP.State = "waiting", "Backup"
+					v.State = "waiting"
+					v.VRRP.State = "Backup"
 				}
 			}
 		},
@@ -39,7 +46,9 @@ func TestStatus(t *testing.T) {
 		"status-yielded": func(s *nodestatus.Status) {
 			for i, state := range []nodestatus.GroupState{"yielded", "backup"} {
 				v := &s.VIPs[i]
-				v.State, v.Open, v.LeaseRemainingMS = state, false, 0
+				v.State = state
+				v.Open = false
+				v.LeaseRemainingMS = 0
 				v.Problem = "router 10.0.0.8 (priority 255) takes precedence"
 				v.VRRP = &nodestatus.VRRPStatus{ID: uint8(51 + i), State: "Backup", Priority: 254, Routers: []nodestatus.RouterStatus{
 					{Link: "eth0", Family: "ipv4", State: "Backup", Priority: 254, Outranked: &nodestatus.RivalStatus{From: "10.0.0.8", Priority: 255}}}}
@@ -50,10 +59,14 @@ func TestStatus(t *testing.T) {
 				{Address: "2001:db8::200", MAC: "02:00:00:00:00:09", Count: 1, LastAgoMS: 3_600_000}}
 		},
 		"status-shadow": func(s *nodestatus.Status) {
-			s.Cluster, s.Shadow, s.VIPs[0].ActualHolder = "prod-shadow", true, "n2 (10.0.0.2, priority 100)"
+			s.Cluster = "prod-shadow"
+			s.Shadow = true
+			s.VIPs[0].ActualHolder = "n2 (10.0.0.2, priority 100)"
 		},
 		"status-problems": func(s *nodestatus.Status) {
-			s.Ready, s.Leader, s.State = false, "", "stopping"
+			s.Ready = false
+			s.Leader = ""
+			s.State = "stopping"
 			s.Problems = []string{"the clock is being slewed by 83000 ppm, the lease allows ±4000"}
 			s.VIPs[0] = nodestatus.VIPStatus{Name: "web", Addresses: []string{"10.0.0.200/24"}, Owner: "n1", Epoch: 17, State: "fault",
 				Problem: "10.0.0.200 is on another host already, 02:00:00:00:00:09"}
@@ -85,7 +98,8 @@ func TestMembers(t *testing.T) {
 	f.state.Leader = "n1"
 	f.state.Members[2] = nodestatus.MemberStatus{Name: "n3", Instance: instance3, Address: "10.0.0.3:7950", Role: "member", Drained: true}
 	golden(t, "members-lost", dir, "members", "--socket", socket)
-	f.state.Members[2].Version, f.state.FormatVersion = "1.3.2", 0
+	f.state.Members[2].Version = "1.3.2"
+	f.state.FormatVersion = 0
 	f.state.Members[2].Alive = true
 	golden(t, "members-upgrade", dir, "members", "--socket", socket)
 	golden(t, "status-upgrade", dir, "status", "--socket", socket)
@@ -112,7 +126,8 @@ func TestStatusWidths(t *testing.T) {
 	for name, change := range map[string]func(*nodestatus.Status){
 		"ok": func(*nodestatus.Status) {},
 		"lost": func(s *nodestatus.Status) {
-			s.Members[2].Alive, s.Members[2].Ready = false, false
+			s.Members[2].Alive = false
+			s.Members[2].Ready = false
 			s.VIPs[1].Open = false
 		},
 	} {

@@ -11,7 +11,8 @@ import (
 // node has just started, and that a timeout in that state is not an error.
 func TestStatusWaitsForVerdict(t *testing.T) {
 	f := &fakeAgent{state: formed()}
-	f.state.Starting, f.state.Problems = true, []string{"a problem that resolves itself"}
+	f.state.Starting = true
+	f.state.Problems = []string{"a problem that resolves itself"}
 	_, socket := startDaemon(t, f)
 	code, stdout, stderr := quorate(t, "status", "--wait", "1ns", "--socket", socket)
 	if code != exitOK || !strings.Contains(stdout, "has just started") {
@@ -21,7 +22,10 @@ func TestStatusWaitsForVerdict(t *testing.T) {
 	f.mu.Lock()
 	f.next = []func(*nodestatus.Status){
 		func(*nodestatus.Status) {},
-		func(s *nodestatus.Status) { s.Starting, s.Problems = false, nil },
+		func(s *nodestatus.Status) {
+			s.Starting = false
+			s.Problems = nil
+		},
 	}
 	f.mu.Unlock()
 	code, stdout, stderr = quorate(t, "status", "--wait", "3m", "--socket", socket)

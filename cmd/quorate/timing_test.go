@@ -34,7 +34,9 @@ func TestExplainTiming(t *testing.T) {
 	}
 	b := must.Get(json.MarshalIndent(r, "", "  "))(t)
 	goldenText(t, "timing-json", string(b)+"\n")
-	st.Fence, st.LeaseMS, st.RenewMS = "lifetime", 3000, 1000
+	st.Fence = "lifetime"
+	st.LeaseMS = 3000
+	st.RenewMS = 1000
 	r = timing.NewReport(st, timed())
 	goldenText(t, "timing-lifetime", text(0))
 }

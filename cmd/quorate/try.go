@@ -74,7 +74,8 @@ func (o *drillOptions) buildRequest() (api.TryRequest, error) {
 	case (o.move == "") == (o.kill == ""):
 		return req, usageErrorf("try requires exactly one of --move GROUP and --kill GROUP")
 	case o.kill != "":
-		req.Group, req.Kill = o.kill, true
+		req.Group = o.kill
+		req.Kill = true
 	}
 	if err := req.Validate(); err != nil {
 		return req, usageError{err}
@@ -106,7 +107,9 @@ func (o *drillOptions) run(ctx context.Context, cmd *cobra.Command, client *api.
 			return plan, err
 		}
 	}
-	req.DryRun, req.ExpectedEpoch = false, plan.Epoch // run exactly the plan that was confirmed
+	// run exactly the plan that was confirmed
+	req.DryRun = false
+	req.ExpectedEpoch = plan.Epoch
 	if !req.Kill {
 		req.To = plan.Next
 	}

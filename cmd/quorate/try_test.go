@@ -15,14 +15,21 @@ func survived(req api.TryRequest) (api.TryReport, error) {
 	r := api.TryReport{TryPlan: api.TryPlan{Group: req.Group, Fault: "move", Address: "10.0.0.200", Owner: "n1", Next: "n2",
 		Groups: []string{req.Group}, Probes: []string{"n3", "n2"}, DurationMS: req.DurationMS, WorstFailoverMS: 857.6}}
 	if req.Kill {
-		r.Fault, r.Groups = "kill", []string{"web", "database", "mail"}
+		r.Fault = "kill"
+		r.Groups = []string{"web", "database", "mail"}
 	}
 	if r.Epoch = 17; req.DryRun {
 		r.Analysis.Hosts = []drill.Host{}
 		return r, nil
 	}
-	waited, bound, announced, outage := 251.2, 1.4, 0.3, 262.9
-	r.Passed, r.Probe, r.NewOwner, r.Epoch = true, "n3", "n2", 18
+	waited := 251.2
+	bound := 1.4
+	announced := 0.3
+	outage := 262.9
+	r.Passed = true
+	r.Probe = "n3"
+	r.NewOwner = "n2"
+	r.Epoch = 18
 	r.Analysis = drill.Analysis{Requests: 360, Answered: 308, OutageMS: 265.1, MinOutageMS: 255, ResolutionMS: 5.2, UpAtEnd: true, Hosts: []drill.Host{
 		{MAC: "02:00:00:00:00:01", Node: "n1", Replies: 50, FirstMS: 0.1, LastMS: 245.1}, {MAC: "02:00:00:00:00:02", Node: "n2", Replies: 258, FirstMS: 510.2, LastMS: 1795.1}}}
 	r.Event = &api.Event{Index: 18, Kind: "owner", Group: req.Group, From: "n1", To: "n2", Reason: "lost", OutageMS: &outage,
@@ -46,15 +53,23 @@ func TestTry(t *testing.T) {
 			r, err := survived(req)
 			r.Objections = []string{"no other node could take web: n2 does not pass its checks"}
 			if !req.DryRun {
-				r.Passed, r.TwoOwnersMS, r.Event = false, 105, nil
-				r.Failures, r.Notes = []string{"two hosts answered for 10.0.0.200 at the same time for 105 ms; identify them immediately"}, []string{"n2 could not measure: gone"}
+				r.Passed = false
+				r.TwoOwnersMS = 105
+				r.Event = nil
+				r.Failures = []string{"two hosts answered for 10.0.0.200 at the same time for 105 ms; identify them immediately"}
+				r.Notes = []string{"n2 could not measure: gone"}
 			}
 			return r, err
 		}},
 		"kept": {[]string{"--kill", "web", "--yes"}, func(req api.TryRequest) (api.TryReport, error) {
 			r, err := survived(req)
 			if !req.DryRun {
-				r.OwnerRecovered, r.NewOwner, r.Event, r.OutageMS, r.MinOutageMS, r.Hosts = true, "n1", nil, 5.1, 0, r.Hosts[:1]
+				r.OwnerRecovered = true
+				r.NewOwner = "n1"
+				r.Event = nil
+				r.OutageMS = 5.1
+				r.MinOutageMS = 0
+				r.Hosts = r.Hosts[:1]
 			}
 			return r, err
 		}},

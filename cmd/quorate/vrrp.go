@@ -109,7 +109,9 @@ func neighbourRows(v api.VRRP) termui.Table {
 		if n.InCluster {
 			from += " (node)"
 		}
-		priority, interval, refused := "-", "-", "-"
+		priority := "-"
+		interval := "-"
+		refused := "-"
 		if n.Priority != nil {
 			priority = fmt.Sprint(*n.Priority)
 		}

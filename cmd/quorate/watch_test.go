@@ -93,7 +93,9 @@ func TestWatchViews(t *testing.T) {
 		s.say(eventsMsg{events: happened()})
 		out += "\nall well\n" + s.view()
 		st := formed()
-		st.VIPs[0].LeaseRemainingMS, st.VIPs[1].Open, st.Members[2].Alive = 80, false, false
+		st.VIPs[0].LeaseRemainingMS = 80
+		st.VIPs[1].Open = false
+		st.Members[2].Alive = false
 		s.say(statusMsg{status: st})
 		out += "\nnot well\n" + s.view()
 		s.say(statusMsg{err: errors.New("socket /run/quorate/quorate.sock does not exist: is the daemon running?")})
@@ -126,7 +128,8 @@ func TestWatchSurvivesDisconnect(t *testing.T) {
 	// The report on an owner takes the place of what was there.
 	again := happened().Events[2]
 	waited := 5.0
-	again.Updated, again.Phases = 32, &api.Phases{WaitedMS: &waited}
+	again.Updated = 32
+	again.Phases = &api.Phases{WaitedMS: &waited}
 	expect(eventsMsg{events: api.Events{Index: 32, Events: []api.Event{again}}}, "follow 32 in 0s")
 	if w := s.model.(watchModel); len(w.events) != 4 || w.events[2].Updated != 32 {
 		t.Errorf("events: %+v", w.events)

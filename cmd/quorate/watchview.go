@@ -50,7 +50,8 @@ func (w watchModel) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	var next tea.Cmd
 	switch msg := msg.(type) {
 	case tea.WindowSizeMsg:
-		w.screen.Width, w.height = msg.Width, msg.Height
+		w.screen.Width = msg.Width
+		w.height = msg.Height
 	case tea.KeyPressMsg:
 		switch msg.String() {
 		case "q", "esc", "ctrl+c":
@@ -67,10 +68,13 @@ func (w watchModel) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 			w.scroll = 0
 		}
 	case statusMsg:
-		w.statusErr, w.versionMismatch = msg.err, msg.versionMismatch
+		w.statusErr = msg.err
+		w.versionMismatch = msg.versionMismatch
 		pause := watchRetryInterval
 		if msg.err == nil {
-			w.status, w.hasStatus, pause = msg.status, true, watchInterval
+			w.status = msg.status
+			w.hasStatus = true
+			pause = watchInterval
 		}
 		next = w.source.fetchStatus(pause)
 	case eventsMsg:
@@ -168,7 +172,8 @@ func (w watchModel) groupRows() termui.Table {
 	for _, v := range w.status.VIPs {
 		lease := termui.Cell{Text: "-"}
 		if v.State == nodestatus.GroupActive && w.status.LeaseMS > 0 && w.statusErr == nil {
-			left, whole := v.LeaseRemainingMS, w.status.LeaseMS
+			left := v.LeaseRemainingMS
+			whole := w.status.LeaseMS
 			lease = render.LeaseStyle(left, whole).Cell(fmt.Sprintf("%s %3.0f ms", progressBar(left/whole, w.barWidth()), left))
 		}
 		rows.Add(v.Name, cmp.Or(v.Owner, "none"), render.StateCell(w.status, v), lease)

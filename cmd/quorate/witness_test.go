@@ -36,7 +36,8 @@ func runWitness(t *testing.T, dir string, at netip.AddrPort) (w *server.Server, 
 // TestWitnessClusters checks `witness list` and `witness forget` against a local shared witness.
 func TestWitnessClusters(t *testing.T) {
 	enterNetns(t)
-	dir, at := t.TempDir(), netip.MustParseAddrPort("10.0.0.1:7960")
+	dir := t.TempDir()
+	at := netip.MustParseAddrPort("10.0.0.1:7960")
 	golden(t, "witness-none", dir, "witness", "list", "--dir", dir)
 	const damaged = "02000000000000000000000000000000" // a cluster without the file that names it
 	must.Do(t, os.MkdirAll(filepath.Join(dir, "clusters", damaged), 0o700))

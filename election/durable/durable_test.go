@@ -11,7 +11,8 @@ import (
 func TestReplace(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	file, link := filepath.Join(dir, "key"), filepath.Join(dir, "link")
+	file := filepath.Join(dir, "key")
+	link := filepath.Join(dir, "link")
 	must.Do(t, os.Symlink("key", link))
 	for _, path := range []string{file, link} {
 		text := "by " + path

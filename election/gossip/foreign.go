@@ -83,7 +83,8 @@ const emptyStreamMessage = `discarding stream with unacceptable label ""`
 // Write logs one line. memberlist only provides hints, so its lines are never logged above the
 // warning level.
 func (b *logBridge) Write(line []byte) (int, error) {
-	level, text := slog.LevelWarn, strings.TrimSpace(string(line))
+	level := slog.LevelWarn
+	text := strings.TrimSpace(string(line))
 	if rest, ok := strings.CutPrefix(text, "["); ok {
 		if name, msg, ok := strings.Cut(rest, "] "); ok {
 			text = msg

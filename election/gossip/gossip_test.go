@@ -206,7 +206,8 @@ func TestUpdateLeaveAndRestart(t *testing.T) {
 	a.until(t, "b", a.change(Joined, b.id))
 
 	formed := cfg.Meta
-	formed.Cluster, formed.HasState = fsm.ClusterID{1, 2, 3}, true
+	formed.Cluster = fsm.ClusterID{1, 2, 3}
+	formed.HasState = true
 	must.Do(t, b.UpdateMeta(formed))
 	a.until(t, "the update", a.change(Updated, b.id))
 	if m := a.Members()[0]; m.Cluster != formed.Cluster || !m.HasState {
@@ -235,7 +236,8 @@ func TestUpdateMetaDuringStartup(t *testing.T) {
 	nd.Gossip = g
 	g.table.mu.Lock() // memberlist waits for it when it has taken over what the node said at first
 	ctx, stop := context.WithCancel(t.Context())
-	ended, updated := make(chan error, 1), make(chan error, 1)
+	ended := make(chan error, 1)
+	updated := make(chan error, 1)
 	go func() { ended <- g.Run(ctx) }()
 	for end := time.Now().Add(patience); g.metaMu.TryLock(); time.Sleep(time.Millisecond) {
 		g.metaMu.Unlock()

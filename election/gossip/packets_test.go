@@ -37,7 +37,8 @@ func TestUnreachablePeersDoNotDelayOthers(t *testing.T) {
 			b.Run(t, func() (err error) { peer, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(live)); return err })
 			defer peer.Close()
 
-			packet, reserved := make([]byte, 1200), 0
+			packet := make([]byte, 1200)
+			reserved := 0
 			sendToDeadPeers := func() {
 				dead := live.Addr()
 				for range 5 {
@@ -101,7 +102,8 @@ func TestWriteDoesNotBlockOnFullBuffer(t *testing.T) {
 
 func TestActivePeers(t *testing.T) {
 	var peers activePeers
-	start, ip := time.Now(), netip.MustParseAddr("10.0.0.2")
+	start := time.Now()
+	ip := netip.MustParseAddr("10.0.0.2")
 	peers.add(start, ip)
 	if !peers.has(start.Add(activeWindow), netip.MustParseAddr("::ffff:10.0.0.2")) {
 		t.Error("a peer is not active one window after its packet")

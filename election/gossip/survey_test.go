@@ -24,7 +24,8 @@ func TestSurvey(t *testing.T) {
 }
 
 func TestPacketLength(t *testing.T) {
-	four, six := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("2001:db8::1")
+	four := netip.MustParseAddr("10.0.0.1")
+	six := netip.MustParseAddr("2001:db8::1")
 	// IP, UDP, label, encryption, memberlist's type and the envelope, by hand.
 	if got, want := PacketLength("demo", four, 1200), 20+8+(2+4)+29+1+(2+4+2)+1200; got != want {
 		t.Errorf("IPv4: %d, want %d", got, want)

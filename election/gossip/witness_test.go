@@ -53,7 +53,9 @@ func keyOf(b byte) []byte { return []byte(strings.Repeat(string(rune('a'+b)), 32
 // between nodes.
 func TestWitnessHasItsOwnKey(t *testing.T) {
 	const label = "c53cce7c47c6d75d499575814cc0ba8c"
-	node, fromWitness, atWitness := make(recordingSink, 9), make(recordingSink, 9), make(recordingSink, 9)
+	node := make(recordingSink, 9)
+	fromWitness := make(recordingSink, 9)
+	atWitness := make(recordingSink, 9)
 	n := openNamed(t, "shop", 1, false, node)
 	w := openNamed(t, label, 2, true, atWitness)
 	must.Do(t, n.SetWitness(Witness{Address: w.cfg.Address, Label: label, Keys: [][]byte{keyOf(2)}, Take: func(b []byte) { fromWitness.Datagram(w.cfg.Address, b) }}))

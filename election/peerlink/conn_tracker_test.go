@@ -20,7 +20,8 @@ import (
 // During the three steps of a key rotation, new connections succeed whichever step each side has
 // reached. Retiring the old key closes the connections that depend on it.
 func TestRotation(t *testing.T) {
-	old, next := NewKey(), NewKey()
+	old := NewKey()
+	next := NewKey()
 	a := serve(t, "127.0.0.1", credentials(t, Keys{old}, 1), identity("prod", 9, 1), &fakeNode{})
 	b := serve(t, "127.0.0.1", credentials(t, Keys{old}, 2), identity("prod", 9, 2), &fakeNode{})
 	connect := func() net.Conn {
@@ -58,7 +59,8 @@ func TestRotation(t *testing.T) {
 // Key rotation works the same way for connections to a witness, which has separate keys. A
 // connection may predate the last two changes.
 func TestRotationWithWitness(t *testing.T) {
-	old, next := NewKey(), NewKey()
+	old := NewKey()
+	next := NewKey()
 	a := serve(t, "127.0.0.1", credentials(t, Keys{NewKey()}, 1), identity("prod", 9, 1), &fakeNode{})
 	w := serve(t, "127.0.0.1", credentials(t, Keys{old}, 2), identity("prod", 9, 2), &fakeNode{})
 	a.SetWitness(w.addr, credentials(t, Keys{old}, 1), a.Network())
@@ -73,7 +75,9 @@ func TestRotationWithWitness(t *testing.T) {
 }
 
 func TestMayFollow(t *testing.T) {
-	a, b, c := NewKey(), NewKey(), NewKey()
+	a := NewKey()
+	b := NewKey()
+	c := NewKey()
 	for _, tt := range []struct {
 		now, next Keys
 		want      bool

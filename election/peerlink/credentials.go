@@ -177,7 +177,8 @@ func PublicKeyTLS(ownKey ed25519.PrivateKey, verifyPeer func(ed25519.PublicKey) 
 	}
 	if verifyPeer != nil {
 		// VerifyConnection checks the peer.
-		c.ClientAuth, c.InsecureSkipVerify = tls.RequireAnyClientCert, true
+		c.ClientAuth = tls.RequireAnyClientCert
+		c.InsecureSkipVerify = true
 		c.VerifyConnection = func(cs tls.ConnectionState) error {
 			key, _ := cs.PeerCertificates[0].PublicKey.(ed25519.PublicKey)
 			return verifyPeer(key)

@@ -97,7 +97,9 @@ func TestHelloRefusedByPeer(t *testing.T) {
 
 func TestHelloOfAnotherVersion(t *testing.T) {
 	future := said(identity("prod", 9, 1), 0)
-	future[4], future[6] = 2, 200 // what it means then is not ours to check
+	// what it means then is not ours to check
+	future[4] = 2
+	future[6] = 200
 	var answer bytes.Buffer
 	err := acceptHello(readWriter{bytes.NewReader(future), &answer}, identity("prod", 9, 2), fsm.InstanceID{}, false, nil, RaftPosition{})
 	if ReasonOf(err) != OtherVersion {

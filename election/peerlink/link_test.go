@@ -155,7 +155,8 @@ func TestSocketOptions(t *testing.T) {
 }
 
 func TestRefusalsOnBothSides(t *testing.T) {
-	key, other := parse(t, GenerateKey()), parse(t, GenerateKey())
+	key := parse(t, GenerateKey())
+	other := parse(t, GenerateKey())
 	for _, tt := range []struct {
 		name   string
 		key    Keys
@@ -199,8 +200,10 @@ func TestRefusalsOnBothSides(t *testing.T) {
 
 // With certificates from files, the dialling side may trust a peer that does not trust it.
 func TestRefusedAfterOwnHandshake(t *testing.T) {
-	key, other := parse(t, GenerateKey()), parse(t, GenerateKey())
-	mine, theirs := credentials(t, other, 1), credentials(t, key, 2)
+	key := parse(t, GenerateKey())
+	other := parse(t, GenerateKey())
+	mine := credentials(t, other, 1)
+	theirs := credentials(t, key, 2)
 	mine.roots = theirs.roots
 	b := serve(t, "127.0.0.1", theirs, identity("prod", 9, 2), &fakeNode{})
 	a := serve(t, "127.0.0.1", mine, identity("prod", 9, 1), &fakeNode{})
@@ -224,7 +227,8 @@ func TestUnauthenticatedPeersAreRejected(t *testing.T) {
 	anonymous := knows.Clone()
 	anonymous.Certificates = nil
 	old := knows.Clone()
-	old.MinVersion, old.MaxVersion = tls.VersionTLS12, tls.VersionTLS12
+	old.MinVersion = tls.VersionTLS12
+	old.MaxVersion = tls.VersionTLS12
 	for name, cfg := range map[string]*tls.Config{"no certificate": anonymous, "no protocol": knows, "TLS 1.2": old} {
 		for _, protocols := range [][]string{nil, {"h2"}, {ProtocolRaft}} {
 			if name == "no protocol" && len(protocols) > 0 && protocols[0] == ProtocolRaft {
@@ -315,7 +319,8 @@ func TestSlowHandshakes(t *testing.T) {
 func TestSlowHello(t *testing.T) {
 	key := parse(t, GenerateKey())
 	b := serve(t, "127.0.0.1", credentials(t, key, 2), identity("prod", 9, 2), &fakeNode{})
-	cfg, attempts := credentials(t, key, 1).tlsConfig(false, ProtocolRaft), 0
+	cfg := credentials(t, key, 1).tlsConfig(false, ProtocolRaft)
+	attempts := 0
 	conn := must.Get(retryStalled(t, func() (*tls.Conn, error) {
 		attempts++
 		return tls.Dial("tcp", b.addr.String(), cfg)

@@ -47,12 +47,14 @@ func (f *fakeNode) Failed(_ context.Context, why Failure) error { f.failure = wh
 func (f *fakeNode) Hello(context.Context) (election.Hello, error) { return f.hello, f.err }
 
 func (f *fakeNode) Pledge(_ context.Context, from fsm.InstanceID, p election.BootstrapPromise) error {
-	f.from, f.pledge = from, p
+	f.from = from
+	f.pledge = p
 	return f.err
 }
 
 func (f *fakeNode) Propose(_ context.Context, from fsm.InstanceID, command []byte) (Proposed, error) {
-	f.from, f.command = from, command
+	f.from = from
+	f.command = command
 	return Proposed{Index: 42}, f.err
 }
 
@@ -74,27 +76,32 @@ func (f *fakeNode) Campaign(ctx context.Context, from fsm.InstanceID) error {
 }
 
 func (f *fakeNode) Join(_ context.Context, from fsm.InstanceID, node fsm.Node) error {
-	f.from, f.joined = from, node
+	f.from = from
+	f.joined = node
 	return f.err
 }
 
 func (f *fakeNode) Validate(_ context.Context, from fsm.InstanceID, d fsm.Document) (Validation, error) {
-	f.from, f.document = from, d
+	f.from = from
+	f.document = d
 	return f.verdict, f.err
 }
 
 func (f *fakeNode) Doctor(_ context.Context, from fsm.InstanceID, question json.RawMessage) (json.RawMessage, error) {
-	f.from, f.command = from, question
+	f.from = from
+	f.command = question
 	return question, f.err
 }
 
 func (f *fakeNode) Try(_ context.Context, from fsm.InstanceID, question json.RawMessage) (json.RawMessage, error) {
-	f.from, f.command = from, question
+	f.from = from
+	f.command = question
 	return question, f.err
 }
 
 func (f *fakeNode) Rekey(_ context.Context, from fsm.InstanceID, step RekeyStep) ([]string, error) {
-	f.from, f.step = from, step
+	f.from = from
+	f.step = step
 	return step.Keys.Fingerprints(), f.err
 }
 
@@ -209,7 +216,8 @@ func TestCallsWithWrongIdentityAreRefused(t *testing.T) {
 		{"not its certificate", credentials(t, key, 5), identity("prod", 9, 1), fsm.InstanceID{}, BadHello},
 	} {
 		a := serve(t, "127.0.0.1", tt.creds, tt.id, &fakeNode{})
-		failedBefore, timeouts := failedAttempts.Load(), b.Refusals()[HandshakeTimedOut]
+		failedBefore := failedAttempts.Load()
+		timeouts := b.Refusals()[HandshakeTimedOut]
 		err := a.Client().Campaign(t.Context(), Peer{b.addr, tt.to})
 		if ReasonOf(err) != tt.want {
 			t.Errorf("%s: %v, want reason %s", tt.name, err, tt.want)

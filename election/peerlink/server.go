@@ -199,23 +199,30 @@ func readStrict(r io.Reader, v any) error {
 }
 
 func writeError(w http.ResponseWriter, err error) {
-	status, code := http.StatusInternalServerError, codeFailed
+	status := http.StatusInternalServerError
+	code := codeFailed
 	var refused *Refused
 	var large *http.MaxBytesError
-	text, cluster := err.Error(), ""
+	text := err.Error()
+	cluster := ""
 	switch {
 	case errors.As(err, &refused):
-		status, code, text = http.StatusForbidden, refused.Reason.String(), refused.Detail
+		status = http.StatusForbidden
+		code = refused.Reason.String()
+		text = refused.Detail
 		cluster = refused.localCluster
 	case errors.As(err, &large):
-		status, code = http.StatusRequestEntityTooLarge, codeTooLarge
+		status = http.StatusRequestEntityTooLarge
+		code = codeTooLarge
 		text = fmt.Sprintf("the body is longer than %d bytes", large.Limit)
 	case errors.Is(err, errBadRequest):
-		status, code = http.StatusBadRequest, codeBadRequest
+		status = http.StatusBadRequest
+		code = codeBadRequest
 	default:
 		for _, c := range errorCodes {
 			if errors.Is(err, c.err) {
-				status, code = c.status, c.code
+				status = c.status
+				code = c.code
 				break
 			}
 		}

@@ -92,7 +92,8 @@ func (x *commitNotifier) setCommit(index, term uint64) bool {
 	if term < x.term || term == x.term && index <= x.index {
 		return false
 	}
-	x.index, x.term = index, term
+	x.index = index
+	x.term = term
 	begin := !x.running
 	x.running = true
 	return begin

@@ -26,12 +26,15 @@ type faulty struct {
 func (f *faulty) set(hang chan struct{}, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.hang, f.err = hang, err
+	f.hang = hang
+	f.err = err
 }
 
 func (f *faulty) write(do func() error) error {
 	f.mu.Lock()
-	hang, err, slow := f.hang, f.err, f.slow
+	hang := f.hang
+	err := f.err
+	slow := f.slow
 	f.mu.Unlock()
 	time.Sleep(slow)
 	if hang != nil {
@@ -53,7 +56,8 @@ func (f *faulty) SetUint64(k []byte, v uint64) error {
 
 func onFaultyDisk(l *lan, i int) *faulty {
 	f := &faulty{InmemStore: raft.NewInmemStore()}
-	l.hosts[i].log, l.hosts[i].term = f, f
+	l.hosts[i].log = f
+	l.hosts[i].term = f
 	return f
 }
 

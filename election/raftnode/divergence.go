@@ -24,7 +24,8 @@ func (n *Node) checkDivergence(a *raft.AppendEntriesRequest) error {
 	if r == nil || len(a.Entries) == 0 {
 		return nil
 	}
-	committed, last := max(r.AppliedIndex(), n.stores.knownCommitted), r.LastIndex()
+	committed := max(r.AppliedIndex(), n.stores.knownCommitted)
+	last := r.LastIndex()
 	if a.Term < r.CurrentTerm() {
 		return nil
 	}
@@ -61,7 +62,8 @@ func (n *Node) withOverlap(a *raft.AppendEntriesRequest) *raft.AppendEntriesRequ
 		return a
 	}
 	extended := *a
-	extended.PrevLogEntry, extended.PrevLogTerm = before.Index, before.Term
+	extended.PrevLogEntry = before.Index
+	extended.PrevLogTerm = before.Term
 	extended.Entries = append([]*raft.Log{&overlap}, a.Entries...)
 	return &extended
 }

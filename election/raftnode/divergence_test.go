@@ -41,7 +41,9 @@ func TestDivergedLogIsDetected(t *testing.T) {
 	for what, elections := range map[string]int{"in the same term": 0, "in a later term": 1} {
 		t.Run(what, func(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, l *lan) {
-				a, b, c := l.hosts[0], l.hosts[1], l.hosts[2]
+				a := l.hosts[0]
+				b := l.hosts[1]
+				c := l.hosts[2]
 				l.form()
 				night := copied(t, c)
 				stop := func(h *host) {
@@ -56,7 +58,8 @@ func TestDivergedLogIsDetected(t *testing.T) {
 				committed := b.AppliedIndex()
 				stop(b)
 				stop(c)
-				c.log, c.term = night, night
+				c.log = night
+				c.term = night
 				l.start(0)
 				l.start(2)
 				for i := range 1 + elections {

@@ -56,7 +56,8 @@ func TestHeartbeatsThatChangeTheTermWait(t *testing.T) {
 			}
 		}
 		l.form()
-		leader, follower := l.leader(), l.hosts[2]
+		leader := l.leader()
+		follower := l.hosts[2]
 		if leader == follower {
 			t.Fatal("the third host leads; the test is about a follower")
 		}

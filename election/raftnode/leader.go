@@ -63,7 +63,8 @@ func (n *Node) currentLeader(r *raft.Raft) LeaderInfo {
 			return info // this node is stepping down, so no leader is known
 		}
 		if instance, err := fsm.ParseInstanceID(string(id)); err == nil {
-			info.ID, info.Address = instance, addr
+			info.ID = instance
+			info.Address = addr
 		}
 		return info
 	}

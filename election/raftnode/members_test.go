@@ -15,7 +15,8 @@ import (
 func TestRemoveServer(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()
-		h, gone := l.hosts[0], l.hosts[2]
+		h := l.hosts[0]
+		gone := l.hosts[2]
 		if err := l.hosts[1].RemoveServer(t.Context(), gone.self.ID, l.hosts[1].VoterLog().Last); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("on a follower: %v", err)
 		}
@@ -58,7 +59,8 @@ func TestRemoveServer(t *testing.T) {
 func TestVoterKeepsVoteAtNewAddress(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()
-		h, moved := l.hosts[0], l.hosts[2]
+		h := l.hosts[0]
+		moved := l.hosts[2]
 		before := h.VoterLog()
 		must.Do(t, moved.stop())
 		moved.self.Address = netip.MustParseAddrPort("10.0.0.99:7950")

@@ -85,7 +85,8 @@ func TestFollowersLearnOfACommitAtOnce(t *testing.T) {
 func TestProposeErrors(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()
-		leader, other := l.hosts[0], l.hosts[1]
+		leader := l.hosts[0]
+		other := l.hosts[1]
 		stale := assign(leader, other.self.ID)
 		l.propose(leader, stale)
 		if err := leader.Propose(t.Context(), stale); !errors.Is(err, fsm.ErrStale) {
@@ -185,7 +186,8 @@ func TestNonvoterThenVoter(t *testing.T) {
 func TestRestartReportsLogAtStart(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()
-		leader, h := l.hosts[0], l.hosts[2]
+		leader := l.hosts[0]
+		h := l.hosts[2]
 		l.propose(leader, assign(leader, h.self.ID))
 		l.everywhere("assigned", func(h *host) bool { return h.State().Assignments["web"].Owner == l.hosts[2].self.ID })
 		want := election.LogAtStart{LastCommand: h.State().Index, LastTerm: h.State().Term}
@@ -266,7 +268,8 @@ func TestRestartedFollowerLearnsCommitIndex(t *testing.T) {
 func TestReturningFollowerCatchesUpPromptly(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()
-		leader, h := l.hosts[0], l.hosts[2]
+		leader := l.hosts[0]
+		h := l.hosts[2]
 		must.Do(t, h.stop())
 		l.propose(leader, assign(leader, leader.self.ID))
 		time.Sleep(time.Minute)
@@ -282,7 +285,8 @@ func TestReturningFollowerCatchesUpPromptly(t *testing.T) {
 func TestSnapshotRestoresNodeThatFellBehind(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		l.form()
-		leader, h := l.hosts[0], l.hosts[2]
+		leader := l.hosts[0]
+		h := l.hosts[2]
 		must.Do(t, h.stop())
 		for i := range 2 * trailingLogs {
 			l.propose(leader, assign(leader, l.hosts[i%2].self.ID))

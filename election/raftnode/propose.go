@@ -86,7 +86,8 @@ func (n *Node) Propose(ctx context.Context, c fsm.Command) error {
 	if err != nil {
 		return fmt.Errorf("encode command: %w", err)
 	}
-	term, began := n.openedTerm.Load(), time.Now()
+	term := n.openedTerm.Load()
+	began := time.Now()
 	return runWithContext(ctx, func() error {
 		n.pendingApplies.Add(1)
 		defer n.pendingApplies.Add(-1)
@@ -198,7 +199,8 @@ func (n *Node) RemoveServer(ctx context.Context, id fsm.InstanceID, expected ele
 	if err != nil {
 		return fmt.Errorf("remove server %s: %w", id.Short(), err)
 	}
-	voters, found := 0, false
+	voters := 0
+	found := false
 	for _, s := range n.servers() {
 		switch {
 		case s.ID == serverID(id):

@@ -115,7 +115,8 @@ func TestRecoverWithoutCluster(t *testing.T) {
 // Entries of an older term can remain in the log after a snapshot from the leader. They were never
 // committed, and are ignored.
 func TestSurvivorIgnoresStaleLogTail(t *testing.T) {
-	log, snaps := raft.NewInmemStore(), raft.NewInmemSnapshotStore()
+	log := raft.NewInmemStore()
+	snaps := raft.NewInmemSnapshotStore()
 	st := &fsm.State{}
 	st, err := st.Apply(3, 5, fsm.Command{Form: &fsm.Form{Cluster: instance(9), Name: "prod", Document: document(), Nodes: []fsm.Node{
 		{ID: instance('a'), Name: "n1", Role: fsm.Member, Address: netip.MustParseAddrPort("10.0.0.1:7950")}}}})

@@ -33,7 +33,8 @@ func TestCommitIndexIsCappedAtLastEntry(t *testing.T) {
 
 // A request holds as many entries as fit, and an oversized entry is sent by itself.
 func TestLimitEntries(t *testing.T) {
-	small, large := &raft.Log{Data: make([]byte, maxAppendBytes/2)}, &raft.Log{Data: make([]byte, maxAppendBytes+1)}
+	small := &raft.Log{Data: make([]byte, maxAppendBytes/2)}
+	large := &raft.Log{Data: make([]byte, maxAppendBytes+1)}
 	for _, tt := range []struct {
 		all  []*raft.Log
 		want int

@@ -42,7 +42,8 @@ func (m *stateMachine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{
 // Consecutive changes of owner are combined into one new state. The loss of a node can cause
 // hundreds of them, and every new state makes all parts of the node examine all groups.
 func (m *stateMachine) ApplyBatch(logs []*raft.Log) []any {
-	results, batch := make([]any, len(logs)), []fsm.Entry{}
+	results := make([]any, len(logs))
+	batch := []fsm.Entry{}
 	flush := func(i int) { // applies the batched entries that precede logs[i]
 		if len(batch) == 0 {
 			return

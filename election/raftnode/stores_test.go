@@ -125,7 +125,8 @@ func TestTruncatedLogFile(t *testing.T) {
 	file := filepath.Join(d.Path(), fileLog)
 	whole, err := os.ReadFile(file)
 	must.Do(t, errors.Join(err, s.close()))
-	opened, refused := 0, 0
+	opened := 0
+	refused := 0
 	for size := 1; size < len(whole); size += 4096/2 + 1 {
 		must.Do(t, os.WriteFile(file, whole[:size], 0o600))
 		s, err := openStores(d, nil, newRaftLogger(quiet()), newDiskMonitor(time.Second, func(DiskHealth) {}))

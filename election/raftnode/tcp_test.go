@@ -75,10 +75,14 @@ func realDir(t testing.TB) *DataDir {
 // realCluster starts three nodes on TCP and the real disk, and bootstraps on the first.
 func realCluster(t testing.TB, commit time.Duration) (nodes []*Node, selves []fsm.Node, dirs []*DataDir, stops []func()) {
 	for i := range 3 {
-		d, s := realDir(t), listen(t, address(t))
+		d := realDir(t)
+		s := listen(t, address(t))
 		self := fsm.Node{ID: d.Instance(), Name: fmt.Sprint("n", i+1), Role: fsm.Member, Address: netip.MustParseAddrPort(s.Addr().String())}
 		n, stop := runReal(t, self, d, s, commit)
-		nodes, selves, dirs, stops = append(nodes, n), append(selves, self), append(dirs, d), append(stops, stop)
+		nodes = append(nodes, n)
+		selves = append(selves, self)
+		dirs = append(dirs, d)
+		stops = append(stops, stop)
 	}
 	must.Do(t, nodes[0].Bootstrap(t.Context(), selves))
 	return nodes, selves, dirs, stops
@@ -104,7 +108,8 @@ func makeLeader(t *testing.T, n *Node) {
 func waitUntilTermApplied(t *testing.T, n *Node) {
 	t.Helper()
 	eventually.True(t, n.cfg.Self.Name+" leads and has applied its log", 0, func() bool {
-		leader, state := n.Leader(), n.State()
+		leader := n.Leader()
+		state := n.State()
 		return leader.Self && state.Index >= n.LogAtStart().LastCommand && state.Term == leader.Term
 	})
 }
@@ -139,7 +144,8 @@ func TestClusterOnTCPAndDisk(t *testing.T) {
 	}
 
 	stops[2]()
-	applied, term := nodes[2].AppliedIndex(), nodes[2].State().Term
+	applied := nodes[2].AppliedIndex()
+	term := nodes[2].State().Term
 	n, _ := runReal(t, selves[2], dirs[2], listen(t, selves[2].Address.String()), 0)
 	at := n.LogAtStart()
 	reelected := at.LastTerm > term // each new leader adds a command
@@ -192,7 +198,8 @@ func TestLogBridge(t *testing.T) {
 
 // An election message is logged again only after it has been absent for a while.
 func TestRepeatedElectionMessage(t *testing.T) {
-	sink, now := &slogSink{lastSeen: map[string]time.Time{}}, time.Now()
+	sink := &slogSink{lastSeen: map[string]time.Time{}}
+	now := time.Now()
 	for i, step := range []struct {
 		gap    time.Duration
 		repeat bool

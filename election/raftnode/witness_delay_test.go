@@ -31,8 +31,10 @@ func (s slow) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.
 func TestWitnessReceivesEntriesLast(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		var by atomic.Int64
-		other, witness := l.hosts[1], l.hosts[2]
-		l.lease, witness.self.Role = 250*time.Millisecond, fsm.Witness
+		other := l.hosts[1]
+		witness := l.hosts[2]
+		l.lease = 250 * time.Millisecond
+		witness.self.Role = fsm.Witness
 		l.adjust = func(_ *host, n *Node) {
 			open := n.newTransport
 			n.newTransport = func() voteTransport { return slow{open(), raft.ServerAddress(other.self.Address.String()), &by} }
@@ -114,8 +116,11 @@ func (d sendOnlyTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 func TestIsolatedLeaderWithholdsEntriesFromWitness(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
 		var deaf atomic.Bool
-		leader, other, witness := l.hosts[0], l.hosts[1], l.hosts[2]
-		l.lease, witness.self.Role = 250*time.Millisecond, fsm.Witness
+		leader := l.hosts[0]
+		other := l.hosts[1]
+		witness := l.hosts[2]
+		l.lease = 250 * time.Millisecond
+		witness.self.Role = fsm.Witness
 		l.wrapTransports(func(h *host, inner voteTransport) voteTransport {
 			if h != leader {
 				return inner

@@ -67,7 +67,8 @@ func (n *Drills) Try(ctx context.Context, req api.TryRequest, user string) (none
 		return none, fmt.Errorf("nothing was done, because the safety checks failed:\n  %s\nuse --force to run the drill anyway",
 			strings.Join(objections, "\n  "))
 	}
-	t.report.Objections, t.report.Hosts = objections, []drill.Host{}
+	t.report.Objections = objections
+	t.report.Hosts = []drill.Host{}
 	if req.DryRun {
 		return t.report, nil
 	}
@@ -111,7 +112,9 @@ func (t *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []s
 		return nil, fmt.Errorf("nothing was done: %s is on this node, whose daemon cannot report its own kill; run "+
 			"the drill on another node", req.Group)
 	}
-	t.epoch, t.vmac, t.report.Epoch = v.Epoch, def.VMAC, v.Epoch
+	t.epoch = v.Epoch
+	t.vmac = def.VMAC
+	t.report.Epoch = v.Epoch
 	t.report.TryPlan = api.TryPlan{Group: req.Group, Fault: "move", Address: def.Addresses[0].Addr().String(), Owner: v.Owner,
 		Groups: []string{req.Group}, Probes: []string{}, DurationMS: req.Duration().Milliseconds(),
 		WorstFailoverMS: election.Millis(config.WorstFailover(t.Config.Lease, t.Config.Grace()))}
@@ -120,7 +123,8 @@ func (t *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []s
 		return nil, err
 	}
 	if req.Kill {
-		t.report.Fault, t.report.Groups = "kill", nil
+		t.report.Fault = "kill"
+		t.report.Groups = nil
 		for _, other := range t.st.VIPs {
 			if other.Owner == v.Owner {
 				t.report.Groups = append(t.report.Groups, other.Name)
@@ -153,10 +157,12 @@ func checkDuration(p api.TryPlan) []string {
 
 // healthObjections returns the reasons why the current state of the cluster makes a drill unsafe.
 func healthObjections(st nodestatus.Status, v nodestatus.VIPStatus, kill bool) (out []string) {
-	members, without := slices.Clone(st.Members), ""
+	members := slices.Clone(st.Members)
+	without := ""
 	for i := range members {
 		if kill && members[i].Name == v.Owner {
-			members[i].Alive, without = false, "without "+v.Owner+" "
+			members[i].Alive = false
+			without = "without " + v.Owner + " "
 		}
 	}
 	if !st.Quorum {
@@ -321,7 +327,8 @@ func (t *drillRun) finishReport(ctx context.Context) {
 	r := &t.report
 	state := t.Member.Raft().State()
 	assignment := state.Assignments[r.Group]
-	r.NewOwner, r.Epoch = state.NameOf(assignment.Owner), assignment.Epoch
+	r.NewOwner = state.NameOf(assignment.Owner)
+	r.Epoch = assignment.Epoch
 	twoOwnersMS := 0.0
 	for _, a := range t.probes {
 		switch {
@@ -334,7 +341,8 @@ func (t *drillRun) finishReport(ctx context.Context) {
 		}
 		twoOwnersMS = max(twoOwnersMS, a.reply.Seen.TwoOwnersMS)
 		if r.Probe == "" && !a.reply.BecameOwner && a.Name != r.NewOwner {
-			r.Probe, r.Analysis = a.Name, *a.reply.Seen
+			r.Probe = a.Name
+			r.Analysis = *a.reply.Seen
 		}
 	}
 	r.TwoOwnersMS = twoOwnersMS

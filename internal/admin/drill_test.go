@@ -32,12 +32,16 @@ func TestHealthObjections(t *testing.T) {
 		"one is not ready":    {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Ready = false }, true, []string{"without n1 too few voters"}},
 		"one is lost, a move": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Alive = false }, false, nil},
 		"two are lost, a move": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) {
-			st.Members[2].Alive, st.Members[1].Alive = false, false
+			st.Members[2].Alive = false
+			st.Members[1].Alive = false
 		}, false, []string{"too few voters remain"}},
-		"one has no vote":     {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Voter = false }, true, []string{"without n1 too few voters"}},
-		"no quorum":           {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Quorum = false }, false, []string{"has no quorum"}},
-		"not open":            {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Open = false }, false, []string{"is not serving it"}},
-		"open here":           {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Open, v.State = false, "active" }, false, nil},
+		"one has no vote": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Voter = false }, true, []string{"without n1 too few voters"}},
+		"no quorum":       {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Quorum = false }, false, []string{"has no quorum"}},
+		"not open":        {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Open = false }, false, []string{"is not serving it"}},
+		"open here": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
+			v.Open = false
+			v.State = "active"
+		}, false, nil},
 		"held without quorum": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Unconfirmed = true }, true, []string{"on_quorum_loss: hold"}},
 	} {
 		st, v := three()
@@ -90,15 +94,32 @@ func TestEvaluateDrill(t *testing.T) {
 		change func(*api.TryReport)
 		want   []string // a part of each failure
 	}{
-		"survived":          {func(*api.TryReport) {}, nil},
-		"two owners":        {func(r *api.TryReport) { r.TwoOwnersMS = 5 }, []string{"two hosts answered for 10.0.0.200 at the same time for 5 ms"}},
-		"too long":          {func(r *api.TryReport) { r.OutageMS, r.MinOutageMS = 900, 890 }, []string{"was down for 900 ms (at least 890 ms); the configured worst case is 850 ms"}},
-		"blind":             {func(r *api.TryReport) { r.ResolutionMS = 900 }, []string{"n3 sent no probe for 900 ms"}},
-		"no node took over": {func(r *api.TryReport) { r.Epoch, r.NewOwner, r.OutageMS = before, "n1", 9000 }, []string{"no node took over", "was down"}},
-		"given to nobody":   {func(r *api.TryReport) { r.NewOwner, r.UpAtEnd = "", false }, []string{"no node took over"}},
-		"nobody answers":    {func(r *api.TryReport) { r.UpAtEnd = false }, []string{"n2 took over, but the VIP is still down"}},
-		"kept":              {func(r *api.TryReport) { r.Epoch, r.NewOwner, r.OwnerRecovered = before, "n1", true }, nil},
-		"nothing measured":  {func(r *api.TryReport) { r.Probe, r.Analysis = "", drill.Analysis{} }, []string{"nothing was measured"}},
+		"survived":   {func(*api.TryReport) {}, nil},
+		"two owners": {func(r *api.TryReport) { r.TwoOwnersMS = 5 }, []string{"two hosts answered for 10.0.0.200 at the same time for 5 ms"}},
+		"too long": {func(r *api.TryReport) {
+			r.OutageMS = 900
+			r.MinOutageMS = 890
+		}, []string{"was down for 900 ms (at least 890 ms); the configured worst case is 850 ms"}},
+		"blind": {func(r *api.TryReport) { r.ResolutionMS = 900 }, []string{"n3 sent no probe for 900 ms"}},
+		"no node took over": {func(r *api.TryReport) {
+			r.Epoch = before
+			r.NewOwner = "n1"
+			r.OutageMS = 9000
+		}, []string{"no node took over", "was down"}},
+		"given to nobody": {func(r *api.TryReport) {
+			r.NewOwner = ""
+			r.UpAtEnd = false
+		}, []string{"no node took over"}},
+		"nobody answers": {func(r *api.TryReport) { r.UpAtEnd = false }, []string{"n2 took over, but the VIP is still down"}},
+		"kept": {func(r *api.TryReport) {
+			r.Epoch = before
+			r.NewOwner = "n1"
+			r.OwnerRecovered = true
+		}, nil},
+		"nothing measured": {func(r *api.TryReport) {
+			r.Probe = ""
+			r.Analysis = drill.Analysis{}
+		}, []string{"nothing was measured"}},
 	} {
 		r := good
 		tc.change(&r)

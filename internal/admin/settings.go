@@ -44,7 +44,8 @@ func (s *SettingsCache) Get(n *Node) []nodestatus.SettingStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.cachedAt.IsZero() || time.Since(s.cachedAt) >= settingsCacheTTL || s.revision != doc.Revision {
-		s.cachedAt, s.revision = time.Now(), doc.Revision
+		s.cachedAt = time.Now()
+		s.revision = doc.Revision
 		s.problems = findBlockingSettings(doc, n.Kernel)
 		s.problems = append(s.problems, findSourceNAT(n.Config, doc, func(dst netip.AddrPort) netip.Addr {
 			source, _ := traffic.TranslatedSource(n.Kernel, n.Config.Address, dst) // on an error, report nothing

@@ -34,7 +34,8 @@ func TestFindSourceNAT(t *testing.T) {
 		// The rule must be reported ahead of its consequence, the witness that is not a voter.
 		voter := nodestatus.MemberStatus{Voter: true, Alive: true, Ready: true}
 		s := nodestatus.Status{ClusterID: "c", Quorum: true, Ready: true, Leader: "n1", Members: []nodestatus.MemberStatus{voter, voter}}
-		s.Witness, s.Settings = cfg.Witness.Addr.String(), settings
+		s.Witness = cfg.Witness.Addr.String()
+		s.Settings = settings
 		first := diagnose.Findings(s)[0]
 		reported := first.ID == "source-nat" && strings.Contains(first.Message, tt.dst) && strings.Contains(first.Advice, "fib saddr type != local")
 		if reported != tt.want || (len(settings) > 0) != tt.want {

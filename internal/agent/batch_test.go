@@ -66,7 +66,8 @@ func TestHostOpsAreBatched(t *testing.T) {
 		0: {"put 1 2 3", "take 1 2", "reset 2", "put 1"},
 		2: {"put 1 2 3", "put 1", "put 2", "put 3", "take 1 2", "take 1", "take 2", "put 1"},
 	} {
-		h, worker := &recordingHost{refuses: at(refused).Addrs[0].Prefix}, &deferredExecutor{}
+		h := &recordingHost{refuses: at(refused).Addrs[0].Prefix}
+		worker := &deferredExecutor{}
 		a := New(Config{Now: func() election.Instant { return 1 }, Fence: &recordingFence{}, Host: h, Executor: worker,
 			Log: slog.New(slog.NewTextHandler(io.Discard, nil))})
 		a.perform([]core.Effect{bind(1), core.Log{}, bind(2)})
@@ -87,7 +88,8 @@ func TestHostOpsAreBatched(t *testing.T) {
 
 // quorate shadow has no ConnRelay, even if the groups set keep_connections.
 func TestInstallWithoutConnRelay(t *testing.T) {
-	worker, at := &deferredExecutor{}, []vipctl.Address{{Link: "eth0", Prefix: netip.MustParsePrefix("10.0.0.1/32")}}
+	worker := &deferredExecutor{}
+	at := []vipctl.Address{{Link: "eth0", Prefix: netip.MustParsePrefix("10.0.0.1/32")}}
 	a := New(Config{Now: func() election.Instant { return 1 }, Fence: &recordingFence{}, Host: Nop{}, Executor: worker, Log: slog.New(slog.DiscardHandler)})
 	a.perform([]core.Effect{core.Ensure{Group: "routed", RelayFor: time.Minute, Resources: core.Resources{Addrs: at, RoutesAndRules: make([]core.RouteOrRule, 1)}}, core.Ensure{Group: "plain", Resources: core.Resources{Addrs: at}}})
 	for _, job := range worker.jobs {
@@ -110,7 +112,8 @@ func (k slowRelay) Prepare() error               { k.prepare(); return nil }
 // Announcing a group does not wait for ConnRelay.Prepare, which only its next move needs.
 func TestRelayPreparesAfterResults(t *testing.T) {
 	var a *Agent
-	worker, answered := &deferredExecutor{}, false
+	worker := &deferredExecutor{}
+	answered := false
 	a = New(Config{Now: func() election.Instant { return 1 }, Host: Nop{}, Executor: worker, Relay: slowRelay{prepare: func() { answered = a.HasPending() }}})
 	a.perform([]core.Effect{core.Ensure{Group: "web", RelayFor: time.Minute, Resources: core.Resources{Addrs: make([]vipctl.Address, 1)}}})
 	if worker.jobs[0](); !answered {
@@ -133,7 +136,8 @@ func (h *resetHost) ResetConnections(addrs []netip.Addr) error {
 // Two groups have the same link-local VIP on different interfaces. Removing one group must not
 // reset the connections of the other.
 func TestResetsOnOneLink(t *testing.T) {
-	h, worker := &resetHost{}, &deferredExecutor{}
+	h := &resetHost{}
+	worker := &deferredExecutor{}
 	a := New(Config{Now: func() election.Instant { return 1 }, Fence: &recordingFence{}, Host: h, Executor: worker, Log: slog.New(slog.DiscardHandler)})
 	a.perform([]core.Effect{core.Ensure{Group: "red", Remove: core.Resources{Addrs: []vipctl.Address{{Link: "red", Prefix: netip.MustParsePrefix("fe80::1/64")}}}, ResetConns: true}})
 	worker.jobs[0]()

@@ -139,7 +139,9 @@ func (a *Agent) warnIfRelayFailed(group string, err error) {
 // queued announcements have been sent or dropped. Otherwise one of them could arrive after the next
 // owner's announcements.
 func (a *Agent) postEnsureResult(op hostOp, res core.EnsureResult) {
-	res.Group, res.Gen, res.FenceClosedAt = op.Group, op.Gen, op.fenceWrittenAt
+	res.Group = op.Group
+	res.Gen = op.Gen
+	res.FenceClosedAt = op.fenceWrittenAt
 	if op.ResetConns && res.Err == nil {
 		defer a.rerouteLocalClients(core.ZonedAddrs(slices.Concat(op.Remove.Addrs, op.Addrs)))
 	}

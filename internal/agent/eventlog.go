@@ -67,7 +67,8 @@ func (l *eventLog) add(now election.Instant, ev core.Event, effects []core.Effec
 	}
 	ring := &l.rings[1]
 	if !l.isRoutine(ev, effects) {
-		ring, l.lastNotable = &l.rings[0], now
+		ring = &l.rings[0]
+		l.lastNotable = now
 	}
 	l.idle = now.Sub(l.lastNotable) > idleAfter
 	w := eventWriter{text: l.buf[:0], now: now, state: l.state, brief: l.idle}
@@ -120,7 +121,8 @@ than other events, and are listed by name only while the node is otherwise idle.
 // dump returns all entries as text, oldest first, with secrets redacted.
 func (l *eventLog) dump() []byte {
 	l.mu.Lock()
-	entries, state := slices.Concat(l.rings[0].entries, l.rings[1].entries), l.state
+	entries := slices.Concat(l.rings[0].entries, l.rings[1].entries)
+	state := l.state
 	l.mu.Unlock()
 	slices.SortFunc(entries, func(a, b logEntry) int { return a.seq - b.seq })
 	var b bytes.Buffer

@@ -21,7 +21,8 @@ func TestEventLogFormat(t *testing.T) {
 	state := &fsm.State{Index: 7, Nodes: map[fsm.InstanceID]fsm.Node{n2: {ID: n2, Name: "n2"}}}
 	r.add(100, core.Applied{State: state}, nil)
 	next := *state
-	next.Index, next.Events = 8, []*fsm.Event{{Index: 8, Kind: fsm.EventOwner, Group: "web", To: n2}}
+	next.Index = 8
+	next.Events = []*fsm.Event{{Index: 8, Kind: fsm.EventOwner, Group: "web", To: n2}}
 	r.add(100, core.Applied{State: &next}, []core.Effect{
 		core.SetFence{Group: "web", Until: 100 + election.Instant(time.Second)},
 		core.Advertise{Group: "web", VRRP: fsm.VRRP{ID: 51, Password: "mellon"}},
@@ -64,7 +65,8 @@ func TestEventLogIsBounded(t *testing.T) {
 // A node is idle after a period with nothing but lease renewals. The event log then omits the
 // fields of renewals.
 func TestEventLogIsBriefWhenIdle(t *testing.T) {
-	r, now := eventLog{maxEntries: 10, wallTime: time.Now}, election.Instant(0)
+	r := eventLog{maxEntries: 10, wallTime: time.Now}
+	now := election.Instant(0)
 	step := func(after time.Duration, e core.Effect, calm bool, want string) {
 		now = now.Add(after)
 		r.add(now, core.Datagram{Message: election.Renewal{Applied: 7}}, []core.Effect{e})

@@ -57,7 +57,8 @@ func (e *goExecutor) WallTime() time.Time   { return time.Now() }
 
 func (e *goExecutor) SubmitTask(timeout time.Duration, job func(context.Context)) {
 	e.tasks.Go(func() {
-		ctx, cancel := e.ctx, context.CancelFunc(func() {})
+		ctx := e.ctx
+		cancel := context.CancelFunc(func() {})
 		if timeout > 0 {
 			ctx, cancel = context.WithTimeout(ctx, timeout)
 		}

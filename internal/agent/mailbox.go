@@ -58,5 +58,6 @@ func (m *mailbox) hasItems() bool {
 func (m *mailbox) close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.closed, m.items = true, nil
+	m.closed = true
+	m.items = nil
 }

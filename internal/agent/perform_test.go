@@ -79,7 +79,9 @@ func (f *recordingFence) SetBlocklist(_, _ []netip.Addr) error { return nil }
 // Groups with the same deadline share one fence write. If the write fails, only the group with the
 // offending address fails.
 func TestEqualDeadlinesShareOneWrite(t *testing.T) {
-	a, b, c := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("10.0.0.3")
+	a := netip.MustParseAddr("10.0.0.1")
+	b := netip.MustParseAddr("10.0.0.2")
+	c := netip.MustParseAddr("10.0.0.3")
 	effects := []core.Effect{
 		core.SetFence{Group: "a", Addrs: []netip.Addr{a}, Until: 9}, core.Log{}, core.SetFence{Group: "b", Addrs: []netip.Addr{b}, Until: 9},
 		core.SetFence{Group: "c", Addrs: []netip.Addr{c}, Until: 7}, core.SetFence{Group: "a", Addrs: []netip.Addr{a}},

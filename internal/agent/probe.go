@@ -50,7 +50,9 @@ func (r *probeResult) addLinkResult(addr netip.Addr, mac string, err error) bool
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if mac != "" || err != nil {
-		r.event.Addr, r.event.MAC, r.event.Err = addr, mac, err
+		r.event.Addr = addr
+		r.event.MAC = mac
+		r.event.Err = err
 	}
 	r.pendingLinks--
 	return r.pendingLinks == 0

@@ -35,7 +35,8 @@ func (r *interruptRecorder) StopRelay(ctx context.Context, _ []vipctl.Address) (
 // TestInterruptStopRelay checks that an interrupt reaches only its own request, even if the task has
 // not started yet, and that a late one is ignored.
 func TestInterruptStopRelay(t *testing.T) {
-	executor, relay := &taskCollector{Executor: &deferredExecutor{}}, &interruptRecorder{}
+	executor := &taskCollector{Executor: &deferredExecutor{}}
+	relay := &interruptRecorder{}
 	a := New(Config{Now: func() election.Instant { return 1 }, Host: Nop{}, Executor: executor, Relay: relay})
 	a.perform([]core.Effect{core.StopRelay{Group: "web", Gen: 1}, core.StopRelay{Group: "mail", Gen: 2}, core.InterruptStopRelay{Gen: 2}})
 	for _, task := range executor.tasks {

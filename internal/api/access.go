@@ -108,7 +108,8 @@ func (h *handler) jsonRoutes() map[route]func(*http.Request) (any, error) {
 func (h *handler) rawRoutes() map[route]http.HandlerFunc {
 	out := map[route]http.HandlerFunc{routeCoreTrace: h.handleCoreTrace, routeCPUProfile: pprof.Profile, routeExecTrace: pprof.Trace, routeNamedProfile: pprof.Index}
 	if h.metrics != nil {
-		out[routeMetrics], out[routeLive] = h.metrics.ServeHTTP, h.handleLive
+		out[routeMetrics] = h.metrics.ServeHTTP
+		out[routeLive] = h.handleLive
 		for path, file := range webui.Files() {
 			out[route{path: path}] = file
 		}

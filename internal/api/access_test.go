@@ -55,7 +55,8 @@ func TestAccess(t *testing.T) {
 func TestHealthCheckOutputIsRedacted(t *testing.T) {
 	st := healthy()
 	const said = "check disk: exit status 1; it printed last: password=hunter2"
-	st.VIPs[0].FailingReasons, st.VIPs[0].FailingWeighted = []string{said, "check net: no answer"}, []string{said}
+	st.VIPs[0].FailingReasons = []string{said, "check net: no answer"}
+	st.VIPs[0].FailingWeighted = []string{said}
 	st.VIPs[0].Problem = strings.Join(st.VIPs[0].FailingReasons, "; ")
 	agent := &fakeAgent{Admin: &fakeAdmin{}, status: answers(st)}
 	w := httptest.NewRecorder()

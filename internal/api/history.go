@@ -31,7 +31,8 @@ func toAPIEvent(st *fsm.State, e *fsm.Event) Event {
 	}
 	switch e.Kind {
 	case fsm.EventHookFailed, fsm.EventHookSucceeded:
-		out.Group, out.Error = e.Group, e.Why
+		out.Group = e.Group
+		out.Error = e.Why
 	case fsm.EventReopened:
 		out.Group, out.To, out.Reason = e.Group, st.NameOf(e.To), e.Why
 	case fsm.EventOwner:

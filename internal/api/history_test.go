@@ -12,7 +12,9 @@ import (
 // TestEventConversion checks that API events use node names, even for removed nodes, and omit
 // fields that are not known.
 func TestEventConversion(t *testing.T) {
-	n1, n2, away := fsm.InstanceID{1}, fsm.InstanceID{2}, fsm.InstanceID{0xab}
+	n1 := fsm.InstanceID{1}
+	n2 := fsm.InstanceID{2}
+	away := fsm.InstanceID{0xab}
 	st := &fsm.State{
 		Nodes:   map[fsm.InstanceID]fsm.Node{n1: {Name: "n1"}},
 		Retired: map[fsm.InstanceID]fsm.Node{n2: {Name: "n2", Address: netip.MustParseAddrPort("10.0.0.2:7950")}},

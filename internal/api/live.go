@@ -138,7 +138,8 @@ func (v *viewer) sendEvents() error {
 		if v.lastEventsError == err.Error() {
 			return nil
 		}
-		v.lastEventsError, v.index = err.Error(), 0
+		v.lastEventsError = err.Error()
+		v.index = 0
 		return v.send("events", errorResponse{v.lastEventsError})
 	}
 	// The client is ahead of the log, so its index must come from a different cluster.
@@ -155,7 +156,8 @@ func (v *viewer) sendEvents() error {
 			out.Reasons[ev.Reason] = text
 		}
 	}
-	v.index, v.lastEventsError = e.Index, ""
+	v.index = e.Index
+	v.lastEventsError = ""
 	return v.send("events", out)
 }
 

@@ -70,7 +70,10 @@ func TestLive(t *testing.T) {
 		st := healthy()
 		st.VIPs[0].LeaseRemainingMS = 231.4
 		if agent.owner.Load() {
-			st.VIPs[0].Owner, st.VIPs[0].State, st.VIPs[0].LeaseRemainingMS, st.VIPs[0].LeaseRecordMS = "n2", "backup", 0, 199
+			st.VIPs[0].Owner = "n2"
+			st.VIPs[0].State = "backup"
+			st.VIPs[0].LeaseRemainingMS = 0
+			st.VIPs[0].LeaseRecordMS = 199
 		}
 		if agent.down.Load() {
 			return st, errors.New("the loop hangs")

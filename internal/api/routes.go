@@ -90,12 +90,14 @@ func (h *handler) authorize(rt route, serve http.HandlerFunc) http.HandlerFunc {
 // nil.
 func (h *handler) writeResponse(w http.ResponseWriter, code int, body any, err error) {
 	if err != nil {
-		code, body = statusCodeFor(err), errorResponse{err.Error()}
+		code = statusCodeFor(err)
+		body = errorResponse{err.Error()}
 	}
 	b, err := json.Marshal(body)
 	if err != nil {
 		h.opts.Log.Warn("cannot encode API response", "error", err)
-		code, b = http.StatusInternalServerError, []byte(`{"error":"the daemon cannot encode its response; see its log"}`)
+		code = http.StatusInternalServerError
+		b = []byte(`{"error":"the daemon cannot encode its response; see its log"}`)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)

@@ -118,7 +118,10 @@ func TestReady(t *testing.T) {
 		change func(*nodestatus.Status)
 		want   string
 	}{
-		"not formed":  {func(s *nodestatus.Status) { s.ClusterID, s.State = "", "forming" }, "the cluster is not formed yet (state forming)"},
+		"not formed": {func(s *nodestatus.Status) {
+			s.ClusterID = ""
+			s.State = "forming"
+		}, "the cluster is not formed yet (state forming)"},
 		"voter waits": {func(s *nodestatus.Status) { s.Ready = false }, "does not confirm leases yet"},
 		"no vote": {func(s *nodestatus.Status) {
 			s.Members = []nodestatus.MemberStatus{{Name: s.Node, Alive: true, Ready: true}}
@@ -148,7 +151,8 @@ func TestReady(t *testing.T) {
 
 // A moving agent has applied a move after some looks at it.
 func moving(looks int, after nodestatus.VIPStatus) *fakeAgent {
-	asked, seen := false, 0
+	asked := false
+	seen := 0
 	return &fakeAgent{
 		move: func(string, string) error { asked = true; return nil },
 		status: func(context.Context) (nodestatus.Status, error) {

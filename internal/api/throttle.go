@@ -37,7 +37,8 @@ func (a *throttledAgent) Status(ctx context.Context) (nodestatus.Status, error) 
 		}
 		st, err := a.Agent.Status(ctx)
 		if err == nil {
-			a.status, a.cachedAt = st, time.Now()
+			a.status = st
+			a.cachedAt = time.Now()
 		}
 		return st, err
 	})

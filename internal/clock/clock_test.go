@@ -12,8 +12,10 @@ import (
 // TestNow checks that the clock never goes backwards and runs at about the same rate as other
 // clocks.
 func TestNow(t *testing.T) {
-	outer, first := time.Now(), Now()
-	inner, last := time.Now(), first
+	outer := time.Now()
+	first := Now()
+	inner := time.Now()
+	last := first
 	for time.Since(inner) < 20*time.Millisecond {
 		now := Now()
 		if now.Before(last) {
@@ -21,7 +23,8 @@ func TestNow(t *testing.T) {
 		}
 		last = now
 	}
-	least, d := time.Since(inner), Now().Sub(first)
+	least := time.Since(inner)
+	d := Now().Sub(first)
 	if most := time.Since(outer); d < least*3/4 || d > most*5/4 {
 		t.Errorf("between %v and %v have passed, and it shows %v", least, most, d)
 	}

@@ -88,7 +88,8 @@ func (n *Member) updateAddressBook() {
 	_, isMember := st.Nodes[n.self.ID]
 	addrs := sortedAddresses(fsm.ByName(st.Nodes))
 	if s := n.supersededBy.Load(); s != nil {
-		addrs, isMember = sortedAddresses(s.Nodes), len(s.Nodes) > 0
+		addrs = sortedAddresses(s.Nodes)
+		isMember = len(s.Nodes) > 0
 	}
 	if !isMember {
 		// This node is not a cluster member; keep the saved addresses so that it can still find the

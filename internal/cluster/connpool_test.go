@@ -16,11 +16,14 @@ func TestConnPool(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s connPool
 		ctx, end := context.WithCancel(t.Context())
-		id, at, moved := fsm.InstanceID{1}, netip.MustParseAddrPort("10.0.0.1:7950"), netip.MustParseAddrPort("10.0.0.2:7950")
+		id := fsm.InstanceID{1}
+		at := netip.MustParseAddrPort("10.0.0.1:7950")
+		moved := netip.MustParseAddrPort("10.0.0.2:7950")
 		var ours, theirs []net.Conn
 		keep := func(at netip.AddrPort) {
 			a, b := net.Pipe()
-			ours, theirs = append(ours, a), append(theirs, b)
+			ours = append(ours, a)
+			theirs = append(theirs, b)
 			s.put(ctx, id, at, a, 3)
 			synctest.Wait()
 		}
@@ -59,7 +62,8 @@ func TestConnPool(t *testing.T) {
 
 // TestConnPoolAlreadyClosedConn adds an already closed connection to an empty pool.
 func TestConnPoolAlreadyClosedConn(t *testing.T) {
-	id, at := fsm.InstanceID{1}, netip.MustParseAddrPort("10.0.0.1:7950")
+	id := fsm.InstanceID{1}
+	at := netip.MustParseAddrPort("10.0.0.1:7950")
 	for range 2000 {
 		var s connPool
 		ours, theirs := net.Pipe()

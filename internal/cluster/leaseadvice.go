@@ -28,7 +28,8 @@ func adviseLease(st *fsm.State, leaseMS float64, now time.Time) *nodestatus.Leas
 		}
 		seen[e.Cause] = true
 		advice.Interruptions++
-		advice.LongestMS, advice.LeaseMS = max(advice.LongestMS, election.Millis(e.Cause.For)), max(advice.LeaseMS, sufficient)
+		advice.LongestMS = max(advice.LongestMS, election.Millis(e.Cause.For))
+		advice.LeaseMS = max(advice.LeaseMS, sufficient)
 	}
 	if advice.Interruptions < minInterruptions {
 		return nil

@@ -14,7 +14,8 @@ func TestAdviseLease(t *testing.T) {
 	pause := func(ago, length time.Duration) *fsm.Event {
 		return &fsm.Event{At: now.Add(-ago), Cause: fsm.Cause{Kind: fsm.CausePaused, For: length}}
 	}
-	short, long := pause(time.Hour, 400*time.Millisecond), pause(time.Minute, 1400*time.Millisecond)
+	short := pause(time.Hour, 400*time.Millisecond)
+	long := pause(time.Minute, 1400*time.Millisecond)
 	for name, tt := range map[string]struct {
 		events  []*fsm.Event
 		leaseMS float64

@@ -47,7 +47,9 @@ func newLinkStatus(addr netip.AddrPort, err error) nodestatus.LinkStatus {
 	case err == nil:
 		return l
 	case errors.As(err, &refused):
-		l.State, l.Cluster, l.Detail = nodestatus.LinkState(refused.Reason.String()), refused.Cluster, refused.Detail
+		l.State = nodestatus.LinkState(refused.Reason.String())
+		l.Cluster = refused.Cluster
+		l.Detail = refused.Detail
 		return l
 	case errors.Is(err, syscall.ECONNREFUSED):
 		l.State = nodestatus.LinkClosed

@@ -95,7 +95,8 @@ func (s *Secrets) reload() (changed bool, err error) {
 	s.fileMu.Lock()
 	defer s.fileMu.Unlock()
 	keys, err := s.readKeys()
-	creds, credsErr := s.creds, error(nil)
+	creds := s.creds
+	credsErr := error(nil)
 	// Avoid deriving new certificates from unchanged keys.
 	if s.tls != nil || !slices.Equal(keys, s.keys) {
 		creds, credsErr = s.credentials(keys)
@@ -143,7 +144,9 @@ func (s *Secrets) activate(keys peerlink.Keys, creds peerlink.Credentials, fromR
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.keys, s.creds, s.fromRotation = keys, creds, fromRotation
+	s.keys = keys
+	s.creds = creds
+	s.fromRotation = fromRotation
 	return nil
 }
 
@@ -208,7 +211,8 @@ func (s *Secrets) claimRotation(step peerlink.RekeyStep) bool {
 	if s.rotationID != 0 && s.rotationID != step.Change && time.Since(s.lastRotationStep) < rotationLockTimeout {
 		return false
 	}
-	s.rotationID, s.lastRotationStep = step.Change, time.Now()
+	s.rotationID = step.Change
+	s.lastRotationStep = time.Now()
 	if step.Over {
 		s.rotationID = 0
 	}

@@ -73,7 +73,8 @@ func TestSecretsReload(t *testing.T) {
 		must.Do(t, peerlink.Keys(keys).Write(cfg.KeyFile))
 	}
 	write(a)
-	first, second := newAuthority(t), newAuthority(t)
+	first := newAuthority(t)
+	second := newAuthority(t)
 	certify(t, cfg.TLS, time.Now().Add(time.Hour), first)
 	s := must.Get(OpenSecrets(cfg, fsm.InstanceID{1}))(t)
 	var used peerlink.Keys
@@ -132,7 +133,9 @@ func TestSecretsReload(t *testing.T) {
 // TestOneKeyRotationAtATime checks that a key rotation blocks other rotations until it has
 // finished.
 func TestOneKeyRotationAtATime(t *testing.T) {
-	a, b, c := peerlink.NewKey(), peerlink.NewKey(), peerlink.NewKey()
+	a := peerlink.NewKey()
+	b := peerlink.NewKey()
+	c := peerlink.NewKey()
 	cfg := &config.Config{KeyFile: filepath.Join(t.TempDir(), "cluster.key")}
 	must.Do(t, (peerlink.Keys{a}).Write(cfg.KeyFile))
 	s := must.Get(OpenSecrets(cfg, fsm.InstanceID{1}))(t)

@@ -92,7 +92,9 @@ func TestWitnessLimitsFormatVersion(t *testing.T) {
 // TestWitnessNewIdentity checks that a datagram from an unknown witness identity triggers an
 // immediate registration. The new identity gets no vote until the nodes accept its datagrams.
 func TestWitnessNewIdentity(t *testing.T) {
-	known, refused, fresh := fsm.InstanceID{1}, fsm.InstanceID{2}, fsm.InstanceID{3}
+	known := fsm.InstanceID{1}
+	refused := fsm.InstanceID{2}
+	fresh := fsm.InstanceID{3}
 	for from, ask := range map[fsm.InstanceID]bool{refused: false, fresh: true} {
 		b := witnessClient{Member: &Member{log: slog.New(slog.DiscardHandler)}, info: witness.RegisterResponse{Instance: known}, rejectedID: refused, lastRegistered: time.Now()}
 		b.handleDatagram(election.AppendRenewal(nil, election.Renewal{Sender: election.Sender{From: from}, Lease: time.Second})[0])

@@ -38,7 +38,8 @@ var addressesAccessor = newAccessor(func(g fsm.Group) []vip {
 	}
 	return out
 }, func(g *fsm.Group, vips []vip) {
-	g.Addresses, g.Specs = nil, nil
+	g.Addresses = nil
+	g.Specs = nil
 	for _, v := range vips {
 		g.Addresses = append(g.Addresses, v.Address)
 		if v.Scope == fsm.ScopeGlobal {
@@ -84,7 +85,10 @@ type vrrpPriority struct {
 
 var priorityAccessor = newAccessor(
 	func(r vrrpSettings) vrrpPriority { return vrrpPriority{int64(r.Priority), r.ByNode} },
-	func(r *vrrpSettings, v vrrpPriority) { r.Priority, r.ByNode = uint8(v.single), v.byNode })
+	func(r *vrrpSettings, v vrrpPriority) {
+		r.Priority = uint8(v.single)
+		r.ByNode = v.byNode
+	})
 
 func defaultVRRPPriority(_ any, e Election) any {
 	if e == ElectVRRP {
@@ -105,7 +109,8 @@ var versionAccessor = newAccessor(func(r vrrpSettings) stringChoice {
 	}
 	return "3"
 }, func(r *vrrpSettings, v stringChoice) {
-	r.Version, r.AlsoV2 = 3, v == bothVersions
+	r.Version = 3
+	r.AlsoV2 = v == bothVersions
 	if v == "2" {
 		r.Version = 2
 	}
@@ -113,7 +118,10 @@ var versionAccessor = newAccessor(func(r vrrpSettings) stringChoice {
 
 var statusAccessor = newAccessor(
 	func(h fsm.HTTPCheck) statusRange { return statusRange{int64(h.StatusMin), int64(h.StatusMax)} },
-	func(h *fsm.HTTPCheck, s statusRange) { h.StatusMin, h.StatusMax = int(s[0]), int(s[1]) })
+	func(h *fsm.HTTPCheck, s statusRange) {
+		h.StatusMin = int(s[0])
+		h.StatusMax = int(s[1])
+	})
 
 func defaultStatus(any, Election) any { return statusRange{200, 299} }
 

@@ -163,7 +163,8 @@ func Warnings(doc fsm.Document) []Problem {
 			used[name] = true
 		}
 	}
-	out, targets := pasteWarnings(Config{Document: doc}), map[string]netip.Addr{}
+	out := pasteWarnings(Config{Document: doc})
+	targets := map[string]netip.Addr{}
 	for _, k := range doc.Checks {
 		if !k.OwnerOnly { // the owner may probe its own VIP
 			targets[k.Name] = healthCheckTarget(k)

@@ -281,7 +281,9 @@ checks:
 	}
 	// Zero means the default (fsm.Group).
 	g := &doc.Groups[0]
-	g.Weight, g.WhenAllFail, g.OnQuorumLoss = 0, 0, 0
+	g.Weight = 0
+	g.WhenAllFail = 0
+	g.OnQuorumLoss = 0
 	if d := cmp.Diff(text, string(RenderDocument(doc))); d != "" {
 		t.Errorf("with zeros (-written +rendered)\n%s", d)
 	}

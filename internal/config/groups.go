@@ -18,7 +18,8 @@ const (
 
 // checkGroups validates each group, both on its own and against the preceding groups.
 func (c *checker) checkGroups() {
-	vips, groups := c.root.child("vips"), c.cfg.Document.Groups
+	vips := c.root.child("vips")
+	groups := c.cfg.Document.Groups
 	var addresses []netip.Prefix
 	for _, g := range groups {
 		addresses = append(addresses, g.Addresses...)
@@ -140,7 +141,8 @@ func (c *checker) resolveDependentKeys() {
 }
 
 func (c *checker) resolveRoute(item *value, r *fsm.Route) {
-	to, via := item.child("to"), item.child("via")
+	to := item.child("to")
+	via := item.child("via")
 	if r.Table == tableMain {
 		r.Table = 0
 	}

@@ -230,7 +230,8 @@ func (k *key) fieldIndex(section reflect.Type) []int {
 	var index []int
 	for name := range strings.SplitSeq(cmp.Or(k.field, strings.ReplaceAll(k.name, "_", "")), ".") {
 		f, _ := section.FieldByNameFunc(func(s string) bool { return strings.EqualFold(s, name) })
-		index, section = append(index, f.Index...), f.Type
+		index = append(index, f.Index...)
+		section = f.Type
 	}
 	fieldIndexCache.Store(cacheKey, index)
 	return index

@@ -70,7 +70,8 @@ func TestRouterIndex(t *testing.T) {
 				format := []string{"10.%d.0.1/%d", "2001:%x00::1/%d"}[r.IntN(2)]
 				g.Addresses = append(g.Addresses, netip.MustParsePrefix(fmt.Sprintf(format, r.IntN(16), 12+r.IntN(16))))
 			}
-			groups, addresses = append(groups, g), append(addresses, g.Addresses...)
+			groups = append(groups, g)
+			addresses = append(addresses, g.Addresses...)
 		}
 		index := NewRouterIndex(addresses)
 		for i, g := range groups {

@@ -36,7 +36,8 @@ func TestManualExamples(t *testing.T) {
 			t.Errorf("%s has no examples", path)
 		}
 		for _, e := range examples {
-			indent, block := e[1], e[2]
+			indent := e[1]
+			block := e[2]
 			text := strings.ReplaceAll("\n"+block, "\n"+indent, "\n")
 			if !isComplete.MatchString(text) {
 				text = clusterKeys + text

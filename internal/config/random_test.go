@@ -268,7 +268,8 @@ func randomDocument(r *rand.Rand) fsm.Document {
 			g.KeepOnFailover = 0
 		}
 		if g.UsesBGP() { // single addresses, and no VRRP
-			g.VRRP, g.VMAC = fsm.VRRP{}, false
+			g.VRRP = fsm.VRRP{}
+			g.VMAC = false
 			for i, p := range g.Addresses {
 				g.Addresses[i] = netip.PrefixFrom(p.Addr(), p.Addr().BitLen())
 			}

@@ -203,7 +203,8 @@ func (r *reader) addEntry(e yamlfile.Entry, v *value, check func(string) (text, 
 	item.name = e.Name
 	if text, hint := check(e.Name); text != "" && !r.typeCheckOnly {
 		if problem, cleaned := yamlfile.FindPasteArtifact(e.Name); cleaned != "" {
-			text, hint = problem, "use "+cleaned
+			text = problem
+			hint = "use " + cleaned
 		}
 		r.Add(item.pos, item.path, "the name of a "+v.key.entryNoun+" "+text, "", hint)
 	}
@@ -235,7 +236,8 @@ func (r *reader) readCommand(n *yaml.Node, v *value, to reflect.Value) {
 		r.readScalar(w, item, reflect.ValueOf(&words[i]).Elem())
 		if text, hint := values.CheckArgument(words[i], i == 0); text != "" && item.isValid() {
 			if problem, fix := v.key.explainPasteError(w); problem != "" {
-				text, hint = problem, fix
+				text = problem
+				hint = fix
 			}
 			r.reject(item, text, hint)
 		}

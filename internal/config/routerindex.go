@@ -58,7 +58,8 @@ func (x *RouterIndex) enclosing(p netip.Prefix) (out []netip.Prefix) {
 
 // Add adds a group, which must have a VRRP ID, to the index.
 func (x *RouterIndex) Add(g fsm.Group) {
-	i, id := len(x.names), g.VRRP.ID
+	i := len(x.names)
+	id := g.VRRP.ID
 	x.names = append(x.names, g.Name)
 	for _, p := range g.Addresses {
 		if g.Interface != "" {

@@ -40,7 +40,8 @@ func (c *Config) Grace() time.Duration {
 // It assumes that the backup has the same priority as the group. A backup with a higher priority
 // would already be Active, and one with a lower priority waits longer.
 func CheckAdvertInterval(v fsm.VRRP, worstFailover time.Duration) (text, hint string) {
-	version, priority := vrrpcompat.Version(v.Version), vrrpcompat.Priority(v.Priority)
+	version := vrrpcompat.Version(v.Version)
+	priority := vrrpcompat.Priority(v.Priority)
 	interval, err := vrrpcompat.IntervalOf(version, v.Interval)
 	if v.ID == 0 || err != nil || !version.BackupBeatsFailover(priority, interval, worstFailover) {
 		return "", ""

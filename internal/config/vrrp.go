@@ -30,7 +30,8 @@ func (c *checker) checkVRRP(group *value, g *fsm.Group, routers *RouterIndex) {
 
 // checkVRRPVersion validates the settings that apply to only one VRRP version.
 func (c *checker) checkVRRPVersion(v *value, g *fsm.Group) {
-	version, checksum := v.child("version"), v.child("checksum")
+	version := v.child("version")
+	checksum := v.child("checksum")
 	if version.isValid() && g.VRRP.AlsoV2 && !slices.ContainsFunc(g.Addrs(), netip.Addr.Is4) {
 		c.reject(version, "version 2 does not support IPv6, and the group has only IPv6 addresses", "use 3, or omit the key")
 	}
@@ -81,7 +82,8 @@ func (c *checker) checkRouterPriority(p *value, hint string) int64 {
 // priority. The mapping must include this node, because otherwise a default that the user never
 // chose would apply.
 func (c *checker) localPriority(p *value) uint8 {
-	own, found := uint8(vrrpcompat.PriorityDefault), false
+	own := uint8(vrrpcompat.PriorityDefault)
+	found := false
 	nodeByPriority := map[int64]string{}
 	for _, node := range p.items {
 		found = found || node.name == c.cfg.Node
@@ -134,9 +136,11 @@ const ethernetMTU = 1500
 // MaxAdvertAddresses returns the maximum number of addresses of family f that fit into one VRRP
 // advert.
 func MaxAdvertAddresses(f vrrpcompat.Family) int {
-	header, each := 20, 4
+	header := 20
+	each := 4
 	if f == vrrpcompat.IPv6 {
-		header, each = 40, 16
+		header = 40
+		each = 16
 	}
 	return min(vrrpcompat.MaxAddresses, (ethernetMTU-header-vrrpcompat.HeaderLen)/each)
 }

@@ -35,9 +35,11 @@ func IneffectiveWeights(doc fsm.Document, e Election, nodes int) (out []Problem)
 }
 
 func checkGroupWeights(g fsm.Group, weights []int, e Election, nodes int) (text, hint string) {
-	bonus, penalty := 0, 0
+	bonus := 0
+	penalty := 0
 	for _, w := range weights {
-		bonus, penalty = bonus+max(w, 0), penalty+min(w, 0)
+		bonus = bonus + max(w, 0)
+		penalty = penalty + min(w, 0)
 	}
 	const removeWeight = "remove the weight so that a failure makes the node ineligible"
 	switch {
@@ -53,7 +55,8 @@ func checkGroupWeights(g fsm.Group, weights []int, e Election, nodes int) (text,
 	if second == 0 {
 		return "", "" // there is no standby, whatever the weights
 	}
-	failing, healthy := max(first+penalty, 1), min(second+bonus, maxScore)
+	failing := max(first+penalty, 1)
+	healthy := min(second+bonus, maxScore)
 	if healthy > failing {
 		return "", ""
 	}

@@ -41,7 +41,9 @@ func newDriftMonitor(cfg *config.Config) *driftMonitor {
 func (m *driftMonitor) setFile(cfg *config.Config) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.path, m.file, m.revision = cfg.Path(), cfg.Document, 0
+	m.path = cfg.Path()
+	m.file = cfg.Document
+	m.revision = 0
 	m.changed.Notify()
 }
 
@@ -54,7 +56,9 @@ func (m *driftMonitor) compare(st *fsm.State) (*nodestatus.UnappliedFile, drift.
 	}
 	if m.revision != st.Document.Revision {
 		edited, baseline := drift.Compare(m.file, st, m.baseline)
-		m.revision, m.baseline, m.result = st.Document.Revision, baseline, nil
+		m.revision = st.Document.Revision
+		m.baseline = baseline
+		m.result = nil
 		if edited {
 			m.result = &nodestatus.UnappliedFile{Path: m.path, Hint: drift.Advice(m.path, m.file, st.Document)}
 		}

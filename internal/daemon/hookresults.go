@@ -51,7 +51,8 @@ func (n *node) syncHookResults(ctx context.Context) (again bool) {
 // describeHooks adds the failures of active hooks to a status. This node's own results take
 // precedence, because the replicated state lags behind them.
 func (n *node) describeHooks(s *nodestatus.Status) {
-	results, state := n.services.hooks.ActiveResults(), &fsm.State{}
+	results := n.services.hooks.ActiveResults()
+	state := &fsm.State{}
 	if n.Member != nil {
 		state = n.Member.Raft().State()
 	}

@@ -64,7 +64,8 @@ func stoppingMessage(doc fsm.Document) string {
 func (n *notifier) enqueue(state string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	prev, sent := n.lastSent, make(chan struct{})
+	prev := n.lastSent
+	sent := make(chan struct{})
 	select {
 	case <-prev:
 	default:

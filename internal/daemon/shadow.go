@@ -48,7 +48,8 @@ func Shadow(ctx context.Context, opt Options) (shadow.Report, error) {
 func ShadowConfig(base *config.Config) *config.Config {
 	c := *base
 	c.Socket += ".shadow"
-	c.HTTP, c.FIFO = "", ""
+	c.HTTP = ""
+	c.FIFO = ""
 	if c.Election == config.ElectVRRP {
 		return &c
 	}

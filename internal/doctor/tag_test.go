@@ -20,14 +20,16 @@ func packet(protocol byte, body []byte, six bool) []byte {
 	if six {
 		head := make([]byte, 14+40)
 		binary.BigEndian.PutUint16(head[12:], 0x86dd)
-		head[14], head[14+6] = 0x60, protocol
+		head[14] = 0x60
+		head[14+6] = protocol
 		to := Group6.As16()
 		copy(head[14+24:], to[:])
 		return append(head, body...)
 	}
 	head := make([]byte, 14+24) // with an option
 	binary.BigEndian.PutUint16(head[12:], 0x0800)
-	head[14], head[14+9] = 0x46, protocol
+	head[14] = 0x46
+	head[14+9] = protocol
 	to := Group4.As4()
 	copy(head[14+16:], to[:])
 	return append(head, body...)
@@ -96,7 +98,8 @@ func TestTestAddresses(t *testing.T) {
 			if seen[four] || seen[six] || !documentation(four) || !netip.MustParsePrefix("3fff::/20").Contains(six) || !IsTestAddress(four) || !IsTestAddress(six) {
 				t.Fatalf("node %d of %d: %s, %s", i, nonce, four, six)
 			}
-			seen[four], seen[six] = true, true
+			seen[four] = true
+			seen[six] = true
 		}
 	}
 }

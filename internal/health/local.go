@@ -96,7 +96,8 @@ func isLiveProcessNamed(dir, name string) bool {
 	}
 	// The format is "123 (comm) S ...". comm may contain any character, including parentheses
 	// (proc_pid_stat(5)).
-	open, end := bytes.IndexByte(stat, '('), bytes.LastIndexByte(stat, ')')
+	open := bytes.IndexByte(stat, '(')
+	end := bytes.LastIndexByte(stat, ')')
 	if open < 0 || end < open || end+2 >= len(stat) {
 		return false
 	}

@@ -51,7 +51,10 @@ func TestProcess(t *testing.T) {
 	}
 	run := exec.Command(program, "1000")
 	must.Do(t, run.Start())
-	defer func() { _, _ = run.Process.Kill(), run.Wait() }()
+	defer func() {
+		_ = run.Process.Kill()
+		_ = run.Wait()
+	}()
 	// Start can return before the kernel has set the name and the arguments of the process.
 	eventually.True(t, "the process is found", 0, func() bool { return probe(t.Context()) == nil })
 	if err := probe(t.Context()); err != nil {
@@ -124,7 +127,8 @@ func TestFile(t *testing.T) {
 		must.Do(t, os.WriteFile(p, b, 0o600))
 		return p
 	}
-	good, long := write("good", []byte("42\n")), write("long", append(bytes.Repeat([]byte("x"), maxReadBytes), "needle"...))
+	good := write("good", []byte("42\n"))
+	long := write("long", append(bytes.Repeat([]byte("x"), maxReadBytes), "needle"...))
 	pipe := filepath.Join(dir, "pipe")
 	must.Do(t, unix.Mkfifo(pipe, 0o600))
 	for name, c := range map[string]struct {

@@ -48,7 +48,8 @@ type attempt struct {
 // previous definition of the check if there was one.
 func (c *Checker) startMonitor(ctx context.Context, s spec, v checkState) *monitor {
 	ctx, cancel := context.WithCancel(ctx)
-	v.rise, v.fall = max(s.check.Rise, 1), max(s.check.Fall, 1)
+	v.rise = max(s.check.Rise, 1)
+	v.fall = max(s.check.Fall, 1)
 	w := &monitor{c: c, spec: s, cancel: cancel, state: v}
 	w.running.Go(func() {
 		defer cancel()
@@ -70,7 +71,8 @@ func (m *monitor) timeout() time.Duration  { return max(m.spec.check.Timeout, mi
 
 func (m *monitor) run(ctx context.Context) {
 	probe := m.c.makeProbe(m.spec, m.c.opt.Node)
-	started, wait := time.Now(), time.After(0)
+	started := time.Now()
+	wait := time.After(0)
 	for {
 		select {
 		case <-ctx.Done():

@@ -200,7 +200,8 @@ func TestHangAfterPassing(t *testing.T) {
 func TestTimeoutLongerThanInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := check("slow")
-		c.Timeout, c.Interval = 2500*time.Millisecond, time.Second
+		c.Timeout = 2500 * time.Millisecond
+		c.Interval = time.Second
 		b := start(t, document(c), map[string]func(context.Context) error{"slow": until})
 		time.Sleep(2500 * time.Millisecond)
 		b.expect(t, "slow false timed out (timeout 2.5s)")
@@ -258,7 +259,8 @@ func TestUpdateRiseAndFall(t *testing.T) {
 		b := start(t, document(check("a")), map[string]func(context.Context) error{"a": pass})
 		time.Sleep(5100 * time.Millisecond)
 		c := check("a")
-		c.Fall, c.Weight = 1, 20
+		c.Fall = 1
+		c.Weight = 20
 		b.expect(t, "a true")
 		b.set("a", fail)
 		b.Update(document(c))

@@ -88,7 +88,8 @@ func newServer(t *testing.T) (server, secure *httptest.Server) {
 			w.WriteHeader(http.StatusUnauthorized)
 		}
 	})
-	server, secure = httptest.NewServer(mux), httptest.NewUnstartedServer(mux)
+	server = httptest.NewServer(mux)
+	secure = httptest.NewUnstartedServer(mux)
 	secure.Config.ErrorLog = log.New(io.Discard, "", 0)
 	secure.StartTLS()
 	t.Cleanup(server.Close)
@@ -194,7 +195,8 @@ func TestICMP(t *testing.T) {
 // TestICMPIgnoresUnrelatedReplies: answers to others come in between, and an answer of another kind
 // is none.
 func TestICMPIgnoresUnrelatedReplies(t *testing.T) {
-	f, to := icmpFamilies[true], netip.MustParseAddr("127.0.0.1")
+	f := icmpFamilies[true]
+	to := netip.MustParseAddr("127.0.0.1")
 	conn, err := icmp.ListenPacket(f.network, f.listenAddr)
 	if err != nil {
 		t.Skipf("this test opens a raw socket, which needs root: %v", err)

@@ -23,7 +23,9 @@ type checkState struct {
 func (v *checkState) observe(ok bool) (report bool) {
 	switch {
 	case !v.known, v.starting && ok:
-		v.known, v.pass, v.starting = true, ok, v.starting && !ok
+		v.known = true
+		v.pass = ok
+		v.starting = v.starting && !ok
 		report = true
 	case ok == v.pass:
 		v.streak = 0
@@ -34,7 +36,8 @@ func (v *checkState) observe(ok bool) (report bool) {
 			need = v.rise
 		}
 		if v.streak >= need {
-			v.pass, v.streak = ok, 0
+			v.pass = ok
+			v.streak = 0
 			report = true
 		}
 	}

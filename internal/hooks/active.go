@@ -41,14 +41,16 @@ func (r *Runner) trackActivation(t core.Transition, hooks []invocation) *activat
 	case len(hooks) == 0:
 		r.setResult(a, "")
 	case previous != nil: // a failure stands until the hooks have run again
-		a.finished, a.failure = previous.finished, previous.failure
+		a.finished = previous.finished
+		a.failure = previous.failure
 	}
 	return a
 }
 
 // setResult records the outcome of an activation's hooks. The caller must hold r.mu.
 func (r *Runner) setResult(a *activation, failure string) {
-	a.finished, a.failure = true, failure
+	a.finished = true
+	a.failure = failure
 	r.resultsChanged.Notify()
 }
 

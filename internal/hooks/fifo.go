@@ -41,7 +41,8 @@ func (f *fifo) open(path string) error {
 	fd, err := unix.Open(path, unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	if err == nil {
 		if err = unix.Fstat(fd, &stat); err == nil && stat.Mode&unix.S_IFMT == unix.S_IFIFO {
-			f.fd, f.inode = fd, stat.Ino
+			f.fd = fd
+			f.inode = stat.Ino
 			return nil
 		}
 		_ = unix.Close(fd)

@@ -52,7 +52,8 @@ func TestFIFO(t *testing.T) {
 
 // TestSetFIFO checks that SetFIFO redirects later lines to another pipe, or disables them.
 func TestSetFIFO(t *testing.T) {
-	first, second := filepath.Join(t.TempDir(), "first"), filepath.Join(t.TempDir(), "second")
+	first := filepath.Join(t.TempDir(), "first")
+	second := filepath.Join(t.TempDir(), "second")
 	r, _, end := begin(t, func(r *Runner) { r.SetFIFO(first) })
 	r.Update(fsm.Document{Groups: []fsm.Group{{Name: "web"}}})
 	was := openFIFO(t, first)
@@ -89,7 +90,8 @@ func TestFIFOWithoutReader(t *testing.T) {
 	var f fifo
 	defer f.close()
 	const each = `INSTANCE "web" MASTER 150` + "\n"
-	written, err := 0, error(nil)
+	written := 0
+	err := error(nil)
 	for ; err == nil; written++ {
 		err = f.write(path, each)
 	}

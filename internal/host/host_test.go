@@ -32,7 +32,8 @@ func TestRecentlyHadAddress(t *testing.T) {
 			return
 		}
 		h := New(k, NewVMACManager(vmac.Of(k), "", func() fsm.Document { return fsm.Document{} }, nil, slog.New(slog.DiscardHandler)), nil, nil, nil)
-		at, own := &netlink.Addr{IPNet: netlink.NewIPNet(net.IPv4(192, 0, 2, 1))}, netip.MustParseAddr("192.0.2.1")
+		at := &netlink.Addr{IPNet: netlink.NewIPNet(net.IPv4(192, 0, 2, 1))}
+		own := netip.MustParseAddr("192.0.2.1")
 		for _, step := range []struct {
 			change func(netlink.Link, *netlink.Addr) error
 			want   bool

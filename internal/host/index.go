@@ -41,7 +41,8 @@ func (x *GroupIndex) ByAddress(d fsm.Document) map[netip.Addr]*fsm.Group {
 	if same && x.byAddr != nil {
 		return x.byAddr
 	}
-	x.groups, x.byAddr = d.Groups, map[netip.Addr]*fsm.Group{}
+	x.groups = d.Groups
+	x.byAddr = map[netip.Addr]*fsm.Group{}
 	for i := range d.Groups {
 		for _, a := range d.Groups[i].ScopedAddrs() {
 			x.byAddr[a] = &d.Groups[i]

@@ -18,7 +18,8 @@ import (
 // TestInstallChecker compares the prediction with what a real kernel does.
 func TestInstallChecker(t *testing.T) {
 	nstest.RequireRoot(t)
-	to4, to6 := netip.MustParsePrefix("198.51.100.0/24"), netip.MustParsePrefix("2001:db8:9::/64")
+	to4 := netip.MustParsePrefix("198.51.100.0/24")
+	to6 := netip.MustParsePrefix("2001:db8:9::/64")
 	const v4, v6 = "192.0.2.200/24", "2001:db8::200/64"
 	for _, tt := range []struct {
 		name, vip, setup string
@@ -38,7 +39,8 @@ func TestInstallChecker(t *testing.T) {
 		{name: "unreachable next hop", vip: v4, route: fsm.Route{To: to4, Via: netip.MustParseAddr("10.9.0.254")}, want: "10.9.0.254"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			h, other := nstest.New(t), nstest.New(t)
+			h := nstest.New(t)
+			other := nstest.New(t)
 			nstest.Connect(t, h, "eth0", other, "eth0")
 			nstest.Connect(t, h, "eth1", other, "eth1")
 			h.AddAddr(t, "eth1", "10.0.0.1/24")

@@ -84,7 +84,8 @@ func LockUntilRequested(cluster string) (requested <-chan struct{}, unlock func(
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("listen for the daemon: %w", err), lockListener.Close())
 	}
-	wanted, wg := make(chan struct{}), sync.WaitGroup{}
+	wanted := make(chan struct{})
+	wg := sync.WaitGroup{}
 	var waiting net.Conn
 	wg.Go(func() {
 		if conn, err := listener.Accept(); err == nil {
@@ -93,7 +94,8 @@ func LockUntilRequested(cluster string) (requested <-chan struct{}, unlock func(
 		}
 	})
 	return wanted, func() {
-		_, _ = lockListener.Close(), listener.Close()
+		_ = lockListener.Close()
+		_ = listener.Close()
 		wg.Wait()
 		if waiting != nil {
 			_ = waiting.Close()

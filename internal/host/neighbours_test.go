@@ -289,7 +289,8 @@ func TestUnicastAnnouncementsAreFair(t *testing.T) {
 			t.Fatalf("%d of them still tell after five seconds; %d frames were sent", len(open), len(f.told))
 		}
 	}
-	per, each := map[string]int{}, map[string]int{}
+	per := map[string]int{}
+	each := map[string]int{}
 	for _, what := range f.told {
 		words := strings.Fields(what)
 		per[words[1]]++

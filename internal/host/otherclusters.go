@@ -190,7 +190,8 @@ func (o *OtherClusters) resolveOverlaps(vips []netip.Addr, own *fence.Fence) err
 			wanted[a] = true
 		}
 		for a := range other.Entries {
-			wanted[a], busy[a] = true, true
+			wanted[a] = true
+			busy[a] = true
 		}
 	}
 	if own != nil && len(busy) > 0 {

@@ -86,7 +86,8 @@ var both = netip.MustParsePrefix("192.0.2.200/24")
 // a leftover.
 func TestOtherClusterKeepsItsAddresses(t *testing.T) {
 	inNamespace(t, func() {
-		first, second := newTenant(t, "first", both.Addr()), newTenant(t, "second")
+		first := newTenant(t, "first", both.Addr())
+		second := newTenant(t, "second")
 		if err := first.hold(both, time.Hour); err != nil {
 			t.Error(err)
 		}
@@ -129,7 +130,8 @@ func TestBelongsToOtherDaemon(t *testing.T) {
 // that this cluster has here already keeps its entry.
 func TestOtherClusterAddressIsNotFenced(t *testing.T) {
 	inNamespace(t, func() {
-		first, second := newTenant(t, "first", both.Addr()), newTenant(t, "second")
+		first := newTenant(t, "first", both.Addr())
+		second := newTenant(t, "second")
 		if err := first.hold(both, time.Hour); err != nil {
 			t.Error(err)
 		}
@@ -198,7 +200,8 @@ func TestFenceOfADeadCluster(t *testing.T) {
 // leave that cluster's blocklist once the other cluster blocks it.
 func TestAddressOfTwoClusters(t *testing.T) {
 	inNamespace(t, func() {
-		first, second := newTenant(t, "first", both.Addr()), newTenant(t, "second")
+		first := newTenant(t, "first", both.Addr())
+		second := newTenant(t, "second")
 		if err := first.hold(both, time.Hour); err != nil {
 			t.Error(err)
 		}

@@ -153,7 +153,8 @@ func (r *ConnRelay) ensureLink() error {
 	if err := rt.LinkAdd(link); err != nil {
 		return errors.Join(fmt.Errorf("create interface %s: %w", r.name, err), ns.Close())
 	}
-	r.peerNamespace, r.link = ns, link
+	r.peerNamespace = ns
+	r.link = link
 	if err := rt.LinkSetUp(link); err != nil {
 		return errors.Join(fmt.Errorf("set interface %s up: %w", r.name, err), r.deleteLink())
 	}
@@ -200,7 +201,9 @@ func (r *ConnRelay) startDelivery(a netip.Addr) error {
 		// Let the kernel choose the rule's priority. An explicit one would change the default
 		// priority of rules that are added later.
 		rule := netlink.NewRule()
-		rule.Family, rule.IifName, rule.Table = key.family, key.link, r.table
+		rule.Family = key.family
+		rule.IifName = key.link
+		rule.Table = r.table
 		if err := rt.RuleAdd(rule); err != nil && !errors.Is(err, unix.EEXIST) {
 			return fmt.Errorf("add the routing rule for %s: %w", key.link, err)
 		}

@@ -41,8 +41,11 @@ func TestKeptConnections(t *testing.T) {
 				r.sh(r.old.Host, strictFirewall)
 				r.sh(r.next.Host, strictFirewall)
 			}
-			active, idle, halfClosed := r.connect(r.client, "a"), r.connect(r.client, "a"), r.connect(r.client, "a")
-			closed, aborted := r.connect(r.client, "a"), r.connect(r.client, "a")
+			active := r.connect(r.client, "a")
+			idle := r.connect(r.client, "a")
+			halfClosed := r.connect(r.client, "a")
+			closed := r.connect(r.client, "a")
+			aborted := r.connect(r.client, "a")
 			for _, c := range halfClosed {
 				must.Do(t, c.SetReadBuffer(64<<10)) // most of the download must follow the move
 			}
@@ -220,7 +223,9 @@ func TestUnrelayableConnectionsAreReset(t *testing.T) {
 	r.router.WaitForIPv6(t)
 	r.old.WaitForIPv6(t)
 	must.Do(t, SetEgressInterfaces(r.old.fence, r.old.kernel, relayVIPs, []string{"eth0", "eth1"}))
-	far, onNext, near := r.connect(r.client, "a"), r.connect(r.next.Host, "a"), r.connect(r.router, "a")
+	far := r.connect(r.client, "a")
+	onNext := r.connect(r.next.Host, "a")
+	near := r.connect(r.router, "a")
 	err := r.old.relay.resetUnrelayable(r.old.vips(), fsm.InstanceID{}, time.Minute)
 	if err == nil || !strings.Contains(err.Error(), "does not route client") {
 		t.Errorf("resetUnrelayable = %v; want an error that names a client", err)
@@ -236,7 +241,8 @@ func TestUnrelayableConnectionsAreReset(t *testing.T) {
 func TestClientOnNextOwnerIsResetWithoutBudget(t *testing.T) {
 	t.Parallel()
 	r := newRelayRig(t, relayOptions{})
-	others, onNext := r.connect(r.client, "a"), r.connect(r.next.Host, "a")
+	others := r.connect(r.client, "a")
+	onNext := r.connect(r.next.Host, "a")
 	must.Do(t, r.old.relay.resetUnrelayable(r.old.vips(), fsm.InstanceID{}, -1))
 	r.move()
 	r.awaitCount(len(others))

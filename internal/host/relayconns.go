@@ -154,7 +154,8 @@ func (r *ConnRelay) refreshCounts() error {
 	r.mu.Lock()
 	parked := maps.Clone(r.parked)
 	r.mu.Unlock()
-	r.counts, r.broken = map[netip.Addr]int{}, map[netip.Addr]error{}
+	r.counts = map[netip.Addr]int{}
+	r.broken = map[netip.Addr]error{}
 	paths := newPathFinder(r.k)
 	for a, link := range parked {
 		r.counts[a] = 0
@@ -253,7 +254,8 @@ func (r *ConnRelay) resetAll(batch *resetBatch) {
 		close(batch.aborted)
 		return
 	}
-	conns, total := map[netip.Addr][]traffic.Conn{}, 0
+	conns := map[netip.Addr][]traffic.Conn{}
+	total := 0
 	_ = r.sweep(addrs, func(c traffic.Conn) bool {
 		batch.counts[c.Own.Addr()]++
 		if total++; total <= maxAborted {

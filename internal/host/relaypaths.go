@@ -69,7 +69,8 @@ func (f *pathFinder) find(c traffic.Conn) clientPath {
 }
 
 func (f *pathFinder) lookUp(own, client netip.Addr) clientPath {
-	index, nextHop := f.linkIndex(f.vips[own].link), client
+	index := f.linkIndex(f.vips[own].link)
+	nextHop := client
 	if !client.IsLinkLocalUnicast() {
 		routes, _ := f.k.Netlink().RouteGetWithOptions(client.AsSlice(), &netlink.RouteGetOptions{SrcAddr: own.AsSlice()})
 		if len(routes) == 0 || routes[0].LinkIndex != index {

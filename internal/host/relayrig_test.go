@@ -195,7 +195,8 @@ func (r *relayRig) serveVIPs(h *relayHost) {
 
 // move moves the VIPs from old to next in the order that the daemons use, and calls startPolling.
 func (r *relayRig) move() {
-	t, old := r.t, r.old
+	t := r.t
+	old := r.old
 	must.Do(t, old.fence.SetUntil(relayVIPs, 0))
 	must.Do(t, old.relay.RetainConns(old.vips(), time.Hour))
 	r.takeOver()
@@ -204,7 +205,8 @@ func (r *relayRig) move() {
 
 // takeOver removes the VIPs from old, whose fence must be closed, and serves them on next.
 func (r *relayRig) takeOver() {
-	t, old := r.t, r.old
+	t := r.t
+	old := r.old
 	r.sh(old.Host, fmt.Sprintf("ip addr del %s dev %[3]s; ip addr del %[2]s dev %[3]s", old.vips()[0].Prefix, old.vips()[1].Prefix, old.link))
 	must.Do(t, old.fence.Delete(relayVIPs))
 	must.Do(t, r.next.relay.RelayToPrevious(r.next.vips(), time.Hour))
@@ -215,7 +217,8 @@ func (r *relayRig) takeOver() {
 // until stopPolling is called. It does not count connections in the background, because on a busy
 // machine that could delay a keepalive beyond its timeout.
 func (r *relayRig) startPolling() {
-	t, old := r.t, r.old
+	t := r.t
+	old := r.old
 	nstest.Eventually(t, "the old host knows the new owner", func() bool {
 		_, _ = r.poll() // awaitCount checks the result
 		return old.fence.OwnerMAC(relayVIPs[0]) != nil && old.fence.OwnerMAC(relayVIPs[1]) != nil

@@ -28,7 +28,8 @@ func TestInterruptedStopRelay(t *testing.T) {
 	r.echo(conns, "hello")
 
 	// Hold the aborts back, as clients that do not respond would.
-	started, resume := make(chan struct{}, 2), make(chan struct{})
+	started := make(chan struct{}, 2)
+	resume := make(chan struct{})
 	resumeAborts := sync.OnceFunc(func() { close(resume) })
 	old.relay.abortConns = func(k *kernel.Kernel, link kernel.LinkInfo, conns []traffic.Conn, encapsulate func(netip.Addr, []byte) []byte) error {
 		started <- struct{}{}
@@ -51,7 +52,8 @@ func TestInterruptedStopRelay(t *testing.T) {
 	}
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
-	stayingDone, returningDone := stop(t.Context(), 1), stop(ctx, 0)
+	stayingDone := stop(t.Context(), 1)
+	returningDone := stop(ctx, 0)
 	interrupt()
 	awaitSignal(t, returningDone, "the interrupted StopRelay returns")
 	if parked := old.relay.filterParked(old.vips()); len(parked) != 1 || parked[0] != staying[0].Prefix.Addr() {

@@ -98,7 +98,8 @@ func (h Host) Reconcile(held []core.Desired, vips []netip.Addr, lifetime func(un
 	// Orphans are addresses that this daemon installed, but that it no longer holds or that are on
 	// the wrong interface.
 	orphans, err := v.UnwantedAddresses(vips, all)
-	out.Orphans, out.Err = slices.DeleteFunc(toAddresses(orphans), h.macs.managesLinkLocal), err
+	out.Orphans = slices.DeleteFunc(toAddresses(orphans), h.macs.managesLinkLocal)
+	out.Err = err
 	if err == nil {
 		out.NetworksChanged = h.updateNetworks(v)
 	}

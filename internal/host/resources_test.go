@@ -12,7 +12,9 @@ import (
 // succeed, and the error must name the others. One fence entry that cannot be closed must not leave
 // the rest open.
 func TestApplyWithFallback(t *testing.T) {
-	a, b, c := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("10.0.0.3")
+	a := netip.MustParseAddr("10.0.0.1")
+	b := netip.MustParseAddr("10.0.0.2")
+	c := netip.MustParseAddr("10.0.0.3")
 	for _, tt := range []struct {
 		name    string
 		refused []netip.Addr

@@ -119,7 +119,8 @@ func (in *vipInbox) storeReport(now election.Instant, r vipReport) {
 		}
 	}
 	if len(r.Unanswered) > 0 && len(in.reports) < maxVIPReports {
-		r.Unanswered, r.receivedAt = r.Unanswered[:min(len(r.Unanswered), hello.MaxUnreachableVIPs)], now
+		r.Unanswered = r.Unanswered[:min(len(r.Unanswered), hello.MaxUnreachableVIPs)]
+		r.receivedAt = now
 		in.reports[r.Node] = r
 	}
 }

@@ -90,7 +90,8 @@ func probeTargets(st nodestatus.Status) (targets []probeTarget) {
 // probeVIPs runs one round of probes and returns the number of consecutive failures for each VIP
 // that did not reply. Those VIPs are probed again in every round.
 func (h *helloRunner) probeVIPs(ctx context.Context, st nodestatus.Status, prevFailures map[probeTarget]int, round int) map[probeTarget]int {
-	targets, failures := probeTargets(st), map[probeTarget]int{}
+	targets := probeTargets(st)
+	failures := map[probeTarget]int{}
 	canAskOwner := st.FormatVersion >= vipMessageLevel
 	freeSlots := maxFailingVIPs - len(prevFailures)
 	for i, target := range targets {
@@ -213,7 +214,8 @@ func (l *LAN) AnnotateStatus(st *nodestatus.Status) {
 		return
 	}
 	tags := helloTagsByNode(*st)
-	fromHellos, fromReports := h.unansweredBy(tags[st.Node]), l.vipInbox.reporters(l.now())
+	fromHellos := h.unansweredBy(tags[st.Node])
+	fromReports := l.vipInbox.reporters(l.now())
 	if len(fromHellos)+len(fromReports) == 0 {
 		return
 	}

@@ -140,7 +140,8 @@ func (p *probePair) wantUnanswered(t *testing.T, want bool) {
 
 // A report must not outlive its sender, and malformed or excessive input must not be stored.
 func TestVIPInboxLimits(t *testing.T) {
-	in, now := newVIPInbox(), election.Instant(time.Hour)
+	in := newVIPInbox()
+	now := election.Instant(time.Hour)
 	if err := in.receive(now, []byte(`{"request":"no address"}`)); err == nil {
 		t.Error("accepted a malformed request")
 	}

@@ -24,7 +24,8 @@ func peers(addresses ...string) (out []Peer) {
 	for _, a := range addresses {
 		name, address, ok := strings.Cut(a, "=")
 		if !ok {
-			name, address = "", a
+			name = ""
+			address = a
 		}
 		out = append(out, Peer{Node: name, Address: netip.AddrPortFrom(netip.MustParseAddr(address), 7950)})
 	}

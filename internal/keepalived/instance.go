@@ -82,7 +82,8 @@ func (n *node) readInstance(s *statement) {
 		n.report(s, Trap, "the name has more than one word: "+msgNotRun+"; it is imported as "+name)
 	}
 	in := &instance{node: n, name: name, stmt: s, byKeyword: map[string]*statement{}, plainChecksum: n.global.plainChecksum, announce: n.global.announce}
-	in.Version, in.Priority = uint8(n.global.version), 100
+	in.Version = uint8(n.global.version)
+	in.Priority = 100
 	all := n.filterStatements(grammar.Instance, "in vrrp_instance "+name, s.block)
 	for _, st := range all {
 		// A later state statement does not override MASTER.
@@ -258,7 +259,8 @@ func (in *instance) resolvePassword() {
 }
 
 func (in *instance) resolvePreempt() {
-	noPreempt, delay := in.byKeyword["nopreempt"], in.byKeyword["preempt_delay"]
+	noPreempt := in.byKeyword["nopreempt"]
+	delay := in.byKeyword["preempt_delay"]
 	in.preempt.Yes = noPreempt == nil || in.Priority == 255
 	switch {
 	case in.Priority == 255:

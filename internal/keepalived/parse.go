@@ -116,7 +116,8 @@ func (j *importState) parse(lines []conf.Line) []*statement {
 				open = append(open, cur)
 				cur = nil
 			case w == "}" && top != root:
-				open, cur = open[:len(open)-1], nil
+				open = open[:len(open)-1]
+				cur = nil
 			case w == "}" && damaged:
 				return root.block
 			case w == "}":
@@ -131,7 +132,8 @@ func (j *importState) parse(lines []conf.Line) []*statement {
 					j.addFinding(top.pos, Trap, top.subject(), "the { is missing or commented out; keepalived "+
 						"continues as if it were there")
 				}
-				cur, from = &statement{pos: l.Pos, order: order}, m[0]
+				cur = &statement{pos: l.Pos, order: order}
+				from = m[0]
 				top.block = append(top.block, cur)
 				fallthrough
 			default:

@@ -40,7 +40,8 @@ func (t *translation) setPeers(c *config.Config) {
 // explicitPeers returns Options.Peers with node names filled in. An unnamed address goes to the
 // node that uses it as its VRRP source address, or else to the next node that has no address yet.
 func (t *translation) explicitPeers() []Peer {
-	out, before := slices.Clone(t.Peers), len(t.errs)
+	out := slices.Clone(t.Peers)
+	before := len(t.errs)
 	has := func(name string) bool { return slices.ContainsFunc(out, func(p Peer) bool { return p.Node == name }) }
 	for _, anyNode := range []bool{false, true} {
 		for i := range out {

@@ -160,7 +160,9 @@ func told(t *testing.T, dir, file string, n *node) map[string]string {
 	for _, part := range strings.Split(string(b), " VRRP Instance = ")[1:] {
 		name, rest, _ := strings.Cut(part, "\n")
 		rest, _, _ = strings.Cut(rest, "------<")
-		values, vips, listed := map[string]string{}, []string(nil), false
+		values := map[string]string{}
+		vips := []string(nil)
+		listed := false
 		for line := range strings.Lines(rest) {
 			_, line, _ = strings.Cut(strings.TrimRight(line, "\n"), ": ")
 			if m := realValue.FindStringSubmatch(line); m != nil {

@@ -36,7 +36,8 @@ func (n *node) readTrackRefs(s *statement) []trackRef {
 				u.weight, u.hasWeight = n.parseInt(e, line.next())
 				if u.weight < -maxWeight || u.weight > maxWeight {
 					n.report(e, Trap, msgWeightRange)
-					u.weight, u.hasWeight = 0, false
+					u.weight = 0
+					u.hasWeight = false
 				}
 			case w == "reverse":
 				reason = msgReverse
@@ -56,7 +57,8 @@ func (n *node) readTrackRefs(s *statement) []trackRef {
 // addTracking adds to the group every health check and interface that at least one node tracks for
 // the instance.
 func (t *translation) addTracking(m *mergedInstance, g *group) {
-	checks, ifaceWeights := map[string]bool{}, map[string]int{}
+	checks := map[string]bool{}
+	ifaceWeights := map[string]int{}
 	hasUnweighted := false
 	for _, in := range m.instances {
 		for _, u := range in.tracks {

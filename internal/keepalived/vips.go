@@ -82,7 +82,8 @@ const msgAddressDropped = "keepalived drops the whole address; the import keeps 
 // it returns the reason.
 func (in *instance) readVIPOptions(v *vip) (reason string) {
 	for line := v.stmt.words[1:]; len(line) > 0; {
-		name, arg := line.next(), ""
+		name := line.next()
+		arg := ""
 		o, known := grammar.VIPOptions[name]
 		if o.TakesArg {
 			arg = line.next()

@@ -69,7 +69,9 @@ func (f *fake) metrics() *Metrics {
 		Adverts: adverts,
 		Raft: func() raftnode.Stats {
 			s := raftnode.Stats{State: "leader", Term: 4, LastIndex: 41, CommitIndex: 40, Applied: 40}
-			s.Writes.Count, s.Writes.Sum, s.Writes.Classes[len(s.Writes.Classes)-1] = 2, 3*ms, 2
+			s.Writes.Count = 2
+			s.Writes.Sum = 3 * ms
+			s.Writes.Classes[len(s.Writes.Classes)-1] = 2
 			return s
 		},
 		State: func() *fsm.State { return f.state },
@@ -151,7 +153,8 @@ func TestCountersOnlyGrow(t *testing.T) {
 	amended := *f.state.Events[1]
 	amended.Updated = 41
 	again := *f.state
-	again.Index, again.Events = 44, append(again.Events[:1:1], &amended, f.state.Events[2],
+	again.Index = 44
+	again.Events = append(again.Events[:1:1], &amended, f.state.Events[2],
 		&fsm.Event{Index: 43, Updated: 44, Kind: fsm.EventOwner, Group: "web", From: fsm.InstanceID{2}, To: self, Reason: fsm.ReasonMove, Opened: true,
 			Phases: fsm.Phases{Waited: 5 * ms}})
 	f.state = &again

@@ -76,7 +76,8 @@ func TestRules(t *testing.T) {
 	d := yaml.NewDecoder(strings.NewReader(string(text)))
 	d.KnownFields(true)
 	must.Do(t, d.Decode(&rules))
-	all, seen := families(t), map[string]bool{}
+	all := families(t)
+	seen := map[string]bool{}
 	for _, g := range rules.Groups {
 		for _, r := range g.Rules {
 			if seen[r.Alert] || !strings.HasPrefix(r.Alert, "Quorate") {
@@ -169,7 +170,8 @@ func TestDashboard(t *testing.T) {
 		}
 	}
 	must.Do(t, json.Unmarshal(text, &board))
-	all, rules := families(t), "groups:\n- name: dashboard\n  rules:\n"
+	all := families(t)
+	rules := "groups:\n- name: dashboard\n  rules:\n"
 	fill := strings.NewReplacer("$job", "quorate", "$vip", ".*", "$__rate_interval", "1m")
 	for _, p := range board.Panels {
 		for _, target := range p.Targets {
@@ -192,7 +194,8 @@ func TestDashboard(t *testing.T) {
 // TestDocumented checks that the documentation lists exactly the metrics that exist.
 func TestDocumented(t *testing.T) {
 	text := must.Get(os.ReadFile("../../docs/metrics.md"))(t)
-	all, documented := families(t), map[string]bool{}
+	all := families(t)
+	documented := map[string]bool{}
 	// The metrics of a shared witness come from another process.
 	nodeMetrics, _, _ := strings.Cut(string(text), "\n## Shared witness\n")
 	for _, name := range quorateName.FindAllString(nodeMetrics, -1) {

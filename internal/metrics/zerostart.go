@@ -41,7 +41,8 @@ func zeroSeries(s *dto.Metric) {
 		s.Counter.Value = new(float64)
 	}
 	if h := s.Histogram; h != nil {
-		h.SampleCount, h.SampleSum = new(uint64), new(float64)
+		h.SampleCount = new(uint64)
+		h.SampleSum = new(float64)
 		for _, b := range h.Bucket {
 			b.CumulativeCount = new(uint64)
 		}

@@ -27,9 +27,11 @@ var (
 // go install. The format matches that of deploy/version.sh.
 func FromBuildInfo(b *debug.BuildInfo) string {
 	v, dirty := strings.CutSuffix(b.Main.Version, "+dirty")
-	timestamp, commit := "", ""
+	timestamp := ""
+	commit := ""
 	if m := pseudoVersionRE.FindStringSubmatch(v); m != nil {
-		timestamp, commit = m[1]+"."+m[2], m[3]
+		timestamp = m[1] + "." + m[2]
+		commit = m[3]
 	} else if taggedVersionRE.MatchString(v) && !dirty {
 		return strings.Replace(v[1:], "-", "~", 1)
 	}

@@ -49,7 +49,8 @@ func (s Screen) FormatTable(rows Table) string {
 	for _, r := range rows {
 		columns = max(columns, len(r))
 	}
-	widths, minWidths := make([]int, columns), make([]int, columns)
+	widths := make([]int, columns)
+	minWidths := make([]int, columns)
 	for _, r := range rows {
 		for i, c := range r {
 			widths[i] = max(widths[i], width(c.Text))
@@ -138,7 +139,8 @@ func (s Screen) writeRow(b *strings.Builder, r []Cell, widths []int) {
 func (s Screen) formatRecords(rows [][]Cell) string {
 	// A row may have more cells than the header. The extra cells have no label.
 	columns := len(slices.MaxFunc(rows, func(a, b []Cell) int { return len(a) - len(b) }))
-	names, label := make([]Cell, columns), 0
+	names := make([]Cell, columns)
+	label := 0
 	copy(names, rows[0])
 	for _, n := range names[1:] {
 		label = max(label, width(n.Text))

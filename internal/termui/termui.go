@@ -132,11 +132,13 @@ func (s Screen) Wrap(text, indent string) string {
 // restWidth columns. It breaks at a space if possible, otherwise after a comma or slash, and
 // otherwise anywhere. Leading spaces on the first line are kept.
 func wrapLine(line string, firstWidth, restWidth int) (out []string) {
-	firstWidth, restWidth = max(firstWidth, 1), max(restWidth, 1)
+	firstWidth = max(firstWidth, 1)
+	restWidth = max(restWidth, 1)
 	for width(line) > firstWidth {
 		cut := breakIndex(line, firstWidth)
 		out = append(out, strings.TrimRight(line[:cut], " "))
-		line, firstWidth = strings.TrimLeft(line[cut:], " "), restWidth
+		line = strings.TrimLeft(line[cut:], " ")
+		firstWidth = restWidth
 	}
 	return append(out, line)
 }
@@ -145,7 +147,9 @@ func wrapLine(line string, firstWidth, restWidth int) (out []string) {
 // most avail columns.
 func breakIndex(line string, avail int) int {
 	indented := len(line) - len(strings.TrimLeft(line, " "))
-	end, space, mark := 0, 0, 0
+	end := 0
+	space := 0
+	mark := 0
 	for i, r := range line {
 		if r == ' ' && i > indented {
 			space = i

@@ -75,7 +75,8 @@ func check(module string, tab []packageSpec, sources []sourceFile) []string {
 	for _, p := range tab {
 		c.specs[p.path] = p
 	}
-	inTree, documented := map[string]bool{}, map[string]bool{}
+	inTree := map[string]bool{}
+	documented := map[string]bool{}
 	for _, s := range sources {
 		c.checkStyle(s)
 		if s.isTest() {

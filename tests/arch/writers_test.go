@@ -143,7 +143,8 @@ func newWriteChecker(t *testing.T, root fs.FS) *writeChecker {
 		if s.isTest() || strings.HasPrefix(s.file, "tests/") {
 			continue
 		}
-		c.fset, c.files[s.pkg] = s.fset, append(c.files[s.pkg], s.ast)
+		c.fset = s.fset
+		c.files[s.pkg] = append(c.files[s.pkg], s.ast)
 		for _, imp := range s.ast.Imports {
 			if strings.Contains(imp.Path.Value, importsRoot+agentDir) {
 				users[s.pkg] = true

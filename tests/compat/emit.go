@@ -73,7 +73,8 @@ func testNode(n byte) fsm.Node {
 // successfully.
 func commands(doc fsm.Document, level uint8) []fsm.Command {
 	doc.Revision = 0
-	group, next := doc.Groups[0], doc
+	group := doc.Groups[0]
+	next := doc
 	next.Groups = append(doc.Groups[:len(doc.Groups):len(doc.Groups)], fsm.Group{Name: "later", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.250/24")}})
 	all := []fsm.Command{
 		{Form: &fsm.Form{Cluster: fsm.ClusterID{9, 8, 7}, Name: "prod", Nodes: []fsm.Node{testNode(1), testNode(2)}, Document: doc}},
@@ -106,8 +107,10 @@ func commands(doc fsm.Document, level uint8) []fsm.Command {
 	}
 	var report fsm.Report
 	populate(reflect.ValueOf(&report).Elem(), new(int))
-	report.Opened[0].Group, report.Opened[0].Epoch = group.Name, 5
-	report.Committed[0].Group, report.Committed[0].Epoch = group.Name, 5
+	report.Opened[0].Group = group.Name
+	report.Opened[0].Epoch = 5
+	report.Committed[0].Group = group.Name
+	report.Committed[0].Epoch = 5
 	return append(all, fsm.Command{Report: &report})
 }
 
@@ -122,11 +125,13 @@ func datagrams(level uint8) (out [][]byte) {
 		populate(reflect.ValueOf(v).Elem(), &n)
 	}
 	if level > 0 {
-		renewal.Raft, renewal.List = election.RaftView{Role: election.RaftLeader, Term: 2}, election.Digest{1, 2}
+		renewal.Raft = election.RaftView{Role: election.RaftLeader, Term: 2}
+		renewal.List = election.Digest{1, 2}
 		answer.Known = election.CacheStatus{List: election.Digest{1, 2}, All: true}
 	}
 	if level > 1 {
-		renewal.Health.Proven, renewal.Reaches = true, []uint32{3, 4}
+		renewal.Health.Proven = true
+		renewal.Reaches = []uint32{3, 4}
 		renewal.Others = election.NonvoterReport{Say: election.ReachableOnlyListed, Nodes: []uint32{5}}
 	}
 	renewal.Health.Relays = level > 5

@@ -40,7 +40,8 @@ func TestUnchangedVIPHasNoOutage(t *testing.T) {
 		if c.chance(0.5) {
 			_, h = c.movedOff()
 		}
-		added, told := h.addCount, h.hooks.last["web"]
+		added := h.addCount
+		told := h.hooks.last["web"]
 		for _, addrs := range [][]int{{0, 1}, {0, 1, 3}, {0, 3}, {3, 0}, {0, 1}, {0, 1, 2}, {0}, {0, 2}, {0}} {
 			c.Run(c.jitter(0, testRenew))
 			c.replace(makeGroup("web", 51, addrs...))
@@ -110,7 +111,8 @@ func TestVIPMovesBetweenGroups(t *testing.T) {
 func TestDocuments(t *testing.T) {
 	manyRuns(t, (numSeeds()+3)/4, func(seed uint64, story bool) *Chaos {
 		env := chaosEnv(seed)
-		env.Weights.Document, env.Weights.Member = 16, min(env.Weights.Member, 2)
+		env.Weights.Document = 16
+		env.Weights.Member = min(env.Weights.Member, 2)
 		return runChaos(env, seed, story)
 	})
 }

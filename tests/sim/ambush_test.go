@@ -31,7 +31,8 @@ func TestAmbush(t *testing.T) {
 	for _, m := range scripts {
 		t.Run(m.name, func(t *testing.T) {
 			t.Parallel()
-			played, runs := 0, (numSeeds()+23)/24
+			played := 0
+			runs := (numSeeds() + 23) / 24
 			for i := range runs {
 				seed := *chaosFirst + uint64(i)
 				a, ok := runAmbush(m, seed, false)
@@ -56,7 +57,9 @@ func TestAmbush(t *testing.T) {
 func runAmbush(m script, seed uint64, story bool) (*arena, bool) {
 	const lease = 250 * time.Millisecond
 	env := FaultFreeEnv(3)
-	env.Leases, env.ExtremeDrift, env.ProbeTime = []time.Duration{lease}, true, time.Millisecond
+	env.Leases = []time.Duration{lease}
+	env.ExtremeDrift = true
+	env.ProbeTime = time.Millisecond
 	env.Document = makeDocument(4*lease, 0)
 	if m.env != nil {
 		m.env(&env)
@@ -144,7 +147,8 @@ func (a *arena) backWithIt(h *host) {
 
 // crawl has what is sent for a while come late.
 func (a *arena) crawl(latest, during time.Duration) {
-	a.net.quality.Late, a.net.quality.Latest = a.late, latest
+	a.net.quality.Late = a.late
+	a.net.quality.Latest = latest
 	a.Run(during)
 	a.net.quality = a.env.Net
 }
@@ -249,11 +253,20 @@ var scripts = []script{
 			a.Run(a.jitter(0, 2*a.lease))
 		}
 	}},
-	{name: "a voter set that was rolled back", env: func(e *Env) { e.Hosts, e.Founders = 4, 4 }, play: playRolledBack},
-	{name: "two changes of the voter set", env: func(e *Env) { e.Hosts, e.Founders = 5, 3 }, play: playTwoChanges},
+	{name: "a voter set that was rolled back", env: func(e *Env) {
+		e.Hosts = 4
+		e.Founders = 4
+	}, play: playRolledBack},
+	{name: "two changes of the voter set", env: func(e *Env) {
+		e.Hosts = 5
+		e.Founders = 3
+	}, play: playTwoChanges},
 	{name: "a snapshot that comes late", env: snapshots, play: playLateSnapshot},
 	{name: "a log that is not replayed yet", env: snapshots, play: playUnreplayed},
-	{name: "two changes past the owner's log", env: func(e *Env) { e.Hosts, e.Founders = 5, 3 }, play: playPastTheLog},
+	{name: "two changes past the owner's log", env: func(e *Env) {
+		e.Hosts = 5
+		e.Founders = 3
+	}, play: playPastTheLog},
 }
 
 // playRolledBack is lease.md, V5: the former leader has a set that nobody else has,
@@ -372,11 +385,13 @@ func (a *arena) withoutRaft(h *host) {
 }
 
 func (a *arena) noData(x, y *host, not bool) {
-	a.net.datagramsBlocked[x.i][y.i], a.net.datagramsBlocked[y.i][x.i] = not, not
+	a.net.datagramsBlocked[x.i][y.i] = not
+	a.net.datagramsBlocked[y.i][x.i] = not
 }
 
 func (a *arena) noConn(x, y *host, not bool) {
-	a.net.streamsBlocked[x.i][y.i], a.net.streamsBlocked[y.i][x.i] = not, not
+	a.net.streamsBlocked[x.i][y.i] = not
+	a.net.streamsBlocked[y.i][x.i] = not
 }
 
 // untilSpaced waits until a leader may change the voters.

@@ -134,7 +134,8 @@ func lateSeeds(t *testing.T, usual uint64) (seeds []uint64) {
 // replayed.
 func TestChaosIsDeterministic(t *testing.T) {
 	for i := range uint64(some(24)) {
-		seed, run := i, RunChaos
+		seed := i
+		run := RunChaos
 		if i%3 == 0 {
 			run = RunMaintenance
 		}

@@ -49,11 +49,14 @@ const muteYieldDelay = 300 * time.Millisecond
 // then stay on that host or, if there is none, on any one host.
 func RunExternalRouter(seed uint64, outranked fsm.Outranked, trace bool) *Chaos {
 	env := chaosEnv(seed)
-	env.ExternalRouter, env.Weights.Document, env.Weights.Member = true, 0, 0
+	env.ExternalRouter = true
+	env.Weights.Document = 0
+	env.Weights.Member = 0
 	env.MuteHosts = [...]int{0, env.Hosts, env.Hosts - 1}[seed%3]
 	for i := range env.Document.Groups {
 		g := &env.Document.Groups[i]
-		g.VRRP.Interval, g.VRRP.Outranked = advertInterval, outranked
+		g.VRRP.Interval = advertInterval
+		g.VRRP.Outranked = outranked
 	}
 	return runChaos(env, seed, trace)
 }
@@ -122,7 +125,8 @@ func (h *host) setAdvertSource(available bool) {
 
 // notifyAdvertSources tells the agent the source address, if any, of each of the virtual routers.
 func (p *process) notifyAdvertSources(virtuals []core.VirtualRouter) {
-	p.vrrp.sourceNotifiedAt, p.vrrp.sourceKnownAt = p.w.now, 0
+	p.vrrp.sourceNotifiedAt = p.w.now
+	p.vrrp.sourceKnownAt = 0
 	for _, v := range virtuals {
 		from := p.advertSource(v.Family)
 		if p.noAdvertSource {

@@ -27,7 +27,8 @@ func (w *World) lanDelivers(from, to int) bool {
 // setIsolated blocks or unblocks all traffic to and from host i on the client LAN.
 func (l *clientLAN) setIsolated(i int, isolated bool) {
 	for o := range l.blocked {
-		l.blocked[i][o], l.blocked[o][i] = isolated, isolated
+		l.blocked[i][o] = isolated
+		l.blocked[o][i] = isolated
 	}
 }
 
@@ -47,8 +48,11 @@ func (p hostPort) SetHelloLinks(g core.SetHelloLinks) {
 		if to.Link != device {
 			continue
 		}
-		on.HelloLink, on.Port.Asks = to, to.HasPeers
-		on.Cluster, on.Self, on.Nodes = g.Cluster, g.Self, g.Nodes
+		on.HelloLink = to
+		on.Port.Asks = to.HasPeers
+		on.Cluster = g.Cluster
+		on.Self = g.Self
+		on.Nodes = g.Nodes
 		if on.startedGen != to.Gen {
 			on.startedGen = to.Gen
 			on.Begin(p.clock())

@@ -38,7 +38,8 @@ func (d *keptDownload) run() {
 // sendSegment returns the host that sends the segment to the client from the VIP, or nil if none
 // does.
 func (d *keptDownload) sendSegment() *host {
-	p, a := d.server, d.addr
+	p := d.server
+	a := d.addr
 	if p.holds(a) {
 		return p.host
 	}
@@ -59,7 +60,8 @@ func (d *keptDownload) sendSegment() *host {
 }
 
 func storyDownload(_ *Story, a storyArgs) {
-	h, addr := a.host(0), a.address(1)
+	h := a.host(0)
+	addr := a.address(1)
 	if !h.alive || !h.holds(addr) || h.downloads[addr] != nil {
 		a.failf("n%d does not hold %s, or already has a download from it", h.i+1, zonedAddrs[addr])
 	}

@@ -19,12 +19,16 @@ func lossEnv(seed uint64) Env {
 	e.Level, e.Faults, e.ExtremeDrift, e.ProbeTime = fsm.Level, 12, r.IntN(2) == 0, 10*time.Millisecond
 	e.Net = NetQuality{Dup: 0.1, Late: 0.05 * float64(r.IntN(3)), Latest: 2 * e.Leases[0]}
 	if r.IntN(4) == 0 {
-		e.Slow, e.UnbindFails, e.FenceFails, e.Lag = 0.1, 0.2, 0.02, 0.1
+		e.Slow = 0.1
+		e.UnbindFails = 0.2
+		e.FenceFails = 0.02
+		e.Lag = 0.1
 	}
 	e.Document = makeDocument(e.Document.MaxHold, []int{0, 0, 2, 5}[r.IntN(4)])
 	for i := range e.Document.Groups {
 		g := &e.Document.Groups[i]
-		g.KeepFor, g.KeepOnFailover = 2*time.Second, time.Second
+		g.KeepFor = 2 * time.Second
+		g.KeepOnFailover = time.Second
 	}
 	e.Weights = faultWeights{Block: 1, Heal: 3, Kill: 2, Move: 3, Stop: 2, Trap: 2, Ambush: 1, Slew: 1, Release: 1, DetachFence: 1}
 	return e
@@ -38,7 +42,8 @@ func (x *Chaos) injectLossOrPause() {
 	}
 	switch x.rng.IntN(6) {
 	case 0, 1:
-		in, out := x.oneOf(0, 0.6, 0.8, 0.95), x.oneOf(0, 0, 0.6, 0.95)
+		in := x.oneOf(0, 0.6, 0.8, 0.95)
+		out := x.oneOf(0, 0, 0.6, 0.95)
 		x.tracef("FAULT loss of %v in and %v out, n%d", in, out, h.i+1)
 		x.setLoss(h.i, in, out)
 		x.after(x.jitter(x.lease, 4*x.lease), func() { x.setLoss(h.i, 0, 0) })

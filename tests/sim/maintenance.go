@@ -17,8 +17,10 @@ const serviceCheck = "service"
 func maintenanceEnv(seed uint64) Env {
 	e := chaosEnv(seed)
 	r := rand.New(rand.NewPCG(seed, 3))
-	e.Weights.Document, e.Weights.Member = 0, min(e.Weights.Member, 2)
-	e.Weights.Drain, e.Weights.Check = 4, 6
+	e.Weights.Document = 0
+	e.Weights.Member = min(e.Weights.Member, 2)
+	e.Weights.Drain = 4
+	e.Weights.Check = 6
 	// With the lifetime fence, voter changes are spaced further apart than a run lasts.
 	if e.Hosts > 3 && !e.LifetimeFence {
 		e.Weights.Remove = 2
@@ -41,7 +43,10 @@ func maintenanceEnv(seed uint64) Env {
 				g.Apart = []string{"web"}
 			case 1:
 				first := e.Document.Groups[0]
-				g.Placement, g.Priority, g.Preempt, g.Together = first.Placement, first.Priority, first.Preempt, []string{"web"}
+				g.Placement = first.Placement
+				g.Priority = first.Priority
+				g.Preempt = first.Preempt
+				g.Together = []string{"web"}
 			}
 		}
 		e.Document.Groups = append(e.Document.Groups, g)

@@ -77,7 +77,8 @@ func (x *Chaos) revokeVote(l, h *host) bool {
 }
 
 func (x *Chaos) hasMajorityWithout(l, without *host) bool {
-	remaining, reachable := 0, 0
+	remaining := 0
+	reachable := 0
 	for _, h := range x.voters(l) {
 		if h == without {
 			continue
@@ -117,7 +118,8 @@ func (x *Chaos) rollBackVoterChange(l, owner *host, group string) {
 	if len(rest) < 2 {
 		return
 	}
-	next, gone := rest[0], rest[1]
+	next := rest[0]
+	gone := rest[1]
 	x.tracef("ROLL BACK: n%d cut off with the owner n%d, n%d follows", l.i+1, owner.i+1, next.i+1)
 	x.healNetwork()
 	x.isolate(l.i)

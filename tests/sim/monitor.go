@@ -147,7 +147,8 @@ func (w *World) unsettledReason() string {
 	}
 	doc := w.state(l).Document
 	for a, p := range Addresses {
-		wanted, holders := slices.Contains(doc.Addrs(), p.Addr()), 0
+		wanted := slices.Contains(doc.Addrs(), p.Addr())
+		holders := 0
 		for _, h := range w.hosts {
 			switch {
 			case h.holds(a):

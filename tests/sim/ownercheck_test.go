@@ -36,11 +36,13 @@ type serviceStart struct {
 
 func newServiceCluster(t *testing.T, configure func(*fsm.Group)) *serviceCluster {
 	env := FaultFreeEnv(3)
-	env.Level, env.Leases = fsm.Level, []time.Duration{time.Second}
+	env.Level = fsm.Level
+	env.Leases = []time.Duration{time.Second}
 	env.Document.Checks = []fsm.Check{{Name: "app", Process: "app", Interval: 500 * time.Millisecond, Timeout: 500 * time.Millisecond,
 		Rise: 1, Fall: 1, OwnerOnly: true, StartPeriod: serviceStartPeriod}}
 	g := &env.Document.Groups[0]
-	g.Checks, g.VRRP = []string{"app"}, fsm.VRRP{}
+	g.Checks = []string{"app"}
+	g.VRRP = fsm.VRRP{}
 	if configure != nil {
 		configure(g)
 	}
@@ -165,10 +167,12 @@ func TestOwnerCheckCrashLoop(t *testing.T) {
 func TestOwnerCheckDoesNotPreempt(t *testing.T) {
 	t.Parallel()
 	c := newServiceCluster(t, func(g *fsm.Group) {
-		g.Placement, g.Preempt = fsm.PlacementPriority, fsm.Preempt{Yes: true}
+		g.Placement = fsm.PlacementPriority
+		g.Preempt = fsm.Preempt{Yes: true}
 		g.Priority = map[string]uint8{"n1": 200, "n2": 100, "n3": 0}
 	})
-	n1, n2 := c.hosts[0], c.hosts[1]
+	n1 := c.hosts[0]
+	n2 := c.hosts[1]
 	c.works = func(h *host, _ time.Duration) bool { return h != n1 }
 	c.run(20 * time.Second)
 	c.wantOwner(n2)
@@ -191,10 +195,12 @@ func TestOwnerCheckOverridesBackoff(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newServiceCluster(t, func(g *fsm.Group) {
-				g.Placement, g.Preempt = fsm.PlacementPriority, fsm.Preempt{Yes: true}
+				g.Placement = fsm.PlacementPriority
+				g.Preempt = fsm.Preempt{Yes: true}
 				g.Priority = map[string]uint8{"n1": 200, "n2": 100, "n3": 0}
 			})
-			n1, n2 := c.hosts[0], c.hosts[1]
+			n1 := c.hosts[0]
+			n2 := c.hosts[1]
 			c.works = func(h *host, _ time.Duration) bool { return h != n1 }
 			c.run(20 * time.Second)
 			c.wantOwner(n2)

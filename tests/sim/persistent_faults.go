@@ -25,11 +25,13 @@ func RunPersistentFaults(seed uint64, trace bool) *Chaos {
 	r := rand.New(rand.NewPCG(seed, 6))
 	env := FaultFreeEnv(3 + 2*(r.IntN(3)/2))
 	lease := []time.Duration{100, 250}[r.IntN(2)] * time.Millisecond
-	env.Leases, env.ProbeTime = []time.Duration{lease}, 20*time.Millisecond
+	env.Leases = []time.Duration{lease}
+	env.ProbeTime = 20 * time.Millisecond
 	x := &Chaos{World: New(env, seed), lease: lease}
 	defer x.Close()
 	e := newPlacementRun(x, seed, false)
-	x.monitor.tracing, x.monitor.brief = trace, true
+	x.monitor.tracing = trace
+	x.monitor.brief = true
 	e.traceDocument(x.env.Document)
 	x.Run(4 * time.Second)
 	s := &persistentFaults{placementRun: e, rand: r}
@@ -70,7 +72,8 @@ type persistentFaults struct {
 
 func (s *persistentFaults) addFault() {
 	if s.faulty == nil {
-		s.faulty, s.not = map[*host]bool{}, map[string]map[*host]bool{}
+		s.faulty = map[*host]bool{}
+		s.not = map[string]map[*host]bool{}
 	}
 	h := s.hosts[s.rand.IntN(len(s.hosts))]
 	o := s.hosts[(h.i+1+s.rand.IntN(len(s.hosts)-1))%len(s.hosts)]
@@ -138,7 +141,8 @@ func (s *persistentFaults) addFault() {
 
 // canServe reports whether a majority of the hosts is healthy and one of those is eligible for g.
 func (s *persistentFaults) canServe(g fsm.Group) bool {
-	healthy, eligible := 0, 0
+	healthy := 0
+	eligible := 0
 	for _, h := range s.hosts {
 		if s.faulty[h] {
 			continue

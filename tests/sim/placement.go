@@ -63,8 +63,10 @@ func RunHold(seed uint64, trace bool) *Chaos { return runPlacement(seed, true, t
 func runPlacement(seed uint64, hold, trace bool) *Chaos {
 	env := placementEnv(seed)
 	if hold {
-		env.Starved, env.Slow = 0, 0 // a delayed agent may have unprocessed datagrams
-		env.Level = fsm.Level        // disabling hold is unsafe below format version 4
+		// a delayed agent may have unprocessed datagrams
+		env.Starved = 0
+		env.Slow = 0
+		env.Level = fsm.Level // disabling hold is unsafe below format version 4
 	}
 	x := &Chaos{World: New(env, seed), lease: env.Leases[0]}
 	defer x.Close()
@@ -99,12 +101,15 @@ func placementEnv(seed uint64) Env {
 	env := chaosEnv(seed)
 	r := rand.New(rand.NewPCG(seed, 4))
 	if env.LifetimeFence {
-		env.LifetimeFence, env.Leases, env.Net.Latest = false, []time.Duration{300 * time.Millisecond}, 300*time.Millisecond
+		env.LifetimeFence = false
+		env.Leases = []time.Duration{300 * time.Millisecond}
+		env.Net.Latest = 300 * time.Millisecond
 	}
 	if env.Hosts == env.Founders && env.Hosts < 5 && r.IntN(2) == 0 {
 		env.Hosts++ // add a spare host
 	}
-	env.Weights.Member, env.Weights.Document = min(env.Weights.Member, 2), 0
+	env.Weights.Member = min(env.Weights.Member, 2)
+	env.Weights.Document = 0
 	env.Weights.Operation = 24
 	env.Faults = min(60, 180/env.Hosts)
 	return env
@@ -210,7 +215,8 @@ func (e *placementRun) addAffinityRules(groups []fsm.Group) {
 			groups[i].Apart = []string{with.Name}
 		case 1:
 			groups[i].Together = []string{with.Name}
-			groups[i].Placement, groups[i].Preempt = with.Placement, with.Preempt
+			groups[i].Placement = with.Placement
+			groups[i].Preempt = with.Preempt
 		}
 	}
 }
@@ -298,7 +304,8 @@ func (e *placementRun) setFailing(h *host, name string, failing bool) {
 // removeOnce permanently removes h from the cluster, unless a node has already been removed in this
 // run. The host either keeps running or is decommissioned with the VIPs that it had.
 func (e *placementRun) removeOnce(l, h *host) {
-	st, log := e.state(l), e.raft.Voters(l.i)
+	st := e.state(l)
+	log := e.raft.Voters(l.i)
 	if _, known := st.Nodes[h.node.ID]; !known || e.removedHost != nil || h == e.spare || !log.LastCommitted {
 		return
 	}
@@ -401,7 +408,8 @@ func (e *placementRun) onProcessStart(h *host) {
 // syncChecks starts and stops health checks on h to match doc, as the daemon does after applying a
 // cluster configuration. Each new check reports its result after a delay.
 func (e *placementRun) syncChecks(h *host, doc fsm.Document) {
-	p, runs := h.process, e.runningChecks[h.process]
+	p := h.process
+	runs := e.runningChecks[h.process]
 	if runs == nil {
 		return
 	}

@@ -28,7 +28,8 @@ func (e *placementRun) checkApplied(h *host, a raftmodel.Applied) {
 		return
 	}
 	prev := e.lastState
-	e.checkedIndex, e.lastState = st.Index, st
+	e.checkedIndex = st.Index
+	e.lastState = st
 	if prev == nil || a.Restored || !prev.Formed() {
 		return
 	}
@@ -38,7 +39,8 @@ func (e *placementRun) checkApplied(h *host, a raftmodel.Applied) {
 		e.coverage["refused"]++
 	}
 	for _, g := range st.Document.Groups {
-		old, now := prev.Assignments[g.Name], st.Assignments[g.Name]
+		old := prev.Assignments[g.Name]
+		now := st.Assignments[g.Name]
 		if old.Epoch == now.Epoch {
 			continue
 		}
@@ -218,7 +220,10 @@ func (e *placementRun) checkPolicyChange(l *host, st *fsm.State) {
 	i := e.docRand.IntN(len(doc.Groups))
 	changed := doc.Groups[i]
 	replacement := e.randomGroupSpec(changed.Name, i)
-	replacement.Addresses, replacement.VRRP, replacement.Apart, replacement.Together = changed.Addresses, changed.VRRP, nil, nil
+	replacement.Addresses = changed.Addresses
+	replacement.VRRP = changed.VRRP
+	replacement.Apart = nil
+	replacement.Together = nil
 	if e.docRand.IntN(3) == 0 { // add a health check for which no node has a result yet
 		doc.Checks = append(slices.Clone(doc.Checks), fsm.Check{Name: "new", Systemd: "it.service", Interval: time.Second, Timeout: 500 * time.Millisecond, Rise: 2, Fall: 3,
 			Weight: e.pick(0, -30, 40)})

@@ -145,7 +145,8 @@ func (h *host) runRaftTick() {
 }
 
 func (h *host) hasQuorumContact() bool {
-	n, voters := 0, h.w.raft.Configuration(h.i).Voters
+	n := 0
+	voters := h.w.raft.Configuration(h.i).Voters
 	for i := range h.w.hosts {
 		if voters.Has(i) && (i == h.i || h.w.now-h.raftState.acked[i] < raftTimeout) {
 			n++
@@ -206,7 +207,8 @@ func (h *host) notifyLeader() {
 	if h.raftState.leaderNotified && l == h.raftState.notifiedLeader {
 		return
 	}
-	h.raftState.notifiedLeader, h.raftState.leaderNotified = l, true
+	h.raftState.notifiedLeader = l
+	h.raftState.leaderNotified = true
 	ev := core.LeaderChanged{Self: l.Self, Term: l.Term}
 	if l.Server >= 0 {
 		ev.ID = h.w.raft.ID(l.Server)
@@ -401,9 +403,11 @@ func (w *World) propose(from *host, cmd fsm.Command, done func(error)) {
 		return
 	}
 	lead := w.hosts[l.Server]
-	there, back := time.Duration(0), time.Duration(0)
+	there := time.Duration(0)
+	back := time.Duration(0)
 	if lead != from {
-		there, back = w.jitter(100*time.Microsecond, time.Millisecond), w.jitter(100*time.Microsecond, time.Millisecond)
+		there = w.jitter(100*time.Microsecond, time.Millisecond)
+		back = w.jitter(100*time.Microsecond, time.Millisecond)
 	}
 	w.after(there, func() {
 		if !w.raftReachable(from.i, lead.i) {

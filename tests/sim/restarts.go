@@ -29,10 +29,16 @@ func quickRestartEnv(seed uint64) Env {
 		e.Weights.Document = 2
 	}
 	if r.IntN(2) == 0 {
-		e.Lag, e.Net.Loss, e.Net.Late = 0, 0, 0 // most VIPs survive a restart on a good network
+		// most VIPs survive a restart on a good network
+		e.Lag = 0
+		e.Net.Loss = 0
+		e.Net.Late = 0
 	}
 	if e.Level > 1 && r.IntN(3) == 0 {
-		e.Hold, e.Starved, e.Slow = true, 0, 0 // a delayed agent may have unprocessed datagrams
+		// a delayed agent may have unprocessed datagrams
+		e.Hold = true
+		e.Starved = 0
+		e.Slow = 0
 	}
 	e.SplitRenewals = r.IntN(4) == 0
 	e.Document = e.randomLayout(e.Document.MaxHold, r)

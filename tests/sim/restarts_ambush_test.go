@@ -3,7 +3,10 @@ package sim
 import "time"
 
 // longLease has the clocks run even, and a lease that a restart fits into.
-func longLease(e *Env) { e.Drift, e.Leases[0] = 0, 500*time.Millisecond }
+func longLease(e *Env) {
+	e.Drift = 0
+	e.Leases[0] = 500 * time.Millisecond
+}
 
 // playSlewedHeir has an owner that is back within its lease get nothing of the log, so that
 // it does not know yet what it may keep, while its clock begins to be slewed.

@@ -55,7 +55,8 @@ func (s *Story) runLine(words []string) error {
 			return err
 		}
 		s.World = New(env, 1)
-		s.monitor.tracing, s.monitor.brief = true, true
+		s.monitor.tracing = true
+		s.monitor.brief = true
 		s.net.interceptor = &interceptor{}
 		return nil
 	}

@@ -29,7 +29,8 @@ func (q *egressQueue) currentDelay() time.Duration { return max(q.delay, electio
 func (q *egressQueue) fill(now election.Instant) {
 	if q.unreported {
 		q.since, q.prevDelay = now, q.currentDelay()
-		q.unreported, q.delay = false, q.limit
+		q.unreported = false
+		q.delay = q.limit
 	}
 }
 

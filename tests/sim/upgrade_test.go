@@ -58,10 +58,13 @@ func (u *upgrade) apply() {
 // serve a VIP only if the configurations of both allow it.
 func TestUpgradeWhileOwnersHoldOn(t *testing.T) {
 	t.Parallel()
-	both, refused, late := 0, 0, 0
+	both := 0
+	refused := 0
+	late := 0
 	for seed := uint64(0); seed < uint64(some(40)) || seed < 40 && min(both, refused, late) == 0; seed++ { // on until each has happened
 		env := FaultFreeEnv(3 + 2*int(seed%2))
-		env.Level, env.ProbeTime = 1, time.Millisecond
+		env.Level = 1
+		env.ProbeTime = time.Millisecond
 		env.Document.Groups[0].OnQuorumLoss = fsm.QuorumLossHold
 		u := &upgrade{cluster: newCluster(t, env, seed), understands: map[fsm.InstanceID]uint8{}, heard: map[fsm.InstanceID]time.Duration{}}
 		for _, h := range u.hosts {

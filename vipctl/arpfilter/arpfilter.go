@@ -137,7 +137,8 @@ func (f *Filter) replaceTable(want tableContent) error {
 	} else if err != nil {
 		return err
 	}
-	f.written, f.removed = want, false
+	f.written = want
+	f.removed = false
 	return nil
 }
 
@@ -172,7 +173,8 @@ func (f *Filter) applyDiff(want tableContent) error {
 		set        *nftables.Set
 		have, want keySet
 	}{{f.addresses, f.written.addresses, want.addresses}, {f.devices, f.written.devices, want.devices}} {
-		removed, added := difference(s.have, s.want), difference(s.want, s.have)
+		removed := difference(s.have, s.want)
+		added := difference(s.want, s.have)
 		if err := forEachChunk(c.SetDeleteElements, s.set, removed); err != nil {
 			return err
 		}

@@ -11,7 +11,8 @@ import (
 
 // TestAlias checks that an alias cannot be taken for the VIP and leaves all checksums valid.
 func TestAlias(t *testing.T) {
-	reserved4, reserved6 := netip.MustParsePrefix("240.0.0.0/4"), netip.MustParsePrefix("100::/64")
+	reserved4 := netip.MustParsePrefix("240.0.0.0/4")
+	reserved6 := netip.MustParsePrefix("100::/64")
 	random := rand.NewChaCha8([32]byte{})
 	for i := range 20000 {
 		raw := make([]byte, 4+i%2*12)

@@ -48,7 +48,9 @@ func (f *Fence) UpdateARPFilter() error {
 // fence's BPF programs.
 func (g *arpGuard) reset(tag string, blocklist []netip.Addr) {
 	g.blocklist.Store(&blocklist)
-	g.filter, g.covered, g.dirty = arpfilter.New(tag), map[int]bool{}, true
+	g.filter = arpfilter.New(tag)
+	g.covered = map[int]bool{}
+	g.dirty = true
 }
 
 // block adds the IPv4 addresses among addrs to the blocklist. The next apply writes them to the

@@ -36,7 +36,8 @@ func TestNewDevice(t *testing.T) {
 		set(t, f, vip4, now(t))
 		must.Do(t, f.Close())
 		nstest.Connect(t, holder, "late0", asker, "late0")
-		conn, mac := asker.ListenPacket(t, "late0"), asker.MAC(t, "late0")
+		conn := asker.ListenPacket(t, "late0")
+		mac := asker.MAC(t, "late0")
 		if _, ok := nstest.ProbeAddr(t, conn, mac, netip.MustParseAddr("192.0.2.1"), long); !ok {
 			t.Error("the device does not answer for the host's own address")
 		}
@@ -71,7 +72,8 @@ func TestDeleteBlocksARPOnNewDevices(t *testing.T) {
 	must.Do(t, f.Delete([]netip.Addr{vip4}))
 	must.Do(t, f.UpdateARPFilter())
 	nstest.Connect(t, holder, "late0", asker, "late0")
-	conn, mac := asker.ListenPacket(t, "late0"), asker.MAC(t, "late0")
+	conn := asker.ListenPacket(t, "late0")
+	mac := asker.MAC(t, "late0")
 	if _, ok := nstest.ProbeAddr(t, conn, mac, netip.MustParseAddr("192.0.2.1"), long); !ok {
 		t.Error("the interface does not answer for the host's own address")
 	}

@@ -409,7 +409,8 @@ func TestExpiredEntryStopsBlockingForwarding(t *testing.T) {
 func TestBridge(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		w := newTown(t)
-		machine, lan := w.container, w.client
+		machine := w.container
+		lan := w.client
 		w.run(t, w.member, "ip addr flush dev eth0", "ip addr flush dev c0", "ip link add br0 type bridge forward_delay 0", "ip link set eth0 master br0", "ip link set c0 master br0", "ip link set br0 up",
 			"ip addr add 192.0.2.1/24 dev br0", "ip addr add "+vip4.String()+"/24 dev br0", "ip addr add "+vip6.String()+"/64 dev br0 nodad")
 		machine.AddAddr(t, "eth0", "192.0.2.7/24")

@@ -22,16 +22,20 @@ import (
 func TestBlockedSYNACKIsDroppedSilently(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
 		holder, peer := pair(t)
-		f, vips := open(t, holder, kind), []netip.Addr{vip4, vip6}
+		f := open(t, holder, kind)
+		vips := []netip.Addr{vip4, vip6}
 		must.Do(t, f.Attach("eth0"))
 		must.Do(t, f.SetUplinks([]Uplink{{Index: indexOf(t, holder, "eth0"), MAC: holder.MAC(t, "eth0")}}))
 		guard(t, f, vips...)
-		sender, receiver := holder.ListenPacket(t, "eth0"), peer.ListenPacket(t, "eth0")
+		sender := holder.ListenPacket(t, "eth0")
+		receiver := peer.ListenPacket(t, "eth0")
 		macs := slices.Concat([]byte(peer.MAC(t, "eth0")), holder.MAC(t, "eth0"))
 		send := func(vip netip.Addr, flags uint8) error {
-			to, etherType := at("192.0.2.9", 4000), etherTypeIPv4
+			to := at("192.0.2.9", 4000)
+			etherType := etherTypeIPv4
 			if vip.Is6() {
-				to, etherType = at("2001:db8::9", 4000), etherTypeIPv6
+				to = at("2001:db8::9", 4000)
+				etherType = etherTypeIPv6
 			}
 			segment := tcpsegment.Header{From: netip.AddrPortFrom(vip, 80), To: to, Flags: flags}
 			_, err := sender.WriteTo(slices.Concat(macs, etherType, segment.Packet()), &packet.Addr{HardwareAddr: macs[:6]})

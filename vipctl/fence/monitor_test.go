@@ -254,7 +254,8 @@ func ingressQdisc(l netlink.Link) netlink.Qdisc {
 // TestGuestOnABridge checks that with clsact, a container's bridge port stays free for bandwidth
 // limiters, and that the container still gets no replies from a fenced VIP.
 func TestGuestOnABridge(t *testing.T) {
-	holder, guest := nstest.New(t), nstest.New(t)
+	holder := nstest.New(t)
+	guest := nstest.New(t)
 	holder.Run(t, func() error { return netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}) })
 	alter(t, holder, "br0", func(netlink.Link) error { return nstest.SetLinkUp("br0") })
 	for _, prefix := range []string{"192.0.2.1/24", "2001:db8::1/64", vip4.String() + "/24", vip6.String() + "/64"} {
@@ -276,7 +277,8 @@ func TestGuestOnABridge(t *testing.T) {
 
 	guest.AddAddr(t, "eth0", "192.0.2.9/24")
 	guest.AddAddr(t, "eth0", "2001:db8::9/64")
-	conn, mac := guest.ListenPacket(t, "eth0"), guest.MAC(t, "eth0")
+	conn := guest.ListenPacket(t, "eth0")
+	mac := guest.MAC(t, "eth0")
 	nstest.Eventually(t, "the bridge forwards", func() bool {
 		_, ok := nstest.ProbeAddr(t, conn, mac, vip4, short)
 		return ok
@@ -307,7 +309,8 @@ func TestGuestOnABridge(t *testing.T) {
 // TestCoverDeviceOverridesExemption: where an address is to be placed the fence stands, port of a
 // bridge or not.
 func TestCoverDeviceOverridesExemption(t *testing.T) {
-	holder, guest := nstest.New(t), nstest.New(t)
+	holder := nstest.New(t)
+	guest := nstest.New(t)
 	nstest.Connect(t, holder, "port0", guest, "eth0")
 	holder.Run(t, func() error { return netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}) })
 	alter(t, holder, "port0", func(l netlink.Link) error {

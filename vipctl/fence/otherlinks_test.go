@@ -20,7 +20,9 @@ import (
 // cluster's LAN too.
 func TestLinkLocalOnOtherLink(t *testing.T) {
 	eachKind(t, func(t *testing.T, kind Kind) {
-		holder, lan, inside := nstest.New(t), nstest.New(t), nstest.New(t)
+		holder := nstest.New(t)
+		lan := nstest.New(t)
+		inside := nstest.New(t)
 		nstest.Connect(t, holder, "eth0", lan, "eth0")
 		nstest.Connect(t, holder, "docker0", inside, "eth0")
 		holder.AddAddr(t, "eth0", "fe80::1/64")

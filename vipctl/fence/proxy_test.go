@@ -94,7 +94,8 @@ func TestPrivateLAN(t *testing.T) {
 		w.announce(t, w.client, "eth0", vip4)
 		for _, private := range []bool{true, false} {
 			outlets := w.outlet(t)
-			outlets[0].Proxies, outlets[0].Private = true, private
+			outlets[0].Proxies = true
+			outlets[0].Private = private
 			must.Do(t, f.SetUplinks(outlets))
 			if got := w.asks(t, vip4, map[bool]time.Duration{true: long, false: short}[private]); got != private {
 				t.Errorf("private %v: the member answers: %v", private, got)

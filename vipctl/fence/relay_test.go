@@ -61,7 +61,10 @@ func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
 			t.Fatal(err)
 		}
 	}
-	lan, last, next, client := nstest.New(t), nstest.New(t), nstest.New(t), nstest.New(t)
+	lan := nstest.New(t)
+	last := nstest.New(t)
+	next := nstest.New(t)
+	client := nstest.New(t)
 	w.run(t, lan, "ip link add br0 type bridge", "ip link set br0 up")
 	for i, h := range []*nstest.Host{last, next, client} {
 		port := fmt.Sprint("p", i)
@@ -86,7 +89,8 @@ func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
 		guard(t, f, vip4, vip6)
 		fences = append(fences, f)
 	}
-	old, owner := fences[0], fences[1]
+	old := fences[0]
+	owner := fences[1]
 	clientOf := map[netip.Addr]netip.Addr{vip4: netip.MustParseAddr("192.0.2.3"), vip6: netip.MustParseAddr("2001:db8::3")}
 	both := []netip.Addr{vip4, vip6}
 	serve := func(h *nstest.Host, name string) {
@@ -151,8 +155,10 @@ func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
 		"ip rule add not iif lo lookup 7950 pref 1", "ip -6 rule add not iif lo lookup 7950 pref 1")
 	must(old.Delete(both))
 	earlier := func(c net.Conn) { // the owner knows only of an earlier one of its own with the same ports
-		from, to := c.LocalAddr().(*net.TCPAddr).AddrPort(), c.RemoteAddr().(*net.TCPAddr).AddrPort()
-		peer, vip := from.Addr().As16(), to.Addr().As16()
+		from := c.LocalAddr().(*net.TCPAddr).AddrPort()
+		to := c.RemoteAddr().(*net.TCPAddr).AddrPort()
+		peer := from.Addr().As16()
+		vip := to.Addr().As16()
 		flow := binary.BigEndian.AppendUint16(append(peer[:], vip[:]...), from.Port())
 		if notes := owner.maps[flowsMap]; notes != nil { // older programs have another map
 			must(notes.Put(binary.BigEndian.AppendUint16(flow, to.Port()), [12]byte{10: 1})) // OPENED, long ago

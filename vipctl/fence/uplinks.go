@@ -103,14 +103,16 @@ func (f *Fence) updateOutlet(index int) {
 		if err != nil {
 			break
 		}
-		links, index = append(links, l), l.Attrs().MasterIndex
+		links = append(links, l)
+		index = l.Attrs().MasterIndex
 	}
 	internal := linktopo.HostInternal(links)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, l := range links {
 		a := l.Attrs()
-		key, mac := uint32(a.Index), macOf(a)
+		key := uint32(a.Index)
+		mac := macOf(a)
 		var v outletValue
 		isOutlet := f.maps[outletsMap].Lookup(key, &v) == nil
 		leadsOut := a.Index != loopbackIndex && !internal[a.Index]

@@ -45,7 +45,8 @@ func (s standby) isOutlet(t *testing.T, name string) bool {
 // answer from the given MAC address while it has a lease.
 func (s standby) checkSilent(t *testing.T, from net.HardwareAddr) {
 	t.Helper()
-	conn, mac := s.client.ListenPacket(t, "eth0"), s.client.MAC(t, "eth0")
+	conn := s.client.ListenPacket(t, "eth0")
+	mac := s.client.MAC(t, "eth0")
 	if by, ok := nstest.ProbeAddr(t, conn, mac, vip4, short); ok {
 		t.Errorf("%s answers for %s without a lease", by, vip4)
 	}

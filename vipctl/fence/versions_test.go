@@ -61,7 +61,8 @@ func TestOtherVersions(t *testing.T) {
 			if outlets, err := g.readOutlets(); err != nil || len(outlets) != 1 {
 				t.Errorf("outlets = %v, %v", outlets, err)
 			}
-			conn, mac := asker.ListenPacket(t, "eth0"), asker.MAC(t, "eth0")
+			conn := asker.ListenPacket(t, "eth0")
+			mac := asker.MAC(t, "eth0")
 			if _, ok := nstest.ProbeAddr(t, conn, mac, vip4, short); ok {
 				t.Error("the host answers for an address that the other version has shut")
 			}

@@ -32,7 +32,8 @@ type raised struct {
 // withVirtualMACs makes a host that holds both addresses on virtual MACs, and a neighbour.
 func withVirtualMACs(t *testing.T, between func(*nstest.Host)) (holder, asker *nstest.Host, k *kernel.Kernel, vmacs []raised) {
 	t.Helper()
-	holder, asker = nstest.New(t), nstest.New(t)
+	holder = nstest.New(t)
+	asker = nstest.New(t)
 	nstest.Connect(t, holder, "eth0", asker, "eth0")
 	for i, h := range []*nstest.Host{holder, asker} {
 		h.AddAddr(t, "eth0", []string{"192.0.2.1/24", "192.0.2.9/24"}[i])
@@ -91,7 +92,8 @@ func TestVirtualMAC(t *testing.T) {
 				if got, err := f.Attached(); err != nil || !equalSorted(got, want) {
 					t.Fatalf("Attached() = %v, %v, want %v", got, err, want)
 				}
-				conn, mac := asker.ListenPacket(t, "eth0"), asker.MAC(t, "eth0")
+				conn := asker.ListenPacket(t, "eth0")
+				mac := asker.MAC(t, "eth0")
 				for _, v := range vmacs {
 					out := holder.ListenPacket(t, v.link)
 					check := func(when string, want bool) {
@@ -164,7 +166,8 @@ func advertFrame(t *testing.T, v raised, priority vrrpcompat.Priority) []byte {
 		h := []byte{0x45, 0xc0, 0, byte(20 + len(message)), 0, 0, 0, 0, 255, vrrpcompat.Protocol, 0, 0}
 		h = append(append(h, from.AsSlice()...), v.Family.Group().AsSlice()...)
 		s := sum(h)
-		h[10], h[11] = byte(^s>>8), byte(^s)
+		h[10] = byte(^s >> 8)
+		h[11] = byte(^s)
 		return slices.Concat([]byte{1, 0, 0x5e, 0, 0, 0x12}, v.MAC(), []byte{8, 0}, h, message)
 	}
 	h := []byte{0x6c, 0, 0, 0, 0, byte(len(message)), vrrpcompat.Protocol, 255}
@@ -186,7 +189,8 @@ func TestGuardedMAC(t *testing.T) {
 		conn := asker.ListenPacket(t, "eth0")
 		for i, v := range vmacs {
 			key := KeyForMAC(v.MAC())
-			out, below := holder.ListenPacket(t, v.link), holder.ListenPacket(t, "eth0")
+			out := holder.ListenPacket(t, v.link)
+			below := holder.ListenPacket(t, "eth0")
 			leaves := func(by *packet.Conn, frame []byte, within time.Duration) bool {
 				t.Helper()
 				nstest.WaitForFrame(t, conn, time.Millisecond, func([]byte) bool { return false })
@@ -293,12 +297,16 @@ func TestMulticastQueriesAfterDeadline(t *testing.T) {
 
 // mldQuery is a general query of MLDv2 that wants answers at once (RFC 3810, section 5.1).
 func mldQuery(mac net.HardwareAddr) []byte {
-	from, to := netip.MustParseAddr("fe80::9"), netip.MustParseAddr("ff02::1")
+	from := netip.MustParseAddr("fe80::9")
+	to := netip.MustParseAddr("ff02::1")
 	body := make([]byte, 28)
-	body[0], body[5] = 130, 1 // type, maximum response 1 ms
+	// type, maximum response 1 ms
+	body[0] = 130
+	body[5] = 1
 	pseudo := slices.Concat(from.AsSlice(), to.AsSlice(), []byte{0, 0, 0, byte(len(body)), 0, 0, 0, 58}, body)
 	s := ^sum(pseudo)
-	body[2], body[3] = byte(s>>8), byte(s)
+	body[2] = byte(s >> 8)
+	body[3] = byte(s)
 	ip := slices.Concat([]byte{0x60, 0, 0, 0, 0, byte(len(body) + 8), 0, 1}, from.AsSlice(), to.AsSlice(),
 		[]byte{58, 0, 5, 2, 0, 0, 1, 0}, body) // hop by hop: router alert
 	return slices.Concat([]byte{0x33, 0x33, 0, 0, 0, 1}, mac, []byte{0x86, 0xdd}, ip)

@@ -44,7 +44,8 @@ func (l *lan) pass(d time.Duration) {
 	for end := l.now + election.Instant(d); l.now < end; l.now += election.Instant(time.Millisecond) {
 		for i, p := range l.ports {
 			if at := l.asked[i]; at != 0 && l.now >= at {
-				l.asked[i], l.due[i] = 0, l.now
+				l.asked[i] = 0
+				l.due[i] = l.now
 				p.RecordReply(l.now)
 			}
 			if l.now < l.due[i] {
@@ -53,7 +54,8 @@ func (l *lan) pass(d time.Duration) {
 			do := p.Step(l.now)
 			l.due[i] = do.Next
 			if do.News != nil {
-				l.state[i], l.at[i] = do.News.State, l.now
+				l.state[i] = do.News.State
+				l.at[i] = l.now
 				l.told = append(l.told, fmt.Sprintf("%d %v", i, do.News.State))
 			}
 			if do.Ask && l.other && !l.cut(i, -1) {
@@ -86,7 +88,8 @@ func TestPort(t *testing.T) {
 	if fmt.Sprint(l.told) != "[0 doubted 0 lost]" {
 		t.Errorf("cut off %v", l.told)
 	}
-	l.told, off = nil, false
+	l.told = nil
+	off = false
 	l.pass(5 * time.Minute)
 	if got := fmt.Sprint(l.told); got != "[0 rests 0 reached]" && got != "[0 doubted 0 rests 0 reached]" {
 		t.Errorf("mended %v", l.told)
@@ -153,7 +156,8 @@ func TestAllNodesDoubtBeforeAnyLoses(t *testing.T) {
 // TestPortProbes checks that probe replies establish reachability where hellos do not pass.
 func TestPortProbes(t *testing.T) {
 	l := newLAN(2, rand.New(rand.NewPCG(1, 1)))
-	l.cut, l.other = func(_, to int) bool { return to >= 0 }, true
+	l.cut = func(_, to int) bool { return to >= 0 }
+	l.other = true
 	l.pass(5 * time.Second)
 	l.told = nil
 	l.pass(time.Minute)

@@ -57,7 +57,8 @@ func RepliesToLoopbackARP() bool {
 func (k *Kernel) LoopbackARPBehaviour() (answers, asks bool, err error) {
 	err = k.ns.Do(func() error {
 		value, _ := readSetting(sysctlPath("ipv4", "all", "arp_announce"))
-		answers, asks = RepliesToLoopbackARP(), value != "2"
+		answers = RepliesToLoopbackARP()
+		asks = value != "2"
 		return nil
 	})
 	return answers, asks, err

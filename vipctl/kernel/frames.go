@@ -58,7 +58,8 @@ func (f PacketSocket) Send(frames [][]byte) error {
 	// Send all frames within one raw.Write, which checks the deadline between frames only if the
 	// socket would block. A process that misses the deadline merely because it was not scheduled
 	// therefore still sends its frames.
-	dropped, started := 0, false
+	dropped := 0
+	started := false
 	var writeErr error
 	waitErr := raw.Write(func(fd uintptr) (done bool) {
 		for started = true; len(frames) > 0; {
@@ -126,7 +127,8 @@ func (f PacketSocket) Receive(ctx context.Context, handle func(at time.Time, fra
 	}
 	// A deadline in the past interrupts a blocked read.
 	defer context.AfterFunc(ctx, func() { _ = f.SetReadDeadline(time.Unix(1, 0)) })()
-	frame, control := make([]byte, 2048), make([]byte, 128)
+	frame := make([]byte, 2048)
+	control := make([]byte, 128)
 	var n, controlLen int
 	var recvErr error
 	receive := func(fd uintptr) (done bool) {
@@ -134,7 +136,8 @@ func (f PacketSocket) Receive(ctx context.Context, handle func(at time.Time, fra
 		return !errors.Is(recvErr, unix.EAGAIN) && !errors.Is(recvErr, unix.EINTR)
 	}
 	for overdue := 0; overdue < maxOverdueFrames; {
-		received, err := true, raw.Read(receive)
+		received := true
+		err := raw.Read(receive)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			overdue++
 			err = raw.Control(func(fd uintptr) { received = receive(fd) })

@@ -31,7 +31,8 @@ const lostRouteTTL = time.Minute
 // linksLosingIPv4 returns the indexes of the interfaces that will have no IPv4 address left once
 // the given addresses are removed.
 func (v *Snapshot) linksLosingIPv4(removing []address) (devices []int) {
-	removed, remaining := map[addrKey]bool{}, map[int]bool{}
+	removed := map[addrKey]bool{}
+	remaining := map[int]bool{}
 	for _, a := range removing {
 		removed[a.key()] = true
 	}
@@ -42,7 +43,8 @@ func (v *Snapshot) linksLosingIPv4(removing []address) (devices []int) {
 	}
 	for h := range removed {
 		if h.addr.Is4() && !remaining[h.index] {
-			devices, remaining[h.index] = append(devices, h.index), true
+			devices = append(devices, h.index)
+			remaining[h.index] = true
 		}
 	}
 	return devices
@@ -85,7 +87,8 @@ func parseHostRoute(entry []byte, device int) (r hostRoute, ok bool) {
 		case unix.RTA_GATEWAY, unix.RTA_VIA:
 			r.hops = 1
 		case unix.RTA_MULTIPATH:
-			r.hops, ok = 1, true
+			r.hops = 1
+			ok = true
 		}
 	}
 	return r, ok

@@ -165,7 +165,8 @@ func (k *Kernel) rollBack(p *addPlan, results []error) error {
 	var addrs []vipctl.Address
 	for i, a := range p.missing {
 		if results[i] == nil || errors.Is(results[i], rtnetlink.ErrUnanswered) {
-			toDelete, addrs = append(toDelete, address{index: p.v.linkStates[a.Link].Index, prefix: a.Prefix}), append(addrs, a)
+			toDelete = append(toDelete, address{index: p.v.linkStates[a.Link].Index, prefix: a.Prefix})
+			addrs = append(addrs, a)
 		}
 	}
 	if err := k.deleteAddresses(p.v, toDelete); err != nil {
@@ -205,7 +206,8 @@ func (p *addPlan) planAddress(a vipctl.Address, lifetime time.Duration) error {
 	}
 	want := address{index: d.Index, prefix: a.Prefix, protocol: Protocol, lifetime: lifetime}
 	if a.Prefix.Addr().Is4() {
-		want.scope, want.label = kernelScope(a.Spec.Scope), a.Spec.Label
+		want.scope = kernelScope(a.Spec.Scope)
+		want.label = a.Spec.Label
 	} else {
 		want.flags = unix.IFA_F_NODAD
 	}
@@ -240,7 +242,8 @@ func (p *addPlan) planAddress(a vipctl.Address, lifetime time.Duration) error {
 	want.appendAdd(&p.addBatch, unix.NLM_F_EXCL)
 	p.missing = append(p.missing, a)
 	if n := (linkNetwork{a.Link, a.Prefix.Masked()}); ipv4 && !d.ipv4Networks[n.prefix] && !p.newNetworks[n] {
-		p.newNetworks[n], p.promote[a.Link] = true, true
+		p.newNetworks[n] = true
+		p.promote[a.Link] = true
 	}
 	return nil
 }
@@ -352,9 +355,11 @@ func (v *Snapshot) findRemovable(addrs []vipctl.Address) (ours []address, foreig
 			}
 			switch {
 			case v.isOurs(have):
-				ours, gone = append(ours, have), false
+				ours = append(ours, have)
+				gone = false
 			case have.index == index:
-				foreignErrs, gone = append(foreignErrs, fmt.Errorf("remove %s from %s: %s", a.Prefix, a.Link, v.foreignReason(have))), false
+				foreignErrs = append(foreignErrs, fmt.Errorf("remove %s from %s: %s", a.Prefix, a.Link, v.foreignReason(have)))
+				gone = false
 			}
 		}
 		if gone {

@@ -28,7 +28,8 @@ const long, short = nstest.LongTimeout, nstest.QuietPeriod
 
 // lan is a host with a Kernel, and a neighbour.
 func lan(t *testing.T) (k *Kernel, host, neighbour *nstest.Host) {
-	host, neighbour = nstest.New(t), nstest.New(t)
+	host = nstest.New(t)
+	neighbour = nstest.New(t)
 	nstest.Connect(t, host, "eth0", neighbour, "eth0")
 	return open(t, host), host, neighbour
 }

@@ -47,7 +47,8 @@ func (v *Snapshot) LinkFor(addr netip.Addr, current string) (string, error) {
 			return "", err
 		}
 	}
-	links, k := v.links, v.k
+	links := v.links
+	k := v.k
 	k.configMu.Lock()
 	defer k.configMu.Unlock()
 	for _, l := range links {

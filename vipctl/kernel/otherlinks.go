@@ -21,7 +21,8 @@ import (
 // That shows that the interface is connected to a LAN of the cluster, regardless of the host's
 // topology. helloSeen may be nil.
 func (k *Kernel) SetLinkLocalScope(linksByAddr func() map[netip.Addr][]string, helloSeen func(device int) bool) {
-	k.linkLocal, k.helloSeen = linksByAddr, helloSeen
+	k.linkLocal = linksByAddr
+	k.helloSeen = helloSeen
 }
 
 // isOnOtherLink reports whether a equals one of the cluster's link-local VIPs but is on a different

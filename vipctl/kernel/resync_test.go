@@ -110,7 +110,9 @@ func TestWatchFiltersOwnAddresses(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
 	w, lost := collected(k)
-	f, follows, news := w.follower(), make(chan struct{}), make(chan syscall.NetlinkMessage, 1000)
+	f := w.follower()
+	follows := make(chan struct{})
+	news := make(chan syscall.NetlinkMessage, 1000)
 	f.Look = func() error { close(follows); return nil }
 	f.Hear = func(m syscall.NetlinkMessage) error { news <- m; return nil }
 	go f.Run(t.Context())

@@ -105,8 +105,11 @@ func parseRoute(entry []byte) (r route, ok bool) {
 // request sends a request to add or delete the route and returns the result.
 func (r route) request(k *Kernel, kind, flags uint16) error {
 	body := make([]byte, unix.SizeofRtMsg)
-	body[0], body[1] = addrFamily(r.key.to.Addr()), byte(r.key.to.Bits())
-	body[5], body[6], body[7] = Protocol, unix.RT_SCOPE_UNIVERSE, unix.RTN_UNICAST
+	body[0] = addrFamily(r.key.to.Addr())
+	body[1] = byte(r.key.to.Bits())
+	body[5] = Protocol
+	body[6] = unix.RT_SCOPE_UNIVERSE
+	body[7] = unix.RTN_UNICAST
 	switch {
 	case kind == unix.RTM_DELROUTE:
 		body[6] = unix.RT_SCOPE_NOWHERE // match any scope
@@ -154,10 +157,12 @@ func (v *Snapshot) routeLinkIndex(r fsm.Route, addrs []vipctl.Address) (int, err
 	default:
 		return 0, fmt.Errorf("%s is in the subnet of several interfaces; choose one with `interface:`", r.Via)
 	}
-	bits, link := -1, ""
+	bits := -1
+	link := ""
 	for _, a := range addrs {
 		if a.Prefix.Contains(r.Via) && a.Prefix.Bits() > bits {
-			bits, link = a.Prefix.Bits(), a.Link
+			bits = a.Prefix.Bits()
+			link = a.Link
 		}
 	}
 	if link == "" {

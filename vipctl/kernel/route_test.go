@@ -194,7 +194,9 @@ func TestRules(t *testing.T) {
 	}
 	host.Run(t, func() error {
 		r := netlink.NewRule()
-		r.Src, r.Table, r.Priority = netlinkAddr(rules[0].From).IPNet, 100, 100
+		r.Src = netlinkAddr(rules[0].From).IPNet
+		r.Table = 100
+		r.Priority = 100
 		return netlink.RuleDel(r)
 	})
 	d, err := look(t, k).Audit(nil, nil, rules)
@@ -211,7 +213,9 @@ func TestRules(t *testing.T) {
 	// The host's own rule of the same text stays; the kernel tells the two apart by their protocol.
 	host.Run(t, func() error {
 		r := netlink.NewRule()
-		r.Src, r.Table, r.Priority = netlinkAddr(rules[0].From).IPNet, 100, 100
+		r.Src = netlinkAddr(rules[0].From).IPNet
+		r.Table = 100
+		r.Priority = 100
 		return netlink.RuleAdd(r)
 	})
 	if err := k.AddRules(rules); err != nil && !strings.Contains(err.Error(), "a different priority") { // before the kernel did so

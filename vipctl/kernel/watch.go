@@ -141,7 +141,8 @@ func (w *watcher) handleLinkMessage(m syscall.NetlinkMessage) error {
 		return nil
 	}
 	if l.Attrs().MTU == 0 { // Some notifications about wireless interfaces omit attributes.
-		c.MAC, c.AltNames = w.links[c.Index].MAC, w.links[c.Index].AltNames
+		c.MAC = w.links[c.Index].MAC
+		c.AltNames = w.links[c.Index].AltNames
 	}
 	if c.Name != "" {
 		w.updateLink(c)
@@ -167,7 +168,9 @@ func (w *watcher) removeLink(index int) {
 		return
 	}
 	delete(w.links, index)
-	old.Gone, old.Up, old.Carrier = true, false, false
+	old.Gone = true
+	old.Up = false
+	old.Carrier = false
 	w.onLink(old)
 }
 

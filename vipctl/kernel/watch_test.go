@@ -19,7 +19,8 @@ import (
 func watchOf(t *testing.T, k *Kernel) (expect func(string)) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	news, ended := make(chan string, 1000), make(chan error, 1)
+	news := make(chan string, 1000)
+	ended := make(chan error, 1)
 	go func() {
 		ended <- k.Watch(ctx,
 			func(c LinkChange) {
@@ -222,7 +223,9 @@ func TestWatchResyncs(t *testing.T) {
 func TestWatchSurvivesOverflow(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
-	holding, release, gone := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	holding := make(chan struct{})
+	release := make(chan struct{})
+	gone := make(chan struct{})
 	w := &watcher{k: k, onLink: func(LinkChange) {}, links: map[int]LinkChange{}, addrs: map[addrKey]bool{}}
 	first := true
 	w.onAddrGone = func(g AddressGone) {
@@ -236,7 +239,8 @@ func TestWatchSurvivesOverflow(t *testing.T) {
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	ended, looks := make(chan struct{}), 0
+	ended := make(chan struct{})
+	looks := 0
 	go func() {
 		defer close(ended)
 		f := w.follower()

@@ -70,7 +70,9 @@ func (lans LANs) WatchClaims(ctx context.Context, link string, addrs []netip.Add
 func (lans LANs) readClaims(ctx context.Context, conn kernel.PacketSocket, watched map[netip.Addr]bool, onClaim func(Claim)) error {
 	defer conn.Close()
 	macs := ownMACs{kernel: lans.kernel}
-	start, read, dropped := time.Now(), 0, 0
+	start := time.Now()
+	read := 0
+	dropped := 0
 	return conn.Receive(ctx, func(_ time.Time, frame []byte) error {
 		if addr, mac, ok := vipctl.ParseConflict(frame); ok && watched[addr] {
 			own, err := macs.contains(mac)
@@ -90,7 +92,8 @@ func (lans LANs) readClaims(ctx context.Context, conn kernel.PacketSocket, watch
 		if s, err := conn.Stats(); err == nil {
 			dropped += int(s.Drops)
 		}
-		start, read = time.Now(), 0
+		start = time.Now()
+		read = 0
 		return nil
 	})
 }
@@ -112,7 +115,8 @@ func (o *ownMACs) contains(mac net.HardwareAddr) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		o.known, o.loadedAt = map[string]bool{}, time.Now()
+		o.known = map[string]bool{}
+		o.loadedAt = time.Now()
 		for _, l := range links {
 			if l.VirtualOn == 0 {
 				o.known[string(l.MAC)] = true

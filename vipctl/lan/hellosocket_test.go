@@ -29,7 +29,9 @@ func TestHelloSocket(t *testing.T) {
 		t.Cleanup(func() { g.Close() })
 		return g
 	}
-	here, there, foreign := greeter(on, 7), greeter(Of(k), 7), greeter(Of(k), 8)
+	here := greeter(on, 7)
+	there := greeter(Of(k), 7)
+	foreign := greeter(Of(k), 8)
 	said := hello.Hello{Cluster: 7, From: 1, Hears: []hello.Tag{2, 3}}
 	raw := neighbour.ListenPacket(t, "eth0")
 	for _, f := range []ethernet.Frame{

@@ -29,7 +29,8 @@ const long, short = nstest.LongTimeout, nstest.QuietPeriod
 
 // lan is a host with its LANs, and a neighbour.
 func lan(t *testing.T) (on LANs, host, neighbour *nstest.Host) {
-	host, neighbour = nstest.New(t), nstest.New(t)
+	host = nstest.New(t)
+	neighbour = nstest.New(t)
 	nstest.Connect(t, host, "eth0", neighbour, "eth0")
 	host.Run(t, func() error {
 		k, err := kernel.Open()
@@ -82,7 +83,8 @@ func TestAnnounce(t *testing.T) {
 	on, host, neighbour := lan(t)
 	check := func() {
 		t.Helper()
-		conn, mac := neighbour.ListenPacket(t, "eth0"), host.MAC(t, "eth0")
+		conn := neighbour.ListenPacket(t, "eth0")
+		mac := host.MAC(t, "eth0")
 		for name, want := range map[string][]byte{
 			"request":  frame(t)(vipctl.GratuitousARP(vip4.Addr(), mac, vipctl.Request)),
 			"reply":    frame(t)(vipctl.GratuitousARP(vip4.Addr(), mac, vipctl.Reply)),

@@ -113,7 +113,8 @@ func TestTell(t *testing.T) {
 	on, host, neighbour := lan(t)
 	number(t, neighbour, "9")
 	// IPv6 uses an address a little after it was added.
-	asker, from := host.ListenPacket(t, "eth0"), host.MAC(t, "eth0")
+	asker := host.ListenPacket(t, "eth0")
+	from := host.MAC(t, "eth0")
 	nstest.Eventually(t, "the neighbour answers", func() bool {
 		_, ok := nstest.ProbeAddr(t, asker, from, netip.MustParseAddr("2001:db8::9"), short)
 		return ok
@@ -199,8 +200,10 @@ func many(n int, first string) (out []netip.Addr) {
 func TestAnnounceMany(t *testing.T) {
 	on, host, neighbour := lan(t)
 	addrs := append(many(300, "10.1.0.1"), many(300, "2001:db8:1::1")...)
-	conn, mac := neighbour.ListenPacket(t, "eth0"), host.MAC(t, "eth0").String()
-	forms, seen := map[netip.Addr]int{}, map[string]bool{}
+	conn := neighbour.ListenPacket(t, "eth0")
+	mac := host.MAC(t, "eth0").String()
+	forms := map[netip.Addr]int{}
+	seen := map[string]bool{}
 	for chunk := range slices.Chunk(addrs, vipctl.AnnounceChunk) {
 		announce(t, on, chunk...)
 		last := chunk[len(chunk)-1] // the socket has room for one chunk
@@ -281,9 +284,12 @@ func watching(t *testing.T, on LANs, link string, addrs ...netip.Addr) *hearing 
 func TestWatchClaims(t *testing.T) {
 	on, host, neighbour := lan(t)
 	h := watching(t, on, "eth0", vip4.Addr(), vip6.Addr())
-	conn, mac := neighbour.ListenPacket(t, "eth0"), neighbour.MAC(t, "eth0")
+	conn := neighbour.ListenPacket(t, "eth0")
+	mac := neighbour.MAC(t, "eth0")
 	own := host.MAC(t, "eth0")
-	other4, other6 := netip.MustParseAddr("192.0.2.7"), netip.MustParseAddr("2001:db9::200") // of the same last four bytes
+	// of the same last four bytes
+	other4 := netip.MustParseAddr("192.0.2.7")
+	other6 := netip.MustParseAddr("2001:db9::200")
 	send := func() {
 		for _, f := range [][]byte{
 			frame(t)(vipctl.GratuitousARP(other4, mac, vipctl.Reply)),
@@ -318,7 +324,8 @@ func TestWatchClaims(t *testing.T) {
 func TestClaimFlood(t *testing.T) {
 	on, _, neighbour := lan(t)
 	h := watching(t, on, "eth0", vip4.Addr())
-	conn, mac := neighbour.ListenPacket(t, "eth0"), neighbour.MAC(t, "eth0")
+	conn := neighbour.ListenPacket(t, "eth0")
+	mac := neighbour.MAC(t, "eth0")
 	claim := frame(t)(vipctl.GratuitousARP(vip4.Addr(), mac, vipctl.Request))
 	nstest.Eventually(t, "a claim is heard", func() bool {
 		nstest.Send(t, conn, claim)
@@ -432,7 +439,8 @@ func TestWatchClaimsWithLowOptmem(t *testing.T) {
 	})
 	addrs := many(700, "192.0.2.1")
 	h := watching(t, on, "eth0", addrs...)
-	conn, mac := neighbour.ListenPacket(t, "eth0"), neighbour.MAC(t, "eth0")
+	conn := neighbour.ListenPacket(t, "eth0")
+	mac := neighbour.MAC(t, "eth0")
 	last := addrs[len(addrs)-1]
 	nstest.Eventually(t, "a claim is heard", func() bool {
 		nstest.Send(t, conn, frame(t)(vipctl.GratuitousARP(last.Next(), mac, vipctl.Request)))

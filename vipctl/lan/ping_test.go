@@ -21,7 +21,9 @@ func TestInquire(t *testing.T) {
 	for _, p := range vips {
 		t.Run(p.Addr().String(), func(t *testing.T) {
 			var mu sync.Mutex
-			questions, answers, by := 0, 0, ""
+			questions := 0
+			answers := 0
+			by := ""
 			ctx, cancel := context.WithCancel(t.Context())
 			ended := make(chan error, 1)
 			begun := time.Now()
@@ -86,7 +88,8 @@ func TestInquireOnUnusableInterface(t *testing.T) {
 
 // TestIsProbeReply tells answers to our questions from all else that names an owner.
 func TestIsProbeReply(t *testing.T) {
-	us, them := net.HardwareAddr{2, 0, 0, 0, 0, 1}, net.HardwareAddr{2, 0, 0, 0, 0, 2}
+	us := net.HardwareAddr{2, 0, 0, 0, 0, 1}
+	them := net.HardwareAddr{2, 0, 0, 0, 0, 2}
 	frame := func(to net.HardwareAddr, operation byte, target [4]byte) []byte {
 		f := append(append(append([]byte{}, to...), them...), 8, 6, 0, 1, 8, 0, 6, 4, 0, operation)
 		f = append(append(f, them...), 10, 0, 0, 200)

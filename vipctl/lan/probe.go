@@ -53,7 +53,12 @@ func (lans LANs) Probe(ctx context.Context, link string, addrs []netip.Addr, cou
 	g, groupCtx := errgroup.WithContext(ctx)
 	for i := range probes {
 		p := &probes[i]
-		p.lans, p.own, p.link, p.count, p.gap, p.wait = lans, ownMACs{kernel: lans.kernel}, l, max(count, 1), gap, wait
+		p.lans = lans
+		p.own = ownMACs{kernel: lans.kernel}
+		p.link = l
+		p.count = max(count, 1)
+		p.gap = gap
+		p.wait = wait
 		g.Go(func() error { return p.run(groupCtx) })
 	}
 	err = g.Wait()
@@ -188,7 +193,8 @@ const maxFilteredAddrs = 2000
 // range from the lowest to the highest, and the reader must filter the rest.
 func claimFilter(addrs []netip.Addr, limit int) []bpf.Instruction {
 	const outgoing = 4 // PACKET_OUTGOING
-	accept, drop := bpf.RetConstant{Val: 2048}, bpf.RetConstant{Val: 0}
+	accept := bpf.RetConstant{Val: 2048}
+	drop := bpf.RetConstant{Val: 0}
 	prog := []bpf.Instruction{
 		bpf.LoadExtension{Num: bpf.ExtType},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: outgoing, SkipFalse: 1}, drop,
@@ -232,7 +238,9 @@ func (p *probe) waitForClaim(ctx context.Context, conn kernel.PacketSocket, time
 		}
 		own, err := p.own.contains(mac)
 		if err == nil && !own {
-			p.conflict, p.mac, err = claimed, mac, errAddressInUse
+			p.conflict = claimed
+			p.mac = mac
+			err = errAddressInUse
 		}
 		return err
 	})

@@ -22,7 +22,8 @@ func addAddress(b *Batch, index uint32, p netip.Prefix, bits byte) {
 // TestRepliesMatchRequests: each request has the answer that is its own, though only failures and
 // the end of a chunk are answered.
 func TestRepliesMatchRequests(t *testing.T) {
-	host, neighbour := nstest.New(t), nstest.New(t)
+	host := nstest.New(t)
+	neighbour := nstest.New(t)
 	nstest.Connect(t, host, "eth0", neighbour, "eth0")
 	var c *Conn
 	index := 0
@@ -38,12 +39,15 @@ func TestRepliesMatchRequests(t *testing.T) {
 	var want []error
 	p := netip.MustParsePrefix("10.0.0.1/32")
 	for i := range 2*chunkSize + 7 {
-		device, bits := uint32(index), byte(32)
+		device := uint32(index)
+		bits := byte(32)
 		switch {
 		case i%5 == 3:
-			device, want = 9999, append(want, unix.ENODEV)
+			device = 9999
+			want = append(want, unix.ENODEV)
 		case i == chunkSize-1 || i == 2*chunkSize+6: // the last of a chunk
-			bits, want = 33, append(want, unix.EINVAL)
+			bits = 33
+			want = append(want, unix.EINVAL)
 		default:
 			want = append(want, nil)
 		}

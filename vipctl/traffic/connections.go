@@ -38,7 +38,8 @@ func SweepSockets(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int
 	if err != nil || len(addrs) == 0 {
 		return err
 	}
-	isExternal, deadline := routedVia(k, isOutlet), time.Now().Add(resetTimeout)
+	isExternal := routedVia(k, isOutlet)
+	deadline := time.Now().Add(resetTimeout)
 	isRemote := func(peer netip.Addr) bool {
 		_, isVIP := linksByAddr[peer]
 		return !isVIP && (peer.IsLinkLocalUnicast() || isExternal(peer))
@@ -95,7 +96,8 @@ func NATConnections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device i
 	if len(addrs) == 0 || !hasConntrackEntries(k) {
 		return nil
 	}
-	wanted, isExternal := slicesx.Set(addrs), routedVia(k, isOutlet)
+	wanted := slicesx.Set(addrs)
+	isExternal := routedVia(k, isOutlet)
 	_, err := withNetlinkConn(k, unix.NETLINK_NETFILTER, func(c *rtnetlink.Conn) (int, error) {
 		return 0, forEachFlow(c, time.Now().Add(conntrackTimeout), func(f flow, entry []byte) {
 			peer, ok := f.natPeer(wanted)

@@ -20,7 +20,8 @@ func TestSweepResetsLocalClients(t *testing.T) {
 	number(t, neighbour, "9")
 	put(t, k, vip4)
 	l := listen(t, host, "[::]:0")
-	local, remote := dial(t, host, l, vip4.Addr()), dial(t, neighbour, l, vip4.Addr())
+	local := dial(t, host, l, vip4.Addr())
+	remote := dial(t, neighbour, l, vip4.Addr())
 	own := local.here.LocalAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
 	if own == vip4.Addr() {
 		t.Fatal("the client uses the VIP as its source, so the sweep would find it anyway")

@@ -34,7 +34,8 @@ var udpConnections = socketKind{unix.IPPROTO_UDP, 1 << unix.BPF_TCP_ESTABLISHED,
 func EndConnections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool) (int, error) {
 	tcp, tcpErr := ResetConnections(k, addrs)
 	udp, udpErr := closeSockets(k, udpConnections, addrs)
-	wanted, isExternal := slicesx.Set(addrs), routedVia(k, isOutlet)
+	wanted := slicesx.Set(addrs)
+	isExternal := routedVia(k, isOutlet)
 	translated, err := flushConntrack(k, addrs, func(f flow) bool {
 		peer, ok := f.natPeer(wanted)
 		return ok && isExternal(peer)

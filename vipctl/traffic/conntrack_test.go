@@ -31,7 +31,8 @@ func TestEndNATConnections(t *testing.T) {
 	nstest.Connect(t, host, "box", box, "eth0")
 	number(t, host, "1")
 	number(t, neighbour, "9")
-	other4, other6 := netip.MustParsePrefix("192.0.2.201/24"), netip.MustParsePrefix("2001:db8::201/64")
+	other4 := netip.MustParsePrefix("192.0.2.201/24")
+	other6 := netip.MustParsePrefix("2001:db8::201/64")
 	put(t, k, vip4, vip6, other4, other6)
 	host.WaitForIPv6(t)
 	for _, a := range []struct{ box, host string }{{"198.51.100.2/24", "198.51.100.1/24"}, {"2001:db8:b::2/64", "2001:db8:b::1/64"}} {
@@ -119,9 +120,11 @@ func TestFollow(t *testing.T) {
 	}
 	number(t, host, "1")
 	number(t, neighbour, "9")
-	box, guest := nstest.New(t), nstest.New(t)
+	box := nstest.New(t)
+	guest := nstest.New(t)
 	for i, h := range []*nstest.Host{box, guest} {
-		link, net := []string{"box", "guest"}[i], []string{"198.51.100.", "203.0.113."}[i]
+		link := []string{"box", "guest"}[i]
+		net := []string{"198.51.100.", "203.0.113."}[i]
 		nstest.Connect(t, host, link, h, "eth0")
 		h.AddAddr(t, "eth0", net+"2/24")
 		host.AddAddr(t, link, net+"1/24")
@@ -214,7 +217,8 @@ func command(t *testing.T, h *nstest.Host, name, args string) {
 		cmd = exec.Command(name, args)
 	}
 	var out strings.Builder
-	cmd.Stdout, cmd.Stderr = &out, &out
+	cmd.Stdout = &out
+	cmd.Stderr = &out
 	h.Run(t, cmd.Start)
 	if err := cmd.Wait(); err != nil {
 		t.Fatalf("%s %s: %v: %s", name, args, err, &out)

@@ -23,7 +23,8 @@ func ip(text string) netip.Addr { return netip.MustParseAddr(text) }
 // pair is a host with a Kernel, and a neighbour.
 func pair(t testing.TB) (k *kernel.Kernel, host, neighbour *nstest.Host) {
 	t.Helper()
-	host, neighbour = nstest.New(t), nstest.New(t)
+	host = nstest.New(t)
+	neighbour = nstest.New(t)
 	nstest.Connect(t, host, "eth0", neighbour, "eth0")
 	return open(t, host), host, neighbour
 }

@@ -24,7 +24,8 @@ const mbit = 1_000_000 / 8
 // hears what comes out of it.
 func queuedPair(t testing.TB, q func(netlink.QdiscAttrs) netlink.Qdisc) (here, there *nstest.Host) {
 	t.Helper()
-	here, there = nstest.New(t), nstest.New(t)
+	here = nstest.New(t)
+	there = nstest.New(t)
 	nstest.Connect(t, here, "eth0", there, "eth0")
 	here.Run(t, func() error {
 		l, err := netlink.LinkByName("eth0")
@@ -88,12 +89,16 @@ func TestWaitsOfClasses(t *testing.T) {
 func TestDrain(t *testing.T) {
 	here, there := queuedPair(t, tbf(8*mbit, 200_000))
 	k := open(t, here)
-	in, out := there.ListenPacket(t, "eth0"), here.ListenPacket(t, "eth0")
+	in := there.ListenPacket(t, "eth0")
+	out := here.ListenPacket(t, "eth0")
 	must.Do(t, kernel.PacketSocket{Conn: in}.EnableTimestamps())
 	frame := func(mark byte) []byte {
 		f := make([]byte, 1000)
 		copy(f, bytes.Repeat([]byte{0xff}, 6))
-		f[6], f[12], f[13], f[14] = 2, 0x88, 0xb5, mark
+		f[6] = 2
+		f[12] = 0x88
+		f[13] = 0xb5
+		f[14] = mark
 		return f
 	}
 	// The kernel enables timestamps asynchronously. Until then it stamps a frame when it is read.
@@ -133,7 +138,8 @@ func TestDrain(t *testing.T) {
 func readArrival(t *testing.T, conn *packet.Conn, want []byte) time.Time {
 	t.Helper()
 	must.Do(t, conn.SetReadDeadline(time.Now().Add(long)))
-	frame, control := make([]byte, 2048), make([]byte, 128)
+	frame := make([]byte, 2048)
+	control := make([]byte, 128)
 	must.Do(t, must.Get(conn.SyscallConn())(t).Read(func(fd uintptr) bool {
 		for {
 			n, controlLen, _, _, err := unix.Recvmsg(int(fd), frame, control, 0)
@@ -242,7 +248,9 @@ func TestParseQueue(t *testing.T) {
 			vipctl.Queue{Packets: 1000, Delay: 34 * time.Millisecond}},
 		"fq": {encode("fq", attribute(1, word(nil, 10_000)), attribute(7, word(nil, 1<<32-1))), vipctl.Queue{Packets: 10_000}},
 	} {
-		tt.want.Kind, tt.want.Handle, tt.want.Parent = name, 0x10000, vipctl.RootQueue
+		tt.want.Kind = name
+		tt.want.Handle = 0x10000
+		tt.want.Parent = vipctl.RootQueue
 		if device, got, ok := parseQueue(tt.m, false); !ok || device != 2 || got != tt.want {
 			t.Errorf("%s: read %d, %+v, %v, want device 2 and %+v", name, device, got, ok, tt.want)
 		}

@@ -71,7 +71,8 @@ func TestResetConnections(t *testing.T) {
 	number(t, neighbour, "9")
 	put(t, k, vip4, vip6)
 	host.WaitForIPv6(t)
-	any6, only4 := listen(t, host, "[::]:0"), listen(t, host, vip4.Addr().String()+":0")
+	any6 := listen(t, host, "[::]:0")
+	only4 := listen(t, host, vip4.Addr().String()+":0")
 	leaving := map[string]client{
 		"IPv4":        dial(t, neighbour, only4, vip4.Addr()),
 		"IPv4 mapped": dial(t, neighbour, any6, vip4.Addr()),
@@ -119,7 +120,8 @@ func TestResetIsBounded(t *testing.T) {
 	_, host, neighbour := pair(t)
 	number(t, host, "1")
 	number(t, neighbour, "9")
-	l, addr := listen(t, host, "[::]:0"), ip("192.0.2.1")
+	l := listen(t, host, "[::]:0")
+	addr := ip("192.0.2.1")
 	resetLate := func() (int, error) {
 		var s *rtnetlink.Conn
 		host.Run(t, func() (err error) {

@@ -41,9 +41,13 @@ func TranslatedSource(k *kernel.Kernel, src, dst netip.AddrPort) (translated net
 
 // udpFlowQuery returns the request for the conntrack entry of a UDP flow.
 func udpFlowQuery(src, dst netip.AddrPort) *rtnetlink.Batch {
-	family, srcKind, dstKind := byte(unix.AF_INET), nl.CTA_IP_V4_SRC, nl.CTA_IP_V4_DST
+	family := byte(unix.AF_INET)
+	srcKind := nl.CTA_IP_V4_SRC
+	dstKind := nl.CTA_IP_V4_DST
 	if src.Addr().Is6() {
-		family, srcKind, dstKind = unix.AF_INET6, nl.CTA_IP_V6_SRC, nl.CTA_IP_V6_DST
+		family = unix.AF_INET6
+		srcKind = nl.CTA_IP_V6_SRC
+		dstKind = nl.CTA_IP_V6_DST
 	}
 	addrs := nl.NewRtAttr(unix.NLA_F_NESTED|nl.CTA_TUPLE_IP, nil)
 	addrs.AddRtAttr(srcKind, src.Addr().AsSlice())

@@ -31,7 +31,8 @@ func TestTranslatedSource(t *testing.T) {
 		{"192.0.2.1:7950", "192.0.2.8:7950", false, netip.Addr{}},
 		{"[2001:db8::1]:7950", "[2001:db8::9]:7950", true, vip6.Addr()},
 	} {
-		src, dst := netip.MustParseAddrPort(tt.src), netip.MustParseAddrPort(tt.dst)
+		src := netip.MustParseAddrPort(tt.src)
+		dst := netip.MustParseAddrPort(tt.dst)
 		if tt.send {
 			host.Run(t, func() error {
 				c, err := net.DialUDP("udp", net.UDPAddrFromAddrPort(src), net.UDPAddrFromAddrPort(dst))

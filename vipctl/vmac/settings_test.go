@@ -67,12 +67,18 @@ func TestParentSettingsAreRestored(t *testing.T) {
 		t.Run("arp_ignore "+c.ignore+" arp_announce "+c.announce, func(t *testing.T) {
 			t.Parallel()
 			l := newSwitched(t)
-			ignore, announce := conf("ipv4", "eth0", "arp_ignore"), conf("ipv4", "eth0", "arp_announce")
+			ignore := conf("ipv4", "eth0", "arp_ignore")
+			announce := conf("ipv4", "eth0", "arp_announce")
 			setting(t, l.a, ignore, c.ignore)
 			setting(t, l.a, announce, c.announce)
 			before := allSettings(t, l.a, "eth0")
-			first, second, six, other := vmacs[0].Device, vmacs[0].Device, vmacs[1].Device, vmacs[0].Device
-			second.VRID, other.VRID, other.Tag = 52, 53, "0"
+			first := vmacs[0].Device
+			second := vmacs[0].Device
+			six := vmacs[1].Device
+			other := vmacs[0].Device
+			second.VRID = 52
+			other.VRID = 53
+			other.Tag = "0"
 			ensure(t, l.ka, six)
 			if after := allSettings(t, l.a, "eth0"); !mapsEqual(before, after) {
 				t.Error("an IPv6 one changes the parent's settings")

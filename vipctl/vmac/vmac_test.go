@@ -161,7 +161,8 @@ func TestVirtualMACAnswers(t *testing.T) {
 				if v.Family == vrrpcompat.IPv6 {
 					own = netip.MustParseAddr("2001:db8::1")
 				}
-				conn, mac := l.client.ListenPacket(t, "eth0"), l.client.MAC(t, "eth0")
+				conn := l.client.ListenPacket(t, "eth0")
+				mac := l.client.MAC(t, "eth0")
 				for addr, want := range map[netip.Addr]string{v.vip.Addr(): v.MAC().String(), own: l.a.MAC(t, "eth0").String()} {
 					if got := answers(t, conn, mac, addr); len(got) != 1 || got[0] != want {
 						t.Errorf("%v is answered for by %v, want %s", addr, got, want)
@@ -315,7 +316,8 @@ func TestFramesFromSameMACReachParent(t *testing.T) {
 func TestVirtualMACIgnoresRouterDiscovery(t *testing.T) {
 	l := newSwitched(t)
 	v := vmac{vmacs[1].Device, netip.MustParsePrefix("fe80::33/64")}
-	conn, mac := l.client.ListenPacket(t, "eth0"), v.MAC()
+	conn := l.client.ListenPacket(t, "eth0")
+	mac := v.MAC()
 	take(t, l.ka, v)
 	seen := false
 	const icmpv6, routerSolicitation = 58, 133

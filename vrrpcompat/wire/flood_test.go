@@ -24,7 +24,8 @@ func flood(ctx context.Context, c tap, frame []byte, perSecond int) (sent int, e
 	const batch = 10 * time.Millisecond
 	tick := time.NewTicker(batch)
 	defer tick.Stop()
-	began, to := time.Now(), &packet.Addr{HardwareAddr: frame[:6]}
+	began := time.Now()
+	to := &packet.Addr{HardwareAddr: frame[:6]}
 	for {
 		for due := int(time.Since(began).Seconds() * float64(perSecond)); sent < due; sent++ {
 			binary.BigEndian.PutUint32(frame[len(frame)-4:], uint32(sent))
@@ -72,7 +73,8 @@ func underFlood(t *testing.T, f vrrpcompat.Family) (slowest time.Duration) {
 	const rate, lasts = 10_000, 3 * time.Second
 	a, b := newHosts(t)
 	var bad, good, delivered atomic.Int64
-	us, them := &station{host: a}, &station{host: b}
+	us := &station{host: a}
+	them := &station{host: b}
 	us.start(t, Options{Receive: func(p *Packet) {
 		meta, why := p.Admit(nil)
 		if why == 0 {
@@ -90,7 +92,8 @@ func underFlood(t *testing.T, f vrrpcompat.Family) (slowest time.Duration) {
 		}
 	}})
 	must.Do(t, errors.Join(us.Listen(a.ifname, f), them.Listen(b.ifname, f)))
-	tap, frame := b.tap(t), badFrame(t, b, f)
+	tap := b.tap(t)
+	frame := badFrame(t, b, f)
 	ctx, cancel := context.WithTimeout(t.Context(), lasts)
 	defer cancel()
 	flooded := make(chan error, 1)
@@ -100,7 +103,8 @@ func underFlood(t *testing.T, f vrrpcompat.Family) (slowest time.Duration) {
 		sent, err = flood(ctx, tap, frame, rate)
 		flooded <- err
 	}()
-	began, said := processor(t), int64(0)
+	began := processor(t)
+	said := int64(0)
 	for usual := time.Tick(floodInterval); ctx.Err() == nil; said++ {
 		start := time.Now()
 		err := us.say(advert(f))
@@ -156,7 +160,8 @@ func TestOverrun(t *testing.T) {
 	for _, f := range families {
 		t.Run(f.String(), func(t *testing.T) {
 			var once sync.Once
-			release, heard := make(chan struct{}), make(chan vrrpcompat.VRID, 1<<16)
+			release := make(chan struct{})
+			heard := make(chan vrrpcompat.VRID, 1<<16)
 			us := &station{host: a}
 			us.start(t, Options{Receive: func(p *Packet) {
 				<-release
@@ -174,7 +179,8 @@ func TestOverrun(t *testing.T) {
 				}
 				must.Do(t, them.say(advert(f)))
 			}
-			began, got := time.Now(), 0
+			began := time.Now()
+			got := 0
 			letGo()
 			waitFor(t, "another advert", func() error {
 				if err := them.say(marked(f, 99)); err != nil {

@@ -110,7 +110,9 @@ func TestCapturedPackets(t *testing.T) {
 func TestCapturedPacketsAreReceived(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
-	sb, tap, mac := b.station(t, nil), a.tap(t), a.mac(t)
+	sb := b.station(t, nil)
+	tap := a.tap(t)
+	mac := a.mac(t)
 	for _, name := range []string{"keepalived-v2-ipv4", "keepalived-v2-ipv4-ah", "keepalived-v3-ipv6", "frr-v3-ipv4", "frr-v3-ipv6"} {
 		c := capturedIn(t, "../testdata/golden/"+name+".txt")
 		f := forged{from: netip.AddrFrom4([4]byte{192, 0, 2, 99}), to: vrrpcompat.GroupIPv4}

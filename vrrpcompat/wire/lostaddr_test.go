@@ -17,7 +17,9 @@ func TestRetainLostAddrs(t *testing.T) {
 	at := func(prefix string, flags int) hostAddr {
 		return hostAddr{prefix: netip.MustParsePrefix(prefix), flags: flags}
 	}
-	own, vip, ll := at("192.0.2.1/24", 0), at("192.0.2.100/24", 0), at("fe80::1/64", 0)
+	own := at("192.0.2.1/24", 0)
+	vip := at("192.0.2.100/24", 0)
+	ll := at("fe80::1/64", 0)
 	virtual := func(a netip.Addr) bool { return a == vip.prefix.Addr() }
 	for _, c := range []struct {
 		name   string
@@ -57,7 +59,8 @@ func TestRetainLostAddrs(t *testing.T) {
 func TestSendsWithoutInterfaceAddress(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
-	sa, sb := a.station(t, nil), b.station(t, nil)
+	sa := a.station(t, nil)
+	sb := b.station(t, nil)
 	was := map[vrrpcompat.Family]netip.Addr{}
 	for _, f := range families {
 		was[f] = a.source(t, f)

@@ -173,7 +173,8 @@ func (h host) station(t *testing.T, isVirtual func(netip.Addr) bool) *station {
 	s.start(t, Options{
 		Receive: func(p *Packet) {
 			kept := *p
-			kept.Payload, kept.MAC = slices.Clone(p.Payload), slices.Clone(p.MAC)
+			kept.Payload = slices.Clone(p.Payload)
+			kept.MAC = slices.Clone(p.MAC)
 			s.heard <- kept
 		},
 		IsVirtual: isVirtual,

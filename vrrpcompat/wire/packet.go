@@ -161,7 +161,8 @@ func (p *Packet) parseIPv4(b []byte, length int) Reason {
 	if checksum.Sum(0).Add(b[:header]).Checksum() != 0 {
 		return ReasonIPHeader
 	}
-	p.Source, p.Destination = netip.AddrFrom4([4]byte(b[12:])), netip.AddrFrom4([4]byte(b[16:]))
+	p.Source = netip.AddrFrom4([4]byte(b[12:]))
+	p.Destination = netip.AddrFrom4([4]byte(b[16:]))
 	p.HopLimit = int(b[8])
 	const moreOrOffset = 0x3fff
 	switch {
@@ -199,7 +200,8 @@ func (p *Packet) parseIPv6(b []byte, length int) Reason {
 	if b[0]>>4 != 6 || total > length {
 		return ReasonIPHeader
 	}
-	p.Source, p.Destination = netip.AddrFrom16([16]byte(b[8:])), netip.AddrFrom16([16]byte(b[24:]))
+	p.Source = netip.AddrFrom16([16]byte(b[8:]))
+	p.Destination = netip.AddrFrom16([16]byte(b[24:]))
 	p.HopLimit = int(b[7])
 	if total > len(b) || total-ipv6HeaderLen > vrrpcompat.MaxLen {
 		return ReasonOversize

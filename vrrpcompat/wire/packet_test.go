@@ -46,7 +46,8 @@ func (f forged) ip() []byte {
 }
 
 func sumIPv4(b []byte) {
-	b[10], b[11] = 0, 0
+	b[10] = 0
+	b[11] = 0
 	var sum uint32
 	for i := 0; i < 20; i += 2 {
 		sum += uint32(binary.BigEndian.Uint16(b[i:]))
@@ -78,12 +79,14 @@ func set(at int, value ...byte) func([]byte) []byte {
 }
 
 func TestParse(t *testing.T) {
-	from4, from6 := netip.MustParseAddr("192.0.2.2"), netip.MustParseAddr("fe80::2")
+	from4 := netip.MustParseAddr("192.0.2.2")
+	from6 := netip.MustParseAddr("fe80::2")
 	payload := []byte{0x31, 51, 254, 1, 0, 100, 0, 0, 192, 0, 2, 100}
 	four := forged{from: from4, to: vrrpcompat.GroupIPv4, hops: 255, payload: payload}
 	six := forged{from: from6, to: vrrpcompat.GroupIPv6, hops: 255, payload: payload}
 	with := func(f forged, reSum bool, change func([]byte) []byte) forged {
-		f.change, f.reSum = change, reSum
+		f.change = change
+		f.reSum = reSum
 		return f
 	}
 	for _, c := range []struct {
@@ -120,7 +123,12 @@ func TestParse(t *testing.T) {
 		{"total longer than the packet", with(four, true, set(2, 0, 33)), ReasonIPHeader},
 		{"damaged", with(four, false, set(8, 254)), ReasonIPHeader},
 		{"behind an authentication header cut off", with(four, true, set(9, 51)), ReasonIPHeader},
-		{"authenticated of another protocol", with(four, true, func(b []byte) []byte { b[9], b[20], b[21] = 51, 6, 1; return b }), ReasonIPHeader},
+		{"authenticated of another protocol", with(four, true, func(b []byte) []byte {
+			b[9] = 51
+			b[20] = 6
+			b[21] = 1
+			return b
+		}), ReasonIPHeader},
 		{"first fragment", with(four, true, set(6, 0x20)), ReasonFragment},
 		{"last fragment", with(four, true, set(7, 1)), ReasonFragment},
 	} {
@@ -198,7 +206,8 @@ func FuzzParse(f *testing.F) {
 }
 
 func TestAdmit(t *testing.T) {
-	peer, other := netip.MustParseAddr("192.0.2.2"), netip.MustParseAddr("192.0.2.3")
+	peer := netip.MustParseAddr("192.0.2.2")
+	other := netip.MustParseAddr("192.0.2.3")
 	us := netip.MustParseAddr("192.0.2.1")
 	any := vrrpcompat.Hops{Min: 1, Max: 255}
 	near := vrrpcompat.Hops{Min: 255, Max: 255}
@@ -217,7 +226,8 @@ func TestAdmit(t *testing.T) {
 		{"of a stranger", Packet{Source: other, Destination: us}, []Peer{{Addr: peer}}, ReasonNotPeer, vrrpcompat.Hops{}},
 		{"refused already", Packet{Source: peer, Destination: us, Reason: ReasonOwn}, []Peer{{Addr: peer}}, ReasonOwn, vrrpcompat.Hops{}},
 	} {
-		c.p.Family, c.p.HopLimit = vrrpcompat.IPv4, 77
+		c.p.Family = vrrpcompat.IPv4
+		c.p.HopLimit = 77
 		meta, why := c.p.Admit(c.peers)
 		if why != c.want || meta.Unicast != c.hops {
 			t.Errorf("%s: %v with hops %v, want %v with %v", c.name, why, meta.Unicast, c.want, c.hops)
@@ -247,14 +257,19 @@ func TestReasonsHaveNames(t *testing.T) {
 func TestRejectedPacketsAreDeliveredWithReason(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
-	sb, tap := b.station(t, nil), a.tap(t)
-	macA, macB := a.mac(t), b.mac(t)
+	sb := b.station(t, nil)
+	tap := a.tap(t)
+	macA := a.mac(t)
+	macB := b.mac(t)
 	for _, f := range families {
 		t.Run(f.String(), func(t *testing.T) {
-			fromA, fromB := a.source(t, f), b.source(t, f)
-			other, elsewhere := netip.MustParseAddr("224.0.0.99"), netip.MustParseAddr("192.0.2.9")
+			fromA := a.source(t, f)
+			fromB := b.source(t, f)
+			other := netip.MustParseAddr("224.0.0.99")
+			elsewhere := netip.MustParseAddr("192.0.2.9")
 			if f == vrrpcompat.IPv6 {
-				other, elsewhere = netip.MustParseAddr("ff02::99"), netip.MustParseAddr("fe80::9")
+				other = netip.MustParseAddr("ff02::99")
+				elsewhere = netip.MustParseAddr("fe80::9")
 			}
 			good := must.Get(advert(f).AppendTo(nil, fromA, f.Group(), vrrpcompat.PseudoHeader))(t)
 			b.joins(t, other)
@@ -271,7 +286,8 @@ func TestRejectedPacketsAreDeliveredWithReason(t *testing.T) {
 				{"unicast", forged{from: fromA, to: fromB}, macA, 0},
 				{"damaged", forged{from: fromA, to: f.Group(), change: func(b []byte) []byte { b[0] ^= 0x10; return b }}, macA, ReasonIPHeader},
 			} {
-				c.f.hops, c.f.payload = 255, good
+				c.f.hops = 255
+				c.f.payload = good
 				tap.send(t, c.f.frame(c.mac, macB))
 				if p := sb.next(t); p.Reason != c.want || c.want != ReasonIPHeader && p.Source != c.f.from {
 					t.Errorf("%s: %v from %v, want %v", c.name, p.Reason, p.Source, c.want)
@@ -316,14 +332,17 @@ func (h host) joins(t *testing.T, group netip.Addr) {
 func TestLoopedBackMulticastIsIgnored(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
-	sa, sb := a.station(t, nil), b.station(t, nil)
+	sa := a.station(t, nil)
+	sb := b.station(t, nil)
 	for _, f := range families {
 		t.Run(f.String(), func(t *testing.T) {
 			m := must.Get(advert(f).AppendTo(nil, a.source(t, f), f.Group(), vrrpcompat.PseudoHeader))(t)
 			must.Do(t, a.in(t)(func() error {
-				domain, to := unix.AF_INET, unix.Sockaddr(&unix.SockaddrInet4{Addr: [4]byte{224, 0, 0, 18}})
+				domain := unix.AF_INET
+				to := unix.Sockaddr(&unix.SockaddrInet4{Addr: [4]byte{224, 0, 0, 18}})
 				if f == vrrpcompat.IPv6 {
-					domain, to = unix.AF_INET6, &unix.SockaddrInet6{Addr: f.Group().As16()}
+					domain = unix.AF_INET6
+					to = &unix.SockaddrInet6{Addr: f.Group().As16()}
 				}
 				fd, err := unix.Socket(domain, unix.SOCK_RAW|unix.SOCK_CLOEXEC, vrrpcompat.Protocol)
 				if err != nil {

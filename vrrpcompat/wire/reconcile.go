@@ -102,7 +102,8 @@ func (t *Transport) readHostState() (*hostState, error) {
 // joined the IPv6 VRRP group. Each line starts with the interface index, the interface name and the
 // group.
 func parseGroupMembers(igmp6 string) map[int]bool {
-	members, group := map[int]bool{}, hex.EncodeToString(vrrpcompat.GroupIPv6.AsSlice())
+	members := map[int]bool{}
+	group := hex.EncodeToString(vrrpcompat.GroupIPv6.AsSlice())
 	for line := range strings.Lines(igmp6) {
 		fields := strings.Fields(line)
 		if len(fields) < 3 || fields[2] != group {

@@ -91,7 +91,8 @@ func TestInterfaceRemovedAndRestored(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			a, b := newHosts(t)
-			sa, sb := a.station(t, nil), b.station(t, nil)
+			sa := a.station(t, nil)
+			sb := b.station(t, nil)
 			for _, f := range families {
 				sa.hears(t, sb, f, 1)
 				sb.hears(t, sa, f, 2)
@@ -115,8 +116,10 @@ func TestInterfaceRemovedAndRestored(t *testing.T) {
 func TestInterfaceAppearsLater(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
-	sa, sb := a.station(t, nil), b.station(t, nil)
-	a2, b2 := host{a.netns, "later"}, host{b.netns, "later"}
+	sa := a.station(t, nil)
+	sb := b.station(t, nil)
+	a2 := host{a.netns, "later"}
+	b2 := host{b.netns, "later"}
 	for _, s := range []*station{sa, sb} {
 		for _, f := range families {
 			if err := s.Listen("later", f); err == nil || s.Listening("later", f) {
@@ -125,7 +128,8 @@ func TestInterfaceAppearsLater(t *testing.T) {
 		}
 	}
 	connectAs(t, a2, b2, "198.51.100")
-	sa.host, sb.host = a2, b2
+	sa.host = a2
+	sb.host = b2
 	for _, f := range families {
 		sa.hears(t, sb, f, 1)
 		sb.hears(t, sa, f, 2)
@@ -164,7 +168,8 @@ func TestSourceIsFollowed(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
 	vip := netip.MustParseAddr("192.0.2.100")
-	sa, sb := a.station(t, func(x netip.Addr) bool { return x == vip }), b.station(t, nil)
+	sa := a.station(t, func(x netip.Addr) bool { return x == vip })
+	sb := b.station(t, nil)
 	told := func(want string) {
 		t.Helper()
 		for {
@@ -223,8 +228,10 @@ func TestSourceTowardsPeersIsFollowed(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	a, b := newHosts(t)
-	sa, sb := a.station(t, nil), b.station(t, nil)
-	global, far := netip.MustParseAddr("2001:db8::2"), netip.MustParseAddr("198.51.100.2")
+	sa := a.station(t, nil)
+	sb := b.station(t, nil)
+	global := netip.MustParseAddr("2001:db8::2")
+	far := netip.MustParseAddr("198.51.100.2")
 	ip := func(h host, args ...string) { run(t, append([]string{"ip", "-n", h.netns, "addr"}, args...)...) }
 	last := map[netip.Addr]string{} // by peer: what was told last, and the device's IPv4 source by the zero address
 	told := func(peer netip.Addr, want string) {

@@ -61,7 +61,8 @@ func (t *Transport) Send(p Path, messages ...Encode) error {
 	key := senderKey{via: p.Device, family: p.Family, hops: vrrpcompat.HopLimit}
 	if len(p.Peers) == 0 {
 		if p.Via != "" && p.Via != p.Device {
-			key.via, key.nonLocalSource = p.Via, true
+			key.via = p.Via
+			key.nonLocalSource = true
 		}
 		return t.sendTo(p, key, p.Family.Group(), messages)
 	}
@@ -127,7 +128,8 @@ func (t *Transport) sendOne(p Path, key senderKey, to netip.Addr, encode Encode)
 // sender returns the socket for key, opening it if necessary.
 func (t *Transport) sender(key senderKey) (*sender, error) {
 	t.mu.Lock()
-	s, closed := t.senders[key], t.closed
+	s := t.senders[key]
+	closed := t.closed
 	t.mu.Unlock()
 	if s != nil {
 		return s, nil
@@ -231,13 +233,17 @@ func configureSocket(fd int, key senderKey) error {
 		return os.NewSyscallError("bind to device "+key.via, err)
 	}
 	// IP_FREEBIND is not enough to send from a non-local IPv4 address.
-	level, nonLocalOption, options := unix.SOL_IP, unix.IP_TRANSPARENT, map[int]int{
+	level := unix.SOL_IP
+	nonLocalOption := unix.IP_TRANSPARENT
+	options := map[int]int{
 		unix.IP_MTU_DISCOVER: unix.IP_PMTUDISC_INTERFACE, unix.IP_MULTICAST_TTL: vrrpcompat.HopLimit, unix.IP_TTL: int(key.hops),
 		unix.IP_MULTICAST_LOOP: 0, unix.IP_TOS: internetControl,
 	}
 	// IPV6_FREEBIND permits another interface's link-local source.
 	if key.family == vrrpcompat.IPv6 {
-		level, nonLocalOption, options = unix.SOL_IPV6, unix.IPV6_FREEBIND, map[int]int{
+		level = unix.SOL_IPV6
+		nonLocalOption = unix.IPV6_FREEBIND
+		options = map[int]int{
 			unix.IPV6_MTU_DISCOVER: unix.IPV6_PMTUDISC_INTERFACE, unix.IPV6_MULTICAST_HOPS: vrrpcompat.HopLimit, unix.IPV6_UNICAST_HOPS: int(key.hops),
 			unix.IPV6_MULTICAST_LOOP: 0, unix.IPV6_TCLASS: internetControl,
 		}

@@ -76,7 +76,8 @@ func chooseSource(addrs []hostAddr, family vrrpcompat.Family, to netip.Addr, isV
 	// Address ranks, from worst to best. The best rank needs a subnet that contains the
 	// destination, so it never applies to multicast.
 	const rankLost, rankSecondary, rankPrimary, rankSameSubnet = 1, 2, 3, 4
-	bestPossible, rank := rankPrimary, 0
+	bestPossible := rankPrimary
+	rank := 0
 	if !to.IsMulticast() {
 		bestPossible = rankSameSubnet
 	}
@@ -112,7 +113,8 @@ func chooseSource(addrs []hostAddr, family vrrpcompat.Family, to netip.Addr, isV
 			skipped = append(skipped, fmt.Sprintf("%v %s", addr, unusable))
 			continue
 		}
-		best, rank = addr, addrRank
+		best = addr
+		rank = addrRank
 		if rank >= bestPossible {
 			return best, ""
 		}

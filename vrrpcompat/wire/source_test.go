@@ -18,9 +18,13 @@ func TestChooseSource(t *testing.T) {
 	at := func(prefix string, flags int) hostAddr {
 		return hostAddr{prefix: netip.MustParsePrefix(prefix), flags: flags}
 	}
-	group4, group6 := vrrpcompat.GroupIPv4.String(), vrrpcompat.GroupIPv6.String()
-	own, vip, second := at("192.0.2.1/24", 0), at("192.0.2.100/24", 0), at("192.0.2.1/24", sec)
-	ll, global := at("fe80::1/64", 0), at("2001:db8::1/64", 0)
+	group4 := vrrpcompat.GroupIPv4.String()
+	group6 := vrrpcompat.GroupIPv6.String()
+	own := at("192.0.2.1/24", 0)
+	vip := at("192.0.2.100/24", 0)
+	second := at("192.0.2.1/24", sec)
+	ll := at("fe80::1/64", 0)
+	global := at("2001:db8::1/64", 0)
 	for _, c := range []struct {
 		name  string
 		to    string

@@ -17,14 +17,16 @@ func TestUnicast(t *testing.T) {
 	a, b := newHosts(t)
 	run(t, "ip", "-n", a.netns, "addr", "add", "2001:db8::1/64", "dev", a.ifname, "nodad")
 	run(t, "ip", "-n", b.netns, "addr", "add", "2001:db8::2/64", "dev", b.ifname, "nodad")
-	sa, sb := a.station(t, nil), b.station(t, nil)
+	sa := a.station(t, nil)
+	sb := b.station(t, nil)
 	for _, c := range []struct{ us, them, nobody string }{
 		{"192.0.2.1", "192.0.2.2", "192.0.2.9"},
 		{"2001:db8::1", "2001:db8::2", "2001:db8::9"},
 		{a.source(t, vrrpcompat.IPv6).String(), b.source(t, vrrpcompat.IPv6).String(), "fe80::9"},
 	} {
 		t.Run(c.them, func(t *testing.T) {
-			us, them := netip.MustParseAddr(c.us), netip.MustParseAddr(c.them)
+			us := netip.MustParseAddr(c.us)
+			them := netip.MustParseAddr(c.them)
 			f := vrrpcompat.FamilyOf(us)
 			p := a.path(f)
 			p.Peers = []Peer{{Addr: us}, {Addr: netip.MustParseAddr(c.nobody)}, {Addr: them.WithZone("any")}}
@@ -62,7 +64,8 @@ func TestUnicast(t *testing.T) {
 func TestUnicastContinuesAfterError(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
-	sa, sb := a.station(t, nil), b.station(t, nil)
+	sa := a.station(t, nil)
+	sb := b.station(t, nil)
 	p := a.path(vrrpcompat.IPv6)
 	p.Peers = []Peer{{Addr: netip.MustParseAddr("2001:db8::9")}, {Addr: b.source(t, vrrpcompat.IPv6)}}
 	if err := sa.Send(p, encoding(advert(vrrpcompat.IPv6), vrrpcompat.PseudoHeader)); err == nil {
@@ -76,8 +79,10 @@ func TestUnicastContinuesAfterError(t *testing.T) {
 func TestUnicastPastDeadPeers(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
-	sa, sb := a.station(t, nil), b.station(t, nil)
-	p, message := a.path(vrrpcompat.IPv4), encoding(advert(vrrpcompat.IPv4), vrrpcompat.PseudoHeader)
+	sa := a.station(t, nil)
+	sb := b.station(t, nil)
+	p := a.path(vrrpcompat.IPv4)
+	message := encoding(advert(vrrpcompat.IPv4), vrrpcompat.PseudoHeader)
 	for _, dead := range []string{"192.0.2.7", "192.0.2.8", "192.0.2.9"} {
 		p.Peers = append(p.Peers, Peer{Addr: netip.MustParseAddr(dead)})
 	}
@@ -93,7 +98,8 @@ func TestUnicastPastDeadPeers(t *testing.T) {
 func TestRemovedPeerSocketIsClosed(t *testing.T) {
 	t.Parallel()
 	a, _ := newHosts(t)
-	sa, p := a.station(t, nil), a.path(vrrpcompat.IPv4)
+	sa := a.station(t, nil)
+	p := a.path(vrrpcompat.IPv4)
 	kept := netip.MustParseAddr("192.0.2.2")
 	p.Peers = []Peer{{Addr: kept}, {Addr: netip.MustParseAddr("192.0.2.9")}}
 	must.Do(t, sa.Send(p, encoding(advert(vrrpcompat.IPv4), vrrpcompat.PseudoHeader)))
@@ -120,7 +126,8 @@ func TestVia(t *testing.T) {
 	const vmac = "00:00:5e:00:01:33"
 	run(t, "ip", "-n", a.netns, "link", "add", "link", a.ifname, "name", "vm", "address", vmac, "type", "macvlan", "mode", "bridge")
 	run(t, "ip", "-n", a.netns, "link", "set", "vm", "addrgenmode", "none", "up")
-	sa, sb := a.station(t, nil), b.station(t, nil)
+	sa := a.station(t, nil)
+	sb := b.station(t, nil)
 	for _, f := range families {
 		t.Run(f.String(), func(t *testing.T) {
 			p := a.path(f)

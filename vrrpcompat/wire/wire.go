@@ -125,7 +125,9 @@ func (t *Transport) Listen(device string, family vrrpcompat.Family) error {
 	}
 	key := portKey{device, family}
 	t.mu.Lock()
-	l, listenErr, closed := t.listeners[key], t.listenErrs[key], t.closed
+	l := t.listeners[key]
+	listenErr := t.listenErrs[key]
+	closed := t.closed
 	if l == nil && !closed {
 		t.listeners[key] = nil // mark the listener as requested
 	}
@@ -253,8 +255,10 @@ func (t *Transport) closeListener(l *listener) {
 func (t *Transport) Close() error {
 	t.mu.Lock()
 	t.closed = true
-	listeners, senders := t.listeners, t.senders
-	t.listeners, t.senders = nil, nil
+	listeners := t.listeners
+	senders := t.senders
+	t.listeners = nil
+	t.senders = nil
 	t.mu.Unlock()
 	var errs []error
 	for _, l := range listeners {

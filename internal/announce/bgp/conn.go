@@ -125,9 +125,13 @@ func discardNextHop(is4 bool) netip.Addr {
 // their own link (RFC 5082), and its traffic class to CS6, the class of routing protocols (RFC
 // 4594).
 func setTTLAndDSCP(fd int, is4 bool) error {
-	level, ttl, class := unix.IPPROTO_IP, unix.IP_TTL, unix.IP_TOS
+	level := unix.IPPROTO_IP
+	ttl := unix.IP_TTL
+	class := unix.IP_TOS
 	if !is4 {
-		level, ttl, class = unix.IPPROTO_IPV6, unix.IPV6_UNICAST_HOPS, unix.IPV6_TCLASS
+		level = unix.IPPROTO_IPV6
+		ttl = unix.IPV6_UNICAST_HOPS
+		class = unix.IPV6_TCLASS
 	}
 	return errors.Join(unix.SetsockoptInt(fd, level, ttl, 255), unix.SetsockoptInt(fd, level, class, 48<<2))
 }

@@ -76,9 +76,11 @@ func (n *session) echo(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	protocol, filter := unix.ETH_P_IP, echoFilter(9, 22)
+	protocol := unix.ETH_P_IP
+	filter := echoFilter(9, 22)
 	if from.Is6() {
-		protocol, filter = unix.ETH_P_IPV6, echoFilter(6, 42)
+		protocol = unix.ETH_P_IPV6
+		filter = echoFilter(6, 42)
 	}
 	c, err := packet.Listen(&net.Interface{Index: link}, packet.Datagram, protocol, &packet.Config{Filter: filter})
 	if err != nil {

@@ -39,13 +39,16 @@ func parseOpen(b []byte, fam bgp.Family) (p peerInfo, err error) {
 		return p, openError(bgp.BGP_ERROR_SUB_UNSUPPORTED_VERSION_NUMBER, []byte{0, 4}, "the neighbour uses BGP version %d, want 4", b[0])
 	}
 	p.hold = min(HoldTime, time.Duration(binary.BigEndian.Uint16(b[3:]))*time.Second)
-	rest, size := b[9:], 1
+	rest := b[9:]
+	size := 1
 	if len(b) > 10 && b[9] != 0 && b[10] == extendedParamsType {
-		rest, size = b[11:], 2
+		rest = b[11:]
+		size = 2
 	}
 	params, _, ok := cutLengthPrefixed(rest, size)
 	for ok && len(params) > 0 {
-		kind, value := params[0], []byte(nil)
+		kind := params[0]
+		value := []byte(nil)
 		value, params, ok = cutLengthPrefixed(params[1:], size)
 		if ok && kind == bgp.BGP_OPT_CAPABILITY {
 			ok = p.parseCapabilities(value, fam)
@@ -108,7 +111,8 @@ func parseNotification(b []byte) (n notification) {
 	if len(b) < 2 {
 		return n
 	}
-	n.code, n.sub = b[0], b[1]
+	n.code = b[0]
+	n.sub = b[1]
 	if n.code == bgp.BGP_ERROR_CEASE && (n.sub == bgp.BGP_ERROR_SUB_ADMINISTRATIVE_SHUTDOWN || n.sub == bgp.BGP_ERROR_SUB_ADMINISTRATIVE_RESET) {
 		text, _, _ := cutLengthPrefixed(b[2:], 1) // shutdown communication (RFC 9003)
 		n.text = string(text)

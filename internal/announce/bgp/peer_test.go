@@ -212,9 +212,11 @@ func TestTTLAndDSCP(t *testing.T) {
 func TestEchoPacket(t *testing.T) {
 	for _, a := range [][2]string{{"10.0.0.1", "10.99.0.1"}, {"2001:db8::1", "2001:db8:99::1"}} {
 		b := echoPacket(netip.MustParseAddr(a[0]), netip.MustParseAddr(a[1]), []byte("odd"))
-		pseudo, datagram := b[12:20], b[20:]
+		pseudo := b[12:20]
+		datagram := b[20:]
 		if b[0]>>4 == 6 {
-			pseudo, datagram = b[8:40], b[40:]
+			pseudo = b[8:40]
+			datagram = b[40:]
 		} else if sum := checksum.Sum(0).Add(b[:20]).Checksum(); sum != 0 {
 			t.Errorf("%x: the header's checksum is wrong by %x", b, sum)
 		}
@@ -227,7 +229,8 @@ func TestEchoPacket(t *testing.T) {
 // A UDP checksum of zero means "no checksum", which IPv6 receivers drop.
 func TestEchoChecksumIsNeverZero(t *testing.T) {
 	const checksumOffset = 40 + 6
-	from, to := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::200")
+	from := netip.MustParseAddr("2001:db8::1")
+	to := netip.MustParseAddr("2001:db8::200")
 	// With a packet's own checksum as the payload instead of zeros, the computed checksum is zero.
 	sum := echoPacket(from, to, []byte{0, 0})[checksumOffset:][:2]
 	if got := echoPacket(from, to, sum)[checksumOffset:][:2]; got[0] != 0xff || got[1] != 0xff {

@@ -212,13 +212,16 @@ func (s *Speaker) RouteStatus() RouteStatus {
 	for _, n := range s.sessions {
 		n.mu.Lock()
 		now := time.Now()
-		accepts, forwarding := n.state.Up || now.Before(n.upUntil), now.Before(n.forwardingUntil)
+		accepts := n.state.Up || now.Before(n.upUntil)
+		forwarding := now.Before(n.forwardingUntil)
 		r.Retention = max(r.Retention, n.peer.restart)
 		n.mu.Unlock()
 		if n.neighbor.Is4() {
-			r.V4, r.Forwarding4 = r.V4 || accepts, r.Forwarding4 || forwarding
+			r.V4 = r.V4 || accepts
+			r.Forwarding4 = r.Forwarding4 || forwarding
 		} else {
-			r.V6, r.Forwarding6 = r.V6 || accepts, r.Forwarding6 || forwarding
+			r.V6 = r.V6 || accepts
+			r.Forwarding6 = r.Forwarding6 || forwarding
 		}
 	}
 	return r
@@ -289,7 +292,9 @@ func (n *session) setExpiry(t *time.Time, d time.Duration) {
 
 // run keeps the session established, reconnecting with exponential backoff, until ctx is cancelled.
 func (n *session) run(ctx context.Context) {
-	backoff, lastLogged, reason := minRetryInterval, "", error(nil)
+	backoff := minRetryInterval
+	lastLogged := ""
+	reason := error(nil)
 	for ctx.Err() == nil {
 		start := time.Now()
 		err := n.runOnce(ctx)
@@ -341,11 +346,13 @@ func (n *session) runOnce(ctx context.Context) (err error) {
 		return err
 	}
 	n.mu.Lock()
-	n.peer, n.local = peer, c.local
+	n.peer = peer
+	n.local = c.local
 	n.mu.Unlock()
 	n.speaker.cfg.Log.Info("BGP session established", "neighbor", n.neighbor, "as", peer.as, "hold_time", peer.hold)
 	n.updateState(func(s *State) { *s = State{Neighbor: s.Neighbor, Up: true, AS: peer.as, HoldTime: peer.hold} })
-	readErr, resend := make(chan error, 1), syncx.NewSignal()
+	readErr := make(chan error, 1)
+	resend := syncx.NewSignal()
 	go func() { readErr <- c.readLoop(peer.hold, resend, &n.speaker.query) }()
 	err = n.writeLoop(ctx, c, peer, readErr, resend)
 	if ctx.Err() == nil && errors.Is(err, errClosed) {
@@ -360,8 +367,10 @@ func (n *session) runOnce(ctx context.Context) (err error) {
 // writeLoop sends route changes and keepalives until the session ends. It resends all routes when
 // the neighbor requests a route refresh.
 func (n *session) writeLoop(ctx context.Context, c *conn, peer peerInfo, readErr <-chan error, resend syncx.Signal) error {
-	sent, f := map[netip.Addr]int{}, addressFamily(n.neighbor.Is4())
-	keepalive, endOfRIB := time.Tick(peer.hold/3), time.After(endOfRIBDelay-time.Since(n.speaker.startedAt))
+	sent := map[netip.Addr]int{}
+	f := addressFamily(n.neighbor.Is4())
+	keepalive := time.Tick(peer.hold / 3)
+	endOfRIB := time.After(endOfRIBDelay - time.Since(n.speaker.startedAt))
 	for {
 		want := n.speaker.desiredRoutes(n.neighbor.Is4())
 		if err := c.sendUpdates(n.speaker.cfg, sent, want); err != nil {

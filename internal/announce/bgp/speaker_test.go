@@ -126,7 +126,8 @@ func inWords(u *bgp.BGPUpdate) string {
 	for _, p := range u.WithdrawnRoutes {
 		out = append(out, "-"+p.NLRI.String())
 	}
-	path, hop := "", ""
+	path := ""
+	hop := ""
 	for _, a := range u.PathAttributes {
 		switch a := a.(type) {
 		case *bgp.PathAttributeAsPath:
@@ -192,7 +193,9 @@ func TestAnnounce(t *testing.T) {
 	r := newRouter(t)
 	go r.run()
 	s, changed, end := speakerTo(t, r)
-	a, b, six := netip.MustParseAddr("10.99.0.1"), netip.MustParseAddr("10.99.0.2"), netip.MustParseAddr("2001:db8::1")
+	a := netip.MustParseAddr("10.99.0.1")
+	b := netip.MustParseAddr("10.99.0.2")
+	six := netip.MustParseAddr("2001:db8::1")
 	s.Announce("web", Route{[]netip.Addr{a, six}, 3})
 	r.expect("a group opens", "+10.99.0.1/32", "4200000001 4200000001 4200000001", "192.0.2.1")
 	if got := <-changed; got != [2]bool{true, false} {
@@ -272,7 +275,9 @@ func TestSessionReconnects(t *testing.T) {
 // the hold time, and that the last report is correct even if sessions flap.
 func TestOnChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		reports, last, calls := make(chan [2]bool, 999), [2]bool{}, 0
+		reports := make(chan [2]bool, 999)
+		last := [2]bool{}
+		calls := 0
 		s := New(Config{Neighbors: []netip.Addr{netip.MustParseAddr("10.0.0.254"), netip.MustParseAddr("2001:db8::254"), netip.MustParseAddr("2001:db8::253")},
 			OnChange: func(r RouteStatus) { reports <- [2]bool{r.V4, r.V6} }})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -336,7 +341,9 @@ func TestRouteRefresh(t *testing.T) {
 // unknown addresses ends with the context.
 func TestPathLengths(t *testing.T) {
 	r := newRouter(t)
-	a, b, unknown := netip.MustParseAddr("10.99.0.1"), netip.MustParseAddr("10.99.0.2"), netip.MustParseAddr("10.99.0.3")
+	a := netip.MustParseAddr("10.99.0.1")
+	b := netip.MustParseAddr("10.99.0.2")
+	unknown := netip.MustParseAddr("10.99.0.3")
 	for times, at := range map[int]netip.Addr{5: a, 22: b} {
 		m := must.Get(newUpdate(65000, netip.MustParseAddr("10.0.0.254"), times, []netip.Addr{at}))(t)
 		r.knows = append(r.knows, m)
@@ -381,7 +388,8 @@ func testRefreshOfOtherFamily(t *testing.T) {
 // the connection and never replies.
 func TestStopDuringStalledHandshake(t *testing.T) {
 	r := newRouter(t)
-	taken, gone := make(chan bool), make(chan error)
+	taken := make(chan bool)
+	gone := make(chan error)
 	r.open = func(c net.Conn) {
 		_, err := c.Read(make([]byte, 1)) // the speaker's OPEN
 		taken <- true
@@ -418,7 +426,9 @@ func TestBadNeighbors(t *testing.T) {
 		"it wants none": {open: func(c net.Conn) { _ = (&conn{Conn: c}).sendCease(); time.Sleep(50 * time.Millisecond) }, want: "closed the session: "},
 	} {
 		r := newRouter(t)
-		r.as, r.hold, r.open = tt.as, tt.hold, tt.open
+		r.as = tt.as
+		r.hold = tt.hold
+		r.open = tt.open
 		go r.run()
 		s, _, end := speakerTo(t, r)
 		for deadline := time.Now().Add(eventually.Slack); !strings.Contains(s.Sessions()[0].Problem, tt.want); time.Sleep(5 * time.Millisecond) {

@@ -89,19 +89,24 @@ func TestFloodDelaysNoAdvert(t *testing.T) {
 			say: func(i int, a *vrrpcompat.Advert) { a.Priority = vrrpcompat.Priority(1 + i%lower) }, steps: maxPerInterval},
 		"one in a hurry": {from: func(int) netip.Addr { return source(1) },
 			say: func(i int, a *vrrpcompat.Advert) {
-				a.Priority, a.Interval = vrrpcompat.Priority(1+i%lower), 1
+				a.Priority = vrrpcompat.Priority(1 + i%lower)
+				a.Interval = 1
 			},
 			steps: int(time.Second / (minInterval / maxPerInterval))},
 		"forged sources": {from: source, say: func(int, *vrrpcompat.Advert) {}, steps: maxNewSendersPerSecond},
 		"sixteen in a hurry": {from: func(i int) netip.Addr { return source(i % maxSenders) },
 			say: func(i int, a *vrrpcompat.Advert) {
-				a.Priority, a.Interval = vrrpcompat.Priority(1+i%lower), 1
+				a.Priority = vrrpcompat.Priority(1 + i%lower)
+				a.Interval = 1
 			},
 			steps: maxSenders*int(time.Second/(minInterval/maxPerInterval)) + maxNewSendersPerSecond},
 	}
 	for name, tc := range floods {
 		t.Run(name, func(t *testing.T) {
-			f := newFlooded(t, group(func(g *fsm.Group) { g.VRRP.Priority, g.VRRP.Interval = 200, interval }))
+			f := newFlooded(t, group(func(g *fsm.Group) {
+				g.VRRP.Priority = 200
+				g.VRRP.Interval = interval
+			}))
 			began := f.at
 			for i := range 10000 * seconds {
 				p := f.packet(tc.from(i), vrrpcompat.GroupIPv4, theirs(func(a *vrrpcompat.Advert) { a.Priority = lower; tc.say(i, a) }), vrrpcompat.PseudoHeader)

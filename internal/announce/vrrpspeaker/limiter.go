@@ -62,7 +62,8 @@ func (l *advertLimiter) allow(now election.Instant, from netip.Addr, a vrrpcompa
 		l.senders[key] = &senderState{priority: a.Priority, interval: a.Interval, lastForwarded: now, lastSeen: now, adverts: 1, bucket: tokenBucket{tokens: maxBurst - 1, refilledAt: now}}
 		return true
 	}
-	sender.lastSeen, sender.adverts = now, 2
+	sender.lastSeen = now
+	sender.adverts = 2
 	same := sender.priority == a.Priority && sender.interval == a.Interval
 	if same && now.Sub(sender.lastForwarded) < step {
 		return false
@@ -70,7 +71,9 @@ func (l *advertLimiter) allow(now election.Instant, from netip.Addr, a vrrpcompa
 	if !sender.bucket.take(now, maxBurst, step) {
 		return false
 	}
-	sender.priority, sender.interval, sender.lastForwarded = a.Priority, a.Interval, now
+	sender.priority = a.Priority
+	sender.interval = a.Interval
+	sender.lastForwarded = now
 	return true
 }
 
@@ -106,7 +109,8 @@ func (b *tokenBucket) take(now election.Instant, size int, interval time.Duratio
 	refill := int(min(now.Sub(b.refilledAt)/interval, time.Duration(size)))
 	switch {
 	case b.refilledAt == 0 || b.tokens+refill >= size:
-		b.tokens, b.refilledAt = size, now
+		b.tokens = size
+		b.refilledAt = now
 	default:
 		b.tokens += refill
 		b.refilledAt = b.refilledAt.Add(time.Duration(refill) * interval)

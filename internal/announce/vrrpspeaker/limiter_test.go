@@ -24,7 +24,8 @@ func TestLimiterAllowsRegularAdverts(t *testing.T) {
 		var r advertLimiter
 		for i := range 1000 {
 			now := start.Add(time.Duration(i) * interval.Duration())
-			v3, v2 := advert(100, interval), advert(100, interval)
+			v3 := advert(100, interval)
+			v2 := advert(100, interval)
 			v2.Version = vrrpcompat.V2
 			if !r.allow(now, source(1), v3) || !r.allow(now, source(1), v2) {
 				t.Fatalf("interval %s: advert %d held back", interval.Duration(), i)
@@ -66,7 +67,8 @@ func TestLimiterBoundsFloods(t *testing.T) {
 	for name, next := range floods {
 		var r advertLimiter
 		honest := netip.MustParseAddr("10.0.0.9")
-		passed, missed := 0, 0
+		passed := 0
+		missed := 0
 		r.allow(start, honest, advert(150, 100))
 		r.allow(start.Add(time.Second), honest, advert(150, 100))
 		begin := start.Add(time.Second)

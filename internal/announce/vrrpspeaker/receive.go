@@ -92,7 +92,9 @@ func (s *Speaker) validatePacket(p *wire.Packet, router *virtualRouter, res *pac
 	}
 	meta, reason := p.Admit(peers)
 	if reason != 0 {
-		res.result, res.err, res.quiet = reason.String(), errors.New(wireReasonText[reason]), reason == wire.ReasonOwn
+		res.result = reason.String()
+		res.err = errors.New(wireReasonText[reason])
+		res.quiet = reason == wire.ReasonOwn
 		s.recordRefusedSender(p, reason)
 		return
 	}
@@ -100,7 +102,8 @@ func (s *Speaker) validatePacket(p *wire.Packet, router *virtualRouter, res *pac
 	a, sum, err := vrrpcompat.Decode(p.Payload, meta, s.scratch)
 	if reject, ok := errors.AsType[*vrrpcompat.Reject](err); ok {
 		s.listening.RecordMalformed(res.arrival, origin, reject, p.Payload)
-		res.result, res.err = reject.Reason.String(), reject
+		res.result = reject.Reason.String()
+		res.err = reject
 		return
 	}
 	var reject *vrrpcompat.Reject
@@ -110,9 +113,13 @@ func (s *Speaker) validatePacket(p *wire.Packet, router *virtualRouter, res *pac
 		reject = router.virtual.CheckAdvert(a, p.Source, s.matchOwnSource(res.key.port, router, p.Source))
 	}
 	s.listening.RecordAdvert(res.arrival, origin, a, sum, reject)
-	res.result, res.advert, res.checksum = resultAccepted, a, sum
+	res.result = resultAccepted
+	res.advert = a
+	res.checksum = sum
 	if reject != nil {
-		res.result, res.err, res.quiet = reject.Reason.String(), reject, router == nil
+		res.result = reject.Reason.String()
+		res.err = reject
+		res.quiet = router == nil
 	}
 }
 
@@ -122,7 +129,8 @@ func (s *Speaker) recordRefusedSender(p *wire.Packet, reason wire.Reason) {
 	reject := &vrrpcompat.Reject{VRID: p.VRID()}
 	switch reason {
 	case wire.ReasonAH:
-		reject.Reason, reject.Got = vrrpcompat.ReasonAuthType, int(vrrpcompat.AuthAH)
+		reject.Reason = vrrpcompat.ReasonAuthType
+		reject.Got = int(vrrpcompat.AuthAH)
 	case wire.ReasonUnicast, wire.ReasonNotPeer:
 		reject.Reason = vrrpcompat.ReasonNotMulticast
 	default:
@@ -168,7 +176,8 @@ func (s *Speaker) countResult(res packetResult) {
 	}
 	mac := append(c.last.mac[:0], res.mac...)
 	c.last = res
-	c.last.mac, c.last.advert = mac, vrrpcompat.Advert{}
+	c.last.mac = mac
+	c.last.advert = vrrpcompat.Advert{}
 }
 
 // learnChecksum records which variant of the VRRP checksum an external router uses. Adverts from

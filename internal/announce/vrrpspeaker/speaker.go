@@ -182,7 +182,8 @@ func (s *Speaker) replaceRouters(g fsm.Group, routers []core.VirtualRouter) (lis
 		key := routerKey{port{v.Link, v.Family}, v.VRID}
 		r := newVirtualRouter(g, v.Virtual)
 		if prev := old[key]; prev != nil && slices.Equal(prev.peers, r.peers) {
-			r.mirrors, r.limiter = prev.mirrors, prev.limiter
+			r.mirrors = prev.mirrors
+			r.limiter = prev.limiter
 		}
 		s.routers[key] = r
 		if !slices.Contains(listen, key.port) {
@@ -332,7 +333,8 @@ func (s *Speaker) checksumFor(key routerKey, v fsm.VRRP, to netip.Addr) vrrpcomp
 	defer s.mu.Unlock()
 	r := virtualRouter{vrrp: v}
 	if cur := s.routers[key]; cur != nil {
-		r.peers, r.mirrors = cur.peers, cur.mirrors
+		r.peers = cur.peers
+		r.mirrors = cur.mirrors
 	}
 	return r.checksumFor(to)
 }

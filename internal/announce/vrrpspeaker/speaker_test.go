@@ -295,7 +295,9 @@ func TestSpeakerServes(t *testing.T) {
 	st := newSpeakerTest(t)
 	st.serveGroup(group(func(g *fsm.Group) { g.Addresses = append(g.Addresses, vip6) }))
 	st.serveGroup(group(func(g *fsm.Group) {
-		g.Name, g.VRRP.ID, g.Addresses = "db", 52, []netip.Prefix{netip.MustParsePrefix("10.0.0.201/24")}
+		g.Name = "db"
+		g.VRRP.ID = 52
+		g.Addresses = []netip.Prefix{netip.MustParsePrefix("10.0.0.201/24")}
 	}))
 	names := func() (out []string) {
 		for _, r := range st.View(st.now).Routers {
@@ -323,9 +325,17 @@ func TestSpeakerServes(t *testing.T) {
 // TestSpeakerView checks how View presents an external router.
 func TestSpeakerView(t *testing.T) {
 	st := newSpeakerTest(t)
-	st.serveGroup(group(func(g *fsm.Group) { g.VRRP.AlsoV2, g.VRRP.Password, g.VMAC = true, "secret", true }))
+	st.serveGroup(group(func(g *fsm.Group) {
+		g.VRRP.AlsoV2 = true
+		g.VRRP.Password = "secret"
+		g.VMAC = true
+	}))
 	other := must.Get(vrrpcompat.SimplePassword("another"))(t)
-	st.multicast(stranger, theirs(func(a *vrrpcompat.Advert) { a.Version, a.Auth, a.Interval = vrrpcompat.V2, other, 200 }), vrrpcompat.Plain)
+	st.multicast(stranger, theirs(func(a *vrrpcompat.Advert) {
+		a.Version = vrrpcompat.V2
+		a.Auth = other
+		a.Interval = 200
+	}), vrrpcompat.Plain)
 	v := st.View(st.now.Add(time.Second))
 	r := v.Routers[0]
 	if r.Version != "both" || !r.Password || r.MAC != "00:00:5e:00:01:33" || r.Source != "10.0.0.1" || r.Listening || r.IntervalMS != 1000 {

@@ -20,7 +20,8 @@ import (
 // displayed and are used to recognise reflected local adverts.
 func TestSpeakerUnicastSource(t *testing.T) {
 	st := newSpeakerTest(t)
-	mine, far := netip.MustParseAddr("198.51.100.1"), netip.MustParseAddr("203.0.113.9")
+	mine := netip.MustParseAddr("198.51.100.1")
+	far := netip.MustParseAddr("203.0.113.9")
 	g := group(func(g *fsm.Group) {
 		for _, a := range []netip.Addr{stranger, far, mine} {
 			g.VRRP.Unicast = append(g.VRRP.Unicast, fsm.Peer{Addr: a, MinTTL: 1, MaxTTL: 255})
@@ -86,7 +87,10 @@ func TestSpeakerFollowsPeers(t *testing.T) {
 	}
 	serve := func(name string, id uint8, peers ...netip.Addr) {
 		t.Helper()
-		g := group(func(g *fsm.Group) { g.Name, g.VRRP.ID = name, id })
+		g := group(func(g *fsm.Group) {
+			g.Name = name
+			g.VRRP.ID = id
+		})
 		at := []vipctl.Address{{Link: "lo", Prefix: vip}}
 		for _, p := range peers {
 			g.VRRP.Unicast = append(g.VRRP.Unicast, fsm.Peer{Addr: p, MinTTL: 1, MaxTTL: 255})
@@ -97,7 +101,9 @@ func TestSpeakerFollowsPeers(t *testing.T) {
 		must.Do(t, s.WatchAdverts(g, at))
 	}
 	us := netip.MustParseAddr("127.0.0.1")
-	a, b, c := netip.MustParseAddr("127.0.0.7"), netip.MustParseAddr("127.0.0.8"), netip.MustParseAddr("127.0.0.9")
+	a := netip.MustParseAddr("127.0.0.7")
+	b := netip.MustParseAddr("127.0.0.8")
+	c := netip.MustParseAddr("127.0.0.9")
 	serve("web", 51, a, b)
 	serve("db", 52, b, c)
 	wait("two groups", func() bool { return last[a] == us && last[b] == us && last[c] == us && last[netip.Addr{}] == us })

@@ -109,7 +109,8 @@ func Gather(ctx context.Context, src Source) Report {
 	host, _ := os.Hostname()
 	r := Report{Node: cmp.Or(g.status.Node, g.redactedConfig.Node, host), CreatedAt: time.Now()}
 	parts := g.archiveFiles()
-	texts, errs := make([][]byte, len(parts)), make([]error, len(parts))
+	texts := make([][]byte, len(parts))
+	errs := make([]error, len(parts))
 	var wg sync.WaitGroup
 	for i, p := range parts {
 		wg.Go(func() { texts[i], errs[i] = p.contents() })

@@ -36,7 +36,8 @@ var (
 func readFiles(files []string) (all []byte, errs error) {
 	for _, file := range files {
 		text, err := os.ReadFile(file)
-		all, errs = appendSection(all, file, text), errors.Join(errs, err)
+		all = appendSection(all, file, text)
+		errs = errors.Join(errs, err)
 	}
 	return all, errs
 }
@@ -53,7 +54,8 @@ func (col *collector) collectHostInfo() (any, error) {
 	all, errs := readFiles(hostFiles)
 	for _, argv := range hostCommands {
 		text, err := col.runCommand(argv...)
-		all, errs = appendSection(all, strings.Join(argv, " "), text), errors.Join(errs, err)
+		all = appendSection(all, strings.Join(argv, " "), text)
+		errs = errors.Join(errs, err)
 	}
 	return all, errs
 }

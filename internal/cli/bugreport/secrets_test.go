@@ -154,7 +154,8 @@ func TestNoSecrets(t *testing.T) {
 	p := &planter{planted: map[string]bool{}}
 	p.plant(reflect.ValueOf(cfg).Elem())
 	dir := t.TempDir()
-	cfg.KeyFile, cfg.Socket = filepath.Join(dir, "cluster.key"), filepath.Join(dir, "s")
+	cfg.KeyFile = filepath.Join(dir, "cluster.key")
+	cfg.Socket = filepath.Join(dir, "s")
 	cfg.TLS = &config.TLSFiles{CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "n1.pem"), Key: filepath.Join(dir, "n1.key")}
 	for _, file := range []string{cfg.KeyFile, cfg.TLS.CA, cfg.TLS.Cert, cfg.TLS.Key} {
 		must.Do(t, os.WriteFile(file, []byte(p.next()), 0o600))
@@ -244,7 +245,8 @@ func clone(t *testing.T, d fsm.Document) fsm.Document {
 // secrets must not leak through the error messages.
 func TestBrokenFile(t *testing.T) {
 	dir := t.TempDir()
-	file, socket := filepath.Join(dir, "quorate.yaml"), filepath.Join(dir, "s")
+	file := filepath.Join(dir, "quorate.yaml")
+	socket := filepath.Join(dir, "s")
 	must.Do(t, os.WriteFile(file, []byte("cluster: prod\nchecks:\n  page: {http: \"ftp://me:s3cr0001@127.0.0.1/\"}\n"), 0o600))
 	client := api.NewClient(socket, "1")
 	defer client.Close()

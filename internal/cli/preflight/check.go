@@ -67,7 +67,8 @@ func Check(ctx context.Context, in io.Reader, file string) (Report, error) {
 	if err != nil {
 		return r, r.addConfigErrors(err)
 	}
-	r.Notes, r.Warnings = cfg.Taken, append(r.Warnings, cfg.Warnings...)
+	r.Notes = cfg.Taken
+	r.Warnings = append(r.Warnings, cfg.Warnings...)
 	r.warnProblems(cfg, config.IneffectiveWeights(cfg.Document, cfg.Election, len(cfg.Peers)))
 	if reason := notANodeReason(cfg, links); reason != "" {
 		r.Notes = append([]string{reason}, cfg.Taken...)

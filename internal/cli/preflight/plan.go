@@ -166,7 +166,8 @@ func newGroupPlan(cfg *config.Config, g fsm.Group, links []config.Link) groupPla
 		ResetConnections: !g.KeepConnections && g.KeepFor == 0, KeepConnectionsMS: election.Millis(g.KeepFor), Checks: g.Checks,
 	}
 	if cfg.Election == config.ElectRaft {
-		pg.Placement, pg.Priority = g.Placement.String(), g.Priority
+		pg.Placement = g.Placement.String()
+		pg.Priority = g.Priority
 		if g.Preempt.Yes {
 			pg.Preempt = &preemptPlan{Enabled: true, DelayMS: election.Millis(g.Preempt.Delay)}
 		}

@@ -18,7 +18,8 @@ import (
 // those in doc could conflict with or depend on, because a router can have a million others, and it
 // includes rules only if doc has any.
 func addHostRoutes(links []config.Link, names map[int]string, doc fsm.Document) error {
-	wanted, rules := map[netip.Prefix]bool{}, false
+	wanted := map[netip.Prefix]bool{}
+	rules := false
 	for _, g := range doc.Groups {
 		for _, r := range g.Routes {
 			wanted[r.To] = true

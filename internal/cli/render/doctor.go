@@ -13,7 +13,8 @@ import (
 // WriteDoctor renders a report to p. It explains each problem first, then lists the checks that passed,
 // and ends with a summary.
 func WriteDoctor(p *termui.Page, r doctor.Report) {
-	asked, answered := len(r.Nodes), 0
+	asked := len(r.Nodes)
+	answered := 0
 	for _, n := range r.Nodes {
 		if n.Replied {
 			answered++

@@ -40,7 +40,8 @@ func EventColumns(e api.Event, now time.Time) []string {
 	case fsm.EventReopened.String():
 		row[2], row[4] = e.To+" again", cmp.Or(describeDowntime(e), "down for an unknown time")
 	case fsm.EventHookFailed.String():
-		row[2], row[4] = "hook failed on "+e.Node, e.Error
+		row[2] = "hook failed on " + e.Node
+		row[4] = e.Error
 	case fsm.EventHookSucceeded.String():
 		row[2] = "hook succeeded on " + e.Node
 	case fsm.EventDocument.String():

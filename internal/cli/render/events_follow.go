@@ -42,13 +42,15 @@ type EventFollower struct {
 // is, and it is displayed a second time when the timings arrive.
 func (f *EventFollower) Process(resp api.Events, now time.Time) []api.Event {
 	unseen := slices.DeleteFunc(resp.Events, func(e api.Event) bool { return e.Index <= f.After && e.Updated <= f.lastIndex })
-	f.After, f.lastIndex = resp.Index, resp.Index
+	f.After = resp.Index
+	f.lastIndex = resp.Index
 	i := slices.IndexFunc(unseen, func(e api.Event) bool { return !isComplete(e) })
 	if i < 0 {
 		return unseen
 	}
 	if unseen[i].Index != f.heldIndex {
-		f.heldIndex, f.heldSince = unseen[i].Index, now
+		f.heldIndex = unseen[i].Index
+		f.heldSince = now
 	}
 	if now.Sub(f.heldSince) >= holdBackTimeout {
 		return unseen

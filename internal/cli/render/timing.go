@@ -36,7 +36,9 @@ func WriteTiming(p *termui.Page, r *timing.Report) {
 func groupTimingRows(r *timing.Report) termui.Table {
 	rows := termui.NewTable("GROUP", "ANNOUNCED AFTER", "REFRESH", "ADVERT INTERVAL", "EXTERNAL BACKUP TAKES OVER AFTER")
 	for _, g := range r.Groups {
-		refresh, advert, claim := "never", "-", termui.Cell{Text: "-"}
+		refresh := "never"
+		advert := "-"
+		claim := termui.Cell{Text: "-"}
 		if g.RefreshMS > 0 {
 			refresh = humanize.PreciseDuration(g.RefreshMS)
 		}

@@ -62,7 +62,8 @@ func FirstNodeFiles(a Answers, path string, links []config.Link) (Files, error) 
 	for _, v := range a.VIPs {
 		name, address, named := strings.Cut(v, "=")
 		if !named {
-			name, address = DefaultGroup, v
+			name = DefaultGroup
+			address = v
 		}
 		if groups[name] == nil {
 			groups[name] = &group{Interface: a.Interface}

@@ -42,7 +42,8 @@ func Join(ctx context.Context, token jointoken.Token, req JoinRequest, store fun
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	out, in := json.NewEncoder(conn), json.NewDecoder(io.LimitReader(conn, maxMessageBytes))
+	out := json.NewEncoder(conn)
+	in := json.NewDecoder(io.LimitReader(conn, maxMessageBytes))
 	var resp joinResponse
 	if err := errors.Join(out.Encode(req), in.Decode(&resp)); err != nil {
 		return fmt.Errorf("join the cluster: the connection to %s was interrupted; run the same command again: %w", token.Addr, err)

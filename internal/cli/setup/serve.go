@@ -222,7 +222,9 @@ func configForJoiner(cfg config.Config, req JoinRequest, addr netip.AddrPort) co
 	if web, err := netip.ParseAddrPort(cfg.HTTP); err == nil && web.Addr() == cfg.Address.Addr() {
 		cfg.HTTP = netip.AddrPortFrom(addr.Addr(), web.Port()).String()
 	}
-	cfg.Node, cfg.Address, cfg.Role = req.Node, addr, fsm.Member
+	cfg.Node = req.Node
+	cfg.Address = addr
+	cfg.Role = fsm.Member
 	if req.Witness {
 		cfg.Role = fsm.Witness
 	}

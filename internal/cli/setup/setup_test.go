@@ -46,7 +46,10 @@ func TestFirstNodeFiles(t *testing.T) {
 		"itself among the nodes": {answers: good(func(a *Answers) { a.Peers = append(a.Peers, "10.0.0.9") }), want: "peers: ['10.0.0.8:7000', '10.0.0.9:7950', '10.0.0.10:7950']"},
 		"groups": {answers: good(func(a *Answers) { a.VIPs = []string{"db=10.0.0.201/16", "10.0.0.200", "db=fd00::201"} }),
 			want: "vips:\n  db:\n    addresses: [10.0.0.201/16, 'fd00::201/64']\n  web:"},
-		"a device":                      {answers: good(func(a *Answers) { a.VIPs, a.Interface = []string{"192.0.2.200/24"}, "eth1" }), want: "interface: eth1"},
+		"a device": {answers: good(func(a *Answers) {
+			a.VIPs = []string{"192.0.2.200/24"}
+			a.Interface = "eth1"
+		}), want: "interface: eth1"},
 		"alone":                         {answers: good(func(a *Answers) { a.Peers = []string{NoneAnswer} }), want: "peers: ['10.0.0.9:7950']"},
 		"two nodes":                     {answers: good(func(a *Answers) { a.Peers = a.Peers[:1] }), want: "--peers: two nodes cannot keep quorum", wrong: true},
 		"nodes in one text":             {answers: good(func(a *Answers) { a.Peers = []string{"10.0.0.8; 10.0.0.10 "} }), want: "peers: ['10.0.0.8:7950', '10.0.0.9:7950', '10.0.0.10:7950']"},

@@ -73,7 +73,8 @@ func startDetached(ctx context.Context, file string, cfg *config.Config) (string
 	if err != nil {
 		return "", err
 	}
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	if err := cmd.Start(); err != nil {
 		return "", fmt.Errorf("start the daemon: %w", err)
 	}
@@ -115,7 +116,8 @@ func detachedCommand(args ...string) (*exec.Cmd, error) {
 		return nil, fmt.Errorf("find the quorate executable: %w", err)
 	}
 	cmd := exec.Command(self, args...)
-	cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Setsid: true}
+	cmd.Dir = "/"
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	return cmd, nil
 }
 

@@ -83,7 +83,8 @@ type Lease struct {
 
 // NewReport returns the timing report for a node with status st and cluster configuration doc.
 func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
-	lease, renew := humanize.FromMillis(st.LeaseMS), humanize.FromMillis(st.RenewMS)
+	lease := humanize.FromMillis(st.LeaseMS)
+	renew := humanize.FromMillis(st.RenewMS)
 	grace := election.GraceBPF
 	switch {
 	case st.GraceMS > 0:
@@ -95,7 +96,8 @@ func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 	worst := config.WorstFailover(lease, grace)
 	r := &Report{Node: st.Node, Fence: st.Fence, WorstFailoverMS: election.Millis(worst)}
 	r.Voters, _ = st.VoterCounts()
-	recordLifetime, restartWait := election.WithDrift(lease+grace), election.RestartWait(lease+grace)
+	recordLifetime := election.WithDrift(lease + grace)
+	restartWait := election.RestartWait(lease + grace)
 	add := func(name string, d time.Duration, text string) {
 		r.Timeouts = append(r.Timeouts, Timeout{name, election.Millis(d), text})
 	}
@@ -149,7 +151,8 @@ func groupTiming(g fsm.Group, worst time.Duration) Group {
 		at, _ := schedule.At(n)
 		t.AnnounceMS = append(t.AnnounceMS, election.Millis(at))
 	}
-	version, priority := vrrpcompat.Version(g.VRRP.Version), vrrpcompat.Priority(g.VRRP.Priority)
+	version := vrrpcompat.Version(g.VRRP.Version)
+	priority := vrrpcompat.Priority(g.VRRP.Priority)
 	if interval, err := vrrpcompat.IntervalOf(version, g.VRRP.Interval); err == nil && g.VRRP.ID != 0 {
 		t.AdvertMS = election.Millis(g.VRRP.Interval)
 		t.DownMS = election.Millis(version.DownInterval(priority, interval))

@@ -61,7 +61,8 @@ func TestCompare(t *testing.T) {
 		{"joined without groups", []int{1}, 0, 0, false, 0},
 		{"all groups deleted from the file", []int{1}, 1, 0, true, 1},
 	} {
-		st, b := cluster(t, tc.applied...), Baseline{}
+		st := cluster(t, tc.applied...)
+		b := Baseline{}
 		if tc.baseline > 0 {
 			b = Baseline{st.Cluster, tc.baseline, cluster(t, tc.applied[:tc.baseline]...).Document}
 		}
@@ -82,7 +83,8 @@ func TestCompareDuringReplay(t *testing.T) {
 func TestCompareIgnoresPartsOrderAndLease(t *testing.T) {
 	st := cluster(t, -1, 1)
 	doc := &st.Revisions[0].Document
-	doc.Part, doc.Groups = "app", append(slices.Clone(doc.Groups), fsm.Group{Name: "app", Part: "app"})
+	doc.Part = "app"
+	doc.Groups = append(slices.Clone(doc.Groups), fsm.Group{Name: "app", Part: "app"})
 	file := version(t, 1)
 	slices.Reverse(file.Groups)
 	file.MaxHold *= 2

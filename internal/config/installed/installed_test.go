@@ -21,7 +21,8 @@ func TestMissing(t *testing.T) {
 		must.Do(t, os.WriteFile(path, nil, mode))
 		return path
 	}
-	good, plain := file("good", 0o755), file("plain", 0o644)
+	good := file("good", 0o755)
+	plain := file("plain", 0o644)
 	command := func(name, user string, argv ...string) fsm.Check {
 		return fsm.Check{Name: name, Command: &fsm.CommandCheck{Argv: argv, User: user}}
 	}

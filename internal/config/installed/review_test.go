@@ -130,8 +130,10 @@ func TestLoadSandbox(t *testing.T) {
 	root["etc/systemd/system/quorate.service.d/override.conf"] = &fstest.MapFile{Data: []byte(
 		"[Service]\r\nProtectHome = read-only\r\nCapabilityBoundingSet=CAP_DAC_OVERRIDE\nBindReadOnlyPaths=-/srv/a:/tmp/a\nReadWritePaths=/etc/a/\n")}
 	want := PackagedSandbox()
-	want.ProtectHome, want.NoDACOverride = false, false
-	want.Visible, want.Writable = []string{"/tmp/a"}, append(want.Writable, "/etc/a")
+	want.ProtectHome = false
+	want.NoDACOverride = false
+	want.Visible = []string{"/tmp/a"}
+	want.Writable = append(want.Writable, "/etc/a")
 	check("drop-in", want)
 	wantProblem(t, "bind mount", Review(root, commandCheck("", "/tmp/a/check"), want), "")
 
@@ -144,7 +146,8 @@ func TestReviewAccess(t *testing.T) {
 		t.Skip("needs root to change the owner of a file")
 	}
 	dir := must.Get(filepath.EvalSymlinks(t.TempDir()))(t)
-	program, link := filepath.Join(dir, "check"), filepath.Join(dir, "link")
+	program := filepath.Join(dir, "check")
+	link := filepath.Join(dir, "link")
 	must.Do(t, os.WriteFile(program, nil, 0o700))
 	noOverride := Sandbox{NoDACOverride: true}
 	wantProblem(t, "another user", reviewAccess(commandCheck("nobody", program), Sandbox{}), "user nobody cannot run "+program)

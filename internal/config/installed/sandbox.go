@@ -38,7 +38,8 @@ func LoadSandbox(root fs.FS) (s Sandbox) {
 	if _, err := fs.Stat(root, "run/systemd/system"); err != nil {
 		return s
 	}
-	unit, dropIns := "", map[string]string{}
+	unit := ""
+	dropIns := map[string]string{}
 	for _, dir := range slices.Backward(unitDirs) {
 		if text := readText(root, "/"+dir+"/quorate.service"); text != "" {
 			unit = text

@@ -38,26 +38,33 @@ func ParseVIP(s string) (p netip.Prefix, text, hint string) {
 	if err != nil {
 		return p, "must be an IP address with a prefix length" + IPv4ErrorDetail(s), "use " + suggestVIP(s)
 	}
-	a, host := p.Addr(), p.Bits() == p.Addr().BitLen()
+	a := p.Addr()
+	host := p.Bits() == p.Addr().BitLen()
 	switch {
 	case a.Is4In6():
-		text, hint = msgIPv4Mapped, "use "+a.Unmap().String()+"/24, with the prefix length of your subnet"
+		text = msgIPv4Mapped
+		hint = "use " + a.Unmap().String() + "/24, with the prefix length of your subnet"
 	case a.IsUnspecified() || a.Is4() && a.As4()[0] == 0:
-		text, hint = "must not be an unspecified address", "use the address that clients connect to"
+		text = "must not be an unspecified address"
+		hint = "use the address that clients connect to"
 	case a.IsLoopback():
-		text, hint = "must not be a loopback address, which clients on other hosts cannot reach",
-			"use an address in the clients' network"
+		text = "must not be a loopback address, which clients on other hosts cannot reach"
+		hint = "use an address in the clients' network"
 	case a.IsMulticast():
-		text, hint = "must not be a multicast address", "use a unicast address"
+		text = "must not be a multicast address"
+		hint = "use a unicast address"
 	case a == limitedBroadcast:
-		text, hint = "must not be the broadcast address", "use the address that clients connect to"
+		text = "must not be the broadcast address"
+		hint = "use the address that clients connect to"
 	case p.Bits() == 0:
-		text, hint = "must not have prefix length 0, which would make every address directly connected",
-			"use the prefix length of the subnet"
+		text = "must not have prefix length 0, which would make every address directly connected"
+		hint = "use the prefix length of the subnet"
 	case !host && p.Bits() < a.BitLen()-1 && p.Masked().Addr() == a:
-		text, hint = "is the network address of its subnet", "use a host address in "+p.String()
+		text = "is the network address of its subnet"
+		hint = "use a host address in " + p.String()
 	case a.Is4() && p.Bits() < 31 && a == broadcastAddr(p):
-		text, hint = "is the broadcast address of its subnet", "use a host address in "+p.Masked().String()
+		text = "is the broadcast address of its subnet"
+		hint = "use a host address in " + p.Masked().String()
 	}
 	return p, text, hint
 }
@@ -80,7 +87,8 @@ func suggestVIP(s string) string {
 	address, length, _ := strings.Cut(s, "/")
 	a, err := netip.ParseAddr(address)
 	if p, errPort := netip.ParseAddrPort(address); errPort == nil {
-		a, err = p.Addr(), nil
+		a = p.Addr()
+		err = nil
 	}
 	switch {
 	case err != nil:
@@ -250,11 +258,14 @@ func ParseHTTPAddress(s string) (address, text, hint string) {
 	a := p.Addr()
 	switch {
 	case p.Port() == 0:
-		text, hint = msgBadPort, "use "+yamlfile.Literal(netip.AddrPortFrom(a, SuggestedHTTPPort).String())
+		text = msgBadPort
+		hint = "use " + yamlfile.Literal(netip.AddrPortFrom(a, SuggestedHTTPPort).String())
 	case a.Is4In6():
-		text, hint = msgIPv4Mapped, "use "+netip.AddrPortFrom(a.Unmap(), p.Port()).String()
+		text = msgIPv4Mapped
+		hint = "use " + netip.AddrPortFrom(a.Unmap(), p.Port()).String()
 	case a.IsMulticast() || a == limitedBroadcast:
-		text, hint = "must be an address of this host", fmt.Sprintf("use 127.0.0.1:%d for local access only", p.Port())
+		text = "must be an address of this host"
+		hint = fmt.Sprintf("use 127.0.0.1:%d for local access only", p.Port())
 	}
 	return p.String(), text, hint
 }

@@ -10,10 +10,12 @@ func Nearest(key string, known []string) (string, bool) {
 		return "", false
 	}
 	fold := func(s string) string { return strings.ReplaceAll(strings.ToLower(s), "-", "_") }
-	best, cost := "", 1+max(1, len(key)/3)
+	best := ""
+	cost := 1 + max(1, len(key)/3)
 	for _, k := range known {
 		if d := editDistance(fold(key), k); d < cost {
-			best, cost = k, d
+			best = k
+			cost = d
 		}
 	}
 	return best, best != ""
@@ -41,7 +43,8 @@ func editDistance(a, b string) int {
 				row[j] = min(row[j], older[j-2]+1)
 			}
 		}
-		older, prev = prev, row
+		older = prev
+		prev = row
 	}
 	return prev[len(b)]
 }

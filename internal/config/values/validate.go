@@ -281,7 +281,8 @@ var unitName = regexp.MustCompile(`^[A-Za-z0-9:_.\\-]+(@[A-Za-z0-9:_.\\-]*)?$`)
 
 func CheckUnit(s string) (text, hint string) {
 	ext := path.Ext(s)
-	name, lowerExt := strings.TrimSuffix(s, ext), strings.ToLower(ext)
+	name := strings.TrimSuffix(s, ext)
+	lowerExt := strings.ToLower(ext)
 	switch {
 	case len(s) > 255 || !unitName.MatchString(s):
 		return "must be a systemd unit name of at most 255 letters, digits and :-_.\\@", "use a name such as nginx.service"

@@ -73,11 +73,13 @@ func (r *Report) addSyntaxError(err error) {
 	if r.reportFakeSpaceInLines(from, pos.Line) {
 		return
 	}
-	text, hint := le.Message+humanize.Prefixed(" ", le.ContextMsg), "check the indentation (spaces only), quotes and "+
+	text := le.Message + humanize.Prefixed(" ", le.ContextMsg)
+	hint := "check the indentation (spaces only), quotes and " +
 		"brackets before this position"
 	for _, n := range syntaxHelpTable {
 		if strings.Contains(le.Message, n.match) {
-			text, hint = n.text, n.hint
+			text = n.text
+			hint = n.hint
 			if n.useContextPos && le.ContextMark.Line > 0 {
 				pos = Pos{le.ContextMark.Line, le.ContextMark.Column}
 			}
@@ -85,9 +87,11 @@ func (r *Report) addSyntaxError(err error) {
 		}
 	}
 	if c := r.src.runeAt(pos); strings.Contains(le.Message, "cannot start any token") && c != 0 {
-		text, hint = fmt.Sprintf("an unquoted value cannot start with %c", c), "put it in quotes"
+		text = fmt.Sprintf("an unquoted value cannot start with %c", c)
+		hint = "put it in quotes"
 		if c == '\t' {
-			text, hint = "tab in the indentation", "indent with spaces"
+			text = "tab in the indentation"
+			hint = "indent with spaces"
 		} else if c == '`' {
 			hint = "remove the backticks around the value"
 		}
@@ -96,16 +100,20 @@ func (r *Report) addSyntaxError(err error) {
 		hint += fmt.Sprintf("; it starts on line %d", le.ContextMark.Line)
 	}
 	if conflictMarker.MatchString(r.src.line(pos.Line)) {
-		text, hint = "unresolved merge conflict", "keep one side, and remove the conflict markers"
+		text = "unresolved merge conflict"
+		hint = "keep one side, and remove the conflict markers"
 	}
 	if strings.HasPrefix(strings.TrimSpace(r.src.line(pos.Line)), "```") {
-		text, hint = "Markdown code fence", "remove this line and the closing fence"
+		text = "Markdown code fence"
+		hint = "remove this line and the closing fence"
 	}
 	// Check the previous line too: a mistake there may only be detected on this line.
 	for _, lineNum := range []int{pos.Line, pos.Line - 1} {
 		line, _, _ := strings.Cut(r.src.line(lineNum), " #")
 		if problem, cleaned := FindPasteArtifact(line); problem != "" {
-			pos, text, hint = Pos{lineNum, 1 + utf8.RuneCountInString(line[:pasteArtifactIndex(line)])}, "the line "+problem, HintFillIn
+			pos = Pos{lineNum, 1 + utf8.RuneCountInString(line[:pasteArtifactIndex(line)])}
+			text = "the line " + problem
+			hint = HintFillIn
 			if cleaned != "" {
 				hint = HintRetype
 			}
@@ -115,7 +123,8 @@ func (r *Report) addSyntaxError(err error) {
 	if line := r.src.line(pos.Line); unquotedIPv6Port.MatchString(line) {
 		m := unquotedIPv6Port.FindStringSubmatchIndex(line)
 		pos.Column = 1 + utf8.RuneCountInString(line[:m[2]])
-		text, hint = "an unquoted address in brackets is read as a list", "use "+strconv.Quote(line[m[2]:m[3]])
+		text = "an unquoted address in brackets is read as a list"
+		hint = "use " + strconv.Quote(line[m[2]:m[3]])
 	}
 	if r.src.isKeepalivedConf() {
 		hint = hintImport

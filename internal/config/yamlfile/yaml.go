@@ -120,7 +120,8 @@ func (r *Report) Entries(n *yaml.Node, path string) ([]Entry, bool) {
 	var out []Entry
 	first := map[string]Pos{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		k, v := n.Content[i], n.Content[i+1]
+		k := n.Content[i]
+		v := n.Content[i+1]
 		if k.Kind != yaml.ScalarNode || (k.ShortTag() != "!!str" && k.ShortTag() != "!!int") {
 			r.AddWrongType(k, path, "a string key", "use a name, in quotes if necessary")
 			continue

@@ -149,7 +149,8 @@ func (g *groupRecord) updateSender(now time.Time, advert Advert) {
 		s = &sender{first: now}
 		g.senders[advert.From] = s
 	}
-	s.Advert, s.last = advert, now
+	s.Advert = advert
+	s.last = now
 }
 
 // RecordAddressRemoved records that another program has removed an address of the group from this
@@ -170,7 +171,8 @@ func appendBounded[T any](g *groupRecord, list *[]T, v T) {
 // each group.
 func (l *Ledger) Compare(now time.Time, def Group) (r GroupReport, changed bool) {
 	g := l.record(def.Name)
-	g.Addresses, g.Priority = def.Addresses, def.Priority
+	g.Addresses = def.Addresses
+	g.Priority = def.Priority
 	if len(def.LocalInterfaces) > 0 {
 		// This host has the group's VIPs, so record it as if it had sent an advert. The interval is
 		// much longer than the time between two calls to Compare, so the entry does not expire in
@@ -190,7 +192,9 @@ func (l *Ledger) Compare(now time.Time, def Group) (r GroupReport, changed bool)
 	if def.PredictedOwner != g.PredictedOwner {
 		appendBounded(g, &g.Decisions, Decision{At: now, From: g.PredictedOwner, To: def.PredictedOwner, Reason: def.Reason})
 	}
-	g.Verdict, g.ActualOwner, g.PredictedOwner = verdict, actual, def.PredictedOwner
+	g.Verdict = verdict
+	g.ActualOwner = actual
+	g.PredictedOwner = def.PredictedOwner
 	if g.isMismatch() {
 		appendBounded(g, &g.Differences, Difference{At: now, Until: now, ActualOwner: actual, PredictedOwner: def.PredictedOwner})
 	}
@@ -225,7 +229,8 @@ func (l *Ledger) evaluate(now time.Time, g *groupRecord, def Group) (verdict, ac
 	var overlap Overlap
 	var texts, nodes []string
 	for _, s := range active {
-		node, suffix := l.nodeName(s.From), fmt.Sprintf(" (priority %d)", s.Priority)
+		node := l.nodeName(s.From)
+		suffix := fmt.Sprintf(" (priority %d)", s.Priority)
 		text := s.From.String() + suffix
 		if !s.From.IsValid() {
 			node = l.node

@@ -8,7 +8,8 @@ import (
 )
 
 func TestOtherDefaultRoute(t *testing.T) {
-	h, other := nstest.New(t), nstest.New(t)
+	h := nstest.New(t)
+	other := nstest.New(t)
 	nstest.Connect(t, h, "eth0", other, "eth0")
 	nstest.Connect(t, h, "eth1", other, "eth1")
 	use := InterfaceUse{Interface: "eth1", Keeping: []netip.Addr{netip.MustParseAddr("192.0.2.200")}}

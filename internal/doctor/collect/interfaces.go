@@ -49,7 +49,9 @@ func DescribeInterfaces(uses []InterfaceUse, waits map[string]vipctl.QueueDelay)
 		if l, err := netlink.LinkByName(u.Interface); err == nil {
 			a := l.Attrs()
 			d.Index, d.MTU, d.MAC = a.Index, a.MTU, a.HardwareAddr.String()
-			d.Up, d.Carrier, d.NoARP = a.RawFlags&unix.IFF_UP != 0, a.RawFlags&unix.IFF_LOWER_UP != 0, a.RawFlags&unix.IFF_NOARP != 0
+			d.Up = a.RawFlags&unix.IFF_UP != 0
+			d.Carrier = a.RawFlags&unix.IFF_LOWER_UP != 0
+			d.NoARP = a.RawFlags&unix.IFF_NOARP != 0
 			d.Sysctls = effectiveSysctls(u.Interface)
 			d.OffSubnet = offSubnetVIPs(u, l)
 			d.Misrouted, d.ReturnPath = misroutedVIPs(u, l)
@@ -60,7 +62,8 @@ func DescribeInterfaces(uses []InterfaceUse, waits map[string]vipctl.QueueDelay)
 				d.RPFiltered = rpFilteredVIPs(u, l, d.OffSubnet)
 			}
 			if w := waits[u.Interface]; w.For > 0 {
-				d.QueueDelayMS, d.Queue = float64(w.For)/float64(time.Millisecond), w.Kind+" on "+w.Device
+				d.QueueDelayMS = float64(w.For) / float64(time.Millisecond)
+				d.Queue = w.Kind + " on " + w.Device
 			}
 		}
 		out = append(out, d)
@@ -98,7 +101,8 @@ func rpFilteredVIPs(u InterfaceUse, l netlink.Link, offSubnet []string) (out []s
 		return nil // the addresses or routes are unknown, so report nothing
 	}
 	for _, a := range u.VIPs {
-		ip, to := net.IP(a.AsSlice()), net.IPv4bcast
+		ip := net.IP(a.AsSlice())
+		to := net.IPv4bcast
 		if slices.ContainsFunc(all, func(n netlink.Addr) bool { return n.IP.Equal(ip) }) {
 			to = ip
 		} else if slices.Contains(u.WithRoutes, a) {
@@ -145,9 +149,11 @@ func RouteMTU(to netip.AddrPort) (mtu int) {
 		return 0
 	}
 	defer conn.Close()
-	level, option := unix.IPPROTO_IP, unix.IP_MTU
+	level := unix.IPPROTO_IP
+	option := unix.IP_MTU
 	if !to.Addr().Unmap().Is4() {
-		level, option = unix.IPPROTO_IPV6, unix.IPV6_MTU
+		level = unix.IPPROTO_IPV6
+		option = unix.IPV6_MTU
 	}
 	if raw, err := conn.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { mtu, _ = unix.GetsockoptInt(int(fd), level, option) })

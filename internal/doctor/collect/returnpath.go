@@ -97,7 +97,8 @@ func (f *returnPathFinder) check(vip netip.Addr) string {
 	if i < 0 {
 		return ""
 	}
-	key, source := returnPathKey{subnet: f.subnets[i].Masked()}, vip
+	key := returnPathKey{subnet: f.subnets[i].Masked()}
+	source := vip
 	if !f.local[vip] {
 		// The kernel looks up routes only for a local source, so a standby uses its own address.
 		// That gives the same result only if the rules treat both addresses alike.

@@ -37,7 +37,8 @@ func TestMisroutedVIPs(t *testing.T) {
 			"replies to 2001:db8::/64 are routed into the tunnel vpn0", "replies to 2001:db8::/64 are routed into the tunnel vpn0"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			h, other := nstest.New(t), nstest.New(t)
+			h := nstest.New(t)
+			other := nstest.New(t)
 			nstest.Connect(t, h, "eth0", other, "eth0")
 			nstest.Connect(t, h, "eth1", other, "eth1")
 			h.AddAddr(t, "eth1", "192.0.2.1/24")

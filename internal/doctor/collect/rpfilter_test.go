@@ -30,7 +30,8 @@ func TestRPFilteredVIPs(t *testing.T) {
 		"two cards in one network":        {"192.0.2.200/24", []string{"eth0 192.0.2.1/24", "eth1 192.0.2.2/24"}, "", true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h, other := nstest.New(t), nstest.New(t)
+			h := nstest.New(t)
+			other := nstest.New(t)
 			nstest.Connect(t, h, "eth0", other, "eth0")
 			nstest.Connect(t, h, "eth1", other, "eth1")
 			for _, own := range c.own {

@@ -58,7 +58,8 @@ func InterfaceUses(doc fsm.Document, resolve InterfaceResolver) []InterfaceUse {
 			}
 			u.VMAC = u.VMAC || g.VMAC
 			if g.VRRP.ID != 0 && len(g.VRRP.Unicast) == 0 {
-				u.Adverts4, u.Adverts6 = u.Adverts4 || addr.Is4(), u.Adverts6 || addr.Is6()
+				u.Adverts4 = u.Adverts4 || addr.Is4()
+				u.Adverts6 = u.Adverts6 || addr.Is6()
 			}
 		}
 	}

@@ -31,7 +31,8 @@ var mismatchTexts = map[nodestatus.LinkState]struct{ what, do string }{
 // there is no mismatch. If several peers mismatch and none is healthy, this node is assumed to be
 // the misconfigured one. In a formed cluster, only unreachable members are considered.
 func findMismatch(s nodestatus.Status) (f Finding, addrs []string) {
-	state, healthy := nodestatus.LinkState(""), 0
+	state := nodestatus.LinkState("")
+	healthy := 0
 	var names, clusters []string
 	for _, l := range s.Links {
 		m, member := slicesx.Find(s.Members, func(m nodestatus.MemberStatus) bool { return m.Address == l.Address })
@@ -41,18 +42,23 @@ func findMismatch(s nodestatus.Status) (f Finding, addrs []string) {
 		case m.Alive || l.State == nodestatus.LinkOK:
 			healthy++
 		case refused && (state == "" || state == l.State):
-			state, addrs = l.State, append(addrs, l.Address)
-			names, clusters = append(names, memberLabel(m, l.Address)), append(clusters, l.Cluster)
+			state = l.State
+			addrs = append(addrs, l.Address)
+			names = append(names, memberLabel(m, l.Address))
+			clusters = append(clusters, l.Cluster)
 		}
 	}
 	if state == "" {
 		return f, nil
 	}
-	differs, from, caveat := strings.Join(names, " and "), "this node", ""
+	differs := strings.Join(names, " and ")
+	from := "this node"
+	caveat := ""
 	switch {
 	case healthy > 0:
 	case len(names) > 1:
-		differs, from = from, names[0]
+		differs = from
+		from = names[0]
 	default: // one peer disagrees with this node, and only a third node could tell which is wrong
 		caveat = "; if this node is the misconfigured one, do the reverse"
 	}
@@ -123,7 +129,8 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 		if m.Alive {
 			continue
 		}
-		unreachable, addresses = append(unreachable, m.Name), append(addresses, m.Address)
+		unreachable = append(unreachable, m.Name)
+		addresses = append(addresses, m.Address)
 		if linkStateTo(s, m.Address) == nodestatus.LinkClosed {
 			stopped = append(stopped, m.Name)
 		}
@@ -175,9 +182,12 @@ func linkStateTo(s nodestatus.Status, address string) nodestatus.LinkState {
 // unreachableFinding reports an unreachable member, with the cause if it is known. It recommends
 // removing the member only if the member cannot come back.
 func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding {
-	name, service, lostAdvice := memberLabel(m, m.Address), "quorate", "quorate remove "+m.Name
+	name := memberLabel(m, m.Address)
+	service := "quorate"
+	lostAdvice := "quorate remove " + m.Name
 	if m.Address == s.Witness {
-		service, lostAdvice = "quorate-witness", "see docs/witness.md to replace it"
+		service = "quorate-witness"
+		lostAdvice = "see docs/witness.md to replace it"
 	}
 	f := newFinding("node-silent", Warning, "node "+name+" is unreachable", fmt.Sprintf("check its host and "+
 		"`systemctl status %s` on it, and %s; if it is permanently lost: %s", service, firewallAdvice(m.Address), lostAdvice))

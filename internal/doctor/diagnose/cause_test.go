@@ -23,10 +23,14 @@ func TestRootCauseComesFirst(t *testing.T) {
 	// formed is a cluster of three, of which these are silent.
 	formed := func(quorum bool, silent string, links ...nodestatus.LinkStatus) nodestatus.Status {
 		s := healthyStatus()
-		s.VIPs, s.Quorum, s.Links, s.Instance = nil, quorum, links, "1"
+		s.VIPs = nil
+		s.Quorum = quorum
+		s.Links = links
+		s.Instance = "1"
 		for i := range s.Members {
 			m := &s.Members[i]
-			m.Instance, m.Address = m.Name[1:], "10.0.0."+m.Name[1:]+":7950"
+			m.Instance = m.Name[1:]
+			m.Address = "10.0.0." + m.Name[1:] + ":7950"
 			m.Alive = !strings.Contains(silent, m.Name)
 		}
 		return s
@@ -45,7 +49,8 @@ func TestRootCauseComesFirst(t *testing.T) {
 		"joins":            {alone("joining", "requesting to join the cluster through 10.0.0.2:7950", ""), Warning, "this node is joining its cluster", "wait", "remove"},
 		"removed":          {alone("removed", "this node was removed from the cluster", "stop it"), Warning, "this node was removed", "stop it", "quorate remove"},
 		"removed, and others serve": {with(formed(false, "n2 n3"), func(s *nodestatus.Status) {
-			s.State, s.Formation = nodestatus.NodeRemoved, &nodestatus.FormationStatus{Reason: "this node was removed from the cluster", Hint: "stop it"}
+			s.State = nodestatus.NodeRemoved
+			s.Formation = &nodestatus.FormationStatus{Reason: "this node was removed from the cluster", Hint: "stop it"}
 			s.VIPs = []nodestatus.VIPStatus{{Name: "web", Owner: "n2"}}
 		}), Warning, "this node was removed", "stop it", "quorate"},
 		"another key here":           {alone("waiting", waits, "", link("2", "other-key"), link("3", "other-key")), Outage, "this node has a different cluster key than 10.0.0.2:7950", "copy the key_file of 10.0.0.2:7950 to this node", ""},
@@ -58,8 +63,11 @@ func TestRootCauseComesFirst(t *testing.T) {
 		"a stranger beside a cluster":  {formed(true, "", link("9", "other-key")), Healthy, "", "", ""},
 		"a member that is heard again": {formed(true, "", link("3", "other-key")), Healthy, "", "", ""},
 		"a member with a new disk":     {with(formed(true, "n3"), func(s *nodestatus.Status) { s.Members[2].ReplacedBy = "33" }), Warning, "node n3 (10.0.0.3:7950) came back with a new data_dir", "quorate remove n3", ""},
-		"a new member":                 {with(formed(true, "n3"), func(s *nodestatus.Status) { s.Members[2].Voter, s.Members[2].Version = false, "1" }), Warning, "node n3 (10.0.0.3:7950) is joining", "wait", "remove"},
-		"a daemon is stopped":          {formed(true, "n3", link("3", "closed")), Warning, "node n3 (10.0.0.3:7950) is unreachable: quorate is not running on it", "`systemctl start quorate`", "remove"},
+		"a new member": {with(formed(true, "n3"), func(s *nodestatus.Status) {
+			s.Members[2].Voter = false
+			s.Members[2].Version = "1"
+		}), Warning, "node n3 (10.0.0.3:7950) is joining", "wait", "remove"},
+		"a daemon is stopped": {formed(true, "n3", link("3", "closed")), Warning, "node n3 (10.0.0.3:7950) is unreachable: quorate is not running on it", "`systemctl start quorate`", "remove"},
 		"a witness is stopped": {with(formed(true, "n3", link("3", "closed")), func(s *nodestatus.Status) { s.Witness = "10.0.0.3:7950" }),
 			Warning, "node n3 (10.0.0.3:7950) is unreachable: quorate is not running on it", "`systemctl start quorate-witness`", "remove"},
 		"a witness is gone": {with(formed(true, "n3"), func(s *nodestatus.Status) { s.Witness = "10.0.0.3:7950" }),

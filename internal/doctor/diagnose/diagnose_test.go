@@ -40,40 +40,68 @@ func TestMostSevereFirst(t *testing.T) {
 			s.VIPs[0] = nodestatus.VIPStatus{Name: "web", State: nodestatus.GroupUnowned, New: true}
 		}, Warning,
 			"web: the group is new", "3 of 3"},
-		"a group has just moved": {func(s *nodestatus.Status) { s.VIPs[1].Open, s.VIPs[1].Moving = false, true }, Healthy, "all VIPs are up", "3 of 3"},
-		"the leader is silent":   {func(s *nodestatus.Status) { s.Leader, s.Members[1].Alive = "", false }, Warning, "node n2", "2 of 3"},
-		"the owner cannot do its part": {func(s *nodestatus.Status) { s.Members[1].UnableReason, s.VIPs[1].Open = "its disk is full", false }, Outage,
+		"a group has just moved": {func(s *nodestatus.Status) {
+			s.VIPs[1].Open = false
+			s.VIPs[1].Moving = true
+		}, Healthy, "all VIPs are up", "3 of 3"},
+		"the leader is silent": {func(s *nodestatus.Status) {
+			s.Leader = ""
+			s.Members[1].Alive = false
+		}, Warning, "node n2", "2 of 3"},
+		"the owner cannot do its part": {func(s *nodestatus.Status) {
+			s.Members[1].UnableReason = "its disk is full"
+			s.VIPs[1].Open = false
+		}, Outage,
 			"node n2 is reachable but not operational: its disk is full (and 1 more", "3 of 3"},
 		"held without proof": {func(s *nodestatus.Status) {
-			s.Instance, s.Quorum, s.VIPs[0].Unconfirmed, s.VIPs[0].Problem = "1", false, true, "held without proof"
-			s.Members[1].Alive, s.Members[2].Alive = false, false
+			s.Instance = "1"
+			s.Quorum = false
+			s.VIPs[0].Unconfirmed = true
+			s.VIPs[0].Problem = "held without proof"
+			s.Members[1].Alive = false
+			s.Members[2].Alive = false
 		}, Unsafe, "no quorum: n2 and n3 are unreachable, and may hold", "1 of 3"},
-		"a group is not served, and a node is silent": {func(s *nodestatus.Status) { s.Members[1].Alive, s.VIPs[1].Open = false, false }, Outage,
+		"a group is not served, and a node is silent": {func(s *nodestatus.Status) {
+			s.Members[1].Alive = false
+			s.VIPs[1].Open = false
+		}, Outage,
 			"node n2 () is unreachable (and 1 more below)", "2 of 3"},
-		"this node has just started": {func(s *nodestatus.Status) { s.Ready, s.Leader, s.Members[1].Alive = false, "", false }, Warning,
+		"this node has just started": {func(s *nodestatus.Status) {
+			s.Ready = false
+			s.Leader = ""
+			s.Members[1].Alive = false
+		}, Warning,
 			"this node does not confirm leases yet", "2 of 3"},
 		"two answer, and a group is not served": {func(s *nodestatus.Status) {
-			s.VIPs[0].Claims, s.VIPs[1].Open = []nodestatus.ClaimStatus{{Address: "10.0.0.200", MAC: "02::9", Count: 1, LastAgoMS: nodestatus.MaxClaimAgeMS - 1}}, false
+			s.VIPs[0].Claims = []nodestatus.ClaimStatus{{Address: "10.0.0.200", MAC: "02::9", Count: 1, LastAgoMS: nodestatus.MaxClaimAgeMS - 1}}
+			s.VIPs[1].Open = false
 		}, Unsafe, "web: address conflict: another host", "3 of 3"},
 		"two answered long ago": {func(s *nodestatus.Status) {
 			s.VIPs[0].Claims = []nodestatus.ClaimStatus{{LastAgoMS: nodestatus.MaxClaimAgeMS}}
 		}, Healthy, "all VIPs are up", "3 of 3"},
 		"one voter is cut off by TCP": {func(s *nodestatus.Status) {
-			s.Members[0].UnreachableVoters, s.Members[1].UnreachableVoters, s.Members[2].UnreachableVoters = []string{"n3"}, []string{"n3"}, []string{"n1", "n2"}
+			s.Members[0].UnreachableVoters = []string{"n3"}
+			s.Members[1].UnreachableVoters = []string{"n3"}
+			s.Members[2].UnreachableVoters = []string{"n1", "n2"}
 		}, Warning, "cannot connect over TCP: n1 → n3, n2 → n3, n3 → n1, n3 → n2; if a voter fails", "3 of 3 voters reachable, no fault tolerance"},
 		"an address by hand elsewhere": {func(s *nodestatus.Status) {
-			s.VIPs[1].ManuallyAddedOn, s.VIPs[1].Addresses = []string{"n3"}, []string{"10.0.0.201/24"}
+			s.VIPs[1].ManuallyAddedOn = []string{"n3"}
+			s.VIPs[1].Addresses = []string{"10.0.0.201/24"}
 		}, Warning,
 			"database: a VIP (10.0.0.201/24) is also configured on n3", "3 of 3"},
 		"a setting keeps clients from an answer": {func(s *nodestatus.Status) {
-			s.VIPs[0].Addresses, s.Settings = []string{"10.0.0.200/24"}, []nodestatus.SettingStatus{{ID: "arp-ignore", Addresses: []string{"10.0.0.200"}, Description: "arp_ignore is 8"}}
+			s.VIPs[0].Addresses = []string{"10.0.0.200/24"}
+			s.Settings = []nodestatus.SettingStatus{{ID: "arp-ignore", Addresses: []string{"10.0.0.200"}, Description: "arp_ignore is 8"}}
 		}, Outage, "web: clients get no reply: arp_ignore is 8", "3 of 3"},
 		"only the next failover is at risk": {func(s *nodestatus.Status) {
 			f := &doctor.Facts{Interfaces: []doctor.Interface{{Name: "ib0", Index: 2, Up: true, Carrier: true, MAC: strings.Repeat("80:", 19) + "01", VIPs: []string{"10.0.0.200"}}}}
 			s.VIPs[0].Addresses, s.Settings = []string{"10.0.0.200/24"}, BlockingSettings(f)
 		}, Warning, "ib0 is not an Ethernet interface", "3 of 3"},
 		"two nodes are left": {func(s *nodestatus.Status) { s.Members = s.Members[:2] }, Warning, "the cluster has two nodes", "2 of 2 voters reachable, no fault tolerance"},
-		"a witness is still to come": {func(s *nodestatus.Status) { s.Members, s.Witness = s.Members[:2], "198.51.100.7:7950" }, Warning,
+		"a witness is still to come": {func(s *nodestatus.Status) {
+			s.Members = s.Members[:2]
+			s.Witness = "198.51.100.7:7950"
+		}, Warning,
 			"the witness at 198.51.100.7:7950 is not a voter yet", "2 of 2 voters reachable, no fault tolerance"},
 		"the third has no vote yet": {func(s *nodestatus.Status) { s.Members[2].Voter = false }, Warning, "node n3 is not a voter yet", "2 of 2 voters reachable, no fault tolerance"},
 		"no majority":               {func(s *nodestatus.Status) { s.Quorum = false }, Outage, "no quorum", "3 of 3"},
@@ -108,7 +136,10 @@ func TestIdenticalGroupFindingsAreMerged(t *testing.T) {
 	for i := range 998 {
 		s.VIPs = append(s.VIPs, nodestatus.VIPStatus{Name: fmt.Sprintf("g%d", i), State: nodestatus.GroupUnowned})
 	}
-	s.VIPs[0].State, s.VIPs[0].Epoch, s.VIPs[0].Owner = nodestatus.GroupUnowned, 7, "" // it had an owner
+	// it had an owner
+	s.VIPs[0].State = nodestatus.GroupUnowned
+	s.VIPs[0].Epoch = 7
+	s.VIPs[0].Owner = ""
 	want := []Finding{
 		{ID: "group", Grade: Outage, Group: "web", Message: "web: the VIP is down: no node owns it", Advice: "quorate explain web", Page: "docs/findings.md#group"},
 		{ID: "group", Grade: Outage, Message: "998 of 1000 groups, such as g0: the VIP is down: no owner has been assigned yet", Advice: batchedAssignmentAdvice, Page: "docs/findings.md#group"},

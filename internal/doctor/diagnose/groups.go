@@ -34,20 +34,23 @@ func allGroupFindings(s nodestatus.Status, total int) (out []Finding) {
 		}
 	}
 	for _, f := range perGroup {
-		k, group := kind{f.ID, f.Grade, f.Message}, f.groups[0]
+		k := kind{f.ID, f.Grade, f.Message}
+		group := f.groups[0]
 		switch n := len(groupsByKind[k]); {
 		case n == 0: // already merged into an earlier finding
 			continue
 		case n > maxUnmergedFindings, n > 1 && f.ID == "standby":
 			// When groups have no standby node, the cause is missing nodes rather than any one
 			// group, so "standby" findings are merged even if there are only a few.
-			f.groups, groupsByKind[k] = groupsByKind[k], nil
+			f.groups = groupsByKind[k]
+			groupsByKind[k] = nil
 			f.Message = fmt.Sprintf("%d of %d groups, such as %s: %s", n, total, group, f.Message)
 			if k.what == noOwnerYet {
 				f.Advice = batchedAssignmentAdvice
 			}
 		default:
-			f.Group, f.Message = group, group+": "+f.Message
+			f.Group = group
+			f.Message = group + ": " + f.Message
 		}
 		out = append(out, f)
 	}

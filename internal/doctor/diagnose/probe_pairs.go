@@ -196,9 +196,11 @@ func (e *evaluator) checkNeighborUpdates(from, to *doctor.Facts, in doctor.Inter
 		if l.From != from.Instance || l.Interface != in.Name {
 			continue
 		}
-		id, what := "garp", "a gratuitous ARP"
+		id := "garp"
+		what := "a gratuitous ARP"
 		if l.IPv6 {
-			id, what = "na", "a Neighbor Advertisement"
+			id = "na"
+			what = "a Neighbor Advertisement"
 		}
 		e.countCheck(id)
 		if !l.Changed {

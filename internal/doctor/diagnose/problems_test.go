@@ -19,9 +19,15 @@ func TestDerivedProblems(t *testing.T) {
 	}{
 		"healthy":    {func(*nodestatus.Status) {}, nil},
 		"no standby": {func(s *nodestatus.Status) { s.VIPs[1].NoStandby = true }, []string{"no other node can take over database if"}},
-		"no standby for two groups": {func(s *nodestatus.Status) { s.VIPs[0].NoStandby, s.VIPs[1].NoStandby = true, true },
+		"no standby for two groups": {func(s *nodestatus.Status) {
+			s.VIPs[0].NoStandby = true
+			s.VIPs[1].NoStandby = true
+		},
 			[]string{"no other node can take over web, database if"}},
-		"no quorum":    {func(s *nodestatus.Status) { s.VIPs[0].NoStandby, s.Quorum = true, false }, nil},
+		"no quorum": {func(s *nodestatus.Status) {
+			s.VIPs[0].NoStandby = true
+			s.Quorum = false
+		}, nil},
 		"host setting": {func(s *nodestatus.Status) { s.Settings = []nodestatus.SettingStatus{arpIgnore} }, []string{"arp_ignore is 8: set it to 0"}},
 	} {
 		t.Run(name, func(t *testing.T) {

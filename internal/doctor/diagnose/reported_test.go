@@ -12,8 +12,10 @@ import (
 // ownerAndStandby returns the status of a healthy cluster as seen from n1, which owns the group web,
 // and from n3.
 func ownerAndStandby() (owner, standby nodestatus.Status) {
-	owner, standby = healthyStatus(), healthyStatus()
-	standby.Node, standby.VIPs[0].State = "n3", nodestatus.GroupBackup
+	owner = healthyStatus()
+	standby = healthyStatus()
+	standby.Node = "n3"
+	standby.VIPs[0].State = nodestatus.GroupBackup
 	return owner, standby
 }
 
@@ -32,16 +34,22 @@ func TestSameVerdictOnEveryNode(t *testing.T) {
 			v.Claims = []nodestatus.ClaimStatus{testClaim}
 		}, "duplicate-address", Unsafe},
 		"another host has the VIP": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
-			v.State, v.Open, v.Conflict = nodestatus.GroupFault, false, &nodestatus.TakenStatus{Address: "10.0.0.200"}
+			v.State = nodestatus.GroupFault
+			v.Open = false
+			v.Conflict = &nodestatus.TakenStatus{Address: "10.0.0.200"}
 		}, "duplicate-address", Outage},
 		"the owner yields to a VRRP router": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
-			v.State, v.Open, v.Problem, v.VRRP = nodestatus.GroupYielded, false, "router takes precedence", outranked
+			v.State = nodestatus.GroupYielded
+			v.Open = false
+			v.Problem = "router takes precedence"
+			v.VRRP = outranked
 		}, "outranked", Warning},
 		"the owner and a VRRP router both hold the VIP": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
 			v.VRRP = &nodestatus.VRRPStatus{Routers: []nodestatus.RouterStatus{{Alarm: true}}}
 		}, "outranked", Unsafe},
 		"a health check fails on the owner": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
-			v.Failing, v.FailingReasons = true, []string{"check page"}
+			v.Failing = true
+			v.FailingReasons = []string{"check page"}
 		}, "check", Warning},
 		"a sysctl blocks clients": {func(s *nodestatus.Status, v *nodestatus.VIPStatus) {
 			v.Addresses = []string{"10.0.0.200/24"}
@@ -54,7 +62,8 @@ func TestSameVerdictOnEveryNode(t *testing.T) {
 			s.Members[1].Link = &nodestatus.LinkQuality{LossOut: 0.3}
 		}, "packet-loss", Warning},
 		"only the owner cannot reach a node": {func(s *nodestatus.Status, _ *nodestatus.VIPStatus) {
-			s.Members[1].Alive, s.Members[1].Indirect = false, true
+			s.Members[1].Alive = false
+			s.Members[1].Indirect = true
 		}, "node-silent", Broken},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -106,8 +115,14 @@ func TestNothingToReport(t *testing.T) {
 		"no standby":           func(s *nodestatus.Status) { s.VIPs[0].NoStandby = true },
 		"another node's group": func(s *nodestatus.Status) { s.VIPs[1].Open = false },
 		"a node is down":       func(s *nodestatus.Status) { s.Members[2].Alive = false },
-		"starting":             func(s *nodestatus.Status) { s.Starting, s.VIPs[0].Claims = true, claimed },
-		"no quorum":            func(s *nodestatus.Status) { s.Quorum, s.VIPs[0].Claims = false, claimed },
+		"starting": func(s *nodestatus.Status) {
+			s.Starting = true
+			s.VIPs[0].Claims = claimed
+		},
+		"no quorum": func(s *nodestatus.Status) {
+			s.Quorum = false
+			s.VIPs[0].Claims = claimed
+		},
 	} {
 		s := healthyStatus()
 		change(&s)
@@ -123,7 +138,8 @@ func TestMergedReport(t *testing.T) {
 	for i := range 2 * maxUnmergedFindings {
 		v := nodestatus.VIPStatus{Name: fmt.Sprint("g", i), Owner: "n1", State: nodestatus.GroupBackup}
 		standby.VIPs = append(standby.VIPs, v)
-		v.State, v.Problem = nodestatus.GroupFault, "the kernel rejected the VIP"
+		v.State = nodestatus.GroupFault
+		v.Problem = "the kernel rejected the VIP"
 		owner.VIPs = append(owner.VIPs, v)
 	}
 	standby.Members[0].Findings = FindingsToReport(owner)
@@ -137,8 +153,12 @@ func TestMergedReport(t *testing.T) {
 // witness is a voter and the second host has not joined.
 func TestSingleHostWithWitness(t *testing.T) {
 	s := healthyStatus()
-	s.Witness, s.Members, s.VIPs, s.Leader = "198.51.100.7:7950", s.Members[:2], s.VIPs[:1], "n1"
-	s.Members[1].Role, s.Members[1].Address = "witness", s.Witness
+	s.Witness = "198.51.100.7:7950"
+	s.Members = s.Members[:2]
+	s.VIPs = s.VIPs[:1]
+	s.Leader = "n1"
+	s.Members[1].Role = "witness"
+	s.Members[1].Address = s.Witness
 	if got := Findings(s); len(got) != 0 || WaitReason(s) != "" {
 		t.Errorf("findings = %+v and wait reason %q, want none", got, WaitReason(s))
 	}
@@ -157,19 +177,28 @@ func TestSingleHostWithWitness(t *testing.T) {
 func TestBlockedPortIsNamed(t *testing.T) {
 	for _, state := range []nodestatus.LinkState{nodestatus.LinkNoReply, nodestatus.LinkClosed} {
 		for name, change := range map[string]func(*nodestatus.Status){
-			"one peer":  func(s *nodestatus.Status) { s.Members[1].Alive, s.Links = true, s.Links[1:] },
+			"one peer": func(s *nodestatus.Status) {
+				s.Members[1].Alive = true
+				s.Links = s.Links[1:]
+			},
 			"all peers": func(s *nodestatus.Status) { s.Quorum = false },
 			"since startup": func(s *nodestatus.Status) {
-				s.ClusterID, s.Members, s.Quorum = "", nil, false
+				s.ClusterID = ""
+				s.Members = nil
+				s.Quorum = false
 				s.Formation = &nodestatus.FormationStatus{Step: "waiting", AwaitingQuorum: true}
 			},
 			"before the cluster forms": func(s *nodestatus.Status) {
-				s.ClusterID, s.Members, s.Quorum = "", nil, false
+				s.ClusterID = ""
+				s.Members = nil
+				s.Quorum = false
 				s.Formation = &nodestatus.FormationStatus{Step: "waiting", Reason: "waiting for 10.0.0.3:7000", Hint: "start it"}
 			},
 		} {
 			s := healthyStatus()
-			s.VIPs, s.Instance, s.Members[0].Instance = nil, "1", "1"
+			s.VIPs = nil
+			s.Instance = "1"
+			s.Members[0].Instance = "1"
 			for i := 1; i < 3; i++ {
 				m := &s.Members[i]
 				m.Alive, m.Address = false, fmt.Sprintf("10.0.0.%d:7000", i+1)

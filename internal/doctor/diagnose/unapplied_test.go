@@ -23,9 +23,11 @@ func clusterSeenFrom(node string) nodestatus.Status {
 // TestFindingsOnEveryNode checks that a failed hook and an unapplied file on n1 each cause exactly
 // one warning, both there and on another node.
 func TestFindingsOnEveryNode(t *testing.T) {
-	n1, n2 := clusterSeenFrom("n1"), clusterSeenFrom("n2")
+	n1 := clusterSeenFrom("n1")
+	n2 := clusterSeenFrom("n2")
 	n1.UnappliedFile = &nodestatus.UnappliedFile{Path: "quorate.yaml", Hint: "apply it"}
-	n1.VIPs[0].HookFailure, n2.VIPs[0].HookFailure = "exit status 1", "exit status 1"
+	n1.VIPs[0].HookFailure = "exit status 1"
+	n2.VIPs[0].HookFailure = "exit status 1"
 	n1.Problems = DerivedProblems(n1)
 	if len(n1.Problems) != 1 || !strings.HasSuffix(n1.Problems[0], "are not active: apply it") {
 		t.Errorf("problems: %q", n1.Problems)

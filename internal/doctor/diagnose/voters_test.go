@@ -92,14 +92,20 @@ func TestWaitReason(t *testing.T) {
 		change func(*nodestatus.Status)
 		want   string // part of the answer; empty: yes
 	}{
-		"well":                       {3, func(*nodestatus.Status) {}, ""},
-		"one node":                   {1, func(*nodestatus.Status) {}, ""},
-		"two nodes":                  {2, func(*nodestatus.Status) {}, ""},
-		"two nodes, one silent":      {2, func(s *nodestatus.Status) { s.Members[1].Alive = false }, "unreachable"},
-		"this node has started":      {3, func(s *nodestatus.Status) { s.Ready, s.Members[0].Ready = false, false }, "this node does not confirm leases yet"},
-		"another node has started":   {3, func(s *nodestatus.Status) { s.Members[2].Ready = false }, "the vote of 3"},
-		"another one is behind":      {3, func(s *nodestatus.Status) { s.Members[2].Lagging = true }, "3 has not caught up"},
-		"one host and two witnesses": {3, func(s *nodestatus.Status) { s.Members[1].Role, s.Members[2].Role = "witness", "witness" }, ""},
+		"well":                  {3, func(*nodestatus.Status) {}, ""},
+		"one node":              {1, func(*nodestatus.Status) {}, ""},
+		"two nodes":             {2, func(*nodestatus.Status) {}, ""},
+		"two nodes, one silent": {2, func(s *nodestatus.Status) { s.Members[1].Alive = false }, "unreachable"},
+		"this node has started": {3, func(s *nodestatus.Status) {
+			s.Ready = false
+			s.Members[0].Ready = false
+		}, "this node does not confirm leases yet"},
+		"another node has started": {3, func(s *nodestatus.Status) { s.Members[2].Ready = false }, "the vote of 3"},
+		"another one is behind":    {3, func(s *nodestatus.Status) { s.Members[2].Lagging = true }, "3 has not caught up"},
+		"one host and two witnesses": {3, func(s *nodestatus.Status) {
+			s.Members[1].Role = "witness"
+			s.Members[2].Role = "witness"
+		}, ""},
 		"another has no vote yet":    {3, func(s *nodestatus.Status) { s.Members[2].Voter = false }, "the vote of 3"},
 		"another cannot do its part": {5, func(s *nodestatus.Status) { s.Members[2].UnableReason = "its disk is full" }, "the vote of 3"},
 		"one of three is silent":     {3, func(s *nodestatus.Status) { s.Members[2].Alive = false }, "unreachable"},

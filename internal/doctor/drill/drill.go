@@ -81,13 +81,17 @@ func Analyze(r Record) Analysis {
 	first, last := r.Requests[0], r.Requests[len(r.Requests)-1]
 	// The time of the last reply, the index of the first request after it, and the number of
 	// unanswered requests in the worst gap so far.
-	lastReply, nextRequest, maxUnanswered := first, 0, 0
+	lastReply := first
+	nextRequest := 0
+	maxUnanswered := 0
 	considerGap := func(to time.Duration, unanswered []time.Duration) {
 		outage := election.Millis(max(0, to-lastReply))
 		if len(unanswered) < maxUnanswered || len(unanswered) == maxUnanswered && outage <= s.OutageMS {
 			return
 		}
-		s.OutageMS, s.MinOutageMS, maxUnanswered = outage, 0, len(unanswered)
+		s.OutageMS = outage
+		s.MinOutageMS = 0
+		maxUnanswered = len(unanswered)
 		if maxUnanswered > 0 {
 			s.MinOutageMS = election.Millis(unanswered[maxUnanswered-1] - unanswered[0])
 		}
@@ -105,7 +109,8 @@ func Analyze(r Record) Analysis {
 		if s.Answered++; s.Answered > 1 {
 			considerGap(r.Replies[n].At, r.Requests[nextRequest:i])
 		}
-		lastReply, nextRequest = r.Replies[n].At, i+1
+		lastReply = r.Replies[n].At
+		nextRequest = i + 1
 	}
 	considerGap(last, r.Requests[nextRequest:])
 	s.TwoOwnersMS = election.Millis(r.twoOwnerDuration())
@@ -161,7 +166,8 @@ type replyRun struct {
 // replyRun) from another host. Because any reply can be delayed, the series must extend at least
 // MaxReplyDelay before and after that reply.
 func (r Record) twoOwnerDuration() (sum time.Duration) {
-	runs, until := r.replyRuns(), time.Duration(0)
+	runs := r.replyRuns()
+	until := time.Duration(0)
 	for _, a := range r.Replies {
 		if slices.ContainsFunc(runs, func(o replyRun) bool {
 			return o.mac != a.MAC && o.from <= a.At-MaxReplyDelay && a.At <= o.to-MaxReplyDelay

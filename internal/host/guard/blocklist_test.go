@@ -34,7 +34,8 @@ func TestNewestCopyWins(t *testing.T) {
 	if l, err := m.Read(); err != nil || !l.IsEmpty() {
 		t.Fatalf("on a new host: %+v, %v", l, err)
 	}
-	one, two := addrs("192.0.2.1"), addrs("192.0.2.1", "2001:db8::1")
+	one := addrs("192.0.2.1")
+	two := addrs("192.0.2.1", "2001:db8::1")
 	check := func(when string, want []netip.Addr) {
 		t.Helper()
 		if d := cmp.Diff(want, listed(t, m), cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); d != "" {
@@ -75,7 +76,9 @@ func TestNewestCopyWins(t *testing.T) {
 // takes nothing off the list.
 func TestBlocklistSurvivesClusterRename(t *testing.T) {
 	dir := t.TempDir()
-	own, written, inFile := netip.MustParsePrefix("192.0.2.9/24"), addrs("192.0.2.1", "192.0.2.9"), netip.MustParsePrefix("192.0.2.2/24")
+	own := netip.MustParsePrefix("192.0.2.9/24")
+	written := addrs("192.0.2.1", "192.0.2.9")
+	inFile := netip.MustParsePrefix("192.0.2.2/24")
 	cfg := &config.Config{Cluster: "other", DataDir: dir, Address: netip.AddrPortFrom(own.Addr(), 7950),
 		Document: fsm.Document{Groups: []fsm.Group{{Name: "web", Addresses: []netip.Prefix{inFile}}}}}
 	m := NewStore(filepath.Join(dir, "quorate.yaml"), cfg)
@@ -96,7 +99,8 @@ func TestBlocklistSurvivesClusterRename(t *testing.T) {
 func TestInterfacesSurviveClusterRename(t *testing.T) {
 	dir := t.TempDir()
 	must.Do(t, os.WriteFile(filepath.Join(dir, "state"), nil, 0o600))
-	stored, inFile := netip.MustParseAddr("fe80::1"), netip.MustParsePrefix("fe80::2/64")
+	stored := netip.MustParseAddr("fe80::1")
+	inFile := netip.MustParsePrefix("fe80::2/64")
 	cfg := &config.Config{Cluster: "other", DataDir: dir,
 		Document: fsm.Document{Groups: []fsm.Group{{Name: "web", Interface: "eth1", Addresses: []netip.Prefix{inFile}}}}}
 	store := NewStore(filepath.Join(dir, "quorate.yaml"), cfg)

@@ -83,7 +83,9 @@ func Inspect(file, socket string) Report {
 			"daemon's file with --config instead of --socket", file, cfg.Socket))
 		return report
 	}
-	report.Node, report.Cluster, report.Socket = cfg.Node, cfg.Cluster, cfg.Socket
+	report.Node = cfg.Node
+	report.Cluster = cfg.Cluster
+	report.Socket = cfg.Socket
 	if report.ExitError, err = readExitError(cfg.DataDir); err != nil {
 		unknown("why the daemon exited", err)
 	}

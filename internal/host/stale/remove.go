@@ -60,7 +60,8 @@ func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (r
 	// Makes k leave the addresses of other clusters untouched.
 	host.NewOtherClusters(k, cfg.Cluster, slog.Default())
 	k.SetLinkLocalScope(func() map[netip.Addr][]string { return host.LinkLocalInterfaces(cfg.Document) }, nil)
-	ours, tag := cfg.Document.Addrs(), host.FenceTag(cfg.Cluster)
+	ours := cfg.Document.Addrs()
+	tag := host.FenceTag(cfg.Cluster)
 	var f *fence.Fence
 	var fenceErr error
 	// Plain VRRP has no leases, and no packet filter to enforce them.

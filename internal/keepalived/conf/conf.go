@@ -114,13 +114,17 @@ func (r *reader) readFile(name, displayName string) {
 	problem, hint := yamlfile.CheckWideEncoding(text)
 	switch {
 	case err != nil:
-		problem, hint = "cannot be read: "+err.Error(), hintCheckFile
+		problem = "cannot be read: " + err.Error()
+		hint = hintCheckFile
 	case len(bytes.TrimSpace(text)) == 0 && len(r.includeStack) == 0:
-		problem, hint = "the file is empty", hintCheckFile
+		problem = "the file is empty"
+		hint = hintCheckFile
 	case problem == "" && bytes.IndexByte(text, 0) >= 0:
-		problem, hint = "is not a text file: it contains a NUL byte", hintCheckFile
+		problem = "is not a text file: it contains a NUL byte"
+		hint = hintCheckFile
 	case problem == "" && endsLinesWithCR(text):
-		problem, hint = "has CR line endings, so keepalived reads it as a single line", `convert it with tr '\r' '\n'`
+		problem = "has CR line endings, so keepalived reads it as a single line"
+		hint = `convert it with tr '\r' '\n'`
 	case !bytes.Equal(text, raw):
 		r.addWarning(pos, "", "starts with a byte order mark or is encoded in UTF-16, which keepalived does not "+
 			"support; save the file as UTF-8 without a BOM")
@@ -129,11 +133,14 @@ func (r *reader) readFile(name, displayName string) {
 		r.addError(pos, problem, hint)
 		return
 	}
-	r.includeStack, r.displayStack = append(r.includeStack, name), append(r.displayStack, displayName)
+	r.includeStack = append(r.includeStack, name)
+	r.displayStack = append(r.displayStack, displayName)
 	defer func() {
-		r.includeStack, r.displayStack = r.includeStack[:len(r.includeStack)-1], r.displayStack[:len(r.displayStack)-1]
+		r.includeStack = r.includeStack[:len(r.includeStack)-1]
+		r.displayStack = r.displayStack[:len(r.displayStack)-1]
 	}()
-	lines, vars := strings.Split(string(text), "\n"), map[string]string{}
+	lines := strings.Split(string(text), "\n")
+	vars := map[string]string{}
 	for i := 0; i < len(lines) && !r.stopped; i++ {
 		pos.Line = i + 1
 		text := r.cleanLine(lines[i], pos)
@@ -263,7 +270,8 @@ func (r *reader) include(pattern string, pos Pos) {
 		r.addError(pos, "include without a file", "add the file name")
 		return
 	}
-	dir, displayDir := path.Dir(r.includeStack[len(r.includeStack)-1]), path.Dir(r.displayStack[len(r.displayStack)-1])
+	dir := path.Dir(r.includeStack[len(r.includeStack)-1])
+	displayDir := path.Dir(r.displayStack[len(r.displayStack)-1])
 	found := false
 	for _, p := range r.expandBraces(pattern, pos) {
 		name := path.Join(dir, p)

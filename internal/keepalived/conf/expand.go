@@ -77,13 +77,17 @@ func (r *reader) expandLine(text string, pos Pos, vars map[string]string, depth 
 // replaced any.
 func (r *reader) substitute(text string, pos Pos, vars map[string]string, depth int) (out string, changed bool) {
 	var b strings.Builder
-	quoted, done := false, 0
+	quoted := false
+	done := 0
 	for _, m := range variableRef.FindAllStringSubmatchIndex(text, -1) {
-		start, end, name := m[0], m[1], ""
+		start := m[0]
+		end := m[1]
+		name := ""
 		if m[2] >= 0 {
 			name = text[m[2]:m[3]]
 		} else {
-			name, end = text[m[4]:m[5]], m[5]
+			name = text[m[4]:m[5]]
+			end = m[5]
 		}
 		if before := text[done:start]; (strings.Count(before, `"`)-strings.Count(before, `\"`))%2 == 1 {
 			quoted = !quoted
@@ -240,7 +244,9 @@ func parseSequence(name string, args []string, base int) loop {
 	if len(n) == 0 || len(n) > 3 {
 		return loop{}
 	}
-	start, step, end := int64(1), int64(1), n[len(n)-1]
+	start := int64(1)
+	step := int64(1)
+	end := n[len(n)-1]
 	if len(n) > 1 {
 		start = n[0]
 	} else if end < 0 {

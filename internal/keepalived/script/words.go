@@ -26,7 +26,8 @@ func Parse(line string) (c Command, ok bool) {
 	if len(all) < 2 || !closed {
 		return c, false
 	}
-	c.Text, c.Trailing = all[1], all[2:]
+	c.Text = all[1]
+	c.Trailing = all[2:]
 	// c.Text came from splitting the line and is now split again into arguments. Double its
 	// backslashes so that they are not interpreted as escapes a second time.
 	c.Argv, closed = split(strings.ReplaceAll(c.Text, `\`, `\\`))
@@ -53,7 +54,8 @@ var quoteReplacer = strings.NewReplacer("“", `"`, "”", `"`, "„", `"`, "‟
 // escapes work as in C. The closed result is false if a quote is unterminated.
 func split(s string) (out []string, closed bool) {
 	var b strings.Builder
-	inWord, quote := false, byte(0)
+	inWord := false
+	quote := byte(0)
 	for i := 0; i < len(s); i++ {
 		c := s[i]
 		switch {
@@ -65,7 +67,8 @@ func split(s string) (out []string, closed bool) {
 		case quote != 0 && c == quote:
 			quote = 0
 		case quote == 0 && (c == '"' || c == '\''):
-			quote, inWord = c, true
+			quote = c
+			inWord = true
 		case quote == 0 && (c == ' ' || c == '\t'):
 			if inWord {
 				out = append(out, b.String())

@@ -44,7 +44,8 @@ func New(addr netip.AddrPort, expires time.Time) (best Token) {
 		rand.Read(t.secret[:]) // never fails: crypto/rand crashes the program instead
 		text := t.encodePayload()
 		if punctuation := strings.Count(text, "-") + strings.Count(text, "_"); punctuation < fewest {
-			best, fewest = t, punctuation
+			best = t
+			fewest = punctuation
 		}
 	}
 	return best

@@ -89,7 +89,8 @@ func (l *Limiter) admit(a netip.Addr, conn *net.Conn) (dropped *net.Conn) {
 	all := l.byAddr[a]
 	switch n := len(all); {
 	case n >= l.MaxPerAddr || n > 0 && l.total >= l.MaxTotal-l.MaxPerAddr:
-		dropped, all = all[0], all[1:]
+		dropped = all[0]
+		all = all[1:]
 	case l.total >= l.MaxTotal:
 		return conn
 	default:

@@ -85,7 +85,8 @@ func run(ctx context.Context, j Job) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("create a pipe for the output: %w", err)
 	}
-	cmd.Stdout, cmd.Stderr = writeEnd, writeEnd
+	cmd.Stdout = writeEnd
+	cmd.Stderr = writeEnd
 	err = cmd.Start()
 	writeEnd.Close() // the program has its own copy
 	if err != nil {

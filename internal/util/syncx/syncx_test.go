@@ -25,7 +25,8 @@ func TestTicks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3500*time.Millisecond)
 		defer cancel()
-		began, looks := time.Now(), 0
+		began := time.Now()
+		looks := 0
 		for range Ticks(ctx, time.Second) {
 			if got, want := time.Since(began), time.Duration(looks)*time.Second; got != want {
 				t.Errorf("look %d after %s, want %s", looks, got, want)

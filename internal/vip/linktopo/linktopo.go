@@ -21,7 +21,8 @@ import (
 // Bond ports are treated as independent interfaces, because in some modes the bonding driver
 // replies to ARP directly on a port.
 func HostInternal(list []netlink.Link) map[int]bool {
-	kind, inside := map[int]string{}, map[int]bool{}
+	kind := map[int]string{}
+	inside := map[int]bool{}
 	for _, l := range list {
 		kind[l.Attrs().Index] = l.Type()
 	}
@@ -58,8 +59,10 @@ func HostInternal(list []netlink.Link) map[int]bool {
 //quorate:rule link-local-exempt-only-on-other-link
 func OtherLinks(list []netlink.Link, names []string) map[vipctl.InterfaceVLAN]bool {
 	// The loopback interface always has index 1 and is on no link.
-	sets, own := groupByLink(list), map[int]bool{1: true}
-	ports, missing := map[int][]int{}, slicesx.Set(names)
+	sets := groupByLink(list)
+	own := map[int]bool{1: true}
+	ports := map[int][]int{}
+	missing := slicesx.Set(names)
 	for _, l := range list {
 		a := l.Attrs()
 		ports[a.MasterIndex] = append(ports[a.MasterIndex], a.Index)
@@ -70,7 +73,8 @@ func OtherLinks(list []netlink.Link, names []string) map[vipctl.InterfaceVLAN]bo
 			}
 		}
 	}
-	inside, out := HostInternal(list), map[vipctl.InterfaceVLAN]bool{}
+	inside := HostInternal(list)
+	out := map[vipctl.InterfaceVLAN]bool{}
 	for _, l := range list {
 		a := l.Attrs()
 		if own[sets.find(a.Index)] {
@@ -103,7 +107,9 @@ type linkSets map[int]int
 // veth pair. A VLAN is a separate link. The kernel does not expose the topology of Open vSwitch, so
 // all of its interfaces count as one link.
 func groupByLink(list []netlink.Link) linkSets {
-	sets, kind, ovs := linkSets{}, map[int]string{}, 0
+	sets := linkSets{}
+	kind := map[int]string{}
+	ovs := 0
 	for _, l := range list {
 		sets[l.Attrs().Index], kind[l.Attrs().Index] = l.Attrs().Index, l.Type()
 	}

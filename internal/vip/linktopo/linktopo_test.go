@@ -14,7 +14,10 @@ import (
 func TestOtherLinks(t *testing.T) {
 	at := func(index int, name string, master, parent int) netlink.LinkAttrs {
 		a := netlink.NewLinkAttrs()
-		a.Index, a.Name, a.MasterIndex, a.ParentIndex = index, name, master, parent
+		a.Index = index
+		a.Name = name
+		a.MasterIndex = master
+		a.ParentIndex = parent
 		return a
 	}
 	of := func(a netlink.LinkAttrs, netns int) netlink.LinkAttrs { a.NetNsID = netns; return a }

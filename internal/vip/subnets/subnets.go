@@ -23,7 +23,8 @@ func LongestMatch[Device comparable](own iter.Seq2[Device, netip.Prefix], addr n
 			continue
 		}
 		if p.Bits() > bits {
-			bits, devices = p.Bits(), nil
+			bits = p.Bits()
+			devices = nil
 		}
 		if !slices.Contains(devices, device) {
 			devices = append(devices, device)

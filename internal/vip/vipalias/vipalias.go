@@ -22,9 +22,13 @@ func Of(vip netip.Addr) netip.Addr {
 	hash := sha256.Sum256(original)
 	alias := make([]byte, len(original))
 	if vip.Is4() {
-		alias[0], alias[1] = 240+hash[0]%15, hash[1] // 255.255.255.255 is the broadcast address
+		// 255.255.255.255 is the broadcast address
+		alias[0] = 240 + hash[0]%15
+		alias[1] = hash[1]
 	} else {
-		alias[0], alias[8] = 1, 0x71 // byte 8 separates aliases from the results of fence.KeyForMAC
+		// byte 8 separates aliases from the results of fence.KeyForMAC
+		alias[0] = 1
+		alias[8] = 0x71
 		copy(alias[9:14], hash[:])
 	}
 	adjustment := (wordSum(original) + 0xffff - wordSum(alias)) % 0xffff

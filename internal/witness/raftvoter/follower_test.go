@@ -99,8 +99,12 @@ func newTrio(t *testing.T, seed uint64) *trio {
 func (h *host) settings() *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(h.id.String())
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout, c.CommitTimeout = 500*time.Millisecond, 500*time.Millisecond, 500*time.Millisecond, 100*time.Millisecond
-	c.MaxAppendEntries, c.ShutdownOnRemove = 4, false
+	c.HeartbeatTimeout = 500 * time.Millisecond
+	c.ElectionTimeout = 500 * time.Millisecond
+	c.LeaderLeaseTimeout = 500 * time.Millisecond
+	c.CommitTimeout = 100 * time.Millisecond
+	c.MaxAppendEntries = 4
+	c.ShutdownOnRemove = false
 	c.Logger = hclog.NewNullLogger()
 	return c
 }
@@ -242,7 +246,10 @@ var errLost = errors.New("lost")
 // ask takes a request to the follower, by a bad network.
 func ask[T any](c *trio, request any, snapshot []byte, answer *T) error {
 	c.mu.Lock()
-	lost, late, twice, deaf := c.chance(), c.chance(), c.chance(), c.chance()
+	lost := c.chance()
+	late := c.chance()
+	twice := c.chance()
+	deaf := c.chance()
 	wait := time.Duration(1+c.rng.IntN(3)) * time.Millisecond
 	if late {
 		wait *= 100

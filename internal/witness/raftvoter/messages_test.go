@@ -177,7 +177,8 @@ func TestVotes(t *testing.T) {
 // TestMemoryUsage sends entries that take memory without having data. They must count as long as
 // they are kept.
 func TestMemoryUsage(t *testing.T) {
-	f, a := New(Record{}, func(Record) error { return nil }), &raft.AppendEntriesRequest{RPCHeader: from(1), Term: 1}
+	f := New(Record{}, func(Record) error { return nil })
+	a := &raft.AppendEntriesRequest{RPCHeader: from(1), Term: 1}
 	for i := range uint64(1000) {
 		e := entry(1, i+1, raft.LogNoop, "")
 		e.Extensions = make([]byte, 1<<10)

@@ -100,7 +100,8 @@ func (w *Server) forgetByName(nameOrID string, force bool) (Cluster, error) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	t, uptime := w.tenants[c.ID], time.Since(w.started)
+	t := w.tenants[c.ID]
+	uptime := time.Since(w.started)
 	switch {
 	case force || t == nil || t.ctx.Err() != nil:
 	case !c.Silent:
@@ -128,7 +129,8 @@ func findCluster(all []Cluster, nameOrID string) (found Cluster, err error) {
 	var ids []string
 	for _, c := range all {
 		if nameOrID == c.Name || nameOrID == c.ID.Short() || nameOrID == c.ID.String() {
-			found, ids = c, append(ids, c.ID.Short())
+			found = c
+			ids = append(ids, c.ID.Short())
 		}
 	}
 	switch len(ids) {

@@ -93,7 +93,8 @@ func (v *hostileCluster) says(ctx context.Context, kind byte, what any, more []b
 func (v *hostileCluster) entries(from uint64, all ...*raft.Log) *raft.AppendEntriesRequest {
 	v.term++
 	for i, l := range all {
-		l.Term, l.Index = v.term, max(l.Index, from+uint64(i))
+		l.Term = v.term
+		l.Index = max(l.Index, from+uint64(i))
 	}
 	return &raft.AppendEntriesRequest{RPCHeader: v.header(), Term: v.term, Entries: all, LeaderCommitIndex: from + uint64(len(all))}
 }
@@ -104,7 +105,8 @@ func (v *hostileCluster) header() raft.RPCHeader {
 
 // harm does what a cluster can do with a line, again and again.
 func (v *hostileCluster) harm(ctx context.Context) {
-	tooMuch, states := make([]byte, raftwire.MaxRequestSize+1<<20), [][]byte{[]byte(`{"Nodes":{},"Document":{"Groups":[` + strings.Repeat("{},", 1<<20) + `{}]}}`),
+	tooMuch := make([]byte, raftwire.MaxRequestSize+1<<20)
+	states := [][]byte{[]byte(`{"Nodes":{},"Document":{"Groups":[` + strings.Repeat("{},", 1<<20) + `{}]}}`),
 		[]byte(`{"Cluster":"66660000000000000000000000000000","Index":9,"Term":9,"Document":{"Groups":[{},{}]},"Assignments":{"":{}}}`)}
 	for ctx.Err() == nil {
 		v.says(ctx, 0, v.entries(1, &raft.Log{Type: raft.LogConfiguration, Data: []byte("x")}), nil)
@@ -271,7 +273,9 @@ func (h *pairHost) serves() bool {
 // TestDamagedFiles makes one cluster's key file world-readable, as after a restore with cp. The
 // other clusters must be served, and the affected one must recover when a host registers.
 func TestDamagedFiles(t *testing.T) {
-	dir, at, key := t.TempDir(), freePort(t), peerlink.NewKey()
+	dir := t.TempDir()
+	at := freePort(t)
+	key := peerlink.NewKey()
 	w, end := serve(t, dir, at, 9)
 	all := []*fakeCluster{{t, w.Token(), fsm.ClusterID{1}}, {t, w.Token(), fsm.ClusterID{2}}}
 	for _, c := range all {
@@ -351,7 +355,9 @@ func TestPanic(t *testing.T) {
 
 // TestRenewToken changes the line. Who is served goes on with the old one, and nobody else.
 func TestRenewToken(t *testing.T) {
-	dir, at, key := t.TempDir(), freePort(t), peerlink.NewKey()
+	dir := t.TempDir()
+	at := freePort(t)
+	key := peerlink.NewKey()
 	w, end := serve(t, dir, at, 9)
 	known, late := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}, &fakeCluster{t, w.Token(), fsm.ClusterID{2}}
 	was, problem := known.says(witness.RegisterRequest{}, key)

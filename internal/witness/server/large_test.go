@@ -17,7 +17,8 @@ func TestLargeDocuments(t *testing.T) {
 	tier.Long(t)
 	defer func(usual time.Duration) { *pairLease = usual }(*pairLease)
 	*pairLease = 4 * time.Second // a busy machine needs more than a second for so many groups
-	dir, at := t.TempDir(), freePort(t)
+	dir := t.TempDir()
+	at := freePort(t)
 	w, end := serve(t, dir, at, 9)
 	s := newPair(t, 0, w.Token())
 	startAll(t, []*pair{s})

@@ -111,7 +111,9 @@ func (m *meteredConn) finishRequest() {
 		_ = m.SetReadDeadline(time.Time{}) // if the connection is closed, the next read reports it
 	}
 	m.tenant.server.memoryQuota.add(m.tenant, -m.bytesRead)
-	m.bytesRead, m.large, m.handleDuration = 0, false, 0
+	m.bytesRead = 0
+	m.large = false
+	m.handleDuration = 0
 }
 
 // Read reads from the connection. Once the request exceeds largeRequestThreshold, Read first

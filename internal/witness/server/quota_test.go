@@ -93,7 +93,8 @@ func TestFileQuota(t *testing.T) {
 func TestCoreRecordsCountTowardQuota(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
-	c, node := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}, fsm.InstanceID{9}
+	c := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}
+	node := fsm.InstanceID{9}
 	is, _ := c.says(witness.RegisterRequest{}, peerlink.NewKey())
 	form, err := fsm.Command{Form: &fsm.Form{Cluster: c.id, Name: "shop", Document: fsm.Document{MaxHold: time.Second},
 		Nodes: []fsm.Node{{ID: node, Name: "n1", Address: freePort(t)}, {ID: is, Name: "witness", Address: w.opt.Advertise, Role: fsm.Witness}}}}.Encode()

@@ -27,7 +27,8 @@ func TestWitnessRejoins(t *testing.T) {
 
 func comesBack(t *testing.T, n int) {
 	t.Parallel()
-	dir, at := t.TempDir(), freePort(t)
+	dir := t.TempDir()
+	at := freePort(t)
 	w, end := serve(t, dir, at, 9)
 	s := newPair(t, 0, w.Token())
 	startAll(t, []*pair{s})

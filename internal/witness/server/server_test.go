@@ -81,10 +81,13 @@ func (c *fakeCluster) says(i witness.RegisterRequest, keys ...peerlink.Key) (fsm
 }
 
 func TestRegistration(t *testing.T) {
-	dir, at := t.TempDir(), freePort(t)
+	dir := t.TempDir()
+	at := freePort(t)
 	w, end := serve(t, dir, at, 1)
 	c := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}
-	old, next, last := peerlink.NewKey(), peerlink.NewKey(), peerlink.NewKey()
+	old := peerlink.NewKey()
+	next := peerlink.NewKey()
+	last := peerlink.NewKey()
 	first, problem := c.says(witness.RegisterRequest{}, old)
 	if problem != "" {
 		t.Fatal(problem)
@@ -168,7 +171,8 @@ func TestGarbageInput(t *testing.T) {
 func TestPacketQueueIsPerCluster(t *testing.T) {
 	f := must.Get(openPortMux(Options{Listen: freePort(t)}, maxPreauthConns))(t)
 	defer f.close()
-	loud, quiet := f.addCluster(fsm.ClusterID{1}, nil), f.addCluster(fsm.ClusterID{2}, nil)
+	loud := f.addCluster(fsm.ClusterID{1}, nil)
+	quiet := f.addCluster(fsm.ClusterID{2}, nil)
 	for range 2 * packetQueueLength {
 		loud.enqueue(&packet{b: []byte{1}})
 	}

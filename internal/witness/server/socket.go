@@ -39,9 +39,11 @@ func listenUDP(addr netip.AddrPort) (UDPConn, error) {
 		UDPConn
 		syscall.Conn
 	})
-	level, option := unix.IPPROTO_IP, unix.IP_PKTINFO
+	level := unix.IPPROTO_IP
+	option := unix.IP_PKTINFO
 	if addr.Addr().Is6() {
-		level, option = unix.IPPROTO_IPV6, unix.IPV6_RECVPKTINFO
+		level = unix.IPPROTO_IPV6
+		option = unix.IPV6_RECVPKTINFO
 	}
 	raw, err := conn.SyscallConn()
 	if err == nil {

@@ -29,7 +29,8 @@ func voteStoreAt(t testing.TB, dir string) *voteStore {
 // TestVotes saves records for several clusters and checks that they survive repeated reopening of
 // the database.
 func TestVotes(t *testing.T) {
-	dir, want := t.TempDir(), map[fsm.ClusterID]raftvoter.Record{}
+	dir := t.TempDir()
+	want := map[fsm.ClusterID]raftvoter.Record{}
 	j := voteStoreAt(t, dir)
 	rng := rand.New(rand.NewPCG(1, 1))
 	for range 200 {
@@ -109,7 +110,8 @@ func TestCopiedVotes(t *testing.T) {
 		"nonsense": {func(_, file string) error { return os.WriteFile(file, make([]byte, 1<<16), 0o600) }, "corrupt"},
 		"nothing is in it, as if the disk had been full": {func(_, file string) error { return os.Truncate(file, 0) }, "its votes are lost"},
 	} {
-		dir, id := t.TempDir(), fsm.ClusterID{1}
+		dir := t.TempDir()
+		id := fsm.ClusterID{1}
 		j := voteStoreAt(t, dir)
 		must.Do(t, errors.Join(j.save(id, raftvoter.Record{Term: 7}), j.close(), tt.do(dir, filepath.Join(dir, fileVotes))))
 		j = voteStoreAt(t, dir)

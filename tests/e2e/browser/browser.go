@@ -112,7 +112,8 @@ func (b *Browser) Type(keys string) error { return chromedp.Do(b.ctx, chromedp.K
 // Screenshot returns a PNG of the page as rendered in vp. It captures the full page unless
 // viewportOnly is set.
 func (b *Browser) Screenshot(vp Viewport, viewportOnly bool) ([]byte, error) {
-	scheme, size := "light", []chromedp.EmulateViewportOption{chromedp.EmulateScale(1)}
+	scheme := "light"
+	size := []chromedp.EmulateViewportOption{chromedp.EmulateScale(1)}
 	if vp.Dark {
 		scheme = "dark"
 	}

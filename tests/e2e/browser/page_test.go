@@ -37,7 +37,8 @@ func (n *node) Status(context.Context) (nodestatus.Status, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	st := n.status // the answer is written while the test changes the node: it shares nothing with it
-	st.Members, st.VIPs = slices.Clone(st.Members), slices.Clone(st.VIPs)
+	st.Members = slices.Clone(st.Members)
+	st.VIPs = slices.Clone(st.VIPs)
 	return st, n.err
 }
 
@@ -164,11 +165,16 @@ func TestPage(t *testing.T) {
 	photograph(t, b, "zoom")
 
 	n.change(func() {
-		n.status.Quorum, n.status.Leader = false, ""
-		n.status.Members[1].Alive, n.status.Members[2].Alive = false, false
+		n.status.Quorum = false
+		n.status.Leader = ""
+		n.status.Members[1].Alive = false
+		n.status.Members[2].Alive = false
 		for i := range n.status.VIPs {
 			v := &n.status.VIPs[i]
-			v.Open, v.State, v.LeaseRemainingMS, v.LeaseRecordMS = false, "backup", 0, 0
+			v.Open = false
+			v.State = "backup"
+			v.LeaseRemainingMS = 0
+			v.LeaseRecordMS = 0
 		}
 	})
 	until(t, b, `/^OUTAGE no quorum/.test(document.querySelector('h1').innerText)`)

@@ -69,7 +69,10 @@ func (e envelope) frame(message []byte) []byte {
 	if e.from.Is4() {
 		out = binary.BigEndian.AppendUint16(out, unix.ETH_P_IP)
 		ip := make([]byte, 20)
-		ip[0], ip[1], ip[8], ip[9] = 0x45, 0xc0, e.hops, e.proto
+		ip[0] = 0x45
+		ip[1] = 0xc0
+		ip[8] = e.hops
+		ip[9] = e.proto
 		binary.BigEndian.PutUint16(ip[2:], uint16(20+len(message)))
 		copy(ip[12:], e.from.AsSlice())
 		copy(ip[16:], e.to.AsSlice())
@@ -78,7 +81,10 @@ func (e envelope) frame(message []byte) []byte {
 	}
 	out = binary.BigEndian.AppendUint16(out, unix.ETH_P_IPV6)
 	ip := make([]byte, ip6Len)
-	ip[0], ip[1], ip[6], ip[7] = 0x6c, 0, e.proto, e.hops
+	ip[0] = 0x6c
+	ip[1] = 0
+	ip[6] = e.proto
+	ip[7] = e.hops
 	binary.BigEndian.PutUint16(ip[4:], uint16(len(message)))
 	copy(ip[8:], e.from.AsSlice())
 	copy(ip[24:], e.to.AsSlice())

@@ -35,9 +35,11 @@ func startFRR(t *testing.T, h *lab.Host) *frr {
 // device makes the macvlan that FRR finds by its hardware address, with the virtual
 // addresses on it.
 func (f *frr) device(v virtual) error {
-	name, kind := fmt.Sprintf("v4-%d", v.vrid), 1
+	name := fmt.Sprintf("v4-%d", v.vrid)
+	kind := 1
 	if v.is6() {
-		name, kind = fmt.Sprintf("v6-%d", v.vrid), 2
+		name = fmt.Sprintf("v6-%d", v.vrid)
+		kind = 2
 	}
 	if f.known[name] {
 		return nil

@@ -65,7 +65,8 @@ func birdRoutes(socket string, names map[netip.Addr]string) (out []string, err e
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s", err, text)
 	}
-	prefix, path := "", 0
+	prefix := ""
+	path := 0
 	for line := range strings.Lines(string(text)) {
 		words := strings.Fields(line)
 		switch {
@@ -151,9 +152,13 @@ func TestLeaf(t *testing.T) {
 			l := lab.NewForTest(t)
 			leaf := addHost(t, l, "leaf", 9)
 			here := []string{"10.0.1.0/24", "10.0.0.0/24", "2001:db8:1::/64", "2001:db8::/64", "10.0.1.254", leaf.IPv4.String(), "2001:db8:1::254", leaf.IPv6.String()}
-			section, more, signed := fmt.Sprintf("{as: 64512, neighbors: [%s, %q], password: lab}", leaf.IPv4, leaf.IPv6), 0, []string{"as 65001;", `as 65001; password "lab";`, "neighbor HOSTS passive\n", "neighbor HOSTS passive\n neighbor HOSTS password lab\n"}
+			section := fmt.Sprintf("{as: 64512, neighbors: [%s, %q], password: lab}", leaf.IPv4, leaf.IPv6)
+			more := 0
+			signed := []string{"as 65001;", `as 65001; password "lab";`, "neighbor HOSTS passive\n", "neighbor HOSTS passive\n neighbor HOSTS password lab\n"}
 			if tt.way == "host" {
-				section, more, signed = `{as: 64512, neighbors: [127.0.0.1, "::1"]}`, 1, nil
+				section = `{as: 64512, neighbors: [127.0.0.1, "::1"]}`
+				more = 1
+				signed = nil
 			}
 			var hosts []*lab.Host
 			for i := range 3 {
@@ -161,7 +166,8 @@ func TestLeaf(t *testing.T) {
 			}
 			b := tt.start(t, leaf, "fabric-leaf-"+tt.by+".conf", slices.Concat(signed, named(hosts), here)...)
 			for _, h := range hosts {
-				b.names[h.IPv4], b.names[h.IPv6] = h.Name, h.Name
+				b.names[h.IPv4] = h.Name
+				b.names[h.IPv6] = h.Name
 				if tt.way == "host" {
 					tt.start(t, h, "fabric-host-"+tt.by+".conf", append(here, "10.0.1.1", h.IPv4.String())...)
 				}
@@ -173,7 +179,8 @@ func TestLeaf(t *testing.T) {
 
 // named has the example of a leaf with FRR name these hosts.
 func named(hosts []*lab.Host) []string {
-	four, six := "", ""
+	four := ""
+	six := ""
 	for _, h := range hosts {
 		four += fmt.Sprintf(" neighbor %s peer-group HOSTS\n", h.IPv4)
 		six += fmt.Sprintf(" neighbor %s peer-group HOSTS\n", h.IPv6)
@@ -229,7 +236,8 @@ func (b *leaf) follows(f *fleet, long int) {
 		first = slices.IndexFunc([]string{"n1", "n2", "n3"}, func(name string) bool { return slices.Equal(routes, at(name, long)) })
 		return first >= 0
 	})
-	next, third := (first+1)%3, f.nodes[(first+2)%3]
+	next := (first + 1) % 3
+	third := f.nodes[(first+2)%3]
 	name := fmt.Sprintf("n%d", next+1)
 	moved := time.Now()
 	until(b.t, "the group moves to "+name, eventually.Slack, func() bool {

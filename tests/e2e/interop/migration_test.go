@@ -25,7 +25,8 @@ import (
 // keepalived cuts, an address that is not in the adverts, adverts by unicast, and IPv6 with another
 // version of VRRP and a short interval.
 func bookConf(n int) string {
-	web, db := strconv.Itoa(200-50*n), strconv.Itoa(50+50*n)
+	web := strconv.Itoa(200 - 50*n)
+	db := strconv.Itoa(50 + 50*n)
 	conf := `vrrp_script up {
 	script "/bin/true"
 	interval 2
@@ -216,7 +217,8 @@ func TestMigrationGuide(t *testing.T) {
 	w := watch(t, addHost(t, l, "judge", judgeNumber), all, []netip.Addr{shadowVIP4.Addr(), bookVIP.Addr(), bookVIP6.Addr(), bookExcluded.Addr()})
 	hosts["n1"].run(t, "systemctl enable --now keepalived")
 	hosts["n2"].run(t, "systemctl enable --now keepalived")
-	n1, n2 := all[0], all[1]
+	n1 := all[0]
+	n2 := all[1]
 	has := map[string][2]*lab.Host{"1": {n1, n2}, "2": {n1, n2}, "3": {n1, n1}, "4": {n2, n2}, "5": {n1, n2}}
 	onlyAnswers(t, w, n1)
 	for _, s := range bookSteps(t) {
@@ -260,9 +262,11 @@ func shadowByTheBook(t *testing.T, hosts map[string]*bookHost, s step) {
 	for _, line := range s.lines {
 		b := &bytes.Buffer{}
 		cmd := hosts[line[0]].command("echo $$ > /run/shadow.main && exec prioritized " + line[1])
-		cmd.Stdout, cmd.Stderr = b, b
+		cmd.Stdout = b
+		cmd.Stderr = b
 		must.Do(t, cmd.Start())
-		out, cmds = append(out, b), append(cmds, cmd)
+		out = append(out, b)
+		cmds = append(cmds, cmd)
 	}
 	for _, line := range s.lines {
 		until(t, "the shadow on "+line[0]+" knows the groups", time.Minute, func() bool {
@@ -295,7 +299,8 @@ func TestQuickMigration(t *testing.T) {
 	began := time.Now()
 	hosts["n3"].run(t, "systemctl enable --now quorate-witness")
 	line := strings.TrimSpace(hosts["n3"].run(t, "quorate witness --token"))
-	hosts["n1"].token, hosts["n2"].token = line, line
+	hosts["n1"].token = line
+	hosts["n2"].token = line
 	hosts["n1"].run(t, "quorate keygen --out /etc/quorate/cluster.key")
 	hosts["n1"].run(t, "scp -p /etc/quorate/cluster.key n2:/etc/quorate/")
 	for _, n := range []string{"n1", "n2"} {

@@ -135,10 +135,12 @@ func (n *network) wrongAuth() {
 		}
 		all = append(all, s)
 	}
-	from, before := lab.Now(), n.refusedSoFar(all)
+	from := lab.Now()
+	before := n.refusedSoFar(all)
 	n.sayAll(rows, wrongPriority, func(r *row, s *saying) {
 		if v, ok := twins[r]; ok {
-			s.virtual, s.list = v, v.addresses
+			s.virtual = v
+			s.list = v.addresses
 			return // FRR sends none, and we want one
 		}
 		s.password = "mistaken"
@@ -158,7 +160,8 @@ func (n *network) wrongInterval() {
 	for _, r := range v2 {
 		all = append(all, mismatch{r, r.virtual, "interval-mismatch"})
 	}
-	from, before := lab.Now(), n.refusedSoFar(all)
+	from := lab.Now()
+	before := n.refusedSoFar(all)
 	n.sayAll(n.rows, wrongPriority, func(_ *row, s *saying) { s.interval = theirs })
 	var slow []*row // the rows of version 3, looked at for an interval of theirs
 	for _, r := range v3 {
@@ -216,7 +219,8 @@ func (n *network) wrongList() {
 	for _, r := range nothing {
 		all = append(all, mismatch{r, r.virtual, "vrid-collision"})
 	}
-	from, before := lab.Now(), n.refusedSoFar(all)
+	from := lab.Now()
+	before := n.refusedSoFar(all)
 	n.sayAll(n.rows, wrongPriority, func(r *row, s *saying) {
 		s.list = []netip.Prefix{r.virtual.addresses[1], r.virtual.elsewhere}
 		switch {
@@ -273,7 +277,8 @@ func (n *network) badChecksum() {
 	for _, r := range n.rows {
 		all = append(all, mismatch{r, r.virtual, "checksum"})
 	}
-	from, before := lab.Now(), n.refusedSoFar(all)
+	from := lab.Now()
+	before := n.refusedSoFar(all)
 	const rounds = 5
 	for range rounds {
 		for _, r := range n.rows {
@@ -295,7 +300,8 @@ func (n *network) forge(f *forger, r *row) {
 			return
 		}
 		h := n.ours.node(hosts[0]).host
-		e.to, e.dstMAC = address(h, r.virtual), h.MAC
+		e.to = address(h, r.virtual)
+		e.dstMAC = h.MAC
 	}
 	all := must.Get(badSums(r.virtual, e))(n.t)
 	for _, m := range all {

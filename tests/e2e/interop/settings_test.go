@@ -74,10 +74,12 @@ func TestLeafSettings(t *testing.T) {
 		t.Run(s.by+" "+what, func(t *testing.T) {
 			t.Parallel()
 			l := lab.NewForTest(t)
-			at, h := addHost(t, l, "leaf", 9), addHost(t, l, "n1", 1)
+			at := addHost(t, l, "leaf", 9)
+			h := addHost(t, l, "n1", 1)
 			b := s.start(t, at, "fabric-leaf-"+s.by+".conf", slices.Concat(s.oldnew, named([]*lab.Host{h}),
 				[]string{"10.0.1.0/24", "10.0.0.0/24", "2001:db8:1::/64", "2001:db8::/64", "10.0.1.254", at.IPv4.String()})...)
-			b.names[h.IPv4], b.names[h.IPv6] = h.Name, h.Name
+			b.names[h.IPv4] = h.Name
+			b.names[h.IPv6] = h.Name
 			f := routedFleet(t, l, []*lab.Host{h}, fmt.Sprintf("{as: 64512, neighbors: [%s, %q]}", at.IPv4, at.IPv6), s.more...)
 			s.then(t, b, f.nodes[0])
 		})

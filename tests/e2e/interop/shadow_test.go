@@ -68,7 +68,8 @@ func shadowed(t *testing.T, retry eventually.RetryFunc, m mode) {
 	}
 	var times shadowTimes
 	times.begun = awaitN1() // so that the shadows find the addresses in place
-	before, takeoversBefore := hostState(t, hosts[2]), takeovers(t, pair[1])
+	before := hostState(t, hosts[2])
+	takeoversBefore := takeovers(t, pair[1])
 	for _, n := range nodes {
 		must.Do(t, n.start())
 	}
@@ -345,8 +346,10 @@ func (s *sentFrames) take(host string, frame []byte, at lab.Instant) {
 	if len(frame) < etherLen+28 {
 		return
 	}
-	body, joins := frame[etherLen:], false
-	claims, probe := false, false
+	body := frame[etherLen:]
+	joins := false
+	claims := false
+	probe := false
 	addr := func(b []byte) netip.Addr { a, _ := netip.AddrFromSlice(b); return a }
 	switch binary.BigEndian.Uint16(frame[12:]) {
 	case unix.ETH_P_ARP:

@@ -165,7 +165,8 @@ func (w *wire) ask() {
 // take records a frame of a host.
 func (w *wire) take(host string, frame []byte, at lab.Instant) {
 	if s, ok := sight(frame); ok {
-		s.host, s.at = host, at
+		s.host = host
+		s.at = at
 		w.mu.Lock()
 		w.adverts[s.vrid] = append(w.adverts[s.vrid], s)
 		w.mu.Unlock()
@@ -201,29 +202,38 @@ func sight(frame []byte) (s sighting, ok bool) {
 	if len(frame) < etherLen+20 {
 		return s, false
 	}
-	s.mac, s.frame = slices.Clone(net.HardwareAddr(frame[6:12])), slices.Clone(frame)
+	s.mac = slices.Clone(net.HardwareAddr(frame[6:12]))
+	s.frame = slices.Clone(frame)
 	ip := s.frame[etherLen:]
 	var body []byte
 	switch binary.BigEndian.Uint16(frame[12:]) {
 	case unix.ETH_P_IP:
-		length, header := int(binary.BigEndian.Uint16(ip[2:])), int(ip[0]&15)*4
+		length := int(binary.BigEndian.Uint16(ip[2:]))
+		header := int(ip[0]&15) * 4
 		if length > len(ip) || header > length {
 			return s, false
 		}
-		s.src, s.dst = netip.AddrFrom4([4]byte(ip[12:16])), netip.AddrFrom4([4]byte(ip[16:20]))
-		s.hops, s.proto, body = int(ip[8]), ip[9], ip[header:length]
+		s.src = netip.AddrFrom4([4]byte(ip[12:16]))
+		s.dst = netip.AddrFrom4([4]byte(ip[16:20]))
+		s.hops = int(ip[8])
+		s.proto = ip[9]
+		body = ip[header:length]
 	case unix.ETH_P_IPV6:
 		length := int(binary.BigEndian.Uint16(ip[4:]))
 		if len(ip) < ip6Len+length {
 			return s, false
 		}
-		s.src, s.dst = netip.AddrFrom16([16]byte(ip[8:24])), netip.AddrFrom16([16]byte(ip[24:40]))
-		s.hops, s.proto, body = int(ip[7]), ip[6], ip[ip6Len:ip6Len+length]
+		s.src = netip.AddrFrom16([16]byte(ip[8:24]))
+		s.dst = netip.AddrFrom16([16]byte(ip[24:40]))
+		s.hops = int(ip[7])
+		s.proto = ip[6]
+		body = ip[ip6Len : ip6Len+length]
 	}
 	if s.proto != vrrpcompat.Protocol || len(body) < 2 {
 		return s, false
 	}
-	s.vrid, s.version = body[1], int(body[0]>>4)
+	s.vrid = body[1]
+	s.version = int(body[0] >> 4)
 	s.advert, s.sum, s.err = vrrpcompat.Decode(body, vrrpcompat.Meta{
 		Source: s.src, Destination: s.dst, HopLimit: s.hops, Unicast: vrrpcompat.Hops{Min: 1, Max: 255},
 	}, nil)

@@ -160,7 +160,8 @@ func (p *podLab) startControlPlane() {
 	start := func(args ...string) {
 		must.Get(p.api.Start(lab.Command{Name: args[0], Args: append([]string{"env", p.path}, args...)}))(p.t)
 	}
-	key, ip := p.dir+"/accounts.key", p.api.IPv4.String()
+	key := p.dir + "/accounts.key"
+	ip := p.api.IPv4.String()
 	start("etcd", "--data-dir", p.dir+"/etcd", "--unsafe-no-fsync")
 	start("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--bind-address="+ip, "--advertise-address="+ip,
 		"--cert-dir="+p.dir+"/certificates", "--service-cluster-ip-range=10.96.0.0/16", "--authorization-mode=Node,RBAC",
@@ -242,7 +243,8 @@ func (p *podLab) try(stdin string, args ...string) (string, error) {
 	cmd := exec.Command("ip", append([]string{"netns", "exec", p.api.Namespace()}, args...)...)
 	cmd.Env = []string{p.path, "KUBECONFIG=" + p.dir + "/admin.kubeconfig", "HOME=" + p.dir}
 	var stderr strings.Builder
-	cmd.Stdin, cmd.Stderr = strings.NewReader(stdin), &stderr
+	cmd.Stdin = strings.NewReader(stdin)
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("%v: %w\n%s%s", args, err, out, &stderr)

@@ -109,7 +109,8 @@ func (k *kube) table(user *lab.Host, web netip.Addr) {
 	})
 	k.try("open connections go on when a node is cordoned", func(t *testing.T) {
 		k.service("talks", func(meta, spec object) {
-			meta["annotations"], spec["ports"] = object{"quorate/keep-connections": "1m"}, []object{{"name": "echo", "port": lab.EchoPort}}
+			meta["annotations"] = object{"quorate/keep-connections": "1m"}
+			spec["ports"] = []object{{"name": "echo", "port": lab.EchoPort}}
 		}, "n1", "n2", "n3")
 		defer k.send("DELETE", services+"/talks", nil)
 		a := k.given("talks")
@@ -165,7 +166,8 @@ func (k *kube) table(user *lab.Host, web netip.Addr) {
 // changes, and none moves back.
 func (k *kube) many() {
 	const many = 36
-	begun, has := time.Now(), map[string]netip.Addr{}
+	begun := time.Now()
+	has := map[string]netip.Addr{}
 	for i := range many {
 		has[fmt.Sprint("many", i)] = netip.Addr{}
 		k.service(fmt.Sprint("many", i), nil, "n1")
@@ -258,6 +260,7 @@ func (k *kube) compare(has map[string]netip.Addr) {
 		if other := of[now]; now.IsValid() && other != "" {
 			k.t.Errorf("%s and %s have %s", name, other, now)
 		}
-		of[now], has[name] = name, now
+		of[now] = name
+		has[name] = now
 	}
 }

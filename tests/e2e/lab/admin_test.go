@@ -38,7 +38,9 @@ func TestAdminApplyConfig(t *testing.T) {
 		ProbeInterval: slowProbes,
 		ExtraGroups:   "api:\n  addresses: [10.0.0.201/24]\n  interface: eth0\n",
 	})
-	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	n1 := c.Nodes[0]
+	n2 := c.Nodes[1]
+	n3 := c.Nodes[2]
 	file := filepath.Join(t.TempDir(), "vips.yaml")
 	write := func(text string) { must(t, os.WriteFile(file, []byte(text), 0o600)) }
 	present := order(t, c, n1, 0, nil, "history", "1", "--socket", n1.Socket)

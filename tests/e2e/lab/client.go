@@ -34,7 +34,8 @@ func (h *Host) ServeEcho() error {
 	if err != nil {
 		return fmt.Errorf("serve echo on %s: %w", h.Name, err)
 	}
-	p4, p6 := ipv4.NewPacketConn(c4), ipv6.NewPacketConn(c6)
+	p4 := ipv4.NewPacketConn(c4)
+	p6 := ipv6.NewPacketConn(c6)
 	if err := errors.Join(p4.SetControlMessage(ipv4.FlagDst, true), p6.SetControlMessage(ipv6.FlagDst, true)); err != nil {
 		return errors.Join(fmt.Errorf("serve echo on %s: %w", h.Name, err), c4.Close(), c6.Close())
 	}
@@ -61,7 +62,9 @@ func (h *Host) ServeEcho() error {
 		})
 	})
 	h.lab.onClose(func() {
-		_, _ = c4.Close(), c6.Close() // stops both echo loops
+		// stops both echo loops
+		_ = c4.Close()
+		_ = c6.Close()
 		wg.Wait()
 	})
 	return nil

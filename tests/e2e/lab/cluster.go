@@ -430,7 +430,8 @@ func (c *Cluster) checkAgreement(ctx context.Context) (owner, leader *Node, err 
 		if (g.State == "active") != (g.Owner == n.Name) {
 			return nil, nil, fmt.Errorf("%s is %s, and says that the owner is %q", n.Name, g.State, g.Owner)
 		}
-		names, leaders = append(names, g.Owner), append(leaders, s.Leader)
+		names = append(names, g.Owner)
+		leaders = append(leaders, s.Leader)
 	}
 	if len(slices.Compact(names)) != 1 || len(slices.Compact(leaders)) != 1 {
 		return nil, nil, fmt.Errorf("the nodes disagree: owners %v, leaders %v", names, leaders)

@@ -162,7 +162,8 @@ const (
 )
 
 func (c ndpCodec) request(id int) ([]byte, error) {
-	src, from := c.sender(id), senderMAC(c.self, id)
+	src := c.sender(id)
+	from := senderMAC(c.self, id)
 	dst, err := ndp.SolicitedNodeMulticast(c.target)
 	if err != nil {
 		return nil, fmt.Errorf("find the multicast group of %s: %w", c.target, err)
@@ -178,7 +179,9 @@ func (c ndpCodec) request(id int) ([]byte, error) {
 	ip := make([]byte, ipv6Header, ipv6Header+len(icmp))
 	ip[0] = 6 << 4
 	binary.BigEndian.PutUint16(ip[4:], uint16(len(icmp)))
-	ip[6], ip[7] = protoICMP6, ndp.HopLimit // RFC 4861, section 7.1.1, requires a hop limit of 255
+	// RFC 4861, section 7.1.1, requires a hop limit of 255
+	ip[6] = protoICMP6
+	ip[7] = ndp.HopLimit
 	copy(ip[8:], src.AsSlice())
 	copy(ip[24:], dst.AsSlice())
 	group := dst.As16()

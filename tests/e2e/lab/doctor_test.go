@@ -179,7 +179,8 @@ func forgeAdverts(h *Host, a vrrpcompat.Advert) (undo func() error, err error) {
 		return errors.Join(unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_TTL, 255),
 			unix.SetsockoptIPMreqn(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_IF, &unix.IPMreqn{Ifindex: int32(h.ifi.Index)}))
 	})
-	stop, stopped := make(chan struct{}), make(chan error, 1)
+	stop := make(chan struct{})
+	stopped := make(chan error, 1)
 	go func() {
 		var failed error
 		for failed == nil {

@@ -42,7 +42,8 @@ func TestEdgeIdle(t *testing.T) {
 		}
 	}
 
-	owner, killed := ownerOf(t, c), Now()
+	owner := ownerOf(t, c)
+	killed := Now()
 	must(t, owner.proc.Kill())
 	served("after the owner's end", killed, c.OtherNode(owner))
 	must(t, owner.Start())

@@ -34,7 +34,8 @@ func TestEdgeRestart(t *testing.T) {
 // released its VIPs, and the next owner must not wait for the lease to expire.
 func stopOwner(t *testing.T, c *Cluster, lease time.Duration) {
 	t.Helper()
-	owner, from := ownerOf(t, c), Now()
+	owner := ownerOf(t, c)
+	from := Now()
 	must(t, owner.proc.Stop(lease+20*time.Second))
 	took := Now().Sub(from)
 	healthy(t, c.without(owner))

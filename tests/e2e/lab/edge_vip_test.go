@@ -48,7 +48,8 @@ func edgeCluster(t *testing.T, opt ClusterOptions) *Cluster {
 
 func plugEdge(t *testing.T, h *Host) {
 	t.Helper()
-	br, port := h.lab.bridge.name, "e"+h.Name
+	br := h.lab.bridge.name
+	port := "e" + h.Name
 	must(t, run("ip", "link", "add", port, "netns", br, "type", "veth", "peer", "name", "eth1", "netns", h.ns.name))
 	must(t, run("ip", "-n", br, "link", "set", port, "up")) // to nobody
 	ip(t, h, "addr", "add", "10.9.0."+h.IPv4.String()[len("10.0.0."):]+"/24", "dev", "eth1")
@@ -92,7 +93,9 @@ func moveEdge(t *testing.T, c *Cluster, to *Node) {
 // edgeThings is what a host has of the group edge.
 func edgeThings(t *testing.T, h *Host) (have []string) {
 	t.Helper()
-	addrs, routes, rules := ip(t, h, "addr", "show"), ip(t, h, "-4", "route", "show", "table", "all"), ip(t, h, "rule", "show")
+	addrs := ip(t, h, "addr", "show")
+	routes := ip(t, h, "-4", "route", "show", "table", "all")
+	rules := ip(t, h, "rule", "show")
 	for _, thing := range []struct {
 		name    string
 		words   []string // all in one line
@@ -145,7 +148,8 @@ func onlyHas(t *testing.T, c *Cluster, owner *Node, limit time.Duration) {
 // kernel's own news.
 func absence(t *testing.T, h *Host, addr netip.Addr, takeOff func()) time.Duration {
 	t.Helper()
-	updates, done := make(chan netlink.AddrUpdate), make(chan struct{})
+	updates := make(chan netlink.AddrUpdate)
+	done := make(chan struct{})
 	defer close(done)
 	must(t, h.Do(func() error { return netlink.AddrSubscribe(updates, done) }))
 	back := make(chan time.Duration, 100)

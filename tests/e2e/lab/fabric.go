@@ -116,7 +116,8 @@ func linkAddrs(link int) (v4, v6 [2]netip.Addr) {
 func (f *Fabric) connect(upper, lower linkEnd) error {
 	f.numLinks++
 	v4, v6 := linkAddrs(f.numLinks)
-	up, low := upper.host.ns.name, lower.host.ns.name
+	up := upper.host.ns.name
+	low := lower.host.ns.name
 	steps := [][]string{{"link", "add", upper.device, "netns", up, "type", "veth", "peer", "name", lower.device, "netns", low}}
 	for i, s := range []linkEnd{upper, lower} {
 		ns := s.host.ns.name
@@ -124,7 +125,8 @@ func (f *Fabric) connect(upper, lower linkEnd) error {
 			[]string{"-n", ns, "addr", "add", v6[i].String() + "/64", "dev", s.device, "nodad"}, []string{"-n", ns, "link", "set", s.device, "up"})
 	}
 	if !strings.HasPrefix(lower.host.Name, "leaf") {
-		lower.host.IPv4, lower.host.IPv6 = v4[1], v6[1]
+		lower.host.IPv4 = v4[1]
+		lower.host.IPv6 = v6[1]
 		steps = append(steps, []string{"-n", low, "route", "add", "default", "via", v4[0].String()}, []string{"-n", low, "route", "add", "default", "via", v6[0].String()})
 	}
 	for _, s := range steps {
@@ -148,7 +150,8 @@ func bgpConfig(as int, neighbours map[int]int, extra []string) string {
 	for link, other := range neighbours {
 		end := 1
 		if other == 0 {
-			end, other = 0, 65100
+			end = 0
+			other = 65100
 		}
 		v4, v6 := linkAddrs(link)
 		for i, addr := range []netip.Addr{v4[end], v6[end]} {
@@ -235,7 +238,8 @@ const recentWindow = 200 * time.Millisecond
 // ServingNode returns the node that sent the latest reply to every client. It returns nil if the
 // clients disagree or one of them has no recent reply.
 func (f *Fabric) ServingNode() *Node {
-	now, name := Now(), ""
+	now := Now()
+	name := ""
 	for _, c := range f.clients {
 		a := c.TraceBetween(now.Add(-recentWindow), now).Replies
 		if len(a) == 0 || name != "" && a[len(a)-1].Host != name {

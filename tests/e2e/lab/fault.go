@@ -225,7 +225,8 @@ func (c *Cluster) RunFault(ctx context.Context, f Fault) (res FaultResult, err e
 	defer func() {
 		// Start a few periods early, so that the window includes the last reply before the fault.
 		v, jerr := c.Judge(res.Injected.Add(-4*DefaultPeriod), Now())
-		res.Verdict, err = v, errors.Join(err, jerr)
+		res.Verdict = v
+		err = errors.Join(err, jerr)
 		if n := len(v.Owners); n > 0 {
 			res.FinalOwner = v.Owners[n-1]
 		}
@@ -277,7 +278,8 @@ func (c *Cluster) selectTarget(ctx context.Context, f Fault, res *FaultResult) (
 	if err != nil {
 		return nil, err
 	}
-	res.Owner, res.Leader = owner.Name, leader.Name
+	res.Owner = owner.Name
+	res.Leader = leader.Name
 	node := owner
 	if f.Target == TargetLeader {
 		node = leader

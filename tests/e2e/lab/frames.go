@@ -134,7 +134,8 @@ func readClocks() (boot Instant, wall int64) {
 		var ts unix.Timespec
 		before := Now()
 		_ = unix.ClockGettime(unix.CLOCK_REALTIME, &ts) // cannot fail; see Now
-		boot, wall = Now(), ts.Nano()
+		boot = Now()
+		wall = ts.Nano()
 		if boot.Sub(before) < maxSkew {
 			break
 		}

@@ -40,7 +40,9 @@ func newCluster(t *testing.T, opt ClusterOptions) *Cluster {
 		opt.Lease = LongLease
 		opt.AdvertInterval = LongAdvertInterval
 	}
-	opt.Binary, opt.Nice, opt.StablePeriod = path, PackagedNice, cmp.Or(opt.StablePeriod, 500*time.Millisecond)
+	opt.Binary = path
+	opt.Nice = PackagedNice
+	opt.StablePeriod = cmp.Or(opt.StablePeriod, 500*time.Millisecond)
 	opt.ClientInterval = 10 * DefaultPeriod // what the client notices is judged in seconds here, and two owners are seen by the probes
 	c := need(NewCluster(t.Context(), l, opt))(t)
 	t.Cleanup(func() { judgeWhole(t, c) })
@@ -207,7 +209,8 @@ func call(t *testing.T, h *Host, args ...string) (code int, out string) {
 	defer cancel()
 	var buf bytes.Buffer
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Stdout, cmd.Stderr = &buf, &buf
+	cmd.Stdout = &buf
+	cmd.Stderr = &buf
 	must(t, h.Do(cmd.Start))
 	err := cmd.Wait()
 	var exit *exec.ExitError
@@ -316,7 +319,8 @@ func filter(t *testing.T, h *Host, script string) {
 	cmd := exec.Command("nft", "-f", "-")
 	cmd.Stdin = strings.NewReader(script)
 	var out strings.Builder
-	cmd.Stdout, cmd.Stderr = &out, &out
+	cmd.Stdout = &out
+	cmd.Stderr = &out
 	must(t, h.Do(cmd.Start))
 	if err := cmd.Wait(); err != nil {
 		t.Fatalf("nft on %s: %v: %s", h.Name, err, &out)

@@ -128,7 +128,8 @@ func (h *Host) attachToBridge(virtio bool) error {
 			return errors.Join(netlink.LinkSetMaster(namedLink(h.port), namedLink("br0")), netlink.LinkSetUp(namedLink(h.port)))
 		}
 		cable := netlink.NewVeth(netlink.LinkAttrs{Name: h.port, Flags: net.FlagUp, TxQLen: -1})
-		cable.PeerName, cable.PeerNamespace = "eth0", netlink.NsPid(thread)
+		cable.PeerName = "eth0"
+		cable.PeerNamespace = netlink.NsPid(thread)
 		return errors.Join(netlink.LinkAdd(cable), netlink.LinkSetMaster(cable, namedLink("br0")))
 	})
 	if err != nil {

@@ -40,7 +40,8 @@ func testHostile(t *testing.T, retry eventually.RetryFunc) {
 	all.Wait()
 	pause(time.Second)
 	frames := record()
-	now, v := status(t, dead), need(c.Judge(from, Now()))(t)
+	now := status(t, dead)
+	v := need(c.Judge(from, Now()))(t)
 	t.Logf("%s refused %v and %v; nobody answered for %v; %d datagrams were heard", dead.Name, now.Refused, now.Foreign, v.Outage, len(frames))
 	if g, _ := now.Group(); g.Epoch != epoch || v.Outage > hiccup {
 		retry("the group was moved to %s; nobody answered for %v", g.Owner, v.Outage)

@@ -31,7 +31,8 @@ func testHostsContainers(t *testing.T, retry eventually.RetryFunc) {
 	c := edgeCluster(t, ClusterOptions{ProbeInterval: slowProbes})
 	inside := addHost(t, c.Lab, "inside", 110)
 	pull := func(owner *Node) time.Duration {
-		from, port := Now(), "e"+owner.Name
+		from := Now()
+		port := "e" + owner.Name
 		must(t, run("ip", "-n", c.Lab.bridge.name, "link", "set", port, "down"))
 		until(t, "another node holds "+edge, eventually.Slack, func() bool { return edgeOwner(t, c) != owner })
 		took := Now().Sub(from)

@@ -100,7 +100,8 @@ func (tt keptCase) run(t *testing.T, c *Cluster, w *stallWatch) error {
 		return err
 	}
 	defer func() { _ = streams.Close() }()
-	movedAt, logOffset := Now(), len(output(t, m.old.proc))
+	movedAt := Now()
+	logOffset := len(output(t, m.old.proc))
 	oldLog := func() string { return output(t, m.old.proc)[logOffset:] }
 	checkDeadline := func() {
 		if Now().Sub(movedAt) > keepFor {

@@ -129,7 +129,8 @@ func TestHostsGatewayByVRRP(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes, Nodes: 2})
-	client, lans := addHost(t, c.Lab, "guest", 110), []string{"red", "green"}
+	client := addHost(t, c.Lab, "guest", 110)
+	lans := []string{"red", "green"}
 	for _, lan := range lans {
 		plugLAN(t, lan, client, c.Nodes[0].Host, c.Nodes[1].Host)
 	}
@@ -148,7 +149,8 @@ func TestHostsGatewayByVRRP(t *testing.T) {
 			until(t, by[i].Name+" serves "+lan+" "+when, eventually.Slack, func() bool { return gateway(t, client, lan) == mac })
 		}
 	}
-	best, backup := c.Nodes[0], c.Nodes[1]
+	best := c.Nodes[0]
+	backup := c.Nodes[1]
 	served("at first", best, best)
 	ip(t, best.Host, "link", "set", "red", "down")
 	served("after the best router has lost red", backup, best)

@@ -18,7 +18,8 @@ func TestOtherNamespace(t *testing.T) {
 	spare := need(c.Lab.AddHost("spare", 9))(t)
 	must(t, c.ArrangeOwner(t.Context(), false))
 	owner := ownerOf(t, c)
-	from, own := Now(), owner.Host.IPv4.String()+"/24"
+	from := Now()
+	own := owner.Host.IPv4.String() + "/24"
 	must(t, owner.proc.Kill())
 	for _, step := range [][]string{
 		{"netns", "exec", owner.Host.Namespace(), "sysctl", "-qw", "net.ipv4.conf.all.promote_secondaries=1"}, // the group's address stays

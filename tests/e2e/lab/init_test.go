@@ -36,7 +36,8 @@ func TestInit(t *testing.T) {
 		cmd := exec.Command("unshare", append([]string{"--mount", "sh", "-ec",
 			`for d in etc run var/lib var/log; do mkdir -p "$0/$d"; mount --bind "$0/$d" "/$d"; done; cd /etc; exec "$@"`, root(h), binary}, args...)...)
 		var out strings.Builder
-		cmd.Stdout, cmd.Stderr = &out, &out
+		cmd.Stdout = &out
+		cmd.Stderr = &out
 		err := h.Do(cmd.Start)
 		if err == nil {
 			err = cmd.Wait()

@@ -95,7 +95,9 @@ type Trace struct {
 // request but is no longer an index into Requests.
 func (t Trace) Between(from, to Instant) Trace {
 	out := t
-	out.Requests, out.Replies, out.Announcements = nil, nil, nil
+	out.Requests = nil
+	out.Replies = nil
+	out.Announcements = nil
 	for _, at := range t.Requests {
 		if from <= at && at <= to {
 			out.Requests = append(out.Requests, at)

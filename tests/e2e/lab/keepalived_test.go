@@ -29,7 +29,8 @@ func startPair(t *testing.T, interval time.Duration) *keepalivedPair {
 	}
 	l := NewForTest(t)
 	k := &keepalivedPair{lab: l}
-	judge, user := addHost(t, l, "judge", 12), addHost(t, l, "user", 13)
+	judge := addHost(t, l, "judge", 12)
+	user := addHost(t, l, "user", 13)
 	var err error
 	k.probe, err = judge.StartProbe(testVIP.Addr(), DefaultPeriod, 0)
 	must(t, err)

@@ -180,7 +180,10 @@ func (l *Lab) Close() error {
 		return nil
 	}
 	l.closed = true
-	closers, procs, finalizers, hosts := l.closers, l.procs, l.finalizers, l.hosts
+	closers := l.closers
+	procs := l.procs
+	finalizers := l.finalizers
+	hosts := l.hosts
 	l.mu.Unlock()
 
 	for i := len(closers) - 1; i >= 0; i-- {
@@ -208,7 +211,8 @@ func (l *Lab) nft(script string) error {
 	var out bytes.Buffer
 	cmd := exec.Command("nft", "-f", "-")
 	cmd.Stdin = strings.NewReader("add table netdev lab\n" + script)
-	cmd.Stdout, cmd.Stderr = &out, &out
+	cmd.Stdout = &out
+	cmd.Stderr = &out
 	if err := l.bridge.do(cmd.Start); err != nil {
 		return fmt.Errorf("start nft: %w", err)
 	}

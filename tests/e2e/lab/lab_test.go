@@ -65,7 +65,9 @@ func silent(t *testing.T, what string, tr func() Trace) {
 func TestFaults_atPort(t *testing.T) {
 	tier.Long(t)
 	l := NewForTest(t)
-	a, judge, user := addHost(t, l, "a", 1), addHost(t, l, "judge", 12), addHost(t, l, "user", 13)
+	a := addHost(t, l, "a", 1)
+	judge := addHost(t, l, "judge", 12)
+	user := addHost(t, l, "user", 13)
 	must(t, a.ServeEcho())
 	p4 := need(judge.StartProbe(a.IPv4, DefaultPeriod, 0))(t)
 	p6 := need(judge.StartProbe(a.IPv6, DefaultPeriod, 1))(t)
@@ -172,7 +174,9 @@ func carrier(t *testing.T, h *Host) (up bool) {
 func TestJudge_seesDuplicateAddress(t *testing.T) {
 	tier.Long(t)
 	l := NewForTest(t)
-	a, b, judge := addHost(t, l, "a", 1), addHost(t, l, "b", 2), addHost(t, l, "judge", 12)
+	a := addHost(t, l, "a", 1)
+	b := addHost(t, l, "b", 2)
+	judge := addHost(t, l, "judge", 12)
 	vip6 := netip.MustParsePrefix("2001:db8::200/64")
 	p4 := need(judge.StartProbe(testVIP.Addr(), DefaultPeriod, 0))(t)
 	p6 := need(judge.StartProbe(vip6.Addr(), DefaultPeriod, 0))(t)
@@ -216,7 +220,8 @@ func TestJudge_seesHandOvers(t *testing.T) {
 	}
 	must(t, hosts[0].nl.AddrAdd(link(hosts[0]), addr))
 	for n := range 50 {
-		old, next := hosts[n%2], hosts[(n+1)%2]
+		old := hosts[n%2]
+		next := hosts[(n+1)%2]
 		since := Now()
 		until(t, old.Name+" answers", 5*time.Second, func() bool { return answering(p.Trace, since) })
 		pause(20*time.Millisecond + time.Duration(n)*100*time.Microsecond)

@@ -32,7 +32,9 @@ func (l *Lab) NewMemoryCgroup(name string) (*MemoryCgroup, error) {
 	root := "/sys/fs/cgroup/memory"
 	if _, err := os.Stat(filepath.Join(root, g.limitFile)); err != nil {
 		root = "/sys/fs/cgroup"
-		g.limitFile, g.usageFile, g.eventsFile = "memory.max", "memory.current", "memory.events"
+		g.limitFile = "memory.max"
+		g.usageFile = "memory.current"
+		g.eventsFile = "memory.events"
 		// The write fails if the controller is already enabled or may not be enabled. The check for
 		// the limit file below is what matters.
 		_ = os.WriteFile(filepath.Join(root, "cgroup.subtree_control"), []byte("+memory"), 0)

@@ -221,7 +221,8 @@ func runCLIOn(ctx context.Context, h *Host, binary string, args ...string) ([]by
 	defer cancel()
 	var out, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, binary, args...)
-	cmd.Stdout, cmd.Stderr = &out, &stderr
+	cmd.Stdout = &out
+	cmd.Stderr = &stderr
 	start := cmd.Start
 	if h != nil {
 		start = func() error { return h.Do(cmd.Start) }

@@ -80,7 +80,8 @@ func newTrial(t *testing.T, r row) *trial {
 
 // startWitness starts a witness of many clusters on the last host, and returns its line.
 func (c *trial) startWitness(t *testing.T) (line string) {
-	h, dir := c.nodes[2].Host, filepath.Join(c.dir, "witness")
+	h := c.nodes[2].Host
+	dir := filepath.Join(c.dir, "witness")
 	c.nodes = c.nodes[:2]
 	need(h.Start(Command{Name: "witness", Args: []string{c.binary, "witness", "--address", c.address(h), "--dir", dir}}))(t)
 	eventually.True(t, "the witness has a line", 5*time.Second, func() bool {
@@ -240,7 +241,8 @@ func (c *trial) run(t *testing.T, retry eventually.RetryFunc) {
 // owners returns who answers for each group now; empty: nobody, or several, or not for all
 // addresses.
 func (c *trial) owners() map[string]string {
-	out, now := map[string]string{}, Now()
+	out := map[string]string{}
+	now := Now()
 	for g, probes := range c.probes {
 		var all []string
 		for _, p := range probes {
@@ -333,7 +335,8 @@ func (c *trial) routed(i int, owner string) error {
 			if err := errors.Join(err, err2); err != nil {
 				return err
 			}
-			route, rule := len(routes) > 0, len(rules) > 0
+			route := len(routes) > 0
+			rule := len(rules) > 0
 			if has := n.Name == owner; route != has || rule != has {
 				return fmt.Errorf("%s answers for %v, and on %s its route is there: %v, its rule: %v", owner, a, n.Name, route, rule)
 			}

@@ -128,7 +128,8 @@ func coveringBy(r *rand.Rand) (rows []row) {
 		for range 20 {
 			one := completed(r, todo, left[r.IntN(len(left))])
 			if n := news(one, todo); n > most {
-				top, most = one, n
+				top = one
+				most = n
 			}
 		}
 		for _, p := range top.pairs() {
@@ -161,7 +162,8 @@ func completed(r *rand.Rand, todo map[pair]bool, begin pair) row {
 		out[name] = choice
 	}
 	for _, i := range r.Perm(len(settings)) {
-		s, most := settings[i], -2
+		s := settings[i]
+		most := -2
 		if out[s.name] != "" {
 			continue
 		}
@@ -173,7 +175,8 @@ func completed(r *rand.Rand, todo map[pair]bool, begin pair) row {
 		for _, c := range order {
 			out[s.name] = s.choices[c]
 			if n := news(out, todo); n > most {
-				choice, most = s.choices[c], n
+				choice = s.choices[c]
+				most = n
 			}
 		}
 		out[s.name] = choice

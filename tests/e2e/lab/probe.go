@@ -176,7 +176,8 @@ func (p *Probe) sendRequest() (more bool) {
 	select {
 	case <-p.cancel:
 	default:
-		n, errno := p.requests.len(), unix.Errno(0)
+		n := p.requests.len()
+		errno := unix.Errno(0)
 		if !p.requests.add(Now()) {
 			p.setErr(fmt.Errorf("asked %d times, which is all it can log", n))
 		} else if err := p.receiver.raw.Control(func(fd uintptr) { errno = sendRaw(fd, p.requestFrames[n%senderIDs]) }); err != nil || errno != 0 && !isLinkDown(errno) {

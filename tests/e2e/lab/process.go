@@ -63,7 +63,8 @@ func (h *Host) Start(c Command) (*Process, error) {
 	if c.Memory != nil {
 		args = c.Memory.wrap(args)
 	}
-	c.Name, c.Args = h.Name+"-"+c.Name, args
+	c.Name = h.Name + "-" + c.Name
+	c.Args = args
 	return h.lab.start(h.ns, c)
 }
 
@@ -77,7 +78,8 @@ func (l *Lab) start(ns *netns, c Command) (*Process, error) {
 	defer func() { _ = log.Close() }()
 	p.cmd = exec.Command(c.Args[0], c.Args[1:]...)
 	p.cmd.Env = append(os.Environ(), c.Env...)
-	p.cmd.Stdout, p.cmd.Stderr = log, log
+	p.cmd.Stdout = log
+	p.cmd.Stderr = log
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 
 	l.mu.Lock()

@@ -66,7 +66,8 @@ func TestQueue(t *testing.T) {
 func moveWithFullQueue(t *testing.T, c *Cluster) error {
 	owner := ownerOf(t, c)
 	stop := flood(t, owner.Host, c.Client)
-	from, logOffset := Now(), len(output(t, owner.proc))
+	from := Now()
+	logOffset := len(output(t, owner.proc))
 	must(t, c.Move(t.Context(), owner, c.OtherNode(owner)))
 	until(t, "another node answers", eventually.Slack, func() bool { return wordOf(c, owner.Host, from, false) > from })
 	pause(300 * time.Millisecond)
@@ -95,7 +96,8 @@ func checkInTurn(t *testing.T, c *Cluster, was *Host, from Instant) error {
 			}
 		}
 	}
-	last, next := wordOf(c, was, from, true), wordOf(c, was, from, false)
+	last := wordOf(c, was, from, true)
+	next := wordOf(c, was, from, false)
 	t.Logf("answers waited for up to %v; the last one of %s came %v before the first of the next owner",
 		late.Round(time.Millisecond), was.Name, next.Sub(last).Round(time.Millisecond))
 	if last >= next {

@@ -19,8 +19,11 @@ import (
 // cluster with ClusterOptions.Disks or ClusterOptions.MemoryCgroups, respectively.
 func ResourceFaults() []Fault {
 	both := func(f Fault) []Fault {
-		onLeader, onOwner := f, f
-		onLeader.Name, onLeader.Description, onLeader.Target = f.Name+"-leader", "leader: "+f.Description, TargetLeader
+		onLeader := f
+		onOwner := f
+		onLeader.Name = f.Name + "-leader"
+		onLeader.Description = "leader: " + f.Description
+		onLeader.Target = TargetLeader
 		onOwner.Target = TargetOwnerLeader
 		return []Fault{onLeader, onOwner}
 	}
@@ -152,7 +155,8 @@ const memoryHeadroom = 32 << 20 // bytes
 // exhaustMemory starts a process in the daemon's cgroup that fills all remaining memory with page
 // cache, so that the kernel must reclaim memory for each allocation of the daemon.
 func exhaustMemory(ctx context.Context, inj *Injection) (func() error, error) {
-	n, path := inj.Node, filepath.Join(inj.Cluster.Lab.dir, "long")
+	n := inj.Node
+	path := filepath.Join(inj.Cluster.Lab.dir, "long")
 	if err := errors.Join(createUncachedFile(path, 4*memoryHeadroom), n.memory.LimitHeadroom(memoryHeadroom)); err != nil {
 		return nil, err
 	}

@@ -76,7 +76,8 @@ func serve(t *testing.T, n *Node) *backend {
 	for _, s := range services {
 		if s.udp() {
 			conn := b.open(t, s).(*net.UDPConn)
-			b.udp[s.port], b.peers[s.port] = conn, map[netip.AddrPort]bool{}
+			b.udp[s.port] = conn
+			b.peers[s.port] = map[netip.AddrPort]bool{}
 			listeners = append(listeners, conn)
 			wg.Go(func() { b.learn(s.port, conn) })
 			continue
@@ -157,7 +158,8 @@ func (b *backend) open(t *testing.T, s service) (socket io.Closer) {
 	t.Helper()
 	ns, at := b.node.Host.ns, s.vip()
 	if s.boxed {
-		ns, at = b.box, netip.AddrPortFrom(netip.MustParseAddr(boxAddr), s.port)
+		ns = b.box
+		at = netip.AddrPortFrom(netip.MustParseAddr(boxAddr), s.port)
 	}
 	free := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
 		var serr error

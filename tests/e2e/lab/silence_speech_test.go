@@ -63,7 +63,10 @@ func (s *speeches) take(h *Host, frame []byte, at Instant) {
 	if !ok || !slices.Contains(s.vips, f.as) {
 		return
 	}
-	f.at, f.by, f.begun, f.answer = at, h.Name, h.Name, answer
+	f.at = at
+	f.by = h.Name
+	f.begun = h.Name
+	f.answer = answer
 	if f.udp != nil { // every service ends its datagrams with its host's name
 		for _, name := range s.nodes {
 			if strings.HasSuffix(string(f.udp), name) {
@@ -170,7 +173,8 @@ func speaks(frame []byte) (f spoken, ok bool) {
 		if p.UnmarshalBinary(b) != nil {
 			return f, false
 		}
-		f.as, f.what = p.SenderIP, "ARP"
+		f.as = p.SenderIP
+		f.what = "ARP"
 		return f, true
 	case e.EtherType == ethernet.EtherTypeIPv4 && len(b) >= 20 && len(b) >= int(b[0]&15)*4:
 		f.as = netip.AddrFrom4([4]byte(b[12:16]))
@@ -180,7 +184,8 @@ func speaks(frame []byte) (f spoken, ok bool) {
 		f.carries(b[6], b[ipv6Header:])
 		const advert, target = 136, 8
 		if b[6] == protoICMP6 && len(b) >= ipv6Header+target+16 && b[ipv6Header] == advert {
-			f.as, f.what = netip.AddrFrom16([16]byte(b[ipv6Header+target:][:16])), "neighbour advertisement"
+			f.as = netip.AddrFrom16([16]byte(b[ipv6Header+target:][:16]))
+			f.what = "neighbour advertisement"
 		}
 	default:
 		return f, false

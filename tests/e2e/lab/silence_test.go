@@ -267,7 +267,8 @@ func (s *silence) judge(t *testing.T, earlier *Node, from Instant, allowed []str
 	if len(s.sentBy(t, earlier, from)) == 0 {
 		t.Errorf("%s was not heard at all: this test proves nothing", earlier.Name)
 	}
-	count, first := map[string]int{}, map[string]speech{}
+	count := map[string]int{}
+	first := map[string]speech{}
 	for _, f := range beside(s.heard.all()) {
 		if f.at < from || slices.Contains(allowed, f.what) {
 			continue

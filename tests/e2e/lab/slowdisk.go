@@ -41,9 +41,13 @@ func (l *Lab) NewSlowDisk() (*SlowDisk, error) {
 	if err := unix.Stat(d.dir, &stat); err != nil {
 		return nil, fmt.Errorf("find the device of %s: %w", d.dir, err)
 	}
-	root, file, format := "/sys/fs/cgroup/blkio", "blkio.throttle.read_iops_device", "%d:%d %d"
+	root := "/sys/fs/cgroup/blkio"
+	file := "blkio.throttle.read_iops_device"
+	format := "%d:%d %d"
 	if _, err := os.Stat(root); err != nil {
-		root, file, format = "/sys/fs/cgroup", "io.max", "%d:%d riops=%d"
+		root = "/sys/fs/cgroup"
+		file = "io.max"
+		format = "%d:%d riops=%d"
 		// If this fails, so does the write of the limit below.
 		_ = os.WriteFile(filepath.Join(root, "cgroup.subtree_control"), []byte("+io"), 0)
 	}

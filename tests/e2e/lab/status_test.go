@@ -48,7 +48,8 @@ func (c *Cluster) watchStatus(t *testing.T) (end func() []glance) {
 // the answer to whether the next node may be stopped.
 func agree(t *testing.T, s nodestatus.Status) {
 	found := diagnose.Findings(s)
-	worst, report := diagnose.WorstGrade(found), diagnose.Examine(doctor.ProbeResult{Node: s.Node, Daemon: true, Status: &s})
+	worst := diagnose.WorstGrade(found)
+	report := diagnose.Examine(doctor.ProbeResult{Node: s.Node, Daemon: true, Status: &s})
 	for _, f := range found {
 		if f.ID == "unanswered" { // no fault of this lab keeps an owner's answers away and lets its other frames pass
 			t.Errorf("%s says %q", s.Node, f.Message)
@@ -101,7 +102,8 @@ func lostRequests(tr Trace, from, to Instant) (spans []Span) {
 		case open && sent.Sub(spans[len(spans)-1].To) <= maxPause:
 			spans[len(spans)-1].To = sent
 		default:
-			spans, open = append(spans, Span{sent, sent}), true
+			spans = append(spans, Span{sent, sent})
+			open = true
 		}
 	}
 	return spans

@@ -41,7 +41,8 @@ type System struct {
 
 // Boot gives the host its own files, processes and host name. Closing the lab discards them.
 func (h *Host) Boot(ctx context.Context) (*System, error) {
-	own, up := filepath.Join(h.lab.dir, h.Name), filepath.Join(h.lab.dir, h.Name+".up")
+	own := filepath.Join(h.lab.dir, h.Name)
+	up := filepath.Join(h.lab.dir, h.Name+".up")
 	if err := os.Mkdir(own, 0o755); err != nil {
 		return nil, fmt.Errorf("boot %s: %w", h.Name, err)
 	}

@@ -95,8 +95,12 @@ func pairFaults() []Fault {
 // leaderFaults returns the faults that target a leader that is not the owner.
 func leaderFaults() (out []Fault) {
 	for _, f := range append(processFaults()[:4], linkFaults()[1:3]...) {
-		f.Name, f.Description = "leader-"+f.Name, "leader: "+f.Description
-		f.Target, f.Effect, f.Layer, f.InDemo = TargetLeader, NoOutage, 0, false
+		f.Name = "leader-" + f.Name
+		f.Description = "leader: " + f.Description
+		f.Target = TargetLeader
+		f.Effect = NoOutage
+		f.Layer = 0
+		f.InDemo = false
 		out = append(out, f)
 	}
 	return out

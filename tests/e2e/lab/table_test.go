@@ -48,7 +48,8 @@ func TestFaults(t *testing.T) {
 		// these.
 		AdvertInterval: 5 * time.Second,
 	}
-	beside, alone := append(ownerLeads(usual).halves(), anotherLeads(usual), lifetimeFence(usual)), squeezed(usual)
+	beside := append(ownerLeads(usual).halves(), anotherLeads(usual), lifetimeFence(usual))
+	alone := squeezed(usual)
 	all := newResults(append(slices.Clone(beside), alone)...)
 	// These take the machine from all.
 	t.Run(alone.name, func(t *testing.T) { alone.run(t, all) })
@@ -110,9 +111,13 @@ func ownerLeads(opt ClusterOptions) lane {
 
 // halves are two lanes that share the faults, for a long one to be over sooner.
 func (l lane) halves() []lane {
-	first, second, half := l, l, len(l.faults)/2
-	first.name, first.faults = l.name+"_1", l.faults[:half]
-	second.name, second.faults = l.name+"_2", l.faults[half:]
+	first := l
+	second := l
+	half := len(l.faults) / 2
+	first.name = l.name + "_1"
+	first.faults = l.faults[:half]
+	second.name = l.name + "_2"
+	second.faults = l.faults[half:]
 	return []lane{first, second}
 }
 
@@ -131,7 +136,8 @@ func anotherLeads(opt ClusterOptions) lane {
 
 // lifetimeFence leaves out freezing: docs/safety.md says why that may show two owners.
 func lifetimeFence(opt ClusterOptions) lane {
-	opt.Fence, opt.Lease = "lifetime", 3*time.Second
+	opt.Fence = "lifetime"
+	opt.Lease = 3 * time.Second
 	l := lane{name: "lifetime", opt: opt}
 	for _, name := range []string{"kill", "cut", "stop", "move"} {
 		f, _ := FaultByName(name)
@@ -147,7 +153,8 @@ func lifetimeFence(opt ClusterOptions) lane {
 }
 
 func squeezed(opt ClusterOptions) lane {
-	opt.Disks, opt.MemoryCgroups = true, true
+	opt.Disks = true
+	opt.MemoryCgroups = true
 	l := lane{name: "squeezed", opt: opt}
 	for _, f := range append(loadFaults(), ResourceFaults()...) {
 		l.add(f, *runs, f.Target != TargetLeader)
@@ -215,7 +222,8 @@ func (l lane) round(t *testing.T, c *Cluster, n int, all *results) (well bool) {
 func (l lane) cluster(t *testing.T) *Cluster {
 	t.Helper()
 	path := need(buildQuorate())(t)
-	l.opt.Binary, l.opt.Nice = path, PackagedNice
+	l.opt.Binary = path
+	l.opt.Nice = PackagedNice
 	for {
 		c, err := StartCluster(t.Context(), NewForTest(t), l.opt)
 		switch {
@@ -298,7 +306,8 @@ func (r *results) markdown() string {
 func summary(fault string, rows []FaultResult) string {
 	var outages []time.Duration
 	var two time.Duration
-	changed, left := 0, false
+	changed := 0
+	left := false
 	for _, r := range rows {
 		outages = append(outages, r.Outage())
 		two += r.Verdict.TwoOwners
@@ -331,7 +340,8 @@ func millis(d time.Duration) string {
 func TestSummary(t *testing.T) {
 	well := FaultResult{MaxOutage: 400 * time.Millisecond, Verdict: Verdict{Outage: 10 * time.Millisecond, Owners: []string{"n1", "n2"}}}
 	bad := well
-	bad.Verdict.TwoOwners, bad.Verdict.KeepalivedActive = 7*time.Millisecond, true
+	bad.Verdict.TwoOwners = 7 * time.Millisecond
+	bad.Verdict.KeepalivedActive = true
 	for want, rows := range map[string][]FaultResult{
 		"| kill -9 | 10 ms | 10 ms | 400 ms | 2 of 2 |":                                                      {well, well},
 		"| kill -9: **two owners for 7 ms**: **keepalived left Backup** | 10 ms | 10 ms | 400 ms | 2 of 2 |": {well, bad},

@@ -110,7 +110,8 @@ func (h *Host) StartStreams(to []netip.Addr, perAddr, size int, interval time.Du
 
 // echoLoop sends and verifies blocks until the connection fails, and returns the error.
 func (s *TCPStreams) echoLoop(c net.Conn, size int, interval time.Duration) error {
-	block, back := make([]byte, size), make([]byte, size)
+	block := make([]byte, size)
+	back := make([]byte, size)
 	for n := byte(1); ; n++ {
 		for i := range block {
 			block[i] = n + byte(i)

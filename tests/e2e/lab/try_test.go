@@ -137,7 +137,8 @@ func (c *Cluster) runObservedDrill(t *testing.T, from *Node, args ...string) api
 		t.Errorf("two owners for %v", v.TwoOwners)
 	}
 	const slack = 50 * time.Millisecond
-	seen, paused := time.Duration(r.OutageMS*float64(time.Millisecond)), time.Duration(r.ResolutionMS*float64(time.Millisecond))
+	seen := time.Duration(r.OutageMS * float64(time.Millisecond))
+	paused := time.Duration(r.ResolutionMS * float64(time.Millisecond))
 	if (seen - v.Outage).Abs() > slack+paused+v.ProbeGap {
 		t.Fatalf("the drill reports an outage of %v, and the probe saw %v", seen, v.Outage)
 	}

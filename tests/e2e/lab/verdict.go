@@ -36,7 +36,8 @@ func (c *Cluster) Judge(from, to Instant) (Verdict, error) {
 		}
 		return out
 	}
-	t4, t6 := traces(c.Probes4), traces(c.Probes6)
+	t4 := traces(c.Probes4)
+	t6 := traces(c.Probes6)
 	v.Outage = Outage(t4[0].Replies, from, to).Length()
 	v.Owners = Owners(t4[0].Replies, from, to)
 	v.ProbeGap = LongestProbeGap(t4[0], from, to).Length()

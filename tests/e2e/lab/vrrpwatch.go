@@ -178,7 +178,8 @@ func (w *VRRPWatch) recordAdvert(frame []byte, at Instant) {
 	if !ok {
 		return
 	}
-	a.Host, a.At = w.host.Name, at
+	a.Host = w.host.Name
+	a.At = at
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.adverts = append(w.adverts, a)
@@ -210,7 +211,9 @@ func parseAdvert(frame []byte) (Advert, bool) {
 	if len(vrrp) < 8 {
 		return Advert{}, false
 	}
-	a.Version, a.VRID, a.Priority = int(vrrp[0]>>4), int(vrrp[1]), int(vrrp[2])
+	a.Version = int(vrrp[0] >> 4)
+	a.VRID = int(vrrp[1])
+	a.Priority = int(vrrp[2])
 	return a, true
 }
 

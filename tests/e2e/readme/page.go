@@ -38,7 +38,8 @@ func parsePage(file string) (page, error) {
 		return p, err
 	}
 	for _, block := range codeBlockPattern.FindAllStringSubmatch(string(b), -1) {
-		language, text := block[1], block[2]
+		language := block[1]
+		text := block[2]
 		switch {
 		case language == "yaml" && p.config == "":
 			p.config = text
@@ -51,7 +52,8 @@ func parsePage(file string) (page, error) {
 			for line := range strings.Lines(text) {
 				c := command{line: strings.TrimSpace(line)}
 				if m := trailingCommentPattern.FindStringSubmatch(c.line); m != nil {
-					c.line, c.comment = m[1], m[2]
+					c.line = m[1]
+					c.comment = m[2]
 				}
 				if language != "" || !knownCommandPattern.MatchString(c.line) {
 					return p, fmt.Errorf("%s: %q is no command that is known here", file, c.line)

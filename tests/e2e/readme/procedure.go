@@ -39,7 +39,8 @@ func findSection(page, title string) (string, error) {
 func parseSteps(section string) ([]step, error) {
 	var steps []step
 	for _, block := range fencePattern.FindAllStringSubmatch(section, -1) {
-		indent, language := block[1], block[2]
+		indent := block[1]
+		language := block[2]
 		text := regexp.MustCompile("(?m)^"+indent).ReplaceAllString(block[3], "")
 		if language != "console" {
 			if m := filePattern.FindStringSubmatch(text); m != nil {

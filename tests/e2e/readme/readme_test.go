@@ -38,7 +38,8 @@ var places = map[string][]int{"on each host": {1, 2, 3}, "on the first host:": {
 // TestSameCommands checks that the READMEs have the same commands. The Docker Compose commands,
 // which only the Chinese README has, must match those on the examples' own pages.
 func TestSameCommands(t *testing.T) {
-	en, zh := mustRead(t, english), mustRead(t, chinese)
+	en := mustRead(t, english)
+	zh := mustRead(t, chinese)
 	if len(zh.commands) < len(en.commands) {
 		t.Fatalf("%s has %d commands, %s %d", chinese, len(zh.commands), english, len(en.commands))
 	}
@@ -224,7 +225,8 @@ func (n *newcomer) compareConfig(t *testing.T, text string) {
 	for _, h := range n.hosts {
 		var want, got map[string]any
 		must.Do(t, yaml.Unmarshal([]byte(text), &want))
-		want["node"], want["address"] = h.Name, h.IPv4.String()+":7950"
+		want["node"] = h.Name
+		want["address"] = h.IPv4.String() + ":7950"
 		file := must.Get(h.run("cat /etc/quorate/quorate.yaml"))(t)
 		must.Do(t, yaml.Unmarshal([]byte(file), &got))
 		if d := cmp.Diff(want, got); d != "" {

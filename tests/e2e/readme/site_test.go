@@ -128,7 +128,8 @@ func (s *site) followSection(t *testing.T, page, title string, p patience, promi
 	for _, st := range steps {
 		var want promise
 		if len(promises) > 0 && promises[0].step == st.host+"# "+st.command {
-			want, promises = promises[0], promises[1:]
+			want = promises[0]
+			promises = promises[1:]
 		}
 		if err := s.perform(t, st, p, want); err != nil {
 			return fmt.Errorf("%s, %s: %w", page, title, err)
@@ -182,7 +183,8 @@ var (
 
 func (s *site) runStep(t *testing.T, h *host, st step, p patience, want promise) error {
 	t.Helper()
-	isQuery, limit := queryPattern.MatchString(st.command), p.command
+	isQuery := queryPattern.MatchString(st.command)
+	limit := p.command
 	if isQuery {
 		limit = p.query
 	}

@@ -35,7 +35,9 @@ type reply struct {
 func ask(t *testing.T, h *lab.Host, every time.Duration, ask func() (who string, err error)) *client {
 	t.Helper()
 	c := &client{}
-	entered, done, ended := make(chan error), make(chan struct{}), make(chan struct{})
+	entered := make(chan error)
+	done := make(chan struct{})
+	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		runtime.LockOSThread() // and never unlocked: the thread is of no use to others

@@ -141,7 +141,8 @@ func (g *gateway) move(t *testing.T, what string) {
 	t.Helper()
 	g.whole(t)
 	owner := g.answers(t)
-	next, from := g.other(owner), lab.Now()
+	next := g.other(owner)
+	from := lab.Now()
 	owner.runWithRetries(t, fmt.Sprintf("quorate move gateway %s 2>&1 | grep -e '→ %[1]s' -e 'is on %[1]s already'", next.Name))
 	if g.answers(t) != next {
 		t.Errorf("%s still answers after the move to %s", owner.Name, next.Name)
@@ -154,7 +155,8 @@ func (g *gateway) move(t *testing.T, what string) {
 func (g *gateway) fail(t *testing.T, what string, inject func(owner *host)) *host {
 	t.Helper()
 	time.Sleep(time.Second) // lets conntrackd resynchronize after the previous step
-	owner, from := g.answers(t), lab.Now()
+	owner := g.answers(t)
+	from := lab.Now()
 	inject(owner)
 	until(t, what+": the other firewall answers", func() bool { return g.answers(t) != owner })
 	g.waitForClients(t, what, from)
@@ -174,7 +176,8 @@ func (g *gateway) waitForClients(t *testing.T, what string, from lab.Instant) {
 func (g *gateway) stay(t *testing.T, what string, do, undo func(*testing.T)) {
 	t.Helper()
 	g.whole(t)
-	owner, from := g.answers(t), lab.Now()
+	owner := g.answers(t)
+	from := lab.Now()
 	do(t)
 	time.Sleep(lab.LongLease + 2*time.Second) // an owner that cannot renew its lease would lose it
 	for _, c := range g.clients {
@@ -206,7 +209,9 @@ func TestFirewalls(t *testing.T) {
 	pulled := g.fail(t, "the outer cable is out", func(h *host) { ip(t, cable+h.Name+" down") })
 	ip(t, cable+pulled.Name+" up")
 
-	n1, n2, n3 := g.hosts[0], g.hosts[1], g.hosts[2]
+	n1 := g.hosts[0]
+	n2 := g.hosts[1]
+	n3 := g.hosts[2]
 	g.stay(t, "the firewalls do not hear each other",
 		func(t *testing.T) { must.Do(t, errors.Join(g.Block(n1.Host, n2.Host), g.Block(n2.Host, n1.Host))) },
 		func(t *testing.T) { must.Do(t, errors.Join(g.Unblock(n1.Host, n2.Host), g.Unblock(n2.Host, n1.Host))) })
@@ -214,7 +219,8 @@ func TestFirewalls(t *testing.T) {
 
 	// Without conntrackd, the next owner knows no connections once its own table is flushed. The old
 	// owner still knows them, so it is stopped and cannot take the group back.
-	owner, from := g.answers(t), lab.Now()
+	owner := g.answers(t)
+	from := lab.Now()
 	next := g.other(owner)
 	next.signal(t, "conntrackd", "KILL")
 	must.Do(t, next.Do(func() error { return netlink.ConntrackTableFlush(netlink.ConntrackTable) }))

@@ -63,7 +63,8 @@ func newDatabase(t *testing.T) *database {
 		h.example(t, "postgresql-patroni.yml")
 		h.run(t, "mkdir -p /run/postgresql && chown postgres: /run/postgresql /var/lib/postgresql")
 	}
-	n1, n2 := s.hosts[0], s.hosts[1]
+	n1 := s.hosts[0]
+	n2 := s.hosts[1]
 	time.Sleep(5 * time.Second)
 	if early := s.probe.Trace().Replies; len(early) > 0 {
 		t.Errorf("%s answered for the address before there was a primary", early[0].Host)

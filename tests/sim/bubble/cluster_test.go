@@ -113,10 +113,12 @@ func (c *testCluster) later(d time.Duration, do func()) {
 func (c *testCluster) run(d time.Duration) {
 	end := c.judge.now() + d
 	for {
-		next, at := -1, end
+		next := -1
+		at := end
 		for i, e := range c.due {
 			if e.at <= at {
-				next, at = i, e.at
+				next = i
+				at = e.at
 			}
 		}
 		if wait := at - c.judge.now(); wait > 0 {
@@ -182,7 +184,8 @@ func (c *testCluster) unsettled() string {
 // took until then.
 func (c *testCluster) settle(bound time.Duration) time.Duration {
 	c.t.Helper()
-	began, since := c.judge.now(), c.judge.now()
+	began := c.judge.now()
+	since := c.judge.now()
 	for {
 		wrong := c.unsettled()
 		now := c.judge.now()

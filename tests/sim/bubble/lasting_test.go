@@ -27,7 +27,8 @@ var topologies = []topology{
 	{"own witness", func(t *testing.T, seed uint64) *testCluster {
 		c := newCluster(t, 3, seed)
 		witness := c.hosts[2]
-		witness.role, c.net.far[witness.addr.Addr()] = fsm.Witness, 5*time.Millisecond
+		witness.role = fsm.Witness
+		c.net.far[witness.addr.Addr()] = 5 * time.Millisecond
 		return c
 	}},
 	{"shared witness", func(t *testing.T, seed uint64) *testCluster {
@@ -212,7 +213,9 @@ func TestWitnessNodeWithLongLease(t *testing.T) {
 	for _, long := range []time.Duration{1800 * time.Millisecond, 1900 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3, 1)
-			c.lease, c.hosts[2].role, c.hosts[2].lease = lease, fsm.Witness, long
+			c.lease = lease
+			c.hosts[2].role = fsm.Witness
+			c.hosts[2].lease = long
 			c.form()
 			owner := c.owner()
 			leader := c.otherHost(owner)
@@ -232,8 +235,10 @@ func TestWitnessNodeWithLongLease(t *testing.T) {
 func TestSoleHostKeepsPollingWitness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1)
-		host, witness := c.hosts[0], c.hosts[1]
-		witness.role, witness.seldom = fsm.Witness, true
+		host := c.hosts[0]
+		witness := c.hosts[1]
+		witness.role = fsm.Witness
+		witness.seldom = true
 		c.form()
 		c.run(5 * time.Second)
 		host.life.part.Agent().Release() // the host is ineligible for 10 s

@@ -59,7 +59,8 @@ func readManualExamples(t *testing.T) (examples []manualExample) {
 	for _, path := range append(must.Get(filepath.Glob("../../../docs/*.md"))(t), "../../../README.md") {
 		page := string(must.Get(os.ReadFile(path))(t))
 		for _, m := range yamlBlock.FindAllStringSubmatchIndex(page, -1) {
-			indent, block := page[m[2]:m[3]], page[m[4]:m[5]]
+			indent := page[m[2]:m[3]]
+			block := page[m[4]:m[5]]
 			text := strings.ReplaceAll(block, "\n"+indent, "\n")
 			if !strings.Contains(text, "\nvips:") {
 				continue
@@ -79,7 +80,8 @@ func readManualExamples(t *testing.T) (examples []manualExample) {
 
 // parse returns the configuration of the host with the given number, such as n2 at 10.0.0.2.
 func (e manualExample) parse(t *testing.T, number int) *config.Config {
-	name, addr := fmt.Sprintf("n%d", number), netip.AddrFrom4([4]byte{10, 0, 0, byte(number)})
+	name := fmt.Sprintf("n%d", number)
+	addr := netip.AddrFrom4([4]byte{10, 0, 0, byte(number)})
 	text := strings.NewReplacer("\nnode: n1", "\nnode: "+name, "\naddress: 10.0.0.1", "\naddress: "+addr.String()).Replace(e.text)
 	h := config.Host{
 		Name:      func() (string, error) { return name, nil },
@@ -116,8 +118,10 @@ func (e manualExample) runCluster(t *testing.T) {
 		join.Config = e.parse(t, l.host.i+1)
 		join.Config.KeyFile = l.host.keyFile // the node writes its address book next to this file
 		services := healthyServices{l, cfg.Document}
-		join.Agent.Hooks, join.Agent.BGP = services, services
-		join.Agent.Relay, join.Agent.Core.CanRelay = idleRelay{}, true
+		join.Agent.Hooks = services
+		join.Agent.BGP = services
+		join.Agent.Relay = idleRelay{}
+		join.Agent.Core.CanRelay = true
 	}
 	for _, h := range c.hosts {
 		h.start()
@@ -153,7 +157,8 @@ func wantHealthy(t *testing.T, doc fsm.Document, statuses []nodestatus.Status) {
 	t.Helper()
 	owners := map[string]int{}
 	for _, s := range statuses {
-		findings, problems := diagnose.Findings(s), slices.Concat(s.Problems, diagnose.DerivedProblems(s))
+		findings := diagnose.Findings(s)
+		problems := slices.Concat(s.Problems, diagnose.DerivedProblems(s))
 		for _, v := range s.VIPs {
 			if v.Problem != "" {
 				problems = append(problems, v.Problem)

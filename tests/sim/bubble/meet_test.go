@@ -93,7 +93,8 @@ var meetings = []struct {
 		}
 	}},
 	{"a new host joins one of two just then", "", 5, func(m *meeting) {
-		other, third := m.rest[0], m.rest[1]
+		other := m.rest[0]
+		third := m.rest[1]
 		m.cutBoth(m.left, other)
 		m.cutBoth(m.left, third)
 		m.recovers(other)

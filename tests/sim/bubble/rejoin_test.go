@@ -22,7 +22,8 @@ const rejoinBound = 30 * time.Second
 func withAutoRejoin(t *testing.T, members int, f func(c *testCluster, spare *host)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, members+1, 1)
-		c.founders, c.autoRejoin = 3, true
+		c.founders = 3
+		c.autoRejoin = true
 		for _, h := range c.hosts[:c.founders] {
 			must.Do(t, os.MkdirAll(h.dir, 0o700))
 			must.Do(t, os.WriteFile(filepath.Join(h.dir, "allow-bootstrap"), nil, 0o600))
@@ -172,7 +173,8 @@ func TestRemovedHostRejoins(t *testing.T) {
 // TestRemovedHostKeepsStateWhileItVotes removes a running node whose vote the cluster still needs.
 func TestRemovedHostKeepsStateWhileItVotes(t *testing.T) {
 	withAutoRejoin(t, 3, func(c *testCluster, _ *host) {
-		removed, down := c.hosts[1], c.hosts[2]
+		removed := c.hosts[1]
+		down := c.hosts[2]
 		down.life.kill(true)
 		c.run(3 * time.Second)
 		if err := c.hosts[0].life.part.Agent().Remove(c.t.Context(), core.Removal{Node: removed.name(), Force: true}); err != nil {
@@ -193,7 +195,8 @@ func TestRemovedHostKeepsStateWhileItVotes(t *testing.T) {
 func TestWipedFoundersFormNoSecondCluster(t *testing.T) {
 	tier.Long(t)
 	withAutoRejoin(t, 4, func(c *testCluster, _ *host) {
-		founders, survivor := c.hosts[:3], c.hosts[3]
+		founders := c.hosts[:3]
+		survivor := c.hosts[3]
 		c.cutOff(survivor)
 		for _, h := range founders {
 			h.life.kill(true)

@@ -100,7 +100,8 @@ func TestFirstHostLosesItsDisk(t *testing.T) {
 // the original cluster must continue and the new one must be superseded, even after a restart.
 func TestYoungerClusterIsSuperseded(t *testing.T) {
 	grown(t, 4, 1, func(c *testCluster) {
-		old, young := c.hosts[1:4], []*host{c.hosts[0], c.hosts[4]}
+		old := c.hosts[1:4]
+		young := []*host{c.hosts[0], c.hosts[4]}
 		young[0].life.kill(true)
 		for _, o := range old {
 			c.cutBoth(young[0], o)
@@ -150,7 +151,9 @@ func TestYoungerClusterIsSuperseded(t *testing.T) {
 func TestAbsentNodeLearnsClusterResumed(t *testing.T) {
 	tier.Long(t)
 	grown(t, 5, 0, func(c *testCluster) {
-		young, old, away := c.hosts[0], c.hosts[1:4], c.hosts[4]
+		young := c.hosts[0]
+		old := c.hosts[1:4]
+		away := c.hosts[4]
 		young.life.kill(true)
 		for _, h := range c.hosts[1:] {
 			c.cutBoth(young, h)

@@ -10,7 +10,8 @@ import (
 func stutter(w *World, n *Node, every, late time.Duration) {
 	w.after(every, func() {
 		at := w.now + late
-		n.busyUntil, n.wakeAt = at, at
+		n.busyUntil = at
+		n.wakeAt = at
 		w.after(late, func() {
 			if n.wakeAt == at && n.alive {
 				n.runLoopOnce(true)

@@ -89,7 +89,8 @@ func play(t *testing.T, program string, first, last, nodes, groups int) (each []
 		for at, n := range before {
 			w[at] -= n
 		}
-		each, before = append(each, w), after
+		each = append(each, w)
+		before = after
 	}
 	return each
 }
@@ -120,7 +121,8 @@ func profile(t *testing.T, program string, scenes, nodes, groups int) work {
 func TestWorkScalesLinearly(t *testing.T) {
 	tier.Long(t)
 	program := counted(t)
-	few, many := play(t, program, 0, len(scenes)-1, 3, 100), play(t, program, 0, len(scenes)-1, 3, 1000)
+	few := play(t, program, 0, len(scenes)-1, 3, 100)
+	many := play(t, program, 0, len(scenes)-1, 3, 1000)
 	for i, s := range scenes {
 		t.Run(s.name+", groups", func(t *testing.T) { straight(t, 16, few[i], many[i]) })
 	}

@@ -101,7 +101,8 @@ func TestRules(t *testing.T) {
 // TestEveryModelRuleIsMutated checks that TestRules covers every rule that the model can disable.
 func TestEveryModelRuleIsMutated(t *testing.T) {
 	text := must.Get(os.ReadFile("lease.pml"))(t)
-	there, listed := map[string]bool{}, map[string]bool{}
+	there := map[string]bool{}
+	listed := map[string]bool{}
 	for line := range strings.Lines(string(text)) {
 		if strings.HasPrefix(line, "#if") || strings.HasPrefix(line, "#elif") {
 			for _, r := range condition.FindAllString(line, -1) {
@@ -142,14 +143,19 @@ func search(t *testing.T, bounds string, rules ...string) string {
 	turns <- struct{}{}
 	defer func() { <-turns }()
 	model := must.Get(filepath.Abs("lease.pml"))(t)
-	dir, args := t.TempDir(), []string{"-a"}
+	dir := t.TempDir()
+	args := []string{"-a"}
 	for _, d := range append(strings.Fields(bounds), rules...) {
 		args = append(args, "-D"+d)
 	}
 	run(t, dir, "spin", append(args, model)...)
-	optimize, table := "-O0", "-w20" // most searches take less time than the compiler would need to make them quick
+	// most searches take less time than the compiler would need to make them quick
+	optimize := "-O0"
+	table := "-w20"
 	if bounds == epochs || len(rules) == 0 && slices.Contains([]string{documents, majority, three}, bounds) {
-		optimize, table = "-O2", "-w23" // these go through millions of states
+		// these go through millions of states
+		optimize = "-O2"
+		table = "-w23"
 	}
 	run(t, dir, "gcc", "-w", "-pipe", optimize, "-DSAFETY", "-DNOREDUCE", "-DNOFAIR", "-DNOCOMP", "-DNOBOUNDCHECK", "-DMEMLIM=3000", "-o", "pan", "pan.c")
 	return run(t, dir, "./pan", "-n", "-m300000", table)

@@ -107,7 +107,8 @@ func TestMutantsMatchRules(t *testing.T) {
 func ruleRows(t *testing.T, file string) map[string]string {
 	t.Helper()
 	text := must.Get(os.ReadFile(file))(t)
-	rows, in := map[string]string{}, false
+	rows := map[string]string{}
+	in := false
 	for line := range strings.Lines(string(text)) {
 		cells := strings.Split(line, "|")
 		switch {
@@ -135,7 +136,8 @@ type mutantLab struct {
 
 func newMutantLab(t *testing.T, top string) *mutantLab {
 	t.Helper()
-	ways, proofs := map[string]mutant{}, map[string]bool{}
+	ways := map[string]mutant{}
+	proofs := map[string]bool{}
 	for _, m := range mutants {
 		ways[m.rule], proofs[filepath.Join(top, m.proof().pkg)] = m, true
 	}
@@ -183,7 +185,8 @@ func (l *mutantLab) run(t *testing.T, without []string, of proof, args ...string
 	c.Dir = filepath.Join(l.top, of.pkg)
 	c.Env = append(os.Environ(), mutantsVar+"="+strings.Join(without, ","), "GOMAXPROCS=1", tier.EnvVar+"=1")
 	var out bytes.Buffer
-	c.Stdout, c.Stderr = &out, &out
+	c.Stdout = &out
+	c.Stderr = &out
 	err := c.Run()
 	output = out.String()
 	var exit *exec.ExitError

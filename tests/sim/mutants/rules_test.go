@@ -96,13 +96,15 @@ const mutantsVar = "QUORATE_MUTANTS"
 // nothing of it.
 func writeOverlay(t *testing.T, top string, rules map[string]rule, ways map[string]mutant) string {
 	t.Helper()
-	dir, replace := t.TempDir(), map[string]string{}
+	dir := t.TempDir()
+	replace := map[string]string{}
 	put := func(file, text string) {
 		written := filepath.Join(dir, fmt.Sprintf("%d.go", len(replace)))
 		replace[filepath.Join(top, file)] = written
 		must.Do(t, os.WriteFile(written, []byte(text), 0o600))
 	}
-	byFile, byDir := map[string][]rule{}, map[string][]rule{}
+	byFile := map[string][]rule{}
+	byDir := map[string][]rule{}
 	for _, name := range slices.Sorted(maps.Keys(rules)) { // the same text each time, so that Go's cache has what is compiled of it
 		r := rules[name]
 		byFile[r.file] = append(byFile[r.file], r)

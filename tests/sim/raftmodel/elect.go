@@ -41,12 +41,15 @@ func (c *Cluster) Elect(s int, mode Campaign, reach func(from, to int) bool) boo
 	if !sv.up || sv.role == leader || !sv.latest.Voters.Has(s) {
 		return false
 	}
-	sv.role, sv.leader = candidate, noServer
+	sv.role = candidate
+	sv.leader = noServer
 	b := voteRequest{from: s, term: sv.term + 1, last: sv.last(), mode: mode}
 	if mode == Ordinary && !c.requestVotes(b, reach, (*server).preVote) {
 		return false
 	}
-	sv.term, sv.votedTerm, sv.votedFor = b.term, b.term, s
+	sv.term = b.term
+	sv.votedTerm = b.term
+	sv.votedFor = s
 	if !c.requestVotes(b, reach, (*server).vote) {
 		return false
 	}
@@ -58,7 +61,8 @@ func (c *Cluster) Elect(s int, mode Campaign, reach func(from, to int) bool) boo
 // candidate that loses and sees a higher term becomes a follower.
 func (c *Cluster) requestVotes(b voteRequest, reach func(from, to int) bool, ask func(*server, voteRequest) (bool, uint64)) bool {
 	sv := c.servers[b.from]
-	granted, newest := 1, b.term
+	granted := 1
+	newest := b.term
 	for set := sv.latest.Voters.Without(b.from); set != 0; set = set.rest() {
 		v := set.first()
 		voter := c.servers[v]
@@ -120,14 +124,16 @@ func (s *server) vote(b voteRequest) (bool, uint64) {
 	if isNewer(s.last(), b.last) {
 		return false, s.term
 	}
-	s.votedTerm, s.votedFor = b.term, b.from
+	s.votedTerm = b.term
+	s.votedFor = b.from
 	return true, s.term
 }
 
 // becomeLeader makes s the leader after it has won an election.
 func (c *Cluster) becomeLeader(s int) {
 	sv := c.servers[s]
-	sv.role, sv.leader = leader, s
+	sv.role = leader
+	sv.leader = s
 	sv.replication = replication{termStart: sv.last().Index + 1}
 	for set := sv.latest.all(); set != 0; set = set.rest() {
 		sv.next[set.first()] = sv.termStart

@@ -24,7 +24,8 @@ func (c *Cluster) Start(s int) Started {
 	if sv.up {
 		panic(fmt.Sprintf("raftmodel: server %d was started and runs already", s))
 	}
-	sv.up, sv.state = true, c.empty
+	sv.up = true
+	sv.state = c.empty
 	sv.becomeFollower()
 	c.out = c.out[:0]
 	snap := c.Snapshot(s)
@@ -169,8 +170,10 @@ func (c *Cluster) compactLog(s int, index uint64) {
 // restore replaces the server's state with snap. Like hashicorp/raft, it leaves the commit index
 // unchanged and does not check whether the snapshot is older than the state.
 func (s *server) restore(snap *Snapshot) {
-	s.lastSeen, s.state = snap.Position, snap.State
-	s.dispatched, s.applied = snap.Index, snap.Index
+	s.lastSeen = snap.Position
+	s.state = snap.State
+	s.dispatched = snap.Index
+	s.applied = snap.Index
 	s.latest = indexedConfiguration{snap.Configuration, snap.ConfiguredAt}
 	s.committed = s.latest
 }
@@ -178,7 +181,8 @@ func (s *server) restore(snap *Snapshot) {
 // readConfigurations recomputes the latest and the committed configuration from the newest snapshot
 // and the log entries after it.
 func (s *server) readConfigurations() {
-	s.latest, s.committed = indexedConfiguration{}, indexedConfiguration{}
+	s.latest = indexedConfiguration{}
+	s.committed = indexedConfiguration{}
 	if len(s.snapshots) > 0 {
 		snap := s.snapshots[0]
 		s.latest = indexedConfiguration{snap.Configuration, snap.ConfiguredAt}

@@ -299,7 +299,10 @@ func (s *server) entryAt(index uint64) *Entry {
 }
 
 // becomeFollower makes the server a follower with no known leader.
-func (s *server) becomeFollower() { s.role, s.leader = follower, noServer }
+func (s *server) becomeFollower() {
+	s.role = follower
+	s.leader = noServer
+}
 
 // wipe erases the disk and stops the server.
 func (s *server) wipe() {

@@ -80,7 +80,8 @@ func TestMutants(t *testing.T) {
 		"a change of voters does not wait for the one before": {runKinds{members: true}, func(x *run) {
 			each(x, func(s int, sv *server) {
 				if sv.role == leader {
-					sv.committed, sv.termStart = sv.latest, 0
+					sv.committed = sv.latest
+					sv.termStart = 0
 				}
 			})
 		}},

@@ -253,7 +253,9 @@ func (c *Cluster) TakeOver(reason fsm.Reason, blockedFor time.Duration) {
 	c.AssignToOther()
 	c.Run(time.Second)
 	c.BlockedUntil = c.Now.Add(blockedFor)
-	c.Emitted, c.EffectCursor, c.RunCursor = nil, 0, 0
+	c.Emitted = nil
+	c.EffectCursor = 0
+	c.RunCursor = 0
 	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Self.ID, Seen: c.State.Assignments["web"].Epoch, Reason: reason}})
 }
 

@@ -50,7 +50,9 @@ func NewLAN(t *testing.T) *LAN {
 
 // Add starts a router. end4 and end6 are the last bytes of its IPv4 and IPv6 source addresses.
 func (l *LAN) Add(name string, v fsm.VRRP, preempt fsm.Preempt, end4, end6 byte, addrs ...netip.Prefix) *Router {
-	v.ID, v.Checksum, v.Outranked = 51, fsm.ChecksumAuto, fsm.OutrankedYield
+	v.ID = 51
+	v.Checksum = fsm.ChecksumAuto
+	v.Outranked = fsm.OutrankedYield
 	if v.Version == 0 {
 		v.Version = 3
 	}
@@ -92,7 +94,8 @@ func (l *LAN) Run(d time.Duration) {
 		for _, h := range l.Routers {
 			if w := max(h.Core.NextWakeup(), l.Now); !h.Stopped && w <= next {
 				if w < next {
-					next, woken = w, nil
+					next = w
+					woken = nil
 				}
 				woken = append(woken, h)
 			}
@@ -142,7 +145,8 @@ func (rt *Router) execute(e core.Effect) {
 		for _, at := range e.Addrs {
 			for _, o := range rt.LAN.Routers {
 				if o != rt && o.Bound[at.Prefix.Addr()] {
-					p.Addr, p.MAC = at.Prefix.Addr(), "02:00:00:00:00:09"
+					p.Addr = at.Prefix.Addr()
+					p.MAC = "02:00:00:00:00:09"
 				}
 			}
 		}

@@ -49,7 +49,8 @@ func NewRestartedNode(t *testing.T, doc fsm.Document, inherited ...netip.Prefix)
 func (r *RestartedNode) Start(logAtStart election.LogAtStart) {
 	r.Core = node.New(core.Config{Self: r.Self, Boot: election.BootID{1}, StartedAt: r.Now, Lease: Lease, RenewInterval: RenewInterval,
 		Grace: election.GraceBPF, MaxLeaseBound: 2 * Lease, LogAtStart: logAtStart, InheritedAddrs: r.Inherited})
-	r.Emitted, r.EffectCursor = nil, 0
+	r.Emitted = nil
+	r.EffectCursor = 0
 	set := election.VoterSet{Term: 1, Index: 1, Voters: []fsm.InstanceID{r.Self.ID}}
 	r.Step(core.VotersChanged{Log: election.VoterLog{Last: set, LastCommitted: true}})
 }

@@ -333,9 +333,11 @@ func (h *Host) CanReach(t testing.TB, addr netip.Addr, timeout time.Duration) bo
 // It does not use net.Dialer, which sends nothing if its deadline passes before the system call.
 func isRefused(addr netip.Addr, wait time.Duration) (bool, error) {
 	const port = 9
-	family, to := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Addr: addr.As16(), Port: port})
+	family := unix.AF_INET6
+	to := unix.Sockaddr(&unix.SockaddrInet6{Addr: addr.As16(), Port: port})
 	if addr.Is4() {
-		family, to = unix.AF_INET, &unix.SockaddrInet4{Addr: addr.As4(), Port: port}
+		family = unix.AF_INET
+		to = &unix.SockaddrInet4{Addr: addr.As4(), Port: port}
 	}
 	fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

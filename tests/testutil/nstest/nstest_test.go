@@ -9,9 +9,11 @@ import (
 
 // TestAddressIsUsableAtOnce checks that the first packet after AddAddr gets a reply.
 func TestAddressIsUsableAtOnce(t *testing.T) {
-	client, server := New(t), New(t)
+	client := New(t)
+	server := New(t)
 	Connect(t, client, "eth0", server, "eth0")
-	conn, mac := client.ListenPacket(t, "eth0"), client.MAC(t, "eth0")
+	conn := client.ListenPacket(t, "eth0")
+	mac := client.MAC(t, "eth0")
 	for _, prefix := range []string{"192.0.2.1/24", "2001:db8::1/64"} {
 		addr := netip.MustParsePrefix(prefix).Addr()
 		if replier, ok := ProbeAddr(t, conn, mac, addr, time.Nanosecond); ok || replier != nil {

@@ -55,7 +55,8 @@ func Read(t testing.TB, dir string) *Set {
 			if other, twice := s.archives[name]; twice {
 				t.Fatalf("%s is in %s and in %s: give one another name", name, other, path)
 			}
-			s.MapFS[name], s.archives[name] = &fstest.MapFile{Data: f.Data, Mode: 0o644}, path
+			s.MapFS[name] = &fstest.MapFile{Data: f.Data, Mode: 0o644}
+			s.archives[name] = path
 		}
 	}
 	return s

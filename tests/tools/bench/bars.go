@@ -70,7 +70,8 @@ func markdown(rows [][]string) string {
 func (r *report) faultTable(heartbeat time.Duration) string {
 	rows := [][]string{{"Downtime when", ours, theirs, tuned, frr, "Ratio of quorate to tuned"}}
 	for _, f := range faults {
-		o, t := r.find(ours, f, millis(heartbeat), 1), r.find(tuned, f, millis(heartbeat), 1)
+		o := r.find(ours, f, millis(heartbeat), 1)
+		t := r.find(tuned, f, millis(heartbeat), 1)
 		row := []string{faultNames[f], r.cell(o), r.cell(r.find(theirs, f, millis(heartbeat), 1)), r.cell(t), r.cell(r.find(frr, f, millis(heartbeat), 1)), "-"}
 		if o != nil && t != nil && t.median() >= 10 {
 			row[5] = fmt.Sprintf("%.2f", o.median()/t.median())
@@ -112,7 +113,8 @@ func (r *report) sizeTable() string {
 	for _, size := range sizes {
 		n := size.addresses
 		for _, what := range []string{"cut to last", "first to last", "first to announced"} {
-			o, t := r.find(ours, what, millis(slow), n), r.find(theirs, what, millis(slow), n)
+			o := r.find(ours, what, millis(slow), n)
+			t := r.find(theirs, what, millis(slow), n)
 			if o == nil || t == nil {
 				continue
 			}
@@ -144,7 +146,8 @@ func (r *report) idleTable() string {
 }
 
 func (r *report) idleCell(who, what string, heartbeat time.Duration, groups int) string {
-	s, m := r.find(who, what, millis(heartbeat), groups), r.find(who, what+inMemory, millis(heartbeat), groups)
+	s := r.find(who, what, millis(heartbeat), groups)
+	m := r.find(who, what+inMemory, millis(heartbeat), groups)
 	if s == nil || m == nil {
 		return "-"
 	}
@@ -183,7 +186,8 @@ func (r *report) slowerTable() string {
 		if our == seldom {
 			our = usual
 		}
-		o, t := r.find(ours, f.series, millis(our), f.size), r.find(theirs, f.series, millis(f.heartbeat), f.size)
+		o := r.find(ours, f.series, millis(our), f.size)
+		t := r.find(theirs, f.series, millis(f.heartbeat), f.size)
 		if fast := r.find(tuned, f.series, millis(f.heartbeat), f.size); t != nil && fast != nil && fast.median() < t.median() {
 			t = fast
 		}

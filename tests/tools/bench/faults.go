@@ -82,7 +82,8 @@ func (b *run) faults(ctx context.Context, until time.Time, heartbeat time.Durati
 
 // isNear reports whether more runs could still change who is faster when the owner is cut off.
 func (b *run) isNear(heartbeat time.Duration) bool {
-	o, t := b.find(ours, "cut", millis(heartbeat), 1), b.find(tuned, "cut", millis(heartbeat), 1)
+	o := b.find(ours, "cut", millis(heartbeat), 1)
+	t := b.find(tuned, "cut", millis(heartbeat), 1)
 	return o != nil && t != nil && math.Abs(o.median()/t.median()-1) < 0.1
 }
 

@@ -78,7 +78,8 @@ func (r *report) summary() string {
 		{"cut", "Failover after a host failure"},
 		{"move", "A planned move"},
 	} {
-		q, k := find(ours, item.fault), find(theirs, item.fault)
+		q := find(ours, item.fault)
+		k := find(theirs, item.fault)
 		if q != nil && k != nil {
 			fmt.Fprintf(&b, "- **%s** takes %s at the default lease. keepalived with a comparable timeout takes %s.\n",
 				item.title, number(q.median(), "ms"), number(k.median(), "ms"))
@@ -86,7 +87,8 @@ func (r *report) summary() string {
 	}
 	fmt.Fprintf(&b, "- **Two owners at once**, however briefly, occurred in %s with quorate, and in %s with keepalived.\n",
 		r.splitBrainCount(ours), r.splitBrainCount(theirs))
-	cpu, memory := find(ours, "idle owner"), find(ours, "idle owner"+inMemory)
+	cpu := find(ours, "idle owner")
+	memory := find(ours, "idle owner"+inMemory)
 	if cpu != nil && memory != nil {
 		fmt.Fprintf(&b, "- **An idle owner** of one group uses %s of a CPU core and %s of memory.\n",
 			number(cpu.median(), "%"), number(memory.median(), "MB"))

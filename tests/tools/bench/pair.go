@@ -80,7 +80,8 @@ func (b *run) startPair(ctx context.Context, of [2]int, make maker) (_ *pair, er
 		if err != nil {
 			return nil, err
 		}
-		p.hosts, p.routers = append(p.hosts, h), append(p.routers, r)
+		p.hosts = append(p.hosts, h)
+		p.routers = append(p.routers, r)
 	}
 	return p, p.settle(ctx)
 }
@@ -137,7 +138,8 @@ func (p *pair) try(ctx context.Context, fault string) (outcome, error) {
 // do does a fault to the first and returns how it is undone. The names are those of the lab's
 // table.
 func (p *pair) do(fault string) (undo func() error, err error) {
-	h, r := p.hosts[0], p.routers[0]
+	h := p.hosts[0]
+	r := p.routers[0]
 	each := func(f func(*lab.Process) error) func() error {
 		return func() (err error) {
 			for _, proc := range r.processes() {

@@ -149,7 +149,8 @@ func (b *run) pauses(ctx context.Context, until time.Time) (err error) {
 
 // pauseRound subjects each site to each disturbance once.
 func (b *run) pauseRound(ctx context.Context, sites []*site) error {
-	trials, errs := make([][]pauseTrial, len(sites)), make([]error, len(sites))
+	trials := make([][]pauseTrial, len(sites))
+	errs := make([]error, len(sites))
 	var wg sync.WaitGroup
 	for i, s := range sites {
 		wg.Go(func() {

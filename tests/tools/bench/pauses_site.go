@@ -117,7 +117,9 @@ func (s *site) startKeepalived(ctx context.Context, b *run, c pauseContender) er
 		return err
 	}
 	p.fine.Close() // not needed here, and its thousand requests per second would load the other sites
-	s.lab, s.probe, s.settle = p.lab, p.probe, p.settle
+	s.lab = p.lab
+	s.probe = p.probe
+	s.settle = p.settle
 	for i, h := range p.hosts {
 		s.members = append(s.members, member{h, p.routers[i].processes()[0]})
 	}

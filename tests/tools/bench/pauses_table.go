@@ -50,7 +50,8 @@ func pauseCell(trials []pauseTrial) string {
 			survived++
 		}
 		moved = moved || t.Moved
-		downtime, twoOwners = max(downtime, t.DowntimeMS), max(twoOwners, t.TwoOwnersMS)
+		downtime = max(downtime, t.DowntimeMS)
+		twoOwners = max(twoOwners, t.TwoOwnersMS)
 	}
 	parts := []string{fmt.Sprintf("**%d of %d runs**", survived, len(trials))}
 	switch survived {

@@ -54,7 +54,8 @@ func (r *report) add(of Series, value float64, twoOwners ...float64) {
 		r.Series = append(r.Series, of)
 		s = &r.Series[len(r.Series)-1]
 	}
-	s.Values, s.TwoOwnersMS = append(s.Values, value), append(s.TwoOwnersMS, twoOwners...)
+	s.Values = append(s.Values, value)
+	s.TwoOwnersMS = append(s.TwoOwnersMS, twoOwners...)
 }
 
 // find returns nil when that was not measured.

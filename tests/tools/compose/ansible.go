@@ -124,7 +124,8 @@ func (w *show) playbook(ctx context.Context, name string) (string, error) {
 	cmd.Env = append(os.Environ(), "ANSIBLE_HOME="+filepath.Join(w.engine.dir, "a"), "ANSIBLE_HOST_KEY_CHECKING=false", "ANSIBLE_NOCOLOR=1",
 		"ANSIBLE_SSH_COMMON_ARGS=-o UserKnownHostsFile=/dev/null", "ANSIBLE_SSH_RETRIES=5", "ANSIBLE_TIMEOUT=60")
 	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &out
+	cmd.Stdout = &out
+	cmd.Stderr = &out
 	err := w.player.Do(cmd.Start)
 	if err == nil {
 		err = cmd.Wait()

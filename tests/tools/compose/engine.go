@@ -118,12 +118,14 @@ func (e *engine) docker(ctx context.Context, in io.Reader, args ...string) (stri
 // run runs a command against this engine.
 func (e *engine) run(ctx context.Context, dir string, in io.Reader, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Dir, cmd.Stdin = dir, in
+	cmd.Dir = dir
+	cmd.Stdin = in
 	// The old builder takes images that are only here. The user's own settings and contexts are
 	// left out. docker-compose would give up after a minute, which is too soon on a busy machine.
 	cmd.Env = append(os.Environ(), "DOCKER_HOST=unix://"+e.socket(), "DOCKER_BUILDKIT=0", "COMPOSE_HTTP_TIMEOUT=600", "DOCKER_CONFIG="+filepath.Join(e.dir, "config"))
 	var out, said bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &said
+	cmd.Stdout = &out
+	cmd.Stderr = &said
 	if err := cmd.Run(); err != nil {
 		return out.String(), fmt.Errorf("%s: %w: %s", strings.Join(args, " "), err, tail(said.String()+out.String()))
 	}

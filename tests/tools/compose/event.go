@@ -115,7 +115,8 @@ func (w *show) run(ctx context.Context) (rows []row, err error) {
 			err = w.settle(ctx)
 		}
 		r := w.judge(from, lab.Now())
-		r.event, r.planned = ev.name, ev.planned
+		r.event = ev.name
+		r.planned = ev.planned
 		rows = append(rows, r)
 		if err != nil {
 			return rows, fmt.Errorf("%s: %w", ev.name, err)

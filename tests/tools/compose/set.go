@@ -178,7 +178,8 @@ func (w *show) nodes(ctx context.Context) (map[string]*node, error) {
 	if err := json.Unmarshal([]byte(out), &all); err != nil {
 		return nil, fmt.Errorf("read what docker inspect says: %w", err)
 	}
-	byID, nodes := map[string]*node{}, map[string]*node{}
+	byID := map[string]*node{}
+	nodes := map[string]*node{}
 	for _, c := range all {
 		for _, n := range c.NetworkSettings.Networks {
 			if mac, err := net.ParseMAC(n.MacAddress); err == nil {

@@ -46,7 +46,8 @@ func (r *report) page() ([]byte, error) {
 		}
 		at := r.Pair
 		if i == 0 { // nothing of quorate's
-			p.Bound, p.Keepalived = "–", "–"
+			p.Bound = "–"
+			p.Keepalived = "–"
 		} else {
 			at = r.Rows[i-1]
 		}

@@ -105,9 +105,11 @@ func (p *picture) split(from, to float64) {
 func (p *picture) mark(t float64, name string, row int) {
 	fmt.Fprintf(&p.b, `<line class="mark" x1="%.1f" x2="%.1f" y1="%d" y2="%.1f"/>`, p.x(t), p.x(t), topSpace-4, p.bottom())
 	if name != "" {
-		x, anchor := p.x(t), "start"
+		x := p.x(t)
+		anchor := "start"
 		if x > p.width-120 { // it would run out of the picture
-			x, anchor = p.width-2, "end"
+			x = p.width - 2
+			anchor = "end"
 		}
 		fmt.Fprintf(&p.b, `<text class="label" text-anchor="%s" x="%.1f" y="%d">%s</text>`, anchor, x, 12+row*14, html.EscapeString(name))
 	}

@@ -119,7 +119,8 @@ func (r *report) problem(format string, args ...any) {
 }
 
 func (r *report) addRow(row lab.FaultResult) {
-	v, before := row.Verdict, len(r.Problems)
+	v := row.Verdict
+	before := len(r.Problems)
 	if v.TwoOwners > 0 {
 		r.problem("%s: %s with two owners", row.Fault, ms(v.TwoOwners))
 	}
@@ -204,12 +205,15 @@ func (r *report) table() string {
 	rows := [][]string{{"fault on the owner", "outage", "IPv6", "client", "bound", "two owners", "answered by", "keepalived"}}
 	for i, row := range append([]lab.FaultResult{r.show.pair}, r.show.rows...) {
 		v := row.Verdict
-		ipv6, bound, did := "-", ms(row.MaxOutage), keepalivedDid(v)
+		ipv6 := "-"
+		bound := ms(row.MaxOutage)
+		did := keepalivedDid(v)
 		if r.show.opt.ipv6 {
 			ipv6 = ms(v.Outage6)
 		}
 		if i == 0 { // nothing of quorate's
-			bound, did = "-", "-"
+			bound = "-"
+			did = "-"
 		} else if !row.IsWithinBound() {
 			bound = "* " + bound
 		}

@@ -201,7 +201,8 @@ func (t *terminal) tmux(args ...string) error {
 func (t *terminal) output(args ...string) (string, error) {
 	var b strings.Builder
 	cmd := exec.Command("tmux", append([]string{"-u", "-L", t.name}, args...)...)
-	cmd.Stdout, cmd.Stderr = &b, &b
+	cmd.Stdout = &b
+	cmd.Stderr = &b
 	err := t.host.Do(cmd.Start)
 	if err == nil {
 		err = cmd.Wait()

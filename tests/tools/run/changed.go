@@ -115,7 +115,8 @@ func list() (all []pkg, err error) {
 // do; and to every package that names it. What has few imports comes first: it is near to what
 // changed, and quick.
 func affected(files []string, all []pkg) (own, importers []string) {
-	byDir, compiled := map[string]pkg{}, map[string]bool{}
+	byDir := map[string]pkg{}
+	compiled := map[string]bool{}
 	for _, p := range all {
 		byDir[p.Dir] = p
 	}

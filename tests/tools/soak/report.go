@@ -66,10 +66,12 @@ func (t *tally) phase(p phase, v lab.Verdict, failovers int) {
 	t.left = t.left || v.KeepalivedActive
 	outage := max(v.Outage, v.Outage6)
 	if outage > t.outage {
-		t.outage, t.outageIn = outage, p.Number
+		t.outage = outage
+		t.outageIn = p.Number
 	}
 	if p.Kind == starved {
-		t.quiet, t.blind = max(t.quiet, outage), max(t.blind, v.ProbeGap)
+		t.quiet = max(t.quiet, outage)
+		t.blind = max(t.blind, v.ProbeGap)
 	}
 }
 

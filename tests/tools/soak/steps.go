@@ -23,7 +23,8 @@ func (p phase) String() string {
 
 // chaos does the steps of a phase, each in its time, and returns when all are undone.
 func (s *soak) chaos(ctx context.Context, p phase) error {
-	s.tally.last, s.spans = 0, nil
+	s.tally.last = 0
+	s.spans = nil
 	began := lab.Now()
 	var load *lab.CPULoad
 	if p.Busy {
@@ -59,7 +60,8 @@ func (s *soak) step(ctx context.Context, number int, st step) error {
 	node, peer := s.who(st)
 	e := entry{Phase: number, Fault: f.Name, Node: node.Name, Peer: peer.Name, HoldMS: f.Duration.Milliseconds()}
 	log := func(what string, detail error) {
-		e.What, e.Detail = what, nil
+		e.What = what
+		e.Detail = nil
 		if detail != nil {
 			e.Detail = detail.Error()
 		}

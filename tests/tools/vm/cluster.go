@@ -137,7 +137,8 @@ func (c *cluster) well(ctx context.Context) error {
 			if err == nil && st.Verdict != "ok" && !(c.claimsExpected && onlyClaims) {
 				err = fmt.Errorf("%s says %s: %s %v", m.name, st.Verdict, st.Error, st.Findings)
 			}
-			said[i], kinds[i] = err, st.FenceAttached
+			said[i] = err
+			kinds[i] = st.FenceAttached
 			return nil
 		})
 	}

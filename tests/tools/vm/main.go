@@ -135,7 +135,8 @@ func (r *report) image(ctx context.Context, opt options) (string, error) {
 	if _, err := os.Stat(release); errors.Is(err, os.ErrNotExist) {
 		r.say("building the image of %s, once: some 5 minutes, most of them the mirror's and dpkg's", opt.debian)
 		cmd := exec.CommandContext(ctx, "tests/tools/vm/image.sh", opt.debian, dir)
-		cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+		cmd.Stdout = os.Stdout
+		cmd.Stderr = os.Stderr
 		if err := cmd.Run(); err != nil {
 			return "", fmt.Errorf("build the image: %w", err)
 		}

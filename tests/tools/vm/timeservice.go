@@ -66,7 +66,10 @@ func reply(question []byte, now time.Time) []byte {
 	stamp := uint64(now.Unix()+since1900)<<32 | uint64(now.Nanosecond())<<32/1e9
 	b := make([]byte, 48)
 	// The asker's version, server, stratum 1, precision of a microsecond.
-	b[0], b[1], b[2], b[3] = question[0]&0x38|4, 1, question[2], 0xec
+	b[0] = question[0]&0x38 | 4
+	b[1] = 1
+	b[2] = question[2]
+	b[3] = 0xec
 	copy(b[12:], "LAB")
 	copy(b[24:], question[40:48])
 	// When its clock was set, and when the question came and the answer leaves.

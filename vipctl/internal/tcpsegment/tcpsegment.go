@@ -39,7 +39,8 @@ func (h Header) Packet() []byte {
 	binary.BigEndian.PutUint16(tcp[2:], h.To.Port())
 	binary.BigEndian.PutUint32(tcp[4:], h.Seq)
 	binary.BigEndian.PutUint32(tcp[8:], h.Ack)
-	tcp[12], tcp[13] = tcpLen/4<<4, h.Flags
+	tcp[12] = tcpLen / 4 << 4
+	tcp[13] = h.Flags
 	binary.BigEndian.PutUint16(tcp[16:], checksum.Sum(protocolTCP+tcpLen).Add(addrs).Add(tcp).Checksum())
 	if h.From.Addr().Is6() {
 		return slices.Concat([]byte{0x60, 0, 0, 0, 0, tcpLen, protocolTCP, hopLimit}, addrs, tcp)
@@ -78,9 +79,11 @@ func split(packet []byte) (addrs, tcp []byte) {
 			return packet[12:ipv4Len], packet[length:]
 		}
 	case len(packet) >= ipv6Len && packet[0]>>4 == 6:
-		next, rest := packet[6], packet[ipv6Len:]
+		next := packet[6]
+		rest := packet[ipv6Len:]
 		for isOptionsHeader(next) && len(rest) >= 2 {
-			next, rest = rest[0], rest[min(len(rest), (int(rest[1])+1)*8):]
+			next = rest[0]
+			rest = rest[min(len(rest), (int(rest[1])+1)*8):]
 		}
 		if next == protocolTCP {
 			return packet[8:ipv6Len], rest

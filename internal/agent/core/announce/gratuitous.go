@@ -103,7 +103,8 @@ func (a *Gratuitous) announce(v View, m Trigger) {
 		*a = Gratuitous{since: v.Shared.Now, opened: true, announcedEarly: a.announcedEarly}
 	case OnFenceClosed, OnRemoved:
 		// OnRemoved is needed too, because OnFenceClosed is not sent if blocking the VIPs failed.
-		a.opened, a.announcedEarly = false, false
+		a.opened = false
+		a.announcedEarly = false
 	case OnTick:
 		a.runSchedule(v)
 		a.sendChunk(v, &a.extra)
@@ -115,7 +116,9 @@ func (a *Gratuitous) announce(v View, m Trigger) {
 func (a *Gratuitous) AddAddrs(now election.Instant, addrs []vipctl.Address) {
 	a.since = now
 	a.scheduled.remaining = slices.Concat(a.scheduled.remaining, addrs)
-	a.scheduled.count, a.scheduled.duration, a.scheduled.unicastNext = 1, 0, true
+	a.scheduled.count = 1
+	a.scheduled.duration = 0
+	a.scheduled.unicastNext = true
 }
 
 // CompletedAt returns when the last of the group's addresses was added.
@@ -141,7 +144,8 @@ func (a *Gratuitous) Repeat(addrs []vipctl.Address) {
 // round follows, and all later rounds are slow too.
 func roundSchedule(n, repeat int, refresh time.Duration) (at, duration time.Duration, ok bool) {
 	if n >= repeat {
-		n, duration = n-1, slowRoundDuration
+		n = n - 1
+		duration = slowRoundDuration
 		if refresh > 0 {
 			duration = min(slowRoundDuration, refresh)
 		}
@@ -153,9 +157,14 @@ func roundSchedule(n, repeat int, refresh time.Duration) (at, duration time.Dura
 // runSchedule sends the announcements that are due and schedules the next call. Rounds never
 // overlap.
 func (a *Gratuitous) runSchedule(v View) {
-	r, repeat, refresh := &a.scheduled, max(v.Def.Announce.Repeat, 1), v.Def.Announce.Refresh
+	r := &a.scheduled
+	repeat := max(v.Def.Announce.Repeat, 1)
+	refresh := v.Def.Announce.Refresh
 	if at, duration, ok := roundSchedule(r.count, repeat, refresh); ok && len(r.remaining) == 0 && v.Shared.Now >= a.since.Add(at) {
-		r.remaining, r.unicastNext, r.startedAt, r.duration = v.FilterPresent(v.Bound), r.count == 0, v.Shared.Now, duration
+		r.remaining = v.FilterPresent(v.Bound)
+		r.unicastNext = r.count == 0
+		r.startedAt = v.Shared.Now
+		r.duration = duration
 		if r.count > 0 {
 			r.remaining = r.shuffled(r.remaining)
 		}
@@ -181,7 +190,8 @@ func (r *roundState) shuffled(addrs []vipctl.Address) []vipctl.Address {
 // time is a pseudorandom function of the address and the start of the round, so the addresses of
 // many groups are spread as evenly as those of one.
 func (r *roundState) sendTime(at vipctl.Address, duration time.Duration) election.Instant {
-	h, addr := fnv.New32a(), at.Prefix.Addr().As16()
+	h := fnv.New32a()
+	addr := at.Prefix.Addr().As16()
 	h.Write(binary.BigEndian.AppendUint64(addr[:], uint64(r.startedAt)))
 	return r.startedAt.Add(duration * time.Duration(h.Sum32()>>8) >> 24)
 }
@@ -262,7 +272,8 @@ func (a *Gratuitous) OnUnicastAnnounced(now election.Instant, ev core.UnicastAnn
 	if u.gen != ev.Gen {
 		return false
 	}
-	u.inFlight, u.notBefore = false, now.Add(unicastInterval)
+	u.inFlight = false
+	u.notBefore = now.Add(unicastInterval)
 	if !ev.More {
 		u.gen = 0
 	}

@@ -42,12 +42,14 @@ func TestThousandAddressesAreAnnounced(t *testing.T) {
 	}
 	s := coretest.NewSingleNode(t, time.Hour)
 	doc := coretest.Document()
-	doc.Groups[0].Addresses, doc.Groups[0].VRRP.ID = addrs, 0
+	doc.Groups[0].Addresses = addrs
+	doc.Groups[0].VRRP.ID = 0
 	s.Form(doc)
 	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
 	var said []netip.Addr
-	last, first := election.Instant(0), 0
+	last := election.Instant(0)
+	first := 0
 	for i, end := len(s.Emitted), s.Now.Add(time.Second); len(said) < len(addrs); {
 		if s.Advance(time.Millisecond); s.Now > end {
 			t.Fatalf("%d announced in a second", len(said))
@@ -62,7 +64,8 @@ func TestThousandAddressesAreAnnounced(t *testing.T) {
 				if quiet := s.Deadline.Add(-election.AnnounceMargin); e.Until > quiet || e.First != (said == nil) {
 					t.Fatalf("announced until %v, and nothing is to be said from %v; first: %v", e.Until, quiet, e.First)
 				}
-				said, last = append(said, PlainAddrs(e.Addrs)...), s.Now
+				said = append(said, PlainAddrs(e.Addrs)...)
+				last = s.Now
 			case AnnounceOnce:
 				if len(e.Addrs) != len(addrs) || said != nil {
 					t.Fatalf("the first word is of %d addresses, after %d were announced", len(e.Addrs), len(said))
@@ -120,7 +123,8 @@ func TestFirstAnnouncementIsImmediate(t *testing.T) {
 	doc := coretest.Document()
 	doc.Groups[0].VRRP = fsm.VRRP{}
 	bulk := doc.Groups[0]
-	bulk.Name, bulk.Addresses = "bulk", nil
+	bulk.Name = "bulk"
+	bulk.Addresses = nil
 	for i := range 5 * vipctl.AnnounceChunk {
 		bulk.Addresses = append(bulk.Addresses, netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, byte(i / 250), byte(i % 250)}), 32))
 	}
@@ -131,7 +135,8 @@ func TestFirstAnnouncementIsImmediate(t *testing.T) {
 		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: g.Name, Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
 	}
 	s.Advance(2 * time.Second)
-	first, said := map[string]int{}, 0
+	first := map[string]int{}
+	said := 0
 	for _, e := range coretest.Effects[AnnounceOnce](s.Emitted) {
 		first[e.Group] += len(e.Addrs)
 	}
@@ -174,7 +179,9 @@ func TestAnnouncementsPassASwitchThatDropsMost(t *testing.T) {
 		s := coretest.NewSingleNode(t, time.Hour)
 		doc := coretest.Document()
 		one := doc.Groups[0]
-		doc.Groups, one.VRRP, one.Addresses = nil, fsm.VRRP{}, nil
+		doc.Groups = nil
+		one.VRRP = fsm.VRRP{}
+		one.Addresses = nil
 		for i := range groups {
 			g := one
 			g.Name = fmt.Sprintf("g%02d", i)
@@ -188,7 +195,9 @@ func TestAnnouncementsPassASwitchThatDropsMost(t *testing.T) {
 		for _, g := range doc.Groups {
 			s.Apply(fsm.Command{Assign: &fsm.Assign{Group: g.Name, Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
 		}
-		passed, room, seen := map[netip.Addr]bool{}, float64(burst), len(s.Emitted)
+		passed := map[netip.Addr]bool{}
+		room := float64(burst)
+		seen := len(s.Emitted)
 		for range 3000 {
 			s.Advance(10 * time.Millisecond)
 			room = min(room+rate/100.0, burst)

@@ -77,5 +77,6 @@ func (r *Routes) update(v View, addrs []vipctl.Address, first bool) {
 		return
 	}
 	v.Shared.Emit(core.AnnounceRoutes{Group: v.Def.Name, Addrs: addrs, PathLength: pathLength, First: first})
-	r.announced, r.pathLength = slices.Clone(addrs), pathLength
+	r.announced = slices.Clone(addrs)
+	r.pathLength = pathLength
 }

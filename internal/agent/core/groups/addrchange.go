@@ -58,7 +58,8 @@ func (g *group) changeAddresses(def fsm.Group) {
 	} else {
 		g.closeGroup(fsm.ReasonDocument.String())
 		g.resolved.conflictFree = false
-		g.vrrp.Routers, g.vrrp.ListenUntil = nil, 0
+		g.vrrp.Routers = nil
+		g.vrrp.ListenUntil = 0
 		g.ScheduleTick(0)
 		// The running conflict probe checks the group's old addresses, not the new ones.
 		if g.lifecycle.phase == probing {
@@ -191,7 +192,8 @@ func (g *group) canJoin(allowed election.Instant) bool { return allowed == g.lif
 func (g *group) onJoinProbeResult(ev core.Probed) {
 	g.MarkDirty()
 	j := &g.installed.joining
-	j.gen, j.conflictFree = 0, false
+	j.gen = 0
+	j.conflictFree = false
 	switch {
 	case ev.Err != nil:
 		g.LogForGroup(core.Error, "failed to probe the LAN for a duplicate address", "error", ev.Err)

@@ -26,7 +26,8 @@ func TestAddressLeavesAnOpenGroup(t *testing.T) {
 	s.SetAddresses(coretest.Addr)
 	gone := []netip.Addr{coretest.OtherAddr.Addr()}
 	did := s.Emitted[before:]
-	shut, off := coretest.Effects[SetFence](did), coretest.Removals(did)
+	shut := coretest.Effects[SetFence](did)
+	off := coretest.Removals(did)
 	if len(shut) == 0 || shut[0].Until != 0 || !slices.Equal(shut[0].Addrs, gone) || len(off) != 1 || !slices.Equal(PlainAddrs(off[0].Remove.Addrs), gone) {
 		t.Fatalf("fence %+v, removed %+v; want %v shut and taken off", shut, off, gone)
 	}
@@ -116,14 +117,16 @@ func TestConsecutiveAddressChanges(t *testing.T) {
 			doc := []netip.Prefix{coretest.Addr}
 			for _, p := range []netip.Prefix{coretest.OtherAddr, coretest.ThirdAddr, netip.MustParsePrefix("10.0.0.203/24")} {
 				if random.IntN(2) == 0 {
-					want, doc = append(want, p.Addr()), append(doc, p)
+					want = append(want, p.Addr())
+					doc = append(doc, p)
 				}
 			}
 			s.SetAddresses(doc...)
 			s.Advance(time.Duration(random.IntN(9)) * time.Millisecond)
 		}
 		s.Advance(time.Second)
-		there, open := map[netip.Addr]bool{want[0]: true}, map[netip.Addr]bool{want[0]: true}
+		there := map[netip.Addr]bool{want[0]: true}
+		open := map[netip.Addr]bool{want[0]: true}
 		for _, e := range s.Emitted[before:] {
 			switch e := e.(type) {
 			case SetFence:
@@ -166,11 +169,13 @@ func TestAddressJoinsAnOpenGroup(t *testing.T) {
 	}
 	// It looks again if no answer came.
 	all = append(all, coretest.Effects[ResolveLinks](s.Emitted)...)
-	s.Emitted, s.EffectCursor = nil, 0
+	s.Emitted = nil
+	s.EffectCursor = 0
 	s.Step(coretest.ResolvedOn("eth0", all[len(all)-1]))
 	s.Advance(time.Second)
 	fresh := []vipctl.Address{{Link: "eth0", Prefix: coretest.OtherAddr}}
-	asked, bound := coretest.Effects[Probe](s.Emitted), coretest.Installs(s.Emitted)
+	asked := coretest.Effects[Probe](s.Emitted)
+	bound := coretest.Installs(s.Emitted)
 	if len(asked) != 1 || !slices.Equal(asked[0].Addrs, fresh) || len(bound) != 1 || !slices.Equal(bound[0].Addrs, fresh) {
 		t.Fatalf("asked for %+v, bound %+v; want %v", asked, bound, fresh)
 	}
@@ -229,7 +234,9 @@ func TestAddressForAnotherNode(t *testing.T) {
 	s := coretest.NewOwnerWithAddrs(t, coretest.Addr, coretest.OtherAddr)
 	doc := s.State.Document
 	db := doc.Groups[0]
-	db.Name, db.Addresses, db.VRRP.ID = "db", []netip.Prefix{coretest.ThirdAddr}, 52
+	db.Name = "db"
+	db.Addresses = []netip.Prefix{coretest.ThirdAddr}
+	db.VRRP.ID = 52
 	doc.Groups = append(slices.Clone(doc.Groups), db)
 	s.ReplaceConfig(doc)
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "db", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
@@ -237,7 +244,8 @@ func TestAddressForAnotherNode(t *testing.T) {
 	before := len(s.Emitted)
 	doc = s.State.Document
 	doc.Groups = slices.Clone(doc.Groups)
-	doc.Groups[0].Addresses, doc.Groups[1].Addresses = []netip.Prefix{coretest.Addr}, []netip.Prefix{coretest.ThirdAddr, coretest.OtherAddr}
+	doc.Groups[0].Addresses = []netip.Prefix{coretest.Addr}
+	doc.Groups[1].Addresses = []netip.Prefix{coretest.ThirdAddr, coretest.OtherAddr}
 	s.ReplaceConfig(doc)
 	if got := coretest.Removals(s.Emitted[before:]); len(got) != 1 || len(got[0].Remove.Addrs) != 2 {
 		t.Fatalf("taken off: %+v, want both", got)

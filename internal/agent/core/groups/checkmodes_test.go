@@ -19,8 +19,13 @@ func ownerWithChecks(t *testing.T, checks ...fsm.Check) *coretest.SingleNode {
 	doc := s.State.Document
 	doc.Groups = slices.Clone(doc.Groups)
 	for _, c := range checks {
-		c.Process, c.Interval, c.Timeout, c.Rise, c.Fall = "app", time.Second, time.Second, 1, 1
-		doc.Checks, doc.Groups[0].Checks = append(doc.Checks, c), append(doc.Groups[0].Checks, c.Name)
+		c.Process = "app"
+		c.Interval = time.Second
+		c.Timeout = time.Second
+		c.Rise = 1
+		c.Fall = 1
+		doc.Checks = append(doc.Checks, c)
+		doc.Groups[0].Checks = append(doc.Groups[0].Checks, c.Name)
 	}
 	s.ReplaceConfig(doc)
 	return s
@@ -84,7 +89,8 @@ func TestOwnerCheckStatus(t *testing.T) {
 	s := ownerWithChecks(t, fsm.Check{Name: "app", OwnerOnly: true, StartPeriod: 2 * time.Second})
 	want := func(unfit election.Unfit, problem string) {
 		t.Helper()
-		got, v := reportedReason(s), s.VIP()
+		got := reportedReason(s)
+		v := s.VIP()
 		if got != unfit || !strings.Contains(v.Problem, problem) || problem == "" && v.Problem != "" {
 			t.Fatalf("reports %q with problem %q, want %q with %q", got, v.Problem, unfit, problem)
 		}

@@ -26,7 +26,8 @@ func TestHoldsNothingWhileFenceIsMissing(t *testing.T) {
 // the other nodes of its cluster.
 func TestSupersededClusterReleasesGroups(t *testing.T) {
 	s := coretest.NewOwner(t)
-	s.Emitted, s.EffectCursor = nil, 0
+	s.Emitted = nil
+	s.EffectCursor = 0
 	s.Step(Superseded{Err: coretest.ErrKernel})
 	if got := coretest.Effects[SetFence](s.Emitted); len(got) != 1 || got[0].Until != 0 {
 		t.Fatalf("the fence is set to %v; want it shut", got)

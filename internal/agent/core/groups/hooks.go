@@ -30,7 +30,8 @@ func (h *Groups) EmitTransitions() {
 		}
 		epoch := g.assignment().Epoch
 		h.shared.Emit(core.Transition{Group: g.name, To: to, From: g.notified.state, Epoch: epoch, Reason: reason, Addresses: g.def.Addresses})
-		g.notified.state, g.notified.rerun = to, false
+		g.notified.state = to
+		g.notified.rerun = false
 		g.setOwnerChecksRunning(to == nodestatus.GroupActive)
 	})
 }
@@ -38,7 +39,8 @@ func (h *Groups) EmitTransitions() {
 // hookState returns the group's state as reported to hooks, and the reason for it. The state is
 // empty while it is not yet known.
 func (g *group) hookState() (state nodestatus.GroupState, reason string) {
-	u, health := g.ineligibleReason(), g.healthStatus()
+	u := g.ineligibleReason()
+	health := g.healthStatus()
 	resolving := !g.resolved.known && g.resolved.err == ""
 	starting := !g.groups.PreviousRun.Done || resolving || len(health.pending) > 0
 	switch {

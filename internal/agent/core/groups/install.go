@@ -67,7 +67,8 @@ func (g *group) ensureRequest(addrs []vipctl.Address, gen uint64) core.Ensure {
 // FilterPresent returns those of addrs that are installed for the group, excluding any that are
 // still being added or are being removed.
 func (g *group) FilterPresent(addrs []vipctl.Address) []vipctl.Address {
-	bound, joining := g.installed.bound, g.installed.joining.addrs
+	bound := g.installed.bound
+	joining := g.installed.joining.addrs
 	sameSlice := len(addrs) > 0 && len(addrs) == len(bound) && &addrs[0] == &bound[0]
 	if sameSlice && len(joining) == 0 {
 		return addrs
@@ -95,7 +96,8 @@ func (g *group) syncRoutesAndRules(addrs []vipctl.Address) bool {
 	}
 	// Routes and rules that are no longer wanted are removed by the next call to refresh.
 	obsolete := g.excludeUsedByOthers(slicesx.Difference(g.installed.routesAndRules, want))
-	g.installed.obsoleteRoutesAndRules, g.installed.routesAndRules = slicesx.Difference(slices.Concat(g.installed.obsoleteRoutesAndRules, obsolete), want), want
+	g.installed.obsoleteRoutesAndRules = slicesx.Difference(slices.Concat(g.installed.obsoleteRoutesAndRules, obsolete), want)
+	g.installed.routesAndRules = want
 	return true
 }
 

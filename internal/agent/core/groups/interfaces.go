@@ -129,7 +129,10 @@ func (h *Groups) onResolved(ev core.LinksResolved) {
 		// The new interface may lead to another LAN, where the address may be in use.
 		g.resolved.conflictFree = false
 	}
-	g.resolved.addrs, g.resolved.known, g.resolved.pending, g.resolved.err = ev.Addrs, true, false, ""
+	g.resolved.addrs = ev.Addrs
+	g.resolved.known = true
+	g.resolved.pending = false
+	g.resolved.err = ""
 	if ev.KeptErr != nil {
 		g.resolved.err = ev.KeptErr.Error()
 	}

@@ -165,7 +165,8 @@ func (l *groupLease) clearUnconfirmed(msg string) bool {
 		return false
 	}
 	l.LogForGroup(core.Warn, msg, "epoch", l.lifecycle.epoch, "for", l.shared.Since(l.unconfirmedSince))
-	l.unconfirmedSince, l.unconfirmedLoggedAt = 0, 0
+	l.unconfirmedSince = 0
+	l.unconfirmedLoggedAt = 0
 	return true
 }
 

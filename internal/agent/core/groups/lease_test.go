@@ -69,8 +69,14 @@ func TestUnconfirmedHoldEnds(t *testing.T) {
 		"a newer epoch": func(p *coretest.Cluster) {
 			p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Self.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
 		},
-		"the voters are heard and do not answer": func(p *coretest.Cluster) { p.Partitioned, p.NoReplies = false, true },
-		"the voters are heard and say no":        func(p *coretest.Cluster) { p.Partitioned, p.Verdict = false, election.VerdictNotReady },
+		"the voters are heard and do not answer": func(p *coretest.Cluster) {
+			p.Partitioned = false
+			p.NoReplies = true
+		},
+		"the voters are heard and say no": func(p *coretest.Cluster) {
+			p.Partitioned = false
+			p.Verdict = election.VerdictNotReady
+		},
 		"the device is down": func(p *coretest.Cluster) {
 			p.Step(LinkChanged{Name: "eth0"})
 			p.Run(coretest.Lease)

@@ -93,7 +93,8 @@ func (s *lifecycle) setPhase(p phase) {
 // openUntil sets the lease deadline and enters the binding phase, in which the VIPs' traffic is
 // allowed and the addresses are being installed.
 func (s *lifecycle) openUntil(deadline election.Instant) {
-	s.deadline, s.deadlineWrittenAt = deadline, 0
+	s.deadline = deadline
+	s.deadlineWrittenAt = 0
 	s.setPhase(binding)
 }
 
@@ -103,7 +104,8 @@ func (s *lifecycle) markConfirmed() { s.confirmedEpoch = s.epoch }
 // markStale records that a voter has rejected the group's current assignment as outdated. It
 // returns false if that was already known.
 func (s *lifecycle) markStale() (changed bool) {
-	changed, s.staleEpoch = s.staleEpoch != s.epoch, s.epoch
+	changed = s.staleEpoch != s.epoch
+	s.staleEpoch = s.epoch
 	return changed
 }
 
@@ -130,6 +132,8 @@ func (s *lifecycle) scheduleRouterTick(at election.Instant) {
 // beginAdvance is called before the group's state machine runs. It clears the dirty flag and the
 // wake-up time, which that run computes again.
 func (s *lifecycle) beginAdvance() {
-	s.dirty, s.dueAt, s.advanced = false, 0, true
+	s.dirty = false
+	s.dueAt = 0
+	s.advanced = true
 	s.invalidateChunk()
 }

@@ -19,7 +19,9 @@ func newGateway(t *testing.T) *coretest.SingleNode {
 	doc := coretest.TwoGroupDocument()
 	for i, lan := range []string{"red", "blue"} {
 		g := &doc.Groups[i]
-		g.Name, g.Interface, g.Addresses = lan, lan, []netip.Prefix{netip.MustParsePrefix("fe80::1/64")}
+		g.Name = lan
+		g.Interface = lan
+		g.Addresses = []netip.Prefix{netip.MustParsePrefix("fe80::1/64")}
 		g.VRRP = fsm.VRRP{}
 	}
 	s.Form(doc)

@@ -70,11 +70,15 @@ func (g *group) setOwnerChecksRunning(running bool) {
 	} else if s.failedAt != 0 && g.shared.Since(s.failedAt) < ownerCheckBlameWindow {
 		s.failures++
 		backoff := g.ownerCheckBackoff(defs)
-		s.backoffUntil, s.unproven = g.shared.Now.Add(backoff), true
+		s.backoffUntil = g.shared.Now.Add(backoff)
+		s.unproven = true
 		g.LogForGroup(core.Warn, "backing off after an owner-only health check failed", "for", backoff, "failures", s.failures)
 		g.shared.RenewSoon()
 	}
-	s.running, s.startPeriodEnd, s.healthySince, s.failedAt = running, nil, 0, 0
+	s.running = running
+	s.startPeriodEnd = nil
+	s.healthySince = 0
+	s.failedAt = 0
 	g.updateOwnerChecks()
 }
 
@@ -106,7 +110,8 @@ func (g *group) updateOwnerChecks() {
 	if !s.running {
 		return
 	}
-	now, allPass := g.shared.Now, true
+	now := g.shared.Now
+	allPass := true
 	ends := make(map[string]election.Instant, len(defs))
 	for _, def := range defs {
 		end, started := s.startPeriodEnd[def.Name]
@@ -120,14 +125,16 @@ func (g *group) updateOwnerChecks() {
 			s.failure, s.failedAt, s.failedEpoch = "check "+def.Name+": "+r.Reason, now, g.assignment().Epoch
 		}
 		g.wakeIfFuture(end)
-		ends[def.Name], allPass = end, allPass && r.Pass
+		ends[def.Name] = end
+		allPass = allPass && r.Pass
 	}
 	s.startPeriodEnd = ends
 	switch {
 	case !allPass:
 		s.healthySince = 0
 	case s.healthySince == 0:
-		s.healthySince, s.unproven = now, false
+		s.healthySince = now
+		s.unproven = false
 	case now.Sub(s.healthySince) >= ownerCheckStableAfter:
 		s.failures = 0
 	}

@@ -57,7 +57,8 @@ func (g *group) maybePrestage() {
 	g.install()
 	// Keep the addresses for one extra RenewInterval, so that a lost lease renewal can be repeated.
 	until := g.shared.Now.Add(margin + g.shared.RenewInterval)
-	g.installed.prestaged, g.installed.prestagedEpoch = prestageState{gen: g.installed.gen, until: until}, g.lifecycle.epoch
+	g.installed.prestaged = prestageState{gen: g.installed.gen, until: until}
+	g.installed.prestagedEpoch = g.lifecycle.epoch
 	g.WakeAt(until)
 }
 

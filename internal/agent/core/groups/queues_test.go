@@ -91,8 +91,10 @@ func TestRoutedQueueDelayOutlastsConfigChange(t *testing.T) {
 			t.Fatalf("the group is %s (%s)", v.State, v.Problem)
 		}
 		doc.Groups = slices.Clone(doc.Groups)
-		doc.Groups[0].Announce.By, doc.Groups[0].Interface = fsm.ByLAN, device
-		changed, before := s.Now, len(s.Emitted)
+		doc.Groups[0].Announce.By = fsm.ByLAN
+		doc.Groups[0].Interface = device
+		changed := s.Now
+		before := len(s.Emitted)
 		s.ReplaceConfig(doc)
 		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Index, Reason: fsm.ReasonMove}})
 		s.Advance(time.Second)

@@ -276,7 +276,8 @@ const refreshInterval = 3 * time.Second
 func TestRepeatedRefreshFailureReleasesGroup(t *testing.T) {
 	answer := func(s *coretest.SingleNode, err error) {
 		asked := coretest.Effects[Reconcile](s.Emitted)
-		s.Emitted, s.EffectCursor = nil, 0
+		s.Emitted = nil
+		s.EffectCursor = 0
 		for _, e := range asked {
 			s.Step(coretest.AllPresent(e, err))
 		}
@@ -309,7 +310,9 @@ func TestRepeatedRefreshFailureReleasesGroup(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := coretest.NewOwner(t)
-			s.Emitted, s.EffectCursor, s.KernelErr = nil, 0, coretest.ErrKernel
+			s.Emitted = nil
+			s.EffectCursor = 0
+			s.KernelErr = coretest.ErrKernel
 			tt.do(s)
 			v := s.VIP()
 			if held := v.State == "active"; held != tt.held || !tt.held && !strings.HasPrefix(v.Problem, election.UnfitKernel.String()) {

@@ -220,6 +220,7 @@ func (h *Groups) onRelayStopped(ev core.RelayStopped) {
 		g.MarkDirty()
 		return
 	}
-	g.lifecycle.relay.stopGen, g.lifecycle.relay.until = 0, h.shared.Now
+	g.lifecycle.relay.stopGen = 0
+	g.lifecycle.relay.until = h.shared.Now
 	g.WakeAt(h.shared.Now.Add(removeRetryInterval))
 }

@@ -32,7 +32,8 @@ func TestTakeoverInterruptsStopRelay(t *testing.T) {
 				t.Fatalf("interrupted too early: %+v", got)
 			}
 			did = slices.Concat(did, s.EffectsDuring(func() { steps[1](s) }))
-			stops, interrupts := coretest.Effects[StopRelay](did), coretest.Effects[InterruptStopRelay](did)
+			stops := coretest.Effects[StopRelay](did)
+			interrupts := coretest.Effects[InterruptStopRelay](did)
 			if len(stops) != 1 || len(interrupts) != 1 || interrupts[0].Gen != stops[0].Gen {
 				t.Fatalf("stops %+v, interrupts %+v; want one of each for the same request", stops, interrupts)
 			}

@@ -51,7 +51,8 @@ func (g *group) probeWhileBackup() {
 // adjustStandaloneStatus removes from v the information that exists only in a cluster, such as an
 // assigned owner, and substitutes the VRRP state.
 func (g *group) adjustStandaloneStatus(v *nodestatus.VIPStatus) {
-	v.Owner, v.LeaseRemainingMS = "", 0
+	v.Owner = ""
+	v.LeaseRemainingMS = 0
 	if g.lifecycle.phase == active {
 		v.Owner = g.shared.Self.Name
 	}

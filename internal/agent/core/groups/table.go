@@ -32,7 +32,10 @@ type groupChunk struct {
 
 const groupsPerChunk = 64
 
-func (r *groupTable) add(g *group)    { r.byName[g.name], r.sorted = g, nil }
+func (r *groupTable) add(g *group) {
+	r.byName[g.name] = g
+	r.sorted = nil
+}
 func (r *groupTable) remove(g *group) { delete(r.byName, g.name); r.sorted = nil }
 
 // all returns the groups sorted by name, and rebuilds the chunks if necessary.
@@ -56,9 +59,11 @@ func (r *groupTable) all() []*group {
 // earliest of any group.
 func (c *groupChunk) summary() *lifecycle {
 	if !c.cacheValid {
-		c.cached, c.cacheValid = lifecycle{phase: idle}, true
+		c.cached = lifecycle{phase: idle}
+		c.cacheValid = true
 		for _, g := range c.groups {
-			c.cached.dirty, c.cached.advanced = c.cached.dirty || g.lifecycle.dirty, c.cached.advanced || g.lifecycle.advanced
+			c.cached.dirty = c.cached.dirty || g.lifecycle.dirty
+			c.cached.advanced = c.cached.advanced || g.lifecycle.advanced
 			c.cached.dueAt, c.cached.routerDueAt = core.Earliest(c.cached.dueAt, g.lifecycle.dueAt), core.Earliest(c.cached.routerDueAt, g.lifecycle.routerDueAt)
 			if g.lifecycle.isPresent() {
 				c.cached.phase = active

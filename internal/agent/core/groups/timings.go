@@ -94,15 +94,20 @@ func (m *failoverTimings) update(g *group) {
 	case !m.ownedHere:
 	case !g.lifecycle.isOpen():
 		if m.held {
-			m.held, m.closedAt, m.closeReason = false, min(g.shared.Now, m.deadline), g.notified.closeReason
+			m.held = false
+			m.closedAt = min(g.shared.Now, m.deadline)
+			m.closeReason = g.notified.closeReason
 		}
-		m.leaseGrantedAt, m.installedAt = 0, 0 // the group must be opened again
+		// the group must be opened again
+		m.leaseGrantedAt = 0
+		m.installedAt = 0
 	case m.held:
 		m.deadline = g.lifecycle.deadline
 	case g.lifecycle.phase == binding && m.leaseGrantedAt == 0 && !g.installed.inherited:
 		m.leaseGrantedAt = g.shared.Now
 	case g.lifecycle.phase == active:
-		m.held, m.deadline = true, g.lifecycle.deadline
+		m.held = true
+		m.deadline = g.lifecycle.deadline
 		if m.leaseGrantedAt != 0 { // zero if the previous run of the daemon obtained the lease
 			m.installedAt = g.shared.Now
 		}
@@ -131,6 +136,8 @@ func (h *Groups) OnFirstAnnouncement(ev core.Announced) (r fsm.Report) {
 		}
 		r.Reopened = []fsm.Interruption{reopened}
 	}
-	m.firstOpenPending, m.leaseGrantedAt, m.installedAt = false, 0, 0
+	m.firstOpenPending = false
+	m.leaseGrantedAt = 0
+	m.installedAt = 0
 	return r
 }

@@ -105,7 +105,8 @@ func (c *Cleanup) DropIfIneligible() {
 // has taken over. It replaces any removal in progress. Addresses are removed from whichever
 // interface the previous run installed them on.
 func (c *Cleanup) startRemoval() {
-	c.gen, c.RetryAt = c.shared.NextGen(), 0
+	c.gen = c.shared.NextGen()
+	c.RetryAt = 0
 	var e core.Ensure
 	if c.revision != 0 {
 		c.revision = c.shared.State.Document.Revision
@@ -160,7 +161,8 @@ func (c *Cleanup) OnEnsureResult(ev core.EnsureResult) (clean bool) {
 // lease deadlines expire on their own, but the addresses must still be removed.
 func (c *Cleanup) OnFenceFailed() {
 	if c.gen != 0 {
-		c.gen, c.RetryAt = 0, c.shared.Now
+		c.gen = 0
+		c.RetryAt = c.shared.Now
 	}
 }
 
@@ -185,7 +187,8 @@ func (c *Cleanup) closeAllExcept(keep func(core.InheritedAddr) bool) bool {
 		}
 	}
 	if len(closed) > 0 {
-		c.open, c.closed = kept, append(c.closed, closed...)
+		c.open = kept
+		c.closed = append(c.closed, closed...)
 		c.shared.Emit(core.SetFence{Addrs: closed, Until: 0})
 	}
 	return len(closed) > 0
@@ -300,7 +303,9 @@ func (c *Cleanup) Finish() map[string][]core.InheritedAddr {
 	for _, group := range slices.Sorted(maps.Keys(toAdopt)) {
 		c.adopted = append(c.adopted, toAdopt[group]...)
 	}
-	c.Done, c.open, c.toAdopt = true, nil, nil
+	c.Done = true
+	c.open = nil
+	c.toAdopt = nil
 	c.drainedAt = c.shared.Now.Add(min(c.queues.MaxDelay(c.shared.Now).For, c.shared.State.Document.MaxHold))
 	return toAdopt
 }

@@ -136,7 +136,8 @@ func TestReleaseWaitsForInheritedLease(t *testing.T) {
 	for _, e := range coretest.Removals(r.Emitted) {
 		r.Step(EnsureResult{Group: e.Group, Gen: e.Gen, FenceClosedAt: r.Now})
 	}
-	r.Emitted, r.EffectCursor = nil, 0
+	r.Emitted = nil
+	r.EffectCursor = 0
 	r.AdvanceWithoutInstall(coretest.RenewInterval + 2*election.GraceBPF)
 	if got := r.Releases(); !slices.Contains(got, "web") {
 		t.Fatalf("released %v, want web by now", got)

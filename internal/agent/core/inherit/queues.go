@@ -71,7 +71,8 @@ func (q *QueueDelays) IsEmpty() bool { return len(q.current) == 0 }
 //quorate:rule drain-queues-before-release
 func DrainedAt(gone, shut, seen election.Instant, longest time.Duration) election.Instant {
 	if shut == 0 {
-		shut, seen = gone, 0
+		shut = gone
+		seen = 0
 	}
 	at := shut.Add(max(longest, election.GraceBPF))
 	if seen != 0 {

@@ -66,7 +66,9 @@ func newAdmission(s *core.NodeState) admission {
 // recordOpened records that a node has started serving a group's VIPs, and raises by one the limit
 // on groups that are brought up at once.
 func (a *admission) recordOpened(id fsm.InstanceID) {
-	a.lastOpened[id], a.window, a.progressed = a.shared.Now, min(a.window+1, maxWindow), true
+	a.lastOpened[id] = a.shared.Now
+	a.window = min(a.window+1, maxWindow)
+	a.progressed = true
 }
 
 // Tick adapts to the load of the nodes: it adjusts how many new groups are brought up at once, and
@@ -74,10 +76,13 @@ func (a *admission) recordOpened(id fsm.InstanceID) {
 func (a *admission) Tick() {
 	switch {
 	case a.isOverloaded():
-		a.window, a.backoff = max(a.window/2, minWindow), min(max(2*a.backoff, a.shared.Lease), maxBackoff)
+		a.window = max(a.window/2, minWindow)
+		a.backoff = min(max(2*a.backoff, a.shared.Lease), maxBackoff)
 		a.backoffUntil = a.shared.Now.Add(a.backoff)
 	case a.shared.Since(a.backoffUntil) > 2*a.backoff:
-		a.backoff, a.backoffUntil, a.admitInterval = a.backoff/2, a.shared.Now, maxBackoff
+		a.backoff = a.backoff / 2
+		a.backoffUntil = a.shared.Now
+		a.admitInterval = maxBackoff
 	}
 	a.lastTick = a.shared.Now
 }
@@ -87,7 +92,8 @@ func (a *admission) Tick() {
 // partition, which may last.
 func (a *admission) isOverloaded() bool {
 	return a.shared.Since(a.lastTick) > a.shared.RenewInterval*5/4 || a.shared.AnyOtherNode(func(n fsm.Node) bool {
-		gap, lease := a.shared.Detector.SinceLastDatagram(a.shared.Now, n.ID), a.shared.Detector.SilenceTimeout(n.ID)
+		gap := a.shared.Detector.SinceLastDatagram(a.shared.Now, n.ID)
+		lease := a.shared.Detector.SilenceTimeout(n.ID)
 		return gap >= lease*2/3 && gap < 2*lease && a.shared.IsAlive(n.ID)
 	})
 }
@@ -117,11 +123,13 @@ func (lc *Controller) AdmitWaiting() {
 // admit returns the moves that fit within the limit on groups being brought up at once. The others
 // are proposed again after some groups have come up.
 func (lc *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
-	lc.Admission.hasWaiting, lc.Admission.progressed = false, false
+	lc.Admission.hasWaiting = false
+	lc.Admission.progressed = false
 	if len(moves) == 0 {
 		return nil
 	}
-	moved, inFlight := make(map[string]bool, len(moves)), 0
+	moved := make(map[string]bool, len(moves))
+	inFlight := 0
 	for _, a := range moves {
 		moved[a.Group] = true
 		if lc.isAssignInFlight(a.Group) {
@@ -133,7 +141,8 @@ func (lc *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
 			inFlight++
 		}
 	}
-	backingOff, admittedNew := lc.Admission.isBackingOff(), false
+	backingOff := lc.Admission.isBackingOff()
+	admittedNew := false
 	for _, a := range moves {
 		limit := lc.Admission.window
 		if a.Reason != fsm.ReasonFirst {
@@ -146,7 +155,9 @@ func (lc *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
 		case inFlight >= limit:
 			lc.Admission.hasWaiting = true
 		default:
-			admitted, inFlight, admittedNew = append(admitted, a), inFlight+1, admittedNew || a.Reason == fsm.ReasonFirst
+			admitted = append(admitted, a)
+			inFlight = inFlight + 1
+			admittedNew = admittedNew || a.Reason == fsm.ReasonFirst
 		}
 	}
 	if admittedNew {
@@ -159,7 +170,8 @@ func (lc *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
 // another node failed to bring up does not count: it might have an address conflict, in which case
 // no node can serve it.
 func (lc *Controller) isOpening(group string) bool {
-	o, timeout := lc.openings[group], openingTimeout
+	o := lc.openings[group]
+	timeout := openingTimeout
 	if lc.shared.State.Assignments[group].Reason != fsm.ReasonFirst {
 		timeout = lc.shared.Lease
 	}

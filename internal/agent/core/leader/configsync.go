@@ -48,7 +48,8 @@ func (lc *Controller) areChecksPending() bool { return lc.newChecks && lc.isDocu
 func clearCheckResults(v *fsm.View) {
 	v.Pending = true
 	for id, n := range v.Nodes {
-		n.Failing, n.Adjust = nil, nil
+		n.Failing = nil
+		n.Adjust = nil
 		v.Nodes[id] = n
 	}
 }

@@ -20,8 +20,10 @@ func TestPlacementWaitsForConfigSync(t *testing.T) {
 		c := coretest.NewCluster(t, 3, 0)
 		c.Assign(0)
 		doc := coretest.DocumentWithChecks()
-		doc.Groups[0].TrackInterfaces, doc.Groups[0].Checks = nil, []string{"plus"}
-		doc.Groups[0].Placement, doc.Groups[0].Preempt = fsm.PlacementPriority, fsm.Preempt{Yes: true}
+		doc.Groups[0].TrackInterfaces = nil
+		doc.Groups[0].Checks = []string{"plus"}
+		doc.Groups[0].Placement = fsm.PlacementPriority
+		doc.Groups[0].Preempt = fsm.Preempt{Yes: true}
 		doc.Groups[0].Priority = map[string]uint8{"n1": 100, "n2": 90, "n3": 90}
 		c.ReplaceConfig(doc)
 		for _, n := range c.Nodes[1:] {

@@ -25,7 +25,8 @@ func TestPeerConditionIsReported(t *testing.T) {
 		{election.GroupState{Unfit: election.UnfitCheck, Adjust: -7}, false, true},
 		{election.GroupState{Unfit: election.UnfitKernel, Adjust: 9}, true, false},
 	} {
-		tt.said.Group, tt.said.Phase = "web", election.PhaseIdle
+		tt.said.Group = "web"
+		tt.said.Phase = election.PhaseIdle
 		s.ReceiveRenewal(election.Renewal{Groups: []election.GroupState{tt.said}})
 		v := s.Core.Controller.View().Nodes[s.Other.ID]
 		if v.Unfit["web"] != tt.unfit || v.Failing["web"] != tt.failing || v.Adjust["web"] != int(tt.said.Adjust) {
@@ -106,7 +107,8 @@ func TestFailuresAreRemembered(t *testing.T) {
 			c := coretest.NewCluster(t, 3, 0)
 			doc := c.State.Document
 			doc.Groups = slices.Clone(doc.Groups)
-			doc.Groups[0].Placement, doc.Groups[0].Preempt = fsm.PlacementPriority, fsm.Preempt{Yes: true}
+			doc.Groups[0].Placement = fsm.PlacementPriority
+			doc.Groups[0].Preempt = fsm.Preempt{Yes: true}
 			doc.Groups[0].Priority = map[string]uint8{"n1": 150, "n2": 200, "n3": 100}
 			c.ReplaceConfig(doc)
 			c.Run(time.Second)
@@ -134,7 +136,8 @@ func TestFailuresAreRemembered(t *testing.T) {
 				return after
 			}
 			fail()
-			first, second := fail(), fail()
+			first := fail()
+			second := fail()
 			if first < time.Second || second < first+time.Second {
 				t.Fatalf("n2 is named again after %v, and then after %v", first, second)
 			}

@@ -14,7 +14,8 @@ import (
 func TestEligibleDuration(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	doc := coretest.Document()
-	doc.Groups[0].Placement, doc.Groups[0].Preempt = fsm.PlacementPriority, fsm.Preempt{Yes: true, Delay: time.Minute}
+	doc.Groups[0].Placement = fsm.PlacementPriority
+	doc.Groups[0].Preempt = fsm.Preempt{Yes: true, Delay: time.Minute}
 	s.Form(doc)
 	tell := func(d time.Duration, r election.Renewal) {
 		for end := s.Now.Add(d); s.Now.Before(end); {

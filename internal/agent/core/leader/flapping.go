@@ -99,7 +99,8 @@ func (lc *Controller) delaysFailover(a fsm.Assign) bool {
 		return false
 	}
 	f := &o.flaps
-	delay, alive := flapDelay, lc.shared.Detector.ReceivedWithin(lc.shared.Now, owner, deadAfter)
+	delay := flapDelay
+	alive := lc.shared.Detector.ReceivedWithin(lc.shared.Now, owner, deadAfter)
 	if alive {
 		delay <<= min(f.delays, maxFlapDoublings)
 	}

@@ -280,7 +280,8 @@ func TestChangeWaitsForTheCommit(t *testing.T) {
 		t.Fatal("a change is not allowed after the whole spacing")
 	}
 	next := s.Core.Shared.VoterLog
-	next.Previous, next.LastCommitted = next.Last, false
+	next.Previous = next.Last
+	next.LastCommitted = false
 	next.Last.Index++
 	s.Step(VotersChanged{Log: next})
 	s.AdvanceWithoutInstall(time.Second)
@@ -298,8 +299,12 @@ func TestCanServe(t *testing.T) {
 		atOnce  bool
 		later   bool
 	}{
-		"all is well":    {func(*coretest.Cluster) {}, true, true},
-		"not known yet":  {func(c *coretest.Cluster) { c.Drain(0); c.Dead[c.Nodes[1].ID], c.Dead[c.Nodes[2].ID] = true, true }, true, true},
+		"all is well": {func(*coretest.Cluster) {}, true, true},
+		"not known yet": {func(c *coretest.Cluster) {
+			c.Drain(0)
+			c.Dead[c.Nodes[1].ID] = true
+			c.Dead[c.Nodes[2].ID] = true
+		}, true, true},
 		"all drained":    {func(c *coretest.Cluster) { c.Drain(0); c.Drain(1); c.Drain(2) }, false, false},
 		"the owner too":  {func(c *coretest.Cluster) { c.Assign(1); c.Drain(0); c.Drain(1); c.Drain(2) }, true, true},
 		"never to be":    {func(c *coretest.Cluster) { c.SetPriorities(map[string]uint8{"n1": 0, "n2": 0, "n3": 0}) }, false, false},

@@ -44,7 +44,8 @@ func (lc *Controller) AddTimings(r fsm.Report) {
 		r.Failed = nil // older nodes cannot decode this field
 	}
 	if lc.shared.State.Level < 7 { // nor can they decode causes
-		r.Lapsed, r.Reopened = nil, slices.Clone(r.Reopened)
+		r.Lapsed = nil
+		r.Reopened = slices.Clone(r.Reopened)
 		for i := range r.Reopened {
 			r.Reopened[i].Cause = fsm.Cause{}
 		}
@@ -53,7 +54,9 @@ func (lc *Controller) AddTimings(r fsm.Report) {
 		lc.scheduleReport()
 		all := &lc.timings
 		all.Lapsed = append(all.Lapsed, r.Lapsed...)
-		all.Opened, all.Reopened, all.Failed = append(all.Opened, r.Opened...), append(all.Reopened, r.Reopened...), append(all.Failed, r.Failed...)
+		all.Opened = append(all.Opened, r.Opened...)
+		all.Reopened = append(all.Reopened, r.Reopened...)
+		all.Failed = append(all.Failed, r.Failed...)
 	}
 }
 
@@ -70,12 +73,14 @@ func (lc *Controller) scheduleReport() {
 // previous owner keeps serving until the move.
 func (lc *Controller) recordDecisionTimes(a *fsm.Assign) {
 	lc.timings.proposed[a.Group] = proposal{baseEpoch: a.Seen, to: a.Owner, reason: a.Reason, at: lc.shared.Now}
-	prev, o := lc.shared.State.Assignments[a.Group], lc.openings[a.Group]
+	prev := lc.shared.State.Assignments[a.Group]
+	o := lc.openings[a.Group]
 	if prev.Owner.IsZero() || o == nil || o.epoch != prev.Epoch {
 		return
 	}
 	a.StartUnknown = lc.shared.State.Level >= 7 && lc.isOutageStartUnknown(o, a.Reason)
-	from, detected := o.since, lc.shared.Now
+	from := o.since
+	detected := lc.shared.Now
 	switch a.Reason {
 	case fsm.ReasonLost:
 		from, detected = lc.lossTimes(prev.Owner, o)
@@ -108,7 +113,8 @@ func (lc *Controller) isOutageStartUnknown(o *openProgress, reason fsm.Reason) b
 // having no quorum, it is known to have held the group until its last report of holding it.
 func (lc *Controller) lossTimes(owner fsm.InstanceID, o *openProgress) (from, detected election.Instant) {
 	since, _ := lc.shared.Detector.Lost(lc.shared.Now, owner, lc.shared.VoterLog.Last)
-	lastSeen, lease := lc.shared.Detector.LastSeenByMajority(lc.shared.Now, owner, lc.shared.VoterLog.Last), lc.shared.Detector.SilenceTimeout(owner)
+	lastSeen := lc.shared.Detector.LastSeenByMajority(lc.shared.Now, owner, lc.shared.VoterLog.Last)
+	lease := lc.shared.Detector.SilenceTimeout(owner)
 	from = max(o.since, lastSeen)
 	if lc.shared.Since(from) >= lease {
 		return from, min(since, from.Add(lease))
@@ -176,8 +182,10 @@ func (lc *Controller) onReportProposed(r *fsm.Report, err error) {
 		return
 	}
 	p.dueAt = lc.shared.Now
-	p.Opened, p.Committed = p.Opened[len(r.Opened):], p.Committed[len(r.Committed):]
-	p.Reopened, p.Failed = p.Reopened[len(r.Reopened):], p.Failed[len(r.Failed):]
+	p.Opened = p.Opened[len(r.Opened):]
+	p.Committed = p.Committed[len(r.Committed):]
+	p.Reopened = p.Reopened[len(r.Reopened):]
+	p.Failed = p.Failed[len(r.Failed):]
 	p.Lapsed = p.Lapsed[len(r.Lapsed):]
 }
 

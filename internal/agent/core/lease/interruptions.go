@@ -53,15 +53,19 @@ type peerClock struct {
 }
 
 func (c *peerClock) update(now election.Instant, stamp election.Stamp) {
-	c.offset, c.updated = stamp.At.Sub(now), true
+	c.offset = stamp.At.Sub(now)
+	c.updated = true
 	if c.boot != stamp.Boot {
-		c.boot, c.atTick = stamp.Boot, c.offset
+		c.boot = stamp.Boot
+		c.atTick = c.offset
 	}
 }
 
 // observeInterruptions runs on every tick, which was scheduled for due.
 func (m *Manager) observeInterruptions(due election.Instant) {
-	now, log, threshold := m.shared.Now, &m.interruptions, m.shared.Lease/2
+	now := m.shared.Now
+	log := &m.interruptions
+	threshold := m.shared.Lease / 2
 	if late := now.Sub(due); due.Sub(m.shared.StartedAt) > core.StartupGrace {
 		log.addPause(pause{now, late})
 		if late > threshold/2 {
@@ -85,14 +89,17 @@ func (m *Manager) observeInterruptions(due election.Instant) {
 // takes the smallest jump, because a stopped clock shows in the renewals of every peer, whereas one
 // delayed datagram does not.
 func (m *Manager) measureClockJump() time.Duration {
-	jump, found := time.Duration(0), false
+	jump := time.Duration(0)
+	found := false
 	for _, p := range m.retransmit.paths {
 		if c := &p.clock; c.updated {
 			if !found || c.offset-c.atTick < jump {
-				jump, found = c.offset-c.atTick, true
+				jump = c.offset - c.atTick
+				found = true
 			}
 			// Follow a falling offset slowly: that is enough for drift, and ignores a late datagram.
-			c.atTick, c.updated = max(c.offset, c.atTick-m.shared.RenewInterval/8), false
+			c.atTick = max(c.offset, c.atTick-m.shared.RenewInterval/8)
+			c.updated = false
 		}
 	}
 	return jump
@@ -140,7 +147,8 @@ func (m *Manager) majorityLoss(at election.Instant) float64 {
 // CauseOfExpiry returns why this node did not renew a lease with the given deadline, or the zero
 // Cause if it has observed nothing that explains it.
 func (m *Manager) CauseOfExpiry(deadline election.Instant) fsm.Cause {
-	from, to := deadline.Add(-m.shared.Lease), deadline.Add(m.shared.Lease)
+	from := deadline.Add(-m.shared.Lease)
+	to := deadline.Add(m.shared.Lease)
 	var best interruption
 	for _, in := range m.interruptions.recent {
 		if in.end >= from && in.start <= to && in.weight() > best.weight() {

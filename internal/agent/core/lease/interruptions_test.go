@@ -17,10 +17,12 @@ func TestPausesAreAttributed(t *testing.T) {
 		length       = 1400 * time.Millisecond
 	)
 	for _, kind := range []fsm.CauseKind{fsm.CausePaused, fsm.CauseClockStopped} {
-		self, peer := fsm.InstanceID{1}, fsm.InstanceID{2}
+		self := fsm.InstanceID{1}
+		peer := fsm.InstanceID{2}
 		s := core.NewNodeState(core.Config{Self: fsm.Node{ID: self}, StartedAt: 1, Lease: lease, RenewInterval: renew})
 		s.SetVoterLog(election.VoterLog{Last: election.VoterSet{Voters: []fsm.InstanceID{self, peer}}, LastCommitted: true})
-		m, peerClock := New(s), election.Instant(time.Hour)
+		m := New(s)
+		peerClock := election.Instant(time.Hour)
 		// step lets one renewal interval pass, plus the given extra time on each clock.
 		step := func(ownExtra, peerExtra time.Duration) {
 			due := s.Now.Add(renew)

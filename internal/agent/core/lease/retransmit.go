@@ -198,10 +198,12 @@ func (m *Manager) retransmitTime(id fsm.InstanceID, unconfirmed election.Instant
 	}
 	minInterval := max(m.shared.RenewInterval/maxRetransmits, time.Millisecond)
 	interval := max(minInterval, p.replyTime/2)
-	isVoter, isWitness := m.shared.VoterLog.Last.Has(id), m.wantsFewRenewals(node)
+	isVoter := m.shared.VoterLog.Last.Has(id)
+	isWitness := m.wantsFewRenewals(node)
 	replyTimeout := 2*minInterval + p.replyTime*3/2
 	if isWitness { // it serves many clusters, and is needed only if the other voters fail
-		interval, replyTimeout = max(interval, m.shared.RenewInterval/2), max(replyTimeout, m.shared.RenewInterval/2)
+		interval = max(interval, m.shared.RenewInterval/2)
+		replyTimeout = max(replyTimeout, m.shared.RenewInterval/2)
 	}
 	if isVoter && unconfirmed != 0 && !p.refused && p.lastConfirmed < unconfirmed {
 		at = max(unconfirmed.Add(replyTimeout), p.lastSent.Add(interval))

@@ -99,6 +99,8 @@ func (s *Standalone) Abandon(now election.Instant) []core.Effect {
 // Status returns the status of the node at the given time.
 func (s *Standalone) Status(now election.Instant) nodestatus.Status {
 	status := s.groups.Status(now)
-	status.Election, status.Fence, status.Ready = nodestatus.ElectionVRRP, "none", s.groups.PreviousRun.Done
+	status.Election = nodestatus.ElectionVRRP
+	status.Fence = "none"
+	status.Ready = s.groups.PreviousRun.Done
 	return status
 }

@@ -56,7 +56,8 @@ func TestAbleAfterRestart(t *testing.T) {
 	applied := uint64(1) << 20
 	c.EditRenewal = func(n fsm.Node, r *election.Renewal) {
 		if n.ID == sick.ID {
-			r.Health.VoterReady, r.Applied = false, applied
+			r.Health.VoterReady = false
+			r.Applied = applied
 		}
 	}
 	c.Run(4 * coretest.Lease)

@@ -82,7 +82,8 @@ func (p *Ports) UpdateSource(now election.Instant, ev core.SourceChanged) {
 // UpdateClusterSources records the advert source addresses of the other nodes, and reports whether
 // they have changed.
 func (p *Ports) UpdateClusterSources(sources []netip.Addr) (changed bool) {
-	changed, p.clusterSources = !slices.Equal(sources, p.clusterSources), sources
+	changed = !slices.Equal(sources, p.clusterSources)
+	p.clusterSources = sources
 	return changed
 }
 

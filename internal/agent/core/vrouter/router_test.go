@@ -39,8 +39,10 @@ func TestRouterFailover(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			l := coretest.NewLAN(t)
-			high, low := tt.v, tt.v
-			high.Priority, low.Priority = 150, 100
+			high := tt.v
+			low := tt.v
+			high.Priority = 150
+			low.Priority = 100
 			a := l.Add("a", high, coretest.PreemptEnabled, 1, 1, tt.addrs...)
 			b := l.Add("b", low, coretest.PreemptEnabled, 2, 2, tt.addrs...)
 			l.Run(20 * time.Second)
@@ -237,11 +239,13 @@ func TestRouterAfterAPause(t *testing.T) {
 	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr)
 	b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, 2, 2, coretest.Addr)
 	l.Run(10 * time.Second)
-	a.Stopped, a.Isolated = true, true
+	a.Stopped = true
+	a.Isolated = true
 	clear(a.Bound)
 	l.Run(15 * time.Second)
 	l.MustBeOnlyActive(b)
-	a.Stopped, a.Isolated = false, false
+	a.Stopped = false
+	a.Isolated = false
 	l.Run(50 * time.Millisecond)
 	if a.IsActive() {
 		t.Fatalf("a answers before it has listened:\n%s", strings.Join(a.Actions[len(a.Actions)-5:], "\n"))
@@ -267,7 +271,8 @@ func TestRouterStatus(t *testing.T) {
 // Peers with global addresses must be compared with this router's global address, which is lower
 // than theirs, and not with its link-local address, which is always higher.
 func TestUnicastTieStandalone(t *testing.T) {
-	theirs, elsewhere := netip.MustParseAddr("2001:db8::104"), netip.MustParseAddr("2001:db8:1::104")
+	theirs := netip.MustParseAddr("2001:db8::104")
+	elsewhere := netip.MustParseAddr("2001:db8:1::104")
 	for _, tt := range []struct {
 		self, there string // the source address of the adverts to them, and of those to the peer in another network
 		holds       bool

@@ -68,8 +68,11 @@ type Group interface {
 // Configure builds the virtual routers for a group with the given addresses. Unchanged virtual
 // routers keep their state.
 func (v View) Configure(addrs []vipctl.Address) {
-	old, prevDef := v.Routers, v.builtFor
-	v.Routers, v.builtFor, v.Err = nil, *v.Def, ""
+	old := v.Routers
+	prevDef := v.builtFor
+	v.Routers = nil
+	v.builtFor = *v.Def
+	v.Err = ""
 	addrs = core.AdvertisedAddrs(*v.Def, addrs)
 	virtuals, err := core.VirtualRouters(v.Def.VRRP, addrs)
 	sameSettings := core.SameVRRP(prevDef.VRRP, v.Def.VRRP) && prevDef.Preempt == v.Def.Preempt
@@ -291,7 +294,8 @@ func (r *Set) Outranked() (strongest vrrpcompat.Rival, found bool) {
 			continue
 		}
 		if rival, ok := s.Gate.Outranked(); ok && (!found || rival.Priority > strongest.Priority) {
-			strongest, found = rival, true
+			strongest = rival
+			found = true
 		}
 	}
 	return strongest, found

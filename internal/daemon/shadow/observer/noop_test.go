@@ -55,14 +55,16 @@ func (f *fakeDevices) LinkByName(name string, _ netip.Addr) (string, error) { re
 func (f *fakeDevices) NetworksChanged() (yes bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	yes, f.rebuilt = f.rebuilt, false
+	yes = f.rebuilt
+	f.rebuilt = false
 	return yes
 }
 
 func (f *fakeDevices) rebuild(device string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.device, f.rebuilt = device, true
+	f.device = device
+	f.rebuilt = true
 }
 
 func (f *fakeDevices) recordLinks(at []vipctl.Address) {

@@ -121,12 +121,15 @@ func (o *Observer) recordSources(members []nodestatus.MemberStatus) {
 
 // logVerdict logs a changed verdict or owner. o.mu must be held.
 func (o *Observer) logVerdict(s shadow.GroupReport) {
-	level, text := slog.LevelInfo, "quorate would choose the same owner"
+	level := slog.LevelInfo
+	text := "quorate would choose the same owner"
 	switch s.Verdict {
 	case shadow.VerdictDiffers:
-		level, text = slog.LevelWarn, "quorate would choose a different owner"
+		level = slog.LevelWarn
+		text = "quorate would choose a different owner"
 	case shadow.VerdictNobody:
-		level, text = slog.LevelWarn, "no current owner was observed"
+		level = slog.LevelWarn
+		text = "no current owner was observed"
 	}
 	predicted := s.PredictedOwner
 	if predicted == "" {

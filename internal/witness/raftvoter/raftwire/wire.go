@@ -37,7 +37,8 @@ type Stream struct {
 func New(conn io.ReadWriter) *Stream {
 	limit := &io.LimitedReader{R: conn}
 	// Small buffers, because most connections sit idle in a pool.
-	in, out := bufio.NewReaderSize(limit, 1<<10), bufio.NewWriterSize(conn, 1<<9)
+	in := bufio.NewReaderSize(limit, 1<<10)
+	out := bufio.NewWriterSize(conn, 1<<9)
 	handle := new(codec.MsgpackHandle)
 	// Use large chunks: the msgpack decoder grows its buffer in steps of this size, and copies an
 	// entry's data again at each step.
