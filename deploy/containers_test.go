@@ -29,7 +29,8 @@ const (
 
 func loadCompose(t *testing.T, folder string) *types.Project {
 	t.Helper()
-	opts, err := cli.NewProjectOptions([]string{filepath.Join(folder, "docker-compose.yml")}, cli.WithWorkingDirectory(folder))
+	opts, err := cli.NewProjectOptions([]string{filepath.Join(folder, "docker-compose.yml")},
+		cli.WithWorkingDirectory(folder))
 	must.Do(t, err)
 	p, err := opts.LoadProject(t.Context()) // by the schema, and with every reference between its parts
 	must.Do(t, err)
@@ -86,7 +87,8 @@ func checkImages(t *testing.T, p *types.Project) {
 	}
 	for name, s := range p.Services {
 		maker := makes[s.Image]
-		if _, waits := s.DependsOn[maker]; maker != "" && maker != name && (!waits || s.PullPolicy != types.PullPolicyNever) {
+		if _, waits := s.DependsOn[maker]; maker != "" && maker != name &&
+			(!waits || s.PullPolicy != types.PullPolicyNever) {
 			t.Errorf("%s has the image that %s makes: it needs depends_on and pull_policy: never", name, maker)
 		}
 	}
@@ -112,7 +114,9 @@ func checkFiles(t *testing.T, s types.ServiceConfig) {
 // nodeConfig is the configuration that a container of quorate finds, as its node reads it.
 func nodeConfig(t *testing.T, node, s types.ServiceConfig) *config.Config {
 	t.Helper()
-	i := slices.IndexFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool { return v.Target == filepath.Dir(configPath) })
+	i := slices.IndexFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool {
+		return v.Target == filepath.Dir(configPath)
+	})
 	if i < 0 || node.Hostname == "" || node.Networks["lan"] == nil {
 		t.Fatalf("%s has no %s, or no node with a host name and an address", s.Name, configPath)
 	}
@@ -170,7 +174,8 @@ func TestMixedFleet(t *testing.T) {
 	p := loadCompose(t, "compose/mixed-fleet")
 	g := nodeConfig(t, p.Services["n1"], p.Services["quorate1"]).Document.Groups[0]
 	conf := must.Get(os.ReadFile("compose/mixed-fleet/keepalived/keepalived.conf"))(t)
-	for _, line := range []string{"vrrp_version 3", "virtual_router_id 51", "@k1 priority 100", "@k2 priority 90", g.Addresses[0].String()} {
+	for _, line := range []string{"vrrp_version 3", "virtual_router_id 51", "@k1 priority 100", "@k2 priority 90",
+		g.Addresses[0].String()} {
 		if !strings.Contains(string(conf), line+"\n") {
 			t.Errorf("keepalived.conf has no line %q", line)
 		}

@@ -62,7 +62,8 @@ func TestExamples(t *testing.T) {
 // TestKubernetes checks that the configuration in the Kubernetes manifests is valid for one of its
 // peers. tests/e2e/manifests checks the rest of the manifests.
 func TestKubernetes(t *testing.T) {
-	for name, address := range map[string]string{"control-plane-config.yaml": "10.0.0.12", "nodes/quorate.yaml": "10.0.0.22"} {
+	for name, address := range map[string]string{"control-plane-config.yaml": "10.0.0.12",
+		"nodes/quorate.yaml": "10.0.0.22"} {
 		b := must.Get(os.ReadFile(filepath.Join("kubernetes", name)))(t)
 		cfg := must.Get(hostAt("host2", address).Parse(name, b))(t)
 		if len(cfg.Warnings) > 0 || cfg.Address.Addr().String() != address || cfg.HTTP == "" {
@@ -78,7 +79,8 @@ func TestAPIServerCheck(t *testing.T) {
 	b := must.Get(os.ReadFile("kubernetes/control-plane-config.yaml"))(t)
 	cfg := must.Get(hostAt("host2", "10.0.0.12").Parse("control-plane-config.yaml", b))(t)
 	status := func(code int, reason string) string {
-		return fmt.Sprintf(`{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure","message":"x","reason":%q,"code":%d}`, reason, code)
+		return fmt.Sprintf(`{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure","message":"x","reason":%q,"code":%d}`,
+			reason, code)
 	}
 	for name, tt := range map[string]struct {
 		code  int
@@ -103,7 +105,9 @@ func TestAPIServerCheck(t *testing.T) {
 				_, _ = io.WriteString(w, tt.body)
 			}))
 			defer s.Close()
-			check := cfg.Document.Checks[slices.IndexFunc(cfg.Document.Checks, func(c fsm.Check) bool { return c.Name == "apiserver" })]
+			check := cfg.Document.Checks[slices.IndexFunc(cfg.Document.Checks, func(c fsm.Check) bool {
+				return c.Name == "apiserver"
+			})]
 			asked := *check.HTTP
 			asked.URL = strings.Replace(asked.URL, "https://127.0.0.1:6443", s.URL, 1)
 			check.HTTP = &asked
@@ -111,7 +115,11 @@ func TestAPIServerCheck(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			said := make(chan bool, 16)
-			c := health.New(health.Options{Node: "host2", Log: slog.New(slog.DiscardHandler), Report: func(_ string, pass bool, _ string) { said <- pass }})
+			c := health.New(health.Options{
+				Node:   "host2",
+				Log:    slog.New(slog.DiscardHandler),
+				Report: func(_ string, pass bool, _ string) { said <- pass },
+			})
 			c.Update(fsm.Document{Checks: []fsm.Check{check}})
 			go func() { _ = c.Run(ctx) }()
 			if got := <-said; got != tt.lives {
@@ -132,15 +140,18 @@ func TestExamplesMatchTheirNames(t *testing.T) {
 	if c := parse(t, "vrrp-router.yaml"); c.Election != config.ElectVRRP || c.Document.Groups[0].VRRP.Priority != 150 {
 		t.Errorf("vrrp-router.yaml: election %s, priority %d", c.Election, c.Document.Groups[0].VRRP.Priority)
 	}
-	if g := parse(t, "dual-master.yaml").Document.Groups; len(g) != 2 || g[0].Priority["n1"] <= g[0].Priority["n2"] || g[1].Priority["n1"] >= g[1].Priority["n2"] ||
+	if g := parse(t, "dual-master.yaml").Document.Groups; len(g) != 2 || g[0].Priority["n1"] <= g[0].Priority["n2"] ||
+		g[1].Priority["n1"] >= g[1].Priority["n2"] ||
 		!g[0].Preempt.Yes || g[0].Placement != fsm.PlacementPriority {
 		t.Errorf("dual-master.yaml: %+v", g)
 	}
-	if c := parse(t, "spread-five.yaml"); len(c.Peers) != 5 || slices.ContainsFunc(c.Document.Groups, func(g fsm.Group) bool { return g.Placement != fsm.PlacementSpread }) {
+	if c := parse(t, "spread-five.yaml"); len(c.Peers) != 5 ||
+		slices.ContainsFunc(c.Document.Groups, func(g fsm.Group) bool { return g.Placement != fsm.PlacementSpread }) {
 		t.Errorf("spread-five.yaml: %+v", c)
 	}
 	for name, checks := range map[string]int{"haproxy.yaml": 1, "resolver.yaml": 1, "postgresql.yaml": 2} {
-		if g := parse(t, name).Document.Groups[0]; len(g.Checks) != checks || (name == "postgresql.yaml") != (g.WhenAllFail == fsm.AllFailRelease) {
+		if g := parse(t, name).Document.Groups[0]; len(g.Checks) != checks ||
+			(name == "postgresql.yaml") != (g.WhenAllFail == fsm.AllFailRelease) {
 			t.Errorf("%s: checks %v, when all fail %v", name, g.Checks, g.WhenAllFail)
 		}
 	}
@@ -165,7 +176,8 @@ func TestKeepalivedExample(t *testing.T) {
 		}
 	}
 	g := parse(t, "with-keepalived.yaml").Document.Groups[0]
-	if g.VRRP.ID != 51 || g.VRRP.Priority <= 100 || g.Addresses[0].String() != "10.0.0.200/24" || g.Interface != "eth0" {
+	if g.VRRP.ID != 51 || g.VRRP.Priority <= 100 || g.Addresses[0].String() != "10.0.0.200/24" ||
+		g.Interface != "eth0" {
 		t.Errorf("with-keepalived.yaml does not fit: %+v", g)
 	}
 	keepalived, err := exec.LookPath("keepalived")
@@ -175,7 +187,8 @@ func TestKeepalivedExample(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("not root, so keepalived's own check of the file was left out: it wants an eth0, which is made in a network namespace")
 	}
-	cmd := exec.Command("sh", "-ec", `ip link add eth0 type veth peer name eth1; exec "$0" --config-test --use-file="$1"`, keepalived, conf)
+	cmd := exec.Command("sh", "-ec",
+		`ip link add eth0 type veth peer name eth1; exec "$0" --config-test --use-file="$1"`, keepalived, conf)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("keepalived --config-test: %v\n%s", err, out)
@@ -260,7 +273,8 @@ func TestUnit(t *testing.T) {
 // restart after a crash.
 func TestUnitBreaksNothing(t *testing.T) {
 	u := readUnit(t)
-	for _, key := range []string{"ProtectClock", "PrivateNetwork", "PrivateUsers", "PrivateDevices", "ProtectKernelTunables", "DynamicUser", "User",
+	for _, key := range []string{"ProtectClock", "PrivateNetwork", "PrivateUsers", "PrivateDevices",
+		"ProtectKernelTunables", "DynamicUser", "User",
 		"RestartPreventExitStatus"} {
 		if v, have := u["Service."+key]; have {
 			t.Errorf("%s=%s: %s says why not", key, v, unitFile)

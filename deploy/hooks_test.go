@@ -53,7 +53,8 @@ func TestCloudAddress(t *testing.T) {
 	for _, tt := range []cloudCase{
 		{"aws", "aws", "NIC=here", "there", "here", "there"},
 		{"azure", "az", "GROUP=g ROUTES=t HOP=here", "there", "here", "there"},
-		{"gcp", "gcloud", "NETWORK=default INSTANCE=here ZONE=z", "quorate-10-9-0-200-1206\nquorate-10-9-0-200-1100", "quorate-10-9-0-200-1207", "quorate-10-9-0-200-1206"},
+		{"gcp", "gcloud", "NETWORK=default INSTANCE=here ZONE=z", "quorate-10-9-0-200-1206\nquorate-10-9-0-200-1100",
+			"quorate-10-9-0-200-1207", "quorate-10-9-0-200-1206"},
 		{"hetzner", "hcloud", "SERVER=here HCLOUD_TOKEN=secret", "there", "here", "there"},
 	} {
 		for refused, gives := range map[string]bool{"0": true, "1": true, "5": true, "99": false} {
@@ -88,7 +89,8 @@ func (c cloudCase) run(t *testing.T, refused string) (to, out string, err error)
 	write("sleep", "#!/bin/sh\n[ $1 != 2 ] || echo '"+c.back+"' >\"$STATE\"")
 	cmd := exec.Command("hooks/cloud-address", c.cloud)
 	cmd.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "HOME=" + dir, "STATE=" + state, "REFUSED=" + refused,
-		"CLOUD_ADDRESS_ENV=" + filepath.Join(dir, "env"), "QUORATE_EPOCH=1207", "QUORATE_ADDRESSES=10.9.0.200/32 2001:db8::200/128"}
+		"CLOUD_ADDRESS_ENV=" + filepath.Join(dir, "env"), "QUORATE_EPOCH=1207",
+		"QUORATE_ADDRESSES=10.9.0.200/32 2001:db8::200/128"}
 	said, err := cmd.CombinedOutput()
 	got, rerr := os.ReadFile(state)
 	if rerr != nil {

@@ -25,7 +25,8 @@ func TestPackagePrerequisites(t *testing.T) {
 			}
 			must.Do(t, err)
 			if tt.program != "" {
-				must.Do(t, os.WriteFile(filepath.Join(tools, tt.program), []byte("#!/bin/sh\n[ \"$1\" = version ] && echo go version go1.20\n"), 0o755))
+				must.Do(t, os.WriteFile(filepath.Join(tools, tt.program),
+					[]byte("#!/bin/sh\n[ \"$1\" = version ] && echo go version go1.20\n"), 0o755))
 			}
 			kept := filepath.Join(t.TempDir(), "kept")
 			must.Do(t, os.WriteFile(kept, nil, 0o644))
@@ -33,7 +34,8 @@ func TestPackagePrerequisites(t *testing.T) {
 			cmd.Dir = ".."
 			cmd.Env = []string{"PATH=" + tools}
 			out, err := cmd.CombinedOutput()
-			if err == nil || !strings.Contains(string(out), "requires Go 1.") || !strings.Contains(string(out), tt.want) {
+			if err == nil || !strings.Contains(string(out), "requires Go 1.") ||
+				!strings.Contains(string(out), tt.want) {
 				t.Errorf("%v\n%s", err, out)
 			}
 			if _, err := os.Stat(kept); err != nil {

@@ -50,7 +50,8 @@ func roll(t *testing.T, f fleet, args ...string) (did []string, output string, e
 	dir := t.TempDir()
 	must.Do(t, os.WriteFile(filepath.Join(dir, "run"), []byte(run), 0o755))
 	c := exec.Command("sh", append([]string{"rolling-restart.sh"}, args...)...)
-	c.Env = append(os.Environ(), "RUN="+filepath.Join(dir, "run"), "PROGRAM="+cluster.Program, "SOCKET="+cluster.Socket, "BREAKS="+f.breaks, "BROKEN="+cluster.BreakFile,
+	c.Env = append(os.Environ(), "RUN="+filepath.Join(dir, "run"), "PROGRAM="+cluster.Program, "SOCKET="+cluster.Socket,
+		"BREAKS="+f.breaks, "BROKEN="+cluster.BreakFile,
 		"REFUSED="+map[bool]string{true: " --json", false: "?nothing"}[f.tables])
 	out, err := c.CombinedOutput()
 	log, logErr := os.ReadFile(filepath.Join(dir, "log"))
@@ -113,7 +114,8 @@ func TestRollingRestartOfReleases(t *testing.T) {
 		c := exec.Command("sh", "rolling-restart.sh", "-n", "n1", "n2", "n3")
 		c.Env = append(os.Environ(), "RUN="+file, "KEPT="+filepath.Dir(members))
 		out, err := c.CombinedOutput()
-		if err != nil || strings.Count(string(out), "systemctl restart quorate") != 3 || !strings.Contains(string(out), "quorate move ") {
+		if err != nil || strings.Count(string(out), "systemctl restart quorate") != 3 ||
+			!strings.Contains(string(out), "quorate move ") {
 			t.Errorf("%s: %v\n%s", filepath.Dir(members), err, out)
 		}
 	}
@@ -122,8 +124,10 @@ func TestRollingRestartOfReleases(t *testing.T) {
 // TestRollingRestartStops checks that the script stops when a node does not come back, and touches
 // no further node.
 func TestRollingRestartStops(t *testing.T) {
-	did, output, err := roll(t, fleet{owners: map[string]string{"web": "n1"}, breaks: "n2"}, "-t", "0", "n1", "n2", "n3")
-	if err == nil || !strings.Contains(output, "n2 is not ready after 0 s") || !strings.Contains(output, "stays drained") {
+	did, output, err := roll(t, fleet{owners: map[string]string{"web": "n1"}, breaks: "n2"}, "-t", "0", "n1", "n2",
+		"n3")
+	if err == nil || !strings.Contains(output, "n2 is not ready after 0 s") ||
+		!strings.Contains(output, "stays drained") {
 		t.Errorf("it said %q, error %v", output, err)
 	}
 	if d := cmp.Diff(oneNode("n2")[:2], did); d != "" {

@@ -25,7 +25,15 @@ func sampleRenewal(groups int) Renewal {
 		Others:  NonvoterReport{ReachableOnlyListed, []uint32{9, 1 << 30}},
 	}
 	for i := range groups {
-		r.Groups = append(r.Groups, GroupState{Group: fmt.Sprintf("group-%d", i), Epoch: uint64(i), Phase: Phase(1 + i%5), Since: time.Second, Unfit: UnfitCheck, Adjust: int16(i - 200), KeepsConnections: i%2 == 1})
+		r.Groups = append(r.Groups, GroupState{
+			Group:            fmt.Sprintf("group-%d", i),
+			Epoch:            uint64(i),
+			Phase:            Phase(1 + i%5),
+			Since:            time.Second,
+			Unfit:            UnfitCheck,
+			Adjust:           int16(i - 200),
+			KeepsConnections: i%2 == 1,
+		})
 	}
 	return r
 }
@@ -36,7 +44,12 @@ func sampleAnswer(groups int) Answer {
 		Log: VoterLog{Last: set(2, 7, n0, n1, n2, n3), Previous: trio, LastCommitted: true},
 	}
 	for i := range groups {
-		a.Groups = append(a.Groups, GroupAnswer{Group: fmt.Sprintf("group-%d", i), Epoch: uint64(i), Verdict: VerdictConfirmed, Blocked: time.Millisecond})
+		a.Groups = append(a.Groups, GroupAnswer{
+			Group:   fmt.Sprintf("group-%d", i),
+			Epoch:   uint64(i),
+			Verdict: VerdictConfirmed,
+			Blocked: time.Millisecond,
+		})
 	}
 	return a
 }
@@ -105,7 +118,8 @@ func TestDecodeRejectsTruncatedDatagram(t *testing.T) {
 	r.Raft = RaftView{}
 	r.Reaches = nil
 	r.Others = NonvoterReport{}
-	for _, d := range [][]byte{AppendRenewal(nil, r)[0], AppendAnswer(nil, sampleAnswer(2))[0], AppendRelease(nil, release(n1, 1))[0]} {
+	for _, d := range [][]byte{AppendRenewal(nil, r)[0], AppendAnswer(nil, sampleAnswer(2))[0],
+		AppendRelease(nil, release(n1, 1))[0]} {
 		for n := range d {
 			if m, err := Decode(d[:n]); !errors.Is(err, ErrMalformed) {
 				t.Fatalf("%d of %d bytes: %+v, %v", n, len(d), m, err)
@@ -169,7 +183,10 @@ func TestRenewalOfManyParts(t *testing.T) {
 	r.Others.Nodes = make([]uint32, maxOthers)
 	r.Sources = slices.Repeat([]netip.Addr{netip.MustParseAddr("fe80::1")}, MaxSources)
 	for i := range 2000 {
-		r.Groups = append(r.Groups, GroupState{Group: fmt.Sprintf("%s%04d", strings.Repeat("g", fsm.MaxGroupName-4), i), Phase: PhaseOpen})
+		r.Groups = append(r.Groups, GroupState{
+			Group: fmt.Sprintf("%s%04d", strings.Repeat("g", fsm.MaxGroupName-4), i),
+			Phase: PhaseOpen,
+		})
 	}
 	var groups []GroupState
 	parts := AppendRenewal(nil, r)
@@ -180,7 +197,8 @@ func TestRenewalOfManyParts(t *testing.T) {
 			t.Fatalf("datagram %d reads %T, %v", i, m, err)
 		}
 		if int(part.Part) != i || int(part.Parts) != len(parts) || len(d) > 2*MaxDatagram {
-			t.Fatalf("datagram %d of %d says that it is part %d of %d, and has %d bytes", i, len(parts), part.Part, part.Parts, len(d))
+			t.Fatalf("datagram %d of %d says that it is part %d of %d, and has %d bytes",
+				i, len(parts), part.Part, part.Parts, len(d))
 		}
 		groups = append(groups, part.Groups...)
 	}
@@ -253,7 +271,13 @@ func TestBriefRenewal(t *testing.T) {
 		t.Fatalf("known %v: it reads %+v, want %+v", known, got, later)
 	}
 
-	a := Answer{Sender: Sender{fsm.ClusterID{9}, n0}, Echo: later.Stamp, Lease: lease, Log: committed(trio), Groups: later.ConfirmAll()}
+	a := Answer{
+		Sender: Sender{fsm.ClusterID{9}, n0},
+		Echo:   later.Stamp,
+		Lease:  lease,
+		Log:    committed(trio),
+		Groups: later.ConfirmAll(),
+	}
 	short := AppendAnswer(nil, a.WithCacheStatus(got, true))
 	if want := (CacheStatus{List: r.List, All: true}); len(short) != 1 || decode(t, short[0]).(Answer).Known != want {
 		t.Errorf("%d datagrams for a yes to all, the first %+v", len(short), decode(t, short[0]))

@@ -16,12 +16,22 @@ func TestDeprecatedClock(t *testing.T) {
 		lasts time.Duration
 		ends  bool
 	}{
-		"nominal":                          {ClockReading{Tick: 10_000}, 0, 0, true},
-		"chrony's tick, at the bound":      {ClockReading{Tick: 10_040}, 4000, 0, true},
-		"above by a little":                {ClockReading{Tick: 10_040, Frequency: 1 << 16}, 4001, 0, false},
-		"frequency against the tick":       {ClockReading{Tick: 10_041, Frequency: -150 << 16}, 3950, 0, true},
-		"timesyncd, 0.3 s":                 {ClockReading{Tick: 10_000, Offset: 300 * ms, Constant: 1}, 42_858, 19 * time.Second, true},
-		"a pulse corrects all in a second": {ClockReading{Tick: 10_000, Offset: 20 * ms, Pulse: true}, 20_000, 2 * time.Second, true},
+		"nominal":                     {ClockReading{Tick: 10_000}, 0, 0, true},
+		"chrony's tick, at the bound": {ClockReading{Tick: 10_040}, 4000, 0, true},
+		"above by a little":           {ClockReading{Tick: 10_040, Frequency: 1 << 16}, 4001, 0, false},
+		"frequency against the tick":  {ClockReading{Tick: 10_041, Frequency: -150 << 16}, 3950, 0, true},
+		"timesyncd, 0.3 s": {
+			ClockReading{Tick: 10_000, Offset: 300 * ms, Constant: 1},
+			42_858,
+			19 * time.Second,
+			true,
+		},
+		"a pulse corrects all in a second": {
+			ClockReading{Tick: 10_000, Offset: 20 * ms, Pulse: true},
+			20_000,
+			2 * time.Second,
+			true,
+		},
 		"an offset that was replaced":      {ClockReading{Tick: 10_000, Lately: 37 * ms}, 37_000, time.Second, true},
 		"a slew that was over at once":     {ClockReading{Tick: 10_000, Ran: 83_000}, 83_000, 0, true},
 		"no reading at all":                {ClockReading{}, 1e6, 0, false},
@@ -29,13 +39,19 @@ func TestDeprecatedClock(t *testing.T) {
 		"an offset that cannot be negated": {ClockReading{Tick: 10_000, Offset: lowest}, 1e6, 0, false},
 	} {
 		lasts, ends := tt.r.Lasts()
-		if got := tt.r.Deviation(); got != tt.want || lasts != tt.lasts || ends != tt.ends || (CheckClock(tt.r) != nil) != (tt.want > MaxClockDeviation) {
-			t.Errorf("%s: Deviation() = %d, want %d; lasts %v (%v), want %v (%v); CheckClock says %v", name, got, tt.want, lasts, ends, tt.lasts, tt.ends, CheckClock(tt.r))
+		if got := tt.r.Deviation(); got != tt.want || lasts != tt.lasts || ends != tt.ends ||
+			(CheckClock(tt.r) != nil) != (tt.want > MaxClockDeviation) {
+			t.Errorf("%s: Deviation() = %d, want %d; lasts %v (%v), want %v (%v); CheckClock says %v",
+				name, got, tt.want, lasts, ends, tt.lasts, tt.ends, CheckClock(tt.r))
 		}
 	}
 
 	at := func(steered, before, after time.Duration) Clocks {
-		return Clocks{Steered: steered * time.Microsecond, Before: before * time.Microsecond, After: after * time.Microsecond}
+		return Clocks{
+			Steered: steered * time.Microsecond,
+			Before:  before * time.Microsecond,
+			After:   after * time.Microsecond,
+		}
 	}
 	first := at(1_000_000, 5_000_000, 5_000_001)
 	for to, want := range map[Clocks]int64{

@@ -69,12 +69,16 @@ func (r peerReport) receivesFrom(id fsm.InstanceID, within time.Duration) bool {
 // lease duration and renewal interval.
 func NewFailureDetector(self fsm.InstanceID, now Instant, lease, renew time.Duration) *FailureDetector {
 	return &FailureDetector{
-		self: self, lease: lease, renew: renew,
-		lastRenewal:  map[fsm.InstanceID]Instant{},
-		lastDatagram: map[fsm.InstanceID]Instant{},
-		reports:      map[fsm.InstanceID]peerReport{},
-		lastTick:     now, listeningSince: now,
-		lostSince: onsetTimes{}, missedSince: onsetTimes{},
+		self:           self,
+		lease:          lease,
+		renew:          renew,
+		lastRenewal:    map[fsm.InstanceID]Instant{},
+		lastDatagram:   map[fsm.InstanceID]Instant{},
+		reports:        map[fsm.InstanceID]peerReport{},
+		lastTick:       now,
+		listeningSince: now,
+		lostSince:      onsetTimes{},
+		missedSince:    onsetTimes{},
 	}
 }
 
@@ -94,7 +98,12 @@ func (h *FailureDetector) RecordDatagram(now Instant, from fsm.InstanceID) {
 // RecordReport records the reachability report in a node's renewal: the nodes that it receives from,
 // and the lease that it requests.
 func (h *FailureDetector) RecordReport(now Instant, from fsm.InstanceID, lease time.Duration, hears []PeerContact) {
-	r := peerReport{continuousSince: now, received: now, lease: lease, renewalAge: make(map[fsm.InstanceID]time.Duration, len(hears))}
+	r := peerReport{
+		continuousSince: now,
+		received:        now,
+		lease:           lease,
+		renewalAge:      make(map[fsm.InstanceID]time.Duration, len(hears)),
+	}
 	if last, ok := h.reports[from]; ok && now.Sub(last.received) < h.SilenceTimeout(from) {
 		r.continuousSince = last.continuousSince
 	}
@@ -214,7 +223,8 @@ func (h *FailureDetector) SelfReachable(now Instant, voters VoterSet) bool {
 // isReachable reports whether a majority of the voters has received from node id within the given
 // duration, and the node does not report being isolated.
 func (h *FailureDetector) isReachable(now Instant, id fsm.InstanceID, voters VoterSet, within time.Duration) bool {
-	return voters.MajorityMatches(func(v fsm.InstanceID) bool { return h.receivesFrom(now, v, id, within) }) && !h.reportsIsolation(now, id, voters)
+	return voters.MajorityMatches(func(v fsm.InstanceID) bool { return h.receivesFrom(now, v, id, within) }) &&
+		!h.reportsIsolation(now, id, voters)
 }
 
 // reportsIsolation reports whether node id has recently reported that it receives from no majority
@@ -303,7 +313,9 @@ func (h *FailureDetector) NextTimeout(now Instant, leader fsm.InstanceID, voters
 // witnesses reports which voters are witnesses; nil means that there are none. A witness may be far
 // away, and an election in which it campaigns at the same time as another voter has no winner. It
 // therefore campaigns two leases after the other voters.
-func (h *FailureDetector) NextCampaign(now Instant, leader fsm.InstanceID, voters VoterSet, witnesses func(fsm.InstanceID) bool, last Instant) (Instant, bool) {
+func (h *FailureDetector) NextCampaign(
+	now Instant, leader fsm.InstanceID, voters VoterSet, witnesses func(fsm.InstanceID) bool, last Instant,
+) (Instant, bool) {
 	if leader.IsZero() || leader == h.self || !voters.Has(h.self) {
 		return 0, false
 	}

@@ -86,7 +86,9 @@ func (h *Holder) Confirm(receipt Instant, a Answer, g GroupAnswer) bool {
 		return false
 	}
 	c := h.newConfirmation(receipt, a, g)
-	kept := slices.DeleteFunc(h.answers[a.From], func(o confirmation) bool { return o.deadline <= receipt || c.replaces(o, receipt) })
+	kept := slices.DeleteFunc(h.answers[a.From], func(o confirmation) bool {
+		return o.deadline <= receipt || c.replaces(o, receipt)
+	})
 	if len(kept) >= maxConfirmations {
 		kept = kept[1:]
 	}

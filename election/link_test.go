@@ -11,7 +11,11 @@ import (
 // TestLinkCountersOnTheWire checks that the counters survive encoding, and that a truncated list is
 // ignored like any unknown trailer.
 func TestLinkCountersOnTheWire(t *testing.T) {
-	r := Renewal{Parts: 1, Others: NonvoterReport{Say: ReachableExceptListed}, Links: []LinkCounters{{Voter: 7, Sent: 65535, Received: 2, Echo: 1<<32 - 1}}}
+	r := Renewal{
+		Parts:  1,
+		Others: NonvoterReport{Say: ReachableExceptListed},
+		Links:  []LinkCounters{{Voter: 7, Sent: 65535, Received: 2, Echo: 1<<32 - 1}},
+	}
 	datagram := AppendRenewal(nil, r)[0]
 	for cut, want := range map[int][]LinkCounters{0: r.Links, 1: nil, 12: nil} {
 		msg, err := Decode(datagram[:len(datagram)-cut])

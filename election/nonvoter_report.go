@@ -47,7 +47,9 @@ func idPrefix(id fsm.InstanceID) uint32 { return binary.BigEndian.Uint32(id[:]) 
 // Report returns this node's reachability report for format version 4 and later: the age of the last
 // renewal from each voter, and whether each other node is reachable. Earlier format versions list
 // an age for every node (see Hears), which does not fit for more than 33 nodes.
-func (h *FailureDetector) Report(now Instant, voters VoterSet, nodes []fsm.Node) (hears []PeerContact, others NonvoterReport) {
+func (h *FailureDetector) Report(
+	now Instant, voters VoterSet, nodes []fsm.Node,
+) (hears []PeerContact, others NonvoterReport) {
 	var reachable, unreachable []uint32
 	for _, id := range voters.Voters {
 		if at, ok := h.lastRenewal[id]; ok {

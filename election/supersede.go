@@ -107,13 +107,16 @@ func mustYield(own, other fsm.ClusterID, replies []Hello) bool {
 	// Older releases neither report nor compare whether a cluster is able to serve a group
 	// (Stance.Serves). If either cluster has a node of such a release, skip that comparison so that
 	// both clusters pick the same winner.
-	legacy := slices.ContainsFunc(replies, func(h Hello) bool { return h.Stance == nil && (h.ClusterID == own || h.ClusterID == other) })
+	legacy := slices.ContainsFunc(replies, func(h Hello) bool {
+		return h.Stance == nil && (h.ClusterID == own || h.ClusterID == other)
+	})
 	if !legacy && a.Stance.Serves != b.Stance.Serves {
 		return b.Stance.Serves
 	}
 	// Only `quorate recover` moves a node to another cluster with the same data directory. The
 	// cluster that the node moved to wins.
-	if movedToOther, movedToOwn := hasMovedMember(other, a, replies), hasMovedMember(own, b, replies); movedToOther != movedToOwn {
+	if movedToOther, movedToOwn := hasMovedMember(other, a, replies),
+		hasMovedMember(own, b, replies); movedToOther != movedToOwn {
 		return movedToOther
 	}
 	// Two node instances cannot run at one address at the same time. If one cluster has a node at
@@ -149,7 +152,9 @@ func representativeHello(cluster fsm.ClusterID, replies []Hello) (best Hello) {
 func hasMovedMember(cluster fsm.ClusterID, from Hello, replies []Hello) bool {
 	removed := representativeHello(cluster, replies).Removed
 	return slices.ContainsFunc(from.Members, func(n fsm.Node) bool {
-		return slices.ContainsFunc(replies, func(h Hello) bool { return h.ClusterID == cluster && h.Node.ID == n.ID }) ||
+		return slices.ContainsFunc(replies, func(h Hello) bool {
+			return h.ClusterID == cluster && h.Node.ID == n.ID
+		}) ||
 			slices.ContainsFunc(removed, func(r fsm.Node) bool { return r.ID == n.ID })
 	})
 }
@@ -164,5 +169,7 @@ func hasReplacedMember(cluster fsm.ClusterID, from Hello, replies []Hello) bool 
 	hasNodeAt := func(a netip.AddrPort) bool {
 		return slices.ContainsFunc(replies, func(h Hello) bool { return h.ClusterID == cluster && h.Node.Address == a })
 	}
-	return slices.ContainsFunc(slices.Concat(from.Members, from.Removed), func(n fsm.Node) bool { return hasNodeAt(n.Address) && !isAlive(n.ID) })
+	return slices.ContainsFunc(slices.Concat(from.Members, from.Removed), func(n fsm.Node) bool {
+		return hasNodeAt(n.Address) && !isAlive(n.ID)
+	})
 }

@@ -51,33 +51,46 @@ func TestConflictSupersedesExactlyOneCluster(t *testing.T) {
 		town clusterFixture
 		back byte // the cluster that stands back; zero: none
 	}{
-		"the first host lost its disk and began anew": {clusterFixture{}.lives(9, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(9, 3, 3, false, 1, 1, 2, 2, 3, 3).lives(1, 11, 1, true, 11, 1), 1},
-		"and others joined it, more than are left of the old one": {clusterFixture{}.lives(9, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(9, 3, 3, false, 1, 1, 2, 2, 3, 3).
+		"the first host lost its disk and began anew": {clusterFixture{}.lives(9, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(9,
+			3, 3, false, 1, 1, 2, 2, 3, 3).lives(1, 11, 1, true, 11, 1), 1},
+		"and others joined it, more than are left of the old one": {clusterFixture{}.lives(9, 2, 2, true, 1, 1, 2, 2, 3,
+			3).lives(9, 3, 3, false, 1, 1, 2, 2, 3, 3).
 			lives(1, 11, 1, true, 11, 1, 14, 4, 15, 5, 16, 6).lives(1, 14, 4, false, 11, 1, 14, 4, 15, 5, 16, 6), 1},
-		"it was removed from the old one, which has one node": {clusterFixture{}.lives(9, 2, 2, true, 2, 2).with(removed(1, 1)).lives(1, 11, 1, true, 11, 1), 1},
-		"the old one has no majority":                         {clusterFixture{}.lives(9, 2, 2, false, 1, 1, 2, 2, 3, 3).lives(1, 11, 1, true, 11, 1), 0},
-		"the old one remembers a leader": {clusterFixture{}.lives(9, 2, 2, false, 1, 1, 2, 2, 3, 3).with(func(h *Hello) { h.Leader = formNode(3).Address }).
+		"it was removed from the old one, which has one node": {clusterFixture{}.lives(9, 2, 2, true, 2,
+			2).with(removed(1, 1)).lives(1, 11, 1, true, 11, 1), 1},
+		"the old one has no majority": {clusterFixture{}.lives(9, 2, 2, false, 1, 1, 2, 2, 3,
+			3).lives(1, 11, 1, true, 11, 1), 0},
+		"the old one remembers a leader": {clusterFixture{}.lives(9, 2, 2, false, 1, 1, 2, 2, 3,
+			3).with(func(h *Hello) { h.Leader = formNode(3).Address }).
 			lives(1, 11, 1, true, 11, 1), 0},
-		"one old disk comes back to a cluster that was formed anew": {clusterFixture{}.lives(1, 3, 3, false, 1, 1, 2, 2, 3, 3).
+		"one old disk comes back to a cluster that was formed anew": {clusterFixture{}.lives(1, 3, 3, false, 1, 1, 2, 2,
+			3, 3).
 			lives(9, 11, 1, true, 11, 1, 12, 2, 13, 3).lives(9, 12, 2, false, 11, 1, 12, 2, 13, 3), 0},
 		"one that was a cluster by itself, in its place": {clusterFixture{}.lives(1, 1, 1, true, 1, 1).
 			lives(9, 12, 2, true, 11, 1, 12, 2, 13, 3).lives(9, 13, 3, false, 11, 1, 12, 2, 13, 3), 1},
 		"and at another address": {clusterFixture{}.lives(1, 1, 7, true, 1, 7).
 			lives(9, 11, 1, true, 11, 1, 12, 2, 13, 3).lives(9, 12, 2, false, 11, 1, 12, 2, 13, 3), 1},
-		"there, before its cluster has noticed that": {clusterFixture{}.lives(1, 1, 7, true, 1, 1).with(func(h *Hello) { h.Leader = h.Node.Address }).
+		"there, before its cluster has noticed that": {clusterFixture{}.lives(1, 1, 7, true, 1,
+			1).with(func(h *Hello) { h.Leader = h.Node.Address }).
 			lives(9, 11, 1, true, 11, 1, 12, 2, 13, 3).lives(9, 12, 2, false, 11, 1, 12, 2, 13, 3), 1},
-		"two lost nodes come back after a recover": {clusterFixture{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(1, 3, 3, false, 1, 1, 2, 2, 3, 3).
+		"two lost nodes come back after a recover": {clusterFixture{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(1, 3,
+			3, false, 1, 1, 2, 2, 3, 3).
 			lives(9, 1, 1, true, 1, 1).with(removed(2, 2)).with(removed(3, 3)), 1},
-		"it was recovered on a witness": {clusterFixture{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(1, 3, 3, false, 1, 1, 2, 2, 3, 3).
+		"it was recovered on a witness": {clusterFixture{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(1, 3, 3, false,
+			1, 1, 2, 2, 3, 3).
 			lives(9, 1, 1, true, 1, 1).with(removed(2, 2)).with(removed(3, 3)).without(9), 9},
-		"and one node is too old to ask for that": {clusterFixture{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(1, 3, 3, false, 1, 1, 2, 2, 3, 3).
+		"and one node is too old to ask for that": {clusterFixture{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(1, 3,
+			3, false, 1, 1, 2, 2, 3, 3).
 			lives(9, 1, 1, true, 1, 1).without(9).with(func(h *Hello) { h.Stance = nil }), 1},
 		"who was taken from the other one does not answer": {clusterFixture{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).
 			lives(9, 4, 4, true, 1, 1, 4, 4).with(removed(2, 2)).with(removed(3, 3)), 1},
 		"nothing tells which came later": {clusterFixture{}.lives(9, 1, 1, true, 1, 1).lives(10, 2, 2, true, 2, 2), 10},
-		"one stands back already":        {clusterFixture{}.lives(1, 1, 1, false, 1, 1).with(func(h *Hello) { h.StandsBack = true }).lives(10, 2, 2, true, 2, 2), 0},
-		"one cluster":                    {clusterFixture{}.lives(9, 1, 1, true, 1, 1, 2, 2).lives(9, 2, 2, false, 1, 1, 2, 2), 0},
-		"another name":                   {clusterFixture{}.lives(9, 1, 1, true, 1, 1).lives(10, 2, 2, true, 2, 2).with(func(h *Hello) { h.Cluster = "test" }), 0},
+		"one stands back already": {clusterFixture{}.lives(1, 1, 1, false, 1,
+			1).with(func(h *Hello) { h.StandsBack = true }).lives(10, 2, 2, true, 2, 2), 0},
+		"one cluster": {clusterFixture{}.lives(9, 1, 1, true, 1, 1, 2, 2).lives(9, 2, 2, false, 1, 1,
+			2, 2), 0},
+		"another name": {clusterFixture{}.lives(9, 1, 1, true, 1, 1).lives(10, 2, 2, true, 2,
+			2).with(func(h *Hello) { h.Cluster = "test" }), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for i, self := range tt.town {
@@ -85,7 +98,8 @@ func TestConflictSupersedesExactlyOneCluster(t *testing.T) {
 				if self.StandsBack {
 					continue
 				}
-				if _, to := ResolveClusterConflict(self, heard); (to != nil) != (self.ClusterID == fsm.ClusterID{tt.back}) {
+				if _, to := ResolveClusterConflict(self,
+					heard); (to != nil) != (self.ClusterID == fsm.ClusterID{tt.back}) {
 					t.Errorf("%s of cluster %s stands back for %v", self.Node.Name, self.ClusterID.Short(), to)
 				}
 			}

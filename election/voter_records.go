@@ -72,7 +72,9 @@ func (v *Voter) groupRecords(g *fsm.Group) iter.Seq[leaseRecord] {
 
 // RemainingLease returns the longest time for which owner could still be serving the group, according to the
 // leases that this voter has confirmed.
-func (v *Voter) RemainingLease(now Instant, st *fsm.State, group string, owner fsm.InstanceID) (remaining time.Duration) {
+func (v *Voter) RemainingLease(
+	now Instant, st *fsm.State, group string, owner fsm.InstanceID,
+) (remaining time.Duration) {
 	for n := range v.groupRecords(v.groups.find(st, group)) {
 		if n.group == group && n.node == owner {
 			remaining = max(remaining, n.expiry.Sub(now))

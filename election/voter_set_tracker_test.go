@@ -63,7 +63,9 @@ func (p *referenceLog) committedSet() VoterSet {
 
 // view is the last two sets that differ, each where it was made.
 func (p *referenceLog) view() VoterLog {
-	made := slices.CompactFunc(slices.Clone(p.sets), func(a, b VoterSet) bool { return slices.Equal(a.Voters, b.Voters) })
+	made := slices.CompactFunc(slices.Clone(p.sets), func(a, b VoterSet) bool {
+		return slices.Equal(a.Voters, b.Voters)
+	})
 	var l VoterLog
 	if n := len(made); n > 0 {
 		l.Last = made[n-1]
@@ -99,7 +101,8 @@ func (p *referenceLog) step(trail *VoterSetTracker) (string, bool) {
 		}
 		old := p.committed - 1
 		changed := trail.Commit(old)
-		return "told again what is old", trail.Snapshot(p.term, old, VoterSet{Index: old, Voters: p.someVoters()}) || changed
+		return "told again what is old",
+			trail.Snapshot(p.term, old, VoterSet{Index: old, Voters: p.someVoters()}) || changed
 	}
 	first := p.end() + 1
 	return "stored", trail.RecordAppend(first, p.store()...)

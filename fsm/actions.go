@@ -65,7 +65,9 @@ func (c Check) kinds() (out []checkKind) {
 		add("command", true, *c.Command, c.Command.validate)
 	}
 	// Process names may contain spaces.
-	add("process", c.Process != "", ProcessOrUnit(c.Process), func(s section) { s.checkText("", c.Process, "\r\n\x00") })
+	add("process", c.Process != "", ProcessOrUnit(c.Process), func(s section) {
+		s.checkText("", c.Process, "\r\n\x00")
+	})
 	if c.File != nil {
 		add("file", true, *c.File, c.File.validate)
 	}

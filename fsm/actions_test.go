@@ -17,9 +17,17 @@ func TestActionsCoverEveryField(t *testing.T) {
 		in    func(any) Document
 	}{
 		{Document{}, "Part Revision MaxHold", func(v any) Document { return v.(Document) }},
-		{Group{}, "Name Part Addresses Interface Placement Announce VRRP VMAC Priority Preempt Weight Apart Together Specs " +
-			"KeepConnections KeepFor KeepOnFailover Checks TrackInterfaces WhenAllFail OnQuorumLoss", func(v any) Document { return Document{Groups: []Group{v.(Group)}} }},
-		{Check{}, "Name Part Interval Timeout Rise Fall Weight SelectsRole OwnerOnly StartPeriod", func(v any) Document { return Document{Checks: []Check{v.(Check)}} }},
+		{
+			Group{},
+			"Name Part Addresses Interface Placement Announce VRRP VMAC Priority Preempt Weight Apart Together Specs " +
+				"KeepConnections KeepFor KeepOnFailover Checks TrackInterfaces WhenAllFail OnQuorumLoss",
+			func(v any) Document { return Document{Groups: []Group{v.(Group)}} },
+		},
+		{
+			Check{},
+			"Name Part Interval Timeout Rise Fall Weight SelectsRole OwnerOnly StartPeriod",
+			func(v any) Document { return Document{Checks: []Check{v.(Check)}} },
+		},
 		{Hooks{}, "Timeout Retries", func(v any) Document { return Document{Hooks: v.(Hooks)} }},
 	} {
 		for i := range reflect.TypeOf(tt.of).NumField() {
@@ -28,7 +36,8 @@ func TestActionsCoverEveryField(t *testing.T) {
 			fill(v.Field(i))
 			acts := len(tt.in(v.Interface()).Actions()) > 0
 			if serves := slices.Contains(strings.Fields(tt.serve), f.Name); acts == serves {
-				t.Errorf("%T.%s: in Actions %v, and in the list of this test %v; it must be in one of them", tt.of, f.Name, acts, serves)
+				t.Errorf("%T.%s: in Actions %v, and in the list of this test %v; it must be in one of them",
+					tt.of, f.Name, acts, serves)
 			}
 		}
 	}

@@ -171,7 +171,12 @@ func TestPending(t *testing.T) {
 func BenchmarkPlace(b *testing.B) {
 	for _, placement := range []Placement{PlacementLeader, PlacementPriority, PlacementSpread} {
 		b.Run(placement.String(), func(b *testing.B) {
-			s := &State{Cluster: ClusterID{9}, Nodes: map[InstanceID]Node{}, Assignments: map[string]Assignment{}, Document: doc(spread(1000, Preempt{Yes: true})...)}
+			s := &State{
+				Cluster:     ClusterID{9},
+				Nodes:       map[InstanceID]Node{},
+				Assignments: map[string]Assignment{},
+				Document:    doc(spread(1000, Preempt{Yes: true})...),
+			}
 			v := View{Leader: InstanceID{1}, Nodes: map[InstanceID]NodeView{}}
 			for i := range 7 {
 				n := node(InstanceID{byte(i + 1)}, fmt.Sprintf("n%d", i+1), Member)
@@ -181,7 +186,11 @@ func BenchmarkPlace(b *testing.B) {
 			for i := range s.Document.Groups {
 				g := &s.Document.Groups[i]
 				g.Placement = placement
-				s.Assignments[g.Name] = Assignment{Owner: InstanceID{byte(1 + i%7)}, Epoch: uint64(i + 1), Reason: ReasonLost}
+				s.Assignments[g.Name] = Assignment{
+					Owner:  InstanceID{byte(1 + i%7)},
+					Epoch:  uint64(i + 1),
+					Reason: ReasonLost,
+				}
 			}
 			b.Run("well", func(b *testing.B) {
 				for b.Loop() {

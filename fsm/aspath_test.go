@@ -34,14 +34,16 @@ func TestRank(t *testing.T) {
 		c.At = at
 		next := applying(t, s, c)
 		if got := next.Assignments["web"].PathLength(); got != step.want {
-			t.Errorf("owner %d, %v after the last: the AS is %d times in the path, want %d", i, step.after, got, step.want)
+			t.Errorf("owner %d, %v after the last: the AS is %d times in the path, want %d",
+				i, step.after, got, step.want)
 		}
 		// Nodes that read a snapshot and those that apply entries together agree.
 		stored := must.Get(s.Encode())(t)
 		again := must.Get(DecodeState(stored))(t)
 		all, errs := again.ApplyAll([]Entry{{again.Index + 1, 1, c}})
 		if errs[0] != nil || all.Assignments["web"] != next.Assignments["web"] {
-			t.Errorf("owner %d: from a snapshot it is %+v, and else %+v (%v)", i, all.Assignments["web"], next.Assignments["web"], errs[0])
+			t.Errorf("owner %d: from a snapshot it is %+v, and else %+v (%v)",
+				i, all.Assignments["web"], next.Assignments["web"], errs[0])
 		}
 		s = next
 	}
@@ -56,13 +58,23 @@ func TestPathLength(t *testing.T) {
 	for i, step := range []struct {
 		after       time.Duration
 		short, long int // with leaves that keep routes for StaleRouteTime, and for longer
-	}{{0, 21, 16}, {time.Hour, 16, 16}, {time.Minute, 16, 11}, {time.Second, 11, 6}, {3 * time.Minute, 16, 1}, {time.Minute, 16, 1}, {2 * kept, 16, 16}} {
+	}{
+		{0, 21, 16},
+		{time.Hour, 16, 16},
+		{time.Minute, 16, 11},
+		{time.Second, 11, 6},
+		{3 * time.Minute, 16, 1},
+		{time.Minute, 16, 1},
+		{2 * kept, 16, 16},
+	} {
 		at = at.Add(step.after)
 		c := assign("web", []InstanceID{a, b}[i%2], s.Assignments["web"].Epoch)
 		c.At = at
 		s = applying(t, s, c)
-		if short, long := s.PathLength("web", StaleRouteTime), s.PathLength("web", kept); short != step.short || long != step.long {
-			t.Errorf("owner %d, %v after the last: %d, and %d with long restarts; want %d and %d", i, step.after, short, long, step.short, step.long)
+		if short, long := s.PathLength("web", StaleRouteTime),
+			s.PathLength("web", kept); short != step.short || long != step.long {
+			t.Errorf("owner %d, %v after the last: %d, and %d with long restarts; want %d and %d",
+				i, step.after, short, long, step.short, step.long)
 		}
 	}
 }
@@ -88,7 +100,8 @@ func TestRoutedNeedsLevel(t *testing.T) {
 			old = applying(t, old, raise(level))
 			young = applying(t, young, raise(level))
 		}
-		if err := old.Check(doc(web, other)); (err == nil) != (level >= 4) || err != nil && !errors.Is(err, ErrBadDocument) {
+		if err := old.Check(doc(web, other)); (err == nil) != (level >= 4) ||
+			err != nil && !errors.Is(err, ErrBadDocument) {
 			t.Errorf("the first one at level %d: %v", level, err)
 		}
 		if err := young.Check(doc(routed(), other)); err != nil {

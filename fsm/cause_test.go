@@ -9,19 +9,35 @@ import (
 // the sentence that explains it.
 func TestCauseInHistory(t *testing.T) {
 	for want, cause := range map[string]Cause{
-		"n1 did not run for 1.4 s; a lease of 2s would have avoided this failover":                          {Kind: CausePaused, For: 1400 * time.Millisecond},
-		"n1 was paused for 0.3 s with its clock stopped; a lease of 500ms would have avoided this failover": {Kind: CauseClockStopped, For: 300 * time.Millisecond},
-		"n1 could not reach a majority of the voters for 60.0 s":                                            {Kind: CauseUnreachable, For: time.Minute},
+		"n1 did not run for 1.4 s; a lease of 2s would have avoided this failover": {
+			Kind: CausePaused,
+			For:  1400 * time.Millisecond,
+		},
+		"n1 was paused for 0.3 s with its clock stopped; a lease of 500ms would have avoided this failover": {
+			Kind: CauseClockStopped,
+			For:  300 * time.Millisecond,
+		},
+		"n1 could not reach a majority of the voters for 60.0 s": {Kind: CauseUnreachable,
+			For: time.Minute},
 		"n1 had 93% packet loss": {Kind: CausePacketLoss, LossPercent: 93},
 	} {
 		s := applying(t, formed(t, web), assign("web", a, 0), assign("web", b, 2),
-			Command{Report: &Report{Lapsed: []LeaseLapse{{Group: "web", Epoch: 3, Cause: cause}, {Group: "db", Epoch: 3, Cause: cause}}}},
-			Command{Report: &Report{Lapsed: []LeaseLapse{{Group: "web", Epoch: 3, Cause: Cause{Kind: CausePaused, For: time.Hour}}}}})
+			Command{
+				Report: &Report{
+					Lapsed: []LeaseLapse{{Group: "web", Epoch: 3, Cause: cause}, {Group: "db", Epoch: 3, Cause: cause}},
+				},
+			},
+			Command{
+				Report: &Report{
+					Lapsed: []LeaseLapse{{Group: "web", Epoch: 3, Cause: Cause{Kind: CausePaused, For: time.Hour}}},
+				},
+			})
 		e, _ := s.NextOwnerChange("web", 2)
 		if got := s.ExplainCause(e); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
-		if explained, err := Explain(s, View{Nodes: map[InstanceID]NodeView{}}, "web"); err != nil || explained.Cause != want {
+		if explained, err := Explain(s, View{Nodes: map[InstanceID]NodeView{}}, "web"); err != nil ||
+			explained.Cause != want {
 			t.Errorf("Explain returns the cause %q and %v, want %q", explained.Cause, err, want)
 		}
 	}

@@ -14,7 +14,8 @@ const checkModesLevel = 7
 // validateMode rejects the combinations of selects_role, owner_only and other keys that cannot work.
 func (c Check) validateMode(s section) {
 	if c.SelectsRole && c.Weight != 0 {
-		s.addProblem("selects_role", true, "cannot be combined with weight, because a node in another role could then hold the group")
+		s.addProblem("selects_role", true,
+			"cannot be combined with weight, because a node in another role could then hold the group")
 	}
 	if !c.OwnerOnly {
 		if c.StartPeriod != 0 {
@@ -23,10 +24,12 @@ func (c Check) validateMode(s section) {
 		return
 	}
 	if c.SelectsRole {
-		s.addProblem("owner_only", true, "cannot be combined with selects_role, because a role check must run on every member")
+		s.addProblem("owner_only", true,
+			"cannot be combined with selects_role, because a role check must run on every member")
 	}
 	if c.Weight != 0 {
-		s.addProblem("owner_only", true, "cannot be combined with weight, because standby nodes have no result to compare")
+		s.addProblem("owner_only", true,
+			"cannot be combined with weight, because standby nodes have no result to compare")
 	}
 	checkRange(s, "start_period", c.StartPeriod, time.Second, maxDelay)
 	if c.StartPeriod >= time.Second && c.StartPeriod <= c.Interval {
@@ -50,7 +53,8 @@ func (d Document) validateOwnerOnlyUse(root section) {
 		}
 		if len(users) > 1 {
 			root.child("checks."+c.Name).addProblem("owner_only", "", "allows only one group to use the health check, "+
-				"but %s and %s do; define one health check per group, or keep the groups on one node with together", users[0], users[1])
+				"but %s and %s do; define one health check per group, or keep the groups on one node with together",
+				users[0], users[1])
 		}
 	}
 }
@@ -63,7 +67,8 @@ func (s *State) checkHealthCheckLevels(d Document) error {
 	}
 	if i := slices.IndexFunc(d.Checks, hasMode); i >= 0 {
 		return fmt.Errorf("%w: health check %q uses selects_role or owner_only, which requires cluster format version %d, "+
-			"but the cluster is at version %d: upgrade every node first", ErrBadDocument, d.Checks[i].Name, checkModesLevel, s.Level)
+			"but the cluster is at version %d: upgrade every node first", ErrBadDocument, d.Checks[i].Name,
+			checkModesLevel, s.Level)
 	}
 	return nil
 }

@@ -103,7 +103,8 @@ func DecodeCommand(b []byte) (Command, error) {
 		return Command{}, err
 	}
 	n := 0
-	for _, set := range []bool{c.Form != nil, c.Assign != nil, c.Replace != nil, c.Enrol != nil, c.Drain != nil, c.Retire != nil, c.Lead != nil, c.Report != nil, c.Raise != nil, c.LetGo != nil} {
+	for _, set := range []bool{c.Form != nil, c.Assign != nil, c.Replace != nil, c.Enrol != nil, c.Drain != nil,
+		c.Retire != nil, c.Lead != nil, c.Report != nil, c.Raise != nil, c.LetGo != nil} {
 		if set {
 			n++
 		}

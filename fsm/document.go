@@ -147,7 +147,8 @@ func (g Group) validate(s section, seen seenPaths) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(g.Priority)) {
 		if name == "" || g.Priority[name] > maxScore {
-			s.addProblem("priority."+name, g.Priority[name], "must map a node name to a priority from 0 to %d", maxScore)
+			s.addProblem("priority."+name, g.Priority[name], "must map a node name to a priority from 0 to %d",
+				maxScore)
 		}
 	}
 	tracked := seenPaths{}
@@ -205,8 +206,9 @@ func (g Group) validateRouted(s section) {
 	}
 	for i, p := range g.Addresses {
 		if p.Bits() != p.Addr().BitLen() {
-			s.item("addresses", i).child("address").addCodedProblem(ProblemBGPPrefixLength, "", p.String(), "must have the prefix length /%d, because it "+
-				"is announced as a host route", p.Addr().BitLen())
+			s.item("addresses", i).child("address").addCodedProblem(ProblemBGPPrefixLength, "", p.String(),
+				"must have the prefix length /%d, because it "+
+					"is announced as a host route", p.Addr().BitLen())
 		}
 	}
 }
@@ -234,18 +236,21 @@ func (d Document) validateAffinity(top section, indexes map[string]int) {
 			format = linkLocalMismatchFormat
 		}
 		s.checkGroupRefs("apart", g, g.Apart, indexes, ProblemApartFromSelf, "a group cannot be apart from itself")
-		s.checkGroupRefs("together", g, g.Together, indexes, ProblemTogetherWithSelf, "a group cannot list itself in together")
+		s.checkGroupRefs("together", g, g.Together, indexes, ProblemTogetherWithSelf,
+			"a group cannot list itself in together")
 		for j, name := range g.Apart {
 			if k, ok := indexes[name]; ok && k != i && roots[k] == roots[i] {
-				s.item("apart", j).addCodedProblem(ProblemApartAndTogether, "", name, "must also be together with %s, directly or "+
-					"through other groups", g.Name)
+				s.item("apart", j).addCodedProblem(ProblemApartAndTogether, "", name,
+					"must also be together with %s, directly or "+
+						"through other groups", g.Name)
 			}
 		}
 		if g.placement() != first.placement() {
 			s.addCodedProblem(ProblemPolicyMismatch, "placement", g.placement(), format, first.Name, first.placement())
 		}
 		if g.Preempt != first.Preempt {
-			s.addCodedProblem(ProblemPolicyMismatch, "preempt", g.Preempt.configValue(), format, first.Name, first.Preempt.configValue())
+			s.addCodedProblem(ProblemPolicyMismatch, "preempt", g.Preempt.configValue(), format, first.Name,
+				first.Preempt.configValue())
 		}
 	}
 }
@@ -257,7 +262,9 @@ const (
 )
 
 // checkGroupRefs validates the apart or together list of g, which must not contain g itself.
-func (s section) checkGroupRefs(key string, g Group, names []string, indexes map[string]int, selfRefCode ProblemCode, selfRefMsg string) {
+func (s section) checkGroupRefs(
+	key string, g Group, names []string, indexes map[string]int, selfRefCode ProblemCode, selfRefMsg string,
+) {
 	if len(names) > maxAffinityGroups {
 		s.addProblem(key, len(names), "must list at most %d groups", maxAffinityGroups)
 	}

@@ -38,7 +38,14 @@ func full() Document {
 		c.TCP = ""
 		switch name {
 		case "http":
-			c.HTTP = &HTTPCheck{URL: "https://127.0.0.1/healthz", Host: "www", StatusMin: 100, StatusMax: 599, Match: "ok", CA: "/etc/ca.pem"}
+			c.HTTP = &HTTPCheck{
+				URL:       "https://127.0.0.1/healthz",
+				Host:      "www",
+				StatusMin: 100,
+				StatusMax: 599,
+				Match:     "ok",
+				CA:        "/etc/ca.pem",
+			}
 		case "tcp":
 			c.TCP = "localhost:65535"
 		case "tcp6":
@@ -76,44 +83,73 @@ func TestValidateGroups(t *testing.T) {
 		change func(web, db, mail *Group)
 		want   string
 	}{
-		"placement":             {func(g, _, _ *Group) { g.Placement = 4 }, "vips.web.placement: is not a valid value"},
-		"when all fail":         {func(g, _, _ *Group) { g.WhenAllFail = 3 }, "vips.web.when_all_fail: is not a valid value"},
-		"quorum loss":           {func(g, _, _ *Group) { g.OnQuorumLoss = 3 }, "vips.web.on_quorum_loss: is not a valid value"},
-		"weight below":          {func(g, _, _ *Group) { g.Weight = -1 }, "vips.web.weight: must be 0 to 1000"},
-		"weight above":          {func(g, _, _ *Group) { g.Weight = 1001 }, "vips.web.weight: must be 0 to 1000"},
-		"delay above":           {func(g, _, _ *Group) { g.Preempt.Delay = time.Hour + 1 }, "vips.web.preempt: must be 0s to 1h0m0s"},
-		"delay below":           {func(g, _, _ *Group) { g.Preempt.Delay = -1 }, "vips.web.preempt: must be 0s to 1h0m0s"},
-		"delay of nothing":      {func(g, _, _ *Group) { g.Preempt.Yes = false }, "vips.web.preempt: has a delay although preemption is disabled"},
-		"priority above":        {func(g, _, _ *Group) { g.Priority = map[string]uint8{"n1": 255} }, "vips.web.priority.n1: must map a node name to a priority from 0 to 254"},
-		"priority of no name":   {func(g, _, _ *Group) { g.Priority = map[string]uint8{"": 1} }, "vips.web.priority: must map a node name to a priority from 0 to 254"},
-		"unknown check":         {func(g, _, _ *Group) { g.Checks = []string{"nosuch"} }, "vips.web.checks[0]: no health check with this name is defined"},
-		"check twice":           {func(g, _, _ *Group) { g.Checks = []string{"tcp", "tcp"} }, "vips.web.checks[1]: health check is listed twice, first at vips.web.checks[0]"},
-		"device without name":   {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{}} }, "vips.web.track_interfaces[0].name: must be an interface name of 1 to 15 bytes without spaces or /"},
-		"device with long name": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{Interface: "sixteen-bytes-16"}} }, "vips.web.track_interfaces[0].name: must be an interface name of 1 to 15 bytes without spaces or /"},
-		"device with slash":     {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{Interface: "a/b"}} }, "vips.web.track_interfaces[0].name: must be an interface name of 1 to 15 bytes without spaces or /"},
-		"device twice":          {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{"eth1", 0}, {"eth1", 1}} }, "vips.web.track_interfaces[1].name: duplicate interface, first at"},
-		"device's weight":       {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{"eth1", 255}} }, "vips.web.track_interfaces[0].weight: must be -254 to 254"},
-		"hook without program":  {func(g, _, _ *Group) { g.Hooks.Backup = []string{""} }, "vips.web.hooks.backup: must be a program and its arguments, at most"},
-		"hook of many words":    {func(g, _, _ *Group) { g.Hooks.Fault = make([]string, 257) }, "vips.web.hooks.fault: must be a program and its arguments, at most"},
-		"hook with zero byte":   {func(g, _, _ *Group) { g.Hooks.Active = []string{"up", "a\x00"} }, `vips.web.hooks.active[1]: must not contain any of "\x00"`},
-		"hook with long word":   {func(g, _, _ *Group) { g.Hooks.Active = []string{strings.Repeat("x", 4097)} }, "vips.web.hooks.active[0]: must be at most 4096 bytes long"},
-		"hook without timeout":  {func(g, _, _ *Group) { g.Hooks.Timeout = 0 }, "vips.web.hooks.timeout: must be 10ms to 1h0m0s"},
-		"hook with long one":    {func(g, _, _ *Group) { g.Hooks.Timeout = time.Hour + 1 }, "vips.web.hooks.timeout: must be 10ms to 1h0m0s"},
-		"apart from unknown":    {func(_, _, g *Group) { g.Apart = []string{"nosuch"} }, "vips.mail.apart[0]: no group with this name is defined"},
-		"apart from itself":     {func(_, _, g *Group) { g.Apart = []string{"mail"} }, "vips.mail.apart[0]: a group cannot be apart from itself"},
-		"apart twice":           {func(_, _, g *Group) { g.Apart = []string{"db", "db"} }, "vips.mail.apart[1]: group is listed twice, first at vips.mail.apart[0]"},
-		"apart from many":       {func(_, _, g *Group) { g.Apart = make([]string, 101) }, "vips.mail.apart: must list at most 100 groups"},
-		"together with unknown": {func(_, _, g *Group) { g.Together = []string{"nosuch"} }, "vips.mail.together[0]: no group with this name is defined"},
-		"together with itself":  {func(g, _, _ *Group) { g.Together = []string{"web"} }, "vips.web.together[0]: a group cannot list itself in together"},
-		"both":                  {func(_, g, _ *Group) { g.Apart = []string{"web"} }, "vips.db.apart[0]: must also be together with db, directly or through other groups"},
+		"placement": {func(g, _, _ *Group) { g.Placement = 4 }, "vips.web.placement: is not a valid value"},
+		"when all fail": {func(g, _, _ *Group) { g.WhenAllFail = 3 },
+			"vips.web.when_all_fail: is not a valid value"},
+		"quorum loss": {func(g, _, _ *Group) { g.OnQuorumLoss = 3 },
+			"vips.web.on_quorum_loss: is not a valid value"},
+		"weight below": {func(g, _, _ *Group) { g.Weight = -1 }, "vips.web.weight: must be 0 to 1000"},
+		"weight above": {func(g, _, _ *Group) { g.Weight = 1001 }, "vips.web.weight: must be 0 to 1000"},
+		"delay above": {func(g, _, _ *Group) { g.Preempt.Delay = time.Hour + 1 },
+			"vips.web.preempt: must be 0s to 1h0m0s"},
+		"delay below": {func(g, _, _ *Group) { g.Preempt.Delay = -1 },
+			"vips.web.preempt: must be 0s to 1h0m0s"},
+		"delay of nothing": {func(g, _, _ *Group) { g.Preempt.Yes = false },
+			"vips.web.preempt: has a delay although preemption is disabled"},
+		"priority above": {func(g, _, _ *Group) { g.Priority = map[string]uint8{"n1": 255} },
+			"vips.web.priority.n1: must map a node name to a priority from 0 to 254"},
+		"priority of no name": {func(g, _, _ *Group) { g.Priority = map[string]uint8{"": 1} },
+			"vips.web.priority: must map a node name to a priority from 0 to 254"},
+		"unknown check": {func(g, _, _ *Group) { g.Checks = []string{"nosuch"} },
+			"vips.web.checks[0]: no health check with this name is defined"},
+		"check twice": {func(g, _, _ *Group) { g.Checks = []string{"tcp", "tcp"} },
+			"vips.web.checks[1]: health check is listed twice, first at vips.web.checks[0]"},
+		"device without name": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{}} },
+			"vips.web.track_interfaces[0].name: must be an interface name of 1 to 15 bytes without spaces or /"},
+		"device with long name": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{Interface: "sixteen-bytes-16"}} },
+			"vips.web.track_interfaces[0].name: must be an interface name of 1 to 15 bytes without spaces or /"},
+		"device with slash": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{Interface: "a/b"}} },
+			"vips.web.track_interfaces[0].name: must be an interface name of 1 to 15 bytes without spaces or /"},
+		"device twice": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{"eth1", 0}, {"eth1", 1}} },
+			"vips.web.track_interfaces[1].name: duplicate interface, first at"},
+		"device's weight": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{"eth1", 255}} },
+			"vips.web.track_interfaces[0].weight: must be -254 to 254"},
+		"hook without program": {func(g, _, _ *Group) { g.Hooks.Backup = []string{""} },
+			"vips.web.hooks.backup: must be a program and its arguments, at most"},
+		"hook of many words": {func(g, _, _ *Group) { g.Hooks.Fault = make([]string, 257) },
+			"vips.web.hooks.fault: must be a program and its arguments, at most"},
+		"hook with zero byte": {func(g, _, _ *Group) { g.Hooks.Active = []string{"up", "a\x00"} },
+			`vips.web.hooks.active[1]: must not contain any of "\x00"`},
+		"hook with long word": {func(g, _, _ *Group) { g.Hooks.Active = []string{strings.Repeat("x", 4097)} },
+			"vips.web.hooks.active[0]: must be at most 4096 bytes long"},
+		"hook without timeout": {func(g, _, _ *Group) { g.Hooks.Timeout = 0 },
+			"vips.web.hooks.timeout: must be 10ms to 1h0m0s"},
+		"hook with long one": {func(g, _, _ *Group) { g.Hooks.Timeout = time.Hour + 1 },
+			"vips.web.hooks.timeout: must be 10ms to 1h0m0s"},
+		"apart from unknown": {func(_, _, g *Group) { g.Apart = []string{"nosuch"} },
+			"vips.mail.apart[0]: no group with this name is defined"},
+		"apart from itself": {func(_, _, g *Group) { g.Apart = []string{"mail"} },
+			"vips.mail.apart[0]: a group cannot be apart from itself"},
+		"apart twice": {func(_, _, g *Group) { g.Apart = []string{"db", "db"} },
+			"vips.mail.apart[1]: group is listed twice, first at vips.mail.apart[0]"},
+		"apart from many": {func(_, _, g *Group) { g.Apart = make([]string, 101) },
+			"vips.mail.apart: must list at most 100 groups"},
+		"together with unknown": {func(_, _, g *Group) { g.Together = []string{"nosuch"} },
+			"vips.mail.together[0]: no group with this name is defined"},
+		"together with itself": {func(g, _, _ *Group) { g.Together = []string{"web"} },
+			"vips.web.together[0]: a group cannot list itself in together"},
+		"both": {func(_, g, _ *Group) { g.Apart = []string{"web"} },
+			"vips.db.apart[0]: must also be together with db, directly or through other groups"},
 		"both, by way of others": {func(_, g, h *Group) {
 			g.Together = []string{"mail"}
 			h.Apart = []string{"web"}
 			h.Placement = g.Placement
 			h.Preempt = g.Preempt
 		}, "vips.mail.apart[0]: must also be together with mail, directly or through other groups"},
-		"together, placed otherwise":    {func(_, g, _ *Group) { g.Placement = PlacementLeader }, "vips.db.placement: must match group web (priority), because the two groups move together"},
-		"together, preempted otherwise": {func(_, g, _ *Group) { g.Preempt.Delay = 0 }, "vips.db.preempt: must match group web (1h0m0s), because the two groups move together"},
+		"together, placed otherwise": {func(_, g, _ *Group) { g.Placement = PlacementLeader },
+			"vips.db.placement: must match group web (priority), because the two groups move together"},
+		"together, preempted otherwise": {func(_, g, _ *Group) { g.Preempt.Delay = 0 },
+			"vips.db.preempt: must match group web (1h0m0s), because the two groups move together"},
 	} {
 		d := full()
 		tt.change(&d.Groups[0], &d.Groups[1], &d.Groups[2])
@@ -133,23 +169,34 @@ func TestValidateHealthChecks(t *testing.T) {
 			c.ICMP = "a"
 			c.Systemd = "b"
 		}, "checks.c.icmp: cannot be combined with tcp: a health check has exactly one type"},
-		"no name":          {func(c *Check) { c.Name = "" }, "checks: must have a unique name of 1 to 63 bytes"},
-		"long name":        {func(c *Check) { c.Name = strings.Repeat("x", 64) }, "checks.xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"},
-		"interval below":   {func(c *Check) { c.Interval = 99 * time.Millisecond }, "checks.c.interval: must be 100ms to 1h0m0s"},
-		"interval above":   {func(c *Check) { c.Interval = 61 * time.Minute }, "checks.c.interval: must be 100ms to 1h0m0s"},
-		"timeout below":    {func(c *Check) { c.Timeout = 9 * time.Millisecond }, "checks.c.timeout: must be 10ms to 10m0s"},
-		"timeout above":    {func(c *Check) { c.Timeout = 11 * time.Minute }, "checks.c.timeout: must be 10ms to 10m0s"},
-		"rise":             {func(c *Check) { c.Rise = 0 }, "checks.c.rise: must be 1 to 100"},
-		"fall":             {func(c *Check) { c.Fall = 101 }, "checks.c.fall: must be 1 to 100"},
-		"weight above":     {func(c *Check) { c.Weight = 255 }, "checks.c.weight: must be -254 to 254"},
-		"weight below":     {func(c *Check) { c.Weight = -255 }, "checks.c.weight: must be -254 to 254"},
-		"tcp without port": {func(c *Check) { c.TCP = "localhost" }, "checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
-		"tcp without host": {func(c *Check) { c.TCP = ":80" }, "checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
-		"tcp port 0":       {func(c *Check) { c.TCP = "a:0" }, "checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
-		"tcp port name":    {func(c *Check) { c.TCP = "a:http" }, "checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
-		"tcp big port":     {func(c *Check) { c.TCP = "a:65536" }, "checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
-		"tcp bare IPv6":    {func(c *Check) { c.TCP = "::1:80" }, "in brackets"},
-		"tcp two words":    {func(c *Check) { c.TCP = "a b:80" }, `checks.c.tcp: must not contain any of " \t\r\n\x00"`},
+		"no name": {func(c *Check) { c.Name = "" }, "checks: must have a unique name of 1 to 63 bytes"},
+		"long name": {func(c *Check) { c.Name = strings.Repeat("x", 64) },
+			"checks.xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"},
+		"interval below": {func(c *Check) { c.Interval = 99 * time.Millisecond },
+			"checks.c.interval: must be 100ms to 1h0m0s"},
+		"interval above": {func(c *Check) { c.Interval = 61 * time.Minute },
+			"checks.c.interval: must be 100ms to 1h0m0s"},
+		"timeout below": {func(c *Check) { c.Timeout = 9 * time.Millisecond },
+			"checks.c.timeout: must be 10ms to 10m0s"},
+		"timeout above": {func(c *Check) { c.Timeout = 11 * time.Minute },
+			"checks.c.timeout: must be 10ms to 10m0s"},
+		"rise":         {func(c *Check) { c.Rise = 0 }, "checks.c.rise: must be 1 to 100"},
+		"fall":         {func(c *Check) { c.Fall = 101 }, "checks.c.fall: must be 1 to 100"},
+		"weight above": {func(c *Check) { c.Weight = 255 }, "checks.c.weight: must be -254 to 254"},
+		"weight below": {func(c *Check) { c.Weight = -255 }, "checks.c.weight: must be -254 to 254"},
+		"tcp without port": {func(c *Check) { c.TCP = "localhost" },
+			"checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
+		"tcp without host": {func(c *Check) { c.TCP = ":80" },
+			"checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
+		"tcp port 0": {func(c *Check) { c.TCP = "a:0" },
+			"checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
+		"tcp port name": {func(c *Check) { c.TCP = "a:http" },
+			"checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
+		"tcp big port": {func(c *Check) { c.TCP = "a:65536" },
+			"checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
+		"tcp bare IPv6": {func(c *Check) { c.TCP = "::1:80" }, "in brackets"},
+		"tcp two words": {func(c *Check) { c.TCP = "a b:80" },
+			`checks.c.tcp: must not contain any of " \t\r\n\x00"`},
 		"icmp two words": {func(c *Check) {
 			c.TCP = ""
 			c.ICMP = "a b"
@@ -188,7 +235,8 @@ func TestValidateHealthChecks(t *testing.T) {
 	}
 	d := doc(web)
 	d.Checks = []Check{check("c"), check("c")}
-	if err := d.Check(); err == nil || !strings.Contains(err.Error(), "checks.c: must have a unique name of 1 to 63 bytes") {
+	if err := d.Check(); err == nil ||
+		!strings.Contains(err.Error(), "checks.c: must have a unique name of 1 to 63 bytes") {
 		t.Errorf("twice: %v", err)
 	}
 	d = doc(web)
@@ -203,17 +251,25 @@ func TestValidateHTTPCheck(t *testing.T) {
 		change func(*HTTPCheck)
 		want   string
 	}{
-		"as it is":        {func(*HTTPCheck) {}, ""},
-		"plain":           {func(h *HTTPCheck) { h.URL = "http://a" }, ""},
-		"insecure":        {func(h *HTTPCheck) { h.Insecure = true }, ""},
-		"other scheme":    {func(h *HTTPCheck) { h.URL = "ftp://a" }, "checks.c.http.url: must start with http:// or https:// and include a host"},
-		"no host":         {func(h *HTTPCheck) { h.URL = "https://" }, "checks.c.http.url: must start with http:// or https:// and include a host"},
-		"two words":       {func(h *HTTPCheck) { h.URL = "https://a b" }, `checks.c.http.url: must not contain any of " \t\r\n\x00"`},
-		"host":            {func(h *HTTPCheck) { h.Host = "a b" }, `checks.c.http.host: must not contain any of " \t\r\n\x00"`},
-		"status below":    {func(h *HTTPCheck) { h.StatusMin = 99 }, "checks.c.http.status: must be 100 to 599, with the lower bound of a range first"},
-		"status above":    {func(h *HTTPCheck) { h.StatusMax = 600 }, "checks.c.http.status: must be 100 to 599, with the lower bound of a range first"},
-		"status backward": {func(h *HTTPCheck) { h.StatusMax = 199 }, "checks.c.http.status: must be 100 to 599, with the lower bound of a range first"},
-		"match":           {func(h *HTTPCheck) { h.Match = strings.Repeat("x", 4097) }, "checks.c.http.match: must be at most 4096 bytes long"},
+		"as it is": {func(*HTTPCheck) {}, ""},
+		"plain":    {func(h *HTTPCheck) { h.URL = "http://a" }, ""},
+		"insecure": {func(h *HTTPCheck) { h.Insecure = true }, ""},
+		"other scheme": {func(h *HTTPCheck) { h.URL = "ftp://a" },
+			"checks.c.http.url: must start with http:// or https:// and include a host"},
+		"no host": {func(h *HTTPCheck) { h.URL = "https://" },
+			"checks.c.http.url: must start with http:// or https:// and include a host"},
+		"two words": {func(h *HTTPCheck) { h.URL = "https://a b" },
+			`checks.c.http.url: must not contain any of " \t\r\n\x00"`},
+		"host": {func(h *HTTPCheck) { h.Host = "a b" },
+			`checks.c.http.host: must not contain any of " \t\r\n\x00"`},
+		"status below": {func(h *HTTPCheck) { h.StatusMin = 99 },
+			"checks.c.http.status: must be 100 to 599, with the lower bound of a range first"},
+		"status above": {func(h *HTTPCheck) { h.StatusMax = 600 },
+			"checks.c.http.status: must be 100 to 599, with the lower bound of a range first"},
+		"status backward": {func(h *HTTPCheck) { h.StatusMax = 199 },
+			"checks.c.http.status: must be 100 to 599, with the lower bound of a range first"},
+		"match": {func(h *HTTPCheck) { h.Match = strings.Repeat("x", 4097) },
+			"checks.c.http.match: must be at most 4096 bytes long"},
 		"plain with ca": {func(h *HTTPCheck) {
 			h.URL = "http://a"
 			h.CA = "/ca"
@@ -250,7 +306,8 @@ func TestCheckNodes(t *testing.T) {
 	must.Do(t, s.CheckNodes(d))
 	d.Groups[0].Priority = map[string]uint8{"n1": 1, "n9": 2}
 	err := s.CheckNodes(d)
-	if !errors.Is(err, ErrBadDocument) || !strings.Contains(err.Error(), `unknown node "n9"; the cluster's nodes are n1, n2, w`) {
+	if !errors.Is(err, ErrBadDocument) ||
+		!strings.Contains(err.Error(), `unknown node "n9"; the cluster's nodes are n1, n2, w`) {
 		t.Fatalf("error %v", err)
 	}
 }

@@ -96,8 +96,10 @@ func (p *plan) candidates(u *unit, g *Group) []Candidate {
 	})
 	return slicesx.Map(order, func(c nodeRank) Candidate {
 		return Candidate{
-			Name: p.nodes[c.node].Name, Score: score(g, p.nodes[c.node], p.nodeViews[c.node]),
-			Fit: c.penalty <= penaltyFailedOpen, Why: p.describeNode(u, g, c),
+			Name:  p.nodes[c.node].Name,
+			Score: score(g, p.nodes[c.node], p.nodeViews[c.node]),
+			Fit:   c.penalty <= penaltyFailedOpen,
+			Why:   p.describeNode(u, g, c),
 		}
 	})
 }
@@ -131,7 +133,8 @@ func (p *plan) describeNode(u *unit, g *Group, c nodeRank) []string {
 		addIf(nodeView.Failing[name] && !nodeView.NoAdverts[name], "fails a health check for %s%s", subject, cause)
 		addIf(nodeView.NoAdverts[name], "cannot advertise %s%s", subject, cause)
 		addIf(nodeView.NoLAN[name], "cannot reach the LAN of %s, although other nodes can", subject)
-		addIf(nodeView.Unproven[name], "failed an owner-only health check when it last held %s, so it does not preempt", subject)
+		addIf(nodeView.Unproven[name], "failed an owner-only health check when it last held %s, so it does not preempt",
+			subject)
 		addIf(nodeView.Overdue[name], "did not bring up %s in time", subject)
 	}
 	addIf(c.failedOpens > 0, "failed to bring up the group %d×", c.failedOpens)
@@ -140,11 +143,13 @@ func (p *plan) describeNode(u *unit, g *Group, c nodeRank) []string {
 		addIf(r.node == c.node, "owns %s, which must be apart from this group", p.unitName(r))
 	}
 	adjust := nodeView.Adjust[g.Name]
-	addIf(adjust != 0, "has priority %d, adjusted by %+d for health checks and tracked interfaces", g.priority(node.Name), adjust)
+	addIf(adjust != 0, "has priority %d, adjusted by %+d for health checks and tracked interfaces",
+		g.priority(node.Name), adjust)
 	addIf(p.policyGroup(u).placement() == PlacementSpread, "has a load of %d", p.load[c.node])
 	addIf(g.placement() == PlacementLeader && node.ID == p.view.Leader, "is the Raft leader")
 	eligibleFor, ok := nodeView.FitFor[g.Name]
-	addIf(ok && eligibleFor < g.Preempt.Delay, "has been eligible for %s of the %s preempt delay", eligibleFor.Round(time.Second), g.Preempt.Delay)
+	addIf(ok && eligibleFor < g.Preempt.Delay, "has been eligible for %s of the %s preempt delay",
+		eligibleFor.Round(time.Second), g.Preempt.Delay)
 	return notes
 }
 
@@ -160,14 +165,16 @@ func (p *plan) describeNext(u *unit, group int) []string {
 		if a.Owner.IsZero() {
 			return []string{"the VIPs are being taken down: no node passes the health checks, and when_all_fail is release"}
 		}
-		return []string{fmt.Sprintf("the group is moving to %s: %s", displayName(p.state, a.Owner), reasonDescriptions[a.Reason])}
+		return []string{fmt.Sprintf("the group is moving to %s: %s",
+			displayName(p.state, a.Owner), reasonDescriptions[a.Reason])}
 	}
 	if p.assignment(group).Owner.IsZero() {
 		return []string{"no node is eligible; the group will go to the first node that becomes eligible"}
 	}
 	first := p.describeFailover(g)
 	if reason := p.exclusionReason(group, p.owner(group)); reason != 0 {
-		first = fmt.Sprintf("the group should move (%s), but stays until another node is eligible: %s", reason, reasonDescriptions[reason])
+		first = fmt.Sprintf("the group should move (%s), but stays until another node is eligible: %s",
+			reason, reasonDescriptions[reason])
 	}
 	out := []string{first}
 	if len(u.siblings) > 0 {
@@ -209,7 +216,8 @@ func (p *plan) describePolicy(u *unit, g *Group) []string {
 	case u.manual:
 		text = "the group was moved manually: preempt does not apply until it fails over or is moved again"
 	case g.placement() == PlacementPriority:
-		text = fmt.Sprintf("preempt: the group moves to a node with a higher score once that node has been eligible for %s", g.Preempt.Delay)
+		text = fmt.Sprintf("preempt: the group moves to a node with a higher score once that node has been eligible for %s",
+			g.Preempt.Delay)
 	default:
 		text = fmt.Sprintf("preempt: the group moves to a less loaded node once that node has been eligible for %s, if "+
 			"the move reduces the difference in load by more than the group's weight", g.Preempt.Delay)

@@ -36,7 +36,8 @@ func (sc *scene) explain(group, want string) {
 }
 
 func TestExplainPriority(t *testing.T) {
-	g := preferring("web", "10.0.0.1/24", map[string]uint8{"n1": 150, "n4": 0}, Preempt{Yes: true, Delay: 30 * time.Second})
+	g := preferring("web", "10.0.0.1/24", map[string]uint8{"n1": 150, "n4": 0},
+		Preempt{Yes: true, Delay: 30 * time.Second})
 	g.Checks = []string{"c"}
 	g.Apart = []string{"db"}
 	d := doc(g, db)
@@ -138,7 +139,8 @@ db leader owner="n2" reason="not-open" together=[web]
 
 func TestExplainUnknownGroup(t *testing.T) {
 	_, err := Explain(formed(t, web, db), View{}, "nosuch")
-	if !errors.Is(err, ErrUnknown) || !strings.Contains(err.Error(), `unknown group "nosuch"; configured groups: web, db`) {
+	if !errors.Is(err, ErrUnknown) ||
+		!strings.Contains(err.Error(), `unknown group "nosuch"; configured groups: web, db`) {
 		t.Fatalf("error %v", err)
 	}
 }

@@ -18,7 +18,12 @@ var (
 )
 
 func node(id InstanceID, name string, role Role) Node {
-	return Node{ID: id, Name: name, Role: role, Address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, id[0]}), 7950)}
+	return Node{
+		ID:      id,
+		Name:    name,
+		Role:    role,
+		Address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, id[0]}), 7950),
+	}
 }
 
 func doc(groups ...Group) Document { return Document{MaxHold: 5 * time.Second, Groups: groups} }
@@ -96,7 +101,8 @@ func TestCommandsRejectedBeforeForm(t *testing.T) {
 	if s.Index != 1 || s.Formed() {
 		t.Fatalf("state %+v", s)
 	}
-	if _, err := formed(t, web).Apply(2, 1, Command{Form: &Form{Cluster: ClusterID{8}, Document: doc(web)}}); !errors.Is(err, ErrFormed) {
+	if _, err := formed(t, web).Apply(2, 1,
+		Command{Form: &Form{Cluster: ClusterID{8}, Document: doc(web)}}); !errors.Is(err, ErrFormed) {
 		t.Fatalf("formed twice: %v", err)
 	}
 }
@@ -107,7 +113,9 @@ func TestReplaceDocument(t *testing.T) {
 	s := applying(t, formed(t, web, db), assign("web", a, 0), assign("db", b, 0))
 	talkative := db
 	talkative.Announce.Repeat = 9
-	s = applying(t, s, Command{Replace: &Replace{Seen: 1, Document: doc(group("web", "10.0.0.200/24", "10.0.0.210/24"), talkative)}})
+	s = applying(t, s, Command{
+		Replace: &Replace{Seen: 1, Document: doc(group("web", "10.0.0.200/24", "10.0.0.210/24"), talkative)},
+	})
 	if got := s.Assignments["web"]; got.Epoch != 4 || got.Owner != a || got.Reason != ReasonDocument {
 		t.Errorf("web: %+v, want epoch 4 with the same owner", got)
 	}
@@ -173,10 +181,12 @@ func TestEnrolNamesMissingField(t *testing.T) {
 // TestEnrol checks that a node name cannot be reused with a different instance ID.
 func TestEnrol(t *testing.T) {
 	s := formed(t, web)
-	if _, err := s.Apply(2, 1, Command{Enrol: &Enrol{node(InstanceID{7}, "n1", Member)}}); !errors.Is(err, ErrNameTaken) {
+	if _, err := s.Apply(2, 1, Command{Enrol: &Enrol{node(InstanceID{7}, "n1", Member)}}); !errors.Is(err,
+		ErrNameTaken) {
 		t.Fatalf("error %v", err)
 	}
-	s = applying(t, s, Command{Enrol: &Enrol{node(InstanceID{7}, "n7", Member)}}, Command{Enrol: &Enrol{node(a, "n1", Witness)}})
+	s = applying(t, s, Command{Enrol: &Enrol{node(InstanceID{7}, "n7", Member)}},
+		Command{Enrol: &Enrol{node(a, "n1", Witness)}})
 	if s.Nodes[a].Role != Witness || len(s.Nodes) != 4 {
 		t.Fatalf("nodes %+v", s.Nodes)
 	}
@@ -207,7 +217,8 @@ func TestSnapshotRoundTrip(t *testing.T) {
 // FuzzDecodeCommand checks that an entry is either rejected or holds exactly one command, which can
 // be encoded again and applied without a panic.
 func FuzzDecodeCommand(f *testing.F) {
-	for _, c := range []Command{assign("web", a, 3), {Lead: &Lead{a}}, {Enrol: &Enrol{node(a, "n1", Member)}}, {Replace: &Replace{Seen: 1, Document: doc(web)}}} {
+	for _, c := range []Command{assign("web", a, 3), {Lead: &Lead{a}}, {Enrol: &Enrol{node(a, "n1", Member)}},
+		{Replace: &Replace{Seen: 1, Document: doc(web)}}} {
 		data, err := c.Encode()
 		if err != nil {
 			f.Fatal(err)
@@ -256,7 +267,8 @@ func TestPlace(t *testing.T) {
 		to     InstanceID // zero: nothing to do
 		reason Reason
 	}{
-		{"first owner is the leader", func(t *testing.T) *State { return formed(t, web) }, alive(b, a, w), b, ReasonFirst},
+		{"first owner is the leader", func(t *testing.T) *State { return formed(t, web) }, alive(b, a, w), b,
+			ReasonFirst},
 		{"a witness never owns", func(t *testing.T) *State { return formed(t, web) }, alive(w, b), b, ReasonFirst},
 		{"who has it keeps it", owned, alive(b, a), InstanceID{}, 0},
 		{"lost", owned, alive(b), b, ReasonLost},

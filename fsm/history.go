@@ -34,7 +34,8 @@ const (
 
 // String returns the name of the kind as used in JSON output and on the command line.
 func (k EventKind) String() string {
-	return enum.Name(k, "event", "formed", "owner", "document", "drain", "undrain", "joined", "changed", "removed", "leader", "reopened",
+	return enum.Name(k, "event", "formed", "owner", "document", "drain", "undrain", "joined", "changed", "removed",
+		"leader", "reopened",
 		"hook-failed", "hook-succeeded")
 }
 
@@ -209,7 +210,9 @@ func (s *State) OwnerChange(group string, epoch uint64) (*Event, bool) {
 // NextOwnerChange returns the group's first change of owner after the assignment with the given epoch,
 // if that event is still in the history.
 func (s *State) NextOwnerChange(group string, epoch uint64) (*Event, bool) {
-	i, _ := slices.BinarySearchFunc(s.Events, epoch+1, func(e *Event, index uint64) int { return cmp.Compare(e.Index, index) })
+	i, _ := slices.BinarySearchFunc(s.Events, epoch+1, func(e *Event, index uint64) int {
+		return cmp.Compare(e.Index, index)
+	})
 	for _, e := range s.Events[i:] {
 		if e.Kind == EventOwner && e.Group == group && e.From != e.To {
 			return e, true
@@ -221,7 +224,9 @@ func (s *State) NextOwnerChange(group string, epoch uint64) (*Event, bool) {
 // findOwnerEvent returns the position in s.Events of the event for the group's assignment with the
 // given epoch (its log index), or -1.
 func (s *State) findOwnerEvent(group string, epoch uint64) int {
-	i, _ := slices.BinarySearchFunc(s.Events, epoch, func(e *Event, index uint64) int { return cmp.Compare(e.Index, index) })
+	i, _ := slices.BinarySearchFunc(s.Events, epoch, func(e *Event, index uint64) int {
+		return cmp.Compare(e.Index, index)
+	})
 	for ; i < len(s.Events) && s.Events[i].Index == epoch; i++ {
 		if e := s.Events[i]; e.Kind == EventOwner && e.Group == group {
 			return i
@@ -284,7 +289,16 @@ func (s *State) applyReport(index uint64, c Command) {
 	}
 	for _, o := range r.Reopened {
 		if a := s.Assignments[o.Group]; a.Epoch == o.Epoch && !a.Owner.IsZero() {
-			s.appendEvent(Event{Index: index, At: c.At, Kind: EventReopened, Group: o.Group, To: a.Owner, Before: max(0, o.Dark), Why: truncateWhy(o.Why), Cause: o.Cause})
+			s.appendEvent(Event{
+				Index:  index,
+				At:     c.At,
+				Kind:   EventReopened,
+				Group:  o.Group,
+				To:     a.Owner,
+				Before: max(0, o.Dark),
+				Why:    truncateWhy(o.Why),
+				Cause:  o.Cause,
+			})
 		}
 	}
 	for _, f := range r.Failed {

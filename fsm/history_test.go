@@ -38,7 +38,8 @@ func TestHistoryRecordsEveryChange(t *testing.T) {
 		Command{Replace: &Replace{Seen: 1, Document: doc(group("web", "10.0.0.222/24")), By: "root@n2"}},
 	)
 	s = must.Get(s.Apply(s.Index+1, s.Term+1, Command{Lead: &Lead{Node: b}}))(t)
-	want := []string{"formed", "owner", "drain", "undrain", "joined", "changed", "removed", "document", "owner", "leader"}
+	want := []string{"formed", "owner", "drain", "undrain", "joined", "changed", "removed", "document", "owner",
+		"leader"}
 	if got := kinds(s); !slices.Equal(got, want) {
 		t.Fatalf("%v, want %v", got, want)
 	}
@@ -65,7 +66,8 @@ func TestReport(t *testing.T) {
 	}
 	before := s
 	s = applying(t, s,
-		report(TakeoverTiming{"web", 3, 20 * ms, 6 * ms, 4 * ms}, TakeoverTiming{"db", 3, ms, ms, ms}, TakeoverTiming{"web", 99, ms, ms, ms}),
+		report(TakeoverTiming{"web", 3, 20 * ms, 6 * ms, 4 * ms}, TakeoverTiming{"db", 3, ms, ms, ms},
+			TakeoverTiming{"web", 99, ms, ms, ms}),
 		report(TakeoverTiming{"web", 3, ms, ms, ms}),
 		Command{Report: &Report{Committed: []CommitTiming{{"web", 3, 8 * ms}, {"web", 1, ms}}}},
 		Command{Report: &Report{Committed: []CommitTiming{{"web", 3, ms}}}},
@@ -112,13 +114,22 @@ func TestOutage(t *testing.T) {
 		{"first", nil, 2, 0, false},
 		{"moved", []Command{change(b, 2, ReasonMove, 0, at), opened(4)}, 4, 6 * ms, true},
 		{"lost", []Command{change(b, 2, ReasonLost, 250*ms, at), opened(4)}, 4, 266 * ms, true},
-		{"given to one that does not open", []Command{change(b, 2, ReasonLost, 250*ms, at), change(w, 4, ReasonTakeoverTimeout, 700*ms, at), opened(5)}, 5, 976 * ms, true},
-		{"moved to one that does not open", []Command{change(b, 2, ReasonMove, 0, at), change(w, 4, ReasonTakeoverTimeout, 700*ms, at), opened(5)}, 5, 716 * ms, true},
-		{"nobody had it", []Command{change(InstanceID{}, 2, ReasonAllFail, 0, at), change(b, 4, ReasonRestore, 0, at.Add(time.Minute)), opened(5)}, 5, time.Minute + 6*ms, true},
+		{"given to one that does not open",
+			[]Command{change(b, 2, ReasonLost, 250*ms, at), change(w, 4, ReasonTakeoverTimeout, 700*ms, at), opened(5)},
+			5, 976 * ms, true},
+		{"moved to one that does not open",
+			[]Command{change(b, 2, ReasonMove, 0, at), change(w, 4, ReasonTakeoverTimeout, 700*ms, at), opened(5)}, 5,
+			716 * ms, true},
+		{"nobody had it", []Command{change(InstanceID{}, 2, ReasonAllFail, 0, at),
+			change(b, 4, ReasonRestore, 0, at.Add(time.Minute)), opened(5)}, 5, time.Minute + 6*ms, true},
 		{"nobody has it", []Command{change(InstanceID{}, 2, ReasonAllFail, 0, at)}, 4, 0, false},
 		{"start unknown", []Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)), opened(4)}, 4, 0, false},
-		{"start unknown, then not opened", []Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)), change(w, 4, ReasonTakeoverTimeout, 700*ms, at), opened(5)}, 5, 0, false},
-		{"start unknown, then lost again", []Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)), opened(4), change(a, 4, ReasonLost, 250*ms, at), opened(6)}, 6, 266 * ms, true},
+		{"start unknown, then not opened",
+			[]Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)),
+				change(w, 4, ReasonTakeoverTimeout, 700*ms, at), opened(5)}, 5, 0, false},
+		{"start unknown, then lost again",
+			[]Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)), opened(4),
+				change(a, 4, ReasonLost, 250*ms, at), opened(6)}, 6, 266 * ms, true},
 		{"renamed", []Command{change(a, 2, ReasonDocument, 0, at), opened(4)}, 4, 0, false},
 	}
 	for _, tt := range tests {
@@ -136,23 +147,27 @@ func TestOutage(t *testing.T) {
 
 // TestReopened checks that a Reopened report creates an event only for the group's current epoch.
 func TestReopened(t *testing.T) {
-	s := applying(t, formed(t, web), assign("web", a, 0), assign("web", b, 2), Command{Report: &Report{Reopened: []Interruption{
-		{Group: "web", Epoch: 2, Dark: time.Second, Why: "lease-expired"},
-		{Group: "web", Epoch: 3, Dark: 5 * time.Second, Why: strings.Repeat("x", 99)},
-		{Group: "db", Epoch: 3, Dark: time.Second},
-	}}})
+	s := applying(t, formed(t, web), assign("web", a, 0), assign("web", b, 2), Command{
+		Report: &Report{Reopened: []Interruption{
+			{Group: "web", Epoch: 2, Dark: time.Second, Why: "lease-expired"},
+			{Group: "web", Epoch: 3, Dark: 5 * time.Second, Why: strings.Repeat("x", 99)},
+			{Group: "db", Epoch: 3, Dark: time.Second},
+		}},
+	})
 	if want := []string{"formed", "owner", "owner", "reopened"}; !slices.Equal(kinds(s), want) {
 		t.Fatalf("%v, want %v", kinds(s), want)
 	}
 	e := s.Events[3]
-	if out, known := e.Outage(); e.Group != "web" || e.To != b || e.Index != 4 || len(e.Why) != maxWhyLen || out != 5*time.Second || !known {
+	if out, known := e.Outage(); e.Group != "web" || e.To != b || e.Index != 4 || len(e.Why) != maxWhyLen ||
+		out != 5*time.Second || !known {
 		t.Errorf("%+v", e)
 	}
 }
 
 // TestHistoryInSnapshot checks that the history survives a snapshot unchanged.
 func TestHistoryInSnapshot(t *testing.T) {
-	s := applying(t, formed(t, web), assign("web", a, 0), report(TakeoverTiming{"web", 2, ms, ms, ms}), Command{Drain: &Drain{Node: b, Drained: true}})
+	s := applying(t, formed(t, web), assign("web", a, 0), report(TakeoverTiming{"web", 2, ms, ms, ms}),
+		Command{Drain: &Drain{Node: b, Drained: true}})
 	b := must.Get(s.Encode())(t)
 	back := must.Get(DecodeState(b))(t)
 	if len(back.Events) != len(s.Events) {
@@ -171,7 +186,14 @@ func startUnknown(c Command) Command {
 }
 
 func TestMinOutage(t *testing.T) {
-	e := Event{Kind: EventOwner, From: a, To: b, Reason: ReasonGone, Opened: true, Phases: Phases{Detected: time.Second, Waited: time.Second}}
+	e := Event{
+		Kind:   EventOwner,
+		From:   a,
+		To:     b,
+		Reason: ReasonGone,
+		Opened: true,
+		Phases: Phases{Detected: time.Second, Waited: time.Second},
+	}
 	if d, ok := e.MinOutage(); ok {
 		t.Errorf("got a lower bound of %v for an outage with a known start", d)
 	}

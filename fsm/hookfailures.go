@@ -77,7 +77,14 @@ func (s *State) applyHookResults(index uint64, c Command) {
 		if r.Error == "" {
 			kind = EventHookSucceeded
 		}
-		s.appendEvent(Event{Index: index, At: c.At, Kind: kind, Group: r.Group, Node: s.Assignments[r.Group].Owner, Why: r.Error})
+		s.appendEvent(Event{
+			Index: index,
+			At:    c.At,
+			Kind:  kind,
+			Group: r.Group,
+			Node:  s.Assignments[r.Group].Owner,
+			Why:   r.Error,
+		})
 	}
 	// Drop successes, and the failures of earlier assignments and deleted groups.
 	maps.DeleteFunc(s.HookFailures, func(group string, _ HookResult) bool { return s.HookFailure(group) == "" })

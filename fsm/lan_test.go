@@ -27,13 +27,22 @@ func TestPlaceByLAN(t *testing.T) {
 		more  func(sc *scene)
 		want  string
 	}{
-		"the owner is cut off":                     {on: "web=n1", noLAN: []string{"n1"}, want: "web=n2:no-lan"},
-		"all are, at once":                         {on: "web=n1", noLAN: []string{"n1", "n2", "n3"}},
-		"another is":                               {on: "web=n1", noLAN: []string{"n3"}},
-		"no preempt into a port that is blocked":   {on: "web=n2", noLAN: []string{"n1"}},
-		"when it is not any more":                  {on: "web=n2", want: "web=n1:preempt"},
-		"a drained owner waits for one that is in": {on: "web=n1", noLAN: []string{"n2", "n3"}, more: func(sc *scene) { sc.do(Command{Drain: &Drain{Node: sc.id("n1"), Drained: true}}) }},
-		"one that is lost does not":                {on: "web=n1", noLAN: []string{"n2", "n3"}, more: func(sc *scene) { sc.alive("n1", false) }, want: "web=n2:owner-lost"},
+		"the owner is cut off":                   {on: "web=n1", noLAN: []string{"n1"}, want: "web=n2:no-lan"},
+		"all are, at once":                       {on: "web=n1", noLAN: []string{"n1", "n2", "n3"}},
+		"another is":                             {on: "web=n1", noLAN: []string{"n3"}},
+		"no preempt into a port that is blocked": {on: "web=n2", noLAN: []string{"n1"}},
+		"when it is not any more":                {on: "web=n2", want: "web=n1:preempt"},
+		"a drained owner waits for one that is in": {
+			on:    "web=n1",
+			noLAN: []string{"n2", "n3"},
+			more:  func(sc *scene) { sc.do(Command{Drain: &Drain{Node: sc.id("n1"), Drained: true}}) },
+		},
+		"one that is lost does not": {
+			on:    "web=n1",
+			noLAN: []string{"n2", "n3"},
+			more:  func(sc *scene) { sc.alive("n1", false) },
+			want:  "web=n2:owner-lost",
+		},
 		"nor one that stops": {on: "web=n1", noLAN: []string{"n2", "n3"}, want: "web=n2:shutdown",
 			more: func(sc *scene) { sc.node("n1", func(n *NodeView) { n.Stopping = true }) }},
 		"before one that fails a check": {on: "web=n1", noLAN: []string{"n3"}, want: "web=n3:owner-lost",

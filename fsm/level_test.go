@@ -61,7 +61,9 @@ func TestLevelRules(t *testing.T) {
 			s := formed(t, web)
 			doc := s.Document
 			doc.Groups = append([]Group(nil), doc.Groups...)
-			doc.Checks = []Check{{Name: "up", TCP: "127.0.0.1:80", Interval: time.Second, Timeout: time.Second, Rise: 1, Fall: 1}}
+			doc.Checks = []Check{
+				{Name: "up", TCP: "127.0.0.1:80", Interval: time.Second, Timeout: time.Second, Rise: 1, Fall: 1},
+			}
 			c.change(&doc)
 			replace := Command{Replace: &Replace{Seen: s.Document.Revision, Document: doc}}
 			before := applying(t, s, replace)
@@ -93,8 +95,17 @@ func TestSnapshotFormats(t *testing.T) {
 		}
 	}
 	for text, newer := range map[string]bool{
-		`[200,{"Anything":1}]`: true, `[200]`: true, `{"Level":200}`: true,
-		`[1,{"Level":0}]`: false, `[1,{"Unknown":1}]`: false, `{"Unknown":1}`: false, `[1]`: false, `[]`: false, `["a",{}]`: false, `{} {}`: false, ``: false,
+		`[200,{"Anything":1}]`: true,
+		`[200]`:                true,
+		`{"Level":200}`:        true,
+		`[1,{"Level":0}]`:      false,
+		`[1,{"Unknown":1}]`:    false,
+		`{"Unknown":1}`:        false,
+		`[1]`:                  false,
+		`[]`:                   false,
+		`["a",{}]`:             false,
+		`{} {}`:                false,
+		``:                     false,
 	} {
 		if _, err := DecodeState([]byte(text)); err == nil || errors.Is(err, ErrNewer) != newer {
 			t.Errorf("%s: %v", text, err)
@@ -104,7 +115,8 @@ func TestSnapshotFormats(t *testing.T) {
 
 // FuzzDecodeState checks that a snapshot is either rejected or round-trips unchanged.
 func FuzzDecodeState(f *testing.F) {
-	for _, text := range []string{`{"Cluster":"09000000000000000000000000000000","Index":3}`, `[1,{"Level":1,"Name":"prod"}]`, `[1,{}]`, `[300,{}]`, `[`} {
+	for _, text := range []string{`{"Cluster":"09000000000000000000000000000000","Index":3}`,
+		`[1,{"Level":1,"Name":"prod"}]`, `[1,{}]`, `[300,{}]`, `[`} {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {

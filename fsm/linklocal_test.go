@@ -64,10 +64,16 @@ func TestTied(t *testing.T) {
 	}{
 		{"at first", func() {}, "n1 n1 n1"},
 		{"the owner has lost one LAN", func() { sc.node("n1", unfit("red")) }, "n2 n2 n2"},
-		{"each has lost one, the owner another", func() { sc.node("n2", unfit("green")); sc.node("n3", unfit("blue")) }, "n2 n2 n2"},
+		{"each has lost one, the owner another", func() {
+			sc.node("n2", unfit("green"))
+			sc.node("n3", unfit("blue"))
+		}, "n2 n2 n2"},
 		{"the owner has lost two", func() { sc.node("n2", unfit("green", "blue")) }, "n1 n1 n1"},
 		{"the owner is lost, and no other can serve all", func() { sc.alive("n1", false) }, "n3 n3 n3"},
-		{"one LAN is lost everywhere", func() { sc.node("n3", unfit("red", "blue")); sc.node("n2", unfit("red")) }, "n2 n2 n2"},
+		{"one LAN is lost everywhere", func() {
+			sc.node("n3", unfit("red", "blue"))
+			sc.node("n2", unfit("red"))
+		}, "n2 n2 n2"},
 		{"the owner failed to open one, and the other cannot serve it", func() {
 			sc.node("n2", func(n *NodeView) {
 				n.Overdue = map[string]bool{"green": true}
@@ -103,11 +109,16 @@ func TestSharedLinkLocal(t *testing.T) {
 		d    Document
 		want string // a part of the error
 	}{
-		"on three links":    {lans(nil), ""},
-		"twice on one":      {lans(func(_ int, g *Group) { g.Interface = "lan" }), "vips.green.addresses[0].address: duplicate address, first at vips.red.addresses[0].address"},
-		"no link-local one": {lans(func(_ int, g *Group) { g.Addresses = []netip.Prefix{netip.MustParsePrefix("2001:db8::1/64")} }), "duplicate address"},
-		"to be apart":       {lans(func(i int, g *Group) { g.Apart = [][]string{nil, {"red"}, nil}[i] }), "must also be together with green, directly or through other groups"},
-		"with two policies": {lans(func(i int, g *Group) { g.Placement = []Placement{0, 0, PlacementSpread}[i] }), "must match group red (leader), because the two groups share a link-local address and therefore move together"},
+		"on three links": {lans(nil), ""},
+		"twice on one": {lans(func(_ int, g *Group) { g.Interface = "lan" }),
+			"vips.green.addresses[0].address: duplicate address, first at vips.red.addresses[0].address"},
+		"no link-local one": {lans(func(_ int, g *Group) {
+			g.Addresses = []netip.Prefix{netip.MustParsePrefix("2001:db8::1/64")}
+		}), "duplicate address"},
+		"to be apart": {lans(func(i int, g *Group) { g.Apart = [][]string{nil, {"red"}, nil}[i] }),
+			"must also be together with green, directly or through other groups"},
+		"with two policies": {lans(func(i int, g *Group) { g.Placement = []Placement{0, 0, PlacementSpread}[i] }),
+			"must match group red (leader), because the two groups share a link-local address and therefore move together"},
 	} {
 		err := c.d.Check()
 		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
@@ -119,14 +130,16 @@ func TestSharedLinkLocal(t *testing.T) {
 	s := newScene(t, 3, one).s
 	s.Level = 4
 	replace := Command{Replace: &Replace{Seen: 1, Document: lans(nil)}}
-	if _, err := s.Apply(100, 1, replace); !errors.Is(err, ErrBadDocument) || !strings.Contains(err.Error(), "format version 5") {
+	if _, err := s.Apply(100, 1, replace); !errors.Is(err, ErrBadDocument) ||
+		!strings.Contains(err.Error(), "format version 5") {
 		t.Errorf("beside nodes of an older version: %v", err)
 	}
 	s = applying(t, s, Command{Raise: &Raise{Level: 5}})
 	if s = applying(t, s, replace); len(s.Document.Groups) != 3 {
 		t.Errorf("%+v", s.Document)
 	}
-	if addrs := s.Document.Groups[1].ScopedAddrs(); !slices.Equal(addrs, []netip.Addr{netip.MustParseAddr("fe80::1%lan-green"), netip.MustParseAddr("10.0.2.1")}) {
+	if addrs := s.Document.Groups[1].ScopedAddrs(); !slices.Equal(addrs,
+		[]netip.Addr{netip.MustParseAddr("fe80::1%lan-green"), netip.MustParseAddr("10.0.2.1")}) {
 		t.Errorf("on the links: %v", addrs)
 	}
 }

@@ -66,7 +66,8 @@ type Route struct {
 
 // String formats the route in the syntax of ip-route(8).
 func (r Route) String() string {
-	s := r.To.String() + humanize.Prefixed(" via ", r.Via) + humanize.Prefixed(" dev ", r.Interface) + humanize.Prefixed(" src ", r.Source) +
+	s := r.To.String() + humanize.Prefixed(" via ", r.Via) + humanize.Prefixed(" dev ", r.Interface) +
+		humanize.Prefixed(" src ", r.Source) +
 		humanize.Prefixed(" table ", r.Table) + humanize.Prefixed(" metric ", r.Metric)
 	if r.OnLink {
 		s += " onlink"
@@ -123,7 +124,8 @@ func (g Group) validateNetwork(s section, seen seenPaths) {
 		advertised[a.Is4()] = true
 	}
 	if i := slices.IndexFunc(addrs, func(a netip.Addr) bool { return !advertised[a.Is4()] }); g.VRRP.ID != 0 && i >= 0 {
-		s.item("addresses", i).addCodedProblem(ProblemNoAdvertisedAddress, "advertise", false, "at least one address of each family must be advertised")
+		s.item("addresses", i).addCodedProblem(ProblemNoAdvertisedAddress, "advertise", false,
+			"at least one address of each family must be advertised")
 	}
 	checkRange(s, "routes", len(g.Routes), 0, maxRoutesOrRules)
 	checkRange(s, "rules", len(g.Rules), 0, maxRoutesOrRules)
@@ -133,7 +135,8 @@ func (g Group) validateNetwork(s section, seen seenPaths) {
 		// The kernel identifies a route by these fields. If two groups shared them, releasing one
 		// group would delete the other's route.
 		key := Route{To: r.To, Table: cmp.Or(r.Table, tableMain), Metric: r.Metric}
-		item.child("to").checkUnique(ProblemDuplicateRoute, seen, key, "duplicate route: same network, table and metric")
+		item.child("to").checkUnique(ProblemDuplicateRoute, seen, key,
+			"duplicate route: same network, table and metric")
 	}
 	for i, r := range g.Rules {
 		item := s.item("rules", i)
@@ -148,8 +151,9 @@ func (spec AddressSpec) validate(s section, a netip.Addr) {
 	}
 	checkEnum(s, "scope", spec.Scope, 0, ScopeHost)
 	if !a.Is4() && spec.Scope > ScopeGlobal {
-		s.addCodedProblem(ProblemIPv4Only, "scope", spec.Scope, "applies only to IPv4: the kernel derives the scope of "+
-			"an IPv6 address from its prefix")
+		s.addCodedProblem(ProblemIPv4Only, "scope", spec.Scope,
+			"applies only to IPv4: the kernel derives the scope of "+
+				"an IPv6 address from its prefix")
 	}
 	if spec.Label == "" {
 		return
@@ -160,7 +164,8 @@ func (spec AddressSpec) validate(s section, a netip.Addr) {
 	device, suffix, hasSuffix := strings.Cut(spec.Label, ":")
 	badSuffix := hasSuffix && !isInterfaceName(suffix)
 	if len(spec.Label) > maxInterfaceNameLen || !isInterfaceName(device) || badSuffix {
-		s.addCodedProblem(ProblemInvalidLabel, "label", spec.Label, "must be INTERFACE or INTERFACE:TEXT, at most %d bytes", maxInterfaceNameLen)
+		s.addCodedProblem(ProblemInvalidLabel, "label", spec.Label,
+			"must be INTERFACE or INTERFACE:TEXT, at most %d bytes", maxInterfaceNameLen)
 	}
 }
 
@@ -177,7 +182,8 @@ func (r Route) validate(s section, addrs []netip.Addr) {
 	case !r.Via.IsValid() && r.Interface == "":
 		s.addCodedProblem(ProblemNoNextHop, "via", "", "required")
 	case slices.Contains(addrs, r.Via):
-		s.addCodedProblem(ProblemNextHopIsVIP, "via", r.Via, "is a VIP of this group, so the host would be its own next hop")
+		s.addCodedProblem(ProblemNextHopIsVIP, "via", r.Via,
+			"is a VIP of this group, so the host would be its own next hop")
 	case r.OnLink && !r.Via.IsValid():
 		s.addCodedProblem(ProblemOnLinkWithoutNextHop, "onlink", true, "requires via")
 	case r.OnLink && r.Interface == "":
@@ -191,7 +197,8 @@ func (r Route) validate(s section, addrs []netip.Addr) {
 	case !slices.Contains(addrs, r.Source):
 		s.addProblem("source", r.Source, "must be a VIP of the group, so that it exists whenever the route does")
 	case !sameFamily(r.Source):
-		s.addCodedProblem(ProblemRouteFamilyMismatch, "source", r.Source, "is in a different address family than %s", r.To)
+		s.addCodedProblem(ProblemRouteFamilyMismatch, "source", r.Source, "is in a different address family than %s",
+			r.To)
 	}
 	if r.Table == tableLocal {
 		s.addProblem("table", r.Table, "is the kernel's reserved local table")
@@ -209,7 +216,8 @@ func (r Rule) validate(s section) {
 			"the rule can never match", r.From)
 	}
 	if !r.From.IsValid() && !r.To.IsValid() && r.Interface == "" && r.Mark == 0 {
-		s.addCodedProblem(ProblemRuleWithoutSelector, "", r, "has no selector, so all of the host's traffic would use the table")
+		s.addCodedProblem(ProblemRuleWithoutSelector, "", r,
+			"has no selector, so all of the host's traffic would use the table")
 	}
 	if r.Interface != "" {
 		s.checkInterfaceName("interface", r.Interface)

@@ -45,31 +45,46 @@ func TestValidateNetwork(t *testing.T) {
 		change func(*Group)
 		want   string
 	}{
-		"plain":                     {func(*Group) {}, ""},
-		"a spec":                    {spec(reachAddr, AddressSpec{Interface: "eth1", Scope: ScopeLink, Label: "eth1:web", NoPrefixRoute: true}), ""},
-		"a spec of another address": {spec(via, AddressSpec{}), "vips.web.addresses: has settings for an address that is not in the group"},
-		"a device that is none":     {spec(reachAddr, AddressSpec{Interface: "a/b"}), "vips.web.addresses[0].interface: must be an interface name of 1 to 15 bytes without spaces or /"},
-		"a scope of IPv6":           {spec(reachAddr6, AddressSpec{Scope: ScopeLink}), "only to IPv4"},
-		"a label that is too long":  {spec(reachAddr, AddressSpec{Label: "eth1:abcdefghijk"}), "at most 15 bytes"},
-		"a label without its end":   {spec(reachAddr, AddressSpec{Label: "eth1:"}), "INTERFACE:TEXT"},
+		"plain": {func(*Group) {}, ""},
+		"a spec": {spec(reachAddr, AddressSpec{
+			Interface:     "eth1",
+			Scope:         ScopeLink,
+			Label:         "eth1:web",
+			NoPrefixRoute: true,
+		}), ""},
+		"a spec of another address": {spec(via, AddressSpec{}),
+			"vips.web.addresses: has settings for an address that is not in the group"},
+		"a device that is none": {spec(reachAddr, AddressSpec{Interface: "a/b"}),
+			"vips.web.addresses[0].interface: must be an interface name of 1 to 15 bytes without spaces or /"},
+		"a scope of IPv6":          {spec(reachAddr6, AddressSpec{Scope: ScopeLink}), "only to IPv4"},
+		"a label that is too long": {spec(reachAddr, AddressSpec{Label: "eth1:abcdefghijk"}), "at most 15 bytes"},
+		"a label without its end":  {spec(reachAddr, AddressSpec{Label: "eth1:"}), "INTERFACE:TEXT"},
 		"nothing advertised": {func(g *Group) {
 			g.VRRP = withVRRP(func(*Group) {}).Groups[0].VRRP
 			g.Specs = map[netip.Addr]AddressSpec{reachAddr6: {Unadvertised: true}}
 		}, "vips.web.addresses[1].advertise: at least one address of each family must be advertised"},
-		"a route":                    {route(func(*Route) {}), ""},
-		"a default route":            {route(func(r *Route) { r.To = netip.MustParsePrefix("0.0.0.0/0") }), ""},
-		"a route to an address":      {route(func(r *Route) { r.To = netip.PrefixFrom(reachAddr, 24) }), "no host bits set"},
-		"a route by nothing":         {route(func(r *Route) { r.Via = netip.Addr{} }), "vips.web.routes[0].via: required"},
-		"a route by the other":       {route(func(r *Route) { r.Via = netip.MustParseAddr("fe80::1") }), "vips.web.routes[0].via: is in a different address family than 192.0.2.0/24"},
-		"a route by itself":          {route(func(r *Route) { r.Via = reachAddr }), "is a VIP of this group"},
-		"a route from elsewhere":     {route(func(r *Route) { r.Source = via }), "vips.web.routes[0].source: must be a VIP of the group, so that it exists whenever the route does"},
+		"a route":         {route(func(*Route) {}), ""},
+		"a default route": {route(func(r *Route) { r.To = netip.MustParsePrefix("0.0.0.0/0") }), ""},
+		"a route to an address": {route(func(r *Route) { r.To = netip.PrefixFrom(reachAddr, 24) }),
+			"no host bits set"},
+		"a route by nothing": {route(func(r *Route) { r.Via = netip.Addr{} }),
+			"vips.web.routes[0].via: required"},
+		"a route by the other": {route(func(r *Route) { r.Via = netip.MustParseAddr("fe80::1") }),
+			"vips.web.routes[0].via: is in a different address family than 192.0.2.0/24"},
+		"a route by itself": {route(func(r *Route) { r.Via = reachAddr }), "is a VIP of this group"},
+		"a route from elsewhere": {route(func(r *Route) { r.Source = via }),
+			"vips.web.routes[0].source: must be a VIP of the group, so that it exists whenever the route does"},
 		"onlink by no device":        {route(func(r *Route) { r.OnLink = true }), "onlink"},
 		"a route in the local table": {route(func(r *Route) { r.Table = 255 }), "reserved local table"},
 		"a rule":                     {rule(func(*Rule) {}), ""},
-		"a rule for everything":      {rule(func(r *Rule) { r.From = netip.Prefix{} }), "vips.web.rules[0]: has no selector, so all of the host's traffic would use the table"},
-		"a rule of two families":     {rule(func(r *Rule) { r.To = netip.PrefixFrom(reachAddr6, 128) }), "vips.web.rules[0].to: is in a different address family than from (10.0.0.200/32)"},
-		"a rule for no table":        {rule(func(r *Rule) { r.Table = 0 }), "vips.web.rules[0].table: must be a routing table other than 0 and 255, which are reserved"},
-		"a rule of any":              {rule(func(r *Rule) { r.From = netip.MustParsePrefix("0.0.0.0/0") }), "vips.web.rules[0]: from and to must be networks with a prefix length of at least 1 and no host bits set"},
+		"a rule for everything": {rule(func(r *Rule) { r.From = netip.Prefix{} }),
+			"vips.web.rules[0]: has no selector, so all of the host's traffic would use the table"},
+		"a rule of two families": {rule(func(r *Rule) { r.To = netip.PrefixFrom(reachAddr6, 128) }),
+			"vips.web.rules[0].to: is in a different address family than from (10.0.0.200/32)"},
+		"a rule for no table": {rule(func(r *Rule) { r.Table = 0 }),
+			"vips.web.rules[0].table: must be a routing table other than 0 and 255, which are reserved"},
+		"a rule of any": {rule(func(r *Rule) { r.From = netip.MustParsePrefix("0.0.0.0/0") }),
+			"vips.web.rules[0]: from and to must be networks with a prefix length of at least 1 and no host bits set"},
 	} {
 		err := reaching(tt.change).Check()
 		switch {
@@ -95,16 +110,22 @@ func TestRoutesAreUniqueAcrossGroups(t *testing.T) {
 		change func(*Group)
 		want   string
 	}{
-		"both the same":  {func(*Group) {}, "first at vips.web.routes[0].to"},
-		"the main table": {func(g *Group) { g.Routes = []Route{{To: g.Routes[0].To, Interface: "eth1", Table: 254}} }, "first at vips.web.routes[0].to"},
-		"one rule":       {func(g *Group) { g.Routes = nil }, "duplicate rule, first at vips.web.rules[0]"},
-		"another metric": {func(g *Group) { g.Routes = []Route{{To: g.Routes[0].To, Interface: "eth0", Metric: 5}}; g.Rules = nil }, ""},
+		"both the same": {func(*Group) {}, "first at vips.web.routes[0].to"},
+		"the main table": {func(g *Group) {
+			g.Routes = []Route{{To: g.Routes[0].To, Interface: "eth1", Table: 254}}
+		}, "first at vips.web.routes[0].to"},
+		"one rule": {func(g *Group) { g.Routes = nil }, "duplicate rule, first at vips.web.rules[0]"},
+		"another metric": {func(g *Group) {
+			g.Routes = []Route{{To: g.Routes[0].To, Interface: "eth0", Metric: 5}}
+			g.Rules = nil
+		}, ""},
 	} {
 		g := second
 		tt.change(&g)
 		both := d
 		both.Groups = []Group{d.Groups[0], g}
-		if err := both.Check(); (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
+		if err := both.Check(); (err == nil) != (tt.want == "") ||
+			err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v, want %q", name, err, tt.want)
 		}
 	}
@@ -119,13 +140,19 @@ func TestSameReachOfSpecs(t *testing.T) {
 		want   bool
 	}{
 		"a spec that says nothing": {func(g *Group) { g.Specs = map[netip.Addr]AddressSpec{reachAddr: {}} }, true},
-		"another device":           {func(g *Group) { g.Specs = map[netip.Addr]AddressSpec{reachAddr: {Interface: "eth1"}} }, false},
-		"another scope":            {func(g *Group) { g.Specs = map[netip.Addr]AddressSpec{reachAddr: {Scope: ScopeLink}} }, false},
-		"led by routers":           {func(g *Group) { g.Announce.By = ByBGP }, false},
-		"not advertised":           {func(g *Group) { g.Specs = map[netip.Addr]AddressSpec{reachAddr: {Unadvertised: true}} }, true},
-		"a route":                  {func(g *Group) { g.Routes = []Route{{Interface: "eth0"}} }, true},
-		"a rule":                   {func(g *Group) { g.Rules = []Rule{{Mark: 1, Table: 100}} }, true},
-		"connections kept":         {func(g *Group) { g.KeepConnections = true }, true},
+		"another device": {func(g *Group) {
+			g.Specs = map[netip.Addr]AddressSpec{reachAddr: {Interface: "eth1"}}
+		}, false},
+		"another scope": {func(g *Group) {
+			g.Specs = map[netip.Addr]AddressSpec{reachAddr: {Scope: ScopeLink}}
+		}, false},
+		"led by routers": {func(g *Group) { g.Announce.By = ByBGP }, false},
+		"not advertised": {func(g *Group) {
+			g.Specs = map[netip.Addr]AddressSpec{reachAddr: {Unadvertised: true}}
+		}, true},
+		"a route":          {func(g *Group) { g.Routes = []Route{{Interface: "eth0"}} }, true},
+		"a rule":           {func(g *Group) { g.Rules = []Rule{{Mark: 1, Table: 100}} }, true},
+		"connections kept": {func(g *Group) { g.KeepConnections = true }, true},
 	} {
 		is := was
 		tt.change(&is)

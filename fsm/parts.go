@@ -87,7 +87,8 @@ func (s *State) checkParts(d Document) error {
 				"upgrade every node first",
 				ErrBadDocument, part, s.Level)
 		case len(part) > MaxGroupName || strings.ContainsFunc(part, unicode.IsControl):
-			return fmt.Errorf("%w: part %q: the name must be at most %d bytes long and contain no control characters", ErrBadDocument, part, MaxGroupName)
+			return fmt.Errorf("%w: part %q: the name must be at most %d bytes long and contain no control characters",
+				ErrBadDocument, part, MaxGroupName)
 		}
 	}
 	return nil
@@ -115,5 +116,7 @@ func revisionToEvict(all []Revision) int {
 	for _, r := range all {
 		counts[r.Document.Part]++
 	}
-	return max(0, slices.IndexFunc(all, func(r Revision) bool { return r.Document.Part != "" && counts[r.Document.Part] > minPartRevisions }))
+	return max(0, slices.IndexFunc(all, func(r Revision) bool {
+		return r.Document.Part != "" && counts[r.Document.Part] > minPartRevisions
+	}))
 }

@@ -56,7 +56,8 @@ func TestWithPart(t *testing.T) {
 		if err != nil {
 			got = "error: " + err.Error()
 		}
-		if want, fails := strings.CutPrefix(c.want, "error: "); fails && !strings.Contains(got, want) || !fails && got != c.want {
+		if want, fails := strings.CutPrefix(c.want, "error: "); fails && !strings.Contains(got, want) ||
+			!fails && got != c.want {
 			t.Errorf("part %q with %s: %s, want %s", c.next.Part, groupNames(c.next), got, c.want)
 		}
 		if !next.Hooks.Any() {
@@ -85,15 +86,18 @@ func TestPartsAreIndependent(t *testing.T) {
 			written[part] = doc.OnlyPart(part)
 			last[part] = s.Document.Revision
 			for other, want := range written {
-				if got := s.Document.OnlyPart(other); !slices.EqualFunc(got.Groups, want.Groups, func(a, b Group) bool { return reflect.DeepEqual(a, b) }) {
-					t.Fatalf("seed %d: part %q has %s, and was written as %s", seed, other, groupNames(got), groupNames(want))
+				if got := s.Document.OnlyPart(other); !slices.EqualFunc(got.Groups, want.Groups,
+					func(a, b Group) bool { return reflect.DeepEqual(a, b) }) {
+					t.Fatalf("seed %d: part %q has %s, and was written as %s",
+						seed, other, groupNames(got), groupNames(want))
 				}
 				if got := s.PartRevision(other); got != last[other] {
 					t.Fatalf("seed %d: part %q was changed at %d, and it says %d", seed, other, last[other], got)
 				}
 			}
 			if len(s.Revisions) > RevisionsKept || s.Revisions[len(s.Revisions)-1].Revision != s.Document.Revision {
-				t.Fatalf("seed %d: %d revisions are kept, and the last is %d of %d", seed, len(s.Revisions), s.Revisions[len(s.Revisions)-1].Revision, s.Document.Revision)
+				t.Fatalf("seed %d: %d revisions are kept, and the last is %d of %d",
+					seed, len(s.Revisions), s.Revisions[len(s.Revisions)-1].Revision, s.Document.Revision)
 			}
 		}
 	}
@@ -136,7 +140,8 @@ func TestPartsLevel(t *testing.T) {
 	s := applying(t, formed(t, web), raise(4))
 	next := must.Get(s.Document.WithPart(ofPart("k8s", "a")))(t)
 	replace := Command{Replace: &Replace{Seen: 1, Document: next}}
-	if _, err := s.Apply(9, 1, replace); !errors.Is(err, ErrBadDocument) || !strings.Contains(err.Error(), "require cluster format version 5") {
+	if _, err := s.Apply(9, 1, replace); !errors.Is(err, ErrBadDocument) ||
+		!strings.Contains(err.Error(), "require cluster format version 5") {
 		t.Errorf("at level 4 it was taken: %v", err)
 	}
 	s = applying(t, s, raise(5))

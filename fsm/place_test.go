@@ -74,7 +74,9 @@ func (sc *scene) on(where string, why Reason) *scene {
 	sc.t.Helper()
 	for _, f := range strings.Fields(where) {
 		group, name, _ := strings.Cut(f, "=")
-		sc.do(Command{Assign: &Assign{Group: group, Owner: sc.id(name), Seen: sc.s.Assignments[group].Epoch, Reason: why}})
+		sc.do(Command{
+			Assign: &Assign{Group: group, Owner: sc.id(name), Seen: sc.s.Assignments[group].Epoch, Reason: why},
+		})
 	}
 	return sc
 }
@@ -148,14 +150,28 @@ func TestPriority(t *testing.T) {
 		view    func(*scene)
 		want    string
 	}{
-		"the highest":                 {on: "", want: "web=n1:first"},
-		"of equals the lowest name":   {on: "web=n1", view: func(sc *scene) { sc.alive("n1", false) }, want: "web=n2:owner-lost"},
-		"no preempt":                  {on: "web=n2", want: ""},
-		"preempt":                     {on: "web=n2", preempt: Preempt{Yes: true}, want: "web=n1:preempt"},
-		"an equal takes nothing":      {on: "web=n3", preempt: Preempt{Yes: true}, view: func(sc *scene) { sc.alive("n1", false) }, want: ""},
+		"the highest": {on: "", want: "web=n1:first"},
+		"of equals the lowest name": {
+			on:   "web=n1",
+			view: func(sc *scene) { sc.alive("n1", false) },
+			want: "web=n2:owner-lost",
+		},
+		"no preempt": {on: "web=n2", want: ""},
+		"preempt":    {on: "web=n2", preempt: Preempt{Yes: true}, want: "web=n1:preempt"},
+		"an equal takes nothing": {
+			on:      "web=n3",
+			preempt: Preempt{Yes: true},
+			view:    func(sc *scene) { sc.alive("n1", false) },
+			want:    "",
+		},
 		"not what a person put there": {on: "web=n2", why: ReasonMove, preempt: Preempt{Yes: true}, want: ""},
-		"not one tried in vain":       {on: "web=n2", preempt: Preempt{Yes: true}, view: func(sc *scene) { sc.node("n1", func(n *NodeView) { n.Failed = map[string]int{"web": 1} }) }, want: ""},
-		"priority 0 is left":          {on: "web=n4", want: "web=n1:document"},
+		"not one tried in vain": {
+			on:      "web=n2",
+			preempt: Preempt{Yes: true},
+			view:    func(sc *scene) { sc.node("n1", func(n *NodeView) { n.Failed = map[string]int{"web": 1} }) },
+			want:    "",
+		},
+		"priority 0 is left": {on: "web=n4", want: "web=n1:document"},
 		"priority 0 is better than none": {on: "web=n4", view: func(sc *scene) {
 			for _, n := range []string{"n1", "n2", "n3"} {
 				sc.alive(n, false)
@@ -166,17 +182,48 @@ func TestPriority(t *testing.T) {
 				sc.alive(n, false)
 			}
 		}, want: ""},
-		"weights move the order":     {on: "", view: func(sc *scene) { sc.adjust("n1", "web", -40) }, want: "web=n2:first"},
-		"who comes down leaves":      {on: "web=n1", view: func(sc *scene) { sc.adjust("n1", "web", -40) }, want: "web=n2:check-failed"},
-		"not if still the best":      {on: "web=n1", view: func(sc *scene) { sc.adjust("n1", "web", -20) }, want: ""},
-		"not if all come down":       {on: "web=n1", view: func(sc *scene) { sc.adjust("n1", "web", -90); sc.adjust("n2", "web", -90); sc.adjust("n3", "web", -90) }, want: ""},
+		"weights move the order": {
+			on:   "",
+			view: func(sc *scene) { sc.adjust("n1", "web", -40) },
+			want: "web=n2:first",
+		},
+		"who comes down leaves": {
+			on:   "web=n1",
+			view: func(sc *scene) { sc.adjust("n1", "web", -40) },
+			want: "web=n2:check-failed",
+		},
+		"not if still the best": {on: "web=n1", view: func(sc *scene) { sc.adjust("n1", "web", -20) }, want: ""},
+		"not if all come down": {
+			on: "web=n1",
+			view: func(sc *scene) {
+				sc.adjust("n1", "web", -90)
+				sc.adjust("n2", "web", -90)
+				sc.adjust("n3", "web", -90)
+			},
+			want: "",
+		},
 		"who comes up needs preempt": {on: "web=n1", view: func(sc *scene) { sc.adjust("n2", "web", 90) }, want: ""},
-		"who comes up with preempt":  {on: "web=n1", preempt: Preempt{Yes: true}, view: func(sc *scene) { sc.adjust("n2", "web", 90) }, want: "web=n2:preempt"},
-		"a score has an end":         {on: "web=n1", preempt: Preempt{Yes: true}, view: func(sc *scene) { sc.adjust("n1", "web", 110); sc.adjust("n2", "web", 250) }, want: ""},
-		"coming down asks for no delay": {on: "web=n1", preempt: Preempt{Yes: true, Delay: time.Hour}, view: func(sc *scene) {
-			sc.adjust("n1", "web", -90)
-			sc.node("n2", func(n *NodeView) { n.FitFor = map[string]time.Duration{"web": 0} })
-		}, want: "web=n2:check-failed"},
+		"who comes up with preempt": {
+			on:      "web=n1",
+			preempt: Preempt{Yes: true},
+			view:    func(sc *scene) { sc.adjust("n2", "web", 90) },
+			want:    "web=n2:preempt",
+		},
+		"a score has an end": {
+			on:      "web=n1",
+			preempt: Preempt{Yes: true},
+			view:    func(sc *scene) { sc.adjust("n1", "web", 110); sc.adjust("n2", "web", 250) },
+			want:    "",
+		},
+		"coming down asks for no delay": {
+			on:      "web=n1",
+			preempt: Preempt{Yes: true, Delay: time.Hour},
+			view: func(sc *scene) {
+				sc.adjust("n1", "web", -90)
+				sc.node("n2", func(n *NodeView) { n.FitFor = map[string]time.Duration{"web": 0} })
+			},
+			want: "web=n2:check-failed",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sc := newScene(t, 4, doc(preferring("web", "10.0.0.1/24", p, tt.preempt)))
@@ -436,7 +483,8 @@ func TestScoreAndExclusionReason(t *testing.T) {
 			t.Errorf("%s may have it: %v", name, got)
 		}
 	}
-	if Score(sc.s, sc.v, "nosuch", sc.id("n1")) != 0 || Score(sc.s, sc.v, "web", InstanceID{99}) != 0 || unopposed(sc.s, sc.v, "nosuch", sc.id("n1")) {
+	if Score(sc.s, sc.v, "nosuch", sc.id("n1")) != 0 || Score(sc.s, sc.v, "web", InstanceID{99}) != 0 ||
+		unopposed(sc.s, sc.v, "nosuch", sc.id("n1")) {
 		t.Error("a group or node that the state does not have has a score")
 	}
 	sc.failing("web", "n1")

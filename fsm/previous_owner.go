@@ -45,4 +45,5 @@ func (s *State) PlannedPredecessor(group string) (node InstanceID, epoch uint64)
 	return InstanceID{}, 0
 }
 
-var plannedMoveReasons = []Reason{ReasonMove, ReasonDrain, ReasonShutdown, ReasonDocument, ReasonPreempt, ReasonApart, ReasonTogether}
+var plannedMoveReasons = []Reason{ReasonMove, ReasonDrain, ReasonShutdown, ReasonDocument, ReasonPreempt, ReasonApart,
+	ReasonTogether}

@@ -29,7 +29,9 @@ func TestPlannedPredecessor(t *testing.T) {
 		{c, ReasonCheck, InstanceID{}}, // a's planned move stopped counting when a owned the group again
 	} {
 		s.Nodes[c] = Node{ID: c, Name: "n3", Role: Member}
-		s = applying(t, s, Command{Assign: &Assign{Group: "web", Owner: step.to, Seen: s.Assignments["web"].Epoch, Reason: step.reason}})
+		s = applying(t, s, Command{
+			Assign: &Assign{Group: "web", Owner: step.to, Seen: s.Assignments["web"].Epoch, Reason: step.reason},
+		})
 		if who, _ := s.PlannedPredecessor("web"); who != step.want {
 			t.Errorf("to %v by %v: %v has connections, want %v", step.to, step.reason, who, step.want)
 		}
@@ -54,7 +56,9 @@ func TestPreviousOwners(t *testing.T) {
 		{b, ReasonCheck, "n1"},
 	} {
 		s.Nodes[c] = Node{ID: c, Name: "n3", Role: Member}
-		s = applying(t, s, Command{Assign: &Assign{Group: "web", Owner: step.to, Seen: s.Assignments["web"].Epoch, Reason: step.reason}})
+		s = applying(t, s, Command{
+			Assign: &Assign{Group: "web", Owner: step.to, Seen: s.Assignments["web"].Epoch, Reason: step.reason},
+		})
 		var got []string
 		for _, o := range s.PreviousOwners("web") {
 			name := s.NameOf(o.Node)
@@ -97,7 +101,14 @@ func TestKeepConnectionsRules(t *testing.T) {
 		"reset_connections: false": keeps(func(g *Group) { g.KeepConnections = true }),
 		"with vmac": keeps(func(g *Group) {
 			g.VMAC = true
-			g.VRRP = VRRP{ID: 1, Version: 3, Priority: 254, Interval: time.Second, Checksum: ChecksumAuto, Outranked: OutrankedYield}
+			g.VRRP = VRRP{
+				ID:        1,
+				Version:   3,
+				Priority:  254,
+				Interval:  time.Second,
+				Checksum:  ChecksumAuto,
+				Outranked: OutrankedYield,
+			}
 		}),
 		"with announce: bgp": keeps(func(g *Group) { *g = routed(); g.KeepFor = time.Minute }),
 	} {

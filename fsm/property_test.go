@@ -81,7 +81,16 @@ func (m maker) state() *State {
 		}
 	}
 	s.Document = Document{MaxHold: time.Second, Checks: []Check{
-		{Name: "up", TCP: "127.0.0.1:80", Interval: time.Second, Timeout: time.Second, Rise: 1, Fall: 1, Weight: []int{0, 20, -20}[m.IntN(3)]}}}
+		{
+			Name:     "up",
+			TCP:      "127.0.0.1:80",
+			Interval: time.Second,
+			Timeout:  time.Second,
+			Rise:     1,
+			Fall:     1,
+			Weight:   []int{0, 20, -20}[m.IntN(3)],
+		},
+	}}
 	for i := range 1 + m.IntN(12) {
 		s.Document.Groups = append(s.Document.Groups, m.group(i, nodes))
 	}
@@ -196,12 +205,14 @@ func checkAssign(t *testing.T, seed uint64, s *State, v View, a Assign) {
 	}
 	switch {
 	case a.Owner.IsZero():
-		if a.Reason != ReasonAllFail || anyFit || g.WhenAllFail != AllFailRelease || !v.Nodes[was.Owner].Failing[a.Group] {
+		if a.Reason != ReasonAllFail || anyFit || g.WhenAllFail != AllFailRelease ||
+			!v.Nodes[was.Owner].Failing[a.Group] {
 			t.Fatalf("seed %d: nobody gets it, %+v", seed, a)
 		}
 	case unopposed(s, v, a.Group, a.Owner):
 	case !anyFit && exclusionReason(s, s.Nodes[a.Owner], v.Nodes[a.Owner], &g) == ReasonNoLAN:
-	case anyFit, g.WhenAllFail == AllFailRelease, exclusionReason(s, s.Nodes[a.Owner], v.Nodes[a.Owner], &g) != ReasonCheck:
+	case anyFit, g.WhenAllFail == AllFailRelease,
+		exclusionReason(s, s.Nodes[a.Owner], v.Nodes[a.Owner], &g) != ReasonCheck:
 		t.Fatalf("seed %d: %+v to a node that is not fit", seed, a)
 	}
 	well := had && unopposed(s, v, a.Group, was.Owner) && !v.Nodes[was.Owner].Overdue[a.Group]
@@ -240,7 +251,8 @@ func checkLeft(t *testing.T, seed uint64, s *State, v View) {
 			continue
 		}
 		for _, g := range u.members {
-			if at := p.owner(g); at == noNode || at != p.currentNode(u) || !p.isEligible(u, at) && !(p.isServedBy(u, at) && p.minPenalty(u) == penaltyFailedOpen) {
+			if at := p.owner(g); at == noNode || at != p.currentNode(u) ||
+				!p.isEligible(u, at) && !(p.isServedBy(u, at) && p.minPenalty(u) == penaltyFailedOpen) {
 				t.Fatalf("seed %d: %s is left at %d", seed, p.groups[g].Name, at)
 			}
 		}
@@ -352,7 +364,12 @@ func TestApplyAll(t *testing.T) {
 			c := Command{At: time.Unix(int64(i), 0)}
 			switch g := before.Document.Groups[m.IntN(len(before.Document.Groups))].Name; {
 			case m.odds(90):
-				c.Assign = &Assign{Group: g, Owner: InstanceID{byte(1 + m.IntN(4))}, Seen: one.Assignments[g].Epoch, Reason: ReasonMove}
+				c.Assign = &Assign{
+					Group:  g,
+					Owner:  InstanceID{byte(1 + m.IntN(4))},
+					Seen:   one.Assignments[g].Epoch,
+					Reason: ReasonMove,
+				}
 				if m.odds(10) {
 					c.Assign.Seen++ // stale
 				}

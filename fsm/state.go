@@ -192,7 +192,8 @@ func (s *State) validateAssign(a Assign) error {
 		return fmt.Errorf("assign %q to %s: %w", a.Group, a.Owner.Short(), ErrUnknown)
 	}
 	if s.Assignments[a.Group].Epoch != a.Seen {
-		return fmt.Errorf("assign %q: based on epoch %d, but the current epoch is %d: %w", a.Group, a.Seen, s.Assignments[a.Group].Epoch, ErrStale)
+		return fmt.Errorf("assign %q: based on epoch %d, but the current epoch is %d: %w",
+			a.Group, a.Seen, s.Assignments[a.Group].Epoch, ErrStale)
 	}
 	return nil
 }
@@ -203,8 +204,16 @@ func (s *State) setOwner(index uint64, a Assign, c Command) {
 	s.trackOwnerChange(index, a.Group, a.Owner)
 	prev := s.Assignments[a.Group]
 	s.Assignments[a.Group] = Assignment{Owner: a.Owner, Epoch: index, Reason: a.Reason, Rank: s.nextRank(a.Group, c.At)}
-	e := Event{Index: index, At: c.At, Kind: EventOwner, Group: a.Group, From: prev.Owner, To: a.Owner, Reason: a.Reason,
-		Phases: Phases{Detected: max(0, a.Detected), Elected: max(0, a.Elected)}}
+	e := Event{
+		Index:  index,
+		At:     c.At,
+		Kind:   EventOwner,
+		Group:  a.Group,
+		From:   prev.Owner,
+		To:     a.Owner,
+		Reason: a.Reason,
+		Phases: Phases{Detected: max(0, a.Detected), Elected: max(0, a.Elected)},
+	}
 	e.Before = s.priorOutage(e, prev.Epoch)
 	e.StartUnknown = a.StartUnknown || s.continuesUnknownOutage(e, prev.Epoch)
 	s.Events = append(s.Events, &e)
@@ -220,7 +229,8 @@ func (s *State) setOwner(index uint64, a Assign, c Command) {
 // between changes to the voter set. MaxHold therefore never decreases.
 func (s *State) applyReplace(index uint64, c Command) error {
 	if c.Replace.Seen != s.Document.Revision {
-		return fmt.Errorf("replace the cluster configuration: based on revision %d, but the current revision is %d: %w", c.Replace.Seen, s.Document.Revision, ErrStale)
+		return fmt.Errorf("replace the cluster configuration: based on revision %d, but the current revision is %d: %w",
+			c.Replace.Seen, s.Document.Revision, ErrStale)
 	}
 	doc := c.Replace.Document
 	if err := s.Check(doc); err != nil {
@@ -253,7 +263,12 @@ func (s *State) applyReplace(index uint64, c Command) error {
 // recordRevision appends the current configuration to the revision history, evicting one revision
 // if the history is full.
 func (s *State) recordRevision(c Command, by string) {
-	s.Revisions = append(slices.Clone(s.Revisions), Revision{Revision: s.Document.Revision, At: c.At, By: by, Document: s.Document})
+	s.Revisions = append(slices.Clone(s.Revisions), Revision{
+		Revision: s.Document.Revision,
+		At:       c.At,
+		By:       by,
+		Document: s.Document,
+	})
 	if len(s.Revisions) > RevisionsKept {
 		i := revisionToEvict(s.Revisions)
 		s.Revisions = slices.Delete(s.Revisions, i, i+1)
@@ -266,9 +281,12 @@ func (s *State) recordRevision(c Command, by string) {
 //
 //quorate:rule new-epoch-on-vip-change
 func SameVIPConfig(a, b Group) bool {
-	sameDevice := a.Interface == b.Interface && a.UsesBGP() == b.UsesBGP() && a.VMAC == b.VMAC && (!a.VMAC || a.VRRP.ID == b.VRRP.ID)
+	sameDevice := a.Interface == b.Interface && a.UsesBGP() == b.UsesBGP() && a.VMAC == b.VMAC &&
+		(!a.VMAC || a.VRRP.ID == b.VRRP.ID)
 	return sameDevice && slices.Equal(a.Addresses, b.Addresses) &&
-		!slices.ContainsFunc(b.Addresses, func(p netip.Prefix) bool { return a.InstalledSpec(p.Addr()) != b.InstalledSpec(p.Addr()) })
+		!slices.ContainsFunc(b.Addresses, func(p netip.Prefix) bool {
+			return a.InstalledSpec(p.Addr()) != b.InstalledSpec(p.Addr())
+		})
 }
 
 // missingField returns the first required field that n lacks, or "" if n is complete.
@@ -289,7 +307,8 @@ func (s *State) enrolNode(n Node) error {
 		return unknownError(fmt.Sprintf("add node %q (%s): the node has no %s", n.Name, n.ID.Short(), field))
 	}
 	if other, ok := s.NodeByName(n.Name); ok && other.ID != n.ID {
-		return fmt.Errorf("add instance %s as %q: the name belongs to instance %s: %w", n.ID.Short(), n.Name, other.ID.Short(), ErrNameTaken)
+		return fmt.Errorf("add instance %s as %q: the name belongs to instance %s: %w",
+			n.ID.Short(), n.Name, other.ID.Short(), ErrNameTaken)
 	}
 	if retired, ok := s.Retired[n.ID]; ok {
 		return fmt.Errorf("add instance %s as %q: it was removed as node %q; start it with an empty data_dir to join "+

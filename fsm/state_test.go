@@ -63,7 +63,8 @@ func TestUnownedRequiresAllFail(t *testing.T) {
 			}
 			continue
 		}
-		if got := next.Assignments["web"]; err != nil || !got.Owner.IsZero() || got.Epoch != 3 || got.Reason != ReasonAllFail {
+		if got := next.Assignments["web"]; err != nil || !got.Owner.IsZero() || got.Epoch != 3 ||
+			got.Reason != ReasonAllFail {
 			t.Errorf("%+v, %v", got, err)
 		}
 		s = next
@@ -82,7 +83,10 @@ func TestRevisions(t *testing.T) {
 	for i := range more {
 		d := doc(web)
 		d.MaxHold += time.Duration(i)
-		s = applying(t, s, Command{At: at.Add(time.Duration(i)), Replace: &Replace{Seen: uint64(i + 1), Document: d, By: fmt.Sprint("root@n", i)}})
+		s = applying(t, s, Command{
+			At:      at.Add(time.Duration(i)),
+			Replace: &Replace{Seen: uint64(i + 1), Document: d, By: fmt.Sprint("root@n", i)},
+		})
 	}
 	if len(s.Revisions) != RevisionsKept {
 		t.Fatalf("%d revisions, want %d", len(s.Revisions), RevisionsKept)
@@ -102,14 +106,17 @@ func TestRevisions(t *testing.T) {
 		t.Fatalf("a new cluster's revisions: %+v", first)
 	}
 	// A refused document is no revision.
-	if next, err := s.Apply(99, 1, Command{Replace: &Replace{Seen: more + 1}}); err == nil || len(next.Revisions) != RevisionsKept || next.Revisions[0].Revision != s.Revisions[0].Revision {
+	if next, err := s.Apply(99, 1, Command{Replace: &Replace{Seen: more + 1}}); err == nil ||
+		len(next.Revisions) != RevisionsKept || next.Revisions[0].Revision != s.Revisions[0].Revision {
 		t.Fatalf("%v", err)
 	}
 }
 
 func TestSnapshotOfFullState(t *testing.T) {
 	s := applying(t, formed(t, web), assign("web", a, 0), drain(b, true), Command{Retire: &Retire{Node: w}})
-	s = applying(t, s, Command{Replace: &Replace{Seen: 1, Document: full(), By: "root@n1"}}, Command{Assign: &Assign{Group: "web", Seen: 2, Reason: ReasonAllFail}})
+	s = applying(t, s, Command{Replace: &Replace{Seen: 1, Document: full(), By: "root@n1"}}, Command{
+		Assign: &Assign{Group: "web", Seen: 2, Reason: ReasonAllFail},
+	})
 	data, err := s.Encode()
 	if err != nil {
 		t.Fatal(err)

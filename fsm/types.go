@@ -318,6 +318,7 @@ const (
 
 // String returns the reason as it appears in logs and JSON output.
 func (r Reason) String() string {
-	return enum.Name(r, "reason", "first", "owner-lost", "not-open", "owner-unfit", "move", "shutdown", "document", "owner-gone",
+	return enum.Name(r, "reason", "first", "owner-lost", "not-open", "owner-unfit", "move", "shutdown", "document",
+		"owner-gone",
 		"check-failed", "drain", "preempt", "apart", "together", "all-fail", "restore", "no-lan")
 }

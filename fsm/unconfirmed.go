@@ -42,7 +42,8 @@ func (s *State) addHeldOn(index uint64, node InstanceID, lost []netip.Addr) {
 		return
 	}
 	same := func(h UnconfirmedHold) bool { return h.Node == node && slices.Equal(h.Addresses, lost) }
-	s.HeldOn = append(slices.DeleteFunc(slices.Clone(s.HeldOn), same), UnconfirmedHold{Node: node, Before: index, Addresses: lost})
+	s.HeldOn = append(slices.DeleteFunc(slices.Clone(s.HeldOn), same),
+		UnconfirmedHold{Node: node, Before: index, Addresses: lost})
 }
 
 // trackOwnerChange records the VIPs that the current owner of a group may still hold after the
@@ -102,9 +103,10 @@ func (s *State) initHeldOn(index uint64) {
 //
 //quorate:rule recheck-holder-on-removal
 func (s *State) mayHoldUnconfirmed(id InstanceID) bool {
-	return slices.ContainsFunc(s.HeldOn, func(h UnconfirmedHold) bool { return h.Node == id }) || slices.ContainsFunc(s.Document.Groups, func(g Group) bool {
-		return g.OnQuorumLoss == QuorumLossHold && s.Assignments[g.Name].Owner == id
-	})
+	return slices.ContainsFunc(s.HeldOn, func(h UnconfirmedHold) bool { return h.Node == id }) ||
+		slices.ContainsFunc(s.Document.Groups, func(g Group) bool {
+			return g.OnQuorumLoss == QuorumLossHold && s.Assignments[g.Name].Owner == id
+		})
 }
 
 // removeHeldOn deletes the matching entries. An empty list becomes nil, as it is after restoring a
@@ -125,7 +127,8 @@ func (s *State) WaitReason(g *Group) string {
 	}
 	return fmt.Sprintf("the group stays down until %s has released %s, which it may still hold without a lease under "+
 		"an earlier configuration (on_quorum_loss: hold): start %[1]s or fix its network, or power it off "+
-		"permanently and run `quorate remove %[1]s --stopped`", displayName(s, holders[0].Node), holders[0].Addresses[0])
+		"permanently and run `quorate remove %[1]s --stopped`", displayName(s, holders[0].Node),
+		holders[0].Addresses[0])
 }
 
 // UnconfirmedHolders returns the other nodes that might still serve VIPs of g without a confirmed lease, with

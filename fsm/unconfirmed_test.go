@@ -50,16 +50,22 @@ func TestHeldOnList(t *testing.T) {
 		group string
 		want  string // who is waited for
 	}{
-		{"the setting is taken from the owner", func(s *State) *State { return applying(t, s, replaceBy(s, web)) }, "web", ""},
-		{"and another is named", func(s *State) *State { return moved(applying(t, s, replaceBy(s, web))) }, "web", "n1"},
-		{"another was named before", func(s *State) *State { s = moved(s); return applying(t, s, replaceBy(s, web)) }, "web", "n1"},
+		{"the setting is taken from the owner", func(s *State) *State {
+			return applying(t, s, replaceBy(s, web))
+		}, "web", ""},
+		{"and another is named", func(s *State) *State { return moved(applying(t, s, replaceBy(s, web))) }, "web",
+			"n1"},
+		{"another was named before", func(s *State) *State { s = moved(s); return applying(t, s, replaceBy(s, web)) },
+			"web", "n1"},
 		{"and the first one is named again", func(s *State) *State {
 			s = moved(s)
 			s = applying(t, s, assign("web", a, s.Assignments["web"].Epoch))
 			return applying(t, s, replaceBy(s, web))
 		}, "web", "n2"},
-		{"the address goes to a group without it", func(s *State) *State { return applying(t, s, replaceBy(s, other)) }, "other", "n1"},
-		{"and to one with it", func(s *State) *State { return applying(t, s, replaceBy(s, holdsOn(other))) }, "other", ""},
+		{"the address goes to a group without it", func(s *State) *State { return applying(t, s, replaceBy(s, other)) },
+			"other", "n1"},
+		{"and to one with it", func(s *State) *State { return applying(t, s, replaceBy(s, holdsOn(other))) }, "other",
+			""},
 		{"away, and back by another document", func(s *State) *State {
 			s = applying(t, s, replaceBy(s, db))
 			return applying(t, s, replaceBy(s, db, web))
@@ -92,7 +98,8 @@ func TestHeldOnList(t *testing.T) {
 			t.Errorf("%s: %s waits for %q, want %q; the list is %v", c.name, c.group, got, c.want, s.HeldOn)
 		}
 		g, _ := s.Document.Group(c.group)
-		if why := s.WaitReason(&g); c.want != "" && !strings.Contains(why, "`quorate remove "+c.want+" --stopped`") || c.want == "" && why != "" {
+		if why := s.WaitReason(&g); c.want != "" && !strings.Contains(why, "`quorate remove "+c.want+" --stopped`") ||
+			c.want == "" && why != "" {
 			t.Errorf("%s: people are told %q", c.name, why)
 		}
 		if b, err := s.Encode(); err != nil {
@@ -121,9 +128,14 @@ func TestHeldOnIsBounded(t *testing.T) {
 	s := applying(t, formed(t, holdsOn(web)), raise(4), assign("web", a, 0))
 	s.HeldOn = nil
 	for i := range maxHeldOn {
-		s.HeldOn = append(s.HeldOn, UnconfirmedHold{Node: a, Before: s.Index, Addresses: []netip.Addr{netip.AddrFrom4([4]byte{10, 1, byte(i / 250), byte(i % 250)})}})
+		s.HeldOn = append(s.HeldOn, UnconfirmedHold{
+			Node:      a,
+			Before:    s.Index,
+			Addresses: []netip.Addr{netip.AddrFrom4([4]byte{10, 1, byte(i / 250), byte(i % 250)})},
+		})
 	}
-	if _, err := s.Apply(s.Index+1, 1, replaceBy(s, web)); !errors.Is(err, ErrBadDocument) || !strings.Contains(err.Error(), "quorate remove") {
+	if _, err := s.Apply(s.Index+1, 1, replaceBy(s, web)); !errors.Is(err, ErrBadDocument) ||
+		!strings.Contains(err.Error(), "quorate remove") {
 		t.Errorf("one more: %v", err)
 	}
 	applying(t, s, replaceBy(s, holdsOn(web), db), assign("web", b, s.Assignments["web"].Epoch)) // which adds nothing, and what must never fail
@@ -146,7 +158,10 @@ func TestRetireWhoMayHoldOn(t *testing.T) {
 		running bool
 		refused bool
 	}{
-		"the owner": {owns, true, true}, "who has just lost it": {lost, true, true}, "who knows that": {knows, true, false}, "the host is off": {owns, false, false},
+		"the owner":            {owns, true, true},
+		"who has just lost it": {lost, true, true},
+		"who knows that":       {knows, true, false},
+		"the host is off":      {owns, false, false},
 	} {
 		_, err := c.of.Apply(c.of.Index+1, c.of.Term, Command{Retire: &Retire{Node: a, Running: c.running}})
 		if errors.Is(err, ErrStale) != c.refused || !c.refused && err != nil {

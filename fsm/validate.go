@@ -45,7 +45,8 @@ func (h HTTPCheck) validate(s section) {
 		s.checkWord("host", h.Host)
 	}
 	if h.StatusMin < 100 || h.StatusMax > 599 || h.StatusMin > h.StatusMax {
-		s.addProblem("status", []int{h.StatusMin, h.StatusMax}, "must be 100 to 599, with the lower bound of a range first")
+		s.addProblem("status", []int{h.StatusMin, h.StatusMax},
+			"must be 100 to 599, with the lower bound of a range first")
 	}
 	s.checkText("match", h.Match, "")
 	if h.CA != "" {

@@ -96,7 +96,8 @@ func (v VRRP) validate(s section, addrs []netip.Addr) {
 		s.addCodedProblem(ProblemTooLong, "password", "", "must be at most %d bytes long", MaxVRRPPassword)
 	}
 	if v.Password != "" && v.Version != 2 && !v.AlsoV2 {
-		s.addCodedProblem(ProblemVRRPv3WithPassword, "password", "", "version 3 has no authentication (RFC 9568, section 9)")
+		s.addCodedProblem(ProblemVRRPv3WithPassword, "password", "",
+			"version 3 has no authentication (RFC 9568, section 9)")
 	}
 	v.validateInterval(s)
 	v.validateFamilies(s, addrs)
@@ -136,7 +137,8 @@ func (v VRRP) validateFamilies(s section, addrs []netip.Addr) {
 	}
 	for _, a := range addrs {
 		if !a.Is4() && v.Version == 2 {
-			s.addCodedProblem(ProblemVRRPv2WithIPv6, "version", v.Version, "version 2 does not support the group's IPv6 addresses")
+			s.addCodedProblem(ProblemVRRPv2WithIPv6, "version", v.Version,
+				"version 2 does not support the group's IPv6 addresses")
 			return
 		}
 		if len(v.Unicast) > 0 && !peers[a.Is4()] {

@@ -10,9 +10,17 @@ import (
 
 func withVRRP(change func(*Group)) Document {
 	g := Group{
-		Name: "web", Placement: PlacementLeader,
+		Name:      "web",
+		Placement: PlacementLeader,
 		Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")},
-		VRRP:      VRRP{ID: 51, Version: 3, Priority: 254, Interval: time.Second, Checksum: ChecksumAuto, Outranked: OutrankedYield},
+		VRRP: VRRP{
+			ID:        51,
+			Version:   3,
+			Priority:  254,
+			Interval:  time.Second,
+			Checksum:  ChecksumAuto,
+			Outranked: OutrankedYield,
+		},
 	}
 	change(&g)
 	return Document{MaxHold: time.Second, Groups: []Group{g}}
@@ -32,9 +40,11 @@ func TestCheckVRRP(t *testing.T) {
 			g.VRRP.AlsoV2 = true
 			g.VRRP.Password = "8 bytes!"
 		}, ""},
-		"version 2":   {func(g *Group) { g.VRRP.Version = 2; g.VRRP.Interval = 255 * time.Second }, ""},
-		"longest":     {func(g *Group) { g.VRRP.Interval = 40950 * time.Millisecond }, ""},
-		"unicast":     {func(g *Group) { g.VRRP.Unicast = []Peer{peer("10.0.0.2", 255, 255), peer("fe80::2", 1, 255)} }, ""},
+		"version 2": {func(g *Group) { g.VRRP.Version = 2; g.VRRP.Interval = 255 * time.Second }, ""},
+		"longest":   {func(g *Group) { g.VRRP.Interval = 40950 * time.Millisecond }, ""},
+		"unicast": {func(g *Group) {
+			g.VRRP.Unicast = []Peer{peer("10.0.0.2", 255, 255), peer("fe80::2", 1, 255)}
+		}, ""},
 		"virtual MAC": {func(g *Group) { g.VMAC = true }, ""},
 		"version 4":   {func(g *Group) { g.VRRP.Version = 4 }, "vips.web.vrrp.version: is not a valid value"},
 		"no version":  {func(g *Group) { g.VRRP.Version = 0 }, "vips.web.vrrp.version: is not a valid value"},
@@ -42,7 +52,8 @@ func TestCheckVRRP(t *testing.T) {
 			g.VRRP.Version = 2
 			g.VRRP.AlsoV2 = true
 		}, "vips.web.vrrp.version: must be 3 if version 2 adverts are sent as well"},
-		"2 and IPv6":       {func(g *Group) { g.VRRP.Version = 2; g.Addresses = append(g.Addresses, v6) }, "vips.web.vrrp.version: version 2 does not support the group's IPv6 addresses"},
+		"2 and IPv6": {func(g *Group) { g.VRRP.Version = 2; g.Addresses = append(g.Addresses, v6) },
+			"vips.web.vrrp.version: version 2 does not support the group's IPv6 addresses"},
 		"priority 0":       {func(g *Group) { g.VRRP.Priority = 0 }, "vips.web.vrrp.priority: is not a valid value"},
 		"no checksum":      {func(g *Group) { g.VRRP.Checksum = 0 }, "vips.web.vrrp.checksum: is not a valid value"},
 		"another checksum": {func(g *Group) { g.VRRP.Checksum = 4 }, "vips.web.vrrp.checksum: is not a valid value"},
@@ -51,17 +62,31 @@ func TestCheckVRRP(t *testing.T) {
 			g.VRRP.Version = 2
 			g.VRRP.Password = "nine bytes"
 		}, "at most 8"},
-		"password in 3":        {func(g *Group) { g.VRRP.Password = "secret" }, "vips.web.vrrp.password: version 3 has no authentication (RFC 9568,"},
-		"between steps":        {func(g *Group) { g.VRRP.Interval = 1005 * time.Millisecond }, "vips.web.vrrp.interval: must be 10ms to 40.95s in whole 10ms"},
-		"no interval":          {func(g *Group) { g.VRRP.Interval = 0 }, "vips.web.vrrp.interval: must be 10ms to 40.95s in whole 10ms"},
-		"too long":             {func(g *Group) { g.VRRP.Interval = 40960 * time.Millisecond }, "vips.web.vrrp.interval: must be 10ms to 40.95s in whole 10ms"},
-		"no second in 2":       {func(g *Group) { g.VRRP.Version = 2; g.VRRP.Interval = 1500 * time.Millisecond }, "vips.web.vrrp.interval: must be 1s to 4m15s in whole seconds with"},
-		"no peer's address":    {func(g *Group) { g.VRRP.Unicast = []Peer{{MinTTL: 1, MaxTTL: 255}} }, "vips.web.vrrp.unicast[0].address: must be a unicast address"},
-		"multicast peer":       {func(g *Group) { g.VRRP.Unicast = []Peer{peer("224.0.0.18", 1, 255)} }, "vips.web.vrrp.unicast[0].address: must be a unicast address"},
-		"peer twice":           {func(g *Group) { g.VRRP.Unicast = []Peer{peer("10.0.0.2", 1, 2), peer("10.0.0.2", 1, 2)} }, "vips.web.vrrp.unicast[1].address: duplicate peer, first at"},
-		"no TTL":               {func(g *Group) { g.VRRP.Unicast = []Peer{peer("10.0.0.2", 0, 255)} }, "vips.web.vrrp.unicast[0].min_ttl: must be at least 1"},
-		"TTL backwards":        {func(g *Group) { g.VRRP.Unicast = []Peer{peer("10.0.0.2", 255, 254)} }, "vips.web.vrrp.unicast[0].min_ttl: must not exceed max_ttl"},
-		"peer of other family": {func(g *Group) { g.VRRP.Unicast = []Peer{peer("fe80::2", 255, 255)} }, "vips.web.vrrp.unicast: has no peer in the address family of 10.0.0.200, so no router would receive its adverts"},
+		"password in 3": {func(g *Group) { g.VRRP.Password = "secret" },
+			"vips.web.vrrp.password: version 3 has no authentication (RFC 9568,"},
+		"between steps": {func(g *Group) { g.VRRP.Interval = 1005 * time.Millisecond },
+			"vips.web.vrrp.interval: must be 10ms to 40.95s in whole 10ms"},
+		"no interval": {func(g *Group) { g.VRRP.Interval = 0 },
+			"vips.web.vrrp.interval: must be 10ms to 40.95s in whole 10ms"},
+		"too long": {func(g *Group) { g.VRRP.Interval = 40960 * time.Millisecond },
+			"vips.web.vrrp.interval: must be 10ms to 40.95s in whole 10ms"},
+		"no second in 2": {func(g *Group) {
+			g.VRRP.Version = 2
+			g.VRRP.Interval = 1500 * time.Millisecond
+		}, "vips.web.vrrp.interval: must be 1s to 4m15s in whole seconds with"},
+		"no peer's address": {func(g *Group) { g.VRRP.Unicast = []Peer{{MinTTL: 1, MaxTTL: 255}} },
+			"vips.web.vrrp.unicast[0].address: must be a unicast address"},
+		"multicast peer": {func(g *Group) { g.VRRP.Unicast = []Peer{peer("224.0.0.18", 1, 255)} },
+			"vips.web.vrrp.unicast[0].address: must be a unicast address"},
+		"peer twice": {func(g *Group) {
+			g.VRRP.Unicast = []Peer{peer("10.0.0.2", 1, 2), peer("10.0.0.2", 1, 2)}
+		}, "vips.web.vrrp.unicast[1].address: duplicate peer, first at"},
+		"no TTL": {func(g *Group) { g.VRRP.Unicast = []Peer{peer("10.0.0.2", 0, 255)} },
+			"vips.web.vrrp.unicast[0].min_ttl: must be at least 1"},
+		"TTL backwards": {func(g *Group) { g.VRRP.Unicast = []Peer{peer("10.0.0.2", 255, 254)} },
+			"vips.web.vrrp.unicast[0].min_ttl: must not exceed max_ttl"},
+		"peer of other family": {func(g *Group) { g.VRRP.Unicast = []Peer{peer("fe80::2", 255, 255)} },
+			"vips.web.vrrp.unicast: has no peer in the address family of 10.0.0.200, so no router would receive its adverts"},
 		"virtual MAC of no id": {func(g *Group) {
 			g.VMAC = true
 			g.VRRP = VRRP{}
@@ -84,10 +109,16 @@ func TestSameReachOfVirtualMAC(t *testing.T) {
 		was, is func(*Group)
 		want    bool
 	}{
-		"switched on":          {func(*Group) {}, func(g *Group) { g.VMAC = true }, false},
-		"of another id":        {func(g *Group) { g.VMAC = true }, func(g *Group) { g.VMAC = true; g.VRRP.ID = 52 }, false},
-		"id without one":       {func(*Group) {}, func(g *Group) { g.VRRP.ID = 52 }, true},
-		"something else of it": {func(g *Group) { g.VMAC = true }, func(g *Group) { g.VMAC = true; g.VRRP.Priority = 1 }, true},
+		"switched on": {func(*Group) {}, func(g *Group) { g.VMAC = true }, false},
+		"of another id": {func(g *Group) { g.VMAC = true }, func(g *Group) {
+			g.VMAC = true
+			g.VRRP.ID = 52
+		}, false},
+		"id without one": {func(*Group) {}, func(g *Group) { g.VRRP.ID = 52 }, true},
+		"something else of it": {func(g *Group) { g.VMAC = true }, func(g *Group) {
+			g.VMAC = true
+			g.VRRP.Priority = 1
+		}, true},
 	} {
 		was := g
 		is := g
@@ -101,8 +132,13 @@ func TestSameReachOfVirtualMAC(t *testing.T) {
 
 func TestVRRPEnumStrings(t *testing.T) {
 	for got, want := range map[string]string{
-		ChecksumAuto.String(): "auto", ChecksumPseudoHeader.String(): "pseudo-header", ChecksumPlain.String(): "plain",
-		Checksum(9).String(): "checksum(9)", OutrankedYield.String(): "yield", OutrankedHold.String(): "hold", Outranked(0).String(): "outranked(0)",
+		ChecksumAuto.String():         "auto",
+		ChecksumPseudoHeader.String(): "pseudo-header",
+		ChecksumPlain.String():        "plain",
+		Checksum(9).String():          "checksum(9)",
+		OutrankedYield.String():       "yield",
+		OutrankedHold.String():        "hold",
+		Outranked(0).String():         "outranked(0)",
 	} {
 		if got != want {
 			t.Errorf("%q, want %q", got, want)

@@ -100,7 +100,14 @@ func UnicastARP(addr netip.Addr, mac net.HardwareAddr, to Neighbour) ([]byte, er
 	return arpFrame(to.MAC[:], arp.OperationRequest, mac, addr, zeroMAC, to.Addr)
 }
 
-func arpFrame(frameDst net.HardwareAddr, op arp.Operation, srcHW net.HardwareAddr, src netip.Addr, dstHW net.HardwareAddr, dst netip.Addr) ([]byte, error) {
+func arpFrame(
+	frameDst net.HardwareAddr,
+	op arp.Operation,
+	srcHW net.HardwareAddr,
+	src netip.Addr,
+	dstHW net.HardwareAddr,
+	dst netip.Addr,
+) ([]byte, error) {
 	if !dst.Is4() {
 		return nil, fmt.Errorf("ARP frame for %s: not an IPv4 address", dst)
 	}
@@ -182,7 +189,8 @@ func NeighborSolicitation(addr netip.Addr, mac net.HardwareAddr) ([]byte, error)
 	if err != nil {
 		return nil, fmt.Errorf("neighbor solicitation for %s: %w", addr, err)
 	}
-	return ndpFrame(multicastMAC(group), mac, netip.IPv6Unspecified(), group, &ndp.NeighborSolicitation{TargetAddress: addr})
+	return ndpFrame(multicastMAC(group), mac, netip.IPv6Unspecified(), group,
+		&ndp.NeighborSolicitation{TargetAddress: addr})
 }
 
 const (

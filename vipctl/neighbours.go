@@ -271,14 +271,16 @@ func appendAddr(b []byte, a netip.Addr) []byte {
 // malformed, and means that the message did not come from a node of this version.
 func DecodeSegment(b []byte) (s Segment, err error) {
 	if len(b) == 0 || b[0] == 0 || b[0] > maxNetworks {
-		return Segment{}, fmt.Errorf("invalid neighbour list of %d bytes: it must start with 1 to %d subnets", len(b), maxNetworks)
+		return Segment{}, fmt.Errorf("invalid neighbour list of %d bytes: it must start with 1 to %d subnets",
+			len(b), maxNetworks)
 	}
 	r := segmentReader{b: b[1:]}
 	for range b[0] {
 		a := r.addr()
 		p := netip.PrefixFrom(a, int(r.next(1)[0]))
 		if r.malformed || !p.IsValid() || p != p.Masked() || a.IsLinkLocalUnicast() {
-			return Segment{}, fmt.Errorf("invalid neighbour list: subnet %d of %d is malformed", len(s.Networks)+1, b[0])
+			return Segment{}, fmt.Errorf("invalid neighbour list: subnet %d of %d is malformed",
+				len(s.Networks)+1, b[0])
 		}
 		s.Networks = append(s.Networks, p)
 	}

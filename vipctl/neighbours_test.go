@@ -14,11 +14,13 @@ import (
 )
 
 func host4(i int) Neighbour {
-	return Neighbour{netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}), MAC{2, 0, 0, 0, 1, byte(i)}, time.Duration(i) * time.Second}
+	return Neighbour{netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}), MAC{2, 0, 0, 0, 1, byte(i)},
+		time.Duration(i) * time.Second}
 }
 
 func host6(i int) Neighbour {
-	return Neighbour{netip.MustParseAddr(fmt.Sprintf("2001:db8::%x", i)), MAC{2, 0, 0, 0, 1, byte(i)}, time.Duration(i) * time.Second}
+	return Neighbour{netip.MustParseAddr(fmt.Sprintf("2001:db8::%x", i)), MAC{2, 0, 0, 0, 1, byte(i)},
+		time.Duration(i) * time.Second}
 }
 
 func prefixes(text ...string) (out []netip.Prefix) {
@@ -31,7 +33,8 @@ func prefixes(text ...string) (out []netip.Prefix) {
 // TestUnicastAnnouncementFrames compares with frames put together by hand.
 func TestUnicastAnnouncementFrames(t *testing.T) {
 	pad18 := strings.Repeat("00", 18)
-	checks := sumOfHex("20010db8000000000000000000000200" + "20010db8000000000000000000000009" + "00000020" + "0000003a" +
+	checks := sumOfHex("20010db8000000000000000000000200" + "20010db8000000000000000000000009" + "00000020" +
+		"0000003a" +
 		"8700000000000000" + "20010db8000000000000000000000009" + "0101020000000001")
 	for name, test := range map[string]struct {
 		frame func() ([]byte, error)
@@ -80,7 +83,8 @@ func TestNewest(t *testing.T) {
 	moved.Age = time.Millisecond
 	group := host4(4)
 	group.MAC = MAC{1, 0, 0x5e, 0, 0, 1}
-	got := NewestNeighbours([]Neighbour{host4(5), host4(2), host6(7), host4(3), host6(6), moved, group, {}, host4(1), host6(8)}, 2)
+	got := NewestNeighbours([]Neighbour{host4(5), host4(2), host6(7), host4(3), host6(6), moved, group, {}, host4(1),
+		host6(8)}, 2)
 	want := []Neighbour{moved, host4(1), host6(6), host6(7)}
 	if !slices.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
@@ -96,17 +100,25 @@ func TestNewest(t *testing.T) {
 func TestPlanUnicastAnnouncements(t *testing.T) {
 	second := vip4.Next()
 	to := []Neighbour{host4(1), host6(2), host4(3)}
-	all := []UnicastAnnouncement{{vip4, host4(1)}, {second, host4(1)}, {vip6, host6(2)}, {vip4, host4(3)}, {second, host4(3)}}
+	all := []UnicastAnnouncement{
+		{vip4, host4(1)},
+		{second, host4(1)},
+		{vip6, host6(2)},
+		{vip4, host4(3)},
+		{second, host4(3)},
+	}
 	addrs := []netip.Addr{vip4, vip6, second}
 	for limit := range len(all) + 2 {
-		if got, want := PlanUnicastAnnouncements(addrs, to, limit), all[:min(limit, len(all))]; !slices.Equal(got, want) {
+		if got, want := PlanUnicastAnnouncements(addrs, to, limit),
+			all[:min(limit, len(all))]; !slices.Equal(got, want) {
 			t.Errorf("limit %d:\n got %v\nwant %v", limit, got, want)
 		}
 	}
 }
 
 func TestNetworks(t *testing.T) {
-	got := Networks(prefixes("192.0.2.200/32", "192.0.2.1/24", "fe80::1/64", "2001:db8::1/64", "127.0.0.1/8", "198.51.100.7/32", "2001:db8::200/128"))
+	got := Networks(prefixes("192.0.2.200/32", "192.0.2.1/24", "fe80::1/64", "2001:db8::1/64", "127.0.0.1/8",
+		"198.51.100.7/32", "2001:db8::200/128"))
 	want := prefixes("192.0.2.0/24", "198.51.100.7/32", "2001:db8::/64")
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
@@ -213,7 +225,8 @@ func TestSegmentEncoding(t *testing.T) {
 	// Nothing that was cut off anywhere is read as a whole message with another content.
 	whole := parts[3]
 	for n := range len(whole) {
-		if d, err := DecodeSegment(whole[:n]); err == nil && !slices.Equal(d.Neighbours, got[len(got)-len(decoded(t, whole).Neighbours):][:len(d.Neighbours)]) {
+		if d, err := DecodeSegment(whole[:n]); err == nil &&
+			!slices.Equal(d.Neighbours, got[len(got)-len(decoded(t, whole).Neighbours):][:len(d.Neighbours)]) {
 			t.Errorf("%d bytes are %v", n, d)
 		}
 	}

@@ -21,10 +21,21 @@ func TestLongestWait(t *testing.T) {
 		queues []Queue
 		want   time.Duration
 	}{
-		"nothing":                {},
-		"as fast as the device":  {[]Queue{root(Queue{Kind: "fq_codel", Packets: 10240, Bytes: 32 << 20})}, 0},
-		"a limit in bytes":       {[]Queue{root(Queue{Kind: "tbf", Bytes: 375_000, Rate: 20 * mbit})}, 150 * time.Millisecond},
-		"more waits than it may": {[]Queue{root(Queue{Kind: "tbf", Bytes: 375_000, Rate: 20 * mbit, QueueState: QueueState{Waiting: 500_000}})}, 200 * time.Millisecond},
+		"nothing":               {},
+		"as fast as the device": {[]Queue{root(Queue{Kind: "fq_codel", Packets: 10240, Bytes: 32 << 20})}, 0},
+		"a limit in bytes": {
+			[]Queue{root(Queue{Kind: "tbf", Bytes: 375_000, Rate: 20 * mbit})},
+			150 * time.Millisecond,
+		},
+		"more waits than it may": {
+			[]Queue{root(Queue{
+				Kind:       "tbf",
+				Bytes:      375_000,
+				Rate:       20 * mbit,
+				QueueState: QueueState{Waiting: 500_000},
+			})},
+			200 * time.Millisecond,
+		},
 		"another queue within": {[]Queue{
 			root(Queue{Kind: "tbf", Bytes: 375_000, Rate: 20 * mbit}),
 			{Kind: "pfifo", Handle: 0x20000, Parent: 0x10001, Packets: 1000},
@@ -49,9 +60,15 @@ func TestLongestWait(t *testing.T) {
 			{Kind: "bfifo", Handle: 0x20000, Parent: 0x10010, Bytes: 1_000_000},
 			{Kind: "bfifo", Handle: 0x30000, Parent: 0x10020, Bytes: 1_000_000},
 		}, 1600 * time.Millisecond},
-		"held back":           {[]Queue{root(Queue{Kind: "netem", Packets: 1000, Delay: 30 * time.Millisecond})}, 30 * time.Millisecond},
+		"held back": {
+			[]Queue{root(Queue{Kind: "netem", Packets: 1000, Delay: 30 * time.Millisecond})},
+			30 * time.Millisecond,
+		},
 		"a rate of next to 0": {[]Queue{root(Queue{Kind: "tbf", Bytes: 1 << 40, Rate: 1})}, maxWait},
-		"its own parent":      {[]Queue{{Kind: "tbf", Handle: 0x10000, Parent: 0x10001, Bytes: 125_000, Rate: 10 * mbit}}, 100 * time.Millisecond},
+		"its own parent": {
+			[]Queue{{Kind: "tbf", Handle: 0x10000, Parent: 0x10001, Bytes: 125_000, Rate: 10 * mbit}},
+			100 * time.Millisecond,
+		},
 		"parents in a ring": {[]Queue{
 			{Kind: "htb", Class: true, Handle: 0x10001, Parent: 0x10002, Rate: mbit},
 			{Kind: "htb", Class: true, Handle: 0x10002, Parent: 0x10001, Rate: mbit},
@@ -105,7 +122,8 @@ func TestQueueStatePassed(t *testing.T) {
 			t.Errorf("%s: DrainedSince = %v, want %v", name, got, tt.want)
 		}
 	}
-	if !KeepsOrder([]Queue{{Kind: "tbf"}, {Kind: "bfifo"}}) || KeepsOrder([]Queue{{Kind: "tbf"}, {Kind: "fq_codel"}}) || KeepsOrder([]Queue{{Kind: "htb"}}) {
+	if !KeepsOrder([]Queue{{Kind: "tbf"}, {Kind: "bfifo"}}) || KeepsOrder([]Queue{{Kind: "tbf"}, {Kind: "fq_codel"}}) ||
+		KeepsOrder([]Queue{{Kind: "htb"}}) {
 		t.Error("KeepsOrder: want it of tbf over a fifo alone")
 	}
 }

@@ -37,14 +37,16 @@ func TestFrames(t *testing.T) {
 			func() ([]byte, error) { return UnsolicitedNA(vip6, mac, false, AllNodes) },
 			"333300000001 020000000001 86dd 60000000 0020 3a ff" +
 				"20010db8000000000000000000000200 ff020000000000000000000000000001" +
-				"88 00 " + sumOfHex("20010db8000000000000000000000200"+"ff020000000000000000000000000001"+"00000020"+"0000003a"+
+				"88 00 " + sumOfHex("20010db8000000000000000000000200"+"ff020000000000000000000000000001"+"00000020"+
+				"0000003a"+
 				"8800000020000000"+"20010db8000000000000000000000200"+"0201020000000001") + " 20000000" +
 				"20010db8000000000000000000000200 02 01 020000000001"},
 		"advertisement of a router": {
 			func() ([]byte, error) { return UnsolicitedNA(vip6.WithZone("eth0"), mac, true, AllNodes) },
 			"333300000001 020000000001 86dd 60000000 0020 3a ff" +
 				"20010db8000000000000000000000200 ff020000000000000000000000000001" +
-				"88 00 " + sumOfHex("20010db8000000000000000000000200"+"ff020000000000000000000000000001"+"00000020"+"0000003a"+
+				"88 00 " + sumOfHex("20010db8000000000000000000000200"+"ff020000000000000000000000000001"+"00000020"+
+				"0000003a"+
 				"88000000a0000000"+"20010db8000000000000000000000200"+"0201020000000001") + " a0000000" +
 				"20010db8000000000000000000000200 02 01 020000000001"},
 		"solicitation": {
@@ -85,13 +87,15 @@ func sumOfHex(text string) string {
 func TestFramesRejectInvalidInput(t *testing.T) {
 	long := net.HardwareAddr(make([]byte, 20))
 	for name, build := range map[string]func() ([]byte, error){
-		"ARP for IPv6":          func() ([]byte, error) { return GratuitousARP(vip6, mac, Reply) },
-		"ARP for nothing":       func() ([]byte, error) { return GratuitousARP(netip.Addr{}, mac, Reply) },
-		"ARP of no form":        func() ([]byte, error) { return GratuitousARP(vip4, mac, 0) },
-		"ARP without address":   func() ([]byte, error) { return GratuitousARP(vip4, nil, Request) },
-		"probe by InfiniBand":   func() ([]byte, error) { return ProbeARP(vip4, long) },
-		"NA for IPv4":           func() ([]byte, error) { return UnsolicitedNA(vip4, mac, false, AllNodes) },
-		"NA for IPv4 in IPv6":   func() ([]byte, error) { return UnsolicitedNA(netip.AddrFrom16(vip4.As16()), mac, false, AllNodes) },
+		"ARP for IPv6":        func() ([]byte, error) { return GratuitousARP(vip6, mac, Reply) },
+		"ARP for nothing":     func() ([]byte, error) { return GratuitousARP(netip.Addr{}, mac, Reply) },
+		"ARP of no form":      func() ([]byte, error) { return GratuitousARP(vip4, mac, 0) },
+		"ARP without address": func() ([]byte, error) { return GratuitousARP(vip4, nil, Request) },
+		"probe by InfiniBand": func() ([]byte, error) { return ProbeARP(vip4, long) },
+		"NA for IPv4":         func() ([]byte, error) { return UnsolicitedNA(vip4, mac, false, AllNodes) },
+		"NA for IPv4 in IPv6": func() ([]byte, error) {
+			return UnsolicitedNA(netip.AddrFrom16(vip4.As16()), mac, false, AllNodes)
+		},
 		"NA by InfiniBand":      func() ([]byte, error) { return UnsolicitedNA(vip6, long, false, AllNodes) },
 		"NS for IPv4":           func() ([]byte, error) { return NeighborSolicitation(vip4, mac) },
 		"NS for nothing":        func() ([]byte, error) { return NeighborSolicitation(netip.Addr{}, mac) },

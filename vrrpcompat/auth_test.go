@@ -30,15 +30,18 @@ func TestPasswordIsNotPrinted(t *testing.T) {
 	a := Advert{Version: V2, VRID: 7, Auth: secret}
 	v := Virtual{VRID: 7, Version: V2}
 	reject := v.CheckAdvert(a, byHand[0].meta.Source, byHand[0].meta.Destination)
-	for _, text := range []string{fmt.Sprintf("%v", a), fmt.Sprintf("%+v", a), fmt.Sprintf("%#v", a), fmt.Sprint(secret), reject.Error(), fmt.Sprintf("%#v", *reject)} {
-		if strings.Contains(text, "tell") || strings.Contains(text, "116 101 108 108") || strings.Contains(text, "0x74, 0x65") {
+	for _, text := range []string{fmt.Sprintf("%v", a), fmt.Sprintf("%+v", a), fmt.Sprintf("%#v", a),
+		fmt.Sprint(secret), reject.Error(), fmt.Sprintf("%#v", *reject)} {
+		if strings.Contains(text, "tell") || strings.Contains(text, "116 101 108 108") ||
+			strings.Contains(text, "0x74, 0x65") {
 			t.Errorf("the password is in %s", text)
 		}
 	}
 }
 
 func TestAuthTypeNames(t *testing.T) {
-	for at, want := range map[AuthType]string{AuthNone: "none", AuthSimple: "simple password", AuthAH: "ah", 9: "auth(9)"} {
+	for at, want := range map[AuthType]string{AuthNone: "none", AuthSimple: "simple password", AuthAH: "ah",
+		9: "auth(9)"} {
 		if got := at.String(); got != want {
 			t.Errorf("%d prints %q, want %q", uint8(at), got, want)
 		}

@@ -30,7 +30,8 @@ func TestChecksumDetector(t *testing.T) {
 		{"the other, when the first was silent for long", 19, "192.0.2.130", Plain, DetectSwitched, Plain},
 		{"the same router was set up anew", 20, "192.0.2.130", GroupPseudoHeader, DetectSwitched, GroupPseudoHeader},
 		{"and agrees with itself", 21, "192.0.2.130", GroupPseudoHeader, DetectUnchanged, GroupPseudoHeader},
-		{"after days it is not forgotten", 500_000, "192.0.2.130", GroupPseudoHeader, DetectUnchanged, GroupPseudoHeader},
+		{"after days it is not forgotten", 500_000, "192.0.2.130", GroupPseudoHeader, DetectUnchanged,
+			GroupPseudoHeader},
 	} {
 		if got := m.Learn(at(c.at), addrs(c.from)[0], c.form); got != c.want || m.Variant() != c.then {
 			t.Fatalf("%s: %v, form %v; want %v, %v", c.name, got, m.Variant(), c.want, c.then)

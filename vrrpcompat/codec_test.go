@@ -26,7 +26,12 @@ func randomAddr(r *rand.Rand, f Family) netip.Addr {
 }
 
 func randomAdvert(r *rand.Rand, f Family) Advert {
-	a := Advert{Version: V3, VRID: VRID(1 + r.IntN(255)), Priority: Priority(r.IntN(256)), Interval: Centis(1 + r.IntN(4095))}
+	a := Advert{
+		Version:  V3,
+		VRID:     VRID(1 + r.IntN(255)),
+		Priority: Priority(r.IntN(256)),
+		Interval: Centis(1 + r.IntN(4095)),
+	}
 	if f == IPv4 && r.IntN(2) == 0 {
 		a.Version, a.Interval = V2, centisPerSecond*Centis(1+r.IntN(255))
 		if r.IntN(2) == 0 {
@@ -118,7 +123,8 @@ func TestChecksumVariantsCoincide(t *testing.T) {
 	if err != nil || !bytes.Equal(plain, pseudo) {
 		t.Fatalf("%x and %x, %v: expected the same bytes", plain, pseudo, err)
 	}
-	if _, sum, err := Decode(plain, Meta{Source: from, Destination: GroupIPv4, HopLimit: 255}, nil); err != nil || sum != PseudoHeader {
+	if _, sum, err := Decode(plain, Meta{Source: from, Destination: GroupIPv4, HopLimit: 255}, nil); err != nil ||
+		sum != PseudoHeader {
 		t.Errorf("checksum %v, %v; want %v", sum, err, PseudoHeader)
 	}
 }
@@ -154,14 +160,21 @@ func TestAppendToRefuses(t *testing.T) {
 		want     string
 	}{
 		{"vrid 0", with(func(a *Advert) { a.VRID = 0 }), from4, GroupIPv4, Plain, "vrid is 0"},
-		{"interval 0", with(func(a *Advert) { a.Interval = 0 }), from4, GroupIPv4, Plain, "interval is 0 cs, must be 1 to 4095"},
-		{"interval of 13 bits", with(func(a *Advert) { a.Interval = 4096 }), from4, GroupIPv4, Plain, "interval is 4096 cs"},
+		{"interval 0", with(func(a *Advert) { a.Interval = 0 }), from4, GroupIPv4, Plain,
+			"interval is 0 cs, must be 1 to 4095"},
+		{"interval of 13 bits", with(func(a *Advert) { a.Interval = 4096 }), from4, GroupIPv4, Plain,
+			"interval is 4096 cs"},
 		{"no address", with(func(a *Advert) { a.Addresses = nil }), from4, GroupIPv4, Plain, "0 virtual addresses"},
-		{"256 addresses", with(func(a *Advert) { a.Addresses = slices.Repeat(a.Addresses, 256) }), from4, GroupIPv4, Plain, "256 virtual addresses, must be 1 to 255"},
-		{"other family's address", with(func(a *Advert) { a.Addresses = addrs("192.0.2.10", "fe80::7") }), from4, GroupIPv4, Plain, "fe80::7 is not of family ipv4"},
-		{"no version", with(func(a *Advert) { a.Version = 0 }), from4, GroupIPv4, Plain, "VRRP version(0) does not support"},
-		{"version 4", with(func(a *Advert) { a.Version = 4 }), from4, GroupIPv4, Plain, "VRRP version(4) does not support"},
-		{"version 2 for ipv6", Advert{V2, 7, PriorityDefault, 100, Auth{}, addrs("fe80::7")}, from6, GroupIPv6, Plain, "VRRP 2 does not support ipv6"},
+		{"256 addresses", with(func(a *Advert) { a.Addresses = slices.Repeat(a.Addresses, 256) }), from4, GroupIPv4,
+			Plain, "256 virtual addresses, must be 1 to 255"},
+		{"other family's address", with(func(a *Advert) { a.Addresses = addrs("192.0.2.10", "fe80::7") }), from4,
+			GroupIPv4, Plain, "fe80::7 is not of family ipv4"},
+		{"no version", with(func(a *Advert) { a.Version = 0 }), from4, GroupIPv4, Plain,
+			"VRRP version(0) does not support"},
+		{"version 4", with(func(a *Advert) { a.Version = 4 }), from4, GroupIPv4, Plain,
+			"VRRP version(4) does not support"},
+		{"version 2 for ipv6", Advert{V2, 7, PriorityDefault, 100, Auth{}, addrs("fe80::7")}, from6, GroupIPv6, Plain,
+			"VRRP 2 does not support ipv6"},
 		{"version 2 with half a second", with(func(a *Advert) {
 			a.Version = V2
 			a.Interval = 50
@@ -174,7 +187,8 @@ func TestAppendToRefuses(t *testing.T) {
 			a.Version = V2
 			a.Interval = 0
 		}), from4, GroupIPv4, Plain, "interval is 0 cs"},
-		{"version 3 with a password", with(func(a *Advert) { a.Auth.Type = AuthSimple }), from4, GroupIPv4, Plain, "version 3 has no authentication"},
+		{"version 3 with a password", with(func(a *Advert) { a.Auth.Type = AuthSimple }), from4, GroupIPv4, Plain,
+			"version 3 has no authentication"},
 		{"version 2 with an ah type", with(func(a *Advert) {
 			a.Version = V2
 			a.Auth.Type = AuthAH
@@ -183,7 +197,8 @@ func TestAppendToRefuses(t *testing.T) {
 			a.Version = V2
 			a.Auth.Data[0] = 1
 		}), from4, GroupIPv4, Plain, "authentication data without a type"},
-		{"zero address", with(func(a *Advert) { a.Addresses = []netip.Addr{{}} }), from4, GroupIPv4, Plain, "is not of family ipv4"},
+		{"zero address", with(func(a *Advert) { a.Addresses = []netip.Addr{{}} }), from4, GroupIPv4, Plain,
+			"is not of family ipv4"},
 		{"zone", with(func(a *Advert) { a.Addresses = addrs("fe80::7%eth0") }), from6, GroupIPv6, Plain, "has a zone"},
 		{"no checksum form", good, from4, GroupIPv4, 0, "checksum form checksum(0)"},
 		{"unknown checksum form", good, from4, GroupIPv4, 4, "checksum form checksum(4)"},

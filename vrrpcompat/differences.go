@@ -52,7 +52,8 @@ const (
 // String returns the name, such as "vrid-collision".
 func (f Field) String() string {
 	return enum.Name(f, "field",
-		"protocol", "packet", "vrid", "vrid-collision", "version", "auth", "interval", "checksum", "addresses", "first-address",
+		"protocol", "packet", "vrid", "vrid-collision", "version", "auth", "interval", "checksum", "addresses",
+		"first-address",
 		"priority")
 }
 
@@ -101,26 +102,33 @@ func (v *Virtual) Differences(n *Neighbour, p Priority, sum Checksum) (out []Dif
 		addIf(true, FieldPacket, "a VRRP advert", n.Reject.Reason, true, n.Reject.Error())
 		return out
 	case same == 0:
-		addIf(true, FieldCollision, formatAddrs(v.Addresses), formatAddrs(n.Addresses), true, "another virtual router uses the VRID: "+
-			"change the VRID of one of them")
+		addIf(true, FieldCollision, formatAddrs(v.Addresses), formatAddrs(n.Addresses), true,
+			"another virtual router uses the VRID: "+
+				"change the VRID of one of them")
 		return out
 	}
 	interval := v.Advert(n.Version, PriorityDefault).Interval
 	onlyV2 := n.Version == V2 && v.Version == V2
-	addIf(n.Version != v.Version && !(v.AlsoV2 && n.Version == V2), FieldVersion, v.Version, n.Version, true, "configure the same version on both routers")
-	addIf(n.Version == V2 && n.AuthType != v.Auth.Type, FieldAuth, v.Auth, n.AuthType, true, "configure the same value on both routers")
-	addIf(n.Version == V2 && n.AuthType == v.Auth.Type && n.auth != v.Auth, FieldAuth, "the configured password", "a different password", true, "configure the same value on both routers")
-	addIf(n.Interval != interval && onlyV2, FieldInterval, interval.Duration(), n.Interval.Duration(), true, "version 2 requires the same interval on all routers")
+	addIf(n.Version != v.Version && !(v.AlsoV2 && n.Version == V2), FieldVersion, v.Version, n.Version, true,
+		"configure the same version on both routers")
+	addIf(n.Version == V2 && n.AuthType != v.Auth.Type, FieldAuth, v.Auth, n.AuthType, true,
+		"configure the same value on both routers")
+	addIf(n.Version == V2 && n.AuthType == v.Auth.Type && n.auth != v.Auth, FieldAuth, "the configured password",
+		"a different password", true, "configure the same value on both routers")
+	addIf(n.Interval != interval && onlyV2, FieldInterval, interval.Duration(), n.Interval.Duration(), true,
+		"version 2 requires the same interval on all routers")
 	addIf(n.Interval != interval && !onlyV2, FieldInterval, interval.Duration(), n.Interval.Duration(), false,
 		"a backup adopts the Active router's interval, so the failover time depends on which router is Active")
 	addIf(n.Version == V3 && n.Family == IPv4 && n.Checksum != sum && sum != 0, FieldChecksum, sum, n.Checksum, true,
 		"keepalived and FRR reject other checksum variants: set checksum: auto in quorate, or v3_checksum_as_v2 in keepalived")
-	addIf(!all, FieldAddresses, formatExtraAddrs(slicesx.Difference(v.Addresses, n.Addresses)), formatExtraAddrs(slicesx.Difference(n.Addresses, v.Addresses)), true,
+	addIf(!all, FieldAddresses, formatExtraAddrs(slicesx.Difference(v.Addresses, n.Addresses)),
+		formatExtraAddrs(slicesx.Difference(n.Addresses, v.Addresses)), true,
 		"version 2, and keepalived before 2.3.3 in any version, reject a different address list: configure the same "+
 			"list on both routers")
 	first := v.Addresses[0]
 	theirs := n.Addresses[0]
-	addIf(first.Is6() && first.IsLinkLocalUnicast() != theirs.IsLinkLocalUnicast(), FieldFirstAddress, first, theirs, false,
+	addIf(first.Is6() && first.IsLinkLocalUnicast() != theirs.IsLinkLocalUnicast(), FieldFirstAddress, first, theirs,
+		false,
 		"the first address must be link-local (RFC 9568, section 5.2.9), or some routers ignore the advert: list "+
 			"the same one first on both routers")
 	addIf(n.Priority == p, FieldPriority, p, n.Priority, false, "with equal priorities the higher source address "+

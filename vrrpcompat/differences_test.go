@@ -9,8 +9,19 @@ import (
 // neighbourAs is a neighbour that agrees with v in everything but its priority of 100.
 func neighbourAs(v Virtual, sum Checksum) Neighbour {
 	return Neighbour{
-		Interface: "eth0", Family: v.Family, VRID: v.VRID, From: highAddr, Dialect: SpeaksVRRP, Version: v.Version, Priority: 100,
-		Interval: v.Interval, AuthType: v.Auth.Type, auth: v.Auth, Checksum: sum, Addresses: slices.Clone(v.Addresses), Adverts: 2,
+		Interface: "eth0",
+		Family:    v.Family,
+		VRID:      v.VRID,
+		From:      highAddr,
+		Dialect:   SpeaksVRRP,
+		Version:   v.Version,
+		Priority:  100,
+		Interval:  v.Interval,
+		AuthType:  v.Auth.Type,
+		auth:      v.Auth,
+		Checksum:  sum,
+		Addresses: slices.Clone(v.Addresses),
+		Adverts:   2,
 	}
 }
 
@@ -40,7 +51,9 @@ func TestDifferences(t *testing.T) {
 		{"v6, none", v6, func(n *Neighbour) {}, nil},
 		{"other order, none", virtual3(), func(n *Neighbour) { slices.Reverse(n.Addresses) }, nil},
 		{"other family, none", virtual3(), func(n *Neighbour) { n.Family = IPv6 }, nil},
-		{"other virtual router, none", virtual3(), func(n *Neighbour) { n.VRID, n.Addresses = 8, addrs("192.0.2.99") }, nil},
+		{"other virtual router, none", virtual3(), func(n *Neighbour) {
+			n.VRID, n.Addresses = 8, addrs("192.0.2.99")
+		}, nil},
 		{"carp with another id, none", virtual3(), func(n *Neighbour) {
 			n.VRID = 8
 			n.Dialect = SpeaksCARP
@@ -53,13 +66,16 @@ func TestDifferences(t *testing.T) {
 			n.Version = V2
 			n.Interval = 100
 		}, nil},
-		{"carp", virtual3(), func(n *Neighbour) { n.Dialect = SpeaksCARP }, []diff{{FieldProtocol, "VRRP", "CARP", false}}},
+		{"carp", virtual3(), func(n *Neighbour) { n.Dialect = SpeaksCARP },
+			[]diff{{FieldProtocol, "VRRP", "CARP", false}}},
 		{"unreadable", virtual3(), func(n *Neighbour) {
 			n.Dialect = Unreadable
 			n.Reject = Reject{ReasonHMACTrailer, 7, 40, 12}
 		},
 			[]diff{{FieldPacket, "a VRRP advert", "hmac-trailer", true}}},
-		{"our address under another id", virtual3(), func(n *Neighbour) { n.VRID, n.Addresses = 8, addrs("192.0.2.11", "192.0.2.99") },
+		{"our address under another id", virtual3(), func(n *Neighbour) {
+			n.VRID, n.Addresses = 8, addrs("192.0.2.11", "192.0.2.99")
+		},
 			[]diff{{FieldVRID, "7", "8", true}}},
 		{"collision", virtual3(), func(n *Neighbour) {
 			n.Addresses = addrs("192.0.2.98", "192.0.2.99")
@@ -71,19 +87,30 @@ func TestDifferences(t *testing.T) {
 			n.AuthType = AuthNone
 			n.auth = Auth{}
 		}, []diff{{FieldAuth, "simple password", "none", true}}},
-		{"password", secret, func(n *Neighbour) { n.auth.Data[0] = 'b' }, []diff{{FieldAuth, "the configured password", "a different password", true}}},
+		{"password", secret, func(n *Neighbour) { n.auth.Data[0] = 'b' }, []diff{
+			{FieldAuth, "the configured password", "a different password", true},
+		}},
 		{"v2 interval", virtual2(), func(n *Neighbour) { n.Interval = 200 }, []diff{{FieldInterval, "1s", "2s", true}}},
-		{"v3 interval", virtual3(), func(n *Neighbour) { n.Interval = 50 }, []diff{{FieldInterval, "1s", "500ms", false}}},
+		{"v3 interval", virtual3(), func(n *Neighbour) { n.Interval = 50 },
+			[]diff{{FieldInterval, "1s", "500ms", false}}},
 		{"v2 copy with another interval", both, func(n *Neighbour) {
 			n.Version = V2
 			n.Interval = 300
 		}, []diff{{FieldInterval, "1s", "3s", false}}},
-		{"checksum", virtual3(), func(n *Neighbour) { n.Checksum = PseudoHeader }, []diff{{FieldChecksum, "plain", "pseudo-header", true}}},
+		{"checksum", virtual3(), func(n *Neighbour) { n.Checksum = PseudoHeader }, []diff{
+			{FieldChecksum, "plain", "pseudo-header", true},
+		}},
 		{"addresses", virtual3(), func(n *Neighbour) { n.Addresses = addrs("192.0.2.11", "192.0.2.12") },
 			[]diff{{FieldAddresses, "192.0.2.10 only", "192.0.2.12 only", true}}},
-		{"one address less", virtual3(), func(n *Neighbour) { n.Addresses = n.Addresses[:1] }, []diff{{FieldAddresses, "192.0.2.11 only", "no additional addresses", true}}},
-		{"first address", v6, func(n *Neighbour) { slices.Reverse(n.Addresses) }, []diff{{FieldFirstAddress, "fe80::7", "2001:db8::7", false}}},
-		{"first address of ours", v6Reversed, func(n *Neighbour) { slices.Reverse(n.Addresses) }, []diff{{FieldFirstAddress, "2001:db8::7", "fe80::7", false}}},
+		{"one address less", virtual3(), func(n *Neighbour) { n.Addresses = n.Addresses[:1] }, []diff{
+			{FieldAddresses, "192.0.2.11 only", "no additional addresses", true},
+		}},
+		{"first address", v6, func(n *Neighbour) { slices.Reverse(n.Addresses) }, []diff{
+			{FieldFirstAddress, "fe80::7", "2001:db8::7", false},
+		}},
+		{"first address of ours", v6Reversed, func(n *Neighbour) { slices.Reverse(n.Addresses) }, []diff{
+			{FieldFirstAddress, "2001:db8::7", "fe80::7", false},
+		}},
 		{"priority", virtual3(), func(n *Neighbour) { n.Priority = 254 }, []diff{{FieldPriority, "254", "254", false}}},
 		{"several", virtual2(), func(n *Neighbour) {
 			n.Version = V3
@@ -98,7 +125,8 @@ func TestDifferences(t *testing.T) {
 			var got []diff
 			for _, d := range c.v.Differences(&n, 254, Plain) {
 				got = append(got, diff{d.Field, d.Here, d.There, d.Breaks})
-				if d.Advice == "" || !strings.HasPrefix(d.String(), d.Field.String()+": local "+d.Here+", remote "+d.There+": ") {
+				if d.Advice == "" || !strings.HasPrefix(d.String(),
+					d.Field.String()+": local "+d.Here+", remote "+d.There+": ") {
 					t.Errorf("it reads %q", d)
 				}
 			}

@@ -14,10 +14,12 @@ import (
 func (a Advert) AppendTo(dst []byte, from, to netip.Addr, sum Checksum) ([]byte, error) {
 	family := FamilyOf(from)
 	if family == 0 || from.IsUnspecified() || family != FamilyOf(to) {
-		return dst, fmt.Errorf("encode advert of vrid %d: source %v and destination %v must be two addresses of one family", a.VRID, from, to)
+		return dst, fmt.Errorf("encode advert of vrid %d: source %v and destination %v must be two addresses of one family",
+			a.VRID, from, to)
 	}
 	if sum < PseudoHeader || sum > GroupPseudoHeader {
-		return dst, fmt.Errorf("encode advert of vrid %d: checksum form %v is not one of %v, %v and %v", a.VRID, sum, PseudoHeader, Plain, GroupPseudoHeader)
+		return dst, fmt.Errorf("encode advert of vrid %d: checksum form %v is not one of %v, %v and %v",
+			a.VRID, sum, PseudoHeader, Plain, GroupPseudoHeader)
 	}
 	if err := a.validate(family); err != nil {
 		return dst, fmt.Errorf("encode advert of vrid %d: %w", a.VRID, err)
@@ -46,11 +48,13 @@ func (a Advert) AppendTo(dst []byte, from, to netip.Addr, sum Checksum) ([]byte,
 func (a Advert) validate(family Family) error {
 	switch {
 	case !a.Version.supports(family):
-		return fmt.Errorf("VRRP %v does not support %v: version 3 supports both families, version 2 only %v", a.Version, family, IPv4)
+		return fmt.Errorf("VRRP %v does not support %v: version 3 supports both families, version 2 only %v",
+			a.Version, family, IPv4)
 	case a.VRID == 0:
 		return fmt.Errorf("vrid is 0, must be 1 to 255")
 	case a.Version == V2 && !a.Interval.isValidFor(V2):
-		return fmt.Errorf("interval is %d cs, must be whole seconds of %d cs, 1 to %d", a.Interval, centisPerSecond, MaxCentisV2/centisPerSecond)
+		return fmt.Errorf("interval is %d cs, must be whole seconds of %d cs, 1 to %d",
+			a.Interval, centisPerSecond, MaxCentisV2/centisPerSecond)
 	case !a.Interval.isValidFor(a.Version):
 		return fmt.Errorf("interval is %d cs, must be 1 to %d", a.Interval, MaxCentis)
 	case len(a.Addresses) == 0 || len(a.Addresses) > MaxAddresses:
@@ -74,7 +78,8 @@ func (a Advert) validate(family Family) error {
 func (a Auth) validate(v Version) error {
 	switch {
 	case v != V2 && a != Auth{}:
-		return fmt.Errorf("version %v has no authentication, but the advert has %v: remove it, or use version 2", v, a.Type)
+		return fmt.Errorf("version %v has no authentication, but the advert has %v: remove it, or use version 2",
+			v, a.Type)
 	case a.Type == AuthNone && a != Auth{}:
 		return fmt.Errorf("authentication data without a type: use SimplePassword, or leave it zero")
 	case a.Type != AuthNone && a.Type != AuthSimple:

@@ -50,7 +50,8 @@ func decodeAndBack(t *testing.T, b []byte, m Meta) {
 	}
 	family := FamilyOf(m.Source)
 	unicast := m.Destination != family.Group()
-	if len(a.Addresses) != int(b[3]) || a.Len() != len(b) || !unicast && m.HopLimit != 255 || unicast && (m.HopLimit < 2 || m.HopLimit > 255) {
+	if len(a.Addresses) != int(b[3]) || a.Len() != len(b) || !unicast && m.HopLimit != 255 ||
+		unicast && (m.HopLimit < 2 || m.HopLimit > 255) {
 		t.Fatalf("%d addresses and length %d from %x at hop limit %d", len(a.Addresses), a.Len(), b, m.HopLimit)
 	}
 	if m.Source.IsUnspecified() || a.Auth.Type == AuthAH {
@@ -95,10 +96,18 @@ func withoutIgnored(b, encoded []byte) []byte {
 func FuzzEncode(f *testing.F) {
 	f.Add(uint8(3), uint8(7), uint8(100), uint16(100), uint8(0), []byte(nil), []byte{192, 0, 2, 10}, uint8(1))
 	f.Add(uint8(3), uint8(255), uint8(255), uint16(4095), uint8(0), []byte(nil), make([]byte, 4*255), uint8(2))
-	f.Add(uint8(2), uint8(1), uint8(0), uint16(25500), uint8(1), []byte("password"), []byte{192, 0, 2, 10, 192, 0, 2, 11}, uint8(3))
+	f.Add(uint8(2), uint8(1), uint8(0), uint16(25500), uint8(1), []byte("password"),
+		[]byte{192, 0, 2, 10, 192, 0, 2, 11}, uint8(3))
 	f.Add(uint8(2), uint8(0), uint8(0), uint16(0), uint8(2), []byte{1}, []byte(nil), uint8(0))
-	f.Fuzz(func(t *testing.T, version, vrid, priority uint8, interval uint16, auth uint8, data, list []byte, sum uint8) {
-		a := Advert{Version: Version(version), VRID: VRID(vrid), Priority: Priority(priority), Interval: Centis(interval), Auth: Auth{Type: AuthType(auth)}}
+	f.Fuzz(func(t *testing.T, version, vrid, priority uint8, interval uint16, auth uint8, data, list []byte,
+		sum uint8) {
+		a := Advert{
+			Version:  Version(version),
+			VRID:     VRID(vrid),
+			Priority: Priority(priority),
+			Interval: Centis(interval),
+			Auth:     Auth{Type: AuthType(auth)},
+		}
 		copy(a.Auth.Data[:], data)
 		for ; len(list) >= 4; list = list[4:] {
 			a.Addresses = append(a.Addresses, netip.AddrFrom4([4]byte(list)))

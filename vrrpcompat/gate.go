@@ -107,11 +107,14 @@ func NewGate(now election.Instant, cfg GateConfig) (*Gate, error) {
 	}
 	switch {
 	case cfg.Priority == 0:
-		return nil, fmt.Errorf("virtual router %d: priority is 0, must be 1 to 255: 0 is reserved for a router that is stopping", cfg.Virtual.VRID)
+		return nil, fmt.Errorf("virtual router %d: priority is 0, must be 1 to 255: 0 is reserved for a router that is stopping",
+			cfg.Virtual.VRID)
 	case cfg.Outranked != PolicyYield && cfg.Outranked != PolicyHold:
-		return nil, fmt.Errorf("virtual router %d: outranked is %v, must be %v or %v", cfg.Virtual.VRID, cfg.Outranked, PolicyYield, PolicyHold)
+		return nil, fmt.Errorf("virtual router %d: outranked is %v, must be %v or %v",
+			cfg.Virtual.VRID, cfg.Outranked, PolicyYield, PolicyHold)
 	case cfg.Listen < 0:
-		return nil, fmt.Errorf("virtual router %d: listen time is %s, must not be negative", cfg.Virtual.VRID, cfg.Listen)
+		return nil, fmt.Errorf("virtual router %d: listen time is %s, must not be negative",
+			cfg.Virtual.VRID, cfg.Listen)
 	}
 	return &Gate{cfg: cfg, listening: cfg.Listen > 0, listenUntil: now.Add(cfg.Listen)}, nil
 }
@@ -180,7 +183,9 @@ func (g *Gate) setClusterSources(from []netip.Addr) []Effect {
 		g.clusterSources = append(g.clusterSources, a.WithZone(""))
 	}
 	return g.applyChange(func() {
-		g.rivals = slices.DeleteFunc(g.rivals, func(r rivalState) bool { return slices.Contains(g.clusterSources, r.From) })
+		g.rivals = slices.DeleteFunc(g.rivals, func(r rivalState) bool {
+			return slices.Contains(g.clusterSources, r.From)
+		})
 	})
 }
 
@@ -218,8 +223,11 @@ func (g *Gate) recordClaim(now election.Instant, from netip.Addr, a Advert) {
 		return // ignore the version 2 copy of a version 3 advert (RFC 9568, section 8.4.2)
 	}
 	*r = rivalState{
-		Rival: Rival{from, a.Priority, a.Interval}, version: a.Version, firstSeen: r.firstSeen,
-		lastSeen: now, expiresAt: now.Add(a.Version.DownInterval(g.cfg.Priority, a.Interval)),
+		Rival:     Rival{from, a.Priority, a.Interval},
+		version:   a.Version,
+		firstSeen: r.firstSeen,
+		lastSeen:  now,
+		expiresAt: now.Add(a.Version.DownInterval(g.cfg.Priority, a.Interval)),
 	}
 }
 
@@ -257,10 +265,13 @@ func (g *Gate) onRelease(now election.Instant, from netip.Addr) []Effect {
 func (g *Gate) onTick(now election.Instant) []Effect {
 	out := g.applyChange(func() {
 		g.listening = g.listening && now < g.listenUntil
-		g.rivals = slices.DeleteFunc(g.rivals, func(r rivalState) bool { return now >= r.expiresAt && !expiredDuringPause(r, now) })
+		g.rivals = slices.DeleteFunc(g.rivals, func(r rivalState) bool {
+			return now >= r.expiresAt && !expiredDuringPause(r, now)
+		})
 		for i := range g.rivals {
 			if r := &g.rivals[i]; now >= r.expiresAt {
-				r.extended, r.expiresAt = true, now.Add(r.Interval.Duration()+r.version.Skew(g.cfg.Priority, r.Interval))
+				r.extended, r.expiresAt = true,
+					now.Add(r.Interval.Duration()+r.version.Skew(g.cfg.Priority, r.Interval))
 			}
 		}
 	})

@@ -103,9 +103,17 @@ func captured(t *testing.T) []golden {
 	out := []golden{
 		{name: "keepalived-v2-ipv4", advert: Advert{V2, 53, 100, 100, Auth{}, addrs("192.0.2.102")}, sum: Plain},
 		{name: "keepalived-v3-ipv4", advert: Advert{V3, 51, 100, 100, Auth{}, v4}, sum: PseudoHeader},
-		{name: "keepalived-v3-ipv4-release", advert: Advert{V3, 51, PriorityRelease, 100, Auth{}, v4}, sum: PseudoHeader},
+		{
+			name:   "keepalived-v3-ipv4-release",
+			advert: Advert{V3, 51, PriorityRelease, 100, Auth{}, v4},
+			sum:    PseudoHeader,
+		},
 		{name: "keepalived-v3-ipv6", advert: Advert{V3, 52, 150, 50, Auth{}, v6}, sum: PseudoHeader},
-		{name: "keepalived-v3-ipv6-release", advert: Advert{V3, 52, PriorityRelease, 50, Auth{}, v6}, sum: PseudoHeader},
+		{
+			name:   "keepalived-v3-ipv6-release",
+			advert: Advert{V3, 52, PriorityRelease, 50, Auth{}, v6},
+			sum:    PseudoHeader,
+		},
 	}
 	for i := range out {
 		out[i].message, out[i].meta = packet(t, out[i].name)
@@ -128,16 +136,25 @@ func packet(t *testing.T, name string) ([]byte, Meta) {
 		if total := int(binary.BigEndian.Uint16(b[2:])); b[0] != 0x45 || total != len(b) || b[9] != Protocol {
 			t.Fatalf("%s: not one whole IPv4 packet of protocol 112 without options", name)
 		}
-		return b[20:], Meta{Source: netip.AddrFrom4([4]byte(b[12:])), Destination: netip.AddrFrom4([4]byte(b[16:])), HopLimit: int(b[8])}
+		return b[20:], Meta{
+			Source:      netip.AddrFrom4([4]byte(b[12:])),
+			Destination: netip.AddrFrom4([4]byte(b[16:])),
+			HopLimit:    int(b[8]),
+		}
 	}
 	if total := 40 + int(binary.BigEndian.Uint16(b[4:])); total != len(b) || b[6] != Protocol {
 		t.Fatalf("%s: not one whole IPv6 packet of protocol 112", name)
 	}
-	return b[40:], Meta{Source: netip.AddrFrom16([16]byte(b[8:])), Destination: netip.AddrFrom16([16]byte(b[24:])), HopLimit: int(b[7])}
+	return b[40:], Meta{
+		Source:      netip.AddrFrom16([16]byte(b[8:])),
+		Destination: netip.AddrFrom16([16]byte(b[24:])),
+		HopLimit:    int(b[7]),
+	}
 }
 
 func sameAdvert(a, b Advert) bool {
-	return a.Version == b.Version && a.VRID == b.VRID && a.Auth == b.Auth && a.Priority == b.Priority && a.Interval == b.Interval && slices.Equal(a.Addresses, b.Addresses)
+	return a.Version == b.Version && a.VRID == b.VRID && a.Auth == b.Auth && a.Priority == b.Priority &&
+		a.Interval == b.Interval && slices.Equal(a.Addresses, b.Addresses)
 }
 
 func TestGolden(t *testing.T) {

@@ -45,7 +45,8 @@ func IntervalOf(v Version, d time.Duration) (Centis, error) {
 		return 0, fmt.Errorf("advert interval %s: VRRPv%v supports %s to %s", d, v, step, longest.Duration())
 	}
 	if rest := d % step; rest != 0 {
-		return 0, fmt.Errorf("advert interval %s: VRRPv%v counts in steps of %s; use %s or %s", d, v, step, d-rest, d-rest+step)
+		return 0, fmt.Errorf("advert interval %s: VRRPv%v counts in steps of %s; use %s or %s",
+			d, v, step, d-rest, d-rest+step)
 	}
 	return Centis(d / Centi), nil
 }

@@ -98,7 +98,8 @@ func (n *Neighbour) IsActive(now election.Instant) bool {
 	case SpeaksVRRP:
 		return n.Priority != PriorityRelease && idle < n.Version.DownInterval(1, n.Interval)
 	case SpeaksCARP:
-		return idle < downAdverts*(time.Duration(n.CARP.AdvBase)*time.Second+time.Duration(n.CARP.AdvSkew)*time.Second/256)
+		return idle < downAdverts*(time.Duration(n.CARP.AdvBase)*time.Second+
+			time.Duration(n.CARP.AdvSkew)*time.Second/256)
 	}
 	return false
 }
@@ -143,7 +144,10 @@ type NeighbourTable struct {
 
 // NewNeighbourTable returns an empty NeighbourTable.
 func NewNeighbourTable() *NeighbourTable {
-	return &NeighbourTable{ownAddrs: map[netip.Addr]bool{}, neighbours: make(map[neighbourKey]*Neighbour, MaxNeighbours)}
+	return &NeighbourTable{
+		ownAddrs:   map[netip.Addr]bool{},
+		neighbours: make(map[neighbourKey]*Neighbour, MaxNeighbours),
+	}
 }
 
 // SetOwn sets this host's own addresses. Packets from them are counted under ReasonOwnSource and
@@ -227,8 +231,13 @@ func (l *NeighbourTable) findOrAdd(now election.Instant, o Origin, vrid VRID, ve
 			return nil
 		}
 		*n = Neighbour{
-			Interface: o.Interface, Family: FamilyOf(from), VRID: vrid, From: from, First: now,
-			MAC: n.MAC[:0], Addresses: n.Addresses[:0],
+			Interface: o.Interface,
+			Family:    FamilyOf(from),
+			VRID:      vrid,
+			From:      from,
+			First:     now,
+			MAC:       n.MAC[:0],
+			Addresses: n.Addresses[:0],
 		}
 		l.neighbours[key] = n
 	}
@@ -245,7 +254,8 @@ func (l *NeighbourTable) allocNeighbour(now election.Instant) *Neighbour {
 	if len(l.neighbours) < MaxNeighbours {
 		return &Neighbour{}
 	}
-	for _, evictable := range []func(*Neighbour) bool{(*Neighbour).seenOnce, func(n *Neighbour) bool { return !n.IsActive(now) }} {
+	for _, evictable := range []func(*Neighbour) bool{(*Neighbour).seenOnce,
+		func(n *Neighbour) bool { return !n.IsActive(now) }} {
 		for key, n := range l.neighbours {
 			if evictable(n) {
 				delete(l.neighbours, key)
@@ -281,7 +291,8 @@ func (l *NeighbourTable) Neighbours(now election.Instant) []Neighbour {
 		out = append(out, c)
 	}
 	slices.SortFunc(out, func(a, b Neighbour) int {
-		return cmp.Or(cmp.Compare(a.Interface, b.Interface), cmp.Compare(a.Family, b.Family), cmp.Compare(a.VRID, b.VRID), a.From.Compare(b.From), cmp.Compare(a.Version, b.Version))
+		return cmp.Or(cmp.Compare(a.Interface, b.Interface), cmp.Compare(a.Family, b.Family),
+			cmp.Compare(a.VRID, b.VRID), a.From.Compare(b.From), cmp.Compare(a.Version, b.Version))
 	})
 	return out
 }

@@ -70,10 +70,12 @@ func TestNeighbourTableDistinguishesNeighbours(t *testing.T) {
 	hear(Origin{Interface: "eth0", From: lowAddr}, advert3(1))
 	var got []string
 	for _, n := range l.Neighbours(1) {
-		got = append(got, fmt.Sprint(n.Interface, " ", n.Family, " ", n.VRID, " ", n.From, " ", n.Version, " ", n.Adverts))
+		got = append(got, fmt.Sprint(n.Interface, " ", n.Family, " ", n.VRID, " ", n.From, " ", n.Version, " ",
+			n.Adverts))
 	}
 	want := []string{
-		"eth0 ipv4 7 192.0.2.4 3 1", "eth0 ipv4 7 192.0.2.130 2 1", "eth0 ipv4 7 192.0.2.130 3 1", "eth0 ipv4 8 192.0.2.130 3 1",
+		"eth0 ipv4 7 192.0.2.4 3 1", "eth0 ipv4 7 192.0.2.130 2 1", "eth0 ipv4 7 192.0.2.130 3 1",
+		"eth0 ipv4 8 192.0.2.130 3 1",
 		"eth0 ipv6 7 fe80::8000:0:0:0 3 2", "eth1 ipv4 7 192.0.2.130 3 1",
 	}
 	if !slices.Equal(got, want) {
@@ -86,7 +88,8 @@ func TestNeighbourTableIgnoresOwnAddresses(t *testing.T) {
 	l.SetOwn([]netip.Addr{lowAddr})
 	l.SetOwn([]netip.Addr{ourAddr, ourAddr6.WithZone("eth0")})
 	l.RecordAdvert(1, Origin{Interface: "eth0", From: ourAddr}, advert3(100), Plain, nil)
-	l.RecordMalformed(1, Origin{Interface: "eth0", From: ourAddr6.WithZone("eth1")}, &Reject{Reason: ReasonType, VRID: 7}, nil)
+	l.RecordMalformed(1, Origin{Interface: "eth0", From: ourAddr6.WithZone("eth1")},
+		&Reject{Reason: ReasonType, VRID: 7}, nil)
 	if n := l.Neighbours(1); len(n) != 0 {
 		t.Errorf("heard %+v", n)
 	}
@@ -110,11 +113,13 @@ func TestNeighbourTableUndecoded(t *testing.T) {
 	if len(got) != 2 {
 		t.Fatalf("heard %+v", got)
 	}
-	if n := got[0]; n.Dialect != Unreadable || n.Reject != *reject || n.Refused != 1 || n.Adverts != 0 || n.IsActive(6) {
+	if n := got[0]; n.Dialect != Unreadable || n.Reject != *reject || n.Refused != 1 || n.Adverts != 0 ||
+		n.IsActive(6) {
 		t.Errorf("unreadable: %+v", n)
 	}
 	n := got[1]
-	if n.Dialect != SpeaksCARP || n.VRID != 9 || n.CARP != (CARP{VHID: 9, AdvBase: 1, AdvSkew: 240, Demote: 3}) || n.Reject.Reason != ReasonCARP {
+	if n.Dialect != SpeaksCARP || n.VRID != 9 || n.CARP != (CARP{VHID: 9, AdvBase: 1, AdvSkew: 240, Demote: 3}) ||
+		n.Reject.Reason != ReasonCARP {
 		t.Errorf("carp: %+v", n)
 	}
 	const three = 3*sec + 3*240*sec/256
@@ -127,12 +132,17 @@ func TestNeighbourTableUndecoded(t *testing.T) {
 }
 
 func TestParseCARPRejectsOtherPackets(t *testing.T) {
-	five := Advert{V2, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4", "192.0.2.5")}
+	five := Advert{V2, 7, PriorityDefault, 100, Auth{},
+		addrs("192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4", "192.0.2.5")}
 	b, err := five.AppendTo(nil, highAddr, GroupIPv4, Plain)
 	if err != nil || len(b) != carpLen {
 		t.Fatalf("%d bytes, %v: the advert was chosen to be as long as CARP's", len(b), err)
 	}
-	for name, b := range map[string][]byte{"vrrp of its length": b, "cut": make([]byte, 35), "other version": append([]byte{0x31, 9, 240, 7}, make([]byte, 32)...)} {
+	for name, b := range map[string][]byte{
+		"vrrp of its length": b,
+		"cut":                make([]byte, 35),
+		"other version":      append([]byte{0x31, 9, 240, 7}, make([]byte, 32)...),
+	} {
 		if c, ok := ParseCARP(b); ok || c != (CARP{}) {
 			t.Errorf("%s: %+v", name, c)
 		}
@@ -173,7 +183,8 @@ func TestNeighbourTableReaddsExpiredNeighbour(t *testing.T) {
 	l.RecordAdvert(0, eth0, advert3(200), Plain, nil)
 	l.Expire(election.Instant(time.Hour))
 	l.RecordAdvert(election.Instant(time.Hour), eth0, advert3(200), Plain, nil)
-	if got := l.Neighbours(election.Instant(time.Hour)); len(got) != 1 || got[0].First != election.Instant(time.Hour) || got[0].Adverts != 1 {
+	if got := l.Neighbours(election.Instant(time.Hour)); len(got) != 1 || got[0].First != election.Instant(time.Hour) ||
+		got[0].Adverts != 1 {
 		t.Errorf("heard %+v", got)
 	}
 }
@@ -283,7 +294,8 @@ func TestNeighbourTableFull(t *testing.T) {
 	}
 	const silent = 4 * sec
 	l.RecordAdvert(election.Instant(silent), eth0, advert3(100), Plain, nil) // they have fallen silent: there is room
-	if got := l.Neighbours(election.Instant(silent)); len(got) != MaxNeighbours || !slices.ContainsFunc(got, func(n Neighbour) bool { return n.From == highAddr }) {
+	if got := l.Neighbours(election.Instant(silent)); len(got) != MaxNeighbours ||
+		!slices.ContainsFunc(got, func(n Neighbour) bool { return n.From == highAddr }) {
 		t.Errorf("%d remembered, without the new one", len(got))
 	}
 }
@@ -298,12 +310,18 @@ func TestNeighbourTableDoesNotAllocateForKnownNeighbour(t *testing.T) {
 }
 
 func TestDialectNames(t *testing.T) {
-	for d, want := range map[NeighbourProtocol]string{SpeaksVRRP: "vrrp", SpeaksCARP: "carp", Unreadable: "unreadable", 0: "dialect(0)"} {
+	for d, want := range map[NeighbourProtocol]string{SpeaksVRRP: "vrrp", SpeaksCARP: "carp", Unreadable: "unreadable",
+		0: "dialect(0)"} {
 		if got := d.String(); got != want {
 			t.Errorf("%d prints %q, want %q", uint8(d), got, want)
 		}
 	}
-	for l, want := range map[DetectResult]string{DetectUnchanged: "known", DetectSwitched: "learned", DetectConflict: "conflict", 0: "lesson(0)"} {
+	for l, want := range map[DetectResult]string{
+		DetectUnchanged: "known",
+		DetectSwitched:  "learned",
+		DetectConflict:  "conflict",
+		0:               "lesson(0)",
+	} {
 		if got := l.String(); got != want {
 			t.Errorf("%d prints %q, want %q", uint8(l), got, want)
 		}

@@ -92,8 +92,10 @@ func Reasons() []Reason {
 // String returns the name, such as "hop-limit".
 func (r Reason) String() string {
 	return enum.Name(r, "reason",
-		"family-mismatch", "not-multicast", "hop-limit", "too-short", "carp", "version", "type", "no-addresses", "length",
-		"hmac-trailer", "checksum", "vrid-zero", "interval-zero", "own-source", "vrid-unknown", "version-mismatch", "auth-type",
+		"family-mismatch", "not-multicast", "hop-limit", "too-short", "carp", "version", "type", "no-addresses",
+		"length",
+		"hmac-trailer", "checksum", "vrid-zero", "interval-zero", "own-source", "vrid-unknown", "version-mismatch",
+		"auth-type",
 		"auth-data", "interval-mismatch", "address-list", "vrid-collision")
 }
 

@@ -98,10 +98,12 @@ func NewRouter(cfg RouterConfig) (*Router, error) {
 		return nil, err
 	}
 	if cfg.Priority == 0 {
-		return nil, fmt.Errorf("virtual router %d: priority is 0, must be 1 to 255: 0 is reserved for a router that is stopping", cfg.Virtual.VRID)
+		return nil, fmt.Errorf("virtual router %d: priority is 0, must be 1 to 255: 0 is reserved for a router that is stopping",
+			cfg.Virtual.VRID)
 	}
 	if cfg.PreemptDelay < 0 {
-		return nil, fmt.Errorf("virtual router %d: preempt delay is %s, must not be negative", cfg.Virtual.VRID, cfg.PreemptDelay)
+		return nil, fmt.Errorf("virtual router %d: preempt delay is %s, must not be negative",
+			cfg.Virtual.VRID, cfg.PreemptDelay)
 	}
 	return &Router{cfg: cfg, priority: cfg.Priority, state: Initialize}, nil
 }

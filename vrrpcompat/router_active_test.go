@@ -108,7 +108,8 @@ func TestActive_6_4_3_L735_IPv6(t *testing.T) {
 // Line 770: the advert is discarded, and the router replies at once so that bridges relearn its
 // location. The Adver_Timer keeps running.
 func TestActive_6_4_3_L775_LosingAdvertIsAnswered(t *testing.T) {
-	for name, edit := range map[string]func(*RouterConfig){"v3": func(*RouterConfig) {}, "v2, as keepalived does": asV2} {
+	for name, edit := range map[string]func(*RouterConfig){"v3": func(*RouterConfig) {},
+		"v2, as keepalived does": asV2} {
 		t.Run(name, func(t *testing.T) {
 			g := active(t, edit)
 			g.after(300*ms).step(g.advert(highAddr, 99), Send{100}, Announce{})
@@ -161,7 +162,8 @@ func TestActive_FloodOfLosingAdverts(t *testing.T) {
 			}
 			g.in(Active)
 			if sent < 10 || sent > 120 || gap > sec || announced > 1 {
-				t.Errorf("in ten intervals %d adverts with gaps up to %v and %d announcements; want 10 to 120, 1s, at most 1", sent, gap, announced)
+				t.Errorf("in ten intervals %d adverts with gaps up to %v and %d announcements; want 10 to 120, 1s, at most 1",
+					sent, gap, announced)
 			}
 		})
 	}
@@ -300,10 +302,19 @@ func TestNames(t *testing.T) {
 		seen[c.String()] = true
 	}
 	for got, want := range map[string]string{
-		Cause(0).String(): "cause(0)", causeEnd.String(): "cause(8)",
-		Initialize.String(): "Initialize", Backup.String(): "Backup", Active.String(): "Active", State(0).String(): "state(0)",
-		V2.String(): "2", V3.String(): "3", Version(7).String(): "version(7)",
-		Plain.String(): "plain", PseudoHeader.String(): "pseudo-header", GroupPseudoHeader.String(): "group-pseudo-header", Checksum(0).String(): "checksum(0)",
+		Cause(0).String():          "cause(0)",
+		causeEnd.String():          "cause(8)",
+		Initialize.String():        "Initialize",
+		Backup.String():            "Backup",
+		Active.String():            "Active",
+		State(0).String():          "state(0)",
+		V2.String():                "2",
+		V3.String():                "3",
+		Version(7).String():        "version(7)",
+		Plain.String():             "plain",
+		PseudoHeader.String():      "pseudo-header",
+		GroupPseudoHeader.String(): "group-pseudo-header",
+		Checksum(0).String():       "checksum(0)",
 	} {
 		if got != want {
 			t.Errorf("prints %q, want %q", got, want)

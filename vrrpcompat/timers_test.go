@@ -82,7 +82,10 @@ func TestIntervalOfVersion2(t *testing.T) {
 		}
 	}
 	for d, want := range map[time.Duration]string{
-		0: "1s to 4m15s", 999 * time.Millisecond: "1s to 4m15s", 256 * time.Second: "1s to 4m15s", 1500 * time.Millisecond: "use 1s or 2s",
+		0:                       "1s to 4m15s",
+		999 * time.Millisecond:  "1s to 4m15s",
+		256 * time.Second:       "1s to 4m15s",
+		1500 * time.Millisecond: "use 1s or 2s",
 	} {
 		if got, err := IntervalOf(V2, d); err == nil || got != 0 || !strings.Contains(err.Error(), want) {
 			t.Errorf("IntervalOf(2, %s) = %d, %v; want an error with %q", d, got, err, want)
@@ -119,7 +122,8 @@ func TestTimersOfBothVersions(t *testing.T) {
 			t.Errorf("version %v, priority %d, %d cs: earliest claim %d, want %d", c.v, c.p, c.active, got, c.claim)
 		}
 		if !c.v.BackupBeatsFailover(c.p, c.active, c.claim) || c.v.BackupBeatsFailover(c.p, c.active, c.claim-1) {
-			t.Errorf("version %v, priority %d, %d cs: the bound of BackupBeatsFailover is not the earliest claim", c.v, c.p, c.active)
+			t.Errorf("version %v, priority %d, %d cs: the bound of BackupBeatsFailover is not the earliest claim",
+				c.v, c.p, c.active)
 		}
 	}
 }

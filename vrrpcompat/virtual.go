@@ -31,10 +31,12 @@ type Virtual struct {
 // and its limits.
 func (v *Virtual) Validate() error {
 	if !v.Version.supports(v.Family) {
-		return fmt.Errorf("virtual router %d: VRRP %v does not support %v: version 3 supports both families, version 2 only %v", v.VRID, v.Version, v.Family, IPv4)
+		return fmt.Errorf("virtual router %d: VRRP %v does not support %v: version 3 supports both families, version 2 only %v",
+			v.VRID, v.Version, v.Family, IPv4)
 	}
 	if v.AlsoV2 && (v.Version != V3 || v.Family != IPv4) {
-		return fmt.Errorf("virtual router %d: cannot also send version 2 with version %v for %v: that requires version 3 and %v", v.VRID, v.Version, v.Family, IPv4)
+		return fmt.Errorf("virtual router %d: cannot also send version 2 with version %v for %v: that requires version 3 and %v",
+			v.VRID, v.Version, v.Family, IPv4)
 	}
 	for _, version := range v.versions() {
 		if err := v.Advert(version, PriorityDefault).validate(v.Family); err != nil {
@@ -42,7 +44,8 @@ func (v *Virtual) Validate() error {
 		}
 	}
 	if v.Auth != (Auth{}) && v.Version != V2 && !v.AlsoV2 {
-		return fmt.Errorf("virtual router %d: version %v has no authentication: remove it, or use version 2", v.VRID, v.Version)
+		return fmt.Errorf("virtual router %d: version %v has no authentication: remove it, or use version 2",
+			v.VRID, v.Version)
 	}
 	return nil
 }

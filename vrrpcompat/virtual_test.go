@@ -55,22 +55,31 @@ func virtualRejects() []virtualReject {
 		{"other vrid", virtual3(), func(a *Advert) { a.VRID = 8 }, highAddr, Reject{ReasonVRIDUnknown, 8, 8, 7}},
 		{"own source", virtual3(), same, ourAddr, Reject{ReasonOwnSource, 7, 0, 0}},
 		{"own source with a higher priority", virtual3(), asOwner(same), ourAddr, Reject{ReasonOwnSource, 7, 0, 0}},
-		{"v2 where v3 is spoken", virtual3(), func(a *Advert) { a.Version = V2 }, highAddr, Reject{ReasonVersionMismatch, 7, 2, 3}},
-		{"v3 where v2 is spoken", virtual2(), func(a *Advert) { a.Version = V3 }, highAddr, Reject{ReasonVersionMismatch, 7, 3, 2}},
+		{"v2 where v3 is spoken", virtual3(), func(a *Advert) { a.Version = V2 }, highAddr,
+			Reject{ReasonVersionMismatch, 7, 2, 3}},
+		{"v3 where v2 is spoken", virtual2(), func(a *Advert) { a.Version = V3 }, highAddr,
+			Reject{ReasonVersionMismatch, 7, 3, 2}},
 		{"v2 where both are spoken", both, func(a *Advert) {
 			a.Version = V2
 			a.Interval = 300
 		}, highAddr, accepted},
-		{"password where none is", virtual2(), func(a *Advert) { a.Auth = password.Auth }, highAddr, Reject{ReasonAuthType, 7, 1, 0}},
-		{"no password where one is", password, func(a *Advert) { a.Auth = Auth{} }, highAddr, Reject{ReasonAuthType, 7, 0, 1}},
-		{"ah where none is", virtual2(), func(a *Advert) { a.Auth.Type = AuthAH }, highAddr, Reject{ReasonAuthType, 7, 2, 0}},
-		{"other password", password, func(a *Advert) { a.Auth.Data[7] = 'x' }, highAddr, Reject{ReasonAuthData, 7, 0, 0}},
-		{"v2 with another interval", virtual2(), func(a *Advert) { a.Interval = 200 }, highAddr, Reject{ReasonIntervalMismatch, 7, 200, 100}},
+		{"password where none is", virtual2(), func(a *Advert) { a.Auth = password.Auth }, highAddr,
+			Reject{ReasonAuthType, 7, 1, 0}},
+		{"no password where one is", password, func(a *Advert) { a.Auth = Auth{} }, highAddr,
+			Reject{ReasonAuthType, 7, 0, 1}},
+		{"ah where none is", virtual2(), func(a *Advert) { a.Auth.Type = AuthAH }, highAddr,
+			Reject{ReasonAuthType, 7, 2, 0}},
+		{"other password", password, func(a *Advert) { a.Auth.Data[7] = 'x' }, highAddr,
+			Reject{ReasonAuthData, 7, 0, 0}},
+		{"v2 with another interval", virtual2(), func(a *Advert) { a.Interval = 200 }, highAddr,
+			Reject{ReasonIntervalMismatch, 7, 200, 100}},
 		{"v3 with another interval", virtual3(), func(a *Advert) { a.Interval = 101 }, highAddr, accepted},
 		{"other order", virtual2(), list("192.0.2.11", "192.0.2.10"), highAddr, accepted},
 		{"one twice", virtual2(), list("192.0.2.11", "192.0.2.10", "192.0.2.11"), highAddr, accepted},
-		{"one twice and one missing", virtual2(), list("192.0.2.11", "192.0.2.11"), highAddr, Reject{ReasonAddressList, 7, 1, 2}},
-		{"v2 with one more", virtual2(), list("192.0.2.10", "192.0.2.11", "192.0.2.12"), highAddr, Reject{ReasonAddressList, 7, 2, 2}},
+		{"one twice and one missing", virtual2(), list("192.0.2.11", "192.0.2.11"), highAddr,
+			Reject{ReasonAddressList, 7, 1, 2}},
+		{"v2 with one more", virtual2(), list("192.0.2.10", "192.0.2.11", "192.0.2.12"), highAddr,
+			Reject{ReasonAddressList, 7, 2, 2}},
 		{"v2 with one less", virtual2(), list("192.0.2.10"), highAddr, Reject{ReasonAddressList, 7, 1, 2}},
 		{"v2 with one other", virtual2(), partly, highAddr, Reject{ReasonAddressList, 7, 1, 2}},
 		{"v2 owner with one other", virtual2(), asOwner(partly), highAddr, accepted},
@@ -185,7 +194,8 @@ func TestVirtualAdverts(t *testing.T) {
 		t.Errorf("both versions: %+v, want %+v", got, want)
 	}
 	v2 := virtual2()
-	if got, want := v2.Adverts(PriorityRelease), []Advert{{V2, 7, 0, 100, Auth{}, v2.Addresses}}; !slices.EqualFunc(got, want, sameAdvert) {
+	if got, want := v2.Adverts(PriorityRelease),
+		[]Advert{{V2, 7, 0, 100, Auth{}, v2.Addresses}}; !slices.EqualFunc(got, want, sameAdvert) {
 		t.Errorf("version 2: %+v, want %+v", got, want)
 	}
 }

@@ -21,14 +21,22 @@ const maxApplyAttempts = 12 // configurations to try in one reconcile pass
 
 // applyConfig writes this controller's part of the cluster configuration. If a node refuses a VIP,
 // applyConfig excludes that combination of VIP, interface and node, and retries.
-func (c *controller) applyConfig(ctx context.Context, st nodestatus.Status, all []*corev1.Service) (pl *plan, err error) {
+func (c *controller) applyConfig(
+	ctx context.Context, st nodestatus.Status, all []*corev1.Service,
+) (pl *plan, err error) {
 	for range maxApplyAttempts {
 		pl = c.buildPlan(st, all)
 		groups := pl.desiredGroups()
 		text := pl.renderConfig(groups)
-		a, applyErr := c.daemon.Apply(ctx, api.ApplyRequest{Name: "services", Part: c.part, Text: text, BaseRevision: st.Revision})
+		a, applyErr := c.daemon.Apply(ctx, api.ApplyRequest{
+			Name:         "services",
+			Part:         c.part,
+			Text:         text,
+			BaseRevision: st.Revision,
+		})
 		if applyErr == nil {
-			slog.Info("applied cluster configuration", "revision", a.Revision, "vips", len(groups), "effects", len(a.Effects))
+			slog.Info("applied cluster configuration",
+				"revision", a.Revision, "vips", len(groups), "effects", len(a.Effects))
 			c.appliedConfig = text
 			c.appliedRevision = a.Revision
 			return pl, nil

@@ -105,11 +105,15 @@ func (a bootstrapAPI) createKey(ctx context.Context, size int) error {
 	}
 	if formed {
 		return fmt.Errorf("the Secret %s is missing, but the ConfigMap %s shows that a cluster exists. "+
-			"Restore the Secret; to start over, see \"Uninstall\" in docs/kubernetes.md", keySecretName, membersConfigMap)
+			"Restore the Secret; to start over, see \"Uninstall\" in docs/kubernetes.md", keySecretName,
+			membersConfigMap)
 	}
 	secret := &corev1.Secret{
-		ObjectMeta: metav1.ObjectMeta{Name: keySecretName, Labels: map[string]string{"app.kubernetes.io/name": "quorate"}},
-		Data:       map[string][]byte{keySecretField: peerlink.GenerateKey()},
+		ObjectMeta: metav1.ObjectMeta{
+			Name:   keySecretName,
+			Labels: map[string]string{"app.kubernetes.io/name": "quorate"},
+		},
+		Data: map[string][]byte{keySecretField: peerlink.GenerateKey()},
 	}
 	founderRecord{Size: size}.writeTo(secret)
 	if _, err := a.secrets.Create(ctx, secret, metav1.CreateOptions{}); !apierrors.IsAlreadyExists(err) {

@@ -116,7 +116,8 @@ type startPlan struct {
 func (r founderRecord) plan(self founder, configured, members []string) (startPlan, error) {
 	if !r.Formed {
 		if len(configured) == 0 && len(r.Members) < r.Size {
-			return startPlan{}, fmt.Errorf("%d of the %d nodes that form the cluster have started", len(r.Members), r.Size)
+			return startPlan{}, fmt.Errorf("%d of the %d nodes that form the cluster have started",
+				len(r.Members), r.Size)
 		}
 		switch {
 		case !slices.Contains(r.Members, self):

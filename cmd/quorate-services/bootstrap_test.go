@@ -24,7 +24,8 @@ import (
 
 const (
 	templateWithoutPeers = "cluster: nodes\nkey_file: /key/cluster.key\nvips: {}\n"
-	templateWithPeers    = templateWithoutPeers + "peers:\n- 10.0.0.1:7970\n- 10.0.0.2:7970\n- 10.0.0.3:7970\nauto_rejoin: false\n"
+	templateWithPeers    = templateWithoutPeers +
+		"peers:\n- 10.0.0.1:7970\n- 10.0.0.2:7970\n- 10.0.0.3:7970\nauto_rejoin: false\n"
 )
 
 // A fakeSecrets stores one Secret, with the API server's optimistic locking. Writes are delayed, so
@@ -120,8 +121,15 @@ func (in *installation) start(nodes ...int) (peers map[int][]string, founders []
 	var wg sync.WaitGroup
 	errs := make([]error, len(nodes))
 	for i, n := range nodes {
-		b := nodeBootstrap{bootstrapAPI: in.bootstrapAPI, hostIP: netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}), port: "7960",
-			dataDir: in.dataDir(n), template: in.dir + "/template", membersFile: in.dir + "/members", output: in.dataDir(n) + ".yaml"}
+		b := nodeBootstrap{
+			bootstrapAPI: in.bootstrapAPI,
+			hostIP:       netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}),
+			port:         "7960",
+			dataDir:      in.dataDir(n),
+			template:     in.dir + "/template",
+			membersFile:  in.dir + "/members",
+			output:       in.dataDir(n) + ".yaml",
+		}
 		wg.Go(func() { errs[i] = b.run(ctx) })
 	}
 	wg.Wait()
@@ -150,7 +158,8 @@ func (in *installation) expect(started, mayForm int, nodes ...int) map[int][]str
 	in.t.Helper()
 	peers, founders := in.start(nodes...)
 	if len(peers) != started || len(founders) != mayForm {
-		in.t.Fatalf("nodes %v: started %v, founders %v; want %d started and %d founders", nodes, peers, founders, started, mayForm)
+		in.t.Fatalf("nodes %v: started %v, founders %v; want %d started and %d founders",
+			nodes, peers, founders, started, mayForm)
 	}
 	return peers
 }
@@ -188,7 +197,9 @@ func TestInvalidFounderCount(t *testing.T) {
 			}
 		}
 		for _, text := range []string{"{", `{"size":2}`} {
-			in.key.secret = &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{foundersAnnotation: text}}}
+			in.key.secret = &corev1.Secret{
+				ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{foundersAnnotation: text}},
+			}
 			in.expect(0, 0, 1, 2, 3)
 		}
 	})

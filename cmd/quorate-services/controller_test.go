@@ -62,11 +62,13 @@ func TestWriteDaemonConfig(t *testing.T) {
 func TestPeersPattern(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("HOST_IP", "fd00::1")
-	for _, list := range []string{` ["[fd00::1]:7960", w2.example:7960]   # all`, " [\n  '[fd00::1]:7960',\n  w2.example:7960,\n]", "\n- '[fd00::1]:7960'\n- w2.example:7960",
+	for _, list := range []string{` ["[fd00::1]:7960", w2.example:7960]   # all`,
+		" [\n  '[fd00::1]:7960',\n  w2.example:7960,\n]", "\n- '[fd00::1]:7960'\n- w2.example:7960",
 		"   # all\n  - \"[fd00::1]:7960\"   # w1\n  - w2.example:7960"} {
 		must.Do(t, os.WriteFile(dir+"/from", []byte("cluster: nodes\npeers:"+list+"\nkey_file: /key\n"), 0o600))
 		err := writeDaemonConfig(dir+"/from", dir+"/none", dir+"/to")
-		if text, _ := os.ReadFile(dir + "/to"); err != nil || string(text) != "cluster: nodes\npeers: [\"[fd00::1]:7960\", \"w2.example:7960\"]\nkey_file: /key\n" {
+		if text, _ := os.ReadFile(dir + "/to"); err != nil ||
+			string(text) != "cluster: nodes\npeers: [\"[fd00::1]:7960\", \"w2.example:7960\"]\nkey_file: /key\n" {
 			t.Errorf("%s: %v\n%s", list, err, text)
 		}
 	}
@@ -80,7 +82,13 @@ func TestFindDepartedMembers(t *testing.T) {
 	for _, tt := range []struct {
 		nodes [3]*corev1.Node // n1 and n2 run, and n3 does not
 		want  int
-	}{{[3]*corev1.Node{here, here, here}, 0}, {[3]*corev1.Node{here, here, none}, 1}, {[3]*corev1.Node{here, none, none}, 0}, {[3]*corev1.Node{none, none, none}, 0}, {[3]*corev1.Node{here, here, nil}, 0}} {
+	}{
+		{[3]*corev1.Node{here, here, here}, 0},
+		{[3]*corev1.Node{here, here, none}, 1},
+		{[3]*corev1.Node{here, none, none}, 0},
+		{[3]*corev1.Node{none, none, none}, 0},
+		{[3]*corev1.Node{here, here, nil}, 0},
+	} {
 		st := nodestatus.Status{}
 		nodes := map[string]*corev1.Node{}
 		for i, n := range tt.nodes {

@@ -45,11 +45,16 @@ func TestEditKeepsServiceRunning(t *testing.T) {
 		}, []string{"IPAddressPool/a Warning NotDone: This IPAddressPool is ignored: its addresses overlap"}},
 		{"shrunk pool", func(f *fixture) { f.putPool("lan", "addresses: [10.0.0.216/29]") },
 			[]string{"IPAddressPool/lan Warning AddressOutsidePool", "Service/web Warning AddressOutsidePool"}},
-		{"restricted pool", func(f *fixture) { f.putPool("lan", "addresses: [10.0.0.208/28], serviceAllocation: {namespaces: [x]}") },
+		{"restricted pool", func(f *fixture) {
+			f.putPool("lan", "addresses: [10.0.0.208/28], serviceAllocation: {namespaces: [x]}")
+		},
 			[]string{"Service/web Warning AddressOutsidePool"}},
 		{"deleted pool", deleteAll("ipaddresspools"), []string{"Service/web Warning AddressOutsidePool"}},
-		{"deleted pool and advertisement", deleteAll("ipaddresspools", "l2advertisements"), []string{"Service/web Warning AddressOutsidePool"}},
-		{"pools cannot be listed", func(f *fixture) { f.locked(func() { f.broken = []string{"ipaddresspools"} }) }, nil},
+		{"deleted pool and advertisement", deleteAll("ipaddresspools", "l2advertisements"),
+			[]string{"Service/web Warning AddressOutsidePool"}},
+		{"pools cannot be listed", func(f *fixture) {
+			f.locked(func() { f.broken = []string{"ipaddresspools"} })
+		}, nil},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFixture(t)
@@ -86,7 +91,9 @@ func TestRetiredPoolAssignsNothing(t *testing.T) {
 
 func TestPoolsSwapRanges(t *testing.T) {
 	pools := func(a, b string) []addressPool {
-		return decodeObjects[addressPool](objects(t, fmt.Sprintf("{metadata: {name: a}, spec: {addresses: [%s]}}\n---\n{metadata: {name: b}, spec: {addresses: [%s]}}", a, b)))
+		return decodeObjects[addressPool](objects(t,
+			fmt.Sprintf("{metadata: {name: a}, spec: {addresses: [%s]}}\n---\n{metadata: {name: b}, spec: {addresses: [%s]}}",
+				a, b)))
 	}
 	for _, tt := range []struct{ a, b, want string }{
 		{"10.0.0.2", "10.0.0.1", "[[10.0.0.2] [10.0.0.1]] 0"},
@@ -94,7 +101,8 @@ func TestPoolsSwapRanges(t *testing.T) {
 		{"10.0.0.2", "typo", "[[10.0.0.1] [10.0.0.2]] 2"},
 	} {
 		accepted, warnings := acceptPools(pools("10.0.0.1", "10.0.0.2"), pools(tt.a, tt.b))
-		if got := fmt.Sprint(slicesx.Map(accepted, func(p addressPool) []string { return p.Spec.Addresses }), len(warnings)); got != tt.want {
+		if got := fmt.Sprint(slicesx.Map(accepted, func(p addressPool) []string { return p.Spec.Addresses }),
+			len(warnings)); got != tt.want {
 			t.Errorf("%+v: got %s", tt, got)
 		}
 	}
@@ -214,7 +222,10 @@ func TestARPInterfaces(t *testing.T) {
 		f.settle()
 		// Read the state as the instances on the other nodes do.
 		watched := &optionalCache{newStore(), func() bool { return true }}
-		must.Do(t, watched.Add(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{ResourceVersion: "1"}, Data: map[string]string{stateKey: f.savedText}}))
+		must.Do(t, watched.Add(&corev1.ConfigMap{
+			ObjectMeta: metav1.ObjectMeta{ResourceVersion: "1"},
+			Data:       map[string]string{stateKey: f.savedText},
+		}))
 		if got := fmt.Sprint(new(interfacesCache).get(watched)[publishedAddrs(web)[0]].ARP); got != tt.want {
 			t.Errorf("%+v: got %s", tt, got)
 		}

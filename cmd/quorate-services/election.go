@@ -49,8 +49,11 @@ func (c *controller) awaitEligibility(ctx context.Context, want bool) bool {
 // instance writes at a time. An instance competes only while it is eligible.
 func (c *controller) runLeaderElection(ctx context.Context) {
 	name, _ := os.Hostname()
-	lock := &resourcelock.LeaseLock{LeaseMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: leaseName}, Client: c.kube.CoordinationV1(),
-		LockConfig: resourcelock.ResourceLockConfig{Identity: name + "-" + rand.Text()}}
+	lock := &resourcelock.LeaseLock{
+		LeaseMeta:  metav1.ObjectMeta{Namespace: c.namespace, Name: leaseName},
+		Client:     c.kube.CoordinationV1(),
+		LockConfig: resourcelock.ResourceLockConfig{Identity: name + "-" + rand.Text()},
+	}
 	for c.awaitEligibility(ctx, true) {
 		termCtx, resign := context.WithCancel(ctx)
 		go func() {
@@ -58,8 +61,12 @@ func (c *controller) runLeaderElection(ctx context.Context) {
 			resign()
 		}()
 		leaderelection.RunOrDie(termCtx, leaderelection.LeaderElectionConfig{
-			Lock: lock, LeaseDuration: leaseDuration, RenewDeadline: leaseRenewTimeout, RetryPeriod: leaseRetryInterval, ReleaseOnCancel: true,
-			Callbacks: leaderelection.LeaderCallbacks{OnStartedLeading: c.lead, OnStoppedLeading: func() {}},
+			Lock:            lock,
+			LeaseDuration:   leaseDuration,
+			RenewDeadline:   leaseRenewTimeout,
+			RetryPeriod:     leaseRetryInterval,
+			ReleaseOnCancel: true,
+			Callbacks:       leaderelection.LeaderCallbacks{OnStartedLeading: c.lead, OnStoppedLeading: func() {}},
 		})
 		resign()
 		syncx.Sleep(ctx, leaseRetryInterval)

@@ -29,15 +29,17 @@ func (c *controller) watchEndpointSlices(ctx context.Context) *optionalCache {
 	client := c.kube.DiscoveryV1().RESTClient()
 	withoutHeadless := func(o *metav1.ListOptions) { o.LabelSelector = "!" + corev1.IsHeadlessService }
 	return startInformer(ctx, cache.InformerOptions{
-		ObjectType:    &discoveryv1.EndpointSlice{},
-		ListerWatcher: cache.NewFilteredListWatchFromClient(client, "endpointslices", metav1.NamespaceAll, withoutHeadless),
-		Transform:     trimEndpointSlice,
+		ObjectType: &discoveryv1.EndpointSlice{},
+		ListerWatcher: cache.NewFilteredListWatchFromClient(client, "endpointslices", metav1.NamespaceAll,
+			withoutHeadless),
+		Transform: trimEndpointSlice,
 		Handler: onChange(func(obj any) {
 			slice, ok := obj.(*discoveryv1.EndpointSlice)
 			if !ok || !c.isLeader.Load() {
 				return
 			}
-			if s, found, _ := c.allServices.GetByKey(sliceServiceKey(slice)); found && localBackendsKey(s.(*corev1.Service)) != "" {
+			if s, found, _ := c.allServices.GetByKey(sliceServiceKey(slice)); found &&
+				localBackendsKey(s.(*corev1.Service)) != "" {
 				c.changed.Notify()
 			}
 		}),
@@ -63,7 +65,9 @@ func sliceServiceKey(s *discoveryv1.EndpointSlice) string {
 
 // localEndpoints returns the endpoints of the Services that have the Local traffic policy, keyed by
 // serviceKey. nodes is keyed by member name.
-func localEndpoints(services []*corev1.Service, all []*discoveryv1.EndpointSlice, nodes map[string]*corev1.Node) map[string]endpointNodes {
+func localEndpoints(
+	services []*corev1.Service, all []*discoveryv1.EndpointSlice, nodes map[string]*corev1.Node,
+) map[string]endpointNodes {
 	out := map[string]endpointNodes{}
 	members := map[string]string{}
 	for _, s := range services {

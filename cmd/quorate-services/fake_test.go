@@ -52,7 +52,12 @@ func (d *fakeDaemon) Status(context.Context) (nodestatus.Status, error) {
 		st.Members = append(st.Members, nodestatus.MemberStatus{Name: n, Role: "member", Alive: true})
 	}
 	for _, g := range d.doc.Groups {
-		v := nodestatus.VIPStatus{Name: g.Name, Part: "services", Addresses: []string{g.Addresses[0].String()}, Owner: d.owners[g.Name]}
+		v := nodestatus.VIPStatus{
+			Name:      g.Name,
+			Part:      "services",
+			Addresses: []string{g.Addresses[0].String()},
+			Owner:     d.owners[g.Name],
+		}
 		if addr := g.Addresses[0].Addr().String(); slices.Contains(d.conflicts, addr) {
 			v.Conflict = &nodestatus.TakenStatus{Address: addr, MAC: "02:00:00:00:00:01"}
 		}
@@ -160,7 +165,10 @@ func (f *fixture) restart() {
 	c.daemon = f.cluster
 	c.proxyHealthURL = "http://127.0.0.1:10256/healthz"
 	c.syncFirewall = func([]nodestatus.VIPStatus, map[netip.Addr]vipInterfaces) error { return nil }
-	must.Do(f.t, c.connect(&rest.Config{Host: f.url, ContentConfig: rest.ContentConfig{ContentType: "application/json"}}))
+	must.Do(f.t, c.connect(&rest.Config{
+		Host:          f.url,
+		ContentConfig: rest.ContentConfig{ContentType: "application/json"},
+	}))
 	c.allServices, c.nodes, c.namespaces = f.services, f.kubeNodes, newStore()
 	c.endpointSlices = &optionalCache{f.endpoint, func() bool { return true }}
 	c.missing.Store(&missingPermissions{})
@@ -192,7 +200,9 @@ func (f *fixture) put(resource, kind, namespace, name, spec string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	o := jsonObject{}
-	must.Do(f.t, yaml.Unmarshal(fmt.Appendf(nil, "{apiVersion: metallb.io/v1beta1, kind: %s, metadata: {namespace: %s, name: %s, uid: %[3]s}, spec: {%s}}", kind, namespace, name, spec), &o))
+	must.Do(f.t, yaml.Unmarshal(fmt.Appendf(nil,
+		"{apiVersion: metallb.io/v1beta1, kind: %s, metadata: {namespace: %s, name: %s, uid: %[3]s}, spec: {%s}}",
+		kind, namespace, name, spec), &o))
 	f.objects[resource][name] = o
 }
 
@@ -231,10 +241,19 @@ func (f *fixture) addLocalService(name string, pods ...string) *corev1.Service {
 
 // setPods sets the nodes of a Service's pods. The suffix "-terminating" marks one that still serves.
 func (f *fixture) setPods(s *corev1.Service, pods ...string) {
-	slice := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.Name, Labels: map[string]string{discoveryv1.LabelServiceName: s.Name}}}
+	slice := &discoveryv1.EndpointSlice{
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace: s.Namespace,
+			Name:      s.Name,
+			Labels:    map[string]string{discoveryv1.LabelServiceName: s.Name},
+		},
+	}
 	for _, pod := range pods {
 		node, terminating := strings.CutSuffix(pod, "-terminating")
-		slice.Endpoints = append(slice.Endpoints, discoveryv1.Endpoint{NodeName: &node, Conditions: discoveryv1.EndpointConditions{Ready: new(!terminating), Serving: new(true)}})
+		slice.Endpoints = append(slice.Endpoints, discoveryv1.Endpoint{
+			NodeName:   &node,
+			Conditions: discoveryv1.EndpointConditions{Ready: new(!terminating), Serving: new(true)},
+		})
 	}
 	must.Do(f.t, f.endpoint.Add(slice))
 }
@@ -246,7 +265,9 @@ func (f *fixture) node(name string) *corev1.Node {
 
 // group returns the configured group of the VIP in a Service's status.
 func (f *fixture) group(s *corev1.Service) fsm.Group {
-	g, _ := slicesx.Find(f.cluster.doc.Groups, func(g fsm.Group) bool { return slices.Contains(publishedAddrs(s), g.Addresses[0].Addr()) })
+	g, _ := slicesx.Find(f.cluster.doc.Groups, func(g fsm.Group) bool {
+		return slices.Contains(publishedAddrs(s), g.Addresses[0].Addr())
+	})
 	return g
 }
 
@@ -263,7 +284,8 @@ func (f *fixture) expectNow(s *corev1.Service, want string) {
 	if c == nil {
 		c = &metav1.Condition{}
 	}
-	got := strings.Join(strings.Fields(fmt.Sprint(publishedAddrs(s), " ", f.cluster.owners[f.group(s).Name], " ", c.Status, " ", c.Reason)), " ")
+	got := strings.Join(strings.Fields(fmt.Sprint(publishedAddrs(s), " ", f.cluster.owners[f.group(s).Name], " ",
+		c.Status, " ", c.Reason)), " ")
 	if got != want {
 		f.t.Errorf("Service %s: got %q (%s), want %q", s.Name, got, c.Message, want)
 	}
@@ -284,7 +306,8 @@ func (f *fixture) expectHTTP(path string, status int, texts ...string) {
 	f.t.Helper()
 	w := httptest.NewRecorder()
 	f.httpHandler("").ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
-	if w.Code != status || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(w.Body.String(), text) }) {
+	if w.Code != status || slices.ContainsFunc(texts,
+		func(text string) bool { return !strings.Contains(w.Body.String(), text) }) {
 		f.t.Errorf("GET %s: got %d\n%s\nwant %d with %q", path, w.Code, w.Body, status, texts)
 	}
 }
@@ -320,7 +343,10 @@ func (f *fixture) handle(method, urlPath string, body []byte) any {
 	parent := path.Base(path.Dir(urlPath))
 	switch {
 	case last == "services":
-		return corev1.ServiceList{Items: slicesx.Map(listCached[corev1.Service](f.services), func(s *corev1.Service) corev1.Service { return *s })}
+		return corev1.ServiceList{
+			Items: slicesx.Map(listCached[corev1.Service](f.services),
+				func(s *corev1.Service) corev1.Service { return *s }),
+		}
 	case last == "status" && strings.Contains(urlPath, "/services/"):
 		var patch corev1.Service
 		decode(&patch)
@@ -345,7 +371,8 @@ func (f *fixture) handle(method, urlPath string, body []byte) any {
 	case last == "events":
 		var e eventsv1.Event
 		decode(&e)
-		f.events = append(f.events, fmt.Sprintf("%s/%s %s %s: %s", e.Regarding.Kind, e.Regarding.Name, e.Type, e.Reason, e.Note))
+		f.events = append(f.events,
+			fmt.Sprintf("%s/%s %s %s: %s", e.Regarding.Kind, e.Regarding.Name, e.Type, e.Reason, e.Note))
 		return e
 	case last == "selfsubjectaccessreviews":
 		var review authorizationv1.SelfSubjectAccessReview

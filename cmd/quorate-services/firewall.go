@@ -41,7 +41,8 @@ func (f *firewall) sync(groups []nodestatus.VIPStatus, interfaces map[netip.Addr
 	}
 	if !slices.Equal(addrs, f.protected) || time.Since(f.protectedTime) > retryInterval {
 		if err := rejectHostPorts(addrs); err != nil {
-			return fmt.Errorf("cannot block the host's own ports at the VIPs: write nftables table inet %s: %w", firewallTable, err)
+			return fmt.Errorf("cannot block the host's own ports at the VIPs: write nftables table inet %s: %w",
+				firewallTable, err)
 		}
 		f.protected = addrs
 		f.protectedTime = time.Now()
@@ -59,7 +60,8 @@ func (f *firewall) sync(groups []nodestatus.VIPStatus, interfaces map[netip.Addr
 		return nil
 	}
 	if err := confineARP(confined); err != nil {
-		return fmt.Errorf("cannot confine the VIPs to their interfaces: write nftables table arp %s: %w", firewallTable, err)
+		return fmt.Errorf("cannot confine the VIPs to their interfaces: write nftables table arp %s: %w",
+			firewallTable, err)
 	}
 	f.confined = confined
 	f.confineTime = time.Now()
@@ -69,7 +71,9 @@ func (f *firewall) sync(groups []nodestatus.VIPStatus, interfaces map[netip.Addr
 // selectProtected returns the VIPs of groups that get firewall rules. It omits a VIP that no node
 // serves and that this host has for another reason, such as the control plane's VIP. The daemon is
 // about to refuse such a VIP, and rules for it would cut off its real user in the meantime.
-func selectProtected(groups []nodestatus.VIPStatus, previous []netip.Addr, listLocal func() (map[netip.Addr]bool, error)) (out []netip.Addr, err error) {
+func selectProtected(
+	groups []nodestatus.VIPStatus, previous []netip.Addr, listLocal func() (map[netip.Addr]bool, error),
+) (out []netip.Addr, err error) {
 	known := slicesx.Set(previous)
 	var local map[netip.Addr]bool
 	for _, v := range groups {
@@ -112,7 +116,13 @@ func rejectHostPorts(addrs []netip.Addr) error {
 		return c.Flush()
 	}
 	c.AddTable(t)
-	chain := c.AddChain(&nftables.Chain{Table: t, Name: "input", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityFilter})
+	chain := c.AddChain(&nftables.Chain{
+		Table:    t,
+		Name:     "input",
+		Type:     nftables.ChainTypeFilter,
+		Hooknum:  nftables.ChainHookInput,
+		Priority: nftables.ChainPriorityFilter,
+	})
 	for _, f := range []struct {
 		v4          bool
 		family      byte
@@ -127,7 +137,11 @@ func rejectHostPorts(addrs []netip.Addr) error {
 			return err
 		}
 		unreachable := expr.Reject{Type: unix.NFT_REJECT_ICMPX_UNREACH, Code: unix.NFT_REJECT_ICMPX_PORT_UNREACH}
-		for protocol, reject := range map[byte]expr.Reject{unix.IPPROTO_TCP: {Type: unix.NFT_REJECT_TCP_RST}, unix.IPPROTO_UDP: unreachable, unix.IPPROTO_SCTP: unreachable} {
+		for protocol, reject := range map[byte]expr.Reject{
+			unix.IPPROTO_TCP:  {Type: unix.NFT_REJECT_TCP_RST},
+			unix.IPPROTO_UDP:  unreachable,
+			unix.IPPROTO_SCTP: unreachable,
+		} {
 			c.AddRule(&nftables.Rule{Table: t, Chain: chain, Exprs: []expr.Any{
 				&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1},
 				&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{f.family}},
@@ -138,7 +152,13 @@ func rejectHostPorts(addrs []netip.Addr) error {
 				// Match only new connections: the host's own connections to a Service may use the
 				// VIP as their source.
 				&expr.Ct{Key: expr.CtKeySTATE, Register: 1},
-				&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(expr.CtStateBitNEW), Xor: make([]byte, 4)},
+				&expr.Bitwise{
+					SourceRegister: 1,
+					DestRegister:   1,
+					Len:            4,
+					Mask:           binaryutil.NativeEndian.PutUint32(expr.CtStateBitNEW),
+					Xor:            make([]byte, 4),
+				},
 				&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: make([]byte, 4)},
 				&reject,
 			}})
@@ -153,7 +173,9 @@ func addSet(c *nftables.Conn, set *nftables.Set, addrs []netip.Addr) error {
 	// Add the addresses in chunks: netlink limits both the size of a message and the replies to a
 	// batch of messages.
 	for chunk := range slices.Chunk(addrs, 500) {
-		elements := slicesx.Map(chunk, func(a netip.Addr) nftables.SetElement { return nftables.SetElement{Key: a.AsSlice()} })
+		elements := slicesx.Map(chunk, func(a netip.Addr) nftables.SetElement {
+			return nftables.SetElement{Key: a.AsSlice()}
+		})
 		err = errors.Join(err, c.SetAddElements(set, elements))
 	}
 	return err
@@ -169,7 +191,8 @@ func confineARP(allowed map[netip.Addr][]string) error {
 	if len(allowed) == 0 {
 		c.DelTable(t)
 		// The table may not exist, and the kernel may lack the arp family altogether.
-		if err := c.Flush(); !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.EAFNOSUPPORT) {
+		if err := c.Flush(); !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EOPNOTSUPP) &&
+			!errors.Is(err, unix.EAFNOSUPPORT) {
 			return err
 		}
 		return nil
@@ -178,7 +201,13 @@ func confineARP(allowed map[netip.Addr][]string) error {
 	c.DelTable(t)
 	c.AddTable(t)
 	const arpInput, targetOffset = 0, 24 // NF_ARP_IN; the target IPv4 address on Ethernet (RFC 826)
-	chain := c.AddChain(&nftables.Chain{Table: t, Name: "input", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookRef(arpInput), Priority: nftables.ChainPriorityFilter})
+	chain := c.AddChain(&nftables.Chain{
+		Table:    t,
+		Name:     "input",
+		Type:     nftables.ChainTypeFilter,
+		Hooknum:  nftables.ChainHookRef(arpInput),
+		Priority: nftables.ChainPriorityFilter,
+	})
 	// Addresses with the same interfaces share a set and a rule. Interface names contain no spaces.
 	byInterfaces := map[string][]netip.Addr{}
 	for a, names := range allowed {

@@ -41,7 +41,8 @@ func TestMissingPermissions(t *testing.T) {
 	}
 	deny("nodes", "leases")
 	f.expect(web, "[]")
-	f.expectHTTP("/readyz", http.StatusServiceUnavailable, "list, watch nodes", "get, update leases (coordination.k8s.io) named quorate-services in namespace quorate")
+	f.expectHTTP("/readyz", http.StatusServiceUnavailable, "list, watch nodes",
+		"get, update leases (coordination.k8s.io) named quorate-services in namespace quorate")
 
 	// The controller works without the permissions that the previous release did not grant.
 	deny("configmaps", "endpointslices")
@@ -53,7 +54,8 @@ func TestMissingPermissions(t *testing.T) {
 // TestManifestsGrantPermissions checks that the shipped RBAC rules cover every permission in use.
 func TestManifestsGrantPermissions(t *testing.T) {
 	var roles []rbacv1.Role
-	for text := range strings.SplitSeq(string(must.Get(os.ReadFile("../../deploy/kubernetes/services/access.yaml"))(t)), "\n---\n") {
+	for text := range strings.SplitSeq(string(must.Get(os.ReadFile("../../deploy/kubernetes/services/access.yaml"))(t)),
+		"\n---\n") {
 		var role rbacv1.Role
 		must.Do(t, yaml.Unmarshal([]byte(text), &role))
 		roles = append(roles, role)
@@ -63,7 +65,8 @@ func TestManifestsGrantPermissions(t *testing.T) {
 		for _, verb := range p.verbs {
 			grants := func(r rbacv1.PolicyRule) bool {
 				named := r.ResourceNames == nil || slices.Contains(r.ResourceNames, p.name)
-				return named && slices.Contains(r.Verbs, verb) && slices.Contains(r.APIGroups, p.group) && slices.Contains(r.Resources, p.resource)
+				return named && slices.Contains(r.Verbs, verb) && slices.Contains(r.APIGroups, p.group) &&
+					slices.Contains(r.Resources, p.resource)
 			}
 			if !slices.ContainsFunc(roles, func(r rbacv1.Role) bool {
 				return (r.Kind == "ClusterRole" || p.namespace != "") && slices.ContainsFunc(r.Rules, grants)
@@ -137,11 +140,13 @@ func TestPoolStatus(t *testing.T) {
 	f.settle()
 	f.locked(func() {
 		status := f.objects["ipaddresspools"]["lan"]["status"].(jsonObject)
-		if status["assignedIPv4"] != 1.0 || status["availableIPv4"] != 15.0 || status["assignedIPv6"] != 0.0 || status["availableIPv6"] != float64(math.MaxInt64) {
+		if status["assignedIPv4"] != 1.0 || status["availableIPv4"] != 15.0 || status["assignedIPv6"] != 0.0 ||
+			status["availableIPv6"] != float64(math.MaxInt64) {
 			t.Errorf("status = %v", status)
 		}
 	})
-	f.expectHTTP("/metrics", http.StatusOK, `quorate_services_pool_addresses{pool_namespace="metallb-system",pool="lan",family="ipv4",state="available"} 15`)
+	f.expectHTTP("/metrics", http.StatusOK,
+		`quorate_services_pool_addresses{pool_namespace="metallb-system",pool="lan",family="ipv4",state="available"} 15`)
 }
 
 func TestPoolSize(t *testing.T) {
@@ -150,8 +155,12 @@ func TestPoolSize(t *testing.T) {
 		avoidBuggy bool
 		want       int64
 	}{
-		{"10.0.0.0/23", false, 512}, {"10.0.0.0/23", true, 508}, {"10.0.0.255-10.0.1.1", true, 1},
-		{"10.0.0.5-10.0.0.20,10.0.0.1-10.0.0.10,10.0.0.7", false, 20}, {"2001:db8::/120", false, 0}, {"0.0.0.0/0", false, 1 << 32},
+		{"10.0.0.0/23", false, 512},
+		{"10.0.0.0/23", true, 508},
+		{"10.0.0.255-10.0.1.1", true, 1},
+		{"10.0.0.5-10.0.0.20,10.0.0.1-10.0.0.10,10.0.0.7", false, 20},
+		{"2001:db8::/120", false, 0},
+		{"0.0.0.0/0", false, 1 << 32},
 	} {
 		p := &pool{ranges: must.Get(parseRanges(strings.Split(tt.ranges, ","), false))(t), avoidBuggyIPs: tt.avoidBuggy}
 		if got := p.size(true); got != tt.want {

@@ -35,11 +35,19 @@ func (c *controller) httpHandler(socket string) http.Handler {
 	// of the client's request is passed on, because the socket also accepts commands.
 	mux.Handle("GET /daemon/metrics", &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
-			r.Out = (&http.Request{Method: http.MethodGet, URL: &url.URL{Scheme: "http", Host: "quorate", Path: "/metrics"}, Header: http.Header{}}).WithContext(r.In.Context())
+			r.Out = (&http.Request{
+				Method: http.MethodGet,
+				URL:    &url.URL{Scheme: "http", Host: "quorate", Path: "/metrics"},
+				Header: http.Header{},
+			}).WithContext(r.In.Context())
 		},
-		Transport: &http.Transport{MaxConnsPerHost: 2, ResponseHeaderTimeout: waitTimeout, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", socket)
-		}},
+		Transport: &http.Transport{
+			MaxConnsPerHost:       2,
+			ResponseHeaderTimeout: waitTimeout,
+			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+				return new(net.Dialer).DialContext(ctx, "unix", socket)
+			},
+		},
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 			http.Error(w, "cannot reach the quorate daemon: "+err.Error(), http.StatusBadGateway)
 		},
@@ -101,7 +109,8 @@ func (c *controller) serveMetrics(w http.ResponseWriter, _ *http.Request) {
 func (s *snapshot) write(w io.Writer) {
 	var upCount int64
 	up := newGauge(w, "quorate_services_service_up", "Whether the Service has VIPs and all of them are up.")
-	for _, name := range slices.SortedFunc(maps.Keys(s.up), func(a, b types.NamespacedName) int { return cmp.Compare(a.String(), b.String()) }) {
+	for _, name := range slices.SortedFunc(maps.Keys(s.up),
+		func(a, b types.NamespacedName) int { return cmp.Compare(a.String(), b.String()) }) {
 		// Prometheus uses the labels "namespace" and "service" for the scrape target.
 		up(boolValue(s.up[name]), "service_namespace", name.Namespace, "service_name", name.Name)
 		upCount += boolValue(s.up[name])
@@ -116,11 +125,14 @@ func (s *snapshot) write(w io.Writer) {
 			if u.assigned[i] == 0 && u.available[i] == 0 {
 				continue
 			}
-			addresses(u.assigned[i], "pool_namespace", u.namespace, "pool", u.name, "family", family, "state", "assigned")
-			addresses(u.available[i], "pool_namespace", u.namespace, "pool", u.name, "family", family, "state", "available")
+			addresses(u.assigned[i], "pool_namespace", u.namespace, "pool", u.name, "family", family, "state",
+				"assigned")
+			addresses(u.available[i], "pool_namespace", u.namespace, "pool", u.name, "family", family, "state",
+				"available")
 		}
 	}
-	newGauge(w, "quorate_services_invalid_objects", "Pools and advertisements that are not applied as written.")(int64(s.invalidObjects))
+	newGauge(w, "quorate_services_invalid_objects",
+		"Pools and advertisements that are not applied as written.")(int64(s.invalidObjects))
 }
 
 // newGauge writes the header of a gauge in the Prometheus text format, and returns a function that

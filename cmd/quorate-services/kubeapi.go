@@ -66,9 +66,15 @@ func startInformer(ctx context.Context, options cache.InformerOptions) *optional
 }
 
 // watch starts an informer for a core resource that the controller needs, and returns its cache.
-func (s *kubeAPI) watch(ctx context.Context, plural string, kind runtime.Object, changed cache.ResourceEventHandler) cache.Store {
-	c := startInformer(ctx, cache.InformerOptions{ObjectType: kind, Handler: changed,
-		ListerWatcher: cache.NewListWatchFromClient(s.kube.CoreV1().RESTClient(), plural, metav1.NamespaceAll, fields.Everything())})
+func (s *kubeAPI) watch(
+	ctx context.Context, plural string, kind runtime.Object, changed cache.ResourceEventHandler,
+) cache.Store {
+	c := startInformer(ctx, cache.InformerOptions{
+		ObjectType: kind,
+		Handler:    changed,
+		ListerWatcher: cache.NewListWatchFromClient(s.kube.CoreV1().RESTClient(), plural, metav1.NamespaceAll,
+			fields.Everything()),
+	})
 	s.informersSynced = append(s.informersSynced, c.hasSynced)
 	return c.Store
 }
@@ -112,10 +118,16 @@ func (s *kubeAPI) patchStatuses(ctx context.Context, all []statusUpdate) (confli
 		g.Go(func() error {
 			next := w.desired.Status
 			// The patch fails if the Service has changed since it was read.
-			patch, err := json.Marshal(jsonObject{"metadata": map[string]string{"resourceVersion": w.current.ResourceVersion},
-				"status": jsonObject{"conditions": next.Conditions, "loadBalancer": jsonObject{"ingress": next.LoadBalancer.Ingress}}})
+			patch, err := json.Marshal(jsonObject{
+				"metadata": map[string]string{"resourceVersion": w.current.ResourceVersion},
+				"status": jsonObject{
+					"conditions":   next.Conditions,
+					"loadBalancer": jsonObject{"ingress": next.LoadBalancer.Ingress},
+				},
+			})
 			if err == nil {
-				_, err = s.kube.CoreV1().Services(w.current.Namespace).Patch(ctx, w.current.Name, types.MergePatchType, patch, metav1.PatchOptions{}, "status")
+				_, err = s.kube.CoreV1().Services(w.current.Namespace).Patch(ctx, w.current.Name, types.MergePatchType,
+					patch, metav1.PatchOptions{}, "status")
 			}
 			if apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
 				missed.Store(true)
@@ -138,14 +150,23 @@ func (s *kubeAPI) patchStatuses(ctx context.Context, all []statusUpdate) (confli
 type event struct{ kind, reason, note string }
 
 func objectRef(apiVersion, kind string, obj metav1.Object) corev1.ObjectReference {
-	return corev1.ObjectReference{APIVersion: apiVersion, Kind: kind, Namespace: obj.GetNamespace(), Name: obj.GetName(), UID: obj.GetUID()}
+	return corev1.ObjectReference{
+		APIVersion: apiVersion,
+		Kind:       kind,
+		Namespace:  obj.GetNamespace(),
+		Name:       obj.GetName(),
+		UID:        obj.GetUID(),
+	}
 }
 
 // recordEvent creates a Kubernetes event for an object. A failure is logged and not retried.
 func (s *kubeAPI) recordEvent(ctx context.Context, ref corev1.ObjectReference, e event) {
-	if _, err := s.kube.EventsV1().Events(cmp.Or(ref.Namespace, metav1.NamespaceDefault)).Create(ctx, &eventsv1.Event{ObjectMeta: metav1.ObjectMeta{GenerateName: ref.Name + "-"},
-		EventTime: metav1.NowMicro(), ReportingController: "quorate", ReportingInstance: "quorate-services", Action: "Announce", Regarding: ref,
-		Type: e.kind, Reason: e.reason, Note: e.note[:min(len(e.note), maxEventNote)]}, metav1.CreateOptions{}); err != nil {
+	if _, err := s.kube.EventsV1().Events(cmp.Or(ref.Namespace, metav1.NamespaceDefault)).Create(ctx,
+		&eventsv1.Event{ObjectMeta: metav1.ObjectMeta{GenerateName: ref.Name + "-"},
+			EventTime: metav1.NowMicro(), ReportingController: "quorate", ReportingInstance: "quorate-services",
+			Action: "Announce", Regarding: ref,
+			Type: e.kind, Reason: e.reason, Note: e.note[:min(len(e.note), maxEventNote)]},
+		metav1.CreateOptions{}); err != nil {
 		slog.Warn("cannot record event", "object", ref.Namespace+"/"+ref.Name, "note", e.note, "error", err)
 	}
 }
@@ -170,12 +191,29 @@ func (s *kubeAPI) nodesByMemberName(st nodestatus.Status) map[string]*corev1.Nod
 
 func memberMatchesNode(m nodestatus.MemberStatus, n *corev1.Node) bool {
 	addr, _ := netip.ParseAddrPort(m.Address)
-	return n.Name == m.Name || slices.ContainsFunc(n.Status.Addresses, func(a corev1.NodeAddress) bool { return a.Address == addr.Addr().String() })
+	return n.Name == m.Name ||
+		slices.ContainsFunc(n.Status.Addresses, func(a corev1.NodeAddress) bool {
+			return a.Address == addr.Addr().String()
+		})
 }
 
 // applyObject creates or updates an object in this program's namespace, using server-side apply.
-func (s *kubeAPI) applyObject(ctx context.Context, resource schema.GroupVersionResource, kind, name string, labels jsonObject, key string, value jsonObject) error {
-	o := &unstructured.Unstructured{Object: jsonObject{"apiVersion": resource.GroupVersion().String(), "kind": kind, key: value, "metadata": jsonObject{"name": name, "labels": labels}}}
+func (s *kubeAPI) applyObject(
+	ctx context.Context,
+	resource schema.GroupVersionResource,
+	kind, name string,
+	labels jsonObject,
+	key string,
+	value jsonObject,
+) error {
+	o := &unstructured.Unstructured{
+		Object: jsonObject{
+			"apiVersion": resource.GroupVersion().String(),
+			"kind":       kind,
+			key:          value,
+			"metadata":   jsonObject{"name": name, "labels": labels},
+		},
+	}
 	r := s.dynamic.Resource(resource).Namespace(s.namespace)
 	opts := metav1.ApplyOptions{FieldManager: "quorate", Force: true}
 	_, err := r.Apply(ctx, name, o, opts)

@@ -24,7 +24,9 @@ const maxPeers = 7 // the limit on peers in a configuration file
 // that are both unreachable and unknown to Kubernetes. It reports none as departed if a running
 // member is unknown to Kubernetes, because that suggests that members cannot be matched to
 // Kubernetes nodes by name or address in this cluster.
-func findDepartedMembers(st nodestatus.Status, nodes map[string]*corev1.Node) (addrs []string, gone []nodestatus.MemberStatus) {
+func findDepartedMembers(
+	st nodestatus.Status, nodes map[string]*corev1.Node,
+) (addrs []string, gone []nodestatus.MemberStatus) {
 	unmatchedAlive := false
 	for _, m := range st.Members {
 		if n := nodes[m.Name]; n != nil {
@@ -51,7 +53,8 @@ func (c *controller) syncMembers(ctx context.Context, st nodestatus.Status) erro
 	addrs, gone := findDepartedMembers(st, c.nodesByMemberName(st))
 	gone = slices.DeleteFunc(gone, func(m nodestatus.MemberStatus) bool { return c.refusals[m.Instance].reason != "" })
 	if text := strings.Join(addrs, ","); text != c.publishedPeers {
-		if err := c.applyObject(ctx, corev1.SchemeGroupVersion.WithResource("configmaps"), "ConfigMap", membersConfigMap, jsonObject{}, "data", jsonObject{"peers": text}); err != nil {
+		if err := c.applyObject(ctx, corev1.SchemeGroupVersion.WithResource("configmaps"), "ConfigMap",
+			membersConfigMap, jsonObject{}, "data", jsonObject{"peers": text}); err != nil {
 			return err
 		}
 		c.publishedPeers = text
@@ -70,7 +73,8 @@ func (c *controller) syncMembers(ctx context.Context, st nodestatus.Status) erro
 		}
 		_, err := c.daemon.Remove(ctx, api.NodeRequest{Node: m.Name})
 		if err != nil {
-			slog.Warn("cannot remove a member whose Kubernetes node was deleted; will retry", "node", m.Name, "error", err)
+			slog.Warn("cannot remove a member whose Kubernetes node was deleted; will retry",
+				"node", m.Name, "error", err)
 		} else {
 			slog.Info("removed a member whose Kubernetes node was deleted", "node", m.Name)
 		}
@@ -97,7 +101,8 @@ func writeDaemonConfig(templateFile, membersFile, outFile string) error {
 	}
 	peers := hostPortPattern.FindAllString(string(peersPattern.Find(text)), -1)
 	if peers == nil {
-		return fmt.Errorf("%s must have a line such as peers: [10.0.0.21:7960, 10.0.0.22:7960, 10.0.0.23:7960]", templateFile)
+		return fmt.Errorf("%s must have a line such as peers: [10.0.0.21:7960, 10.0.0.22:7960, 10.0.0.23:7960]",
+			templateFile)
 	}
 	_, port, _ := net.SplitHostPort(peers[0])
 	self := net.JoinHostPort(os.Getenv("HOST_IP"), port)
@@ -105,7 +110,9 @@ func writeDaemonConfig(templateFile, membersFile, outFile string) error {
 		others := slices.DeleteFunc(strings.Split(string(text), ","), func(p string) bool { return p == self })
 		peers = append([]string{self}, others[:min(len(others), maxPeers-1)]...)
 	} else if !slices.Contains(peers, self) {
-		return fmt.Errorf("%s is not one of the nodes that form the cluster (%s): it joins when they have", self, strings.Join(peers, ", "))
+		return fmt.Errorf("%s is not one of the nodes that form the cluster (%s): it joins when they have",
+			self, strings.Join(peers, ", "))
 	}
-	return os.WriteFile(outFile, peersPattern.ReplaceAll(text, []byte(`peers: ["`+strings.Join(peers, `", "`)+`"]`)), 0o600)
+	return os.WriteFile(outFile, peersPattern.ReplaceAll(text, []byte(`peers: ["`+strings.Join(peers, `", "`)+`"]`)),
+		0o600)
 }

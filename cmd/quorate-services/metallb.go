@@ -80,7 +80,13 @@ func decodeObjects[T any](all []unstructured.Unstructured) []T {
 	out := make([]T, len(all))
 	for i, o := range all {
 		// Keep only the metadata that matters here, because the objects are stored (see savedState).
-		meta := metav1.ObjectMeta{Namespace: o.GetNamespace(), Name: o.GetName(), UID: o.GetUID(), Labels: o.GetLabels(), CreationTimestamp: o.GetCreationTimestamp()}
+		meta := metav1.ObjectMeta{
+			Namespace:         o.GetNamespace(),
+			Name:              o.GetName(),
+			UID:               o.GetUID(),
+			Labels:            o.GetLabels(),
+			CreationTimestamp: o.GetCreationTimestamp(),
+		}
 		text, _ := json.Marshal(jsonObject{"metadata": meta, "spec": o.Object["spec"]})
 		_ = json.Unmarshal(text, &out[i])
 	}
@@ -90,7 +96,14 @@ func decodeObjects[T any](all []unstructured.Unstructured) []T {
 // toPool converts the IPAddressPool to a pool with the same allocation rules as in MetalLB.
 func (a *addressPool) toPool(namespaces []*corev1.Namespace) (*pool, error) {
 	spans, err := parseRanges(a.Spec.Addresses, false)
-	p := &pool{namespace: a.Namespace, name: a.Name, ranges: spans, explicitOnly: a.Spec.AutoAssign != nil && !*a.Spec.AutoAssign, avoidBuggyIPs: a.Spec.AvoidBuggyIPs, priority: math.MaxInt}
+	p := &pool{
+		namespace:     a.Namespace,
+		name:          a.Name,
+		ranges:        spans,
+		explicitOnly:  a.Spec.AutoAssign != nil && !*a.Spec.AutoAssign,
+		avoidBuggyIPs: a.Spec.AvoidBuggyIPs,
+		priority:      math.MaxInt,
+	}
 	alloc := a.Spec.ServiceAllocation
 	if alloc == nil || err != nil {
 		return p, err
@@ -118,13 +131,19 @@ func (a *addressPool) toPool(namespaces []*corev1.Namespace) (*pool, error) {
 // specs[i], and nodes is keyed by quorate member name.
 func (a *l2Advertisement) applyToPools(specs []addressPool, pools []*pool, nodes map[string]*corev1.Node) error {
 	sels, err := parseSelectors(a.Spec.IPAddressPoolSelectors, a.Spec.NodeSelectors, a.Spec.ServiceSelectors)
-	if name, bad := slicesx.Find(a.Spec.Interfaces, func(d string) bool { return d == "" || len(d) > 15 || strings.ContainsAny(d, "/: \t\n") }); bad {
+	if name, bad := slicesx.Find(a.Spec.Interfaces, func(d string) bool {
+		return d == "" || len(d) > 15 || strings.ContainsAny(d, "/: \t\n")
+	}); bad {
 		err = errors.Join(err, fmt.Errorf("interfaces: %q is not a valid interface name", name))
 	}
 	if err != nil {
 		return err
 	}
-	scope := &announceScope{interfaces: slices.Clone(a.Spec.Interfaces), arpInterfaces: a.Spec.Interfaces, services: sels[2]}
+	scope := &announceScope{
+		interfaces:    slices.Clone(a.Spec.Interfaces),
+		arpInterfaces: a.Spec.Interfaces,
+		services:      sels[2],
+	}
 	// Unless exactly one interface is listed, add the empty name, which stands for the interface in
 	// the VIP's subnet. Each node prefers that interface if it has one.
 	if len(scope.interfaces) != 1 {

@@ -28,7 +28,8 @@ func objects(t *testing.T, text string) (out []unstructured.Unstructured) {
 // TestMetalLB checks how each field of MetalLB's pools and advertisements affects a Service's VIP,
 // interface and nodes.
 func TestMetalLB(t *testing.T) {
-	from := decodeObjects[addressPool](objects(t, `{metadata: {name: cheap, namespace: m}, spec: {addresses: [10.0.0.0/30, "2001:db8::/126"], avoidBuggyIPs: true}}
+	from := decodeObjects[addressPool](objects(t,
+		`{metadata: {name: cheap, namespace: m}, spec: {addresses: [10.0.0.0/30, "2001:db8::/126"], avoidBuggyIPs: true}}
 ---
 {metadata: {name: dear, namespace: m, labels: {kind: dear}}, spec: {addresses: ["192.0.2.0 - 192.0.2.1"], autoAssign: false}}
 ---
@@ -37,13 +38,20 @@ func TestMetalLB(t *testing.T) {
 {metadata: {name: soon, namespace: m}, spec: {addresses: [10.2.0.0/32], serviceAllocation: {priority: 9, namespaceSelectors: [{matchLabels: {team: x}}], serviceSelectors: [{matchExpressions: [{key: app, operator: In, values: [web]}]}]}}}
 ---
 {metadata: {name: silent, namespace: m}, spec: {addresses: [10.3.0.0/32], autoAssign: false}}`))
-	ads := decodeObjects[l2Advertisement](objects(t, `{metadata: {name: one, namespace: m}, spec: {ipAddressPools: [cheap, late, soon], nodeSelectors: [{matchLabels: {rack: "1"}}], interfaces: [eth1]}}
+	ads := decodeObjects[l2Advertisement](objects(t,
+		`{metadata: {name: one, namespace: m}, spec: {ipAddressPools: [cheap, late, soon], nodeSelectors: [{matchLabels: {rack: "1"}}], interfaces: [eth1]}}
 ---
 {metadata: {name: two, namespace: m}, spec: {ipAddressPoolSelectors: [{matchLabels: {kind: dear}}], serviceSelectors: [{matchLabels: {app: web}}]}}
 ---
 {metadata: {name: elsewhere, namespace: other}, spec: {}}`))
-	racks := map[string]*corev1.Node{"n1": {ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"rack": "1"}}}, "n2": {}, "n3": {ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"rack": "1"}}}}
-	namespaces := []*corev1.Namespace{{ObjectMeta: metav1.ObjectMeta{Name: "b", Labels: map[string]string{"team": "x"}}}}
+	racks := map[string]*corev1.Node{
+		"n1": {ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"rack": "1"}}},
+		"n2": {},
+		"n3": {ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"rack": "1"}}},
+	}
+	namespaces := []*corev1.Namespace{
+		{ObjectMeta: metav1.ObjectMeta{Name: "b", Labels: map[string]string{"team": "x"}}},
+	}
 	var all pools
 	for i := range from {
 		p := must.Get(from[i].toPool(namespaces))(t)
@@ -93,7 +101,8 @@ func TestMetalLB(t *testing.T) {
 // TestBadAdvertisement checks that an L2Advertisement is rejected before it can make the cluster
 // configuration invalid.
 func TestBadAdvertisement(t *testing.T) {
-	for _, bad := range []string{`{spec: {interfaces: ["eth0, checks: [x]"]}}`, `{spec: {interfaces: [""]}}`, `{spec: {nodeSelectors: [{matchExpressions: [{key: a, operator: Like}]}]}}`} {
+	for _, bad := range []string{`{spec: {interfaces: ["eth0, checks: [x]"]}}`, `{spec: {interfaces: [""]}}`,
+		`{spec: {nodeSelectors: [{matchExpressions: [{key: a, operator: Like}]}]}}`} {
 		if err := decodeObjects[l2Advertisement](objects(t, bad))[0].applyToPools(nil, nil, nil); err == nil {
 			t.Errorf("%s is taken", bad)
 		}
@@ -107,7 +116,15 @@ func TestSharing(t *testing.T) {
 		namespace, mine, its string
 		wants                bool
 		want                 bool
-	}{{"default", "", "", true, true}, {"default", "", "", false, false}, {"default", "k", "k", false, true}, {"default", "k", "", true, false}, {"other", "", "", true, false}, {"other", "k", "k", true, true}, {"other", "k", "l", true, false}} {
+	}{
+		{"default", "", "", true, true},
+		{"default", "", "", false, false},
+		{"default", "k", "k", false, true},
+		{"default", "k", "", true, false},
+		{"other", "", "", true, false},
+		{"other", "k", "k", true, true},
+		{"other", "k", "l", true, false},
+	} {
 		first := service("first", 2, "", "10.0.0.9", 80)
 		second := service("second", 1, "", "", 81)
 		if tt.wants {
@@ -116,7 +133,12 @@ func TestSharing(t *testing.T) {
 		second.Namespace = tt.namespace
 		first.Annotations["quorate/share"] = tt.mine
 		second.Annotations["metallb.universe.tf/allow-shared-ip"] = tt.its
-		got := after(newPlan(planInput{members: nodes, maxVIPs: 4, pools: poolsOf(t, "10.0.0.9"), services: []*corev1.Service{first, second}}))
+		got := after(newPlan(planInput{
+			members:  nodes,
+			maxVIPs:  4,
+			pools:    poolsOf(t, "10.0.0.9"),
+			services: []*corev1.Service{first, second},
+		}))
 		if got["first"] != "10.0.0.9" || (got["second"] != "") != tt.want {
 			t.Errorf("%+v: %v", tt, got)
 		}
@@ -134,7 +156,13 @@ func TestRecordRefusals(t *testing.T) {
 	all[3].Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "10.0.0.4"}} // as from another program, which left it on a host
 	room := 4
 	plan := func() *plan {
-		s := planInput{members: nodes, maxVIPs: room, pools: poolsOf(t, "10.0.0.1-10.0.0.9"), services: all, refusals: c.refusals}
+		s := planInput{
+			members:  nodes,
+			maxVIPs:  room,
+			pools:    poolsOf(t, "10.0.0.1-10.0.0.9"),
+			services: all,
+			refusals: c.refusals,
+		}
 		return newPlan(s)
 	}
 	for range maxApplyAttempts {
@@ -144,8 +172,10 @@ func TestRecordRefusals(t *testing.T) {
 		for _, g := range groups {
 			for _, n := range nodes {
 				never := slices.Contains(g.excludedNodes, n)
-				if n == "n2" && g.services[0].Name == "own" || !never && (g.services[0].Name == "bad" || g.services[0].Name == "lonely" && n != "n1") {
-					refused += fmt.Sprintf("%s: services:2:3: vips.%s.addresses[%s]: is not in any subnet of this host\n", n, g.name, g.addr)
+				if n == "n2" && g.services[0].Name == "own" ||
+					!never && (g.services[0].Name == "bad" || g.services[0].Name == "lonely" && n != "n1") {
+					refused += fmt.Sprintf("%s: services:2:3: vips.%s.addresses[%s]: is not in any subnet of this host\n",
+						n, g.name, g.addr)
 				}
 			}
 		}

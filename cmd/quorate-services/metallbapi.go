@@ -49,7 +49,9 @@ var (
 
 // listObjects lists a resource in one namespace, or in all. defined is false if the API server does
 // not have the resource.
-func (s *kubeAPI) listObjects(ctx context.Context, resource schema.GroupVersionResource, namespace string) (items []unstructured.Unstructured, defined bool, err error) {
+func (s *kubeAPI) listObjects(
+	ctx context.Context, resource schema.GroupVersionResource, namespace string,
+) (items []unstructured.Unstructured, defined bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	// Resource version 0 lets the API server answer from its cache, which is cheap.
@@ -81,12 +83,16 @@ func (c *controller) refreshPools(ctx context.Context, vips []netip.Addr) error 
 		if o.GetNamespace() == c.namespace || slices.Contains(c.poolNamespaces, o.GetNamespace()) {
 			return true
 		}
-		misplaced = append(misplaced, notApplied(o.GetKind(), &o, false, fmt.Errorf("quorate reads pools and advertisements only from the namespaces %s; "+
-			"move the object, or add its namespace to --pool-namespaces", strings.Join(append([]string{c.namespace}, c.poolNamespaces...), ", "))))
+		misplaced = append(misplaced,
+			notApplied(o.GetKind(), &o, false,
+				fmt.Errorf("quorate reads pools and advertisements only from the namespaces %s; "+
+					"move the object, or add its namespace to --pool-namespaces",
+					strings.Join(append([]string{c.namespace}, c.poolNamespaces...), ", "))))
 		return false
 	}
 	c.poolObjects = filter(pools, trusted)
-	c.state.poolConfig, c.poolWarnings = c.state.update(decodeObjects[addressPool](c.poolObjects), decodeObjects[l2Advertisement](filter(ads, trusted)), vips)
+	c.state.poolConfig, c.poolWarnings = c.state.update(decodeObjects[addressPool](c.poolObjects),
+		decodeObjects[l2Advertisement](filter(ads, trusted)), vips)
 	c.poolWarnings = append(c.poolWarnings, misplaced...)
 	c.poolsKnown = true
 	return nil
@@ -119,8 +125,9 @@ func (c *controller) warnAboutBGP(ctx context.Context) {
 		for _, resource := range bgpResources {
 			items, _, _ := c.listObjects(ctx, resource, metav1.NamespaceAll) // an error only costs a warning
 			for _, o := range items {
-				warnings = append(warnings, objectWarning{objectRef(o.GetAPIVersion(), o.GetKind(), &o), reasonNotApplied,
-					"This object is ignored: quorate announces Services only at layer 2, through L2Advertisements, and not over BGP"})
+				warnings = append(warnings,
+					objectWarning{objectRef(o.GetAPIVersion(), o.GetKind(), &o), reasonNotApplied,
+						"This object is ignored: quorate announces Services only at layer 2, through L2Advertisements, and not over BGP"})
 			}
 		}
 		log.record(ctx, &c.kubeAPI, warnings)
@@ -138,7 +145,9 @@ type poolUsage struct {
 func (pl *plan) poolUsage() (out []poolUsage) {
 	var merged []*pool
 	for _, p := range pl.pools {
-		same, found := slicesx.Find(merged, func(o *pool) bool { return o.namespace == p.namespace && o.name == p.name })
+		same, found := slicesx.Find(merged, func(o *pool) bool {
+			return o.namespace == p.namespace && o.name == p.name
+		})
 		switch {
 		case p.retired:
 		case found:
@@ -178,18 +187,29 @@ func (c *controller) syncPoolStatuses(ctx context.Context, usage []poolUsage) (e
 	budget := maxWritesPerPass
 	for _, o := range c.poolObjects {
 		// An invalid pool has no usage, and therefore no available addresses.
-		u, _ := slicesx.Find(usage, func(u poolUsage) bool { return u.namespace == o.GetNamespace() && u.name == o.GetName() })
-		want := jsonObject{"assignedIPv4": u.assigned[0], "assignedIPv6": u.assigned[1], "availableIPv4": u.available[0], "availableIPv6": u.available[1]}
+		u, _ := slicesx.Find(usage, func(u poolUsage) bool {
+			return u.namespace == o.GetNamespace() && u.name == o.GetName()
+		})
+		want := jsonObject{
+			"assignedIPv4":  u.assigned[0],
+			"assignedIPv6":  u.assigned[1],
+			"availableIPv4": u.available[0],
+			"availableIPv6": u.available[1],
+		}
 		have, _ := o.Object["status"].(jsonObject)
-		current := !slices.ContainsFunc(slices.Collect(maps.Keys(want)), func(key string) bool { return have[key] != want[key] })
+		current := !slices.ContainsFunc(slices.Collect(maps.Keys(want)), func(key string) bool {
+			return have[key] != want[key]
+		})
 		if current || budget == 0 {
 			continue
 		}
 		budget--
 		patch, _ := json.Marshal(jsonObject{"status": want})
-		_, patchErr := c.dynamic.Resource(poolResource).Namespace(o.GetNamespace()).Patch(ctx, o.GetName(), types.MergePatchType, patch, metav1.PatchOptions{}, "status")
+		_, patchErr := c.dynamic.Resource(poolResource).Namespace(o.GetNamespace()).Patch(ctx, o.GetName(),
+			types.MergePatchType, patch, metav1.PatchOptions{}, "status")
 		if patchErr != nil && !apierrors.IsNotFound(patchErr) {
-			err = errors.Join(err, fmt.Errorf("update the status of IPAddressPool %s/%s: %w", o.GetNamespace(), o.GetName(), patchErr))
+			err = errors.Join(err, fmt.Errorf("update the status of IPAddressPool %s/%s: %w",
+				o.GetNamespace(), o.GetName(), patchErr))
 		}
 	}
 	return err
@@ -221,8 +241,16 @@ func (c *controller) syncL2Statuses(ctx context.Context, pl *plan) error {
 		}
 		g.Go(func() error {
 			return c.applyObject(ctx, resource, "ServiceL2Status", name,
-				jsonObject{"metallb.io/node": cl.owner, "metallb.io/service-name": cl.svc.Name, "metallb.io/service-namespace": cl.svc.Namespace},
-				"status", jsonObject{"node": cl.owner, "serviceName": cl.svc.Name, "serviceNamespace": cl.svc.Namespace})
+				jsonObject{
+					"metallb.io/node":              cl.owner,
+					"metallb.io/service-name":      cl.svc.Name,
+					"metallb.io/service-namespace": cl.svc.Namespace,
+				},
+				"status", jsonObject{
+					"node":             cl.owner,
+					"serviceName":      cl.svc.Name,
+					"serviceNamespace": cl.svc.Namespace,
+				})
 		})
 	}
 	for name := range obsolete {

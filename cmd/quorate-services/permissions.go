@@ -57,18 +57,47 @@ func (c *controller) permissions() []permission {
 		{verbs: read, resource: "namespaces"},
 		{verbs: patch, resource: "services/status"},
 		{verbs: create, group: "coordination.k8s.io", resource: "leases", namespace: c.namespace},
-		{verbs: []string{"get", "update"}, group: "coordination.k8s.io", resource: "leases", namespace: c.namespace, name: leaseName},
+		{
+			verbs:     []string{"get", "update"},
+			group:     "coordination.k8s.io",
+			resource:  "leases",
+			namespace: c.namespace,
+			name:      leaseName,
+		},
 		{verbs: list, group: "metallb.io", resource: "ipaddresspools", neededFor: poolsNeededFor},
 		{verbs: list, group: "metallb.io", resource: "l2advertisements", neededFor: poolsNeededFor},
 		{verbs: create, group: "events.k8s.io", resource: "events", neededFor: "events"},
-		{verbs: read, group: "discovery.k8s.io", resource: "endpointslices", neededFor: "moving Local Services off cordoned nodes, and reporting that they are down"},
+		{
+			verbs:     read,
+			group:     "discovery.k8s.io",
+			resource:  "endpointslices",
+			neededFor: "moving Local Services off cordoned nodes, and reporting that they are down",
+		},
 		{verbs: patch, group: "metallb.io", resource: "ipaddresspools/status", neededFor: "the status of pools"},
-		{verbs: []string{"list", "create", "patch", "delete"}, group: "metallb.io", resource: "servicel2statuses", namespace: c.namespace, neededFor: "ServiceL2Status objects"},
+		{
+			verbs:     []string{"list", "create", "patch", "delete"},
+			group:     "metallb.io",
+			resource:  "servicel2statuses",
+			namespace: c.namespace,
+			neededFor: "ServiceL2Status objects",
+		},
 		{verbs: create, resource: "configmaps", namespace: c.namespace, neededFor: stateNeededFor},
-		{verbs: []string{"get", "list", "watch", "patch"}, resource: "configmaps", namespace: c.namespace, name: stateName, neededFor: stateNeededFor},
+		{
+			verbs:     []string{"get", "list", "watch", "patch"},
+			resource:  "configmaps",
+			namespace: c.namespace,
+			name:      stateName,
+			neededFor: stateNeededFor,
+		},
 	}
 	if c.syncNodes {
-		all = append(all, permission{verbs: patch, resource: "configmaps", namespace: c.namespace, name: "quorate-members", neededFor: "--nodes"})
+		all = append(all, permission{
+			verbs:     patch,
+			resource:  "configmaps",
+			namespace: c.namespace,
+			name:      "quorate-members",
+			neededFor: "--nodes",
+		})
 	}
 	return all
 }
@@ -93,7 +122,8 @@ func (m missingPermissions) required() error {
 	if names == nil {
 		return nil
 	}
-	return fmt.Errorf("missing RBAC permissions: %s. Apply the manifests or the Helm chart of this version", strings.Join(names, "; "))
+	return fmt.Errorf("missing RBAC permissions: %s. Apply the manifests or the Helm chart of this version",
+		strings.Join(names, "; "))
 }
 
 // checkPermissions asks the API server which permissions the controller lacks. Every authenticated
@@ -107,8 +137,15 @@ func (c *controller) checkPermissions(ctx context.Context) (missing missingPermi
 		for _, verb := range p.verbs {
 			request := &authorizationv1.SelfSubjectAccessReview{}
 			request.Spec.ResourceAttributes = &authorizationv1.ResourceAttributes{
-				Verb: verb, Group: p.group, Resource: resource, Subresource: subresource, Namespace: p.namespace, Name: p.name}
-			review, err := c.kube.AuthorizationV1().SelfSubjectAccessReviews().Create(ctx, request, metav1.CreateOptions{})
+				Verb:        verb,
+				Group:       p.group,
+				Resource:    resource,
+				Subresource: subresource,
+				Namespace:   p.namespace,
+				Name:        p.name,
+			}
+			review, err := c.kube.AuthorizationV1().SelfSubjectAccessReviews().Create(ctx, request,
+				metav1.CreateOptions{})
 			if err != nil {
 				return nil, err
 			}
@@ -146,7 +183,8 @@ func (c *controller) watchPermissions(ctx context.Context) {
 		}
 		for _, p := range missing {
 			if p.neededFor != "" {
-				slog.Warn("missing RBAC permission; apply the manifests or the Helm chart of this version", "permission", p.String(), "needed_for", p.neededFor)
+				slog.Warn("missing RBAC permission; apply the manifests or the Helm chart of this version",
+					"permission", p.String(), "needed_for", p.neededFor)
 			}
 		}
 	}

@@ -55,7 +55,9 @@ func classifyNodes(st nodestatus.Status, nodes map[string]*corev1.Node) (members
 }
 
 func hasCondition(n *corev1.Node, kind corev1.NodeConditionType, status corev1.ConditionStatus) bool {
-	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool { return c.Type == kind && c.Status == status })
+	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
+		return c.Type == kind && c.Status == status
+	})
 }
 
 // vipInterfaces specifies the network interfaces of a VIP.
@@ -94,7 +96,9 @@ func (pl *plan) placeGroup(g *group) bool {
 		if reason != "" {
 			c.setProblem("AddressRefused", "VIP %s %s", g.addr, reason)
 		} else if len(scope.nodes) == 0 {
-			c.setProblem("NotAnnounced", "VIP %s is not announced: no L2Advertisement selects its pool, this Service and at least one node", g.addr)
+			c.setProblem("NotAnnounced",
+				"VIP %s is not announced: no L2Advertisement selects its pool, this Service and at least one node",
+				g.addr)
 		}
 	}
 	return reason == "" && len(scope.nodes) > 0
@@ -107,7 +111,9 @@ func (pl *plan) scopesFor(c *claim, a netip.Addr) []*announceScope {
 	if p == nil {
 		p, _ = slicesx.Find(pl.pools, func(p *pool) bool { return p.contains(a) })
 		if slices.Contains(c.addrs, a) {
-			c.setWarning("AddressOutsidePool", "VIP %s is no longer in a pool that this Service may use. The Service keeps it until it requests another address or pool", a)
+			c.setWarning("AddressOutsidePool",
+				"VIP %s is no longer in a pool that this Service may use. The Service keeps it until it requests another address or pool",
+				a)
 		}
 	}
 	if p == nil || p.fromFlag {
@@ -136,7 +142,9 @@ func (pl *plan) chooseInterface(g *group, scope announceScope) (capable []string
 		return capable
 	}
 	for _, c := range pl.claimsByAddr[g.addr] {
-		c.setWarning("InterfaceUnavailable", "no node can use the interfaces that the L2Advertisement lists for VIP %s, so the VIP stays on its previous interface", g.addr)
+		c.setWarning("InterfaceUnavailable",
+			"no node can use the interfaces that the L2Advertisement lists for VIP %s, so the VIP stays on its previous interface",
+			g.addr)
 	}
 	for _, iface := range scope.interfaces {
 		pl.unusableInterfaces[iface] = true
@@ -162,7 +170,8 @@ func (pl *plan) selectNodes(g *group, capable []string) []string {
 	return filter(capable, func(n string) bool {
 		// The owner of a Local Service is moved by followEndpoints, once another node is ready for
 		// the traffic. Without knowledge of the endpoints, any node may be the only one with a pod.
-		servesLocally := local && (pl.endpoints == nil || n == g.owner && pl.endpoints[serviceKey(g.services[0])].serving[n])
+		servesLocally := local &&
+			(pl.endpoints == nil || n == g.owner && pl.endpoints[serviceKey(g.services[0])].serving[n])
 		return !pl.excludedNodes[n] && (!pl.isAvoided(g, n) || servesLocally || slices.Contains(needed, n))
 	})
 }

@@ -57,7 +57,8 @@ func TestLocalServiceFollowsPod(t *testing.T) {
 	}
 	f.setPods(web)
 	f.expect(web, "[10.0.0.208] n2 False NoLocalEndpoint")
-	f.expectHTTP("/metrics", http.StatusOK, `quorate_services_service_up{service_namespace="default",service_name="web"} 0`)
+	f.expectHTTP("/metrics", http.StatusOK,
+		`quorate_services_service_up{service_namespace="default",service_name="web"} 0`)
 }
 
 func TestExcludedNodes(t *testing.T) {
@@ -81,13 +82,17 @@ func TestExcludedNodes(t *testing.T) {
 		want     string
 		excluded []string
 	}{
-		{"network unavailable", condition(corev1.NodeNetworkUnavailable, "True", "n1"), "n2 True Answered", []string{"n1"}},
-		{"network unavailable everywhere", condition(corev1.NodeNetworkUnavailable, "True", nodes...), "n1 False NodeCannotForward", nodes},
+		{"network unavailable", condition(corev1.NodeNetworkUnavailable, "True", "n1"), "n2 True Answered",
+			[]string{"n1"}},
+		{"network unavailable everywhere", condition(corev1.NodeNetworkUnavailable, "True", nodes...),
+			"n1 False NodeCannotForward", nodes},
 		{"not ready", condition(corev1.NodeReady, "False", "n1", "n2"), "n1 True Answered", []string{"n2"}},
 		{"readiness unknown", condition(corev1.NodeReady, "Unknown", "n1", "n2"), "n1 True Answered", nil},
 		{"deleted", remove("n1"), "n2 True Answered", []string{"n1"}},
 		{"no member matches a node", remove(nodes...), "n1 True Answered", nil},
-		{"labeled", func(f *fixture) { f.node("n1").Labels = map[string]string{corev1.LabelNodeExcludeBalancers: ""} }, "n2 True Answered", []string{"n1"}},
+		{"labeled", func(f *fixture) {
+			f.node("n1").Labels = map[string]string{corev1.LabelNodeExcludeBalancers: ""}
+		}, "n2 True Answered", []string{"n1"}},
 		{"all cordoned", func(f *fixture) {
 			for _, n := range nodes {
 				f.node(n).Spec.Unschedulable = true

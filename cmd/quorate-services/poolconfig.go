@@ -44,22 +44,28 @@ func notApplied(kind string, obj metav1.Object, hasValidVersion bool, err error)
 	if hasValidVersion {
 		outcome = "The last valid version of this " + kind + " remains active"
 	}
-	return objectWarning{objectRef(metalLBGroupVersion.String(), kind, obj), reasonNotApplied, fmt.Sprintf("%s: %v", outcome, err)}
+	return objectWarning{objectRef(metalLBGroupVersion.String(), kind, obj), reasonNotApplied,
+		fmt.Sprintf("%s: %v", outcome, err)}
 }
 
 func sameObject(a, b metav1.ObjectMeta) bool { return a.Namespace == b.Namespace && a.Name == b.Name }
 
 func olderFirst(a, b metav1.ObjectMeta) int {
-	return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
+	return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), cmp.Compare(a.Namespace, b.Namespace),
+		cmp.Compare(a.Name, b.Name))
 }
 
 // update returns the configuration that results from the objects now in the API server, and a
 // warning for each object that is not fully applied. vips lists the VIPs in use.
-func (prev poolConfig) update(pools []addressPool, ads []l2Advertisement, vips []netip.Addr) (next poolConfig, warnings []objectWarning) {
+func (prev poolConfig) update(
+	pools []addressPool, ads []l2Advertisement, vips []netip.Addr,
+) (next poolConfig, warnings []objectWarning) {
 	next.Pools, warnings = acceptPools(prev.Pools, pools)
 	for _, a := range ads {
 		if err := a.applyToPools(nil, nil, nil); err != nil {
-			last, found := slicesx.Find(prev.Advertisements, func(o l2Advertisement) bool { return sameObject(o.ObjectMeta, a.ObjectMeta) })
+			last, found := slicesx.Find(prev.Advertisements, func(o l2Advertisement) bool {
+				return sameObject(o.ObjectMeta, a.ObjectMeta)
+			})
 			warnings = append(warnings, notApplied("L2Advertisement", &a, found, err))
 			if !found {
 				continue
@@ -68,14 +74,18 @@ func (prev poolConfig) update(pools []addressPool, ads []l2Advertisement, vips [
 		}
 		next.Advertisements = append(next.Advertisements, a)
 	}
-	slices.SortFunc(next.Advertisements, func(a, b l2Advertisement) int { return olderFirst(a.ObjectMeta, b.ObjectMeta) })
+	slices.SortFunc(next.Advertisements, func(a, b l2Advertisement) int {
+		return olderFirst(a.ObjectMeta, b.ObjectMeta)
+	})
 	return next, append(warnings, next.retirePools(prev, vips)...)
 }
 
 // acceptPools returns the version of each pool that is active, sorted by name. A pool that is
 // invalid, or that overlaps another pool after an edit, keeps its version in previous.
 func acceptPools(previous, pools []addressPool) (accepted []addressPool, warnings []objectWarning) {
-	pools = slices.SortedFunc(slices.Values(pools), func(a, b addressPool) int { return olderFirst(a.ObjectMeta, b.ObjectMeta) })
+	pools = slices.SortedFunc(slices.Values(pools), func(a, b addressPool) int {
+		return olderFirst(a.ObjectMeta, b.ObjectMeta)
+	})
 	// Start from the new version of every pool, and revert one offender at a time. Edits that are
 	// only valid together, such as moving a range between two pools, are thereby accepted.
 	type candidate struct {
@@ -96,7 +106,8 @@ func acceptPools(previous, pools []addressPool) (accepted []addressPool, warning
 	}
 	for _, p := range pools {
 		c := &candidate{spec: p, edited: true}
-		if last, found := slicesx.Find(previous, func(o addressPool) bool { return sameObject(o.ObjectMeta, p.ObjectMeta) }); found {
+		if last, found := slicesx.Find(previous,
+			func(o addressPool) bool { return sameObject(o.ObjectMeta, p.ObjectMeta) }); found {
 			c.last, c.edited = &last, !reflect.DeepEqual(last.Spec.Addresses, p.Spec.Addresses)
 		}
 		var err error
@@ -111,8 +122,11 @@ func acceptPools(previous, pools []addressPool) (accepted []addressPool, warning
 			if !c.edited {
 				continue
 			}
-			if other, found := slicesx.Find(all, func(o *candidate) bool { return o != c && o.parsed != nil && o.parsed.overlaps(c.parsed) }); found {
-				revert(c, fmt.Errorf("its addresses overlap those of pool %s/%s", other.spec.Namespace, other.spec.Name))
+			if other, found := slicesx.Find(all, func(o *candidate) bool {
+				return o != c && o.parsed != nil && o.parsed.overlaps(c.parsed)
+			}); found {
+				revert(c, fmt.Errorf("its addresses overlap those of pool %s/%s",
+					other.spec.Namespace, other.spec.Name))
 				reverted = true
 			}
 		}
@@ -136,7 +150,9 @@ func (c *poolConfig) retirePools(prev poolConfig, vips []netip.Addr) (warnings [
 		parsed, _ := p.toPool(nil)
 		orphans = slices.DeleteFunc(orphans, parsed.contains)
 	}
-	candidates := slicesx.Map(prev.Pools, func(p addressPool) retiredPool { return retiredPool{p, prev.advertisementsFor(p)} })
+	candidates := slicesx.Map(prev.Pools, func(p addressPool) retiredPool {
+		return retiredPool{p, prev.advertisementsFor(p)}
+	})
 	for _, r := range append(candidates, prev.Retired...) {
 		parsed, _ := r.Pool.toPool(nil)
 		stranded := filter(orphans, parsed.contains)
@@ -144,11 +160,15 @@ func (c *poolConfig) retirePools(prev poolConfig, vips []netip.Addr) (warnings [
 			continue
 		}
 		orphans = slices.DeleteFunc(orphans, parsed.contains)
-		current, exists := slicesx.Find(c.Pools, func(p addressPool) bool { return sameObject(p.ObjectMeta, r.Pool.ObjectMeta) })
+		current, exists := slicesx.Find(c.Pools, func(p addressPool) bool {
+			return sameObject(p.ObjectMeta, r.Pool.ObjectMeta)
+		})
 		if exists {
 			r.Pool.Labels = current.Labels
-			warnings = append(warnings, objectWarning{objectRef(metalLBGroupVersion.String(), "IPAddressPool", &current), reasonOutsidePool,
-				fmt.Sprintf("Addresses that were removed from this pool are still in use by Services, which keep them: %v", stranded)})
+			warnings = append(warnings,
+				objectWarning{objectRef(metalLBGroupVersion.String(), "IPAddressPool", &current), reasonOutsidePool,
+					fmt.Sprintf("Addresses that were removed from this pool are still in use by Services, which keep them: %v",
+						stranded)})
 		}
 		// Advertisements are often deleted along with their pool, which must not withdraw the VIPs.
 		if ads := c.advertisementsFor(r.Pool); exists || len(ads) > 0 {

@@ -28,7 +28,8 @@ func localBackendsKey(s *corev1.Service) string {
 // lookupAnnotation returns the value of a quorate annotation on a Service. It falls back to the
 // equivalent MetalLB annotation, under either of MetalLB's two prefixes.
 func lookupAnnotation(s *corev1.Service, quorateKey, metalLBKey string) string {
-	return cmp.Or(s.Annotations["quorate/"+quorateKey], s.Annotations["metallb.io/"+metalLBKey], s.Annotations["metallb.universe.tf/"+metalLBKey])
+	return cmp.Or(s.Annotations["quorate/"+quorateKey], s.Annotations["metallb.io/"+metalLBKey],
+		s.Annotations["metallb.universe.tf/"+metalLBKey])
 }
 
 func requestedPool(s *corev1.Service) string { return lookupAnnotation(s, "pool", "address-pool") }
@@ -53,7 +54,8 @@ func publishedAddrs(s *corev1.Service) (out []netip.Addr) {
 }
 
 func requestedAddrsText(s *corev1.Service) string {
-	return cmp.Or(lookupAnnotation(s, "address", "loadBalancerIPs"), s.Annotations[kubeVIPAnnotation], s.Spec.LoadBalancerIP)
+	return cmp.Or(lookupAnnotation(s, "address", "loadBalancerIPs"), s.Annotations[kubeVIPAnnotation],
+		s.Spec.LoadBalancerIP)
 }
 
 func requestedAddrs(s *corev1.Service) (out []netip.Addr) {

@@ -63,7 +63,8 @@ func (c *controller) saveState(ctx context.Context, pl *plan, groups []group) er
 	if err != nil || string(text) == c.savedText {
 		return err
 	}
-	err = c.applyObject(ctx, corev1.SchemeGroupVersion.WithResource("configmaps"), "ConfigMap", stateName, jsonObject{}, "data", jsonObject{stateKey: string(text)})
+	err = c.applyObject(ctx, corev1.SchemeGroupVersion.WithResource("configmaps"), "ConfigMap", stateName, jsonObject{},
+		"data", jsonObject{stateKey: string(text)})
 	if err != nil {
 		return fmt.Errorf("write ConfigMap %s/%s: %w", c.namespace, stateName, err)
 	}

@@ -57,8 +57,16 @@ func indexGroups(st nodestatus.Status) map[netip.Addr]nodestatus.VIPStatus {
 }
 
 // computeStatuses returns a pass with an update for each Service whose status is out of date.
-func (c *controller) computeStatuses(ctx context.Context, pl *plan, all []*corev1.Service, st nodestatus.Status) *statusPass {
-	p := &statusPass{controller: c, plan: pl, groupsByAddr: indexGroups(st), nextDownSince: map[netip.Addr]time.Time{}, up: map[types.NamespacedName]bool{}}
+func (c *controller) computeStatuses(
+	ctx context.Context, pl *plan, all []*corev1.Service, st nodestatus.Status,
+) *statusPass {
+	p := &statusPass{
+		controller:    c,
+		plan:          pl,
+		groupsByAddr:  indexGroups(st),
+		nextDownSince: map[netip.Addr]time.Time{},
+		up:            map[types.NamespacedName]bool{},
+	}
 	for _, cl := range pl.claims {
 		p.addClaim(ctx, cl)
 	}
@@ -98,7 +106,8 @@ func (p *statusPass) addClaim(ctx context.Context, cl *claim) {
 		next.Status.LoadBalancer.Ingress = toIngress(cl.addrs)
 	}
 	published := publishedAddrs(next)
-	p.up[namespacedName(cl.svc)] = len(published) > 0 && !slices.ContainsFunc(published, func(a netip.Addr) bool { return !p.isUp(cl, a) })
+	p.up[namespacedName(cl.svc)] = len(published) > 0 &&
+		!slices.ContainsFunc(published, func(a netip.Addr) bool { return !p.isUp(cl, a) })
 
 	var e event
 	switch {
@@ -119,7 +128,12 @@ func (p *statusPass) addClaim(ctx context.Context, cl *claim) {
 
 // setCondition sets the condition of s, and returns the event to record if that changed it.
 func setCondition(s *corev1.Service, status metav1.ConditionStatus, reason, message string) event {
-	changed := meta.SetStatusCondition(&s.Status.Conditions, metav1.Condition{Type: conditionType, Status: status, Reason: reason, Message: message})
+	changed := meta.SetStatusCondition(&s.Status.Conditions, metav1.Condition{
+		Type:    conditionType,
+		Status:  status,
+		Reason:  reason,
+		Message: message,
+	})
 	switch {
 	case !changed:
 		return event{}
@@ -143,7 +157,8 @@ func (pl *plan) forwardingProblem(s *corev1.Service, node string) (reason, text 
 		return "NodeCannotForward", text + ", and no other node is eligible"
 	}
 	if endpoints, local := pl.endpoints[serviceKey(s)]; local && !endpoints.serving[node] {
-		return "NoLocalEndpoint", "has no ready endpoint of this Service. With externalTrafficPolicy Local, a pod must be ready on a node that may hold the VIP"
+		return "NoLocalEndpoint",
+			"has no ready endpoint of this Service. With externalTrafficPolicy Local, a pod must be ready on a node that may hold the VIP"
 	}
 	return "", ""
 }
@@ -170,7 +185,8 @@ func (p *statusPass) reportDown(ctx context.Context, cl *claim, a netip.Addr) {
 	reason, refused := p.explainDown(ctx, v)
 	if refused && !slices.Contains(publishedAddrs(cl.svc), a) {
 		p.refusals[a] = refusal{reason, time.Now().Add(retryInterval)}
-		p.recordEvent(ctx, objectRef("v1", "Service", cl.svc), event{corev1.EventTypeWarning, "AddressRefused", fmt.Sprintf("VIP %s %s", a, reason)})
+		p.recordEvent(ctx, objectRef("v1", "Service", cl.svc),
+			event{corev1.EventTypeWarning, "AddressRefused", fmt.Sprintf("VIP %s %s", a, reason)})
 	} else if overdue && cl.reason == "" {
 		cl.setProblem("Unanswered", "VIP %s %s", a, reason)
 	}
@@ -208,7 +224,8 @@ func (c *controller) reportOutage(ctx context.Context, st nodestatus.Status, rea
 	var updates []statusUpdate
 	for _, s := range filter(listCached[corev1.Service](c.allServices), c.managesService) {
 		published := publishedAddrs(s)
-		up[namespacedName(s)] = len(published) > 0 && !slices.ContainsFunc(published, func(a netip.Addr) bool { return !groups[a].Open })
+		up[namespacedName(s)] = len(published) > 0 &&
+			!slices.ContainsFunc(published, func(a netip.Addr) bool { return !groups[a].Open })
 		if up[namespacedName(s)] {
 			continue
 		}

@@ -68,11 +68,19 @@ func (a *adminCommand) Rollback(_ context.Context, r api.RollbackRequest, _ stri
 }
 
 func (a *adminCommand) History(context.Context) ([]api.Revision, error) {
-	return []api.Revision{{Revision: 1, Groups: 1}, {Revision: 2, At: time.Date(2026, 11, 22, 21, 54, 40, 0, time.Local), By: "root@n2", Groups: 2}}, a.err
+	return []api.Revision{
+		{Revision: 1, Groups: 1},
+		{Revision: 2, At: time.Date(2026, 11, 22, 21, 54, 40, 0, time.Local), By: "root@n2", Groups: 2},
+	}, a.err
 }
 
 func (a *adminCommand) Revision(_ context.Context, n uint64) (api.Revision, error) {
-	return api.Revision{Revision: n, By: "root@n2", Groups: 1, Document: "vips:\n  web:\n    addresses: [10.0.0.200/24]\n"}, a.err
+	return api.Revision{
+		Revision: n,
+		By:       "root@n2",
+		Groups:   1,
+		Document: "vips:\n  web:\n    addresses: [10.0.0.200/24]\n",
+	}, a.err
 }
 
 func (a *adminCommand) Events(after uint64) (api.Events, error) {
@@ -90,7 +98,11 @@ func (a *adminCommand) Snapshot(context.Context) (api.Snapshot, error) {
 }
 
 func (a *adminCommand) Keys(context.Context) ([]api.NodeKeys, error) {
-	return []api.NodeKeys{{Node: "n1", Keys: []string{"0a1b2c3d", "4e5f6071"}}, {Node: "n2", Keys: []string{"0a1b2c3d"}}, {Node: "n3", Problem: "it does not answer"}}, a.err
+	return []api.NodeKeys{
+		{Node: "n1", Keys: []string{"0a1b2c3d", "4e5f6071"}},
+		{Node: "n2", Keys: []string{"0a1b2c3d"}},
+		{Node: "n3", Problem: "it does not answer"},
+	}, a.err
 }
 
 func (a *adminCommand) RotateKey(context.Context) (api.KeyRotated, error) {
@@ -104,20 +116,50 @@ func (a *adminCommand) Restore(_ context.Context, s api.Snapshot, _ string) (api
 }
 
 func savedState() *fsm.State {
-	return &fsm.State{Cluster: fsm.ClusterID{9}, Name: "prod", Index: 17, Document: fsm.Document{Revision: 2, MaxHold: 5 * time.Second,
-		Groups: []fsm.Group{{Name: "web", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}, Placement: fsm.PlacementLeader,
-			Announce: fsm.Announce{Repeat: 5, Refresh: time.Minute}}}}}
+	return &fsm.State{
+		Cluster: fsm.ClusterID{9},
+		Name:    "prod",
+		Index:   17,
+		Document: fsm.Document{
+			Revision: 2,
+			MaxHold:  5 * time.Second,
+			Groups: []fsm.Group{
+				{
+					Name:      "web",
+					Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")},
+					Placement: fsm.PlacementLeader,
+					Announce:  fsm.Announce{Repeat: 5, Refresh: time.Minute},
+				},
+			},
+		},
+	}
 }
 
-var changed = api.Applied{PrevRevision: 3, Revision: 4, Diff: "@@ vips.web @@\n vips:\n   web:\n-    addresses: [10.0.0.200/24]\n+    addresses: [10.0.0.201/24]\n",
-	Effects: []string{"web: 10.0.0.200/24 removed, 10.0.0.201/24 added; the owner stays and obtains a new lease"}, ValidatedBy: []string{"n1", "n2"}, Unreachable: []string{"n3"},
-	Warnings: []string{"n2: vips.web.vrrp.interval: too short"}}
+var changed = api.Applied{
+	PrevRevision: 3,
+	Revision:     4,
+	Diff:         "@@ vips.web @@\n vips:\n   web:\n-    addresses: [10.0.0.200/24]\n+    addresses: [10.0.0.201/24]\n",
+	Effects:      []string{"web: 10.0.0.200/24 removed, 10.0.0.201/24 added; the owner stays and obtains a new lease"},
+	ValidatedBy:  []string{"n1", "n2"},
+	Unreachable:  []string{"n3"},
+	Warnings:     []string{"n2: vips.web.vrrp.interval: too short"},
+}
 
 // webExplained is web on n1, which n2 could not take.
-var webExplained = fsm.Explanation{Group: "web", Placement: "priority", Owner: "n1", Epoch: 17, Reason: "first", Together: []string{"mail"},
-	Candidates: []fsm.Candidate{{Name: "n1", Score: 150, Fit: true, Why: []string{"owns the group"}},
-		{Name: "n2", Score: 80, Why: []string{"fails a health check for this group"}}, {Name: "n3", Why: []string{"is a witness and never holds a VIP"}}},
-	Next: []string{"if n1 is lost, it stays without an owner"}}
+var webExplained = fsm.Explanation{
+	Group:     "web",
+	Placement: "priority",
+	Owner:     "n1",
+	Epoch:     17,
+	Reason:    "first",
+	Together:  []string{"mail"},
+	Candidates: []fsm.Candidate{
+		{Name: "n1", Score: 150, Fit: true, Why: []string{"owns the group"}},
+		{Name: "n2", Score: 80, Why: []string{"fails a health check for this group"}},
+		{Name: "n3", Why: []string{"is a witness and never holds a VIP"}},
+	},
+	Next: []string{"if n1 is lost, it stays without an owner"},
+}
 
 func TestAdminCommands(t *testing.T) {
 	nothing := api.Applied{PrevRevision: 3, Revision: 3, ValidatedBy: []string{}, Effects: []string{}}
@@ -126,39 +168,63 @@ func TestAdminCommands(t *testing.T) {
 		still bool // orders change nothing
 		args  []string
 	}{
-		"drain":            {args: []string{"drain"}},
-		"drain-idle":       {args: []string{"drain", "n3"}},
-		"drain-stays":      {still: true, admin: adminCommand{explain: webExplained}, args: []string{"drain", "n1"}},
-		"drain-unknown":    {admin: adminCommand{err: errors.New(`there is no node "n9"; quorate members lists them`)}, args: []string{"drain", "n9"}},
-		"move-json":        {args: []string{"move", "web", "n1", "--json"}},
-		"drain-json":       {args: []string{"drain", "--json"}},
-		"undrain-json":     {args: []string{"undrain", "n2", "--json"}},
-		"remove-json":      {args: []string{"remove", "n3", "--json"}},
-		"restore-json":     {admin: adminCommand{applied: changed}, args: []string{"snapshot", "restore", "DIR/snap.json", "--json"}},
-		"undrain":          {args: []string{"undrain", "n2"}},
-		"remove":           {args: []string{"remove", "n3"}},
-		"remove-refused":   {admin: adminCommand{err: errors.New("node n2 is alive and owns database")}, args: []string{"remove", "n2", "--force"}},
-		"apply":            {admin: adminCommand{applied: changed}, args: []string{"apply", "DIR/f.yaml"}},
-		"apply-dry":        {admin: adminCommand{applied: changed}, args: []string{"apply", "--dry-run", "DIR/f.yaml"}},
-		"apply-json":       {admin: adminCommand{applied: changed}, args: []string{"apply", "--json", "DIR/f.yaml"}},
-		"apply-same":       {admin: adminCommand{applied: nothing}, args: []string{"apply", "DIR/f.yaml"}},
-		"apply-refused":    {admin: adminCommand{err: errors.New("the document is at revision 4, applied by bob@n2")}, args: []string{"apply", "--seen", "3", "DIR/f.yaml"}},
-		"apply-no-file":    {args: []string{"apply", "DIR/none.yaml"}},
-		"apply-empty":      {args: []string{"apply", "DIR/empty.yaml"}},
-		"diff":             {admin: adminCommand{applied: changed}, args: []string{"diff", "DIR/f.yaml"}},
-		"diff-exit":        {admin: adminCommand{applied: changed}, args: []string{"diff", "--exit-code", "DIR/f.yaml"}},
-		"diff-same":        {admin: adminCommand{applied: nothing}, args: []string{"diff", "--exit-code", "DIR/f.yaml"}},
-		"history":          {args: []string{"history"}},
-		"history-json":     {args: []string{"history", "1", "--json"}},
-		"history-one":      {args: []string{"history", "2"}},
-		"rollback":         {admin: adminCommand{applied: changed}, args: []string{"rollback", "2"}},
-		"keys":             {args: []string{"keys"}},
-		"keys-json":        {args: []string{"keys", "--json"}},
-		"keys-rotate":      {args: []string{"keys", "rotate"}},
-		"keys-refused":     {admin: adminCommand{err: errors.New("user bob may not change the cluster's key: do it as root")}, args: []string{"keys", "rotate"}},
-		"explain":          {admin: adminCommand{explain: webExplained}, args: []string{"explain", "web"}},
-		"explain-json":     {admin: adminCommand{explain: webExplained}, args: []string{"explain", "web", "--json"}},
-		"snapshot-restore": {admin: adminCommand{applied: changed}, args: []string{"snapshot", "restore", "DIR/snap.json"}},
+		"drain":       {args: []string{"drain"}},
+		"drain-idle":  {args: []string{"drain", "n3"}},
+		"drain-stays": {still: true, admin: adminCommand{explain: webExplained}, args: []string{"drain", "n1"}},
+		"drain-unknown": {
+			admin: adminCommand{err: errors.New(`there is no node "n9"; quorate members lists them`)},
+			args:  []string{"drain", "n9"},
+		},
+		"move-json":    {args: []string{"move", "web", "n1", "--json"}},
+		"drain-json":   {args: []string{"drain", "--json"}},
+		"undrain-json": {args: []string{"undrain", "n2", "--json"}},
+		"remove-json":  {args: []string{"remove", "n3", "--json"}},
+		"restore-json": {
+			admin: adminCommand{applied: changed},
+			args:  []string{"snapshot", "restore", "DIR/snap.json", "--json"},
+		},
+		"undrain": {args: []string{"undrain", "n2"}},
+		"remove":  {args: []string{"remove", "n3"}},
+		"remove-refused": {
+			admin: adminCommand{err: errors.New("node n2 is alive and owns database")},
+			args:  []string{"remove", "n2", "--force"},
+		},
+		"apply":      {admin: adminCommand{applied: changed}, args: []string{"apply", "DIR/f.yaml"}},
+		"apply-dry":  {admin: adminCommand{applied: changed}, args: []string{"apply", "--dry-run", "DIR/f.yaml"}},
+		"apply-json": {admin: adminCommand{applied: changed}, args: []string{"apply", "--json", "DIR/f.yaml"}},
+		"apply-same": {admin: adminCommand{applied: nothing}, args: []string{"apply", "DIR/f.yaml"}},
+		"apply-refused": {
+			admin: adminCommand{err: errors.New("the document is at revision 4, applied by bob@n2")},
+			args:  []string{"apply", "--seen", "3", "DIR/f.yaml"},
+		},
+		"apply-no-file": {args: []string{"apply", "DIR/none.yaml"}},
+		"apply-empty":   {args: []string{"apply", "DIR/empty.yaml"}},
+		"diff":          {admin: adminCommand{applied: changed}, args: []string{"diff", "DIR/f.yaml"}},
+		"diff-exit": {
+			admin: adminCommand{applied: changed},
+			args:  []string{"diff", "--exit-code", "DIR/f.yaml"},
+		},
+		"diff-same": {
+			admin: adminCommand{applied: nothing},
+			args:  []string{"diff", "--exit-code", "DIR/f.yaml"},
+		},
+		"history":      {args: []string{"history"}},
+		"history-json": {args: []string{"history", "1", "--json"}},
+		"history-one":  {args: []string{"history", "2"}},
+		"rollback":     {admin: adminCommand{applied: changed}, args: []string{"rollback", "2"}},
+		"keys":         {args: []string{"keys"}},
+		"keys-json":    {args: []string{"keys", "--json"}},
+		"keys-rotate":  {args: []string{"keys", "rotate"}},
+		"keys-refused": {
+			admin: adminCommand{err: errors.New("user bob may not change the cluster's key: do it as root")},
+			args:  []string{"keys", "rotate"},
+		},
+		"explain":      {admin: adminCommand{explain: webExplained}, args: []string{"explain", "web"}},
+		"explain-json": {admin: adminCommand{explain: webExplained}, args: []string{"explain", "web", "--json"}},
+		"snapshot-restore": {
+			admin: adminCommand{applied: changed},
+			args:  []string{"snapshot", "restore", "DIR/snap.json"},
+		},
 		"snapshot-damaged": {args: []string{"snapshot", "restore", "DIR/damaged.json"}},
 		"snapshot-other":   {args: []string{"snapshot", "restore", "DIR/f.yaml"}},
 	} {
@@ -309,7 +375,8 @@ func TestSnapshotFile(t *testing.T) {
 	wide := must.Get(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().Bytes(b))(t) // as PowerShell saves a text
 	must.Do(t, os.WriteFile(file, wide, 0o600))
 	golden(t, "snapshot-print", dir, "snapshot", "print", file)
-	if code, _, stderr := quorate(t, "snapshot", "save", filepath.Join(dir, "no", "file"), "--socket", socket); code != exitFailed || !strings.Contains(stderr, "no such file") {
+	if code, _, stderr := quorate(t, "snapshot", "save", filepath.Join(dir, "no", "file"), "--socket",
+		socket); code != exitFailed || !strings.Contains(stderr, "no such file") {
 		t.Errorf("exit %d, %q", code, stderr)
 	}
 	left, err := filepath.Glob(filepath.Join(dir, ".*"))
@@ -319,7 +386,12 @@ func TestSnapshotFile(t *testing.T) {
 }
 
 func TestDescribeFaultTolerance(t *testing.T) {
-	for n, want := range map[int]string{1: "no fault tolerance", 2: "if either fails", 3: "3 voters remain: the cluster tolerates 1 failure", 5: "tolerates 2 failures"} {
+	for n, want := range map[int]string{
+		1: "no fault tolerance",
+		2: "if either fails",
+		3: "3 voters remain: the cluster tolerates 1 failure",
+		5: "tolerates 2 failures",
+	} {
 		if got := describeFaultTolerance(n); !strings.Contains(got, want) {
 			t.Errorf("%d: %q", n, got)
 		}

@@ -21,7 +21,8 @@ func TestCheckWarnsAboutKeepalivedHabits(t *testing.T) {
 	file := configure(t, dir, "checks: {app: {command: ["+script+"], weight: -2}}\n"+
 		"vips: {web: {addresses: [10.0.0.200/24], placement: priority, priority: {n1: 150, n2: 100}, checks: [app]}}\n")
 	code, stdout, stderr := quorate(t, "check", file)
-	for _, want := range []string{"check.sh (line 2) fails over by stopping keepalived", "the weights can never move this group"} {
+	for _, want := range []string{"check.sh (line 2) fails over by stopping keepalived",
+		"the weights can never move this group"} {
 		if code != exitOK || !strings.Contains(stdout, want) {
 			t.Errorf("exit %d, want %q in:\n%s%s", code, want, stdout, stderr)
 		}
@@ -59,7 +60,8 @@ func TestUnprivilegedContainer(t *testing.T) {
 	}
 	for _, command := range []string{"check", "run --config"} {
 		out, err := inContainer("bpf", command)
-		if err == nil || !strings.Contains(out, "unprivileged container") || !strings.Contains(out, "fence: lifetime") || strings.Contains(out, "5.11") {
+		if err == nil || !strings.Contains(out, "unprivileged container") ||
+			!strings.Contains(out, "fence: lifetime") || strings.Contains(out, "5.11") {
 			t.Errorf("%s: %v\n%s", command, err, out)
 		}
 	}

@@ -60,8 +60,10 @@ func TestCheckExample(t *testing.T) {
 	if code, _, stderr := quorate(t, "keygen", "--out", key); code != exitOK {
 		t.Fatal(stderr)
 	}
-	must.Do(t, os.WriteFile(file, []byte(strings.Replace(text, "key_file: /etc/quorate/cluster.key", "key_file: "+key, 1)), 0o600))
-	if code, stdout, stderr := quorate(t, "check", file); code != exitOK || strings.Contains(stdout, "warning") || stderr != "" {
+	must.Do(t, os.WriteFile(file,
+		[]byte(strings.Replace(text, "key_file: /etc/quorate/cluster.key", "key_file: "+key, 1)), 0o600))
+	if code, stdout, stderr := quorate(t, "check", file); code != exitOK || strings.Contains(stdout, "warning") ||
+		stderr != "" {
 		t.Errorf("exit %d\n%s%s", code, stdout, stderr)
 	}
 	if code, text, _ := quorate(t, "check", "--json-schema"); code != exitOK || !json.Valid([]byte(text)) {
@@ -95,7 +97,8 @@ func TestCheckVRRP(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "quorate.yaml")
-	text := "election: vrrp\nnode: n1\nsocket: " + dir + "/s\nvips:\n  web: {addresses: [10.0.0.200/24], vrrp: {id: 51, priority: {n1: 150, n2: 100}}}\n" +
+	text := "election: vrrp\nnode: n1\nsocket: " + dir +
+		"/s\nvips:\n  web: {addresses: [10.0.0.200/24], vrrp: {id: 51, priority: {n1: 150, n2: 100}}}\n" +
 		"  db: {addresses: [10.0.0.201/24], preempt: 30s, vrrp: {id: 52}}\n  mail: {addresses: [10.0.0.202/24], preempt: false, vrrp: {id: 53, version: 2}}\n"
 	must.Do(t, os.WriteFile(file, []byte(text), 0o600))
 	golden(t, "check-vrrp", dir, "check", file)
@@ -120,7 +123,8 @@ func TestCheckOnNonNode(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()
 	file := filepath.Join(dir, "quorate.yaml")
-	text := "cluster: prod\nnode: n1\npeers: [192.0.2.1:7950, 192.0.2.2:7950, 192.0.2.3:7950]\nkey_file: " + dir + "/key\ndata_dir: " + dir + "/data\n" +
+	text := "cluster: prod\nnode: n1\npeers: [192.0.2.1:7950, 192.0.2.2:7950, 192.0.2.3:7950]\nkey_file: " + dir +
+		"/key\ndata_dir: " + dir + "/data\n" +
 		"vips: {web: {addresses: [192.0.2.200/24], interface: eth9}}\n"
 	must.Do(t, os.WriteFile(file, []byte(text), 0o600))
 	golden(t, "check-elsewhere", dir, "check", file)
@@ -135,13 +139,17 @@ func TestCheckWithKeepalivedRunning(t *testing.T) {
 	file := configure(t, dir, "")
 	eth0, err := netlink.LinkByName("eth0")
 	if err == nil {
-		err = netlink.AddrAdd(eth0, &netlink.Addr{IPNet: &net.IPNet{IP: net.IPv4(10, 0, 0, 200), Mask: net.CIDRMask(24, 32)}})
+		err = netlink.AddrAdd(eth0, &netlink.Addr{
+			IPNet: &net.IPNet{IP: net.IPv4(10, 0, 0, 200), Mask: net.CIDRMask(24, 32)},
+		})
 	}
 	must.Do(t, err)
 	program := filepath.Join(dir, "keepalived")
 	conf := filepath.Join(dir, "keepalived.conf")
-	for name, text := range map[string]string{program: "#!/bin/sh\necho up\nread end\n",
-		conf: "vrrp_instance web {\n interface eth0\n virtual_router_id 51\n virtual_ipaddress {\n 10.0.0.200/24\n }\n}\n"} {
+	for name, text := range map[string]string{
+		program: "#!/bin/sh\necho up\nread end\n",
+		conf:    "vrrp_instance web {\n interface eth0\n virtual_router_id 51\n virtual_ipaddress {\n 10.0.0.200/24\n }\n}\n",
+	} {
 		must.Do(t, os.WriteFile(name, []byte(text), 0o700))
 	}
 	look := func(code int, check, doctor string) {
@@ -222,7 +230,8 @@ func TestKeygen(t *testing.T) {
 	before, err := peerlink.LoadKeys(path)
 	must.Do(t, err)
 	// The nodes that run with it would be cut off.
-	if code, _, stderr := quorate(t, "keygen", "--out", path); code != exitFailed || !strings.Contains(stderr, "refusing to overwrite it") {
+	if code, _, stderr := quorate(t, "keygen", "--out", path); code != exitFailed ||
+		!strings.Contains(stderr, "refusing to overwrite it") {
 		t.Errorf("over an old one: exit %d, %q", code, stderr)
 	}
 	if code, _, stderr := quorate(t, "keygen", "--out", path, "--if-missing"); code != exitOK || stderr != "" {

@@ -15,7 +15,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-var recordNames = flag.String("record", "", "have TestCLICompatibility write the names of this version to `file`, for a release")
+var recordNames = flag.String("record", "",
+	"have TestCLICompatibility write the names of this version to `file`, for a release")
 
 // TestCLICompatibility: scripts that were written against a release find its commands, their flags,
 // and the fields of their JSON.

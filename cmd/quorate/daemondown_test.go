@@ -22,7 +22,8 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 		defaultConfig = before
 		defaultSocket = socket
 		first, rest, _ := strings.Cut(out, "\n")
-		if !strings.HasPrefix(first, line) || !strings.Contains(first, more) || !strings.HasPrefix(rest, "  fix: "+do+"\n") {
+		if !strings.HasPrefix(first, line) || !strings.Contains(first, more) ||
+			!strings.HasPrefix(rest, "  fix: "+do+"\n") {
 			t.Errorf("it says\n%s\nand should begin with\n%s … %s\n  fix: %s", out, line, more, do)
 		}
 	}
@@ -38,17 +39,27 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 			defaultConfig = before
 			defaultSocket = socket
 		}()
-		for _, args := range [][]string{{"doctor"}, {"members"}, {"move", "web", "n2"}, {"run"}, {"init", "--invite"}, {"shadow", "--for", "1s"}} {
-			if code, _, errs := quorate(t, args...); code != exitFailed || !strings.Contains(errs, notANodeMessage+defaultConfig+"; "+becomeNodeHint) {
+		for _, args := range [][]string{
+			{"doctor"},
+			{"members"},
+			{"move", "web", "n2"},
+			{"run"},
+			{"init", "--invite"},
+			{"shadow", "--for", "1s"},
+		} {
+			if code, _, errs := quorate(t, args...); code != exitFailed ||
+				!strings.Contains(errs, notANodeMessage+defaultConfig+"; "+becomeNodeHint) {
 				t.Errorf("%v: code %d, and %s", args, code, errs)
 			}
 		}
-		if _, _, errs := quorate(t, "members", "--socket", defaultSocket); !strings.Contains(errs, "does not exist: is the daemon running?") {
+		if _, _, errs := quorate(t, "members", "--socket", defaultSocket); !strings.Contains(errs,
+			"does not exist: is the daemon running?") {
 			t.Errorf("with a socket that the user names: %s", errs)
 		}
 	})
 	t.Run("a file with an error", func(t *testing.T) {
-		begins(t, configure(t, t.TempDir(), "leese: 1s\n"), "OUTAGE: the daemon is not running and cannot start: ", "leese: unknown key; did you mean lease?",
+		begins(t, configure(t, t.TempDir(), "leese: 1s\n"), "OUTAGE: the daemon is not running and cannot start: ",
+			"leese: unknown key; did you mean lease?",
 			"correct the error, then systemctl start quorate")
 	})
 	t.Run("no capabilities", func(t *testing.T) {
@@ -60,7 +71,8 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 		if out, err := run.CombinedOutput(); err == nil || strings.Contains(string(out), "lifetime") {
 			t.Errorf("it ended with %v, and says\n%s", err, out)
 		}
-		begins(t, file, "OUTAGE: the daemon is not running; it exited with: ", "run it as root", "correct the error, then systemctl start quorate")
+		begins(t, file, "OUTAGE: the daemon is not running; it exited with: ", "run it as root",
+			"correct the error, then systemctl start quorate")
 	})
 	t.Run("an address that keepalived holds here", func(t *testing.T) {
 		enterNetns(t)
@@ -71,7 +83,8 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 			err = netlink.AddrAdd(eth0, vip)
 		}
 		must.Do(t, err)
-		begins(t, configure(t, t.TempDir(), ""), "OUTAGE: the daemon is not running, and another program holds 10.0.0.200/24 on eth0", "",
+		begins(t, configure(t, t.TempDir(), ""),
+			"OUTAGE: the daemon is not running, and another program holds 10.0.0.200/24 on eth0", "",
 			"if that program is keepalived: systemctl stop keepalived, then systemctl start quorate")
 	})
 }

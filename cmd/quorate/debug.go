@@ -39,13 +39,21 @@ as much as it can; README.txt in the archive lists the missing files. Secrets ar
 			}
 			client := api.NewClient(socket, version)
 			defer client.Close()
-			r := bugreport.Gather(cmd.Context(), bugreport.Source{Client: client, Socket: socket, ConfigFile: file, Version: version,
-				RenderStatus: func(p *termui.Page, st nodestatus.Status) { render.WriteStatus(p, st, diagnose.Findings(st)) }})
+			r := bugreport.Gather(cmd.Context(), bugreport.Source{
+				Client:     client,
+				Socket:     socket,
+				ConfigFile: file,
+				Version:    version,
+				RenderStatus: func(p *termui.Page, st nodestatus.Status) {
+					render.WriteStatus(p, st, diagnose.Findings(st))
+				},
+			})
 			name := cmp.Or(output, r.FileName())
 			summaryOut := cmd.OutOrStdout()
 			err := error(nil)
 			if output == "-" {
-				name, summaryOut, err = "the archive", cmd.ErrOrStderr(), writeOutput(cmd.OutOrStdout(), string(r.Archive))
+				name, summaryOut, err = "the archive", cmd.ErrOrStderr(),
+					writeOutput(cmd.OutOrStdout(), string(r.Archive))
 			} else {
 				err = durable.Replace(name, r.Archive, 0o600)
 			}
@@ -61,6 +69,7 @@ as much as it can; README.txt in the archive lists the missing files. Secrets ar
 		},
 	}
 	t.addFlags(c)
-	c.Flags().StringVarP(&output, "output", "o", "", "file to write, or - for standard output (default quorate-NODE-TIME.tar.gz)")
+	c.Flags().StringVarP(&output, "output", "o", "",
+		"file to write, or - for standard output (default quorate-NODE-TIME.tar.gz)")
 	return c
 }

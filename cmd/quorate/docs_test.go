@@ -19,7 +19,8 @@ import (
 func manual(t *testing.T) map[string]string {
 	t.Helper()
 	pages := map[string]string{}
-	for _, pattern := range []string{"../../README*.md", "../../docs/*.md", "../../docs/maintainers/*.md", "../../deploy/*/*.md", "../../deploy/*/*/*.md"} {
+	for _, pattern := range []string{"../../README*.md", "../../docs/*.md", "../../docs/maintainers/*.md",
+		"../../deploy/*/*.md", "../../deploy/*/*/*.md"} {
 		found := must.Get(filepath.Glob(pattern))(t)
 		for _, page := range found {
 			b := must.Get(os.ReadFile(page))(t)
@@ -81,14 +82,16 @@ func TestGoInstall(t *testing.T) {
 	if out, err := install.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	if out, err := exec.Command(filepath.Join(dir, "quorate"), "version").CombinedOutput(); err != nil || !strings.HasPrefix(string(out), "quorate ") {
+	if out, err := exec.Command(filepath.Join(dir, "quorate"), "version").CombinedOutput(); err != nil ||
+		!strings.HasPrefix(string(out), "quorate ") {
 		t.Errorf("quorate version: %v: %s", err, out)
 	}
 }
 
 // TestDocumentedJSON runs the jq examples in docs/commands.md on command output recorded by other tests.
 func TestDocumentedJSON(t *testing.T) {
-	examples := regexp.MustCompile(`(?m)^quorate (\w+) --json.*? \| (jq .*)$`).FindAllStringSubmatch(manual(t)["../../docs/commands.md"], -1)
+	examples := regexp.MustCompile(`(?m)^quorate (\w+) --json.*? \| (jq .*)$`).FindAllStringSubmatch(manual(t)["../../docs/commands.md"],
+		-1)
 	if len(examples) < 5 {
 		t.Errorf("there are only %d examples", len(examples))
 	}

@@ -25,7 +25,13 @@ func (s *storied) Events(after uint64) (api.Events, error) { return s.tell(after
 func number(ms float64) *float64 { return &ms }
 
 func phases(detected, elected, waited, bound, announced float64) *api.Phases {
-	return &api.Phases{DetectedMS: detected, ElectedMS: elected, WaitedMS: &waited, BoundMS: &bound, AnnouncedMS: &announced}
+	return &api.Phases{
+		DetectedMS:  detected,
+		ElectedMS:   elected,
+		WaitedMS:    &waited,
+		BoundMS:     &bound,
+		AnnouncedMS: &announced,
+	}
 }
 
 // story is one event of each kind.
@@ -34,12 +40,40 @@ func story() []api.Event {
 	return []api.Event{
 		{Index: 2, At: at(0), Kind: "formed", Revision: 1},
 		{Index: 3, At: at(1), Kind: "leader", Node: "n1", Term: 2},
-		{Index: 4, Updated: 5, At: at(2), Kind: "owner", Group: "web", To: "n1", Reason: "first", Phases: phases(0, 0, 12.25, 0.04, 0.3)},
+		{
+			Index:   4,
+			Updated: 5,
+			At:      at(2),
+			Kind:    "owner",
+			Group:   "web",
+			To:      "n1",
+			Reason:  "first",
+			Phases:  phases(0, 0, 12.25, 0.04, 0.3),
+		},
 		{Index: 6, Updated: 8, At: at(3), Kind: "owner", Group: "web", From: "n1", To: "n2", Reason: "owner-lost",
 			Phases: phases(250.4, 38, 20, 6, 4), OutageMS: number(318.4)},
-		{Index: 9, At: at(4), Kind: "owner", Group: "database", From: "n2", To: "n3", Reason: "not-open", Phases: &api.Phases{DetectedMS: 751.2, ElectedMS: 8}},
+		{
+			Index:  9,
+			At:     at(4),
+			Kind:   "owner",
+			Group:  "database",
+			From:   "n2",
+			To:     "n3",
+			Reason: "not-open",
+			Phases: &api.Phases{DetectedMS: 751.2, ElectedMS: 8},
+		},
 		{Index: 10, At: at(5), Kind: "owner", Group: "database", From: "n3", Reason: "all-fail"},
-		{Index: 11, Updated: 12, At: at(50), Kind: "owner", Group: "database", To: "n2", Reason: "restore", Phases: phases(0, 0, 3, 2, 1), OutageMS: number(45_006)},
+		{
+			Index:    11,
+			Updated:  12,
+			At:       at(50),
+			Kind:     "owner",
+			Group:    "database",
+			To:       "n2",
+			Reason:   "restore",
+			Phases:   phases(0, 0, 3, 2, 1),
+			OutageMS: number(45_006),
+		},
 		{Index: 13, At: at(51), Kind: "document", Revision: 2, By: "root@n1"},
 		{Index: 13, At: at(51), Kind: "owner", Group: "web", From: "n2", To: "n2", Reason: "document"},
 		{Index: 14, At: at(52), Kind: "drain", Node: "n3", By: "root@n1"},
@@ -47,7 +81,15 @@ func story() []api.Event {
 		{Index: 16, At: at(54), Kind: "joined", Node: "n4"},
 		{Index: 17, At: at(55), Kind: "changed", Node: "n4"},
 		{Index: 18, At: at(56), Kind: "removed", Node: "n4", By: "root@n2"},
-		{Index: 18, At: at(57), Kind: "reopened", Group: "web", To: "n1", Reason: "lease-expired", OutageMS: number(5203.4)},
+		{
+			Index:    18,
+			At:       at(57),
+			Kind:     "reopened",
+			Group:    "web",
+			To:       "n1",
+			Reason:   "lease-expired",
+			OutageMS: number(5203.4),
+		},
 		{Index: 19, At: at(57), Kind: "something-newer", Node: "n1"},
 	}
 }
@@ -63,7 +105,9 @@ func behind(after uint64, index uint64, all []api.Event) api.Events {
 }
 
 func TestEventsCommand(t *testing.T) {
-	dir, socket := startDaemon(t, &fakeAgent{Admin: &storied{tell: func(after uint64) (api.Events, error) { return behind(after, 19, story()), nil }}})
+	dir, socket := startDaemon(t, &fakeAgent{
+		Admin: &storied{tell: func(after uint64) (api.Events, error) { return behind(after, 19, story()), nil }},
+	})
 	golden(t, "events", dir, "events", "--socket", socket)
 	golden(t, "events-last", dir, "events", "--socket", socket, "-n", "3", "--group", "web")
 	t.Setenv("COLUMNS", "80")
@@ -87,7 +131,8 @@ func TestEventsCommand(t *testing.T) {
 	if code != exitOK || stderr != "" || !strings.Contains(stdout, want) || strings.Contains(stdout, `"index": 10`) {
 		t.Errorf("exit %d, %s%s", code, stdout, stderr)
 	}
-	if code, _, stderr := quorate(t, "events", "-n", "-1", "--socket", socket); code != exitUsage || !strings.Contains(stderr, "must not be negative") {
+	if code, _, stderr := quorate(t, "events", "-n", "-1", "--socket", socket); code != exitUsage ||
+		!strings.Contains(stderr, "must not be negative") {
 		t.Errorf("exit %d, %s", code, stderr)
 	}
 }
@@ -119,7 +164,8 @@ func follow(t *testing.T, flags ...string) []string {
 	}}
 	_, socket := startDaemon(t, &fakeAgent{Admin: agent})
 	var out, problems syncbuf.Buffer
-	if code := execute(ctx, append([]string{"events", "-f", "-n", "1", "--socket", socket, "--group", "web"}, flags...), &out, &problems); code != exitOK {
+	if code := execute(ctx, append([]string{"events", "-f", "-n", "1", "--socket", socket, "--group", "web"}, flags...),
+		&out, &problems); code != exitOK {
 		t.Errorf("exit %d", code)
 	}
 	if got := problems.String(); got != "quorate: events: restarting; retrying\n" {
@@ -132,7 +178,8 @@ func follow(t *testing.T, flags ...string) []string {
 // and exits when it is interrupted.
 func TestEventsFollow(t *testing.T) {
 	lines := follow(t)
-	if len(lines) != 4 || !strings.Contains(lines[0], "nobody → n1") || !strings.Contains(lines[1], "n1 → n2") || !strings.Contains(lines[2], "stays on n2") {
+	if len(lines) != 4 || !strings.Contains(lines[0], "nobody → n1") || !strings.Contains(lines[1], "n1 → n2") ||
+		!strings.Contains(lines[2], "stays on n2") {
 		t.Errorf("%q", lines)
 	}
 	lines = follow(t, "--json")

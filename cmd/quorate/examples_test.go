@@ -98,14 +98,16 @@ func TestExamples(t *testing.T) {
 		t.Run(e.line, func(t *testing.T) {
 			r := newExampleRun(t, e)
 			for command, end := range endless {
-				if _, refuses := refusing[e.line]; !refuses && (e.line == command || strings.HasPrefix(e.line, command+" ")) {
+				if _, refuses := refusing[e.line]; !refuses &&
+					(e.line == command || strings.HasPrefix(e.line, command+" ")) {
 					end(r)
 					return
 				}
 			}
 			out, err := r.cmd.CombinedOutput()
 			if want, refuses := refusing[e.line]; refuses {
-				if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != exitFailed || !strings.Contains(string(out), want) {
+				if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != exitFailed ||
+					!strings.Contains(string(out), want) {
 					t.Errorf("%v, %s; want exit 1 and %q", err, out, want)
 				}
 				return
@@ -168,10 +170,12 @@ func newExampleRun(t *testing.T, e example) *exampleRun {
 	r.write(r.root+"/var/backups/quorate.json", snapshotExample(t))
 	self := must.Get(os.Executable())(t)
 	must.Do(t, os.Symlink(self, filepath.Join(bin, "quorate")))
-	line := strings.NewReplacer(" /etc/", " "+r.root+"/etc/", "=/etc/", "="+r.root+"/etc/", " /var/", " "+r.root+"/var/").Replace(e.line)
+	line := strings.NewReplacer(" /etc/", " "+r.root+"/etc/", "=/etc/", "="+r.root+"/etc/", " /var/",
+		" "+r.root+"/var/").Replace(e.line)
 	r.cmd = exec.Command("sh", "-c", line)
 	r.cmd.Dir = work
-	r.cmd.Env = append(os.Environ(), exampleRoot+"="+r.root, "PATH="+bin+":"+os.Getenv("PATH"), "TERM=xterm", "COLUMNS=")
+	r.cmd.Env = append(os.Environ(), exampleRoot+"="+r.root, "PATH="+bin+":"+os.Getenv("PATH"), "TERM=xterm",
+		"COLUMNS=")
 	return r
 }
 
@@ -233,7 +237,8 @@ func (r *exampleRun) untilServedOn(socket string) {
 	r.cmd.Stderr = &out
 	must.Do(r.t, r.cmd.Start())
 	served := false
-	for deadline := time.Now().Add(eventually.Slack); !served && time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(eventually.Slack); !served &&
+		time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		if conn, err := net.Dial("unix", socket); err == nil {
 			served = true
 			conn.Close()
@@ -317,7 +322,8 @@ type screenText struct{ syncbuf.Buffer }
 // wait returns when a text was written so many times.
 func (s *screenText) wait(t *testing.T, want string, times int) {
 	t.Helper()
-	for deadline := time.Now().Add(eventually.Slack); strings.Count(s.String(), want) < times; time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(eventually.Slack); strings.Count(s.String(),
+		want) < times; time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("it does not show %q: %q", want, s.String())
 		}

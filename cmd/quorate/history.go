@@ -25,7 +25,10 @@ parts are omitted; use --part to print one of them.`,
 		ValidArgsFunction: completeArgs(completeRevisions),
 	}
 	addPartFlag(c, &part, "show only this named part of the cluster configuration")
-	return bindDaemonCommand(c, daemonCommand[any]{request: requestHistory, render: func(p *termui.Page, answer any) { renderHistory(p, answer, part) }})
+	return bindDaemonCommand(c, daemonCommand[any]{
+		request: requestHistory,
+		render:  func(p *termui.Page, answer any) { renderHistory(p, answer, part) },
+	})
 }
 
 func requestHistory(ctx context.Context, client *api.Client, args []string) (any, error) {
@@ -62,7 +65,8 @@ func renderHistory(p *termui.Page, result any, part string) {
 func parseRevision(text string) (uint64, error) {
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil || n == 0 {
-		return 0, usageErrorf("invalid revision %q: revisions are numbered from 1; run `quorate history` to list them", text)
+		return 0, usageErrorf("invalid revision %q: revisions are numbered from 1; run `quorate history` to list them",
+			text)
 	}
 	return n, nil
 }

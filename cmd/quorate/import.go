@@ -52,11 +52,13 @@ reads the files; it does not contact keepalived.`,
 		"routers; keep it below theirs while they should hold the VIPs")
 	flags.StringSliceVar(&f.peers, "peers", nil, "node addresses as [NAME=]ADDRESS[:PORT], in the order of the "+
 		"files (default: from unicast_peer)")
-	flags.StringVar(&f.witness, "witness", "", "witness `TOKEN` printed by quorate witness; gives two nodes a third vote")
+	flags.StringVar(&f.witness, "witness", "",
+		"witness `TOKEN` printed by quorate witness; gives two nodes a third vote")
 	flags.StringSliceVar(&f.configID, "config-id", nil, "keepalived's config ID (-i) for lines that start with @: "+
 		"ID for all nodes, or NAME=ID (default: the node's name)")
 	flags.BoolVar(&f.strict, "strict", false, "fail if any setting cannot be converted")
-	flags.BoolVar(&f.lenient, "lenient", false, "skip keywords that keepalived does not know either, and missing include files")
+	flags.BoolVar(&f.lenient, "lenient", false,
+		"skip keywords that keepalived does not know either, and missing include files")
 	return c
 }
 
@@ -116,7 +118,8 @@ func importNextSteps(election config.Election, file string) string {
 		return formatNextSteps("next", check, shadow,
 			"systemctl disable --now keepalived && systemctl enable --now quorate   # start on the keepalived Backup")
 	}
-	return formatNextSteps("next", "quorate keygen --out /etc/quorate/cluster.key   # once; then copy the key to every node", check, shadow)
+	return formatNextSteps("next",
+		"quorate keygen --out /etc/quorate/cluster.key   # once; then copy the key to every node", check, shadow)
 }
 
 // formatNextSteps formats a heading followed by an indented list of commands.
@@ -125,7 +128,13 @@ func formatNextSteps(heading string, commands ...string) string {
 }
 
 func (f importFlags) options() (keepalived.Options, error) {
-	opt := keepalived.Options{Cluster: f.cluster, Node: f.node, Lenient: f.lenient, Priority: f.priority, ConfigID: map[string]string{}}
+	opt := keepalived.Options{
+		Cluster:  f.cluster,
+		Node:     f.node,
+		Lenient:  f.lenient,
+		Priority: f.priority,
+		ConfigID: map[string]string{},
+	}
 	if f.priority == 0 || f.priority == 255 {
 		return opt, usageErrorf("--vrrp-priority must be 1 to 254, got %d", f.priority)
 	}

@@ -15,11 +15,13 @@ func importDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	for node, priority := range map[string]string{"n1": "150", "n2": "100"} {
-		text := "global_defs { vrrp_version 3 }\ninclude more/*.conf\nvrrp_instance web {\n  interface eth0\n  virtual_router_id 51\n  priority " + priority +
+		text := "global_defs { vrrp_version 3 }\ninclude more/*.conf\nvrrp_instance web {\n  interface eth0\n  virtual_router_id 51\n  priority " +
+			priority +
 			"\n  @n2 nopreempt\n  virtual_ipaddress {\n    10.0.0.200/24\n  }\n}\n"
 		must.Do(t, os.MkdirAll(filepath.Join(dir, node, "more"), 0o755))
 		must.Do(t, os.WriteFile(filepath.Join(dir, node, "keepalived.conf"), []byte(text), 0o644))
-		must.Do(t, os.WriteFile(filepath.Join(dir, node, "more", "balancer.conf"), []byte("virtual_server 10.0.0.200 80 {\n}\n"), 0o644))
+		must.Do(t, os.WriteFile(filepath.Join(dir, node, "more", "balancer.conf"),
+			[]byte("virtual_server 10.0.0.200 80 {\n}\n"), 0o644))
 	}
 	return dir
 }
@@ -30,9 +32,10 @@ func TestImport(t *testing.T) {
 	n2 := filepath.Join(dir, "n2", "keepalived.conf")
 	peers := "--peers=10.0.0.1,n2=10.0.0.2:7000,10.0.0.3"
 	for name, args := range map[string][]string{
-		"import":          {n1, n2, peers, "--cluster", "edge"},
-		"import-node":     {n1, n2, peers, "--node", "n2"},
-		"import-witness":  {n1, n2, "--peers=n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3", "--node", "n3", "--vrrp-priority", "50"},
+		"import":      {n1, n2, peers, "--cluster", "edge"},
+		"import-node": {n1, n2, peers, "--node", "n2"},
+		"import-witness": {n1, n2, "--peers=n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3", "--node", "n3", "--vrrp-priority",
+			"50"},
 		"import-priority": {n1, n2, peers, "--election", "vrrp", "--vrrp-priority", "50"},
 		"import-vrrp":     {"--election", "vrrp", "a=" + n1, "b=" + n2, "--config-id", "n2"},
 		"import-strict":   {n1, n2, peers, "--strict"},
@@ -61,8 +64,10 @@ func TestImportStrict(t *testing.T) {
 	}
 	for _, n1 := range pairs {
 		n2 := strings.Replace(n1, ".n1.", ".n2.", 1)
-		code, stdout, stderr := quorate(t, "import", "--strict", "n1="+n1, "n2="+n2, "--peers", "192.0.2.11,192.0.2.12,192.0.2.13")
-		if code != exitOK || !strings.HasSuffix(stderr, "# on every node, alongside keepalived\n") || strings.Contains(stdout, "next:") {
+		code, stdout, stderr := quorate(t, "import", "--strict", "n1="+n1, "n2="+n2, "--peers",
+			"192.0.2.11,192.0.2.12,192.0.2.13")
+		if code != exitOK || !strings.HasSuffix(stderr, "# on every node, alongside keepalived\n") ||
+			strings.Contains(stdout, "next:") {
 			t.Errorf("%s: exit %d\n%s%s", n1, code, stdout, stderr)
 		}
 	}
@@ -73,7 +78,8 @@ func TestImportStrict(t *testing.T) {
 func TestImportIsChecked(t *testing.T) {
 	enterNetns(t)
 	dir := importDir(t)
-	code, stdout, stderr := quorate(t, "import", filepath.Join(dir, "n1", "keepalived.conf"), filepath.Join(dir, "n2", "keepalived.conf"),
+	code, stdout, stderr := quorate(t, "import", filepath.Join(dir, "n1", "keepalived.conf"),
+		filepath.Join(dir, "n2", "keepalived.conf"),
 		"--peers", "10.0.0.1,10.0.0.2,10.0.0.3")
 	if code != exitOK {
 		t.Fatalf("exit %d: %s", code, stderr)

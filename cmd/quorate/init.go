@@ -119,7 +119,8 @@ the node is in a cluster with other nodes.`,
 	f.StringVar(&o.Node, "node", "", "name of this node (default the host name)")
 	f.StringVar(&o.Address, "address", "", "node address at which the other nodes reach this node")
 	f.StringSliceVar(&o.Peers, "peers", nil, "addresses of the other nodes, or "+setup.NoneAnswer)
-	f.StringSliceVar(&o.VIPs, "vip", nil, "VIP as `[GROUP=]ADDRESS`; the VIPs of a group move together (default group "+setup.DefaultGroup+")")
+	f.StringSliceVar(&o.VIPs, "vip", nil,
+		"VIP as `[GROUP=]ADDRESS`; the VIPs of a group move together (default group "+setup.DefaultGroup+")")
 	f.StringVar(&o.Interface, "interface", "", "interface for the VIPs (default the interface in their subnet)")
 	f.StringVar(&o.joinToken, "join", "", "join a cluster with the join `TOKEN` that the first node printed; - "+
 		"reads it from standard input")
@@ -156,7 +157,8 @@ func (o *initOptions) validateFlags(cmd *cobra.Command, args []string) error {
 	}
 	firstNodeFlag := firstChanged("cluster", "address", "peers", "vip", "interface")
 	switch {
-	case o.undo && (firstNodeFlag != "" || firstChanged("join", "node", "witness", "no-start", "invite", "valid") != ""):
+	case o.undo && (firstNodeFlag != "" ||
+		firstChanged("join", "node", "witness", "no-start", "invite", "valid") != ""):
 		return usageErrorf("--undo can be combined only with --config")
 	case o.invite && (firstNodeFlag != "" || firstChanged("join", "node", "witness", "no-start") != ""):
 		return usageErrorf("--invite can be combined only with --config and --valid")
@@ -195,7 +197,8 @@ func (o *initOptions) initFirstNode(cmd *cobra.Command) error {
 			return errors.New("nothing was written: cannot prompt without a terminal; use --peers with the " +
 				"addresses of the other nodes, or " + setup.NoneAnswer + ", and --vip with the virtual IP address")
 		}
-		if err := o.Prompt(cmd.InOrStdin(), cmd.OutOrStdout(), setup.HostNetwork{Links: links, LocalAddrs: localAddrs, RouteSource: setup.RouteSource}); err != nil {
+		if err := o.Prompt(cmd.InOrStdin(), cmd.OutOrStdout(),
+			setup.HostNetwork{Links: links, LocalAddrs: localAddrs, RouteSource: setup.RouteSource}); err != nil {
 			return err
 		}
 	}
@@ -300,7 +303,9 @@ func readJoinToken(cmd *cobra.Command) (string, error) {
 // background while its join token is valid.
 func newServeJoinTokenCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: setup.ServeCommand + " FILE", Hidden: true, Args: exactArgs(1, "a configuration file"),
+		Use:     setup.ServeCommand + " FILE",
+		Hidden:  true,
+		Args:    exactArgs(1, "a configuration file"),
 		Short:   "Serve a join token (started by `quorate init`)",
 		Example: "  quorate serve-invitation /etc/quorate/quorate.yaml",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -344,7 +349,10 @@ func checkCanLeave(ctx context.Context, cfg *config.Config) error {
 		return nil
 	case err != nil:
 		return fmt.Errorf("cannot determine whether this node is in a cluster; stop the daemon first: %w", err)
-	case st.State != nodestatus.NodeRemoved && slices.ContainsFunc(st.Members, func(m nodestatus.MemberStatus) bool { return m.Address != cfg.Address.String() }):
+	case st.State != nodestatus.NodeRemoved &&
+		slices.ContainsFunc(st.Members, func(m nodestatus.MemberStatus) bool {
+			return m.Address != cfg.Address.String()
+		}):
 		return fmt.Errorf("%s is in cluster %s with other nodes. To remove it, first run `quorate remove %[1]s` on "+
 			"another node; to delete the whole cluster, first stop quorate on all nodes", cfg.Node, cfg.Cluster)
 	}
@@ -366,7 +374,8 @@ func (o *initOptions) undoInit(cmd *cobra.Command) error {
 	}
 	_, err = stale.Remove(cfg, false, warningPrinter(cmd))
 	if errors.Is(err, raftnode.ErrLocked) {
-		return fmt.Errorf("no file was removed: a daemon that `quorate init` did not start is running with %s; stop it and retry", o.file)
+		return fmt.Errorf("no file was removed: a daemon that `quorate init` did not start is running with %s; stop it and retry",
+			o.file)
 	}
 	if err != nil {
 		return fmt.Errorf("no file was removed: %w", err)

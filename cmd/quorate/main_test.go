@@ -183,19 +183,80 @@ const (
 // formed is a healthy cluster of three as n1 sees it, which owns web.
 func formed() nodestatus.Status {
 	return nodestatus.Status{
-		Cluster: "prod", ClusterID: "fedcba9876543210fedcba9876543210", Node: "n1", Instance: instance1, Leader: "n2",
-		Quorum: true, Ready: true, Fence: "bpf", LeaseMS: 250, RenewMS: 83.333, State: "running", FormatVersion: 1, Election: "raft", SingleOwner: true,
+		Cluster:       "prod",
+		ClusterID:     "fedcba9876543210fedcba9876543210",
+		Node:          "n1",
+		Instance:      instance1,
+		Leader:        "n2",
+		Quorum:        true,
+		Ready:         true,
+		Fence:         "bpf",
+		LeaseMS:       250,
+		RenewMS:       83.333,
+		State:         "running",
+		FormatVersion: 1,
+		Election:      "raft",
+		SingleOwner:   true,
 		Members: []nodestatus.MemberStatus{
-			{Name: "n1", Instance: instance1, Address: "10.0.0.1:7950", Role: "member", Voter: true, Alive: true, Ready: true, Version: "1.4.0", MaxFormatVersion: 1},
-			{Name: "n2", Instance: instance2, Address: "10.0.0.2:7950", Role: "member", Voter: true, Alive: true, Ready: true, Version: "1.4.0", MaxFormatVersion: 1},
-			{Name: "n3", Instance: instance3, Address: "10.0.0.3:7950", Role: "witness", Voter: true, Alive: true, Ready: true, Version: "1.4.0", MaxFormatVersion: 1},
+			{
+				Name:             "n1",
+				Instance:         instance1,
+				Address:          "10.0.0.1:7950",
+				Role:             "member",
+				Voter:            true,
+				Alive:            true,
+				Ready:            true,
+				Version:          "1.4.0",
+				MaxFormatVersion: 1,
+			},
+			{
+				Name:             "n2",
+				Instance:         instance2,
+				Address:          "10.0.0.2:7950",
+				Role:             "member",
+				Voter:            true,
+				Alive:            true,
+				Ready:            true,
+				Version:          "1.4.0",
+				MaxFormatVersion: 1,
+			},
+			{
+				Name:             "n3",
+				Instance:         instance3,
+				Address:          "10.0.0.3:7950",
+				Role:             "witness",
+				Voter:            true,
+				Alive:            true,
+				Ready:            true,
+				Version:          "1.4.0",
+				MaxFormatVersion: 1,
+			},
 		},
 		VIPs: []nodestatus.VIPStatus{
-			{Name: "web", Addresses: []string{"10.0.0.200/24", "2001:db8::200/64"}, Owner: "n1", Epoch: 17, Reason: "first", Since: time.Date(2026, 11, 22, 21, 54, 40, 0, time.Local),
-				State: "active", Open: true, Held: true, LeaseRemainingMS: 231.402, VRRP: &nodestatus.VRRPStatus{ID: 51, State: "Active", Priority: 254}},
+			{
+				Name:             "web",
+				Addresses:        []string{"10.0.0.200/24", "2001:db8::200/64"},
+				Owner:            "n1",
+				Epoch:            17,
+				Reason:           "first",
+				Since:            time.Date(2026, 11, 22, 21, 54, 40, 0, time.Local),
+				State:            "active",
+				Open:             true,
+				Held:             true,
+				LeaseRemainingMS: 231.402,
+				VRRP:             &nodestatus.VRRPStatus{ID: 51, State: "Active", Priority: 254},
+			},
 			{Name: "database", Addresses: []string{"10.0.0.201/24"}, Owner: "n2", Epoch: 4, Reason: "move",
 				State: "backup", Open: true, VRRP: &nodestatus.VRRPStatus{ID: 52, State: "Backup", Priority: 254}},
-			{Name: "mail", Addresses: []string{"10.0.0.202/24"}, Owner: "n2", Epoch: 5, Reason: "first", State: "backup", Open: true},
+			{
+				Name:      "mail",
+				Addresses: []string{"10.0.0.202/24"},
+				Owner:     "n2",
+				Epoch:     5,
+				Reason:    "first",
+				State:     "backup",
+				Open:      true,
+			},
 		},
 	}
 }
@@ -285,7 +346,8 @@ func TestUsage(t *testing.T) {
 	} {
 		code, stdout, stderr := quorate(t, strings.Fields(tc.args)...)
 		if code != exitUsage || stdout != "" || !strings.Contains(stderr, tc.want) {
-			t.Errorf("quorate %s: exit %d, stdout %q, stderr %q; want exit %d and %q", tc.args, code, stdout, stderr, exitUsage, tc.want)
+			t.Errorf("quorate %s: exit %d, stdout %q, stderr %q; want exit %d and %q",
+				tc.args, code, stdout, stderr, exitUsage, tc.want)
 		}
 	}
 }
@@ -299,11 +361,13 @@ func TestHelp(t *testing.T) {
 }
 
 func TestVersion(t *testing.T) {
-	if code, stdout, _ := quorate(t, "version"); code != exitOK || stdout != fmt.Sprintf("quorate %s (%s %s/%s)\n", version, runtime.Version(), runtime.GOOS, runtime.GOARCH) {
+	if code, stdout, _ := quorate(t, "version"); code != exitOK ||
+		stdout != fmt.Sprintf("quorate %s (%s %s/%s)\n", version, runtime.Version(), runtime.GOOS, runtime.GOARCH) {
 		t.Errorf("exit %d, %q", code, stdout)
 	}
 	code, stdout, _ := quorate(t, "version", "--json")
-	want := fmt.Sprintf("{\n  \"version\": %q,\n  \"go\": %q,\n  \"os\": %q,\n  \"arch\": %q\n}\n", version, runtime.Version(), runtime.GOOS, runtime.GOARCH)
+	want := fmt.Sprintf("{\n  \"version\": %q,\n  \"go\": %q,\n  \"os\": %q,\n  \"arch\": %q\n}\n",
+		version, runtime.Version(), runtime.GOOS, runtime.GOARCH)
 	if code != exitOK || stdout != want {
 		t.Errorf("exit %d, %s", code, stdout)
 	}
@@ -319,7 +383,8 @@ func TestFullDisk(t *testing.T) {
 	_, socket := startDaemon(t, &fakeAgent{state: formed()})
 	for _, args := range [][]string{{"status"}, {"status", "--json"}, {"members"}} {
 		var stderr strings.Builder
-		if code := execute(t.Context(), append(args, "--socket", socket), full, &stderr); code != exitFailed || !strings.Contains(stderr.String(), "no space left") {
+		if code := execute(t.Context(), append(args, "--socket", socket), full, &stderr); code != exitFailed ||
+			!strings.Contains(stderr.String(), "no space left") {
 			t.Errorf("%s: exit %d, %q", args, code, stderr.String())
 		}
 	}

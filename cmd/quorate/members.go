@@ -36,7 +36,8 @@ func renderMembers(p *termui.Page, st nodestatus.Status) {
 		p.WriteString("the cluster has not formed yet\n")
 		return
 	}
-	rows := termui.NewTable("NAME", "ADDRESS", "ROLE", "VOTER", "ALIVE", "READY", "APPLIED", "INSTANCE", versionSummary(st))
+	rows := termui.NewTable("NAME", "ADDRESS", "ROLE", "VOTER", "ALIVE", "READY", "APPLIED", "INSTANCE",
+		versionSummary(st))
 	for _, m := range st.Members {
 		instance := m.Instance[:min(8, len(m.Instance))] // abbreviated as in the logs
 		// The applied index of an unreachable node is unknown.
@@ -44,7 +45,8 @@ func renderMembers(p *termui.Page, st nodestatus.Status) {
 		if m.Alive {
 			applied = strconv.FormatUint(m.Applied, 10)
 		}
-		rows.Add(m.Name, m.Address, m.Role, termui.YesNo(m.Voter).Text, termui.YesNo(m.Alive), termui.YesNo(diagnose.IsMemberReady(st, m)), applied, instance,
+		rows.Add(m.Name, m.Address, m.Role, termui.YesNo(m.Voter).Text, termui.YesNo(m.Alive),
+			termui.YesNo(diagnose.IsMemberReady(st, m)), applied, instance,
 			strings.TrimSpace(render.MemberLabels(st, m)+"  "+describeLink(m.Link)))
 	}
 	// Keep the version summary on the header line, because scripts written for earlier releases

@@ -58,8 +58,10 @@ func TestMove(t *testing.T) {
 			args: []string{"web", "n3"},
 		},
 		"move-not-open": {
-			move: assign, next: []func(*nodestatus.Status){same, func(s *nodestatus.Status) { s.VIPs[0].Problem = "no carrier" }},
-			over: true, args: []string{"web", "n2"},
+			move: assign,
+			next: []func(*nodestatus.Status){same, func(s *nodestatus.Status) { s.VIPs[0].Problem = "no carrier" }},
+			over: true,
+			args: []string{"web", "n2"},
 		},
 		"move-went-on": {
 			move: assign,
@@ -92,11 +94,13 @@ func TestTimeout(t *testing.T) {
 	_, silent := answering(t, "")
 	_, busy := startDaemon(t, &fakeAgent{state: formed(), Admin: &adminCommand{}})
 	for args, want := range map[string]string{
-		"move web n2 --timeout 20ms --socket " + silent: "move web to n2: no response within 20ms; the move may still happen",
-		"drain n1 --timeout 20ms --socket " + busy:      "n1 is drained, but ",
-		"drain n1 --timeout 1ns --socket " + busy:       "n1 is drained, but the daemon did not confirm within 1ns",
+		"move web n2 --timeout 20ms --socket " +
+			silent: "move web to n2: no response within 20ms; the move may still happen",
+		"drain n1 --timeout 20ms --socket " + busy: "n1 is drained, but ",
+		"drain n1 --timeout 1ns --socket " + busy:  "n1 is drained, but the daemon did not confirm within 1ns",
 	} {
-		if code, _, stderr := quorate(t, strings.Fields(args)...); code != exitFailed || !strings.Contains(stderr, want) {
+		if code, _, stderr := quorate(t, strings.Fields(args)...); code != exitFailed ||
+			!strings.Contains(stderr, want) {
 			t.Errorf("%s: exit %d, %q, want %q", args, code, stderr, want)
 		}
 	}

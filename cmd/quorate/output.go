@@ -77,7 +77,8 @@ const colorFlagName = "color"
 // addColorFlag adds --color to the root command as a persistent flag, which all commands inherit.
 func addColorFlag(root *cobra.Command) {
 	when := termui.ColorAuto
-	root.PersistentFlags().Var(&when, colorFlagName, "when to colour the output; auto colours on a terminal unless NO_COLOR is set")
+	root.PersistentFlags().Var(&when, colorFlagName,
+		"when to colour the output; auto colours on a terminal unless NO_COLOR is set")
 	values := cobra.FixedCompletions(termui.ColorModes, cobra.ShellCompDirectiveNoFileComp)
 	_ = root.RegisterFlagCompletionFunc(colorFlagName, values) // fails only for an undefined flag
 }

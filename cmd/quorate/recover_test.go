@@ -50,13 +50,26 @@ func lostNodeWithMaxHold(t *testing.T, maxHold time.Duration, others ...fsm.Node
 	d := must.Get(raftnode.OpenDataDir(filepath.Join(dir, "data")))(t)
 	defer d.Close()
 	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
-	self := fsm.Node{ID: d.Instance(), Name: "n1", Address: netip.MustParseAddrPort(l.Addr().String()), Role: fsm.Member}
-	n := must.Get(raftnode.Open(raftnode.Config{Self: self, Dir: d, Stream: loopback{l}, Sink: deafSink{}, Log: slog.New(slog.DiscardHandler)}))(t)
+	self := fsm.Node{
+		ID:      d.Instance(),
+		Name:    "n1",
+		Address: netip.MustParseAddrPort(l.Addr().String()),
+		Role:    fsm.Member,
+	}
+	n := must.Get(raftnode.Open(raftnode.Config{
+		Self:   self,
+		Dir:    d,
+		Stream: loopback{l},
+		Sink:   deafSink{},
+		Log:    slog.New(slog.DiscardHandler),
+	}))(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
-	form := fsm.Command{Form: &fsm.Form{Cluster: fsm.ClusterID{9}, Name: "prod", Nodes: append([]fsm.Node{self}, others...),
-		Document: fsm.Document{MaxHold: maxHold, Groups: savedState().Document.Groups}}}
+	form := fsm.Command{
+		Form: &fsm.Form{Cluster: fsm.ClusterID{9}, Name: "prod", Nodes: append([]fsm.Node{self}, others...),
+			Document: fsm.Document{MaxHold: maxHold, Groups: savedState().Document.Groups}},
+	}
 	assign := fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: self.ID, Reason: fsm.ReasonFirst}}
 	if len(others) > 0 {
 		assign.Assign.Owner = others[0].ID
@@ -79,7 +92,10 @@ func lostNodeWithMaxHold(t *testing.T, maxHold time.Duration, others ...fsm.Node
 var nobody = netip.MustParseAddrPort("127.0.0.1:1")
 
 func TestRecoverCommand(t *testing.T) {
-	lost := []fsm.Node{{ID: fsm.InstanceID{3}, Name: "n3", Address: nobody, Role: fsm.Witness}, {ID: fsm.InstanceID{2}, Name: "n2", Address: nobody, Role: fsm.Member}}
+	lost := []fsm.Node{
+		{ID: fsm.InstanceID{3}, Name: "n3", Address: nobody, Role: fsm.Witness},
+		{ID: fsm.InstanceID{2}, Name: "n2", Address: nobody, Role: fsm.Member},
+	}
 	file, dir := lostNode(t, lost...)
 	refuse := func(want string, args ...string) {
 		t.Helper()
@@ -87,7 +103,8 @@ func TestRecoverCommand(t *testing.T) {
 		if code != exitFailed || !strings.Contains(stderr, want) {
 			t.Errorf("recover %v: exit %d, %q; want %q", args, code, stderr, want)
 		}
-		for _, line := range []string{"n1 becomes the only node", "n2  127.0.0.1:1  member", "n3  127.0.0.1:1  witness", "web was on n3"} {
+		for _, line := range []string{"n1 becomes the only node", "n2  127.0.0.1:1  member", "n3  127.0.0.1:1  witness",
+			"web was on n3"} {
 			if !strings.Contains(stdout, line) {
 				t.Errorf("recover %v does not show %q:\n%s", args, line, stdout)
 			}
@@ -98,7 +115,8 @@ func TestRecoverCommand(t *testing.T) {
 	refuse("--yes lists n2,n3,n4", "--yes", "n2,n3,n4")
 	unlock, err := raftnode.TryLock(filepath.Join(dir, "data"))
 	must.Do(t, err)
-	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed || !strings.Contains(stderr, "Only if a majority is permanently lost, stop it") {
+	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed ||
+		!strings.Contains(stderr, "Only if a majority is permanently lost, stop it") {
 		t.Errorf("with a daemon: exit %d, %q", code, stderr)
 	}
 	unlock()
@@ -110,10 +128,12 @@ func TestRecoverCommand(t *testing.T) {
 	must.Do(t, err)
 	left, err := raftnode.ReadRecoveryInfo(d, slog.New(slog.DiscardHandler))
 	d.Close()
-	if err != nil || len(left.State.Nodes) != 1 || left.State.Retired[fsm.InstanceID{2}].Name != "n2" || left.State.Cluster == (fsm.ClusterID{9}) {
+	if err != nil || len(left.State.Nodes) != 1 || left.State.Retired[fsm.InstanceID{2}].Name != "n2" ||
+		left.State.Cluster == (fsm.ClusterID{9}) {
 		t.Errorf("recovered %+v, %v", left.State, err)
 	}
-	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed || !strings.Contains(stderr, "is the only member of its cluster") {
+	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed ||
+		!strings.Contains(stderr, "is the only member of its cluster") {
 		t.Errorf("a second time: exit %d, %q", code, stderr)
 	}
 }
@@ -174,8 +194,14 @@ func refusingAddress(t *testing.T) netip.AddrPort {
 func TestRecoverRefusesListeningNode(t *testing.T) {
 	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	defer l.Close()
-	file, _ := lostNode(t, fsm.Node{ID: fsm.InstanceID{2}, Name: "n2", Address: netip.MustParseAddrPort(l.Addr().String()), Role: fsm.Member})
-	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2"); code != exitFailed || !strings.Contains(stderr, "so node n2 is not lost") {
+	file, _ := lostNode(t, fsm.Node{
+		ID:      fsm.InstanceID{2},
+		Name:    "n2",
+		Address: netip.MustParseAddrPort(l.Addr().String()),
+		Role:    fsm.Member,
+	})
+	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2"); code != exitFailed ||
+		!strings.Contains(stderr, "so node n2 is not lost") {
 		t.Errorf("exit %d, %q", code, stderr)
 	}
 }
@@ -183,7 +209,8 @@ func TestRecoverRefusesListeningNode(t *testing.T) {
 func TestRecoverWithoutDataDir(t *testing.T) {
 	dir := t.TempDir()
 	file := configure(t, dir, "")
-	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed || !strings.Contains(stderr, "the daemon has never run here") {
+	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed ||
+		!strings.Contains(stderr, "the daemon has never run here") {
 		t.Errorf("exit %d, %q", code, stderr)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "data")); err == nil {

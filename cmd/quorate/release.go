@@ -112,7 +112,12 @@ func releaseBlocklist(cmd *cobra.Command, l guard.Blocklist, unguard bool) error
 	for _, a := range slices.Concat(l.Addresses, l.SpeaksFor) {
 		g.Addresses = append(g.Addresses, netip.PrefixFrom(a, a.BitLen()))
 	}
-	cfg := &config.Config{Cluster: l.Cluster, Election: config.ElectRaft, Fence: config.BPF, Document: fsm.Document{Groups: []fsm.Group{g}}}
+	cfg := &config.Config{
+		Cluster:  l.Cluster,
+		Election: config.ElectRaft,
+		Fence:    config.BPF,
+		Document: fsm.Document{Groups: []fsm.Group{g}},
+	}
 	removed, err := stale.RemoveWithoutDataDir(cfg, unguard, warningPrinter(cmd))
 	for _, item := range removed {
 		_ = printf(cmd, "removed %s\n", item)
@@ -125,7 +130,8 @@ func releaseBlocklist(cmd *cobra.Command, l guard.Blocklist, unguard bool) error
 // daemon.
 func releaseOffline(t *daemonTarget, requestErr error, unguard bool, warn func(error)) (releaseReport, error) {
 	if t.configFile == "" {
-		return releaseReport{}, fmt.Errorf("%w; use --config instead of --socket to clean up without the daemon", requestErr)
+		return releaseReport{}, fmt.Errorf("%w; use --config instead of --socket to clean up without the daemon",
+			requestErr)
 	}
 	cfg, err := t.loadConfig()
 	if err != nil {

@@ -93,7 +93,8 @@ func (d *daemonProcess) hangUp() {
 	var micros int64
 	if msg := d.told("RELOADING=1"); !strings.Contains(msg, "MONOTONIC_USEC=") {
 		d.t.Errorf("it said %q", msg)
-	} else if _, err := fmt.Sscanf(msg[strings.Index(msg, "MONOTONIC_USEC="):], "MONOTONIC_USEC=%d", &micros); err != nil || micros <= 0 {
+	} else if _, err := fmt.Sscanf(msg[strings.Index(msg, "MONOTONIC_USEC="):], "MONOTONIC_USEC=%d",
+		&micros); err != nil || micros <= 0 {
 		d.t.Errorf("it said %q: %v", msg, err)
 	}
 	d.told("READY=1")
@@ -140,7 +141,8 @@ func TestReload(t *testing.T) {
 	file := filepath.Join(dir, "quorate.yaml")
 	write := func(more, group string) {
 		t.Helper()
-		text := "election: vrrp\nnode: n1\nsocket: " + dir + "/s\n" + more + "vips: {web: {addresses: [10.0.0.200/24]" + group + ", vrrp: {id: 51}}}\n"
+		text := "election: vrrp\nnode: n1\nsocket: " + dir + "/s\n" + more + "vips: {web: {addresses: [10.0.0.200/24]" +
+			group + ", vrrp: {id: 51}}}\n"
 		must.Do(t, os.WriteFile(file, []byte(text), 0o600))
 	}
 	status := func() string { return daemonStatus(t, dir+"/s") }
@@ -157,14 +159,20 @@ func TestReload(t *testing.T) {
 		info, err := os.Stat(dir + "/pipe")
 		return err == nil && info.Mode()&os.ModeNamedPipe != 0
 	})
-	eventually.True(t, "an answer by http", 0, func() bool { return strings.Contains(asked(t, "127.0.0.1:7951", "/metrics"), "200") })
+	eventually.True(t, "an answer by http", 0, func() bool {
+		return strings.Contains(asked(t, "127.0.0.1:7951", "/metrics"), "200")
+	})
 	d.said(`"msg":"applied configuration change","key":"http","was":"none","is":"127.0.0.1:7951"`)
 
 	// Another port: the one before is given back.
 	write("http: 127.0.0.1:7952\n", "")
 	d.hangUp()
-	eventually.True(t, "an answer at the other port", 0, func() bool { return strings.Contains(asked(t, "127.0.0.1:7952", "/metrics"), "200") })
-	eventually.True(t, "none at the one before", 0, func() bool { return strings.Contains(asked(t, "127.0.0.1:7951", "/metrics"), "refused") })
+	eventually.True(t, "an answer at the other port", 0, func() bool {
+		return strings.Contains(asked(t, "127.0.0.1:7952", "/metrics"), "200")
+	})
+	eventually.True(t, "none at the one before", 0, func() bool {
+		return strings.Contains(asked(t, "127.0.0.1:7951", "/metrics"), "refused")
+	})
 
 	// A bad file changes nothing, and the status says so until it is right again.
 	write("http: 127.0.0.1:7953\nlog: {level: loud}\n", "")
@@ -177,7 +185,8 @@ func TestReload(t *testing.T) {
 	if !strings.Contains(got, "200") {
 		t.Errorf("after a bad file: %s", got)
 	}
-	if s := status(); !strings.Contains(s, "the last reload of the configuration file failed") || !strings.Contains(s, "log.level: must be debug, info, warn or error") {
+	if s := status(); !strings.Contains(s, "the last reload of the configuration file failed") ||
+		!strings.Contains(s, "log.level: must be debug, info, warn or error") {
 		t.Errorf("status: %s", s)
 	}
 	d.said("reload failed: the configuration file is invalid")
@@ -189,8 +198,10 @@ func TestReload(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.hangUp()
-	if s := status(); !strings.Contains(s, "the configuration file has node: n9, but the active value is n1: restart the daemon") ||
-		!strings.Contains(s, "differ from the active ones: restart the daemon") || strings.Contains(s, "the last reload") {
+	if s := status(); !strings.Contains(s,
+		"the configuration file has node: n9, but the active value is n1: restart the daemon") ||
+		!strings.Contains(s, "differ from the active ones: restart the daemon") ||
+		strings.Contains(s, "the last reload") {
 		t.Errorf("status: %s", s)
 	}
 
@@ -227,7 +238,8 @@ func TestReloadCluster(t *testing.T) {
 	d.said(`msg="applied configuration change" key=peers`)
 	differs := "then `quorate apply " + file + "`"
 	d.said(differs)
-	if s := status(); !strings.Contains(s, "the configuration file has lease: 400ms, but the active value is 250ms: restart the daemon; do this one node at a time") ||
+	if s := status(); !strings.Contains(s,
+		"the configuration file has lease: 400ms, but the active value is 250ms: restart the daemon; do this one node at a time") ||
 		!strings.Contains(s, differs) || strings.Contains(s, "file has renew") {
 		t.Errorf("status: %s", s)
 	}
@@ -239,7 +251,8 @@ func TestReloadCluster(t *testing.T) {
 	}
 	write(three, "", "10.0.0.201/24")
 	d.hangUp()
-	if s := status(); strings.Contains(s, "configuration file") || strings.Contains(s, "differ from the cluster configuration") {
+	if s := status(); strings.Contains(s, "configuration file") ||
+		strings.Contains(s, "differ from the cluster configuration") {
 		t.Errorf("status with a file as it is in force: %s", s)
 	}
 	b = bytes.Replace(b, []byte("web:"), []byte("db:"), 1)

@@ -37,7 +37,8 @@ node must be drained first, even with --force.`,
 			return client.Remove(ctx, req)
 		},
 		render: func(p *termui.Page, r api.Removed) {
-			fmt.Fprintf(p, "%s was removed; its name and address can be reused\n%s\n", r.Node, describeFaultTolerance(r.Voters))
+			fmt.Fprintf(p, "%s was removed; its name and address can be reused\n%s\n",
+				r.Node, describeFaultTolerance(r.Voters))
 		},
 	})
 	c.Flags().BoolVar(&req.Force, "force", false, "remove the node even if this causes an outage")
@@ -53,7 +54,8 @@ func describeFaultTolerance(n int) string {
 	case n == 1:
 		return "1 voter remains: no fault tolerance; add two nodes"
 	case tolerated == 0:
-		return fmt.Sprintf("%d voters remain: no fault tolerance, the VIPs go down if either fails; add a node or a witness", n)
+		return fmt.Sprintf("%d voters remain: no fault tolerance, the VIPs go down if either fails; add a node or a witness",
+			n)
 	default:
 		return fmt.Sprintf("%d voters remain: the cluster tolerates %s", n, humanize.Count(tolerated, "failure"))
 	}

@@ -100,7 +100,8 @@ func bindDaemonCommand[T any](c *cobra.Command, dc daemonCommand[T]) *cobra.Comm
 		if dc.jsonValue != nil {
 			value = dc.jsonValue(result)
 		}
-		if err := printResult(cmd, value, func(p *termui.Page) { dc.render(p, result) }); err != nil || dc.exitErr == nil {
+		if err := printResult(cmd, value, func(p *termui.Page) { dc.render(p, result) }); err != nil ||
+			dc.exitErr == nil {
 			return err
 		}
 		return dc.exitErr(result)

@@ -86,7 +86,8 @@ func TestSchemas(t *testing.T) {
 		}
 		got := must.Get(os.ReadFile(file))(t)
 		if d := cmp.Diff(want, string(got)); d != "" {
-			t.Errorf("%s is not what the types say; `go test ./cmd/quorate -run Schemas -update` writes it (-types +file)\n%s", file, d)
+			t.Errorf("%s is not what the types say; `go test ./cmd/quorate -run Schemas -update` writes it (-types +file)\n%s",
+				file, d)
 		}
 	}
 	files, _ := filepath.Glob(schemas + "/*")
@@ -166,7 +167,8 @@ func compiled(t *testing.T, command string, allThere bool) *jsonschema.Schema {
 	must.Do(t, err)
 	text := strings.ReplaceAll(string(b), `"properties": {`, `"additionalProperties": false, "properties": {`)
 	if !allThere {
-		text = strings.NewReplacer(`"required": `, `"was required": `, `"dependentRequired": `, `"was dependent": `).Replace(text)
+		text = strings.NewReplacer(`"required": `, `"was required": `, `"dependentRequired": `,
+			`"was dependent": `).Replace(text)
 	}
 	v, err := jsonschema.UnmarshalJSON(strings.NewReader(text))
 	if err != nil {
@@ -184,7 +186,8 @@ func compiled(t *testing.T, command string, allThere bool) *jsonschema.Schema {
 // schema writes the schema of a command's output.
 func (w schemaWriter) schema(command string, v reflect.Type) string {
 	return fmt.Sprintf("{\n  \"$schema\": \"https://json-schema.org/draft/2020-12/schema\",\n  \"$id\": %s,\n  \"title\": %s,\n  %s\n}\n",
-		quoted("https://raw.githubusercontent.com/quorate/quorate/main/deploy/schemas/"+filepath.Base(schemaFile(command))),
+		quoted("https://raw.githubusercontent.com/quorate/quorate/main/deploy/schemas/"+
+			filepath.Base(schemaFile(command))),
 		quoted("what quorate "+command+" --json prints"), w.value(v, "  "))
 }
 
@@ -237,12 +240,15 @@ func (w schemaWriter) object(v reflect.Type, indent string) string {
 	if len(always) > 0 {
 		required = fmt.Sprintf(`"required": [%s], `, strings.Join(always, ", "))
 	}
-	return fmt.Sprintf("\"type\": \"object\", %s%s\"properties\": {\n%s\n%s}", required, together, strings.Join(lines, ",\n"), indent)
+	return fmt.Sprintf("\"type\": \"object\", %s%s\"properties\": {\n%s\n%s}",
+		required, together, strings.Join(lines, ",\n"), indent)
 }
 
 // fields passes on each field with its line and whether it is always there. The fields of an
 // embedded pointer are there together or not at all.
-func (w schemaWriter) fields(v reflect.Type, indent string, field func(line, name string, must bool), together func(names []string)) {
+func (w schemaWriter) fields(
+	v reflect.Type, indent string, field func(line, name string, must bool), together func(names []string),
+) {
 	for i := range v.NumField() {
 		f := v.Field(i)
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
@@ -263,7 +269,9 @@ func (w schemaWriter) fields(v reflect.Type, indent string, field func(line, nam
 			if about == "" {
 				w.t.Errorf("%s.%s needs a comment: it describes %q in the schema", v, f.Name, name)
 			}
-			field(fmt.Sprintf("%s%s: {\"description\": %s, %s}", indent, quoted(name), quoted(about), w.value(f.Type, indent)), quoted(name), !strings.Contains(options, "omit"))
+			field(fmt.Sprintf("%s%s: {\"description\": %s, %s}",
+				indent, quoted(name), quoted(about), w.value(f.Type, indent)), quoted(name),
+				!strings.Contains(options, "omit"))
 		}
 	}
 }

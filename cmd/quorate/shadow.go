@@ -56,7 +56,9 @@ The command exits on SIGINT, SIGTERM or SIGHUP, or after --for.`,
 		links := func(fsm.Document) ([]config.Link, error) {
 			hostLinks, err := preflight.Links(fsm.Document{})
 			vips := cfg.Document.Addrs()
-			return config.WithoutAddresses(hostLinks, func(a config.LinkAddress) bool { return slices.Contains(vips, a.Prefix.Addr()) }), err
+			return config.WithoutAddresses(hostLinks, func(a config.LinkAddress) bool {
+				return slices.Contains(vips, a.Prefix.Addr())
+			}), err
 		}
 		present, err := links(cfg.Document)
 		if err == nil {
@@ -67,13 +69,20 @@ The command exits on SIGINT, SIGTERM or SIGHUP, or after --for.`,
 		}
 		log := logging.NewLogger(cfg, cmd.ErrOrStderr())
 		defer log.Close()
-		fmt.Fprintf(cmd.ErrOrStderr(), "to query this node, run: quorate status --socket %s\n", daemon.ShadowConfig(cfg).Socket)
+		fmt.Fprintf(cmd.ErrOrStderr(), "to query this node, run: quorate status --socket %s\n",
+			daemon.ShadowConfig(cfg).Socket)
 		ctx, cancel := context.WithCancel(cmd.Context())
 		defer cancel()
-		stop, cleanup := watchStopSignals(ctx, cancel, log.Logger, duration, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
+		stop, cleanup := watchStopSignals(ctx, cancel, log.Logger, duration, syscall.SIGTERM, syscall.SIGINT,
+			syscall.SIGHUP)
 		defer cleanup()
-		report, err := daemon.Shadow(ctx, daemon.Options{Config: cfg, Version: version, Log: log.Logger, Links: links,
-			Stop: stop})
+		report, err := daemon.Shadow(ctx, daemon.Options{
+			Config:  cfg,
+			Version: version,
+			Log:     log.Logger,
+			Links:   links,
+			Stop:    stop,
+		})
 		if err != nil {
 			return err
 		}
@@ -127,16 +136,19 @@ func shadowTimeline(r shadow.Report, g shadow.GroupReport) []string {
 		all = append(all, line{at, at.Format(time.TimeOnly) + "  " + fmt.Sprintf(format, args...)})
 	}
 	for _, c := range g.Changes {
-		add(c.At, "actual: %s -> %s; quorate: %s", cmp.Or(c.From, "nobody"), cmp.Or(c.To, "nobody"), shadowOwnerName(r, c.PredictedOwner))
+		add(c.At, "actual: %s -> %s; quorate: %s",
+			cmp.Or(c.From, "nobody"), cmp.Or(c.To, "nobody"), shadowOwnerName(r, c.PredictedOwner))
 	}
 	for _, d := range g.Decisions {
-		add(d.At, "quorate: %s -> %s%s", shadowOwnerName(r, d.From), shadowOwnerName(r, d.To), humanize.Parenthesize(d.Reason))
+		add(d.At, "quorate: %s -> %s%s",
+			shadowOwnerName(r, d.From), shadowOwnerName(r, d.To), humanize.Parenthesize(d.Reason))
 	}
 	for _, t := range g.Overlaps {
 		add(t.At, "TWO HOSTS for %s: %s", formatElapsed(t.At, t.Until), strings.Join(t.Hosts, " and "))
 	}
 	for _, d := range g.Differences {
-		add(d.At, "differed for %s: actual: %s, quorate: %s", formatElapsed(d.At, d.Until), cmp.Or(d.ActualOwner, "nobody"),
+		add(d.At, "differed for %s: actual: %s, quorate: %s",
+			formatElapsed(d.At, d.Until), cmp.Or(d.ActualOwner, "nobody"),
 			shadowOwnerName(r, d.PredictedOwner))
 	}
 	slices.SortStableFunc(all, func(a, b line) int { return a.at.Compare(b.at) })

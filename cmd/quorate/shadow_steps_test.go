@@ -15,8 +15,15 @@ import (
 // quorate, and yield a cluster that this host can form alone: first as a backup, then as the owner.
 func TestShadowNextSteps(t *testing.T) {
 	conf := filepath.Join(t.TempDir(), "keepalived.conf")
-	must.Do(t, os.WriteFile(conf, []byte("vrrp_instance web {\ninterface eth0\nvirtual_router_id 51\nvirtual_ipaddress {\n10.0.0.200/24\n}\n}\n"), 0o600))
-	cfg := &config.Config{Cluster: "edge", Node: "n2", Address: netip.MustParseAddrPort("10.0.0.2:7960"), Election: config.ElectRaft}
+	must.Do(t, os.WriteFile(conf,
+		[]byte("vrrp_instance web {\ninterface eth0\nvirtual_router_id 51\nvirtual_ipaddress {\n10.0.0.200/24\n}\n}\n"),
+		0o600))
+	cfg := &config.Config{
+		Cluster:  "edge",
+		Node:     "n2",
+		Address:  netip.MustParseAddrPort("10.0.0.2:7960"),
+		Election: config.ElectRaft,
+	}
 	steps := shadowNextSteps(cfg, "/etc/quorate/quorate.yaml")
 	if strings.Index(steps, "quorate import") > strings.Index(steps, switchToQuorate) {
 		t.Errorf("quorate starts before the second import:\n%s", steps)
@@ -48,7 +55,8 @@ func TestShadowNextSteps(t *testing.T) {
 	if steps := shadowNextSteps(cfg, "x.yaml"); strings.Count(steps, "--witness WITNESS_TOKEN") != 2 {
 		t.Errorf("with a witness:\n%s", steps)
 	}
-	if steps := shadowNextSteps(&config.Config{Election: config.ElectVRRP}, "x.yaml"); strings.Contains(steps, "import") {
+	if steps := shadowNextSteps(&config.Config{Election: config.ElectVRRP}, "x.yaml"); strings.Contains(steps,
+		"import") {
 		t.Errorf("with election: vrrp:\n%s", steps)
 	}
 }

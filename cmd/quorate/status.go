@@ -59,7 +59,8 @@ root). The exit code is 1 in that case, and when this node has no quorum.`,
   quorate status --wait 2m   # between the restarts of two nodes`,
 		Args: noArgs,
 	}
-	c.Flags().Var(durationFlag(&wait, 0), "wait", "wait up to this long until it is safe to stop any node; exit with status 1 on timeout")
+	c.Flags().Var(durationFlag(&wait, 0), "wait",
+		"wait up to this long until it is safe to stop any node; exit with status 1 on timeout")
 	return bindDaemonCommand(c, daemonCommand[statusReport]{
 		request: func(ctx context.Context, client *api.Client, _ []string) (statusReport, error) {
 			st, err := client.Status(ctx)
@@ -72,7 +73,12 @@ root). The exit code is 1 in that case, and when this node has no quorum.`,
 				st, err = client.Status(ctx)
 			}
 			all := diagnose.Findings(st)
-			return statusReport{Verdict: diagnose.WorstGrade(all), Findings: append([]diagnose.Finding{}, all...), Wait: waitReason(st, wait > 0), Status: &st}, err
+			return statusReport{
+				Verdict:  diagnose.WorstGrade(all),
+				Findings: append([]diagnose.Finding{}, all...),
+				Wait:     waitReason(st, wait > 0),
+				Status:   &st,
+			}, err
 		},
 		offline: func(_ context.Context, t *daemonTarget, cause error) (statusReport, error) {
 			host := stale.Inspect(cmp.Or(t.configFile, defaultConfig), t.socket)
@@ -81,7 +87,12 @@ root). The exit code is 1 in that case, and when this node has no quorum.`,
 				f.Message = notANodeMessage + host.Config
 				f.Advice = becomeNodeHint
 			}
-			return statusReport{Verdict: f.Grade, Findings: []diagnose.Finding{f}, Error: cause.Error(), Host: &host}, nil
+			return statusReport{
+				Verdict:  f.Grade,
+				Findings: []diagnose.Finding{f},
+				Error:    cause.Error(),
+				Host:     &host,
+			}, nil
 		},
 		render: func(p *termui.Page, r statusReport) {
 			if r.Host != nil {
@@ -114,7 +125,8 @@ func isVerdictPending(st nodestatus.Status) bool {
 // flag it does not, because scripts check the reason before they drain the node.
 func waitReason(st nodestatus.Status, waiting bool) string {
 	reason := diagnose.WaitReason(st)
-	if reason == "" && waiting && slices.ContainsFunc(st.VIPs, func(v nodestatus.VIPStatus) bool { return v.OldConnections != nil }) {
+	if reason == "" && waiting &&
+		slices.ContainsFunc(st.VIPs, func(v nodestatus.VIPStatus) bool { return v.OldConnections != nil }) {
 		return diagnose.KeptConnectionsReason(st.Node)
 	}
 	return reason

@@ -17,8 +17,17 @@ func TestStatus(t *testing.T) {
 			s.Members = s.Members[:1]
 		},
 		"status-forming": func(s *nodestatus.Status) {
-			*s = nodestatus.Status{Cluster: "prod", Node: "n1", Instance: instance1, Fence: "bpf", LeaseMS: 250, State: "pledging",
-				Problems: []string{"10.0.0.3:7950 does not answer: all of peers must be reached once"}, VIPs: []nodestatus.VIPStatus{}, Members: []nodestatus.MemberStatus{}}
+			*s = nodestatus.Status{
+				Cluster:  "prod",
+				Node:     "n1",
+				Instance: instance1,
+				Fence:    "bpf",
+				LeaseMS:  250,
+				State:    "pledging",
+				Problems: []string{"10.0.0.3:7950 does not answer: all of peers must be reached once"},
+				VIPs:     []nodestatus.VIPStatus{},
+				Members:  []nodestatus.MemberStatus{},
+			}
 		},
 		"status-alone": func(s *nodestatus.Status) {
 			s.Quorum = false
@@ -36,12 +45,41 @@ func TestStatus(t *testing.T) {
 			}
 		},
 		"status-vrrp": func(s *nodestatus.Status) {
-			*s = nodestatus.Status{Node: "n1", Election: "vrrp", State: "running", Members: []nodestatus.MemberStatus{}, VIPs: []nodestatus.VIPStatus{
-				{Name: "web", Addresses: []string{"10.0.0.200/24"}, State: "active", Held: true, VRRP: &nodestatus.VRRPStatus{ID: 51, State: "Active", Priority: 150}},
-				{Name: "database", Addresses: []string{"10.0.0.201/24"}, State: "backup", VRRP: &nodestatus.VRRPStatus{ID: 52, State: "Backup", Priority: 100}},
-				{Name: "mail", Addresses: []string{"10.0.0.202/24"}, State: "fault", Problem: "no carrier", VRRP: &nodestatus.VRRPStatus{ID: 53, State: "Backup", Priority: 100,
-					Routers: []nodestatus.RouterStatus{{Link: "eth1", Family: "ipv4", VRID: 53, State: "Initialize", Priority: 100}}}},
-			}}
+			*s = nodestatus.Status{
+				Node:     "n1",
+				Election: "vrrp",
+				State:    "running",
+				Members:  []nodestatus.MemberStatus{},
+				VIPs: []nodestatus.VIPStatus{
+					{
+						Name:      "web",
+						Addresses: []string{"10.0.0.200/24"},
+						State:     "active",
+						Held:      true,
+						VRRP:      &nodestatus.VRRPStatus{ID: 51, State: "Active", Priority: 150},
+					},
+					{
+						Name:      "database",
+						Addresses: []string{"10.0.0.201/24"},
+						State:     "backup",
+						VRRP:      &nodestatus.VRRPStatus{ID: 52, State: "Backup", Priority: 100},
+					},
+					{
+						Name:      "mail",
+						Addresses: []string{"10.0.0.202/24"},
+						State:     "fault",
+						Problem:   "no carrier",
+						VRRP: &nodestatus.VRRPStatus{
+							ID:       53,
+							State:    "Backup",
+							Priority: 100,
+							Routers: []nodestatus.RouterStatus{
+								{Link: "eth1", Family: "ipv4", VRID: 53, State: "Initialize", Priority: 100},
+							},
+						},
+					},
+				},
+			}
 		},
 		"status-yielded": func(s *nodestatus.Status) {
 			for i, state := range []nodestatus.GroupState{"yielded", "backup"} {
@@ -50,13 +88,27 @@ func TestStatus(t *testing.T) {
 				v.Open = false
 				v.LeaseRemainingMS = 0
 				v.Problem = "router 10.0.0.8 (priority 255) takes precedence"
-				v.VRRP = &nodestatus.VRRPStatus{ID: uint8(51 + i), State: "Backup", Priority: 254, Routers: []nodestatus.RouterStatus{
-					{Link: "eth0", Family: "ipv4", State: "Backup", Priority: 254, Outranked: &nodestatus.RivalStatus{From: "10.0.0.8", Priority: 255}}}}
+				v.VRRP = &nodestatus.VRRPStatus{
+					ID:       uint8(51 + i),
+					State:    "Backup",
+					Priority: 254,
+					Routers: []nodestatus.RouterStatus{
+						{
+							Link:      "eth0",
+							Family:    "ipv4",
+							State:     "Backup",
+							Priority:  254,
+							Outranked: &nodestatus.RivalStatus{From: "10.0.0.8", Priority: 255},
+						},
+					},
+				}
 			}
 		},
 		"status-claimed": func(s *nodestatus.Status) {
-			s.VIPs[0].Claims = []nodestatus.ClaimStatus{{Address: "10.0.0.200", MAC: "02:00:00:00:00:09", Count: 7, LastAgoMS: 1200},
-				{Address: "2001:db8::200", MAC: "02:00:00:00:00:09", Count: 1, LastAgoMS: 3_600_000}}
+			s.VIPs[0].Claims = []nodestatus.ClaimStatus{
+				{Address: "10.0.0.200", MAC: "02:00:00:00:00:09", Count: 7, LastAgoMS: 1200},
+				{Address: "2001:db8::200", MAC: "02:00:00:00:00:09", Count: 1, LastAgoMS: 3_600_000},
+			}
 		},
 		"status-shadow": func(s *nodestatus.Status) {
 			s.Cluster = "prod-shadow"
@@ -68,8 +120,14 @@ func TestStatus(t *testing.T) {
 			s.Leader = ""
 			s.State = "stopping"
 			s.Problems = []string{"the clock is being slewed by 83000 ppm, the lease allows ±4000"}
-			s.VIPs[0] = nodestatus.VIPStatus{Name: "web", Addresses: []string{"10.0.0.200/24"}, Owner: "n1", Epoch: 17, State: "fault",
-				Problem: "10.0.0.200 is on another host already, 02:00:00:00:00:09"}
+			s.VIPs[0] = nodestatus.VIPStatus{
+				Name:      "web",
+				Addresses: []string{"10.0.0.200/24"},
+				Owner:     "n1",
+				Epoch:     17,
+				State:     "fault",
+				Problem:   "10.0.0.200 is on another host already, 02:00:00:00:00:09",
+			}
 			s.VIPs[1] = nodestatus.VIPStatus{Name: "database", Addresses: []string{"10.0.0.201/24"}, State: "unowned"}
 		},
 	} {
@@ -96,7 +154,13 @@ func TestMembers(t *testing.T) {
 	dir, socket := startDaemon(t, f)
 	golden(t, "members", dir, "members", "--socket", socket)
 	f.state.Leader = "n1"
-	f.state.Members[2] = nodestatus.MemberStatus{Name: "n3", Instance: instance3, Address: "10.0.0.3:7950", Role: "member", Drained: true}
+	f.state.Members[2] = nodestatus.MemberStatus{
+		Name:     "n3",
+		Instance: instance3,
+		Address:  "10.0.0.3:7950",
+		Role:     "member",
+		Drained:  true,
+	}
 	golden(t, "members-lost", dir, "members", "--socket", socket)
 	f.state.Members[2].Version = "1.3.2"
 	f.state.FormatVersion = 0
@@ -154,8 +218,14 @@ func TestStatusWidths(t *testing.T) {
 // default.
 func TestColours(t *testing.T) {
 	_, socket := startDaemon(t, &fakeAgent{state: formed()})
-	for args, want := range map[string]bool{"status": false, "status --color=never": false, "status --color=auto": false, "status --color=always": true} {
-		if _, out, _ := quorate(t, append(strings.Fields(args), "--socket", socket)...); strings.Contains(out, "\x1b[") != want {
+	for args, want := range map[string]bool{
+		"status":                false,
+		"status --color=never":  false,
+		"status --color=auto":   false,
+		"status --color=always": true,
+	} {
+		if _, out, _ := quorate(t, append(strings.Fields(args), "--socket", socket)...); strings.Contains(out,
+			"\x1b[") != want {
 			t.Errorf("%s: colours %t, want %t", args, !want, want)
 		}
 	}

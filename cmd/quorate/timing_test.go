@@ -17,8 +17,16 @@ import (
 
 func timed() fsm.Document {
 	return fsm.Document{MaxHold: 5 * time.Second, Groups: []fsm.Group{
-		{Name: "web", Announce: fsm.Announce{Repeat: 5, Refresh: time.Minute}, VRRP: fsm.VRRP{ID: 51, Version: 3, Priority: 254, Interval: time.Second}},
-		{Name: "fast", Announce: fsm.Announce{Repeat: 1}, VRRP: fsm.VRRP{ID: 52, Version: 3, Priority: 254, Interval: 100 * time.Millisecond}},
+		{
+			Name:     "web",
+			Announce: fsm.Announce{Repeat: 5, Refresh: time.Minute},
+			VRRP:     fsm.VRRP{ID: 51, Version: 3, Priority: 254, Interval: time.Second},
+		},
+		{
+			Name:     "fast",
+			Announce: fsm.Announce{Repeat: 1},
+			VRRP:     fsm.VRRP{ID: 52, Version: 3, Priority: 254, Interval: 100 * time.Millisecond},
+		},
 		{Name: "mail", Announce: fsm.Announce{Repeat: 2, Refresh: time.Minute}},
 	}}
 }
@@ -50,7 +58,8 @@ func TestExplainTimingQueriesDaemon(t *testing.T) {
 		t.Errorf("exit %d, %s%s", code, stdout, stderr)
 	}
 	f.state.Election = nodestatus.ElectionVRRP
-	if code, _, stderr := quorate(t, "explain", "timing", "--socket", socket); code != exitFailed || !strings.Contains(stderr, "does not use leases") {
+	if code, _, stderr := quorate(t, "explain", "timing", "--socket", socket); code != exitFailed ||
+		!strings.Contains(stderr, "does not use leases") {
 		t.Errorf("exit %d, %s", code, stderr)
 	}
 }

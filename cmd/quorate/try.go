@@ -57,8 +57,9 @@ The exit code is 1 if the drill was not run, the outage exceeded the worst-case 
 	f.StringVar(&opts.move, "move", "", "move this group")
 	f.StringVar(&opts.kill, "kill", "", "kill the daemon of this group's owner")
 	f.StringVar(&opts.to, "to", "", "node to move the group to (default the next candidate)")
-	f.Var(durationFlag(&opts.duration, api.DefaultTryDuration), "for", "maximum probing time, "+api.MinTryDuration.String()+" to "+api.MaxTryDuration.String()+
-		"; probing stops once a new owner has replied steadily for 1s")
+	f.Var(durationFlag(&opts.duration, api.DefaultTryDuration), "for",
+		"maximum probing time, "+api.MinTryDuration.String()+" to "+api.MaxTryDuration.String()+
+			"; probing stops once a new owner has replied steadily for 1s")
 	f.BoolVar(&opts.yes, "yes", false, "do not ask for confirmation")
 	f.BoolVar(&opts.force, "force", false, "skip the safety checks")
 	for name, names := range map[string]completer{"move": completeGroups, "kill": completeGroups, "to": completeNodes} {
@@ -132,11 +133,14 @@ func confirm(cmd *cobra.Command) error {
 // renderDrillPlan describes what the drill will do and what it may disrupt.
 func renderDrillPlan(page *termui.Page, p api.TryPlan) {
 	if p.Fault == "kill" {
-		page.StyledLine(termui.Strong, "REAL FAULT: the daemon on %s will be killed (SIGKILL), and %s should take over %s.", p.Owner,
+		page.StyledLine(termui.Strong,
+			"REAL FAULT: the daemon on %s will be killed (SIGKILL), and %s should take over %s.",
+			p.Owner,
 			cmp.Or(p.Next, "none"), p.Group)
 		page.Line("The cluster has one node fewer until the service manager or you restart the daemon.")
 	} else {
-		page.StyledLine(termui.Strong, "REAL FAULT: %s will move from %s to %s.", p.Group, p.Owner, cmp.Or(p.Next, "none"))
+		page.StyledLine(termui.Strong, "REAL FAULT: %s will move from %s to %s.",
+			p.Group, p.Owner, cmp.Or(p.Next, "none"))
 	}
 	if len(p.Groups) > 1 {
 		others := slicesx.Difference(p.Groups, []string{p.Group})
@@ -156,7 +160,8 @@ func renderDrillPlan(page *termui.Page, p api.TryPlan) {
 // renderDrillReport renders the measurements and the outcome of a drill.
 func renderDrillReport(p *termui.Page, r api.TryReport) {
 	if r.Probe != "" {
-		p.StyledLine(termui.Strong, "outage: %s, measured by %s; the configured worst case is %s", humanize.PreciseDuration(r.OutageMS),
+		p.StyledLine(termui.Strong, "outage: %s, measured by %s; the configured worst case is %s",
+			humanize.PreciseDuration(r.OutageMS),
 			r.Probe, humanize.PreciseDuration(r.WorstFailoverMS))
 		p.Line("probes: %d sent to %s, at most %s apart; %d answered", r.Requests, r.Address,
 			humanize.PreciseDuration(r.ResolutionMS), r.Answered)
@@ -169,7 +174,8 @@ func renderDrillReport(p *termui.Page, r api.TryReport) {
 	if len(r.Hosts) > 0 {
 		rows := termui.NewTable("RESPONDER", "MAC", "REPLIES", "FIRST", "LAST")
 		for _, h := range r.Hosts {
-			rows.Add(cmp.Or(h.Node, "none"), h.MAC, h.Replies, humanize.PreciseDuration(h.FirstMS), humanize.PreciseDuration(h.LastMS))
+			rows.Add(cmp.Or(h.Node, "none"), h.MAC, h.Replies, humanize.PreciseDuration(h.FirstMS),
+				humanize.PreciseDuration(h.LastMS))
 		}
 		p.AddTable(rows)
 	}
@@ -185,6 +191,7 @@ func renderDrillReport(p *termui.Page, r api.TryReport) {
 		p.StyledLine(termui.Bad, "FAILED: %s", f)
 	}
 	if r.Passed {
-		p.StyledLine(termui.Good, "passed: the outage was within the configured worst case, and there were never two owners")
+		p.StyledLine(termui.Good,
+			"passed: the outage was within the configured worst case, and there were never two owners")
 	}
 }

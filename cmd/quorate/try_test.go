@@ -12,8 +12,19 @@ import (
 
 // survived is a fault that went as it should.
 func survived(req api.TryRequest) (api.TryReport, error) {
-	r := api.TryReport{TryPlan: api.TryPlan{Group: req.Group, Fault: "move", Address: "10.0.0.200", Owner: "n1", Next: "n2",
-		Groups: []string{req.Group}, Probes: []string{"n3", "n2"}, DurationMS: req.DurationMS, WorstFailoverMS: 857.6}}
+	r := api.TryReport{
+		TryPlan: api.TryPlan{
+			Group:           req.Group,
+			Fault:           "move",
+			Address:         "10.0.0.200",
+			Owner:           "n1",
+			Next:            "n2",
+			Groups:          []string{req.Group},
+			Probes:          []string{"n3", "n2"},
+			DurationMS:      req.DurationMS,
+			WorstFailoverMS: 857.6,
+		},
+	}
 	if req.Kill {
 		r.Fault = "kill"
 		r.Groups = []string{"web", "database", "mail"}
@@ -30,10 +41,34 @@ func survived(req api.TryRequest) (api.TryReport, error) {
 	r.Probe = "n3"
 	r.NewOwner = "n2"
 	r.Epoch = 18
-	r.Analysis = drill.Analysis{Requests: 360, Answered: 308, OutageMS: 265.1, MinOutageMS: 255, ResolutionMS: 5.2, UpAtEnd: true, Hosts: []drill.Host{
-		{MAC: "02:00:00:00:00:01", Node: "n1", Replies: 50, FirstMS: 0.1, LastMS: 245.1}, {MAC: "02:00:00:00:00:02", Node: "n2", Replies: 258, FirstMS: 510.2, LastMS: 1795.1}}}
-	r.Event = &api.Event{Index: 18, Kind: "owner", Group: req.Group, From: "n1", To: "n2", Reason: "lost", OutageMS: &outage,
-		Phases: &api.Phases{DetectedMS: 251, ElectedMS: 9.5, WaitedMS: &waited, BoundMS: &bound, AnnouncedMS: &announced}}
+	r.Analysis = drill.Analysis{
+		Requests:     360,
+		Answered:     308,
+		OutageMS:     265.1,
+		MinOutageMS:  255,
+		ResolutionMS: 5.2,
+		UpAtEnd:      true,
+		Hosts: []drill.Host{
+			{MAC: "02:00:00:00:00:01", Node: "n1", Replies: 50, FirstMS: 0.1, LastMS: 245.1},
+			{MAC: "02:00:00:00:00:02", Node: "n2", Replies: 258, FirstMS: 510.2, LastMS: 1795.1},
+		},
+	}
+	r.Event = &api.Event{
+		Index:    18,
+		Kind:     "owner",
+		Group:    req.Group,
+		From:     "n1",
+		To:       "n2",
+		Reason:   "lost",
+		OutageMS: &outage,
+		Phases: &api.Phases{
+			DetectedMS:  251,
+			ElectedMS:   9.5,
+			WaitedMS:    &waited,
+			BoundMS:     &bound,
+			AnnouncedMS: &announced,
+		},
+	}
 	return r, nil
 }
 
@@ -91,7 +126,8 @@ func TestTryArguments(t *testing.T) {
 		"try web":                       "takes no arguments, got 1 argument",
 		"try --move web --yes --socket a --config b": "cannot be used together",
 	} {
-		if code, _, stderr := quorate(t, strings.Fields(args)...); code != exitUsage || !strings.Contains(stderr, want) {
+		if code, _, stderr := quorate(t, strings.Fields(args)...); code != exitUsage ||
+			!strings.Contains(stderr, want) {
 			t.Errorf("quorate %s: exit %d, %s; want %q", args, code, stderr, want)
 		}
 	}
@@ -124,10 +160,17 @@ func TestTryForwardsFlags(t *testing.T) {
 		asked = append(asked, req)
 		return survived(req)
 	}})
-	if code, _, stderr := quorate(t, "try", "--socket", socket, "--move", "web", "--to", "n2", "--for", "3s", "--force", "--yes"); code != exitOK {
+	if code, _, stderr := quorate(t, "try", "--socket", socket, "--move", "web", "--to", "n2", "--for", "3s", "--force",
+		"--yes"); code != exitOK {
 		t.Fatal(stderr)
 	}
-	want := api.TryRequest{Group: "web", To: "n2", DurationMS: (3 * time.Second).Milliseconds(), Force: true, DryRun: true}
+	want := api.TryRequest{
+		Group:      "web",
+		To:         "n2",
+		DurationMS: (3 * time.Second).Milliseconds(),
+		Force:      true,
+		DryRun:     true,
+	}
 	if len(asked) != 2 || asked[0] != want {
 		t.Fatalf("asked for %+v, want first %+v", asked, want)
 	}

@@ -101,7 +101,8 @@ func TestDaemonVersionMismatch(t *testing.T) {
 		return "HTTP/1.1 " + code + "\r\nQuorate-Version: 0.1\r\nConnection: close\r\n\r\n" + body
 	}
 	for name, text := range map[string]string{
-		"version-lacks":   answer("200 OK", `{"cluster": "prod", "node": "n1", "quorum": true, "vips": [], "members": []}`),
+		"version-lacks": answer("200 OK",
+			`{"cluster": "prod", "node": "n1", "quorum": true, "vips": [], "members": []}`),
 		"version-refuses": answer("404 Not Found", `{"error": "there is no /v1/status in this version (0.1)"}`),
 		"version-other":   answer("200 OK", `{"cluster": {"name": "prod"}}`),
 	} {
@@ -158,7 +159,8 @@ func TestCompletion(t *testing.T) {
 		}
 	}
 	for _, socket := range []string{"/none", socket + "x"} {
-		if code, stdout, _ := quorate(t, "__complete", "move", "--socket", socket, ""); code != exitOK || stdout != ":4\n" {
+		if code, stdout, _ := quorate(t, "__complete", "move", "--socket", socket, ""); code != exitOK ||
+			stdout != ":4\n" {
 			t.Errorf("no daemon: exit %d, %q", code, stdout)
 		}
 	}
@@ -223,7 +225,8 @@ func TestManPages(t *testing.T) {
 	}
 	pages, err := filepath.Glob(filepath.Join(dir, "*.1"))
 	must.Do(t, err)
-	out, err := exec.Command(groff, append([]string{"-man", "-Kutf8", "-Tutf8", "-ww", "-z"}, pages...)...).CombinedOutput()
+	out, err := exec.Command(groff,
+		append([]string{"-man", "-Kutf8", "-Tutf8", "-ww", "-z"}, pages...)...).CombinedOutput()
 	if err != nil || len(out) > 0 {
 		t.Errorf("groff: %v\n%s", err, out)
 	}

@@ -44,7 +44,8 @@ func renderVRRP(p *termui.Page, v api.VRRP) {
 		problem("%s dropped because the receive buffer was full", humanize.Count(int(v.Overruns), "packet"))
 	}
 	if v.SenderOverflows > 0 {
-		problem("%s dropped because there are too many senders to track; source addresses may be forged", humanize.Count(int(v.SenderOverflows), "packet"))
+		problem("%s dropped because there are too many senders to track; source addresses may be forged",
+			humanize.Count(int(v.SenderOverflows), "packet"))
 	}
 	section := func(title, ifEmpty string, rows termui.Table) {
 		if len(rows) < 2 {
@@ -78,7 +79,8 @@ func routerRows(v api.VRRP) termui.Table {
 		}
 		from := r.Source + humanize.Prefixed(" ", r.MAC)
 		for i, to := range r.To {
-			row := termui.Row(r.Group, r.Device, r.VRID, state, r.Version, r.Priority, humanize.PreciseDuration(r.IntervalMS),
+			row := termui.Row(r.Group, r.Device, r.VRID, state, r.Version, r.Priority,
+				humanize.PreciseDuration(r.IntervalMS),
 				cmp.Or(from, "none"), to.Address, describeChecksum(to), strings.Join(r.Addresses, ","))
 			if i > 0 {
 				row = termui.Row("", "", "", "", "", "", "", "", to.Address, describeChecksum(to))
@@ -102,7 +104,8 @@ func describeChecksum(to api.VRRPDestination) string {
 }
 
 func neighbourRows(v api.VRRP) termui.Table {
-	rows := termui.NewTable("INTERFACE", "ID", "FROM", "PROTOCOL", "STATE", "PRIORITY", "INTERVAL", "CHECKSUM", "LAST SEEN",
+	rows := termui.NewTable("INTERFACE", "ID", "FROM", "PROTOCOL", "STATE", "PRIORITY", "INTERVAL", "CHECKSUM",
+		"LAST SEEN",
 		"REJECTED", "MAC", "ADDRESSES")
 	for _, n := range v.Neighbours {
 		from := n.Address
@@ -121,7 +124,8 @@ func neighbourRows(v api.VRRP) termui.Table {
 		if n.LastRefusal != nil {
 			refused = fmt.Sprintf("%d (%s)", n.Refused, n.LastRefusal.Reason)
 		}
-		rows.Add(n.Device, n.VRID, from, describeProtocol(n), neighbourState(n), priority, interval, cmp.Or(n.Checksum, "-"),
+		rows.Add(n.Device, n.VRID, from, describeProtocol(n), neighbourState(n), priority, interval,
+			cmp.Or(n.Checksum, "-"),
 			humanize.Ago(n.LastAgoMS), refused, cmp.Or(n.MAC, "-"), cmp.Or(strings.Join(n.Addresses, ","), "-"))
 	}
 	return rows

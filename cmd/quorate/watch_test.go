@@ -80,7 +80,17 @@ func happened() api.Events {
 	return api.Events{Index: 31, Events: []api.Event{
 		{Index: 1, At: at(1), Kind: "formed"},
 		{Index: 4, At: at(2), Kind: "joined", Node: "n2"},
-		{Index: 17, At: at(40), Kind: "owner", Group: "web", From: "n2", To: "n1", Reason: "owner-lost", OutageMS: &outage, Phases: &api.Phases{DetectedMS: 180}},
+		{
+			Index:    17,
+			At:       at(40),
+			Kind:     "owner",
+			Group:    "web",
+			From:     "n2",
+			To:       "n1",
+			Reason:   "owner-lost",
+			OutageMS: &outage,
+			Phases:   &api.Phases{DetectedMS: 180},
+		},
 		{Index: 31, At: at(50), Kind: "drain", Node: "n2", By: "root@n1"},
 	}}
 }
@@ -148,7 +158,8 @@ func TestWatchLimitsEventHistory(t *testing.T) {
 		e.Events = append(e.Events, api.Event{Index: i, Kind: "leader", Node: "n1"})
 	}
 	s.say(eventsMsg{events: e})
-	if w := s.model.(watchModel); len(w.events) != maxWatchEvents || w.events[maxWatchEvents-1].Index != 3*maxWatchEvents-1 {
+	if w := s.model.(watchModel); len(w.events) != maxWatchEvents ||
+		w.events[maxWatchEvents-1].Index != 3*maxWatchEvents-1 {
 		t.Errorf("%d events", len(w.events))
 	}
 }
@@ -184,7 +195,8 @@ func TestWatchKeys(t *testing.T) {
 	if s.say(tea.WindowSizeMsg{Width: 80, Height: 60}); !strings.Contains(s.view(), "OK:") {
 		t.Errorf("a larger screen stays scrolled:\n%s", s.view())
 	}
-	for name, quits := range map[string]bool{"q": press('q', 0), "escape": press(tea.KeyEscape, 0), "ctrl-c": press('c', tea.ModCtrl)} {
+	for name, quits := range map[string]bool{"q": press('q', 0), "escape": press(tea.KeyEscape, 0),
+		"ctrl-c": press('c', tea.ModCtrl)} {
 		if !quits {
 			t.Errorf("%s does not end it", name)
 		}
@@ -199,7 +211,16 @@ func textOf(code rune, mod tea.KeyMod) string {
 }
 
 func TestProgressBar(t *testing.T) {
-	for part, want := range map[float64]string{-1: "····", 0: "····", 0.26: "█···", 0.3: "█···", 0.5: "██··", 0.99: "████", 1: "████", 7: "████"} {
+	for part, want := range map[float64]string{
+		-1:   "····",
+		0:    "····",
+		0.26: "█···",
+		0.3:  "█···",
+		0.5:  "██··",
+		0.99: "████",
+		1:    "████",
+		7:    "████",
+	} {
 		if got := progressBar(part, 4); got != want {
 			t.Errorf("bar(%v) = %q, want %q", part, got, want)
 		}
@@ -209,7 +230,8 @@ func TestProgressBar(t *testing.T) {
 // TestWatchWithoutTerminal checks that watch refuses to write to a pipe.
 func TestWatchWithoutTerminal(t *testing.T) {
 	_, socket := startDaemon(t, &fakeAgent{state: nodestatus.Status{}})
-	if code, _, stderr := quorate(t, "watch", "--socket", socket); code != exitFailed || !strings.Contains(stderr, "requires a terminal") {
+	if code, _, stderr := quorate(t, "watch", "--socket", socket); code != exitFailed ||
+		!strings.Contains(stderr, "requires a terminal") {
 		t.Errorf("exit %d, %s", code, stderr)
 	}
 }

@@ -174,7 +174,8 @@ func (w watchModel) groupRows() termui.Table {
 		if v.State == nodestatus.GroupActive && w.status.LeaseMS > 0 && w.statusErr == nil {
 			left := v.LeaseRemainingMS
 			whole := w.status.LeaseMS
-			lease = render.LeaseStyle(left, whole).Cell(fmt.Sprintf("%s %3.0f ms", progressBar(left/whole, w.barWidth()), left))
+			lease = render.LeaseStyle(left,
+				whole).Cell(fmt.Sprintf("%s %3.0f ms", progressBar(left/whole, w.barWidth()), left))
 		}
 		rows.Add(v.Name, cmp.Or(v.Owner, "none"), render.StateCell(w.status, v), lease)
 	}
@@ -193,7 +194,8 @@ func progressBar(fraction float64, columns int) string {
 func (w watchModel) nodeRows() termui.Table {
 	rows := termui.NewTable("NODE", "ROLE", "ALIVE", "READY", "")
 	for _, m := range w.status.Members {
-		rows.Add(m.Name, m.Role, termui.YesNo(m.Alive), termui.YesNo(diagnose.IsMemberReady(w.status, m)), render.MemberLabels(w.status, m))
+		rows.Add(m.Name, m.Role, termui.YesNo(m.Alive), termui.YesNo(diagnose.IsMemberReady(w.status, m)),
+			render.MemberLabels(w.status, m))
 	}
 	return rows
 }

@@ -21,7 +21,14 @@ import (
 // runWitness runs a witness until end is called.
 func runWitness(t *testing.T, dir string, at netip.AddrPort) (w *server.Server, end func()) {
 	t.Helper()
-	w = must.Get(server.Open(server.Options{Dir: dir, Listen: at, Advertise: at, MaxClusters: 9, Version: version, Log: slog.New(slog.DiscardHandler)}))(t)
+	w = must.Get(server.Open(server.Options{
+		Dir:         dir,
+		Listen:      at,
+		Advertise:   at,
+		MaxClusters: 9,
+		Version:     version,
+		Log:         slog.New(slog.DiscardHandler),
+	}))(t)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- w.Run(ctx) }()
@@ -52,14 +59,16 @@ func TestWitnessClusters(t *testing.T) {
 	})
 	must.Do(t, err)
 	// This comes first, because the witness refuses only during its first 10 s.
-	if code, _, stderr := quorate(t, "witness", "forget", "--dir", dir, "shop"); code != exitFailed || !strings.Contains(stderr, "has just started and does not know yet") {
+	if code, _, stderr := quorate(t, "witness", "forget", "--dir", dir, "shop"); code != exitFailed ||
+		!strings.Contains(stderr, "has just started and does not know yet") {
 		t.Errorf("exit %d, %s", code, stderr)
 	}
 	golden(t, "witness-list", dir, "witness", "list", "--dir", dir)
 	golden(t, "witness-list-json", dir, "witness", "list", "--json", "--dir", dir)
 	golden(t, "witness-forget-json", dir, "witness", "forget", "--json", "--dir", dir, damaged)
 	golden(t, "witness-forget-unknown", dir, "witness", "forget", "--dir", dir, "web")
-	if code, stdout := complete(t, "witness", "forget", "--dir", dir, ""); code != exitOK || !strings.HasPrefix(stdout, "01000000\tshop, last seen: not since startup\n:4") {
+	if code, stdout := complete(t, "witness", "forget", "--dir", dir, ""); code != exitOK ||
+		!strings.HasPrefix(stdout, "01000000\tshop, last seen: not since startup\n:4") {
 		t.Errorf("completion: exit %d, %q", code, stdout)
 	}
 }

@@ -48,7 +48,8 @@ func newForeignCounter(log *slog.Logger) *foreignCounter { return &foreignCounte
 func (f *foreignCounter) record(reason ForeignReason, from netip.AddrPort) {
 	n := f.counts[reason].Add(1)
 	if f.limiter.Allow(reason.String()) {
-		f.log.Warn("rejected foreign gossip", "from", from, "reason", reason, "detail", foreignDetails[reason], "count", n)
+		f.log.Warn("rejected foreign gossip",
+			"from", from, "reason", reason, "detail", foreignDetails[reason], "count", n)
 	}
 }
 
@@ -70,8 +71,10 @@ func newLogBridge(l *slog.Logger, f *foreignCounter) *log.Logger {
 // are caused by a node that is down or partitioned, which MembersChanged reports once.
 var noisyPrefixes = []string{
 	"Stream connection", "Initiating push/pull", "Failed UDP ping", "Failed to send UDP", "Failed to send indirect",
-	"Failed fallback TCP ping", "Suspect ", "Marking ", "Refuting ", "Push/Pull with", "failed to receive", "Failed to send gossip",
-	"Failed to send ack", "Failed to send nack", "Failed to forward ack", "failed to join", "Conflicting address", "Got ping for unexpected node",
+	"Failed fallback TCP ping", "Suspect ", "Marking ", "Refuting ", "Push/Pull with", "failed to receive",
+	"Failed to send gossip",
+	"Failed to send ack", "Failed to send nack", "Failed to forward ack", "failed to join", "Conflicting address",
+	"Got ping for unexpected node",
 	"Failed to push local state", "Updating address for", emptyStreamMessage,
 }
 

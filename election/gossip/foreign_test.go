@@ -12,15 +12,18 @@ import (
 
 func TestLogBridge(t *testing.T) {
 	for _, tt := range []struct{ line, want string }{
-		{"[ERR] memberlist: Failed to decode ping request: EOF", `level=WARN msg="memberlist: Failed to decode ping request: EOF"`},
+		{"[ERR] memberlist: Failed to decode ping request: EOF",
+			`level=WARN msg="memberlist: Failed to decode ping request: EOF"`},
 		{"[WARN] memberlist: handler queue full, dropping message (8)", "level=WARN"},
 		{"[INFO] memberlist: something new", "level=INFO"},
 		{"[DEBUG] memberlist: Using dynamic bind port 1", "level=DEBUG"},
 		{"Err: Could not set the deadline: x", `level=WARN msg="memberlist: Err: Could not set the deadline: x"`},
 		{"[INFO] memberlist: Suspect 00 has failed, no acks received", "level=DEBUG"},
 		{"[ERR] memberlist: Push/Pull with 00 failed: EOF", "level=DEBUG"},
-		{"[ERR] memberlist: Decrypt packet failed: no installed keys could decrypt the message from=10.0.0.9:7950", "reason=other-key"},
-		{`[ERR] memberlist: discarding stream with unacceptable label "x": from=10.0.0.9:41000`, "reason=other-cluster"},
+		{"[ERR] memberlist: Decrypt packet failed: no installed keys could decrypt the message from=10.0.0.9:7950",
+			"reason=other-key"},
+		{`[ERR] memberlist: discarding stream with unacceptable label "x": from=10.0.0.9:41000`,
+			"reason=other-cluster"},
 		{`[ERR] memberlist: discarding stream with unacceptable label "": from=10.0.0.9:41000`, "level=DEBUG"},
 	} {
 		var out bytes.Buffer

@@ -84,7 +84,8 @@ func (n *node) until(t testing.TB, what string, cond func() bool) {
 		case <-n.arrived:
 		case <-tick.C:
 		case <-deadline:
-			t.Fatalf("node %s: not seen within %s: %s\nmembers %v\nlog:\n%s", n.id.Short(), patience, what, n.Members(), n.logs)
+			t.Fatalf("node %s: not seen within %s: %s\nmembers %v\nlog:\n%s",
+				n.id.Short(), patience, what, n.Members(), n.logs)
 		}
 	}
 }
@@ -179,7 +180,8 @@ func TestThreeNodesFindEachOther(t *testing.T) {
 			for _, n := range all {
 				n.until(t, "two members", n.knows(2))
 			}
-			if m := b.Members()[0]; m.Instance != a.id || m.Name != "n1" || m.Address != a.addr || m.Version != "1.2.3" || m.Role != fsm.Member {
+			if m := b.Members()[0]; m.Instance != a.id || m.Name != "n1" || m.Address != a.addr ||
+				m.Version != "1.2.3" || m.Role != fsm.Member {
 				t.Errorf("member = %+v", m)
 			}
 			for _, from := range all {
@@ -363,7 +365,8 @@ func TestPortInUse(t *testing.T) {
 	cfg, _ := prepare(t, "127.0.0.1", 2)
 	cfg.Address = a.addr
 	_, err := Open(cfg)
-	if !errors.Is(err, syscall.EADDRINUSE) || !strings.Contains(err.Error(), a.addr.String()) || !strings.Contains(err.Error(), "peers:") {
+	if !errors.Is(err, syscall.EADDRINUSE) || !strings.Contains(err.Error(), a.addr.String()) ||
+		!strings.Contains(err.Error(), "peers:") {
 		t.Errorf("Open on a port in use: %v", err)
 	}
 }
@@ -386,7 +389,12 @@ func TestOpenRefuses(t *testing.T) {
 			t.Errorf("%s: accepted", name)
 		}
 	}
-	longest := Meta{Instance: instance(1), Name: strings.Repeat("x", 63), Version: strings.Repeat("v", 32), processID: ^uint64(0)}
+	longest := Meta{
+		Instance:  instance(1),
+		Name:      strings.Repeat("x", 63),
+		Version:   strings.Repeat("v", 32),
+		processID: ^uint64(0),
+	}
 	if _, err := longest.encode(); err != nil {
 		t.Errorf("the documented lengths do not fit: %v", err)
 	}
@@ -425,13 +433,21 @@ func TestPayloadKinds(t *testing.T) {
 
 // FuzzMember checks that another node's metadata is either rejected or can be encoded again.
 func FuzzMember(f *testing.F) {
-	for _, m := range []Meta{{Instance: fsm.InstanceID{1}, Name: "n1", Role: fsm.Member}, {Instance: fsm.InstanceID{1}, Name: "n1", Version: "1.4.0", Level: 1, processID: 7}} {
+	for _, m := range []Meta{
+		{Instance: fsm.InstanceID{1}, Name: "n1", Role: fsm.Member},
+		{Instance: fsm.InstanceID{1}, Name: "n1", Version: "1.4.0", Level: 1, processID: 7},
+	} {
 		b := must.Get(m.encode())(f)
 		f.Add(b)
 	}
 	f.Add([]byte(`{"i":"01000000000000000000000000000000","n":"n1","later":[1]}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		m, err := parseMember(&memberlist.Node{Name: fsm.InstanceID{1}.String(), Addr: net.IP{10, 0, 0, 1}, Port: 7950, Meta: b})
+		m, err := parseMember(&memberlist.Node{
+			Name: fsm.InstanceID{1}.String(),
+			Addr: net.IP{10, 0, 0, 1},
+			Port: 7950,
+			Meta: b,
+		})
 		if err != nil {
 			return
 		}
@@ -439,7 +455,8 @@ func FuzzMember(f *testing.F) {
 		if err != nil {
 			return // it is longer than memberlist carries
 		}
-		if same, err := parseMember(&memberlist.Node{Name: fsm.InstanceID{1}.String(), Addr: net.IP{10, 0, 0, 1}, Port: 7950, Meta: again}); err != nil || same != m {
+		if same, err := parseMember(&memberlist.Node{Name: fsm.InstanceID{1}.String(), Addr: net.IP{10, 0, 0, 1},
+			Port: 7950, Meta: again}); err != nil || same != m {
 			t.Fatalf("%s reads %+v, and said again %+v (%v)", b, m, same, err)
 		}
 	})

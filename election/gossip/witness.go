@@ -42,7 +42,8 @@ func (g *Gossip) SetWitness(w Witness) error {
 		return fmt.Errorf("configure the witness at %s: %w", w.Address, err)
 	}
 	if n := len(w.Label); len(aeads) == 0 || n == 0 || n > MaxClusterName {
-		return fmt.Errorf("configure the witness at %s: it has %d keys and a label of %d bytes, want 1 to %d", w.Address, len(aeads), n, MaxClusterName)
+		return fmt.Errorf("configure the witness at %s: it has %d keys and a label of %d bytes, want 1 to %d",
+			w.Address, len(aeads), n, MaxClusterName)
 	}
 	w.Address = unmap(w.Address)
 	g.witness.Store(&witnessPeer{w, append([]byte{labelType, byte(len(w.Label))}, w.Label...), aeads})

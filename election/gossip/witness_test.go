@@ -31,9 +31,16 @@ func openNamed(t *testing.T, cluster string, key byte, alone bool, to recordingS
 	udp := must.Get(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
 	streams := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	g := must.Get(Open(Config{
-		Address: udp.LocalAddr().(*net.UDPAddr).AddrPort(), Cluster: cluster, Keys: [][]byte{keyOf(key)}, Packets: udp, Streams: streams, Alone: alone,
-		Meta: Meta{Instance: fsm.InstanceID{key}, Name: cluster}, Sink: to, Log: slog.New(slog.DiscardHandler),
-		Dial: func(context.Context, netip.AddrPort) (net.Conn, error) { return nil, net.ErrClosed },
+		Address: udp.LocalAddr().(*net.UDPAddr).AddrPort(),
+		Cluster: cluster,
+		Keys:    [][]byte{keyOf(key)},
+		Packets: udp,
+		Streams: streams,
+		Alone:   alone,
+		Meta:    Meta{Instance: fsm.InstanceID{key}, Name: cluster},
+		Sink:    to,
+		Log:     slog.New(slog.DiscardHandler),
+		Dial:    func(context.Context, netip.AddrPort) (net.Conn, error) { return nil, net.ErrClosed },
 	}))(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
@@ -58,7 +65,12 @@ func TestWitnessHasItsOwnKey(t *testing.T) {
 	atWitness := make(recordingSink, 9)
 	n := openNamed(t, "shop", 1, false, node)
 	w := openNamed(t, label, 2, true, atWitness)
-	must.Do(t, n.SetWitness(Witness{Address: w.cfg.Address, Label: label, Keys: [][]byte{keyOf(2)}, Take: func(b []byte) { fromWitness.Datagram(w.cfg.Address, b) }}))
+	must.Do(t, n.SetWitness(Witness{
+		Address: w.cfg.Address,
+		Label:   label,
+		Keys:    [][]byte{keyOf(2)},
+		Take:    func(b []byte) { fromWitness.Datagram(w.cfg.Address, b) },
+	}))
 	exchange := func(what string, send func() error, to recordingSink, want string) {
 		t.Helper()
 		for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
@@ -88,7 +100,8 @@ func TestWitnessHasItsOwnKey(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	exchange("only leases go to the witness", func() error { return n.Send(w.cfg.Address, []byte("last")) }, atWitness, "last")
+	exchange("only leases go to the witness", func() error { return n.Send(w.cfg.Address, []byte("last")) }, atWitness,
+		"last")
 	select {
 	case got := <-node:
 		t.Errorf("the witness's word was taken for that of a node: %q", got)
@@ -107,11 +120,15 @@ func TestEarlyWitnessPacketsAreNotForeign(t *testing.T) {
 		label   string
 		witness bool
 	}{
-		{fsm.ClusterID{}, fsm.ClusterID{1}.String(), true}, {fsm.ClusterID{1}, fsm.ClusterID{1}.String(), true},
-		{fsm.ClusterID{2}, fsm.ClusterID{1}.String(), false}, {fsm.ClusterID{}, "shop", false}, {fsm.ClusterID{}, "", false},
+		{fsm.ClusterID{}, fsm.ClusterID{1}.String(), true},
+		{fsm.ClusterID{1}, fsm.ClusterID{1}.String(), true},
+		{fsm.ClusterID{2}, fsm.ClusterID{1}.String(), false},
+		{fsm.ClusterID{}, "shop", false},
+		{fsm.ClusterID{}, "", false},
 	} {
 		g := &Gossip{table: newMemberTable(Member{Meta: Meta{Cluster: tt.cluster}})}
-		if got := g.handleWitnessPacket(append([]byte{labelType, byte(len(tt.label))}, tt.label...)); got != tt.witness {
+		if got := g.handleWitnessPacket(append([]byte{labelType, byte(len(tt.label))},
+			tt.label...)); got != tt.witness {
 			t.Errorf("label %q in cluster %s: taken for the witness's %v", tt.label, tt.cluster.Short(), got)
 		}
 	}

@@ -48,7 +48,12 @@ func newLink(cfg Config) *Link {
 	if cfg.Network == nil {
 		cfg.Network = HostNetwork(cfg.Address.Addr())
 	}
-	l := &Link{cfg: cfg, refusals: newRefusalCounter(cfg.Log), conns: newConnTracker(cfg.Credentials), witnessConns: newConnTracker(Credentials{})}
+	l := &Link{
+		cfg:          cfg,
+		refusals:     newRefusalCounter(cfg.Log),
+		conns:        newConnTracker(cfg.Credentials),
+		witnessConns: newConnTracker(Credentials{}),
+	}
 	l.client = &Client{link: l, http: &http.Client{
 		Transport: &http.Transport{
 			// Proxy is unset, because nodes always connect directly, even if the environment names
@@ -81,7 +86,9 @@ func (c *Client) ReportFailure(ctx context.Context, to Peer, f Failure) error {
 }
 
 // callTyped is like Client.call, but returns the reply as a T.
-func callTyped[T any](ctx context.Context, c *Client, to Peer, path string, timeout time.Duration, request any) (reply T, err error) {
+func callTyped[T any](
+	ctx context.Context, c *Client, to Peer, path string, timeout time.Duration, request any,
+) (reply T, err error) {
 	err = c.call(ctx, to, path, timeout, request, &reply)
 	return reply, err
 }
@@ -154,9 +161,11 @@ func (c *Client) call(ctx context.Context, to Peer, path string, timeout time.Du
 		return fmt.Errorf("call %s of node %s: encode: %w", path, to.Address, err)
 	}
 	if len(body) > maxBodySize {
-		return fmt.Errorf("call %s of node %s: the request has %d bytes, the maximum is %d", path, to.Address, len(body), maxBodySize)
+		return fmt.Errorf("call %s of node %s: the request has %d bytes, the maximum is %d",
+			path, to.Address, len(body), maxBodySize)
 	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+to.Address.String()+path, bytes.NewReader(body))
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+to.Address.String()+path,
+		bytes.NewReader(body))
 	if err != nil {
 		return fmt.Errorf("call %s of node %s: %w", path, to.Address, err)
 	}
@@ -215,7 +224,13 @@ func (c *Client) remoteError(respBody []byte, peer netip.AddrPort, path, status 
 		return &RemoteError{Peer: peer, Code: codeFailed, Text: fmt.Sprintf("%s: unexpected response %q", path, status)}
 	}
 	if reason, ok := parseReason(body.Code); ok {
-		refused := &Refused{Reason: reason, Peer: peer, ByPeer: true, Detail: "peer reports: " + body.Error, Cluster: body.Cluster}
+		refused := &Refused{
+			Reason:  reason,
+			Peer:    peer,
+			ByPeer:  true,
+			Detail:  "peer reports: " + body.Error,
+			Cluster: body.Cluster,
+		}
 		c.link.dialResults.record(peer, refused, true)
 		return c.link.refusals.recordError(refused)
 	}

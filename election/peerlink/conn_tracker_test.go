@@ -51,7 +51,8 @@ func TestRotation(t *testing.T) {
 	if _, err := first.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
 		t.Errorf("a connection by the old key goes on: %v", err)
 	}
-	if _, err := serve(t, "127.0.0.1", credentials(t, Keys{old}, 3), identity("prod", 9, 3), &fakeNode{}).Client().Hello(t.Context(), a.peer()); ReasonOf(err) != OtherKey {
+	if _, err := serve(t, "127.0.0.1", credentials(t, Keys{old}, 3), identity("prod", 9, 3),
+		&fakeNode{}).Client().Hello(t.Context(), a.peer()); ReasonOf(err) != OtherKey {
 		t.Errorf("who has the old key alone: %v", err)
 	}
 }
@@ -82,8 +83,16 @@ func TestMayFollow(t *testing.T) {
 		now, next Keys
 		want      bool
 	}{
-		{Keys{a}, Keys{a}, true}, {Keys{a}, Keys{a, b}, true}, {Keys{a, b}, Keys{b, a}, true}, {Keys{b, a}, Keys{b}, true}, {Keys{a, b}, Keys{a, c}, true},
-		{Keys{a}, Keys{b}, false}, {Keys{a}, Keys{b, a}, false}, {Keys{a, b}, Keys{b}, false}, {Keys{a, b}, Keys{c, a}, false}, {Keys{a}, nil, false},
+		{Keys{a}, Keys{a}, true},
+		{Keys{a}, Keys{a, b}, true},
+		{Keys{a, b}, Keys{b, a}, true},
+		{Keys{b, a}, Keys{b}, true},
+		{Keys{a, b}, Keys{a, c}, true},
+		{Keys{a}, Keys{b}, false},
+		{Keys{a}, Keys{b, a}, false},
+		{Keys{a, b}, Keys{b}, false},
+		{Keys{a, b}, Keys{c, a}, false},
+		{Keys{a}, nil, false},
 	} {
 		if got := tt.next.CanReplace(tt.now); got != tt.want {
 			t.Errorf("%v after %v: %v", tt.next.Fingerprints(), tt.now.Fingerprints(), got)
@@ -111,12 +120,19 @@ func TestCertificateTimes(t *testing.T) {
 			files := writePEM(t, keys)
 			public, private, err := ed25519.GenerateKey(rand.Reader)
 			must.Do(t, err)
-			leaf, err := signCertificate(&x509.Certificate{SerialNumber: big.NewInt(2), NotBefore: tt.from, NotAfter: tt.until,
-				ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}, ca, public, caKey)
+			leaf, err := signCertificate(&x509.Certificate{
+				SerialNumber: big.NewInt(2),
+				NotBefore:    tt.from,
+				NotAfter:     tt.until,
+				ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+			}, ca, public, caKey)
 			must.Do(t, err)
 			der, err := x509.MarshalPKCS8PrivateKey(private)
 			must.Do(t, err)
-			for path, block := range map[string]*pem.Block{files.Cert: {Type: "CERTIFICATE", Bytes: leaf.Raw}, files.Key: {Type: "PRIVATE KEY", Bytes: der}} {
+			for path, block := range map[string]*pem.Block{
+				files.Cert: {Type: "CERTIFICATE", Bytes: leaf.Raw},
+				files.Key:  {Type: "PRIVATE KEY", Bytes: der},
+			} {
 				must.Do(t, os.WriteFile(path, pem.EncodeToMemory(block), 0o600))
 			}
 			c, err := files.Credentials()
@@ -142,7 +158,8 @@ func FuzzParseKeys(f *testing.F) {
 		ks, err := ParseKeys(text)
 		if err != nil {
 			for line := range strings.Lines(string(text)) {
-				if line = strings.TrimSpace(line); len(line) > 8 && !strings.HasPrefix(line, "#") && strings.Contains(err.Error(), line) {
+				if line = strings.TrimSpace(line); len(line) > 8 && !strings.HasPrefix(line, "#") &&
+					strings.Contains(err.Error(), line) {
 					t.Fatalf("the error tells the secret: %v", err)
 				}
 			}

@@ -59,7 +59,8 @@ func (c Credentials) CanReplace(current Credentials) bool {
 // trusts reports whether c accepts the certificate of o, disregarding that certificate's validity
 // period.
 func (c Credentials) trusts(o Credentials) bool {
-	return c.verifyChain(o.leaf.Leaf, o.leaf.Certificate[1:], x509.ExtKeyUsageClientAuth, timeWithinValidity(o.leaf.Leaf)) == nil
+	return c.verifyChain(o.leaf.Leaf, o.leaf.Certificate[1:], x509.ExtKeyUsageClientAuth,
+		timeWithinValidity(o.leaf.Leaf)) == nil
 }
 
 // timeWithinValidity returns the current time if the certificate is valid now, and otherwise a time
@@ -90,7 +91,8 @@ func (c Credentials) CheckValidity(now time.Time) error {
 			"nodes fail until then; check the clock", c.certFile, from.Format(day), now.Format(day))
 	case now.After(until):
 		return fmt.Errorf("tls.cert %s expired at %s, and this host's time is %s: connections to other nodes fail; "+
-			"replace the certificate, which is reloaded within %s", c.certFile, until.Format(day), now.Format(day), ReloadInterval)
+			"replace the certificate, which is reloaded within %s", c.certFile, until.Format(day), now.Format(day),
+			ReloadInterval)
 	}
 	return nil
 }
@@ -153,7 +155,9 @@ func (k Key) deriveCA() (*x509.Certificate, ed25519.PrivateKey, error) {
 	return cert, key, err
 }
 
-func signCertificate(template, parent *x509.Certificate, public any, signer ed25519.PrivateKey) (*x509.Certificate, error) {
+func signCertificate(
+	template, parent *x509.Certificate, public any, signer ed25519.PrivateKey,
+) (*x509.Certificate, error) {
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, public, signer)
 	if err != nil {
 		return nil, err
@@ -214,7 +218,13 @@ func (t TLSFiles) Credentials() (none Credentials, err error) {
 	if err != nil {
 		return none, fmt.Errorf("tls.cert %s with tls.key %s: %w", t.Cert, t.Key, err)
 	}
-	c := Credentials{leaf: leaf, roots: roots, authoritySetting: "tls.ca", certFile: t.Cert, checksum: sha256.Sum256(slices.Concat(caText, certText, keyText))}
+	c := Credentials{
+		leaf:             leaf,
+		roots:            roots,
+		authoritySetting: "tls.ca",
+		certFile:         t.Cert,
+		checksum:         sha256.Sum256(slices.Concat(caText, certText, keyText)),
+	}
 	// Validate at a time when the certificate is valid, so that a wrong clock or an expired
 	// certificate does not make the files invalid. The CheckValidity method reports those problems.
 	at := timeWithinValidity(leaf.Leaf)
@@ -268,12 +278,21 @@ func (c Credentials) verifyChain(leaf *x509.Certificate, chain [][]byte, use x50
 			intermediates.AddCert(cert)
 		}
 	}
-	_, err := leaf.Verify(x509.VerifyOptions{Roots: c.roots, Intermediates: intermediates, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{use}})
+	_, err := leaf.Verify(x509.VerifyOptions{
+		Roots:         c.roots,
+		Intermediates: intermediates,
+		CurrentTime:   at,
+		KeyUsages:     []x509.ExtKeyUsage{use},
+	})
 	switch {
 	case err == nil:
 		return nil
 	case errors.As(err, &x509.UnknownAuthorityError{}):
-		return &Refused{Reason: OtherKey, Detail: "its certificate was not issued from this node's " + c.authoritySetting + ": the peer uses a different one"}
+		return &Refused{
+			Reason: OtherKey,
+			Detail: "its certificate was not issued from this node's " + c.authoritySetting +
+				": the peer uses a different one",
+		}
 	}
 	return &Refused{Reason: BadCertificate, Detail: err.Error()}
 }

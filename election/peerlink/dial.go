@@ -36,7 +36,9 @@ func (l *Link) DialGossip(ctx context.Context, to netip.AddrPort) (net.Conn, err
 // dial connects and performs the TLS handshake. If hello is not nil, dial then calls it to exchange
 // identities with the peer. It counts refusals and logs them with a rate limit, so the caller need
 // not log a *Refused.
-func (l *Link) dial(ctx context.Context, to netip.AddrPort, protocol string, hello func(*tls.Conn) error) (net.Conn, error) {
+func (l *Link) dial(
+	ctx context.Context, to netip.AddrPort, protocol string, hello func(*tls.Conn) error,
+) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	conns, network := l.route(to)

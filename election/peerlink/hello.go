@@ -72,7 +72,15 @@ const frameVersion = 1
 
 // writeFrame sends this node's identity as a helloFrame.
 func (id Identity) writeFrame(w io.Writer, verdict Reason, expects fsm.InstanceID) error {
-	f := helloFrame{Magic: frameMagic, Version: frameVersion, Verdict: verdict, Length: byte(len(id.Cluster)), ClusterID: id.ClusterID, Instance: id.Instance, Expects: expects}
+	f := helloFrame{
+		Magic:     frameMagic,
+		Version:   frameVersion,
+		Verdict:   verdict,
+		Length:    byte(len(id.Cluster)),
+		ClusterID: id.ClusterID,
+		Instance:  id.Instance,
+		Expects:   expects,
+	}
 	copy(f.Name[:], id.Cluster)
 	return binary.Write(w, binary.BigEndian, f)
 }
@@ -98,14 +106,17 @@ func checkIdentity(local, remote Identity, wanted, found fsm.InstanceID) *Refuse
 	switch {
 	case remote.Cluster != local.Cluster:
 		return &Refused{Reason: OtherCluster, Cluster: remote.Cluster, localCluster: local.Cluster, Detail: fmt.Sprintf(
-			"it belongs to cluster %q and this node to %q: check `cluster:` and `peers:` on both nodes", remote.Cluster, local.Cluster)}
+			"it belongs to cluster %q and this node to %q: check `cluster:` and `peers:` on both nodes",
+			remote.Cluster, local.Cluster)}
 	case !remote.ClusterID.IsZero() && !local.ClusterID.IsZero() && remote.ClusterID != local.ClusterID:
 		return &Refused{Reason: OtherClusterID, Detail: fmt.Sprintf(
 			"both clusters are named %q, but the peer's has id %s and this node's %s: they were formed separately; "+
-				"choose one to keep, and empty data_dir on the nodes of the other", local.Cluster, remote.ClusterID.Short(), local.ClusterID.Short())}
+				"choose one to keep, and empty data_dir on the nodes of the other", local.Cluster,
+			remote.ClusterID.Short(), local.ClusterID.Short())}
 	case !wanted.IsZero() && wanted != found:
 		return &Refused{Reason: OtherInstance, Detail: fmt.Sprintf(
-			"expected instance %s but found %s: another node uses the address, or its data_dir was lost", wanted.Short(), found.Short())}
+			"expected instance %s but found %s: another node uses the address, or its data_dir was lost",
+			wanted.Short(), found.Short())}
 	}
 	return nil
 }
@@ -115,14 +126,22 @@ func checkIdentity(local, remote Identity, wanted, found fsm.InstanceID) *Refuse
 func checkFrame(local Identity, f helloFrame, wanted, found fsm.InstanceID) *Refused {
 	if f.Version != frameVersion {
 		return &Refused{Reason: OtherVersion, Detail: fmt.Sprintf(
-			"the peer uses node protocol version %d and this node %d: install the same release on both", f.Version, frameVersion)}
+			"the peer uses node protocol version %d and this node %d: install the same release on both",
+			f.Version, frameVersion)}
 	}
 	return checkIdentity(local, Identity{string(f.Name[:f.Length]), f.ClusterID, f.Instance}, wanted, found)
 }
 
 // acceptHello exchanges identities on the accepting side of a Raft stream: it reads the peer's
 // helloFrame, checks it, and replies with its own.
-func acceptHello(conn io.ReadWriter, local Identity, certified fsm.InstanceID, hasCert bool, admit func(fsm.InstanceID) bool, memory RaftPosition) error {
+func acceptHello(
+	conn io.ReadWriter,
+	local Identity,
+	certified fsm.InstanceID,
+	hasCert bool,
+	admit func(fsm.InstanceID) bool,
+	memory RaftPosition,
+) error {
 	f, err := readFrame(conn)
 	if err != nil {
 		return err
@@ -145,7 +164,9 @@ func acceptHello(conn io.ReadWriter, local Identity, certified fsm.InstanceID, h
 
 // dialHello exchanges identities on the dialling side of a Raft stream: it sends a helloFrame, then
 // reads and checks the reply. It returns the Raft term and last log index that the peer reported.
-func dialHello(conn io.ReadWriter, local Identity, expects, certified fsm.InstanceID, hasCert bool) (RaftPosition, error) {
+func dialHello(
+	conn io.ReadWriter, local Identity, expects, certified fsm.InstanceID, hasCert bool,
+) (RaftPosition, error) {
 	if err := local.writeFrame(conn, 0, expects); err != nil {
 		return RaftPosition{}, fmt.Errorf("send handshake: %w", err)
 	}
@@ -168,5 +189,9 @@ func dialHello(conn io.ReadWriter, local Identity, expects, certified fsm.Instan
 }
 
 func certMismatch(certified, claimed fsm.InstanceID) *Refused {
-	return &Refused{Reason: BadHello, Detail: fmt.Sprintf("the peer claims to be instance %s, but its certificate is for %s", claimed.Short(), certified.Short())}
+	return &Refused{
+		Reason: BadHello,
+		Detail: fmt.Sprintf("the peer claims to be instance %s, but its certificate is for %s",
+			claimed.Short(), certified.Short()),
+	}
 }

@@ -101,7 +101,8 @@ func TestHelloOfAnotherVersion(t *testing.T) {
 	future[4] = 2
 	future[6] = 200
 	var answer bytes.Buffer
-	err := acceptHello(readWriter{bytes.NewReader(future), &answer}, identity("prod", 9, 2), fsm.InstanceID{}, false, nil, RaftPosition{})
+	err := acceptHello(readWriter{bytes.NewReader(future), &answer}, identity("prod", 9, 2), fsm.InstanceID{}, false,
+		nil, RaftPosition{})
 	if ReasonOf(err) != OtherVersion {
 		t.Fatalf("accepting version 2 = %v", err)
 	}
@@ -114,11 +115,13 @@ func TestHelloOfAnotherVersion(t *testing.T) {
 func TestHelloAgainstCertificate(t *testing.T) {
 	hello := said(identity("prod", 9, 1), 0)
 	var answer bytes.Buffer
-	err := acceptHello(readWriter{bytes.NewReader(hello), &answer}, identity("prod", 9, 2), fsm.InstanceID{15: 7}, true, nil, RaftPosition{})
+	err := acceptHello(readWriter{bytes.NewReader(hello), &answer}, identity("prod", 9, 2), fsm.InstanceID{15: 7}, true,
+		nil, RaftPosition{})
 	if ReasonOf(err) != BadHello {
 		t.Errorf("a hello that contradicts its certificate = %v", err)
 	}
-	_, err = dialHello(readWriter{bytes.NewReader(said(identity("prod", 9, 2), 0)), io.Discard}, identity("prod", 9, 1), fsm.InstanceID{}, fsm.InstanceID{15: 7}, true)
+	_, err = dialHello(readWriter{bytes.NewReader(said(identity("prod", 9, 2), 0)), io.Discard}, identity("prod", 9, 1),
+		fsm.InstanceID{}, fsm.InstanceID{15: 7}, true)
 	if ReasonOf(err) != BadHello {
 		t.Errorf("an answer that contradicts its certificate = %v", err)
 	}
@@ -135,7 +138,8 @@ func FuzzReadFrame(f *testing.F) {
 		}
 		var again bytes.Buffer
 		id := Identity{string(got.Name[:got.Length]), got.ClusterID, got.Instance}
-		if must.Do(t, id.writeFrame(&again, got.Verdict, got.Expects)); !bytes.Equal(again.Bytes()[8:], b[8:again.Len()]) {
+		if must.Do(t, id.writeFrame(&again, got.Verdict, got.Expects)); !bytes.Equal(again.Bytes()[8:],
+			b[8:again.Len()]) {
 			t.Fatalf("%x reads as %+v, which writes %x", b, got, again.Bytes())
 		}
 	})
@@ -146,7 +150,8 @@ func TestHelloNotAdmitted(t *testing.T) {
 	var answer bytes.Buffer
 	hello := said(identity("prod", 9, 1), 0)
 	other := func(id fsm.InstanceID) bool { return id != fsm.InstanceID{15: 1} }
-	err := acceptHello(readWriter{bytes.NewReader(hello), &answer}, identity("prod", 9, 2), fsm.InstanceID{}, false, other, RaftPosition{})
+	err := acceptHello(readWriter{bytes.NewReader(hello), &answer}, identity("prod", 9, 2), fsm.InstanceID{}, false,
+		other, RaftPosition{})
 	if ReasonOf(err) != NotAdmitted {
 		t.Fatalf("error %v", err)
 	}

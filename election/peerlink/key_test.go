@@ -39,11 +39,13 @@ func TestWriteAndLoadKeys(t *testing.T) {
 	}
 	other, err := ParseKeys(GenerateKey())
 	must.Do(t, err)
-	if mine := k.Gossip()[0]; bytes.Equal(other.Gossip()[0], mine) || len(mine) != 32 || bytes.Equal(mine, k[0].secret[:]) {
+	if mine := k.Gossip()[0]; bytes.Equal(other.Gossip()[0], mine) || len(mine) != 32 ||
+		bytes.Equal(mine, k[0].secret[:]) {
 		t.Error("gossip keys are not 32 derived bytes of their own")
 	}
 	for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%x"} {
-		if text := fmt.Sprintf(verb, k); strings.Contains(text, fmt.Sprintf("%x", k[0].secret[:4])) || strings.Contains(text, fmt.Sprint(k[0].secret[:4])) {
+		if text := fmt.Sprintf(verb, k); strings.Contains(text, fmt.Sprintf("%x", k[0].secret[:4])) ||
+			strings.Contains(text, fmt.Sprint(k[0].secret[:4])) {
 			t.Errorf("%s prints the secret: %s", verb, text)
 		}
 	}
@@ -63,7 +65,9 @@ func TestKeySavedOnWindows(t *testing.T) {
 		wide = append(wide, b, 0)
 	}
 	for name, text := range map[string]string{
-		"line ends": "\ufeff" + strings.ReplaceAll(string(good), "\n", "\r\n"), "of old Macs": strings.ReplaceAll(string(good), "\n", "\r"), "UTF-16": string(wide),
+		"line ends":   "\ufeff" + strings.ReplaceAll(string(good), "\n", "\r\n"),
+		"of old Macs": strings.ReplaceAll(string(good), "\n", "\r"),
+		"UTF-16":      string(wide),
 	} {
 		if got, err := ParseKeys([]byte(text)); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: %v, error %v", name, got, err)
@@ -87,7 +91,8 @@ func TestLoadKeyRefuses(t *testing.T) {
 		{"garbage", "-----BEGIN CERTIFICATE-----", 0o600, []string{"not base64"}},
 		{"colours", "\x1b[32m" + good, 0o600, []string{"input byte 0"}},
 		{"short", short, 0o600, []string{"24 characters, want", "want 44", "two lines"}},
-		{"three keys", good + string(GenerateKey()) + string(GenerateKey()), 0o600, []string{"more than 2 non-comment lines"}},
+		{"three keys", good + string(GenerateKey()) + string(GenerateKey()), 0o600,
+			[]string{"more than 2 non-comment lines"}},
 		{"one key twice", good + good, 0o600, []string{"the same key twice"}},
 		{"zeros", base64.StdEncoding.EncodeToString(make([]byte, KeySize)), 0o600, []string{"all zeros"}},
 		{"too long", strings.Repeat("#", 5000), 0o600, []string{"maximum of 4096"}},
@@ -106,7 +111,8 @@ func TestLoadKeyRefuses(t *testing.T) {
 			}
 		}
 	}
-	if _, err := LoadKeys(filepath.Join(t.TempDir(), "none")); !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), "quorate keygen") {
+	if _, err := LoadKeys(filepath.Join(t.TempDir(), "none")); !errors.Is(err, fs.ErrNotExist) ||
+		!strings.Contains(err.Error(), "quorate keygen") {
 		t.Errorf("a missing file = %v", err)
 	}
 	if _, err := LoadKeys(t.TempDir()); err == nil || !strings.Contains(err.Error(), "not a regular file") {
@@ -157,7 +163,8 @@ func TestTLSFiles(t *testing.T) {
 	if _, err := good.Credentials(); err == nil || !strings.Contains(err.Error(), "chmod 600") {
 		t.Errorf("a key that all may read = %v", err)
 	}
-	if _, err := (TLSFiles{CA: good.Key, Cert: good.Cert, Key: good.Key}).Credentials(); err == nil || !strings.Contains(err.Error(), "no PEM certificate") {
+	if _, err := (TLSFiles{CA: good.Key, Cert: good.Cert, Key: good.Key}).Credentials(); err == nil ||
+		!strings.Contains(err.Error(), "no PEM certificate") {
 		t.Errorf("a private key as tls.ca = %v", err)
 	}
 }

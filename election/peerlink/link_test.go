@@ -149,7 +149,8 @@ func TestSocketOptions(t *testing.T) {
 			t.Errorf("%s connection: TCP_USER_TIMEOUT is %d ms", name, ms)
 		}
 		if most := segment(t, conn); most > maxSegmentSize {
-			t.Errorf("%s connection: a segment carries up to %d bytes, want at most %d, which pass where large frames are lost", name, most, maxSegmentSize)
+			t.Errorf("%s connection: a segment carries up to %d bytes, want at most %d, which pass where large frames are lost",
+				name, most, maxSegmentSize)
 		}
 	}
 }
@@ -186,7 +187,9 @@ func TestRefusalsOnBothSides(t *testing.T) {
 					// The acceptor can time out before it reads that the dialler has refused it.
 					return n.Refusals()[tt.want] + n.Refusals()[HandshakeTimedOut]
 				})
-				until(t, side+" logs", func() bool { return strings.Contains(n.logs.String(), "reason="+tt.want.String()) })
+				until(t, side+" logs", func() bool {
+					return strings.Contains(n.logs.String(), "reason="+tt.want.String())
+				})
 				if lines := strings.Count(n.logs.String(), "reason="+tt.want.String()); lines != 1 {
 					t.Errorf("%s: %d log lines for %d attempts:\n%s", side, lines, attempts, n.logs)
 				}
@@ -261,11 +264,13 @@ func TestListenRefuses(t *testing.T) {
 	cfg := a.cfg
 	cfg.Address = a.addr
 	_, err := Listen(cfg)
-	if !errors.Is(err, syscall.EADDRINUSE) || !strings.Contains(err.Error(), a.addr.String()) || !strings.Contains(err.Error(), "peers:") {
+	if !errors.Is(err, syscall.EADDRINUSE) || !strings.Contains(err.Error(), a.addr.String()) ||
+		!strings.Contains(err.Error(), "peers:") {
 		t.Errorf("port in use = %v", err)
 	}
 	cfg.Address = netip.MustParseAddrPort("192.0.2.1:7950")
-	if _, err := Listen(cfg); !errors.Is(err, syscall.EADDRNOTAVAIL) || !strings.Contains(err.Error(), "no interface of this host has the address 192.0.2.1") {
+	if _, err := Listen(cfg); !errors.Is(err, syscall.EADDRNOTAVAIL) ||
+		!strings.Contains(err.Error(), "no interface of this host has the address 192.0.2.1") {
 		t.Errorf("somebody else's address = %v", err)
 	}
 	cfg.Identity = func() Identity { return identity(strings.Repeat("x", 65), 0, 1) }

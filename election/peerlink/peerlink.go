@@ -121,9 +121,17 @@ func Listen(cfg Config) (*Link, error) {
 	if l.tcp, err = l.cfg.Network.Listen(cfg.Address); err != nil {
 		return nil, err
 	}
-	l.handshakes = connlimit.Limiter{MaxTotal: maxHandshakes, MaxPerAddr: maxHandshakesPerAddr, OnDrop: func(conn net.Conn) {
-		l.refusals.record(&Refused{Reason: TooManyHandshakes, Peer: AddrOf(conn), Detail: "too many concurrent handshakes"})
-	}}
+	l.handshakes = connlimit.Limiter{
+		MaxTotal:   maxHandshakes,
+		MaxPerAddr: maxHandshakesPerAddr,
+		OnDrop: func(conn net.Conn) {
+			l.refusals.record(&Refused{
+				Reason: TooManyHandshakes,
+				Peer:   AddrOf(conn),
+				Detail: "too many concurrent handshakes",
+			})
+		},
+	}
 	for _, q := range []**connlimit.Queue{&l.raft, &l.gossip, &l.rpc} {
 		*q = connlimit.NewQueue(l.tcp, backlog)
 	}
@@ -195,7 +203,10 @@ func (l *Link) handleConn(ctx context.Context, conn net.Conn) {
 		return
 	}
 	if ReasonOf(err) == 0 && errors.Is(err, context.DeadlineExceeded) {
-		err = &Refused{Reason: HandshakeTimedOut, Detail: fmt.Sprintf("the handshake timed out after %s", handshakeTimeout)}
+		err = &Refused{
+			Reason: HandshakeTimedOut,
+			Detail: fmt.Sprintf("the handshake timed out after %s", handshakeTimeout),
+		}
 	}
 	err = l.refusals.recordError(handshakeError(err, peer, l.conns.credentials().authoritySetting))
 	if ReasonOf(err) == 0 {

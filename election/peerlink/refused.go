@@ -87,8 +87,12 @@ func handshakeError(err error, peer netip.AddrPort, authority string) error {
 	}
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "remote error" && isCertificateAlert(op.Err) {
-		return &Refused{Reason: OtherKey, Peer: peer, ByPeer: true,
-			Detail: "it does not accept this node's certificate: it has a different " + authority}
+		return &Refused{
+			Reason: OtherKey,
+			Peer:   peer,
+			ByPeer: true,
+			Detail: "it does not accept this node's certificate: it has a different " + authority,
+		}
 	}
 	return err
 }
@@ -117,7 +121,8 @@ func (t *refusalCounter) record(r *Refused) {
 		t.counts[r.Reason].Add(1)
 	}
 	if t.limiter.Allow(fmt.Sprint(r.Reason, r.Peer.Addr(), r.ByPeer)) {
-		t.log.Warn("peer connection rejected", "peer", r.Peer, "reason", r.Reason, "by_peer", r.ByPeer, "detail", r.Detail)
+		t.log.Warn("peer connection rejected",
+			"peer", r.Peer, "reason", r.Reason, "by_peer", r.ByPeer, "detail", r.Detail)
 	}
 }
 

@@ -115,11 +115,18 @@ func pair(t *testing.T, h Handlers) (caller, callee *node) {
 func TestRPCRoundTrip(t *testing.T) {
 	addr := netip.MustParseAddrPort("[2001:db8::1]:7950")
 	node := fsm.Node{ID: fsm.InstanceID{15: 3}, Name: "n3", Address: addr, Role: fsm.Member}
-	p := election.BootstrapPromise{Cluster: fsm.ClusterID{9}, Name: "prod", Former: fsm.InstanceID{15: 1}, Nodes: []fsm.Node{node},
+	p := election.BootstrapPromise{
+		Cluster: fsm.ClusterID{9},
+		Name:    "prod",
+		Former:  fsm.InstanceID{15: 1},
+		Nodes:   []fsm.Node{node},
 		Document: fsm.Document{Revision: 1, MaxHold: time.Second, Groups: []fsm.Group{{Name: "web",
-			Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}, Placement: fsm.PlacementLeader}}}}
-	f := &fakeNode{hello: election.Hello{Cluster: "prod", Node: node, Peers: []netip.AddrPort{addr}, HasState: true, Pledge: p,
-		ClusterID: fsm.ClusterID{9}, Members: []fsm.Node{node}}} // and no leader: an invalid address must pass
+			Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}, Placement: fsm.PlacementLeader}}},
+	}
+	f := &fakeNode{
+		hello: election.Hello{Cluster: "prod", Node: node, Peers: []netip.AddrPort{addr}, HasState: true, Pledge: p,
+			ClusterID: fsm.ClusterID{9}, Members: []fsm.Node{node}},
+	} // and no leader: an invalid address must pass
 	a, b := pair(t, f)
 	c := a.Client()
 	got, err := c.Hello(t.Context(), b.peer())
@@ -142,17 +149,21 @@ func TestRPCRoundTrip(t *testing.T) {
 		t.Errorf("join: %v; callee saw %+v", err, f.joined)
 	}
 	f.verdict = Validation{Errors: []string{"vips.web.interface: no such device"}, Warnings: []string{"b"}}
-	if v, err := c.Validate(t.Context(), b.peer(), p.Document); err != nil || !reflect.DeepEqual(v, f.verdict) || !reflect.DeepEqual(f.document, p.Document) {
+	if v, err := c.Validate(t.Context(), b.peer(), p.Document); err != nil || !reflect.DeepEqual(v, f.verdict) ||
+		!reflect.DeepEqual(f.document, p.Document) {
 		t.Errorf("validate: %+v, %v; callee saw %+v", v, err, f.document)
 	}
-	if got, err := c.Doctor(t.Context(), b.peer(), json.RawMessage(`{"nonce":7}`)); err != nil || string(bytes.TrimSpace(got)) != `{"nonce":7}` || string(f.command) != `{"nonce":7}` {
+	if got, err := c.Doctor(t.Context(), b.peer(), json.RawMessage(`{"nonce":7}`)); err != nil ||
+		string(bytes.TrimSpace(got)) != `{"nonce":7}` || string(f.command) != `{"nonce":7}` {
 		t.Errorf("doctor: %s, %v; callee saw %s", got, err, f.command)
 	}
-	if got, err := c.Try(t.Context(), b.peer(), json.RawMessage(`{"nonce":8}`)); err != nil || string(bytes.TrimSpace(got)) != `{"nonce":8}` || string(f.command) != `{"nonce":8}` {
+	if got, err := c.Try(t.Context(), b.peer(), json.RawMessage(`{"nonce":8}`)); err != nil ||
+		string(bytes.TrimSpace(got)) != `{"nonce":8}` || string(f.command) != `{"nonce":8}` {
 		t.Errorf("try: %s, %v; callee saw %s", got, err, f.command)
 	}
 	step := RekeyStep{77, Keys{NewKey(), NewKey()}, true}
-	if got, err := c.Rekey(t.Context(), b.peer(), step); err != nil || !reflect.DeepEqual(f.step, step) || !slices.Equal(got, step.Keys.Fingerprints()) {
+	if got, err := c.Rekey(t.Context(), b.peer(), step); err != nil || !reflect.DeepEqual(f.step, step) ||
+		!slices.Equal(got, step.Keys.Fingerprints()) {
 		t.Errorf("rekey: %v, %v; callee saw %+v", got, err, f.step)
 	}
 	if want := (fsm.InstanceID{15: 1}); f.from != want {
@@ -178,7 +189,8 @@ func TestErrorsCrossTheNetwork(t *testing.T) {
 	f.err = errors.New("disk on fire")
 	err := a.Client().Campaign(t.Context(), b.peer())
 	var remote *RemoteError
-	if !errors.As(err, &remote) || remote.Code != codeFailed || !strings.Contains(err.Error(), "disk on fire") || remote.Unwrap() != nil {
+	if !errors.As(err, &remote) || remote.Code != codeFailed || !strings.Contains(err.Error(), "disk on fire") ||
+		remote.Unwrap() != nil {
 		t.Errorf("another error arrived as %v", err)
 	}
 }
@@ -236,7 +248,8 @@ func TestBadRequests(t *testing.T) {
 	f := &fakeNode{}
 	a, b := pair(t, f)
 	post := func(path, body string) (int, string) {
-		r := must.Get(http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+b.addr.String()+path, strings.NewReader(body)))(t)
+		r := must.Get(http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+b.addr.String()+path,
+			strings.NewReader(body)))(t)
 		id := a.cfg.Identity()
 		r.Header.Set(headerCluster, id.Cluster)
 		for _, h := range []string{headerClusterID, headerExpect} {
@@ -261,18 +274,21 @@ func TestBadRequests(t *testing.T) {
 		{"too long", pathPropose, `"` + strings.Repeat("x", maxBodySize) + `"`, 413, codeTooLarge},
 		{"no command", pathPropose, `{}`, 400, codeBadRequest},
 		{"two commands", pathPropose, `{"Lead":{},"Enrol":{}}`, 400, codeBadRequest},
-		{"command with an unknown field", pathPropose, `{"Lead":{"Node":"00000000000000000000000000000003","Why":1}}`, 400, codeBadRequest},
+		{"command with an unknown field", pathPropose, `{"Lead":{"Node":"00000000000000000000000000000003","Why":1}}`,
+			400, codeBadRequest},
 		{"bad id", pathPledge, `{"Cluster":"zz"}`, 400, codeBadRequest},
 	} {
 		status, body := post(tt.path, tt.body)
-		if status != tt.status || !strings.Contains(body, `"code":"`+tt.code+`"`) || !strings.Contains(body, `"error":"`) {
+		if status != tt.status || !strings.Contains(body, `"code":"`+tt.code+`"`) ||
+			!strings.Contains(body, `"error":"`) {
 			t.Errorf("%s: %d %s", tt.name, status, body)
 		}
 	}
 	if f.command != nil || f.campaign != 0 {
 		t.Error("a bad request reached its handler")
 	}
-	if err := a.Client().Join(t.Context(), b.peer(), fsm.Node{Name: strings.Repeat("x", maxBodySize)}); err == nil || !strings.Contains(err.Error(), "the maximum is") {
+	if err := a.Client().Join(t.Context(), b.peer(), fsm.Node{Name: strings.Repeat("x", maxBodySize)}); err == nil ||
+		!strings.Contains(err.Error(), "the maximum is") {
 		t.Errorf("a request above the bound: %v", err)
 	}
 }

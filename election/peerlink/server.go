@@ -72,15 +72,19 @@ func (l *Link) serveRPC(ctx context.Context, h Handlers) error {
 
 func (l *Link) rpcHandler(h Handlers) http.Handler {
 	mux := http.NewServeMux()
-	registerCall(mux, pathHello, func(ctx context.Context, _ fsm.InstanceID, _ struct{}) (election.Hello, error) { return h.Hello(ctx) })
+	registerCall(mux, pathHello,
+		func(ctx context.Context, _ fsm.InstanceID, _ struct{}) (election.Hello, error) { return h.Hello(ctx) })
 	registerCall(mux, pathPledge, withEmptyReply(h.Pledge))
-	registerCall(mux, pathCampaign, withEmptyReply(func(ctx context.Context, from fsm.InstanceID, _ struct{}) error { return h.Campaign(ctx, from) }))
+	registerCall(mux, pathCampaign, withEmptyReply(func(ctx context.Context, from fsm.InstanceID, _ struct{}) error {
+		return h.Campaign(ctx, from)
+	}))
 	registerCall(mux, pathJoin, withEmptyReply(h.Join))
 	registerCall(mux, pathValidate, h.Validate)
 	registerCall(mux, pathDoctor, h.Doctor)
 	registerCall(mux, pathTry, h.Try)
 	if f, ok := h.(FailureHandlers); ok {
-		registerCall(mux, pathFailed, withEmptyReply(func(ctx context.Context, _ fsm.InstanceID, in Failure) error { return f.Failed(ctx, in) }))
+		registerCall(mux, pathFailed,
+			withEmptyReply(func(ctx context.Context, _ fsm.InstanceID, in Failure) error { return f.Failed(ctx, in) }))
 	}
 	registerCall(mux, pathRekey, func(ctx context.Context, from fsm.InstanceID, in rekeyRequest) (rekeyReply, error) {
 		step := RekeyStep{Change: in.Change, Over: in.Over}
@@ -98,12 +102,13 @@ func (l *Link) rpcHandler(h Handlers) http.Handler {
 		all, err := r.Rekey(ctx, from, step)
 		return rekeyReply{all}, err
 	})
-	registerCall(mux, pathPropose, func(ctx context.Context, from fsm.InstanceID, in json.RawMessage) (Proposed, error) {
-		if _, err := fsm.DecodeCommand(in); err != nil {
-			return Proposed{}, badRequest(err)
-		}
-		return h.Propose(ctx, from, in)
-	})
+	registerCall(mux, pathPropose,
+		func(ctx context.Context, from fsm.InstanceID, in json.RawMessage) (Proposed, error) {
+			if _, err := fsm.DecodeCommand(in); err != nil {
+				return Proposed{}, badRequest(err)
+			}
+			return h.Propose(ctx, from, in)
+		})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if refusal := l.checkRequest(r); refusal != nil {
 			refusal.Peer, _ = netip.ParseAddrPort(r.RemoteAddr)
@@ -150,7 +155,9 @@ func parseIdentityHeaders(h http.Header) (remote Identity, expect fsm.InstanceID
 }
 
 // registerCall registers the handler for one RPC. The request body is decoded by readStrict.
-func registerCall[In, Out any](mux *http.ServeMux, path string, fn func(context.Context, fsm.InstanceID, In) (Out, error)) {
+func registerCall[In, Out any](
+	mux *http.ServeMux, path string, fn func(context.Context, fsm.InstanceID, In) (Out, error),
+) {
 	mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
 		from, err := fsm.ParseInstanceID(r.Header.Get(headerInstance))
 		var in In
@@ -170,7 +177,9 @@ func registerCall[In, Out any](mux *http.ServeMux, path string, fn func(context.
 }
 
 // withEmptyReply adapts a handler that returns only an error for use with registerCall.
-func withEmptyReply[In any](fn func(context.Context, fsm.InstanceID, In) error) func(context.Context, fsm.InstanceID, In) (struct{}, error) {
+func withEmptyReply[In any](
+	fn func(context.Context, fsm.InstanceID, In) error,
+) func(context.Context, fsm.InstanceID, In) (struct{}, error) {
 	return func(ctx context.Context, from fsm.InstanceID, in In) (none struct{}, err error) {
 		return none, fn(ctx, from, in)
 	}

@@ -35,8 +35,13 @@ type formationCluster struct {
 }
 
 func newFormationCluster(t *testing.T, n int) *formationCluster {
-	return &formationCluster{lan: newLAN(t, n), formers: map[netip.AddrPort]*Bootstrapper{}, lost: map[netip.AddrPort]bool{},
-		doing: map[string]election.Formation{}, stops: map[int]func(){}}
+	return &formationCluster{
+		lan:     newLAN(t, n),
+		formers: map[netip.AddrPort]*Bootstrapper{},
+		lost:    map[netip.AddrPort]bool{},
+		doing:   map[string]election.Formation{},
+		stops:   map[int]func(){},
+	}
 }
 
 func (v *formationCluster) at(a netip.AddrPort) (*Bootstrapper, error) {
@@ -109,8 +114,17 @@ func (v *formationCluster) addNode(i int, d *DataDir, peers ...netip.AddrPort) {
 	h.self.ID = d.Instance()
 	v.adjust = func(h *host, n *Node) { n.cfg.Dir = d }
 	v.start(i)
-	f := NewBootstrapper(BootstrapperConfig{Node: h.Node, Cluster: "prod", Peers: peers, Document: document(), Ask: v, Log: quiet(), Known: v.heard, Listen: v.listen,
-		Progress: func(p election.Formation) { v.mu.Lock(); v.doing[h.self.Name] = p; v.mu.Unlock() }})
+	f := NewBootstrapper(BootstrapperConfig{
+		Node:     h.Node,
+		Cluster:  "prod",
+		Peers:    peers,
+		Document: document(),
+		Ask:      v,
+		Log:      quiet(),
+		Known:    v.heard,
+		Listen:   v.listen,
+		Progress: func(p election.Formation) { v.mu.Lock(); v.doing[h.self.Name] = p; v.mu.Unlock() },
+	})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() { defer close(done); _ = f.Run(ctx) }()
@@ -164,8 +178,10 @@ func (v *formationCluster) waitForSingleCluster() {
 	v.t.Helper()
 	v.everywhere("formed", func(h *host) bool { return h.State().Formed() })
 	for _, h := range v.hosts {
-		if a, b := h.State(), v.hosts[0].State(); a.Cluster != b.Cluster || len(a.Nodes) != len(v.hosts) || a.Document.Revision != 1 || a.Name != "prod" {
-			v.t.Errorf("%s is in cluster %s with %d nodes, %s in %s", h.self.Name, a.Cluster, len(a.Nodes), v.hosts[0].self.Name, b.Cluster)
+		if a, b := h.State(), v.hosts[0].State(); a.Cluster != b.Cluster || len(a.Nodes) != len(v.hosts) ||
+			a.Document.Revision != 1 || a.Name != "prod" {
+			v.t.Errorf("%s is in cluster %s with %d nodes, %s in %s",
+				h.self.Name, a.Cluster, len(a.Nodes), v.hosts[0].self.Name, b.Cluster)
 		}
 	}
 }
@@ -176,7 +192,8 @@ func TestThreeFormOneCluster(t *testing.T) {
 		v.addNode(2, dirs[2], peers...)
 		v.addNode(0, dirs[0], peers...)
 		time.Sleep(time.Minute)
-		if p := v.progress("n1"); p.Step != election.StepWait || !strings.Contains(p.Reason, "10.0.0.2:7950 (connection refused)") {
+		if p := v.progress("n1"); p.Step != election.StepWait ||
+			!strings.Contains(p.Reason, "10.0.0.2:7950 (connection refused)") {
 			t.Errorf("with n2 missing n1 does %q; want it to wait and name the peer", p)
 		}
 		if v.hosts[0].HasState() {
@@ -231,7 +248,8 @@ func TestBootstrapPlanSurvivesRestart(t *testing.T) {
 		v.stops[0]()
 		v.losePledgesTo(peers[2], false)
 		time.Sleep(time.Minute)
-		if p := v.progress("n2"); p.Step != election.StepWait || !strings.Contains(p.Reason, "agreed to join the cluster that n1 (10.0.0.1:7950) is bootstrapping") {
+		if p := v.progress("n2"); p.Step != election.StepWait ||
+			!strings.Contains(p.Reason, "agreed to join the cluster that n1 (10.0.0.1:7950) is bootstrapping") {
 			t.Errorf("a pledged node without its former does %q", p)
 		}
 		v.addNode(0, dirs[0], peers...)
@@ -244,13 +262,22 @@ func TestBootstrapPlanSurvivesRestart(t *testing.T) {
 
 func TestPeerProposesFormWhenBootstrapperIsGone(t *testing.T) {
 	withFormationCluster(t, 3, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
-		plan := election.BootstrapPromise{Cluster: instance(77), Name: "prod", Former: dirs[0].Instance(), Document: document()}
+		plan := election.BootstrapPromise{
+			Cluster:  instance(77),
+			Name:     "prod",
+			Former:   dirs[0].Instance(),
+			Document: document(),
+		}
 		for i, h := range v.hosts {
 			h.self.ID = dirs[i].Instance()
 			plan.Nodes = append(plan.Nodes, h.self)
 		}
 		older := plan // of which n2 did not hear that it was replaced
-		older.Cluster, older.Nodes = instance(66), append(slices.Clone(plan.Nodes[:2]), fsm.Node{ID: instance('q'), Name: "n3", Address: plan.Nodes[2].Address})
+		older.Cluster, older.Nodes = instance(66), append(slices.Clone(plan.Nodes[:2]), fsm.Node{
+			ID:      instance('q'),
+			Name:    "n3",
+			Address: plan.Nodes[2].Address,
+		})
 		for i, d := range dirs {
 			pledge := []election.BootstrapPromise{{}, older, plan}[i] // n1 has none, or it could declare the plan before it is gone
 			must.Do(t, d.setPledge(pledge))
@@ -271,7 +298,9 @@ func TestPeerProposesFormWhenBootstrapperIsGone(t *testing.T) {
 			t.Fatal("n2 declared a plan that is not the log's")
 		}
 		must.Do(t, v.hosts[1].Campaign(t.Context()))
-		v.everywhere("declared", func(h *host) bool { return h.State().Cluster == plan.Cluster && len(h.State().Nodes) == 3 })
+		v.everywhere("declared", func(h *host) bool {
+			return h.State().Cluster == plan.Cluster && len(h.State().Nodes) == 3
+		})
 	})
 }
 
@@ -286,7 +315,9 @@ func TestLateNodeJoinsAndWipedOneIsRefused(t *testing.T) {
 		v.waitForSingleCluster()
 		v.hosts = all
 		v.addNode(3, dirs[3], peers...)
-		await1(t, "n4 is in", func() bool { return all[3].State().Cluster == all[0].State().Cluster && len(all[3].State().Nodes) == 4 })
+		await1(t, "n4 is in", func() bool {
+			return all[3].State().Cluster == all[0].State().Cluster && len(all[3].State().Nodes) == 4
+		})
 
 		v.stops[1]()
 		old := all[1].self.ID
@@ -315,12 +346,18 @@ func TestPledgeIsGivenOnce(t *testing.T) {
 		ask := func(former byte, cluster byte) error {
 			n1 := v.hosts[0].self
 			n1.ID = instance(former)
-			return f.AcceptPromise(election.BootstrapPromise{Cluster: instance(cluster), Name: "prod", Former: n1.ID, Nodes: []fsm.Node{n1, v.hosts[1].self}})
+			return f.AcceptPromise(election.BootstrapPromise{
+				Cluster: instance(cluster),
+				Name:    "prod",
+				Former:  n1.ID,
+				Nodes:   []fsm.Node{n1, v.hosts[1].self},
+			})
 		}
 		if err := errors.Join(ask(1, 10), ask(1, 11)); err != nil {
 			t.Errorf("the same former asks again: %v", err)
 		}
-		if err := ask(2, 12); !errors.Is(err, election.ErrAlreadyPromised) || !strings.Contains(fmt.Sprint(err), instance(1).String()) {
+		if err := ask(2, 12); !errors.Is(err, election.ErrAlreadyPromised) ||
+			!strings.Contains(fmt.Sprint(err), instance(1).String()) {
 			t.Errorf("another former asks: %v; want ErrAlreadyPromised with the first", err)
 		}
 		if got := dirs[1].BootstrapPromise().Cluster; got != instance(11) {
@@ -339,7 +376,11 @@ func TestWipedFirstHostFormsNoSecondCluster(t *testing.T) {
 		step   election.FormationStep
 		says   string
 	}{
-		"they speak to it, and answer":    {spoken: 900 * time.Millisecond, step: election.StepRefused, says: "run `quorate remove n1` on n2"},
+		"they speak to it, and answer": {
+			spoken: 900 * time.Millisecond,
+			step:   election.StepRefused,
+			says:   "run `quorate remove n1` on n2",
+		},
 		"they are known, and do not":      {down: true, step: election.StepWait, says: "10.0.0.2:7950 (not in `peers`"},
 		"a person says that they are not": {down: true, word: true, step: election.StepDone},
 		"a person is wrong about that":    {word: true, step: election.StepRefused, says: "`quorate remove n1`"},
@@ -369,7 +410,8 @@ func TestWipedFirstHostFormsNoSecondCluster(t *testing.T) {
 				v.addNode(0, wiped, peers[0])
 				time.Sleep(time.Minute)
 				p := v.progress("n1")
-				if p.Step != tt.step || !strings.Contains(p.String(), tt.says) || first.HasState() != (tt.step == election.StepDone) {
+				if p.Step != tt.step || !strings.Contains(p.String(), tt.says) ||
+					first.HasState() != (tt.step == election.StepDone) {
 					t.Errorf("it does %q, want %s with %q; it has state: %v", p, tt.step, tt.says, first.HasState())
 				}
 				if wiped.hasAloneFile() && tt.step == election.StepDone {
@@ -388,7 +430,12 @@ func TestNoPledgeWhileClusterExists(t *testing.T) {
 		time.Sleep(formInterval / 2)
 		v.hosts[0].self.ID = instance(1)
 		f := must.Get(v.at(v.hosts[1].self.Address))(t)
-		plan := election.BootstrapPromise{Cluster: instance(10), Name: "prod", Former: instance(1), Nodes: []fsm.Node{v.hosts[0].self, v.hosts[1].self}}
+		plan := election.BootstrapPromise{
+			Cluster: instance(10),
+			Name:    "prod",
+			Former:  instance(1),
+			Nodes:   []fsm.Node{v.hosts[0].self, v.hosts[1].self},
+		}
 		if err := f.AcceptPromise(plan); !errors.Is(err, election.ErrBadPromise) {
 			t.Errorf("%v, want a refusal", err)
 		}

@@ -169,10 +169,15 @@ func (n *Node) rpcHeader(id raft.ServerID, addr raft.ServerAddress) raft.RPCHead
 }
 
 // sendCommit sends one commit notification to a follower, bypassing the retries of retryTransport.
-func (n *Node) sendCommit(id raft.ServerID, to raft.ServerAddress, index, term uint64) (r raft.AppendEntriesResponse, err error) {
+func (n *Node) sendCommit(
+	id raft.ServerID, to raft.ServerAddress, index, term uint64,
+) (r raft.AppendEntriesResponse, err error) {
 	err = n.trans.voteTransport.AppendEntries(id, to, &raft.AppendEntriesRequest{
-		RPCHeader: n.rpcHeader(n.id, n.addr),
-		Term:      term, PrevLogEntry: index, PrevLogTerm: term, LeaderCommitIndex: index,
+		RPCHeader:         n.rpcHeader(n.id, n.addr),
+		Term:              term,
+		PrevLogEntry:      index,
+		PrevLogTerm:       term,
+		LeaderCommitIndex: index,
 	}, &r)
 	return r, err
 }

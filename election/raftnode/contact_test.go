@@ -25,7 +25,9 @@ type countingTransport struct {
 	sent *atomic.Int64
 }
 
-func (c countingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (c countingTransport) AppendEntries(
+	id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	if isHeartbeat(args) {
 		c.sent.Add(1)
 	}
@@ -39,7 +41,9 @@ func TestLeaderSendsEveryHeartbeat(t *testing.T) {
 		bubble(t, 3, func(t *testing.T, l *lan) {
 			var sent atomic.Int64
 			l.lease = lease
-			l.wrapTransports(func(_ *host, inner voteTransport) voteTransport { return countingTransport{inner, &sent} })
+			l.wrapTransports(func(_ *host, inner voteTransport) voteTransport {
+				return countingTransport{inner, &sent}
+			})
 			l.form()
 			before := sent.Load()
 			time.Sleep(time.Minute)
@@ -59,8 +63,11 @@ type legacyTransport struct {
 	lastSent *sync.Map // by follower: a time.Time
 }
 
-func (l legacyTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if last, ok := l.lastSent.Load(id); ok && isHeartbeat(args) && time.Since(last.(time.Time)) < rafttiming.LegacyHeartbeatInterval {
+func (l legacyTransport) AppendEntries(
+	id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
+	if last, ok := l.lastSent.Load(id); ok && isHeartbeat(args) &&
+		time.Since(last.(time.Time)) < rafttiming.LegacyHeartbeatInterval {
 		*resp = raft.AppendEntriesResponse{Term: args.Term, Success: true}
 		return nil
 	}
@@ -72,7 +79,9 @@ func (l legacyTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, 
 // heartbeats.
 func TestFollowersKeepLegacyLeader(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, l *lan) {
-		l.wrapTransports(func(_ *host, inner voteTransport) voteTransport { return legacyTransport{inner, new(sync.Map)} })
+		l.wrapTransports(func(_ *host, inner voteTransport) voteTransport {
+			return legacyTransport{inner, new(sync.Map)}
+		})
 		l.form()
 		time.Sleep(time.Second)
 		_, _, before := l.hosts[1].sink.all()

@@ -34,7 +34,12 @@ func TestCrashChild(t *testing.T) {
 		return
 	}
 	s := listen(t, "127.0.0.1:0")
-	self := fsm.Node{ID: d.Instance(), Name: "n1", Role: fsm.Member, Address: netip.MustParseAddrPort(s.Addr().String())}
+	self := fsm.Node{
+		ID:      d.Instance(),
+		Name:    "n1",
+		Role:    fsm.Member,
+		Address: netip.MustParseAddrPort(s.Addr().String()),
+	}
 	n, err := Open(Config{Self: self, Dir: d, Stream: s, Sink: &recorder{}, Log: quiet()})
 	if err != nil {
 		fmt.Printf("\nrefused %v\n", err)
@@ -57,11 +62,15 @@ func TestCrashChild(t *testing.T) {
 		return
 	}
 	if !n.State().Formed() {
-		commitReal(t, n, fsm.Command{Form: &fsm.Form{Cluster: instance(9), Name: "prod", Nodes: []fsm.Node{self}, Document: document()}})
+		commitReal(t, n, fsm.Command{
+			Form: &fsm.Form{Cluster: instance(9), Name: "prod", Nodes: []fsm.Node{self}, Document: document()},
+		})
 	}
 	for i := 1; ; i++ {
 		seen := n.State().Assignments["web"].Epoch
-		commitReal(t, n, fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: self.ID, Seen: seen, Reason: fsm.ReasonFirst}})
+		commitReal(t, n, fsm.Command{
+			Assign: &fsm.Assign{Group: "web", Owner: self.ID, Seen: seen, Reason: fsm.ReasonFirst},
+		})
 		fmt.Printf("\nentry %d\n", n.State().Index)
 		if i%5 == 0 {
 			hold := d.MaxLeaseBound() + time.Millisecond
@@ -129,7 +138,8 @@ func TestCrash(t *testing.T) {
 			t.Fatalf("round %d: after a kill it does not start: %s\n%s", i, now.refused, now.rest)
 		}
 		if now.found < last.entry || now.hold < last.next {
-			t.Fatalf("round %d: it found entry %d and hold %d, and had acknowledged %d and %d", i, now.found, now.hold, last.entry, last.next)
+			t.Fatalf("round %d: it found entry %d and hold %d, and had acknowledged %d and %d",
+				i, now.found, now.hold, last.entry, last.next)
 		}
 		now.next = max(now.next, now.hold)
 		last = now
@@ -141,8 +151,10 @@ func TestCrash(t *testing.T) {
 			must.Do(t, os.Truncate(filepath.Join(damaged, file), size))
 			c := work(t, damaged, 0)
 			advice := strings.Contains(c.refused, "delete") || strings.Contains(c.refused, "write ")
-			if c.refused == "" && (c.found < last.entry || c.hold < last.next) || c.refused != "" && !advice || c.refused+c.rest == "" && c.found == 0 {
-				t.Errorf("%s has %d of %d bytes: found entry %d of %d, hold %d of %d; refused: %q\n%.1500s", file, size, info.Size(), c.found, last.entry, c.hold, last.next, c.refused, c.rest)
+			if c.refused == "" && (c.found < last.entry || c.hold < last.next) || c.refused != "" && !advice ||
+				c.refused+c.rest == "" && c.found == 0 {
+				t.Errorf("%s has %d of %d bytes: found entry %d of %d, hold %d of %d; refused: %q\n%.1500s",
+					file, size, info.Size(), c.found, last.entry, c.hold, last.next, c.refused, c.rest)
 			}
 		}
 	}

@@ -32,7 +32,12 @@ func TestDataDirPersistsAcrossReopen(t *testing.T) {
 		t.Fatalf("made with mode %v, error %v; want 0700", info.Mode(), err)
 	}
 	id := d.Instance()
-	pledge := election.BootstrapPromise{Cluster: instance(9), Name: "prod", Former: instance(1), Nodes: []fsm.Node{{ID: instance(1), Name: "n1", Role: fsm.Witness}}}
+	pledge := election.BootstrapPromise{
+		Cluster: instance(9),
+		Name:    "prod",
+		Former:  instance(1),
+		Nodes:   []fsm.Node{{ID: instance(1), Name: "n1", Role: fsm.Witness}},
+	}
 	if d.MaxLeaseBound() != 0 || !d.BootstrapPromise().IsZero() || id.IsZero() {
 		t.Fatalf("a new directory remembers %v, %v, instance %v", d.MaxLeaseBound(), d.BootstrapPromise(), id)
 	}
@@ -46,7 +51,8 @@ func TestDataDirPersistsAcrossReopen(t *testing.T) {
 	if got := d.MaxLeaseBound(); got != 1500*time.Millisecond {
 		t.Errorf("longest hold %v, was 1.5s", got)
 	}
-	if got := d.BootstrapPromise(); got.Former != pledge.Former || got.Cluster != pledge.Cluster || got.Nodes[0] != pledge.Nodes[0] {
+	if got := d.BootstrapPromise(); got.Former != pledge.Former || got.Cluster != pledge.Cluster ||
+		got.Nodes[0] != pledge.Nodes[0] {
 		t.Errorf("pledge %+v, was %+v", got, pledge)
 	}
 	if left, _ := filepath.Glob(filepath.Join(path, ".*")); len(left) != 0 {
@@ -62,7 +68,8 @@ func TestDataDirLock(t *testing.T) {
 		"TryLock":     func() error { _, err := TryLock(path); return err },
 	} {
 		err := open()
-		if want := fmt.Sprintf("another quorate process (pid %d) is using %s", os.Getpid(), path); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), want) {
+		if want := fmt.Sprintf("another quorate process (pid %d) is using %s",
+			os.Getpid(), path); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s of a directory in use: %v; want ErrLocked with %q", name, err, want)
 		}
 	}
@@ -87,7 +94,8 @@ func TestDataDirRefuses(t *testing.T) {
 	for _, tt := range tests {
 		path := t.TempDir()
 		must.Do(t, os.WriteFile(filepath.Join(path, tt.file), []byte(tt.content), 0o600))
-		if _, err := OpenDataDir(path); err == nil || !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), tt.file) {
+		if _, err := OpenDataDir(path); err == nil || !strings.Contains(err.Error(), tt.want) ||
+			!strings.Contains(err.Error(), tt.file) {
 			t.Errorf("%q in %s: error %v; want it to name the file and say %q", tt.content, tt.file, err, tt.want)
 		}
 		if _, err := TryLock(path); err != nil {
@@ -139,13 +147,15 @@ func TestDataDirDiskFullAndReadOnly(t *testing.T) {
 			t.Error(err)
 		}
 		_ = os.WriteFile(filepath.Join(path, "ballast"), make([]byte, 1<<20), 0o600) // fails when full, as it should
-		if err := d.SetMaxLeaseBound(2 * time.Second); err == nil || !strings.Contains(err.Error(), "the disk is full") {
+		if err := d.SetMaxLeaseBound(2 * time.Second); err == nil ||
+			!strings.Contains(err.Error(), "the disk is full") {
 			t.Errorf("on a full disk: %v", err)
 		}
 		if got := d.MaxLeaseBound(); got != time.Second {
 			t.Errorf("after a failed write the longest hold is %v, want the old 1s", got)
 		}
-		if _, err := Open(Config{Self: fsm.Node{ID: d.Instance()}, Dir: d, Sink: &recorder{}, Log: quiet()}); err == nil || !strings.Contains(err.Error(), "the disk is full") {
+		if _, err := Open(Config{Self: fsm.Node{ID: d.Instance()}, Dir: d, Sink: &recorder{},
+			Log: quiet()}); err == nil || !strings.Contains(err.Error(), "the disk is full") {
 			t.Errorf("open on a full disk: %v", err)
 		}
 		d.Close()
@@ -153,7 +163,8 @@ func TestDataDirDiskFullAndReadOnly(t *testing.T) {
 			t.Errorf("remount: %v", err)
 			return
 		}
-		if _, err := OpenDataDir(path); err == nil || !strings.Contains(err.Error(), "read-only") || !strings.Contains(err.Error(), path) {
+		if _, err := OpenDataDir(path); err == nil || !strings.Contains(err.Error(), "read-only") ||
+			!strings.Contains(err.Error(), path) {
 			t.Errorf("on a read-only file system: %v", err)
 		}
 	})

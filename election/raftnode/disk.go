@@ -118,7 +118,8 @@ var probeData [probeSize]byte
 func (w *diskMonitor) runProbes(ctx context.Context, dir string) {
 	for pause := probeInterval; syncx.Sleep(ctx, pause); {
 		pause = syncx.AlignedDelay(probeInterval)
-		if w.track(func() error { return probeWrite(filepath.Join(dir, fileProbe)) }, func(err error, _ time.Duration) { w.probeErr = err }) != nil {
+		if w.track(func() error { return probeWrite(filepath.Join(dir, fileProbe)) },
+			func(err error, _ time.Duration) { w.probeErr = err }) != nil {
 			pause = probeRetryInterval
 		}
 	}

@@ -100,7 +100,8 @@ func TestFullDiskIsReportedAndNothingPanics(t *testing.T) {
 		l.form()
 		h := l.hosts[0]
 		f.set(nil, syscall.ENOSPC)
-		if err := h.Propose(t.Context(), assign(h, h.self.ID)); !errors.Is(err, ErrUnknownOutcome) || !errors.Is(err, syscall.ENOSPC) {
+		if err := h.Propose(t.Context(), assign(h, h.self.ID)); !errors.Is(err, ErrUnknownOutcome) ||
+			!errors.Is(err, syscall.ENOSPC) {
 			t.Fatalf("propose on a full disk: %v", err)
 		}
 		await1(t, "another leads", func() bool { return l.hosts[1].Leader().Self || l.hosts[2].Leader().Self })
@@ -110,7 +111,10 @@ func TestFullDiskIsReportedAndNothingPanics(t *testing.T) {
 		}
 		// The others led in a new term, which n1 cannot write down; then it can.
 		f.set(nil, nil)
-		await1(t, "n1 follows", func() bool { i := h.Leader(); return !i.ID.IsZero() && !i.Self && h.Stats().Term == i.Term })
+		await1(t, "n1 follows", func() bool {
+			i := h.Leader()
+			return !i.ID.IsZero() && !i.Self && h.Stats().Term == i.Term
+		})
 		_, disk, _ = h.sink.all()
 		if !disk[len(disk)-1].Healthy() {
 			t.Errorf("the disk is still reported as %+v", disk)

@@ -87,7 +87,8 @@ func TestDivergedLogIsDetected(t *testing.T) {
 
 // hashicorp/raft would adopt any term, and no leader can be elected after the highest one.
 func TestCredible(t *testing.T) {
-	for said, ok := range map[uint64]bool{0: true, 7: true, 8: true, 7 + maxTermGap: true, 8 + maxTermGap: false, 1<<64 - 1: false} {
+	for said, ok := range map[uint64]bool{0: true, 7: true, 8: true, 7 + maxTermGap: true, 8 + maxTermGap: false,
+		1<<64 - 1: false} {
 		if err := CheckReplyTerm(7, said); (err == nil) != ok {
 			t.Errorf("term %d in answer to one of term 7: %v", said, err)
 		}

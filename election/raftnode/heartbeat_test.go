@@ -24,8 +24,12 @@ func (s *fastPathTransport) SetHeartbeatHandler(h func(raft.RPC)) { s.handler = 
 func (s *fastPathTransport) beat(leader *host, term uint64) <-chan raft.RPCResponse {
 	answer := make(chan raft.RPCResponse, 1)
 	go s.handler(raft.RPC{RespChan: answer, Command: &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.id), Addr: []byte(leader.self.Address.String())},
-		Term:      term,
+		RPCHeader: raft.RPCHeader{
+			ProtocolVersion: raft.ProtocolVersionMax,
+			ID:              []byte(leader.id),
+			Addr:            []byte(leader.self.Address.String()),
+		},
+		Term: term,
 	}})
 	return answer
 }
@@ -68,7 +72,8 @@ func TestHeartbeatsThatChangeTheTermWait(t *testing.T) {
 			t.Fatal(err) // the others are a majority; the follower's loop now waits for its disk
 		}
 		time.Sleep(10 * time.Millisecond)
-		if r, ok := within(time.Millisecond, beats.beat(leader, term)); !ok || r.Error != nil || !r.Response.(*raft.AppendEntriesResponse).Success {
+		if r, ok := within(time.Millisecond, beats.beat(leader, term)); !ok || r.Error != nil ||
+			!r.Response.(*raft.AppendEntriesResponse).Success {
 			t.Errorf("a heartbeat of the present term: %+v, answered %v", r, ok)
 		}
 		newer := beats.beat(leader, term+3)

@@ -46,7 +46,11 @@ func (r *recorder) all() (a []Applied, d []DiskHealth, l []LeaderInfo) {
 
 func document() fsm.Document {
 	return fsm.Document{MaxHold: time.Second, Groups: []fsm.Group{
-		{Name: "web", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}, Placement: fsm.PlacementLeader},
+		{
+			Name:      "web",
+			Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")},
+			Placement: fsm.PlacementLeader,
+		},
 	}}
 }
 
@@ -100,7 +104,16 @@ func (l *lan) start(i int) *host {
 		raft.StableStore
 		io.Closer
 	}{}
-	h.Node = newNode(Config{Self: h.self, Dir: &DataDir{}, Store: closed, Sink: h.sink, Log: quiet(), CommitTimeout: defaultCommitTimeout, Resume: l.resume, Lease: l.lease}, s)
+	h.Node = newNode(Config{
+		Self:          h.self,
+		Dir:           &DataDir{},
+		Store:         closed,
+		Sink:          h.sink,
+		Log:           quiet(),
+		CommitTimeout: defaultCommitTimeout,
+		Resume:        l.resume,
+		Lease:         l.lease,
+	}, s)
 	h.Node.newTransport = func() voteTransport { return l.connect(h.self.Address.String()) }
 	if l.adjust != nil {
 		l.adjust(h, h.Node)
@@ -188,7 +201,9 @@ func (l *lan) form() {
 	h := l.hosts[0]
 	must.Do(l.t, errors.Join(h.Bootstrap(l.t.Context(), l.nodes()), h.Campaign(l.t.Context())))
 	await1(l.t, "the first leads", func() bool { return h.Leader().Self })
-	l.propose(h, fsm.Command{Form: &fsm.Form{Cluster: instance(99), Name: "prod", Nodes: l.nodes(), Document: document()}})
+	l.propose(h, fsm.Command{
+		Form: &fsm.Form{Cluster: instance(99), Name: "prod", Nodes: l.nodes(), Document: document()},
+	})
 	l.everywhere("formed", func(h *host) bool { return h.State().Formed() })
 }
 

@@ -17,7 +17,8 @@ func TestRemoveServer(t *testing.T) {
 		l.form()
 		h := l.hosts[0]
 		gone := l.hosts[2]
-		if err := l.hosts[1].RemoveServer(t.Context(), gone.self.ID, l.hosts[1].VoterLog().Last); !errors.Is(err, ErrNotLeader) {
+		if err := l.hosts[1].RemoveServer(t.Context(), gone.self.ID, l.hosts[1].VoterLog().Last); !errors.Is(err,
+			ErrNotLeader) {
 			t.Errorf("on a follower: %v", err)
 		}
 		if err := h.RemoveServer(t.Context(), h.self.ID, h.VoterLog().Last); !errors.Is(err, ErrIsLeader) {
@@ -67,7 +68,9 @@ func TestVoterKeepsVoteAtNewAddress(t *testing.T) {
 		l.start(2)
 		l.propose(h, assign(h, l.hosts[1].self.ID)) // it is sent to the old address, for as long as that is known
 		must.Do(t, h.AddNonvoter(t.Context(), moved.self))
-		await1(t, "the moved node follows", func() bool { return moved.State().Assignments["web"].Owner == l.hosts[1].self.ID })
+		await1(t, "the moved node follows", func() bool {
+			return moved.State().Assignments["web"].Owner == l.hosts[1].self.ID
+		})
 		if id, ok := h.InstanceAt(raft.ServerAddress(moved.self.Address.String())); !ok || id != moved.self.ID {
 			t.Errorf("instance at the new address: %v, %v", id, ok)
 		}
@@ -113,7 +116,10 @@ func TestCurrentConfigurationIndex(t *testing.T) {
 	config := func(index uint64) *raft.Log {
 		var c raft.Configuration
 		for i := range 1 + index%3 {
-			c.Servers = append(c.Servers, raft.Server{ID: raft.ServerID(instance(byte('a' + i)).String()), Address: raft.ServerAddress(fmt.Sprint(index))})
+			c.Servers = append(c.Servers, raft.Server{
+				ID:      raft.ServerID(instance(byte('a' + i)).String()),
+				Address: raft.ServerAddress(fmt.Sprint(index)),
+			})
 		}
 		return &raft.Log{Index: index, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(c)}
 	}
@@ -129,14 +135,18 @@ func TestCurrentConfigurationIndex(t *testing.T) {
 		{"cut off", func() { v.onDeleted(6, 6) }, 4},
 		{"overwritten", func() { v.onStored([]*raft.Log{command(4)}) }, 1},
 		{"once more", func() { v.onStored([]*raft.Log{command(5), config(6), command(7)}) }, 6},
-		{"a snapshot behind it", func() { v.onSnapshot(raft.SnapshotMeta{Index: 7, Term: 1, ConfigurationIndex: 6}) }, 6},
+		{"a snapshot behind it", func() {
+			v.onSnapshot(raft.SnapshotMeta{Index: 7, Term: 1, ConfigurationIndex: 6})
+		}, 6},
 		{"compacted", func() { v.onDeleted(1, 7) }, 6},
 		{"a snapshot before it", func() {
 			v.onStored([]*raft.Log{command(8), config(9)})
 			v.onSnapshot(raft.SnapshotMeta{Index: 8, Term: 1, ConfigurationIndex: 6})
 		}, 9},
 		{"cut off behind the snapshot", func() { v.onDeleted(9, 9) }, 6},
-		{"the leader's snapshot", func() { v.onSnapshot(raft.SnapshotMeta{Index: 20, Term: 2, ConfigurationIndex: 15}) }, 15},
+		{"the leader's snapshot", func() {
+			v.onSnapshot(raft.SnapshotMeta{Index: 20, Term: 2, ConfigurationIndex: 15})
+		}, 15},
 	} {
 		step.do()
 		if got, err := v.configIndex(v.current().Last); err != nil || got != step.want {

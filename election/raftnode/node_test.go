@@ -29,7 +29,14 @@ func bubble(t *testing.T, n int, f func(*testing.T, *lan)) {
 }
 
 func assign(h *host, owner fsm.InstanceID) fsm.Command {
-	return fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: owner, Seen: h.State().Assignments["web"].Epoch, Reason: fsm.ReasonFirst}}
+	return fsm.Command{
+		Assign: &fsm.Assign{
+			Group:  "web",
+			Owner:  owner,
+			Seen:   h.State().Assignments["web"].Epoch,
+			Reason: fsm.ReasonFirst,
+		},
+	}
 }
 
 func TestCommandsReachEveryNode(t *testing.T) {
@@ -50,7 +57,8 @@ func TestCommandsReachEveryNode(t *testing.T) {
 			if got := h.VoterLog(); !got.Equal(want) {
 				t.Errorf("%s: voter log %+v, want %+v", h.self.Name, got, want)
 			}
-			if id, ok := h.InstanceAt(raft.ServerAddress(l.hosts[2].self.Address.String())); !ok || id != l.hosts[2].self.ID {
+			if id, ok := h.InstanceAt(raft.ServerAddress(l.hosts[2].self.Address.String())); !ok ||
+				id != l.hosts[2].self.ID {
 				t.Errorf("%s: instance at n3's address is %v, %v", h.self.Name, id, ok)
 			}
 		}
@@ -132,7 +140,8 @@ func TestCampaignMovesLeadershipAtOnce(t *testing.T) {
 			t.Errorf("told %d times of a leader that had not changed: %+v", same, leaders)
 		}
 		if err := to.Campaign(t.Context()); err != nil || to.Stats().Term != term {
-			t.Errorf("a leader that campaigns: %v, term %d; want nothing to happen in term %d", err, to.Stats().Term, term)
+			t.Errorf("a leader that campaigns: %v, term %d; want nothing to happen in term %d",
+				err, to.Stats().Term, term)
 		}
 	})
 }
@@ -172,7 +181,9 @@ func TestNonvoterThenVoter(t *testing.T) {
 		began := time.Now()
 		l.everywhere("three voters, committed", func(h *host) bool {
 			v := h.VoterLog()
-			return v.LastCommitted && slices.Equal(v.Last.Voters, set(0, 0, "abc").Voters) && slices.Equal(v.Previous.Voters, set(0, 0, "ab").Voters) || h == late && v.LastCommitted && len(v.Last.Voters) == 3
+			return v.LastCommitted && slices.Equal(v.Last.Voters, set(0, 0, "abc").Voters) &&
+				slices.Equal(v.Previous.Voters, set(0, 0, "ab").Voters) ||
+				h == late && v.LastCommitted && len(v.Last.Voters) == 3
 		})
 		if took := time.Since(began); took > 5*notifyFastInterval { // if the leader were lost before, leases would need both earlier voters
 			t.Errorf("it took %v until every node knew that the new voters are committed", took)
@@ -219,7 +230,8 @@ func TestRestartedLeaderResumes(t *testing.T) {
 		}
 		before := back()
 		if now := h.Leader(); !now.Self || now.Term != before+1 || h.AppliedIndex() < h.LogAtStart().LastCommand {
-			t.Fatalf("%v after its start: %+v, applied %d of %d", rafttiming.MinTimeout/5, now, h.AppliedIndex(), h.LogAtStart().LastCommand)
+			t.Fatalf("%v after its start: %+v, applied %d of %d",
+				rafttiming.MinTimeout/5, now, h.AppliedIndex(), h.LogAtStart().LastCommand)
 		}
 		must.Do(t, l.hosts[1].Campaign(t.Context()))
 		l.everywhere("n2 leads", func(h *host) bool { return h.Leader().ID == l.hosts[1].self.ID })
@@ -303,7 +315,8 @@ func TestSnapshotRestoresNodeThatFellBehind(t *testing.T) {
 		await1(t, "n3 caught up", func() bool { return h.AppliedIndex() == leader.AppliedIndex() })
 		applied, _, _ := h.sink.all()
 		// The entries that were on their way when it stopped may come before.
-		if i := slices.IndexFunc(applied, func(a Applied) bool { return a.Restored }); i < 0 || applied[i].State.Assignments["web"].Epoch == 0 {
+		if i := slices.IndexFunc(applied, func(a Applied) bool { return a.Restored }); i < 0 ||
+			applied[i].State.Assignments["web"].Epoch == 0 {
 			t.Errorf("n3 was told of %d entries and, at %d, of a restored state", len(applied), i)
 		}
 		if a, b := mustEncode(t, h.State()), mustEncode(t, leader.State()); a != b {
@@ -332,7 +345,8 @@ func TestAtStartCountsCommandsNotTheSnapshotsEnd(t *testing.T) {
 		l.form()
 		h := l.hosts[0]
 		// The entry behind the last command changes members: no command sees it.
-		if err := h.AddNonvoter(t.Context(), fsm.Node{ID: instance('z'), Name: "z", Address: h.self.Address}); err == nil {
+		if err := h.AddNonvoter(t.Context(),
+			fsm.Node{ID: instance('z'), Name: "z", Address: h.self.Address}); err == nil {
 			t.Fatal("two nodes at one address")
 		}
 		must.Do(t, h.AddNonvoter(t.Context(), newLAN(t, 2).hosts[1].self))
@@ -355,7 +369,8 @@ func TestEntryOfANewerVersionStopsTheNode(t *testing.T) {
 		future := h.raft.Load().Apply([]byte(`{"Drain":{"Node":"n1"}}`), time.Second)
 		await1(t, "n1 stops", func() bool { return h.Node.raft.Load() == nil })
 		err := h.stop()
-		if err == nil || !strings.Contains(err.Error(), "newer version") || !strings.Contains(err.Error(), fmt.Sprintf("log entry %d ", future.Index())) {
+		if err == nil || !strings.Contains(err.Error(), "newer version") ||
+			!strings.Contains(err.Error(), fmt.Sprintf("log entry %d ", future.Index())) {
 			t.Errorf("stopped with %v; want it to name the entry and a newer version", err)
 		}
 		if h.State() != before {

@@ -153,7 +153,9 @@ func (n *Node) AddNonvoter(ctx context.Context, node fsm.Node) error {
 	if n.trans.isConfigured(to.ID, to.Address) {
 		return nil
 	}
-	return n.changeMembership(ctx, "add "+node.Name, func() raft.IndexFuture { return r.AddNonvoter(to.ID, to.Address, 0, enqueueTimeout) })
+	return n.changeMembership(ctx, "add "+node.Name, func() raft.IndexFuture {
+		return r.AddNonvoter(to.ID, to.Address, 0, enqueueTimeout)
+	})
 }
 
 // AddVoter promotes a non-voter to a voter. It must be called on the leader. The caller must ensure
@@ -177,11 +179,14 @@ func (n *Node) AddVoter(ctx context.Context, node fsm.Node, expected election.Vo
 		switch {
 		case s.ID != to.ID:
 		case s.Address != to.Address:
-			return fmt.Errorf("promote %s at %s to voter: its registered address is %s: %w", node.Name, to.Address, s.Address, ErrNotNonvoter)
+			return fmt.Errorf("promote %s at %s to voter: its registered address is %s: %w",
+				node.Name, to.Address, s.Address, ErrNotNonvoter)
 		case s.Suffrage == raft.Voter:
 			return nil
 		default:
-			return n.changeMembership(ctx, "promote "+node.Name+" to voter", func() raft.IndexFuture { return r.AddVoter(to.ID, to.Address, last, enqueueTimeout) })
+			return n.changeMembership(ctx, "promote "+node.Name+" to voter", func() raft.IndexFuture {
+				return r.AddVoter(to.ID, to.Address, last, enqueueTimeout)
+			})
 		}
 	}
 	return fmt.Errorf("promote %s at %s to voter: %w", node.Name, to.Address, ErrNotNonvoter)
@@ -217,7 +222,9 @@ func (n *Node) RemoveServer(ctx context.Context, id fsm.InstanceID, expected ele
 	case id == n.cfg.Self.ID:
 		return fmt.Errorf("remove server %s: transfer leadership first: %w", id.Short(), ErrIsLeader)
 	}
-	return n.changeMembership(ctx, "remove server "+id.Short(), func() raft.IndexFuture { return r.RemoveServer(serverID(id), last, enqueueTimeout) })
+	return n.changeMembership(ctx, "remove server "+id.Short(), func() raft.IndexFuture {
+		return r.RemoveServer(serverID(id), last, enqueueTimeout)
+	})
 }
 
 // changeMembership performs a configuration change and immediately notifies the followers that it

@@ -37,7 +37,8 @@ func checkRecovered(t *testing.T, self fsm.Node, d *DataDir, lost []fsm.Node, ep
 	n, _ := runReal(t, self, d, listen(t, self.Address.String()), 0)
 	waitUntilTermApplied(t, n)
 	st := n.State()
-	if !st.Formed() || st.Cluster != instance(77) || st.Name != "prod" || len(st.Nodes) != 1 || st.Nodes[self.ID] != self {
+	if !st.Formed() || st.Cluster != instance(77) || st.Name != "prod" || len(st.Nodes) != 1 ||
+		st.Nodes[self.ID] != self {
 		t.Errorf("cluster %s (%s) with nodes %v", st.Cluster, st.Name, st.Nodes)
 	}
 	for _, e := range st.Events {
@@ -57,7 +58,8 @@ func checkRecovered(t *testing.T, self fsm.Node, d *DataDir, lost []fsm.Node, ep
 			t.Errorf("%s comes back: %v, want ErrRetired", l.Name, enrol)
 		}
 	}
-	if got := n.VoterLog(); len(got.Last.Voters) != 1 || !got.Last.Has(self.ID) || !got.LastCommitted || !got.Previous.IsZero() {
+	if got := n.VoterLog(); len(got.Last.Voters) != 1 || !got.Last.Has(self.ID) || !got.LastCommitted ||
+		!got.Previous.IsZero() {
 		t.Errorf("voters %+v", got)
 	}
 	voter := election.NewVoter(self.ID, 0, 0, n.LogAtStart())
@@ -66,7 +68,9 @@ func checkRecovered(t *testing.T, self fsm.Node, d *DataDir, lost []fsm.Node, ep
 		t.Errorf("the voter waits for what the log no longer has: %+v, state at %d", n.LogAtStart(), st.Index)
 	}
 	// The log goes on behind what there was: no epoch comes twice.
-	must.Do(t, n.Propose(t.Context(), fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: self.ID, Seen: epoch, Reason: fsm.ReasonGone}}))
+	must.Do(t, n.Propose(t.Context(), fsm.Command{
+		Assign: &fsm.Assign{Group: "web", Owner: self.ID, Seen: epoch, Reason: fsm.ReasonGone},
+	}))
 	if got := n.State().Assignments["web"]; got.Owner != self.ID || got.Epoch <= epoch {
 		t.Errorf("assigned %+v, was at epoch %d", got, epoch)
 	}
@@ -79,7 +83,8 @@ func TestRecover(t *testing.T) {
 		t.Errorf("it stands back for %+v, %v", s, err)
 	}
 	left := must.Get(ReadRecoveryInfo(dirs[0], quiet()))(t)
-	if left.State.Assignments["web"].Epoch != epoch || left.LastIndex < epoch || left.LastTerm == 0 || len(left.Voters) != 3 {
+	if left.State.Assignments["web"].Epoch != epoch || left.LastIndex < epoch || left.LastTerm == 0 ||
+		len(left.Voters) != 3 {
 		t.Errorf("survivor %+v of state %+v; want web at epoch %d", left, left.State, epoch)
 	}
 	moved := selves[0] // its address may be another by now
@@ -107,7 +112,8 @@ func TestRecoverWithoutCluster(t *testing.T) {
 	if _, err := ReadRecoveryInfo(d, quiet()); !errors.Is(err, ErrNothingToRecover) {
 		t.Errorf("a directory without a cluster: %v", err)
 	}
-	if err := Recover(d, fsm.Node{ID: d.Instance(), Name: "n1"}, instance(77), quiet()); !errors.Is(err, ErrNothingToRecover) {
+	if err := Recover(d, fsm.Node{ID: d.Instance(), Name: "n1"}, instance(77), quiet()); !errors.Is(err,
+		ErrNothingToRecover) {
 		t.Errorf("recovered from nothing: %v", err)
 	}
 }
@@ -118,8 +124,10 @@ func TestSurvivorIgnoresStaleLogTail(t *testing.T) {
 	log := raft.NewInmemStore()
 	snaps := raft.NewInmemSnapshotStore()
 	st := &fsm.State{}
-	st, err := st.Apply(3, 5, fsm.Command{Form: &fsm.Form{Cluster: instance(9), Name: "prod", Document: document(), Nodes: []fsm.Node{
-		{ID: instance('a'), Name: "n1", Role: fsm.Member, Address: netip.MustParseAddrPort("10.0.0.1:7950")}}}})
+	st, err := st.Apply(3, 5, fsm.Command{
+		Form: &fsm.Form{Cluster: instance(9), Name: "prod", Document: document(), Nodes: []fsm.Node{
+			{ID: instance('a'), Name: "n1", Role: fsm.Member, Address: netip.MustParseAddrPort("10.0.0.1:7950")}}},
+	})
 	must.Do(t, err)
 	_, trans := raft.NewInmemTransport("a")
 	sink, err := snaps.Create(1, 3, 5, raft.Configuration{}, 1, trans)
@@ -132,6 +140,7 @@ func TestSurvivorIgnoresStaleLogTail(t *testing.T) {
 	must.Do(t, err)
 	left, err := s.readSurvivor()
 	if err != nil || left.LastIndex != 3 || left.LastTerm != 5 || len(left.State.Assignments) != 0 {
-		t.Errorf("survivor %+v with assignments %v, error %v; want the snapshot's end", left, left.State.Assignments, err)
+		t.Errorf("survivor %+v with assignments %v, error %v; want the snapshot's end",
+			left, left.State.Assignments, err)
 	}
 }

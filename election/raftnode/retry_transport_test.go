@@ -24,7 +24,11 @@ func TestCommitIndexIsCappedAtLastEntry(t *testing.T) {
 		{"all is told", 7, 0, 7, 7},
 		{"a heartbeat", 0, 0, 0, 0},
 	} {
-		a := &raft.AppendEntriesRequest{PrevLogEntry: tt.prev, Entries: make([]*raft.Log, tt.entries), LeaderCommitIndex: tt.commit}
+		a := &raft.AppendEntriesRequest{
+			PrevLogEntry:      tt.prev,
+			Entries:           make([]*raft.Log, tt.entries),
+			LeaderCommitIndex: tt.commit,
+		}
 		if got := cappedCommitIndex(a); got != tt.want {
 			t.Errorf("%s: %d, want %d", tt.name, got, tt.want)
 		}
@@ -38,7 +42,13 @@ func TestLimitEntries(t *testing.T) {
 	for _, tt := range []struct {
 		all  []*raft.Log
 		want int
-	}{{nil, 0}, {[]*raft.Log{small, small}, 2}, {[]*raft.Log{small, small, small}, 2}, {[]*raft.Log{large, small}, 1}, {[]*raft.Log{small, large}, 1}} {
+	}{
+		{nil, 0},
+		{[]*raft.Log{small, small}, 2},
+		{[]*raft.Log{small, small, small}, 2},
+		{[]*raft.Log{large, small}, 1},
+		{[]*raft.Log{small, large}, 1},
+	} {
 		if got := len(limitEntries(tt.all)); got != tt.want {
 			t.Errorf("%d of %d entries, want %d", got, len(tt.all), tt.want)
 		}
@@ -51,10 +61,17 @@ func TestStaleEntryIsNotCommitted(t *testing.T) {
 	scripted(t, healthyDisk, func(s *script) {
 		must.Do(t, s.send(s.entries(1, 1, s.log(5, 0))))
 		// The leader of term 2 has four of these and has committed a fifth of its own.
-		a := &raft.AppendEntriesRequest{RPCHeader: s.header(), Term: 2, PrevLogEntry: 4, PrevLogTerm: 1, LeaderCommitIndex: 5}
+		a := &raft.AppendEntriesRequest{
+			RPCHeader:         s.header(),
+			Term:              2,
+			PrevLogEntry:      4,
+			PrevLogTerm:       1,
+			LeaderCommitIndex: 5,
+		}
 		var r raft.AppendEntriesResponse
 		p := retryTransport{s.InmemTransport, s.to.Node}
-		if err := p.AppendEntries(s.to.id, raft.ServerAddress(s.to.self.Address.String()), a, &r); err != nil || !r.Success {
+		if err := p.AppendEntries(s.to.id, raft.ServerAddress(s.to.self.Address.String()), a, &r); err != nil ||
+			!r.Success {
 			t.Fatalf("answered %+v, %v", r, err)
 		}
 		if got := s.to.Stats(); got.CommitIndex != 4 || got.LastIndex != 5 {
@@ -65,7 +82,8 @@ func TestStaleEntryIsNotCommitted(t *testing.T) {
 
 // Pipelining is refused, so that no request bypasses AppendEntries.
 func TestNoPipeline(t *testing.T) {
-	if _, err := (retryTransport{}).AppendEntriesPipeline("", ""); !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
+	if _, err := (retryTransport{}).AppendEntriesPipeline("", ""); !errors.Is(err,
+		raft.ErrPipelineReplicationNotSupported) {
 		t.Errorf("a pipeline: %v", err)
 	}
 }
@@ -84,15 +102,21 @@ func (s *staleTransport) use() error {
 	return errors.New("broken pipe")
 }
 
-func (s *staleTransport) RequestVote(raft.ServerID, raft.ServerAddress, *raft.RequestVoteRequest, *raft.RequestVoteResponse) error {
+func (s *staleTransport) RequestVote(
+	raft.ServerID, raft.ServerAddress, *raft.RequestVoteRequest, *raft.RequestVoteResponse,
+) error {
 	return s.use()
 }
 
-func (s *staleTransport) RequestPreVote(raft.ServerID, raft.ServerAddress, *raft.RequestPreVoteRequest, *raft.RequestPreVoteResponse) error {
+func (s *staleTransport) RequestPreVote(
+	raft.ServerID, raft.ServerAddress, *raft.RequestPreVoteRequest, *raft.RequestPreVoteResponse,
+) error {
 	return s.use()
 }
 
-func (s *staleTransport) TimeoutNow(raft.ServerID, raft.ServerAddress, *raft.TimeoutNowRequest, *raft.TimeoutNowResponse) error {
+func (s *staleTransport) TimeoutNow(
+	raft.ServerID, raft.ServerAddress, *raft.TimeoutNowRequest, *raft.TimeoutNowResponse,
+) error {
 	return s.use()
 }
 

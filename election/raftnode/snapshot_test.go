@@ -43,14 +43,21 @@ func healthyDisk(*lan) {}
 
 func (s *script) header() raft.RPCHeader {
 	leader := s.l.hosts[0].self
-	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.ID.String()), Addr: []byte(leader.Address.String())}
+	return raft.RPCHeader{
+		ProtocolVersion: raft.ProtocolVersionMax,
+		ID:              []byte(leader.ID.String()),
+		Addr:            []byte(leader.Address.String()),
+	}
 }
 
 // members is a configuration of some of the hosts, all of them voters.
 func (s *script) members(hosts ...int) (c raft.Configuration) {
 	for _, i := range hosts {
 		self := s.l.hosts[i].self
-		c.Servers = append(c.Servers, raft.Server{ID: raft.ServerID(self.ID.String()), Address: raft.ServerAddress(self.Address.String())})
+		c.Servers = append(c.Servers, raft.Server{
+			ID:      raft.ServerID(self.ID.String()),
+			Address: raft.ServerAddress(self.Address.String()),
+		})
 	}
 	return c
 }
@@ -95,10 +102,17 @@ func (s *script) snapshot(term, lastIndex, lastTerm uint64) raft.InstallSnapshot
 	state := must.Get((&fsm.State{Index: lastIndex, Term: lastTerm}).Encode())(s.t)
 	data := bytes.NewReader(state)
 	var r raft.InstallSnapshotResponse
-	must.Do(s.t, s.InstallSnapshot(s.to.id, raft.ServerAddress(s.to.self.Address.String()), &raft.InstallSnapshotRequest{
-		RPCHeader: s.header(), SnapshotVersion: raft.SnapshotVersionMax, Term: term, LastLogIndex: lastIndex, LastLogTerm: lastTerm,
-		Configuration: raft.EncodeConfiguration(s.members(0, 1, 2)), ConfigurationIndex: 1, Size: data.Size(),
-	}, &r, data))
+	must.Do(s.t, s.InstallSnapshot(s.to.id, raft.ServerAddress(s.to.self.Address.String()),
+		&raft.InstallSnapshotRequest{
+			RPCHeader:          s.header(),
+			SnapshotVersion:    raft.SnapshotVersionMax,
+			Term:               term,
+			LastLogIndex:       lastIndex,
+			LastLogTerm:        lastTerm,
+			Configuration:      raft.EncodeConfiguration(s.members(0, 1, 2)),
+			ConfigurationIndex: 1,
+			Size:               data.Size(),
+		}, &r, data))
 	if data.Len() > 0 {
 		s.t.Errorf("%d bytes of the snapshot are left on the connection", data.Len())
 	}
@@ -132,11 +146,13 @@ func TestRedundantSnapshotIsSkipped(t *testing.T) {
 				must.Do(t, s.to.log.DeleteRange(1, tt.compacted))
 				got := s.snapshot(tt.newer, tt.lastIndex, tt.end)
 				if got.Success != tt.success || got.Term != tt.nowTerm {
-					t.Errorf("answered success %v in term %d, want %v in %d", got.Success, got.Term, tt.success, tt.nowTerm)
+					t.Errorf("answered success %v in term %d, want %v in %d",
+						got.Success, got.Term, tt.success, tt.nowTerm)
 				}
 				r := s.to.Node.raft.Load()
 				if r.AppliedIndex() != tt.applied || r.CurrentTerm() != tt.nowTerm {
-					t.Errorf("applied %d in term %d, want %d in %d", r.AppliedIndex(), r.CurrentTerm(), tt.applied, tt.nowTerm)
+					t.Errorf("applied %d in term %d, want %d in %d",
+						r.AppliedIndex(), r.CurrentTerm(), tt.applied, tt.nowTerm)
 				}
 				if got := len(s.to.servers()); got != tt.members {
 					t.Errorf("%d members, want %d", got, tt.members)

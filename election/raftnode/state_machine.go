@@ -85,7 +85,8 @@ func (m *stateMachine) decode(l *raft.Log) (cmd fsm.Command, ok bool) {
 	}
 	cmd, err := fsm.DecodeCommand(l.Data)
 	if err != nil {
-		m.err = fmt.Errorf("apply log entry %d of term %d: %w; it was written by a newer version of quorate: upgrade this node", l.Index, l.Term, err)
+		m.err = fmt.Errorf("apply log entry %d of term %d: %w; it was written by a newer version of quorate: upgrade this node",
+			l.Index, l.Term, err)
 		m.onFatal(m.err)
 	}
 	return cmd, err == nil

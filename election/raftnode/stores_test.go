@@ -48,14 +48,16 @@ func TestStoresLoadExistingState(t *testing.T) {
 		want want
 	}{
 		{"nothing", func(*testing.T, *stores) error { return nil }, want{}},
-		{"only a term", func(_ *testing.T, s *stores) error { return s.stable.SetUint64([]byte(keyCurrentTerm), 7) }, want{has: true}},
+		{"only a term", func(_ *testing.T, s *stores) error { return s.stable.SetUint64([]byte(keyCurrentTerm), 7) },
+			want{has: true}},
 		{"log alone", func(_ *testing.T, s *stores) error {
 			return s.log.StoreLogs([]*raft.Log{members(1, 1, "abc"), command(2, 2), members(2, 3, "abcd"), noop(3, 4)})
 		}, want{
 			election.VoterLog{Last: set(2, 3, "abcd"), Previous: set(1, 1, "abc")},
 			election.LogAtStart{LastCommand: 2, LastTerm: 3}, true, election.VoterLog{}}},
 		{"truncated", func(_ *testing.T, s *stores) error {
-			return errors.Join(s.log.StoreLogs([]*raft.Log{members(1, 1, "abcd"), command(1, 2), members(2, 3, "abc"), command(2, 4)}),
+			return errors.Join(s.log.StoreLogs([]*raft.Log{members(1, 1, "abcd"), command(1, 2), members(2, 3, "abc"),
+				command(2, 4)}),
 				s.log.DeleteRange(3, 4))
 		}, want{election.VoterLog{Last: set(1, 1, "abcd")}, election.LogAtStart{LastCommand: 2, LastTerm: 1}, true,
 			election.VoterLog{Last: set(1, 1, "abcd")}}},
@@ -63,20 +65,34 @@ func TestStoresLoadExistingState(t *testing.T) {
 			err := s.log.StoreLogs([]*raft.Log{members(1, 1, "abc"), command(2, 2), noop(3, 3), noop(3, 4)})
 			takeSnapshot(t, s, 3, 3, 1, "abc", &fsm.State{Index: 2, Term: 2})
 			return errors.Join(err, s.log.DeleteRange(1, 3))
-		}, want{election.VoterLog{Last: set(3, 1, "abc"), LastCommitted: true}, election.LogAtStart{LastCommand: 2, LastTerm: 3}, true,
-			election.VoterLog{Last: set(1, 1, "abc"), LastCommitted: true}}},
+		}, want{
+			election.VoterLog{Last: set(3, 1, "abc"), LastCommitted: true},
+			election.LogAtStart{LastCommand: 2, LastTerm: 3},
+			true,
+			election.VoterLog{Last: set(1, 1, "abc"), LastCommitted: true},
+		}},
 		{"compacted, with a change behind the snapshot", func(t *testing.T, s *stores) error {
 			err := s.log.StoreLogs([]*raft.Log{members(1, 1, "abc"), command(2, 2), noop(3, 3)})
 			takeSnapshot(t, s, 3, 3, 1, "abc", &fsm.State{Index: 2, Term: 2})
-			return errors.Join(err, s.log.DeleteRange(1, 3), s.log.StoreLogs([]*raft.Log{members(3, 4, "abcd"), command(4, 5)}))
-		}, want{election.VoterLog{Last: set(3, 4, "abcd"), Previous: set(3, 1, "abc")}, election.LogAtStart{LastCommand: 5, LastTerm: 4}, true,
-			election.VoterLog{Last: set(3, 4, "abcd"), Previous: set(1, 1, "abc")}}},
+			return errors.Join(err, s.log.DeleteRange(1, 3),
+				s.log.StoreLogs([]*raft.Log{members(3, 4, "abcd"), command(4, 5)}))
+		}, want{
+			election.VoterLog{Last: set(3, 4, "abcd"), Previous: set(3, 1, "abc")},
+			election.LogAtStart{LastCommand: 5, LastTerm: 4},
+			true,
+			election.VoterLog{Last: set(3, 4, "abcd"), Previous: set(1, 1, "abc")},
+		}},
 		{"a sent snapshot over a log that went another way", func(t *testing.T, s *stores) error {
-			err := s.log.StoreLogs([]*raft.Log{members(1, 1, "abcd"), command(1, 2), command(2, 3), members(2, 4, "abc"), command(2, 5)})
+			err := s.log.StoreLogs([]*raft.Log{members(1, 1, "abcd"), command(1, 2), command(2, 3),
+				members(2, 4, "abc"), command(2, 5)})
 			takeSnapshot(t, s, 3, 3, 1, "abcd", &fsm.State{Index: 3, Term: 3})
 			return err
-		}, want{election.VoterLog{Last: set(1, 1, "abcd"), LastCommitted: true}, election.LogAtStart{LastCommand: 3, LastTerm: 3}, true,
-			election.VoterLog{Last: set(1, 1, "abcd"), LastCommitted: true}}},
+		}, want{
+			election.VoterLog{Last: set(1, 1, "abcd"), LastCommitted: true},
+			election.LogAtStart{LastCommand: 3, LastTerm: 3},
+			true,
+			election.VoterLog{Last: set(1, 1, "abcd"), LastCommitted: true},
+		}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -104,7 +120,8 @@ func TestStoresLoadExistingState(t *testing.T) {
 func TestLostLogIsRefused(t *testing.T) {
 	d := openDir(t, t.TempDir())
 	s := reopen(t, d)
-	must.Do(t, errors.Join(s.log.StoreLog(members(1, 1, "abc")), s.close(), os.Remove(filepath.Join(d.Path(), fileLog))))
+	must.Do(t, errors.Join(s.log.StoreLog(members(1, 1, "abc")), s.close(),
+		os.Remove(filepath.Join(d.Path(), fileLog))))
 	_, err := openStores(d, nil, newRaftLogger(quiet()), newDiskMonitor(time.Second, func(DiskHealth) {}))
 	if err == nil || !strings.Contains(err.Error(), "delete the whole directory") {
 		t.Errorf("a voter that lost its log comes back under its old id: %v", err)
@@ -138,7 +155,8 @@ func TestTruncatedLogFile(t *testing.T) {
 		default:
 			opened++
 			last, err := s.log.LastIndex()
-			if err := errors.Join(err, s.log.StoreLog(command(3, entries+1)), s.close()); err != nil || last != entries {
+			if err := errors.Join(err, s.log.StoreLog(command(3, entries+1)), s.close()); err != nil ||
+				last != entries {
 				t.Errorf("%d of %d bytes: opened with %d entries of %d; %v", size, len(whole), last, entries, err)
 			}
 		}
@@ -173,7 +191,8 @@ func TestDamagedSnapshot(t *testing.T) {
 			if err != nil || len(list) != 2 || list[0].Index != 20 {
 				t.Fatalf("snapshots %v, %v", list, err)
 			}
-			must.Do(t, errors.Join(s.close(), os.WriteFile(filepath.Join(d.Path(), "snapshots", list[0].ID, "state.bin"), []byte("x"), 0o600)))
+			must.Do(t, errors.Join(s.close(),
+				os.WriteFile(filepath.Join(d.Path(), "snapshots", list[0].ID, "state.bin"), []byte("x"), 0o600)))
 			s, err = openStores(d, nil, newRaftLogger(quiet()), newDiskMonitor(time.Second, func(DiskHealth) {}))
 			switch {
 			case tt.want == 0 && err == nil:

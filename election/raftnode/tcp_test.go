@@ -45,7 +45,15 @@ func listen(t testing.TB, addr string) plainTCP {
 // the longest Raft timeout, but a stall can still end its leadership.
 func runReal(t testing.TB, self fsm.Node, d *DataDir, s Stream, commit time.Duration) (*Node, func()) {
 	t.Helper()
-	n := must.Get(Open(Config{Self: self, Dir: d, Stream: s, Sink: &recorder{}, Log: quiet(), CommitTimeout: commit, Lease: rafttiming.MaxTimeout}))(t)
+	n := must.Get(Open(Config{
+		Self:          self,
+		Dir:           d,
+		Stream:        s,
+		Sink:          &recorder{},
+		Log:           quiet(),
+		CommitTimeout: commit,
+		Lease:         rafttiming.MaxTimeout,
+	}))(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
@@ -73,11 +81,18 @@ func realDir(t testing.TB) *DataDir {
 }
 
 // realCluster starts three nodes on TCP and the real disk, and bootstraps on the first.
-func realCluster(t testing.TB, commit time.Duration) (nodes []*Node, selves []fsm.Node, dirs []*DataDir, stops []func()) {
+func realCluster(
+	t testing.TB, commit time.Duration,
+) (nodes []*Node, selves []fsm.Node, dirs []*DataDir, stops []func()) {
 	for i := range 3 {
 		d := realDir(t)
 		s := listen(t, address(t))
-		self := fsm.Node{ID: d.Instance(), Name: fmt.Sprint("n", i+1), Role: fsm.Member, Address: netip.MustParseAddrPort(s.Addr().String())}
+		self := fsm.Node{
+			ID:      d.Instance(),
+			Name:    fmt.Sprint("n", i+1),
+			Role:    fsm.Member,
+			Address: netip.MustParseAddrPort(s.Addr().String()),
+		}
 		n, stop := runReal(t, self, d, s, commit)
 		nodes = append(nodes, n)
 		selves = append(selves, self)
@@ -137,10 +152,16 @@ func commitReal(t *testing.T, n *Node, c fsm.Command) {
 
 func TestClusterOnTCPAndDisk(t *testing.T) {
 	nodes, selves, dirs, stops := realCluster(t, 0)
-	commitReal(t, nodes[0], fsm.Command{Form: &fsm.Form{Cluster: instance(9), Name: "prod", Nodes: selves, Document: document()}})
-	commitReal(t, nodes[0], fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: selves[2].ID, Reason: fsm.ReasonFirst}})
+	commitReal(t, nodes[0], fsm.Command{
+		Form: &fsm.Form{Cluster: instance(9), Name: "prod", Nodes: selves, Document: document()},
+	})
+	commitReal(t, nodes[0], fsm.Command{
+		Assign: &fsm.Assign{Group: "web", Owner: selves[2].ID, Reason: fsm.ReasonFirst},
+	})
 	for _, n := range nodes {
-		eventually.True(t, "web is assigned", 0, func() bool { return n.State().Assignments["web"].Owner == selves[2].ID })
+		eventually.True(t, "web is assigned", 0, func() bool {
+			return n.State().Assignments["web"].Owner == selves[2].ID
+		})
 	}
 
 	stops[2]()
@@ -188,7 +209,8 @@ func TestLogBridge(t *testing.T) {
 	if len(lines) != 2 {
 		t.Fatalf("logged %v, want two lines", lines)
 	}
-	if l := lines[0]; l["level"] != "WARN" || l["msg"] != "odd" || l["error"] != "broken" || l["took"] != "3 ms" || l["node"] != "n1" {
+	if l := lines[0]; l["level"] != "WARN" || l["msg"] != "odd" || l["error"] != "broken" || l["took"] != "3 ms" ||
+		l["node"] != "n1" {
 		t.Errorf("logged %v", l)
 	}
 	if l := lines[1]; l["level"] != "INFO" {

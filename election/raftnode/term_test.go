@@ -18,14 +18,18 @@ type slowVoter struct {
 	to raft.ServerID
 }
 
-func (s slowVoter) RequestVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (s slowVoter) RequestVote(
+	id raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
 	if id == s.to {
 		time.Sleep(20 * time.Millisecond)
 	}
 	return s.voteTransport.RequestVote(id, to, args, resp)
 }
 
-func (s slowVoter) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (s slowVoter) RequestPreVote(
+	id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
 	if id == s.to {
 		time.Sleep(20 * time.Millisecond)
 	}
@@ -39,7 +43,9 @@ func TestClusterAdoptsHigherTerm(t *testing.T) {
 	for _, size := range []int{3, 5} {
 		bubble(t, size, func(t *testing.T, l *lan) {
 			late := l.hosts[size-1]
-			l.wrapTransports(func(_ *host, inner voteTransport) voteTransport { return slowVoter{inner, serverID(late.self.ID)} })
+			l.wrapTransports(func(_ *host, inner voteTransport) voteTransport {
+				return slowVoter{inner, serverID(late.self.ID)}
+			})
 			l.form()
 			must.Do(t, late.stop())
 			must.Do(t, late.term.SetUint64([]byte(keyCurrentTerm), ahead))
@@ -64,7 +70,9 @@ func TestClusterAdoptsHigherTerm(t *testing.T) {
 // preVoteDropper fails every pre-vote, so that Raft's own timers cannot elect a leader.
 type preVoteDropper struct{ voteTransport }
 
-func (preVoteDropper) RequestPreVote(raft.ServerID, raft.ServerAddress, *raft.RequestPreVoteRequest, *raft.RequestPreVoteResponse) error {
+func (preVoteDropper) RequestPreVote(
+	raft.ServerID, raft.ServerAddress, *raft.RequestPreVoteRequest, *raft.RequestPreVoteResponse,
+) error {
 	return errors.New("dropped")
 }
 
@@ -75,7 +83,9 @@ func TestCampaignAfterFailedPreVote(t *testing.T) {
 		l.wrapTransports(func(_ *host, inner voteTransport) voteTransport { return preVoteDropper{inner} })
 		l.form()
 		next := l.hosts[2]
-		l.everywhere("the log is replicated", func(h *host) bool { return h.AppliedIndex() == l.hosts[0].AppliedIndex() })
+		l.everywhere("the log is replicated", func(h *host) bool {
+			return h.AppliedIndex() == l.hosts[0].AppliedIndex()
+		})
 		must.Do(t, l.hosts[0].stop())
 		await1(t, "n3 is a candidate", func() bool { return next.raft.Load().State() == raft.Candidate })
 		time.Sleep(10 * time.Millisecond) // let the pre-vote fail

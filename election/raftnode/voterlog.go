@@ -38,7 +38,11 @@ func (v *voterTracker) onStored(entries []*raft.Log) {
 		for _, e := range entries {
 			if e.Type == raft.LogConfiguration {
 				v.configs = append(v.configs, e.Index)
-				sets = append(sets, election.VoterSet{Term: e.Term, Index: e.Index, Voters: sortedVoters(raft.DecodeConfiguration(e.Data))})
+				sets = append(sets, election.VoterSet{
+					Term:   e.Term,
+					Index:  e.Index,
+					Voters: sortedVoters(raft.DecodeConfiguration(e.Data)),
+				})
 			}
 		}
 		return t.RecordAppend(entries[0].Index, sets...)
@@ -68,7 +72,10 @@ func (v *voterTracker) onSnapshot(meta raft.SnapshotMeta) {
 		v.snapshotIndex = max(v.snapshotIndex, meta.Index)
 		later := slices.DeleteFunc(v.configs, func(i uint64) bool { return i <= meta.Index })
 		v.configs = slices.Insert(later, 0, meta.ConfigurationIndex)
-		return t.Snapshot(meta.Term, meta.Index, election.VoterSet{Index: meta.ConfigurationIndex, Voters: sortedVoters(meta.Configuration)})
+		return t.Snapshot(meta.Term, meta.Index, election.VoterSet{
+			Index:  meta.ConfigurationIndex,
+			Voters: sortedVoters(meta.Configuration),
+		})
 	})
 }
 

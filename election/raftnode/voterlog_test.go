@@ -16,7 +16,11 @@ func instance(b byte) fsm.InstanceID { return fsm.InstanceID{b} }
 func configuration(voters string, nonvoters ...byte) raft.Configuration {
 	var c raft.Configuration
 	add := func(b byte, s raft.ServerSuffrage) {
-		c.Servers = append(c.Servers, raft.Server{Suffrage: s, ID: raft.ServerID(instance(b).String()), Address: raft.ServerAddress(string(b))})
+		c.Servers = append(c.Servers, raft.Server{
+			Suffrage: s,
+			ID:       raft.ServerID(instance(b).String()),
+			Address:  raft.ServerAddress(string(b)),
+		})
 	}
 	for _, b := range []byte(voters) {
 		add(b, raft.Voter)
@@ -28,7 +32,12 @@ func configuration(voters string, nonvoters ...byte) raft.Configuration {
 }
 
 func members(term, index uint64, voters string, nonvoters ...byte) *raft.Log {
-	return &raft.Log{Term: term, Index: index, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(configuration(voters, nonvoters...))}
+	return &raft.Log{
+		Term:  term,
+		Index: index,
+		Type:  raft.LogConfiguration,
+		Data:  raft.EncodeConfiguration(configuration(voters, nonvoters...)),
+	}
 }
 
 func noop(term, index uint64) *raft.Log {
@@ -51,7 +60,12 @@ func TestVoterTracker(t *testing.T) {
 	commit := func(i uint64) func(*voterTracker) { return func(v *voterTracker) { v.onCommit(i) } }
 	snap := func(term, index, at uint64, voters string) func(*voterTracker) {
 		return func(v *voterTracker) {
-			v.onSnapshot(raft.SnapshotMeta{Term: term, Index: index, ConfigurationIndex: at, Configuration: configuration(voters)})
+			v.onSnapshot(raft.SnapshotMeta{
+				Term:               term,
+				Index:              index,
+				ConfigurationIndex: at,
+				Configuration:      configuration(voters),
+			})
 		}
 	}
 	tests := []struct {
@@ -62,22 +76,27 @@ func TestVoterTracker(t *testing.T) {
 		{"nothing", nil, election.VoterLog{}},
 		{"bootstrapped, not committed", []func(*voterTracker){store(members(1, 1, "abc"))},
 			election.VoterLog{Last: set(1, 1, "abc")}},
-		{"committed by what stands behind it", []func(*voterTracker){store(members(1, 1, "abc"), noop(2, 2)), commit(2)},
+		{"committed by what stands behind it",
+			[]func(*voterTracker){store(members(1, 1, "abc"), noop(2, 2)), commit(2)},
 			election.VoterLog{Last: set(1, 1, "abc"), LastCommitted: true}},
-		{"the order of servers does not matter", []func(*voterTracker){store(members(1, 1, "abc")), store(members(1, 4, "cab"))},
+		{"the order of servers does not matter",
+			[]func(*voterTracker){store(members(1, 1, "abc")), store(members(1, 4, "cab"))},
 			election.VoterLog{Last: set(1, 1, "abc")}},
 		{"a non-voter makes no new set and does not take the old one's commit", []func(*voterTracker){
 			store(members(1, 1, "abc")), commit(1), store(members(2, 5, "abc", 'd'))},
 			election.VoterLog{Last: set(1, 1, "abc"), LastCommitted: true}},
-		{"an appended set has its predecessor", []func(*voterTracker){store(members(1, 1, "abc")), commit(3), store(members(2, 5, "abcd"))},
+		{"an appended set has its predecessor",
+			[]func(*voterTracker){store(members(1, 1, "abc")), commit(3), store(members(2, 5, "abcd"))},
 			election.VoterLog{Last: set(2, 5, "abcd"), Previous: set(1, 1, "abc")}},
 		{"only the last two are remembered", []func(*voterTracker){
-			store(members(1, 1, "abc")), store(members(1, 2, "abcd")), commit(2), store(members(1, 3, "abcde")), commit(3), store(members(1, 4, "abcdef"))},
+			store(members(1, 1, "abc")), store(members(1, 2, "abcd")), commit(2), store(members(1, 3, "abcde")),
+			commit(3), store(members(1, 4, "abcdef"))},
 			election.VoterLog{Last: set(1, 4, "abcdef"), Previous: set(1, 3, "abcde")}},
 		{"cut off: back to the one before", []func(*voterTracker){
 			store(members(1, 1, "abcd")), commit(3), store(members(2, 5, "abc")), del(4, 9)},
 			election.VoterLog{Last: set(1, 1, "abcd"), LastCommitted: true}},
-		{"cut off behind it: stays", []func(*voterTracker){store(members(1, 1, "abcd"), members(2, 5, "abc")), del(6, 9)},
+		{"cut off behind it: stays",
+			[]func(*voterTracker){store(members(1, 1, "abcd"), members(2, 5, "abc")), del(6, 9)},
 			election.VoterLog{Last: set(2, 5, "abc"), Previous: set(1, 1, "abcd")}},
 		{"replaced without a word", []func(*voterTracker){
 			store(members(1, 1, "abcd")), commit(3), store(members(2, 5, "abc")), store(members(3, 5, "bcd"))},
@@ -86,11 +105,13 @@ func TestVoterTracker(t *testing.T) {
 			store(members(1, 1, "abc"), noop(1, 2), noop(1, 3)), commit(3), snap(1, 3, 1, "abc"), del(1, 2)},
 			election.VoterLog{Last: set(1, 1, "abc"), LastCommitted: true}},
 		{"compaction keeps the predecessor of an open change", []func(*voterTracker){
-			store(members(1, 1, "abc"), noop(1, 2), noop(1, 3)), commit(3), store(members(1, 4, "ab")), snap(1, 3, 1, "abc"), del(1, 3)},
+			store(members(1, 1, "abc"), noop(1, 2), noop(1, 3)), commit(3), store(members(1, 4, "ab")),
+			snap(1, 3, 1, "abc"), del(1, 3)},
 			election.VoterLog{Last: set(1, 4, "ab"), Previous: set(1, 1, "abc")}},
 		{"after a restart behind compaction: the snapshot's", []func(*voterTracker){snap(4, 90, 60, "abc")},
 			election.VoterLog{Last: set(4, 60, "abc"), LastCommitted: true}},
-		{"sent snapshot with a set never seen", []func(*voterTracker){store(members(1, 1, "abc")), commit(1), snap(4, 90, 60, "abcd")},
+		{"sent snapshot with a set never seen",
+			[]func(*voterTracker){store(members(1, 1, "abc")), commit(1), snap(4, 90, 60, "abcd")},
 			election.VoterLog{Last: set(4, 60, "abcd"), LastCommitted: true}},
 		{"sent snapshot takes the place of another leader's set", []func(*voterTracker){
 			store(members(1, 1, "abcd")), commit(3), store(members(2, 50, "abc")), snap(3, 55, 1, "abcd")},
@@ -119,7 +140,8 @@ func TestVoterTracker(t *testing.T) {
 			if last := told[len(told)-1]; !last.Equal(tt.want) {
 				t.Errorf("told last\n got %+v\nwant %+v", last, tt.want)
 			}
-			if repeats := len(told) - len(slices.CompactFunc(slices.Clone(told), election.VoterLog.Equal)); repeats != 0 {
+			if repeats := len(told) - len(slices.CompactFunc(slices.Clone(told),
+				election.VoterLog.Equal)); repeats != 0 {
 				t.Errorf("told %d times what had not changed", repeats)
 			}
 		})

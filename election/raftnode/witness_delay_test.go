@@ -19,7 +19,9 @@ type slow struct {
 	by *atomic.Int64
 }
 
-func (s slow) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (s slow) AppendEntries(
+	id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	if to == s.to && len(args.Entries) > 0 {
 		time.Sleep(time.Duration(s.by.Load()))
 	}
@@ -37,7 +39,9 @@ func TestWitnessReceivesEntriesLast(t *testing.T) {
 		witness.self.Role = fsm.Witness
 		l.adjust = func(_ *host, n *Node) {
 			open := n.newTransport
-			n.newTransport = func() voteTransport { return slow{open(), raft.ServerAddress(other.self.Address.String()), &by} }
+			n.newTransport = func() voteTransport {
+				return slow{open(), raft.ServerAddress(other.self.Address.String()), &by}
+			}
 		}
 		l.form()
 		time.Sleep(time.Second)
@@ -57,7 +61,9 @@ func TestWitnessReceivesEntriesLast(t *testing.T) {
 				}
 			}
 			<-decided
-			await1(t, "the witness to know it", func() bool { return witness.Stats().CommitIndex == l.hosts[0].Stats().CommitIndex })
+			await1(t, "the witness to know it", func() bool {
+				return witness.Stats().CommitIndex == l.hosts[0].Stats().CommitIndex
+			})
 		}
 		by.Store(int64(2 * time.Second))
 		if first, next := decide(), decide(); first < maxHostLag || first > 2*maxHostLag || next > maxHostLag/4 {
@@ -101,7 +107,9 @@ type sendOnlyTransport struct {
 	host raft.ServerID
 }
 
-func (d sendOnlyTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (d sendOnlyTransport) AppendEntries(
+	id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	if !d.deaf.Load() {
 		return d.voteTransport.AppendEntries(id, to, args, resp)
 	}
@@ -131,7 +139,8 @@ func TestIsolatedLeaderWithholdsEntriesFromWitness(t *testing.T) {
 		time.Sleep(time.Second)
 		deaf.Store(true)
 		l.running.Delete(leader.self.ID) // the renewals of the others no longer reach it
-		if err := leader.Propose(t.Context(), fsm.Command{Drain: &fsm.Drain{Node: other.self.ID, Drained: true}}); err == nil {
+		if err := leader.Propose(t.Context(),
+			fsm.Command{Drain: &fsm.Drain{Node: other.self.ID, Drained: true}}); err == nil {
 			t.Error("an entry was committed without any reply")
 		}
 		if w, o := witness.Stats().LastIndex, other.Stats().LastIndex; w > o {

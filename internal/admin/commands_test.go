@@ -80,7 +80,8 @@ func TestDiffDocuments(t *testing.T) {
 		t.Errorf("the same in another order:\n%s", got)
 	}
 	a.MaxHold = time.Minute
-	if got := Diff(parsed(t, before), a); !strings.Contains(got, "\n-# maximum lease plus grace period of any node: 5s\n+# maximum lease plus grace period of any node: 1m0s\n") {
+	if got := Diff(parsed(t, before), a); !strings.Contains(got,
+		"\n-# maximum lease plus grace period of any node: 5s\n+# maximum lease plus grace period of any node: 1m0s\n") {
 		t.Errorf("a longer lease:\n%s", got)
 	}
 }
@@ -99,9 +100,10 @@ func TestEffects(t *testing.T) {
 		change func(*fsm.Group)
 		want   string
 	}{
-		"priority": {func(g *fsm.Group) { g.Priority = map[string]uint8{"n1": 0} }, "mail: its addresses are unchanged"},
-		"device":   {func(g *fsm.Group) { g.Interface = "eth1" }, "mail: the interface changes; the owner stays"},
-		"vmac":     {func(g *fsm.Group) { g.VMAC = true }, "mail: the MAC address changes; the owner stays"},
+		"priority": {func(g *fsm.Group) { g.Priority = map[string]uint8{"n1": 0} },
+			"mail: its addresses are unchanged"},
+		"device": {func(g *fsm.Group) { g.Interface = "eth1" }, "mail: the interface changes; the owner stays"},
+		"vmac":   {func(g *fsm.Group) { g.VMAC = true }, "mail: the MAC address changes; the owner stays"},
 	} {
 		b := parsed(t, before)
 		tc.change(&b.Groups[2])
@@ -111,7 +113,8 @@ func TestEffects(t *testing.T) {
 	}
 	order := parsed(t, before)
 	order.Groups[0].Addresses = []netip.Prefix{order.Groups[0].Addresses[1], order.Groups[0].Addresses[0]}
-	if got := describeEffects(a, order); len(got) != 1 || !strings.Contains(got[0], "the order of its addresses changes") {
+	if got := describeEffects(a, order); len(got) != 1 ||
+		!strings.Contains(got[0], "the order of its addresses changes") {
 		t.Errorf("order: %q", got)
 	}
 }
@@ -163,7 +166,8 @@ func TestCheckUnprivilegedChange(t *testing.T) {
 				t.Errorf("%s, by %s: %v", what, who, err)
 			}
 		}
-		if err := checkUnprivilegedChange(none, doc, nil, "operator"); err == nil || !strings.Contains(err.Error(), "apply it as root") {
+		if err := checkUnprivilegedChange(none, doc, nil, "operator"); err == nil ||
+			!strings.Contains(err.Error(), "apply it as root") {
 			t.Errorf("%s, by another: %v", what, err)
 		}
 		if err := checkUnprivilegedChange(doc, doc, nil, "operator"); err != nil {
@@ -185,10 +189,21 @@ func TestCheckUnprivilegedChange(t *testing.T) {
 		t.Error("a program of another user is let through as the daemon's")
 	}
 	// An address in a network that a host has brings no new way.
-	links := []config.Link{{Name: "eth1", Addresses: []config.LinkAddress{{Prefix: netip.MustParsePrefix("10.0.1.1/24")}}}, {Name: "eth2"}}
-	for text, allowed := range map[string]bool{"10.0.0.201/24": true, "10.0.1.200/24": true, "10.0.1.200/25": true, "10.0.2.1/32": true, "10.0.1.200/16": false,
-		"10.0.2.1/24": false, "{address: 10.0.1.200/24, interface: eth2}": false} {
-		if err := checkUnprivilegedChange(none, parsed(t, "vips: {web: {addresses: [10.0.0.200/24, "+text+"]}}"), links, "operator"); (err == nil) != allowed {
+	links := []config.Link{
+		{Name: "eth1", Addresses: []config.LinkAddress{{Prefix: netip.MustParsePrefix("10.0.1.1/24")}}},
+		{Name: "eth2"},
+	}
+	for text, allowed := range map[string]bool{
+		"10.0.0.201/24": true,
+		"10.0.1.200/24": true,
+		"10.0.1.200/25": true,
+		"10.0.2.1/32":   true,
+		"10.0.1.200/16": false,
+		"10.0.2.1/24":   false,
+		"{address: 10.0.1.200/24, interface: eth2}": false,
+	} {
+		if err := checkUnprivilegedChange(none, parsed(t, "vips: {web: {addresses: [10.0.0.200/24, "+text+"]}}"), links,
+			"operator"); (err == nil) != allowed {
 			t.Errorf("the address %s: %v", text, err)
 		}
 	}
@@ -220,7 +235,18 @@ func TestDescribePriorityChanges(t *testing.T) {
 	doc := func(priority string) fsm.Document {
 		return parsed(t, "vips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 51, priority: "+priority+"}}}")
 	}
-	heard := nodestatus.Status{VIPs: []nodestatus.VIPStatus{{Name: "web", VRRP: &nodestatus.VRRPStatus{Routers: []nodestatus.RouterStatus{{Outranked: &nodestatus.RivalStatus{From: "10.0.0.8", Priority: 150}}}}}}}
+	heard := nodestatus.Status{
+		VIPs: []nodestatus.VIPStatus{
+			{
+				Name: "web",
+				VRRP: &nodestatus.VRRPStatus{
+					Routers: []nodestatus.RouterStatus{
+						{Outranked: &nodestatus.RivalStatus{From: "10.0.0.8", Priority: 150}},
+					},
+				},
+			},
+		},
+	}
 	for _, tc := range []struct {
 		from, to string
 		st       nodestatus.Status

@@ -107,9 +107,11 @@ func describePriorityChanges(a, b fsm.Document, st nodestatus.Status) (out []str
 		text := fmt.Sprintf("%s: VRRP priority is now %d instead of %d", g.Name, g.VRRP.Priority, old.VRRP.Priority)
 		switch rival := outrankingRouter(st, g.Name); {
 		case rival != nil && rival.Priority < g.VRRP.Priority:
-			text += fmt.Sprintf(", so the cluster takes over the VIPs from external router %s (priority %d)", rival.From, rival.Priority)
+			text += fmt.Sprintf(", so the cluster takes over the VIPs from external router %s (priority %d)",
+				rival.From, rival.Priority)
 		case rival == nil && g.VRRP.Priority < old.VRRP.Priority:
-			text += fmt.Sprintf("; an external router with a priority above %d will take over the VIPs", g.VRRP.Priority)
+			text += fmt.Sprintf("; an external router with a priority above %d will take over the VIPs",
+				g.VRRP.Priority)
 		}
 		out = append(out, text)
 	}
@@ -146,7 +148,9 @@ func describeBindingChange(a, b fsm.Group) string {
 		parts = append(parts, "the interface changes")
 	case a.VMAC != b.VMAC || b.VMAC && a.VRRP.ID != b.VRRP.ID:
 		parts = append(parts, "the MAC address changes")
-	case len(parts) == 0 && slices.ContainsFunc(b.Addresses, func(p netip.Prefix) bool { return a.InstalledSpec(p.Addr()) != b.InstalledSpec(p.Addr()) }):
+	case len(parts) == 0 && slices.ContainsFunc(b.Addresses, func(p netip.Prefix) bool {
+		return a.InstalledSpec(p.Addr()) != b.InstalledSpec(p.Addr())
+	}):
 		parts = append(parts, "the options of an address change")
 	case len(parts) == 0:
 		parts = append(parts, "the order of its addresses changes")

@@ -21,22 +21,31 @@ import (
 // TestRecentClaims: what was claimed before the survey began is no claim of now.
 func TestRecentClaims(t *testing.T) {
 	st := nodestatus.Status{VIPs: []nodestatus.VIPStatus{{Name: "web", Claims: []nodestatus.ClaimStatus{
-		{Address: "10.0.0.200", MAC: "02:00:00:00:00:01", LastAgoMS: 100}, {Address: "10.0.0.201", MAC: "02:00:00:00:00:02", LastAgoMS: 5000}}}}}
-	if got := recentClaims(st, time.Second); !slices.Equal(got, []doctor.Claim{{Address: "10.0.0.200", MAC: "02:00:00:00:00:01"}}) {
+		{Address: "10.0.0.200", MAC: "02:00:00:00:00:01", LastAgoMS: 100},
+		{Address: "10.0.0.201", MAC: "02:00:00:00:00:02", LastAgoMS: 5000},
+	}}}}
+	if got := recentClaims(st, time.Second); !slices.Equal(got,
+		[]doctor.Claim{{Address: "10.0.0.200", MAC: "02:00:00:00:00:01"}}) {
 		t.Errorf("claims of the last second: %+v", got)
 	}
 }
 
 // TestRoutes exercises probeRoutes, in which several goroutines write the result for each route.
 func TestRoutes(t *testing.T) {
-	n := &Node{Config: &config.Config{Address: netip.MustParseAddrPort("127.0.0.1:7950")}, BGPSpeaker: bgp.New(bgp.Config{})}
+	n := &Node{
+		Config:     &config.Config{Address: netip.MustParseAddrPort("127.0.0.1:7950")},
+		BGPSpeaker: bgp.New(bgp.Config{}),
+	}
 	st := nodestatus.Status{Node: "n1", VIPs: []nodestatus.VIPStatus{
 		{Name: "web", Announce: "bgp", Owner: "n2", Addresses: []string{"192.0.2.1/32", "192.0.2.2/32"}},
-		{Name: "here", Announce: "bgp", Owner: "n1", Addresses: []string{"192.0.2.3/32"}}, {Name: "lan", Owner: "n2", Addresses: []string{"192.0.2.4/24"}}}}
+		{Name: "here", Announce: "bgp", Owner: "n1", Addresses: []string{"192.0.2.3/32"}},
+		{Name: "lan", Owner: "n2", Addresses: []string{"192.0.2.4/24"}},
+	}}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // so nothing is sent
 	got := Diagnostics{n}.probeRoutes(ctx, st)
-	if len(got) != 2 || got[0].Address != "192.0.2.1" || got[1].Address != "192.0.2.2" || got[0].Problem == "" || got[1].Problem == "" {
+	if len(got) != 2 || got[0].Address != "192.0.2.1" || got[1].Address != "192.0.2.2" || got[0].Problem == "" ||
+		got[1].Problem == "" {
 		t.Errorf("%+v", got)
 	}
 }
@@ -69,8 +78,19 @@ func TestDoctorPeerRequestErrors(t *testing.T) {
 
 // FuzzFacts checks that any reply from a node is either evaluated or rejected.
 func FuzzFacts(f *testing.F) {
-	b, err := json.Marshal(doctorReply{Facts: &doctor.Facts{Name: "n2", Instance: "2", Interfaces: []doctor.Interface{{Name: "eth0", Index: 2, Up: true, Carrier: true, VIPs: []string{"10.0.0.1"}}},
-		Received: []doctor.PacketCount{{From: "1", Kind: "small", Count: 1}}, Paths: []doctor.PathStats{{To: "1", Sent: 5, Replies: 5}}, Claims: []doctor.Claim{{MAC: "x"}}, ForeignRouters: []doctor.ForeignRouter{{}}}})
+	b, err := json.Marshal(doctorReply{
+		Facts: &doctor.Facts{
+			Name:     "n2",
+			Instance: "2",
+			Interfaces: []doctor.Interface{
+				{Name: "eth0", Index: 2, Up: true, Carrier: true, VIPs: []string{"10.0.0.1"}},
+			},
+			Received:       []doctor.PacketCount{{From: "1", Kind: "small", Count: 1}},
+			Paths:          []doctor.PathStats{{To: "1", Sent: 5, Replies: 5}},
+			Claims:         []doctor.Claim{{MAC: "x"}},
+			ForeignRouters: []doctor.ForeignRouter{{}},
+		},
+	})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -81,11 +101,24 @@ func FuzzFacts(f *testing.F) {
 		if json.Unmarshal(b, &reply) != nil || reply.Facts == nil {
 			return
 		}
-		first := doctor.Facts{Name: "n1", Instance: "1", Interfaces: reply.Facts.Interfaces, Paths: []doctor.PathStats{{To: reply.Facts.Instance}}}
-		r := diagnose.Examine(doctor.ProbeResult{Node: "n1", Daemon: true, Status: &nodestatus.Status{}, Answers: []doctor.Reply{
-			{Name: "n1", Instance: "1", Facts: &first}, {Name: "n2", Instance: reply.Facts.Instance, Facts: reply.Facts}}})
+		first := doctor.Facts{
+			Name:       "n1",
+			Instance:   "1",
+			Interfaces: reply.Facts.Interfaces,
+			Paths:      []doctor.PathStats{{To: reply.Facts.Instance}},
+		}
+		r := diagnose.Examine(doctor.ProbeResult{
+			Node:   "n1",
+			Daemon: true,
+			Status: &nodestatus.Status{},
+			Answers: []doctor.Reply{
+				{Name: "n1", Instance: "1", Facts: &first},
+				{Name: "n2", Instance: reply.Facts.Instance, Facts: reply.Facts},
+			},
+		})
 		for _, found := range r.Findings {
-			if found.ID == "" || found.Severity == 0 || found.Severity > doctor.OK && found.Message == "" && found.ID != "problem" {
+			if found.ID == "" || found.Severity == 0 ||
+				found.Severity > doctor.OK && found.Message == "" && found.ID != "problem" {
 				t.Fatalf("%+v", found)
 			}
 		}

@@ -58,7 +58,12 @@ func (n *Drills) Try(ctx context.Context, req api.TryRequest, user string) (none
 	if _, err := n.Member.State(); err != nil {
 		return none, err
 	}
-	t := &drillRun{Drills: n, requester: n.formatRequester(user), nonce: max(rand.Uint64(), 1), nodeByMAC: map[string]string{}}
+	t := &drillRun{
+		Drills:    n,
+		requester: n.formatRequester(user),
+		nonce:     max(rand.Uint64(), 1),
+		nodeByMAC: map[string]string{},
+	}
 	objections, err := t.plan(ctx, req)
 	if err != nil {
 		return none, err
@@ -75,7 +80,8 @@ func (n *Drills) Try(ctx context.Context, req api.TryRequest, user string) (none
 	if err := t.startProbes(ctx, req.Force); err != nil {
 		return none, fmt.Errorf("nothing was done: %w", err)
 	}
-	n.Log.Warn("starting failover drill", "fault", t.report.Fault, "group", req.Group, "owner", t.report.Owner, "by", t.requester)
+	n.Log.Warn("starting failover drill",
+		"fault", t.report.Fault, "group", req.Group, "owner", t.report.Owner, "by", t.requester)
 	err = t.injectFault(ctx)
 	t.collectResults(ctx, err != nil)
 	if err != nil {
@@ -107,7 +113,8 @@ func (t *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []s
 	case v.Owner == "":
 		return nil, fmt.Errorf("nothing was done: %s has no owner; run quorate explain %[1]s for the reason", req.Group)
 	case req.ExpectedEpoch != 0 && v.Epoch != req.ExpectedEpoch:
-		return nil, fmt.Errorf("nothing was done: %s has moved to %s in the meantime: %w", req.Group, v.Owner, fsm.ErrStale)
+		return nil, fmt.Errorf("nothing was done: %s has moved to %s in the meantime: %w",
+			req.Group, v.Owner, fsm.ErrStale)
 	case req.Kill && v.Owner == t.st.Node:
 		return nil, fmt.Errorf("nothing was done: %s is on this node, whose daemon cannot report its own kill; run "+
 			"the drill on another node", req.Group)
@@ -115,9 +122,16 @@ func (t *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []s
 	t.epoch = v.Epoch
 	t.vmac = def.VMAC
 	t.report.Epoch = v.Epoch
-	t.report.TryPlan = api.TryPlan{Group: req.Group, Fault: "move", Address: def.Addresses[0].Addr().String(), Owner: v.Owner,
-		Groups: []string{req.Group}, Probes: []string{}, DurationMS: req.Duration().Milliseconds(),
-		WorstFailoverMS: election.Millis(config.WorstFailover(t.Config.Lease, t.Config.Grace()))}
+	t.report.TryPlan = api.TryPlan{
+		Group:           req.Group,
+		Fault:           "move",
+		Address:         def.Addresses[0].Addr().String(),
+		Owner:           v.Owner,
+		Groups:          []string{req.Group},
+		Probes:          []string{},
+		DurationMS:      req.Duration().Milliseconds(),
+		WorstFailoverMS: election.Millis(config.WorstFailover(t.Config.Lease, t.Config.Grace())),
+	}
 	e, err := t.Agent.Explain(ctx, req.Group)
 	if err != nil {
 		return nil, err
@@ -150,7 +164,8 @@ func (t *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []s
 func checkDuration(p api.TryPlan) []string {
 	if need := p.WorstFailoverMS + election.Millis(steadyDuration); float64(p.DurationMS) < need {
 		return []string{fmt.Sprintf("a failover can take %s, so the drill must probe for at least %s, but --for is %s",
-			humanize.PreciseDuration(p.WorstFailoverMS), humanize.PreciseDuration(need), humanize.PreciseDuration(float64(p.DurationMS)))}
+			humanize.PreciseDuration(p.WorstFailoverMS), humanize.PreciseDuration(need),
+			humanize.PreciseDuration(float64(p.DurationMS)))}
 	}
 	return nil
 }
@@ -262,7 +277,9 @@ func (t *drillRun) selectProbes(ctx context.Context) (objections []string) {
 		t.report.Probes = append(t.report.Probes, a.Name)
 	}
 	if noIndependentProbe {
-		objections = append(objections, "no node on the LAN can probe the VIP, apart from the current and the next owner"+humanize.Parenthesize(strings.Join(failures, "; ")))
+		objections = append(objections,
+			"no node on the LAN can probe the VIP, apart from the current and the next owner"+
+				humanize.Parenthesize(strings.Join(failures, "; ")))
 	}
 	return objections
 }
@@ -272,7 +289,14 @@ func (t *drillRun) selectProbes(ctx context.Context) (objections []string) {
 func (t *drillRun) startProbes(ctx context.Context, force bool) error {
 	ctx, cancel := context.WithTimeout(ctx, probeStartTimeout)
 	defer cancel()
-	q := drillRequest{Start: &startProbeRequest{Nonce: t.nonce, Group: t.report.Group, Epoch: t.epoch, DurationMS: t.report.DurationMS}}
+	q := drillRequest{
+		Start: &startProbeRequest{
+			Nonce:      t.nonce,
+			Group:      t.report.Group,
+			Epoch:      t.epoch,
+			DurationMS: t.report.DurationMS,
+		},
+	}
 	forEachParallel(t.probes, func(a *probeNode) { _, a.err = t.callMember(ctx, a.MemberStatus, q) })
 	var errs []error
 	for _, a := range t.probes {
@@ -302,7 +326,8 @@ func (t *drillRun) injectFault(ctx context.Context) error {
 	if !known {
 		return fsm.ErrUnknown
 	}
-	if _, err := t.callMember(ctx, owner, drillRequest{Kill: &killRequest{Group: r.Group, Epoch: t.epoch, By: t.requester}}); err != nil {
+	if _, err := t.callMember(ctx, owner,
+		drillRequest{Kill: &killRequest{Group: r.Group, Epoch: t.epoch, By: t.requester}}); err != nil {
 		return fmt.Errorf("kill the daemon on %s: %w", r.Owner, err)
 	}
 	return nil
@@ -317,7 +342,9 @@ func (t *drillRun) collectResults(ctx context.Context, stop bool) {
 	}
 	forEachParallel(t.probes, func(a *probeNode) {
 		if a.err == nil {
-			a.reply, a.err = t.callMember(ctx, a.MemberStatus, drillRequest{Result: &probeResultRequest{Nonce: t.nonce, Stop: stop}})
+			a.reply, a.err = t.callMember(ctx, a.MemberStatus, drillRequest{
+				Result: &probeResultRequest{Nonce: t.nonce, Stop: stop},
+			})
 		}
 	})
 }
@@ -352,7 +379,8 @@ func (t *drillRun) finishReport(ctx context.Context) {
 	_, recovered := t.originalOwner(ctx)
 	r.OwnerRecovered = r.Fault == "kill" && assignment.Epoch == t.epoch && r.UpAtEnd && recovered
 	if t.vmac {
-		r.Notes = append(r.Notes, "the group uses a virtual MAC address, so the probe cannot detect two simultaneous owners")
+		r.Notes = append(r.Notes,
+			"the group uses a virtual MAC address, so the probe cannot detect two simultaneous owners")
 	}
 	if assignment.Epoch != t.epoch {
 		r.Event = t.waitForOwnerEvent(ctx)
@@ -396,7 +424,8 @@ func evaluateDrill(r api.TryReport, before uint64) (failures []string) {
 	case r.Probe == "":
 		add("nothing was measured: no node other than the new owner could probe the VIP")
 	case r.TwoOwnersMS > 0:
-		add("two hosts answered for %s at the same time for %s; identify them immediately", r.Address, humanize.PreciseDuration(r.TwoOwnersMS))
+		add("two hosts answered for %s at the same time for %s; identify them immediately",
+			r.Address, humanize.PreciseDuration(r.TwoOwnersMS))
 	}
 	switch {
 	case r.OwnerRecovered:
@@ -409,9 +438,11 @@ func evaluateDrill(r api.TryReport, before uint64) (failures []string) {
 	case r.Probe == "":
 	case r.OutageMS > r.WorstFailoverMS:
 		add("%s was down for %s (at least %s); the configured worst case is %s",
-			r.Address, humanize.PreciseDuration(r.OutageMS), humanize.PreciseDuration(r.MinOutageMS), humanize.PreciseDuration(r.WorstFailoverMS))
+			r.Address, humanize.PreciseDuration(r.OutageMS), humanize.PreciseDuration(r.MinOutageMS),
+			humanize.PreciseDuration(r.WorstFailoverMS))
 	case r.ResolutionMS > r.WorstFailoverMS:
-		add("%s sent no probe for %s, which is longer than the worst-case failover time; retry when it is less busy", r.Probe, humanize.PreciseDuration(r.ResolutionMS))
+		add("%s sent no probe for %s, which is longer than the worst-case failover time; retry when it is less busy",
+			r.Probe, humanize.PreciseDuration(r.ResolutionMS))
 	}
 	return failures
 }

@@ -16,7 +16,13 @@ import (
 func three() (nodestatus.Status, nodestatus.VIPStatus) {
 	st := nodestatus.Status{Node: "n2", Quorum: true}
 	for _, name := range []string{"n1", "n2", "n3"} {
-		st.Members = append(st.Members, nodestatus.MemberStatus{Name: name, Role: "member", Voter: true, Alive: true, Ready: true})
+		st.Members = append(st.Members, nodestatus.MemberStatus{
+			Name:  name,
+			Role:  "member",
+			Voter: true,
+			Alive: true,
+			Ready: true,
+		})
 	}
 	return st, nodestatus.VIPStatus{Name: "web", Owner: "n1", State: "backup", Open: true}
 }
@@ -27,22 +33,30 @@ func TestHealthObjections(t *testing.T) {
 		kill   bool
 		want   []string // a part of each
 	}{
-		"all is well":         {func(*nodestatus.Status, *nodestatus.VIPStatus) {}, true, nil},
-		"one is lost":         {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Alive = false }, true, []string{"without n1 too few voters remain"}},
-		"one is not ready":    {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Ready = false }, true, []string{"without n1 too few voters"}},
-		"one is lost, a move": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Alive = false }, false, nil},
+		"all is well": {func(*nodestatus.Status, *nodestatus.VIPStatus) {}, true, nil},
+		"one is lost": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Alive = false },
+			true, []string{"without n1 too few voters remain"}},
+		"one is not ready": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Ready = false },
+			true, []string{"without n1 too few voters"}},
+		"one is lost, a move": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) {
+			st.Members[2].Alive = false
+		}, false, nil},
 		"two are lost, a move": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) {
 			st.Members[2].Alive = false
 			st.Members[1].Alive = false
 		}, false, []string{"too few voters remain"}},
-		"one has no vote": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Voter = false }, true, []string{"without n1 too few voters"}},
-		"no quorum":       {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Quorum = false }, false, []string{"has no quorum"}},
-		"not open":        {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Open = false }, false, []string{"is not serving it"}},
+		"one has no vote": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Voter = false }, true,
+			[]string{"without n1 too few voters"}},
+		"no quorum": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Quorum = false }, false,
+			[]string{"has no quorum"}},
+		"not open": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Open = false }, false,
+			[]string{"is not serving it"}},
 		"open here": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
 			v.Open = false
 			v.State = "active"
 		}, false, nil},
-		"held without quorum": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Unconfirmed = true }, true, []string{"on_quorum_loss: hold"}},
+		"held without quorum": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Unconfirmed = true }, true,
+			[]string{"on_quorum_loss: hold"}},
 	} {
 		st, v := three()
 		tc.change(&st, &v)
@@ -63,7 +77,15 @@ func TestCheckDuration(t *testing.T) {
 }
 
 func TestNextOwner(t *testing.T) {
-	e := fsm.Explanation{Group: "web", Owner: "n1", Candidates: []fsm.Candidate{{Name: "n1", Fit: true}, {Name: "n2", Why: []string{"drained"}}, {Name: "n3", Fit: true}}}
+	e := fsm.Explanation{
+		Group: "web",
+		Owner: "n1",
+		Candidates: []fsm.Candidate{
+			{Name: "n1", Fit: true},
+			{Name: "n2", Why: []string{"drained"}},
+			{Name: "n3", Fit: true},
+		},
+	}
 	alone := fsm.Explanation{Group: "web", Owner: "n1", Candidates: e.Candidates[:1]}
 	unfit := fsm.Explanation{Group: "web", Owner: "n1", Candidates: e.Candidates[:2]}
 	for _, tc := range []struct {
@@ -88,14 +110,20 @@ func TestNextOwner(t *testing.T) {
 
 func TestEvaluateDrill(t *testing.T) {
 	const before = 17
-	good := api.TryReport{TryPlan: api.TryPlan{Group: "web", Fault: "kill", Address: "10.0.0.200", Owner: "n1", WorstFailoverMS: 850}, Probe: "n3", NewOwner: "n2", Epoch: 18,
-		Analysis: drill.Analysis{OutageMS: 300, MinOutageMS: 290, ResolutionMS: 5, UpAtEnd: true}}
+	good := api.TryReport{
+		TryPlan:  api.TryPlan{Group: "web", Fault: "kill", Address: "10.0.0.200", Owner: "n1", WorstFailoverMS: 850},
+		Probe:    "n3",
+		NewOwner: "n2",
+		Epoch:    18,
+		Analysis: drill.Analysis{OutageMS: 300, MinOutageMS: 290, ResolutionMS: 5, UpAtEnd: true},
+	}
 	for name, tc := range map[string]struct {
 		change func(*api.TryReport)
 		want   []string // a part of each failure
 	}{
-		"survived":   {func(*api.TryReport) {}, nil},
-		"two owners": {func(r *api.TryReport) { r.TwoOwnersMS = 5 }, []string{"two hosts answered for 10.0.0.200 at the same time for 5 ms"}},
+		"survived": {func(*api.TryReport) {}, nil},
+		"two owners": {func(r *api.TryReport) { r.TwoOwnersMS = 5 },
+			[]string{"two hosts answered for 10.0.0.200 at the same time for 5 ms"}},
 		"too long": {func(r *api.TryReport) {
 			r.OutageMS = 900
 			r.MinOutageMS = 890
@@ -110,7 +138,8 @@ func TestEvaluateDrill(t *testing.T) {
 			r.NewOwner = ""
 			r.UpAtEnd = false
 		}, []string{"no node took over"}},
-		"nobody answers": {func(r *api.TryReport) { r.UpAtEnd = false }, []string{"n2 took over, but the VIP is still down"}},
+		"nobody answers": {func(r *api.TryReport) { r.UpAtEnd = false },
+			[]string{"n2 took over, but the VIP is still down"}},
 		"kept": {func(r *api.TryReport) {
 			r.Epoch = before
 			r.NewOwner = "n1"
@@ -139,7 +168,8 @@ func TestInvalidDrillRequests(t *testing.T) {
 		`{}`:                     "does not support the request",
 		`{"result":{"nonce":7}}`: "is not probing",
 	} {
-		if _, err := (PeerHandler{Drills: n}).Try(t.Context(), fsm.InstanceID{}, []byte(question)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := (PeerHandler{Drills: n}).Try(t.Context(), fsm.InstanceID{}, []byte(question)); err == nil ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", question, err, want)
 		}
 	}
@@ -149,7 +179,12 @@ func TestInvalidDrillRequests(t *testing.T) {
 func TestProbeResult(t *testing.T) {
 	n := NewDrills(&Node{})
 	stopped := false
-	w := &vipProbe{startProbeRequest: startProbeRequest{Nonce: 7, Group: "web", Epoch: 3, DurationMS: 2000}, started: time.Now(), stop: func() { stopped = true }, done: make(chan struct{})}
+	w := &vipProbe{
+		startProbeRequest: startProbeRequest{Nonce: 7, Group: "web", Epoch: 3, DurationMS: 2000},
+		started:           time.Now(),
+		stop:              func() { stopped = true },
+		done:              make(chan struct{}),
+	}
 	w.deadline = w.started.Add(time.Hour)
 	n.lastProbe.Store(w)
 	w.recordRequest(w.started)
@@ -157,7 +192,8 @@ func TestProbeResult(t *testing.T) {
 	close(w.done)
 	for range 2 {
 		got, err := n.waitForProbeResult(t.Context(), probeResultRequest{Nonce: 7, Stop: true})
-		if err != nil || got.BecameOwner || got.Seen == nil || got.Seen.Requests != 1 || got.Seen.Answered != 1 || got.Seen.Hosts[0].MAC != "02:00:00:00:00:01" {
+		if err != nil || got.BecameOwner || got.Seen == nil || got.Seen.Requests != 1 || got.Seen.Answered != 1 ||
+			got.Seen.Hosts[0].MAC != "02:00:00:00:00:01" {
 			t.Errorf("%+v, %v", got, err)
 		}
 	}

@@ -39,7 +39,8 @@ func foreignVIPProblems(doc fsm.Document, foreign []kernel.InterfaceAddress) (ou
 			if slices.ContainsFunc(g.Addresses, func(p netip.Prefix) bool { return p.Addr() == addr }) {
 				out = append(out, config.Problem{
 					Path: fmt.Sprintf("vips.%s.addresses[%s]", g.Name, addr),
-					Text: "is in use on interface " + f.Link + " of this host by another quorate cluster or another program",
+					Text: "is in use on interface " + f.Link +
+						" of this host by another quorate cluster or another program",
 					Hint: "use a different address, or remove it there first",
 				})
 			}

@@ -33,14 +33,20 @@ func DiagnoseHost(ctx context.Context, cfg *config.Config, version string, reaso
 		}
 	}
 	return diagnose.Examine(doctor.ProbeResult{
-		Cluster: cfg.Cluster, Node: cfg.Node, TookMS: election.Millis(time.Since(start)), NoDaemon: reason.Error(), Keepalived: keepalivedVIPs,
-		Answers: []doctor.Reply{{Name: cfg.Node, Facts: f}},
+		Cluster:    cfg.Cluster,
+		Node:       cfg.Node,
+		TookMS:     election.Millis(time.Since(start)),
+		NoDaemon:   reason.Error(),
+		Keepalived: keepalivedVIPs,
+		Answers:    []doctor.Reply{{Name: cfg.Node, Facts: f}},
 	}), nil
 }
 
 // hostFacts returns the doctor's information about this host that is available without a cluster,
 // and the options for collecting the rest.
-func hostFacts(cfg *config.Config, doc fsm.Document, version string, k *kernel.Kernel) (*doctor.Facts, collect.Options) {
+func hostFacts(
+	cfg *config.Config, doc fsm.Document, version string, k *kernel.Kernel,
+) (*doctor.Facts, collect.Options) {
 	f := &doctor.Facts{Name: cfg.Node, Version: version, Role: fsm.Member.String()}
 	var opts collect.Options
 	if cfg.Election != config.ElectVRRP {

@@ -31,7 +31,9 @@ type SettingsCache struct {
 // findBlockingSettings returns the host settings that would keep clients from reaching the VIPs in
 // doc.
 func findBlockingSettings(doc fsm.Document, k *kernel.Kernel) []nodestatus.SettingStatus {
-	return diagnose.BlockingSettings(&doctor.Facts{Interfaces: collect.DescribeInterfaces(collect.InterfaceUses(doc, collect.NewInterfaceResolver(k)), nil)})
+	return diagnose.BlockingSettings(&doctor.Facts{
+		Interfaces: collect.DescribeInterfaces(collect.InterfaceUses(doc, collect.NewInterfaceResolver(k)), nil),
+	})
 }
 
 // Get returns the settings of this host that would keep clients from reaching the VIPs in n's

@@ -28,7 +28,8 @@ func (n Commands) Snapshot(context.Context) (none api.Snapshot, err error) {
 func sanitizeSnapshotDocument(doc fsm.Document) (fsm.Document, error) {
 	out, err := config.ParseDocument("the snapshot's configuration", config.RenderDocument(doc.OnlyPart("")))
 	if err != nil {
-		return fsm.Document{}, fmt.Errorf("the snapshot was not restored, because its configuration is invalid:\n%w", err)
+		return fsm.Document{}, fmt.Errorf("the snapshot was not restored, because its configuration is invalid:\n%w",
+			err)
 	}
 	return out, nil
 }
@@ -46,14 +47,16 @@ func (n Commands) Restore(ctx context.Context, s api.Snapshot, user string) (out
 	}
 	if saved.Cluster != current.Cluster {
 		return out, fmt.Errorf("the snapshot is from cluster %q (ID %s), but this is cluster %q (ID %s). To copy "+
-			"its groups, run quorate snapshot print FILE > vips.yaml, review the file, and run quorate apply vips.yaml", saved.Name, saved.Cluster.Short(), current.Name, current.Cluster.Short())
+			"its groups, run quorate snapshot print FILE > vips.yaml, review the file, and run quorate apply vips.yaml",
+			saved.Name, saved.Cluster.Short(), current.Name, current.Cluster.Short())
 	}
 	doc, err := sanitizeSnapshotDocument(saved.Document)
 	if err != nil {
 		return out, err
 	}
 	by := fmt.Sprintf("%s (snapshot of revision %d)", n.formatRequester(user), s.Revision)
-	if out.Applied, err = n.applyChange(ctx, configChange{doc: doc, user: user, by: by, addPosition: withoutPosition}); err != nil {
+	if out.Applied, err = n.applyChange(ctx,
+		configChange{doc: doc, user: user, by: by, addPosition: withoutPosition}); err != nil {
 		return out, err
 	}
 	for _, node := range fsm.ByName(current.Nodes) {
@@ -62,7 +65,8 @@ func (n Commands) Restore(ctx context.Context, s api.Snapshot, user string) (out
 			continue
 		}
 		if err := n.Agent.Drain(ctx, node.Name, drained, by); err != nil {
-			return out, fmt.Errorf("the configuration was restored, but the drain state of %s was not; run restore again: %w", node.Name, err)
+			return out, fmt.Errorf("the configuration was restored, but the drain state of %s was not; run restore again: %w",
+				node.Name, err)
 		}
 		if drained {
 			out.Drained = append(out.Drained, node.Name)

@@ -16,7 +16,9 @@ import (
 // it. The fence drops such packets unless the node holds the VIP, so a standby cannot take over.
 //
 // translatedSource returns the source of the node's packets to dst after NAT, or the zero Addr.
-func findSourceNAT(cfg *config.Config, doc fsm.Document, translatedSource func(dst netip.AddrPort) netip.Addr) []nodestatus.SettingStatus {
+func findSourceNAT(
+	cfg *config.Config, doc fsm.Document, translatedSource func(dst netip.AddrPort) netip.Addr,
+) []nodestatus.SettingStatus {
 	if doc.Revision == 0 { // the cluster has not formed yet
 		doc = cfg.Document
 	}
@@ -25,11 +27,14 @@ func findSourceNAT(cfg *config.Config, doc fsm.Document, translatedSource func(d
 			continue
 		}
 		if source := translatedSource(dst); source.IsValid() && slices.Contains(doc.Addrs(), source) {
-			return []nodestatus.SettingStatus{{ID: diagnose.SourceNATID, Addresses: []string{},
+			return []nodestatus.SettingStatus{{
+				ID:        diagnose.SourceNATID,
+				Addresses: []string{},
 				Description: fmt.Sprintf("a NAT rule on %s rewrites the source of its cluster traffic to the VIP %s, so "+
 					"it cannot reach %s unless it holds that VIP", cfg.Node, source, dst),
 				Hint: fmt.Sprintf("exclude the host's own packets from the rule (nftables: `fib saddr type != local`; "+
-					"iptables: `-m addrtype ! --src-type LOCAL`), then run `conntrack -D -s %s`", cfg.Address.Addr())}}
+					"iptables: `-m addrtype ! --src-type LOCAL`), then run `conntrack -D -s %s`", cfg.Address.Addr()),
+			}}
 		}
 	}
 	return nil

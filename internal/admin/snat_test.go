@@ -13,7 +13,11 @@ import (
 
 func TestFindSourceNAT(t *testing.T) {
 	own := netip.MustParseAddrPort("10.0.0.1:7950")
-	cfg := &config.Config{Node: "n1", Address: own, Peers: []netip.AddrPort{own, netip.MustParseAddrPort("10.0.0.2:7950")}}
+	cfg := &config.Config{
+		Node:    "n1",
+		Address: own,
+		Peers:   []netip.AddrPort{own, netip.MustParseAddrPort("10.0.0.2:7950")},
+	}
 	cfg.Witness.Addr = netip.MustParseAddrPort("198.51.100.7:7950")
 	cfg.Document.Groups = []fsm.Group{{Addresses: []netip.Prefix{netip.MustParsePrefix("192.0.2.200/24")}}}
 	for _, tt := range []struct {
@@ -33,11 +37,18 @@ func TestFindSourceNAT(t *testing.T) {
 		})
 		// The rule must be reported ahead of its consequence, the witness that is not a voter.
 		voter := nodestatus.MemberStatus{Voter: true, Alive: true, Ready: true}
-		s := nodestatus.Status{ClusterID: "c", Quorum: true, Ready: true, Leader: "n1", Members: []nodestatus.MemberStatus{voter, voter}}
+		s := nodestatus.Status{
+			ClusterID: "c",
+			Quorum:    true,
+			Ready:     true,
+			Leader:    "n1",
+			Members:   []nodestatus.MemberStatus{voter, voter},
+		}
 		s.Witness = cfg.Witness.Addr.String()
 		s.Settings = settings
 		first := diagnose.Findings(s)[0]
-		reported := first.ID == "source-nat" && strings.Contains(first.Message, tt.dst) && strings.Contains(first.Advice, "fib saddr type != local")
+		reported := first.ID == "source-nat" && strings.Contains(first.Message, tt.dst) &&
+			strings.Contains(first.Advice, "fib saddr type != local")
 		if reported != tt.want || (len(settings) > 0) != tt.want {
 			t.Errorf("%+v: got %+v", tt, first)
 		}

@@ -34,7 +34,8 @@ func DisableSystemd(logFile string) {
 		} {
 			// The replacement is not a command, so "run" and the backquotes go too.
 			command := c.command + u.unit
-			pairs = append(pairs, "run `"+command+"`", c.plain, "run: "+command, c.plain, "`"+command+"`", c.plain, command, c.plain)
+			pairs = append(pairs, "run `"+command+"`", c.plain, "run: "+command, c.plain, "`"+command+"`", c.plain,
+				command, c.plain)
 		}
 	}
 	noSystemdReplacer = strings.NewReplacer(pairs...)

@@ -41,7 +41,9 @@ func (a *Agent) Remove(ctx context.Context, r core.Removal) error {
 // PlanApply validates a cluster configuration against this node's view of the cluster. It returns
 // the command to pass to Commit once all nodes accept the change. See leader.Controller.Apply.
 func (a *Agent) PlanApply(ctx context.Context, doc fsm.Document, baseRevision uint64, by string) (fsm.Command, error) {
-	return validateWhenReady(ctx, a, func() (fsm.Command, error) { return a.cluster.Controller.Apply(doc, baseRevision, by) })
+	return validateWhenReady(ctx, a, func() (fsm.Command, error) {
+		return a.cluster.Controller.Apply(doc, baseRevision, by)
+	})
 }
 
 // Commit timestamps cmd, proposes it to Raft and waits until it is committed.

@@ -25,7 +25,8 @@ func TestOperatorCommands(t *testing.T) {
 					t.Errorf("drain %v: %v; drained: %v", yes, err, w.state.Drained)
 				}
 			}
-			if err := w.agent.Remove(ctx, core.Removal{Node: "n1", Force: true}); err == nil || !strings.Contains(err.Error(), "last voter") {
+			if err := w.agent.Remove(ctx, core.Removal{Node: "n1", Force: true}); err == nil ||
+				!strings.Contains(err.Error(), "last voter") {
 				t.Errorf("remove the last voter: %v", err)
 			}
 			if e, err := w.agent.Explain(ctx, "web"); err != nil || e.Owner != "n1" {

@@ -57,7 +57,11 @@ func (h *recordingHost) ResetConnections(addrs []netip.Addr) error {
 // their position. The failure of one group does not affect the others.
 func TestHostOpsAreBatched(t *testing.T) {
 	at := func(i int) core.Resources {
-		return core.Resources{Addrs: []vipctl.Address{{Link: "eth0", Prefix: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 32)}}}
+		return core.Resources{
+			Addrs: []vipctl.Address{
+				{Link: "eth0", Prefix: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 32)},
+			},
+		}
 	}
 	name := func(i int) string { return fmt.Sprint("g", i) }
 	bind := func(i int) core.Effect { return core.Ensure{Group: name(i), Resources: at(i)} }
@@ -90,8 +94,21 @@ func TestHostOpsAreBatched(t *testing.T) {
 func TestInstallWithoutConnRelay(t *testing.T) {
 	worker := &deferredExecutor{}
 	at := []vipctl.Address{{Link: "eth0", Prefix: netip.MustParsePrefix("10.0.0.1/32")}}
-	a := New(Config{Now: func() election.Instant { return 1 }, Fence: &recordingFence{}, Host: Nop{}, Executor: worker, Log: slog.New(slog.DiscardHandler)})
-	a.perform([]core.Effect{core.Ensure{Group: "routed", RelayFor: time.Minute, Resources: core.Resources{Addrs: at, RoutesAndRules: make([]core.RouteOrRule, 1)}}, core.Ensure{Group: "plain", Resources: core.Resources{Addrs: at}}})
+	a := New(Config{
+		Now:      func() election.Instant { return 1 },
+		Fence:    &recordingFence{},
+		Host:     Nop{},
+		Executor: worker,
+		Log:      slog.New(slog.DiscardHandler),
+	})
+	a.perform([]core.Effect{
+		core.Ensure{
+			Group:     "routed",
+			RelayFor:  time.Minute,
+			Resources: core.Resources{Addrs: at, RoutesAndRules: make([]core.RouteOrRule, 1)},
+		},
+		core.Ensure{Group: "plain", Resources: core.Resources{Addrs: at}},
+	})
 	for _, job := range worker.jobs {
 		job()
 	}
@@ -114,8 +131,15 @@ func TestRelayPreparesAfterResults(t *testing.T) {
 	var a *Agent
 	worker := &deferredExecutor{}
 	answered := false
-	a = New(Config{Now: func() election.Instant { return 1 }, Host: Nop{}, Executor: worker, Relay: slowRelay{prepare: func() { answered = a.HasPending() }}})
-	a.perform([]core.Effect{core.Ensure{Group: "web", RelayFor: time.Minute, Resources: core.Resources{Addrs: make([]vipctl.Address, 1)}}})
+	a = New(Config{
+		Now:      func() election.Instant { return 1 },
+		Host:     Nop{},
+		Executor: worker,
+		Relay:    slowRelay{prepare: func() { answered = a.HasPending() }},
+	})
+	a.perform([]core.Effect{
+		core.Ensure{Group: "web", RelayFor: time.Minute, Resources: core.Resources{Addrs: make([]vipctl.Address, 1)}},
+	})
 	if worker.jobs[0](); !answered {
 		t.Error("the keeper did not prepare, or did so before the core had its answer")
 	}
@@ -138,8 +162,22 @@ func (h *resetHost) ResetConnections(addrs []netip.Addr) error {
 func TestResetsOnOneLink(t *testing.T) {
 	h := &resetHost{}
 	worker := &deferredExecutor{}
-	a := New(Config{Now: func() election.Instant { return 1 }, Fence: &recordingFence{}, Host: h, Executor: worker, Log: slog.New(slog.DiscardHandler)})
-	a.perform([]core.Effect{core.Ensure{Group: "red", Remove: core.Resources{Addrs: []vipctl.Address{{Link: "red", Prefix: netip.MustParsePrefix("fe80::1/64")}}}, ResetConns: true}})
+	a := New(Config{
+		Now:      func() election.Instant { return 1 },
+		Fence:    &recordingFence{},
+		Host:     h,
+		Executor: worker,
+		Log:      slog.New(slog.DiscardHandler),
+	})
+	a.perform([]core.Effect{
+		core.Ensure{
+			Group: "red",
+			Remove: core.Resources{
+				Addrs: []vipctl.Address{{Link: "red", Prefix: netip.MustParsePrefix("fe80::1/64")}},
+			},
+			ResetConns: true,
+		},
+	})
 	worker.jobs[0]()
 	if want := []netip.Addr{netip.MustParseAddr("fe80::1%red")}; !slices.Equal(h.of, want) {
 		t.Errorf("connections of %v are reset, want %v", h.of, want)

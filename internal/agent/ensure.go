@@ -76,7 +76,8 @@ func (a *Agent) runHostOps(ops []hostOp) {
 	canMerge := func(op hostOp) bool { return op.isAddrsOnly() && op.RelayFor == merged.RelayFor }
 	for _, op := range ops {
 		if canMerge(op) {
-			merged.Addrs, merged.Remove.Addrs = append(merged.Addrs, op.Addrs...), append(merged.Remove.Addrs, op.Remove.Addrs...)
+			merged.Addrs, merged.Remove.Addrs = append(merged.Addrs, op.Addrs...),
+				append(merged.Remove.Addrs, op.Remove.Addrs...)
 		}
 	}
 	// Do not merge: each group's address lifetime depends on its own lease deadline.
@@ -95,7 +96,8 @@ func (a *Agent) runHostOps(ops []hostOp) {
 	}
 	// Setting up the connection relay (keep_connections) can be slow, so it runs last. Otherwise it
 	// would delay the results above, which the core needs before it announces the VIPs.
-	if op, relays := slicesx.Find(ops, func(op hostOp) bool { return op.RelayFor > 0 && len(op.Addrs) > 0 }); relays && a.cfg.Relay != nil {
+	if op, relays := slicesx.Find(ops, func(op hostOp) bool { return op.RelayFor > 0 && len(op.Addrs) > 0 }); relays &&
+		a.cfg.Relay != nil {
 		a.warnIfRelayFailed(op.Group, a.cfg.Relay.Prepare())
 	}
 }
@@ -167,7 +169,8 @@ func (a *Agent) rerouteLocalClients(addrs []netip.Addr) {
 		a.rerouteMu.Lock()
 		defer a.rerouteMu.Unlock()
 		if err := a.cfg.Host.RerouteLocalClients(slices.Concat(b.start()...)); err != nil {
-			a.warn("follow", "failed to redirect local clients of a moved VIP; they recover after their own timeouts", "error", err)
+			a.warn("follow", "failed to redirect local clients of a moved VIP; they recover after their own timeouts",
+				"error", err)
 		}
 	})
 }
@@ -180,6 +183,7 @@ func (a *Agent) postAfterLANFlush(ev core.Event) { a.cfg.Executor.SubmitLAN(func
 
 func (a *Agent) resetConns(group string, addrs []netip.Addr) {
 	if err := a.cfg.Host.ResetConnections(addrs); err != nil {
-		a.warn("reset "+group, "failed to reset connections to released VIPs; clients recover after their own timeouts", "group", group, "error", err)
+		a.warn("reset "+group, "failed to reset connections to released VIPs; clients recover after their own timeouts",
+			"group", group, "error", err)
 	}
 }

@@ -95,7 +95,8 @@ func (l *eventLog) isRoutine(ev core.Event, effects []core.Effect) bool {
 		if slices.ContainsFunc(ev.Events, func(one core.Event) bool { return !l.isRoutine(one, nil) }) {
 			return false
 		}
-	case core.TimerFired, core.Datagram, core.ReconcileResult, core.EnsureResult, core.AdvertReceived, core.UnicastAnnounced, core.ProblemChanged:
+	case core.TimerFired, core.Datagram, core.ReconcileResult, core.EnsureResult, core.AdvertReceived,
+		core.UnicastAnnounced, core.ProblemChanged:
 	default:
 		return false
 	}

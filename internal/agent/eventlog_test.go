@@ -26,12 +26,17 @@ func TestEventLogFormat(t *testing.T) {
 	r.add(100, core.Applied{State: &next}, []core.Effect{
 		core.SetFence{Group: "web", Until: 100 + election.Instant(time.Second)},
 		core.Advertise{Group: "web", VRRP: fsm.VRRP{ID: 51, Password: "mellon"}},
-		core.Log{Level: core.Warn, Text: "two\nlines", Args: []any{"error", nil, "is", error(nil), "at", (*netip.Addr)(nil), "why", errors.New("no")}},
+		core.Log{
+			Level: core.Warn,
+			Text:  "two\nlines",
+			Args:  []any{"error", nil, "is", error(nil), "at", (*netip.Addr)(nil), "why", errors.New("no")},
+		},
 	})
 	text := string(r.dump())
 	for _, want := range []string{
 		"\n1970-01-01 00:00:00.000000 Applied Index=8 Revision=0\n    Event Index=8 Kind=owner Group=web To=n2",
-		"\n    -> SetFence Group=web Until=+1.000000s\n", "Password=hidden", ` Text="two\nlines" Args=[error none is none at none why no]`,
+		"\n    -> SetFence Group=web Until=+1.000000s\n", "Password=hidden",
+		` Text="two\nlines" Args=[error none is none at none why no]`,
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is missing", want)
@@ -49,7 +54,10 @@ func TestEventLogIsBounded(t *testing.T) {
 	var did []core.Effect
 	for i := range 1000 {
 		group := fmt.Sprint("group", i)
-		replies.Events = append(replies.Events, core.EnsureResult{Group: group, Err: errors.New(strings.Repeat("long ", 1000))})
+		replies.Events = append(replies.Events, core.EnsureResult{
+			Group: group,
+			Err:   errors.New(strings.Repeat("long ", 1000)),
+		})
 		did = append(did, core.Ensure{Group: group})
 	}
 	for range 1000 {
@@ -57,7 +65,8 @@ func TestEventLogIsBounded(t *testing.T) {
 		r.add(1, core.TimerFired{}, nil)
 	}
 	text := string(r.dump())
-	if most := 100*avgEntryBytes + len(legend); len(text) > most || !strings.Contains(text, " more\n") || !strings.Contains(text, "TimerFired") {
+	if most := 100*avgEntryBytes + len(legend); len(text) > most || !strings.Contains(text, " more\n") ||
+		!strings.Contains(text, "TimerFired") {
 		t.Errorf("%d bytes are kept, at most %d are right:\n%.3000s", len(text), most, text)
 	}
 }
@@ -74,7 +83,8 @@ func TestEventLogIsBriefWhenIdle(t *testing.T) {
 			t.Errorf("after %T: calm is %t, want %t and %q at the end of\n%s", e, r.idle, calm, want, text)
 		}
 	}
-	step(time.Minute, core.SetFence{Group: "web", Until: 1}, true, " Datagram Renewal From="+fsm.InstanceID{}.Short()+"\n    -> SetFence\n")
+	step(time.Minute, core.SetFence{Group: "web", Until: 1}, true,
+		" Datagram Renewal From="+fsm.InstanceID{}.Short()+"\n    -> SetFence\n")
 	step(0, core.SetFence{Group: "web"}, false, "Applied=7}\n    -> SetFence Group=web Until=0\n")
 	step(idleAfter, core.RaftContact{ReceivedAgo: 1}, false, "ReceivedAgo=1ns\n")
 	step(1, core.Advertise{VRRP: fsm.VRRP{Interval: time.Second}}, true, "")

@@ -123,7 +123,8 @@ func (w *eventWriter) writeBrief(x any) bool {
 func (w *eventWriter) writeApplied(s *fsm.State) {
 	prev := w.state
 	w.state = s
-	w.add("Applied Index=", strconv.FormatUint(s.Index, 10), " Revision=", strconv.FormatUint(s.Document.Revision, 10), "\n")
+	w.add("Applied Index=", strconv.FormatUint(s.Index, 10), " Revision=", strconv.FormatUint(s.Document.Revision, 10),
+		"\n")
 	if prev == nil {
 		return // this is the first state since startup, so its history events are not new
 	}
@@ -153,7 +154,8 @@ func exportedFields(t reflect.Type) []fieldInfo {
 	var all []fieldInfo
 	for i := range t.NumField() {
 		if f := t.Field(i); f.IsExported() {
-			all = append(all, fieldInfo{i, f.Name, f.Anonymous && f.Type.Kind() == reflect.Struct, f.Tag.Get("secret") != "",
+			all = append(all, fieldInfo{i, f.Name, f.Anonymous && f.Type.Kind() == reflect.Struct,
+				f.Tag.Get("secret") != "",
 				f.Type.Kind() == reflect.Bool || f.Type == reflect.TypeFor[election.Instant]()})
 		}
 	}

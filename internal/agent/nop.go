@@ -30,7 +30,9 @@ func (Nop) Install(core.Resources, time.Duration) error { return nil }
 func (Nop) Remove(core.Resources) error                 { return nil }
 
 // Reconcile reports that nothing is missing and that every due lifetime was refreshed.
-func (Nop) Reconcile(want []core.Desired, _ []netip.Addr, _ func(election.Instant) time.Duration) (out core.ReconcileResult) {
+func (Nop) Reconcile(
+	want []core.Desired, _ []netip.Addr, _ func(election.Instant) time.Duration,
+) (out core.ReconcileResult) {
 	for _, h := range want {
 		if h.RefreshLifetime {
 			out.Groups = append(out.Groups, core.EnsureResult{Group: h.Group, Gen: h.Gen})

@@ -39,11 +39,22 @@ func (f *slowFence) Set([]netip.Addr, election.Instant) error {
 func TestFenceCloseTimeIsReadAfterWrite(t *testing.T) {
 	for _, err := range []error{nil, errors.New("the kernel says no")} {
 		f := &slowFence{now: 1000, err: err}
-		a := New(Config{Core: core.Config{}, Now: func() election.Instant { return f.now }, Fence: f, Host: Nop{}, Executor: inlineExecutor{},
-			Send: func(netip.AddrPort, [][]byte) error { return nil }, Log: slog.New(slog.NewTextHandler(io.Discard, nil))})
+		a := New(Config{
+			Core:     core.Config{},
+			Now:      func() election.Instant { return f.now },
+			Fence:    f,
+			Host:     Nop{},
+			Executor: inlineExecutor{},
+			Send:     func(netip.AddrPort, [][]byte) error { return nil },
+			Log:      slog.New(slog.NewTextHandler(io.Discard, nil)),
+		})
 		a.perform([]core.Effect{
 			core.SetFence{Group: "web", Addrs: []netip.Addr{vip.Addr()}},
-			core.Ensure{Group: "web", Gen: 1, Remove: core.Resources{Addrs: []vipctl.Address{{Link: "eth0", Prefix: vip}}}},
+			core.Ensure{
+				Group:  "web",
+				Gen:    1,
+				Remove: core.Resources{Addrs: []vipctl.Address{{Link: "eth0", Prefix: vip}}},
+			},
 		})
 		var got []core.EnsureResult
 		for _, item := range a.replies.drain() {
@@ -83,8 +94,11 @@ func TestEqualDeadlinesShareOneWrite(t *testing.T) {
 	b := netip.MustParseAddr("10.0.0.2")
 	c := netip.MustParseAddr("10.0.0.3")
 	effects := []core.Effect{
-		core.SetFence{Group: "a", Addrs: []netip.Addr{a}, Until: 9}, core.Log{}, core.SetFence{Group: "b", Addrs: []netip.Addr{b}, Until: 9},
-		core.SetFence{Group: "c", Addrs: []netip.Addr{c}, Until: 7}, core.SetFence{Group: "a", Addrs: []netip.Addr{a}},
+		core.SetFence{Group: "a", Addrs: []netip.Addr{a}, Until: 9},
+		core.Log{},
+		core.SetFence{Group: "b", Addrs: []netip.Addr{b}, Until: 9},
+		core.SetFence{Group: "c", Addrs: []netip.Addr{c}, Until: 7},
+		core.SetFence{Group: "a", Addrs: []netip.Addr{a}},
 		core.SetFence{Group: "b", Addrs: []netip.Addr{b}},
 	}
 	for refuses, want := range map[netip.Addr][]string{
@@ -92,8 +106,14 @@ func TestEqualDeadlinesShareOneWrite(t *testing.T) {
 		b:  {"2 until 9", "1 until 9", "1 until 9", "1 until 0", "1 until 7", "1 until 0", "1 until 0"},
 	} {
 		f := &recordingFence{refuses: refuses}
-		agent := New(Config{Core: core.Config{}, Now: func() election.Instant { return 1 }, Fence: f, Host: Nop{}, Executor: inlineExecutor{},
-			Log: slog.New(slog.NewTextHandler(io.Discard, nil))})
+		agent := New(Config{
+			Core:     core.Config{},
+			Now:      func() election.Instant { return 1 },
+			Fence:    f,
+			Host:     Nop{},
+			Executor: inlineExecutor{},
+			Log:      slog.New(slog.NewTextHandler(io.Discard, nil)),
+		})
 		agent.perform(effects)
 		if !slices.Equal(f.calls, want) {
 			t.Errorf("refusing %v: written %q, want %q", refuses, f.calls, want)

@@ -38,7 +38,11 @@ func TestInterruptStopRelay(t *testing.T) {
 	executor := &taskCollector{Executor: &deferredExecutor{}}
 	relay := &interruptRecorder{}
 	a := New(Config{Now: func() election.Instant { return 1 }, Host: Nop{}, Executor: executor, Relay: relay})
-	a.perform([]core.Effect{core.StopRelay{Group: "web", Gen: 1}, core.StopRelay{Group: "mail", Gen: 2}, core.InterruptStopRelay{Gen: 2}})
+	a.perform([]core.Effect{
+		core.StopRelay{Group: "web", Gen: 1},
+		core.StopRelay{Group: "mail", Gen: 2},
+		core.InterruptStopRelay{Gen: 2},
+	})
 	for _, task := range executor.tasks {
 		task(t.Context())
 	}

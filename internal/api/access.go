@@ -97,16 +97,37 @@ func (rt route) withTimeout(timeout time.Duration) route {
 // jsonRoutes returns the handlers of the routes that respond with JSON. See rawRoutes for the rest.
 func (h *handler) jsonRoutes() map[route]func(*http.Request) (any, error) {
 	return map[route]func(*http.Request) (any, error){
-		routeStatus: queryHandler(h.agent.Status), routeVRRP: queryHandler(h.agent.VRRP), routeEvents: h.handleEvents, routeHistory: h.handleHistory, routeExplain: h.handleExplain,
-		routeHealth: h.handleHealth, routeReady: h.handleReady, routeKeys: h.handleKeys, routeRevision: h.handleRevision, routeSnapshot: h.handleSnapshot,
-		routeMove: withJSONBody(h.handleMove), routeRelease: withJSONBody(h.handleRelease), routeDoctor: withJSONBody(h.handleDoctor), routeTry: withJSONBody(h.handleTry),
-		routeDrain: withJSONBody(h.drainHandler("drain", true)), routeUndrain: withJSONBody(h.drainHandler("undrain", false)), routeRemove: withJSONBody(h.handleRemove),
-		routeApply: withJSONBody(h.handleApply), routeRollback: withJSONBody(h.handleRollback), routeRestore: withJSONBody(h.handleRestore), routeRotateKey: withJSONBody(h.handleRotateKey),
+		routeStatus:    queryHandler(h.agent.Status),
+		routeVRRP:      queryHandler(h.agent.VRRP),
+		routeEvents:    h.handleEvents,
+		routeHistory:   h.handleHistory,
+		routeExplain:   h.handleExplain,
+		routeHealth:    h.handleHealth,
+		routeReady:     h.handleReady,
+		routeKeys:      h.handleKeys,
+		routeRevision:  h.handleRevision,
+		routeSnapshot:  h.handleSnapshot,
+		routeMove:      withJSONBody(h.handleMove),
+		routeRelease:   withJSONBody(h.handleRelease),
+		routeDoctor:    withJSONBody(h.handleDoctor),
+		routeTry:       withJSONBody(h.handleTry),
+		routeDrain:     withJSONBody(h.drainHandler("drain", true)),
+		routeUndrain:   withJSONBody(h.drainHandler("undrain", false)),
+		routeRemove:    withJSONBody(h.handleRemove),
+		routeApply:     withJSONBody(h.handleApply),
+		routeRollback:  withJSONBody(h.handleRollback),
+		routeRestore:   withJSONBody(h.handleRestore),
+		routeRotateKey: withJSONBody(h.handleRotateKey),
 	}
 }
 
 func (h *handler) rawRoutes() map[route]http.HandlerFunc {
-	out := map[route]http.HandlerFunc{routeCoreTrace: h.handleCoreTrace, routeCPUProfile: pprof.Profile, routeExecTrace: pprof.Trace, routeNamedProfile: pprof.Index}
+	out := map[route]http.HandlerFunc{
+		routeCoreTrace:    h.handleCoreTrace,
+		routeCPUProfile:   pprof.Profile,
+		routeExecTrace:    pprof.Trace,
+		routeNamedProfile: pprof.Index,
+	}
 	if h.metrics != nil {
 		out[routeMetrics] = h.metrics.ServeHTTP
 		out[routeLive] = h.handleLive

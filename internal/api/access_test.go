@@ -13,11 +13,14 @@ import (
 // Every new route must be added to this test.
 func TestAccess(t *testing.T) {
 	may := map[accessLevel][]string{
-		accessAnonymous: {"GET /healthz", "GET /readyz", "GET /v1/events", "GET /v1/explain/{name}", "GET /v1/history", "GET /v1/status", "GET /v1/vrrp"},
-		accessReader:    {"GET /v1/keys"},
-		accessOperator: {"GET /v1/history/{name}", "GET /v1/snapshot", "POST /v1/apply", "POST /v1/doctor", "POST /v1/drain", "POST /v1/move", "POST /v1/release",
+		accessAnonymous: {"GET /healthz", "GET /readyz", "GET /v1/events", "GET /v1/explain/{name}", "GET /v1/history",
+			"GET /v1/status", "GET /v1/vrrp"},
+		accessReader: {"GET /v1/keys"},
+		accessOperator: {"GET /v1/history/{name}", "GET /v1/snapshot", "POST /v1/apply", "POST /v1/doctor",
+			"POST /v1/drain", "POST /v1/move", "POST /v1/release",
 			"POST /v1/remove", "POST /v1/restore", "POST /v1/rollback", "POST /v1/try", "POST /v1/undrain"},
-		accessRoot: {"GET /debug/core", "GET /debug/pprof/{name}", "GET /debug/pprof/profile", "GET /debug/pprof/trace", "POST /v1/keys-rotate"},
+		accessRoot: {"GET /debug/core", "GET /debug/pprof/{name}", "GET /debug/pprof/profile", "GET /debug/pprof/trace",
+			"POST /v1/keys-rotate"},
 	}
 	h := handler{agent: &fakeAgent{Admin: &fakeAdmin{}, status: answers(healthy())}, opts: options()}
 	routes := map[string]route{}
@@ -38,7 +41,8 @@ func TestAccess(t *testing.T) {
 			for who := accessAnonymous; who <= accessRoot; who++ {
 				w := httptest.NewRecorder()
 				h.clientAccess = fixedAccess(who)
-				h.mux().ServeHTTP(w, httptest.NewRequest("PUT", strings.NewReplacer("{", "", "}", "").Replace(path), nil))
+				h.mux().ServeHTTP(w, httptest.NewRequest("PUT", strings.NewReplacer("{", "", "}", "").Replace(path),
+					nil))
 				if let := w.Code == http.StatusMethodNotAllowed; let != (who >= least) {
 					t.Errorf("%s asked by %v: %d %s", line, who, w.Code, w.Body)
 				}
@@ -60,12 +64,18 @@ func TestHealthCheckOutputIsRedacted(t *testing.T) {
 	st.VIPs[0].Problem = strings.Join(st.VIPs[0].FailingReasons, "; ")
 	agent := &fakeAgent{Admin: &fakeAdmin{}, status: answers(st)}
 	w := httptest.NewRecorder()
-	(&handler{agent: newThrottledAgent(redactingAgent{agent}), opts: options(), clientAccess: fixedAccess(accessAnonymous)}).mux().ServeHTTP(w, httptest.NewRequest("GET", "/v1/status", nil))
-	if body := w.Body.String(); strings.Contains(body, "hunter2") || !strings.Contains(body, `"problem":"check disk: exit status 1; check net: no answer"`) {
+	(&handler{
+		agent:        newThrottledAgent(redactingAgent{agent}),
+		opts:         options(),
+		clientAccess: fixedAccess(accessAnonymous),
+	}).mux().ServeHTTP(w, httptest.NewRequest("GET", "/v1/status", nil))
+	if body := w.Body.String(); strings.Contains(body, "hunter2") ||
+		!strings.Contains(body, `"problem":"check disk: exit status 1; check net: no answer"`) {
 		t.Errorf("over TCP the status is %s", body)
 	}
 	w = httptest.NewRecorder()
-	(&handler{agent: agent, opts: options(), clientAccess: fixedAccess(accessReader)}).mux().ServeHTTP(w, httptest.NewRequest("GET", "/v1/status", nil))
+	(&handler{agent: agent, opts: options(), clientAccess: fixedAccess(accessReader)}).mux().ServeHTTP(w,
+		httptest.NewRequest("GET", "/v1/status", nil))
 	if body := w.Body.String(); !strings.Contains(body, "hunter2") {
 		t.Errorf("group %s sees %s", readGroup, body)
 	}

@@ -53,9 +53,21 @@ func (f *fakeAgent) Release() {
 // healthy is a node of a formed cluster that owns web.
 func healthy() nodestatus.Status {
 	return nodestatus.Status{
-		Cluster: "prod", ClusterID: "c1", Node: "n1", Instance: "i1", Leader: "n1", Quorum: true, Ready: true,
-		Fence: "bpf", LeaseMS: 250, RenewMS: 83.333, State: "running", Members: []nodestatus.MemberStatus{},
-		VIPs: []nodestatus.VIPStatus{{Name: "web", Addresses: []string{"10.0.0.200/24"}, Owner: "n1", Epoch: 7, State: "active", Open: true}},
+		Cluster:   "prod",
+		ClusterID: "c1",
+		Node:      "n1",
+		Instance:  "i1",
+		Leader:    "n1",
+		Quorum:    true,
+		Ready:     true,
+		Fence:     "bpf",
+		LeaseMS:   250,
+		RenewMS:   83.333,
+		State:     "running",
+		Members:   []nodestatus.MemberStatus{},
+		VIPs: []nodestatus.VIPStatus{
+			{Name: "web", Addresses: []string{"10.0.0.200/24"}, Owner: "n1", Epoch: 7, State: "active", Open: true},
+		},
 	}
 }
 

@@ -71,8 +71,14 @@ func NewClient(path, version string) *Client {
 		}
 		return conn, err
 	}
-	return &Client{path: path, version: version, baseTimeout: responseTimeout,
-		http: &http.Client{Transport: &http.Transport{DialContext: dial, MaxIdleConns: 1, IdleConnTimeout: 10 * time.Second}}}
+	return &Client{
+		path:        path,
+		version:     version,
+		baseTimeout: responseTimeout,
+		http: &http.Client{
+			Transport: &http.Transport{DialContext: dial, MaxIdleConns: 1, IdleConnTimeout: 10 * time.Second},
+		},
+	}
 }
 
 // VersionMismatch returns a message if the last response was an error or lacked fields, and the
@@ -194,7 +200,8 @@ func Request[T any](ctx context.Context, socket, method, path string) (T, error)
 // the client's base timeout.
 func doRequest[T any](ctx context.Context, c *Client, rt route, in any) (out T, err error) {
 	if len(c.path) > maxSocketPath {
-		return out, fmt.Errorf("socket %s: the path has %d bytes, the kernel's limit is %d", c.path, len(c.path), maxSocketPath)
+		return out, fmt.Errorf("socket %s: the path has %d bytes, the kernel's limit is %d",
+			c.path, len(c.path), maxSocketPath)
 	}
 	timeout := rt.timeout + c.baseTimeout
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, ErrNoResponse)
@@ -238,7 +245,8 @@ func (c *Client) decodeResponse(resp *http.Response, body []byte, out any) (err 
 			detail = "; the response lacks " + humanize.Join(missing)
 		}
 	case json.Unmarshal(body, &p) != nil || p.Error == "":
-		err = fmt.Errorf("unexpected response on %s (%s without an error message): is it a quorate socket?", c.path, resp.Status)
+		err = fmt.Errorf("unexpected response on %s (%s without an error message): is it a quorate socket?",
+			c.path, resp.Status)
 	default:
 		err = &Error{Code: resp.StatusCode, Text: p.Error}
 	}
@@ -292,7 +300,9 @@ func (c *Client) wrapConnError(ctx context.Context, timeout time.Duration, err e
 		return newError(fs.ErrPermission, "no permission to use %s: run as root, or join group %s (usermod -aG "+
 			"%[2]s NAME, then log in again), or group %[3]s for read-only access", c.path, socketGroup, readGroup)
 	case errors.Is(err, syscall.EAGAIN):
-		return newError(ErrNoResponse, "the daemon at %s is not accepting connections: it is frozen or overloaded; check its log", c.path)
+		return newError(ErrNoResponse,
+			"the daemon at %s is not accepting connections: it is frozen or overloaded; check its log",
+			c.path)
 	case errors.Is(context.Cause(ctx), ErrNoResponse):
 		return newError(ErrNoResponse, "the daemon at %s accepted the connection but did not respond within %s: it "+
 			"is frozen or overloaded; check its log", c.path, timeout)
@@ -303,7 +313,9 @@ func (c *Client) wrapConnError(ctx context.Context, timeout time.Duration, err e
 	if outer, ok := errors.AsType[*url.Error](err); ok {
 		err = outer.Err
 	}
-	return newError(ErrNoResponse, "no response from the daemon at %s (%v): it is stopping, has died, or is not quorate; %s", c.path, err, see)
+	return newError(ErrNoResponse,
+		"no response from the daemon at %s (%v): it is stopping, has died, or is not quorate; %s",
+		c.path, err, see)
 }
 
 // A connError is a connection error with a self-contained message. Its kind is only for errors.Is

@@ -34,7 +34,8 @@ func TestClient(t *testing.T) {
 		t.Errorf("Move: %+v, %v", m, err)
 	}
 	agent.move = func(string, string) error { return errors.New("node n2 is stopping") }
-	if _, err := c.Move(t.Context(), "web", "n2"); code(err) != http.StatusConflict || err.Error() != "move web to n2: node n2 is stopping" {
+	if _, err := c.Move(t.Context(), "web", "n2"); code(err) != http.StatusConflict ||
+		err.Error() != "move web to n2: node n2 is stopping" {
 		t.Errorf("Move: %v", err)
 	}
 }
@@ -50,7 +51,8 @@ func TestClientNoDaemon(t *testing.T) {
 	must.Do(t, err)
 	dead.SetUnlinkOnClose(false)
 	dead.Close()
-	if _, err := client(t, path).Status(t.Context()); !errors.Is(err, ErrNoDaemon) || !strings.Contains(err.Error(), "has died") {
+	if _, err := client(t, path).Status(t.Context()); !errors.Is(err, ErrNoDaemon) ||
+		!strings.Contains(err.Error(), "has died") {
 		t.Errorf("stale socket: %v", err)
 	}
 	long := client(t, "/"+strings.Repeat("x", maxSocketPath))
@@ -70,7 +72,8 @@ func TestClientPermission(t *testing.T) {
 		asNobody(t, func() { conn, err = dial(ctx, network, addr) })
 		return conn, err
 	}
-	if _, err := c.Status(t.Context()); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), "join group quorate") {
+	if _, err := c.Status(t.Context()); !errors.Is(err, fs.ErrPermission) ||
+		!strings.Contains(err.Error(), "join group quorate") {
 		t.Error(err)
 	}
 }
@@ -83,7 +86,8 @@ func TestClientFrozen(t *testing.T) {
 	defer l.Close()
 	c := client(t, path)
 	c.baseTimeout = time.Millisecond // it is not coming
-	if _, err := c.Status(t.Context()); !errors.Is(err, ErrNoResponse) || !strings.Contains(err.Error(), "frozen or overloaded") {
+	if _, err := c.Status(t.Context()); !errors.Is(err, ErrNoResponse) ||
+		!strings.Contains(err.Error(), "frozen or overloaded") {
 		t.Errorf("no answer: %v", err)
 	}
 	// The caller's own end is no fault of the daemon.
@@ -106,10 +110,14 @@ func TestClientUnexpectedServers(t *testing.T) {
 		"another server": {"HTTP/1.1 403 Forbidden\r\nContent-Length: 2\r\n\r\nno", "is it a quorate socket?", ""},
 		"newer daemon": {"HTTP/1.1 404 Not Found\r\nQuorate-Version: 9.0\r\nContent-Length: 17\r\n\r\n{\"error\":\"moved\"}",
 			"moved", "the daemon is version 9.0 but this command is version 1.2.3"},
-		"same version": {"HTTP/1.1 404 Not Found\r\nQuorate-Version: 1.2.3\r\nContent-Length: 17\r\n\r\n{\"error\":\"moved\"}", "moved", ""},
-		"other types":  {"HTTP/1.1 200 OK\r\nQuorate-Version: 9.0\r\nContent-Length: 14\r\n\r\n{\"cluster\": 1}", "read the response", "the daemon is version 9.0"},
-		"fewer fields": {"HTTP/1.1 200 OK\r\nQuorate-Version: 0.9\r\nContent-Length: 16\r\n\r\n{\"cluster\": \"c\"}", "", "lacks node, instance, leader"},
-		"same, fewer":  {"HTTP/1.1 200 OK\r\nQuorate-Version: 1.2.3\r\nContent-Length: 16\r\n\r\n{\"cluster\": \"c\"}", "", ""},
+		"same version": {"HTTP/1.1 404 Not Found\r\nQuorate-Version: 1.2.3\r\nContent-Length: 17\r\n\r\n{\"error\":\"moved\"}",
+			"moved", ""},
+		"other types": {"HTTP/1.1 200 OK\r\nQuorate-Version: 9.0\r\nContent-Length: 14\r\n\r\n{\"cluster\": 1}",
+			"read the response", "the daemon is version 9.0"},
+		"fewer fields": {"HTTP/1.1 200 OK\r\nQuorate-Version: 0.9\r\nContent-Length: 16\r\n\r\n{\"cluster\": \"c\"}",
+			"", "lacks node, instance, leader"},
+		"same, fewer": {"HTTP/1.1 200 OK\r\nQuorate-Version: 1.2.3\r\nContent-Length: 16\r\n\r\n{\"cluster\": \"c\"}",
+			"", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "s")
@@ -122,7 +130,8 @@ func TestClientUnexpectedServers(t *testing.T) {
 			if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("got %v; want %q in it", err, tc.want)
 			}
-			if got := c.VersionMismatch(); (got == "") != (tc.difference == "") || !strings.Contains(got, tc.difference) {
+			if got := c.VersionMismatch(); (got == "") != (tc.difference == "") ||
+				!strings.Contains(got, tc.difference) {
 				t.Errorf("difference %q, want %q in it", got, tc.difference)
 			}
 			l.Close()

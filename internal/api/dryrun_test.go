@@ -19,7 +19,11 @@ func TestDryRunIsNotLoggedAsChange(t *testing.T) {
 		{"/v1/rollback", `{"revision": 1, "dry_run": true}`, false},
 	} {
 		var log strings.Builder
-		h := handler{agent: &fakeAgent{Admin: &fakeAdmin{}}, opts: Options{Log: slog.New(slog.NewTextHandler(&log, nil))}, clientAccess: socketAccess}
+		h := handler{
+			agent:        &fakeAgent{Admin: &fakeAdmin{}},
+			opts:         Options{Log: slog.New(slog.NewTextHandler(&log, nil))},
+			clientAccess: socketAccess,
+		}
 		w := httptest.NewRecorder()
 		h.mux().ServeHTTP(w, httptest.NewRequest(post, tc.path, strings.NewReader(tc.body)))
 		if w.Code != 200 || (log.Len() > 0) != tc.logged {

@@ -22,7 +22,10 @@ func (f *fakeAdmin) Events(after uint64) (Events, error) {
 		return Events{}, f.err
 	}
 	e := Events{Index: 12, Events: []Event{}}
-	for _, ev := range []Event{{Index: 7, Kind: "leader", Node: "n1"}, {Index: 9, Updated: 12, Kind: "owner", Group: "web", To: "n1"}} {
+	for _, ev := range []Event{
+		{Index: 7, Kind: "leader", Node: "n1"},
+		{Index: 9, Updated: 12, Kind: "owner", Group: "web", To: "n1"},
+	} {
 		if max(ev.Index, ev.Updated) > after {
 			e.Events = append(e.Events, ev)
 		}
@@ -51,7 +54,8 @@ func TestEvents(t *testing.T) {
 			t.Errorf("%s: %d %s; want %d, %s", tc.query, code, body, tc.code, tc.want)
 		}
 	}
-	if code, body := ask(t, &fakeAgent{Admin: &fakeAdmin{err: errors.New("not formed")}}, "GET", "/v1/events", ""); code != 409 || !strings.Contains(body, "events: not formed") {
+	if code, body := ask(t, &fakeAgent{Admin: &fakeAdmin{err: errors.New("not formed")}}, "GET", "/v1/events",
+		""); code != 409 || !strings.Contains(body, "events: not formed") {
 		t.Errorf("%d %s", code, body)
 	}
 }
@@ -77,7 +81,11 @@ func TestEventsWait(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			from := time.Now()
-			h := handler{agent: &fakeAgent{Admin: &later{at: from.Add(tc.comes)}}, opts: options(), clientAccess: socketAccess}
+			h := handler{
+				agent:        &fakeAgent{Admin: &later{at: from.Add(tc.comes)}},
+				opts:         options(),
+				clientAccess: socketAccess,
+			}
 			w := httptest.NewRecorder()
 			h.mux().ServeHTTP(w, httptest.NewRequest("GET", "/v1/events?after=3&wait="+tc.wait.String(), nil))
 			if took := time.Since(from); took < tc.want || took > tc.want+eventsPollInterval {
@@ -93,20 +101,43 @@ func TestEventsWait(t *testing.T) {
 
 // TestWeb checks that the TCP listener exposes no route that changes state or reveals a password.
 func TestWeb(t *testing.T) {
-	metrics := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "quorate_up 1\n") })
-	web := must.Get(ListenHTTP("127.0.0.1:0", &fakeAgent{Admin: &fakeAdmin{}, status: answers(healthy())}, metrics, options()))(t)
+	metrics := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, "quorate_up 1\n")
+	})
+	web := must.Get(ListenHTTP("127.0.0.1:0", &fakeAgent{Admin: &fakeAdmin{}, status: answers(healthy())}, metrics,
+		options()))(t)
 	defer background.Run(t, web.Run)()
 	for _, tc := range []struct {
 		method, path string
 		code         int
 	}{
-		{"GET", "/metrics", 200}, {"GET", "/healthz", 200}, {"GET", "/readyz", 200}, {"GET", "/v1/status", 200}, {"GET", "/v1/vrrp", 200},
-		{"GET", "/v1/events?after=7", 200}, {"GET", "/v1/history", 200}, {"GET", "/v1/explain/web", 200},
-		{"GET", "/v1/history/1", 404}, {"GET", "/v1/snapshot", 404}, {"POST", "/metrics", 405}, {"POST", "/v1/status", 405},
-		{"POST", "/v1/move", 404}, {"POST", "/v1/release", 404}, {"POST", "/v1/drain", 404}, {"POST", "/v1/undrain", 404}, {"POST", "/v1/remove", 404},
-		{"POST", "/v1/apply", 404}, {"POST", "/v1/rollback", 404}, {"POST", "/v1/restore", 404}, {"GET", "/", 200}, {"POST", "/", 405}, {"GET", "/page/", 404}, {"GET", "/debug/pprof/", 404},
+		{"GET", "/metrics", 200},
+		{"GET", "/healthz", 200},
+		{"GET", "/readyz", 200},
+		{"GET", "/v1/status", 200},
+		{"GET", "/v1/vrrp", 200},
+		{"GET", "/v1/events?after=7", 200},
+		{"GET", "/v1/history", 200},
+		{"GET", "/v1/explain/web", 200},
+		{"GET", "/v1/history/1", 404},
+		{"GET", "/v1/snapshot", 404},
+		{"POST", "/metrics", 405},
+		{"POST", "/v1/status", 405},
+		{"POST", "/v1/move", 404},
+		{"POST", "/v1/release", 404},
+		{"POST", "/v1/drain", 404},
+		{"POST", "/v1/undrain", 404},
+		{"POST", "/v1/remove", 404},
+		{"POST", "/v1/apply", 404},
+		{"POST", "/v1/rollback", 404},
+		{"POST", "/v1/restore", 404},
+		{"GET", "/", 200},
+		{"POST", "/", 405},
+		{"GET", "/page/", 404},
+		{"GET", "/debug/pprof/", 404},
 	} {
-		req, err := http.NewRequestWithContext(t.Context(), tc.method, "http://"+web.Address()+tc.path, strings.NewReader("{}"))
+		req, err := http.NewRequestWithContext(t.Context(), tc.method, "http://"+web.Address()+tc.path,
+			strings.NewReader("{}"))
 		must.Do(t, err)
 		resp, err := http.DefaultClient.Do(req)
 		must.Do(t, err)
@@ -147,7 +178,8 @@ func TestListenHTTPErrorHints(t *testing.T) {
 		if err == nil {
 			_ = w.Close()
 		}
-		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "http: listen on "+address) {
+		if err == nil || !strings.Contains(err.Error(), want) ||
+			!strings.Contains(err.Error(), "http: listen on "+address) {
 			t.Errorf("%s: %v", address, err)
 		}
 	}

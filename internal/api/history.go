@@ -8,22 +8,34 @@ import (
 
 // EventsAfter returns the events in st that were added or updated after a log index.
 func EventsAfter(st *fsm.State, after uint64) Events {
-	return Events{Index: st.Index, Events: slicesx.Map(st.EventsAfter(after), func(e *fsm.Event) Event { return toAPIEvent(st, e) })}
+	return Events{
+		Index:  st.Index,
+		Events: slicesx.Map(st.EventsAfter(after), func(e *fsm.Event) Event { return toAPIEvent(st, e) }),
+	}
 }
 
 // toAPIEvent converts an event to its API form, replacing instance IDs with current node names.
 func toAPIEvent(st *fsm.State, e *fsm.Event) Event {
 	out := Event{
-		Index: e.Index, Updated: e.Updated, At: e.At, Kind: e.Kind.String(), Node: st.NameOf(e.Node), By: e.By,
-		Revision: e.Revision, Term: e.Term,
+		Index:    e.Index,
+		Updated:  e.Updated,
+		At:       e.At,
+		Kind:     e.Kind.String(),
+		Node:     st.NameOf(e.Node),
+		By:       e.By,
+		Revision: e.Revision,
+		Term:     e.Term,
 	}
 	if d, known := e.Outage(); known {
 		out.OutageMS = new(election.Millis(d))
 	}
 	if c := e.Cause; c.Kind != 0 {
 		out.Cause = &Cause{
-			Kind: c.Kind.String(), DurationMS: election.Millis(c.For), LossPercent: c.LossPercent,
-			SufficientLeaseMS: election.Millis(c.SufficientLease()), Message: st.ExplainCause(e),
+			Kind:              c.Kind.String(),
+			DurationMS:        election.Millis(c.For),
+			LossPercent:       c.LossPercent,
+			SufficientLeaseMS: election.Millis(c.SufficientLease()),
+			Message:           st.ExplainCause(e),
 		}
 	}
 	if d, ok := e.MinOutage(); ok {
@@ -40,7 +52,10 @@ func toAPIEvent(st *fsm.State, e *fsm.Event) Event {
 		out.Checks = e.Why
 		p := e.Phases
 		if e.Opened || p.Detected+p.Elected+p.Committed > 0 {
-			out.Phases = &Phases{DetectedMS: election.Millis(p.Detected), ElectedMS: election.Millis(p.Elected + p.Committed)}
+			out.Phases = &Phases{
+				DetectedMS: election.Millis(p.Detected),
+				ElectedMS:  election.Millis(p.Elected + p.Committed),
+			}
 		}
 		if e.Opened {
 			out.Phases.WaitedMS, out.Phases.BoundMS = new(election.Millis(p.Waited)), new(election.Millis(p.Bound))

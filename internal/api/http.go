@@ -19,7 +19,12 @@ func ListenHTTP(address string, agent Agent, metrics http.Handler, opts Options)
 		return nil, fmt.Errorf("http: listen on %s: %w; use a free port above 1023 (ss -ltnp lists those in use) "+
 			"and an address that this host has at boot, not a VIP", address, err)
 	}
-	h := handler{agent: newThrottledAgent(redactingAgent{agent}), opts: opts, clientAccess: fixedAccess(accessAnonymous), metrics: metrics}
+	h := handler{
+		agent:        newThrottledAgent(redactingAgent{agent}),
+		opts:         opts,
+		clientAccess: fixedAccess(accessAnonymous),
+		metrics:      metrics,
+	}
 	return &Server{opts.Log, []endpoint{{l, h.mux()}}}, nil
 }
 
@@ -42,9 +47,14 @@ type WebServer struct {
 // NewWebServer returns a WebServer and makes a first attempt to listen on address. Requests are not
 // served until Run is called.
 func NewWebServer(address string, agent Agent, metrics http.Handler, opts Options) *WebServer {
-	w := &WebServer{pendingAddr: address, log: opts.Log, next: make(chan *Server), listen: func(address string) (*Server, error) {
-		return ListenHTTP(address, agent, metrics, opts)
-	}}
+	w := &WebServer{
+		pendingAddr: address,
+		log:         opts.Log,
+		next:        make(chan *Server),
+		listen: func(address string) (*Server, error) {
+			return ListenHTTP(address, agent, metrics, opts)
+		},
+	}
 	w.tryListen()
 	return w
 }

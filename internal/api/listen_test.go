@@ -148,7 +148,8 @@ func TestListenPermission(t *testing.T) {
 		if err == nil {
 			l.Close()
 			t.Error("no error")
-		} else if !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), dir+" must be a directory that the daemon's user can write to") {
+		} else if !errors.Is(err, fs.ErrPermission) ||
+			!strings.Contains(err.Error(), dir+" must be a directory that the daemon's user can write to") {
 			t.Error(err)
 		}
 	})

@@ -70,7 +70,10 @@ type viewer struct {
 func (h *handler) handleLive(w http.ResponseWriter, r *http.Request) {
 	defer h.viewers.Add(-1)
 	if h.viewers.Add(1) > maxViewers {
-		h.writeResponse(w, 0, nil, httpErrorf(http.StatusServiceUnavailable, "the maximum of %d viewers is reached: close one, or use another node", maxViewers))
+		h.writeResponse(w, 0, nil,
+			httpErrorf(http.StatusServiceUnavailable,
+				"the maximum of %d viewers is reached: close one, or use another node",
+				maxViewers))
 		return
 	}
 	w.Header().Set("Content-Type", "text/event-stream")
@@ -122,11 +125,18 @@ func (v *viewer) buildStatus(ctx context.Context, st nodestatus.Status) LiveStat
 	}
 	sum := diagnose.Summarize(st, found)
 	out := LiveStatus{
-		At: time.Now(), Verdict: sum.Grade, Summary: sum.Message, Advice: sum.Advice, Basis: sum.Basis,
-		Findings: append([]diagnose.Finding{}, found...), Status: st, ExternalRouters: []VRRPNeighbour{},
+		At:              time.Now(),
+		Verdict:         sum.Grade,
+		Summary:         sum.Message,
+		Advice:          sum.Advice,
+		Basis:           sum.Basis,
+		Findings:        append([]diagnose.Finding{}, found...),
+		Status:          st,
+		ExternalRouters: []VRRPNeighbour{},
 	}
 	if vrrp, err := queryWithTimeout(ctx, v.agent.VRRP); err == nil {
-		out.ExternalRouters = append(out.ExternalRouters, slices.DeleteFunc(vrrp.Neighbours, func(n VRRPNeighbour) bool { return n.InCluster })...)
+		out.ExternalRouters = append(out.ExternalRouters,
+			slices.DeleteFunc(vrrp.Neighbours, func(n VRRPNeighbour) bool { return n.InCluster })...)
 	}
 	return out
 }

@@ -24,7 +24,12 @@ type watcher struct {
 
 func watch(t *testing.T, agent Agent) (w watcher, server *httptest.Server) {
 	t.Helper()
-	server = httptest.NewServer((&handler{agent: agent, opts: options(), clientAccess: fixedAccess(accessAnonymous), metrics: http.NotFoundHandler()}).mux())
+	server = httptest.NewServer((&handler{
+		agent:        agent,
+		opts:         options(),
+		clientAccess: fixedAccess(accessAnonymous),
+		metrics:      http.NotFoundHandler(),
+	}).mux())
 	t.Cleanup(server.Close)
 	req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL+routeLive.path, nil))(t)
 	answer := must.Get(server.Client().Do(req))(t)
@@ -114,7 +119,12 @@ func TestLive(t *testing.T) {
 
 // TestViewerLimit: half of the connections stay free of viewers, and one who leaves makes room.
 func TestViewerLimit(t *testing.T) {
-	h := &handler{agent: &liveAgent{fakeAgent: fakeAgent{status: answers(healthy())}}, opts: options(), clientAccess: fixedAccess(accessAnonymous), metrics: http.NotFoundHandler()}
+	h := &handler{
+		agent:        &liveAgent{fakeAgent: fakeAgent{status: answers(healthy())}},
+		opts:         options(),
+		clientAccess: fixedAccess(accessAnonymous),
+		metrics:      http.NotFoundHandler(),
+	}
 	h.viewers.Store(maxViewers)
 	w := httptest.NewRecorder()
 	h.mux().ServeHTTP(w, httptest.NewRequest(http.MethodGet, routeLive.path, nil))

@@ -53,7 +53,8 @@ func (h *handler) mux() http.Handler {
 		mux.HandleFunc(rt.path, h.authorize(rt, handle))
 	}
 	notFound := func(w http.ResponseWriter, r *http.Request) {
-		h.writeResponse(w, 0, nil, httpErrorf(http.StatusNotFound, "%s does not exist in this version (%s)", r.URL.Path, h.opts.Version))
+		h.writeResponse(w, 0, nil,
+			httpErrorf(http.StatusNotFound, "%s does not exist in this version (%s)", r.URL.Path, h.opts.Version))
 	}
 	mux.HandleFunc("/", notFound)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -76,10 +77,14 @@ func (h *handler) authorize(rt route, serve http.HandlerFunc) http.HandlerFunc {
 			h.writeResponse(w, 0, nil, httpErrorf(http.StatusNotFound, "%s is not available over TCP; endpoints "+
 				"that make changes or expose secrets require the unix socket", r.URL.Path))
 		case level < rt.minAccess:
-			h.writeResponse(w, 0, nil, httpErrorf(http.StatusForbidden, "%s is restricted to %s and not available to %s (see docs/security.md)", r.URL.Path, rt.minAccess, level))
+			h.writeResponse(w, 0, nil,
+				httpErrorf(http.StatusForbidden,
+					"%s is restricted to %s and not available to %s (see docs/security.md)",
+					r.URL.Path, rt.minAccess, level))
 		case r.Method != method && (r.Method != http.MethodHead || method != http.MethodGet):
 			w.Header().Set("Allow", method)
-			h.writeResponse(w, 0, nil, httpErrorf(http.StatusMethodNotAllowed, "%s requires %s, not %s", r.URL.Path, method, r.Method))
+			h.writeResponse(w, 0, nil,
+				httpErrorf(http.StatusMethodNotAllowed, "%s requires %s, not %s", r.URL.Path, method, r.Method))
 		default:
 			serve(w, r)
 		}
@@ -116,7 +121,8 @@ func statusCodeFor(err error) int {
 		return e.Code
 	}
 	switch {
-	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled), errors.Is(err, raftnode.ErrUnknownOutcome):
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled),
+		errors.Is(err, raftnode.ErrUnknownOutcome):
 		return http.StatusGatewayTimeout
 	case errors.Is(err, raftnode.ErrNotLeader), errors.Is(err, peerlink.ErrNotLeader),
 		errors.Is(err, raftnode.ErrBusy), errors.Is(err, raftnode.ErrStopped), errors.Is(err, fsm.ErrNotFormed):
@@ -204,7 +210,8 @@ const applyPollInterval = 2 * time.Millisecond
 
 func (h *handler) handleMove(r *http.Request, req MoveRequest) (any, error) {
 	if req.Group == "" || req.Node == "" {
-		return nil, httpErrorf(http.StatusBadRequest, `the body must name the group and the node: {"group": "web", "node": "n1"}`)
+		return nil, httpErrorf(http.StatusBadRequest,
+			`the body must name the group and the node: {"group": "web", "node": "n1"}`)
 	}
 	ctx := r.Context()
 	st, err := h.agentStatus(r)
@@ -234,7 +241,8 @@ func (h *handler) handleMove(r *http.Request, req MoveRequest) (any, error) {
 			"again: its owner is %s since epoch %d (%s)",
 			req.Group, req.Node, cmp.Or(after.Owner, "nobody"), after.Epoch, after.Reason)
 	}
-	h.opts.Log.Info("moved group on request", "group", req.Group, "from", before.Owner, "to", req.Node, "epoch", after.Epoch)
+	h.opts.Log.Info("moved group on request",
+		"group", req.Group, "from", before.Owner, "to", req.Node, "epoch", after.Epoch)
 	m := Moved{Epoch: after.Epoch, From: before.Owner, To: req.Node}
 	if slices.Contains(before.NoLAN, req.Node) {
 		m.Warning = fmt.Sprintf("%s has not confirmed that it can reach the LAN of %s (no-lan), which is normal just after a start; "+

@@ -22,7 +22,8 @@ import (
 func ask(t *testing.T, agent Agent, method, path, body string) (int, string) {
 	t.Helper()
 	w := httptest.NewRecorder()
-	(&handler{agent: agent, opts: options(), clientAccess: socketAccess}).mux().ServeHTTP(w, httptest.NewRequest(method, path, strings.NewReader(body)))
+	(&handler{agent: agent, opts: options(), clientAccess: socketAccess}).mux().ServeHTTP(w,
+		httptest.NewRequest(method, path, strings.NewReader(body)))
 	if got := w.Header().Get(VersionHeader); got != "1.2.3" {
 		t.Errorf("%s %s: %s = %q", method, path, VersionHeader, got)
 	}
@@ -67,7 +68,8 @@ func TestRoutes(t *testing.T) {
 		agent := &fakeAgent{status: answers(healthy())}
 		got, body := ask(t, agent, tc.method, tc.path, tc.body)
 		if got != tc.code || !strings.Contains(body, tc.want) {
-			t.Errorf("%s %s %.60s: got %d %s; want %d with %s", tc.method, tc.path, tc.body, got, body, tc.code, tc.want)
+			t.Errorf("%s %s %.60s: got %d %s; want %d with %s",
+				tc.method, tc.path, tc.body, got, body, tc.code, tc.want)
 		}
 		if want := tc.path == "/v1/release" && tc.code == 202; want != (agent.released == 1) {
 			t.Errorf("%s %s %.60s: released %d times", tc.method, tc.path, tc.body, agent.released)
@@ -79,8 +81,10 @@ func TestRoutes(t *testing.T) {
 // what others own.
 func TestReleaseListsOwnedGroups(t *testing.T) {
 	st := healthy()
-	st.VIPs = append(st.VIPs, nodestatus.VIPStatus{Name: "db", Owner: "n2", State: "backup"}, nodestatus.VIPStatus{Name: "mail", Owner: "n1", State: "waiting"})
-	if _, body := ask(t, &fakeAgent{status: answers(st)}, "POST", routeRelease.path, ""); body != `{"groups":["web","mail"]}` {
+	st.VIPs = append(st.VIPs, nodestatus.VIPStatus{Name: "db", Owner: "n2", State: "backup"},
+		nodestatus.VIPStatus{Name: "mail", Owner: "n1", State: "waiting"})
+	if _, body := ask(t, &fakeAgent{status: answers(st)}, "POST", routeRelease.path,
+		""); body != `{"groups":["web","mail"]}` {
 		t.Error(body)
 	}
 	st.VIPs = nil
@@ -93,8 +97,12 @@ func TestReleaseListsOwnedGroups(t *testing.T) {
 // timeout.
 func TestFrozenLoop(t *testing.T) {
 	for _, tc := range []struct{ method, path, body string }{
-		{"GET", routeHealth.path, ""}, {"GET", routeReady.path, ""}, {"GET", routeStatus.path, ""}, {"GET", routeVRRP.path, ""},
-		{"POST", routeRelease.path, ""}, {"POST", routeMove.path, `{"group":"web","node":"n2"}`},
+		{"GET", routeHealth.path, ""},
+		{"GET", routeReady.path, ""},
+		{"GET", routeStatus.path, ""},
+		{"GET", routeVRRP.path, ""},
+		{"POST", routeRelease.path, ""},
+		{"POST", routeMove.path, `{"group":"web","node":"n2"}`},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			agent := &fakeAgent{status: frozen}
@@ -129,22 +137,26 @@ func TestReady(t *testing.T) {
 	} {
 		st := healthy()
 		tc.change(&st)
-		if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", routeReady.path, ""); got != 503 || !strings.Contains(body, tc.want) {
+		if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", routeReady.path, ""); got != 503 ||
+			!strings.Contains(body, tc.want) {
 			t.Errorf("%s: %d %s", name, got, body)
 		}
 	}
 	st := nodestatus.Status{Node: "n1", Election: "vrrp", State: "running"}
-	if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", routeReady.path, ""); got != 503 || !strings.Contains(body, "a previous run") {
+	if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", routeReady.path, ""); got != 503 ||
+		!strings.Contains(body, "a previous run") {
 		t.Errorf("without a cluster, not swept: %d %s", got, body)
 	}
 	st.Ready = true
-	if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", routeReady.path, ""); got != 200 || body != `{"ready":true}` {
+	if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", routeReady.path, ""); got != 200 ||
+		body != `{"ready":true}` {
 		t.Errorf("without a cluster: %d %s", got, body)
 	}
 	failing := func(context.Context) (nodestatus.Status, error) {
 		return nodestatus.Status{}, errors.New("the agent has stopped")
 	}
-	if got, body := ask(t, &fakeAgent{status: failing}, "GET", routeReady.path, ""); got != 503 || body != `{"error":"the agent has stopped"}` {
+	if got, body := ask(t, &fakeAgent{status: failing}, "GET", routeReady.path, ""); got != 503 ||
+		body != `{"error":"the agent has stopped"}` {
 		t.Errorf("stopped: %d %s", got, body)
 	}
 }
@@ -232,7 +244,8 @@ func FuzzReadBody(f *testing.F) {
 			}
 			return
 		}
-		if text := strings.TrimSpace(body); text != "" && text != "null" && (text[0] != '{' || !json.Valid([]byte(text))) {
+		if text := strings.TrimSpace(body); text != "" && text != "null" &&
+			(text[0] != '{' || !json.Valid([]byte(text))) {
 			t.Fatalf("accepted %q", body)
 		}
 	})

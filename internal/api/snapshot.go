@@ -48,8 +48,16 @@ func TakeSnapshot(st *fsm.State, node string, now time.Time) (Snapshot, error) {
 	}
 	sum, err := checksum(b)
 	return Snapshot{
-		Format: snapshotFormat, Version: snapshotVersion, Cluster: st.Name, ClusterID: st.Cluster.String(), Node: node,
-		Taken: now.UTC().Truncate(time.Second), Revision: st.Document.Revision, Index: st.Index, State: b, SHA256: sum,
+		Format:    snapshotFormat,
+		Version:   snapshotVersion,
+		Cluster:   st.Name,
+		ClusterID: st.Cluster.String(),
+		Node:      node,
+		Taken:     now.UTC().Truncate(time.Second),
+		Revision:  st.Document.Revision,
+		Index:     st.Index,
+		State:     b,
+		SHA256:    sum,
 	}, err
 }
 
@@ -60,7 +68,8 @@ func (s Snapshot) DecodeState() (*fsm.State, error) {
 	case s.Format != snapshotFormat:
 		return nil, fmt.Errorf("not a quorate snapshot: the format is %q, want %q", s.Format, snapshotFormat)
 	case s.Version != snapshotVersion:
-		return nil, fmt.Errorf("the snapshot has version %d, but this quorate reads version %d: use the version of quorate that wrote it", s.Version, snapshotVersion)
+		return nil, fmt.Errorf("the snapshot has version %d, but this quorate reads version %d: use the version of quorate that wrote it",
+			s.Version, snapshotVersion)
 	}
 	sum, err := checksum(s.State)
 	if err != nil || sum != s.SHA256 {

@@ -51,11 +51,15 @@ func (a *throttledAgent) VRRP(ctx context.Context) (VRRP, error) {
 
 // Explain calls the agent's Explain method once no other query is running.
 func (a *throttledAgent) Explain(ctx context.Context, group string) (fsm.Explanation, error) {
-	return serializeQuery(ctx, a, func(ctx context.Context) (fsm.Explanation, error) { return a.Agent.Explain(ctx, group) })
+	return serializeQuery(ctx, a, func(ctx context.Context) (fsm.Explanation, error) {
+		return a.Agent.Explain(ctx, group)
+	})
 }
 
 // serializeQuery waits until no other query is running, and then runs query.
-func serializeQuery[T any](ctx context.Context, a *throttledAgent, query func(context.Context) (T, error)) (out T, err error) {
+func serializeQuery[T any](
+	ctx context.Context, a *throttledAgent, query func(context.Context) (T, error),
+) (out T, err error) {
 	if err := a.sem.Acquire(ctx, 1); err != nil {
 		return out, err
 	}
@@ -77,7 +81,8 @@ func (a redactingAgent) Status(ctx context.Context) (nodestatus.Status, error) {
 		if v.Problem == strings.Join(v.FailingReasons, "; ") {
 			v.Problem = strings.Join(reasons, "; ")
 		}
-		v.Problem, v.FailingReasons, v.FailingWeighted = subprocess.StripOutput(v.Problem), reasons, redactOutput(v.FailingWeighted)
+		v.Problem, v.FailingReasons, v.FailingWeighted = subprocess.StripOutput(v.Problem), reasons,
+			redactOutput(v.FailingWeighted)
 	}
 	return st, err
 }

@@ -35,7 +35,14 @@ func TestNow(t *testing.T) {
 func TestSuspendTracker(t *testing.T) {
 	s := &suspendTracker{}
 	s.Store(math.MinInt64)
-	for i, c := range []struct{ seen, want time.Duration }{{-200, -200}, {-90, -90}, {-8_000_000, -90}, {3e9 - 70, 3e9 - 70}, {2e9, 3e9 - 70}, {3e9, 3e9}} {
+	for i, c := range []struct{ seen, want time.Duration }{
+		{-200, -200},
+		{-90, -90},
+		{-8_000_000, -90},
+		{3e9 - 70, 3e9 - 70},
+		{2e9, 3e9 - 70},
+		{3e9, 3e9},
+	} {
 		if got := s.observe(c.seen); got != c.want {
 			t.Errorf("%d: after %d it is %d, want %d", i, c.seen, got, c.want)
 		}
@@ -78,7 +85,8 @@ func TestInherit(t *testing.T) {
 			until, over := r.Inherit(entry)
 			shut := r.Now.Add(time.Duration(float64(entry-r.Boot) / after))
 			if until.After(now.Add(lease)) || over.Before(shut) {
-				t.Errorf("at %v and then %v of its rate: held until %v, open until %v, and the fence shuts at %v", before, after, until, over, shut)
+				t.Errorf("at %v and then %v of its rate: held until %v, open until %v, and the fence shuts at %v",
+					before, after, until, over, shut)
 			}
 		}
 	}

@@ -120,6 +120,7 @@ func (n *Member) describeAddressBook(s *nodestatus.Status) {
 	}
 	if others := sortedAddresses(n.keyHolders(st)); len(others) > 1 {
 		s.Problems = append(s.Problems, "`peers` in this node's configuration file lists no other node, so the host "+
-			"could form a second cluster if it lost its data_dir; set: "+strings.TrimSpace(string(config.Render(config.Config{Peers: others}))))
+			"could form a second cluster if it lost its data_dir; set: "+
+			strings.TrimSpace(string(config.Render(config.Config{Peers: others}))))
 	}
 }

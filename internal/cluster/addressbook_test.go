@@ -24,7 +24,8 @@ func TestAddressBook(t *testing.T) {
 	want := func(cluster, fingerprint string, hosts ...byte) {
 		t.Helper()
 		b := addressBookFor(key)
-		if got, err := b.lookup(cluster, []string{"other", fingerprint}); err != nil || !slices.Equal(got, at(hosts...)) {
+		if got, err := b.lookup(cluster, []string{"other", fingerprint}); err != nil ||
+			!slices.Equal(got, at(hosts...)) {
 			t.Errorf("%s with key %s: %v, %v; want %v", cluster, fingerprint, got, err, at(hosts...))
 		}
 	}

@@ -43,7 +43,11 @@ func TestFindingsSender(t *testing.T) {
 }
 
 func TestEncodeFindingsLimitsSize(t *testing.T) {
-	long := nodestatus.ReportedFinding{ID: "group", Message: strings.Repeat("ä", 5000), Advice: strings.Repeat("x", 5000)}
+	long := nodestatus.ReportedFinding{
+		ID:      "group",
+		Message: strings.Repeat("ä", 5000),
+		Advice:  strings.Repeat("x", 5000),
+	}
 	payload := encodeFindings(slices.Repeat([]nodestatus.ReportedFinding{long}, 100))
 	var got []nodestatus.ReportedFinding
 	must.Do(t, json.Unmarshal(payload, &got))
@@ -53,7 +57,9 @@ func TestEncodeFindingsLimitsSize(t *testing.T) {
 }
 
 func TestEncodeFindingsRemovesProgramOutput(t *testing.T) {
-	payload := string(encodeFindings([]nodestatus.ReportedFinding{{Message: "check db: exit status 1; it printed last: hunter2"}}))
+	payload := string(encodeFindings([]nodestatus.ReportedFinding{
+		{Message: "check db: exit status 1; it printed last: hunter2"},
+	}))
 	if strings.Contains(payload, "hunter2") || !strings.Contains(payload, "check db") {
 		t.Errorf("payload = %s", payload)
 	}
@@ -81,10 +87,15 @@ func TestQuorumChangesAreLoggedOnce(t *testing.T) {
 	log := slog.New(slog.NewTextHandler(&out, nil))
 	var q quorumLogger
 	for _, quorum := range []bool{true, true, false, false, false, true, true} {
-		q.update(log, nodestatus.Status{State: nodestatus.NodeRunning, Quorum: quorum, Members: []nodestatus.MemberStatus{{Name: "n2", Voter: true}}})
+		q.update(log, nodestatus.Status{
+			State:   nodestatus.NodeRunning,
+			Quorum:  quorum,
+			Members: []nodestatus.MemberStatus{{Name: "n2", Voter: true}},
+		})
 	}
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
-	if len(lines) != 2 || !strings.Contains(lines[0], "unreachable=[n2]") || !strings.Contains(lines[1], "quorum restored") {
+	if len(lines) != 2 || !strings.Contains(lines[0], "unreachable=[n2]") ||
+		!strings.Contains(lines[1], "quorum restored") {
 		t.Errorf("log:\n%s", &out)
 	}
 }

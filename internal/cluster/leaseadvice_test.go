@@ -21,7 +21,11 @@ func TestAdviseLease(t *testing.T) {
 		leaseMS float64
 		want    *nodestatus.LeaseAdvice
 	}{
-		"two pauses":               {[]*fsm.Event{short, {At: now}, long}, 250, &nodestatus.LeaseAdvice{Interruptions: 2, LongestMS: 1400, LeaseMS: 2000}},
+		"two pauses": {
+			[]*fsm.Event{short, {At: now}, long},
+			250,
+			&nodestatus.LeaseAdvice{Interruptions: 2, LongestMS: 1400, LeaseMS: 2000},
+		},
 		"one pause of two groups":  {[]*fsm.Event{long, long}, 250, nil},
 		"one pause is old":         {[]*fsm.Event{pause(25*time.Hour, time.Second), long}, 250, nil},
 		"one was a real outage":    {[]*fsm.Event{pause(time.Hour, time.Minute), long}, 250, nil},

@@ -60,7 +60,8 @@ func (n *Member) announceAddress(ctx context.Context) {
 	}
 	forEachPeer(n.peerAddresses(), n.self.Address, func(addr netip.AddrPort) {
 		err := bootstrapClient{n}.Join(ctx, addr, n.self)
-		if errors.Is(err, fsm.ErrRetired) || peerlink.ReasonOf(err) == peerlink.OtherClusterID && n.wasDroppedByRecovery(ctx, addr) {
+		if errors.Is(err, fsm.ErrRetired) ||
+			peerlink.ReasonOf(err) == peerlink.OtherClusterID && n.wasDroppedByRecovery(ctx, addr) {
 			n.markRemoved()
 		} else if err != nil {
 			n.log.Debug("peer did not acknowledge this node's address", "peer", addr, "error", err)
@@ -92,7 +93,8 @@ func (n *Member) wasDroppedByRecovery(ctx context.Context, addr netip.AddrPort) 
 // markRemoved records that this node was removed from the cluster, and logs it once.
 func (n *Member) markRemoved() {
 	if !n.removed.Swap(true) && !n.cfg.AutoRejoin {
-		n.log.Error("this node was removed from the cluster; stop it, and delete its data_dir if it should rejoin", "data_dir", n.cfg.DataDir)
+		n.log.Error("this node was removed from the cluster; stop it, and delete its data_dir if it should rejoin",
+			"data_dir", n.cfg.DataDir)
 	}
 }
 
@@ -106,7 +108,8 @@ func (n *Member) syncRaftAddresses(ctx context.Context) {
 			continue
 		}
 		if err := n.raft.AddNonvoter(ctx, node); err != nil {
-			n.log.Warn("failed to update a node's address; retrying", "node", node.Name, "address", node.Address, "error", err)
+			n.log.Warn("failed to update a node's address; retrying",
+				"node", node.Name, "address", node.Address, "error", err)
 			return
 		}
 		n.log.Info("node address changed", "node", node.Name, "address", node.Address, "was", m.Address)

@@ -21,16 +21,22 @@ type instanceClash struct {
 // describeClashes returns a message for each pair of nodes that share a name or a data_dir. It
 // ignores removed nodes, and a host's earlier instance from before its data_dir was replaced.
 func (n *Member) describeClashes() (out []string) {
-	all := append(n.gossip.Members(), gossip.Member{Address: n.self.Address, Meta: gossip.Meta{Instance: n.self.ID, Name: n.self.Name}})
+	all := append(n.gossip.Members(), gossip.Member{
+		Address: n.self.Address,
+		Meta:    gossip.Meta{Instance: n.self.ID, Name: n.self.Name},
+	})
 	for i, one := range all {
 		for _, other := range all[i+1:] {
-			if one.Name == other.Name && one.Address != other.Address && !n.isBenignNameClash(gossip.Change{Kind: gossip.NameClash, Member: one, Other: other}) {
-				out = append(out, fmt.Sprintf("two nodes are named %s, at %s and at %s: change `node` on one of them, or stop it", one.Name, one.Address, other.Address))
+			if one.Name == other.Name && one.Address != other.Address &&
+				!n.isBenignNameClash(gossip.Change{Kind: gossip.NameClash, Member: one, Other: other}) {
+				out = append(out, fmt.Sprintf("two nodes are named %s, at %s and at %s: change `node` on one of them, or stop it",
+					one.Name, one.Address, other.Address))
 			}
 		}
 	}
 	if c := n.lastInstanceClash.Load(); c != nil && time.Since(c.at) < 2*time.Minute {
-		out = append(out, fmt.Sprintf("the hosts at %s and %s use copies of the same data_dir: stop one of them, and empty its data_dir", c.one.Address, c.other.Address))
+		out = append(out, fmt.Sprintf("the hosts at %s and %s use copies of the same data_dir: stop one of them, and empty its data_dir",
+			c.one.Address, c.other.Address))
 	}
 	return out
 }
@@ -62,12 +68,14 @@ func describeUnknownNames(st *fsm.State, speaksFor []string) (out []string) {
 			if slices.Contains(names, name) || p > 0 && slices.Contains(removed, name) {
 				continue
 			}
-			text := fmt.Sprintf("%s: `priority` has %s: %d, but no node has this name, so it has no effect", g.Name, name, p)
+			text := fmt.Sprintf("%s: `priority` has %s: %d, but no node has this name, so it has no effect",
+				g.Name, name, p)
 			if p == 0 {
 				text = fmt.Sprintf("%s: `priority` has %s: 0, but no node has this name, so the host that it should "+
 					"exclude may get the group", g.Name, name)
 			}
-			out = append(out, fmt.Sprintf("%s. The nodes are named %s: correct the file, and run `quorate apply`", text, strings.Join(names, ", ")))
+			out = append(out, fmt.Sprintf("%s. The nodes are named %s: correct the file, and run `quorate apply`",
+				text, strings.Join(names, ", ")))
 		}
 	}
 	return out

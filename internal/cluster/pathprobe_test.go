@@ -21,7 +21,12 @@ var (
 
 // newPathProbe is the part of a node in a survey with one other.
 func newPathProbe(self, other fsm.InstanceID, at netip.AddrPort, send func(netip.AddrPort, []byte) error) *pathProbe {
-	return &pathProbe{nonce: 7, self: self, send: send, paths: map[fsm.InstanceID]*pathStats{other: {to: at, received: map[doctor.Kind]int{}}}}
+	return &pathProbe{
+		nonce: 7,
+		self:  self,
+		send:  send,
+		paths: map[fsm.InstanceID]*pathStats{other: {to: at, received: map[doctor.Kind]int{}}},
+	}
 }
 
 // TestPathProbe has two nodes measure each other over a way that loses what is long in
@@ -38,7 +43,10 @@ func TestPathProbe(t *testing.T) {
 			}
 			return nil
 		})
-		b = newPathProbe(patient2, patient1, address1, func(_ netip.AddrPort, p []byte) error { a.handleDatagram(address2, p); return nil })
+		b = newPathProbe(patient2, patient1, address1, func(_ netip.AddrPort, p []byte) error {
+			a.handleDatagram(address2, p)
+			return nil
+		})
 		ctx, cancel := context.WithTimeout(t.Context(), doctor.MinProbeDuration)
 		defer cancel()
 		var work sync.WaitGroup
@@ -49,7 +57,8 @@ func TestPathProbe(t *testing.T) {
 		a.paths[patient2].dialError = "refused"
 		a.addResults(&f)
 		b.addResults(&g)
-		if p := f.Paths[0]; len(f.Paths) != 1 || p.To != patient2.String() || p.TCPProblem != "refused" || p.Sent != pingsPerProbe || p.Replies != pingsPerProbe {
+		if p := f.Paths[0]; len(f.Paths) != 1 || p.To != patient2.String() || p.TCPProblem != "refused" ||
+			p.Sent != pingsPerProbe || p.Replies != pingsPerProbe {
 			t.Errorf("the path: %+v", f.Paths)
 		}
 		small := doctor.PacketCount{From: patient2.String(), Kind: "small", Count: 5}
@@ -66,7 +75,10 @@ func TestPathProbe(t *testing.T) {
 // TestPathProbeIgnoresUnknownSenders: what is of no node of this survey is neither counted nor
 // answered.
 func TestPathProbeIgnoresUnknownSenders(t *testing.T) {
-	d := newPathProbe(patient1, patient2, address2, func(netip.AddrPort, []byte) error { t.Error("answered"); return nil })
+	d := newPathProbe(patient1, patient2, address2, func(netip.AddrPort, []byte) error {
+		t.Error("answered")
+		return nil
+	})
 	for name, tc := range map[string]struct {
 		from netip.AddrPort
 		tag  doctor.Tag

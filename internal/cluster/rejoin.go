@@ -129,7 +129,8 @@ func (r *rejoiner) removeReplaced(ctx context.Context, old fsm.Node) {
 	defer cancel()
 	err := r.agent.Remove(ctx, automaticRemoval(old, "auto_rejoin@"+r.self.Name))
 	if err == nil {
-		r.log.Info("removed an unreachable node that a new instance replaces", "node", old.Name, "instance", old.ID.Short())
+		r.log.Info("removed an unreachable node that a new instance replaces",
+			"node", old.Name, "instance", old.ID.Short())
 	} else if r.logLimit.Allow("replace " + old.Name) {
 		r.log.Warn("cannot remove an unreachable node that a new instance replaces; retrying",
 			"node", old.Name, "instance", old.ID.Short(), "error", err)

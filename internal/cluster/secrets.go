@@ -171,11 +171,13 @@ func (s *Secrets) applyRotationStep(step peerlink.RekeyStep) ([]string, error) {
 	s.fileMu.Lock()
 	defer s.fileMu.Unlock()
 	if step.Change != 0 && !s.claimRotation(step) {
-		return nil, fmt.Errorf("another key rotation was in progress on this node less than %s ago: let it finish, then retry", rotationLockTimeout)
+		return nil, fmt.Errorf("another key rotation was in progress on this node less than %s ago: let it finish, then retry",
+			rotationLockTimeout)
 	}
 	if keys := step.Keys; step.Change != 0 && len(keys) > 0 && !slices.Equal(keys, s.keys) {
 		if !keys.CanReplace(s.keys) {
-			return nil, fmt.Errorf("the keys %s cannot replace %s: the nodes could no longer communicate", strings.Join(keys.Fingerprints(), ", "), strings.Join(s.keys.Fingerprints(), ", "))
+			return nil, fmt.Errorf("the keys %s cannot replace %s: the nodes could no longer communicate",
+				strings.Join(keys.Fingerprints(), ", "), strings.Join(s.keys.Fingerprints(), ", "))
 		}
 		if err := s.saveAndActivate(keys); err != nil {
 			return nil, err
@@ -240,6 +242,7 @@ func (s *Secrets) Describe(st *nodestatus.Status, now time.Time) {
 	if err := s.creds.CheckValidity(now); err != nil {
 		addProblem(err.Error())
 	} else if left := st.CertificateExpiry.Sub(now); left < certExpiryWarning {
-		addProblem(fmt.Sprintf("tls.cert %s expires on %s, after which connections to other nodes fail: replace it", s.tls.Cert, st.CertificateExpiry.Format(time.DateOnly+" 15:04 MST")))
+		addProblem(fmt.Sprintf("tls.cert %s expires on %s, after which connections to other nodes fail: replace it",
+			s.tls.Cert, st.CertificateExpiry.Format(time.DateOnly+" 15:04 MST")))
 	}
 }

@@ -33,7 +33,13 @@ func newAuthority(t *testing.T) (a authority) {
 	if a.key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); err != nil {
 		t.Fatal(err)
 	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(1e6 * time.Hour), IsCA: true, BasicConstraintsValid: true}
+	template := &x509.Certificate{
+		SerialNumber:          big.NewInt(1),
+		NotBefore:             time.Now().Add(-time.Hour),
+		NotAfter:              time.Now().Add(1e6 * time.Hour),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, a.key.Public(), a.key)
 	must.Do(t, err)
 	if a.cert, err = x509.ParseCertificate(der); err != nil {
@@ -46,8 +52,12 @@ func newAuthority(t *testing.T) (a authority) {
 func certify(t *testing.T, files *config.TLSFiles, until time.Time, by ...authority) {
 	t.Helper()
 	private := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
-	template := &x509.Certificate{SerialNumber: big.NewInt(until.Unix()), NotBefore: time.Now().Add(-time.Hour), NotAfter: until,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(until.Unix()),
+		NotBefore:    time.Now().Add(-time.Hour),
+		NotAfter:     until,
+		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+	}
 	der := must.Get(x509.CreateCertificate(rand.Reader, template, by[0].cert, private.Public(), by[0].key))(t)
 	key := must.Get(x509.MarshalPKCS8PrivateKey(private))(t)
 	var accepted []byte
@@ -55,7 +65,9 @@ func certify(t *testing.T, files *config.TLSFiles, until time.Time, by ...author
 		accepted = append(accepted, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.cert.Raw})...)
 	}
 	for path, text := range map[string][]byte{
-		files.CA: accepted, files.Cert: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), files.Key: pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}),
+		files.CA:   accepted,
+		files.Cert: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
+		files.Key:  pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}),
 	} {
 		must.Do(t, os.WriteFile(path, text, 0o600))
 	}
@@ -65,8 +77,14 @@ func certify(t *testing.T, files *config.TLSFiles, until time.Time, by ...author
 // changes that would cut it off from the other nodes.
 func TestSecretsReload(t *testing.T) {
 	dir := t.TempDir()
-	cfg := &config.Config{KeyFile: filepath.Join(dir, "cluster.key"),
-		TLS: &config.TLSFiles{CA: filepath.Join(dir, "ca"), Cert: filepath.Join(dir, "cert"), Key: filepath.Join(dir, "key")}}
+	cfg := &config.Config{
+		KeyFile: filepath.Join(dir, "cluster.key"),
+		TLS: &config.TLSFiles{
+			CA:   filepath.Join(dir, "ca"),
+			Cert: filepath.Join(dir, "cert"),
+			Key:  filepath.Join(dir, "key"),
+		},
+	}
 	a, b := peerlink.NewKey(), peerlink.NewKey()
 	write := func(keys ...peerlink.Key) {
 		t.Helper()
@@ -82,7 +100,8 @@ func TestSecretsReload(t *testing.T) {
 	look := func(changes bool, problem string) {
 		t.Helper()
 		changed, err := s.reload()
-		if changed != changes || (err != nil) != (problem != "") || err != nil && !strings.Contains(err.Error(), problem) {
+		if changed != changes || (err != nil) != (problem != "") ||
+			err != nil && !strings.Contains(err.Error(), problem) {
 			t.Errorf("changed %v, %v; want %v, %q", changed, err, changes, problem)
 		}
 	}
@@ -161,7 +180,8 @@ func TestOneKeyRotationAtATime(t *testing.T) {
 		}
 		stored, err := peerlink.LoadKeys(cfg.KeyFile)
 		if err != nil || !slices.Equal(stored, s.keys) {
-			t.Errorf("step %d: the file has %v (%v), and in force is %v", i+1, stored.Fingerprints(), err, s.keys.Fingerprints())
+			t.Errorf("step %d: the file has %v (%v), and in force is %v",
+				i+1, stored.Fingerprints(), err, s.keys.Fingerprints())
 		}
 	}
 }

@@ -33,8 +33,10 @@ func ReportStartFailure(ctx context.Context, cfg *config.Config, cause error) {
 	}
 	known, _ := addressBookFor(cfg.KeyFile).lookup(cfg.Cluster, secrets.keys.Fingerprints())
 	c := peerlink.NewClient(peerlink.Config{
-		Address: cfg.Address, Credentials: secrets.creds, Log: slog.New(slog.DiscardHandler),
-		Identity: func() peerlink.Identity { return peerlink.Identity{Cluster: cfg.Cluster, Instance: caller} },
+		Address:     cfg.Address,
+		Credentials: secrets.creds,
+		Log:         slog.New(slog.DiscardHandler),
+		Identity:    func() peerlink.Identity { return peerlink.Identity{Cluster: cfg.Cluster, Instance: caller} },
 	})
 	ctx, cancel := context.WithTimeout(ctx, failureReportTimeout)
 	defer cancel()

@@ -99,7 +99,11 @@ func (n duplicateDetector) evaluate(ctx context.Context) {
 	turns, winner := election.ResolveClusterConflict(self, hellos)
 	switch superseded := n.supersededBy.Load() != nil; {
 	case winner != nil && !superseded:
-		n.setSuperseded(&raftnode.SupersedingCluster{Cluster: winner.ClusterID, Nodes: winner.Members, Leader: winner.Node})
+		n.setSuperseded(&raftnode.SupersedingCluster{
+			Cluster: winner.ClusterID,
+			Nodes:   winner.Members,
+			Leader:  winner.Node,
+		})
 	case winner == nil && turns%2 == 1:
 		// An odd value of turns means that this cluster has stepped down in favour of a duplicate
 		// (same name and key). No such cluster was found this time, so change nothing.
@@ -112,7 +116,9 @@ func (n duplicateDetector) evaluate(ctx context.Context) {
 
 // collectHellos concurrently asks the nodes at addrs to describe themselves (the Hello RPC) and
 // returns the replies. It skips this node and the nodes whose replies are already in asked.
-func (n duplicateDetector) collectHellos(ctx context.Context, addrs []netip.AddrPort, asked []election.Hello) (out []election.Hello) {
+func (n duplicateDetector) collectHellos(
+	ctx context.Context, addrs []netip.AddrPort, asked []election.Hello,
+) (out []election.Hello) {
 	ctx, cancel := context.WithTimeout(ctx, duplicateQueryTimeout)
 	defer cancel()
 	var mu sync.Mutex
@@ -154,7 +160,8 @@ func (n duplicateDetector) restoreSuperseded() {
 	// The file exists only if this node has yielded to a duplicate cluster, so keep yielding even
 	// if it is unreadable.
 	if err != nil {
-		n.log.Error("this node's cluster was superseded, but the record of the other cluster is unreadable", "error", err)
+		n.log.Error("this node's cluster was superseded, but the record of the other cluster is unreadable",
+			"error", err)
 		s = &raftnode.SupersedingCluster{}
 	}
 	if s != nil {
@@ -179,7 +186,8 @@ func (n duplicateDetector) setSuperseded(s *raftnode.SupersedingCluster) {
 	// nodes to check for a duplicate too.
 	n.publishMeta("that this cluster is superseded")
 	if err := write(); err != nil {
-		n.log.Warn("failed to save whether this cluster is superseded; it will be detected again after a restart", "error", err)
+		n.log.Warn("failed to save whether this cluster is superseded; it will be detected again after a restart",
+			"error", err)
 	}
 }
 
@@ -201,7 +209,8 @@ func (n duplicateDetector) remedy(s raftnode.SupersedingCluster) string {
 	if n.bookUnwritable.Load() && !slices.Contains(*n.peers.Load(), s.Leader.Address) {
 		steps = append(steps, fmt.Sprintf("add %s to `peers` in its configuration file", s.Leader.Address))
 	}
-	return strings.Join(steps, ", ") + fmt.Sprintf(", run `rm -r %s`, and start quorate again to join that cluster", n.dir.Path())
+	return strings.Join(steps, ", ") +
+		fmt.Sprintf(", run `rm -r %s`, and start quorate again to join that cluster", n.dir.Path())
 }
 
 func sortedAddresses(nodes []fsm.Node) (out []netip.AddrPort) {

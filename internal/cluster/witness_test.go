@@ -36,8 +36,11 @@ func TestWitnessRemembers(t *testing.T) {
 		"nothing is said":  {id, peerlink.RaftPosition{}, false, 5, 70}, // while it starts: it may be a copy
 		"another instance": {fsm.InstanceID{2}, peerlink.RaftPosition{Term: 1, Index: 1}, false, 5, 70},
 	} {
-		b := witnessClient{Member: &Member{cfg: &config.Config{}, log: slog.New(slog.DiscardHandler)}, info: witness.RegisterResponse{Instance: id},
-			highWater: raftnode.WitnessPosition{Instance: id, Term: 5, Index: 70}}
+		b := witnessClient{
+			Member:    &Member{cfg: &config.Config{}, log: slog.New(slog.DiscardHandler)},
+			info:      witness.RegisterResponse{Instance: id},
+			highWater: raftnode.WitnessPosition{Instance: id, Term: 5, Index: 70},
+		}
 		err := b.rollbackChecker(tt.id)(tt.says)
 		if tt.says == (peerlink.RaftPosition{}) {
 			if err == nil || !strings.Contains(err.Error(), "is starting") {
@@ -45,7 +48,9 @@ func TestWitnessRemembers(t *testing.T) {
 			}
 			err = nil
 		}
-		if (err != nil) != tt.forgot || tt.forgot && (peerlink.ReasonOf(err) != peerlink.RolledBack || !strings.Contains(err.Error(), "older copy")) {
+		if (err != nil) != tt.forgot ||
+			tt.forgot && (peerlink.ReasonOf(err) != peerlink.RolledBack ||
+				!strings.Contains(err.Error(), "older copy")) {
 			t.Errorf("%s: %v", what, err)
 		}
 		if (b.rejectedID == id) != tt.forgot || b.highWater.Term != tt.term || b.highWater.Index != tt.latest {
@@ -96,10 +101,19 @@ func TestWitnessNewIdentity(t *testing.T) {
 	refused := fsm.InstanceID{2}
 	fresh := fsm.InstanceID{3}
 	for from, ask := range map[fsm.InstanceID]bool{refused: false, fresh: true} {
-		b := witnessClient{Member: &Member{log: slog.New(slog.DiscardHandler)}, info: witness.RegisterResponse{Instance: known}, rejectedID: refused, lastRegistered: time.Now()}
-		b.handleDatagram(election.AppendRenewal(nil, election.Renewal{Sender: election.Sender{From: from}, Lease: time.Second})[0])
+		b := witnessClient{
+			Member:         &Member{log: slog.New(slog.DiscardHandler)},
+			info:           witness.RegisterResponse{Instance: known},
+			rejectedID:     refused,
+			lastRegistered: time.Now(),
+		}
+		b.handleDatagram(election.AppendRenewal(nil, election.Renewal{
+			Sender: election.Sender{From: from},
+			Lease:  time.Second,
+		})[0])
 		if b.lastRegistered.IsZero() != ask {
-			t.Errorf("instance %s speaks: it is asked at once: %v, want %v", from.Short(), b.lastRegistered.IsZero(), ask)
+			t.Errorf("instance %s speaks: it is asked at once: %v, want %v",
+				from.Short(), b.lastRegistered.IsZero(), ask)
 		}
 	}
 }
@@ -109,8 +123,15 @@ func TestWitnessNewIdentity(t *testing.T) {
 // release 1c6c6ae still reports itself ineligible for groups whose health checks have no result
 // there.
 func TestWitnessGroupReportsAreIgnored(t *testing.T) {
-	said := election.Renewal{Sender: election.Sender{From: fsm.InstanceID{1}}, Lease: time.Second, Applied: 7, Raft: election.RaftView{Role: election.RaftLeader, Term: 3},
-		Groups: []election.GroupState{{Group: "web", Unfit: election.UnfitCheck}}, Sources: []netip.Addr{netip.MustParseAddr("10.0.0.3")}, Reaches: []uint32{1}}
+	said := election.Renewal{
+		Sender:  election.Sender{From: fsm.InstanceID{1}},
+		Lease:   time.Second,
+		Applied: 7,
+		Raft:    election.RaftView{Role: election.RaftLeader, Term: 3},
+		Groups:  []election.GroupState{{Group: "web", Unfit: election.UnfitCheck}},
+		Sources: []netip.Addr{netip.MustParseAddr("10.0.0.3")},
+		Reaches: []uint32{1},
+	}
 	said.List = said.Digest()
 	got := sanitizeWitnessRenewal(said)
 	if len(got.Groups)+len(got.Sources)+len(got.Reaches) > 0 || got.IsCompact() || got.Raft != (election.RaftView{}) {
@@ -126,10 +147,14 @@ func TestWitnessGroupReportsAreIgnored(t *testing.T) {
 func TestWitnessHasProblem(t *testing.T) {
 	at := netip.MustParseAddrPort("198.51.100.7:7950")
 	for _, problem := range []string{"", "its disk is nearly full"} {
-		b := witnessClient{Member: &Member{cfg: &config.Config{Witness: witnesstoken.Token{Addr: at}}}, info: witness.RegisterResponse{Instance: fsm.InstanceID{1}, Problem: problem}}
+		b := witnessClient{
+			Member: &Member{cfg: &config.Config{Witness: witnesstoken.Token{Addr: at}}},
+			info:   witness.RegisterResponse{Instance: fsm.InstanceID{1}, Problem: problem},
+		}
 		s := nodestatus.Status{ClusterID: "01"}
 		b.describe(&s)
-		if s.Witness != at.String() || len(s.Problems) > 0 != (problem != "") || problem != "" && !strings.Contains(s.Problems[0], problem) {
+		if s.Witness != at.String() || len(s.Problems) > 0 != (problem != "") ||
+			problem != "" && !strings.Contains(s.Problems[0], problem) {
 			t.Errorf("%q: the status has %q and names witness %s", problem, s.Problems, s.Witness)
 		}
 	}

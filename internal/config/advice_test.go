@@ -35,7 +35,8 @@ func TestSuggestedValuesAreAccepted(t *testing.T) {
 				var again Errors
 				errors.As(err, &again)
 				for _, o := range again {
-					if o.Text == e.Text && o.Path == e.Path || strings.HasPrefix(o.Text, "invalid YAML") || o.Path == e.Path && strings.HasPrefix(o.Text, "must be") {
+					if o.Text == e.Text && o.Path == e.Path || strings.HasPrefix(o.Text, "invalid YAML") ||
+						o.Path == e.Path && strings.HasPrefix(o.Text, "must be") {
 						t.Errorf("%s\nfollowed with %s:\n%s", e.Error(), m[1], o.Error())
 					}
 				}

@@ -37,33 +37,39 @@ func badFiles() map[string]string {
 		"nested-lines":    nestedLines(1 << 10),
 		"nested-dashes":   strings.Repeat("- ", 1<<19),
 		"nested-value":    goodFile + "    apart: " + strings.Repeat("[", 5000) + strings.Repeat("]", 5000) + "\n",
-		"long-line":       "cluster: prod\n" + "node: " + strings.Repeat("n", 1<<16) + "\npeers: [10.0.0.1:7950]\nkey_file: /k\nvips: {}\n",
-		"long-flow":       strings.Replace(goodFile, "[10.0.0.200/24]", "["+strings.Repeat("10.0.0.200/24, ", 30)+"10.0.0.300/24]", 1),
-		"too-long":        strings.Repeat("# nothing\n", 1<<17),
-		"quote-open":      strings.Replace(goodFile, "cluster: prod", "cluster: \"prod", 1),
-		"password-open":   goodFile + "    vrrp:\n      version: 2\n      password: \"s3cret\n      id: 51\n",
-		"password-flow":   goodFile + "    vrrp: {id: 300, version: 2, password: s3cret, interval: 1ms}\n",
-		"password-long":   goodFile + "    vrrp:\n      id: 51\n      version: 2\n      password:\n        a s3cret that is too long, and has a comma\n",
-		"password-wrong":  goodFile + "    vrrp: {id: 51, version: 2, pasword: s3cret}\n",
-		"password-twice":  goodFile + "    vrrp: {id: 51, version: 2, password: s3cret, password: s3cret}\n",
-		"password-list":   goodFile + "    vrrp: {id: 51, version: 2, password: [s3cret]}\n",
-		"password-tab":    goodFile + "    vrrp:\n\tpassword: s3cret\n",
-		"password-below":  goodFile + "    vrrp:\n      password: |\n\ts3cret\n",
-		"many-errors":     goodFile + strings.Repeat("  x: {y: 1}\n", 60),
-		"many-documents":  strings.Repeat("---\n"+goodFile, 3),
-		"control-c1":      strings.Replace(goodFile, "prod", "pr\u0085od", 1),
-		"emoji":           strings.Replace(goodFile, "addresses: [10.0.0.200/24]", "addresses: [10.0.0.200/24] # 🚀🚀 \n    hooks: {active: [/bin/宛先, 中文, {}]}", 1),
-		"tag":             strings.Replace(goodFile, "prod", "!!binary cHJvZA==", 1),
-		"tag-empty":       goodFile + "    preempt: !!bool\n    reset_connections: !!bool yes\n    routes: [{to: 192.0.2.0/24, via: 10.0.0.254, metric: !!int x, table: !!int \"\", onlink: !!bool}]\n",
-		"tag-python":      strings.Replace(goodFile, "prod", "!!python/object/apply:os.system [id]", 1),
-		"yaml-1.1":        "%YAML 1.1\n---\n" + strings.Replace(goodFile, "    addresses", "    vmac: yes\n    addresses", 1),
-		"billion-laughs":  "a: &a [x,x]\nb: &b [*a,*a]\nc: &c [*b,*b]\n",
-		"json":            `{"cluster": "prod", "peers": ["10.0.0.1:7950"], "key_file": "/k", "vips": {"web": {"addresses": ["10.0.0.200"]}}}`,
-		"html":            "<!DOCTYPE html>\n<html><body>404 Not Found</body></html>\n",
-		"conf":            "! Configuration File for keepalived\nvrrp_instance VI_1 {\n    state MASTER\n    interface eth0\n}\n",
-		"conf-global":     "global_defs {\n    router_id a\n}\nvrrp_instance VI_1 {\n    state MASTER\n}\n",
-		"markdown":        "```yaml\n" + goodFile + "```\n",
-		"merge-conflict":  "cluster: prod\n<<<<<<< HEAD\npeers: [10.0.0.1:7950]\n=======\npeers: [10.0.0.2:7950]\n>>>>>>> theirs\n",
+		"long-line": "cluster: prod\n" + "node: " + strings.Repeat("n", 1<<16) +
+			"\npeers: [10.0.0.1:7950]\nkey_file: /k\nvips: {}\n",
+		"long-flow": strings.Replace(goodFile, "[10.0.0.200/24]",
+			"["+strings.Repeat("10.0.0.200/24, ", 30)+"10.0.0.300/24]", 1),
+		"too-long":      strings.Repeat("# nothing\n", 1<<17),
+		"quote-open":    strings.Replace(goodFile, "cluster: prod", "cluster: \"prod", 1),
+		"password-open": goodFile + "    vrrp:\n      version: 2\n      password: \"s3cret\n      id: 51\n",
+		"password-flow": goodFile + "    vrrp: {id: 300, version: 2, password: s3cret, interval: 1ms}\n",
+		"password-long": goodFile +
+			"    vrrp:\n      id: 51\n      version: 2\n      password:\n        a s3cret that is too long, and has a comma\n",
+		"password-wrong": goodFile + "    vrrp: {id: 51, version: 2, pasword: s3cret}\n",
+		"password-twice": goodFile + "    vrrp: {id: 51, version: 2, password: s3cret, password: s3cret}\n",
+		"password-list":  goodFile + "    vrrp: {id: 51, version: 2, password: [s3cret]}\n",
+		"password-tab":   goodFile + "    vrrp:\n\tpassword: s3cret\n",
+		"password-below": goodFile + "    vrrp:\n      password: |\n\ts3cret\n",
+		"many-errors":    goodFile + strings.Repeat("  x: {y: 1}\n", 60),
+		"many-documents": strings.Repeat("---\n"+goodFile, 3),
+		"control-c1":     strings.Replace(goodFile, "prod", "pr\u0085od", 1),
+		"emoji": strings.Replace(goodFile, "addresses: [10.0.0.200/24]",
+			"addresses: [10.0.0.200/24] # 🚀🚀 \n    hooks: {active: [/bin/宛先, 中文, {}]}", 1),
+		"tag": strings.Replace(goodFile, "prod", "!!binary cHJvZA==", 1),
+		"tag-empty": goodFile +
+			"    preempt: !!bool\n    reset_connections: !!bool yes\n    routes: [{to: 192.0.2.0/24, via: 10.0.0.254, metric: !!int x, table: !!int \"\", onlink: !!bool}]\n",
+		"tag-python": strings.Replace(goodFile, "prod", "!!python/object/apply:os.system [id]", 1),
+		"yaml-1.1": "%YAML 1.1\n---\n" +
+			strings.Replace(goodFile, "    addresses", "    vmac: yes\n    addresses", 1),
+		"billion-laughs": "a: &a [x,x]\nb: &b [*a,*a]\nc: &c [*b,*b]\n",
+		"json":           `{"cluster": "prod", "peers": ["10.0.0.1:7950"], "key_file": "/k", "vips": {"web": {"addresses": ["10.0.0.200"]}}}`,
+		"html":           "<!DOCTYPE html>\n<html><body>404 Not Found</body></html>\n",
+		"conf":           "! Configuration File for keepalived\nvrrp_instance VI_1 {\n    state MASTER\n    interface eth0\n}\n",
+		"conf-global":    "global_defs {\n    router_id a\n}\nvrrp_instance VI_1 {\n    state MASTER\n}\n",
+		"markdown":       "```yaml\n" + goodFile + "```\n",
+		"merge-conflict": "cluster: prod\n<<<<<<< HEAD\npeers: [10.0.0.1:7950]\n=======\npeers: [10.0.0.2:7950]\n>>>>>>> theirs\n",
 	}
 }
 
@@ -85,7 +91,8 @@ func TestBadFiles(t *testing.T) {
 				t.Fatal("it was accepted")
 			}
 			got := err.Error() + "\n"
-			if len(got) > 40000 || strings.Contains(got, "s3cret") || !utf8.ValidString(got) || strings.ContainsAny(got, "\x1b\x00\r") {
+			if len(got) > 40000 || strings.Contains(got, "s3cret") || !utf8.ValidString(got) ||
+				strings.ContainsAny(got, "\x1b\x00\r") {
 				t.Errorf("%d bytes: %.2000q", len(got), got)
 			}
 			checkErrors(t, err, name+".yaml")
@@ -97,9 +104,14 @@ func TestBadFiles(t *testing.T) {
 // TestUnusualEncodingsAreAccepted checks that a good file is accepted however it was saved.
 func TestUnusualEncodingsAreAccepted(t *testing.T) {
 	for name, text := range map[string]string{
-		"byte order mark": "\ufeff" + goodFile, "UTF-16": inUTF16(goodFile), "CRLF": strings.ReplaceAll(goodFile, "\n", "\r\n"), "no last line end": strings.TrimSpace(goodFile),
-		"comments in GBK": "# \xb1\xb8\xbb\xfa\n" + strings.ReplaceAll(goodFile, "\n", " # \xd6\xf7\n"), "comment in Latin-1": strings.Replace(goodFile, "prod", "\"prod\" # f\xfcr's", 1),
-		"document marks": "---\n" + goodFile + "...\n", "tabs after values": strings.ReplaceAll(goodFile, "\n", "\t# note\n"),
+		"byte order mark":    "\ufeff" + goodFile,
+		"UTF-16":             inUTF16(goodFile),
+		"CRLF":               strings.ReplaceAll(goodFile, "\n", "\r\n"),
+		"no last line end":   strings.TrimSpace(goodFile),
+		"comments in GBK":    "# \xb1\xb8\xbb\xfa\n" + strings.ReplaceAll(goodFile, "\n", " # \xd6\xf7\n"),
+		"comment in Latin-1": strings.Replace(goodFile, "prod", "\"prod\" # f\xfcr's", 1),
+		"document marks":     "---\n" + goodFile + "...\n",
+		"tabs after values":  strings.ReplaceAll(goodFile, "\n", "\t# note\n"),
 	} {
 		if _, err := host().Parse("x.yaml", []byte(text)); err != nil {
 			t.Errorf("%s: %v", name, err)

@@ -25,7 +25,8 @@ func host() Host {
 	return Host{
 		Name: func() (string, error) { return "n1", nil },
 		Addresses: func() ([]netip.Addr, error) {
-			return []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("192.0.2.7"), netip.MustParseAddr("10.0.0.1")}, nil
+			return []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("192.0.2.7"),
+				netip.MustParseAddr("10.0.0.1")}, nil
 		},
 	}
 }
@@ -53,7 +54,8 @@ func render(c *Config) string {
 		fmt.Fprintf(&b, "http %s\n", c.HTTP)
 	}
 	for _, g := range c.Document.Groups {
-		fmt.Fprintf(&b, "%s %v on %q %s announce %+v%s\n", g.Name, g.Addresses, g.Interface, g.Placement, g.Announce, renderVRRP(g))
+		fmt.Fprintf(&b, "%s %v on %q %s announce %+v%s\n",
+			g.Name, g.Addresses, g.Interface, g.Placement, g.Announce, renderVRRP(g))
 	}
 	b.WriteString(renderRest(c.Document))
 	return b.String()
@@ -66,7 +68,8 @@ func renderVRRP(g fsm.Group) string {
 		if v.AlsoV2 {
 			b.WriteString(" and 2")
 		}
-		fmt.Fprintf(&b, " priority %d interval %s checksum %s outranked %s", v.Priority, v.Interval, v.Checksum, v.Outranked)
+		fmt.Fprintf(&b, " priority %d interval %s checksum %s outranked %s",
+			v.Priority, v.Interval, v.Checksum, v.Outranked)
 		if v.Password != "" {
 			fmt.Fprintf(&b, " password %q", v.Password)
 		}
@@ -93,7 +96,8 @@ func TestGolden(t *testing.T) {
 		name := strings.TrimSuffix(f, ".yaml")
 		t.Run(name, func(t *testing.T) {
 			cfg, err := host().Parse(f, text)
-			wantOK := strings.HasPrefix(name, "ok-") || strings.HasPrefix(name, "warn-") || strings.HasPrefix(name, "typed-")
+			wantOK := strings.HasPrefix(name, "ok-") || strings.HasPrefix(name, "warn-") ||
+				strings.HasPrefix(name, "typed-")
 			if wantOK != (err == nil) {
 				t.Fatalf("Parse: error %v", err)
 			}
@@ -170,10 +174,13 @@ func TestHostDefaults(t *testing.T) {
 	}{
 		{"first private", Host{name("a"), addrs("192.0.2.1", "10.0.0.1", "10.0.0.9"), nil}, ""},
 		{"a left VIP is not the own address", Host{name("a"), addrs("10.0.0.200", "10.0.0.1"), nil}, ""},
-		{"no private address", Host{name("a"), addrs("192.0.2.1"), nil}, "this host has no private address; add address:"},
-		{"another private address", Host{name("a"), addrs("10.0.0.9"), nil}, "got 10.0.0.9:7950; set address to this node's entry in peers"},
+		{"no private address", Host{name("a"), addrs("192.0.2.1"), nil},
+			"this host has no private address; add address:"},
+		{"another private address", Host{name("a"), addrs("10.0.0.9"), nil},
+			"got 10.0.0.9:7950; set address to this node's entry in peers"},
 		{"addresses fail", Host{name("a"), func() ([]netip.Addr, error) { return nil, fails }, nil}, "no such thing"},
-		{"host name fails", Host{func() (string, error) { return "", fails }, addrs("10.0.0.1"), nil}, "node: is not set, and the hostname cannot be read: no such thing; add node: NAME"},
+		{"host name fails", Host{func() (string, error) { return "", fails }, addrs("10.0.0.1"), nil},
+			"node: is not set, and the hostname cannot be read: no such thing; add node: NAME"},
 		{"host name is no node name", Host{name("a b"), addrs("10.0.0.1"), nil}, "got a b; add node: NAME"},
 	}
 	for _, tt := range tests {
@@ -217,7 +224,8 @@ func TestLoad(t *testing.T) {
 // period. Otherwise no voter would grant the node a lease.
 func TestMaxHold(t *testing.T) {
 	for _, extra := range []string{"", "lease: 30s\n", "fence: lifetime\n", "fence: lifetime\nlease: 30s\n"} {
-		text := "cluster: prod\npeers: [10.0.0.1:7950]\nkey_file: /k\n" + extra + "vips: {web: {addresses: [10.0.0.200/24]}}\n"
+		text := "cluster: prod\npeers: [10.0.0.1:7950]\nkey_file: /k\n" + extra +
+			"vips: {web: {addresses: [10.0.0.200/24]}}\n"
 		cfg := must.Get(host().Parse("q.yaml", []byte(text)))(t)
 		if hold := cfg.Lease + cfg.Grace(); cfg.Document.MaxHold < hold || cfg.Document.MaxHold < 5*time.Second {
 			t.Errorf("%q: max hold %s, lease and grace %s", extra, cfg.Document.MaxHold, hold)
@@ -250,7 +258,8 @@ func checkConfig(t *testing.T, c *Config) {
 	case ElectRaft:
 		checkClustered(t, c)
 	case ElectVRRP:
-		if c.Address.IsValid() || c.Peers != nil || c.KeyFile != "" || c.TLS != nil || c.DataDir != "" || c.Lease != 0 || c.Renew != 0 || c.Fence != 0 {
+		if c.Address.IsValid() || c.Peers != nil || c.KeyFile != "" || c.TLS != nil || c.DataDir != "" ||
+			c.Lease != 0 || c.Renew != 0 || c.Fence != 0 {
 			t.Errorf("something of a cluster: %+v", c)
 		}
 	default:
@@ -300,7 +309,8 @@ func checkClustered(t *testing.T, c *Config) {
 	if own != 1 {
 		t.Errorf("own address %s is %d times in %v", c.Address, own, c.Peers)
 	}
-	if c.Lease < 50*time.Millisecond || c.Lease > 30*time.Second || c.Renew < 5*time.Millisecond || 2*c.Renew > c.Lease {
+	if c.Lease < 50*time.Millisecond || c.Lease > 30*time.Second || c.Renew < 5*time.Millisecond ||
+		2*c.Renew > c.Lease {
 		t.Errorf("lease %s renew %s", c.Lease, c.Renew)
 	}
 	if c.Fence == Lifetime && c.Lease < 3*time.Second {
@@ -312,15 +322,22 @@ func checkClustered(t *testing.T, c *Config) {
 // non-default port or a public address.
 func TestNodeAddressFoundInPeers(t *testing.T) {
 	for peer, on := range map[string][]string{
-		"10.0.0.2:7960": {"192.168.1.5", "10.0.0.2"}, "198.51.100.2:7950": {"198.51.100.2"}, "10.0.0.2:7950": {"10.0.0.2"},
+		"10.0.0.2:7960":     {"192.168.1.5", "10.0.0.2"},
+		"198.51.100.2:7950": {"198.51.100.2"},
+		"10.0.0.2:7950":     {"10.0.0.2"},
 	} {
-		host := Host{Name: func() (string, error) { return "n2", nil }, Addresses: func() (all []netip.Addr, err error) {
-			for _, a := range on {
-				all = append(all, netip.MustParseAddr(a))
-			}
-			return all, nil
-		}}
-		cfg, err := host.Parse("q.yaml", fmt.Appendf(nil, "cluster: c\nkey_file: /k\npeers: [10.0.0.7:7950, %s, 10.0.0.9:7950]\nvips:\n  web: {interface: eth0, addresses: [10.0.0.200/24]}\n", peer))
+		host := Host{
+			Name: func() (string, error) { return "n2", nil },
+			Addresses: func() (all []netip.Addr, err error) {
+				for _, a := range on {
+					all = append(all, netip.MustParseAddr(a))
+				}
+				return all, nil
+			},
+		}
+		cfg, err := host.Parse("q.yaml",
+			fmt.Appendf(nil, "cluster: c\nkey_file: /k\npeers: [10.0.0.7:7950, %s, 10.0.0.9:7950]\nvips:\n  web: {interface: eth0, addresses: [10.0.0.200/24]}\n",
+				peer))
 		if err != nil || cfg.Address.String() != peer {
 			t.Errorf("on a host with %v: %v, %v; want %s", on, cfg, err, peer)
 		}
@@ -329,7 +346,8 @@ func TestNodeAddressFoundInPeers(t *testing.T) {
 
 // An empty mapping in the place of any value is accepted or refused, and never causes a panic.
 func TestEmptyMappingAsValue(t *testing.T) {
-	for _, key := range []string{"addresses: {}", "routes: {}", "rules: {}", "track_interfaces: {}", "checks: {}", "vrrp: {id: 1, unicast: {}}"} {
+	for _, key := range []string{"addresses: {}", "routes: {}", "rules: {}", "track_interfaces: {}", "checks: {}",
+		"vrrp: {id: 1, unicast: {}}"} {
 		text := "vips: {web: {" + key + "}}"
 		if _, err := ParseDocument("quorate.yaml", []byte(text)); err == nil {
 			t.Errorf("%s: a group without addresses is accepted", text)

@@ -33,7 +33,8 @@ func (p Problem) String() string {
 // checkDocumentOnly validates a file from which only the cluster configuration is used.
 func (c *checker) checkDocumentOnly() {
 	if c.cfg.Election == ElectVRRP {
-		c.reject(c.root.child("election"), "standalone VRRP routers have no cluster configuration", "edit vips in the configuration file of each router")
+		c.reject(c.root.child("election"), "standalone VRRP routers have no cluster configuration",
+			"edit vips in the configuration file of each router")
 		return
 	}
 	c.checkTiming()
@@ -57,12 +58,19 @@ const (
 // exceeds.
 func SizeProblems(doc *fsm.Document) (out []Problem) {
 	if groups := len(doc.Groups); groups > MaxGroups {
-		out = append(out, Problem{Path: "vips", Text: fmt.Sprintf("has %d groups, but a cluster supports at most %d", groups, MaxGroups),
-			Hint: "merge groups whose VIPs can move together, or move some groups to another cluster"})
+		out = append(out, Problem{
+			Path: "vips",
+			Text: fmt.Sprintf("has %d groups, but a cluster supports at most %d", groups, MaxGroups),
+			Hint: "merge groups whose VIPs can move together, or move some groups to another cluster",
+		})
 	}
 	if addresses := len(doc.Addrs()) + countVirtualMACs(doc); addresses > maxAddresses {
-		out = append(out, Problem{Path: "vips", Hint: "move some groups to another cluster",
-			Text: fmt.Sprintf("has %d addresses including virtual MAC addresses, but the fence supports at most %d per host", addresses, maxAddresses)})
+		out = append(out, Problem{
+			Path: "vips",
+			Hint: "move some groups to another cluster",
+			Text: fmt.Sprintf("has %d addresses including virtual MAC addresses, but the fence supports at most %d per host",
+				addresses, maxAddresses),
+		})
 	}
 	return out
 }
@@ -139,7 +147,9 @@ func ParsePart(part, name string, b []byte) (doc fsm.Document, locate func(probl
 
 // ParseDocumentWithPositions is like ParseDocument, and also returns a function that prefixes a
 // problem reported by a node with the file name, line and column of the key concerned.
-func ParseDocumentWithPositions(name string, b []byte) (doc fsm.Document, locate func(problem string) string, err error) {
+func ParseDocumentWithPositions(
+	name string, b []byte,
+) (doc fsm.Document, locate func(problem string) string, err error) {
 	r := &yamlfile.Report{File: yamlfile.File{Name: name}, EmptyFileHint: "add vips with at least one group"}
 	cfg, err := parseAndCheck(r, b, Host{}, true)
 	if err != nil {
@@ -171,22 +181,32 @@ func Warnings(doc fsm.Document) []Problem {
 		}
 		path := "checks." + k.Name
 		if !used[k.Name] {
-			out = append(out, Problem{Path: path, Text: "no group uses this health check, so it has no effect",
-				Hint: "add checks: [" + k.Name + "] to a group, or remove the health check"})
+			out = append(out, Problem{
+				Path: path,
+				Text: "no group uses this health check, so it has no effect",
+				Hint: "add checks: [" + k.Name + "] to a group, or remove the health check",
+			})
 		}
 		if k.Timeout > k.Interval {
-			out = append(out, Problem{Path: path + ".timeout", Value: FormatDuration(k.Timeout),
-				Text: fmt.Sprintf("is longer than the interval (%s), so a slow run delays the next one", FormatDuration(k.Interval)),
-				Hint: "use " + FormatDuration(k.Interval) + " or less, or increase the interval"})
+			out = append(out, Problem{
+				Path:  path + ".timeout",
+				Value: FormatDuration(k.Timeout),
+				Text: fmt.Sprintf("is longer than the interval (%s), so a slow run delays the next one",
+					FormatDuration(k.Interval)),
+				Hint: "use " + FormatDuration(k.Interval) + " or less, or increase the interval",
+			})
 		}
 	}
 	for _, g := range doc.Groups {
 		for _, name := range g.Checks {
 			if addr := targets[name]; slices.Contains(g.Addrs(), addr) {
-				out = append(out, Problem{Path: "checks." + name, Value: addr.String(),
+				out = append(out, Problem{
+					Path:  "checks." + name,
+					Value: addr.String(),
 					Text: "probes a VIP of group " + g.Name + ", so every node tests the owner's service instead of " +
 						"its own, and all nodes fail together",
-					Hint: "use 127.0.0.1 or another address that is local on every host"})
+					Hint: "use 127.0.0.1 or another address that is local on every host",
+				})
 			}
 		}
 		out = append(out, groupWarnings(g)...)
@@ -224,7 +244,8 @@ func groupWarnings(g fsm.Group) []Problem {
 	if g.Placement < fsm.PlacementPriority || g.Placement == fsm.PlacementSpread {
 		for _, name := range slices.Sorted(maps.Keys(g.Priority)) {
 			if g.Priority[name] != 0 {
-				warn("priority", fmt.Sprintf("has no effect with placement: %s, except that priority 0 excludes a node", max(g.Placement, fsm.PlacementLeader)), "",
+				warn("priority", fmt.Sprintf("has no effect with placement: %s, except that priority 0 excludes a node",
+					max(g.Placement, fsm.PlacementLeader)), "",
 					"set placement: priority, or list only the nodes with priority 0")
 				break
 			}
@@ -235,13 +256,18 @@ func groupWarnings(g fsm.Group) []Problem {
 			"set placement: spread, or remove the key")
 	}
 	if g.WhenAllFail == fsm.AllFailRelease && len(g.Checks) == 0 && len(g.TrackInterfaces) == 0 {
-		warn("when_all_fail", "has no effect, because the group has no checks or track_interfaces", g.WhenAllFail.String(),
+		warn("when_all_fail", "has no effect, because the group has no checks or track_interfaces",
+			g.WhenAllFail.String(),
 			"add a health check or a tracked interface, or remove the key")
 	}
 	for _, t := range g.TrackInterfaces {
 		if t.Interface == g.Interface {
-			out = append(out, Problem{Path: trackPath(g.Name, t.Interface), Value: t.Interface, Hint: "remove it",
-				Text: "is the group's own interface, which is always tracked"})
+			out = append(out, Problem{
+				Path:  trackPath(g.Name, t.Interface),
+				Value: t.Interface,
+				Hint:  "remove it",
+				Text:  "is the group's own interface, which is always tracked",
+			})
 		}
 	}
 	return out
@@ -266,10 +292,12 @@ func CheckDocument(cfg *Config, doc fsm.Document, links []Link, worstFailover ti
 		}
 		h.checkGroup(g, used)
 		if g.KeepOnFailover > 0 && cfg.Fence == Lifetime {
-			h.add("vips."+g.Name+".keep_connections_on_failover", "cannot be used on a node with fence: lifetime, which cannot relay connections",
+			h.add("vips."+g.Name+".keep_connections_on_failover",
+				"cannot be used on a node with fence: lifetime, which cannot relay connections",
 				"", "remove the key, use fence: bpf, or give this node priority 0")
 		}
-		if text, hint := CheckAdvertInterval(g.VRRP, worstFailover); worstFailover > 0 && g.VRRP.Version == 3 && text != "" {
+		if text, hint := CheckAdvertInterval(g.VRRP, worstFailover); worstFailover > 0 && g.VRRP.Version == 3 &&
+			text != "" {
 			h.add("vips."+g.Name+".vrrp.interval", text, "", hint)
 		}
 	}

@@ -25,9 +25,11 @@ import (
 func renderRest(d fsm.Document) string {
 	var b strings.Builder
 	for _, k := range d.Checks {
-		fmt.Fprintf(&b, "check %s every %s timeout %s rise %d fall %d weight %d:", k.Name, k.Interval, k.Timeout, k.Rise, k.Fall, k.Weight)
+		fmt.Fprintf(&b, "check %s every %s timeout %s rise %d fall %d weight %d:",
+			k.Name, k.Interval, k.Timeout, k.Rise, k.Fall, k.Weight)
 		if h := k.HTTP; h != nil {
-			fmt.Fprintf(&b, " http %s host %q status %d-%d match %q ca %q insecure=%v", h.URL, h.Host, h.StatusMin, h.StatusMax, h.Match, h.CA, h.Insecure)
+			fmt.Fprintf(&b, " http %s host %q status %d-%d match %q ca %q insecure=%v",
+				h.URL, h.Host, h.StatusMin, h.StatusMax, h.Match, h.CA, h.Insecure)
 		}
 		if c := k.Command; c != nil {
 			fmt.Fprintf(&b, " command %q user %q", c.Argv, c.User)
@@ -35,7 +37,8 @@ func renderRest(d fsm.Document) string {
 		if f := k.File; f != nil {
 			fmt.Fprintf(&b, " file %s match %q", f.Path, f.Match)
 		}
-		for _, s := range []struct{ kind, what string }{{"tcp", k.TCP}, {"icmp", k.ICMP}, {"process", k.Process}, {"systemd", k.Systemd}} {
+		for _, s := range []struct{ kind, what string }{{"tcp", k.TCP}, {"icmp", k.ICMP}, {"process", k.Process},
+			{"systemd", k.Systemd}} {
 			if s.what != "" {
 				fmt.Fprintf(&b, " %s %s", s.kind, s.what)
 			}
@@ -81,14 +84,17 @@ func renderReach(g fsm.Group) string {
 	var b strings.Builder
 	for _, p := range g.Addresses {
 		if s, special := g.Specs[p.Addr()]; special {
-			fmt.Fprintf(&b, "%s: %s on %q scope %s label %q noprefixroute=%v unadvertised=%v\n", g.Name, p, s.Interface, s.Scope, s.Label, s.NoPrefixRoute, s.Unadvertised)
+			fmt.Fprintf(&b, "%s: %s on %q scope %s label %q noprefixroute=%v unadvertised=%v\n",
+				g.Name, p, s.Interface, s.Scope, s.Label, s.NoPrefixRoute, s.Unadvertised)
 		}
 	}
 	for _, r := range g.Routes {
-		fmt.Fprintf(&b, "%s: route to %s via %s on %q source %s table %d metric %d onlink=%v\n", g.Name, r.To, r.Via, r.Interface, r.Source, r.Table, r.Metric, r.OnLink)
+		fmt.Fprintf(&b, "%s: route to %s via %s on %q source %s table %d metric %d onlink=%v\n",
+			g.Name, r.To, r.Via, r.Interface, r.Source, r.Table, r.Metric, r.OnLink)
 	}
 	for _, r := range g.Rules {
-		fmt.Fprintf(&b, "%s: rule from %s to %s in %q mark %d table %d priority %d\n", g.Name, r.From, r.To, r.Interface, r.Mark, r.Table, r.Priority)
+		fmt.Fprintf(&b, "%s: rule from %s to %s in %q mark %d table %d priority %d\n",
+			g.Name, r.From, r.To, r.Interface, r.Mark, r.Table, r.Priority)
 	}
 	if g.KeepConnections {
 		fmt.Fprintf(&b, "%s: keeps connections\n", g.Name)
@@ -162,7 +168,8 @@ func TestRender(t *testing.T) {
 	all := must.Get(os.ReadFile(allKeys))(t)
 	files := maps.Collect(samples.Read(t, "testdata").Files(t, "*.yaml"))
 	files[allKeys] = all
-	same := append([]cmp.Option{cmpopts.IgnoreUnexported(Config{}), cmpopts.IgnoreFields(Config{}, "Warnings", "Taken"), cmpopts.EquateComparable(netip.AddrPort{})}, sameDocument[1:]...)
+	same := append([]cmp.Option{cmpopts.IgnoreUnexported(Config{}), cmpopts.IgnoreFields(Config{}, "Warnings", "Taken"),
+		cmpopts.EquateComparable(netip.AddrPort{})}, sameDocument[1:]...)
 	for f, b := range files {
 		want, err := host().Parse(f, b)
 		if err != nil {
@@ -220,24 +227,52 @@ func TestParseDocument(t *testing.T) {
 		want       string        // the error
 	}{
 		{name: "vips alone", text: oneGroup, hold: 5 * time.Second},
-		{name: "checks and hooks", text: "checks: {a: {process: a}}\nhooks: {fault: [/x]}\nvips: {web: {addresses: [10.0.0.200/24], checks: [a]}}\n", hold: 5 * time.Second},
-		{name: "what is of a node is left out", text: "cluster: other\nnode: n9\naddress: 10.0.0.9:1\npeers: []\nkey_file: relative\n" + oneGroup, hold: 5 * time.Second},
+		{
+			name: "checks and hooks",
+			text: "checks: {a: {process: a}}\nhooks: {fault: [/x]}\nvips: {web: {addresses: [10.0.0.200/24], checks: [a]}}\n",
+			hold: 5 * time.Second,
+		},
+		{
+			name: "what is of a node is left out",
+			text: "cluster: other\nnode: n9\naddress: 10.0.0.9:1\npeers: []\nkey_file: relative\n" + oneGroup,
+			hold: 5 * time.Second,
+		},
 		{name: "a longer lease", text: "lease: 20s\nfence: lifetime\n" + oneGroup, hold: 21500 * time.Millisecond},
-		{name: "adverts are for the nodes to judge", text: "vips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 1, interval: 10ms}}}\n", hold: 5 * time.Second},
-		{name: "a lease out of bounds", text: "lease: 1ms\n" + oneGroup, want: "d.yaml:1:8: lease: must be 50ms to 30s"},
+		{
+			name: "adverts are for the nodes to judge",
+			text: "vips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 1, interval: 10ms}}}\n",
+			hold: 5 * time.Second,
+		},
+		{
+			name: "a lease out of bounds",
+			text: "lease: 1ms\n" + oneGroup,
+			want: "d.yaml:1:8: lease: must be 50ms to 30s",
+		},
 		{name: "an unknown key", text: "vip: {}\n", want: "d.yaml:1:1: vip: unknown key; did you mean vips?"},
 		{name: "nothing", text: "# nothing\n", want: "d.yaml: the file is empty; add vips with at least one group"},
-		{name: "no groups", text: "checks: {}\n", want: "d.yaml:1:1: vips: required; define at least one group; apply replaces all existing groups, and vips: {} removes them"},
+		{
+			name: "no groups",
+			text: "checks: {}\n",
+			want: "d.yaml:1:1: vips: required; define at least one group; apply replaces all existing groups, and vips: {} removes them",
+		},
 		{name: "not a mapping", text: "[]\n", want: "d.yaml:1:1: must be a mapping"},
-		{name: "too long", text: oneGroup + strings.Repeat("# more\n", yamlfile.MaxFile/7), want: "the file is larger than 1048576 bytes"},
-		{name: "a router of its own", text: "election: vrrp\nvips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 1}}}\n",
-			want: "d.yaml:1:11: election: standalone VRRP routers have no cluster configuration, got vrrp; edit vips in the configuration file of each router"},
+		{
+			name: "too long",
+			text: oneGroup + strings.Repeat("# more\n", yamlfile.MaxFile/7),
+			want: "the file is larger than 1048576 bytes",
+		},
+		{
+			name: "a router of its own",
+			text: "election: vrrp\nvips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 1}}}\n",
+			want: "d.yaml:1:11: election: standalone VRRP routers have no cluster configuration, got vrrp; edit vips in the configuration file of each router",
+		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			doc, err := ParseDocument("d.yaml", []byte(tt.text))
 			if tt.want != "" {
-				if err == nil || !strings.HasPrefix(err.Error(), tt.want) && !strings.Contains(err.Error(), ": "+tt.want) {
+				if err == nil || !strings.HasPrefix(err.Error(), tt.want) &&
+					!strings.Contains(err.Error(), ": "+tt.want) {
 					t.Fatalf("error %v, want %s", err, tt.want)
 				}
 				checkErrors(t, err, "d.yaml")
@@ -291,8 +326,9 @@ checks:
 
 func TestCheckDocument(t *testing.T) {
 	links := []Link{link("lo", "127.0.0.1/8"), link("eth0", "10.0.0.1/24")}
-	doc := must.Get(ParseDocument("d.yaml", []byte("vips:\n  web: {addresses: [10.0.0.200/24, 10.9.0.200/24], track_interfaces: [eth1], vrrp: {id: 1, interval: 100ms}}\n"+
-		"  two: {addresses: [10.0.0.201/24], vrrp: {id: 2, version: 2, interval: 1s}}\n")))(t)
+	doc := must.Get(ParseDocument("d.yaml",
+		[]byte("vips:\n  web: {addresses: [10.0.0.200/24, 10.9.0.200/24], track_interfaces: [eth1], vrrp: {id: 1, interval: 100ms}}\n"+
+			"  two: {addresses: [10.0.0.201/24], vrrp: {id: 2, version: 2, interval: 1s}}\n")))(t)
 	want := []string{
 		"vips.web.track_interfaces[eth1]: no such interface on this host, got eth1; use one of eth0, or remove it: a missing interface counts as down",
 		"vips.web.addresses[10.9.0.200]: is not in any subnet of this host (10.0.0.0/24 on eth0), got 10.9.0.200/24; set interface to the one that faces the clients (eth0), or correct the address",
@@ -308,7 +344,9 @@ func TestCheckDocument(t *testing.T) {
 		t.Errorf("(-want +got)\n%s", d)
 	}
 	got := show(CheckDocument(&Config{}, doc, links, WorstFailover(DefaultLease, (&Config{Fence: BPF}).Grace())))
-	if len(got) != len(want)+1 || !strings.HasPrefix(got[2], "vips.web.vrrp.interval: with adverts every 100ms, an external backup router takes over") {
+	if len(got) != len(want)+1 ||
+		!strings.HasPrefix(got[2],
+			"vips.web.vrrp.interval: with adverts every 100ms, an external backup router takes over") {
 		t.Errorf("with a lease: %q", got)
 	}
 }

@@ -87,7 +87,8 @@ func (k *key) description() string {
 	if len(k.choices) > 0 {
 		choices = joinWithOr(k.choiceNames())
 	}
-	facts := humanize.JoinNonEmpty("; ", required, choices, k.describeConstraints(), humanize.Prefixed("default: ", k.describeDefault()))
+	facts := humanize.JoinNonEmpty("; ", required, choices, k.describeConstraints(),
+		humanize.Prefixed("default: ", k.describeDefault()))
 	return k.docSentence() + humanize.Parenthesize(facts)
 }
 

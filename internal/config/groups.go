@@ -79,11 +79,14 @@ func trackPath(group, device string) string {
 
 // checkAddressSpec validates the interface, advertise and label settings of one VIP.
 func (c *checker) checkAddressSpec(group, item *value, a netip.Addr) {
-	if v := item.child("address"); a.IsLinkLocalUnicast() && group.child("interface").isAbsent() && item.child("interface").isAbsent() {
-		c.reject(v, "is a link-local address, so its interface cannot be derived from the subnet", "set interface in the group")
+	if v := item.child("address"); a.IsLinkLocalUnicast() && group.child("interface").isAbsent() &&
+		item.child("interface").isAbsent() {
+		c.reject(v, "is a link-local address, so its interface cannot be derived from the subnet",
+			"set interface in the group")
 	}
 	if v := item.child("advertise"); v.isValid() && v.parsed == false && group.child("vrrp").isAbsent() {
-		c.reject(v, "applies only to VRRP adverts, which this group does not send", "remove the key, or add vrrp: {id: …} to the group")
+		c.reject(v, "applies only to VRRP adverts, which this group does not send",
+			"remove the key, or add vrrp: {id: …} to the group")
 	}
 	label := item.child("label")
 	own, _ := item.child("interface").parsed.(string)
@@ -97,18 +100,21 @@ func (c *checker) checkAddressSpec(group, item *value, a netip.Addr) {
 func (c *checker) checkPlacement(group *value, g *fsm.Group) {
 	if p := group.child("priority"); p.isValid() && len(p.items) == 0 {
 		c.reject(p, "lists no nodes",
-			fmt.Sprintf("use a mapping such as {n1: 150, n2: 100}, or omit the key for %d on every node", fsm.DefaultNodePriority))
+			fmt.Sprintf("use a mapping such as {n1: 150, n2: 100}, or omit the key for %d on every node",
+				fsm.DefaultNodePriority))
 	}
 	for _, v := range group.child("priority").items {
 		if _, named := g.Priority[c.cfg.Node]; !named && c.cfg.Node != "" && values.SameHost(v.name, c.cfg.Node) {
-			c.warn(v, "does not apply to this node, whose name is "+c.cfg.Node+", so this is not its priority", "use "+c.cfg.Node)
+			c.warn(v, "does not apply to this node, whose name is "+c.cfg.Node+", so this is not its priority",
+				"use "+c.cfg.Node)
 		}
 	}
 	p := group.child("preempt")
 	preempts := p.isValid() && g.Preempt.Yes
 	if preempts && g.Placement == fsm.PlacementLeader && group.child("placement").state != stateInvalid {
-		c.reject(p, "cannot be combined with placement: leader, because every leader election would move the group", "remove the key, set placement: priority with "+
-			"priorities such as priority: {n1: 150, n2: 100}, or set placement: spread")
+		c.reject(p, "cannot be combined with placement: leader, because every leader election would move the group",
+			"remove the key, set placement: priority with "+
+				"priorities such as priority: {n1: 150, n2: 100}, or set placement: spread")
 	}
 }
 
@@ -156,6 +162,7 @@ func (c *checker) resolveRoute(item *value, r *fsm.Route) {
 		r.To = netip.PrefixFrom(netip.IPv4Unspecified(), 0)
 	}
 	if r.Via.IsLinkLocalUnicast() && item.child("interface").isAbsent() {
-		c.reject(via, "is a link-local address, so its interface cannot be derived from the subnet", "set interface in the route")
+		c.reject(via, "is a link-local address, so its interface cannot be derived from the subnet",
+			"set interface in the route")
 	}
 }

@@ -51,7 +51,8 @@ func TestInterfacesFor(t *testing.T) {
 }
 
 func TestCheckHost(t *testing.T) {
-	base := []Link{link("lo", "127.0.0.1/8", "::1/128"), link("eth0", "10.0.0.1/24", "fe80::1/64"), link("eth1", "10.1.0.1/24", "2001:db8::1/64")}
+	base := []Link{link("lo", "127.0.0.1/8", "::1/128"), link("eth0", "10.0.0.1/24", "fe80::1/64"),
+		link("eth1", "10.1.0.1/24", "2001:db8::1/64")}
 	with := func(l ...Link) []Link { return append(append([]Link{}, base...), l...) }
 	tests := []struct {
 		name, top, vips string
@@ -60,42 +61,120 @@ func TestCheckHost(t *testing.T) {
 	}{
 		{name: "all here", vips: "web: {addresses: [10.0.0.200/24, 2001:db8::200/64], vrrp: {id: 51}}", links: base},
 		{name: "interface written", vips: "web: {addresses: [172.16.0.200/24], interface: eth1}", links: base},
-		{name: "left of an earlier life", vips: "web: {addresses: [10.0.0.200/24]}", links: with(link("eth2", "10.0.0.200/24 left"))},
-		{name: "a VIP of the file on another device, from a running daemon", vips: "web: {addresses: [10.0.0.200/24]}\n  db: {addresses: [10.0.0.201/24], interface: eth1}", links: with(link("eth1", "10.0.0.201/24 left"))},
-		{name: "a network of the host on another device, from DHCP", vips: "web: {addresses: [10.0.0.200/24]}", links: with(link("eth1", "10.0.0.9/24 left")),
-			want: "matches the subnets of eth0 and eth1"},
-		{name: "outside every network", vips: "web: {addresses: [172.16.0.200/24]}", links: base,
-			want: "q.yaml:6:21: vips.web.addresses[172.16.0.200]: is not in any subnet of this host (10.0.0.0/24 on eth0, fe80::/64 on eth0, 10.1.0.0/24 on eth1, 2001:db8::/64 on eth1), got 172.16.0.200/24; set interface to the one that faces the clients (eth0, eth1), or correct the address"},
-		{name: "no such device", vips: "web: {addresses: [10.0.0.200/24], interface: eth9}", links: base,
-			want: "q.yaml:6:48: vips.web.interface: no such interface on this host, got eth9; use one of eth0, eth1, or omit the key if the interface names differ between nodes"},
-		{name: "own address elsewhere", top: "address: 10.0.0.2:7950\n", vips: "web: {addresses: [10.0.0.200/24]}", links: base,
-			want: "q.yaml:4:10: address: is not an address of this host, got 10.0.0.2; set address to this host's entry in peers; its addresses are 10.0.0.1, fe80::1, 10.1.0.1, 2001:db8::1"},
-		{name: "address of the host itself", vips: "web: {addresses: [10.1.0.1/24]}", links: base,
-			want: "q.yaml:6:21: vips.web.addresses[10.1.0.1]: is statically configured on this host, on interface eth1, got 10.1.0.1/24; give the group an address that is not configured on any host, or remove it with: ip address del 10.1.0.1/24 dev eth1"},
-		{name: "one id, one device in the end", vips: "web: {addresses: [10.0.0.200/24], vrrp: {id: 51}}\n  db: {addresses: [10.9.0.200/24], interface: eth0, vrrp: {id: 51}}", links: base,
-			want: "q.yaml:7:64: vips.db.vrrp.id: VRRP id 51 is already used on interface eth0 by group web; give each group its own id, or merge the two groups"},
-		{name: "a virtual MAC address above a macvlan", vips: "web: {addresses: [10.7.0.200/24, 10.7.0.201/24], vrrp: {id: 51}, vmac: true}",
+		{
+			name:  "left of an earlier life",
+			vips:  "web: {addresses: [10.0.0.200/24]}",
+			links: with(link("eth2", "10.0.0.200/24 left")),
+		},
+		{
+			name:  "a VIP of the file on another device, from a running daemon",
+			vips:  "web: {addresses: [10.0.0.200/24]}\n  db: {addresses: [10.0.0.201/24], interface: eth1}",
+			links: with(link("eth1", "10.0.0.201/24 left")),
+		},
+		{
+			name:  "a network of the host on another device, from DHCP",
+			vips:  "web: {addresses: [10.0.0.200/24]}",
+			links: with(link("eth1", "10.0.0.9/24 left")),
+			want:  "matches the subnets of eth0 and eth1",
+		},
+		{
+			name:  "outside every network",
+			vips:  "web: {addresses: [172.16.0.200/24]}",
+			links: base,
+			want:  "q.yaml:6:21: vips.web.addresses[172.16.0.200]: is not in any subnet of this host (10.0.0.0/24 on eth0, fe80::/64 on eth0, 10.1.0.0/24 on eth1, 2001:db8::/64 on eth1), got 172.16.0.200/24; set interface to the one that faces the clients (eth0, eth1), or correct the address",
+		},
+		{
+			name:  "no such device",
+			vips:  "web: {addresses: [10.0.0.200/24], interface: eth9}",
+			links: base,
+			want:  "q.yaml:6:48: vips.web.interface: no such interface on this host, got eth9; use one of eth0, eth1, or omit the key if the interface names differ between nodes",
+		},
+		{
+			name:  "own address elsewhere",
+			top:   "address: 10.0.0.2:7950\n",
+			vips:  "web: {addresses: [10.0.0.200/24]}",
+			links: base,
+			want:  "q.yaml:4:10: address: is not an address of this host, got 10.0.0.2; set address to this host's entry in peers; its addresses are 10.0.0.1, fe80::1, 10.1.0.1, 2001:db8::1",
+		},
+		{
+			name:  "address of the host itself",
+			vips:  "web: {addresses: [10.1.0.1/24]}",
+			links: base,
+			want:  "q.yaml:6:21: vips.web.addresses[10.1.0.1]: is statically configured on this host, on interface eth1, got 10.1.0.1/24; give the group an address that is not configured on any host, or remove it with: ip address del 10.1.0.1/24 dev eth1",
+		},
+		{
+			name:  "one id, one device in the end",
+			vips:  "web: {addresses: [10.0.0.200/24], vrrp: {id: 51}}\n  db: {addresses: [10.9.0.200/24], interface: eth0, vrrp: {id: 51}}",
+			links: base,
+			want:  "q.yaml:7:64: vips.db.vrrp.id: VRRP id 51 is already used on interface eth0 by group web; give each group its own id, or merge the two groups",
+		},
+		{
+			name:  "a virtual MAC address above a macvlan",
+			vips:  "web: {addresses: [10.7.0.200/24, 10.7.0.201/24], vrrp: {id: 51}, vmac: true}",
 			links: with(macvlan(link("mv0", "10.7.0.1/24"), "eth1")),
-			want:  "vips.web.vmac: needs a macvlan interface on top of mv0, which is itself a macvlan and cannot have one; remove vmac, or set interface: eth1 (the parent interface, which needs a host address for VRRP)"},
-		{name: "a virtual MAC address in a container", vips: "web: {addresses: [10.7.0.200/24], vrrp: {id: 51}, vmac: true}", links: with(macvlan(link("mv0", "10.7.0.1/24"), "?")),
-			want: "cannot have one; remove vmac"},
-		{name: "a macvlan without a virtual MAC address", vips: "web: {addresses: [10.7.0.200/24]}", links: with(macvlan(link("mv0", "10.7.0.1/24"), "eth1"))},
-		{name: "one id, two devices in one family", vips: "web: {addresses: [10.0.0.200/24, 10.1.0.200/24], vrrp: {id: 51}}", links: base,
-			want: "is on interface eth1, but other VIPs of the group are on eth0"},
-		{name: "tracked devices", vips: "web: {addresses: [10.0.0.200/24], track_interfaces: [eth1, {name: eth0, weight: -5}]}", links: base},
-		{name: "tracked devices not here", vips: "web: {addresses: [10.0.0.200/24], interface: eth9, track_interfaces: [eth1, {name: eth8, weight: -5}, eth7]}", links: base,
+			want:  "vips.web.vmac: needs a macvlan interface on top of mv0, which is itself a macvlan and cannot have one; remove vmac, or set interface: eth1 (the parent interface, which needs a host address for VRRP)",
+		},
+		{
+			name:  "a virtual MAC address in a container",
+			vips:  "web: {addresses: [10.7.0.200/24], vrrp: {id: 51}, vmac: true}",
+			links: with(macvlan(link("mv0", "10.7.0.1/24"), "?")),
+			want:  "cannot have one; remove vmac",
+		},
+		{
+			name:  "a macvlan without a virtual MAC address",
+			vips:  "web: {addresses: [10.7.0.200/24]}",
+			links: with(macvlan(link("mv0", "10.7.0.1/24"), "eth1")),
+		},
+		{
+			name:  "one id, two devices in one family",
+			vips:  "web: {addresses: [10.0.0.200/24, 10.1.0.200/24], vrrp: {id: 51}}",
+			links: base,
+			want:  "is on interface eth1, but other VIPs of the group are on eth0",
+		},
+		{
+			name:  "tracked devices",
+			vips:  "web: {addresses: [10.0.0.200/24], track_interfaces: [eth1, {name: eth0, weight: -5}]}",
+			links: base,
+		},
+		{
+			name:  "tracked devices not here",
+			vips:  "web: {addresses: [10.0.0.200/24], interface: eth9, track_interfaces: [eth1, {name: eth8, weight: -5}, eth7]}",
+			links: base,
 			want: "q.yaml:6:48: vips.web.interface: no such interface on this host, got eth9; use one of eth0, eth1, or omit the key if the interface names differ between nodes\n" +
 				"q.yaml:6:86: vips.web.track_interfaces[eth8]: no such interface on this host, got eth8; use one of eth0, eth1, or remove it: a missing interface counts as down\n" +
-				"q.yaml:6:105: vips.web.track_interfaces[eth7]: no such interface on this host, got eth7; use one of eth0, eth1, or remove it: a missing interface counts as down"},
-		{name: "another name of a device", vips: "web: {addresses: [172.16.0.200/24], interface: enp9s0, track_interfaces: [enp9s0], vrrp: {id: 51}}\n" +
-			"  db: {addresses: [172.16.0.201/24], interface: eth2, vrrp: {id: 51}}", links: with(Link{Name: "eth2", AltNames: []string{"enp9s0"}}),
-			want: "VRRP id 51 is already used on interface eth2 by group web"},
+				"q.yaml:6:105: vips.web.track_interfaces[eth7]: no such interface on this host, got eth7; use one of eth0, eth1, or remove it: a missing interface counts as down",
+		},
+		{
+			name: "another name of a device",
+			vips: "web: {addresses: [172.16.0.200/24], interface: enp9s0, track_interfaces: [enp9s0], vrrp: {id: 51}}\n" +
+				"  db: {addresses: [172.16.0.201/24], interface: eth2, vrrp: {id: 51}}",
+			links: with(Link{Name: "eth2", AltNames: []string{"enp9s0"}}),
+			want:  "VRRP id 51 is already used on interface eth2 by group web",
+		},
 		{name: "two devices without adverts", vips: "web: {addresses: [10.0.0.200/24, 10.1.0.200/24]}", links: base},
-		{name: "a witness needs no device", top: "role: witness\n", vips: "web: {addresses: [172.16.0.200/24], interface: eth9}", links: base},
-		{name: "never on this host", vips: "web: {addresses: [172.16.0.200/24], interface: eth9, priority: {n1: 0}}", links: base},
-		{name: "never on this host, which has it", vips: "web: {addresses: [10.1.0.1/24], priority: {n1: 0}}", links: base, want: "is statically configured on this host, on interface"},
-		{name: "no network at all", vips: "web: {addresses: [172.16.0.200/24]}", links: []Link{link("lo", "10.0.0.1/32")},
-			want: "is not in any subnet of this host (none)"},
+		{
+			name:  "a witness needs no device",
+			top:   "role: witness\n",
+			vips:  "web: {addresses: [172.16.0.200/24], interface: eth9}",
+			links: base,
+		},
+		{
+			name:  "never on this host",
+			vips:  "web: {addresses: [172.16.0.200/24], interface: eth9, priority: {n1: 0}}",
+			links: base,
+		},
+		{
+			name:  "never on this host, which has it",
+			vips:  "web: {addresses: [10.1.0.1/24], priority: {n1: 0}}",
+			links: base,
+			want:  "is statically configured on this host, on interface",
+		},
+		{
+			name:  "no network at all",
+			vips:  "web: {addresses: [172.16.0.200/24]}",
+			links: []Link{link("lo", "10.0.0.1/32")},
+			want:  "is not in any subnet of this host (none)",
+		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -123,8 +202,10 @@ func TestCheckHost(t *testing.T) {
 func TestCheckNode(t *testing.T) {
 	parse := func(address, more string) *Config {
 		t.Helper()
-		cfg := must.Get(host().Parse("q.yaml", []byte("cluster: prod\nnode: n1\naddress: 10.0.0.1:7950\npeers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]\nkey_file: /k\n"+more+
-			"vips:\n  web: {addresses: ["+address+"]}\n  db: {addresses: [10.9.0.200/24], interface: card1}\n")))(t)
+		cfg := must.Get(host().Parse("q.yaml",
+			[]byte("cluster: prod\nnode: n1\naddress: 10.0.0.1:7950\npeers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]\nkey_file: /k\n"+
+				more+
+				"vips:\n  web: {addresses: ["+address+"]}\n  db: {addresses: [10.9.0.200/24], interface: card1}\n")))(t)
 		return cfg
 	}
 	links := []Link{link("lo", "127.0.0.1/8"), link("eth0", "10.0.0.1/24", "10.0.0.7/24")}
@@ -137,9 +218,11 @@ func TestCheckNode(t *testing.T) {
 		links     []Link
 		want      string
 	}{
-		"a missing device":               {"10.0.0.200/24", "", links, ""},
-		"an address that is taken":       {"10.0.0.7/24", speaks, links, "is statically configured on this host, on interface"},
-		"an address on loopback":         {"10.0.0.9/24", "", answering, "add web to speaks_for if this host is a real server"},
+		"a missing device": {"10.0.0.200/24", "", links, ""},
+		"an address that is taken": {"10.0.0.7/24", speaks, links,
+			"is statically configured on this host, on interface"},
+		"an address on loopback": {"10.0.0.9/24", "", answering,
+			"add web to speaks_for if this host is a real server"},
 		"that of a real server":          {"10.0.0.9/24", speaks, real, ""},
 		"one from before the key":        {"10.0.0.9/24", "", real, ""},
 		"a real server that answers ARP": {"10.0.0.9/24", speaks, answering, "arp_ignore=1"},
@@ -148,7 +231,8 @@ func TestCheckNode(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			cfg := parse(tt.vip, tt.file)
-			if err := CheckNode(cfg, tt.links); tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
+			if err := CheckNode(cfg, tt.links); tt.want == "" && err != nil ||
+				tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
 				t.Errorf("CheckNode: %v, want %q", err, tt.want)
 			}
 			of := CheckGroups(cfg, tt.links).Error()
@@ -160,8 +244,9 @@ func TestCheckNode(t *testing.T) {
 }
 
 func TestCheckHostLoopbackCluster(t *testing.T) {
-	cfg := must.Get(host().Parse("q.yaml", []byte("cluster: c\naddress: 127.0.0.2:7950\npeers: [127.0.0.1:7950, 127.0.0.2:7950, 127.0.0.3:7950]\n"+
-		"key_file: /k\nvips: {web: {addresses: [10.0.0.200/24], interface: eth0}}\n")))(t)
+	cfg := must.Get(host().Parse("q.yaml",
+		[]byte("cluster: c\naddress: 127.0.0.2:7950\npeers: [127.0.0.1:7950, 127.0.0.2:7950, 127.0.0.3:7950]\n"+
+			"key_file: /k\nvips: {web: {addresses: [10.0.0.200/24], interface: eth0}}\n")))(t)
 	if err := CheckHost(cfg, []Link{link("lo", "127.0.0.1/8"), link("eth0")}); err != nil {
 		t.Error(err)
 	}
@@ -173,7 +258,11 @@ func TestCheckAdvertInterval(t *testing.T) {
 	for lease := 50 * time.Millisecond; lease <= maxLease; lease += 9 * time.Millisecond {
 		for _, fence := range []FenceKind{BPF, Lifetime} {
 			worst := WorstFailover(lease, (&Config{Fence: fence}).Grace())
-			for _, v := range []fsm.VRRP{{ID: 1, Version: 3, Priority: 1}, {ID: 1, Version: 3, Priority: 254}, {ID: 1, Version: 2, Priority: 254}} {
+			for _, v := range []fsm.VRRP{
+				{ID: 1, Version: 3, Priority: 1},
+				{ID: 1, Version: 3, Priority: 254},
+				{ID: 1, Version: 2, Priority: 254},
+			} {
 				step := 10 * time.Millisecond
 				if v.Version == 2 {
 					step = time.Second
@@ -225,27 +314,36 @@ func TestFenceKindString(t *testing.T) {
 func TestRouteConflictsWithHost(t *testing.T) {
 	p := netip.MustParsePrefix
 	eth0 := link("eth0", "10.0.0.1/24")
-	eth0.Routes = []fsm.Route{{To: p("10.0.0.0/24"), Table: 254}, {To: p("0.0.0.0/0"), Via: netip.MustParseAddr("10.0.0.254"), Table: 254},
-		{To: p("2001:db8::/32"), Via: netip.MustParseAddr("fe80::1"), Table: 254, Metric: 1024}}
+	eth0.Routes = []fsm.Route{
+		{To: p("10.0.0.0/24"), Table: 254},
+		{To: p("0.0.0.0/0"), Via: netip.MustParseAddr("10.0.0.254"), Table: 254},
+		{To: p("2001:db8::/32"), Via: netip.MustParseAddr("fe80::1"), Table: 254, Metric: 1024},
+	}
 	lo := link("lo", "127.0.0.1/8")
 	lo.Rules = []fsm.Rule{{From: p("10.0.0.200/32"), Table: 7, Priority: 100}}
 	for _, tt := range []struct{ group, want string }{
 		{"routes: [{to: default, via: 10.0.0.254}]", "conflicts with an existing route on this host,"},
 		{"routes: [{to: default, via: 10.0.0.254, metric: 5}]", ""},
 		{"routes: [{to: default, via: 10.0.0.254, table: 7}]", ""},
-		{"routes: [{to: '2001:db8::/32', via: 'fe80::2', interface: eth0}]", "conflicts with an existing route on this host,"},
-		{"routes: [{to: 192.0.2.0/24, via: 10.0.9.254, interface: eth0}]", "has a next hop outside this host's subnets on eth0"},
+		{"routes: [{to: '2001:db8::/32', via: 'fe80::2', interface: eth0}]",
+			"conflicts with an existing route on this host,"},
+		{"routes: [{to: 192.0.2.0/24, via: 10.0.9.254, interface: eth0}]",
+			"has a next hop outside this host's subnets on eth0"},
 		{"routes: [{to: 192.0.2.0/24, via: 10.0.9.254, interface: eth0, onlink: true}]", ""},
-		{"rules: [{from: 10.0.0.200/32, table: 7, priority: 100}]", "duplicates a rule that already exists on this host"},
+		{"rules: [{from: 10.0.0.200/32, table: 7, priority: 100}]",
+			"duplicates a rule that already exists on this host"},
 		{"rules: [{from: 10.0.0.200/32, table: 7}]", ""},
 	} {
-		doc, placed, err := ParseDocumentWithPositions("d.yaml", []byte("vips:\n  web:\n    addresses: [10.0.0.200/16, '2001:db8::1/128']\n    interface: eth0\n    "+tt.group+"\n"))
+		doc, placed, err := ParseDocumentWithPositions("d.yaml",
+			[]byte("vips:\n  web:\n    addresses: [10.0.0.200/16, '2001:db8::1/128']\n    interface: eth0\n    "+
+				tt.group+"\n"))
 		must.Do(t, err)
 		got := ""
 		for _, p := range CheckDocument(&Config{}, doc, []Link{lo, eth0}, 0) {
 			got += placed(p.String())
 		}
-		if (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) || got != "" && !strings.HasPrefix(got, "d.yaml:5:") {
+		if (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) ||
+			got != "" && !strings.HasPrefix(got, "d.yaml:5:") {
 			t.Errorf("%s: %q, want %q", tt.group, got, tt.want)
 		}
 	}

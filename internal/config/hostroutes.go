@@ -71,7 +71,8 @@ func RouteInterface(g fsm.Group, r fsm.Route, links []Link) string {
 func (h *hostChecker) checkLabel(g fsm.Group, p netip.Prefix, device string) {
 	label := g.Specs[p.Addr()].Label
 	if named, _, _ := strings.Cut(label, ":"); label != "" && device != "" && named != device {
-		h.add(vipPath(g.Name, p), fmt.Sprintf("has the label %s, but belongs on interface %s on this host", label, device), p.String(),
+		h.add(vipPath(g.Name, p),
+			fmt.Sprintf("has the label %s, but belongs on interface %s on this host", label, device), p.String(),
 			"set interface: "+named+" for this address, use a label that starts with "+device+", or remove the label")
 	}
 }
@@ -86,8 +87,10 @@ func (h *hostChecker) checkRoutesAndRules(g fsm.Group) {
 			h.add(path, "uses an interface that does not exist on this host", r.Interface,
 				"set interface to one of "+h.listInterfaces())
 		case RouteInterface(g, r, h.links) == "":
-			h.add(path, "has a next hop that is not in exactly one subnet of this host ("+h.listNetworks()+")", r.Via.String(),
-				"set interface to the one that leads to the next hop ("+h.listInterfaces()+"), and add onlink: true if the next hop is "+
+			h.add(path, "has a next hop that is not in exactly one subnet of this host ("+h.listNetworks()+")",
+				r.Via.String(),
+				"set interface to the one that leads to the next hop ("+h.listInterfaces()+
+					"), and add onlink: true if the next hop is "+
 					"outside its subnets")
 		default:
 			h.checkRoute(g, r)
@@ -114,7 +117,8 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 	for _, l := range h.links {
 		for _, own := range l.Routes {
 			haveRoutes = true
-			if own.To == r.To && cmp.Or(own.Table, tableMain) == cmp.Or(r.Table, tableMain) && effectiveMetric(own) == effectiveMetric(r) {
+			if own.To == r.To && cmp.Or(own.Table, tableMain) == cmp.Or(r.Table, tableMain) &&
+				effectiveMetric(own) == effectiveMetric(r) {
 				h.add(routePath(g.Name, r), "conflicts with an existing route on this host, "+own.String(), "",
 					"use another metric or table, or remove the route from the host's network configuration")
 				return
@@ -136,7 +140,8 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 	}
 	if haveRoutes && !direct {
 		h.add(routePath(g.Name, r), "has a next hop outside this host's subnets on "+device, r.Via.String(),
-			"correct the next hop or the host's prefix length ("+h.listNetworks()+"), or add onlink: true if the next hop is "+
+			"correct the next hop or the host's prefix length ("+h.listNetworks()+
+				"), or add onlink: true if the next hop is "+
 				"directly connected")
 	}
 }

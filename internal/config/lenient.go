@@ -156,7 +156,8 @@ func pasteWarnings(c Config) (out []Problem) {
 // neither.
 func (k *key) splitList(n *yaml.Node) []*yaml.Node {
 	switch {
-	case n.Kind == yaml.MappingNode && len(n.Content) > 0 && k.nested != nil && k.nested.find(n.Content[0].Value) != nil:
+	case n.Kind == yaml.MappingNode && len(n.Content) > 0 && k.nested != nil &&
+		k.nested.find(n.Content[0].Value) != nil:
 		return []*yaml.Node{n}
 	case !isNonNullScalar(n):
 		return nil
@@ -217,5 +218,8 @@ func (r *reader) recordNormalized(n, canonical *yaml.Node, v *value) {
 	if onlyQuotingDiffers || wrappedInList {
 		return
 	}
-	r.normalized = append(r.normalized, r.Error(yamlfile.NodePos(n), v.path, fmt.Sprintf("%s is interpreted as %s", yamlfile.Printable(n.Value), yamlfile.FormatInline(canonical)), "", "").Error())
+	r.normalized = append(r.normalized,
+		r.Error(yamlfile.NodePos(n),
+			v.path, fmt.Sprintf("%s is interpreted as %s",
+				yamlfile.Printable(n.Value), yamlfile.FormatInline(canonical)), "", "").Error())
 }

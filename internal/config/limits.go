@@ -40,9 +40,12 @@ func EncodedSizeProblems(doc *fsm.Document) []Problem {
 		return []Problem{{Path: "vips", Text: "cannot be encoded for the other nodes: " + err.Error()}}
 	}
 	if len(encoded) > maxEncodedSize {
-		return []Problem{{Path: "vips",
-			Text: fmt.Sprintf("is %d bytes when encoded with checks and hooks, but the maximum message size between nodes is %d", len(encoded), maxEncodedSize),
-			Hint: "use fewer groups, move long commands into scripts, or move some groups to another cluster"}}
+		return []Problem{{
+			Path: "vips",
+			Text: fmt.Sprintf("is %d bytes when encoded with checks and hooks, but the maximum message size between nodes is %d",
+				len(encoded), maxEncodedSize),
+			Hint: "use fewer groups, move long commands into scripts, or move some groups to another cluster",
+		}}
 	}
 	return nil
 }
@@ -59,6 +62,10 @@ func priorityWarnings(doc fsm.Document) []Problem {
 	if len(nodes) <= election.MaxNodes {
 		return nil
 	}
-	return []Problem{{Path: "vips", Hint: "remove the nodes that are not in the cluster",
-		Text: fmt.Sprintf("has priorities for %d nodes, but a cluster has at most %d, so quorate apply will reject this file", len(nodes), election.MaxNodes)}}
+	return []Problem{{
+		Path: "vips",
+		Hint: "remove the nodes that are not in the cluster",
+		Text: fmt.Sprintf("has priorities for %d nodes, but a cluster has at most %d, so quorate apply will reject this file",
+			len(nodes), election.MaxNodes),
+	}}
 }

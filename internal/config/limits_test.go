@@ -27,11 +27,13 @@ func TestEncodedSizeLimit(t *testing.T) {
 		var b strings.Builder
 		fmt.Fprintf(&b, "cluster: c\nnode: n1\naddress: %s\npeers: [%s]\nkey_file: /k\nvips:\n", one, tc.peers)
 		for i := range MaxGroups {
-			fmt.Fprintf(&b, "  g%d: {addresses: [10.1.%d.%d/32], hooks: {active: [/h, %s]}}\n", i, i/250, 1+i%250, strings.Repeat("x", tc.argument))
+			fmt.Fprintf(&b, "  g%d: {addresses: [10.1.%d.%d/32], hooks: {active: [/h, %s]}}\n",
+				i, i/250, 1+i%250, strings.Repeat("x", tc.argument))
 		}
 		cfg := must.Get(Parse("node.yaml", []byte(b.String())))(t)
 		for _, err := range []error{CheckLimits(cfg), CheckFirstStart(cfg, []Link{link("eth0", "10.0.0.1/24")})} {
-			if (err != nil) != tc.refused || err != nil && !strings.Contains(err.Error(), "maximum message size between nodes is 1040384") {
+			if (err != nil) != tc.refused ||
+				err != nil && !strings.Contains(err.Error(), "maximum message size between nodes is 1040384") {
 				t.Errorf("%+v: %.300v", tc, err)
 			}
 		}
@@ -65,7 +67,11 @@ func TestRouterIndex(t *testing.T) {
 		var groups []fsm.Group
 		var addresses []netip.Prefix
 		for i := range 20 {
-			g := fsm.Group{Name: fmt.Sprint(i), Interface: []string{"", "", "eth0", "eth1"}[r.IntN(4)], VRRP: fsm.VRRP{ID: uint8(1 + r.IntN(2))}}
+			g := fsm.Group{
+				Name:      fmt.Sprint(i),
+				Interface: []string{"", "", "eth0", "eth1"}[r.IntN(4)],
+				VRRP:      fsm.VRRP{ID: uint8(1 + r.IntN(2))},
+			}
 			for range 1 + r.IntN(2) {
 				format := []string{"10.%d.0.1/%d", "2001:%x00::1/%d"}[r.IntN(2)]
 				g.Addresses = append(g.Addresses, netip.MustParsePrefix(fmt.Sprintf(format, r.IntN(16), 12+r.IntN(16))))
@@ -75,7 +81,9 @@ func TestRouterIndex(t *testing.T) {
 		}
 		index := NewRouterIndex(addresses)
 		for i, g := range groups {
-			want, wantFound := slicesx.Find(groups[:i], func(o fsm.Group) bool { return o.VRRP.ID == g.VRRP.ID && sameLink(o, g) })
+			want, wantFound := slicesx.Find(groups[:i], func(o fsm.Group) bool {
+				return o.VRRP.ID == g.VRRP.ID && sameLink(o, g)
+			})
 			if got, found := index.Find(g.VRRP.ID, g); got != want.Name || found != wantFound {
 				t.Fatalf("%v on %q: found group %q, want %q", g.Addresses, g.Interface, got, want.Name)
 			}

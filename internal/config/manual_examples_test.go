@@ -29,7 +29,8 @@ func TestManualExamples(t *testing.T) {
 	}
 	yamlBlock := regexp.MustCompile("(?s)( *)```yaml\n(.*?) *```")
 	isComplete := regexp.MustCompile("(?m)^(cluster|election):")
-	for _, page := range []string{"addresses", "bgp", "clouds", "configuration", "connections", "health-checks", "priorities", "vrrp"} {
+	for _, page := range []string{"addresses", "bgp", "clouds", "configuration", "connections", "health-checks",
+		"priorities", "vrrp"} {
 		path := "docs/" + page + ".md"
 		examples := yamlBlock.FindAllStringSubmatch(string(must.Get(os.ReadFile("../../"+path))(t)), -1)
 		if len(examples) == 0 {

@@ -25,19 +25,23 @@ func some[T any](r *rand.Rand, most int, one func(i int) T) []T {
 // oddName returns a name that some YAML readers take for something else. It is another one for each
 // i.
 func oddName(i int) string {
-	names := []string{"web", "null", "true", "no", "0x1f", "12", "1e3", "y", "NaN", "_", "2001-12-14", "0b1", "Inf", "off"}
+	names := []string{"web", "null", "true", "no", "0x1f", "12", "1e3", "y", "NaN", "_", "2001-12-14", "0b1", "Inf",
+		"off"}
 	return names[i%len(names)]
 }
 
 func randomText(r *rand.Rand) string {
-	return pick(r, "plain", "", " led", "trailed ", "a: b", "# no comment", "'", `"`, `\`, "two\nlines", "\ttab", "ü☃", "null", "12", "true", "- x", "{a}", "[b", "*x", "&y", "%z", "@", "`", "!t", "|", ">", "?", "é́", "\u0085", "\u2028", "\x1b[31m", "~", "=", "<<", ",", strings.Repeat("long ", 200))
+	return pick(r, "plain", "", " led", "trailed ", "a: b", "# no comment", "'", `"`, `\`, "two\nlines", "\ttab", "ü☃",
+		"null", "12", "true", "- x", "{a}", "[b", "*x", "&y", "%z", "@", "`", "!t", "|", ">", "?", "é́", "\u0085",
+		"\u2028", "\x1b[31m", "~", "=", "<<", ",", strings.Repeat("long ", 200))
 }
 
 func randomArgv(r *rand.Rand) []string {
 	if r.IntN(2) == 0 {
 		return nil
 	}
-	return append([]string{"/usr/bin/" + pick(r, "true", "a b", "x:y", "#z", "ü")}, some(r, 3, func(int) string { return randomText(r) })...)
+	return append([]string{"/usr/bin/" + pick(r, "true", "a b", "x:y", "#z", "ü")},
+		some(r, 3, func(int) string { return randomText(r) })...)
 }
 
 func randomHooks(r *rand.Rand) fsm.Hooks {
@@ -49,17 +53,31 @@ func randomCheck(r *rand.Rand, name string) fsm.Check {
 	match := pick(r, "", "^ok$", `\bup: \d+`, "[#'\"]", "a|b", " x ")
 	switch r.IntN(8) {
 	case 0:
-		k.HTTP = &fsm.HTTPCheck{URL: "http://127.0.0.1:8080/" + pick(r, "", "a?b=c#d", "{x}"), Host: pick(r, "", "www.example.org", "a:81"),
-			StatusMin: pick(r, 100, 200), StatusMax: pick(r, 200, 299, 599), Match: match}
+		k.HTTP = &fsm.HTTPCheck{
+			URL:       "http://127.0.0.1:8080/" + pick(r, "", "a?b=c#d", "{x}"),
+			Host:      pick(r, "", "www.example.org", "a:81"),
+			StatusMin: pick(r, 100, 200),
+			StatusMax: pick(r, 200, 299, 599),
+			Match:     match,
+		}
 	case 1:
-		k.HTTP = &fsm.HTTPCheck{URL: "https://[::1]/", StatusMin: 200, StatusMax: 299, Match: match, CA: pick(r, "", "/etc/ca.pem")}
+		k.HTTP = &fsm.HTTPCheck{
+			URL:       "https://[::1]/",
+			StatusMin: 200,
+			StatusMax: 299,
+			Match:     match,
+			CA:        pick(r, "", "/etc/ca.pem"),
+		}
 		k.HTTP.Insecure = k.HTTP.CA == "" && r.IntN(2) == 0
 	case 2:
 		k.TCP = pick(r, "127.0.0.1:1", "[::1]:65535", "db.example.org:5432", "[fe80::1%eth0]:80")
 	case 3:
 		k.ICMP = pick(r, "10.0.0.8", "fe80::8%eth0", "n1", "1.example.")
 	case 4:
-		k.Command = &fsm.CommandCheck{Argv: append([]string{"/bin/x"}, randomText(r)), User: pick(r, "", "nobody", "65534", "null")}
+		k.Command = &fsm.CommandCheck{
+			Argv: append([]string{"/bin/x"}, randomText(r)),
+			User: pick(r, "", "nobody", "65534", "null"),
+		}
 	case 5:
 		k.Process = pick(r, "nginx", "null", "12", "a: b", "(sd-pam)", " x ")
 	case 6:
@@ -78,10 +96,12 @@ func randomGroup(r *rand.Rand, name string, i int, checks []fsm.Check) fsm.Group
 		Hooks:     randomHooks(r),
 	}
 	if r.IntN(2) == 0 {
-		g.Addresses = append(g.Addresses, netip.PrefixFrom(netip.AddrFrom16([16]byte{0x20, 1, 0x0d, 0xb8, 14: byte(i), 15: 9}), 64))
+		g.Addresses = append(g.Addresses,
+			netip.PrefixFrom(netip.AddrFrom16([16]byte{0x20, 1, 0x0d, 0xb8, 14: byte(i), 15: 9}), 64))
 	}
 	if g.Placement != fsm.PlacementLeader {
-		g.Preempt = pick(r, fsm.Preempt{}, fsm.Preempt{Yes: true}, fsm.Preempt{Yes: true, Delay: time.Hour}, fsm.Preempt{Yes: true, Delay: 61 * time.Second})
+		g.Preempt = pick(r, fsm.Preempt{}, fsm.Preempt{Yes: true}, fsm.Preempt{Yes: true, Delay: time.Hour},
+			fsm.Preempt{Yes: true, Delay: 61 * time.Second})
 	}
 	for range r.IntN(4) {
 		if g.Priority == nil {
@@ -127,8 +147,13 @@ func randomReach(r *rand.Rand, g *fsm.Group) {
 	own := g.Addresses[0].Addr()
 	third := own.As4()[2] // another for each group
 	g.Routes = some(r, 3, func(i int) fsm.Route {
-		to := fsm.Route{To: netip.PrefixFrom(netip.AddrFrom4([4]byte{192, 168, third, byte(i)}), 32), Interface: pick(r, "eth0", "null"),
-			Table: pick(r, 0, uint32(1), 4294967295), Metric: pick(r, 0, uint32(1), 4294967295), Source: pick(r, netip.Addr{}, own)}
+		to := fsm.Route{
+			To:        netip.PrefixFrom(netip.AddrFrom4([4]byte{192, 168, third, byte(i)}), 32),
+			Interface: pick(r, "eth0", "null"),
+			Table:     pick(r, 0, uint32(1), 4294967295),
+			Metric:    pick(r, 0, uint32(1), 4294967295),
+			Source:    pick(r, netip.Addr{}, own),
+		}
 		if r.IntN(2) == 0 {
 			to.Via = netip.AddrFrom4([4]byte{10, 0, third, 254})
 			to.OnLink = r.IntN(2) == 0
@@ -138,14 +163,26 @@ func randomReach(r *rand.Rand, g *fsm.Group) {
 		return to
 	})
 	g.Rules = some(r, 3, func(i int) fsm.Rule {
-		return fsm.Rule{From: netip.PrefixFrom(own, 32), To: pick(r, netip.Prefix{}, netip.MustParsePrefix("198.51.100.0/24")), Interface: pick(r, "", "lo", "~"),
-			Mark: pick(r, 0, uint32(8)), Table: pick(r, uint32(254), 100), Priority: uint32(i)}
+		return fsm.Rule{
+			From:      netip.PrefixFrom(own, 32),
+			To:        pick(r, netip.Prefix{}, netip.MustParsePrefix("198.51.100.0/24")),
+			Interface: pick(r, "", "lo", "~"),
+			Mark:      pick(r, 0, uint32(8)),
+			Table:     pick(r, uint32(254), 100),
+			Priority:  uint32(i),
+		}
 	})
 }
 
 func randomVRRP(r *rand.Rand, i int, v6 bool) fsm.VRRP {
-	v := fsm.VRRP{ID: uint8(1 + i), Version: 3, AlsoV2: r.IntN(2) == 0, Priority: pick(r, uint8(1), 100, 254), Interval: pick(r, time.Second, 10*time.Millisecond, 40950*time.Millisecond),
-		Checksum: pick(r, fsm.ChecksumAuto, fsm.ChecksumPseudoHeader, fsm.ChecksumPlain)}
+	v := fsm.VRRP{
+		ID:       uint8(1 + i),
+		Version:  3,
+		AlsoV2:   r.IntN(2) == 0,
+		Priority: pick(r, uint8(1), 100, 254),
+		Interval: pick(r, time.Second, 10*time.Millisecond, 40950*time.Millisecond),
+		Checksum: pick(r, fsm.ChecksumAuto, fsm.ChecksumPseudoHeader, fsm.ChecksumPlain),
+	}
 	if !v6 && r.IntN(2) == 0 {
 		v.Version, v.AlsoV2, v.Checksum, v.Interval = 2, false, fsm.ChecksumAuto, pick(r, time.Second, 255*time.Second)
 	}
@@ -153,7 +190,10 @@ func randomVRRP(r *rand.Rand, i int, v6 bool) fsm.VRRP {
 		v.Password = pick(r, "", "secret", "1234", "null", "a: b #", `'"\`, " x ")
 	}
 	if r.IntN(2) == 0 {
-		v.Unicast = []fsm.Peer{{Addr: netip.MustParseAddr("10.0.0.2"), MinTTL: 1, MaxTTL: 255}, {Addr: netip.MustParseAddr("10.0.0.3"), MinTTL: 255, MaxTTL: 255}}
+		v.Unicast = []fsm.Peer{
+			{Addr: netip.MustParseAddr("10.0.0.2"), MinTTL: 1, MaxTTL: 255},
+			{Addr: netip.MustParseAddr("10.0.0.3"), MinTTL: 255, MaxTTL: 255},
+		}
 		if v6 {
 			v.Unicast = append(v.Unicast, fsm.Peer{Addr: netip.MustParseAddr("fe80::2"), MinTTL: 254, MaxTTL: 254})
 		}
@@ -164,9 +204,12 @@ func randomVRRP(r *rand.Rand, i int, v6 bool) fsm.VRRP {
 // ruled has the keys whose values depend on others, or whose text must have a special form. The
 // functions above make these values.
 var ruled = []string{
-	"addresses", "address", "interface", "scope", "label", "advertise", "placement", "preempt", "vmac", "apart", "together", "checks", "name",
-	"to", "via", "source", "onlink", "from", "mark", "table", "metric", "id", "version", "checksum", "password", "min_ttl", "max_ttl",
-	"http", "tcp", "icmp", "command", "process", "file", "systemd", "url", "host", "match", "ca", "insecure", "argv", "user", "path", "active", "backup", "fault",
+	"addresses", "address", "interface", "scope", "label", "advertise", "placement", "preempt", "vmac", "apart",
+	"together", "checks", "name",
+	"to", "via", "source", "onlink", "from", "mark", "table", "metric", "id", "version", "checksum", "password",
+	"min_ttl", "max_ttl",
+	"http", "tcp", "icmp", "command", "process", "file", "systemd", "url", "host", "match", "ca", "insecure", "argv",
+	"user", "path", "active", "backup", "fault",
 	"priority", "status", "selects_role", "owner_only", "start_period",
 }
 
@@ -229,7 +272,11 @@ func into(r *rand.Rand, k *key, section reflect.Value) {
 // randomDocument makes a document that keeps all rules.
 func randomDocument(r *rand.Rand) fsm.Document {
 	first := r.IntN(100)
-	doc := fsm.Document{MaxHold: minMaxHold, Hooks: randomHooks(r), Checks: some(r, 4, func(i int) fsm.Check { return randomCheck(r, oddName(first+i)) })}
+	doc := fsm.Document{
+		MaxHold: minMaxHold,
+		Hooks:   randomHooks(r),
+		Checks:  some(r, 4, func(i int) fsm.Check { return randomCheck(r, oddName(first+i)) }),
+	}
 	for i := range 1 + r.IntN(6) {
 		doc.Groups = append(doc.Groups, randomGroup(r, oddName(first+i), i, doc.Checks))
 	}

@@ -42,7 +42,8 @@ func (r *reader) readValue(n *yaml.Node, v *value, to reflect.Value) {
 		r.readList(n.Content, v, to)
 	case k.form == formMap && k.nested == nil && n.Kind != yaml.MappingNode:
 		v.state = stateInvalid
-		r.AddWrongType(n, v.path, "a mapping from node names to priorities, because all nodes share this section", "use "+k.exampleValue())
+		r.AddWrongType(n, v.path, "a mapping from node names to priorities, because all nodes share this section",
+			"use "+k.exampleValue())
 	case k.form == formMap && k.nested == nil, k.kind == kindVRRPPriority && n.Kind == yaml.MappingNode:
 		r.readNodePriorities(n, v, to)
 	case k.form == formMap:
@@ -164,7 +165,9 @@ func (r *reader) readList(items []*yaml.Node, v *value, to reflect.Value) {
 // name in the struct's Name field.
 func (r *reader) readNamedSections(n *yaml.Node, v *value, to reflect.Value) {
 	entries, ok := r.Entries(n, v.path)
-	entries, empty := r.reportUnindented(entries, v.path, func(_, e yamlfile.Entry) bool { return v.key.nested.find(e.Name) != nil })
+	entries, empty := r.reportUnindented(entries, v.path, func(_, e yamlfile.Entry) bool {
+		return v.key.nested.find(e.Name) != nil
+	})
 	if !ok || empty != nil {
 		v.state = stateInvalid
 	}

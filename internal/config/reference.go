@@ -52,7 +52,8 @@ func Reference() string {
 		for i := range s.keys {
 			k := &s.keys[i]
 			scope, effect := s.topLevelKey(k).scopeAndEffect()
-			cells := []string{codeSpan(k.name), k.referenceType(), k.referenceDefault(), scope, effect, k.referenceText()}
+			cells := []string{codeSpan(k.name), k.referenceType(), k.referenceDefault(), scope, effect,
+				k.referenceText()}
 			fmt.Fprintf(&b, "| %s |\n", strings.Join(slicesx.Map(cells, tableEscaper.Replace), " | "))
 		}
 	}

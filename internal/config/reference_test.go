@@ -22,7 +22,8 @@ func TestReferenceScopeAndEffect(t *testing.T) {
 		"lease":     "node-local | restart",
 		"neighbors": "node-local | restart",
 	} {
-		row := regexp.MustCompile("(?m)^\\| `" + name + "` \\|[^|]+\\|[^|]+\\| ([^|]+\\|[^|]+) \\|").FindStringSubmatch(text)
+		row := regexp.MustCompile("(?m)^\\| `" + name +
+			"` \\|[^|]+\\|[^|]+\\| ([^|]+\\|[^|]+) \\|").FindStringSubmatch(text)
 		if row == nil || row[1] != want {
 			t.Errorf("key %s: got %q, want %q", name, row, want)
 		}

@@ -167,7 +167,11 @@ func valueNode(v any) *yaml.Node {
 		if v[0] == v[1] {
 			return plainNode(v[0])
 		}
-		return &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle, Content: []*yaml.Node{plainNode(v[0]), plainNode(v[1])}}
+		return &yaml.Node{
+			Kind:    yaml.SequenceNode,
+			Style:   yaml.FlowStyle,
+			Content: []*yaml.Node{plainNode(v[0]), plainNode(v[1])},
+		}
 	case stringChoice: // may be a number, which must not be quoted
 		return plainNode(v)
 	case fmt.Stringer:

@@ -54,7 +54,9 @@ func checkRuleHints(t *testing.T, output string) {
 			t.Errorf("problem code %d is missing from ruleMessages", code)
 			continue
 		}
-		hasBoth := func(line string) bool { return strings.Contains(line, message) && strings.Contains(line, rule.hint) }
+		hasBoth := func(line string) bool {
+			return strings.Contains(line, message) && strings.Contains(line, rule.hint)
+		}
 		if !slices.ContainsFunc(lines, hasBoth) {
 			t.Errorf("no test file produces %q with the hint %q", message, rule.hint)
 		}

@@ -39,7 +39,8 @@ func TestExample(t *testing.T) {
 	text := Example()
 	for _, s := range allSections() {
 		for _, k := range s.keys {
-			if !regexp.MustCompile(`(?m)^[# ]*(- \{)?`+k.name+`: `).MatchString(text) && !strings.Contains(text, k.name+":\n") {
+			if !regexp.MustCompile(`(?m)^[# ]*(- \{)?`+k.name+`: `).MatchString(text) &&
+				!strings.Contains(text, k.name+":\n") {
 				t.Errorf("no %s of section %q", k.name, s.path)
 			}
 		}
@@ -96,7 +97,8 @@ func TestDocumentedDefaults(t *testing.T) {
 	tried := 0
 	for i, l := range lines {
 		m := regexp.MustCompile(`^ *([a-z_]+): (.+)$`).FindStringSubmatch(l)
-		if m == nil || slices.Contains([]string{"cluster", "peers", "key_file", "addresses", "interface", "id", "http", "checks"}, m[1]) {
+		if m == nil || slices.Contains([]string{"cluster", "peers", "key_file", "addresses", "interface", "id", "http",
+			"checks"}, m[1]) {
 			continue // required, or of another value than the default
 		}
 		got, err := host().Parse("x.yaml", []byte(strings.Join(slices.Delete(slices.Clone(lines), i, i+1), "\n")))
@@ -105,7 +107,8 @@ func TestDocumentedDefaults(t *testing.T) {
 			continue
 		}
 		tried++
-		if d := cmp.Diff(*whole, *got, append(same, cmp.Exporter(func(reflect.Type) bool { return true }))...); d != "" {
+		if d := cmp.Diff(*whole, *got,
+			append(same, cmp.Exporter(func(reflect.Type) bool { return true }))...); d != "" {
 			t.Errorf("without line %d, %s: (-with +without)\n%s", i+1, m[1], d)
 		}
 	}
@@ -113,7 +116,8 @@ func TestDocumentedDefaults(t *testing.T) {
 		t.Errorf("%d keys with defaults", tried)
 	}
 	doc, err := ParseDocument("x.yaml", []byte("hooks: {fault: [/x]}\n"+oneGroup))
-	if want := (fsm.Announce{Repeat: DefaultRepeat, Refresh: DefaultRefresh}); err != nil || doc.Groups[0].Announce != want || doc.Hooks.Timeout != DefaultHookTimeout {
+	if want := (fsm.Announce{Repeat: DefaultRepeat, Refresh: DefaultRefresh}); err != nil ||
+		doc.Groups[0].Announce != want || doc.Hooks.Timeout != DefaultHookTimeout {
 		t.Errorf("%+v is not what the constants say, error %v", doc, err)
 	}
 }
@@ -187,9 +191,12 @@ func TestJSONSchema(t *testing.T) {
 		}
 		caught[name] = !good && err != nil
 	}
-	for _, name := range []string{"key-unknown-near", "key-unknown-far", "key-wrong-case", "checks-misspelt", "check-kinds", "check-numbers", "check-http", "check-command",
-		"log-level", "log-format", "fence-unknown", "election-unknown", "election-vrrp", "election-vrrp-placement", "election-vrrp-policy", "election-vrrp-no-vrrp",
-		"election-vrrp-no-id", "announce-bounds", "file-list", "file-scalar", "file-everything-wrong", "typed-list", "addresses-form", "routes-keys", "rules-keys"} {
+	for _, name := range []string{"key-unknown-near", "key-unknown-far", "key-wrong-case", "checks-misspelt",
+		"check-kinds", "check-numbers", "check-http", "check-command",
+		"log-level", "log-format", "fence-unknown", "election-unknown", "election-vrrp", "election-vrrp-placement",
+		"election-vrrp-policy", "election-vrrp-no-vrrp",
+		"election-vrrp-no-id", "announce-bounds", "file-list", "file-scalar", "file-everything-wrong", "typed-list",
+		"addresses-form", "routes-keys", "rules-keys"} {
 		if caught[name] {
 			continue
 		}

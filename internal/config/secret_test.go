@@ -31,7 +31,8 @@ func TestSecretFieldsAreTagged(t *testing.T) {
 			f := in.FieldByIndex(k.fieldIndex(in))
 			if want != "" {
 				if marked++; f.Tag.Get("secret") != want {
-					t.Errorf("%s.%s can hold a secret, and its field %s.%s has no tag `secret:%q`", s.path, k.name, in, f.Name, want)
+					t.Errorf("%s.%s can hold a secret, and its field %s.%s has no tag `secret:%q`",
+						s.path, k.name, in, f.Name, want)
 				}
 			}
 			if k.nested != nil {

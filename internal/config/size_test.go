@@ -17,7 +17,11 @@ func TestLargestDocument(t *testing.T) {
 	}{
 		{groups: MaxGroups, addresses: maxAddresses},
 		{groups: MaxGroups + 1, addresses: MaxGroups + 1, want: "has 2001 groups, but a cluster supports at most 2000"},
-		{groups: 100, addresses: maxAddresses + 1, want: "has 4097 addresses including virtual MAC addresses, but the fence supports at most 4096 per host"},
+		{
+			groups:    100,
+			addresses: maxAddresses + 1,
+			want:      "has 4097 addresses including virtual MAC addresses, but the fence supports at most 4096 per host",
+		},
 		{groups: 100, addresses: maxAddresses - 99, vmac: true, want: "has 4097 addresses"},
 	} {
 		var b strings.Builder
@@ -39,10 +43,12 @@ func TestLargestDocument(t *testing.T) {
 		own := "cluster: c\nnode: n1\naddress: 10.0.0.1:7950\npeers: [10.0.0.1:7950]\nkey_file: /k\ndata_dir: /d\n"
 		cfg, err := Parse("node.yaml", []byte(own+b.String()))
 		if err != nil {
-			t.Errorf("a node that was set up with %d groups and %d addresses does not start any more: %.500v", c.groups, c.addresses, err)
+			t.Errorf("a node that was set up with %d groups and %d addresses does not start any more: %.500v",
+				c.groups, c.addresses, err)
 			continue
 		}
-		if err := CheckFirstStart(cfg, []Link{link("lo", "127.0.0.1/8"), link("eth0", "10.0.0.1/24")}); (err == nil) != (c.want == "") {
+		if err := CheckFirstStart(cfg,
+			[]Link{link("lo", "127.0.0.1/8"), link("eth0", "10.0.0.1/24")}); (err == nil) != (c.want == "") {
 			t.Errorf("a new node with %d groups and %d addresses: %.500v", c.groups, c.addresses, err)
 		}
 	}

@@ -55,5 +55,6 @@ func CheckAdvertInterval(v fsm.VRRP, worstFailover time.Duration) (text, hint st
 	}
 	return fmt.Sprintf("with adverts every %s, an external backup router takes over %s after the owner fails, but this "+
 		"cluster's failover can take %s",
-		interval.Duration(), version.EarliestTakeover(priority, interval).Round(time.Millisecond), worstFailover.Round(time.Millisecond)), hint
+		interval.Duration(), version.EarliestTakeover(priority, interval).Round(time.Millisecond),
+		worstFailover.Round(time.Millisecond)), hint
 }

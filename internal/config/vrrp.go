@@ -33,7 +33,8 @@ func (c *checker) checkVRRPVersion(v *value, g *fsm.Group) {
 	version := v.child("version")
 	checksum := v.child("checksum")
 	if version.isValid() && g.VRRP.AlsoV2 && !slices.ContainsFunc(g.Addrs(), netip.Addr.Is4) {
-		c.reject(version, "version 2 does not support IPv6, and the group has only IPv6 addresses", "use 3, or omit the key")
+		c.reject(version, "version 2 does not support IPv6, and the group has only IPv6 addresses",
+			"use 3, or omit the key")
 	}
 	if checksum.isValid() && g.VRRP.Version == 2 {
 		c.reject(checksum, "applies only to version 3", "remove the key")
@@ -53,7 +54,9 @@ func (c *checker) checkVRRPPriority(v *value, r *fsm.VRRP) {
 	case c.election == ElectVRRP && p.parsed == nil:
 		r.Priority = c.localPriority(p)
 	case c.election == ElectVRRP:
-		c.checkRouterPriority(p, fmt.Sprintf("use a priority in this range, or omit the key for the default of %d", vrrpcompat.PriorityDefault))
+		c.checkRouterPriority(p,
+			fmt.Sprintf("use a priority in this range, or omit the key for the default of %d",
+				vrrpcompat.PriorityDefault))
 	case p.parsed == nil:
 		c.reject(p, "must be a single number, because the whole cluster appears to external routers as one router",
 			hint+"; to prefer a node, set placement: priority and priority: {n1: 150, n2: 100} in the group")
@@ -93,7 +96,8 @@ func (c *checker) localPriority(p *value) uint8 {
 		v := c.checkRouterPriority(node, "use a priority in this range for each node")
 		if other, dup := nodeByPriority[v]; dup {
 			c.warn(node,
-				fmt.Sprintf("nodes %s and %s have the same priority, so the one with the higher IP address wins", other, node.name),
+				fmt.Sprintf("nodes %s and %s have the same priority, so the one with the higher IP address wins",
+					other, node.name),
 				"give each node a different priority")
 		}
 		nodeByPriority[v] = node.name

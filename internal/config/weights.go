@@ -62,7 +62,8 @@ func checkGroupWeights(g fsm.Group, weights []int, e Election, nodes int) (text,
 	}
 	return fmt.Sprintf("the weights can never move this group off its preferred node: if every weighted health check and "+
 			"interface fails there, its priority is %d, and the next node has at most %d", failing, healthy),
-		fmt.Sprintf("use a weight of %d or lower, bring the priorities closer together, or %s", second-first-1, removeWeight)
+		fmt.Sprintf("use a weight of %d or lower, bring the priorities closer together, or %s",
+			second-first-1, removeWeight)
 }
 
 // topPriorities returns the two highest node priorities of a group, or 0 where there is no node.

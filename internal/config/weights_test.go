@@ -21,7 +21,8 @@ func TestIneffectiveWeights(t *testing.T) {
 		nodes    int
 		want     string
 	}{
-		{prefer + "checks: [small]", ElectRaft, 2, "its priority is 130, and the next node has at most 100; use a weight of -51 or lower"},
+		{prefer + "checks: [small]", ElectRaft, 2,
+			"its priority is 130, and the next node has at most 100; use a weight of -51 or lower"},
 		{prefer + "checks: [exact]", ElectRaft, 3, "its priority is 100"}, // a tie moves nothing
 		{prefer + "checks: [bonus, plain]", ElectRaft, 2, "at most 102"},
 		{prefer + "track_interfaces: [{name: eth1, weight: -5}]", ElectRaft, 2, "its priority is 145"},
@@ -36,9 +37,11 @@ func TestIneffectiveWeights(t *testing.T) {
 		{"checks: [exact]", ElectVRRP, 0, "without preempt"},
 		{"placement: priority, preempt: true, checks: [exact]", ElectVRRP, 0, ""},
 	} {
-		doc := must.Get(ParseDocument("x.yaml", []byte(checks+"vips:\n  web: {addresses: [10.0.0.200/24], "+tt.group+"}\n")))(t)
+		doc := must.Get(ParseDocument("x.yaml",
+			[]byte(checks+"vips:\n  web: {addresses: [10.0.0.200/24], "+tt.group+"}\n")))(t)
 		got := IneffectiveWeights(doc, tt.election, tt.nodes)
-		if tt.want == "" && len(got) > 0 || tt.want != "" && (len(got) != 1 || !strings.Contains(got[0].String(), tt.want)) {
+		if tt.want == "" && len(got) > 0 ||
+			tt.want != "" && (len(got) != 1 || !strings.Contains(got[0].String(), tt.want)) {
 			t.Errorf("%s with %d nodes: got %q, want %q", tt.group, tt.nodes, got, tt.want)
 		}
 	}

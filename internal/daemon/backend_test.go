@@ -31,7 +31,8 @@ func TestTransitionListeners(t *testing.T) {
 		w = httptest.NewRecorder()
 		n.metrics.Handler(log).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	}
-	if text := w.Body.String(); !strings.Contains(text, `quorate_vip_transitions_total{reason="move",vip="web"} 1`) || strings.Contains(text, `reason="first"`) {
+	if text := w.Body.String(); !strings.Contains(text, `quorate_vip_transitions_total{reason="move",vip="web"} 1`) ||
+		strings.Contains(text, `reason="first"`) {
 		t.Error(text)
 	}
 }

@@ -27,10 +27,22 @@ func (n *node) openBGP() agent.BGPSpeaker {
 		return nil
 	}
 	n.BGPSpeaker = bgp.New(bgp.Config{
-		AS: b.AS, Address: n.Config.Address.Addr(), Neighbors: b.Neighbors, Password: b.Password, Log: n.Log,
-		IsVirtual: n.isVIP, Source: b.Source,
+		AS:        b.AS,
+		Address:   n.Config.Address.Addr(),
+		Neighbors: b.Neighbors,
+		Password:  b.Password,
+		Log:       n.Log,
+		IsVirtual: n.isVIP,
+		Source:    b.Source,
 		OnChange: func(r bgp.RouteStatus) {
-			n.post(core.BGPChanged{V4: r.V4, V6: r.V6, StaleV4: r.Forwarding4, StaleV6: r.Forwarding6, RouteRetention: r.Retention, Reason: noSessionReason(r)})
+			n.post(core.BGPChanged{
+				V4:             r.V4,
+				V6:             r.V6,
+				StaleV4:        r.Forwarding4,
+				StaleV6:        r.Forwarding6,
+				RouteRetention: r.Retention,
+				Reason:         noSessionReason(r),
+			})
 		},
 	})
 	return bgpAnnouncer{n.BGPSpeaker}

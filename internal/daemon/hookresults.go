@@ -38,7 +38,8 @@ func (n *node) syncHookResults(ctx context.Context) (again bool) {
 	results := n.services.hooks.ActiveResults()
 	report := n.Member.Raft().State().ReportHooks(n.Member.Self().ID, results)
 	if report == nil {
-		return slices.ContainsFunc(slices.Collect(maps.Values(results)), func(failure string) bool { return failure != "" })
+		return slices.ContainsFunc(slices.Collect(maps.Values(results)),
+			func(failure string) bool { return failure != "" })
 	}
 	ctx, cancel := context.WithTimeout(ctx, api.AdminTimeout)
 	defer cancel()

@@ -25,10 +25,21 @@ type checksAndHooks struct {
 // newChecksAndHooks returns a checksAndHooks that reports health check results through post.
 func newChecksAndHooks(c *config.Config, post func(core.Event), log *slog.Logger) *checksAndHooks {
 	return &checksAndHooks{
-		checks: health.New(health.Options{Node: c.Node, Address: c.Address.Addr(), Log: log, Report: func(check string, pass bool, reason string) {
-			post(core.CheckResult{Check: check, Pass: pass, Reason: reason})
-		}}),
-		hooks: hooks.New(hooks.Options{Cluster: c.Cluster, Node: c.Node, FIFO: c.FIFO, Priority: hookPriorityFunc(c), Log: log}),
+		checks: health.New(health.Options{
+			Node:    c.Node,
+			Address: c.Address.Addr(),
+			Log:     log,
+			Report: func(check string, pass bool, reason string) {
+				post(core.CheckResult{Check: check, Pass: pass, Reason: reason})
+			},
+		}),
+		hooks: hooks.New(hooks.Options{
+			Cluster:  c.Cluster,
+			Node:     c.Node,
+			FIFO:     c.FIFO,
+			Priority: hookPriorityFunc(c),
+			Log:      log,
+		}),
 	}
 }
 

@@ -19,7 +19,11 @@ func TestHookPriority(t *testing.T) {
 		node     string
 		election config.Election
 		want     uint8
-	}{"named": {"n1", config.ElectRaft, 150}, "not named": {"n2", config.ElectRaft, 100}, "router": {"n1", config.ElectVRRP, 200}} {
+	}{
+		"named":     {"n1", config.ElectRaft, 150},
+		"not named": {"n2", config.ElectRaft, 100},
+		"router":    {"n1", config.ElectVRRP, 200},
+	} {
 		if got := hookPriorityFunc(&config.Config{Node: c.node, Election: c.election})(g); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
 		}
@@ -40,9 +44,23 @@ func TestChecksAndHooks(t *testing.T) {
 	go func() { checked <- o.checks.Run(ctx) }()
 
 	doc := fsm.Document{
-		Revision: 1, Groups: []fsm.Group{{Name: "web"}},
-		Checks: []fsm.Check{{Name: "flag", File: &fsm.FileCheck{Path: out}, Interval: time.Hour, Timeout: time.Minute, Rise: 1, Fall: 1}},
-		Hooks:  fsm.Hooks{Backup: []string{"/bin/sh", "-c", "sleep 0.1; echo $QUORATE_NODE $QUORATE_GROUP $QUORATE_STATE $QUORATE_EPOCH >" + out}, Timeout: time.Minute},
+		Revision: 1,
+		Groups:   []fsm.Group{{Name: "web"}},
+		Checks: []fsm.Check{
+			{
+				Name:     "flag",
+				File:     &fsm.FileCheck{Path: out},
+				Interval: time.Hour,
+				Timeout:  time.Minute,
+				Rise:     1,
+				Fall:     1,
+			},
+		},
+		Hooks: fsm.Hooks{
+			Backup: []string{"/bin/sh", "-c",
+				"sleep 0.1; echo $QUORATE_NODE $QUORATE_GROUP $QUORATE_STATE $QUORATE_EPOCH >" + out},
+			Timeout: time.Minute,
+		},
 	}
 	o.onConfig(doc)
 	ev, ok := (<-events).(core.CheckResult)

@@ -16,7 +16,8 @@ func TestNotifierNeverBlocks(t *testing.T) {
 			<-listening
 			said = append(said, state)
 		})
-		for _, state := range []string{"READY=1", watchdogMessage, watchdogMessage, "RELOADING=1", watchdogMessage, "READY=1"} {
+		for _, state := range []string{"READY=1", watchdogMessage, watchdogMessage, "RELOADING=1", watchdogMessage,
+			"READY=1"} {
 			n.enqueue(state)
 		}
 		synctest.Wait()

@@ -16,7 +16,13 @@ import (
 
 // TestDiffConfig: what can change while the daemon runs, and what is named instead.
 func TestDiffConfig(t *testing.T) {
-	now := config.Config{Cluster: "prod", Node: "n1", Lease: 250 * time.Millisecond, HTTP: "127.0.0.1:7951", Peers: []netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:7950")}}
+	now := config.Config{
+		Cluster: "prod",
+		Node:    "n1",
+		Lease:   250 * time.Millisecond,
+		HTTP:    "127.0.0.1:7951",
+		Peers:   []netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:7950")},
+	}
 	tests := []struct {
 		key    string
 		change func(*config.Config)
@@ -39,7 +45,8 @@ func TestDiffConfig(t *testing.T) {
 		{"bgp", func(c *config.Config) { c.BGP = &config.BGP{AS: 64512, Password: "hush"} }, true, "restart"},
 		{"data_dir", func(c *config.Config) { c.DataDir = "/d" }, true, "move the directory first"},
 		{"role", func(c *config.Config) { c.Role = 2 }, true, "restart"},
-		{"witness", func(c *config.Config) { c.Witness.Addr = netip.MustParseAddrPort("10.0.0.9:7950") }, true, "restart"},
+		{"witness", func(c *config.Config) { c.Witness.Addr = netip.MustParseAddrPort("10.0.0.9:7950") }, true,
+			"restart"},
 		{"election", func(c *config.Config) { c.Election = config.ElectVRRP }, true, "stop all nodes"},
 		{"lease", func(c *config.Config) { c.Lease = time.Second }, true, "do this one node at a time"},
 		{"renew", func(c *config.Config) { c.Renew = time.Second }, true, "restart"},
@@ -74,7 +81,9 @@ func TestDiffConfig(t *testing.T) {
 		file := now
 		tt.change(&file)
 		got := diffConfig(&now, &file, tt.formed, true)
-		if len(got) != 1 || got[0].key != tt.key || (got[0].hint == "") != (tt.do == "") || !strings.Contains(got[0].hint, tt.do) || got[0].active == got[0].file || strings.Contains(got[0].file, "hush") {
+		if len(got) != 1 || got[0].key != tt.key || (got[0].hint == "") != (tt.do == "") ||
+			!strings.Contains(got[0].hint, tt.do) || got[0].active == got[0].file ||
+			strings.Contains(got[0].file, "hush") {
 			t.Errorf("%s: %+v", tt.key, got)
 		}
 	}
@@ -105,7 +114,8 @@ func TestFileComparedOncePerRevision(t *testing.T) {
 		var again *nodestatus.UnappliedFile
 		allocs := testing.AllocsPerRun(100, func() { again, _ = m.compare(st) })
 		if allocs != 0 || again != result {
-			t.Errorf("revision %d: a repeated call allocates %v times and returns %v, want 0 and %v", have.Revision, allocs, again, result)
+			t.Errorf("revision %d: a repeated call allocates %v times and returns %v, want 0 and %v",
+				have.Revision, allocs, again, result)
 		}
 	}
 }

@@ -89,12 +89,14 @@ func (n *node) openObserver() (err error) {
 
 func (n *node) logShadowStartup() {
 	if n.isStandalone() {
-		n.Log.Info("quorate started in shadow mode: it changes nothing on this host and sends nothing", "version", n.Version,
+		n.Log.Info("quorate started in shadow mode: it changes nothing on this host and sends nothing",
+			"version", n.Version,
 			"node", n.Config.Node, "socket", n.Config.Socket)
 		return
 	}
 	n.Log.Info("quorate started in shadow mode: it changes nothing on this host and communicates only with other shadow nodes",
-		"version", n.Version, "cluster", n.Config.Cluster, "node", n.Config.Node, "address", n.Config.Address, "socket", n.Config.Socket, "data_dir", n.Config.DataDir)
+		"version", n.Version, "cluster", n.Config.Cluster, "node", n.Config.Node, "address", n.Config.Address,
+		"socket", n.Config.Socket, "data_dir", n.Config.DataDir)
 	if n.isClusterFormed() {
 		n.compareClusterConfig(n.Config)
 	}

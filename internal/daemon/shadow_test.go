@@ -12,10 +12,20 @@ import (
 
 // The name and resources of a shadow node must not collide with those of the real node.
 func TestShadowConfig(t *testing.T) {
-	of := config.Config{Cluster: "prod", DataDir: "/var/lib/quorate", Socket: "/run/quorate.sock", HTTP: "127.0.0.1:7951", FIFO: "/run/fifo",
-		Election: config.ElectRaft, Node: "n1", Witness: witnesstoken.New(netip.MustParseAddrPort("198.51.100.7:7950"), make(ed25519.PublicKey, 32), witnesstoken.Ticket{})}
+	of := config.Config{
+		Cluster:  "prod",
+		DataDir:  "/var/lib/quorate",
+		Socket:   "/run/quorate.sock",
+		HTTP:     "127.0.0.1:7951",
+		FIFO:     "/run/fifo",
+		Election: config.ElectRaft,
+		Node:     "n1",
+		Witness: witnesstoken.New(netip.MustParseAddrPort("198.51.100.7:7950"), make(ed25519.PublicKey, 32),
+			witnesstoken.Ticket{}),
+	}
 	got := ShadowConfig(&of)
-	if got.Cluster != "prod-shadow" || got.DataDir != "/var/lib/quorate/shadow" || got.Socket != "/run/quorate.sock.shadow" ||
+	if got.Cluster != "prod-shadow" || got.DataDir != "/var/lib/quorate/shadow" ||
+		got.Socket != "/run/quorate.sock.shadow" ||
 		got.HTTP != "" || !got.Witness.IsZero() || got.FIFO != "" || got.Node != "n1" {
 		t.Errorf("the shadow's configuration: %+v", got)
 	}

@@ -33,7 +33,8 @@ const (
 
 // String returns the name of the kind as used in PacketCount.
 func (k Kind) String() string {
-	return enum.Name(k, "kind", "broadcast", "full", "forged", "multicast4", "multicast6", "protocol4", "protocol6", "small", "large", "ping", "pong")
+	return enum.Name(k, "kind", "broadcast", "full", "forged", "multicast4", "multicast6", "protocol4", "protocol6",
+		"small", "large", "ping", "pong")
 }
 
 // A Tag identifies a test packet. Its fields are encoded in the order in which they are declared.

@@ -95,7 +95,8 @@ func TestTestAddresses(t *testing.T) {
 	for nonce := range uint64(3) {
 		for i := range MaxNodes {
 			four, six := TestAddresses(nonce, i)
-			if seen[four] || seen[six] || !documentation(four) || !netip.MustParsePrefix("3fff::/20").Contains(six) || !IsTestAddress(four) || !IsTestAddress(six) {
+			if seen[four] || seen[six] || !documentation(four) || !netip.MustParsePrefix("3fff::/20").Contains(six) ||
+				!IsTestAddress(four) || !IsTestAddress(six) {
 				t.Fatalf("node %d of %d: %s, %s", i, nonce, four, six)
 			}
 			seen[four] = true
@@ -105,7 +106,8 @@ func TestTestAddresses(t *testing.T) {
 }
 
 func TestIsTestAddress(t *testing.T) {
-	for _, a := range []string{"192.0.2.99", "192.0.2.164", "10.0.0.100", "2001:db8::1", "fe80::1", "3fff:0:0:1:1:1:1:1"} {
+	for _, a := range []string{"192.0.2.99", "192.0.2.164", "10.0.0.100", "2001:db8::1", "fe80::1",
+		"3fff:0:0:1:1:1:1:1"} {
 		if IsTestAddress(netip.MustParseAddr(a)) {
 			t.Errorf("%s", a)
 		}
@@ -122,12 +124,18 @@ func documentation(a netip.Addr) bool {
 }
 
 func TestRequestValidate(t *testing.T) {
-	good := Request{Nonce: 1, Duration: 2 * time.Second, Nodes: []Peer{{Instance: fsm.InstanceID{1}.String(), Name: "n1", Address: "10.0.0.1:7950"}}}
+	good := Request{
+		Nonce:    1,
+		Duration: 2 * time.Second,
+		Nodes:    []Peer{{Instance: fsm.InstanceID{1}.String(), Name: "n1", Address: "10.0.0.1:7950"}},
+	}
 	if err := good.Validate(); err != nil {
 		t.Error(err)
 	}
 	for name, spoil := range map[string]func(*Request){
-		"nonce": func(r *Request) { r.Nonce = 0 }, "short": func(r *Request) { r.Duration = time.Second }, "long": func(r *Request) { r.Duration = time.Minute },
+		"nonce":    func(r *Request) { r.Nonce = 0 },
+		"short":    func(r *Request) { r.Duration = time.Second },
+		"long":     func(r *Request) { r.Duration = time.Minute },
 		"many":     func(r *Request) { r.Nodes = make([]Peer, MaxNodes+1) },
 		"instance": func(r *Request) { r.Nodes = []Peer{{Instance: "x", Address: "10.0.0.1:7950"}} },
 		"address":  func(r *Request) { r.Nodes = []Peer{{Instance: good.Nodes[0].Instance, Address: "n1"}} },

@@ -21,8 +21,10 @@ import (
 // commandProbe returns a probe that runs a program and passes if it exits with status 0.
 func commandProbe(s spec, node string) probe {
 	job := subprocess.Job{
-		Argv: s.check.Command.Argv, User: s.check.Command.User, KillOrphans: true,
-		Env: []string{"QUORATE_CHECK=" + s.check.Name, "QUORATE_NODE=" + node, "QUORATE_GROUP=" + s.groups},
+		Argv:        s.check.Command.Argv,
+		User:        s.check.Command.User,
+		KillOrphans: true,
+		Env:         []string{"QUORATE_CHECK=" + s.check.Name, "QUORATE_NODE=" + node, "QUORATE_GROUP=" + s.groups},
 	}
 	return func(ctx context.Context) error { return programError(subprocess.Run(ctx, job)) }
 }
@@ -30,7 +32,11 @@ func commandProbe(s spec, node string) probe {
 // systemdProbe returns a probe that passes if the unit is active. It uses systemctl, which is
 // available wherever systemd runs.
 func systemdProbe(unit string) probe {
-	job := subprocess.Job{Argv: []string{"systemctl", "is-active", "--", unit}, KillOrphans: true, Env: []string{"LC_ALL=C", "SYSTEMD_COLORS=0"}}
+	job := subprocess.Job{
+		Argv:        []string{"systemctl", "is-active", "--", unit},
+		KillOrphans: true,
+		Env:         []string{"LC_ALL=C", "SYSTEMD_COLORS=0"},
+	}
 	return func(ctx context.Context) error {
 		output, err := subprocess.Run(ctx, job)
 		if state := strings.TrimSpace(output); err != nil && !errors.Is(err, subprocess.ErrKilled) && state != "" {
@@ -75,7 +81,8 @@ func processProbe(proc, name string) probe {
 				return fmt.Errorf("read %s: %w", proc, err)
 			}
 			for _, pid := range names {
-				if _, err := strconv.ParseUint(pid, 10, 32); err == nil && isLiveProcessNamed(filepath.Join(proc, pid), name) {
+				if _, err := strconv.ParseUint(pid, 10, 32); err == nil &&
+					isLiveProcessNamed(filepath.Join(proc, pid), name) {
 					last = pid
 					return nil
 				}

@@ -27,13 +27,16 @@ func command(script string) fsm.Check {
 
 func TestCommand(t *testing.T) {
 	expectRun(t, command(`[ "$QUORATE_CHECK,$QUORATE_NODE,$QUORATE_GROUP" = "mine,n1,web db" ]`), plenty, "")
-	expectRun(t, command("echo no disk; echo at all >&2; exit 3"), plenty, "exit status 3; it printed last: no disk at all")
+	expectRun(t, command("echo no disk; echo at all >&2; exit 3"), plenty,
+		"exit status 3; it printed last: no disk at all")
 	expectRun(t, command("exit 1"), plenty, "exit status 1")
 	expectRun(t, command("echo begun; sleep 1000"), 300*time.Millisecond, "it was still running and was killed")
 	expectRun(t, command("sleep 1000 & exit 0"), plenty, "") // a child that keeps the output open
 	expectRun(t, command("yes | head -c 4M; exit 1"), plenty, "y y y")
-	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{"/nowhere/check"}}}, plenty, "does not exist on this node; install it")
-	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{"/bin/true"}, User: "quorate-nobody"}}, plenty, "create the user on this node")
+	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{"/nowhere/check"}}}, plenty,
+		"does not exist on this node; install it")
+	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{"/bin/true"}, User: "quorate-nobody"}}, plenty,
+		"create the user on this node")
 	plain := filepath.Join(t.TempDir(), "check")
 	must.Do(t, os.WriteFile(plain, []byte("#!/bin/sh\n"), 0o600))
 	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{plain}}}, plenty, "chmod +x")
@@ -173,9 +176,24 @@ func TestFileCheckEndToEnd(t *testing.T) {
 		why  string
 	}
 	reports := make(chan report, 16)
-	c := New(Options{Node: "n1", Log: slog.New(slog.DiscardHandler), Report: func(_ string, pass bool, why string) { reports <- report{pass, why} }})
+	c := New(Options{
+		Node:   "n1",
+		Log:    slog.New(slog.DiscardHandler),
+		Report: func(_ string, pass bool, why string) { reports <- report{pass, why} },
+	})
 	path := filepath.Join(t.TempDir(), "flag")
-	c.Update(fsm.Document{Checks: []fsm.Check{{Name: "flag", File: &fsm.FileCheck{Path: path}, Interval: 100 * time.Millisecond, Timeout: 10 * time.Second, Rise: 1, Fall: 2}}})
+	c.Update(fsm.Document{
+		Checks: []fsm.Check{
+			{
+				Name:     "flag",
+				File:     &fsm.FileCheck{Path: path},
+				Interval: 100 * time.Millisecond,
+				Timeout:  10 * time.Second,
+				Rise:     1,
+				Fall:     2,
+			},
+		},
+	})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- c.Run(ctx) }()

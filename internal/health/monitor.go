@@ -78,7 +78,8 @@ func (m *monitor) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-wait:
-			wait = time.After(time.Until(started.Add(nextRunOffset(time.Since(started), m.interval(), scheduleJitter(m.spec.check.Name, m.interval())))))
+			wait = time.After(time.Until(started.Add(nextRunOffset(time.Since(started), m.interval(),
+				scheduleJitter(m.spec.check.Name, m.interval())))))
 			m.startAttempt(ctx, probe)
 		case <-m.attempt.hangTimer:
 			m.attempt.hung = true

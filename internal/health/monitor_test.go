@@ -30,11 +30,15 @@ type bench struct {
 func start(t *testing.T, doc fsm.Document, act map[string]func(context.Context) error) *bench {
 	t.Helper()
 	b := &bench{began: time.Now(), runs: map[string][]time.Duration{}, act: act}
-	b.Checker = New(Options{Node: "n1", Log: slog.New(slog.DiscardHandler), Report: func(check string, pass bool, why string) {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		b.told = append(b.told, strings.TrimSpace(fmt.Sprintf("%s %t %s", check, pass, why)))
-	}})
+	b.Checker = New(Options{
+		Node: "n1",
+		Log:  slog.New(slog.DiscardHandler),
+		Report: func(check string, pass bool, why string) {
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			b.told = append(b.told, strings.TrimSpace(fmt.Sprintf("%s %t %s", check, pass, why)))
+		},
+	})
 	b.makeProbe = func(s spec, _ string) probe {
 		return func(ctx context.Context) error {
 			b.mu.Lock()
@@ -87,7 +91,14 @@ func (b *bench) count(check string) int {
 }
 
 func check(name string) fsm.Check {
-	return fsm.Check{Name: name, TCP: "192.0.2.1:80", Interval: time.Second, Timeout: 500 * time.Millisecond, Rise: 2, Fall: 3}
+	return fsm.Check{
+		Name:     name,
+		TCP:      "192.0.2.1:80",
+		Interval: time.Second,
+		Timeout:  500 * time.Millisecond,
+		Rise:     2,
+		Fall:     3,
+	}
 }
 
 func document(checks ...fsm.Check) fsm.Document { return fsm.Document{Checks: checks} }
@@ -136,10 +147,12 @@ func TestReportsFirstResultAndChanges(t *testing.T) {
 func TestRunsKeepSchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		took := time.Duration(0)
-		b := start(t, document(check("web")), map[string]func(context.Context) error{"web": func(ctx context.Context) error {
-			took = (took + 130*time.Millisecond) % (400 * time.Millisecond)
-			return lasts(ctx, took)
-		}})
+		b := start(t, document(check("web")), map[string]func(context.Context) error{
+			"web": func(ctx context.Context) error {
+				took = (took + 130*time.Millisecond) % (400 * time.Millisecond)
+				return lasts(ctx, took)
+			},
+		})
 		time.Sleep(time.Minute)
 		for _, gap := range b.gaps("web", 50) {
 			if gap != time.Second {
@@ -213,7 +226,8 @@ func TestTimeoutLongerThanInterval(t *testing.T) {
 
 func TestUpdateRestartsOnlyChangedChecks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := start(t, document(check("a"), check("b"), check("c")), map[string]func(context.Context) error{"a": pass, "b": pass, "c": pass, "d": fail})
+		b := start(t, document(check("a"), check("b"), check("c")),
+			map[string]func(context.Context) error{"a": pass, "b": pass, "c": pass, "d": fail})
 		b.expect(t, sorted(b, "a true", "b true", "c true")...)
 		time.Sleep(10300 * time.Millisecond)
 		changed := check("b")
@@ -286,7 +300,9 @@ func TestUpdateRemovesAndRestoresCheck(t *testing.T) {
 func TestUpdateDuringHungRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		b := start(t, document(check("a")), map[string]func(context.Context) error{"a": func(context.Context) error { <-release; return nil }})
+		b := start(t, document(check("a")), map[string]func(context.Context) error{
+			"a": func(context.Context) error { <-release; return nil },
+		})
 		time.Sleep(100 * time.Millisecond)
 		changed := check("a")
 		changed.TCP = "192.0.2.1:81"
@@ -302,9 +318,13 @@ func TestUpdateDuringHungRun(t *testing.T) {
 func TestStopReportsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		c := New(Options{Node: "n1", Log: slog.New(slog.DiscardHandler), Report: func(check string, pass bool, why string) {
-			t.Errorf("reported %s %t %s", check, pass, why)
-		}})
+		c := New(Options{
+			Node: "n1",
+			Log:  slog.New(slog.DiscardHandler),
+			Report: func(check string, pass bool, why string) {
+				t.Errorf("reported %s %t %s", check, pass, why)
+			},
+		})
 		c.makeProbe = func(spec, string) probe { return until }
 		c.Update(document(check("a"), check("b")))
 		ended := make(chan error, 1)

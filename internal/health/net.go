@@ -47,7 +47,12 @@ func httpProbe(c fsm.HTTPCheck) (probe, error) {
 		if err != nil {
 			return err
 		}
-		transport := &http.Transport{TLSClientConfig: config, DisableKeepAlives: true, DisableCompression: true, MaxResponseHeaderBytes: maxReadBytes}
+		transport := &http.Transport{
+			TLSClientConfig:        config,
+			DisableKeepAlives:      true,
+			DisableCompression:     true,
+			MaxResponseHeaderBytes: maxReadBytes,
+		}
 		defer transport.CloseIdleConnections()
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
 		if err != nil {

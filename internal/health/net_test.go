@@ -60,9 +60,15 @@ func (forever) Read(p []byte) (int, error) {
 
 func newServer(t *testing.T) (server, secure *httptest.Server) {
 	mux := http.NewServeMux()
-	mux.HandleFunc("/ok", func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, "state: up, host "+r.Host) })
-	mux.HandleFunc("/broken", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) })
-	mux.HandleFunc("/elsewhere", func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/ok", http.StatusFound) })
+	mux.HandleFunc("/ok", func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.WriteString(w, "state: up, host "+r.Host)
+	})
+	mux.HandleFunc("/broken", func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusServiceUnavailable)
+	})
+	mux.HandleFunc("/elsewhere", func(w http.ResponseWriter, r *http.Request) {
+		http.Redirect(w, r, "/ok", http.StatusFound)
+	})
 	mux.HandleFunc("/silent", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	mux.HandleFunc("/endless", func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "begun ")
@@ -76,7 +82,9 @@ func newServer(t *testing.T) (server, secure *httptest.Server) {
 	mux.HandleFunc("/late", func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, strings.Repeat("x", maxReadBytes)+"needle")
 	})
-	mux.HandleFunc("/headers", func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X", strings.Repeat("x", 4*maxReadBytes)) })
+	mux.HandleFunc("/headers", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("X", strings.Repeat("x", 4*maxReadBytes))
+	})
 	mux.HandleFunc("/closes", func(w http.ResponseWriter, _ *http.Request) {
 		conn, _, err := w.(http.Hijacker).Hijack()
 		if err == nil {
@@ -101,7 +109,10 @@ func TestHTTP(t *testing.T) {
 	server, secure := newServer(t)
 	t.Setenv("HTTP_PROXY", "http://192.0.2.1:1") // is not used
 	ca := filepath.Join(t.TempDir(), "ca.pem")
-	must.Do(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw}), 0o600))
+	must.Do(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{
+		Type:  "CERTIFICATE",
+		Bytes: secure.Certificate().Raw,
+	}), 0o600))
 	empty := filepath.Join(t.TempDir(), "empty.pem")
 	must.Do(t, os.WriteFile(empty, nil, 0o600))
 	plain := func(path, match string) fsm.HTTPCheck {
@@ -112,13 +123,17 @@ func TestHTTP(t *testing.T) {
 		timeout time.Duration
 		want    string
 	}{
-		"ok":              {plain("/ok", ""), plenty, ""},
-		"match":           {plain("/ok", "^state: (up|starting)"), plenty, ""},
-		"no match":        {plain("/ok", "down"), plenty, `the body does not match "down"`},
-		"bad pattern":     {plain("/ok", "("), plenty, `match "("`},
-		"bad url":         {fsm.HTTPCheck{URL: "ftp://x/", StatusMin: 200, StatusMax: 200}, plenty, "want http://"},
-		"status":          {plain("/broken", ""), plenty, "status 503, want 200 to 299"},
-		"one status":      {fsm.HTTPCheck{URL: server.URL + "/ok", StatusMin: 204, StatusMax: 204}, plenty, "status 200, want 204"},
+		"ok":          {plain("/ok", ""), plenty, ""},
+		"match":       {plain("/ok", "^state: (up|starting)"), plenty, ""},
+		"no match":    {plain("/ok", "down"), plenty, `the body does not match "down"`},
+		"bad pattern": {plain("/ok", "("), plenty, `match "("`},
+		"bad url":     {fsm.HTTPCheck{URL: "ftp://x/", StatusMin: 200, StatusMax: 200}, plenty, "want http://"},
+		"status":      {plain("/broken", ""), plenty, "status 503, want 200 to 299"},
+		"one status": {
+			fsm.HTTPCheck{URL: server.URL + "/ok", StatusMin: 204, StatusMax: 204},
+			plenty,
+			"status 200, want 204",
+		},
 		"redirect":        {plain("/elsewhere", ""), plenty, "the redirect to /ok is not followed"},
 		"redirect wanted": {fsm.HTTPCheck{URL: server.URL + "/elsewhere", StatusMin: 302, StatusMax: 302}, plenty, ""},
 		"silent":          {plain("/silent", ""), little, "timed out"},
@@ -127,16 +142,62 @@ func TestHTTP(t *testing.T) {
 		"too late":        {plain("/late", "needle"), plenty, "read 65536 bytes"},
 		"long headers":    {plain("/headers", ""), plenty, "exceeded"},
 		"closes":          {plain("/closes", ""), plenty, "EOF"},
-		"password":        {fsm.HTTPCheck{URL: strings.Replace(server.URL, "//", "//me:pass@", 1) + "/secret", StatusMin: 200, StatusMax: 200}, plenty, ""},
-		"host":            {fsm.HTTPCheck{URL: server.URL + "/ok", Host: "web.example", StatusMin: 200, StatusMax: 200, Match: "host web.example$"}, plenty, ""},
-		"tls unknown":     {fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200}, plenty, "certificate"},
-		"tls insecure":    {fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200, Insecure: true}, plenty, ""},
-		"tls ca":          {fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200, CA: ca}, plenty, ""},
-		"tls name":        {fsm.HTTPCheck{URL: secure.URL + "/ok", Host: "example.com:8443", StatusMin: 200, StatusMax: 200, CA: ca}, plenty, ""},
-		"tls other name":  {fsm.HTTPCheck{URL: secure.URL + "/ok", Host: "elsewhere.example", StatusMin: 200, StatusMax: 200, CA: ca}, plenty, "not elsewhere.example"},
-		"no ca":           {fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200, CA: "/nowhere.pem"}, plenty, "ca: open /nowhere.pem"},
-		"empty ca":        {fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200, CA: empty}, plenty, "no PEM certificate"},
-		"not http":        {fsm.HTTPCheck{URL: strings.Replace(secure.URL, "https", "http", 1) + "/ok", StatusMin: 200, StatusMax: 200}, plenty, "status 400"},
+		"password": {
+			fsm.HTTPCheck{
+				URL:       strings.Replace(server.URL, "//", "//me:pass@", 1) + "/secret",
+				StatusMin: 200,
+				StatusMax: 200,
+			},
+			plenty,
+			"",
+		},
+		"host": {
+			fsm.HTTPCheck{
+				URL:       server.URL + "/ok",
+				Host:      "web.example",
+				StatusMin: 200,
+				StatusMax: 200,
+				Match:     "host web.example$",
+			},
+			plenty,
+			"",
+		},
+		"tls unknown": {
+			fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200},
+			plenty,
+			"certificate",
+		},
+		"tls insecure": {
+			fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200, Insecure: true},
+			plenty,
+			"",
+		},
+		"tls ca": {fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200, CA: ca}, plenty, ""},
+		"tls name": {
+			fsm.HTTPCheck{URL: secure.URL + "/ok", Host: "example.com:8443", StatusMin: 200, StatusMax: 200, CA: ca},
+			plenty,
+			"",
+		},
+		"tls other name": {
+			fsm.HTTPCheck{URL: secure.URL + "/ok", Host: "elsewhere.example", StatusMin: 200, StatusMax: 200, CA: ca},
+			plenty,
+			"not elsewhere.example",
+		},
+		"no ca": {
+			fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200, CA: "/nowhere.pem"},
+			plenty,
+			"ca: open /nowhere.pem",
+		},
+		"empty ca": {
+			fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200, CA: empty},
+			plenty,
+			"no PEM certificate",
+		},
+		"not http": {
+			fsm.HTTPCheck{URL: strings.Replace(secure.URL, "https", "http", 1) + "/ok", StatusMin: 200, StatusMax: 200},
+			plenty,
+			"status 400",
+		},
 	} {
 		t.Run(name, func(t *testing.T) { expectRun(t, fsm.Check{Name: "web", HTTP: &c.check}, c.timeout, c.want) })
 	}
@@ -223,7 +284,11 @@ func TestICMPIgnoresUnrelatedReplies(t *testing.T) {
 func TestICMPIsReply(t *testing.T) {
 	f := icmpFamilies[true]
 	for name, packet := range map[string][]byte{
-		"empty": nil, "short": {0, 0}, "a request": {8, 0, 0, 0, 0, 1, 0, 1, 'n'}, "another's": {0, 0, 0, 0, 0, 1, 0, 1, 'x'}, "longer": {0, 0, 0, 0, 0, 1, 0, 1, 'n', 'n'},
+		"empty":     nil,
+		"short":     {0, 0},
+		"a request": {8, 0, 0, 0, 0, 1, 0, 1, 'n'},
+		"another's": {0, 0, 0, 0, 0, 1, 0, 1, 'x'},
+		"longer":    {0, 0, 0, 0, 0, 1, 0, 1, 'n', 'n'},
 	} {
 		if f.isReply(packet, []byte("n")) {
 			t.Errorf("%s is taken for the answer", name)

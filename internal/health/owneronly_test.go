@@ -18,7 +18,9 @@ func TestOwnerOnlyCheck(t *testing.T) {
 		fail := func(context.Context) error { return errors.New("down") }
 		doc := fsm.Document{
 			Groups: []fsm.Group{{Name: "web", Checks: []string{"app"}}, {Name: "db"}},
-			Checks: []fsm.Check{{Name: "app", Interval: time.Second, Timeout: time.Second, Rise: 5, Fall: 3, OwnerOnly: true}},
+			Checks: []fsm.Check{
+				{Name: "app", Interval: time.Second, Timeout: time.Second, Rise: 5, Fall: 3, OwnerOnly: true},
+			},
 		}
 		b := start(t, doc, map[string]func(context.Context) error{"app": fail})
 		b.SetActive("db", true)

@@ -90,7 +90,11 @@ func TestRetriesAreLimited(t *testing.T) {
 // after it, when it could take the VIP's cloud route away from the new owner.
 func TestReleaseCancelsRetry(t *testing.T) {
 	r, rec, end := begin(t, func(r *Runner) { r.firstRetryDelay = time.Hour })
-	r.Update(documentWith(fsm.Hooks{Active: rec.argv("echo try >>$OUT; false"), Backup: rec.argv("echo backup >>$OUT"), Retries: 5}))
+	r.Update(documentWith(fsm.Hooks{
+		Active:  rec.argv("echo try >>$OUT; false"),
+		Backup:  rec.argv("echo backup >>$OUT"),
+		Retries: 5,
+	}))
 	r.Transition(to("web", backup, active))
 	awaitResult(t, r, isFailure)
 	r.Transition(to("web", active, backup))

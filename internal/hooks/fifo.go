@@ -11,7 +11,11 @@ import (
 )
 
 // keepalivedStates maps group states to keepalived's names for them.
-var keepalivedStates = map[nodestatus.GroupState]string{nodestatus.GroupActive: "MASTER", nodestatus.GroupBackup: "BACKUP", nodestatus.GroupFault: "FAULT"}
+var keepalivedStates = map[nodestatus.GroupState]string{
+	nodestatus.GroupActive: "MASTER",
+	nodestatus.GroupBackup: "BACKUP",
+	nodestatus.GroupFault:  "FAULT",
+}
 
 // formatFIFOLine formats a transition like keepalived's notify_fifo (keepalived.conf(5)). The group
 // appears as a VRRP instance.

@@ -19,7 +19,9 @@ import (
 
 func TestFormatFIFOLine(t *testing.T) {
 	for state, want := range map[nodestatus.GroupState]string{
-		active: "INSTANCE \"web\" MASTER 150\n", backup: "INSTANCE \"web\" BACKUP 150\n", fault: "INSTANCE \"web\" FAULT 150\n",
+		active: "INSTANCE \"web\" MASTER 150\n",
+		backup: "INSTANCE \"web\" BACKUP 150\n",
+		fault:  "INSTANCE \"web\" FAULT 150\n",
 	} {
 		if got := formatFIFOLine(core.Transition{Group: "web", To: state}, 150); got != want {
 			t.Errorf("line = %q, want %q", got, want)
@@ -137,7 +139,8 @@ func TestFIFORemovedOrReplaced(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := f.write(dir+"/none/fifo", "a\n"); err == nil || !strings.Contains(err.Error(), "its directory must exist") {
+	if err := f.write(dir+"/none/fifo", "a\n"); err == nil ||
+		!strings.Contains(err.Error(), "its directory must exist") {
 		t.Error(err)
 	}
 }

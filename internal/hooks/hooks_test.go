@@ -61,7 +61,13 @@ func (r *record) await(t *testing.T, n int) []string {
 func begin(t *testing.T, change func(*Runner)) (r *Runner, rec *record, end func()) {
 	t.Helper()
 	rec = &record{dir: t.TempDir()}
-	r = New(Options{Cluster: "prod", Node: "n1", FIFO: "", Priority: func(fsm.Group) uint8 { return 150 }, Log: slog.New(slog.NewTextHandler(rec, &slog.HandlerOptions{Level: slog.LevelDebug}))})
+	r = New(Options{
+		Cluster:  "prod",
+		Node:     "n1",
+		FIFO:     "",
+		Priority: func(fsm.Group) uint8 { return 150 },
+		Log:      slog.New(slog.NewTextHandler(rec, &slog.HandlerOptions{Level: slog.LevelDebug})),
+	})
 	r.shutdownTimeout = eventually.Slack
 	if change != nil {
 		change(r)
@@ -80,7 +86,14 @@ func group(name string, h fsm.Hooks) fsm.Group {
 const active, backup, fault = nodestatus.GroupActive, nodestatus.GroupBackup, nodestatus.GroupFault
 
 func to(group string, from, state nodestatus.GroupState) core.Transition {
-	return core.Transition{Group: group, From: from, To: state, Epoch: 7, Reason: "owner-lost", Addresses: []netip.Prefix{netip.MustParsePrefix("192.0.2.10/24"), netip.MustParsePrefix("2001:db8::1/64")}}
+	return core.Transition{
+		Group:     group,
+		From:      from,
+		To:        state,
+		Epoch:     7,
+		Reason:    "owner-lost",
+		Addresses: []netip.Prefix{netip.MustParsePrefix("192.0.2.10/24"), netip.MustParsePrefix("2001:db8::1/64")},
+	}
 }
 
 func TestHookInput(t *testing.T) {
@@ -99,7 +112,8 @@ func TestHookInput(t *testing.T) {
 		t.Errorf("stdin %s\nwant  %s", got[0], want)
 	}
 	env := []string{
-		"QUORATE_ADDRESSES=192.0.2.10/24 2001:db8::1/64", "QUORATE_CLUSTER=prod", "QUORATE_EPOCH=7", "QUORATE_GROUP=web", "QUORATE_NODE=n1",
+		"QUORATE_ADDRESSES=192.0.2.10/24 2001:db8::1/64", "QUORATE_CLUSTER=prod", "QUORATE_EPOCH=7",
+		"QUORATE_GROUP=web", "QUORATE_NODE=n1",
 		"QUORATE_PREVIOUS=backup", "QUORATE_REASON=owner-lost", "QUORATE_STATE=active",
 	}
 	if !slices.Equal(got[1:], env) {
@@ -111,13 +125,21 @@ func TestHookInput(t *testing.T) {
 // that nothing runs for a state without a hook.
 func TestOrder(t *testing.T) {
 	r, rec, _ := begin(t, nil)
-	own := fsm.Hooks{Active: rec.argv(`sleep 0.05; echo own $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`), Fault: rec.say("fault")}
+	own := fsm.Hooks{
+		Active: rec.argv(`sleep 0.05; echo own $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`),
+		Fault:  rec.say("fault"),
+	}
 	r.Update(fsm.Document{Groups: []fsm.Group{group("web", own)}, Hooks: fsm.Hooks{
-		Active: rec.argv(`echo all $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`), Backup: rec.argv(`echo all $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`), Timeout: eventually.Slack}})
-	for _, s := range [][2]nodestatus.GroupState{{"", backup}, {backup, active}, {active, active}, {active, fault}, {fault, backup}} {
+		Active:  rec.argv(`echo all $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`),
+		Backup:  rec.argv(`echo all $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`),
+		Timeout: eventually.Slack,
+	}})
+	for _, s := range [][2]nodestatus.GroupState{{"", backup}, {backup, active}, {active, active}, {active, fault},
+		{fault, backup}} {
 		r.Transition(to("web", s[0], s[1]))
 	}
-	want := []string{"all -backup", "own backup-active", "all backup-active", "own active-active", "all active-active", "fault web active-fault", "all fault-backup"}
+	want := []string{"all -backup", "own backup-active", "all backup-active", "own active-active", "all active-active",
+		"fault web active-fault", "all fault-backup"}
 	if got := rec.await(t, len(want)); !slices.Equal(got, want) {
 		t.Errorf("noted %q\nwant  %q", got, want)
 	}
@@ -128,7 +150,10 @@ func TestOrder(t *testing.T) {
 func TestSlowHookDelaysOnlyItsGroup(t *testing.T) {
 	r, rec, _ := begin(t, nil)
 	r.Update(fsm.Document{Groups: []fsm.Group{
-		group("web", fsm.Hooks{Active: rec.argv(`echo begun >>$OUT; until [ -e $OUT.go ]; do sleep 0.01; done`), Backup: rec.say("after")}),
+		group("web", fsm.Hooks{
+			Active: rec.argv(`echo begun >>$OUT; until [ -e $OUT.go ]; do sleep 0.01; done`),
+			Backup: rec.say("after"),
+		}),
 		group("db", fsm.Hooks{Active: rec.say("other")}),
 	}})
 	r.Transition(to("web", backup, active))
@@ -146,12 +171,19 @@ func TestSlowHookDelaysOnlyItsGroup(t *testing.T) {
 // TestHookKilledAtTimeout checks that a hook that never exits is killed together with its children.
 func TestHookKilledAtTimeout(t *testing.T) {
 	r, rec, _ := begin(t, nil)
-	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Active: rec.argv(`sleep 1000 & wait`), Timeout: 100 * time.Millisecond})},
-		Hooks: fsm.Hooks{Active: rec.say("after"), Timeout: eventually.Slack}})
+	r.Update(fsm.Document{
+		Groups: []fsm.Group{group("web", fsm.Hooks{
+			Active:  rec.argv(`sleep 1000 & wait`),
+			Timeout: 100 * time.Millisecond,
+		})},
+		Hooks: fsm.Hooks{Active: rec.say("after"), Timeout: eventually.Slack},
+	})
 	r.Transition(to("web", backup, active))
 	rec.await(t, 1)
 	// After a stall of killTimeout, the next hook starts before this message is logged.
-	eventually.True(t, "the kill is logged", 0, func() bool { return strings.Contains(rec.String(), "hook was killed") })
+	eventually.True(t, "the kill is logged", 0, func() bool {
+		return strings.Contains(rec.String(), "hook was killed")
+	})
 }
 
 // TestBadPrograms checks that a hook that fails or cannot be started is logged, and that the next
@@ -160,14 +192,27 @@ func TestBadPrograms(t *testing.T) {
 	r, rec, _ := begin(t, nil)
 	plain := filepath.Join(t.TempDir(), "plain")
 	must.Do(t, os.WriteFile(plain, []byte("#!/bin/sh\n"), 0o600))
-	r.Update(fsm.Document{Groups: []fsm.Group{
-		group("web", fsm.Hooks{Active: []string{"/nowhere/hook"}, Backup: []string{plain}, Fault: rec.argv(`echo no cloud; exit 4`)}),
-	}, Hooks: fsm.Hooks{Active: rec.say("on"), Backup: rec.say("on"), Fault: rec.argv("yes | head -c 4M; echo on >>$OUT"), Timeout: eventually.Slack}})
+	r.Update(fsm.Document{
+		Groups: []fsm.Group{
+			group("web", fsm.Hooks{
+				Active: []string{"/nowhere/hook"},
+				Backup: []string{plain},
+				Fault:  rec.argv(`echo no cloud; exit 4`),
+			}),
+		},
+		Hooks: fsm.Hooks{
+			Active:  rec.say("on"),
+			Backup:  rec.say("on"),
+			Fault:   rec.argv("yes | head -c 4M; echo on >>$OUT"),
+			Timeout: eventually.Slack,
+		},
+	})
 	r.Transition(to("web", backup, active))
 	r.Transition(to("web", active, backup))
 	r.Transition(to("web", backup, fault))
 	rec.await(t, 3)
-	for _, want := range []string{"it does not exist on this node; install it", "chmod +x", `error="exit status 4" printed="no cloud"`} {
+	for _, want := range []string{"it does not exist on this node; install it", "chmod +x",
+		`error="exit status 4" printed="no cloud"`} {
 		if !strings.Contains(rec.String(), want) {
 			t.Errorf("no %q in the log:\n%s", want, rec.String())
 		}
@@ -178,7 +223,10 @@ func TestBadPrograms(t *testing.T) {
 // that the group had.
 func TestDeletedGroupRunsFinalHooks(t *testing.T) {
 	r, rec, _ := begin(t, nil)
-	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Backup: rec.say("own")}), group("db", fsm.Hooks{Backup: rec.say("own")})}})
+	r.Update(fsm.Document{
+		Groups: []fsm.Group{group("web", fsm.Hooks{Backup: rec.say("own")}),
+			group("db", fsm.Hooks{Backup: rec.say("own")})},
+	})
 	r.Transition(to("web", backup, active))
 	r.Transition(to("web", active, fault))
 	r.Update(fsm.Document{Revision: 2})
@@ -191,7 +239,8 @@ func TestDeletedGroupRunsFinalHooks(t *testing.T) {
 	// It comes back as another.
 	r.Update(fsm.Document{Revision: 4, Groups: []fsm.Group{group("web", fsm.Hooks{Backup: rec.say("new")})}})
 	r.Transition(to("web", active, backup))
-	if got, want := rec.await(t, 2), []string{"own web fault-backup", "new web active-backup"}; !slices.Equal(got, want) {
+	if got, want := rec.await(t, 2),
+		[]string{"own web fault-backup", "new web active-backup"}; !slices.Equal(got, want) {
 		t.Errorf("noted %q, want %q", got, want)
 	}
 }
@@ -199,7 +248,12 @@ func TestDeletedGroupRunsFinalHooks(t *testing.T) {
 // TestStopWaits checks that hooks queued before shutdown still run.
 func TestStopWaits(t *testing.T) {
 	r, rec, end := begin(t, nil)
-	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Active: rec.argv(`sleep 0.1; echo first >>$OUT`), Backup: rec.say("last")})}})
+	r.Update(fsm.Document{
+		Groups: []fsm.Group{group("web", fsm.Hooks{
+			Active: rec.argv(`sleep 0.1; echo first >>$OUT`),
+			Backup: rec.say("last"),
+		})},
+	})
 	r.Transition(to("web", backup, active))
 	r.Transition(to("web", active, backup))
 	end()
@@ -211,7 +265,13 @@ func TestStopWaits(t *testing.T) {
 // TestStopKills checks that hooks are killed when the shutdown timeout expires.
 func TestStopKills(t *testing.T) {
 	r, rec, end := begin(t, func(r *Runner) { r.shutdownTimeout = 50 * time.Millisecond })
-	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Active: rec.argv(`echo begun >>$OUT; sleep 1000`), Backup: rec.say("never"), Timeout: time.Hour})}})
+	r.Update(fsm.Document{
+		Groups: []fsm.Group{group("web", fsm.Hooks{
+			Active:  rec.argv(`echo begun >>$OUT; sleep 1000`),
+			Backup:  rec.say("never"),
+			Timeout: time.Hour,
+		})},
+	})
 	r.Transition(to("web", backup, active))
 	r.Transition(to("web", active, backup))
 	rec.await(t, 1)
@@ -246,7 +306,8 @@ func TestFullQueueKeepsFirstAndLast(t *testing.T) {
 	var q queue
 	states := []nodestatus.GroupState{active, backup}
 	for i := range maxWaiting {
-		if n := q.push(job{transition: core.Transition{To: states[i%2], From: states[(i+1)%2], Epoch: uint64(i)}}); n != 0 {
+		if n := q.push(job{transition: core.Transition{To: states[i%2], From: states[(i+1)%2],
+			Epoch: uint64(i)}}); n != 0 {
 			t.Fatalf("job %d: %d left out", i, n)
 		}
 	}

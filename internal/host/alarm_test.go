@@ -14,7 +14,8 @@ func TestAlarm(t *testing.T) {
 	a := must.Get(NewAlarm())(t)
 	began := clock.Now()
 	a.Set(began.Add(time.Hour))
-	for _, at := range []time.Duration{5 * time.Millisecond, 5 * time.Millisecond, 10 * time.Millisecond, -time.Hour, -time.Hour} {
+	for _, at := range []time.Duration{5 * time.Millisecond, 5 * time.Millisecond, 10 * time.Millisecond, -time.Hour,
+		-time.Hour} {
 		a.Set(began.Add(at))
 		a.Set(began.Add(at))
 		if !a.Wait() {

@@ -61,7 +61,9 @@ func FindInheritable(f *fence.Fence, k *kernel.Kernel, now clock.Reading) ([]cor
 // The caller must have exclusive use of the fence. An address that quorate did not install, such as
 // one without a lifetime, stays on the host. The fence then blocks it like any VIP that is not
 // leased here, so the caller must have called SetEgressInterfaces beforehand.
-func RemoveStaleState(f *fence.Fence, k *kernel.Kernel, tag string, kept []core.InheritedAddr, extra ...netip.Addr) ([]kernel.InterfaceAddress, error) {
+func RemoveStaleState(
+	f *fence.Fence, k *kernel.Kernel, tag string, kept []core.InheritedAddr, extra ...netip.Addr,
+) ([]kernel.InterfaceAddress, error) {
 	entries, err := f.Entries()
 	if err != nil {
 		return nil, err
@@ -102,7 +104,9 @@ type TeardownResult struct {
 // It leaves addresses that quorate did not install. If one of them is a VIP of the cluster, the
 // fence stays to keep the host from serving it, unless unguard is true. After an error the fence
 // also stays, and blocks the VIPs.
-func Teardown(f *fence.Fence, k *kernel.Kernel, tag string, doc fsm.Document, unguard bool, extra ...netip.Addr) (res TeardownResult, err error) {
+func Teardown(
+	f *fence.Fence, k *kernel.Kernel, tag string, doc fsm.Document, unguard bool, extra ...netip.Addr,
+) (res TeardownResult, err error) {
 	blocked, err := f.Blocklist()
 	if err != nil {
 		return res, err
@@ -112,7 +116,10 @@ func Teardown(f *fence.Fence, k *kernel.Kernel, tag string, doc fsm.Document, un
 		return res, err
 	}
 	blocked = slices.AppendSeq(blocked, maps.Keys(entries))
-	if res.ManualVIPs, err = k.UnmanagedAddresses(func(a netip.Addr) bool { return slices.Contains(blocked, a) }); err != nil {
+	if res.ManualVIPs, err = k.UnmanagedAddresses(func(a netip.Addr) bool {
+		return slices.Contains(blocked,
+			a)
+	}); err != nil {
 		return res, err
 	}
 	var manual []netip.Addr

@@ -62,7 +62,8 @@ func TestRelaysOfTwoClusters(t *testing.T) {
 		defer k.Close()
 		count := func() (n int) {
 			for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
-				n += len(slices.DeleteFunc(must.Get(k.Netlink().RuleList(family))(t), func(r netlink.Rule) bool { return r.IifName != "lo" }))
+				n += len(slices.DeleteFunc(must.Get(k.Netlink().RuleList(family))(t),
+					func(r netlink.Rule) bool { return r.IifName != "lo" }))
 			}
 			return n
 		}
@@ -76,7 +77,8 @@ func TestRelaysOfTwoClusters(t *testing.T) {
 				t.Fatalf("%d rules with %d daemons", n, i+1)
 			}
 		}
-		for i, end := range []func() error{keepers[0].Close, func() error { return RemoveStaleInterfaces(k, "abc124") }} { // the second one is killed
+		for i, end := range []func() error{keepers[0].Close,
+			func() error { return RemoveStaleInterfaces(k, "abc124") }} { // the second one is killed
 			must.Do(t, end())
 			if n := count(); n != 2*(1-i) {
 				t.Errorf("%d rules when %d of 2 daemons have ended", n, i+1)

@@ -86,8 +86,19 @@ func greeting(t *testing.T, f *fakeLAN, test func(l *LAN, told func() []hello.St
 		ended := make(chan error)
 		go func() { ended <- l.RunHellos(ctx) }()
 		synctest.Wait()
-		Host{lan: l}.SetHelloLinks(core.SetHelloLinks{Cluster: 9, Self: 1, Nodes: []hello.Tag{1, 2}, Links: []core.HelloLink{
-			{Link: "eth1", Gen: 1, HasPeers: true, Networks: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}}}})
+		Host{lan: l}.SetHelloLinks(core.SetHelloLinks{
+			Cluster: 9,
+			Self:    1,
+			Nodes:   []hello.Tag{1, 2},
+			Links: []core.HelloLink{
+				{
+					Link:     "eth1",
+					Gen:      1,
+					HasPeers: true,
+					Networks: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")},
+				},
+			},
+		})
 		synctest.Wait()
 		test(l, func() []hello.State {
 			synctest.Wait()
@@ -137,13 +148,25 @@ func TestUnansweredVIPIsReported(t *testing.T) {
 	g := &fakeHelloSocket{there: true}
 	f := &fakeLAN{greeter: g}
 	greeting(t, f, func(l *LAN, _ func() []hello.State) {
-		st := nodestatus.Status{Node: "n1", Members: []nodestatus.MemberStatus{{Name: "n1", Instance: fmt.Sprintf("%08d%024d", 1, 0)}, {Name: "n2", Instance: fmt.Sprintf("%08d%024d", 2, 0)}},
-			VIPs: []nodestatus.VIPStatus{{Name: "web", Owner: "n2", Epoch: 5, Open: true, Addresses: []string{"10.0.0.200/24"}}}}
+		st := nodestatus.Status{
+			Node: "n1",
+			Members: []nodestatus.MemberStatus{
+				{Name: "n1", Instance: fmt.Sprintf("%08d%024d", 1, 0)},
+				{Name: "n2", Instance: fmt.Sprintf("%08d%024d", 2, 0)},
+			},
+			VIPs: []nodestatus.VIPStatus{
+				{Name: "web", Owner: "n2", Epoch: 5, Open: true, Addresses: []string{"10.0.0.200/24"}},
+			},
+		}
 		var mu sync.Mutex
 		ctx, stop := context.WithCancel(context.Background()) // the outer test's is of another bubble
 		ended := make(chan error)
 		go func() {
-			ended <- l.ProbeRemoteVIPs(func(context.Context) (nodestatus.Status, error) { mu.Lock(); defer mu.Unlock(); return st, nil })(ctx)
+			ended <- l.ProbeRemoteVIPs(func(context.Context) (nodestatus.Status, error) {
+				mu.Lock()
+				defer mu.Unlock()
+				return st, nil
+			})(ctx)
 		}()
 		wants := func(when string, after time.Duration, want ...string) {
 			t.Helper()

@@ -31,7 +31,8 @@ func TestRecentlyHadAddress(t *testing.T) {
 			t.Error(err)
 			return
 		}
-		h := New(k, NewVMACManager(vmac.Of(k), "", func() fsm.Document { return fsm.Document{} }, nil, slog.New(slog.DiscardHandler)), nil, nil, nil)
+		h := New(k, NewVMACManager(vmac.Of(k), "", func() fsm.Document { return fsm.Document{} }, nil,
+			slog.New(slog.DiscardHandler)), nil, nil, nil)
 		at := &netlink.Addr{IPNet: netlink.NewIPNet(net.IPv4(192, 0, 2, 1))}
 		own := netip.MustParseAddr("192.0.2.1")
 		for _, step := range []struct {

@@ -74,7 +74,9 @@ func (c installChecker) checkRoute(g *fsm.Group, r fsm.Route) error {
 		_, err := c.view.LinkFor(r.Via, "")
 		return err
 	}
-	carriesVIP := slices.ContainsFunc(g.Addresses, func(p netip.Prefix) bool { return g.InterfaceOf(p.Addr()) == r.Interface })
+	carriesVIP := slices.ContainsFunc(g.Addresses, func(p netip.Prefix) bool {
+		return g.InterfaceOf(p.Addr()) == r.Interface
+	})
 	switch l := c.link(r.Interface); {
 	case carriesVIP && !l.up:
 	case !l.exists:

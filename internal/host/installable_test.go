@@ -27,16 +27,51 @@ func TestInstallChecker(t *testing.T) {
 		want             string
 	}{
 		{name: "IPv6", vip: v6},
-		{name: "IPv6 disabled", vip: v6, setup: "echo 1 >/proc/sys/net/ipv6/conf/eth0/disable_ipv6", want: "IPv6 is disabled on eth0"},
+		{
+			name:  "IPv6 disabled",
+			vip:   v6,
+			setup: "echo 1 >/proc/sys/net/ipv6/conf/eth0/disable_ipv6",
+			want:  "IPv6 is disabled on eth0",
+		},
 		{name: "IPv6 disabled, IPv4 VIP", vip: v4, setup: "echo 1 >/proc/sys/net/ipv6/conf/eth0/disable_ipv6"},
 		{name: "MTU too small for IPv6", vip: v6, setup: "ip link set eth0 mtu 1200", want: "MTU of at least 1280"},
 		{name: "route", vip: v4, route: fsm.Route{To: to4, Interface: "eth1"}},
-		{name: "route on a missing interface", vip: v4, route: fsm.Route{To: to4, Interface: "eth9"}, want: "eth9 does not exist"},
-		{name: "route on a down interface", vip: v4, setup: "ip link set eth1 down", route: fsm.Route{To: to4, Interface: "eth1"}, want: "eth1 is down"},
-		{name: "IPv6 route", vip: v4, setup: "ip link set eth1 mtu 1200", route: fsm.Route{To: to6, Interface: "eth1"}, want: "IPv6 is disabled on eth1"},
-		{name: "next hop in the VIP's subnet", vip: v4, route: fsm.Route{To: to4, Via: netip.MustParseAddr("192.0.2.254")}},
-		{name: "next hop in the host's subnet", vip: v4, route: fsm.Route{To: to4, Via: netip.MustParseAddr("10.0.0.254")}},
-		{name: "unreachable next hop", vip: v4, route: fsm.Route{To: to4, Via: netip.MustParseAddr("10.9.0.254")}, want: "10.9.0.254"},
+		{
+			name:  "route on a missing interface",
+			vip:   v4,
+			route: fsm.Route{To: to4, Interface: "eth9"},
+			want:  "eth9 does not exist",
+		},
+		{
+			name:  "route on a down interface",
+			vip:   v4,
+			setup: "ip link set eth1 down",
+			route: fsm.Route{To: to4, Interface: "eth1"},
+			want:  "eth1 is down",
+		},
+		{
+			name:  "IPv6 route",
+			vip:   v4,
+			setup: "ip link set eth1 mtu 1200",
+			route: fsm.Route{To: to6, Interface: "eth1"},
+			want:  "IPv6 is disabled on eth1",
+		},
+		{
+			name:  "next hop in the VIP's subnet",
+			vip:   v4,
+			route: fsm.Route{To: to4, Via: netip.MustParseAddr("192.0.2.254")},
+		},
+		{
+			name:  "next hop in the host's subnet",
+			vip:   v4,
+			route: fsm.Route{To: to4, Via: netip.MustParseAddr("10.0.0.254")},
+		},
+		{
+			name:  "unreachable next hop",
+			vip:   v4,
+			route: fsm.Route{To: to4, Via: netip.MustParseAddr("10.9.0.254")},
+			want:  "10.9.0.254",
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			h := nstest.New(t)
@@ -59,7 +94,8 @@ func TestInstallChecker(t *testing.T) {
 			}
 			host := Host{Kernel: k, lan: &LAN{doc: func() fsm.Document { return fsm.Document{Groups: []fsm.Group{g}} }}}
 			predicted := host.findUninstallable(must.Get(k.Snapshot())(t))["web"]
-			if (predicted != nil) != (tt.want != "") || predicted != nil && !strings.Contains(predicted.Error(), tt.want) {
+			if (predicted != nil) != (tt.want != "") ||
+				predicted != nil && !strings.Contains(predicted.Error(), tt.want) {
 				t.Errorf("predicted %v, want %q", predicted, tt.want)
 			}
 

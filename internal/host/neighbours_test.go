@@ -67,7 +67,9 @@ func (f *fakeLAN) OpenHelloSocket(string, hello.Tag) (helloSocket, error) {
 	return f.greeter, f.failing
 }
 
-func (f *fakeLAN) Probe(_ context.Context, link string, addrs []netip.Addr, _ int, _, _ time.Duration) (netip.Addr, net.HardwareAddr, bool, error) {
+func (f *fakeLAN) Probe(
+	_ context.Context, link string, addrs []netip.Addr, _ int, _, _ time.Duration,
+) (netip.Addr, net.HardwareAddr, bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.told = append(f.told, fmt.Sprint("asks on ", link, " ", addrs))
@@ -117,8 +119,17 @@ func (f *fakeLAN) fail(err error) {
 
 var (
 	lanDoc = fsm.Document{Groups: []fsm.Group{
-		{Name: "web", Addresses: []netip.Prefix{netip.MustParsePrefix("192.0.2.200/24"), netip.MustParsePrefix("2001:db8::200/64")}},
-		{Name: "mac", VMAC: true, VRRP: fsm.VRRP{ID: 51}, Addresses: []netip.Prefix{netip.MustParsePrefix("192.0.2.201/24")}},
+		{
+			Name: "web",
+			Addresses: []netip.Prefix{netip.MustParsePrefix("192.0.2.200/24"),
+				netip.MustParsePrefix("2001:db8::200/64")},
+		},
+		{
+			Name:      "mac",
+			VMAC:      true,
+			VRRP:      fsm.VRRP{ID: 51},
+			Addresses: []netip.Prefix{netip.MustParsePrefix("192.0.2.201/24")},
+		},
 	}}
 	web4, web6, mac4 = lanDoc.Groups[0].Addresses[0], lanDoc.Groups[0].Addresses[1], lanDoc.Groups[1].Addresses[0]
 	lanNets          = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24"), netip.MustParsePrefix("2001:db8::/64")}
@@ -127,7 +138,9 @@ var (
 func newFakeLAN(t *testing.T) (*LAN, *fakeLAN, *[]core.AddressClaimed) {
 	f := &fakeLAN{watched: map[string]int{}}
 	var posted []core.AddressClaimed
-	l := newLAN(f, func() fsm.Document { return lanDoc }, func(ev core.Event) { posted = append(posted, ev.(core.AddressClaimed)) },
+	l := newLAN(f, func() fsm.Document { return lanDoc }, func(ev core.Event) {
+		posted = append(posted, ev.(core.AddressClaimed))
+	},
 		slog.New(slog.NewTextHandler(t.Output(), nil)))
 	start := time.Now()
 	l.now = func() election.Instant { return election.Instant(time.Hour + time.Since(start)) }
@@ -196,7 +209,8 @@ func TestNeighboursAreShared(t *testing.T) {
 			t.Errorf("%d lists sent, and nothing was new", sent.Load())
 		}
 		finish(t, next.startUnicast("lan7", []netip.Addr{web4.Addr(), web6.Addr(), mac4.Addr()}))
-		want := []string{"lan7 2001:db8::200 to fe80::9", "lan7 192.0.2.200 to 192.0.2.9", "lan7 192.0.2.200 to 192.0.2.77"}
+		want := []string{"lan7 2001:db8::200 to fe80::9", "lan7 192.0.2.200 to 192.0.2.9",
+			"lan7 192.0.2.200 to 192.0.2.77"}
 		if !slices.Equal(nextKernel.told, want) {
 			t.Errorf("told\n%s\nwant\n%s", strings.Join(nextKernel.told, "\n"), strings.Join(want, "\n"))
 		}
@@ -261,7 +275,8 @@ func TestUnicastAnnouncementsAreFair(t *testing.T) {
 	l.now = func() election.Instant { return now }
 	f.table.Networks = lanNets
 	for i := range vipctl.MaxNeighbours {
-		f.table.Neighbours = append(f.table.Neighbours, peer(netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}).String(), byte(i), time.Duration(i)))
+		f.table.Neighbours = append(f.table.Neighbours,
+			peer(netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}).String(), byte(i), time.Duration(i)))
 	}
 	l.doc = func() fsm.Document { return fsm.Document{} }
 	open := map[string]func() (bool, error){}
@@ -311,7 +326,8 @@ func TestUnicastAnnouncementsAreFair(t *testing.T) {
 	}
 	now += election.Instant(time.Minute)
 	before := len(f.told)
-	if more, err := l.startUnicast("eth0", []netip.Addr{web4.Addr()})(); !more || err != nil || len(f.told) != before+maxUnicastBurst {
+	if more, err := l.startUnicast("eth0", []netip.Addr{web4.Addr()})(); !more || err != nil ||
+		len(f.told) != before+maxUnicastBurst {
 		t.Errorf("another take-over: %d frames, %v", len(f.told)-before, err)
 	}
 }
@@ -389,7 +405,8 @@ func TestClaimsAreRateLimited(t *testing.T) {
 	}
 	l.setHeld(on("eth0", web4, mac4), true)
 	claim(web4, foreign, 0)
-	if want := []core.AddressClaimed{{Link: "eth0", Addr: web4.Addr(), MAC: foreign.String(), Count: 1}}; !slices.Equal(*posted, want) {
+	if want := []core.AddressClaimed{{Link: "eth0", Addr: web4.Addr(), MAC: foreign.String(),
+		Count: 1}}; !slices.Equal(*posted, want) {
 		t.Errorf("posted %v, want %v", *posted, want)
 	}
 	claim(mac4, net.HardwareAddr{0, 0, 0x5e, 0, 1, 51}, 0)

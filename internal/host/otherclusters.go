@@ -87,7 +87,8 @@ func (o *OtherClusters) heldAddrs() map[netip.Addr]bool {
 	}
 	for _, other := range others {
 		for a, until := range other.Entries {
-			held[a] = held[a] || belongsToOtherDaemon(daemons.alive[other.Tag], vipctl.Boottime(until), clock.Read().Boot)
+			held[a] = held[a] || belongsToOtherDaemon(daemons.alive[other.Tag], vipctl.Boottime(until),
+				clock.Read().Boot)
 		}
 	}
 	return held
@@ -114,7 +115,8 @@ type conflictCheckingFence struct {
 // on this host has any of them, it fails and writes nothing.
 func (s conflictCheckingFence) Set(addrs []netip.Addr, until election.Instant) error {
 	if a, ok := s.others.findConflict(addrs); ok {
-		return fmt.Errorf("the daemon of another cluster on this host holds %s: remove it from the configuration of one of the clusters", a)
+		return fmt.Errorf("the daemon of another cluster on this host holds %s: remove it from the configuration of one of the clusters",
+			a)
 	}
 	return s.Fence.Set(addrs, until)
 }
@@ -223,7 +225,8 @@ func (o *OtherClusters) resolveOverlaps(vips []netip.Addr, own *fence.Fence) err
 // another cluster on this host.
 func DuplicateVIPMessage(a netip.Addr) string {
 	text := fmt.Sprintf("%s is configured both in this cluster and in another whose daemon runs on this host. Each "+
-		"blocks the other from using it, so that two hosts never hold it: remove it from one cluster's configuration", a)
+		"blocks the other from using it, so that two hosts never hold it: remove it from one cluster's configuration",
+		a)
 	if fsm.IsIPv6LinkLocal(a) {
 		text += ". This applies to all links; a single cluster can use it on several"
 	}
@@ -243,7 +246,8 @@ func (o *OtherClusters) reclaimFromDeadDaemon(other fence.OtherFence, vips []net
 		}
 	}
 	ours := func(a netip.Addr) bool {
-		return slices.Contains(vips, a) && slices.Contains(guarded, a) && !belongsToOtherDaemon(false, vipctl.Boottime(other.Entries[a]), clock.Read().Boot)
+		return slices.Contains(vips, a) && slices.Contains(guarded, a) &&
+			!belongsToOtherDaemon(false, vipctl.Boottime(other.Entries[a]), clock.Read().Boot)
 	}
 	if !slices.ContainsFunc(slices.AppendSeq(slices.Clone(other.Guarded), maps.Keys(other.Entries)), ours) {
 		return nil

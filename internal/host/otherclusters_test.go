@@ -169,12 +169,14 @@ func TestFenceOfADeadCluster(t *testing.T) {
 				}
 				second := newTenant(t, "second")
 				second.look(both.Addr())
-				if left, err := fence.OtherFences(FenceTag("second")); err != nil || len(left) != 1 || len(left[0].Entries) != 1 {
+				if left, err := fence.OtherFences(FenceTag("second")); err != nil || len(left) != 1 ||
+					len(left[0].Entries) != 1 {
 					t.Errorf("the fence of a living daemon was changed: %v, %v", left, err)
 				}
 				first.die()
 				second.look(both.Addr())
-				if left, err := fence.OtherFences(FenceTag("second")); err != nil || len(left) != 1 || len(left[0].Entries) != 1 {
+				if left, err := fence.OtherFences(FenceTag("second")); err != nil || len(left) != 1 ||
+					len(left[0].Entries) != 1 {
 					t.Errorf("an address was taken out that no other fence guards: %v, %v", left, err)
 				}
 				if err := second.fence.SetBlocklist([]netip.Addr{both.Addr()}); err != nil {

@@ -74,8 +74,14 @@ type relayRuleKey struct {
 func NewConnRelay(f *fence.Fence, k *kernel.Kernel, tag string) *ConnRelay {
 	id, _ := strconv.ParseUint(tag, 16, 24) // see FenceTag
 	return &ConnRelay{
-		fence: f, k: k, name: relayLinkName(tag), table: 0x71<<24 | int(id), abortConns: traffic.Abort,
-		parked: map[netip.Addr]string{}, stopped: map[netip.Addr]bool{}, rules: map[relayRuleKey]bool{},
+		fence:      f,
+		k:          k,
+		name:       relayLinkName(tag),
+		table:      0x71<<24 | int(id),
+		abortConns: traffic.Abort,
+		parked:     map[netip.Addr]string{},
+		stopped:    map[netip.Addr]bool{},
+		rules:      map[relayRuleKey]bool{},
 	}
 }
 
@@ -117,7 +123,9 @@ func (r *ConnRelay) RetainConns(vips []vipctl.Address, duration time.Duration) e
 		// Let the packet filter forward this host's connections a little longer than duration, so
 		// that those still open at the end can be reset.
 		until := clock.Read().Boot + vipctl.Boottime(duration+fence.KeepaliveTimeout)
-		err = forEachLink(groupByLink(vips), func(link string, addrs []netip.Addr) error { return r.fence.RetainConns(link, addrs, until) })
+		err = forEachLink(groupByLink(vips), func(link string, addrs []netip.Addr) error {
+			return r.fence.RetainConns(link, addrs, until)
+		})
 	}
 	if err != nil {
 		err = errors.Join(err, r.unpark(r.filterParked(vips)))
@@ -149,7 +157,11 @@ func (r *ConnRelay) ensureLink() error {
 	if err != nil {
 		return err
 	}
-	link := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: r.name, TxQLen: -1}, PeerName: r.name, PeerNamespace: netlink.NsFd(ns.Fd())}
+	link := &netlink.Veth{
+		LinkAttrs:     netlink.LinkAttrs{Name: r.name, TxQLen: -1},
+		PeerName:      r.name,
+		PeerNamespace: netlink.NsFd(ns.Fd()),
+	}
 	if err := rt.LinkAdd(link); err != nil {
 		return errors.Join(fmt.Errorf("create interface %s: %w", r.name, err), ns.Close())
 	}
@@ -172,7 +184,13 @@ func (r *ConnRelay) deleteLink() error {
 
 // localRoute returns the route in the given table that delivers packets for a to local programs.
 func (r *ConnRelay) localRoute(a netip.Addr, table int) *netlink.Route {
-	return &netlink.Route{LinkIndex: r.link.Attrs().Index, Dst: singleHostNet(a), Type: unix.RTN_LOCAL, Scope: netlink.SCOPE_HOST, Table: table}
+	return &netlink.Route{
+		LinkIndex: r.link.Attrs().Index,
+		Dst:       singleHostNet(a),
+		Type:      unix.RTN_LOCAL,
+		Scope:     netlink.SCOPE_HOST,
+		Table:     table,
+	}
 }
 
 func singleHostNet(a netip.Addr) *net.IPNet {
@@ -212,7 +230,9 @@ func (r *ConnRelay) startDelivery(a netip.Addr) error {
 	if err := rt.RouteReplace(r.localRoute(a, r.table)); err != nil || a.Is6() {
 		return err
 	}
-	if err := rt.AddrReplace(r.link, &netlink.Addr{IPNet: singleHostNet(a), Scope: unix.RT_SCOPE_HOST, Label: r.name + kernel.RetainedLabelSuffix}); err != nil {
+	if err := rt.AddrReplace(r.link,
+		&netlink.Addr{IPNet: singleHostNet(a), Scope: unix.RT_SCOPE_HOST,
+			Label: r.name + kernel.RetainedLabelSuffix}); err != nil {
 		return err
 	}
 	// Delete the route that the kernel added to its local table, or local programs would connect to
@@ -230,7 +250,8 @@ func (r *ConnRelay) ensureDelivery(a, client netip.Addr) error {
 		return nil // the VIP has returned to this host, or StopRelay was called, in the meantime
 	}
 	lookUp := func() (isLocal bool, err error) {
-		routes, err := r.k.Netlink().RouteGetWithOptions(a.AsSlice(), &netlink.RouteGetOptions{Iif: link, SrcAddr: client.AsSlice()})
+		routes, err := r.k.Netlink().RouteGetWithOptions(a.AsSlice(),
+			&netlink.RouteGetOptions{Iif: link, SrcAddr: client.AsSlice()})
 		return len(routes) > 0 && routes[0].Type == unix.RTN_LOCAL, err
 	}
 	if isLocal, _ := lookUp(); isLocal {

@@ -171,7 +171,9 @@ func TestKeptConnectionsWithUnusualPackets(t *testing.T) {
 	})
 	for _, header := range []int{unix.IPV6_HOPOPTS, unix.IPV6_DSTOPTS} {
 		const padding = "\x00\x00\x01\x04\x00\x00\x00\x00"
-		withSocket(t, conns[1], func(fd int) error { return unix.SetsockoptString(fd, unix.IPPROTO_IPV6, header, padding) })
+		withSocket(t, conns[1], func(fd int) error {
+			return unix.SetsockoptString(fd, unix.IPPROTO_IPV6, header, padding)
+		})
 	}
 	r.sh(r.router, `ip route add 192.0.2.200 dev eth0 mtu lock 600
 		ip route add 198.51.100.2 dev far mtu lock 1280; ip route add 2001:db8:1::2 dev far mtu lock 1280`)
@@ -183,12 +185,15 @@ func TestLaterIPv6FragmentReachesOldHost(t *testing.T) {
 	t.Parallel()
 	r := newRelayRig(t, relayOptions{})
 	r.move()
-	fragment := slices.Concat[[]byte]([]byte{0x86, 0xdd, 0x60, 0, 0, 0, 0, 16, unix.IPPROTO_FRAGMENT, 64}, netip.MustParseAddr("2001:db8::9").AsSlice(), relayVIPs[1].AsSlice(),
+	fragment := slices.Concat[[]byte]([]byte{0x86, 0xdd, 0x60, 0, 0, 0, 0, 16, unix.IPPROTO_FRAGMENT, 64},
+		netip.MustParseAddr("2001:db8::9").AsSlice(), relayVIPs[1].AsSlice(),
 		[]byte{unix.IPPROTO_TCP, 0, 0, 64, 0, 0, 0, 1}, []byte("the tail"))
 	atOld := r.old.ListenPacket(t, "eth0")
-	nstest.Send(t, r.router.ListenPacket(t, "eth0"), slices.Concat[[]byte](r.next.MAC(t, "eth0"), r.router.MAC(t, "eth0"), fragment))
+	nstest.Send(t, r.router.ListenPacket(t, "eth0"),
+		slices.Concat[[]byte](r.next.MAC(t, "eth0"), r.router.MAC(t, "eth0"), fragment))
 	toOld := slices.Concat[[]byte](r.old.MAC(t, "eth0"), r.next.MAC(t, "eth0"), fragment)
-	if !nstest.WaitForFrame(t, atOld, nstest.LongTimeout, func(frame []byte) bool { return bytes.Equal(frame, toOld) }) {
+	if !nstest.WaitForFrame(t, atOld, nstest.LongTimeout,
+		func(frame []byte) bool { return bytes.Equal(frame, toOld) }) {
 		t.Error("the fragment did not reach the old host")
 	}
 }

@@ -55,7 +55,8 @@ func (r *ConnRelay) resetUnrelayable(vips []vipctl.Address, next fsm.InstanceID,
 		return path == viaVIPLink
 	})
 	if misrouted.Peer.IsValid() {
-		err = errors.Join(err, fmt.Errorf("connections from %s were reset: %w", misrouted.Peer.Addr(), paths.explain(misrouted)))
+		err = errors.Join(err, fmt.Errorf("connections from %s were reset: %w",
+			misrouted.Peer.Addr(), paths.explain(misrouted)))
 	}
 	return err
 }
@@ -96,7 +97,9 @@ func (r *ConnRelay) sendKeepalives(name string, addrs []netip.Addr) error {
 }
 
 // sendForEach sends on an interface the frames that build returns for each address.
-func (r *ConnRelay) sendForEach(name string, addrs []netip.Addr, build func(netip.Addr, net.HardwareAddr) ([][]byte, error)) error {
+func (r *ConnRelay) sendForEach(
+	name string, addrs []netip.Addr, build func(netip.Addr, net.HardwareAddr) ([][]byte, error),
+) error {
 	link, err := r.k.Link(name)
 	if err != nil {
 		return err
@@ -270,7 +273,9 @@ func (r *ConnRelay) resetAll(batch *resetBatch) {
 	// RST of a socket. Aborting can take 900 ms, which must not delay other batches.
 	r.aborts.Go(func() {
 		defer close(batch.aborted)
-		_ = forEachLink(groupByLink(batch.vips), func(link string, addrs []netip.Addr) error { return r.abort(link, addrs, conns) })
+		_ = forEachLink(groupByLink(batch.vips), func(link string, addrs []netip.Addr) error {
+			return r.abort(link, addrs, conns)
+		})
 	})
 }
 
@@ -296,5 +301,7 @@ func (r *ConnRelay) abort(name string, addrs []netip.Addr, connsByVIP map[netip.
 	if err := r.sendKeepalives(name, addrs); err != nil {
 		return err
 	}
-	return r.abortConns(r.k, link, conns, func(vip netip.Addr, packet []byte) []byte { return r.fence.Encapsulate(vip, link.MAC, packet) })
+	return r.abortConns(r.k, link, conns, func(vip netip.Addr, packet []byte) []byte {
+		return r.fence.Encapsulate(vip, link.MAC, packet)
+	})
 }

@@ -44,8 +44,11 @@ type relayedVIP struct {
 
 func newPathFinder(k *kernel.Kernel) *pathFinder {
 	return &pathFinder{
-		k: k, vips: map[netip.Addr]relayedVIP{}, links: map[string]int{},
-		neighbours: map[int]map[netip.Addr]net.HardwareAddr{}, paths: map[[2]netip.Addr]clientPath{},
+		k:          k,
+		vips:       map[netip.Addr]relayedVIP{},
+		links:      map[string]int{},
+		neighbours: map[int]map[netip.Addr]net.HardwareAddr{},
+		paths:      map[[2]netip.Addr]clientPath{},
 	}
 }
 
@@ -72,7 +75,8 @@ func (f *pathFinder) lookUp(own, client netip.Addr) clientPath {
 	index := f.linkIndex(f.vips[own].link)
 	nextHop := client
 	if !client.IsLinkLocalUnicast() {
-		routes, _ := f.k.Netlink().RouteGetWithOptions(client.AsSlice(), &netlink.RouteGetOptions{SrcAddr: own.AsSlice()})
+		routes, _ := f.k.Netlink().RouteGetWithOptions(client.AsSlice(),
+			&netlink.RouteGetOptions{SrcAddr: own.AsSlice()})
 		if len(routes) == 0 || routes[0].LinkIndex != index {
 			return viaOtherLink
 		}

@@ -110,7 +110,8 @@ func (r *relayRig) addHost(name string, number int, opt relayOptions) *relayHost
 			cd /proc/sys/net/bridge; echo 1 >bridge-nf-call-iptables; echo 1 >bridge-nf-call-ip6tables`, number))
 	}
 	r.sh(h.Host, fmt.Sprintf(`ip addr add 192.0.2.%[1]d/24 dev %[2]s; ip addr add 2001:db8::%[1]d/64 dev %[2]s nodad
-		ip addr add fe80::%[1]d/64 dev %[2]s nodad; ip route add default via 192.0.2.9; ip route add default via 2001:db8::9`, number, h.link))
+		ip addr add fe80::%[1]d/64 dev %[2]s nodad; ip route add default via 192.0.2.9; ip route add default via 2001:db8::9`,
+		number, h.link))
 	server := h.Host
 	if opt.container {
 		server = r.addContainer(h)
@@ -125,7 +126,8 @@ func (r *relayRig) addHost(name string, number int, opt relayOptions) *relayHost
 	})
 	h.relay = NewConnRelay(h.fence, h.kernel, "abc123")
 	t.Cleanup(func() { must.Do(t, errors.Join(h.relay.Close(), h.fence.Close(), h.kernel.Close())) })
-	must.Do(t, errors.Join(h.fence.Attach("eth0"), h.fence.Attach(h.link), h.fence.SetBlocklist(relayVIPs), h.relay.Prepare()))
+	must.Do(t, errors.Join(h.fence.Attach("eth0"), h.fence.Attach(h.link), h.fence.SetBlocklist(relayVIPs),
+		h.relay.Prepare()))
 	must.Do(t, SetEgressInterfaces(h.fence, h.kernel, relayVIPs, []string{h.link}))
 	return h
 }
@@ -207,7 +209,8 @@ func (r *relayRig) move() {
 func (r *relayRig) takeOver() {
 	t := r.t
 	old := r.old
-	r.sh(old.Host, fmt.Sprintf("ip addr del %s dev %[3]s; ip addr del %[2]s dev %[3]s", old.vips()[0].Prefix, old.vips()[1].Prefix, old.link))
+	r.sh(old.Host, fmt.Sprintf("ip addr del %s dev %[3]s; ip addr del %[2]s dev %[3]s",
+		old.vips()[0].Prefix, old.vips()[1].Prefix, old.link))
 	must.Do(t, old.fence.Delete(relayVIPs))
 	must.Do(t, r.next.relay.RelayToPrevious(r.next.vips(), time.Hour))
 	r.serveVIPs(r.next)

@@ -31,7 +31,8 @@ func TestInterruptedStopRelay(t *testing.T) {
 	started := make(chan struct{}, 2)
 	resume := make(chan struct{})
 	resumeAborts := sync.OnceFunc(func() { close(resume) })
-	old.relay.abortConns = func(k *kernel.Kernel, link kernel.LinkInfo, conns []traffic.Conn, encapsulate func(netip.Addr, []byte) []byte) error {
+	old.relay.abortConns = func(k *kernel.Kernel, link kernel.LinkInfo, conns []traffic.Conn,
+		encapsulate func(netip.Addr, []byte) []byte) error {
 		started <- struct{}{}
 		<-resume
 		return traffic.Abort(k, link, conns, encapsulate)

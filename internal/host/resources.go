@@ -53,7 +53,8 @@ func filterByType[T any](items []core.RouteOrRule) (all []T) {
 // and returns all errors joined.
 func (h Host) Remove(res core.Resources) error {
 	h.lan.setHeld(res.Addrs, false)
-	errs := []error{h.RemoveRules(filterByType[fsm.Rule](res.RoutesAndRules)), h.RemoveRoutes(filterByType[fsm.Route](res.RoutesAndRules))}
+	errs := []error{h.RemoveRules(filterByType[fsm.Rule](res.RoutesAndRules)),
+		h.RemoveRoutes(filterByType[fsm.Route](res.RoutesAndRules))}
 	if len(res.Addrs) > 0 {
 		errs = append(errs, h.macs.removeAddresses(res.Addrs, h.RemoveAddresses))
 	}
@@ -63,7 +64,9 @@ func (h Host) Remove(res core.Resources) error {
 // Reconcile reconciles the host with the desired state in one pass. It reinstalls missing
 // addresses, routes and rules, refreshes the lifetimes that are due, and reports orphaned and
 // foreign addresses.
-func (h Host) Reconcile(held []core.Desired, vips []netip.Addr, lifetime func(until election.Instant) time.Duration) core.ReconcileResult {
+func (h Host) Reconcile(
+	held []core.Desired, vips []netip.Addr, lifetime func(until election.Instant) time.Duration,
+) core.ReconcileResult {
 	h.egress.refresh()
 	otherClusters := h.otherClusters.refresh(vips, h.egress.fenceOrNil())
 	at := time.Now()
@@ -128,7 +131,9 @@ func findManualVIPs(v *kernel.Snapshot, held []vipctl.Address, vips []netip.Addr
 		}
 	}
 	found, err := v.FindUnmanaged(func(a netip.Addr) bool { return candidates[a] })
-	return slices.DeleteFunc(toAddresses(found), func(a vipctl.Address) bool { return slices.ContainsFunc(held, a.Is) }), err
+	return slices.DeleteFunc(toAddresses(found), func(a vipctl.Address) bool {
+		return slices.ContainsFunc(held, a.Is)
+	}), err
 }
 
 func toAddresses(found []kernel.InterfaceAddress) (out []vipctl.Address) {
@@ -239,7 +244,9 @@ type fenceAdapter struct{ fence *fence.Fence }
 // Set converts the lease deadline to the clock that the BPF packet filter uses, and writes it to
 // the filter for as many of the addresses as possible.
 func (f fenceAdapter) Set(addrs []netip.Addr, until election.Instant) error {
-	return applyWithFallback(addrs, func(a []netip.Addr) error { return f.fence.SetUntil(a, clock.Read().FenceDeadline(until)) })
+	return applyWithFallback(addrs, func(a []netip.Addr) error {
+		return f.fence.SetUntil(a, clock.Read().FenceDeadline(until))
+	})
 }
 
 // SetBlocklist first makes addrs the set of addresses that this host must not use without a lease.

@@ -36,20 +36,28 @@ type sharedFence struct {
 }
 
 func newSharedFence(f agent.Fence, doc func() fsm.Document) *sharedFence {
-	return &sharedFence{Fence: f, doc: doc, entriesByAddr: map[netip.Addr][]netip.Addr{}, deadlinesByEntry: map[netip.Addr]map[netip.Addr]election.Instant{}}
+	return &sharedFence{
+		Fence:            f,
+		doc:              doc,
+		entriesByAddr:    map[netip.Addr][]netip.Addr{},
+		deadlinesByEntry: map[netip.Addr]map[netip.Addr]election.Instant{},
+	}
 }
 
 // Set writes the lease deadline for the addresses, and updates the entries that they share with
 // other VIPs (link-local and virtual MAC addresses).
 func (f *sharedFence) Set(addrs []netip.Addr, until election.Instant) error {
 	groups := f.index.ByAddress(f.doc())
-	return errors.Join(f.Fence.Set(withoutLinkLocal(addrs), until), f.updateShared(addrs, groups, func(addr, entry netip.Addr) { f.deadlinesByEntry[entry][addr] = until }))
+	return errors.Join(f.Fence.Set(withoutLinkLocal(addrs), until),
+		f.updateShared(addrs, groups, func(addr, entry netip.Addr) { f.deadlinesByEntry[entry][addr] = until }))
 }
 
 // updateShared updates the packet filter entries that addrs share with other VIPs. It calls change
 // for each address and each shared entry that it uses. It then rewrites those entries, and deletes
 // the ones that are no longer used.
-func (f *sharedFence) updateShared(addrs []netip.Addr, groups map[netip.Addr]*fsm.Group, change func(addr, entry netip.Addr)) error {
+func (f *sharedFence) updateShared(
+	addrs []netip.Addr, groups map[netip.Addr]*fsm.Group, change func(addr, entry netip.Addr),
+) error {
 	var shared []netip.Addr
 	for _, addr := range addrs {
 		for _, entry := range f.sharedEntries(addr, groups) {
@@ -111,8 +119,9 @@ func (f *sharedFence) sharedEntries(addr netip.Addr, groups map[netip.Addr]*fsm.
 // Delete removes the entries of the addresses. A shared entry is removed along with the last
 // address that uses it.
 func (f *sharedFence) Delete(addrs []netip.Addr) error {
-	return errors.Join(f.Fence.Delete(withoutLinkLocal(addrs)), f.updateShared(addrs, nil, func(addr, entry netip.Addr) {
-		delete(f.deadlinesByEntry[entry], addr)
-		delete(f.entriesByAddr, addr)
-	}))
+	return errors.Join(f.Fence.Delete(withoutLinkLocal(addrs)),
+		f.updateShared(addrs, nil, func(addr, entry netip.Addr) {
+			delete(f.deadlinesByEntry[entry], addr)
+			delete(f.entriesByAddr, addr)
+		}))
 }

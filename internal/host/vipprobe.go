@@ -89,7 +89,9 @@ func probeTargets(st nodestatus.Status) (targets []probeTarget) {
 
 // probeVIPs runs one round of probes and returns the number of consecutive failures for each VIP
 // that did not reply. Those VIPs are probed again in every round.
-func (h *helloRunner) probeVIPs(ctx context.Context, st nodestatus.Status, prevFailures map[probeTarget]int, round int) map[probeTarget]int {
+func (h *helloRunner) probeVIPs(
+	ctx context.Context, st nodestatus.Status, prevFailures map[probeTarget]int, round int,
+) map[probeTarget]int {
 	targets := probeTargets(st)
 	failures := map[probeTarget]int{}
 	canAskOwner := st.FormatVersion >= vipMessageLevel

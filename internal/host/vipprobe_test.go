@@ -32,7 +32,9 @@ type filteredLAN struct {
 
 func (f filteredLAN) UsableAddrs(string) ([]netip.Prefix, error) { return f.hostAddrs, nil }
 
-func (f filteredLAN) Probe(_ context.Context, _ string, addrs []netip.Addr, _ int, _, _ time.Duration) (netip.Addr, net.HardwareAddr, bool, error) {
+func (f filteredLAN) Probe(
+	_ context.Context, _ string, addrs []netip.Addr, _ int, _, _ time.Duration,
+) (netip.Addr, net.HardwareAddr, bool, error) {
 	return addrs[0], nil, slices.ContainsFunc(addrs, f.replies), nil
 }
 
@@ -95,10 +97,18 @@ type probePair struct {
 
 func startProbePair(t *testing.T, k lanKernel, vip netip.Prefix, level uint8) *probePair {
 	p := &probePair{status: func(node int) nodestatus.Status {
-		st := nodestatus.Status{Node: fmt.Sprint("n", node+1), FormatVersion: level,
-			VIPs: []nodestatus.VIPStatus{{Name: "web", Owner: "n2", Epoch: 5, Open: true, Addresses: []string{vip.String()}}}}
+		st := nodestatus.Status{
+			Node:          fmt.Sprint("n", node+1),
+			FormatVersion: level,
+			VIPs: []nodestatus.VIPStatus{
+				{Name: "web", Owner: "n2", Epoch: 5, Open: true, Addresses: []string{vip.String()}},
+			},
+		}
 		for i := 1; i <= 2; i++ {
-			st.Members = append(st.Members, nodestatus.MemberStatus{Name: fmt.Sprint("n", i), Instance: fmt.Sprintf("%08d%024d", i, 0)})
+			st.Members = append(st.Members, nodestatus.MemberStatus{
+				Name:     fmt.Sprint("n", i),
+				Instance: fmt.Sprintf("%08d%024d", i, 0),
+			})
 		}
 		return st
 	}}

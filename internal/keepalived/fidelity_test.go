@@ -51,9 +51,15 @@ func TestInterfaceAndMACOfVIPs(t *testing.T) {
 		"excluded on other device": {files: []string{instanceOn("eth0", "use_vmac", own, excluded)}, want: split},
 		"only excluded addresses": {want: split,
 			files: []string{instanceOn("eth0", "use_vmac", "virtual_ipaddress_excluded { 10.0.0.200/24 }", excluded)}},
-		"excluded on own device": {want: "V: 10.0.0.200 eth0 vmac; V: 10.0.0.201 eth0 vmac",
-			files: []string{instanceOn("eth0", "use_vmac", own, "virtual_ipaddress_excluded { 10.0.0.201/24 dev eth0 }")}},
-		"without use_vmac": {files: []string{instanceOn("eth0", own, other)}, want: "V: 10.0.0.200 eth0; V: 10.1.0.200 eth1"},
+		"excluded on own device": {
+			want: "V: 10.0.0.200 eth0 vmac; V: 10.0.0.201 eth0 vmac",
+			files: []string{instanceOn("eth0", "use_vmac", own,
+				"virtual_ipaddress_excluded { 10.0.0.201/24 dev eth0 }")},
+		},
+		"without use_vmac": {
+			files: []string{instanceOn("eth0", own, other)},
+			want:  "V: 10.0.0.200 eth0; V: 10.1.0.200 eth1",
+		},
 		"only the other device": {files: []string{instanceOn("eth0", "use_vmac", other)}, want: "V: 10.1.0.200 eth1",
 			report: "n1.conf:4: lost: use_vmac: the group moves to eth1"},
 		"plain VRRP": {files: []string{instanceOn("eth0", "use_vmac", own, other)}, election: config.ElectVRRP,
@@ -63,11 +69,13 @@ func TestInterfaceAndMACOfVIPs(t *testing.T) {
 			files: []string{instanceOn("eth0", "virtual_ipaddress { 10.0.0.200/24 dev web0 }", "use_vmac web0")}},
 		"default macvlan": {want: "V: 10.0.0.200 eth0 vmac",
 			files: []string{instanceOn("eth0", "use_vmac", "virtual_ipaddress { 10.0.0.200/24 dev vrrp.51 }")}},
-		"device name differs between nodes": {want: "V: 10.0.0.200 eth0; V-excluded: 2001:db8::1 eth0; V-excluded: 10.1.0.200 any",
+		"device name differs between nodes": {
+			want: "V: 10.0.0.200 eth0; V-excluded: 2001:db8::1 eth0; V-excluded: 10.1.0.200 any",
 			files: []string{
 				instanceOn("eth0", own, "virtual_ipaddress_excluded { 2001:db8::1/64\n10.1.0.200/24 dev eth1 }"),
 				instanceOn("eth0", own, "virtual_ipaddress_excluded { 2001:db8::1/64\n10.1.0.200/24 dev ens4 }"),
-			}},
+			},
+		},
 		"group moves away from an unnamed device": {want: "V: 10.1.0.200 eth1; V-excluded: 10.0.0.200 any",
 			files: []string{
 				instanceOn("eth0", other, "virtual_ipaddress_excluded { 10.0.0.200/24 }"),
@@ -118,7 +126,8 @@ func TestPeerTTL(t *testing.T) {
 		{"minttl 255", 1, 255, "minttl"},
 	} {
 		t.Run(tc.options, func(t *testing.T) {
-			text := instanceOn("eth0", "unicast_peer { 10.0.0.2 "+tc.options+" }", "virtual_ipaddress { 10.0.0.200/24 }")
+			text := instanceOn("eth0", "unicast_peer { 10.0.0.2 "+tc.options+" }",
+				"virtual_ipaddress { 10.0.0.200/24 }")
 			groups, report := importTexts(t, config.ElectRaft, text)
 			if p := groups[0].VRRP.Unicast[0]; p.MinTTL != tc.min || p.MaxTTL != tc.max {
 				t.Errorf("TTL %d to %d, want %d to %d", p.MinTTL, p.MaxTTL, tc.min, tc.max)
@@ -152,7 +161,8 @@ func TestMinGARPKeepsConfiguredRepeat(t *testing.T) {
 // TestSyncMemberWithoutID checks that a sync group member without a VRRP ID can still be found
 // after it was colocated with another group.
 func TestSyncMemberWithoutID(t *testing.T) {
-	text := "vrrp_sync_group G { group { V W } }\n" + one + "vrrp_instance W { interface eth1\nvirtual_ipaddress { 10.1.0.200/24 } }\n"
+	text := "vrrp_sync_group G { group { V W } }\n" + one +
+		"vrrp_instance W { interface eth1\nvirtual_ipaddress { 10.1.0.200/24 } }\n"
 	second := text + "vrrp_sync_group H { group { W X } }\nvrrp_instance X { interface eth2\nvirtual_ipaddress { 10.2.0.200/24 } }\n"
 	groups, _ := importTexts(t, config.ElectRaft, text, second)
 	if got := fmt.Sprint(groups[1].Together, groups[2].Together); got != "[V] [W]" {

@@ -70,7 +70,9 @@ func optionsOf(t *testing.T, file string, text []byte) Options {
 			opt.ConfigID[""] = value
 		case "peers":
 			for _, a := range strings.Split(value, ",") {
-				opt.Peers = append(opt.Peers, Peer{Address: netip.AddrPortFrom(netip.MustParseAddr(a), config.DefaultPort)})
+				opt.Peers = append(opt.Peers, Peer{
+					Address: netip.AddrPortFrom(netip.MustParseAddr(a), config.DefaultPort),
+				})
 			}
 		default:
 			t.Fatalf("%s: unknown option %s", file, w)
@@ -135,7 +137,9 @@ func TestSameOnAllNodes(t *testing.T) {
 	data := samples.Read(t, "testdata")
 	shared := func(yaml []byte) string {
 		return strings.Join(slices.DeleteFunc(strings.Split(string(yaml), "\n"), func(line string) bool {
-			return slices.ContainsFunc([]string{"#", "node: ", "address: ", "fifo: "}, func(own string) bool { return strings.HasPrefix(line, own) })
+			return slices.ContainsFunc([]string{"#", "node: ", "address: ", "fifo: "}, func(own string) bool {
+				return strings.HasPrefix(line, own)
+			})
 		}), "\n")
 	}
 	for _, s := range allSamples(t, data) {
@@ -152,7 +156,8 @@ func TestSameOnAllNodes(t *testing.T) {
 			if text := shared(res.YAML); first == "" {
 				first = text
 			} else if text != first {
-				t.Errorf("%s: the file of %s has other groups than that of %s:\n%s\n%s", s.name, n.Node, s.sources[0].Node, text, first)
+				t.Errorf("%s: the file of %s has other groups than that of %s:\n%s\n%s",
+					s.name, n.Node, s.sources[0].Node, text, first)
 			}
 		}
 	}

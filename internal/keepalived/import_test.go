@@ -36,18 +36,22 @@ func peers(addresses ...string) (out []Peer) {
 // samples: they are very large, or no text.
 func TestRejectsHugeAndBinaryFiles(t *testing.T) {
 	for name, tc := range map[string]struct{ text, want string }{
-		"a megabyte of nesting":   {strings.Repeat("{", 1<<20), "n1.conf:1: the line has 1048576 bytes, but keepalived reads fewer than"},
-		"the same in lines":       {"x\n" + strings.Repeat("{\n", 1<<17), "found no VIPs to import"},
-		"nesting with keywords":   {strings.Repeat("vrrp_instance {\n", 1<<16), "n1.conf:17: blocks are nested more than 16 deep"},
-		"nesting of parentheses":  {"~SEQ" + strings.Repeat("(", 1000) + "\n", "n1.conf:1: invalid loop: ~SEQ("},
-		"binary":                  {"vrrp\n\x00\x01\x02", "n1.conf: is not a text file: it contains a NUL byte"},
-		"too long":                {strings.Repeat("# a comment\n", 400_000), "larger than 4194304 bytes"},
-		"too many lines":          {"~SEQ(A, 1, 1000) ~SEQ(B, 1, 1000) x\n", "n1.conf:1: the configuration expands beyond the limit of 200000 lines"},
+		"a megabyte of nesting": {strings.Repeat("{", 1<<20),
+			"n1.conf:1: the line has 1048576 bytes, but keepalived reads fewer than"},
+		"the same in lines": {"x\n" + strings.Repeat("{\n", 1<<17), "found no VIPs to import"},
+		"nesting with keywords": {strings.Repeat("vrrp_instance {\n", 1<<16),
+			"n1.conf:17: blocks are nested more than 16 deep"},
+		"nesting of parentheses": {"~SEQ" + strings.Repeat("(", 1000) + "\n", "n1.conf:1: invalid loop: ~SEQ("},
+		"binary":                 {"vrrp\n\x00\x01\x02", "n1.conf: is not a text file: it contains a NUL byte"},
+		"too long":               {strings.Repeat("# a comment\n", 400_000), "larger than 4194304 bytes"},
+		"too many lines": {"~SEQ(A, 1, 1000) ~SEQ(B, 1, 1000) x\n",
+			"n1.conf:1: the configuration expands beyond the limit of 200000 lines"},
 		"repetition in a list":    {"$M= \\\n $M \\\n $M\n$M\n", "nested deeper than the limit of 32 levels"},
 		"a name that doubles":     {"$A=$A $A\n$A\n", "nested deeper than the limit of 32 levels"},
 		"an unfinished paragraph": {"$M= \\\n a \\", "found no VIPs to import"},
 		"no instances":            {"global_defs { }", "found no VIPs to import"},
-		"many unknown":            {strings.Repeat("x\n", 1) + manyUnknown(), "more errors; fix the errors above first"},
+		"many unknown": {strings.Repeat("x\n", 1) + manyUnknown(),
+			"more errors; fix the errors above first"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fsys, sources := files(tc.text)
@@ -91,13 +95,25 @@ func TestNodeNamePrecedence(t *testing.T) {
 		sources []Source
 		want    string // node: of the file, or an error
 	}{
-		"said":           {[]Source{{Node: "web1", Path: "plain.conf"}}, "node: web1\n"},
-		"directory":      {[]Source{{Path: "hosts/n1/keepalived.conf"}, {Path: "hosts/n2/keepalived.conf"}}, "node: n1\n"},
-		"router_id":      {[]Source{{Path: "etc/keepalived/keepalived.conf"}}, "node: lb-1.example.org\n"},
-		"host":           {[]Source{{Path: "plain.conf"}}, "node: here\n"},
-		"twice":          {[]Source{{Path: "hosts/n1/keepalived.conf"}, {Node: "n1", Path: "plain.conf"}}, "duplicate node n1, first defined by hosts/n1/keepalived.conf; pass the file as NAME=plain.conf"},
-		"two without":    {[]Source{{Path: "hosts/n1/keepalived.conf"}, {Path: "plain.conf"}}, "plain.conf: cannot derive a node name from the file's directory or router_id"},
-		"not a name":     {[]Source{{Node: "a b", Path: "plain.conf"}}, "plain.conf: cannot derive a node name from the file's directory or router_id"},
+		"said": {[]Source{{Node: "web1", Path: "plain.conf"}}, "node: web1\n"},
+		"directory": {
+			[]Source{{Path: "hosts/n1/keepalived.conf"}, {Path: "hosts/n2/keepalived.conf"}},
+			"node: n1\n",
+		},
+		"router_id": {[]Source{{Path: "etc/keepalived/keepalived.conf"}}, "node: lb-1.example.org\n"},
+		"host":      {[]Source{{Path: "plain.conf"}}, "node: here\n"},
+		"twice": {
+			[]Source{{Path: "hosts/n1/keepalived.conf"}, {Node: "n1", Path: "plain.conf"}},
+			"duplicate node n1, first defined by hosts/n1/keepalived.conf; pass the file as NAME=plain.conf",
+		},
+		"two without": {
+			[]Source{{Path: "hosts/n1/keepalived.conf"}, {Path: "plain.conf"}},
+			"plain.conf: cannot derive a node name from the file's directory or router_id",
+		},
+		"not a name": {
+			[]Source{{Node: "a b", Path: "plain.conf"}},
+			"plain.conf: cannot derive a node name from the file's directory or router_id",
+		},
 		"not there":      {[]Source{{Node: "n1", Path: "none.conf"}}, "none.conf: cannot be read: file does not exist"},
 		"a directory":    {[]Source{{Node: "n1", Path: "hosts"}}, "hosts: cannot be read"},
 		"another's node": {[]Source{{Node: "n1", Path: "plain.conf"}, {Node: "n3", Path: "plain.conf"}}, "node: n1\n"},
@@ -134,13 +150,16 @@ func TestPeers(t *testing.T) {
 		peers []Peer
 		want  string // address: of the file, or an error
 	}{
-		"by source":  {peers("10.0.0.9", "10.0.0.2", "10.0.0.1"), "\naddress: 10.0.0.1:7950\n"},
-		"in order":   {peers("10.1.0.1", "10.1.0.2", "10.1.0.3"), "\naddress: 10.1.0.1:7950\n"},
-		"by name":    {peers("10.1.0.3", "n2=10.1.0.2", "n1=10.1.0.1"), "\naddress: 10.1.0.1:7950\n"},
-		"witness":    {peers("n1=10.0.0.1", "n2=10.0.0.2", "w=10.0.0.3"), "peers: ['10.0.0.1:7950', '10.0.0.2:7950', '10.0.0.3:7950']"},
-		"one is not": {peers("n1=10.0.0.1", "a=10.0.0.2", "b=10.0.0.3"), "--peers has no address for node n2; add n2=ADDRESS"},
-		"two":        {peers("10.0.0.1", "10.0.0.2"), "two nodes cannot keep quorum: if either fails, the other is not a majority and must release its VIPs"},
-		"none":       {nil, "with --peers n1=ADDRESS,n2=ADDRESS,ADDRESS"},
+		"by source": {peers("10.0.0.9", "10.0.0.2", "10.0.0.1"), "\naddress: 10.0.0.1:7950\n"},
+		"in order":  {peers("10.1.0.1", "10.1.0.2", "10.1.0.3"), "\naddress: 10.1.0.1:7950\n"},
+		"by name":   {peers("10.1.0.3", "n2=10.1.0.2", "n1=10.1.0.1"), "\naddress: 10.1.0.1:7950\n"},
+		"witness": {peers("n1=10.0.0.1", "n2=10.0.0.2", "w=10.0.0.3"),
+			"peers: ['10.0.0.1:7950', '10.0.0.2:7950', '10.0.0.3:7950']"},
+		"one is not": {peers("n1=10.0.0.1", "a=10.0.0.2", "b=10.0.0.3"),
+			"--peers has no address for node n2; add n2=ADDRESS"},
+		"two": {peers("10.0.0.1", "10.0.0.2"),
+			"two nodes cannot keep quorum: if either fails, the other is not a majority and must release its VIPs"},
+		"none": {nil, "with --peers n1=ADDRESS,n2=ADDRESS,ADDRESS"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			res, err := Import(fsys, sources, Options{Election: config.ElectRaft, Cluster: "prod", Peers: tc.peers})
@@ -156,16 +175,31 @@ func TestPeers(t *testing.T) {
 func TestEveryKeyword(t *testing.T) {
 	const file, end = "vrrp_instance V {\nWORD\n", "interface eth0\nvirtual_router_id 51\nvirtual_ipaddress { 10.0.0.200/24 } }\n"
 	within := map[string]string{
-		"vrrp_instance":      file + end,
-		"global_defs":        "global_defs {\nWORD\n}\n" + one,
-		"vrrp_sync_group":    "vrrp_sync_group G {\nWORD\ngroup { V }\n}\n" + one,
-		"vrrp_script":        "vrrp_script c {\nscript /bin/true\nWORD\n}\nvrrp_instance V {\ntrack_script { c }\n" + end,
-		"vrrp_track_process": "vrrp_track_process c {\nprocess x\nWORD\n}\nvrrp_instance V {\ntrack_process { c }\n" + end,
-		"track_file":         "track_file c {\nfile /x\nweight 0\nWORD\n}\nvrrp_instance V {\ntrack_file { c }\n" + end,
-		"authentication":     "vrrp_instance V {\nauthentication {\nWORD\n}\n" + end,
+		"vrrp_instance":   file + end,
+		"global_defs":     "global_defs {\nWORD\n}\n" + one,
+		"vrrp_sync_group": "vrrp_sync_group G {\nWORD\ngroup { V }\n}\n" + one,
+		"vrrp_script": "vrrp_script c {\nscript /bin/true\nWORD\n}\nvrrp_instance V {\ntrack_script { c }\n" +
+			end,
+		"vrrp_track_process": "vrrp_track_process c {\nprocess x\nWORD\n}\nvrrp_instance V {\ntrack_process { c }\n" +
+			end,
+		"track_file":     "track_file c {\nfile /x\nweight 0\nWORD\n}\nvrrp_instance V {\ntrack_file { c }\n" + end,
+		"authentication": "vrrp_instance V {\nauthentication {\nWORD\n}\n" + end,
 	}
-	values := map[string]string{"state": "MASTER", "vrrp_version": "3", "version": "3", "auth_type": "AH", "notify_fifo": "/run/x", "vrrp_notify_fifo": "/run/x",
-		"vrrp_strict": "", "strict_mode": "", "vrrp_min_garp": "", "nopreempt": "", "use_vmac": "", "file": "/y", "track_interface": "eth9"}
+	values := map[string]string{
+		"state":            "MASTER",
+		"vrrp_version":     "3",
+		"version":          "3",
+		"auth_type":        "AH",
+		"notify_fifo":      "/run/x",
+		"vrrp_notify_fifo": "/run/x",
+		"vrrp_strict":      "",
+		"strict_mode":      "",
+		"vrrp_min_garp":    "",
+		"nopreempt":        "",
+		"use_vmac":         "",
+		"file":             "/y",
+		"track_interface":  "eth9",
+	}
 	// What these say is of use only beside others: a password or peers, version 3, a device or name
 	// that is missing.
 	beside := strings.Fields("auth_pass unicast_src_ip mcast_src_ip native_ipv6 v3_checksum_as_v2 router_id default_interface vrrp_down_timer_adverts down_timer_adverts")
@@ -183,7 +217,11 @@ func TestEveryKeyword(t *testing.T) {
 		for _, mode := range []config.Election{config.ElectRaft, config.ElectVRRP} {
 			result := func(line string) string {
 				fsys, sources := files(strings.Replace(text, "WORD", line, 1))
-				res, err := Import(fsys, sources, Options{Election: mode, Cluster: "prod", Peers: peers("10.0.0.1", "10.0.0.2", "10.0.0.3")})
+				res, err := Import(fsys, sources, Options{
+					Election: mode,
+					Cluster:  "prod",
+					Peers:    peers("10.0.0.1", "10.0.0.2", "10.0.0.3"),
+				})
 				if err != nil {
 					t.Fatalf("%s: %v", line, err)
 				}
@@ -223,7 +261,12 @@ func FuzzImport(f *testing.F) {
 	f.Add(one, false)
 	f.Fuzz(func(t *testing.T, text string, plain bool) {
 		fsys, sources := files(text)
-		opt := Options{Election: config.ElectRaft, Cluster: "prod", Peers: peers("10.9.9.1", "10.9.9.2", "10.9.9.3"), Lenient: true}
+		opt := Options{
+			Election: config.ElectRaft,
+			Cluster:  "prod",
+			Peers:    peers("10.9.9.1", "10.9.9.2", "10.9.9.3"),
+			Lenient:  true,
+		}
 		if plain {
 			opt.Election = config.ElectVRRP
 		}

@@ -81,7 +81,14 @@ func (n *node) readInstance(s *statement) {
 	case len(s.words) > 2:
 		n.report(s, Trap, "the name has more than one word: "+msgNotRun+"; it is imported as "+name)
 	}
-	in := &instance{node: n, name: name, stmt: s, byKeyword: map[string]*statement{}, plainChecksum: n.global.plainChecksum, announce: n.global.announce}
+	in := &instance{
+		node:          n,
+		name:          name,
+		stmt:          s,
+		byKeyword:     map[string]*statement{},
+		plainChecksum: n.global.plainChecksum,
+		announce:      n.global.announce,
+	}
 	in.Version = uint8(n.global.version)
 	in.Priority = 100
 	all := n.filterStatements(grammar.Instance, "in vrrp_instance "+name, s.block)
@@ -166,7 +173,8 @@ func (in *instance) readPeers(s *statement) {
 			case strings.ContainsAny(w, ".:"):
 				in.addFinding(e.pos, Lost, w, msgSecondAddress)
 			default:
-				in.addFinding(e.pos, Trap, w, "not an option of a unicast peer, so it is ignored; the options are min_ttl and max_ttl")
+				in.addFinding(e.pos, Trap, w,
+					"not an option of a unicast peer, so it is ignored; the options are min_ttl and max_ttl")
 			}
 		}
 		if p.Addr.IsValid() {
@@ -235,7 +243,8 @@ func (in *instance) applyDefaults() {
 		in.report(in.stmt, Trap, "no interface and no unicast_peer: "+msgNotRun)
 	}
 	if in.source.IsValid() && len(in.Unicast) > 0 {
-		in.report(cmp.Or(in.byKeyword["unicast_src_ip"], in.byKeyword["mcast_src_ip"]), Changed, "quorate sends adverts from the interface's own address")
+		in.report(cmp.Or(in.byKeyword["unicast_src_ip"], in.byKeyword["mcast_src_ip"]), Changed,
+			"quorate sends adverts from the interface's own address")
 	}
 }
 

@@ -26,7 +26,8 @@ func (n *node) filterStatements(known grammar.Keywords, scope string, all []*sta
 		case k.Shape == grammar.Value && s.hasBlock:
 			n.reject(s, s.keyword()+" takes no block", "put each keyword and its value on a separate line")
 		case k.Shape == grammar.Value && grammar.LacksValue(s.words):
-			n.reject(s, s.keyword()+" has no value, so keepalived would not start", "add a value; note that # and ! start a comment")
+			n.reject(s, s.keyword()+" has no value, so keepalived would not start",
+				"add a value; note that # and ! start a comment")
 		case (k.Shape == grammar.Section || k.Shape == grammar.Entries) && !s.hasBlock:
 			n.reject(s, s.keyword()+" has no block", "enclose its contents in { … }")
 		case k.Shape == grammar.Opaque && !s.hasBlock:
@@ -38,7 +39,9 @@ func (n *node) filterStatements(known grammar.Keywords, scope string, all []*sta
 				n.addFinding(s.pos, Trap, second, "keepalived reads only one keyword per line and ignores this one; "+
 					"move it to its own line")
 			}
-		case slices.Contains(strings.Fields(k.HarmlessValues), s.arg(0)), k.Class == Lost && k.Shape == grammar.Value && isOff(s.arg(0)), k.Class == "" && (k.StandaloneLoss == "" || !n.isStandalone()):
+		case slices.Contains(strings.Fields(k.HarmlessValues), s.arg(0)),
+			k.Class == Lost && k.Shape == grammar.Value && isOff(s.arg(0)),
+			k.Class == "" && (k.StandaloneLoss == "" || !n.isStandalone()):
 			n.unneeded = append(n.unneeded, s.keyword())
 		case k.Class == "":
 			n.report(s, Lost, k.StandaloneLoss)
@@ -67,7 +70,8 @@ func suggestKeyword(known grammar.Keywords, word string) string {
 func (n *node) reportUnknown(known grammar.Keywords, scope string, s *statement) {
 	text := fmt.Sprintf("unknown keyword %q %s", s.keyword(), scope)
 	if s.hasBlock {
-		n.reject(s, text+"; keepalived treats its } as the end of the enclosing block, so the rest of that block has no effect"+suggestKeyword(known, s.keyword()),
+		n.reject(s, text+"; keepalived treats its } as the end of the enclosing block, so the rest of that block has no effect"+
+			suggestKeyword(known, s.keyword()),
 			"correct or remove it, or skip it with --lenient")
 		return
 	}

@@ -33,7 +33,8 @@ func (j *importState) reserveCopy(s *statement, size int) bool {
 	}
 	j.copiedBytes += size
 	if j.copiedBytes > maxCopiedBytes {
-		j.addError(s.pos, fmt.Sprintf("tracking settings, repeated for each group that they apply to, exceed the limit of %d MiB", maxCopiedBytes>>20),
+		j.addError(s.pos, fmt.Sprintf("tracking settings, repeated for each group that they apply to, exceed the limit of %d MiB",
+			maxCopiedBytes>>20),
 			"track fewer scripts and interfaces, or "+hintImportInParts)
 		return false
 	}
@@ -52,7 +53,8 @@ func sizeOfRefs(refs []trackRef) (size int) {
 // them.
 func (j *importState) checkReportSize() {
 	if j.overflow != nil {
-		j.addError(*j.overflow, fmt.Sprintf("the report exceeds the limit of %d findings", maxFindings), "fix the listed findings, or "+hintImportInParts)
+		j.addError(*j.overflow, fmt.Sprintf("the report exceeds the limit of %d findings", maxFindings),
+			"fix the listed findings, or "+hintImportInParts)
 	}
 }
 
@@ -81,7 +83,8 @@ func (t *translation) checkOutputSize() bool {
 			}
 		}
 		if values > maxValues {
-			t.addError(g.origin.first().stmt.pos, fmt.Sprintf("the new file would exceed the limit of %d keys and values", maxValues), hintImportInParts)
+			t.addError(g.origin.first().stmt.pos,
+				fmt.Sprintf("the new file would exceed the limit of %d keys and values", maxValues), hintImportInParts)
 			return false
 		}
 	}

@@ -13,14 +13,20 @@ import (
 
 func importText(text string) (*Result, error) {
 	fsys, sources := files(text)
-	return Import(fsys, sources, Options{Election: config.ElectRaft, Cluster: "prod", Peers: peers("10.9.9.1", "10.9.9.2", "10.9.9.3"), Lenient: true})
+	return Import(fsys, sources, Options{
+		Election: config.ElectRaft,
+		Cluster:  "prod",
+		Peers:    peers("10.9.9.1", "10.9.9.2", "10.9.9.3"),
+		Lenient:  true,
+	})
 }
 
 // numberedLines repeats a line n times, with NUM replaced by its number and ADDR by an address.
 func numberedLines(n int, line string) string {
 	var b strings.Builder
 	for i := range n {
-		b.WriteString(strings.NewReplacer("NUM", fmt.Sprint(i), "ADDR", fmt.Sprintf("%d.%d", i/250, 1+i%250)).Replace(line) + "\n")
+		b.WriteString(strings.NewReplacer("NUM", fmt.Sprint(i), "ADDR",
+			fmt.Sprintf("%d.%d", i/250, 1+i%250)).Replace(line) + "\n")
 	}
 	return b.String()
 }
@@ -32,12 +38,16 @@ const (
 
 func TestTranslationLimits(t *testing.T) {
 	for name, tc := range map[string]struct{ text, want string }{
-		"words":    {"\n~SEQ(I, 2100) " + strings.Repeat("x ", 490), "n1.conf:2: the configuration expands beyond the limit of 1000000 words"},
-		"findings": {instanceOn("eth0", firstVIP, "track_interface {", "~SEQ(I, 500) "+strings.Repeat("x ", 490), "}"), "n1.conf:6: the report exceeds the limit of 200000 findings"},
+		"words": {"\n~SEQ(I, 2100) " + strings.Repeat("x ", 490),
+			"n1.conf:2: the configuration expands beyond the limit of 1000000 words"},
+		"findings": {instanceOn("eth0", firstVIP, "track_interface {", "~SEQ(I, 500) "+strings.Repeat("x ", 490), "}"),
+			"n1.conf:6: the report exceeds the limit of 200000 findings"},
 		"tracks of a sync group": {
-			"vrrp_sync_group G { group {\n~SEQ(I, 600) V$I\n}\ntrack_interface {\n~SEQ(I, 600) d$I\n} }\n" + numberedLines(600, numberedInstance),
+			"vrrp_sync_group G { group {\n~SEQ(I, 600) V$I\n}\ntrack_interface {\n~SEQ(I, 600) d$I\n} }\n" +
+				numberedLines(600, numberedInstance),
 			"n1.conf:1: tracking settings, repeated for each group that they apply to, exceed the limit of 8 MiB"},
-		"output": {instanceOn("eth0", firstVIP, "virtual_ipaddress_excluded {", "~SEQ(I, 240) ~SEQ(J, 250) 10.1.${I}.${J}/32", "}"),
+		"output": {instanceOn("eth0", firstVIP, "virtual_ipaddress_excluded {",
+			"~SEQ(I, 240) ~SEQ(J, 250) 10.1.${I}.${J}/32", "}"),
 			"n1.conf:1: the new file would exceed the limit of 400000 keys and values"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -60,7 +70,8 @@ func TestLongListsScaleLinearly(t *testing.T) {
 			return instanceOn("eth0", firstVIP, "virtual_ipaddress_excluded {", numberedLines(n, "10.1.ADDR/32"), "}")
 		},
 		"one link-local address on many devices": func(n int) string {
-			return instanceOn("eth0", firstVIP, "virtual_ipaddress_excluded {", numberedLines(n, "fe80::1/64 dev eNUM"), "}")
+			return instanceOn("eth0", firstVIP, "virtual_ipaddress_excluded {", numberedLines(n, "fe80::1/64 dev eNUM"),
+				"}")
 		},
 		"peers and addresses": func(n int) string {
 			return instanceOn("eth0", firstVIP, "unicast_peer {", numberedLines(n, "10.2.ADDR"), "}",

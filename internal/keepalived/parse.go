@@ -84,7 +84,8 @@ func (j *importState) parse(lines []conf.Line) []*statement {
 		matches := tokenPattern.FindAllStringIndex(l.Text, -1)
 		count += len(matches)
 		if count > maxTokens {
-			j.addError(l.Pos, fmt.Sprintf("the configuration expands beyond the limit of %d words and braces", maxTokens), hintImportInParts)
+			j.addError(l.Pos, fmt.Sprintf("the configuration expands beyond the limit of %d words and braces",
+				maxTokens), hintImportInParts)
 			return nil
 		}
 		if slices.ContainsFunc(matches, func(m []int) bool { return l.Text[m[0]:m[1]] == `"` }) {
@@ -108,8 +109,9 @@ func (j *importState) parse(lines []conf.Line) []*statement {
 					continue
 				}
 				if len(open) > maxDepth {
-					j.addError(l.Pos, fmt.Sprintf("blocks are nested more than %d deep", maxDepth), "check that this is a keepalived.conf, and "+
-						"that its braces are balanced")
+					j.addError(l.Pos, fmt.Sprintf("blocks are nested more than %d deep", maxDepth),
+						"check that this is a keepalived.conf, and "+
+							"that its braces are balanced")
 					return root.block
 				}
 				cur.hasBlock = true
@@ -122,10 +124,12 @@ func (j *importState) parse(lines []conf.Line) []*statement {
 				return root.block
 			case w == "}":
 				j.HasUnknown = true
-				j.addFinding(l.Pos, Trap, "}", "unmatched closing brace, which keepalived ignores; check for a missing { above")
+				j.addFinding(l.Pos, Trap, "}",
+					"unmatched closing brace, which keepalived ignores; check for a missing { above")
 				cur = nil
 			case cur == nil:
-				if last := top.lastBlockless(); top == root && last != nil && grammar.Root[last.keyword()].Shape == grammar.Section {
+				if last := top.lastBlockless(); top == root && last != nil &&
+					grammar.Root[last.keyword()].Shape == grammar.Section {
 					top = last
 					top.hasBlock, open = true, append(open, top)
 					j.HasUnknown = true
@@ -149,13 +153,15 @@ func (j *importState) parse(lines []conf.Line) []*statement {
 		last := open[n-1]
 		for _, s := range open[1:] {
 			if in := s.misplacedTopLevel(); in != nil {
-				j.addError(last.pos, fmt.Sprintf("the { of %s, or one inside it, is never closed: %s on line %d is inside the block", last.subject(), in.subject(), in.pos.Line),
+				j.addError(last.pos, fmt.Sprintf("the { of %s, or one inside it, is never closed: %s on line %d is inside the block",
+					last.subject(), in.subject(), in.pos.Line),
 					"add the missing } before that line")
 				return nil
 			}
 		}
 		j.HasUnknown = true
-		j.addFinding(last.pos, Trap, last.subject(), "its { is never closed: keepalived closes it at the end of the file")
+		j.addFinding(last.pos, Trap, last.subject(),
+			"its { is never closed: keepalived closes it at the end of the file")
 	}
 	return root.block
 }
@@ -172,6 +178,8 @@ func (s *statement) lastBlockless() *statement {
 // misplacedTopLevel returns the first block within s that belongs at the top level of a file, or
 // nil. Such a block indicates that the closing brace of s is missing.
 func (s *statement) misplacedTopLevel() *statement {
-	first, _ := slicesx.Find(s.block, func(in *statement) bool { return in.hasBlock && grammar.Root[in.keyword()].Shape != 0 })
+	first, _ := slicesx.Find(s.block, func(in *statement) bool {
+		return in.hasBlock && grammar.Root[in.keyword()].Shape != 0
+	})
 	return first
 }

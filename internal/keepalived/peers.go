@@ -30,8 +30,9 @@ func (t *translation) setPeers(c *config.Config) {
 		if p.Node == c.Node {
 			c.Address = p.Address
 		} else if !slices.ContainsFunc(t.nodes, func(n *node) bool { return n.name == p.Node }) {
-			t.addFinding(filePos{}, Decision, "peers", "no keepalived.conf was given for %s; set role: witness on that "+
-				"node, or set its priority in each group (default 100)",
+			t.addFinding(filePos{}, Decision, "peers",
+				"no keepalived.conf was given for %s; set role: witness on that "+
+					"node, or set its priority in each group (default 100)",
 				strings.TrimPrefix(p.Node+"="+p.Address.Addr().String(), "="))
 		}
 	}
@@ -46,7 +47,9 @@ func (t *translation) explicitPeers() []Peer {
 	for _, anyNode := range []bool{false, true} {
 		for i := range out {
 			for _, n := range t.nodes {
-				own := slices.ContainsFunc(n.instances, func(in *instance) bool { return in.source == out[i].Address.Addr() })
+				own := slices.ContainsFunc(n.instances, func(in *instance) bool {
+					return in.source == out[i].Address.Addr()
+				})
 				if out[i].Node == "" && !has(n.name) && (own || anyNode) {
 					out[i].Node = n.name
 				}
@@ -55,7 +58,8 @@ func (t *translation) explicitPeers() []Peer {
 	}
 	for _, n := range t.nodes {
 		if !has(n.name) {
-			t.addError(filePos{}, fmt.Sprintf("--peers has no address for node %s", n.name), fmt.Sprintf("add %s=ADDRESS", n.name))
+			t.addError(filePos{}, fmt.Sprintf("--peers has no address for node %s", n.name),
+				fmt.Sprintf("add %s=ADDRESS", n.name))
 		}
 	}
 	if len(t.errs) > before {

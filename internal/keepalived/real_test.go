@@ -38,7 +38,8 @@ for i in $(seq 300); do
 done
 `
 
-var theirs = flag.String("files", "", "a directory of other keepalived.conf files, to be compared in place of the samples")
+var theirs = flag.String("files", "",
+	"a directory of other keepalived.conf files, to be compared in place of the samples")
 
 // TestMatchesRealKeepalived compares how the importer and the installed keepalived understand each
 // sample. If keepalived does not start with a sample, there is nothing to compare.
@@ -91,7 +92,9 @@ func compareReal(t *testing.T, data fs.FS, dir string, src Source, opt Options) 
 
 // said reports whether the report has a trap about a statement with a text in it.
 func (j *importState) said(s *statement, text string) bool {
-	return slices.ContainsFunc(j.Findings, func(f Finding) bool { return f.filePos == s.pos && f.Class == Trap && strings.Contains(f.Text, text) })
+	return slices.ContainsFunc(j.Findings, func(f Finding) bool {
+		return f.filePos == s.pos && f.Class == Trap && strings.Contains(f.Text, text)
+	})
 }
 
 // summary returns a text with the values of an instance that are compared.
@@ -124,7 +127,8 @@ func summary(in *instance) string {
 			missing = append(missing, u.name)
 		}
 	}
-	return fmt.Sprintf("id %d priority %d version %d interval %s preempt %t addresses %s without %s", in.ID, in.Priority, version, interval,
+	return fmt.Sprintf("id %d priority %d version %d interval %s preempt %t addresses %s without %s",
+		in.ID, in.Priority, version, interval,
 		in.preempt.Yes || in.isMaster(), strings.Join(vips, " "), strings.Join(missing, " "))
 }
 
@@ -152,8 +156,10 @@ func told(t *testing.T, dir, file string, n *node) map[string]string {
 	}
 	slices.Sort(devices)
 	scratch := t.TempDir()
-	cmd := exec.Command("unshare", "-n", "-m", "-p", "-f", "--kill-child", "--propagation", "private", "sh", "-c", runReal, "sh", filepath.Join(dir, file), scratch)
-	cmd.Env = append(os.Environ(), "DEVICES="+strings.Join(slices.Compact(devices), " "), "ID="+cmp.Or(n.configID, "none"))
+	cmd := exec.Command("unshare", "-n", "-m", "-p", "-f", "--kill-child", "--propagation", "private", "sh", "-c",
+		runReal, "sh", filepath.Join(dir, file), scratch)
+	cmd.Env = append(os.Environ(), "DEVICES="+strings.Join(slices.Compact(devices), " "),
+		"ID="+cmp.Or(n.configID, "none"))
 	_ = cmd.Run() // the exit code is that of keepalived, and does not matter
 	b := must.Get(os.ReadFile(filepath.Join(scratch, "out")))(t)
 	out := map[string]string{}
@@ -183,8 +189,10 @@ func told(t *testing.T, dir, file string, n *node) map[string]string {
 				missing = append(missing, m[2])
 			}
 		}
-		out[name] = fmt.Sprintf("id %s priority %s version %s interval %s preempt %t addresses %s without %s", values["Virtual Router ID"], values["Priority"],
-			values["VRRP Version"], values["Advert interval"], values["Preempt"] == "enabled", strings.Join(vips, " "), strings.Join(missing, " "))
+		out[name] = fmt.Sprintf("id %s priority %s version %s interval %s preempt %t addresses %s without %s",
+			values["Virtual Router ID"], values["Priority"],
+			values["VRRP Version"], values["Advert interval"], values["Preempt"] == "enabled", strings.Join(vips, " "),
+			strings.Join(missing, " "))
 	}
 	return out
 }

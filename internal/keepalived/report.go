@@ -50,7 +50,9 @@ type Report struct {
 
 // IsLossy reports whether the output lacks, or may lack, any setting of the keepalived files.
 func (r *Report) IsLossy() bool {
-	return r.HasUnknown || slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Class == Lost || f.Class == LVS })
+	return r.HasUnknown || slices.ContainsFunc(r.Findings, func(f Finding) bool {
+		return f.Class == Lost || f.Class == LVS
+	})
 }
 
 func (r *Report) addFinding(pos filePos, c Class, subject, text string, values ...any) {
@@ -84,7 +86,8 @@ const maxLocations = 4
 func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	all := slices.Clone(r.Findings)
 	slices.SortStableFunc(all, func(a, b Finding) int {
-		return cmp.Or(slices.Index(classOrder, a.Class)-slices.Index(classOrder, b.Class), cmp.Compare(a.File, b.File), a.Line-b.Line,
+		return cmp.Or(slices.Index(classOrder, a.Class)-slices.Index(classOrder, b.Class), cmp.Compare(a.File, b.File),
+			a.Line-b.Line,
 			cmp.Compare(a.Subject+a.Text, b.Subject+b.Text))
 	})
 	locations := map[Finding][]string{} // keyed by the finding with its file position cleared
@@ -111,7 +114,8 @@ func (r *Report) WriteTo(w io.Writer) (int64, error) {
 		b.WriteString("\n")
 	}
 	if len(r.unneeded) > 0 {
-		b.WriteString("not needed by quorate: " + humanize.Join(slices.Compact(slices.Sorted(slices.Values(r.unneeded)))) + "\n")
+		b.WriteString("not needed by quorate: " +
+			humanize.Join(slices.Compact(slices.Sorted(slices.Values(r.unneeded)))) + "\n")
 	}
 	n, err := io.WriteString(w, b.String())
 	return int64(n), err

@@ -78,5 +78,6 @@ func (t *translation) reportPauseTolerance() {
 			"connections. To keep that tolerance, either set lease: %s on every node (slower failover; may need a longer "+
 			"vrrp.interval), or set keep_connections_on_failover: 5s on the group (never for a database primary). "+
 			"See docs/failover.md",
-		config.FormatDuration(tolerated), config.FormatDuration(config.DefaultLease), config.FormatDuration(min(tolerated, maxSuggestedLease)))
+		config.FormatDuration(tolerated), config.FormatDuration(config.DefaultLease),
+		config.FormatDuration(min(tolerated, maxSuggestedLease)))
 }

@@ -20,8 +20,11 @@ func importPair(t *testing.T, e config.Election, script, instance string) string
 	var sources []Source
 	for i, priority := range []int{150, 100} {
 		name := fmt.Sprint("n", i+1)
-		fsys[name] = &fstest.MapFile{Data: fmt.Appendf(nil, "vrrp_script app {\n%s\n}\nvrrp_instance web {\ninterface eth0\n"+
-			"virtual_router_id 51\npriority %d\n%s\nvirtual_ipaddress {\n10.0.0.200/24\n}\ntrack_script {\napp\n}\n}\n", script, priority, instance)}
+		fsys[name] = &fstest.MapFile{
+			Data: fmt.Appendf(nil, "vrrp_script app {\n%s\n}\nvrrp_instance web {\ninterface eth0\n"+
+				"virtual_router_id 51\npriority %d\n%s\nvirtual_ipaddress {\n10.0.0.200/24\n}\ntrack_script {\napp\n}\n}\n",
+				script, priority, instance),
+		}
 		sources = append(sources, Source{Node: name, Path: name})
 	}
 	for _, a := range []string{"10.0.0.1:7950", "10.0.0.2:7950", "10.0.0.3:7950"} {
@@ -43,14 +46,24 @@ func TestReview(t *testing.T) {
 		script, instance string
 		want, wantNot    string
 	}{
-		{script: "script /root/check.sh", want: "n1:1: needs a decision: vrrp_script app: the command uses /root/check.sh"},
-		{script: plain, instance: "notify_master /home/a/up.sh", want: "n1:8: needs a decision: notify_master /home/a/up.sh: the command uses"},
+		{
+			script: "script /root/check.sh",
+			want:   "n1:1: needs a decision: vrrp_script app: the command uses /root/check.sh",
+		},
+		{
+			script:   plain,
+			instance: "notify_master /home/a/up.sh",
+			want:     "n1:8: needs a decision: notify_master /home/a/up.sh: the command uses",
+		},
 		{script: "script /opt/stop.sh", want: "/opt/stop.sh (line 2) fails over by stopping keepalived"},
 		{script: `script "killall -0 keepalived"`, want: "fails on every node once keepalived is stopped"},
 		{script: `script "exit 0"`, want: "can never move a group"},
 		{script: plain, wantNot: "vrrp_script"},
 
-		{script: plain + "\nweight -20", want: "trap: vrrp_instance web: the weights can never move this group off its preferred node"},
+		{
+			script: plain + "\nweight -20",
+			want:   "trap: vrrp_instance web: the weights can never move this group off its preferred node",
+		},
 		{script: plain + "\nweight -60", wantNot: "weights"},
 		{script: plain + "\nweight -60", instance: "nopreempt", want: "do not move a VIP under nopreempt"},
 		{election: config.ElectVRRP, script: plain + "\nweight 2", want: "the next node has at most 102"},

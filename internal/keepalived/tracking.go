@@ -25,7 +25,10 @@ const msgReverse = "reverse is not supported; use a command check that inverts t
 func (n *node) readTrackRefs(s *statement) []trackRef {
 	var out []trackRef
 	for _, e := range s.block {
-		u := trackRef{trackerKey: trackerKey{cmp.Or(definitionKeywords[s.keyword()], s.keyword()), e.keyword()}, stmt: e}
+		u := trackRef{
+			trackerKey: trackerKey{cmp.Or(definitionKeywords[s.keyword()], s.keyword()), e.keyword()},
+			stmt:       e,
+		}
 		reason := ""
 		if u.kind == "track_interface" {
 			reason = joinHint(values.CheckTrackedInterface(u.name))
@@ -64,7 +67,9 @@ func (t *translation) addTracking(m *mergedInstance, g *group) {
 		for _, u := range in.tracks {
 			for _, o := range m.instances {
 				if !o.isTracking(u) && u.name != in.iface && !m.isRenamedInterface(in, u) {
-					t.report(u.stmt, Changed, "not tracked on node %s, but quorate tracks it on every node that can own %s", o.node.name, m.name)
+					t.report(u.stmt, Changed,
+						"not tracked on node %s, but quorate tracks it on every node that can own %s",
+						o.node.name, m.name)
 				}
 			}
 			switch {
@@ -85,7 +90,8 @@ func (t *translation) addTracking(m *mergedInstance, g *group) {
 	}
 	// In keepalived, a failing tracker without a weight removes the VIPs from a node even if it
 	// fails on all nodes, so that no node holds them. Preserve that behavior.
-	hasUnweighted = hasUnweighted || slices.ContainsFunc(g.TrackInterfaces, func(o fsm.Track) bool { return o.Weight == 0 })
+	hasUnweighted = hasUnweighted ||
+		slices.ContainsFunc(g.TrackInterfaces, func(o fsm.Track) bool { return o.Weight == 0 })
 	if hasUnweighted && !t.isStandalone() {
 		g.WhenAllFail = fsm.AllFailRelease
 	}
@@ -95,7 +101,9 @@ func (t *translation) addTracking(m *mergedInstance, g *group) {
 // different name. It assumes so if each of the two nodes tracks an interface that the other does
 // not.
 func (m *mergedInstance) isRenamedInterface(in *instance, u trackRef) bool {
-	return slices.ContainsFunc(m.instances, func(o *instance) bool { return !o.isTracking(u) && m.tracksExtraInterface(o, in) })
+	return slices.ContainsFunc(m.instances, func(o *instance) bool {
+		return !o.isTracking(u) && m.tracksExtraInterface(o, in)
+	})
 }
 
 // tracksExtraInterface reports whether a tracks an interface, other than its own, that b does not
@@ -106,7 +114,9 @@ func (m *mergedInstance) tracksExtraInterface(a, b *instance) bool {
 	if cached {
 		return extra
 	}
-	extra = slices.ContainsFunc(a.tracks, func(u trackRef) bool { return u.kind == "track_interface" && u.name != a.iface && !b.isTracking(u) })
+	extra = slices.ContainsFunc(a.tracks, func(u trackRef) bool {
+		return u.kind == "track_interface" && u.name != a.iface && !b.isTracking(u)
+	})
 	if m.extraInterfaceCache == nil {
 		m.extraInterfaceCache = map[[2]*instance]bool{}
 	}

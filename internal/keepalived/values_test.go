@@ -42,7 +42,13 @@ func (w *writer) line(node int, format string, args ...any) {
 func (w *writer) value(node int, format, value string) {
 	w.line(node, format, value)
 	elsewhere := strings.HasPrefix(format, "@") && !strings.HasPrefix(format, fmt.Sprintf("@n%d ", node+1))
-	w.values = append(w.values, placed{filePos{File: fmt.Sprintf("n%d.conf", node+1), Line: w.lines[node]}, value, elsewhere, w.router, w.instanceAt})
+	w.values = append(w.values, placed{
+		filePos{File: fmt.Sprintf("n%d.conf", node+1), Line: w.lines[node]},
+		value,
+		elsewhere,
+		w.router,
+		w.instanceAt,
+	})
 }
 
 func (w *writer) one(of ...string) string { return of[w.IntN(len(of))] }
@@ -78,7 +84,8 @@ func (w *writer) instance(node int, name string, vrid int, shared []string) {
 			last.value = fmt.Sprintf("n%d: %s", node+1, last.value) // the new file has it in this form
 		}
 	}
-	for _, extra := range []string{"version 3", "use_vmac", "nopreempt", "state MASTER", "lvs_id 3", "notify_master /bin/true", "track_interface { eth1 }"} {
+	for _, extra := range []string{"version 3", "use_vmac", "nopreempt", "state MASTER", "lvs_id 3",
+		"notify_master /bin/true", "track_interface { eth1 }"} {
 		if w.IntN(5) == 0 {
 			w.line(node, "%s", extra)
 		}
@@ -109,7 +116,8 @@ func (w *writer) instance(node int, name string, vrid int, shared []string) {
 			}
 		}
 		for range w.IntN(3) {
-			w.value(node, w.one("", "", "@n1 ", "@n9 ")+"%s"+w.one("", "/32", " dev eth0", " dev eth1", " dev lo"), w.address(six))
+			w.value(node, w.one("", "", "@n1 ", "@n9 ")+"%s"+w.one("", "/32", " dev eth0", " dev eth1", " dev lo"),
+				w.address(six))
 		}
 		w.line(node, "}")
 	}
@@ -127,16 +135,24 @@ func TestNoValueIsLostSilently(t *testing.T) {
 			shared := []string{w.address(false)}
 			for node := range 2 {
 				if w.IntN(5) > 0 {
-					w.instance(node, w.one(fmt.Sprintf("V%d", i), fmt.Sprintf("V%d", i), fmt.Sprintf("W%d", node)), 51+i*w.IntN(2), shared)
+					w.instance(node, w.one(fmt.Sprintf("V%d", i), fmt.Sprintf("V%d", i), fmt.Sprintf("W%d", node)),
+						51+i*w.IntN(2), shared)
 				}
 			}
 		}
 		if w.IntN(3) == 0 {
 			w.line(w.IntN(2), "vrrp_sync_group G { group { V0\nV1 } }")
 		}
-		fsys := fstest.MapFS{"n1.conf": {Data: []byte(w.files[0].String())}, "n2.conf": {Data: []byte(w.files[1].String())}}
+		fsys := fstest.MapFS{
+			"n1.conf": {Data: []byte(w.files[0].String())},
+			"n2.conf": {Data: []byte(w.files[1].String())},
+		}
 		sources := []Source{{Node: "n1", Path: "n1.conf"}, {Node: "n2", Path: "n2.conf"}}
-		opt := Options{Election: config.ElectRaft, Cluster: "prod", Peers: peers("10.250.0.1", "10.250.0.2", "10.250.0.3")}
+		opt := Options{
+			Election: config.ElectRaft,
+			Cluster:  "prod",
+			Peers:    peers("10.250.0.1", "10.250.0.2", "10.250.0.3"),
+		}
 		if seed%4 == 0 {
 			opt.Election = config.ElectVRRP
 		}
@@ -148,7 +164,8 @@ func TestNoValueIsLostSilently(t *testing.T) {
 		accepted(t, fmt.Sprintf("seed %d", seed), res.YAML)
 		for _, v := range w.values {
 			if missing(res, v) {
-				t.Fatalf("seed %d: %s is neither in the file nor said to be missing\n--- n1\n%s--- n2\n%s---\n%s%v", seed, v.value,
+				t.Fatalf("seed %d: %s is neither in the file nor said to be missing\n--- n1\n%s--- n2\n%s---\n%s%v",
+					seed, v.value,
 					&w.files[0], &w.files[1], res.YAML, res.Report.Findings)
 			}
 		}
@@ -169,7 +186,8 @@ func missing(res *Result, v placed) bool {
 		return false
 	}
 	return !slices.ContainsFunc(res.Report.Findings, func(f Finding) bool {
-		whole := f.filePos == v.instance && strings.Contains(f.Text, "omitted, ") || v.router && strings.Contains(f.Text, "no vrrp")
+		whole := f.filePos == v.instance && strings.Contains(f.Text, "omitted, ") ||
+			v.router && strings.Contains(f.Text, "no vrrp")
 		return f.filePos == v.filePos || whole || strings.Contains(f.Subject+f.Text, value)
 	})
 }

@@ -94,7 +94,8 @@ func (in *instance) readVIPOptions(v *vip) (reason string) {
 		badBroadcast := (name == "brd" || name == "broadcast") && !isBroadcastArg
 		labelTooLong := name == "label" && len(arg) > values.MaxInterfaceNameLen
 		if missingArg || badBroadcast || labelTooLong {
-			in.addFinding(v.stmt.pos, Trap, strings.TrimSpace(name+" "+arg), "invalid option value, so "+msgAddressDropped)
+			in.addFinding(v.stmt.pos, Trap, strings.TrimSpace(name+" "+arg),
+				"invalid option value, so "+msgAddressDropped)
 		}
 		scope, ok := scopes[arg]
 		switch {

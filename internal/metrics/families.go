@@ -24,28 +24,32 @@ var (
 	quorum           = newFamily("quorum", "Whether this node can reach a majority of the voters.")
 	failureTolerance = newFamily("voters_may_fail", "Number of voter failures that the cluster tolerates; -1 if it "+
 		"cannot assign owners now.")
-	ready        = newFamily("ready", "Whether this node's vote counts; rolling restarts wait for it.")
-	leaseLength  = newFamily("lease_seconds", "Configured lease duration.")
-	revision     = newFamily("document_revision", "Revision of the cluster configuration that this node has applied.")
-	problems     = newFamily("problems", "Number of node-level problems in the status.")
-	findings     = newFamily("findings", "Number of findings in the status, by id and grade.", "id", "grade")
-	memberAlive  = newFamily("member_alive", "Whether the member is reachable from this node.", "member")
-	memberLoss   = newFamily("member_packet_loss_ratio", "Recent fraction of the packets to (out) or from (in) the other node that were lost.", "member", "direction")
+	ready       = newFamily("ready", "Whether this node's vote counts; rolling restarts wait for it.")
+	leaseLength = newFamily("lease_seconds", "Configured lease duration.")
+	revision    = newFamily("document_revision", "Revision of the cluster configuration that this node has applied.")
+	problems    = newFamily("problems", "Number of node-level problems in the status.")
+	findings    = newFamily("findings", "Number of findings in the status, by id and grade.", "id", "grade")
+	memberAlive = newFamily("member_alive", "Whether the member is reachable from this node.", "member")
+	memberLoss  = newFamily("member_packet_loss_ratio",
+		"Recent fraction of the packets to (out) or from (in) the other node that were lost.", "member", "direction")
 	memberRTT    = newFamily("member_round_trip_seconds", "Round-trip time to the other node.", "member")
-	longestPause = newFamily("longest_pause_seconds", "Longest time for which the daemon did not run in the last ten minutes.")
-	refused      = newFamily("connections_refused_total", "Rejected connections between nodes, by reason.", "reason")
-	certificate  = newFamily("certificate_end_timestamp_seconds", "Expiry time of this node's tls.cert, in "+
+	longestPause = newFamily("longest_pause_seconds",
+		"Longest time for which the daemon did not run in the last ten minutes.")
+	refused     = newFamily("connections_refused_total", "Rejected connections between nodes, by reason.", "reason")
+	certificate = newFamily("certificate_end_timestamp_seconds", "Expiry time of this node's tls.cert, in "+
 		"seconds since the Unix epoch.")
-	foreign = newFamily("foreign_datagrams_total", "Received datagrams that do not belong to this cluster, by reason.", "reason")
+	foreign = newFamily("foreign_datagrams_total", "Received datagrams that do not belong to this cluster, by reason.",
+		"reason")
 
 	raftLeader      = newFamily("raft_leader", "Whether this node is the Raft leader.")
 	raftTerm        = newFamily("raft_term", "Current Raft term.")
 	raftLast        = newFamily("raft_last_index", "Index of the last Raft log entry.")
 	raftCommitted   = newFamily("raft_commit_index", "Index of the last Raft log entry known to be committed.")
 	raftApplied     = newFamily("raft_applied_index", "Index of the last applied Raft log entry.")
-	raftLastContact = newFamily("raft_last_contact_seconds", "Time since the last contact with the leader; 0 on the leader.")
-	raftWrites      = newFamily("raft_write_seconds", "Latency of writing Raft entries and votes to disk.")
-	raftCommits     = newFamily("raft_commit_seconds", "Latency of committing proposals while this node is the leader.")
+	raftLastContact = newFamily("raft_last_contact_seconds",
+		"Time since the last contact with the leader; 0 on the leader.")
+	raftWrites  = newFamily("raft_write_seconds", "Latency of writing Raft entries and votes to disk.")
+	raftCommits = newFamily("raft_commit_seconds", "Latency of committing proposals while this node is the leader.")
 )
 
 // A writer emits the metrics of one scrape.

@@ -88,8 +88,13 @@ var durationBuckets = []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 
 // New returns a Metrics that reads from s.
 func New(s Source) *Metrics {
 	m := &Metrics{
-		source: s, registry: prometheus.NewRegistry(), countedIndex: s.StartIndex, groups: map[string]*groupCounts{}, lastDrops: map[string]uint64{},
-		transitions: counterVec("vip_transitions_total", "Number of times that this node took over or released the group, by reason.", "vip", "reason"),
+		source:       s,
+		registry:     prometheus.NewRegistry(),
+		countedIndex: s.StartIndex,
+		groups:       map[string]*groupCounts{},
+		lastDrops:    map[string]uint64{},
+		transitions: counterVec("vip_transitions_total",
+			"Number of times that this node took over or released the group, by reason.", "vip", "reason"),
 		claims: counterVec("foreign_claims_total", "ARP and NA packets in which other hosts claimed a VIP of "+
 			"the group while this node held it.", "vip", "mac"),
 		failover: prometheus.NewHistogramVec(prometheus.HistogramOpts{
@@ -103,16 +108,19 @@ func New(s Source) *Metrics {
 			Buckets: durationBuckets,
 		}),
 	}
-	m.registry.MustRegister(m, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	m.registry.MustRegister(m, collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
 
 // Handler returns the HTTP handler for the metrics endpoint.
 func (m *Metrics) Handler(log *slog.Logger) http.Handler {
 	return promhttp.HandlerFor(m, promhttp.HandlerOpts{
-		DisableCompression: true, // compression would account for a quarter of the scrape time
-		ErrorLog:           slog.NewLogLogger(log.Handler(), slog.LevelWarn), ErrorHandling: promhttp.ContinueOnError,
-		MaxRequestsInFlight: maxScrapes, Timeout: scrapeTimeout,
+		DisableCompression:  true, // compression would account for a quarter of the scrape time
+		ErrorLog:            slog.NewLogLogger(log.Handler(), slog.LevelWarn),
+		ErrorHandling:       promhttp.ContinueOnError,
+		MaxRequestsInFlight: maxScrapes,
+		Timeout:             scrapeTimeout,
 	})
 }
 

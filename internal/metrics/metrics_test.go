@@ -35,20 +35,77 @@ type fake struct {
 func newFake() *fake {
 	return &fake{
 		state: &fsm.State{Index: 40, Events: []*fsm.Event{
-			{Index: 11, Kind: fsm.EventOwner, Group: "web", From: fsm.InstanceID{2}, To: self, Reason: fsm.ReasonMove, Opened: true, Updated: 12},
-			{Index: 31, Kind: fsm.EventOwner, Group: "web", From: fsm.InstanceID{2}, To: self, Reason: fsm.ReasonLost, Opened: true, Updated: 35,
-				Phases: fsm.Phases{Detected: 250 * ms, Elected: 30 * ms, Committed: 8 * ms, Waited: 20 * ms, Bound: 6 * ms, Announced: 4 * ms}},
-			{Index: 32, Kind: fsm.EventOwner, Group: "db", From: self, To: fsm.InstanceID{2}, Reason: fsm.ReasonMove, Opened: true, Updated: 36},
+			{
+				Index:   11,
+				Kind:    fsm.EventOwner,
+				Group:   "web",
+				From:    fsm.InstanceID{2},
+				To:      self,
+				Reason:  fsm.ReasonMove,
+				Opened:  true,
+				Updated: 12,
+			},
+			{
+				Index:   31,
+				Kind:    fsm.EventOwner,
+				Group:   "web",
+				From:    fsm.InstanceID{2},
+				To:      self,
+				Reason:  fsm.ReasonLost,
+				Opened:  true,
+				Updated: 35,
+				Phases: fsm.Phases{
+					Detected:  250 * ms,
+					Elected:   30 * ms,
+					Committed: 8 * ms,
+					Waited:    20 * ms,
+					Bound:     6 * ms,
+					Announced: 4 * ms,
+				},
+			},
+			{
+				Index:   32,
+				Kind:    fsm.EventOwner,
+				Group:   "db",
+				From:    self,
+				To:      fsm.InstanceID{2},
+				Reason:  fsm.ReasonMove,
+				Opened:  true,
+				Updated: 36,
+			},
 		}},
 		status: nodestatus.Status{
-			Node: "n1", ClusterID: "fedc", Quorum: true, Ready: true, LeaseMS: 250, Revision: 3, Election: "raft", Problems: []string{"the disk is full"},
-			Members:        []nodestatus.MemberStatus{{Name: "n1", Voter: true, Alive: true}, {Name: "n2", Link: &nodestatus.LinkQuality{LossIn: 0.6, RTTMS: 2}}},
+			Node:      "n1",
+			ClusterID: "fedc",
+			Quorum:    true,
+			Ready:     true,
+			LeaseMS:   250,
+			Revision:  3,
+			Election:  "raft",
+			Problems:  []string{"the disk is full"},
+			Members: []nodestatus.MemberStatus{
+				{Name: "n1", Voter: true, Alive: true},
+				{Name: "n2", Link: &nodestatus.LinkQuality{LossIn: 0.6, RTTMS: 2}},
+			},
 			LongestPauseMS: 1400,
-			Around: nodestatus.Around{FenceDrops: map[string]uint64{"10.0.0.200": 3, "2001:db8::200": 4, "10.0.0.201": 9},
-				Refused: map[string]uint64{"other-cluster": 2}, Foreign: map[string]uint64{"undecryptable": 5}},
+			Around: nodestatus.Around{
+				FenceDrops: map[string]uint64{"10.0.0.200": 3, "2001:db8::200": 4, "10.0.0.201": 9},
+				Refused:    map[string]uint64{"other-cluster": 2},
+				Foreign:    map[string]uint64{"undecryptable": 5},
+			},
 			VIPs: []nodestatus.VIPStatus{
-				{Name: "web", Addresses: []string{"10.0.0.200/24", "2001:db8::200/64"}, State: "active", LeaseRemainingMS: 231.5, Unconfirmed: true, HookFailure: "exit status 1",
-					Problem: "somebody claims it", Claims: []nodestatus.ClaimStatus{{Address: "10.0.0.200", MAC: "02:00:00:00:00:99", Count: 2}}},
+				{
+					Name:             "web",
+					Addresses:        []string{"10.0.0.200/24", "2001:db8::200/64"},
+					State:            "active",
+					LeaseRemainingMS: 231.5,
+					Unconfirmed:      true,
+					HookFailure:      "exit status 1",
+					Problem:          "somebody claims it",
+					Claims: []nodestatus.ClaimStatus{
+						{Address: "10.0.0.200", MAC: "02:00:00:00:00:99", Count: 2},
+					},
+				},
 				{Name: "db", Addresses: []string{"10.0.0.201/24"}, State: "backup"},
 			},
 		},
@@ -107,27 +164,43 @@ func TestScrape(t *testing.T) {
 	m.Transition(core.Transition{Group: "web", From: "active", To: "backup", Reason: "move"})
 	m.Transition(core.Transition{Group: "gone", To: "active"})
 	want(t, scrape(t, m), // with increase() a series that began with what it has counted would hide that
-		`quorate_foreign_claims_total{mac="02:00:00:00:00:99",vip="web"} 0`, `quorate_vip_transitions_total{reason="move",vip="web"} 0`,
-		`quorate_connections_refused_total{reason="other-cluster"} 0`, `quorate_vrrp_adverts_total{dir="in",result="vrid-unknown",vrid="other"} 0`,
-		`quorate_failover_seconds_count{phase="detect"} 0`, `quorate_failover_seconds_bucket{phase="detect",le="+Inf"} 0`)
+		`quorate_foreign_claims_total{mac="02:00:00:00:00:99",vip="web"} 0`,
+		`quorate_vip_transitions_total{reason="move",vip="web"} 0`,
+		`quorate_connections_refused_total{reason="other-cluster"} 0`,
+		`quorate_vrrp_adverts_total{dir="in",result="vrid-unknown",vrid="other"} 0`,
+		`quorate_failover_seconds_count{phase="detect"} 0`,
+		`quorate_failover_seconds_bucket{phase="detect",le="+Inf"} 0`)
 	f.asked = 0
 	text := scrape(t, m)
 	want(t, text,
-		`quorate_build_info{version="1.2.3"} 1`, `quorate_up 1`, `quorate_quorum 1`, `quorate_voters_may_fail -1`, `quorate_ready 1`, `quorate_lease_seconds 0.25`,
-		`quorate_member_packet_loss_ratio{direction="in",member="n2"} 0.6`, `quorate_member_packet_loss_ratio{direction="out",member="n2"} 0`,
+		`quorate_build_info{version="1.2.3"} 1`, `quorate_up 1`, `quorate_quorum 1`, `quorate_voters_may_fail -1`,
+		`quorate_ready 1`, `quorate_lease_seconds 0.25`,
+		`quorate_member_packet_loss_ratio{direction="in",member="n2"} 0.6`,
+		`quorate_member_packet_loss_ratio{direction="out",member="n2"} 0`,
 		`quorate_member_round_trip_seconds{member="n2"} 0.002`, `quorate_longest_pause_seconds 1.4`,
-		`quorate_document_revision 3`, `quorate_problems 1`, `quorate_member_alive{member="n1"} 1`, `quorate_member_alive{member="n2"} 0`,
-		`quorate_connections_refused_total{reason="other-cluster"} 2`, `quorate_foreign_datagrams_total{reason="undecryptable"} 5`,
-		`quorate_vip_active{vip="web"} 1`, `quorate_vip_active{vip="db"} 0`, `quorate_vip_problem{vip="web"} 1`, `quorate_vip_hook_failed{vip="web"} 1`, `quorate_vip_hook_failed{vip="db"} 0`, `quorate_vip_problem{vip="db"} 0`,
-		`quorate_without_proof{vip="web"} 1`, `quorate_lease_remaining_seconds{vip="web"} 0.2315`, `quorate_lease_remaining_seconds{vip="db"} 0`,
+		`quorate_document_revision 3`, `quorate_problems 1`, `quorate_member_alive{member="n1"} 1`,
+		`quorate_member_alive{member="n2"} 0`,
+		`quorate_connections_refused_total{reason="other-cluster"} 2`,
+		`quorate_foreign_datagrams_total{reason="undecryptable"} 5`,
+		`quorate_vip_active{vip="web"} 1`, `quorate_vip_active{vip="db"} 0`, `quorate_vip_problem{vip="web"} 1`,
+		`quorate_vip_hook_failed{vip="web"} 1`, `quorate_vip_hook_failed{vip="db"} 0`,
+		`quorate_vip_problem{vip="db"} 0`,
+		`quorate_without_proof{vip="web"} 1`, `quorate_lease_remaining_seconds{vip="web"} 0.2315`,
+		`quorate_lease_remaining_seconds{vip="db"} 0`,
 		`quorate_fence_drops_total{vip="web"} 7`, `quorate_fence_drops_total{vip="db"} 9`,
 		`quorate_foreign_claims_total{mac="02:00:00:00:00:99",vip="web"} 2`,
-		`quorate_vip_transitions_total{reason="owner-lost",vip="web"} 1`, `quorate_vip_transitions_total{reason="move",vip="web"} 1`,
-		`quorate_vrrp_adverts_total{dir="out",result="sent",vrid="51"} 1`, `quorate_vrrp_adverts_total{dir="out",result="failed",vrid="51"} 1`, `quorate_vrrp_adverts_total{dir="in",result="accepted",vrid="51"} 1`,
+		`quorate_vip_transitions_total{reason="owner-lost",vip="web"} 1`,
+		`quorate_vip_transitions_total{reason="move",vip="web"} 1`,
+		`quorate_vrrp_adverts_total{dir="out",result="sent",vrid="51"} 1`,
+		`quorate_vrrp_adverts_total{dir="out",result="failed",vrid="51"} 1`,
+		`quorate_vrrp_adverts_total{dir="in",result="accepted",vrid="51"} 1`,
 		`quorate_vrrp_adverts_total{dir="in",result="vrid-unknown",vrid="other"} 6`,
-		`quorate_raft_leader 1`, `quorate_raft_term 4`, `quorate_raft_last_index 41`, `quorate_raft_commit_index 40`, `quorate_raft_applied_index 40`,
-		`quorate_raft_last_contact_seconds 0`, `quorate_raft_write_seconds_count 2`, `quorate_raft_write_seconds_sum 0.003`,
-		`quorate_raft_write_seconds_bucket{le="1"} 0`, `quorate_raft_write_seconds_bucket{le="2.5"} 2`, `quorate_raft_commit_seconds_count 0`,
+		`quorate_raft_leader 1`, `quorate_raft_term 4`, `quorate_raft_last_index 41`, `quorate_raft_commit_index 40`,
+		`quorate_raft_applied_index 40`,
+		`quorate_raft_last_contact_seconds 0`, `quorate_raft_write_seconds_count 2`,
+		`quorate_raft_write_seconds_sum 0.003`,
+		`quorate_raft_write_seconds_bucket{le="1"} 0`, `quorate_raft_write_seconds_bucket{le="2.5"} 2`,
+		`quorate_raft_commit_seconds_count 0`,
 		`quorate_failover_seconds_count{phase="detect"} 1`, `quorate_failover_seconds_sum{phase="detect"} 0.25`,
 		`quorate_failover_seconds_sum{phase="elect"} 0.038`, `quorate_failover_seconds_sum{phase="wait"} 0.02`,
 		`quorate_failover_seconds_sum{phase="bind"} 0.006`, `quorate_failover_seconds_sum{phase="announce"} 0.004`,
@@ -155,15 +228,26 @@ func TestCountersOnlyGrow(t *testing.T) {
 	again := *f.state
 	again.Index = 44
 	again.Events = append(again.Events[:1:1], &amended, f.state.Events[2],
-		&fsm.Event{Index: 43, Updated: 44, Kind: fsm.EventOwner, Group: "web", From: fsm.InstanceID{2}, To: self, Reason: fsm.ReasonMove, Opened: true,
-			Phases: fsm.Phases{Waited: 5 * ms}})
+		&fsm.Event{
+			Index:   43,
+			Updated: 44,
+			Kind:    fsm.EventOwner,
+			Group:   "web",
+			From:    fsm.InstanceID{2},
+			To:      self,
+			Reason:  fsm.ReasonMove,
+			Opened:  true,
+			Phases:  fsm.Phases{Waited: 5 * ms},
+		})
 	f.state = &again
 	f.status.VIPs[0].Claims = []nodestatus.ClaimStatus{{Address: "10.0.0.200", MAC: "02:00:00:00:00:98", Count: 1}}
 	scrape(t, m) // with the series of the other hardware address for the first time
 	text := scrape(t, m)
 	want(t, text,
-		`quorate_failover_seconds_count{phase="detect"} 1`, `quorate_failover_seconds_count{phase="wait"} 2`, `quorate_failover_outage_seconds_count 2`,
-		`quorate_foreign_claims_total{mac="02:00:00:00:00:99",vip="web"} 2`, `quorate_foreign_claims_total{mac="02:00:00:00:00:98",vip="web"} 1`,
+		`quorate_failover_seconds_count{phase="detect"} 1`, `quorate_failover_seconds_count{phase="wait"} 2`,
+		`quorate_failover_outage_seconds_count 2`,
+		`quorate_foreign_claims_total{mac="02:00:00:00:00:99",vip="web"} 2`,
+		`quorate_foreign_claims_total{mac="02:00:00:00:00:98",vip="web"} 1`,
 		`quorate_vip_transitions_total{reason="first",vip="web"} 1`)
 	f.status.VIPs[0].Addresses = f.status.VIPs[0].Addresses[:1] // one has gone, and the fence counts anew for the other
 	f.status.FenceDrops = map[string]uint64{"10.0.0.200": 1}
@@ -182,7 +266,8 @@ func TestClaimsAreBounded(t *testing.T) {
 		m.countClaims(nodestatus.Status{VIPs: []nodestatus.VIPStatus{{Name: "web", Claims: []nodestatus.ClaimStatus{
 			{Address: "10.0.0.200", MAC: fmt.Sprintf("02:00:00:00:%02x:%02x", i/256, i%256), Count: i + 1}}}}})
 	}
-	if labels, others := testutil.CollectAndCount(m.claims), testutil.ToFloat64(m.claims.WithLabelValues("web", otherMAC)); labels != maxMACs+1 || others != 1000-maxMACs {
+	if labels, others := testutil.CollectAndCount(m.claims),
+		testutil.ToFloat64(m.claims.WithLabelValues("web", otherMAC)); labels != maxMACs+1 || others != 1000-maxMACs {
 		t.Errorf("%d labels, %g of others", labels, others)
 	}
 }
@@ -204,10 +289,14 @@ func TestScrapeWithHungLoop(t *testing.T) {
 func TestStandaloneVRRPMetrics(t *testing.T) {
 	f := newFake()
 	f.status.Election = nodestatus.ElectionVRRP
-	m := New(Source{Status: func(context.Context) (nodestatus.Status, error) { return f.status, nil }, Adverts: NewAdverts()})
+	m := New(Source{
+		Status:  func(context.Context) (nodestatus.Status, error) { return f.status, nil },
+		Adverts: NewAdverts(),
+	})
 	text := scrape(t, m)
 	want(t, text, `quorate_vip_active{vip="web"} 1`, `quorate_ready 1`)
-	for _, name := range []string{"quorate_quorum", "quorate_raft", "quorate_lease", "quorate_fence", "quorate_member_alive"} {
+	for _, name := range []string{"quorate_quorum", "quorate_raft", "quorate_lease", "quorate_fence",
+		"quorate_member_alive"} {
 		if strings.Contains(text, "\n"+name) {
 			t.Errorf("it has %s", name)
 		}

@@ -98,7 +98,8 @@ func TestRules(t *testing.T) {
 			if _, err := time.ParseDuration(r.For); len(used) == 0 || r.For != "" && err != nil {
 				t.Errorf("%s: expr %q, for %q", r.Alert, r.Expr, r.For)
 			}
-			if s := r.Labels["severity"]; s != "critical" && s != "warning" || r.Annotations["summary"] == "" || r.Annotations["description"] == "" {
+			if s := r.Labels["severity"]; s != "critical" && s != "warning" || r.Annotations["summary"] == "" ||
+				r.Annotations["description"] == "" {
 				t.Errorf("%s: severity %q, annotations %v", r.Alert, s, r.Annotations)
 			}
 			if page := r.Annotations["runbook_url"]; !strings.HasPrefix(page, manual) || !helps(t, page) {
@@ -150,7 +151,8 @@ func helps(t *testing.T, address string) bool {
 	}
 	for line := range strings.Lines(string(text)) {
 		heading := strings.ToLower(strings.TrimSpace(strings.TrimLeft(line, "#")))
-		if strings.HasPrefix(line, "#") && noAnchor.ReplaceAllString(strings.ReplaceAll(heading, " ", "-"), "") == anchor {
+		if strings.HasPrefix(line, "#") &&
+			noAnchor.ReplaceAllString(strings.ReplaceAll(heading, " ", "-"), "") == anchor {
 			return true
 		}
 	}
@@ -180,7 +182,8 @@ func TestDashboard(t *testing.T) {
 					t.Errorf("%s: there is no metric %s", p.Title, name)
 				}
 			}
-			rules += fmt.Sprintf("  - record: panel:%d\n    expr: %q\n", strings.Count(rules, "record"), fill.Replace(target.Expr))
+			rules += fmt.Sprintf("  - record: panel:%d\n    expr: %q\n",
+				strings.Count(rules, "record"), fill.Replace(target.Expr))
 		}
 	}
 	if len(board.Panels) < 10 {
@@ -265,7 +268,8 @@ tests:
 func inputSeries(scraped string) string {
 	var series strings.Builder
 	for _, s := range sample.FindAllStringSubmatch(scraped, -1) {
-		fmt.Fprintf(&series, "      - {series: '%s{job=\"quorate\", instance=\"n1\", %s}', values: '%sx40'}\n", s[1], s[2], s[3])
+		fmt.Fprintf(&series, "      - {series: '%s{job=\"quorate\", instance=\"n1\", %s}', values: '%sx40'}\n",
+			s[1], s[2], s[3])
 	}
 	return series.String()
 }
@@ -283,11 +287,24 @@ func TestDerivedProblemsAlert(t *testing.T) {
 		t.Run(id, func(t *testing.T) {
 			f := newFake()
 			f.status = nodestatus.Status{
-				Node: "n1", ClusterID: "fedc", Leader: "n1", State: nodestatus.NodeRunning, Election: nodestatus.ElectionRaft, Quorum: true, Ready: true,
-				VIPs: []nodestatus.VIPStatus{{Name: "web", Owner: "n1", State: nodestatus.GroupActive, Open: true}},
+				Node:      "n1",
+				ClusterID: "fedc",
+				Leader:    "n1",
+				State:     nodestatus.NodeRunning,
+				Election:  nodestatus.ElectionRaft,
+				Quorum:    true,
+				Ready:     true,
+				VIPs: []nodestatus.VIPStatus{
+					{Name: "web", Owner: "n1", State: nodestatus.GroupActive, Open: true},
+				},
 			}
 			for _, name := range []string{"n1", "n2", "n3"} {
-				f.status.Members = append(f.status.Members, nodestatus.MemberStatus{Name: name, Voter: true, Alive: true, Ready: true})
+				f.status.Members = append(f.status.Members, nodestatus.MemberStatus{
+					Name:  name,
+					Voter: true,
+					Alive: true,
+					Ready: true,
+				})
 			}
 			change(&f.status)
 			f.status.Problems = diagnose.DerivedProblems(f.status) // as the daemon does

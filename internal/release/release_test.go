@@ -13,8 +13,12 @@ import (
 
 func TestFromBuildInfo(t *testing.T) {
 	vcs := func(revision, modified string) []debug.BuildSetting {
-		return []debug.BuildSetting{{Key: "vcs", Value: "git"}, {Key: "vcs.revision", Value: revision}, {Key: "vcs.time", Value: "2026-12-20T17:14:01Z"},
-			{Key: "vcs.modified", Value: modified}}
+		return []debug.BuildSetting{
+			{Key: "vcs", Value: "git"},
+			{Key: "vcs.revision", Value: revision},
+			{Key: "vcs.time", Value: "2026-12-20T17:14:01Z"},
+			{Key: "vcs.modified", Value: modified},
+		}
 	}
 	const commit = "4b455dd0123456789abcdef0123456789abcdef0"
 	dev := BaseVersion() + "~dev"
@@ -27,7 +31,8 @@ func TestFromBuildInfo(t *testing.T) {
 		"go install after a tag":    {"v1.2.4-0.20261220171401-4b455dd01234", nil, dev + "20261220.171401.4b455dd"},
 		"go install of a tag":       {"v1.2.3", nil, "1.2.3"},
 		"go install of a candidate": {"v1.2.3-rc1", nil, "1.2.3~rc1"},
-		"go build":                  {"v0.0.0-20261220171401-4b455dd01234+dirty", vcs(commit, "true"), dev + "20261220.171401.4b455dd.dirty"},
+		"go build": {"v0.0.0-20261220171401-4b455dd01234+dirty", vcs(commit, "true"),
+			dev + "20261220.171401.4b455dd.dirty"},
 		"go build of an older kind": {"(devel)", vcs(commit, "false"), dev + "20261220.171401.4b455dd"},
 		"nothing known":             {"(devel)", nil, dev},
 	} {
@@ -55,7 +60,8 @@ func TestVersionOrder(t *testing.T) {
 		t.Helper()
 		c := exec.Command(args[0], args[1:]...)
 		c.Dir = dir
-		c.Env = append(os.Environ(), "GIT_CONFIG_GLOBAL=/dev/null", "GIT_AUTHOR_NAME=a", "GIT_AUTHOR_EMAIL=a@example.com", "GIT_COMMITTER_NAME=a",
+		c.Env = append(os.Environ(), "GIT_CONFIG_GLOBAL=/dev/null", "GIT_AUTHOR_NAME=a",
+			"GIT_AUTHOR_EMAIL=a@example.com", "GIT_COMMITTER_NAME=a",
 			"GIT_COMMITTER_EMAIL=a@example.com")
 		out, err := c.CombinedOutput()
 		if err != nil {

@@ -35,7 +35,9 @@ func TestWrap(t *testing.T) {
 	}
 }
 
-var rows = [][]Cell{Row("NAME", "ADDRESSES", "NOTE"), {{Text: "web", Style: Good}, {Text: "10.0.0.1/24, 10.0.0.2/24"}, {Text: "-"}}, Row("database", "10.0.0.3/24", "a note on it"), Row("x", "", "")}
+var rows = [][]Cell{Row("NAME", "ADDRESSES", "NOTE"),
+	{{Text: "web", Style: Good}, {Text: "10.0.0.1/24, 10.0.0.2/24"}, {Text: "-"}},
+	Row("database", "10.0.0.3/24", "a note on it"), Row("x", "", "")}
 
 func TestTable(t *testing.T) {
 	for width, want := range map[int]string{
@@ -106,7 +108,11 @@ func TestTableFits(t *testing.T) {
 
 func TestRender(t *testing.T) {
 	s := Screen{Color: true}
-	for paint, want := range map[Style]string{0: "a\nb", Strong: "\x1b[1ma\x1b[0m\n\x1b[1mb\x1b[0m", Bad: "\x1b[31ma\x1b[0m\n\x1b[31mb\x1b[0m"} {
+	for paint, want := range map[Style]string{
+		0:      "a\nb",
+		Strong: "\x1b[1ma\x1b[0m\n\x1b[1mb\x1b[0m",
+		Bad:    "\x1b[31ma\x1b[0m\n\x1b[31mb\x1b[0m",
+	} {
 		if got := s.Render(paint, "a\nb"); got != want {
 			t.Errorf("paint %s: %q, want %q", paint, got, want)
 		}
@@ -114,7 +120,8 @@ func TestRender(t *testing.T) {
 			t.Errorf("without colours: %q", got)
 		}
 	}
-	if got := (Screen{Color: true}).FormatTable(rows); !strings.Contains(got, "\x1b[32mweb\x1b[0m       10.") || !strings.Contains(got, "\x1b[1mNAME\x1b[0m      \x1b[1mADDRESSES") {
+	if got := (Screen{Color: true}).FormatTable(rows); !strings.Contains(got, "\x1b[32mweb\x1b[0m       10.") ||
+		!strings.Contains(got, "\x1b[1mNAME\x1b[0m      \x1b[1mADDRESSES") {
 		t.Errorf("a table with colours: %q", got)
 	}
 }

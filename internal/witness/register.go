@@ -105,7 +105,9 @@ func dial(ctx context.Context, network peerlink.Network, t witnesstoken.Token) (
 }
 
 // Register registers a cluster with the witness and returns the witness's identity in that cluster.
-func Register(ctx context.Context, network peerlink.Network, t witnesstoken.Token, req RegisterRequest) (RegisterResponse, error) {
+func Register(
+	ctx context.Context, network peerlink.Network, t witnesstoken.Token, req RegisterRequest,
+) (RegisterResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
 	conn, rtt, err := dial(ctx, network, t)
@@ -116,7 +118,8 @@ func Register(ctx context.Context, network peerlink.Network, t witnesstoken.Toke
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	req.Ticket = t.Ticket()
 	var resp RegisterResponse
-	if err := errors.Join(json.NewEncoder(conn).Encode(req), json.NewDecoder(io.LimitReader(conn, maxMessageSize)).Decode(&resp)); err != nil {
+	if err := errors.Join(json.NewEncoder(conn).Encode(req),
+		json.NewDecoder(io.LimitReader(conn, maxMessageSize)).Decode(&resp)); err != nil {
 		return resp, fmt.Errorf("register with the witness at %s: %w", t.Addr, err)
 	}
 	if resp.Error != "" {

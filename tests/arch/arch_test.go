@@ -52,7 +52,8 @@ func TestTable(t *testing.T) {
 		}
 		for target, why := range p.externalImports {
 			if why == "" || !p.pure || p.layer == layerBase {
-				t.Errorf("%s: %s needs a reason, is for pure packages only, and the base layer has none", p.path, target)
+				t.Errorf("%s: %s needs a reason, is for pure packages only, and the base layer has none",
+					p.path, target)
 			}
 		}
 	}
@@ -75,7 +76,8 @@ func TestUtilIsGeneric(t *testing.T) {
 		for _, imp := range s.ast.Imports {
 			rel, inModule := strings.CutPrefix(strings.Trim(imp.Path.Value, `"`), module+"/")
 			if inModule && !strings.HasPrefix(rel, "internal/util/") {
-				t.Errorf("%s imports %s, want only imports from internal/util: move the code to its subject", s.pkg, rel)
+				t.Errorf("%s imports %s, want only imports from internal/util: move the code to its subject",
+					s.pkg, rel)
 			}
 		}
 	}
@@ -116,7 +118,12 @@ func TestConfigDoesNotImportWitness(t *testing.T) {
 // small is a table for made-up sources.
 var small = []packageSpec{
 	{path: "base", layer: layerBase, pure: true},
-	{path: "think", layer: layerPure, pure: true, externalImports: map[string]string{"github.com/mdlayher/arp": "codec", "example.org/codec": "codec"}},
+	{
+		path:            "think",
+		layer:           layerPure,
+		pure:            true,
+		externalImports: map[string]string{"github.com/mdlayher/arp": "codec", "example.org/codec": "codec"},
+	},
 	{path: "think2", layer: layerPure, pure: true},
 	{path: "think/do", layer: layerIO, peerImports: []string{"think/help"}},
 	{path: "think/help", layer: layerIO},
@@ -135,7 +142,9 @@ func house() fstest.MapFS {
 		if p.path == "cmd" {
 			name = "main"
 		}
-		m[p.path+"/doc.go"] = &fstest.MapFile{Data: []byte("// Package " + name + " is made up.\npackage " + name + "\n")}
+		m[p.path+"/doc.go"] = &fstest.MapFile{
+			Data: []byte("// Package " + name + " is made up.\npackage " + name + "\n"),
+		}
 	}
 	return m
 }
@@ -150,36 +159,45 @@ func TestEachRuleIsEnforced(t *testing.T) {
 	}{
 		{"nothing", "think/a.go", "package think\n", ""},
 		{"down", "think/a.go", "package think\n" + imp("base"), ""},
-		{"up", "base/a.go", "package base\n" + imp("think"), "base (layer base) imports think (layer pure): imports go down only"},
+		{"up", "base/a.go", "package base\n" + imp("think"),
+			"base (layer base) imports think (layer pure): imports go down only"},
 		{"up to the edge", "think/a.go", "package think\n" + imp("think/do"), "imports go down only"},
-		{"up from cmd to tests", "cmd/a.go", "package main\n" + imp("tests/e2e/lab"), "cmd (layer command) imports tests/e2e/lab (layer tests)"},
+		{"up from cmd to tests", "cmd/a.go", "package main\n" + imp("tests/e2e/lab"),
+			"cmd (layer command) imports tests/e2e/lab (layer tests)"},
 		{"tests of anything", "think/a_test.go", "package think\n" + imp("tests/e2e/lab") + imp("cmd"), ""},
 		{"tests among themselves", "tests/tools/run/a.go", "package run\n" + imp("tests/e2e/lab"), ""},
 		{"one layer", "think/a.go", "package think\n" + imp("think2"), "think and think2 are both in layer pure"},
 		{"one layer, named edge", "in/a.go", "package in\n" + imp("in/core"), ""},
 		{"one layer, named edge backwards", "in/core/a.go", "package core\n" + imp("in"), "both in layer internal"},
 		{"one layer, helper", "think/do/a.go", "package do\n" + imp("think/help"), ""},
-		{"pure in the inside uses what acts", "in/core/a.go", "package core\n" + imp("think/do"), "pure package in/core imports think/do, which acts"},
+		{"pure in the inside uses what acts", "in/core/a.go", "package core\n" + imp("think/do"),
+			"pure package in/core imports think/do, which acts"},
 		{"new folder", "new/a.go", "// Package new is new.\npackage new\n", "new: not in the table"},
 		{"new folder of tests only", "new/a_test.go", "package new\n", ""},
 		{"folders that are no packages", "think/testdata/a.go", "package broken\nfunc (", ""},
 
-		{"other module", "think/a.go", "package think\nimport _ \"example.org/x\"\n", "pure package think imports example.org/x"},
+		{"other module", "think/a.go", "package think\nimport _ \"example.org/x\"\n",
+			"pure package think imports example.org/x"},
 		{"other module, allowed", "think/a.go", "package think\nimport _ \"example.org/codec\"\n", ""},
-		{"other module, allowed elsewhere", "base/a.go", "package base\nimport _ \"example.org/codec\"\n", "pure package base imports example.org/codec"},
+		{"other module, allowed elsewhere", "base/a.go", "package base\nimport _ \"example.org/codec\"\n",
+			"pure package base imports example.org/codec"},
 		{"other module at the edge", "think/do/a.go", "package do\nimport _ \"example.org/x\"\n", ""},
-		{"codec's client", "think/a.go", "package think\nimport \"github.com/mdlayher/arp\"\nvar c arp.Client\n", "uses github.com/mdlayher/arp.Client"},
+		{"codec's client", "think/a.go", "package think\nimport \"github.com/mdlayher/arp\"\nvar c arp.Client\n",
+			"uses github.com/mdlayher/arp.Client"},
 		{"codec's packet", "think/a.go", "package think\nimport \"github.com/mdlayher/arp\"\nvar p arp.Packet\n", ""},
 
 		{"clock", "think/a.go", "package think\nimport \"time\"\nvar t = time.Now()\n", "uses time.Now"},
 		{"clock as a value", "think/a.go", "package think\nimport \"time\"\nvar f = time.Since\n", "uses time.Since"},
-		{"clock renamed", "think/a.go", "package think\nimport clock \"time\"\nfunc f() { clock.Sleep(1) }\n", "uses time.Sleep"},
+		{"clock renamed", "think/a.go", "package think\nimport clock \"time\"\nfunc f() { clock.Sleep(1) }\n",
+			"uses time.Sleep"},
 		{"clock by dot", "think/a.go", "package think\nimport . \"time\"\nvar t = Now()\n", "by dot"},
 		{"timer", "think/a.go", "package think\nimport \"time\"\nvar t *time.Timer\n", "uses time.Timer"},
 		{"duration", "think/a.go", "package think\nimport \"time\"\nvar t = 3 * time.Second\n", ""},
-		{"a variable called time", "think/a.go", "package think\nimport _ \"time\"\ntype c struct{ Now int }\nfunc f(time c) int { return time.Now }\n", ""},
+		{"a variable called time", "think/a.go",
+			"package think\nimport _ \"time\"\ntype c struct{ Now int }\nfunc f(time c) int { return time.Now }\n", ""},
 		{"clock at the edge", "think/do/a.go", "package do\nimport \"time\"\nvar t = time.Now()\n", ""},
-		{"clock in the inside", "in/core/a.go", "package core\nimport \"time\"\nvar t = time.Until\n", "uses time.Until"},
+		{"clock in the inside", "in/core/a.go", "package core\nimport \"time\"\nvar t = time.Until\n",
+			"uses time.Until"},
 		{"socket", "think/a.go", "package think\nimport \"net\"\nvar d = net.Dial\n", "uses net.Dial"},
 		{"hardware address", "think/a.go", "package think\nimport \"net\"\nvar d net.HardwareAddr\n", ""},
 		{"address", "think/a.go", "package think\nimport \"net/netip\"\nvar d netip.Addr\n", ""},
@@ -191,8 +209,10 @@ func TestEachRuleIsEnforced(t *testing.T) {
 		{"print", "think/a.go", "package think\nimport \"fmt\"\nfunc f() { fmt.Println() }\n", "uses fmt.Println"},
 		{"build constraint", "think/a_windows.go", "package think\nimport _ \"os\"\n", "imports os"},
 
-		{"unfinished", "think/do/a.go", "package do\n\n// " + unfinishedMarker + ": later\n", "think/do/a.go:3: says " + unfinishedMarker},
-		{"unfinished test", "think/do/a_test.go", "package do\n// " + unfinishedMarker + "\n", "says " + unfinishedMarker},
+		{"unfinished", "think/do/a.go", "package do\n\n// " + unfinishedMarker + ": later\n",
+			"think/do/a.go:3: says " + unfinishedMarker},
+		{"unfinished test", "think/do/a_test.go", "package do\n// " + unfinishedMarker + "\n",
+			"says " + unfinishedMarker},
 		{"no package comment", "think2/doc.go", "package think2\n", "think2: no package comment"},
 		{"comment that is none", "think2/doc.go", "// Copyright.\npackage think2\n", "think2: no package comment"},
 	}
@@ -210,7 +230,8 @@ func TestEachRuleIsEnforced(t *testing.T) {
 }
 
 func TestImpureImports(t *testing.T) {
-	for _, target := range []string{"os", "sync", "sync/atomic", "math/rand", "math/rand/v2", "crypto/rand", "log", "log/slog",
+	for _, target := range []string{"os", "sync", "sync/atomic", "math/rand", "math/rand/v2", "crypto/rand", "log",
+		"log/slog",
 		"context", "runtime", "syscall", "unsafe", "io", "net/http", "os/exec", "C", "golang.org/x/sys/unix"} {
 		found := findings(t, "think/a.go", "package think\nimport _ \""+target+"\"\n")
 		if len(found) != 1 || !strings.Contains(found[0], "imports "+target) {

@@ -36,7 +36,8 @@ func loadSources(root fs.FS) ([]sourceFile, error) {
 		}
 		base := path.Base(name)
 		if d.IsDir() {
-			if name != "." && (strings.HasPrefix(base, ".") || strings.HasPrefix(base, "_") || base == "testdata" || name == "bin" || name == "out") {
+			if name != "." && (strings.HasPrefix(base, ".") || strings.HasPrefix(base, "_") || base == "testdata" ||
+				name == "bin" || name == "out") {
 				return fs.SkipDir
 			}
 			return nil
@@ -143,7 +144,8 @@ const unfinishedMarker = "TO" + "DO"
 // checkStyle checks the rules that apply to every file, including tests.
 func (c *checker) checkStyle(s sourceFile) {
 	if i := bytes.Index(s.text, []byte(unfinishedMarker)); i >= 0 {
-		c.addf("%s:%d: says %s: do it, or write an issue", s.file, 1+bytes.Count(s.text[:i], []byte("\n")), unfinishedMarker)
+		c.addf("%s:%d: says %s: do it, or write an issue",
+			s.file, 1+bytes.Count(s.text[:i], []byte("\n")), unfinishedMarker)
 	}
 }
 
@@ -164,9 +166,12 @@ func (c *checker) checkImports(s sourceFile, from packageSpec) {
 		switch {
 		case !ok: // reported once, by checkPackages
 		case to.layer > from.layer:
-			c.reportAt(s, imp.Pos(), "%s (layer %s) imports %s (layer %s): imports go down only", from.path, from.layer, rel, to.layer)
+			c.reportAt(s, imp.Pos(), "%s (layer %s) imports %s (layer %s): imports go down only",
+				from.path, from.layer, rel, to.layer)
 		case to.layer == from.layer && from.layer != layerTests && !slices.Contains(from.peerImports, rel):
-			c.reportAt(s, imp.Pos(), "%s and %s are both in layer %s: packages of one layer do not import each other; declare the interface that is needed", from.path, rel, to.layer)
+			c.reportAt(s, imp.Pos(),
+				"%s and %s are both in layer %s: packages of one layer do not import each other; declare the interface that is needed",
+				from.path, rel, to.layer)
 		case from.pure && !to.pure:
 			c.reportAt(s, imp.Pos(), "pure package %s imports %s, which acts", from.path, rel)
 		}
@@ -182,7 +187,9 @@ func (c *checker) checkExternalImport(s sourceFile, from packageSpec, imp *ast.I
 	if _, ok := from.externalImports[target]; ok {
 		return
 	}
-	c.reportAt(s, imp.Pos(), "pure package %s imports %s, which is not among those that only compute (tests/arch/table.go)", from.path, target)
+	c.reportAt(s, imp.Pos(),
+		"pure package %s imports %s, which is not among those that only compute (tests/arch/table.go)",
+		from.path, target)
 }
 
 // checkPurity checks that a file of a pure package uses no goroutines, channels or functions with
@@ -199,7 +206,8 @@ func (c *checker) checkPurity(s sourceFile, p packageSpec) {
 			name = imp.Name.Name
 		}
 		if name == "." {
-			c.reportAt(s, imp.Pos(), "pure package %s imports %s by dot, which hides what it uses of it", p.path, target)
+			c.reportAt(s, imp.Pos(), "pure package %s imports %s by dot, which hides what it uses of it",
+				p.path, target)
 		}
 		names[name] = target
 	}
@@ -222,7 +230,8 @@ func (c *checker) checkPurity(s sourceFile, p packageSpec) {
 			violation = impureUse(names, n)
 		}
 		if violation != "" {
-			c.reportAt(s, n.Pos(), "pure package %s %s: take it as an argument, or return it as an effect", p.path, violation)
+			c.reportAt(s, n.Pos(), "pure package %s %s: take it as an argument, or return it as an effect",
+				p.path, violation)
 		}
 		return true
 	})

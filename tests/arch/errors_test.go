@@ -42,7 +42,8 @@ func TestErrorsAreInTheStatus(t *testing.T) {
 			if is && !strings.HasPrefix(s.pkg, "internal/agent/core") {
 				key := s.file + ": " + text
 				if seen[key] = true; told[key] == "" {
-					t.Errorf("%s: this error is only in the log: use core.ProblemChanged, or say in `told` where the status has it", key)
+					t.Errorf("%s: this error is only in the log: use core.ProblemChanged, or say in `told` where the status has it",
+						key)
 				}
 			}
 			return true

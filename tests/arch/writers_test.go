@@ -192,7 +192,8 @@ func (c *writeChecker) foreignWrites() (found []string) {
 					name := c.memberOf(target)
 					if writer, listed := nodeStateWriters[name]; listed && dir != coreDir+"/"+writer {
 						at := c.fset.Position(target.Pos())
-						found = append(found, fmt.Sprintf("%s:%d: changes NodeState through %s", at.Filename, at.Line, name))
+						found = append(found, fmt.Sprintf("%s:%d: changes NodeState through %s",
+							at.Filename, at.Line, name))
 					}
 				}
 			}
@@ -224,7 +225,8 @@ func writeTargets(n ast.Node) []ast.Expr {
 		if _, listed := nodeStateWriters[method.Sel.Name]; listed {
 			return []ast.Expr{method}
 		}
-		if field, ok := method.X.(*ast.SelectorExpr); ok && slices.Contains(mutatingMethods[field.Sel.Name], method.Sel.Name) {
+		if field, ok := method.X.(*ast.SelectorExpr); ok &&
+			slices.Contains(mutatingMethods[field.Sel.Name], method.Sel.Name) {
 			return []ast.Expr{field}
 		}
 	}

@@ -60,8 +60,18 @@ func TestFixtureDataDir(t *testing.T) {
 			}
 			l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 			applied := make(sink, 1)
-			n := must.Get(raftnode.Open(raftnode.Config{Dir: d, Stream: stream{l}, Sink: applied, Log: slog.New(slog.DiscardHandler),
-				Self: fsm.Node{ID: d.Instance(), Name: "n1", Role: fsm.Member, Address: netip.MustParseAddrPort(l.Addr().String())}}))(t)
+			n := must.Get(raftnode.Open(raftnode.Config{
+				Dir:    d,
+				Stream: stream{l},
+				Sink:   applied,
+				Log:    slog.New(slog.DiscardHandler),
+				Self: fsm.Node{
+					ID:      d.Instance(),
+					Name:    "n1",
+					Role:    fsm.Member,
+					Address: netip.MustParseAddrPort(l.Addr().String()),
+				},
+			}))(t)
 			ctx, cancel := context.WithCancel(t.Context())
 			ended := make(chan error, 1)
 			go func() { ended <- n.Run(ctx) }()
@@ -71,7 +81,8 @@ func TestFixtureDataDir(t *testing.T) {
 					if s.Index < 44 {
 						continue
 					}
-					if a := s.Assignments["web"]; a.Epoch != 44 || a.Owner != d.Instance() || s.Name != "prod" || len(s.Events) < 40 { // the document is the first, and this start may be the last
+					if a := s.Assignments["web"]; a.Epoch != 44 || a.Owner != d.Instance() || s.Name != "prod" ||
+						len(s.Events) < 40 { // the document is the first, and this start may be the last
 						t.Errorf("web is %+v in cluster %q, after %d changes", a, s.Name, len(s.Events))
 					}
 				case <-limit:

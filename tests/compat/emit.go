@@ -65,8 +65,12 @@ func Emit(out io.Writer, file string, level uint8) error {
 
 // testNode returns node n of three. The result does not depend on the current time.
 func testNode(n byte) fsm.Node {
-	return fsm.Node{ID: fsm.InstanceID{n, 1, 2, 3}, Name: fmt.Sprintf("n%d", n), Role: fsm.Member,
-		Address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, n}), 7950)}
+	return fsm.Node{
+		ID:      fsm.InstanceID{n, 1, 2, 3},
+		Name:    fmt.Sprintf("n%d", n),
+		Role:    fsm.Member,
+		Address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, n}), 7950),
+	}
 }
 
 // commands returns at least one command of each kind, in an order in which all of them apply
@@ -75,13 +79,32 @@ func commands(doc fsm.Document, level uint8) []fsm.Command {
 	doc.Revision = 0
 	group := doc.Groups[0]
 	next := doc
-	next.Groups = append(doc.Groups[:len(doc.Groups):len(doc.Groups)], fsm.Group{Name: "later", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.250/24")}})
+	next.Groups = append(doc.Groups[:len(doc.Groups):len(doc.Groups)], fsm.Group{
+		Name:      "later",
+		Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.250/24")},
+	})
 	all := []fsm.Command{
-		{Form: &fsm.Form{Cluster: fsm.ClusterID{9, 8, 7}, Name: "prod", Nodes: []fsm.Node{testNode(1), testNode(2)}, Document: doc}},
+		{
+			Form: &fsm.Form{
+				Cluster:  fsm.ClusterID{9, 8, 7},
+				Name:     "prod",
+				Nodes:    []fsm.Node{testNode(1), testNode(2)},
+				Document: doc,
+			},
+		},
 		{Lead: &fsm.Lead{Node: testNode(1).ID}},
 		{Enrol: &fsm.Enrol{Node: testNode(3)}},
 		{Assign: &fsm.Assign{Group: group.Name, Owner: testNode(1).ID, Reason: fsm.ReasonFirst}},
-		{Assign: &fsm.Assign{Group: group.Name, Owner: testNode(2).ID, Seen: 4, Reason: fsm.ReasonLost, Detected: 250 * time.Millisecond, Elected: 7 * time.Millisecond}},
+		{
+			Assign: &fsm.Assign{
+				Group:    group.Name,
+				Owner:    testNode(2).ID,
+				Seen:     4,
+				Reason:   fsm.ReasonLost,
+				Detected: 250 * time.Millisecond,
+				Elected:  7 * time.Millisecond,
+			},
+		},
 		{Drain: &fsm.Drain{Node: testNode(1).ID, Drained: true, By: "root@n1"}},
 		{Drain: &fsm.Drain{Node: testNode(1).ID, By: "root@n1"}},
 		{Replace: &fsm.Replace{Seen: 1, Document: next, By: "root@n2"}},
@@ -93,8 +116,11 @@ func commands(doc fsm.Document, level uint8) []fsm.Command {
 	}
 	if level > 1 {
 		routed := next
-		routed.Groups = append(next.Groups[:len(next.Groups):len(next.Groups)], fsm.Group{Name: "routed",
-			Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.0.1/32")}, Announce: fsm.Announce{By: fsm.ByBGP, Repeat: 1}})
+		routed.Groups = append(next.Groups[:len(next.Groups):len(next.Groups)], fsm.Group{
+			Name:      "routed",
+			Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.0.1/32")},
+			Announce:  fsm.Announce{By: fsm.ByBGP, Repeat: 1},
+		})
 		all = append(all,
 			// Allows node 2 to keep its VIPs without a quorum.
 			fsm.Command{LetGo: &fsm.LetGo{Node: testNode(1).ID, Index: 11}},
@@ -154,7 +180,8 @@ var laterFields = map[string]bool{
 // populate recursively sets all fields of v. Numbers get distinct values where their type allows.
 func populate(v reflect.Value, n *int) {
 	switch v.Type() {
-	case reflect.TypeFor[election.RaftView](), reflect.TypeFor[election.Digest](), reflect.TypeFor[election.CacheStatus]():
+	case reflect.TypeFor[election.RaftView](), reflect.TypeFor[election.Digest](),
+		reflect.TypeFor[election.CacheStatus]():
 		// Added in format version 1.
 		return
 	}

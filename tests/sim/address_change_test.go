@@ -26,7 +26,8 @@ func (c *cluster) holdsExactly(h *host, addrs ...int) {
 	}
 	for a := range Addresses {
 		if h.holds(a) != want[a] || !want[a] && (h.hasAddress(a) || h.fence[a].set) {
-			c.fail("n%d holds %s: %v, want %v; there: %v, fence %+v", h.i+1, Addresses[a].Addr(), h.holds(a), want[a], h.hasAddress(a), h.fence[a])
+			c.fail("n%d holds %s: %v, want %v; there: %v, fence %+v",
+				h.i+1, Addresses[a].Addr(), h.holds(a), want[a], h.hasAddress(a), h.fence[a])
 		}
 	}
 }
@@ -47,7 +48,8 @@ func TestUnchangedVIPHasNoOutage(t *testing.T) {
 			c.replace(makeGroup("web", 51, addrs...))
 			c.Run(3 * time.Second)
 			if len(c.monitor.outages) > 0 || h.hooks.last["web"] != told {
-				c.fail("with %v: outages of the address that stays %v, hooks told %q", addrs, c.monitor.outages, h.hooks.last["web"])
+				c.fail("with %v: outages of the address that stays %v, hooks told %q",
+					addrs, c.monitor.outages, h.hooks.last["web"])
 			}
 			c.holdsExactly(h, addrs...)
 		}
@@ -61,7 +63,8 @@ func TestUnchangedVIPHasNoOutage(t *testing.T) {
 		}
 		c.Run(3 * time.Second)
 		if len(c.monitor.outages) > 0 || h.hooks.last["web"] != told {
-			c.fail("with changes in a row: outages of the address that stays %v, hooks told %q", c.monitor.outages, h.hooks.last["web"])
+			c.fail("with changes in a row: outages of the address that stays %v, hooks told %q",
+				c.monitor.outages, h.hooks.last["web"])
 		}
 		c.holdsExactly(h, last...)
 	})

@@ -245,7 +245,11 @@ var scripts = []script{
 		a.isolate(a.owner.i)
 		a.take()
 	}},
-	{name: "addresses in other groups after a restart", env: func(e *Env) { e.Document = makeDocument(e.Document.MaxHold, 2) }, play: playSwapped},
+	{
+		name: "addresses in other groups after a restart",
+		env:  func(e *Env) { e.Document = makeDocument(e.Document.MaxHold, 2) },
+		play: playSwapped,
+	},
 	{name: "a slewed clock before the log is replayed", env: longLease, play: playSlewedHeir},
 	{name: "a kernel that refuses the fence", env: func(e *Env) { e.FenceFails = 0.2 }, play: func(a *arena) {
 		for range 6 {
@@ -363,7 +367,9 @@ func playSwapped(a *arena) {
 	a.lead(a.to)
 	a.owner.kill()
 	st := a.state(a.to)
-	_, _ = a.appendCommand(a.to.i, fsm.Command{Replace: &fsm.Replace{Seen: st.Document.Revision, Document: makeDocument(st.Document.MaxHold, 1)}}) // it leads
+	_, _ = a.appendCommand(a.to.i, fsm.Command{
+		Replace: &fsm.Replace{Seen: st.Document.Revision, Document: makeDocument(st.Document.MaxHold, 1)},
+	}) // it leads
 	a.Run(a.jitter(10*time.Millisecond, 20*time.Millisecond))
 	a.net.interceptor = &interceptor{}
 	a.net.interceptor.addRule(actionDrop, "renewal", a.owner.node.Name, "*")

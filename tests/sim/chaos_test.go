@@ -26,7 +26,8 @@ const (
 )
 
 var (
-	chaosSeeds = flag.Int("seeds", 0, "number of runs of TestChaos, of which other tests make a fraction; 0 for the default of the tier")
+	chaosSeeds = flag.Int("seeds", 0,
+		"number of runs of TestChaos, of which other tests make a fraction; 0 for the default of the tier")
 	chaosFirst = flag.Uint64("first", 0, "the seed of the first of them")
 	chaosSeed  = flag.Int64("seed", -1, "make only this run of TestChaos, and tell its story")
 )
@@ -54,7 +55,8 @@ func TestChaos(t *testing.T) {
 		kept.Add(int64(x.monitor.inherited))
 		return x
 	})
-	if t.Logf("%d addresses were kept over a restart", kept.Load()); *chaosSeed < 0 && numSeeds() == longSeeds && kept.Load() < longSeeds/25 {
+	if t.Logf("%d addresses were kept over a restart", kept.Load()); *chaosSeed < 0 && numSeeds() == longSeeds &&
+		kept.Load() < longSeeds/25 {
 		t.Errorf("want %d at least", longSeeds/25)
 	}
 }
@@ -103,7 +105,8 @@ func manyRuns(t *testing.T, runs int, run func(seed uint64, story bool) *Chaos) 
 				worst = max(worst, x.SettleTime)
 				if wrong := x.Failure(); wrong != "" {
 					failed++
-					t.Errorf("seed %d: %s\n\tits story: go test ./tests/sim -run '%s$' -v -seed %d", seed, wrong, t.Name(), seed)
+					t.Errorf("seed %d: %s\n\tits story: go test ./tests/sim -run '%s$' -v -seed %d",
+						seed, wrong, t.Name(), seed)
 				}
 				mu.Unlock()
 			}

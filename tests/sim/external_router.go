@@ -140,10 +140,16 @@ func (p *process) receiveExternalAdvert(priority vrrpcompat.Priority) {
 	if p.vrrp.sourceKnownAt == 0 && p.vrrp.sourceNotifiedAt < p.vrrp.lastDrainAt {
 		p.vrrp.sourceKnownAt = p.w.now
 	}
-	better := priority >= 254 || p.noAdvertSource && p.vrrp.sourceKnownAt != 0 && p.w.now-p.vrrp.sourceKnownAt > muteYieldDelay
+	better := priority >= 254 ||
+		p.noAdvertSource && p.vrrp.sourceKnownAt != 0 && p.w.now-p.vrrp.sourceKnownAt > muteYieldDelay
 	for _, group := range slices.Sorted(maps.Keys(p.vrrp.virtuals)) {
 		for _, v := range p.vrrp.virtuals[group] {
-			p.post(core.AdvertReceived{Group: group, Link: v.Link, From: externalRouterAddr[v.Family], Advert: v.Advert(vrrpcompat.V3, priority)})
+			p.post(core.AdvertReceived{
+				Group:  group,
+				Link:   v.Link,
+				From:   externalRouterAddr[v.Family],
+				Advert: v.Advert(vrrpcompat.V3, priority),
+			})
 		}
 		if better {
 			p.vrrp.outrankedAt[group] = p.w.now
@@ -178,7 +184,8 @@ func (p *process) checkGate(addr netip.Addr) {
 		for _, v := range p.vrrp.virtuals[group] {
 			for _, a := range v.Addresses {
 				if a == addr && at < p.vrrp.lastDrainAt && p.w.now-at < advertInterval*5/2 {
-					p.w.violatef("n%d opens %s or keeps it open, and has heard a router with a better claim", p.i+1, addr)
+					p.w.violatef("n%d opens %s or keeps it open, and has heard a router with a better claim",
+						p.i+1, addr)
 				}
 			}
 		}

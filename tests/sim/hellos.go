@@ -78,7 +78,8 @@ func (p *process) scheduleHello(d time.Duration, gen uint64) {
 			if do.Say != nil {
 				p.broadcastHello(*do.Say)
 			}
-			if do.Ask && p.w.lan.hasNeighbor && p.w.lanDelivers(p.i, neighborIndex) && p.w.lanDelivers(neighborIndex, p.i) {
+			if do.Ask && p.w.lan.hasNeighbor && p.w.lanDelivers(p.i, neighborIndex) &&
+				p.w.lanDelivers(neighborIndex, p.i) {
 				on.RecordReply(p.clock())
 			}
 			p.scheduleHello(max(p.timerDelay(do.Next), time.Millisecond), gen)

@@ -30,7 +30,18 @@ func lossEnv(seed uint64) Env {
 		g.KeepFor = 2 * time.Second
 		g.KeepOnFailover = time.Second
 	}
-	e.Weights = faultWeights{Block: 1, Heal: 3, Kill: 2, Move: 3, Stop: 2, Trap: 2, Ambush: 1, Slew: 1, Release: 1, DetachFence: 1}
+	e.Weights = faultWeights{
+		Block:       1,
+		Heal:        3,
+		Kill:        2,
+		Move:        3,
+		Stop:        2,
+		Trap:        2,
+		Ambush:      1,
+		Slew:        1,
+		Release:     1,
+		DetachFence: 1,
+	}
 	return e
 }
 

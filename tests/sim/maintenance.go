@@ -25,8 +25,15 @@ func maintenanceEnv(seed uint64) Env {
 	if e.Hosts > 3 && !e.LifetimeFence {
 		e.Weights.Remove = 2
 	}
-	e.Document = fsm.Document{MaxHold: e.Document.MaxHold, Checks: []fsm.Check{{Name: serviceCheck, Systemd: "it.service",
-		Interval: time.Second, Timeout: 500 * time.Millisecond, Rise: 2, Fall: 3, Weight: []int{0, -30, 40}[r.IntN(3)]}}}
+	e.Document = fsm.Document{MaxHold: e.Document.MaxHold, Checks: []fsm.Check{{
+		Name:     serviceCheck,
+		Systemd:  "it.service",
+		Interval: time.Second,
+		Timeout:  500 * time.Millisecond,
+		Rise:     2,
+		Fall:     3,
+		Weight:   []int{0, -30, 40}[r.IntN(3)],
+	}}}
 	for i, name := range []string{"web", "db", "api"}[:1+r.IntN(3)] {
 		g := makeGroup(name, uint8(51+i), []int{0, 1, 3}[i])
 		g.Checks = []string{serviceCheck}
@@ -138,7 +145,8 @@ type hookChecker struct {
 func (t hookChecker) Transition(e core.Transition) {
 	// From is empty if the group was deleted and recreated.
 	if last := t.last[e.Group]; e.From != last && (e.From != "" || last == "active") {
-		t.w.violatef("n%d: hooks are told that %s was %q, and were told last that it is %q", t.i+1, e.Group, e.From, t.last[e.Group])
+		t.w.violatef("n%d: hooks are told that %s was %q, and were told last that it is %q",
+			t.i+1, e.Group, e.From, t.last[e.Group])
 	}
 	switch e.To {
 	case "active", "backup", "fault":

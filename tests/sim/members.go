@@ -127,10 +127,14 @@ func (x *Chaos) rollBackVoterChange(l, owner *host, group string) {
 	x.unblock(owner.i, l.i)
 	x.blockStreams(l.i, owner.i)
 	x.revokeVote(l, gone)
-	x.afterUnlessHealed(x.jitter(5*time.Millisecond, 20*time.Millisecond), func() { x.campaign(next.i, raftmodel.Forced) })
+	x.afterUnlessHealed(x.jitter(5*time.Millisecond, 20*time.Millisecond), func() {
+		x.campaign(next.i, raftmodel.Forced)
+	})
 	x.afterUnlessHealed(x.jitter(25*time.Millisecond, 60*time.Millisecond), func() {
 		x.isolatePair(l, owner)
-		x.pollUntil(6*x.lease, func() bool { return next.isRunning() && x.raft.IsLeader(next.i) && x.revokeVote(next, l) }, func() {
+		x.pollUntil(6*x.lease, func() bool {
+			return next.isRunning() && x.raft.IsLeader(next.i) && x.revokeVote(next, l)
+		}, func() {
 			x.pollUntil(2*x.lease, func() bool { return next.isRunning() && x.move(group, next) }, func() {})
 		})
 	})

@@ -64,7 +64,8 @@ func (w *World) traceFence(h *host, addr netip.Addr, until election.Instant) {
 // violatef records a safety violation, unless one with the same message is already recorded.
 func (w *World) violatef(format string, args ...any) {
 	msg := fmt.Sprintf(format, args...)
-	if slices.ContainsFunc(w.monitor.violations, func(v string) bool { return v[len(v)-min(len(v), len(msg)):] == msg }) {
+	if slices.ContainsFunc(w.monitor.violations,
+		func(v string) bool { return v[len(v)-min(len(v), len(msg)):] == msg }) {
 		return
 	}
 	w.monitor.violations = append(w.monitor.violations, fmt.Sprintf("%v: %s", w.now, msg))

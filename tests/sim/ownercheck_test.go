@@ -38,8 +38,10 @@ func newServiceCluster(t *testing.T, configure func(*fsm.Group)) *serviceCluster
 	env := FaultFreeEnv(3)
 	env.Level = fsm.Level
 	env.Leases = []time.Duration{time.Second}
-	env.Document.Checks = []fsm.Check{{Name: "app", Process: "app", Interval: 500 * time.Millisecond, Timeout: 500 * time.Millisecond,
-		Rise: 1, Fall: 1, OwnerOnly: true, StartPeriod: serviceStartPeriod}}
+	env.Document.Checks = []fsm.Check{
+		{Name: "app", Process: "app", Interval: 500 * time.Millisecond, Timeout: 500 * time.Millisecond,
+			Rise: 1, Fall: 1, OwnerOnly: true, StartPeriod: serviceStartPeriod},
+	}
 	g := &env.Document.Groups[0]
 	g.Checks = []string{"app"}
 	g.VRRP = fsm.VRRP{}

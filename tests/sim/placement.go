@@ -116,8 +116,17 @@ func placementEnv(seed uint64) Env {
 }
 
 func newPlacementRun(x *Chaos, seed uint64, hold bool) *placementRun {
-	e := &placementRun{Chaos: x, docRand: rand.New(rand.NewPCG(seed, 5)), holdOnQuorumLoss: hold, failing: map[failureKey]bool{}, moves: map[string]int{}, failedOpens: map[string]int{},
-		drainedAt: map[drainKey]time.Duration{}, runningChecks: map[*process]map[string]fsm.Check{}, coverage: map[string]int{}}
+	e := &placementRun{
+		Chaos:            x,
+		docRand:          rand.New(rand.NewPCG(seed, 5)),
+		holdOnQuorumLoss: hold,
+		failing:          map[failureKey]bool{},
+		moves:            map[string]int{},
+		failedOpens:      map[string]int{},
+		drainedAt:        map[drainKey]time.Duration{},
+		runningChecks:    map[*process]map[string]fsm.Check{},
+		coverage:         map[string]int{},
+	}
 	x.placement = e
 	if n := len(x.hosts); n > x.env.Founders {
 		e.spare = x.hosts[n-1]
@@ -146,8 +155,15 @@ func (e *placementRun) randomDocument() fsm.Document {
 	for {
 		doc := fsm.Document{MaxHold: maxLease + 10*time.Millisecond}
 		for _, name := range checkNames {
-			doc.Checks = append(doc.Checks, fsm.Check{Name: name, Systemd: "it.service", Interval: time.Second, Timeout: 500 * time.Millisecond, Rise: 2, Fall: 3,
-				Weight: e.pick(0, 0, -30, 40)})
+			doc.Checks = append(doc.Checks, fsm.Check{
+				Name:     name,
+				Systemd:  "it.service",
+				Interval: time.Second,
+				Timeout:  500 * time.Millisecond,
+				Rise:     2,
+				Fall:     3,
+				Weight:   e.pick(0, 0, -30, 40),
+			})
 		}
 		order := e.docRand.Perm(randomAddrs)
 		if e.docRand.IntN(2) == 0 {
@@ -226,8 +242,10 @@ func (e *placementRun) traceDocument(doc fsm.Document) {
 		return
 	}
 	for _, g := range doc.Groups {
-		e.tracef("  %s %v: %v, preempt %v, priority %v, weight %d, apart %v, together %v, checks %v, track %v, %v, %v", g.Name, g.Addresses, g.Placement,
-			g.Preempt, g.Priority, g.Weight, g.Apart, g.Together, g.Checks, g.TrackInterfaces, g.WhenAllFail, g.OnQuorumLoss)
+		e.tracef("  %s %v: %v, preempt %v, priority %v, weight %d, apart %v, together %v, checks %v, track %v, %v, %v",
+			g.Name, g.Addresses, g.Placement,
+			g.Preempt, g.Priority, g.Weight, g.Apart, g.Together, g.Checks, g.TrackInterfaces, g.WhenAllFail,
+			g.OnQuorumLoss)
 	}
 	for _, c := range doc.Checks {
 		e.tracef("  check %s: weight %d", c.Name, c.Weight)
@@ -262,7 +280,9 @@ func (x *Chaos) injectOperation(h *host) {
 		x.toggleDrain(h)
 	case n < 20: // leave a group unowned
 		g := x.randomGroup()
-		x.submitCommand(fsm.Command{Assign: &fsm.Assign{Group: g, Seen: st.Assignments[g].Epoch, Reason: fsm.ReasonAllFail}})
+		x.submitCommand(fsm.Command{
+			Assign: &fsm.Assign{Group: g, Seen: st.Assignments[g].Epoch, Reason: fsm.ReasonAllFail},
+		})
 	case n < 22:
 		e.removeOnce(l, h)
 	case n < 23:
@@ -310,7 +330,8 @@ func (e *placementRun) removeOnce(l, h *host) {
 		return
 	}
 	member := func(id fsm.InstanceID) bool { return id != h.node.ID && st.Nodes[id].Role == fsm.Member }
-	if !slices.ContainsFunc(log.Last.Voters, member) || !e.submitCommand(fsm.Command{Retire: &fsm.Retire{Node: h.node.ID, By: "root"}}) {
+	if !slices.ContainsFunc(log.Last.Voters, member) ||
+		!e.submitCommand(fsm.Command{Retire: &fsm.Retire{Node: h.node.ID, By: "root"}}) {
 		return
 	}
 	e.tracef("n%d is removed", h.i+1)
@@ -383,7 +404,10 @@ func (e *placementRun) heal() {
 // next commit.
 func (e *placementRun) forceCommits() {
 	l := e.leader()
-	if l != nil && e.state(l).Formed() && slices.ContainsFunc(e.hosts, func(h *host) bool { return h.isRunning() && e.state(h).Index < e.state(l).Index }) {
+	if l != nil && e.state(l).Formed() &&
+		slices.ContainsFunc(e.hosts, func(h *host) bool {
+			return h.isRunning() && e.state(h).Index < e.state(l).Index
+		}) {
 		e.submitCommand(fsm.Command{Drain: &fsm.Drain{Node: l.node.ID}})
 	}
 	e.after(500*time.Millisecond, e.forceCommits)

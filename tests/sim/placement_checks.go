@@ -49,7 +49,8 @@ func (e *placementRun) checkApplied(h *host, a raftmodel.Applied) {
 		if now.Reason == fsm.ReasonTakeoverTimeout || now.Reason == fsm.ReasonUnfit {
 			e.failedOpens[g.Name]++
 		}
-		e.tracef("  %s: epoch %d, %s to %s (%v)", g.Name, now.Epoch, prev.Nodes[old.Owner].Name, st.Nodes[now.Owner].Name, now.Reason)
+		e.tracef("  %s: epoch %d, %s to %s (%v)",
+			g.Name, now.Epoch, prev.Nodes[old.Owner].Name, st.Nodes[now.Owner].Name, now.Reason)
 		if prev.Document.Revision != st.Document.Revision {
 			before, had := prev.Document.Group(g.Name)
 			if !had || fsm.SameVIPConfig(before, g) {
@@ -70,7 +71,8 @@ func (e *placementRun) checkProposal(h *host, cmd fsm.Command) {
 		return
 	}
 	st := e.state(h)
-	if since, drained := e.drainedAt[drainKey{h.process, a.Owner}]; drained && st.Drained[a.Owner] && e.now-max(since, h.thawedAt) > e.lease {
+	if since, drained := e.drainedAt[drainKey{h.process, a.Owner}]; drained && st.Drained[a.Owner] &&
+		e.now-max(since, h.thawedAt) > e.lease {
 		e.violatef("n%d assigns %s to %s, which is drained", h.i+1, a.Group, st.Nodes[a.Owner].Name)
 	}
 	if _, retired := st.Retired[h.node.ID]; retired {
@@ -158,7 +160,8 @@ func (e *placementRun) checkConvergence() {
 		if e.totalFailedOpens() >= failedOpenThreshold {
 			continue
 		}
-		e.violatef("%s is on %s and should be on %s (%v)", a.Group, st.Nodes[st.Assignments[a.Group].Owner].Name, st.Nodes[a.Owner].Name, a.Reason)
+		e.violatef("%s is on %s and should be on %s (%v)",
+			a.Group, st.Nodes[st.Assignments[a.Group].Owner].Name, st.Nodes[a.Owner].Name, a.Reason)
 	}
 	if len(e.monitor.violations) == 0 {
 		e.checkAddressChange(l, st)
@@ -181,7 +184,9 @@ func (e *placementRun) checkAddressChange(l *host, st *fsm.State) {
 		return // a group is due to return to a node that failed to open it, and could do so now
 	}
 	stay := doc.Addrs()
-	free := slices.IndexFunc(Addresses[:randomAddrs], func(p netip.Prefix) bool { return !slices.Contains(stay, p.Addr()) })
+	free := slices.IndexFunc(Addresses[:randomAddrs], func(p netip.Prefix) bool {
+		return !slices.Contains(stay, p.Addr())
+	})
 	switch n := len(g.Addresses); {
 	case n > 1 && (free < 0 || e.docRand.IntN(2) == 0):
 		gone := g.Addresses[e.docRand.IntN(n)]
@@ -225,15 +230,23 @@ func (e *placementRun) checkPolicyChange(l *host, st *fsm.State) {
 	replacement.Apart = nil
 	replacement.Together = nil
 	if e.docRand.IntN(3) == 0 { // add a health check for which no node has a result yet
-		doc.Checks = append(slices.Clone(doc.Checks), fsm.Check{Name: "new", Systemd: "it.service", Interval: time.Second, Timeout: 500 * time.Millisecond, Rise: 2, Fall: 3,
-			Weight: e.pick(0, -30, 40)})
+		doc.Checks = append(slices.Clone(doc.Checks), fsm.Check{
+			Name:     "new",
+			Systemd:  "it.service",
+			Interval: time.Second,
+			Timeout:  500 * time.Millisecond,
+			Rise:     2,
+			Fall:     3,
+			Weight:   e.pick(0, -30, 40),
+		})
 		replacement.Checks = append(replacement.Checks, "new")
 	}
 	doc.Groups[i] = replacement
 	spread := changed.Placement == fsm.PlacementSpread || replacement.Placement == fsm.PlacementSpread
 	for _, o := range doc.Groups {
 		if slices.Contains(o.Apart, changed.Name) || slices.Contains(o.Together, changed.Name) ||
-			slices.Contains(changed.Apart, o.Name) || slices.Contains(changed.Together, o.Name) || spread && o.Placement == fsm.PlacementSpread && o.Name != replacement.Name {
+			slices.Contains(changed.Apart, o.Name) || slices.Contains(changed.Together, o.Name) ||
+			spread && o.Placement == fsm.PlacementSpread && o.Name != replacement.Name {
 			return
 		}
 	}

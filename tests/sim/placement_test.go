@@ -10,7 +10,8 @@ import (
 // TestPlacedByPolicy makes runs in which operators work on the cluster, services fail and
 // everything else fails too.
 func TestPlacedByPolicy(t *testing.T) {
-	estateRuns(t, (numSeeds()+7)/8, RunPlacement, "first", "owner-lost", "not-open", "owner-unfit", "move", "shutdown", "document", "owner-gone", "check-failed", "drain",
+	estateRuns(t, (numSeeds()+7)/8, RunPlacement, "first", "owner-lost", "not-open", "owner-unfit", "move", "shutdown",
+		"document", "owner-gone", "check-failed", "drain",
 		"preempt", "apart", "together", "all-fail", "restore", "removed", "joined", "refused")
 }
 

@@ -30,7 +30,8 @@ func (w *World) allowsDualOwners(a int, h, o *host) bool {
 // vouched that h was stopped, unless Env.RemovedMayRun is set.
 func (w *World) canHoldAlongside(a int, h, other *host) bool {
 	_, removed := w.state(other).Retired[h.node.ID]
-	return h.basis[a].holdConfigured && h.basis[a].unconfirmed && (other.basis[a].holdConfigured || removed && !w.env.RemovedMayRun)
+	return h.basis[a].holdConfigured && h.basis[a].unconfirmed &&
+		(other.basis[a].holdConfigured || removed && !w.env.RemovedMayRun)
 }
 
 // recordDeadlineBasis records the conditions under which h is changing the deadline of VIP a.
@@ -48,6 +49,9 @@ func (w *World) recordDeadlineBasis(h *host, a int) {
 				reachable++
 			}
 		}
-		h.basis[a] = deadlineBasis{holdConfigured: true, unconfirmed: reachable < voters.Majority() || w.now-h.thawedAt < h.lease}
+		h.basis[a] = deadlineBasis{
+			holdConfigured: true,
+			unconfirmed:    reachable < voters.Majority() || w.now-h.thawedAt < h.lease,
+		}
 	}
 }

@@ -25,7 +25,8 @@ func TestRecordedEventsShowFailover(t *testing.T) {
 	if n := strings.Count(text, "\n20"); n > 200 {
 		t.Errorf("%d events are kept", n)
 	}
-	if !regexp.MustCompile(`Kind=owner Group=web From=` + lost.node.Name + ` To=` + c.owner().node.Name + `(?s:.*)-> Ensure Group=web`).MatchString(text) {
+	if !regexp.MustCompile(`Kind=owner Group=web From=` + lost.node.Name + ` To=` + c.owner().node.Name +
+		`(?s:.*)-> Ensure Group=web`).MatchString(text) {
 		t.Errorf("it does not say who took the group, and that it was put on the host")
 	}
 }

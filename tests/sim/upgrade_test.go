@@ -26,7 +26,9 @@ func (u *upgrade) raise() {
 	}
 	if l := u.leader(); l != nil && l != u.apart {
 		st := u.state(l)
-		level := st.CommonLevel(func(id fsm.InstanceID) (uint8, bool) { return u.understands[id], u.now-u.heard[id] < 3*time.Second })
+		level := st.CommonLevel(func(id fsm.InstanceID) (uint8, bool) {
+			return u.understands[id], u.now-u.heard[id] < 3*time.Second
+		})
 		if level > st.Level {
 			u.submitCommand(fsm.Command{Raise: &fsm.Raise{Level: level}})
 		}
@@ -66,7 +68,11 @@ func TestUpgradeWhileOwnersHoldOn(t *testing.T) {
 		env.Level = 1
 		env.ProbeTime = time.Millisecond
 		env.Document.Groups[0].OnQuorumLoss = fsm.QuorumLossHold
-		u := &upgrade{cluster: newCluster(t, env, seed), understands: map[fsm.InstanceID]uint8{}, heard: map[fsm.InstanceID]time.Duration{}}
+		u := &upgrade{
+			cluster:     newCluster(t, env, seed),
+			understands: map[fsm.InstanceID]uint8{},
+			heard:       map[fsm.InstanceID]time.Duration{},
+		}
 		for _, h := range u.hosts {
 			u.understands[h.node.ID] = 1
 		}
@@ -107,13 +113,15 @@ func TestUpgradeWhileOwnersHoldOn(t *testing.T) {
 		}
 		u.Run(5 * time.Second)
 		if st := u.state(u.leader()); st.Level != fsm.Level || len(st.HeldOn) > 0 || u.answering() != 1 {
-			u.fail("when all is over it goes by level %d, %v may hold on, and %d answer", st.Level, st.HeldOn, u.answering())
+			u.fail("when all is over it goes by level %d, %v may hold on, and %d answer",
+				st.Level, st.HeldOn, u.answering())
 		}
 		refused += u.refused
 		u.finish()
 		u.Close()
 	}
-	t.Logf("two answered %d times, %d documents were refused, and %d times an owner was cut off while the level was raised", both, refused, late)
+	t.Logf("two answered %d times, %d documents were refused, and %d times an owner was cut off while the level was raised",
+		both, refused, late)
 	if both == 0 || refused == 0 || late == 0 {
 		t.Error("this tested less than it should")
 	}

@@ -52,7 +52,13 @@ func New(tag string) *Filter {
 	return &Filter{
 		table:     t,
 		addresses: &nftables.Set{Table: t, ID: 1, Name: "addresses", KeyType: nftables.TypeIPAddr},
-		devices:   &nftables.Set{Table: t, ID: 2, Name: "covered", KeyType: nftables.TypeIFIndex, KeyByteOrder: binaryutil.NativeEndian},
+		devices: &nftables.Set{
+			Table:        t,
+			ID:           2,
+			Name:         "covered",
+			KeyType:      nftables.TypeIFIndex,
+			KeyByteOrder: binaryutil.NativeEndian,
+		},
 	}
 }
 
@@ -121,7 +127,8 @@ func (f *Filter) replaceTable(want tableContent) error {
 	c.DelTable(f.table)
 	c.AddTable(f.table)
 	if err := errors.Join(c.AddSet(f.addresses, nil), c.AddSet(f.devices, nil),
-		forEachChunk(c.SetAddElements, f.addresses, want.addresses), forEachChunk(c.SetAddElements, f.devices, want.devices)); err != nil {
+		forEachChunk(c.SetAddElements, f.addresses, want.addresses),
+		forEachChunk(c.SetAddElements, f.devices, want.devices)); err != nil {
 		return err
 	}
 	const (
@@ -150,8 +157,13 @@ func isUnavailable(err error) bool {
 // addChain adds a chain that drops ARP packets which have one of the VIPs at offset and pass
 // through an interface that the BPF fence is not attached to.
 func (f *Filter) addChain(c *nftables.Conn, name string, hook nftables.ChainHook, device expr.MetaKey, offset uint32) {
-	chain := c.AddChain(&nftables.Chain{Table: f.table, Name: name, Type: nftables.ChainTypeFilter,
-		Hooknum: nftables.ChainHookRef(hook), Priority: nftables.ChainPriorityFilter})
+	chain := c.AddChain(&nftables.Chain{
+		Table:    f.table,
+		Name:     name,
+		Type:     nftables.ChainTypeFilter,
+		Hooknum:  nftables.ChainHookRef(hook),
+		Priority: nftables.ChainPriorityFilter,
+	})
 	const register, lengths = 1, 4 // offset of the one-byte link-layer and protocol address lengths
 	c.AddRule(&nftables.Rule{Table: f.table, Chain: chain, Exprs: []expr.Any{
 		&expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: lengths, Len: 2},
@@ -203,9 +215,10 @@ func (f *Filter) isIntact() bool {
 		}
 	}
 	found, err := c.GetSetElements(f.devices)
-	return err == nil && len(found) == len(f.written.devices) && !slices.ContainsFunc(found, func(e nftables.SetElement) bool {
-		return len(e.Key) != 4 || !f.written.devices[[4]byte(e.Key)]
-	})
+	return err == nil && len(found) == len(f.written.devices) &&
+		!slices.ContainsFunc(found, func(e nftables.SetElement) bool {
+			return len(e.Key) != 4 || !f.written.devices[[4]byte(e.Key)]
+		})
 }
 
 // forEachChunk calls fn with the elements of set, in chunks that fit into one netlink attribute.

@@ -19,7 +19,8 @@ func TestAlias(t *testing.T) {
 		_, _ = random.Read(raw) // never fails
 		vip, _ := netip.AddrFromSlice(raw)
 		alias := vipalias.Of(vip)
-		if !reserved4.Contains(alias) && !reserved6.Contains(alias) || alias.Is4() != vip.Is4() || addrKey(alias.As16()).isMAC() {
+		if !reserved4.Contains(alias) && !reserved6.Contains(alias) || alias.Is4() != vip.Is4() ||
+			addrKey(alias.As16()).isMAC() {
 			t.Fatalf("the alias of %s is %s, which is not in the reserved range", vip, alias)
 		}
 		if checksum.Sum(0).Add(raw).Checksum() != checksum.Sum(0).Add(alias.AsSlice()).Checksum() {

@@ -120,7 +120,8 @@ func TestContainersBehindABridge(t *testing.T) {
 		must.Do(t, f.Close())
 		nstest.Connect(t, holder, "c0", container, "eth0")
 		w := &town{}
-		w.run(t, holder, "ip link add docker9 type bridge forward_delay 0", "ip link set c0 master docker9", "ip link set docker9 up")
+		w.run(t, holder, "ip link add docker9 type bridge forward_delay 0", "ip link set c0 master docker9",
+			"ip link set docker9 up")
 		holder.AddAddr(t, "docker9", "172.31.0.1/16")
 		container.AddAddr(t, "eth0", "172.31.0.2/16")
 		if !container.CanReach(t, netip.MustParseAddr("172.31.0.1"), long) {
@@ -140,7 +141,8 @@ func TestARPFilterIsRestored(t *testing.T) {
 	if !strings.Contains(before, vip4.String()) {
 		t.Fatalf("no table has %s:\n%s", vip4, before)
 	}
-	for _, change := range []string{"nft flush ruleset", "nft flush set arp quorate-abc123 covered", "nft flush chain arp quorate-abc123 input"} {
+	for _, change := range []string{"nft flush ruleset", "nft flush set arp quorate-abc123 covered",
+		"nft flush chain arp quorate-abc123 input"} {
 		(&town{}).run(t, holder, change)
 		if tables(t, holder) == before {
 			t.Fatalf("%s changes nothing", change)

@@ -37,7 +37,14 @@ var (
 )
 
 func newTown(t *testing.T) *town {
-	w := &town{client: nstest.New(t), member: nstest.New(t), container: nstest.New(t), owner: nstest.New(t), port: "eth0", echoes: map[string]bool{}}
+	w := &town{
+		client:    nstest.New(t),
+		member:    nstest.New(t),
+		container: nstest.New(t),
+		owner:     nstest.New(t),
+		port:      "eth0",
+		echoes:    map[string]bool{},
+	}
 	nstest.Connect(t, w.member, "eth0", w.client, "eth0")
 	nstest.Connect(t, w.member, "c0", w.container, "eth0")
 	nstest.Connect(t, w.member, "o0", w.owner, "eth0")
@@ -63,7 +70,8 @@ func newTown(t *testing.T) *town {
 	w.run(t, w.owner, "ip route add default via 10.8.0.1", "ip -6 route add default via fd08::1")
 	// The client still believes that the member has the addresses.
 	mac := w.member.MAC(t, "eth0").String()
-	w.run(t, w.client, "ip neigh replace "+vip4.String()+" lladdr "+mac+" dev eth0", "ip neigh replace "+vip6.String()+" lladdr "+mac+" dev eth0")
+	w.run(t, w.client, "ip neigh replace "+vip4.String()+" lladdr "+mac+" dev eth0",
+		"ip neigh replace "+vip6.String()+" lladdr "+mac+" dev eth0")
 	return w
 }
 
@@ -87,7 +95,8 @@ func (w *town) nat(t *testing.T, chain, rule string) {
 	w.member.Run(t, func() error {
 		cmd := exec.Command("nft", "-f", "-")
 		hook := map[string]string{"in": "prerouting priority dstnat", "out": "postrouting priority srcnat"}[chain]
-		cmd.Stdin = strings.NewReader(fmt.Sprintf("table inet t { chain nat_%s {\ntype nat hook %s; policy accept;\n%s\n}\n}", chain, hook, rule))
+		cmd.Stdin = strings.NewReader(fmt.Sprintf("table inet t { chain nat_%s {\ntype nat hook %s; policy accept;\n%s\n}\n}",
+			chain, hook, rule))
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("nft: %w: %s", err, out)
 		}
@@ -230,7 +239,10 @@ var voices = []voice{
 		packetFrom(t, w.member, w.port, frame, err)
 	}},
 	{"a question by hand", vip6, true, true, func(t *testing.T, w *town) {
-		frame, err := vipctl.UnicastNS(vip6, w.member.MAC(t, w.port), vipctl.Neighbour{Addr: client6, MAC: vipctl.MAC(w.client.MAC(t, "eth0"))})
+		frame, err := vipctl.UnicastNS(vip6, w.member.MAC(t, w.port), vipctl.Neighbour{
+			Addr: client6,
+			MAC:  vipctl.MAC(w.client.MAC(t, "eth0")),
+		})
 		packetFrom(t, w.member, w.port, frame, err)
 	}},
 	{"the owner behind this host as its gateway", vip4, false, false, func(t *testing.T, w *town) {
@@ -293,7 +305,8 @@ func TestGuard(t *testing.T) {
 						within = short
 					}
 					v.speak(t, w)
-					if heard := nstest.WaitForFrame(t, ear, within, func(frame []byte) bool { return speaksAs(frame, v.as) }); heard != want {
+					if heard := nstest.WaitForFrame(t, ear, within,
+						func(frame []byte) bool { return speaksAs(frame, v.as) }); heard != want {
 						t.Errorf("%s: heard: %v", when, heard)
 					}
 				}
@@ -388,11 +401,13 @@ func TestExpiredEntryStopsBlockingForwarding(t *testing.T) {
 				t.Skipf("this machine runs for less than %s", c.over)
 			}
 			set(t, f, vip4, at)
-			if got := w.container.CanReach(t, vip4, map[bool]time.Duration{true: long, false: short}[c.reaches]); got != c.reaches {
+			if got := w.container.CanReach(t, vip4,
+				map[bool]time.Duration{true: long, false: short}[c.reaches]); got != c.reaches {
 				t.Errorf("%s after the deadline a container reaches the new owner: %v", c.over, got)
 			}
 			if !w.member.CanReach(t, vip4, long) {
-				t.Errorf("%s after the deadline the host, which does not have the address, does not reach the new owner", c.over)
+				t.Errorf("%s after the deadline the host, which does not have the address, does not reach the new owner",
+					c.over)
 			}
 			ear := w.client.ListenPacket(t, "eth0")
 			voices[2].speak(t, w)
@@ -411,8 +426,11 @@ func TestBridge(t *testing.T) {
 		w := newTown(t)
 		machine := w.container
 		lan := w.client
-		w.run(t, w.member, "ip addr flush dev eth0", "ip addr flush dev c0", "ip link add br0 type bridge forward_delay 0", "ip link set eth0 master br0", "ip link set c0 master br0", "ip link set br0 up",
-			"ip addr add 192.0.2.1/24 dev br0", "ip addr add "+vip4.String()+"/24 dev br0", "ip addr add "+vip6.String()+"/64 dev br0 nodad")
+		w.run(t, w.member, "ip addr flush dev eth0", "ip addr flush dev c0",
+			"ip link add br0 type bridge forward_delay 0", "ip link set eth0 master br0", "ip link set c0 master br0",
+			"ip link set br0 up",
+			"ip addr add 192.0.2.1/24 dev br0", "ip addr add "+vip4.String()+"/24 dev br0",
+			"ip addr add "+vip6.String()+"/64 dev br0 nodad")
 		machine.AddAddr(t, "eth0", "192.0.2.7/24")
 		machine.AddAddr(t, "eth0", "2001:db8::7/64")
 		f := open(t, w.member, kind)
@@ -429,7 +447,8 @@ func TestBridge(t *testing.T) {
 			set(t, f, vip, now(t).Add(time.Hour))
 			for _, h := range []*nstest.Host{machine, lan} {
 				if by, bridge := asks(h, vip, long), w.member.MAC(t, "br0").String(); by != bridge {
-					t.Fatalf("%s is answered by %q, and not by the bridge %s: this test proves nothing", vip, by, bridge)
+					t.Fatalf("%s is answered by %q, and not by the bridge %s: this test proves nothing",
+						vip, by, bridge)
 				}
 			}
 			set(t, f, vip, 0)

@@ -53,7 +53,9 @@ func (clsact) parentHandle(dir direction) uint32 {
 
 func (c clsact) listPrograms(d device, dir direction) ([]attachedProgram, error) {
 	dev := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: d.index}}
-	all, err := rtnetlink.Dump("the filters at "+dir.String(), func() ([]netlink.Filter, error) { return netlink.FilterList(dev, c.parentHandle(dir)) })
+	all, err := rtnetlink.Dump("the filters at "+dir.String(), func() ([]netlink.Filter, error) {
+		return netlink.FilterList(dev, c.parentHandle(dir))
+	})
 	if isNoClsactErr(err) {
 		return nil, nil
 	}
@@ -93,9 +95,16 @@ func (c clsact) attach(d device, dir direction, prog *ebpf.Program, name string)
 		return err
 	}
 	err = netlink.FilterAdd(&netlink.BpfFilter{
-		FilterAttrs: netlink.FilterAttrs{LinkIndex: d.index, Parent: c.parentHandle(dir), Handle: freeHandle(name, list),
-			Priority: filterPref, Protocol: unix.ETH_P_ALL},
-		Fd: prog.FD(), Name: name, DirectAction: true,
+		FilterAttrs: netlink.FilterAttrs{
+			LinkIndex: d.index,
+			Parent:    c.parentHandle(dir),
+			Handle:    freeHandle(name, list),
+			Priority:  filterPref,
+			Protocol:  unix.ETH_P_ALL,
+		},
+		Fd:           prog.FD(),
+		Name:         name,
+		DirectAction: true,
 	})
 	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EEXIST) {
 		return fmt.Errorf("preference %d may be used by another type of filter (see `tc filter show dev %s %s`); "+
@@ -120,8 +129,12 @@ func clsactQdisc(d device) *netlink.GenericQdisc {
 
 func (c clsact) detach(d device, dir direction, a attachedProgram) error {
 	return netlink.FilterDel(&netlink.BpfFilter{FilterAttrs: netlink.FilterAttrs{
-		LinkIndex: d.index, Parent: c.parentHandle(dir), Handle: a.handle,
-		Priority: filterPref, Protocol: unix.ETH_P_ALL}})
+		LinkIndex: d.index,
+		Parent:    c.parentHandle(dir),
+		Handle:    a.handle,
+		Priority:  filterPref,
+		Protocol:  unix.ETH_P_ALL,
+	}})
 }
 
 // cleanup removes the clsact qdisc if no filter of any kind is left on it.
@@ -139,7 +152,12 @@ func (c clsact) cleanup(d device) error {
 	// The request names the qdisc kind, because otherwise the kernel would also delete an ingress
 	// qdisc in that slot.
 	req := nl.NewNetlinkRequest(unix.RTM_DELQDISC, unix.NLM_F_ACK)
-	req.AddData(&nl.TcMsg{Family: nl.FAMILY_ALL, Ifindex: int32(d.index), Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT})
+	req.AddData(&nl.TcMsg{
+		Family:  nl.FAMILY_ALL,
+		Ifindex: int32(d.index),
+		Handle:  netlink.MakeHandle(0xffff, 0),
+		Parent:  netlink.HANDLE_CLSACT,
+	})
 	req.AddData(nl.NewRtAttr(nl.TCA_KIND, nl.ZeroTerminated("clsact")))
 	if _, err := req.Execute(unix.NETLINK_ROUTE, 0); err != nil && !isNoClsactErr(err) {
 		return fmt.Errorf("remove the clsact queueing discipline: %w", err)

@@ -13,7 +13,8 @@ import (
 // blocklisted addresses, and for an open VIP with and without relayed connections. It covers both a
 // released program and the current one.
 func BenchmarkFrame(b *testing.B) {
-	tcp := append([]byte{2, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 2, 8, 0, 0x45, 0, 0, 86, 0, 0, 0, 0, 64, 6, 0, 0, 192, 0, 2, 1, 192, 0, 2, 2}, make([]byte, 66)...)
+	tcp := append([]byte{2, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 2, 8, 0, 0x45, 0, 0, 86, 0, 0, 0, 0, 64, 6, 0, 0, 192, 0, 2,
+		1, 192, 0, 2, 2}, make([]byte, 66)...)
 	tcp[47] = 16 // ACK
 	for name, program := range map[string][]byte{"add7414": released(b), "this": bpfObject} {
 		for _, frame := range []string{"other", "open", "shared"} {

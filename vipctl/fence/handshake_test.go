@@ -38,13 +38,15 @@ func TestBlockedSYNACKIsDroppedSilently(t *testing.T) {
 				etherType = etherTypeIPv6
 			}
 			segment := tcpsegment.Header{From: netip.AddrPortFrom(vip, 80), To: to, Flags: flags}
-			_, err := sender.WriteTo(slices.Concat(macs, etherType, segment.Packet()), &packet.Addr{HardwareAddr: macs[:6]})
+			_, err := sender.WriteTo(slices.Concat(macs, etherType, segment.Packet()),
+				&packet.Addr{HardwareAddr: macs[:6]})
 			return err
 		}
 		const synAck = tcpsegment.SYN | tcpsegment.ACK
 		check := func(stage string, wantForSYNACK error) {
 			for _, vip := range vips {
-				for flags, want := range map[uint8]error{synAck: wantForSYNACK, tcpsegment.SYN: unix.ENOBUFS, tcpsegment.ACK: unix.ENOBUFS} {
+				for flags, want := range map[uint8]error{synAck: wantForSYNACK, tcpsegment.SYN: unix.ENOBUFS,
+					tcpsegment.ACK: unix.ENOBUFS} {
 					if err := send(vip, flags); !errors.Is(err, want) {
 						t.Errorf("%s: sending flags %#x from %s = %v, want %v", stage, flags, vip, err, want)
 					}

@@ -46,7 +46,8 @@ func (f *Fence) Monitor(ctx context.Context, interval time.Duration, notify func
 	if f.Kind() == Clsact {
 		groups = append(groups, unix.RTNLGRP_TC, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR)
 	}
-	if err := (rtnetlink.Subscriber{In: f.ns.Do, Groups: groups, Look: mon.resync, Every: interval, Hear: mon.handleMessage}).Run(ctx); err != nil {
+	if err := (rtnetlink.Subscriber{In: f.ns.Do, Groups: groups, Look: mon.resync, Every: interval,
+		Hear: mon.handleMessage}).Run(ctx); err != nil {
 		return fmt.Errorf("keep the fence attached to every interface: %w", err)
 	}
 	return nil
@@ -117,7 +118,8 @@ func (mon *monitor) handleMessage(m syscall.NetlinkMessage) error {
 		if len(m.Data) < unix.SizeofIfAddrmsg {
 			return nil
 		}
-		if s, known := mon.devices[int(nl.DeserializeIfAddrmsg(m.Data).Index)]; known && (s.state == stateExempt || s.state == stateIngressOnly) {
+		if s, known := mon.devices[int(nl.DeserializeIfAddrmsg(m.Data).Index)]; known &&
+			(s.state == stateExempt || s.state == stateIngressOnly) {
 			mon.reconcileAndNotify(s.device)
 		}
 	}

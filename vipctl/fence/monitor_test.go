@@ -147,7 +147,9 @@ func TestKeep(t *testing.T) {
 		}
 
 		foreign(t, holder, f, "eth0")
-		nstest.Eventually(t, "the fence goes before another program", func() bool { return covers(t, f, "eth0") && k.saidAgain("eth0") })
+		nstest.Eventually(t, "the fence goes before another program", func() bool {
+			return covers(t, f, "eth0") && k.saidAgain("eth0")
+		})
 		if n := attachedTo(t, holder, f.attacher, deviceNamed(t, holder, "eth0"), ingress); n != 2 {
 			t.Errorf("%d programs on eth0, want the fence and the other one", n)
 		}
@@ -160,7 +162,9 @@ func TestKeep(t *testing.T) {
 			defer f.mu.Unlock()
 			return f.detachDevice(deviceNamed(t, holder, "late0"))
 		})
-		nstest.Eventually(t, "late0 has the fence again", func() bool { return covers(t, f, "late0") && k.saidAgain("late0") })
+		nstest.Eventually(t, "late0 has the fence again", func() bool {
+			return covers(t, f, "late0") && k.saidAgain("late0")
+		})
 		if err := k.problem(); err != nil {
 			t.Error(err)
 		}
@@ -299,11 +303,15 @@ func TestGuestOnABridge(t *testing.T) {
 		}
 		return netlink.LinkSetNoMaster(l)
 	})
-	nstest.Eventually(t, "port0 has the fence when it has left the bridge", func() bool { return covers(t, f, "port0") })
+	nstest.Eventually(t, "port0 has the fence when it has left the bridge", func() bool {
+		return covers(t, f, "port0")
+	})
 	alter(t, holder, "port0", enslave)
 	nstest.Eventually(t, "port0 is spared again", func() bool { return !covers(t, f, "port0") })
 	holder.AddAddr(t, "port0", "198.51.100.1/24")
-	nstest.Eventually(t, "port0 has the fence when an address comes to it", func() bool { return covers(t, f, "port0") })
+	nstest.Eventually(t, "port0 has the fence when an address comes to it", func() bool {
+		return covers(t, f, "port0")
+	})
 }
 
 // TestCoverDeviceOverridesExemption: where an address is to be placed the fence stands, port of a
@@ -345,7 +353,8 @@ func TestIngress(t *testing.T) {
 	}
 	holder.AddAddr(t, "eth0", "192.0.2.3/24") // a LAN
 	holder.Run(t, func() error {
-		if kind, err := examine(Clsact); kind != Clsact || err == nil || !strings.Contains(err.Error(), "attach the fence to eth0") {
+		if kind, err := examine(Clsact); kind != Clsact || err == nil ||
+			!strings.Contains(err.Error(), "attach the fence to eth0") {
 			t.Errorf("examined: %v, %v", kind, err)
 		}
 		if kind, err := examine(TCX); hasTCX() && (kind != TCX || err != nil) {
@@ -374,7 +383,8 @@ func TestIngress(t *testing.T) {
 	}
 	// As when clsact is replaced by ingress between the two sides of a device.
 	holder.Run(t, func() error {
-		return f.attacher.attach(deviceNamed(t, holder, "eth0"), egress, f.progs[0].variants[egress][ethernetFraming], "late")
+		return f.attacher.attach(deviceNamed(t, holder, "eth0"), egress, f.progs[0].variants[egress][ethernetFraming],
+			"late")
 	})
 	if _, err := f.AttachAll(); err == nil {
 		t.Error("the program of the outgoing side is taken for one of the incoming side")
@@ -416,7 +426,8 @@ func TestIngressOfAGuest(t *testing.T) {
 	nstest.Eventually(t, "guest0 has the whole fence", func() bool { return covers(t, f, "guest0") })
 	alter(t, holder, "guest0", func(l netlink.Link) error {
 		for { // until it is quicker than the fence, which comes back
-			if err := netlink.QdiscDel(clsactQdisc(deviceFromLink(l))); err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EINVAL) {
+			if err := netlink.QdiscDel(clsactQdisc(deviceFromLink(l))); err != nil && !errors.Is(err, unix.ENOENT) &&
+				!errors.Is(err, unix.EINVAL) {
 				return err
 			}
 			if err := netlink.QdiscAdd(ingressQdisc(l)); !errors.Is(err, unix.EEXIST) {

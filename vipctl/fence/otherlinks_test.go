@@ -30,7 +30,10 @@ func TestLinkLocalOnOtherLink(t *testing.T) {
 		vip := netip.MustParseAddr("fe80::1")
 		f := open(t, holder, kind)
 		cover(t, f)
-		conns := map[*nstest.Host]*ask{lan: {lan.ListenPacket(t, "eth0"), lan.MAC(t, "eth0")}, inside: {inside.ListenPacket(t, "eth0"), inside.MAC(t, "eth0")}}
+		conns := map[*nstest.Host]*ask{
+			lan:    {lan.ListenPacket(t, "eth0"), lan.MAC(t, "eth0")},
+			inside: {inside.ListenPacket(t, "eth0"), inside.MAC(t, "eth0")},
+		}
 		check := func(when string, onLAN, within bool) {
 			t.Helper()
 			for h, want := range map[*nstest.Host]bool{lan: onLAN, inside: within} {
@@ -57,8 +60,12 @@ func TestLinkLocalOnOtherLink(t *testing.T) {
 		}
 		check("guarded", false, true)
 
-		said, err := (&ethernet.Frame{Destination: ethernet.Broadcast, Source: conns[inside].mac, EtherType: hello.EtherType,
-			Payload: hello.Hello{Cluster: 1, From: 2}.Append(nil)}).MarshalBinary()
+		said, err := (&ethernet.Frame{
+			Destination: ethernet.Broadcast,
+			Source:      conns[inside].mac,
+			EtherType:   hello.EtherType,
+			Payload:     hello.Hello{Cluster: 1, From: 2}.Append(nil),
+		}).MarshalBinary()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -52,7 +52,11 @@ func (f *Fence) Keepalives(vip netip.Addr, mac net.HardwareAddr) ([][]byte, erro
 	if err != nil {
 		return nil, err
 	}
-	probe := tcpsegment.Header{From: netip.AddrPortFrom(vipalias.Of(vip), 0), To: netip.AddrPortFrom(vip, 0), Flags: tcpsegment.RST}
+	probe := tcpsegment.Header{
+		From:  netip.AddrPortFrom(vipalias.Of(vip), 0),
+		To:    netip.AddrPortFrom(vip, 0),
+		Flags: tcpsegment.RST,
+	}
 	return [][]byte{
 		slices.Concat([]byte(owner), mac, etherTypeParcel, announcement[ethernetHeaderLen:]),
 		slices.Concat([]byte(owner), mac, etherType, probe.Packet()),

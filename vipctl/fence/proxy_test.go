@@ -56,7 +56,8 @@ func TestProxies(t *testing.T) {
 		must.Do(t, f.SetUplinks(outlets))
 		w.member.SetSysctls(t, "net.ipv4.conf.eth0.proxy_arp=1", "net.ipv6.conf.eth0.proxy_ndp=1",
 			"net.ipv4.neigh.eth0.proxy_delay=0", "net.ipv6.neigh.eth0.proxy_delay=0")
-		w.run(t, w.member, "ip route add "+vip4.String()+" via 10.8.0.2", "ip -6 route add "+vip6.String()+" via fd08::2", "ip neigh add proxy "+vip6.String()+" dev eth0")
+		w.run(t, w.member, "ip route add "+vip4.String()+" via 10.8.0.2",
+			"ip -6 route add "+vip6.String()+" via fd08::2", "ip neigh add proxy "+vip6.String()+" dev eth0")
 		for _, vip := range []netip.Addr{vip4, vip6} {
 			check := func(when string, want bool) {
 				t.Helper()

@@ -58,7 +58,8 @@ func echo(src, dst netip.Addr) []byte {
 		return append(h, body...)
 	}
 	body[0] = 128
-	pseudo := append(append(append([]byte{}, src.AsSlice()...), dst.AsSlice()...), 0, 0, 0, byte(len(body)), 0, 0, 0, 58)
+	pseudo := append(append(append([]byte{}, src.AsSlice()...), dst.AsSlice()...), 0, 0, 0, byte(len(body)), 0, 0, 0,
+		58)
 	binary.BigEndian.PutUint16(body[2:], ^sum(append(pseudo, body...)))
 	h := []byte{0x60, 0, 0, 0, 0, byte(len(body)), 58, 64}
 	h = append(append(h, src.AsSlice()...), dst.AsSlice()...)
@@ -103,7 +104,8 @@ func TestInterfacesWithoutEthernetHeader(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					if b[0]>>4 == 4 && n >= 28 && b[9] == 1 && b[20] == 0 || b[0]>>4 == 6 && n >= 48 && b[6] == 58 && b[40] == 129 {
+					if b[0]>>4 == 4 && n >= 28 && b[9] == 1 && b[20] == 0 ||
+						b[0]>>4 == 6 && n >= 48 && b[6] == 58 && b[40] == 129 {
 						return true
 					}
 				}

@@ -32,7 +32,9 @@ func TestRelayedConnections(t *testing.T) {
 // on either host. It is not parallel, because it replaces the package's program.
 func TestRelayedConnectionsAcrossVersions(t *testing.T) {
 	release := releasedObject(t, "004fe3d9")
-	t.Run("older previous owner", func(t *testing.T) { testRelayedConnections(t, 0, relayCase{objects: [2][]byte{0: release}}) })
+	t.Run("older previous owner", func(t *testing.T) {
+		testRelayedConnections(t, 0, relayCase{objects: [2][]byte{0: release}})
+	})
 	t.Run("older owner", func(t *testing.T) {
 		testRelayedConnections(t, 0, relayCase{objects: [2][]byte{1: release}, probe: true})
 	})
@@ -91,7 +93,10 @@ func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
 	}
 	old := fences[0]
 	owner := fences[1]
-	clientOf := map[netip.Addr]netip.Addr{vip4: netip.MustParseAddr("192.0.2.3"), vip6: netip.MustParseAddr("2001:db8::3")}
+	clientOf := map[netip.Addr]netip.Addr{
+		vip4: netip.MustParseAddr("192.0.2.3"),
+		vip6: netip.MustParseAddr("2001:db8::3"),
+	}
 	both := []netip.Addr{vip4, vip6}
 	serve := func(h *nstest.Host, name string) {
 		var l net.Listener
@@ -149,9 +154,12 @@ func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
 	must(old.SetUntil(both, 0))
 	ear := lan.ListenPacket(t, "p0") // all that the last owner says
 	must(old.RetainConns("eth0", both, hour))
-	w.run(t, last, "ip link add k0 type veth peer name k1", "ip link set k0 up", "ip addr add "+vip4.String()+"/32 dev k0 scope host",
-		"ip route del table local local "+vip4.String()+" dev k0", "ip addr del "+vip4.String()+"/24 dev eth0", "ip addr del "+vip6.String()+"/64 dev eth0",
-		"ip route add local "+vip4.String()+" dev k0 table 7950", "ip -6 route add local "+vip6.String()+" dev k0 table 7950",
+	w.run(t, last, "ip link add k0 type veth peer name k1", "ip link set k0 up",
+		"ip addr add "+vip4.String()+"/32 dev k0 scope host",
+		"ip route del table local local "+vip4.String()+" dev k0", "ip addr del "+vip4.String()+"/24 dev eth0",
+		"ip addr del "+vip6.String()+"/64 dev eth0",
+		"ip route add local "+vip4.String()+" dev k0 table 7950",
+		"ip -6 route add local "+vip6.String()+" dev k0 table 7950",
 		"ip rule add not iif lo lookup 7950 pref 1", "ip -6 rule add not iif lo lookup 7950 pref 1")
 	must(old.Delete(both))
 	earlier := func(c net.Conn) { // the owner knows only of an earlier one of its own with the same ports
@@ -186,7 +194,8 @@ func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
 		}
 		var entry [32]byte // struct alias
 		nstest.Eventually(t, "the probe is acknowledged", func() bool {
-			return !wantAliases || old.maps[aliasesMap].Lookup(a.As16(), &entry) == nil && [8]byte(entry[16:]) != [8]byte{}
+			return !wantAliases || old.maps[aliasesMap].Lookup(a.As16(), &entry) == nil &&
+				[8]byte(entry[16:]) != [8]byte{}
 		})
 		if wantAliases { // the acknowledgement expires like a keepalive
 			binary.NativeEndian.PutUint64(entry[16:], uint64(hour))
@@ -201,7 +210,8 @@ func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
 	if wantAliases {
 		wait = long
 	}
-	if got := nstest.WaitForFrame(t, aliasEar, wait, func(frame []byte) bool { return speaksAs(frame, vipalias.Of(vip4)) }); got != wantAliases {
+	if got := nstest.WaitForFrame(t, aliasEar, wait,
+		func(frame []byte) bool { return speaksAs(frame, vipalias.Of(vip4)) }); got != wantAliases {
 		t.Errorf("the previous owner sends aliased packets: %v, want %v", got, wantAliases)
 	}
 	own := dial(vip4) // as if the group had come back to it, and a late packet went to the host that had it meanwhile
@@ -226,11 +236,17 @@ func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
 		_, _ = c.Write([]byte("?"))
 	}
 	for _, a := range both { // a segment of the previous owner, which its fence encapsulates
-		segment := tcpsegment.Header{From: netip.AddrPortFrom(a, 80), To: netip.AddrPortFrom(clientOf[a], 1), Flags: tcpsegment.ACK}
+		segment := tcpsegment.Header{
+			From:  netip.AddrPortFrom(a, 80),
+			To:    netip.AddrPortFrom(clientOf[a], 1),
+			Flags: tcpsegment.ACK,
+		}
 		etherType := map[bool][]byte{true: etherTypeIPv4, false: etherTypeIPv6}[a.Is4()]
-		packetFrom(t, last, "eth0", slices.Concat([]byte(client.MAC(t, "eth0")), last.MAC(t, "eth0"), etherType, segment.Packet()), nil)
+		packetFrom(t, last, "eth0",
+			slices.Concat([]byte(client.MAC(t, "eth0")), last.MAC(t, "eth0"), etherType, segment.Packet()), nil)
 	}
-	if nstest.WaitForFrame(t, ear, short, func(frame []byte) bool { return speaksAs(frame, vip4) || speaksAs(frame, vip6) }) {
+	if nstest.WaitForFrame(t, ear, short,
+		func(frame []byte) bool { return speaksAs(frame, vip4) || speaksAs(frame, vip6) }) {
 		t.Error("the owner passes on what the last owner says, and its deadline is over")
 	}
 	must(owner.Delete(both))

@@ -52,7 +52,9 @@ func (s standby) checkSilent(t *testing.T, from net.HardwareAddr) {
 	}
 	set(t, s.fence, vip4, now(t).Add(10*long))
 	nstest.ProbeAddr(t, s.client.ListenPacket(t, "eth0"), mac, vip4, long)
-	if !nstest.WaitForFrame(t, conn, long, func(frame []byte) bool { return speaksAs(frame, vip4) && bytes.Equal(frame[6:12], from) }) {
+	if !nstest.WaitForFrame(t, conn, long, func(frame []byte) bool {
+		return speaksAs(frame, vip4) && bytes.Equal(frame[6:12], from)
+	}) {
 		t.Errorf("%s does not answer for %s with a lease, so the test proves nothing", from, vip4)
 	}
 }

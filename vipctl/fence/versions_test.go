@@ -38,8 +38,12 @@ func releasedObject(t testing.TB, commit string) []byte {
 // the other's deadlines, blocklist and outlets.
 func TestOtherVersions(t *testing.T) {
 	nstest.RequireRoot(t)
-	for name, versions := range map[string][2][]byte{"upgrade": {released(t), bpfObject}, "downgrade": {bpfObject, released(t)},
-		"upgrade from 004fe3d9": {releasedObject(t, "004fe3d9"), bpfObject}, "downgrade to 004fe3d9": {bpfObject, releasedObject(t, "004fe3d9")}} {
+	for name, versions := range map[string][2][]byte{
+		"upgrade":               {released(t), bpfObject},
+		"downgrade":             {bpfObject, released(t)},
+		"upgrade from 004fe3d9": {releasedObject(t, "004fe3d9"), bpfObject},
+		"downgrade to 004fe3d9": {bpfObject, releasedObject(t, "004fe3d9")},
+	} {
 		t.Run(name, func(t *testing.T) { // not parallel: the program is the package's
 			holder, asker := pair(t)
 			until := now(t).Add(time.Hour)
@@ -52,7 +56,8 @@ func TestOtherVersions(t *testing.T) {
 			must.Do(t, f.SetUplinks([]Uplink{{Index: 2, MAC: holder.MAC(t, "eth0")}}))
 			must.Do(t, f.Close())
 			withObject(t, versions[1], func() { g = open(t, holder, 0) })
-			if entries, err := g.Entries(); err != nil || len(entries) != 2 || entries[vip4] != 0 || entries[vip6] != until {
+			if entries, err := g.Entries(); err != nil || len(entries) != 2 || entries[vip4] != 0 ||
+				entries[vip6] != until {
 				t.Errorf("entries = %v, %v", entries, err)
 			}
 			if guarded, err := g.Blocklist(); err != nil || !slices.Equal(guarded, []netip.Addr{vip4, vip6}) {

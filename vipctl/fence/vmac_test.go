@@ -30,7 +30,9 @@ type raised struct {
 }
 
 // withVirtualMACs makes a host that holds both addresses on virtual MACs, and a neighbour.
-func withVirtualMACs(t *testing.T, between func(*nstest.Host)) (holder, asker *nstest.Host, k *kernel.Kernel, vmacs []raised) {
+func withVirtualMACs(
+	t *testing.T, between func(*nstest.Host),
+) (holder, asker *nstest.Host, k *kernel.Kernel, vmacs []raised) {
 	t.Helper()
 	holder = nstest.New(t)
 	asker = nstest.New(t)
@@ -57,7 +59,9 @@ func withVirtualMACs(t *testing.T, between func(*nstest.Host)) (holder, asker *n
 		if v.vip.Is6() {
 			bits = 64
 		}
-		must.Do(t, errors.Join(devices.Raise(v.Device), k.AddAddresses([]vipctl.Address{{Link: l.Name, Prefix: netip.PrefixFrom(v.vip, bits)}}, time.Hour)))
+		must.Do(t, errors.Join(devices.Raise(v.Device), k.AddAddresses([]vipctl.Address{
+			{Link: l.Name, Prefix: netip.PrefixFrom(v.vip, bits)},
+		}, time.Hour)))
 		vmacs = append(vmacs, v)
 	}
 	holder.WaitForIPv6(t)
@@ -102,7 +106,8 @@ func TestVirtualMAC(t *testing.T) {
 						if !want {
 							within = short
 						}
-						if from, got := nstest.ProbeAddr(t, conn, mac, v.vip, within); got != want || got && !slices.Equal(from, v.MAC()) {
+						if from, got := nstest.ProbeAddr(t, conn, mac, v.vip, within); got != want ||
+							got && !slices.Equal(from, v.MAC()) {
 							t.Errorf("%s %s: answers by ARP or ND: %v from %v", v.vip, when, got, from)
 						}
 						if got := asker.CanReach(t, v.vip, within); got != want {
@@ -112,7 +117,8 @@ func TestVirtualMAC(t *testing.T) {
 							t.Error(err)
 						}
 						nstest.Send(t, out, advertFrame(t, v, 254))
-						if got := nstest.WaitForFrame(t, conn, within, func(b []byte) bool { return isAdvert(b) }); got != want {
+						if got := nstest.WaitForFrame(t, conn, within,
+							func(b []byte) bool { return isAdvert(b) }); got != want {
 							t.Errorf("%s %s: adverts leave: %v", v.vip, when, got)
 						}
 						if !want {
@@ -160,7 +166,13 @@ func advertFrame(t *testing.T, v raised, priority vrrpcompat.Priority) []byte {
 	if v.Family == vrrpcompat.IPv6 {
 		from = netip.MustParseAddr("fe80::1")
 	}
-	a := vrrpcompat.Advert{Version: vrrpcompat.V3, VRID: v.VRID, Priority: priority, Interval: 100, Addresses: []netip.Addr{v.vip}}
+	a := vrrpcompat.Advert{
+		Version:   vrrpcompat.V3,
+		VRID:      v.VRID,
+		Priority:  priority,
+		Interval:  100,
+		Addresses: []netip.Addr{v.vip},
+	}
 	message := must.Get(a.AppendTo(nil, from, v.Family.Group(), vrrpcompat.PseudoHeader))(t)
 	if v.Family == vrrpcompat.IPv4 {
 		h := []byte{0x45, 0xc0, 0, byte(20 + len(message)), 0, 0, 0, 0, 255, vrrpcompat.Protocol, 0, 0}
@@ -176,7 +188,8 @@ func advertFrame(t *testing.T, v raised, priority vrrpcompat.Priority) []byte {
 }
 
 func isAdvert(b []byte) bool {
-	return len(b) > 34 && (b[12] == 8 && b[14+9] == vrrpcompat.Protocol || b[12] == 0x86 && b[14+6] == vrrpcompat.Protocol)
+	return len(b) > 34 && (b[12] == 8 && b[14+9] == vrrpcompat.Protocol ||
+		b[12] == 0x86 && b[14+6] == vrrpcompat.Protocol)
 }
 
 // TestGuardedMAC checks that after the deadline of a virtual MAC address, no frame other than a
@@ -195,14 +208,17 @@ func TestGuardedMAC(t *testing.T) {
 				t.Helper()
 				nstest.WaitForFrame(t, conn, time.Millisecond, func([]byte) bool { return false })
 				nstest.Send(t, by, frame)
-				return nstest.WaitForFrame(t, conn, within, func(b []byte) bool { return bytes.Equal(b[:len(frame)], frame) })
+				return nstest.WaitForFrame(t, conn, within, func(b []byte) bool {
+					return bytes.Equal(b[:len(frame)], frame)
+				})
 			}
 			// An LLDP-like frame, and an IPv6 one from no address as the kernel's multicast reports
 			// are.
 			var frames [][]byte
 			for _, rest := range [][]byte{
 				slices.Concat([]byte{0x88, 0xcc}, make([]byte, 60)),
-				slices.Concat([]byte{0x86, 0xdd, 0x60, 0, 0, 0, 0, 20, 0, 1}, make([]byte, 16), []byte{0xff, 2, 15: 0x16}, make([]byte, 20)),
+				slices.Concat([]byte{0x86, 0xdd, 0x60, 0, 0, 0, 0, 20, 0, 1}, make([]byte, 16),
+					[]byte{0xff, 2, 15: 0x16}, make([]byte, 20)),
 			} {
 				frames = append(frames, slices.Concat([]byte{0x33, 0x33, 0, 0, 0, 0x16}, v.MAC(), rest))
 			}
@@ -338,7 +354,9 @@ func TestRouterWithVirtualMAC(t *testing.T) {
 			within = short
 		}
 		w.say(t, guest, at("10.9.0.2", 53), at("10.7.0.1", 9), 10)
-		if heard := nstest.WaitForFrame(t, ear, within, func(b []byte) bool { return bytes.Equal(b[6:12], v.MAC()) && b[12] == 8 && b[13] == 0 }); heard != c.want {
+		if heard := nstest.WaitForFrame(t, ear, within, func(b []byte) bool {
+			return bytes.Equal(b[6:12], v.MAC()) && b[12] == 8 && b[13] == 0
+		}); heard != c.want {
 			t.Errorf("until %v it leaves: %v", c.until, heard)
 		}
 	}

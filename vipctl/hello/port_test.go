@@ -24,8 +24,14 @@ type lan struct {
 }
 
 func newLAN(n int, r *rand.Rand) *lan {
-	l := &lan{now: election.Instant(time.Hour), cut: func(int, int) bool { return false },
-		due: make([]election.Instant, n), asked: make([]election.Instant, n), state: make([]State, n), at: make([]election.Instant, n)}
+	l := &lan{
+		now:   election.Instant(time.Hour),
+		cut:   func(int, int) bool { return false },
+		due:   make([]election.Instant, n),
+		asked: make([]election.Instant, n),
+		state: make([]State, n),
+		at:    make([]election.Instant, n),
+	}
 	var all []Tag
 	for i := range n {
 		all = append(all, Tag(i+1))
@@ -147,7 +153,8 @@ func TestAllNodesDoubtBeforeAnyLoses(t *testing.T) {
 				}
 			}
 		}
-		if gap := time.Duration(lost - doubted); lost == 0 || slices.Contains(l.state, Reachable) || gap < time.Second/3 {
+		if gap := time.Duration(lost - doubted); lost == 0 || slices.Contains(l.state, Reachable) ||
+			gap < time.Second/3 {
 			t.Fatalf("seed %d: the last is in doubt %v before the first calls it lost: %v", seed, gap, l.told)
 		}
 	}
@@ -177,7 +184,11 @@ func TestPortIgnoresForeignHellos(t *testing.T) {
 	now := election.Instant(time.Hour)
 	p := &Port{Cluster: 9, Self: 1, Nodes: []Tag{1, 2}}
 	p.Begin(now)
-	for _, h := range []Hello{{Cluster: 8, From: 2, Hears: []Tag{1}}, {Cluster: 9, From: 1, Hears: []Tag{1}}, {Cluster: 9, From: 3, Hears: []Tag{1}}} {
+	for _, h := range []Hello{
+		{Cluster: 8, From: 2, Hears: []Tag{1}},
+		{Cluster: 9, From: 1, Hears: []Tag{1}},
+		{Cluster: 9, From: 3, Hears: []Tag{1}},
+	} {
 		p.Receive(now, h)
 	}
 	if do := p.Step(now); do.News.State != Unconfirmed || len(do.Say.Hears) != 0 {

@@ -106,7 +106,9 @@ func (f PacketSocket) EnableTimestamps() error {
 		return err
 	}
 	var optErr error
-	err = raw.Control(func(fd uintptr) { optErr = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_TIMESTAMPNS, 1) })
+	err = raw.Control(func(fd uintptr) {
+		optErr = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_TIMESTAMPNS, 1)
+	})
 	return errors.Join(err, os.NewSyscallError("enable frame timestamps", optErr))
 }
 

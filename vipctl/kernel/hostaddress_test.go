@@ -33,8 +33,11 @@ func onEth0(t *testing.T, host *nstest.Host, do func(netlink.Link) error) {
 // was seen or not.
 func TestHostAddressBecomesPrimaryAgain(t *testing.T) {
 	own := netip.MustParsePrefix("192.0.2.1/24")
-	at := []vipctl.Address{{Link: "eth0", Prefix: vip4}, {Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.201/24")},
-		{Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.202/32")}}
+	at := []vipctl.Address{
+		{Link: "eth0", Prefix: vip4},
+		{Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.201/24")},
+		{Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.202/32")},
+	}
 	for _, promote := range []string{"0", "1"} {
 		for _, seen := range []bool{false, true} {
 			t.Run(fmt.Sprintf("promote_secondaries=%s, seen %v", promote, seen), func(t *testing.T) {
@@ -66,7 +69,8 @@ func TestHostAddressBecomesPrimaryAgain(t *testing.T) {
 				onEth0(t, host, func(netlink.Link) error {
 					routes, err := netlink.RouteGet(netip.MustParseAddr("192.0.2.77").AsSlice())
 					if err != nil || !routes[0].Src.Equal(own.Addr().AsSlice()) {
-						t.Errorf("the host speaks from %v (%v), want %v; there are %v", routes, err, own.Addr(), standing(t, k))
+						t.Errorf("the host speaks from %v (%v), want %v; there are %v",
+							routes, err, own.Addr(), standing(t, k))
 					}
 					return nil
 				})
@@ -97,7 +101,12 @@ func TestHostRoutesAreRestored(t *testing.T) {
 	prefix := func(s string) *netlink.Addr { return netlinkAddr(netip.MustParsePrefix(s)) }
 	onEth0(t, host, func(l netlink.Link) error {
 		for _, r := range []netlink.Route{
-			{Dst: prefix("203.0.113.0/24").IPNet, Gw: netip.MustParseAddr("192.0.2.254").AsSlice(), Priority: 7, MTU: 1400},
+			{
+				Dst:      prefix("203.0.113.0/24").IPNet,
+				Gw:       netip.MustParseAddr("192.0.2.254").AsSlice(),
+				Priority: 7,
+				MTU:      1400,
+			},
 			{Dst: prefix("198.51.100.0/24").IPNet, Scope: unix.RT_SCOPE_LINK, Table: 100, Protocol: unix.RTPROT_STATIC},
 		} {
 			r.LinkIndex = l.Attrs().Index
@@ -111,7 +120,8 @@ func TestHostRoutesAreRestored(t *testing.T) {
 	routes := func() (have string) {
 		t.Helper()
 		onEth0(t, host, func(netlink.Link) error {
-			list, err := netlink.RouteListFiltered(unix.AF_INET, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
+			list, err := netlink.RouteListFiltered(unix.AF_INET, &netlink.Route{Table: unix.RT_TABLE_UNSPEC},
+				netlink.RT_FILTER_TABLE)
 			for _, r := range list {
 				if r.Protocol != unix.RTPROT_KERNEL {
 					have += fmt.Sprintf("%v metric %d mtu %d table %d\n", r.Dst, r.Priority, r.MTU, r.Table)
@@ -131,7 +141,8 @@ func TestHostRoutesAreRestored(t *testing.T) {
 		t.Errorf("with another address there are\n%swant\n%s", have, before)
 	}
 	// One of ours is replaced where it stands.
-	put(t, k, vipctl.Address{Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.201/25")}, vipctl.Address{Link: "eth0", Prefix: vip4})
+	put(t, k, vipctl.Address{Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.201/25")},
+		vipctl.Address{Link: "eth0", Prefix: vip4})
 	if have := routes(); have != before || len(k.lostRoutes) != 0 {
 		t.Errorf("after a change of length there are\n%swant\n%s", have, before)
 	}
@@ -142,7 +153,9 @@ func TestHostRoutesAreRestored(t *testing.T) {
 func TestSingleVIPMovesBehindHostAddress(t *testing.T) {
 	k, host, _ := lan(t)
 	for _, scope := range []string{"all", "eth0"} {
-		host.Run(t, func() error { return os.WriteFile(sysctlPath("ipv4", scope, "promote_secondaries"), []byte("0"), 0) })
+		host.Run(t, func() error {
+			return os.WriteFile(sysctlPath("ipv4", scope, "promote_secondaries"), []byte("0"), 0)
+		})
 	}
 	at := []vipctl.Address{{Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.202/32")}}
 	put(t, k, at...)

@@ -59,7 +59,9 @@ func (k *Kernel) saveHostRoutes(devices []int) {
 		body[0] = unix.AF_INET
 		list := rtnetlink.DumpRequest(unix.RTM_GETROUTE, body)
 		list.Attr32(unix.RTA_OIF, uint32(device)) // kernels before 4.20 ignore this filter
-		routes, _ := dump(k, "routes", list, func(entry []byte) (hostRoute, bool) { return parseHostRoute(entry, device) })
+		routes, _ := dump(k, "routes", list, func(entry []byte) (hostRoute, bool) {
+			return parseHostRoute(entry, device)
+		})
 		for _, r := range routes {
 			r.lostAt = time.Now()
 			k.lostRoutes = append(k.lostRoutes, r)

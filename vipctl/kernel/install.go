@@ -132,9 +132,11 @@ func (p *addPlan) explainError(a vipctl.Address, err error) error {
 		err = fmt.Errorf("another program added it concurrently: %w", err)
 	case errors.Is(err, unix.EINVAL) && p.hasScopeConflict(a):
 		err = fmt.Errorf("all IPv4 addresses of one subnet on an interface must have the same scope, and that of "+
-			"the existing ones is not %s; use prefix length 32, or their scope: %w", cmp.Or(a.Spec.Scope, fsm.ScopeGlobal), err)
+			"the existing ones is not %s; use prefix length 32, or their scope: %w",
+			cmp.Or(a.Spec.Scope, fsm.ScopeGlobal), err)
 	case errors.Is(err, unix.EACCES) && a.Prefix.Addr().Is6():
-		err = fmt.Errorf("IPv6 is disabled on the interface; set sysctl net.ipv6.conf.%s.disable_ipv6=0, %s: %w", a.Link, splitGroupHint, err)
+		err = fmt.Errorf("IPv6 is disabled on the interface; set sysctl net.ipv6.conf.%s.disable_ipv6=0, %s: %w",
+			a.Link, splitGroupHint, err)
 	case errors.Is(err, unix.EOPNOTSUPP) && a.Prefix.Addr().Is6():
 		err = fmt.Errorf("this kernel has no IPv6 support; use one that does, %s: %w", splitGroupHint, err)
 	}
@@ -192,7 +194,9 @@ func (k *Kernel) forgetAdded(a vipctl.Address) {
 		delete(k.added, identityKey(0, addr))
 		return
 	}
-	maps.DeleteFunc(k.added, func(h addrKey, prev addedAddr) bool { return h.addr == addr && (a.Link == "" || prev.link == a.Link) })
+	maps.DeleteFunc(k.added, func(h addrKey, prev addedAddr) bool {
+		return h.addr == addr && (a.Link == "" || prev.link == a.Link)
+	})
 }
 
 // planAddress determines the settings that a needs, and adds the required changes to the plan.
@@ -296,7 +300,8 @@ func (k *Kernel) RemoveAddresses(addrs []vipctl.Address) error {
 		}
 		if len(ours) == 0 || attempt == maxAttempts {
 			for _, a := range ours {
-				errs = append(errs, fmt.Errorf("remove %s: it reappeared %d times; another program keeps adding it", a.prefix, maxAttempts))
+				errs = append(errs, fmt.Errorf("remove %s: it reappeared %d times; another program keeps adding it",
+					a.prefix, maxAttempts))
 			}
 			return joinErrors(errs)
 		}
@@ -325,7 +330,9 @@ func (k *Kernel) RemoveManagedAddresses(addrs []netip.Addr) (removed []Interface
 		return nil, errors.Join(err, listErr)
 	}
 	return slices.DeleteFunc(found, func(f InterfaceAddress) bool {
-		return slices.ContainsFunc(remaining, func(l InterfaceAddress) bool { return l.Link == f.Link && l.Prefix == f.Prefix })
+		return slices.ContainsFunc(remaining, func(l InterfaceAddress) bool {
+			return l.Link == f.Link && l.Prefix == f.Prefix
+		})
 	}), err
 }
 
@@ -358,7 +365,8 @@ func (v *Snapshot) findRemovable(addrs []vipctl.Address) (ours []address, foreig
 				ours = append(ours, have)
 				gone = false
 			case have.index == index:
-				foreignErrs = append(foreignErrs, fmt.Errorf("remove %s from %s: %s", a.Prefix, a.Link, v.foreignReason(have)))
+				foreignErrs = append(foreignErrs,
+					fmt.Errorf("remove %s from %s: %s", a.Prefix, a.Link, v.foreignReason(have)))
 				gone = false
 			}
 		}

@@ -62,7 +62,12 @@ func Open() (*Kernel, error) {
 	if err != nil {
 		return nil, err
 	}
-	k := &Kernel{ns: ns, versionHasMarks: MarksAddresses(), added: map[addrKey]addedAddr{}, senders: map[string]sender{}}
+	k := &Kernel{
+		ns:              ns,
+		versionHasMarks: MarksAddresses(),
+		added:           map[addrKey]addedAddr{},
+		senders:         map[string]sender{},
+	}
 	err = ns.Do(func() (err error) {
 		if k.nl, err = netlink.NewHandle(unix.NETLINK_ROUTE); err != nil {
 			return err
@@ -108,7 +113,9 @@ func (k *Kernel) Dump(list *rtnetlink.Batch, fn func(entry []byte)) error {
 
 // dump runs a dump request, retrying if it is interrupted, and returns the entries that parse
 // accepts.
-func dump[T any](k *Kernel, description string, list *rtnetlink.Batch, parse func(entry []byte) (T, bool)) ([]T, error) {
+func dump[T any](
+	k *Kernel, description string, list *rtnetlink.Batch, parse func(entry []byte) (T, bool),
+) ([]T, error) {
 	return rtnetlink.Dump(description, func() (all []T, err error) {
 		err = k.Dump(list, func(entry []byte) {
 			if one, ok := parse(entry); ok {
@@ -184,8 +191,16 @@ const VirtualMACAliasPrefix = "quorate vmac "
 
 // InfoOf converts netlink link attributes to a LinkInfo.
 func InfoOf(a *netlink.LinkAttrs) LinkInfo {
-	l := LinkInfo{Name: a.Name, AltNames: a.AltNames, Index: a.Index, MAC: a.HardwareAddr, MTU: a.MTU, Master: a.MasterIndex,
-		Up: a.RawFlags&unix.IFF_UP != 0, Carrier: a.RawFlags&unix.IFF_LOWER_UP != 0}
+	l := LinkInfo{
+		Name:     a.Name,
+		AltNames: a.AltNames,
+		Index:    a.Index,
+		MAC:      a.HardwareAddr,
+		MTU:      a.MTU,
+		Master:   a.MasterIndex,
+		Up:       a.RawFlags&unix.IFF_UP != 0,
+		Carrier:  a.RawFlags&unix.IFF_LOWER_UP != 0,
+	}
 	if strings.HasPrefix(a.Alias, VirtualMACAliasPrefix) {
 		l.VirtualOn = a.ParentIndex
 	}

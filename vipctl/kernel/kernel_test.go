@@ -76,7 +76,8 @@ func find(t *testing.T, k *Kernel, p netip.Prefix) *address {
 func TestAddRefreshRemove(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
-	for _, p := range append(vips, netip.MustParsePrefix("198.51.100.7/32"), netip.MustParsePrefix("2001:db8:1::7/128")) {
+	for _, p := range append(vips, netip.MustParsePrefix("198.51.100.7/32"),
+		netip.MustParsePrefix("2001:db8:1::7/128")) {
 		for _, valid := range []time.Duration{59500 * time.Millisecond, 100 * time.Second, 30 * time.Second} {
 			began := time.Now()
 			add(t, k, p, valid)
@@ -216,7 +217,8 @@ func TestIPv6Off(t *testing.T) {
 		return os.WriteFile("/proc/sys/net/ipv6/conf/all/disable_ipv6", []byte("1"), 0)
 	})
 	taught := func(err error) bool {
-		return err != nil && strings.Contains(err.Error(), "disable_ipv6") && strings.Contains(err.Error(), splitGroupHint)
+		return err != nil && strings.Contains(err.Error(), "disable_ipv6") &&
+			strings.Contains(err.Error(), splitGroupHint)
 	}
 	if err := k.AddAddresses([]vipctl.Address{{Link: "eth0", Prefix: vip6}}, time.Minute); !taught(err) {
 		t.Errorf("the error does not teach: %v", err)
@@ -253,7 +255,8 @@ func TestManagedAddresses(t *testing.T) {
 	for _, p := range vips {
 		add(t, k, p, time.Minute)
 	}
-	must.Do(t, k.AddAddresses([]vipctl.Address{{Link: "eth1", Prefix: netip.MustParsePrefix("192.0.2.202/32")}}, time.Minute))
+	must.Do(t, k.AddAddresses([]vipctl.Address{{Link: "eth1", Prefix: netip.MustParsePrefix("192.0.2.202/32")}},
+		time.Minute))
 	add(t, k, netip.MustParsePrefix("192.0.2.99/24"), time.Minute) // finite, but not asked for
 	again := open(t, host)                                         // another life
 	found := must.Get(again.ManagedAddresses(func(a netip.Addr) bool {

@@ -91,7 +91,9 @@ func (v *Snapshot) LinkFor(addr netip.Addr, current string) (string, error) {
 // hasHostNetwork reports whether the network of one of the host's own addresses on an interface
 // contains addr. The caller must hold k.configMu.
 func (v *Snapshot) hasHostNetwork(index int, addr netip.Addr) bool {
-	return slices.ContainsFunc(v.hostAddrs(), func(a address) bool { return a.index == index && subnets.Covers(a.prefix, addr) })
+	return slices.ContainsFunc(v.hostAddrs(), func(a address) bool {
+		return a.index == index && subnets.Covers(a.prefix, addr)
+	})
 }
 
 // hostAddrs returns the host's own addresses. It omits VIPs, of which there can be thousands, and
@@ -99,7 +101,9 @@ func (v *Snapshot) hasHostNetwork(index int, addr netip.Addr) bool {
 // k.configMu.
 func (v *Snapshot) hostAddrs() []address {
 	if v.hostAddrCache == nil {
-		v.hostAddrCache = slices.DeleteFunc(slices.Clone(v.addresses), func(a address) bool { return a.index == loopbackIndex || v.isVIP(a) })
+		v.hostAddrCache = slices.DeleteFunc(slices.Clone(v.addresses), func(a address) bool {
+			return a.index == loopbackIndex || v.isVIP(a)
+		})
 	}
 	return v.hostAddrCache
 }

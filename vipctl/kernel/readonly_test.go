@@ -37,7 +37,9 @@ func TestReadOnlySettings(t *testing.T) {
 	set := func(value string) {
 		t.Helper()
 		for _, device := range []string{"all", "eth0"} {
-			host.Run(t, func() error { return os.WriteFile(sysctlPath("ipv4", device, "promote_secondaries"), []byte(value), 0) })
+			host.Run(t, func() error {
+				return os.WriteFile(sysctlPath("ipv4", device, "promote_secondaries"), []byte(value), 0)
+			})
 		}
 	}
 	remount := func(flags uintptr) {
@@ -49,7 +51,9 @@ func TestReadOnlySettings(t *testing.T) {
 	remount(unix.MS_RDONLY)
 	vip := netip.MustParsePrefix("192.0.2.200/24")
 	err := k.AddAddresses([]vipctl.Address{{Link: "eth0", Prefix: vip}}, time.Minute)
-	if !errors.Is(err, unix.EROFS) || !strings.Contains(err.Error(), "add net.ipv4.conf.all.promote_secondaries=1 to /etc/sysctl.d/90-quorate.conf (on the host") {
+	if !errors.Is(err, unix.EROFS) ||
+		!strings.Contains(err.Error(),
+			"add net.ipv4.conf.all.promote_secondaries=1 to /etc/sysctl.d/90-quorate.conf (on the host") {
 		t.Errorf("the error is %v", err)
 	}
 	if find(t, k, vip) != nil {

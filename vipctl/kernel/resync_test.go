@@ -80,7 +80,8 @@ func TestWatchDevices(t *testing.T) {
 	onLink(t, host, "eth0", func(l netlink.Link) error { return netlink.LinkSetHardwareAddr(l, mac) })
 	*news = nil
 	must.Do(t, w.resync())
-	if len(*news) != 1 || !slices.Contains(*news, fmt.Sprintf("eth0 gone=false mac=%s index=%d", mac, indexOf(t, k, "eth0"))) {
+	if len(*news) != 1 || !slices.Contains(*news,
+		fmt.Sprintf("eth0 gone=false mac=%s index=%d", mac, indexOf(t, k, "eth0"))) {
 		t.Errorf("after another hardware address: %v", *news)
 	}
 	old := indexOf(t, k, "eth0")

@@ -42,7 +42,15 @@ type route struct {
 }
 
 func (r route) toFSM(link string) fsm.Route {
-	out := fsm.Route{To: r.key.to, Via: r.via, Interface: link, Source: r.source, Table: r.key.table, Metric: r.key.metric, OnLink: r.onLink}
+	out := fsm.Route{
+		To:        r.key.to,
+		Via:       r.via,
+		Interface: link,
+		Source:    r.source,
+		Table:     r.key.table,
+		Metric:    r.key.metric,
+		OnLink:    r.onLink,
+	}
 	if out.Table == unix.RT_TABLE_MAIN {
 		out.Table = 0
 	}
@@ -166,7 +174,8 @@ func (v *Snapshot) routeLinkIndex(r fsm.Route, addrs []vipctl.Address) (int, err
 		}
 	}
 	if link == "" {
-		return 0, fmt.Errorf("no interface's subnet contains the next hop %s; specify the interface with `interface:`", r.Via)
+		return 0, fmt.Errorf("no interface's subnet contains the next hop %s; specify the interface with `interface:`",
+			r.Via)
 	}
 	return v.k.linkIndex(link)
 }
@@ -234,7 +243,8 @@ func routeError(r fsm.Route, err error) error {
 	case errors.Is(err, unix.ENETUNREACH), errors.Is(err, unix.EHOSTUNREACH):
 		hint = fmt.Sprintf("no subnet of the interface contains the next hop %s; if it is directly reachable "+
 			"anyway, set `onlink: true`: ", r.Via)
-	case errors.Is(err, unix.EINVAL) && (strings.Contains(err.Error(), "source") || strings.Contains(err.Error(), "prefsrc")):
+	case errors.Is(err, unix.EINVAL) &&
+		(strings.Contains(err.Error(), "source") || strings.Contains(err.Error(), "prefsrc")):
 		hint = fmt.Sprintf("the source %s is not an address of this host: ", r.Source)
 	case errors.Is(err, unix.ENETDOWN):
 		hint = "the interface is down: "

@@ -51,7 +51,11 @@ func public(h rule) fsm.Rule {
 func TestRoutes(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
-	at := []vipctl.Address{{Link: "eth0", Prefix: vip4}, {Link: "eth0", Prefix: vip6}, {Link: "eth0", Prefix: pfx("198.51.100.5/24")}}
+	at := []vipctl.Address{
+		{Link: "eth0", Prefix: vip4},
+		{Link: "eth0", Prefix: vip6},
+		{Link: "eth0", Prefix: pfx("198.51.100.5/24")},
+	}
 	routes := []fsm.Route{
 		{To: pfx("203.0.113.0/24"), Via: ip("192.0.2.254"), Source: vip4.Addr()},
 		{To: pfx("0.0.0.0/0"), Via: ip("192.0.2.254"), Interface: "eth0", Table: 100, Metric: 10},
@@ -85,7 +89,11 @@ func TestRoutes(t *testing.T) {
 	})
 	// One that is gone, and one that is otherwise than it should be.
 	host.Run(t, func() error {
-		return netlink.RouteDel(&netlink.Route{Dst: netlinkAddr(pfx("10.1.0.0/16")).IPNet, Table: 1000, Scope: netlink.SCOPE_LINK})
+		return netlink.RouteDel(&netlink.Route{
+			Dst:   netlinkAddr(pfx("10.1.0.0/16")).IPNet,
+			Table: 1000,
+			Scope: netlink.SCOPE_LINK,
+		})
 	})
 	routes[3].Via = ip("198.51.100.2")
 	d, err := look(t, k).Audit(at, routes, nil)
@@ -129,7 +137,11 @@ func TestForeignRoute(t *testing.T) {
 			return n
 		}
 		host.Run(t, func() error {
-			return netlink.RouteAdd(&netlink.Route{Dst: netlinkAddr(foreign.To).IPNet, Gw: foreign.Via.AsSlice(), Priority: int(foreign.Metric)})
+			return netlink.RouteAdd(&netlink.Route{
+				Dst:      netlinkAddr(foreign.To).IPNet,
+				Gw:       foreign.Via.AsSlice(),
+				Priority: int(foreign.Metric),
+			})
 		})
 		ours := foreign
 		ours.Via = foreign.Via.Next()
@@ -244,7 +256,10 @@ func TestRules(t *testing.T) {
 func TestRemoveEntriesOfPreviousRun(t *testing.T) {
 	k, host, _ := lan(t)
 	number(t, host, "1")
-	routes := []fsm.Route{{To: pfx("203.0.113.0/24"), Via: ip("192.0.2.254")}, {To: pfx("2001:db8:9::/48"), Via: ip("2001:db8::fe"), Table: 500}}
+	routes := []fsm.Route{
+		{To: pfx("203.0.113.0/24"), Via: ip("192.0.2.254")},
+		{To: pfx("2001:db8:9::/48"), Via: ip("2001:db8::fe"), Table: 500},
+	}
 	rules := []fsm.Rule{{From: pfx("192.0.2.200/32"), Table: 500}, {Mark: 5, Table: 500}}
 	must.Do(t, errors.Join(k.AddRoutes(routes, nil), k.AddRules(rules)))
 	next := open(t, host)

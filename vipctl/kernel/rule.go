@@ -27,8 +27,15 @@ type rule struct {
 // both address families.
 func kernelRules(r fsm.Rule) []rule {
 	forFamily := func(family byte) rule {
-		return rule{family: family, from: normalizePrefix(r.From), to: normalizePrefix(r.To), device: r.Interface,
-			mark: r.Mark, table: r.Table, priority: r.Priority}
+		return rule{
+			family:   family,
+			from:     normalizePrefix(r.From),
+			to:       normalizePrefix(r.To),
+			device:   r.Interface,
+			mark:     r.Mark,
+			table:    r.Table,
+			priority: r.Priority,
+		}
 	}
 	switch {
 	case r.From.IsValid():
@@ -66,7 +73,14 @@ func (h rule) matchesAny(rules []fsm.Rule) bool {
 
 // String formats the rule in the style of ip(8).
 func (h rule) String() string {
-	s := "rule " + fsm.Rule{From: h.from, To: h.to, Interface: h.device, Mark: h.mark, Table: h.table, Priority: h.priority}.String()
+	s := "rule " + fsm.Rule{
+		From:      h.from,
+		To:        h.to,
+		Interface: h.device,
+		Mark:      h.mark,
+		Table:     h.table,
+		Priority:  h.priority,
+	}.String()
 	if h.family == unix.AF_INET6 {
 		s += " (IPv6)"
 	}
@@ -78,8 +92,15 @@ func (k *Kernel) rules() (ours []rule, err error) {
 	all, err := rtnetlink.Dump("rules", func() ([]netlink.Rule, error) { return k.nl.RuleList(netlink.FAMILY_ALL) })
 	for _, r := range all {
 		if r.Protocol == Protocol {
-			ours = append(ours, rule{family: byte(r.Family), from: rtnetlink.PrefixOf(r.Src), to: rtnetlink.PrefixOf(r.Dst),
-				device: r.IifName, mark: r.Mark, table: uint32(r.Table), priority: uint32(r.Priority)})
+			ours = append(ours, rule{
+				family:   byte(r.Family),
+				from:     rtnetlink.PrefixOf(r.Src),
+				to:       rtnetlink.PrefixOf(r.Dst),
+				device:   r.IifName,
+				mark:     r.Mark,
+				table:    uint32(r.Table),
+				priority: uint32(r.Priority),
+			})
 		}
 	}
 	return ours, err
@@ -88,7 +109,8 @@ func (k *Kernel) rules() (ours []rule, err error) {
 // toNetlink converts the rule to a netlink.Rule marked with Protocol.
 func (h rule) toNetlink() *netlink.Rule {
 	r := netlink.NewRule()
-	r.Family, r.Src, r.Dst, r.IifName, r.Mark, r.Table, r.Protocol = int(h.family), toIPNet(h.from), toIPNet(h.to), h.device, h.mark, int(h.table), Protocol
+	r.Family, r.Src, r.Dst, r.IifName, r.Mark, r.Table, r.Protocol = int(h.family), toIPNet(h.from), toIPNet(h.to),
+		h.device, h.mark, int(h.table), Protocol
 	if h.priority != 0 {
 		r.Priority = int(h.priority)
 	}

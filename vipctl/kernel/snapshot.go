@@ -130,7 +130,8 @@ func (v *Snapshot) lookupLink(name string) (*linkState, error) {
 // needsNoPrefixRoute reports whether a must be added without a prefix route: if its Spec sets
 // NoPrefixRoute, if it is a single-host prefix, or if the host already has a route to the network.
 func (v *Snapshot) needsNoPrefixRoute(a vipctl.Address, d *linkState) bool {
-	return a.Spec.NoPrefixRoute || a.Prefix.IsSingleIP() || anyNetworkContains(d.networks, a) || anyNetworkContains(d.masterNetworks, a)
+	return a.Spec.NoPrefixRoute || a.Prefix.IsSingleIP() || anyNetworkContains(d.networks, a) ||
+		anyNetworkContains(d.masterNetworks, a)
 }
 
 // anyNetworkContains reports whether a lies in one of the networks. An entry for a's own IP address

@@ -88,7 +88,9 @@ func (k *Kernel) isEnabled(version, device, name string) bool {
 func (k *Kernel) linksWithProxyEntries() (map[int]bool, error) {
 	links := map[int]bool{}
 	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
-		list, err := rtnetlink.Dump("neighbour proxies", func() ([]netlink.Neigh, error) { return k.nl.NeighProxyList(0, family) })
+		list, err := rtnetlink.Dump("neighbour proxies", func() ([]netlink.Neigh, error) {
+			return k.nl.NeighProxyList(0, family)
+		})
 		if err != nil {
 			return nil, err
 		}

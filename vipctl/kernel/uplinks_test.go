@@ -35,7 +35,10 @@ func TestOutlets(t *testing.T) {
 		}
 		containers := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "docker0"}}
 		lan := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}
-		card := &netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{Name: "card", ParentIndex: below.Attrs().Index}, Mode: netlink.MACVLAN_MODE_BRIDGE}
+		card := &netlink.Macvlan{
+			LinkAttrs: netlink.LinkAttrs{Name: "card", ParentIndex: below.Attrs().Index},
+			Mode:      netlink.MACVLAN_MODE_BRIDGE,
+		}
 		for _, l := range []netlink.Link{containers, lan, card} {
 			if err := netlink.LinkAdd(l); err != nil {
 				return err

@@ -65,8 +65,11 @@ type watcher struct {
 
 func (w *watcher) follower() rtnetlink.Subscriber {
 	return rtnetlink.Subscriber{
-		In: w.k.InNamespace, Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
-		Filter: rtnetlink.IgnoreManagedAddresses(), Look: w.resync, Hear: w.handleMessage,
+		In:     w.k.InNamespace,
+		Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
+		Filter: rtnetlink.IgnoreManagedAddresses(),
+		Look:   w.resync,
+		Hear:   w.handleMessage,
 	}
 }
 

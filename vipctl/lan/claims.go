@@ -67,7 +67,9 @@ func (lans LANs) WatchClaims(ctx context.Context, link string, addrs []netip.Add
 
 // readClaims reads claims from one socket until ctx is done or an error occurs, and then closes the
 // socket.
-func (lans LANs) readClaims(ctx context.Context, conn kernel.PacketSocket, watched map[netip.Addr]bool, onClaim func(Claim)) error {
+func (lans LANs) readClaims(
+	ctx context.Context, conn kernel.PacketSocket, watched map[netip.Addr]bool, onClaim func(Claim),
+) error {
 	defer conn.Close()
 	macs := ownMACs{kernel: lans.kernel}
 	start := time.Now()

@@ -65,7 +65,10 @@ func (g *HelloSocket) open(l kernel.LinkInfo, cluster hello.Tag) (err error) {
 		rtnetlink.Attach(g.socket, helloFilter(cluster)),
 		unix.SetsockoptInt(g.socket, unix.SOL_SOCKET, unix.SO_RCVBUF, helloBufferSize),
 		unix.SetsockoptInt(g.socket, unix.SOL_SOCKET, unix.SO_TIMESTAMPNS, 1),
-		unix.Bind(g.socket, &unix.SockaddrLinklayer{Protocol: hello.EtherType<<8&0xff00 | hello.EtherType>>8, Ifindex: l.Index}),
+		unix.Bind(g.socket, &unix.SockaddrLinklayer{
+			Protocol: hello.EtherType<<8&0xff00 | hello.EtherType>>8,
+			Ifindex:  l.Index,
+		}),
 	)
 	if err != nil {
 		return errors.Join(err, g.Close())
@@ -83,7 +86,8 @@ func helloFilter(cluster hello.Tag) []bpf.Instruction {
 		dropUnless(broadcast, bpf.LoadExtension{Num: bpf.ExtType}),
 		// Tagged frames belong to another VLAN on the same link.
 		dropUnless(0, bpf.LoadExtension{Num: bpf.ExtVLANTagPresent}),
-		dropUnless(first, bpf.LoadAbsolute{Off: ethernetHeaderLen, Size: 4}, bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: mask}),
+		dropUnless(first, bpf.LoadAbsolute{Off: ethernetHeaderLen, Size: 4},
+			bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: mask}),
 		dropUnless(second, bpf.LoadAbsolute{Off: ethernetHeaderLen + 4, Size: 4}),
 		[]bpf.Instruction{bpf.RetConstant{Val: 1024}},
 	)
@@ -98,7 +102,12 @@ func dropUnless(value uint32, load ...bpf.Instruction) []bpf.Instruction {
 // Broadcast broadcasts a hello, the periodic frame with which nodes check that they can reach the LAN. A
 // frame dropped by a full queue is not an error, because the next hello follows within a second.
 func (g *HelloSocket) Broadcast(h hello.Hello) error {
-	f := ethernet.Frame{Destination: ethernet.Broadcast, Source: g.mac, EtherType: hello.EtherType, Payload: h.Append(nil)}
+	f := ethernet.Frame{
+		Destination: ethernet.Broadcast,
+		Source:      g.mac,
+		EtherType:   hello.EtherType,
+		Payload:     h.Append(nil),
+	}
 	b, err := f.MarshalBinary()
 	if err != nil {
 		return fmt.Errorf("encode a hello: %w", err)

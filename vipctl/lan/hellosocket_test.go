@@ -35,15 +35,24 @@ func TestHelloSocket(t *testing.T) {
 	said := hello.Hello{Cluster: 7, From: 1, Hears: []hello.Tag{2, 3}}
 	raw := neighbour.ListenPacket(t, "eth0")
 	for _, f := range []ethernet.Frame{
-		{Destination: host.MAC(t, "eth0"), EtherType: hello.EtherType, Payload: hello.Hello{Cluster: 7, From: 4}.Append(nil)}, // not to everybody
-		{Destination: ethernet.Broadcast, EtherType: hello.EtherType, Payload: []byte("qH\x01\x40\x00\x00\x00\x07")},          // names more than it has
-		{Destination: ethernet.Broadcast, EtherType: ethernet.EtherTypeIPv4, Payload: hello.Hello{Cluster: 7, From: 5}.Append(nil)},
+		{
+			Destination: host.MAC(t, "eth0"),
+			EtherType:   hello.EtherType,
+			Payload:     hello.Hello{Cluster: 7, From: 4}.Append(nil),
+		}, // not to everybody
+		{Destination: ethernet.Broadcast, EtherType: hello.EtherType, Payload: []byte("qH\x01\x40\x00\x00\x00\x07")}, // names more than it has
+		{
+			Destination: ethernet.Broadcast,
+			EtherType:   ethernet.EtherTypeIPv4,
+			Payload:     hello.Hello{Cluster: 7, From: 5}.Append(nil),
+		},
 	} {
 		f.Source = neighbour.MAC(t, "eth0")
 		b := must.Get(f.MarshalBinary())(t)
 		nstest.Send(t, raw, b)
 	}
-	for _, err := range []error{foreign.Broadcast(hello.Hello{Cluster: 8, From: 6}), here.Broadcast(hello.Hello{Cluster: 7, From: 9}), there.Broadcast(said)} {
+	for _, err := range []error{foreign.Broadcast(hello.Hello{Cluster: 8, From: 6}),
+		here.Broadcast(hello.Hello{Cluster: 7, From: 9}), there.Broadcast(said)} {
 		must.Do(t, err)
 	}
 	var got []hello.Hello

@@ -157,7 +157,9 @@ func TestProbe(t *testing.T) {
 	for _, p := range vips {
 		// An answer to all nodes is lost when the neighbour table is full, which all namespaces of
 		// the machine share.
-		nstest.Eventually(t, p.String()+" is found", func() bool { return probe(p, time.Second) == neighbour.MAC(t, "eth0").String() })
+		nstest.Eventually(t, p.String()+" is found", func() bool {
+			return probe(p, time.Second) == neighbour.MAC(t, "eth0").String()
+		})
 	}
 }
 
@@ -167,7 +169,8 @@ func TestProbeSelf(t *testing.T) {
 	on, host, _ := lan(t)
 	nstest.Connect(t, host, "loop0", host, "loop1")
 	add(t, on, netip.MustParsePrefix("192.0.2.200/32"), time.Minute)
-	if _, mac, found, err := on.Probe(t.Context(), "loop0", []netip.Addr{vip4.Addr()}, 1, 0, short); err != nil || found {
+	if _, mac, found, err := on.Probe(t.Context(), "loop0", []netip.Addr{vip4.Addr()}, 1, 0, short); err != nil ||
+		found {
 		t.Errorf("found itself: %v %v %v", mac, found, err)
 	}
 	conn := host.ListenPacket(t, "loop0")
@@ -180,7 +183,8 @@ func TestProbeEndsWithItsContext(t *testing.T) {
 	on, _, _ := lan(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(short/3, cancel)
-	if _, _, _, err := on.Probe(ctx, "eth0", []netip.Addr{vip4.Addr()}, 1, 0, time.Hour); !errors.Is(err, context.Canceled) {
+	if _, _, _, err := on.Probe(ctx, "eth0", []netip.Addr{vip4.Addr()}, 1, 0, time.Hour); !errors.Is(err,
+		context.Canceled) {
 		t.Errorf("err = %v", err)
 	}
 }

@@ -11,7 +11,8 @@ import (
 
 func init() {
 	moved.LANOf = func(k any) moved.LAN { return Of(k.(*kernel.Kernel)) }
-	moved.WatchClaims = func(ctx context.Context, k any, link string, addrs []netip.Addr, heard func(netip.Addr, net.HardwareAddr, int)) error {
+	moved.WatchClaims = func(ctx context.Context, k any, link string, addrs []netip.Addr,
+		heard func(netip.Addr, net.HardwareAddr, int)) error {
 		return Of(k.(*kernel.Kernel)).WatchClaims(ctx, link, addrs, func(c Claim) { heard(c.Addr, c.MAC, c.Dropped) })
 	}
 }

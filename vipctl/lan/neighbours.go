@@ -29,7 +29,8 @@ func (lans LANs) Neighbours(link string) (none vipctl.Segment, err error) {
 		return none, fmt.Errorf("list neighbours: %w", err)
 	}
 	addrs, err := rtnetlink.Dump("addresses of "+link, func() ([]netlink.Addr, error) {
-		return lans.kernel.Netlink().AddrList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: link, Index: l.Index}}, netlink.FAMILY_ALL)
+		return lans.kernel.Netlink().AddrList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: link, Index: l.Index}},
+			netlink.FAMILY_ALL)
 	})
 	if err != nil {
 		return none, err
@@ -53,7 +54,10 @@ func (lans LANs) Neighbours(link string) (none vipctl.Segment, err error) {
 			known = append(known, vipctl.Neighbour{Addr: addr.Unmap(), MAC: mac, Age: age})
 		}
 	}
-	return vipctl.Segment{Networks: vipctl.Networks(own), Neighbours: vipctl.NewestNeighbours(known, vipctl.MaxNeighbours)}, nil
+	return vipctl.Segment{
+		Networks:   vipctl.Networks(own),
+		Neighbours: vipctl.NewestNeighbours(known, vipctl.MaxNeighbours),
+	}, nil
 }
 
 // AddNeighbours adds neighbors to the kernel's neighbor table for an interface, in the state STALE. The

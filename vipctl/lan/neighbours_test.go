@@ -50,7 +50,10 @@ func TestNeighbours(t *testing.T) {
 		t.Fatalf("before anybody spoke: %v, %v", s, err)
 	}
 	greet(t, neighbour, "192.0.2.1", "2001:db8::1")
-	want := map[string]string{"192.0.2.9": neighbour.MAC(t, "eth0").String(), "2001:db8::9": neighbour.MAC(t, "eth0").String()}
+	want := map[string]string{
+		"192.0.2.9":   neighbour.MAC(t, "eth0").String(),
+		"2001:db8::9": neighbour.MAC(t, "eth0").String(),
+	}
 	nstest.Eventually(t, "both are known", func() bool {
 		s := must.Get(on.Neighbours("eth0"))(t)
 		got := map[string]string{}
@@ -122,7 +125,9 @@ func TestTell(t *testing.T) {
 	old := net.HardwareAddr{2, 0, 0, 0, 0, 0x99}
 	neighbour.Run(t, func() error {
 		for path, value := range map[string]string{
-			"ipv4/conf/eth0/drop_gratuitous_arp": "1", "ipv6/conf/eth0/drop_unsolicited_na": "1", "ipv4/neigh/eth0/locktime": "6000",
+			"ipv4/conf/eth0/drop_gratuitous_arp": "1",
+			"ipv6/conf/eth0/drop_unsolicited_na": "1",
+			"ipv4/neigh/eth0/locktime":           "6000",
 		} {
 			if err := os.WriteFile("/proc/sys/net/"+path, []byte(value), 0); err != nil {
 				return err
@@ -163,7 +168,10 @@ func TestTell(t *testing.T) {
 	conn := neighbour.ListenPacket(t, "eth0")
 	announce(t, on, vip4.Addr(), vip6.Addr())
 	for _, p := range vips {
-		if !nstest.WaitForFrame(t, conn, long, func(b []byte) bool { a, _, ok := vipctl.ParseConflict(b); return ok && a == p.Addr() }) {
+		if !nstest.WaitForFrame(t, conn, long, func(b []byte) bool {
+			a, _, ok := vipctl.ParseConflict(b)
+			return ok && a == p.Addr()
+		}) {
 			t.Fatalf("%s was not announced", p.Addr())
 		}
 		if got := entry(p.Addr()); got != old.String() {
@@ -176,7 +184,9 @@ func TestTell(t *testing.T) {
 	}))
 	want := host.MAC(t, "eth0").String()
 	for _, p := range vips {
-		nstest.Eventually(t, p.Addr().String()+" is ours in the neighbour's table", func() bool { return entry(p.Addr()) == want })
+		nstest.Eventually(t, p.Addr().String()+" is ours in the neighbour's table", func() bool {
+			return entry(p.Addr()) == want
+		})
 	}
 	if err := on.AnnounceUnicast("eth9", []vipctl.UnicastAnnouncement{{}}); err == nil {
 		t.Error("a device that is not there tells somebody")
@@ -420,7 +430,8 @@ func TestClaimFilter(t *testing.T) {
 			must.Do(t, conn.Close())
 		}
 	}
-	if got, want := fmt.Sprint(probesByFamily(append(many(2, "10.1.0.1"), many(1, "2001:db8::1%eth0")...))[1].addrs), "[2001:db8::1]"; got != want {
+	if got, want := fmt.Sprint(probesByFamily(append(many(2, "10.1.0.1"), many(1, "2001:db8::1%eth0")...))[1].addrs),
+		"[2001:db8::1]"; got != want {
 		t.Errorf("families: %s, want %s", got, want)
 	}
 }

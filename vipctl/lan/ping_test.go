@@ -80,7 +80,8 @@ func TestInquireOnUnusableInterface(t *testing.T) {
 	none := func(time.Time) {}
 	heard := func(time.Time, net.HardwareAddr) {}
 	for link, want := range map[string]string{"eth9": "no such interface", "lo": "no Ethernet address"} {
-		if err := on.Ping(t.Context(), link, vip4.Addr(), time.Second, none, heard); err == nil || !strings.Contains(err.Error(), want) {
+		if err := on.Ping(t.Context(), link, vip4.Addr(), time.Second, none, heard); err == nil ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", link, err, want)
 		}
 	}
@@ -99,12 +100,13 @@ func TestIsProbeReply(t *testing.T) {
 		frame []byte
 		want  bool
 	}{
-		"an answer":                 {frame(us, 2, [4]byte{}), true},
-		"an answer to another":      {frame(them, 2, [4]byte{}), false},
-		"a question":                {frame(us, 1, [4]byte{}), false},
-		"an announcement for us":    {frame(us, 2, [4]byte{10, 0, 0, 1}), false},
-		"a gratuitous announcement": {frame(net.HardwareAddr{255, 255, 255, 255, 255, 255}, 2, [4]byte{10, 0, 0, 200}), false},
-		"less than a packet":        {frame(us, 2, [4]byte{})[:40], false},
+		"an answer":              {frame(us, 2, [4]byte{}), true},
+		"an answer to another":   {frame(them, 2, [4]byte{}), false},
+		"a question":             {frame(us, 1, [4]byte{}), false},
+		"an announcement for us": {frame(us, 2, [4]byte{10, 0, 0, 1}), false},
+		"a gratuitous announcement": {frame(net.HardwareAddr{255, 255, 255, 255, 255, 255}, 2, [4]byte{10, 0, 0, 200}),
+			false},
+		"less than a packet": {frame(us, 2, [4]byte{})[:40], false},
 	} {
 		if got := isProbeReply(tc.frame, us); got != tc.want {
 			t.Errorf("%s: %t", name, got)

@@ -157,7 +157,8 @@ func (p *probe) listen() (kernel.PacketSocket, error) {
 	}
 	// The reply goes to the all-nodes group, which an interface with IPv6 disabled has not joined.
 	if err := conn.JoinGroup(vipctl.AllNodesMAC()); err != nil {
-		return kernel.PacketSocket{}, errors.Join(fmt.Errorf("join the all-nodes multicast group: %w", err), conn.Close())
+		return kernel.PacketSocket{},
+			errors.Join(fmt.Errorf("join the all-nodes multicast group: %w", err), conn.Close())
 	}
 	return conn, nil
 }

@@ -14,7 +14,8 @@ import (
 
 // addAddress writes the request for an IPv4 address on a device.
 func addAddress(b *Batch, index uint32, p netip.Prefix, bits byte) {
-	b.Add(unix.RTM_NEWADDR, unix.NLM_F_CREATE, binary.NativeEndian.AppendUint32([]byte{unix.AF_INET, bits, 0, 0}, index))
+	b.Add(unix.RTM_NEWADDR, unix.NLM_F_CREATE,
+		binary.NativeEndian.AppendUint32([]byte{unix.AF_INET, bits, 0, 0}, index))
 	b.Attr(unix.IFA_LOCAL, p.Addr().AsSlice())
 	b.Attr(unix.IFA_ADDRESS, p.Addr().AsSlice())
 }

@@ -23,8 +23,12 @@ func messages(b []byte) iter.Seq[message] {
 			if n < unix.SizeofNlMsghdr || n > len(b) {
 				return
 			}
-			m := message{kind: binary.NativeEndian.Uint16(b[4:]), flags: binary.NativeEndian.Uint16(b[6:]),
-				seq: Uint32(b[8:]), data: b[unix.SizeofNlMsghdr:n]}
+			m := message{
+				kind:  binary.NativeEndian.Uint16(b[4:]),
+				flags: binary.NativeEndian.Uint16(b[6:]),
+				seq:   Uint32(b[8:]),
+				data:  b[unix.SizeofNlMsghdr:n],
+			}
 			if !yield(m) {
 				return
 			}
@@ -69,7 +73,8 @@ func Attributes(b []byte) iter.Seq2[uint16, []byte] {
 			if n < unix.SizeofRtAttr || n > len(b) {
 				return
 			}
-			if !yield(binary.NativeEndian.Uint16(b[2:])&^(unix.NLA_F_NESTED|unix.NLA_F_NET_BYTEORDER), b[unix.SizeofRtAttr:n]) {
+			if !yield(binary.NativeEndian.Uint16(b[2:])&^(unix.NLA_F_NESTED|unix.NLA_F_NET_BYTEORDER),
+				b[unix.SizeofRtAttr:n]) {
 				return
 			}
 			b = b[min(align(n), len(b)):]

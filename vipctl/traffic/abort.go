@@ -41,7 +41,9 @@ const (
 // The peers' packets must reach this host. encapsulate turns an IP packet from a VIP into the frame
 // to send on link, or returns nil to skip the packet. Abort returns when every peer has confirmed
 // that its connection is gone, or after 900 ms.
-func Abort(k *kernel.Kernel, link kernel.LinkInfo, conns []Conn, encapsulate func(vip netip.Addr, packet []byte) []byte) error {
+func Abort(
+	k *kernel.Kernel, link kernel.LinkInfo, conns []Conn, encapsulate func(vip netip.Addr, packet []byte) []byte,
+) error {
 	if len(conns) == 0 {
 		return nil
 	}
@@ -79,7 +81,13 @@ func (a *aborter) runRound(deadline time.Time) error {
 	for batch := range slices.Chunk(slices.Collect(maps.Keys(a.pending)), abortBatch) {
 		probes := make([]tcpsegment.Header, len(batch))
 		for i, c := range batch {
-			probes[i] = tcpsegment.Header{From: c.Own, To: c.Peer, Seq: rand.Uint32(), Ack: rand.Uint32(), Flags: tcpsegment.ACK}
+			probes[i] = tcpsegment.Header{
+				From:  c.Own,
+				To:    c.Peer,
+				Seq:   rand.Uint32(),
+				Ack:   rand.Uint32(),
+				Flags: tcpsegment.ACK,
+			}
 		}
 		if err := a.send(probes...); err != nil {
 			return err

@@ -21,7 +21,9 @@ type Conn struct{ Own, Peer netip.AddrPort }
 // Connections calls fn for every TCP connection between one of addrs and another host, including
 // NAT connections. It has the side effects of SweepSockets. isOutlet reports whether an interface
 // index leads to other hosts.
-func Connections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool, fn func(own, peer netip.Addr)) error {
+func Connections(
+	k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool, fn func(own, peer netip.Addr),
+) error {
 	report := func(c Conn) { fn(c.Own.Addr(), c.Peer.Addr()) }
 	if err := SweepSockets(k, addrs, isOutlet, func(c Conn) bool { report(c); return true }); err != nil {
 		return err
@@ -134,7 +136,10 @@ func incomingConn(entry []byte, direction uint16) Conn {
 		return uint16(b[0])<<8 | uint16(b[1])
 	}
 	addrs := parseTuple(conntrackAttr(entry, direction))
-	return Conn{Own: netip.AddrPortFrom(addrs.dst, port(nl.CTA_PROTO_DST_PORT)), Peer: netip.AddrPortFrom(addrs.src, port(nl.CTA_PROTO_SRC_PORT))}
+	return Conn{
+		Own:  netip.AddrPortFrom(addrs.dst, port(nl.CTA_PROTO_DST_PORT)),
+		Peer: netip.AddrPortFrom(addrs.src, port(nl.CTA_PROTO_SRC_PORT)),
+	}
 }
 
 // isOpenTCP reports whether a conntrack entry is a TCP connection on which a peer may be waiting:

@@ -27,7 +27,8 @@ func TestSweepResetsLocalClients(t *testing.T) {
 		t.Fatal("the client uses the VIP as its source, so the sweep would find it anyway")
 	}
 	unrelated := dial(t, host, l, own)
-	host.Run(t, exec.Command("nft", "table inet t { chain o { type filter hook output priority 0; tcp flags & rst == rst drop; }; }").Run)
+	host.Run(t, exec.Command("nft",
+		"table inet t { chain o { type filter hook output priority 0; tcp flags & rst == rst drop; }; }").Run)
 
 	must.Do(t, SweepSockets(k, []netip.Addr{vip4.Addr()}, lanOnly(t, k), func(Conn) bool { return true }))
 	must.Do(t, local.here.SetReadDeadline(time.Now().Add(long)))

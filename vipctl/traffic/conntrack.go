@@ -57,7 +57,9 @@ func DeleteStaleConntrack(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(de
 	if !hasConntrackEntries(k) {
 		return nil
 	}
-	own, err := rtnetlink.Dump("addresses", func() ([]netlink.Addr, error) { return k.Netlink().AddrList(nil, netlink.FAMILY_ALL) })
+	own, err := rtnetlink.Dump("addresses", func() ([]netlink.Addr, error) {
+		return k.Netlink().AddrList(nil, netlink.FAMILY_ALL)
+	})
 	if err != nil {
 		return err
 	}

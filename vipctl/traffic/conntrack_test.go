@@ -35,7 +35,8 @@ func TestEndNATConnections(t *testing.T) {
 	other6 := netip.MustParsePrefix("2001:db8::201/64")
 	put(t, k, vip4, vip6, other4, other6)
 	host.WaitForIPv6(t)
-	for _, a := range []struct{ box, host string }{{"198.51.100.2/24", "198.51.100.1/24"}, {"2001:db8:b::2/64", "2001:db8:b::1/64"}} {
+	for _, a := range []struct{ box, host string }{{"198.51.100.2/24", "198.51.100.1/24"},
+		{"2001:db8:b::2/64", "2001:db8:b::1/64"}} {
 		box.AddAddr(t, "eth0", a.box)
 		host.AddAddr(t, "box", a.host)
 	}
@@ -265,7 +266,8 @@ func TestEndUDP(t *testing.T) {
 		speaks("192.0.2.1", "192.0.2.9", true), speaks("2001:db8::1", "2001:db8::9", true),
 		speaks("192.0.2.200", "192.0.2.9", false), speaks("2001:db8::200", "2001:db8::9", false),
 	}
-	if n, err := EndConnections(k, []netip.Addr{vip4.Addr(), vip6.Addr()}, lanOnly(t, k)); err != nil || n != len(leaving) {
+	if n, err := EndConnections(k, []netip.Addr{vip4.Addr(), vip6.Addr()}, lanOnly(t, k)); err != nil ||
+		n != len(leaving) {
 		t.Fatalf("ended %d, %v", n, err)
 	}
 	for i, speak := range leaving {

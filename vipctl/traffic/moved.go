@@ -8,5 +8,7 @@ import (
 )
 
 func init() {
-	moved.ResetConnections = func(k any, addrs []netip.Addr) (int, error) { return ResetConnections(k.(*kernel.Kernel), addrs) }
+	moved.ResetConnections = func(k any, addrs []netip.Addr) (int, error) {
+		return ResetConnections(k.(*kernel.Kernel), addrs)
+	}
 }

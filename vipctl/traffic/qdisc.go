@@ -32,7 +32,8 @@ func parseQueue(entry []byte, class bool) (device int, q vipctl.Queue, ok bool) 
 	if len(entry) < sizeofTcMsg {
 		return 0, q, false
 	}
-	device, q.Handle, q.Parent = int(int32(rtnetlink.Uint32(entry[4:]))), rtnetlink.Uint32(entry[8:]), rtnetlink.Uint32(entry[12:])
+	device, q.Handle, q.Parent = int(int32(rtnetlink.Uint32(entry[4:]))), rtnetlink.Uint32(entry[8:]),
+		rtnetlink.Uint32(entry[12:])
 	var options []byte
 	for kind, value := range rtnetlink.Attributes(entry[sizeofTcMsg:]) {
 		switch kind {
@@ -89,7 +90,8 @@ func parseQdiscLimits(q *vipctl.Queue, b []byte) {
 			q.Rate = parseUint64(value)
 		case qdiscOption{"red", 1}, qdiscOption{"fq_codel", 9}:
 			q.Bytes = limit
-		case qdiscOption{"codel", 2}, qdiscOption{"pie", 2}, qdiscOption{"fq_codel", 2}, qdiscOption{"fq_pie", 1}, qdiscOption{"fq", 1}:
+		case qdiscOption{"codel", 2}, qdiscOption{"pie", 2}, qdiscOption{"fq_codel", 2}, qdiscOption{"fq_pie", 1},
+			qdiscOption{"fq", 1}:
 			q.Packets = limit
 		case qdiscOption{"fq", 7}:
 			if limit != math.MaxUint32 { // maximum rate per flow

@@ -27,7 +27,8 @@ import (
 // whose queues drain as fast as the interface accepts frames.
 func QueueDelays(k *kernel.Kernel) (map[string]vipctl.QueueDelay, error) {
 	queues, err := listQueues(k, unix.RTM_GETQDISC, 0, true)
-	if err != nil || !slices.ContainsFunc(queues, func(q linkQueue) bool { return q.Rate > 0 || q.Delay > 0 || hasClasses(q.Queue) }) {
+	if err != nil || !slices.ContainsFunc(queues,
+		func(q linkQueue) bool { return q.Rate > 0 || q.Delay > 0 || hasClasses(q.Queue) }) {
 		return nil, err
 	}
 	devices, err := linkStack(k)
@@ -213,10 +214,15 @@ func WatchQueues(ctx context.Context, k *kernel.Kernel, changed func()) error {
 		changed()
 		return nil
 	}
-	return rtnetlink.Subscriber{In: k.InNamespace, Groups: []uint{unix.RTNLGRP_TC}, Look: resync, Hear: func(m syscall.NetlinkMessage) error {
-		if m.Header.Type >= unix.RTM_NEWQDISC && m.Header.Type <= unix.RTM_DELTCLASS {
-			changed()
-		}
-		return nil
-	}}.Run(ctx)
+	return rtnetlink.Subscriber{
+		In:     k.InNamespace,
+		Groups: []uint{unix.RTNLGRP_TC},
+		Look:   resync,
+		Hear: func(m syscall.NetlinkMessage) error {
+			if m.Header.Type >= unix.RTM_NEWQDISC && m.Header.Type <= unix.RTM_DELTCLASS {
+				changed()
+			}
+			return nil
+		},
+	}.Run(ctx)
 }

@@ -32,7 +32,11 @@ func queuedPair(t testing.TB, q func(netlink.QdiscAttrs) netlink.Qdisc) (here, t
 		if err != nil {
 			return err
 		}
-		return netlink.QdiscAdd(q(netlink.QdiscAttrs{LinkIndex: l.Attrs().Index, Handle: netlink.MakeHandle(1, 0), Parent: netlink.HANDLE_ROOT}))
+		return netlink.QdiscAdd(q(netlink.QdiscAttrs{
+			LinkIndex: l.Attrs().Index,
+			Handle:    netlink.MakeHandle(1, 0),
+			Parent:    netlink.HANDLE_ROOT,
+		}))
 	})
 	return here, there
 }
@@ -55,7 +59,10 @@ func TestWaits(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		return netlink.LinkAdd(&netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{Name: "above", ParentIndex: l.Attrs().Index}, Mode: netlink.MACVLAN_MODE_BRIDGE})
+		return netlink.LinkAdd(&netlink.Macvlan{
+			LinkAttrs: netlink.LinkAttrs{Name: "above", ParentIndex: l.Attrs().Index},
+			Mode:      netlink.MACVLAN_MODE_BRIDGE,
+		})
 	})
 	k := open(t, here)
 	want := vipctl.QueueDelay{For: 150 * time.Millisecond, Device: "eth0", Kind: "tbf"}
@@ -75,7 +82,11 @@ func TestWaitsOfClasses(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		return netlink.ClassAdd(netlink.NewHtbClass(netlink.ClassAttrs{LinkIndex: l.Attrs().Index, Handle: netlink.MakeHandle(1, 1), Parent: netlink.MakeHandle(1, 0)},
+		return netlink.ClassAdd(netlink.NewHtbClass(netlink.ClassAttrs{
+			LinkIndex: l.Attrs().Index,
+			Handle:    netlink.MakeHandle(1, 1),
+			Parent:    netlink.MakeHandle(1, 0),
+		},
 			netlink.HtbClassAttrs{Rate: 8 * 10 * mbit}))
 	})
 	// The kernel gives a class a queue for as many frames as the device's txqueuelen.
@@ -153,7 +164,8 @@ func readArrival(t *testing.T, conn *packet.Conn, want []byte) time.Time {
 		}
 	}))
 	var stamp unix.Timespec
-	must.Get(binary.Decode(must.Get(unix.ParseSocketControlMessage(control))(t)[0].Data, binary.NativeEndian, &stamp))(t)
+	must.Get(binary.Decode(must.Get(unix.ParseSocketControlMessage(control))(t)[0].Data, binary.NativeEndian,
+		&stamp))(t)
 	return time.Unix(stamp.Unix())
 }
 
@@ -199,7 +211,11 @@ func TestFollowQueues(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			return netlink.QdiscReplace(tbf(20*mbit, limit)(netlink.QdiscAttrs{LinkIndex: l.Attrs().Index, Handle: netlink.MakeHandle(1, 0), Parent: netlink.HANDLE_ROOT}))
+			return netlink.QdiscReplace(tbf(20*mbit, limit)(netlink.QdiscAttrs{
+				LinkIndex: l.Attrs().Index,
+				Handle:    netlink.MakeHandle(1, 0),
+				Parent:    netlink.HANDLE_ROOT,
+			}))
 		})
 		select {
 		case <-news:
@@ -227,7 +243,8 @@ func encode(kind string, options ...[]byte) []byte {
 	binary.NativeEndian.PutUint32(b[4:], 2)
 	binary.NativeEndian.PutUint32(b[8:], 0x10000)
 	binary.NativeEndian.PutUint32(b[12:], vipctl.RootQueue)
-	return slices.Concat(b, attribute(tcaKind, append([]byte(kind), 0)), attribute(tcaOptions, slices.Concat(options...)))
+	return slices.Concat(b, attribute(tcaKind, append([]byte(kind), 0)),
+		attribute(tcaOptions, slices.Concat(options...)))
 }
 
 // TestParseQueue parses entries built from the definitions in pkt_sched.h, to cover qdiscs that the
@@ -244,9 +261,11 @@ func TestParseQueue(t *testing.T) {
 	}{
 		"cake": {encode("cake", attribute(2, long(nil, 20*mbit)), attribute(7, word(nil, 100_000))),
 			vipctl.Queue{Rate: 20 * mbit, Bytes: 4 << 20}},
-		"netem": {encode("netem", netem, attribute(10, long(nil, uint64(30*time.Millisecond))), attribute(11, long(nil, uint64(time.Millisecond)))),
+		"netem": {encode("netem", netem, attribute(10, long(nil, uint64(30*time.Millisecond))),
+			attribute(11, long(nil, uint64(time.Millisecond)))),
 			vipctl.Queue{Packets: 1000, Delay: 34 * time.Millisecond}},
-		"fq": {encode("fq", attribute(1, word(nil, 10_000)), attribute(7, word(nil, 1<<32-1))), vipctl.Queue{Packets: 10_000}},
+		"fq": {encode("fq", attribute(1, word(nil, 10_000)), attribute(7, word(nil, 1<<32-1))),
+			vipctl.Queue{Packets: 10_000}},
 	} {
 		tt.want.Kind = name
 		tt.want.Handle = 0x10000

@@ -115,13 +115,17 @@ func withNetlinkConn(k *kernel.Kernel, protocol int, fn func(*rtnetlink.Conn) (i
 	return n, errors.Join(err, c.Close())
 }
 
-var errTooSlow = fmt.Errorf("timed out after %s; the remaining connections are reset when their clients reach the new owner", resetTimeout)
+var errTooSlow = fmt.Errorf("timed out after %s; the remaining connections are reset when their clients reach the new owner",
+	resetTimeout)
 
-func destroyMatching(c *rtnetlink.Conn, kind socketKind, wanted map[netip.Addr][]int, deadline time.Time) (n int, err error) {
+func destroyMatching(
+	c *rtnetlink.Conn, kind socketKind, wanted map[netip.Addr][]int, deadline time.Time,
+) (n int, err error) {
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
 		found, err := listSockets(c, kind, family, wanted, deadline)
 		if errors.Is(err, unix.ENOENT) {
-			err = fmt.Errorf("this kernel does not list %s sockets (%s): %w", kind.name, kind.kconfig, errors.ErrUnsupported)
+			err = fmt.Errorf("this kernel does not list %s sockets (%s): %w",
+				kind.name, kind.kconfig, errors.ErrUnsupported)
 		}
 		if errors.Is(err, rtnetlink.ErrTooSlow) {
 			err = errTooSlow
@@ -187,7 +191,9 @@ const (
 // listSockets lists the sockets of one kind and address family whose local address is in wanted.
 // The kernel prefilters by networks that contain those addresses, so the host's other connections
 // cost little.
-func listSockets(c *rtnetlink.Conn, kind socketKind, family byte, wanted map[netip.Addr][]int, deadline time.Time) (found []socket, err error) {
+func listSockets(
+	c *rtnetlink.Conn, kind socketKind, family byte, wanted map[netip.Addr][]int, deadline time.Time,
+) (found []socket, err error) {
 	filter := buildDiagFilter(family, wanted)
 	if filter == nil {
 		return nil, nil
@@ -207,7 +213,9 @@ func listSockets(c *rtnetlink.Conn, kind socketKind, family byte, wanted map[net
 }
 
 // destroySockets terminates the given sockets and returns how many of them still existed.
-func destroySockets(c *rtnetlink.Conn, kind socketKind, family byte, found []socket, deadline time.Time) (n int, err error) {
+func destroySockets(
+	c *rtnetlink.Conn, kind socketKind, family byte, found []socket, deadline time.Time,
+) (n int, err error) {
 	// The deadline does not apply to a single batch, so that a process that is scheduled late still
 	// resets a few connections.
 	const batchSize = 128

@@ -52,7 +52,8 @@ func dial(t testing.TB, from *nstest.Host, l *net.TCPListener, addr netip.Addr) 
 	t.Helper()
 	var c client
 	from.Run(t, func() (err error) {
-		c.here, err = net.DialTimeout("tcp", netip.AddrPortFrom(addr, uint16(l.Addr().(*net.TCPAddr).Port)).String(), long)
+		c.here, err = net.DialTimeout("tcp", netip.AddrPortFrom(addr, uint16(l.Addr().(*net.TCPAddr).Port)).String(),
+			long)
 		return err
 	})
 	var err error
@@ -165,7 +166,8 @@ func TestCoveringNetworks(t *testing.T) {
 			t.Errorf("%s is in none of %v", a, nets)
 		}
 	}
-	if got := coveringNetworks([]netip.Addr{vip4.Addr(), vip6.Addr()}, 16); len(got) != 2 || !got[0].IsSingleIP() || !got[1].IsSingleIP() {
+	if got := coveringNetworks([]netip.Addr{vip4.Addr(), vip6.Addr()}, 16); len(got) != 2 || !got[0].IsSingleIP() ||
+		!got[1].IsSingleIP() {
 		t.Errorf("of two: %v", got)
 	}
 }

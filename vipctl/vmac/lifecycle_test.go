@@ -65,7 +65,10 @@ func TestVirtualMACErrorsAreActionable(t *testing.T) {
 			return err
 		}
 		for _, name := range []string{"port0", "mv0", "taken"} {
-			var dev netlink.Link = &netlink.Macvlan{LinkAttrs: netlink.LinkAttrs{Name: name, ParentIndex: eth0.Attrs().Index}, Mode: netlink.MACVLAN_MODE_BRIDGE}
+			var dev netlink.Link = &netlink.Macvlan{
+				LinkAttrs: netlink.LinkAttrs{Name: name, ParentIndex: eth0.Attrs().Index},
+				Mode:      netlink.MACVLAN_MODE_BRIDGE,
+			}
 			if name == "port0" {
 				dev = &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: name}, PeerName: "other0"}
 			}

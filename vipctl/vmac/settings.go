@@ -161,14 +161,15 @@ func (ds *Devices) disableIPv6(device string) error {
 func (ds *Devices) configureIPv6(device, forwarding string) error {
 	// Disable ARP replies: IPv4 is active even on an IPv6 virtual router's interface, which would
 	// otherwise reply for the parent's addresses.
-	return errors.Join(ds.setSysctl("ipv4", device, "arp_ignore", arpIgnoreAll), ds.setSysctls("ipv6", device, [][2]string{
-		// Do not derive a link-local address from the MAC address, because it would be the same on
-		// every node of the virtual router. This must come first, because the kernel generates the
-		// address as soon as IPv6 is enabled.
-		{"addr_gen_mode", "1"},
-		// Do not configure addresses from router advertisements either.
-		{"accept_ra", "0"},
-		{"forwarding", forwarding},
-		{"disable_ipv6", "0"},
-	}))
+	return errors.Join(ds.setSysctl("ipv4", device, "arp_ignore", arpIgnoreAll),
+		ds.setSysctls("ipv6", device, [][2]string{
+			// Do not derive a link-local address from the MAC address, because it would be the same on
+			// every node of the virtual router. This must come first, because the kernel generates the
+			// address as soon as IPv6 is enabled.
+			{"addr_gen_mode", "1"},
+			// Do not configure addresses from router advertisements either.
+			{"accept_ra", "0"},
+			{"forwarding", forwarding},
+			{"disable_ipv6", "0"},
+		}))
 }

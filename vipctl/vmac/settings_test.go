@@ -95,7 +95,8 @@ func TestParentSettingsAreRestored(t *testing.T) {
 			want("with virtual MACs", c.wantIgnore, c.wantAnnounce)
 			life := open(t, l.a) // a later one, that knows nothing
 			left, err := life.List("abc123")
-			if err != nil || len(left) != 3 || !slices.Contains(left, first) || !slices.Contains(left, second) || !slices.Contains(left, six) {
+			if err != nil || len(left) != 3 || !slices.Contains(left, first) || !slices.Contains(left, second) ||
+				!slices.Contains(left, six) {
 				t.Fatalf("Leftovers = %v, %v", left, err)
 			}
 			for _, v := range left {
@@ -133,7 +134,8 @@ func TestSettingsChangedMeanwhile(t *testing.T) {
 	link := ensure(t, l.ka, v.Device)
 	setting(t, l.a, conf("ipv4", link.Name, "rp_filter"), "1") // as udev would, by sysctl.d
 	setting(t, l.a, conf("ipv4", "eth0", "arp_announce"), "0")
-	must.Do(t, errors.Join(l.ka.Raise(v.Device), l.ka.kernel.AddAddresses([]vipctl.Address{{Link: link.Name, Prefix: v.vip}}, time.Minute)))
+	must.Do(t, errors.Join(l.ka.Raise(v.Device),
+		l.ka.kernel.AddAddresses([]vipctl.Address{{Link: link.Name, Prefix: v.vip}}, time.Minute)))
 	if !l.client.CanReach(t, v.vip.Addr(), long) {
 		t.Error("does not answer")
 	}

@@ -119,12 +119,15 @@ func ensure(t *testing.T, k *Devices, v Device) kernel.LinkInfo {
 func take(t *testing.T, k *Devices, v vmac) {
 	t.Helper()
 	l := ensure(t, k, v.Device)
-	must.Do(t, errors.Join(k.Raise(v.Device), k.kernel.AddAddresses([]vipctl.Address{{Link: l.Name, Prefix: v.vip}}, time.Minute), lan.Of(k.kernel).Announce(l.Name, []netip.Addr{v.vip.Addr()})))
+	must.Do(t, errors.Join(k.Raise(v.Device),
+		k.kernel.AddAddresses([]vipctl.Address{{Link: l.Name, Prefix: v.vip}}, time.Minute),
+		lan.Of(k.kernel).Announce(l.Name, []netip.Addr{v.vip.Addr()})))
 }
 
 func letGo(t *testing.T, k *Devices, v vmac) {
 	t.Helper()
-	must.Do(t, errors.Join(k.kernel.RemoveAddresses([]vipctl.Address{{Link: ensure(t, k, v.Device).Name, Prefix: v.vip}}), k.Lower(v.Device)))
+	must.Do(t, errors.Join(k.kernel.RemoveAddresses([]vipctl.Address{{Link: ensure(t, k, v.Device).Name,
+		Prefix: v.vip}}), k.Lower(v.Device)))
 }
 
 func TestVirtualMACAddress(t *testing.T) {
@@ -163,7 +166,8 @@ func TestVirtualMACAnswers(t *testing.T) {
 				}
 				conn := l.client.ListenPacket(t, "eth0")
 				mac := l.client.MAC(t, "eth0")
-				for addr, want := range map[netip.Addr]string{v.vip.Addr(): v.MAC().String(), own: l.a.MAC(t, "eth0").String()} {
+				for addr, want := range map[netip.Addr]string{v.vip.Addr(): v.MAC().String(),
+					own: l.a.MAC(t, "eth0").String()} {
 					if got := answers(t, conn, mac, addr); len(got) != 1 || got[0] != want {
 						t.Errorf("%v is answered for by %v, want %s", addr, got, want)
 					}
@@ -175,7 +179,8 @@ func TestVirtualMACAnswers(t *testing.T) {
 					t.Errorf("%v does not answer", v.vip.Addr())
 				}
 				nstest.WaitForFrame(t, conn, short, func(b []byte) bool {
-					if addr, sender, ok := vipctl.ParseConflict(b); ok && addr == v.vip.Addr() && sender.String() != v.MAC().String() {
+					if addr, sender, ok := vipctl.ParseConflict(b); ok && addr == v.vip.Addr() &&
+						sender.String() != v.MAC().String() {
 						t.Errorf("%v was told to be at %v", addr, sender)
 					}
 					return false
@@ -294,7 +299,8 @@ func TestFramesFromSameMACReachParent(t *testing.T) {
 		take(t, l.kb, v)
 		l.b.WaitForIPv6(t)
 		ensure(t, l.ka, v.Device)
-		_, mac, found, err := lan.Of(l.ka.kernel).Probe(t.Context(), "eth0", []netip.Addr{v.vip.Addr()}, 3, 50*time.Millisecond, long)
+		_, mac, found, err := lan.Of(l.ka.kernel).Probe(t.Context(), "eth0", []netip.Addr{v.vip.Addr()}, 3,
+			50*time.Millisecond, long)
 		if err != nil || !found || mac.String() != v.MAC().String() {
 			t.Errorf("Probe = %v, %v, %v, want %v", mac, found, err, v.MAC())
 		}
@@ -363,7 +369,8 @@ func TestVirtualMACLeavesRoutesAlone(t *testing.T) {
 func routes(t *testing.T, h *nstest.Host) (list []string) {
 	t.Helper()
 	h.Run(t, func() error {
-		all, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_MAIN}, netlink.RT_FILTER_TABLE)
+		all, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_MAIN},
+			netlink.RT_FILTER_TABLE)
 		if err != nil {
 			return err
 		}
@@ -382,7 +389,8 @@ func routes(t *testing.T, h *nstest.Host) (list []string) {
 
 func addrsOn(t *testing.T, k *Devices, index int) (list []netip.Prefix) {
 	t.Helper()
-	have := must.Get(k.kernel.Netlink().AddrList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: index}}, netlink.FAMILY_ALL))(t)
+	have := must.Get(k.kernel.Netlink().AddrList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: index}},
+		netlink.FAMILY_ALL))(t)
 	for _, a := range have {
 		addr, _ := netip.AddrFromSlice(a.IP)
 		bits, _ := a.Mask.Size()

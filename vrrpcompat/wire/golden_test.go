@@ -81,8 +81,14 @@ func TestCapturedPackets(t *testing.T) {
 				auth = "simple:" + string(bytes.TrimRight(a.Auth.Data[:], "\x00"))
 			}
 			for key, value := range map[string]any{
-				"version": a.Version, "vrid": a.VRID, "priority": a.Priority, "interval": uint16(a.Interval), "auth": auth,
-				"checksum": sum, "hops": p.HopLimit, "addresses": strings.Join(addrs, ","),
+				"version":   a.Version,
+				"vrid":      a.VRID,
+				"priority":  a.Priority,
+				"interval":  uint16(a.Interval),
+				"auth":      auth,
+				"checksum":  sum,
+				"hops":      p.HopLimit,
+				"addresses": strings.Join(addrs, ","),
 			} {
 				got[key] = fmt.Sprint(value)
 			}
@@ -113,7 +119,8 @@ func TestCapturedPacketsAreReceived(t *testing.T) {
 	sb := b.station(t, nil)
 	tap := a.tap(t)
 	mac := a.mac(t)
-	for _, name := range []string{"keepalived-v2-ipv4", "keepalived-v2-ipv4-ah", "keepalived-v3-ipv6", "frr-v3-ipv4", "frr-v3-ipv6"} {
+	for _, name := range []string{"keepalived-v2-ipv4", "keepalived-v2-ipv4-ah", "keepalived-v3-ipv6", "frr-v3-ipv4",
+		"frr-v3-ipv6"} {
 		c := capturedIn(t, "../testdata/golden/"+name+".txt")
 		f := forged{from: netip.AddrFrom4([4]byte{192, 0, 2, 99}), to: vrrpcompat.GroupIPv4}
 		if c.ip[0]>>4 == 6 {
@@ -140,8 +147,17 @@ func TestCapturedPacketsAreReceived(t *testing.T) {
 	}
 	// Another protocol behind an authentication header is not ours to hear.
 	c := capturedIn(t, "../testdata/golden/keepalived-v2-ipv4-ah.txt")
-	tap.send(t, forged{from: netip.AddrFrom4([4]byte{192, 0, 2, 99}), to: vrrpcompat.GroupIPv4, change: func([]byte) []byte { c.ip[20] = 6; return c.ip }}.frame(mac, nil))
-	tap.send(t, forged{from: netip.AddrFrom4([4]byte{192, 0, 2, 99}), to: vrrpcompat.GroupIPv4, hops: 255, payload: []byte{0x31, 77}}.frame(mac, nil))
+	tap.send(t, forged{
+		from:   netip.AddrFrom4([4]byte{192, 0, 2, 99}),
+		to:     vrrpcompat.GroupIPv4,
+		change: func([]byte) []byte { c.ip[20] = 6; return c.ip },
+	}.frame(mac, nil))
+	tap.send(t, forged{
+		from:    netip.AddrFrom4([4]byte{192, 0, 2, 99}),
+		to:      vrrpcompat.GroupIPv4,
+		hops:    255,
+		payload: []byte{0x31, 77},
+	}.frame(mac, nil))
 	if p := sb.next(t); p.VRID() != 77 {
 		t.Errorf("heard %+v first", p)
 	}

@@ -25,7 +25,8 @@ func retainLostAddrs(before, current []hostAddr, at time.Time, isVirtual isVirtu
 			continue
 		case !lost:
 			a.lostAt = at
-			if a.flags&unix.IFA_F_SECONDARY != 0 && a.prefix.Addr().Is4() && primaryIsVirtual(before[:i], a.prefix, isVirtual) {
+			if a.flags&unix.IFA_F_SECONDARY != 0 && a.prefix.Addr().Is4() &&
+				primaryIsVirtual(before[:i], a.prefix, isVirtual) {
 				// This is the host's own address, and was secondary only because a VIP was primary.
 				// Clear the flag so that it remains usable as a source.
 				a.flags &^= unix.IFA_F_SECONDARY

@@ -86,7 +86,8 @@ func (r Reason) String() string {
 	if r == 0 {
 		return "none"
 	}
-	return enum.Name(r, "reason", "ip-header", "fragment", "oversize", "ipsec-ah", "destination", "own", "own-address-spoofed",
+	return enum.Name(r, "reason", "ip-header", "fragment", "oversize", "ipsec-ah", "destination", "own",
+		"own-address-spoofed",
 		"multicast", "unicast", "not-a-peer")
 }
 

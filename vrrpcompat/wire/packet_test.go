@@ -145,7 +145,8 @@ func TestParse(t *testing.T) {
 				}
 				return
 			}
-			if p.Source != c.f.from || p.Destination != c.f.to || p.HopLimit != 255 || !bytes.Equal(p.Payload, payload) {
+			if p.Source != c.f.from || p.Destination != c.f.to || p.HopLimit != 255 ||
+				!bytes.Equal(p.Payload, payload) {
 				t.Errorf("parsed %+v", p)
 			}
 		})
@@ -173,11 +174,17 @@ func TestOversize(t *testing.T) {
 // FuzzParse checks that, for any input, the payload lies within the packet and has the length given
 // in the IP header.
 func FuzzParse(f *testing.F) {
-	four := forged{from: netip.MustParseAddr("192.0.2.2"), to: vrrpcompat.GroupIPv4, hops: 255, payload: []byte{0x31, 7}}
+	four := forged{
+		from:    netip.MustParseAddr("192.0.2.2"),
+		to:      vrrpcompat.GroupIPv4,
+		hops:    255,
+		payload: []byte{0x31, 7},
+	}
 	six := forged{from: netip.MustParseAddr("fe80::2"), to: vrrpcompat.GroupIPv6, hops: 255, payload: []byte{0x31, 7}}
 	f.Add(four.ip(), 0)
 	f.Add(six.ip(), 7)
-	four.payload, four.change, four.reSum = append([]byte{vrrpcompat.Protocol, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}, four.payload...), set(9, protocolAH), true
+	four.payload, four.change, four.reSum = append([]byte{vrrpcompat.Protocol, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0},
+		four.payload...), set(9, protocolAH), true
 	f.Add(four.ip(), 0)
 	f.Fuzz(func(t *testing.T, b []byte, more int) {
 		length := len(b) + max(0, more%9000)
@@ -197,7 +204,8 @@ func FuzzParse(f *testing.F) {
 			if reason == ReasonAH {
 				header += (int(b[header+1]) + 2) * 4
 			}
-			if vrrpcompat.FamilyOf(p.Source) != family || len(p.Payload) > vrrpcompat.MaxLen || header+len(p.Payload) > len(b) ||
+			if vrrpcompat.FamilyOf(p.Source) != family || len(p.Payload) > vrrpcompat.MaxLen ||
+				header+len(p.Payload) > len(b) ||
 				!bytes.Equal(p.Payload, b[header:header+len(p.Payload)]) {
 				t.Fatalf("%v: %+v of %x", family, p, b)
 			}
@@ -219,12 +227,15 @@ func TestAdmit(t *testing.T) {
 		hops  vrrpcompat.Hops
 	}{
 		{"multicast", Packet{Source: peer, Destination: vrrpcompat.GroupIPv4}, nil, 0, vrrpcompat.Hops{}},
-		{"multicast of a peer", Packet{Source: peer, Destination: vrrpcompat.GroupIPv4}, []Peer{{Addr: peer}}, ReasonMulticast, vrrpcompat.Hops{}},
+		{"multicast of a peer", Packet{Source: peer, Destination: vrrpcompat.GroupIPv4}, []Peer{{Addr: peer}},
+			ReasonMulticast, vrrpcompat.Hops{}},
 		{"unicast", Packet{Source: peer, Destination: us}, nil, ReasonUnicast, vrrpcompat.Hops{}},
 		{"of a peer", Packet{Source: peer, Destination: us}, []Peer{{Addr: other}, {Addr: peer}}, 0, any},
 		{"of a near peer", Packet{Source: peer, Destination: us}, []Peer{{Addr: peer, Hops: near}}, 0, near},
-		{"of a stranger", Packet{Source: other, Destination: us}, []Peer{{Addr: peer}}, ReasonNotPeer, vrrpcompat.Hops{}},
-		{"refused already", Packet{Source: peer, Destination: us, Reason: ReasonOwn}, []Peer{{Addr: peer}}, ReasonOwn, vrrpcompat.Hops{}},
+		{"of a stranger", Packet{Source: other, Destination: us}, []Peer{{Addr: peer}}, ReasonNotPeer,
+			vrrpcompat.Hops{}},
+		{"refused already", Packet{Source: peer, Destination: us, Reason: ReasonOwn}, []Peer{{Addr: peer}}, ReasonOwn,
+			vrrpcompat.Hops{}},
 	} {
 		c.p.Family = vrrpcompat.IPv4
 		c.p.HopLimit = 77
@@ -284,7 +295,8 @@ func TestRejectedPacketsAreDeliveredWithReason(t *testing.T) {
 				{"another group", forged{from: fromA, to: other}, macA, ReasonDestination},
 				{"to be forwarded", forged{from: fromA, to: elsewhere}, macA, ReasonDestination},
 				{"unicast", forged{from: fromA, to: fromB}, macA, 0},
-				{"damaged", forged{from: fromA, to: f.Group(), change: func(b []byte) []byte { b[0] ^= 0x10; return b }}, macA, ReasonIPHeader},
+				{"damaged", forged{from: fromA, to: f.Group(),
+					change: func(b []byte) []byte { b[0] ^= 0x10; return b }}, macA, ReasonIPHeader},
 			} {
 				c.f.hops = 255
 				c.f.payload = good
@@ -294,7 +306,8 @@ func TestRejectedPacketsAreDeliveredWithReason(t *testing.T) {
 				}
 			}
 			// What a promiscuous device sees of others' is nobody's business, and not counted.
-			tap.send(t, forged{from: fromA, to: fromB, hops: 255, payload: good}.frame(macA, net.HardwareAddr{2, 0, 0, 0, 0, 9}))
+			tap.send(t, forged{from: fromA, to: fromB, hops: 255, payload: good}.frame(macA,
+				net.HardwareAddr{2, 0, 0, 0, 0, 9}))
 			tap.send(t, forged{from: fromA, to: f.Group(), hops: 255, payload: good}.frame(macA, nil))
 			if got, _ := decoded(t, sb.next(t)); !same(got, advert(f)) {
 				t.Errorf("after the bad ones heard %+v", got)
@@ -321,9 +334,15 @@ func (h host) joins(t *testing.T, group netip.Addr) {
 		}
 		t.Cleanup(func() { syscall.Close(fd) })
 		if group.Is6() {
-			return unix.SetsockoptIPv6Mreq(fd, unix.IPPROTO_IPV6, unix.IPV6_JOIN_GROUP, &unix.IPv6Mreq{Multiaddr: group.As16(), Interface: uint32(ifi.Index)})
+			return unix.SetsockoptIPv6Mreq(fd, unix.IPPROTO_IPV6, unix.IPV6_JOIN_GROUP, &unix.IPv6Mreq{
+				Multiaddr: group.As16(),
+				Interface: uint32(ifi.Index),
+			})
 		}
-		return unix.SetsockoptIPMreqn(fd, unix.IPPROTO_IP, unix.IP_ADD_MEMBERSHIP, &unix.IPMreqn{Multiaddr: group.As4(), Ifindex: int32(ifi.Index)})
+		return unix.SetsockoptIPMreqn(fd, unix.IPPROTO_IP, unix.IP_ADD_MEMBERSHIP, &unix.IPMreqn{
+			Multiaddr: group.As4(),
+			Ifindex:   int32(ifi.Index),
+		})
 	}))
 }
 

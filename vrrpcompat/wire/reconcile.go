@@ -64,7 +64,12 @@ func (h *hostState) hasAddr(index int, a netip.Addr) bool {
 
 // readHostState reads the interfaces, addresses and IPv6 multicast memberships from the kernel.
 func (t *Transport) readHostState() (*hostState, error) {
-	h := &hostState{readAt: time.Now(), links: map[string]linkState{}, addrs: map[int][]hostAddr{}, macs: map[string]bool{}}
+	h := &hostState{
+		readAt: time.Now(),
+		links:  map[string]linkState{},
+		addrs:  map[int][]hostAddr{},
+		macs:   map[string]bool{},
+	}
 	links, err := rtnetlink.Dump("devices", t.nl.LinkList)
 	if err != nil {
 		return nil, err
@@ -75,7 +80,12 @@ func (t *Transport) readHostState() (*hostState, error) {
 	}
 	for _, l := range links {
 		a := l.Attrs()
-		state := linkState{index: a.Index, mtu: a.MTU, up: a.RawFlags&unix.IFF_UP != 0, carrier: a.RawFlags&unix.IFF_LOWER_UP != 0}
+		state := linkState{
+			index:   a.Index,
+			mtu:     a.MTU,
+			up:      a.RawFlags&unix.IFF_UP != 0,
+			carrier: a.RawFlags&unix.IFF_LOWER_UP != 0,
+		}
 		if bridges[a.MasterIndex] {
 			state.bridge = a.MasterIndex
 		}
@@ -84,15 +94,23 @@ func (t *Transport) readHostState() (*hostState, error) {
 			h.macs[string(a.HardwareAddr)] = true
 		}
 	}
-	addrs, err := rtnetlink.Dump("addresses", func() ([]netlink.Addr, error) { return t.nl.AddrList(nil, netlink.FAMILY_ALL) })
+	addrs, err := rtnetlink.Dump("addresses", func() ([]netlink.Addr, error) {
+		return t.nl.AddrList(nil, netlink.FAMILY_ALL)
+	})
 	if err != nil {
 		return nil, err
 	}
 	for _, a := range addrs {
-		h.addrs[a.LinkIndex] = append(h.addrs[a.LinkIndex], hostAddr{prefix: rtnetlink.PrefixOf(a.IPNet), flags: a.Flags})
+		h.addrs[a.LinkIndex] = append(h.addrs[a.LinkIndex], hostAddr{
+			prefix: rtnetlink.PrefixOf(a.IPNet),
+			flags:  a.Flags,
+		})
 	}
 	var text []byte
-	if err := t.opts.In(func() (err error) { text, err = os.ReadFile("/proc/thread-self/net/igmp6"); return err }); err == nil {
+	if err := t.opts.In(func() (err error) {
+		text, err = os.ReadFile("/proc/thread-self/net/igmp6")
+		return err
+	}); err == nil {
 		h.joinedIPv6 = parseGroupMembers(string(text))
 	}
 	return h, nil
@@ -234,8 +252,11 @@ const (
 func (t *Transport) watchKernel(ctx context.Context) error {
 	changed := syncx.NewSignal()
 	follower := rtnetlink.Subscriber{
-		In: t.opts.In, Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
-		Filter: rtnetlink.IgnoreManagedAddresses(), Look: t.reconcile, Every: pollInterval,
+		In:     t.opts.In,
+		Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
+		Filter: rtnetlink.IgnoreManagedAddresses(),
+		Look:   t.reconcile,
+		Every:  pollInterval,
 		Hear: func(m syscall.NetlinkMessage) error {
 			if t.isRelevant(m) {
 				changed.Notify()

@@ -200,7 +200,8 @@ func TestSourceIsFollowed(t *testing.T) {
 	ip("add", vip.String()+"/24", "dev", a.ifname, "valid_lft", "60", "preferred_lft", "60")
 	ip("del", "192.0.2.1/24", "dev", a.ifname)
 	told("invalid IP") // the virtual one is all that is left
-	if err := sa.say(advert(vrrpcompat.IPv4)); err == nil || !strings.Contains(err.Error(), "192.0.2.100 is a virtual address") {
+	if err := sa.say(advert(vrrpcompat.IPv4)); err == nil ||
+		!strings.Contains(err.Error(), "192.0.2.100 is a virtual address") {
 		t.Errorf("sent from a virtual address: %v", err)
 	}
 	ip("add", "192.0.2.3/24", "dev", a.ifname) // now secondary to the virtual one

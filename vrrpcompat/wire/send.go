@@ -56,7 +56,8 @@ type Encode func(dst []byte, from, to netip.Addr) ([]byte, error)
 // source address changed, the next message already uses the new one.
 func (t *Transport) Send(p Path, messages ...Encode) error {
 	if p.Family != vrrpcompat.IPv4 && p.Family != vrrpcompat.IPv6 {
-		return fmt.Errorf("send vrrp on %s: %v is neither %v nor %v", p.Device, p.Family, vrrpcompat.IPv4, vrrpcompat.IPv6)
+		return fmt.Errorf("send vrrp on %s: %v is neither %v nor %v",
+			p.Device, p.Family, vrrpcompat.IPv4, vrrpcompat.IPv6)
 	}
 	key := senderKey{via: p.Device, family: p.Family, hops: vrrpcompat.HopLimit}
 	if len(p.Peers) == 0 {
@@ -96,7 +97,8 @@ func (t *Transport) sendTo(p Path, key senderKey, to netip.Addr, messages []Enco
 // suggestsStaleState reports whether a send error may be due to a changed interface or source
 // address.
 func suggestsStaleState(err error) bool {
-	for _, e := range []error{unix.ENODEV, unix.ENXIO, unix.EINVAL, unix.EADDRNOTAVAIL, unix.ENETUNREACH, net.ErrClosed} {
+	for _, e := range []error{unix.ENODEV, unix.ENXIO, unix.EINVAL, unix.EADDRNOTAVAIL, unix.ENETUNREACH,
+		net.ErrClosed} {
 		if errors.Is(err, e) {
 			return true
 		}
@@ -236,16 +238,22 @@ func configureSocket(fd int, key senderKey) error {
 	level := unix.SOL_IP
 	nonLocalOption := unix.IP_TRANSPARENT
 	options := map[int]int{
-		unix.IP_MTU_DISCOVER: unix.IP_PMTUDISC_INTERFACE, unix.IP_MULTICAST_TTL: vrrpcompat.HopLimit, unix.IP_TTL: int(key.hops),
-		unix.IP_MULTICAST_LOOP: 0, unix.IP_TOS: internetControl,
+		unix.IP_MTU_DISCOVER:   unix.IP_PMTUDISC_INTERFACE,
+		unix.IP_MULTICAST_TTL:  vrrpcompat.HopLimit,
+		unix.IP_TTL:            int(key.hops),
+		unix.IP_MULTICAST_LOOP: 0,
+		unix.IP_TOS:            internetControl,
 	}
 	// IPV6_FREEBIND permits another interface's link-local source.
 	if key.family == vrrpcompat.IPv6 {
 		level = unix.SOL_IPV6
 		nonLocalOption = unix.IPV6_FREEBIND
 		options = map[int]int{
-			unix.IPV6_MTU_DISCOVER: unix.IPV6_PMTUDISC_INTERFACE, unix.IPV6_MULTICAST_HOPS: vrrpcompat.HopLimit, unix.IPV6_UNICAST_HOPS: int(key.hops),
-			unix.IPV6_MULTICAST_LOOP: 0, unix.IPV6_TCLASS: internetControl,
+			unix.IPV6_MTU_DISCOVER:   unix.IPV6_PMTUDISC_INTERFACE,
+			unix.IPV6_MULTICAST_HOPS: vrrpcompat.HopLimit,
+			unix.IPV6_UNICAST_HOPS:   int(key.hops),
+			unix.IPV6_MULTICAST_LOOP: 0,
+			unix.IPV6_TCLASS:         internetControl,
 		}
 	}
 	if key.nonLocalSource {
@@ -283,7 +291,8 @@ func (s *sender) send(b []byte, source, to netip.Addr) error {
 		err = os.NewSyscallError("sendmsg", inner)
 	}
 	if err != nil {
-		return fmt.Errorf("send advert on %s from %v to %v: %w%s", s.key.via, source, to, err, s.errorHint(err, len(b), source))
+		return fmt.Errorf("send advert on %s from %v to %v: %w%s",
+			s.key.via, source, to, err, s.errorHint(err, len(b), source))
 	}
 	return nil
 }
@@ -292,11 +301,15 @@ func (s *sender) send(b []byte, source, to netip.Addr) error {
 func (s *sender) errorHint(err error, length int, source netip.Addr) string {
 	switch {
 	case errors.Is(err, unix.ENOBUFS), errors.Is(err, unix.EAGAIN):
-		return fmt.Sprintf(" (the socket buffer is full, or the fence dropped it: %s is not accepting packets; this advert is lost)", s.key.via)
+		return fmt.Sprintf(" (the socket buffer is full, or the fence dropped it: %s is not accepting packets; this advert is lost)",
+			s.key.via)
 	case errors.Is(err, unix.EMSGSIZE):
-		return fmt.Sprintf(" (%d bytes plus the IP header exceed the MTU; move some of the virtual addresses to another VRID)", length)
-	case errors.Is(err, unix.EINVAL), errors.Is(err, unix.EADDRNOTAVAIL), errors.Is(err, unix.ENETUNREACH), errors.Is(err, unix.ENETDOWN):
-		return fmt.Sprintf(" (check that %s is up, and that %v is configured on it and has passed duplicate address detection)", s.key.via, source)
+		return fmt.Sprintf(" (%d bytes plus the IP header exceed the MTU; move some of the virtual addresses to another VRID)",
+			length)
+	case errors.Is(err, unix.EINVAL), errors.Is(err, unix.EADDRNOTAVAIL), errors.Is(err, unix.ENETUNREACH),
+		errors.Is(err, unix.ENETDOWN):
+		return fmt.Sprintf(" (check that %s is up, and that %v is configured on it and has passed duplicate address detection)",
+			s.key.via, source)
 	case errors.Is(err, unix.ENODEV), errors.Is(err, unix.ENXIO):
 		return fmt.Sprintf(" (%s was deleted)", s.key.via)
 	case errors.Is(err, unix.EPERM):

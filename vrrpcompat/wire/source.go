@@ -36,7 +36,9 @@ func (t *Transport) Source(device string, family vrrpcompat.Family, to netip.Add
 // sourceWithRefresh is like Source, and also reports whether the address is non-local: recently
 // lost, or a link-local address of another interface. If the cached host state has no usable
 // address, it refreshes the state and retries.
-func (t *Transport) sourceWithRefresh(device string, family vrrpcompat.Family, to netip.Addr) (source netip.Addr, nonLocal bool, err error) {
+func (t *Transport) sourceWithRefresh(
+	device string, family vrrpcompat.Family, to netip.Addr,
+) (source netip.Addr, nonLocal bool, err error) {
 	source, nonLocal, err = t.cachedSource(device, family, to)
 	if err == nil || !t.refresh() {
 		return source, nonLocal, err
@@ -44,9 +46,12 @@ func (t *Transport) sourceWithRefresh(device string, family vrrpcompat.Family, t
 	return t.cachedSource(device, family, to)
 }
 
-func (t *Transport) cachedSource(device string, family vrrpcompat.Family, to netip.Addr) (source netip.Addr, nonLocal bool, err error) {
+func (t *Transport) cachedSource(
+	device string, family vrrpcompat.Family, to netip.Addr,
+) (source netip.Addr, nonLocal bool, err error) {
 	if family != vrrpcompat.FamilyOf(to) || family == 0 {
-		return source, false, fmt.Errorf("find source address on %s: the destination %v is not of family %v", device, to, family)
+		return source, false, fmt.Errorf("find source address on %s: the destination %v is not of family %v",
+			device, to, family)
 	}
 	host := t.host.Load()
 	link, ok := host.links[device]
@@ -72,7 +77,9 @@ type isVirtualFunc = func(netip.Addr) bool
 
 // chooseSource picks a source address from addrs, which must be in the kernel's order, with primary
 // IPv4 addresses before their secondaries. If none is usable, problem explains why.
-func chooseSource(addrs []hostAddr, family vrrpcompat.Family, to netip.Addr, isVirtual isVirtualFunc) (best netip.Addr, problem string) {
+func chooseSource(
+	addrs []hostAddr, family vrrpcompat.Family, to netip.Addr, isVirtual isVirtualFunc,
+) (best netip.Addr, problem string) {
 	// Address ranks, from worst to best. The best rank needs a subnet that contains the
 	// destination, so it never applies to multicast.
 	const rankLost, rankSecondary, rankPrimary, rankSameSubnet = 1, 2, 3, 4

@@ -38,7 +38,8 @@ func TestUnicast(t *testing.T) {
 					hops = 255
 				}
 				if got.Source != us || got.Destination != them || got.HopLimit != int(hops) {
-					t.Errorf("heard from %v to %v with hop limit %d, want %d", got.Source, got.Destination, got.HopLimit, hops)
+					t.Errorf("heard from %v to %v with hop limit %d, want %d",
+						got.Source, got.Destination, got.HopLimit, hops)
 				}
 				if m, _ := decoded(t, got, Peer{Addr: us}); !same(m, advert(f)) {
 					t.Errorf("heard %+v", m)
@@ -124,7 +125,8 @@ func TestVia(t *testing.T) {
 	t.Parallel()
 	a, b := newHosts(t)
 	const vmac = "00:00:5e:00:01:33"
-	run(t, "ip", "-n", a.netns, "link", "add", "link", a.ifname, "name", "vm", "address", vmac, "type", "macvlan", "mode", "bridge")
+	run(t, "ip", "-n", a.netns, "link", "add", "link", a.ifname, "name", "vm", "address", vmac, "type", "macvlan",
+		"mode", "bridge")
 	run(t, "ip", "-n", a.netns, "link", "set", "vm", "addrgenmode", "none", "up")
 	sa := a.station(t, nil)
 	sb := b.station(t, nil)
@@ -134,12 +136,14 @@ func TestVia(t *testing.T) {
 			p.Via = "vm"
 			must.Do(t, sa.Send(p, encoding(advert(f), vrrpcompat.PseudoHeader)))
 			got := sb.next(t)
-			if m, _ := decoded(t, got); !same(m, advert(f)) || got.MAC.String() != vmac || got.Source != a.source(t, f) {
+			if m, _ := decoded(t, got); !same(m, advert(f)) || got.MAC.String() != vmac ||
+				got.Source != a.source(t, f) {
 				t.Errorf("heard %+v from %v, %v", m, got.Source, got.MAC)
 			}
 			// Another router has the same virtual MAC, and is heard.
 			hw := must.Get(net.ParseMAC(vmac))(t)
-			b.tap(t).send(t, forged{from: b.source(t, f), to: f.Group(), hops: 255, payload: got.Payload}.frame(hw, nil))
+			b.tap(t).send(t, forged{from: b.source(t, f), to: f.Group(), hops: 255, payload: got.Payload}.frame(hw,
+				nil))
 			if got := sa.next(t); got.Reason != 0 || got.MAC.String() != vmac || got.Source != b.source(t, f) {
 				t.Errorf("refused: %+v", got)
 			}
@@ -147,12 +151,15 @@ func TestVia(t *testing.T) {
 	}
 	// Made again, as it is at each takeover.
 	run(t, "ip", "-n", a.netns, "link", "del", "vm")
-	run(t, "ip", "-n", a.netns, "link", "add", "link", a.ifname, "name", "vm", "address", vmac, "type", "macvlan", "mode", "bridge")
+	run(t, "ip", "-n", a.netns, "link", "add", "link", a.ifname, "name", "vm", "address", vmac, "type", "macvlan",
+		"mode", "bridge")
 	run(t, "ip", "-n", a.netns, "link", "set", "vm", "addrgenmode", "none", "up")
 	for _, f := range families {
 		p := a.path(f)
 		p.Via = "vm"
-		waitFor(t, "an advert via the new device", func() error { return sa.Send(p, encoding(advert(f), vrrpcompat.PseudoHeader)) })
+		waitFor(t, "an advert via the new device", func() error {
+			return sa.Send(p, encoding(advert(f), vrrpcompat.PseudoHeader))
+		})
 		if got := sb.next(t); got.MAC.String() != vmac {
 			t.Errorf("heard from %v, want %s", got.MAC, vmac)
 		}

@@ -100,8 +100,14 @@ func New(opts Options) (*Transport, error) {
 	if opts.In == nil {
 		opts.In = func(f func() error) error { return f() }
 	}
-	t := &Transport{opts: opts, listeners: map[portKey]*listener{}, peers: map[portKey][]netip.Addr{}, listenErrs: map[portKey]error{},
-		senders: map[senderKey]*sender{}, sourcesDirty: syncx.NewSignal()}
+	t := &Transport{
+		opts:         opts,
+		listeners:    map[portKey]*listener{},
+		peers:        map[portKey][]netip.Addr{},
+		listenErrs:   map[portKey]error{},
+		senders:      map[senderKey]*sender{},
+		sourcesDirty: syncx.NewSignal(),
+	}
 	err := opts.In(func() (err error) {
 		t.nl, err = netlink.NewHandle(unix.NETLINK_ROUTE)
 		return err
@@ -121,7 +127,8 @@ func New(opts Options) (*Transport, error) {
 // Run retries it whenever the interface changes.
 func (t *Transport) Listen(device string, family vrrpcompat.Family) error {
 	if family != vrrpcompat.IPv4 && family != vrrpcompat.IPv6 {
-		return fmt.Errorf("listen for vrrp on %s: %v is neither %v nor %v", device, family, vrrpcompat.IPv4, vrrpcompat.IPv6)
+		return fmt.Errorf("listen for vrrp on %s: %v is neither %v nor %v",
+			device, family, vrrpcompat.IPv4, vrrpcompat.IPv6)
 	}
 	key := portKey{device, family}
 	t.mu.Lock()

@@ -16,7 +16,10 @@ const LoopbackDevice = "lo"
 
 // Without returns the resources that are in r but not in o.
 func (r Resources) Without(o Resources) Resources {
-	return Resources{Addrs: slicesx.Difference(r.Addrs, o.Addrs), RoutesAndRules: slicesx.Difference(r.RoutesAndRules, o.RoutesAndRules)}
+	return Resources{
+		Addrs:          slicesx.Difference(r.Addrs, o.Addrs),
+		RoutesAndRules: slicesx.Difference(r.RoutesAndRules, o.RoutesAndRules),
+	}
 }
 
 // IsEmpty reports whether r contains no addresses, routes or rules.
@@ -47,7 +50,9 @@ func AdvertisedAddrs(def fsm.Group, addrs []vipctl.Address) []vipctl.Address {
 	if len(def.Specs) == 0 {
 		return addrs
 	}
-	return slices.DeleteFunc(slices.Clone(addrs), func(p vipctl.Address) bool { return def.Specs[p.Prefix.Addr()].Unadvertised })
+	return slices.DeleteFunc(slices.Clone(addrs), func(p vipctl.Address) bool {
+		return def.Specs[p.Prefix.Addr()].Unadvertised
+	})
 }
 
 // PlainAddrs returns the IP addresses without interface or zone.
@@ -84,7 +89,8 @@ func IfFuture(now, at election.Instant) election.Instant {
 // the new settings.
 func PartitionAddrs(addrs []vipctl.Address, def fsm.Group) (kept, removed []vipctl.Address) {
 	for _, p := range addrs {
-		if spec := AddressOnLink(def, p.Link, p.Prefix).Spec; slices.Contains(def.Addresses, p.Prefix) && spec.Interface == p.Spec.Interface {
+		if spec := AddressOnLink(def, p.Link, p.Prefix).Spec; slices.Contains(def.Addresses, p.Prefix) &&
+			spec.Interface == p.Spec.Interface {
 			p.Spec = spec
 			kept = append(kept, p)
 		} else {
@@ -101,7 +107,10 @@ func PartitionAddrs(addrs []vipctl.Address, def fsm.Group) (kept, removed []vipc
 func OtherNodeOwnsAny(st *fsm.State, self fsm.InstanceID, addrs []vipctl.Address) bool {
 	return slices.ContainsFunc(st.Document.Groups, func(o fsm.Group) bool {
 		owner := st.Assignments[o.Name].Owner
-		return !owner.IsZero() && owner != self && slices.ContainsFunc(addrs, func(p vipctl.Address) bool { return slices.Contains(o.Addrs(), p.Prefix.Addr()) })
+		return !owner.IsZero() && owner != self &&
+			slices.ContainsFunc(addrs, func(p vipctl.Address) bool {
+				return slices.Contains(o.Addrs(), p.Prefix.Addr())
+			})
 	})
 }
 

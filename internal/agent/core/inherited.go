@@ -38,7 +38,9 @@ func RestartUnnoticed(inherited []InheritedAddr, now election.Instant) bool {
 //quorate:rule adopt-only-intact-group
 func InheritedInPlace(addrs []vipctl.Address, left []InheritedAddr) bool {
 	return !slices.ContainsFunc(addrs, func(p vipctl.Address) bool {
-		return !slices.ContainsFunc(left, func(l InheritedAddr) bool { return l.Addr.Link == p.Link && l.Addr.Prefix == p.Prefix })
+		return !slices.ContainsFunc(left, func(l InheritedAddr) bool {
+			return l.Addr.Link == p.Link && l.Addr.Prefix == p.Prefix
+		})
 	})
 }
 

@@ -53,8 +53,11 @@ next:
 // password apply only to IPv4.
 func newVirtualRouter(v fsm.VRRP, addr netip.Addr) (r vrrpcompat.Virtual, err error) {
 	r = vrrpcompat.Virtual{
-		VRID: vrrpcompat.VRID(v.ID), Family: vrrpcompat.FamilyOf(addr), Version: vrrpcompat.Version(v.Version),
-		AlsoV2: v.AlsoV2 && addr.Is4(), Addresses: []netip.Addr{addr},
+		VRID:      vrrpcompat.VRID(v.ID),
+		Family:    vrrpcompat.FamilyOf(addr),
+		Version:   vrrpcompat.Version(v.Version),
+		AlsoV2:    v.AlsoV2 && addr.Is4(),
+		Addresses: []netip.Addr{addr},
 	}
 	r.Interval, err = vrrpcompat.IntervalOf(r.Version, v.Interval)
 	if err == nil && v.Password != "" && addr.Is4() {
@@ -65,8 +68,10 @@ func newVirtualRouter(v fsm.VRRP, addr netip.Addr) (r vrrpcompat.Virtual, err er
 
 // SameVRRP reports whether two VRRP configurations are equal.
 func SameVRRP(a, b fsm.VRRP) bool {
-	return a.ID == b.ID && a.Version == b.Version && a.AlsoV2 == b.AlsoV2 && a.Priority == b.Priority && a.Interval == b.Interval &&
-		a.Checksum == b.Checksum && a.Password == b.Password && a.Outranked == b.Outranked && slices.Equal(a.Unicast, b.Unicast)
+	return a.ID == b.ID && a.Version == b.Version && a.AlsoV2 == b.AlsoV2 && a.Priority == b.Priority &&
+		a.Interval == b.Interval &&
+		a.Checksum == b.Checksum && a.Password == b.Password && a.Outranked == b.Outranked &&
+		slices.Equal(a.Unicast, b.Unicast)
 }
 
 // RouterAddrs returns the subset of addrs that belongs to the virtual router.

@@ -54,7 +54,8 @@ func (n *session) dial(ctx context.Context) (*conn, error) {
 	d.Control = func(_, _ string, raw syscall.RawConn) error {
 		var failed error
 		err := raw.Control(func(fd uintptr) {
-			failed = errors.Join(setTTLAndDSCP(int(fd), n.neighbor.Is4()), setMD5Key(int(fd), n.neighbor, n.speaker.cfg.Password))
+			failed = errors.Join(setTTLAndDSCP(int(fd), n.neighbor.Is4()),
+				setMD5Key(int(fd), n.neighbor, n.speaker.cfg.Password))
 		})
 		return errors.Join(err, failed)
 	}
@@ -203,13 +204,15 @@ func (c *conn) handshake(ctx context.Context, cfg Config, restarted bool) (p pee
 	f := addressFamily(c.local.Is4())
 	caps := []bgp.ParameterCapabilityInterface{
 		bgp.NewCapMultiProtocol(f), bgp.NewCapFourOctetASNumber(cfg.AS), bgp.NewCapRouteRefresh(),
-		bgp.NewCapGracefulRestart(restarted, false, uint16(restartTime/time.Second), []*bgp.CapGracefulRestartTuple{bgp.NewCapGracefulRestartTuple(f, true)}),
+		bgp.NewCapGracefulRestart(restarted, false, uint16(restartTime/time.Second),
+			[]*bgp.CapGracefulRestartTuple{bgp.NewCapGracefulRestartTuple(f, true)}),
 	}
 	as2 := uint16(asTrans)
 	if cfg.AS < 1<<16 {
 		as2 = uint16(cfg.AS)
 	}
-	openMsg, err := bgp.NewBGPOpenMessage(as2, uint16(HoldTime/time.Second), routerID(cfg.Address), []bgp.OptionParameterInterface{bgp.NewOptionParameterCapability(caps)})
+	openMsg, err := bgp.NewBGPOpenMessage(as2, uint16(HoldTime/time.Second), routerID(cfg.Address),
+		[]bgp.OptionParameterInterface{bgp.NewOptionParameterCapability(caps)})
 	if err != nil {
 		return p, err
 	}
@@ -224,7 +227,8 @@ func (c *conn) handshake(ctx context.Context, cfg Config, restarted bool) (p pee
 		return p, fmt.Errorf("no OPEN received from the neighbour: %w", err)
 	}
 	if kind != bgp.BGP_MSG_OPEN {
-		return p, bgp.NewMessageError(bgp.BGP_ERROR_FSM_ERROR, bgp.BGP_ERROR_SUB_RECEIVE_UNEXPECTED_MESSAGE_IN_OPENSENT_STATE, nil,
+		return p, bgp.NewMessageError(bgp.BGP_ERROR_FSM_ERROR,
+			bgp.BGP_ERROR_SUB_RECEIVE_UNEXPECTED_MESSAGE_IN_OPENSENT_STATE, nil,
 			fmt.Sprintf("the neighbour's first message has type %d, want OPEN", kind))
 	}
 	p, err = parseOpen(body, f)
@@ -233,7 +237,8 @@ func (c *conn) handshake(ctx context.Context, cfg Config, restarted bool) (p pee
 		return p, err
 	case p.as == cfg.AS:
 		return p, bgp.NewMessageError(bgp.BGP_ERROR_OPEN_MESSAGE_ERROR, bgp.BGP_ERROR_SUB_BAD_PEER_AS, nil,
-			fmt.Sprintf("the neighbour is in the same AS %d, but eBGP is required: use a different AS for the hosts, such as 64512", p.as))
+			fmt.Sprintf("the neighbour is in the same AS %d, but eBGP is required: use a different AS for the hosts, such as 64512",
+				p.as))
 	}
 	if err := c.sendKeepalive(); err != nil {
 		return p, c.preferNotification(err)
@@ -264,7 +269,8 @@ func (c *conn) read() (kind uint8, body []byte, err error) {
 	}
 	n := int(binary.BigEndian.Uint16(head[16:]))
 	if !bytes.Equal(head[:16], marker) || n < len(head) || n > bgp.BGP_MAX_MESSAGE_LENGTH {
-		return 0, nil, bgp.NewMessageError(bgp.BGP_ERROR_MESSAGE_HEADER_ERROR, bgp.BGP_ERROR_SUB_CONNECTION_NOT_SYNCHRONIZED, nil, "the neighbour sent a message that is not BGP")
+		return 0, nil, bgp.NewMessageError(bgp.BGP_ERROR_MESSAGE_HEADER_ERROR,
+			bgp.BGP_ERROR_SUB_CONNECTION_NOT_SYNCHRONIZED, nil, "the neighbour sent a message that is not BGP")
 	}
 	body = make([]byte, n-len(head))
 	if _, err := io.ReadFull(c, body); err != nil {
@@ -305,14 +311,16 @@ func (c *conn) readLoop(hold time.Duration, resend syncx.Signal, query *atomic.P
 		kind, body, err := c.read()
 		if err != nil {
 			if t := net.Error(nil); errors.As(err, &t) && t.Timeout() {
-				return bgp.NewMessageError(bgp.BGP_ERROR_HOLD_TIMER_EXPIRED, 0, nil, fmt.Sprintf("hold timer expired: nothing received for %s", hold))
+				return bgp.NewMessageError(bgp.BGP_ERROR_HOLD_TIMER_EXPIRED, 0, nil,
+					fmt.Sprintf("hold timer expired: nothing received for %s", hold))
 			}
 			return err
 		}
 		if q := query.Load(); q != nil && kind == bgp.BGP_MSG_UPDATE {
 			q.handleUpdate(body)
 		}
-		if kind == bgp.BGP_MSG_ROUTE_REFRESH && len(body) == 4 && bgp.NewFamily(binary.BigEndian.Uint16(body), body[3]) == localFamily {
+		if kind == bgp.BGP_MSG_ROUTE_REFRESH && len(body) == 4 &&
+			bgp.NewFamily(binary.BigEndian.Uint16(body), body[3]) == localFamily {
 			resend.Notify()
 		}
 	}
@@ -373,7 +381,8 @@ func newUpdate(as uint32, nextHop netip.Addr, pathLen int, addrs []netip.Addr) (
 		return nil, err
 	}
 	path := bgp.NewAs4PathParam(bgp.BGP_ASPATH_ATTR_TYPE_SEQ, slices.Repeat([]uint32{as}, max(1, pathLen)))
-	attrs := []bgp.PathAttributeInterface{bgp.NewPathAttributeOrigin(bgp.BGP_ORIGIN_ATTR_TYPE_IGP), bgp.NewPathAttributeAsPath([]bgp.AsPathParamInterface{path})}
+	attrs := []bgp.PathAttributeInterface{bgp.NewPathAttributeOrigin(bgp.BGP_ORIGIN_ATTR_TYPE_IGP),
+		bgp.NewPathAttributeAsPath([]bgp.AsPathParamInterface{path})}
 	if nextHop.Is4() {
 		hop, err := bgp.NewPathAttributeNextHop(nextHop)
 		if err != nil {

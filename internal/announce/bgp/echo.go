@@ -150,7 +150,8 @@ func echoFilter(protocol, port uint32) []bpf.RawInstruction {
 func echoPacket(from, to netip.Addr, payload []byte) []byte {
 	be := binary.BigEndian
 	size := 8 + len(payload)
-	datagram := be.AppendUint16(be.AppendUint16(be.AppendUint16(be.AppendUint16(nil, echoPort), echoPort), uint16(size)), 0)
+	datagram := be.AppendUint16(be.AppendUint16(be.AppendUint16(be.AppendUint16(nil, echoPort), echoPort),
+		uint16(size)), 0)
 	addrs := slices.Concat(from.AsSlice(), to.AsSlice())
 	datagram = append(datagram, payload...)
 	// A computed checksum of zero is sent as all ones, because zero means "no checksum" (RFC 768),

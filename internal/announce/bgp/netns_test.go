@@ -58,7 +58,8 @@ ip addr add fe80::3/64 dev up3 nodad; ip route add 2001:db8:3::/64 dev up3`)
 			{"ip addr add 2001:db8:3::1/64 dev up3 nodad", "2001:db8:3::254", ""},
 		} {
 			do(tt.before)
-			from, err := (&session{speaker: s, neighbor: netip.MustParseAddr(tt.to)}).sourceAddr(net.JoinHostPort(tt.to, "179"))
+			from, err := (&session{speaker: s, neighbor: netip.MustParseAddr(tt.to)}).sourceAddr(net.JoinHostPort(tt.to,
+				"179"))
 			got := ""
 			if from.IsValid() {
 				got = from.String()
@@ -76,8 +77,13 @@ ip addr add fe80::3/64 dev up3 nodad; ip route add 2001:db8:3::/64 dev up3`)
 // TestConfiguredSource checks that a configured source address is used unless it is a VIP. This is
 // checked at run time, because the node's file may not list all of the cluster's groups.
 func TestConfiguredSource(t *testing.T) {
-	s := New(Config{IsVirtual: virtual, Source: []netip.Addr{netip.MustParseAddr("127.0.0.9"), netip.MustParseAddr("2001:db8:99::1")}})
-	if a, err := (&session{speaker: s, neighbor: netip.MustParseAddr("127.0.0.1")}).sourceAddr("127.0.0.1:179"); err != nil || a.String() != "127.0.0.9" {
+	s := New(Config{
+		IsVirtual: virtual,
+		Source:    []netip.Addr{netip.MustParseAddr("127.0.0.9"), netip.MustParseAddr("2001:db8:99::1")},
+	})
+	if a, err := (&session{speaker: s,
+		neighbor: netip.MustParseAddr("127.0.0.1")}).sourceAddr("127.0.0.1:179"); err != nil ||
+		a.String() != "127.0.0.9" {
 		t.Errorf("to an IPv4 neighbour it speaks from %v (%v)", a, err)
 	}
 	if a, err := (&session{speaker: s, neighbor: netip.MustParseAddr("::1")}).sourceAddr("[::1]:179"); err == nil {
@@ -98,12 +104,16 @@ func TestEcho(t *testing.T) {
 		on := func(script string) { do(fmt.Sprintf("nsenter -t %d -n sh -ec '%s'", leaf.Process.Pid, script)) }
 		do(fmt.Sprintf(`until [ "$(readlink /proc/%[1]d/ns/net)" != "$(readlink /proc/self/ns/net)" ]; do sleep 0.01; done
 ip link set lo up; ip link add eth0 type veth peer name leaf address 02:00:00:00:00:fe; ip link set leaf netns %[1]d; ip link set eth0 up
-ip addr add 10.0.1.1/24 dev eth0; ip addr add 2001:db8:1::1/64 dev eth0 nodad; ip addr add 10.99.0.1/32 dev lo; ip addr add 2001:db8:99::1/128 dev lo nodad`, leaf.Process.Pid))
+ip addr add 10.0.1.1/24 dev eth0; ip addr add 2001:db8:1::1/64 dev eth0 nodad; ip addr add 10.99.0.1/32 dev lo; ip addr add 2001:db8:99::1/128 dev lo nodad`,
+			leaf.Process.Pid))
 		on(`ip link set leaf up; ip addr add 10.0.1.254/24 dev leaf; ip addr add 2001:db8:1::254/64 dev leaf nodad
 ip route add 10.99.0.1 via 10.0.1.1; ip route add 2001:db8:99::1 via 2001:db8:1::1`)
 		do("for a in 10.0.1.254 2001:db8:1::254; do ip neigh replace $a lladdr 02:00:00:00:00:fe dev eth0; done") // as the session has done
 		s := New(Config{})
-		s.Announce("web", Route{[]netip.Addr{netip.MustParseAddr("10.99.0.1"), netip.MustParseAddr("2001:db8:99::1")}, 4})
+		s.Announce("web", Route{
+			[]netip.Addr{netip.MustParseAddr("10.99.0.1"), netip.MustParseAddr("2001:db8:99::1")},
+			4,
+		})
 		const forwarding = "/proc/sys/net/ipv4/ip_forward /proc/sys/net/ipv6/conf/all/forwarding"
 		for _, tt := range []struct {
 			what, before string
@@ -114,12 +124,19 @@ ip route add 10.99.0.1 via 10.0.1.1; ip route add 2001:db8:99::1 via 2001:db8:1:
 			{"it leads elsewhere", "ip route replace blackhole 10.99.0.1; ip route add blackhole 2001:db8:99::1 metric 1", false},
 		} {
 			on(tt.before)
-			for neighbor, local := range map[string]string{"10.0.1.254": "10.0.1.1", "2001:db8:1::254": "2001:db8:1::1", "127.0.0.1": "192.0.2.1", "10.0.1.1": "10.0.1.1"} {
+			for neighbor, local := range map[string]string{
+				"10.0.1.254":      "10.0.1.1",
+				"2001:db8:1::254": "2001:db8:1::1",
+				"127.0.0.1":       "192.0.2.1",
+				"10.0.1.1":        "10.0.1.1",
+			} {
 				n := &session{speaker: s, neighbor: netip.MustParseAddr(neighbor), local: netip.MustParseAddr(local)}
 				if tt.back && strings.HasSuffix(neighbor, "254") {
 					// An echo times out after a second, and the neighbor may need longer until its
 					// IPv6 addresses are usable.
-					eventually.True(t, "an echo returns from "+neighbor, 0, func() bool { return n.echo(t.Context()) == nil })
+					eventually.True(t, "an echo returns from "+neighbor, 0, func() bool {
+						return n.echo(t.Context()) == nil
+					})
 				} else if n.echo(t.Context()) == nil {
 					t.Errorf("%s: an echo returned from %s", tt.what, neighbor)
 				}

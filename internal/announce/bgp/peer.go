@@ -36,7 +36,9 @@ func parseOpen(b []byte, fam bgp.Family) (p peerInfo, err error) {
 		return p, errTruncated
 	}
 	if b[0] != 4 {
-		return p, openError(bgp.BGP_ERROR_SUB_UNSUPPORTED_VERSION_NUMBER, []byte{0, 4}, "the neighbour uses BGP version %d, want 4", b[0])
+		return p, openError(bgp.BGP_ERROR_SUB_UNSUPPORTED_VERSION_NUMBER, []byte{0, 4},
+			"the neighbour uses BGP version %d, want 4",
+			b[0])
 	}
 	p.hold = min(HoldTime, time.Duration(binary.BigEndian.Uint16(b[3:]))*time.Second)
 	rest := b[9:]
@@ -58,13 +60,16 @@ func parseOpen(b []byte, fam bgp.Family) (p peerInfo, err error) {
 	case !ok:
 		return p, errTruncated
 	case p.as == 0:
-		return p, openError(bgp.BGP_ERROR_SUB_UNSUPPORTED_CAPABILITY, []byte{uint8(bgp.BGP_CAP_FOUR_OCTET_AS_NUMBER), 0},
+		return p, openError(bgp.BGP_ERROR_SUB_UNSUPPORTED_CAPABILITY,
+			[]byte{uint8(bgp.BGP_CAP_FOUR_OCTET_AS_NUMBER), 0},
 			"the neighbour does not support four-octet AS numbers (RFC 6793)")
 	case p.hold == 0: // without keepalives, the neighbor would keep a dead host's routes forever
 		return p, openError(bgp.BGP_ERROR_SUB_UNACCEPTABLE_HOLD_TIME, nil, "the neighbour's hold time is 0: "+
 			"configure one on it, such as 9 s")
 	case p.hold < 3*time.Second:
-		return p, openError(bgp.BGP_ERROR_SUB_UNACCEPTABLE_HOLD_TIME, nil, "the neighbour's hold time is %s, want at least 3 s", p.hold)
+		return p, openError(bgp.BGP_ERROR_SUB_UNACCEPTABLE_HOLD_TIME, nil,
+			"the neighbour's hold time is %s, want at least 3 s",
+			p.hold)
 	}
 	return p, nil
 }
@@ -113,7 +118,8 @@ func parseNotification(b []byte) (n notification) {
 	}
 	n.code = b[0]
 	n.sub = b[1]
-	if n.code == bgp.BGP_ERROR_CEASE && (n.sub == bgp.BGP_ERROR_SUB_ADMINISTRATIVE_SHUTDOWN || n.sub == bgp.BGP_ERROR_SUB_ADMINISTRATIVE_RESET) {
+	if n.code == bgp.BGP_ERROR_CEASE &&
+		(n.sub == bgp.BGP_ERROR_SUB_ADMINISTRATIVE_SHUTDOWN || n.sub == bgp.BGP_ERROR_SUB_ADMINISTRATIVE_RESET) {
 		text, _, _ := cutLengthPrefixed(b[2:], 1) // shutdown communication (RFC 9003)
 		n.text = string(text)
 	}

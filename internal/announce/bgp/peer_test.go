@@ -24,17 +24,50 @@ var opens = map[string]struct {
 	want peerInfo
 	err  string
 }{
-	"only the long AS":                {text: "04 fde8 0009 0a000001 08 0206 4104 0000fde8", want: peerInfo{as: 65000, hold: 9 * time.Second}},
-	"each capability by itself":       {text: "04 fde8 0003 0a000001 0c 0202 0200 0206 4104 0000fde8", want: peerInfo{as: 65000, hold: 3 * time.Second, refresh: true}},
-	"restart, of both families":       {text: "04 fde8 00b4 0a000001 14 0212 4104 0000fde8 400a 4078 00020180 00010180", want: peerInfo{as: 65000, hold: HoldTime, restart: 2 * time.Minute}},
-	"restart, of IPv6 only":           {text: "04 fde8 00b4 0a000001 10 020e 4104 0000fde8 4006 4078 00020180", want: peerInfo{as: 65000, hold: HoldTime}},
-	"restart for an hour":             {text: "04 fde8 00b4 0a000001 10 020e 4104 0000fde8 4006 0fff 00010100", want: peerInfo{as: 65000, hold: HoldTime, restart: maxRestartTime}},
-	"it only helps others":            {text: "04 fde8 00b4 0a000001 0c 020a 4104 0000fde8 4002 0078", want: peerInfo{as: 65000, hold: HoldTime}},
-	"a version of newer drafts":       {text: "04 fde8 0009 0a000001 0f 020d 4b05 4652522f39 4104 0000fde8", want: peerInfo{as: 65000, hold: HoldTime}},
-	"a name that is none":             {text: "04 fde8 0009 0a000001 0b 0209 4901 ff 4104 0000fde8", want: peerInfo{as: 65000, hold: HoldTime}},
-	"long lengths (RFC 9072)":         {text: "04 fde8 0009 0a000001 ff ff 0009 02 0006 4104 0000fde8", want: peerInfo{as: 65000, hold: HoldTime}},
-	"long lengths, length not 255":    {text: "04 fde8 0009 0a000001 01 ff 0009 02 0006 4104 0000fde8", want: peerInfo{as: 65000, hold: HoldTime}},
-	"another parameter":               {text: "04 fde8 0009 0a000001 0b 0101 00 0206 4104 0000fde8", want: peerInfo{as: 65000, hold: HoldTime}},
+	"only the long AS": {
+		text: "04 fde8 0009 0a000001 08 0206 4104 0000fde8",
+		want: peerInfo{as: 65000, hold: 9 * time.Second},
+	},
+	"each capability by itself": {
+		text: "04 fde8 0003 0a000001 0c 0202 0200 0206 4104 0000fde8",
+		want: peerInfo{as: 65000, hold: 3 * time.Second, refresh: true},
+	},
+	"restart, of both families": {
+		text: "04 fde8 00b4 0a000001 14 0212 4104 0000fde8 400a 4078 00020180 00010180",
+		want: peerInfo{as: 65000, hold: HoldTime, restart: 2 * time.Minute},
+	},
+	"restart, of IPv6 only": {
+		text: "04 fde8 00b4 0a000001 10 020e 4104 0000fde8 4006 4078 00020180",
+		want: peerInfo{as: 65000, hold: HoldTime},
+	},
+	"restart for an hour": {
+		text: "04 fde8 00b4 0a000001 10 020e 4104 0000fde8 4006 0fff 00010100",
+		want: peerInfo{as: 65000, hold: HoldTime, restart: maxRestartTime},
+	},
+	"it only helps others": {
+		text: "04 fde8 00b4 0a000001 0c 020a 4104 0000fde8 4002 0078",
+		want: peerInfo{as: 65000, hold: HoldTime},
+	},
+	"a version of newer drafts": {
+		text: "04 fde8 0009 0a000001 0f 020d 4b05 4652522f39 4104 0000fde8",
+		want: peerInfo{as: 65000, hold: HoldTime},
+	},
+	"a name that is none": {
+		text: "04 fde8 0009 0a000001 0b 0209 4901 ff 4104 0000fde8",
+		want: peerInfo{as: 65000, hold: HoldTime},
+	},
+	"long lengths (RFC 9072)": {
+		text: "04 fde8 0009 0a000001 ff ff 0009 02 0006 4104 0000fde8",
+		want: peerInfo{as: 65000, hold: HoldTime},
+	},
+	"long lengths, length not 255": {
+		text: "04 fde8 0009 0a000001 01 ff 0009 02 0006 4104 0000fde8",
+		want: peerInfo{as: 65000, hold: HoldTime},
+	},
+	"another parameter": {
+		text: "04 fde8 0009 0a000001 0b 0101 00 0206 4104 0000fde8",
+		want: peerInfo{as: 65000, hold: HoldTime},
+	},
 	"no capability":                   {text: "04 fde8 0009 0a000001 00", err: "four-octet"},
 	"version 3":                       {text: "03 fde8 0009 0a000001 00", err: "version 3"},
 	"too short":                       {text: "04 fde8 0009 0a000001", err: "truncated"},
@@ -67,7 +100,8 @@ func FuzzParseOpen(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := parseOpen(b, bgp.RF_IPv4_UC)
-		if err == nil && (p.as == 0 || p.hold < 3*time.Second || p.hold > HoldTime || p.restart < 0 || p.restart > maxRestartTime) {
+		if err == nil && (p.as == 0 || p.hold < 3*time.Second || p.hold > HoldTime || p.restart < 0 ||
+			p.restart > maxRestartTime) {
 			t.Errorf("%x: %+v", b, p)
 		}
 	})
@@ -130,7 +164,8 @@ func TestShutDown(t *testing.T) {
 		t.Fatalf("status of IPv4 and IPv6 = %v, want only IPv4 up", got)
 	}
 	reason := append([]byte{8}, "new disk"...)
-	must.Do(t, c.send(bgp.NewBGPNotificationMessage(bgp.BGP_ERROR_CEASE, bgp.BGP_ERROR_SUB_ADMINISTRATIVE_SHUTDOWN, reason)))
+	must.Do(t, c.send(bgp.NewBGPNotificationMessage(bgp.BGP_ERROR_CEASE, bgp.BGP_ERROR_SUB_ADMINISTRATIVE_SHUTDOWN,
+		reason)))
 	c.Close()
 	go func() {
 		for {
@@ -176,13 +211,20 @@ func TestTTLAndDSCP(t *testing.T) {
 	for _, tt := range []struct {
 		at                string
 		level, ttl, class int
-	}{{"127.0.0.1", unix.IPPROTO_IP, unix.IP_TTL, unix.IP_TOS}, {"::1", unix.IPPROTO_IPV6, unix.IPV6_UNICAST_HOPS, unix.IPV6_TCLASS}} {
+	}{
+		{"127.0.0.1", unix.IPPROTO_IP, unix.IP_TTL, unix.IP_TOS},
+		{"::1", unix.IPPROTO_IPV6, unix.IPV6_UNICAST_HOPS, unix.IPV6_TCLASS},
+	} {
 		l, err := net.Listen("tcp", net.JoinHostPort(tt.at, "0"))
 		if err != nil {
 			t.Skip(err)
 		}
 		defer l.Close()
-		s := New(Config{Port: l.Addr().(*net.TCPAddr).AddrPort().Port(), IsVirtual: virtual, Neighbors: []netip.Addr{netip.MustParseAddr(tt.at)}})
+		s := New(Config{
+			Port:      l.Addr().(*net.TCPAddr).AddrPort().Port(),
+			IsVirtual: virtual,
+			Neighbors: []netip.Addr{netip.MustParseAddr(tt.at)},
+		})
 		var c *conn
 		eventually.True(t, "a dial that does not time out", 0, func() bool {
 			c, err = s.sessions[0].dial(t.Context())

@@ -107,9 +107,22 @@ type Route struct {
 // New returns a Speaker. It opens no session until Run is called.
 func New(cfg Config) *Speaker {
 	cfg.Port = cmp.Or(cfg.Port, Port)
-	s := &Speaker{cfg: cfg, startedAt: time.Now(), changed: syncx.NewSignal(), routes: map[string]Route{}, withdrawAt: map[string]time.Time{}}
+	s := &Speaker{
+		cfg:        cfg,
+		startedAt:  time.Now(),
+		changed:    syncx.NewSignal(),
+		routes:     map[string]Route{},
+		withdrawAt: map[string]time.Time{},
+	}
 	for _, n := range cfg.Neighbors {
-		s.sessions = append(s.sessions, &session{speaker: s, neighbor: n, routesChanged: syncx.NewSignal(), refreshRequested: syncx.NewSignal(), dropped: syncx.NewSignal(), state: State{Neighbor: n.String(), Problem: "not connected yet"}})
+		s.sessions = append(s.sessions, &session{
+			speaker:          s,
+			neighbor:         n,
+			routesChanged:    syncx.NewSignal(),
+			refreshRequested: syncx.NewSignal(),
+			dropped:          syncx.NewSignal(),
+			state:            State{Neighbor: n.String(), Problem: "not connected yet"},
+		})
 	}
 	return s
 }
@@ -366,7 +379,9 @@ func (n *session) runOnce(ctx context.Context) (err error) {
 
 // writeLoop sends route changes and keepalives until the session ends. It resends all routes when
 // the neighbor requests a route refresh.
-func (n *session) writeLoop(ctx context.Context, c *conn, peer peerInfo, readErr <-chan error, resend syncx.Signal) error {
+func (n *session) writeLoop(
+	ctx context.Context, c *conn, peer peerInfo, readErr <-chan error, resend syncx.Signal,
+) error {
 	sent := map[netip.Addr]int{}
 	f := addressFamily(n.neighbor.Is4())
 	keepalive := time.Tick(peer.hold / 3)

@@ -38,7 +38,14 @@ type router struct {
 func newRouter(t *testing.T) *router {
 	t.Helper()
 	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
-	r := &router{t: t, l: l, said: make(chan string, 99), as: 65000, hold: 180, can: []bgp.ParameterCapabilityInterface{bgp.NewCapRouteRefresh()}}
+	r := &router{
+		t:    t,
+		l:    l,
+		said: make(chan string, 99),
+		as:   65000,
+		hold: 180,
+		can:  []bgp.ParameterCapabilityInterface{bgp.NewCapRouteRefresh()},
+	}
 	t.Cleanup(func() { l.Close() })
 	return r
 }
@@ -84,7 +91,8 @@ func (r *router) serve(c *conn) {
 		return
 	}
 	m, err := bgp.NewBGPOpenMessage(asTrans, r.hold, c.local, []bgp.OptionParameterInterface{
-		bgp.NewOptionParameterCapability(append([]bgp.ParameterCapabilityInterface{bgp.NewCapFourOctetASNumber(r.as)}, r.can...))})
+		bgp.NewOptionParameterCapability(append([]bgp.ParameterCapabilityInterface{bgp.NewCapFourOctetASNumber(r.as)},
+			r.can...))})
 	if err := errors.Join(err, c.send(m), c.sendKeepalive()); err != nil {
 		r.said <- err.Error()
 		return
@@ -176,8 +184,15 @@ func virtual(a netip.Addr) bool {
 func speakerTo(t *testing.T, r *router) (s *Speaker, changed chan [2]bool, end func()) {
 	t.Helper()
 	changed = make(chan [2]bool, 99)
-	s = New(Config{AS: 4200000001, Address: netip.MustParseAddr("10.0.0.1"), Neighbors: []netip.Addr{netip.MustParseAddr("127.0.0.1")},
-		Port: r.l.Addr().(*net.TCPAddr).AddrPort().Port(), IsVirtual: virtual, OnChange: func(r RouteStatus) { changed <- [2]bool{r.V4, r.V6} }, Log: slog.New(slog.DiscardHandler)})
+	s = New(Config{
+		AS:        4200000001,
+		Address:   netip.MustParseAddr("10.0.0.1"),
+		Neighbors: []netip.Addr{netip.MustParseAddr("127.0.0.1")},
+		Port:      r.l.Addr().(*net.TCPAddr).AddrPort().Port(),
+		IsVirtual: virtual,
+		OnChange:  func(r RouteStatus) { changed <- [2]bool{r.V4, r.V6} },
+		Log:       slog.New(slog.DiscardHandler),
+	})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- s.Run(ctx) }()
@@ -278,8 +293,11 @@ func TestOnChange(t *testing.T) {
 		reports := make(chan [2]bool, 999)
 		last := [2]bool{}
 		calls := 0
-		s := New(Config{Neighbors: []netip.Addr{netip.MustParseAddr("10.0.0.254"), netip.MustParseAddr("2001:db8::254"), netip.MustParseAddr("2001:db8::253")},
-			OnChange: func(r RouteStatus) { reports <- [2]bool{r.V4, r.V6} }})
+		s := New(Config{
+			Neighbors: []netip.Addr{netip.MustParseAddr("10.0.0.254"), netip.MustParseAddr("2001:db8::254"),
+				netip.MustParseAddr("2001:db8::253")},
+			OnChange: func(r RouteStatus) { reports <- [2]bool{r.V4, r.V6} },
+		})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go s.notifyChanges(ctx)
@@ -370,12 +388,14 @@ func TestRefreshOfOtherFamily(t *testing.T) {
 
 func testRefreshOfOtherFamily(t *testing.T) {
 	here, there := net.Pipe()
-	c, neighbor, again := &conn{Conn: here, local: netip.MustParseAddr("10.0.0.1")}, &conn{Conn: there}, syncx.NewSignal()
+	c, neighbor, again := &conn{Conn: here, local: netip.MustParseAddr("10.0.0.1")}, &conn{Conn: there},
+		syncx.NewSignal()
 	ended := make(chan error)
 	go func() { ended <- c.readLoop(HoldTime, again, &atomic.Pointer[pathQuery]{}) }()
 	for i, afi := range []uint16{bgp.AFI_IP6, bgp.AFI_IP} {
 		// When the second message is taken, the first one was understood.
-		must.Do(t, errors.Join(neighbor.send(bgp.NewBGPRouteRefreshMessage(afi, 0, bgp.SAFI_UNICAST)), neighbor.sendKeepalive()))
+		must.Do(t, errors.Join(neighbor.send(bgp.NewBGPRouteRefreshMessage(afi, 0, bgp.SAFI_UNICAST)),
+			neighbor.sendKeepalive()))
 		if len(again) != i {
 			t.Errorf("a question for family %d: to be told again: %d, want %d", afi, len(again), i)
 		}
@@ -419,11 +439,17 @@ func TestBadNeighbors(t *testing.T) {
 		want string
 		told string // what the neighbour hears
 	}{
-		"rubbish":       {open: func(c net.Conn) { _, _ = c.Write([]byte(strings.Repeat("rubbish", 99))) }, want: "not BGP"},
-		"nothing":       {open: func(net.Conn) {}, want: "no OPEN received"},
-		"the same AS":   {as: 4200000001, hold: 9, want: "same AS", told: "bad peer as"},
-		"no hold time":  {as: 1, hold: 0, want: "hold time is 0", told: "unacceptable hold time"},
-		"it wants none": {open: func(c net.Conn) { _ = (&conn{Conn: c}).sendCease(); time.Sleep(50 * time.Millisecond) }, want: "closed the session: "},
+		"rubbish": {
+			open: func(c net.Conn) { _, _ = c.Write([]byte(strings.Repeat("rubbish", 99))) },
+			want: "not BGP",
+		},
+		"nothing":      {open: func(net.Conn) {}, want: "no OPEN received"},
+		"the same AS":  {as: 4200000001, hold: 9, want: "same AS", told: "bad peer as"},
+		"no hold time": {as: 1, hold: 0, want: "hold time is 0", told: "unacceptable hold time"},
+		"it wants none": {
+			open: func(c net.Conn) { _ = (&conn{Conn: c}).sendCease(); time.Sleep(50 * time.Millisecond) },
+			want: "closed the session: ",
+		},
 	} {
 		r := newRouter(t)
 		r.as = tt.as
@@ -431,7 +457,8 @@ func TestBadNeighbors(t *testing.T) {
 		r.open = tt.open
 		go r.run()
 		s, _, end := speakerTo(t, r)
-		for deadline := time.Now().Add(eventually.Slack); !strings.Contains(s.Sessions()[0].Problem, tt.want); time.Sleep(5 * time.Millisecond) {
+		for deadline := time.Now().Add(eventually.Slack); !strings.Contains(s.Sessions()[0].Problem,
+			tt.want); time.Sleep(5 * time.Millisecond) {
 			if time.Now().After(deadline) {
 				t.Fatalf("%s: %+v, want %q", what, s.Sessions()[0], tt.want)
 			}

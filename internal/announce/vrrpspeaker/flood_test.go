@@ -24,7 +24,11 @@ type flooded struct {
 
 func newFlooded(t testing.TB, groups ...fsm.Group) *flooded {
 	f := &flooded{speakerTest: newSpeakerTest(t), at: election.Instant(start)}
-	f.core = node.NewStandalone(core.StandaloneConfig{Node: "n1", StartedAt: f.at, Document: fsm.Document{MaxHold: time.Second, Groups: groups}})
+	f.core = node.NewStandalone(core.StandaloneConfig{
+		Node:      "n1",
+		StartedAt: f.at,
+		Document:  fsm.Document{MaxHold: time.Second, Groups: groups},
+	})
 	f.cfg.Post = func(ev core.Event) {
 		if _, advert := ev.(core.AdvertReceived); advert {
 			f.steps++
@@ -85,8 +89,11 @@ func TestFloodDelaysNoAdvert(t *testing.T) {
 		"damaged": {from: func(int) netip.Addr { return source(1) }, say: func(int, *vrrpcompat.Advert) {}, bad: true},
 		"one router": {from: func(int) netip.Addr { return source(1) }, say: func(int, *vrrpcompat.Advert) {},
 			steps: maxPerInterval},
-		"one that changes its mind": {from: func(int) netip.Addr { return source(1) },
-			say: func(i int, a *vrrpcompat.Advert) { a.Priority = vrrpcompat.Priority(1 + i%lower) }, steps: maxPerInterval},
+		"one that changes its mind": {
+			from:  func(int) netip.Addr { return source(1) },
+			say:   func(i int, a *vrrpcompat.Advert) { a.Priority = vrrpcompat.Priority(1 + i%lower) },
+			steps: maxPerInterval,
+		},
 		"one in a hurry": {from: func(int) netip.Addr { return source(1) },
 			say: func(i int, a *vrrpcompat.Advert) {
 				a.Priority = vrrpcompat.Priority(1 + i%lower)
@@ -109,7 +116,8 @@ func TestFloodDelaysNoAdvert(t *testing.T) {
 			}))
 			began := f.at
 			for i := range 10000 * seconds {
-				p := f.packet(tc.from(i), vrrpcompat.GroupIPv4, theirs(func(a *vrrpcompat.Advert) { a.Priority = lower; tc.say(i, a) }), vrrpcompat.PseudoHeader)
+				p := f.packet(tc.from(i), vrrpcompat.GroupIPv4,
+					theirs(func(a *vrrpcompat.Advert) { a.Priority = lower; tc.say(i, a) }), vrrpcompat.PseudoHeader)
 				p.Arrival = f.at
 				if tc.bad {
 					p.Payload[6] ^= 1
@@ -117,7 +125,8 @@ func TestFloodDelaysNoAdvert(t *testing.T) {
 				f.handlePacket(p)
 				f.wait(100 * time.Microsecond)
 			}
-			if most := tc.steps*seconds + maxNewSendersPerSecond + maxBurst; f.steps > most || (f.steps == 0) != tc.bad || tc.bad && f.steps > 0 {
+			if most := tc.steps*seconds + maxNewSendersPerSecond + maxBurst; f.steps > most ||
+				(f.steps == 0) != tc.bad || tc.bad && f.steps > 0 {
 				t.Errorf("%d steps, want at most %d", f.steps, most)
 			}
 			last := began

@@ -59,7 +59,14 @@ func (l *advertLimiter) allow(now election.Instant, from netip.Addr, a vrrpcompa
 		if !l.makeRoom(now) {
 			return false
 		}
-		l.senders[key] = &senderState{priority: a.Priority, interval: a.Interval, lastForwarded: now, lastSeen: now, adverts: 1, bucket: tokenBucket{tokens: maxBurst - 1, refilledAt: now}}
+		l.senders[key] = &senderState{
+			priority:      a.Priority,
+			interval:      a.Interval,
+			lastForwarded: now,
+			lastSeen:      now,
+			adverts:       1,
+			bucket:        tokenBucket{tokens: maxBurst - 1, refilledAt: now},
+		}
 		return true
 	}
 	sender.lastSeen = now

@@ -57,11 +57,19 @@ func TestLimiterAllowsChanges(t *testing.T) {
 // bounded rate, without starving a known router.
 func TestLimiterBoundsFloods(t *testing.T) {
 	floods := map[string]func(i int) (netip.Addr, vrrpcompat.Advert){
-		"one source":            func(int) (netip.Addr, vrrpcompat.Advert) { return source(1), advert(200, 100) },
-		"one source, changing":  func(i int) (netip.Addr, vrrpcompat.Advert) { return source(1), advert(vrrpcompat.Priority(i%250), 100) },
-		"one source, impatient": func(i int) (netip.Addr, vrrpcompat.Advert) { return source(1), advert(vrrpcompat.Priority(i%250), 1) },
-		"many sources":          func(i int) (netip.Addr, vrrpcompat.Advert) { return source(i % 60000), advert(200, 100) },
-		"many, each twice":      func(i int) (netip.Addr, vrrpcompat.Advert) { return source(i / 2 % 60000), advert(200, 100) },
+		"one source": func(int) (netip.Addr, vrrpcompat.Advert) { return source(1), advert(200, 100) },
+		"one source, changing": func(i int) (netip.Addr, vrrpcompat.Advert) {
+			return source(1), advert(vrrpcompat.Priority(i%250), 100)
+		},
+		"one source, impatient": func(i int) (netip.Addr, vrrpcompat.Advert) {
+			return source(1), advert(vrrpcompat.Priority(i%250), 1)
+		},
+		"many sources": func(i int) (netip.Addr, vrrpcompat.Advert) {
+			return source(i % 60000), advert(200, 100)
+		},
+		"many, each twice": func(i int) (netip.Addr, vrrpcompat.Advert) {
+			return source(i / 2 % 60000), advert(200, 100)
+		},
 	}
 	const seconds = 10
 	for name, next := range floods {
@@ -85,7 +93,8 @@ func TestLimiterBoundsFloods(t *testing.T) {
 		if missed > 0 {
 			t.Errorf("%s: %d of %d adverts of another router were held back", name, missed, seconds)
 		}
-		if most := seconds*(maxSenders*1000/10+maxNewSendersPerSecond) + maxNewSendersPerSecond; passed > most || passed == 0 {
+		if most := seconds*(maxSenders*1000/10+maxNewSendersPerSecond) + maxNewSendersPerSecond; passed > most ||
+			passed == 0 {
 			t.Errorf("%s: %d went on in %d s, want 1 to %d", name, passed, seconds, most)
 		}
 		if len(r.senders) > maxSenders {

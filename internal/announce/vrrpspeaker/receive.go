@@ -63,7 +63,12 @@ func (s *Speaker) handlePacket(p *wire.Packet) {
 func (s *Speaker) processPacket(p *wire.Packet) packetResult {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	res := packetResult{key: routerKey{port{p.Device, p.Family}, p.VRID()}, from: p.Source, mac: p.MAC, arrival: p.Arrival}
+	res := packetResult{
+		key:     routerKey{port{p.Device, p.Family}, p.VRID()},
+		from:    p.Source,
+		mac:     p.MAC,
+		arrival: p.Arrival,
+	}
 	router := s.routers[res.key]
 	s.validatePacket(p, router, &res)
 	s.countResult(res)
@@ -197,14 +202,17 @@ func (s *Speaker) learnChecksum(r *virtualRouter, res *packetResult) {
 func (s *Speaker) logResult(res packetResult) {
 	switch {
 	case res.err != nil && !res.quiet && s.logLimit.Allow(res.result):
-		s.log.Warn("rejected VRRP advert", "link", res.key.link, "vrid", uint8(res.key.vrid), "source", res.from, "mac", res.mac.String(),
+		s.log.Warn("rejected VRRP advert",
+			"link", res.key.link, "vrid", uint8(res.key.vrid), "source", res.from, "mac", res.mac.String(),
 			"reason", res.result, "error", res.err)
 	case res.lesson == vrrpcompat.DetectSwitched && s.logLimit.Allow("learned "+res.group+res.key.link):
-		s.log.Info("switched to the VRRP checksum variant of a router outside the cluster", "group", res.group, "link", res.key.link, "vrid", uint8(res.key.vrid),
+		s.log.Info("switched to the VRRP checksum variant of a router outside the cluster",
+			"group", res.group, "link", res.key.link, "vrid", uint8(res.key.vrid),
 			"checksum", res.checksum.String(), "of", res.from)
 	case res.lesson == vrrpcompat.DetectConflict && s.logLimit.Allow("conflict "+res.group+res.key.link):
 		s.log.Warn("VRRP routers outside the cluster use incompatible checksum variants; configure the same variant on all of them",
-			"group", res.group, "link", res.key.link, "vrid", uint8(res.key.vrid), "source", res.from, "checksum", res.checksum.String())
+			"group", res.group, "link", res.key.link, "vrid", uint8(res.key.vrid), "source", res.from,
+			"checksum", res.checksum.String())
 	}
 }
 

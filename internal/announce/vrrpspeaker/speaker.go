@@ -105,8 +105,14 @@ type virtualRouter struct {
 // must call Close.
 func New(cfg Config) (*Speaker, error) {
 	s := &Speaker{
-		cfg: cfg, log: cfg.Log, adverts: metrics.NewAdverts(), routers: map[routerKey]*virtualRouter{}, sources: map[route]netip.Addr{},
-		listening: vrrpcompat.NewNeighbourTable(), results: map[string]*resultCounter{}, scratch: make([]netip.Addr, 0, vrrpcompat.MaxAddresses),
+		cfg:       cfg,
+		log:       cfg.Log,
+		adverts:   metrics.NewAdverts(),
+		routers:   map[routerKey]*virtualRouter{},
+		sources:   map[route]netip.Addr{},
+		listening: vrrpcompat.NewNeighbourTable(),
+		results:   map[string]*resultCounter{},
+		scratch:   make([]netip.Addr, 0, vrrpcompat.MaxAddresses),
 	}
 	var err error
 	s.transport, err = wire.New(wire.Options{Receive: func(p *wire.Packet) {
@@ -215,7 +221,14 @@ func (s *Speaker) updateFollowedPeers() {
 }
 
 func newVirtualRouter(g fsm.Group, v vrrpcompat.Virtual) *virtualRouter {
-	r := &virtualRouter{group: g.Name, virtual: v, vrrp: g.VRRP, vmac: g.VMAC, mirrors: map[netip.Addr]*vrrpcompat.ChecksumDetector{}, peers: unicastPeers(g.VRRP, v.Family)}
+	r := &virtualRouter{
+		group:   g.Name,
+		virtual: v,
+		vrrp:    g.VRRP,
+		vmac:    g.VMAC,
+		mirrors: map[netip.Addr]*vrrpcompat.ChecksumDetector{},
+		peers:   unicastPeers(g.VRRP, v.Family),
+	}
 	for _, p := range r.peers {
 		r.mirrors[p.Addr] = &vrrpcompat.ChecksumDetector{}
 	}

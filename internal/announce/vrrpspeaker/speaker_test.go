@@ -51,7 +51,8 @@ func newSpeakerTest(t testing.TB) *speakerTest {
 			case core.AdvertReceived:
 				st.told = append(st.told, ev)
 			case core.SourceChanged:
-				st.sources = append(st.sources, fmt.Sprintf("%s %v to %v from %v", ev.Link, ev.Family, ev.Peer, ev.Addr))
+				st.sources = append(st.sources,
+					fmt.Sprintf("%s %v to %v from %v", ev.Link, ev.Family, ev.Peer, ev.Addr))
 			}
 		},
 		Log: slog.New(slog.NewTextHandler(&st.log, nil)),
@@ -67,8 +68,19 @@ func newSpeakerTest(t testing.TB) *speakerTest {
 
 // group is one of a virtual router 51, changed by change.
 func group(change func(*fsm.Group)) fsm.Group {
-	g := fsm.Group{Name: "web", Addresses: []netip.Prefix{vip}, Placement: fsm.PlacementLeader,
-		VRRP: fsm.VRRP{ID: 51, Version: 3, Priority: 254, Interval: time.Second, Checksum: fsm.ChecksumAuto, Outranked: fsm.OutrankedYield}}
+	g := fsm.Group{
+		Name:      "web",
+		Addresses: []netip.Prefix{vip},
+		Placement: fsm.PlacementLeader,
+		VRRP: fsm.VRRP{
+			ID:        51,
+			Version:   3,
+			Priority:  254,
+			Interval:  time.Second,
+			Checksum:  fsm.ChecksumAuto,
+			Outranked: fsm.OutrankedYield,
+		},
+	}
 	change(&g)
 	return g
 }
@@ -90,7 +102,13 @@ func (st *speakerTest) serveGroup(g fsm.Group) {
 
 // theirs is the advert of a router outside.
 func theirs(change func(*vrrpcompat.Advert)) vrrpcompat.Advert {
-	a := vrrpcompat.Advert{Version: vrrpcompat.V3, VRID: 51, Priority: 100, Interval: 100, Addresses: []netip.Addr{vip.Addr()}}
+	a := vrrpcompat.Advert{
+		Version:   vrrpcompat.V3,
+		VRID:      51,
+		Priority:  100,
+		Interval:  100,
+		Addresses: []netip.Addr{vip.Addr()},
+	}
 	change(&a)
 	return a
 }
@@ -100,8 +118,16 @@ func (st *speakerTest) packet(from, to netip.Addr, a vrrpcompat.Advert, sum vrrp
 	st.t.Helper()
 	b := must.Get(a.AppendTo(nil, from, to, sum))(st.t)
 	st.now = st.now.Add(time.Second)
-	return &wire.Packet{Device: nowhere, Family: vrrpcompat.FamilyOf(from), Source: from, Destination: to, HopLimit: 255,
-		MAC: net.HardwareAddr{2, 0, 0, 0, 0, 9}, Arrival: st.now, Payload: b}
+	return &wire.Packet{
+		Device:      nowhere,
+		Family:      vrrpcompat.FamilyOf(from),
+		Source:      from,
+		Destination: to,
+		HopLimit:    255,
+		MAC:         net.HardwareAddr{2, 0, 0, 0, 0, 9},
+		Arrival:     st.now,
+		Payload:     b,
+	}
 }
 
 func (st *speakerTest) multicast(from netip.Addr, a vrrpcompat.Advert, sum vrrpcompat.Checksum) {
@@ -120,12 +146,16 @@ func TestSpeakerResults(t *testing.T) {
 		packet func(*speakerTest) *wire.Packet
 	}{
 		{"accepted", func(st *speakerTest) *wire.Packet { return plain(st, func(*vrrpcompat.Advert) {}) }},
-		{"vrid-unknown", func(st *speakerTest) *wire.Packet { return plain(st, func(a *vrrpcompat.Advert) { a.VRID = 52 }) }},
+		{"vrid-unknown", func(st *speakerTest) *wire.Packet {
+			return plain(st, func(a *vrrpcompat.Advert) { a.VRID = 52 })
+		}},
 		{"version-mismatch", func(st *speakerTest) *wire.Packet {
 			return plain(st, func(a *vrrpcompat.Advert) { a.Version = vrrpcompat.V2 })
 		}},
 		{"vrid-collision", func(st *speakerTest) *wire.Packet {
-			return plain(st, func(a *vrrpcompat.Advert) { a.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.1")} })
+			return plain(st, func(a *vrrpcompat.Advert) {
+				a.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.1")}
+			})
 		}},
 		{"own-source", func(st *speakerTest) *wire.Packet {
 			return st.packet(self, vrrpcompat.GroupIPv4, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader)
@@ -164,11 +194,14 @@ func TestSpeakerResults(t *testing.T) {
 			if want := tt.result == resultAccepted; want != (len(st.told) == 1) {
 				t.Errorf("told the agent %v", st.told)
 			}
-			if want := tt.result != resultAccepted && tt.result != "vrid-unknown"; want != strings.Contains(st.log.String(), "reason="+tt.result) {
+			if want := tt.result != resultAccepted &&
+				tt.result != "vrid-unknown"; want != strings.Contains(st.log.String(), "reason="+tt.result) {
 				t.Errorf("log %q", st.log.String())
 			}
 			v := st.View(st.now)
-			if tt.result != resultAccepted && (len(v.Refused) != 1 || v.Refused[0].Reason != tt.result || v.Refused[0].Text == "" || v.Refused[0].Device != nowhere) {
+			if tt.result != resultAccepted &&
+				(len(v.Refused) != 1 || v.Refused[0].Reason != tt.result || v.Refused[0].Text == "" ||
+					v.Refused[0].Device != nowhere) {
 				t.Errorf("refused %+v", v.Refused)
 			}
 		})
@@ -181,7 +214,8 @@ func TestSpeakerRecordsRefusedSenders(t *testing.T) {
 	st := newSpeakerTest(t)
 	st.serveGroup(group(func(*fsm.Group) {}))
 	st.handlePacket(st.packet(stranger, self, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader))
-	ah := st.packet(netip.MustParseAddr("10.0.0.8"), vrrpcompat.GroupIPv4, theirs(func(a *vrrpcompat.Advert) { a.Version = vrrpcompat.V2 }), vrrpcompat.Plain)
+	ah := st.packet(netip.MustParseAddr("10.0.0.8"), vrrpcompat.GroupIPv4,
+		theirs(func(a *vrrpcompat.Advert) { a.Version = vrrpcompat.V2 }), vrrpcompat.Plain)
 	ah.Reason = wire.ReasonAH
 	st.handlePacket(ah)
 	var got []string
@@ -205,14 +239,18 @@ func TestWireReasonTextIsComplete(t *testing.T) {
 // packet.
 func TestSpeakerPostsCopies(t *testing.T) {
 	st := newSpeakerTest(t)
-	st.serveGroup(group(func(g *fsm.Group) { g.Addresses = append(g.Addresses, netip.MustParsePrefix("10.0.0.201/24")) }))
+	st.serveGroup(group(func(g *fsm.Group) {
+		g.Addresses = append(g.Addresses, netip.MustParsePrefix("10.0.0.201/24"))
+	}))
 	two := []netip.Addr{vip.Addr(), netip.MustParseAddr("10.0.0.201")}
 	st.multicast(stranger, theirs(func(a *vrrpcompat.Advert) { a.Addresses = two }), vrrpcompat.PseudoHeader)
-	st.multicast(stranger, theirs(func(a *vrrpcompat.Advert) { a.Addresses = []netip.Addr{two[1], two[0]} }), vrrpcompat.PseudoHeader)
+	st.multicast(stranger, theirs(func(a *vrrpcompat.Advert) { a.Addresses = []netip.Addr{two[1], two[0]} }),
+		vrrpcompat.PseudoHeader)
 	if len(st.told) != 2 || !slices.Equal(st.told[0].Advert.Addresses, two) {
 		t.Fatalf("told %v", st.told)
 	}
-	if got := st.told[0]; got.Group != "web" || got.Link != nowhere || got.From != stranger || got.Advert.Priority != 100 {
+	if got := st.told[0]; got.Group != "web" || got.Link != nowhere || got.From != stranger ||
+		got.Advert.Priority != 100 {
 		t.Errorf("told %+v", got)
 	}
 }
@@ -241,7 +279,8 @@ func TestSpeakerLearnsChecksum(t *testing.T) {
 		t.Errorf("form %v, log %q", form(), st.log.String())
 	}
 	to := st.View(st.now).Routers[0].To
-	if want := (api.VRRPDestination{Address: "224.0.0.18", Checksum: "plain", Mirrored: true, LearnedFrom: "10.0.0.9"}); len(to) != 1 || to[0] != want {
+	if want := (api.VRRPDestination{Address: "224.0.0.18", Checksum: "plain", Mirrored: true,
+		LearnedFrom: "10.0.0.9"}); len(to) != 1 || to[0] != want {
 		t.Errorf("view %+v, want %+v", to, want)
 	}
 
@@ -264,7 +303,11 @@ func TestSpeakerUnicast(t *testing.T) {
 	st := newSpeakerTest(t)
 	other := netip.MustParseAddr("10.0.0.8")
 	g := group(func(g *fsm.Group) {
-		g.VRRP.Unicast = []fsm.Peer{{Addr: stranger, MinTTL: 1, MaxTTL: 255}, {Addr: other, MinTTL: 255, MaxTTL: 255}, {Addr: netip.MustParseAddr("fe80::9"), MinTTL: 255, MaxTTL: 255}}
+		g.VRRP.Unicast = []fsm.Peer{
+			{Addr: stranger, MinTTL: 1, MaxTTL: 255},
+			{Addr: other, MinTTL: 255, MaxTTL: 255},
+			{Addr: netip.MustParseAddr("fe80::9"), MinTTL: 255, MaxTTL: 255},
+		}
 	})
 	st.serveGroup(g)
 	a := theirs(func(*vrrpcompat.Advert) {})
@@ -274,7 +317,8 @@ func TestSpeakerUnicast(t *testing.T) {
 	st.handlePacket(far)
 	st.multicast(stranger, a, vrrpcompat.Plain)
 	st.handlePacket(st.packet(netip.MustParseAddr("10.0.0.7"), self, a, vrrpcompat.PseudoHeader))
-	if got := st.Counts(); got["accepted"] != 1 || got["hop-limit"] != 1 || got["multicast"] != 1 || got["not-a-peer"] != 1 {
+	if got := st.Counts(); got["accepted"] != 1 || got["hop-limit"] != 1 || got["multicast"] != 1 ||
+		got["not-a-peer"] != 1 {
 		t.Errorf("counted %v", got)
 	}
 	key := routerKey{port{nowhere, vrrpcompat.IPv4}, 51}
@@ -284,7 +328,8 @@ func TestSpeakerUnicast(t *testing.T) {
 	if got := st.checksumFor(key, g.VRRP, other); got != vrrpcompat.PseudoHeader {
 		t.Errorf("to another: %v", got)
 	}
-	if r := st.View(st.now).Routers; len(r) != 1 || len(r[0].To) != 2 || r[0].To[0].Checksum != "plain" || r[0].To[1].LearnedFrom != "" {
+	if r := st.View(st.now).Routers; len(r) != 1 || len(r[0].To) != 2 || r[0].To[0].Checksum != "plain" ||
+		r[0].To[1].LearnedFrom != "" {
 		t.Errorf("view %+v", r)
 	}
 }
@@ -308,7 +353,8 @@ func TestSpeakerServes(t *testing.T) {
 	if got := names(); !slices.Equal(got, []string{"web ipv4 51", "db ipv4 52", "web ipv6 51"}) {
 		t.Fatalf("serves %q", got)
 	}
-	if begun, ended := st.replaceRouters(group(func(*fsm.Group) {}), nil); begun != nil || !slices.Equal(ended, []port{{nowhere, vrrpcompat.IPv6}}) {
+	if begun, ended := st.replaceRouters(group(func(*fsm.Group) {}), nil); begun != nil ||
+		!slices.Equal(ended, []port{{nowhere, vrrpcompat.IPv6}}) {
 		t.Errorf("begun %v, ended %v", begun, ended)
 	}
 	if got := names(); !slices.Equal(got, []string{"db ipv4 52"}) {
@@ -317,7 +363,8 @@ func TestSpeakerServes(t *testing.T) {
 	if st.multicast(stranger, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader); len(st.told) != 0 {
 		t.Errorf("told of a group that is gone: %v", st.told)
 	}
-	if err := st.WatchAdverts(group(func(g *fsm.Group) { g.VRRP.Interval = time.Millisecond }), places(group(func(*fsm.Group) {}))); err == nil {
+	if err := st.WatchAdverts(group(func(g *fsm.Group) { g.VRRP.Interval = time.Millisecond }),
+		places(group(func(*fsm.Group) {}))); err == nil {
 		t.Error("an interval that no advert carries was taken")
 	}
 }
@@ -338,21 +385,24 @@ func TestSpeakerView(t *testing.T) {
 	}), vrrpcompat.Plain)
 	v := st.View(st.now.Add(time.Second))
 	r := v.Routers[0]
-	if r.Version != "both" || !r.Password || r.MAC != "00:00:5e:00:01:33" || r.Source != "10.0.0.1" || r.Listening || r.IntervalMS != 1000 {
+	if r.Version != "both" || !r.Password || r.MAC != "00:00:5e:00:01:33" || r.Source != "10.0.0.1" || r.Listening ||
+		r.IntervalMS != 1000 {
 		t.Errorf("router %+v", r)
 	}
 	if len(v.Neighbours) != 1 {
 		t.Fatalf("neighbours %+v", v.Neighbours)
 	}
 	n := v.Neighbours[0]
-	if n.Address != "10.0.0.9" || n.MAC != "02:00:00:00:00:09" || !n.Active || n.Version != 2 || *n.Priority != 100 || n.Auth != "simple password" ||
+	if n.Address != "10.0.0.9" || n.MAC != "02:00:00:00:00:09" || !n.Active || n.Version != 2 || *n.Priority != 100 ||
+		n.Auth != "simple password" ||
 		n.LastAgoMS != 1000 || n.LastRefusal == nil || n.LastRefusal.Reason != "auth-data" {
 		t.Errorf("neighbour %+v", n)
 	}
 	var fields []string
 	for _, d := range n.Differences {
 		fields = append(fields, d.Field)
-		if strings.Contains(d.Local+d.Remote+d.Advice, "secret") || strings.Contains(d.Remote, "another\x00") || d.Group != "web" {
+		if strings.Contains(d.Local+d.Remote+d.Advice, "secret") || strings.Contains(d.Remote, "another\x00") ||
+			d.Group != "web" {
 			t.Errorf("difference %+v", d)
 		}
 	}

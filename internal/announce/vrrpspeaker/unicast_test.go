@@ -106,7 +106,9 @@ func TestSpeakerFollowsPeers(t *testing.T) {
 	c := netip.MustParseAddr("127.0.0.9")
 	serve("web", 51, a, b)
 	serve("db", 52, b, c)
-	wait("two groups", func() bool { return last[a] == us && last[b] == us && last[c] == us && last[netip.Addr{}] == us })
+	wait("two groups", func() bool {
+		return last[a] == us && last[b] == us && last[c] == us && last[netip.Addr{}] == us
+	})
 	serve("web", 51)
 	wait("one group is gone", func() bool { return !last[a].IsValid() })
 	if last[b] != us || last[c] != us {

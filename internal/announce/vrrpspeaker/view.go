@@ -22,8 +22,13 @@ func (s *Speaker) View(now election.Instant, groups ...nodestatus.VIPStatus) api
 	overruns := s.transport.Overruns()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	v := api.VRRP{Routers: []api.VRRPRouter{}, Neighbours: []api.VRRPNeighbour{}, Refused: s.refusals(now), Overruns: overruns,
-		SenderOverflows: s.listening.Counts().Crowded}
+	v := api.VRRP{
+		Routers:         []api.VRRPRouter{},
+		Neighbours:      []api.VRRPNeighbour{},
+		Refused:         s.refusals(now),
+		Overruns:        overruns,
+		SenderOverflows: s.listening.Counts().Crowded,
+	}
 	if t := s.results[resultAccepted]; t != nil {
 		v.Accepted = t.count
 	}
@@ -39,9 +44,16 @@ func (s *Speaker) View(now election.Instant, groups ...nodestatus.VIPStatus) api
 		out := viewNeighbour(now, n)
 		for _, key := range keys {
 			if r := s.routers[key]; key.link == n.Interface && !s.clusterSources[n.From] {
-				for _, d := range r.virtual.Differences(&n, vrrpcompat.Priority(r.vrrp.Priority), r.checksumFor(n.From)) {
+				for _, d := range r.virtual.Differences(&n, vrrpcompat.Priority(r.vrrp.Priority),
+					r.checksumFor(n.From)) {
 					out.Differences = append(out.Differences, api.VRRPDifference{
-						Group: r.group, Field: d.Field.String(), Local: d.Here, Remote: d.There, Incompatible: d.Breaks, Advice: d.Advice})
+						Group:        r.group,
+						Field:        d.Field.String(),
+						Local:        d.Here,
+						Remote:       d.There,
+						Incompatible: d.Breaks,
+						Advice:       d.Advice,
+					})
 				}
 			}
 		}
@@ -53,9 +65,17 @@ func (s *Speaker) View(now election.Instant, groups ...nodestatus.VIPStatus) api
 
 func (s *Speaker) viewRouter(key routerKey, r *virtualRouter) api.VRRPRouter {
 	out := api.VRRPRouter{
-		Group: r.group, Device: key.link, Family: key.family.String(), VRID: uint8(key.vrid), Version: r.virtual.Version.String(),
-		Priority: r.vrrp.Priority, IntervalMS: election.Millis(r.virtual.Interval.Duration()), Addresses: humanize.Strings(r.virtual.Addresses),
-		Password: r.virtual.Auth.Type == vrrpcompat.AuthSimple, Listening: s.transport.Listening(key.link, key.family), To: []api.VRRPDestination{},
+		Group:      r.group,
+		Device:     key.link,
+		Family:     key.family.String(),
+		VRID:       uint8(key.vrid),
+		Version:    r.virtual.Version.String(),
+		Priority:   r.vrrp.Priority,
+		IntervalMS: election.Millis(r.virtual.Interval.Duration()),
+		Addresses:  humanize.Strings(r.virtual.Addresses),
+		Password:   r.virtual.Auth.Type == vrrpcompat.AuthSimple,
+		Listening:  s.transport.Listening(key.link, key.family),
+		To:         []api.VRRPDestination{},
 	}
 	if r.virtual.AlsoV2 {
 		out.Version = "both"
@@ -115,23 +135,37 @@ func (r *virtualRouter) destination(to netip.Addr) api.VRRPDestination {
 
 func viewNeighbour(now election.Instant, n vrrpcompat.Neighbour) api.VRRPNeighbour {
 	out := api.VRRPNeighbour{
-		Device: n.Interface, Family: n.Family.String(), VRID: uint8(n.VRID), Address: n.From.String(), MAC: n.MAC.String(),
-		Dialect: n.Dialect.String(), Active: n.IsActive(now), FirstAgoMS: election.Millis(now.Sub(n.First)), LastAgoMS: election.Millis(now.Sub(n.Last)),
-		Adverts: n.Adverts, Refused: n.Refused,
+		Device:     n.Interface,
+		Family:     n.Family.String(),
+		VRID:       uint8(n.VRID),
+		Address:    n.From.String(),
+		MAC:        n.MAC.String(),
+		Dialect:    n.Dialect.String(),
+		Active:     n.IsActive(now),
+		FirstAgoMS: election.Millis(now.Sub(n.First)),
+		LastAgoMS:  election.Millis(now.Sub(n.Last)),
+		Adverts:    n.Adverts,
+		Refused:    n.Refused,
 	}
 	switch n.Dialect {
 	case vrrpcompat.SpeaksVRRP:
-		out.Version, out.Priority, out.IntervalMS, out.Addresses = uint8(n.Version), new(uint8(n.Priority)), election.Millis(n.Interval.Duration()), humanize.Strings(n.Addresses)
+		out.Version, out.Priority, out.IntervalMS, out.Addresses = uint8(n.Version), new(uint8(n.Priority)),
+			election.Millis(n.Interval.Duration()), humanize.Strings(n.Addresses)
 		out.Checksum = n.Checksum.String()
 		if n.Version == vrrpcompat.V2 {
 			out.Auth = n.AuthType.String()
 		}
 	case vrrpcompat.SpeaksCARP:
 		out.VRID = uint8(n.CARP.VHID)
-		out.IntervalMS = election.Millis(time.Duration(n.CARP.AdvBase)*time.Second + time.Duration(n.CARP.AdvSkew)*time.Second/256)
+		out.IntervalMS = election.Millis(time.Duration(n.CARP.AdvBase)*time.Second +
+			time.Duration(n.CARP.AdvSkew)*time.Second/256)
 	}
 	if n.Refused > 0 {
-		out.LastRefusal = &api.VRRPRefusalReason{Reason: n.Reject.Reason.String(), Text: n.Reject.Error(), AgoMS: election.Millis(now.Sub(n.RejectedAt))}
+		out.LastRefusal = &api.VRRPRefusalReason{
+			Reason: n.Reject.Reason.String(),
+			Text:   n.Reject.Error(),
+			AgoMS:  election.Millis(now.Sub(n.RejectedAt)),
+		}
 	}
 	return out
 }
@@ -145,8 +179,14 @@ func (s *Speaker) refusals(now election.Instant) []api.VRRPRefusal {
 			continue
 		}
 		out = append(out, api.VRRPRefusal{
-			Reason: result, Count: t.count, Device: t.last.key.link, VRID: uint8(t.last.key.vrid), Address: t.last.from.String(),
-			MAC: t.last.mac.String(), Text: t.last.err.Error(), AgoMS: election.Millis(now.Sub(t.last.arrival)),
+			Reason:  result,
+			Count:   t.count,
+			Device:  t.last.key.link,
+			VRID:    uint8(t.last.key.vrid),
+			Address: t.last.from.String(),
+			MAC:     t.last.mac.String(),
+			Text:    t.last.err.Error(),
+			AgoMS:   election.Millis(now.Sub(t.last.arrival)),
 		})
 	}
 	slices.SortFunc(out, func(a, b api.VRRPRefusal) int {

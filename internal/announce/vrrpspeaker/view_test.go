@@ -18,8 +18,19 @@ func TestFillState(t *testing.T) {
 	}
 	groups := []nodestatus.VIPStatus{
 		{Name: "web", VRRP: &nodestatus.VRRPStatus{State: "Active", Routers: []nodestatus.RouterStatus{
-			{Link: "eth0", Family: "ipv4", State: "Active", Outranked: &nodestatus.RivalStatus{From: "10.0.0.9", Priority: 255}, Alarm: true},
-			{Link: "eth0", Family: "ipv6", State: "Backup", Outranked: &nodestatus.RivalStatus{From: "fe80::9", Priority: 254}},
+			{
+				Link:      "eth0",
+				Family:    "ipv4",
+				State:     "Active",
+				Outranked: &nodestatus.RivalStatus{From: "10.0.0.9", Priority: 255},
+				Alarm:     true,
+			},
+			{
+				Link:      "eth0",
+				Family:    "ipv6",
+				State:     "Backup",
+				Outranked: &nodestatus.RivalStatus{From: "fe80::9", Priority: 254},
+			},
 		}}},
 		{Name: "db"},
 	}
@@ -32,7 +43,8 @@ func TestFillState(t *testing.T) {
 		}
 		got = append(got, text)
 	}
-	if want := []string{"Active 10.0.0.9 255 true", "Backup fe80::9 254 false", "Initialize", "Initialize"}; !slices.Equal(got, want) {
+	if want := []string{"Active 10.0.0.9 255 true", "Backup fe80::9 254 false", "Initialize",
+		"Initialize"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

@@ -18,7 +18,8 @@ const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 
 // Files returns the handlers for the page and its assets, keyed by http.ServeMux pattern.
 func Files() map[string]http.HandlerFunc {
 	out := map[string]http.HandlerFunc{"/{$}": fileHandler("index.html")}
-	for _, name := range []string{"page.css", "icon.svg", "page.js", "dom.js", "tables.js", "timeline.js", "change.js"} {
+	for _, name := range []string{"page.css", "icon.svg", "page.js", "dom.js", "tables.js", "timeline.js",
+		"change.js"} {
 		out["/page/"+name] = fileHandler(name)
 	}
 	return out

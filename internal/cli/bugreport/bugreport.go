@@ -103,7 +103,8 @@ func Gather(ctx context.Context, src Source) Report {
 			g.redactor.Placeholder(e.Error())
 			g.redactor.Placeholder(e.Render(termui.Screen{}))
 		}
-		g.configErr = fmt.Errorf("%s is invalid (first error on line %d); run `quorate check %[1]s` for details", src.ConfigFile, configErrs[0].Line)
+		g.configErr = fmt.Errorf("%s is invalid (first error on line %d); run `quorate check %[1]s` for details",
+			src.ConfigFile, configErrs[0].Line)
 	}
 	g.status, g.statusErr = src.Client.Status(ctx)
 	host, _ := os.Hostname()
@@ -120,7 +121,13 @@ func Gather(ctx context.Context, src Source) Report {
 	z := gzip.NewWriter(&archive)
 	t := tar.NewWriter(z)
 	add := func(file string, text []byte) {
-		_ = t.WriteHeader(&tar.Header{Name: r.dirName() + "/" + file, Mode: 0o600, Size: int64(len(text)), ModTime: r.CreatedAt.Truncate(time.Second), Typeflag: tar.TypeReg})
+		_ = t.WriteHeader(&tar.Header{
+			Name:     r.dirName() + "/" + file,
+			Mode:     0o600,
+			Size:     int64(len(text)),
+			ModTime:  r.CreatedAt.Truncate(time.Second),
+			Typeflag: tar.TypeReg,
+		})
 		_, _ = t.Write(text)
 	}
 	for i, p := range parts {
@@ -132,7 +139,8 @@ func Gather(ctx context.Context, src Source) Report {
 			add(p.name, g.redactor.Scrub(texts[i]))
 		}
 	}
-	add("README.txt", fmt.Appendf(nil, readmeFormat, r.Node, r.CreatedAt.UTC().Format(time.RFC3339), src.Version, &content, r.missingText()))
+	add("README.txt", fmt.Appendf(nil, readmeFormat, r.Node, r.CreatedAt.UTC().Format(time.RFC3339), src.Version,
+		&content, r.missingText()))
 	_ = t.Close()
 	_ = z.Close()
 	r.Archive = archive.Bytes()

@@ -71,7 +71,8 @@ func (col *collector) archiveFiles() []archiveFile {
 			}
 			return config.RenderDocument(st.Document), nil
 		}},
-		{"state.json", "the replicated state: nodes, owners, revisions and failover timings", func() (any, error) { return state() }},
+		{"state.json", "the replicated state: nodes, owners, revisions and failover timings",
+			func() (any, error) { return state() }},
 		{"timing.json", "all timeouts and how they are derived", func() (any, error) {
 			st, err := state()
 			if err != nil {
@@ -80,7 +81,9 @@ func (col *collector) archiveFiles() []archiveFile {
 			return timing.NewReport(col.status, st.Document), nil
 		}},
 		{"vrrp.json", "local and external VRRP routers", func() (any, error) { return col.Client.VRRP(col.ctx) }},
-		{"events.txt", "the daemon's most recent internal events and its decision on each", func() (any, error) { return col.Client.CoreTrace(col.ctx) }},
+		{"events.txt", "the daemon's most recent internal events and its decision on each", func() (any, error) {
+			return col.Client.CoreTrace(col.ctx)
+		}},
 		{"stacks.txt", "the daemon's goroutine stacks", func() (any, error) {
 			text, err := col.Client.Stacks(col.ctx)
 			return stackArgsPattern.ReplaceAll(text, []byte("$1(…)")), err
@@ -90,9 +93,10 @@ func (col *collector) archiveFiles() []archiveFile {
 		{"process.txt", "the kernel's view of the daemon's threads", col.collectProcessInfo},
 	}
 	if col.statusErr != nil {
-		all = append(all, archiveFile{"left.json", "why the daemon exited, and the state that it left on this host", func() (any, error) {
-			return stale.Inspect(col.ConfigFile, ""), nil
-		}})
+		all = append(all, archiveFile{"left.json", "why the daemon exited, and the state that it left on this host",
+			func() (any, error) {
+				return stale.Inspect(col.ConfigFile, ""), nil
+			}})
 	}
 	return all
 }

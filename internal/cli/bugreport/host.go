@@ -21,7 +21,8 @@ const commandTimeout = 10 * time.Second
 // The files and commands that reveal host conditions which can disrupt a lease or a VIP.
 var (
 	hostFiles = []string{
-		"/proc/version", "/proc/uptime", "/proc/loadavg", "/proc/pressure/cpu", "/proc/pressure/io", "/proc/pressure/memory", "/proc/meminfo",
+		"/proc/version", "/proc/uptime", "/proc/loadavg", "/proc/pressure/cpu", "/proc/pressure/io",
+		"/proc/pressure/memory", "/proc/meminfo",
 		"/proc/net/dev", "/proc/net/softnet_stat", "/sys/devices/system/clocksource/clocksource0/current_clocksource",
 	}
 	hostCommands = [][]string{
@@ -74,7 +75,8 @@ func (col *collector) runCommand(argv ...string) ([]byte, error) {
 
 // collectJournal returns the tail of the daemon's log from the systemd journal.
 func (col *collector) collectJournal() (any, error) {
-	text, err := col.runCommand("journalctl", "--unit=quorate", "--lines=5000", "--no-pager", "--quiet", "--output=short-iso-precise")
+	text, err := col.runCommand("journalctl", "--unit=quorate", "--lines=5000", "--no-pager", "--quiet",
+		"--output=short-iso-precise")
 	if err == nil && len(text) == 0 {
 		err = errors.New("the journal has no entries for the unit quorate; attach the daemon's log separately")
 	}

@@ -118,7 +118,12 @@ type told struct {
 }
 
 func (d told) Status(context.Context) (nodestatus.Status, error) {
-	return nodestatus.Status{Node: "n1", Cluster: "prod", State: "running", Problems: []string{"check page: " + d.state.Document.Checks[0].HTTP.URL}}, nil
+	return nodestatus.Status{
+		Node:     "n1",
+		Cluster:  "prod",
+		State:    "running",
+		Problems: []string{"check page: " + d.state.Document.Checks[0].HTTP.URL},
+	}, nil
 }
 func (told) VRRP(context.Context) (api.VRRP, error) { return api.VRRP{Node: "n1"}, nil }
 func (d told) Snapshot(context.Context) (api.Snapshot, error) {
@@ -156,7 +161,11 @@ func TestNoSecrets(t *testing.T) {
 	dir := t.TempDir()
 	cfg.KeyFile = filepath.Join(dir, "cluster.key")
 	cfg.Socket = filepath.Join(dir, "s")
-	cfg.TLS = &config.TLSFiles{CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "n1.pem"), Key: filepath.Join(dir, "n1.key")}
+	cfg.TLS = &config.TLSFiles{
+		CA:   filepath.Join(dir, "ca.pem"),
+		Cert: filepath.Join(dir, "n1.pem"),
+		Key:  filepath.Join(dir, "n1.key"),
+	}
 	for _, file := range []string{cfg.KeyFile, cfg.TLS.CA, cfg.TLS.Cert, cfg.TLS.Key} {
 		must.Do(t, os.WriteFile(file, []byte(p.next()), 0o600))
 	}
@@ -166,9 +175,19 @@ func TestNoSecrets(t *testing.T) {
 		t.Fatalf("the file with the secrets is not accepted: %v", err)
 	}
 
-	state := &fsm.State{Cluster: fsm.ClusterID{1}, Index: 7, Document: clone(t, cfg.Document), Revisions: []fsm.Revision{{Revision: 1, Document: clone(t, cfg.Document)}}}
+	state := &fsm.State{
+		Cluster:   fsm.ClusterID{1},
+		Index:     7,
+		Document:  clone(t, cfg.Document),
+		Revisions: []fsm.Revision{{Revision: 1, Document: clone(t, cfg.Document)}},
+	}
 	p.plant(reflect.ValueOf(state).Elem()) // these secrets are different from those in the file
-	heard := core.AdvertReceived{Group: "web", Link: "eth0", From: netip.MustParseAddr("10.0.0.9"), Advert: vrrpcompat.Advert{Auth: vrrpcompat.Auth{Type: vrrpcompat.AuthSimple}}}
+	heard := core.AdvertReceived{
+		Group:  "web",
+		Link:   "eth0",
+		From:   netip.MustParseAddr("10.0.0.9"),
+		Advert: vrrpcompat.Advert{Auth: vrrpcompat.Auth{Type: vrrpcompat.AuthSimple}},
+	}
 	p.plant(reflect.ValueOf(&heard).Elem())
 	all := map[string]bool{}
 	fields(reflect.TypeOf(cfg), map[reflect.Type]bool{}, all)
@@ -179,15 +198,33 @@ func TestNoSecrets(t *testing.T) {
 		}
 	}
 
-	node := agent.New(agent.Config{Core: core.Config{Self: fsm.Node{ID: fsm.InstanceID{1}, Name: "n1"}, Lease: time.Second, RenewInterval: time.Second / 3},
-		Now:   func() election.Instant { return election.Instant(time.Hour) },
-		Fence: agent.Nop{}, Host: agent.Nop{}, VRRP: agent.Nop{}, EventLogSize: 100, Log: slog.New(slog.DiscardHandler)})
-	for _, ev := range []core.Event{core.Applied{State: state}, heard, core.Proposed{Command: fsm.Command{Replace: &fsm.Replace{Document: state.Document}}},
-		core.CheckResult{Check: "page", Reason: "GET " + state.Document.Checks[0].HTTP.URL + ": refused"}} {
+	node := agent.New(agent.Config{
+		Core: core.Config{
+			Self:          fsm.Node{ID: fsm.InstanceID{1}, Name: "n1"},
+			Lease:         time.Second,
+			RenewInterval: time.Second / 3,
+		},
+		Now:          func() election.Instant { return election.Instant(time.Hour) },
+		Fence:        agent.Nop{},
+		Host:         agent.Nop{},
+		VRRP:         agent.Nop{},
+		EventLogSize: 100,
+		Log:          slog.New(slog.DiscardHandler),
+	})
+	for _, ev := range []core.Event{
+		core.Applied{State: state},
+		heard,
+		core.Proposed{Command: fsm.Command{Replace: &fsm.Replace{Document: state.Document}}},
+		core.CheckResult{Check: "page", Reason: "GET " + state.Document.Checks[0].HTTP.URL + ": refused"},
+	} {
 		node.Post(ev)
 		node.RunOnce(false)
 	}
-	s, err := api.Listen(cfg.Socket, told{state: state}, api.Options{Version: "1", Log: slog.New(slog.DiscardHandler), CoreTrace: node.EventLog})
+	s, err := api.Listen(cfg.Socket, told{state: state}, api.Options{
+		Version:   "1",
+		Log:       slog.New(slog.DiscardHandler),
+		CoreTrace: node.EventLog,
+	})
 	must.Do(t, err)
 	defer background.Run(t, s.Run)()
 	client := api.NewClient(cfg.Socket, "1")
@@ -196,7 +233,8 @@ func TestNoSecrets(t *testing.T) {
 	r := Gather(t.Context(), Source{Client: client, Socket: cfg.Socket, ConfigFile: file, Version: "1",
 		RenderStatus: func(p *termui.Page, st nodestatus.Status) { fmt.Fprintln(p, st.Problems) }})
 	files := open(t, r.Archive)
-	for _, name := range []string{"README.txt", "status.txt", "status.json", "nodes.json", "config.yaml", "document.yaml", "state.json", "events.txt", "stacks.txt", "host.txt"} {
+	for _, name := range []string{"README.txt", "status.txt", "status.json", "nodes.json", "config.yaml",
+		"document.yaml", "state.json", "events.txt", "stacks.txt", "host.txt"} {
 		if len(files[name]) == 0 {
 			t.Errorf("%s is not in the archive; missing are %v", name, r.Missing)
 		}
@@ -211,7 +249,8 @@ func TestNoSecrets(t *testing.T) {
 			}
 		}
 	}
-	if text := string(files["events.txt"]); !strings.Contains(text, " AdvertReceived Group=web ") || !strings.Contains(text, " CheckResult Check=page ") {
+	if text := string(files["events.txt"]); !strings.Contains(text, " AdvertReceived Group=web ") ||
+		!strings.Contains(text, " CheckResult Check=page ") {
 		t.Errorf("the last events are missing:\n%s", text)
 	}
 }
@@ -219,7 +258,8 @@ func TestNoSecrets(t *testing.T) {
 // hidesIn looks for a secret in a text, also encoded in several ways. It returns the form that it
 // found, or an empty text.
 func hidesIn(text []byte, secret string) string {
-	forms := []string{secret, hex.EncodeToString([]byte(secret)), strings.ToUpper(hex.EncodeToString([]byte(secret))), url.QueryEscape(secret)}
+	forms := []string{secret, hex.EncodeToString([]byte(secret)), strings.ToUpper(hex.EncodeToString([]byte(secret))),
+		url.QueryEscape(secret)}
 	for before := range 3 { // in base64 a text can look in three ways, which depends on the length of what stands before it
 		whole := base64.StdEncoding.EncodeToString(append(make([]byte, before), secret...))
 		forms = append(forms, whole[(before*8+5)/6:len(whole)-4])
@@ -247,7 +287,8 @@ func TestBrokenFile(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "quorate.yaml")
 	socket := filepath.Join(dir, "s")
-	must.Do(t, os.WriteFile(file, []byte("cluster: prod\nchecks:\n  page: {http: \"ftp://me:s3cr0001@127.0.0.1/\"}\n"), 0o600))
+	must.Do(t, os.WriteFile(file, []byte("cluster: prod\nchecks:\n  page: {http: \"ftp://me:s3cr0001@127.0.0.1/\"}\n"),
+		0o600))
 	client := api.NewClient(socket, "1")
 	defer client.Close()
 	r := Gather(t.Context(), Source{Client: client, Socket: socket, ConfigFile: file, Version: "1"})

@@ -62,8 +62,11 @@ func Check(ctx context.Context, in io.Reader, file string) (Report, error) {
 	if err != nil {
 		return r, err
 	}
-	cfg, err := config.Host{Name: os.Hostname, Addresses: config.HostAddresses,
-		IsNonMember: func(cfg *config.Config) bool { return notANodeReason(cfg, links) != "" }}.Parse(r.File, text)
+	cfg, err := config.Host{
+		Name:        os.Hostname,
+		Addresses:   config.HostAddresses,
+		IsNonMember: func(cfg *config.Config) bool { return notANodeReason(cfg, links) != "" },
+	}.Parse(r.File, text)
 	if err != nil {
 		return r, r.addConfigErrors(err)
 	}
@@ -112,7 +115,8 @@ func (r *Report) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) 
 	var held []netip.Addr
 	serves := func(l config.Link, addr netip.Addr) bool {
 		return slices.ContainsFunc(cfg.Document.Groups, func(g fsm.Group) bool {
-			return slices.Contains(g.Addrs(), addr) && (!fsm.IsIPv6LinkLocal(addr) || config.VIPInterface(g, addr, links) == l.Name)
+			return slices.Contains(g.Addrs(), addr) &&
+				(!fsm.IsIPv6LinkLocal(addr) || config.VIPInterface(g, addr, links) == l.Name)
 		})
 	}
 	for _, l := range links {
@@ -123,11 +127,14 @@ func (r *Report) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) 
 			if addr := a.Prefix.Addr(); slices.Contains(keepalivedAddrs, addr) && serves(l, addr) {
 				held = append(held, addr)
 				r.warnf("keepalived holds %s on %s, so quorate cannot start on this host yet. To switch it over "+
-					"(docs/migrate.md), run: systemctl disable --now keepalived && systemctl enable --now quorate", a.Prefix, l.Name)
+					"(docs/migrate.md), run: systemctl disable --now keepalived && systemctl enable --now quorate",
+					a.Prefix, l.Name)
 			}
 		}
 	}
-	return config.WithoutAddresses(links, func(a config.LinkAddress) bool { return slices.Contains(held, a.Prefix.Addr()) })
+	return config.WithoutAddresses(links, func(a config.LinkAddress) bool {
+		return slices.Contains(held, a.Prefix.Addr())
+	})
 }
 
 // checkFence records in the plan how the fence (the BPF packet filter that enforces leases) would
@@ -166,7 +173,9 @@ func (r *Report) checkHostSettings(cfg *config.Config, links []config.Link) {
 	if cfg.Role != fsm.Member {
 		return
 	}
-	uses := collect.InterfaceUses(cfg.Document, func(g fsm.Group, a netip.Addr) string { return config.VIPInterface(g, a, links) })
+	uses := collect.InterfaceUses(cfg.Document, func(g fsm.Group, a netip.Addr) string {
+		return config.VIPInterface(g, a, links)
+	})
 	for _, s := range diagnose.BlockingSettings(&doctor.Facts{Interfaces: collect.DescribeInterfaces(uses, nil)}) {
 		r.warnf("%s; %s", s.Description, s.Hint)
 	}

@@ -30,9 +30,15 @@ func TestAddressOfAnotherCluster(t *testing.T) {
 		}
 		for cluster, warnings := range map[string]int{"first": 0, "second": 1} {
 			r := Report{Plan: &Plan{clusterPlan: &clusterPlan{}}}
-			r.checkFence(&config.Config{Cluster: cluster, Role: fsm.Member, Election: config.ElectRaft, Fence: config.BPF,
-				Document: fsm.Document{Groups: []fsm.Group{{Addresses: []netip.Prefix{gateway}}}}})
-			if len(r.Warnings) != warnings || warnings > 0 && !strings.Contains(r.Warnings[0], "a single cluster can use it on several") {
+			r.checkFence(&config.Config{
+				Cluster:  cluster,
+				Role:     fsm.Member,
+				Election: config.ElectRaft,
+				Fence:    config.BPF,
+				Document: fsm.Document{Groups: []fsm.Group{{Addresses: []netip.Prefix{gateway}}}},
+			})
+			if len(r.Warnings) != warnings ||
+				warnings > 0 && !strings.Contains(r.Warnings[0], "a single cluster can use it on several") {
 				t.Errorf("cluster %s: %q", cluster, r.Warnings)
 			}
 		}

@@ -37,7 +37,14 @@ type healthCheckPlan struct {
 }
 
 func newHealthCheckPlan(c fsm.Check) healthCheckPlan {
-	out := healthCheckPlan{Name: c.Name, IntervalMS: election.Millis(c.Interval), TimeoutMS: election.Millis(c.Timeout), Rise: c.Rise, Fall: c.Fall, Weight: c.Weight}
+	out := healthCheckPlan{
+		Name:       c.Name,
+		IntervalMS: election.Millis(c.Interval),
+		TimeoutMS:  election.Millis(c.Timeout),
+		Rise:       c.Rise,
+		Fall:       c.Fall,
+		Weight:     c.Weight,
+	}
 	out.SelectsRole, out.OwnerOnly, out.StartPeriodMS = c.SelectsRole, c.OwnerOnly, election.Millis(c.StartPeriod)
 	// A valid health check has exactly one action.
 	for _, a := range (fsm.Document{Checks: []fsm.Check{c}}).Actions() {
@@ -63,7 +70,8 @@ func newHealthCheckPlan(c fsm.Check) healthCheckPlan {
 }
 
 func (c healthCheckPlan) text() string {
-	s := fmt.Sprintf("health check %s: %s %s, every %s; fails after %s in a row, passes after %d", c.Name, c.Kind, c.Target, humanize.PreciseDuration(c.IntervalMS),
+	s := fmt.Sprintf("health check %s: %s %s, every %s; fails after %s in a row, passes after %d",
+		c.Name, c.Kind, c.Target, humanize.PreciseDuration(c.IntervalMS),
 		humanize.Count(c.Fall, "failure"), c.Rise)
 	if c.SelectsRole {
 		s += "; selects a role, so it may fail on standby nodes"
@@ -85,7 +93,8 @@ func (g groupPlan) placementText() string {
 	if g.Preempt != nil {
 		failback = "fails back to a preferred node" + humanize.Prefixed(" after ", g.Preempt.delayText())
 	}
-	return humanize.JoinNonEmpty("; ", humanize.Prefixed("health checks: ", humanize.Join(g.Checks)), humanize.Prefixed("priorities: ", humanize.Join(nodes)),
+	return humanize.JoinNonEmpty("; ", humanize.Prefixed("health checks: ", humanize.Join(g.Checks)),
+		humanize.Prefixed("priorities: ", humanize.Join(nodes)),
 		failback, humanize.Prefixed("moves together with ", g.MovesWith))
 }
 

@@ -21,7 +21,8 @@ func TestClusterLimitsApplyOnAnyMachine(t *testing.T) {
 		"at the limit": {config.MaxGroups, 2, "", ""},
 		"groups":       {config.MaxGroups + 1, 1, "", "has 2001 groups"},
 		"addresses":    {17, 241, "", "has 4097 addresses"},
-		"encoded size": {300, 1, "hooks: {active: [/h, " + strings.Repeat("x", 3200) + "]}", "maximum message size between nodes"},
+		"encoded size": {300, 1, "hooks: {active: [/h, " + strings.Repeat("x", 3200) + "]}",
+			"maximum message size between nodes"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var b strings.Builder

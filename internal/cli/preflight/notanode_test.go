@@ -18,18 +18,27 @@ func TestNotANodeReason(t *testing.T) {
 		text, has string
 		want      string // of why it is none
 	}{
-		"a node":                 {cluster + "data_dir: /nowhere", "10.0.0.2/24", ""},
-		"a laptop":               {cluster + "data_dir: /nowhere", "192.0.2.7/24", "not a node of cluster prod"},
-		"on the nodes' network":  {cluster + "data_dir: /nowhere", "10.0.0.7/24", "The plan below is for the node at 10.0.0.1:7950"},
-		"a node that was moved":  {cluster + "data_dir: " + t.TempDir(), "10.0.0.7/24", ""},
-		"all nodes on loopback":  {strings.NewReplacer("[10.0.0.200", "[10.0.0.200", "10.0.0.", "127.0.0.").Replace(cluster) + "data_dir: /nowhere", "192.0.2.7/24", ""},
+		"a node":   {cluster + "data_dir: /nowhere", "10.0.0.2/24", ""},
+		"a laptop": {cluster + "data_dir: /nowhere", "192.0.2.7/24", "not a node of cluster prod"},
+		"on the nodes' network": {cluster + "data_dir: /nowhere", "10.0.0.7/24",
+			"The plan below is for the node at 10.0.0.1:7950"},
+		"a node that was moved": {cluster + "data_dir: " + t.TempDir(), "10.0.0.7/24", ""},
+		"all nodes on loopback": {strings.NewReplacer("[10.0.0.200", "[10.0.0.200", "10.0.0.",
+			"127.0.0.").Replace(cluster) + "data_dir: /nowhere", "192.0.2.7/24", ""},
 		"a router":               {router, "10.0.0.7/24", ""},
 		"a laptop with a router": {router, "192.0.2.7/24", "no interface for any group"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cfg := must.Get(config.Host{Name: func() (string, error) { return "n1", nil }}.Parse("a file", []byte(tc.text)))(t)
-			links := []config.Link{{Name: "lo", Loopback: true, Addresses: []config.LinkAddress{{Prefix: netip.MustParsePrefix("127.0.0.1/8")}}},
-				{Name: "eth0", Addresses: []config.LinkAddress{{Prefix: netip.MustParsePrefix(tc.has)}}}}
+			cfg := must.Get(config.Host{Name: func() (string, error) { return "n1", nil }}.Parse("a file",
+				[]byte(tc.text)))(t)
+			links := []config.Link{
+				{
+					Name:      "lo",
+					Loopback:  true,
+					Addresses: []config.LinkAddress{{Prefix: netip.MustParsePrefix("127.0.0.1/8")}},
+				},
+				{Name: "eth0", Addresses: []config.LinkAddress{{Prefix: netip.MustParsePrefix(tc.has)}}},
+			}
 			if got := notANodeReason(cfg, links); got == "" != (tc.want == "") || !strings.Contains(got, tc.want) {
 				t.Errorf("%q, want %q", got, tc.want)
 			}

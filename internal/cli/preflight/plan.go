@@ -139,13 +139,25 @@ type preemptPlan struct {
 }
 
 func newPlan(cfg *config.Config, links []config.Link) *Plan {
-	p := &Plan{Election: cfg.Election.String(), Cluster: cfg.Cluster, Node: cfg.Node, Socket: cfg.Socket,
-		HTTP: cfg.HTTP, VIPs: []groupPlan{}, Checks: slicesx.Map(cfg.Document.Checks, newHealthCheckPlan)}
+	p := &Plan{
+		Election: cfg.Election.String(),
+		Cluster:  cfg.Cluster,
+		Node:     cfg.Node,
+		Socket:   cfg.Socket,
+		HTTP:     cfg.HTTP,
+		VIPs:     []groupPlan{},
+		Checks:   slicesx.Map(cfg.Document.Checks, newHealthCheckPlan),
+	}
 	if cfg.Election == config.ElectRaft {
 		p.SingleOwner = true
 		p.clusterPlan = &clusterPlan{
-			Role: cfg.Role.String(), Address: cfg.Address, Peers: humanize.Strings(cfg.Peers), DataDir: cfg.DataDir, Fence: cfg.Fence.String(),
-			LeaseMS: election.Millis(cfg.Lease), RenewMS: election.Millis(cfg.Renew),
+			Role:            cfg.Role.String(),
+			Address:         cfg.Address,
+			Peers:           humanize.Strings(cfg.Peers),
+			DataDir:         cfg.DataDir,
+			Fence:           cfg.Fence.String(),
+			LeaseMS:         election.Millis(cfg.Lease),
+			RenewMS:         election.Millis(cfg.Renew),
 			WorstFailoverMS: election.Millis(config.WorstFailover(cfg.Lease, cfg.Grace())),
 			Witness:         newWitnessPlan(cfg),
 		}
@@ -162,8 +174,11 @@ func newPlan(cfg *config.Config, links []config.Link) *Plan {
 
 func newGroupPlan(cfg *config.Config, g fsm.Group, links []config.Link) groupPlan {
 	pg := groupPlan{
-		Name: g.Name, Announce: announcePlan{g.Announce.Repeat, election.Millis(g.Announce.Refresh)},
-		ResetConnections: !g.KeepConnections && g.KeepFor == 0, KeepConnectionsMS: election.Millis(g.KeepFor), Checks: g.Checks,
+		Name:              g.Name,
+		Announce:          announcePlan{g.Announce.Repeat, election.Millis(g.Announce.Refresh)},
+		ResetConnections:  !g.KeepConnections && g.KeepFor == 0,
+		KeepConnectionsMS: election.Millis(g.KeepFor),
+		Checks:            g.Checks,
 	}
 	if cfg.Election == config.ElectRaft {
 		pg.Placement = g.Placement.String()
@@ -203,10 +218,14 @@ func newGroupPlan(cfg *config.Config, g fsm.Group, links []config.Link) groupPla
 
 func newVRRPPlan(cfg *config.Config, g fsm.Group) *vrrpPlan {
 	v := &vrrpPlan{
-		ID: g.VRRP.ID, Version: fmt.Sprint(g.VRRP.Version), Priority: g.VRRP.Priority,
+		ID:         g.VRRP.ID,
+		Version:    fmt.Sprint(g.VRRP.Version),
+		Priority:   g.VRRP.Priority,
 		IntervalMS: election.Millis(g.VRRP.Interval),
-		Checksum:   g.VRRP.Checksum.String(), Password: g.VRRP.Password != "", VMAC: g.VMAC,
-		Unicast: slicesx.Map(g.VRRP.Unicast, func(p fsm.Peer) string { return p.Addr.String() }),
+		Checksum:   g.VRRP.Checksum.String(),
+		Password:   g.VRRP.Password != "",
+		VMAC:       g.VMAC,
+		Unicast:    slicesx.Map(g.VRRP.Unicast, func(p fsm.Peer) string { return p.Addr.String() }),
 	}
 	if g.VRRP.AlsoV2 {
 		v.Version = "both"

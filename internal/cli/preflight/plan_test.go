@@ -13,7 +13,12 @@ import (
 // TestPlan compares the text of a plan with the expected output. Unused settings must not appear in
 // it.
 func TestPlan(t *testing.T) {
-	links := []config.Link{{Name: "eth0", Addresses: []config.LinkAddress{{Prefix: netip.MustParsePrefix("10.0.0.1/24"), Permanent: true}}}}
+	links := []config.Link{
+		{
+			Name:      "eth0",
+			Addresses: []config.LinkAddress{{Prefix: netip.MustParsePrefix("10.0.0.1/24"), Permanent: true}},
+		},
+	}
 	cfg, err := config.Parse("a file", []byte(`cluster: prod
 node: n1
 address: 10.0.0.1:7950

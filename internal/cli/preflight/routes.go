@@ -27,26 +27,41 @@ func addHostRoutes(links []config.Link, names map[int]string, doc fsm.Document) 
 		rules = rules || len(g.Rules) > 0
 	}
 	if len(links) > 0 && len(wanted) > 0 {
-		dumped, err := rtnetlink.Dump("this host's routes", func() ([]netlink.Route, error) { return listHostRoutes(wanted) })
+		dumped, err := rtnetlink.Dump("this host's routes", func() ([]netlink.Route, error) {
+			return listHostRoutes(wanted)
+		})
 		if err != nil {
 			return err
 		}
 		for _, r := range dumped {
 			l := findLinkOrLoopback(links, names[r.LinkIndex])
 			via, _ := netip.AddrFromSlice(r.Gw)
-			l.Routes = append(l.Routes, fsm.Route{To: destinationPrefix(r.Dst, r.Family), Via: via.Unmap(), Interface: names[r.LinkIndex],
-				Table: uint32(r.Table), Metric: uint32(r.Priority)})
+			l.Routes = append(l.Routes, fsm.Route{
+				To:        destinationPrefix(r.Dst, r.Family),
+				Via:       via.Unmap(),
+				Interface: names[r.LinkIndex],
+				Table:     uint32(r.Table),
+				Metric:    uint32(r.Priority),
+			})
 		}
 	}
 	if len(links) == 0 || !rules {
 		return nil
 	}
-	dumped, err := rtnetlink.Dump("this host's rules", func() ([]netlink.Rule, error) { return netlink.RuleList(netlink.FAMILY_ALL) })
+	dumped, err := rtnetlink.Dump("this host's rules", func() ([]netlink.Rule, error) {
+		return netlink.RuleList(netlink.FAMILY_ALL)
+	})
 	for _, r := range dumped {
 		if !isManagedProtocol(int(r.Protocol)) {
 			l := findLinkOrLoopback(links, "")
-			l.Rules = append(l.Rules, fsm.Rule{From: rulePrefix(r.Src), To: rulePrefix(r.Dst), Interface: r.IifName, Mark: r.Mark, Table: uint32(r.Table),
-				Priority: uint32(r.Priority)})
+			l.Rules = append(l.Rules, fsm.Rule{
+				From:      rulePrefix(r.Src),
+				To:        rulePrefix(r.Dst),
+				Interface: r.IifName,
+				Mark:      r.Mark,
+				Table:     uint32(r.Table),
+				Priority:  uint32(r.Priority),
+			})
 		}
 	}
 	return err
@@ -61,17 +76,18 @@ func isManagedProtocol(protocol int) bool {
 // listHostRoutes returns the host's own routes to the wanted destinations, and its directly
 // connected routes.
 func listHostRoutes(wanted map[netip.Prefix]bool) (out []netlink.Route, err error) {
-	err = netlink.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, netlink.RT_FILTER_TABLE, func(r netlink.Route) bool {
-		if r.Table == unix.RT_TABLE_LOCAL || isManagedProtocol(int(r.Protocol)) {
+	err = netlink.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, netlink.RT_FILTER_TABLE,
+		func(r netlink.Route) bool {
+			if r.Table == unix.RT_TABLE_LOCAL || isManagedProtocol(int(r.Protocol)) {
+				return true
+			}
+			hasGateway := r.Gw != nil || r.Via != nil || len(r.MultiPath) > 0
+			direct := !hasGateway && r.Type == unix.RTN_UNICAST
+			if direct || wanted[destinationPrefix(r.Dst, r.Family)] {
+				out = append(out, r)
+			}
 			return true
-		}
-		hasGateway := r.Gw != nil || r.Via != nil || len(r.MultiPath) > 0
-		direct := !hasGateway && r.Type == unix.RTN_UNICAST
-		if direct || wanted[destinationPrefix(r.Dst, r.Family)] {
-			out = append(out, r)
-		}
-		return true
-	})
+		})
 	return out, err
 }
 

@@ -21,7 +21,8 @@ func (p *Plan) Text() string {
 			humanize.Join(m.Peers))
 		fmt.Fprintf(b, "data directory %s; API socket %s\n", m.DataDir, p.Socket)
 		fmt.Fprintf(b, "lease %s, renewed every %s, enforced by fence %s; worst-case failover time %s\n",
-			humanize.PreciseDuration(m.LeaseMS), humanize.PreciseDuration(m.RenewMS), diagnose.DescribeFence(m.Fence, m.FenceAttached),
+			humanize.PreciseDuration(m.LeaseMS), humanize.PreciseDuration(m.RenewMS),
+			diagnose.DescribeFence(m.Fence, m.FenceAttached),
 			humanize.PreciseDuration(math.Ceil(m.WorstFailoverMS*10)/10))
 		if m.Witness != nil {
 			b.WriteString(m.Witness.text() + "\n")
@@ -46,7 +47,9 @@ func (p *Plan) Text() string {
 }
 
 func (p *Plan) writeGroup(b *strings.Builder, g groupPlan) {
-	fmt.Fprintf(b, "group %s: %s%s", g.Name, humanize.Join(slicesx.Map(g.Addresses, addressPlan.text)), humanize.Prefixed("; placement ", g.Placement))
+	fmt.Fprintf(b, "group %s: %s%s",
+		g.Name, humanize.Join(slicesx.Map(g.Addresses, addressPlan.text)),
+		humanize.Prefixed("; placement ", g.Placement))
 	if p.clusterPlan != nil && p.Role == fsm.Witness.String() {
 		b.WriteString("; never held here")
 	}
@@ -70,7 +73,8 @@ func (p *Plan) writeGroup(b *strings.Builder, g groupPlan) {
 	}
 	if g.KeepConnectionsMS > 0 {
 		fmt.Fprintf(b, "\n  after a planned move, open TCP connections stay on the previous owner for up to %s; two "+
-			"hosts serve clients during that time, which is unsafe for a database primary", humanize.PreciseDuration(g.KeepConnectionsMS))
+			"hosts serve clients during that time, which is unsafe for a database primary",
+			humanize.PreciseDuration(g.KeepConnectionsMS))
 		if p.clusterPlan != nil && p.Fence == config.Lifetime.String() {
 			b.WriteString("; this node resets them instead, because it uses fence: lifetime")
 		}
@@ -91,13 +95,16 @@ func (r routePlan) text() string {
 	if r.OnLink {
 		nextHop += " (on-link)"
 	}
-	return "route to " + r.To.String() + nextHop + humanize.Prefixed(" from ", r.Source) + humanize.Prefixed(", table ", r.Table) +
+	return "route to " + r.To.String() + nextHop + humanize.Prefixed(" from ", r.Source) +
+		humanize.Prefixed(", table ", r.Table) +
 		humanize.Prefixed(", metric ", r.Metric)
 }
 
 func (r rulePlan) text() string {
-	return "rule for traffic" + humanize.Prefixed(" from ", r.From) + humanize.Prefixed(" to ", r.To) + humanize.Prefixed(" arriving on ", r.Interface) +
-		humanize.Prefixed(" with mark ", r.Mark) + fmt.Sprintf(": table %d", r.Table) + humanize.Prefixed(", priority ", r.Priority)
+	return "rule for traffic" + humanize.Prefixed(" from ", r.From) + humanize.Prefixed(" to ", r.To) +
+		humanize.Prefixed(" arriving on ", r.Interface) +
+		humanize.Prefixed(" with mark ", r.Mark) + fmt.Sprintf(": table %d", r.Table) +
+		humanize.Prefixed(", priority ", r.Priority)
 }
 
 func (a announcePlan) text() string {
@@ -109,7 +116,8 @@ func (a announcePlan) text() string {
 }
 
 func (v *vrrpPlan) text() string {
-	s := fmt.Sprintf("; VRRP id %d, priority %d, an advert every %s", v.ID, v.Priority, humanize.PreciseDuration(v.IntervalMS))
+	s := fmt.Sprintf("; VRRP id %d, priority %d, an advert every %s",
+		v.ID, v.Priority, humanize.PreciseDuration(v.IntervalMS))
 	switch v.Version {
 	case "both":
 		s += " in versions 3 and 2"

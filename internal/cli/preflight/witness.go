@@ -30,7 +30,10 @@ func newWitnessPlan(cfg *config.Config) *witnessPlan {
 	if cfg.Witness.IsZero() {
 		return nil
 	}
-	return &witnessPlan{Address: cfg.Witness.Addr, MaxLatencyMS: math.Floor(election.Millis(cfg.Lease)*10/doctor.MinOneWayTripsPerLease) / 10}
+	return &witnessPlan{
+		Address:      cfg.Witness.Addr,
+		MaxLatencyMS: math.Floor(election.Millis(cfg.Lease)*10/doctor.MinOneWayTripsPerLease) / 10,
+	}
 }
 
 // measureTimeout limits how long the check waits for the witness. It is no longer than TCP's
@@ -58,17 +61,24 @@ func (r *Report) checkWitness(ctx context.Context, cfg *config.Config) {
 // to the plan. It warns if the configured lease is shorter.
 func (r *Report) recordWitnessLatency(cfg *config.Config, rtt time.Duration) {
 	w := r.Plan.Witness
-	w.LatencyMS, w.MinLeaseMS = election.Millis(rtt/2), math.Ceil(election.Millis(rtt/2*doctor.MinOneWayTripsPerLease)*10)/10
+	w.LatencyMS, w.MinLeaseMS = election.Millis(rtt/2),
+		math.Ceil(election.Millis(rtt/2*doctor.MinOneWayTripsPerLease)*10)/10
 	if w.MinLeaseMS > r.Plan.LeaseMS {
-		r.Warnings = append(r.Warnings, cfg.ErrorFor(config.Problem{Path: "lease", Value: cfg.Lease.String(),
-			Text: fmt.Sprintf("is too short for the witness: the one-way latency is %s, and the lease must be at least %d times that", humanize.PreciseDuration(w.LatencyMS), doctor.MinOneWayTripsPerLease),
-			Hint: fmt.Sprintf("write %.0fms or more, or use a closer witness", math.Ceil(w.MinLeaseMS/10)*10)}).Error())
+		r.Warnings = append(r.Warnings, cfg.ErrorFor(config.Problem{
+			Path:  "lease",
+			Value: cfg.Lease.String(),
+			Text: fmt.Sprintf("is too short for the witness: the one-way latency is %s, and the lease must be at least %d times that",
+				humanize.PreciseDuration(w.LatencyMS), doctor.MinOneWayTripsPerLease),
+			Hint: fmt.Sprintf("write %.0fms or more, or use a closer witness", math.Ceil(w.MinLeaseMS/10)*10),
+		}).Error())
 	}
 }
 
 func (w *witnessPlan) text() string {
 	if w.LatencyMS == 0 {
-		return fmt.Sprintf("witness %s: this lease allows a one-way latency of up to %s", w.Address, humanize.PreciseDuration(w.MaxLatencyMS))
+		return fmt.Sprintf("witness %s: this lease allows a one-way latency of up to %s",
+			w.Address, humanize.PreciseDuration(w.MaxLatencyMS))
 	}
-	return fmt.Sprintf("witness %s: one-way latency %s; minimum lease %s", w.Address, humanize.PreciseDuration(w.LatencyMS), humanize.PreciseDuration(w.MinLeaseMS))
+	return fmt.Sprintf("witness %s: one-way latency %s; minimum lease %s",
+		w.Address, humanize.PreciseDuration(w.LatencyMS), humanize.PreciseDuration(w.MinLeaseMS))
 }

@@ -17,8 +17,13 @@ import (
 // and a suggested fix. requestErr is the error from the failed request. mayBeRunning is true if the
 // daemon may be hung rather than stopped.
 func DaemonDownFinding(requestErr error, mayBeRunning bool, h stale.Report) diagnose.Finding {
-	f := diagnose.Finding{ID: "daemon", Grade: diagnose.Outage, Message: requestErr.Error(), Advice: "systemctl start quorate; to find out " +
-		"why it stopped, see journalctl -u quorate"}
+	f := diagnose.Finding{
+		ID:      "daemon",
+		Grade:   diagnose.Outage,
+		Message: requestErr.Error(),
+		Advice: "systemctl start quorate; to find out " +
+			"why it stopped, see journalctl -u quorate",
+	}
 	if mayBeRunning {
 		f.Advice = "see journalctl -u quorate; if it stays unresponsive: systemctl restart quorate. The kernel " +
 			"blocks its VIPs when the lease expires"
@@ -47,7 +52,8 @@ func DaemonDownFinding(requestErr error, mayBeRunning bool, h stale.Report) diag
 func WriteDaemonDown(p *termui.Page, f diagnose.Finding, h stale.Report) {
 	WriteFinding(p, f.Grade, strings.ToUpper(f.Grade.String())+": "+f.Message, f.Advice)
 	if h.Node != "" {
-		p.Line("node %s of %s, according to %s", h.Node, cmp.Or(humanize.Prefixed("cluster ", h.Cluster), "no cluster"), h.Config)
+		p.Line("node %s of %s, according to %s",
+			h.Node, cmp.Or(humanize.Prefixed("cluster ", h.Cluster), "no cluster"), h.Config)
 	}
 	p.WriteString("\n")
 	for _, u := range h.Unknown {

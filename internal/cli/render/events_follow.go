@@ -41,7 +41,9 @@ type EventFollower struct {
 // is rewound so that they are requested again. After holdBackTimeout the event is displayed as it
 // is, and it is displayed a second time when the timings arrive.
 func (f *EventFollower) Process(resp api.Events, now time.Time) []api.Event {
-	unseen := slices.DeleteFunc(resp.Events, func(e api.Event) bool { return e.Index <= f.After && e.Updated <= f.lastIndex })
+	unseen := slices.DeleteFunc(resp.Events, func(e api.Event) bool {
+		return e.Index <= f.After && e.Updated <= f.lastIndex
+	})
 	f.After = resp.Index
 	f.lastIndex = resp.Index
 	i := slices.IndexFunc(unseen, func(e api.Event) bool { return !isComplete(e) })

@@ -23,10 +23,25 @@ func lines(all []api.Event, now time.Time) string {
 // later events. After the timeout it is displayed as it is, and again when the report arrives.
 func TestEventFollower(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
-	early := api.Event{Index: 6, At: now, Kind: "owner", Group: "web", From: "n1", To: "n2", Reason: "owner-lost", Phases: &api.Phases{DetectedMS: 250}}
+	early := api.Event{
+		Index:  6,
+		At:     now,
+		Kind:   "owner",
+		Group:  "web",
+		From:   "n1",
+		To:     "n2",
+		Reason: "owner-lost",
+		Phases: &api.Phases{DetectedMS: 250},
+	}
 	whole := early
 	whole.Updated, whole.OutageMS = 9, number(263)
-	whole.Phases = &api.Phases{DetectedMS: 250, ElectedMS: 10, WaitedMS: number(1), BoundMS: number(1), AnnouncedMS: number(1)}
+	whole.Phases = &api.Phases{
+		DetectedMS:  250,
+		ElectedMS:   10,
+		WaitedMS:    number(1),
+		BoundMS:     number(1),
+		AnnouncedMS: number(1),
+	}
 	next := api.Event{Index: 7, At: now, Kind: "leader", Node: "n2", Term: 3}
 
 	after := func(all ...api.Event) api.Events { return api.Events{Index: 9, Events: all} }
@@ -35,14 +50,16 @@ func TestEventFollower(t *testing.T) {
 		t.Fatalf("shown at once: %v, and asks behind %d", got, f.After)
 	}
 	got := f.Process(after(whole, next), now.Add(time.Second))
-	if text := lines(got, now); len(got) != 2 || !strings.Contains(text, "263 ms without an owner") || !strings.HasSuffix(text, "leads, term 3\n") || f.After != 9 {
+	if text := lines(got, now); len(got) != 2 || !strings.Contains(text, "263 ms without an owner") ||
+		!strings.HasSuffix(text, "leads, term 3\n") || f.After != 9 {
 		t.Fatalf("with the report: %q", text)
 	}
 
 	f = EventFollower{After: 5}
 	f.Process(after(early, next), now)
 	got = f.Process(after(early, next), now.Add(holdBackTimeout))
-	if text := lines(got, now); len(got) != 2 || !strings.Contains(text, "no report from the new owner (detected 250, elected 0 ms)") {
+	if text := lines(got, now); len(got) != 2 ||
+		!strings.Contains(text, "no report from the new owner (detected 250, elected 0 ms)") {
 		t.Fatalf("without a report: %q", text)
 	}
 	whole.Updated = 10
@@ -77,9 +94,16 @@ func TestUnknownValues(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
 	phases := &api.Phases{WaitedMS: number(1837)}
 	for want, e := range map[string]api.Event{
-		"at least 1837 ms without an owner": {At: now, Kind: "owner", From: "n1", To: "n3", Phases: phases, MinOutageMS: number(1837)},
-		"down for an unknown time":          {At: now, Kind: "reopened", To: "n1"},
-		"unknown n2 removed":                {Kind: "removed", Node: "n2"},
+		"at least 1837 ms without an owner": {
+			At:          now,
+			Kind:        "owner",
+			From:        "n1",
+			To:          "n3",
+			Phases:      phases,
+			MinOutageMS: number(1837),
+		},
+		"down for an unknown time": {At: now, Kind: "reopened", To: "n1"},
+		"unknown n2 removed":       {Kind: "removed", Node: "n2"},
 	} {
 		if got := lines([]api.Event{e}, now); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)

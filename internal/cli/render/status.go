@@ -102,7 +102,8 @@ func baseGroupRows(st nodestatus.Status) termui.Table {
 		if v.State == nodestatus.GroupActive {
 			lease = LeaseStyle(v.LeaseRemainingMS, st.LeaseMS).Cell(humanize.FixedMillis(v.LeaseRemainingMS))
 		}
-		rows.Add(v.Name, cmp.Or(v.Owner, "none"), StateCell(st, v), lease, termui.FormatTime(v.Since), cmp.Or(v.Reason, "-"),
+		rows.Add(v.Name, cmp.Or(v.Owner, "none"), StateCell(st, v), lease, termui.FormatTime(v.Since),
+			cmp.Or(v.Reason, "-"),
 			humanize.Join(v.Addresses), vrrpCell(st, v))
 	}
 	return rows
@@ -151,7 +152,8 @@ func nodeRows(st nodestatus.Status) termui.Table {
 		if !m.Voter {
 			role += ", no vote"
 		}
-		rows.Add(m.Name, role, termui.YesNo(m.Alive), termui.YesNo(diagnose.IsMemberReady(st, m)), m.Address, MemberLabels(st, m))
+		rows.Add(m.Name, role, termui.YesNo(m.Alive), termui.YesNo(diagnose.IsMemberReady(st, m)), m.Address,
+			MemberLabels(st, m))
 	}
 	return rows
 }

@@ -11,7 +11,8 @@ import (
 
 // WriteTiming renders the report to p.
 func WriteTiming(p *termui.Page, r *timing.Report) {
-	p.StyledLine(termui.Strong, "worst-case failover time: %s (%s)", humanize.PreciseDuration(r.WorstFailoverMS), r.Node)
+	p.StyledLine(termui.Strong, "worst-case failover time: %s (%s)",
+		humanize.PreciseDuration(r.WorstFailoverMS), r.Node)
 	p.Line("This assumes a failed election round and a slow disk. A typical failover takes about one lease.")
 	p.WriteString("\n")
 	rows := termui.NewTable("TIMEOUT", "", "PURPOSE")
@@ -34,7 +35,8 @@ func WriteTiming(p *termui.Page, r *timing.Report) {
 }
 
 func groupTimingRows(r *timing.Report) termui.Table {
-	rows := termui.NewTable("GROUP", "ANNOUNCED AFTER", "REFRESH", "ADVERT INTERVAL", "EXTERNAL BACKUP TAKES OVER AFTER")
+	rows := termui.NewTable("GROUP", "ANNOUNCED AFTER", "REFRESH", "ADVERT INTERVAL",
+		"EXTERNAL BACKUP TAKES OVER AFTER")
 	for _, g := range r.Groups {
 		refresh := "never"
 		advert := "-"
@@ -44,7 +46,8 @@ func groupTimingRows(r *timing.Report) termui.Table {
 		}
 		if g.AdvertMS > 0 {
 			advert = humanize.PreciseDuration(g.AdvertMS)
-			claim = termui.Good.Cell(fmt.Sprintf("%s (down timer %s)", humanize.PreciseDuration(g.ClaimMS), humanize.PreciseDuration(g.DownMS)))
+			claim = termui.Good.Cell(fmt.Sprintf("%s (down timer %s)",
+				humanize.PreciseDuration(g.ClaimMS), humanize.PreciseDuration(g.DownMS)))
 		}
 		if g.BackupMayClaimFirst {
 			claim = termui.Bad.Cell(claim.Text + ", SOONER than the worst-case failover")
@@ -57,8 +60,10 @@ func groupTimingRows(r *timing.Report) termui.Table {
 func leaseTimingRows(r *timing.Report) termui.Table {
 	rows := termui.NewTable("LEASE", "RENEW", "WORST FAILOVER", "STALL", "DATAGRAMS/S", "MIN ADVERT INTERVAL", "")
 	for _, c := range r.Leases {
-		row := termui.Row(humanize.PreciseDuration(c.LeaseMS), humanize.PreciseDuration(c.RenewMS), humanize.PreciseDuration(c.WorstFailoverMS),
-			humanize.PreciseDuration(c.StallMS), fmt.Sprintf("%.0f", c.DatagramsPerSecond), humanize.PreciseDuration(c.MinAdvertMS), "")
+		row := termui.Row(humanize.PreciseDuration(c.LeaseMS), humanize.PreciseDuration(c.RenewMS),
+			humanize.PreciseDuration(c.WorstFailoverMS),
+			humanize.PreciseDuration(c.StallMS), fmt.Sprintf("%.0f", c.DatagramsPerSecond),
+			humanize.PreciseDuration(c.MinAdvertMS), "")
 		if c.Current {
 			row[6].Text = "now"
 			for i := range row {

@@ -39,7 +39,12 @@ const DefaultGroup = "web"
 
 // flagsByConfigKey maps configuration keys to the command line flags that set them.
 var flagsByConfigKey = []struct{ key, flag string }{
-	{"vips", "--vip"}, {"peers", "--peers"}, {"address", "--address"}, {"node", "--node"}, {"cluster", "--cluster"}, {"witness", "--witness"},
+	{"vips", "--vip"},
+	{"peers", "--peers"},
+	{"address", "--address"},
+	{"node", "--node"},
+	{"cluster", "--cluster"},
+	{"witness", "--witness"},
 }
 
 // FirstNodeFiles builds the configuration and a new cluster key for the first node of a cluster.
@@ -109,7 +114,8 @@ func toFlagErrors(err error) error {
 		if strings.HasSuffix(e.Path, ".interface") {
 			name = "--interface"
 		}
-		text := e.Text + humanize.Prefixed(", got ", e.Value) + humanize.Prefixed("; ", strings.ReplaceAll(e.Hint, "set interface to", "set --interface to"))
+		text := e.Text + humanize.Prefixed(", got ", e.Value) +
+			humanize.Prefixed("; ", strings.ReplaceAll(e.Hint, "set interface to", "set --interface to"))
 		out = append(out, &flagError{name, text})
 	}
 	return errors.Join(out...)
@@ -168,7 +174,9 @@ type LocalAddr struct {
 // It prefers the interface of the default route, then IPv4 to IPv6, and then private to public
 // addresses.
 func LocalAddrs(links []config.Link) ([]LocalAddr, error) {
-	routes, err := rtnetlink.Dump("this host's routes", func() ([]netlink.Route, error) { return netlink.RouteList(nil, netlink.FAMILY_ALL) })
+	routes, err := rtnetlink.Dump("this host's routes", func() ([]netlink.Route, error) {
+		return netlink.RouteList(nil, netlink.FAMILY_ALL)
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -46,7 +46,8 @@ func Join(ctx context.Context, token jointoken.Token, req JoinRequest, store fun
 	in := json.NewDecoder(io.LimitReader(conn, maxMessageBytes))
 	var resp joinResponse
 	if err := errors.Join(out.Encode(req), in.Decode(&resp)); err != nil {
-		return fmt.Errorf("join the cluster: the connection to %s was interrupted; run the same command again: %w", token.Addr, err)
+		return fmt.Errorf("join the cluster: the connection to %s was interrupted; run the same command again: %w",
+			token.Addr, err)
 	}
 	if resp.Error != "" {
 		return fmt.Errorf("the node at %s refused the join: %s", token.Addr, resp.Error)
@@ -86,14 +87,16 @@ func explainDialError(t jointoken.Token, err error, now time.Time) error {
 	var timeout net.Error
 	switch {
 	case errors.Is(err, errWrongSecret):
-		return fmt.Errorf("the node at %s does not recognize this join token, which may have been replaced. No data was sent; %s", t.Addr, newTokenHint)
+		return fmt.Errorf("the node at %s does not recognize this join token, which may have been replaced. No data was sent; %s",
+			t.Addr, newTokenHint)
 	case now.After(t.Expires):
 		return fmt.Errorf("the join token expired at %s (this host's time is %s); %s: %w",
 			t.Expires.Format(time.TimeOnly), now.Format(time.TimeOnly), newTokenHint, err)
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return fmt.Errorf("the join token is no longer served at %s: all nodes have joined, or there were too many "+
 			"failed attempts; %s: %w", t.Addr, newTokenHint, err)
-	case errors.As(err, &timeout) && timeout.Timeout(), errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
+	case errors.As(err, &timeout) && timeout.Timeout(), errors.Is(err, syscall.EHOSTUNREACH),
+		errors.Is(err, syscall.ENETUNREACH):
 		return fmt.Errorf("cannot reach %s: check that the host is up and that the firewall allows TCP port %d. If "+
 			"this host must use another address to reach it, run `quorate init --undo` there, and init again "+
 			"with --address: %w", t.Addr, t.Addr.Port(), err)

@@ -34,7 +34,8 @@ func (a *Answers) Prompt(in io.Reader, out io.Writer, host HostNetwork) error {
 	validator := func(flags ...string) func() error { return func() error { return a.validate(host.Links, flags...) } }
 	q.promptString(&a.Cluster, "Cluster name", "the same on every node", validator("--cluster"))
 	q.promptString(&a.Node, "Node name", "", validator("--node"))
-	q.promptList(&a.Peers, "Other nodes", "one, two or four addresses; "+NoneAnswer+": no failover", validator("--peers"))
+	q.promptList(&a.Peers, "Other nodes", "one, two or four addresses; "+NoneAnswer+": no failover",
+		validator("--peers"))
 	if a.isPair() && a.Witness == "" {
 		q.promptString(&a.Witness, "Witness token", "two nodes need a third vote; run `quorate witness` on "+
 			"a third host to get a token; "+NoneAnswer+": no fault tolerance yet", func() error {
@@ -70,7 +71,8 @@ func (a *Answers) Prompt(in io.Reader, out io.Writer, host HostNetwork) error {
 		return a.validate(host.Links, "--vip")
 	})
 	if q.err == nil && needsInterface() {
-		q.promptString(&a.Interface, "Interface for the VIPs", "they are not in any subnet of this host", validator("--interface", "--vip"))
+		q.promptString(&a.Interface, "Interface for the VIPs", "they are not in any subnet of this host",
+			validator("--interface", "--vip"))
 	}
 	return q.err
 }

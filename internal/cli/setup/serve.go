@@ -88,7 +88,8 @@ func (s *JoinServer) Serve(ctx context.Context, l net.Listener) error {
 	if err != nil {
 		return err
 	}
-	s.addrsByName, s.pendingPeers = map[string]netip.AddrPort{cfg.Node: cfg.Address}, s.QueryCluster(ctx, cfg).MissingPeers(cfg)
+	s.addrsByName, s.pendingPeers = map[string]netip.AddrPort{cfg.Node: cfg.Address},
+		s.QueryCluster(ctx, cfg).MissingPeers(cfg)
 	ctx, cancel := context.WithDeadlineCause(ctx, s.Token.Expires, errJoinClosed)
 	defer cancel()
 	ctx, stop := context.WithCancelCause(ctx)
@@ -106,7 +107,8 @@ func (s *JoinServer) Serve(ctx context.Context, l net.Listener) error {
 			stop(cause)
 		}
 	})
-	if cause := context.Cause(ctx); err == nil && !errors.Is(cause, errJoinClosed) && !errors.Is(cause, context.Canceled) {
+	if cause := context.Cause(ctx); err == nil && !errors.Is(cause, errJoinClosed) &&
+		!errors.Is(cause, context.Canceled) {
 		return cause
 	}
 	return err
@@ -190,13 +192,15 @@ func (s *JoinServer) admit(ctx context.Context, req JoinRequest) (addr netip.Add
 	if !addr.IsValid() {
 		return addr, none, fmt.Errorf("none of this host's addresses (%s) is listed in peers of cluster %s (%s): "+
 			"correct peers: in %s on node %s, and run `quorate init --invite` there",
-			humanize.Join(humanize.Strings(req.Addresses)), cfg.Cluster, humanize.Join(humanize.Strings(OtherPeers(cfg))), s.ConfigFile, cfg.Node)
+			humanize.Join(humanize.Strings(req.Addresses)), cfg.Cluster,
+			humanize.Join(humanize.Strings(OtherPeers(cfg))), s.ConfigFile, cfg.Node)
 	}
 	s.mu.Lock()
 	holder, taken := s.addrsByName[req.Node]
 	s.mu.Unlock()
 	if taken && holder != addr {
-		return addr, none, fmt.Errorf("the name %s is taken by the node at %s: run the same command with --node and another name", req.Node, holder)
+		return addr, none, fmt.Errorf("the name %s is taken by the node at %s: run the same command with --node and another name",
+			req.Node, holder)
 	}
 	if _, err := peerlink.LoadKeys(cfg.KeyFile); err != nil {
 		return addr, none, err

@@ -43,10 +43,12 @@ func StartDaemon(ctx context.Context, file string, cfg *config.Config) (how stri
 		return startDetached(ctx, file, cfg)
 	}
 	if file != systemdConfigFile {
-		return "", fmt.Errorf("the systemd service uses %s; start this configuration manually: quorate run --config %s", systemdConfigFile, file)
+		return "", fmt.Errorf("the systemd service uses %s; start this configuration manually: quorate run --config %s",
+			systemdConfigFile, file)
 	}
 	if out, err := exec.CommandContext(ctx, "systemctl", "enable", "--now", "quorate").CombinedOutput(); err != nil {
-		return "", fmt.Errorf("systemctl enable --now quorate: %w: %s; see journalctl -u quorate", err, bytes.TrimSpace(out))
+		return "", fmt.Errorf("systemctl enable --now quorate: %w: %s; see journalctl -u quorate",
+			err, bytes.TrimSpace(out))
 	}
 	return "as a service: systemctl status quorate", nil
 }
@@ -89,7 +91,8 @@ func startDetached(ctx context.Context, file string, cfg *config.Config) (string
 		}
 		select {
 		case err := <-exited:
-			return "", fmt.Errorf("the daemon exited during startup (%v); last line of %s: %s", err, path, lastLine(path))
+			return "", fmt.Errorf("the daemon exited during startup (%v); last line of %s: %s",
+				err, path, lastLine(path))
 		case <-ctx.Done():
 			return "", fmt.Errorf("the daemon does not respond on %s; see %s: %w", cfg.Socket, path, ctx.Err())
 		case <-time.After(pollInterval):
@@ -98,7 +101,8 @@ func startDetached(ctx context.Context, file string, cfg *config.Config) (string
 	if err := writePID(cfg, daemonPIDFile, cmd.Process.Pid); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("in the background until the next reboot, because this host has no systemd: process %d, log %s", cmd.Process.Pid, path), nil
+	return fmt.Sprintf("in the background until the next reboot, because this host has no systemd: process %d, log %s",
+		cmd.Process.Pid, path), nil
 }
 
 func lastLine(path string) string {
@@ -183,7 +187,9 @@ func writePID(cfg *config.Config, file string, pid int) error {
 
 // ServeJoinToken runs the join server in the process that IssueJoinToken started. text is the join
 // token, and queryCluster is used as JoinServer.QueryCluster. The server logs to syslog.
-func ServeJoinToken(ctx context.Context, file, text string, queryCluster func(context.Context, *config.Config) ClusterInfo) error {
+func ServeJoinToken(
+	ctx context.Context, file, text string, queryCluster func(context.Context, *config.Config) ClusterInfo,
+) error {
 	token, err := jointoken.Parse(text)
 	if err != nil {
 		return err
@@ -191,7 +197,8 @@ func ServeJoinToken(ctx context.Context, file, text string, queryCluster func(co
 	const listenerFD = 3 // the first file descriptor after stdin, stdout and stderr
 	l, err := net.FileListener(os.NewFile(listenerFD, "invitation"))
 	if err != nil {
-		return fmt.Errorf("serve the join token: no listening socket was passed; use `quorate init --invite` instead: %w", err)
+		return fmt.Errorf("serve the join token: no listening socket was passed; use `quorate init --invite` instead: %w",
+			err)
 	}
 	log := slog.New(slog.DiscardHandler) // for hosts without syslog, such as containers
 	if to, err := syslog.New(syslog.LOG_DAEMON|syslog.LOG_INFO, "quorate"); err == nil {

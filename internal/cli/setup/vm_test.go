@@ -25,7 +25,10 @@ func TestLeaseNote(t *testing.T) {
 		{"proc/cpuinfo", vmFlags, 2 * time.Second, 3, false},
 		{"proc/cpuinfo", vmFlags, config.DefaultLease, 1, false},
 	} {
-		note := LeaseNote(fstest.MapFS{tt.file: {Data: []byte(tt.text)}}, &config.Config{Lease: tt.lease, Peers: make([]netip.AddrPort, tt.peers)})
+		note := LeaseNote(fstest.MapFS{tt.file: {Data: []byte(tt.text)}}, &config.Config{
+			Lease: tt.lease,
+			Peers: make([]netip.AddrPort, tt.peers),
+		})
 		if strings.Contains(note, "docs/failover.md") != tt.want {
 			t.Errorf("%+v: got %q", tt, note)
 		}

@@ -42,7 +42,8 @@ func WitnessAddrs(address, listen string) (advertised, bind netip.AddrPort, err 
 		return advertised, netip.AddrPortFrom(all, advertised.Port()), nil
 	}
 	if bind, err = netip.ParseAddrPort(listen); err != nil || bind.Port() == 0 {
-		return advertised, bind, fmt.Errorf("--listen must be ADDRESS:PORT, such as 0.0.0.0:%d, got %s", config.DefaultPort, listen)
+		return advertised, bind,
+			fmt.Errorf("--listen must be ADDRESS:PORT, such as 0.0.0.0:%d, got %s", config.DefaultPort, listen)
 	}
 	return advertised, bind, nil
 }

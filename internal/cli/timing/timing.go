@@ -112,12 +112,14 @@ func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 		"the leader is lost too")
 	add("not-open", election.TakeoverTimeoutLeases*lease, "an owner that is not serving its group after this time is "+
 		"replaced; doubles with each consecutive failure")
-	add("probe", host.ProbeDuration, "duration of the address conflict probe before a node serves a group for the first time")
+	add("probe", host.ProbeDuration,
+		"duration of the address conflict probe before a node serves a group for the first time")
 	add("restart-wait", restartWait, "how long a voter confirms no leases after starting; wait until it is ready "+
 		"before restarting the next node")
 	add("max-hold", doc.MaxHold, "maximum lease plus grace that the cluster configuration allows any node")
-	add("voter-spacing", election.VoterChangeInterval(doc.MaxHold), "minimum time between changes of the voters; a node gains "+
-		"or loses its vote after this delay")
+	add("voter-spacing", election.VoterChangeInterval(doc.MaxHold),
+		"minimum time between changes of the voters; a node gains "+
+			"or loses its vote after this delay")
 	add("raft-heartbeat", raftnode.Timeout(lease), "Raft heartbeat timeout: fallback election if a follower has no "+
 		"contact with a leader for one to two times this")
 	add("raft-election", raftnode.Timeout(lease), "Raft election timeout: an election without a winner is retried "+
@@ -138,9 +140,12 @@ func safetyArgument(voters int, lease, grace, recordLifetime, restartWait time.D
 		fmt.Sprintf("The kernel enforces that deadline even if the daemon hangs or dies. Later frames are dropped, "+
 			"and %s after the deadline none is still queued.", exact(grace)),
 		fmt.Sprintf("Each confirming voter blocks all other nodes for %s from when it received the renewal. That "+
-			"starts after the renewal was sent and allows for 1 %% of clock drift, so it outlasts the deadline.", exact(recordLifetime)),
-		fmt.Sprintf("The next owner also needs %d of the voters. Any two majorities share a voter, and that voter makes it wait.", voters/2+1),
-		fmt.Sprintf("A restarted voter does not remember its confirmations, so it confirms nothing for %s.", exact(restartWait)),
+			"starts after the renewal was sent and allows for 1 %% of clock drift, so it outlasts the deadline.",
+			exact(recordLifetime)),
+		fmt.Sprintf("The next owner also needs %d of the voters. Any two majorities share a voter, and that voter makes it wait.",
+			voters/2+1),
+		fmt.Sprintf("A restarted voter does not remember its confirmations, so it confirms nothing for %s.",
+			exact(restartWait)),
 	}
 }
 
@@ -179,8 +184,13 @@ func compareLeases(lease, renew, grace time.Duration, nodes int) []Lease {
 	for _, l := range slices.Compact(all) {
 		interval := time.Duration(float64(l) * (float64(renew) / float64(lease)))
 		worst := config.WorstFailover(l, grace)
-		c := Lease{LeaseMS: election.Millis(l), Current: l == lease, RenewMS: election.Millis(interval),
-			WorstFailoverMS: election.Millis(worst), StallMS: election.Millis(l - interval)}
+		c := Lease{
+			LeaseMS:         election.Millis(l),
+			Current:         l == lease,
+			RenewMS:         election.Millis(interval),
+			WorstFailoverMS: election.Millis(worst),
+			StallMS:         election.Millis(l - interval),
+		}
 		c.DatagramsPerSecond = 2 * float64(max(nodes-1, 0)) / interval.Seconds()
 		if advert, ok := vrrpcompat.V3.ShortestInterval(config.DefaultPriority, worst); ok {
 			c.MinAdvertMS = election.Millis(advert.Duration())

@@ -90,9 +90,13 @@ func Equal(a, b fsm.Document) bool { return bytes.Equal(render(a), render(b)) }
 func render(doc fsm.Document) []byte {
 	doc = doc.OnlyPart("")
 	return config.RenderDocument(fsm.Document{
-		Groups: slices.SortedFunc(slices.Values(doc.Groups), func(a, b fsm.Group) int { return cmp.Compare(a.Name, b.Name) }),
-		Checks: slices.SortedFunc(slices.Values(doc.Checks), func(a, b fsm.Check) int { return cmp.Compare(a.Name, b.Name) }),
-		Hooks:  doc.Hooks,
+		Groups: slices.SortedFunc(slices.Values(doc.Groups), func(a, b fsm.Group) int {
+			return cmp.Compare(a.Name, b.Name)
+		}),
+		Checks: slices.SortedFunc(slices.Values(doc.Checks), func(a, b fsm.Check) int {
+			return cmp.Compare(a.Name, b.Name)
+		}),
+		Hooks: doc.Hooks,
 	})
 }
 
@@ -109,7 +113,8 @@ func Advice(path string, file, current fsm.Document) string {
 		return fmt.Sprintf("run `quorate diff %s`, and add %s to the file, because `quorate apply` would remove "+
 			"that from the cluster", path, humanize.JoinTruncated(missing))
 	}
-	return fmt.Sprintf("run `quorate diff %s`, then `quorate apply %[1]s`; a restart or reload does not apply them", path)
+	return fmt.Sprintf("run `quorate diff %s`, then `quorate apply %[1]s`; a restart or reload does not apply them",
+		path)
 }
 
 // baselineFile is the name of the file in data_dir that stores the Baseline.

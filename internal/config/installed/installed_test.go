@@ -29,8 +29,12 @@ func TestMissing(t *testing.T) {
 	doc := fsm.Document{
 		Checks: []fsm.Check{
 			command("good", "root", good, "--fast"), command("number", "0", good),
-			command("missing", "no-such-user-here", dir+"/none"), command("folder", "", dir), command("below", "", plain+"/x"),
-			{Name: "page", HTTP: &fsm.HTTPCheck{CA: plain}}, {Name: "page-none", HTTP: &fsm.HTTPCheck{CA: dir + "/none"}},
+			command("missing", "no-such-user-here", dir+"/none"), command("folder", "", dir),
+			command("below", "", plain+"/x"),
+			{Name: "page", HTTP: &fsm.HTTPCheck{CA: plain}}, {
+				Name: "page-none",
+				HTTP: &fsm.HTTPCheck{CA: dir + "/none"},
+			},
 		},
 		Hooks:  fsm.Hooks{Active: []string{good}, Fault: []string{plain}},
 		Groups: []fsm.Group{{Name: "web", Hooks: fsm.Hooks{Backup: []string{dir + "/none", "x"}}}},
@@ -57,15 +61,17 @@ func TestMissing(t *testing.T) {
 // TestProblemPositions checks that a problem which is found later is shown with its place in the
 // file.
 func TestProblemPositions(t *testing.T) {
-	cfg := must.Get(config.Host{Name: os.Hostname}.Parse("q.yaml", []byte("cluster: prod\npeers: [10.0.0.1:7950]\nkey_file: /k\n"+
-		"checks: {a: {command: {argv: [/none/x], user: no-such-user-here}}, b: {http: {url: \"https://a/\", ca: /none/ca}}}\n"+
-		"hooks: {fault: [/none/x]}\nvips: {web: {addresses: [10.0.0.200/24], checks: [a, b], hooks: {active: [/none/x]}}}\n")))(t)
+	cfg := must.Get(config.Host{Name: os.Hostname}.Parse("q.yaml",
+		[]byte("cluster: prod\npeers: [10.0.0.1:7950]\nkey_file: /k\n"+
+			"checks: {a: {command: {argv: [/none/x], user: no-such-user-here}}, b: {http: {url: \"https://a/\", ca: /none/ca}}}\n"+
+			"hooks: {fault: [/none/x]}\nvips: {web: {addresses: [10.0.0.200/24], checks: [a, b], hooks: {active: [/none/x]}}}\n")))(t)
 	var got []string
 	for _, p := range Missing(cfg.Document) {
 		e := cfg.ErrorFor(p)
 		got = append(got, fmt.Sprintf("%d:%d %s", e.Line, e.Column, e.Path))
 	}
-	want := []string{"4:23 checks.a.command", "4:47 checks.a.command.user", "4:102 checks.b.http.ca", "5:16 hooks.fault", "6:74 vips.web.hooks.active"}
+	want := []string{"4:23 checks.a.command", "4:47 checks.a.command.user", "4:102 checks.b.http.ca",
+		"5:16 hooks.fault", "6:74 vips.web.hooks.active"}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("(-want +got)\n%s", d)
 	}

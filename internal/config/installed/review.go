@@ -31,7 +31,8 @@ func Review(root fs.FS, doc fsm.Document, sandbox Sandbox) []config.Problem {
 			r.checkVisible("the health check", action.CA)
 		case fsm.ProcessOrUnit:
 			if action == "keepalived" || action == "keepalived.service" {
-				r.warn("the health check tests keepalived, so it fails on every node once keepalived is stopped", hintTestService)
+				r.warn("the health check tests keepalived, so it fails on every node once keepalived is stopped",
+					hintTestService)
 			}
 		}
 	}
@@ -81,7 +82,8 @@ func (r *reviewer) checkVisible(subject, name string) {
 	if setting == "" {
 		return
 	}
-	r.warn(fmt.Sprintf("%s uses %s, which the daemon cannot see because of %s in its systemd sandbox", subject, name, setting),
+	r.warn(fmt.Sprintf("%s uses %s, which the daemon cannot see because of %s in its systemd sandbox",
+		subject, name, setting),
 		"move it to a directory such as /usr/local/bin, /etc/quorate or /run, or set "+setting+"=no"+hintEditUnit)
 }
 
@@ -95,13 +97,15 @@ func (r *reviewer) checkPaths(s source) {
 		for _, m := range writtenPath.FindAllStringSubmatch(l.text, -1) {
 			written[m[1]] = true
 			if r.sandbox.isReadOnly(m[1]) {
-				r.warn(fmt.Sprintf("%s writes to %s, which is read-only because of ProtectSystem in the daemon's systemd sandbox", s.location(l), m[1]),
+				r.warn(fmt.Sprintf("%s writes to %s, which is read-only because of ProtectSystem in the daemon's systemd sandbox",
+					s.location(l), m[1]),
 					"write to /run or /var instead, or add the path to ReadWritePaths"+hintEditUnit)
 			}
 		}
 		for _, name := range findPaths(l.text) {
 			// A script's own temporary files work in a private /tmp too.
-			isScratch := r.sandbox.hiddenBy(name) == "PrivateTmp" && (written[name] || strings.Contains(l.text, "mktemp"))
+			isScratch := r.sandbox.hiddenBy(name) == "PrivateTmp" &&
+				(written[name] || strings.Contains(l.text, "mktemp"))
 			if !isScratch {
 				r.checkVisible(s.location(l), name)
 			}
@@ -121,14 +125,17 @@ func (r *reviewer) checkPrivileges(s source, user string) {
 	for _, l := range s.lines {
 		// A health check that runs mount usually only lists the mounts.
 		if m := mountCommand.FindStringSubmatch(l.text); m != nil && !r.isCheck && r.sandbox.hasMountNamespace() {
-			r.warn(fmt.Sprintf("%s runs %s, which has no effect outside the daemon's systemd sandbox", s.location(l), m[1]),
+			r.warn(fmt.Sprintf("%s runs %s, which has no effect outside the daemon's systemd sandbox",
+				s.location(l), m[1]),
 				"use a systemd mount unit, and start or stop it with systemctl")
 		}
 		if m := moduleCommand.FindStringSubmatch(l.text); m != nil && r.sandbox.NoModules {
-			r.warn(fmt.Sprintf("%s runs %s, but the daemon's systemd sandbox lacks CAP_SYS_MODULE", s.location(l), m[1]), hintOwnService)
+			r.warn(fmt.Sprintf("%s runs %s, but the daemon's systemd sandbox lacks CAP_SYS_MODULE",
+				s.location(l), m[1]), hintOwnService)
 		}
 		if !isRoot && r.sandbox.NoNewPrivileges && sudoCommand.MatchString(l.text) {
-			r.warn(fmt.Sprintf("%s runs sudo as user %s, which fails because of NoNewPrivileges in the daemon's systemd sandbox", s.location(l), user),
+			r.warn(fmt.Sprintf("%s runs sudo as user %s, which fails because of NoNewPrivileges in the daemon's systemd sandbox",
+				s.location(l), user),
 				"remove user, so that the health check runs as root")
 		}
 	}

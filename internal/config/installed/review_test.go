@@ -86,7 +86,8 @@ func TestReviewConfiguration(t *testing.T) {
 		doc  fsm.Document
 		want string
 	}{
-		"program in /root":     {commandCheck("", "/root/check.sh"), "checks.c.command: the command uses /root/check.sh"},
+		"program in /root": {commandCheck("", "/root/check.sh"),
+			"checks.c.command: the command uses /root/check.sh"},
 		"argument in /home":    {commandCheck("", "/usr/bin/python3", "/home/a/check.py"), "ProtectHome=no"},
 		"file in /tmp":         {check(fsm.Check{File: &fsm.FileCheck{Path: "/tmp/ready"}}), "PrivateTmp=no"},
 		"CA in /root":          {check(fsm.Check{HTTP: &fsm.HTTPCheck{CA: "/root/ca.pem"}}), "/root/ca.pem"},
@@ -102,8 +103,9 @@ func TestReviewConfiguration(t *testing.T) {
 		"sudo as another user": {commandCheck("nagios", "/usr/bin/sudo", "pidof", "nginx"), "NoNewPrivileges"},
 		"hook that mounts":     {hook("drbdadm primary r0 && mount /dev/drbd0 /srv"), "runs mount"},
 		"hook with modprobe":   {hook("/sbin/modprobe ip_vs"), "CAP_SYS_MODULE"},
-		"hook for keepalived":  {hook("systemctl reload keepalived"), "hooks.active: the command controls or tests keepalived"},
-		"hook that succeeds":   {hook("systemctl start srv.mount || true"), ""},
+		"hook for keepalived": {hook("systemctl reload keepalived"),
+			"hooks.active: the command controls or tests keepalived"},
+		"hook that succeeds": {hook("systemctl start srv.mount || true"), ""},
 	} {
 		wantProblem(t, name, Review(root, tt.doc, PackagedSandbox()), tt.want)
 	}
@@ -150,12 +152,15 @@ func TestReviewAccess(t *testing.T) {
 	link := filepath.Join(dir, "link")
 	must.Do(t, os.WriteFile(program, nil, 0o700))
 	noOverride := Sandbox{NoDACOverride: true}
-	wantProblem(t, "another user", reviewAccess(commandCheck("nobody", program), Sandbox{}), "user nobody cannot run "+program)
+	wantProblem(t, "another user", reviewAccess(commandCheck("nobody", program), Sandbox{}),
+		"user nobody cannot run "+program)
 	must.Do(t, os.Chown(program, 4711, 4711))
 	wantProblem(t, "root with CAP_DAC_OVERRIDE", reviewAccess(commandCheck("", program), Sandbox{}), "")
-	wantProblem(t, "root without it", reviewAccess(commandCheck("", program), noOverride), "permissions of "+program+", which apply to root too")
+	wantProblem(t, "root without it", reviewAccess(commandCheck("", program), noOverride),
+		"permissions of "+program+", which apply to root too")
 
 	must.Do(t, os.Symlink("/root", link))
 	sandbox := Sandbox{ProtectHome: true, Visible: []string{dir}}
-	wantProblem(t, "symbolic link", reviewAccess(commandCheck("", link), sandbox), "the symbolic link "+link+" uses /root")
+	wantProblem(t, "symbolic link", reviewAccess(commandCheck("", link), sandbox),
+		"the symbolic link "+link+" uses /root")
 }

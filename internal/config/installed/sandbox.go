@@ -24,8 +24,16 @@ type Sandbox struct {
 
 // PackagedSandbox returns the restrictions of deploy/systemd/quorate.service.
 func PackagedSandbox() Sandbox {
-	return Sandbox{ProtectHome: true, PrivateTmp: true, ProtectSystem: true, ProtectEtc: true,
-		NoNewPrivileges: true, NoDACOverride: true, NoModules: true, Writable: []string{"/etc/quorate"}}
+	return Sandbox{
+		ProtectHome:     true,
+		PrivateTmp:      true,
+		ProtectSystem:   true,
+		ProtectEtc:      true,
+		NoNewPrivileges: true,
+		NoDACOverride:   true,
+		NoModules:       true,
+		Writable:        []string{"/etc/quorate"},
+	}
 }
 
 // unitDirs lists the directories of systemd units, highest precedence first.

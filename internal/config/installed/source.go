@@ -126,5 +126,6 @@ func readText(root fs.FS, name string) string {
 // commandPattern returns a pattern that matches where a shell runs one of the programs, which are
 // separated by |. Its first group is the program's name.
 func commandPattern(programs string) *regexp.Regexp {
-	return regexp.MustCompile(`(?:^|[;&|(` + "`" + `!]|\b(?:then|else|do|if|sudo|exec)\s)\s*(?:/\S*/)?(` + programs + `)\s`)
+	return regexp.MustCompile(`(?:^|[;&|(` + "`" + `!]|\b(?:then|else|do|if|sudo|exec)\s)\s*(?:/\S*/)?(` + programs +
+		`)\s`)
 }

@@ -153,7 +153,8 @@ func ParseNextHop(s string) (a netip.Addr, text, hint string) {
 	a, err := netip.ParseAddr(s)
 	switch {
 	case err != nil:
-		return a, "must be the IP address of a router" + IPv4ErrorDetail(s), "use an address such as 10.0.0.254 or 2001:db8::1"
+		return a, "must be the IP address of a router" + IPv4ErrorDetail(s),
+			"use an address such as 10.0.0.254 or 2001:db8::1"
 	case a.Zone() != "":
 		return a, "must be an address without a zone",
 			"use " + a.WithZone("").String() + ", and add interface: " + a.Zone() + " to the route"
@@ -171,7 +172,8 @@ func ParseUnicastPeer(s string) (a netip.Addr, text, hint string) {
 	a, err := netip.ParseAddr(s)
 	switch {
 	case err != nil || a.Zone() != "":
-		return a, "must be the IP address of a router, without a port or zone" + IPv4ErrorDetail(s), "use an address such as 10.0.0.2 or fe80::2"
+		return a, "must be the IP address of a router, without a port or zone" + IPv4ErrorDetail(s),
+			"use an address such as 10.0.0.2 or fe80::2"
 	case a.Is4In6():
 		return a, msgIPv4Mapped, "use " + a.Unmap().String()
 	case !isRouterAddr(a):
@@ -242,7 +244,8 @@ func suggestAddrPort(s string) string {
 	if a, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {
 		return yamlfile.Literal(netip.AddrPortFrom(a, DefaultPort).String())
 	}
-	return fmt.Sprintf("an IP address (not a hostname) and a port, such as 10.0.0.1:%d or \"[fd00::1]:%d\"", DefaultPort, DefaultPort)
+	return fmt.Sprintf("an IP address (not a hostname) and a port, such as 10.0.0.1:%d or \"[fd00::1]:%d\"",
+		DefaultPort, DefaultPort)
 }
 
 // ParseHTTPAddress parses the listen address in the http key. An empty string is valid and disables
@@ -289,7 +292,8 @@ func suggestHTTPAddress(s string) string {
 func ParseBGPNeighbor(s string) (a netip.Addr, text, hint string) {
 	a, err := netip.ParseAddr(s)
 	if err != nil || a.IsUnspecified() || a.IsMulticast() || a.Is4In6() || a.Zone() != "" {
-		return a, "must be the IP address of a router" + IPv4ErrorDetail(s), "use an address such as 10.0.0.254, without a port"
+		return a, "must be the IP address of a router" + IPv4ErrorDetail(s),
+			"use an address such as 10.0.0.254, without a port"
 	}
 	return a, "", ""
 }
@@ -298,7 +302,8 @@ func ParseBGPNeighbor(s string) (a netip.Addr, text, hint string) {
 func ParseBGPSource(s string) (a netip.Addr, text, hint string) {
 	a, err := netip.ParseAddr(s)
 	if err != nil || !a.IsGlobalUnicast() || a.Is4In6() {
-		return a, "must be an address of this host that its neighbors can reach" + IPv4ErrorDetail(s), "use a permanent address of this host, such as 10.0.0.11"
+		return a, "must be an address of this host that its neighbors can reach" + IPv4ErrorDetail(s),
+			"use a permanent address of this host, such as 10.0.0.11"
 	}
 	return a, "", ""
 }

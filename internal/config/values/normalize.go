@@ -16,8 +16,22 @@ import (
 
 // unitAliases maps common names of time units to those that time.ParseDuration accepts.
 var unitAliases = map[string]string{
-	"msec": "ms", "msecs": "ms", "millisecond": "ms", "milliseconds": "ms", "sec": "s", "secs": "s", "second": "s", "seconds": "s",
-	"min": "m", "mins": "m", "minute": "m", "minutes": "m", "hr": "h", "hrs": "h", "hour": "h", "hours": "h",
+	"msec":         "ms",
+	"msecs":        "ms",
+	"millisecond":  "ms",
+	"milliseconds": "ms",
+	"sec":          "s",
+	"secs":         "s",
+	"second":       "s",
+	"seconds":      "s",
+	"min":          "m",
+	"mins":         "m",
+	"minute":       "m",
+	"minutes":      "m",
+	"hr":           "h",
+	"hrs":          "h",
+	"hour":         "h",
+	"hours":        "h",
 }
 
 var (
@@ -28,7 +42,9 @@ var (
 // NormalizeDuration rewrites durations such as "3 s", "3000 MS" and "1 min 30 sec" into the syntax
 // of time.ParseDuration.
 func NormalizeDuration(s string) string {
-	s = unitWord.ReplaceAllStringFunc(strings.ToLower(s), func(word string) string { return cmp.Or(unitAliases[word], word) })
+	s = unitWord.ReplaceAllStringFunc(strings.ToLower(s), func(word string) string {
+		return cmp.Or(unitAliases[word], word)
+	})
 	if spacedDuration.MatchString(s) {
 		return strings.ReplaceAll(s, " ", "")
 	}

@@ -50,7 +50,8 @@ func checkNameChars(s, extra string) (text, hint string) {
 	case len(s) > maxName:
 		return fmt.Sprintf("must be at most %d characters long, but has %d", maxName, len(s)), "use a shorter name"
 	case hasInvalidChars(s, extra) || s[0] == '-' || s[0] == '.':
-		return "must contain only letters, digits, - and _, and must not start with -", "use a name such as " + cmp.Or(sanitizeName(s, extra), "web or n1")
+		return "must contain only letters, digits, - and _, and must not start with -",
+			"use a name such as " + cmp.Or(sanitizeName(s, extra), "web or n1")
 	}
 	return "", ""
 }
@@ -128,7 +129,8 @@ func CheckVRRPPassword(s string) (text, hint string) {
 	case s == "":
 		return "is empty", "omit the key to send adverts without a password"
 	case len(s) > fsm.MaxVRRPPassword:
-		return fmt.Sprintf("must be at most %d bytes long, but has %d; VRRP version 2 sends no more (RFC 2338, section 5.3.6)", fsm.MaxVRRPPassword, len(s)),
+		return fmt.Sprintf("must be at most %d bytes long, but has %d; VRRP version 2 sends no more (RFC 2338, section 5.3.6)",
+				fsm.MaxVRRPPassword, len(s)),
 			fmt.Sprintf("use the first %d bytes, to which keepalived truncates a longer password", fsm.MaxVRRPPassword)
 	case strings.ContainsRune(s, 0):
 		return "must not contain a NUL byte, which VRRP uses as padding", "use printable characters"
@@ -285,7 +287,8 @@ func CheckUnit(s string) (text, hint string) {
 	lowerExt := strings.ToLower(ext)
 	switch {
 	case len(s) > 255 || !unitName.MatchString(s):
-		return "must be a systemd unit name of at most 255 letters, digits and :-_.\\@", "use a name such as nginx.service"
+		return "must be a systemd unit name of at most 255 letters, digits and :-_.\\@",
+			"use a name such as nginx.service"
 	case slices.Contains(unitTypes, lowerExt) && ext != lowerExt:
 		return "must have a lower-case suffix", "use " + name + lowerExt
 	case !slices.Contains(unitTypes, ext):
@@ -316,7 +319,8 @@ const MaxInterfaceNameLen = 15
 
 // IsInterfaceName reports whether s is a valid network interface name.
 func IsInterfaceName(s string) bool {
-	return s != "" && strings.TrimRight(s, ".,;") == s && len(s) <= MaxInterfaceNameLen && !strings.ContainsAny(s, "/: \t\r\n\v\f\x00%")
+	return s != "" && strings.TrimRight(s, ".,;") == s && len(s) <= MaxInterfaceNameLen &&
+		!strings.ContainsAny(s, "/: \t\r\n\v\f\x00%")
 }
 
 const msgBadInterface = "must be an interface name of 1 to 15 characters without spaces, / or :"
@@ -378,7 +382,8 @@ func CheckBGPPassword(s string) (text, hint string) {
 	case s == "":
 		return "is empty", "omit the key for sessions without a password"
 	case len(s) > maxMD5KeyLen:
-		return fmt.Sprintf("must be at most %d bytes long, but has %d", maxMD5KeyLen, len(s)), "use a shorter password, here and on the neighbors"
+		return fmt.Sprintf("must be at most %d bytes long, but has %d", maxMD5KeyLen, len(s)),
+			"use a shorter password, here and on the neighbors"
 	}
 	return "", ""
 }

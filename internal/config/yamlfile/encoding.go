@@ -29,8 +29,9 @@ func (r *Report) decode(b []byte) ([]byte, bool) {
 	r.src = newSource(string(valid))
 	if loc := controlChars.FindIndex(valid); loc != nil {
 		c, _ := utf8.DecodeRune(valid[loc[0]:])
-		r.addFileError(posAfter(valid[:loc[0]]), fmt.Sprintf("control character U+%04X is not allowed in YAML", c), "remove it, and check that this is the right "+
-			"file and that it is not corrupted")
+		r.addFileError(posAfter(valid[:loc[0]]), fmt.Sprintf("control character U+%04X is not allowed in YAML", c),
+			"remove it, and check that this is the right "+
+				"file and that it is not corrupted")
 		return nil, false
 	}
 	return valid, true
@@ -39,7 +40,8 @@ func (r *Report) decode(b []byte) ([]byte, bool) {
 // DecodeBOM converts text that starts with a UTF-8 or UTF-16 byte order mark to UTF-8 without the
 // mark. It returns other input unchanged.
 func DecodeBOM(b []byte) []byte {
-	if text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b); err == nil && !bytes.HasPrefix(b, utf32BOM) {
+	if text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b); err == nil &&
+		!bytes.HasPrefix(b, utf32BOM) {
 		return text
 	}
 	return b
@@ -74,7 +76,8 @@ func CheckWideEncoding(b []byte) (text, hint string) {
 	default:
 		return "", ""
 	}
-	return "the file is encoded in " + from[:6] + ", but must be UTF-8", "save it as UTF-8, or convert it: iconv -f " + from + " -t UTF-8 FILE > NEW"
+	return "the file is encoded in " + from[:6] + ", but must be UTF-8",
+		"save it as UTF-8, or convert it: iconv -f " + from + " -t UTF-8 FILE > NEW"
 }
 
 // HintConvertToUTF8 is the hint for a file that is not UTF-8 and whose encoding is unknown.

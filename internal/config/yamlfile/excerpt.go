@@ -46,7 +46,9 @@ func (e *Error) Render(s termui.Screen) string {
 	if mark == "" {
 		return msg
 	}
-	return fmt.Sprintf("%s\n%s%s\n%s%s", msg, s.Render(termui.Dim, fmt.Sprintf("%5d | ", e.Line)), line, s.Render(termui.Dim, "      | "), s.Render(termui.Bad, mark))
+	return fmt.Sprintf("%s\n%s%s\n%s%s",
+		msg, s.Render(termui.Dim, fmt.Sprintf("%5d | ", e.Line)), line, s.Render(termui.Dim, "      | "),
+		s.Render(termui.Bad, mark))
 }
 
 // excerpt returns the offending line of the file and a marker line to print below it. Both are

@@ -23,9 +23,11 @@ func TestExcerpt(t *testing.T) {
 		{"quoted", `a: "x y" # z`, 4, "x y", `a: "x y" # z`, "   ^^^^^"},
 		{"escape", "a: \x1b[31m", 4, "", "a: \ufffd[31m", "   ^"},
 		{"beyond the end", "a:", 9, "", "a:", "  ^"},
-		{"far right", long + " 1ms " + long, 202, "1ms", "…" + strings.Repeat("x", 59) + " 1ms " + strings.Repeat("x", 32) + "…", strings.Repeat(" ", 61) + "^^^"},
+		{"far right", long + " 1ms " + long, 202, "1ms",
+			"…" + strings.Repeat("x", 59) + " 1ms " + strings.Repeat("x", 32) + "…", strings.Repeat(" ", 61) + "^^^"},
 		{"long value", "a: " + long, 4, long, "a: " + strings.Repeat("x", 93) + "…", "   " + strings.Repeat("^", 93)},
-		{"just fits", strings.Repeat("y", 92) + " 1ms", 94, "1ms", strings.Repeat("y", 92) + " 1ms", strings.Repeat(" ", 93) + "^^^"},
+		{"just fits", strings.Repeat("y", 92) + " 1ms", 94, "1ms", strings.Repeat("y", 92) + " 1ms",
+			strings.Repeat(" ", 93) + "^^^"},
 	}
 	for _, tt := range tests {
 		e := &Error{Line: 1, Column: tt.column, Path: "a", Value: tt.value, src: newSource(tt.text)}
@@ -39,8 +41,15 @@ func TestExcerpt(t *testing.T) {
 	if line, mark := (&Error{Text: "x"}).excerpt(0); line != "" || mark != "" {
 		t.Errorf("without a place: %q, %q", line, mark)
 	}
-	narrow := &Error{Line: 1, Column: 31, Path: "a", Value: "1ms", src: newSource(strings.Repeat("x", 30) + "1ms, " + long)}
-	if line, mark := narrow.excerpt(32); line != "…"+strings.Repeat("x", 20)+"1ms, "+strings.Repeat("x", 7)+"…" || mark != strings.Repeat(" ", 21)+"^^^" {
+	narrow := &Error{
+		Line:   1,
+		Column: 31,
+		Path:   "a",
+		Value:  "1ms",
+		src:    newSource(strings.Repeat("x", 30) + "1ms, " + long),
+	}
+	if line, mark := narrow.excerpt(32); line != "…"+strings.Repeat("x", 20)+"1ms, "+strings.Repeat("x", 7)+"…" ||
+		mark != strings.Repeat(" ", 21)+"^^^" {
 		t.Errorf("in 32 columns:\n%s\n%s", line, mark)
 	}
 }

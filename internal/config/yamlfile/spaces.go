@@ -74,6 +74,7 @@ func (r *Report) addFakeSpaceError(pos Pos, text string) {
 			`replace it with a plain space; to fix the whole file: sed -i 's/\xC2\xA0/ /g' FILE`)
 		return
 	}
-	r.addFileError(pos, fmt.Sprintf("invisible or space-like character U+%04X, which YAML does not treat as whitespace", c),
+	r.addFileError(pos, fmt.Sprintf("invisible or space-like character U+%04X, which YAML does not treat as whitespace",
+		c),
 		"replace it with a plain space, or remove it")
 }

@@ -51,7 +51,8 @@ var syntaxHelpTable = []syntaxHelp{
 	{"did not find expected node content", "missing value or closing bracket or brace",
 		"use [first, second] or {key: value}", false},
 	{"unknown anchor", "a value that starts with * is read as a YAML alias", "put it in quotes", false},
-	{"did not find expected comment or line break", "a value that starts with | or > is read as a multi-line string", "put it in quotes", false},
+	{"did not find expected comment or line break", "a value that starts with | or > is read as a multi-line string",
+		"put it in quotes", false},
 	{"exceeded max depth", "nested too deeply",
 		"check that this is the right file", false},
 }

@@ -32,7 +32,8 @@ const MaxFile = 1 << 20
 // that every value has one position and a small file cannot expand into a huge one.
 func (r *Report) Parse(b []byte) *yaml.Node {
 	if len(b) > MaxFile {
-		r.addFileError(Pos{}, fmt.Sprintf("the file is larger than %d bytes", MaxFile), "check that this is the right file")
+		r.addFileError(Pos{}, fmt.Sprintf("the file is larger than %d bytes", MaxFile),
+			"check that this is the right file")
 		return nil
 	}
 	invalidUTF8 := !utf8.Valid(DecodeBOM(b))
@@ -51,7 +52,8 @@ func (r *Report) Parse(b []byte) *yaml.Node {
 		return nil
 	}
 	if err := loader.Load(&second); err == nil {
-		r.addFileError(NodePos(&second), "more than one YAML document", "remove the --- separator and the extra document")
+		r.addFileError(NodePos(&second), "more than one YAML document",
+			"remove the --- separator and the extra document")
 		return nil
 	} else if !errors.Is(err, io.EOF) {
 		r.addSyntaxError(err)
@@ -91,7 +93,8 @@ func (r *Report) rejectAliases(n *yaml.Node) {
 		return
 	}
 	if n.Anchor != "" {
-		r.Add(NodePos(n), "", "anchors are not allowed", "&"+n.Anchor, "remove the anchor, and repeat the value where it is needed")
+		r.Add(NodePos(n), "", "anchors are not allowed", "&"+n.Anchor,
+			"remove the anchor, and repeat the value where it is needed")
 	}
 	if n.Style&yaml.TaggedStyle != 0 && !slices.Contains(implicitTags, n.ShortTag()) {
 		r.Add(NodePos(n), "", "tags are not allowed", n.Tag, "remove the tag")
@@ -127,7 +130,8 @@ func (r *Report) Entries(n *yaml.Node, path string) ([]Entry, bool) {
 			continue
 		}
 		if p, dup := first[k.Value]; dup {
-			r.Add(NodePos(k), JoinPath(path, k.Value), fmt.Sprintf("duplicate key, first at line %d column %d", p.Line, p.Column), "", "remove one of them")
+			r.Add(NodePos(k), JoinPath(path, k.Value),
+				fmt.Sprintf("duplicate key, first at line %d column %d", p.Line, p.Column), "", "remove one of them")
 			continue
 		}
 		first[k.Value] = NodePos(k)
@@ -173,7 +177,8 @@ func FixUnquotedIPv6(n *yaml.Node) *yaml.Node {
 	if n.Kind != yaml.MappingNode || len(n.Content) != 2 {
 		return n
 	}
-	if key, value := n.Content[0], n.Content[1]; key.Kind != yaml.SequenceNode || len(key.Content) != 1 || value.Kind != yaml.ScalarNode {
+	if key, value := n.Content[0],
+		n.Content[1]; key.Kind != yaml.SequenceNode || len(key.Content) != 1 || value.Kind != yaml.ScalarNode {
 		return n
 	}
 	return StringAt(n, "["+n.Content[0].Content[0].Value+"]:"+n.Content[1].Value)

@@ -77,7 +77,13 @@ type Ledger struct {
 // router and knows no other nodes. nodeName returns the name of the node with a given address, or
 // "" if it is unknown.
 func New(startedAt time.Time, node string, standalone bool, nodeName func(netip.Addr) string) *Ledger {
-	return &Ledger{node: node, standalone: standalone, nodeName: nodeName, startedAt: startedAt, groups: map[string]*groupRecord{}}
+	return &Ledger{
+		node:       node,
+		standalone: standalone,
+		nodeName:   nodeName,
+		startedAt:  startedAt,
+		groups:     map[string]*groupRecord{},
+	}
 }
 
 // A groupRecord holds one group's history, and its actual and predicted owners as of the last
@@ -115,8 +121,19 @@ func (s *sender) wasReplacedBy(o *sender) bool {
 func (l *Ledger) record(name string) *groupRecord {
 	g := l.groups[name]
 	if g == nil {
-		g = &groupRecord{senders: map[netip.Addr]*sender{}, timeByVerdict: map[string]time.Duration{}, GroupReport: GroupReport{Group: name, Verdict: VerdictUnknown,
-			Routers: []Router{}, Differences: []Difference{}, Changes: []Change{}, Decisions: []Decision{}, Overlaps: []Overlap{}}}
+		g = &groupRecord{
+			senders:       map[netip.Addr]*sender{},
+			timeByVerdict: map[string]time.Duration{},
+			GroupReport: GroupReport{
+				Group:       name,
+				Verdict:     VerdictUnknown,
+				Routers:     []Router{},
+				Differences: []Difference{},
+				Changes:     []Change{},
+				Decisions:   []Decision{},
+				Overlaps:    []Overlap{},
+			},
+		}
 		l.groups[name] = g
 		l.order = append(l.order, g)
 	}
@@ -187,16 +204,31 @@ func (l *Ledger) Compare(now time.Time, def Group) (r GroupReport, changed bool)
 		return g.GroupReport, false
 	}
 	if actual != g.ActualOwner {
-		appendBounded(g, &g.Changes, Change{At: since, From: g.ActualOwner, To: actual, PredictedOwner: def.PredictedOwner})
+		appendBounded(g, &g.Changes, Change{
+			At:             since,
+			From:           g.ActualOwner,
+			To:             actual,
+			PredictedOwner: def.PredictedOwner,
+		})
 	}
 	if def.PredictedOwner != g.PredictedOwner {
-		appendBounded(g, &g.Decisions, Decision{At: now, From: g.PredictedOwner, To: def.PredictedOwner, Reason: def.Reason})
+		appendBounded(g, &g.Decisions, Decision{
+			At:     now,
+			From:   g.PredictedOwner,
+			To:     def.PredictedOwner,
+			Reason: def.Reason,
+		})
 	}
 	g.Verdict = verdict
 	g.ActualOwner = actual
 	g.PredictedOwner = def.PredictedOwner
 	if g.isMismatch() {
-		appendBounded(g, &g.Differences, Difference{At: now, Until: now, ActualOwner: actual, PredictedOwner: def.PredictedOwner})
+		appendBounded(g, &g.Differences, Difference{
+			At:             now,
+			Until:          now,
+			ActualOwner:    actual,
+			PredictedOwner: def.PredictedOwner,
+		})
 	}
 	return g.GroupReport, verdict != VerdictUnknown
 }
@@ -224,7 +256,9 @@ func (g *groupRecord) accumulateTime(now time.Time) {
 func (l *Ledger) evaluate(now time.Time, g *groupRecord, def Group) (verdict, actual string, since time.Time) {
 	maps.DeleteFunc(g.senders, func(_ netip.Addr, s *sender) bool { return now.Sub(s.last) > 4*s.Interval })
 	all := slices.SortedFunc(maps.Values(g.senders), func(a, b *sender) int { return a.From.Compare(b.From) })
-	active := slices.DeleteFunc(slices.Clone(all), func(s *sender) bool { return slices.ContainsFunc(all, s.wasReplacedBy) })
+	active := slices.DeleteFunc(slices.Clone(all), func(s *sender) bool {
+		return slices.ContainsFunc(all, s.wasReplacedBy)
+	})
 	since = now
 	var overlap Overlap
 	var texts, nodes []string
@@ -306,7 +340,8 @@ func (l *Ledger) Report(now time.Time) Report {
 		slices.SortFunc(g.Routers, func(a, b Router) int {
 			return cmp.Or(int(b.Priority)-int(a.Priority), cmp.Compare(a.Address, b.Address))
 		})
-		g.AgreedMS, g.DifferedMS, g.NobodyMS = election.Millis(g.timeByVerdict[VerdictAgreed]), election.Millis(g.timeByVerdict[VerdictDiffers]), election.Millis(g.timeByVerdict[VerdictNobody])
+		g.AgreedMS, g.DifferedMS, g.NobodyMS = election.Millis(g.timeByVerdict[VerdictAgreed]),
+			election.Millis(g.timeByVerdict[VerdictDiffers]), election.Millis(g.timeByVerdict[VerdictNobody])
 		r.Groups = append(r.Groups, g.GroupReport)
 	}
 	return r

@@ -39,7 +39,15 @@ func (x *tale) hear(s float64, from netip.Addr, priority uint8) {
 }
 
 func (x *tale) look(s float64) {
-	g := Group{Name: "web", Addresses: []string{"10.0.0.200/24"}, PredictedOwner: x.would, Decided: true, Reason: "first", Priority: 254, Interval: time.Second}
+	g := Group{
+		Name:           "web",
+		Addresses:      []string{"10.0.0.200/24"},
+		PredictedOwner: x.would,
+		Decided:        true,
+		Reason:         "first",
+		Priority:       254,
+		Interval:       time.Second,
+	}
 	if x.here {
 		g.LocalInterfaces = []string{"eth0"}
 	}
@@ -85,10 +93,12 @@ func TestOwnerDies(t *testing.T) {
 	if r.AgreedMS != 13000 || r.NobodyMS != 1000 || r.DifferedMS != 4000 {
 		t.Errorf("agreed %g, nobody %g, differed %g", r.AgreedMS, r.NobodyMS, r.DifferedMS)
 	}
-	if len(r.Changes) != 3 || !r.Changes[2].At.Equal(at(14.2)) || r.Changes[2].From != "" || r.Changes[2].PredictedOwner != "n1" {
+	if len(r.Changes) != 3 || !r.Changes[2].At.Equal(at(14.2)) || r.Changes[2].From != "" ||
+		r.Changes[2].PredictedOwner != "n1" {
 		t.Errorf("changes %+v", r.Changes)
 	}
-	if len(r.Differences) != 2 || r.Differences[0].ActualOwner != "" || !r.Differences[0].Until.Equal(at(15)) || !r.Differences[1].Until.Equal(at(19)) {
+	if len(r.Differences) != 2 || r.Differences[0].ActualOwner != "" || !r.Differences[0].Until.Equal(at(15)) ||
+		!r.Differences[1].Until.Equal(at(19)) {
 		t.Errorf("differences %+v", r.Differences)
 	}
 	if len(r.Overlaps) != 0 || len(r.Decisions) != 1 || r.Decisions[0].To != "n1" || r.Decisions[0].Reason != "first" {
@@ -131,11 +141,17 @@ func TestTwoActiveRouters(t *testing.T) {
 		x.look(5.5 + float64(s))
 	}
 	r := x.report(10)
-	want := Overlap{At: at(.4), Until: at(5), Hosts: []string{"n1 (10.0.0.1, priority 150)", "n2 (10.0.0.2, priority 100)"}}
-	if len(r.Overlaps) != 1 || !r.Overlaps[0].At.Equal(want.At) || !r.Overlaps[0].Until.Equal(want.Until) || !slices.Equal(r.Overlaps[0].Hosts, want.Hosts) {
+	want := Overlap{
+		At:    at(.4),
+		Until: at(5),
+		Hosts: []string{"n1 (10.0.0.1, priority 150)", "n2 (10.0.0.2, priority 100)"},
+	}
+	if len(r.Overlaps) != 1 || !r.Overlaps[0].At.Equal(want.At) || !r.Overlaps[0].Until.Equal(want.Until) ||
+		!slices.Equal(r.Overlaps[0].Hosts, want.Hosts) {
 		t.Errorf("two hosts %+v, want %+v", r.Overlaps, want)
 	}
-	x.wantSaid("0.9 differs n2 (10.0.0.2, priority 100)|n1", "1.9 differs n1 (10.0.0.1, priority 150) and n2 (10.0.0.2, priority 100)|n1",
+	x.wantSaid("0.9 differs n2 (10.0.0.2, priority 100)|n1",
+		"1.9 differs n1 (10.0.0.1, priority 150) and n2 (10.0.0.2, priority 100)|n1",
 		"6.5 agreed n1 (10.0.0.1, priority 150)|n1")
 }
 
@@ -166,7 +182,8 @@ func TestLocalAddressAndRemoteAdvert(t *testing.T) {
 	if r := x.report(6); len(r.Overlaps) != 1 || !strings.Contains(r.Overlaps[0].Hosts[0], "this host, on eth0") {
 		t.Errorf("two hosts %+v, want one", r.Overlaps)
 	}
-	x.wantSaid("1 agreed n1 (this host, on eth0)|n1", "3 differs n2 (10.0.0.2, priority 200)|n1", "5 agreed n1 (this host, on eth0)|n1",
+	x.wantSaid("1 agreed n1 (this host, on eth0)|n1", "3 differs n2 (10.0.0.2, priority 200)|n1",
+		"5 agreed n1 (this host, on eth0)|n1",
 		"6 differs n1 (this host, on eth0) and n2 (10.0.0.2, priority 200)|n1")
 }
 
@@ -182,7 +199,8 @@ func TestStandalone(t *testing.T) {
 	x.look(3)
 	x.would = ""
 	x.look(4)
-	x.wantSaid("1 agreed 10.0.0.1 (priority 150)|", "2 differs 10.0.0.1 (priority 150)|n2", "3 agreed n2 (this host, on eth0)|n2",
+	x.wantSaid("1 agreed 10.0.0.1 (priority 150)|", "2 differs 10.0.0.1 (priority 150)|n2",
+		"3 agreed n2 (this host, on eth0)|n2",
 		"4 differs n2 (this host, on eth0)|")
 }
 
@@ -232,7 +250,8 @@ func TestListsAreBounded(t *testing.T) {
 		x.here = s%2 == 0
 		x.look(float64(10 + s))
 	}
-	if r := x.report(1e4); len(r.Changes) != maxListEntries || len(r.Differences) != maxListEntries || r.Omitted != maxListEntries {
+	if r := x.report(1e4); len(r.Changes) != maxListEntries || len(r.Differences) != maxListEntries ||
+		r.Omitted != maxListEntries {
 		t.Errorf("%d changes, %d differences, %d left out", len(r.Changes), len(r.Differences), r.Omitted)
 	}
 }

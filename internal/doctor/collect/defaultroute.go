@@ -27,7 +27,8 @@ func otherDefaultRoute(vips []netip.Addr, l netlink.Link) string {
 	checked := map[netip.Addr]bool{}
 	for _, vip := range vips {
 		// A rule for the VIP usually exists to route it through its own interface.
-		if vip.IsLinkLocalUnicast() || slices.ContainsFunc(f.ruleSources, func(p netip.Prefix) bool { return p.Contains(vip) }) {
+		if vip.IsLinkLocalUnicast() ||
+			slices.ContainsFunc(f.ruleSources, func(p netip.Prefix) bool { return p.Contains(vip) }) {
 			continue
 		}
 		client := remoteClient4
@@ -39,7 +40,8 @@ func otherDefaultRoute(vips []netip.Addr, l netlink.Link) string {
 		}
 		checked[client] = true
 		routes, err := netlink.RouteGet(client.AsSlice())
-		if err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_UNICAST || routes[0].LinkIndex == l.Attrs().Index {
+		if err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_UNICAST ||
+			routes[0].LinkIndex == l.Attrs().Index {
 			continue
 		}
 		if via, err := netlink.LinkByIndex(routes[0].LinkIndex); err == nil {

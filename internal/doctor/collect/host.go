@@ -132,7 +132,8 @@ func readSysctl(path ...string) (int, error) {
 // (Documentation/networking/ip-sysctl.rst).
 func effectiveSysctls(device string) map[string]int {
 	out := map[string]int{}
-	for _, name := range []string{"arp_ignore", "arp_announce", "rp_filter", "promote_secondaries", "drop_gratuitous_arp"} {
+	for _, name := range []string{"arp_ignore", "arp_announce", "rp_filter", "promote_secondaries",
+		"drop_gratuitous_arp"} {
 		own, err := readSysctl("ipv4/conf", device, name)
 		all, aerr := readSysctl("ipv4/conf", "all", name)
 		if err == nil && aerr == nil {
@@ -148,9 +149,17 @@ func effectiveSysctls(device string) map[string]int {
 // cloudVendors maps substrings of the DMI firmware data to cloud providers whose networks are not
 // real LANs.
 var cloudVendors = []struct{ word, name string }{
-	{"amazon ec2", "Amazon EC2"}, {"google", "Google Cloud"}, {"7783-7084-3265-9085-8269-3286-77", "Microsoft Azure"},
-	{"alibaba", "Alibaba Cloud"}, {"oraclecloud", "Oracle Cloud"}, {"digitalocean", "DigitalOcean"}, {"hetzner", "Hetzner"},
-	{"tencent", "Tencent Cloud"}, {"scaleway", "Scaleway"}, {"linode", "Linode"}, {"vultr", "Vultr"},
+	{"amazon ec2", "Amazon EC2"},
+	{"google", "Google Cloud"},
+	{"7783-7084-3265-9085-8269-3286-77", "Microsoft Azure"},
+	{"alibaba", "Alibaba Cloud"},
+	{"oraclecloud", "Oracle Cloud"},
+	{"digitalocean", "DigitalOcean"},
+	{"hetzner", "Hetzner"},
+	{"tencent", "Tencent Cloud"},
+	{"scaleway", "Scaleway"},
+	{"linode", "Linode"},
+	{"vultr", "Vultr"},
 }
 
 func detectCloud() string {

@@ -23,7 +23,8 @@ func TestGather(t *testing.T) {
 	}
 	dir := t.TempDir()
 	h := Gather(t.Context(), Options{DataDir: dir, Fence: "bpf"})
-	if !h.Privileged || h.Kernel == "" || h.TimeNamespaceProblem != "" || len(h.MACs) == 0 || h.NonlocalBind < 0 || h.SockDestroy == 0 {
+	if !h.Privileged || h.Kernel == "" || h.TimeNamespaceProblem != "" || len(h.MACs) == 0 || h.NonlocalBind < 0 ||
+		h.SockDestroy == 0 {
 		t.Errorf("%+v", h)
 	}
 	if f := h.Fence; f.Problem != "" || f.Kind == "" {
@@ -42,7 +43,8 @@ func TestUnwritableDisk(t *testing.T) {
 	free := func() { diskTestSem <- struct{}{}; <-diskTestSem }
 	free()          // on a busy machine the writes of another test may still go on
 	for range 100 { // one that has just ended is none that hangs
-		if d := measureDisk(t.Context(), filepath.Join(t.TempDir(), "none")); d.Problem == "" && d.PendingMS < 1000 || d.Writes != 0 {
+		if d := measureDisk(t.Context(), filepath.Join(t.TempDir(), "none")); d.Problem == "" && d.PendingMS < 1000 ||
+			d.Writes != 0 {
 			t.Fatalf("%+v", d)
 		}
 	}
@@ -62,8 +64,13 @@ func TestUnwritableDisk(t *testing.T) {
 func TestInterfaceUses(t *testing.T) {
 	p := netip.MustParsePrefix
 	doc := fsm.Document{Groups: []fsm.Group{
-		{Addresses: []netip.Prefix{p("10.0.0.1/24"), p("2001:db8::1/64"), p("10.0.0.2/24")}, Interface: "eth0", VRRP: fsm.VRRP{ID: 1}, VMAC: true,
-			Specs: map[netip.Addr]fsm.AddressSpec{netip.MustParseAddr("10.0.0.2"): {Interface: "eth1"}}},
+		{
+			Addresses: []netip.Prefix{p("10.0.0.1/24"), p("2001:db8::1/64"), p("10.0.0.2/24")},
+			Interface: "eth0",
+			VRRP:      fsm.VRRP{ID: 1},
+			VMAC:      true,
+			Specs:     map[netip.Addr]fsm.AddressSpec{netip.MustParseAddr("10.0.0.2"): {Interface: "eth1"}},
+		},
 		{Addresses: []netip.Prefix{p("10.0.1.1/24")}, VRRP: fsm.VRRP{ID: 2, Unicast: []fsm.Peer{{}}}},
 		{Addresses: []netip.Prefix{p("10.0.2.1/24")}},
 	}}
@@ -72,7 +79,13 @@ func TestInterfaceUses(t *testing.T) {
 	})
 	a := netip.MustParseAddr
 	want := []InterfaceUse{
-		{Interface: "eth0", VIPs: []netip.Addr{a("10.0.0.1"), a("2001:db8::1")}, Adverts4: true, Adverts6: true, VMAC: true},
+		{
+			Interface: "eth0",
+			VIPs:      []netip.Addr{a("10.0.0.1"), a("2001:db8::1")},
+			Adverts4:  true,
+			Adverts6:  true,
+			VMAC:      true,
+		},
 		{Interface: "eth1", VIPs: []netip.Addr{a("10.0.0.2")}, Adverts4: true, VMAC: true},
 		{Interface: "eth2", VIPs: []netip.Addr{a("10.0.1.1")}},
 		{Interface: noInterface, VIPs: []netip.Addr{a("10.0.2.1")}},
@@ -83,16 +96,19 @@ func TestInterfaceUses(t *testing.T) {
 	if d := DescribeInterfaces(got[3:], nil); d[0].Index != 0 {
 		t.Errorf("%+v", d)
 	}
-	if d := DescribeInterfaces([]InterfaceUse{{Interface: "lo"}}, nil); d[0].Index != 1 || d[0].MTU == 0 || d[0].Sysctls == nil {
+	if d := DescribeInterfaces([]InterfaceUse{{Interface: "lo"}}, nil); d[0].Index != 1 || d[0].MTU == 0 ||
+		d[0].Sysctls == nil {
 		t.Errorf("%+v", d)
 	}
 }
 
 func TestRounds(t *testing.T) {
-	if RoundStart(doctor.MinProbeDuration, 0) != StartDelay || RoundStart(doctor.MinProbeDuration, Rounds) != doctor.MinProbeDuration-drainTime {
+	if RoundStart(doctor.MinProbeDuration, 0) != StartDelay ||
+		RoundStart(doctor.MinProbeDuration, Rounds) != doctor.MinProbeDuration-drainTime {
 		t.Errorf("from %s to %s", RoundStart(doctor.MinProbeDuration, 0), RoundStart(doctor.MinProbeDuration, Rounds))
 	}
-	if again := RoundStart(doctor.MinProbeDuration, Rounds-1) - RoundStart(doctor.MinProbeDuration, 0); again <= time.Second {
+	if again := RoundStart(doctor.MinProbeDuration, Rounds-1) - RoundStart(doctor.MinProbeDuration,
+		0); again <= time.Second {
 		t.Errorf("the last announcement comes %s after the first: some ignore one for a second", again)
 	}
 }

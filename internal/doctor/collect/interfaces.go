@@ -45,7 +45,13 @@ func AddInterfaces(f *doctor.Facts, doc fsm.Document, k *kernel.Kernel) {
 func DescribeInterfaces(uses []InterfaceUse, waits map[string]vipctl.QueueDelay) []doctor.Interface {
 	var out []doctor.Interface
 	for _, u := range uses {
-		d := doctor.Interface{Name: u.Interface, VIPs: humanize.Strings(u.VIPs), Adverts4: u.Adverts4, Adverts6: u.Adverts6, VMAC: u.VMAC}
+		d := doctor.Interface{
+			Name:     u.Interface,
+			VIPs:     humanize.Strings(u.VIPs),
+			Adverts4: u.Adverts4,
+			Adverts6: u.Adverts6,
+			VMAC:     u.VMAC,
+		}
 		if l, err := netlink.LinkByName(u.Interface); err == nil {
 			a := l.Attrs()
 			d.Index, d.MTU, d.MAC = a.Index, a.MTU, a.HardwareAddr.String()
@@ -82,7 +88,10 @@ func offSubnetVIPs(u InterfaceUse, l netlink.Link) (out []string) {
 	if err != nil {
 		return nil // the host's subnets are unknown, so report nothing
 	}
-	networks = slices.DeleteFunc(networks, func(n netlink.Addr) bool { ones, bits := n.Mask.Size(); return ones == bits })
+	networks = slices.DeleteFunc(networks, func(n netlink.Addr) bool {
+		ones, bits := n.Mask.Size()
+		return ones == bits
+	})
 	for _, a := range u.Slash32 {
 		if u.VMAC || !slices.ContainsFunc(networks, func(n netlink.Addr) bool { return n.Contains(a.AsSlice()) }) {
 			out = append(out, a.String())
@@ -109,7 +118,9 @@ func rpFilteredVIPs(u InterfaceUse, l netlink.Link, offSubnet []string) (out []s
 			continue // the group will install its own return route
 		}
 		isOffSubnet := slices.Contains(offSubnet, a.String())
-		onSubnet := slices.ContainsFunc(all, func(n netlink.Addr) bool { return n.LinkIndex == l.Attrs().Index && n.Contains(ip) })
+		onSubnet := slices.ContainsFunc(all, func(n netlink.Addr) bool {
+			return n.LinkIndex == l.Attrs().Index && n.Contains(ip)
+		})
 		// Skip the VIP if its clients come through other routes, or are in a subnet that the VIP
 		// itself will add.
 		usesOtherRoutes := isOffSubnet && len(routes) > 0

@@ -27,11 +27,21 @@ var (
 	group4, group6 = net.IP(doctor.Group4.AsSlice()), net.IP(doctor.Group6.AsSlice())
 
 	multicastTests4 = []multicastTest{
-		{kind: doctor.Multicast4, checkID: "multicast", network: "udp4", to: &net.UDPAddr{IP: group4, Port: discardPort}},
+		{
+			kind:    doctor.Multicast4,
+			checkID: "multicast",
+			network: "udp4",
+			to:      &net.UDPAddr{IP: group4, Port: discardPort},
+		},
 		{kind: doctor.Protocol4, checkID: "protocol-112", network: "ip4:112", to: &net.IPAddr{IP: group4}},
 	}
 	multicastTests6 = []multicastTest{
-		{kind: doctor.Multicast6, checkID: "multicast", network: "udp6", to: &net.UDPAddr{IP: group6, Port: discardPort}},
+		{
+			kind:    doctor.Multicast6,
+			checkID: "multicast",
+			network: "udp6",
+			to:      &net.UDPAddr{IP: group6, Port: discardPort},
+		},
 		{kind: doctor.Protocol6, checkID: "protocol-112", network: "ip6:112", to: &net.IPAddr{IP: group6}},
 	}
 )
@@ -61,10 +71,12 @@ func (m *multicastTest) open(device *net.Interface) (err error) {
 	}
 	if m.kind == doctor.Multicast4 || m.kind == doctor.Protocol4 {
 		p := ipv4.NewPacketConn(m.conn)
-		err = errors.Join(p.SetMulticastInterface(device), p.SetMulticastTTL(doctor.TestTTL), p.SetMulticastLoopback(false))
+		err = errors.Join(p.SetMulticastInterface(device), p.SetMulticastTTL(doctor.TestTTL),
+			p.SetMulticastLoopback(false))
 	} else {
 		p := ipv6.NewPacketConn(m.conn)
-		err = errors.Join(p.SetMulticastInterface(device), p.SetMulticastHopLimit(doctor.TestTTL), p.SetMulticastLoopback(false))
+		err = errors.Join(p.SetMulticastInterface(device), p.SetMulticastHopLimit(doctor.TestTTL),
+			p.SetMulticastLoopback(false))
 	}
 	if err != nil {
 		_ = m.conn.Close()

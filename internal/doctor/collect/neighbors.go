@@ -65,7 +65,13 @@ func (s *interfaceProbe) addTestNeighbor(p testNeighbor) error {
 }
 
 func (s *interfaceProbe) neighborEntry(p testNeighbor) *netlink.Neigh {
-	return &netlink.Neigh{LinkIndex: s.iface.Index, Family: p.family, State: unix.NUD_STALE, IP: p.addr.AsSlice(), HardwareAddr: doctor.PlaceholderMAC()}
+	return &netlink.Neigh{
+		LinkIndex:    s.iface.Index,
+		Family:       p.family,
+		State:        unix.NUD_STALE,
+		IP:           p.addr.AsSlice(),
+		HardwareAddr: doctor.PlaceholderMAC(),
+	}
 }
 
 // isSubnetInUse reports whether this host has an address in the same network as the test address
@@ -77,7 +83,9 @@ func isSubnetInUse(addr netip.Addr, family int) (bool, error) {
 	}
 	network := netip.PrefixFrom(addr, bits).Masked()
 	list, err := netlink.AddrList(nil, family)
-	return slices.ContainsFunc(list, func(own netlink.Addr) bool { return network.Contains(rtnetlink.PrefixOf(own.IPNet).Addr()) }), err
+	return slices.ContainsFunc(list, func(own netlink.Addr) bool {
+		return network.Contains(rtnetlink.PrefixOf(own.IPNet).Addr())
+	}), err
 }
 
 // collectTestNeighbors records whether the other nodes' ARP and NA announcements updated the
@@ -89,15 +97,21 @@ func (s *interfaceProbe) collectTestNeighbors(neighbors []testNeighbor) {
 		for _, n := range list {
 			if n.IP.Equal(p.addr.AsSlice()) {
 				found = true
-				s.out.addNeighborUpdate(doctor.NeighborUpdate{Interface: s.iface.Name, From: p.from, IPv6: p.addr.Is6(),
-					Changed: !bytes.Equal(n.HardwareAddr, doctor.PlaceholderMAC())})
+				s.out.addNeighborUpdate(doctor.NeighborUpdate{
+					Interface: s.iface.Name,
+					From:      p.from,
+					IPv6:      p.addr.Is6(),
+					Changed:   !bytes.Equal(n.HardwareAddr, doctor.PlaceholderMAC()),
+				})
 			}
 		}
 		if !found {
 			s.skipf(p.checkID, "the neighbour entry for %s was removed during the test (%v)", p.addr, err)
 		}
-		if err := netlink.NeighDel(s.neighborEntry(p)); err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ENODEV) {
-			s.skipf(p.checkID, "failed to remove the neighbour entry for %s, which will expire on its own: %v", p.addr, err)
+		if err := netlink.NeighDel(s.neighborEntry(p)); err != nil && !errors.Is(err, unix.ENOENT) &&
+			!errors.Is(err, unix.ENODEV) {
+			s.skipf(p.checkID, "failed to remove the neighbour entry for %s, which will expire on its own: %v",
+				p.addr, err)
 		}
 	}
 }

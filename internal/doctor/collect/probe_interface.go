@@ -63,7 +63,12 @@ func (s *interfaceProbe) listen() (conns []kernel.PacketSocket, err error) {
 	for _, l := range []struct {
 		protocol int
 		filter   []bpf.Instruction
-	}{{doctor.EtherType, nil}, {unix.ETH_P_ARP, nil}, {unix.ETH_P_IP, multicastFilter4}, {unix.ETH_P_IPV6, multicastFilter6}} {
+	}{
+		{doctor.EtherType, nil},
+		{unix.ETH_P_ARP, nil},
+		{unix.ETH_P_IP, multicastFilter4},
+		{unix.ETH_P_IPV6, multicastFilter6},
+	} {
 		conn, err := kernel.Listen(d, l.protocol, l.filter)
 		if err != nil {
 			return conns, err
@@ -170,7 +175,8 @@ func (s *interfaceProbe) sendFrame(conn kernel.PacketSocket, frame []byte) {
 // buildFrames returns the Ethernet frames of one round: the test frames, and the announcements of
 // this node's test addresses.
 func (s *interfaceProbe) buildFrames() (out [][]byte) {
-	out = append(out, s.newTag(doctor.Broadcast).Frame(s.mac, 60), s.newTag(doctor.FullSize).Frame(s.mac, 14+s.iface.MTU))
+	out = append(out, s.newTag(doctor.Broadcast).Frame(s.mac, 60),
+		s.newTag(doctor.FullSize).Frame(s.mac, 14+s.iface.MTU))
 	if s.iface.VMAC {
 		out = append(out, s.newTag(doctor.Forged).Frame(doctor.ForgedMAC(s.Self), 60))
 	}

@@ -103,7 +103,8 @@ func (f *returnPathFinder) check(vip netip.Addr) string {
 		// The kernel looks up routes only for a local source, so a standby uses its own address.
 		// That gives the same result only if the rules treat both addresses alike.
 		source = f.subnets[i].Addr()
-		if slices.ContainsFunc(f.ruleSources, func(p netip.Prefix) bool { return p.Contains(vip) != p.Contains(source) }) {
+		if slices.ContainsFunc(f.ruleSources,
+			func(p netip.Prefix) bool { return p.Contains(vip) != p.Contains(source) }) {
 			return ""
 		}
 	}

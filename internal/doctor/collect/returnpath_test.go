@@ -28,13 +28,15 @@ func TestMisroutedVIPs(t *testing.T) {
 		{"VPN route to the LAN", v4, vpn + "rule add pref 5270 lookup 52", tunnel, tunnel},
 		{"VPN default route", v4, "route add default dev vpn0", "", ""},
 		{"VPN route to one host", v4, "route add 192.0.2.3 dev vpn0", "", ""},
-		{"rule that exempts the VIP", v4, vpn + "rule add pref 5270 lookup 52; rule add pref 10 from 192.0.2.200 lookup main", "", ""},
+		{"rule that exempts the VIP", v4,
+			vpn + "rule add pref 5270 lookup 52; rule add pref 10 from 192.0.2.200 lookup main", "", ""},
 		{"rule for the VIP only", v4, vpn + "rule add from 192.0.2.200 lookup 52", "", tunnel},
 		{"second NIC on the LAN", v4, "route add 192.0.2.0/24 dev eth0 table 52; rule add lookup 52", "", ""},
 		{"blackhole", v4, "route add blackhole 192.0.2.0/24 table 52; rule add lookup 52", discarded, discarded},
 		{"IPv6", v6, "", "", ""},
 		{"IPv6 VPN route", v6, "route add 2001:db8::/64 dev vpn0 table 52; -6 rule add lookup 52",
-			"replies to 2001:db8::/64 are routed into the tunnel vpn0", "replies to 2001:db8::/64 are routed into the tunnel vpn0"},
+			"replies to 2001:db8::/64 are routed into the tunnel vpn0",
+			"replies to 2001:db8::/64 are routed into the tunnel vpn0"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			h := nstest.New(t)

@@ -27,7 +27,8 @@ func TestRPFilteredVIPs(t *testing.T) {
 		"alone, and clients are by there": {"192.0.2.200/32", []string{"eth0 10.0.0.1/24"}, "198.51.100.0/24", false},
 		"in the device's network":         {"192.0.2.200/24", []string{"eth1 192.0.2.1/24"}, "", false},
 		"it brings its network":           {"192.0.2.200/24", []string{"eth0 10.0.0.1/24"}, "", false},
-		"two cards in one network":        {"192.0.2.200/24", []string{"eth0 192.0.2.1/24", "eth1 192.0.2.2/24"}, "", true},
+		"two cards in one network": {"192.0.2.200/24", []string{"eth0 192.0.2.1/24", "eth1 192.0.2.2/24"}, "",
+			true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := nstest.New(t)
@@ -41,7 +42,11 @@ func TestRPFilteredVIPs(t *testing.T) {
 				l, err := netlink.LinkByName("eth1")
 				if err == nil && c.route != "" {
 					_, to, _ := net.ParseCIDR(c.route)
-					err = netlink.RouteAdd(&netlink.Route{LinkIndex: l.Attrs().Index, Dst: to, Scope: netlink.SCOPE_LINK})
+					err = netlink.RouteAdd(&netlink.Route{
+						LinkIndex: l.Attrs().Index,
+						Dst:       to,
+						Scope:     netlink.SCOPE_LINK,
+					})
 				}
 				return errors.Join(err, os.WriteFile("/proc/sys/net/ipv4/conf/eth1/rp_filter", []byte("1"), 0o644))
 			})
@@ -55,7 +60,8 @@ func TestRPFilteredVIPs(t *testing.T) {
 					h.AddAddr(t, "eth1", c.address)
 				}
 				h.Run(t, func() error {
-					if got := DescribeInterfaces([]InterfaceUse{u}, nil)[0].RPFiltered; slices.Contains(got, p.Addr().String()) != c.want {
+					if got := DescribeInterfaces([]InterfaceUse{u}, nil)[0].RPFiltered; slices.Contains(got,
+						p.Addr().String()) != c.want {
 						t.Errorf("with the address %v: refused %q, want %v", there, got, c.want)
 					}
 					return nil

@@ -63,7 +63,8 @@ func findMismatch(s nodestatus.Status) (f Finding, addrs []string) {
 		caveat = "; if this node is the misconfigured one, do the reverse"
 	}
 	text := mismatchTexts[state]
-	f = newFinding(string(state), Warning, fmt.Sprintf(text.what, differs, from), fmt.Sprintf(text.do, differs, from)+caveat)
+	f = newFinding(string(state), Warning, fmt.Sprintf(text.what, differs, from),
+		fmt.Sprintf(text.do, differs, from)+caveat)
 	if peerCluster := clusters[0]; peerCluster != "" {
 		f.Message += fmt.Sprintf(": this node uses %q, and the peer %q", s.Cluster, peerCluster)
 	}
@@ -95,10 +96,12 @@ func unformedFinding(s nodestatus.Status) Finding {
 	case f.AwaitingQuorum:
 		return awaitingQuorumFinding(s)
 	case f.Step == nodestatus.FormationPhase(election.StepJoin):
-		return newFinding("joining", Warning, "this node is joining its cluster: "+f.Reason, "wait until `quorate members` shows READY yes")
+		return newFinding("joining", Warning, "this node is joining its cluster: "+f.Reason,
+			"wait until `quorate members` shows READY yes")
 	}
 	advice := f.Hint
-	if unreachable := unreachableLinks(s); len(unreachable) > 0 && f.Step == nodestatus.FormationPhase(election.StepWait) {
+	if unreachable := unreachableLinks(s); len(unreachable) > 0 &&
+		f.Step == nodestatus.FormationPhase(election.StepWait) {
 		advice = firewallAdvice(unreachable...) + humanize.Prefixed("; ", advice)
 	}
 	return newFinding("quorum", Outage, "this node has not joined a cluster yet: "+f.Reason, advice)
@@ -107,7 +110,8 @@ func unformedFinding(s nodestatus.Status) Finding {
 // addressGoneFinding reports that the node address is no longer configured on the host, so the
 // other nodes cannot reach this one.
 func addressGoneFinding(s nodestatus.Status) Finding {
-	f := newFinding("address-gone", Warning, "this node's address is no longer configured on the host: "+s.NodeAddressMissing,
+	f := newFinding("address-gone", Warning,
+		"this node's address is no longer configured on the host: "+s.NodeAddressMissing,
 		"add the address back to its interface; if the host's address has changed permanently, update `address` in "+
 			"this node's configuration file and restart quorate")
 	if !s.Quorum {
@@ -135,7 +139,8 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 			stopped = append(stopped, m.Name)
 		}
 	}
-	f := newFinding("quorum", Outage, "no quorum: this node cannot reach a majority of voters, so it cannot hold or move VIPs",
+	f := newFinding("quorum", Outage,
+		"no quorum: this node cannot reach a majority of voters, so it cannot hold or move VIPs",
 		"start the unreachable nodes, or fix the network to them; if a majority is permanently lost, see `quorate recover --help`")
 	if slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Unconfirmed }) {
 		// A group that is held without a quorum has an Unsafe finding. Give the loss of quorum the
@@ -145,13 +150,16 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 	if unreachable == nil {
 		return f
 	}
-	f.Message = fmt.Sprintf("no quorum: %s unreachable, so this node cannot hold or move VIPs", joinWithVerb(unreachable))
+	f.Message = fmt.Sprintf("no quorum: %s unreachable, so this node cannot hold or move VIPs",
+		joinWithVerb(unreachable))
 	if f.Grade == Unsafe {
-		f.Message = fmt.Sprintf("no quorum: %s unreachable, and may hold the same VIPs that this node holds without quorum", joinWithVerb(unreachable))
+		f.Message = fmt.Sprintf("no quorum: %s unreachable, and may hold the same VIPs that this node holds without quorum",
+			joinWithVerb(unreachable))
 	}
 	switch responds := func(l nodestatus.LinkStatus) bool { return l.State != nodestatus.LinkNoReply }; {
 	case stopped != nil:
-		f.Advice = "start quorate on " + strings.Join(stopped, " and ") + "; if it is running, " + firewallAdvice(addresses...)
+		f.Advice = "start quorate on " + strings.Join(stopped, " and ") + "; if it is running, " +
+			firewallAdvice(addresses...)
 	case len(unreachable) == others && len(s.Links) > 0 && !slices.ContainsFunc(s.Links, responds):
 		f.Advice = "this node cannot reach any other host: check its own cable, interface and network, and " +
 			firewallAdvice(addresses...)
@@ -190,14 +198,16 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 		lostAdvice = "see docs/witness.md to replace it"
 	}
 	f := newFinding("node-silent", Warning, "node "+name+" is unreachable", fmt.Sprintf("check its host and "+
-		"`systemctl status %s` on it, and %s; if it is permanently lost: %s", service, firewallAdvice(m.Address), lostAdvice))
+		"`systemctl status %s` on it, and %s; if it is permanently lost: %s", service, firewallAdvice(m.Address),
+		lostAdvice))
 	if m.Voter && FaultTolerance(s.Members) < 1 {
 		f.Grade = Broken
 	}
 	switch link := linkStateTo(s, m.Address); {
 	case m.ReplacedBy != "":
 		f.Message = "node " + name + " came back with a new data_dir, but the cluster expects the old one"
-		f.Advice = fmt.Sprintf("if the old data_dir is lost, run `quorate remove %s`; the node then rejoins automatically", m.Name)
+		f.Advice = fmt.Sprintf("if the old data_dir is lost, run `quorate remove %s`; the node then rejoins automatically",
+			m.Name)
 	case !m.Voter && m.Version != "": // visible through gossip, but not yet taking part in leases
 		f = newFinding("joining", Warning, "node "+name+" is joining", "wait until `quorate members` shows READY yes")
 	case m.Indirect:
@@ -212,7 +222,8 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 			service, firewallAdvice(m.Address))
 	case link == nodestatus.LinkHung:
 		f.Message += ": its host responds, but quorate does not"
-		f.Advice = fmt.Sprintf("run `systemctl restart %s` on it; `journalctl -u %[1]s` shows its last activity", service)
+		f.Advice = fmt.Sprintf("run `systemctl restart %s` on it; `journalctl -u %[1]s` shows its last activity",
+			service)
 	case link == nodestatus.LinkNoReply:
 		f.Message += ": its host does not respond"
 	}

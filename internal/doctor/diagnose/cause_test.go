@@ -16,9 +16,17 @@ func TestRootCauseComesFirst(t *testing.T) {
 	}
 	// alone has no cluster, and these links to the other peers.
 	alone := func(step nodestatus.NodePhase, reason, do string, links ...nodestatus.LinkStatus) nodestatus.Status {
-		return nodestatus.Status{Cluster: "prod", Node: "n1", Election: "raft", State: step,
+		return nodestatus.Status{
+			Cluster:  "prod",
+			Node:     "n1",
+			Election: "raft",
+			State:    step,
 			Problems: []string{string(step) + ": " + reason + "; " + do},
-			Around:   nodestatus.Around{Links: links, Formation: &nodestatus.FormationStatus{Step: step, Reason: reason, Hint: do}}}
+			Around: nodestatus.Around{
+				Links:     links,
+				Formation: &nodestatus.FormationStatus{Step: step, Reason: reason, Hint: do},
+			},
+		}
 	}
 	// formed is a cluster of three, of which these are silent.
 	formed := func(quorum bool, silent string, links ...nodestatus.LinkStatus) nodestatus.Status {
@@ -44,45 +52,87 @@ func TestRootCauseComesFirst(t *testing.T) {
 		what, do string
 		not      string // in no advice at all
 	}{
-		"waits for a peer": {alone("waiting", waits, "start quorate there", link("2", "well"), link("3", "silent")), Outage, "this node has not joined a cluster yet: " + waits, "start quorate there", ""},
-		"an older daemon":  {nodestatus.Status{State: "waiting"}, Outage, "the cluster is not formed yet (waiting)", "start quorate on every node in `peers`", ""},
-		"joins":            {alone("joining", "requesting to join the cluster through 10.0.0.2:7950", ""), Warning, "this node is joining its cluster", "wait", "remove"},
-		"removed":          {alone("removed", "this node was removed from the cluster", "stop it"), Warning, "this node was removed", "stop it", "quorate remove"},
+		"waits for a peer": {alone("waiting", waits, "start quorate there", link("2", "well"), link("3", "silent")),
+			Outage, "this node has not joined a cluster yet: " + waits, "start quorate there", ""},
+		"an older daemon": {
+			nodestatus.Status{State: "waiting"},
+			Outage,
+			"the cluster is not formed yet (waiting)",
+			"start quorate on every node in `peers`",
+			"",
+		},
+		"joins": {alone("joining", "requesting to join the cluster through 10.0.0.2:7950", ""), Warning,
+			"this node is joining its cluster", "wait", "remove"},
+		"removed": {alone("removed", "this node was removed from the cluster", "stop it"), Warning,
+			"this node was removed", "stop it", "quorate remove"},
 		"removed, and others serve": {with(formed(false, "n2 n3"), func(s *nodestatus.Status) {
 			s.State = nodestatus.NodeRemoved
 			s.Formation = &nodestatus.FormationStatus{Reason: "this node was removed from the cluster", Hint: "stop it"}
 			s.VIPs = []nodestatus.VIPStatus{{Name: "web", Owner: "n2"}}
 		}), Warning, "this node was removed", "stop it", "quorate"},
-		"another key here":           {alone("waiting", waits, "", link("2", "other-key"), link("3", "other-key")), Outage, "this node has a different cluster key than 10.0.0.2:7950", "copy the key_file of 10.0.0.2:7950 to this node", ""},
-		"another key there":          {alone("waiting", waits, "", link("2", "well"), link("3", "other-key")), Outage, "10.0.0.3:7950 has a different cluster key than this node", "copy the key_file of this node to 10.0.0.3:7950", ""},
-		"another key, here or there": {alone("waiting", waits, "", link("2", "closed"), link("3", "other-key")), Outage, "10.0.0.3:7950 has a different cluster key than this node", "if this node is the misconfigured one", ""},
-		"another name here":          {alone("waiting", waits, "", other(link("2", "other-cluster")), other(link("3", "other-cluster"))), Outage, `this node uses "prod", and the peer "test"`, "on this node", ""},
-		"another authority": {with(alone("waiting", waits, "", link("2", "well"), link("3", "other-key")), func(s *nodestatus.Status) { s.CertificateExpiry = time.Unix(1, 0) }),
+		"another key here": {alone("waiting", waits, "", link("2", "other-key"), link("3", "other-key")),
+			Outage, "this node has a different cluster key than 10.0.0.2:7950",
+			"copy the key_file of 10.0.0.2:7950 to this node", ""},
+		"another key there": {alone("waiting", waits, "", link("2", "well"), link("3", "other-key")), Outage,
+			"10.0.0.3:7950 has a different cluster key than this node",
+			"copy the key_file of this node to 10.0.0.3:7950", ""},
+		"another key, here or there": {alone("waiting", waits, "", link("2", "closed"), link("3", "other-key")), Outage,
+			"10.0.0.3:7950 has a different cluster key than this node", "if this node is the misconfigured one", ""},
+		"another name here": {alone("waiting", waits, "", other(link("2", "other-cluster")),
+			other(link("3", "other-cluster"))), Outage, `this node uses "prod", and the peer "test"`, "on this node",
+			""},
+		"another authority": {with(alone("waiting", waits, "", link("2", "well"), link("3", "other-key")),
+			func(s *nodestatus.Status) { s.CertificateExpiry = time.Unix(1, 0) }),
 			Outage, "10.0.0.3:7950 has a certificate from a different CA than this node", "`tls`", "key_file"},
-		"a member with another key":    {formed(true, "n3", link("2", "well"), link("3", "other-key")), Warning, "n3 (10.0.0.3:7950) has a different cluster key than this node", "copy", "remove"},
+		"a member with another key": {formed(true, "n3", link("2", "well"), link("3", "other-key")), Warning,
+			"n3 (10.0.0.3:7950) has a different cluster key than this node", "copy", "remove"},
 		"a stranger beside a cluster":  {formed(true, "", link("9", "other-key")), Healthy, "", "", ""},
 		"a member that is heard again": {formed(true, "", link("3", "other-key")), Healthy, "", "", ""},
-		"a member with a new disk":     {with(formed(true, "n3"), func(s *nodestatus.Status) { s.Members[2].ReplacedBy = "33" }), Warning, "node n3 (10.0.0.3:7950) came back with a new data_dir", "quorate remove n3", ""},
+		"a member with a new disk": {with(formed(true, "n3"),
+			func(s *nodestatus.Status) { s.Members[2].ReplacedBy = "33" }), Warning,
+			"node n3 (10.0.0.3:7950) came back with a new data_dir", "quorate remove n3", ""},
 		"a new member": {with(formed(true, "n3"), func(s *nodestatus.Status) {
 			s.Members[2].Voter = false
 			s.Members[2].Version = "1"
 		}), Warning, "node n3 (10.0.0.3:7950) is joining", "wait", "remove"},
-		"a daemon is stopped": {formed(true, "n3", link("3", "closed")), Warning, "node n3 (10.0.0.3:7950) is unreachable: quorate is not running on it", "`systemctl start quorate`", "remove"},
-		"a witness is stopped": {with(formed(true, "n3", link("3", "closed")), func(s *nodestatus.Status) { s.Witness = "10.0.0.3:7950" }),
-			Warning, "node n3 (10.0.0.3:7950) is unreachable: quorate is not running on it", "`systemctl start quorate-witness`", "remove"},
+		"a daemon is stopped": {formed(true, "n3", link("3", "closed")), Warning,
+			"node n3 (10.0.0.3:7950) is unreachable: quorate is not running on it", "`systemctl start quorate`",
+			"remove"},
+		"a witness is stopped": {with(formed(true, "n3", link("3", "closed")), func(s *nodestatus.Status) {
+			s.Witness = "10.0.0.3:7950"
+		}),
+			Warning, "node n3 (10.0.0.3:7950) is unreachable: quorate is not running on it",
+			"`systemctl start quorate-witness`", "remove"},
 		"a witness is gone": {with(formed(true, "n3"), func(s *nodestatus.Status) { s.Witness = "10.0.0.3:7950" }),
 			Warning, "node n3 (10.0.0.3:7950) is unreachable", "docs/witness.md", "remove"},
-		"a daemon does not start": {with(formed(true, "n3", link("3", "closed")), func(s *nodestatus.Status) { s.Members[2].FailureReason = "the disk is full" }),
+		"a daemon does not start": {with(formed(true, "n3", link("3", "closed")), func(s *nodestatus.Status) {
+			s.Members[2].FailureReason = "the disk is full"
+		}),
 			Warning, "quorate fails to start on node n3 (10.0.0.3:7950): the disk is full", "fix that error", "remove"},
-		"a daemon is frozen":      {formed(true, "n3", link("3", "hangs")), Warning, "node n3 (10.0.0.3:7950) is unreachable: its host responds", "`systemctl restart quorate`", "remove"},
-		"a host is gone":          {formed(true, "n3", link("3", "silent")), Warning, "node n3 (10.0.0.3:7950) is unreachable: its host does not respond", "check its host", ""},
-		"two daemons are stopped": {formed(false, "n2 n3", link("2", "closed"), link("3", "closed")), Outage, "no quorum: n2 and n3 are unreachable", "start quorate on n2 and n3", "recover"},
-		"cut off":                 {formed(false, "n2 n3", link("2", "silent"), link("3", "silent")), Outage, "no quorum: n2 and n3 are unreachable", "check its own cable", ""},
-		"without its own address": {with(formed(false, "n2 n3", link("2", "silent"), link("3", "silent")), func(s *nodestatus.Status) { s.NodeAddressMissing = "address: 10.0.0.1 is no address of this host" }),
-			Outage, "no longer configured on the host: address: 10.0.0.1 is no address", "add the address back", "cable"},
-		"cut off by its key": {formed(false, "n2 n3", link("2", "other-key"), link("3", "other-key")), Outage, "this node has a different cluster key than n2 (10.0.0.2:7950)", "copy", "remove"},
+		"a daemon is frozen": {formed(true, "n3", link("3", "hangs")), Warning,
+			"node n3 (10.0.0.3:7950) is unreachable: its host responds", "`systemctl restart quorate`", "remove"},
+		"a host is gone": {formed(true, "n3", link("3", "silent")), Warning,
+			"node n3 (10.0.0.3:7950) is unreachable: its host does not respond", "check its host", ""},
+		"two daemons are stopped": {formed(false, "n2 n3", link("2", "closed"), link("3", "closed")), Outage,
+			"no quorum: n2 and n3 are unreachable", "start quorate on n2 and n3", "recover"},
+		"cut off": {formed(false, "n2 n3", link("2", "silent"), link("3", "silent")), Outage,
+			"no quorum: n2 and n3 are unreachable", "check its own cable", ""},
+		"without its own address": {with(formed(false, "n2 n3", link("2", "silent"), link("3", "silent")),
+			func(s *nodestatus.Status) { s.NodeAddressMissing = "address: 10.0.0.1 is no address of this host" }),
+			Outage, "no longer configured on the host: address: 10.0.0.1 is no address", "add the address back",
+			"cable"},
+		"cut off by its key": {formed(false, "n2 n3", link("2", "other-key"), link("3", "other-key")), Outage,
+			"this node has a different cluster key than n2 (10.0.0.2:7950)", "copy", "remove"},
 		"an address of another host": {with(formed(true, ""), func(s *nodestatus.Status) {
-			s.VIPs = []nodestatus.VIPStatus{{Name: "web", Owner: "n1", State: "fault", Problem: "10.0.0.200 is at 02::9", Conflict: &nodestatus.TakenStatus{Address: "10.0.0.200", MAC: "02::9"}}}
+			s.VIPs = []nodestatus.VIPStatus{
+				{
+					Name:     "web",
+					Owner:    "n1",
+					State:    "fault",
+					Problem:  "10.0.0.200 is at 02::9",
+					Conflict: &nodestatus.TakenStatus{Address: "10.0.0.200", MAC: "02::9"},
+				},
+			}
 		}), Outage, "web: another host (02::9) is using 10.0.0.200", "remove 10.0.0.200 from that host", "explain"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -93,7 +143,8 @@ func TestRootCauseComesFirst(t *testing.T) {
 				}
 				return
 			}
-			if len(all) == 0 || all[0].Grade.String() != tc.grade.String() || !strings.Contains(all[0].Message, tc.what) || !strings.Contains(all[0].Advice, tc.do) {
+			if len(all) == 0 || all[0].Grade.String() != tc.grade.String() ||
+				!strings.Contains(all[0].Message, tc.what) || !strings.Contains(all[0].Advice, tc.do) {
 				t.Errorf("%+v, want %s: %s; %s", all, tc.grade, tc.what, tc.do)
 			}
 			for _, f := range all {

@@ -18,13 +18,17 @@ func hostFindings(s nodestatus.Status, explained []string) (out findingList) {
 		case !m.Alive && !isStarting(s):
 			out = append(out, escalateIfOutage(s, m, unreachableFinding(s, m)))
 		case m.Alive && m.UnableReason != "":
-			out = append(out, escalateIfOutage(s, m, newFinding("node-unable", Warning, "node "+m.Name+" is reachable but not operational: "+m.UnableReason,
-				"run `quorate status` on "+m.Name+" for details, and do not stop another node until this is resolved")))
+			out = append(out, escalateIfOutage(s, m,
+				newFinding("node-unable", Warning, "node "+m.Name+" is reachable but not operational: "+m.UnableReason,
+					"run `quorate status` on "+m.Name+
+						" for details, and do not stop another node until this is resolved")))
 		case m.Alive && m.Voter && !m.Ready:
 			out.add("not-ready", Warning, dontStopAdvice, "node %s does not confirm leases yet", m.Name)
 		case m.Alive:
 			for _, reason := range slices.Sorted(maps.Keys(m.Ineligible)) {
-				out.add("unfit", Warning, "run `quorate status` on "+m.Name+" for details", "node %s is ineligible to take over %s: %s", m.Name, humanize.JoinTruncated(m.Ineligible[reason]), reason)
+				out.add("unfit", Warning, "run `quorate status` on "+m.Name+" for details",
+					"node %s is ineligible to take over %s: %s", m.Name, humanize.JoinTruncated(m.Ineligible[reason]),
+					reason)
 			}
 		}
 	}

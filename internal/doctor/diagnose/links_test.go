@@ -26,7 +26,11 @@ func TestLinkFindings(t *testing.T) {
 func TestLinkFindingsTruncatesList(t *testing.T) {
 	s := nodestatus.Status{Node: "n1"}
 	for _, name := range []string{"n2", "n3", "n4"} {
-		s.Members = append(s.Members, nodestatus.MemberStatus{Name: name, Alive: true, Link: &nodestatus.LinkQuality{LossOut: 0.5, LossIn: 0.5}})
+		s.Members = append(s.Members, nodestatus.MemberStatus{
+			Name:  name,
+			Alive: true,
+			Link:  &nodestatus.LinkQuality{LossOut: 0.5, LossIn: 0.5},
+		})
 	}
 	if got := linkFindings(s); len(got) != 1 || !strings.HasSuffix(got[0].Message, "50% from n3 to n1 and 2 more") {
 		t.Errorf("got %+v", got)
@@ -34,7 +38,9 @@ func TestLinkFindingsTruncatesList(t *testing.T) {
 }
 
 func TestDescribeLeaseAdvice(t *testing.T) {
-	got := DescribeLeaseAdvice(nodestatus.Status{LeaseAdvice: &nodestatus.LeaseAdvice{Interruptions: 3, LongestMS: 1400, LeaseMS: 2000}})
+	got := DescribeLeaseAdvice(nodestatus.Status{
+		LeaseAdvice: &nodestatus.LeaseAdvice{Interruptions: 3, LongestMS: 1400, LeaseMS: 2000},
+	})
 	if !strings.Contains(got, "3 times in the last 24 hours, for up to 1.4 s; lease: 2s would") {
 		t.Errorf("got %q", got)
 	}

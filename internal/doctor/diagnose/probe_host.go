@@ -129,13 +129,17 @@ func (e hostEvaluator) checkDisk() {
 	case d.Problem != "":
 		e.addHostFinding(Broken, "disk", "%s: %s", d.Path, d.Problem)
 	case d.PendingMS >= brokenDiskMS || d.Writes > 0 && d.MedianMS >= brokenDiskMS:
-		e.addHostFinding(Broken, "disk", "%s: fsync takes %s or longer", d.Path, humanize.FixedMillis(max(d.MedianMS, d.PendingMS)))
+		e.addHostFinding(Broken, "disk", "%s: fsync takes %s or longer",
+			d.Path, humanize.FixedMillis(max(d.MedianMS, d.PendingMS)))
 	case d.MedianMS >= slowDiskMS:
-		e.addHostFinding(Warning, "disk", "%s: fsync takes %s (maximum %s), which delays every failover", d.Path, humanize.FixedMillis(d.MedianMS), humanize.FixedMillis(d.MaxMS))
+		e.addHostFinding(Warning, "disk", "%s: fsync takes %s (maximum %s), which delays every failover",
+			d.Path, humanize.FixedMillis(d.MedianMS), humanize.FixedMillis(d.MaxMS))
 	case d.MaxMS >= brokenDiskMS:
-		e.addHostFinding(Note, "disk", "%s: one of %d fsync calls took %s; the median is %s", d.Path, d.Writes, humanize.FixedMillis(d.MaxMS), humanize.FixedMillis(d.MedianMS))
+		e.addHostFinding(Note, "disk", "%s: one of %d fsync calls took %s; the median is %s",
+			d.Path, d.Writes, humanize.FixedMillis(d.MaxMS), humanize.FixedMillis(d.MedianMS))
 	default:
-		e.addHostFinding(Healthy, "disk", "fsync takes %s (maximum %s)", humanize.FixedMillis(d.MedianMS), humanize.FixedMillis(d.MaxMS))
+		e.addHostFinding(Healthy, "disk", "fsync takes %s (maximum %s)",
+			humanize.FixedMillis(d.MedianMS), humanize.FixedMillis(d.MaxMS))
 	}
 }
 
@@ -149,9 +153,11 @@ func (e hostEvaluator) checkMemory() {
 	e.countCheck("memory-lock")
 	switch {
 	case m.ProgramProblem != "":
-		e.addHostFinding(Warning, "memory-lock", "the daemon's executable is not locked in memory: %s", m.ProgramProblem)
+		e.addHostFinding(Warning, "memory-lock", "the daemon's executable is not locked in memory: %s",
+			m.ProgramProblem)
 	case m.HeapProblem != "" && m.Swap:
-		e.addHostFinding(Warning, "memory-lock", "the host has swap, and the daemon's heap is not locked in memory: %s", m.HeapProblem)
+		e.addHostFinding(Warning, "memory-lock", "the host has swap, and the daemon's heap is not locked in memory: %s",
+			m.HeapProblem)
 	}
 }
 
@@ -168,7 +174,8 @@ func (e hostEvaluator) checkWitness() {
 	} else if e.LeaseMS > 0 && e.LeaseMS < w.RoundTripMS/2*doctor.MinOneWayTripsPerLease {
 		e.addHostFinding(Warning, "witness", "the round-trip time to the witness is %s and the lease is %s: the "+
 			"lease should be at least %s",
-			humanize.FixedMillis(w.RoundTripMS), humanize.FixedMillis(e.LeaseMS), humanize.FixedMillis(w.RoundTripMS/2*doctor.MinOneWayTripsPerLease))
+			humanize.FixedMillis(w.RoundTripMS), humanize.FixedMillis(e.LeaseMS),
+			humanize.FixedMillis(w.RoundTripMS/2*doctor.MinOneWayTripsPerLease))
 	}
 }
 
@@ -187,7 +194,8 @@ func (e hostEvaluator) checkRoutes() {
 		// should add its own AS. The path seen here should therefore be longer, unless something
 		// has shortened it.
 		if r.ASPathLen > 0 && r.ASPathLen <= fsm.MaxASPathLength {
-			e.addHostFinding(Warning, "path", "the AS path to %s of group %q has length %d, but its owner announces length %d",
+			e.addHostFinding(Warning, "path",
+				"the AS path to %s of group %q has length %d, but its owner announces length %d",
 				r.Address, r.Group, r.ASPathLen, fsm.MaxASPathLength)
 		}
 	}
@@ -202,7 +210,8 @@ func (e hostEvaluator) checkBGPSessions() {
 			e.addHostFinding(Note, "hold-time", "%s is on this host, so the hold time that it negotiated with the "+
 				"leaf switch is unknown", s.Neighbor)
 		case s.HoldTimeMS < holdTimeMS:
-			e.addHostFinding(Note, "hold-time", "the hold time negotiated with %s is only %g s", s.Neighbor, s.HoldTimeMS/1000)
+			e.addHostFinding(Note, "hold-time", "the hold time negotiated with %s is only %g s",
+				s.Neighbor, s.HoldTimeMS/1000)
 		}
 	}
 }
@@ -222,7 +231,12 @@ func BlockingSettings(f *doctor.Facts) []nodestatus.SettingStatus {
 // the VIPs' new location after a failover.
 func (e hostEvaluator) addBlockingSetting(id string, addresses []string, format string, args ...any) {
 	e.addHostFinding(Broken, id, format, args...)
-	e.settings = append(e.settings, nodestatus.SettingStatus{ID: id, Addresses: addresses, Description: fmt.Sprintf(format, args...), Hint: catalog[id].advice})
+	e.settings = append(e.settings, nodestatus.SettingStatus{
+		ID:          id,
+		Addresses:   addresses,
+		Description: fmt.Sprintf(format, args...),
+		Hint:        catalog[id].advice,
+	})
 }
 
 // checkInterface checks the state, queues and sysctls of a VIP interface.
@@ -247,7 +261,9 @@ func (e hostEvaluator) checkInterface(d doctor.Interface) {
 	}
 	e.addHostFinding(Healthy, "device", "%s is up, MTU %d", d.Name, d.MTU)
 	if mac, err := net.ParseMAC(d.MAC); err == nil && len(mac) != 6 {
-		e.addBlockingSetting("infiniband", []string{}, "%s is not an Ethernet interface, so takeovers of %s are not announced on it", d.Name, humanize.JoinTruncated(d.VIPs))
+		e.addBlockingSetting("infiniband", []string{},
+			"%s is not an Ethernet interface, so takeovers of %s are not announced on it",
+			d.Name, humanize.JoinTruncated(d.VIPs))
 	}
 	var v4, v6 []string
 	for _, a := range d.VIPs {
@@ -265,17 +281,21 @@ func (e hostEvaluator) checkInterface(d doctor.Interface) {
 			d.ReturnPath, d.Name, humanize.JoinTruncated(d.Misrouted))
 	}
 	if d.KeepsConnections && e.Host.Fence.CannotRelay {
-		e.addHostFinding(Warning, "keep-connections", "this kernel cannot relay connections, so they are reset when a group moves to %s on this node", d.Name)
+		e.addHostFinding(Warning, "keep-connections",
+			"this kernel cannot relay connections, so they are reset when a group moves to %s on this node",
+			d.Name)
 	}
 	if d.DefaultRouteVia != "" {
-		e.addHostFinding(Note, "keep-connections", "the default route uses %s instead of %s, so connections of remote clients are reset when a group leaves this node",
+		e.addHostFinding(Note, "keep-connections",
+			"the default route uses %s instead of %s, so connections of remote clients are reset when a group leaves this node",
 			d.DefaultRouteVia, d.Name)
 	}
 	if e.Host.Fence.Mode != "" && d.QueueDelayMS > allowedQueueDelayMS {
 		e.addHostFinding(Warning, "queue", "%s can delay frames for %s", d.Queue, humanize.FixedMillis(d.QueueDelayMS))
 	}
 	if optmemMax := e.Host.OptmemMax; optmemMax > 0 && len(d.VIPs)*filterBytesPerAddr > optmemMax {
-		e.addHostFinding(Note, "claims-filter", "net.core.optmem_max is %d, which is too small for %d addresses", optmemMax, len(d.VIPs))
+		e.addHostFinding(Note, "claims-filter", "net.core.optmem_max is %d, which is too small for %d addresses",
+			optmemMax, len(d.VIPs))
 	}
 	if v6 != nil && d.Sysctls["disable_ipv6"] != 0 {
 		e.addBlockingSetting("ipv6-disabled", v6, "IPv6 is disabled on %s, which needs it for IPv6 VIPs", d.Name)

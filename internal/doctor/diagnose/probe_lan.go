@@ -60,7 +60,8 @@ func (e hostEvaluator) reportClaim(c doctor.Claim) {
 			c.MAC, c.Address, a.Name)
 		return
 	}
-	e.addHostFinding(Broken, "duplicate-address", "%s, which is not an interface of this cluster, is using %s", c.MAC, c.Address)
+	e.addHostFinding(Broken, "duplicate-address", "%s, which is not an interface of this cluster, is using %s",
+		c.MAC, c.Address)
 }
 
 // isVirtualMAC reports whether mac is a VRRP virtual router MAC address (RFC 9568, section 7.3). A
@@ -106,11 +107,15 @@ func (e hostEvaluator) checkForeignRouter(r doctor.ForeignRouter) {
 		}
 		e.addHostFinding(severity, "vrid-collision", "%s uses CARP with id %d, the same as %s, and therefore the "+
 			"same virtual MAC address", r.From, r.VRID, r.Group)
-	case len(r.Addresses) > 0 && !slices.ContainsFunc(r.Addresses, func(a string) bool { return slices.Contains(r.GroupVIPs, a) }):
-		e.addHostFinding(Broken, "vrid-collision", "%s uses VRRP id %d, the same as %s, for other addresses: %s", r.From, r.VRID, r.Group, humanize.JoinTruncated(r.Addresses))
+	case len(r.Addresses) > 0 &&
+		!slices.ContainsFunc(r.Addresses, func(a string) bool { return slices.Contains(r.GroupVIPs, a) }):
+		e.addHostFinding(Broken, "vrid-collision", "%s uses VRRP id %d, the same as %s, for other addresses: %s",
+			r.From, r.VRID, r.Group, humanize.JoinTruncated(r.Addresses))
 	case len(r.Mismatches) > 0:
-		e.addHostFinding(Broken, "vrrp-differs", "%s shares virtual router %d with %s: %s", r.From, r.VRID, r.Group, strings.Join(r.Mismatches, "; "))
+		e.addHostFinding(Broken, "vrrp-differs", "%s shares virtual router %d with %s: %s",
+			r.From, r.VRID, r.Group, strings.Join(r.Mismatches, "; "))
 	case r.Active && e.migrationPeer(r.Group) == nil:
-		e.addHostFinding(Note, "vrrp-differs", "%s shares virtual router %d with %s and is Active", r.From, r.VRID, r.Group)
+		e.addHostFinding(Note, "vrrp-differs", "%s shares virtual router %d with %s and is Active",
+			r.From, r.VRID, r.Group)
 	}
 }

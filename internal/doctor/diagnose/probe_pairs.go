@@ -85,9 +85,11 @@ func (e *evaluator) checkClusterPort(from, to *doctor.Facts) {
 	e.countCheck("mtu")
 	switch {
 	case receivedCount(to, from.Instance, 0, "", doctor.Large) == 0:
-		e.addPairFinding(from, to, Broken, "mtu", "small UDP datagrams from %s reach %s, but those of %d bytes do not", from.Name, to.Name, from.MaxDatagramSize)
+		e.addPairFinding(from, to, Broken, "mtu", "small UDP datagrams from %s reach %s, but those of %d bytes do not",
+			from.Name, to.Name, from.MaxDatagramSize)
 	case path.PathMTU > 0 && path.PathMTU < from.MaxDatagramSize:
-		e.addPairFinding(from, to, Warning, "fragments", "the path MTU is %d, but lease datagrams can be up to %d bytes", path.PathMTU, from.MaxDatagramSize)
+		e.addPairFinding(from, to, Warning, "fragments",
+			"the path MTU is %d, but lease datagrams can be up to %d bytes", path.PathMTU, from.MaxDatagramSize)
 	}
 	e.checkRTTAndClocks(from, to, path)
 }
@@ -95,7 +97,8 @@ func (e *evaluator) checkClusterPort(from, to *doctor.Facts) {
 func (e *evaluator) checkTCP(from *doctor.Facts, to string, path doctor.PathStats) {
 	e.countCheck("tcp")
 	if path.TCPProblem != "" {
-		e.addFinding(Broken, "tcp", location{node: from.Name, to: to}, "%s cannot connect to %s: %s", from.Name, to, path.TCPProblem)
+		e.addFinding(Broken, "tcp", location{node: from.Name, to: to}, "%s cannot connect to %s: %s", from.Name, to,
+			path.TCPProblem)
 	}
 }
 
@@ -109,11 +112,14 @@ func (e *evaluator) checkRTTAndClocks(from, to *doctor.Facts, p doctor.PathStats
 	lost := 1 - float64(p.Replies)/float64(max(p.Sent, 1))
 	switch {
 	case from.RenewMS > 0 && p.MedianMS > from.RenewMS:
-		e.addPairFinding(from, to, Broken, "rtt", "the round-trip time is %s, but leases are renewed every %s", humanize.FixedMillis(p.MedianMS), humanize.FixedMillis(from.RenewMS))
+		e.addPairFinding(from, to, Broken, "rtt", "the round-trip time is %s, but leases are renewed every %s",
+			humanize.FixedMillis(p.MedianMS), humanize.FixedMillis(from.RenewMS))
 	case lost > 0.3:
 		e.addPairFinding(from, to, Broken, "rtt", "packet loss: %d probes sent, %d answered", p.Sent, p.Replies)
 	case from.LeaseMS > 0 && p.P90MS > from.LeaseMS/2:
-		e.addPairFinding(from, to, Warning, "rtt", "the 90th percentile round-trip time is %s (maximum %s), and the lease is %s", humanize.FixedMillis(p.P90MS), humanize.FixedMillis(p.MaxMS), humanize.FixedMillis(from.LeaseMS))
+		e.addPairFinding(from, to, Warning, "rtt",
+			"the 90th percentile round-trip time is %s (maximum %s), and the lease is %s",
+			humanize.FixedMillis(p.P90MS), humanize.FixedMillis(p.MaxMS), humanize.FixedMillis(from.LeaseMS))
 	case lost > 0.1:
 		e.addPairFinding(from, to, Warning, "rtt", "packet loss: %d probes sent, %d answered", p.Sent, p.Replies)
 	}
@@ -127,12 +133,15 @@ func (e *evaluator) checkRTTAndClocks(from, to *doctor.Facts, p doctor.PathStats
 			if off > brokenRatePPM {
 				grade = Broken
 			}
-			e.addPairFinding(from, to, grade, "clock-rate", "the clock rate of %s differs by %.0f ppm (±%.0f) from that of %s", to.Name, p.RatePPM, p.RateErrPPM, from.Name)
+			e.addPairFinding(from, to, grade, "clock-rate",
+				"the clock rate of %s differs by %.0f ppm (±%.0f) from that of %s", to.Name, p.RatePPM, p.RateErrPPM,
+				from.Name)
 		}
 	}
 	e.countCheck("clock-wall")
 	if math.Abs(p.WallOffsetMS) > noteWallOffsetMS+p.MedianMS {
-		e.addPairFinding(from, to, Note, "clock-wall", "the wall clock of %s is %.1f s ahead of %s", to.Name, p.WallOffsetMS/1000, from.Name)
+		e.addPairFinding(from, to, Note, "clock-wall", "the wall clock of %s is %.1f s ahead of %s", to.Name,
+			p.WallOffsetMS/1000, from.Name)
 	}
 }
 
@@ -161,20 +170,23 @@ func (e *evaluator) checkSharedLAN(from, to *doctor.Facts, out, in doctor.Interf
 		}
 	}
 	if from.Instance < to.Instance && out.MTU != in.MTU {
-		e.addFinding(Warning, "mtu-differs", location{from.Name, to.Name, in.Name}, "%s on %s has MTU %d, but %s on %s has MTU %d", out.Name, from.Name, out.MTU, in.Name, to.Name, in.MTU)
+		e.addFinding(Warning, "mtu-differs", location{from.Name, to.Name, in.Name},
+			"%s on %s has MTU %d, but %s on %s has MTU %d", out.Name, from.Name, out.MTU, in.Name, to.Name, in.MTU)
 	}
 	require("lan", "broadcasts from %s do not reach %s", arrived(doctor.Broadcast), from.Name, to.Name)
 	if !arrived(doctor.Broadcast) {
 		return // the remaining checks would fail for the same reason
 	}
 	if out.MTU <= in.MTU {
-		require("mtu", "frames from %s of %d bytes do not reach %s, but small ones do", arrived(doctor.FullSize), from.Name, out.MTU, to.Name)
+		require("mtu", "frames from %s of %d bytes do not reach %s, but small ones do",
+			arrived(doctor.FullSize), from.Name, out.MTU, to.Name)
 	}
 	adverts := func(multicast, vrrp doctor.Kind, group netip.Addr) {
 		arrives := arrived(vrrp) || arrived(multicast)
 		require("multicast", "multicast to %s from %s does not reach %s", arrives, group, from.Name, to.Name)
 		if arrives {
-			require("protocol-112", "IP protocol 112 to %s from %s does not reach %s, but UDP does", arrived(vrrp), group, from.Name, to.Name)
+			require("protocol-112", "IP protocol 112 to %s from %s does not reach %s, but UDP does",
+				arrived(vrrp), group, from.Name, to.Name)
 		}
 	}
 	if out.Adverts4 && in.Adverts4 {
@@ -184,7 +196,8 @@ func (e *evaluator) checkSharedLAN(from, to *doctor.Facts, out, in doctor.Interf
 		adverts(doctor.Multicast6, doctor.Protocol6, doctor.Group6)
 	}
 	if out.VMAC {
-		require("forged-mac", "frames from %s with a different source MAC address do not reach %s", arrived(doctor.Forged), from.Name, to.Name)
+		require("forged-mac", "frames from %s with a different source MAC address do not reach %s",
+			arrived(doctor.Forged), from.Name, to.Name)
 	}
 	e.checkNeighborUpdates(from, to, in)
 }
@@ -208,7 +221,8 @@ func (e *evaluator) checkNeighborUpdates(from, to *doctor.Facts, in doctor.Inter
 			if !l.IPv6 && in.Sysctls["drop_gratuitous_arp"] == 1 {
 				because = ": drop_gratuitous_arp is 1 on that node"
 			}
-			e.addFinding(Broken, id, location{from.Name, to.Name, in.Name}, "%s from %s does not update the neighbour entry on %s%s", what, from.Name, to.Name, because)
+			e.addFinding(Broken, id, location{from.Name, to.Name, in.Name},
+				"%s from %s does not update the neighbour entry on %s%s", what, from.Name, to.Name, because)
 		}
 	}
 }

@@ -29,7 +29,8 @@ func DerivedProblems(s nodestatus.Status) []string {
 		}
 	}
 	if len(groups) > 0 {
-		problems = append(problems, "no other node can take over "+humanize.JoinTruncated(groups)+" if the owner fails: "+noStandbyReasons)
+		problems = append(problems,
+			"no other node can take over "+humanize.JoinTruncated(groups)+" if the owner fails: "+noStandbyReasons)
 	}
 	return problems
 }

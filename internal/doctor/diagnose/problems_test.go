@@ -17,8 +17,9 @@ func TestDerivedProblems(t *testing.T) {
 		change func(*nodestatus.Status)
 		want   []string // prefixes
 	}{
-		"healthy":    {func(*nodestatus.Status) {}, nil},
-		"no standby": {func(s *nodestatus.Status) { s.VIPs[1].NoStandby = true }, []string{"no other node can take over database if"}},
+		"healthy": {func(*nodestatus.Status) {}, nil},
+		"no standby": {func(s *nodestatus.Status) { s.VIPs[1].NoStandby = true },
+			[]string{"no other node can take over database if"}},
 		"no standby for two groups": {func(s *nodestatus.Status) {
 			s.VIPs[0].NoStandby = true
 			s.VIPs[1].NoStandby = true
@@ -28,7 +29,8 @@ func TestDerivedProblems(t *testing.T) {
 			s.VIPs[0].NoStandby = true
 			s.Quorum = false
 		}, nil},
-		"host setting": {func(s *nodestatus.Status) { s.Settings = []nodestatus.SettingStatus{arpIgnore} }, []string{"arp_ignore is 8: set it to 0"}},
+		"host setting": {func(s *nodestatus.Status) { s.Settings = []nodestatus.SettingStatus{arpIgnore} },
+			[]string{"arp_ignore is 8: set it to 0"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := healthyStatus()

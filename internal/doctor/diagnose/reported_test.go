@@ -76,7 +76,8 @@ func TestSameVerdictOnEveryNode(t *testing.T) {
 					t.Errorf("findings on %s = %+v, want only %s with grade %s", s.Node, got, tc.id, tc.grade)
 				}
 			}
-			if got := Summarize(standby, Findings(standby)).Message; strings.Contains(got, "this node") || !strings.Contains(got, "reported by n1") {
+			if got := Summarize(standby, Findings(standby)).Message; strings.Contains(got, "this node") ||
+				!strings.Contains(got, "reported by n1") {
 				t.Errorf("the standby's message %q does not name the owner", got)
 			}
 			if got := FindingsToReport(standby); len(got) != 0 {
@@ -144,7 +145,8 @@ func TestMergedReport(t *testing.T) {
 	}
 	standby.Members[0].Findings = FindingsToReport(owner)
 	got := Findings(standby)
-	if len(got) != 1 || !strings.Contains(got[0].Message, "16 of 18 groups") || !strings.Contains(got[0].Message, "the kernel rejected") {
+	if len(got) != 1 || !strings.Contains(got[0].Message, "16 of 18 groups") ||
+		!strings.Contains(got[0].Message, "the kernel rejected") {
 		t.Errorf("findings = %+v, want one with the owner's cause", got)
 	}
 }
@@ -192,7 +194,11 @@ func TestBlockedPortIsNamed(t *testing.T) {
 				s.ClusterID = ""
 				s.Members = nil
 				s.Quorum = false
-				s.Formation = &nodestatus.FormationStatus{Step: "waiting", Reason: "waiting for 10.0.0.3:7000", Hint: "start it"}
+				s.Formation = &nodestatus.FormationStatus{
+					Step:   "waiting",
+					Reason: "waiting for 10.0.0.3:7000",
+					Hint:   "start it",
+				}
 			},
 		} {
 			s := healthyStatus()

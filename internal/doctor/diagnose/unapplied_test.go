@@ -15,7 +15,13 @@ func clusterSeenFrom(node string) nodestatus.Status {
 		VIPs: []nodestatus.VIPStatus{{Name: "web", Owner: "n1", Epoch: 1, Open: true}},
 	}
 	for _, name := range []string{"n1", "n2", "n3"} {
-		s.Members = append(s.Members, nodestatus.MemberStatus{Name: name, Role: "member", Voter: true, Alive: true, Ready: true})
+		s.Members = append(s.Members, nodestatus.MemberStatus{
+			Name:  name,
+			Role:  "member",
+			Voter: true,
+			Alive: true,
+			Ready: true,
+		})
 	}
 	return s
 }

@@ -80,7 +80,8 @@ func TestUnableVoter(t *testing.T) {
 	if got := FaultTolerance(restarted); got != 0 {
 		t.Errorf("%d of three may fail while one of them does not confirm leases yet, want none", got)
 	}
-	if f := hostFindings(s, nil); len(f) != 1 || f[0].Grade != Warning || !strings.Contains(f[0].Message, "node 2 is reachable but not operational: it hears nobody") {
+	if f := hostFindings(s, nil); len(f) != 1 || f[0].Grade != Warning ||
+		!strings.Contains(f[0].Message, "node 2 is reachable but not operational: it hears nobody") {
 		t.Errorf("findings: %+v", f)
 	}
 }
@@ -101,13 +102,15 @@ func TestWaitReason(t *testing.T) {
 			s.Members[0].Ready = false
 		}, "this node does not confirm leases yet"},
 		"another node has started": {3, func(s *nodestatus.Status) { s.Members[2].Ready = false }, "the vote of 3"},
-		"another one is behind":    {3, func(s *nodestatus.Status) { s.Members[2].Lagging = true }, "3 has not caught up"},
+		"another one is behind": {3, func(s *nodestatus.Status) { s.Members[2].Lagging = true },
+			"3 has not caught up"},
 		"one host and two witnesses": {3, func(s *nodestatus.Status) {
 			s.Members[1].Role = "witness"
 			s.Members[2].Role = "witness"
 		}, ""},
-		"another has no vote yet":    {3, func(s *nodestatus.Status) { s.Members[2].Voter = false }, "the vote of 3"},
-		"another cannot do its part": {5, func(s *nodestatus.Status) { s.Members[2].UnableReason = "its disk is full" }, "the vote of 3"},
+		"another has no vote yet": {3, func(s *nodestatus.Status) { s.Members[2].Voter = false }, "the vote of 3"},
+		"another cannot do its part": {5, func(s *nodestatus.Status) { s.Members[2].UnableReason = "its disk is full" },
+			"the vote of 3"},
 		"one of three is silent":     {3, func(s *nodestatus.Status) { s.Members[2].Alive = false }, "unreachable"},
 		"one of five is silent":      {5, func(s *nodestatus.Status) { s.Members[2].Alive = false }, ""},
 		"an eighth node has no vote": {8, func(s *nodestatus.Status) { s.Members[7].Voter = false }, ""},

@@ -77,7 +77,9 @@ func Analyze(r Record) Analysis {
 	if len(r.Requests) == 0 {
 		return s
 	}
-	r.Replies = slices.SortedStableFunc(slices.Values(r.Replies), func(a, b Reply) int { return cmp.Compare(a.At, b.At) })
+	r.Replies = slices.SortedStableFunc(slices.Values(r.Replies), func(a, b Reply) int {
+		return cmp.Compare(a.At, b.At)
+	})
 	first, last := r.Requests[0], r.Requests[len(r.Requests)-1]
 	// The time of the last reply, the index of the first request after it, and the number of
 	// unanswered requests in the worst gap so far.
@@ -102,7 +104,9 @@ func Analyze(r Record) Analysis {
 			next = r.Requests[i+1]
 			s.ResolutionMS = max(s.ResolutionMS, election.Millis(next-at))
 		}
-		n, _ := slices.BinarySearchFunc(r.Replies, at, func(a Reply, at time.Duration) int { return cmp.Compare(a.At, at) })
+		n, _ := slices.BinarySearchFunc(r.Replies, at, func(a Reply, at time.Duration) int {
+			return cmp.Compare(a.At, at)
+		})
 		if n == len(r.Replies) || r.Replies[n].At >= next {
 			continue
 		}

@@ -101,8 +101,13 @@ func TestInterfacesSurviveClusterRename(t *testing.T) {
 	must.Do(t, os.WriteFile(filepath.Join(dir, "state"), nil, 0o600))
 	stored := netip.MustParseAddr("fe80::1")
 	inFile := netip.MustParsePrefix("fe80::2/64")
-	cfg := &config.Config{Cluster: "other", DataDir: dir,
-		Document: fsm.Document{Groups: []fsm.Group{{Name: "web", Interface: "eth1", Addresses: []netip.Prefix{inFile}}}}}
+	cfg := &config.Config{
+		Cluster: "other",
+		DataDir: dir,
+		Document: fsm.Document{
+			Groups: []fsm.Group{{Name: "web", Interface: "eth1", Addresses: []netip.Prefix{inFile}}},
+		},
+	}
 	store := NewStore(filepath.Join(dir, "quorate.yaml"), cfg)
 	must.Do(t, store.Write(Blocklist{Cluster: "c", Addresses: []netip.Addr{stored}, Interfaces: []string{"eth0"},
 		LinkLocal: map[netip.Addr][]string{stored: {"eth0"}}}))

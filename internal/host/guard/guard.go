@@ -26,7 +26,9 @@ import (
 // Addresses that f already blocks stay blocked, and existing lease deadlines are not changed.
 func (l Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
 	addrs := slices.Clone(l.Addresses)
-	manual, err := k.UnmanagedAddresses(func(a netip.Addr) bool { return slices.Contains(l.Addresses, a) || slices.Contains(l.SpeaksFor, a) })
+	manual, err := k.UnmanagedAddresses(func(a netip.Addr) bool {
+		return slices.Contains(l.Addresses, a) || slices.Contains(l.SpeaksFor, a)
+	})
 	if err != nil {
 		return err
 	}
@@ -65,7 +67,9 @@ func (l Blocklist) allowRealServer(f *fence.Fence, k *kernel.Kernel) error {
 	if err != nil {
 		return err
 	}
-	return f.SetRealServerVIPs(slices.DeleteFunc(lo.Addrs, func(a netip.Addr) bool { return !slices.Contains(l.Addresses, a) || !inherit.IsRealServerSetup(a, lo) }))
+	return f.SetRealServerVIPs(slices.DeleteFunc(lo.Addrs, func(a netip.Addr) bool {
+		return !slices.Contains(l.Addresses, a) || !inherit.IsRealServerSetup(a, lo)
+	}))
 }
 
 // An offlineFence is the BPF packet filter that blocks the VIPs on a host whose daemon is not
@@ -88,7 +92,9 @@ func openOfflineFence(l Blocklist) (p *offlineFence, err error) {
 	if p.kernel, err = kernel.Open(); err != nil {
 		return p, err
 	}
-	p.kernel.SetLinkLocalScope(func() map[netip.Addr][]string { return l.LinkLocal }, func(device int) bool { return p.fence.HelloSeen(device) })
+	p.kernel.SetLinkLocalScope(func() map[netip.Addr][]string { return l.LinkLocal }, func(device int) bool {
+		return p.fence.HelloSeen(device)
+	})
 	if p.fence, err = fence.Open(fence.Options{Tag: host.FenceTag(l.Cluster)}); err != nil {
 		return p, err
 	}
@@ -206,6 +212,8 @@ func watchInterfaces(ctx context.Context, changed syncx.Signal) error {
 	return rtnetlink.Subscriber{
 		In:     func(do func() error) error { return do() },
 		Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
-		Look:   notify, Every: recheckInterval, Hear: func(syscall.NetlinkMessage) error { return notify() },
+		Look:   notify,
+		Every:  recheckInterval,
+		Hear:   func(syscall.NetlinkMessage) error { return notify() },
 	}.Run(ctx)
 }

@@ -100,14 +100,17 @@ func Inspect(file, socket string) Report {
 	if err != nil {
 		unknown("the addresses", err)
 	}
-	report.Addresses = append(report.Addresses, buildAddressList(ours, foreign, entries, election.Instant(clock.Read().Boot))...)
+	report.Addresses = append(report.Addresses,
+		buildAddressList(ours, foreign, entries, election.Instant(clock.Read().Boot))...)
 	return report
 }
 
 // findVIPs returns the installed addresses that are in the configuration or in entries, the lease
 // deadlines of the BPF packet filter. The result ours lists those that the daemon installed, and
 // foreign all others.
-func findVIPs(cfg *config.Config, entries map[netip.Addr]election.Instant) (ours, foreign []kernel.InterfaceAddress, err error) {
+func findVIPs(
+	cfg *config.Config, entries map[netip.Addr]election.Instant,
+) (ours, foreign []kernel.InterfaceAddress, err error) {
 	k, err := kernel.Open()
 	if err != nil {
 		return nil, nil, err
@@ -125,7 +128,9 @@ func findVIPs(cfg *config.Config, entries map[netip.Addr]election.Instant) (ours
 	return ours, foreign, err
 }
 
-func buildAddressList(ours, foreign []kernel.InterfaceAddress, entries map[netip.Addr]election.Instant, now election.Instant) []Address {
+func buildAddressList(
+	ours, foreign []kernel.InterfaceAddress, entries map[netip.Addr]election.Instant, now election.Instant,
+) []Address {
 	var out []Address
 	add := func(a netip.Addr, l Address) {
 		l.Fence = "none"
@@ -145,7 +150,12 @@ func buildAddressList(ours, foreign []kernel.InterfaceAddress, entries map[netip
 	}
 	found := slices.Concat(ours, foreign)
 	for i, f := range found {
-		add(f.Prefix.Addr(), Address{Address: f.Prefix.String(), Interface: f.Link, ExpiresMS: election.Millis(f.Valid), Foreign: i >= len(ours)})
+		add(f.Prefix.Addr(), Address{
+			Address:   f.Prefix.String(),
+			Interface: f.Link,
+			ExpiresMS: election.Millis(f.Valid),
+			Foreign:   i >= len(ours),
+		})
 	}
 	for a := range entries {
 		if !slices.ContainsFunc(found, func(f kernel.InterfaceAddress) bool { return f.Prefix.Addr() == a }) {

@@ -35,7 +35,14 @@ func TestBuildAddressList(t *testing.T) {
 		{Address: "10.0.0.3/24", Interface: "eth0", Fence: "none", ReachedMS: -1, Foreign: true},
 		{Address: "10.0.0.4", Fence: "shut"},
 		{Address: "10.0.0.5", Fence: "shut"},
-		{Address: "10.0.0.6/24", Interface: "eth0", Fence: "none", ExpiresMS: 3_600_000, ReachedMS: 3_600_000, Foreign: true},
+		{
+			Address:   "10.0.0.6/24",
+			Interface: "eth0",
+			Fence:     "none",
+			ExpiresMS: 3_600_000,
+			ReachedMS: 3_600_000,
+			Foreign:   true,
+		},
 	}
 	if d := cmp.Diff(want, buildAddressList(ours, foreign, entries, now)); d != "" {
 		t.Errorf("-want +got\n%s", d)
@@ -47,7 +54,8 @@ func TestInspectSkipsOtherDaemonsConfig(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "quorate.yaml")
 	text := "election: vrrp\nnode: n1\nsocket: /run/s\nvips: {web: {addresses: [192.0.2.200/24], vrrp: {id: 51}}}\n"
 	must.Do(t, os.WriteFile(file, []byte(text), 0o600))
-	if r := Inspect(file, "/run/other"); len(r.Unknown) != 1 || !strings.Contains(r.Unknown[0], "belongs to the daemon at /run/s") || r.Node != "" {
+	if r := Inspect(file, "/run/other"); len(r.Unknown) != 1 ||
+		!strings.Contains(r.Unknown[0], "belongs to the daemon at /run/s") || r.Node != "" {
 		t.Errorf("%+v", r)
 	}
 	if r := Inspect(file, "/run/s"); r.Node != "n1" {

@@ -75,7 +75,8 @@ func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (r
 		// Remove the addresses even if there is no BPF packet filter, because no daemon renews
 		// their lease.
 		found, err := k.RemoveManagedAddresses(ours)
-		return describe(found), errors.Join(err, host.RemoveStaleInterfaces(k, tag), arpfilter.New(tag).Remove(), fenceErr)
+		return describe(found), errors.Join(err, host.RemoveStaleInterfaces(k, tag), arpfilter.New(tag).Remove(),
+			fenceErr)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	res, err := host.Teardown(f, k, tag, cfg.Document, unguard, ours...)

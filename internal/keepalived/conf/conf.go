@@ -105,7 +105,8 @@ func (r *reader) addWarning(pos Pos, subject, text string) {
 func (r *reader) readFile(name, displayName string) {
 	pos := Pos{File: displayName}
 	if slices.Contains(r.includeStack, name) {
-		r.addError(pos, "includes itself: "+strings.Join(append(r.displayStack, displayName), " → "), "remove one of the include lines")
+		r.addError(pos, "includes itself: "+strings.Join(append(r.displayStack, displayName), " → "),
+			"remove one of the include lines")
 		return
 	}
 	raw, err := r.load(name)
@@ -198,7 +199,12 @@ func (r *reader) cleanLine(text string, pos Pos) string {
 	if cut >= maxLineLen {
 		text := fmt.Sprintf("the line has %d bytes, but keepalived reads fewer than %d, and its handling of the rest "+
 			"depends on the version", len(text), maxLineLen)
-		r.diags = append(r.diags, Diagnostic{Pos: pos, Text: text, Hint: "split the line, or skip it with --lenient", Skippable: true})
+		r.diags = append(r.diags, Diagnostic{
+			Pos:       pos,
+			Text:      text,
+			Hint:      "split the line, or skip it with --lenient",
+			Skippable: true,
+		})
 		return ""
 	}
 	first, _, _ := strings.Cut(strings.TrimSpace(text), " ")
@@ -311,10 +317,16 @@ func (r *reader) include(pattern string, pos Pos) {
 	switch {
 	case found || r.stopped:
 	case strings.ContainsAny(pattern, "*?[{"):
-		r.addWarning(pos, "include "+pattern, "no file matches; keepalived continues without it, and so does the import")
+		r.addWarning(pos, "include "+pattern,
+			"no file matches; keepalived continues without it, and so does the import")
 	default:
-		r.diags = append(r.diags, Diagnostic{Pos: pos, Subject: "include " + pattern, Text: "no such file",
-			Hint: "copy it next to this file, or skip it with --lenient", Skippable: true})
+		r.diags = append(r.diags, Diagnostic{
+			Pos:       pos,
+			Subject:   "include " + pattern,
+			Text:      "no such file",
+			Hint:      "copy it next to this file, or skip it with --lenient",
+			Skippable: true,
+		})
 	}
 }
 

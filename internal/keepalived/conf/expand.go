@@ -154,7 +154,8 @@ func (r *reader) lookup(name string, pos Pos, vars map[string]string, depth int)
 	case "_PWD":
 		return path.Dir(r.displayStack[len(r.displayStack)-1]), true
 	case "_RANDOM", "_ENV", "_INSTANCE":
-		r.addError(pos, fmt.Sprintf("${%s} is set only when keepalived starts, so it cannot be imported", name), "replace the variable with its value")
+		r.addError(pos, fmt.Sprintf("${%s} is set only when keepalived starts, so it cannot be imported", name),
+			"replace the variable with its value")
 		return "", true
 	}
 	return "", false
@@ -188,7 +189,8 @@ func (r *reader) expandLoop(text string, pos Pos, vars map[string]string, depth 
 		return
 	}
 	if l.iterations > maxLines {
-		r.addError(pos, fmt.Sprintf("%s repeats %d times, beyond the limit of %d lines", text, l.iterations, maxLines), hintExpansion)
+		r.addError(pos, fmt.Sprintf("%s repeats %d times, beyond the limit of %d lines", text, l.iterations, maxLines),
+			hintExpansion)
 		return
 	}
 	outer := map[string]string{}

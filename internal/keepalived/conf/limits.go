@@ -31,15 +31,24 @@ const (
 )
 
 var (
-	inputLimit        = limit{fmt.Sprintf("the included files exceed the limit of %d MiB in total", maxInput>>20), hintIncludes}
-	lookupLimit       = limit{fmt.Sprintf("the include lines exceed the limit of %d file name lookups", maxLookups), hintIncludes}
-	alternativesLimit = limit{fmt.Sprintf("the braces of this include exceed the limit of %d alternatives", maxAlternatives), hintIncludes}
-	includeDepthLimit = limit{fmt.Sprintf("includes are nested deeper than the limit of %d levels", maxDepth), "include the files from the main file"}
-	depthLimit        = limit{fmt.Sprintf("$NAME, ~SEQ and ~LST are nested deeper than the limit of %d levels", maxDepth), "check that no definition refers to itself"}
-	textLimit         = limit{fmt.Sprintf("this line expands beyond the limit of %d KiB", maxExpandedLineLen>>10), hintExpansion}
-	linesLimit        = limit{fmt.Sprintf("the configuration expands beyond the limit of %d lines", maxLines), hintExpansion}
-	stepsLimit        = limit{fmt.Sprintf("expansion exceeds the limit of %d lines and substitutions", maxSteps), hintExpansion}
-	expandedLimit     = limit{fmt.Sprintf("expansion exceeds the limit of %d MiB of text", maxExpanded>>20), hintExpansion}
+	inputLimit = limit{fmt.Sprintf("the included files exceed the limit of %d MiB in total", maxInput>>20),
+		hintIncludes}
+	lookupLimit = limit{fmt.Sprintf("the include lines exceed the limit of %d file name lookups", maxLookups),
+		hintIncludes}
+	alternativesLimit = limit{fmt.Sprintf("the braces of this include exceed the limit of %d alternatives",
+		maxAlternatives), hintIncludes}
+	includeDepthLimit = limit{fmt.Sprintf("includes are nested deeper than the limit of %d levels", maxDepth),
+		"include the files from the main file"}
+	depthLimit = limit{fmt.Sprintf("$NAME, ~SEQ and ~LST are nested deeper than the limit of %d levels",
+		maxDepth), "check that no definition refers to itself"}
+	textLimit = limit{fmt.Sprintf("this line expands beyond the limit of %d KiB", maxExpandedLineLen>>10),
+		hintExpansion}
+	linesLimit = limit{fmt.Sprintf("the configuration expands beyond the limit of %d lines", maxLines),
+		hintExpansion}
+	stepsLimit = limit{fmt.Sprintf("expansion exceeds the limit of %d lines and substitutions", maxSteps),
+		hintExpansion}
+	expandedLimit = limit{fmt.Sprintf("expansion exceeds the limit of %d MiB of text", maxExpanded>>20),
+		hintExpansion}
 )
 
 // stop aborts reading because a limit was exceeded. Only the first such limit is reported.

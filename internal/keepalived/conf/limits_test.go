@@ -31,9 +31,17 @@ func TestLimits(t *testing.T) {
 		at    string
 		want  limit
 	}{
-		"many long lines":        {text: wide + "~SEQ(I, 20000) $B", at: "main:3", want: expandedLimit},
-		"one very long line":     {text: wide + "$C=" + strings.Repeat(strings.Repeat("${B}", 250)+"\\\n", 20) + "\nx $C", at: "main:24", want: textLimit},
-		"long loop variable":     {text: wide + "~LST(V, $B) " + strings.Repeat("${V}", 200), at: "main:3", want: textLimit},
+		"many long lines": {text: wide + "~SEQ(I, 20000) $B", at: "main:3", want: expandedLimit},
+		"one very long line": {
+			text: wide + "$C=" + strings.Repeat(strings.Repeat("${B}", 250)+"\\\n", 20) + "\nx $C",
+			at:   "main:24",
+			want: textLimit,
+		},
+		"long loop variable": {
+			text: wide + "~LST(V, $B) " + strings.Repeat("${V}", 200),
+			at:   "main:3",
+			want: textLimit,
+		},
 		"multi-line definitions": {text: doubledLines("x", 25), at: "main:76", want: linesLimit},
 		"nested sequences":       {text: strings.Repeat("~SEQ(I, 199999) ", 30) + "x", at: "main:1", want: linesLimit},
 		"empty sequences":        {text: "\n~SEQ(I, 100000) ~SEQ(J, 100000)", at: "main:2", want: stepsLimit},

@@ -95,7 +95,8 @@ var valueRequired = strings.Fields(`state interface virtual_router_id priority a
 // IsBlockless reports whether word is a known keyword that takes no block in any context.
 func IsBlockless(word string) bool {
 	found := false
-	for _, all := range []Keywords{Root, Global, Instance, Auth, Sync, scriptKeywords, processKeywords, trackFileKeywords} {
+	for _, all := range []Keywords{Root, Global, Instance, Auth, Sync, scriptKeywords, processKeywords,
+		trackFileKeywords} {
 		shape := all[word].Shape
 		if shape > Value {
 			return false

@@ -15,13 +15,20 @@ const (
 )
 
 var (
-	multicast = Keyword{Shape: Value, Class: Lost, HarmlessValues: "224.0.0.18 ff02::12",
+	multicast = Keyword{
+		Shape:          Value,
+		Class:          Lost,
+		HarmlessValues: "224.0.0.18 ff02::12",
 		Text: "quorate sends adverts to the standard multicast group, 224.0.0.18 or ff02::12; use it on the external " +
-			"routers too, or set vrrp.unicast"}
+			"routers too, or set vrrp.unicast",
+	}
 	// downTimer sets how many adverts a Backup may miss before it takes over. A cluster detects a
 	// failed owner by its lease instead, so the setting matters only with election: vrrp.
-	downTimer = Keyword{Shape: Value, HarmlessValues: "3",
-		StandaloneLoss: "quorate always uses 3 (RFC 9568, section 6.1); a router with another value waits for a different time"}
+	downTimer = Keyword{
+		Shape:          Value,
+		HarmlessValues: "3",
+		StandaloneLoss: "quorate always uses 3 (RFC 9568, section 6.1); a router with another value waits for a different time",
+	}
 )
 
 // Root holds the top-level keywords. The rest of the block grammar is reachable through
@@ -59,11 +66,15 @@ var Global = build(rootAndGlobalRows, []row{
 	{"vrrp_down_timer_adverts", downTimer},
 	{"disable_local_igmp", reportedValue(Changed, "set the sysctl on the host if you need it")},
 	{"vrrp_notify_priority_changes", reportedValue(Lost, priorityText)},
-	{"notify_fifo_script vrrp_notify_fifo_script", reportedValue(Lost, "run the reader of the FIFO as its own systemd unit")},
+	{"notify_fifo_script vrrp_notify_fifo_script",
+		reportedValue(Lost, "run the reader of the FIFO as its own systemd unit")},
 	{"startup_script startup_script_timeout", reportedValue(Lost, startText)},
 	{"shutdown_script shutdown_script_timeout", reportedValue(Lost, stopText)},
-	{"vrrp_startup_delay vrrp_delay_after_boot", Keyword{Shape: Value, StandaloneLoss: "no startup delay: after starting, a router " +
-		"waits only for its master down interval"}},
+	{"vrrp_startup_delay vrrp_delay_after_boot", Keyword{
+		Shape: Value,
+		StandaloneLoss: "no startup delay: after starting, a router " +
+			"waits only for its master down interval",
+	}},
 	{"max_auto_priority min_auto_priority_delay", Keyword{Shape: Value, StandaloneLoss: lateText}},
 	// keepalived sends mail only if one of these keywords is set, so the loss of mail alerts is
 	// reported for them and not for the other mail settings.
@@ -71,8 +82,9 @@ var Global = build(rootAndGlobalRows, []row{
 	{"notification_email", Keyword{Shape: Opaque}},
 	{"enable_snmp_vrrp enable_snmp_keepalived enable_snmp_rfc enable_snmp_rfcv2 enable_snmp_rfcv3 enable_traps snmp_socket",
 		reportedValue(Lost, "quorate has no SNMP agent; use the Prometheus metrics")},
-	{"enable_dbus dbus_service_name dbus_no_interface_name", reportedValue(Lost, "quorate has no D-Bus interface; use the API "+
-		"on the Unix socket")},
+	{"enable_dbus dbus_service_name dbus_no_interface_name",
+		reportedValue(Lost, "quorate has no D-Bus interface; use the API "+
+			"on the Unix socket")},
 	{"set_supplementary_groups umask vrrp_priority vrrp_no_swap vrrp_rt_priority vrrp_cpu_affinity vrrp_rlimit_rttime vrrp_rlimit_rtime",
 		reportedValue(Changed, serviceText)},
 	{`lvs_sync_daemon lvs_flush lvs_flush_on_stop lvs_flush_onstop lvs_timeouts lvs_notify_fifo lvs_notify_fifo_script disable_lvs
@@ -89,7 +101,8 @@ var Global = build(rootAndGlobalRows, []row{
 		process_names vrrp_process_name checker_process_name bfd_process_name parent_process_name use_symlink_paths
 		checker_priority checker_no_swap checker_rt_priority checker_cpu_affinity checker_rlimit_rttime checker_rlimit_rtime
 		bfd_priority bfd_no_swap bfd_rt_priority bfd_cpu_affinity bfd_rlimit_rttime bfd_rlimit_rtime
-		data_use_instance state_dump_file stats_dump_file json_dump_file json_version random_seed iproute_usr_dir iproute_etc_dir`, unneeded},
+		data_use_instance state_dump_file stats_dump_file json_dump_file json_version random_seed iproute_usr_dir iproute_etc_dir`,
+		unneeded},
 })
 
 // trackAndNotifyRows lists the tracking and notification keywords that instances and sync groups
@@ -110,8 +123,14 @@ var Instance = build(trackAndNotifyRows, []row{
 	{"authentication", translatedBlock(Auth)},
 	{"mcast_dst_ip", multicast},
 	{"down_timer_adverts", downTimer},
-	{"unicast_ttl", Keyword{Shape: Value, Class: Lost, Text: "adverts are always sent with TTL 255", HarmlessValues: "255"}},
-	{"no_accept", reportedValue(Lost, "the owner always accepts packets to the VIPs; use a firewall rule to drop them")},
+	{"unicast_ttl", Keyword{
+		Shape:          Value,
+		Class:          Lost,
+		Text:           "adverts are always sent with TTL 255",
+		HarmlessValues: "255",
+	}},
+	{"no_accept", reportedValue(Lost,
+		"the owner always accepts packets to the VIPs; use a firewall rule to drop them")},
 	{"vrf", reportedValue(Lost, "groups on VRF interfaces are untested in this version")},
 	{"timer_expired_backup thread_timer_expired", Keyword{Shape: Value, StandaloneLoss: lateText}},
 	{"use_vmac_addr", reportedValue(Lost, "not supported: quorate creates a virtual MAC interface only through vmac")},
@@ -128,7 +147,8 @@ var Instance = build(trackAndNotifyRows, []row{
 			"receive-only on them while both are running")},
 	{`preempt accept debug owner_ignore_adverts lower_prio_no_advert garp_lower_prio_delay garp_lower_prio_repeat higher_prio_send_advert
 		skip_check_adv_addr track_src_ip unicast_fault_no_peer check_unicast_src old_unicast_checksum kernel_rx_buf_size no_virtual_ipaddress
-		promote_secondaries garp_master_delay garp_master_refresh_repeat garp_extra_if vmac_garp_intvl linkbeat_use_polling`, unneeded},
+		promote_secondaries garp_master_delay garp_master_refresh_repeat garp_extra_if vmac_garp_intvl linkbeat_use_polling`,
+		unneeded},
 })
 
 var Auth = build([]row{{"auth_type auth_pass", translatedValue}})
@@ -138,7 +158,10 @@ var Sync = build(trackAndNotifyRows, []row{
 	{"notify_deleted global_tracking sync_group_tracking_weight", unneeded},
 })
 
-var scriptKeywords = build([]row{{"script interval timeout weight rise fall user", translatedValue}, {"init_fail", unneeded}})
+var scriptKeywords = build([]row{
+	{"script interval timeout weight rise fall user", translatedValue},
+	{"init_fail", unneeded},
+})
 
 var processKeywords = build([]row{
 	{"process weight quorum", translatedValue},

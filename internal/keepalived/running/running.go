@@ -47,7 +47,8 @@ func addressesInProc(proc string) (out []netip.Addr) {
 		}
 		host, _ := os.Hostname() // keepalived's default config-id
 		file := cmp.Or(flagValue(args, "-f", "--use-file"), "/etc/keepalived/keepalived.conf")
-		out = append(out, keepalived.Addresses(regularFileFS(root), keepalived.Source{Path: strings.TrimPrefix(file, "/")},
+		out = append(out, keepalived.Addresses(regularFileFS(root),
+			keepalived.Source{Path: strings.TrimPrefix(file, "/")},
 			cmp.Or(flagValue(args, "-i", "--config-id"), host))...)
 	}
 	slices.SortFunc(out, netip.Addr.Compare)

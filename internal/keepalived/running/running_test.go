@@ -31,14 +31,16 @@ func TestAddresses(t *testing.T) {
 		must.Do(t, os.Symlink(net, filepath.Join(proc, pid, "ns/net")))
 	}
 	instance := func(address string) string {
-		return "vrrp_instance a {\n interface eth0\n virtual_router_id 5\n virtual_ipaddress {\n" + address + " dev eth0\n}\n}\n"
+		return "vrrp_instance a {\n interface eth0\n virtual_router_id 5\n virtual_ipaddress {\n" + address +
+			" dev eth0\n}\n}\n"
 	}
 	const usual = "etc/keepalived/keepalived.conf"
 	process("thread-self", "quorate", "quorate\x00", "net:[1]", "none", "")
 	process("10", "keepalived", "/usr/sbin/keepalived\x00--dont-fork\x00", "net:[1]", usual,
 		instance("10.0.0.1/24")+"virtual_server 10.0.0.9 80 {\n}\n")
 	process("101", "keepalived", "/usr/sbin/keepalived\x00--dont-fork\x00", "net:[1]", usual, instance("10.0.0.1/24"))
-	process("11", "keepalived", "keepalived\x00-n\x00-f\x00/etc/k.conf\x00", "net:[1]", "etc/k.conf", instance("10.0.0.2")+"@other stray {\n")
+	process("11", "keepalived", "keepalived\x00-n\x00-f\x00/etc/k.conf\x00", "net:[1]", "etc/k.conf",
+		instance("10.0.0.2")+"@other stray {\n")
 	process("12", "keepalived", "keepalived\x00--use-file=/k.conf\x00-i\x00b\x00", "net:[1]", "k.conf",
 		"vrrp_instance a {\n virtual_ipaddress_excluded {\n@b 2001:db8::3/64\n@c 2001:db8::4/64\n}\n}\n")
 	process("13", "keepalived", "keepalived\x00", "net:[2]", usual, instance("10.0.0.5/24"))
@@ -52,7 +54,8 @@ func TestAddresses(t *testing.T) {
 	}
 
 	got := addressesInProc(proc)
-	want := []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("10.0.0.7"), netip.MustParseAddr("2001:db8::3")}
+	want := []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2"),
+		netip.MustParseAddr("10.0.0.7"), netip.MustParseAddr("2001:db8::3")}
 	if !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}

@@ -71,7 +71,8 @@ func (t Token) encodePayload() string {
 func Parse(text string) (Token, error) {
 	t, err := tokentext.Parse(text, payloadChars, decodePayload)
 	if err != nil {
-		return t, fmt.Errorf("the join token %w: copy the whole command that `quorate init` printed on the first node", err)
+		return t, fmt.Errorf("the join token %w: copy the whole command that `quorate init` printed on the first node",
+			err)
 	}
 	return t, nil
 }

@@ -48,7 +48,11 @@ func TestTokenWithAnyExpiry(t *testing.T) {
 // underscores.
 func TestPastedToken(t *testing.T) {
 	until := time.Unix(1_800_000_000, 0)
-	old := Token{Addr: netip.MustParseAddrPort("10.0.0.1:7952"), Expires: until, secret: [16]byte{0xfb, 0xff, 0xbe, 1, 2, 3}}
+	old := Token{
+		Addr:    netip.MustParseAddrPort("10.0.0.1:7952"),
+		Expires: until,
+		secret:  [16]byte{0xfb, 0xff, 0xbe, 1, 2, 3},
+	}
 	if !strings.Contains(old.String(), "-_") {
 		t.Fatalf("%s has no hyphen", old)
 	}
@@ -56,10 +60,14 @@ func TestPastedToken(t *testing.T) {
 		s := v.String()
 		middle := len(s) - 10
 		for _, text := range []string{
-			s, "quorate init --join " + s, "  quorate init --join " + s + "\n\n", "'" + s + "'", "“" + s + "”", "`" + s + "`", "```\n" + s + "\n```", s + ".", s + ",", "(" + s + ")",
-			"http://" + s, "https://" + s, "<http://" + s + "|" + s + ">", "[" + s + "](http://" + s + ")", s + "\nSent from my phone", "run this on n2: " + s + " by 14:15",
-			s[:middle] + " " + s[middle:], s[:middle] + "\r\n" + s[middle:], s[:middle] + "\n> " + s[middle:], s[:5] + "\n" + s[5:], s[:middle] + "=\n" + s[middle:], s[:middle] + "\u200b" + s[middle:],
-			"\ufeff" + s, strings.ReplaceAll(s, "-", "–"), strings.ReplaceAll(s, "-", "\u2011"), strings.Replace(s, "/", " / ", 1), s + "xy",
+			s, "quorate init --join " + s, "  quorate init --join " + s + "\n\n", "'" + s + "'", "“" + s + "”",
+			"`" + s + "`", "```\n" + s + "\n```", s + ".", s + ",", "(" + s + ")",
+			"http://" + s, "https://" + s, "<http://" + s + "|" + s + ">", "[" + s + "](http://" + s + ")",
+			s + "\nSent from my phone", "run this on n2: " + s + " by 14:15",
+			s[:middle] + " " + s[middle:], s[:middle] + "\r\n" + s[middle:], s[:middle] + "\n> " + s[middle:],
+			s[:5] + "\n" + s[5:], s[:middle] + "=\n" + s[middle:], s[:middle] + "\u200b" + s[middle:],
+			"\ufeff" + s, strings.ReplaceAll(s, "-", "–"), strings.ReplaceAll(s, "-", "\u2011"),
+			strings.Replace(s, "/", " / ", 1), s + "xy",
 		} {
 			if got, err := Parse(text); err != nil || got != v {
 				t.Errorf("%q: error %v", text, err)

@@ -31,7 +31,9 @@ func AppendChecksum(addr netip.AddrPort, token []byte) []byte {
 //
 // The error message is the end of a sentence, such as "is empty", and the caller prepends the
 // subject. It never contains the token, which may be secret.
-func Parse[T any](text string, tokenLen int, decode func(at netip.AddrPort, token string) (T, bool)) (line T, err error) {
+func Parse[T any](
+	text string, tokenLen int, decode func(at netip.AddrPort, token string) (T, bool),
+) (line T, err error) {
 	text = strings.Map(func(r rune) rune {
 		switch {
 		case r == '\u2010' || r == '\u2011' || r == '–':

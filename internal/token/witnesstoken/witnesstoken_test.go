@@ -18,8 +18,10 @@ func testToken(t testing.TB) Token {
 func TestToken(t *testing.T) {
 	l := testToken(t)
 	text := l.String()
-	for _, pasted := range []string{text, " " + text + "\r\n", `"` + text + `"`, "“" + text + "”", "`" + text + "`.", "http://" + text, "\ufeff" + text,
-		"quorate init --witness " + text, text[:30] + "\n  " + text[30:], text[:18] + strings.ToUpper(text[18:]), text + "a"} {
+	for _, pasted := range []string{text, " " + text + "\r\n", `"` + text + `"`, "“" + text + "”", "`" + text + "`.",
+		"http://" + text, "\ufeff" + text,
+		"quorate init --witness " + text, text[:30] + "\n  " + text[30:], text[:18] + strings.ToUpper(text[18:]),
+		text + "a"} {
 		if got, err := Parse(pasted); err != nil || got != l {
 			t.Errorf("%q: %v, %v", pasted, got, err)
 		}
@@ -28,9 +30,10 @@ func TestToken(t *testing.T) {
 		t.Errorf("%q has characters that do not survive every chat", text)
 	}
 	for what, tt := range map[string]struct{ text, want string }{
-		"nothing":       {"", "is empty"},
-		"no address":    {strings.TrimPrefix(text, "198.51.100.7:7950"), "the form ADDRESS:PORT/SECRET"},
-		"any address":   {Token{Addr: netip.MustParseAddrPort("0.0.0.0:7950"), id: l.id}.String(), "0.0.0.0:7950 is not a usable witness address"},
+		"nothing":    {"", "is empty"},
+		"no address": {strings.TrimPrefix(text, "198.51.100.7:7950"), "the form ADDRESS:PORT/SECRET"},
+		"any address": {Token{Addr: netip.MustParseAddrPort("0.0.0.0:7950"), id: l.id}.String(),
+			"0.0.0.0:7950 is not a usable witness address"},
 		"cut off":       {text[:len(text)-1], "truncated (51 of 52"},
 		"other address": {strings.Replace(text, "198", "199", 1), "checksum"},
 	} {

@@ -38,7 +38,9 @@ type Limiter struct {
 // returned. It calls handle in a new goroutine for each connection, so a slow client delays no
 // other. The handler must call its second argument as soon as the peer has authenticated. Until
 // then, the connection counts against the limits and is closed when ctx is done.
-func (l *Limiter) Serve(ctx context.Context, listener net.Listener, log *slog.Logger, handle func(conn net.Conn, authenticated func())) error {
+func (l *Limiter) Serve(
+	ctx context.Context, listener net.Listener, log *slog.Logger, handle func(conn net.Conn, authenticated func()),
+) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	const minBackoff = 5 * time.Millisecond

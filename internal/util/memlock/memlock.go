@@ -76,7 +76,8 @@ func (f *File) extend() error {
 	}
 	f.attemptedSize = info.Size()
 	if err := unix.Mlock(f.mapping[:min(f.attemptedSize, MaxSize)]); err != nil {
-		return fmt.Errorf("lock %d bytes: %w; raise the limit for locked memory (ulimit -l) or grant CAP_IPC_LOCK", f.attemptedSize, err)
+		return fmt.Errorf("lock %d bytes: %w; raise the limit for locked memory (ulimit -l) or grant CAP_IPC_LOCK",
+			f.attemptedSize, err)
 	}
 	if f.attemptedSize > MaxSize {
 		err := fmt.Errorf("the file has %d bytes, and only the first %d are locked", f.attemptedSize, MaxSize)

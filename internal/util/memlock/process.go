@@ -43,7 +43,8 @@ func LockProcess(log *slog.Logger) {
 	const advice = "; grant CAP_IPC_LOCK or remove the limit for locked memory (ulimit -l)"
 	switch {
 	case r.Program != nil:
-		log.Warn("cannot lock the program in memory, so memory pressure can pause this process"+advice, "error", r.Program)
+		log.Warn("cannot lock the program in memory, so memory pressure can pause this process"+advice,
+			"error", r.Program)
 	case r.Heap != nil && HostHasSwap():
 		log.Warn("cannot lock the heap in memory, so swapping can pause this process"+advice, "error", r.Heap)
 	}

@@ -67,7 +67,8 @@ func startError(j Job, err error) error {
 	case errors.Is(err, syscall.EPERM) && j.User != "":
 		advice = "the daemon cannot switch users; run it as root with CAP_SETUID and CAP_SETGID, or omit user"
 	case errors.Is(err, fs.ErrPermission):
-		advice = "it cannot be executed" + as + "; run chmod +x, and check the permissions of its directories and the mount options"
+		advice = "it cannot be executed" + as +
+			"; run chmod +x, and check the permissions of its directories and the mount options"
 	case errors.Is(err, syscall.ENOEXEC):
 		advice = "it is neither a binary for this machine nor a script; start a script with #!/bin/sh"
 	case errors.Is(err, exec.ErrDot):

@@ -81,7 +81,9 @@ func TestTimeoutKillsChildren(t *testing.T) {
 		}
 		cancel()
 	}()
-	out, err := Run(ctx, Job{Argv: sh("echo begun; sleep 1000 & echo $! >" + pidFile + ".new; mv " + pidFile + ".new " + pidFile + "; wait")})
+	out, err := Run(ctx, Job{
+		Argv: sh("echo begun; sleep 1000 & echo $! >" + pidFile + ".new; mv " + pidFile + ".new " + pidFile + "; wait"),
+	})
 	if !errors.Is(err, ErrKilled) || out != "begun\n" {
 		t.Fatalf("%q, %v, want ErrKilled", out, err)
 	}
@@ -97,7 +99,10 @@ func TestOrphanedChild(t *testing.T) {
 	for _, alone := range []bool{true, false} {
 		t.Run("alone="+strconv.FormatBool(alone), func(t *testing.T) {
 			pidFile := filepath.Join(t.TempDir(), "pid")
-			out, err := Run(t.Context(), Job{Argv: sh("sleep 1000 & echo $! >" + pidFile + "; echo left"), KillOrphans: alone})
+			out, err := Run(t.Context(), Job{
+				Argv:        sh("sleep 1000 & echo $! >" + pidFile + "; echo left"),
+				KillOrphans: alone,
+			})
 			pid := readPID(t, pidFile)
 			if !alone {
 				defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
@@ -118,7 +123,11 @@ func TestOrphanedChild(t *testing.T) {
 // group and keeps the output open.
 func TestChildOutsideProcessGroup(t *testing.T) {
 	pidFile := filepath.Join(t.TempDir(), "pid")
-	_, err := Run(t.Context(), Job{Argv: sh("setsid sh -c 'echo $$ >" + pidFile + "; exec sleep 1000' & until [ -s " + pidFile + " ]; do :; done"), KillOrphans: true})
+	_, err := Run(t.Context(), Job{
+		Argv: sh("setsid sh -c 'echo $$ >" + pidFile + "; exec sleep 1000' & until [ -s " + pidFile +
+			" ]; do :; done"),
+		KillOrphans: true,
+	})
 	defer func() { _ = unix.Kill(readPID(t, pidFile), unix.SIGKILL) }()
 	if err != nil {
 		t.Error(err)
@@ -145,7 +154,8 @@ func TestUser(t *testing.T) {
 		}
 	}
 	secret := script(t, 0o700, "#!/bin/sh\n")
-	if _, err := Run(t.Context(), Job{Argv: []string{secret}, User: "nobody"}); err == nil || !strings.Contains(err.Error(), "by user nobody") {
+	if _, err := Run(t.Context(), Job{Argv: []string{secret}, User: "nobody"}); err == nil ||
+		!strings.Contains(err.Error(), "by user nobody") {
 		t.Errorf("a program that nobody may run: %v", err)
 	}
 }
@@ -163,7 +173,9 @@ func TestChildRunsAtNormalPriority(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	out, err := Run(t.Context(), Job{Argv: sh("nice; until [ $(cat /proc/$$/oom_score_adj) = 0 ]; do :; done; echo expendable")})
+	out, err := Run(t.Context(), Job{
+		Argv: sh("nice; until [ $(cat /proc/$$/oom_score_adj) = 0 ]; do :; done; echo expendable"),
+	})
 	if err != nil || out != "0\nexpendable\n" {
 		t.Errorf("%q, %v", out, err)
 	}
@@ -183,7 +195,10 @@ func setNice(n int) error {
 
 func TestFilterEnv(t *testing.T) {
 	got := FilterEnv([]string{"NOTIFY_SOCKET=/run/x", "WATCHDOG_USEC=1", "A=b", "LISTEN_FDS=1"})
-	if !slices.Contains(got, "A=b") || slices.ContainsFunc(got, func(s string) bool { return strings.HasPrefix(s, "NOTIFY") || strings.HasPrefix(s, "WATCH") }) {
+	if !slices.Contains(got, "A=b") ||
+		slices.ContainsFunc(got, func(s string) bool {
+			return strings.HasPrefix(s, "NOTIFY") || strings.HasPrefix(s, "WATCH")
+		}) {
 		t.Errorf("environment %q", got)
 	}
 	if !slices.ContainsFunc(got, func(s string) bool { return strings.HasPrefix(s, "PATH=/usr/local/sbin") }) {

@@ -52,8 +52,10 @@ func TestAlignedDelay(t *testing.T) {
 		for _, every := range []time.Duration{2 * time.Second, 5 * time.Second} {
 			for _, took := range []time.Duration{0, 1, 300 * time.Millisecond, every - 1} {
 				time.Sleep(AlignedDelay(every))
-				if time.Sleep(took); AlignedDelay(every) != every-took || time.Now().Add(processPhase-took).Nanosecond() != 0 {
-					t.Errorf("at %v, after a chore of %v, one of every %v is due in %v", time.Now(), took, every, AlignedDelay(every))
+				if time.Sleep(took); AlignedDelay(every) != every-took ||
+					time.Now().Add(processPhase-took).Nanosecond() != 0 {
+					t.Errorf("at %v, after a chore of %v, one of every %v is due in %v",
+						time.Now(), took, every, AlignedDelay(every))
 				}
 			}
 		}

@@ -79,12 +79,29 @@ type host struct {
 var witness = raft.Server{ID: raft.ServerID(fsm.InstanceID{9}.String()), Address: "witness", Suffrage: raft.Voter}
 
 func newTrio(t *testing.T, seed uint64) *trio {
-	c := &trio{t: t, seed: seed, rng: rand.New(&shared{PCG: rand.NewPCG(seed, 1)}), log: map[uint64]string{}, states: map[uint64]*fsm.State{}, early: map[uint64]*fsm.State{}}
+	c := &trio{
+		t:      t,
+		seed:   seed,
+		rng:    rand.New(&shared{PCG: rand.NewPCG(seed, 1)}),
+		log:    map[uint64]string{},
+		states: map[uint64]*fsm.State{},
+		early:  map[uint64]*fsm.State{},
+	}
 	all := raft.Configuration{Servers: []raft.Server{witness}}
 	for i := range c.hosts {
-		h := &host{c: c, id: fsm.InstanceID{byte(i + 1)}, addr: raft.ServerAddress(fmt.Sprint("host", i+1)), log: raft.NewInmemStore(), snaps: raft.NewInmemSnapshotStore()}
+		h := &host{
+			c:     c,
+			id:    fsm.InstanceID{byte(i + 1)},
+			addr:  raft.ServerAddress(fmt.Sprint("host", i+1)),
+			log:   raft.NewInmemStore(),
+			snaps: raft.NewInmemSnapshotStore(),
+		}
 		c.hosts[i] = h
-		all.Servers = append(all.Servers, raft.Server{ID: raft.ServerID(h.id.String()), Address: h.addr, Suffrage: raft.Voter})
+		all.Servers = append(all.Servers, raft.Server{
+			ID:       raft.ServerID(h.id.String()),
+			Address:  h.addr,
+			Suffrage: raft.Voter,
+		})
 	}
 	c.servers = all
 	for _, h := range c.hosts {
@@ -188,7 +205,9 @@ type wire struct {
 	h *host
 }
 
-func (w *wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+func (w *wire) AppendEntries(
+	id raft.ServerID, to raft.ServerAddress, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse,
+) error {
 	if to != witness.Address {
 		return w.InmemTransport.AppendEntries(id, to, a, r)
 	}
@@ -217,8 +236,16 @@ func (h *host) sendSnapshot(a *raft.AppendEntriesRequest) {
 	state, send := h.state, h.c.rng.IntN(2) == 0
 	h.c.mu.Unlock()
 	if b, err := state.Encode(); send && err == nil && state.Index > 0 {
-		s := &raft.InstallSnapshotRequest{RPCHeader: a.RPCHeader, SnapshotVersion: 1, Term: a.Term, LastLogIndex: state.Index, LastLogTerm: state.Term,
-			Configuration: raft.EncodeConfiguration(h.c.servers), ConfigurationIndex: 1, Size: int64(len(b))}
+		s := &raft.InstallSnapshotRequest{
+			RPCHeader:          a.RPCHeader,
+			SnapshotVersion:    1,
+			Term:               a.Term,
+			LastLogIndex:       state.Index,
+			LastLogTerm:        state.Term,
+			Configuration:      raft.EncodeConfiguration(h.c.servers),
+			ConfigurationIndex: 1,
+			Size:               int64(len(b)),
+		}
 		_ = ask(h.c, s, b, new(raft.InstallSnapshotResponse)) // if it is lost, it is not sent again
 	}
 }
@@ -227,14 +254,18 @@ func (w *wire) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.Ap
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-func (w *wire) RequestVote(id raft.ServerID, to raft.ServerAddress, a *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
+func (w *wire) RequestVote(
+	id raft.ServerID, to raft.ServerAddress, a *raft.RequestVoteRequest, r *raft.RequestVoteResponse,
+) error {
 	if to != witness.Address {
 		return w.InmemTransport.RequestVote(id, to, a, r)
 	}
 	return ask(w.h.c, a, nil, r)
 }
 
-func (w *wire) RequestPreVote(id raft.ServerID, to raft.ServerAddress, a *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
+func (w *wire) RequestPreVote(
+	id raft.ServerID, to raft.ServerAddress, a *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse,
+) error {
 	if to != witness.Address {
 		return w.InmemTransport.RequestPreVote(id, to, a, r)
 	}
@@ -388,8 +419,17 @@ var at = netip.MustParseAddrPort("10.0.0.1:7950")
 func (c *trio) command() []byte {
 	cmd := fsm.Command{Drain: &fsm.Drain{Node: fsm.InstanceID{byte(1 + c.rng.IntN(2))}, Drained: c.rng.IntN(2) == 0}}
 	if c.rng.IntN(3) == 0 {
-		cmd = fsm.Command{Form: &fsm.Form{Cluster: fsm.ClusterID{7}, Name: "test", Document: fsm.Document{MaxHold: time.Second},
-			Nodes: []fsm.Node{{ID: fsm.InstanceID{1}, Name: "a", Address: at}, {ID: fsm.InstanceID{2}, Name: "b", Address: at}}}}
+		cmd = fsm.Command{
+			Form: &fsm.Form{
+				Cluster:  fsm.ClusterID{7},
+				Name:     "test",
+				Document: fsm.Document{MaxHold: time.Second},
+				Nodes: []fsm.Node{
+					{ID: fsm.InstanceID{1}, Name: "a", Address: at},
+					{ID: fsm.InstanceID{2}, Name: "b", Address: at},
+				},
+			},
+		}
 	}
 	b, err := cmd.Encode()
 	if err != nil {
@@ -423,7 +463,9 @@ func (c *trio) end() {
 			if h.raft.State() != raft.Leader {
 				continue
 			}
-			form, _ := fsm.Command{Form: &fsm.Form{Cluster: fsm.ClusterID{7}, Name: "test", Document: fsm.Document{MaxHold: time.Second}}}.Encode()
+			form, _ := fsm.Command{
+				Form: &fsm.Form{Cluster: fsm.ClusterID{7}, Name: "test", Document: fsm.Document{MaxHold: time.Second}},
+			}.Encode()
 			h.raft.Apply(form, 0)
 			if f := h.raft.Apply(c.command(), 0); f.Error() == nil {
 				index = f.Index()
@@ -433,7 +475,8 @@ func (c *trio) end() {
 	time.Sleep(20 * time.Second)
 	c.mu.Lock()
 	if c.told < index {
-		c.t.Errorf("seed %d: entry %d is committed, and the follower has told of %d; it has %+v, applied %d, last %+v", c.seed, index, c.told, c.disk, c.follow.applied, c.follow.lastPosition())
+		c.t.Errorf("seed %d: entry %d is committed, and the follower has told of %d; it has %+v, applied %d, last %+v",
+			c.seed, index, c.told, c.disk, c.follow.applied, c.follow.lastPosition())
 	}
 	for i, s := range c.early {
 		if want := c.states[i]; want != nil && !reflect.DeepEqual(lean(s), want) {

@@ -27,13 +27,25 @@ func entry(term, index uint64, kind raft.LogType, data string) *raft.Log {
 func TestInvalidMessagesAreRejected(t *testing.T) {
 	now := time.Unix(0, 0)
 	f := New(Record{}, func(Record) error { return nil })
-	first := &raft.AppendEntriesRequest{RPCHeader: from(1), Term: 2, LeaderCommitIndex: 2,
-		Entries: []*raft.Log{entry(2, 1, raft.LogNoop, ""), entry(2, 2, raft.LogNoop, ""), entry(2, 3, raft.LogNoop, "")}}
+	first := &raft.AppendEntriesRequest{
+		RPCHeader:         from(1),
+		Term:              2,
+		LeaderCommitIndex: 2,
+		Entries: []*raft.Log{entry(2, 1, raft.LogNoop, ""), entry(2, 2, raft.LogNoop, ""),
+			entry(2, 3, raft.LogNoop, "")},
+	}
 	if r, _, err := f.Handle(now, first, nil); err != nil || !r.(*raft.AppendEntriesResponse).Success {
 		t.Fatal(r, err)
 	}
 	after := func(prev uint64, entries ...*raft.Log) *raft.AppendEntriesRequest {
-		return &raft.AppendEntriesRequest{RPCHeader: from(1), Term: 5, PrevLogEntry: prev, PrevLogTerm: 2, Entries: entries, LeaderCommitIndex: 99}
+		return &raft.AppendEntriesRequest{
+			RPCHeader:         from(1),
+			Term:              5,
+			PrevLogEntry:      prev,
+			PrevLogTerm:       2,
+			Entries:           entries,
+			LeaderCommitIndex: 99,
+		}
 	}
 	noop := func(term, index uint64) *raft.Log { return entry(term, index, raft.LogNoop, "") }
 	for _, tt := range []struct {
@@ -42,20 +54,29 @@ func TestInvalidMessagesAreRejected(t *testing.T) {
 		snapshot string
 		want     string
 	}{
-		{"a list of servers that is none", after(3, entry(5, 4, raft.LogConfiguration, "x")), "", "invalid server list"},
-		{"a very long one", after(3, entry(5, 4, raft.LogConfiguration, strings.Repeat("x", maxConfigurationSize+1))), "", "65537 bytes"},
+		{"a list of servers that is none", after(3, entry(5, 4, raft.LogConfiguration, "x")), "",
+			"invalid server list"},
+		{"a very long one", after(3, entry(5, 4, raft.LogConfiguration, strings.Repeat("x", maxConfigurationSize+1))),
+			"", "65537 bytes"},
 		{"a gap", after(3, noop(5, 4), noop(5, 7)), "", "not followed by the next entry"},
 		{"a gap at once", after(3, noop(5, 5)), "", "not followed by the next entry"},
 		{"terms that fall", after(3, noop(5, 4), noop(4, 5)), "", "not followed by the next entry"},
 		{"an entry of the future", after(3, noop(6, 4)), "", "not followed by the next entry"},
 		{"no entry", after(3, nil), "", "not followed by the next entry"},
-		{"a term near the end", &raft.AppendEntriesRequest{RPCHeader: from(1), Term: ^uint64(0) - 1}, "", "invalid request"},
+		{"a term near the end", &raft.AppendEntriesRequest{RPCHeader: from(1), Term: ^uint64(0) - 1}, "",
+			"invalid request"},
 		{"nobody", &raft.AppendEntriesRequest{Term: 5}, "", "invalid request"},
 		{"another past", after(1, noop(5, 2)), "", "has diverged"},
-		{"an earlier entry of another term", &raft.AppendEntriesRequest{RPCHeader: from(1), Term: 5, PrevLogEntry: 2, PrevLogTerm: 1}, "", "has diverged"},
+		{"an earlier entry of another term",
+			&raft.AppendEntriesRequest{RPCHeader: from(1), Term: 5, PrevLogEntry: 2, PrevLogTerm: 1}, "",
+			"has diverged"},
 		{"a command of nobody", after(3, entry(5, 4, raft.LogCommand, "{}")), "", "apply entry 4"},
-		{"a snapshot that is none", &raft.InstallSnapshotRequest{RPCHeader: from(1), Term: 5, LastLogIndex: 9, LastLogTerm: 5}, "x", "snapshot"},
-		{"a snapshot that grows", &raft.InstallSnapshotRequest{RPCHeader: from(1), Term: 5, LastLogIndex: 9, LastLogTerm: 5}, strings.Repeat("{}", maxJSONObjects+1), "400001 objects"},
+		{"a snapshot that is none",
+			&raft.InstallSnapshotRequest{RPCHeader: from(1), Term: 5, LastLogIndex: 9, LastLogTerm: 5}, "x",
+			"snapshot"},
+		{"a snapshot that grows",
+			&raft.InstallSnapshotRequest{RPCHeader: from(1), Term: 5, LastLogIndex: 9, LastLogTerm: 5},
+			strings.Repeat("{}", maxJSONObjects+1), "400001 objects"},
 		{"to lead", &raft.TimeoutNowRequest{RPCHeader: from(1)}, "", "cannot become the leader"},
 	} {
 		_, news, err := f.Handle(now, tt.request, []byte(tt.snapshot))
@@ -90,7 +111,11 @@ func TestLargeEntries(t *testing.T) {
 func TestCommitsOnlyReceivedEntries(t *testing.T) {
 	f := New(Record{}, func(Record) error { return nil })
 	for _, a := range []*raft.AppendEntriesRequest{
-		{RPCHeader: from(1), Term: 2, Entries: []*raft.Log{entry(2, 1, raft.LogNoop, ""), entry(2, 2, raft.LogNoop, "")}},
+		{
+			RPCHeader: from(1),
+			Term:      2,
+			Entries:   []*raft.Log{entry(2, 1, raft.LogNoop, ""), entry(2, 2, raft.LogNoop, "")},
+		},
 		{RPCHeader: from(2), Term: 3, PrevLogEntry: 1, PrevLogTerm: 2, LeaderCommitIndex: 2},
 	} {
 		if _, _, err := f.Handle(time.Unix(0, 0), a, nil); err != nil {
@@ -119,7 +144,13 @@ func TestVotes(t *testing.T) {
 		if by == 0 {
 			header.Addr = make([]byte, 1<<20)
 		}
-		r, _, err := f.Handle(now, &raft.RequestVoteRequest{RPCHeader: header, Term: term, LastLogTerm: last.Term, LastLogIndex: last.Index, LeadershipTransfer: transfer}, nil)
+		r, _, err := f.Handle(now, &raft.RequestVoteRequest{
+			RPCHeader:          header,
+			Term:               term,
+			LastLogTerm:        last.Term,
+			LastLogIndex:       last.Index,
+			LeadershipTransfer: transfer,
+		}, nil)
 		granted := err == nil && r.(*raft.RequestVoteResponse).Granted
 		if !granted && f.record != was {
 			t.Errorf("a refusal changes %+v to %+v", was, f.record)
@@ -184,8 +215,10 @@ func TestMemoryUsage(t *testing.T) {
 		e.Extensions = make([]byte, 1<<10)
 		a.Entries = append(a.Entries, e)
 	}
-	if _, _, err := f.Handle(time.Unix(0, 0), a, nil); err != nil || f.MemoryUsage() < 100_000 || f.log[0].Extensions != nil {
-		t.Errorf("%v, 1000 entries count as %d bytes, and %d bytes beside the first are kept", err, f.MemoryUsage(), len(f.log[0].Extensions))
+	if _, _, err := f.Handle(time.Unix(0, 0), a, nil); err != nil || f.MemoryUsage() < 100_000 ||
+		f.log[0].Extensions != nil {
+		t.Errorf("%v, 1000 entries count as %d bytes, and %d bytes beside the first are kept",
+			err, f.MemoryUsage(), len(f.log[0].Extensions))
 	}
 }
 
@@ -193,10 +226,20 @@ func TestMemoryUsage(t *testing.T) {
 // kept, so it must not count toward MemoryUsage.
 func TestRefusedSnapshot(t *testing.T) {
 	f := New(Record{}, func(Record) error { return nil })
-	large := must.Get((&fsm.State{Cluster: fsm.ClusterID{1}, Document: fsm.Document{Groups: []fsm.Group{{Name: strings.Repeat("x", maxStateSize)}}}}).Encode())(t)
+	large := must.Get((&fsm.State{
+		Cluster:  fsm.ClusterID{1},
+		Document: fsm.Document{Groups: []fsm.Group{{Name: strings.Repeat("x", maxStateSize)}}},
+	}).Encode())(t)
 	for range 2 {
-		s := &raft.InstallSnapshotRequest{RPCHeader: from(1), Term: 5, LastLogIndex: 9, LastLogTerm: 5, Configuration: raft.EncodeConfiguration(raft.Configuration{})}
-		if _, _, err := f.Handle(time.Unix(0, 0), s, large); err == nil || !strings.Contains(err.Error(), "the maximum is") || f.MemoryUsage() != 0 {
+		s := &raft.InstallSnapshotRequest{
+			RPCHeader:     from(1),
+			Term:          5,
+			LastLogIndex:  9,
+			LastLogTerm:   5,
+			Configuration: raft.EncodeConfiguration(raft.Configuration{}),
+		}
+		if _, _, err := f.Handle(time.Unix(0, 0), s, large); err == nil ||
+			!strings.Contains(err.Error(), "the maximum is") || f.MemoryUsage() != 0 {
 			t.Errorf("%v; it counts as %d bytes", err, f.MemoryUsage())
 		}
 	}

@@ -31,7 +31,8 @@ func ListClusters(ctx context.Context, dir string) ([]Cluster, error) {
 // Forget makes the witness that is running in dir delete a cluster, identified by name or ID.
 // Unless force is set, the cluster must be inactive.
 func Forget(ctx context.Context, dir, nameOrID string, force bool) (Cluster, error) {
-	return controlRequest[Cluster](ctx, dir, http.MethodDelete, "/v1/clusters/"+url.PathEscape(nameOrID)+"?force="+strconv.FormatBool(force))
+	return controlRequest[Cluster](ctx, dir, http.MethodDelete,
+		"/v1/clusters/"+url.PathEscape(nameOrID)+"?force="+strconv.FormatBool(force))
 }
 
 // RenewToken makes the witness that is running in dir issue a new token, and returns it. Clusters
@@ -69,7 +70,9 @@ func (w *Server) listenControl(ctx context.Context) func() error {
 		c, err := w.forgetByName(req.PathValue("which"), req.FormValue("force") == "true")
 		writeJSONResponse(out, c, err)
 	})
-	mux.HandleFunc("POST /v1/line", func(out http.ResponseWriter, _ *http.Request) { writeJSONResponse(out, struct{}{}, w.renewTicket()) })
+	mux.HandleFunc("POST /v1/line", func(out http.ResponseWriter, _ *http.Request) {
+		writeJSONResponse(out, struct{}{}, w.renewTicket())
+	})
 	return func() error { return api.Serve(ctx, l, mux, w.opt.Log) }
 }
 
@@ -139,5 +142,6 @@ func findCluster(all []Cluster, nameOrID string) (found Cluster, err error) {
 	case 1:
 		return found, nil
 	}
-	return Cluster{}, fmt.Errorf("%d clusters are named %s: specify one by its id: %s", len(ids), nameOrID, strings.Join(ids, ", "))
+	return Cluster{}, fmt.Errorf("%d clusters are named %s: specify one by its id: %s",
+		len(ids), nameOrID, strings.Join(ids, ", "))
 }

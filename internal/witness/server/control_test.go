@@ -19,7 +19,8 @@ func TestForget(t *testing.T) {
 	dir := t.TempDir()
 	forget := func(which, refused string) {
 		t.Helper()
-		if _, err := Forget(t.Context(), dir, which, false); (err == nil) != (refused == "") || err != nil && !strings.Contains(err.Error(), refused) {
+		if _, err := Forget(t.Context(), dir, which, false); (err == nil) != (refused == "") ||
+			err != nil && !strings.Contains(err.Error(), refused) {
 			t.Errorf("forget %s: %v, want %q", which, err, refused)
 		}
 	}
@@ -71,7 +72,8 @@ func TestForget(t *testing.T) {
 	}
 	active.lastSeen.Store(new(time.Now()))
 	all, err := ListClusters(t.Context(), dir)
-	if err != nil || len(all) != 3 || all[2].ID != ids[2] || all[2].Silent || time.Since(all[2].LastSeen) > time.Minute {
+	if err != nil || len(all) != 3 || all[2].ID != ids[2] || all[2].Silent ||
+		time.Since(all[2].LastSeen) > time.Minute {
 		t.Errorf("%v, %+v", err, all)
 	}
 

@@ -45,15 +45,23 @@ func newHostileCluster(t testing.TB, line witnesstoken.Token, i int) *hostileClu
 	t.Helper()
 	v := &hostileCluster{t: t, id: fsm.ClusterID{0x66, 0x66, byte(i)}, self: fsm.InstanceID{9}, to: line.Addr}
 	key := peerlink.Keys{peerlink.NewKey()}
-	a := must.Get(register(t, line, witness.RegisterRequest{Cluster: v.id, Name: "\x1b]0;title\x07\x1b[2J", Keys: string(key.Text())}))(t)
+	a := must.Get(register(t, line, witness.RegisterRequest{
+		Cluster: v.id,
+		Name:    "\x1b]0;title\x07\x1b[2J",
+		Keys:    string(key.Text()),
+	}))(t)
 	v.is = a.Instance
 	creds, err := key.Credentials(v.self)
 	if err == nil {
-		v.link, err = peerlink.Listen(peerlink.Config{Address: netip.AddrPortFrom(loopback, 0), Credentials: creds, Log: slog.New(slog.DiscardHandler),
+		v.link, err = peerlink.Listen(peerlink.Config{
+			Address:     netip.AddrPortFrom(loopback, 0),
+			Credentials: creds,
+			Log:         slog.New(slog.DiscardHandler),
 			Identity: func() peerlink.Identity {
 				return peerlink.Identity{Cluster: "\x1b]0;title\x07\x1b[2J", Instance: v.self}
 			},
-			Network: witness.WithPreface(v.id, peerlink.HostNetwork(loopback))})
+			Network: witness.WithPreface(v.id, peerlink.HostNetwork(loopback)),
+		})
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -79,7 +87,8 @@ func (v *hostileCluster) says(ctx context.Context, kind byte, what any, more []b
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	if _, err := conn.Write([]byte{kind}); err != nil || codec.NewEncoder(conn, &codec.MsgpackHandle{}).Encode(what) != nil {
+	if _, err := conn.Write([]byte{kind}); err != nil ||
+		codec.NewEncoder(conn, &codec.MsgpackHandle{}).Encode(what) != nil {
 		return false
 	}
 	if _, err := conn.Write(more); err != nil || conn.SetReadDeadline(time.Now().Add(10*time.Second)) != nil {
@@ -96,7 +105,12 @@ func (v *hostileCluster) entries(from uint64, all ...*raft.Log) *raft.AppendEntr
 		l.Term = v.term
 		l.Index = max(l.Index, from+uint64(i))
 	}
-	return &raft.AppendEntriesRequest{RPCHeader: v.header(), Term: v.term, Entries: all, LeaderCommitIndex: from + uint64(len(all))}
+	return &raft.AppendEntriesRequest{
+		RPCHeader:         v.header(),
+		Term:              v.term,
+		Entries:           all,
+		LeaderCommitIndex: from + uint64(len(all)),
+	}
 }
 
 func (v *hostileCluster) header() raft.RPCHeader {
@@ -114,8 +128,15 @@ func (v *hostileCluster) harm(ctx context.Context) {
 		v.says(ctx, 0, v.entries(1, &raft.Log{Type: raft.LogNoop, Data: tooMuch}), nil)
 		for _, state := range states {
 			v.term++
-			v.says(ctx, 2, &raft.InstallSnapshotRequest{RPCHeader: v.header(), SnapshotVersion: 1, Term: v.term, LastLogTerm: v.term, LastLogIndex: v.term * 100,
-				Configuration: raft.EncodeConfiguration(raft.Configuration{}), Size: int64(len(state))}, state)
+			v.says(ctx, 2, &raft.InstallSnapshotRequest{
+				RPCHeader:       v.header(),
+				SnapshotVersion: 1,
+				Term:            v.term,
+				LastLogTerm:     v.term,
+				LastLogIndex:    v.term * 100,
+				Configuration:   raft.EncodeConfiguration(raft.Configuration{}),
+				Size:            int64(len(state)),
+			}, state)
 		}
 	}
 }
@@ -235,7 +256,8 @@ func TestLongErrorsAreTruncated(t *testing.T) {
 	v := newHostileCluster(t, w.Token(), 0)
 	v.says(t.Context(), 0, v.entries(1, &raft.Log{Data: []byte(`{"` + strings.Repeat("x", 1<<20) + `\u001b":1}`)}), nil)
 	eventually.True(t, "the cluster has a problem", 0, func() bool { return healthy(w) == 0 })
-	if all, err := ListClusters(t.Context(), dir); err != nil || len(all) != 1 || !strings.Contains(all[0].Problem, "apply entry 1") || len(all[0].Problem) > 1000 {
+	if all, err := ListClusters(t.Context(), dir); err != nil || len(all) != 1 ||
+		!strings.Contains(all[0].Problem, "apply entry 1") || len(all[0].Problem) > 1000 {
 		t.Errorf("%v, and it lists %.2000v", err, all)
 	}
 }
@@ -245,9 +267,16 @@ func TestLongNames(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
 	v := newHostileCluster(t, w.Token(), 0)
-	b, err := (&fsm.State{Cluster: v.id, Index: 9, Term: 1, Nodes: map[fsm.InstanceID]fsm.Node{{1}: {Name: strings.Repeat("x", 1<<20)}}}).Encode()
-	if err != nil || !v.says(t.Context(), 2, &raft.InstallSnapshotRequest{RPCHeader: v.header(), SnapshotVersion: 1, Term: 1, LastLogTerm: 1, LastLogIndex: 9,
-		Configuration: raft.EncodeConfiguration(raft.Configuration{}), Size: int64(len(b))}, b) {
+	b, err := (&fsm.State{
+		Cluster: v.id,
+		Index:   9,
+		Term:    1,
+		Nodes:   map[fsm.InstanceID]fsm.Node{{1}: {Name: strings.Repeat("x", 1<<20)}},
+	}).Encode()
+	if err != nil || !v.says(t.Context(), 2,
+		&raft.InstallSnapshotRequest{RPCHeader: v.header(), SnapshotVersion: 1, Term: 1, LastLogTerm: 1,
+			LastLogIndex:  9,
+			Configuration: raft.EncodeConfiguration(raft.Configuration{}), Size: int64(len(b))}, b) {
 		t.Fatal(err)
 	}
 	if all := w.Clusters(); len(all) != 1 || len(all[0].Hosts) != 0 {
@@ -311,7 +340,8 @@ func TestStoppedTenantKeepsVotes(t *testing.T) {
 	unlock := must.Get(raftnode.TryLock(w.clusterDir(c.id)))(t) // it passes, as a lack of file descriptors does
 	says := func(key peerlink.Key, want string) {
 		t.Helper()
-		if is, problem := c.says(witness.RegisterRequest{}, key); !strings.Contains(problem, want) || want == "" && (is != was || problem != "") {
+		if is, problem := c.says(witness.RegisterRequest{}, key); !strings.Contains(problem, want) ||
+			want == "" && (is != was || problem != "") {
 			t.Errorf("%s, and it was %s; %q, want %q", is.Short(), was.Short(), problem, want)
 		}
 	}
@@ -390,7 +420,8 @@ func TestSameNames(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
 	for i := range byte(2) {
-		if _, problem := (&fakeCluster{t, w.Token(), fsm.ClusterID{1, 1, 1, 1, i}}).says(witness.RegisterRequest{}, peerlink.NewKey()); problem != "" {
+		if _, problem := (&fakeCluster{t, w.Token(), fsm.ClusterID{1, 1, 1, 1, i}}).says(witness.RegisterRequest{},
+			peerlink.NewKey()); problem != "" {
 			t.Fatal(problem)
 		}
 	}

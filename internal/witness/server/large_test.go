@@ -26,8 +26,12 @@ func TestLargeDocuments(t *testing.T) {
 	s.await(t, "the witness to vote", func() bool { return len(s.hosts[0].raft().VoterLog().Last.Voters) == 3 })
 	doc := fsm.Document{Groups: make([]fsm.Group, 2000)}
 	for i := range doc.Groups {
-		doc.Groups[i] = fsm.Group{Name: fmt.Sprintf("%s%04d", strings.Repeat("x", 59), i), Interface: "eth0", Announce: fsm.Announce{Repeat: 1},
-			Addresses: []netip.Prefix{netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), 8)}}
+		doc.Groups[i] = fsm.Group{
+			Name:      fmt.Sprintf("%s%04d", strings.Repeat("x", 59), i),
+			Interface: "eth0",
+			Announce:  fsm.Announce{Repeat: 1},
+			Addresses: []netip.Prefix{netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), 8)},
+		}
 	}
 	end()
 	for i := range 8 {

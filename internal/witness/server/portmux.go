@@ -67,8 +67,13 @@ func openPortMux(opt Options, maxPreauth int) (*portMux, error) {
 			return nil, errors.Join(err, tcp.Close())
 		}
 	}
-	return &portMux{log: opt.Log, tcp: tcp, udp: opt.Packets, ports: map[fsm.ClusterID]*tenantPort{},
-		preauth: connlimit.Limiter{MaxTotal: maxPreauth, MaxPerAddr: maxPreauth / 2}}, nil
+	return &portMux{
+		log:     opt.Log,
+		tcp:     tcp,
+		udp:     opt.Packets,
+		ports:   map[fsm.ClusterID]*tenantPort{},
+		preauth: connlimit.Limiter{MaxTotal: maxPreauth, MaxPerAddr: maxPreauth / 2},
+	}, nil
 }
 
 func (m *portMux) close() error { return errors.Join(m.tcp.Close(), m.udp.Close()) }
@@ -76,7 +81,14 @@ func (m *portMux) close() error { return errors.Join(m.tcp.Close(), m.udp.Close(
 // addCluster creates the tenantPort of a cluster. It calls onConnDelta with 1 for each new
 // connection and with -1 for each closed one.
 func (m *portMux) addCluster(cluster fsm.ClusterID, onConnDelta func(int)) *tenantPort {
-	tp := &tenantPort{mux: m, cluster: cluster, onConnDelta: onConnDelta, conns: connlimit.NewQueue(m.tcp, maxConnsPerCluster), packets: make(chan *packet, packetQueueLength), returnPaths: map[netip.AddrPort]returnPath{}}
+	tp := &tenantPort{
+		mux:         m,
+		cluster:     cluster,
+		onConnDelta: onConnDelta,
+		conns:       connlimit.NewQueue(m.tcp, maxConnsPerCluster),
+		packets:     make(chan *packet, packetQueueLength),
+		returnPaths: map[netip.AddrPort]returnPath{},
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.ports[cluster] = tp

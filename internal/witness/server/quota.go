@@ -107,7 +107,8 @@ type meteredConn struct {
 // passed.
 func (m *meteredConn) finishRequest() {
 	if m.large {
-		time.AfterFunc(m.handleDuration+time.Second*time.Duration(m.bytesRead)/largeRequestRate, func() { <-m.tenant.largeSlot })
+		time.AfterFunc(m.handleDuration+time.Second*time.Duration(m.bytesRead)/largeRequestRate,
+			func() { <-m.tenant.largeSlot })
 		_ = m.SetReadDeadline(time.Time{}) // if the connection is closed, the next read reports it
 	}
 	m.tenant.server.memoryQuota.add(m.tenant, -m.bytesRead)

@@ -96,13 +96,21 @@ func TestCoreRecordsCountTowardQuota(t *testing.T) {
 	c := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}
 	node := fsm.InstanceID{9}
 	is, _ := c.says(witness.RegisterRequest{}, peerlink.NewKey())
-	form, err := fsm.Command{Form: &fsm.Form{Cluster: c.id, Name: "shop", Document: fsm.Document{MaxHold: time.Second},
-		Nodes: []fsm.Node{{ID: node, Name: "n1", Address: freePort(t)}, {ID: is, Name: "witness", Address: w.opt.Advertise, Role: fsm.Witness}}}}.Encode()
+	form, err := fsm.Command{Form: &fsm.Form{
+		Cluster:  c.id,
+		Name:     "shop",
+		Document: fsm.Document{MaxHold: time.Second},
+		Nodes: []fsm.Node{
+			{ID: node, Name: "n1", Address: freePort(t)},
+			{ID: is, Name: "witness", Address: w.opt.Advertise, Role: fsm.Witness},
+		},
+	}}.Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := w.tenants[c.id]
-	if _, err := s.handleRaftRequest(&raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte(node.String())}, Term: 1, LeaderCommitIndex: 1,
+	if _, err := s.handleRaftRequest(&raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte(node.String())},
+		Term: 1, LeaderCommitIndex: 1,
 		Entries: []*raft.Log{{Term: 1, Index: 1, Data: form}}}, nil, &meteredConn{tenant: s}); err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +118,12 @@ func TestCoreRecordsCountTowardQuota(t *testing.T) {
 	w.memoryQuota.limit = 1 << 20
 	w.memoryQuota.mu.Unlock()
 	for n := 0; s.ctx.Err() == nil && n < 20_000; n++ {
-		s.step(core.Datagram{Message: election.Release{Sender: election.Sender{Cluster: c.id, From: node}, Groups: []election.GroupRelease{{Group: fmt.Sprint(n), At: 1}}}})
+		s.step(core.Datagram{
+			Message: election.Release{
+				Sender: election.Sender{Cluster: c.id, From: node},
+				Groups: []election.GroupRelease{{Group: fmt.Sprint(n), At: 1}},
+			},
+		})
 	}
 	if why := context.Cause(s.ctx); !errors.Is(why, errMemoryQuota) {
 		t.Errorf("it is ended: %v", why)

@@ -69,7 +69,12 @@ func comesBack(t *testing.T, n int) {
 	}{
 		{what: "nothing", same: true},
 		{what: "the file of the votes is lost", do: remove("clusters.db")},
-		{pair: 1, what: "all but its key is lost, and both hosts start anew after it", do: remove("clusters.db", "clusters"), then: func() { votes(was); again() }},
+		{
+			pair: 1,
+			what: "all but its key is lost, and both hosts start anew after it",
+			do:   remove("clusters.db", "clusters"),
+			then: func() { votes(was); again() },
+		},
 		{pair: 2, what: "the key of the cluster is changed, and both hosts start anew", same: true, do: func() {
 			s.keys = peerlink.Keys{peerlink.NewKey()}
 			again()
@@ -119,7 +124,10 @@ func comesBack(t *testing.T, n int) {
 		if tt.same {
 			not = fsm.InstanceID{}
 		}
-		s.await(t, "the witness to hear the cluster", func() bool { all := w.Clusters(); return len(all) == 1 && !all[0].Silent })
+		s.await(t, "the witness to hear the cluster", func() bool {
+			all := w.Clusters()
+			return len(all) == 1 && !all[0].Silent
+		})
 		now := votes(not)
 		if (now == was) != tt.same {
 			t.Errorf("%s: the witness is instance %s, and was %s", tt.what, now.Short(), was.Short())

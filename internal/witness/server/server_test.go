@@ -31,7 +31,14 @@ func freePort(t *testing.T) netip.AddrPort { return netip.AddrPortFrom(loopback,
 // serves the control socket.
 func serve(t *testing.T, dir string, at netip.AddrPort, most int) (w *Server, end func()) {
 	t.Helper()
-	w = must.Get(Open(Options{Dir: dir, Listen: at, Advertise: at, MaxClusters: most, Version: "1.2.3", Log: slog.New(slog.DiscardHandler)}))(t)
+	w = must.Get(Open(Options{
+		Dir:         dir,
+		Listen:      at,
+		Advertise:   at,
+		MaxClusters: most,
+		Version:     "1.2.3",
+		Log:         slog.New(slog.DiscardHandler),
+	}))(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- w.Run(ctx) }()
@@ -51,7 +58,9 @@ func serve(t *testing.T, dir string, at netip.AddrPort, most int) (w *Server, en
 }
 
 // register is like witness.Register, but repeats a request that timed out because of a stall.
-func register(t testing.TB, token witnesstoken.Token, req witness.RegisterRequest) (resp witness.RegisterResponse, err error) {
+func register(
+	t testing.TB, token witnesstoken.Token, req witness.RegisterRequest,
+) (resp witness.RegisterResponse, err error) {
 	eventually.RetryStalled(t, prefaceTimeout, func() bool {
 		resp, err = witness.Register(t.Context(), peerlink.HostNetwork(loopback), token, req)
 		return err == nil || resp.Error != ""
@@ -100,16 +109,19 @@ func TestRegistration(t *testing.T) {
 		refused string
 	}{
 		{"again", witness.RegisterRequest{}, peerlink.Keys{old}, ""},
-		{"another cluster of that id", witness.RegisterRequest{FromLeader: true}, peerlink.Keys{last}, "with a different key"},
+		{"another cluster of that id", witness.RegisterRequest{FromLeader: true}, peerlink.Keys{last},
+			"with a different key"},
 		{"a node that does not lead has another key too", witness.RegisterRequest{}, peerlink.Keys{old, next}, ""},
 		{"that was not taken over", witness.RegisterRequest{}, peerlink.Keys{next}, "with a different key"},
 		{"the leader has it", witness.RegisterRequest{FromLeader: true}, peerlink.Keys{next, old}, ""},
 		{"the leader has only that", witness.RegisterRequest{FromLeader: true}, peerlink.Keys{next}, ""},
 		{"the key of before", witness.RegisterRequest{}, peerlink.Keys{old}, "with a different key"},
-		{"the key changed at once, and the last one proves who that is", witness.RegisterRequest{FromLeader: true, PreviousKeys: before}, peerlink.Keys{last}, ""},
+		{"the key changed at once, and the last one proves who that is",
+			witness.RegisterRequest{FromLeader: true, PreviousKeys: before}, peerlink.Keys{last}, ""},
 	} {
 		id, problem := c.says(tt.i, tt.keys...)
-		if !strings.Contains(problem, tt.refused) || (problem == "") != (tt.refused == "") || problem == "" && id != first {
+		if !strings.Contains(problem, tt.refused) || (problem == "") != (tt.refused == "") ||
+			problem == "" && id != first {
 			t.Errorf("%s: instance %s, %q, want %q", tt.what, id.Short(), problem, tt.refused)
 		}
 	}
@@ -137,7 +149,8 @@ func TestRegistration(t *testing.T) {
 
 	_, end = serve(t, t.TempDir(), at, 1)
 	defer end()
-	if _, problem := c.says(witness.RegisterRequest{}, last); !strings.Contains(problem, "does not match the witness token") {
+	if _, problem := c.says(witness.RegisterRequest{}, last); !strings.Contains(problem,
+		"does not match the witness token") {
 		t.Errorf("another witness at that address: %q", problem)
 	}
 }
@@ -148,7 +161,8 @@ func TestGarbageInput(t *testing.T) {
 	w, end := serve(t, t.TempDir(), freePort(t), 9)
 	defer end()
 	c := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}
-	for _, text := range []string{"", "GET / HTTP/1.1\r\n\r\n", "QRTW", "QRTW\x01\x00\x00\x00" + strings.Repeat("\x07", 16)} {
+	for _, text := range []string{"", "GET / HTTP/1.1\r\n\r\n", "QRTW",
+		"QRTW\x01\x00\x00\x00" + strings.Repeat("\x07", 16)} {
 		conn := must.Get(net.Dial("tcp", w.opt.Listen.String()))(t)
 		defer conn.Close()
 		must.Get(conn.Write([]byte(text)))(t)

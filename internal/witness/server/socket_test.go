@@ -20,7 +20,8 @@ func TestReplySourceAddress(t *testing.T) {
 			s := must.Get(listenUDP(netip.AddrPortFrom(netip.MustParseAddr(tt.listen), freePort(t).Port())))(t)
 			defer s.Close()
 			port := s.(interface{ LocalAddr() net.Addr }).LocalAddr().(*net.UDPAddr).AddrPort().Port()
-			node, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(tt.asked), port)))
+			node, err := net.DialUDP("udp", nil,
+				net.UDPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(tt.asked), port)))
 			if err != nil {
 				t.Skip("this host has no such address: ", err)
 			}
@@ -46,7 +47,8 @@ func TestReplySourceAddress(t *testing.T) {
 func TestPortInUse(t *testing.T) {
 	taken := must.Get(net.ListenPacket("udp", "127.0.0.1:0"))(t)
 	defer taken.Close()
-	if _, err := listenUDP(taken.LocalAddr().(*net.UDPAddr).AddrPort()); err == nil || !strings.Contains(err.Error(), "another process is using this port") {
+	if _, err := listenUDP(taken.LocalAddr().(*net.UDPAddr).AddrPort()); err == nil ||
+		!strings.Contains(err.Error(), "another process is using this port") {
 		t.Errorf("%v", err)
 	}
 }

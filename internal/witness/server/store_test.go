@@ -43,7 +43,11 @@ func TestVotes(t *testing.T) {
 			must.Do(t, (&Server{runCtx: t.Context(), store: j, opt: Options{Dir: dir}}).deleteTenant(id))
 			delete(want, id)
 		default:
-			want[id] = raftvoter.Record{Term: rng.Uint64(), Vote: "10.0.0.1:7950", Last: raftvoter.Position{Term: rng.Uint64(), Index: rng.Uint64()}}
+			want[id] = raftvoter.Record{
+				Term: rng.Uint64(),
+				Vote: "10.0.0.1:7950",
+				Last: raftvoter.Position{Term: rng.Uint64(), Index: rng.Uint64()},
+			}
 			must.Do(t, j.save(id, want[id]))
 		}
 		for n := range byte(5) {
@@ -87,7 +91,8 @@ func TestCopiedVotes(t *testing.T) {
 			writtenAt(t, dir, earlier)
 			new(writeMarker).load(dir)
 			all, _ := filepath.Glob(filepath.Join(dir, markerPrefix+"*"))
-			return errors.Join(os.Rename(all[0], filepath.Join(dir, markerPrefix+"1")), os.Chtimes(file, earlier, earlier))
+			return errors.Join(os.Rename(all[0], filepath.Join(dir, markerPrefix+"1")),
+				os.Chtimes(file, earlier, earlier))
 		}, ""},
 		"cp": {func(dir, _ string) error { writtenAt(t, dir, earlier); return nil }, "another process has modified"},
 		"cp -p": {func(dir, file string) error {
@@ -97,7 +102,8 @@ func TestCopiedVotes(t *testing.T) {
 		"another file": {func(dir, file string) error {
 			writtenAt(t, dir, earlier)
 			text, err := os.ReadFile(file)
-			return errors.Join(err, os.WriteFile(file+"+", text, 0o600), os.Rename(file+"+", file), os.Chtimes(file, earlier, earlier))
+			return errors.Join(err, os.WriteFile(file+"+", text, 0o600), os.Rename(file+"+", file),
+				os.Chtimes(file, earlier, earlier))
 		}, "the file was replaced"},
 		"the end is lost": {func(_, file string) error { return os.Truncate(file, 8192) }, "corrupt"},
 		"a page is nonsense": {func(_, file string) error {
@@ -108,15 +114,18 @@ func TestCopiedVotes(t *testing.T) {
 			return errors.Join(err, f.Close())
 		}, "corrupt"},
 		"nonsense": {func(_, file string) error { return os.WriteFile(file, make([]byte, 1<<16), 0o600) }, "corrupt"},
-		"nothing is in it, as if the disk had been full": {func(_, file string) error { return os.Truncate(file, 0) }, "its votes are lost"},
+		"nothing is in it, as if the disk had been full": {func(_, file string) error { return os.Truncate(file, 0) },
+			"its votes are lost"},
 	} {
 		dir := t.TempDir()
 		id := fsm.ClusterID{1}
 		j := voteStoreAt(t, dir)
-		must.Do(t, errors.Join(j.save(id, raftvoter.Record{Term: 7}), j.close(), tt.do(dir, filepath.Join(dir, fileVotes))))
+		must.Do(t, errors.Join(j.save(id, raftvoter.Record{Term: 7}), j.close(),
+			tt.do(dir, filepath.Join(dir, fileVotes))))
 		j = voteStoreAt(t, dir)
 		r, err := j.load(id)
-		if lost := tt.want != ""; lost != errors.Is(err, errVotesLost) || lost != (r.Term == 0) || lost && !strings.Contains(err.Error(), tt.want) {
+		if lost := tt.want != ""; lost != errors.Is(err, errVotesLost) || lost != (r.Term == 0) ||
+			lost && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %+v, %v, want %q", what, r, err, tt.want)
 		}
 		must.Do(t, j.close())
@@ -139,7 +148,8 @@ func TestDamagedKey(t *testing.T) {
 	file := filepath.Join(dir, fileVotes)
 	text, wrong := os.ReadFile(file)
 	if err = errors.Join(err, j.close(), wrong); err == nil {
-		err = os.WriteFile(file, bytes.ReplaceAll(text, bytes.Repeat([]byte{100}, 16), bytes.Repeat([]byte{228}, 16)), 0o600)
+		err = os.WriteFile(file, bytes.ReplaceAll(text, bytes.Repeat([]byte{100}, 16), bytes.Repeat([]byte{228}, 16)),
+			0o600)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -179,7 +189,8 @@ func TestOpenedWithoutVotes(t *testing.T) {
 	j := voteStoreAt(t, dir)
 	err := j.db.View(func(tx *boltTx) error {
 		if at := decodeUint64(tx.Bucket(bucketVotes).Get(keyWritten)); int64(at) < opened.UnixNano() {
-			t.Errorf("opening the file has changed it, and it says that it was last written %v before", time.Duration(opened.UnixNano()-int64(at)))
+			t.Errorf("opening the file has changed it, and it says that it was last written %v before",
+				time.Duration(opened.UnixNano()-int64(at)))
 		}
 		return nil
 	})

@@ -16,7 +16,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-var record = flag.String("record", "", "have TestStored write the directory of a witness with a cluster in it into `file`, for a release")
+var record = flag.String("record", "",
+	"have TestStored write the directory of a witness with a cluster in it into `file`, for a release")
 
 // TestStored opens the witness directories written by earlier releases. Each contains one two-host
 // cluster at the format version of that release.

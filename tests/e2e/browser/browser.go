@@ -49,7 +49,8 @@ type Browser struct {
 // Open starts the Chromium binary at path and navigates to url. The caller must call closeBrowser
 // to stop the browser.
 func Open(ctx context.Context, path, url string) (b *Browser, closeBrowser func(), err error) {
-	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.StartTimeout(3*time.Minute),
+	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path),
+		chromedp.StartTimeout(3*time.Minute),
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true))
 	if os.Geteuid() == 0 { // Chromium's sandbox does not start as root
 		opts = append(opts, chromedp.NoSandbox)
@@ -120,12 +121,13 @@ func (b *Browser) Screenshot(vp Viewport, viewportOnly bool) ([]byte, error) {
 	if vp.Phone {
 		size = []chromedp.EmulateViewportOption{chromedp.EmulateScale(2), chromedp.EmulateMobile, chromedp.EmulateTouch}
 	}
-	err := chromedp.Do(b.ctx, chromedp.EmulateViewport(vp.Width, vp.Height, size...), chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
-		features := []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}
-		_, err := cdp.Call(ctx, t, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: features})
-		return err
-		// Wait for the timeline lanes, which are redrawn every second.
-	}), chromedp.Sleep(1500*time.Millisecond))
+	err := chromedp.Do(b.ctx, chromedp.EmulateViewport(vp.Width, vp.Height, size...),
+		chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
+			features := []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}
+			_, err := cdp.Call(ctx, t, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: features})
+			return err
+			// Wait for the timeline lanes, which are redrawn every second.
+		}), chromedp.Sleep(1500*time.Millisecond))
 	if err != nil {
 		return nil, fmt.Errorf("have the page look like %s: %w", vp.Name, err)
 	}

@@ -45,7 +45,16 @@ func (n *node) Status(context.Context) (nodestatus.Status, error) {
 func (n *node) VRRP(context.Context) (api.VRRP, error) {
 	priority := uint8(100)
 	return api.VRRP{Node: "n1", Neighbours: []api.VRRPNeighbour{
-		{Device: "eth0", Family: "ipv4", VRID: 51, Address: "10.0.0.102", Dialect: "vrrp", Version: 3, Priority: &priority, Addresses: []string{"10.0.0.200"}},
+		{
+			Device:    "eth0",
+			Family:    "ipv4",
+			VRID:      51,
+			Address:   "10.0.0.102",
+			Dialect:   "vrrp",
+			Version:   3,
+			Priority:  &priority,
+			Addresses: []string{"10.0.0.200"},
+		},
 		{Device: "eth0", Family: "ipv4", VRID: 51, Address: "10.0.0.2", InCluster: true},
 	}}, nil
 }
@@ -78,25 +87,116 @@ func well(now time.Time) *node {
 	at := func(ago time.Duration) time.Time { return now.Add(-ago) }
 	return &node{
 		status: nodestatus.Status{
-			Cluster: "prod", ClusterID: "fedc", Node: "n1", Leader: "n2", Quorum: true, Ready: true, Fence: "bpf", LeaseMS: 250, State: "running", Election: "raft",
+			Cluster:   "prod",
+			ClusterID: "fedc",
+			Node:      "n1",
+			Leader:    "n2",
+			Quorum:    true,
+			Ready:     true,
+			Fence:     "bpf",
+			LeaseMS:   250,
+			State:     "running",
+			Election:  "raft",
 			Members: []nodestatus.MemberStatus{
-				{Name: "n1", Address: "10.0.0.1:7950", Role: "full", Voter: true, Alive: true, Ready: true}, {Name: "n2", Address: "10.0.0.2:7950", Role: "full", Voter: true, Alive: true, Ready: true},
-				{Name: "n3", Address: "10.0.0.3:7950", Role: "full", Voter: true, Alive: true, Ready: true}},
+				{Name: "n1", Address: "10.0.0.1:7950", Role: "full", Voter: true, Alive: true, Ready: true},
+				{Name: "n2", Address: "10.0.0.2:7950", Role: "full", Voter: true, Alive: true, Ready: true},
+				{Name: "n3", Address: "10.0.0.3:7950", Role: "full", Voter: true, Alive: true, Ready: true},
+			},
 			VIPs: []nodestatus.VIPStatus{
-				{Name: "database", Addresses: []string{"10.0.0.201/24"}, Owner: "n2", Epoch: 12, State: "backup", Open: true, LeaseRecordMS: 221, Reason: "drain", Since: at(31 * time.Minute)},
-				{Name: hostile, Addresses: []string{"10.0.0.202/24"}, Owner: "n3", Epoch: 4, State: "backup", Open: true, LeaseRecordMS: 199, Reason: "first", Since: at(50 * time.Minute)},
-				{Name: "web", Addresses: []string{"10.0.0.200/24", "2001:db8::200/64"}, Owner: "n1", Epoch: 20, State: "active", Open: true, LeaseRemainingMS: 231.4, Reason: "owner-lost", Since: at(12 * time.Minute)},
+				{
+					Name:          "database",
+					Addresses:     []string{"10.0.0.201/24"},
+					Owner:         "n2",
+					Epoch:         12,
+					State:         "backup",
+					Open:          true,
+					LeaseRecordMS: 221,
+					Reason:        "drain",
+					Since:         at(31 * time.Minute),
+				},
+				{
+					Name:          hostile,
+					Addresses:     []string{"10.0.0.202/24"},
+					Owner:         "n3",
+					Epoch:         4,
+					State:         "backup",
+					Open:          true,
+					LeaseRecordMS: 199,
+					Reason:        "first",
+					Since:         at(50 * time.Minute),
+				},
+				{
+					Name:             "web",
+					Addresses:        []string{"10.0.0.200/24", "2001:db8::200/64"},
+					Owner:            "n1",
+					Epoch:            20,
+					State:            "active",
+					Open:             true,
+					LeaseRemainingMS: 231.4,
+					Reason:           "owner-lost",
+					Since:            at(12 * time.Minute),
+				},
 			},
 		},
 		events: []api.Event{
 			{Index: 1, At: at(50 * time.Minute), Kind: "formed"},
 			{Index: 2, At: at(50 * time.Minute), Kind: "leader", Node: "n2", Term: 2},
-			{Index: 3, At: at(50 * time.Minute), Kind: "owner", Group: "web", To: "n2", Reason: "first", Phases: &api.Phases{WaitedMS: ms(4), BoundMS: ms(2), AnnouncedMS: ms(1)}},
-			{Index: 4, At: at(50 * time.Minute), Kind: "owner", Group: hostile, To: "n3", Reason: "first", Phases: &api.Phases{WaitedMS: ms(4), BoundMS: ms(2), AnnouncedMS: ms(1)}},
-			{Index: 5, At: at(50 * time.Minute), Kind: "owner", Group: "database", To: "n3", Reason: "first", Phases: &api.Phases{WaitedMS: ms(4), BoundMS: ms(2), AnnouncedMS: ms(1)}},
+			{
+				Index:  3,
+				At:     at(50 * time.Minute),
+				Kind:   "owner",
+				Group:  "web",
+				To:     "n2",
+				Reason: "first",
+				Phases: &api.Phases{WaitedMS: ms(4), BoundMS: ms(2), AnnouncedMS: ms(1)},
+			},
+			{
+				Index:  4,
+				At:     at(50 * time.Minute),
+				Kind:   "owner",
+				Group:  hostile,
+				To:     "n3",
+				Reason: "first",
+				Phases: &api.Phases{WaitedMS: ms(4), BoundMS: ms(2), AnnouncedMS: ms(1)},
+			},
+			{
+				Index:  5,
+				At:     at(50 * time.Minute),
+				Kind:   "owner",
+				Group:  "database",
+				To:     "n3",
+				Reason: "first",
+				Phases: &api.Phases{WaitedMS: ms(4), BoundMS: ms(2), AnnouncedMS: ms(1)},
+			},
 			{Index: 11, At: at(31 * time.Minute), Kind: "drain", Node: "n3", By: "root@n3"},
-			{Index: 12, At: at(31 * time.Minute), Kind: "owner", Group: "database", From: "n3", To: "n2", Reason: "drain", OutageMS: ms(8.9), Phases: &api.Phases{ElectedMS: 3, WaitedMS: ms(5), BoundMS: ms(2.1), AnnouncedMS: ms(1.8)}},
-			{Index: 20, At: at(12 * time.Minute), Kind: "owner", Group: "web", From: "n2", To: "n1", Reason: "owner-lost", OutageMS: ms(297), Phases: &api.Phases{DetectedMS: 254, ElectedMS: 33, WaitedMS: ms(5.2), BoundMS: ms(1.3), AnnouncedMS: ms(3.4)}},
+			{
+				Index:    12,
+				At:       at(31 * time.Minute),
+				Kind:     "owner",
+				Group:    "database",
+				From:     "n3",
+				To:       "n2",
+				Reason:   "drain",
+				OutageMS: ms(8.9),
+				Phases:   &api.Phases{ElectedMS: 3, WaitedMS: ms(5), BoundMS: ms(2.1), AnnouncedMS: ms(1.8)},
+			},
+			{
+				Index:    20,
+				At:       at(12 * time.Minute),
+				Kind:     "owner",
+				Group:    "web",
+				From:     "n2",
+				To:       "n1",
+				Reason:   "owner-lost",
+				OutageMS: ms(297),
+				Phases: &api.Phases{
+					DetectedMS:  254,
+					ElectedMS:   33,
+					WaitedMS:    ms(5.2),
+					BoundMS:     ms(1.3),
+					AnnouncedMS: ms(3.4),
+				},
+			},
 		},
 	}
 }
@@ -108,7 +208,10 @@ func shown(t *testing.T, n *node) (b *Browser, end func()) {
 	if path == "" {
 		t.Skip("no chromium here: apt-get install chromium")
 	}
-	s, err := api.ListenHTTP("127.0.0.1:0", n, http.NotFoundHandler(), api.Options{Version: "1.2.3", Log: slog.New(slog.DiscardHandler)})
+	s, err := api.ListenHTTP("127.0.0.1:0", n, http.NotFoundHandler(), api.Options{
+		Version: "1.2.3",
+		Log:     slog.New(slog.DiscardHandler),
+	})
 	must.Do(t, err)
 	end = background.Run(t, s.Run)
 	b, closeBrowser, err := Open(t.Context(), path, "http://"+s.Address()+"/")
@@ -151,7 +254,8 @@ func TestPage(t *testing.T) {
 	n := well(time.Now())
 	b, end := shown(t, n)
 	until(t, b, `document.title == "OK: all VIPs are up"`)
-	until(t, b, `[...document.querySelectorAll('#groups b')].some((e) => e.textContent == `+"`"+hostile+"`"+`) && !document.querySelector('img')`)
+	until(t, b, `[...document.querySelectorAll('#groups b')].some((e) => e.textContent == `+"`"+hostile+"`"+
+		`) && !document.querySelector('img')`)
 	until(t, b, `document.querySelector('#outside').children.length == 1`) // the insider is none
 	photograph(t, b, "ok")
 

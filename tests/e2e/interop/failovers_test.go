@@ -14,7 +14,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-var failoversFor = flag.Duration("failovers", 15*time.Second, "how long the failovers inside a cluster beside an outside Backup go on")
+var failoversFor = flag.Duration("failovers", 15*time.Second,
+	"how long the failovers inside a cluster beside an outside Backup go on")
 
 // TestFailoversBesideKeepalived runs keepalived as Backup next to a cluster whose group fails over
 // repeatedly. It then stops the whole cluster and brings it back.
@@ -62,7 +63,12 @@ func failOver(t *testing.T, retry eventually.RetryFunc, start func(*testing.T, *
 	b.watch = must.Get(b.router.StartVRRPWatch(lab.VIP4.Addr(), lab.VIP6.Addr()))(t)
 	outside := start(t, b.router)
 	b.cluster = must.Get(lab.StartCluster(t.Context(), l, lab.ClusterOptions{
-		Binary: binary, Nice: lab.PackagedNice, IPv6: true, AdvertInterval: besideInterval, Lease: besideLease, StablePeriod: 500 * time.Millisecond,
+		Binary:         binary,
+		Nice:           lab.PackagedNice,
+		IPv6:           true,
+		AdvertInterval: besideInterval,
+		Lease:          besideLease,
+		StablePeriod:   500 * time.Millisecond,
 	}))(t)
 	var sayings []saying
 	for _, v := range []netip.Prefix{lab.VIP4, lab.VIP6} {
@@ -110,7 +116,8 @@ func (b *beside) failovers(began lab.Instant) {
 		}
 	}
 	must.Do(b.t, b.watch.Err())
-	b.t.Logf("%d failovers inside the cluster in %v, and the outside router stayed Backup", count, lab.Now().Sub(began).Round(time.Second))
+	b.t.Logf("%d failovers inside the cluster in %v, and the outside router stayed Backup",
+		count, lab.Now().Sub(began).Round(time.Second))
 }
 
 // wholeClusterAway takes all nodes away. The outside router takes over in its time, and
@@ -130,7 +137,8 @@ func (b *beside) wholeClusterAway(how string, away func() error) {
 		return b.firstAnswer(b.cluster.Probes4[0], from) > 0 && b.firstAnswer(b.cluster.Probes6[0], from) > 0
 	})
 	b.t.Logf("the whole cluster %s: the last advert has priority %d; the outside router answered %v later (IPv6: %v), its timer is %v",
-		how, last.Priority, b.firstAnswer(b.cluster.Probes4[0], from).Sub(last.At), b.firstAnswer(b.cluster.Probes6[0], from).Sub(last.At), limit)
+		how, last.Priority, b.firstAnswer(b.cluster.Probes4[0], from).Sub(last.At),
+		b.firstAnswer(b.cluster.Probes6[0], from).Sub(last.At), limit)
 	pause(besideInterval)
 	back := lab.Now()
 	for _, n := range b.cluster.Nodes {
@@ -140,7 +148,8 @@ func (b *beside) wholeClusterAway(how string, away func() error) {
 		b.t.Fatalf("the cluster is back, and the outside router does not give the group back: %v", err)
 	}
 	two := longestSpan(b.overlaps(from, lab.Now()))
-	b.t.Logf("the whole cluster back: healthy after %v; two hosts answered for at most %v", lab.Now().Sub(back).Round(time.Millisecond), two)
+	b.t.Logf("the whole cluster back: healthy after %v; two hosts answered for at most %v",
+		lab.Now().Sub(back).Round(time.Millisecond), two)
 	if two > besideInterval+seenLate {
 		b.t.Errorf("two hosts answered for %v, the interval is %v", two, besideInterval)
 	}

@@ -47,7 +47,8 @@ func (f *frr) device(v virtual) error {
 	f.known[name] = true
 	// FRR wants a link-local address there, and the one made of the hardware address would be every
 	// router's.
-	steps := fmt.Sprintf("link add %s link eth0 type macvlan mode bridge\nlink set %[1]s addrgenmode random\nlink set %[1]s address 00:00:5e:00:%02x:%02x\n", name, kind, v.vrid)
+	steps := fmt.Sprintf("link add %s link eth0 type macvlan mode bridge\nlink set %[1]s addrgenmode random\nlink set %[1]s address 00:00:5e:00:%02x:%02x\n",
+		name, kind, v.vrid)
 	for _, a := range v.addresses {
 		steps += fmt.Sprintf("addr add %s dev %s%s\n", a, name, map[bool]string{true: " nodad"}[v.is6()])
 	}
@@ -78,7 +79,8 @@ func (f *frr) say(all []saying) error {
 		}
 		vr := fmt.Sprintf("vrrp %d ", v.vrid)
 		lines = append(lines, fmt.Sprintf("vrrp %d version %d", v.vrid, v.version),
-			vr+fmt.Sprintf("priority %d", s.priority), vr+fmt.Sprintf("advertisement-interval %d", s.interval.Milliseconds()))
+			vr+fmt.Sprintf("priority %d", s.priority),
+			vr+fmt.Sprintf("advertisement-interval %d", s.interval.Milliseconds()))
 		for _, a := range s.list {
 			lines = append(lines, fmt.Sprintf("%s%s %s", vr, word, a.Addr()))
 		}

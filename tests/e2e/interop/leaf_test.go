@@ -56,8 +56,16 @@ func startBIRD(t *testing.T, h *lab.Host, name string, oldnew ...string) *leaf {
 	daemon := needs(t, "bird", "bird2")
 	needs(t, "birdc", "bird2")
 	conf := example(t, name, oldnew...)
-	must.Get(h.Start(lab.Command{Name: "bird", Args: []string{daemon, "-f", "-c", conf, "-s", conf + ".ctl", "-P", conf + ".pid"}}))(t)
-	return &leaf{t: t, socket: conf + ".ctl", names: map[netip.Addr]string{}, all: func(names map[netip.Addr]string) ([]string, error) { return birdRoutes(conf+".ctl", names) }}
+	must.Get(h.Start(lab.Command{
+		Name: "bird",
+		Args: []string{daemon, "-f", "-c", conf, "-s", conf + ".ctl", "-P", conf + ".pid"},
+	}))(t)
+	return &leaf{
+		t:      t,
+		socket: conf + ".ctl",
+		names:  map[netip.Addr]string{},
+		all:    func(names map[netip.Addr]string) ([]string, error) { return birdRoutes(conf+".ctl", names) },
+	}
 }
 
 func birdRoutes(socket string, names map[netip.Addr]string) (out []string, err error) {
@@ -99,7 +107,12 @@ func startFRRouting(t *testing.T, h *lab.Host, name string, oldnew ...string) *l
 	if strings.Contains(out, "%") {
 		t.Errorf("FRR says to %s: %s", name, out)
 	}
-	return &leaf{t: t, frr: f, names: map[netip.Addr]string{}, all: func(names map[netip.Addr]string) ([]string, error) { return frrRoutes(f, names) }}
+	return &leaf{
+		t:     t,
+		frr:   f,
+		names: map[netip.Addr]string{},
+		all:   func(names map[netip.Addr]string) ([]string, error) { return frrRoutes(f, names) },
+	}
 }
 
 func frrRoutes(f *lab.FRR, names map[netip.Addr]string) (out []string, err error) {
@@ -146,15 +159,22 @@ func TestLeaf(t *testing.T) {
 	for _, tt := range []struct {
 		by, way string
 		start   func(t *testing.T, h *lab.Host, name string, oldnew ...string) *leaf
-	}{{"bird", "leaf", startBIRD}, {"bird", "host", startBIRD}, {"frr", "leaf", startFRRouting}, {"frr", "host", startFRRouting}} {
+	}{
+		{"bird", "leaf", startBIRD},
+		{"bird", "host", startBIRD},
+		{"frr", "leaf", startFRRouting},
+		{"frr", "host", startFRRouting},
+	} {
 		t.Run(tt.by+" "+tt.way, func(t *testing.T) {
 			t.Parallel()
 			l := lab.NewForTest(t)
 			leaf := addHost(t, l, "leaf", 9)
-			here := []string{"10.0.1.0/24", "10.0.0.0/24", "2001:db8:1::/64", "2001:db8::/64", "10.0.1.254", leaf.IPv4.String(), "2001:db8:1::254", leaf.IPv6.String()}
+			here := []string{"10.0.1.0/24", "10.0.0.0/24", "2001:db8:1::/64", "2001:db8::/64", "10.0.1.254",
+				leaf.IPv4.String(), "2001:db8:1::254", leaf.IPv6.String()}
 			section := fmt.Sprintf("{as: 64512, neighbors: [%s, %q], password: lab}", leaf.IPv4, leaf.IPv6)
 			more := 0
-			signed := []string{"as 65001;", `as 65001; password "lab";`, "neighbor HOSTS passive\n", "neighbor HOSTS passive\n neighbor HOSTS password lab\n"}
+			signed := []string{"as 65001;", `as 65001; password "lab";`, "neighbor HOSTS passive\n",
+				"neighbor HOSTS passive\n neighbor HOSTS password lab\n"}
 			if tt.way == "host" {
 				section = `{as: 64512, neighbors: [127.0.0.1, "::1"]}`
 				more = 1
@@ -205,10 +225,11 @@ func routedFleet(t *testing.T, l *lab.Lab, hosts []*lab.Host, section string, mo
 	for _, h := range hosts {
 		base := filepath.Join(l.Dir(), h.Name)
 		n := &node{host: h, binary: binary, config: base + ".yaml", socket: base + ".sock"}
-		must.Do(t, os.WriteFile(n.config, fmt.Appendf(nil, "cluster: fabric\nlease: %v\nnode: %s\naddress: %s:7950\npeers: [%s]\nkey_file: %s\ndata_dir: %s.data\nsocket: %s\nbgp: %s\n"+
-			"vips:\n  web: {addresses: [%s], announce: bgp}\n",
-			routedLease, h.Name, h.IPv4, strings.Join(portsOf(hosts), ", "), key, base, n.socket, section,
-			strings.Join(append(more, "10.99.0.1/32", `"2001:db8:99::1/128"`), ", ")), 0o644))
+		must.Do(t, os.WriteFile(n.config,
+			fmt.Appendf(nil, "cluster: fabric\nlease: %v\nnode: %s\naddress: %s:7950\npeers: [%s]\nkey_file: %s\ndata_dir: %s.data\nsocket: %s\nbgp: %s\n"+
+				"vips:\n  web: {addresses: [%s], announce: bgp}\n",
+				routedLease, h.Name, h.IPv4, strings.Join(portsOf(hosts), ", "), key, base, n.socket, section,
+				strings.Join(append(more, "10.99.0.1/32", `"2001:db8:99::1/128"`), ", ")), 0o644))
 		f.nodes = append(f.nodes, n)
 	}
 	must.Do(t, f.start(t.Context()))
@@ -228,12 +249,15 @@ const shorter = 5
 func (b *leaf) follows(f *fleet, long int) {
 	b.t.Helper()
 	at := func(host string, times int) []string {
-		return []string{fmt.Sprintf("10.99.0.1/32 %s %d", host, times), fmt.Sprintf("2001:db8:99::1/128 %s %d", host, times)}
+		return []string{fmt.Sprintf("10.99.0.1/32 %s %d", host, times),
+			fmt.Sprintf("2001:db8:99::1/128 %s %d", host, times)}
 	}
 	first := 0 // whoever was ready first has it, and no earlier owner shortens the path
 	until(b.t, "somebody announces the group", eventually.Slack, func() bool {
 		routes := b.routes()
-		first = slices.IndexFunc([]string{"n1", "n2", "n3"}, func(name string) bool { return slices.Equal(routes, at(name, long)) })
+		first = slices.IndexFunc([]string{"n1", "n2", "n3"}, func(name string) bool {
+			return slices.Equal(routes, at(name, long))
+		})
 		return first >= 0
 	})
 	next := (first + 1) % 3
@@ -255,7 +279,9 @@ func (b *leaf) follows(f *fleet, long int) {
 		late := time.Since(moved) > 2*fsm.StaleRouteTime
 		return strings.Count(got, " "+name+" ") == 2 && (shorterBy(2) || late && shorterBy(1))
 	})
-	until(b.t, "they are gone after the time for a restart", eventually.Slack, func() bool { return !strings.Contains(strings.Join(b.routes(), ", "), " "+name+" ") })
+	until(b.t, "they are gone after the time for a restart", eventually.Slack, func() bool {
+		return !strings.Contains(strings.Join(b.routes(), ", "), " "+name+" ")
+	})
 	must.Do(b.t, f.nodes[first].proc.Stop(20*time.Second))
 	must.Do(b.t, third.proc.Stop(20*time.Second))
 	b.await("all are stopped")

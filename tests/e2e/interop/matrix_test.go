@@ -112,7 +112,8 @@ func (n *network) theyAreActive() {
 	n.begin(takeoverToThem)
 	n.sayAll(n.rows, highPriority, nil)
 	said := lab.Now()
-	took := n.await(n.rows, n.them(), "they take over, having the better priority", n.from, longestDown+said.Sub(n.from)+grace)
+	took := n.await(n.rows, n.them(), "they take over, having the better priority", n.from,
+		longestDown+said.Sub(n.from)+grace)
 	two := n.oneAtATime(n.rows, n.from, whenTheyCome)
 	n.t.Logf("their better priority: they answered after %v; two hosts answered for at most %v", span(took), two)
 	late, others := split(n.rows, lateFirstAdvert)
@@ -123,8 +124,10 @@ func (n *network) theyAreActive() {
 	n.onlyActive(n.rows, n.them(), n.from, lab.Now())
 	for _, r := range n.rows { // and what they were told to say is what we read
 		want := advertOf(r.virtual, highPriority)
-		theirs := slices.DeleteFunc(n.wire.between(r.virtual.vrid, n.from, lab.Now()), func(s sighting) bool { return s.host != peerName })
-		if i := slices.IndexFunc(theirs, func(s sighting) bool { return s.err != nil || !reflect.DeepEqual(s.advert, want) }); i >= 0 {
+		theirs := slices.DeleteFunc(n.wire.between(r.virtual.vrid, n.from, lab.Now()),
+			func(s sighting) bool { return s.host != peerName })
+		if i := slices.IndexFunc(theirs,
+			func(s sighting) bool { return s.err != nil || !reflect.DeepEqual(s.advert, want) }); i >= 0 {
 			n.fail(r, "they say %+v, and it is read as %+v (%v)", want, theirs[i].advert, theirs[i].err)
 		}
 	}
@@ -165,7 +168,8 @@ func (n *network) theyAreGone() {
 func (n *network) awaitBehindCut(by side, what string, since lab.Instant, limit time.Duration) map[*row]time.Duration {
 	n.t.Helper()
 	took := map[*row]time.Duration{}
-	for deadline := since.Add(limit + eventually.Slack); len(took) < len(n.rows) && lab.Now() < deadline; pause(20 * time.Millisecond) {
+	for deadline := since.Add(limit + eventually.Slack); len(took) < len(n.rows) &&
+		lab.Now() < deadline; pause(20 * time.Millisecond) {
 		n.wire.catchUp()
 		for _, r := range n.rows {
 			// By unicast nothing need be on the wire: the kernel does not find the one neighbour.
@@ -208,9 +212,11 @@ func (n *network) equalPriority() {
 	must.Do(n.t, n.host.ClearLoss())
 	mended := lab.Now()
 	n.await(winners[false], n.us(), "our address is the higher one and we stay Active alone", mended, longestDown+grace)
-	n.await(winners[true], n.them(), "their address is the higher one and they stay Active alone", mended, longestDown+grace)
+	n.await(winners[true], n.them(), "their address is the higher one and they stay Active alone", mended,
+		longestDown+grace)
 	two := n.oneAtATime(n.rows, mended, afterACut)
-	n.t.Logf("equal priority: %d ties for us, %d for them; two hosts answered for at most %v", len(winners[false]), len(winners[true]), two)
+	n.t.Logf("equal priority: %d ties for us, %d for them; two hosts answered for at most %v",
+		len(winners[false]), len(winners[true]), two)
 	n.pass(n.rows, "")
 	from = lab.Now()
 	must.Do(n.t, n.peer.quit())

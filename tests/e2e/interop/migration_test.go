@@ -35,8 +35,10 @@ func bookConf(n int) string {
 `
 	const v2 = "advert_int 1\n\tauthentication {\n\t\tauth_type PASS\n\t\tauth_pass a-long-password\n\t}\n\t"
 	for _, in := range [][]string{
-		{"web", "51", web, v2 + "virtual_ipaddress_excluded {\n\t\t" + bookExcluded.String() + "\n\t}", shadowVIP4.String()},
-		{"db", "52", db, v2 + fmt.Sprintf("unicast_src_ip 10.0.0.%d\n\tunicast_peer {\n\t\t10.0.0.%d\n\t}", n, 3-n), bookVIP.String()},
+		{"web", "51", web, v2 + "virtual_ipaddress_excluded {\n\t\t" + bookExcluded.String() + "\n\t}",
+			shadowVIP4.String()},
+		{"db", "52", db, v2 + fmt.Sprintf("unicast_src_ip 10.0.0.%d\n\tunicast_peer {\n\t\t10.0.0.%d\n\t}", n, 3-n),
+			bookVIP.String()},
 		{"six", "53", web, "version 3\n\tadvert_int 0.5", bookVIP6.String()},
 	} {
 		conf += fmt.Sprintf(`vrrp_instance %s {
@@ -125,7 +127,11 @@ mount -t tmpfs lib /var/lib # a busy disk would stall Raft
 mkdir /var/lib/quorate
 touch /run/up
 while sleep 1d; do :; done`, own, h.Name)
-	p := must.Get(h.Start(lab.Command{Name: "init", Args: []string{"unshare", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", setup}}))(t)
+	p := must.Get(h.Start(lab.Command{
+		Name: "init",
+		Args: []string{"unshare", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c",
+			setup},
+	}))(t)
 	until(t, h.Name+" is up", 20*time.Second, func() bool {
 		_, err := os.Stat(filepath.Join(own, "run/up"))
 		return err == nil
@@ -137,7 +143,8 @@ while sleep 1d; do :; done`, own, h.Name)
 // command is a line of the page, as a shell on the host would run it.
 func (h *bookHost) command(line string) *exec.Cmd {
 	line = strings.ReplaceAll(line, "WITNESS_TOKEN", h.token)
-	cmd := exec.Command("nsenter", "--target", h.init, "--mount", "--uts", "--pid", "--net", "sh", "-c", "cd "+h.dir+"/book && "+line)
+	cmd := exec.Command("nsenter", "--target", h.init, "--mount", "--uts", "--pid", "--net", "sh", "-c",
+		"cd "+h.dir+"/book && "+line)
 	cmd.Env = append(os.Environ(), "PATH="+h.dir+"/bin:"+os.Getenv("PATH"))
 	return cmd
 }
@@ -194,7 +201,11 @@ func bookHosts(t *testing.T, l *lab.Lab, confs ...string) (hosts map[string]*boo
 	dir := l.Dir()
 	must.Do(t, os.MkdirAll(filepath.Join(dir, "bin"), 0o755))
 	must.Do(t, os.Symlink(binary, filepath.Join(dir, "bin", "quorate")))
-	for name, text := range map[string]string{"systemctl": systemctl, "prioritized": prioritized, "scp": strings.ReplaceAll(scp, "HOSTS", dir)} {
+	for name, text := range map[string]string{
+		"systemctl":   systemctl,
+		"prioritized": prioritized,
+		"scp":         strings.ReplaceAll(scp, "HOSTS", dir),
+	} {
 		must.Do(t, os.WriteFile(filepath.Join(dir, "bin", name), []byte(text), 0o755))
 	}
 	hosts = map[string]*bookHost{}
@@ -214,7 +225,8 @@ func TestMigrationGuide(t *testing.T) {
 	t.Parallel()
 	l := lab.NewForTest(t)
 	hosts, all := bookHosts(t, l, bookConf(1), bookConf(2), "")
-	w := watch(t, addHost(t, l, "judge", judgeNumber), all, []netip.Addr{shadowVIP4.Addr(), bookVIP.Addr(), bookVIP6.Addr(), bookExcluded.Addr()})
+	w := watch(t, addHost(t, l, "judge", judgeNumber), all,
+		[]netip.Addr{shadowVIP4.Addr(), bookVIP.Addr(), bookVIP6.Addr(), bookExcluded.Addr()})
 	hosts["n1"].run(t, "systemctl enable --now keepalived")
 	hosts["n2"].run(t, "systemctl enable --now keepalived")
 	n1 := all[0]
@@ -280,7 +292,8 @@ func shadowByTheBook(t *testing.T, hosts map[string]*bookHost, s step) {
 	}
 	for i, cmd := range cmds {
 		err := cmd.Wait()
-		if text := out[i].String(); err != nil || !strings.Contains(text, "GROUP") || !strings.Contains(text, "systemctl disable --now keepalived") {
+		if text := out[i].String(); err != nil || !strings.Contains(text, "GROUP") ||
+			!strings.Contains(text, "systemctl disable --now keepalived") {
 			t.Errorf("%v: %v\n%s", s.lines[i], err, text)
 		}
 	}
@@ -304,7 +317,8 @@ func TestQuickMigration(t *testing.T) {
 	hosts["n1"].run(t, "quorate keygen --out /etc/quorate/cluster.key")
 	hosts["n1"].run(t, "scp -p /etc/quorate/cluster.key n2:/etc/quorate/")
 	for _, n := range []string{"n1", "n2"} {
-		hosts[n].run(t, "quorate import n1/keepalived.conf n2/keepalived.conf --witness WITNESS_TOKEN --node "+n+" > /etc/quorate/quorate.yaml")
+		hosts[n].run(t, "quorate import n1/keepalived.conf n2/keepalived.conf --witness WITNESS_TOKEN --node "+n+
+			" > /etc/quorate/quorate.yaml")
 		hosts[n].run(t, "quorate check /etc/quorate/quorate.yaml")
 	}
 	for _, n := range []string{"n1", "n2"} {
@@ -328,7 +342,9 @@ func onlyAnswersFor(t *testing.T, w *wire, vip netip.Prefix, want *lab.Host) {
 	began := lab.Now()
 	until(t, "only "+want.Name+" answers", 15*time.Second, func() bool {
 		qs := w.answersBetween(vip.Addr(), lab.Now().Add(-awaited), lab.Now())
-		return len(qs) > 0 && !slices.ContainsFunc(qs, func(q question) bool { return !slices.Equal(q.by, []string{want.Name}) })
+		return len(qs) > 0 && !slices.ContainsFunc(qs, func(q question) bool {
+			return !slices.Equal(q.by, []string{want.Name})
+		})
 	})
 	t.Logf("%s alone answers, %v later", want.Name, lab.Now().Sub(began).Round(time.Millisecond))
 }

@@ -181,7 +181,8 @@ func (n *network) begin(s scenario) { n.now, n.from = s, lab.Now() }
 // fail notes a failed cell, with what was on the wire.
 func (n *network) fail(r *row, format string, args ...any) {
 	if !r.cells[n.now].failed {
-		text := fmt.Sprintf("%v, %v: %s\n%s", r, n.now, fmt.Sprintf(format, args...), n.wire.text(r.virtual, n.from, lab.Now()))
+		text := fmt.Sprintf("%v, %v: %s\n%s",
+			r, n.now, fmt.Sprintf(format, args...), n.wire.text(r.virtual, n.from, lab.Now()))
 		n.failures = append(n.failures, text)
 	}
 	r.cells[n.now] = result{failed: true}
@@ -241,7 +242,9 @@ func (n *network) taken(v virtual, by side, since lab.Instant) bool {
 		return false
 	}
 	qs := n.wire.answersBetween(v.addresses[0].Addr(), since, lab.Now())
-	return len(qs) > 0 && !slices.ContainsFunc(qs, func(q question) bool { return len(q.by) == 0 || slices.ContainsFunc(q.by, not(by)) })
+	return len(qs) > 0 && !slices.ContainsFunc(qs, func(q question) bool {
+		return len(q.by) == 0 || slices.ContainsFunc(q.by, not(by))
+	})
 }
 
 func not(s side) func(string) bool { return func(host string) bool { return !s(host) } }
@@ -252,11 +255,14 @@ const awaited = 300 * time.Millisecond
 // await waits until a side alone has been Active for a while in every row, and returns when it
 // first answered after an instant. A row for which it does not come fails; the limit is for an idle
 // machine.
-func (n *network) await(rows []*row, by side, what string, since lab.Instant, limit time.Duration) map[*row]time.Duration {
+func (n *network) await(
+	rows []*row, by side, what string, since lab.Instant, limit time.Duration,
+) map[*row]time.Duration {
 	n.t.Helper()
 	took := map[*row]time.Duration{}
 	left := slices.Clone(rows)
-	for deadline := since.Add(limit + eventually.Slack); len(left) > 0 && lab.Now() < deadline; pause(20 * time.Millisecond) {
+	for deadline := since.Add(limit + eventually.Slack); len(left) > 0 &&
+		lab.Now() < deadline; pause(20 * time.Millisecond) {
 		n.wire.catchUp()
 		left = slices.DeleteFunc(left, func(r *row) bool {
 			window := lab.Now().Add(-max(awaited, r.virtual.interval+awaited))

@@ -36,17 +36,21 @@ func outrankedHold(t *testing.T) *network {
 	n.await(n.rows, n.us(), "our side comes up", lab.Now(), startLimit)
 	from := lab.Now()
 	n.sayAll(n.rows, highPriority, nil)
-	until(t, "keepalived advertises", longestDown+grace, func() bool { return len(n.speakers(r.virtual, n.them(), from, lab.Now())) > 0 })
+	until(t, "keepalived advertises", longestDown+grace, func() bool {
+		return len(n.speakers(r.virtual, n.them(), from, lab.Now())) > 0
+	})
 	pause(longestDown)
 	n.undisturbed(r, r.virtual, from)
 	until(t, "a node names the router that outranks it", 0, func() bool {
 		return slices.ContainsFunc(n.ours.nodes, func(node *node) bool {
 			var s lab.Status
 			namesPeer := func(v lab.StatusVIP) bool { return strings.Contains(v.Problem, n.host.IPv4.String()) }
-			return lab.GetJSON(t.Context(), node.socket, "/v1/status", &s) == nil && slices.ContainsFunc(s.VIPs, namesPeer)
+			return lab.GetJSON(t.Context(), node.socket, "/v1/status", &s) == nil &&
+				slices.ContainsFunc(s.VIPs, namesPeer)
 		})
 	})
-	if two := longest(n.wire.answersBetween(r.virtual.addresses[0].Addr(), from, lab.Now()), twoAnswer); two < longestDown/2 {
+	if two := longest(n.wire.answersBetween(r.virtual.addresses[0].Addr(), from, lab.Now()),
+		twoAnswer); two < longestDown/2 {
 		n.fail(r, "two hosts answered for %v, and both should all the time", two)
 	}
 	gone := lab.Now()

@@ -41,7 +41,9 @@ type fleet struct {
 }
 
 // newFleet writes configurations for the hosts and starts nothing. The lease is a cluster's.
-func newFleet(t *testing.T, l *lab.Lab, m mode, hosts []*lab.Host, peer *lab.Host, lease time.Duration, all []virtual) *fleet {
+func newFleet(
+	t *testing.T, l *lab.Lab, m mode, hosts []*lab.Host, peer *lab.Host, lease time.Duration, all []virtual,
+) *fleet {
 	t.Helper()
 	binary := must.Get(build())(t)
 	f := &fleet{mode: m}
@@ -64,7 +66,8 @@ func newFleet(t *testing.T, l *lab.Lab, m mode, hosts []*lab.Host, peer *lab.Hos
 		case alone:
 			text += "election: vrrp\n"
 		}
-		must.Do(t, os.WriteFile(n.config, []byte(text+"vips:\n"+groups(all, append(hosts[:len(hosts):len(hosts)], peer))), 0o644))
+		must.Do(t, os.WriteFile(n.config,
+			[]byte(text+"vips:\n"+groups(all, append(hosts[:len(hosts):len(hosts)], peer))), 0o644))
 		f.nodes = append(f.nodes, n)
 	}
 	return f
@@ -121,7 +124,11 @@ func groups(all []virtual, routers []*lab.Host) string {
 // start starts every daemon, and waits until each can be asked.
 func (f *fleet) start(ctx context.Context) error {
 	for _, n := range f.nodes {
-		p, err := n.host.Start(lab.Command{Name: "quorate", Nice: lab.PackagedNice, Args: []string{n.binary, "run", "--config", n.config}})
+		p, err := n.host.Start(lab.Command{
+			Name: "quorate",
+			Nice: lab.PackagedNice,
+			Args: []string{n.binary, "run", "--config", n.config},
+		})
 		if err != nil {
 			return err
 		}

@@ -31,7 +31,8 @@ func (n *network) refuses(all []mismatch, before map[*row]uint64, since lab.Inst
 	left := slices.Clone(all)
 	last := map[*row]string{}
 	least := since.Add(2*interval2 + grace/4) // in which adverts of ours are due in every row
-	for deadline := since.Add(limit + eventually.Slack); (len(left) > 0 || lab.Now() < least) && lab.Now() < deadline; pause(100 * time.Millisecond) {
+	for deadline := since.Add(limit + eventually.Slack); (len(left) > 0 || lab.Now() < least) &&
+		lab.Now() < deadline; pause(100 * time.Millisecond) {
 		all := n.hear()
 		n.wire.catchUp()
 		left = slices.DeleteFunc(left, func(s mismatch) bool {
@@ -41,7 +42,8 @@ func (n *network) refuses(all []mismatch, before map[*row]uint64, since lab.Inst
 		})
 	}
 	for _, s := range left {
-		n.fail(s.row, "not within %v: %d packets counted as %s; %s", limit+eventually.Slack, counted, s.reason, last[s.row])
+		n.fail(s.row, "not within %v: %d packets counted as %s; %s",
+			limit+eventually.Slack, counted, s.reason, last[s.row])
 	}
 	n.wire.catchUp()
 	for _, s := range all {
@@ -102,7 +104,9 @@ func (n *network) refusedSoFar(all []mismatch) map[*row]uint64 {
 
 // refusedByActive counts the peer's packets that were refused by the node of ours that
 // sends the adverts, with the reasons for the last.
-func (n *network) refusedByActive(all map[string]map[uint8][]heard, v virtual) (count uint64, reasons []string, err error) {
+func (n *network) refusedByActive(
+	all map[string]map[uint8][]heard, v virtual,
+) (count uint64, reasons []string, err error) {
 	hosts := n.speakers(v, n.us(), lab.Now().Add(-2*v.interval-answersSlack), lab.Now())
 	if len(hosts) != 1 {
 		return 0, nil, fmt.Errorf("our adverts come from %v", hosts)
@@ -240,7 +244,10 @@ func (n *network) wrongList() {
 	const frr, ours = "FRR takes our list for good and claims with its better priority, we refuse its: both are Active", "version 3 accepts another list " +
 		"(RFC 9568, section 7.1), here of a worse router: we stay Active. "
 	both := map[kind]string{keepalivedKind: whyBoth, frrKind: frr}
-	backup := map[kind]string{keepalivedKind: "keepalived 2.2 refuses ours and is Active too", frrKind: "So does FRR, and is Backup"}
+	backup := map[kind]string{
+		keepalivedKind: "keepalived 2.2 refuses ours and is Active too",
+		frrKind:        "So does FRR, and is Backup",
+	}
 	for _, r := range v2 {
 		n.pass([]*row{r}, both[r.peer])
 	}

@@ -39,9 +39,10 @@ func says(t *testing.T, n *node, words ...string) {
 		}
 	}()
 	until(t, "the status says why there is no session", eventually.Slack, func() bool {
-		return lab.GetJSON(t.Context(), n.socket, "/v1/status", &s) == nil && slices.ContainsFunc(s.Problems, func(p string) bool {
-			return !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(p, w) })
-		})
+		return lab.GetJSON(t.Context(), n.socket, "/v1/status", &s) == nil &&
+			slices.ContainsFunc(s.Problems, func(p string) bool {
+				return !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(p, w) })
+			})
 	})
 }
 
@@ -54,15 +55,30 @@ var (
 )
 
 var settings = map[string]setting{
-	"ttl-security":             {by: "frr", start: startFRRouting, oldnew: inFRR("neighbor HOSTS ttl-security hops 1"), then: both},
-	"ttl security":             {by: "bird", start: startBIRD, oldnew: inBIRD("ttl security on"), then: both},
-	"no route refresh":         {by: "bird", start: startBIRD, oldnew: inBIRD("enable route refresh off"), then: notAsked},
+	"ttl-security": {
+		by:     "frr",
+		start:  startFRRouting,
+		oldnew: inFRR("neighbor HOSTS ttl-security hops 1"),
+		then:   both,
+	},
+	"ttl security": {by: "bird", start: startBIRD, oldnew: inBIRD("ttl security on"), then: both},
+	"no route refresh": {
+		by:     "bird",
+		start:  startBIRD,
+		oldnew: inBIRD("enable route refresh off"),
+		then:   notAsked,
+	},
 	"a limit of prefixes":      {by: "bird", start: startBIRD, more: many(), then: limited},
 	"a host that was silent":   {by: "bird", start: startBIRD, then: silent},
 	"a neighbour is shut down": {by: "frr", start: startFRRouting, then: shutDown},
-	"a minimum hold time": {by: "frr", start: startFRRouting, oldnew: inFRR("bgp minimum-holdtime 10"), then: func(t *testing.T, _ *leaf, n *node) {
-		says(t, n, "unacceptable hold time")
-	}},
+	"a minimum hold time": {
+		by:     "frr",
+		start:  startFRRouting,
+		oldnew: inFRR("bgp minimum-holdtime 10"),
+		then: func(t *testing.T, _ *leaf, n *node) {
+			says(t, n, "unacceptable hold time")
+		},
+	},
 }
 
 // TestLeafSettings runs a leaf router with each setting that is known to have caused
@@ -77,10 +93,12 @@ func TestLeafSettings(t *testing.T) {
 			at := addHost(t, l, "leaf", 9)
 			h := addHost(t, l, "n1", 1)
 			b := s.start(t, at, "fabric-leaf-"+s.by+".conf", slices.Concat(s.oldnew, named([]*lab.Host{h}),
-				[]string{"10.0.1.0/24", "10.0.0.0/24", "2001:db8:1::/64", "2001:db8::/64", "10.0.1.254", at.IPv4.String()})...)
+				[]string{"10.0.1.0/24", "10.0.0.0/24", "2001:db8:1::/64", "2001:db8::/64", "10.0.1.254",
+					at.IPv4.String()})...)
 			b.names[h.IPv4] = h.Name
 			b.names[h.IPv6] = h.Name
-			f := routedFleet(t, l, []*lab.Host{h}, fmt.Sprintf("{as: 64512, neighbors: [%s, %q]}", at.IPv4, at.IPv6), s.more...)
+			f := routedFleet(t, l, []*lab.Host{h}, fmt.Sprintf("{as: 64512, neighbors: [%s, %q]}", at.IPv4, at.IPv6),
+				s.more...)
 			s.then(t, b, f.nodes[0])
 		})
 	}
@@ -131,6 +149,7 @@ func silent(t *testing.T, b *leaf, n *node) {
 // shutDown has a person end the session. What they say must stay to be read.
 func shutDown(t *testing.T, b *leaf, n *node) {
 	both(t, b, n)
-	must.Get(b.frr.Vtysh("-c", "configure terminal", "-c", "router bgp", "-c", "neighbor "+n.host.IPv4.String()+" shutdown message new disk"))(t)
+	must.Get(b.frr.Vtysh("-c", "configure terminal", "-c", "router bgp", "-c",
+		"neighbor "+n.host.IPv4.String()+" shutdown message new disk"))(t)
 	says(t, n, "new disk", "latest error")
 }

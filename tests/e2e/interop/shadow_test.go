@@ -122,7 +122,8 @@ func told(t *testing.T, retry eventually.RetryFunc, m mode, reports []shadow.Gro
 		moves = []string{"10.0.0.1", "10.0.0.2", "10.0.0.1"}
 	}
 	for i, r := range reports {
-		t.Logf("n%d: agreed %gs, differed %gs, nobody %gs; changes %+v; decisions %+v", i+1, r.AgreedMS/1000, r.DifferedMS/1000, r.NobodyMS/1000, r.Changes, r.Decisions)
+		t.Logf("n%d: agreed %gs, differed %gs, nobody %gs; changes %+v; decisions %+v",
+			i+1, r.AgreedMS/1000, r.DifferedMS/1000, r.NobodyMS/1000, r.Changes, r.Decisions)
 		tooLong := func(b shadow.Overlap) bool { return b.Until.Sub(b.At) > time.Second } // VRRP lets both answer until the next advert
 		if r.AgreedMS < 1000 || slices.ContainsFunc(r.Overlaps, tooLong) || r.Verdict != "agreed" {
 			retry("n%d: agreed %g ms, two hosts %v, at the end %s", i+1, r.AgreedMS, r.Overlaps, r.Verdict)
@@ -149,14 +150,16 @@ func told(t *testing.T, retry eventually.RetryFunc, m mode, reports []shadow.Gro
 				want[2] = "n1 (this host"
 			}
 		}
-		if len(seen) != 3 || !strings.Contains(seen[0], want[0]) || !strings.Contains(seen[1], want[1]) || !strings.Contains(seen[2], want[2]) {
+		if len(seen) != 3 || !strings.Contains(seen[0], want[0]) || !strings.Contains(seen[1], want[1]) ||
+			!strings.Contains(seen[2], want[2]) {
 			retry("n%d saw the addresses at %q, want %q", i+1, seen, want)
 		}
 		// Only of n1 is it known to a router of its own that it would go on. One of the looks, a
 		// second apart, can fall between the steps of keepalived and of the shadow.
-		if differs := m == cluster || i == 0; differs != (r.DifferedMS > 1100) || differs != slices.ContainsFunc(r.Differences, func(d shadow.Difference) bool {
-			return d.PredictedOwner == "n1" && strings.Contains(d.ActualOwner, moves[1])
-		}) {
+		if differs := m == cluster || i == 0; differs != (r.DifferedMS > 1100) ||
+			differs != slices.ContainsFunc(r.Differences, func(d shadow.Difference) bool {
+				return d.PredictedOwner == "n1" && strings.Contains(d.ActualOwner, moves[1])
+			}) {
 			retry("n%d: differed %g ms, %+v", i+1, r.DifferedMS, r.Differences)
 		}
 	}
@@ -225,14 +228,26 @@ func keepalivedOnly(t *testing.T, w *wire, sent *sentFrames, times shadowTimes) 
 }
 
 func shadowKeepalived(i int) lab.KeepalivedOptions {
-	return lab.KeepalivedOptions{Priority: 150 - 50*i, VRID: 51, Interval: time.Second, VIPs: []netip.Prefix{shadowVIP4, shadowVIP6}}
+	return lab.KeepalivedOptions{
+		Priority: 150 - 50*i,
+		VRID:     51,
+		Interval: time.Second,
+		VIPs:     []netip.Prefix{shadowVIP4, shadowVIP6},
+	}
 }
 
 // hostState is all of a host's network configuration.
 func hostState(t *testing.T, h *lab.Host) string {
 	t.Helper()
 	var all strings.Builder
-	for _, args := range [][]string{{"address"}, {"-d", "link"}, {"route", "show", "table", "all"}, {"-6", "route", "show", "table", "all"}, {"rule"}, {"-6", "rule"}} {
+	for _, args := range [][]string{
+		{"address"},
+		{"-d", "link"},
+		{"route", "show", "table", "all"},
+		{"-6", "route", "show", "table", "all"},
+		{"rule"},
+		{"-6", "rule"},
+	} {
 		out, err := exec.Command("ip", append([]string{"-n", h.Namespace()}, args...)...).Output() // its standard error tells of namespaces of other tests that go meanwhile
 		if err != nil {
 			t.Fatalf("ip %v: %v", args, err)
@@ -257,7 +272,8 @@ func shadowNodes(t *testing.T, l *lab.Lab, m mode, hosts []*lab.Host) []*shadowN
 	for i, h := range hosts {
 		base := filepath.Join(l.Dir(), h.Name)
 		text := fmt.Sprintf("node: %s\nsocket: %s.sock\nlog: {level: debug}\n", h.Name, base)
-		group := "vips:\n  web:\n    addresses: [" + shadowVIP4.String() + ", " + shadowVIP6.String() + "]\n    interface: eth0\n"
+		group := "vips:\n  web:\n    addresses: [" + shadowVIP4.String() + ", " + shadowVIP6.String() +
+			"]\n    interface: eth0\n"
 		if m == alone {
 			text += "election: vrrp\n" + group + fmt.Sprintf("    vrrp: {id: 51, priority: %d}\n", 150-50*i)
 		} else {
@@ -266,7 +282,8 @@ func shadowNodes(t *testing.T, l *lab.Lab, m mode, hosts []*lab.Host) []*shadowN
 				// With preempt, the choice returns to n1 if its shadow starts late or stalls.
 				"    placement: priority\n    preempt: true\n    priority: {n1: 150, n2: 100, n3: 0}\n    vrrp: {id: 51}\n"
 		}
-		n := &shadowNode{&node{host: h, binary: binary, config: base + ".yaml", socket: base + ".sock.shadow"}, base + ".report"}
+		n := &shadowNode{&node{host: h, binary: binary, config: base + ".yaml", socket: base + ".sock.shadow"},
+			base + ".report"}
 		must.Do(t, os.WriteFile(n.config, []byte(text), 0o644))
 		out = append(out, n)
 	}
@@ -283,25 +300,27 @@ func (n *shadowNode) start() (err error) {
 // is not looked at.
 func (n *shadowNode) awaitStatus(t *testing.T, would, really string) {
 	t.Helper()
-	until(t, fmt.Sprintf("the group is at %s, and would be at %s, as %s has it", really, would, n.host.Name), 20*time.Second, func() bool {
-		var st struct {
-			Shadow  bool
-			Cluster string
-			VIPs    []struct{ Owner, Really string }
-		}
-		if err := lab.GetJSON(t.Context(), n.socket, "/v1/status", &st); err != nil || len(st.VIPs) == 0 {
-			if !n.proc.Running() {
-				log, _ := os.ReadFile(n.proc.Log)
-				t.Fatalf("%s ended: %s", n.host.Name, log)
+	until(t, fmt.Sprintf("the group is at %s, and would be at %s, as %s has it", really, would, n.host.Name),
+		20*time.Second, func() bool {
+			var st struct {
+				Shadow  bool
+				Cluster string
+				VIPs    []struct{ Owner, Really string }
 			}
-			return false
-		}
-		if !st.Shadow || st.Cluster != "" && st.Cluster != "prod-shadow" {
-			t.Fatalf("status of %s: %+v", n.host.Name, st)
-		}
-		v := st.VIPs[0]
-		return strings.Contains(v.Really, really) && (would == "" || v.Owner == would || v.Owner == "" && st.Cluster == "" && n.host.Name != would)
-	})
+			if err := lab.GetJSON(t.Context(), n.socket, "/v1/status", &st); err != nil || len(st.VIPs) == 0 {
+				if !n.proc.Running() {
+					log, _ := os.ReadFile(n.proc.Log)
+					t.Fatalf("%s ended: %s", n.host.Name, log)
+				}
+				return false
+			}
+			if !st.Shadow || st.Cluster != "" && st.Cluster != "prod-shadow" {
+				t.Fatalf("status of %s: %+v", n.host.Name, st)
+			}
+			v := st.VIPs[0]
+			return strings.Contains(v.Really, really) &&
+				(would == "" || v.Owner == would || v.Owner == "" && st.Cluster == "" && n.host.Name != would)
+		})
 }
 
 // end has the shadow end, and returns what it says of the group.

@@ -61,7 +61,8 @@ const (
 	badChecksum
 )
 
-var scenarios = []scenario{weAreActive, theyAreActive, takeoverToUs, takeoverToThem, equalPriority, wrongAuth, wrongInterval, wrongList, badChecksum}
+var scenarios = []scenario{weAreActive, theyAreActive, takeoverToUs, takeoverToThem, equalPriority, wrongAuth,
+	wrongInterval, wrongList, badChecksum}
 
 // String is the head of the column.
 func (s scenario) String() string {
@@ -157,8 +158,15 @@ func matrix() (all []*row) {
 		for _, m := range []mode{cluster, alone} {
 			for _, version := range []int{2, 3} {
 				for n := range 8 {
-					all = append(all, &row{peer: peer, mode: m, version: version, ip6: n&4 != 0, unicast: n&2 != 0, vmac: n&1 != 0,
-						cells: map[scenario]result{}})
+					all = append(all, &row{
+						peer:    peer,
+						mode:    m,
+						version: version,
+						ip6:     n&4 != 0,
+						unicast: n&2 != 0,
+						vmac:    n&1 != 0,
+						cells:   map[scenario]result{},
+					})
 				}
 			}
 		}

@@ -326,7 +326,8 @@ func answerers(qs []question) map[string]int {
 func (w *wire) text(v virtual, from, to lab.Instant) string {
 	var b strings.Builder
 	all := w.between(v.vrid, from, to)
-	fmt.Fprintf(&b, "on the wire, seconds from the beginning of the scenario (%d packets, the last %d):\n", len(all), min(len(all), printed))
+	fmt.Fprintf(&b, "on the wire, seconds from the beginning of the scenario (%d packets, the last %d):\n",
+		len(all), min(len(all), printed))
 	for _, s := range all[max(0, len(all)-printed):] {
 		fmt.Fprintf(&b, "%8.3f %v\n", s.at.Sub(from).Seconds(), s)
 	}

@@ -52,7 +52,12 @@ func start(t *testing.T, bin string) *kube {
 	must.Get(lab.CleanUpStale())(t)
 	binary, err := testbin.Build(buildDir)
 	must.Do(t, err)
-	k := &kube{t: t, bin: bin, program: filepath.Join(buildDir, "quorate-services"), beside: map[*lab.Node]*lab.Process{}}
+	k := &kube{
+		t:       t,
+		bin:     bin,
+		program: filepath.Join(buildDir, "quorate-services"),
+		beside:  map[*lab.Node]*lab.Process{},
+	}
 	build := exec.Command("go", "build", "-trimpath", "-o", k.program, ".")
 	build.Dir = "../../../cmd/quorate-services"
 	if out, err := build.CombinedOutput(); err != nil {
@@ -74,10 +79,14 @@ func start(t *testing.T, bin string) *kube {
 	k.startServer()
 	for i, n := range k.Nodes {
 		k.post("/api/v1/nodes", object{"metadata": object{"name": n.Name}})
-		k.send("PATCH", "/api/v1/nodes/"+n.Name+"/status", object{"status": object{"addresses": []object{{"type": "InternalIP", "address": fmt.Sprintf("10.0.0.%d", i+1)}}}})
+		k.send("PATCH", "/api/v1/nodes/"+n.Name+"/status", object{
+			"status": object{"addresses": []object{{"type": "InternalIP", "address": fmt.Sprintf("10.0.0.%d", i+1)}}},
+		})
 		must.Do(t, n.Host.Do(func() error { return os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0) }))
-		k.run(n.Host, "proxy", bin+"/kube-proxy", "--kubeconfig="+k.config("system:kube-proxy"), "--proxy-mode=nftables", "--hostname-override="+n.Name,
-			"--cluster-cidr=10.244.0.0/16", "--conntrack-max-per-core=0", "--conntrack-min=0", "--conntrack-tcp-timeout-established=0",
+		k.run(n.Host, "proxy", bin+"/kube-proxy", "--kubeconfig="+k.config("system:kube-proxy"),
+			"--proxy-mode=nftables", "--hostname-override="+n.Name,
+			"--cluster-cidr=10.244.0.0/16", "--conntrack-max-per-core=0", "--conntrack-min=0",
+			"--conntrack-tcp-timeout-established=0",
 			"--conntrack-tcp-timeout-close-wait=0", "--conntrack-udp-timeout=0", "--conntrack-udp-timeout-stream=0")
 		k.play(n.Host, "pod", n.Name)
 		k.startBeside(n)
@@ -93,7 +102,8 @@ func (k *kube) run(h *lab.Host, name string, args ...string) *lab.Process {
 }
 
 func (k *kube) startBeside(n *lab.Node) {
-	k.beside[n] = k.run(n.Host, "services", k.program, "--socket", n.Socket, "--kubeconfig", k.config(account), "--pool", pool, "--pool", "other=10.0.0.251-10.0.0.252")
+	k.beside[n] = k.run(n.Host, "services", k.program, "--socket", n.Socket, "--kubeconfig", k.config(account),
+		"--pool", pool, "--pool", "other=10.0.0.251-10.0.0.252")
 }
 
 // account is whom deploy/kubernetes/services lets write.
@@ -102,12 +112,18 @@ const account = "system:serviceaccount:quorate:quorate-services"
 func (k *kube) startServer() {
 	k.t.Helper()
 	dir := k.Lab.Dir()
-	k.run(k.api, "etcd", "etcd", "--data-dir", dir+"/etcd", "--listen-client-urls=http://127.0.0.1:2379", "--advertise-client-urls=http://127.0.0.1:2379",
+	k.run(k.api, "etcd", "etcd", "--data-dir", dir+"/etcd", "--listen-client-urls=http://127.0.0.1:2379",
+		"--advertise-client-urls=http://127.0.0.1:2379",
 		"--listen-peer-urls=http://127.0.0.1:2380", "--unsafe-no-fsync")
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	must.Do(k.t, err)
-	must.Do(k.t, os.WriteFile(dir+"/accounts.key", pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)}), 0o600))
-	must.Do(k.t, os.WriteFile(dir+"/tokens", []byte("admin,admin,1,\"system:masters\"\nsystem:kube-proxy,system:kube-proxy,2\n"+account+","+account+",3\n"), 0o600))
+	must.Do(k.t, os.WriteFile(dir+"/accounts.key", pem.EncodeToMemory(&pem.Block{
+		Type:  "RSA PRIVATE KEY",
+		Bytes: x509.MarshalPKCS1PrivateKey(key),
+	}), 0o600))
+	must.Do(k.t, os.WriteFile(dir+"/tokens",
+		[]byte("admin,admin,1,\"system:masters\"\nsystem:kube-proxy,system:kube-proxy,2\n"+account+","+account+",3\n"),
+		0o600))
 	k.serve()
 	k.until("the API server is ready", func() bool { _, err := k.ask("GET", "/readyz", nil); return err == nil })
 	k.post("/api/v1/namespaces", object{"metadata": object{"name": "quorate"}})
@@ -133,9 +149,12 @@ func (k *kube) startServer() {
 
 func (k *kube) serve() {
 	dir := k.Lab.Dir()
-	k.server = k.run(k.api, "apiserver", k.bin+"/kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--service-cluster-ip-range=10.96.0.0/16",
-		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file="+dir+"/accounts.key", "--service-account-signing-key-file="+dir+"/accounts.key",
-		"--token-auth-file="+dir+"/tokens", "--authorization-mode=RBAC", "--cert-dir="+dir+"/certificates", "--secure-port=6443", "--bind-address=10.0.0.110",
+	k.server = k.run(k.api, "apiserver", k.bin+"/kube-apiserver", "--etcd-servers=http://127.0.0.1:2379",
+		"--service-cluster-ip-range=10.96.0.0/16",
+		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file="+dir+"/accounts.key",
+		"--service-account-signing-key-file="+dir+"/accounts.key",
+		"--token-auth-file="+dir+"/tokens", "--authorization-mode=RBAC", "--cert-dir="+dir+"/certificates",
+		"--secure-port=6443", "--bind-address=10.0.0.110",
 		"--advertise-address=10.0.0.110", "--disable-admission-plugins=ServiceAccount", "--profiling=false")
 }
 
@@ -212,7 +231,11 @@ const (
 func (k *kube) service(name string, change func(meta, spec object), pods ...string) {
 	k.t.Helper()
 	meta := object{"name": name, "annotations": object{}}
-	spec := object{"type": "LoadBalancer", "loadBalancerClass": "quorate/vip", "ports": []object{{"name": "http", "port": 80, "targetPort": 8080}}}
+	spec := object{
+		"type":              "LoadBalancer",
+		"loadBalancerClass": "quorate/vip",
+		"ports":             []object{{"name": "http", "port": 80, "targetPort": 8080}},
+	}
 	if change != nil {
 		change(meta, spec)
 	}
@@ -227,10 +250,21 @@ func (k *kube) pods(name string, ready ...string) object {
 	all := []object{}
 	for _, n := range k.Nodes {
 		is := strings.Contains(" "+strings.Join(ready, " ")+" ", " "+n.Name+" ")
-		all = append(all, object{"addresses": []string{n.Host.IPv4.String()}, "nodeName": n.Name, "conditions": object{"ready": is, "serving": is, "terminating": false}})
+		all = append(all, object{
+			"addresses":  []string{n.Host.IPv4.String()},
+			"nodeName":   n.Name,
+			"conditions": object{"ready": is, "serving": is, "terminating": false},
+		})
 	}
-	return object{"metadata": object{"name": name + "-1", "labels": object{"kubernetes.io/service-name": name}}, "addressType": "IPv4",
-		"ports": []object{{"name": "http", "port": 8080, "protocol": "TCP"}, {"name": "echo", "port": lab.EchoPort, "protocol": "TCP"}}, "endpoints": all}
+	return object{
+		"metadata":    object{"name": name + "-1", "labels": object{"kubernetes.io/service-name": name}},
+		"addressType": "IPv4",
+		"ports": []object{
+			{"name": "http", "port": 8080, "protocol": "TCP"},
+			{"name": "echo", "port": lab.EchoPort, "protocol": "TCP"},
+		},
+		"endpoints": all,
+	}
 }
 
 // addressOf returns the address in a Service's status, or none.

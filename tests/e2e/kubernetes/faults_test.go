@@ -14,8 +14,9 @@ import (
 )
 
 var (
-	programs = flag.String("kubernetes", "", "the folder with kube-apiserver and kube-proxy; without one nothing is tested")
-	rounds   = flag.Int("rounds", 3, "how often each fault is done")
+	programs = flag.String("kubernetes", "",
+		"the folder with kube-apiserver and kube-proxy; without one nothing is tested")
+	rounds = flag.Int("rounds", 3, "how often each fault is done")
 )
 
 // owner returns who holds an address.
@@ -64,8 +65,10 @@ func (k *kube) faults(a netip.Addr, client *lab.Process, probe *lab.Probe) {
 		do, undo func(*lab.Node) error
 	}{
 		{"killed", func(n *lab.Node) error { return n.Process().Kill() }, (*lab.Node).Start},
-		{"frozen", func(n *lab.Node) error { return n.Process().Freeze() }, func(n *lab.Node) error { return n.Process().Thaw() }},
-		{"cut off", func(n *lab.Node) error { return n.Host.Isolate() }, func(n *lab.Node) error { return n.Host.ClearLoss() }},
+		{"frozen", func(n *lab.Node) error { return n.Process().Freeze() },
+			func(n *lab.Node) error { return n.Process().Thaw() }},
+		{"cut off", func(n *lab.Node) error { return n.Host.Isolate() },
+			func(n *lab.Node) error { return n.Host.ClearLoss() }},
 		{"stopped", func(n *lab.Node) error { return n.Process().Stop(10 * time.Second) }, (*lab.Node).Start},
 	} {
 		for range *rounds {
@@ -80,7 +83,8 @@ func (k *kube) faults(a netip.Addr, client *lab.Process, probe *lab.Probe) {
 			must.Do(k.t, f.undo(owner))
 			time.Sleep(time.Second) // for answers of requests that are under way
 			gap := lab.Outage(answers(k.t, client), from, to).Length()
-			k.t.Logf("%s %s: %v without an answer by HTTP, %v by ARP", owner.Name, f.name, gap, lab.Outage(probe.TraceBetween(from, to).Replies, from, to).Length())
+			k.t.Logf("%s %s: %v without an answer by HTTP, %v by ARP",
+				owner.Name, f.name, gap, lab.Outage(probe.TraceBetween(from, to).Replies, from, to).Length())
 			if gap > 2*time.Second {
 				k.t.Errorf("nobody took over from %s, which was %s", owner.Name, f.name)
 			}

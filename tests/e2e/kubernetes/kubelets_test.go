@@ -23,8 +23,9 @@ import (
 )
 
 var (
-	runtimePath = flag.String("runtime", "", "PATH with containerd and runc; without it the tests with kubelets are skipped")
-	podLease    = flag.Duration("pod-lease", 2*time.Second, "lease of the daemons in pods; raise it on a busy machine")
+	runtimePath = flag.String("runtime", "",
+		"PATH with containerd and runc; without it the tests with kubelets are skipped")
+	podLease = flag.Duration("pod-lease", 2*time.Second, "lease of the daemons in pods; raise it on a busy machine")
 )
 
 const (
@@ -110,11 +111,13 @@ func (p *podLab) buildImages(releases []string) {
 		p.local(append([]string{repoRoot + "/deploy/image/archive.sh", name, runtime.GOARCH, file}, programs...)...)
 	}
 	build := func(dir, name string) string {
-		p.local("env", "CGO_ENABLED=0", "go", "build", "-C", dir, "-buildvcs=false", "-ldflags=-s -w", "-o", bin+"/"+name, ".")
+		p.local("env", "CGO_ENABLED=0", "go", "build", "-C", dir, "-buildvcs=false", "-ldflags=-s -w", "-o",
+			bin+"/"+name, ".")
 		return bin + "/" + name
 	}
 	quorate := func(src, tag string) {
-		image("quorate:"+tag, build(src+"/cmd/quorate", "quorate"), build(src+"/cmd/quorate-services", "quorate-services"))
+		image("quorate:"+tag, build(src+"/cmd/quorate", "quorate"),
+			build(src+"/cmd/quorate-services", "quorate-services"))
 	}
 	image("web:latest", build("testdata/web", "web"))
 	must.Do(p.t, os.Rename(bin+"/web", bin+"/pause"))
@@ -164,14 +167,17 @@ func (p *podLab) startControlPlane() {
 	ip := p.api.IPv4.String()
 	start("etcd", "--data-dir", p.dir+"/etcd", "--unsafe-no-fsync")
 	start("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--bind-address="+ip, "--advertise-address="+ip,
-		"--cert-dir="+p.dir+"/certificates", "--service-cluster-ip-range=10.96.0.0/16", "--authorization-mode=Node,RBAC",
+		"--cert-dir="+p.dir+"/certificates", "--service-cluster-ip-range=10.96.0.0/16",
+		"--authorization-mode=Node,RBAC",
 		"--token-auth-file="+p.dir+"/tokens", "--kubelet-preferred-address-types=InternalIP",
-		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file="+key, "--service-account-signing-key-file="+key)
+		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file="+key,
+		"--service-account-signing-key-file="+key)
 	p.await("the API server is ready", func() bool { return p.succeeds("kubectl", "get", "--raw", "/readyz") })
 	common := []string{"--kubeconfig=" + p.dir + "/admin.kubeconfig", "--leader-elect=false", "--secure-port=0"}
 	start(append([]string{"kube-scheduler"}, common...)...)
 	start(append([]string{"kube-controller-manager", "--service-account-private-key-file=" + key,
-		"--root-ca-file=" + p.dir + "/certificates/apiserver.crt", "--flex-volume-plugin-dir=" + p.dir + "/plugins"}, common...)...)
+		"--root-ca-file=" + p.dir + "/certificates/apiserver.crt", "--flex-volume-plugin-dir=" + p.dir + "/plugins"},
+		common...)...)
 }
 
 var cgroup2Mount = regexp.MustCompile(`(?m)^\S+ (\S+) cgroup2 `)

@@ -23,7 +23,8 @@ var buildDir string
 func TestMain(m *testing.M) {
 	switch what, name, _ := strings.Cut(os.Getenv(role), " "); what {
 	case "pod":
-		fmt.Println(http.ListenAndServe(":8080", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, name) })))
+		fmt.Println(http.ListenAndServe(":8080",
+			http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, name) })))
 		os.Exit(1)
 	case "client":
 		connect(name)
@@ -54,7 +55,12 @@ func (k *kube) play(h *lab.Host, what, name string) *lab.Process {
 	k.t.Helper()
 	self, err := os.Executable()
 	must.Do(k.t, err)
-	p, err := h.Start(lab.Command{Name: what, Args: []string{self}, Env: []string{role + "=" + what + " " + name}, Nice: -5})
+	p, err := h.Start(lab.Command{
+		Name: what,
+		Args: []string{self},
+		Env:  []string{role + "=" + what + " " + name},
+		Nice: -5,
+	})
 	must.Do(k.t, err)
 	return p
 }

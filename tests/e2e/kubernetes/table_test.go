@@ -62,14 +62,29 @@ func (k *kube) table(user *lab.Host, web netip.Addr) {
 		if a, b := k.given("shares"), k.given("shares-too"); a != b || a.String() != "10.0.0.240" {
 			t.Errorf("%s and %s", a, b)
 		}
-		k.until("both answer", func() bool { return from(user, "10.0.0.240:80") == nil && from(user, "10.0.0.240:81") == nil })
+		k.until("both answer", func() bool {
+			return from(user, "10.0.0.240:80") == nil && from(user, "10.0.0.240:81") == nil
+		})
 		k.service("third", want(80), "n1")
-		k.until("an event says why it has none", func() bool { return strings.Contains(k.events("third"), "which also uses port 80") })
+		k.until("an event says why it has none", func() bool {
+			return strings.Contains(k.events("third"), "which also uses port 80")
+		})
 	})
 	k.try("what one Service asks for is no matter of the others", func(*testing.T) {
-		must.Do(k.t, k.api.Do(func() error { return exec.Command("ip", "address", "add", "10.0.0.251/24", "dev", "eth0").Run() }))
-		k.post(metallb+"/ipaddresspools", object{"apiVersion": "metallb.io/v1beta1", "kind": "IPAddressPool", "metadata": object{"name": "typo"}, "spec": object{"addresses": []string{"10.88.0.0/24"}}})
-		k.post(metallb+"/l2advertisements", object{"apiVersion": "metallb.io/v1beta1", "kind": "L2Advertisement", "metadata": object{"name": "all"}})
+		must.Do(k.t, k.api.Do(func() error {
+			return exec.Command("ip", "address", "add", "10.0.0.251/24", "dev", "eth0").Run()
+		}))
+		k.post(metallb+"/ipaddresspools", object{
+			"apiVersion": "metallb.io/v1beta1",
+			"kind":       "IPAddressPool",
+			"metadata":   object{"name": "typo"},
+			"spec":       object{"addresses": []string{"10.88.0.0/24"}},
+		})
+		k.post(metallb+"/l2advertisements", object{
+			"apiVersion": "metallb.io/v1beta1",
+			"kind":       "L2Advertisement",
+			"metadata":   object{"name": "all"},
+		})
 		with := func(annotation, value string) func(object, object) {
 			return func(meta, _ object) { meta["annotations"] = object{annotation: value} }
 		}
@@ -84,7 +99,8 @@ func (k *kube) table(user *lab.Host, web netip.Addr) {
 		}
 		k.until("no node has the address of a Service that is deleted", func() bool { return k.owner(gone) == nil })
 		k.until("events say what is not to be had", func() bool {
-			return strings.Contains(k.events("taken"), "10.0.0.251 is") && strings.Contains(k.events("typo"), "rejected by every node")
+			return strings.Contains(k.events("taken"), "10.0.0.251 is") &&
+				strings.Contains(k.events("typo"), "rejected by every node")
 		})
 		for name, want := range map[string]string{"typo": "False", "named": "True"} { // what kubectl waits for
 			k.until("the condition of "+name+" is "+want, func() bool {
@@ -103,7 +119,8 @@ func (k *kube) table(user *lab.Host, web netip.Addr) {
 			})
 		}
 		k.until("MetalLB's object names it", func() bool {
-			all, err := k.ask("GET", "/apis/metallb.io/v1beta1/namespaces/quorate/servicel2statuses?labelSelector=metallb.io/service-name=web", nil)
+			all, err := k.ask("GET",
+				"/apis/metallb.io/v1beta1/namespaces/quorate/servicel2statuses?labelSelector=metallb.io/service-name=web", nil)
 			return err == nil && strings.Contains(fmt.Sprint(all["items"]), "node:"+k.owner(web).Name)
 		})
 	})
@@ -123,7 +140,9 @@ func (k *kube) table(user *lab.Host, web netip.Addr) {
 		defer k.send("PATCH", "/api/v1/nodes/"+before.Name, object{"spec": object{"unschedulable": false}})
 		k.until("another node answers", func() bool { return k.owner(a) != nil && k.owner(a) != before && answers() })
 		passed := talks.BytesEchoed.Load()
-		k.until("they go on", func() bool { return talks.BytesEchoed.Load() > passed+100*1000*100 || talks.NumFailed() > 0 })
+		k.until("they go on", func() bool {
+			return talks.BytesEchoed.Load() > passed+100*1000*100 || talks.NumFailed() > 0
+		})
 		if err := talks.Close(); err != nil {
 			t.Errorf("%d are broken: %.200v", len(talks.Errors), err)
 		}
@@ -133,7 +152,10 @@ func (k *kube) table(user *lab.Host, web netip.Addr) {
 		a := k.given("local")
 		for _, node := range []string{"n2", "n3", "n1"} {
 			k.send("PUT", endpoints+"/local-1", k.pods("local", node))
-			took := k.until("the address is on "+node, func() bool { n := k.owner(a); return n != nil && n.Name == node && from(user, a.String()+":80") == nil })
+			took := k.until("the address is on "+node, func() bool {
+				n := k.owner(a)
+				return n != nil && n.Name == node && from(user, a.String()+":80") == nil
+			})
 			t.Logf("it follows its pod to %s after %v", node, took.Round(time.Millisecond))
 		}
 		k.send("DELETE", services+"/local", nil)
@@ -142,7 +164,9 @@ func (k *kube) table(user *lab.Host, web netip.Addr) {
 		for _, n := range k.Nodes {
 			must.Do(k.t, k.beside[n].Freeze())
 			k.service("without-"+n.Name, nil, "n1")
-			took := k.until("a new Service has an address", func() bool { return k.addressOf("without-" + n.Name).IsValid() })
+			took := k.until("a new Service has an address", func() bool {
+				return k.addressOf("without-" + n.Name).IsValid()
+			})
 			must.Do(k.t, k.beside[n].Thaw())
 			k.t.Logf("without that of %s after %v", n.Name, took.Round(time.Millisecond))
 		}
@@ -152,7 +176,10 @@ func (k *kube) table(user *lab.Host, web netip.Addr) {
 		owner := k.owner(web)
 		must.Do(t, owner.Process().Kill())
 		must.Do(t, k.beside[owner].Kill())
-		k.until("another node answers", func() bool { n := k.owner(web); return n != nil && n != owner && from(user, web.String()+":80") == nil })
+		k.until("another node answers", func() bool {
+			n := k.owner(web)
+			return n != nil && n != owner && from(user, web.String()+":80") == nil
+		})
 		must.Do(t, owner.Start())
 		k.startBeside(owner)
 		k.serve()
@@ -198,7 +225,8 @@ func (k *kube) held(n *lab.Node) (out []netip.Addr) {
 	all, err := n.Host.Addresses()
 	must.Do(k.t, err)
 	for _, a := range all {
-		if ip := a.Prefix.Addr(); ip.Is4() && ip.Compare(netip.MustParseAddr("10.0.0.201")) >= 0 && ip.Compare(netip.MustParseAddr("10.0.0.249")) <= 0 {
+		if ip := a.Prefix.Addr(); ip.Is4() && ip.Compare(netip.MustParseAddr("10.0.0.201")) >= 0 &&
+			ip.Compare(netip.MustParseAddr("10.0.0.249")) <= 0 {
 			out = append(out, ip)
 		}
 	}

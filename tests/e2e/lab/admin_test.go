@@ -24,7 +24,8 @@ func order(t *testing.T, c *Cluster, n *Node, code int, words []string, args ...
 		return nil
 	})
 	if got != code || !hasAll(out, words...) {
-		t.Fatalf("%s: quorate %s: exit %d, want %d with %q; it said:\n%s", n.Name, strings.Join(args, " "), got, code, words, out)
+		t.Fatalf("%s: quorate %s: exit %d, want %d with %q; it said:\n%s",
+			n.Name, strings.Join(args, " "), got, code, words, out)
 	}
 	return out
 }
@@ -50,29 +51,37 @@ func TestAdminApplyConfig(t *testing.T) {
 	write(strings.Replace(present, "api:\n", "api:\n    track_interfaces: [extra]\n", 1))
 	line := strings.Count(present[:strings.Index(present, "api:\n")], "\n") + 2
 	where := ": " + file + ":" + itoa(line) + ":24: vips.api.track_interfaces[extra]" // each refusal names the host and the line
-	out := order(t, c, n1, 1, []string{"nothing was changed", n1.Name + where, n2.Name + where}, "apply", file, "--socket", n1.Socket)
+	out := order(t, c, n1, 1, []string{"nothing was changed", n1.Name + where, n2.Name + where}, "apply", file,
+		"--socket", n1.Socket)
 	if strings.Contains(out, n3.Name+": ") {
 		t.Errorf("%s has the device, and is said to miss it:\n%s", n3.Name, out)
 	}
 
 	from := Now()
 	write(strings.Replace(present, "10.0.0.201/24", "10.0.0.202/24", 1))
-	order(t, c, n2, 0, []string{"api: 10.0.0.201/24 removed, 10.0.0.202/24 added", "would create revision 2"}, "diff", file, "--socket", n2.Socket)
+	order(t, c, n2, 0, []string{"api: 10.0.0.201/24 removed, 10.0.0.202/24 added", "would create revision 2"}, "diff",
+		file, "--socket", n2.Socket)
 	order(t, c, n2, 0, []string{"revision 1 → 2"}, "apply", file, "--socket", n2.Socket)
 	order(t, c, n1, 0, []string{"no changes"}, "apply", file, "--socket", n1.Socket)
-	order(t, c, n3, 1, []string{"at revision 2, applied by root@" + n2.Name, "based on revision 1"}, "apply", "--seen", "1", file, "--socket", n3.Socket)
-	until(t, "the new address is held", 10*time.Second, func() bool { return somebodyHolds(t, c, netip.MustParseAddr("10.0.0.202")) })
+	order(t, c, n3, 1, []string{"at revision 2, applied by root@" + n2.Name, "based on revision 1"}, "apply", "--seen",
+		"1", file, "--socket", n3.Socket)
+	until(t, "the new address is held", 10*time.Second, func() bool {
+		return somebodyHolds(t, c, netip.MustParseAddr("10.0.0.202"))
+	})
 	order(t, c, n3, 0, []string{"revision 2 → 3"}, "rollback", "1", "--socket", n3.Socket)
 	until(t, "the old address is held again", 10*time.Second, func() bool {
-		return somebodyHolds(t, c, netip.MustParseAddr("10.0.0.201")) && !somebodyHolds(t, c, netip.MustParseAddr("10.0.0.202"))
+		return somebodyHolds(t, c, netip.MustParseAddr("10.0.0.201")) &&
+			!somebodyHolds(t, c, netip.MustParseAddr("10.0.0.202"))
 	})
-	order(t, c, n1, 0, []string{"root@" + n2.Name, "root@" + n3.Name + " (rollback to 1)"}, "history", "--socket", n1.Socket)
+	order(t, c, n1, 0, []string{"root@" + n2.Name, "root@" + n3.Name + " (rollback to 1)"}, "history", "--socket",
+		n1.Socket)
 	if got, _ := status(t, n1).Group(); got.Owner != web.Owner || got.Epoch != web.Epoch {
 		t.Errorf("web was %+v and is %+v, and no document changed it", web, got)
 	}
 	v := need(c.Judge(from, Now()))(t)
 	if len(v.Owners) != 1 || v.Outage > hiccup {
-		t.Errorf("web: answered by %v, longest outage %v, while documents were applied that leave it alone", v.Owners, v.Outage)
+		t.Errorf("web: answered by %v, longest outage %v, while documents were applied that leave it alone",
+			v.Owners, v.Outage)
 	}
 }
 
@@ -94,7 +103,8 @@ func TestAdminDrain(t *testing.T) {
 	c := formedCluster(t, ClusterOptions{})
 	owner := ownerOf(t, c)
 	other := c.OtherNode(owner)
-	order(t, c, other, 1, []string{owner.Name + " is running and owns " + Group, "quorate drain"}, "remove", owner.Name, "--socket", other.Socket)
+	order(t, c, other, 1, []string{owner.Name + " is running and owns " + Group, "quorate drain"}, "remove", owner.Name,
+		"--socket", other.Socket)
 	order(t, c, owner, 0, []string{owner.Name + " is drained; moved " + Group}, "drain", "--socket", owner.Socket)
 	order(t, c, other, 1, []string{"is drained"}, "move", Group, owner.Name, "--socket", other.Socket)
 	must(t, owner.proc.Stop(20*time.Second))
@@ -102,7 +112,8 @@ func TestAdminDrain(t *testing.T) {
 	healthy(t, c)
 	order(t, c, owner, 0, []string{"this node, drained"}, "members", "--socket", owner.Socket)
 	for _, n := range c.without(owner).Nodes {
-		order(t, c, other, 0, []string{n.Name + " is drained"}, "drain", n.Name, "--socket", other.Socket, "--timeout", "30s")
+		order(t, c, other, 0, []string{n.Name + " is drained"}, "drain", n.Name, "--socket", other.Socket, "--timeout",
+			"30s")
 		if ownerOf(t, c) == owner {
 			t.Fatalf("%s is drained and owns %s", owner.Name, Group)
 		}

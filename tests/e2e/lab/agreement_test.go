@@ -29,7 +29,8 @@ func (c *Cluster) reachableStatuses(ctx context.Context, suspect *Node) (all []n
 		}
 	}
 	isSuspectAlive := func(m nodestatus.MemberStatus) bool { return m.Name == suspect.Name && m.Alive }
-	if slices.ContainsFunc(all, func(s nodestatus.Status) bool { return slices.ContainsFunc(s.Members, isSuspectAlive) }) {
+	if slices.ContainsFunc(all,
+		func(s nodestatus.Status) bool { return slices.ContainsFunc(s.Members, isSuspectAlive) }) {
 		add(suspect)
 	}
 	return all

@@ -76,7 +76,8 @@ func (c *ARPCache) WaitForAnnouncements(ctx context.Context) (last Instant, err 
 		}
 		var f ethernet.Frame
 		var pkt arp.Packet
-		if f.UnmarshalBinary(buffer[:n]) != nil || pkt.UnmarshalBinary(f.Payload) != nil || MAC(pkt.SenderHardwareAddr) == c.oldOwner {
+		if f.UnmarshalBinary(buffer[:n]) != nil || pkt.UnmarshalBinary(f.Payload) != nil ||
+			MAC(pkt.SenderHardwareAddr) == c.oldOwner {
 			continue
 		}
 		if c.pending[pkt.SenderIP] {

@@ -70,10 +70,12 @@ func (h *Host) ScanARP(ctx context.Context, addrs []netip.Addr, ignore MAC) (ARP
 		_ = read.forEach(func(frame []byte, at Instant) { // Returns when the socket is closed below
 			var f ethernet.Frame
 			var pkt arp.Packet
-			if f.UnmarshalBinary(frame) != nil || pkt.UnmarshalBinary(f.Payload) != nil || pkt.Operation != arp.OperationReply {
+			if f.UnmarshalBinary(frame) != nil || pkt.UnmarshalBinary(f.Payload) != nil ||
+				pkt.Operation != arp.OperationReply {
 				return
 			}
-			if mac := toMAC(pkt.SenderHardwareAddr); mac == ignore || mac == h.MAC || toMAC(pkt.TargetHardwareAddr) != h.MAC {
+			if mac := toMAC(pkt.SenderHardwareAddr); mac == ignore || mac == h.MAC ||
+				toMAC(pkt.TargetHardwareAddr) != h.MAC {
 				return
 			}
 			mu.Lock()
@@ -108,7 +110,12 @@ func (h *Host) buildScanRequests(addrs []netip.Addr) (map[netip.Addr][]byte, err
 		if err != nil {
 			return nil, fmt.Errorf("encode ARP request for %s: %w", a, err)
 		}
-		f := ethernet.Frame{Destination: ethernet.Broadcast, Source: h.MAC[:], EtherType: ethernet.EtherTypeARP, Payload: body}
+		f := ethernet.Frame{
+			Destination: ethernet.Broadcast,
+			Source:      h.MAC[:],
+			EtherType:   ethernet.EtherTypeARP,
+			Payload:     body,
+		}
 		if frames[a], err = f.MarshalBinary(); err != nil {
 			return nil, fmt.Errorf("encode frame for %s: %w", a, err)
 		}
@@ -118,7 +125,8 @@ func (h *Host) buildScanRequests(addrs []netip.Addr) (map[netip.Addr][]byte, err
 
 // sendScanRequests sends the requests of a scan from a dedicated high-priority thread, as [Probe]
 // does.
-func sendScanRequests(ctx context.Context, control func(func(uintptr)) error, addrs []netip.Addr, frames map[netip.Addr][]byte,
+func sendScanRequests(ctx context.Context, control func(func(uintptr)) error, addrs []netip.Addr,
+	frames map[netip.Addr][]byte,
 	missing func(netip.Addr) bool) (err error) {
 	// Never unlocked, so that no other goroutine inherits the thread's priority.
 	runtime.LockOSThread()
@@ -141,7 +149,8 @@ func sendScanRequests(ctx context.Context, control func(func(uintptr)) error, ad
 				next++
 			}
 			if ctx.Err() != nil {
-				err = fmt.Errorf("%d of %d addresses are not answered for, %s among them: %w", len(pending), len(addrs), pending[0], context.Cause(ctx))
+				err = fmt.Errorf("%d of %d addresses are not answered for, %s among them: %w",
+					len(pending), len(addrs), pending[0], context.Cause(ctx))
 				return
 			}
 			sleepUntil(sendSchedule{period: scanInterval}.next())

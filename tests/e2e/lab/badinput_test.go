@@ -50,8 +50,12 @@ var badInputs = []badInput{
 		want: []string{"DIR/q.yaml:"}},
 	{name: "key twice", old: "node: n1", new: "node: n1\nnode: n2",
 		want: []string{"DIR/q.yaml:3:1", "node"}},
-	{name: "router id twice", old: "    vrrp: {id: 51}", new: "    vrrp: {id: 51}\n  db:\n    addresses: [10.0.0.201/24]\n    interface: eth0\n    vrrp: {id: 51}",
-		want: []string{"DIR/q.yaml:16:16", "51", "vips.web.vrrp.id", "line 12"}},
+	{
+		name: "router id twice",
+		old:  "    vrrp: {id: 51}",
+		new:  "    vrrp: {id: 51}\n  db:\n    addresses: [10.0.0.201/24]\n    interface: eth0\n    vrrp: {id: 51}",
+		want: []string{"DIR/q.yaml:16:16", "51", "vips.web.vrrp.id", "line 12"},
+	},
 	{name: "address not on this host", old: "address: 10.0.0.1:7950", new: "address: 10.0.0.2:7950",
 		want: []string{"DIR/q.yaml:3:", "10.0.0.2", "10.0.0.1", "not an address of this host"}},
 	{name: "configuration that is not there",
@@ -125,11 +129,18 @@ func TestBadInput(t *testing.T) {
 		h := addHost(t, l, "second", 1)
 		first := addHost(t, l, "first", 2)
 		sound := need(os.ReadFile(filepath.Join(dir, "q.yaml")))(t)
-		config := strings.NewReplacer("address: 10.0.0.1:", "address: 10.0.0.2:", dir+"/sock", dir+"/first").Replace(string(sound))
+		config := strings.NewReplacer("address: 10.0.0.1:", "address: 10.0.0.2:", dir+"/sock",
+			dir+"/first").Replace(string(sound))
 		must(t, os.WriteFile(filepath.Join(dir, "first.yaml"), []byte(config), 0o644))
-		p := need(first.Start(Command{Name: "quorate", Args: []string{path, "run", "--config", filepath.Join(dir, "first.yaml")}}))(t)
-		until(t, "the first daemon runs", 5*time.Second, func() bool { return strings.Contains(output(t, p), "quorate started") })
-		refusesToRun(t, h, path, dir, []string{"another quorate process (pid " + itoa(p.Pid()) + ") is using DIR/data", "stop it first"})
+		p := need(first.Start(Command{
+			Name: "quorate",
+			Args: []string{path, "run", "--config", filepath.Join(dir, "first.yaml")},
+		}))(t)
+		until(t, "the first daemon runs", 5*time.Second, func() bool {
+			return strings.Contains(output(t, p), "quorate started")
+		})
+		refusesToRun(t, h, path, dir,
+			[]string{"another quorate process (pid " + itoa(p.Pid()) + ") is using DIR/data", "stop it first"})
 		if !p.Running() {
 			t.Errorf("the first daemon ended:\n%s", output(t, p))
 		}
@@ -164,7 +175,10 @@ func soundInput(t *testing.T, path string, tt badInput) (dir string) {
 
 func refusesToRun(t *testing.T, h *Host, path, dir string, want []string) {
 	t.Helper()
-	p, err := h.Start(Command{Name: filepath.Base(dir), Args: []string{path, "run", "--config", filepath.Join(dir, "q.yaml")}})
+	p, err := h.Start(Command{
+		Name: filepath.Base(dir),
+		Args: []string{path, "run", "--config", filepath.Join(dir, "q.yaml")},
+	})
 	must(t, err)
 	err = p.Wait(5 * time.Second)
 	var exit *exec.ExitError

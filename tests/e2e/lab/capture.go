@@ -38,7 +38,9 @@ func (h *Host) Capture(filter []bpf.RawInstruction, onFrame func(frame []byte, a
 	c := &Capture{host: h, onFrame: onFrame, done: make(chan struct{})}
 	err := h.Do(func() (err error) {
 		// Only ETH_P_ALL sockets receive outgoing frames.
-		c.conn, err = packet.Listen(h.ifi, packet.Raw, unix.ETH_P_ALL, &packet.Config{Filter: slices.Concat(outgoingFilter, filter)})
+		c.conn, err = packet.Listen(h.ifi, packet.Raw, unix.ETH_P_ALL, &packet.Config{
+			Filter: slices.Concat(outgoingFilter, filter),
+		})
 		return err
 	})
 	if err != nil {
@@ -58,7 +60,11 @@ var acceptAllFilter = []bpf.RawInstruction{{Op: 0x06, K: 1 << 16}}
 
 // outgoingFilter is prepended to a filter to drop incoming frames. It loads the packet type and
 // rejects the frame unless the type is PACKET_OUTGOING (4).
-var outgoingFilter = []bpf.RawInstruction{{Op: 0x20, K: 0xffff_f004}, {Op: 0x15, Jt: 1, K: unix.PACKET_OUTGOING}, {Op: 0x06}}
+var outgoingFilter = []bpf.RawInstruction{
+	{Op: 0x20, K: 0xffff_f004},
+	{Op: 0x15, Jt: 1, K: unix.PACKET_OUTGOING},
+	{Op: 0x06},
+}
 
 func (c *Capture) readLoop() { c.setErr(c.receiver.forEach(c.onFrame)) }
 

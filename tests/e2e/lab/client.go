@@ -36,7 +36,8 @@ func (h *Host) ServeEcho() error {
 	}
 	p4 := ipv4.NewPacketConn(c4)
 	p6 := ipv6.NewPacketConn(c6)
-	if err := errors.Join(p4.SetControlMessage(ipv4.FlagDst, true), p6.SetControlMessage(ipv6.FlagDst, true)); err != nil {
+	if err := errors.Join(p4.SetControlMessage(ipv4.FlagDst, true),
+		p6.SetControlMessage(ipv6.FlagDst, true)); err != nil {
 		return errors.Join(fmt.Errorf("serve echo on %s: %w", h.Name, err), c4.Close(), c6.Close())
 	}
 	var wg sync.WaitGroup
@@ -98,8 +99,9 @@ type Client struct {
 // host's neighbour cache up to date.
 func (h *Host) StartClient(target netip.Addr, period time.Duration) (*Client, error) {
 	c := &Client{
-		host: h, cancel: make(chan struct{}),
-		trace: Trace{Observer: h.Name, Target: target, Period: period},
+		host:   h,
+		cancel: make(chan struct{}),
+		trace:  Trace{Observer: h.Name, Target: target, Period: period},
 	}
 	network := "udp4"
 	if target.Is6() {

@@ -160,9 +160,14 @@ func (c *Cluster) makeNode(name string, i int) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{
-		Name: name, Host: h, binary: c.opt.Binary, privateMounts: c.opt.PrivateMounts, nice: c.opt.Nice,
-		Config: filepath.Join(c.Lab.dir, name+".yaml"), Socket: filepath.Join(c.Lab.dir, name+".sock"),
-		Data: filepath.Join(c.Lab.dir, name),
+		Name:          name,
+		Host:          h,
+		binary:        c.opt.Binary,
+		privateMounts: c.opt.PrivateMounts,
+		nice:          c.opt.Nice,
+		Config:        filepath.Join(c.Lab.dir, name+".yaml"),
+		Socket:        filepath.Join(c.Lab.dir, name+".sock"),
+		Data:          filepath.Join(c.Lab.dir, name),
 	}
 	if c.opt.Disks {
 		// CleanUpStale recognises disks by this prefix.
@@ -382,7 +387,8 @@ func (c *Cluster) checkHealthy(ctx context.Context) error {
 			return fmt.Errorf("%s is owner, and in the last %v %v answered for %s", owner.Name, stable, got, tr.Target)
 		}
 		if gap := Outage(tr.Replies, from, now); gap.Length() > stable/2+LongestProbeGap(tr, from, now).Length() {
-			return fmt.Errorf("%s left %s unanswered for %v in the last %v", owner.Name, tr.Target, gap.Length(), stable)
+			return fmt.Errorf("%s left %s unanswered for %v in the last %v",
+				owner.Name, tr.Target, gap.Length(), stable)
 		}
 	}
 	return nil

@@ -106,7 +106,12 @@ func (c arpCodec) request(id int) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode ARP request: %w", err)
 	}
-	f := ethernet.Frame{Destination: ethernet.Broadcast, Source: from[:], EtherType: ethernet.EtherTypeARP, Payload: body}
+	f := ethernet.Frame{
+		Destination: ethernet.Broadcast,
+		Source:      from[:],
+		EtherType:   ethernet.EtherTypeARP,
+		Payload:     body,
+	}
 	return f.MarshalBinary()
 }
 
@@ -189,7 +194,9 @@ func (c ndpCodec) request(id int) ([]byte, error) {
 	// group.
 	f := ethernet.Frame{
 		Destination: net.HardwareAddr{0x33, 0x33, group[12], group[13], group[14], group[15]},
-		Source:      from[:], EtherType: ethernet.EtherTypeIPv6, Payload: append(ip, icmp...),
+		Source:      from[:],
+		EtherType:   ethernet.EtherTypeIPv6,
+		Payload:     append(ip, icmp...),
 	}
 	return f.MarshalBinary()
 }

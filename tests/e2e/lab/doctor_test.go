@@ -42,7 +42,8 @@ type clinic struct {
 func (c *clinic) examine(t *testing.T, args ...string) doctor.Report {
 	t.Helper()
 	begun := Now()
-	code, out := call(t, c.owner.Host, append([]string{c.opt.Binary, "doctor", "--json", "--time", "2s", "--socket", c.owner.Socket}, args...)...)
+	code, out := call(t, c.owner.Host,
+		append([]string{c.opt.Binary, "doctor", "--json", "--time", "2s", "--socket", c.owner.Socket}, args...)...)
 	var r doctor.Report
 	if err := json.Unmarshal([]byte(out), &r); err != nil {
 		t.Fatalf("exit %d: %v: %s", code, err, out)
@@ -71,7 +72,8 @@ func (c *clinic) filter(h *Host, d Direction, rules ...string) (undo func() erro
 	c.chains++
 	chain := fmt.Sprintf("doctor%d", c.chains)
 	var script strings.Builder
-	fmt.Fprintf(&script, "add chain netdev lab %s { type filter hook %s device %q priority 0; policy accept; }\n", chain, d.hook(), h.port)
+	fmt.Fprintf(&script, "add chain netdev lab %s { type filter hook %s device %q priority 0; policy accept; }\n",
+		chain, d.hook(), h.port)
 	for _, r := range rules {
 		fmt.Fprintf(&script, "add rule netdev lab %s %s drop\n", chain, r)
 	}
@@ -117,29 +119,64 @@ var lesions = []lesion{
 	{name: "TCP blocked one way", id: "tcp", nodes: between(one, other), plant: func(c *clinic) (func() error, error) {
 		return c.filter(c.other.Host, Inbound, fmt.Sprintf("ip saddr %s tcp dport 7950", c.one.Host.IPv4))
 	}},
-	{name: "a switch port with a smaller MTU", id: "mtu", nodes: between(one, owner), plant: func(c *clinic) (func() error, error) {
-		set := func(mtu string) error {
-			return run("ip", "-n", c.Lab.bridge.name, "link", "set", c.one.Host.port, "mtu", mtu)
-		}
-		return func() error { return set("1500") }, set("1000")
-	}},
-	{name: "multicast not delivered", id: "multicast", nodes: between(owner, other), plant: func(c *clinic) (func() error, error) {
-		return c.filter(c.other.Host, Inbound, "ether daddr 01:00:5e:00:00:12", "ether daddr 33:33:00:00:00:12")
-	}},
-	{name: "protocol 112 filtered", id: "protocol-112", nodes: between(owner, other), plant: func(c *clinic) (func() error, error) {
-		return c.filter(c.other.Host, Inbound, "ip protocol 112")
-	}},
-	{name: "frames to everybody lost", id: "lan", nodes: between(one, other), plant: func(c *clinic) (func() error, error) {
-		return c.filter(c.other.Host, Inbound, fmt.Sprintf("ether saddr %s ether daddr ff:ff:ff:ff:ff:ff", c.one.Host.MAC))
-	}},
-	{name: "another source address dropped", id: "forged-mac", nodes: between(one, owner), plant: func(c *clinic) (func() error, error) {
-		return c.filter(c.one.Host, Outbound, fmt.Sprintf("ether saddr != %s", c.one.Host.MAC))
-	}},
-	{name: "gratuitous ARP ignored", id: "garp", nodes: between(owner, other), plant: func(c *clinic) (func() error, error) {
-		return sysctl(c.other.Host, "ipv4", "drop_gratuitous_arp", "1")
-	}},
-	{name: "ARP not answered", id: "arp-ignore", nodes: func(c *clinic) []string { return []string{c.other.Name + ">"} },
-		plant: func(c *clinic) (func() error, error) { return sysctl(c.other.Host, "ipv4", "arp_ignore", "8") }},
+	{
+		name:  "a switch port with a smaller MTU",
+		id:    "mtu",
+		nodes: between(one, owner),
+		plant: func(c *clinic) (func() error, error) {
+			set := func(mtu string) error {
+				return run("ip", "-n", c.Lab.bridge.name, "link", "set", c.one.Host.port, "mtu", mtu)
+			}
+			return func() error { return set("1500") }, set("1000")
+		},
+	},
+	{
+		name:  "multicast not delivered",
+		id:    "multicast",
+		nodes: between(owner, other),
+		plant: func(c *clinic) (func() error, error) {
+			return c.filter(c.other.Host, Inbound, "ether daddr 01:00:5e:00:00:12", "ether daddr 33:33:00:00:00:12")
+		},
+	},
+	{
+		name:  "protocol 112 filtered",
+		id:    "protocol-112",
+		nodes: between(owner, other),
+		plant: func(c *clinic) (func() error, error) {
+			return c.filter(c.other.Host, Inbound, "ip protocol 112")
+		},
+	},
+	{
+		name:  "frames to everybody lost",
+		id:    "lan",
+		nodes: between(one, other),
+		plant: func(c *clinic) (func() error, error) {
+			return c.filter(c.other.Host, Inbound,
+				fmt.Sprintf("ether saddr %s ether daddr ff:ff:ff:ff:ff:ff", c.one.Host.MAC))
+		},
+	},
+	{
+		name:  "another source address dropped",
+		id:    "forged-mac",
+		nodes: between(one, owner),
+		plant: func(c *clinic) (func() error, error) {
+			return c.filter(c.one.Host, Outbound, fmt.Sprintf("ether saddr != %s", c.one.Host.MAC))
+		},
+	},
+	{
+		name:  "gratuitous ARP ignored",
+		id:    "garp",
+		nodes: between(owner, other),
+		plant: func(c *clinic) (func() error, error) {
+			return sysctl(c.other.Host, "ipv4", "drop_gratuitous_arp", "1")
+		},
+	},
+	{
+		name:  "ARP not answered",
+		id:    "arp-ignore",
+		nodes: func(c *clinic) []string { return []string{c.other.Name + ">"} },
+		plant: func(c *clinic) (func() error, error) { return sysctl(c.other.Host, "ipv4", "arp_ignore", "8") },
+	},
 	{name: "the address on another host", id: "duplicate-address", plant: func(c *clinic) (func() error, error) {
 		address := func(what string) error {
 			return run("ip", "-n", c.Client.host.Namespace(), "addr", what, sideVIP.String()+"/32", "dev", "eth0")
@@ -147,8 +184,13 @@ var lesions = []lesion{
 		return func() error { return address("del") }, address("add")
 	}},
 	{name: "the router id on another router", id: "vrid-collision", plant: func(c *clinic) (func() error, error) {
-		return forgeAdverts(c.Client.host, vrrpcompat.Advert{Version: vrrpcompat.V3, VRID: VRID, Priority: 1, Interval: 10,
-			Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.240")}})
+		return forgeAdverts(c.Client.host, vrrpcompat.Advert{
+			Version:   vrrpcompat.V3,
+			VRID:      VRID,
+			Priority:  1,
+			Interval:  10,
+			Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.240")},
+		})
 	}},
 	{name: "a node stopped", id: "node-silent", nodes: func(c *clinic) []string { return []string{c.other.Name + ">"} },
 		with: []string{"tcp"}, plant: func(c *clinic) (func() error, error) {
@@ -177,7 +219,8 @@ func forgeAdverts(h *Host, a vrrpcompat.Advert) (undo func() error, err error) {
 			return err
 		}
 		return errors.Join(unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_TTL, 255),
-			unix.SetsockoptIPMreqn(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_IF, &unix.IPMreqn{Ifindex: int32(h.ifi.Index)}))
+			unix.SetsockoptIPMreqn(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_IF,
+				&unix.IPMreqn{Ifindex: int32(h.ifi.Index)}))
 	})
 	stop := make(chan struct{})
 	stopped := make(chan error, 1)
@@ -215,7 +258,9 @@ func TestDoctor(t *testing.T) {
 	}
 	must(t, c.WaitHealthy(t.Context(), eventually.Slack))
 	until(t, "every node could take over again", eventually.Slack, func() bool {
-		return !slices.ContainsFunc(fullStatus(t, c.owner).Members, func(m nodestatus.MemberStatus) bool { return len(m.Ineligible) > 0 })
+		return !slices.ContainsFunc(fullStatus(t, c.owner).Members, func(m nodestatus.MemberStatus) bool {
+			return len(m.Ineligible) > 0
+		})
 	})
 	eventually.Passes(t, c.nothing)
 	onlyOwnerHolds(t, c.Cluster)
@@ -226,7 +271,8 @@ func TestDoctor(t *testing.T) {
 	}
 	for _, n := range c.Nodes {
 		_, out := call(t, n.Host, "ip", "neigh")
-		for _, test := range []string{"192.0.2.", "198.51.100.", "203.0.113.", "3fff:", net.HardwareAddr(doctor.PlaceholderMAC()).String()} {
+		for _, test := range []string{"192.0.2.", "198.51.100.", "203.0.113.", "3fff:",
+			net.HardwareAddr(doctor.PlaceholderMAC()).String()} {
 			if strings.Contains(out, test) {
 				t.Errorf("left on %s:\n%s", n.Name, out)
 			}
@@ -245,8 +291,13 @@ func (c *clinic) assignRoles(t *testing.T) {
 }
 
 func doctorCluster(t *testing.T) *Cluster {
-	opt := ClusterOptions{ProbeInterval: slowProbes, IPv6: true, Disks: hasDisks(t),
-		ExtraGroups: fmt.Sprintf("%s:\n  addresses: [%s/24]\n  interface: eth0\n  vmac: true\n  vrrp: {id: %d, interval: 3s}\n", sideGroup, sideVIP, sideVRID)}
+	opt := ClusterOptions{
+		ProbeInterval: slowProbes,
+		IPv6:          true,
+		Disks:         hasDisks(t),
+		ExtraGroups: fmt.Sprintf("%s:\n  addresses: [%s/24]\n  interface: eth0\n  vmac: true\n  vrrp: {id: %d, interval: 3s}\n",
+			sideGroup, sideVIP, sideVRID),
+	}
 	return formedCluster(t, opt)
 }
 
@@ -256,7 +307,8 @@ func busy(f doctor.Finding) bool { return f.Severity <= doctor.Note || f.ID == "
 func (c *clinic) nothing(t *testing.T, retry eventually.RetryFunc) {
 	t.Helper()
 	r := c.examine(t)
-	for tries := 0; tries < 2 && grave(r) != nil && !slices.ContainsFunc(r.Findings, func(f doctor.Finding) bool { return !busy(f) }); tries++ {
+	for tries := 0; tries < 2 && grave(r) != nil &&
+		!slices.ContainsFunc(r.Findings, func(f doctor.Finding) bool { return !busy(f) }); tries++ {
 		eventually.RecordRetry(t, "the doctor finds a healthy cluster slow: %q", grave(r))
 		r = c.examine(t)
 	}
@@ -268,7 +320,8 @@ func (c *clinic) nothing(t *testing.T, retry eventually.RetryFunc) {
 			retry("not looked at on %s: %s", f.Node, f.Message)
 		}
 	}
-	if !slices.ContainsFunc(r.Findings, func(f doctor.Finding) bool { return f.ID == "memory-lock" && f.Severity == doctor.OK }) {
+	if !slices.ContainsFunc(r.Findings,
+		func(f doctor.Finding) bool { return f.ID == "memory-lock" && f.Severity == doctor.OK }) {
 		retry("no finding says that the daemons are locked in memory")
 	}
 	for _, n := range r.Nodes {
@@ -327,7 +380,8 @@ func (c *clinic) down(t *testing.T) {
 	if code != 1 || !hasAll(out, "only this host was inspected", "BROKEN  daemon", "fence", "tcx", "disk", "eth0") {
 		t.Errorf("exit %d:\n%s", code, out)
 	}
-	code, out = call(t, c.owner.Host, c.opt.Binary, "doctor", "--socket", c.owner.Socket, "--node", c.other.Name, "--time", "2s")
+	code, out = call(t, c.owner.Host, c.opt.Binary, "doctor", "--socket", c.owner.Socket, "--node", c.other.Name,
+		"--time", "2s")
 	if code != 1 || !hasAll(out, "BROKEN  node-silent", c.other.Name, "2 of 3 nodes responded", "fix:") {
 		t.Errorf("exit %d:\n%s", code, out)
 	}

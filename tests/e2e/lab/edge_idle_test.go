@@ -21,7 +21,12 @@ func TestEdgeIdle(t *testing.T) {
 	// With a short lease, three such nodes on one busy machine pass the groups round, and take the
 	// processors from all other tests.
 	const lease = 2 * time.Second
-	c := formedCluster(t, ClusterOptions{ProbeInterval: slowProbes, ExtraGroups: idleGroups(249), Lease: lease, AdvertInterval: lease})
+	c := formedCluster(t, ClusterOptions{
+		ProbeInterval:  slowProbes,
+		ExtraGroups:    idleGroups(249),
+		Lease:          lease,
+		AdvertInterval: lease,
+	})
 	served := func(when string, from Instant, asked *Node) {
 		t.Helper()
 		until(t, "every group is served "+when, eventually.Slack, func() bool {

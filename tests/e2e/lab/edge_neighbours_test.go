@@ -36,7 +36,10 @@ func keepNeighbourEntries(t *testing.T, h *Host) {
 func TestEdgeNeighbours(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	c := newCluster(t, ClusterOptions{IPv6: true, ExtraGroups: "taken: {addresses: [10.0.0.201/24, \"2001:db8::201/64\"], interface: eth0}\n"})
+	c := newCluster(t, ClusterOptions{
+		IPv6:        true,
+		ExtraGroups: "taken: {addresses: [10.0.0.201/24, \"2001:db8::201/64\"], interface: eth0}\n",
+	})
 	filter(t, c.Client.host, deaf)
 	clients := []*Client{c.Client, need(c.Client.host.StartClient(VIP6.Addr(), DefaultPeriod))(t)}
 	printer := addHost(t, c.Lab, "printer", 20)
@@ -60,11 +63,14 @@ func TestEdgeNeighbours(t *testing.T) {
 		}
 	}
 	until(t, "a node says who has the addresses", 20*time.Second, taken(func(v StatusVIP) bool {
-		return v.State == "fault" && hasAll(v.Problem, "::201", printer.MAC.String()) || hasAll(v.Problem, "10.0.0.201", printer.MAC.String())
+		return v.State == "fault" && hasAll(v.Problem, "::201", printer.MAC.String()) ||
+			hasAll(v.Problem, "10.0.0.201", printer.MAC.String())
 	}))
 
 	next := c.OtherNode(ownerOf(t, c))
-	until(t, "the next owner knows the neighbours", 15*time.Second, func() bool { return status(t, next).Neighbours >= 4 }) // two of the judge and two of the client
+	until(t, "the next owner knows the neighbours", 15*time.Second, func() bool {
+		return status(t, next).Neighbours >= 4
+	}) // two of the judge and two of the client
 	keepNeighbourEntries(t, c.Client.host)
 	must(t, c.Move(t.Context(), next, next))
 	for _, client := range clients {
@@ -93,10 +99,12 @@ func TestEdgeNeighbours(t *testing.T) {
 		})
 	})
 	for _, n := range c.Nodes {
-		if there := ip(t, n.Host, "addr", "show", "dev", "eth0"); hasAll(there, "10.0.0.201/") || hasAll(there, "::201/") {
+		if there := ip(t, n.Host, "addr", "show", "dev", "eth0"); hasAll(there, "10.0.0.201/") ||
+			hasAll(there, "::201/") {
 			t.Errorf("%s holds what another host has:\n%s", n.Name, there)
 		}
 	}
 	addresses("del")
-	until(t, "the addresses are held that nobody else has any more", eventually.Slack, taken(func(v StatusVIP) bool { return v.State == "active" }))
+	until(t, "the addresses are held that nobody else has any more", eventually.Slack,
+		taken(func(v StatusVIP) bool { return v.State == "active" }))
 }

@@ -68,21 +68,26 @@ func restartOwner(t *testing.T, c *Cluster, lease time.Duration) {
 		t.Errorf("%s was ready %v after the kill, and has kept nothing", owner.Name, took.Round(time.Millisecond))
 		return
 	}
-	until(t, "the lease is asked for", 2*lease, func() bool { return Now() > from.Add(lease) && groupOf(t, owner).State == "active" })
+	until(t, "the lease is asked for", 2*lease, func() bool {
+		return Now() > from.Add(lease) && groupOf(t, owner).State == "active"
+	})
 	must(t, c.WaitHealthy(t.Context(), eventually.Slack))
 	v := need(c.Judge(from.Add(-20*DefaultPeriod), Now()))(t)
-	t.Logf("kept %v after the kill; the client got nothing for %v", took.Round(time.Millisecond), v.ClientOutage.Round(time.Millisecond))
+	t.Logf("kept %v after the kill; the client got nothing for %v",
+		took.Round(time.Millisecond), v.ClientOutage.Round(time.Millisecond))
 	for _, p := range append(c.Probes4[:1:1], c.Probes6...) {
 		tr := p.Trace()
 		// The replies to the last requests may still be on their way.
 		for _, lost := range lostRequests(tr, v.From, v.To.Add(-c.opt.StablePeriod)) {
 			if lost.Length() > 2*DefaultPeriod {
-				t.Errorf("requests for %s got no reply for %v during the restart, want no outage", tr.Target, lost.Length())
+				t.Errorf("requests for %s got no reply for %v during the restart, want no outage",
+					tr.Target, lost.Length())
 			}
 		}
 	}
 	if now := groupOf(t, owner); !slices.Equal(v.Owners, []string{owner.Host.Name}) || now.Epoch != epoch {
-		t.Errorf("answered by %v; owner %s by epoch %d, want %s by %d: it was moved", v.Owners, now.Owner, now.Epoch, owner.Name, epoch)
+		t.Errorf("answered by %v; owner %s by epoch %d, want %s by %d: it was moved",
+			v.Owners, now.Owner, now.Epoch, owner.Name, epoch)
 	}
 }
 

@@ -189,14 +189,17 @@ func TestEdgeAddress(t *testing.T) {
 		time.Sleep(300 * time.Millisecond) // news of an address within a moment of the takeover may be old
 		var quickest time.Duration
 		for _, vip := range []netip.Prefix{VIP4, VIP6, VIP4, VIP6, VIP4} {
-			was := absence(t, owner.Host, vip.Addr(), func() { ip(t, owner.Host, "addr", "del", vip.String(), "dev", "eth0") })
+			was := absence(t, owner.Host, vip.Addr(), func() {
+				ip(t, owner.Host, "addr", "del", vip.String(), "dev", "eth0")
+			})
 			t.Logf("%s was gone for %v", vip, was.Round(10*time.Microsecond))
 			if quickest == 0 || was < quickest {
 				quickest = was
 			}
 		}
 		if quickest > 200*time.Millisecond {
-			t.Errorf("the fastest of five repairs took %v; want a repair at once, and not by the periodic check", quickest)
+			t.Errorf("the fastest of five repairs took %v; want a repair at once, and not by the periodic check",
+				quickest)
 		}
 	})
 	t.Run("connections", func(t *testing.T) {
@@ -234,12 +237,16 @@ func TestEdgeAddress(t *testing.T) {
 		owner := edgeOwner(t, c)
 		broken := c.OtherNode(owner)
 		ip(t, broken.Host, "route", "add", "192.0.2.0/24", "via", "10.0.0.250") // the same, of somebody else
-		if _, err := runCLI(t.Context(), c.opt.Binary, "move", edge, broken.Name, "--socket", owner.Socket); err != nil {
+		if _, err := runCLI(t.Context(), c.opt.Binary, "move", edge, broken.Name, "--socket",
+			owner.Socket); err != nil {
 			t.Logf("the move: %v", err)
 		}
 		logged(t, broken, 5*time.Second, "group=edge", "192.0.2.0/24")
 		next := edgeOwner(t, c)
-		until(t, "another node has "+edge, 10*time.Second, func() bool { next = edgeOwner(t, c); return next != broken })
+		until(t, "another node has "+edge, 10*time.Second, func() bool {
+			next = edgeOwner(t, c)
+			return next != broken
+		})
 		if have := edgeThings(t, broken.Host); len(have) > 0 {
 			t.Errorf("%s failed to install a route, but has %v of the group", broken.Name, have)
 		}

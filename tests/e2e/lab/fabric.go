@@ -50,13 +50,23 @@ func (l *Lab) NewFabric(binary string, extraBGP ...string) (*Fabric, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := errors.Join(h.Do(enableForwarding), run("ip", "-n", h.ns.name, "link", "set", "lo", "up")); err != nil {
+		if err := errors.Join(h.Do(enableForwarding),
+			run("ip", "-n", h.ns.name, "link", "set", "lo", "up")); err != nil {
 			return nil, err
 		}
 		hosts[name] = h
 	}
 	f.Clients = []*Host{hosts["client"], hosts["inside1"], hosts["inside2"]}
-	for _, c := range [][2]string{{"leaf1", "n1"}, {"leaf2", "n2"}, {"leaf2", "n3"}, {"spine", "leaf1"}, {"spine", "leaf2"}, {"spine", "client"}, {"leaf2", "inside2"}, {"leaf1", "inside1"}} {
+	for _, c := range [][2]string{
+		{"leaf1", "n1"},
+		{"leaf2", "n2"},
+		{"leaf2", "n3"},
+		{"spine", "leaf1"},
+		{"spine", "leaf2"},
+		{"spine", "client"},
+		{"leaf2", "inside2"},
+		{"leaf1", "inside1"},
+	} {
 		if err := f.connect(linkEnd{hosts[c[0]], c[1]}, linkEnd{hosts[c[1]], "eth0"}); err != nil {
 			return nil, err
 		}
@@ -92,8 +102,12 @@ func (l *Lab) NewFabric(binary string, extraBGP ...string) (*Fabric, error) {
 // routes.
 func enableForwarding() error {
 	for key, value := range map[string]string{
-		"ipv4/ip_forward": "1", "ipv6/conf/all/forwarding": "1", "ipv4/conf/all/rp_filter": "0", "ipv4/conf/default/rp_filter": "0",
-		"ipv4/fib_multipath_hash_policy": "1", "ipv6/fib_multipath_hash_policy": "1",
+		"ipv4/ip_forward":                "1",
+		"ipv6/conf/all/forwarding":       "1",
+		"ipv4/conf/all/rp_filter":        "0",
+		"ipv4/conf/default/rp_filter":    "0",
+		"ipv4/fib_multipath_hash_policy": "1",
+		"ipv6/fib_multipath_hash_policy": "1",
 	} {
 		if err := os.WriteFile("/proc/sys/net/"+key, []byte(value), 0); err != nil {
 			return fmt.Errorf("set %s: %w", key, err)
@@ -118,16 +132,20 @@ func (f *Fabric) connect(upper, lower linkEnd) error {
 	v4, v6 := linkAddrs(f.numLinks)
 	up := upper.host.ns.name
 	low := lower.host.ns.name
-	steps := [][]string{{"link", "add", upper.device, "netns", up, "type", "veth", "peer", "name", lower.device, "netns", low}}
+	steps := [][]string{
+		{"link", "add", upper.device, "netns", up, "type", "veth", "peer", "name", lower.device, "netns", low},
+	}
 	for i, s := range []linkEnd{upper, lower} {
 		ns := s.host.ns.name
 		steps = append(steps, []string{"-n", ns, "addr", "add", v4[i].String() + "/30", "dev", s.device},
-			[]string{"-n", ns, "addr", "add", v6[i].String() + "/64", "dev", s.device, "nodad"}, []string{"-n", ns, "link", "set", s.device, "up"})
+			[]string{"-n", ns, "addr", "add", v6[i].String() + "/64", "dev", s.device, "nodad"},
+			[]string{"-n", ns, "link", "set", s.device, "up"})
 	}
 	if !strings.HasPrefix(lower.host.Name, "leaf") {
 		lower.host.IPv4 = v4[1]
 		lower.host.IPv6 = v6[1]
-		steps = append(steps, []string{"-n", low, "route", "add", "default", "via", v4[0].String()}, []string{"-n", low, "route", "add", "default", "via", v6[0].String()})
+		steps = append(steps, []string{"-n", low, "route", "add", "default", "via", v4[0].String()},
+			[]string{"-n", low, "route", "add", "default", "via", v6[0].String()})
 	}
 	for _, s := range steps {
 		if err := run("ip", s...); err != nil {
@@ -142,7 +160,8 @@ func (f *Fabric) connect(upper, lower linkEnd) error {
 
 func bgpConfig(as int, neighbours map[int]int, extra []string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "router bgp %d\n no bgp ebgp-requires-policy\n no bgp default ipv4-unicast\n bgp bestpath as-path multipath-relax\n timers bgp 3 9\n", as)
+	fmt.Fprintf(&b, "router bgp %d\n no bgp ebgp-requires-policy\n no bgp default ipv4-unicast\n bgp bestpath as-path multipath-relax\n timers bgp 3 9\n",
+		as)
 	for _, line := range extra {
 		fmt.Fprintf(&b, " %s\n", line)
 	}
@@ -160,7 +179,8 @@ func bgpConfig(as int, neighbours map[int]int, extra []string) string {
 		}
 	}
 	for i, name := range []string{"ipv4", "ipv6"} {
-		fmt.Fprintf(&b, " address-family %s unicast\n  redistribute connected\n  maximum-paths 8\n%s exit-address-family\n", name, family[i])
+		fmt.Fprintf(&b, " address-family %s unicast\n  redistribute connected\n  maximum-paths 8\n%s exit-address-family\n",
+			name, family[i])
 	}
 	return b.String()
 }
@@ -179,11 +199,20 @@ func (f *Fabric) makeNodes(l *Lab, binary string, hosts map[string]*Host) error 
 		h := hosts[name]
 		v4, v6 := linkAddrs(i + 1)
 		base := filepath.Join(l.dir, "fabric-"+name)
-		n := &Node{Name: name, Host: h, Config: base + ".yaml", Socket: base + ".sock", Data: base + ".data", binary: binary, nice: PackagedNice}
+		n := &Node{
+			Name:   name,
+			Host:   h,
+			Config: base + ".yaml",
+			Socket: base + ".sock",
+			Data:   base + ".data",
+			binary: binary,
+			nice:   PackagedNice,
+		}
 		config := fmt.Sprintf("cluster: fabric\nnode: %s\naddress: %s\npeers: [%s]\nkey_file: %s\ndata_dir: %s\nsocket: %s\n"+
 			// The priority of n1 makes the group move from one leaf to the other.
 			"bgp: {as: 65500, neighbors: [%s, \"%s\"]}\nvips:\n  %s: {addresses: [%s/32, \"%s/128\"], announce: bgp, placement: priority, priority: {n1: 200}}\n",
-			name, peers[i], strings.Join(peers, ", "), key, n.Data, n.Socket, v4[0], v6[0], Group, RoutedVIP4, RoutedVIP6)
+			name, peers[i], strings.Join(peers, ", "), key, n.Data, n.Socket, v4[0], v6[0], Group, RoutedVIP4,
+			RoutedVIP6)
 		if err := errors.Join(os.WriteFile(n.Config, []byte(config), 0o644), h.ServeEcho()); err != nil {
 			return err
 		}
@@ -273,7 +302,8 @@ func (f *Fabric) CheckHealthy(ctx context.Context) (current Ownership, err error
 		}
 		g, _ := s.Group()
 		if g.Owner != current.Owner.Name || current.Epoch != 0 && g.Epoch != current.Epoch {
-			return current, fmt.Errorf("%s answers, and %s says that %s is owner in epoch %d", current.Owner.Name, n.Name, g.Owner, g.Epoch)
+			return current, fmt.Errorf("%s answers, and %s says that %s is owner in epoch %d",
+				current.Owner.Name, n.Name, g.Owner, g.Epoch)
 		}
 		current.Epoch = g.Epoch
 	}

@@ -63,7 +63,8 @@ func failOverOnFabric(t *testing.T, retry eventually.RetryFunc) {
 	}
 	must(t, f.Leaves[1].Start())
 	if after := well(t, f); before.Owner != f.Nodes[1] || after != before {
-		retry("%s was owner in epoch %d, and %s is in epoch %d", before.Owner.Name, before.Epoch, after.Owner.Name, after.Epoch)
+		retry("%s was owner in epoch %d, and %s is in epoch %d",
+			before.Owner.Name, before.Epoch, after.Owner.Name, after.Epoch)
 	}
 }
 
@@ -119,12 +120,15 @@ func restartLeaf(t *testing.T, retry eventually.RetryFunc) {
 		must(t, owner.Move(t.Context(), first))
 	}
 	before := well(t, f)
-	bgpd := leaf.Processes[slices.IndexFunc(leaf.Processes, func(p *Process) bool { return strings.HasSuffix(p.Name, "bgpd") })]
+	bgpd := leaf.Processes[slices.IndexFunc(leaf.Processes, func(p *Process) bool {
+		return strings.HasSuffix(p.Name, "bgpd")
+	})]
 	must(t, bgpd.Kill())
 	pause(10 * time.Second) // the hold time is 9 s, and FRR waits for two minutes
 	bgpd = need(leaf.StartDaemon("bgpd"))(t)
 	if after := well(t, f); after != before || before.Owner != first {
-		retry("%s was owner in epoch %d, and %s is in epoch %d", before.Owner.Name, before.Epoch, after.Owner.Name, after.Epoch)
+		retry("%s was owner in epoch %d, and %s is in epoch %d",
+			before.Owner.Name, before.Epoch, after.Owner.Name, after.Epoch)
 		return
 	}
 	must(t, bgpd.Kill())
@@ -175,7 +179,9 @@ func TestFabricDoctor(t *testing.T) {
 			want = append(want, "path "+n.Name)
 		}
 	}
-	until(t, "the doctor sees that the path is shorter", eventually.Slack, func() bool { return slices.Equal(found(), want) })
+	until(t, "the doctor sees that the path is shorter", eventually.Slack, func() bool {
+		return slices.Equal(found(), want)
+	})
 }
 
 // well waits until all is well.

@@ -208,7 +208,8 @@ func (c *Cluster) ArrangeOwner(ctx context.Context, ownerIsLeader bool) error {
 			}
 		}
 	}
-	return fmt.Errorf("after %d moves leader and owner are still not arranged (owner leads: want %v)", tries, ownerIsLeader)
+	return fmt.Errorf("after %d moves leader and owner are still not arranged (owner leads: want %v)",
+		tries, ownerIsLeader)
 }
 
 // RunFault waits until the cluster is healthy, injects f into its target, undoes it, waits for
@@ -270,7 +271,8 @@ func (c *Cluster) selectTarget(ctx context.Context, f Fault, res *FaultResult) (
 		return nil, err
 	}
 	owner, leader, err := c.waitForAgreement(ctx)
-	for err == nil && (f.Target == TargetLeader && owner == leader || f.Target == TargetOwnerLeader && owner != leader) {
+	for err == nil && (f.Target == TargetLeader && owner == leader ||
+		f.Target == TargetOwnerLeader && owner != leader) {
 		if err = c.ArrangeOwner(ctx, f.Target == TargetOwnerLeader); err == nil {
 			owner, leader, err = c.waitForAgreement(ctx)
 		}

@@ -99,7 +99,9 @@ func TestKillAll(t *testing.T) {
 	wg.Wait()
 	killed := Now()
 	until(t, "the address is gone from every host", gone, func() bool {
-		return !slices.ContainsFunc(c.Nodes, func(n *Node) bool { return holds(t, n, VIP4.Addr()) || holds(t, n, VIP6.Addr()) })
+		return !slices.ContainsFunc(c.Nodes, func(n *Node) bool {
+			return holds(t, n, VIP4.Addr()) || holds(t, n, VIP6.Addr())
+		})
 	})
 	t.Logf("the address was gone %v after the daemons", Now().Sub(killed))
 

@@ -35,7 +35,12 @@ func (c *Cluster) RunFrozenKeepalived(ctx context.Context, duration time.Duratio
 		if err := errors.Join(h.ServeEcho(), c.startWatch(h)); err != nil {
 			return res, err
 		}
-		p, err := h.StartKeepalived(KeepalivedOptions{Priority: 150 - 50*i, VRID: VRID, Interval: PairAdvertInterval, VIPs: c.vips()})
+		p, err := h.StartKeepalived(KeepalivedOptions{
+			Priority: 150 - 50*i,
+			VRID:     VRID,
+			Interval: PairAdvertInterval,
+			VIPs:     c.vips(),
+		})
 		if err != nil {
 			return res, err
 		}

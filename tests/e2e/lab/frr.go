@@ -61,7 +61,8 @@ func (h *Host) NewFRR() (*FRR, error) {
 		}
 		h.lab.addFinalizer(func() error { return os.RemoveAll(dir) })
 	}
-	return f, errors.Join(f.writeConfig("vtysh", ""), f.writeConfig("zebra", ""), f.writeConfig("vrrpd", ""), h.Do(restrictARP))
+	return f, errors.Join(f.writeConfig("vtysh", ""), f.writeConfig("zebra", ""), f.writeConfig("vrrpd", ""),
+		h.Do(restrictARP))
 }
 
 // writeConfig writes the configuration file that a daemon reads at startup.
@@ -81,7 +82,8 @@ func (h *Host) NewBGP(config string) (*FRR, error) {
 	}
 	f.daemons = []string{"zebra", "staticd", "bgpd"}
 	// As recommended in docs/bgp.md.
-	return f, errors.Join(f.writeConfig("bgpd", config), f.writeConfig("staticd", ""), f.writeConfig("zebra", "zebra work-queue 0\n"))
+	return f, errors.Join(f.writeConfig("bgpd", config), f.writeConfig("staticd", ""),
+		f.writeConfig("zebra", "zebra work-queue 0\n"))
 }
 
 // restrictARP makes each interface reply to ARP only for its own addresses. This is needed because
@@ -112,13 +114,20 @@ func (f *FRR) Start() error {
 // StartDaemon starts the named daemon and waits until it accepts vtysh connections.
 func (f *FRR) StartDaemon(name string) (*Process, error) {
 	// A killed daemon leaves a stale PID file.
-	if err := os.Remove(filepath.Join(frrRunDir, f.pathspace, name+".pid")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(filepath.Join(frrRunDir, f.pathspace, name+".pid")); err != nil &&
+		!errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	// FRR daemons change their user ID, which clears the parent-death signal. Run each in a PID
 	// namespace, so that it dies with the namespace's init process, which keeps the signal.
-	p, err := f.Host.Start(Command{Name: name, Nice: PackagedNice, Args: []string{"unshare", "--pid", "--fork", "--kill-child",
-		"sh", "-c", "\"$@\"; exit", "sh", filepath.Join(frrDaemonDir, name), "-N", f.pathspace, "--log", "stdout", "-f", filepath.Join(frrConfigDir, f.pathspace, name+".conf")}})
+	p, err := f.Host.Start(Command{
+		Name: name,
+		Nice: PackagedNice,
+		Args: []string{"unshare", "--pid", "--fork", "--kill-child",
+			"sh", "-c", "\"$@\"; exit", "sh", filepath.Join(frrDaemonDir, name), "-N", f.pathspace, "--log", "stdout",
+			"-f",
+			filepath.Join(frrConfigDir, f.pathspace, name+".conf")},
+	})
 	if err != nil {
 		return nil, err
 	}

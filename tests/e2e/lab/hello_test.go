@@ -15,9 +15,13 @@ import (
 // nodes hear each other by the first.
 func clientsCluster(t *testing.T, keys string) (c *Cluster, client *Client) {
 	t.Helper()
-	c = newCluster(t, ClusterOptions{ProbeInterval: slowProbes, ExtraGroups: "edge: {addresses: [" + edgeVIP.String() + "], interface: eth1, " + keys + "}\n"})
+	c = newCluster(t, ClusterOptions{
+		ProbeInterval: slowProbes,
+		ExtraGroups:   "edge: {addresses: [" + edgeVIP.String() + "], interface: eth1, " + keys + "}\n",
+	})
 	br := c.Lab.bridge.name
-	must(t, run("ip", "-n", br, "link", "add", "clients", "type", "bridge", "stp_state", "0", "forward_delay", "0", "mcast_snooping", "0"))
+	must(t, run("ip", "-n", br, "link", "add", "clients", "type", "bridge", "stp_state", "0", "forward_delay", "0",
+		"mcast_snooping", "0"))
 	must(t, run("ip", "-n", br, "link", "set", "clients", "up"))
 	outside := addHost(t, c.Lab, "outside", 40)
 	plug := func(h *Host) {

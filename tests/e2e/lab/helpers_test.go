@@ -144,7 +144,9 @@ func noPanic(t *testing.T, p *Process) {
 // logged waits until a node's log has all the words.
 func logged(t *testing.T, n *Node, limit time.Duration, words ...string) {
 	t.Helper()
-	until(t, n.Name+" logs "+strings.Join(words, ", "), limit, func() bool { return hasAll(output(t, n.proc), words...) })
+	until(t, n.Name+" logs "+strings.Join(words, ", "), limit, func() bool {
+		return hasAll(output(t, n.proc), words...)
+	})
 }
 
 func hasAll(text string, words ...string) bool {

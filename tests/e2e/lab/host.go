@@ -92,7 +92,8 @@ func (l *Lab) addHost(name string, n int, virtio bool) (*Host, error) {
 // addDetachedHost creates a host whose only interface is lo. Closing the lab removes the host.
 func (l *Lab) addDetachedHost(name string) (*Host, error) {
 	if !hostNamePattern.MatchString(name) {
-		return nil, fmt.Errorf("host name %q: want a lower-case letter, then at most 12 lower-case letters or digits", name)
+		return nil, fmt.Errorf("host name %q: want a lower-case letter, then at most 12 lower-case letters or digits",
+			name)
 	}
 	ns, err := newNetns(l.id + "-" + name)
 	if err != nil {
@@ -125,7 +126,8 @@ func (h *Host) attachToBridge(virtio bool) error {
 	}
 	err := h.lab.bridge.do(func() error {
 		if virtio {
-			return errors.Join(netlink.LinkSetMaster(namedLink(h.port), namedLink("br0")), netlink.LinkSetUp(namedLink(h.port)))
+			return errors.Join(netlink.LinkSetMaster(namedLink(h.port), namedLink("br0")),
+				netlink.LinkSetUp(namedLink(h.port)))
 		}
 		cable := netlink.NewVeth(netlink.LinkAttrs{Name: h.port, Flags: net.FlagUp, TxQLen: -1})
 		cable.PeerName = "eth0"
@@ -140,7 +142,8 @@ func (h *Host) attachToBridge(virtio bool) error {
 			return err
 		}
 		eth0 := namedLink("eth0")
-		err = errors.Join(h.nl.LinkSetUp(namedLink("lo")), h.nl.AddrAdd(eth0, lanAddr(h.IPv4)), h.nl.AddrAdd(eth0, lanAddr(h.IPv6)), h.nl.LinkSetUp(eth0))
+		err = errors.Join(h.nl.LinkSetUp(namedLink("lo")), h.nl.AddrAdd(eth0, lanAddr(h.IPv4)),
+			h.nl.AddrAdd(eth0, lanAddr(h.IPv6)), h.nl.LinkSetUp(eth0))
 		if err != nil {
 			return err
 		}

@@ -42,7 +42,8 @@ func testHostile(t *testing.T, retry eventually.RetryFunc) {
 	frames := record()
 	now := status(t, dead)
 	v := need(c.Judge(from, Now()))(t)
-	t.Logf("%s refused %v and %v; nobody answered for %v; %d datagrams were heard", dead.Name, now.Refused, now.Foreign, v.Outage, len(frames))
+	t.Logf("%s refused %v and %v; nobody answered for %v; %d datagrams were heard",
+		dead.Name, now.Refused, now.Foreign, v.Outage, len(frames))
 	if g, _ := now.Group(); g.Epoch != epoch || v.Outage > hiccup {
 		retry("the group was moved to %s; nobody answered for %v", g.Owner, v.Outage)
 	}
@@ -82,7 +83,8 @@ func testHostile(t *testing.T, retry eventually.RetryFunc) {
 // makes the system calls itself: on a busy machine Go's sockets take so long that the first
 // connections are over before there are many.
 func talkNonsense(t *testing.T, from, to *Host) {
-	words := []string{"", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", "SSH-2.0-x\r\n", string(make([]byte, 5000))}
+	words := []string{"", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",
+		"SSH-2.0-x\r\n", string(make([]byte, 5000))}
 	runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
 	if err := enterNetns(from.ns.name); err != nil {
 		t.Error(err)
@@ -109,7 +111,8 @@ func recordDatagrams(t *testing.T, c *Cluster) (end func() [][]byte) {
 	for _, n := range c.Nodes {
 		taps = append(taps, need(n.Host.Capture(nil, func(f []byte, _ Instant) {
 			const udp = etherHeader + 20
-			if len(f) < udp+8 || binary.BigEndian.Uint16(f[12:]) != unix.ETH_P_IP || f[etherHeader+9] != unix.IPPROTO_UDP ||
+			if len(f) < udp+8 || binary.BigEndian.Uint16(f[12:]) != unix.ETH_P_IP ||
+				f[etherHeader+9] != unix.IPPROTO_UDP ||
 				binary.BigEndian.Uint16(f[udp+2:]) != clusterPort {
 				return
 			}
@@ -119,7 +122,11 @@ func recordDatagrams(t *testing.T, c *Cluster) (end func() [][]byte) {
 		}))(t))
 	}
 	return func() [][]byte {
-		until(t, "the nodes have said 50 things", 0, func() bool { mu.Lock(); defer mu.Unlock(); return len(frames) >= 50 })
+		until(t, "the nodes have said 50 things", 0, func() bool {
+			mu.Lock()
+			defer mu.Unlock()
+			return len(frames) >= 50
+		})
 		for _, tap := range taps {
 			tap.Close()
 		}

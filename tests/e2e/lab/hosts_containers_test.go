@@ -59,13 +59,17 @@ func testHostsContainers(t *testing.T, retry eventually.RetryFunc) {
 	})
 	busy := pull(owner)
 	must(t, runtime.Wait())
-	until(t, "every device has the fence", 30*time.Second, func() bool { return len(fenced(t, owner.Host)) == containersLeft+3 })
+	until(t, "every device has the fence", 30*time.Second, func() bool {
+		return len(fenced(t, owner.Host)) == containersLeft+3
+	})
 
-	t.Logf("the cable of the owner comes out: another holds the group after %v, while containers start after %v", quiet, busy)
+	t.Logf("the cable of the owner comes out: another holds the group after %v, while containers start after %v",
+		quiet, busy)
 	if busy > 10*max(quiet, 250*time.Millisecond) { // with a look at every device for each new one it was some hundred times as long
 		retry("while containers start another holds the group after %v, else after %v", busy, quiet)
 	}
-	if said := output(t, owner.proc); strings.Contains(said, "without the fence") || strings.Count(said, "\n") > containers {
+	if said := output(t, owner.proc); strings.Contains(said, "without the fence") ||
+		strings.Count(said, "\n") > containers {
 		t.Errorf("%s let go of everything because devices came, or has logged much of them:\n%s", owner.Name, said)
 	}
 }

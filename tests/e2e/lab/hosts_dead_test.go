@@ -32,11 +32,14 @@ func TestHostsDeadDaemon(t *testing.T) {
 	rest := c.without(dead)
 	healthy(t, rest)
 	for _, vip := range c.vipAddrs() {
-		until(t, dead.Name+" reaches "+vip.String()+" at its new owner", backstop+fence.InboundDropPeriod+eventually.Slack, func() bool {
-			return servedBy(t, dead.Host, net.JoinHostPort(vip.String(), strconv.Itoa(EchoPort))) == ownerOf(t, rest).Host.Name
-		})
+		until(t, dead.Name+" reaches "+vip.String()+" at its new owner",
+			backstop+fence.InboundDropPeriod+eventually.Slack, func() bool {
+				return servedBy(t, dead.Host, net.JoinHostPort(vip.String(), strconv.Itoa(EchoPort))) == ownerOf(t,
+					rest).Host.Name
+			})
 	}
-	if _, out := call(t, dead.Host, dead.binary, "status", "--config", dead.Config); strings.Count(out, "yes") != len(c.vipAddrs()) {
+	if _, out := call(t, dead.Host, dead.binary, "status", "--config", dead.Config); strings.Count(out,
+		"yes") != len(c.vipAddrs()) {
 		t.Errorf("status when both are reached:\n%s", out)
 	}
 }

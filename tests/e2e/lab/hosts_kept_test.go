@@ -82,7 +82,11 @@ func (m keptMove) removeRoute() (undo func()) {
 func TestHostsKept(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	c := formedCluster(t, ClusterOptions{IPv6: true, Lease: DefaultLease, ExtraGroupKeys: "keep_connections: " + keepFor.String()})
+	c := formedCluster(t, ClusterOptions{
+		IPv6:           true,
+		Lease:          DefaultLease,
+		ExtraGroupKeys: "keep_connections: " + keepFor.String(),
+	})
 	for _, tt := range keptCases {
 		t.Run(tt.name, func(t *testing.T) {
 			must(t, repeatOnStall(t, c, func(w *stallWatch) error { return tt.run(t, c, w) }))
@@ -118,7 +122,8 @@ func (tt keptCase) run(t *testing.T, c *Cluster, w *stallWatch) error {
 		}
 	}
 	if tt.resets {
-		if err := w.until("all connections are reset", func() bool { return streams.NumFailed() == 2*perVIP }); err != nil {
+		if err := w.until("all connections are reset",
+			func() bool { return streams.NumFailed() == 2*perVIP }); err != nil {
 			return err
 		}
 		return w.until("the old host logs the reason", func() bool {
@@ -128,7 +133,9 @@ func (tt keptCase) run(t *testing.T, c *Cluster, w *stallWatch) error {
 	}
 	pause(3 * time.Second)
 	echoed := streams.BytesEchoed.Load()
-	until(t, "the connections continue", eventually.Slack, func() bool { return streams.BytesEchoed.Load() > echoed || streams.NumFailed() > 0 })
+	until(t, "the connections continue", eventually.Slack, func() bool {
+		return streams.BytesEchoed.Load() > echoed || streams.NumFailed() > 0
+	})
 	if err := streams.Close(); err != nil {
 		checkDeadline()
 		return fmt.Errorf("%d of %d connections broke: %.300v", len(streams.Errors), 2*perVIP, err)
@@ -145,7 +152,8 @@ func (m keptMove) moveWithLocalClients(c *Cluster, oldLog func() string) error {
 	}
 	defer func() { _ = local.Close() }()
 	must(m.t, m.old.Move(m.t.Context(), m.owner))
-	if err := m.stalls.until("the old host's own connections are reset", func() bool { return local.NumFailed() == 2 }); err != nil {
+	if err := m.stalls.until("the old host's own connections are reset",
+		func() bool { return local.NumFailed() == 2 }); err != nil {
 		return err
 	}
 	// A node that has just started or resumed has not exchanged hello frames yet.
@@ -179,7 +187,9 @@ func TestHostsKeptOnVirtio(t *testing.T) {
 	// At most 0.3 MB/s pass if the hypervisor drops large frames, so the wait then times out.
 	// BenchmarkKeptDownload in internal/host compares the speed with that of a direct transfer.
 	goal := streams.BytesEchoed.Load() + 100<<20
-	until(t, "100 MB have passed", time.Second, func() bool { return streams.BytesEchoed.Load() > goal || streams.NumFailed() > 0 })
+	until(t, "100 MB have passed", time.Second, func() bool {
+		return streams.BytesEchoed.Load() > goal || streams.NumFailed() > 0
+	})
 	if err := streams.Close(); err != nil {
 		t.Errorf("the transfer failed after the move: %v", err)
 	}

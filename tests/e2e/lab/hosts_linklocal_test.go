@@ -18,7 +18,8 @@ import (
 func plugLAN(t *testing.T, lan string, hosts ...*Host) {
 	t.Helper()
 	br := hosts[0].lab.bridge.name
-	must(t, run("ip", "-n", br, "link", "add", lan, "type", "bridge", "stp_state", "0", "forward_delay", "0", "mcast_snooping", "0"))
+	must(t, run("ip", "-n", br, "link", "add", lan, "type", "bridge", "stp_state", "0", "forward_delay", "0",
+		"mcast_snooping", "0"))
 	must(t, run("ip", "-n", br, "link", "set", lan, "up"))
 	for _, h := range hosts {
 		port := lan + "-" + h.Name
@@ -116,7 +117,8 @@ func TestHostsGatewayOfManyLANs(t *testing.T) {
 	must(t, c.Node(owner).Process().Kill())
 	served("after the owner was killed", func(now string) bool { return now != owner })
 	for _, n := range c.Nodes {
-		if _, out := call(t, n.Host, "ip", "-6", "addr", "show", "dev", "docker0"); !strings.Contains(out, "fe80::1/64") {
+		if _, out := call(t, n.Host, "ip", "-6", "addr", "show", "dev", "docker0"); !strings.Contains(out,
+			"fe80::1/64") {
 			t.Errorf("%s has lost the address that somebody else had put on docker0:\n%s", n.Name, out)
 		}
 	}
@@ -137,7 +139,8 @@ func TestHostsGatewayByVRRP(t *testing.T) {
 	for i, n := range c.Nodes {
 		text := fmt.Sprintf("{election: vrrp, node: %s, socket: %s, vips: {", n.Name, n.Socket)
 		for _, lan := range lans {
-			text += fmt.Sprintf("%s: {addresses: [\"fe80::1/64\"], interface: %[1]s, vrrp: {id: 51, priority: %d, interval: 100ms}}, ", lan, 200-50*i)
+			text += fmt.Sprintf("%s: {addresses: [\"fe80::1/64\"], interface: %[1]s, vrrp: {id: 51, priority: %d, interval: 100ms}}, ",
+				lan, 200-50*i)
 		}
 		must(t, os.WriteFile(n.Config, []byte(text+"}}"), 0o644))
 		must(t, n.Start())
@@ -146,7 +149,9 @@ func TestHostsGatewayByVRRP(t *testing.T) {
 		t.Helper()
 		for i, lan := range lans {
 			mac := strings.Fields(ip(t, by[i].Host, "-br", "link", "show", lan))[2]
-			until(t, by[i].Name+" serves "+lan+" "+when, eventually.Slack, func() bool { return gateway(t, client, lan) == mac })
+			until(t, by[i].Name+" serves "+lan+" "+when, eventually.Slack, func() bool {
+				return gateway(t, client, lan) == mac
+			})
 		}
 	}
 	best := c.Nodes[0]

@@ -31,13 +31,15 @@ func asRealServer(t *testing.T, h *Host) {
 // there, in seconds.
 func onLoopback(t *testing.T, h *Host, lifetime string) {
 	t.Helper()
-	must(t, run("ip", "-n", h.Namespace(), "addr", "replace", VIP4.Addr().String()+"/32", "dev", "lo", "valid_lft", lifetime, "preferred_lft", lifetime))
+	must(t, run("ip", "-n", h.Namespace(), "addr", "replace", VIP4.Addr().String()+"/32", "dev", "lo", "valid_lft",
+		lifetime, "preferred_lft", lifetime))
 }
 
 // balance has a balancer send what is for the virtual address to one node.
 func balance(t *testing.T, balancer *Host, n *Node) {
 	t.Helper()
-	must(t, run("ip", "-n", balancer.Namespace(), "neigh", "replace", VIP4.Addr().String(), "lladdr", n.Host.MAC.String(), "dev", "eth0", "nud", "permanent"))
+	must(t, run("ip", "-n", balancer.Namespace(), "neigh", "replace", VIP4.Addr().String(), "lladdr",
+		n.Host.MAC.String(), "dev", "eth0", "nud", "permanent"))
 }
 
 // TestHostsRealServer also configures the VIP on every host's loopback interface, as on a real
@@ -50,7 +52,8 @@ func TestHostsRealServer(t *testing.T) {
 	c := newCluster(t, ClusterOptions{})
 	for _, n := range c.Nodes {
 		must(t, run("ip", "-n", n.Host.Namespace(), "addr", "add", VIP4.Addr().String()+"/32", "dev", "lo"))
-		if code, out := call(t, n.Host, n.binary, "check", n.Config); code != 1 || !hasAll(out, "add "+Group+" to speaks_for", "arp_ignore=1") {
+		if code, out := call(t, n.Host, n.binary, "check", n.Config); code != 1 ||
+			!hasAll(out, "add "+Group+" to speaks_for", "arp_ignore=1") {
 			t.Errorf("check with everything as it is by default: exit code %d\n%s", code, out)
 		}
 		edit(t, n, "vips:", "speaks_for: ["+Group+"]\nvips:")
@@ -67,7 +70,9 @@ func TestHostsRealServer(t *testing.T) {
 		t.Helper()
 		for _, n := range c.Nodes {
 			balance(t, balancer, n)
-			until(t, n.Name+" serves as a real server", eventually.Slack, func() bool { return servedBy(t, balancer, service) == n.Host.Name })
+			until(t, n.Name+" serves as a real server", eventually.Slack, func() bool {
+				return servedBy(t, balancer, service) == n.Host.Name
+			})
 		}
 	}
 	serve()
@@ -112,7 +117,9 @@ func TestHostsRealServerUpgrade(t *testing.T) {
 		balance(t, balancer, n)
 		client := need(balancer.StartClient(VIP4.Addr(), 20*time.Millisecond))(t)
 		defer client.Close()
-		until(t, n.Name+" serves as a real server", eventually.Slack, func() bool { return len(client.Trace().Replies) > 0 })
+		until(t, n.Name+" serves as a real server", eventually.Slack, func() bool {
+			return len(client.Trace().Replies) > 0
+		})
 		must(t, n.proc.Stop(20*time.Second))
 		n.binary = binary
 		if binary == old { // which does not start beside an address without a lifetime
@@ -122,7 +129,8 @@ func TestHostsRealServerUpgrade(t *testing.T) {
 		healthy(t, c)
 		onLoopback(t, n.Host, "forever")
 		until(t, "its host is looked at", eventually.Slack, func() bool {
-			return binary == old || hasAll(statusText(t, n), "serves web from its loopback interface", "speaks_for: [web]")
+			return binary == old || hasAll(statusText(t, n), "serves web from its loopback interface",
+				"speaks_for: [web]")
 		})
 		client.Close()
 		answers := client.Trace().Replies
@@ -145,7 +153,8 @@ func TestHostsRealServerUpgrade(t *testing.T) {
 		if ownerOf(t, c) == n { // after a stall of the previous owner
 			must(t, c.Move(t.Context(), n, c.OtherNode(n)))
 		}
-		return strings.Contains(statusText(t, n), "arp_ignore=1") && servedBy(t, balancer, net.JoinHostPort(VIP4.Addr().String(), strconv.Itoa(EchoPort))) != n.Host.Name
+		return strings.Contains(statusText(t, n), "arp_ignore=1") &&
+			servedBy(t, balancer, net.JoinHostPort(VIP4.Addr().String(), strconv.Itoa(EchoPort))) != n.Host.Name
 	})
 	judgeWhole(t, c)
 }

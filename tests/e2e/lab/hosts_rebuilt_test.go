@@ -26,10 +26,14 @@ type change struct {
 func TestHostsRebuilt(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes, ExtraGroups: "edge: {addresses: [10.9.0.200/24, {address: 10.9.0.201/24, interface: lan}, {address: \"2001:db8::200/64\", interface: lan}]}\n"})
+	c := newCluster(t, ClusterOptions{
+		ProbeInterval: slowProbes,
+		ExtraGroups:   "edge: {addresses: [10.9.0.200/24, {address: 10.9.0.201/24, interface: lan}, {address: \"2001:db8::200/64\", interface: lan}]}\n",
+	})
 	br := c.Lab.bridge.name
 	for _, lan := range []string{"clients", "elsewhere"} {
-		must(t, run("ip", "-n", br, "link", "add", lan, "type", "bridge", "stp_state", "0", "forward_delay", "0", "mcast_snooping", "0"))
+		must(t, run("ip", "-n", br, "link", "add", lan, "type", "bridge", "stp_state", "0", "forward_delay", "0",
+			"mcast_snooping", "0"))
 		must(t, run("ip", "-n", br, "link", "set", lan, "up"))
 	}
 	for _, n := range c.Nodes {
@@ -116,7 +120,8 @@ func bridged(t *testing.T) []change {
 	return []change{
 		{"the card becomes a port of a bridge", func(h *Host) {
 			mac := strings.Fields(ip(t, h, "-br", "link", "show", "eth1"))[2]
-			ip(t, h, "link", "add", "br-ex", "address", mac, "type", "bridge", "forward_delay", "0", "mcast_snooping", "0")
+			ip(t, h, "link", "add", "br-ex", "address", mac, "type", "bridge", "forward_delay", "0", "mcast_snooping",
+				"0")
 			ip(t, h, "link", "set", "br-ex", "up")
 			ip(t, h, "addr", "del", own(h, "10.9.0."), "dev", "eth1")
 			ip(t, h, "link", "set", "eth1", "master", "br-ex")
@@ -162,7 +167,9 @@ func reset(t *testing.T) []change {
 		}, "eth1"},
 		{"IPv6 is off for a moment", func(h *Host) {
 			for _, off := range []string{"1", "0"} {
-				must(t, h.Do(func() error { return os.WriteFile("/proc/sys/net/ipv6/conf/eth1/disable_ipv6", []byte(off), 0) }))
+				must(t, h.Do(func() error {
+					return os.WriteFile("/proc/sys/net/ipv6/conf/eth1/disable_ipv6", []byte(off), 0)
+				}))
 				pause(300 * time.Millisecond)
 			}
 		}, "eth1"},

@@ -71,21 +71,30 @@ var sabotages = []sabotage{
 		edit(t, n, VIP4.String()+", "+VIP6.String(), "10.0.0.201/24")
 		return func() { must(t, os.WriteFile(n.Config, whole, 0o644)) }
 	}},
-	{name: "port taken", says: "another process is using this port", spoil: func(t *testing.T, _ *Cluster, n *Node) func() {
-		var l net.Listener
-		must(t, n.Host.Do(func() (err error) {
-			l, err = net.Listen("tcp", n.Host.IPv4.String()+":7950")
-			return err
-		}))
-		return func() { must(t, l.Close()) }
-	}},
-	{name: "no BPF", only4: true, says: "the BPF fence is not available", spoil: func(t *testing.T, c *Cluster, n *Node) func() {
-		whole := n.binary
-		n.binary = filepath.Join(c.Lab.dir, "quorate-without-bpf")
-		script := "#!/bin/sh\nexec setpriv --bounding-set=-sys_admin,-bpf,-perfmon " + whole + " \"$@\"\n"
-		must(t, os.WriteFile(n.binary, []byte(script), 0o755))
-		return func() { n.binary = whole }
-	}},
+	{
+		name: "port taken",
+		says: "another process is using this port",
+		spoil: func(t *testing.T, _ *Cluster, n *Node) func() {
+			var l net.Listener
+			must(t, n.Host.Do(func() (err error) {
+				l, err = net.Listen("tcp", n.Host.IPv4.String()+":7950")
+				return err
+			}))
+			return func() { must(t, l.Close()) }
+		},
+	},
+	{
+		name:  "no BPF",
+		only4: true,
+		says:  "the BPF fence is not available",
+		spoil: func(t *testing.T, c *Cluster, n *Node) func() {
+			whole := n.binary
+			n.binary = filepath.Join(c.Lab.dir, "quorate-without-bpf")
+			script := "#!/bin/sh\nexec setpriv --bounding-set=-sys_admin,-bpf,-perfmon " + whole + " \"$@\"\n"
+			must(t, os.WriteFile(n.binary, []byte(script), 0o755))
+			return func() { n.binary = whole }
+		},
+	},
 	{name: "fence of another layout", says: "has an incompatible map layout", boots: true,
 		prepare: func(t *testing.T, c *Cluster, n *Node) {
 			must(t, n.proc.Stop(20*time.Second))
@@ -235,7 +244,10 @@ func (s sabotage) silent(t *testing.T, c *Cluster, n *Node, since Instant, when 
 	t.Helper()
 	begun := Now()
 	if runs {
-		until(t, when+": "+n.Name+" runs", 10*time.Second, func() bool { _, err := n.APIStatus(t.Context()); return err == nil })
+		until(t, when+": "+n.Name+" runs", 10*time.Second, func() bool {
+			_, err := n.APIStatus(t.Context())
+			return err == nil
+		})
 	} else {
 		until(t, when+": "+n.Name+" ends", 10*time.Second, func() bool { return !n.proc.Running() })
 	}
@@ -253,8 +265,10 @@ func (s sabotage) silent(t *testing.T, c *Cluster, n *Node, since Instant, when 
 	})
 	t.Logf("%s: named after %v", when, named.Sub(begun).Round(time.Millisecond))
 	for _, vip := range s.addresses() {
-		if out := ip(t, n.Host, "addr", "show", "to", vip.Addr().String()); !hasAll(out, vip.String(), "valid_lft forever") {
-			t.Errorf("%s: %v is not on the host any more as it was put there, so this proves nothing:\n%s", when, vip, out)
+		if out := ip(t, n.Host, "addr", "show", "to", vip.Addr().String()); !hasAll(out, vip.String(),
+			"valid_lft forever") {
+			t.Errorf("%s: %v is not on the host any more as it was put there, so this proves nothing:\n%s",
+				when, vip, out)
 		}
 	}
 	quietFrom(t, c, n.Host, since)
@@ -290,7 +304,9 @@ func (s sabotage) reboot(t *testing.T, n *Node) {
 	must(t, err)
 	defer func() { _ = ready.Close() }()
 	guard, err := n.Host.Start(Command{
-		Name: "guard", Args: []string{n.binary, "guard", "--for", "1m", "--config", n.Config}, Env: []string{"NOTIFY_SOCKET=" + path},
+		Name: "guard",
+		Args: []string{n.binary, "guard", "--for", "1m", "--config", n.Config},
+		Env:  []string{"NOTIFY_SOCKET=" + path},
 	})
 	must(t, err)
 	must(t, ready.SetReadDeadline(time.Now().Add(eventually.Slack)))

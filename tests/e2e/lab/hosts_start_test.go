@@ -29,10 +29,17 @@ six: {addresses: ["2001:db8::201/64"], interface: eth0}
 func TestHostsMissingPrerequisites(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	c := newCluster(t, ClusterOptions{ProbeInterval: slowProbes, ExtraGroups: needy, Checks: "checks:\n  gone: {command: [/nowhere/check], weight: 1}\n"})
+	c := newCluster(t, ClusterOptions{
+		ProbeInterval: slowProbes,
+		ExtraGroups:   needy,
+		Checks:        "checks:\n  gone: {command: [/nowhere/check], weight: 1}\n",
+	})
 	for _, n := range c.Nodes {
-		must(t, n.Host.Do(func() error { return os.WriteFile("/proc/sys/net/ipv6/conf/eth0/disable_ipv6", []byte("1"), 0) }))
-		if code, out := call(t, n.Host, n.binary, "check", n.Config); code != 1 || !hasAll(out, "card1", "the daemon can still start") {
+		must(t, n.Host.Do(func() error {
+			return os.WriteFile("/proc/sys/net/ipv6/conf/eth0/disable_ipv6", []byte("1"), 0)
+		}))
+		if code, out := call(t, n.Host, n.binary, "check", n.Config); code != 1 ||
+			!hasAll(out, "card1", "the daemon can still start") {
 			t.Errorf("check: exit code %d, %s", code, out)
 		}
 		must(t, n.Start())

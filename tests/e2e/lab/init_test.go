@@ -34,7 +34,9 @@ func TestInit(t *testing.T) {
 	root := func(h *Host) string { return filepath.Join(l.Dir(), h.Name) }
 	on := func(h *Host, args ...string) (string, error) {
 		cmd := exec.Command("unshare", append([]string{"--mount", "sh", "-ec",
-			`for d in etc run var/lib var/log; do mkdir -p "$0/$d"; mount --bind "$0/$d" "/$d"; done; cd /etc; exec "$@"`, root(h), binary}, args...)...)
+			`for d in etc run var/lib var/log; do mkdir -p "$0/$d"; mount --bind "$0/$d" "/$d"; done; cd /etc; exec "$@"`,
+			root(h), binary},
+			args...)...)
 		var out strings.Builder
 		cmd.Stdout = &out
 		cmd.Stderr = &out
@@ -54,19 +56,22 @@ func TestInit(t *testing.T) {
 		}
 	})
 	// Its default route is in a network that the others are not in, as with many virtual machines.
-	for _, args := range []string{"link add nat type veth peer name outside", "address add 10.0.2.15/24 dev nat", "link set outside up", "link set nat up",
+	for _, args := range []string{"link add nat type veth peer name outside", "address add 10.0.2.15/24 dev nat",
+		"link set outside up", "link set nat up",
 		"route add default via 10.0.2.2"} {
 		must(t, hosts[0].Do(exec.Command("ip", strings.Fields(args)...).Run))
 	}
 	// A wrong answer is taken back: after that the host is as it was.
-	if out, err := on(hosts[0], "init", "--node", "wrong", "--vip", VIP4.Addr().String(), "--peers", hosts[1].IPv4.String()+",10.9.9.9"); err != nil {
+	if out, err := on(hosts[0], "init", "--node", "wrong", "--vip", VIP4.Addr().String(), "--peers",
+		hosts[1].IPv4.String()+",10.9.9.9"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	if out, err := on(hosts[0], "init", "--undo"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	for i, args := range [][]string{
-		{"--node", "n1", "--vip", VIP4.Addr().String(), "--peers", hosts[1].IPv4.String() + "," + hosts[2].IPv4.String()},
+		{"--node", "n1", "--vip", VIP4.Addr().String(), "--peers",
+			hosts[1].IPv4.String() + "," + hosts[2].IPv4.String()},
 		{"--invite", "--config", "quorate/quorate.yaml"},
 	} {
 		out, err := on(hosts[0], append([]string{"init"}, args...)...)
@@ -88,7 +93,8 @@ func TestInit(t *testing.T) {
 			return err == nil && json.Unmarshal([]byte(out), &st) == nil && st.Verdict == "ok" && len(st.Members) == 3
 		})
 	}
-	if out, err := on(hosts[0], "init", "--undo"); err == nil || !strings.Contains(out, "is in cluster prod with other nodes") {
+	if out, err := on(hosts[0], "init", "--undo"); err == nil ||
+		!strings.Contains(out, "is in cluster prod with other nodes") {
 		t.Errorf("--undo in a cluster that serves: %v\n%s", err, out)
 	}
 	until(t, "--invite says that there is nobody to join", eventually.Slack, func() bool { // a node that stood still is missed for a moment
@@ -96,7 +102,9 @@ func TestInit(t *testing.T) {
 		return err != nil && strings.Contains(out, "have already joined")
 	})
 	until(t, "one host has the address", eventually.Slack, func() bool {
-		have := slices.DeleteFunc(slices.Clone(hosts), func(h *Host) bool { return !holds(t, &Node{Host: h}, VIP4.Addr()) })
+		have := slices.DeleteFunc(slices.Clone(hosts), func(h *Host) bool {
+			return !holds(t, &Node{Host: h}, VIP4.Addr())
+		})
 		return len(have) == 1 // a stalled owner keeps its fenced address until it resumes
 	})
 }

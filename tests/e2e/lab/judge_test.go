@@ -149,7 +149,8 @@ func TestRequestLog_match(t *testing.T) {
 }
 
 func TestCreatorPID(t *testing.T) {
-	for name, want := range map[string]int{"qlab-123-1-n1": 123, "qlab-x-1": 0, "other-1-2": 0, "qlab-7": 0, "qlab--3-x": 0} {
+	for name, want := range map[string]int{"qlab-123-1-n1": 123, "qlab-x-1": 0, "other-1-2": 0, "qlab-7": 0,
+		"qlab--3-x": 0} {
 		if got, ok := creatorPID(name); ok != (want != 0) || ok && got != want {
 			t.Errorf("maker(%q) = %d, %v; want %d", name, got, ok, want)
 		}

@@ -114,6 +114,7 @@ func (k KeepalivedOptions) write(b *strings.Builder) {
 %s
 	}
 }
-`, k.VRID, family.name, state, k.VRID, k.Priority, k.Interval.Seconds(), track, strings.Join(vips[:listed], "\n"), strings.Join(vips[listed:], "\n"))
+`, k.VRID, family.name, state, k.VRID, k.Priority, k.Interval.Seconds(), track, strings.Join(vips[:listed], "\n"),
+			strings.Join(vips[listed:], "\n"))
 	}
 }

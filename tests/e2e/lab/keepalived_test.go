@@ -90,7 +90,8 @@ func (k *keepalivedPair) verdict(t *testing.T, row string, from Instant) (two, o
 	two = TotalLength(Overlaps([]Trace{tr}))
 	outage = Outage(tr.Replies, from, to).Length()
 	t.Logf("keepalived, %s: outage %v, client outage %v, two owners %v, %d announcements, longest time without a question %v",
-		row, outage, Outage(k.client.Trace().Replies, from, to).Length(), two, len(tr.Announcements), LongestProbeGap(tr, from, to).Length())
+		row, outage, Outage(k.client.Trace().Replies, from, to).Length(), two, len(tr.Announcements),
+		LongestProbeGap(tr, from, to).Length())
 	return two, outage
 }
 
@@ -118,7 +119,8 @@ func TestJudge_seesKeepalivedSplitBrain(t *testing.T) {
 		thawed := Now()
 		until(t, "k1 alone answers in the end", 5*time.Second, func() bool {
 			now := Now()
-			return now.Sub(thawed) > time.Second && slices.Equal(Owners(k.probe.TraceBetween(now.Add(-time.Second), now).Replies, 0, now), []string{"k1"})
+			return now.Sub(thawed) > time.Second &&
+				slices.Equal(Owners(k.probe.TraceBetween(now.Add(-time.Second), now).Replies, 0, now), []string{"k1"})
 		})
 		k.verdict(t, "frozen and thawed", from)
 	})

@@ -48,7 +48,8 @@ func TestKeys(t *testing.T) {
 	// A rotation must fail while a node is down, because that node would be locked out. The next
 	// rotation completes the interrupted one.
 	must(t, third.proc.Stop(20*time.Second))
-	order(t, c, owner, 1, []string{third.Name, "run `quorate keys rotate` again"}, "keys", "rotate", "--socket", owner.Socket)
+	order(t, c, owner, 1, []string{third.Name, "run `quorate keys rotate` again"}, "keys", "rotate", "--socket",
+		owner.Socket)
 	must(t, third.Start())
 	healthy(t, c)
 	restartWithKey(third, append(read(owner), old...))

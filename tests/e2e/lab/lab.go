@@ -133,7 +133,10 @@ func makeBridge(opt Options) error {
 	for _, path := range filters {
 		_ = os.WriteFile(path, []byte("0"), 0) // only an optimisation
 	}
-	return netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0", Flags: net.FlagUp, TxQLen: -1}, MulticastSnooping: &opt.MulticastSnooping})
+	return netlink.LinkAdd(&netlink.Bridge{
+		LinkAttrs:         netlink.LinkAttrs{Name: "br0", Flags: net.FlagUp, TxQLen: -1},
+		MulticastSnooping: &opt.MulticastSnooping,
+	})
 }
 
 // Dir returns the directory that holds the logs and configuration files.

@@ -108,7 +108,9 @@ func TestFaults_atPort(t *testing.T) {
 
 	must(t, a.SetLoss(50))
 	since := Now()
-	until(t, "200 questions", 10*time.Second, func() bool { return len(p4.Trace().Between(since, Now()).Requests) >= 200 })
+	until(t, "200 questions", 10*time.Second, func() bool {
+		return len(p4.Trace().Between(since, Now()).Requests) >= 200
+	})
 	// Requests and replies each get through half the time, so about 50 of 200 are answered.
 	last := p4.TraceBetween(since, Now()).Requests[199]
 	if got := len(p4.TraceBetween(since, last).Replies); got < 10 || got > 120 {
@@ -186,13 +188,16 @@ func TestJudge_seesDuplicateAddress(t *testing.T) {
 		must(t, run("ip", "-n", h.Namespace(), "addr", verb, vip6.String(), "dev", "eth0", "nodad"))
 	}
 	give(a, "replace")
-	until(t, "a answers", 5*time.Second, func() bool { return len(p4.Trace().Replies) > 20 && len(p6.Trace().Replies) > 20 })
+	until(t, "a answers", 5*time.Second, func() bool {
+		return len(p4.Trace().Replies) > 20 && len(p6.Trace().Replies) > 20
+	})
 	if got := Overlaps([]Trace{p4.Trace()}); len(got) != 0 {
 		t.Errorf("one owner: Overlaps = %v", got)
 	}
 	give(b, "replace")
 	until(t, "both probes have seen two owners for 150 ms", 5*time.Second, func() bool {
-		return min(TotalLength(Overlaps([]Trace{p4.Trace()})), TotalLength(Overlaps([]Trace{p6.Trace()}))) >= 150*time.Millisecond
+		return min(TotalLength(Overlaps([]Trace{p4.Trace()})),
+			TotalLength(Overlaps([]Trace{p6.Trace()}))) >= 150*time.Millisecond
 	})
 	give(a, "del")
 	for name, p := range map[string]*Probe{"ARP": p4, "NDP": p6} {
@@ -244,7 +249,11 @@ func TestStepWallClock(t *testing.T) {
 	tier.Long(t)
 	l := NewForTest(t)
 	self := need(os.Executable())(t)
-	p := need(addHost(t, l, "a", 1).Start(Command{Name: "time", Args: []string{self}, Env: []string{tellTime + "=1"}}))(t)
+	p := need(addHost(t, l, "a", 1).Start(Command{
+		Name: "time",
+		Args: []string{self},
+		Env:  []string{tellTime + "=1"},
+	}))(t)
 	told := func() (wall time.Time, monotonic Instant) {
 		lines := strings.Fields(output(t, p))
 		if len(lines) < 2 {
@@ -261,7 +270,12 @@ func TestStepWallClock(t *testing.T) {
 			t.Skip(err)
 		}
 		must(t, err)
-		want := map[time.Duration]time.Duration{0: 0, 40 * time.Hour: 40 * time.Hour, 10 * time.Hour: 50 * time.Hour, -50 * time.Hour: 0}[by]
+		want := map[time.Duration]time.Duration{
+			0:               0,
+			40 * time.Hour:  40 * time.Hour,
+			10 * time.Hour:  50 * time.Hour,
+			-50 * time.Hour: 0,
+		}[by]
 		until(t, "the process is "+want.String()+" ahead", 5*time.Second, func() bool {
 			wall, boot := told()
 			ahead := time.Until(wall)
@@ -297,7 +311,9 @@ func TestProcess(t *testing.T) {
 
 	// A family: the shell's child leaves the group, and is to be reached all the same.
 	p := need(a.Start(Command{Name: "family", Args: []string{"sh", "-c", "setsid sleep 1000 & sleep 1000 & wait"}}))(t)
-	until(t, "the family is complete", 5*time.Second, func() bool { return len(descendants(p.Pid())) == 2 && len(p.escapedDescendants()) == 1 })
+	until(t, "the family is complete", 5*time.Second, func() bool {
+		return len(descendants(p.Pid())) == 2 && len(p.escapedDescendants()) == 1
+	})
 	family := append(descendants(p.Pid()), p.Pid())
 	states := func() string {
 		var s strings.Builder

@@ -58,7 +58,9 @@ func TestSecondSignal(t *testing.T) {
 	logged(t, owner, lease, "stopping: handing groups over to other nodes")
 	seen := Now()
 	probe := c.Probes4[0]
-	until(t, "the probe has sent more requests", lease, func() bool { return len(probe.TraceBetween(seen, Now()).Requests) >= 5 })
+	until(t, "the probe has sent more requests", lease, func() bool {
+		return len(probe.TraceBetween(seen, Now()).Requests) >= 5
+	})
 	// Otherwise a stall has used up the rest of the lease.
 	if seen.Sub(frozen) < lease/2 && !answering(probe.Trace, seen) {
 		t.Errorf("the owner stopped serving the VIP although no node could take over")

@@ -55,7 +55,8 @@ func TestJoinAndWipe(t *testing.T) {
 	owner := ownerOf(t, rest)
 	before := groupOf(t, owner)
 	must(t, wiped.Start())
-	problem(t, wiped, 10*time.Second, "refused", fmt.Sprintf("the name %q belongs to instance", wiped.Name), "quorate remove "+wiped.Name)
+	problem(t, wiped, 10*time.Second, "refused", fmt.Sprintf("the name %q belongs to instance", wiped.Name),
+		"quorate remove "+wiped.Name)
 	logged(t, wiped, 5*time.Second, "step=refused", "belongs to instance")
 	pause(LongLease + time.Second) // long enough for a disturbed owner to lose the group
 	if s := status(t, wiped); s.State != "refused" || s.ClusterID != "" {

@@ -28,7 +28,11 @@ type MemoryCgroup struct {
 // NewMemoryCgroup creates a cgroup without a limit. Closing the lab removes it. The error wraps
 // [ErrNoMemoryCgroups] if the machine does not provide memory cgroups.
 func (l *Lab) NewMemoryCgroup(name string) (*MemoryCgroup, error) {
-	g := &MemoryCgroup{limitFile: "memory.limit_in_bytes", usageFile: "memory.usage_in_bytes", eventsFile: "memory.failcnt"}
+	g := &MemoryCgroup{
+		limitFile:  "memory.limit_in_bytes",
+		usageFile:  "memory.usage_in_bytes",
+		eventsFile: "memory.failcnt",
+	}
 	root := "/sys/fs/cgroup/memory"
 	if _, err := os.Stat(filepath.Join(root, g.limitFile)); err != nil {
 		root = "/sys/fs/cgroup"

@@ -35,8 +35,11 @@ func (n *Node) Start() error {
 		return fmt.Errorf("start %s: it runs already (pid %d)", n.Name, n.proc.Pid())
 	}
 	p, err := n.Host.Start(Command{
-		Name: "quorate", Args: []string{n.binary, "run", "--config", n.Config},
-		PrivateMounts: n.privateMounts, Memory: n.memory, Nice: n.nice,
+		Name:          "quorate",
+		Args:          []string{n.binary, "run", "--config", n.Config},
+		PrivateMounts: n.privateMounts,
+		Memory:        n.memory,
+		Nice:          n.nice,
 	})
 	if err != nil {
 		return err
@@ -127,7 +130,9 @@ func GetJSON(ctx context.Context, socket, path string, v any) error {
 	var d net.Dialer
 	client := http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
-		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return d.DialContext(ctx, "unix", socket) },
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return d.DialContext(ctx, "unix", socket)
+		},
 	}}
 	resp, err := client.Do(req)
 	if err != nil {
@@ -232,7 +237,8 @@ func runCLIOn(ctx context.Context, h *Host, binary string, args ...string) ([]by
 		err = cmd.Wait()
 	}
 	if err != nil {
-		err = fmt.Errorf("quorate %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(out.String()+stderr.String()))
+		err = fmt.Errorf("quorate %s: %w: %s",
+			strings.Join(args, " "), err, strings.TrimSpace(out.String()+stderr.String()))
 	}
 	return out.Bytes(), err
 }

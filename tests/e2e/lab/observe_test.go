@@ -27,7 +27,12 @@ func TestObserve(t *testing.T) {
 		t.Skip("no chromium here: apt-get install chromium")
 	}
 	// The test expects exactly one outage, so the lease must outlast a stall on a busy machine.
-	c := formedCluster(t, ClusterOptions{ProbeInterval: slowProbes, HTTP: true, Lease: 5 * time.Second, AdvertInterval: 5 * time.Second})
+	c := formedCluster(t, ClusterOptions{
+		ProbeInterval:  slowProbes,
+		HTTP:           true,
+		Lease:          5 * time.Second,
+		AdvertInterval: 5 * time.Second,
+	})
 	owner := ownerOf(t, c)
 	rest := c.without(owner)
 	address, end, err := rest.Nodes[0].ProxyHTTP()
@@ -51,8 +56,10 @@ func TestObserve(t *testing.T) {
 	must(t, b.WaitFor(fmt.Sprintf(`document.querySelector('#groups .chip').textContent == %q`, owner.Name), limit))
 
 	must(t, owner.Process().Kill())
-	must(t, b.WaitFor(fmt.Sprintf(`/node %s .* is unreachable/.test(document.querySelector('h1').innerText)`, owner.Name), limit))
-	must(t, b.WaitFor(`/owner-lost.*without an owner/s.test(document.querySelector('.event[aria-label*=owner-lost]')?.innerText)`, limit))
+	must(t, b.WaitFor(fmt.Sprintf(`/node %s .* is unreachable/.test(document.querySelector('h1').innerText)`,
+		owner.Name), limit))
+	must(t, b.WaitFor(`/owner-lost.*without an owner/s.test(document.querySelector('.event[aria-label*=owner-lost]')?.innerText)`,
+		limit))
 
 	var e api.Event
 	for _, one := range told(t, rest.Nodes[0], "--group", Group, "-n", "0").Events {
@@ -72,10 +79,12 @@ func TestObserve(t *testing.T) {
 
 	// The log has the same, once the leader and the new owner have both reported.
 	logged(t, heir, limit, "vip moved here", "from="+owner.Name)
-	line := regexp.MustCompile(`msg="vip moved here" .*from=` + owner.Name + ` .*`).FindString(output(t, heir.Process()))
+	line := regexp.MustCompile(`msg="vip moved here" .*from=` + owner.Name +
+		` .*`).FindString(output(t, heir.Process()))
 	at := regexp.MustCompile(` at=(\S+)`).FindStringSubmatch(line)
 	lasted := regexp.MustCompile(` outage=(\S+)`).FindStringSubmatch(line)
-	if at == nil || lasted == nil || !hasAll(line, "group="+Group, fmt.Sprintf("epoch=%d ", e.Index), "to="+e.To, "reason="+e.Reason) {
+	if at == nil || lasted == nil ||
+		!hasAll(line, "group="+Group, fmt.Sprintf("epoch=%d ", e.Index), "to="+e.To, "reason="+e.Reason) {
 		t.Fatalf("the log of %s has %q", heir.Name, line)
 	}
 	moment := need(time.Parse(time.RFC3339Nano, at[1]))(t)
@@ -94,7 +103,8 @@ func TestObserve(t *testing.T) {
 	shown := `document.querySelector('.event[aria-label*=owner-lost]').getAttribute('aria-label')`
 	must(t, b.WaitFor(fmt.Sprintf(`%s.includes(%q)`, shown, humanize.ShortDuration(ms)+" without an owner"), limit))
 	text := need(b.Eval(shown))(t)
-	if want := []string{e.At.Local().Format("15:04:05.000"), Group, owner.Name + " → " + e.To, e.Reason}; !hasAll(text, want...) {
+	if want := []string{e.At.Local().Format("15:04:05.000"), Group, owner.Name + " → " + e.To, e.Reason}; !hasAll(text,
+		want...) {
 		t.Errorf("the page has %q, want %q", text, want)
 	}
 	must(t, b.WaitFor(fmt.Sprintf(`document.querySelector('#groups .chip').textContent == %q`, e.To), limit))
@@ -102,8 +112,9 @@ func TestObserve(t *testing.T) {
 	fetch(t, heir, "/metrics") // a series of a counter begins with 0
 	code, scraped := fetch(t, heir, "/metrics")
 	sum := fmt.Sprintf("quorate_failover_outage_seconds_sum %v\n", outage.Seconds())
-	if code != http.StatusOK || !hasAll(scraped, "quorate_vip_active{vip=\""+Group+"\"} 1\n", "quorate_failover_outage_seconds_count 1\n",
-		`quorate_vip_transitions_total{reason="owner-lost",vip="`+Group+`"} 1`+"\n", sum) {
+	if code != http.StatusOK ||
+		!hasAll(scraped, "quorate_vip_active{vip=\""+Group+"\"} 1\n", "quorate_failover_outage_seconds_count 1\n",
+			`quorate_vip_transitions_total{reason="owner-lost",vip="`+Group+`"} 1`+"\n", sum) {
 		i := max(0, strings.Index(scraped, "quorate_failover_outage_seconds_sum"))
 		t.Errorf("%d; want %s the metrics have %.80s", code, sum, scraped[i:])
 	}

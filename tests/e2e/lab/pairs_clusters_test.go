@@ -57,7 +57,14 @@ func newTrial(t *testing.T, r row) *trial {
 	need(runCLI(t.Context(), c.binary, "keygen", "--out", c.dir+"/key"))(t)
 	for i := range 3 {
 		h := need(l.AddHost(fmt.Sprintf("n%d", i+1), i+1))(t)
-		n := &Node{Name: h.Name, Host: h, binary: c.binary, nice: PackagedNice, Config: c.dir + "/" + h.Name + ".yaml", Socket: c.dir + "/" + h.Name + ".sock"}
+		n := &Node{
+			Name:   h.Name,
+			Host:   h,
+			binary: c.binary,
+			nice:   PackagedNice,
+			Config: c.dir + "/" + h.Name + ".yaml",
+			Socket: c.dir + "/" + h.Name + ".sock",
+		}
 		c.nodes = append(c.nodes, n)
 	}
 	judge := need(l.AddHost("judge", 102))(t)
@@ -83,7 +90,10 @@ func (c *trial) startWitness(t *testing.T) (line string) {
 	h := c.nodes[2].Host
 	dir := filepath.Join(c.dir, "witness")
 	c.nodes = c.nodes[:2]
-	need(h.Start(Command{Name: "witness", Args: []string{c.binary, "witness", "--address", c.address(h), "--dir", dir}}))(t)
+	need(h.Start(Command{
+		Name: "witness",
+		Args: []string{c.binary, "witness", "--address", c.address(h), "--dir", dir},
+	}))(t)
 	eventually.True(t, "the witness has a line", 5*time.Second, func() bool {
 		out, err := runCLIOn(t.Context(), h, c.binary, "witness", "--token", "--dir", dir)
 		line = strings.TrimSpace(string(out))
@@ -115,7 +125,8 @@ func (c *trial) config(n *Node, witness string) string {
 	for _, p := range c.nodes {
 		peers = append(peers, fmt.Sprintf("%q", c.address(p.Host)))
 	}
-	lines := []string{"cluster: pairs", "node: " + n.Name, fmt.Sprintf("address: %q", c.address(n.Host)), "peers: [" + strings.Join(peers, ", ") + "]",
+	lines := []string{"cluster: pairs", "node: " + n.Name, fmt.Sprintf("address: %q", c.address(n.Host)),
+		"peers: [" + strings.Join(peers, ", ") + "]",
 		"key_file: " + c.dir + "/key", "data_dir: " + c.dir + "/" + n.Name, "socket: " + n.Socket}
 	if c.row["fence"] == "lifetime" {
 		lines = append(lines, "fence: lifetime", "lease: 3s")
@@ -149,22 +160,32 @@ func (c *trial) document() string {
 			}
 			addrs = append(addrs, fmt.Sprintf("%q", a))
 			routes = append(routes, fmt.Sprintf("{to: %q, interface: eth0, table: %d}", to, firstTable+i))
-			rules = append(rules, fmt.Sprintf("{from: %q, table: %d}", netip.PrefixFrom(a.Addr(), a.Addr().BitLen()), firstTable+i))
+			rules = append(rules, fmt.Sprintf("{from: %q, table: %d}",
+				netip.PrefixFrom(a.Addr(), a.Addr().BitLen()), firstTable+i))
 		}
 		fmt.Fprintf(&b, "    addresses: [%s]\n", strings.Join(addrs, ", "))
 		if c.row["routes and rules"] == "both" {
-			fmt.Fprintf(&b, "    routes: [%s]\n    rules: [%s]\n", strings.Join(routes, ", "), strings.Join(rules, ", "))
+			fmt.Fprintf(&b, "    routes: [%s]\n    rules: [%s]\n",
+				strings.Join(routes, ", "), strings.Join(rules, ", "))
 		}
-		b.WriteString(map[string]string{"leader": "", "spread": "    placement: spread\n    preempt: true\n",
-			"priority": "    placement: priority\n    priority: {n1: 150, n2: 100}\n    preempt: true\n"}[c.row["placement"]])
+		b.WriteString(map[string]string{
+			"leader":   "",
+			"spread":   "    placement: spread\n    preempt: true\n",
+			"priority": "    placement: priority\n    priority: {n1: 150, n2: 100}\n    preempt: true\n",
+		}[c.row["placement"]])
 		if c.row["checks"] != "none" {
 			b.WriteString("    checks: [app]\n")
 		}
 		fmt.Fprintf(&b, "    on_quorum_loss: %s\n%s", c.row["on_quorum_loss"], c.vrrp(i))
 	}
-	check := map[string]string{"pass": "exit 0", "one fails": `test "$QUORATE_NODE" != n2`, "weight": `test "$QUORATE_NODE" != n1`}[c.row["checks"]]
+	check := map[string]string{
+		"pass":      "exit 0",
+		"one fails": `test "$QUORATE_NODE" != n2`,
+		"weight":    `test "$QUORATE_NODE" != n1`,
+	}[c.row["checks"]]
 	if check != "" {
-		fmt.Fprintf(&b, "checks:\n  app: {command: [/bin/sh, -c, '%s'], interval: 1s%s}\n", check, map[string]string{"weight": ", weight: -80"}[c.row["checks"]])
+		fmt.Fprintf(&b, "checks:\n  app: {command: [/bin/sh, -c, '%s'], interval: 1s%s}\n",
+			check, map[string]string{"weight": ", weight: -80"}[c.row["checks"]])
 	}
 	if c.row["hooks"] == "all" {
 		hook := fmt.Sprintf("[/bin/sh, -c, 'echo $QUORATE_GROUP $QUORATE_NODE $QUORATE_STATE >>%s/hooks']", c.dir)
@@ -178,7 +199,10 @@ func (c *trial) vrrp(i int) string {
 	if c.row["fence"] == "lifetime" {
 		interval = "4s"
 	}
-	more := map[string]string{"version 2": ", version: 2", "unicast": ", unicast: [10.0.0.1, 10.0.0.2, 10.0.0.3, '2001:db8::1', '2001:db8::2', '2001:db8::3']"}[c.row["vrrp"]]
+	more := map[string]string{
+		"version 2": ", version: 2",
+		"unicast":   ", unicast: [10.0.0.1, 10.0.0.2, 10.0.0.3, '2001:db8::1', '2001:db8::2', '2001:db8::3']",
+	}[c.row["vrrp"]]
 	if c.row["vrrp"] == "version 2" && c.row["family"] == "both" {
 		more = ", version: both"
 	}
@@ -210,10 +234,11 @@ func (c *trial) run(t *testing.T, retry eventually.RetryFunc) {
 		from := Now()
 		must(t, n.Process().Kill())
 		for _, g := range trialGroups {
-			eventually.True(t, fmt.Sprintf("another host than %s answers for %s", n.Name, g), 6*time.Second, func() bool {
-				o := c.owners()[g]
-				return o != "" && o != n.Name
-			})
+			eventually.True(t, fmt.Sprintf("another host than %s answers for %s", n.Name, g), 6*time.Second,
+				func() bool {
+					o := c.owners()[g]
+					return o != "" && o != n.Name
+				})
 		}
 		for _, g := range trialGroups {
 			if owners[g] == n.Name {
@@ -221,7 +246,8 @@ func (c *trial) run(t *testing.T, retry eventually.RetryFunc) {
 			}
 			for _, p := range c.probes[g] {
 				tr := p.TraceBetween(from, Now())
-				if gap, blind := Outage(tr.Replies, from, Now()).Length(), LongestProbeGap(tr, from, Now()).Length(); gap > 300*time.Millisecond+blind {
+				if gap, blind := Outage(tr.Replies, from, Now()).Length(),
+					LongestProbeGap(tr, from, Now()).Length(); gap > 300*time.Millisecond+blind {
 					retry("%s was killed, and %v of %s, on %s, was silent for %v", n.Name, tr.Target, g, owners[g], gap)
 				}
 			}
@@ -268,7 +294,8 @@ func (c *trial) hostOf(who string, a netip.Addr) (name string) {
 	}
 	for _, n := range c.nodes {
 		all, _ := n.Host.nl.AddrList(nil, netlink.FAMILY_ALL) // whoever asks, asks again
-		if slices.ContainsFunc(all, func(has netlink.Addr) bool { return has.IP.Equal(a.AsSlice()) }) && n.Process().Running() {
+		if slices.ContainsFunc(all, func(has netlink.Addr) bool { return has.IP.Equal(a.AsSlice()) }) &&
+			n.Process().Running() {
 			name = n.Name
 		}
 	}
@@ -316,7 +343,8 @@ func (c *trial) settled(ctx context.Context) error {
 			return err
 		}
 	}
-	if out, err := runCLI(ctx, c.binary, "status", "--socket", c.nodes[0].Socket); !strings.Contains(string(out), ", tolerates 1 failure") {
+	if out, err := runCLI(ctx, c.binary, "status", "--socket", c.nodes[0].Socket); !strings.Contains(string(out),
+		", tolerates 1 failure") {
 		return fmt.Errorf("quorate status does not say that one may fail: %w\n%s", err, out)
 	}
 	return nil
@@ -330,15 +358,18 @@ func (c *trial) routed(i int, owner string) error {
 	for _, n := range c.nodes {
 		for _, a := range c.addresses(i) {
 			family := nl.GetIPFamily(a.Addr().AsSlice())
-			routes, err := n.Host.nl.RouteListFiltered(family, &netlink.Route{Table: firstTable + i}, netlink.RT_FILTER_TABLE)
-			rules, err2 := n.Host.nl.RuleListFiltered(family, &netlink.Rule{Table: firstTable + i}, netlink.RT_FILTER_TABLE)
+			routes, err := n.Host.nl.RouteListFiltered(family, &netlink.Route{Table: firstTable + i},
+				netlink.RT_FILTER_TABLE)
+			rules, err2 := n.Host.nl.RuleListFiltered(family, &netlink.Rule{Table: firstTable + i},
+				netlink.RT_FILTER_TABLE)
 			if err := errors.Join(err, err2); err != nil {
 				return err
 			}
 			route := len(routes) > 0
 			rule := len(rules) > 0
 			if has := n.Name == owner; route != has || rule != has {
-				return fmt.Errorf("%s answers for %v, and on %s its route is there: %v, its rule: %v", owner, a, n.Name, route, rule)
+				return fmt.Errorf("%s answers for %v, and on %s its route is there: %v, its rule: %v",
+					owner, a, n.Name, route, rule)
 			}
 		}
 	}

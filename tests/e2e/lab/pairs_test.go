@@ -40,13 +40,30 @@ var refused = []pair{{"vrrp=version 2", "family=IPv6"}}
 
 // triedBy says by which setting each field of a group is tried, or why it is not.
 var triedBy = map[string]string{
-	"Name": "", "Addresses": "family", "Interface": "family", "Placement": "placement", "VRRP": "vrrp", "VMAC": "vrrp", "Priority": "placement",
-	"Preempt": "placement", "Routes": "routes and rules", "Rules": "routes and rules", "Checks": "checks", "OnQuorumLoss": "on_quorum_loss", "Hooks": "hooks",
-	"Announce": "(repetitions change nothing else, and routers take tests/e2e/lab/fabric_test.go)",
-	"Weight":   "(one more number for placement)", "Apart": "(as placement spread)", "Together": "(as one group)",
-	"Specs": "(of one address; vipctl has its tests)", "KeepConnections": "(no client is connected)", "KeepFor": "(TestHostsKept)",
-	"KeepOnFailover": "(TestPausedOwnerKeepsConnections)",
-	"Part":           "(who writes the group, which is the same for the hosts)", "TrackInterfaces": "(as a check)", "WhenAllFail": "(all nodes fail there)",
+	"Name":            "",
+	"Addresses":       "family",
+	"Interface":       "family",
+	"Placement":       "placement",
+	"VRRP":            "vrrp",
+	"VMAC":            "vrrp",
+	"Priority":        "placement",
+	"Preempt":         "placement",
+	"Routes":          "routes and rules",
+	"Rules":           "routes and rules",
+	"Checks":          "checks",
+	"OnQuorumLoss":    "on_quorum_loss",
+	"Hooks":           "hooks",
+	"Announce":        "(repetitions change nothing else, and routers take tests/e2e/lab/fabric_test.go)",
+	"Weight":          "(one more number for placement)",
+	"Apart":           "(as placement spread)",
+	"Together":        "(as one group)",
+	"Specs":           "(of one address; vipctl has its tests)",
+	"KeepConnections": "(no client is connected)",
+	"KeepFor":         "(TestHostsKept)",
+	"KeepOnFailover":  "(TestPausedOwnerKeepsConnections)",
+	"Part":            "(who writes the group, which is the same for the hosts)",
+	"TrackInterfaces": "(as a check)",
+	"WhenAllFail":     "(all nodes fail there)",
 }
 
 // TestPairsHaveEverySetting fails if a group has a setting that the pairwise tests do not account
@@ -56,8 +73,10 @@ func TestPairsHaveEverySetting(t *testing.T) {
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[fsm.Group]()) {
 		by, known := triedBy[f.Name]
 		if !known {
-			t.Errorf("fsm.Group.%s: add it to settings, so that it is tried together with the others, and to triedBy", f.Name)
-		} else if by != "" && by[0] != '(' && !slices.ContainsFunc(settings, func(s setting) bool { return s.name == by }) {
+			t.Errorf("fsm.Group.%s: add it to settings, so that it is tried together with the others, and to triedBy",
+				f.Name)
+		} else if by != "" && by[0] != '(' &&
+			!slices.ContainsFunc(settings, func(s setting) bool { return s.name == by }) {
 			t.Errorf("fsm.Group.%s is tried by %q, which is no setting", f.Name, by)
 		}
 	}
@@ -198,7 +217,8 @@ func TestCovering(t *testing.T) {
 			for _, x := range a.choices {
 				for _, y := range b.choices {
 					p := pair{a.name + "=" + x, b.name + "=" + y}
-					if has := slices.ContainsFunc(rows, func(r row) bool { return r[a.name] == x && r[b.name] == y }); has == p.isRefused() {
+					if has := slices.ContainsFunc(rows,
+						func(r row) bool { return r[a.name] == x && r[b.name] == y }); has == p.isRefused() {
 						t.Errorf("%v is tried: %v", p, has)
 					}
 				}

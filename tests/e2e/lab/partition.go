@@ -102,7 +102,8 @@ func (l *Lab) SetLossTowards(to *Host, senders []*Host, percent int) error {
 	script := "table bridge lossy { chain towards { type filter hook forward priority 0; }; }\nflush chain bridge lossy towards\n"
 	if percent > 0 {
 		for _, from := range senders {
-			script += fmt.Sprintf("add rule bridge lossy towards iifname %q oifname %q %s\n", from.port, to.port, dropRule(percent))
+			script += fmt.Sprintf("add rule bridge lossy towards iifname %q oifname %q %s\n",
+				from.port, to.port, dropRule(percent))
 		}
 	}
 	return l.nft(script)

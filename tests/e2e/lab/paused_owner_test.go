@@ -17,7 +17,11 @@ import (
 func TestPausedOwnerKeepsConnections(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	c := formedCluster(t, ClusterOptions{IPv6: true, Lease: DefaultLease, ExtraGroupKeys: "keep_connections_on_failover: 1m"})
+	c := formedCluster(t, ClusterOptions{
+		IPv6:           true,
+		Lease:          DefaultLease,
+		ExtraGroupKeys: "keep_connections_on_failover: 1m",
+	})
 	for _, tt := range []struct {
 		name       string
 		movedFirst bool // the owner got the group in a planned move just before
@@ -31,7 +35,9 @@ func TestPausedOwnerKeepsConnections(t *testing.T) {
 				must(t, old.Move(t.Context(), c.OtherNode(old)))
 				healthy(t, c)
 			}
-			until(t, "no earlier owner has connections", 5*time.Second, func() bool { return !anyKeepsConnections(t, c) })
+			until(t, "no earlier owner has connections", 5*time.Second, func() bool {
+				return !anyKeepsConnections(t, c)
+			})
 			paused := ownerOf(t, c)
 			streams, err := c.StartStreams(10, 100, 100*time.Millisecond)
 			if err != nil {
@@ -98,15 +104,20 @@ func pauseAfterDrain(t *testing.T, c *Cluster, retry eventually.RetryFunc) {
 	must(t, paused.Host.Isolate())
 	must(t, paused.proc.Freeze())
 	onOtherHost := echoesMore(lost, 10) // the group had moved again before they were opened
-	until(t, "the paused owner's connections end", 5*time.Second, func() bool { return lost.NumFailed() == numStreams || onOtherHost() })
+	until(t, "the paused owner's connections end", 5*time.Second, func() bool {
+		return lost.NumFailed() == numStreams || onOtherHost()
+	})
 	must(t, paused.Host.ClearLoss())
 	must(t, paused.proc.Thaw())
 	if err := lost.Close(); len(lost.Errors) < numStreams || !errors.Is(err, syscall.ECONNRESET) {
-		retry("%d of the paused owner's %d connections ended, with %.300v; want all to be reset", len(lost.Errors), numStreams, err)
+		retry("%d of the paused owner's %d connections ended, with %.300v; want all to be reset",
+			len(lost.Errors), numStreams, err)
 	}
 	healthy(t, c)
 	continued := echoesMore(kept, 10)
-	until(t, "the drained node's connections continue", 20*time.Second, func() bool { return continued() || kept.NumFailed() > 0 })
+	until(t, "the drained node's connections continue", 20*time.Second, func() bool {
+		return continued() || kept.NumFailed() > 0
+	})
 	if err := kept.Close(); err != nil {
 		retry("connections of the drained node broke: %.300v", err)
 	}

@@ -75,7 +75,8 @@ func testPlacementHealth(t *testing.T, retry eventually.RetryFunc) {
 		pause(300 * time.Millisecond)
 		v := need(c.Judge(from, Now()))(t)
 		outage := Outage(probe.TraceBetween(from, Now()).Replies, from, Now()).Length()
-		t.Logf("check failed on %s: answered by %v; outage %v, as the client saw it %v", owner.Name, v.Owners, outage, v.ClientOutage)
+		t.Logf("check failed on %s: answered by %v; outage %v, as the client saw it %v",
+			owner.Name, v.Owners, outage, v.ClientOutage)
 		if bound := Handover.MaxOutage(0) + hiccup; outage > bound {
 			t.Errorf("a move by a check took %v without an answer, want at most %v", outage, bound)
 		}
@@ -153,7 +154,8 @@ func TestPlacementReplace(t *testing.T) {
 	if len(v.Owners) != 1 || v.Outage > Handover.MaxOutage(0)+hiccup {
 		t.Errorf("answered by %v, longest outage %v; want %s all the time", v.Owners, v.Outage, owner.Name)
 	}
-	t.Logf("a dead node was replaced twice: longest time without an answer %v, in which the probe itself asked nothing for %v", v.Outage, v.ProbeGap)
+	t.Logf("a dead node was replaced twice: longest time without an answer %v, in which the probe itself asked nothing for %v",
+		v.Outage, v.ProbeGap)
 	c.Nodes = rest.Nodes
 	if len(status(t, owner).Members) != 3 {
 		t.Errorf("members: %+v, want three", status(t, owner).Members)

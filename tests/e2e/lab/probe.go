@@ -64,8 +64,11 @@ func (h *Host) StartProbe(target netip.Addr, period time.Duration, index int) (*
 		return nil, err
 	}
 	p := &Probe{
-		host: h, codec: c, requestFrames: frames, cancel: make(chan struct{}),
-		trace: Trace{Observer: h.Name, Target: target, Period: period},
+		host:          h,
+		codec:         c,
+		requestFrames: frames,
+		cancel:        make(chan struct{}),
+		trace:         Trace{Observer: h.Name, Target: target, Period: period},
 	}
 	err = h.Do(func() (err error) {
 		p.conn, err = packet.Listen(h.ifi, packet.Raw, c.protocol(), nil)
@@ -128,7 +131,9 @@ func (p *Probe) TraceBetween(from, to Instant) Trace {
 		t.Requests = append(t.Requests, p.requests.at(n))
 	}
 	t.Replies = repliesBetween(t.Replies, from, to)
-	t.Announcements = slices.DeleteFunc(slices.Clone(t.Announcements), func(a Announcement) bool { return a.At < from || a.At > to })
+	t.Announcements = slices.DeleteFunc(slices.Clone(t.Announcements), func(a Announcement) bool {
+		return a.At < from || a.At > to
+	})
 	return t
 }
 
@@ -138,7 +143,9 @@ const maxReplyReordering = time.Second
 // repliesBetween returns the replies that arrived in [from, to]. The input must be sorted by
 // arrival time to within maxReplyReordering.
 func repliesBetween(replies []Reply, from, to Instant) (out []Reply) {
-	i, _ := slices.BinarySearchFunc(replies, from.Add(-maxReplyReordering), func(a Reply, at Instant) int { return cmp.Compare(a.At, at) })
+	i, _ := slices.BinarySearchFunc(replies, from.Add(-maxReplyReordering), func(a Reply, at Instant) int {
+		return cmp.Compare(a.At, at)
+	})
 	for _, a := range replies[i:] {
 		if a.At > to.Add(maxReplyReordering) {
 			break
@@ -180,7 +187,10 @@ func (p *Probe) sendRequest() (more bool) {
 		errno := unix.Errno(0)
 		if !p.requests.add(Now()) {
 			p.setErr(fmt.Errorf("asked %d times, which is all it can log", n))
-		} else if err := p.receiver.raw.Control(func(fd uintptr) { errno = sendRaw(fd, p.requestFrames[n%senderIDs]) }); err != nil || errno != 0 && !isLinkDown(errno) {
+		} else if err := p.receiver.raw.Control(func(fd uintptr) {
+			errno = sendRaw(fd,
+				p.requestFrames[n%senderIDs])
+		}); err != nil || errno != 0 && !isLinkDown(errno) {
 			p.setErr(fmt.Errorf("send question %d: %w", n, cmp.Or(err, error(errno))))
 		} else {
 			return true
@@ -238,7 +248,8 @@ func sendRaw(fd uintptr, frame []byte) unix.Errno {
 func sleepUntil(due Instant) {
 	ts := unix.NsecToTimespec(int64(due))
 	for errno := unix.EINTR; errno == unix.EINTR; {
-		_, _, errno = unix.RawSyscall6(unix.SYS_CLOCK_NANOSLEEP, unix.CLOCK_BOOTTIME, unix.TIMER_ABSTIME, uintptr(unsafe.Pointer(&ts)), 0, 0, 0)
+		_, _, errno = unix.RawSyscall6(unix.SYS_CLOCK_NANOSLEEP, unix.CLOCK_BOOTTIME, unix.TIMER_ABSTIME,
+			uintptr(unsafe.Pointer(&ts)), 0, 0, 0)
 	}
 }
 

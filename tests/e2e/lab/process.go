@@ -139,7 +139,8 @@ func (p *Process) Wait(timeout time.Duration) error {
 	case <-p.done:
 		return p.err
 	case <-time.After(timeout + eventually.Slack):
-		return fmt.Errorf("%s (pid %d) still runs after %v; its log is %s", p.Name, p.Pid(), timeout+eventually.Slack, p.Log)
+		return fmt.Errorf("%s (pid %d) still runs after %v; its log is %s",
+			p.Name, p.Pid(), timeout+eventually.Slack, p.Log)
 	}
 }
 

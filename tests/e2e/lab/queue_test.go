@@ -15,7 +15,8 @@ import (
 )
 
 // A device that sends 20 Mbit/s and holds back what comes faster, for up to 150 ms.
-var shaped = []string{"tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", "20mbit", "burst", "5kb", "limit", "375000"}
+var shaped = []string{"tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", "20mbit", "burst", "5kb", "limit",
+	"375000"}
 
 func shape(t *testing.T, h *Host) {
 	t.Helper()
@@ -47,7 +48,9 @@ func TestQueue(t *testing.T) {
 		from := Now()
 		must(t, owner.proc.Kill())
 		stop := flood(t, owner.Host, c.Client) // after its last question, so that none is late
-		until(t, "another node answers", eventually.Slack, func() bool { return wordOf(c, owner.Host, from, false) > from })
+		until(t, "another node answers", eventually.Slack, func() bool {
+			return wordOf(c, owner.Host, from, false) > from
+		})
 		pause(300 * time.Millisecond) // longer than a frame can wait
 		stop()
 		if err := checkInTurn(t, c, owner.Host, from); err != nil {

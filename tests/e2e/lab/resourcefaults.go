@@ -28,12 +28,48 @@ func ResourceFaults() []Fault {
 		return []Fault{onLeader, onOwner}
 	}
 	var out []Fault
-	out = append(out, both(Fault{Name: "disk-full", Description: "disk full", Effect: Handover, FixedDuration: true, Inject: fillDisk, Verify: expectLogged(diskErrorMessage, "resolved: "+diskErrorMessage)})...)
-	out = append(out, both(Fault{Name: "disk-hangs", Description: "disk hangs", Effect: Handover, FixedDuration: true, Inject: freezeDisk})...)
+	out = append(out, both(Fault{
+		Name:          "disk-full",
+		Description:   "disk full",
+		Effect:        Handover,
+		FixedDuration: true,
+		Inject:        fillDisk,
+		Verify:        expectLogged(diskErrorMessage, "resolved: "+diskErrorMessage),
+	})...)
+	out = append(out, both(Fault{
+		Name:          "disk-hangs",
+		Description:   "disk hangs",
+		Effect:        Handover,
+		FixedDuration: true,
+		Inject:        freezeDisk,
+	})...)
 	return append(out,
-		Fault{Name: "disk-fails", Description: "leader: disk turns read-only", Target: TargetLeader, Effect: Handover, FixedDuration: true, Inject: failDisk, Verify: expectLogged(diskErrorMessage, "read-only")},
-		Fault{Name: "memory", Description: "memory full for %v", Target: TargetOwner, Effect: NoOutage, Duration: 5 * time.Second, Inject: exhaustMemory, Verify: verifyMemoryLimitHit},
-		Fault{Name: "oom", Description: "killed for want of memory", Target: TargetOwner, Effect: Takeover, Duration: 3 * time.Second, Inject: oomKillNode},
+		Fault{
+			Name:          "disk-fails",
+			Description:   "leader: disk turns read-only",
+			Target:        TargetLeader,
+			Effect:        Handover,
+			FixedDuration: true,
+			Inject:        failDisk,
+			Verify:        expectLogged(diskErrorMessage, "read-only"),
+		},
+		Fault{
+			Name:        "memory",
+			Description: "memory full for %v",
+			Target:      TargetOwner,
+			Effect:      NoOutage,
+			Duration:    5 * time.Second,
+			Inject:      exhaustMemory,
+			Verify:      verifyMemoryLimitHit,
+		},
+		Fault{
+			Name:        "oom",
+			Description: "killed for want of memory",
+			Target:      TargetOwner,
+			Effect:      Takeover,
+			Duration:    3 * time.Second,
+			Inject:      oomKillNode,
+		},
 	)
 }
 
@@ -118,7 +154,8 @@ func (inj *Injection) waitForOtherLeader(ctx context.Context, wantLog string) er
 		_ = Sleep(ctx, 4*DefaultPeriod) // the loop condition handles cancellation
 	}
 	wg.Wait()
-	return fmt.Errorf("after %v, %s is still the leader or has not logged its disk error; the last move returned: %w", eventually.Slack, inj.Node.Name, last)
+	return fmt.Errorf("after %v, %s is still the leader or has not logged its disk error; the last move returned: %w",
+		eventually.Slack, inj.Node.Name, last)
 }
 
 // moveRepeatedly moves the group back and forth between the two other nodes until ctx is cancelled.
@@ -157,7 +194,8 @@ const memoryHeadroom = 32 << 20 // bytes
 func exhaustMemory(ctx context.Context, inj *Injection) (func() error, error) {
 	n := inj.Node
 	path := filepath.Join(inj.Cluster.Lab.dir, "long")
-	if err := errors.Join(createUncachedFile(path, 4*memoryHeadroom), n.memory.LimitHeadroom(memoryHeadroom)); err != nil {
+	if err := errors.Join(createUncachedFile(path, 4*memoryHeadroom),
+		n.memory.LimitHeadroom(memoryHeadroom)); err != nil {
 		return nil, err
 	}
 	p, err := n.Host.Start(Command{Name: "reader", Args: rereadCommand(path), Memory: n.memory})

@@ -46,8 +46,10 @@ func (l *Lab) recordRetriedMove(err error) {
 // transientErrors lists substrings of the errors that a command returns when a node was short of
 // CPU time or waited for its disk.
 var transientErrors = []string{
-	"(not-open", "(owner-lost", "did not start serving it within", "no response within", "did not answer for it within", "no answer within", "is unreachable from a majority", "is not heard by a majority", // The new owner was slow
-	"the outcome is unknown", "the outcome is not known", "no Raft leader is known", "this node is not the Raft leader", "the Raft leader is busy", // The leader was slow
+	"(not-open", "(owner-lost", "did not start serving it within", "no response within", "did not answer for it within",
+	"no answer within", "is unreachable from a majority", "is not heard by a majority", // The new owner was slow
+	"the outcome is unknown", "the outcome is not known", "no Raft leader is known", "this node is not the Raft leader",
+	"the Raft leader is busy", // The leader was slow
 }
 
 func isTransient(msg string) bool {

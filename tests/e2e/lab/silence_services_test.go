@@ -69,7 +69,12 @@ type backend struct {
 // serve starts every service on a node; they end with the lab.
 func serve(t *testing.T, n *Node) *backend {
 	t.Helper()
-	b := &backend{node: n, udp: map[uint16]*net.UDPConn{}, peers: map[uint16]map[netip.AddrPort]bool{}, conns: map[net.Conn]bool{}}
+	b := &backend{
+		node:  n,
+		udp:   map[uint16]*net.UDPConn{},
+		peers: map[uint16]map[netip.AddrPort]bool{},
+		conns: map[net.Conn]bool{},
+	}
 	b.makeBox(t)
 	var wg sync.WaitGroup
 	var listeners []io.Closer
@@ -127,7 +132,8 @@ func (b *backend) makeBox(t *testing.T) {
 		case s.calls:
 			fmt.Fprintf(&out, "%s sport %d ip saddr %s snat to %s\n", l4, s.port, boxAddr, VIP4.Addr())
 		case s.boxed:
-			fmt.Fprintf(&in, "fib daddr type local ip daddr %s %s dport %d dnat to %s\n", VIP4.Addr(), l4, s.port, boxAddr)
+			fmt.Fprintf(&in, "fib daddr type local ip daddr %s %s dport %d dnat to %s\n",
+				VIP4.Addr(), l4, s.port, boxAddr)
 		}
 	}
 	filter(t, h, fmt.Sprintf(`table ip published {

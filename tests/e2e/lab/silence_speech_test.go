@@ -226,11 +226,14 @@ func TestFramesFromNonOwner(t *testing.T) {
 		{"one owner", []speech{answers("a", 1), says("a", 2), answers("a", 3), says("a", 4)}, nil},
 		{"a hand-over", []speech{answers("a", 1), says("a", 2), says("b", 3), answers("b", 4), says("b", 5)}, nil},
 		{"in the order of capture", []speech{says("b", 3), answers("b", 4), answers("a", 1), says("a", 2)}, nil},
-		{"the earlier owner goes on", []speech{answers("a", 1), answers("b", 4), says("a", 5), says("b", 6), says("a", 7)}, []Instant{5, 7}},
-		{"and before the new one is heard to answer", []speech{answers("a", 1), says("b", 2), says("a", 3), answers("b", 4)}, []Instant{3}},
+		{"the earlier owner goes on",
+			[]speech{answers("a", 1), answers("b", 4), says("a", 5), says("b", 6), says("a", 7)}, []Instant{5, 7}},
+		{"and before the new one is heard to answer",
+			[]speech{answers("a", 1), says("b", 2), says("a", 3), answers("b", 4)}, []Instant{3}},
 		{"a third", []speech{answers("a", 1), says("c", 2), answers("a", 3), says("c", 9)}, []Instant{2, 9}},
 		{"forwarded", []speech{answers("a", 1), {at: 2, as: vip, by: "b", begun: "a"}, answers("a", 3)}, nil},
-		{"another address", []speech{answers("a", 1), {at: 2, as: VIP6.Addr(), by: "b", begun: "b", answer: true}, says("a", 3)}, nil},
+		{"another address", []speech{answers("a", 1), {at: 2, as: VIP6.Addr(), by: "b", begun: "b", answer: true},
+			says("a", 3)}, nil},
 	} {
 		var got []Instant
 		for _, f := range beside(tt.heard) {

@@ -163,7 +163,8 @@ func (s *silence) connectCallers(t *testing.T, w *stallWatch, owner *Node) (from
 	t.Helper()
 	s.heard.reset()
 	for _, vip := range s.vipAddrs() {
-		ip(t, s.pinned, "neigh", "replace", vip.String(), "lladdr", owner.Host.MAC.String(), "dev", "eth0", "nud", "permanent")
+		ip(t, s.pinned, "neigh", "replace", vip.String(), "lladdr", owner.Host.MAC.String(), "dev", "eth0", "nud",
+			"permanent")
 	}
 	for _, h := range []*Host{s.near, s.pinned} {
 		c := callAll(t, h)
@@ -178,7 +179,8 @@ func (s *silence) connectCallers(t *testing.T, w *stallWatch, owner *Node) (from
 				s.behind[owner].tell(v.port, netip.AddrPortFrom(h.IPv4, v.port))
 			}
 		}
-		if err := w.until(h.Name+" receives from every service on "+owner.Name, func() bool { return c.everyone(owner.Name) }); err != nil {
+		if err := w.until(h.Name+" receives from every service on "+owner.Name,
+			func() bool { return c.everyone(owner.Name) }); err != nil {
 			return 0, err
 		}
 	}
@@ -249,9 +251,11 @@ func (s *silence) forwards(t *testing.T, earlier *Node) {
 		from := Now()
 		for i, vip := range s.vipAddrs() {
 			isForwarded := func(f speech) bool { return f.as == vip && f.by == earlier.Name && f.begun == heir.Name }
-			err := w.until(fmt.Sprintf("%s forwards the packets of %s from %s", earlier.Name, heir.Name, vip), func() bool {
-				return len(s.heard.between(t, from, Now(), isForwarded)) >= 10 && answering(s.distant[i].Trace, from)
-			})
+			err := w.until(fmt.Sprintf("%s forwards the packets of %s from %s", earlier.Name, heir.Name, vip),
+				func() bool {
+					return len(s.heard.between(t, from, Now(), isForwarded)) >= 10 &&
+						answering(s.distant[i].Trace, from)
+				})
 			if err != nil {
 				return err
 			}
@@ -280,7 +284,8 @@ func (s *silence) judge(t *testing.T, earlier *Node, from Instant, allowed []str
 	}
 	var lines []string
 	for _, what := range slices.Sorted(maps.Keys(count)) {
-		lines = append(lines, fmt.Sprintf("%s: %d frames as %s, the first %v after the beginning", what, count[what], first[what].as, first[what].at.Sub(from)))
+		lines = append(lines, fmt.Sprintf("%s: %d frames as %s, the first %v after the beginning",
+			what, count[what], first[what].as, first[what].at.Sub(from)))
 	}
 	if len(lines) > 0 {
 		t.Errorf("%s had the group before; heard beside the owner:\n%s", earlier.Name, strings.Join(lines, "\n"))

@@ -92,7 +92,8 @@ func (d *SlowDisk) InstallNode(n *Node) (err error) {
 // returned process is killed.
 func (d *SlowDisk) Congest(h *Host, p *Process) (*Process, error) {
 	for _, pid := range append(descendants(p.Pid()), p.Pid()) {
-		if err := os.WriteFile(filepath.Join(d.throttle.dir, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0); err != nil {
+		if err := os.WriteFile(filepath.Join(d.throttle.dir, "cgroup.procs"), []byte(strconv.Itoa(pid)),
+			0); err != nil {
 			return nil, fmt.Errorf("throttle %s: %w", p.Name, err)
 		}
 	}
@@ -138,7 +139,8 @@ func pageOut(pid int, path string) error {
 			continue
 		}
 		iovec := [2]uintptr{start, end - start}
-		_, _, errno := unix.Syscall6(unix.SYS_PROCESS_MADVISE, uintptr(pidfd), uintptr(unsafe.Pointer(&iovec)), 1, unix.MADV_PAGEOUT, 0, 0)
+		_, _, errno := unix.Syscall6(unix.SYS_PROCESS_MADVISE, uintptr(pidfd), uintptr(unsafe.Pointer(&iovec)), 1,
+			unix.MADV_PAGEOUT, 0, 0)
 		if errno != 0 && errno != unix.EINVAL { // EINVAL means that the range is locked
 			return os.NewSyscallError("process_madvise", errno)
 		}

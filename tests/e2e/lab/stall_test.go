@@ -131,7 +131,9 @@ func restartAfterKill(t *testing.T, w *stallWatch, n *Node, killed Instant, stal
 	t.Helper()
 	offset := len(output(t, n.proc))
 	must(t, n.Start())
-	until(t, n.Name+" has started", eventually.Slack, func() bool { return strings.Contains(output(t, n.proc)[offset:], "quorate started") })
+	until(t, n.Name+" has started", eventually.Slack, func() bool {
+		return strings.Contains(output(t, n.proc)[offset:], "quorate started")
+	})
 	log := output(t, n.proc)[offset:]
 	for _, a := range stale {
 		if !strings.Contains(log, `removed stale addresses from previous run" address=`+a.String()) {

@@ -25,7 +25,8 @@ func TestNoStandbyIsAProblem(t *testing.T) {
 		problem(t, n, eventually.Slack, text)
 		until(t, n.Name+" counts the missing standby once", eventually.Slack, func() bool {
 			_, scraped := fetch(t, n, "/metrics")
-			return hasAll(scraped, "\nquorate_problems 1\n", `id="standby"} 1`) && !strings.Contains(scraped, `id="problem"`)
+			return hasAll(scraped, "\nquorate_problems 1\n", `id="standby"} 1`) &&
+				!strings.Contains(scraped, `id="problem"`)
 		})
 	}
 

@@ -54,14 +54,16 @@ func agree(t *testing.T, s nodestatus.Status) {
 		if f.ID == "unanswered" { // no fault of this lab keeps an owner's answers away and lets its other frames pass
 			t.Errorf("%s says %q", s.Node, f.Message)
 		}
-		if !slices.ContainsFunc(report.Findings, func(r doctor.Finding) bool { return r.ID == f.ID && r.Severity >= doctor.Warning }) {
+		if !slices.ContainsFunc(report.Findings,
+			func(r doctor.Finding) bool { return r.ID == f.ID && r.Severity >= doctor.Warning }) {
 			t.Errorf("%s says %q, and its doctor nothing of %s: %+v", s.Node, f.Message, f.ID, report.Findings)
 		}
 	}
 	voters, _ := s.VoterCounts()
 	if broken := report.Broken > 0; worst >= diagnose.Outage && !broken || worst == diagnose.Healthy && broken {
 		t.Errorf("%s says %s, and its doctor found %d that would break a failover", s.Node, worst, report.Broken)
-	} else if may := diagnose.FaultTolerance(s.Members); voters > 2 && may < 1 && (diagnose.WaitReason(s) == "" || worst == diagnose.Healthy && !slices.ContainsFunc(s.Members, behind)) {
+	} else if may := diagnose.FaultTolerance(s.Members); voters > 2 && may < 1 &&
+		(diagnose.WaitReason(s) == "" || worst == diagnose.Healthy && !slices.ContainsFunc(s.Members, behind)) {
 		t.Errorf("%s says %s and to wait %q, and %d may fail", s.Node, worst, diagnose.WaitReason(s), may)
 	}
 }
@@ -138,7 +140,8 @@ func TestVoterWithoutTCP(t *testing.T) {
 	filter(t, cut.Host, "table inet firewall { chain in { type filter hook input priority 0; meta l4proto tcp drop; }; }")
 	until(t, "the status names the voter", eventually.Slack, func() bool {
 		s := summary()
-		return s.Grade == diagnose.Warning && strings.Contains(s.Message, "cannot connect over TCP") && strings.Contains(s.Message, cut.Name) && strings.Contains(s.Basis, "no fault tolerance")
+		return s.Grade == diagnose.Warning && strings.Contains(s.Message, "cannot connect over TCP") &&
+			strings.Contains(s.Message, cut.Name) && strings.Contains(s.Basis, "no fault tolerance")
 	})
 	filter(t, cut.Host, "delete table inet firewall")
 	until(t, "the status is OK again", eventually.Slack, func() bool { return summary().Grade == diagnose.Healthy })

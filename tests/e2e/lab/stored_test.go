@@ -17,7 +17,8 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-var record = flag.String("record", "", "have TestStored build this `commit`, which counts as released, and write anew what its nodes store and say")
+var record = flag.String("record", "",
+	"have TestStored build this `commit`, which counts as released, and write anew what its nodes store and say")
 
 // stored is where what the release stored and said is kept.
 func (r release) stored(file string) string {
@@ -26,7 +27,11 @@ func (r release) stored(file string) string {
 
 // asked are the commands whose JSON is kept, by the name of its file.
 var asked = map[string][]string{
-	"status": {"status"}, "members": {"members"}, "events": {"events"}, "explain": {"explain", Group}, "history": {"history"},
+	"status":  {"status"},
+	"members": {"members"},
+	"events":  {"events"},
+	"explain": {"explain", Group},
+	"history": {"history"},
 }
 
 // TestStored starts this version on the data directories written by the nodes of a release. It must

@@ -23,15 +23,25 @@ func TestHostsStayOff(t *testing.T) {
 	t.Parallel()
 	const groups, lease = 100, time.Second
 	longNames := strings.ReplaceAll(idleGroups(groups), ":\n  addresses", strings.Repeat("-x", 29)+":\n  addresses")
-	c := formedCluster(t, ClusterOptions{ProbeInterval: slowProbes, Nodes: 5, ExtraGroups: longNames, Lease: lease, AdvertInterval: 2 * lease})
+	c := formedCluster(t, ClusterOptions{
+		ProbeInterval:  slowProbes,
+		Nodes:          5,
+		ExtraGroups:    longNames,
+		Lease:          lease,
+		AdvertInterval: 2 * lease,
+	})
 	owner := ownerOf(t, c)
 	served := func() bool {
 		s, err := owner.APIStatus(t.Context())
-		return err == nil && len(s.VIPs) == groups+1 && !slices.ContainsFunc(s.VIPs, func(v StatusVIP) bool { return !v.Open })
+		return err == nil && len(s.VIPs) == groups+1 &&
+			!slices.ContainsFunc(s.VIPs, func(v StatusVIP) bool { return !v.Open })
 	}
 	until(t, "every group is served", eventually.Slack, served)
-	for name, value := range map[string]string{"base_reachable_time_ms": "1000", "delay_first_probe_time": "1", "ucast_solicit": "1"} {
-		must(t, owner.Host.Do(func() error { return os.WriteFile("/proc/sys/net/ipv4/neigh/eth0/"+name, []byte(value), 0) }))
+	for name, value := range map[string]string{"base_reachable_time_ms": "1000", "delay_first_probe_time": "1",
+		"ucast_solicit": "1"} {
+		must(t, owner.Host.Do(func() error {
+			return os.WriteFile("/proc/sys/net/ipv4/neigh/eth0/"+name, []byte(value), 0)
+		}))
 	}
 
 	off := c.without(owner).Nodes[:2]
@@ -40,7 +50,9 @@ func TestHostsStayOff(t *testing.T) {
 		must(t, n.proc.Kill())
 	}
 	for _, n := range off {
-		until(t, "the owner resolves the MAC address of "+n.Name+" again", eventually.Slack, func() bool { return isResolving(t, owner.Host, n.Host) })
+		until(t, "the owner resolves the MAC address of "+n.Name+" again", eventually.Slack, func() bool {
+			return isResolving(t, owner.Host, n.Host)
+		})
 	}
 	pause(10 * time.Second) // three attempts to resolve the addresses
 	if full := sendBufferErrors(t, owner.Host); full != "0" {

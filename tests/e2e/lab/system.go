@@ -46,8 +46,11 @@ func (h *Host) Boot(ctx context.Context) (*System, error) {
 	if err := os.Mkdir(own, 0o755); err != nil {
 		return nil, fmt.Errorf("boot %s: %w", h.Name, err)
 	}
-	p, err := h.Start(Command{Name: "init", Args: []string{"unshare", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc",
-		"sh", "-c", bootScript, own, h.Name, up}})
+	p, err := h.Start(Command{
+		Name: "init",
+		Args: []string{"unshare", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc",
+			"sh", "-c", bootScript, own, h.Name, up},
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +75,8 @@ func (h *Host) Boot(ctx context.Context) (*System, error) {
 
 // Command returns a command that runs the given program and arguments inside the system.
 func (s *System) Command(args ...string) *exec.Cmd {
-	cmd := exec.Command("nsenter", append([]string{"--target", s.initPID, "--mount", "--uts", "--pid", "--net"}, args...)...)
+	cmd := exec.Command("nsenter",
+		append([]string{"--target", s.initPID, "--mount", "--uts", "--pid", "--net"}, args...)...)
 	cmd.Env = append(os.Environ(), "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "TERM=xterm")
 	return cmd
 }

@@ -46,21 +46,105 @@ func FaultByName(name string) (Fault, bool) {
 // those that do. The partition fault requires ClusterOptions.InsideProbe, because only the inside
 // probe can observe an owner that is partitioned together with its clients.
 func FaultTable() []Fault {
-	return slices.Concat(processFaults(), linkFaults(), commandFaults(), pairFaults(), leaderFaults(), clockFaults(), loadFaults())
+	return slices.Concat(processFaults(), linkFaults(), commandFaults(), pairFaults(), leaderFaults(), clockFaults(),
+		loadFaults())
 }
 
 func processFaults() []Fault {
 	return []Fault{
-		{Name: "kill", Description: "kill -9", Target: TargetOwner, Effect: Takeover, Layer: ProcessLayer, Duration: 3 * time.Second, InDemo: true, Inject: killNode},
-		{Name: "freeze", Description: "frozen %v, thawed", Target: TargetOwner, Effect: Takeover, Layer: ProcessLayer, Duration: 5 * time.Second, InDemo: true, Inject: freezeNode},
-		{Name: "cut", Description: "cut %v, mended", Target: TargetOwner, Effect: Takeover, Layer: LinkLayer, Duration: 5 * time.Second, InDemo: true, Inject: injectOnLink((*Host).Isolate, (*Host).ClearLoss)},
-		{Name: "pull", Description: "cable out %v, in", Target: TargetOwner, Effect: Takeover, Layer: LinkLayer, Duration: 5 * time.Second, InDemo: true, Inject: injectOnLink((*Host).Unplug, (*Host).Replug)},
-		{Name: "stop", Description: "clean stop, restart", Target: TargetOwner, Effect: Handover, Layer: ProcessLayer, Duration: 3 * time.Second, InDemo: true, Inject: stopNode},
-		{Name: "move", Description: "planned move", Target: TargetOwner, Effect: Handover, Layer: CommandLayer, Duration: 2 * time.Second, InDemo: true, Inject: moveToPeer},
-		{Name: "kill-start", Description: "kill -9, started within the lease", Target: TargetOwner, Effect: Takeover, Duration: quickRestartDelay, FixedDuration: true, Inject: killNode},
-		{Name: "stop-start", Description: "clean stop, started at once", Target: TargetOwner, Effect: Handover, FixedDuration: true, Inject: stopNode},
-		{Name: "kill-all", Description: "all three killed for %v, started", Target: TargetOwner, Effect: UnboundedOutage, Duration: 3 * time.Second, Inject: killAllNodes},
-		{Name: "two-killed", Description: "the owner and another killed for %v, started", Target: TargetOwner, Effect: UnboundedOutage, Duration: 5 * time.Second, Inject: killNodeAndPeer},
+		{
+			Name:        "kill",
+			Description: "kill -9",
+			Target:      TargetOwner,
+			Effect:      Takeover,
+			Layer:       ProcessLayer,
+			Duration:    3 * time.Second,
+			InDemo:      true,
+			Inject:      killNode,
+		},
+		{
+			Name:        "freeze",
+			Description: "frozen %v, thawed",
+			Target:      TargetOwner,
+			Effect:      Takeover,
+			Layer:       ProcessLayer,
+			Duration:    5 * time.Second,
+			InDemo:      true,
+			Inject:      freezeNode,
+		},
+		{
+			Name:        "cut",
+			Description: "cut %v, mended",
+			Target:      TargetOwner,
+			Effect:      Takeover,
+			Layer:       LinkLayer,
+			Duration:    5 * time.Second,
+			InDemo:      true,
+			Inject:      injectOnLink((*Host).Isolate, (*Host).ClearLoss),
+		},
+		{
+			Name:        "pull",
+			Description: "cable out %v, in",
+			Target:      TargetOwner,
+			Effect:      Takeover,
+			Layer:       LinkLayer,
+			Duration:    5 * time.Second,
+			InDemo:      true,
+			Inject:      injectOnLink((*Host).Unplug, (*Host).Replug),
+		},
+		{
+			Name:        "stop",
+			Description: "clean stop, restart",
+			Target:      TargetOwner,
+			Effect:      Handover,
+			Layer:       ProcessLayer,
+			Duration:    3 * time.Second,
+			InDemo:      true,
+			Inject:      stopNode,
+		},
+		{
+			Name:        "move",
+			Description: "planned move",
+			Target:      TargetOwner,
+			Effect:      Handover,
+			Layer:       CommandLayer,
+			Duration:    2 * time.Second,
+			InDemo:      true,
+			Inject:      moveToPeer,
+		},
+		{
+			Name:          "kill-start",
+			Description:   "kill -9, started within the lease",
+			Target:        TargetOwner,
+			Effect:        Takeover,
+			Duration:      quickRestartDelay,
+			FixedDuration: true,
+			Inject:        killNode,
+		},
+		{
+			Name:          "stop-start",
+			Description:   "clean stop, started at once",
+			Target:        TargetOwner,
+			Effect:        Handover,
+			FixedDuration: true,
+			Inject:        stopNode,
+		},
+		{
+			Name:        "kill-all",
+			Description: "all three killed for %v, started",
+			Target:      TargetOwner,
+			Effect:      UnboundedOutage,
+			Duration:    3 * time.Second,
+			Inject:      killAllNodes,
+		},
+		{
+			Name:        "two-killed",
+			Description: "the owner and another killed for %v, started",
+			Target:      TargetOwner,
+			Effect:      UnboundedOutage,
+			Duration:    5 * time.Second,
+			Inject:      killNodeAndPeer,
+		},
 	}
 }
 
@@ -69,26 +153,104 @@ func linkFaults() []Fault {
 	dropOutbound := func(h *Host) error { return h.IsolateOneWay(Outbound) }
 	lossy := func(h *Host) error { return h.SetLoss(30) }
 	return []Fault{
-		{Name: "partition", Description: "partitioned %v with a client, healed", Target: TargetOwner, Effect: Takeover, Layer: PartitionLayer, Duration: 5 * time.Second, Inject: partitionNode},
-		{Name: "deaf", Description: "deaf %v", Target: TargetOwner, Effect: LateTakeover, Layer: LinkLayer, Duration: 5 * time.Second, Inject: injectOnLink(dropInbound, (*Host).ClearLoss)},
-		{Name: "mute", Description: "mute %v", Target: TargetOwner, Effect: Takeover, Layer: LinkLayer, Duration: 5 * time.Second, Inject: injectOnLink(dropOutbound, (*Host).ClearLoss)},
-		{Name: "flap", Description: "cable out and in, 8 times 60 ms", Target: TargetOwner, Effect: LateTakeover, Layer: LinkLayer, FixedDuration: true, Inject: flapLink},
-		{Name: "lossy", Description: "30 % of frames lost each way for %v", Target: TargetOwner, Effect: UnboundedOutage, Layer: LinkLayer, Duration: 5 * time.Second, Inject: injectOnLink(lossy, (*Host).ClearLoss)},
+		{
+			Name:        "partition",
+			Description: "partitioned %v with a client, healed",
+			Target:      TargetOwner,
+			Effect:      Takeover,
+			Layer:       PartitionLayer,
+			Duration:    5 * time.Second,
+			Inject:      partitionNode,
+		},
+		{
+			Name:        "deaf",
+			Description: "deaf %v",
+			Target:      TargetOwner,
+			Effect:      LateTakeover,
+			Layer:       LinkLayer,
+			Duration:    5 * time.Second,
+			Inject:      injectOnLink(dropInbound, (*Host).ClearLoss),
+		},
+		{
+			Name:        "mute",
+			Description: "mute %v",
+			Target:      TargetOwner,
+			Effect:      Takeover,
+			Layer:       LinkLayer,
+			Duration:    5 * time.Second,
+			Inject:      injectOnLink(dropOutbound, (*Host).ClearLoss),
+		},
+		{
+			Name:          "flap",
+			Description:   "cable out and in, 8 times 60 ms",
+			Target:        TargetOwner,
+			Effect:        LateTakeover,
+			Layer:         LinkLayer,
+			FixedDuration: true,
+			Inject:        flapLink,
+		},
+		{
+			Name:        "lossy",
+			Description: "30 % of frames lost each way for %v",
+			Target:      TargetOwner,
+			Effect:      UnboundedOutage,
+			Layer:       LinkLayer,
+			Duration:    5 * time.Second,
+			Inject:      injectOnLink(lossy, (*Host).ClearLoss),
+		},
 	}
 }
 
 func commandFaults() []Fault {
 	return []Fault{
-		{Name: "release", Description: "release by hand", Target: TargetOwner, Effect: Takeover, Layer: CommandLayer, Inject: releaseManually},
-		{Name: "release-frozen", Description: "release by hand while frozen", Target: TargetOwner, Effect: Takeover, Duration: 500 * time.Millisecond, Inject: releaseWhileFrozen},
+		{
+			Name:        "release",
+			Description: "release by hand",
+			Target:      TargetOwner,
+			Effect:      Takeover,
+			Layer:       CommandLayer,
+			Inject:      releaseManually,
+		},
+		{
+			Name:        "release-frozen",
+			Description: "release by hand while frozen",
+			Target:      TargetOwner,
+			Effect:      Takeover,
+			Duration:    500 * time.Millisecond,
+			Inject:      releaseWhileFrozen,
+		},
 	}
 }
 
 func pairFaults() []Fault {
 	return []Fault{
-		{Name: "pair", Description: "one pair cut for %v", Target: TargetOwner, Effect: NoOutage, Layer: PairLayer, Duration: 5 * time.Second, Inject: blockPair(true, true)},
-		{Name: "pair-from", Description: "not heard by one other for %v", Target: TargetOwner, Effect: NoOutage, Layer: PairLayer, Duration: 5 * time.Second, Inject: blockPair(true, false)},
-		{Name: "pair-to", Description: "deaf to one other for %v", Target: TargetOwner, Effect: NoOutage, Layer: PairLayer, Duration: 5 * time.Second, Inject: blockPair(false, true)},
+		{
+			Name:        "pair",
+			Description: "one pair cut for %v",
+			Target:      TargetOwner,
+			Effect:      NoOutage,
+			Layer:       PairLayer,
+			Duration:    5 * time.Second,
+			Inject:      blockPair(true, true),
+		},
+		{
+			Name:        "pair-from",
+			Description: "not heard by one other for %v",
+			Target:      TargetOwner,
+			Effect:      NoOutage,
+			Layer:       PairLayer,
+			Duration:    5 * time.Second,
+			Inject:      blockPair(true, false),
+		},
+		{
+			Name:        "pair-to",
+			Description: "deaf to one other for %v",
+			Target:      TargetOwner,
+			Effect:      NoOutage,
+			Layer:       PairLayer,
+			Duration:    5 * time.Second,
+			Inject:      blockPair(false, true),
+		},
 	}
 }
 
@@ -108,17 +270,54 @@ func leaderFaults() (out []Fault) {
 
 func clockFaults() []Fault {
 	return []Fault{
-		{Name: "wall-step", Description: "time of day stepped 400 days ahead for %v, then back", Target: TargetOwner, Effect: NoOutage, Layer: ProcessLayer, Duration: 5 * time.Second, Inject: stepNodeClock},
-		{Name: "wall-kill", Description: "time of day stepped 400 days at all, ahead and back; kill -9", Target: TargetOwner, Effect: Takeover, Duration: 3 * time.Second,
-			Inject: stepClocksAndKill, Verify: verifyClockStepLogged},
+		{
+			Name:        "wall-step",
+			Description: "time of day stepped 400 days ahead for %v, then back",
+			Target:      TargetOwner,
+			Effect:      NoOutage,
+			Layer:       ProcessLayer,
+			Duration:    5 * time.Second,
+			Inject:      stepNodeClock,
+		},
+		{
+			Name:        "wall-kill",
+			Description: "time of day stepped 400 days at all, ahead and back; kill -9",
+			Target:      TargetOwner,
+			Effect:      Takeover,
+			Duration:    3 * time.Second,
+			Inject:      stepClocksAndKill,
+			Verify:      verifyClockStepLogged,
+		},
 	}
 }
 
 func loadFaults() []Fault {
 	return []Fault{
-		{Name: "starve", Description: "busy loops, 2 to a processor, for %v", Target: TargetOwner, Effect: NoOutage, Layer: LoadLayer, Duration: 5 * time.Second, Inject: injectCPULoad},
-		{Name: "starve-kill", Description: "starved, and kill -9", Target: TargetOwner, Effect: Takeover, Duration: 3 * time.Second, Inject: underCPULoad(killNode)},
-		{Name: "starve-cut", Description: "starved, and cut %v", Target: TargetOwner, Effect: Takeover, Duration: 5 * time.Second, Inject: underCPULoad(injectOnLink((*Host).Isolate, (*Host).ClearLoss))},
+		{
+			Name:        "starve",
+			Description: "busy loops, 2 to a processor, for %v",
+			Target:      TargetOwner,
+			Effect:      NoOutage,
+			Layer:       LoadLayer,
+			Duration:    5 * time.Second,
+			Inject:      injectCPULoad,
+		},
+		{
+			Name:        "starve-kill",
+			Description: "starved, and kill -9",
+			Target:      TargetOwner,
+			Effect:      Takeover,
+			Duration:    3 * time.Second,
+			Inject:      underCPULoad(killNode),
+		},
+		{
+			Name:        "starve-cut",
+			Description: "starved, and cut %v",
+			Target:      TargetOwner,
+			Effect:      Takeover,
+			Duration:    5 * time.Second,
+			Inject:      underCPULoad(injectOnLink((*Host).Isolate, (*Host).ClearLoss)),
+		},
 	}
 }
 
@@ -314,7 +513,8 @@ func verifyClockStepLogged(_ context.Context, inj *Injection) error {
 	}
 	// One match is enough, because a follower may have had nothing to log.
 	if !strings.Contains(all.String(), ahead) && !strings.Contains(all.String(), back) {
-		return fmt.Errorf("no line of the logs has %q or %q: the step was not seen; they are\n%s", ahead, back, all.String())
+		return fmt.Errorf("no line of the logs has %q or %q: the step was not seen; they are\n%s",
+			ahead, back, all.String())
 	}
 	return nil
 }

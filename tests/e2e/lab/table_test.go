@@ -75,7 +75,8 @@ func TestTable(t *testing.T) {
 			t.Errorf("two faults are called %s", f.Name)
 		}
 		names[f.Name] = true
-		if f.Description == "" || f.Target < TargetOwner || f.Target > TargetLeader || f.Effect < NoOutage || f.Effect > UnboundedOutage || f.Inject == nil {
+		if f.Description == "" || f.Target < TargetOwner || f.Target > TargetLeader || f.Effect < NoOutage ||
+			f.Effect > UnboundedOutage || f.Inject == nil {
 			t.Errorf("fault %s lacks something: %+v", f.Name, f)
 		}
 		if f.FixedDuration && f.WithDuration(time.Hour).Duration == time.Hour {
@@ -89,7 +90,8 @@ func TestTable(t *testing.T) {
 	for _, f := range DemoFaults() {
 		shown = append(shown, f.Title())
 	}
-	want := []string{"kill -9", "frozen 5 s, thawed", "cut 5 s, mended", "cable out 5 s, in", "clean stop, restart", "planned move"}
+	want := []string{"kill -9", "frozen 5 s, thawed", "cut 5 s, mended", "cable out 5 s, in", "clean stop, restart",
+		"planned move"}
 	if !slices.Equal(shown, want) {
 		t.Errorf("the demo shows %q, want %q", shown, want)
 	}
@@ -184,7 +186,8 @@ func (l lane) run(t *testing.T, all *results) {
 	}
 	v := need(c.Judge(0, Now()))(t)
 	if v.TwoOwners != 0 || v.KeepalivedActive {
-		t.Errorf("from start to end: %v with two owners at %v, keepalived left Backup: %v", v.TwoOwners, v.Overlaps, v.KeepalivedActive)
+		t.Errorf("from start to end: %v with two owners at %v, keepalived left Backup: %v",
+			v.TwoOwners, v.Overlaps, v.KeepalivedActive)
 	}
 	for _, n := range c.Nodes {
 		noPanic(t, n.proc)
@@ -338,13 +341,18 @@ func millis(d time.Duration) string {
 // TestSummary checks that a summary row reports two owners, or a takeover by keepalived, only if
 // that happened.
 func TestSummary(t *testing.T) {
-	well := FaultResult{MaxOutage: 400 * time.Millisecond, Verdict: Verdict{Outage: 10 * time.Millisecond, Owners: []string{"n1", "n2"}}}
+	well := FaultResult{
+		MaxOutage: 400 * time.Millisecond,
+		Verdict:   Verdict{Outage: 10 * time.Millisecond, Owners: []string{"n1", "n2"}},
+	}
 	bad := well
 	bad.Verdict.TwoOwners = 7 * time.Millisecond
 	bad.Verdict.KeepalivedActive = true
 	for want, rows := range map[string][]FaultResult{
-		"| kill -9 | 10 ms | 10 ms | 400 ms | 2 of 2 |":                                                      {well, well},
-		"| kill -9: **two owners for 7 ms**: **keepalived left Backup** | 10 ms | 10 ms | 400 ms | 2 of 2 |": {well, bad},
+		"| kill -9 | 10 ms | 10 ms | 400 ms | 2 of 2 |": {well,
+			well},
+		"| kill -9: **two owners for 7 ms**: **keepalived left Backup** | 10 ms | 10 ms | 400 ms | 2 of 2 |": {well,
+			bad},
 	} {
 		if got := summary("kill -9", rows); got != want {
 			t.Errorf("%s, want %s", got, want)

@@ -56,7 +56,13 @@ type TCPStreams struct {
 // MoveDuringTransfer returns a fault that performs a planned move during a verified TCP transfer,
 // which must continue. The group must have keep_connections set.
 func MoveDuringTransfer() Fault {
-	return Fault{Name: "move-talking", Description: "planned move, a transfer goes on", Target: TargetOwner, Effect: Handover, Layer: CommandLayer, Duration: 2 * time.Second,
+	return Fault{
+		Name:        "move-talking",
+		Description: "planned move, a transfer goes on",
+		Target:      TargetOwner,
+		Effect:      Handover,
+		Layer:       CommandLayer,
+		Duration:    2 * time.Second,
 		Inject: func(ctx context.Context, inj *Injection) (func() error, error) {
 			streams, err := inj.Cluster.StartStreams(1, 1<<16, 0)
 			if err != nil {
@@ -71,7 +77,8 @@ func MoveDuringTransfer() Fault {
 				}
 				return errors.New("nothing has passed since the move")
 			}, err
-		}}
+		},
+	}
 }
 
 // StartStreams opens streams from the cluster's client host to the VIPs. See [Host.StartStreams].

@@ -23,7 +23,8 @@ func TestTry(t *testing.T) {
 	// checks that at the default lease, in virtual time.
 	c := formedCluster(t, ClusterOptions{
 		ExtraGroups: fmt.Sprintf("%s:\n  addresses: [2001:db8::201/64]\n  interface: eth0\n  vmac: true\n  vrrp: {id: 53, interval: 3s}\n%s:\n  addresses: [%s/24]\n  interface: eth0\n",
-			six, sideGroup, sideVIP)})
+			six, sideGroup, sideVIP),
+	})
 	step := func(name string, run func(t *testing.T)) {
 		waitUntilFaultTolerant(t, c)
 		t.Run(name, run)
@@ -31,7 +32,8 @@ func TestTry(t *testing.T) {
 	step("move", func(t *testing.T) {
 		owner := ownerOf(t, c)
 		r := c.runObservedDrill(t, c.OtherNode(owner), "--move", Group)
-		if now := ownerOf(t, c); now == owner || r.Owner != owner.Name || r.NewOwner != now.Name || r.NewOwner != r.Next || r.Event == nil || r.Event.Reason != "move" {
+		if now := ownerOf(t, c); now == owner || r.Owner != owner.Name || r.NewOwner != now.Name ||
+			r.NewOwner != r.Next || r.Event == nil || r.Event.Reason != "move" {
 			t.Errorf("%s owns the group, and the report says %+v", now.Name, r)
 		}
 	})
@@ -39,7 +41,8 @@ func TestTry(t *testing.T) {
 	step("by IPv6, with a virtual MAC", func(t *testing.T) {
 		asker := c.Nodes[0]
 		r := c.runDrill(t, asker, 0, "--move", six)
-		if v, _ := status(t, asker).groupByName(six); v.Owner != r.NewOwner || r.NewOwner == r.Owner || len(r.Notes) != 1 || r.Answered == 0 {
+		if v, _ := status(t, asker).groupByName(six); v.Owner != r.NewOwner || r.NewOwner == r.Owner ||
+			len(r.Notes) != 1 || r.Answered == 0 {
 			t.Errorf("%s owns the group, and the report says %+v", v.Owner, r)
 		}
 	})
@@ -47,7 +50,8 @@ func TestTry(t *testing.T) {
 		ip(t, c.Client.host, "addr", "add", sideVIP.String()+"/32", "dev", "eth0")
 		defer ip(t, c.Client.host, "addr", "del", sideVIP.String()+"/32", "dev", "eth0")
 		r := c.runDrill(t, c.Nodes[0], 1, "--move", sideGroup, "--for", "7s")
-		if r.TwoOwnersMS == 0 || len(r.Failures) == 0 || !hasAll(r.Failures[0], "two hosts answered", sideVIP.String()) {
+		if r.TwoOwnersMS == 0 || len(r.Failures) == 0 ||
+			!hasAll(r.Failures[0], "two hosts answered", sideVIP.String()) {
 			t.Errorf("the report says %+v, want a failure that names two owners of %s", r, sideVIP)
 		}
 	})
@@ -78,7 +82,8 @@ func (c *Cluster) killDrill(t *testing.T) {
 	asker := c.OtherNode(owner)
 	r := c.runObservedDrill(t, asker, "--kill", Group)
 	g := groupOf(t, asker)
-	if r.Owner != owner.Name || g.Owner == owner.Name || r.NewOwner != g.Owner || r.Event == nil || r.Event.Phases == nil || r.Event.Phases.AnnouncedMS == nil {
+	if r.Owner != owner.Name || g.Owner == owner.Name || r.NewOwner != g.Owner || r.Event == nil ||
+		r.Event.Phases == nil || r.Event.Phases.AnnouncedMS == nil {
 		t.Fatalf("%s owns the group, and the report says %+v", g.Owner, r)
 	}
 	until(t, "the daemon is gone", eventually.Slack, func() bool { return !owner.proc.Running() })
@@ -110,12 +115,14 @@ func (c *Cluster) killDrill(t *testing.T) {
 func (c *Cluster) runDrill(t *testing.T, from *Node, want int, args ...string) (r api.TryReport) {
 	t.Helper()
 	begun := Now()
-	code, out := call(t, from.Host, append([]string{from.binary, "try", "--yes", "--json", "--socket", from.Socket}, args...)...)
+	code, out := call(t, from.Host,
+		append([]string{from.binary, "try", "--yes", "--json", "--socket", from.Socket}, args...)...)
 	i := strings.IndexByte(out, '{') // the plan comes first, on stderr
 	if i < 0 || json.Unmarshal([]byte(out[i:]), &r) != nil {
 		t.Fatalf("exit %d, no JSON in:\n%s", code, out)
 	}
-	t.Logf("%v: %s saw %g ms (at least %g, to within %g): %+v", Now().Sub(begun).Round(time.Millisecond), r.Probe, r.OutageMS, r.MinOutageMS, r.ResolutionMS, r)
+	t.Logf("%v: %s saw %g ms (at least %g, to within %g): %+v",
+		Now().Sub(begun).Round(time.Millisecond), r.Probe, r.OutageMS, r.MinOutageMS, r.ResolutionMS, r)
 	if want == 0 && r.TwoOwnersMS != 0 {
 		t.Errorf("the drill reports two owners for %g ms", r.TwoOwnersMS)
 	}
@@ -132,7 +139,8 @@ func (c *Cluster) runObservedDrill(t *testing.T, from *Node, args ...string) api
 	begun := Now()
 	r := c.runDrill(t, from, 0, args...)
 	v := need(c.Judge(begun, Now()))(t)
-	t.Logf("the probe saw an outage of %v, and paused for %v", v.Outage.Round(time.Millisecond), v.ProbeGap.Round(time.Millisecond))
+	t.Logf("the probe saw an outage of %v, and paused for %v",
+		v.Outage.Round(time.Millisecond), v.ProbeGap.Round(time.Millisecond))
 	if v.TwoOwners != 0 {
 		t.Errorf("two owners for %v", v.TwoOwners)
 	}

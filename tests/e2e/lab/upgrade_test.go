@@ -30,7 +30,8 @@ var built sync.Map
 func buildRelease(t *testing.T, commit string) string {
 	t.Helper()
 	if out, err := exec.Command("git", "-C", "../../..", "cat-file", "-e", commit).CombinedOutput(); err != nil {
-		t.Skipf("git does not give commit %s, which counts as released (a shallow clone? git fetch --unshallow): %v\n%s", commit, err, out)
+		t.Skipf("git does not give commit %s, which counts as released (a shallow clone? git fetch --unshallow): %v\n%s",
+			commit, err, out)
 	}
 	dir := filepath.Join(buildDir, commit)
 	build, _ := built.LoadOrStore(commit, sync.OnceValue(func() error {
@@ -84,9 +85,11 @@ func upgrade(t *testing.T, r release) {
 		must(t, n.Start())
 		healthy(t, c)
 		v := need(c.Judge(from, Now()))(t)
-		t.Logf("%s is replaced, the owner: %v; nobody answered for %v", n.Name, owned, max(v.Outage, v.Outage6, v.ClientOutage))
+		t.Logf("%s is replaced, the owner: %v; nobody answered for %v",
+			n.Name, owned, max(v.Outage, v.Outage6, v.ClientOutage))
 		if bound := Handover.MaxOutage(0) + hiccup + v.ProbeGap; max(v.Outage, v.Outage6, v.ClientOutage) > bound {
-			t.Errorf("nobody answered for %v, %v and %v, want what a planned move costs", v.Outage, v.Outage6, v.ClientOutage)
+			t.Errorf("nobody answered for %v, %v and %v, want what a planned move costs",
+				v.Outage, v.Outage6, v.ClientOutage)
 		}
 	}
 	// together has both versions do everything to one another.
@@ -122,7 +125,8 @@ func upgrade(t *testing.T, r release) {
 	together()
 	replace(c.Nodes[1], old)
 	replace(c.Nodes[1], present)
-	if out := command(t, c, c.Nodes[0], "members"); r.level < fsm.Level && !strings.Contains(out, fmt.Sprintf("level %d, rising to %d once", r.level, fsm.Level)) {
+	if out := command(t, c, c.Nodes[0], "members"); r.level < fsm.Level &&
+		!strings.Contains(out, fmt.Sprintf("level %d, rising to %d once", r.level, fsm.Level)) {
 		t.Errorf("one node is of the release still, and this is said:\n%s", out)
 	}
 	replace(c.Nodes[2], present)

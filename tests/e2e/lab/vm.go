@@ -7,7 +7,8 @@ import "fmt"
 // next VM of that name.
 func (l *Lab) StartVM(name string, c Command) (*Process, error) {
 	if !hostNamePattern.MatchString(name) {
-		return nil, fmt.Errorf("machine name %q: want a lower-case letter, then at most 12 lower-case letters or digits", name)
+		return nil, fmt.Errorf("machine name %q: want a lower-case letter, then at most 12 lower-case letters or digits",
+			name)
 	}
 	sw := l.bridge.name
 	if run("ip", "-n", sw, "link", "show", "dev", name) != nil {

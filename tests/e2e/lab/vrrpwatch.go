@@ -68,7 +68,10 @@ func (h *Host) StartVRRPWatch(addrs ...netip.Addr) (*VRRPWatch, error) {
 			return err
 		}
 		w.addrEvents = os.NewFile(uintptr(fd), "netlink")
-		return unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR})
+		return unix.Bind(fd, &unix.SockaddrNetlink{
+			Family: unix.AF_NETLINK,
+			Groups: unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR,
+		})
 	})
 	h.lab.onClose(w.Close)
 	if err != nil {

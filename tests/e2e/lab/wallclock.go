@@ -33,7 +33,8 @@ var ErrNoClockStep = errors.New("the time of day of one process can be stepped o
 //	1: ret
 //
 // The patched process sees a stepped wall clock, while its other clocks are unchanged.
-var clockGettimeStub = []byte{0xb8, 0xe4, 0, 0, 0, 0x0f, 0x05, 0x85, 0xff, 0x75, 0x07, 0x48, 0x81, 0x06, 0, 0, 0, 0, 0xc3}
+var clockGettimeStub = []byte{0xb8, 0xe4, 0, 0, 0, 0x0f, 0x05, 0x85, 0xff, 0x75, 0x07, 0x48, 0x81, 0x06, 0, 0, 0, 0,
+	0xc3}
 
 // stubStepOffset is the offset in clockGettimeStub of the step, a signed 32-bit number of seconds.
 const stubStepOffset = 14

@@ -47,7 +47,9 @@ func helmFuncs(all *template.Template) template.FuncMap {
 			return strings.TrimSuffix(string(b), "\n"), err
 		},
 		"fromYaml": func(s string) (o object, err error) { err = yaml.Unmarshal([]byte(s), &o); return o, err },
-		"nindent":  func(n int, s string) string { return strings.ReplaceAll("\n"+s, "\n", "\n"+strings.Repeat(" ", n)) },
+		"nindent": func(n int, s string) string {
+			return strings.ReplaceAll("\n"+s, "\n", "\n"+strings.Repeat(" ", n))
+		},
 		"default": func(fallback, s string) string {
 			if s == "" {
 				return fallback
@@ -89,7 +91,12 @@ func renderChart(t *testing.T, namespace string, change func(values object)) map
 	all := template.New("chart").Option("missingkey=error")
 	_, err = all.Funcs(helmFuncs(all)).ParseGlob(chart + "/templates/*")
 	noError(t, err)
-	data := object{"Values": values, "Files": chartFiles{}, "Release": object{"Namespace": namespace}, "Chart": object{"AppVersion": "latest"}}
+	data := object{
+		"Values":  values,
+		"Files":   chartFiles{},
+		"Release": object{"Namespace": namespace},
+		"Chart":   object{"AppVersion": "latest"},
+	}
 	var out strings.Builder
 	for _, file := range all.Templates() {
 		if strings.HasSuffix(file.Name(), ".yaml") {
@@ -117,7 +124,8 @@ func parseObjects(t *testing.T, text string) map[string]string {
 // TestChartMatchesKustomization keeps the two ways of installing from drifting apart.
 func TestChartMatchesKustomization(t *testing.T) {
 	for folder, unclassed := range map[string]bool{"services": false, "instead-of-metallb": true} {
-		built, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(filesys.MakeFsOnDisk(), filepath.Join(manifests, folder))
+		built, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(filesys.MakeFsOnDisk(),
+			filepath.Join(manifests, folder))
 		noError(t, err)
 		text, err := built.AsYaml()
 		noError(t, err)
@@ -141,7 +149,8 @@ func TestChartMatchesKustomization(t *testing.T) {
 		for name := range names {
 			// kustomize adds empty lines to folded strings.
 			if strings.ReplaceAll(got[name], "\n\n", "\n") != strings.ReplaceAll(want[name], "\n\n", "\n") {
-				t.Errorf("%s differs. In deploy/helm:\n%s\nIn deploy/kubernetes/%s:\n%s", name, got[name], folder, want[name])
+				t.Errorf("%s differs. In deploy/helm:\n%s\nIn deploy/kubernetes/%s:\n%s",
+					name, got[name], folder, want[name])
 			}
 		}
 	}
@@ -184,7 +193,8 @@ func TestChartValues(t *testing.T) {
 		v["services"].(object)["extraArgs"] = []any{"--preempt=1m"}
 	})
 	for name, text := range objects {
-		for _, leftover := range []string{"namespace: quorate", "serviceaccount:quorate:", "quorate/vip", "image: quorate"} {
+		for _, leftover := range []string{"namespace: quorate", "serviceaccount:quorate:", "quorate/vip",
+			"image: quorate"} {
 			if strings.Contains(text, leftover) {
 				t.Errorf("%s still has %q:\n%s", name, leftover, text)
 			}
@@ -196,7 +206,8 @@ func TestChartValues(t *testing.T) {
 	var set apps.DaemonSet
 	strictly(t, []byte(objects["DaemonSet/quorate"]), &set)
 	check(t, set.Spec.Template.Spec)
-	for _, want := range []string{"--namespace=vips", "--class=example/lb", "--preempt=1m", "SYS_RESOURCE", "name: registry"} {
+	for _, want := range []string{"--namespace=vips", "--class=example/lb", "--preempt=1m", "SYS_RESOURCE",
+		"name: registry"} {
 		if !strings.Contains(objects["DaemonSet/quorate"], want) {
 			t.Errorf("the DaemonSet lacks %q", want)
 		}
@@ -207,7 +218,8 @@ func TestChartValues(t *testing.T) {
 func TestConfigChangeRestartsPods(t *testing.T) {
 	before := renderChart(t, "quorate", nil)["DaemonSet/quorate"]
 	for key, restarts := range map[string]bool{"lease": true, "vips": false} {
-		after := renderChart(t, "quorate", func(v object) { v["config"].(object)[key] = "changed" })["DaemonSet/quorate"]
+		after := renderChart(t, "quorate",
+			func(v object) { v["config"].(object)[key] = "changed" })["DaemonSet/quorate"]
 		if (after != before) != restarts {
 			t.Errorf("a change of %s restarts the pods: %v, want %v", key, !restarts, restarts)
 		}

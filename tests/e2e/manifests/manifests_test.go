@@ -54,7 +54,8 @@ func TestNodes(t *testing.T) {
 // TestServices checks that one kustomization has everything that Services need, including on a
 // cluster that used MetalLB before.
 func TestServices(t *testing.T) {
-	set := build(t, "instead-of-metallb", "ClusterRole", "ClusterRoleBinding", "ConfigMap", "DaemonSet", "Namespace", "Role", "Role", "RoleBinding", "RoleBinding", "ServiceAccount",
+	set := build(t, "instead-of-metallb", "ClusterRole", "ClusterRoleBinding", "ConfigMap", "DaemonSet", "Namespace",
+		"Role", "Role", "RoleBinding", "RoleBinding", "ServiceAccount",
 		"ValidatingAdmissionPolicy", "ValidatingAdmissionPolicy", "ValidatingAdmissionPolicy",
 		"ValidatingAdmissionPolicyBinding", "ValidatingAdmissionPolicyBinding", "ValidatingAdmissionPolicyBinding")
 	spec := set.Spec.Template.Spec
@@ -62,7 +63,8 @@ func TestServices(t *testing.T) {
 	if i < 0 || len(spec.Containers) != 2 || spec.ServiceAccountName != "quorate-services" {
 		t.Fatalf("%d containers, account %s", len(spec.Containers), spec.ServiceAccountName)
 	}
-	if c := spec.Containers[i]; c.Image != spec.Containers[1-i].Image || c.Image != spec.InitContainers[0].Image || !slices.Contains(c.Args, "--unclassed") {
+	if c := spec.Containers[i]; c.Image != spec.Containers[1-i].Image || c.Image != spec.InitContainers[0].Image ||
+		!slices.Contains(c.Args, "--unclassed") {
 		t.Errorf("one image has all programs, and Services have no class: %+v", c)
 	}
 	if _, only := spec.NodeSelector["quorate/member"]; only {
@@ -77,7 +79,8 @@ func build(t *testing.T, what string, want ...string) (set apps.DaemonSet) {
 	if err := os.CopyFS(dir, os.DirFS(manifests)); err != nil {
 		t.Fatal(err)
 	}
-	built, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(filesys.MakeFsOnDisk(), filepath.Join(dir, what))
+	built, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(filesys.MakeFsOnDisk(),
+		filepath.Join(dir, what))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +123,8 @@ func build(t *testing.T, what string, want ...string) (set apps.DaemonSet) {
 		}
 	}
 	for _, v := range set.Spec.Template.Spec.Volumes {
-		if v.ConfigMap != nil && !slices.Contains(named, v.ConfigMap.Name) || v.Secret != nil && !slices.Contains(named, v.Secret.SecretName) {
+		if v.ConfigMap != nil && !slices.Contains(named, v.ConfigMap.Name) ||
+			v.Secret != nil && !slices.Contains(named, v.Secret.SecretName) {
 			t.Errorf("volume %s is of something that is not made", v.Name)
 		}
 	}

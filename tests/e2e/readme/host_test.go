@@ -37,7 +37,8 @@ func (h *host) run(line string) (string, error) {
 
 // typed runs a line on a terminal there, on which somebody types.
 func (h *host) typed(line, keys string) (string, error) {
-	return h.enter("sh", "-c", `cd "$0" && printf "$2" | script --quiet --return --command "$1" /dev/null`, h.folder, line, keys)
+	return h.enter("sh", "-c", `cd "$0" && printf "$2" | script --quiet --return --command "$1" /dev/null`, h.folder,
+		line, keys)
 }
 
 func (h *host) enter(args ...string) (string, error) {

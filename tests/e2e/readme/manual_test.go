@@ -59,7 +59,10 @@ func followTutorial(t *testing.T, s *site) {
 	t.Helper()
 	s.follow(t, "tutorial.md", "1. Set up HAProxy")
 	s.follow(t, "tutorial.md", "2. Create the cluster", promise{step: curlVIP, owners: allHosts, example: "n1"})
-	s.follow(t, "tutorial.md", "3. Add a health check and a hook", promise{step: "all# systemctl reload quorate", owners: allHosts})
+	s.follow(t, "tutorial.md", "3. Add a health check and a hook", promise{
+		step:   "all# systemctl reload quorate",
+		owners: allHosts,
+	})
 	reset := func() {
 		s.run(t, "n2", "systemctl start haproxy")
 		s.makeOwner(t, "n1")

@@ -80,7 +80,8 @@ var variableOutput = []struct {
 	{regexp.MustCompile(`\(clsact\)`), "(tcx)"},
 	{regexp.MustCompile(`,? *leader(?: n\d)?,? ?`), " "},
 	// Numbers are dropped, except in node names, IP addresses, and counts of voters and failures.
-	{regexp.MustCompile(`(\bn\d\b|\d+(?:\.\d+){3}(?:[:/]\d+)?|\d+ (?:of \d+ )?(?:voter|failure))|\d+(?:[.:-]\d+)*`), "${1}#"},
+	{regexp.MustCompile(`(\bn\d\b|\d+(?:\.\d+){3}(?:[:/]\d+)?|\d+ (?:of \d+ )?(?:voter|failure))|\d+(?:[.:-]\d+)*`),
+		"${1}#"},
 	{regexp.MustCompile(`# s\b`), "# ms"},
 	{regexp.MustCompile(` +`), " "},
 	{regexp.MustCompile(`(?m)^ | $`), ""},

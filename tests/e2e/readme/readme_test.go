@@ -111,7 +111,8 @@ func TestMain(m *testing.M) { os.Exit(lab.RunTests(m, 5, &buildDir)) }
 
 // pack does `make package` for this processor, once.
 var pack = sync.OnceValues(func() ([]byte, error) {
-	return exec.Command("make", "-C", "../../..", "package", "ARCHES="+runtime.GOARCH, "DIST="+filepath.Join(buildDir, "dist")).CombinedOutput()
+	return exec.Command("make", "-C", "../../..", "package", "ARCHES="+runtime.GOARCH,
+		"DIST="+filepath.Join(buildDir, "dist")).CombinedOutput()
 })
 
 // packed starts a parallel test that installs the package. It returns a lab and the directory that
@@ -139,7 +140,8 @@ type newcomer struct {
 func (n *newcomer) do(t *testing.T, c command) {
 	t.Helper()
 	if notRun[c.line] != "" {
-		out, err := exec.Command("make", "-C", "../../..", "--dry-run", strings.TrimPrefix(c.line, "sudo make ")).CombinedOutput()
+		out, err := exec.Command("make", "-C", "../../..", "--dry-run",
+			strings.TrimPrefix(c.line, "sudo make ")).CombinedOutput()
 		if err != nil {
 			t.Errorf("%s: %v\n%s", c.line, err, out)
 		}

@@ -144,7 +144,8 @@ func (s *site) followSection(t *testing.T, page, title string, p patience, promi
 // run runs a command that is not from the manual, and retries it until it succeeds.
 func (s *site) run(t *testing.T, host, command string) {
 	t.Helper()
-	must.Do(t, s.perform(t, step{host: host, command: command}, patience{eventually.Slack, eventually.Slack}, promise{}))
+	must.Do(t, s.perform(t, step{host: host, command: command}, patience{eventually.Slack, eventually.Slack},
+		promise{}))
 }
 
 func (s *site) perform(t *testing.T, st step, p patience, want promise) error {
@@ -204,7 +205,8 @@ func (s *site) runStep(t *testing.T, h *host, st step, p patience, want promise)
 			return nil
 		}
 		if mayRetry := isQuery || err != nil; !mayRetry || time.Since(start) > limit {
-			return fmt.Errorf("%s# %s: exit status %d, output:\n%s\nthe page shows:\n%s", h.Name, st.command, exitStatus(err), out, st.output)
+			return fmt.Errorf("%s# %s: exit status %d, output:\n%s\nthe page shows:\n%s",
+				h.Name, st.command, exitStatus(err), out, st.output)
 		}
 		if !isQuery && attempt == 1 {
 			eventually.RecordRetry(t, "%s# %s: exit status %d: %s", h.Name, st.command, exitStatus(err), out)

@@ -75,7 +75,8 @@ type notice struct {
 }
 
 func (n notice) String() string {
-	return fmt.Sprintf("%d of %d failed, longest %v without; served by %s; %s", n.failed, n.asked, n.outage.Round(time.Millisecond),
+	return fmt.Sprintf("%d of %d failed, longest %v without; served by %s; %s",
+		n.failed, n.asked, n.outage.Round(time.Millisecond),
 		strings.Join(n.who, " → "), strings.Join(n.errors, "; "))
 }
 

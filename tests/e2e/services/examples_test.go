@@ -18,7 +18,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-var withExamples = flag.Bool("examples", false, "also install every other example and check that it is healthy, which takes a minute")
+var withExamples = flag.Bool("examples", false,
+	"also install every other example and check that it is healthy, which takes a minute")
 
 // slowestWarning is how long a new cluster needs to report everything that it may report. The
 // slowest finding is a VIP that does not reply to three rounds of probes.
@@ -43,11 +44,13 @@ var exampleSetups = map[string]exampleSetup{
 	"postgresql.yaml":      {threeHosts, servePatroniAPI},
 	"ipv6.yaml": {threeHosts, func(t *testing.T, h *host) {
 		own := "fd00::" + strings.TrimPrefix(h.Name, "n")
-		h.run(t, fmt.Sprintf(`ip addr add %s/64 dev eth0 nodad && sed -i '/^address:/s/fd00::1/%[1]s/' /etc/quorate/quorate.yaml`, own))
+		h.run(t, fmt.Sprintf(`ip addr add %s/64 dev eth0 nodad && sed -i '/^address:/s/fd00::1/%[1]s/' /etc/quorate/quorate.yaml`,
+			own))
 	}},
 	"witness.yaml": {[]int{1, 2, 9}, func(t *testing.T, h *host) {
 		if h.Name != "n9" { // the file is that of the witness
-			h.run(t, fmt.Sprintf(`sed -i -e '/^role:/d' -e 's/^node: w1/node: %s/' -e 's/^address: 10.0.0.9/address: %s/' /etc/quorate/quorate.yaml`, h.Name, h.IPv4))
+			h.run(t, fmt.Sprintf(`sed -i -e '/^role:/d' -e 's/^node: w1/node: %s/' -e 's/^address: 10.0.0.9/address: %s/' /etc/quorate/quorate.yaml`,
+				h.Name, h.IPv4))
 		}
 	}},
 }
@@ -70,7 +73,8 @@ func TestEveryExampleIsListed(t *testing.T) {
 	isConfig := regexp.MustCompile(`(?m)^vips:`)
 	for _, path := range must.Get(filepath.Glob(examples + "*.yaml"))(t) {
 		name := filepath.Base(path)
-		if _, ok := exampleSetups[name]; !ok && notInExampleSetups[name] == "" && isConfig.Match(must.Get(os.ReadFile(path))(t)) {
+		if _, ok := exampleSetups[name]; !ok && notInExampleSetups[name] == "" &&
+			isConfig.Match(must.Get(os.ReadFile(path))(t)) {
 			t.Errorf("add %s to exampleSetups", name)
 		}
 	}
@@ -116,7 +120,10 @@ func TestExamplesAreHealthyWithBGP(t *testing.T) {
 	read := func(name string) string { return onLAN.Replace(string(must.Get(os.ReadFile(examples + name))(t))) }
 	conf := filepath.Join(t.TempDir(), "bird.conf")
 	must.Do(t, os.WriteFile(conf, []byte(read("fabric-leaf-bird.conf")), 0o600))
-	must.Get(leaf.Start(lab.Command{Name: "bird", Args: []string{"bird", "-f", "-c", conf, "-s", conf + ".ctl", "-P", conf + ".pid"}}))(t)
+	must.Get(leaf.Start(lab.Command{
+		Name: "bird",
+		Args: []string{"bird", "-f", "-c", conf, "-s", conf + ".ctl", "-P", conf + ".pid"},
+	}))(t)
 	for _, h := range s.hosts {
 		h.put(t, "/etc/quorate/quorate.yaml", h.own(read("fabric.yaml"))+"http: "+metricsAddress+"\n")
 	}

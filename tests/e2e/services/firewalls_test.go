@@ -143,7 +143,8 @@ func (g *gateway) move(t *testing.T, what string) {
 	owner := g.answers(t)
 	next := g.other(owner)
 	from := lab.Now()
-	owner.runWithRetries(t, fmt.Sprintf("quorate move gateway %s 2>&1 | grep -e '→ %[1]s' -e 'is on %[1]s already'", next.Name))
+	owner.runWithRetries(t, fmt.Sprintf("quorate move gateway %s 2>&1 | grep -e '→ %[1]s' -e 'is on %[1]s already'",
+		next.Name))
 	if g.answers(t) != next {
 		t.Errorf("%s still answers after the move to %s", owner.Name, next.Name)
 	}

@@ -56,10 +56,13 @@ func (s *site) serveWeb(t *testing.T) (end func()) {
 			l, err = net.Listen("tcp", ":80")
 			return err
 		}))
-		server := &http.Server{ReadHeaderTimeout: time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			from, _, _ := net.SplitHostPort(r.RemoteAddr)
-			_, _ = fmt.Fprintf(w, "n%s", strings.TrimPrefix(from, "10.0.0."))
-		})}
+		server := &http.Server{
+			ReadHeaderTimeout: time.Second,
+			Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				from, _, _ := net.SplitHostPort(r.RemoteAddr)
+				_, _ = fmt.Fprintf(w, "n%s", strings.TrimPrefix(from, "10.0.0."))
+			}),
+		}
 		go func() { _ = server.Serve(l) }() // until it is closed
 		servers = append(servers, server)
 	}
@@ -166,6 +169,8 @@ func (s *site) listenAtAddress(t *testing.T, c *client) {
 		h.run(t, `cd /etc/haproxy && sed -i -e 's/^    bind :80$//' -e 's/^    #   bind/    bind/' haproxy.cfg && grep -q '^    bind 10.*transparent' haproxy.cfg`)
 		h.start(t, "haproxy", startHAProxy)
 	}
-	dead := c.failOwner(t, s, "HAProxy is dead, and was bound to the VIP", func(h *host) { h.signal(t, "haproxy", "KILL") })
+	dead := c.failOwner(t, s, "HAProxy is dead, and was bound to the VIP", func(h *host) {
+		h.signal(t, "haproxy", "KILL")
+	})
 	dead.start(t, "haproxy", startHAProxy)
 }

@@ -76,7 +76,8 @@ func (s *site) checkAlerts(t *testing.T) error {
 		return nil
 	}
 	var test strings.Builder
-	fmt.Fprintf(&test, "rule_files: [%q]\ntests:\n- interval: 1m\n  input_series:\n", must.Get(filepath.Abs(alertRules))(t))
+	fmt.Fprintf(&test, "rule_files: [%q]\ntests:\n- interval: 1m\n  input_series:\n",
+		must.Get(filepath.Abs(alertRules))(t))
 	for _, h := range s.hosts {
 		metrics, err := h.scrape()
 		if err != nil {
@@ -113,7 +114,10 @@ func (h *host) scrape() (string, error) {
 		})
 		return conn, err
 	}
-	client := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
+	client := http.Client{
+		Timeout:   10 * time.Second,
+		Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true},
+	}
 	resp, err := client.Get("http://" + metricsAddress + "/metrics")
 	if err != nil {
 		return "", err

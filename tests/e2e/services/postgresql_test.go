@@ -15,7 +15,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-var withPostgreSQL = flag.Bool("postgresql", false, "also try the example with PostgreSQL and Patroni, which takes minutes")
+var withPostgreSQL = flag.Bool("postgresql", false,
+	"also try the example with PostgreSQL and Patroni, which takes minutes")
 
 // sql asks the database at an address as a client does, on a connection of its own, and returns the
 // first line of the answer.
@@ -24,7 +25,8 @@ func sql(address string, statements ...string) (string, error) {
 	for _, s := range statements {
 		args = append(args, "-c", s)
 	}
-	out, err := exec.Command("timeout", append(args, "host="+address+" user=postgres password=change-me dbname=postgres connect_timeout=2")...).Output()
+	out, err := exec.Command("timeout",
+		append(args, "host="+address+" user=postgres password=change-me dbname=postgres connect_timeout=2")...).Output()
 	first, _, _ := strings.Cut(string(out), "\n")
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
@@ -80,7 +82,8 @@ func newDatabase(t *testing.T) *database {
 	})
 	n2.start(t, "patroni", startPatroni)
 	d.writes = ask(t, s.client, 100*time.Millisecond, func() (string, error) {
-		return sql(vip.String(), "SELECT trim(E'\n' FROM pg_read_file('/etc/hostname'))", "INSERT INTO written DEFAULT VALUES")
+		return sql(vip.String(), "SELECT trim(E'\n' FROM pg_read_file('/etc/hostname'))",
+			"INSERT INTO written DEFAULT VALUES")
 	})
 	for _, h := range s.hosts[:2] {
 		d.roles[h] = ask(t, s.client, 300*time.Millisecond, func() (string, error) {
@@ -110,9 +113,11 @@ func (d *database) failover(t *testing.T, what string, do func(owner, other *hos
 			gone = max(gone, a.At)
 		}
 	}
-	t.Logf("%s: %s answered for %v more; %s was primary after %v", what, owner.Name, gone.Sub(from), other.Name, promoted.Sub(from))
+	t.Logf("%s: %s answered for %v more; %s was primary after %v",
+		what, owner.Name, gone.Sub(from), other.Name, promoted.Sub(from))
 	if late, ok := d.writes.first(promoted, owner.Name); ok {
-		t.Errorf("%s: %s took a row through the address %v after %s was primary", what, owner.Name, late.Sub(promoted), other.Name)
+		t.Errorf("%s: %s took a row through the address %v after %s was primary",
+			what, owner.Name, late.Sub(promoted), other.Name)
 	}
 }
 
@@ -121,7 +126,8 @@ func (d *database) paired(t *testing.T) {
 	t.Helper()
 	until(t, "one member follows the other", func() bool {
 		for _, h := range d.hosts[:2] {
-			if n, _ := h.Run(asPostgres + `psql -XAtc "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"`); strings.TrimSpace(n) == "1" {
+			if n, _ := h.Run(asPostgres +
+				`psql -XAtc "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"`); strings.TrimSpace(n) == "1" {
 				return true
 			}
 		}

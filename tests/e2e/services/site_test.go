@@ -71,7 +71,8 @@ func newSiteOf(t *testing.T, hosts []int, config string, programs ...string) *si
 		s.hosts = append(s.hosts, n)
 		n.configure(t, config)
 		n.put(t, "/etc/quorate/cluster.key", string(key))
-		n.run(t, "chmod 600 /etc/quorate/cluster.key; mkdir -p /var/lib/quorate /run/quorate; cp "+binary+" /usr/bin/quorate")
+		n.run(t, "chmod 600 /etc/quorate/cluster.key; mkdir -p /var/lib/quorate /run/quorate; cp "+binary+
+			" /usr/bin/quorate")
 	}
 	s.client = must.Get(l.AddHost("client", 101))(t)
 	judge := must.Get(l.AddHost("judge", 102))(t)
@@ -112,7 +113,8 @@ func (h *host) own(text string) string {
 	for _, key := range []string{"address: ", "IPv4_interface ", "URLS=http://"} {
 		text = strings.ReplaceAll(text, key+"10.0.0.1", key+h.IPv4.String())
 	}
-	return strings.ReplaceAll(text, "# role: witness ", map[bool]string{true: "role: witness ", false: "# role: witness "}[h.Name == "n3"])
+	return strings.ReplaceAll(text, "# role: witness ",
+		map[bool]string{true: "role: witness ", false: "# role: witness "}[h.Name == "n3"])
 }
 
 func (s *site) close(t *testing.T) {

@@ -225,7 +225,8 @@ func (c *testCluster) agree() {
 			raft := h.life.part.Raft()
 			state, err := raft.State().Encode()
 			voters := raft.VoterLog()
-			if err != nil || !bytes.Equal(state, first) || len(voters.Last.Voters) != len(c.hosts) || !voters.LastCommitted {
+			if err != nil || !bytes.Equal(state, first) || len(voters.Last.Voters) != len(c.hosts) ||
+				!voters.LastCommitted {
 				return false
 			}
 		}

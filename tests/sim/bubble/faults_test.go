@@ -278,7 +278,13 @@ func (c *testCluster) campaign(h *host) {
 }
 
 func (c *testCluster) turnWeather() {
-	w := weather{loss: c.oneOf(0, 0.02, 0.1), dup: c.oneOf(0, 0.1), late: c.oneOf(0, 0.02, 0.2), latest: 4 * lease, stall: c.oneOf(0, 0.002, 0.01)}
+	w := weather{
+		loss:   c.oneOf(0, 0.02, 0.1),
+		dup:    c.oneOf(0, 0.1),
+		late:   c.oneOf(0, 0.02, 0.2),
+		latest: 4 * lease,
+		stall:  c.oneOf(0, 0.002, 0.01),
+	}
 	if c.chance(0.5) {
 		w.latest = lease
 	}

@@ -89,8 +89,17 @@ type kernel struct {
 }
 
 func newKernel(j *judge, i int, offset time.Duration, rate float64) *kernel {
-	k := &kernel{j: j, name: fmt.Sprintf("n%d", i+1), boot: election.BootID{byte(i + 1), 1}, boots: 1, offset: offset, rate: rate,
-		fence: map[netip.Addr]election.Instant{}, tail: map[netip.Addr]election.Instant{}, addrs: map[netip.Addr]time.Duration{}}
+	k := &kernel{
+		j:      j,
+		name:   fmt.Sprintf("n%d", i+1),
+		boot:   election.BootID{byte(i + 1), 1},
+		boots:  1,
+		offset: offset,
+		rate:   rate,
+		fence:  map[netip.Addr]election.Instant{},
+		tail:   map[netip.Addr]election.Instant{},
+		addrs:  map[netip.Addr]time.Duration{},
+	}
 	j.kernels = append(j.kernels, k)
 	return k
 }
@@ -155,7 +164,8 @@ func (k *kernel) setFence(a netip.Addr, until election.Instant, lease time.Durat
 	}
 	for _, o := range k.j.kernels {
 		if o != k && o.answers(a) {
-			k.j.violated("%s opens %s, for which %s can still answer until %v, its last frames until %v (it is %v there)", k.name, a, o.name, o.fence[a], o.tail[a], o.clock())
+			k.j.violated("%s opens %s, for which %s can still answer until %v, its last frames until %v (it is %v there)",
+				k.name, a, o.name, o.fence[a], o.tail[a], o.clock())
 		}
 	}
 }

@@ -82,7 +82,8 @@ func readManualExamples(t *testing.T) (examples []manualExample) {
 func (e manualExample) parse(t *testing.T, number int) *config.Config {
 	name := fmt.Sprintf("n%d", number)
 	addr := netip.AddrFrom4([4]byte{10, 0, 0, byte(number)})
-	text := strings.NewReplacer("\nnode: n1", "\nnode: "+name, "\naddress: 10.0.0.1", "\naddress: "+addr.String()).Replace(e.text)
+	text := strings.NewReplacer("\nnode: n1", "\nnode: "+name, "\naddress: 10.0.0.1",
+		"\naddress: "+addr.String()).Replace(e.text)
 	h := config.Host{
 		Name:      func() (string, error) { return name, nil },
 		Addresses: func() ([]netip.Addr, error) { return []netip.Addr{addr}, nil },

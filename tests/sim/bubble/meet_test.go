@@ -67,7 +67,9 @@ var meetings = []struct {
 		if err := m.left.life.part.Agent().Drain(context.Background(), m.left.name(), true, "test"); err != nil {
 			m.fail("drain: %v", err)
 		}
-		m.await("its groups to leave", time.Minute, func() bool { return !slices.Contains(m.servers(), m.left) && m.unsettled() == "" })
+		m.await("its groups to leave", time.Minute, func() bool {
+			return !slices.Contains(m.servers(), m.left) && m.unsettled() == ""
+		})
 		m.run(time.Second) // until it knows that itself
 		m.recovers()
 		m.comeBack(0)
@@ -116,7 +118,8 @@ func (c *testCluster) recover(h *host) {
 	dir, err := raftnode.OpenDataDir(h.dir)
 	if err == nil {
 		id := fsm.ClusterID{byte(c.rng.IntN(256)), byte(h.i + 1)}
-		err = raftnode.Recover(dir, fsm.Node{ID: dir.Instance(), Name: h.name(), Address: h.addr, Role: h.role}, id, slog.New(slog.DiscardHandler))
+		err = raftnode.Recover(dir, fsm.Node{ID: dir.Instance(), Name: h.name(), Address: h.addr, Role: h.role}, id,
+			slog.New(slog.DiscardHandler))
 		dir.Close()
 	}
 	if err != nil {

@@ -148,7 +148,8 @@ func TestPartitionedHolderIsNotReplaced(t *testing.T) {
 		c.judge.mu.Lock()
 		c.judge.violations = nil
 		c.judge.mu.Unlock()
-		if err := survivor.life.part.Agent().Remove(c.t.Context(), core.Removal{Node: old.name(), Stopped: true}); err != nil {
+		if err := survivor.life.part.Agent().Remove(c.t.Context(),
+			core.Removal{Node: old.name(), Stopped: true}); err != nil {
 			c.fail("remove --stopped: %v", err)
 		}
 		c.awaitVoters(c.without(old)...)
@@ -177,7 +178,8 @@ func TestRemovedHostKeepsStateWhileItVotes(t *testing.T) {
 		down := c.hosts[2]
 		down.life.kill(true)
 		c.run(3 * time.Second)
-		if err := c.hosts[0].life.part.Agent().Remove(c.t.Context(), core.Removal{Node: removed.name(), Force: true}); err != nil {
+		if err := c.hosts[0].life.part.Agent().Remove(c.t.Context(),
+			core.Removal{Node: removed.name(), Force: true}); err != nil {
 			c.fail("remove --force: %v", err)
 		}
 		c.run(rejoinBound)

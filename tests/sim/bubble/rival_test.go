@@ -132,7 +132,8 @@ func TestYoungerClusterIsSuperseded(t *testing.T) {
 			h.life.kill(false)
 			h.loseDisk()
 		}
-		if err := old[0].life.part.Agent().Remove(c.t.Context(), core.Removal{Node: young[0].name(), Force: true, By: "test"}); err != nil {
+		if err := old[0].life.part.Agent().Remove(c.t.Context(),
+			core.Removal{Node: young[0].name(), Force: true, By: "test"}); err != nil {
 			c.fail("remove %s: %v", young[0].name(), err)
 		}
 		for _, h := range young {
@@ -167,7 +168,10 @@ func TestAbsentNodeLearnsClusterResumed(t *testing.T) {
 			dir, err := raftnode.OpenDataDir(h.dir)
 			if err == nil {
 				other := map[bool]*host{true: old[0], false: young}[h == young]
-				err = dir.SetSupersededBy(raftnode.SupersedingCluster{Cluster: fsm.ClusterID{9}, Nodes: []fsm.Node{{ID: fsm.InstanceID{9}, Address: other.addr}}})
+				err = dir.SetSupersededBy(raftnode.SupersedingCluster{
+					Cluster: fsm.ClusterID{9},
+					Nodes:   []fsm.Node{{ID: fsm.InstanceID{9}, Address: other.addr}},
+				})
 				dir.Close()
 			}
 			if err != nil {

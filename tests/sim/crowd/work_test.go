@@ -71,7 +71,8 @@ func (w work) sum() (n int) {
 func counted(t *testing.T) (program string) {
 	t.Helper()
 	program = filepath.Join(t.TempDir(), "crowd.test")
-	cmd := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-covermode=count", "-coverpkg=../../../fsm,../../../election,../../../internal/agent/...", "-o", program, ".")
+	cmd := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-covermode=count",
+		"-coverpkg=../../../fsm,../../../election,../../../internal/agent/...", "-o", program, ".")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %v\n%s", cmd.Args, err, out)
 	}

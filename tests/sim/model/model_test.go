@@ -63,7 +63,8 @@ var takings = []taking{
 	{documents, []string{"WITHOUT_CONFIRM_ONLY_APPLIED_EPOCH"}},
 	{documents, []string{"WITHOUT_REFUSE_SUPERSEDED_EPOCH"}},
 	{epochs, []string{"WITHOUT_REPLAY_LOG_BEFORE_CONFIRMING", "WITHOUT_RECOMPUTE_START_EACH_RENEWAL"}},
-	{epochs, []string{"WITHOUT_REPLY_MATCHES_EPOCH", "WITHOUT_NEW_EPOCH_DISCARDS_REPLIES", "WITHOUT_RECOMPUTE_START_EACH_RENEWAL"}},
+	{epochs, []string{"WITHOUT_REPLY_MATCHES_EPOCH", "WITHOUT_NEW_EPOCH_DISCARDS_REPLIES",
+		"WITHOUT_RECOMPUTE_START_EACH_RENEWAL"}},
 	{majority, []string{"WITHOUT_MAJORITY_EXCEEDS_HALF"}},
 	{majority, []string{"WITHOUT_WHOLE_MAJORITY_ALLOWS_DEADLINE"}},
 }
@@ -76,7 +77,8 @@ func TestExclusion(t *testing.T) {
 		t.Run("bounds "+bounds, func(t *testing.T) {
 			t.Parallel()
 			out := search(t, bounds)
-			if !strings.Contains(out, "errors: 0") || strings.Contains(out, "Search not completed") || strings.Contains(out, "max search depth too small") {
+			if !strings.Contains(out, "errors: 0") || strings.Contains(out, "Search not completed") ||
+				strings.Contains(out, "max search depth too small") {
 				t.Fatalf("not every state was searched, or two hosts answer:\n%s", out)
 			}
 			t.Log(states.FindString(out))
@@ -91,7 +93,8 @@ func TestRules(t *testing.T) {
 	for _, k := range takings {
 		t.Run(strings.Join(k.rules, " and "), func(t *testing.T) {
 			t.Parallel()
-			if out := search(t, k.bounds, k.rules...); !strings.Contains(out, "assertion violated") || !strings.Contains(out, "errors: 1") {
+			if out := search(t, k.bounds, k.rules...); !strings.Contains(out, "assertion violated") ||
+				!strings.Contains(out, "errors: 1") {
 				t.Fatalf("no two hosts answer:\n%s", out)
 			}
 		})
@@ -157,7 +160,8 @@ func search(t *testing.T, bounds string, rules ...string) string {
 		optimize = "-O2"
 		table = "-w23"
 	}
-	run(t, dir, "gcc", "-w", "-pipe", optimize, "-DSAFETY", "-DNOREDUCE", "-DNOFAIR", "-DNOCOMP", "-DNOBOUNDCHECK", "-DMEMLIM=3000", "-o", "pan", "pan.c")
+	run(t, dir, "gcc", "-w", "-pipe", optimize, "-DSAFETY", "-DNOREDUCE", "-DNOFAIR", "-DNOCOMP", "-DNOBOUNDCHECK",
+		"-DMEMLIM=3000", "-o", "pan", "pan.c")
 	return run(t, dir, "./pan", "-n", "-m300000", table)
 }
 

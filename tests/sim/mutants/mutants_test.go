@@ -24,8 +24,9 @@ import (
 )
 
 var (
-	mutantsFrom = flag.String("mutants", "near", "where TestMutants begins to look: near the seed in testdata/seeds.txt; "+
-		"full: at seed 0; update: near, and write what was found to testdata/seeds.txt")
+	mutantsFrom = flag.String("mutants", "near",
+		"where TestMutants begins to look: near the seed in testdata/seeds.txt; "+
+			"full: at seed 0; update: near, and write what was found to testdata/seeds.txt")
 	mutantsBudget = flag.Int("mutants-budget", 20000, "how many seeds a mutant is looked for in")
 )
 
@@ -41,7 +42,8 @@ const (
 
 // shortSample lists the mutants of the short tier. TestChaos detects each of them in many seeds, so
 // they need only one binary, and a short search after a change has outdated the recorded seeds.
-var shortSample = []string{"recompute-start-each-renewal", "report-blocked-time", "majority-exceeds-half", "record-each-lease", "close-fence-before-removing", "start-after-blocked", "use-requested-lease"}
+var shortSample = []string{"recompute-start-each-renewal", "report-blocked-time", "majority-exceeds-half",
+	"record-each-lease", "close-fence-before-removing", "start-after-blocked", "use-requested-lease"}
 
 // TestMutants disables each safety rule in turn and requires a test to detect it. Only a reported
 // violation counts as detection. A mutant that fails to compile, hangs or panics does not count as
@@ -193,7 +195,8 @@ func (l *mutantLab) run(t *testing.T, without []string, of proof, args ...string
 	switch {
 	case err == nil && strings.Contains(output, "--- PASS: "+test):
 		return output, true
-	case errors.As(err, &exit) && exit.ExitCode() == 1 && strings.Contains(output, "--- FAIL: "+test) && !strings.Contains(output, "\npanic: "):
+	case errors.As(err, &exit) && exit.ExitCode() == 1 && strings.Contains(output, "--- FAIL: "+test) &&
+		!strings.Contains(output, "\npanic: "):
 		return output, false
 	}
 	t.Fatalf("without %v: %s of %s neither passes nor fails: %v\n%s", without, of.test, of.pkg, err, tail(output))
@@ -280,7 +283,8 @@ func (l *mutantLab) hunt(t *testing.T, of proof, without []string, first uint64)
 		return 0, firstComplaint(out)
 	}
 	for tried, runs := 0, 1; tried < *mutantsBudget; tried, runs = tried+runs, mostRuns { // mostly the first one shows it
-		out, passed := l.run(t, without, of, of.runs, strconv.Itoa(runs*of.part), "-first", strconv.FormatUint(first+uint64(tried), 10))
+		out, passed := l.run(t, without, of, of.runs, strconv.Itoa(runs*of.part), "-first",
+			strconv.FormatUint(first+uint64(tried), 10))
 		if passed {
 			continue
 		}

@@ -19,11 +19,20 @@ var mutants = []mutant{
 	// The voter.
 	{rule: "confirm-only-applied-epoch", body: `return false`},
 	{rule: "refuse-superseded-epoch", body: `return false`},
-	{rule: "refuse-on-outdated-state", body: `return false`, behind: "recompute-start-each-renewal", script: "a snapshot that comes late"},
+	{
+		rule:   "refuse-on-outdated-state",
+		body:   `return false`,
+		behind: "recompute-start-each-renewal",
+		script: "a snapshot that comes late",
+	},
 	{rule: "refuse-reordered-renewal", body: `return false`, test: "./election TestVoterRefuses"},
 	{rule: "refuse-renewal-before-release", body: `return false`, test: "./election TestReleaseVoidsOlderRenewal"},
 	{rule: "limit-renewal-parts", body: `return true`, test: "./election TestRenewalOfManyParts"},
-	{rule: "cache-only-complete-list", body: `return told.HasDigest(r.List)`, test: "./internal/agent/core/node TestWronglyNumberedParts"},
+	{
+		rule: "cache-only-complete-list",
+		body: `return told.HasDigest(r.List)`,
+		test: "./internal/agent/core/node TestWronglyNumberedParts",
+	},
 	{rule: "digest-matches-cached-list", body: `return true`, test: "./election TestDigestMismatch"},
 	{rule: "limit-lease-bound", body: `return true`, test: "./election TestVoterRefuses"},
 	{rule: "record-each-lease", body: `v.lastConfirmed[groupKey{g.Group, r.From}] = r.Stamp
@@ -39,13 +48,22 @@ var mutants = []mutant{
 				}
 			}
 		}`},
-	{rule: "other-boot-blocks", body: `return k.node != renewal.From`, test: "./internal/agent/core/lease TestCopiedDataDirIsBlocked"},
+	{
+		rule: "other-boot-blocks",
+		body: `return k.node != renewal.From`,
+		test: "./internal/agent/core/lease TestCopiedDataDirIsBlocked",
+	},
 	{rule: "leave-other-daemons-vips", body: `return false`, test: "./internal/host TestBelongsToOtherDaemon"},
 	{rule: "other-namespace-blocks", body: `return boot`, test: "./internal/host TestBootIDForNamespace"},
 	{rule: "record-includes-grace", body: `return r.Lease`},
 	{rule: "record-includes-drift", body: `return d`},
 	{rule: "report-blocked-time", body: `return 0`},
-	{rule: "replay-log-before-confirming", body: `return true`, behind: "recompute-start-each-renewal", script: "a log that is not replayed yet"},
+	{
+		rule:   "replay-log-before-confirming",
+		body:   `return true`,
+		behind: "recompute-start-each-renewal",
+		script: "a log that is not replayed yet",
+	},
 	{rule: "wait-after-restart", body: `return 0`},
 	{rule: "write-bound-before-confirming", body: `return false`},
 	{rule: "await-bound-on-disk", body: `return true`, script: "a longer hold is not on the disk"},
@@ -78,11 +96,24 @@ var mutants = []mutant{
 	{rule: "whole-majority-allows-deadline", body: `return ascending[len(ascending)-1]`},
 	{rule: "ignore-expired-reply", body: `return false`, test: "./election TestRolledBackVoterSetIsForgotten"},
 	{rule: "reply-matches-epoch", body: `return true`, test: "./election TestHolderRejectsInvalidAnswers"},
-	{rule: "reply-matches-list", body: `return true`, test: "./internal/agent/core/lease TestConfirmationOfOldListIsIgnored"},
+	{
+		rule: "reply-matches-list",
+		body: `return true`,
+		test: "./internal/agent/core/lease TestConfirmationOfOldListIsIgnored",
+	},
 	{rule: "reply-matches-boot", body: `return true`, test: "./election TestHolderRejectsInvalidAnswers"},
-	{rule: "ignore-future-reply", body: `return true`, behind: "reply-matches-boot", script: "late answer to an earlier boot"},
+	{
+		rule:   "ignore-future-reply",
+		body:   `return true`,
+		behind: "reply-matches-boot",
+		script: "late answer to an earlier boot",
+	},
 	{rule: "ignore-reply-to-void-request", body: `return true`, script: "late answer after a release"},
-	{rule: "restart-voids-requests", body: `return &Holder{boot: boot, notBefore: -1 << 62, answers: map[fsm.InstanceID][]confirmation{}}`, test: "./election TestHolderRejectsInvalidAnswers"},
+	{
+		rule: "restart-voids-requests",
+		body: `return &Holder{boot: boot, notBefore: -1 << 62, answers: map[fsm.InstanceID][]confirmation{}}`,
+		test: "./election TestHolderRejectsInvalidAnswers",
+	},
 	{rule: "new-epoch-discards-replies", body: `h.epoch = epoch`, test: "./election TestNewEpochForgetsAnswers"},
 	{rule: "own-vote-can-be-blocked", body: `
 		a, need := m.shared.Voter.Renewal(m.voterInput(), r)
@@ -91,17 +122,33 @@ var mutants = []mutant{
 			a.Groups[i].Blocked = 0
 		}
 		m.Holder.HandleReply(a)`},
-	{rule: "release-when-reassigned", body: `return g.shared.State.Assignments[g.def.Name].Owner == g.shared.Self.ID || g.lifecycle.isOpen()`, test: "./internal/agent/core/groups TestReassignmentReleasesGroup"},
-	{rule: "release-on-stale-reply", body: `return false`, test: "./internal/agent/core/groups TestStaleReplyReleasesGroup"},
+	{
+		rule: "release-when-reassigned",
+		body: `return g.shared.State.Assignments[g.def.Name].Owner == g.shared.Self.ID || g.lifecycle.isOpen()`,
+		test: "./internal/agent/core/groups TestReassignmentReleasesGroup",
+	},
+	{
+		rule: "release-on-stale-reply",
+		body: `return false`,
+		test: "./internal/agent/core/groups TestStaleReplyReleasesGroup",
+	},
 	{rule: "unconfirmed-only-if-configured", body: `return true`},
 	{rule: "detect-witness-rollback", body: `return nil`, test: "./internal/cluster TestWitnessRemembers"},
 	{rule: "detect-diverged-log", body: `return nil`, test: "./election/raftnode TestDivergedLogIsDetected"},
 	{rule: "list-unconfirmed-holders", body: ``, test: "./tests/sim TestHeldOn"},
 	{rule: "await-unconfirmed-holder", body: `return nil`, test: "./tests/sim TestHeldOn"},
 	{rule: "unlist-after-holder-applied", body: `return true`, test: "./tests/sim TestHeldOn"},
-	{rule: "remove-holder-only-if-off", body: `return a, false`, test: "./internal/agent/core/leader TestRemoveUnconfirmedHolder"},
+	{
+		rule: "remove-holder-only-if-off",
+		body: `return a, false`,
+		test: "./internal/agent/core/leader TestRemoveUnconfirmedHolder",
+	},
 	{rule: "recheck-holder-on-removal", body: `return false`, test: "./fsm TestRetireWhoMayHoldOn"},
-	{rule: "removed-node-needs-confirmation", body: `return true`, test: "./tests/sim TestRemovedNodeDoesNotHoldUnconfirmed"},
+	{
+		rule: "removed-node-needs-confirmation",
+		body: `return true`,
+		test: "./tests/sim TestRemovedNodeDoesNotHoldUnconfirmed",
+	},
 	{rule: "unlist-after-last-deadline", body: `return true`, test: "./tests/sim TestUnconfirmedDeadlineIsAwaited"},
 	{rule: "added-vip-needs-replies", body: `return true`, test: "./tests/sim TestAddedVIPDoesNotInheritDeadline"},
 
@@ -111,7 +158,11 @@ var mutants = []mutant{
 	{rule: "require-newest-voter-set", body: `return []VoterLog{own}`, script: "two changes past the owner's log"},
 	{rule: "wait-between-voter-changes", body: `return true`},
 	{rule: "voter-change-wait-from-commit", body: `return termCommitted`},
-	{rule: "commit-before-next-voter-change", body: `return true`, test: "./internal/agent/core/leader TestChangeWaitsForTheCommit"},
+	{
+		rule: "commit-before-next-voter-change",
+		body: `return true`,
+		test: "./internal/agent/core/leader TestChangeWaitsForTheCommit",
+	},
 
 	// The release.
 	{rule: "release-keeps-newer-records", body: `return boot == released.Boot`},
@@ -126,13 +177,33 @@ var mutants = []mutant{
 
 	// The order of things on the host.
 	{rule: "cleanup-before-first-renewal", body: `return true`},
-	{rule: "no-adoption-with-empty-log", body: `return false`, test: "./internal/agent/core/inherit TestEmptyLogInheritsNothing"},
-	{rule: "adopt-only-intact-group", body: `return true`, test: "./internal/agent/core/groups TestAdoptedGroupIsReleased"},
+	{
+		rule: "no-adoption-with-empty-log",
+		body: `return false`,
+		test: "./internal/agent/core/inherit TestEmptyLogInheritsNothing",
+	},
+	{
+		rule: "adopt-only-intact-group",
+		body: `return true`,
+		test: "./internal/agent/core/groups TestAdoptedGroupIsReleased",
+	},
 	{rule: "adopt-earliest-deadline", body: `return left[0].Until.Add(1e9)`},
-	{rule: "no-adoption-without-fence", body: ``, test: "./internal/agent/core/inherit TestIneligibleHostDropsInherited"},
+	{
+		rule: "no-adoption-without-fence",
+		body: ``,
+		test: "./internal/agent/core/inherit TestIneligibleHostDropsInherited",
+	},
 	{rule: "no-release-while-adopted-open", body: `return true`, script: "addresses in other groups after a restart"},
-	{rule: "replay-log-before-cleanup", body: `return true`, test: "./internal/agent/core/inherit TestCleanupWaitsForLogReplay"},
-	{rule: "cleanup-covers-whole-config", body: `return true`, test: "./internal/agent/core/inherit TestCleanupFollowsConfig"},
+	{
+		rule: "replay-log-before-cleanup",
+		body: `return true`,
+		test: "./internal/agent/core/inherit TestCleanupWaitsForLogReplay",
+	},
+	{
+		rule: "cleanup-covers-whole-config",
+		body: `return true`,
+		test: "./internal/agent/core/inherit TestCleanupFollowsConfig",
+	},
 	{rule: "await-address-removal", body: `return false`},
 	{rule: "result-matches-request", body: `return 1`},
 	{rule: "write-fence-before-adding", body: `
@@ -146,25 +217,69 @@ var mutants = []mutant{
 	{rule: "remove-before-release", body: `return true`},
 	{rule: "drain-queues-before-release", body: `return gone`},
 	{rule: "grace-covers-slowest-queue", body: `return h.shared.Grace`, test: queuedRuns},
-	{rule: "old-queue-delay-until-drained", body: `return q.current[link]`, test: "./tests/sim TestStories/moved-from-a-shortened-queue"},
-	{rule: "routed-vip-counts-all-queues", body: `return g.maxLinkQueueDelay(addrLists)`, test: "./internal/agent/core/groups TestRoutedGroupCountsAllQueues"},
+	{
+		rule: "old-queue-delay-until-drained",
+		body: `return q.current[link]`,
+		test: "./tests/sim TestStories/moved-from-a-shortened-queue",
+	},
+	{
+		rule: "routed-vip-counts-all-queues",
+		body: `return g.maxLinkQueueDelay(addrLists)`,
+		test: "./internal/agent/core/groups TestRoutedGroupCountsAllQueues",
+	},
 	{rule: "longer-queue-voids-replies", body: `return false`, test: queuedRuns},
-	{rule: "no-adoption-behind-slow-queue", body: `return false`, test: "./tests/sim TestStories/queue-grows-at-a-restart"},
-	{rule: "limit-handover-time", body: `return g.handover.closeAt != 0`, test: "./internal/agent/core/groups TestHandoverIsBounded"},
+	{
+		rule: "no-adoption-behind-slow-queue",
+		body: `return false`,
+		test: "./tests/sim TestStories/queue-grows-at-a-restart",
+	},
+	{
+		rule: "limit-handover-time",
+		body: `return g.handover.closeAt != 0`,
+		test: "./internal/agent/core/groups TestHandoverIsBounded",
+	},
 	{rule: "keep-fence-until-reset-ends", body: `return true`},
 	{rule: "end-relay-before-exit", body: `return s.phase != idle`, test: "./tests/sim TestStories/connections-stay"},
 	{rule: "relay-from-alias-address", body: `return vip`, test: "./tests/sim TestStories/kept-download-is-flooded"},
-	{rule: "no-relay-for-exempt-vip", body: `return false`, test: "./internal/agent/core/groups TestConnectionsAreResetWithoutRelay"},
-	{rule: "resume-behind-fence", body: `return true`, test: "./internal/agent/core/groups TestLostOwnerResetsConnections"},
+	{
+		rule: "no-relay-for-exempt-vip",
+		body: `return false`,
+		test: "./internal/agent/core/groups TestConnectionsAreResetWithoutRelay",
+	},
+	{
+		rule: "resume-behind-fence",
+		body: `return true`,
+		test: "./internal/agent/core/groups TestLostOwnerResetsConnections",
+	},
 	{rule: "flush-announcements-before-release", body: `a.Post(ev)`},
 	{rule: "drop-late-announcement", body: `return false`},
 	{rule: "no-announcement-near-deadline", body: `return deadline`},
-	{rule: "blocklist-all-configured-vips", body: `return nil`, test: "./internal/agent/core/inherit TestBlocklistFollowsConfig"},
+	{
+		rule: "blocklist-all-configured-vips",
+		body: `return nil`,
+		test: "./internal/agent/core/inherit TestBlocklistFollowsConfig",
+	},
 	{rule: "blocklist-keeps-removed-vips", body: `return true`},
-	{rule: "blocklist-survives-restart", body: `return nil`, test: "./internal/agent/core/inherit TestBlocklistSurvivesRestart"},
-	{rule: "real-server-only-if-deliberate", body: `return true`, test: "./internal/agent/core/inherit TestBlocklistDetectsRealServer"},
-	{rule: "no-real-server-for-routed-vip", body: `return nil`, test: "./internal/agent/core/inherit TestNoRealServerOnAFabric"},
-	{rule: "blocklist-vip-served-elsewhere", body: `return false`, test: "./internal/agent/core/inherit TestBlocklistIncludesVIPServedElsewhere"},
+	{
+		rule: "blocklist-survives-restart",
+		body: `return nil`,
+		test: "./internal/agent/core/inherit TestBlocklistSurvivesRestart",
+	},
+	{
+		rule: "real-server-only-if-deliberate",
+		body: `return true`,
+		test: "./internal/agent/core/inherit TestBlocklistDetectsRealServer",
+	},
+	{
+		rule: "no-real-server-for-routed-vip",
+		body: `return nil`,
+		test: "./internal/agent/core/inherit TestNoRealServerOnAFabric",
+	},
+	{
+		rule: "blocklist-vip-served-elsewhere",
+		body: `return false`,
+		test: "./internal/agent/core/inherit TestBlocklistIncludesVIPServedElsewhere",
+	},
 	{rule: "shared-link-local-has-one-owner", body: `
 		alone := make([]int, len(d.Groups))
 		for i := range alone {
@@ -181,14 +296,37 @@ var mutants = []mutant{
 
 	// One cluster.
 	{rule: "bootstrap-needs-all-known-nodes", body: `return nil`, test: "./election TestDecideFormation"},
-	{rule: "listen-before-bootstrap", body: `return false`, test: "./election/raftnode TestWipedFirstHostFormsNoSecondCluster"},
-	{rule: "rejoin-never-bootstraps", body: `return true`, test: "./tests/sim/bubble TestWipedFoundersFormNoSecondCluster"},
-	{rule: "rejoin-never-forces-removal", body: `return core.Removal{Node: old.Name, IfUnreachable: old.ID, Stopped: true, By: by}`,
-		test: "./tests/sim/bubble TestPartitionedHolderIsNotReplaced"},
+	{
+		rule: "listen-before-bootstrap",
+		body: `return false`,
+		test: "./election/raftnode TestWipedFirstHostFormsNoSecondCluster",
+	},
+	{
+		rule: "rejoin-never-bootstraps",
+		body: `return true`,
+		test: "./tests/sim/bubble TestWipedFoundersFormNoSecondCluster",
+	},
+	{
+		rule: "rejoin-never-forces-removal",
+		body: `return core.Removal{Node: old.Name, IfUnreachable: old.ID, Stopped: true, By: by}`,
+		test: "./tests/sim/bubble TestPartitionedHolderIsNotReplaced",
+	},
 	{rule: "wait-before-recovery", body: `return 0`, test: "./cmd/quorate TestRecoverWaitsForOldLeases"},
 	{rule: "yield-only-to-a-majority", body: `return true`, test: "./election TestConflictSupersedesExactlyOneCluster"},
-	{rule: "exactly-one-cluster-yields", body: `return false`, test: "./election TestConflictSupersedesExactlyOneCluster"},
+	{
+		rule: "exactly-one-cluster-yields",
+		body: `return false`,
+		test: "./election TestConflictSupersedesExactlyOneCluster",
+	},
 	{rule: "resume-only-if-rival-yielded", body: `return true`, test: "./election TestExactlyOneClusterSurvives"},
-	{rule: "superseded-closes-groups", body: `return false`, test: "./internal/agent/core/groups TestSupersededClusterReleasesGroups"},
-	{rule: "superseded-confirms-nothing", body: `return true`, test: "./internal/agent/core/groups TestSupersededClusterReleasesGroups"},
+	{
+		rule: "superseded-closes-groups",
+		body: `return false`,
+		test: "./internal/agent/core/groups TestSupersededClusterReleasesGroups",
+	},
+	{
+		rule: "superseded-confirms-nothing",
+		body: `return true`,
+		test: "./internal/agent/core/groups TestSupersededClusterReleasesGroups",
+	},
 }

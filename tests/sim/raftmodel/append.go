@@ -87,7 +87,8 @@ func (c *Cluster) changeConfiguration(l int, edit func(Configuration) Configurat
 	was := sv.latest.Configuration
 	now := edit(was)
 	if now == was || now.Voters == 0 {
-		return Position{}, fmt.Errorf("from %b, %b to %b, %b: %w", was.Voters, was.Nonvoters, now.Voters, now.Nonvoters, ErrNoChange)
+		return Position{}, fmt.Errorf("from %b, %b to %b, %b: %w",
+			was.Voters, was.Nonvoters, now.Voters, now.Nonvoters, ErrNoChange)
 	}
 	for gone := was.Voters &^ now.Voters; gone != 0; gone = gone.rest() {
 		sv.match[gone.first()] = 0

@@ -59,7 +59,9 @@ func (c *Cluster) Elect(s int, mode Campaign, reach func(from, to int) bool) boo
 
 // requestVotes sends the request to all voters and reports whether a majority granted it. A
 // candidate that loses and sees a higher term becomes a follower.
-func (c *Cluster) requestVotes(b voteRequest, reach func(from, to int) bool, ask func(*server, voteRequest) (bool, uint64)) bool {
+func (c *Cluster) requestVotes(
+	b voteRequest, reach func(from, to int) bool, ask func(*server, voteRequest) (bool, uint64),
+) bool {
 	sv := c.servers[b.from]
 	granted := 1
 	newest := b.term
@@ -90,7 +92,8 @@ func (c *Cluster) requestVotes(b voteRequest, reach func(from, to int) bool, ask
 
 // preVote reports whether the server would grant its vote, and returns its term.
 func (s *server) preVote(b voteRequest) (bool, uint64) {
-	return !s.ignoresRequest(b) && b.term >= s.term && s.isEligibleCandidate(b.from) && !isNewer(s.last(), b.last), s.term
+	return !s.ignoresRequest(b) && b.term >= s.term && s.isEligibleCandidate(b.from) && !isNewer(s.last(), b.last),
+		s.term
 }
 
 // ignoresRequest reports whether the server rejects a vote request without looking at its term,

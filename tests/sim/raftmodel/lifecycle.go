@@ -84,8 +84,15 @@ func (s *server) atStart() election.LogAtStart {
 // Crash stops a server and keeps its disk. It has no effect on a stopped server.
 func (c *Cluster) Crash(s int) {
 	sv := c.servers[s]
-	*sv = server{id: sv.id, leader: noServer,
-		term: sv.term, votedTerm: sv.votedTerm, votedFor: sv.votedFor, log: sv.log, snapshots: sv.snapshots}
+	*sv = server{
+		id:        sv.id,
+		leader:    noServer,
+		term:      sv.term,
+		votedTerm: sv.votedTerm,
+		votedFor:  sv.votedFor,
+		log:       sv.log,
+		snapshots: sv.snapshots,
+	}
 }
 
 // Wipe stops a server and erases its disk. A voter that returns in this state violates Raft's
@@ -127,7 +134,12 @@ func (c *Cluster) Compact(s int) bool {
 	if !sv.up || sv.lastSeen.Index <= sv.snapshotPosition().Index || sv.lastSeen.Index < sv.committed.index {
 		return false
 	}
-	snap := &Snapshot{Position: sv.lastSeen, State: sv.state, Configuration: sv.committed.Configuration, ConfiguredAt: sv.committed.index}
+	snap := &Snapshot{
+		Position:      sv.lastSeen,
+		State:         sv.state,
+		Configuration: sv.committed.Configuration,
+		ConfiguredAt:  sv.committed.index,
+	}
 	c.storeSnapshot(s, snap)
 	c.compactLog(s, snap.Index)
 	return true

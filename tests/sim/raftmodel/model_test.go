@@ -141,7 +141,8 @@ func TestLateSnapshot(t *testing.T) {
 	late := func() {
 		t.Helper()
 		sent, applied := c.InstallSnapshot(0, c.Term(0), 2, old, true)
-		if n := len(applied); sent != Accepted || n == 0 || !applied[n-1].Restored || c.State(2) != old.State || c.Pending(2) != 0 {
+		if n := len(applied); sent != Accepted || n == 0 || !applied[n-1].Restored || c.State(2) != old.State ||
+			c.Pending(2) != 0 {
 			t.Fatalf("%s, %+v; the state is at %d, want %d", sent, applied, c.State(2).Index, old.State.Index)
 		}
 	}
@@ -160,7 +161,8 @@ func TestLateSnapshot(t *testing.T) {
 		t.Fatalf("error %v, want ErrGap", err)
 	}
 	c.Crash(2)
-	if s := c.Start(2); len(s.Applied) != 1 || s.Applied[0].State.Index != c.Snapshot(2).Index || s.AtStart.LastCommand != c.Last(2).Index {
+	if s := c.Start(2); len(s.Applied) != 1 || s.Applied[0].State.Index != c.Snapshot(2).Index ||
+		s.AtStart.LastCommand != c.Last(2).Index {
 		t.Fatalf("started with %+v, want the newest snapshot", s)
 	}
 	more()

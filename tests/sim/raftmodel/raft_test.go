@@ -63,7 +63,8 @@ func TestMutants(t *testing.T) {
 		}},
 		"what a follower has beyond the message counts as committed": {runKinds{}, func(x *run) {
 			each(x, func(s int, sv *server) {
-				if l := sv.leader; sv.up && l != noServer && l != s && x.servers[l].role == leader && x.servers[l].term == sv.term {
+				if l := sv.leader; sv.up && l != noServer && l != s && x.servers[l].role == leader &&
+					x.servers[l].term == sv.term {
 					if i := min(x.servers[l].commit, sv.last().Index); i > sv.commit {
 						x.commitTo(s, i)
 					}

@@ -203,5 +203,7 @@ func (x *run) command(l int) fsm.Command {
 		}
 		return fsm.Command{Form: f}
 	}
-	return fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: x.ID(x.rng.IntN(x.Len())), Seen: st.Assignments["web"].Epoch}}
+	return fsm.Command{
+		Assign: &fsm.Assign{Group: "web", Owner: x.ID(x.rng.IntN(x.Len())), Seen: st.Assignments["web"].Epoch},
+	}
 }

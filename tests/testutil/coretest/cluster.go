@@ -39,11 +39,22 @@ type Cluster struct {
 // NewCluster returns the leader of a cluster with the given numbers of voters and non-voters.
 func NewCluster(t *testing.T, voters, nonvoters int) *Cluster {
 	t.Helper()
-	c := &Cluster{SingleNode: NewSingleNode(t, time.Hour), Dead: map[fsm.InstanceID]bool{}, Lagging: map[fsm.InstanceID]bool{}, index: 1,
-		AppliedIndex: map[fsm.InstanceID]uint64{}, PriorityAdjust: map[fsm.InstanceID]int16{}, Verdict: election.VerdictConfirmed}
+	c := &Cluster{
+		SingleNode:     NewSingleNode(t, time.Hour),
+		Dead:           map[fsm.InstanceID]bool{},
+		Lagging:        map[fsm.InstanceID]bool{},
+		index:          1,
+		AppliedIndex:   map[fsm.InstanceID]uint64{},
+		PriorityAdjust: map[fsm.InstanceID]int16{},
+		Verdict:        election.VerdictConfirmed,
+	}
 	for i := range voters + nonvoters {
-		c.Nodes = append(c.Nodes, fsm.Node{ID: fsm.InstanceID{byte(i + 1)}, Name: fmt.Sprintf("n%d", i+1), Role: fsm.Member,
-			Address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}), 7950)})
+		c.Nodes = append(c.Nodes, fsm.Node{
+			ID:      fsm.InstanceID{byte(i + 1)},
+			Name:    fmt.Sprintf("n%d", i+1),
+			Role:    fsm.Member,
+			Address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}), 7950),
+		})
 	}
 	doc := Document()
 	doc.Groups[0].VRRP = fsm.VRRP{}
@@ -80,12 +91,16 @@ func (c *Cluster) SetVoters(nodes ...fsm.Node) {
 	for _, n := range nodes {
 		set.Voters = append(set.Voters, n.ID)
 	}
-	c.Step(core.VotersChanged{Log: election.VoterLog{Last: set, Previous: c.Core.Shared.VoterLog.Last, LastCommitted: true}})
+	c.Step(core.VotersChanged{
+		Log: election.VoterLog{Last: set, Previous: c.Core.Shared.VoterLog.Last, LastCommitted: true},
+	})
 }
 
 // Voters returns the current voters.
 func (c *Cluster) Voters() []fsm.Node {
-	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n fsm.Node) bool { return !c.Core.Shared.VoterLog.Last.Has(n.ID) })
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n fsm.Node) bool {
+		return !c.Core.Shared.VoterLog.Last.Has(n.ID)
+	})
 }
 
 // Run advances time by d. Meanwhile the peers send healthy renewals, and Raft applies membership
@@ -134,10 +149,20 @@ func (c *Cluster) replyToRenewal(e core.Send) {
 		if c.Dead[n.ID] || !c.Core.Shared.VoterLog.Last.Has(n.ID) {
 			continue
 		}
-		a := election.Answer{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID}, Echo: r.Stamp, Lease: r.Lease, Log: c.Core.Shared.VoterLog}
+		a := election.Answer{
+			Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID},
+			Echo:   r.Stamp,
+			Lease:  r.Lease,
+			Log:    c.Core.Shared.VoterLog,
+		}
 		for _, g := range r.Groups {
 			if g.RequestsLease() {
-				a.Groups = append(a.Groups, election.GroupAnswer{Group: g.Group, Epoch: g.Epoch, Verdict: c.Verdict, Blocked: max(0, c.BlockedUntil.Sub(c.Now))})
+				a.Groups = append(a.Groups, election.GroupAnswer{
+					Group:   g.Group,
+					Epoch:   g.Epoch,
+					Verdict: c.Verdict,
+					Blocked: max(0, c.BlockedUntil.Sub(c.Now)),
+				})
 			}
 		}
 		c.Step(core.Datagram{Message: a})
@@ -155,8 +180,14 @@ func (c *Cluster) deliverRenewals() {
 		if c.Dead[n.ID] {
 			continue
 		}
-		r := election.Renewal{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID}, Lease: Lease, Applied: c.State.Index,
-			Stamp: election.Stamp{Boot: election.BootID{n.ID[0]}, At: c.Now}, Health: election.Health{VoterReady: true, Proven: true}, Hears: reachable}
+		r := election.Renewal{
+			Sender:  election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID},
+			Lease:   Lease,
+			Applied: c.State.Index,
+			Stamp:   election.Stamp{Boot: election.BootID{n.ID[0]}, At: c.Now},
+			Health:  election.Health{VoterReady: true, Proven: true},
+			Hears:   reachable,
+		}
 		if c.Lagging[n.ID] {
 			r.Applied--
 		}
@@ -164,7 +195,11 @@ func (c *Cluster) deliverRenewals() {
 			r.Applied = at
 		}
 		if n.ID == c.OpenOn {
-			r.Groups = append(r.Groups, election.GroupState{Group: "web", Epoch: c.State.Assignments["web"].Epoch, Phase: election.PhaseOpen})
+			r.Groups = append(r.Groups, election.GroupState{
+				Group: "web",
+				Epoch: c.State.Assignments["web"].Epoch,
+				Phase: election.PhaseOpen,
+			})
 		}
 		if a := c.PriorityAdjust[n.ID]; a != 0 {
 			r.Groups = append(r.Groups, election.GroupState{Group: "web", Phase: election.PhaseIdle, Adjust: a})
@@ -194,7 +229,14 @@ func (c *Cluster) Drain(i int) {
 
 // Assign commits a move of the group to node i.
 func (c *Cluster) Assign(i int) {
-	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Nodes[i].ID, Seen: c.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
+	c.Apply(fsm.Command{
+		Assign: &fsm.Assign{
+			Group:  "web",
+			Owner:  c.Nodes[i].ID,
+			Seen:   c.State.Assignments["web"].Epoch,
+			Reason: fsm.ReasonMove,
+		},
+	})
 }
 
 // SetPriorities commits the group's priorities, by node name.
@@ -208,9 +250,13 @@ func (c *Cluster) SetPriorities(p map[string]uint8) {
 // for reason u.
 func (c *Cluster) ReportIneligible(i int, u election.Unfit) {
 	n := c.Nodes[i]
-	c.Step(core.Datagram{Message: election.Renewal{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID}, Lease: Lease,
-		Stamp: election.Stamp{Boot: election.BootID{n.ID[0]}, At: c.Now}, Hears: []election.PeerContact{{Node: c.Self.ID}, {Node: c.Nodes[2].ID}},
-		Groups: []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Unfit: u}}}})
+	c.Step(core.Datagram{Message: election.Renewal{
+		Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID},
+		Lease:  Lease,
+		Stamp:  election.Stamp{Boot: election.BootID{n.ID[0]}, At: c.Now},
+		Hears:  []election.PeerContact{{Node: c.Self.ID}, {Node: c.Nodes[2].ID}},
+		Groups: []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Unfit: u}},
+	}})
 }
 
 // RunAndCommit advances time by d and commits every proposed assignment that is still current. It
@@ -242,7 +288,8 @@ func (c *Cluster) Freeze(d time.Duration) { c.Now = c.Now.Add(d) }
 func (c *Cluster) MustHold(held, unconfirmed bool) {
 	c.t.Helper()
 	if v := c.VIP(); (v.State == "active") != held || v.Unconfirmed != unconfirmed {
-		c.t.Fatalf("state %s, without proof: %v; want held: %v, without proof: %v", v.State, v.Unconfirmed, held, unconfirmed)
+		c.t.Fatalf("state %s, without proof: %v; want held: %v, without proof: %v",
+			v.State, v.Unconfirmed, held, unconfirmed)
 	}
 }
 
@@ -256,7 +303,9 @@ func (c *Cluster) TakeOver(reason fsm.Reason, blockedFor time.Duration) {
 	c.Emitted = nil
 	c.EffectCursor = 0
 	c.RunCursor = 0
-	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Self.ID, Seen: c.State.Assignments["web"].Epoch, Reason: reason}})
+	c.Apply(fsm.Command{
+		Assign: &fsm.Assign{Group: "web", Owner: c.Self.ID, Seen: c.State.Assignments["web"].Epoch, Reason: reason},
+	})
 }
 
 // MustNotAnnounce fails the test unless the fence was closed and never opened, and no announcement,

@@ -60,12 +60,24 @@ func (l *LAN) Add(name string, v fsm.VRRP, preempt fsm.Preempt, end4, end6 byte,
 		v.Interval = time.Second
 	}
 	doc := fsm.Document{MaxHold: time.Minute, Groups: []fsm.Group{{
-		Name: "web", Addresses: addrs, Interface: "eth0", Placement: fsm.PlacementLeader, Announce: fsm.Announce{Repeat: 2}, VRRP: v, Preempt: preempt,
+		Name:      "web",
+		Addresses: addrs,
+		Interface: "eth0",
+		Placement: fsm.PlacementLeader,
+		Announce:  fsm.Announce{Repeat: 2},
+		VRRP:      v,
+		Preempt:   preempt,
 	}}}
 	must.Do(l.t, doc.Check())
-	h := &Router{LAN: l, name: name, Bound: map[netip.Addr]bool{}, Core: node.NewStandalone(core.StandaloneConfig{Node: name, StartedAt: l.Now, Document: doc})}
+	h := &Router{
+		LAN:   l,
+		name:  name,
+		Bound: map[netip.Addr]bool{},
+		Core:  node.NewStandalone(core.StandaloneConfig{Node: name, StartedAt: l.Now, Document: doc}),
+	}
 	h.Sources = map[vrrpcompat.Family]netip.Addr{
-		vrrpcompat.IPv4: netip.AddrFrom4([4]byte{10, 0, 0, end4}), vrrpcompat.IPv6: netip.AddrFrom16([16]byte{0xfe, 0x80, 15: end6}),
+		vrrpcompat.IPv4: netip.AddrFrom4([4]byte{10, 0, 0, end4}),
+		vrrpcompat.IPv6: netip.AddrFrom16([16]byte{0xfe, 0x80, 15: end6}),
 	}
 	l.Routers = append(l.Routers, h)
 	for _, f := range []vrrpcompat.Family{vrrpcompat.IPv4, vrrpcompat.IPv6} {
@@ -210,7 +222,8 @@ func (l *LAN) MustBeOnlyActive(h *Router) {
 	l.t.Helper()
 	for _, o := range l.Routers {
 		if o.IsActive() != (o == h) {
-			l.t.Fatalf("at %v %s holds the group: %v\n%s", l.Elapsed(), o.name, o.IsActive(), strings.Join(o.Actions, "\n"))
+			l.t.Fatalf("at %v %s holds the group: %v\n%s",
+				l.Elapsed(), o.name, o.IsActive(), strings.Join(o.Actions, "\n"))
 		}
 	}
 	if h != nil {
@@ -241,7 +254,17 @@ func (l *LAN) Elapsed() time.Duration { return l.Now.Sub(lanStart) }
 func (l *LAN) AddWithCheck(name string, priority uint8, weight int) *Router {
 	h := l.Add(name, fsm.VRRP{Priority: priority}, PreemptEnabled, 1, 1, Addr)
 	doc := h.Core.Shared.State.Document
-	doc.Checks = []fsm.Check{{Name: "c", File: &fsm.FileCheck{Path: "/x"}, Weight: weight, Interval: time.Second, Timeout: time.Second, Rise: 1, Fall: 1}}
+	doc.Checks = []fsm.Check{
+		{
+			Name:     "c",
+			File:     &fsm.FileCheck{Path: "/x"},
+			Weight:   weight,
+			Interval: time.Second,
+			Timeout:  time.Second,
+			Rise:     1,
+			Fall:     1,
+		},
+	}
 	doc.Groups = slices.Clone(doc.Groups)
 	doc.Groups[0].Checks = []string{"c"}
 	must.Do(l.t, doc.Check())

@@ -29,9 +29,15 @@ func NewRestartedNode(t *testing.T, doc fsm.Document, inherited ...netip.Prefix)
 	r := &RestartedNode{SingleNode: NewSingleNode(t, time.Hour)}
 	for i, p := range inherited {
 		until := r.Now.Add(InheritedLease + time.Duration(i)*time.Millisecond)
-		r.Inherited = append(r.Inherited, core.InheritedAddr{Addr: vipctl.Address{Link: "eth0", Prefix: p}, Until: until, ClosedBy: until})
+		r.Inherited = append(r.Inherited, core.InheritedAddr{
+			Addr:     vipctl.Address{Link: "eth0", Prefix: p},
+			Until:    until,
+			ClosedBy: until,
+		})
 	}
-	cmds := []fsm.Command{{Form: &fsm.Form{Cluster: fsm.ClusterID{9}, Name: "x", Nodes: []fsm.Node{r.Self, r.Other}, Document: doc}}}
+	cmds := []fsm.Command{
+		{Form: &fsm.Form{Cluster: fsm.ClusterID{9}, Name: "x", Nodes: []fsm.Node{r.Self, r.Other}, Document: doc}},
+	}
 	for _, g := range doc.Groups {
 		cmds = append(cmds, fsm.Command{Assign: &fsm.Assign{Group: g.Name, Owner: r.Self.ID, Reason: fsm.ReasonFirst}})
 	}
@@ -47,8 +53,17 @@ func NewRestartedNode(t *testing.T, doc fsm.Document, inherited ...netip.Prefix)
 
 // Start creates a new core with the given Raft log position and discards earlier effects.
 func (r *RestartedNode) Start(logAtStart election.LogAtStart) {
-	r.Core = node.New(core.Config{Self: r.Self, Boot: election.BootID{1}, StartedAt: r.Now, Lease: Lease, RenewInterval: RenewInterval,
-		Grace: election.GraceBPF, MaxLeaseBound: 2 * Lease, LogAtStart: logAtStart, InheritedAddrs: r.Inherited})
+	r.Core = node.New(core.Config{
+		Self:           r.Self,
+		Boot:           election.BootID{1},
+		StartedAt:      r.Now,
+		Lease:          Lease,
+		RenewInterval:  RenewInterval,
+		Grace:          election.GraceBPF,
+		MaxLeaseBound:  2 * Lease,
+		LogAtStart:     logAtStart,
+		InheritedAddrs: r.Inherited,
+	})
 	r.Emitted = nil
 	r.EffectCursor = 0
 	set := election.VoterSet{Term: 1, Index: 1, Voters: []fsm.InstanceID{r.Self.ID}}

@@ -40,7 +40,14 @@ type Cluster struct {
 func New(t *testing.T, owners map[string]string) *Cluster {
 	t.Helper()
 	dir := t.TempDir()
-	c := &Cluster{Socket: filepath.Join(dir, "s"), Program: filepath.Join(dir, "quorate"), BreakFile: filepath.Join(dir, "broken"), owners: owners, notReady: map[string]bool{}, drained: map[string]bool{}}
+	c := &Cluster{
+		Socket:    filepath.Join(dir, "s"),
+		Program:   filepath.Join(dir, "quorate"),
+		BreakFile: filepath.Join(dir, "broken"),
+		owners:    owners,
+		notReady:  map[string]bool{},
+		drained:   map[string]bool{},
+	}
 	program, err := build()
 	if err == nil {
 		err = os.Symlink(program, c.Program)
@@ -74,18 +81,47 @@ func (c *Cluster) Status(context.Context) (nodestatus.Status, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := nodestatus.Status{
-		Cluster: "prod", ClusterID: "fedcba9876543210fedcba9876543210", Node: "n1", Instance: "01", Leader: "n1", Quorum: true, Ready: true,
-		Fence: "bpf", LeaseMS: 600, RenewMS: 200, State: "running", FormatVersion: 1, Election: "raft", SingleOwner: true,
+		Cluster:       "prod",
+		ClusterID:     "fedcba9876543210fedcba9876543210",
+		Node:          "n1",
+		Instance:      "01",
+		Leader:        "n1",
+		Quorum:        true,
+		Ready:         true,
+		Fence:         "bpf",
+		LeaseMS:       600,
+		RenewMS:       200,
+		State:         "running",
+		FormatVersion: 1,
+		Election:      "raft",
+		SingleOwner:   true,
 	}
 	if _, err := os.Stat(c.BreakFile); err == nil {
 		c.notReady["n2"] = true
 	}
 	for i, name := range []string{"n1", "n2", "n3"} {
-		s.Members = append(s.Members, nodestatus.MemberStatus{Name: name, Instance: fmt.Sprintf("%032d", i+1), Address: fmt.Sprintf("10.0.0.%d:7950", i+1),
-			Role: "member", Voter: true, Alive: true, Ready: !c.notReady[name], Drained: c.drained[name], Version: "1.0.0", MaxFormatVersion: 1})
+		s.Members = append(s.Members, nodestatus.MemberStatus{
+			Name:             name,
+			Instance:         fmt.Sprintf("%032d", i+1),
+			Address:          fmt.Sprintf("10.0.0.%d:7950", i+1),
+			Role:             "member",
+			Voter:            true,
+			Alive:            true,
+			Ready:            !c.notReady[name],
+			Drained:          c.drained[name],
+			Version:          "1.0.0",
+			MaxFormatVersion: 1,
+		})
 	}
 	for _, group := range c.groups() {
-		s.VIPs = append(s.VIPs, nodestatus.VIPStatus{Name: group, Addresses: []string{"10.0.0.200/24"}, Owner: c.owners[group], Epoch: 5 + c.moves, State: "backup", Open: true})
+		s.VIPs = append(s.VIPs, nodestatus.VIPStatus{
+			Name:      group,
+			Addresses: []string{"10.0.0.200/24"},
+			Owner:     c.owners[group],
+			Epoch:     5 + c.moves,
+			State:     "backup",
+			Open:      true,
+		})
 	}
 	return s, nil
 }

@@ -165,7 +165,8 @@ func isIPv6Ready() (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	routes, err := netlink.RouteListFiltered(netlink.FAMILY_V6, &netlink.Route{Table: unix.RT_TABLE_LOCAL}, netlink.RT_FILTER_TABLE)
+	routes, err := netlink.RouteListFiltered(netlink.FAMILY_V6, &netlink.Route{Table: unix.RT_TABLE_LOCAL},
+		netlink.RT_FILTER_TABLE)
 	if err != nil {
 		return false, err
 	}
@@ -221,7 +222,9 @@ const probeInterval = time.Second
 // ProbeAddr sends an ARP probe or Neighbor Solicitation for addr, and repeats it every second. It
 // returns the MAC address of the host that replied, or nil and false if no reply arrived within the
 // timeout.
-func ProbeAddr(t testing.TB, conn *packet.Conn, from net.HardwareAddr, addr netip.Addr, timeout time.Duration) (net.HardwareAddr, bool) {
+func ProbeAddr(
+	t testing.TB, conn *packet.Conn, from net.HardwareAddr, addr netip.Addr, timeout time.Duration,
+) (net.HardwareAddr, bool) {
 	t.Helper()
 	build := vipctl.ProbeARP
 	if addr.Is6() {
@@ -255,7 +258,8 @@ func ProbeAddr(t testing.TB, conn *packet.Conn, from net.HardwareAddr, addr neti
 // an outgoing frame. Tests check for drops at the receiving end.
 func Send(t testing.TB, conn *packet.Conn, frame []byte) {
 	t.Helper()
-	if _, err := conn.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]}); err != nil && !errors.Is(err, unix.ENOBUFS) {
+	if _, err := conn.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]}); err != nil &&
+		!errors.Is(err, unix.ENOBUFS) {
 		t.Fatal(err)
 	}
 }

@@ -133,7 +133,8 @@ func caseName(file string) string {
 // encodeFile returns the archive entry for a file, quoted if necessary.
 func encodeFile(name string, data []byte) txtar.File {
 	f := txtar.File{Name: name, Data: data}
-	if alone := txtar.Parse(txtar.Format(&txtar.Archive{Files: []txtar.File{f}})); len(alone.Files) == 1 && bytes.Equal(alone.Files[0].Data, data) && isPrintable(data) {
+	if alone := txtar.Parse(txtar.Format(&txtar.Archive{Files: []txtar.File{f}})); len(alone.Files) == 1 &&
+		bytes.Equal(alone.Files[0].Data, data) && isPrintable(data) {
 		return f
 	}
 	var b bytes.Buffer
@@ -146,7 +147,8 @@ func encodeFile(name string, data []byte) txtar.File {
 // isPrintable reports whether data is valid UTF-8 and consists only of printable characters, tabs
 // and newlines.
 func isPrintable(data []byte) bool {
-	return utf8.Valid(data) && !bytes.ContainsFunc(data, func(r rune) bool { return r != '\n' && r != '\t' && !strconv.IsPrint(r) })
+	return utf8.Valid(data) &&
+		!bytes.ContainsFunc(data, func(r rune) bool { return r != '\n' && r != '\t' && !strconv.IsPrint(r) })
 }
 
 func unquote(lines []byte) ([]byte, error) {

@@ -16,8 +16,15 @@ func TestWrite(t *testing.T) {
 	path := filepath.Join(dir, "a.txtar")
 	must.Do(t, os.WriteFile(path, []byte("The subject.\n\n-- web.yaml --\na: 1\n-- zoo.yaml --\nz: 1\n"), 0o644))
 	texts := map[string]string{
-		"web.txt": "plain\n", "web.more": "\tand more ✓\n", "crlf": "a\r\nb\r\n", "mark": "\ufeffa\n", "cut": "no line end", "latin1": "caf\xe9\n",
-		"space": "a\u00a0b\n", "inner": "-- x --\n", "zero": "\x00",
+		"web.txt":  "plain\n",
+		"web.more": "\tand more ✓\n",
+		"crlf":     "a\r\nb\r\n",
+		"mark":     "\ufeffa\n",
+		"cut":      "no line end",
+		"latin1":   "caf\xe9\n",
+		"space":    "a\u00a0b\n",
+		"inner":    "-- x --\n",
+		"zero":     "\x00",
 	}
 	for name, text := range texts {
 		for range 2 {
@@ -30,11 +37,14 @@ func TestWrite(t *testing.T) {
 	}
 	b := must.Get(os.ReadFile(path))(t)
 	got := string(b)
-	if !strings.HasPrefix(got, "The subject.\n\n-- web.yaml --\na: 1\n-- web.") || strings.Count(got, quotedSuffix+" --\n") != 7 || !strings.Contains(got, "-- crlf (quoted) --\n\"a\\r\\n\"\n\"b\\r\\n\"\n") {
+	if !strings.HasPrefix(got, "The subject.\n\n-- web.yaml --\na: 1\n-- web.") ||
+		strings.Count(got, quotedSuffix+" --\n") != 7 ||
+		!strings.Contains(got, "-- crlf (quoted) --\n\"a\\r\\n\"\n\"b\\r\\n\"\n") {
 		t.Error(got)
 	}
 	set.Compare(t, path, "web.txt", nil, true)
-	if set := Read(t, dir); set.Archive("web.txt") != "" || set.Archive("web.more") != path || len(set.MapFS) != len(texts)+1 {
+	if set := Read(t, dir); set.Archive("web.txt") != "" || set.Archive("web.more") != path ||
+		len(set.MapFS) != len(texts)+1 {
 		t.Error("a file of which nothing is expected is still there, or others are not")
 	}
 }

@@ -23,7 +23,8 @@ func Build(dir string) (string, error) {
 		return filepath.Abs(path)
 	}
 	path := filepath.Join(dir, "quorate")
-	if _, err := runGo("build", "-trimpath", "-buildvcs=false", "-ldflags", "-s -w", "-o", path, mainPackage); err != nil {
+	if _, err := runGo("build", "-trimpath", "-buildvcs=false", "-ldflags", "-s -w", "-o", path,
+		mainPackage); err != nil {
 		return "", err
 	}
 	_, err := Sources("-deps", mainPackage)

@@ -72,7 +72,8 @@ func (r *report) faultTable(heartbeat time.Duration) string {
 	for _, f := range faults {
 		o := r.find(ours, f, millis(heartbeat), 1)
 		t := r.find(tuned, f, millis(heartbeat), 1)
-		row := []string{faultNames[f], r.cell(o), r.cell(r.find(theirs, f, millis(heartbeat), 1)), r.cell(t), r.cell(r.find(frr, f, millis(heartbeat), 1)), "-"}
+		row := []string{faultNames[f], r.cell(o), r.cell(r.find(theirs, f, millis(heartbeat), 1)), r.cell(t),
+			r.cell(r.find(frr, f, millis(heartbeat), 1)), "-"}
 		if o != nil && t != nil && t.median() >= 10 {
 			row[5] = fmt.Sprintf("%.2f", o.median()/t.median())
 		}
@@ -82,8 +83,12 @@ func (r *report) faultTable(heartbeat time.Duration) string {
 }
 
 var faultNames = map[string]string{
-	"cut": "the owner fails or is partitioned", "pull": "the owner's cable is pulled", "kill": "the owner's daemon is killed (`kill -9`)",
-	"freeze": "the owner's daemon hangs for 1 s", "stop": "the owner is stopped or restarted", "move": "the group is moved manually",
+	"cut":    "the owner fails or is partitioned",
+	"pull":   "the owner's cable is pulled",
+	"kill":   "the owner's daemon is killed (`kill -9`)",
+	"freeze": "the owner's daemon hangs for 1 s",
+	"stop":   "the owner is stopped or restarted",
+	"move":   "the group is moved manually",
 }
 
 func (r *report) cell(s *Series) string {
@@ -103,7 +108,8 @@ func (r *report) table() string {
 	if len(r.Series) == 0 {
 		return r.pauseTable()
 	}
-	return "At the default lease:\n" + r.faultTable(usual) + "\nAt a heartbeat of 50 ms:\n" + r.faultTable(quick) + "\n" +
+	return "At the default lease:\n" + r.faultTable(usual) + "\nAt a heartbeat of 50 ms:\n" + r.faultTable(quick) +
+		"\n" +
 		r.pauseTable() + "\n" + r.sizeTable() + "\n" + r.idleTable() + "\n" + r.fabricTable()
 }
 
@@ -133,7 +139,10 @@ var sizeNames = map[string]string{
 
 // idleTable has what the daemons take when nothing happens.
 func (r *report) idleTable() string {
-	rows := [][]string{{"Groups", "quorate, owner", "quorate, standby", "keepalived, owner", "keepalived, standby", "keepalived at 1 s: owner; standby"}}
+	rows := [][]string{
+		{"Groups", "quorate, owner", "quorate, standby", "keepalived, owner", "keepalived, standby",
+			"keepalived at 1 s: owner; standby"},
+	}
 	for _, n := range idleGroups {
 		row := []string{counted(n, "group")}
 		for _, who := range []string{ours, theirs} {
@@ -188,7 +197,8 @@ func (r *report) slowerTable() string {
 		}
 		o := r.find(ours, f.series, millis(our), f.size)
 		t := r.find(theirs, f.series, millis(f.heartbeat), f.size)
-		if fast := r.find(tuned, f.series, millis(f.heartbeat), f.size); t != nil && fast != nil && fast.median() < t.median() {
+		if fast := r.find(tuned, f.series, millis(f.heartbeat), f.size); t != nil && fast != nil &&
+			fast.median() < t.median() {
 			t = fast
 		}
 		if o != nil && t != nil && o.median() > t.median() {

@@ -30,15 +30,16 @@ var fabricFaults = []fabricFault{
 	{"move", faultNames["move"], func(ctx context.Context, f *lab.Fabric, owner *lab.Node) (func() error, error) {
 		return func() error { return nil }, owner.Move(ctx, f.Nodes[1])
 	}},
-	{"leaf", "the leaf that the owner shares with another node restarts", func(_ context.Context, f *lab.Fabric, owner *lab.Node) (func() error, error) {
-		leaf := f.LeafOf(owner)
-		for _, p := range leaf.Processes {
-			if err := p.Kill(); err != nil {
-				return nil, err
+	{"leaf", "the leaf that the owner shares with another node restarts",
+		func(_ context.Context, f *lab.Fabric, owner *lab.Node) (func() error, error) {
+			leaf := f.LeafOf(owner)
+			for _, p := range leaf.Processes {
+				if err := p.Kill(); err != nil {
+					return nil, err
+				}
 			}
-		}
-		return func() error { return nil }, leaf.Start()
-	}},
+			return func() error { return nil }, leaf.Start()
+		}},
 	{"kill", faultNames["kill"], func(_ context.Context, _ *lab.Fabric, owner *lab.Node) (func() error, error) {
 		return owner.Start, owner.Process().Kill()
 	}},

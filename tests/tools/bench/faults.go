@@ -98,7 +98,8 @@ func (b *run) try(ctx context.Context, e entrant, fault string, heartbeat time.D
 			return fmt.Errorf("%s, %s: %w", e.name, fault, err)
 		}
 		if o.blind < 10*time.Millisecond || n == attempts {
-			b.add(Series{Who: e.name, What: fault, HeartbeatMS: millis(heartbeat), Size: 1}, millis(o.outage), millis(two))
+			b.add(Series{Who: e.name, What: fault, HeartbeatMS: millis(heartbeat), Size: 1}, millis(o.outage),
+				millis(two))
 			return nil
 		}
 	}

@@ -36,7 +36,8 @@ func (v *vrrpd) start() error {
 		{"addr", "add", lab.VIP4.String(), "dev", virtual},
 		{"link", "set", virtual, "up"},
 	} {
-		if out, err := exec.Command("ip", append([]string{"-n", v.Host.Namespace()}, step...)...).CombinedOutput(); err != nil {
+		if out, err := exec.Command("ip",
+			append([]string{"-n", v.Host.Namespace()}, step...)...).CombinedOutput(); err != nil {
 			return fmt.Errorf("ip %v: %w: %s", step, err, out)
 		}
 	}

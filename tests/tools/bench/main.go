@@ -58,7 +58,8 @@ func main() {
 
 func bench(ctx context.Context, opt options) error {
 	if opt.page != "" && opt.only != "" && opt.only != pausesTitle {
-		return fmt.Errorf("cannot update %s from only %q: measure everything, or only %s", opt.page, opt.only, pausesTitle)
+		return fmt.Errorf("cannot update %s from only %q: measure everything, or only %s",
+			opt.page, opt.only, pausesTitle)
 	}
 	r := &report{}
 	var failed error

@@ -99,7 +99,8 @@ func (p *pair) settle(ctx context.Context) error {
 		switch {
 		case p.probe.Err() != nil || err != nil:
 			return errors.Join(p.probe.Err(), err)
-		case active && slices.Equal(owners, []string{p.routers[0].name()}) && lab.Outage(answers, from, to).Length() < steady/2:
+		case active && slices.Equal(owners, []string{p.routers[0].name()}) &&
+			lab.Outage(answers, from, to).Length() < steady/2:
 			return nil
 		case to > deadline:
 			return fmt.Errorf("after %v %v answered, with gaps of up to %v, and not %s alone; logs are in %s",
@@ -177,11 +178,18 @@ type keepalived struct {
 
 // startKeepalived starts a pair with these groups, each an instance of its own. The first has the
 // address that is probed.
-func (b *run) startKeepalived(ctx context.Context, heartbeat time.Duration, of [2]int, groups [][]netip.Prefix) (*pair, error) {
+func (b *run) startKeepalived(
+	ctx context.Context, heartbeat time.Duration, of [2]int, groups [][]netip.Prefix,
+) (*pair, error) {
 	return b.startPair(ctx, of, func(l *lab.Lab, h *lab.Host, priority int) (router, error) {
 		k := &keepalived{host: h, track: filepath.Join(l.Dir(), h.Name+"-track")}
 		for i, addrs := range groups {
-			k.config = append(k.config, lab.KeepalivedOptions{Priority: priority, VRID: 1 + i, Interval: heartbeat, VIPs: addrs})
+			k.config = append(k.config, lab.KeepalivedOptions{
+				Priority: priority,
+				VRID:     1 + i,
+				Interval: heartbeat,
+				VIPs:     addrs,
+			})
 		}
 		k.config[0].TrackFile = k.track
 		return k, nil
@@ -189,7 +197,8 @@ func (b *run) startKeepalived(ctx context.Context, heartbeat time.Duration, of [
 }
 
 func (k *keepalived) start() (err error) {
-	k.proc, err = k.host.RunKeepalivedFrom(cmp.Or(k.program, "keepalived"), lab.KeepalivedConfig(k.host.Name, k.config...))
+	k.proc, err = k.host.RunKeepalivedFrom(cmp.Or(k.program, "keepalived"),
+		lab.KeepalivedConfig(k.host.Name, k.config...))
 	return err
 }
 

@@ -59,7 +59,8 @@ func pauseHosts(ctx context.Context, d time.Duration, members ...member) error {
 	var wg sync.WaitGroup
 	for i, m := range members {
 		wg.Go(func() {
-			errs[i] = errors.Join(m.host.Isolate(), m.daemon.Freeze(), lab.Sleep(ctx, d), m.host.ClearLoss(), m.daemon.Thaw())
+			errs[i] = errors.Join(m.host.Isolate(), m.daemon.Freeze(), lab.Sleep(ctx, d), m.host.ClearLoss(),
+				m.daemon.Thaw())
 		})
 	}
 	wg.Wait()
@@ -182,7 +183,8 @@ func (s *site) try(ctx context.Context, d disturbance) (pauseTrial, error) {
 		return trial, errors.New("the VIP is down before the disturbance")
 	}
 	// After two VRRP masters, the client's ARP cache can still name the one that stepped down.
-	flush := exec.CommandContext(ctx, "ip", "-n", s.client.Namespace(), "neigh", "flush", "to", lab.VIP4.Addr().String())
+	flush := exec.CommandContext(ctx, "ip", "-n", s.client.Namespace(), "neigh", "flush", "to",
+		lab.VIP4.Addr().String())
 	if out, err := flush.CombinedOutput(); err != nil {
 		return trial, fmt.Errorf("flush the client's ARP cache: %w: %s", err, out)
 	}

@@ -72,7 +72,10 @@ func (s *site) startQuorate(ctx context.Context, b *run, c pauseContender) (err 
 		return err
 	}
 	cluster, err := lab.NewCluster(ctx, s.lab, lab.ClusterOptions{
-		Binary: b.binary, Nice: lab.PackagedNice, StablePeriod: steady, ExtraGroupKeys: c.groupKeys,
+		Binary:         b.binary,
+		Nice:           lab.PackagedNice,
+		StablePeriod:   steady,
+		ExtraGroupKeys: c.groupKeys,
 		ClientInterval: time.Second, // the lab's UDP client is not evaluated here
 	})
 	if err != nil {

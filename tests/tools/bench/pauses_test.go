@@ -43,7 +43,8 @@ func TestPausesUpdateOnlyTheirSection(t *testing.T) {
 	}
 	before, rest, _ := strings.Cut(old, pausesHeading)
 	_, after, _ := strings.Cut(rest, "\n## ")
-	if after == "" || !strings.HasPrefix(updated, before+pausesHeading) || !strings.HasSuffix(updated, ".\n\n## "+after) {
+	if after == "" || !strings.HasPrefix(updated, before+pausesHeading) ||
+		!strings.HasSuffix(updated, ".\n\n## "+after) {
 		t.Errorf("other sections have changed:\n%s", updated)
 	}
 }

@@ -36,17 +36,20 @@ func (r *report) picture() string {
 	x := func(ms float64) float64 { return names + min(ms/most, 1)*(wide-names-figures) }
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" `, wide, height)
-	fmt.Fprintf(&b, `font-family="sans-serif" font-size="12" fill="#222"><rect width="%d" height="%d" fill="#fff"/>`+"\n", wide, height)
+	fmt.Fprintf(&b, `font-family="sans-serif" font-size="12" fill="#222"><rect width="%d" height="%d" fill="#fff"/>`+
+		"\n", wide, height)
 	fmt.Fprintf(&b, `<text x="%d" y="16">%s</text>`+"\n", names,
 		"Downtime in ms at the default lease. Each dot is one run, and the line is the median.")
 	for ms := 0.0; ms <= most; ms += step(most) {
-		fmt.Fprintf(&b, `<path d="M%.1f %dV%d" stroke="#ddd"/><text x="%.1f" y="%d" text-anchor="middle">%.0f</text>`+"\n",
+		fmt.Fprintf(&b, `<path d="M%.1f %dV%d" stroke="#ddd"/><text x="%.1f" y="%d" text-anchor="middle">%.0f</text>`+
+			"\n",
 			x(ms), above, height-20, x(ms), height-6, ms)
 	}
 	for i, s := range lanes {
 		y := above + float64(i/len(contenders)*(len(contenders)*lane+gap)+i%len(contenders)*lane) + lane/2
 		if i%len(contenders) == 0 {
-			fmt.Fprintf(&b, `<text x="4" y="%.1f" font-weight="bold">%s</text>`+"\n", y+4, strings.ReplaceAll(faultNames[faults[i/len(contenders)]], "`", ""))
+			fmt.Fprintf(&b, `<text x="4" y="%.1f" font-weight="bold">%s</text>`+"\n", y+4,
+				strings.ReplaceAll(faultNames[faults[i/len(contenders)]], "`", ""))
 		}
 		if s != nil {
 			s.draw(&b, x, y)

@@ -40,7 +40,8 @@ func fineProbe(l *lab.Lab) (*lab.Probe, error) {
 // seen returns what the fine probe saw in a window, beside the time with two owners.
 func seen(p *lab.Probe, from, to lab.Instant, twoOwners time.Duration) (outcome, error) {
 	t := p.TraceBetween(from, to)
-	return outcome{lab.Outage(t.Replies, from, to).Length(), twoOwners, lab.LongestProbeGap(t, from, to).Length()}, p.Err()
+	return outcome{lab.Outage(t.Replies, from, to).Length(), twoOwners, lab.LongestProbeGap(t, from, to).Length()},
+		p.Err()
 }
 
 // A contender is some hosts of which one has the address.
@@ -65,7 +66,11 @@ func (b *run) startQuorate(ctx context.Context, heartbeat time.Duration, groups 
 		return nil, err
 	}
 	c, err := lab.StartCluster(ctx, l, lab.ClusterOptions{
-		Binary: b.binary, Lease: (3 * heartbeat).Round(time.Millisecond), Nice: lab.PackagedNice, StablePeriod: steady, ExtraGroups: groups,
+		Binary:       b.binary,
+		Lease:        (3 * heartbeat).Round(time.Millisecond),
+		Nice:         lab.PackagedNice,
+		StablePeriod: steady,
+		ExtraGroups:  groups,
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start quorate: %w", err), l.Close())
@@ -96,7 +101,10 @@ func (q *quorate) judged(v lab.Verdict) (outcome, error) {
 	if v.TwoOwners == 0 {
 		return o, err
 	}
-	text, jerr := json.MarshalIndent(map[string]any{"verdict": v, "trace": q.Probes4[0].TraceBetween(v.From, v.To)}, "", "\t")
+	text, jerr := json.MarshalIndent(map[string]any{
+		"verdict": v,
+		"trace":   q.Probes4[0].TraceBetween(v.From, v.To),
+	}, "", "\t")
 	path := filepath.Join(q.Lab.Dir(), fmt.Sprintf("two-owners-%d.json", v.From))
 	return o, errors.Join(err, jerr, os.WriteFile(path, text, 0o644))
 }

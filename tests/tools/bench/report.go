@@ -97,7 +97,8 @@ func (r *report) broken() error {
 	}
 	for _, t := range r.Pauses {
 		if (t.Who == ours || t.Who == oursKeeping) && t.TwoOwnersMS > 0 {
-			errs = append(errs, fmt.Errorf("%s, %s: two hosts answered for %s", t.Who, t.What, number(t.TwoOwnersMS, "ms")))
+			errs = append(errs, fmt.Errorf("%s, %s: two hosts answered for %s",
+				t.Who, t.What, number(t.TwoOwnersMS, "ms")))
 		}
 	}
 	return errors.Join(errs...)

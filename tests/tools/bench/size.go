@@ -124,7 +124,8 @@ func (b *run) size(ctx context.Context, s size, until time.Time) (err error) {
 		if err != nil {
 			return fmt.Errorf("%s: %w", ours, err)
 		}
-		if err := errors.Join(b.takeOver(ctx, theirs, theirJudge, k.hosts[0], k.routers[0].processes(), addrs), k.settle(ctx)); err != nil {
+		if err := errors.Join(b.takeOver(ctx, theirs, theirJudge, k.hosts[0], k.routers[0].processes(), addrs),
+			k.settle(ctx)); err != nil {
 			return fmt.Errorf("%s: %w", theirs, err)
 		}
 	}
@@ -135,7 +136,9 @@ func (b *run) size(ctx context.Context, s size, until time.Time) (err error) {
 // takeOver has the host die until another has answered for all of the addresses: it is cut off, and
 // its processes stand still. All hosts of the lab share one kernel, and one that only was cut off
 // would take a thousand addresses off in the same moment as the other puts them on.
-func (b *run) takeOver(ctx context.Context, who string, judge, owner *lab.Host, alive []*lab.Process, addrs []netip.Prefix) error {
+func (b *run) takeOver(
+	ctx context.Context, who string, judge, owner *lab.Host, alive []*lab.Process, addrs []netip.Prefix,
+) error {
 	ctx, cancel := context.WithTimeout(ctx, settled)
 	defer cancel()
 	// All of them are there, and the announcements of the last take-over are over.
@@ -258,7 +261,8 @@ func (b *run) idleKeepalived(ctx context.Context, groups int, heartbeat time.Dur
 		return err
 	}
 	defer func() { err = errors.Join(err, k.close()) }()
-	return b.usage(ctx, Series{Who: theirs, HeartbeatMS: millis(heartbeat), Size: groups}, k.routers[0].processes()[0], k.routers[1].processes())
+	return b.usage(ctx, Series{Who: theirs, HeartbeatMS: millis(heartbeat), Size: groups}, k.routers[0].processes()[0],
+		k.routers[1].processes())
 }
 
 // What ends the names of the series of megabytes, and of wake-ups a second.

@@ -16,9 +16,15 @@ import (
 // hosts are three machines with systemd that deploy/ansible makes nodes, from the client's host and
 // by ssh, as its README says.
 var hosts = set{
-	name: "ansible", folder: "tests/tools/compose/hosts", number: 6, vips: 1, url: "http://10.51.6.200/", single: true,
-	before: (*show).keys, prepare: (*show).firstPlay,
-	events: []event{{"site.yml again", true, (*show).playAgain}, {"rolling.yml: upgrade", true, (*show).playRolling}},
+	name:    "ansible",
+	folder:  "tests/tools/compose/hosts",
+	number:  6,
+	vips:    1,
+	url:     "http://10.51.6.200/",
+	single:  true,
+	before:  (*show).keys,
+	prepare: (*show).firstPlay,
+	events:  []event{{"site.yml again", true, (*show).playAgain}, {"rolling.yml: upgrade", true, (*show).playRolling}},
 }
 
 const (
@@ -51,7 +57,8 @@ func (w *show) edit(old, text string) error {
 
 // pack does `make package` for a version.
 func (w *show) pack(ctx context.Context, version string) error {
-	_, err := w.engine.run(ctx, "", nil, "make", "package", "VERSION="+version, "ARCHES=amd64", "DIST="+filepath.Join(w.tree(), "dist"))
+	_, err := w.engine.run(ctx, "", nil, "make", "package", "VERSION="+version, "ARCHES=amd64",
+		"DIST="+filepath.Join(w.tree(), "dist"))
 	return err
 }
 
@@ -60,7 +67,8 @@ func (w *show) firstPlay(ctx context.Context) error {
 	if err := os.Mkdir(w.tree(), 0o755); err != nil {
 		return err
 	}
-	if _, err := w.engine.run(ctx, "", nil, "cp", "-r", "--parents", "deploy/ansible", "deploy/systemd", w.tree()); err != nil {
+	if _, err := w.engine.run(ctx, "", nil, "cp", "-r", "--parents", "deploy/ansible", "deploy/systemd",
+		w.tree()); err != nil {
 		return err
 	}
 	if err := errors.Join(w.pack(ctx, oldVersion), w.edit("10.0.0.", "10.51.6.")); err != nil {
@@ -92,7 +100,8 @@ func (w *show) playAgain(ctx context.Context, _ *node) error {
 
 // playRolling upgrades the nodes and gives them a longer lease, which both take a restart.
 func (w *show) playRolling(ctx context.Context, _ *node) error {
-	if err := errors.Join(w.pack(ctx, newVersion), w.edit("cluster: prod\n", "cluster: prod\n      lease: 400ms\n")); err != nil {
+	if err := errors.Join(w.pack(ctx, newVersion),
+		w.edit("cluster: prod\n", "cluster: prod\n      lease: 400ms\n")); err != nil {
 		return err
 	}
 	if _, err := w.playbook(ctx, "rolling.yml"); err != nil {
@@ -119,9 +128,11 @@ func (w *show) playRolling(ctx context.Context, _ *node) error {
 func (w *show) playbook(ctx context.Context, name string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, playLimit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "ansible-playbook", "-i", w.inventory(), "--user", "root", "--private-key", filepath.Join(w.folder, "client"), name)
+	cmd := exec.CommandContext(ctx, "ansible-playbook", "-i", w.inventory(), "--user", "root", "--private-key",
+		filepath.Join(w.folder, "client"), name)
 	cmd.Dir = filepath.Dir(w.inventory())
-	cmd.Env = append(os.Environ(), "ANSIBLE_HOME="+filepath.Join(w.engine.dir, "a"), "ANSIBLE_HOST_KEY_CHECKING=false", "ANSIBLE_NOCOLOR=1",
+	cmd.Env = append(os.Environ(), "ANSIBLE_HOME="+filepath.Join(w.engine.dir, "a"), "ANSIBLE_HOST_KEY_CHECKING=false",
+		"ANSIBLE_NOCOLOR=1",
 		"ANSIBLE_SSH_COMMON_ARGS=-o UserKnownHostsFile=/dev/null", "ANSIBLE_SSH_RETRIES=5", "ANSIBLE_TIMEOUT=60")
 	var out bytes.Buffer
 	cmd.Stdout = &out

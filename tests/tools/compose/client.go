@@ -54,9 +54,12 @@ type request struct {
 func startClient(h *lab.Host, url, dns string) *client {
 	within := dialer{namespace: "/run/netns/" + h.Namespace()}
 	if dns != "" {
-		within.Resolver = &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
-			return dialer{namespace: within.namespace}.dial(ctx, network, dns)
-		}}
+		within.Resolver = &net.Resolver{
+			PreferGo: true,
+			Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
+				return dialer{namespace: within.namespace}.dial(ctx, network, dns)
+			},
+		}
 	}
 	c := &client{url: url, done: make(chan struct{}), http: &http.Client{
 		Timeout:   patience,

@@ -47,8 +47,10 @@ func (e *engine) start(ctx context.Context, l *lab.Lab) (err error) {
 	}
 	p, err := e.host.Start(lab.Command{Name: "dockerd", Nice: lab.PackagedNice, Args: []string{
 		"unshare", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child", "sh", "-c", inside, "sh",
-		"dockerd", "--host", "unix://" + e.socket(), "--data-root", filepath.Join(e.dir, "data"), "--exec-root", filepath.Join(e.dir, "exec"),
-		"--pidfile", filepath.Join(e.dir, "pid"), "--exec-opt", "native.cgroupdriver=cgroupfs", "--cgroup-parent", "/" + e.cgroup(),
+		"dockerd", "--host", "unix://" + e.socket(), "--data-root", filepath.Join(e.dir, "data"), "--exec-root",
+		filepath.Join(e.dir, "exec"),
+		"--pidfile", filepath.Join(e.dir, "pid"), "--exec-opt", "native.cgroupdriver=cgroupfs", "--cgroup-parent",
+		"/" + e.cgroup(),
 		"--bridge", "none", "--userland-proxy=false", "--default-cgroupns-mode", "private", // for systemd
 	}})
 	if err != nil {
@@ -122,7 +124,8 @@ func (e *engine) run(ctx context.Context, dir string, in io.Reader, args ...stri
 	cmd.Stdin = in
 	// The old builder takes images that are only here. The user's own settings and contexts are
 	// left out. docker-compose would give up after a minute, which is too soon on a busy machine.
-	cmd.Env = append(os.Environ(), "DOCKER_HOST=unix://"+e.socket(), "DOCKER_BUILDKIT=0", "COMPOSE_HTTP_TIMEOUT=600", "DOCKER_CONFIG="+filepath.Join(e.dir, "config"))
+	cmd.Env = append(os.Environ(), "DOCKER_HOST=unix://"+e.socket(), "DOCKER_BUILDKIT=0", "COMPOSE_HTTP_TIMEOUT=600",
+		"DOCKER_CONFIG="+filepath.Join(e.dir, "config"))
 	var out, said bytes.Buffer
 	cmd.Stdout = &out
 	cmd.Stderr = &said

@@ -81,7 +81,8 @@ func (w *show) killAll(ctx context.Context, _ *node) error {
 	}
 	for deadline := lab.Now().Add(takesOver); !w.others[w.owner(0)]; {
 		if lab.Now() > deadline {
-			return fmt.Errorf("%q answers %s after quorate was killed everywhere, and no node without it", w.owner(0), takesOver)
+			return fmt.Errorf("%q answers %s after quorate was killed everywhere, and no node without it",
+				w.owner(0), takesOver)
 		}
 		if err := lab.Sleep(ctx, fresh/10); err != nil {
 			return err
@@ -106,7 +107,8 @@ func (w *show) run(ctx context.Context) (rows []row, err error) {
 		}
 		owner := nodes[w.owner(0)]
 		if owner == nil || owner.quorate == "" {
-			return rows, fmt.Errorf("%s: %q answers for the address, and that is no node of quorate", ev.name, w.owner(0))
+			return rows, fmt.Errorf("%s: %q answers for the address, and that is no node of quorate",
+				ev.name, w.owner(0))
 		}
 		say("  %s: %s", ev.name, owner.name)
 		from := lab.Now()
@@ -174,7 +176,8 @@ func (w *show) whole() error {
 		w.label(t.Replies)
 		for _, both := range w.overlaps(t) {
 			who := lab.Owners(t.Replies, both.From.Add(-time.Second), both.To.Add(time.Second))
-			errs = append(errs, fmt.Errorf("two owners of %s for %s, %s after the start; by turns %s", t.Target, both.Length(), both.From.Sub(w.began), strings.Join(who, ", ")))
+			errs = append(errs, fmt.Errorf("two owners of %s for %s, %s after the start; by turns %s",
+				t.Target, both.Length(), both.From.Sub(w.began), strings.Join(who, ", ")))
 		}
 		errs = append(errs, p.Err())
 	}
@@ -183,7 +186,9 @@ func (w *show) whole() error {
 
 // table is the rows for people.
 func table(rows []row) string {
-	cells := [][]string{{"set", "event", "answered by", "requests", "repeated", "failed", "slowest", "no answer", "two owners"}}
+	cells := [][]string{
+		{"set", "event", "answered by", "requests", "repeated", "failed", "slowest", "no answer", "two owners"},
+	}
 	for _, r := range rows {
 		cells = append(cells, []string{r.set, r.event, r.answered, fmt.Sprint(r.requests), fmt.Sprint(r.again),
 			fmt.Sprint(r.failed), ms(r.slowest), ms(r.outage), ms(r.twoOwners)})
@@ -218,7 +223,8 @@ func broken(rows []row) error {
 			errs = append(errs, fmt.Errorf("%s, %s: two owners for %s", r.set, r.event, ms(r.twoOwners)))
 		}
 		if r.planned && r.failed > 0 {
-			errs = append(errs, fmt.Errorf("%s, %s: %d of %d requests failed, the first with: %s", r.set, r.event, r.failed, r.requests, r.why))
+			errs = append(errs, fmt.Errorf("%s, %s: %d of %d requests failed, the first with: %s",
+				r.set, r.event, r.failed, r.requests, r.why))
 		}
 	}
 	return errors.Join(errs...)

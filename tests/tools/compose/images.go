@@ -70,12 +70,14 @@ func (e *engine) quorate(ctx context.Context, cache string) error {
 	if err != nil {
 		return err
 	}
-	tar := exec.CommandContext(ctx, "tar", "--dereference", "--anchored", "--exclude=./go/test", "--exclude=./go/doc", "--exclude=./go/api", "-cf", "-", "-C", folder, ".")
+	tar := exec.CommandContext(ctx, "tar", "--dereference", "--anchored", "--exclude=./go/test", "--exclude=./go/doc",
+		"--exclude=./go/api", "-cf", "-", "-C", folder, ".")
 	if err := e.buildFrom(ctx, tar, golang, "golang.Dockerfile"); err != nil {
 		return err
 	}
 	say("making quorate's image")
-	sources := exec.CommandContext(ctx, "sh", "-c", "git ls-files -z --cached --others --exclude-standard | tar --null -T - -cf -")
+	sources := exec.CommandContext(ctx, "sh", "-c",
+		"git ls-files -z --cached --others --exclude-standard | tar --null -T - -cf -")
 	return e.buildFrom(ctx, sources, "quorate", "deploy/image/Dockerfile")
 }
 
@@ -117,14 +119,16 @@ func toolchain(ctx context.Context, cache string) (string, error) {
 	}
 	dockerfile, err := os.ReadFile("tests/tools/compose/images/golang.Dockerfile")
 	if err == nil {
-		err = errors.Join(os.Symlink(at[0], link), os.WriteFile(filepath.Join(folder, "golang.Dockerfile"), dockerfile, 0o644))
+		err = errors.Join(os.Symlink(at[0], link),
+			os.WriteFile(filepath.Join(folder, "golang.Dockerfile"), dockerfile, 0o644))
 	}
 	if err != nil {
 		return "", err
 	}
 	compile := "go mod download && CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags '-s -w' -o /dev/null ./cmd/quorate"
 	cmd := exec.CommandContext(ctx, "sh", "-c", compile)
-	cmd.Env = append(os.Environ(), "GOFLAGS=-modcacherw", "GOMODCACHE="+filepath.Join(folder, "modules"), "GOCACHE="+filepath.Join(folder, "compiled"),
+	cmd.Env = append(os.Environ(), "GOFLAGS=-modcacherw", "GOMODCACHE="+filepath.Join(folder, "modules"),
+		"GOCACHE="+filepath.Join(folder, "compiled"),
 		"GOPROXY=file://"+at[1]+"/cache/download,"+at[2])
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("compile quorate: %w: %s", err, tail(string(out)))

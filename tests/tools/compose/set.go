@@ -39,9 +39,21 @@ var sets = []set{
 	{name: "dual-master", number: 2, vips: 2, url: "http://10.51.2.200/"},
 	{name: "dns-round-robin", number: 3, vips: 2, url: "http://web.test/", dns: "10.51.3.53:53"},
 	{name: "haproxy", number: 4, vips: 1, url: "http://10.51.4.200/"},
-	{name: "mixed-fleet", number: 5, vips: 1, url: "http://10.51.5.200/", events: append(usual[:len(usual):len(usual)], event{"quorate killed everywhere", false, (*show).killAll})},
+	{
+		name:   "mixed-fleet",
+		number: 5,
+		vips:   1,
+		url:    "http://10.51.5.200/",
+		events: append(usual[:len(usual):len(usual)], event{"quorate killed everywhere", false, (*show).killAll}),
+	},
 	// What users wrote against a release goes on working with the image of this version.
-	{name: "add7414", folder: "tests/compat/testdata/add7414/written/compose", number: 1, vips: 1, url: "http://10.51.1.200/"},
+	{
+		name:   "add7414",
+		folder: "tests/compat/testdata/add7414/written/compose",
+		number: 1,
+		vips:   1,
+		url:    "http://10.51.1.200/",
+	},
 	hosts,
 }
 
@@ -91,7 +103,8 @@ func (s set) start(ctx context.Context, e *engine, observers []*lab.Host) (*show
 	}
 	w.began = lab.Now()
 	for i := range s.vips {
-		p, err := observers[0].StartProbe(netip.AddrFrom4([4]byte{10, 51, byte(s.number), byte(200 + i)}), lab.DefaultPeriod, 0)
+		p, err := observers[0].StartProbe(netip.AddrFrom4([4]byte{10, 51, byte(s.number), byte(200 + i)}),
+			lab.DefaultPeriod, 0)
 		if err != nil {
 			return w, err
 		}
@@ -120,14 +133,16 @@ func (w *show) compose(ctx context.Context, args ...string) error {
 	if err != nil {
 		return err
 	}
-	_, err = w.engine.run(ctx, w.folder, nil, slices.Concat([]string{"env", "QUORATE=" + sources}, w.engine.compose, args)...)
+	_, err = w.engine.run(ctx, w.folder, nil,
+		slices.Concat([]string{"env", "QUORATE=" + sources}, w.engine.compose, args)...)
 	return err
 }
 
 // plug joins the network of the containers with that of the lab, and gives the observers an address
 // in it.
 func (w *show) plug(ctx context.Context, observers []*lab.Host) error {
-	id, err := w.engine.docker(ctx, nil, "network", "ls", "--quiet", "--no-trunc", "--filter", "label=com.docker.compose.project="+w.name)
+	id, err := w.engine.docker(ctx, nil, "network", "ls", "--quiet", "--no-trunc", "--filter",
+		"label=com.docker.compose.project="+w.name)
 	if err != nil {
 		return err
 	}
@@ -156,7 +171,8 @@ type node struct {
 
 // nodes asks the engine for the nodes of the set.
 func (w *show) nodes(ctx context.Context) (map[string]*node, error) {
-	ids, err := w.engine.docker(ctx, nil, "ps", "--all", "--quiet", "--no-trunc", "--filter", "label=com.docker.compose.project="+w.name)
+	ids, err := w.engine.docker(ctx, nil, "ps", "--all", "--quiet", "--no-trunc", "--filter",
+		"label=com.docker.compose.project="+w.name)
 	if err != nil {
 		return nil, err
 	}

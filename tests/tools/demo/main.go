@@ -119,9 +119,15 @@ func play(ctx context.Context, l *lab.Lab, opt options) (*show, error) {
 		return nil, fmt.Errorf("find %s: %w", opt.binary, err)
 	}
 	s := &show{opt: opt, began: lab.Now()}
-	fmt.Printf("A probe sends an ARP request for the VIP every %v, and a client sends requests to it.\n\n", lab.DefaultPeriod)
+	fmt.Printf("A probe sends an ARP request for the VIP every %v, and a client sends requests to it.\n\n",
+		lab.DefaultPeriod)
 	s.cluster, err = lab.NewCluster(ctx, l, lab.ClusterOptions{
-		Binary: binary, Lease: opt.lease, IPv6: opt.ipv6, Keepalived: true, Nice: lab.PackagedNice, ExtraGroupKeys: "keep_connections: 10s",
+		Binary:         binary,
+		Lease:          opt.lease,
+		IPv6:           opt.ipv6,
+		Keepalived:     true,
+		Nice:           lab.PackagedNice,
+		ExtraGroupKeys: "keep_connections: 10s",
 	})
 	if err != nil {
 		return nil, err
@@ -131,7 +137,8 @@ func play(ctx context.Context, l *lab.Lab, opt options) (*show, error) {
 		return nil, err
 	}
 	s.say("  %s with two owners", ms(s.pair.Verdict.TwoOwners))
-	s.say("quorate on n1, n2 and n3, with a lease of %v, and a keepalived Backup of priority 100 on the same LAN", opt.lease)
+	s.say("quorate on n1, n2 and n3, with a lease of %v, and a keepalived Backup of priority 100 on the same LAN",
+		opt.lease)
 	s.started = lab.Now()
 	if err := s.cluster.Form(ctx); err != nil {
 		return nil, err
@@ -172,7 +179,8 @@ func (s *show) try(ctx context.Context, f lab.Fault) error {
 	for n := 1; ; n++ {
 		row, err := s.cluster.RunFault(ctx, f)
 		if err == nil && n < attempts && row.IsUnreliable() && !row.IsWithinBound() {
-			s.say("    the machine was too busy to measure (the probe paused for %s); retrying", ms(row.Verdict.ProbeGap))
+			s.say("    the machine was too busy to measure (the probe paused for %s); retrying",
+				ms(row.Verdict.ProbeGap))
 			continue
 		}
 		if err != nil {

@@ -37,9 +37,17 @@ func (r *report) page() ([]byte, error) {
 	for i, row := range append([]lab.FaultResult{r.show.pair}, r.show.rows...) {
 		v := row.Verdict
 		p := pageRow{
-			Fault: row.Fault, Outage: ms(v.Outage), Outage6: "–", Client: ms(v.ClientOutage), Bound: ms(row.MaxOutage),
-			TwoOwners: ms(v.TwoOwners), Owners: owners(v), Keepalived: keepalivedDid(v),
-			Within: row.IsWithinBound(), Split: v.TwoOwners > 0, Left: v.KeepalivedActive,
+			Fault:      row.Fault,
+			Outage:     ms(v.Outage),
+			Outage6:    "–",
+			Client:     ms(v.ClientOutage),
+			Bound:      ms(row.MaxOutage),
+			TwoOwners:  ms(v.TwoOwners),
+			Owners:     owners(v),
+			Keepalived: keepalivedDid(v),
+			Within:     row.IsWithinBound(),
+			Split:      v.TwoOwners > 0,
+			Left:       v.KeepalivedActive,
 		}
 		if r.show.opt.ipv6 {
 			p.Outage6 = ms(v.Outage6)

@@ -45,7 +45,8 @@ func (p *picture) x(t float64) float64 {
 // axis draws lines between the lanes and a time below each step.
 func (p *picture) axis(step float64, label func(float64) string) {
 	for i := range len(p.hosts) + 1 {
-		fmt.Fprintf(&p.b, `<line class="axis" x1="%d" x2="%.1f" y1="%.1f" y2="%.1f"/>`, nameWidth, p.width-4, p.top(i), p.top(i))
+		fmt.Fprintf(&p.b, `<line class="axis" x1="%d" x2="%.1f" y1="%.1f" y2="%.1f"/>`,
+			nameWidth, p.width-4, p.top(i), p.top(i))
 	}
 	// Close-ups begin a little before a round time; labels count from that time.
 	origin := p.from
@@ -103,7 +104,8 @@ func (p *picture) split(from, to float64) {
 
 // mark draws a line where a fault begins, its name above in one of two rows.
 func (p *picture) mark(t float64, name string, row int) {
-	fmt.Fprintf(&p.b, `<line class="mark" x1="%.1f" x2="%.1f" y1="%d" y2="%.1f"/>`, p.x(t), p.x(t), topSpace-4, p.bottom())
+	fmt.Fprintf(&p.b, `<line class="mark" x1="%.1f" x2="%.1f" y1="%d" y2="%.1f"/>`,
+		p.x(t), p.x(t), topSpace-4, p.bottom())
 	if name != "" {
 		x := p.x(t)
 		anchor := "start"
@@ -111,7 +113,8 @@ func (p *picture) mark(t float64, name string, row int) {
 			x = p.width - 2
 			anchor = "end"
 		}
-		fmt.Fprintf(&p.b, `<text class="label" text-anchor="%s" x="%.1f" y="%d">%s</text>`, anchor, x, 12+row*14, html.EscapeString(name))
+		fmt.Fprintf(&p.b, `<text class="label" text-anchor="%s" x="%.1f" y="%d">%s</text>`,
+			anchor, x, 12+row*14, html.EscapeString(name))
 	}
 }
 

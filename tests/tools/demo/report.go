@@ -65,7 +65,14 @@ type reportLane struct {
 }
 
 func newReport(s *show) *report {
-	r := &report{show: s, lease: s.opt.lease, LeaseMS: election.Millis(s.opt.lease), Problems: []string{}, Warnings: []string{}, Late: []string{}}
+	r := &report{
+		show:     s,
+		lease:    s.opt.lease,
+		LeaseMS:  election.Millis(s.opt.lease),
+		Problems: []string{},
+		Warnings: []string{},
+		Late:     []string{},
+	}
 	r.VIPs = []string{lab.VIP4.String()}
 	if s.opt.ipv6 {
 		r.VIPs = append(r.VIPs, lab.VIP6.String())
@@ -137,10 +144,16 @@ func (r *report) addRow(row lab.FaultResult) {
 func (r *report) row(row lab.FaultResult) reportRow {
 	v := row.Verdict
 	out := reportRow{
-		Fault: row.Fault, Owner: row.Owner, After: row.FinalOwner, AnsweredBy: v.Owners,
-		InjectedMS: r.at(row.Injected), BoundMS: election.Millis(row.MaxOutage),
-		OutageMS: election.Millis(v.Outage), OutageIPv6MS: election.Millis(v.Outage6), ClientOutageMS: election.Millis(v.ClientOutage),
-		TwoOwnersMS: election.Millis(v.TwoOwners),
+		Fault:          row.Fault,
+		Owner:          row.Owner,
+		After:          row.FinalOwner,
+		AnsweredBy:     v.Owners,
+		InjectedMS:     r.at(row.Injected),
+		BoundMS:        election.Millis(row.MaxOutage),
+		OutageMS:       election.Millis(v.Outage),
+		OutageIPv6MS:   election.Millis(v.Outage6),
+		ClientOutageMS: election.Millis(v.ClientOutage),
+		TwoOwnersMS:    election.Millis(v.TwoOwners),
 	}
 	if row.Restored != 0 {
 		out.RestoredMS = r.at(row.Restored)
@@ -151,7 +164,11 @@ func (r *report) row(row lab.FaultResult) reportRow {
 // lane collects what there is about one host.
 func (r *report) lane(host string) reportLane {
 	c := r.show.cluster
-	lane := reportLane{Host: host, Answered: r.runsOf(host, c.Probes4[0].Trace()), Client: r.runsOf(host, c.Client.Trace())}
+	lane := reportLane{
+		Host:     host,
+		Answered: r.runsOf(host, c.Probes4[0].Trace()),
+		Client:   r.runsOf(host, c.Client.Trace()),
+	}
 	if len(c.Probes6) > 0 {
 		lane.IPv6 = r.runsOf(host, c.Probes6[0].Trace())
 	}
@@ -202,7 +219,9 @@ func (r *report) failure() error {
 
 // table gives the rows for a terminal.
 func (r *report) table() string {
-	rows := [][]string{{"fault on the owner", "outage", "IPv6", "client", "bound", "two owners", "answered by", "keepalived"}}
+	rows := [][]string{
+		{"fault on the owner", "outage", "IPv6", "client", "bound", "two owners", "answered by", "keepalived"},
+	}
 	for i, row := range append([]lab.FaultResult{r.show.pair}, r.show.rows...) {
 		v := row.Verdict
 		ipv6 := "-"
@@ -217,13 +236,15 @@ func (r *report) table() string {
 		} else if !row.IsWithinBound() {
 			bound = "* " + bound
 		}
-		rows = append(rows, []string{row.Fault, ms(v.Outage), ipv6, ms(v.ClientOutage), bound, ms(v.TwoOwners), owners(v), did})
+		rows = append(rows, []string{row.Fault, ms(v.Outage), ipv6, ms(v.ClientOutage), bound, ms(v.TwoOwners),
+			owners(v), did})
 	}
 	var b strings.Builder
 	b.WriteString(align(rows, 1, 5))
 	fmt.Fprintf(&b, "\nThe first row is keepalived; the others are quorate. The cluster formed in %s. Over the "+
 		"whole %.0f s: %s with two owners, keepalived %s.\n",
-		ms(r.show.formed.Sub(r.show.started)), r.show.ended.Sub(r.show.started).Seconds(), ms(r.show.whole.TwoOwners), r.Keepalived)
+		ms(r.show.formed.Sub(r.show.started)), r.show.ended.Sub(r.show.started).Seconds(), ms(r.show.whole.TwoOwners),
+		r.Keepalived)
 	if len(r.Late) > 0 {
 		fmt.Fprintf(&b, "\n* longer than the bound:\n  %s\n%s\n", strings.Join(r.Late, "\n  "), whyLate)
 	}

@@ -19,7 +19,12 @@ func TestEvaluate(t *testing.T) {
 		wantWarnings int
 	}{
 		{name: "idle machine", change: func(*show) {}, wantOK: true},
-		{name: "long outage", change: func(s *show) { s.rows[0].Verdict.Outage = time.Second }, wantOK: true, wantLate: 1},
+		{
+			name:     "long outage",
+			change:   func(s *show) { s.rows[0].Verdict.Outage = time.Second },
+			wantOK:   true,
+			wantLate: 1,
+		},
 		{name: "keepalived took over", change: func(s *show) {
 			s.rows[0].Verdict.KeepalivedActive = true
 			s.whole.KeepalivedActive = true
@@ -36,7 +41,9 @@ func TestEvaluate(t *testing.T) {
 	} {
 		s := &show{
 			pair: lab.FaultResult{Verdict: lab.Verdict{TwoOwners: 5 * time.Second}},
-			rows: []lab.FaultResult{{MaxOutage: 400 * time.Millisecond, Verdict: lab.Verdict{Outage: 40 * time.Millisecond}}},
+			rows: []lab.FaultResult{
+				{MaxOutage: 400 * time.Millisecond, Verdict: lab.Verdict{Outage: 40 * time.Millisecond}},
+			},
 		}
 		tt.change(s)
 		r := &report{show: s}

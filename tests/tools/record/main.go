@@ -58,7 +58,11 @@ func record(ctx context.Context, binary, out string) (err error) {
 		return errors.Join(err, os.RemoveAll(dir))
 	}
 	defer func() { err = errors.Join(err, l.Close(), os.RemoveAll(dir)) }()
-	c, err := lab.StartCluster(ctx, l, lab.ClusterOptions{Binary: binary, HTTP: true, ExtraGroups: "database:\n  addresses: [10.0.0.201/24]\n  placement: spread\n"})
+	c, err := lab.StartCluster(ctx, l, lab.ClusterOptions{
+		Binary:      binary,
+		HTTP:        true,
+		ExtraGroups: "database:\n  addresses: [10.0.0.201/24]\n  placement: spread\n",
+	})
 	if err != nil {
 		return err
 	}
@@ -78,10 +82,25 @@ func (s *studio) play(ctx context.Context) error {
 		{name: "status-80", on: other, typed: []string{"quorate status"}, width: 80, height: 30},
 		{name: "explain", on: other, typed: []string{"quorate explain " + lab.Group}, width: 100, height: 16},
 		{name: "explain-timing", on: other, typed: []string{"quorate explain timing"}, width: 110, height: 60},
-		{name: "move", on: other, typed: []string{"quorate move " + lab.Group + " " + other.Name, "quorate move " + lab.Group + " " + owner.Name}, width: 100, height: 8},
+		{
+			name: "move",
+			on:   other,
+			typed: []string{"quorate move " + lab.Group + " " + other.Name,
+				"quorate move " + lab.Group + " " + owner.Name},
+			width:  100,
+			height: 8,
+		},
 		{name: "watch", on: owner, typed: []string{"quorate watch"}, width: 100, height: 30, live: true},
 		{name: "watch-40", on: owner, typed: []string{"quorate watch"}, width: 40, height: 30, live: true},
-		{name: "status-lost", on: other, typed: []string{"quorate status"}, width: 120, height: 24, before: owner.Process().Kill, after: s.settled},
+		{
+			name:   "status-lost",
+			on:     other,
+			typed:  []string{"quorate status"},
+			width:  120,
+			height: 24,
+			before: owner.Process().Kill,
+			after:  s.settled,
+		},
 		{name: "status-down", on: owner, typed: []string{"quorate status", "echo $?"}, width: 100, height: 12},
 		{name: "events", on: other, typed: []string{"quorate events -n 8"}, width: 140, height: 14},
 	}
@@ -226,7 +245,8 @@ func (t *terminal) prompted(n int) error {
 		}
 		seen := 0
 		for line := range strings.Lines(text) {
-			if strings.Contains(line, prompt) || strings.HasSuffix(strings.TrimRight(line, "\n"), strings.TrimSpace(prompt)) {
+			if strings.Contains(line, prompt) ||
+				strings.HasSuffix(strings.TrimRight(line, "\n"), strings.TrimSpace(prompt)) {
 				seen++
 			}
 		}

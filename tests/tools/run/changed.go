@@ -36,7 +36,8 @@ func (r *runner) changed(since string, all []pkg) error {
 		return err
 	}
 	own, importers := affected(files, all)
-	fmt.Printf("%d files changed since %s; they belong to %d packages, which %d others import\n", len(files), since, len(own), len(importers))
+	fmt.Printf("%d files changed since %s; they belong to %d packages, which %d others import\n",
+		len(files), since, len(own), len(importers))
 	if out, err := exec.Command("go", "vet", "./...").CombinedOutput(); err != nil {
 		r.print(string(out))
 		r.fail(failure{"go vet", err.Error(), "go vet ./..."})
@@ -58,7 +59,10 @@ func (r *runner) changed(since string, all []pkg) error {
 
 // changedFiles are the files that are not as in a commit, and those that git does not know yet.
 func changedFiles(since string) (files []string, err error) {
-	for _, args := range [][]string{{"diff", "-z", "--name-only", "--no-renames", since, "--"}, {"ls-files", "-z", "--others", "--exclude-standard"}} {
+	for _, args := range [][]string{
+		{"diff", "-z", "--name-only", "--no-renames", since, "--"},
+		{"ls-files", "-z", "--others", "--exclude-standard"},
+	} {
 		out, err := exec.Command("git", args...).Output()
 		if err != nil {
 			return nil, fmt.Errorf("git %s: %w", args[0], explained(err))
@@ -125,12 +129,14 @@ func affected(files []string, all []pkg) (own, importers []string) {
 		for dir := path.Dir(file); dir != "."; dir = path.Dir(dir) {
 			if p, ok := byDir[dir]; ok {
 				mine[dir] = true
-				compiled[p.ImportPath] = compiled[p.ImportPath] || !strings.HasSuffix(file, "_test.go") && !strings.Contains(file, "/testdata/")
+				compiled[p.ImportPath] = compiled[p.ImportPath] ||
+					!strings.HasSuffix(file, "_test.go") && !strings.Contains(file, "/testdata/")
 				break
 			}
 		}
 		for _, p := range all {
-			if slices.ContainsFunc(p.names, func(name string) bool { return name == file || strings.HasPrefix(file, name+"/") }) {
+			if slices.ContainsFunc(p.names,
+				func(name string) bool { return name == file || strings.HasPrefix(file, name+"/") }) {
 				mine[p.Dir] = true
 			}
 		}

@@ -106,7 +106,12 @@ func longPlan(all []pkg, runs int) []phase {
 	interop := step{name: "interop", daemons: true, packages: []string{"./tests/e2e/interop"}}
 	services := step{name: "services", daemons: true, packages: []string{"./tests/e2e/services", smokePackage}}
 	// This step is never cached, because it installs a package that make has built.
-	readme := step{name: "readme", daemons: true, args: []string{"-count", "1"}, packages: []string{"./tests/e2e/readme"}}
+	readme := step{
+		name:     "readme",
+		daemons:  true,
+		args:     []string{"-count", "1"},
+		packages: []string{"./tests/e2e/readme"},
+	}
 	return []phase{
 		{
 			inSuite(suiteUnit, unitSteps(classes)...),
@@ -122,10 +127,20 @@ func longPlan(all []pkg, runs int) []phase {
 
 var (
 	controllerStep = step{name: "controller", dir: "cmd/quorate-services", packages: []string{"."}}
-	lintStep       = step{name: "lint", niced: true, tool: []string{"make", "--no-print-directory"}, packages: []string{"lint"}}
+	lintStep       = step{
+		name:     "lint",
+		niced:    true,
+		tool:     []string{"make", "--no-print-directory"},
+		packages: []string{"lint"},
+	}
 	// prebuildStep fills Go's build cache with the programs that the end-to-end tests build, so that
 	// the compiler does not compete with their daemons.
-	prebuildStep = step{name: "prebuild", niced: true, tool: []string{"make", "--no-print-directory"}, packages: []string{"prebuild"}}
+	prebuildStep = step{
+		name:     "prebuild",
+		niced:    true,
+		tool:     []string{"make", "--no-print-directory"},
+		packages: []string{"prebuild"},
+	}
 )
 
 func unitSteps(classes packageClasses) []step {
@@ -134,7 +149,13 @@ func unitSteps(classes packageClasses) []step {
 	return []step{
 		// The race detector crashes if two threads fire timers of virtual time at once
 		// (golang/go#78156). It finds races on one thread too.
-		{name: "bubbles", race: true, args: []string{"-cpu", "1", "-parallel", "8"}, skip: large, packages: classes.bubbles},
+		{
+			name:     "bubbles",
+			race:     true,
+			args:     []string{"-cpu", "1", "-parallel", "8"},
+			skip:     large,
+			packages: classes.bubbles,
+		},
 		{name: "raced", race: true, args: []string{"-parallel", "8"}, skip: large, packages: classes.raced},
 		{name: "unraced", args: []string{"-run", exactly(large)}, packages: largePackages},
 		{name: "plain", packages: classes.plain},
@@ -143,7 +164,8 @@ func unitSteps(classes packageClasses) []step {
 }
 
 func searchSteps() []step {
-	simulators := []string{"./tests/sim", "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants", bubblePackage}
+	simulators := []string{"./tests/sim", "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants",
+		bubblePackage}
 	return []step{
 		{name: "seeds", niced: true, packages: simulators},
 		{name: "models", niced: true, packages: []string{"./tests/sim/model"}},

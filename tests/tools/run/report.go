@@ -212,12 +212,16 @@ func (r *report) endPackage(s step, pkg string, p *running, failed bool, took ti
 	for test, runs := range p.open {
 		if runs && !hasPart(test, maps.Keys(p.open)) {
 			known++
-			r.failed = append(r.failed, failure{pkg + " " + test, "it still ran when its package ended, after " + took.Round(time.Second).String(), s.rerunCommand(pkg, test)})
+			r.failed = append(r.failed,
+				failure{pkg + " " + test,
+					"it still ran when its package ended, after " + took.Round(time.Second).String(),
+					s.rerunCommand(pkg, test)})
 		}
 	}
 	if known == 0 {
 		fmt.Fprintln(r.passed, s.name, pkg, whole)
-		r.failed = append(r.failed, failure{pkg, "it does not build, or ended before its tests", s.rerunCommand(pkg, "")})
+		r.failed = append(r.failed,
+			failure{pkg, "it does not build, or ended before its tests", s.rerunCommand(pkg, "")})
 	}
 }
 

@@ -49,12 +49,18 @@ func TestFailures(t *testing.T) {
 	s := step{name: "some", dir: "x", packages: []string{"./good", "./bad", "./panics", "./cut", "./ends", "./broken"}}
 	var out, noted bytes.Buffer
 	r := &runner{report: report{out: &out, passed: &noted}}
-	r.runLane([]step{s, {name: "tool", niced: true, tool: []string{"sh", "-c"}, packages: []string{"echo a finding; false"}}})
+	r.runLane([]step{s, {
+		name:     "tool",
+		niced:    true,
+		tool:     []string{"sh", "-c"},
+		packages: []string{"echo a finding; false"},
+	}})
 	if r.summarize() {
 		t.Error("all is said to be well")
 	}
 	said, told, _ := strings.Cut(out.String(), " FAILED:\n")
-	for _, want := range []string{"the reason", "what now", "a finding", "undefined: testing", "ok  \t" + module + "/x/good"} {
+	for _, want := range []string{"the reason", "what now", "a finding", "undefined: testing",
+		"ok  \t" + module + "/x/good"} {
 		if !strings.Contains(said, want) {
 			t.Errorf("%q is not said:\n%s", want, said)
 		}

@@ -87,8 +87,11 @@ func planned(seed uint64, number, nodes int) phase {
 			return p
 		}
 		s := step{
-			At: at, Fault: pick(rng), Node: theOwner, Peer: 1 + rng.IntN(nodes-1),
-			Hold: between(rng, shortestHold, longestHold),
+			At:    at,
+			Fault: pick(rng),
+			Node:  theOwner,
+			Peer:  1 + rng.IntN(nodes-1),
+			Hold:  between(rng, shortestHold, longestHold),
 		}
 		if rng.IntN(5) < 3 {
 			s.Node = rng.IntN(nodes)

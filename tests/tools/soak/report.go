@@ -104,11 +104,26 @@ type summary struct {
 func (s *soak) report(broken error) error {
 	t, length := s.tally, lab.Now().Sub(s.journal.start).Round(time.Second)
 	sum := summary{
-		OK: broken == nil || errors.Is(broken, errInterrupted), Seed: s.opt.seed, Nodes: s.opt.nodes, Lease: s.opt.lease.String(), Nice: s.opt.nice, Groups: s.opt.groups,
-		Length: length.String(), Phases: t.phases, Faults: t.kinds, Refused: t.refused, Failovers: t.failovers,
-		LongestOutageMS: t.outage.Milliseconds(), TwoOwnersMS: t.twoOwners.Milliseconds(), KeepalivedLeft: t.left,
-		Starved: t.starved.Round(time.Second).String(), StarvedOnly: t.starvedOnly.Round(time.Second).String(),
-		StarvedOutageMS: t.quiet.Milliseconds(), StarvedBlindMS: t.blind.Milliseconds(), FalseFailovers: t.wrong, LeaderChanges: t.leaders,
+		OK:              broken == nil || errors.Is(broken, errInterrupted),
+		Seed:            s.opt.seed,
+		Nodes:           s.opt.nodes,
+		Lease:           s.opt.lease.String(),
+		Nice:            s.opt.nice,
+		Groups:          s.opt.groups,
+		Length:          length.String(),
+		Phases:          t.phases,
+		Faults:          t.kinds,
+		Refused:         t.refused,
+		Failovers:       t.failovers,
+		LongestOutageMS: t.outage.Milliseconds(),
+		TwoOwnersMS:     t.twoOwners.Milliseconds(),
+		KeepalivedLeft:  t.left,
+		Starved:         t.starved.Round(time.Second).String(),
+		StarvedOnly:     t.starvedOnly.Round(time.Second).String(),
+		StarvedOutageMS: t.quiet.Milliseconds(),
+		StarvedBlindMS:  t.blind.Milliseconds(),
+		FalseFailovers:  t.wrong,
+		LeaderChanges:   t.leaders,
 	}
 	if broken != nil {
 		sum.Broken = broken.Error()
@@ -135,8 +150,10 @@ keepalived        %s
 starved           %v, of which %v without any fault:
                   %d false failovers, %d changes of leader, longest time without an answer %d ms,
                   of which the probe may not have asked for %d ms
-`, s.opt.seed, t.phases, length, all, strings.Join(kinds, ", "), t.refused, t.failovers, sum.LongestOutageMS, t.outageIn,
-		sum.TwoOwnersMS, kept, sum.Starved, sum.StarvedOnly, t.wrong, t.leaders, sum.StarvedOutageMS, sum.StarvedBlindMS)
+`, s.opt.seed, t.phases, length, all, strings.Join(kinds, ", "), t.refused, t.failovers, sum.LongestOutageMS,
+		t.outageIn,
+		sum.TwoOwnersMS, kept, sum.Starved, sum.StarvedOnly, t.wrong, t.leaders, sum.StarvedOutageMS,
+		sum.StarvedBlindMS)
 	fmt.Printf("Written: %s\n", s.journal.dir)
 	return errors.Join(s.journal.write("summary.json", sum), s.journal.close())
 }
@@ -155,7 +172,8 @@ type evidence struct {
 // keep saves what there is about a violation in the phase of that number, while the
 // cluster still stands.
 func (s *soak) keep(number int) error {
-	replay := fmt.Sprintf("make soak SEED=%d FROM=%d NODES=%d LEASE=%v NICE=%d GROUPS=%d", s.opt.seed, number, s.opt.nodes, s.opt.lease, s.opt.nice, s.opt.groups)
+	replay := fmt.Sprintf("make soak SEED=%d FROM=%d NODES=%d LEASE=%v NICE=%d GROUPS=%d",
+		s.opt.seed, number, s.opt.nodes, s.opt.lease, s.opt.nice, s.opt.groups)
 	fmt.Printf("\nsomething is broken in phase %d; the same faults again: %s\n", number, replay)
 	errs := []error{os.WriteFile(filepath.Join(s.journal.dir, "replay"), []byte(replay+"\n"), 0o644)}
 	if s.cluster != nil {
@@ -171,8 +189,10 @@ func (s *soak) evidence() evidence {
 	c, to := s.cluster, lab.Now()
 	from := to.Add(-before)
 	e := evidence{
-		Started: s.journal.start, Client: c.Client.TraceBetween(from, to),
-		Status: map[string]lab.Status{}, Silent: map[string]string{},
+		Started: s.journal.start,
+		Client:  c.Client.TraceBetween(from, to),
+		Status:  map[string]lab.Status{},
+		Silent:  map[string]string{},
 	}
 	for _, n := range c.Nodes {
 		st, err := n.APIStatus(context.Background())

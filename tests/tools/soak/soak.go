@@ -65,7 +65,13 @@ func newSoak(opt options) (*soak, error) {
 // run goes through rounds until the time is over or something is broken.
 func (s *soak) run(ctx context.Context) error {
 	s.journal.add(entry{What: "start", Detail: map[string]any{
-		"seed": s.opt.seed, "from": s.opt.from, "nodes": s.opt.nodes, "lease": s.opt.lease.String(), "nice": s.opt.nice, "groups": s.opt.groups, "binary": s.opt.binary,
+		"seed":   s.opt.seed,
+		"from":   s.opt.from,
+		"nodes":  s.opt.nodes,
+		"lease":  s.opt.lease.String(),
+		"nice":   s.opt.nice,
+		"groups": s.opt.groups,
+		"binary": s.opt.binary,
 	}})
 	fmt.Printf("soak: seed %d, %d nodes of nice %d, %d groups, lease %v, for %v; journal in %s\n",
 		s.opt.seed, s.opt.nodes, s.opt.nice, s.opt.groups, s.opt.lease, s.opt.duration, s.journal.dir)
@@ -102,8 +108,15 @@ func (s *soak) round(ctx context.Context, number int) (next int, err error) {
 		err = errors.Join(err, s.lab.Close(), os.RemoveAll(s.lab.Dir()))
 	}()
 	s.cluster, err = lab.StartCluster(ctx, s.lab, lab.ClusterOptions{
-		Binary: s.opt.binary, Nodes: s.opt.nodes, Lease: s.opt.lease, IPv6: true, Keepalived: true, InsideProbe: true, AdvertInterval: advertInterval,
-		Nice: s.opt.nice, ExtraGroups: moreGroups(s.opt.groups - 1),
+		Binary:         s.opt.binary,
+		Nodes:          s.opt.nodes,
+		Lease:          s.opt.lease,
+		IPv6:           true,
+		Keepalived:     true,
+		InsideProbe:    true,
+		AdvertInterval: advertInterval,
+		Nice:           s.opt.nice,
+		ExtraGroups:    moreGroups(s.opt.groups - 1),
 	})
 	if err != nil {
 		return number, s.orInterrupted(ctx, err)
@@ -207,7 +220,8 @@ func (s *soak) allServed(ctx context.Context) error {
 		case dark == 0:
 			return nil
 		case lab.Now() > deadline:
-			return fmt.Errorf("%w: %v after all faults were undone the nodes call %d groups not served", errBroken, healsWithin, dark)
+			return fmt.Errorf("%w: %v after all faults were undone the nodes call %d groups not served",
+				errBroken, healsWithin, dark)
 		}
 		if lab.Sleep(ctx, judgeEvery/10) != nil {
 			return nil // interrupted, or the watch has seen why

@@ -186,7 +186,10 @@ func (s *soak) starvedOnly(ctx context.Context, p phase, from lab.Instant) error
 	}
 	for name, epoch := range after.others {
 		if epoch != before.others[name] {
-			wrong = append(wrong, change{From: name + " at epoch " + strconv.FormatUint(before.others[name], 10), To: strconv.FormatUint(epoch, 10)})
+			wrong = append(wrong, change{
+				From: name + " at epoch " + strconv.FormatUint(before.others[name], 10),
+				To:   strconv.FormatUint(epoch, 10),
+			})
 		}
 	}
 	s.tally.wrong += len(wrong)

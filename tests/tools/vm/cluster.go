@@ -34,10 +34,12 @@ systemctl enable --no-block --now quorate`
 func pack(ctx context.Context, share string) error {
 	for name, version := range map[string]string{"old.deb": "1.0.0", "new.deb": upgraded} {
 		dist := filepath.Join(share, version)
-		if out, err := exec.CommandContext(ctx, "make", "package", "VERSION="+version, "ARCHES=amd64", "DIST="+dist).CombinedOutput(); err != nil {
+		if out, err := exec.CommandContext(ctx, "make", "package", "VERSION="+version, "ARCHES=amd64",
+			"DIST="+dist).CombinedOutput(); err != nil {
 			return fmt.Errorf("make package: %w: %s", err, out)
 		}
-		if err := os.Rename(filepath.Join(dist, "quorate_"+version+"_amd64.deb"), filepath.Join(share, name)); err != nil {
+		if err := os.Rename(filepath.Join(dist, "quorate_"+version+"_amd64.deb"),
+			filepath.Join(share, name)); err != nil {
 			return fmt.Errorf("take the package: %w", err)
 		}
 	}
@@ -56,7 +58,9 @@ type cluster struct {
 }
 
 // startCluster installs quorate on the machines, and returns when it serves.
-func startCluster(ctx context.Context, machines []*machine, outside *lab.Host, p *probe, share string, opt options) (*cluster, error) {
+func startCluster(
+	ctx context.Context, machines []*machine, outside *lab.Host, p *probe, share string, opt options,
+) (*cluster, error) {
 	c := &cluster{machines: machines, outside: outside, probe: p}
 	if err := c.files(share, opt); err != nil {
 		return nil, err

@@ -64,7 +64,9 @@ func boot(ctx context.Context, m *machine) error { return m.boot(ctx) }
 
 var faults = []fault{
 	{
-		name: "kill -9, not started again", quick: true, moves: true,
+		name:  "kill -9, not started again",
+		quick: true,
+		moves: true,
 		do: script("mkdir -p /run/systemd/system/quorate.service.d\n" +
 			"printf '[Service]\\nRestart=no\\n' >/run/systemd/system/quorate.service.d/dead.conf\n" +
 			"systemctl daemon-reload\nkill -9 " + mainPID),
@@ -74,7 +76,8 @@ var faults = []fault{
 	{name: "frozen, until systemd's watchdog ends it", do: script("kill -STOP " + mainPID)},
 	{name: "systemctl restart quorate", moves: true, do: script("systemctl restart quorate")},
 	{
-		name: "systemctl reboot", moves: true,
+		name:  "systemctl reboot",
+		moves: true,
 		do: func(ctx context.Context, m *machine) error {
 			if _, err := m.do(ctx, "systemctl reboot --no-block"); err != nil {
 				return err
@@ -85,23 +88,35 @@ var faults = []fault{
 	},
 	{name: "package upgraded, node by node", quick: true, moves: true, all: true, do: script(upgrade)},
 	{
-		name: "package removed, and installed again", quick: true, moves: true,
+		name:  "package removed, and installed again",
+		quick: true,
+		moves: true,
 		do: script("dpkg -r quorate\n[ -s /etc/quorate/quorate.yaml ]\n" +
 			"if systemctl is-active quorate || ip address | grep -F " + lab.VIP4.String() + "; then exit 1; fi"),
 		mend: script("dpkg -i /share/new.deb\nsystemctl enable --now --no-block quorate"),
 	},
 	{name: "open connections outlive two planned moves", quick: true, do: script(":"), talks: moveBack},
-	{name: "systemctl stop waits for open connections", do: script(":"), talks: stopTalking, mend: script("systemctl start --no-block quorate")},
 	{
-		name: "the card becomes a port of a bridge with VLANs, and leaves it", quick: true, talks: moveBack,
-		do: ownAddress("eth0", "br0.5", `ip link add br0 address $(cat /sys/class/net/eth0/address) type bridge vlan_filtering 1 vlan_default_pvid 5 forward_delay 0
+		name:  "systemctl stop waits for open connections",
+		do:    script(":"),
+		talks: stopTalking,
+		mend:  script("systemctl start --no-block quorate"),
+	},
+	{
+		name:  "the card becomes a port of a bridge with VLANs, and leaves it",
+		quick: true,
+		talks: moveBack,
+		do: ownAddress("eth0", "br0.5",
+			`ip link add br0 address $(cat /sys/class/net/eth0/address) type bridge vlan_filtering 1 vlan_default_pvid 5 forward_delay 0
 ip link add link br0 name br0.5 type vlan id 5
 bridge vlan add dev br0 vid 5 self`, "link set eth0 master br0\nlink set br0 up\nlink set br0.5 up"),
 		mend: ownAddress("br0.5", "eth0", "", "link del br0"),
 	},
 	{
-		name: "the card joins a bond, and leaves it", talks: moveBack,
-		do: ownAddress("eth0", "bond0", "ip link add bond0 address $(cat /sys/class/net/eth0/address) type bond mode active-backup miimon 100",
+		name:  "the card joins a bond, and leaves it",
+		talks: moveBack,
+		do: ownAddress("eth0", "bond0",
+			"ip link add bond0 address $(cat /sys/class/net/eth0/address) type bond mode active-backup miimon 100",
 			"link set eth0 down\nlink set eth0 master bond0\nlink set bond0 up"),
 		mend: ownAddress("bond0", "eth0", "", "link del bond0\nlink set eth0 up"),
 	},

@@ -24,7 +24,8 @@ type suite struct {
 }
 
 // suites are what a kernel matters to. The first is also in the quick run.
-var suites = []string{"vipctl/fence", "vipctl/kernel", "vipctl/lan", "vipctl/traffic", "vipctl/vmac", "vipctl/rtnetlink", "vipctl", "vrrpcompat/wire"}
+var suites = []string{"vipctl/fence", "vipctl/kernel", "vipctl/lan", "vipctl/traffic", "vipctl/vmac",
+	"vipctl/rtnetlink", "vipctl", "vrrpcompat/wire"}
 
 const suiteLimit = 40 * time.Minute // of one package; the slowest takes six on an idle processor
 
@@ -33,7 +34,8 @@ func compile(ctx context.Context, packages []string, share string) ([]*suite, er
 	var out []*suite
 	for _, p := range packages {
 		s := &suite{Package: p, binary: strings.ReplaceAll(p, "/", "-") + ".test"}
-		cmd := exec.CommandContext(ctx, "go", "test", "-c", "-ldflags", "-s -w", "-o", filepath.Join(share, s.binary), "./"+p)
+		cmd := exec.CommandContext(ctx, "go", "test", "-c", "-ldflags", "-s -w", "-o", filepath.Join(share, s.binary),
+			"./"+p)
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 		if text, err := cmd.CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("compile the tests of %s: %w:\n%s", p, err, text)
@@ -48,8 +50,10 @@ func (s *suite) run(ctx context.Context, m *machine, log string) error {
 	ctx, cancel := context.WithTimeout(ctx, suiteLimit)
 	defer cancel()
 	started := time.Now()
-	text, err := m.doLong(ctx, fmt.Sprintf("set -e\nmkdir -p /tree\nmountpoint -q /tree || mount -t 9p -o ro,trans=virtio,version=9p2000.L tree /tree\n"+
-		"cp /share/%s /var/tmp/\ncd /tree/%s\nexec /var/tmp/%[1]s -test.v -test.parallel 1 -test.timeout %[3]s", s.binary, s.Package, suiteLimit))
+	text, err := m.doLong(ctx,
+		fmt.Sprintf("set -e\nmkdir -p /tree\nmountpoint -q /tree || mount -t 9p -o ro,trans=virtio,version=9p2000.L tree /tree\n"+
+			"cp /share/%s /var/tmp/\ncd /tree/%s\nexec /var/tmp/%[1]s -test.v -test.parallel 1 -test.timeout %[3]s",
+			s.binary, s.Package, suiteLimit))
 	s.Took = time.Since(started)
 	s.count(text)
 	if werr := os.WriteFile(log, []byte(text), 0o644); werr != nil {

@@ -56,9 +56,11 @@ func main() {
 	flag.StringVar(&opt.binary, "binary", "bin/quorate", "a quorate for this machine: it makes the cluster's key")
 	flag.StringVar(&opt.images, "images", ".cache/vm", "directory that keeps the images")
 	flag.StringVar(&opt.out, "out", "out/vm", "directory for logs and vm.json; emptied first")
-	flag.StringVar(&opt.debian, "debian", "bookworm", "release of Debian: bullseye has Linux 5.10, bookworm 6.1, trixie 6.12")
+	flag.StringVar(&opt.debian, "debian", "bookworm",
+		"release of Debian: bullseye has Linux 5.10, bookworm 6.1, trixie 6.12")
 	flag.DurationVar(&opt.lease, "lease", 10*time.Second, "lease of the cluster; emulated machines need a long one")
-	flag.BoolVar(&opt.quick, "quick", false, "only the time services, one kill, the package, a card in a bridge, and the fence's tests")
+	flag.BoolVar(&opt.quick, "quick", false,
+		"only the time services, one kill, the package, a card in a bridge, and the fence's tests")
 	flag.StringVar(&opt.fault, "fault", "", "only the faults that have this in their name, and nothing else")
 	flag.Parse()
 
@@ -77,7 +79,8 @@ func run(ctx context.Context, opt options) (err error) {
 		return errors.New("the machines are plugged into a network namespace, which needs root: run it with sudo")
 	}
 	if !slices.ContainsFunc(faults, opt.picks) && !slices.ContainsFunc(pauses, opt.picksPause) {
-		return fmt.Errorf("no fault has %q in its name; faults.go and pause.go in tests/tools/vm list them all", opt.fault)
+		return fmt.Errorf("no fault has %q in its name; faults.go and pause.go in tests/tools/vm list them all",
+			opt.fault)
 	}
 	for _, path := range []*string{&opt.binary, &opt.images, &opt.out} {
 		if *path, err = filepath.Abs(*path); err != nil {
@@ -191,7 +194,9 @@ func (r *report) play(ctx context.Context, l *lab.Lab, opt options, image, share
 }
 
 // cluster forms one and does the faults.
-func (r *report) cluster(ctx context.Context, l *lab.Lab, opt options, machines []*machine, names map[lab.MAC]string, share string) error {
+func (r *report) cluster(
+	ctx context.Context, l *lab.Lab, opt options, machines []*machine, names map[lab.MAC]string, share string,
+) error {
 	outside, err := l.AddHost("outside", lab.MaxHost)
 	if err != nil {
 		return err
@@ -267,7 +272,8 @@ func (r *report) tests(ctx context.Context, machines []*machine, out string) err
 				return err
 			}
 			for s := range queue {
-				if err := s.run(ctx, m, filepath.Join(out, strings.ReplaceAll(s.Package, "/", "-")+".log")); err != nil {
+				if err := s.run(ctx, m, filepath.Join(out,
+					strings.ReplaceAll(s.Package, "/", "-")+".log")); err != nil {
 					return err
 				}
 				r.say("  %s", s)
@@ -294,7 +300,8 @@ func (v verdict) String() string {
 
 // String is what came of the tests, for people.
 func (s *suite) String() string {
-	out := fmt.Sprintf("%s: %d passed, %d failed, %d skipped, in %.0f s", s.Package, s.Passed, len(s.Failed), s.Skipped, s.Took.Seconds())
+	out := fmt.Sprintf("%s: %d passed, %d failed, %d skipped, in %.0f s",
+		s.Package, s.Passed, len(s.Failed), s.Skipped, s.Took.Seconds())
 	for _, name := range s.Failed {
 		out += "\n         FAILED " + name
 	}

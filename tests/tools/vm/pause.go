@@ -84,7 +84,8 @@ func (r *report) runPauses(ctx context.Context, c *cluster, opt options) error {
 		r.Pauses = append(r.Pauses, result)
 		r.say("  %s", result)
 		if result.StaleFor > opt.lease+resumeSlack {
-			return fmt.Errorf("%s: the old owner answered for %s, which exceeds the lease of %s", p.name, result.StaleFor, opt.lease)
+			return fmt.Errorf("%s: the old owner answered for %s, which exceeds the lease of %s",
+				p.name, result.StaleFor, opt.lease)
 		}
 	}
 	return nil

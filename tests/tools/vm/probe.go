@@ -39,7 +39,11 @@ type probe struct {
 
 // startProbe begins to ask from the host. names are those of the machines.
 func startProbe(h *lab.Host, target netip.Addr, names map[lab.MAC]string) (*probe, error) {
-	p := &probe{names: names, done: make(chan struct{}), trace: lab.Trace{Observer: h.Name, Target: target, Period: askEvery}}
+	p := &probe{
+		names: names,
+		done:  make(chan struct{}),
+		trace: lab.Trace{Observer: h.Name, Target: target, Period: askEvery},
+	}
 	err := h.Do(func() error {
 		eth0, err := net.InterfaceByName("eth0")
 		if err != nil {
@@ -115,7 +119,13 @@ func (p *probe) listen() {
 		}
 		p.mu.Lock()
 		if seq < len(p.trace.Requests) {
-			p.trace.Replies = append(p.trace.Replies, lab.Reply{MAC: mac, Host: p.name(mac), At: at, Seq: seq, Sent: p.trace.Requests[seq]})
+			p.trace.Replies = append(p.trace.Replies, lab.Reply{
+				MAC:  mac,
+				Host: p.name(mac),
+				At:   at,
+				Seq:  seq,
+				Sent: p.trace.Requests[seq],
+			})
 		}
 		p.mu.Unlock()
 	}
@@ -146,14 +156,20 @@ func question(n int, target netip.Addr) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode a question: %w", err)
 	}
-	return (&ethernet.Frame{Destination: ethernet.Broadcast, Source: from, EtherType: ethernet.EtherTypeARP, Payload: body}).MarshalBinary()
+	return (&ethernet.Frame{
+		Destination: ethernet.Broadcast,
+		Source:      from,
+		EtherType:   ethernet.EtherTypeARP,
+		Payload:     body,
+	}).MarshalBinary()
 }
 
 // answer returns who says to have the target, and to which question.
 func answer(frame []byte, target netip.Addr) (mac lab.MAC, seq int, ok bool) {
 	var f ethernet.Frame
 	var a arp.Packet
-	if f.UnmarshalBinary(frame) != nil || a.UnmarshalBinary(f.Payload) != nil || a.Operation != arp.OperationReply || a.SenderIP != target {
+	if f.UnmarshalBinary(frame) != nil || a.UnmarshalBinary(f.Payload) != nil || a.Operation != arp.OperationReply ||
+		a.SenderIP != target {
 		return mac, 0, false
 	}
 	to := a.TargetHardwareAddr
@@ -187,7 +203,8 @@ func (p *probe) judge(from, to lab.Instant) (verdict, error) {
 	defer p.mu.Unlock()
 	t := p.trace.Between(from, to)
 	v := verdict{
-		Owners: lab.Owners(t.Replies, from, to), Outage: lab.Outage(t.Replies, from, to).Length(),
+		Owners:    lab.Owners(t.Replies, from, to),
+		Outage:    lab.Outage(t.Replies, from, to).Length(),
 		TwoOwners: lab.TotalLength(lab.Overlaps([]lab.Trace{t})),
 	}
 	if len(t.Requests) == 0 {

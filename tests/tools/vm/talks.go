@@ -31,7 +31,9 @@ func (c *cluster) serveEcho(ctx context.Context) error {
 
 // moveTalking moves the group away from its owner while clients talk to a service there, and goes
 // on with then.
-func (c *cluster) moveTalking(ctx context.Context, owner *machine, then func(context.Context, *machine, *lab.TCPStreams) error) error {
+func (c *cluster) moveTalking(
+	ctx context.Context, owner *machine, then func(context.Context, *machine, *lab.TCPStreams) error,
+) error {
 	if err := c.serveEcho(ctx); err != nil {
 		return err
 	}

@@ -18,9 +18,11 @@ import (
 type LAN interface {
 	AddNeighbours(link string, with []vipctl.Neighbour) error
 	Announce(link string, addrs []netip.Addr) error
-	Ping(ctx context.Context, link string, addr netip.Addr, every time.Duration, asked func(time.Time), answered func(time.Time, net.HardwareAddr)) error
+	Ping(ctx context.Context, link string, addr netip.Addr, every time.Duration, asked func(time.Time),
+		answered func(time.Time, net.HardwareAddr)) error
 	Neighbours(link string) (vipctl.Segment, error)
-	Probe(ctx context.Context, link string, addrs []netip.Addr, count int, gap, wait time.Duration) (netip.Addr, net.HardwareAddr, bool, error)
+	Probe(ctx context.Context, link string, addrs []netip.Addr, count int,
+		gap, wait time.Duration) (netip.Addr, net.HardwareAddr, bool, error)
 	AnnounceUnicast(link string, tell []vipctl.UnicastAnnouncement) error
 }
 
@@ -54,8 +56,9 @@ type Devices interface {
 // These functions are set by the init functions of the implementing packages, and are nil if the
 // package is not linked in. The argument kernel is a *kernel.Kernel.
 var (
-	LANOf            func(kernel any) LAN
-	WatchClaims      func(ctx context.Context, kernel any, link string, addrs []netip.Addr, heard func(netip.Addr, net.HardwareAddr, int)) error
+	LANOf       func(kernel any) LAN
+	WatchClaims func(ctx context.Context, kernel any, link string, addrs []netip.Addr,
+		heard func(netip.Addr, net.HardwareAddr, int)) error
 	DevicesOf        func(kernel any) Devices
 	ResetConnections func(kernel any, addrs []netip.Addr) (int, error)
 )
@@ -63,5 +66,6 @@ var (
 // Missing returns the error for a call to a deprecated method whose implementing package pkg is not
 // linked into the program.
 func Missing(method, pkg string) error {
-	return fmt.Errorf("kernel.%s is implemented by package vipctl/%s: call it directly, or add to the program: import _ %q", method, pkg, "github.com/quorate/quorate/vipctl/"+pkg)
+	return fmt.Errorf("kernel.%s is implemented by package vipctl/%s: call it directly, or add to the program: import _ %q",
+		method, pkg, "github.com/quorate/quorate/vipctl/"+pkg)
 }

@@ -46,7 +46,8 @@ func (h Header) Packet() []byte {
 		return slices.Concat([]byte{0x60, 0, 0, 0, 0, tcpLen, protocolTCP, hopLimit}, addrs, tcp)
 	}
 	const dontFragment = 0x40
-	packet := slices.Concat([]byte{0x45, 0, 0, ipv4Len + tcpLen, 0, 0, dontFragment, 0, hopLimit, protocolTCP, 0, 0}, addrs, tcp)
+	packet := slices.Concat([]byte{0x45, 0, 0, ipv4Len + tcpLen, 0, 0, dontFragment, 0, hopLimit, protocolTCP, 0, 0},
+		addrs, tcp)
 	binary.BigEndian.PutUint16(packet[10:], checksum.Sum(0).Add(packet[:ipv4Len]).Checksum())
 	return packet
 }

@@ -10,7 +10,13 @@ import (
 
 func TestRoundTrip(t *testing.T) {
 	for _, ends := range [][2]string{{"192.0.2.1:80", "192.0.2.2:4000"}, {"[2001:db8::1]:80", "[2001:db8::2]:4000"}} {
-		want := Header{From: netip.MustParseAddrPort(ends[0]), To: netip.MustParseAddrPort(ends[1]), Seq: 1 << 31, Ack: 7, Flags: ACK}
+		want := Header{
+			From:  netip.MustParseAddrPort(ends[0]),
+			To:    netip.MustParseAddrPort(ends[1]),
+			Seq:   1 << 31,
+			Ack:   7,
+			Flags: ACK,
+		}
 		packet := want.Packet()
 		if got, ok := Parse(packet); !ok || got != want {
 			t.Errorf("Parse = %+v, %v; want %+v", got, ok, want)

@@ -160,7 +160,8 @@ func (a *Gratuitous) runSchedule(v View) {
 	r := &a.scheduled
 	repeat := max(v.Def.Announce.Repeat, 1)
 	refresh := v.Def.Announce.Refresh
-	if at, duration, ok := roundSchedule(r.count, repeat, refresh); ok && len(r.remaining) == 0 && v.Shared.Now >= a.since.Add(at) {
+	if at, duration, ok := roundSchedule(r.count, repeat, refresh); ok && len(r.remaining) == 0 &&
+		v.Shared.Now >= a.since.Add(at) {
 		r.remaining = v.FilterPresent(v.Bound)
 		r.unicastNext = r.count == 0
 		r.startedAt = v.Shared.Now
@@ -224,14 +225,20 @@ func (a *Gratuitous) sendChunk(v View, r *roundState) {
 	r.slot = 0
 	var chunk, rest []vipctl.Address
 	for _, p := range r.remaining {
-		if len(chunk) < vipctl.AnnounceChunk && p.Link == r.remaining[0].Link && !r.sendTime(p, r.duration).After(v.Shared.Now) {
+		if len(chunk) < vipctl.AnnounceChunk && p.Link == r.remaining[0].Link &&
+			!r.sendTime(p, r.duration).After(v.Shared.Now) {
 			chunk = append(chunk, p)
 		} else {
 			rest = append(rest, p)
 		}
 	}
 	r.remaining = rest
-	v.Shared.Emit(core.Announce{Group: v.Def.Name, Addrs: chunk, Until: v.Cutoff, First: r == &a.scheduled && !r.sentAny})
+	v.Shared.Emit(core.Announce{
+		Group: v.Def.Name,
+		Addrs: chunk,
+		Until: v.Cutoff,
+		First: r == &a.scheduled && !r.sentAny,
+	})
 	r.sentAny = true
 	if len(rest) > 0 {
 		v.WakeAt(max(v.Shared.Now.Add(time.Duration(len(chunk))*addressInterval), r.sendTime(rest[0], r.duration)))

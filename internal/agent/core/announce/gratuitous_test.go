@@ -58,11 +58,13 @@ func TestThousandAddressesAreAnnounced(t *testing.T) {
 			switch e := s.Emitted[i].(type) {
 			case Announce:
 				late := s.Now.Sub(last) - vipctl.AnnounceChunk*addressInterval
-				if len(e.Addrs) > vipctl.AnnounceChunk || late < -2*time.Millisecond || said != nil && late > 10*time.Millisecond {
+				if len(e.Addrs) > vipctl.AnnounceChunk || late < -2*time.Millisecond ||
+					said != nil && late > 10*time.Millisecond {
 					t.Fatalf("%d addresses %v after those before", len(e.Addrs), s.Now.Sub(last))
 				}
 				if quiet := s.Deadline.Add(-election.AnnounceMargin); e.Until > quiet || e.First != (said == nil) {
-					t.Fatalf("announced until %v, and nothing is to be said from %v; first: %v", e.Until, quiet, e.First)
+					t.Fatalf("announced until %v, and nothing is to be said from %v; first: %v",
+						e.Until, quiet, e.First)
 				}
 				said = append(said, PlainAddrs(e.Addrs)...)
 				last = s.Now
@@ -93,7 +95,8 @@ func TestThousandAddressesAreAnnounced(t *testing.T) {
 	s.Step(UnicastAnnounced{Group: "web", Gen: tell[0].Gen, More: true})
 	before := len(s.Emitted)
 	s.Advance(2 * unicastInterval)
-	if next := coretest.Effects[AnnounceUnicast](s.Emitted[before:]); len(next) != 1 || next[0].Gen != tell[0].Gen || next[0].Addrs != nil {
+	if next := coretest.Effects[AnnounceUnicast](s.Emitted[before:]); len(next) != 1 || next[0].Gen != tell[0].Gen ||
+		next[0].Addrs != nil {
 		t.Fatalf("told on: %+v", next)
 	}
 }
@@ -126,7 +129,8 @@ func TestFirstAnnouncementIsImmediate(t *testing.T) {
 	bulk.Name = "bulk"
 	bulk.Addresses = nil
 	for i := range 5 * vipctl.AnnounceChunk {
-		bulk.Addresses = append(bulk.Addresses, netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, byte(i / 250), byte(i % 250)}), 32))
+		bulk.Addresses = append(bulk.Addresses,
+			netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, byte(i / 250), byte(i % 250)}), 32))
 	}
 	doc.Groups = append(doc.Groups, bulk)
 	s.Form(doc)
@@ -186,7 +190,8 @@ func TestAnnouncementsPassASwitchThatDropsMost(t *testing.T) {
 			g := one
 			g.Name = fmt.Sprintf("g%02d", i)
 			for n := range addrs / groups {
-				g.Addresses = append(g.Addresses, netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, byte(i), byte(1 + n)}), 16))
+				g.Addresses = append(g.Addresses,
+					netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, byte(i), byte(1 + n)}), 16))
 			}
 			doc.Groups = append(doc.Groups, g)
 		}

@@ -82,9 +82,11 @@ func (g *group) changeAddresses(def fsm.Group) {
 // whole group is interrupted.
 func (g *group) canChangeInPlace(def fsm.Group, removed []vipctl.Address) bool {
 	switch {
-	case g.lifecycle.phase != active, !g.resolved.known && !g.resolved.pending, g.lease.unconfirmedSince != 0, !g.isOwner():
+	case g.lifecycle.phase != active, !g.resolved.known && !g.resolved.pending, g.lease.unconfirmedSince != 0,
+		!g.isOwner():
 		return false
-	case g.def.Interface != def.Interface, g.def.UsesBGP() != def.UsesBGP(), g.def.VMAC != def.VMAC, g.def.Preempt != def.Preempt, !core.SameVRRP(g.def.VRRP, def.VRRP):
+	case g.def.Interface != def.Interface, g.def.UsesBGP() != def.UsesBGP(), g.def.VMAC != def.VMAC,
+		g.def.Preempt != def.Preempt, !core.SameVRRP(g.def.VRRP, def.VRRP):
 		return false
 	}
 	if serve, _ := core.PartitionAddrs(g.FilterPresent(g.installed.bound), def); len(serve) == 0 {
@@ -103,12 +105,17 @@ func (g *group) canChangeInPlace(def fsm.Group, removed []vipctl.Address) bool {
 // sends the voters no release, which would also cancel the lease on the remaining addresses. The
 // lease on the removed ones expires by itself within one lease duration.
 func (g *group) removeAddresses(addrs []vipctl.Address) {
-	g.LogForGroup(core.Info, "updating the group's addresses; unchanged addresses stay up", "stay", g.installed.bound, "go", addrs)
+	g.LogForGroup(core.Info, "updating the group's addresses; unchanged addresses stay up", "stay", g.installed.bound,
+		"go", addrs)
 	if len(addrs) == 0 {
 		return
 	}
 	addrs = slices.Concat(g.installed.leaving.Addrs, addrs)
-	g.installed.leaving = removal{Resources: core.Resources{Addrs: addrs}, gen: g.shared.NextGen(), resetConns: !g.def.KeepConnections && !g.shared.LifetimeFence}
+	g.installed.leaving = removal{
+		Resources:  core.Resources{Addrs: addrs},
+		gen:        g.shared.NextGen(),
+		resetConns: !g.def.KeepConnections && !g.shared.LifetimeFence,
+	}
 	g.announcers.LAN.RetainAddrs(g.installed.bound)
 	g.closeFence(addrs)
 	g.watchQueuesFlush(&g.installed.leaving)
@@ -133,7 +140,8 @@ func (g *group) advanceLeaving() {
 func (g *group) planJoin(oldRouters []*vrouter.VRouter) {
 	j := &g.installed.joining
 	for _, s := range g.vrrp.Routers {
-		if !slices.ContainsFunc(oldRouters, func(b *vrouter.VRouter) bool { return b.Link == s.Link && b.Family == s.Family }) {
+		if !slices.ContainsFunc(oldRouters,
+			func(b *vrouter.VRouter) bool { return b.Link == s.Link && b.Family == s.Family }) {
 			j.listenUntil = g.shared.Now.Add(vrouter.ListenDuration(g.def.VRRP.Interval))
 		}
 	}
@@ -218,7 +226,8 @@ func (g *group) onJoinResult(ev core.EnsureResult) {
 		g.onInstallError(ev.Err)
 		return
 	}
-	g.LogForGroup(core.Info, "added addresses to group", "epoch", g.lifecycle.epoch, "addresses", core.PlainAddrs(g.installed.joining.addrs))
+	g.LogForGroup(core.Info, "added addresses to group", "epoch", g.lifecycle.epoch, "addresses",
+		core.PlainAddrs(g.installed.joining.addrs))
 	g.announcers.LAN.AddAddrs(g.shared.Now, g.installed.joining.addrs)
 	g.conflict = conflict{}
 	g.installed.joining.setAddrs(nil)
@@ -240,7 +249,8 @@ func (g *group) openDuration() time.Duration {
 // updateDefinition applies a definition that leaves the addresses and interfaces unchanged. It
 // updates the routes and rules, and the virtual routers if their settings differ.
 func (g *group) updateDefinition(def fsm.Group) {
-	same := core.SameVRRP(g.def.VRRP, def.VRRP) && g.def.Preempt == def.Preempt && slices.Equal(g.def.Advertised(), def.Advertised())
+	same := core.SameVRRP(g.def.VRRP, def.VRRP) && g.def.Preempt == def.Preempt &&
+		slices.Equal(g.def.Advertised(), def.Advertised())
 	*g.def = def
 	if g.lifecycle.isOpen() {
 		joined := slicesx.Difference(g.installed.bound, g.installed.joining.addrs)

@@ -28,7 +28,8 @@ func TestAddressLeavesAnOpenGroup(t *testing.T) {
 	did := s.Emitted[before:]
 	shut := coretest.Effects[SetFence](did)
 	off := coretest.Removals(did)
-	if len(shut) == 0 || shut[0].Until != 0 || !slices.Equal(shut[0].Addrs, gone) || len(off) != 1 || !slices.Equal(PlainAddrs(off[0].Remove.Addrs), gone) {
+	if len(shut) == 0 || shut[0].Until != 0 || !slices.Equal(shut[0].Addrs, gone) || len(off) != 1 ||
+		!slices.Equal(PlainAddrs(off[0].Remove.Addrs), gone) {
 		t.Fatalf("fence %+v, removed %+v; want %v shut and taken off", shut, off, gone)
 	}
 	for _, e := range shut[1:] {
@@ -56,8 +57,10 @@ func TestAddressLeavesAnOpenGroup(t *testing.T) {
 	}
 	s.AdvanceWithoutInstall(2 * coretest.Lease)
 	did = s.Emitted[before:]
-	if v := s.VIP(); v.State != "active" || s.HasRelease(did) || len(coretest.Transitions(did)) > 0 || len(coretest.Installs(did)) > 0 {
-		t.Fatalf("the group is %s, released: %v, hooks told %q, bound %+v", v.State, s.HasRelease(did), coretest.Transitions(did), coretest.Installs(did))
+	if v := s.VIP(); v.State != "active" || s.HasRelease(did) || len(coretest.Transitions(did)) > 0 ||
+		len(coretest.Installs(did)) > 0 {
+		t.Fatalf("the group is %s, released: %v, hooks told %q, bound %+v",
+			v.State, s.HasRelease(did), coretest.Transitions(did), coretest.Installs(did))
 	}
 }
 
@@ -66,9 +69,18 @@ func TestAddressLeavesAnOpenGroup(t *testing.T) {
 func TestCloseDuringAddressRemoval(t *testing.T) {
 	for name, do := range map[string]func(s *coretest.SingleNode){
 		"another owner": func(s *coretest.SingleNode) {
-			s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
+			s.Apply(fsm.Command{
+				Assign: &fsm.Assign{
+					Group:  "web",
+					Owner:  s.Other.ID,
+					Seen:   s.State.Assignments["web"].Epoch,
+					Reason: fsm.ReasonMove,
+				},
+			})
 		},
-		"the fence of what leaves cannot be shut": func(s *coretest.SingleNode) { s.Step(FenceFailed{Group: "web", Err: coretest.ErrKernel}) },
+		"the fence of what leaves cannot be shut": func(s *coretest.SingleNode) {
+			s.Step(FenceFailed{Group: "web", Err: coretest.ErrKernel})
+		},
 		"another device": func(s *coretest.SingleNode) {
 			all := coretest.Effects[ResolveLinks](s.Emitted)
 			s.Step(coretest.ResolvedOn("eth1", all[len(all)-1]))
@@ -86,7 +98,8 @@ func TestCloseDuringAddressRemoval(t *testing.T) {
 			second := len(s.Emitted)
 			do(s)
 			off := coretest.Removals(s.Emitted[second:])
-			if len(off) != 1 || !slices.Equal(PlainAddrs(off[0].Remove.Addrs), []netip.Addr{coretest.Addr.Addr(), coretest.OtherAddr.Addr()}) {
+			if len(off) != 1 || !slices.Equal(PlainAddrs(off[0].Remove.Addrs),
+				[]netip.Addr{coretest.Addr.Addr(), coretest.OtherAddr.Addr()}) {
 				t.Fatalf("taken off: %+v, want both", off)
 			}
 			s.Step(EnsureResult{Group: "web", Gen: first.Gen, FenceClosedAt: s.Now})
@@ -115,7 +128,8 @@ func TestConsecutiveAddressChanges(t *testing.T) {
 		for range 2 + random.IntN(8) {
 			want = []netip.Addr{coretest.Addr.Addr()}
 			doc := []netip.Prefix{coretest.Addr}
-			for _, p := range []netip.Prefix{coretest.OtherAddr, coretest.ThirdAddr, netip.MustParsePrefix("10.0.0.203/24")} {
+			for _, p := range []netip.Prefix{coretest.OtherAddr, coretest.ThirdAddr,
+				netip.MustParsePrefix("10.0.0.203/24")} {
 				if random.IntN(2) == 0 {
 					want = append(want, p.Addr())
 					doc = append(doc, p)
@@ -152,8 +166,10 @@ func TestConsecutiveAddressChanges(t *testing.T) {
 				}
 			}
 		}
-		if has := slices.SortedFunc(maps.Keys(there), netip.Addr.Compare); !slices.Equal(has, want) || !maps.Equal(there, open) || s.VIP().State != "active" || s.NextGroupState().Since == 0 {
-			t.Fatalf("seed %d: want %v, on the host is %v, and the fence is open for %v; it says %+v", seed, want, has, open, s.NextGroupState())
+		if has := slices.SortedFunc(maps.Keys(there), netip.Addr.Compare); !slices.Equal(has, want) ||
+			!maps.Equal(there, open) || s.VIP().State != "active" || s.NextGroupState().Since == 0 {
+			t.Fatalf("seed %d: want %v, on the host is %v, and the fence is open for %v; it says %+v",
+				seed, want, has, open, s.NextGroupState())
 		}
 	}
 }
@@ -176,7 +192,8 @@ func TestAddressJoinsAnOpenGroup(t *testing.T) {
 	fresh := []vipctl.Address{{Link: "eth0", Prefix: coretest.OtherAddr}}
 	asked := coretest.Effects[Probe](s.Emitted)
 	bound := coretest.Installs(s.Emitted)
-	if len(asked) != 1 || !slices.Equal(asked[0].Addrs, fresh) || len(bound) != 1 || !slices.Equal(bound[0].Addrs, fresh) {
+	if len(asked) != 1 || !slices.Equal(asked[0].Addrs, fresh) || len(bound) != 1 ||
+		!slices.Equal(bound[0].Addrs, fresh) {
 		t.Fatalf("asked for %+v, bound %+v; want %v", asked, bound, fresh)
 	}
 	fenced := false
@@ -213,7 +230,12 @@ func TestConflictOnJoiningAddress(t *testing.T) {
 	all := coretest.Effects[ResolveLinks](s.Emitted)
 	s.Step(coretest.ResolvedOn("eth0", all[len(all)-1]))
 	asked := coretest.Effects[Probe](s.Emitted)
-	s.Step(Probed{Group: "web", Gen: asked[len(asked)-1].Gen, Addr: coretest.OtherAddr.Addr(), MAC: "02:00:00:00:00:99"})
+	s.Step(Probed{
+		Group: "web",
+		Gen:   asked[len(asked)-1].Gen,
+		Addr:  coretest.OtherAddr.Addr(),
+		MAC:   "02:00:00:00:00:99",
+	})
 	s.EffectCursor = len(s.Emitted)
 	s.Advance(900 * time.Millisecond)
 	if v := s.VIP(); v.State != "active" || v.Problem != "10.0.0.201 is at 02:00:00:00:00:99" {
@@ -260,12 +282,21 @@ func TestReleaseWaitsForQueuesToFlush(t *testing.T) {
 		fails    bool
 		want     time.Duration
 	}{
-		"the fence was shut": {want: 0}, "the lifetime is the fence": {lifetime: true, want: election.GraceBPF}, "it could not be shut": {fails: true, want: election.GraceBPF},
+		"the fence was shut":        {want: 0},
+		"the lifetime is the fence": {lifetime: true, want: election.GraceBPF},
+		"it could not be shut":      {fails: true, want: election.GraceBPF},
 	} {
 		s := coretest.NewOwnerWithAddrs(t, coretest.Addr)
 		s.Core.Shared.LifetimeFence = tt.lifetime
 		before := len(s.Emitted)
-		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
+		s.Apply(fsm.Command{
+			Assign: &fsm.Assign{
+				Group:  "web",
+				Owner:  s.Other.ID,
+				Seen:   s.State.Assignments["web"].Epoch,
+				Reason: fsm.ReasonMove,
+			},
+		})
 		if tt.fails {
 			s.Step(FenceFailed{Group: "web", Err: coretest.ErrKernel})
 		}
@@ -291,7 +322,8 @@ func TestOutdatedProbeResultIsIgnored(t *testing.T) {
 	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
 	s.Step(coretest.ResolvedOn("eth0", coretest.Effects[ResolveLinks](s.Emitted)[0]))
-	for end := s.Now.Add(time.Second); s.Now.Before(end) && len(coretest.Effects[Probe](s.Emitted)) == 0; s.Step(TimerFired{}) {
+	for end := s.Now.Add(time.Second); s.Now.Before(end) &&
+		len(coretest.Effects[Probe](s.Emitted)) == 0; s.Step(TimerFired{}) {
 		for _, e := range coretest.Effects[WriteLeaseBound](s.Emitted) {
 			s.Step(LeaseBoundWritten{Bound: e.Bound})
 		}
@@ -304,7 +336,9 @@ func TestOutdatedProbeResultIsIgnored(t *testing.T) {
 	s.Step(Probed{Group: "web", Gen: first[0].Gen})
 	s.Advance(time.Second)
 	got := coretest.Effects[Probe](s.Emitted)
-	if len(got) != 2 || !slices.Equal(got[1].Addrs, []vipctl.Address{{Link: "eth0", Prefix: coretest.OtherAddr}}) || s.VIP().State != "active" {
-		t.Fatalf("asked for %+v, and the group is %s; want %s asked for before it is held", got, s.VIP().State, coretest.OtherAddr)
+	if len(got) != 2 || !slices.Equal(got[1].Addrs, []vipctl.Address{{Link: "eth0", Prefix: coretest.OtherAddr}}) ||
+		s.VIP().State != "active" {
+		t.Fatalf("asked for %+v, and the group is %s; want %s asked for before it is held",
+			got, s.VIP().State, coretest.OtherAddr)
 	}
 }

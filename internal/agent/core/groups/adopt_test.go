@@ -17,7 +17,8 @@ import (
 // its owner. The node must request the lease, must not close, remove or release anything, and
 // writes to the fence when replies arrive.
 func TestAdoptsInheritedAddresses(t *testing.T) {
-	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.Addr, coretest.OtherAddr, coretest.ThirdAddr)
+	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.Addr, coretest.OtherAddr,
+		coretest.ThirdAddr)
 	r.FinishStartup("eth0")
 	for _, name := range []string{"web", "db"} {
 		if v := r.Group(name); v.State != "active" {
@@ -27,7 +28,8 @@ func TestAdoptsInheritedAddresses(t *testing.T) {
 	if got := coretest.StartupCleanups(r.Emitted); len(got) != 1 || len(got[0].Remove.Addrs) != 0 {
 		t.Errorf("takes off %v, want nothing", got)
 	}
-	if got := r.NextRenewal(coretest.RenewInterval).Groups; len(got) != 2 || got[0].Phase != election.PhaseOpen || got[1].Phase != election.PhaseOpen {
+	if got := r.NextRenewal(coretest.RenewInterval).Groups; len(got) != 2 || got[0].Phase != election.PhaseOpen ||
+		got[1].Phase != election.PhaseOpen {
 		t.Errorf("its renewal says %+v, want two open groups", got)
 	}
 	if w := coretest.Effects[SetFence](r.Emitted); len(w) != 0 || len(r.Releases()) != 0 {
@@ -35,10 +37,14 @@ func TestAdoptsInheritedAddresses(t *testing.T) {
 	}
 	r.Step(Announced{Group: "web"})
 	r.Step(Datagram{Message: election.Answer{ // from a voter that this process has not heard before
-		Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: r.Other.ID}, Lease: coretest.Lease,
+		Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: r.Other.ID},
+		Lease:  coretest.Lease,
 		Echo:   election.Stamp{Boot: election.BootID{1}, At: r.Core.Shared.StartedAt.Add(-time.Millisecond)},
 		Groups: []election.GroupAnswer{{Group: "web", Epoch: r.Group("web").Epoch, Verdict: election.VerdictConfirmed}},
-		Log:    election.VoterLog{Last: election.VoterSet{Term: 2, Index: 2, Voters: []fsm.InstanceID{r.Other.ID}}, LastCommitted: true},
+		Log: election.VoterLog{
+			Last:          election.VoterSet{Term: 2, Index: 2, Voters: []fsm.InstanceID{r.Other.ID}},
+			LastCommitted: true,
+		},
 	}})
 	if w := coretest.Effects[SetFence](r.Emitted); len(w) != 0 {
 		t.Errorf("an answer to the earlier life has it write %v", w)
@@ -48,7 +54,8 @@ func TestAdoptsInheritedAddresses(t *testing.T) {
 // An adopted group's deadline is the earliest deadline of its fence entries. Without replies, the
 // group must be closed at that time and all of its addresses removed.
 func TestInheritedDeadline(t *testing.T) {
-	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.OtherAddr, coretest.Addr, coretest.ThirdAddr)
+	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.OtherAddr, coretest.Addr,
+		coretest.ThirdAddr)
 	r.FinishStartup("eth0")
 	if left, want := r.Group("web").LeaseRemainingMS, election.Millis(r.Inherited[0].Until.Sub(r.Now)); left != want {
 		t.Fatalf("%v ms are left, want %v", left, want)
@@ -73,11 +80,16 @@ func TestMismatchedGroupIsNotAdopted(t *testing.T) {
 		left   []netip.Prefix
 		shut   []netip.Addr
 	}{
-		"an address is not there":        {nil, []netip.Prefix{coretest.OtherAddr}, all[1:]},
-		"the document does not have one": {func(d *fsm.Document) { d.Groups[0].Addresses = d.Groups[0].Addresses[:1] }, []netip.Prefix{coretest.Addr, coretest.OtherAddr}, all[1:]},
-		"the network is another":         {func(d *fsm.Document) { d.Groups[0].Addresses[0] = netip.PrefixFrom(coretest.Addr.Addr(), 25) }, []netip.Prefix{coretest.Addr, coretest.OtherAddr}, all},
-		"it gets a virtual MAC address":  {func(d *fsm.Document) { d.Groups[0].VMAC = true }, []netip.Prefix{coretest.Addr, coretest.OtherAddr}, all},
-		"the group is gone":              {func(d *fsm.Document) { d.Groups[0].Name = "web2" }, []netip.Prefix{coretest.Addr}, all[:1]},
+		"an address is not there": {nil, []netip.Prefix{coretest.OtherAddr}, all[1:]},
+		"the document does not have one": {func(d *fsm.Document) { d.Groups[0].Addresses = d.Groups[0].Addresses[:1] },
+			[]netip.Prefix{coretest.Addr, coretest.OtherAddr}, all[1:]},
+		"the network is another": {func(d *fsm.Document) {
+			d.Groups[0].Addresses[0] = netip.PrefixFrom(coretest.Addr.Addr(), 25)
+		}, []netip.Prefix{coretest.Addr, coretest.OtherAddr}, all},
+		"it gets a virtual MAC address": {func(d *fsm.Document) { d.Groups[0].VMAC = true },
+			[]netip.Prefix{coretest.Addr, coretest.OtherAddr}, all},
+		"the group is gone": {func(d *fsm.Document) { d.Groups[0].Name = "web2" },
+			[]netip.Prefix{coretest.Addr}, all[:1]},
 	} {
 		t.Run(name, func(t *testing.T) {
 			doc := coretest.TwoGroupDocument()
@@ -89,7 +101,8 @@ func TestMismatchedGroupIsNotAdopted(t *testing.T) {
 			if got := r.ClosedAddrs(); !slices.Equal(got, tt.shut) {
 				t.Errorf("shuts %v, want %v", got, tt.shut)
 			}
-			if got := coretest.StartupCleanups(r.Emitted); len(got) != 1 || len(slicesx.Difference(tt.shut, PlainAddrs(got[0].Remove.Addrs))) > 0 {
+			if got := coretest.StartupCleanups(r.Emitted); len(got) != 1 ||
+				len(slicesx.Difference(tt.shut, PlainAddrs(got[0].Remove.Addrs))) > 0 {
 				t.Errorf("takes off %v, want %v among them", got, tt.shut)
 			}
 			r.FinishCleanup()
@@ -108,7 +121,14 @@ func TestAdoptedGroupIsReleased(t *testing.T) {
 		do   func(r *coretest.RestartedNode)
 	}{
 		"another owner": {"eth0", func(r *coretest.RestartedNode) {
-			r.State, _ = r.State.Apply(r.State.Index+1, 1, fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: r.Other.ID, Seen: r.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
+			r.State, _ = r.State.Apply(r.State.Index+1, 1, fsm.Command{
+				Assign: &fsm.Assign{
+					Group:  "web",
+					Owner:  r.Other.ID,
+					Seen:   r.State.Assignments["web"].Epoch,
+					Reason: fsm.ReasonMove,
+				},
+			})
 		}},
 		"another device": {"eth1", func(*coretest.RestartedNode) {}},
 	} {
@@ -161,10 +181,24 @@ func TestAdoptedGroupMayBeUnconfirmed(t *testing.T) {
 // a group that it may inherit. Otherwise the leader would reassign the group.
 func TestRestartDoesNotTriggerFailover(t *testing.T) {
 	doc := coretest.TwoGroupDocument()
-	doc.Checks = []fsm.Check{{Name: "nginx", File: &fsm.FileCheck{Path: "/x"}, Interval: time.Second, Timeout: time.Second / 2, Rise: 1, Fall: 1}}
+	doc.Checks = []fsm.Check{
+		{
+			Name:     "nginx",
+			File:     &fsm.FileCheck{Path: "/x"},
+			Interval: time.Second,
+			Timeout:  time.Second / 2,
+			Rise:     1,
+			Fall:     1,
+		},
+	}
 	doc.Groups[0].Checks = []string{"nginx"}
 	r := coretest.NewRestartedNode(t, doc, coretest.Addr, coretest.OtherAddr, coretest.ThirdAddr)
-	r.Step(VotersChanged{Log: election.VoterLog{Last: election.VoterSet{Term: 1, Index: 2, Voters: []fsm.InstanceID{r.Self.ID, r.Other.ID}}, LastCommitted: true}})
+	r.Step(VotersChanged{
+		Log: election.VoterLog{
+			Last:          election.VoterSet{Term: 1, Index: 2, Voters: []fsm.InstanceID{r.Self.ID, r.Other.ID}},
+			LastCommitted: true,
+		},
+	})
 	r.Step(Applied{State: r.State})
 	said := r.NextRenewal(coretest.RenewInterval)
 	if len(said.Hears) != 0 {

@@ -13,6 +13,12 @@ func (g *group) announceView() announce.View {
 	advert := g.def.VRRP
 	advert.Priority = uint8(g.advertPriority())
 	return announce.View{
-		Shared: g.shared, Pacer: &g.groups.pace, Def: g.def, Advert: advert, Bound: g.installed.bound, Cutoff: core.SendCutoff(g.lifecycle.deadline), Group: g,
+		Shared: g.shared,
+		Pacer:  &g.groups.pace,
+		Def:    g.def,
+		Advert: advert,
+		Bound:  g.installed.bound,
+		Cutoff: core.SendCutoff(g.lifecycle.deadline),
+		Group:  g,
 	}
 }

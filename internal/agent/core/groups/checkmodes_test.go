@@ -37,7 +37,8 @@ func reportedReason(s *coretest.SingleNode) election.Unfit {
 }
 
 func hasFinding(s *coretest.SingleNode, id string) bool {
-	return slices.ContainsFunc(diagnose.Findings(s.Core.Status(s.Now)), func(f diagnose.Finding) bool { return f.ID == id })
+	return slices.ContainsFunc(diagnose.Findings(s.Core.Status(s.Now)),
+		func(f diagnose.Finding) bool { return f.ID == id })
 }
 
 // A failing role check must keep the group away from a node, and must be a fault only on the owner.
@@ -51,15 +52,18 @@ func TestRoleCheck(t *testing.T) {
 	}
 
 	s.WantTransitions("demotion", func() { s.AssignToOther(); s.Advance(time.Second) }, "active→backup move")
-	if v := s.VIP(); v.Failing || v.Problem != "" || !slices.Equal(v.OtherRole, []string{"primary"}) || hasFinding(s, "check") {
+	if v := s.VIP(); v.Failing || v.Problem != "" || !slices.Equal(v.OtherRole, []string{"primary"}) ||
+		hasFinding(s, "check") {
 		t.Fatalf("a healthy replica reports a problem: %+v", v)
 	}
-	if got := reportedReason(s); got != election.UnfitRole || !s.Core.Controller.View().Nodes[s.Self.ID].Failing["web"] {
+	if got := reportedReason(s); got != election.UnfitRole ||
+		!s.Core.Controller.View().Nodes[s.Self.ID].Failing["web"] {
 		t.Fatalf("a replica reports %q, want it to be excluded from placement because of its role", got)
 	}
 
 	s.WantTransitions("another check fails", func() { s.SetCheckResult("alive", false) }, "backup→fault check-failed")
-	if v := s.VIP(); v.Problem != "check alive: it is so" || !hasFinding(s, "check") || reportedReason(s) != election.UnfitCheck {
+	if v := s.VIP(); v.Problem != "check alive: it is so" || !hasFinding(s, "check") ||
+		reportedReason(s) != election.UnfitCheck {
 		t.Fatalf("a dead replica does not report only its ordinary health check: %+v", v)
 	}
 }
@@ -68,12 +72,17 @@ func TestRoleCheck(t *testing.T) {
 // role or has finished its backoff.
 func TestPeerIneligibilityWarnings(t *testing.T) {
 	for reason, want := range map[election.Unfit]bool{
-		election.UnfitCheck: true, election.UnfitBackoff: true, election.UnfitRole: false, election.UnfitUnproven: false,
+		election.UnfitCheck:    true,
+		election.UnfitBackoff:  true,
+		election.UnfitRole:     false,
+		election.UnfitUnproven: false,
 	} {
 		s := coretest.NewOwner(t)
 		s.Advance(6 * time.Second)
-		s.ReceiveRenewal(election.Renewal{Health: election.Health{VoterReady: true},
-			Groups: []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Since: time.Minute, Unfit: reason}}})
+		s.ReceiveRenewal(election.Renewal{
+			Health: election.Health{VoterReady: true},
+			Groups: []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Since: time.Minute, Unfit: reason}},
+		})
 		if got := hasFinding(s, "unfit"); got != want || s.VIP().NoStandby {
 			t.Errorf("a peer reports %s: warning %v, want %v; no standby: %v", reason, got, want, s.VIP().NoStandby)
 		}

@@ -23,7 +23,8 @@ func TestClaimIsReportedAndDefended(t *testing.T) {
 		t.Fatal("defended twice in a second")
 	}
 	v := s.VIP()
-	if len(v.Claims) != 1 || v.Claims[0].MAC != coretest.OtherMAC || v.Claims[0].Count != 6 || v.Claims[0].Address != coretest.Addr.Addr().String() || v.Problem == "" {
+	if len(v.Claims) != 1 || v.Claims[0].MAC != coretest.OtherMAC || v.Claims[0].Count != 6 ||
+		v.Claims[0].Address != coretest.Addr.Addr().String() || v.Problem == "" {
 		t.Fatalf("status %+v, problem %q", v.Claims, v.Problem)
 	}
 	s.Advance(defendInterval)
@@ -32,7 +33,8 @@ func TestClaimIsReportedAndDefended(t *testing.T) {
 	}
 	s.Advance(time.Minute)
 	if v := s.VIP(); len(v.Claims) != 1 || v.Problem != "" {
-		t.Errorf("a minute after the last claim: claims %+v and problem %q, want the record without a problem", v.Claims, v.Problem)
+		t.Errorf("a minute after the last claim: claims %+v and problem %q, want the record without a problem",
+			v.Claims, v.Problem)
 	}
 }
 
@@ -46,7 +48,9 @@ func TestAlternatingClaimsDoNotFloodLog(t *testing.T) {
 		if i%2 == 1 {
 			mac = "02:00:00:00:00:98"
 		}
-		did := s.EffectsDuring(func() { s.Step(AddressClaimed{Link: "eth0", Addr: coretest.Addr.Addr(), MAC: mac, Count: 1}) })
+		did := s.EffectsDuring(func() {
+			s.Step(AddressClaimed{Link: "eth0", Addr: coretest.Addr.Addr(), MAC: mac, Count: 1})
+		})
 		said += len(coretest.Effects[Log](did))
 	}
 	if v := s.VIP(); said != 1 || len(v.Claims) != 1 || v.Claims[0].Count != 20 {

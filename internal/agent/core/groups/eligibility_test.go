@@ -41,9 +41,19 @@ func TestSupersededClusterReleasesGroups(t *testing.T) {
 		t.Errorf("the other cluster stands back too, and the group is %s", v.State)
 	}
 	s.Step(Superseded{Err: coretest.ErrKernel})
-	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonUnfit}})
+	s.Apply(fsm.Command{
+		Assign: &fsm.Assign{
+			Group:  "web",
+			Owner:  s.Other.ID,
+			Seen:   s.State.Assignments["web"].Epoch,
+			Reason: fsm.ReasonUnfit,
+		},
+	})
 	s.Emitted = nil
-	s.ReceiveRenewal(election.Renewal{Parts: 1, Groups: []election.GroupState{{Group: "web", Epoch: s.State.Index, Phase: election.PhaseWaiting}}})
+	s.ReceiveRenewal(election.Renewal{
+		Parts:  1,
+		Groups: []election.GroupState{{Group: "web", Epoch: s.State.Index, Phase: election.PhaseWaiting}},
+	})
 	for _, e := range coretest.Effects[Send](s.Emitted) {
 		if a, ok := coretest.DecodeFirst(t, e).(election.Answer); ok {
 			if a.Groups[0].Verdict == election.VerdictConfirmed {
@@ -59,7 +69,14 @@ func TestSupersededClusterReleasesGroups(t *testing.T) {
 func TestReassignmentReleasesGroup(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Emitted = nil
-	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
+	s.Apply(fsm.Command{
+		Assign: &fsm.Assign{
+			Group:  "web",
+			Owner:  s.Other.ID,
+			Seen:   s.State.Assignments["web"].Epoch,
+			Reason: fsm.ReasonMove,
+		},
+	})
 	if got := coretest.Effects[SetFence](s.Emitted); len(got) == 0 || got[len(got)-1].Until != 0 {
 		t.Fatalf("another is named, and the fence is set to %v; want it shut", got)
 	}
@@ -87,7 +104,8 @@ func TestUninstallableGroup(t *testing.T) {
 	s.AssignToOther()
 	s.Advance(time.Second)
 	predict(s, noIPv6)
-	if got := s.NextGroupState().Unfit; got != election.UnfitKernel || !strings.Contains(s.VIP().Problem, "IPv6 is disabled") {
+	if got := s.NextGroupState().Unfit; got != election.UnfitKernel ||
+		!strings.Contains(s.VIP().Problem, "IPv6 is disabled") {
 		t.Fatalf("the standby reports %q with problem %q, want the predicted error", got, s.VIP().Problem)
 	}
 	predict(s, nil)

@@ -29,7 +29,14 @@ func (h *Groups) EmitTransitions() {
 			return
 		}
 		epoch := g.assignment().Epoch
-		h.shared.Emit(core.Transition{Group: g.name, To: to, From: g.notified.state, Epoch: epoch, Reason: reason, Addresses: g.def.Addresses})
+		h.shared.Emit(core.Transition{
+			Group:     g.name,
+			To:        to,
+			From:      g.notified.state,
+			Epoch:     epoch,
+			Reason:    reason,
+			Addresses: g.def.Addresses,
+		})
 		g.notified.state = to
 		g.notified.rerun = false
 		g.setOwnerChecksRunning(to == nodestatus.GroupActive)

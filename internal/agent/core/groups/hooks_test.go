@@ -22,30 +22,60 @@ func TestTransitions(t *testing.T) {
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
 	s.WantTransitions("named", func() { s.Advance(time.Second) }, "backup→active first")
 	last := coretest.Effects[Transition](s.Emitted)
-	if e := last[len(last)-1]; e.Group != "web" || e.Epoch != s.State.Assignments["web"].Epoch || !slices.Equal(e.Addresses, doc.Groups[0].Addresses) {
+	if e := last[len(last)-1]; e.Group != "web" || e.Epoch != s.State.Assignments["web"].Epoch ||
+		!slices.Equal(e.Addresses, doc.Groups[0].Addresses) {
 		t.Fatalf("hooks are told %+v", e)
 	}
 	s.WantTransitions("nothing new", func() { s.Advance(time.Second) })
 	s.WantTransitions("no carrier", func() { s.Step(LinkChanged{Name: "eth0"}) }, "active→fault no-carrier")
-	s.WantTransitions("carrier", func() { s.Step(LinkChanged{Name: "eth0", OK: true}); s.Advance(time.Second) }, "fault→backup no-carrier", "backup→active first")
+	s.WantTransitions("carrier", func() {
+		s.Step(LinkChanged{Name: "eth0", OK: true})
+		s.Advance(time.Second)
+	}, "fault→backup no-carrier", "backup→active first")
 	s.WantTransitions("another is named", func() {
-		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
+		s.Apply(fsm.Command{
+			Assign: &fsm.Assign{
+				Group:  "web",
+				Owner:  s.Other.ID,
+				Seen:   s.State.Assignments["web"].Epoch,
+				Reason: fsm.ReasonMove,
+			},
+		})
 	}, "active→backup move")
-	doc.Checks = []fsm.Check{{Name: "c", File: &fsm.FileCheck{Path: "/x"}, Interval: time.Second, Timeout: time.Second, Rise: 1, Fall: 1}}
+	doc.Checks = []fsm.Check{
+		{Name: "c", File: &fsm.FileCheck{Path: "/x"}, Interval: time.Second, Timeout: time.Second, Rise: 1, Fall: 1},
+	}
 	doc.Groups[0].Checks = []string{"c"}
 	s.WantTransitions("a check without a result", func() { s.ReplaceConfig(doc); s.Advance(time.Second) })
 	s.WantTransitions("a check that fails", func() { s.Step(CheckResult{Check: "c"}) }, "backup→fault check-failed")
 	s.WantTransitions("and passes", func() { s.Step(CheckResult{Check: "c", Pass: true}) }, "fault→backup move")
-	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
+	s.Apply(fsm.Command{
+		Assign: &fsm.Assign{
+			Group:  "web",
+			Owner:  s.Self.ID,
+			Seen:   s.State.Assignments["web"].Epoch,
+			Reason: fsm.ReasonMove,
+		},
+	})
 	s.WantTransitions("named again", func() { s.Advance(time.Second) }, "backup→active move")
 	s.WantTransitions("nobody is named", func() {
-		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonAllFail}})
+		s.Apply(fsm.Command{
+			Assign: &fsm.Assign{Group: "web", Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonAllFail},
+		})
 	}, "active→backup all-fail")
-	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonRestore}})
+	s.Apply(fsm.Command{
+		Assign: &fsm.Assign{
+			Group:  "web",
+			Owner:  s.Self.ID,
+			Seen:   s.State.Assignments["web"].Epoch,
+			Reason: fsm.ReasonRestore,
+		},
+	})
 	s.WantTransitions("named once more", func() { s.Advance(time.Second) }, "backup→active restore")
 	gone := doc
 	gone.Groups = nil
-	s.WantTransitions("the group is deleted", func() { s.ReplaceConfig(gone); s.Advance(time.Second) }, "active→backup group-deleted")
+	s.WantTransitions("the group is deleted", func() { s.ReplaceConfig(gone); s.Advance(time.Second) },
+		"active→backup group-deleted")
 	if len(coretest.Effects[UnwatchAdverts](s.Emitted)) != 1 {
 		t.Fatal("the group is still there")
 	}
@@ -87,7 +117,8 @@ func TestTransitionsAfterPartitionHeals(t *testing.T) {
 	p.Partitioned = true
 	p.WantTransitions("cut off", func() { p.Run(2 * coretest.Lease) }, "active→backup lease-expired")
 	p.Partitioned = false
-	p.WantTransitions("healed", func() { p.Run(2 * coretest.Lease) }, "backup→backup lease-expired", "backup→active first")
+	p.WantTransitions("healed", func() { p.Run(2 * coretest.Lease) }, "backup→backup lease-expired",
+		"backup→active first")
 	p.WantTransitions("and no more", func() { p.Run(time.Second) })
 
 	s := coretest.NewOwner(t)

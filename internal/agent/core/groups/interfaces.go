@@ -22,7 +22,8 @@ func (h *Groups) onLinkChange(ev core.LinkChanged) {
 	wasDown, known := h.ports.IsDown(ev.Name)
 	oldMAC := h.ports.UpdateLink(ev)
 	if oldMAC != "" && inUse { // neighbours do not notice a new MAC address on their own
-		h.shared.Log(core.Warn, "interface MAC address changed; announcing its VIPs again", "link", ev.Name, "was", oldMAC, "is", ev.MAC)
+		h.shared.Log(core.Warn, "interface MAC address changed; announcing its VIPs again", "link", ev.Name, "was",
+			oldMAC, "is", ev.MAC)
 		h.reannounce(ev.Name)
 	}
 	if ev.Deleted && !inUse {
@@ -67,7 +68,9 @@ func (g *group) usesLink(link string) bool {
 // configuresLink reports whether the cluster configuration names the interface for one of the
 // group's addresses.
 func (g *group) configuresLink(link string) bool {
-	return slices.ContainsFunc(g.def.Addresses, func(p netip.Prefix) bool { return g.def.InterfaceOf(p.Addr()) == link })
+	return slices.ContainsFunc(g.def.Addresses, func(p netip.Prefix) bool {
+		return g.def.InterfaceOf(p.Addr()) == link
+	})
 }
 
 // isLinkAwaited reports whether the interface is configured for a group whose interfaces have not

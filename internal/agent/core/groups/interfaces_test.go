@@ -41,7 +41,9 @@ func TestUnrelatedInterfacesAreIgnored(t *testing.T) {
 // soon, but only once for many new interfaces.
 func TestNewInterfaceTriggersResolve(t *testing.T) {
 	s := coretest.NewOwner(t)
-	asked := coretest.Effects[ResolveLinks](s.EffectsDuring(func() { s.Step(LinkChanged{Name: "eth0", Deleted: true}) }))
+	asked := coretest.Effects[ResolveLinks](s.EffectsDuring(func() {
+		s.Step(LinkChanged{Name: "eth0", Deleted: true})
+	}))
 	s.Step(LinksResolved{Group: "web", Gen: asked[0].Gen, Err: errors.New("no such device")})
 	s.EffectCursor = len(s.Emitted)
 	did := s.EffectsDuring(func() {
@@ -60,7 +62,9 @@ func TestNewInterfaceTriggersResolve(t *testing.T) {
 // fenced off and removed from the old interface before it is installed on the new one.
 func TestNetworkMovesToAnotherInterface(t *testing.T) {
 	s := coretest.NewOwner(t)
-	asked := coretest.Effects[ResolveLinks](s.ReplyToReconcile(func(Reconcile) ReconcileResult { return ReconcileResult{NetworksChanged: true} }))
+	asked := coretest.Effects[ResolveLinks](s.ReplyToReconcile(func(Reconcile) ReconcileResult {
+		return ReconcileResult{NetworksChanged: true}
+	}))
 	if len(asked) != 1 || len(asked[0].Current) != 1 || asked[0].Current[0].Link != "eth0" {
 		t.Fatalf("asked %+v, want once, with the present device", asked)
 	}
@@ -83,7 +87,8 @@ func TestNetworkMovesToAnotherInterface(t *testing.T) {
 			}
 		}
 	}
-	if want := []string{"fence open false", "remove eth0", "fence open true", "put br0"}; !slices.Equal(slices.Compact(order)[:min(4, len(order))], want) {
+	if want := []string{"fence open false", "remove eth0", "fence open true",
+		"put br0"}; !slices.Equal(slices.Compact(order)[:min(4, len(order))], want) {
 		t.Errorf("did %q, want %q", order, want)
 	}
 	if v := s.VIP(); v.State != "active" {
@@ -95,7 +100,9 @@ func TestNetworkMovesToAnotherInterface(t *testing.T) {
 // problem.
 func TestKeepsServingWithoutHostAddress(t *testing.T) {
 	s := coretest.NewOwner(t)
-	asked := coretest.Effects[ResolveLinks](s.ReplyToReconcile(func(Reconcile) ReconcileResult { return ReconcileResult{NetworksChanged: true} }))
+	asked := coretest.Effects[ResolveLinks](s.ReplyToReconcile(func(Reconcile) ReconcileResult {
+		return ReconcileResult{NetworksChanged: true}
+	}))
 	answer := coretest.ResolvedOn("eth0", asked[0])
 	answer.KeptErr = errors.New("it stays")
 	s.EffectCursor = len(s.Emitted)
@@ -142,8 +149,16 @@ func TestMACChangeTriggersAnnouncement(t *testing.T) {
 	for _, tt := range []struct {
 		link, mac string
 		want      int
-	}{{"eth0", "02:00:00:00:00:01", 0}, {"eth0", "02:00:00:00:00:01", 0}, {"eth0", coretest.OtherMAC, 1}, {"eth1", coretest.OtherMAC, 0}} {
-		if got := coretest.Effects[Announce](s.EffectsDuring(func() { s.Step(LinkChanged{Name: tt.link, OK: true, MAC: tt.mac}) })); len(got) != tt.want {
+	}{
+		{"eth0", "02:00:00:00:00:01", 0},
+		{"eth0", "02:00:00:00:00:01", 0},
+		{"eth0", coretest.OtherMAC, 1},
+		{"eth1", coretest.OtherMAC, 0},
+	} {
+		if got := coretest.Effects[Announce](s.EffectsDuring(func() {
+			s.Step(LinkChanged{Name: tt.link, OK: true,
+				MAC: tt.mac})
+		})); len(got) != tt.want {
 			t.Errorf("%s has %s: announced %d times, want %d", tt.link, tt.mac, len(got), tt.want)
 		}
 	}

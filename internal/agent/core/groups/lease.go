@@ -208,7 +208,8 @@ func (l *groupLease) onStaleReply(a election.Answer, ga election.GroupAnswer) {
 		return
 	}
 	if changed := l.lifecycle.markStale(); changed {
-		l.LogForGroup(core.Info, "a voter reports a newer owner", "epoch", l.lifecycle.epoch, "voter", l.shared.NodeName(a.From))
+		l.LogForGroup(core.Info, "a voter reports a newer owner", "epoch", l.lifecycle.epoch, "voter",
+			l.shared.NodeName(a.From))
 	}
 }
 
@@ -226,7 +227,8 @@ func (l *groupLease) onRefusal(a election.Answer, ga election.GroupAnswer) {
 		l.refusal.lastSeenAt = l.shared.Now
 		return
 	}
-	msg := fmt.Sprintf("voter %s rejects this node's lease: the lease plus its grace period exceeds the cluster's maximum of %v", l.shared.NodeName(a.From), l.shared.State.Document.MaxHold)
+	msg := fmt.Sprintf("voter %s rejects this node's lease: the lease plus its grace period exceeds the cluster's maximum of %v",
+		l.shared.NodeName(a.From), l.shared.State.Document.MaxHold)
 	if ga.Verdict == election.VerdictClonedInstance {
 		msg = fmt.Sprintf("voter %s sees this instance id on two machines: a data_dir was copied to another host. "+
 			"Stop one of them and empty its data_dir", l.shared.NodeName(a.From))
@@ -241,7 +243,8 @@ func (l *groupLease) onRefusal(a election.Answer, ga election.GroupAnswer) {
 func (l *groupLease) release() {
 	l.lifecycle.enterPhase(idle, l.shared.Now)
 	l.lifecycle.deadline = 0
-	l.releasedAt, l.repeatUntil = l.shared.Now, max(l.shared.Now, l.groups.PreviousRun.InheritedUntil()).Add(l.shared.Lease)
+	l.releasedAt, l.repeatUntil = l.shared.Now,
+		max(l.shared.Now, l.groups.PreviousRun.InheritedUntil()).Add(l.shared.Lease)
 	l.invalidateReplies()
 	l.groups.pendingReleases = append(l.groups.pendingReleases, l)
 }
@@ -273,7 +276,9 @@ func (l *groupLease) updateHeldElsewhere() bool {
 // anyHeldElsewhere reports whether another node might still serve one of the addresses without a
 // quorum (on_quorum_loss: hold).
 func (l *groupLease) anyHeldElsewhere(addrs []vipctl.Address) bool {
-	return slices.ContainsFunc(addrs, func(p vipctl.Address) bool { return slices.Contains(l.heldElsewhere, p.Prefix.Addr()) })
+	return slices.ContainsFunc(addrs, func(p vipctl.Address) bool {
+		return slices.Contains(l.heldElsewhere, p.Prefix.Addr())
+	})
 }
 
 // setQueueDelay records how long the group's frames can currently wait in transmit queues. It
@@ -309,5 +314,6 @@ func (l *groupLease) onQueueDelayIncreased(by time.Duration) (moved bool) {
 // wait. Voters refuse a lease that, with this delay added, exceeds the configured maximum, so this
 // node cannot hold a group on such an interface.
 func (l *groupLease) isQueueDelayTooLong() bool {
-	return l.queueDelay.For > election.GraceBPF && l.shared.Lease+l.groups.graceFor(l.queueDelay.For) > l.shared.State.Document.MaxHold
+	return l.queueDelay.For > election.GraceBPF &&
+		l.shared.Lease+l.groups.graceFor(l.queueDelay.For) > l.shared.State.Document.MaxHold
 }

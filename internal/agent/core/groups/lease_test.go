@@ -57,17 +57,36 @@ func TestHoldUnconfirmed(t *testing.T) {
 // reopen until a majority confirms it.
 func TestUnconfirmedHoldEnds(t *testing.T) {
 	for name, end := range map[string]func(p *coretest.Cluster){
-		"the process stood still":                          func(p *coretest.Cluster) { p.Freeze(2 * coretest.Lease) },
-		"a voter says stale":                               func(p *coretest.Cluster) { callStale(p.SingleNode) },
-		"a voter says stale, and connections are to go on": func(p *coretest.Cluster) { keepConnections(p.SingleNode, keepFor); callStale(p.SingleNode) },
+		"the process stood still": func(p *coretest.Cluster) { p.Freeze(2 * coretest.Lease) },
+		"a voter says stale":      func(p *coretest.Cluster) { callStale(p.SingleNode) },
+		"a voter says stale, and connections are to go on": func(p *coretest.Cluster) {
+			keepConnections(p.SingleNode, keepFor)
+			callStale(p.SingleNode)
+		},
 		"another asks by a newer epoch": func(p *coretest.Cluster) {
-			p.ReceiveRenewal(election.Renewal{Groups: []election.GroupState{{Group: "web", Epoch: 99, Phase: election.PhaseWaiting}}})
+			p.ReceiveRenewal(election.Renewal{
+				Groups: []election.GroupState{{Group: "web", Epoch: 99, Phase: election.PhaseWaiting}},
+			})
 		},
 		"another is named": func(p *coretest.Cluster) {
-			p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Other.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
+			p.Apply(fsm.Command{
+				Assign: &fsm.Assign{
+					Group:  "web",
+					Owner:  p.Other.ID,
+					Seen:   p.State.Assignments["web"].Epoch,
+					Reason: fsm.ReasonMove,
+				},
+			})
 		},
 		"a newer epoch": func(p *coretest.Cluster) {
-			p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Self.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
+			p.Apply(fsm.Command{
+				Assign: &fsm.Assign{
+					Group:  "web",
+					Owner:  p.Self.ID,
+					Seen:   p.State.Assignments["web"].Epoch,
+					Reason: fsm.ReasonMove,
+				},
+			})
 		},
 		"the voters are heard and do not answer": func(p *coretest.Cluster) {
 			p.Partitioned = false
@@ -138,7 +157,8 @@ func TestUnconfirmedGroupClosesImmediately(t *testing.T) {
 	p.SlowReset = true
 	did := p.EffectsDuring(p.AssignToOther)
 	if shut, _ := coretest.CountFenceUpdates(did); shut != 1 || len(coretest.Effects[ResetConnections](did)) != 0 {
-		t.Errorf("shut %d times, and waits for %+v; want it shut at once", shut, coretest.Effects[ResetConnections](did))
+		t.Errorf("shut %d times, and waits for %+v; want it shut at once",
+			shut, coretest.Effects[ResetConnections](did))
 	}
 }
 
@@ -157,7 +177,10 @@ func TestStaleReplyReleasesGroup(t *testing.T) {
 func callStale(s *coretest.SingleNode) {
 	s.Step(Datagram{Message: election.Answer{
 		Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID},
-		Echo:   election.Stamp{Boot: election.BootID{1}, At: s.Now}, Lease: coretest.Lease,
-		Groups: []election.GroupAnswer{{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Verdict: election.VerdictStale}},
+		Echo:   election.Stamp{Boot: election.BootID{1}, At: s.Now},
+		Lease:  coretest.Lease,
+		Groups: []election.GroupAnswer{
+			{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Verdict: election.VerdictStale},
+		},
 	}})
 }

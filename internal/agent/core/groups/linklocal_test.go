@@ -33,7 +33,11 @@ func newGateway(t *testing.T) *coretest.SingleNode {
 	asked := coretest.Effects[ResolveLinks](s.Emitted)
 	s.EffectCursor = len(s.Emitted) // Attend knows one device
 	for _, e := range asked {
-		s.Step(LinksResolved{Group: e.Group.Name, Gen: e.Gen, Addrs: []vipctl.Address{AddressOnLink(e.Group, e.Group.Interface, e.Group.Addresses[0])}})
+		s.Step(LinksResolved{
+			Group: e.Group.Name,
+			Gen:   e.Gen,
+			Addrs: []vipctl.Address{AddressOnLink(e.Group, e.Group.Interface, e.Group.Addresses[0])},
+		})
 	}
 	s.Advance(5 * time.Second)
 	for _, g := range doc.Groups {
@@ -50,7 +54,14 @@ func TestSameLinkLocalAddressOnTwoLinks(t *testing.T) {
 	s := newGateway(t)
 	red := netip.MustParseAddr("fe80::1%red")
 	did := s.EffectsDuring(func() {
-		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "red", Owner: s.Other.ID, Seen: s.State.Assignments["red"].Epoch, Reason: fsm.ReasonMove}})
+		s.Apply(fsm.Command{
+			Assign: &fsm.Assign{
+				Group:  "red",
+				Owner:  s.Other.ID,
+				Seen:   s.State.Assignments["red"].Epoch,
+				Reason: fsm.ReasonMove,
+			},
+		})
 		s.Advance(50 * time.Millisecond)
 	})
 	for _, e := range coretest.Effects[SetFence](did) {
@@ -81,7 +92,9 @@ func TestLinkLocalOrphan(t *testing.T) {
 	if did := s.ReplyToReconcile(func(Reconcile) ReconcileResult { return ReconcileResult{Orphans: on("blue")} }); len(coretest.Effects[Ensure](did)) != 0 {
 		t.Errorf("an address that is held is taken off: %+v", did)
 	}
-	did := coretest.Effects[Ensure](s.ReplyToReconcile(func(Reconcile) ReconcileResult { return ReconcileResult{Orphans: on("green")} }))
+	did := coretest.Effects[Ensure](s.ReplyToReconcile(func(Reconcile) ReconcileResult {
+		return ReconcileResult{Orphans: on("green")}
+	}))
 	if len(did) != 1 || len(did[0].Remove.Addrs) != 1 || did[0].Remove.Addrs[0].Link != "green" {
 		t.Errorf("an address that is not held: %+v", did)
 	}

@@ -72,7 +72,8 @@ func (g *group) setOwnerChecksRunning(running bool) {
 		backoff := g.ownerCheckBackoff(defs)
 		s.backoffUntil = g.shared.Now.Add(backoff)
 		s.unproven = true
-		g.LogForGroup(core.Warn, "backing off after an owner-only health check failed", "for", backoff, "failures", s.failures)
+		g.LogForGroup(core.Warn, "backing off after an owner-only health check failed", "for", backoff, "failures",
+			s.failures)
 		g.shared.RenewSoon()
 	}
 	s.running = running
@@ -147,7 +148,9 @@ func (g *group) addOwnerCheckStatus(out *healthSummary, def *fsm.Check) {
 	switch {
 	case !started || r.Pass:
 	case g.shared.Now < end:
-		out.starting = append(out.starting, fmt.Sprintf("the service is starting: check %s has not passed yet (start_period %s)", def.Name, def.StartPeriod))
+		out.starting = append(out.starting,
+			fmt.Sprintf("the service is starting: check %s has not passed yet (start_period %s)",
+				def.Name, def.StartPeriod))
 	case known:
 		out.add(0, false, "check "+def.Name, r.Reason)
 	}
@@ -157,7 +160,8 @@ func (g *group) addOwnerCheckStatus(out *healthSummary, def *fsm.Check) {
 func (g *group) addBackoffStatus(out *healthSummary) {
 	if s := &g.ownerChecks; g.shared.Now < s.backoffUntil && !g.isRetryingService() {
 		left := s.backoffUntil.Sub(g.shared.Now).Round(time.Second)
-		out.failing = append(out.failing, fmt.Sprintf("backing off for another %s after a failure of %s", left, s.failure))
+		out.failing = append(out.failing,
+			fmt.Sprintf("backing off for another %s after a failure of %s", left, s.failure))
 		out.backingOff = true
 	}
 }

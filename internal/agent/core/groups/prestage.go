@@ -40,7 +40,8 @@ func (g *group) maybePrestage() {
 	g.WakeAt(start)
 	margin := election.LeaseRecordMargin(g.shared.Lease, g.shared.Grace)
 	from := start.Add(-margin)
-	ownerLost := g.assignment().Reason == fsm.ReasonLost && g.installed.prestagedEpoch != g.lifecycle.epoch && g.lifecycle.confirmedEpoch != g.lifecycle.epoch
+	ownerLost := g.assignment().Reason == fsm.ReasonLost && g.installed.prestagedEpoch != g.lifecycle.epoch &&
+		g.lifecycle.confirmedEpoch != g.lifecycle.epoch
 	if g.installed.prestaged.gen != 0 || g.isAddressInUse() || !g.canPrestage() {
 		return
 	}
@@ -68,14 +69,16 @@ func (g *group) maybePrestage() {
 // on_quorum_loss: hold, the previous owner might keep serving after its lease. With a virtual MAC
 // address, the VMAC interface must be up only on the host that serves the group.
 func (g *group) canPrestage() bool {
-	return g.shared.IsFenced() && !g.def.VMAC && !holdsOnQuorumLoss(g.def) && g.vrrpBlockReason() == "" && !g.needsProbe()
+	return g.shared.IsFenced() && !g.def.VMAC && !holdsOnQuorumLoss(g.def) && g.vrrpBlockReason() == "" &&
+		!g.needsProbe()
 }
 
 // shouldStayPrestaged reports whether this node still expects to serve the group soon, with exactly
 // the resources that it installed in advance.
 func (g *group) shouldStayPrestaged() bool {
 	start, known := g.lease.earliestStart()
-	soon := g.shared.Now < g.installed.prestaged.until || known && start.Sub(g.shared.Now) <= election.LeaseRecordMargin(g.shared.Lease, g.shared.Grace)
+	soon := g.shared.Now < g.installed.prestaged.until ||
+		known && start.Sub(g.shared.Now) <= election.LeaseRecordMargin(g.shared.Lease, g.shared.Grace)
 	if !soon || g.shared.Now < g.fault.until {
 		return false
 	}

@@ -80,7 +80,14 @@ func TestUnusedPrestageIsRemoved(t *testing.T) {
 	for name, end := range map[string]func(p *coretest.Cluster){
 		"another is named": func(p *coretest.Cluster) { p.AssignToOther() },
 		"it is named anew, and the notes run on": func(p *coretest.Cluster) {
-			p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Self.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
+			p.Apply(fsm.Command{
+				Assign: &fsm.Assign{
+					Group:  "web",
+					Owner:  p.Self.ID,
+					Seen:   p.State.Assignments["web"].Epoch,
+					Reason: fsm.ReasonMove,
+				},
+			})
 		},
 		"the device is down": func(p *coretest.Cluster) { p.Step(LinkChanged{Name: "eth0"}) },
 		"the fence fails":    func(p *coretest.Cluster) { p.Step(FenceFailed{Group: "web", Err: coretest.ErrKernel}) },
@@ -95,7 +102,8 @@ func TestUnusedPrestageIsRemoved(t *testing.T) {
 			p.BlockedUntil = p.BlockedUntil.Add(time.Hour) // for whoever asks again
 			end(p)
 			p.Run(coretest.RenewInterval + 20*time.Millisecond)
-			if off := coretest.Removals(p.Emitted); len(off) == 0 || len(off[0].Remove.Addrs) != 1 || off[0].Remove.Addrs[0].Prefix != coretest.Addr {
+			if off := coretest.Removals(p.Emitted); len(off) == 0 || len(off[0].Remove.Addrs) != 1 ||
+				off[0].Remove.Addrs[0].Prefix != coretest.Addr {
 				t.Fatalf("taken off: %+v", off)
 			}
 			if _, moved := coretest.CountFenceUpdates(p.Emitted); moved != 0 {

@@ -23,7 +23,8 @@ func (h *Groups) UpdateQueueDelays() {
 	h.hasSlowQueue = false
 	before := h.GracePeriod()
 	for _, g := range h.table.all() {
-		prev, wait := g.lease.queueDelay, g.maxQueueDelay(g.resolved.addrs, g.installed.bound, g.installed.leaving.Addrs)
+		prev, wait := g.lease.queueDelay,
+			g.maxQueueDelay(g.resolved.addrs, g.installed.bound, g.installed.leaving.Addrs)
 		moved := g.lease.setQueueDelay(wait)
 		// A longer queue delay shortens the lease deadline. If the new deadline has already passed,
 		// do not write it: the group is about to be released anyway.
@@ -34,14 +35,16 @@ func (h *Groups) UpdateQueueDelays() {
 		if wait != prev && g.lease.isQueueDelayTooLong() {
 			g.LogForGroup(core.Error, "a transmit queue on this host can delay frames for longer than the maximum "+
 				"lease; this node cannot hold the group",
-				"device", wait.Device, "queue", wait.Kind, "for", wait.For, "bound", h.shared.State.Document.MaxHold-h.shared.Lease)
+				"device", wait.Device, "queue", wait.Kind, "for", wait.For, "bound",
+				h.shared.State.Document.MaxHold-h.shared.Lease)
 			h.onEligibilityChanged()
 		} else if wait.For < prev.For {
 			g.MarkDirty()
 		}
 	}
 	if after := h.GracePeriod(); after != before {
-		h.shared.Log(core.Info, "transmit queue delay changed; adjusting the grace period that the next owner waits for", "grace", after, "was", before)
+		h.shared.Log(core.Info, "transmit queue delay changed; adjusting the grace period that the next owner waits for",
+			"grace", after, "was", before)
 	}
 }
 

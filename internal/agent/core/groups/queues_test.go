@@ -21,7 +21,9 @@ func TestQueueDelayExceedsLeaseBound(t *testing.T) {
 	const device = "eth0"
 	queued := func(d time.Duration) []Effect {
 		return s.EffectsDuring(func() {
-			s.Step(QueueDelaysChanged{Delays: map[string]vipctl.QueueDelay{device: {For: d, Device: device, Kind: "tbf"}}})
+			s.Step(QueueDelaysChanged{
+				Delays: map[string]vipctl.QueueDelay{device: {For: d, Device: device, Kind: "tbf"}},
+			})
 		})
 	}
 	if got := coretest.Effects[SetFence](queued(10 * time.Second)); len(got) == 0 || got[0].Until != 0 {
@@ -58,7 +60,9 @@ func TestRoutedGroupCountsAllQueues(t *testing.T) {
 	}
 	queued := func(d time.Duration) []Effect {
 		return s.EffectsDuring(func() {
-			s.Step(QueueDelaysChanged{Delays: map[string]vipctl.QueueDelay{"eth7": {For: d, Device: "eth7", Kind: "tbf"}}})
+			s.Step(QueueDelaysChanged{
+				Delays: map[string]vipctl.QueueDelay{"eth7": {For: d, Device: "eth7", Kind: "tbf"}},
+			})
 		})
 	}
 	queued(20 * time.Millisecond)
@@ -85,7 +89,9 @@ func TestRoutedQueueDelayOutlastsConfigChange(t *testing.T) {
 		s.Step(BGPChanged{V4: true})
 		s.Step(LeaderChanged{ID: s.Other.ID, Term: 1})
 		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonMove}})
-		s.Step(QueueDelaysChanged{Delays: map[string]vipctl.QueueDelay{"eth7": {For: 100 * time.Millisecond, Device: "eth7", Kind: "tbf"}}})
+		s.Step(QueueDelaysChanged{
+			Delays: map[string]vipctl.QueueDelay{"eth7": {For: 100 * time.Millisecond, Device: "eth7", Kind: "tbf"}},
+		})
 		s.Advance(time.Second)
 		if v := s.VIP(); v.State != "active" {
 			t.Fatalf("the group is %s (%s)", v.State, v.Problem)
@@ -96,7 +102,9 @@ func TestRoutedQueueDelayOutlastsConfigChange(t *testing.T) {
 		changed := s.Now
 		before := len(s.Emitted)
 		s.ReplaceConfig(doc)
-		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Index, Reason: fsm.ReasonMove}})
+		s.Apply(fsm.Command{
+			Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Seen: s.State.Index, Reason: fsm.ReasonMove},
+		})
 		s.Advance(time.Second)
 		var released election.Instant
 		for _, e := range coretest.Effects[Send](s.Emitted[before:]) {

@@ -78,7 +78,10 @@ func (h *Groups) reconcileIfDue() {
 		if g.lifecycle.phase == active {
 			h.reconciliation.activeGens[g.name] = g.installed.gen
 			renew := !h.shared.LifetimeFence && g.reconcile.startRefreshIfDue(h.shared.Now)
-			e.Want = append(e.Want, core.Desired{Ensure: g.ensureRequest(g.FilterPresent(g.installed.bound), g.installed.gen), RefreshLifetime: renew})
+			e.Want = append(e.Want, core.Desired{
+				Ensure:          g.ensureRequest(g.FilterPresent(g.installed.bound), g.installed.gen),
+				RefreshLifetime: renew,
+			})
 		}
 	}
 	h.shared.Emit(e)
@@ -158,7 +161,8 @@ func (h *Groups) onEnsureResult(ev core.EnsureResult) {
 // fails to keep the addresses installed, the group is released: this node cannot serve clients even
 // with a valid lease, and another node may be able to.
 func (g *group) onRefreshResult(ev core.EnsureResult) {
-	g.installed.obsoleteRoutesAndRules = slicesx.Difference(g.installed.obsoleteRoutesAndRules, ev.Removed.RoutesAndRules)
+	g.installed.obsoleteRoutesAndRules = slicesx.Difference(g.installed.obsoleteRoutesAndRules,
+		ev.Removed.RoutesAndRules)
 	canServe := g.reconcile.recordResult(g.shared.Now, ev)
 	switch {
 	case !canServe:
@@ -189,15 +193,20 @@ func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 	}
 	for _, g := range h.table.all() {
 		switch {
-		case g.lifecycle.phase == active && activeGens[g.name] == g.installed.gen && slices.ContainsFunc(g.installed.bound, func(b vipctl.Address) bool { return b.Prefix.Addr() == addr && b.Link != p.Link }):
-			g.LogForGroup(core.Warn, "removing duplicate of a held VIP from a second interface", "address", p.Prefix, "link", p.Link)
+		case g.lifecycle.phase == active && activeGens[g.name] == g.installed.gen &&
+			slices.ContainsFunc(g.installed.bound, func(b vipctl.Address) bool {
+				return b.Prefix.Addr() == addr && b.Link != p.Link
+			}):
+			g.LogForGroup(core.Warn, "removing duplicate of a held VIP from a second interface", "address", p.Prefix,
+				"link", p.Link)
 			// Removing the duplicate may also remove the address from the correct interface, so
 			// reinstall the group in the same request.
 			req := g.ensureRequest(g.installed.bound, g.installed.gen)
 			req.Remove.Addrs = []vipctl.Address{p}
 			h.shared.Emit(req)
 			return
-		case !slices.Contains(g.def.Addrs(), addr), g.lifecycle.phase == binding, g.lifecycle.phase == closing, h.isAddressManaged(p):
+		case !slices.Contains(g.def.Addrs(), addr), g.lifecycle.phase == binding, g.lifecycle.phase == closing,
+			h.isAddressManaged(p):
 			continue
 		}
 		g.LogForGroup(core.Warn, "removing a VIP that this node does not hold", "address", p.Prefix, "link", p.Link)
@@ -254,7 +263,8 @@ func (h *Groups) onAddressGone(ev core.AddressRemoved) {
 		groups = h.table.groupsWithAddr(ev.Addr)
 	}
 	for _, g := range groups {
-		if g.lifecycle.phase == active && slices.Contains(core.PlainAddrs(g.FilterPresent(g.installed.bound)), ev.Addr) {
+		if g.lifecycle.phase == active &&
+			slices.Contains(core.PlainAddrs(g.FilterPresent(g.installed.bound)), ev.Addr) {
 			h.reconciliation.dueAt = 0
 			h.reconcileIfDue()
 			return

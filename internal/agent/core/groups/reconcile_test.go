@@ -35,7 +35,8 @@ func TestMissingAddressIsRepaired(t *testing.T) {
 func TestFailedRepairReleasesGroup(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(time.Second)
-	did := s.ReplyToReconcile(missing(Resources{Addrs: []vipctl.Address{{Link: "eth0", Prefix: coretest.Addr}}}, coretest.ErrKernel))
+	did := s.ReplyToReconcile(missing(Resources{Addrs: []vipctl.Address{{Link: "eth0", Prefix: coretest.Addr}}},
+		coretest.ErrKernel))
 	if shut, _ := coretest.CountFenceUpdates(did); shut != 1 || s.VIP().State == "active" {
 		t.Fatalf("shut %d times, state %s; want it let go", shut, s.VIP().State)
 	}
@@ -45,7 +46,9 @@ func TestFailedRepairReleasesGroup(t *testing.T) {
 func TestRouteInstallFailure(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(time.Second)
-	route := missing(Resources{RoutesAndRules: []RouteOrRule{fsm.Route{To: netip.MustParsePrefix("192.0.2.0/24"), Interface: "eth0"}}}, coretest.ErrKernel)
+	route := missing(Resources{
+		RoutesAndRules: []RouteOrRule{fsm.Route{To: netip.MustParsePrefix("192.0.2.0/24"), Interface: "eth0"}},
+	}, coretest.ErrKernel)
 	looks := 0
 	for ; s.VIP().State == "active"; looks++ {
 		if s.ReplyToReconcile(route); looks > 10 {
@@ -68,14 +71,16 @@ func TestOrphanIsRemoved(t *testing.T) {
 	stray := func(Reconcile) ReconcileResult { return ReconcileResult{Orphans: []vipctl.Address{at}} }
 	did := s.ReplyToReconcile(stray)
 	off := coretest.Removals(did)
-	if shut, _ := coretest.CountFenceUpdates(did); shut != 1 || len(off) != 1 || !slices.Equal(off[0].Remove.Addrs, []vipctl.Address{at}) || len(coretest.Effects[ClearFence](did)) != 0 {
+	if shut, _ := coretest.CountFenceUpdates(did); shut != 1 || len(off) != 1 ||
+		!slices.Equal(off[0].Remove.Addrs, []vipctl.Address{at}) || len(coretest.Effects[ClearFence](did)) != 0 {
 		t.Fatalf("done about it: %+v; want it shut, then taken off", did)
 	}
 	did = s.EffectsDuring(func() {
 		s.Step(EnsureResult{Group: "web", Gen: off[0].Gen, FenceClosedAt: s.Now})
 		s.Advance(20 * time.Millisecond)
 	})
-	if got := coretest.Effects[ClearFence](did); len(got) != 1 || !slices.Equal(got[0].Addrs, []netip.Addr{coretest.Addr.Addr()}) {
+	if got := coretest.Effects[ClearFence](did); len(got) != 1 ||
+		!slices.Equal(got[0].Addrs, []netip.Addr{coretest.Addr.Addr()}) {
 		t.Fatalf("forgotten: %+v", got)
 	}
 	if s.VIP().Held {
@@ -111,7 +116,8 @@ func TestOrphanOfOpenGroup(t *testing.T) {
 		s.EffectCursor = len(s.Emitted) // nothing else is answered
 		did := s.ReplyToReconcile(found)
 		off := coretest.Removals(did)
-		if shut, _ := coretest.CountFenceUpdates(did); shut != tt.want || len(off) != tt.want || s.VIP().State != "active" {
+		if shut, _ := coretest.CountFenceUpdates(did); shut != tt.want || len(off) != tt.want ||
+			s.VIP().State != "active" {
 			t.Errorf("%s: shut %d times, taken off %+v, state %s; want %d", name, shut, off, s.VIP().State, tt.want)
 		}
 		for _, e := range off {
@@ -130,7 +136,8 @@ func TestAddressOnTwoInterfaces(t *testing.T) {
 	at := vipctl.Address{Link: "eth1", Prefix: coretest.Addr}
 	did := s.ReplyToReconcile(func(Reconcile) ReconcileResult { return ReconcileResult{Orphans: []vipctl.Address{at}} })
 	got := coretest.Installs(did)
-	if len(got) != 1 || !slices.Equal(got[0].Remove.Addrs, []vipctl.Address{at}) || len(got[0].Addrs) != 1 || got[0].Addrs[0].Link != "eth0" {
+	if len(got) != 1 || !slices.Equal(got[0].Remove.Addrs, []vipctl.Address{at}) || len(got[0].Addrs) != 1 ||
+		got[0].Addrs[0].Link != "eth0" {
 		t.Fatalf("done about it: %+v", did)
 	}
 	if shut, _ := coretest.CountFenceUpdates(did); shut != 0 || s.VIP().State != "active" {
@@ -141,7 +148,10 @@ func TestAddressOnTwoInterfaces(t *testing.T) {
 // The result of a reconciliation must not apply to a group that opened after the reconciliation was
 // requested.
 func TestOutdatedOrphanReportIsIgnored(t *testing.T) {
-	for name, p := range map[string]vipctl.Address{"in its place": {Link: "eth0", Prefix: coretest.Addr}, "on the device above": {Link: "qv-1", Prefix: coretest.Addr}} {
+	for name, p := range map[string]vipctl.Address{
+		"in its place":        {Link: "eth0", Prefix: coretest.Addr},
+		"on the device above": {Link: "qv-1", Prefix: coretest.Addr},
+	} {
 		s := coretest.NewSingleNode(t, time.Hour)
 		s.KernelErr = coretest.ErrKernel
 		s.Form(coretest.Document())
@@ -199,7 +209,8 @@ func TestRoutesChangeWhileOpen(t *testing.T) {
 	doc.Groups[0].Routes = []fsm.Route{route(1), route(2)}
 	did := s.EffectsDuring(func() { s.ReplaceConfig(doc) })
 	got := coretest.Installs(did)
-	if len(got) != 1 || !slices.Equal(got[0].RoutesAndRules, RoutesAndRules(&doc.Groups[0])) || !got[0].Remove.IsEmpty() {
+	if len(got) != 1 || !slices.Equal(got[0].RoutesAndRules, RoutesAndRules(&doc.Groups[0])) ||
+		!got[0].Remove.IsEmpty() {
 		t.Fatalf("with two routes: %+v", got)
 	}
 	if shut, _ := coretest.CountFenceUpdates(did); shut != 0 || s.VIP().State != "active" {
@@ -208,7 +219,8 @@ func TestRoutesChangeWhileOpen(t *testing.T) {
 	doc.Groups = slices.Clone(doc.Groups)
 	doc.Groups[0].Routes = []fsm.Route{route(2), route(3)}
 	got = coretest.Installs(s.EffectsDuring(func() { s.ReplaceConfig(doc) }))
-	if len(got) != 1 || !slices.Equal(got[0].RoutesAndRules, RoutesAndRules(&doc.Groups[0])) || !slices.Equal(got[0].Remove.RoutesAndRules, []RouteOrRule{route(1)}) {
+	if len(got) != 1 || !slices.Equal(got[0].RoutesAndRules, RoutesAndRules(&doc.Groups[0])) ||
+		!slices.Equal(got[0].Remove.RoutesAndRules, []RouteOrRule{route(1)}) {
 		t.Fatalf("with one other: %+v", got)
 	}
 	s.Step(EnsureResult{Group: "web", Gen: got[0].Gen, Removed: got[0].Remove})
@@ -225,7 +237,9 @@ func TestRouteWaitsForSourceAddress(t *testing.T) {
 	doc := s.State.Document
 	doc.Groups = slices.Clone(doc.Groups)
 	doc.Groups[0].Addresses = []netip.Prefix{coretest.Addr, coretest.OtherAddr}
-	doc.Groups[0].Routes = []fsm.Route{{To: netip.MustParsePrefix("192.0.2.0/24"), Interface: "eth0", Source: coretest.OtherAddr.Addr()}}
+	doc.Groups[0].Routes = []fsm.Route{
+		{To: netip.MustParsePrefix("192.0.2.0/24"), Interface: "eth0", Source: coretest.OtherAddr.Addr()},
+	}
 	before := len(s.Emitted)
 	s.ReplaceConfig(doc)
 	if got := coretest.Installs(s.Emitted[before:]); len(got) != 0 {
@@ -250,9 +264,14 @@ func TestAddressSettingsChangeInPlace(t *testing.T) {
 	before := len(s.Emitted)
 	s.ReplaceConfig(doc)
 	all := coretest.Effects[ResolveLinks](s.Emitted)
-	s.Step(LinksResolved{Group: "web", Gen: all[len(all)-1].Gen, Addrs: []vipctl.Address{AddressOnLink(doc.Groups[0], "eth0", coretest.Addr)}})
+	s.Step(LinksResolved{
+		Group: "web",
+		Gen:   all[len(all)-1].Gen,
+		Addrs: []vipctl.Address{AddressOnLink(doc.Groups[0], "eth0", coretest.Addr)},
+	})
 	got := coretest.Installs(s.Emitted[before:])
-	if len(got) != 1 || !slices.Equal(got[0].Addrs, []vipctl.Address{{Link: "eth0", Prefix: coretest.Addr, Spec: spec}}) {
+	if len(got) != 1 || !slices.Equal(got[0].Addrs,
+		[]vipctl.Address{{Link: "eth0", Prefix: coretest.Addr, Spec: spec}}) {
 		t.Fatalf("put: %+v", got)
 	}
 	s.AdvanceWithoutInstall(coretest.Lease * 2)
@@ -315,7 +334,8 @@ func TestRepeatedRefreshFailureReleasesGroup(t *testing.T) {
 			s.KernelErr = coretest.ErrKernel
 			tt.do(s)
 			v := s.VIP()
-			if held := v.State == "active"; held != tt.held || !tt.held && !strings.HasPrefix(v.Problem, election.UnfitKernel.String()) {
+			if held := v.State == "active"; held != tt.held ||
+				!tt.held && !strings.HasPrefix(v.Problem, election.UnfitKernel.String()) {
 				t.Fatalf("held: %v, %s; want held: %v", held, v.Problem, tt.held)
 			}
 		})

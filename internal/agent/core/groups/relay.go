@@ -111,14 +111,21 @@ func (g *group) canKeepConnections() bool {
 		obstacle = "this node and the next owner do not reach each other on the group's LAN"
 	}
 	if obstacle != "" {
-		g.LogForGroup(core.Warn, "resetting open connections although the group has keep_connections", "next", g.shared.NodeName(next), "reason", obstacle)
+		g.LogForGroup(core.Warn, "resetting open connections although the group has keep_connections", "next",
+			g.shared.NodeName(next), "reason", obstacle)
 	}
 	return obstacle == ""
 }
 
 // startRelay makes the closeGroup that follows keep the group's connections on this host.
 func (g *group) startRelay() {
-	g.lifecycle.relay = relayState{addrs: g.installed.bound, until: g.shared.Now.Add(g.def.KeepFor), nextPollAt: g.shared.Now.Add(firstRelayPollDelay), connCount: 1, starting: true}
+	g.lifecycle.relay = relayState{
+		addrs:      g.installed.bound,
+		until:      g.shared.Now.Add(g.def.KeepFor),
+		nextPollAt: g.shared.Now.Add(firstRelayPollDelay),
+		connCount:  1,
+		starting:   true,
+	}
 	g.LogForGroup(core.Info, "keeping open connections on this host; the next owner relays them", "for", g.def.KeepFor)
 }
 
@@ -165,7 +172,8 @@ func (g *group) advanceRelay() {
 	}
 	if g.shared.Now >= relay.nextPollAt {
 		g.shared.Emit(core.PollRelay{Group: g.name, Addrs: relay.addrs})
-		relay.nextPollAt = g.shared.Now.Add(min(relayPollInterval, max(firstRelayPollDelay, 2*g.shared.Since(g.lifecycle.since))))
+		relay.nextPollAt = g.shared.Now.Add(min(relayPollInterval,
+			max(firstRelayPollDelay, 2*g.shared.Since(g.lifecycle.since))))
 	}
 	g.WakeAt(min(relay.nextPollAt, relay.until))
 }
@@ -212,7 +220,8 @@ func (h *Groups) onRelayStopped(ev core.RelayStopped) {
 	if g == nil || g.lifecycle.relay.stopGen != ev.Gen {
 		return
 	}
-	h.shared.SetProblem("cannot end the kept connections of "+ev.Group+"; the fence stays in place until that succeeds", ev.Err)
+	h.shared.SetProblem("cannot end the kept connections of "+ev.Group+"; the fence stays in place until that succeeds",
+		ev.Err)
 	g.keptConnsReset += ev.Reset
 	if ev.Err == nil {
 		g.LogForGroup(core.Info, "stopped keeping connections on this host", "reset", ev.Reset)

@@ -65,11 +65,20 @@ func (g *group) tryResume(addrs []vipctl.Address, closedAt election.Instant) {
 	}
 	until := closedAt.Add(g.def.KeepFor)
 	if obstacle := g.resumeObstacle(addrs, until); obstacle != "" {
-		g.LogForGroup(core.Warn, "resetting open connections although the group has keep_connections_on_failover", "reason", obstacle)
+		g.LogForGroup(core.Warn, "resetting open connections although the group has keep_connections_on_failover",
+			"reason", obstacle)
 		return
 	}
-	g.lifecycle.relay = relayState{addrs: addrs, until: until, nextPollAt: g.shared.Now, connCount: 1, afterFailover: true, starting: true}
-	g.LogForGroup(core.Info, "resuming open connections after a failover; the new owner relays them", "for", until.Sub(g.shared.Now))
+	g.lifecycle.relay = relayState{
+		addrs:         addrs,
+		until:         until,
+		nextPollAt:    g.shared.Now,
+		connCount:     1,
+		afterFailover: true,
+		starting:      true,
+	}
+	g.LogForGroup(core.Info, "resuming open connections after a failover; the new owner relays them", "for",
+		until.Sub(g.shared.Now))
 }
 
 // resumeObstacle returns why the connections of addrs cannot continue until the given time, or "".

@@ -84,10 +84,12 @@ func TestLostOwnerResumes(t *testing.T) {
 			s.Advance(3 * time.Second)
 			did := s.Emitted[from:]
 			removals := coretest.Removals(did)
-			if slices.ContainsFunc(removals, func(e Ensure) bool { return e.ResetConns }) || len(coretest.Effects[ResetConnections](did)) > 0 {
+			if slices.ContainsFunc(removals, func(e Ensure) bool { return e.ResetConns }) ||
+				len(coretest.Effects[ResetConnections](did)) > 0 {
 				t.Errorf("connections were reset: %+v", removals)
 			}
-			if len(removals) == 0 || removals[len(removals)-1].RelayFor == 0 || len(coretest.Effects[PollRelay](did)) == 0 {
+			if len(removals) == 0 || removals[len(removals)-1].RelayFor == 0 ||
+				len(coretest.Effects[PollRelay](did)) == 0 {
 				t.Errorf("connections were not kept: %+v", removals)
 			}
 			if s.Deadline != 0 {
@@ -105,7 +107,9 @@ func TestLostOwnerResetsConnections(t *testing.T) {
 			s.Loopback = Loopback{Addrs: []netip.Addr{coretest.Addr.Addr()}}
 			s.Advance(2 * time.Second)
 		},
-		"an interface lacks the fence": func(s *coretest.SingleNode) { s.Step(FenceAttachResult{Err: coretest.ErrKernel}) },
+		"an interface lacks the fence": func(s *coretest.SingleNode) {
+			s.Step(FenceAttachResult{Err: coretest.ErrKernel})
+		},
 		"the new owner cannot relay": func(s *coretest.SingleNode) {
 			s.ReceiveRenewal(election.Renewal{Health: election.Health{VoterReady: true}})
 		},
@@ -148,7 +152,8 @@ func TestFailedCheckKeepsNothing(t *testing.T) {
 		s.Advance(time.Second)
 	})
 	if s.Deadline == 0 || len(coretest.Effects[RelayToPrevious](did)) > 0 {
-		t.Errorf("the new owner has the deadline %v and the effects %+v, want it to serve without a relay", s.Deadline, did)
+		t.Errorf("the new owner has the deadline %v and the effects %+v, want it to serve without a relay",
+			s.Deadline, did)
 	}
 }
 
@@ -162,7 +167,8 @@ func TestNewOwnerWithholdsResets(t *testing.T) {
 			assignFor(s, fsm.ReasonLost)
 			s.Advance(time.Second)
 		}))
-		if len(relays) != want || want == 1 && (relays[0].Wait > keepOnFailover || relays[0].Wait < keepOnFailover-time.Second) {
+		if len(relays) != want ||
+			want == 1 && (relays[0].Wait > keepOnFailover || relays[0].Wait < keepOnFailover-time.Second) {
 			t.Errorf("got %+v, want %d relays that wait for about %v", relays, want, keepOnFailover)
 		}
 	}

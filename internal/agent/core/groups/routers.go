@@ -21,7 +21,15 @@ func (g *group) routerView() vrouter.View {
 
 // readOnlyRouterView is like routerView, but only for queries that change nothing.
 func (g *group) readOnlyRouterView() vrouter.View {
-	return vrouter.View{Set: &g.vrrp, Shared: g.shared, Ports: g.groups.ports, Def: g.def, Priority: g.advertPriority(), Open: g.lifecycle.isOpen(), Active: g.lifecycle.phase == active}
+	return vrouter.View{
+		Set:      &g.vrrp,
+		Shared:   g.shared,
+		Ports:    g.groups.ports,
+		Def:      g.def,
+		Priority: g.advertPriority(),
+		Open:     g.lifecycle.isOpen(),
+		Active:   g.lifecycle.phase == active,
+	}
 }
 
 func (g *group) AdvertiseNow(addrs []vipctl.Address) {

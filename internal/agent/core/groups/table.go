@@ -41,7 +41,9 @@ func (r *groupTable) remove(g *group) { delete(r.byName, g.name); r.sorted = nil
 // all returns the groups sorted by name, and rebuilds the chunks if necessary.
 func (r *groupTable) all() []*group {
 	if r.sorted == nil {
-		r.sorted = slices.SortedFunc(maps.Values(r.byName), func(a, b *group) int { return cmp.Compare(a.def.Name, b.def.Name) })
+		r.sorted = slices.SortedFunc(maps.Values(r.byName), func(a, b *group) int {
+			return cmp.Compare(a.def.Name, b.def.Name)
+		})
 		r.chunks = nil
 		for groups := range slices.Chunk(r.sorted, groupsPerChunk) {
 			chunk := &groupChunk{groups: groups}
@@ -64,7 +66,8 @@ func (c *groupChunk) summary() *lifecycle {
 		for _, g := range c.groups {
 			c.cached.dirty = c.cached.dirty || g.lifecycle.dirty
 			c.cached.advanced = c.cached.advanced || g.lifecycle.advanced
-			c.cached.dueAt, c.cached.routerDueAt = core.Earliest(c.cached.dueAt, g.lifecycle.dueAt), core.Earliest(c.cached.routerDueAt, g.lifecycle.routerDueAt)
+			c.cached.dueAt, c.cached.routerDueAt = core.Earliest(c.cached.dueAt, g.lifecycle.dueAt),
+				core.Earliest(c.cached.routerDueAt, g.lifecycle.routerDueAt)
 			if g.lifecycle.isPresent() {
 				c.cached.phase = active
 			}

@@ -82,7 +82,12 @@ const reasonDaemonRestarted = "daemon-restarted"
 func (m *failoverTimings) update(g *group) {
 	if m.epoch != g.lifecycle.epoch {
 		beforeStart := g.lifecycle.epoch <= g.shared.LogAtStart.LastCommand
-		*m = failoverTimings{epoch: g.lifecycle.epoch, ownedHere: g.isOwner(), assignedAt: g.shared.Now, held: g.lifecycle.isOpen()}
+		*m = failoverTimings{
+			epoch:      g.lifecycle.epoch,
+			ownedHere:  g.isOwner(),
+			assignedAt: g.shared.Now,
+			held:       g.lifecycle.isOpen(),
+		}
 		// If the group is already held, it was reassigned to this node without interruption, and
 		// there is no takeover to report.
 		m.firstOpenPending = m.ownedHere && !m.held && !beforeStart
@@ -124,7 +129,11 @@ func (h *Groups) OnFirstAnnouncement(ev core.Announced) (r fsm.Report) {
 	m := &g.timings
 	if m.firstOpenPending {
 		r.Opened = []fsm.TakeoverTiming{{
-			Group: ev.Group, Epoch: m.epoch, Waited: m.leaseGrantedAt.Sub(m.assignedAt), Bound: m.installedAt.Sub(m.leaseGrantedAt), Announced: h.shared.Since(m.installedAt),
+			Group:     ev.Group,
+			Epoch:     m.epoch,
+			Waited:    m.leaseGrantedAt.Sub(m.assignedAt),
+			Bound:     m.installedAt.Sub(m.leaseGrantedAt),
+			Announced: h.shared.Since(m.installedAt),
 		}}
 	} else {
 		reopened := fsm.Interruption{Group: ev.Group, Epoch: m.epoch, Why: m.closeReason}

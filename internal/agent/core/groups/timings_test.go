@@ -15,21 +15,26 @@ import (
 // failed report.
 func TestOwnerReportsTimings(t *testing.T) {
 	s := coretest.NewFollowerOwner(t, func(*coretest.SingleNode) {})
-	if n := len(coretest.Effects[Announce](s.Emitted)); n == 0 || !coretest.Effects[Announce](s.Emitted)[0].First || n > 1 && coretest.Effects[Announce](s.Emitted)[1].First {
+	if n := len(coretest.Effects[Announce](s.Emitted)); n == 0 || !coretest.Effects[Announce](s.Emitted)[0].First ||
+		n > 1 && coretest.Effects[Announce](s.Emitted)[1].First {
 		t.Fatal("of the announcements not the first is marked as such")
 	}
 	if got := coretest.Reports(s.EffectsDuring(func() { s.Advance(2 * coretest.ReportDelay) })); len(got) != 0 {
 		t.Fatalf("it reports %+v before it has announced", got)
 	}
 	epoch := s.State.Assignments["web"].Epoch
-	if got := coretest.Reports(s.EffectsDuring(func() { s.Step(Announced{Group: "web"}); s.Advance(coretest.ReportDelay - 100*time.Millisecond) })); len(got) != 0 {
+	if got := coretest.Reports(s.EffectsDuring(func() {
+		s.Step(Announced{Group: "web"})
+		s.Advance(coretest.ReportDelay - 100*time.Millisecond)
+	})); len(got) != 0 {
 		t.Fatalf("it reports %+v at once", got)
 	}
 	got := coretest.Reports(s.EffectsDuring(func() { s.Advance(200 * time.Millisecond) }))
 	if len(got) != 1 || len(got[0].Opened) != 1 || len(got[0].Committed) != 0 {
 		t.Fatalf("it reports %+v", got)
 	}
-	if o := got[0].Opened[0]; o.Group != "web" || o.Epoch != epoch || o.Waited < 0 || o.Bound <= 0 || o.Announced < 2*coretest.ReportDelay {
+	if o := got[0].Opened[0]; o.Group != "web" || o.Epoch != epoch || o.Waited < 0 || o.Bound <= 0 ||
+		o.Announced < 2*coretest.ReportDelay {
 		t.Fatalf("it reports %+v of epoch %d", o, epoch)
 	}
 	for try := range 3 {
@@ -54,9 +59,15 @@ func TestOwnerReportsTimings(t *testing.T) {
 // because it would measure its own startup. It reports that the group reopened after an
 // interruption of unknown length.
 func TestReportAfterARestart(t *testing.T) {
-	s := coretest.NewFollowerOwner(t, func(s *coretest.SingleNode) { s.Core.Shared.LogAtStart = election.LogAtStart{LastCommand: 2} })
-	got := coretest.Reports(s.EffectsDuring(func() { s.Step(Announced{Group: "web"}); s.Advance(2 * coretest.ReportDelay) }))
-	if len(got) != 1 || len(got[0].Opened) != 0 || len(got[0].Reopened) != 1 || got[0].Reopened[0].Dark != 0 || got[0].Reopened[0].Why != "daemon-restarted" {
+	s := coretest.NewFollowerOwner(t, func(s *coretest.SingleNode) {
+		s.Core.Shared.LogAtStart = election.LogAtStart{LastCommand: 2}
+	})
+	got := coretest.Reports(s.EffectsDuring(func() {
+		s.Step(Announced{Group: "web"})
+		s.Advance(2 * coretest.ReportDelay)
+	}))
+	if len(got) != 1 || len(got[0].Opened) != 0 || len(got[0].Reopened) != 1 || got[0].Reopened[0].Dark != 0 ||
+		got[0].Reopened[0].Why != "daemon-restarted" {
 		t.Fatalf("it reports %+v", got)
 	}
 }
@@ -80,7 +91,8 @@ func TestInterruptionIsReported(t *testing.T) {
 	if len(got) != 1 || len(got[0].Reopened) != 1 || len(got[0].Opened) != 0 {
 		t.Fatalf("it reports %+v", got)
 	}
-	if r := got[0].Reopened[0]; r.Group != "web" || r.Epoch != s.State.Assignments["web"].Epoch || r.Why != "no-carrier" || r.Dark < 3*time.Second || r.Dark > 3600*time.Millisecond {
+	if r := got[0].Reopened[0]; r.Group != "web" || r.Epoch != s.State.Assignments["web"].Epoch ||
+		r.Why != "no-carrier" || r.Dark < 3*time.Second || r.Dark > 3600*time.Millisecond {
 		t.Errorf("it reports %+v", r)
 	}
 }

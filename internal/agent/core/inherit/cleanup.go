@@ -88,7 +88,8 @@ func (c *Cleanup) startedWithEmptyLog() bool { return c.shared.LogAtStart.LastCo
 //
 //quorate:rule no-adoption-without-fence
 func (c *Cleanup) DropIfIneligible() {
-	all := c.startedWithEmptyLog() || c.shared.FenceAttachErr != nil || c.shared.SupersededErr != nil || c.hasQueueDelay()
+	all := c.startedWithEmptyLog() || c.shared.FenceAttachErr != nil || c.shared.SupersededErr != nil ||
+		c.hasQueueDelay()
 	if c.Done || len(c.open) == 0 {
 		return
 	}
@@ -136,7 +137,8 @@ func (c *Cleanup) OnEnsureResult(ev core.EnsureResult) (clean bool) {
 		return false
 	}
 	c.gen = 0
-	c.shared.SetProblem("failed to remove stale addresses from previous run; this node cannot hold VIPs until they are removed", ev.Err)
+	c.shared.SetProblem("failed to remove stale addresses from previous run; this node cannot hold VIPs until they are removed",
+		ev.Err)
 	if !ev.RemovalConfirmed() {
 		c.RetryAt = c.shared.Now.Add(cleanupRetryInterval)
 		return false
@@ -268,7 +270,9 @@ func (c *Cleanup) MayRelease() bool { return !c.shared.Now.Before(c.InheritedUnt
 // ForgetRemoved is called once addrs are confirmed to be gone from the host. It drops them from the
 // list of VIPs that this process took over from the daemon's previous run.
 func (c *Cleanup) ForgetRemoved(addrs []vipctl.Address) {
-	c.adopted = slices.DeleteFunc(c.adopted, func(l core.InheritedAddr) bool { return slices.ContainsFunc(addrs, l.Addr.Is) })
+	c.adopted = slices.DeleteFunc(c.adopted, func(l core.InheritedAddr) bool {
+		return slices.ContainsFunc(addrs, l.Addr.Is)
+	})
 }
 
 // Start begins the full cleanup of what the daemon's previous run left on the host. It does so
@@ -314,7 +318,9 @@ func (c *Cleanup) Finish() map[string][]core.InheritedAddr {
 // lease. Until the startup cleanup settles that, the group's health check results and interface
 // states are unknown too, and must not cause a move.
 func (c *Cleanup) MayInherit(def fsm.Group) bool {
-	return !c.Done && slices.ContainsFunc(c.open, func(l core.InheritedAddr) bool { return slices.Contains(def.Addrs(), l.Addr.Prefix.Addr()) })
+	return !c.Done && slices.ContainsFunc(c.open, func(l core.InheritedAddr) bool {
+		return slices.Contains(def.Addrs(), l.Addr.Prefix.Addr())
+	})
 }
 
 // RetryIfDue retries a failed removal once RetryAt is reached.

@@ -21,10 +21,14 @@ func TestIneligibleHostDropsInherited(t *testing.T) {
 		before, then, after func(r *coretest.RestartedNode)
 	}{
 		"a bare device, nothing is applied yet": {
-			func(*coretest.RestartedNode) {}, func(r *coretest.RestartedNode) { r.Step(FenceAttachResult{Err: coretest.ErrKernel}) }, func(r *coretest.RestartedNode) { r.Step(FenceAttachResult{}) },
+			func(*coretest.RestartedNode) {},
+			func(r *coretest.RestartedNode) { r.Step(FenceAttachResult{Err: coretest.ErrKernel}) },
+			func(r *coretest.RestartedNode) { r.Step(FenceAttachResult{}) },
 		},
 		"a bare device, while the host is swept": {
-			func(r *coretest.RestartedNode) { r.Step(Applied{State: r.State}) }, func(r *coretest.RestartedNode) { r.Step(FenceAttachResult{Err: coretest.ErrKernel}) }, func(r *coretest.RestartedNode) { r.Step(FenceAttachResult{}) },
+			func(r *coretest.RestartedNode) { r.Step(Applied{State: r.State}) },
+			func(r *coretest.RestartedNode) { r.Step(FenceAttachResult{Err: coretest.ErrKernel}) },
+			func(r *coretest.RestartedNode) { r.Step(FenceAttachResult{}) },
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -70,7 +74,8 @@ func TestInheritedExpiresBeforeCleanup(t *testing.T) {
 		t.Fatalf("takes off %v and shuts %v, and nothing has run out", got, r.ClosedAddrs())
 	}
 	first := off(2 * coretest.RenewInterval)
-	if len(first) != 1 || !slices.Equal(PlainAddrs(first[0].Remove.Addrs), want) || !slices.Equal(r.ClosedAddrs(), want) {
+	if len(first) != 1 || !slices.Equal(PlainAddrs(first[0].Remove.Addrs), want) ||
+		!slices.Equal(r.ClosedAddrs(), want) {
 		t.Fatalf("takes off %+v and shuts %v, want %v", first, r.ClosedAddrs(), want)
 	}
 	r.Step(EnsureResult{Gen: first[0].Gen, Err: coretest.ErrKernel})
@@ -99,7 +104,8 @@ func TestCleanupAfterFenceFailure(t *testing.T) {
 	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.Addr, coretest.OtherAddr)
 	r.Step(FenceAttachResult{Err: coretest.ErrKernel})
 	did := r.EffectsDuring(func() { r.Step(FenceFailed{Err: coretest.ErrKernel}) })
-	if off := coretest.StartupCleanups(did); len(off) != 1 || len(off[0].Remove.Addrs) != 2 || len(coretest.Effects[SetFence](did)) != 0 {
+	if off := coretest.StartupCleanups(did); len(off) != 1 || len(off[0].Remove.Addrs) != 2 ||
+		len(coretest.Effects[SetFence](did)) != 0 {
 		t.Fatalf("done about it: %+v, want both taken off", did)
 	}
 }
@@ -150,7 +156,8 @@ func TestReleaseWaitsForInheritedLease(t *testing.T) {
 // A node whose log was empty at startup has no right to the VIPs that it finds. It must close their
 // fence entries first.
 func TestEmptyLogInheritsNothing(t *testing.T) {
-	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.Addr, coretest.OtherAddr, coretest.ThirdAddr)
+	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.Addr, coretest.OtherAddr,
+		coretest.ThirdAddr)
 	r.Start(election.LogAtStart{})
 	if got := r.ClosedAddrs(); len(got) != 3 {
 		t.Fatalf("shuts %v in its first step, want all three", got)
@@ -169,7 +176,13 @@ func TestRestartUnnoticed(t *testing.T) {
 		left []InheritedAddr
 		now  time.Duration
 		want bool
-	}{{nil, 0, false}, {left, 0, true}, {left, 2*time.Second - missedIn, true}, {left, 2*time.Second - missedIn + 1, false}, {left, 3 * time.Second, false}} {
+	}{
+		{nil, 0, false},
+		{left, 0, true},
+		{left, 2*time.Second - missedIn, true},
+		{left, 2*time.Second - missedIn + 1, false},
+		{left, 3 * time.Second, false},
+	} {
 		if got := RestartUnnoticed(tt.left, election.Instant(tt.now)); got != tt.want {
 			t.Errorf("%v left at %v: %v, want %v", tt.left, tt.now, got, tt.want)
 		}
@@ -217,7 +230,8 @@ func TestCleanupWaitsForLogReplay(t *testing.T) {
 	doc.Groups[0].Addresses = []netip.Prefix{coretest.OtherAddr}
 	s.ReplaceConfig(doc)
 	got := coretest.StartupCleanups(s.Emitted)
-	if len(got) != 1 || !slices.Contains(PlainAddrs(got[0].Remove.Addrs), coretest.OtherAddr.Addr()) || !slices.Contains(PlainAddrs(got[0].Remove.Addrs), old) {
+	if len(got) != 1 || !slices.Contains(PlainAddrs(got[0].Remove.Addrs), coretest.OtherAddr.Addr()) ||
+		!slices.Contains(PlainAddrs(got[0].Remove.Addrs), old) {
 		t.Fatalf("swept %v, want one sweep for %s and %s", got, old, coretest.OtherAddr.Addr())
 	}
 }

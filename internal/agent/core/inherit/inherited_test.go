@@ -12,7 +12,12 @@ import (
 // process may hold it.
 func TestInheritedUntil(t *testing.T) {
 	over := election.Instant(time.Second)
-	p := Cleanup{adopted: []core.InheritedAddr{{Until: over.Add(-25 * time.Millisecond), ClosedBy: over}, {Until: 1, ClosedBy: 2}}}
+	p := Cleanup{
+		adopted: []core.InheritedAddr{
+			{Until: over.Add(-25 * time.Millisecond), ClosedBy: over},
+			{Until: 1, ClosedBy: 2},
+		},
+	}
 	if got := p.InheritedUntil(); got != over.Add(election.GraceBPF) {
 		t.Errorf("%v, want the grace after %v", got, over)
 	}

@@ -27,7 +27,8 @@ func TestDrainedAt(t *testing.T) {
 		{gone: 100 * ms, seen: 90 * ms, longest: 150 * time.Millisecond, want: 250 * ms}, // it is not known when the fence was shut, so what was seen does not count
 	} {
 		if got := DrainedAt(tt.gone, tt.shut, tt.seen, tt.longest); got != tt.want {
-			t.Errorf("gone at %v, shut at %v, drained at %v, at the latest after %v: %v, want %v", tt.gone, tt.shut, tt.seen, tt.longest, got, tt.want)
+			t.Errorf("gone at %v, shut at %v, drained at %v, at the latest after %v: %v, want %v",
+				tt.gone, tt.shut, tt.seen, tt.longest, got, tt.want)
 		}
 	}
 }

@@ -91,11 +91,13 @@ func (b *Blocklist) loopbackProblems() (out []string) {
 				out = append(out, fmt.Sprintf("%s of group %s is configured on this host's loopback interface, and "+
 					"the host would answer ARP for it regardless of the owner, so the fence blocks it. If this is a real "+
 					"server behind a load balancer, set sysctl net.ipv4.conf.all.arp_ignore=1 and "+
-					"net.ipv4.conf.all.arp_announce=2. Otherwise run: ip address del %s dev lo", a, def.Name, netip.PrefixFrom(a, a.BitLen())))
+					"net.ipv4.conf.all.arp_announce=2. Otherwise run: ip address del %s dev lo", a, def.Name,
+					netip.PrefixFrom(a, a.BitLen())))
 			case a.Is4() && b.loopback.UsedAsARPSender:
 				out = append(out, fmt.Sprintf("%s of group %s is configured on this host's loopback interface, and "+
 					"the host uses it as the sender of ARP requests. Neighbours would mistake this host for the owner, "+
-					"so the fence drops those requests, and clients may get no reply. Set sysctl net.ipv4.conf.all.arp_announce=2", a, def.Name))
+					"so the fence drops those requests, and clients may get no reply. Set sysctl net.ipv4.conf.all.arp_announce=2",
+					a, def.Name))
 			}
 		}
 	}

@@ -60,7 +60,14 @@ type admission struct {
 }
 
 func newAdmission(s *core.NodeState) admission {
-	return admission{shared: s, window: initialWindow, admitInterval: maxBackoff, lastTick: s.StartedAt, responsiveSince: s.StartedAt, lastOpened: map[fsm.InstanceID]election.Instant{}}
+	return admission{
+		shared:          s,
+		window:          initialWindow,
+		admitInterval:   maxBackoff,
+		lastTick:        s.StartedAt,
+		responsiveSince: s.StartedAt,
+		lastOpened:      map[fsm.InstanceID]election.Instant{},
+	}
 }
 
 // recordOpened records that a node has started serving a group's VIPs, and raises by one the limit

@@ -31,7 +31,9 @@ func (lc *Controller) isPeerAhead() bool {
 
 // anyPeerApplied reports whether match is true for the applied index of any other live node.
 func (lc *Controller) anyPeerApplied(match func(applied uint64) bool) bool {
-	return lc.shared.AnyOtherNode(func(n fsm.Node) bool { return match(lc.shared.Peer(n.ID).Applied) && lc.shared.IsAlive(n.ID) })
+	return lc.shared.AnyOtherNode(func(n fsm.Node) bool {
+		return match(lc.shared.Peer(n.ID).Applied) && lc.shared.IsAlive(n.ID)
+	})
 }
 
 func (lc *Controller) isDocumentRecent() bool {

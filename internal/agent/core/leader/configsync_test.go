@@ -50,8 +50,13 @@ func TestPlacementWaitsForConfigSync(t *testing.T) {
 		doc := c.State.Document
 		doc.Groups = slices.Clone(doc.Groups)
 		doc.Groups[0].Checks = nil
-		doc.Groups = append(doc.Groups, fsm.Group{Name: "new", Addresses: []netip.Prefix{coretest.OtherAddr}, Interface: "eth0",
-			Placement: fsm.PlacementLeader, Announce: fsm.Announce{Repeat: 5}})
+		doc.Groups = append(doc.Groups, fsm.Group{
+			Name:      "new",
+			Addresses: []netip.Prefix{coretest.OtherAddr},
+			Interface: "eth0",
+			Placement: fsm.PlacementLeader,
+			Announce:  fsm.Announce{Repeat: 5},
+		})
 		c.ReplaceConfig(doc)
 	}
 
@@ -59,7 +64,8 @@ func TestPlacementWaitsForConfigSync(t *testing.T) {
 	if got := assigned(c, without); len(got) > 0 {
 		t.Fatalf("by words of an earlier document it assigns %+v", got)
 	}
-	if got := assigned(c, func(c *coretest.Cluster) { clear(c.PriorityAdjust); clear(c.AppliedIndex) }); len(got) != 1 || got[0].Group != "new" {
+	if got := assigned(c, func(c *coretest.Cluster) { clear(c.PriorityAdjust); clear(c.AppliedIndex) }); len(got) != 1 ||
+		got[0].Group != "new" {
 		t.Fatalf("when all speak of this one it assigns %+v, want the new group and nothing else", got)
 	}
 
@@ -67,7 +73,8 @@ func TestPlacementWaitsForConfigSync(t *testing.T) {
 	if got := assigned(c, func(c *coretest.Cluster) { without(c); c.Step(LinkChanged{Name: "eth0"}) }); len(got) > 0 {
 		t.Fatalf("to a node that does not know the document it gives %+v", got)
 	}
-	if got := assigned(c, func(c *coretest.Cluster) { delete(c.AppliedIndex, c.Nodes[2].ID) }); len(got) == 0 || got[0].Group != "web" ||
+	if got := assigned(c, func(c *coretest.Cluster) { delete(c.AppliedIndex, c.Nodes[2].ID) }); len(got) == 0 ||
+		got[0].Group != "web" ||
 		got[0].Owner != c.Nodes[2].ID || got[0].Reason != fsm.ReasonUnfit {
 		t.Fatalf("with one that does, and an owner that cannot hold its group, it assigns %+v", got)
 	}
@@ -88,7 +95,8 @@ func TestPlacementWaitsForConfigSync(t *testing.T) {
 	if got := assigned(c, next); len(got) > 0 {
 		t.Fatalf("by the word of a node that is ahead it assigns %+v", got)
 	}
-	if got := assigned(c, func(c *coretest.Cluster) { clear(c.AppliedIndex) }); len(got) != 1 || got[0].Owner != c.Nodes[1].ID {
+	if got := assigned(c, func(c *coretest.Cluster) { clear(c.AppliedIndex) }); len(got) != 1 ||
+		got[0].Owner != c.Nodes[1].ID {
 		t.Fatalf("when both speak of one document it assigns %+v, want n2", got)
 	}
 

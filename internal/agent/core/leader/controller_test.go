@@ -40,7 +40,9 @@ func TestPeerConditionIsReported(t *testing.T) {
 func TestUnassignedGroupIsReleased(t *testing.T) {
 	s := coretest.NewOwner(t)
 	got := coretest.Effects[SetFence](s.EffectsDuring(func() {
-		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonAllFail}})
+		s.Apply(fsm.Command{
+			Assign: &fsm.Assign{Group: "web", Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonAllFail},
+		})
 	}))
 	if len(got) != 1 || got[0].Until != 0 {
 		t.Fatalf("nobody is named, and the fence is set to %v; want it shut", got)
@@ -55,7 +57,14 @@ func TestUnassignedGroupIsReleased(t *testing.T) {
 	if got := s.NextGroupState(); got.Group != "" {
 		t.Fatalf("it says %+v of a group that nobody owns", got)
 	}
-	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonRestore}})
+	s.Apply(fsm.Command{
+		Assign: &fsm.Assign{
+			Group:  "web",
+			Owner:  s.Self.ID,
+			Seen:   s.State.Assignments["web"].Epoch,
+			Reason: fsm.ReasonRestore,
+		},
+	})
 	s.Advance(time.Second)
 	if v := s.VIP(); v.State != "active" {
 		t.Fatalf("named again, it is %+v", v)
@@ -102,7 +111,10 @@ func TestRefusedMoves(t *testing.T) {
 // failures are not reset when another node opens the group, but only after the node itself has held
 // it for ten leases.
 func TestFailuresAreRemembered(t *testing.T) {
-	for name, reason := range map[string]fsm.Reason{"not open in time": fsm.ReasonTakeoverTimeout, "unfit before it was open": fsm.ReasonUnfit} {
+	for name, reason := range map[string]fsm.Reason{
+		"not open in time":         fsm.ReasonTakeoverTimeout,
+		"unfit before it was open": fsm.ReasonUnfit,
+	} {
 		t.Run(name, func(t *testing.T) {
 			c := coretest.NewCluster(t, 3, 0)
 			doc := c.State.Document

@@ -30,7 +30,9 @@ func TestEligibleDuration(t *testing.T) {
 	}
 	tell(time.Second, election.Renewal{})
 	before := fitFor()
-	s.ReceiveRenewal(election.Renewal{Groups: []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Unfit: election.UnfitCheck}}})
+	s.ReceiveRenewal(election.Renewal{
+		Groups: []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Unfit: election.UnfitCheck}},
+	})
 	s.ReceiveRenewal(election.Renewal{}) // between two ticks
 	if d := fitFor(); before < time.Second || d > 10*time.Millisecond {
 		t.Fatalf("fit for %v, and after a failure that was short for %v", before, d)

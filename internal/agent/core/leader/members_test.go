@@ -36,9 +36,10 @@ func TestRemovedVoterGetsRenewals(t *testing.T) {
 	c.Run(time.Second)
 	c.RemoveNode(c.Nodes[1])
 	asked := func() bool {
-		return slices.ContainsFunc(coretest.Effects[Send](c.EffectsDuring(func() { c.Run(coretest.Lease) })), func(e Send) bool {
-			return slices.Contains(e.To, c.Nodes[1].Address)
-		})
+		return slices.ContainsFunc(coretest.Effects[Send](c.EffectsDuring(func() { c.Run(coretest.Lease) })),
+			func(e Send) bool {
+				return slices.Contains(e.To, c.Nodes[1].Address)
+			})
 	}
 	if !asked() || !c.Core.Shared.IsAlive(c.Nodes[1].ID) {
 		t.Fatal("the removed voter is not asked, or not heard")
@@ -59,7 +60,14 @@ func TestRemovalOfLiveVoterWaits(t *testing.T) {
 	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Nodes[2].ID, Reason: fsm.ReasonFirst}})
 	c.RemoveNode(c.Nodes[2])
 	c.WantRaftCalls("it owns a group", c.Run(2*spaced))
-	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Self.ID, Seen: c.State.Assignments["web"].Epoch, Reason: fsm.ReasonGone}})
+	c.Apply(fsm.Command{
+		Assign: &fsm.Assign{
+			Group:  "web",
+			Owner:  c.Self.ID,
+			Seen:   c.State.Assignments["web"].Epoch,
+			Reason: fsm.ReasonGone,
+		},
+	})
 	c.Lagging = map[fsm.InstanceID]bool{}
 	c.EditRenewal = func(_ fsm.Node, r *election.Renewal) { r.Health.VoterReady = false }
 	c.WantRaftCalls("it still waits after its start", c.Run(spaced))
@@ -199,7 +207,9 @@ func TestNodeCorrectsOwnName(t *testing.T) {
 		other.Name = "witness-2"
 		c.Apply(fsm.Command{Enrol: &fsm.Enrol{Node: other}})
 		c.Run(proposalTimeout + time.Second)
-		proposed := slices.ContainsFunc(coretest.Effects[Propose](c.Emitted), func(p Propose) bool { return p.Command.Enrol != nil })
+		proposed := slices.ContainsFunc(coretest.Effects[Propose](c.Emitted), func(p Propose) bool {
+			return p.Command.Enrol != nil
+		})
 		if proposed == named {
 			t.Errorf("named by others: %v, and it proposed its own entry: %v", named, proposed)
 		}
@@ -232,7 +242,14 @@ func TestRemovedOwnerKeepsServing(t *testing.T) {
 	p.Apply(fsm.Command{Retire: &fsm.Retire{Node: p.Self.ID}})
 	p.Run(2 * coretest.Lease)
 	p.MustHold(true, false)
-	p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Other.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonGone}})
+	p.Apply(fsm.Command{
+		Assign: &fsm.Assign{
+			Group:  "web",
+			Owner:  p.Other.ID,
+			Seen:   p.State.Assignments["web"].Epoch,
+			Reason: fsm.ReasonGone,
+		},
+	})
 	p.MustHold(false, false)
 
 	s := coretest.NewSingleNode(t, time.Hour)
@@ -240,7 +257,11 @@ func TestRemovedOwnerKeepsServing(t *testing.T) {
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
 	s.Advance(time.Second)
 	ask := func() {
-		s.ReceiveRenewal(election.Renewal{Groups: []election.GroupState{{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Phase: election.PhaseOpen}}})
+		s.ReceiveRenewal(election.Renewal{
+			Groups: []election.GroupState{
+				{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Phase: election.PhaseOpen},
+			},
+		})
 		s.AdvanceWithoutInstall(5 * time.Millisecond)
 	}
 	ask()
@@ -256,9 +277,21 @@ func TestRemovedOwnerKeepsServing(t *testing.T) {
 	if got := answers(ask); !slices.Equal(got, []election.Verdict{election.VerdictConfirmed}) {
 		t.Fatalf("the removed owner is answered %v", got)
 	}
-	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonGone}})
-	s.Step(Datagram{Message: election.Release{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID}, Boot: election.BootID{2},
-		Groups: []election.GroupRelease{{Group: "web", At: s.Now}}}})
+	s.Apply(fsm.Command{
+		Assign: &fsm.Assign{
+			Group:  "web",
+			Owner:  s.Self.ID,
+			Seen:   s.State.Assignments["web"].Epoch,
+			Reason: fsm.ReasonGone,
+		},
+	})
+	s.Step(Datagram{
+		Message: election.Release{
+			Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID},
+			Boot:   election.BootID{2},
+			Groups: []election.GroupRelease{{Group: "web", At: s.Now}},
+		},
+	})
 	s.Step(Datagram{Message: election.Release{Sender: election.Sender{Cluster: fsm.ClusterID{8}, From: s.Other.ID}}})
 	s.Advance(30 * time.Millisecond)
 	if v := s.VIP(); v.State != "active" {
@@ -305,9 +338,11 @@ func TestCanServe(t *testing.T) {
 			c.Dead[c.Nodes[1].ID] = true
 			c.Dead[c.Nodes[2].ID] = true
 		}, true, true},
-		"all drained":    {func(c *coretest.Cluster) { c.Drain(0); c.Drain(1); c.Drain(2) }, false, false},
-		"the owner too":  {func(c *coretest.Cluster) { c.Assign(1); c.Drain(0); c.Drain(1); c.Drain(2) }, true, true},
-		"never to be":    {func(c *coretest.Cluster) { c.SetPriorities(map[string]uint8{"n1": 0, "n2": 0, "n3": 0}) }, false, false},
+		"all drained":   {func(c *coretest.Cluster) { c.Drain(0); c.Drain(1); c.Drain(2) }, false, false},
+		"the owner too": {func(c *coretest.Cluster) { c.Assign(1); c.Drain(0); c.Drain(1); c.Drain(2) }, true, true},
+		"never to be": {func(c *coretest.Cluster) {
+			c.SetPriorities(map[string]uint8{"n1": 0, "n2": 0, "n3": 0})
+		}, false, false},
 		"without a card": {func(c *coretest.Cluster) { c.Drain(0); c.EditRenewal = withoutDevice }, true, false},
 	} {
 		c := coretest.NewCluster(t, 3, 0)

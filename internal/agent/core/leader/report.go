@@ -153,7 +153,11 @@ func (lc *Controller) MeasureProposals() {
 		delete(waiting, name)
 		if a.Owner == p.to && a.Reason == p.reason && !a.Owner.IsZero() {
 			lc.scheduleReport()
-			lc.timings.Committed = append(lc.timings.Committed, fsm.CommitTiming{Group: name, Epoch: a.Epoch, Took: lc.shared.Since(p.at)})
+			lc.timings.Committed = append(lc.timings.Committed, fsm.CommitTiming{
+				Group: name,
+				Epoch: a.Epoch,
+				Took:  lc.shared.Since(p.at),
+			})
 		}
 	}
 }
@@ -167,8 +171,11 @@ func (lc *Controller) ProposeReport() {
 	}
 	p.inFlight = true
 	lc.shared.Emit(core.Propose{Command: fsm.Command{Report: &fsm.Report{
-		Opened: reportChunk(p.Opened), Reopened: reportChunk(p.Reopened), Committed: reportChunk(p.Committed), Failed: reportChunk(p.Failed),
-		Lapsed: reportChunk(p.Lapsed),
+		Opened:    reportChunk(p.Opened),
+		Reopened:  reportChunk(p.Reopened),
+		Committed: reportChunk(p.Committed),
+		Failed:    reportChunk(p.Failed),
+		Lapsed:    reportChunk(p.Lapsed),
 	}}})
 }
 

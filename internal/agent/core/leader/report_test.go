@@ -27,7 +27,8 @@ func TestReportsAreBatched(t *testing.T) {
 		}
 		all = append(all, got...)
 	}
-	if len(all) != 3 || len(all[0].Opened) != maxReportItems || len(all[2].Opened) != 1 || all[2].Opened[0].Epoch != 2*maxReportItems {
+	if len(all) != 3 || len(all[0].Opened) != maxReportItems || len(all[2].Opened) != 1 ||
+		all[2].Opened[0].Epoch != 2*maxReportItems {
 		t.Errorf("%d reports", len(all))
 	}
 }

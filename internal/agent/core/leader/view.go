@@ -47,7 +47,8 @@ func (lc *Controller) addOpeningStatus(v fsm.View) {
 			}
 		}
 		a := lc.shared.State.Assignments[name]
-		if n, known := v.Nodes[a.Owner]; known && a.Epoch == o.epoch && lc.isOverdue(name, a.Owner, o, toOpen[a.Owner]) {
+		if n, known := v.Nodes[a.Owner]; known && a.Epoch == o.epoch &&
+			lc.isOverdue(name, a.Owner, o, toOpen[a.Owner]) {
 			setLazy(&n.Overdue, name, true)
 			v.Nodes[a.Owner] = n
 		}

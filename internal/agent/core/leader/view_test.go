@@ -14,8 +14,13 @@ func TestNoopPlacementIsCached(t *testing.T) {
 	a, b := fsm.InstanceID{1}, fsm.InstanceID{2}
 	state := func(drained bool) *fsm.State {
 		return &fsm.State{
-			Nodes:       map[fsm.InstanceID]fsm.Node{a: {ID: a, Name: "a", Role: fsm.Member}, b: {ID: b, Name: "b", Role: fsm.Member}},
-			Document:    fsm.Document{Groups: []fsm.Group{{Name: "web", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}}}},
+			Nodes: map[fsm.InstanceID]fsm.Node{
+				a: {ID: a, Name: "a", Role: fsm.Member},
+				b: {ID: b, Name: "b", Role: fsm.Member},
+			},
+			Document: fsm.Document{
+				Groups: []fsm.Group{{Name: "web", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}}},
+			},
 			Assignments: map[string]fsm.Assignment{"web": {Owner: a, Epoch: 1}},
 			Drained:     map[fsm.InstanceID]bool{a: drained},
 		}

@@ -18,13 +18,27 @@ func TestConfirmationOfOldListIsIgnored(t *testing.T) {
 	before := p.NextRenewal(coretest.RenewInterval)
 	p.NoReplies = true
 	for _, n := range []fsm.Node{p.Other, p.Self} {
-		p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: n.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
+		p.Apply(fsm.Command{
+			Assign: &fsm.Assign{
+				Group:  "web",
+				Owner:  n.ID,
+				Seen:   p.State.Assignments["web"].Epoch,
+				Reason: fsm.ReasonMove,
+			},
+		})
 		p.Run(coretest.Lease)
 	}
 	now := p.NextRenewal(coretest.RenewInterval)
 	yes := func(list election.Digest) {
-		p.Step(Datagram{Message: election.Answer{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: p.Other.ID}, Echo: now.Stamp,
-			Lease: now.Lease, Log: p.Core.Shared.VoterLog, Known: election.CacheStatus{List: list, All: true}}})
+		p.Step(Datagram{
+			Message: election.Answer{
+				Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: p.Other.ID},
+				Echo:   now.Stamp,
+				Lease:  now.Lease,
+				Log:    p.Core.Shared.VoterLog,
+				Known:  election.CacheStatus{List: list, All: true},
+			},
+		})
 		p.Advance(20 * time.Millisecond)
 	}
 	yes(before.List)

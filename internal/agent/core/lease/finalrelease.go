@@ -68,7 +68,11 @@ func (m *Manager) repeatFinalReleases() {
 			delete(m.finalReleases, n.ID)
 			continue
 		}
-		r := election.Release{Sender: election.Sender{Cluster: m.shared.State.Cluster, From: n.ID}, Boot: f.boot, Groups: f.groups}
+		r := election.Release{
+			Sender: election.Sender{Cluster: m.shared.State.Cluster, From: n.ID},
+			Boot:   f.boot,
+			Groups: f.groups,
+		}
 		m.shared.Emit(core.Send{To: m.shared.PeerAddrs(), Datagrams: election.AppendRelease(nil, r)})
 	}
 }

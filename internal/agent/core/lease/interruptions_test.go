@@ -20,7 +20,10 @@ func TestPausesAreAttributed(t *testing.T) {
 		self := fsm.InstanceID{1}
 		peer := fsm.InstanceID{2}
 		s := core.NewNodeState(core.Config{Self: fsm.Node{ID: self}, StartedAt: 1, Lease: lease, RenewInterval: renew})
-		s.SetVoterLog(election.VoterLog{Last: election.VoterSet{Voters: []fsm.InstanceID{self, peer}}, LastCommitted: true})
+		s.SetVoterLog(election.VoterLog{
+			Last:          election.VoterSet{Voters: []fsm.InstanceID{self, peer}},
+			LastCommitted: true,
+		})
 		m := New(s)
 		peerClock := election.Instant(time.Hour)
 		// step lets one renewal interval pass, plus the given extra time on each clock.
@@ -29,7 +32,9 @@ func TestPausesAreAttributed(t *testing.T) {
 			s.BeginStep(due.Add(ownExtra))
 			peerClock = peerClock.Add(renew + peerExtra)
 			m.OnPeerRenewal(election.Renewal{
-				Sender: election.Sender{From: peer}, Stamp: election.Stamp{Boot: election.BootID{1}, At: peerClock}, Hears: []election.PeerContact{{Node: self}},
+				Sender: election.Sender{From: peer},
+				Stamp:  election.Stamp{Boot: election.BootID{1}, At: peerClock},
+				Hears:  []election.PeerContact{{Node: self}},
 			})
 			m.Tick(due)
 		}

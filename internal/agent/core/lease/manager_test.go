@@ -42,7 +42,9 @@ func TestCopiedDataDirIsBlocked(t *testing.T) {
 		s.Emitted = nil
 		s.Step(Datagram{Message: election.Renewal{
 			Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID},
-			Stamp:  election.Stamp{Boot: election.BootID{boot}, At: at}, Lease: coretest.Lease, Grace: election.GraceBPF,
+			Stamp:  election.Stamp{Boot: election.BootID{boot}, At: at},
+			Lease:  coretest.Lease,
+			Grace:  election.GraceBPF,
 			Groups: []election.GroupState{{Group: "web", Epoch: epoch, Phase: election.PhaseWaiting}},
 		}})
 		for _, e := range coretest.Effects[Send](s.Emitted) {

@@ -18,9 +18,14 @@ func TestReplayedDatagramsAreIgnored(t *testing.T) {
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
 	epoch := s.Core.Shared.State.Assignments["web"].Epoch
 	asks := func(boot byte, at time.Duration) election.Renewal {
-		return election.Renewal{Sender: election.Sender{Cluster: s.Core.Shared.State.Cluster, From: s.Other.ID}, Parts: 1, Lease: coretest.Lease, Applied: s.Core.Shared.State.Index,
-			Stamp:  election.Stamp{Boot: election.BootID{boot}, At: election.Instant(at)},
-			Groups: []election.GroupState{{Group: "web", Epoch: epoch, Phase: election.PhaseWaiting}}}
+		return election.Renewal{
+			Sender:  election.Sender{Cluster: s.Core.Shared.State.Cluster, From: s.Other.ID},
+			Parts:   1,
+			Lease:   coretest.Lease,
+			Applied: s.Core.Shared.State.Index,
+			Stamp:   election.Stamp{Boot: election.BootID{boot}, At: election.Instant(at)},
+			Groups:  []election.GroupState{{Group: "web", Epoch: epoch, Phase: election.PhaseWaiting}},
+		}
 	}
 	before, after := asks(2, time.Hour), asks(3, time.Second)
 	for _, r := range []election.Renewal{before, after} {
@@ -61,11 +66,20 @@ const cloneTime = 11 * time.Second
 // soon as it is promoted.
 func TestLeaseBoundIsWrittenBeforePromotion(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
-	s.Step(VotersChanged{Log: election.VoterLog{Last: election.VoterSet{Term: 1, Index: 2, Voters: []fsm.InstanceID{s.Other.ID}}, LastCommitted: true}})
+	s.Step(VotersChanged{
+		Log: election.VoterLog{
+			Last:          election.VoterSet{Term: 1, Index: 2, Voters: []fsm.InstanceID{s.Other.ID}},
+			LastCommitted: true,
+		},
+	})
 	s.Form(coretest.Document())
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
 	did := s.EffectsDuring(func() {
-		s.ReceiveRenewal(election.Renewal{Groups: []election.GroupState{{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Phase: election.PhaseOpen}}})
+		s.ReceiveRenewal(election.Renewal{
+			Groups: []election.GroupState{
+				{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Phase: election.PhaseOpen},
+			},
+		})
 	})
 	if w := coretest.Effects[WriteLeaseBound](did); len(w) != 1 || w[0].Bound < coretest.Lease {
 		t.Errorf("written: %+v, want a lease and its grace", w)

@@ -97,7 +97,9 @@ func (m *Manager) recordReply(a election.Answer) {
 	}
 	p := m.pathTo(a.From)
 	p.lastDelivered = max(p.lastDelivered, a.Echo.At)
-	confirms := slices.ContainsFunc(a.Groups, func(g election.GroupAnswer) bool { return g.Verdict == election.VerdictConfirmed })
+	confirms := slices.ContainsFunc(a.Groups, func(g election.GroupAnswer) bool {
+		return g.Verdict == election.VerdictConfirmed
+	})
 	p.refused = len(a.Groups) > 0 && !confirms
 	if confirms && a.Echo.At > p.lastConfirmed {
 		p.lastConfirmed = a.Echo.At

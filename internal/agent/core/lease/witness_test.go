@@ -19,16 +19,36 @@ func TestWitnessReportsBothMembers(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Self.Role = fsm.Witness
 	third := fsm.Node{ID: fsm.InstanceID{3}, Name: "n3", Role: fsm.Member, Address: s.Other.Address}
-	s.Core = node.New(Config{Self: s.Self, Boot: election.BootID{1}, StartedAt: s.Now, Lease: 3 * lease.WitnessIdleInterval, RenewInterval: lease.WitnessIdleInterval, Grace: election.GraceBPF})
-	s.Apply(fsm.Command{Form: &fsm.Form{Cluster: fsm.ClusterID{9}, Name: "x", Nodes: []fsm.Node{s.Self, s.Other, third}, Document: coretest.Document()}})
+	s.Core = node.New(Config{
+		Self:          s.Self,
+		Boot:          election.BootID{1},
+		StartedAt:     s.Now,
+		Lease:         3 * lease.WitnessIdleInterval,
+		RenewInterval: lease.WitnessIdleInterval,
+		Grace:         election.GraceBPF,
+	})
+	s.Apply(fsm.Command{
+		Form: &fsm.Form{
+			Cluster:  fsm.ClusterID{9},
+			Name:     "x",
+			Nodes:    []fsm.Node{s.Self, s.Other, third},
+			Document: coretest.Document(),
+		},
+	})
 	s.Now = s.Now.Add(time.Minute)
 	var did []Effect
 	for range 2 {
 		s.Now = s.Now.Add(lease.WitnessIdleInterval - 10*time.Millisecond)
 		did = s.EffectsDuring(func() {
 			for _, n := range []fsm.Node{s.Other, third} {
-				s.Step(Datagram{Message: election.Renewal{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID}, Parts: 1, Lease: coretest.Lease,
-					Stamp: election.Stamp{Boot: election.BootID(n.ID), At: s.Now}}})
+				s.Step(Datagram{
+					Message: election.Renewal{
+						Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID},
+						Parts:  1,
+						Lease:  coretest.Lease,
+						Stamp:  election.Stamp{Boot: election.BootID(n.ID), At: s.Now},
+					},
+				})
 			}
 			s.Step(TimerFired{})
 		})

@@ -24,7 +24,8 @@ func TestRenewalAlignsWithLeader(t *testing.T) {
 		s.Emitted = nil
 		s.ReceiveRenewal(election.Renewal{})
 		if said := coretest.Effects[Send](s.Emitted); i > 1 && (early != 0 || len(said) != 1) {
-			t.Errorf("renewal %d: sent %d datagrams before the leader's and %d at it, want its own renewal at it", i, early, len(said))
+			t.Errorf("renewal %d: sent %d datagrams before the leader's and %d at it, want its own renewal at it",
+				i, early, len(said))
 		}
 	}
 	if s.NextRenewal(2*coretest.RenewInterval).From != s.Self.ID {

@@ -18,8 +18,11 @@ func TestPartialRenewalIsIgnored(t *testing.T) {
 	s.Advance(time.Second)
 	part := func(at election.Instant, part uint8, group string) {
 		s.Step(Datagram{Message: election.Renewal{
-			Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID}, Stamp: election.Stamp{Boot: election.BootID{2}, At: at},
-			Part: part, Parts: 2, Groups: []election.GroupState{{Group: group, Phase: election.PhaseIdle, Unfit: election.UnfitKernel}},
+			Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID},
+			Stamp:  election.Stamp{Boot: election.BootID{2}, At: at},
+			Part:   part,
+			Parts:  2,
+			Groups: []election.GroupState{{Group: group, Phase: election.PhaseIdle, Unfit: election.UnfitKernel}},
 		}})
 	}
 	seen := func() map[string]bool { return s.Core.Controller.View().Nodes[s.Other.ID].Unfit }
@@ -46,8 +49,14 @@ func TestPartialRenewalIsIgnored(t *testing.T) {
 // complete. The subset must not be cached under the list's digest: a later confirmation of that
 // list would cover groups that this voter does not know.
 func TestWronglyNumberedParts(t *testing.T) {
-	r := election.Renewal{Stamp: election.Stamp{Boot: election.BootID{2}, At: 5}, Parts: 1,
-		Groups: []election.GroupState{{Group: "api", Phase: election.PhaseOpen}, {Group: "web", Phase: election.PhaseOpen}}}
+	r := election.Renewal{
+		Stamp: election.Stamp{Boot: election.BootID{2}, At: 5},
+		Parts: 1,
+		Groups: []election.GroupState{
+			{Group: "api", Phase: election.PhaseOpen},
+			{Group: "web", Phase: election.PhaseOpen},
+		},
+	}
 	r.List = r.Digest()
 	for n := 1; n <= 2; n++ {
 		var p Peer
@@ -65,12 +74,22 @@ func TestWronglyNumberedParts(t *testing.T) {
 // waiting for the move.
 func TestStoppingOwnerIsReplacedAtOnce(t *testing.T) {
 	p := coretest.NewPair(t, fsm.QuorumLossRelease)
-	p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Other.ID, Seen: p.State.Assignments["web"].Epoch, Reason: fsm.ReasonMove}})
+	p.Apply(fsm.Command{
+		Assign: &fsm.Assign{
+			Group:  "web",
+			Owner:  p.Other.ID,
+			Seen:   p.State.Assignments["web"].Epoch,
+			Reason: fsm.ReasonMove,
+		},
+	})
 	p.Run(2 * coretest.RenewInterval)
 	p.Step(TimerFired{}) // its own tick is over
-	did := p.EffectsDuring(func() { p.ReceiveRenewal(election.Renewal{Health: election.Health{VoterReady: true, Stopping: true}}) })
+	did := p.EffectsDuring(func() {
+		p.ReceiveRenewal(election.Renewal{Health: election.Health{VoterReady: true, Stopping: true}})
+	})
 	moved := coretest.Effects[Propose](did)
-	if len(moved) != 1 || moved[0].Command.Assign == nil || moved[0].Command.Assign.Owner != p.Self.ID || moved[0].Command.Assign.Reason != fsm.ReasonShutdown {
+	if len(moved) != 1 || moved[0].Command.Assign == nil || moved[0].Command.Assign.Owner != p.Self.ID ||
+		moved[0].Command.Assign.Reason != fsm.ReasonShutdown {
 		t.Fatalf("proposed %+v, want web to be moved at once", moved)
 	}
 }

@@ -29,8 +29,11 @@ var standaloneID = fsm.InstanceID{1}
 // NewStandalone returns the state machine of a process that started at cfg.StartedAt.
 func NewStandalone(cfg core.StandaloneConfig) *Standalone {
 	s := core.NewNodeState(core.Config{
-		Self:      fsm.Node{ID: standaloneID, Name: cfg.Node, Role: fsm.Member},
-		StartedAt: cfg.StartedAt, Lease: standaloneTickInterval, RenewInterval: standaloneTickInterval, Standalone: true,
+		Self:          fsm.Node{ID: standaloneID, Name: cfg.Node, Role: fsm.Member},
+		StartedAt:     cfg.StartedAt,
+		Lease:         standaloneTickInterval,
+		RenewInterval: standaloneTickInterval,
+		Standalone:    true,
 	})
 	doc := cfg.Document
 	doc.Revision = max(doc.Revision, 1)
@@ -39,7 +42,11 @@ func NewStandalone(cfg core.StandaloneConfig) *Standalone {
 		owned[g.Name] = fsm.Assignment{Owner: standaloneID}
 	}
 	s.SetState(&fsm.State{Document: doc, Assignments: owned})
-	return &Standalone{Shared: s, groups: groups.New(s, nopCluster{}, nopCluster{}, lanreach.New(s, nopCluster{})), nextTick: cfg.StartedAt}
+	return &Standalone{
+		Shared:   s,
+		groups:   groups.New(s, nopCluster{}, nopCluster{}, lanreach.New(s, nopCluster{})),
+		nextTick: cfg.StartedAt,
+	}
 }
 
 // nopCluster replaces the voters and the leader, which a standalone node does not have.

@@ -37,7 +37,8 @@ func TestUnableVoterIsReported(t *testing.T) {
 		c.Run(4 * coretest.Lease)
 		_, err := c.Core.Controller.Move("web", sick.Name)
 		for _, m := range c.Core.Status(c.Now).Members {
-			if bad := m.Name == sick.Name && name != "as it should be"; bad != (m.UnableReason != "") || bad == m.Ready {
+			if bad := m.Name == sick.Name && name != "as it should be"; bad != (m.UnableReason != "") ||
+				bad == m.Ready {
 				t.Errorf("%s: %s is ready: %v, unable: %q", name, m.Name, m.Ready, m.UnableReason)
 			}
 		}

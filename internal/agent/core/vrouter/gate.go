@@ -15,7 +15,11 @@ import (
 // routers outside the cluster allow this node to serve the group. If such a router outranked prev,
 // the new gate listens for adverts before it allows that.
 func (v View) newGate(s, prev *VRouter) (*vrrpcompat.Gate, error) {
-	cfg := vrrpcompat.GateConfig{Virtual: s.VirtualRouter.Virtual, Priority: vrrpcompat.Priority(v.Def.VRRP.Priority), Outranked: vrrpcompat.PolicyYield}
+	cfg := vrrpcompat.GateConfig{
+		Virtual:   s.VirtualRouter.Virtual,
+		Priority:  vrrpcompat.Priority(v.Def.VRRP.Priority),
+		Outranked: vrrpcompat.PolicyYield,
+	}
 	if v.Def.VRRP.Outranked == fsm.OutrankedHold {
 		cfg.Outranked = vrrpcompat.PolicyHold
 	}
@@ -40,7 +44,8 @@ func (v View) logGateEffect(s *VRouter, e vrrpcompat.Effect) {
 		v.Log(core.Info, "no VRRP router outside the cluster takes precedence any more", "link", s.Link)
 	case vrrpcompat.Alarm:
 		v.Log(core.Error, "a VRRP router outside the cluster takes precedence, but the group is still held "+
-			"(outranked: hold): two hosts hold the VIP", "link", s.Link, "router", e.Of.From, "priority", uint8(e.Of.Priority))
+			"(outranked: hold): two hosts hold the VIP", "link", s.Link, "router", e.Of.From, "priority",
+			uint8(e.Of.Priority))
 	case vrrpcompat.AlarmOver:
 		v.Log(core.Info, "the VRRP router outside the cluster that took precedence is gone", "link", s.Link)
 	default:
@@ -86,7 +91,8 @@ func (v View) NoSourceProblem() string {
 	}
 	var where []string
 	for _, s := range v.Routers {
-		if !slices.ContainsFunc(s.Peers, func(peer netip.Addr) bool { return !v.Ports.lacksSource(v.Shared.Now, s, peer) }) {
+		if !slices.ContainsFunc(s.Peers,
+			func(peer netip.Addr) bool { return !v.Ports.lacksSource(v.Shared.Now, s, peer) }) {
 			where = append(where, fmt.Sprintf("%s on %s", s.Family, s.Link))
 		}
 	}

@@ -35,7 +35,12 @@ type advertPath struct {
 
 // NewPorts returns a Ports that knows no interfaces yet.
 func NewPorts() *Ports {
-	return &Ports{down: map[string]bool{}, mac: map[string]string{}, sources: map[advertPath]netip.Addr{}, noSourceSince: map[advertPath]election.Instant{}}
+	return &Ports{
+		down:          map[string]bool{},
+		mac:           map[string]string{},
+		sources:       map[advertPath]netip.Addr{},
+		noSourceSince: map[advertPath]election.Instant{},
+	}
 }
 
 // IsDown reports whether an interface is down or has no carrier, and whether its state is known.

@@ -17,8 +17,11 @@ import (
 
 func (v View) newRouter(s *VRouter) (*vrrpcompat.Router, error) {
 	return vrrpcompat.NewRouter(vrrpcompat.RouterConfig{
-		Virtual: s.VirtualRouter.Virtual, Priority: vrrpcompat.Priority(v.Def.VRRP.Priority),
-		Preempt: v.Def.Preempt.Yes, PreemptDelay: v.Def.Preempt.Delay, Accept: true,
+		Virtual:      s.VirtualRouter.Virtual,
+		Priority:     vrrpcompat.Priority(v.Def.VRRP.Priority),
+		Preempt:      v.Def.Preempt.Yes,
+		PreemptDelay: v.Def.Preempt.Delay,
+		Accept:       true,
 	})
 }
 

@@ -30,11 +30,26 @@ func TestRouterFailover(t *testing.T) {
 		addrs        []netip.Prefix
 		skewA, skewB time.Duration
 	}{
-		"v3, IPv4":           {fsm.VRRP{Version: 3, Interval: interval}, []netip.Prefix{coretest.Addr}, 2 * skewA3, 2 * skewB3},
-		"v3, IPv6":           {fsm.VRRP{Version: 3, Interval: interval}, []netip.Prefix{lan6}, 2 * skewA3, 2 * skewB3},
-		"v3, both families":  {fsm.VRRP{Version: 3, Interval: interval}, []netip.Prefix{coretest.Addr, lan6}, 2 * skewA3, 2 * skewB3},
-		"v2":                 {fsm.VRRP{Version: 2, Interval: interval}, []netip.Prefix{coretest.Addr}, skewA3, skewB3},
-		"v3 with v2 besides": {fsm.VRRP{Version: 3, AlsoV2: true, Interval: interval}, []netip.Prefix{coretest.Addr}, 2 * skewA3, 2 * skewB3},
+		"v3, IPv4": {
+			fsm.VRRP{Version: 3, Interval: interval},
+			[]netip.Prefix{coretest.Addr},
+			2 * skewA3,
+			2 * skewB3,
+		},
+		"v3, IPv6": {fsm.VRRP{Version: 3, Interval: interval}, []netip.Prefix{lan6}, 2 * skewA3, 2 * skewB3},
+		"v3, both families": {
+			fsm.VRRP{Version: 3, Interval: interval},
+			[]netip.Prefix{coretest.Addr, lan6},
+			2 * skewA3,
+			2 * skewB3,
+		},
+		"v2": {fsm.VRRP{Version: 2, Interval: interval}, []netip.Prefix{coretest.Addr}, skewA3, skewB3},
+		"v3 with v2 besides": {
+			fsm.VRRP{Version: 3, AlsoV2: true, Interval: interval},
+			[]netip.Prefix{coretest.Addr},
+			2 * skewA3,
+			2 * skewB3,
+		},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -156,8 +171,10 @@ func TestTie(t *testing.T) {
 		l.Run(30 * time.Second)
 		binds := strings.Count(strings.Join(append(a.Actions, b.Actions...), "\n"), " bind")
 		l.Run(60 * time.Second)
-		if after := strings.Count(strings.Join(append(a.Actions, b.Actions...), "\n"), " bind"); a.IsActive() == b.IsActive() || after != binds || binds > 4 {
-			t.Errorf("sources %v: a holds %v, b holds %v, %d binds, later %d", ends, a.IsActive(), b.IsActive(), binds, after)
+		if after := strings.Count(strings.Join(append(a.Actions, b.Actions...), "\n"),
+			" bind"); a.IsActive() == b.IsActive() || after != binds || binds > 4 {
+			t.Errorf("sources %v: a holds %v, b holds %v, %d binds, later %d",
+				ends, a.IsActive(), b.IsActive(), binds, after)
 		}
 	}
 }
@@ -218,11 +235,17 @@ func TestRouterRefreshes(t *testing.T) {
 // adverts is not.
 func TestRouterProbesLAN(t *testing.T) {
 	l := coretest.NewLAN(t)
-	other := &coretest.Router{LAN: l, Bound: map[netip.Addr]bool{coretest.Addr.Addr(): true}, Core: node.NewStandalone(StandaloneConfig{}), Stopped: true}
+	other := &coretest.Router{
+		LAN:     l,
+		Bound:   map[netip.Addr]bool{coretest.Addr.Addr(): true},
+		Core:    node.NewStandalone(StandaloneConfig{}),
+		Stopped: true,
+	}
 	l.Routers = append(l.Routers, other)
 	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr)
 	l.Run(8 * time.Second)
-	if v := a.Core.Status(l.Now).VIPs[0]; a.IsActive() || v.State != "fault" || !strings.Contains(v.Problem, "02:00:00:00:00:09") {
+	if v := a.Core.Status(l.Now).VIPs[0]; a.IsActive() || v.State != "fault" ||
+		!strings.Contains(v.Problem, "02:00:00:00:00:09") {
 		t.Fatalf("holds %v, says %+v", a.IsActive(), v)
 	}
 	l.Broadcast(nil, netip.MustParseAddr("10.0.0.99"), vrrpcompat.Advert{
@@ -259,7 +282,8 @@ func TestRouterStatus(t *testing.T) {
 	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr)
 	l.Run(time.Second)
 	s := a.Core.Status(l.Now)
-	if s.Election != "vrrp" || s.SingleOwner || s.State != "running" || s.VIPs[0].State != "backup" || s.VIPs[0].Owner != "" || s.VIPs[0].VRRP.Routers[0].Source != "10.0.0.1" {
+	if s.Election != "vrrp" || s.SingleOwner || s.State != "running" || s.VIPs[0].State != "backup" ||
+		s.VIPs[0].Owner != "" || s.VIPs[0].VRRP.Routers[0].Source != "10.0.0.1" {
 		t.Fatalf("status %+v", s)
 	}
 	if s := node.New(Config{}).Status(0); s.Election != "raft" || !s.SingleOwner {
@@ -278,7 +302,10 @@ func TestUnicastTieStandalone(t *testing.T) {
 		holds       bool
 	}{{"2001:db8::3", "2001:db8:1::3", false}, {"2001:db8::200", "2001:db8::1", true}} {
 		l := coretest.NewLAN(t)
-		a := l.Add("a", fsm.VRRP{Priority: 100, Unicast: []fsm.Peer{{Addr: elsewhere, MinTTL: 1, MaxTTL: 255}, {Addr: theirs, MinTTL: 1, MaxTTL: 255}}},
+		a := l.Add("a", fsm.VRRP{
+			Priority: 100,
+			Unicast:  []fsm.Peer{{Addr: elsewhere, MinTTL: 1, MaxTTL: 255}, {Addr: theirs, MinTTL: 1, MaxTTL: 255}},
+		},
 			coretest.PreemptEnabled, 1, 1, lan6)
 		l.Run(10 * time.Second)
 		l.MustBeOnlyActive(nil) // nobody could be told
@@ -287,10 +314,17 @@ func TestUnicastTieStandalone(t *testing.T) {
 		}
 		l.Run(10 * time.Second)
 		l.MustBeOnlyActive(a)
-		l.Broadcast(nil, theirs, vrrpcompat.Advert{Version: vrrpcompat.V3, VRID: 51, Priority: 100, Interval: 100, Addresses: []netip.Addr{lan6.Addr()}})
+		l.Broadcast(nil, theirs, vrrpcompat.Advert{
+			Version:   vrrpcompat.V3,
+			VRID:      51,
+			Priority:  100,
+			Interval:  100,
+			Addresses: []netip.Addr{lan6.Addr()},
+		})
 		l.Run(time.Second)
 		if a.IsActive() != tt.holds {
-			t.Errorf("speaks from %s and hears %v of equal priority: holds the group: %v, want %v", tt.self, theirs, a.IsActive(), tt.holds)
+			t.Errorf("speaks from %s and hears %v of equal priority: holds the group: %v, want %v",
+				tt.self, theirs, a.IsActive(), tt.holds)
 		}
 	}
 }

@@ -83,7 +83,12 @@ func (v View) Configure(addrs []vipctl.Address) {
 			v.Routers = append(v.Routers, prev)
 			continue
 		}
-		s := &VRouter{VirtualRouter: vr, CreatedAt: v.Shared.Now, Addrs: core.RouterAddrs(addrs, vr), Peers: core.AdvertPeers(v.Def.VRRP, vr.Family)}
+		s := &VRouter{
+			VirtualRouter: vr,
+			CreatedAt:     v.Shared.Now,
+			Addrs:         core.RouterAddrs(addrs, vr),
+			Peers:         core.AdvertPeers(v.Def.VRRP, vr.Family),
+		}
 		if prev != nil {
 			s.ExternalSeen = prev.ExternalSeen
 		}
@@ -167,17 +172,24 @@ func (v View) startListening() {
 // HandleAdvert processes an advert from another router.
 func (v View) HandleAdvert(ev core.AdvertReceived) {
 	for i, s := range v.Routers {
-		if s.Link != ev.Link || s.Family != vrrpcompat.FamilyOf(ev.From) || s.CheckAdvert(ev.Advert, ev.From, s.LocalAddrFor(ev.From)) != nil {
+		if s.Link != ev.Link || s.Family != vrrpcompat.FamilyOf(ev.From) ||
+			s.CheckAdvert(ev.Advert, ev.From, s.LocalAddrFor(ev.From)) != nil {
 			continue
 		}
-		if !s.ExternalSeen && ev.Advert.Priority != vrrpcompat.PriorityRelease && !slices.Contains(v.Ports.clusterSources, ev.From.WithZone("")) {
+		if !s.ExternalSeen && ev.Advert.Priority != vrrpcompat.PriorityRelease &&
+			!slices.Contains(v.Ports.clusterSources, ev.From.WithZone("")) {
 			s.ExternalSeen = true
 			v.OnExternalAdvert(s.Addrs)
 		}
 		if s.Router != nil {
 			v.deliverToRouter(i, ev)
 		} else {
-			v.deliver(s, vrrpcompat.Received{From: ev.From, Advert: ev.Advert, Self: s.LocalAddrFor(ev.From), Unheard: v.cannotSendTo(s, ev.From)})
+			v.deliver(s, vrrpcompat.Received{
+				From:    ev.From,
+				Advert:  ev.Advert,
+				Self:    s.LocalAddrFor(ev.From),
+				Unheard: v.cannotSendTo(s, ev.From),
+			})
 		}
 	}
 }
@@ -243,7 +255,8 @@ func (v View) applyEffect(s *VRouter, cause vrrpcompat.Event, e vrrpcompat.Effec
 	case vrrpcompat.OwnerConflict:
 		if s.ConflictingOwner != e.From {
 			s.ConflictingOwner = e.From
-			v.Log(core.Error, "another VRRP router also claims to be the address owner (priority 255)", "link", s.Link, "router", e.From)
+			v.Log(core.Error, "another VRRP router also claims to be the address owner (priority 255)", "link", s.Link,
+				"router", e.From)
 		}
 	default:
 		v.logGateEffect(s, e)
@@ -284,7 +297,9 @@ func (r *Set) AddrsToProbe(def *fsm.Group, addrs []vipctl.Address) []vipctl.Addr
 	if len(advertised) == 0 {
 		return addrs
 	}
-	return slices.DeleteFunc(slicesx.Difference(addrs, advertised), func(p vipctl.Address) bool { return def.Specs[p.Prefix.Addr()].Unadvertised })
+	return slices.DeleteFunc(slicesx.Difference(addrs, advertised), func(p vipctl.Address) bool {
+		return def.Specs[p.Prefix.Addr()].Unadvertised
+	})
 }
 
 // Outranked returns the highest-priority external router that outranks the cluster.
@@ -309,7 +324,8 @@ func (r *Set) OutrankedProblem(policy fsm.Outranked) string {
 	case !ok:
 		return ""
 	case policy == fsm.OutrankedHold:
-		return fmt.Sprintf("router %s (priority %d) takes precedence, and two hosts hold the VIP (outranked: hold)", rival.From, rival.Priority)
+		return fmt.Sprintf("router %s (priority %d) takes precedence, and two hosts hold the VIP (outranked: hold)",
+			rival.From, rival.Priority)
 	}
 	return fmt.Sprintf("router %s (priority %d) takes precedence", rival.From, rival.Priority)
 }

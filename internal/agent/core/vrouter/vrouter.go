@@ -102,7 +102,13 @@ func (s *VRouter) LocalAddrFor(from netip.Addr) netip.Addr {
 // Status returns the status of the virtual router. A Router that is waiting for the rest of its
 // group is shown as Backup, because that is how other hosts see it.
 func (s *VRouter) Status(held bool, priority uint8) nodestatus.RouterStatus {
-	out := nodestatus.RouterStatus{Link: s.Link, Family: s.Family.String(), VRID: uint8(s.VRID), State: vrrpcompat.Backup.String(), Priority: priority}
+	out := nodestatus.RouterStatus{
+		Link:     s.Link,
+		Family:   s.Family.String(),
+		VRID:     uint8(s.VRID),
+		State:    vrrpcompat.Backup.String(),
+		Priority: priority,
+	}
 	if a := s.PrimarySource(); a.IsValid() {
 		out.Source = a.String()
 	}

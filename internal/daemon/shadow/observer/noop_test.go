@@ -87,11 +87,19 @@ func TestShadowOnlyLogsDecisions(t *testing.T) {
 		f := &fakeDevices{device: "eth0"}
 		now := func() election.Instant { return election.Instant(time.Now().UnixNano()) }
 		a := agent.New(agent.Config{
-			Standalone: &core.StandaloneConfig{Node: "n1", StartedAt: now(), Document: fsm.Document{Groups: []fsm.Group{{
-				Name: "web", Addresses: []netip.Prefix{vip},
-				VRRP: fsm.VRRP{ID: 51, Version: 3, Priority: 100, Interval: time.Second},
-			}}}},
-			Now: now, Host: noopHost{linkResolver: f, observer: f}, VRRP: agent.Nop{}, Hooks: f, Log: slog.New(slog.NewTextHandler(io.Discard, nil)),
+			Standalone: &core.StandaloneConfig{
+				Node:      "n1",
+				StartedAt: now(),
+				Document: fsm.Document{Groups: []fsm.Group{{
+					Name: "web", Addresses: []netip.Prefix{vip},
+					VRRP: fsm.VRRP{ID: 51, Version: 3, Priority: 100, Interval: time.Second},
+				}}},
+			},
+			Now:   now,
+			Host:  noopHost{linkResolver: f, observer: f},
+			VRRP:  agent.Nop{},
+			Hooks: f,
+			Log:   slog.New(slog.NewTextHandler(io.Discard, nil)),
 		})
 		done := make(chan error)
 		go func() { done <- a.Run(t.Context()) }()
@@ -105,10 +113,12 @@ func TestShadowOnlyLogsDecisions(t *testing.T) {
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
-		if want := []string{"web backup", "web active", "web backup", "web active", "web backup"}; !slices.Equal(f.transitions, want) {
+		if want := []string{"web backup", "web active", "web backup", "web active",
+			"web backup"}; !slices.Equal(f.transitions, want) {
 			t.Errorf("transitions %q, want %q", f.transitions, want)
 		}
-		if want := []vipctl.Address{{Link: "eth0", Prefix: vip}, {Link: "br0", Prefix: vip}}; !slices.Equal(f.would, want) {
+		if want := []vipctl.Address{{Link: "eth0", Prefix: vip}, {Link: "br0", Prefix: vip}}; !slices.Equal(f.would,
+			want) {
 			t.Errorf("would have put %+v, want %+v", f.would, want)
 		}
 	})

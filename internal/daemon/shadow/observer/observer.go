@@ -41,8 +41,16 @@ type Observer struct {
 
 // New returns the Observer for n. Only n.Config needs to be set at this point.
 func New(n *admin.Node) *Observer {
-	o := &Observer{n: n, standalone: n.Config.Election == config.ElectVRRP, startedAt: time.Now(), nodes: map[netip.Addr]string{}, linkByAddr: map[netip.Prefix]string{}}
-	o.ledger = shadow.New(o.startedAt, n.Config.Node, o.standalone, func(a netip.Addr) string { return o.nodes[a.WithZone("")] })
+	o := &Observer{
+		n:          n,
+		standalone: n.Config.Election == config.ElectVRRP,
+		startedAt:  time.Now(),
+		nodes:      map[netip.Addr]string{},
+		linkByAddr: map[netip.Prefix]string{},
+	}
+	o.ledger = shadow.New(o.startedAt, n.Config.Node, o.standalone, func(a netip.Addr) string {
+		return o.nodes[a.WithZone("")]
+	})
 	return o
 }
 
@@ -88,7 +96,14 @@ func (o *Observer) Compare(ctx context.Context) {
 		if v.Name == "" {
 			continue
 		}
-		snapshot := shadow.Group{Name: g.Name, Addresses: v.Addresses, PredictedOwner: v.Owner, Reason: v.Reason, Priority: g.VRRP.Priority, Interval: g.VRRP.Interval}
+		snapshot := shadow.Group{
+			Name:           g.Name,
+			Addresses:      v.Addresses,
+			PredictedOwner: v.Owner,
+			Reason:         v.Reason,
+			Priority:       g.VRRP.Priority,
+			Interval:       g.VRRP.Interval,
+		}
 		for _, f := range local {
 			if belongsToGroup(g, f.Link, f.Prefix.Addr()) && !slices.Contains(snapshot.LocalInterfaces, f.Link) {
 				snapshot.LocalInterfaces = append(snapshot.LocalInterfaces, f.Link)
@@ -145,7 +160,11 @@ func (o *Observer) logVerdict(s shadow.GroupReport) {
 func (o *Observer) OnAdvert(group string, from netip.Addr, a vrrpcompat.Advert) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.ledger.RecordAdvert(time.Now(), group, shadow.Advert{From: from.WithZone(""), Priority: uint8(a.Priority), Interval: a.Interval.Duration()})
+	o.ledger.RecordAdvert(time.Now(), group, shadow.Advert{
+		From:     from.WithZone(""),
+		Priority: uint8(a.Priority),
+		Interval: a.Interval.Duration(),
+	})
 }
 
 // Transition logs that the node would have taken over or released a group.

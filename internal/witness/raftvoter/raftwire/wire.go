@@ -89,7 +89,8 @@ func (s *Stream) readAppendEntries() (*raft.AppendEntriesRequest, error) {
 	}
 	if err := s.dec.Decode(&a); err != nil {
 		if s.limit.N <= 0 {
-			err = fmt.Errorf("more than %d MB of entries in one request: install the same version of quorate on the hosts", MaxRequestSize>>20)
+			err = fmt.Errorf("more than %d MB of entries in one request: install the same version of quorate on the hosts",
+				MaxRequestSize>>20)
 		}
 		return nil, err
 	}
@@ -98,7 +99,8 @@ func (s *Stream) readAppendEntries() (*raft.AppendEntriesRequest, error) {
 		return out, nil
 	}
 	var count []struct{}
-	if err := codec.NewDecoderBytes(a.Entries, &codec.MsgpackHandle{}).Decode(&count); err != nil || len(count) > maxEntries {
+	if err := codec.NewDecoderBytes(a.Entries, &codec.MsgpackHandle{}).Decode(&count); err != nil ||
+		len(count) > maxEntries {
 		return nil, errors.Join(fmt.Errorf("%d entries in one request, the maximum is %d", len(count), maxEntries), err)
 	}
 	return out, codec.NewDecoderBytes(a.Entries, &codec.MsgpackHandle{}).Decode(&out.Entries)

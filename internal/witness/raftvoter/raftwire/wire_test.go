@@ -40,9 +40,22 @@ func TestRequests(t *testing.T) {
 		kind byte
 		what any
 	}{
-		{0, &raft.AppendEntriesRequest{RPCHeader: header, Term: 2, PrevLogEntry: 3, PrevLogTerm: 1, Entries: []*raft.Log{entry}, LeaderCommitIndex: 3}},
+		{0, &raft.AppendEntriesRequest{
+			RPCHeader:         header,
+			Term:              2,
+			PrevLogEntry:      3,
+			PrevLogTerm:       1,
+			Entries:           []*raft.Log{entry},
+			LeaderCommitIndex: 3,
+		}},
 		{0, &raft.AppendEntriesRequest{RPCHeader: header, Term: 2}},
-		{1, &raft.RequestVoteRequest{RPCHeader: header, Term: 2, LastLogIndex: 4, LastLogTerm: 1, LeadershipTransfer: true}},
+		{1, &raft.RequestVoteRequest{
+			RPCHeader:          header,
+			Term:               2,
+			LastLogIndex:       4,
+			LastLogTerm:        1,
+			LeadershipTransfer: true,
+		}},
 		{2, &raft.InstallSnapshotRequest{RPCHeader: header, Term: 2, LastLogIndex: 9, Size: 5}},
 		{4, &raft.RequestPreVoteRequest{RPCHeader: header, Term: 2}},
 		{3, &raft.TimeoutNowRequest{RPCHeader: header}},
@@ -73,10 +86,12 @@ func TestSizeLimits(t *testing.T) {
 	for what, sent := range map[string][]byte{
 		"16 million empty entries": append(many, bytes.Repeat([]byte{0x80}, 0xffffff)...),
 		"a large snapshot":         request(t, 2, &raft.InstallSnapshotRequest{Size: MaxSnapshotSize + 1}),
-		"a large entry":            request(t, 0, &raft.AppendEntriesRequest{Entries: []*raft.Log{{Data: make([]byte, MaxRequestSize)}}}),
-		"a small one":              request(t, 2, &raft.InstallSnapshotRequest{Size: -1}),
-		"no request":               []byte("GET / HTTP/1.1"),
-		"deep":                     append([]byte{0}, bytes.Repeat([]byte{0x91}, 1<<20)...),
+		"a large entry": request(t, 0, &raft.AppendEntriesRequest{
+			Entries: []*raft.Log{{Data: make([]byte, MaxRequestSize)}},
+		}),
+		"a small one": request(t, 2, &raft.InstallSnapshotRequest{Size: -1}),
+		"no request":  []byte("GET / HTTP/1.1"),
+		"deep":        append([]byte{0}, bytes.Repeat([]byte{0x91}, 1<<20)...),
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
