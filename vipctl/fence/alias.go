@@ -8,10 +8,13 @@ import (
 	"github.com/quorate/quorate/internal/vip/vipalias"
 )
 
-// An aliasEntry mirrors struct alias in kept.bpf.h.
+// An aliasEntry mirrors struct alias_entry in relay.bpf.h.
 type aliasEntry struct {
-	Other addrKey
-	_     [16]byte // written by the BPF program
+	Translated addrKey
+	// The BPF program writes the remaining fields.
+	AckedUntil uint64
+	AckedBy    [6]byte
+	_          uint16
 }
 
 // aliasMapping returns the key and value of vip's entry in the aliases map. The previous owner
@@ -29,7 +32,7 @@ func aliasMapping(vip addrKey, isPreviousOwner bool) (from, to addrKey) {
 func (f *Fence) putAlias(vip addrKey, isPreviousOwner bool) {
 	from, to := aliasMapping(vip, isPreviousOwner)
 	if m := f.maps[aliasesMap]; m != nil { // tests load older programs, which lack this map
-		_ = m.Update(from, aliasEntry{Other: to}, ebpf.UpdateNoExist)
+		_ = m.Update(from, aliasEntry{Translated: to}, ebpf.UpdateNoExist)
 	}
 }
 
@@ -37,7 +40,7 @@ func (f *Fence) putAlias(vip addrKey, isPreviousOwner bool) {
 func (f *Fence) deleteAlias(vip addrKey, isPreviousOwner bool) {
 	from, to := aliasMapping(vip, isPreviousOwner)
 	var entry aliasEntry
-	if m := f.maps[aliasesMap]; m != nil && m.Lookup(from, &entry) == nil && entry.Other == to {
+	if m := f.maps[aliasesMap]; m != nil && m.Lookup(from, &entry) == nil && entry.Translated == to {
 		_ = m.Delete(from)
 	}
 }

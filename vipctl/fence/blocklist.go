@@ -55,7 +55,7 @@ func (f *Fence) SetBlocklist(addrs []netip.Addr) error {
 	return errors.Join(errs...)
 }
 
-// Values in the blocklist (see SetBlocklist), which is the map "ours" in fence.bpf.c. ownerUnknown means
+// Values in the blocklist (see SetBlocklist), as in maps.bpf.h. ownerUnknown means
 // that the VIP's owner has not been seen on any interface yet. realServerBit marks a VIP for which
 // this host is a real server, that is, a load balancer backend that replies from the VIP.
 const (

@@ -376,7 +376,7 @@ func TestBlocklistSurvivesRestart(t *testing.T) {
 			t.Errorf("with another list Guarded() = %v, %v", got, err)
 		}
 		must.Do(t, g.SetUplinks(nil))
-		if left, err := g.readOutlets(); err != nil || len(left) != 0 {
+		if left, err := g.readUplinks(); err != nil || len(left) != 0 {
 			t.Errorf("outlets that are none any more: %v, %v", left, err)
 		}
 	})

@@ -10,7 +10,7 @@ import (
 )
 
 // InboundDropPeriod is how long after a VIP's deadline this host still drops packets to the VIP instead of
-// forwarding them to the new owner (LEFTOVER in fence.bpf.c). Forwarding then resumes, even if the
+// forwarding them to the new owner. Forwarding then resumes, even if the
 // stale state of a dead daemon has not been cleaned up.
 const InboundDropPeriod = 15 * time.Second
 

@@ -156,7 +156,7 @@ func (mon *monitor) reconcileAndNotify(d device) {
 func (mon *monitor) reconcile(d device, n *AttachEvent) (changed bool) {
 	prev, known := mon.devices[d.index]
 	if !known || prev.mac != d.mac || prev.master != d.master {
-		mon.f.updateOutlet(d.index)
+		mon.f.updateUplink(d.index)
 	}
 	s, attached, err := mon.f.attachUnlessInactive(d)
 	// Forget an interface that is down; the kernel sends a notification when it comes up.
@@ -179,7 +179,7 @@ func (mon *monitor) forget(index int) bool {
 	prev := mon.devices[index]
 	delete(mon.devices, index)
 	mon.f.markUncovered(index)
-	mon.f.removeOutletIfGone(index)
+	mon.f.removeUplinkIfGone(index)
 	return prev.err != nil
 }
 

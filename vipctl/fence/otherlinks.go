@@ -10,14 +10,14 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// placeKey and helloTimes mirror struct place and struct calm in fence.bpf.c.
+// placeKey and helloTimes mirror struct link_key and struct link_entry in maps.bpf.h.
 type (
-	placeKey   struct{ Dev, VLAN uint32 }
-	helloTimes struct{ Since, Greeted uint64 }
+	linkKey   struct{ Ifindex, VLAN uint32 }
+	linkEntry struct{ AddedAt, HelloAt uint64 }
 )
 
 // helloTimeout is how long, in nanoseconds, an interface must receive none of the nodes' periodic
-// hello broadcasts before it counts as not connected to the cluster's LANs (QUIET in fence.bpf.c).
+// hello broadcasts before it counts as not connected to the cluster's LANs.
 const helloTimeout = uint64(10 * time.Second)
 
 // SetOtherLinks sets the interfaces and VLANs that, as far as this host knows, are not connected to
@@ -29,21 +29,21 @@ const helloTimeout = uint64(10 * time.Second)
 // that the nodes of every cluster broadcast periodically. An entry with the value true leads to no
 // other host, and takes effect immediately.
 func (f *Fence) SetOtherLinks(places map[vipctl.InterfaceVLAN]bool) error {
-	have, err := readSmallMap[placeKey, helloTimes](f.maps[otherLinksMap])
+	have, err := readSmallMap[linkKey, linkEntry](f.maps[otherLinksMap])
 	if err != nil {
 		return fmt.Errorf("read the fence's link-local exemptions: %w", err)
 	}
-	wanted := make(map[placeKey]helloTimes, len(places))
+	wanted := make(map[linkKey]linkEntry, len(places))
 	for p, hostOnly := range places {
-		key := placeKey{uint32(p.Index), uint32(p.VLAN)}
+		key := linkKey{uint32(p.Index), uint32(p.VLAN)}
 		times, exists := have[key]
 		// Restart the wait for other nodes' hello broadcasts only if the entry is new or hostOnly
 		// (the link leads to no other host) has changed. Leave other entries as they are, because
 		// the BPF program stores the arrival time of the last hello in them.
-		if !exists || hostOnly != (times.Since == 0) {
-			times.Since = 0
+		if !exists || hostOnly != (times.AddedAt == 0) {
+			times.AddedAt = 0
 			if !hostOnly {
-				times.Since = uint64(Now())
+				times.AddedAt = uint64(Now())
 			}
 		}
 		wanted[key] = times
@@ -56,10 +56,10 @@ func (f *Fence) SetOtherLinks(places map[vipctl.InterfaceVLAN]bool) error {
 // on such a LAN after all. device is the interface index. HelloSeen returns true if the BPF map
 // cannot be read.
 func (f *Fence) HelloSeen(device int) bool {
-	var c helloTimes
-	err := f.maps[otherLinksMap].Lookup(placeKey{Dev: uint32(device)}, &c)
+	var c linkEntry
+	err := f.maps[otherLinksMap].Lookup(linkKey{Ifindex: uint32(device)}, &c)
 	if err != nil {
 		return !errors.Is(err, ebpf.ErrKeyNotExist)
 	}
-	return c.Greeted != 0 && uint64(Now()) <= c.Greeted+helloTimeout
+	return c.HelloAt != 0 && uint64(Now()) <= c.HelloAt+helloTimeout
 }

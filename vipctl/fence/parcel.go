@@ -13,7 +13,7 @@ import (
 // This file builds the frames that the previous owner of a VIP sends to the current owner from user
 // space. They are already encapsulated, so they are harmless even on an interface without a fence.
 
-// EtherTypes; etherTypeParcel is ETH_PARCEL in fence.bpf.c.
+// EtherTypes; etherTypeParcel is ETHER_TYPE_PARCEL in frame.bpf.h.
 var (
 	etherTypeIPv4   = []byte{0x08, 0x00}
 	etherTypeIPv6   = []byte{0x86, 0xdd}

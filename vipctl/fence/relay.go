@@ -18,23 +18,22 @@ import (
 // This file controls connection relaying: after a planned move, the previous owner of a VIP can
 // keep its open TCP connections. It sends its packets only to the new owner, in a form that no host
 // takes for a packet from the VIP. The owner relays these connections in both directions, but only
-// before its own deadline. See kept.bpf.h.
+// before its own deadline. See relay.bpf.h.
 
 // KeepaliveTimeout is the keepalive timeout of the connection relay: the owner keeps relaying for this long
-// after the previous owner last announced the VIP (GREETED in kept.bpf.h). It is unrelated to the
-// method Fence.HelloSeen.
+// after the previous owner last announced the VIP.
 const KeepaliveTimeout = 4 * time.Second
 
-// A relayEntry mirrors struct part in kept.bpf.h.
+// A relayEntry mirrors struct relay_entry in relay.bpf.h.
 type relayEntry struct {
-	Until  uint64
-	Device uint32
-	MAC    [6]byte
-	Behind uint16
-	Since  uint32
+	Until           uint64
+	Ifindex         uint32
+	PeerMAC         [6]byte
+	IsPreviousOwner uint16
+	Since           uint32
 }
 
-// coarseTime converts t to units of about a quarter of a second, like MOMENT in kept.bpf.h.
+// coarseTime converts t to units of about a quarter of a second, like coarse_time in relay.bpf.h.
 func coarseTime(t vipctl.Boottime) uint32 { return uint32(t >> 28 & 0x3fffffff) }
 
 // CanRelay reports whether the kernel can relay connections to a previous owner (bpf_redirect_neigh,
@@ -91,7 +90,7 @@ func (f *Fence) stopRelay(keys []addrKey) error {
 // from its next announcement of the VIP, or from its reply to a probe; see OwnerMAC.
 // Attach must have been called for link.
 func (f *Fence) RetainConns(link string, addrs []netip.Addr, until vipctl.Boottime) error {
-	return f.putRelayEntries(link, addrs, relayEntry{Until: uint64(until), Behind: 1})
+	return f.putRelayEntries(link, addrs, relayEntry{Until: uint64(until), IsPreviousOwner: 1})
 }
 
 func (f *Fence) putRelayEntries(link string, addrs []netip.Addr, p relayEntry) error {
@@ -101,11 +100,11 @@ func (f *Fence) putRelayEntries(link string, addrs []netip.Addr, p relayEntry) e
 	}
 	device, known := f.indexByName.Load(link)
 	if !known {
-		return fmt.Errorf("keep the open connections of %v: CoverDevice was not called for %s", addrs, link)
+		return fmt.Errorf("keep the open connections of %v: Attach was not called for %s", addrs, link)
 	}
-	p.Device, p.Since = uint32(device.(int)), coarseTime(Now())
+	p.Ifindex, p.Since = uint32(device.(int)), coarseTime(Now())
 	for _, k := range keys {
-		f.putAlias(k, p.Behind != 0)
+		f.putAlias(k, p.IsPreviousOwner != 0)
 	}
 	if done, err := batchUpdate(f.maps[relaysMap], keys, p); err != nil {
 		return fmt.Errorf("keep the open connections of %s: %w", addrs[done], err)
@@ -117,10 +116,10 @@ func (f *Fence) putRelayEntries(link string, addrs []netip.Addr, p relayEntry) e
 // addr, sends its packets. It returns nil until that owner has announced addr; see RetainConns.
 func (f *Fence) OwnerMAC(addr netip.Addr) net.HardwareAddr {
 	var p relayEntry
-	if f.maps[relaysMap].Lookup(addrKey(addr.As16()), &p) != nil || p.Behind == 0 || p.MAC == [6]byte{} {
+	if f.maps[relaysMap].Lookup(addrKey(addr.As16()), &p) != nil || p.IsPreviousOwner == 0 || p.PeerMAC == [6]byte{} {
 		return nil
 	}
-	return p.MAC[:]
+	return p.PeerMAC[:]
 }
 
 // ReleaseConns undoes RetainConns for addr: this host, the VIP's previous owner, stops sending the
@@ -135,7 +134,7 @@ func (f *Fence) deleteRelayEntry(k addrKey, behind uint16) error {
 	f.deleteAlias(k, behind != 0)
 	var p relayEntry
 	err := f.maps[relaysMap].Lookup(k, &p)
-	if err == nil && p.Behind == behind {
+	if err == nil && p.IsPreviousOwner == behind {
 		err = f.maps[relaysMap].Delete(k)
 	}
 	if err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
@@ -153,7 +152,7 @@ func (f *Fence) restoreRelays() error {
 	}
 	entries, err := readMap[relayEntry](f.maps[relaysMap])
 	for a, p := range entries {
-		if p.Behind == 0 {
+		if p.IsPreviousOwner == 0 {
 			f.relayed[a.As16()] = true
 			f.putAlias(a.As16(), false) // the previous run may be a release without aliases
 		} else {
@@ -163,7 +162,7 @@ func (f *Fence) restoreRelays() error {
 	return err
 }
 
-// relayBit mirrors the flag SHARED in fence.bpf.c. It is set in a VIP's lease deadline if the VIP's
+// relayBit mirrors RELAY_BIT in maps.bpf.h. It is set in a VIP's lease deadline if the VIP's
 // previous owner might still have open connections.
 const relayBit = 1
 

@@ -24,12 +24,12 @@ type Uplink struct {
 	Private bool
 }
 
-// An outletValue holds the settings of one egress interface. It mirrors struct outlet in
-// fence.bpf.c.
-type outletValue struct {
-	MAC     [6]byte
-	Proxies uint8 // proxyFlag and pvlanFlag
-	_       uint8
+// A uplinkEntry holds the settings of one egress interface. It mirrors struct uplink_entry in
+// maps.bpf.h.
+type uplinkEntry struct {
+	MAC   [6]byte
+	Flags uint8 // proxyFlag and pvlanFlag
+	_     uint8
 }
 
 const (
@@ -37,15 +37,15 @@ const (
 	pvlanFlag
 )
 
-// addVirtualMACOutlet tells the BPF packet filter that an interface leads to the LAN, if the
+// addVirtualMACUplink tells the BPF packet filter that an interface leads to the LAN, if the
 // interface has a virtual router MAC address. This must happen before the interface can send
 // anything, or the filter would mistake packets routed through it for bridged frames. Unlike
 // updateOutlet, it does not depend on the type of the interface.
-func (f *Fence) addVirtualMACOutlet(index int, mac net.HardwareAddr) error {
+func (f *Fence) addVirtualMACUplink(index int, mac net.HardwareAddr) error {
 	if !KeyForMAC(mac).IsValid() {
 		return nil
 	}
-	if err := f.maps[outletsMap].Put(uint32(index), outletValue{MAC: [6]byte(mac)}); err != nil {
+	if err := f.maps[uplinksMap].Put(uint32(index), uplinkEntry{MAC: [6]byte(mac)}); err != nil {
 		return fmt.Errorf("register the interface of %s with the fence: %w", mac, err)
 	}
 	return nil
@@ -59,43 +59,43 @@ func (f *Fence) addVirtualMACOutlet(index int, mac net.HardwareAddr) error {
 func (f *Fence) SetUplinks(list []Uplink) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	wanted := make(map[uint32]outletValue, len(list))
+	wanted := make(map[uint32]uplinkEntry, len(list))
 	for _, o := range list {
-		v := outletValue{}
+		v := uplinkEntry{}
 		copy(v.MAC[:], o.MAC)
 		if o.Proxies {
-			v.Proxies = proxyFlag
+			v.Flags = proxyFlag
 		}
 		if o.Private {
-			v.Proxies |= pvlanFlag
+			v.Flags |= pvlanFlag
 		}
 		wanted[uint32(o.Index)] = v
 	}
-	for index, mac := range f.recentOutlets {
+	for index, mac := range f.recentUplinks {
 		v := wanted[index]
 		v.MAC = mac
 		wanted[index] = v
 	}
-	clear(f.recentOutlets)
-	have, err := f.readOutlets()
+	clear(f.recentUplinks)
+	have, err := f.readUplinks()
 	if err != nil {
 		return err
 	}
-	return syncMap(f.maps[outletsMap], have, wanted)
+	return syncMap(f.maps[uplinksMap], have, wanted)
 }
 
 // maxMasterDepth is the kernel's limit on nested interfaces (MAX_NEST_DEV).
 const maxMasterDepth = 8
 
-// updateOutlet brings the outlets up to date after an interface was created, or changed its MAC
+// updateUplink brings the outlets up to date after an interface was created, or changed its MAC
 // address or its master. Until then the fence mistakes the host's own frames on that interface for
 // local or bridged traffic, and lets them pass. Call it before attaching the programs to the
 // interface, because that ends its protection by the ARP filter.
 //
-// updateOutlet adds only interfaces whose type shows that they lead to other hosts, and leaves the
+// updateUplink adds only interfaces whose type shows that they lead to other hosts, and leaves the
 // rest to SetUplinks. It reports no errors: either the interface is gone, or the next SetUplinks
 // call fails in the same way.
-func (f *Fence) updateOutlet(index int) {
+func (f *Fence) updateUplink(index int) {
 	// Include the masters, because a bridge leads to other hosts as soon as one of its ports does.
 	var links []netlink.Link
 	for index != 0 && len(links) <= maxMasterDepth {
@@ -113,25 +113,25 @@ func (f *Fence) updateOutlet(index int) {
 		a := l.Attrs()
 		key := uint32(a.Index)
 		mac := macOf(a)
-		var v outletValue
-		isOutlet := f.maps[outletsMap].Lookup(key, &v) == nil
+		var v uplinkEntry
+		isOutlet := f.maps[uplinksMap].Lookup(key, &v) == nil
 		leadsOut := a.Index != loopbackIndex && !internal[a.Index]
 		if leadsOut || isOutlet && v.MAC != mac {
 			v.MAC = mac
-			_ = f.maps[outletsMap].Put(key, v)
-			f.recentOutlets[key] = mac
+			_ = f.maps[uplinksMap].Put(key, v)
+			f.recentUplinks[key] = mac
 		}
 	}
 }
 
-// removeOutletIfGone removes a deleted interface from the outlets. It queries the kernel, because
+// removeUplinkIfGone removes a deleted interface from the outlets. It queries the kernel, because
 // an interface that returns from another namespace can get its old index back.
-func (f *Fence) removeOutletIfGone(index int) {
+func (f *Fence) removeUplinkIfGone(index int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if _, err := netlink.LinkByIndex(index); errors.As(err, &netlink.LinkNotFoundError{}) {
-		_ = f.maps[outletsMap].Delete(uint32(index)) // most interfaces are not in the map
-		delete(f.recentOutlets, uint32(index))
+		_ = f.maps[uplinksMap].Delete(uint32(index)) // most interfaces are not in the map
+		delete(f.recentUplinks, uint32(index))
 	}
 }
 
@@ -147,7 +147,7 @@ func macOf(a *netlink.LinkAttrs) (mac [6]byte) {
 func (f *Fence) UplinkFunc() (func(device int) bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	have, err := f.readOutlets()
+	have, err := f.readUplinks()
 	if err != nil {
 		return nil, err
 	}
@@ -157,8 +157,8 @@ func (f *Fence) UplinkFunc() (func(device int) bool, error) {
 	}, nil
 }
 
-func (f *Fence) readOutlets() (map[uint32]outletValue, error) {
-	have, err := readSmallMap[uint32, outletValue](f.maps[outletsMap])
+func (f *Fence) readUplinks() (map[uint32]uplinkEntry, error) {
+	have, err := readSmallMap[uint32, uplinkEntry](f.maps[uplinksMap])
 	if err != nil {
 		return nil, fmt.Errorf("read the fence's egress interfaces: %w", err)
 	}

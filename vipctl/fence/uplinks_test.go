@@ -37,7 +37,7 @@ func (s standby) run(t *testing.T, commands ...string) {
 // address.
 func (s standby) isOutlet(t *testing.T, name string) bool {
 	t.Helper()
-	o, ok := must.Get(s.fence.readOutlets())(t)[uint32(indexOf(t, s.host, name))]
+	o, ok := must.Get(s.fence.readUplinks())(t)[uint32(indexOf(t, s.host, name))]
 	return ok && bytes.Equal(o.MAC[:], s.host.MAC(t, name))
 }
 
@@ -102,9 +102,9 @@ func TestDeletedOutletIsForgotten(t *testing.T) {
 	s.run(t, "ip link add late0 link eth0 type macvlan mode bridge")
 	nstest.Eventually(t, "late0 is an outlet", func() bool { return s.isOutlet(t, "late0") })
 	s.run(t, "ip link del late0")
-	nstest.Eventually(t, "only eth0 is an outlet", func() bool { return len(must.Get(s.fence.readOutlets())(t)) == 1 })
+	nstest.Eventually(t, "only eth0 is an outlet", func() bool { return len(must.Get(s.fence.readUplinks())(t)) == 1 })
 	must.Do(t, s.fence.SetUplinks(s.outlets))
-	if left := must.Get(s.fence.readOutlets())(t); len(left) != 1 {
+	if left := must.Get(s.fence.readUplinks())(t); len(left) != 1 {
 		t.Errorf("after SetUplinks the outlets are %v, want only eth0", left)
 	}
 }

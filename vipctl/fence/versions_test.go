@@ -2,6 +2,7 @@ package fence
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"io"
 	"net/netip"
@@ -10,17 +11,62 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cilium/ebpf"
+
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// withObject has the fences that do opens use another version's program.
-func withObject(t testing.TB, other []byte, do func()) {
+// withObject makes the fences that fn opens use the given object file. Tests that call it must not
+// be parallel.
+func withObject(t testing.TB, object []byte, fn func()) {
 	t.Helper()
-	was := bpfObject
-	bpfObject = other
-	defer func() { bpfObject = was }()
-	do()
+	current := readSpec
+	readSpec = func() (*ebpf.CollectionSpec, error) { return parseObject(t, object), nil }
+	defer func() { readSpec = current }()
+	fn()
+}
+
+// The names of maps and variables in the object files of releases up to 9e9ceb67, and their current
+// names. The kernel sees neither.
+var (
+	releasedMapNames = map[string]string{
+		"ours":      "blocklist",
+		"outlets":   "uplinks",
+		"elsewhere": "other_links",
+		"parts":     "relays",
+		"notes":     "flows",
+		"flows":     "unused_flows", // the map of release 004fe3d9 with another layout
+	}
+	releasedVariableNames = map[string]string{"tcx": "uses_tcx", "relays": "can_relay"}
+)
+
+// parseObject parses the object file of any release, and gives its maps and variables their current
+// names.
+func parseObject(t testing.TB, object []byte) *ebpf.CollectionSpec {
+	t.Helper()
+	spec := must.Get(ebpf.LoadCollectionSpecFromReader(bytes.NewReader(object)))(t)
+	if spec.Maps["blocklist"] != nil {
+		return spec
+	}
+	spec.Maps = renameKeys(spec.Maps, releasedMapNames)
+	spec.Variables = renameKeys(spec.Variables, releasedVariableNames)
+	for _, prog := range spec.Programs {
+		for i, ins := range prog.Instructions {
+			if name, ok := releasedMapNames[ins.Reference()]; ok {
+				prog.Instructions[i] = ins.WithReference(name)
+			}
+		}
+	}
+	return spec
+}
+
+func renameKeys[V any](m map[string]V, names map[string]string) map[string]V {
+	renamed := map[string]V{}
+	for name, v := range m {
+		renamed[cmp.Or(names[name], name)] = v
+	}
+	return renamed
 }
 
 // released is the program of add7414.
@@ -43,6 +89,8 @@ func TestOtherVersions(t *testing.T) {
 		"downgrade":             {bpfObject, released(t)},
 		"upgrade from 004fe3d9": {releasedObject(t, "004fe3d9"), bpfObject},
 		"downgrade to 004fe3d9": {bpfObject, releasedObject(t, "004fe3d9")},
+		"upgrade from 9e9ceb67": {releasedObject(t, "9e9ceb67"), bpfObject},
+		"downgrade to 9e9ceb67": {bpfObject, releasedObject(t, "9e9ceb67")},
 	} {
 		t.Run(name, func(t *testing.T) { // not parallel: the program is the package's
 			holder, asker := pair(t)
@@ -63,7 +111,7 @@ func TestOtherVersions(t *testing.T) {
 			if guarded, err := g.Blocklist(); err != nil || !slices.Equal(guarded, []netip.Addr{vip4, vip6}) {
 				t.Errorf("guarded = %v, %v", guarded, err)
 			}
-			if outlets, err := g.readOutlets(); err != nil || len(outlets) != 1 {
+			if outlets, err := g.readUplinks(); err != nil || len(outlets) != 1 {
 				t.Errorf("outlets = %v, %v", outlets, err)
 			}
 			conn := asker.ListenPacket(t, "eth0")

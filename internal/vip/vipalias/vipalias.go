@@ -1,5 +1,5 @@
 // Package vipalias computes the aliases with which the previous owner of a VIP sends the packets of
-// its kept connections. See vipctl/fence/kept.bpf.h for the protocol.
+// its kept connections. See vipctl/fence/relay.bpf.h for the protocol.
 package vipalias
 
 import (

@@ -1,0 +1,139 @@
+package fence
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/quorate/quorate/tests/testutil/tier"
+)
+
+// TestSameBehaviorAsRelease runs the current programs and those of release 9e9ceb67 on the same
+// generated frames and map contents. They must return the same verdicts, and change frames and maps
+// in the same way.
+func TestSameBehaviorAsRelease(t *testing.T) {
+	compareObjects(t, releasedObject(t, "9e9ceb67"), bpfObject)
+}
+
+// TestSameMapsAsRelease checks that the kernel would let each version adopt the other's maps.
+func TestSameMapsAsRelease(t *testing.T) {
+	describe := func(object []byte) map[string]string {
+		spec := parseObject(t, object)
+		maps := map[string]string{}
+		for _, name := range mapNames {
+			m := spec.Maps[name.source]
+			maps[name.source] = fmt.Sprintf("%v, key %d, value %d, entries %d, flags %d",
+				m.Type, m.KeySize, m.ValueSize, m.MaxEntries, m.Flags)
+		}
+		return maps
+	}
+	if diff := cmp.Diff(describe(releasedObject(t, "9e9ceb67")), describe(bpfObject)); diff != "" {
+		t.Errorf("the maps differ from those of release 9e9ceb67 (-want +got):\n%s", diff)
+	}
+}
+
+// framesPerScenario is how many frames run on one set of map contents. Each sees the changes that
+// the earlier ones made.
+const framesPerScenario = 40
+
+// compareObjects fails the test if the programs of two object files behave differently.
+func compareObjects(t *testing.T, wantObject, gotObject []byte) {
+	t.Helper()
+	h := newSandboxHost(t)
+	scenarios := tier.Size(150, 4000)
+	seen := map[string]int{}
+	seed := uint64(0)
+	for _, kind := range []Kind{TCX, Clsact} {
+		canRelay := kind == TCX
+		want := newSandbox(t, wantObject, kind, canRelay)
+		got := newSandbox(t, gotObject, kind, canRelay)
+		h.Run(t, func() error {
+			for range scenarios {
+				seed++
+				if err := compareScenario(want, got, seed, seen); err != nil {
+					return fmt.Errorf("%v, seed %d: %w", kind, seed, err)
+				}
+			}
+			return nil
+		})
+	}
+	// Equal results prove nothing if the generated frames reach only the trivial paths.
+	for _, effect := range []string{"pass", "drop", "redirect", "redirect to a neighbor", "copy", "rewrite", "mark"} {
+		if seen[effect] == 0 {
+			t.Errorf("no generated frame had the effect %q, want at least one; the counts are %v", effect, seen)
+		}
+	}
+	t.Logf("effects of the generated frames: %v", seen)
+}
+
+// compareScenario runs one scenario in both sandboxes, and counts the effects in seen.
+func compareScenario(want, got *sandbox, seed uint64, seen map[string]int) error {
+	g := newGenerator(rand.New(rand.NewPCG(seed, 0)))
+	entries := g.mapEntries()
+	for _, s := range []*sandbox{want, got} {
+		if err := s.reset(entries); err != nil {
+			return err
+		}
+	}
+	for i := range framesPerScenario {
+		in := g.input()
+		wantResult, err := observe(want, in)
+		if err != nil {
+			return err
+		}
+		gotResult, err := observe(got, in)
+		if err != nil {
+			return err
+		}
+		if !reflect.DeepEqual(wantResult, gotResult) {
+			return fmt.Errorf("the results for frame %d differ (-want +got):\n%s\ninput: %+v\nframe: %x",
+				i, cmp.Diff(wantResult, gotResult), in, in.Frame)
+		}
+		for _, effect := range effects(in, wantResult) {
+			seen[effect]++
+		}
+	}
+	return nil
+}
+
+// A result is the output of a program, and the contents of the maps afterwards.
+type result struct {
+	Ran    bool
+	Output output
+	Maps   [numMapKinds]map[string]string
+}
+
+func observe(s *sandbox, in input) (r result, err error) {
+	if r.Output, r.Ran, err = s.run(in); err != nil {
+		return r, err
+	}
+	r.Maps, err = s.dump()
+	return r, err
+}
+
+// effects names what a program did with a frame.
+func effects(in input, r result) []string {
+	if !r.Ran {
+		return []string{"refused by the kernel"}
+	}
+	out := r.Output
+	var names []string
+	for name, happened := range map[string]bool{
+		"pass":                   out.Verdict == verdictPass,
+		"drop":                   out.Verdict == verdictDrop,
+		"redirect":               out.Verdict&0xf == verdictRedirect,
+		"redirect to a neighbor": out.Verdict&0xf == verdictRedirectNeigh,
+		"copy":                   out.CloneIfindex != 0,
+		"rewrite":                !bytes.Equal(out.Frame, in.Frame),
+		"mark":                   out.Hash != in.Hash,
+	} {
+		if happened {
+			names = append(names, name)
+		}
+	}
+	return names
+}
