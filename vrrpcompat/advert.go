@@ -45,13 +45,13 @@ type VRID uint8
 type Priority uint8
 
 const (
-	// PriorityRelease means that the sender has stopped being Active, so backups wait only for their skew
-	// time. It takes no part in the election.
+	// PriorityRelease means that the sender has stopped being Active, so backups wait only for
+	// their skew time. It takes no part in the election.
 	PriorityRelease Priority = 0
 	// PriorityDefault is the priority of a backup for which none is configured.
 	PriorityDefault Priority = 100
-	// PriorityOwner is the priority of the address owner, the router whose own interface addresses are the
-	// virtual addresses.
+	// PriorityOwner is the priority of the address owner, the router whose own interface addresses
+	// are the virtual addresses.
 	PriorityOwner Priority = 255
 )
 

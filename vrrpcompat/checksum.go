@@ -35,12 +35,12 @@ func (c Checksum) String() string {
 
 // computeChecksum returns the one's complement sum of the bytes that the variant covers. The
 // checksum field of b is included, so it must be zero when encoding.
-func computeChecksum(b []byte, v Version, from, to netip.Addr, form Checksum) checksum.Sum {
+func computeChecksum(b []byte, v Version, from, to netip.Addr, variant Checksum) checksum.Sum {
 	plain := checksum.Sum(0).Add(b)
-	if v == V2 || from.Is4() && form == Plain {
+	if v == V2 || from.Is4() && variant == Plain {
 		return plain
 	}
-	if from.Is4() && form == GroupPseudoHeader {
+	if from.Is4() && variant == GroupPseudoHeader {
 		to = GroupIPv4
 	}
 	return withPseudoHeader(plain, from, to, len(b))

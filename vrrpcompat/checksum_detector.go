@@ -14,16 +14,16 @@ import (
 // neither router would reliably accept the local adverts.
 const checksumHoldTime = 10 * time.Second
 
-// A ChecksumDetector detects which checksum variant external routers use, so that one virtual router can send
-// its version 3 IPv4 adverts with the same variant ("checksum: auto"). A keepalived that rejects
-// the local checksum soon becomes Active, and its first advert reveals its variant. The ChecksumDetector
-// keeps the variant after that router stops advertising, because the router stops as soon as it
-// accepts the local adverts.
+// A ChecksumDetector detects which checksum variant external routers use, so that one virtual
+// router can send its version 3 IPv4 adverts with the same variant ("checksum: auto"). A keepalived
+// that rejects the local checksum soon becomes Active, and its first advert reveals its variant.
+// The ChecksumDetector keeps the variant after that router stops advertising, because the router
+// stops as soon as it accepts the local adverts.
 //
 // The zero value is ready to use and selects PseudoHeader, the default of keepalived and FRR. With
 // unicast, use one ChecksumDetector per peer.
 type ChecksumDetector struct {
-	form     Checksum
+	variant  Checksum
 	from     netip.Addr
 	lastSeen election.Instant
 }
@@ -33,10 +33,11 @@ type DetectResult uint8
 
 const (
 	_ DetectResult = iota
-	// DetectUnchanged means that the ChecksumDetector already uses the other router's checksum variant.
+	// DetectUnchanged means that the ChecksumDetector already uses the other router's checksum
+	// variant.
 	DetectUnchanged
-	// DetectSwitched means that the ChecksumDetector has switched to the checksum variant that the other
-	// router uses.
+	// DetectSwitched means that the ChecksumDetector has switched to the checksum variant that the
+	// other router uses.
 	DetectSwitched
 	// DetectConflict means that another router recently used a different checksum variant, which
 	// this node keeps using. No variant suits both routers.
@@ -44,32 +45,32 @@ const (
 )
 
 // String returns "known", "learned" or "conflict".
-func (l DetectResult) String() string { return enum.Name(l, "lesson", "known", "learned", "conflict") }
+func (r DetectResult) String() string { return enum.Name(r, "lesson", "known", "learned", "conflict") }
 
 // Variant returns the checksum variant to send.
-func (m *ChecksumDetector) Variant() Checksum { return cmp.Or(m.form, PseudoHeader) }
+func (d *ChecksumDetector) Variant() Checksum { return cmp.Or(d.variant, PseudoHeader) }
 
 // Source returns the router from whose adverts the VRRP checksum variant was learned, or false if
 // none has been learned yet.
-func (m *ChecksumDetector) Source() (netip.Addr, bool) { return m.from, m.form != 0 }
+func (d *ChecksumDetector) Source() (netip.Addr, bool) { return d.from, d.variant != 0 }
 
 // Learn records the checksum variant that Decode found in an advert. Call it only for adverts that
 // Virtual.CheckAdvert accepts, and not for those from the cluster's other nodes, which learn their
 // variant in the same way.
-func (m *ChecksumDetector) Learn(now election.Instant, from netip.Addr, form Checksum) DetectResult {
+func (d *ChecksumDetector) Learn(now election.Instant, from netip.Addr, variant Checksum) DetectResult {
 	switch {
-	case m.form == form:
-		m.from = from
-		m.lastSeen = now
+	case d.variant == variant:
+		d.from = from
+		d.lastSeen = now
 		return DetectUnchanged
-	case m.form != 0 && m.from != from && now.Sub(m.lastSeen) < checksumHoldTime:
+	case d.variant != 0 && d.from != from && now.Sub(d.lastSeen) < checksumHoldTime:
 		return DetectConflict
 	}
-	known := m.Variant() == form
-	m.form = form
-	m.from = from
-	m.lastSeen = now
-	if known {
+	unchanged := d.Variant() == variant
+	d.variant = variant
+	d.from = from
+	d.lastSeen = now
+	if unchanged {
 		return DetectUnchanged
 	}
 	return DetectSwitched

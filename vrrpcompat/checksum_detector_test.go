@@ -8,41 +8,44 @@ import (
 )
 
 func TestChecksumDetector(t *testing.T) {
-	var m ChecksumDetector
+	var detector ChecksumDetector
 	at := func(seconds int) election.Instant {
 		return election.Instant(1_000_000_007).Add(sec * time.Duration(seconds))
 	}
-	if _, ok := m.Source(); ok || m.Variant() != PseudoHeader {
-		t.Fatalf("a new mirror says %v", m.Variant())
+	if _, ok := detector.Source(); ok || detector.Variant() != PseudoHeader {
+		t.Fatalf("new ChecksumDetector: Variant() = %v, has a source = %t; want %v, false",
+			detector.Variant(), ok, PseudoHeader)
 	}
 	for _, c := range []struct {
-		name string
-		at   int
-		from string
-		form Checksum
-		want DetectResult
-		then Checksum
+		name        string
+		at          int
+		from        string
+		variant     Checksum
+		want        DetectResult
+		wantVariant Checksum
 	}{
-		{"the default confirmed", 0, "192.0.2.4", PseudoHeader, DetectUnchanged, PseudoHeader},
-		{"another router, another form, too soon", 9, "192.0.2.130", Plain, DetectConflict, PseudoHeader},
-		{"the first again", 9, "192.0.2.4", PseudoHeader, DetectUnchanged, PseudoHeader},
-		{"the other once more, nine seconds after the first", 18, "192.0.2.130", Plain, DetectConflict, PseudoHeader},
-		{"the other, when the first was silent for long", 19, "192.0.2.130", Plain, DetectSwitched, Plain},
-		{"the same router was set up anew", 20, "192.0.2.130", GroupPseudoHeader, DetectSwitched, GroupPseudoHeader},
-		{"and agrees with itself", 21, "192.0.2.130", GroupPseudoHeader, DetectUnchanged, GroupPseudoHeader},
-		{"after days it is not forgotten", 500_000, "192.0.2.130", GroupPseudoHeader, DetectUnchanged,
+		{"advert with the default variant", 0, "192.0.2.4", PseudoHeader, DetectUnchanged, PseudoHeader},
+		{"second router with another variant, within the hold time", 9, "192.0.2.130", Plain, DetectConflict, PseudoHeader},
+		{"first router again", 9, "192.0.2.4", PseudoHeader, DetectUnchanged, PseudoHeader},
+		{"second router, 9s after the first", 18, "192.0.2.130", Plain, DetectConflict, PseudoHeader},
+		{"second router, after the hold time", 19, "192.0.2.130", Plain, DetectSwitched, Plain},
+		{"same router changes its variant", 20, "192.0.2.130", GroupPseudoHeader, DetectSwitched, GroupPseudoHeader},
+		{"same router repeats its variant", 21, "192.0.2.130", GroupPseudoHeader, DetectUnchanged, GroupPseudoHeader},
+		{"same router days later", 500_000, "192.0.2.130", GroupPseudoHeader, DetectUnchanged,
 			GroupPseudoHeader},
 	} {
-		if got := m.Learn(at(c.at), addrs(c.from)[0], c.form); got != c.want || m.Variant() != c.then {
-			t.Fatalf("%s: %v, form %v; want %v, %v", c.name, got, m.Variant(), c.want, c.then)
+		if got := detector.Learn(at(c.at), addrs(c.from)[0], c.variant); got != c.want || detector.Variant() != c.wantVariant {
+			t.Fatalf("%s: Learn() = %v, then Variant() = %v; want %v, %v",
+				c.name, got, detector.Variant(), c.want, c.wantVariant)
 		}
 	}
-	if from, ok := m.Source(); !ok || from != highAddr {
-		t.Errorf("the teacher is %v, %v", from, ok)
+	if from, ok := detector.Source(); !ok || from != highAddr {
+		t.Errorf("Source() = %v, %v; want %v, true", from, ok, highAddr)
 	}
-	// What was only the default is learned as soon as anybody says otherwise.
+	// The default variant has no hold time: the first advert with another variant replaces it.
 	var fresh ChecksumDetector
 	if got := fresh.Learn(at(0), lowAddr, Plain); got != DetectSwitched || fresh.Variant() != Plain {
-		t.Errorf("a new mirror: %v, form %v", got, fresh.Variant())
+		t.Errorf("new ChecksumDetector: Learn(Plain) = %v, then Variant() = %v; want %v, %v",
+			got, fresh.Variant(), DetectSwitched, Plain)
 	}
 }

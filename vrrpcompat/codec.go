@@ -38,8 +38,8 @@ func (h Hops) contains(limit int) bool {
 // 65,535, it returns PseudoHeader. It always returns PseudoHeader for IPv6, and Plain for version
 // 2.
 //
-// Decode does not depend on the local configuration. Use Virtual.CheckAdvert to check that an advert
-// belongs to a local virtual router and agrees with its settings.
+// Decode does not depend on the local configuration. Use Virtual.CheckAdvert to check that an
+// advert belongs to a local virtual router and agrees with its settings.
 func Decode(b []byte, m Meta, into []netip.Addr) (Advert, Checksum, error) {
 	m.Source = m.Source.WithZone("")
 	m.Destination = m.Destination.WithZone("")

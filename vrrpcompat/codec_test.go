@@ -18,7 +18,7 @@ func randomAddr(r *rand.Rand, f Family) netip.Addr {
 		b[i] = byte(r.Uint32())
 	}
 	if f == IPv4 {
-		b[0] |= 1 // not 0.0.0.0, which is no source
+		b[0] |= 1 // avoid 0.0.0.0, which is not a valid source
 		return netip.AddrFrom4([4]byte(b[:4]))
 	}
 	b[0] |= 1
@@ -65,19 +65,19 @@ func TestRoundTrip(t *testing.T) {
 		}
 		b, err := a.AppendTo(nil, m.Source, m.Destination, sum)
 		if err != nil {
-			t.Fatalf("seed %d, advert %d: %v", seed, i, err)
+			t.Fatalf("seed %d, advert %d: AppendTo() error = %v, want nil", seed, i, err)
 		}
 		got, gotSum, err := Decode(b, m, nil)
 		if err != nil || !sameAdvert(got, a) {
-			t.Fatalf("seed %d, advert %d: decoded %+v, %v; want %+v", seed, i, got, err, a)
+			t.Fatalf("seed %d, advert %d: Decode(encoded advert) = %+v, %v; want %+v, nil", seed, i, got, err, a)
 		}
-		if want := firstForm(a, m, sum, len(b)); gotSum != want {
-			t.Fatalf("seed %d, advert %d: checksum %v, want %v", seed, i, gotSum, want)
+		if want := expectedVariant(a, m, sum, len(b)); gotSum != want {
+			t.Fatalf("seed %d, advert %d: Decode() checksum variant = %v, want %v", seed, i, gotSum, want)
 		}
 		bit := r.IntN(len(b) * 8)
 		b[bit/8] ^= 1 << (bit % 8)
 		if got, _, err := Decode(b, m, nil); err == nil {
-			t.Fatalf("seed %d, advert %d: bit %d turned over and still accepted as %+v", seed, i, bit, got)
+			t.Fatalf("seed %d, advert %d: Decode() with bit %d flipped = %+v, want an error", seed, i, bit, got)
 		}
 	}
 }
@@ -90,9 +90,9 @@ func randomUnicast(r *rand.Rand, f Family) netip.Addr {
 	}
 }
 
-// firstForm is the form that Decode names for an advert that was encoded with sum: the first of
-// those that come to the same, as a second reading of the rules on checksums.
-func firstForm(a Advert, m Meta, sum Checksum, length int) Checksum {
+// expectedVariant returns the checksum variant that Decode should report for an advert encoded with
+// sum: the first variant that yields the same checksum. It is independent of verifyChecksum.
+func expectedVariant(a Advert, m Meta, sum Checksum, length int) Checksum {
 	if a.Version == V2 {
 		return Plain
 	}
@@ -104,9 +104,9 @@ func firstForm(a Advert, m Meta, sum Checksum, length int) Checksum {
 		Plain:             0, // adding either zero to a sum that is not zero changes nothing
 		GroupPseudoHeader: withPseudoHeader(0, m.Source, GroupIPv4, length).Checksum(),
 	}
-	for _, form := range []Checksum{PseudoHeader, Plain, GroupPseudoHeader} {
-		if covered[form] == covered[sum] {
-			return form
+	for _, variant := range []Checksum{PseudoHeader, Plain, GroupPseudoHeader} {
+		if covered[variant] == covered[sum] {
+			return variant
 		}
 	}
 	return 0
@@ -121,11 +121,11 @@ func TestChecksumVariantsCoincide(t *testing.T) {
 	must.Do(t, err)
 	pseudo, err := a.AppendTo(nil, from, GroupIPv4, PseudoHeader)
 	if err != nil || !bytes.Equal(plain, pseudo) {
-		t.Fatalf("%x and %x, %v: expected the same bytes", plain, pseudo, err)
+		t.Fatalf("AppendTo(PseudoHeader) = %x, %v; want the same bytes as with Plain, %x", pseudo, err, plain)
 	}
 	if _, sum, err := Decode(plain, Meta{Source: from, Destination: GroupIPv4, HopLimit: 255}, nil); err != nil ||
 		sum != PseudoHeader {
-		t.Errorf("checksum %v, %v; want %v", sum, err, PseudoHeader)
+		t.Errorf("Decode() with coinciding variants = variant %v, error %v; want %v, nil", sum, err, PseudoHeader)
 	}
 }
 
@@ -133,16 +133,17 @@ func TestChecksumVariantsCoincide(t *testing.T) {
 // zeros of one's complement.
 func TestBothZeroChecksums(t *testing.T) {
 	a := Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.170.146")} // 5777 + (aa92 - 020a) = ffff
-	from := byHand[0].meta.Source
+	from := referencePackets[0].meta.Source
 	b, err := a.AppendTo(nil, from, GroupIPv4, Plain)
 	if err != nil || b[6] != 0 || b[7] != 0 {
-		t.Fatalf("%x, %v: the address was chosen for a checksum of zero", b, err)
+		t.Fatalf("AppendTo() = %x, %v; want a zero checksum in bytes 6 and 7", b, err)
 	}
 	for _, zero := range []byte{0x00, 0xff} {
 		b[6] = zero
 		b[7] = zero
-		if _, sum, err := Decode(b, byHand[0].meta, nil); err != nil || sum != Plain {
-			t.Errorf("checksum bytes %x: %v, %v; want %v", zero, sum, err, Plain)
+		if _, sum, err := Decode(b, referencePackets[0].meta, nil); err != nil || sum != Plain {
+			t.Errorf("Decode() with both checksum bytes %#x = variant %v, error %v; want %v, nil",
+				zero, sum, err, Plain)
 		}
 	}
 }
@@ -193,16 +194,16 @@ func TestAppendToRefuses(t *testing.T) {
 			a.Version = V2
 			a.Auth.Type = AuthAH
 		}), from4, GroupIPv4, Plain, "authentication type ah cannot be sent"},
-		{"version 2 with data and no type", with(func(a *Advert) {
+		{"version 2 with authentication data but no type", with(func(a *Advert) {
 			a.Version = V2
 			a.Auth.Data[0] = 1
 		}), from4, GroupIPv4, Plain, "authentication data without a type"},
 		{"zero address", with(func(a *Advert) { a.Addresses = []netip.Addr{{}} }), from4, GroupIPv4, Plain,
 			"is not of family ipv4"},
 		{"zone", with(func(a *Advert) { a.Addresses = addrs("fe80::7%eth0") }), from6, GroupIPv6, Plain, "has a zone"},
-		{"no checksum form", good, from4, GroupIPv4, 0, "checksum form checksum(0)"},
-		{"unknown checksum form", good, from4, GroupIPv4, 4, "checksum form checksum(4)"},
-		{"families of the header differ", good, from4, GroupIPv6, Plain, "one family"},
+		{"no checksum variant", good, from4, GroupIPv4, 0, "checksum form checksum(0)"},
+		{"unknown checksum variant", good, from4, GroupIPv4, 4, "checksum form checksum(4)"},
+		{"source and destination of different families", good, from4, GroupIPv6, Plain, "one family"},
 		{"unspecified source", good, netip.IPv4Unspecified(), GroupIPv4, Plain, "one family"},
 		{"no source", good, netip.Addr{}, netip.Addr{}, Plain, "one family"},
 	}
@@ -211,17 +212,17 @@ func TestAppendToRefuses(t *testing.T) {
 			before := []byte("kept")
 			b, err := c.a.AppendTo(before, c.from, c.to, c.sum)
 			if err == nil || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("error = %v, want one with %q", err, c.want)
+				t.Errorf("AppendTo() error = %v, want one containing %q", err, c.want)
 			}
 			if string(b) != "kept" {
-				t.Errorf("dst became %q", b)
+				t.Errorf("failed AppendTo() returned %q, want dst unchanged (%q)", b, "kept")
 			}
 		})
 	}
 }
 
 func TestCodecDoesNotAllocate(t *testing.T) {
-	for _, g := range byHand {
+	for _, g := range referencePackets {
 		buf := make([]byte, 0, MaxLen)
 		into := make([]netip.Addr, 0, MaxAddresses)
 		encode := testing.AllocsPerRun(100, func() {
@@ -241,23 +242,24 @@ func TestCodecDoesNotAllocate(t *testing.T) {
 // TestDecodeIgnoresZones checks that address zones, which are local to a host and not part of the
 // packet, have no effect.
 func TestDecodeIgnoresZones(t *testing.T) {
-	g := byHand[2]
+	g := referencePackets[2]
 	m := g.meta
 	m.Source = m.Source.WithZone("eth0")
 	m.Destination = m.Destination.WithZone("eth0")
 	if a, _, err := Decode(g.message, m, nil); err != nil || !sameAdvert(a, g.advert) {
-		t.Errorf("decoded %+v, %v", a, err)
+		t.Errorf("Decode() with zoned addresses = %+v, %v; want %+v, nil", a, err, g.advert)
 	}
 }
 
 // TestDecodeReadsAnAHType checks that a known but unsupported authentication type is decoded, so
 // that the rejection can name it.
 func TestDecodeReadsAnAHType(t *testing.T) {
-	b := bytes.Clone(byHand[3].message)
+	b := bytes.Clone(referencePackets[3].message)
 	b[4] = byte(AuthAH)
 	b[19] = 9
-	a, _, err := Decode(resum(b, byHand[3].meta), byHand[3].meta, nil)
+	a, _, err := Decode(fixChecksum(b, referencePackets[3].meta), referencePackets[3].meta, nil)
 	if want := (Auth{AuthAH, [8]byte{7: 9}}); err != nil || a.Auth != want {
-		t.Errorf("decoded %v %v, %v", a.Auth, a.Auth.Data, err)
+		t.Errorf("Decode() of an AH advert = auth %v, data %v, error %v; want %v, %v, nil",
+			a.Auth, a.Auth.Data, err, want, want.Data)
 	}
 }

@@ -28,7 +28,8 @@ func (c *conflictState) allowReply(now election.Instant, own Centis) bool {
 	if c.replied && now < c.nextReplyAt {
 		return false
 	}
-	c.replied, c.nextReplyAt = true, now.Add(own.Duration()/maxRepliesPerInterval)
+	c.replied = true
+	c.nextReplyAt = now.Add(own.Duration() / maxRepliesPerInterval)
 	return true
 }
 

@@ -52,9 +52,8 @@ const (
 // String returns the name, such as "vrid-collision".
 func (f Field) String() string {
 	return enum.Name(f, "field",
-		"protocol", "packet", "vrid", "vrid-collision", "version", "auth", "interval", "checksum", "addresses",
-		"first-address",
-		"priority")
+		"protocol", "packet", "vrid", "vrid-collision", "version", "auth", "interval", "checksum",
+		"addresses", "first-address", "priority")
 }
 
 // A Difference describes one mismatch between a neighbour and this node.
@@ -95,16 +94,15 @@ func (v *Virtual) Differences(n *Neighbour, p Priority, sum Checksum) (out []Dif
 				"remove the addresses from one")
 		return out
 	case n.Dialect == SpeaksCARP:
-		addIf(true, FieldProtocol, "VRRP", "CARP", false, "both protocols use the same virtual MAC address for this "+
-			"id: change the id of one of them")
+		addIf(true, FieldProtocol, "VRRP", "CARP", false,
+			"both protocols use the same virtual MAC address for this id: change the id of one of them")
 		return out
 	case n.Dialect == Unreadable:
 		addIf(true, FieldPacket, "a VRRP advert", n.Reject.Reason, true, n.Reject.Error())
 		return out
 	case same == 0:
 		addIf(true, FieldCollision, formatAddrs(v.Addresses), formatAddrs(n.Addresses), true,
-			"another virtual router uses the VRID: "+
-				"change the VRID of one of them")
+			"another virtual router uses the VRID: change the VRID of one of them")
 		return out
 	}
 	interval := v.Advert(n.Version, PriorityDefault).Interval
@@ -127,12 +125,12 @@ func (v *Virtual) Differences(n *Neighbour, p Priority, sum Checksum) (out []Dif
 			"list on both routers")
 	first := v.Addresses[0]
 	theirs := n.Addresses[0]
-	addIf(first.Is6() && first.IsLinkLocalUnicast() != theirs.IsLinkLocalUnicast(), FieldFirstAddress, first, theirs,
-		false,
+	onlyOneLinkLocal := first.Is6() && first.IsLinkLocalUnicast() != theirs.IsLinkLocalUnicast()
+	addIf(onlyOneLinkLocal, FieldFirstAddress, first, theirs, false,
 		"the first address must be link-local (RFC 9568, section 5.2.9), or some routers ignore the advert: list "+
 			"the same one first on both routers")
-	addIf(n.Priority == p, FieldPriority, p, n.Priority, false, "with equal priorities the higher source address "+
-		"wins: change the priority of one of them")
+	addIf(n.Priority == p, FieldPriority, p, n.Priority, false,
+		"with equal priorities the higher source address wins: change the priority of one of them")
 	return out
 }
 

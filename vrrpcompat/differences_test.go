@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// neighbourAs is a neighbour that agrees with v in everything but its priority of 100.
-func neighbourAs(v Virtual, sum Checksum) Neighbour {
+// matchingNeighbour returns a neighbour with priority 100 whose other settings match v.
+func matchingNeighbour(v Virtual, sum Checksum) Neighbour {
 	return Neighbour{
 		Interface: "eth0",
 		Family:    v.Family,
@@ -45,24 +45,25 @@ func TestDifferences(t *testing.T) {
 		edit func(n *Neighbour)
 		want []diff
 	}{
-		{"v3, none", virtual3(), func(*Neighbour) {}, nil},
-		{"v2, none", virtual2(), func(*Neighbour) {}, nil},
-		{"v2 with our password, none", secret, func(*Neighbour) {}, nil},
-		{"v6, none", v6, func(n *Neighbour) {}, nil},
-		{"other order, none", virtual3(), func(n *Neighbour) { slices.Reverse(n.Addresses) }, nil},
-		{"other family, none", virtual3(), func(n *Neighbour) { n.Family = IPv6 }, nil},
-		{"other virtual router, none", virtual3(), func(n *Neighbour) {
-			n.VRID, n.Addresses = 8, addrs("192.0.2.99")
+		{"v3 is no difference", virtual3(), func(*Neighbour) {}, nil},
+		{"v2 is no difference", virtual2(), func(*Neighbour) {}, nil},
+		{"v2 with the same password is no difference", secret, func(*Neighbour) {}, nil},
+		{"v6 is no difference", v6, func(n *Neighbour) {}, nil},
+		{"other order is no difference", virtual3(), func(n *Neighbour) { slices.Reverse(n.Addresses) }, nil},
+		{"other family is no difference", virtual3(), func(n *Neighbour) { n.Family = IPv6 }, nil},
+		{"other virtual router is no difference", virtual3(), func(n *Neighbour) {
+			n.VRID = 8
+			n.Addresses = addrs("192.0.2.99")
 		}, nil},
-		{"carp with another id, none", virtual3(), func(n *Neighbour) {
+		{"carp with another id is no difference", virtual3(), func(n *Neighbour) {
 			n.VRID = 8
 			n.Dialect = SpeaksCARP
 		}, nil},
-		{"unreadable with another id, none", virtual3(), func(n *Neighbour) {
+		{"unreadable with another id is no difference", virtual3(), func(n *Neighbour) {
 			n.VRID = 8
 			n.Dialect = Unreadable
 		}, nil},
-		{"v2 copy where both are sent, none", both, func(n *Neighbour) {
+		{"v2 copy where both are sent is no difference", both, func(n *Neighbour) {
 			n.Version = V2
 			n.Interval = 100
 		}, nil},
@@ -73,8 +74,9 @@ func TestDifferences(t *testing.T) {
 			n.Reject = Reject{ReasonHMACTrailer, 7, 40, 12}
 		},
 			[]diff{{FieldPacket, "a VRRP advert", "hmac-trailer", true}}},
-		{"our address under another id", virtual3(), func(n *Neighbour) {
-			n.VRID, n.Addresses = 8, addrs("192.0.2.11", "192.0.2.99")
+		{"local VIP under another id", virtual3(), func(n *Neighbour) {
+			n.VRID = 8
+			n.Addresses = addrs("192.0.2.11", "192.0.2.99")
 		},
 			[]diff{{FieldVRID, "7", "8", true}}},
 		{"collision", virtual3(), func(n *Neighbour) {
@@ -102,13 +104,13 @@ func TestDifferences(t *testing.T) {
 		}},
 		{"addresses", virtual3(), func(n *Neighbour) { n.Addresses = addrs("192.0.2.11", "192.0.2.12") },
 			[]diff{{FieldAddresses, "192.0.2.10 only", "192.0.2.12 only", true}}},
-		{"one address less", virtual3(), func(n *Neighbour) { n.Addresses = n.Addresses[:1] }, []diff{
+		{"one address missing", virtual3(), func(n *Neighbour) { n.Addresses = n.Addresses[:1] }, []diff{
 			{FieldAddresses, "192.0.2.11 only", "no additional addresses", true},
 		}},
 		{"first address", v6, func(n *Neighbour) { slices.Reverse(n.Addresses) }, []diff{
 			{FieldFirstAddress, "fe80::7", "2001:db8::7", false},
 		}},
-		{"first address of ours", v6Reversed, func(n *Neighbour) { slices.Reverse(n.Addresses) }, []diff{
+		{"local first address is not link-local", v6Reversed, func(n *Neighbour) { slices.Reverse(n.Addresses) }, []diff{
 			{FieldFirstAddress, "2001:db8::7", "fe80::7", false},
 		}},
 		{"priority", virtual3(), func(n *Neighbour) { n.Priority = 254 }, []diff{{FieldPriority, "254", "254", false}}},
@@ -120,18 +122,19 @@ func TestDifferences(t *testing.T) {
 			[]diff{{FieldVersion, "2", "3", true}, {FieldPriority, "254", "254", false}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			n := neighbourAs(c.v, Plain)
+			n := matchingNeighbour(c.v, Plain)
 			c.edit(&n)
 			var got []diff
 			for _, d := range c.v.Differences(&n, 254, Plain) {
 				got = append(got, diff{d.Field, d.Here, d.There, d.Breaks})
 				if d.Advice == "" || !strings.HasPrefix(d.String(),
 					d.Field.String()+": local "+d.Here+", remote "+d.There+": ") {
-					t.Errorf("it reads %q", d)
+					t.Errorf("Difference.String() = %q, want the form \"FIELD: local HERE, remote THERE: ADVICE\" with advice",
+						d)
 				}
 			}
 			if !slices.Equal(got, c.want) {
-				t.Errorf("differences\n %+v, want\n %+v", got, c.want)
+				t.Errorf("Differences() =\n %+v, want\n %+v", got, c.want)
 			}
 		})
 	}
@@ -141,11 +144,11 @@ func TestFieldNames(t *testing.T) {
 	seen := map[string]bool{}
 	for f := Field(1); f < fieldEnd; f++ {
 		if name := f.String(); name == "" || strings.Contains(name, "(") || seen[name] {
-			t.Errorf("field %d has the name %q", f, name)
+			t.Errorf("Field(%d).String() = %q, want a unique, defined name", f, name)
 		}
 		seen[f.String()] = true
 	}
 	if fieldEnd.String() != "field(12)" || Field(0).String() != "field(0)" {
-		t.Errorf("unknown fields print %q and %q", fieldEnd, Field(0))
+		t.Errorf("invalid fields print as %q and %q, want field(12) and field(0)", fieldEnd, Field(0))
 	}
 }

@@ -4,9 +4,14 @@
 // one.
 //
 // The package reads no clock, opens no socket and starts no goroutine. Time is passed in as an
-// election.Instant, and package vrrpcompat/wire provides the sockets. Functions are safe for
+// election.Instant. Functions are safe for
 // concurrent use. Values with pointer-receiver methods are not, except that a validated [Virtual]
 // may be shared.
+//
+// # Subpackages
+//
+// This package and its only subpackage, vrrpcompat/wire, are both meant for use by other programs.
+// Package wire provides the Linux sockets that send and receive adverts.
 //
 // # Packets
 //
@@ -16,10 +21,11 @@
 //
 //   - [Decode] parses an IP payload into an [Advert], or returns a [Reject] if the packet is
 //     malformed.
-//   - [Virtual.CheckAdvert] checks the advert against the configuration of the local virtual router.
-//   - [Listening] keeps a table of the routers seen on the network, and [Virtual.Differences]
+//   - [Virtual.CheckAdvert] checks the advert against the configuration of the local virtual
+//     router.
+//   - [NeighbourTable] keeps a table of the routers seen on the network, and [Virtual.Differences]
 //     reports where their settings conflict with the local ones. Both are for diagnostics only.
-//   - [Mirror] detects which checksum variant the other routers expect.
+//   - [ChecksumDetector] detects which checksum variant the other routers expect.
 //   - A [Router] or a [Gate] decides how to react.
 //
 // # State machines

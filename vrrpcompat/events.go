@@ -103,8 +103,8 @@ type (
 type (
 	// SetServing reports whether this node is serving the VIPs and sending adverts.
 	SetServing struct{ Yes bool }
-	// SetClusterSources sets the source addresses from which the cluster's other nodes send adverts on this
-	// interface, replacing the previous list. Zones are ignored.
+	// SetClusterSources sets the source addresses from which the cluster's other nodes send adverts
+	// on this interface, replacing the previous list. Zones are ignored.
 	SetClusterSources struct{ From []netip.Addr }
 )
 

@@ -11,40 +11,49 @@ import (
 // back to the input except for ignored fields and the checksum. That encoding must decode to the
 // same advert.
 func FuzzDecode(f *testing.F) {
-	for _, g := range byHand {
+	for _, g := range referencePackets {
 		f.Add(g.message, g.meta.Source.AsSlice(), g.meta.Destination.AsSlice(), g.meta.HopLimit)
 	}
 	v4 := []byte{192, 0, 2, 1}
 	group := GroupIPv4.AsSlice()
-	f.Add([]byte{0x31, 7, 100, 1, 0xf0, 100, 0x15, 0xf7, 192, 0, 2, 10}, v4, group, 255)                            // reserved bits set
-	f.Add([]byte{0x21, 7, 100, 1, 0, 1, 0xb8, 0xea, 192, 0, 2, 10, 0, 0, 0, 0, 0, 0, 0, 1}, v4, group, 255)         // data without a type
-	f.Add([]byte{0x21, 7, 100, 1, 2, 1, 0xb6, 0xeb, 192, 0, 2, 10, 0, 0, 0, 0, 0, 0, 0, 0}, v4, group, 255)         // an AH type
-	f.Add([]byte{0x21, 7, 100, 1, 0, 1, 0xb8, 0xeb, 192, 0, 2, 10}, v4, group, 255)                                 // no authentication data
-	f.Add(append([]byte{0x21, 7, 0, 7, 0, 1}, make([]byte, 30)...), v4, group, 255)                                 // CARP
-	f.Add(append(slices.Clone(byHand[1].message), append([]byte{1}, make([]byte, 27)...)...), v4, group, 255)       // an HMAC trailer
-	f.Add(resum(append([]byte{0x31, 7, 1, 255, 0, 1}, make([]byte, 2+4*255)...), byHand[1].meta), v4, group, 255)   // 255 addresses
-	f.Add(resum(append([]byte{0x31, 7, 1, 255, 0, 1}, make([]byte, 2+16*255)...), byHand[2].meta), v4, group, 1024) // of the other family
+	add := func(message []byte) { f.Add(message, v4, group, 255) }
+	// Reserved bits set.
+	add([]byte{0x31, 7, 100, 1, 0xf0, 100, 0x15, 0xf7, 192, 0, 2, 10})
+	// Authentication data without a type.
+	add([]byte{0x21, 7, 100, 1, 0, 1, 0xb8, 0xea, 192, 0, 2, 10, 0, 0, 0, 0, 0, 0, 0, 1})
+	// Authentication type AH.
+	add([]byte{0x21, 7, 100, 1, 2, 1, 0xb6, 0xeb, 192, 0, 2, 10, 0, 0, 0, 0, 0, 0, 0, 0})
+	// No authentication data.
+	add([]byte{0x21, 7, 100, 1, 0, 1, 0xb8, 0xeb, 192, 0, 2, 10})
+	// CARP.
+	add(append([]byte{0x21, 7, 0, 7, 0, 1}, make([]byte, 30)...))
+	// An HMAC trailer.
+	add(append(slices.Clone(referencePackets[1].message), append([]byte{1}, make([]byte, 27)...)...))
+	// 255 addresses.
+	add(fixChecksum(append([]byte{0x31, 7, 1, 255, 0, 1}, make([]byte, 2+4*255)...), referencePackets[1].meta))
+	// 255 addresses of the other family.
+	f.Add(fixChecksum(append([]byte{0x31, 7, 1, 255, 0, 1}, make([]byte, 2+16*255)...), referencePackets[2].meta), v4, group, 1024)
 	f.Fuzz(func(t *testing.T, b, source, destination []byte, hops int) {
 		from, _ := netip.AddrFromSlice(source)
 		to, _ := netip.AddrFromSlice(destination)
 		m := Meta{from, to, hops, Hops{2, 255}}
-		// A mutation seldom guesses a checksum; so that what lies behind it is reached, the same
-		// bytes are also tried with the right one.
-		decodeAndBack(t, b, m)
+		// Mutated input rarely has a valid checksum. To reach the checks that follow it, also
+		// decode the same bytes with the checksum corrected.
+		checkDecodeRoundTrip(t, b, m)
 		if len(b) >= HeaderLen && from.IsValid() && to.IsValid() {
-			decodeAndBack(t, resum(slices.Clone(b), m), m)
+			checkDecodeRoundTrip(t, fixChecksum(slices.Clone(b), m), m)
 		}
 	})
 }
 
-func decodeAndBack(t *testing.T, b []byte, m Meta) {
+func checkDecodeRoundTrip(t *testing.T, b []byte, m Meta) {
 	a, sum, err := Decode(b, m, nil)
 	if err != nil {
 		if !sameAdvert(a, Advert{}) || sum != 0 || err.Error() == "" {
-			t.Fatalf("refused with %v, and gave %+v, %v", err, a, sum)
+			t.Fatalf("Decode() failed with %q and returned %+v, %v; want a message and zero results", err, a, sum)
 		}
 		if c, ok := ParseCARP(b); err.(*Reject).Reason == ReasonCARP && (!ok || c.VHID != VRID(b[1])) {
-			t.Fatalf("refused with %v, and no CARP: %+v, %v", err, c, ok)
+			t.Fatalf("Decode() failed with %v, but ParseCARP() = %+v, %v; want VHID %d, true", err, c, ok, b[1])
 		}
 		return
 	}
@@ -52,25 +61,27 @@ func decodeAndBack(t *testing.T, b []byte, m Meta) {
 	unicast := m.Destination != family.Group()
 	if len(a.Addresses) != int(b[3]) || a.Len() != len(b) || !unicast && m.HopLimit != 255 ||
 		unicast && (m.HopLimit < 2 || m.HopLimit > 255) {
-		t.Fatalf("%d addresses and length %d from %x at hop limit %d", len(a.Addresses), a.Len(), b, m.HopLimit)
+		t.Fatalf("Decode(%x) at hop limit %d accepted %d addresses in %d bytes; "+
+			"want %d addresses in %d bytes, and hop limit 255 (2 to 255 for unicast)",
+			b, m.HopLimit, len(a.Addresses), a.Len(), b[3], len(b))
 	}
 	if m.Source.IsUnspecified() || a.Auth.Type == AuthAH {
-		return // received so, but never sent so
+		return // such adverts can be received but not sent
 	}
 	again, err := a.AppendTo(nil, m.Source, m.Destination, sum)
 	if err != nil {
-		t.Fatalf("accepted, but cannot be encoded: %v", err)
+		t.Fatalf("AppendTo(decoded advert) error = %v, want nil", err)
 	}
 	if want := withoutIgnored(b, again); !bytes.Equal(again, want) {
-		t.Fatalf("encodes to\n %x, want\n %x", again, want)
+		t.Fatalf("AppendTo(decoded advert) =\n %x, want\n %x", again, want)
 	}
 	if b, sum2, err := Decode(again, m, nil); err != nil || sum2 != sum || !sameAdvert(a, b) {
-		t.Fatalf("its own encoding gives %+v, %v, %v", b, sum2, err)
+		t.Fatalf("Decode(re-encoded advert) = %+v, %v, %v; want %+v, %v, nil", b, sum2, err, a, sum)
 	}
 }
 
-// withoutIgnored clears what a receiver ignores, and takes the checksum from the encoding where it
-// must be another.
+// withoutIgnored returns b with the fields that a receiver ignores cleared. If that changes the
+// checksum, it copies the checksum from encoded.
 func withoutIgnored(b, encoded []byte) []byte {
 	want := slices.Clone(b)
 	ignored := false
@@ -86,7 +97,7 @@ func withoutIgnored(b, encoded []byte) []byte {
 		}
 	}
 	if ignored || b[6] == 0xff && b[7] == 0xff {
-		copy(want[6:8], encoded[6:8]) // another sum, or the other zero
+		copy(want[6:8], encoded[6:8]) // the checksum changed, or was the other encoding of zero
 	}
 	return want
 }
@@ -112,17 +123,17 @@ func FuzzEncode(f *testing.F) {
 		for ; len(list) >= 4; list = list[4:] {
 			a.Addresses = append(a.Addresses, netip.AddrFrom4([4]byte(list)))
 		}
-		m := byHand[0].meta
+		m := referencePackets[0].meta
 		b, err := a.AppendTo([]byte("x"), m.Source, m.Destination, Checksum(sum))
 		if err != nil {
 			if string(b) != "x" {
-				t.Fatalf("refused with %v, and left %x", err, b)
+				t.Fatalf("AppendTo() failed with %v and returned %q, want dst unchanged (%q)", err, b, "x")
 			}
 			return
 		}
 		got, _, err := Decode(b[1:], m, nil)
 		if err != nil || !sameAdvert(got, a) || len(b) != 1+a.Len() {
-			t.Fatalf("%+v came back as %+v, %v from %x", a, got, err, b)
+			t.Fatalf("Decode(%x) = %+v, %v; want the encoded advert %+v, of %d bytes", b[1:], got, err, a, a.Len())
 		}
 	})
 }

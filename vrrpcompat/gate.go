@@ -62,8 +62,8 @@ type GateConfig struct {
 // verdict therefore changes at most twice per interval, even if claims and releases alternate.
 // There is no further damping, because the VIPs may be down while the Gate waits.
 //
-// Adverts from the cluster's own nodes are not claims. The Gate recognises them only after an
-// Insiders event, so deliver that event before the first advert.
+// Adverts from the cluster's own nodes are not claims. The Gate recognises them only after a
+// SetClusterSources event, so deliver that event before the first advert.
 type Gate struct {
 	cfg            GateConfig
 	source         netip.Addr
@@ -83,7 +83,7 @@ type Rival struct {
 	Interval Centis
 }
 
-// A rivalState tracks one external router's claim to the VIPs, which is in force while that
+// A rivalState tracks one external router's claim to the VIPs, which is active while that
 // router's adverts outrank this node.
 type rivalState struct {
 	Rival
@@ -270,8 +270,8 @@ func (g *Gate) onTick(now election.Instant) []Effect {
 		})
 		for i := range g.rivals {
 			if r := &g.rivals[i]; now >= r.expiresAt {
-				r.extended, r.expiresAt = true,
-					now.Add(r.Interval.Duration()+r.version.Skew(g.cfg.Priority, r.Interval))
+				r.extended = true
+				r.expiresAt = now.Add(r.Interval.Duration() + r.version.Skew(g.cfg.Priority, r.Interval))
 			}
 		}
 	})

@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A golden is a packet whose bytes do not come from this package, and what it says.
+// A golden is a packet that this package did not encode, with its expected decoding.
 type golden struct {
 	name    string
 	message []byte
@@ -31,15 +31,15 @@ func addrs(ss ...string) []netip.Addr {
 	return out
 }
 
-// meta describes a packet that came as it should.
+// meta returns the Meta of a valid multicast packet from source.
 func meta(source string) Meta {
 	from := netip.MustParseAddr(source)
 	return Meta{Source: from, Destination: FamilyOf(from).Group(), HopLimit: 255}
 }
 
-// Written out by hand from the layouts of RFC 9568 and RFC 3768, sections 5.1, with the sums beside
-// them.
-var byHand = []golden{
+// referencePackets holds packets derived from the layouts in section 5.1 of RFC 9568 and RFC 3768.
+// The comments show how each checksum is calculated.
+var referencePackets = []golden{
 	{
 		// 3107+6401+0064+c000+020a = 15776 → 5777; complement a888.
 		"ipv4 plain",
@@ -79,15 +79,16 @@ var byHand = []golden{
 		Advert{V2, 7, PriorityDefault, 25500, Auth{AuthSimple, [8]byte{'a', 'b', 'c'}}, addrs("192.0.2.10")}, Plain,
 	},
 	{
-		// 5777 of the first, and the pseudo-header c000+0201+c000+0202+0070+000c = 1847f → 8480:
-		// dbf7; complement 2408.
+		// 5777 as in the first packet, and the pseudo-header c000+0201+c000+0202+0070+000c = 1847f
+		// → 8480: dbf7; complement 2408.
 		"ipv4 unicast",
 		[]byte{0x31, 7, 100, 1, 0x00, 0x64, 0x24, 0x08, 192, 0, 2, 10},
 		Meta{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2"), 64, Hops{64, 255}},
 		Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.10")}, PseudoHeader,
 	},
 	{
-		// The sum of the second: the pseudo-header names the group, the packet goes to a peer.
+		// Same checksum as the second packet: the pseudo-header contains the group, although the
+		// destination is a peer.
 		"ipv4 unicast as keepalived 1.3.6",
 		[]byte{0x31, 7, 100, 1, 0x00, 0x64, 0x05, 0xf8, 192, 0, 2, 10},
 		Meta{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2"), 255, Hops{255, 255}},
@@ -95,7 +96,7 @@ var byHand = []golden{
 	},
 }
 
-// captured are testdata/*.hex, whole IP packets; each file says where it comes from.
+// captured returns the IP packets in testdata/*.hex. Each file states its origin.
 func captured(t *testing.T) []golden {
 	t.Helper()
 	v4 := addrs("192.0.2.100", "192.0.2.101")
@@ -134,7 +135,8 @@ func packet(t *testing.T, name string) ([]byte, Meta) {
 	b := must.Get(hex.DecodeString(digits.String()))(t)
 	if b[0]>>4 == 4 {
 		if total := int(binary.BigEndian.Uint16(b[2:])); b[0] != 0x45 || total != len(b) || b[9] != Protocol {
-			t.Fatalf("%s: not one whole IPv4 packet of protocol 112 without options", name)
+			t.Fatalf("testdata/%s.hex is malformed, want one complete IPv4 packet of protocol 112 without options",
+				name)
 		}
 		return b[20:], Meta{
 			Source:      netip.AddrFrom4([4]byte(b[12:])),
@@ -143,7 +145,7 @@ func packet(t *testing.T, name string) ([]byte, Meta) {
 		}
 	}
 	if total := 40 + int(binary.BigEndian.Uint16(b[4:])); total != len(b) || b[6] != Protocol {
-		t.Fatalf("%s: not one whole IPv6 packet of protocol 112", name)
+		t.Fatalf("testdata/%s.hex is malformed, want one complete IPv6 packet of protocol 112", name)
 	}
 	return b[40:], Meta{
 		Source:      netip.AddrFrom16([16]byte(b[8:])),
@@ -158,17 +160,17 @@ func sameAdvert(a, b Advert) bool {
 }
 
 func TestGolden(t *testing.T) {
-	for _, g := range append(captured(t), byHand...) {
+	for _, g := range append(captured(t), referencePackets...) {
 		t.Run(g.name, func(t *testing.T) {
 			got, sum, err := Decode(g.message, g.meta, nil)
 			must.Do(t, err)
 			if !sameAdvert(got, g.advert) || sum != g.sum {
-				t.Errorf("decoded %+v with checksum %v, want %+v with %v", got, sum, g.advert, g.sum)
+				t.Errorf("Decode() = %+v with checksum %v, want %+v with %v", got, sum, g.advert, g.sum)
 			}
 			b, err := g.advert.AppendTo(nil, g.meta.Source, g.meta.Destination, g.sum)
 			must.Do(t, err)
 			if !bytes.Equal(b, g.message) {
-				t.Errorf("encoded\n %x, want\n %x", b, g.message)
+				t.Errorf("AppendTo() =\n %x, want\n %x", b, g.message)
 			}
 			if g.advert.Len() != len(g.message) {
 				t.Errorf("Len() = %d, want %d", g.advert.Len(), len(g.message))

@@ -15,8 +15,8 @@ const (
 	peerHigh                = PriorityOwner
 )
 
-// TestMatrixTimeBounds runs the takeover scenarios of TestMatrix in tests/e2e/interop in one sequence
-// and in virtual time, where their time bounds hold exactly. The other router is a Router.
+// TestMatrixTimeBounds runs the takeover scenarios of TestMatrix in tests/e2e/interop in one
+// sequence and in virtual time, where their time bounds hold exactly. The other router is a Router.
 func TestMatrixTimeBounds(t *testing.T) {
 	for _, v := range []Virtual{virtual2(), virtual3()} {
 		for _, clustered := range []bool{false, true} {
@@ -33,61 +33,61 @@ func TestMatrixTimeBounds(t *testing.T) {
 // A matrixLAN has quorate and one other router.
 type matrixLAN struct {
 	*lan
-	virtual    Virtual
-	clustered  bool // quorate is the owner in a cluster, instead of a standalone router
-	seed       uint64
-	ours, peer *lanHost
+	virtual       Virtual
+	clustered     bool // quorate is the owner in a cluster, instead of a standalone router
+	seed          uint64
+	quorate, peer *lanHost
 }
 
 func (m *matrixLAN) runScenarios() {
-	m.ours = m.addRouter(RouterConfig{Virtual: m.virtual, Priority: matrixPriority, Preempt: true})
+	m.quorate = m.addRouter(RouterConfig{Virtual: m.virtual, Priority: matrixPriority, Preempt: true})
 	m.peer = m.addRouter(RouterConfig{Virtual: m.virtual, Priority: peerLow, Preempt: true})
 	// A takeover takes one down interval at most. After priority 0, it takes only the skew time.
 	const afterSilence, afterRelease, afterAdvert = 4 * sec, sec, sec
 
-	m.startOurs()
-	m.expect("quorate starts", m.ours, afterSilence, 0)
+	m.startQuorate()
+	m.expect("quorate starts", m.quorate, afterSilence, 0)
 	m.startPeer(peerLow)
-	m.expect("a peer with a lower priority starts", m.ours, 0, 0)
-	m.stopOurs()
+	m.expect("a peer with a lower priority starts", m.quorate, 0, 0)
+	m.stopQuorate()
 	m.expect("quorate stops", m.peer, afterRelease, 0)
-	m.startOurs()
-	m.expect("quorate returns", m.ours, afterSilence, lanDelay)
+	m.startQuorate()
+	m.expect("quorate returns", m.quorate, afterSilence, lanDelay)
 	m.startPeer(peerHigh)
 	m.expect("a peer with a higher priority starts", m.peer, lanDelay, lanDelay)
-	m.peer.cut = true
-	m.expect("the peer is partitioned", m.ours, afterSilence, 0)
-	m.peer.cut = false
+	m.peer.partitioned = true
+	m.expect("the peer is partitioned", m.quorate, afterSilence, 0)
+	m.peer.partitioned = false
 	m.expect("the partition heals", m.peer, afterAdvert, afterAdvert)
 	m.step(m.peer, Shutdown{})
-	m.expect("the peer stops", m.ours, afterRelease, 0)
+	m.expect("the peer stops", m.quorate, afterRelease, 0)
 	m.startPeer(matrixPriority)
-	m.expect("a peer with the same priority starts", m.ours, 0, 0)
-	m.peer.cut = true
-	m.expect("the peer with the same priority is partitioned", m.ours, 0, 0)
-	m.peer.cut = false
+	m.expect("a peer with the same priority starts", m.quorate, 0, 0)
+	m.peer.partitioned = true
+	m.expect("the peer with the same priority is partitioned", m.quorate, 0, 0)
+	m.peer.partitioned = false
 	m.expect("the partition heals with two Active routers", m.peer, afterAdvert, afterAdvert)
 }
 
-func (m *matrixLAN) startOurs() {
+func (m *matrixLAN) startQuorate() {
 	if !m.clustered {
-		m.step(m.ours, Startup{})
+		m.step(m.quorate, Startup{})
 		return
 	}
 	config := GateConfig{Virtual: m.virtual, Priority: matrixPriority, Outranked: PolicyYield, Listen: sec}
-	m.ours.machine = &speakingGate{Gate: must.Get(NewGate(m.now, config))(m.t)}
-	m.step(m.ours, LinkUp{m.ours.addr})
+	m.quorate.machine = &advertisingGate{Gate: must.Get(NewGate(m.now, config))(m.t)}
+	m.step(m.quorate, LinkUp{m.quorate.addr})
 }
 
-func (m *matrixLAN) stopOurs() {
+func (m *matrixLAN) stopQuorate() {
 	if !m.clustered {
-		m.step(m.ours, Shutdown{})
+		m.step(m.quorate, Shutdown{})
 		return
 	}
 	// In a cluster, the agent sends the last advert.
-	m.send(m.ours, PriorityRelease)
-	m.ours.answers = false
-	m.step(m.ours, SetServing{false})
+	m.send(m.quorate, PriorityRelease)
+	m.quorate.serving = false
+	m.step(m.quorate, SetServing{false})
 }
 
 // startPeer replaces the other router, which must not be Active, with one of the given priority.
@@ -97,20 +97,21 @@ func (m *matrixLAN) startPeer(p Priority) {
 	m.step(m.peer, Startup{})
 }
 
-// expect checks that only want answers after the time within, and for several down intervals from then
-// on. Before that, both routers may answer for maxOverlap. Each bound is extended by a round trip.
+// expect checks that only want is serving after the time within, and for several down intervals
+// afterwards. Before that, both routers may serve for maxOverlap. Each bound is extended by a round
+// trip.
 func (m *matrixLAN) expect(scenario string, want *lanHost, within, maxOverlap time.Duration) {
 	m.t.Helper()
 	const roundTrip = 2 * lanDelay
 	if overlap := m.run(within + roundTrip); overlap > maxOverlap+roundTrip {
-		m.t.Fatalf("seed %d, %s: both routers answered for %v, want at most %v", m.seed, scenario, overlap, maxOverlap)
+		m.t.Fatalf("seed %d, %s: both routers served for %v, want at most %v", m.seed, scenario, overlap, maxOverlap)
 	}
 	// The random length makes the next scenario begin at any point between two adverts.
 	end := m.now.Add(10*sec + time.Duration(m.r.Int64N(int64(sec))))
 	for m.now < end {
-		if !want.answers || m.answering() != 1 {
-			m.t.Fatalf("seed %d, %s: %d routers answer and %v answers: %t; want only that router after %v",
-				m.seed, scenario, m.answering(), want.addr, want.answers, within)
+		if !want.serving || m.countServing() != 1 {
+			m.t.Fatalf("seed %d, %s: %d routers are serving, and %v serving = %t; want only that router after %v",
+				m.seed, scenario, m.countServing(), want.addr, want.serving, within)
 		}
 		m.run(min(100*ms, end.Sub(m.now)))
 	}

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// MaxNeighbours is the maximum number of routers that a NeighbourTable tracks. An entry takes up to
-	// about six kilobytes.
+	// MaxNeighbours is the maximum number of routers that a NeighbourTable tracks. An entry takes
+	// up to about six kilobytes.
 	MaxNeighbours = 256
 	// neighbourTTL is how long a router stays in the table after its last packet, so that an
 	// operator who investigates later still finds it. singlePacketTTL applies instead if the router
@@ -30,7 +30,7 @@ type Origin struct {
 	Interface string
 	// From is the source address. Zones are ignored.
 	From netip.Addr
-	// MAC is the source MAC address, or nil if unknown. Listening stores a copy.
+	// MAC is the source MAC address, or nil if unknown. A NeighbourTable stores a copy.
 	MAC net.HardwareAddr
 }
 
@@ -50,8 +50,8 @@ const (
 )
 
 // String returns "vrrp", "carp" or "unreadable".
-func (d NeighbourProtocol) String() string {
-	return enum.Name(d, "dialect", "vrrp", "carp", "unreadable")
+func (p NeighbourProtocol) String() string {
+	return enum.Name(p, "dialect", "vrrp", "carp", "unreadable")
 }
 
 // A Neighbour is a virtual router on another host, as observed from this host. There is one per
@@ -98,8 +98,8 @@ func (n *Neighbour) IsActive(now election.Instant) bool {
 	case SpeaksVRRP:
 		return n.Priority != PriorityRelease && idle < n.Version.DownInterval(1, n.Interval)
 	case SpeaksCARP:
-		return idle < downAdverts*(time.Duration(n.CARP.AdvBase)*time.Second+
-			time.Duration(n.CARP.AdvSkew)*time.Second/256)
+		interval := time.Duration(n.CARP.AdvBase)*time.Second + time.Duration(n.CARP.AdvSkew)*time.Second/256
+		return idle < downAdverts*interval
 	}
 	return false
 }
@@ -125,8 +125,8 @@ type neighbourKey struct {
 	from    netip.Addr
 }
 
-// A NeighbourTable is a table of the routers whose packets this host receives, with counters of rejected
-// packets. It is for diagnostics only and affects no decision.
+// A NeighbourTable is a table of the routers whose packets this host receives, with counters of
+// rejected packets. It is for diagnostics only and affects no decision.
 //
 // The table holds at most MaxNeighbours entries. When it is full, a new router replaces one that
 // sent only a single packet, or else one that is no longer advertising. If there is neither, the
@@ -152,25 +152,25 @@ func NewNeighbourTable() *NeighbourTable {
 
 // SetOwn sets this host's own addresses. Packets from them are counted under ReasonOwnSource and
 // create no neighbour.
-func (l *NeighbourTable) SetOwn(addrs []netip.Addr) {
-	clear(l.ownAddrs)
+func (t *NeighbourTable) SetOwn(addrs []netip.Addr) {
+	clear(t.ownAddrs)
 	for _, a := range addrs {
-		l.ownAddrs[a.WithZone("")] = true
+		t.ownAddrs[a.WithZone("")] = true
 	}
 }
 
-// RecordAdvert records an advert that Decode accepted, and its checksum variant. refused is the result of
-// Virtual.CheckAdvert, which may be nil. RecordAdvert copies a.Addresses.
-func (l *NeighbourTable) RecordAdvert(now election.Instant, o Origin, a Advert, sum Checksum, refused *Reject) {
-	if l.ownAddrs[o.From.WithZone("")] {
-		l.refused[ReasonOwnSource]++
+// RecordAdvert records an advert that Decode accepted, and its checksum variant. refused is the
+// result of Virtual.CheckAdvert, which may be nil. RecordAdvert copies a.Addresses.
+func (t *NeighbourTable) RecordAdvert(now election.Instant, o Origin, a Advert, sum Checksum, refused *Reject) {
+	if t.ownAddrs[o.From.WithZone("")] {
+		t.refused[ReasonOwnSource]++
 		return
 	}
-	n := l.findOrAdd(now, o, a.VRID, a.Version)
+	n := t.findOrAdd(now, o, a.VRID, a.Version)
 	if refused != nil {
-		l.recordReject(now, n, refused)
+		t.recordReject(now, n, refused)
 	} else {
-		l.accepted++
+		t.accepted++
 	}
 	if n == nil {
 		return
@@ -188,13 +188,13 @@ func (l *NeighbourTable) RecordAdvert(now election.Instant, o Origin, a Advert, 
 
 // RecordMalformed records a packet that Decode rejected. payload is the input to Decode and is not
 // retained.
-func (l *NeighbourTable) RecordMalformed(now election.Instant, o Origin, refused *Reject, payload []byte) {
-	if l.ownAddrs[o.From.WithZone("")] {
-		l.refused[ReasonOwnSource]++
+func (t *NeighbourTable) RecordMalformed(now election.Instant, o Origin, refused *Reject, payload []byte) {
+	if t.ownAddrs[o.From.WithZone("")] {
+		t.refused[ReasonOwnSource]++
 		return
 	}
-	n := l.findOrAdd(now, o, refused.VRID, 0)
-	l.recordReject(now, n, refused)
+	n := t.findOrAdd(now, o, refused.VRID, 0)
+	t.recordReject(now, n, refused)
 	if n == nil {
 		return
 	}
@@ -207,9 +207,9 @@ func (l *NeighbourTable) RecordMalformed(now election.Instant, o Origin, refused
 }
 
 // recordReject counts a rejected packet, and records the rejection in n unless n is nil.
-func (l *NeighbourTable) recordReject(now election.Instant, n *Neighbour, reject *Reject) {
+func (t *NeighbourTable) recordReject(now election.Instant, n *Neighbour, reject *Reject) {
 	if reject.Reason < reasonEnd {
-		l.refused[reject.Reason]++
+		t.refused[reject.Reason]++
 	}
 	if n != nil {
 		n.Refused++
@@ -220,14 +220,14 @@ func (l *NeighbourTable) recordReject(now election.Instant, n *Neighbour, reject
 
 // findOrAdd returns the entry for a packet's sender, creating it if necessary, and updates its
 // timestamp and MAC address. It returns nil if the table is full and no entry can be evicted.
-func (l *NeighbourTable) findOrAdd(now election.Instant, o Origin, vrid VRID, version Version) *Neighbour {
+func (t *NeighbourTable) findOrAdd(now election.Instant, o Origin, vrid VRID, version Version) *Neighbour {
 	from := o.From.WithZone("")
 	key := neighbourKey{o.Interface, vrid, version, from}
-	n := l.neighbours[key]
+	n := t.neighbours[key]
 	if n == nil {
-		n = l.allocNeighbour(now)
+		n = t.allocNeighbour(now)
 		if n == nil {
-			l.untracked++
+			t.untracked++
 			return nil
 		}
 		*n = Neighbour{
@@ -239,7 +239,7 @@ func (l *NeighbourTable) findOrAdd(now election.Instant, o Origin, vrid VRID, ve
 			MAC:       n.MAC[:0],
 			Addresses: n.Addresses[:0],
 		}
-		l.neighbours[key] = n
+		t.neighbours[key] = n
 	}
 	n.Last = now
 	if o.MAC != nil && !bytes.Equal(n.MAC, o.MAC) {
@@ -250,18 +250,19 @@ func (l *NeighbourTable) findOrAdd(now election.Instant, o Origin, vrid VRID, ve
 
 // allocNeighbour returns storage for a new entry, reusing an evicted one if the table is full. It
 // returns nil if no entry can be evicted.
-func (l *NeighbourTable) allocNeighbour(now election.Instant) *Neighbour {
-	if len(l.neighbours) < MaxNeighbours {
+func (t *NeighbourTable) allocNeighbour(now election.Instant) *Neighbour {
+	if len(t.neighbours) < MaxNeighbours {
 		return &Neighbour{}
 	}
-	for _, evictable := range []func(*Neighbour) bool{(*Neighbour).seenOnce,
-		func(n *Neighbour) bool { return !n.IsActive(now) }} {
-		for key, n := range l.neighbours {
+	inactive := func(n *Neighbour) bool { return !n.IsActive(now) }
+	for _, evictable := range []func(*Neighbour) bool{(*Neighbour).seenOnce, inactive} {
+		for key, n := range t.neighbours {
 			if evictable(n) {
-				delete(l.neighbours, key)
+				delete(t.neighbours, key)
+				t.evicted++
 				// Deletions make a Go map grow over time, so rebuild it.
-				if l.evicted++; l.evicted%(MaxNeighbours/2) == 0 {
-					l.neighbours = maps.Collect(maps.All(l.neighbours))
+				if t.evicted%(MaxNeighbours/2) == 0 {
+					t.neighbours = maps.Collect(maps.All(t.neighbours))
 				}
 				return n
 			}
@@ -272,16 +273,16 @@ func (l *NeighbourTable) allocNeighbour(now election.Instant) *Neighbour {
 
 // Expire removes neighbours that have been idle for an hour, or for a minute if they sent only one
 // packet. Call it periodically.
-func (l *NeighbourTable) Expire(now election.Instant) {
-	maps.DeleteFunc(l.neighbours, func(_ neighbourKey, n *Neighbour) bool { return n.isExpired(now) })
+func (t *NeighbourTable) Expire(now election.Instant) {
+	maps.DeleteFunc(t.neighbours, func(_ neighbourKey, n *Neighbour) bool { return n.isExpired(now) })
 }
 
 // Neighbours returns copies of all neighbours, ordered by interface, family, VRID, address and
 // version.
-func (l *NeighbourTable) Neighbours(now election.Instant) []Neighbour {
-	l.Expire(now)
-	out := make([]Neighbour, 0, len(l.neighbours))
-	for _, n := range l.neighbours {
+func (t *NeighbourTable) Neighbours(now election.Instant) []Neighbour {
+	t.Expire(now)
+	out := make([]Neighbour, 0, len(t.neighbours))
+	for _, n := range t.neighbours {
 		c := *n
 		c.MAC = bytes.Clone(n.MAC)
 		c.Addresses = slices.Clone(n.Addresses)
@@ -308,10 +309,10 @@ type Counts struct {
 }
 
 // Counts returns a snapshot of the counters.
-func (l *NeighbourTable) Counts() Counts {
-	c := Counts{Accepted: l.accepted, Refused: make(map[Reason]uint64, reasonEnd), Crowded: l.untracked}
+func (t *NeighbourTable) Counts() Counts {
+	c := Counts{Accepted: t.accepted, Refused: make(map[Reason]uint64, reasonEnd), Crowded: t.untracked}
 	for _, r := range Reasons() {
-		c.Refused[r] = l.refused[r]
+		c.Refused[r] = t.refused[r]
 	}
 	return c
 }

@@ -93,15 +93,13 @@ func Reasons() []Reason {
 func (r Reason) String() string {
 	return enum.Name(r, "reason",
 		"family-mismatch", "not-multicast", "hop-limit", "too-short", "carp", "version", "type", "no-addresses",
-		"length",
-		"hmac-trailer", "checksum", "vrid-zero", "interval-zero", "own-source", "vrid-unknown", "version-mismatch",
-		"auth-type",
-		"auth-data", "interval-mismatch", "address-list", "vrid-collision")
+		"length", "hmac-trailer", "checksum", "vrid-zero", "interval-zero", "own-source", "vrid-unknown",
+		"version-mismatch", "auth-type", "auth-data", "interval-mismatch", "address-list", "vrid-collision")
 }
 
-// A Reject is the error for a packet that Decode or Virtual.CheckAdvert rejects. It stores only numbers
-// and formats its message on demand, so that a flood of bad packets is cheap. It never contains a
-// password.
+// A Reject is the error for a packet that Decode or Virtual.CheckAdvert rejects. It stores only
+// numbers and formats its message on demand, so that a flood of bad packets is cheap. It never
+// contains a password.
 type Reject struct {
 	Reason Reason
 	// VRID is the unverified second byte of the message, or zero if the message is shorter.

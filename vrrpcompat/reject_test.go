@@ -14,9 +14,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// resum puts the right checksum over whatever b says, so that the refusal under test is not the
-// checksum's.
-func resum(b []byte, m Meta) []byte {
+// resum corrects the checksum of b, so that Decode reaches the check under test.
+func fixChecksum(b []byte, m Meta) []byte {
 	b[6] = 0
 	b[7] = 0
 	binary.BigEndian.PutUint16(b[6:],
@@ -31,19 +30,20 @@ type decodeReject struct {
 	want Reject
 }
 
-// One case or more for each reason of Decode; every one is a good packet with one thing wrong.
+// decodeRejects returns at least one case for each of Decode's reasons. Each is a valid packet with
+// one defect.
 func decodeRejects() []decodeReject {
-	good := byHand[1].message
-	v4 := byHand[1].meta
-	good6 := byHand[2].message
-	v6 := byHand[2].meta
-	good2 := byHand[3].message
+	good := referencePackets[1].message
+	v4 := referencePackets[1].meta
+	good6 := referencePackets[2].message
+	v6 := referencePackets[2].meta
+	good2 := referencePackets[3].message
 	edit := func(good []byte, f func(b []byte)) []byte {
 		b := slices.Clone(good)
 		f(b)
-		return resum(b, v4)
+		return fixChecksum(b, v4)
 	}
-	longer := func(good, more []byte) []byte { return resum(append(slices.Clone(good), more...), v4) }
+	longer := func(good, more []byte) []byte { return fixChecksum(append(slices.Clone(good), more...), v4) }
 	to := func(m Meta, dst string) Meta { m.Destination = netip.MustParseAddr(dst); return m }
 	hops := func(m Meta, n int) Meta { m.HopLimit = n; return m }
 	near := func(m Meta, least, most uint8) Meta { m.Unicast = Hops{least, most}; return m }
@@ -54,48 +54,48 @@ func decodeRejects() []decodeReject {
 	return []decodeReject{
 		{"families differ", good, to(v4, "ff02::12"), Reject{ReasonFamilyMismatch, 7, int(IPv6), int(IPv4)}},
 		{"no source", good, Meta{Destination: GroupIPv4, HopLimit: 255}, Reject{ReasonFamilyMismatch, 7, int(IPv4), 0}},
-		{"nothing known", good, Meta{}, Reject{Reason: ReasonFamilyMismatch, VRID: 7}},
-		{"unicast where none is spoken", good, to(v4, "192.0.2.2"), Reject{Reason: ReasonNotMulticast, VRID: 7}},
+		{"empty Meta", good, Meta{}, Reject{Reason: ReasonFamilyMismatch, VRID: 7}},
+		{"unicast not configured", good, to(v4, "192.0.2.2"), Reject{Reason: ReasonNotMulticast, VRID: 7}},
 		{"other group", good, to(v4, "224.0.0.1"), Reject{Reason: ReasonNotMulticast, VRID: 7}},
-		{"other group where unicast is spoken", good, near(to(v4, "224.0.0.1"), 1, 255),
+		{"other group with unicast configured", good, near(to(v4, "224.0.0.1"), 1, 255),
 			Reject{Reason: ReasonNotMulticast, VRID: 7}},
-		{"broadcast where unicast is spoken", good, near(to(v4, "255.255.255.255"), 1, 255),
+		{"broadcast with unicast configured", good, near(to(v4, "255.255.255.255"), 1, 255),
 			Reject{Reason: ReasonNotMulticast, VRID: 7}},
 		{"other ipv6 group", good6, to(v6, "ff02::1"), Reject{Reason: ReasonNotMulticast, VRID: 7}},
 		{"ttl 254", good, hops(v4, 254), Reject{ReasonHopLimit, 7, 254, 255}},
-		{"ttl 254 to the group where unicast is spoken", good, near(hops(v4, 254), 1, 255),
+		{"ttl 254 to the group with unicast configured", good, near(hops(v4, 254), 1, 255),
 			Reject{ReasonHopLimit, 7, 254, 255}},
 		{"hop limit 254", good6, hops(v6, 254), Reject{ReasonHopLimit, 7, 254, 255}},
 		{"ttl unknown", good, hops(v4, 0), Reject{ReasonHopLimit, 7, 0, 255}},
-		{"unicast from too far", good, hops(peer, 63), Reject{ReasonHopLimit, 7, 63, 64}},
-		{"unicast from too near", good, hops(peer, 201), Reject{ReasonHopLimit, 7, 201, 64}},
+		{"unicast ttl below the range", good, hops(peer, 63), Reject{ReasonHopLimit, 7, 63, 64}},
+		{"unicast ttl above the range", good, hops(peer, 201), Reject{ReasonHopLimit, 7, 201, 64}},
 		{"unicast with ttl unknown", good, near(hops(peer, 0), 0, 255), Reject{ReasonHopLimit, 7, 0, 0}},
 		{"empty", nil, v4, Reject{ReasonTooShort, 0, 0, 8}},
 		{"one byte", good[:1], v4, Reject{ReasonTooShort, 0, 1, 8}},
-		{"header cut", good[:7], v4, Reject{ReasonTooShort, 7, 7, 8}},
+		{"truncated header", good[:7], v4, Reject{ReasonTooShort, 7, 7, 8}},
 		{"carp", carp, v4, Reject{ReasonCARP, 7, 2, 3}},
 		{"carp over ipv6", carp, v6, Reject{ReasonCARP, 7, 2, 3}},
-		{"version 2 over ipv6", resum(slices.Clone(good2), v6), v6, Reject{ReasonVersion, 7, 2, 3}},
+		{"version 2 over ipv6", fixChecksum(slices.Clone(good2), v6), v6, Reject{ReasonVersion, 7, 2, 3}},
 		{"version 4", edit(good, func(b []byte) { b[0] = 0x41 }), v4, Reject{ReasonVersion, 7, 4, 3}},
 		{"version 1", edit(good, func(b []byte) { b[0] = 0x11 }), v4, Reject{ReasonVersion, 7, 1, 3}},
 		{"version 0", edit(good, func(b []byte) { b[0] = 0x01 }), v4, Reject{ReasonVersion, 7, 0, 3}},
 		{"type 2", edit(good, func(b []byte) { b[0] = 0x32 }), v4, Reject{ReasonType, 7, 2, 1}},
 		{"type 0", edit(good, func(b []byte) { b[0] = 0x30 }), v4, Reject{ReasonType, 7, 0, 1}},
 		{"version 2, type 2", edit(good2, func(b []byte) { b[0] = 0x22 }), v4, Reject{ReasonType, 7, 2, 1}},
-		{"count 0", resum([]byte{0x31, 7, 100, 0, 0, 100, 0, 0}, v4), v4, Reject{ReasonNoAddresses, 7, 0, 1}},
-		{"count 0 beside an address", edit(good, func(b []byte) { b[3] = 0 }), v4, Reject{ReasonNoAddresses, 7, 0, 1}},
-		{"version 2, count 0", resum(append([]byte{0x21, 7, 100, 0, 0, 1}, make([]byte, 10)...), v4), v4,
+		{"count 0", fixChecksum([]byte{0x31, 7, 100, 0, 0, 100, 0, 0}, v4), v4, Reject{ReasonNoAddresses, 7, 0, 1}},
+		{"count 0 with an address", edit(good, func(b []byte) { b[3] = 0 }), v4, Reject{ReasonNoAddresses, 7, 0, 1}},
+		{"version 2, count 0", fixChecksum(append([]byte{0x21, 7, 100, 0, 0, 1}, make([]byte, 10)...), v4), v4,
 			Reject{ReasonNoAddresses, 7, 0, 1}},
-		{"count above what is there", edit(good, func(b []byte) { b[3] = 2 }), v4, Reject{ReasonLength, 7, 12, 16}},
-		{"address cut", resum(slices.Clone(good[:11]), v4), v4, Reject{ReasonLength, 7, 11, 12}},
+		{"count too high", edit(good, func(b []byte) { b[3] = 2 }), v4, Reject{ReasonLength, 7, 12, 16}},
+		{"truncated address", fixChecksum(slices.Clone(good[:11]), v4), v4, Reject{ReasonLength, 7, 11, 12}},
 		{"trailing byte", longer(good, []byte{0}), v4, Reject{ReasonLength, 7, 13, 12}},
 		{"ethernet padding", longer(good, make([]byte, 14)), v4, Reject{ReasonLength, 7, 26, 12}},
-		{"ipv4 advert in ipv6", resum(slices.Clone(good), v6), v6, Reject{ReasonLength, 7, 12, 24}},
-		{"version 2 without authentication data", resum(slices.Clone(good2[:12]), v4), v4,
+		{"ipv4 advert in ipv6", fixChecksum(slices.Clone(good), v6), v6, Reject{ReasonLength, 7, 12, 24}},
+		{"version 2 without authentication data", fixChecksum(slices.Clone(good2[:12]), v4), v4,
 			Reject{ReasonLength, 7, 12, 20}},
-		{"version 2 with 7 bytes of it", resum(slices.Clone(good2[:19]), v4), v4, Reject{ReasonLength, 7, 19, 20}},
-		{"version 2 with a byte more", longer(good2, []byte{0}), v4, Reject{ReasonLength, 7, 21, 20}},
-		{"28 bytes too many that are no hmac", longer(good, make([]byte, 28)), v4, Reject{ReasonLength, 7, 40, 12}},
+		{"version 2 with truncated authentication", fixChecksum(slices.Clone(good2[:19]), v4), v4, Reject{ReasonLength, 7, 19, 20}},
+		{"version 2 with a trailing byte", longer(good2, []byte{0}), v4, Reject{ReasonLength, 7, 21, 20}},
+		{"28 trailing bytes, not an hmac", longer(good, make([]byte, 28)), v4, Reject{ReasonLength, 7, 40, 12}},
 		{"hmac trailer", longer(good, hmac), v4, Reject{ReasonHMACTrailer, 7, 40, 12}},
 		{"hmac trailer on version 2", longer(good2, hmac), v4, Reject{ReasonHMACTrailer, 7, 48, 20}},
 		{"checksum", append(append(slices.Clone(good[:6]), 0x05, 0xf7), good[8:]...), v4,
@@ -108,7 +108,7 @@ func decodeRejects() []decodeReject {
 		{"vrid 0", edit(good, func(b []byte) { b[1] = 0 }), v4, Reject{ReasonVRIDZero, 0, 0, 1}},
 		{"version 2, vrid 0", edit(good2, func(b []byte) { b[1] = 0 }), v4, Reject{ReasonVRIDZero, 0, 0, 1}},
 		{"interval 0", edit(good, func(b []byte) { b[5] = 0 }), v4, Reject{ReasonIntervalZero, 7, 0, 1}},
-		{"interval 0 beside reserved bits", edit(good, func(b []byte) {
+		{"interval 0 with reserved bits set", edit(good, func(b []byte) {
 			b[4] = 0xf0
 			b[5] = 0
 		}), v4, Reject{ReasonIntervalZero, 7, 0, 1}},
@@ -123,13 +123,13 @@ func TestDecodeRefuses(t *testing.T) {
 			a, sum, err := Decode(c.b, c.m, nil)
 			got, ok := errors.AsType[*Reject](fmt.Errorf("wrapped: %w", err))
 			if !ok || *got != c.want {
-				t.Fatalf("error = %+v, want %+v", got, c.want)
+				t.Fatalf("Decode() error = %+v, want %+v", got, c.want)
 			}
 			if !sameAdvert(a, Advert{}) || sum != 0 {
-				t.Errorf("a refused packet still gave %+v, %v", a, sum)
+				t.Errorf("failed Decode() returned %+v, %v; want zero results", a, sum)
 			}
 			if !strings.Contains(err.Error(), c.want.Reason.String()) {
-				t.Errorf("text %q lacks the reason's name", err)
+				t.Errorf("error %q does not contain the reason %q", err, c.want.Reason)
 			}
 		})
 	}
@@ -145,7 +145,7 @@ func TestEveryReasonHasACase(t *testing.T) {
 	}
 	for _, r := range Reasons() {
 		if !seen[r] {
-			t.Errorf("no case for %v", r)
+			t.Errorf("reason %v has no test case, want one in decodeRejects or virtualRejects", r)
 		}
 	}
 }
@@ -153,27 +153,27 @@ func TestEveryReasonHasACase(t *testing.T) {
 // TestIPv6PlainChecksumIsRefused checks that an IPv6 checksum must include the pseudo-header, as
 // RFC 9568 requires.
 func TestIPv6PlainChecksumIsRefused(t *testing.T) {
-	b := slices.Clone(byHand[2].message)
-	m := byHand[2].meta
+	b := slices.Clone(referencePackets[2].message)
+	m := referencePackets[2].meta
 	b[6] = 0
 	b[7] = 0
 	binary.BigEndian.PutUint16(b[6:], checksum.Sum(0).Add(b).Checksum())
 	_, _, err := Decode(b, m, nil)
 	if r, ok := errors.AsType[*Reject](err); !ok || r.Reason != ReasonChecksum {
-		t.Fatalf("error = %v, want %v", err, ReasonChecksum)
+		t.Fatalf("Decode(IPv6 advert with a plain checksum) error = %v, want reason %v", err, ReasonChecksum)
 	}
 }
 
 // TestReservedBitsAreIgnored checks that reserved bits are ignored on receipt, although the
 // checksum covers them (RFC 9568, section 5.2.6).
 func TestReservedBitsAreIgnored(t *testing.T) {
-	b := slices.Clone(byHand[1].message)
-	m := byHand[1].meta
+	b := slices.Clone(referencePackets[1].message)
+	m := referencePackets[1].meta
 	b[4] |= 0xf0
-	a, _, err := Decode(resum(b, m), m, nil)
+	a, _, err := Decode(fixChecksum(b, m), m, nil)
 	must.Do(t, err)
-	if !sameAdvert(a, byHand[1].advert) {
-		t.Errorf("decoded %+v, want %+v", a, byHand[1].advert)
+	if !sameAdvert(a, referencePackets[1].advert) {
+		t.Errorf("Decode() with reserved bits set = %+v, want %+v", a, referencePackets[1].advert)
 	}
 }
 
@@ -184,13 +184,13 @@ func TestReasonNames(t *testing.T) {
 	seen := map[string]bool{}
 	for r := Reason(1); r < reasonEnd; r++ {
 		if name := r.String(); !label.MatchString(name) || seen[name] {
-			t.Errorf("reason %d: name %q is not a new kebab-case label", r, name)
+			t.Errorf("Reason(%d).String() = %q, want a unique kebab-case label", r, name)
 		}
 		seen[r.String()] = true
 	}
 	for _, r := range []Reason{0, reasonEnd} {
 		if got, want := r.String(), fmt.Sprintf("reason(%d)", r); got != want {
-			t.Errorf("String() = %q, want %q", got, want)
+			t.Errorf("invalid Reason prints as %q, want %q", got, want)
 		}
 	}
 }

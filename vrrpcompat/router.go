@@ -330,7 +330,8 @@ func (r *Router) followActive(now election.Instant, from netip.Addr, a Advert) {
 	r.timerStart = now
 	r.wait = downWait
 	if a.Version == V3 && r.cfg.Virtual.AlsoV2 {
-		r.active.v3From, r.active.v3Until = from, now.Add(2*a.Interval.Duration())
+		r.active.v3From = from
+		r.active.v3Until = now.Add(2 * a.Interval.Duration())
 	}
 }
 

@@ -10,99 +10,101 @@ import (
 func toBackup() []Effect { return []Effect{Unbind{}, Changed{Active, Backup, CauseOutranked}} }
 
 func TestActive_6_4_3_L655_Shutdown(t *testing.T) {
-	g := active(t)
-	// 665, 670: silent on the addresses before the others are told to take them
-	g.step(Shutdown{}, Unbind{}, Send{PriorityRelease}, Changed{Active, Initialize, CauseShutdown})
-	g.idle() // 660
-	g.step(g.advert(highAddr, 200))
+	r := active(t)
+	// 665, 670: stop serving the VIPs before asking the other routers to take over
+	r.step(Shutdown{}, Unbind{}, Send{PriorityRelease}, Changed{Active, Initialize, CauseShutdown})
+	r.wantNoTimer() // 660
+	r.step(r.advert(highAddr, 200))
 }
 
 func TestActive_6_4_3_L680_AdverTimer(t *testing.T) {
-	g := active(t)
+	r := active(t)
 	for range 5 {
-		g.due(sec)
-		g.wakes(Send{100}) // 685, 690
+		r.wantWakeIn(sec)
+		r.tickAtWake(Send{100}) // 685, 690
 	}
 }
 
 // After a slightly late Tick, the timer keeps its original phase. After a very late one, missed
 // adverts are not made up.
 func TestActive_6_4_3_L690_KeepsTheBeat(t *testing.T) {
-	g := active(t)
-	g.after(sec+300*ms).step(Tick{}, Send{100})
-	g.due(700 * ms)
-	g.after(10*sec).step(Tick{}, Send{100})
-	g.due(sec)
-	g.after(2*sec).step(Tick{}, Send{100}) // the next is due this instant: it was missed
-	g.due(sec)
+	r := active(t)
+	r.after(sec+300*ms).step(Tick{}, Send{100})
+	r.wantWakeIn(700 * ms)
+	r.after(10*sec).step(Tick{}, Send{100})
+	r.wantWakeIn(sec)
+	r.after(2*sec).step(Tick{}, Send{100}) // the next is due this instant: it was missed
+	r.wantWakeIn(sec)
 }
 
 // Line 685: the router advertises its own interval, not one learned from the previous Active
 // router.
 func TestActive_6_4_3_L685_OwnInterval(t *testing.T) {
-	g := backup(t, func(c *RouterConfig) { c.Virtual.Interval = 25 })
-	g.step(g.every(300, highAddr, 200))
-	g.wakes(toActive(CauseSilence)...)
-	g.due(250 * ms)
+	r := backup(t, func(c *RouterConfig) { c.Virtual.Interval = 25 })
+	r.step(r.advertWithInterval(300, highAddr, 200))
+	r.tickAtWake(toActive(CauseSilence)...)
+	r.wantWakeIn(250 * ms)
 }
 
 func TestActive_6_4_3_L705_PriorityZeroIsAnswered(t *testing.T) {
-	g := active(t)
-	g.after(400*ms).step(g.advert(highAddr, PriorityRelease), Send{100}) // 710
-	g.due(sec)                                                           // 715
-	g.in(Active)
+	r := active(t)
+	r.after(400*ms).step(r.advert(highAddr, PriorityRelease), Send{100}) // 710
+	r.wantWakeIn(sec)                                                    // 715
+	r.wantState(Active)
 }
 
 func TestActive_6_4_3_L725_HigherPriorityWins(t *testing.T) {
-	g := active(t)
-	g.after(400*ms).step(g.every(200, lowAddr, 101), toBackup()...) // 740, 765, and no priority 0
-	g.due(2 * down100)                                              // 745 to 760
+	r := active(t)
+	r.after(400*ms).step(r.advertWithInterval(200, lowAddr, 101), toBackup()...) // 740, 765, and no priority 0
+	r.wantWakeIn(2 * down100)                                                    // 745 to 760
 }
 
 func TestActive_6_4_3_L735_EqualPriorityHigherAddressWins(t *testing.T) {
-	g := active(t)
-	g.step(g.advert(highAddr, 100), toBackup()...)
+	r := active(t)
+	r.step(r.advert(highAddr, 100), toBackup()...)
 }
 
 func TestActive_6_4_3_L735_EqualPriorityLowerAddressLoses(t *testing.T) {
-	g := active(t)
-	g.step(g.advert(lowAddr, 100), Send{100}, Announce{})
-	g.in(Active)
+	r := active(t)
+	r.step(r.advert(lowAddr, 100), Send{100}, Announce{})
+	r.wantState(Active)
 }
 
 // RFC 9568, section 6.4.3: addresses are compared as unsigned integers in network byte order.
 func TestActive_6_4_3_L735_AddressesAreUnsigned(t *testing.T) {
 	for _, c := range []struct {
-		ours, theirs string
-		theyWin      bool
+		local, remote string
+		remoteWins    bool
 	}{
 		{"10.0.0.1", "192.0.2.1", true},
 		{"192.0.2.1", "10.0.0.1", false},
 		{"127.255.255.255", "128.0.0.0", true},
-		{"9.0.0.0", "10.0.0.0", true}, // as text it would be the other way round
+		{"9.0.0.0", "10.0.0.0", true}, // a string comparison would give the opposite result
 		{"10.0.0.255", "10.0.1.0", true},
 		{"10.0.1.0", "10.0.0.255", false},
 	} {
-		g := newRig(t)
-		g.step(LinkUp{netip.MustParseAddr(c.ours)})
-		g.r.Step(g.now, Startup{})
-		g.wakes()
-		g.r.Step(g.now, g.advert(netip.MustParseAddr(c.theirs), 100))
-		if won := g.r.State() == Backup; won != c.theyWin {
-			t.Errorf("%s against our %s: they win = %v, want %v", c.theirs, c.ours, won, c.theyWin)
+		r := newRig(t)
+		r.step(LinkUp{netip.MustParseAddr(c.local)})
+		r.router.Step(r.now, Startup{})
+		r.tickAtWake()
+		r.router.Step(r.now, r.advert(netip.MustParseAddr(c.remote), 100))
+		if won := r.router.State() == Backup; won != c.remoteWins {
+			t.Errorf("equal priorities, remote %s, local %s: remote router wins = %v, want %v",
+				c.remote, c.local, won, c.remoteWins)
 		}
 	}
 }
 
 func TestActive_6_4_3_L735_IPv6(t *testing.T) {
-	g := newRig(t, func(c *RouterConfig) {
-		c.Virtual.Family, c.Virtual.Addresses = IPv6, addrs("fe80::7", "2001:db8::7")
+	r := newRig(t, func(c *RouterConfig) {
+		c.Virtual.Family = IPv6
+		c.Virtual.Addresses = addrs("fe80::7", "2001:db8::7")
 	})
-	g.step(LinkUp{ourAddr6.WithZone("eth0")})
-	g.r.Step(g.now, Startup{})
-	g.wakes()
-	g.step(g.advert(ourAddr6.WithZone("eth1"), 100), Refused{ourAddr6, &Reject{ReasonOwnSource, 7, 0, 0}})
-	g.step(g.advert(highAddr6.WithZone("eth0"), 100), toBackup()...)
+	r.step(LinkUp{localAddr6.WithZone("eth0")})
+	r.router.Step(r.now, Startup{})
+	r.tickAtWake()
+	r.step(r.advert(localAddr6.WithZone("eth1"), 100), Refused{localAddr6, &Reject{ReasonOwnSource, 7, 0, 0}})
+	r.step(r.advert(highAddr6.WithZone("eth0"), 100), toBackup()...)
 }
 
 // Line 770: the advert is discarded, and the router replies at once so that bridges relearn its
@@ -111,10 +113,10 @@ func TestActive_6_4_3_L775_LosingAdvertIsAnswered(t *testing.T) {
 	for name, edit := range map[string]func(*RouterConfig){"v3": func(*RouterConfig) {},
 		"v2, as keepalived does": asV2} {
 		t.Run(name, func(t *testing.T) {
-			g := active(t, edit)
-			g.after(300*ms).step(g.advert(highAddr, 99), Send{100}, Announce{})
-			g.due(700 * ms)
-			g.wakes(Send{100})
+			r := active(t, edit)
+			r.after(300*ms).step(r.advert(highAddr, 99), Send{100}, Announce{})
+			r.wantWakeIn(700 * ms)
+			r.tickAtWake(Send{100})
 		})
 	}
 }
@@ -122,31 +124,31 @@ func TestActive_6_4_3_L775_LosingAdvertIsAnswered(t *testing.T) {
 // The VIPs are announced again once the losing router stops advertising, because that router
 // announced them too.
 func TestActive_AnnouncesAgainAfterLosingAdvertsStop(t *testing.T) {
-	g := active(t)
-	g.after(300*ms).step(g.advert(lowAddr, 99), Send{100}, Announce{})
-	g.after(500*ms).step(g.advert(lowAddr, 99), Send{100}) // it goes on: answered, and not announced again
-	g.after(200*ms).step(Tick{}, Send{100})
-	g.after(sec).step(Tick{}, Send{100})
-	g.due(300 * ms) // 1.5 s after its last
-	g.wakes(Announce{})
-	g.due(700 * ms)
-	g.wakes(Send{100})
-	g.step(g.advert(lowAddr, 99), Send{100}, Announce{}) // and all over again
+	r := active(t)
+	r.after(300*ms).step(r.advert(lowAddr, 99), Send{100}, Announce{})
+	r.after(500*ms).step(r.advert(lowAddr, 99), Send{100}) // a reply, but no second announcement
+	r.after(200*ms).step(Tick{}, Send{100})
+	r.after(sec).step(Tick{}, Send{100})
+	r.wantWakeIn(300 * ms) // 1.5 s after the last losing advert
+	r.tickAtWake(Announce{})
+	r.wantWakeIn(700 * ms)
+	r.tickAtWake(Send{100})
+	r.step(r.advert(lowAddr, 99), Send{100}, Announce{}) // a new conflict starts
 }
 
 // A flood of losing adverts neither causes a flood of replies nor suppresses the regular adverts.
 func TestActive_FloodOfLosingAdverts(t *testing.T) {
 	for name, p := range map[string]Priority{"losing": 99, "releases": PriorityRelease} {
 		t.Run(name, func(t *testing.T) {
-			g := active(t)
+			r := active(t)
 			sent := 0
 			announced := 0
 			var gap, last time.Duration
 			const every = 100 * time.Microsecond // 10,000 a second
 			for at := time.Duration(0); at < 10*sec; at += every {
-				effects := g.r.Step(g.now, g.advert(lowAddr, p))
-				if due, _ := g.r.Wake(); due <= g.now {
-					effects = append(effects, g.r.Step(g.now, Tick{})...)
+				effects := r.router.Step(r.now, r.advert(lowAddr, p))
+				if due, _ := r.router.Wake(); due <= r.now {
+					effects = append(effects, r.router.Step(r.now, Tick{})...)
 				}
 				for _, e := range effects {
 					switch e.(type) {
@@ -158,11 +160,11 @@ func TestActive_FloodOfLosingAdverts(t *testing.T) {
 						announced++
 					}
 				}
-				g.after(every)
+				r.after(every)
 			}
-			g.in(Active)
+			r.wantState(Active)
 			if sent < 10 || sent > 120 || gap > sec || announced > 1 {
-				t.Errorf("in ten intervals %d adverts with gaps up to %v and %d announcements; want 10 to 120, 1s, at most 1",
+				t.Errorf("in ten intervals: %d adverts, longest gap %v, %d announcements; want 10 to 120, at most 1s, at most 1",
 					sent, gap, announced)
 			}
 		})
@@ -170,13 +172,13 @@ func TestActive_FloodOfLosingAdverts(t *testing.T) {
 }
 
 func TestActive_RefusedAdvertsAreNotAnswered(t *testing.T) {
-	g := active(t)
-	ev := g.advert(highAddr, 200)
+	r := active(t)
+	ev := r.advert(highAddr, 200)
 	ev.Advert.Version = V2
-	g.after(300*ms).step(ev, Refused{highAddr, &Reject{ReasonVersionMismatch, 7, 2, 3}})
-	g.step(g.advert(ourAddr, 255), Refused{ourAddr, &Reject{ReasonOwnSource, 7, 0, 0}})
-	g.due(700 * ms)
-	g.in(Active)
+	r.after(300*ms).step(ev, Refused{highAddr, &Reject{ReasonVersionMismatch, 7, 2, 3}})
+	r.step(r.advert(localAddr, 255), Refused{localAddr, &Reject{ReasonOwnSource, 7, 0, 0}})
+	r.wantWakeIn(700 * ms)
+	r.wantState(Active)
 }
 
 // Erratum 8298: two address owners are reported as a misconfiguration, and resolve the conflict
@@ -189,70 +191,73 @@ func TestActive_TwoOwners(t *testing.T) {
 		{lowAddr, []Effect{OwnerConflict{lowAddr}, Send{255}, Announce{}}},
 		{highAddr, []Effect{OwnerConflict{highAddr}, Unbind{}, Changed{Active, Backup, CauseOutranked}}},
 	} {
-		g := newRig(t, asOwner)
-		g.step(LinkUp{ourAddr})
-		g.r.Step(g.now, Startup{})
-		g.step(g.advert(c.from, PriorityOwner), c.want...)
+		r := newRig(t, asOwner)
+		r.step(LinkUp{localAddr})
+		r.router.Step(r.now, Startup{})
+		r.step(r.advert(c.from, PriorityOwner), c.want...)
 	}
 }
 
 func TestActive_LinkDown(t *testing.T) {
-	g := active(t)
-	g.step(LinkDown{}, Unbind{}, Changed{Active, Initialize, CauseLinkDown}) // no advert: it could not leave
-	g.idle()
-	g.after(sec).step(LinkUp{ourAddr}, Changed{Initialize, Backup, CauseLinkUp})
-	g.due(down100)
+	r := active(t)
+	r.step(LinkDown{}, Unbind{}, Changed{Active, Initialize, CauseLinkDown}) // no advert, since the link is down
+	r.wantNoTimer()
+	r.after(sec).step(LinkUp{localAddr}, Changed{Initialize, Backup, CauseLinkUp})
+	r.wantWakeIn(down100)
 }
 
 func TestActive_LinkDownAndShutdown(t *testing.T) {
-	g := active(t)
-	g.step(LinkUp{ourAddr6}, Unbind{}, Changed{Active, Initialize, CauseLinkDown}) // not of our family: no source
-	g.step(Shutdown{})
-	g.step(LinkUp{ourAddr})
-	g.in(Initialize)
+	r := active(t)
+	r.step(LinkUp{localAddr6}, Unbind{}, Changed{Active, Initialize, CauseLinkDown}) // wrong family, so there is no source
+	r.step(Shutdown{})
+	r.step(LinkUp{localAddr})
+	r.wantState(Initialize)
 }
 
 // A new source address is used for tie-breaking as soon as it changes.
 func TestActive_SourceChanges(t *testing.T) {
-	g := active(t)
-	g.step(LinkUp{netip.MustParseAddr("192.0.2.200")})
-	g.step(g.advert(highAddr, 100), Send{100}, Announce{})
-	g.step(LinkUp{lowAddr})
-	g.after(sec).step(g.advert(highAddr, 100), toBackup()...)
+	r := active(t)
+	r.step(LinkUp{netip.MustParseAddr("192.0.2.200")})
+	r.step(r.advert(highAddr, 100), Send{100}, Announce{})
+	r.step(LinkUp{lowAddr})
+	r.after(sec).step(r.advert(highAddr, 100), toBackup()...)
 }
 
 // Received.Self breaks a tie instead of the source from LinkUp.
 func TestActive_TieByUnicastSource(t *testing.T) {
-	v6 := func(c *RouterConfig) { c.Virtual.Family, c.Virtual.Addresses = IPv6, addrs("fe80::7", "2001:db8::7") }
-	theirs := netip.MustParseAddr("2001:db8::104")
+	v6 := func(c *RouterConfig) {
+		c.Virtual.Family = IPv6
+		c.Virtual.Addresses = addrs("fe80::7", "2001:db8::7")
+	}
+	remote := netip.MustParseAddr("2001:db8::104")
 	for self, want := range map[string]State{"": Active, "2001:db8::3": Backup, "2001:db8::200": Active, "::": Backup} {
-		g := newRig(t, v6)
-		g.step(LinkUp{ourAddr6}) // link-local: above all global ones
-		g.r.Step(g.now, Startup{})
-		g.wakes()
-		ev := g.advert(theirs, 100)
+		r := newRig(t, v6)
+		r.step(LinkUp{localAddr6}) // link-local, so higher than any global address
+		r.router.Step(r.now, Startup{})
+		r.tickAtWake()
+		ev := r.advert(remote, 100)
 		if self != "" {
 			ev.Self = netip.MustParseAddr(self)
 		}
-		g.r.Step(g.now, ev)
-		if got := g.r.State(); got != want {
-			t.Errorf("heard %v where we speak from %q: %v, want %v", theirs, self, got, want)
+		r.router.Step(r.now, ev)
+		if got := r.router.State(); got != want {
+			t.Errorf("State() after a tie with %v and Self = %q is %v, want %v", remote, self, got, want)
 		}
 	}
-	g := active(t)
-	ev := g.advert(highAddr, 255)
+	r := active(t)
+	ev := r.advert(highAddr, 255)
 	ev.Self = highAddr
-	g.step(ev, Refused{highAddr, &Reject{ReasonOwnSource, 7, 0, 0}})
+	r.step(ev, Refused{highAddr, &Reject{ReasonOwnSource, 7, 0, 0}})
 }
 
 func TestActive_SetPriority(t *testing.T) {
-	g := active(t)
-	g.after(sec / 2).step(SetPriority{90})
-	g.after(sec/2).step(Tick{}, Send{90})
-	g.step(g.advert(lowAddr, 91), toBackup()...)
-	g.step(SetPriority{100})
-	g.after(sec).step(g.advert(lowAddr, 91)) // lower than ours again: discarded
-	g.due(down100 - sec)
+	r := active(t)
+	r.after(sec / 2).step(SetPriority{90})
+	r.after(sec/2).step(Tick{}, Send{90})
+	r.step(r.advert(lowAddr, 91), toBackup()...)
+	r.step(SetPriority{100})
+	r.after(sec).step(r.advert(lowAddr, 91)) // below the local priority again, so discarded
+	r.wantWakeIn(down100 - sec)
 }
 
 // RFC 9568, section 8.4.2: both versions are accepted, and the version 2 copy of a version 3 advert
@@ -262,23 +267,23 @@ func TestBothVersions(t *testing.T) {
 		c.Virtual.AlsoV2 = true
 		c.Virtual.Interval = 50
 	}
-	v2 := func(g *rig, from netip.Addr, p Priority) Received {
-		return Received{From: from, Advert: g.r.cfg.Virtual.Advert(V2, p)}
+	v2 := func(r *rig, from netip.Addr, p Priority) Received {
+		return Received{From: from, Advert: r.router.cfg.Virtual.Advert(V2, p)}
 	}
-	g := backup(t, both)
-	g.step(v2(g, highAddr, 200)) // an older router: three of its seconds, and its skew
-	g.due(down100)
-	g.after(sec).step(v2(g, highAddr, 200)) // no copy of anything
-	g.due(down100)
-	g.after(3 * sec).step(g.advert(highAddr, 200)) // the newer version of it
-	g.due(down100 / 2)
-	g.after(sec - 1).step(v2(g, highAddr, 200)) // a copy, for two intervals
-	g.due(down100/2 - sec + 1)
-	g.after(1).step(v2(g, highAddr, 200)) // its version 3 adverts have stopped
-	g.due(down100)
-	g.step(g.advert(highAddr, 200))
-	g.step(v2(g, lowAddr, 200)) // another router
-	g.due(down100)
+	r := backup(t, both)
+	r.step(v2(r, highAddr, 200)) // version 2 only: three 1 s intervals plus the skew
+	r.wantWakeIn(down100)
+	r.after(sec).step(v2(r, highAddr, 200)) // not a copy of a version 3 advert
+	r.wantWakeIn(down100)
+	r.after(3 * sec).step(r.advert(highAddr, 200)) // the same router now sends version 3
+	r.wantWakeIn(down100 / 2)
+	r.after(sec - 1).step(v2(r, highAddr, 200)) // ignored as a copy for two intervals
+	r.wantWakeIn(down100/2 - sec + 1)
+	r.after(1).step(v2(r, highAddr, 200)) // its version 3 adverts have stopped
+	r.wantWakeIn(down100)
+	r.step(r.advert(highAddr, 200))
+	r.step(v2(r, lowAddr, 200)) // another router
+	r.wantWakeIn(down100)
 }
 
 func TestNewRouterRefuses(t *testing.T) {
@@ -288,7 +293,7 @@ func TestNewRouterRefuses(t *testing.T) {
 		"preempt delay is -1s": func(c *RouterConfig) { c.PreemptDelay = -sec },
 	} {
 		if r, err := NewRouter(config(edit)); err == nil || r != nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("error = %v, want one with %q", err, want)
+			t.Errorf("NewRouter(invalid config) error = %v, want no Router and an error containing %q", err, want)
 		}
 	}
 }
@@ -297,7 +302,7 @@ func TestNames(t *testing.T) {
 	seen := map[string]bool{}
 	for c := Cause(1); c < causeEnd; c++ {
 		if name := c.String(); name == "" || strings.HasPrefix(name, "cause(") || seen[name] {
-			t.Errorf("cause %d has the name %q", c, name)
+			t.Errorf("Cause(%d).String() = %q, want a unique, defined name", c, name)
 		}
 		seen[c.String()] = true
 	}
@@ -317,7 +322,7 @@ func TestNames(t *testing.T) {
 		Checksum(0).String():       "checksum(0)",
 	} {
 		if got != want {
-			t.Errorf("prints %q, want %q", got, want)
+			t.Errorf("String() = %q, want %q", got, want)
 		}
 	}
 }

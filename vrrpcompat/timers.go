@@ -31,8 +31,8 @@ func (v Version) DownInterval(p Priority, active Centis) time.Duration {
 	return downAdverts*active.Duration() + v.Skew(p, active)
 }
 
-// EarliestTakeover returns the minimum time between the failure of the Active router and a takeover by
-// an external backup with priority p. It is one interval less than DownInterval, because the
+// EarliestTakeover returns the minimum time between the failure of the Active router and a takeover
+// by an external backup with priority p. It is one interval less than DownInterval, because the
 // backup's timer runs from the last advert, and the failure may occur just before the next one. If
 // the backups' priorities are unknown, pass that of the Active router: a better backup would
 // already be Active, and a worse one waits longer.
@@ -40,9 +40,9 @@ func (v Version) EarliestTakeover(p Priority, active Centis) time.Duration {
 	return v.DownInterval(p, active) - active.Duration()
 }
 
-// BackupBeatsFailover reports whether an external backup with priority p could take over the VIPs before a
-// failover within the cluster has finished. worst is the maximum duration of that failover. A
-// takeover at the very instant that it finishes also counts.
+// BackupBeatsFailover reports whether an external backup with priority p could take over the VIPs
+// before a failover within the cluster has finished. worst is the maximum duration of that
+// failover. A takeover at the very instant that it finishes also counts.
 func (v Version) BackupBeatsFailover(p Priority, active Centis, worst time.Duration) bool {
 	return v.EarliestTakeover(p, active) <= worst
 }

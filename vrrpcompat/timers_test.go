@@ -18,7 +18,7 @@ func TestTimers(t *testing.T) {
 		{254, 100, 7812500, 3007812500},
 		{PriorityOwner, 100, 3906250, 3003906250},
 		{PriorityRelease, 100, time.Second, 4 * time.Second},
-		{PriorityOwner, 1, 39063, 30039063}, // 39062.5 ns: half goes up
+		{PriorityOwner, 1, 39063, 30039063}, // 39062.5 ns is rounded up
 		{254, 1, 78125, 30078125},
 		{1, 4095, 40790039063, 163640039063}, // 40790039062.5 ns
 		{PriorityRelease, 4095, 40950 * time.Millisecond, 163800 * time.Millisecond},
@@ -42,10 +42,10 @@ func TestSkewTimeIsExact(t *testing.T) {
 			exact := big.NewRat(int64(256-p)*int64(c)*int64(Centi), 256)
 			late := new(big.Rat).Sub(new(big.Rat).SetInt64(int64(got)), exact)
 			if late.Sign() < 0 || late.Cmp(big.NewRat(1, 1)) >= 0 {
-				t.Fatalf("SkewTime(%d, %d) = %d ns, exact is %s", p, c, got, exact.FloatString(3))
+				t.Fatalf("SkewTime(%d, %d) = %d ns, want %s rounded up", p, c, got, exact.FloatString(3))
 			}
 			if p > 0 && got >= SkewTime(Priority(p-1), c) {
-				t.Fatalf("SkewTime(%d, %d) is not shorter than for priority %d", p, c, p-1)
+				t.Fatalf("SkewTime(%d, %d) = %v, want less than for priority %d", p, c, got, p-1)
 			}
 		}
 	}
@@ -65,7 +65,7 @@ func TestCentisOf(t *testing.T) {
 		-time.Second:               "10ms to 40.95s",
 		10*time.Millisecond - 1:    "10ms to 40.95s",
 		40950*time.Millisecond + 1: "10ms to 40.95s",
-		655370 * time.Millisecond:  "10ms to 40.95s", // would wrap round in 16 bits
+		655370 * time.Millisecond:  "10ms to 40.95s", // would overflow 16 bits
 		15 * time.Millisecond:      "use 10ms or 20ms",
 		time.Second + 1:            "use 1s or 1.01s",
 	} {
@@ -92,7 +92,7 @@ func TestIntervalOfVersion2(t *testing.T) {
 		}
 	}
 	if _, err := IntervalOf(0, time.Second); err == nil || !strings.Contains(err.Error(), "unsupported VRRP") {
-		t.Errorf("IntervalOf of no version: %v", err)
+		t.Errorf("IntervalOf(version 0) error = %v, want unsupported VRRP version", err)
 	}
 }
 
@@ -100,10 +100,10 @@ func TestIntervalOfVersion2(t *testing.T) {
 // section 6.1), and of the Active router's interval in version 3 (RFC 9568, section 6.1).
 func TestTimersOfBothVersions(t *testing.T) {
 	for _, c := range []struct {
-		v                 Version
-		p                 Priority
-		active            Centis
-		skew, down, claim time.Duration
+		v                    Version
+		p                    Priority
+		active               Centis
+		skew, down, takeover time.Duration
 	}{
 		{V3, 100, 100, 609375 * time.Microsecond, 3609375 * time.Microsecond, 2609375 * time.Microsecond},
 		{V2, 100, 100, 609375 * time.Microsecond, 3609375 * time.Microsecond, 2609375 * time.Microsecond},
@@ -113,17 +113,17 @@ func TestTimersOfBothVersions(t *testing.T) {
 		{V2, 1, 100, 996093750, 3996093750, 2996093750},
 	} {
 		if got := c.v.Skew(c.p, c.active); got != c.skew {
-			t.Errorf("version %v, priority %d, %d cs: skew %d, want %d", c.v, c.p, c.active, got, c.skew)
+			t.Errorf("V%v.Skew(%d, %d) = %d ns, want %d", c.v, c.p, c.active, got, c.skew)
 		}
 		if got := c.v.DownInterval(c.p, c.active); got != c.down {
-			t.Errorf("version %v, priority %d, %d cs: down %d, want %d", c.v, c.p, c.active, got, c.down)
+			t.Errorf("V%v.DownInterval(%d, %d) = %d ns, want %d", c.v, c.p, c.active, got, c.down)
 		}
-		if got := c.v.EarliestTakeover(c.p, c.active); got != c.claim {
-			t.Errorf("version %v, priority %d, %d cs: earliest claim %d, want %d", c.v, c.p, c.active, got, c.claim)
+		if got := c.v.EarliestTakeover(c.p, c.active); got != c.takeover {
+			t.Errorf("V%v.EarliestTakeover(%d, %d) = %d ns, want %d", c.v, c.p, c.active, got, c.takeover)
 		}
-		if !c.v.BackupBeatsFailover(c.p, c.active, c.claim) || c.v.BackupBeatsFailover(c.p, c.active, c.claim-1) {
-			t.Errorf("version %v, priority %d, %d cs: the bound of BackupBeatsFailover is not the earliest claim",
-				c.v, c.p, c.active)
+		if !c.v.BackupBeatsFailover(c.p, c.active, c.takeover) || c.v.BackupBeatsFailover(c.p, c.active, c.takeover-1) {
+			t.Errorf("V%v.BackupBeatsFailover(%d, %d, worst) does not change at worst = %v, want true from exactly then",
+				c.v, c.p, c.active, c.takeover)
 		}
 	}
 }
@@ -138,7 +138,7 @@ func TestShortestInterval(t *testing.T) {
 		{V3, 0, 1, true},
 		{V3, 861 * time.Millisecond, 43, true}, // 2.0078125 intervals: 0.43 s is the first above 0.4288 s
 		{V2, 861 * time.Millisecond, 100, true},
-		{V2, 2007812500, 200, true}, // the very claim of one second: not enough
+		{V2, 2007812500, 200, true}, // exactly the earliest takeover with 1 s, which is too short
 		{V2, 2007812499, 100, true},
 		{V3, 82200 * time.Millisecond, MaxCentis, true}, // 2.0078125 of 40.94 s are 82.1998 s
 		{V3, 90 * time.Second, 0, false},
@@ -147,7 +147,7 @@ func TestShortestInterval(t *testing.T) {
 	} {
 		got, ok := c.v.ShortestInterval(254, c.worst)
 		if got != c.want || ok != c.ok {
-			t.Errorf("version %v, %s: %d, %v; want %d, %v", c.v, c.worst, got, ok, c.want, c.ok)
+			t.Errorf("V%v.ShortestInterval(254, %s) = %d, %v; want %d, %v", c.v, c.worst, got, ok, c.want, c.ok)
 		}
 	}
 }
@@ -155,7 +155,7 @@ func TestShortestInterval(t *testing.T) {
 func TestRoundUpToSeconds(t *testing.T) {
 	for c, want := range map[Centis]Centis{1: 100, 99: 100, 100: 100, 101: 200, 4095: 4100} {
 		if got := c.roundUpToSeconds(); got != want || !got.isValidFor(V2) {
-			t.Errorf("%d cs are %d cs in whole seconds, want %d", c, got, want)
+			t.Errorf("Centis(%d).roundUpToSeconds() = %d, want %d, valid in version 2", c, got, want)
 		}
 	}
 }
@@ -166,10 +166,11 @@ func TestFamilies(t *testing.T) {
 		name, group string
 	}{{IPv4, "ipv4", "224.0.0.18"}, {IPv6, "ipv6", "ff02::12"}} {
 		if c.f.String() != c.name || c.f.Group().String() != c.group || FamilyOf(c.f.Group()) != c.f {
-			t.Errorf("%v: group %v, want %s and %s", c.f, c.f.Group(), c.name, c.group)
+			t.Errorf("family %v has group %v, want name %s and group %s of the same family",
+				c.f, c.f.Group(), c.name, c.group)
 		}
 	}
 	if Family(0).Group().IsValid() || Family(0).String() != "family(0)" {
-		t.Errorf("the zero family prints %q and has group %v", Family(0), Family(0).Group())
+		t.Errorf("Family(0) has name %q and group %v, want family(0) and no group", Family(0), Family(0).Group())
 	}
 }

@@ -82,8 +82,8 @@ func (v *Virtual) Advert(version Version, p Priority) Advert {
 	return a
 }
 
-// CheckAdvert returns the reason to ignore an advert, or nil if it is acceptable. The advert must have
-// passed Decode and arrived on the virtual router's interface and family. self is this host's
+// CheckAdvert returns the reason to ignore an advert, or nil if it is acceptable. The advert must
+// have passed Decode and arrived on the virtual router's interface and family. self is this host's
 // source address, or the zero netip.Addr if there is none. The checks follow section 7.1 of RFC
 // 9568 and RFC 3768, with two exceptions:
 //

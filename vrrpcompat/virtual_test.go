@@ -10,14 +10,14 @@ import (
 )
 
 var (
-	ourAddr   = netip.MustParseAddr("192.0.2.5")
-	lowAddr   = netip.MustParseAddr("192.0.2.4")
-	highAddr  = netip.MustParseAddr("192.0.2.130") // above 127 in its last byte: less than ours for whoever compares signed
-	ourAddr6  = netip.MustParseAddr("fe80::5")
-	highAddr6 = netip.MustParseAddr("fe80::8000:0:0:0")
+	localAddr  = netip.MustParseAddr("192.0.2.5")
+	lowAddr    = netip.MustParseAddr("192.0.2.4")
+	highAddr   = netip.MustParseAddr("192.0.2.130") // lower than localAddr if bytes are compared as signed
+	localAddr6 = netip.MustParseAddr("fe80::5")
+	highAddr6  = netip.MustParseAddr("fe80::8000:0:0:0")
 )
 
-// virtual3 and virtual2 are virtual router 7 with one second, as version 3 and 2 have it.
+// virtual3 and virtual2 return virtual router 7 with a 1 s interval, in version 3 and 2.
 func virtual3() Virtual {
 	return Virtual{VRID: 7, Family: IPv4, Version: V3, Interval: 100, Addresses: addrs("192.0.2.10", "192.0.2.11")}
 }
@@ -31,7 +31,7 @@ func virtual2() Virtual {
 type virtualReject struct {
 	name string
 	v    Virtual
-	edit func(a *Advert) // what is other than v says
+	edit func(a *Advert) // changes to the advert that v would send
 	from netip.Addr
 	want Reject // zero: accepted
 }
@@ -49,25 +49,25 @@ func virtualRejects() []virtualReject {
 	disjoint := list("192.0.2.98", "192.0.2.99")
 	accepted := Reject{}
 	return []virtualReject{
-		{"v3 as ours", virtual3(), same, highAddr, accepted},
-		{"v2 as ours", virtual2(), same, highAddr, accepted},
-		{"v2 with our password", password, same, highAddr, accepted},
+		{"matching v3", virtual3(), same, highAddr, accepted},
+		{"matching v2", virtual2(), same, highAddr, accepted},
+		{"v2 with the same password", password, same, highAddr, accepted},
 		{"other vrid", virtual3(), func(a *Advert) { a.VRID = 8 }, highAddr, Reject{ReasonVRIDUnknown, 8, 8, 7}},
-		{"own source", virtual3(), same, ourAddr, Reject{ReasonOwnSource, 7, 0, 0}},
-		{"own source with a higher priority", virtual3(), asOwner(same), ourAddr, Reject{ReasonOwnSource, 7, 0, 0}},
-		{"v2 where v3 is spoken", virtual3(), func(a *Advert) { a.Version = V2 }, highAddr,
+		{"own source", virtual3(), same, localAddr, Reject{ReasonOwnSource, 7, 0, 0}},
+		{"own source with a higher priority", virtual3(), asOwner(same), localAddr, Reject{ReasonOwnSource, 7, 0, 0}},
+		{"v2 to a v3 router", virtual3(), func(a *Advert) { a.Version = V2 }, highAddr,
 			Reject{ReasonVersionMismatch, 7, 2, 3}},
-		{"v3 where v2 is spoken", virtual2(), func(a *Advert) { a.Version = V3 }, highAddr,
+		{"v3 to a v2 router", virtual2(), func(a *Advert) { a.Version = V3 }, highAddr,
 			Reject{ReasonVersionMismatch, 7, 3, 2}},
-		{"v2 where both are spoken", both, func(a *Advert) {
+		{"v2 to a router with both versions", both, func(a *Advert) {
 			a.Version = V2
 			a.Interval = 300
 		}, highAddr, accepted},
-		{"password where none is", virtual2(), func(a *Advert) { a.Auth = password.Auth }, highAddr,
+		{"unexpected password", virtual2(), func(a *Advert) { a.Auth = password.Auth }, highAddr,
 			Reject{ReasonAuthType, 7, 1, 0}},
-		{"no password where one is", password, func(a *Advert) { a.Auth = Auth{} }, highAddr,
+		{"missing password", password, func(a *Advert) { a.Auth = Auth{} }, highAddr,
 			Reject{ReasonAuthType, 7, 0, 1}},
-		{"ah where none is", virtual2(), func(a *Advert) { a.Auth.Type = AuthAH }, highAddr,
+		{"unexpected ah", virtual2(), func(a *Advert) { a.Auth.Type = AuthAH }, highAddr,
 			Reject{ReasonAuthType, 7, 2, 0}},
 		{"other password", password, func(a *Advert) { a.Auth.Data[7] = 'x' }, highAddr,
 			Reject{ReasonAuthData, 7, 0, 0}},
@@ -75,19 +75,19 @@ func virtualRejects() []virtualReject {
 			Reject{ReasonIntervalMismatch, 7, 200, 100}},
 		{"v3 with another interval", virtual3(), func(a *Advert) { a.Interval = 101 }, highAddr, accepted},
 		{"other order", virtual2(), list("192.0.2.11", "192.0.2.10"), highAddr, accepted},
-		{"one twice", virtual2(), list("192.0.2.11", "192.0.2.10", "192.0.2.11"), highAddr, accepted},
-		{"one twice and one missing", virtual2(), list("192.0.2.11", "192.0.2.11"), highAddr,
+		{"duplicate address", virtual2(), list("192.0.2.11", "192.0.2.10", "192.0.2.11"), highAddr, accepted},
+		{"duplicate and missing address", virtual2(), list("192.0.2.11", "192.0.2.11"), highAddr,
 			Reject{ReasonAddressList, 7, 1, 2}},
-		{"v2 with one more", virtual2(), list("192.0.2.10", "192.0.2.11", "192.0.2.12"), highAddr,
+		{"v2 with an extra address", virtual2(), list("192.0.2.10", "192.0.2.11", "192.0.2.12"), highAddr,
 			Reject{ReasonAddressList, 7, 2, 2}},
-		{"v2 with one less", virtual2(), list("192.0.2.10"), highAddr, Reject{ReasonAddressList, 7, 1, 2}},
-		{"v2 with one other", virtual2(), partly, highAddr, Reject{ReasonAddressList, 7, 1, 2}},
-		{"v2 owner with one other", virtual2(), asOwner(partly), highAddr, accepted},
-		{"v3 with one other", virtual3(), partly, highAddr, accepted},
-		{"v2 with all others", virtual2(), disjoint, highAddr, Reject{ReasonCollision, 7, 0, 2}},
-		{"v2 owner with all others", virtual2(), asOwner(disjoint), highAddr, Reject{ReasonCollision, 7, 0, 2}},
-		{"v3 with all others", virtual3(), disjoint, highAddr, Reject{ReasonCollision, 7, 0, 2}},
-		{"v3 owner with all others", virtual3(), asOwner(disjoint), highAddr, Reject{ReasonCollision, 7, 0, 2}},
+		{"v2 with a missing address", virtual2(), list("192.0.2.10"), highAddr, Reject{ReasonAddressList, 7, 1, 2}},
+		{"v2 with one different address", virtual2(), partly, highAddr, Reject{ReasonAddressList, 7, 1, 2}},
+		{"v2 owner with one different address", virtual2(), asOwner(partly), highAddr, accepted},
+		{"v3 with one different address", virtual3(), partly, highAddr, accepted},
+		{"v2 with no common address", virtual2(), disjoint, highAddr, Reject{ReasonCollision, 7, 0, 2}},
+		{"v2 owner with no common address", virtual2(), asOwner(disjoint), highAddr, Reject{ReasonCollision, 7, 0, 2}},
+		{"v3 with no common address", virtual3(), disjoint, highAddr, Reject{ReasonCollision, 7, 0, 2}},
+		{"v3 owner with no common address", virtual3(), asOwner(disjoint), highAddr, Reject{ReasonCollision, 7, 0, 2}},
 	}
 }
 
@@ -97,14 +97,14 @@ func TestVirtualRefuses(t *testing.T) {
 			must.Do(t, c.v.Validate())
 			a := c.v.Advert(c.v.Version, PriorityDefault)
 			c.edit(&a)
-			got := c.v.CheckAdvert(a, c.from, ourAddr)
+			got := c.v.CheckAdvert(a, c.from, localAddr)
 			if got == nil {
 				got = &Reject{}
 			} else if !strings.Contains(got.Error(), c.want.Reason.String()) {
-				t.Errorf("text %q lacks the reason's name", got)
+				t.Errorf("error %q does not contain the reason %q", got, c.want.Reason)
 			}
 			if *got != c.want {
-				t.Errorf("refused with %+v, want %+v", *got, c.want)
+				t.Errorf("CheckAdvert() = %+v, want %+v (zero means accepted)", *got, c.want)
 			}
 		})
 	}
@@ -115,7 +115,7 @@ func TestVirtualRefuses(t *testing.T) {
 func TestVirtualAcceptsWithoutOwnSource(t *testing.T) {
 	v := virtual3()
 	if r := v.CheckAdvert(v.Advert(V3, PriorityDefault), netip.Addr{}, netip.Addr{}); r != nil {
-		t.Errorf("refused with %v", r)
+		t.Errorf("CheckAdvert() without a local source = %v, want nil", r)
 	}
 }
 
@@ -129,14 +129,14 @@ func TestCompareSetsOfManyAddresses(t *testing.T) {
 	b := slices.Clone(a)
 	slices.Reverse(b)
 	if same, all := compareSets(a, b); same != MaxAddresses || !all {
-		t.Errorf("reversed: %d in common, all %v", same, all)
+		t.Errorf("compareSets(list, reversed list) = %d, %v; want %d, true", same, all, MaxAddresses)
 	}
-	b[100] = ourAddr6
+	b[100] = localAddr6
 	if same, all := compareSets(a, b); same != MaxAddresses-1 || all {
-		t.Errorf("one other: %d in common, all %v", same, all)
+		t.Errorf("compareSets() with one different address = %d, %v; want %d, false", same, all, MaxAddresses-1)
 	}
 	if n := testing.AllocsPerRun(10, func() { compareSets(a, b) }); n != 0 {
-		t.Errorf("%v allocations, want none", n)
+		t.Errorf("compareSets() made %v allocations, want 0", n)
 	}
 }
 
@@ -162,8 +162,8 @@ func TestVirtualValidate(t *testing.T) {
 		{"zero", Virtual{}, func(*Virtual) {}, "VRRP version(0) does not support"},
 		{"v2 for ipv6", v6, func(v *Virtual) { v.Version = V2 }, "VRRP 2 does not support ipv6"},
 		{"no family", virtual3(), func(v *Virtual) { v.Family = 0 }, "VRRP 3 does not support family(0)"},
-		{"v2 beside v2", virtual2(), func(v *Virtual) { v.AlsoV2 = true }, "requires version 3"},
-		{"v2 beside ipv6", v6, func(v *Virtual) { v.AlsoV2 = true }, "requires version 3"},
+		{"AlsoV2 with version 2", virtual2(), func(v *Virtual) { v.AlsoV2 = true }, "requires version 3"},
+		{"AlsoV2 with ipv6", v6, func(v *Virtual) { v.AlsoV2 = true }, "requires version 3"},
 		{"vrid 0", virtual3(), func(v *Virtual) { v.VRID = 0 }, "must be 1 to 255"},
 		{"v2 at half a second", virtual2(), func(v *Virtual) { v.Interval = 50 }, "whole seconds"},
 		{"no address", virtual3(), func(v *Virtual) { v.Addresses = nil }, "must be 1 to 255"},
@@ -174,7 +174,7 @@ func TestVirtualValidate(t *testing.T) {
 		c.edit(&c.v)
 		err := c.v.Validate()
 		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
-			t.Errorf("%s: error = %v, want one with %q", c.name, err, c.want)
+			t.Errorf("%s: Validate() = %v, want an error containing %q (nil if that is empty)", c.name, err, c.want)
 		}
 	}
 }
@@ -191,11 +191,11 @@ func TestVirtualAdverts(t *testing.T) {
 		{V2, 7, 150, 200, v.Auth, v.Addresses},
 	}
 	if got := v.Adverts(150); !slices.EqualFunc(got, want, sameAdvert) {
-		t.Errorf("both versions: %+v, want %+v", got, want)
+		t.Errorf("Adverts() with AlsoV2 = %+v, want %+v", got, want)
 	}
 	v2 := virtual2()
-	if got, want := v2.Adverts(PriorityRelease),
-		[]Advert{{V2, 7, 0, 100, Auth{}, v2.Addresses}}; !slices.EqualFunc(got, want, sameAdvert) {
-		t.Errorf("version 2: %+v, want %+v", got, want)
+	want = []Advert{{V2, 7, 0, 100, Auth{}, v2.Addresses}}
+	if got := v2.Adverts(PriorityRelease); !slices.EqualFunc(got, want, sameAdvert) {
+		t.Errorf("Adverts(PriorityRelease) in version 2 = %+v, want %+v", got, want)
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// flood sends bad packets at a rate until ctx ends, and says how many.
+// flood sends bad packets at the given rate until ctx is done, and returns how many it sent.
 func flood(ctx context.Context, c tap, frame []byte, perSecond int) (sent int, err error) {
 	const batch = 10 * time.Millisecond
 	tick := time.NewTicker(batch)
@@ -58,7 +58,8 @@ func TestFlood(t *testing.T) {
 				delays = append(delays, delay)
 				eventually.RecordRetry(t, "the slowest Send took %v, want less than %v", delay, floodInterval)
 			}
-			t.Errorf("the interval is %s; the slowest Send in each of %d attempts: %v", floodInterval, attempts, delays)
+			t.Errorf("the slowest Send in each of %d floods took %v, want less than the advert interval, %s",
+				attempts, delays, floodInterval)
 		})
 	}
 }
@@ -70,12 +71,12 @@ const floodInterval = 200 * time.Millisecond
 // depends on when the test itself is scheduled.
 func underFlood(t *testing.T, f vrrpcompat.Family) (slowest time.Duration) {
 	t.Helper()
-	const rate, lasts = 10_000, 3 * time.Second
+	const rate, duration = 10_000, 3 * time.Second
 	a, b := newHosts(t)
 	var bad, good, delivered atomic.Int64
-	us := &station{host: a}
-	them := &station{host: b}
-	us.start(t, Options{Receive: func(p *Packet) {
+	local := &station{host: a}
+	remote := &station{host: b}
+	local.start(t, Options{Receive: func(p *Packet) {
 		meta, why := p.Admit(nil)
 		if why == 0 {
 			if _, _, err := vrrpcompat.Decode(p.Payload, meta, nil); err == nil {
@@ -86,15 +87,15 @@ func underFlood(t *testing.T, f vrrpcompat.Family) (slowest time.Duration) {
 		bad.Add(1)
 	}})
 	source := a.source(t, f)
-	them.start(t, Options{Receive: func(p *Packet) {
+	remote.start(t, Options{Receive: func(p *Packet) {
 		if p.Source == source && p.Reason == 0 {
 			delivered.Add(1)
 		}
 	}})
-	must.Do(t, errors.Join(us.Listen(a.ifname, f), them.Listen(b.ifname, f)))
+	must.Do(t, errors.Join(local.Listen(a.ifname, f), remote.Listen(b.ifname, f)))
 	tap := b.tap(t)
 	frame := badFrame(t, b, f)
-	ctx, cancel := context.WithTimeout(t.Context(), lasts)
+	ctx, cancel := context.WithTimeout(t.Context(), duration)
 	defer cancel()
 	flooded := make(chan error, 1)
 	sent := 0
@@ -103,48 +104,49 @@ func underFlood(t *testing.T, f vrrpcompat.Family) (slowest time.Duration) {
 		sent, err = flood(ctx, tap, frame, rate)
 		flooded <- err
 	}()
-	began := processor(t)
-	said := int64(0)
-	for usual := time.Tick(floodInterval); ctx.Err() == nil; said++ {
+	began := cpuTime(t)
+	advertsSent := int64(0)
+	for ticks := time.Tick(floodInterval); ctx.Err() == nil; advertsSent++ {
 		start := time.Now()
-		err := us.say(advert(f))
+		err := local.sendAdvert(advert(f))
 		slowest = max(slowest, time.Since(start))
-		if err := errors.Join(err, them.say(advert(f))); err != nil {
-			t.Error(err)
+		if err := errors.Join(err, remote.sendAdvert(advert(f))); err != nil {
+			t.Errorf("Send() during the flood = %v, want nil", err)
 		}
 		select {
-		case <-usual:
+		case <-ticks:
 		case <-ctx.Done():
 		}
 	}
 	must.Do(t, <-flooded)
-	used := processor(t) - began
-	waitFor(t, "all packets", func() error {
-		if got := bad.Load() + good.Load() + int64(us.Overruns()); got != int64(sent)+said {
-			return fmt.Errorf("%d of %d accounted for", got, int64(sent)+said)
+	used := cpuTime(t) - began
+	waitFor(t, "every packet to be counted", func() error {
+		if got := bad.Load() + good.Load() + int64(local.Overruns()); got != int64(sent)+advertsSent {
+			return fmt.Errorf("%d packets received or dropped, want %d", got, int64(sent)+advertsSent)
 		}
-		if got := delivered.Load(); got != said {
-			return fmt.Errorf("the neighbour received %d of %d adverts", got, said)
+		if got := delivered.Load(); got != advertsSent {
+			return fmt.Errorf("the neighbour received %d adverts, want %d", got, advertsSent)
 		}
 		return nil
 	})
-	if good.Load() > said || good.Load()+int64(us.Overruns()) < said {
-		t.Errorf("%d of %d good adverts heard", good.Load(), said)
+	if good.Load() > advertsSent || good.Load()+int64(local.Overruns()) < advertsSent {
+		t.Errorf("received %d valid adverts with %d overruns, want all %d except for overruns",
+			good.Load(), local.Overruns(), advertsSent)
 	}
-	t.Logf("%d bad packets in %s, %d overruns, %d of %d good ones heard; the slowest Send took %s; %s of processor for both sides",
-		sent, lasts, us.Overruns(), good.Load(), said, slowest, used)
+	t.Logf("%d bad packets in %s, %d overruns, %d of %d valid adverts received; slowest Send %s; CPU time %s",
+		sent, duration, local.Overruns(), good.Load(), advertsSent, slowest, used)
 	return slowest
 }
 
-// processor is the time that this process has had of the processors.
-func processor(t *testing.T) time.Duration {
+// cpuTime returns the CPU time that this process has used.
+func cpuTime(t *testing.T) time.Duration {
 	t.Helper()
 	var r unix.Rusage
 	must.Do(t, unix.Getrusage(unix.RUSAGE_SELF, &r))
 	return time.Duration(r.Utime.Nano() + r.Stime.Nano())
 }
 
-// badFrame is an advert of a version that there is not.
+// badFrame returns a frame with an advert of an undefined version.
 func badFrame(t *testing.T, from host, f vrrpcompat.Family) []byte {
 	t.Helper()
 	source := from.source(t, f)
@@ -161,52 +163,55 @@ func TestOverrun(t *testing.T) {
 		t.Run(f.String(), func(t *testing.T) {
 			var once sync.Once
 			release := make(chan struct{})
-			heard := make(chan vrrpcompat.VRID, 1<<16)
-			us := &station{host: a}
-			us.start(t, Options{Receive: func(p *Packet) {
+			received := make(chan vrrpcompat.VRID, 1<<16)
+			local := &station{host: a}
+			local.start(t, Options{Receive: func(p *Packet) {
 				<-release
-				heard <- p.VRID()
+				received <- p.VRID()
 			}})
-			letGo := func() { once.Do(func() { close(release) }) }
-			t.Cleanup(letGo) // before Run is waited for
-			must.Do(t, us.Listen(a.ifname, f))
-			them := &station{host: b}
-			them.start(t, Options{Receive: func(*Packet) {}})
+			unblock := func() { once.Do(func() { close(release) }) }
+			t.Cleanup(unblock) // runs before the cleanup that waits for Run
+			must.Do(t, local.Listen(a.ifname, f))
+			remote := &station{host: b}
+			remote.start(t, Options{Receive: func(*Packet) {}})
 			sent := 0
-			for us.Overruns() == 0 {
+			for local.Overruns() == 0 {
 				if sent++; sent == 1<<16 {
-					t.Fatal("the buffer is never full")
+					t.Fatalf("Overruns() = 0 after %d packets to a blocked receiver, want the socket buffer to overflow",
+						sent)
 				}
-				must.Do(t, them.say(advert(f)))
+				must.Do(t, remote.sendAdvert(advert(f)))
 			}
 			began := time.Now()
 			got := 0
-			letGo()
-			waitFor(t, "another advert", func() error {
-				if err := them.say(marked(f, 99)); err != nil {
+			unblock()
+			waitFor(t, "an advert sent after the overrun", func() error {
+				if err := remote.sendAdvert(advertWithVRID(f, 99)); err != nil {
 					return err
 				}
 				for {
 					select {
-					case vrid := <-heard:
+					case vrid := <-received:
 						if vrid == 99 {
 							return nil
 						}
 						got++
 					default:
-						return fmt.Errorf("%d of %d heard so far", got, sent)
+						return fmt.Errorf("received only %d of the %d earlier packets so far", got, sent)
 					}
 				}
 			})
 			if got >= sent {
-				t.Errorf("%d heard, %d sent, %d lost", got, sent, us.Overruns())
+				t.Errorf("received %d of %d packets despite %d overruns, want fewer than were sent",
+					got, sent, local.Overruns())
 			}
 			if least := time.Duration(got/readBurst-1) * readWindow; time.Since(began) < least {
-				t.Errorf("%d packets read in %s, want at least %s", got, time.Since(began), least)
+				t.Errorf("read %d packets in %s, want the rate limit to make it take at least %s",
+					got, time.Since(began), least)
 			}
-			us.Unlisten(a.ifname, f)
-			if us.Overruns() == 0 {
-				t.Error("what was lost is forgotten")
+			local.Unlisten(a.ifname, f)
+			if local.Overruns() == 0 {
+				t.Error("Overruns() after Unlisten = 0, want the earlier count")
 			}
 		})
 	}

@@ -14,16 +14,16 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A captured packet is a file of ../testdata/golden: lines that begin with # say where it comes
-// from, "# mac:" its Ethernet source and "# want:" what it must be read as; the rest is the IP
-// packet in hexadecimal digits.
+// A captured is a packet from a file in ../testdata/golden. Lines that begin with # state its
+// origin, "# mac:" its Ethernet source and "# want:" the expected decoding. The other lines are the
+// IP packet in hexadecimal.
 type captured struct {
 	ip   []byte
 	mac  string
 	want map[string]string
 }
 
-func capturedIn(t *testing.T, file string) captured {
+func readCapture(t *testing.T, file string) captured {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	must.Do(t, err)
@@ -46,7 +46,7 @@ func capturedIn(t *testing.T, file string) captured {
 		t.Fatal(err)
 	}
 	if len(c.want) == 0 || c.mac == "" || !strings.HasPrefix(string(text), "# Sent by ") {
-		t.Fatalf("%s does not say what is wanted, or not whence it comes", file)
+		t.Fatalf("%s is incomplete, want the lines \"# Sent by\" (first), \"# mac:\" and \"# want:\"", file)
 	}
 	return c
 }
@@ -56,11 +56,11 @@ func capturedIn(t *testing.T, file string) captured {
 func TestCapturedPackets(t *testing.T) {
 	files, err := filepath.Glob("../testdata/golden/*.txt")
 	if err != nil || len(files) < 28 {
-		t.Fatalf("%d captured packets, %v", len(files), err)
+		t.Fatalf("found %d files in ../testdata/golden (error %v), want at least 28", len(files), err)
 	}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
-			c := capturedIn(t, file)
+			c := readCapture(t, file)
 			p := Packet{Family: vrrpcompat.IPv4}
 			if c.ip[0]>>4 == 6 {
 				p.Family = vrrpcompat.IPv6
@@ -94,18 +94,18 @@ func TestCapturedPackets(t *testing.T) {
 			}
 			for key := range got {
 				if got[key] != c.want[key] {
-					t.Errorf("%s = %s, want %s", key, got[key], c.want[key])
+					t.Errorf("decoded %s = %s, want %s", key, got[key], c.want[key])
 				}
 			}
 			if len(got) != len(c.want) {
-				t.Errorf("read %v, want %v", got, c.want)
+				t.Errorf("decoded fields = %v, want %v", got, c.want)
 			}
 			if a.Auth.Type == vrrpcompat.AuthAH {
-				return // which we do not send
+				return // AH adverts cannot be encoded
 			}
 			again, err := a.AppendTo(nil, p.Source, p.Destination, sum)
 			if err != nil || !bytes.Equal(again, p.Payload) {
-				t.Errorf("said again\n%x, %v; want\n%x", again, err, p.Payload)
+				t.Errorf("AppendTo(decoded advert) =\n%x, %v; want\n%x", again, err, p.Payload)
 			}
 		})
 	}
@@ -121,12 +121,12 @@ func TestCapturedPacketsAreReceived(t *testing.T) {
 	mac := a.mac(t)
 	for _, name := range []string{"keepalived-v2-ipv4", "keepalived-v2-ipv4-ah", "keepalived-v3-ipv6", "frr-v3-ipv4",
 		"frr-v3-ipv6"} {
-		c := capturedIn(t, "../testdata/golden/"+name+".txt")
+		c := readCapture(t, "../testdata/golden/"+name+".txt")
 		f := forged{from: netip.AddrFrom4([4]byte{192, 0, 2, 99}), to: vrrpcompat.GroupIPv4}
 		if c.ip[0]>>4 == 6 {
 			f = forged{from: netip.MustParseAddr("fe80::99"), to: vrrpcompat.GroupIPv6}
 		}
-		// From an address that neither host has.
+		// Use a source address that belongs to neither host.
 		f.change = func([]byte) []byte {
 			if f.from.Is4() {
 				copy(c.ip[12:], f.from.AsSlice())
@@ -142,11 +142,11 @@ func TestCapturedPacketsAreReceived(t *testing.T) {
 			want = "none"
 		}
 		if p := sb.next(t); p.Source != f.from || p.Reason.String() != want || fmt.Sprint(p.VRID()) != c.want["vrid"] {
-			t.Errorf("%s: heard %+v", name, p)
+			t.Errorf("%s: received %+v, want source %v, reason %s and VRID %s", name, p, f.from, want, c.want["vrid"])
 		}
 	}
-	// Another protocol behind an authentication header is not ours to hear.
-	c := capturedIn(t, "../testdata/golden/keepalived-v2-ipv4-ah.txt")
+	// The filter must drop other protocols that follow an authentication header.
+	c := readCapture(t, "../testdata/golden/keepalived-v2-ipv4-ah.txt")
 	tap.send(t, forged{
 		from:   netip.AddrFrom4([4]byte{192, 0, 2, 99}),
 		to:     vrrpcompat.GroupIPv4,
@@ -159,6 +159,6 @@ func TestCapturedPacketsAreReceived(t *testing.T) {
 		payload: []byte{0x31, 77},
 	}.frame(mac, nil))
 	if p := sb.next(t); p.VRID() != 77 {
-		t.Errorf("heard %+v first", p)
+		t.Errorf("received %+v first, want the advert with VRID 77 and not the TCP packet with AH before it", p)
 	}
 }

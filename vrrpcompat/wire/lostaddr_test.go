@@ -25,21 +25,21 @@ func TestRetainLostAddrs(t *testing.T) {
 		name   string
 		before []hostAddr
 		now    []hostAddr
-		after  time.Duration // since it was missed
-		want   string        // the source; empty: none
+		after  time.Duration // time since the address disappeared
+		want   string        // the source, or empty if there is none
 	}{
-		{"lost", []hostAddr{own}, []hostAddr{vip}, 0, "192.0.2.1"},
-		{"lost for a while", []hostAddr{own}, []hostAddr{vip}, lostAddrGrace - 1, "192.0.2.1"},
-		{"lost for long", []hostAddr{own}, []hostAddr{vip}, lostAddrGrace, ""},
-		{"another is there", []hostAddr{own}, []hostAddr{vip, at("198.51.100.1/24", 0)}, 0, "198.51.100.1"},
-		{"it was behind the virtual one", []hostAddr{vip, at("192.0.2.1/24", secondary)}, []hostAddr{vip}, 0,
+		{"just lost", []hostAddr{own}, []hostAddr{vip}, 0, "192.0.2.1"},
+		{"lost within the grace period", []hostAddr{own}, []hostAddr{vip}, lostAddrGrace - 1, "192.0.2.1"},
+		{"grace period over", []hostAddr{own}, []hostAddr{vip}, lostAddrGrace, ""},
+		{"another address remains", []hostAddr{own}, []hostAddr{vip, at("198.51.100.1/24", 0)}, 0, "198.51.100.1"},
+		{"secondary to the VIP", []hostAddr{vip, at("192.0.2.1/24", secondary)}, []hostAddr{vip}, 0,
 			"192.0.2.1"},
 		{"another program's virtual address was lost too", []hostAddr{own, at("192.0.2.7/24", secondary)}, nil, 0,
 			"192.0.2.1"},
 		{"only another program's virtual address was lost", []hostAddr{at("192.0.2.7/24", secondary)}, nil, 0, ""},
 		{"a virtual address was lost", []hostAddr{vip}, nil, 0, ""},
-		{"on its way back", []hostAddr{ll}, []hostAddr{at("fe80::1/64", tentative)}, 0, "fe80::1"},
-		{"another host has it", []hostAddr{ll}, []hostAddr{at("fe80::1/64", tentative|dadFailed)}, 0, ""},
+		{"added again but tentative", []hostAddr{ll}, []hostAddr{at("fe80::1/64", tentative)}, 0, "fe80::1"},
+		{"duplicate address detection failed", []hostAddr{ll}, []hostAddr{at("fe80::1/64", tentative|dadFailed)}, 0, ""},
 	} {
 		has := retainLostAddrs(c.before, c.now, begin, virtual)
 		if c.after > 0 {
@@ -51,7 +51,8 @@ func TestRetainLostAddrs(t *testing.T) {
 		}
 		got, why := chooseSource(has, vrrpcompat.FamilyOf(to), to, virtual)
 		if want, _ := netip.ParseAddr(c.want); got != want || want.IsValid() != (why == "") {
-			t.Errorf("%s: %v, %q; want %q", c.name, got, why, c.want)
+			t.Errorf("%s: chooseSource() = %v, reason %q; want %q, with a reason only if that is empty",
+				c.name, got, why, c.want)
 		}
 	}
 }
@@ -66,14 +67,14 @@ func TestSendsWithoutInterfaceAddress(t *testing.T) {
 	was := map[vrrpcompat.Family]netip.Addr{}
 	for _, f := range families {
 		was[f] = a.source(t, f)
-		sb.hears(t, sa, f, 1)
+		sb.awaitAdvertFrom(t, sa, f, 1)
 	}
 	from := func(mark vrrpcompat.VRID) {
 		t.Helper()
 		for _, f := range families {
-			sb.hears(t, sa, f, mark)
+			sb.awaitAdvertFrom(t, sa, f, mark)
 			if got, err := sa.Source(a.ifname, f, f.Group()); got != was[f] {
-				t.Errorf("%v adverts come from %v (%v), want %v", f, got, err, was[f])
+				t.Errorf("Source() for %v = %v, %v; want the previous address %v", f, got, err, was[f])
 			}
 		}
 	}
@@ -85,15 +86,15 @@ func TestSendsWithoutInterfaceAddress(t *testing.T) {
 	run(t, "ip", "-n", a.netns, "addr", "add", was[vrrpcompat.IPv6].String()+"/64", "dev", "br0", "nodad")
 	run(t, "ip", "-n", a.netns, "link", "set", "br0", "up")
 	from(3)
-	for _, f := range families { // what comes by the port is the bridge's
-		sa.hears(t, sb, f, 4)
+	for _, f := range families { // the bridge receives the packets that arrive on its port
+		sa.awaitAdvertFrom(t, sb, f, 4)
 	}
-	fresh, err := New(Options{Receive: func(*Packet) {}, In: a.in(t)}) // which remembers nothing
+	fresh, err := New(Options{Receive: func(*Packet) {}, In: a.in(t)}) // has no record of lost addresses
 	must.Do(t, err)
 	defer fresh.Close()
 	for _, f := range families {
 		if got, err := fresh.Source(a.ifname, f, f.Group()); got != was[f] {
-			t.Errorf("as a port of the bridge: %v adverts come from %v (%v), want %v", f, got, err, was[f])
+			t.Errorf("Source() for %v on a bridge port = %v, %v; want the bridge's address %v", f, got, err, was[f])
 		}
 	}
 }

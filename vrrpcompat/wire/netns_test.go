@@ -21,13 +21,12 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// patience bounds every wait for the kernel or keepalived to do something; it is no measure of
-// speed.
-const patience = 3 * time.Minute
+// waitTimeout limits every wait for the kernel or keepalived. It is not a performance bound.
+const waitTimeout = 3 * time.Minute
 
 var netnsCount atomic.Int32
 
-// newNetns makes an empty network namespace, which goes when the test ends.
+// newNetns creates an empty network namespace that is deleted when the test ends.
 func newNetns(t *testing.T) string {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -44,13 +43,13 @@ func run(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := exec.Command(args[0], args[1:]...).CombinedOutput()
 	if err != nil {
-		t.Fatalf("%s: %v\n%s", strings.Join(args, " "), err, out)
+		t.Fatalf("setup command %q failed: %v\n%s", strings.Join(args, " "), err, out)
 	}
 	return string(out)
 }
 
-// in calls f on a thread that is in the namespace; the thread ends with the call. Sockets that f
-// opens stay in the namespace and may be used from anywhere.
+// in calls f on a new thread in the namespace. Sockets that f opens stay in the namespace and can
+// be used from any thread.
 func in[T any](t *testing.T, netns string, f func() (T, error)) (T, error) {
 	t.Helper()
 	type result struct {
@@ -92,8 +91,8 @@ type host struct {
 	netns, ifname string
 }
 
-// newHosts makes two hosts with a cable between them: 192.0.2.1 on wa, 192.0.2.2 on wb, and
-// link-local addresses that need no duplicate address detection.
+// newHosts creates two hosts connected by a veth pair, with 192.0.2.1 on wa and 192.0.2.2 on wb.
+// Duplicate address detection is disabled.
 func newHosts(t *testing.T) (a, b host) {
 	t.Helper()
 	a, b = host{newNetns(t), "wa"}, host{newNetns(t), "wb"}
@@ -101,7 +100,7 @@ func newHosts(t *testing.T) (a, b host) {
 	return a, b
 }
 
-// connect puts the cable between two hosts.
+// connect creates the veth pair between two hosts.
 func connect(t *testing.T, a, b host) {
 	t.Helper()
 	connectAs(t, a, b, "192.0.2")
@@ -123,7 +122,7 @@ func connectAs(t *testing.T, a, b host, network string) {
 	}
 }
 
-// in makes a function run in the host's namespace.
+// in returns an Options.In that runs its argument in the host's namespace.
 func (h host) in(t *testing.T) func(func() error) error {
 	return func(f func() error) error {
 		_, err := in(t, h.netns, func() (struct{}, error) { return struct{}{}, f() })
@@ -145,22 +144,22 @@ func (h host) source(t *testing.T, f vrrpcompat.Family) netip.Addr {
 	return addr
 }
 
-// mac is the hardware address of the host's interface.
+// mac returns the MAC address of the host's interface.
 func (h host) mac(t *testing.T) net.HardwareAddr {
 	t.Helper()
 	ifi := must.Get(in(t, h.netns, func() (*net.Interface, error) { return net.InterfaceByName(h.ifname) }))(t)
 	return ifi.HardwareAddr
 }
 
-// A station is a Transport that runs until the test ends, with what it says.
+// A station is a Transport that runs until the test ends, with channels for its callbacks.
 type station struct {
 	*Transport
 	host
-	heard   chan Packet
-	sources chan sourceNews
+	received chan Packet
+	sources  chan sourceChange
 }
 
-type sourceNews struct {
+type sourceChange struct {
 	device       string
 	family       vrrpcompat.Family
 	peer, source netip.Addr
@@ -169,17 +168,17 @@ type sourceNews struct {
 // station listens on the host's interface for both families.
 func (h host) station(t *testing.T, isVirtual func(netip.Addr) bool) *station {
 	t.Helper()
-	s := &station{host: h, heard: make(chan Packet, 4096), sources: make(chan sourceNews, 64)}
+	s := &station{host: h, received: make(chan Packet, 4096), sources: make(chan sourceChange, 64)}
 	s.start(t, Options{
 		Receive: func(p *Packet) {
 			kept := *p
 			kept.Payload = slices.Clone(p.Payload)
 			kept.MAC = slices.Clone(p.MAC)
-			s.heard <- kept
+			s.received <- kept
 		},
 		IsVirtual: isVirtual,
 		SourceChanged: func(device string, family vrrpcompat.Family, peer, source netip.Addr) {
-			s.sources <- sourceNews{device, family, peer, source}
+			s.sources <- sourceChange{device, family, peer, source}
 		},
 	})
 	for _, f := range families {
@@ -195,7 +194,7 @@ func (s *station) start(t *testing.T, opts Options) {
 	s.Transport = tr
 	t.Cleanup(func() {
 		if err := tr.Close(); err != nil {
-			t.Error(err)
+			t.Errorf("Close() = %v, want nil", err)
 		}
 	})
 	background.Run(t, tr.Run)
@@ -204,13 +203,13 @@ func (s *station) start(t *testing.T, opts Options) {
 // path is the multicast path of the host's interface.
 func (h host) path(f vrrpcompat.Family) Path { return Path{Device: h.ifname, Family: f} }
 
-// encoding returns the advert as Send wants it.
+// encoding returns an Encode function for the advert.
 func encoding(a vrrpcompat.Advert, sum vrrpcompat.Checksum) Encode {
 	return func(dst []byte, from, to netip.Addr) ([]byte, error) { return a.AppendTo(dst, from, to, sum) }
 }
 
-// say sends an advert by multicast.
-func (s *station) say(a vrrpcompat.Advert) error {
+// sendAdvert sends an advert by multicast.
+func (s *station) sendAdvert(a vrrpcompat.Advert) error {
 	return s.Send(s.path(vrrpcompat.FamilyOf(a.Addresses[0])), encoding(a, vrrpcompat.PseudoHeader))
 }
 
@@ -218,20 +217,20 @@ func (s *station) say(a vrrpcompat.Advert) error {
 func (s *station) next(t *testing.T) Packet {
 	t.Helper()
 	select {
-	case p := <-s.heard:
+	case p := <-s.received:
 		return p
-	case <-time.After(patience):
-		t.Fatalf("nothing heard on %s within %s", s.ifname, patience)
+	case <-time.After(waitTimeout):
+		t.Fatalf("received no packet on %s within %s, want one", s.ifname, waitTimeout)
 		return Packet{}
 	}
 }
 
-// decoded reads a packet that must be an advert.
-func decoded(t *testing.T, p Packet, peers ...Peer) (vrrpcompat.Advert, vrrpcompat.Checksum) {
+// mustDecode decodes a packet that must be a valid advert.
+func mustDecode(t *testing.T, p Packet, peers ...Peer) (vrrpcompat.Advert, vrrpcompat.Checksum) {
 	t.Helper()
 	meta, why := p.Admit(peers)
 	if why != 0 {
-		t.Fatalf("refused (%v): %+v", why, p)
+		t.Fatalf("Admit(%+v) rejected the packet with reason %v, want it accepted", p, why)
 	}
 	a, sum, err := vrrpcompat.Decode(p.Payload, meta, nil)
 	must.Do(t, err)
@@ -241,13 +240,13 @@ func decoded(t *testing.T, p Packet, peers ...Peer) (vrrpcompat.Advert, vrrpcomp
 // waitFor polls until try returns nil.
 func waitFor(t *testing.T, what string, try func() error) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(20 * time.Millisecond) {
 		err := try()
 		if err == nil {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("waited %s for %s: %v", patience, what, err)
+			t.Fatalf("timed out after %s waiting for %s: %v", waitTimeout, what, err)
 		}
 	}
 }

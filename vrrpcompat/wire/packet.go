@@ -87,8 +87,7 @@ func (r Reason) String() string {
 		return "none"
 	}
 	return enum.Name(r, "reason", "ip-header", "fragment", "oversize", "ipsec-ah", "destination", "own",
-		"own-address-spoofed",
-		"multicast", "unicast", "not-a-peer")
+		"own-address-spoofed", "multicast", "unicast", "not-a-peer")
 }
 
 // Meta returns the packet's metadata for vrrpcompat.Decode. unicast is the range of hop limits to
@@ -152,7 +151,8 @@ func (p *Packet) parseIPv4(b []byte, length int) Reason {
 	if len(b) < ipv4HeaderLen {
 		return ReasonIPHeader
 	}
-	header, total := int(b[0]&0x0f)*4, int(binary.BigEndian.Uint16(b[2:]))
+	header := int(b[0]&0x0f) * 4
+	total := int(binary.BigEndian.Uint16(b[2:]))
 	headerFits := header >= ipv4HeaderLen && header <= len(b)
 	totalFits := total >= header && total <= length
 	if b[0]>>4 != 4 || !headerFits || !totalFits {

@@ -15,13 +15,13 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A forged is an IP packet with anything in it.
+// A forged is an IP packet with arbitrary contents.
 type forged struct {
-	from, to netip.Addr
-	hops     byte
-	payload  []byte
-	change   func(ip []byte) []byte // after the checksum was put in
-	reSum    bool                   // and put it in again
+	from, to    netip.Addr
+	hops        byte
+	payload     []byte
+	change      func(ip []byte) []byte // applied after the header checksum is computed
+	fixChecksum bool                   // recompute the checksum after change
 }
 
 func (f forged) ip() []byte {
@@ -38,7 +38,7 @@ func (f forged) ip() []byte {
 	}
 	if f.change != nil {
 		b = f.change(b)
-		if f.reSum {
+		if f.fixChecksum {
 			sumIPv4(b)
 		}
 	}
@@ -56,8 +56,8 @@ func sumIPv4(b []byte) {
 	binary.BigEndian.PutUint16(b[10:], ^uint16(sum>>16+sum&0xffff))
 }
 
-// frame puts an Ethernet header in front. A multicast destination gets its group's hardware
-// address.
+// frame returns the packet with an Ethernet header. A multicast packet is sent to the MAC address
+// of its group instead of dst.
 func (f forged) frame(src, dst net.HardwareAddr) []byte {
 	if f.to.IsMulticast() {
 		a := f.to.AsSlice()
@@ -82,11 +82,11 @@ func TestParse(t *testing.T) {
 	from4 := netip.MustParseAddr("192.0.2.2")
 	from6 := netip.MustParseAddr("fe80::2")
 	payload := []byte{0x31, 51, 254, 1, 0, 100, 0, 0, 192, 0, 2, 100}
-	four := forged{from: from4, to: vrrpcompat.GroupIPv4, hops: 255, payload: payload}
-	six := forged{from: from6, to: vrrpcompat.GroupIPv6, hops: 255, payload: payload}
-	with := func(f forged, reSum bool, change func([]byte) []byte) forged {
+	ipv4 := forged{from: from4, to: vrrpcompat.GroupIPv4, hops: 255, payload: payload}
+	ipv6 := forged{from: from6, to: vrrpcompat.GroupIPv6, hops: 255, payload: payload}
+	with := func(f forged, fixChecksum bool, change func([]byte) []byte) forged {
 		f.change = change
-		f.reSum = reSum
+		f.fixChecksum = fixChecksum
 		return f
 	}
 	for _, c := range []struct {
@@ -94,13 +94,15 @@ func TestParse(t *testing.T) {
 		f    forged
 		want Reason
 	}{
-		{"good", four, 0},
-		{"good", six, 0},
-		{"padded by Ethernet", with(four, false, func(b []byte) []byte { return append(b, make([]byte, 14)...) }), 0},
-		{"padded by Ethernet", with(six, false, func(b []byte) []byte { return append(b, 7, 7) }), 0},
-		{"with options", with(four, false, func(b []byte) []byte {
+		{"good", ipv4, 0},
+		{"good", ipv6, 0},
+		{"padded by Ethernet", with(ipv4, false, func(b []byte) []byte { return append(b, make([]byte, 14)...) }), 0},
+		{"padded by Ethernet", with(ipv6, false, func(b []byte) []byte { return append(b, 7, 7) }), 0},
+		{"with options", with(ipv4, false, func(b []byte) []byte {
 			b = slices.Concat(b[:20], []byte{1, 1, 1, 0}, b[20:])
-			b[0], b[3], b[10], b[11] = 0x46, b[3]+4, 0, 0
+			b[0] = 0x46     // header length
+			b[3] += 4       // total length
+			clear(b[10:12]) // checksum
 			var sum uint32
 			for i := 0; i < 24; i += 2 {
 				sum += uint32(binary.BigEndian.Uint16(b[i:]))
@@ -108,46 +110,47 @@ func TestParse(t *testing.T) {
 			binary.BigEndian.PutUint16(b[10:], ^uint16(sum>>16+sum&0xffff))
 			return b
 		}), 0},
-		{"don't fragment", with(four, true, set(6, 0x40)), 0},
-		{"empty", with(four, false, func([]byte) []byte { return nil }), ReasonIPHeader},
-		{"empty", with(six, false, func([]byte) []byte { return nil }), ReasonIPHeader},
-		{"cut off in the header", with(four, false, func(b []byte) []byte { return b[:19] }), ReasonIPHeader},
-		{"cut off in the header", with(six, false, func(b []byte) []byte { return b[:39] }), ReasonIPHeader},
-		{"cut off behind the header", with(four, false, func(b []byte) []byte { return b[:len(b)-1] }), ReasonIPHeader},
-		{"cut off behind the header", with(six, false, func(b []byte) []byte { return b[:len(b)-1] }), ReasonIPHeader},
-		{"version", with(four, true, set(0, 0x65)), ReasonIPHeader},
-		{"version", with(six, false, set(0, 0x40)), ReasonIPHeader},
-		{"header too short", with(four, true, set(0, 0x44)), ReasonIPHeader},
-		{"header longer than the packet", with(four, true, set(0, 0x4f)), ReasonIPHeader},
-		{"total shorter than the header", with(four, true, set(2, 0, 19)), ReasonIPHeader},
-		{"total longer than the packet", with(four, true, set(2, 0, 33)), ReasonIPHeader},
-		{"damaged", with(four, false, set(8, 254)), ReasonIPHeader},
-		{"behind an authentication header cut off", with(four, true, set(9, 51)), ReasonIPHeader},
-		{"authenticated of another protocol", with(four, true, func(b []byte) []byte {
+		{"don't fragment", with(ipv4, true, set(6, 0x40)), 0},
+		{"empty", with(ipv4, false, func([]byte) []byte { return nil }), ReasonIPHeader},
+		{"empty", with(ipv6, false, func([]byte) []byte { return nil }), ReasonIPHeader},
+		{"truncated header", with(ipv4, false, func(b []byte) []byte { return b[:19] }), ReasonIPHeader},
+		{"truncated header", with(ipv6, false, func(b []byte) []byte { return b[:39] }), ReasonIPHeader},
+		{"truncated payload", with(ipv4, false, func(b []byte) []byte { return b[:len(b)-1] }), ReasonIPHeader},
+		{"truncated payload", with(ipv6, false, func(b []byte) []byte { return b[:len(b)-1] }), ReasonIPHeader},
+		{"version", with(ipv4, true, set(0, 0x65)), ReasonIPHeader},
+		{"version", with(ipv6, false, set(0, 0x40)), ReasonIPHeader},
+		{"header too short", with(ipv4, true, set(0, 0x44)), ReasonIPHeader},
+		{"header longer than the packet", with(ipv4, true, set(0, 0x4f)), ReasonIPHeader},
+		{"total shorter than the header", with(ipv4, true, set(2, 0, 19)), ReasonIPHeader},
+		{"total longer than the packet", with(ipv4, true, set(2, 0, 33)), ReasonIPHeader},
+		{"damaged", with(ipv4, false, set(8, 254)), ReasonIPHeader},
+		{"truncated authentication header", with(ipv4, true, set(9, 51)), ReasonIPHeader},
+		{"another protocol after AH", with(ipv4, true, func(b []byte) []byte {
 			b[9] = 51
 			b[20] = 6
 			b[21] = 1
 			return b
 		}), ReasonIPHeader},
-		{"first fragment", with(four, true, set(6, 0x20)), ReasonFragment},
-		{"last fragment", with(four, true, set(7, 1)), ReasonFragment},
+		{"first fragment", with(ipv4, true, set(6, 0x20)), ReasonFragment},
+		{"last fragment", with(ipv4, true, set(7, 1)), ReasonFragment},
 	} {
 		t.Run(vrrpcompat.FamilyOf(c.f.from).String()+" "+c.name, func(t *testing.T) {
 			b := c.f.ip()
 			p := Packet{Family: vrrpcompat.FamilyOf(c.f.from)}
 			got := p.parse(b, len(b))
 			if got != c.want {
-				t.Fatalf("parse = %v, want %v", got, c.want)
+				t.Fatalf("parse() = %v, want %v", got, c.want)
 			}
 			if c.want != 0 {
 				if p.Payload != nil {
-					t.Errorf("payload %x of a refused packet", p.Payload)
+					t.Errorf("rejected packet has payload %x, want nil", p.Payload)
 				}
 				return
 			}
 			if p.Source != c.f.from || p.Destination != c.f.to || p.HopLimit != 255 ||
 				!bytes.Equal(p.Payload, payload) {
-				t.Errorf("parsed %+v", p)
+				t.Errorf("parsed packet = %+v, want source %v, destination %v, hop limit 255 and payload %x",
+					p, c.f.from, c.f.to, payload)
 			}
 		})
 	}
@@ -165,7 +168,8 @@ func TestOversize(t *testing.T) {
 			b := f.ip()
 			p := Packet{Family: vrrpcompat.FamilyOf(f.from)}
 			if got := p.parse(b[:min(len(b), bufferLen)], len(b)); got != c.want || p.Source != f.from {
-				t.Errorf("%d bytes from %v: %v, want %v", c.length, p.Source, got, c.want)
+				t.Errorf("parse(%d-byte payload) = %v with source %v, want %v with source %v",
+					c.length, got, p.Source, c.want, f.from)
 			}
 		}
 	}
@@ -174,25 +178,28 @@ func TestOversize(t *testing.T) {
 // FuzzParse checks that, for any input, the payload lies within the packet and has the length given
 // in the IP header.
 func FuzzParse(f *testing.F) {
-	four := forged{
+	ipv4 := forged{
 		from:    netip.MustParseAddr("192.0.2.2"),
 		to:      vrrpcompat.GroupIPv4,
 		hops:    255,
 		payload: []byte{0x31, 7},
 	}
-	six := forged{from: netip.MustParseAddr("fe80::2"), to: vrrpcompat.GroupIPv6, hops: 255, payload: []byte{0x31, 7}}
-	f.Add(four.ip(), 0)
-	f.Add(six.ip(), 7)
-	four.payload, four.change, four.reSum = append([]byte{vrrpcompat.Protocol, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0},
-		four.payload...), set(9, protocolAH), true
-	f.Add(four.ip(), 0)
+	ipv6 := forged{from: netip.MustParseAddr("fe80::2"), to: vrrpcompat.GroupIPv6, hops: 255, payload: []byte{0x31, 7}}
+	f.Add(ipv4.ip(), 0)
+	f.Add(ipv6.ip(), 7)
+	authHeader := []byte{vrrpcompat.Protocol, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}
+	ipv4.payload = append(authHeader, ipv4.payload...)
+	ipv4.change = set(9, protocolAH)
+	ipv4.fixChecksum = true
+	f.Add(ipv4.ip(), 0)
 	f.Fuzz(func(t *testing.T, b []byte, more int) {
 		length := len(b) + max(0, more%9000)
 		for _, family := range families {
 			p := Packet{Family: family}
 			reason := p.parse(b, length)
 			if (reason == 0 || reason == ReasonAH) != (p.Payload != nil) {
-				t.Fatalf("%v: %v with payload %x", family, reason, p.Payload)
+				t.Fatalf("%v: parse() = %v with payload %x, want a payload exactly if the packet is valid or has an AH",
+					family, reason, p.Payload)
 			}
 			if p.Payload == nil {
 				continue
@@ -207,7 +214,8 @@ func FuzzParse(f *testing.F) {
 			if vrrpcompat.FamilyOf(p.Source) != family || len(p.Payload) > vrrpcompat.MaxLen ||
 				header+len(p.Payload) > len(b) ||
 				!bytes.Equal(p.Payload, b[header:header+len(p.Payload)]) {
-				t.Fatalf("%v: %+v of %x", family, p, b)
+				t.Fatalf("%v: parse(%x) produced %+v, want a source of that family and at most MaxLen bytes from offset %d",
+					family, b, p, header)
 			}
 		}
 	})
@@ -216,8 +224,8 @@ func FuzzParse(f *testing.F) {
 func TestAdmit(t *testing.T) {
 	peer := netip.MustParseAddr("192.0.2.2")
 	other := netip.MustParseAddr("192.0.2.3")
-	us := netip.MustParseAddr("192.0.2.1")
-	any := vrrpcompat.Hops{Min: 1, Max: 255}
+	local := netip.MustParseAddr("192.0.2.1")
+	anyHops := vrrpcompat.Hops{Min: 1, Max: 255}
 	near := vrrpcompat.Hops{Min: 255, Max: 255}
 	for _, c := range []struct {
 		name  string
@@ -227,24 +235,24 @@ func TestAdmit(t *testing.T) {
 		hops  vrrpcompat.Hops
 	}{
 		{"multicast", Packet{Source: peer, Destination: vrrpcompat.GroupIPv4}, nil, 0, vrrpcompat.Hops{}},
-		{"multicast of a peer", Packet{Source: peer, Destination: vrrpcompat.GroupIPv4}, []Peer{{Addr: peer}},
+		{"multicast from a peer", Packet{Source: peer, Destination: vrrpcompat.GroupIPv4}, []Peer{{Addr: peer}},
 			ReasonMulticast, vrrpcompat.Hops{}},
-		{"unicast", Packet{Source: peer, Destination: us}, nil, ReasonUnicast, vrrpcompat.Hops{}},
-		{"of a peer", Packet{Source: peer, Destination: us}, []Peer{{Addr: other}, {Addr: peer}}, 0, any},
-		{"of a near peer", Packet{Source: peer, Destination: us}, []Peer{{Addr: peer, Hops: near}}, 0, near},
-		{"of a stranger", Packet{Source: other, Destination: us}, []Peer{{Addr: peer}}, ReasonNotPeer,
+		{"unicast", Packet{Source: peer, Destination: local}, nil, ReasonUnicast, vrrpcompat.Hops{}},
+		{"unicast from a peer", Packet{Source: peer, Destination: local}, []Peer{{Addr: other}, {Addr: peer}}, 0, anyHops},
+		{"peer with a hop range", Packet{Source: peer, Destination: local}, []Peer{{Addr: peer, Hops: near}}, 0, near},
+		{"unknown sender", Packet{Source: other, Destination: local}, []Peer{{Addr: peer}}, ReasonNotPeer,
 			vrrpcompat.Hops{}},
-		{"refused already", Packet{Source: peer, Destination: us, Reason: ReasonOwn}, []Peer{{Addr: peer}}, ReasonOwn,
+		{"already rejected", Packet{Source: peer, Destination: local, Reason: ReasonOwn}, []Peer{{Addr: peer}}, ReasonOwn,
 			vrrpcompat.Hops{}},
 	} {
 		c.p.Family = vrrpcompat.IPv4
 		c.p.HopLimit = 77
 		meta, why := c.p.Admit(c.peers)
 		if why != c.want || meta.Unicast != c.hops {
-			t.Errorf("%s: %v with hops %v, want %v with %v", c.name, why, meta.Unicast, c.want, c.hops)
+			t.Errorf("%s: Admit() = reason %v, hop range %v; want %v, %v", c.name, why, meta.Unicast, c.want, c.hops)
 		}
 		if why == 0 && (meta.Source != c.p.Source || meta.Destination != c.p.Destination || meta.HopLimit != 77) {
-			t.Errorf("%s: %+v", c.name, meta)
+			t.Errorf("%s: Admit() = %+v, want the packet's addresses and hop limit 77", c.name, meta)
 		}
 	}
 }
@@ -253,13 +261,13 @@ func TestReasonsHaveNames(t *testing.T) {
 	seen := map[string]bool{}
 	for r := Reason(0); r < reasonEnd; r++ {
 		if name := r.String(); name == "" || seen[name] {
-			t.Errorf("reason %d is called %q", r, name)
+			t.Errorf("Reason(%d).String() = %q, want a unique, non-empty name", r, name)
 		} else {
 			seen[name] = true
 		}
 	}
 	if got := reasonEnd.String(); got != "reason(11)" {
-		t.Errorf("one too many is called %q", got)
+		t.Errorf("reasonEnd.String() = %q, want reason(11)", got)
 	}
 }
 
@@ -283,15 +291,15 @@ func TestRejectedPacketsAreDeliveredWithReason(t *testing.T) {
 				elsewhere = netip.MustParseAddr("fe80::9")
 			}
 			good := must.Get(advert(f).AppendTo(nil, fromA, f.Group(), vrrpcompat.PseudoHeader))(t)
-			b.joins(t, other)
+			b.joinGroup(t, other)
 			for _, c := range []struct {
 				name string
 				f    forged
 				mac  net.HardwareAddr
 				want Reason
 			}{
-				{"own, sent back by the network", forged{from: fromB, to: f.Group()}, macB, ReasonOwn},
-				{"own address, another's hardware", forged{from: fromB, to: f.Group()}, macA, ReasonSpoofed},
+				{"own packet reflected by the network", forged{from: fromB, to: f.Group()}, macB, ReasonOwn},
+				{"own address with another host's MAC", forged{from: fromB, to: f.Group()}, macA, ReasonSpoofed},
 				{"another group", forged{from: fromA, to: other}, macA, ReasonDestination},
 				{"to be forwarded", forged{from: fromA, to: elsewhere}, macA, ReasonDestination},
 				{"unicast", forged{from: fromA, to: fromB}, macA, 0},
@@ -302,22 +310,23 @@ func TestRejectedPacketsAreDeliveredWithReason(t *testing.T) {
 				c.f.payload = good
 				tap.send(t, c.f.frame(c.mac, macB))
 				if p := sb.next(t); p.Reason != c.want || c.want != ReasonIPHeader && p.Source != c.f.from {
-					t.Errorf("%s: %v from %v, want %v", c.name, p.Reason, p.Source, c.want)
+					t.Errorf("%s: received reason %v from %v, want %v from %v",
+						c.name, p.Reason, p.Source, c.want, c.f.from)
 				}
 			}
-			// What a promiscuous device sees of others' is nobody's business, and not counted.
+			// Frames for other hosts, which a promiscuous interface receives, are not delivered.
 			tap.send(t, forged{from: fromA, to: fromB, hops: 255, payload: good}.frame(macA,
 				net.HardwareAddr{2, 0, 0, 0, 0, 9}))
 			tap.send(t, forged{from: fromA, to: f.Group(), hops: 255, payload: good}.frame(macA, nil))
-			if got, _ := decoded(t, sb.next(t)); !same(got, advert(f)) {
-				t.Errorf("after the bad ones heard %+v", got)
+			if got, _ := mustDecode(t, sb.next(t)); !sameAdvert(got, advert(f)) {
+				t.Errorf("advert received after the invalid packets = %+v, want %+v", got, advert(f))
 			}
 		})
 	}
 }
 
-// joins makes the host a member of another group until the test ends, as another program could.
-func (h host) joins(t *testing.T, group netip.Addr) {
+// joinGroup joins another multicast group until the test ends, as another program might.
+func (h host) joinGroup(t *testing.T, group netip.Addr) {
 	t.Helper()
 	must.Do(t, h.in(t)(func() error {
 		ifi, err := net.InterfaceByName(h.ifname)
@@ -373,10 +382,11 @@ func TestLoopedBackMulticastIsIgnored(t *testing.T) {
 				}
 				return unix.Sendto(fd, m, 0, to)
 			}))
-			sb.next(t) // it has left
-			must.Do(t, sb.say(advert(f)))
+			sb.next(t) // wait until the packet has been sent
+			must.Do(t, sb.sendAdvert(advert(f)))
 			if p := sa.next(t); p.Source != b.source(t, f) {
-				t.Errorf("heard %v from %v first, want only %v", p.Reason, p.Source, b.source(t, f))
+				t.Errorf("first received packet has reason %v and source %v, want the neighbour's advert from %v",
+					p.Reason, p.Source, b.source(t, f))
 			}
 		})
 	}

@@ -251,7 +251,7 @@ const (
 // addresses, until ctx is cancelled.
 func (t *Transport) watchKernel(ctx context.Context) error {
 	changed := syncx.NewSignal()
-	follower := rtnetlink.Subscriber{
+	subscriber := rtnetlink.Subscriber{
 		In:     t.opts.In,
 		Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},
 		Filter: rtnetlink.IgnoreManagedAddresses(),
@@ -265,7 +265,7 @@ func (t *Transport) watchKernel(ctx context.Context) error {
 		},
 	}
 	done := make(chan error, 1)
-	go func() { done <- follower.Run(ctx) }()
+	go func() { done <- subscriber.Run(ctx) }()
 	reported := map[route]netip.Addr{}
 	for {
 		select {
@@ -278,8 +278,8 @@ func (t *Transport) watchKernel(ctx context.Context) error {
 			t.notifySources(reported)
 		case <-changed:
 			if t.reconcile() != nil {
-				// Retry. This cannot loop forever: the rtnetlink.Subscriber also calls reconcile, and
-				// stops with an error if the failure persists.
+				// Retry. This cannot loop forever: the rtnetlink.Subscriber also calls reconcile,
+				// and stops with an error if the failure persists.
 				changed.Notify()
 			}
 			t.notifySources(reported)

@@ -13,32 +13,31 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// hears waits until the station hears the other one's adverts, which are sent again and again.
-func (s *station) hears(t *testing.T, from *station, f vrrpcompat.Family, mark vrrpcompat.VRID) {
+// awaitAdvertFrom sends adverts from the other station until s receives one.
+func (s *station) awaitAdvertFrom(t *testing.T, from *station, f vrrpcompat.Family, mark vrrpcompat.VRID) {
 	t.Helper()
 	waitFor(t, fmt.Sprintf("%v adverts from %s to %s", f, from.ifname, s.ifname), func() error {
-		err := from.say(marked(f, mark))
+		err := from.sendAdvert(advertWithVRID(f, mark))
 		for {
 			select {
-			case p := <-s.heard:
+			case p := <-s.received:
 				if p.Family == f && p.Reason == 0 && p.VRID() == mark {
 					return nil
 				}
 			case <-time.After(20 * time.Millisecond):
-				return fmt.Errorf("none heard; sent: %w", err)
+				return fmt.Errorf("no advert received; last send error: %w", err)
 			}
 		}
 	})
 }
 
-// member reports whether the kernel has the interface in the family's group.
-func (h host) member(t *testing.T, f vrrpcompat.Family) bool {
+// isGroupMember reports whether the interface has joined the family's VRRP multicast group.
+func (h host) isGroupMember(t *testing.T, f vrrpcompat.Family) bool {
 	t.Helper()
 	return strings.Contains(run(t, "ip", "-n", h.netns, "maddr", "show", "dev", h.ifname), " "+f.Group().String()+"\n")
 }
 
-// rename gives the device another name. It is down then, and before: older kernels do not do both
-// at once.
+// rename takes the interface down and renames it. Older kernels cannot do both in one request.
 func (h host) rename(t *testing.T, name string) {
 	t.Helper()
 	run(t, "ip", "-n", h.netns, "link", "set", h.ifname, "down")
@@ -52,11 +51,11 @@ func TestInterfaceRemovedAndRestored(t *testing.T) {
 		name string
 		do   func(t *testing.T, a, b host)
 	}{
-		{"deleted and made again", func(t *testing.T, a, b host) {
+		{"deleted and recreated", func(t *testing.T, a, b host) {
 			run(t, "ip", "-n", a.netns, "link", "del", a.ifname)
 			connect(t, a, b)
 		}},
-		{"renamed, and another made in its place", func(t *testing.T, a, b host) {
+		{"renamed and replaced", func(t *testing.T, a, b host) {
 			a.rename(t, "old")
 			b.rename(t, "old")
 			run(t, "ip", "-n", a.netns, "addr", "flush", "dev", "old")
@@ -66,7 +65,7 @@ func TestInterfaceRemovedAndRestored(t *testing.T) {
 			}
 			connect(t, a, b)
 		}},
-		{"renamed, and back", func(t *testing.T, a, _ host) {
+		{"renamed and renamed back", func(t *testing.T, a, _ host) {
 			a.rename(t, "old")
 			run(t, "ip", "-n", a.netns, "link", "set", "old", "name", a.ifname, "up")
 		}},
@@ -74,7 +73,7 @@ func TestInterfaceRemovedAndRestored(t *testing.T) {
 			run(t, "ip", "-n", a.netns, "link", "set", a.ifname, "down")
 			run(t, "ip", "-n", a.netns, "link", "set", a.ifname, "up")
 		}},
-		{"without cable for a while", func(t *testing.T, a, b host) {
+		{"carrier lost and restored", func(t *testing.T, a, b host) {
 			run(t, "ip", "-n", b.netns, "link", "set", b.ifname, "down")
 			run(t, "ip", "-n", b.netns, "link", "set", b.ifname, "up")
 		}},
@@ -82,7 +81,7 @@ func TestInterfaceRemovedAndRestored(t *testing.T) {
 			run(t, "ip", "-n", a.netns, "link", "set", a.ifname, "mtu", "1000")
 			run(t, "ip", "-n", a.netns, "link", "set", a.ifname, "mtu", "1500")
 		}},
-		{"without IPv6 for a while", func(t *testing.T, a, _ host) {
+		{"IPv6 disabled and enabled", func(t *testing.T, a, _ host) {
 			for _, v := range []string{"1", "0"} {
 				a.setSysctl(t, "net/ipv6/conf/"+a.ifname+"/disable_ipv6", v)
 			}
@@ -94,16 +93,16 @@ func TestInterfaceRemovedAndRestored(t *testing.T) {
 			sa := a.station(t, nil)
 			sb := b.station(t, nil)
 			for _, f := range families {
-				sa.hears(t, sb, f, 1)
-				sb.hears(t, sa, f, 2)
+				sa.awaitAdvertFrom(t, sb, f, 1)
+				sb.awaitAdvertFrom(t, sa, f, 2)
 			}
 			c.do(t, a, b)
 			for _, f := range families {
-				sa.hears(t, sb, f, 3)
-				sb.hears(t, sa, f, 4)
-				waitFor(t, "membership", func() error {
-					if !a.member(t, f) {
-						return fmt.Errorf("%s is not in %v", a.ifname, f.Group())
+				sa.awaitAdvertFrom(t, sb, f, 3)
+				sb.awaitAdvertFrom(t, sa, f, 4)
+				waitFor(t, "multicast group membership", func() error {
+					if !a.isGroupMember(t, f) {
+						return fmt.Errorf("%s has not joined %v", a.ifname, f.Group())
 					}
 					return nil
 				})
@@ -123,7 +122,8 @@ func TestInterfaceAppearsLater(t *testing.T) {
 	for _, s := range []*station{sa, sb} {
 		for _, f := range families {
 			if err := s.Listen("later", f); err == nil || s.Listening("later", f) {
-				t.Fatal("listens on a device that is not there")
+				t.Fatalf("Listen() on a missing interface = %v, Listening() = %v; want an error and false",
+					err, s.Listening("later", f))
 			}
 		}
 	}
@@ -131,8 +131,8 @@ func TestInterfaceAppearsLater(t *testing.T) {
 	sa.host = a2
 	sb.host = b2
 	for _, f := range families {
-		sa.hears(t, sb, f, 1)
-		sb.hears(t, sa, f, 2)
+		sa.awaitAdvertFrom(t, sb, f, 1)
+		sb.awaitAdvertFrom(t, sa, f, 2)
 	}
 }
 
@@ -147,18 +147,18 @@ func TestIPv6SwitchedOff(t *testing.T) {
 	switchOff("1")
 	s := &station{host: a}
 	s.start(t, Options{Receive: func(*Packet) {}})
-	_ = s.Listen(a.ifname, vrrpcompat.IPv6) // the kernel may take the membership for later, or not
-	if err := s.say(advert(vrrpcompat.IPv6)); err == nil || !strings.Contains(err.Error(), "IPv6 not disabled") {
-		t.Errorf("Send = %v", err)
+	_ = s.Listen(a.ifname, vrrpcompat.IPv6) // may fail, depending on whether the kernel defers the join
+	if err := s.sendAdvert(advert(vrrpcompat.IPv6)); err == nil || !strings.Contains(err.Error(), "IPv6 not disabled") {
+		t.Errorf("Send() with IPv6 disabled = %v, want an error containing %q", err, "IPv6 not disabled")
 	}
 	switchOff("0")
-	waitFor(t, "listening", func() error {
-		if !s.Listening(a.ifname, vrrpcompat.IPv6) || !a.member(t, vrrpcompat.IPv6) {
+	waitFor(t, "listening to resume after IPv6 is enabled", func() error {
+		if !s.Listening(a.ifname, vrrpcompat.IPv6) || !a.isGroupMember(t, vrrpcompat.IPv6) {
 			return os.ErrNotExist
 		}
 		return nil
 	})
-	waitFor(t, "Send to work", func() error { return s.say(advert(vrrpcompat.IPv6)) })
+	waitFor(t, "Send to work", func() error { return s.sendAdvert(advert(vrrpcompat.IPv6)) })
 }
 
 // TestSourceIsFollowed checks that changes of the source address are tracked and reported, and that
@@ -170,53 +170,53 @@ func TestSourceIsFollowed(t *testing.T) {
 	vip := netip.MustParseAddr("192.0.2.100")
 	sa := a.station(t, func(x netip.Addr) bool { return x == vip })
 	sb := b.station(t, nil)
-	told := func(want string) {
+	awaitSource := func(want string) {
 		t.Helper()
 		for {
 			select {
 			case n := <-sa.sources:
 				if n.family == vrrpcompat.IPv4 && n.device == a.ifname && !n.peer.IsValid() {
 					if got := n.source.String(); got != want {
-						t.Fatalf("told of source %s, want %s", got, want)
+						t.Fatalf("SourceChanged reported %s, want %s", got, want)
 					}
 					return
 				}
-			case <-time.After(patience):
-				t.Fatalf("nothing told of source %s", want)
+			case <-time.After(waitTimeout):
+				t.Fatalf("SourceChanged was not called within %s, want source %s", waitTimeout, want)
 			}
 		}
 	}
-	comesFrom := func(want string) {
+	checkSentFrom := func(want string) {
 		t.Helper()
-		must.Do(t, sa.say(advert(vrrpcompat.IPv4)))
+		must.Do(t, sa.sendAdvert(advert(vrrpcompat.IPv4)))
 		if p := sb.next(t); p.Source.String() != want {
-			t.Errorf("advert from %v, want %s", p.Source, want)
+			t.Errorf("received advert has source %v, want %s", p.Source, want)
 		}
 	}
-	told("192.0.2.1")
-	comesFrom("192.0.2.1")
+	awaitSource("192.0.2.1")
+	checkSentFrom("192.0.2.1")
 	ip := func(args ...string) { run(t, append([]string{"ip", "-n", a.netns, "addr"}, args...)...) }
 	a.setSysctl(t, "net/ipv4/conf/all/promote_secondaries", "1")
 	ip("add", vip.String()+"/24", "dev", a.ifname, "valid_lft", "60", "preferred_lft", "60")
 	ip("del", "192.0.2.1/24", "dev", a.ifname)
-	told("invalid IP") // the virtual one is all that is left
-	if err := sa.say(advert(vrrpcompat.IPv4)); err == nil ||
+	awaitSource("invalid IP") // only the VIP remains
+	if err := sa.sendAdvert(advert(vrrpcompat.IPv4)); err == nil ||
 		!strings.Contains(err.Error(), "192.0.2.100 is a virtual address") {
-		t.Errorf("sent from a virtual address: %v", err)
+		t.Errorf("Send() with only a VIP on the interface = %v, want an error that names it as a virtual address", err)
 	}
-	ip("add", "192.0.2.3/24", "dev", a.ifname) // now secondary to the virtual one
-	told("192.0.2.3")
-	comesFrom("192.0.2.3")
-	// Without waiting for the news: the kernel refuses the old one, and the new one is found at
-	// once.
+	ip("add", "192.0.2.3/24", "dev", a.ifname) // now secondary to the VIP
+	awaitSource("192.0.2.3")
+	checkSentFrom("192.0.2.3")
+	// Do not wait for the notification: the kernel rejects the old source, and Send looks up the
+	// new one.
 	ip("del", "192.0.2.3/24", "dev", a.ifname)
 	ip("add", "192.0.2.4/24", "dev", a.ifname)
 	waitFor(t, "an advert from the new address", func() error {
-		if err := sa.say(advert(vrrpcompat.IPv4)); err != nil {
+		if err := sa.sendAdvert(advert(vrrpcompat.IPv4)); err != nil {
 			return err
 		}
 		if p := sb.next(t); p.Source.String() != "192.0.2.4" {
-			return fmt.Errorf("from %v", p.Source)
+			return fmt.Errorf("advert has source %v, want 192.0.2.4", p.Source)
 		}
 		return nil
 	})
@@ -234,59 +234,60 @@ func TestSourceTowardsPeersIsFollowed(t *testing.T) {
 	global := netip.MustParseAddr("2001:db8::2")
 	far := netip.MustParseAddr("198.51.100.2")
 	ip := func(h host, args ...string) { run(t, append([]string{"ip", "-n", h.netns, "addr"}, args...)...) }
-	last := map[netip.Addr]string{} // by peer: what was told last, and the device's IPv4 source by the zero address
-	told := func(peer netip.Addr, want string) {
+	// The last reported source by peer. The zero key holds the source for IPv4 multicast.
+	last := map[netip.Addr]string{}
+	awaitSource := func(peer netip.Addr, want string) {
 		t.Helper()
-		for deadline := time.After(patience); last[peer] != want; {
+		for deadline := time.After(waitTimeout); last[peer] != want; {
 			select {
 			case n := <-sa.sources:
 				if n.peer.IsValid() || n.family == vrrpcompat.IPv4 {
 					last[n.peer] = n.source.String()
 				}
 			case <-deadline:
-				t.Fatalf("told last of %q towards %v, want %q", last[peer], peer, want)
+				t.Fatalf("last reported source for peer %v = %q, want %q", peer, last[peer], want)
 			}
 		}
 	}
-	comesFrom := func(peer netip.Addr, want string) {
+	checkSentFrom := func(peer netip.Addr, want string) {
 		t.Helper()
 		f := vrrpcompat.FamilyOf(peer)
 		p := a.path(f)
 		p.Peers = []Peer{{Addr: peer}}
-		waitFor(t, "an advert", func() error { return sa.Send(p, encoding(advert(f), vrrpcompat.PseudoHeader)) })
+		waitFor(t, "Send to the peer to succeed", func() error { return sa.Send(p, encoding(advert(f), vrrpcompat.PseudoHeader)) })
 		if got := sb.next(t); got.Source.String() != want {
-			t.Errorf("advert to %v from %v, want %s", peer, got.Source, want)
+			t.Errorf("advert to %v has source %v, want %s", peer, got.Source, want)
 		}
 	}
 	ip(b, "add", "2001:db8::2/64", "dev", b.ifname, "nodad")
 	ip(b, "add", "198.51.100.2/24", "dev", b.ifname)
-	told(netip.Addr{}, "192.0.2.1")
+	awaitSource(netip.Addr{}, "192.0.2.1")
 
 	sa.SetPeers(a.ifname, vrrpcompat.IPv6, []netip.Addr{global})
-	told(global, "invalid IP") // a link-local address does not reach it
+	awaitSource(global, "invalid IP") // a link-local address does not reach it
 	ip(a, "add", "2001:db8::1/64", "dev", a.ifname, "nodad")
-	told(global, "2001:db8::1")
-	comesFrom(global, "2001:db8::1")
+	awaitSource(global, "2001:db8::1")
+	checkSentFrom(global, "2001:db8::1")
 	ip(a, "del", "2001:db8::1/64", "dev", a.ifname)
-	told(global, "invalid IP")
+	awaitSource(global, "invalid IP")
 	ip(a, "add", "2001:db8::3/64", "dev", a.ifname, "nodad")
-	told(global, "2001:db8::3")
-	comesFrom(global, "2001:db8::3")
+	awaitSource(global, "2001:db8::3")
+	checkSentFrom(global, "2001:db8::3")
 
 	sa.SetPeers(a.ifname, vrrpcompat.IPv4, []netip.Addr{far})
-	told(far, "192.0.2.1") // for want of one in its network
+	awaitSource(far, "192.0.2.1") // no local address is in the peer's subnet
 	ip(a, "add", "198.51.100.1/24", "dev", a.ifname)
-	told(far, "198.51.100.1")
-	comesFrom(far, "198.51.100.1")
+	awaitSource(far, "198.51.100.1")
+	checkSentFrom(far, "198.51.100.1")
 	if got := last[netip.Addr{}]; got != "192.0.2.1" {
-		t.Errorf("to the group from %s, want 192.0.2.1", got)
+		t.Errorf("last reported multicast source = %s, want 192.0.2.1", got)
 	}
 
 	sa.SetPeers(a.ifname, vrrpcompat.IPv4, nil)
-	told(far, "invalid IP")
+	awaitSource(far, "invalid IP")
 	sa.Unlisten(a.ifname, vrrpcompat.IPv6)
-	told(global, "invalid IP")
+	awaitSource(global, "invalid IP")
 	must.Do(t, sa.Listen(a.ifname, vrrpcompat.IPv6))
 	sa.SetPeers(a.ifname, vrrpcompat.IPv6, []netip.Addr{global})
-	told(global, "2001:db8::3")
+	awaitSource(global, "2001:db8::3")
 }

@@ -97,8 +97,8 @@ func (t *Transport) sendTo(p Path, key senderKey, to netip.Addr, messages []Enco
 // suggestsStaleState reports whether a send error may be due to a changed interface or source
 // address.
 func suggestsStaleState(err error) bool {
-	for _, e := range []error{unix.ENODEV, unix.ENXIO, unix.EINVAL, unix.EADDRNOTAVAIL, unix.ENETUNREACH,
-		net.ErrClosed} {
+	stale := []error{unix.ENODEV, unix.ENXIO, unix.EINVAL, unix.EADDRNOTAVAIL, unix.ENETUNREACH, net.ErrClosed}
+	for _, e := range stale {
 		if errors.Is(err, e) {
 			return true
 		}

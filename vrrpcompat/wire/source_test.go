@@ -29,28 +29,28 @@ func TestChooseSource(t *testing.T) {
 		name  string
 		to    string
 		addrs []hostAddr
-		want  string // an address, or part of why not
+		want  string // an address, or a substring of the reason why there is none
 	}{
-		{"the first", group4, []hostAddr{own, at("198.51.100.1/24", 0)}, "192.0.2.1"},
-		{"none", group4, nil, "it has no address of the family; adverts need a permanent primary IPv4 address"},
-		{"none of the family", group4, []hostAddr{ll, global},
+		{"first address", group4, []hostAddr{own, at("198.51.100.1/24", 0)}, "192.0.2.1"},
+		{"no address", group4, nil, "it has no address of the family; adverts need a permanent primary IPv4 address"},
+		{"no address of the family", group4, []hostAddr{ll, global},
 			"it has no address of the family; adverts need a permanent primary IPv4 address"},
-		{"none of the family", group6, []hostAddr{own},
+		{"no address of the family", group6, []hostAddr{own},
 			"it has no address of the family; adverts need an IPv6 link-local address"},
-		{"behind a virtual one", group4, []hostAddr{vip, at("198.51.100.1/24", 0)}, "198.51.100.1"},
-		{"virtual only", group4, []hostAddr{vip}, "192.0.2.100 is a virtual address; adverts need"},
-		{"secondary of the host's own", group4, []hostAddr{at("192.0.2.1/24", deprecated), at("192.0.2.7/24", sec)},
+		{"listed after a VIP", group4, []hostAddr{vip, at("198.51.100.1/24", 0)}, "198.51.100.1"},
+		{"only a VIP", group4, []hostAddr{vip}, "192.0.2.100 is a virtual address; adverts need"},
+		{"secondary to a node address", group4, []hostAddr{at("192.0.2.1/24", deprecated), at("192.0.2.7/24", sec)},
 			"192.0.2.7 is secondary"},
-		{"secondary of a virtual one", group4, []hostAddr{vip, second}, "192.0.2.1"},
-		{"virtual and secondary of a virtual one", group4, []hostAddr{vip, at("192.0.2.101/24", sec)},
+		{"secondary to a VIP", group4, []hostAddr{vip, second}, "192.0.2.1"},
+		{"VIP secondary to a VIP", group4, []hostAddr{vip, at("192.0.2.101/24", sec)},
 			"192.0.2.101 is a virtual address"},
-		{"a primary before a secondary of a virtual one", group4, []hostAddr{vip, second, at("198.51.100.1/24", 0)},
+		{"primary preferred over secondary to a VIP", group4, []hostAddr{vip, second, at("198.51.100.1/24", 0)},
 			"198.51.100.1"},
-		{"secondary of nothing", group4, []hostAddr{second}, "192.0.2.1 is secondary"},
+		{"secondary without a primary", group4, []hostAddr{second}, "192.0.2.1 is secondary"},
 		{"deprecated", group4, []hostAddr{at("192.0.2.1/24", deprecated)}, "192.0.2.1 is deprecated"},
-		{"to a peer, the first", "203.0.113.9", []hostAddr{own, at("198.51.100.1/24", 0)}, "192.0.2.1"},
-		{"to a peer, of its network", "198.51.100.9", []hostAddr{own, at("198.51.100.1/24", 0)}, "198.51.100.1"},
-		{"to a peer, not the virtual one of its network", "192.0.2.9", []hostAddr{at("198.51.100.1/24", 0), vip},
+		{"remote peer uses the first address", "203.0.113.9", []hostAddr{own, at("198.51.100.1/24", 0)}, "192.0.2.1"},
+		{"peer in a local subnet", "198.51.100.9", []hostAddr{own, at("198.51.100.1/24", 0)}, "198.51.100.1"},
+		{"peer in the subnet of a VIP", "192.0.2.9", []hostAddr{at("198.51.100.1/24", 0), vip},
 			"198.51.100.1"},
 		{"link-local", group6, []hostAddr{global, ll}, "fe80::1"},
 		{"not link-local", group6, []hostAddr{global}, "2001:db8::1 is not link-local"},
@@ -59,11 +59,11 @@ func TestChooseSource(t *testing.T) {
 		{"duplicate", group6, []hostAddr{at("fe80::1/64", tentative|dadFailed)}, "another host has it"},
 		{"virtual link-local first", group6, []hostAddr{at("fe80::33/64", 0), ll}, "fe80::1"},
 		{"to a link-local peer", "fe80::9", []hostAddr{global, ll}, "fe80::1"},
-		{"to a peer elsewhere", "2001:db8:9::9", []hostAddr{ll, global}, "2001:db8::1"},
-		{"to a peer of the network", "2001:db8:9::9", []hostAddr{ll, global, at("2001:db8:9::1/64", 0)},
+		{"remote peer", "2001:db8:9::9", []hostAddr{ll, global}, "2001:db8::1"},
+		{"peer in a local subnet", "2001:db8:9::9", []hostAddr{ll, global, at("2001:db8:9::1/64", 0)},
 			"2001:db8:9::1"},
 		{"temporary", "2001:db8:9::9", []hostAddr{at("2001:db8::7/64", temporary), global}, "2001:db8::1"},
-		{"to a peer elsewhere without a global one", "2001:db8:9::9", []hostAddr{ll},
+		{"remote peer without a global address", "2001:db8:9::9", []hostAddr{ll},
 			"fe80::1 is link-local; adverts need a permanent IPv6 address that is not link-local, to reach 2001:db8:9::9"},
 	} {
 		to := netip.MustParseAddr(c.to)
@@ -73,7 +73,7 @@ func TestChooseSource(t *testing.T) {
 		})
 		if want, err := netip.ParseAddr(c.want); err == nil && (got != want || why != "") ||
 			err != nil && !strings.Contains(why, c.want) {
-			t.Errorf("%s, to %s: %v, %q; want %s", c.name, to, got, why, c.want)
+			t.Errorf("%s: chooseSource(to %s) = %v, reason %q; want %s", c.name, to, got, why, c.want)
 		}
 	}
 }
@@ -105,17 +105,17 @@ func TestSource(t *testing.T) {
 	} {
 		addr := netip.MustParseAddr(to)
 		if got, err := tr.Source(a.ifname, vrrpcompat.FamilyOf(addr), addr); err != nil || got.String() != want {
-			t.Errorf("to %s: %v, %v; want %s", to, got, err, want)
+			t.Errorf("Source(to %s) = %v, %v; want %s", to, got, err, want)
 		}
 	}
 	if _, err := tr.Source("nosuch0", vrrpcompat.IPv4, vrrpcompat.GroupIPv4); !errors.Is(err, unix.ENODEV) ||
 		!strings.Contains(err.Error(), "nosuch0") {
-		t.Errorf("on no device: %v", err)
+		t.Errorf("Source(nosuch0) error = %v, want ENODEV with the interface name", err)
 	}
 	for _, f := range []vrrpcompat.Family{0, vrrpcompat.IPv6} {
 		if _, err := tr.Source(a.ifname, f, vrrpcompat.GroupIPv4); err == nil ||
 			!strings.Contains(err.Error(), "not of family") {
-			t.Errorf("family %v to %v: %v", f, vrrpcompat.GroupIPv4, err)
+			t.Errorf("Source(family %v, to %v) error = %v, want a family mismatch", f, vrrpcompat.GroupIPv4, err)
 		}
 	}
 }

@@ -19,17 +19,17 @@ func TestUnicast(t *testing.T) {
 	run(t, "ip", "-n", b.netns, "addr", "add", "2001:db8::2/64", "dev", b.ifname, "nodad")
 	sa := a.station(t, nil)
 	sb := b.station(t, nil)
-	for _, c := range []struct{ us, them, nobody string }{
+	for _, c := range []struct{ local, remote, unreachable string }{
 		{"192.0.2.1", "192.0.2.2", "192.0.2.9"},
 		{"2001:db8::1", "2001:db8::2", "2001:db8::9"},
 		{a.source(t, vrrpcompat.IPv6).String(), b.source(t, vrrpcompat.IPv6).String(), "fe80::9"},
 	} {
-		t.Run(c.them, func(t *testing.T) {
-			us := netip.MustParseAddr(c.us)
-			them := netip.MustParseAddr(c.them)
-			f := vrrpcompat.FamilyOf(us)
+		t.Run(c.remote, func(t *testing.T) {
+			local := netip.MustParseAddr(c.local)
+			remote := netip.MustParseAddr(c.remote)
+			f := vrrpcompat.FamilyOf(local)
 			p := a.path(f)
-			p.Peers = []Peer{{Addr: us}, {Addr: netip.MustParseAddr(c.nobody)}, {Addr: them.WithZone("any")}}
+			p.Peers = []Peer{{Addr: local}, {Addr: netip.MustParseAddr(c.unreachable)}, {Addr: remote.WithZone("any")}}
 			for _, hops := range []uint8{0, 64} {
 				p.HopLimit = hops
 				must.Do(t, sa.Send(p, encoding(advert(f), vrrpcompat.PseudoHeader)))
@@ -37,23 +37,25 @@ func TestUnicast(t *testing.T) {
 				if hops == 0 {
 					hops = 255
 				}
-				if got.Source != us || got.Destination != them || got.HopLimit != int(hops) {
-					t.Errorf("heard from %v to %v with hop limit %d, want %d",
-						got.Source, got.Destination, got.HopLimit, hops)
+				if got.Source != local || got.Destination != remote || got.HopLimit != int(hops) {
+					t.Errorf("received %v -> %v with hop limit %d, want %v -> %v with %d",
+						got.Source, got.Destination, got.HopLimit, local, remote, hops)
 				}
-				if m, _ := decoded(t, got, Peer{Addr: us}); !same(m, advert(f)) {
-					t.Errorf("heard %+v", m)
+				if m, _ := mustDecode(t, got, Peer{Addr: local}); !sameAdvert(m, advert(f)) {
+					t.Errorf("received advert = %+v, want %+v", m, advert(f))
 				}
-				meta, why := got.Admit([]Peer{{Addr: us, Hops: vrrpcompat.Hops{Min: 100, Max: 255}}})
+				meta, why := got.Admit([]Peer{{Addr: local, Hops: vrrpcompat.Hops{Min: 100, Max: 255}}})
 				_, _, err := vrrpcompat.Decode(got.Payload, meta, nil)
 				reject, refused := errors.AsType[*vrrpcompat.Reject](err)
 				if why != 0 || refused != (hops < 100) || refused && reject.Reason != vrrpcompat.ReasonHopLimit {
-					t.Errorf("hop limit %d where 100 is wanted: %v, %v", hops, why, err)
+					t.Errorf("hop limit %d with a minimum of 100: Admit() = %v, Decode() = %v; "+
+						"want only Decode to reject, and only below 100",
+						hops, why, err)
 				}
 			}
 			select {
-			case got := <-sa.heard:
-				t.Errorf("sent to itself: %+v", got)
+			case got := <-sa.received:
+				t.Errorf("the sender received %+v, want no unicast to its own address", got)
 			default:
 			}
 		})
@@ -70,9 +72,9 @@ func TestUnicastContinuesAfterError(t *testing.T) {
 	p := a.path(vrrpcompat.IPv6)
 	p.Peers = []Peer{{Addr: netip.MustParseAddr("2001:db8::9")}, {Addr: b.source(t, vrrpcompat.IPv6)}}
 	if err := sa.Send(p, encoding(advert(vrrpcompat.IPv6), vrrpcompat.PseudoHeader)); err == nil {
-		t.Error("a peer that cannot be reached is no error")
+		t.Error("Send() with an unroutable peer = nil, want an error")
 	}
-	decoded(t, sb.next(t), Peer{Addr: a.source(t, vrrpcompat.IPv6)})
+	mustDecode(t, sb.next(t), Peer{Addr: a.source(t, vrrpcompat.IPv6)})
 }
 
 // Adverts to peers that do not reply to ARP stay in the kernel's queue. They must not displace the
@@ -92,7 +94,7 @@ func TestUnicastPastDeadPeers(t *testing.T) {
 	}
 	p.Peers = []Peer{{Addr: netip.MustParseAddr("192.0.2.2")}}
 	must.Do(t, sa.Send(p, message))
-	decoded(t, sb.next(t), Peer{Addr: a.source(t, vrrpcompat.IPv4)})
+	mustDecode(t, sb.next(t), Peer{Addr: a.source(t, vrrpcompat.IPv4)})
 }
 
 // The socket of a unicast peer is closed when the peer or its virtual router is removed.
@@ -109,7 +111,7 @@ func TestRemovedPeerSocketIsClosed(t *testing.T) {
 		sa.mu.Lock()
 		defer sa.mu.Unlock()
 		if len(sa.senders) != want {
-			t.Errorf("%d sockets, want %d", len(sa.senders), want)
+			t.Errorf("%d sending sockets are open, want %d", len(sa.senders), want)
 		}
 	}
 	wantSockets(2)
@@ -136,20 +138,21 @@ func TestVia(t *testing.T) {
 			p.Via = "vm"
 			must.Do(t, sa.Send(p, encoding(advert(f), vrrpcompat.PseudoHeader)))
 			got := sb.next(t)
-			if m, _ := decoded(t, got); !same(m, advert(f)) || got.MAC.String() != vmac ||
+			if m, _ := mustDecode(t, got); !sameAdvert(m, advert(f)) || got.MAC.String() != vmac ||
 				got.Source != a.source(t, f) {
-				t.Errorf("heard %+v from %v, %v", m, got.Source, got.MAC)
+				t.Errorf("received %+v from %v with MAC %v, want the sent advert from the parent's address with MAC %s",
+					m, got.Source, got.MAC, vmac)
 			}
-			// Another router has the same virtual MAC, and is heard.
+			// An advert from another router with the same virtual MAC address is accepted.
 			hw := must.Get(net.ParseMAC(vmac))(t)
-			b.tap(t).send(t, forged{from: b.source(t, f), to: f.Group(), hops: 255, payload: got.Payload}.frame(hw,
-				nil))
+			reply := forged{from: b.source(t, f), to: f.Group(), hops: 255, payload: got.Payload}
+			b.tap(t).send(t, reply.frame(hw, nil))
 			if got := sa.next(t); got.Reason != 0 || got.MAC.String() != vmac || got.Source != b.source(t, f) {
-				t.Errorf("refused: %+v", got)
+				t.Errorf("received %+v, want the other router's advert with MAC %s and no rejection reason", got, vmac)
 			}
 		})
 	}
-	// Made again, as it is at each takeover.
+	// Recreate the interface, as every takeover does.
 	run(t, "ip", "-n", a.netns, "link", "del", "vm")
 	run(t, "ip", "-n", a.netns, "link", "add", "link", a.ifname, "name", "vm", "address", vmac, "type", "macvlan",
 		"mode", "bridge")
@@ -157,11 +160,11 @@ func TestVia(t *testing.T) {
 	for _, f := range families {
 		p := a.path(f)
 		p.Via = "vm"
-		waitFor(t, "an advert via the new device", func() error {
+		waitFor(t, "Send through the recreated interface to succeed", func() error {
 			return sa.Send(p, encoding(advert(f), vrrpcompat.PseudoHeader))
 		})
 		if got := sb.next(t); got.MAC.String() != vmac {
-			t.Errorf("heard from %v, want %s", got.MAC, vmac)
+			t.Errorf("source MAC after the interface was recreated = %v, want %s", got.MAC, vmac)
 		}
 	}
 }

@@ -157,8 +157,8 @@ func (t *Transport) Listen(device string, family vrrpcompat.Family) error {
 
 // SetPeers sets the unicast peers for which Options.SourceChanged reports the local source address,
 // as it always does for the multicast group. Reports are made only while the Transport listens on
-// the interface and family. SetPeers replaces the previous peers, closes the sending sockets of those
-// that were removed, and does not block.
+// the interface and family. SetPeers replaces the previous peers, closes the sending sockets of
+// those that were removed, and does not block.
 func (t *Transport) SetPeers(device string, family vrrpcompat.Family, peers []netip.Addr) {
 	t.mu.Lock()
 	t.peers[portKey{device, family}] = slices.Clone(peers)
