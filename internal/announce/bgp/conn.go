@@ -43,10 +43,10 @@ type conn struct {
 	local netip.Addr
 }
 
-func (n *session) dial(ctx context.Context) (*conn, error) {
+func (sess *session) dial(ctx context.Context) (*conn, error) {
 	d := net.Dialer{Timeout: dialTimeout}
-	to := netip.AddrPortFrom(n.neighbor, n.speaker.cfg.Port).String()
-	if from, err := n.sourceAddr(to); err != nil {
+	to := netip.AddrPortFrom(sess.neighbor, sess.speaker.cfg.Port).String()
+	if from, err := sess.sourceAddr(to); err != nil {
 		return nil, err
 	} else if from.IsValid() {
 		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0))
@@ -54,8 +54,8 @@ func (n *session) dial(ctx context.Context) (*conn, error) {
 	d.Control = func(_, _ string, raw syscall.RawConn) error {
 		var failed error
 		err := raw.Control(func(fd uintptr) {
-			failed = errors.Join(setTTLAndDSCP(int(fd), n.neighbor.Is4()),
-				setMD5Key(int(fd), n.neighbor, n.speaker.cfg.Password))
+			failed = errors.Join(setTTLAndDSCP(int(fd), sess.neighbor.Is4()),
+				setMD5Key(int(fd), sess.neighbor, sess.speaker.cfg.Password))
 		})
 		return errors.Join(err, failed)
 	}
@@ -74,11 +74,11 @@ func (n *session) dial(ctx context.Context) (*conn, error) {
 // choose. The kernel normally picks an address of the outgoing interface. If that interface has
 // none, or only a link-local IPv6 address, the kernel picks any address of the host, which may be a
 // VIP. In that case sourceAddr selects another address explicitly.
-func (n *session) sourceAddr(to string) (from netip.Addr, err error) {
-	for _, a := range n.speaker.cfg.Source {
+func (sess *session) sourceAddr(to string) (from netip.Addr, err error) {
+	for _, a := range sess.speaker.cfg.Source {
 		switch {
-		case a.Is4() != n.neighbor.Is4():
-		case n.speaker.cfg.IsVirtual(a):
+		case a.Is4() != sess.neighbor.Is4():
+		case sess.speaker.cfg.IsVirtual(a):
 			return from, fmt.Errorf("%s is a VIP and moves between hosts: set bgp.source to a permanent address", a)
 		default:
 			return a, nil
@@ -89,10 +89,10 @@ func (n *session) sourceAddr(to string) (from netip.Addr, err error) {
 		return from, nil // the TCP dial will fail in the same way and report the error
 	}
 	defer c.Close()
-	if !n.speaker.cfg.IsVirtual(c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()) {
+	if !sess.speaker.cfg.IsVirtual(c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()) {
 		return from, nil
 	}
-	own := []netip.Addr{n.speaker.cfg.Address}
+	own := []netip.Addr{sess.speaker.cfg.Address}
 	all, err := net.InterfaceAddrs()
 	if err != nil {
 		return from, err
@@ -103,7 +103,7 @@ func (n *session) sourceAddr(to string) (from netip.Addr, err error) {
 		}
 	}
 	for _, a := range own {
-		if a.Is4() == n.neighbor.Is4() && a.IsGlobalUnicast() && !n.speaker.cfg.IsVirtual(a) {
+		if a.Is4() == sess.neighbor.Is4() && a.IsGlobalUnicast() && !sess.speaker.cfg.IsVirtual(a) {
 			return a, nil
 		}
 	}

@@ -38,24 +38,24 @@ const (
 // monitorForwarding probes whether a neighbor that advertised graceful restart (RFC 4724) still
 // forwards traffic after its session has dropped. BGP alone cannot distinguish a restarting router
 // from a dead one.
-func (n *session) monitorForwarding(ctx context.Context) {
+func (sess *session) monitorForwarding(ctx context.Context) {
 	var end time.Time // end of the neighbor's restart time
 	var next <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.dropped:
-			n.mu.Lock()
-			end = time.Now().Add(n.peer.restart)
-			n.mu.Unlock()
+		case <-sess.dropped:
+			sess.mu.Lock()
+			end = time.Now().Add(sess.peer.restart)
+			sess.mu.Unlock()
 		case <-next:
 		}
 		next = nil
-		if left := time.Until(end); left > 0 && !n.currentState().Up {
+		if left := time.Until(end); left > 0 && !sess.currentState().Up {
 			next = time.After(echoInterval)
-			if n.echo(ctx) == nil {
-				n.setExpiry(&n.forwardingUntil, min(echoValidity, left))
+			if sess.echo(ctx) == nil {
+				sess.setExpiry(&sess.forwardingUntil, min(echoValidity, left))
 			}
 		}
 	}
@@ -64,15 +64,15 @@ func (n *session) monitorForwarding(ctx context.Context) {
 // echo sends the neighbor packets addressed to this host's announced VIPs, which the neighbor
 // should route back like client traffic (RFC 9747). It returns nil as soon as one of them comes
 // back.
-func (n *session) echo(ctx context.Context) error {
-	n.mu.Lock()
-	from := n.local
-	n.mu.Unlock()
-	to := slices.SortedFunc(maps.Keys(n.speaker.desiredRoutes(from.Is4())), netip.Addr.Compare)
+func (sess *session) echo(ctx context.Context) error {
+	sess.mu.Lock()
+	from := sess.local
+	sess.mu.Unlock()
+	to := slices.SortedFunc(maps.Keys(sess.speaker.desiredRoutes(from.Is4())), netip.Addr.Compare)
 	if len(to) == 0 {
 		return errors.New("no route is announced")
 	}
-	link, mac, err := lookupNeighbor(n.neighbor)
+	link, mac, err := lookupNeighbor(sess.neighbor)
 	if err != nil {
 		return err
 	}
@@ -150,8 +150,10 @@ func echoFilter(protocol, port uint32) []bpf.RawInstruction {
 func echoPacket(from, to netip.Addr, payload []byte) []byte {
 	be := binary.BigEndian
 	size := 8 + len(payload)
-	datagram := be.AppendUint16(be.AppendUint16(be.AppendUint16(be.AppendUint16(nil, echoPort), echoPort),
-		uint16(size)), 0)
+	datagram := be.AppendUint16(nil, echoPort)     // source port
+	datagram = be.AppendUint16(datagram, echoPort) // destination port
+	datagram = be.AppendUint16(datagram, uint16(size))
+	datagram = be.AppendUint16(datagram, 0) // checksum, set below
 	addrs := slices.Concat(from.AsSlice(), to.AsSlice())
 	datagram = append(datagram, payload...)
 	// A computed checksum of zero is sent as all ones, because zero means "no checksum" (RFC 768),

@@ -15,7 +15,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// inNamespace runs f in a network namespace of its own, with a function that runs a script there.
+// inNamespace runs f in a new network namespace, and passes it a function that runs a shell script
+// there.
 func inNamespace(t *testing.T, f func(do func(script string))) {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -26,12 +27,12 @@ func inNamespace(t *testing.T, f func(do func(script string))) {
 		defer close(done)
 		runtime.LockOSThread() // never unlocked: the thread ends with its namespace
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-			t.Error(err)
+			t.Errorf("create a network namespace: %v", err)
 			return
 		}
 		f(func(script string) {
 			if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
-				t.Errorf("%v: %s", err, out)
+				t.Errorf("setup script failed: %v: %s", err, out)
 			}
 		})
 	}()
@@ -47,7 +48,7 @@ func TestSource(t *testing.T) {
 for i in 1 2 3; do ip link add up$i type veth peer name leaf$i; ip link set up$i up; ip link set leaf$i up; done
 ip addr add 10.0.1.1/24 dev up1; ip addr add 10.0.2.1/24 dev up2; ip route add 10.0.3.0/24 dev up3
 ip addr add fe80::3/64 dev up3 nodad; ip route add 2001:db8:3::/64 dev up3`)
-		s := New(Config{Address: netip.MustParseAddr("10.0.1.1"), Port: 179, IsVirtual: virtual})
+		s := New(Config{Address: netip.MustParseAddr("10.0.1.1"), Port: 179, IsVirtual: isVirtual})
 		for _, tt := range []struct{ before, to, want string }{
 			{"", "10.0.1.254", ""},
 			{"", "10.0.2.254", ""},
@@ -58,8 +59,8 @@ ip addr add fe80::3/64 dev up3 nodad; ip route add 2001:db8:3::/64 dev up3`)
 			{"ip addr add 2001:db8:3::1/64 dev up3 nodad", "2001:db8:3::254", ""},
 		} {
 			do(tt.before)
-			from, err := (&session{speaker: s, neighbor: netip.MustParseAddr(tt.to)}).sourceAddr(net.JoinHostPort(tt.to,
-				"179"))
+			sess := &session{speaker: s, neighbor: netip.MustParseAddr(tt.to)}
+			from, err := sess.sourceAddr(net.JoinHostPort(tt.to, "179"))
 			got := ""
 			if from.IsValid() {
 				got = from.String()
@@ -68,7 +69,7 @@ ip addr add fe80::3/64 dev up3 nodad; ip route add 2001:db8:3::/64 dev up3`)
 				got = err.Error()
 			}
 			if got != tt.want && (err == nil || !strings.Contains(got, tt.want)) {
-				t.Errorf("to %s after %q: speaks from %q, want %q", tt.to, tt.before, got, tt.want)
+				t.Errorf("sourceAddr(%s) after the setup %q = %q, want %q", tt.to, tt.before, got, tt.want)
 			}
 		}
 	})
@@ -78,16 +79,16 @@ ip addr add fe80::3/64 dev up3 nodad; ip route add 2001:db8:3::/64 dev up3`)
 // checked at run time, because the node's file may not list all of the cluster's groups.
 func TestConfiguredSource(t *testing.T) {
 	s := New(Config{
-		IsVirtual: virtual,
+		IsVirtual: isVirtual,
 		Source:    []netip.Addr{netip.MustParseAddr("127.0.0.9"), netip.MustParseAddr("2001:db8:99::1")},
 	})
-	if a, err := (&session{speaker: s,
-		neighbor: netip.MustParseAddr("127.0.0.1")}).sourceAddr("127.0.0.1:179"); err != nil ||
-		a.String() != "127.0.0.9" {
-		t.Errorf("to an IPv4 neighbour it speaks from %v (%v)", a, err)
+	v4 := &session{speaker: s, neighbor: netip.MustParseAddr("127.0.0.1")}
+	if a, err := v4.sourceAddr("127.0.0.1:179"); err != nil || a.String() != "127.0.0.9" {
+		t.Errorf("sourceAddr(IPv4 neighbor) = %v, %v; want the configured source 127.0.0.9", a, err)
 	}
-	if a, err := (&session{speaker: s, neighbor: netip.MustParseAddr("::1")}).sourceAddr("[::1]:179"); err == nil {
-		t.Errorf("it speaks from the virtual IP %v", a)
+	v6 := &session{speaker: s, neighbor: netip.MustParseAddr("::1")}
+	if a, err := v6.sourceAddr("[::1]:179"); err == nil {
+		t.Errorf("sourceAddr(IPv6 neighbor) with a VIP as the configured source = %v, want an error", a)
 	}
 }
 
@@ -97,18 +98,21 @@ func TestEcho(t *testing.T) {
 	inNamespace(t, func(do func(string)) {
 		leaf := exec.Command("unshare", "--net", "sleep", "600")
 		if err := leaf.Start(); err != nil {
-			t.Error(err)
+			t.Errorf("start the neighbor's namespace: %v", err)
 			return
 		}
 		defer func() { _ = leaf.Process.Kill(); _ = leaf.Wait() }()
-		on := func(script string) { do(fmt.Sprintf("nsenter -t %d -n sh -ec '%s'", leaf.Process.Pid, script)) }
+		onLeaf := func(script string) { do(fmt.Sprintf("nsenter -t %d -n sh -ec '%s'", leaf.Process.Pid, script)) }
 		do(fmt.Sprintf(`until [ "$(readlink /proc/%[1]d/ns/net)" != "$(readlink /proc/self/ns/net)" ]; do sleep 0.01; done
-ip link set lo up; ip link add eth0 type veth peer name leaf address 02:00:00:00:00:fe; ip link set leaf netns %[1]d; ip link set eth0 up
-ip addr add 10.0.1.1/24 dev eth0; ip addr add 2001:db8:1::1/64 dev eth0 nodad; ip addr add 10.99.0.1/32 dev lo; ip addr add 2001:db8:99::1/128 dev lo nodad`,
+ip link set lo up; ip link add eth0 type veth peer name leaf address 02:00:00:00:00:fe
+ip link set leaf netns %[1]d; ip link set eth0 up
+ip addr add 10.0.1.1/24 dev eth0; ip addr add 2001:db8:1::1/64 dev eth0 nodad
+ip addr add 10.99.0.1/32 dev lo; ip addr add 2001:db8:99::1/128 dev lo nodad`,
 			leaf.Process.Pid))
-		on(`ip link set leaf up; ip addr add 10.0.1.254/24 dev leaf; ip addr add 2001:db8:1::254/64 dev leaf nodad
+		onLeaf(`ip link set leaf up; ip addr add 10.0.1.254/24 dev leaf; ip addr add 2001:db8:1::254/64 dev leaf nodad
 ip route add 10.99.0.1 via 10.0.1.1; ip route add 2001:db8:99::1 via 2001:db8:1::1`)
-		do("for a in 10.0.1.254 2001:db8:1::254; do ip neigh replace $a lladdr 02:00:00:00:00:fe dev eth0; done") // as the session has done
+		// A real session would have created these neighbor entries.
+		do("for a in 10.0.1.254 2001:db8:1::254; do ip neigh replace $a lladdr 02:00:00:00:00:fe dev eth0; done")
 		s := New(Config{})
 		s.Announce("web", Route{
 			[]netip.Addr{netip.MustParseAddr("10.99.0.1"), netip.MustParseAddr("2001:db8:99::1")},
@@ -117,13 +121,17 @@ ip route add 10.99.0.1 via 10.0.1.1; ip route add 2001:db8:99::1 via 2001:db8:1:
 		const forwarding = "/proc/sys/net/ipv4/ip_forward /proc/sys/net/ipv6/conf/all/forwarding"
 		for _, tt := range []struct {
 			what, before string
-			back         bool
+			wantEcho     bool
 		}{
-			{"it does not forward", "echo 0 | tee " + forwarding, false},
-			{"it forwards", "echo 1 | tee " + forwarding, true},
-			{"it leads elsewhere", "ip route replace blackhole 10.99.0.1; ip route add blackhole 2001:db8:99::1 metric 1", false},
+			{"neighbor does not forward", "echo 0 | tee " + forwarding, false},
+			{"neighbor forwards", "echo 1 | tee " + forwarding, true},
+			{
+				"neighbor drops the VIPs",
+				"ip route replace blackhole 10.99.0.1; ip route add blackhole 2001:db8:99::1 metric 1",
+				false,
+			},
 		} {
-			on(tt.before)
+			onLeaf(tt.before)
 			for neighbor, local := range map[string]string{
 				"10.0.1.254":      "10.0.1.1",
 				"2001:db8:1::254": "2001:db8:1::1",
@@ -131,14 +139,14 @@ ip route add 10.99.0.1 via 10.0.1.1; ip route add 2001:db8:99::1 via 2001:db8:1:
 				"10.0.1.1":        "10.0.1.1",
 			} {
 				n := &session{speaker: s, neighbor: netip.MustParseAddr(neighbor), local: netip.MustParseAddr(local)}
-				if tt.back && strings.HasSuffix(neighbor, "254") {
+				if tt.wantEcho && strings.HasSuffix(neighbor, "254") {
 					// An echo times out after a second, and the neighbor may need longer until its
 					// IPv6 addresses are usable.
 					eventually.True(t, "an echo returns from "+neighbor, 0, func() bool {
 						return n.echo(t.Context()) == nil
 					})
 				} else if n.echo(t.Context()) == nil {
-					t.Errorf("%s: an echo returned from %s", tt.what, neighbor)
+					t.Errorf("%s: echo(%s) = nil, want an error because the packet cannot return", tt.what, neighbor)
 				}
 			}
 		}

@@ -35,9 +35,9 @@ func (s *Speaker) PathLengths(ctx context.Context, addrs []netip.Addr) map[netip
 	s.query.Store(q)
 	defer s.query.CompareAndSwap(q, nil)
 	requested := false
-	for _, n := range s.sessions {
-		if n.canRefresh() {
-			n.refreshRequested.Notify()
+	for _, sess := range s.sessions {
+		if sess.canRefresh() {
+			sess.refreshRequested.Notify()
 			requested = true
 		}
 	}

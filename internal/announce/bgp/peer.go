@@ -37,8 +37,7 @@ func parseOpen(b []byte, fam bgp.Family) (p peerInfo, err error) {
 	}
 	if b[0] != 4 {
 		return p, openError(bgp.BGP_ERROR_SUB_UNSUPPORTED_VERSION_NUMBER, []byte{0, 4},
-			"the neighbour uses BGP version %d, want 4",
-			b[0])
+			"the neighbour uses BGP version %d, want 4", b[0])
 	}
 	p.hold = min(HoldTime, time.Duration(binary.BigEndian.Uint16(b[3:]))*time.Second)
 	rest := b[9:]
@@ -64,12 +63,11 @@ func parseOpen(b []byte, fam bgp.Family) (p peerInfo, err error) {
 			[]byte{uint8(bgp.BGP_CAP_FOUR_OCTET_AS_NUMBER), 0},
 			"the neighbour does not support four-octet AS numbers (RFC 6793)")
 	case p.hold == 0: // without keepalives, the neighbor would keep a dead host's routes forever
-		return p, openError(bgp.BGP_ERROR_SUB_UNACCEPTABLE_HOLD_TIME, nil, "the neighbour's hold time is 0: "+
-			"configure one on it, such as 9 s")
+		return p, openError(bgp.BGP_ERROR_SUB_UNACCEPTABLE_HOLD_TIME, nil,
+			"the neighbour's hold time is 0: configure one on it, such as 9 s")
 	case p.hold < 3*time.Second:
 		return p, openError(bgp.BGP_ERROR_SUB_UNACCEPTABLE_HOLD_TIME, nil,
-			"the neighbour's hold time is %s, want at least 3 s",
-			p.hold)
+			"the neighbour's hold time is %s, want at least 3 s", p.hold)
 	}
 	return p, nil
 }

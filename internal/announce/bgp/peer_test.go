@@ -18,62 +18,62 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// opens has OPEN messages behind their header, without spaces, and what is read there for IPv4.
-var opens = map[string]struct {
+// openMessages holds OPEN message bodies in hexadecimal, and the result of parsing them for IPv4.
+var openMessages = map[string]struct {
 	text string
 	want peerInfo
 	err  string
 }{
-	"only the long AS": {
+	"only the four-octet AS capability": {
 		text: "04 fde8 0009 0a000001 08 0206 4104 0000fde8",
 		want: peerInfo{as: 65000, hold: 9 * time.Second},
 	},
-	"each capability by itself": {
+	"one capability per parameter": {
 		text: "04 fde8 0003 0a000001 0c 0202 0200 0206 4104 0000fde8",
 		want: peerInfo{as: 65000, hold: 3 * time.Second, refresh: true},
 	},
-	"restart, of both families": {
+	"graceful restart for both families": {
 		text: "04 fde8 00b4 0a000001 14 0212 4104 0000fde8 400a 4078 00020180 00010180",
 		want: peerInfo{as: 65000, hold: HoldTime, restart: 2 * time.Minute},
 	},
-	"restart, of IPv6 only": {
+	"graceful restart for IPv6 only": {
 		text: "04 fde8 00b4 0a000001 10 020e 4104 0000fde8 4006 4078 00020180",
 		want: peerInfo{as: 65000, hold: HoldTime},
 	},
-	"restart for an hour": {
+	"restart time above the maximum": {
 		text: "04 fde8 00b4 0a000001 10 020e 4104 0000fde8 4006 0fff 00010100",
 		want: peerInfo{as: 65000, hold: HoldTime, restart: maxRestartTime},
 	},
-	"it only helps others": {
+	"graceful restart helper only": {
 		text: "04 fde8 00b4 0a000001 0c 020a 4104 0000fde8 4002 0078",
 		want: peerInfo{as: 65000, hold: HoldTime},
 	},
-	"a version of newer drafts": {
+	"software version capability": {
 		text: "04 fde8 0009 0a000001 0f 020d 4b05 4652522f39 4104 0000fde8",
 		want: peerInfo{as: 65000, hold: HoldTime},
 	},
-	"a name that is none": {
+	"malformed FQDN capability": {
 		text: "04 fde8 0009 0a000001 0b 0209 4901 ff 4104 0000fde8",
 		want: peerInfo{as: 65000, hold: HoldTime},
 	},
-	"long lengths (RFC 9072)": {
+	"extended lengths (RFC 9072)": {
 		text: "04 fde8 0009 0a000001 ff ff 0009 02 0006 4104 0000fde8",
 		want: peerInfo{as: 65000, hold: HoldTime},
 	},
-	"long lengths, length not 255": {
+	"extended lengths, length not 255": {
 		text: "04 fde8 0009 0a000001 01 ff 0009 02 0006 4104 0000fde8",
 		want: peerInfo{as: 65000, hold: HoldTime},
 	},
-	"another parameter": {
+	"unknown parameter": {
 		text: "04 fde8 0009 0a000001 0b 0101 00 0206 4104 0000fde8",
 		want: peerInfo{as: 65000, hold: HoldTime},
 	},
-	"no capability":                   {text: "04 fde8 0009 0a000001 00", err: "four-octet"},
-	"version 3":                       {text: "03 fde8 0009 0a000001 00", err: "version 3"},
-	"too short":                       {text: "04 fde8 0009 0a000001", err: "truncated"},
-	"a parameter beyond the end":      {text: "04 fde8 0009 0a000001 08 0207 4104 0000fde8", err: "truncated"},
-	"a capability beyond the end":     {text: "04 fde8 0009 0a000001 08 0206 4105 0000fde8", err: "truncated"},
-	"a hold time that it cannot have": {text: "04 fde8 0002 0a000001 08 0206 4104 0000fde8", err: "at least 3 s"},
+	"no capability":        {text: "04 fde8 0009 0a000001 00", err: "four-octet"},
+	"version 3":            {text: "03 fde8 0009 0a000001 00", err: "version 3"},
+	"too short":            {text: "04 fde8 0009 0a000001", err: "truncated"},
+	"truncated parameter":  {text: "04 fde8 0009 0a000001 08 0207 4104 0000fde8", err: "truncated"},
+	"truncated capability": {text: "04 fde8 0009 0a000001 08 0206 4105 0000fde8", err: "truncated"},
+	"hold time too short":  {text: "04 fde8 0002 0a000001 08 0206 4104 0000fde8", err: "at least 3 s"},
 }
 
 func unhex(t testing.TB, text string) []byte {
@@ -82,35 +82,36 @@ func unhex(t testing.TB, text string) []byte {
 }
 
 func TestParseOpen(t *testing.T) {
-	for what, tt := range opens {
+	for what, tt := range openMessages {
 		got, err := parseOpen(unhex(t, tt.text), bgp.RF_IPv4_UC)
 		if tt.err != "" {
 			if err == nil || !strings.Contains(err.Error(), tt.err) {
-				t.Errorf("%s: %v, want %q", what, err, tt.err)
+				t.Errorf("%s: parseOpen() error = %v, want one containing %q", what, err, tt.err)
 			}
 		} else if err != nil || got != tt.want {
-			t.Errorf("%s: %+v, want %+v (%v)", what, got, tt.want, err)
+			t.Errorf("%s: parseOpen() = %+v, %v; want %+v, nil", what, got, err, tt.want)
 		}
 	}
 }
 
 func FuzzParseOpen(f *testing.F) {
-	for _, o := range opens {
+	for _, o := range openMessages {
 		f.Add(unhex(f, o.text))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := parseOpen(b, bgp.RF_IPv4_UC)
 		if err == nil && (p.as == 0 || p.hold < 3*time.Second || p.hold > HoldTime || p.restart < 0 ||
 			p.restart > maxRestartTime) {
-			t.Errorf("%x: %+v", b, p)
+			t.Errorf("parseOpen(%x) = %+v, want a nonzero AS, a hold time of 3s to %v and a restart time of 0 to %v",
+				b, p, HoldTime, maxRestartTime)
 		}
 	})
 }
 
-// farewells has NOTIFICATION messages behind their header, and what is said of them.
-var farewells = []struct {
+// notifications holds NOTIFICATION message bodies in hexadecimal, and part of their error text.
+var notifications = []struct {
 	text, want string
-	lasts      bool
+	permanent  bool
 }{
 	{"0602", "shutdown", true},
 	{"0602 04 72756e21", `"run!"`, true},
@@ -129,22 +130,23 @@ var farewells = []struct {
 }
 
 func TestNotification(t *testing.T) {
-	for _, tt := range farewells {
+	for _, tt := range notifications {
 		f := parseNotification(unhex(t, tt.text))
-		if got := f.Error(); !strings.Contains(got, tt.want) || f.isPermanent() != tt.lasts {
-			t.Errorf("%s: %s, lasts: %v; want %q and %v", tt.text, got, f.isPermanent(), tt.want, tt.lasts)
+		if got := f.Error(); !strings.Contains(got, tt.want) || f.isPermanent() != tt.permanent {
+			t.Errorf("parseNotification(%q) = %q, permanent %v; want text containing %q, permanent %v",
+				tt.text, got, f.isPermanent(), tt.want, tt.permanent)
 		}
 	}
 }
 
 func FuzzReadFarewell(f *testing.F) {
-	for _, n := range farewells {
+	for _, n := range notifications {
 		f.Add(unhex(f, n.text))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		said := parseNotification(b).Error()
-		if len(said) > 1500 || strings.ContainsFunc(said, func(r rune) bool { return r < ' ' || r == 0x7f }) {
-			t.Errorf("%x: %q", b, said)
+		text := parseNotification(b).Error()
+		if len(text) > 1500 || strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r == 0x7f }) {
+			t.Errorf("parseNotification(%x) = %q, want at most 1500 bytes without control characters", b, text)
 		}
 	})
 }
@@ -154,12 +156,12 @@ func FuzzReadFarewell(f *testing.F) {
 // effect immediately, unlike a closed connection.
 func TestShutDown(t *testing.T) {
 	r := newRouter(t)
-	s, changed, end := speakerTo(t, r)
-	defer end()
+	s, changed, stop := startSpeaker(t, r)
+	defer stop()
 	s.Announce("web", Route{[]netip.Addr{netip.MustParseAddr("10.99.0.1")}, 4})
 	c := &conn{Conn: must.Get(r.accept())(t), local: netip.MustParseAddr("10.0.0.254")}
 	go r.serve(c)
-	r.expect("the first session", "+10.99.0.1/32")
+	r.expect("in the first session", "+10.99.0.1/32")
 	if got := <-changed; got != [2]bool{true, false} {
 		t.Fatalf("status of IPv4 and IPv6 = %v, want only IPv4 up", got)
 	}
@@ -173,7 +175,7 @@ func TestShutDown(t *testing.T) {
 			if err != nil {
 				return
 			}
-			_ = c.(*net.TCPConn).SetLinger(0) // so that it is reset
+			_ = c.(*net.TCPConn).SetLinger(0) // close with a TCP reset
 			c.Close()
 		}
 	}()
@@ -182,7 +184,7 @@ func TestShutDown(t *testing.T) {
 		return strings.Contains(problem, "latest error") && strings.Contains(problem, `"new disk"`)
 	})
 	if s.RouteStatus().V4 {
-		t.Error("the neighbor still counts as up after its shutdown")
+		t.Error("RouteStatus().V4 after the neighbor's administrative shutdown = true, want false")
 	}
 	if got := <-changed; got != [2]bool{false, false} {
 		t.Errorf("status of IPv4 and IPv6 = %v, want both down", got)
@@ -193,15 +195,16 @@ func TestShutDown(t *testing.T) {
 // refresh capability.
 func TestNoRefresh(t *testing.T) {
 	r := newRouter(t)
-	r.can = nil
+	r.capabilities = nil
 	go r.run()
-	s, changed, end := speakerTo(t, r)
-	defer end()
+	s, changed, stop := startSpeaker(t, r)
+	defer stop()
 	<-changed
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if got := s.PathLengths(ctx, []netip.Addr{netip.MustParseAddr("10.99.0.1")}); len(got) > 0 || ctx.Err() != nil {
-		t.Errorf("it says %v (%v)", got, ctx.Err())
+		t.Errorf("PathLengths() without route refresh = %v, context error %v; want an immediate empty result",
+			got, ctx.Err())
 	}
 }
 
@@ -222,7 +225,7 @@ func TestTTLAndDSCP(t *testing.T) {
 		defer l.Close()
 		s := New(Config{
 			Port:      l.Addr().(*net.TCPAddr).AddrPort().Port(),
-			IsVirtual: virtual,
+			IsVirtual: isVirtual,
 			Neighbors: []netip.Addr{netip.MustParseAddr(tt.at)},
 		})
 		var c *conn
@@ -231,7 +234,7 @@ func TestTTLAndDSCP(t *testing.T) {
 			return !os.IsTimeout(err)
 		})
 		if err != nil {
-			t.Fatalf("%s: %v", tt.at, err)
+			t.Fatalf("dial(%s) error = %v, want nil", tt.at, err)
 		}
 		defer c.Close()
 		raw, err := c.Conn.(*net.TCPConn).SyscallConn()
@@ -244,7 +247,7 @@ func TestTTLAndDSCP(t *testing.T) {
 			}
 		})
 		if err != nil {
-			t.Error(err)
+			t.Errorf("%s: read the socket options: %v", tt.at, err)
 		}
 	}
 }
@@ -260,10 +263,10 @@ func TestEchoPacket(t *testing.T) {
 			pseudo = b[8:40]
 			datagram = b[40:]
 		} else if sum := checksum.Sum(0).Add(b[:20]).Checksum(); sum != 0 {
-			t.Errorf("%x: the header's checksum is wrong by %x", b, sum)
+			t.Errorf("echoPacket() = %x: verifying the IP header checksum gives %#x, want 0", b, sum)
 		}
 		if sum := checksum.Sum(17 + len(datagram)).Add(pseudo).Add(datagram).Checksum(); sum != 0 {
-			t.Errorf("%x: the datagram's checksum is wrong by %x", b, sum)
+			t.Errorf("echoPacket() = %x: verifying the UDP checksum gives %#x, want 0", b, sum)
 		}
 	}
 }
@@ -276,6 +279,6 @@ func TestEchoChecksumIsNeverZero(t *testing.T) {
 	// With a packet's own checksum as the payload instead of zeros, the computed checksum is zero.
 	sum := echoPacket(from, to, []byte{0, 0})[checksumOffset:][:2]
 	if got := echoPacket(from, to, sum)[checksumOffset:][:2]; got[0] != 0xff || got[1] != 0xff {
-		t.Errorf("checksum = %x, want ffff", got)
+		t.Errorf("UDP checksum that computes to zero is sent as %x, want ffff", got)
 	}
 }

@@ -114,14 +114,14 @@ func New(cfg Config) *Speaker {
 		routes:     map[string]Route{},
 		withdrawAt: map[string]time.Time{},
 	}
-	for _, n := range cfg.Neighbors {
+	for _, neighbor := range cfg.Neighbors {
 		s.sessions = append(s.sessions, &session{
 			speaker:          s,
-			neighbor:         n,
+			neighbor:         neighbor,
 			routesChanged:    syncx.NewSignal(),
 			refreshRequested: syncx.NewSignal(),
 			dropped:          syncx.NewSignal(),
-			state:            State{Neighbor: n.String(), Problem: "not connected yet"},
+			state:            State{Neighbor: neighbor.String(), Problem: "not connected yet"},
 		})
 	}
 	return s
@@ -144,8 +144,8 @@ func (s *Speaker) Announce(group string, r Route) {
 
 // wakeSessions makes every session send its pending route changes.
 func (s *Speaker) wakeSessions() {
-	for _, n := range s.sessions {
-		n.routesChanged.Notify()
+	for _, sess := range s.sessions {
+		sess.routesChanged.Notify()
 	}
 }
 
@@ -184,8 +184,8 @@ type State struct {
 
 // Sessions returns the status of each session.
 func (s *Speaker) Sessions() (out []State) {
-	for _, n := range s.sessions {
-		out = append(out, n.currentState())
+	for _, sess := range s.sessions {
+		out = append(out, sess.currentState())
 	}
 	return out
 }
@@ -195,9 +195,9 @@ func (s *Speaker) Sessions() (out []State) {
 func (s *Speaker) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.notifyChanges(ctx) })
-	for _, n := range s.sessions {
-		wg.Go(func() { n.run(ctx) })
-		wg.Go(func() { n.monitorForwarding(ctx) })
+	for _, sess := range s.sessions {
+		wg.Go(func() { sess.run(ctx) })
+		wg.Go(func() { sess.monitorForwarding(ctx) })
 	}
 	wg.Wait()
 	return nil
@@ -222,14 +222,14 @@ func (s *Speaker) notifyChanges(ctx context.Context) {
 // RouteStatus returns the current status of this host's routes across all neighbors.
 func (s *Speaker) RouteStatus() RouteStatus {
 	r := RouteStatus{Retention: HoldTime}
-	for _, n := range s.sessions {
-		n.mu.Lock()
+	for _, sess := range s.sessions {
+		sess.mu.Lock()
 		now := time.Now()
-		accepts := n.state.Up || now.Before(n.upUntil)
-		forwarding := now.Before(n.forwardingUntil)
-		r.Retention = max(r.Retention, n.peer.restart)
-		n.mu.Unlock()
-		if n.neighbor.Is4() {
+		accepts := sess.state.Up || now.Before(sess.upUntil)
+		forwarding := now.Before(sess.forwardingUntil)
+		r.Retention = max(r.Retention, sess.peer.restart)
+		sess.mu.Unlock()
+		if sess.neighbor.Is4() {
 			r.V4 = r.V4 || accepts
 			r.Forwarding4 = r.Forwarding4 || forwarding
 		} else {
@@ -259,62 +259,62 @@ type session struct {
 	forwardingUntil time.Time
 }
 
-func (n *session) currentState() State {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.state
+func (sess *session) currentState() State {
+	sess.mu.Lock()
+	defer sess.mu.Unlock()
+	return sess.state
 }
 
 // canRefresh reports whether the session is up and the neighbor supports route refresh. Some
 // neighbors without that capability treat a request as an error.
-func (n *session) canRefresh() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.state.Up && n.peer.refresh
+func (sess *session) canRefresh() bool {
+	sess.mu.Lock()
+	defer sess.mu.Unlock()
+	return sess.state.Up && sess.peer.refresh
 }
 
 // updateState applies change to the session's state, and signals the Speaker if the session came up
 // or went down.
-func (n *session) updateState(change func(*State)) {
-	n.mu.Lock()
-	wasUp := n.state.Up
-	change(&n.state)
-	isUp := n.state.Up
+func (sess *session) updateState(change func(*State)) {
+	sess.mu.Lock()
+	wasUp := sess.state.Up
+	change(&sess.state)
+	isUp := sess.state.Up
 	if wasUp && !isUp {
 		// Start the grace period under the same lock, or RouteStatus could see the session as down.
-		n.upUntil = time.Now().Add(HoldTime)
+		sess.upUntil = time.Now().Add(HoldTime)
 	}
-	n.mu.Unlock()
+	sess.mu.Unlock()
 	switch {
 	case !wasUp && isUp:
-		n.speaker.changed.Notify()
+		sess.speaker.changed.Notify()
 	case wasUp && !isUp:
-		n.setExpiry(&n.upUntil, HoldTime)
+		sess.setExpiry(&sess.upUntil, HoldTime)
 	}
 }
 
 // setExpiry sets *t, one of the session's expiry times, to d from now. It signals the Speaker
 // immediately and again on expiry.
-func (n *session) setExpiry(t *time.Time, d time.Duration) {
-	n.mu.Lock()
+func (sess *session) setExpiry(t *time.Time, d time.Duration) {
+	sess.mu.Lock()
 	*t = time.Now().Add(d)
-	n.mu.Unlock()
-	n.speaker.changed.Notify()
-	time.AfterFunc(d, n.speaker.changed.Notify)
+	sess.mu.Unlock()
+	sess.speaker.changed.Notify()
+	time.AfterFunc(d, sess.speaker.changed.Notify)
 }
 
 // run keeps the session established, reconnecting with exponential backoff, until ctx is cancelled.
-func (n *session) run(ctx context.Context) {
+func (sess *session) run(ctx context.Context) {
 	backoff := minRetryInterval
 	lastLogged := ""
 	reason := error(nil)
 	for ctx.Err() == nil {
 		start := time.Now()
-		err := n.runOnce(ctx)
+		err := sess.runOnce(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		wasUp := n.currentState().Up
+		wasUp := sess.currentState().Up
 		if wasUp {
 			reason = nil
 		}
@@ -325,15 +325,15 @@ func (n *session) run(ctx context.Context) {
 			// Later connection errors must not hide the neighbor's NOTIFICATION.
 			err = fmt.Errorf("%w (latest error: %w)", reason, err)
 		}
-		n.updateState(func(s *State) { *s = State{Neighbor: s.Neighbor, Problem: err.Error()} })
+		sess.updateState(func(s *State) { *s = State{Neighbor: s.Neighbor, Problem: err.Error()} })
 		switch {
 		case notif.isPermanent():
-			n.setExpiry(&n.upUntil, 0)
+			sess.setExpiry(&sess.upUntil, 0)
 		case wasUp && !notified:
-			n.dropped.Notify()
+			sess.dropped.Notify()
 		}
 		if wasUp || err.Error() != lastLogged {
-			n.speaker.cfg.Log.Warn("BGP session is down; retrying", "neighbor", n.neighbor, "error", err)
+			sess.speaker.cfg.Log.Warn("BGP session is down; retrying", "neighbor", sess.neighbor, "error", err)
 			lastLogged = err.Error()
 		}
 		if time.Since(start) > HoldTime {
@@ -345,8 +345,8 @@ func (n *session) run(ctx context.Context) {
 }
 
 // runOnce establishes one session, runs it, and returns the error that ended it.
-func (n *session) runOnce(ctx context.Context) (err error) {
-	c, err := n.dial(ctx)
+func (sess *session) runOnce(ctx context.Context) (err error) {
+	c, err := sess.dial(ctx)
 	if err != nil {
 		return err
 	}
@@ -354,20 +354,20 @@ func (n *session) runOnce(ctx context.Context) (err error) {
 		c.notifyError(err)
 		c.Close()
 	}()
-	peer, err := c.handshake(ctx, n.speaker.cfg, time.Since(n.speaker.startedAt) < restartTime)
+	peer, err := c.handshake(ctx, sess.speaker.cfg, time.Since(sess.speaker.startedAt) < restartTime)
 	if err != nil {
 		return err
 	}
-	n.mu.Lock()
-	n.peer = peer
-	n.local = c.local
-	n.mu.Unlock()
-	n.speaker.cfg.Log.Info("BGP session established", "neighbor", n.neighbor, "as", peer.as, "hold_time", peer.hold)
-	n.updateState(func(s *State) { *s = State{Neighbor: s.Neighbor, Up: true, AS: peer.as, HoldTime: peer.hold} })
+	sess.mu.Lock()
+	sess.peer = peer
+	sess.local = c.local
+	sess.mu.Unlock()
+	sess.speaker.cfg.Log.Info("BGP session established", "neighbor", sess.neighbor, "as", peer.as, "hold_time", peer.hold)
+	sess.updateState(func(s *State) { *s = State{Neighbor: s.Neighbor, Up: true, AS: peer.as, HoldTime: peer.hold} })
 	readErr := make(chan error, 1)
 	resend := syncx.NewSignal()
-	go func() { readErr <- c.readLoop(peer.hold, resend, &n.speaker.query) }()
-	err = n.writeLoop(ctx, c, peer, readErr, resend)
+	go func() { readErr <- c.readLoop(peer.hold, resend, &sess.speaker.query) }()
+	err = sess.writeLoop(ctx, c, peer, readErr, resend)
 	if ctx.Err() == nil && errors.Is(err, errClosed) {
 		select {
 		case err = <-readErr: // prefer the reader's error, which may be the neighbor's NOTIFICATION
@@ -379,38 +379,38 @@ func (n *session) runOnce(ctx context.Context) (err error) {
 
 // writeLoop sends route changes and keepalives until the session ends. It resends all routes when
 // the neighbor requests a route refresh.
-func (n *session) writeLoop(
+func (sess *session) writeLoop(
 	ctx context.Context, c *conn, peer peerInfo, readErr <-chan error, resend syncx.Signal,
 ) error {
 	sent := map[netip.Addr]int{}
-	f := addressFamily(n.neighbor.Is4())
+	f := addressFamily(sess.neighbor.Is4())
 	keepalive := time.Tick(peer.hold / 3)
-	endOfRIB := time.After(endOfRIBDelay - time.Since(n.speaker.startedAt))
+	endOfRIB := time.After(endOfRIBDelay - time.Since(sess.speaker.startedAt))
 	for {
-		want := n.speaker.desiredRoutes(n.neighbor.Is4())
-		if err := c.sendUpdates(n.speaker.cfg, sent, want); err != nil {
+		want := sess.speaker.desiredRoutes(sess.neighbor.Is4())
+		if err := c.sendUpdates(sess.speaker.cfg, sent, want); err != nil {
 			return err
 		}
 		if !maps.Equal(sent, want) {
 			sent = want
-			n.updateState(func(s *State) { s.Routes = len(sent) })
+			sess.updateState(func(s *State) { s.Routes = len(sent) })
 		}
 		var err error
 		select {
 		case err = <-readErr:
 			return err
 		case <-ctx.Done():
-			return errors.Join(c.sendUpdates(n.speaker.cfg, sent, nil), c.sendCease())
+			return errors.Join(c.sendUpdates(sess.speaker.cfg, sent, nil), c.sendCease())
 		case <-endOfRIB:
 			// The neighbor may now drop stale routes that were not announced again (RFC 4724).
 			err = c.send(bgp.NewEndOfRib(f))
 		case <-keepalive:
 			err = c.sendKeepalive()
 		case <-resend:
-			err = c.sendUpdates(n.speaker.cfg, nil, sent)
-		case <-n.refreshRequested:
+			err = c.sendUpdates(sess.speaker.cfg, nil, sent)
+		case <-sess.refreshRequested:
 			err = c.send(bgp.NewBGPRouteRefreshMessage(f.Afi(), 0, f.Safi()))
-		case <-n.routesChanged:
+		case <-sess.routesChanged:
 		}
 		if err != nil {
 			return err

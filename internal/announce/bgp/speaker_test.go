@@ -22,29 +22,29 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A router is a neighbour that writes down what it is told.
+// A router is a fake neighbor that records the updates that it receives.
 type router struct {
-	t     *testing.T
-	l     net.Listener
-	said  chan string
-	knows []*bgp.BGPMessage // what it says when it is asked for its routes
-	as    uint32
-	hold  uint16
-	open  func(net.Conn) // what it does in place of an OPEN; nil: that
-	ask   <-chan *bgp.BGPMessage
-	can   []bgp.ParameterCapabilityInterface
+	t            *testing.T
+	l            net.Listener
+	received     chan string
+	routes       []*bgp.BGPMessage // sent in reply to a ROUTE-REFRESH
+	as           uint32
+	hold         uint16
+	open         func(net.Conn) // if not nil, handles the connection instead of a BGP session
+	outgoing     <-chan *bgp.BGPMessage
+	capabilities []bgp.ParameterCapabilityInterface
 }
 
 func newRouter(t *testing.T) *router {
 	t.Helper()
 	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	r := &router{
-		t:    t,
-		l:    l,
-		said: make(chan string, 99),
-		as:   65000,
-		hold: 180,
-		can:  []bgp.ParameterCapabilityInterface{bgp.NewCapRouteRefresh()},
+		t:            t,
+		l:            l,
+		received:     make(chan string, 99),
+		as:           65000,
+		hold:         180,
+		capabilities: []bgp.ParameterCapabilityInterface{bgp.NewCapRouteRefresh()},
 	}
 	t.Cleanup(func() { l.Close() })
 	return r
@@ -90,29 +90,29 @@ func (r *router) serve(c *conn) {
 		r.open(c)
 		return
 	}
-	m, err := bgp.NewBGPOpenMessage(asTrans, r.hold, c.local, []bgp.OptionParameterInterface{
-		bgp.NewOptionParameterCapability(append([]bgp.ParameterCapabilityInterface{bgp.NewCapFourOctetASNumber(r.as)},
-			r.can...))})
+	caps := append([]bgp.ParameterCapabilityInterface{bgp.NewCapFourOctetASNumber(r.as)}, r.capabilities...)
+	params := []bgp.OptionParameterInterface{bgp.NewOptionParameterCapability(caps)}
+	m, err := bgp.NewBGPOpenMessage(asTrans, r.hold, c.local, params)
 	if err := errors.Join(err, c.send(m), c.sendKeepalive()); err != nil {
-		r.said <- err.Error()
+		r.received <- err.Error()
 		return
 	}
 	go func() {
-		for m := range r.ask {
+		for m := range r.outgoing {
 			_ = c.send(m)
 		}
 	}()
 	for {
 		kind, body, err := c.read()
 		if err != nil {
-			r.said <- err.Error()
+			r.received <- err.Error()
 			return
 		}
 		if kind == bgp.BGP_MSG_KEEPALIVE {
 			_ = c.sendKeepalive() // or the speaker's hold timer would expire in a slow test
 		}
 		if kind == bgp.BGP_MSG_ROUTE_REFRESH {
-			for _, m := range r.knows {
+			for _, m := range r.routes {
 				_ = c.send(m)
 			}
 		}
@@ -121,15 +121,16 @@ func (r *router) serve(c *conn) {
 		}
 		var u bgp.BGPUpdate
 		if err := u.DecodeFromBytes(body); err != nil {
-			r.said <- "not understood: " + err.Error()
+			r.received <- "malformed UPDATE: " + err.Error()
 			return
 		}
-		r.said <- inWords(&u)
+		r.received <- formatUpdate(&u)
 	}
 }
 
-// inWords is an update as people would say it.
-func inWords(u *bgp.BGPUpdate) string {
+// formatUpdate lists an UPDATE's withdrawn (-) and announced (+) routes, or returns "end" for
+// End-of-RIB.
+func formatUpdate(u *bgp.BGPUpdate) string {
 	var out []string
 	for _, p := range u.WithdrawnRoutes {
 		out = append(out, "-"+p.NLRI.String())
@@ -153,35 +154,35 @@ func inWords(u *bgp.BGPUpdate) string {
 	return strings.Join(out, ", ")
 }
 
-// expect waits for a message that has all of these words, and passes over the end of a list.
+// expect checks that the next message other than End-of-RIB contains all of the words.
 func (r *router) expect(what string, words ...string) {
 	r.t.Helper()
 	for {
 		select {
-		case got := <-r.said:
+		case got := <-r.received:
 			if got == "end" {
 				continue
 			}
 			for _, w := range words {
 				if !strings.Contains(got, w) {
-					r.t.Fatalf("%s: the neighbour was told %q, want %q in it", what, got, w)
+					r.t.Fatalf("%s: the neighbor received %q, want a message containing %q", what, got, w)
 				}
 			}
 			return
 		case <-time.After(eventually.Slack):
-			r.t.Fatalf("%s: the neighbour was told nothing", what)
+			r.t.Fatalf("%s: the neighbor received nothing, want a message containing %q", what, words)
 		}
 	}
 }
 
-// virtual is what tests have for virtual IPs.
-func virtual(a netip.Addr) bool {
+// isVirtual reports whether a is one of the tests' VIPs.
+func isVirtual(a netip.Addr) bool {
 	return netip.MustParsePrefix("10.99.0.0/24").Contains(a) || netip.MustParsePrefix("2001:db8:99::/64").Contains(a)
 }
 
-// speakerTo returns a running speaker with this neighbour, which stands for a daemon on the same
-// host.
-func speakerTo(t *testing.T, r *router) (s *Speaker, changed chan [2]bool, end func()) {
+// startSpeaker returns a running Speaker whose only neighbor is r, which acts as a routing daemon
+// on the same host.
+func startSpeaker(t *testing.T, r *router) (s *Speaker, changed chan [2]bool, stop func()) {
 	t.Helper()
 	changed = make(chan [2]bool, 99)
 	s = New(Config{
@@ -189,7 +190,7 @@ func speakerTo(t *testing.T, r *router) (s *Speaker, changed chan [2]bool, end f
 		Address:   netip.MustParseAddr("10.0.0.1"),
 		Neighbors: []netip.Addr{netip.MustParseAddr("127.0.0.1")},
 		Port:      r.l.Addr().(*net.TCPAddr).AddrPort().Port(),
-		IsVirtual: virtual,
+		IsVirtual: isVirtual,
 		OnChange:  func(r RouteStatus) { changed <- [2]bool{r.V4, r.V6} },
 		Log:       slog.New(slog.DiscardHandler),
 	})
@@ -199,7 +200,7 @@ func speakerTo(t *testing.T, r *router) (s *Speaker, changed chan [2]bool, end f
 	return s, changed, func() {
 		cancel()
 		if err := <-ended; err != nil {
-			t.Error(err)
+			t.Errorf("Run() = %v, want nil", err)
 		}
 	}
 }
@@ -207,27 +208,27 @@ func speakerTo(t *testing.T, r *router) (s *Speaker, changed chan [2]bool, end f
 func TestAnnounce(t *testing.T) {
 	r := newRouter(t)
 	go r.run()
-	s, changed, end := speakerTo(t, r)
+	s, changed, stop := startSpeaker(t, r)
 	a := netip.MustParseAddr("10.99.0.1")
 	b := netip.MustParseAddr("10.99.0.2")
 	six := netip.MustParseAddr("2001:db8::1")
 	s.Announce("web", Route{[]netip.Addr{a, six}, 3})
-	r.expect("a group opens", "+10.99.0.1/32", "4200000001 4200000001 4200000001", "192.0.2.1")
+	r.expect("after announcing a group", "+10.99.0.1/32", "4200000001 4200000001 4200000001", "192.0.2.1")
 	if got := <-changed; got != [2]bool{true, false} {
-		t.Errorf("an IPv4 neighbour has a session, and it is said of IPv4 and IPv6: %v", got)
+		t.Errorf("status of IPv4 and IPv6 with an IPv4 session = %v, want only IPv4 up", got)
 	}
 	s.Announce("web", Route{[]netip.Addr{a, six}, 4})
-	r.expect("the path becomes longer", "+10.99.0.1/32", strings.Repeat("4200000001 ", 3)+"4200000001")
+	r.expect("after lengthening the AS path", "+10.99.0.1/32", strings.Repeat("4200000001 ", 3)+"4200000001")
 	s.Announce("db", Route{[]netip.Addr{b}, 1})
-	r.expect("another group opens", "+10.99.0.2/32")
+	r.expect("after announcing a second group", "+10.99.0.2/32")
 	if got := s.Sessions(); len(got) != 1 || !got[0].Up || got[0].AS != 65000 || got[0].HoldTime != HoldTime {
-		t.Errorf("sessions: %+v", got)
+		t.Errorf("Sessions() = %+v, want one session that is up, with AS 65000 and hold time %v", got, HoldTime)
 	}
 	s.Announce("web", Route{})
-	r.expect("a group closes", "-10.99.0.1/32")
-	end()
-	r.expect("the daemon ends", "-10.99.0.2/32")
-	r.expect("it says goodbye", "closed the session")
+	r.expect("after withdrawing a group", "-10.99.0.1/32")
+	stop()
+	r.expect("after stopping the speaker", "-10.99.0.2/32")
+	r.expect("after the final withdrawal", "closed the session")
 }
 
 // TestWithdrawalIsDelayed checks that a released group's route is withdrawn after a short delay,
@@ -239,21 +240,21 @@ func TestWithdrawalIsDelayed(t *testing.T) {
 		want := func(what string, routes int) {
 			t.Helper()
 			if got := s.desiredRoutes(true); len(got) != routes {
-				t.Errorf("%s: %v is announced, want %d routes", what, got, routes)
+				t.Errorf("%s: desiredRoutes() = %v, want %d routes", what, got, routes)
 			}
 		}
 		s.Announce("web", web)
 		s.Announce("web", Route{})
 		time.Sleep(withdrawDelay - 1)
-		want("it was let go a moment ago", 1)
-		s.Announce("web", Route{}) // this does not prolong it
+		want("just before the withdrawal delay ends", 1)
+		s.Announce("web", Route{}) // must not restart the delay
 		time.Sleep(time.Nanosecond)
-		want("the time is over", 0)
+		want("after the withdrawal delay", 0)
 		s.Announce("web", web)
 		s.Announce("web", Route{})
 		s.Announce("web", web)
 		time.Sleep(time.Minute)
-		want("it is announced again", 1)
+		want("announced again during the withdrawal delay", 1)
 	})
 }
 
@@ -270,19 +271,19 @@ func TestSessionReconnects(t *testing.T) {
 		}
 		r.run()
 	}()
-	s, changed, end := speakerTo(t, r)
-	defer end()
+	s, changed, stop := startSpeaker(t, r)
+	defer stop()
 	s.Announce("web", Route{[]netip.Addr{netip.MustParseAddr("10.99.0.1")}, 4})
-	r.expect("the first session", "+10.99.0.1/32")
+	r.expect("in the first session", "+10.99.0.1/32")
 	if got := <-changed; got != [2]bool{true, false} {
 		t.Errorf("status of IPv4 and IPv6 = %v, want only IPv4 up", got)
 	}
 	closedAt := time.Now()
 	(<-first).Close()
-	r.expect("the session ends") // as the neighbour sees it
-	r.expect("the next session", "+10.99.0.1/32")
+	r.expect("after the connection is closed") // the neighbor's own read error
+	r.expect("after the reconnect", "+10.99.0.1/32")
 	if n := len(changed); n != 0 && time.Since(closedAt) < HoldTime {
-		t.Errorf("%d status changes for an interruption shorter than the hold time", n)
+		t.Errorf("%d status changes for an interruption shorter than the hold time, want none", n)
 	}
 }
 
@@ -313,26 +314,26 @@ func TestOnChange(t *testing.T) {
 				last = <-reports
 			}
 			if last != [2]bool{v4, v6} {
-				t.Errorf("%s: it is said of IPv4 and IPv6: %v", what, last)
+				t.Errorf("%s: last reported status of IPv4 and IPv6 = %v, want [%v %v]", what, last, v4, v6)
 			}
 		}
 		set(true, 0, 1, 2)
-		want("all have a session", true, true)
+		want("all sessions up", true, true)
 		set(false, 0, 1)
 		time.Sleep(HoldTime - 1)
-		want("two have had none for a moment", true, true)
+		want("two sessions down for less than the hold time", true, true)
 		time.Sleep(time.Nanosecond)
-		want("IPv4 has had none for the hold time", false, true)
+		want("IPv4 session down for the hold time", false, true)
 		for range 99 {
 			set(true, 0)
 			set(false, 0)
 		}
 		set(false, 2)
-		want("IPv4 was there a moment ago", true, true)
+		want("IPv4 session flapping", true, true)
 		time.Sleep(HoldTime)
-		want("all are gone", false, false)
+		want("all sessions down for the hold time", false, false)
 		if calls > 5 {
-			t.Errorf("%d reports, want those of changes only", calls)
+			t.Errorf("OnChange was called %d times, want at most 5, one per change", calls)
 		}
 	})
 }
@@ -341,18 +342,18 @@ func TestOnChange(t *testing.T) {
 // neighbor's family.
 func TestRouteRefresh(t *testing.T) {
 	r := newRouter(t)
-	ask := make(chan *bgp.BGPMessage)
-	defer close(ask)
-	r.ask = ask
+	outgoing := make(chan *bgp.BGPMessage)
+	defer close(outgoing)
+	r.outgoing = outgoing
 	go r.run()
-	s, _, end := speakerTo(t, r)
-	defer end()
+	s, _, stop := startSpeaker(t, r)
+	defer stop()
 	s.Announce("web", Route{[]netip.Addr{netip.MustParseAddr("10.99.0.1")}, 4})
-	r.expect("the first time", "+10.99.0.1/32")
-	ask <- bgp.NewBGPRouteRefreshMessage(bgp.AFI_IP, 0, bgp.SAFI_UNICAST)
-	r.expect("the second time", "+10.99.0.1/32")
+	r.expect("after announcing a group", "+10.99.0.1/32")
+	outgoing <- bgp.NewBGPRouteRefreshMessage(bgp.AFI_IP, 0, bgp.SAFI_UNICAST)
+	r.expect("after a ROUTE-REFRESH", "+10.99.0.1/32")
 	s.Announce("web", Route{})
-	r.expect("once for one question", "-10.99.0.1/32")
+	r.expect("after withdrawing the refreshed route", "-10.99.0.1/32")
 }
 
 // TestPathLengths checks that the neighbors' AS path lengths are returned, and that the wait for
@@ -364,19 +365,19 @@ func TestPathLengths(t *testing.T) {
 	unknown := netip.MustParseAddr("10.99.0.3")
 	for times, at := range map[int]netip.Addr{5: a, 22: b} {
 		m := must.Get(newUpdate(65000, netip.MustParseAddr("10.0.0.254"), times, []netip.Addr{at}))(t)
-		r.knows = append(r.knows, m)
+		r.routes = append(r.routes, m)
 	}
 	go r.run()
-	s, changed, end := speakerTo(t, r)
-	defer end()
+	s, changed, stop := startSpeaker(t, r)
+	defer stop()
 	<-changed
 	if got := s.PathLengths(t.Context(), []netip.Addr{b, a}); len(got) != 2 || got[a] != 5 || got[b] != 22 {
-		t.Errorf("the paths have lengths %v", got)
+		t.Errorf("PathLengths() = %v, want 5 for %v and 22 for %v", got, a, b)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if got := s.PathLengths(ctx, []netip.Addr{unknown}); len(got) != 0 {
-		t.Errorf("it says %v of an address that no neighbour knows", got)
+		t.Errorf("PathLengths(address unknown to the neighbor) = %v, want none", got)
 	}
 }
 
@@ -388,16 +389,17 @@ func TestRefreshOfOtherFamily(t *testing.T) {
 
 func testRefreshOfOtherFamily(t *testing.T) {
 	here, there := net.Pipe()
-	c, neighbor, again := &conn{Conn: here, local: netip.MustParseAddr("10.0.0.1")}, &conn{Conn: there},
-		syncx.NewSignal()
+	c := &conn{Conn: here, local: netip.MustParseAddr("10.0.0.1")}
+	neighbor := &conn{Conn: there}
+	resend := syncx.NewSignal()
 	ended := make(chan error)
-	go func() { ended <- c.readLoop(HoldTime, again, &atomic.Pointer[pathQuery]{}) }()
+	go func() { ended <- c.readLoop(HoldTime, resend, &atomic.Pointer[pathQuery]{}) }()
 	for i, afi := range []uint16{bgp.AFI_IP6, bgp.AFI_IP} {
-		// When the second message is taken, the first one was understood.
+		// Once the keepalive has been read, the ROUTE-REFRESH before it has been handled.
 		must.Do(t, errors.Join(neighbor.send(bgp.NewBGPRouteRefreshMessage(afi, 0, bgp.SAFI_UNICAST)),
 			neighbor.sendKeepalive()))
-		if len(again) != i {
-			t.Errorf("a question for family %d: to be told again: %d, want %d", afi, len(again), i)
+		if len(resend) != i {
+			t.Errorf("after a ROUTE-REFRESH for AFI %d: %d resends are pending, want %d", afi, len(resend), i)
 		}
 	}
 	there.Close()
@@ -408,24 +410,24 @@ func testRefreshOfOtherFamily(t *testing.T) {
 // the connection and never replies.
 func TestStopDuringStalledHandshake(t *testing.T) {
 	r := newRouter(t)
-	taken := make(chan bool)
-	gone := make(chan error)
+	accepted := make(chan bool)
+	readErr := make(chan error)
 	r.open = func(c net.Conn) {
 		_, err := c.Read(make([]byte, 1)) // the speaker's OPEN
-		taken <- true
+		accepted <- true
 		_, _ = io.Copy(io.Discard, c)
-		gone <- err
+		readErr <- err
 	}
 	go r.run()
-	_, _, end := speakerTo(t, r)
-	<-taken
-	began := time.Now()
-	end()
-	if took := time.Since(began); took > openTimeout/2 {
-		t.Errorf("it took %s", took)
+	_, _, stop := startSpeaker(t, r)
+	<-accepted
+	start := time.Now()
+	stop()
+	if took := time.Since(start); took > openTimeout/2 {
+		t.Errorf("stopping during a stalled handshake took %s, want at most %s", took, openTimeout/2)
 	}
-	if err := <-gone; err != nil {
-		t.Error(err)
+	if err := <-readErr; err != nil {
+		t.Errorf("reading the speaker's OPEN: error = %v, want nil", err)
 	}
 }
 
@@ -433,20 +435,20 @@ func TestStopDuringStalledHandshake(t *testing.T) {
 // and that the reason is reported.
 func TestBadNeighbors(t *testing.T) {
 	for what, tt := range map[string]struct {
-		as   uint32
-		hold uint16
-		open func(net.Conn)
-		want string
-		told string // what the neighbour hears
+		as       uint32
+		hold     uint16
+		open     func(net.Conn)
+		want     string
+		wantSent string // part of the NOTIFICATION that the neighbor must receive
 	}{
-		"rubbish": {
+		"not BGP": {
 			open: func(c net.Conn) { _, _ = c.Write([]byte(strings.Repeat("rubbish", 99))) },
 			want: "not BGP",
 		},
-		"nothing":      {open: func(net.Conn) {}, want: "no OPEN received"},
-		"the same AS":  {as: 4200000001, hold: 9, want: "same AS", told: "bad peer as"},
-		"no hold time": {as: 1, hold: 0, want: "hold time is 0", told: "unacceptable hold time"},
-		"it wants none": {
+		"no OPEN":      {open: func(net.Conn) {}, want: "no OPEN received"},
+		"the same AS":  {as: 4200000001, hold: 9, want: "same AS", wantSent: "bad peer as"},
+		"no hold time": {as: 1, hold: 0, want: "hold time is 0", wantSent: "unacceptable hold time"},
+		"immediate Cease": {
 			open: func(c net.Conn) { _ = (&conn{Conn: c}).sendCease(); time.Sleep(50 * time.Millisecond) },
 			want: "closed the session: ",
 		},
@@ -456,17 +458,18 @@ func TestBadNeighbors(t *testing.T) {
 		r.hold = tt.hold
 		r.open = tt.open
 		go r.run()
-		s, _, end := speakerTo(t, r)
-		for deadline := time.Now().Add(eventually.Slack); !strings.Contains(s.Sessions()[0].Problem,
-			tt.want); time.Sleep(5 * time.Millisecond) {
+		s, _, stop := startSpeaker(t, r)
+		deadline := time.Now().Add(eventually.Slack)
+		for !strings.Contains(s.Sessions()[0].Problem, tt.want) {
 			if time.Now().After(deadline) {
-				t.Fatalf("%s: %+v, want %q", what, s.Sessions()[0], tt.want)
+				t.Fatalf("%s: session state = %+v, want a problem containing %q", what, s.Sessions()[0], tt.want)
 			}
+			time.Sleep(5 * time.Millisecond)
 		}
-		if tt.told != "" {
-			r.expect(what, tt.told)
+		if tt.wantSent != "" {
+			r.expect(what, tt.wantSent)
 		}
-		end()
+		stop()
 	}
 }
 
@@ -484,13 +487,14 @@ func FuzzReadUpdate(f *testing.F) {
 			f.Fatal(err)
 		}
 		if n, to := parseUpdate(b[bgp.BGP_HEADER_LENGTH:]); n != 21 || len(to) != 1 || to[0] != addr {
-			f.Errorf("a path of 21 to %s: read as %d to %v", a, n, to)
+			f.Errorf("parseUpdate(route to %s with path length 21) = %d, %v; want 21 and that address", a, n, to)
 		}
 		f.Add(b[bgp.BGP_HEADER_LENGTH:])
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if n, to := parseUpdate(b); n < 0 || n > 255*len(b) || len(to) > len(b) {
-			t.Errorf("%x: a path of %d to %d addresses", b, n, len(to))
+			t.Errorf("parseUpdate(%x) = path length %d, %d addresses; want 0 to %d and at most %d",
+				b, n, len(to), 255*len(b), len(b))
 		}
 	})
 }

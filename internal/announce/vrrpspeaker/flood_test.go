@@ -12,18 +12,17 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A flooded is a router of its own behind the speaker's ears, in virtual time: packets go
-// in where the socket hands them over, and adverts come out where they would be sent.
-type flooded struct {
+// A floodTest connects a Speaker to a standalone router core in virtual time, without sockets.
+type floodTest struct {
 	*speakerTest
 	core    *node.Standalone
 	at      election.Instant
-	steps   int // of the core, because of an advert
+	steps   int // number of adverts that reached the core
 	adverts []election.Instant
 }
 
-func newFlooded(t testing.TB, groups ...fsm.Group) *flooded {
-	f := &flooded{speakerTest: newSpeakerTest(t), at: election.Instant(start)}
+func newFloodTest(t testing.TB, groups ...fsm.Group) *floodTest {
+	f := &floodTest{speakerTest: newSpeakerTest(t), at: election.Instant(start)}
 	f.core = node.NewStandalone(core.StandaloneConfig{
 		Node:      "n1",
 		StartedAt: f.at,
@@ -38,31 +37,31 @@ func newFlooded(t testing.TB, groups ...fsm.Group) *flooded {
 	for _, g := range groups {
 		f.serveGroup(g)
 	}
-	f.step(core.SourceChanged{Link: nowhere, Family: vrrpcompat.IPv4, Addr: self})
+	f.step(core.SourceChanged{Link: missingLink, Family: vrrpcompat.IPv4, Addr: self})
 	for end := f.at.Add(5 * time.Second); f.at < end; {
 		f.wait(time.Millisecond)
 	}
 	if st := f.core.Status(f.at); st.VIPs[0].State != "active" {
-		t.Fatalf("not Active before the flood: %+v", st.VIPs[0])
+		t.Fatalf("group status before the flood = %+v, want state active", st.VIPs[0])
 	}
 	f.adverts = nil
 	return f
 }
 
-// wait lets the time pass, and the core look at the clock when it wants to.
-func (f *flooded) wait(d time.Duration) {
+// wait advances the clock by d, and fires the core's timer if it is due.
+func (f *floodTest) wait(d time.Duration) {
 	f.at = f.at.Add(d)
 	if !f.at.Before(f.core.NextWakeup()) {
 		f.step(core.TimerFired{})
 	}
 }
 
-// step has the core take the event, and does what it says at once.
-func (f *flooded) step(ev core.Event) {
+// step delivers the event to the core and completes its effects immediately.
+func (f *floodTest) step(ev core.Event) {
 	for _, e := range f.core.Step(f.at, ev) {
 		switch e := e.(type) {
 		case core.ResolveLinks:
-			f.step(core.LinksResolved{Group: e.Group.Name, Gen: e.Gen, Addrs: places(e.Group)})
+			f.step(core.LinksResolved{Group: e.Group.Name, Gen: e.Gen, Addrs: addressesOf(e.Group)})
 		case core.Probe:
 			f.step(core.Probed{Group: e.Group, Gen: e.Gen})
 		case core.Ensure:
@@ -82,27 +81,27 @@ func TestFloodDelaysNoAdvert(t *testing.T) {
 	const seconds, interval, lower = 5, time.Second, 100
 	floods := map[string]struct {
 		from  func(i int) netip.Addr
-		say   func(i int, a *vrrpcompat.Advert)
+		edit  func(i int, a *vrrpcompat.Advert)
 		bad   bool
-		steps int // at most, in a second
+		steps int // maximum number of adverts per second that may reach the core
 	}{
-		"damaged": {from: func(int) netip.Addr { return source(1) }, say: func(int, *vrrpcompat.Advert) {}, bad: true},
-		"one router": {from: func(int) netip.Addr { return source(1) }, say: func(int, *vrrpcompat.Advert) {},
+		"damaged": {from: func(int) netip.Addr { return source(1) }, edit: func(int, *vrrpcompat.Advert) {}, bad: true},
+		"one router": {from: func(int) netip.Addr { return source(1) }, edit: func(int, *vrrpcompat.Advert) {},
 			steps: maxPerInterval},
-		"one that changes its mind": {
+		"one router with a changing priority": {
 			from:  func(int) netip.Addr { return source(1) },
-			say:   func(i int, a *vrrpcompat.Advert) { a.Priority = vrrpcompat.Priority(1 + i%lower) },
+			edit:  func(i int, a *vrrpcompat.Advert) { a.Priority = vrrpcompat.Priority(1 + i%lower) },
 			steps: maxPerInterval,
 		},
-		"one in a hurry": {from: func(int) netip.Addr { return source(1) },
-			say: func(i int, a *vrrpcompat.Advert) {
+		"one router with a short interval": {from: func(int) netip.Addr { return source(1) },
+			edit: func(i int, a *vrrpcompat.Advert) {
 				a.Priority = vrrpcompat.Priority(1 + i%lower)
 				a.Interval = 1
 			},
 			steps: int(time.Second / (minInterval / maxPerInterval))},
-		"forged sources": {from: source, say: func(int, *vrrpcompat.Advert) {}, steps: maxNewSendersPerSecond},
-		"sixteen in a hurry": {from: func(i int) netip.Addr { return source(i % maxSenders) },
-			say: func(i int, a *vrrpcompat.Advert) {
+		"forged sources": {from: source, edit: func(int, *vrrpcompat.Advert) {}, steps: maxNewSendersPerSecond},
+		"sixteen routers with a short interval": {from: func(i int) netip.Addr { return source(i % maxSenders) },
+			edit: func(i int, a *vrrpcompat.Advert) {
 				a.Priority = vrrpcompat.Priority(1 + i%lower)
 				a.Interval = 1
 			},
@@ -110,14 +109,17 @@ func TestFloodDelaysNoAdvert(t *testing.T) {
 	}
 	for name, tc := range floods {
 		t.Run(name, func(t *testing.T) {
-			f := newFlooded(t, group(func(g *fsm.Group) {
+			f := newFloodTest(t, group(func(g *fsm.Group) {
 				g.VRRP.Priority = 200
 				g.VRRP.Interval = interval
 			}))
 			began := f.at
 			for i := range 10000 * seconds {
-				p := f.packet(tc.from(i), vrrpcompat.GroupIPv4,
-					theirs(func(a *vrrpcompat.Advert) { a.Priority = lower; tc.say(i, a) }), vrrpcompat.PseudoHeader)
+				a := externalAdvert(func(a *vrrpcompat.Advert) {
+					a.Priority = lower
+					tc.edit(i, a)
+				})
+				p := f.packet(tc.from(i), vrrpcompat.GroupIPv4, a, vrrpcompat.PseudoHeader)
 				p.Arrival = f.at
 				if tc.bad {
 					p.Payload[6] ^= 1
@@ -125,19 +127,20 @@ func TestFloodDelaysNoAdvert(t *testing.T) {
 				f.handlePacket(p)
 				f.wait(100 * time.Microsecond)
 			}
-			if most := tc.steps*seconds + maxNewSendersPerSecond + maxBurst; f.steps > most ||
+			if limit := tc.steps*seconds + maxNewSendersPerSecond + maxBurst; f.steps > limit ||
 				(f.steps == 0) != tc.bad || tc.bad && f.steps > 0 {
-				t.Errorf("%d steps, want at most %d", f.steps, most)
+				t.Errorf("%d adverts reached the core, want 1 to %d of a valid flood and none of a corrupt one",
+					f.steps, limit)
 			}
 			last := began
 			for _, at := range append(f.adverts, f.at) {
 				if gap := at.Sub(last); gap > interval+time.Millisecond {
-					t.Errorf("no advert for %s", gap)
+					t.Errorf("gap between outgoing adverts during the flood = %s, want at most %s", gap, interval)
 				}
 				last = at
 			}
-			if most := (1 + maxPerInterval) * (seconds + 1); len(f.adverts) > most {
-				t.Errorf("%d adverts in %d s, want at most %d", len(f.adverts), seconds, most)
+			if limit := (1 + maxPerInterval) * (seconds + 1); len(f.adverts) > limit {
+				t.Errorf("sent %d adverts in %d s of flood, want at most %d", len(f.adverts), seconds, limit)
 			}
 			t.Logf("%d steps, %d adverts in %d s", f.steps, len(f.adverts), seconds)
 		})

@@ -21,14 +21,14 @@ func advert(p vrrpcompat.Priority, interval vrrpcompat.Centis) vrrpcompat.Advert
 // at any interval, even if it sends both versions.
 func TestLimiterAllowsRegularAdverts(t *testing.T) {
 	for _, interval := range []vrrpcompat.Centis{1, 9, 10, 100, vrrpcompat.MaxCentis} {
-		var r advertLimiter
+		var limiter advertLimiter
 		for i := range 1000 {
 			now := start.Add(time.Duration(i) * interval.Duration())
 			v3 := advert(100, interval)
 			v2 := advert(100, interval)
 			v2.Version = vrrpcompat.V2
-			if !r.allow(now, source(1), v3) || !r.allow(now, source(1), v2) {
-				t.Fatalf("interval %s: advert %d held back", interval.Duration(), i)
+			if !limiter.allow(now, source(1), v3) || !limiter.allow(now, source(1), v2) {
+				t.Fatalf("allow(regular advert %d at interval %s) = false, want true", i, interval.Duration())
 			}
 		}
 	}
@@ -37,19 +37,19 @@ func TestLimiterAllowsRegularAdverts(t *testing.T) {
 // TestLimiterAllowsChanges checks that a changed advert is forwarded immediately, including a
 // release right after a regular advert.
 func TestLimiterAllowsChanges(t *testing.T) {
-	var r advertLimiter
+	var limiter advertLimiter
 	for i, p := range []vrrpcompat.Priority{100, 200, 0, 100} {
-		if !r.allow(start.Add(time.Duration(i)), source(1), advert(p, 100)) {
-			t.Errorf("priority %d was held back", p)
+		if !limiter.allow(start.Add(time.Duration(i)), source(1), advert(p, 100)) {
+			t.Errorf("allow(advert with the changed priority %d) = false, want true", p)
 		}
 	}
-	var again advertLimiter
-	again.allow(start, source(1), advert(100, 100))
-	if again.allow(start.Add(99*time.Millisecond), source(1), advert(100, 100)) {
-		t.Error("the same once more within a tenth of the interval")
+	var repeated advertLimiter
+	repeated.allow(start, source(1), advert(100, 100))
+	if repeated.allow(start.Add(99*time.Millisecond), source(1), advert(100, 100)) {
+		t.Error("allow(repeated advert within a tenth of the interval) = true, want false")
 	}
-	if !again.allow(start.Add(100*time.Millisecond), source(1), advert(100, 100)) {
-		t.Error("a tenth of the interval later it was held back")
+	if !repeated.allow(start.Add(100*time.Millisecond), source(1), advert(100, 100)) {
+		t.Error("allow(repeated advert after a tenth of the interval) = false, want true")
 	}
 }
 
@@ -61,7 +61,7 @@ func TestLimiterBoundsFloods(t *testing.T) {
 		"one source, changing": func(i int) (netip.Addr, vrrpcompat.Advert) {
 			return source(1), advert(vrrpcompat.Priority(i%250), 100)
 		},
-		"one source, impatient": func(i int) (netip.Addr, vrrpcompat.Advert) {
+		"one source, 10ms interval": func(i int) (netip.Addr, vrrpcompat.Advert) {
 			return source(1), advert(vrrpcompat.Priority(i%250), 1)
 		},
 		"many sources": func(i int) (netip.Addr, vrrpcompat.Advert) {
@@ -73,32 +73,32 @@ func TestLimiterBoundsFloods(t *testing.T) {
 	}
 	const seconds = 10
 	for name, next := range floods {
-		var r advertLimiter
-		honest := netip.MustParseAddr("10.0.0.9")
+		var limiter advertLimiter
+		regular := netip.MustParseAddr("10.0.0.9")
 		passed := 0
 		missed := 0
-		r.allow(start, honest, advert(150, 100))
-		r.allow(start.Add(time.Second), honest, advert(150, 100))
+		limiter.allow(start, regular, advert(150, 100))
+		limiter.allow(start.Add(time.Second), regular, advert(150, 100))
 		begin := start.Add(time.Second)
 		for i := range 10000 * seconds {
 			now := begin.Add(time.Duration(i) * 100 * time.Microsecond)
 			from, a := next(i)
-			if r.allow(now, from, a) {
+			if limiter.allow(now, from, a) {
 				passed++
 			}
-			if i%10000 == 9999 && !r.allow(now, honest, advert(150, 100)) {
+			if i%10000 == 9999 && !limiter.allow(now, regular, advert(150, 100)) {
 				missed++
 			}
 		}
 		if missed > 0 {
-			t.Errorf("%s: %d of %d adverts of another router were held back", name, missed, seconds)
+			t.Errorf("%s: %d of %d adverts from a regular router were dropped, want none", name, missed, seconds)
 		}
-		if most := seconds*(maxSenders*1000/10+maxNewSendersPerSecond) + maxNewSendersPerSecond; passed > most ||
+		if limit := seconds*(maxSenders*1000/10+maxNewSendersPerSecond) + maxNewSendersPerSecond; passed > limit ||
 			passed == 0 {
-			t.Errorf("%s: %d went on in %d s, want 1 to %d", name, passed, seconds, most)
+			t.Errorf("%s: %d flood adverts were allowed in %d s, want 1 to %d", name, passed, seconds, limit)
 		}
-		if len(r.senders) > maxSenders {
-			t.Errorf("%s: %d speakers are remembered", name, len(r.senders))
+		if len(limiter.senders) > maxSenders {
+			t.Errorf("%s: the limiter tracks %d senders, want at most %d", name, len(limiter.senders), maxSenders)
 		}
 	}
 }
@@ -106,12 +106,12 @@ func TestLimiterBoundsFloods(t *testing.T) {
 // TestLimiterEvictsForgedSenders checks that a new router is admitted once a flood of forged
 // sources has ended.
 func TestLimiterEvictsForgedSenders(t *testing.T) {
-	var r advertLimiter
+	var limiter advertLimiter
 	for i := range 60000 {
-		r.allow(start.Add(time.Duration(i)*100*time.Microsecond), source(i), advert(200, 100))
+		limiter.allow(start.Add(time.Duration(i)*100*time.Microsecond), source(i), advert(200, 100))
 	}
 	over := start.Add(7 * time.Second)
-	if !r.allow(over, netip.MustParseAddr("10.0.0.9"), advert(150, 100)) {
-		t.Error("a router that came after the flood was held back")
+	if !limiter.allow(over, netip.MustParseAddr("10.0.0.9"), advert(150, 100)) {
+		t.Error("allow(new router after the flood) = false, want true")
 	}
 }

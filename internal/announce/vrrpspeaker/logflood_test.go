@@ -16,7 +16,7 @@ func TestAdvertFloodIsRateLimited(t *testing.T) {
 	const packets = 10000
 	st := newSpeakerTest(t)
 	st.serveGroup(group(func(*fsm.Group) {}))
-	advert := theirs(func(a *vrrpcompat.Advert) { a.Priority = 255 })
+	advert := externalAdvert(func(a *vrrpcompat.Advert) { a.Priority = 255 })
 
 	began := time.Now()
 	for i := range packets {
@@ -35,7 +35,7 @@ func TestAdvertFloodIsRateLimited(t *testing.T) {
 	if got := strings.Count(st.log.String(), "\n"); got == 0 || got > maxLines {
 		t.Errorf("logged %d lines, want 1 to %d", got, maxLines)
 	}
-	if got := len(st.told); got == 0 || got > 2*maxNewSendersPerSecond {
+	if got := len(st.posted); got == 0 || got > 2*maxNewSendersPerSecond {
 		t.Errorf("posted %d events to the agent, want 1 to %d", got, 2*maxNewSendersPerSecond)
 	}
 	if got := len(st.View(st.now).Neighbours); got > vrrpcompat.MaxNeighbours {

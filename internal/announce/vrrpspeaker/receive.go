@@ -39,7 +39,7 @@ type packetResult struct {
 	matchedGroup string // like group, but also set for refused packets
 	advert       vrrpcompat.Advert
 	forward      bool // the advert must be posted to the agent
-	lesson       vrrpcompat.DetectResult
+	detectResult vrrpcompat.DetectResult
 	checksum     vrrpcompat.Checksum
 }
 
@@ -106,7 +106,7 @@ func (s *Speaker) validatePacket(p *wire.Packet, router *virtualRouter, res *pac
 	origin := packetOrigin(p)
 	a, sum, err := vrrpcompat.Decode(p.Payload, meta, s.scratch)
 	if reject, ok := errors.AsType[*vrrpcompat.Reject](err); ok {
-		s.listening.RecordMalformed(res.arrival, origin, reject, p.Payload)
+		s.neighbours.RecordMalformed(res.arrival, origin, reject, p.Payload)
 		res.result = reject.Reason.String()
 		res.err = reject
 		return
@@ -117,7 +117,7 @@ func (s *Speaker) validatePacket(p *wire.Packet, router *virtualRouter, res *pac
 	} else {
 		reject = router.virtual.CheckAdvert(a, p.Source, s.matchOwnSource(res.key.port, router, p.Source))
 	}
-	s.listening.RecordAdvert(res.arrival, origin, a, sum, reject)
+	s.neighbours.RecordAdvert(res.arrival, origin, a, sum, reject)
 	res.result = resultAccepted
 	res.advert = a
 	res.checksum = sum
@@ -143,7 +143,7 @@ func (s *Speaker) recordRefusedSender(p *wire.Packet, reason wire.Reason) {
 	}
 	a, sum, err := vrrpcompat.Decode(p.Payload, p.Meta(vrrpcompat.Hops{Min: 1, Max: vrrpcompat.HopLimit}), s.scratch)
 	if err == nil {
-		s.listening.RecordAdvert(p.Arrival, packetOrigin(p), a, sum, reject)
+		s.neighbours.RecordAdvert(p.Arrival, packetOrigin(p), a, sum, reject)
 	}
 }
 
@@ -193,8 +193,8 @@ func (s *Speaker) learnChecksum(r *virtualRouter, res *packetResult) {
 	if r.vrrp.Checksum != fsm.ChecksumAuto || !isV3OverIPv4 || s.clusterSources[res.from] {
 		return
 	}
-	if m := r.mirror(res.from); m != nil {
-		res.lesson = m.Learn(res.arrival, res.from, res.checksum)
+	if d := r.detector(res.from); d != nil {
+		res.detectResult = d.Learn(res.arrival, res.from, res.checksum)
 	}
 }
 
@@ -205,11 +205,11 @@ func (s *Speaker) logResult(res packetResult) {
 		s.log.Warn("rejected VRRP advert",
 			"link", res.key.link, "vrid", uint8(res.key.vrid), "source", res.from, "mac", res.mac.String(),
 			"reason", res.result, "error", res.err)
-	case res.lesson == vrrpcompat.DetectSwitched && s.logLimit.Allow("learned "+res.group+res.key.link):
+	case res.detectResult == vrrpcompat.DetectSwitched && s.logLimit.Allow("learned "+res.group+res.key.link):
 		s.log.Info("switched to the VRRP checksum variant of a router outside the cluster",
 			"group", res.group, "link", res.key.link, "vrid", uint8(res.key.vrid),
 			"checksum", res.checksum.String(), "of", res.from)
-	case res.lesson == vrrpcompat.DetectConflict && s.logLimit.Allow("conflict "+res.group+res.key.link):
+	case res.detectResult == vrrpcompat.DetectConflict && s.logLimit.Allow("conflict "+res.group+res.key.link):
 		s.log.Warn("VRRP routers outside the cluster use incompatible checksum variants; configure the same variant on all of them",
 			"group", res.group, "link", res.key.link, "vrid", uint8(res.key.vrid), "source", res.from,
 			"checksum", res.checksum.String())
@@ -221,8 +221,8 @@ func (s *Speaker) Counts() map[string]uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := make(map[string]uint64, len(s.results))
-	for result, t := range s.results {
-		out[result] = t.count
+	for result, c := range s.results {
+		out[result] = c.count
 	}
 	return out
 }

@@ -29,8 +29,8 @@ import (
 )
 
 // A Speaker sends and receives the VRRP adverts of this node's groups. It records all senders for
-// diagnostics (see vrrpcompat.NeighbourTable), and posts adverts for local virtual routers to the agent.
-// Its methods are safe for concurrent use.
+// diagnostics (see vrrpcompat.NeighbourTable), and posts adverts for local virtual routers to the
+// agent. Its methods are safe for concurrent use.
 type Speaker struct {
 	cfg       Config
 	log       *slog.Logger
@@ -43,7 +43,7 @@ type Speaker struct {
 	// Source addresses of local adverts; absent if unavailable or not yet known.
 	sources        map[route]netip.Addr
 	clusterSources map[netip.Addr]bool // advert sources of the cluster's other nodes
-	listening      *vrrpcompat.NeighbourTable
+	neighbours     *vrrpcompat.NeighbourTable
 	results        map[string]*resultCounter // keyed by resultAccepted or the reason for refusal
 	// Reusable buffer for the addresses of the advert being decoded.
 	scratch []netip.Addr
@@ -97,28 +97,32 @@ type virtualRouter struct {
 	// Unicast peers in the router's family; empty for multicast.
 	peers []wire.Peer
 	// Keyed by peer; the zero Addr denotes the multicast group.
-	mirrors map[netip.Addr]*vrrpcompat.ChecksumDetector
-	limiter advertLimiter
+	detectors map[netip.Addr]*vrrpcompat.ChecksumDetector
+	limiter   advertLimiter
 }
 
 // New returns a Speaker, which receives nothing until WatchAdverts and Run are called. The caller
 // must call Close.
 func New(cfg Config) (*Speaker, error) {
 	s := &Speaker{
-		cfg:       cfg,
-		log:       cfg.Log,
-		adverts:   metrics.NewAdverts(),
-		routers:   map[routerKey]*virtualRouter{},
-		sources:   map[route]netip.Addr{},
-		listening: vrrpcompat.NewNeighbourTable(),
-		results:   map[string]*resultCounter{},
-		scratch:   make([]netip.Addr, 0, vrrpcompat.MaxAddresses),
+		cfg:        cfg,
+		log:        cfg.Log,
+		adverts:    metrics.NewAdverts(),
+		routers:    map[routerKey]*virtualRouter{},
+		sources:    map[route]netip.Addr{},
+		neighbours: vrrpcompat.NewNeighbourTable(),
+		results:    map[string]*resultCounter{},
+		scratch:    make([]netip.Addr, 0, vrrpcompat.MaxAddresses),
 	}
 	var err error
-	s.transport, err = wire.New(wire.Options{Receive: func(p *wire.Packet) {
-		p.Arrival = cfg.Now() // the transport uses a different clock
-		s.handlePacket(p)
-	}, IsVirtual: cfg.IsVirtual, SourceChanged: s.sourceChanged})
+	s.transport, err = wire.New(wire.Options{
+		Receive: func(p *wire.Packet) {
+			p.Arrival = cfg.Now() // the transport uses a different clock
+			s.handlePacket(p)
+		},
+		IsVirtual:     cfg.IsVirtual,
+		SourceChanged: s.sourceChanged,
+	})
 	return s, err
 }
 
@@ -132,7 +136,7 @@ func (s *Speaker) Run(ctx context.Context) error {
 	g.Go(func() error {
 		for syncx.Sleep(ctx, expireInterval) {
 			s.mu.Lock()
-			s.listening.Expire(s.cfg.Now())
+			s.neighbours.Expire(s.cfg.Now())
 			s.mu.Unlock()
 		}
 		return nil
@@ -188,7 +192,7 @@ func (s *Speaker) replaceRouters(g fsm.Group, routers []core.VirtualRouter) (lis
 		key := routerKey{port{v.Link, v.Family}, v.VRID}
 		r := newVirtualRouter(g, v.Virtual)
 		if prev := old[key]; prev != nil && slices.Equal(prev.peers, r.peers) {
-			r.mirrors = prev.mirrors
+			r.detectors = prev.detectors
 			r.limiter = prev.limiter
 		}
 		s.routers[key] = r
@@ -199,13 +203,13 @@ func (s *Speaker) replaceRouters(g fsm.Group, routers []core.VirtualRouter) (lis
 	for key := range s.routers {
 		delete(before, key.port)
 	}
-	s.updateFollowedPeers()
+	s.updateTrackedPeers()
 	return listen, slices.Collect(maps.Keys(before))
 }
 
-// updateFollowedPeers asks the transport to report the source address for every unicast peer. The
+// updateTrackedPeers asks the transport to report the source address for every unicast peer. The
 // caller must hold s.mu.
-func (s *Speaker) updateFollowedPeers() {
+func (s *Speaker) updateTrackedPeers() {
 	peers := map[port][]netip.Addr{}
 	for key, r := range s.routers {
 		all := peers[key.port]
@@ -222,18 +226,18 @@ func (s *Speaker) updateFollowedPeers() {
 
 func newVirtualRouter(g fsm.Group, v vrrpcompat.Virtual) *virtualRouter {
 	r := &virtualRouter{
-		group:   g.Name,
-		virtual: v,
-		vrrp:    g.VRRP,
-		vmac:    g.VMAC,
-		mirrors: map[netip.Addr]*vrrpcompat.ChecksumDetector{},
-		peers:   unicastPeers(g.VRRP, v.Family),
+		group:     g.Name,
+		virtual:   v,
+		vrrp:      g.VRRP,
+		vmac:      g.VMAC,
+		detectors: map[netip.Addr]*vrrpcompat.ChecksumDetector{},
+		peers:     unicastPeers(g.VRRP, v.Family),
 	}
 	for _, p := range r.peers {
-		r.mirrors[p.Addr] = &vrrpcompat.ChecksumDetector{}
+		r.detectors[p.Addr] = &vrrpcompat.ChecksumDetector{}
 	}
 	if len(r.peers) == 0 {
-		r.mirrors[netip.Addr{}] = &vrrpcompat.ChecksumDetector{}
+		r.detectors[netip.Addr{}] = &vrrpcompat.ChecksumDetector{}
 	}
 	return r
 }
@@ -271,7 +275,7 @@ func (s *Speaker) sourceChanged(device string, family vrrpcompat.Family, peer, s
 	} else {
 		delete(s.sources, to)
 	}
-	s.listening.SetOwn(slices.Collect(maps.Values(s.sources)))
+	s.neighbours.SetOwn(slices.Collect(maps.Values(s.sources)))
 	s.mu.Unlock()
 	s.cfg.Post(core.SourceChanged{Link: device, Family: family, Peer: peer, Addr: source})
 }
@@ -279,7 +283,7 @@ func (s *Speaker) sourceChanged(device string, family vrrpcompat.Family, peer, s
 // matchOwnSource returns a if it is a source address of the virtual router's adverts, and the zero
 // address otherwise. The caller must hold s.mu.
 func (s *Speaker) matchOwnSource(p port, r *virtualRouter, a netip.Addr) netip.Addr {
-	for to := range r.mirrors {
+	for to := range r.detectors {
 		if s.sources[route{p, to}] == a {
 			return a
 		}
@@ -347,7 +351,7 @@ func (s *Speaker) checksumFor(key routerKey, v fsm.VRRP, to netip.Addr) vrrpcomp
 	r := virtualRouter{vrrp: v}
 	if cur := s.routers[key]; cur != nil {
 		r.peers = cur.peers
-		r.mirrors = cur.mirrors
+		r.detectors = cur.detectors
 	}
 	return r.checksumFor(to)
 }
@@ -358,17 +362,17 @@ func (r *virtualRouter) checksumFor(to netip.Addr) vrrpcompat.Checksum {
 	if r.vrrp.Checksum == fsm.ChecksumPlain {
 		return vrrpcompat.Plain
 	}
-	if m := r.mirror(to); m != nil && r.vrrp.Checksum == fsm.ChecksumAuto {
-		return m.Variant()
+	if d := r.detector(to); d != nil && r.vrrp.Checksum == fsm.ChecksumAuto {
+		return d.Variant()
 	}
 	return vrrpcompat.PseudoHeader
 }
 
-// mirror returns the checksum detector for an external router. With unicast, it returns nil if that
-// router is not a peer.
-func (r *virtualRouter) mirror(peer netip.Addr) *vrrpcompat.ChecksumDetector {
+// detector returns the checksum detector for an external router. With unicast, it returns nil if
+// that router is not a peer.
+func (r *virtualRouter) detector(peer netip.Addr) *vrrpcompat.ChecksumDetector {
 	if len(r.peers) == 0 {
 		peer = netip.Addr{}
 	}
-	return r.mirrors[peer]
+	return r.detectors[peer]
 }

@@ -20,12 +20,12 @@ import (
 	"github.com/quorate/quorate/vrrpcompat/wire"
 )
 
-// nowhere is a device that no host has, so that the tests hear nothing but what they say.
-const nowhere = "q-none"
+// missingLink names an interface that does not exist, so that the tests receive no real packets.
+const missingLink = "q-none"
 
 var (
 	self     = netip.MustParseAddr("10.0.0.1")
-	stranger = netip.MustParseAddr("10.0.0.9")
+	external = netip.MustParseAddr("10.0.0.9")
 	vip      = netip.MustParsePrefix("10.0.0.200/24")
 	vip6     = netip.MustParsePrefix("2001:db8::200/64")
 )
@@ -34,8 +34,8 @@ type speakerTest struct {
 	*Speaker
 	t       testing.TB
 	now     election.Instant
-	told    []core.AdvertReceived
-	sources []string // as the agent was told
+	posted  []core.AdvertReceived
+	sources []string // the SourceChanged events, formatted
 	log     strings.Builder
 }
 
@@ -49,7 +49,7 @@ func newSpeakerTest(t testing.TB) *speakerTest {
 		Post: func(ev core.Event) {
 			switch ev := ev.(type) {
 			case core.AdvertReceived:
-				st.told = append(st.told, ev)
+				st.posted = append(st.posted, ev)
 			case core.SourceChanged:
 				st.sources = append(st.sources,
 					fmt.Sprintf("%s %v to %v from %v", ev.Link, ev.Family, ev.Peer, ev.Addr))
@@ -60,13 +60,13 @@ func newSpeakerTest(t testing.TB) *speakerTest {
 	must.Do(t, err)
 	t.Cleanup(func() {
 		if err := st.Close(); err != nil {
-			t.Error(err)
+			t.Errorf("Close() = %v, want nil", err)
 		}
 	})
 	return st
 }
 
-// group is one of a virtual router 51, changed by change.
+// group returns a group with VRID 51, modified by change.
 func group(change func(*fsm.Group)) fsm.Group {
 	g := fsm.Group{
 		Name:      "web",
@@ -85,23 +85,23 @@ func group(change func(*fsm.Group)) fsm.Group {
 	return g
 }
 
-func places(g fsm.Group) (at []vipctl.Address) {
+func addressesOf(g fsm.Group) (at []vipctl.Address) {
 	for _, p := range g.Addresses {
-		at = append(at, vipctl.Address{Link: nowhere, Prefix: p})
+		at = append(at, vipctl.Address{Link: missingLink, Prefix: p})
 	}
 	return at
 }
 
 func (st *speakerTest) serveGroup(g fsm.Group) {
 	st.t.Helper()
-	if err := st.WatchAdverts(g, places(g)); err == nil || !strings.Contains(err.Error(), nowhere) {
-		st.t.Fatalf("Serve on a device that is not there: %v", err)
+	if err := st.WatchAdverts(g, addressesOf(g)); err == nil || !strings.Contains(err.Error(), missingLink) {
+		st.t.Fatalf("WatchAdverts() on a missing interface = %v, want an error that names it", err)
 	}
-	st.sourceChanged(nowhere, vrrpcompat.IPv4, netip.Addr{}, self)
+	st.sourceChanged(missingLink, vrrpcompat.IPv4, netip.Addr{}, self)
 }
 
-// theirs is the advert of a router outside.
-func theirs(change func(*vrrpcompat.Advert)) vrrpcompat.Advert {
+// externalAdvert returns an advert from a router outside the cluster, modified by change.
+func externalAdvert(change func(*vrrpcompat.Advert)) vrrpcompat.Advert {
 	a := vrrpcompat.Advert{
 		Version:   vrrpcompat.V3,
 		VRID:      51,
@@ -113,13 +113,13 @@ func theirs(change func(*vrrpcompat.Advert)) vrrpcompat.Advert {
 	return a
 }
 
-// packet puts an advert into a packet from one address to another.
+// packet advances the clock by a second and returns a packet that carries the advert.
 func (st *speakerTest) packet(from, to netip.Addr, a vrrpcompat.Advert, sum vrrpcompat.Checksum) *wire.Packet {
 	st.t.Helper()
 	b := must.Get(a.AppendTo(nil, from, to, sum))(st.t)
 	st.now = st.now.Add(time.Second)
 	return &wire.Packet{
-		Device:      nowhere,
+		Device:      missingLink,
 		Family:      vrrpcompat.FamilyOf(from),
 		Source:      from,
 		Destination: to,
@@ -139,7 +139,7 @@ func (st *speakerTest) multicast(from netip.Addr, a vrrpcompat.Advert, sum vrrpc
 // valid adverts reach the agent.
 func TestSpeakerResults(t *testing.T) {
 	plain := func(st *speakerTest, change func(*vrrpcompat.Advert)) *wire.Packet {
-		return st.packet(stranger, vrrpcompat.GroupIPv4, theirs(change), vrrpcompat.PseudoHeader)
+		return st.packet(external, vrrpcompat.GroupIPv4, externalAdvert(change), vrrpcompat.PseudoHeader)
 	}
 	for _, tt := range []struct {
 		result string
@@ -158,7 +158,7 @@ func TestSpeakerResults(t *testing.T) {
 			})
 		}},
 		{"own-source", func(st *speakerTest) *wire.Packet {
-			return st.packet(self, vrrpcompat.GroupIPv4, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader)
+			return st.packet(self, vrrpcompat.GroupIPv4, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader)
 		}},
 		{"hop-limit", func(st *speakerTest) *wire.Packet {
 			p := plain(st, func(*vrrpcompat.Advert) {})
@@ -181,7 +181,7 @@ func TestSpeakerResults(t *testing.T) {
 			return p
 		}},
 		{"unicast", func(st *speakerTest) *wire.Packet {
-			return st.packet(stranger, self, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader)
+			return st.packet(external, self, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader)
 		}},
 	} {
 		t.Run(tt.result, func(t *testing.T) {
@@ -189,20 +189,21 @@ func TestSpeakerResults(t *testing.T) {
 			st.serveGroup(group(func(*fsm.Group) {}))
 			st.handlePacket(tt.packet(st))
 			if got := st.Counts(); len(got) != 1 || got[tt.result] != 1 {
-				t.Errorf("counted %v", got)
+				t.Errorf("Counts() = %v, want only one packet, under %q", got, tt.result)
 			}
-			if want := tt.result == resultAccepted; want != (len(st.told) == 1) {
-				t.Errorf("told the agent %v", st.told)
+			if want := tt.result == resultAccepted; want != (len(st.posted) == 1) {
+				t.Errorf("adverts posted to the agent = %v, want exactly one only if the packet is accepted", st.posted)
 			}
-			if want := tt.result != resultAccepted &&
-				tt.result != "vrid-unknown"; want != strings.Contains(st.log.String(), "reason="+tt.result) {
-				t.Errorf("log %q", st.log.String())
+			wantLogged := tt.result != resultAccepted && tt.result != "vrid-unknown"
+			if logged := strings.Contains(st.log.String(), "reason="+tt.result); logged != wantLogged {
+				t.Errorf("log contains reason=%s: %t, want %t; log: %q", tt.result, logged, wantLogged, st.log.String())
 			}
 			v := st.View(st.now)
 			if tt.result != resultAccepted &&
 				(len(v.Refused) != 1 || v.Refused[0].Reason != tt.result || v.Refused[0].Text == "" ||
-					v.Refused[0].Device != nowhere) {
-				t.Errorf("refused %+v", v.Refused)
+					v.Refused[0].Device != missingLink) {
+				t.Errorf("View().Refused = %+v, want one entry for %s on %s, with a text",
+					v.Refused, tt.result, missingLink)
 			}
 		})
 	}
@@ -213,24 +214,25 @@ func TestSpeakerResults(t *testing.T) {
 func TestSpeakerRecordsRefusedSenders(t *testing.T) {
 	st := newSpeakerTest(t)
 	st.serveGroup(group(func(*fsm.Group) {}))
-	st.handlePacket(st.packet(stranger, self, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader))
+	st.handlePacket(st.packet(external, self, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader))
 	ah := st.packet(netip.MustParseAddr("10.0.0.8"), vrrpcompat.GroupIPv4,
-		theirs(func(a *vrrpcompat.Advert) { a.Version = vrrpcompat.V2 }), vrrpcompat.Plain)
+		externalAdvert(func(a *vrrpcompat.Advert) { a.Version = vrrpcompat.V2 }), vrrpcompat.Plain)
 	ah.Reason = wire.ReasonAH
 	st.handlePacket(ah)
 	var got []string
 	for _, n := range st.View(st.now).Neighbours {
 		got = append(got, n.Address+" "+n.LastRefusal.Reason)
 	}
-	if !slices.Equal(got, []string{"10.0.0.8 auth-type", "10.0.0.9 not-multicast"}) || len(st.told) != 0 {
-		t.Errorf("neighbours %q, told %v", got, st.told)
+	want := []string{"10.0.0.8 auth-type", "10.0.0.9 not-multicast"}
+	if !slices.Equal(got, want) || len(st.posted) != 0 {
+		t.Errorf("neighbours = %q, posted adverts = %v; want %q and none", got, st.posted, want)
 	}
 }
 
 func TestWireReasonTextIsComplete(t *testing.T) {
 	for r := wire.Reason(1); !strings.HasPrefix(r.String(), "reason("); r++ {
 		if wireReasonText[r] == "" {
-			t.Errorf("%v has no text", r)
+			t.Errorf("wireReasonText[%v] is empty, want an explanation", r)
 		}
 	}
 }
@@ -243,57 +245,59 @@ func TestSpeakerPostsCopies(t *testing.T) {
 		g.Addresses = append(g.Addresses, netip.MustParsePrefix("10.0.0.201/24"))
 	}))
 	two := []netip.Addr{vip.Addr(), netip.MustParseAddr("10.0.0.201")}
-	st.multicast(stranger, theirs(func(a *vrrpcompat.Advert) { a.Addresses = two }), vrrpcompat.PseudoHeader)
-	st.multicast(stranger, theirs(func(a *vrrpcompat.Advert) { a.Addresses = []netip.Addr{two[1], two[0]} }),
+	st.multicast(external, externalAdvert(func(a *vrrpcompat.Advert) { a.Addresses = two }), vrrpcompat.PseudoHeader)
+	st.multicast(external, externalAdvert(func(a *vrrpcompat.Advert) { a.Addresses = []netip.Addr{two[1], two[0]} }),
 		vrrpcompat.PseudoHeader)
-	if len(st.told) != 2 || !slices.Equal(st.told[0].Advert.Addresses, two) {
-		t.Fatalf("told %v", st.told)
+	if len(st.posted) != 2 || !slices.Equal(st.posted[0].Advert.Addresses, two) {
+		t.Fatalf("posted adverts = %v, want two, the first still with the addresses %v", st.posted, two)
 	}
-	if got := st.told[0]; got.Group != "web" || got.Link != nowhere || got.From != stranger ||
+	if got := st.posted[0]; got.Group != "web" || got.Link != missingLink || got.From != external ||
 		got.Advert.Priority != 100 {
-		t.Errorf("told %+v", got)
+		t.Errorf("posted event = %+v, want group web on %s from %v with priority 100", got, missingLink, external)
 	}
 }
 
-// TestSpeakerLearnsChecksum: with checksum auto the adverts get the form of a router outside,
-// of no node of the cluster, and the log and the view say of whom.
+// TestSpeakerLearnsChecksum checks that checksum auto adopts the variant of an external router but
+// not of a cluster node, and that the log and the view name that router.
 func TestSpeakerLearnsChecksum(t *testing.T) {
 	st := newSpeakerTest(t)
 	g := group(func(*fsm.Group) {})
 	st.serveGroup(g)
-	key := routerKey{port{nowhere, vrrpcompat.IPv4}, 51}
-	form := func() vrrpcompat.Checksum { return st.checksumFor(key, g.VRRP, vrrpcompat.GroupIPv4) }
+	key := routerKey{port{missingLink, vrrpcompat.IPv4}, 51}
+	variant := func() vrrpcompat.Checksum { return st.checksumFor(key, g.VRRP, vrrpcompat.GroupIPv4) }
 
 	node := netip.MustParseAddr("10.0.0.2")
 	st.SetClusterSources([]netip.Addr{node})
-	st.multicast(node, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.Plain)
-	if form() != vrrpcompat.PseudoHeader {
-		t.Error("learned from a node of the cluster")
+	st.multicast(node, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.Plain)
+	if variant() != vrrpcompat.PseudoHeader {
+		t.Errorf("checksum variant after a plain advert from a cluster node = %v, want pseudo-header", variant())
 	}
-	st.multicast(stranger, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.Plain)
-	if form() != vrrpcompat.Plain || !strings.Contains(st.log.String(), "checksum=plain of=10.0.0.9") {
-		t.Errorf("form %v, log %q", form(), st.log.String())
+	st.multicast(external, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.Plain)
+	if variant() != vrrpcompat.Plain || !strings.Contains(st.log.String(), "checksum=plain of=10.0.0.9") {
+		t.Errorf("after a plain advert from 10.0.0.9: variant = %v, log = %q; want plain, and the switch logged",
+			variant(), st.log.String())
 	}
-	st.multicast(netip.MustParseAddr("10.0.0.8"), theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader)
-	if form() != vrrpcompat.Plain || !strings.Contains(st.log.String(), "incompatible checksum variants") {
-		t.Errorf("form %v, log %q", form(), st.log.String())
+	st.multicast(netip.MustParseAddr("10.0.0.8"), externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader)
+	if variant() != vrrpcompat.Plain || !strings.Contains(st.log.String(), "incompatible checksum variants") {
+		t.Errorf("after a second router's pseudo-header advert: variant = %v, log = %q; want plain, and the conflict logged",
+			variant(), st.log.String())
 	}
 	to := st.View(st.now).Routers[0].To
-	if want := (api.VRRPDestination{Address: "224.0.0.18", Checksum: "plain", Mirrored: true,
-		LearnedFrom: "10.0.0.9"}); len(to) != 1 || to[0] != want {
-		t.Errorf("view %+v, want %+v", to, want)
+	want := api.VRRPDestination{Address: "224.0.0.18", Checksum: "plain", Mirrored: true, LearnedFrom: "10.0.0.9"}
+	if len(to) != 1 || to[0] != want {
+		t.Errorf("destinations in View() = %+v, want only %+v", to, want)
 	}
 
-	// What was learned is kept when the group is served anew, and not where the form is written.
+	// The learned variant survives a change of the group, but a configured variant overrides it.
 	st.serveGroup(group(func(g *fsm.Group) { g.VRRP.Priority = 200 }))
-	if form() != vrrpcompat.Plain {
-		t.Error("forgot what was learned")
+	if variant() != vrrpcompat.Plain {
+		t.Errorf("checksum variant after the group changed = %v, want the learned one, plain", variant())
 	}
 	g.VRRP.Checksum = fsm.ChecksumPseudoHeader
 	st.serveGroup(g)
-	st.multicast(stranger, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.Plain)
-	if form() != vrrpcompat.PseudoHeader {
-		t.Error("mirrors though pseudo-header is written")
+	st.multicast(external, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.Plain)
+	if variant() != vrrpcompat.PseudoHeader {
+		t.Errorf("checksum variant after a plain advert = %v, want the configured one, pseudo-header", variant())
 	}
 }
 
@@ -304,33 +308,34 @@ func TestSpeakerUnicast(t *testing.T) {
 	other := netip.MustParseAddr("10.0.0.8")
 	g := group(func(g *fsm.Group) {
 		g.VRRP.Unicast = []fsm.Peer{
-			{Addr: stranger, MinTTL: 1, MaxTTL: 255},
+			{Addr: external, MinTTL: 1, MaxTTL: 255},
 			{Addr: other, MinTTL: 255, MaxTTL: 255},
 			{Addr: netip.MustParseAddr("fe80::9"), MinTTL: 255, MaxTTL: 255},
 		}
 	})
 	st.serveGroup(g)
-	a := theirs(func(*vrrpcompat.Advert) {})
-	st.handlePacket(st.packet(stranger, self, a, vrrpcompat.Plain))
+	a := externalAdvert(func(*vrrpcompat.Advert) {})
+	st.handlePacket(st.packet(external, self, a, vrrpcompat.Plain))
 	far := st.packet(other, self, a, vrrpcompat.PseudoHeader)
 	far.HopLimit = 254
 	st.handlePacket(far)
-	st.multicast(stranger, a, vrrpcompat.Plain)
+	st.multicast(external, a, vrrpcompat.Plain)
 	st.handlePacket(st.packet(netip.MustParseAddr("10.0.0.7"), self, a, vrrpcompat.PseudoHeader))
 	if got := st.Counts(); got["accepted"] != 1 || got["hop-limit"] != 1 || got["multicast"] != 1 ||
 		got["not-a-peer"] != 1 {
-		t.Errorf("counted %v", got)
+		t.Errorf("Counts() = %v, want one each of accepted, hop-limit, multicast and not-a-peer", got)
 	}
-	key := routerKey{port{nowhere, vrrpcompat.IPv4}, 51}
-	if got := st.checksumFor(key, g.VRRP, stranger); got != vrrpcompat.Plain {
-		t.Errorf("to the teacher: %v", got)
+	key := routerKey{port{missingLink, vrrpcompat.IPv4}, 51}
+	if got := st.checksumFor(key, g.VRRP, external); got != vrrpcompat.Plain {
+		t.Errorf("checksumFor(peer that sent a plain checksum) = %v, want plain", got)
 	}
 	if got := st.checksumFor(key, g.VRRP, other); got != vrrpcompat.PseudoHeader {
-		t.Errorf("to another: %v", got)
+		t.Errorf("checksumFor(peer without an accepted advert) = %v, want pseudo-header", got)
 	}
 	if r := st.View(st.now).Routers; len(r) != 1 || len(r[0].To) != 2 || r[0].To[0].Checksum != "plain" ||
 		r[0].To[1].LearnedFrom != "" {
-		t.Errorf("view %+v", r)
+		t.Errorf("View().Routers = %+v, want one router with two destinations, the first plain and the second not learned",
+			r)
 	}
 }
 
@@ -351,21 +356,22 @@ func TestSpeakerServes(t *testing.T) {
 		return out
 	}
 	if got := names(); !slices.Equal(got, []string{"web ipv4 51", "db ipv4 52", "web ipv6 51"}) {
-		t.Fatalf("serves %q", got)
+		t.Fatalf("virtual routers = %q, want web (51) in both families and db (52) in ipv4", got)
 	}
-	if begun, ended := st.replaceRouters(group(func(*fsm.Group) {}), nil); begun != nil ||
-		!slices.Equal(ended, []port{{nowhere, vrrpcompat.IPv6}}) {
-		t.Errorf("begun %v, ended %v", begun, ended)
+	listen, unlisten := st.replaceRouters(group(func(*fsm.Group) {}), nil)
+	if listen != nil || !slices.Equal(unlisten, []port{{missingLink, vrrpcompat.IPv6}}) {
+		t.Errorf("replaceRouters(web, none) = listen %v, unlisten %v; want none, and only the IPv6 port", listen, unlisten)
 	}
 	if got := names(); !slices.Equal(got, []string{"db ipv4 52"}) {
-		t.Errorf("serves %q", got)
+		t.Errorf("virtual routers after removing web = %q, want only db", got)
 	}
-	if st.multicast(stranger, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader); len(st.told) != 0 {
-		t.Errorf("told of a group that is gone: %v", st.told)
+	st.multicast(external, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader)
+	if len(st.posted) != 0 {
+		t.Errorf("adverts posted for a removed group = %v, want none", st.posted)
 	}
-	if err := st.WatchAdverts(group(func(g *fsm.Group) { g.VRRP.Interval = time.Millisecond }),
-		places(group(func(*fsm.Group) {}))); err == nil {
-		t.Error("an interval that no advert carries was taken")
+	invalid := group(func(g *fsm.Group) { g.VRRP.Interval = time.Millisecond })
+	if err := st.WatchAdverts(invalid, addressesOf(group(func(*fsm.Group) {}))); err == nil {
+		t.Error("WatchAdverts(interval 1ms) = nil, want an error because adverts cannot encode that interval")
 	}
 }
 
@@ -378,7 +384,7 @@ func TestSpeakerView(t *testing.T) {
 		g.VMAC = true
 	}))
 	other := must.Get(vrrpcompat.SimplePassword("another"))(t)
-	st.multicast(stranger, theirs(func(a *vrrpcompat.Advert) {
+	st.multicast(external, externalAdvert(func(a *vrrpcompat.Advert) {
 		a.Version = vrrpcompat.V2
 		a.Auth = other
 		a.Interval = 200
@@ -387,52 +393,54 @@ func TestSpeakerView(t *testing.T) {
 	r := v.Routers[0]
 	if r.Version != "both" || !r.Password || r.MAC != "00:00:5e:00:01:33" || r.Source != "10.0.0.1" || r.Listening ||
 		r.IntervalMS != 1000 {
-		t.Errorf("router %+v", r)
+		t.Errorf("router in View() = %+v, want version both, a password, MAC 00:00:5e:00:01:33, "+
+			"source 10.0.0.1, interval 1000 ms and not listening", r)
 	}
 	if len(v.Neighbours) != 1 {
-		t.Fatalf("neighbours %+v", v.Neighbours)
+		t.Fatalf("View().Neighbours = %+v, want one", v.Neighbours)
 	}
 	n := v.Neighbours[0]
 	if n.Address != "10.0.0.9" || n.MAC != "02:00:00:00:00:09" || !n.Active || n.Version != 2 || *n.Priority != 100 ||
-		n.Auth != "simple password" ||
-		n.LastAgoMS != 1000 || n.LastRefusal == nil || n.LastRefusal.Reason != "auth-data" {
-		t.Errorf("neighbour %+v", n)
+		n.Auth != "simple password" || n.LastAgoMS != 1000 ||
+		n.LastRefusal == nil || n.LastRefusal.Reason != "auth-data" {
+		t.Errorf("neighbour in View() = %+v, want 10.0.0.9 at 02:00:00:00:00:09, active, version 2, priority 100, "+
+			"with a simple password, seen 1000 ms ago and refused for auth-data", n)
 	}
 	var fields []string
 	for _, d := range n.Differences {
 		fields = append(fields, d.Field)
 		if strings.Contains(d.Local+d.Remote+d.Advice, "secret") || strings.Contains(d.Remote, "another\x00") ||
 			d.Group != "web" {
-			t.Errorf("difference %+v", d)
+			t.Errorf("difference = %+v, want group web and neither password in the text", d)
 		}
 	}
 	if !slices.Equal(fields, []string{"auth", "interval"}) {
-		t.Errorf("differences %q", fields)
+		t.Errorf("differing fields = %q, want auth and interval", fields)
 	}
-	st.SetClusterSources([]netip.Addr{stranger})
+	st.SetClusterSources([]netip.Addr{external})
 	if n := st.View(st.now).Neighbours[0]; !n.InCluster || n.Differences != nil {
-		t.Errorf("a node of the cluster: %+v", n)
+		t.Errorf("neighbour that is a cluster node = %+v, want InCluster and no differences", n)
 	}
 }
 
-// TestSpeakerPostsSourceChanges: the agent is told where adverts come from, each time that the
-// transport says so; that tells when a source is none any more, so what it said last is
-// not forgotten with the last group on a device.
+// TestSpeakerPostsSourceChanges checks that every source change from the transport is posted to the
+// agent. The transport also reports when a source is lost, so the Speaker must keep the last one
+// after the last group on an interface is removed.
 func TestSpeakerPostsSourceChanges(t *testing.T) {
 	st := newSpeakerTest(t)
 	g := group(func(*fsm.Group) {})
 	st.serveGroup(g)
-	st.sourceChanged(nowhere, vrrpcompat.IPv4, netip.Addr{}, netip.Addr{})
-	st.sourceChanged(nowhere, vrrpcompat.IPv4, netip.Addr{}, self)
-	st.sourceChanged(nowhere, vrrpcompat.IPv4, stranger, stranger.Next())
+	st.sourceChanged(missingLink, vrrpcompat.IPv4, netip.Addr{}, netip.Addr{})
+	st.sourceChanged(missingLink, vrrpcompat.IPv4, netip.Addr{}, self)
+	st.sourceChanged(missingLink, vrrpcompat.IPv4, external, external.Next())
 	must.Do(t, st.WatchAdverts(g, nil))
-	_ = st.WatchAdverts(g, places(g)) // the device is not there
+	_ = st.WatchAdverts(g, addressesOf(g)) // fails because the interface does not exist
 	want := []string{"q-none ipv4 to invalid IP from 10.0.0.1", "q-none ipv4 to invalid IP from invalid IP",
 		"q-none ipv4 to invalid IP from 10.0.0.1", "q-none ipv4 to 10.0.0.9 from 10.0.0.10"}
 	if !slices.Equal(st.sources, want) {
-		t.Errorf("told %q, want %q", st.sources, want)
+		t.Errorf("posted source changes = %q, want %q", st.sources, want)
 	}
 	if r := st.View(st.now).Routers; len(r) != 1 || r[0].Source != self.String() {
-		t.Errorf("routers %+v", r)
+		t.Errorf("View().Routers after the group was added again = %+v, want one with source %v", r, self)
 	}
 }

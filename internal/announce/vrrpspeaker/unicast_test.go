@@ -20,32 +20,33 @@ import (
 // displayed and are used to recognise reflected local adverts.
 func TestSpeakerUnicastSource(t *testing.T) {
 	st := newSpeakerTest(t)
-	mine := netip.MustParseAddr("198.51.100.1")
+	ownSource := netip.MustParseAddr("198.51.100.1")
 	far := netip.MustParseAddr("203.0.113.9")
 	g := group(func(g *fsm.Group) {
-		for _, a := range []netip.Addr{stranger, far, mine} {
+		for _, a := range []netip.Addr{external, far, ownSource} {
 			g.VRRP.Unicast = append(g.VRRP.Unicast, fsm.Peer{Addr: a, MinTTL: 1, MaxTTL: 255})
 		}
 	})
-	st.serveGroup(g) // and multicast from self
+	st.serveGroup(g) // also sets the multicast source to self
 	if r := st.View(st.now).Routers[0]; r.Source != "" {
-		t.Errorf("shows %s, and can speak to no peer", r.Source)
+		t.Errorf("source in View() while no peer has one = %s, want none", r.Source)
 	}
-	st.sourceChanged(nowhere, vrrpcompat.IPv4, far, mine)
-	if r := st.View(st.now).Routers[0]; r.Source != mine.String() {
-		t.Errorf("shows %s, want %v", r.Source, mine)
+	st.sourceChanged(missingLink, vrrpcompat.IPv4, far, ownSource)
+	if r := st.View(st.now).Routers[0]; r.Source != ownSource.String() {
+		t.Errorf("source in View() = %s, want the source for the peer, %v", r.Source, ownSource)
 	}
-	st.handlePacket(st.packet(mine, self, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader))
-	if got := st.Counts(); got["own-source"] != 1 || len(st.told) > 0 {
-		t.Errorf("our own advert, sent back: counted %v, told %v", got, st.told)
+	st.handlePacket(st.packet(ownSource, self, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader))
+	if got := st.Counts(); got["own-source"] != 1 || len(st.posted) > 0 {
+		t.Errorf("after a reflected own advert: Counts() = %v, posted = %v; want one own-source and nothing posted",
+			got, st.posted)
 	}
 	if n := st.View(st.now).Neighbours; len(n) > 0 {
-		t.Errorf("takes itself for a neighbour: %+v", n)
+		t.Errorf("View().Neighbours after a reflected own advert = %+v, want none", n)
 	}
-	st.sourceChanged(nowhere, vrrpcompat.IPv4, far, netip.Addr{})
-	st.handlePacket(st.packet(mine, self, theirs(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader))
-	if len(st.told) != 1 {
-		t.Errorf("an address that is ours no more: told %v", st.told)
+	st.sourceChanged(missingLink, vrrpcompat.IPv4, far, netip.Addr{})
+	st.handlePacket(st.packet(ownSource, self, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader))
+	if len(st.posted) != 1 {
+		t.Errorf("posted adverts after one from a former own address = %v, want one", st.posted)
 	}
 }
 
@@ -55,21 +56,21 @@ func TestSpeakerFollowsPeers(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("this test listens for VRRP on the loopback device and needs root")
 	}
-	type news struct{ peer, source netip.Addr }
-	told := make(chan news, 64)
+	type sourceChange struct{ peer, source netip.Addr }
+	posted := make(chan sourceChange, 64)
 	s := must.Get(New(Config{
 		IsVirtual: func(netip.Addr) bool { return false },
 		Via:       func(string, vrrpcompat.Family, vrrpcompat.VRID) (string, bool) { return "", false },
 		Post: func(ev core.Event) {
 			if ev, ok := ev.(core.SourceChanged); ok {
-				told <- news{ev.Peer, ev.Addr}
+				posted <- sourceChange{ev.Peer, ev.Addr}
 			}
 		},
 		Log: slog.New(slog.DiscardHandler),
 	}))(t)
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {
-			t.Error(err)
+			t.Errorf("Close() = %v, want nil", err)
 		}
 	})
 	background.Run(t, s.Run)
@@ -78,10 +79,10 @@ func TestSpeakerFollowsPeers(t *testing.T) {
 		t.Helper()
 		for deadline := time.After(eventually.Slack); !ok(); {
 			select {
-			case n := <-told:
+			case n := <-posted:
 				last[n.peer] = n.source
 			case <-deadline:
-				t.Fatalf("%s: told %v", what, last)
+				t.Fatalf("timed out waiting for %s; last posted source by peer: %v", what, last)
 			}
 		}
 	}
@@ -100,20 +101,20 @@ func TestSpeakerFollowsPeers(t *testing.T) {
 		}
 		must.Do(t, s.WatchAdverts(g, at))
 	}
-	us := netip.MustParseAddr("127.0.0.1")
+	loopback := netip.MustParseAddr("127.0.0.1")
 	a := netip.MustParseAddr("127.0.0.7")
 	b := netip.MustParseAddr("127.0.0.8")
 	c := netip.MustParseAddr("127.0.0.9")
 	serve("web", 51, a, b)
 	serve("db", 52, b, c)
-	wait("two groups", func() bool {
-		return last[a] == us && last[b] == us && last[c] == us && last[netip.Addr{}] == us
+	wait("source 127.0.0.1 for multicast and all peers", func() bool {
+		return last[a] == loopback && last[b] == loopback && last[c] == loopback && last[netip.Addr{}] == loopback
 	})
 	serve("web", 51)
-	wait("one group is gone", func() bool { return !last[a].IsValid() })
-	if last[b] != us || last[c] != us {
-		t.Errorf("told %v, and the other group is there", last)
+	wait("the source for the removed group's peer to be retracted", func() bool { return !last[a].IsValid() })
+	if last[b] != loopback || last[c] != loopback {
+		t.Errorf("sources by peer after removing web = %v, want 127.0.0.1 for both peers of db", last)
 	}
 	serve("db", 52)
-	wait("both are gone", func() bool { return !last[b].IsValid() && !last[c].IsValid() })
+	wait("the sources for all peers to be retracted", func() bool { return !last[b].IsValid() && !last[c].IsValid() })
 }

@@ -27,10 +27,10 @@ func (s *Speaker) View(now election.Instant, groups ...nodestatus.VIPStatus) api
 		Neighbours:      []api.VRRPNeighbour{},
 		Refused:         s.refusals(now),
 		Overruns:        overruns,
-		SenderOverflows: s.listening.Counts().Crowded,
+		SenderOverflows: s.neighbours.Counts().Crowded,
 	}
-	if t := s.results[resultAccepted]; t != nil {
-		v.Accepted = t.count
+	if c := s.results[resultAccepted]; c != nil {
+		v.Accepted = c.count
 	}
 	keys := slices.SortedFunc(maps.Keys(s.routers), func(a, b routerKey) int {
 		return cmp.Or(cmp.Compare(a.link, b.link), cmp.Compare(a.family, b.family), cmp.Compare(a.vrid, b.vrid))
@@ -40,12 +40,12 @@ func (s *Speaker) View(now election.Instant, groups ...nodestatus.VIPStatus) api
 		fillState(&r, groups)
 		v.Routers = append(v.Routers, r)
 	}
-	for _, n := range s.listening.Neighbours(now) {
+	for _, n := range s.neighbours.Neighbours(now) {
 		out := viewNeighbour(now, n)
 		for _, key := range keys {
 			if r := s.routers[key]; key.link == n.Interface && !s.clusterSources[n.From] {
-				for _, d := range r.virtual.Differences(&n, vrrpcompat.Priority(r.vrrp.Priority),
-					r.checksumFor(n.From)) {
+				priority := vrrpcompat.Priority(r.vrrp.Priority)
+				for _, d := range r.virtual.Differences(&n, priority, r.checksumFor(n.From)) {
 					out.Differences = append(out.Differences, api.VRRPDifference{
 						Group:        r.group,
 						Field:        d.Field.String(),
@@ -125,8 +125,8 @@ func (r *virtualRouter) destination(to netip.Addr) api.VRRPDestination {
 	default:
 		d.Mirrored = r.vrrp.Checksum == fsm.ChecksumAuto
 	}
-	if m := r.mirror(to); d.Mirrored && m != nil {
-		if from, ok := m.Source(); ok {
+	if detector := r.detector(to); d.Mirrored && detector != nil {
+		if from, ok := detector.Source(); ok {
 			d.LearnedFrom = from.String()
 		}
 	}
@@ -149,8 +149,10 @@ func viewNeighbour(now election.Instant, n vrrpcompat.Neighbour) api.VRRPNeighbo
 	}
 	switch n.Dialect {
 	case vrrpcompat.SpeaksVRRP:
-		out.Version, out.Priority, out.IntervalMS, out.Addresses = uint8(n.Version), new(uint8(n.Priority)),
-			election.Millis(n.Interval.Duration()), humanize.Strings(n.Addresses)
+		out.Version = uint8(n.Version)
+		out.Priority = new(uint8(n.Priority))
+		out.IntervalMS = election.Millis(n.Interval.Duration())
+		out.Addresses = humanize.Strings(n.Addresses)
 		out.Checksum = n.Checksum.String()
 		if n.Version == vrrpcompat.V2 {
 			out.Auth = n.AuthType.String()
@@ -174,19 +176,19 @@ func viewNeighbour(now election.Instant, n vrrpcompat.Neighbour) api.VRRPNeighbo
 // s.mu.
 func (s *Speaker) refusals(now election.Instant) []api.VRRPRefusal {
 	out := []api.VRRPRefusal{}
-	for result, t := range s.results {
+	for result, c := range s.results {
 		if result == resultAccepted {
 			continue
 		}
 		out = append(out, api.VRRPRefusal{
 			Reason:  result,
-			Count:   t.count,
-			Device:  t.last.key.link,
-			VRID:    uint8(t.last.key.vrid),
-			Address: t.last.from.String(),
-			MAC:     t.last.mac.String(),
-			Text:    t.last.err.Error(),
-			AgoMS:   election.Millis(now.Sub(t.last.arrival)),
+			Count:   c.count,
+			Device:  c.last.key.link,
+			VRID:    uint8(c.last.key.vrid),
+			Address: c.last.from.String(),
+			MAC:     c.last.mac.String(),
+			Text:    c.last.err.Error(),
+			AgoMS:   election.Millis(now.Sub(c.last.arrival)),
 		})
 	}
 	slices.SortFunc(out, func(a, b api.VRRPRefusal) int {

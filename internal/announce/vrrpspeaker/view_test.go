@@ -43,8 +43,8 @@ func TestFillState(t *testing.T) {
 		}
 		got = append(got, text)
 	}
-	if want := []string{"Active 10.0.0.9 255 true", "Backup fe80::9 254 false", "Initialize",
-		"Initialize"}; !slices.Equal(got, want) {
-		t.Errorf("%q, want %q", got, want)
+	want := []string{"Active 10.0.0.9 255 true", "Backup fe80::9 254 false", "Initialize", "Initialize"}
+	if !slices.Equal(got, want) {
+		t.Errorf("states and rivals after fillState() = %q, want %q", got, want)
 	}
 }
