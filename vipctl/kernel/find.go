@@ -16,15 +16,16 @@ type InterfaceAddress struct {
 	Valid  time.Duration // remaining lifetime, or 0 if the address is permanent
 }
 
-// ManagedAddresses returns the matching managed addresses on all interfaces, such as stale addresses from
-// a previous run. A managed address has a lifetime of at most two minutes and, if the kernel
-// supports marks, is marked with Protocol.
+// ManagedAddresses returns the matching managed addresses on all interfaces, such as stale
+// addresses from a previous run. A managed address has a lifetime of at most two minutes and, if
+// the kernel supports marks, is marked with Protocol.
 func (k *Kernel) ManagedAddresses(match func(netip.Addr) bool) ([]InterfaceAddress, error) {
-	return k.find(func(v *Snapshot, a address) bool { return match(a.addr()) && v.isOurs(a) })
+	return k.find(func(s *Snapshot, a address) bool { return match(a.addr()) && s.isManaged(a) })
 }
 
-// UnmanagedAddresses returns the matching addresses on all interfaces that are not managed by this daemon.
-// They are part of the host's own configuration, or were added or modified by another program.
+// UnmanagedAddresses returns the matching addresses on all interfaces that are not managed by this
+// daemon. They are part of the host's own configuration, or were added or modified by another
+// program.
 //
 // A real server behind a load balancer has such addresses on the loopback interface. Those are
 // included only if this host replies to ARP for them. A link-local address on a different link than
@@ -34,11 +35,11 @@ func (k *Kernel) UnmanagedAddresses(match func(netip.Addr) bool) ([]InterfaceAdd
 	if err != nil {
 		return nil, err
 	}
-	return k.find(func(v *Snapshot, a address) bool {
+	return k.find(func(s *Snapshot, a address) bool {
 		if a.index == loopbackIndex && (a.addr().Is6() || !answers) {
 			return false
 		}
-		return match(a.addr()) && !v.isOurs(a) && !v.isOnOtherLink(a)
+		return match(a.addr()) && !s.isManaged(a) && !s.isOnOtherLink(a)
 	})
 }
 
@@ -50,10 +51,11 @@ func RepliesToLoopbackARP() bool {
 	return value != "1" && value != "2"
 }
 
-// LoopbackARPBehaviour reports how neighbors can learn the IPv4 addresses of the loopback interface. The
-// result answers is true if this host replies to ARP requests for them (see RepliesToLoopbackARP).
-// The result asks is true if the host's own ARP requests can carry one of them as the sender
-// address, which by default happens when a packet from that address triggers the request.
+// LoopbackARPBehaviour reports how neighbors can learn the IPv4 addresses of the loopback
+// interface. The result answers is true if this host replies to ARP requests for them (see
+// RepliesToLoopbackARP). The result asks is true if the host's own ARP requests can carry one of
+// them as the sender address, which by default happens when a packet from that address triggers the
+// request.
 func (k *Kernel) LoopbackARPBehaviour() (answers, asks bool, err error) {
 	err = k.ns.Do(func() error {
 		value, _ := readSetting(sysctlPath("ipv4", "all", "arp_announce"))
@@ -66,35 +68,35 @@ func (k *Kernel) LoopbackARPBehaviour() (answers, asks bool, err error) {
 
 // OnLoopback returns the unmanaged addresses on the loopback interface, other than 127.0.0.0/8 and
 // ::1.
-func (v *Snapshot) OnLoopback() []netip.Addr {
-	return v.foreignAddrs(func(a address) bool { return a.index == loopbackIndex && !a.addr().IsLoopback() })
+func (s *Snapshot) OnLoopback() []netip.Addr {
+	return s.foreignAddrs(func(a address) bool { return a.index == loopbackIndex && !a.addr().IsLoopback() })
 }
 
 // UnmanagedAddrs returns the host's unmanaged addresses, except those on the loopback interface and
 // link-local ones on other links (see SetLinkLocalScope).
-func (v *Snapshot) UnmanagedAddrs() []netip.Addr {
-	return v.foreignAddrs(func(a address) bool { return a.index != loopbackIndex && !v.isOnOtherLink(a) })
+func (s *Snapshot) UnmanagedAddrs() []netip.Addr {
+	return s.foreignAddrs(func(a address) bool { return a.index != loopbackIndex && !s.isOnOtherLink(a) })
 }
 
-func (v *Snapshot) foreignAddrs(match func(address) bool) (addrs []netip.Addr) {
-	v.k.configMu.Lock()
-	defer v.k.configMu.Unlock()
-	for _, a := range v.addresses {
-		if !v.isOurs(a) && match(a) {
+func (s *Snapshot) foreignAddrs(match func(address) bool) (addrs []netip.Addr) {
+	s.k.configMu.Lock()
+	defer s.k.configMu.Unlock()
+	for _, a := range s.addresses {
+		if !s.isManaged(a) && match(a) {
 			addrs = append(addrs, a.addr())
 		}
 	}
 	return addrs
 }
 
-// FindUnmanaged returns those of the host's unmanaged addresses (see Snapshot.UnmanagedAddrs) for which match returns
-// true, together with their interfaces.
-func (v *Snapshot) FindUnmanaged(match func(netip.Addr) bool) ([]InterfaceAddress, error) {
-	return v.find(func(a address) bool {
+// FindUnmanaged returns those of the host's unmanaged addresses (see Snapshot.UnmanagedAddrs) for
+// which match returns true, together with their interfaces.
+func (s *Snapshot) FindUnmanaged(match func(netip.Addr) bool) ([]InterfaceAddress, error) {
+	return s.find(func(a address) bool {
 		if a.index == loopbackIndex || !match(a.addr()) {
 			return false
 		}
-		return !v.isOurs(a) && !v.isOnOtherLink(a)
+		return !s.isManaged(a) && !s.isOnOtherLink(a)
 	})
 }
 
@@ -102,24 +104,24 @@ func (v *Snapshot) FindUnmanaged(match func(netip.Addr) bool) ([]InterfaceAddres
 const loopbackIndex = 1
 
 func (k *Kernel) find(match func(*Snapshot, address) bool) ([]InterfaceAddress, error) {
-	v, err := k.Snapshot()
+	s, err := k.Snapshot()
 	if err != nil {
 		return nil, err
 	}
-	return v.find(func(a address) bool { return match(v, a) })
+	return s.find(func(a address) bool { return match(s, a) })
 }
 
 // find returns the matching addresses with the names of their interfaces.
-func (v *Snapshot) find(match func(address) bool) (found []InterfaceAddress, err error) {
-	v.k.configMu.Lock()
-	defer v.k.configMu.Unlock()
+func (s *Snapshot) find(match func(address) bool) (found []InterfaceAddress, err error) {
+	s.k.configMu.Lock()
+	defer s.k.configMu.Unlock()
 	var links map[int]LinkInfo
-	for _, a := range v.addresses {
+	for _, a := range s.addresses {
 		if !match(a) {
 			continue
 		}
 		if links == nil {
-			if links, err = v.k.Links(); err != nil {
+			if links, err = s.k.Links(); err != nil {
 				return nil, err
 			}
 		}
@@ -134,26 +136,27 @@ func (v *Snapshot) find(match func(address) bool) (found []InterfaceAddress, err
 	return found, nil
 }
 
-// UnwantedAddresses returns the addresses among candidates that this daemon manages (see ManagedAddresses) but that
-// should not be on the host: want either omits them or lists them on a different interface.
-func (v *Snapshot) UnwantedAddresses(candidates []netip.Addr, want []vipctl.Address) ([]InterfaceAddress, error) {
-	expected, err := v.addrKeys(want)
+// UnwantedAddresses returns the addresses among candidates that this daemon manages (see
+// ManagedAddresses) but that should not be on the host: want either omits them or lists them on a
+// different interface.
+func (s *Snapshot) UnwantedAddresses(candidates []netip.Addr, want []vipctl.Address) ([]InterfaceAddress, error) {
+	expected, err := s.addrKeys(want)
 	if err != nil {
 		return nil, err
 	}
 	isCandidate := slicesx.Set(candidates)
-	return v.find(func(a address) bool {
-		return isCandidate[a.addr()] && !expected[a.key()] && v.isOurs(a)
+	return s.find(func(a address) bool {
+		return isCandidate[a.addr()] && !expected[a.key()] && s.isManaged(a)
 	})
 }
 
 // addrKeys returns the set of keys for addrs, skipping those whose interface does not exist.
-func (v *Snapshot) addrKeys(addrs []vipctl.Address) (map[addrKey]bool, error) {
-	v.k.configMu.Lock()
-	defer v.k.configMu.Unlock()
+func (s *Snapshot) addrKeys(addrs []vipctl.Address) (map[addrKey]bool, error) {
+	s.k.configMu.Lock()
+	defer s.k.configMu.Unlock()
 	out := make(map[addrKey]bool, len(addrs))
 	for _, a := range addrs {
-		d, err := v.lookupLink(a.Link)
+		d, err := s.lookupLink(a.Link)
 		switch {
 		case err == nil:
 			out[addrKey{d.Index, a.Prefix.Addr()}] = true

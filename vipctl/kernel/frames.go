@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// PacketSocket is a packet socket on one interface that sends and receives whole Ethernet frames.
+// A PacketSocket is a packet socket on one interface that sends and receives whole Ethernet frames.
 type PacketSocket struct{ *packet.Conn }
 
 // Listen opens a packet socket in the calling thread's network namespace. It receives the frames of
@@ -99,7 +99,8 @@ func (f PacketSocket) Send(frames [][]byte) error {
 	return nil
 }
 
-// EnableTimestamps enables kernel receive timestamps, which Hear uses. They take effect after a short delay.
+// EnableTimestamps enables kernel receive timestamps, which Receive uses. They take effect after a
+// short delay.
 func (f PacketSocket) EnableTimestamps() error {
 	raw, err := f.SyscallConn()
 	if err != nil {
@@ -112,13 +113,13 @@ func (f PacketSocket) EnableTimestamps() error {
 	return errors.Join(err, os.NewSyscallError("enable frame timestamps", optErr))
 }
 
-// maxOverdueFrames is the maximum number of queued frames that Hear reads after its deadline. It is
-// about as many as a socket buffer holds, and keeps a flood from extending the deadline.
+// maxOverdueFrames is the maximum number of queued frames that Receive reads after its deadline. It
+// is about as many as a socket buffer holds, and keeps a flood from extending the deadline.
 const maxOverdueFrames = 256
 
-// Receive receives frames and calls handle for each one with its arrival time. The frame is valid only
-// during the call. Receive returns nil when ctx is done or the read deadline passes. If handle returns
-// an error, Receive stops and returns it.
+// Receive receives frames and calls handle for each one with its arrival time. The frame is valid
+// only during the call. Receive returns nil when ctx is done or the read deadline passes. If handle
+// returns an error, Receive stops and returns it.
 //
 // Frames that are already queued at the deadline are still handled. Otherwise a process that is
 // scheduled late would miss a reply that arrived in time.

@@ -29,15 +29,16 @@ func TestSendersOfDeletedInterfacesAreClosed(t *testing.T) {
 		host.Run(t, func() error { return netlink.LinkDel(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: name}}) })
 	}
 	if len(k.senders) > minSendersToPrune {
-		t.Errorf("%d sockets are open, and no device is left", len(k.senders))
+		t.Errorf("%d sockets are cached after all interfaces were deleted, want at most %d",
+			len(k.senders), minSendersToPrune)
 	}
 }
 
-// TestHearAfterDeadline checks that Hear handles the frames that are queued when its deadline has
-// passed, and that a steady stream of frames does not keep it from returning.
+// TestHearAfterDeadline checks that Receive handles the frames that are queued when its deadline
+// has passed, and that a steady stream of frames does not keep it from returning.
 func TestHearAfterDeadline(t *testing.T) {
 	const etherType = 0x88b5 // reserved for experiments
-	k, _, neighbour := lan(t)
+	k, _, neighbour := newLAN(t)
 	in := must.Get(k.Listen(must.Get(k.Link("eth0"))(t), etherType, nil))(t)
 	defer in.Close()
 	out := neighbour.ListenPacket(t, "eth0")
@@ -45,11 +46,12 @@ func TestHearAfterDeadline(t *testing.T) {
 	copy(frame, []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 2, 12: etherType >> 8, etherType & 0xff})
 	must.Do(t, in.SetReadDeadline(time.Unix(1, 0)))
 	nstest.Send(t, out, frame)
-	nstest.Eventually(t, "Hear handles the queued frame", func() bool {
+	nstest.Eventually(t, "Receive handles the queued frame", func() bool {
 		handled := 0
 		must.Do(t, in.Receive(t.Context(), func(time.Time, []byte) error {
 			if handled++; handled > maxOverdueFrames {
-				return fmt.Errorf("handled %d frames after the deadline", handled)
+				return fmt.Errorf("Receive handled %d frames after the deadline, want at most %d",
+					handled, maxOverdueFrames)
 			}
 			nstest.Send(t, out, frame)
 			return nil

@@ -18,15 +18,15 @@ import (
 //
 // It also reports /32 VIPs that precede all of the host's own addresses on the interface, because
 // many programs take the first address of an interface to be the host's address.
-func (v *Snapshot) findMisordered(index int) map[netip.Addr]bool {
+func (s *Snapshot) findMisordered(index int) map[netip.Addr]bool {
 	type row struct {
 		// VIPs that the kernel lists before the first non-VIP address of the network.
-		ours []netip.Addr
-		over bool // set once the scan reaches a non-VIP address of the network
+		vips []netip.Addr
+		done bool // set once the scan reaches a non-VIP address of the network
 	}
 	rows := map[netip.Prefix]*row{}
-	out := v.findLeadingSingleVIPs(index)
-	for _, a := range v.addresses {
+	out := s.findLeadingSingleVIPs(index)
+	for _, a := range s.addresses {
 		if a.index != index || !a.addr().Is4() {
 			continue
 		}
@@ -36,12 +36,12 @@ func (v *Snapshot) findMisordered(index int) map[netip.Addr]bool {
 			rows[a.prefix.Masked()] = r
 		}
 		switch {
-		case r.over:
-		case v.isVIP(a):
-			r.ours = append(r.ours, a.addr())
+		case r.done:
+		case s.isVIP(a):
+			r.vips = append(r.vips, a.addr())
 		default:
-			r.over = true
-			for _, addr := range r.ours {
+			r.done = true
+			for _, addr := range r.vips {
 				out[addr] = a.flags&unix.IFA_F_SECONDARY != 0
 			}
 		}
@@ -52,15 +52,15 @@ func (v *Snapshot) findMisordered(index int) map[netip.Addr]bool {
 // findLeadingSingleVIPs returns the global /32 VIPs on an interface that the kernel lists before
 // the host's first global address with a subnet. Addresses of a narrower scope are ignored, because
 // the kernel always lists them first.
-func (v *Snapshot) findLeadingSingleVIPs(index int) map[netip.Addr]bool {
+func (s *Snapshot) findLeadingSingleVIPs(index int) map[netip.Addr]bool {
 	leading := map[netip.Addr]bool{}
-	for _, a := range v.addresses {
+	for _, a := range s.addresses {
 		global := a.index == index && a.addr().Is4() && a.scope == unix.RT_SCOPE_UNIVERSE
 		switch {
 		case !global:
-		case a.prefix.IsSingleIP() && v.isVIP(a):
+		case a.prefix.IsSingleIP() && s.isVIP(a):
 			leading[a.addr()] = true
-		case !a.prefix.IsSingleIP() && !v.isVIP(a):
+		case !a.prefix.IsSingleIP() && !s.isVIP(a):
 			return leading
 		}
 	}

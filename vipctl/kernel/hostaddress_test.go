@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// onEth0 does something with the host's device.
+// onEth0 calls do with the host's eth0, in the host's namespace.
 func onEth0(t *testing.T, host *nstest.Host, do func(netlink.Link) error) {
 	t.Helper()
 	host.Run(t, func() error {
@@ -28,9 +28,9 @@ func onEth0(t *testing.T, host *nstest.Host, do func(netlink.Link) error) {
 	})
 }
 
-// TestHostAddressBecomesPrimaryAgain: it is the host's source again, and nothing else is changed by
-// that, whether the kernel promotes secondary addresses or removes them, and whether its absence
-// was seen or not.
+// TestHostAddressBecomesPrimaryAgain checks that a host address that is removed and added back
+// becomes the source address again, without side effects. It covers both values of
+// promote_secondaries, with and without an audit while the address is missing.
 func TestHostAddressBecomesPrimaryAgain(t *testing.T) {
 	own := netip.MustParsePrefix("192.0.2.1/24")
 	at := []vipctl.Address{
@@ -41,14 +41,14 @@ func TestHostAddressBecomesPrimaryAgain(t *testing.T) {
 	for _, promote := range []string{"0", "1"} {
 		for _, seen := range []bool{false, true} {
 			t.Run(fmt.Sprintf("promote_secondaries=%s, seen %v", promote, seen), func(t *testing.T) {
-				k, host, _ := lan(t)
+				k, host, _ := newLAN(t)
 				host.Run(t, func() error {
 					return os.WriteFile(sysctlPath("ipv4", "eth0", "promote_secondaries"), []byte(promote), 0)
 				})
-				number(t, host, "1")
-				mend := func() (n int) {
+				addHostAddrs(t, host, "1")
+				repair := func() (n int) {
 					t.Helper()
-					v := look(t, k)
+					v := snapshot(t, k)
 					d, err := v.Audit(at, nil, nil)
 					if err == nil {
 						err = k.RenewAddresses(v, d.Addresses, time.Minute)
@@ -56,21 +56,21 @@ func TestHostAddressBecomesPrimaryAgain(t *testing.T) {
 					must.Do(t, err)
 					return len(d.Addresses)
 				}
-				mend()
+				repair()
 				onEth0(t, host, func(l netlink.Link) error { return netlink.AddrDel(l, netlinkAddr(own)) })
 				if seen {
-					mend()
+					repair()
 				}
 				onEth0(t, host, func(l netlink.Link) error { return netlink.AddrAdd(l, netlinkAddr(own)) })
-				mend()
-				if n := mend(); n != 0 {
-					t.Errorf("%d addresses are not right after they were mended", n)
+				repair()
+				if n := repair(); n != 0 {
+					t.Errorf("audit after the repair found %d incorrect addresses, want 0", n)
 				}
 				onEth0(t, host, func(netlink.Link) error {
 					routes, err := netlink.RouteGet(netip.MustParseAddr("192.0.2.77").AsSlice())
 					if err != nil || !routes[0].Src.Equal(own.Addr().AsSlice()) {
-						t.Errorf("the host speaks from %v (%v), want %v; there are %v",
-							routes, err, own.Addr(), standing(t, k))
+						t.Errorf("route lookup in the subnet = %v, %v; want source %v; addresses: %v",
+							routes, err, own.Addr(), listAddrs(t, k))
 					}
 					return nil
 				})
@@ -81,23 +81,24 @@ func TestHostAddressBecomesPrimaryAgain(t *testing.T) {
 	}
 }
 
-// TestOrderKeptBehindForeignPrimary: where another program's address is the first, ours are left
-// where they are.
+// TestOrderKeptBehindForeignPrimary checks that VIPs are not reordered if another program's address
+// is the primary.
 func TestOrderKeptBehindForeignPrimary(t *testing.T) {
-	k, host, _ := lan(t)
+	k, host, _ := newLAN(t)
 	host.AddAddr(t, "eth0", "192.0.2.50/24")
 	at := []vipctl.Address{{Link: "eth0", Prefix: vip4}}
-	put(t, k, at...)
+	addAddrs(t, k, at...)
 	host.AddAddr(t, "eth0", "192.0.2.1/24")
-	if d, err := look(t, k).Audit(at, nil, nil); err != nil || !d.Empty() {
-		t.Errorf("audit: %v, %v", d, err)
+	if d, err := snapshot(t, k).Audit(at, nil, nil); err != nil || !d.Empty() {
+		t.Errorf("Audit() with a foreign primary address = %v, %v; want no difference", d, err)
 	}
 }
 
-// TestHostRoutesAreRestored: the routes of others by a device outlive the only address that it has.
+// TestHostRoutesAreRestored checks that other programs' routes through an interface survive the
+// removal of its only address.
 func TestHostRoutesAreRestored(t *testing.T) {
-	k, host, _ := lan(t)
-	put(t, k, vipctl.Address{Link: "eth0", Prefix: vip4})
+	k, host, _ := newLAN(t)
+	addAddrs(t, k, vipctl.Address{Link: "eth0", Prefix: vip4})
 	prefix := func(s string) *netlink.Addr { return netlinkAddr(netip.MustParsePrefix(s)) }
 	onEth0(t, host, func(l netlink.Link) error {
 		for _, r := range []netlink.Route{
@@ -134,36 +135,36 @@ func TestHostRoutesAreRestored(t *testing.T) {
 	before := routes()
 	remove(t, k, vip4)
 	if have := routes(); !strings.Contains(have, direct) || strings.Contains(have, gateway) {
-		t.Errorf("without an address there are\n%swant the route without a next hop alone", have)
+		t.Errorf("routes after removing the only address:\n%swant only the route without a gateway", have)
 	}
-	put(t, k, vipctl.Address{Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.201/24")})
+	addAddrs(t, k, vipctl.Address{Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.201/24")})
 	if have := routes(); have != before || !strings.Contains(have, gateway) {
-		t.Errorf("with another address there are\n%swant\n%s", have, before)
+		t.Errorf("routes after adding another address:\n%swant\n%s", have, before)
 	}
-	// One of ours is replaced where it stands.
-	put(t, k, vipctl.Address{Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.201/25")},
+	// Replace a managed address in place.
+	addAddrs(t, k, vipctl.Address{Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.201/25")},
 		vipctl.Address{Link: "eth0", Prefix: vip4})
 	if have := routes(); have != before || len(k.lostRoutes) != 0 {
-		t.Errorf("after a change of length there are\n%swant\n%s", have, before)
+		t.Errorf("routes after changing the prefix length:\n%swant none left to restore, and\n%s", have, before)
 	}
 }
 
 // TestSingleVIPMovesBehindHostAddress checks that the host's own address becomes the first address
 // of the interface again after it is removed and added back, also if the VIP is a /32.
 func TestSingleVIPMovesBehindHostAddress(t *testing.T) {
-	k, host, _ := lan(t)
+	k, host, _ := newLAN(t)
 	for _, scope := range []string{"all", "eth0"} {
 		host.Run(t, func() error {
 			return os.WriteFile(sysctlPath("ipv4", scope, "promote_secondaries"), []byte("0"), 0)
 		})
 	}
 	at := []vipctl.Address{{Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.202/32")}}
-	put(t, k, at...)
-	if d, err := look(t, k).Audit(at, nil, nil); err != nil || !d.Empty() {
-		t.Errorf("audit without a host address: %v, %v", d, err)
+	addAddrs(t, k, at...)
+	if d, err := snapshot(t, k).Audit(at, nil, nil); err != nil || !d.Empty() {
+		t.Errorf("Audit() without a host address = %v, %v; want no difference", d, err)
 	}
 	host.AddAddr(t, "eth0", "192.0.2.1/24")
-	v := look(t, k)
+	v := snapshot(t, k)
 	d := must.Get(v.Audit(at, nil, nil))(t)
 	must.Do(t, k.RenewAddresses(v, d.Addresses, time.Minute))
 	onEth0(t, host, func(l netlink.Link) error {
@@ -173,10 +174,11 @@ func TestSingleVIPMovesBehindHostAddress(t *testing.T) {
 		}
 		return err
 	})
-	if d, err := look(t, k).Audit(at, nil, nil); err != nil || !d.Empty() {
-		t.Errorf("audit after the repair: %v, %v", d, err)
+	if d, err := snapshot(t, k).Audit(at, nil, nil); err != nil || !d.Empty() {
+		t.Errorf("Audit() after the repair = %v, %v; want no difference", d, err)
 	}
 	if got := must.Get(k.Sysctl("ipv4", "eth0", "promote_secondaries"))(t); got != "0" {
-		t.Errorf("promote_secondaries = %s; the repair must not need it, because a container cannot set it", got)
+		t.Errorf("promote_secondaries after the repair = %s, want 0 (unchanged), because a container cannot set it",
+			got)
 	}
 }

@@ -30,13 +30,13 @@ const lostRouteTTL = time.Minute
 
 // linksLosingIPv4 returns the indexes of the interfaces that will have no IPv4 address left once
 // the given addresses are removed.
-func (v *Snapshot) linksLosingIPv4(removing []address) (devices []int) {
+func (s *Snapshot) linksLosingIPv4(removing []address) (devices []int) {
 	removed := map[addrKey]bool{}
 	remaining := map[int]bool{}
 	for _, a := range removing {
 		removed[a.key()] = true
 	}
-	for _, a := range v.addresses {
+	for _, a := range s.addresses {
 		if a.addr().Is4() && !removed[a.key()] {
 			remaining[a.index] = true
 		}
@@ -75,7 +75,8 @@ func parseHostRoute(entry []byte, device int) (r hostRoute, ok bool) {
 	if len(entry) < unix.SizeofRtMsg || entry[0] != unix.AF_INET {
 		return r, false
 	}
-	protocol, flags := entry[5], rtnetlink.Uint32(entry[8:])
+	protocol := entry[5]
+	flags := rtnetlink.Uint32(entry[8:])
 	if protocol == Protocol || protocol == unix.RTPROT_KERNEL || flags&unix.RTM_F_CLONED != 0 {
 		return r, false
 	}

@@ -36,30 +36,31 @@ import (
 // is enabled permanently for that interface. Otherwise the kernel would delete the later addresses
 // along with it.
 //
-// It is an error if an address already exists and is not managed (see ManagedAddresses). A managed address
-// with a different prefix length, label or scope predates a configuration change, and is replaced.
+// It is an error if an address already exists and is not managed (see ManagedAddresses). A managed
+// address with a different prefix length, label or scope predates a configuration change, and is
+// replaced.
 //
 // The error wraps ErrNoLink if an interface does not exist.
 func (k *Kernel) AddAddresses(addrs []vipctl.Address, lifetime time.Duration) error {
 	k.configMu.Lock()
 	defer k.configMu.Unlock()
-	v, err := k.Snapshot()
+	s, err := k.Snapshot()
 	if err != nil {
 		return err
 	}
-	return k.addAddresses(v, addrs, lifetime)
+	return k.addAddresses(s, addrs, lifetime)
 }
 
-// RenewAddresses is like AddAddresses, but uses the snapshot v, so that the renewals of many groups
-// need only one dump. v must be at most a second old. Addresses that are not in v are added.
-func (k *Kernel) RenewAddresses(v *Snapshot, addrs []vipctl.Address, lifetime time.Duration) error {
+// RenewAddresses is like AddAddresses, but uses the snapshot s, so that the renewals of many groups
+// need only one dump. s must be at most a second old. Addresses that are not in s are added.
+func (k *Kernel) RenewAddresses(s *Snapshot, addrs []vipctl.Address, lifetime time.Duration) error {
 	k.configMu.Lock()
 	defer k.configMu.Unlock()
-	err := k.addAddresses(v, addrs, lifetime)
+	err := k.addAddresses(s, addrs, lifetime)
 	// The snapshot is stale: an address has appeared or an interface was recreated.
 	if errors.Is(err, unix.EEXIST) || errors.Is(err, ErrNoLink) {
-		if v, err = k.Snapshot(); err == nil {
-			err = k.addAddresses(v, addrs, lifetime)
+		if s, err = k.Snapshot(); err == nil {
+			err = k.addAddresses(s, addrs, lifetime)
 		}
 	}
 	return err
@@ -67,7 +68,7 @@ func (k *Kernel) RenewAddresses(v *Snapshot, addrs []vipctl.Address, lifetime ti
 
 // An addPlan holds the changes that one call to AddAddresses is about to make.
 type addPlan struct {
-	v           *Snapshot
+	snapshot    *Snapshot
 	renewed     []vipctl.Address
 	missing     []vipctl.Address // addresses that do not exist yet
 	renewBatch  rtnetlink.Batch
@@ -83,8 +84,8 @@ type linkNetwork struct {
 	prefix netip.Prefix
 }
 
-func (k *Kernel) addAddresses(v *Snapshot, addrs []vipctl.Address, lifetime time.Duration) error {
-	p := &addPlan{v: v, promote: map[string]bool{}, newNetworks: map[linkNetwork]bool{}}
+func (k *Kernel) addAddresses(s *Snapshot, addrs []vipctl.Address, lifetime time.Duration) error {
+	p := &addPlan{snapshot: s, promote: map[string]bool{}, newNetworks: map[linkNetwork]bool{}}
 	for _, a := range addrs {
 		if err := p.planAddress(a, lifetime); err != nil {
 			return p.explainError(a, err)
@@ -95,7 +96,7 @@ func (k *Kernel) addAddresses(v *Snapshot, addrs []vipctl.Address, lifetime time
 			return err
 		}
 	}
-	if err := k.deleteAddresses(v, p.stale); err != nil {
+	if err := k.deleteAddresses(s, p.stale); err != nil {
 		return err
 	}
 	if err := p.firstError(p.renewed, k.conn.Run(&p.renewBatch, true)); err != nil {
@@ -106,7 +107,7 @@ func (k *Kernel) addAddresses(v *Snapshot, addrs []vipctl.Address, lifetime time
 		return errors.Join(err, k.rollBack(p, results))
 	}
 	for _, a := range addrs {
-		k.recordAdded(v, a)
+		k.recordAdded(s, a)
 	}
 	k.restoreHostRoutes()
 	return nil
@@ -150,11 +151,13 @@ const splitGroupHint = "or move the IPv6 addresses to a separate group so that I
 // hasScopeConflict reports whether another IPv4 address in the same network on the interface has a
 // different scope. The kernel rejects that, but only newer versions give the reason.
 func (p *addPlan) hasScopeConflict(a vipctl.Address) bool {
-	d, scope, network := p.v.linkStates[a.Link], kernelScope(a.Spec.Scope), a.Prefix.Masked()
+	d := p.snapshot.linkStates[a.Link]
+	scope := kernelScope(a.Spec.Scope)
+	network := a.Prefix.Masked()
 	if d == nil || !a.Prefix.Addr().Is4() {
 		return false
 	}
-	return slices.ContainsFunc(p.v.addresses, func(have address) bool {
+	return slices.ContainsFunc(p.snapshot.addresses, func(have address) bool {
 		return have.index == d.Index && have.prefix.Masked() == network && have.scope != scope
 	}) || slices.ContainsFunc(p.missing, func(o vipctl.Address) bool {
 		return o.Link == a.Link && o.Prefix.Masked() == network && kernelScope(o.Spec.Scope) != scope
@@ -167,13 +170,13 @@ func (k *Kernel) rollBack(p *addPlan, results []error) error {
 	var addrs []vipctl.Address
 	for i, a := range p.missing {
 		if results[i] == nil || errors.Is(results[i], rtnetlink.ErrUnanswered) {
-			toDelete = append(toDelete, address{index: p.v.linkStates[a.Link].Index, prefix: a.Prefix})
+			toDelete = append(toDelete, address{index: p.snapshot.linkStates[a.Link].Index, prefix: a.Prefix})
 			addrs = append(addrs, a)
 		}
 	}
-	if err := k.deleteAddresses(p.v, toDelete); err != nil {
+	if err := k.deleteAddresses(p.snapshot, toDelete); err != nil {
 		for _, a := range addrs {
-			k.recordAdded(p.v, a)
+			k.recordAdded(p.snapshot, a)
 		}
 		return fmt.Errorf("rolling back the added addresses also failed: %w", err)
 	}
@@ -181,8 +184,8 @@ func (k *Kernel) rollBack(p *addPlan, results []error) error {
 }
 
 // recordAdded records that this Kernel added a. The caller must hold k.configMu.
-func (k *Kernel) recordAdded(v *Snapshot, a vipctl.Address) {
-	index := v.linkStates[a.Link].Index
+func (k *Kernel) recordAdded(s *Snapshot, a vipctl.Address) {
+	index := s.linkStates[a.Link].Index
 	k.added[identityKey(index, a.Prefix.Addr())] = addedAddr{index, a.Link}
 }
 
@@ -204,7 +207,7 @@ func (p *addPlan) planAddress(a vipctl.Address, lifetime time.Duration) error {
 	if !a.Prefix.IsValid() {
 		return errors.New("not a valid prefix")
 	}
-	d, err := p.v.lookupLink(a.Link)
+	d, err := p.snapshot.lookupLink(a.Link)
 	if err != nil {
 		return err
 	}
@@ -216,11 +219,11 @@ func (p *addPlan) planAddress(a vipctl.Address, lifetime time.Duration) error {
 		want.flags = unix.IFA_F_NODAD
 	}
 	var old *address
-	for _, have := range p.v.entriesOn(d.Index, a.Prefix.Addr()) {
+	for _, have := range p.snapshot.entriesOn(d.Index, a.Prefix.Addr()) {
 		switch {
-		case !p.v.isOurs(have):
-			return errors.New(p.v.foreignReason(have))
-		case p.v.matchesSpec(have, a, d):
+		case !p.snapshot.isManaged(have):
+			return errors.New(p.snapshot.foreignReason(have))
+		case p.snapshot.matchesSpec(have, a, d):
 			old = &have
 		default:
 			p.stale = append(p.stale, have)
@@ -240,7 +243,7 @@ func (p *addPlan) planAddress(a vipctl.Address, lifetime time.Duration) error {
 		}
 		return nil
 	}
-	if p.v.needsNoPrefixRoute(a, d) {
+	if p.snapshot.needsNoPrefixRoute(a, d) {
 		want.flags |= unix.IFA_F_NOPREFIXROUTE
 	}
 	want.appendAdd(&p.addBatch, unix.NLM_F_EXCL)
@@ -282,37 +285,38 @@ func (k *Kernel) enablePromoteSecondaries(link string) error {
 // link-local address is left alone on other links, where it is a different address.
 //
 // RemoveAddresses returns nil only after a new dump confirms that all addresses are gone. A
-// nonexistent address or interface counts as gone. An unmanaged address (see ManagedAddresses) on the
-// given interface is left in place and reported as an error. RemoveAddresses continues after an
+// nonexistent address or interface counts as gone. An unmanaged address (see ManagedAddresses) on
+// the given interface is left in place and reported as an error. RemoveAddresses continues after an
 // error, and the error lists what remains.
 func (k *Kernel) RemoveAddresses(addrs []vipctl.Address) error {
 	k.configMu.Lock()
 	defer k.configMu.Unlock()
 	const maxAttempts = 3
 	for attempt := 0; ; attempt++ {
-		v, err := k.Snapshot()
+		s, err := k.Snapshot()
 		if err != nil {
 			return err
 		}
-		ours, errs, err := v.findRemovable(addrs)
+		managed, errs, err := s.findRemovable(addrs)
 		if err != nil {
 			return err
 		}
-		if len(ours) == 0 || attempt == maxAttempts {
-			for _, a := range ours {
+		if len(managed) == 0 || attempt == maxAttempts {
+			for _, a := range managed {
 				errs = append(errs, fmt.Errorf("remove %s: it reappeared %d times; another program keeps adding it",
 					a.prefix, maxAttempts))
 			}
 			return joinErrors(errs)
 		}
-		if err := k.deleteAddresses(v, ours); err != nil {
+		if err := k.deleteAddresses(s, managed); err != nil {
 			return joinErrors(append(errs, err))
 		}
 	}
 }
 
-// RemoveManagedAddresses removes the managed addresses (see ManagedAddresses) among addrs, and returns those that
-// are confirmed to be gone. It continues after an error, and the error lists what remains.
+// RemoveManagedAddresses removes the managed addresses (see ManagedAddresses) among addrs, and
+// returns those that are confirmed to be gone. It continues after an error, and the error lists
+// what remains.
 func (k *Kernel) RemoveManagedAddresses(addrs []netip.Addr) (removed []InterfaceAddress, err error) {
 	set := slicesx.Set(addrs)
 	match := func(a netip.Addr) bool { return set[a] }
@@ -339,52 +343,52 @@ func (k *Kernel) RemoveManagedAddresses(addrs []netip.Addr) (removed []Interface
 // findRemovable looks up addrs in the kernel and returns those that quorate manages. It also
 // returns an error for each address that is on the requested interface but is not managed by
 // quorate, and drops its records of addresses that no longer exist.
-func (v *Snapshot) findRemovable(addrs []vipctl.Address) (ours []address, foreignErrs []error, err error) {
+func (s *Snapshot) findRemovable(addrs []vipctl.Address) (managed []address, foreignErrs []error, err error) {
 	indices := map[string]int{}
 	for _, a := range addrs {
 		index, known := indices[a.Link]
 		if !known {
-			if index, err = v.k.linkIndex(a.Link); err != nil && !errors.Is(err, ErrNoLink) {
+			if index, err = s.k.linkIndex(a.Link); err != nil && !errors.Is(err, ErrNoLink) {
 				return nil, nil, err
 			}
 			// If the interface is missing, index is 0, which matches no address.
 			indices[a.Link] = index
 		}
 		gone := true
-		for _, i := range v.positions(a.Prefix.Addr()) {
-			have := v.addresses[i]
+		for _, i := range s.positions(a.Prefix.Addr()) {
+			have := s.addresses[i]
 			// The same link-local address on another interface is a different address, so skip it.
 			// The exception is one that this Kernel added there while that interface was named
 			// a.Link.
 			elsewhere := a.Link != "" && have.index != index && fsm.IsIPv6LinkLocal(a.Prefix.Addr())
-			if elsewhere && v.k.added[identityKey(have.index, a.Prefix.Addr())].link != a.Link {
+			if elsewhere && s.k.added[identityKey(have.index, a.Prefix.Addr())].link != a.Link {
 				continue
 			}
 			switch {
-			case v.isOurs(have):
-				ours = append(ours, have)
+			case s.isManaged(have):
+				managed = append(managed, have)
 				gone = false
 			case have.index == index:
 				foreignErrs = append(foreignErrs,
-					fmt.Errorf("remove %s from %s: %s", a.Prefix, a.Link, v.foreignReason(have)))
+					fmt.Errorf("remove %s from %s: %s", a.Prefix, a.Link, s.foreignReason(have)))
 				gone = false
 			}
 		}
 		if gone {
-			v.k.forgetAdded(a)
+			s.k.forgetAdded(a)
 		}
 	}
-	return ours, foreignErrs, nil
+	return managed, foreignErrs, nil
 }
 
 // deleteAddresses deletes addrs in reverse order. If it started with the primary IPv4 address of a
-// network, the kernel would promote the next address and rebuild all routes for every deletion. v
+// network, the kernel would promote the next address and rebuild all routes for every deletion. s
 // is the snapshot from before the deletion.
-func (k *Kernel) deleteAddresses(v *Snapshot, addrs []address) error {
+func (k *Kernel) deleteAddresses(s *Snapshot, addrs []address) error {
 	if len(addrs) == 0 {
 		return nil
 	}
-	k.saveHostRoutes(v.linksLosingIPv4(addrs))
+	k.saveHostRoutes(s.linksLosingIPv4(addrs))
 	defer k.restoreHostRoutes()
 	var b rtnetlink.Batch
 	for _, a := range slices.Backward(addrs) {

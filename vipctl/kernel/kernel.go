@@ -86,11 +86,11 @@ func Open() (*Kernel, error) {
 	return k, nil
 }
 
-// SetOtherDaemonsFunc sets a callback that returns the addresses held by other quorate daemons in this
-// network namespace, which mark their addresses with the same Protocol. This Kernel neither adopts
-// nor removes those addresses. The callback runs after the host's addresses have been listed, and
-// only if one of them appears to be quorate's but was not added by this Kernel. Call SetOtherDaemonsFunc
-// before using the Kernel.
+// SetOtherDaemonsFunc sets a callback that returns the addresses held by other quorate daemons in
+// this network namespace, which mark their addresses with the same Protocol. This Kernel neither
+// adopts nor removes those addresses. The callback runs after the host's addresses have been
+// listed, and only if one of them appears to be quorate's but was not added by this Kernel. Call
+// SetOtherDaemonsFunc before using the Kernel.
 func (k *Kernel) SetOtherDaemonsFunc(addrs func() map[netip.Addr]bool) { k.otherDaemonAddrs = addrs }
 
 // SetVIPFunc sets a callback that reports whether an address is a VIP, regardless of which program

@@ -29,39 +29,39 @@ func (k *Kernel) isIPv6Disabled() bool {
 // addresses. If several networks contain addr, the longest prefix wins. It returns an error if no
 // interface matches, or more than one.
 func (k *Kernel) LinkFor(addr netip.Addr) (string, error) {
-	v, err := k.Snapshot()
+	s, err := k.Snapshot()
 	if err != nil {
 		return "", err
 	}
-	return v.LinkFor(addr, "")
+	return s.LinkFor(addr, "")
 }
 
 // LinkFor is like Kernel.LinkFor, but lets many lookups share one snapshot. current is the
 // interface that addr already uses, or "". That interface is kept as long as one of its networks
 // contains addr, even if another interface now matches better. The exception is a bridge port,
 // which is not kept if the bridge also matches.
-func (v *Snapshot) LinkFor(addr netip.Addr, current string) (string, error) {
-	if v.links == nil {
+func (s *Snapshot) LinkFor(addr netip.Addr, current string) (string, error) {
+	if s.links == nil {
 		var err error
-		if v.links, err = v.k.Links(); err != nil {
+		if s.links, err = s.k.Links(); err != nil {
 			return "", err
 		}
 	}
-	links := v.links
-	k := v.k
+	links := s.links
+	k := s.k
 	k.configMu.Lock()
 	defer k.configMu.Unlock()
 	for _, l := range links {
-		if l.Name != current || !v.hasHostNetwork(l.Index, addr) {
+		if l.Name != current || !s.hasHostNetwork(l.Index, addr) {
 			continue
 		}
-		masterHasNetwork := l.Master != 0 && v.hasHostNetwork(l.Master, addr)
+		masterHasNetwork := l.Master != 0 && s.hasHostNetwork(l.Master, addr)
 		if !masterHasNetwork {
 			return current, nil
 		}
 	}
 	var names, networks []string
-	for _, index := range subnets.LongestMatch(v.hostAddrsByLink, addr) {
+	for _, index := range subnets.LongestMatch(s.hostAddrsByLink, addr) {
 		if l, ok := links[index]; ok {
 			names = append(names, l.Name)
 		}
@@ -75,7 +75,7 @@ func (v *Snapshot) LinkFor(addr netip.Addr, current string) (string, error) {
 				"sysctl net.ipv6.conf.all.disable_ipv6=0, %s",
 				addr, splitGroupHint)
 		}
-		for index, p := range v.hostAddrsByLink {
+		for index, p := range s.hostAddrsByLink {
 			if l, ok := links[index]; ok && p.Addr() != addr {
 				networks = append(networks, fmt.Sprintf("%s on %s", p.Masked(), l.Name))
 			}
@@ -90,8 +90,8 @@ func (v *Snapshot) LinkFor(addr netip.Addr, current string) (string, error) {
 
 // hasHostNetwork reports whether the network of one of the host's own addresses on an interface
 // contains addr. The caller must hold k.configMu.
-func (v *Snapshot) hasHostNetwork(index int, addr netip.Addr) bool {
-	return slices.ContainsFunc(v.hostAddrs(), func(a address) bool {
+func (s *Snapshot) hasHostNetwork(index int, addr netip.Addr) bool {
+	return slices.ContainsFunc(s.hostAddrs(), func(a address) bool {
 		return a.index == index && subnets.Covers(a.prefix, addr)
 	})
 }
@@ -99,22 +99,22 @@ func (v *Snapshot) hasHostNetwork(index int, addr netip.Addr) bool {
 // hostAddrs returns the host's own addresses. It omits VIPs, of which there can be thousands, and
 // addresses on the loopback interface, which lead to no other host. The caller must hold
 // k.configMu.
-func (v *Snapshot) hostAddrs() []address {
-	if v.hostAddrCache == nil {
-		v.hostAddrCache = slices.DeleteFunc(slices.Clone(v.addresses), func(a address) bool {
-			return a.index == loopbackIndex || v.isVIP(a)
+func (s *Snapshot) hostAddrs() []address {
+	if s.hostAddrCache == nil {
+		s.hostAddrCache = slices.DeleteFunc(slices.Clone(s.addresses), func(a address) bool {
+			return a.index == loopbackIndex || s.isVIP(a)
 		})
 	}
-	return v.hostAddrCache
+	return s.hostAddrCache
 }
 
 // Networks returns the host's own networks, on which LinkFor bases its choice, sorted by interface
 // index and prefix. It omits single-host prefixes, and link-local networks because every interface
 // has one, including those of short-lived containers.
-func (v *Snapshot) Networks() (all []Network) {
-	v.k.configMu.Lock()
-	defer v.k.configMu.Unlock()
-	for _, a := range v.hostAddrs() {
+func (s *Snapshot) Networks() (all []Network) {
+	s.k.configMu.Lock()
+	defer s.k.configMu.Unlock()
+	for _, a := range s.hostAddrs() {
 		if !a.prefix.IsSingleIP() && !a.addr().IsLinkLocalUnicast() {
 			all = append(all, Network{a.index, a.prefix.Masked(), a.label})
 		}
@@ -127,8 +127,8 @@ func (v *Snapshot) Networks() (all []Network) {
 
 // hostAddrsByLink yields the interface index and prefix of each address of hostAddrs. The caller
 // must hold k.configMu.
-func (v *Snapshot) hostAddrsByLink(yield func(int, netip.Prefix) bool) {
-	for _, a := range v.hostAddrs() {
+func (s *Snapshot) hostAddrsByLink(yield func(int, netip.Prefix) bool) {
+	for _, a := range s.hostAddrs() {
 		if !yield(a.index, a.prefix) {
 			return
 		}

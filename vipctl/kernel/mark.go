@@ -45,45 +45,45 @@ func MarksAddresses() bool {
 	return major > 5 || (major == 5 && minor >= 18)
 }
 
-// isOurs reports whether a is managed by this daemon. A managed address has a short lifetime and,
-// if the kernel supports marks, the mark Protocol. The mark alone is not enough, because before
-// Linux 6.3 it survives when another program replaces the address. An address that this Kernel
-// added stays managed as long as it is not permanent, even if another program's change removed the
-// mark. The caller must hold k.configMu.
-func (v *Snapshot) isOurs(a address) bool {
-	if _, ok := v.k.added[identityKey(a.index, a.addr())]; ok {
+// isManaged reports whether a is managed by this daemon. A managed address has a short lifetime
+// and, if the kernel supports marks, the mark Protocol. The mark alone is not enough, because
+// before Linux 6.3 it survives when another program replaces the address. An address that this
+// Kernel added stays managed as long as it is not permanent, even if another program's change
+// removed the mark. The caller must hold k.configMu.
+func (s *Snapshot) isManaged(a address) bool {
+	if _, ok := s.k.added[identityKey(a.index, a.addr())]; ok {
 		return !a.permanent
 	}
-	return v.isMarked(a) && !v.isHeldByOtherDaemon(a.addr())
+	return s.isMarked(a) && !s.isHeldByOtherDaemon(a.addr())
 }
 
 // isMarked reports whether a appears to have been added by a quorate daemon, this one or another.
-func (v *Snapshot) isMarked(a address) bool {
+func (s *Snapshot) isMarked(a address) bool {
 	shortLived := !a.permanent && a.lifetime <= maxLifetime
-	return shortLived && (a.protocol == Protocol || !v.hasMarks)
+	return shortLived && (a.protocol == Protocol || !s.hasMarks)
 }
 
 // isHeldByOtherDaemon reports whether another cluster's daemon on this host holds addr. Each daemon
 // registers an address before adding it to an interface, so any such address that this Snapshot has
 // seen is already registered.
-func (v *Snapshot) isHeldByOtherDaemon(addr netip.Addr) bool {
-	if v.otherDaemonAddrs == nil {
-		v.otherDaemonAddrs = map[netip.Addr]bool{}
-		if v.k.otherDaemonAddrs != nil {
-			v.otherDaemonAddrs = v.k.otherDaemonAddrs()
+func (s *Snapshot) isHeldByOtherDaemon(addr netip.Addr) bool {
+	if s.otherDaemonAddrs == nil {
+		s.otherDaemonAddrs = map[netip.Addr]bool{}
+		if s.k.otherDaemonAddrs != nil {
+			s.otherDaemonAddrs = s.k.otherDaemonAddrs()
 		}
 	}
-	return v.otherDaemonAddrs[addr]
+	return s.otherDaemonAddrs[addr]
 }
 
 // isVIP reports whether a is a VIP rather than one of the host's own addresses. The caller must
 // hold k.configMu.
-func (v *Snapshot) isVIP(a address) bool {
-	if _, added := v.k.added[identityKey(a.index, a.addr())]; added {
+func (s *Snapshot) isVIP(a address) bool {
+	if _, added := s.k.added[identityKey(a.index, a.addr())]; added {
 		return true
 	}
-	if a.protocol == Protocol && v.isMarked(a) {
+	if a.protocol == Protocol && s.isMarked(a) {
 		return true
 	}
-	return v.k.isVIP != nil && v.k.isVIP(a.addr())
+	return s.k.isVIP != nil && s.k.isVIP(a.addr())
 }

@@ -11,15 +11,14 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// SetLinkLocalScope sets the callbacks that tell the Kernel which links the cluster's IPv6 link-local
-// VIPs belong to. On any other link the same address is not a VIP (see fsm.IsIPv6LinkLocal). Without
-// SetLinkLocalScope, an address is treated as the same address on every interface. Call it before using
-// the Kernel.
+// SetLinkLocalScope sets the callbacks that tell the Kernel which links the cluster's IPv6
+// link-local VIPs belong to. On any other link the same address is not a VIP (see
+// fsm.IsIPv6LinkLocal). Without SetLinkLocalScope, an address is treated as the same address on
+// every interface. Call it before using the Kernel.
 //
 // linksByAddr returns the link-local VIPs, each with the names of its interfaces. helloSeen reports
-// whether an interface has received a hello, the frame that cluster nodes broadcast every second.
-// That shows that the interface is connected to a LAN of the cluster, regardless of the host's
-// topology. helloSeen may be nil.
+// whether an interface has received a hello (see package hello). That shows that the interface is
+// connected to a LAN of the cluster, regardless of the host's topology. helloSeen may be nil.
 func (k *Kernel) SetLinkLocalScope(linksByAddr func() map[netip.Addr][]string, helloSeen func(device int) bool) {
 	k.linkLocal = linksByAddr
 	k.helloSeen = helloSeen
@@ -27,46 +26,46 @@ func (k *Kernel) SetLinkLocalScope(linksByAddr func() map[netip.Addr][]string, h
 
 // isOnOtherLink reports whether a equals one of the cluster's link-local VIPs but is on a different
 // link, and is therefore a different address.
-func (v *Snapshot) isOnOtherLink(a address) bool {
-	if v.k.linkLocal == nil || !fsm.IsIPv6LinkLocal(a.addr()) {
+func (s *Snapshot) isOnOtherLink(a address) bool {
+	if s.k.linkLocal == nil || !fsm.IsIPv6LinkLocal(a.addr()) {
 		return false
 	}
-	if v.linkLocal == nil {
-		v.linkLocal = v.k.linkLocal()
+	if s.linkLocal == nil {
+		s.linkLocal = s.k.linkLocal()
 	}
-	if _, ok := v.linkLocal[a.addr()]; !ok {
+	if _, ok := s.linkLocal[a.addr()]; !ok {
 		return false
 	}
 	// On error, assume that the address is on the same link as the link-local VIP.
-	places, _ := v.OtherLinks()
+	places, _ := s.OtherLinks()
 	if _, ok := places[vipctl.InterfaceVLAN{Index: a.index}]; !ok {
 		return false
 	}
-	v.foundOnOtherLink = true
-	helloSeen := v.k.helloSeen != nil && v.k.helloSeen(a.index)
-	return !helloSeen || v.isHeldByOtherDaemon(a.addr())
+	s.foundOnOtherLink = true
+	helloSeen := s.k.helloSeen != nil && s.k.helloSeen(a.index)
+	return !helloSeen || s.isHeldByOtherDaemon(a.addr())
 }
 
-// SawVIPOnOtherLink reports whether Snapshot.UnmanagedAddrs has come across an address that equals one of the
-// cluster's link-local VIPs but is on a different link than that VIP.
-func (v *Snapshot) SawVIPOnOtherLink() bool { return v.foundOnOtherLink }
+// SawVIPOnOtherLink reports whether Snapshot.UnmanagedAddrs has come across an address that equals
+// one of the cluster's link-local VIPs but is on a different link than that VIP.
+func (s *Snapshot) SawVIPOnOtherLink() bool { return s.foundOnOtherLink }
 
 // OtherLinks returns the interfaces and VLANs that, as far as this host knows, share no link with
-// any interface that has a link-local VIP (see SetLinkLocalScope). The map value is true for an interface
-// that leads to no other host. The result is empty if the cluster has no link-local VIP.
-func (v *Snapshot) OtherLinks() (map[vipctl.InterfaceVLAN]bool, error) {
-	if v.otherLinks != nil || v.k.linkLocal == nil {
-		return v.otherLinks, nil
+// any interface that has a link-local VIP (see SetLinkLocalScope). The map value is true for an
+// interface that leads to no other host. The result is empty if the cluster has no link-local VIP.
+func (s *Snapshot) OtherLinks() (map[vipctl.InterfaceVLAN]bool, error) {
+	if s.otherLinks != nil || s.k.linkLocal == nil {
+		return s.otherLinks, nil
 	}
-	v.otherLinks = map[vipctl.InterfaceVLAN]bool{}
-	names := slices.Concat(slices.Collect(maps.Values(v.k.linkLocal()))...)
+	s.otherLinks = map[vipctl.InterfaceVLAN]bool{}
+	names := slices.Concat(slices.Collect(maps.Values(s.k.linkLocal()))...)
 	if len(names) == 0 {
-		return v.otherLinks, nil
+		return s.otherLinks, nil
 	}
-	list, err := rtnetlink.Dump("devices", v.k.nl.LinkList)
+	list, err := rtnetlink.Dump("devices", s.k.nl.LinkList)
 	if err != nil {
 		return nil, err
 	}
-	v.otherLinks = linktopo.OtherLinks(list, names)
-	return v.otherLinks, nil
+	s.otherLinks = linktopo.OtherLinks(list, names)
+	return s.otherLinks, nil
 }

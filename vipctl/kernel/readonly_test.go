@@ -21,7 +21,8 @@ import (
 // is set, adding succeeds.
 func TestReadOnlySettings(t *testing.T) {
 	const inside = "QUORATE_TEST_INSIDE"
-	if os.Getenv(inside) == "" { // a mount is for all threads of a process, so this takes one of its own
+	// A mount affects all threads, so the test runs in a child process.
+	if os.Getenv(inside) == "" {
 		if os.Geteuid() != 0 {
 			t.Skip("not root")
 		}
@@ -29,11 +30,11 @@ func TestReadOnlySettings(t *testing.T) {
 		cmd.Env = append(os.Environ(), inside+"=yes")
 		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
 		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS") {
-			t.Errorf("%v\n%s", err, out)
+			t.Errorf("the test in the child process did not pass: %v\n%s", err, out)
 		}
 		return
 	}
-	k, host, _ := lan(t)
+	k, host, _ := newLAN(t)
 	set := func(value string) {
 		t.Helper()
 		for _, device := range []string{"all", "eth0"} {
@@ -54,10 +55,11 @@ func TestReadOnlySettings(t *testing.T) {
 	if !errors.Is(err, unix.EROFS) ||
 		!strings.Contains(err.Error(),
 			"add net.ipv4.conf.all.promote_secondaries=1 to /etc/sysctl.d/90-quorate.conf (on the host") {
-		t.Errorf("the error is %v", err)
+		t.Errorf("AddAddresses() with read-only sysctls = %v, want EROFS with advice to set promote_secondaries on the host",
+			err)
 	}
 	if find(t, k, vip) != nil {
-		t.Error("the address is there all the same")
+		t.Error("the address is present after AddAddresses failed, want it absent")
 	}
 	remount(0)
 	set("1")

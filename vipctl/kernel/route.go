@@ -146,19 +146,19 @@ func (r route) delete(k *Kernel) error { return r.request(k, unix.RTM_DELROUTE, 
 
 // resolveRoute converts r to a kernel route, including its interface index. The caller must hold
 // k.configMu.
-func (v *Snapshot) resolveRoute(r fsm.Route, addrs []vipctl.Address) (route, error) {
-	device, err := v.routeLinkIndex(r, addrs)
+func (s *Snapshot) resolveRoute(r fsm.Route, addrs []vipctl.Address) (route, error) {
+	device, err := s.routeLinkIndex(r, addrs)
 	return route{key: newRouteKey(r), via: r.Via, source: r.Source, device: device, onLink: r.OnLink}, err
 }
 
 // routeLinkIndex returns the index of the interface for r. In order of preference, that is the
 // interface that r names, the interface on which a network of the host contains the next hop, or
 // the interface of the group address in addrs whose network contains it.
-func (v *Snapshot) routeLinkIndex(r fsm.Route, addrs []vipctl.Address) (int, error) {
+func (s *Snapshot) routeLinkIndex(r fsm.Route, addrs []vipctl.Address) (int, error) {
 	if r.Interface != "" {
-		return v.k.linkIndex(r.Interface)
+		return s.k.linkIndex(r.Interface)
 	}
-	switch indices := subnets.LongestMatch(v.hostAddrsByLink, r.Via); len(indices) {
+	switch indices := subnets.LongestMatch(s.hostAddrsByLink, r.Via); len(indices) {
 	case 1:
 		return indices[0], nil
 	case 0:
@@ -177,13 +177,13 @@ func (v *Snapshot) routeLinkIndex(r fsm.Route, addrs []vipctl.Address) (int, err
 		return 0, fmt.Errorf("no interface's subnet contains the next hop %s; specify the interface with `interface:`",
 			r.Via)
 	}
-	return v.k.linkIndex(link)
+	return s.k.linkIndex(link)
 }
 
 // hasRoute reports whether r exists with the right settings.
-func (v *Snapshot) hasRoute(r fsm.Route, addrs []vipctl.Address) bool {
-	want, err := v.resolveRoute(r, addrs)
-	return err == nil && slices.Contains(v.routes, want)
+func (s *Snapshot) hasRoute(r fsm.Route, addrs []vipctl.Address) bool {
+	want, err := s.resolveRoute(r, addrs)
+	return err == nil && slices.Contains(s.routes, want)
 }
 
 // AddRoutes adds routes in order. The call is all or nothing: on error, the routes that it added
@@ -199,24 +199,24 @@ func (k *Kernel) AddRoutes(routes []fsm.Route, addrs []vipctl.Address) error {
 	}
 	k.configMu.Lock()
 	defer k.configMu.Unlock()
-	v, err := k.Snapshot()
+	s, err := k.Snapshot()
 	if err != nil {
 		return err
 	}
-	if v.routes, err = k.routes(); err != nil {
+	if s.routes, err = k.routes(); err != nil {
 		return err
 	}
 	var added []route
 	for _, r := range routes {
-		want, err := v.resolveRoute(r, addrs)
+		want, err := s.resolveRoute(r, addrs)
 		if err != nil {
 			return errors.Join(fmt.Errorf("route to %s: %w", r, err), deleteEntries(k, added))
 		}
-		if slices.Contains(v.routes, want) {
+		if slices.Contains(s.routes, want) {
 			continue
 		}
 		flags := uint16(unix.NLM_F_CREATE | unix.NLM_F_EXCL)
-		replaces := slices.ContainsFunc(v.routes, func(h route) bool { return h.key == want.key })
+		replaces := slices.ContainsFunc(s.routes, func(h route) bool { return h.key == want.key })
 		if replaces {
 			flags = unix.NLM_F_CREATE | unix.NLM_F_REPLACE
 		}

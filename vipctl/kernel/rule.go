@@ -56,43 +56,43 @@ func normalizePrefix(p netip.Prefix) netip.Prefix {
 	return p.Masked()
 }
 
-// matches reports whether the existing rule h satisfies the desired rule r.
-func (r rule) matches(h rule) bool {
+// matches reports whether the existing rule have satisfies the desired rule r.
+func (r rule) matches(have rule) bool {
 	if r.priority == 0 {
-		r.priority = h.priority // accept the priority that the kernel chose
+		r.priority = have.priority // accept the priority that the kernel chose
 	}
-	return r == h
+	return r == have
 }
 
-// matchesAny reports whether the existing rule h satisfies one of the configured rules.
-func (h rule) matchesAny(rules []fsm.Rule) bool {
-	return slices.ContainsFunc(rules, func(r fsm.Rule) bool {
-		return slices.ContainsFunc(kernelRules(r), func(w rule) bool { return w.matches(h) })
+// matchesAny reports whether the existing rule r satisfies one of the configured rules.
+func (r rule) matchesAny(rules []fsm.Rule) bool {
+	return slices.ContainsFunc(rules, func(configured fsm.Rule) bool {
+		return slices.ContainsFunc(kernelRules(configured), func(want rule) bool { return want.matches(r) })
 	})
 }
 
 // String formats the rule in the style of ip(8).
-func (h rule) String() string {
+func (r rule) String() string {
 	s := "rule " + fsm.Rule{
-		From:      h.from,
-		To:        h.to,
-		Interface: h.device,
-		Mark:      h.mark,
-		Table:     h.table,
-		Priority:  h.priority,
+		From:      r.from,
+		To:        r.to,
+		Interface: r.device,
+		Mark:      r.mark,
+		Table:     r.table,
+		Priority:  r.priority,
 	}.String()
-	if h.family == unix.AF_INET6 {
+	if r.family == unix.AF_INET6 {
 		s += " (IPv6)"
 	}
 	return s
 }
 
 // rules returns the rules marked with Protocol.
-func (k *Kernel) rules() (ours []rule, err error) {
+func (k *Kernel) rules() (managed []rule, err error) {
 	all, err := rtnetlink.Dump("rules", func() ([]netlink.Rule, error) { return k.nl.RuleList(netlink.FAMILY_ALL) })
 	for _, r := range all {
 		if r.Protocol == Protocol {
-			ours = append(ours, rule{
+			managed = append(managed, rule{
 				family:   byte(r.Family),
 				from:     rtnetlink.PrefixOf(r.Src),
 				to:       rtnetlink.PrefixOf(r.Dst),
@@ -103,18 +103,23 @@ func (k *Kernel) rules() (ours []rule, err error) {
 			})
 		}
 	}
-	return ours, err
+	return managed, err
 }
 
 // toNetlink converts the rule to a netlink.Rule marked with Protocol.
-func (h rule) toNetlink() *netlink.Rule {
-	r := netlink.NewRule()
-	r.Family, r.Src, r.Dst, r.IifName, r.Mark, r.Table, r.Protocol = int(h.family), toIPNet(h.from), toIPNet(h.to),
-		h.device, h.mark, int(h.table), Protocol
-	if h.priority != 0 {
-		r.Priority = int(h.priority)
+func (r rule) toNetlink() *netlink.Rule {
+	out := netlink.NewRule()
+	out.Family = int(r.family)
+	out.Src = toIPNet(r.from)
+	out.Dst = toIPNet(r.to)
+	out.IifName = r.device
+	out.Mark = r.mark
+	out.Table = int(r.table)
+	out.Protocol = Protocol
+	if r.priority != 0 {
+		out.Priority = int(r.priority)
 	}
-	return r
+	return out
 }
 
 func toIPNet(p netip.Prefix) *net.IPNet {
@@ -124,12 +129,12 @@ func toIPNet(p netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
 }
 
-func (h rule) delete(k *Kernel) error { return k.nl.RuleDel(h.toNetlink()) }
+func (r rule) delete(k *Kernel) error { return k.nl.RuleDel(r.toNetlink()) }
 
 // missingRules returns the kernel rules for r that do not exist yet.
-func (v *Snapshot) missingRules(r fsm.Rule) (missing []rule) {
+func (s *Snapshot) missingRules(r fsm.Rule) (missing []rule) {
 	for _, want := range kernelRules(r) {
-		if !slices.ContainsFunc(v.rules, want.matches) {
+		if !slices.ContainsFunc(s.rules, want.matches) {
 			missing = append(missing, want)
 		}
 	}
@@ -150,13 +155,13 @@ func (k *Kernel) AddRules(rules []fsm.Rule) error {
 	if err != nil {
 		return err
 	}
-	v := &Snapshot{k: k, rules: have}
+	s := &Snapshot{k: k, rules: have}
 	var added []rule
 	for _, r := range rules {
 		if r.Table == 0 { // given table 0, the kernel would pick an arbitrary empty table
 			return errors.Join(fmt.Errorf("add the %s: it has no table", kernelRules(r)[0]), deleteEntries(k, added))
 		}
-		for _, want := range v.missingRules(r) {
+		for _, want := range s.missingRules(r) {
 			err := k.nl.RuleAdd(want.toNetlink())
 			anyFamily := !r.From.IsValid() && !r.To.IsValid()
 			if isFamilyUnsupported(err) && want.family == unix.AF_INET6 && anyFamily {
@@ -182,15 +187,15 @@ func ruleError(r rule, err error) error {
 	return fmt.Errorf("add the %s: %w", r, err)
 }
 
-// RemoveRules removes rules in reverse order. It returns nil only after a new dump confirms that all
-// of them are gone. It touches only rules marked with Protocol, and a nonexistent rule is not an
-// error.
+// RemoveRules removes rules in reverse order. It returns nil only after a new dump confirms that
+// all of them are gone. It touches only rules marked with Protocol, and a nonexistent rule is not
+// an error.
 func (k *Kernel) RemoveRules(rules []fsm.Rule) error {
 	if len(rules) == 0 {
 		return nil
 	}
 	return deleteUntilGone(k, func() ([]rule, error) {
 		have, err := k.rules()
-		return slices.DeleteFunc(have, func(h rule) bool { return !h.matchesAny(rules) }), err
+		return slices.DeleteFunc(have, func(r rule) bool { return !r.matchesAny(rules) }), err
 	})
 }

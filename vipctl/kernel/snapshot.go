@@ -13,9 +13,9 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// A Snapshot is a snapshot of the host's addresses, so that one dump can serve all groups. The routes
-// and rules marked with Protocol are loaded on first use. A Snapshot is not safe for concurrent use,
-// and should not be used for more than about a second.
+// A Snapshot holds the host's addresses at one moment, so that one dump can serve all groups. The
+// routes and rules marked with Protocol are loaded on first use. A Snapshot is not safe for
+// concurrent use, and should not be used for more than about a second.
 type Snapshot struct {
 	k                *Kernel
 	addresses        []address
@@ -42,40 +42,40 @@ func (k *Kernel) Snapshot() (*Snapshot, error) {
 	return &Snapshot{k: k, addresses: all, hasMarks: k.supportsMarks(all)}, nil
 }
 
-// positions returns the positions in v.addresses of all entries for addr, on any interface and with
+// positions returns the positions in s.addresses of all entries for addr, on any interface and with
 // any prefix length.
-func (v *Snapshot) positions(addr netip.Addr) []int {
-	if v.byAddr == nil {
-		v.byAddr = make(map[netip.Addr][]int, len(v.addresses))
-		for i, a := range v.addresses {
-			v.byAddr[a.addr()] = append(v.byAddr[a.addr()], i)
+func (s *Snapshot) positions(addr netip.Addr) []int {
+	if s.byAddr == nil {
+		s.byAddr = make(map[netip.Addr][]int, len(s.addresses))
+		for i, a := range s.addresses {
+			s.byAddr[a.addr()] = append(s.byAddr[a.addr()], i)
 		}
 	}
-	return v.byAddr[addr]
+	return s.byAddr[addr]
 }
 
 // entriesOn returns the entries for addr on one interface, with any prefix length.
-func (v *Snapshot) entriesOn(index int, addr netip.Addr) (entries []address) {
-	for _, i := range v.positions(addr) {
-		if v.addresses[i].index == index {
-			entries = append(entries, v.addresses[i])
+func (s *Snapshot) entriesOn(index int, addr netip.Addr) (entries []address) {
+	for _, i := range s.positions(addr) {
+		if s.addresses[i].index == index {
+			entries = append(entries, s.addresses[i])
 		}
 	}
 	return entries
 }
 
 // loadRoutesAndRules loads the routes and rules marked with Protocol, once per Snapshot.
-func (v *Snapshot) loadRoutesAndRules() (err error) {
-	if v.routesLoaded {
+func (s *Snapshot) loadRoutesAndRules() (err error) {
+	if s.routesLoaded {
 		return nil
 	}
-	if v.routes, err = v.k.routes(); err != nil {
+	if s.routes, err = s.k.routes(); err != nil {
 		return err
 	}
-	if v.rules, err = v.k.rules(); err != nil {
+	if s.rules, err = s.k.rules(); err != nil {
 		return err
 	}
-	v.routesLoaded = true
+	s.routesLoaded = true
 	return nil
 }
 
@@ -98,38 +98,38 @@ type linkState struct {
 
 // lookupLink returns the state of the named interface, cached per Snapshot. The caller must hold
 // k.configMu.
-func (v *Snapshot) lookupLink(name string) (*linkState, error) {
-	if d := v.linkStates[name]; d != nil {
+func (s *Snapshot) lookupLink(name string) (*linkState, error) {
+	if d := s.linkStates[name]; d != nil {
 		return d, nil
 	}
-	l, err := v.k.Link(name)
+	l, err := s.k.Link(name)
 	if err != nil {
 		return nil, err
 	}
-	d := &linkState{LinkInfo: l, ipv4Networks: map[netip.Prefix]bool{}, misordered: v.findMisordered(l.Index)}
-	for _, a := range v.addresses {
+	d := &linkState{LinkInfo: l, ipv4Networks: map[netip.Prefix]bool{}, misordered: s.findMisordered(l.Index)}
+	for _, a := range s.addresses {
 		if a.index == l.Index && a.addr().Is4() {
 			d.ipv4Networks[a.prefix.Masked()] = true
 		}
 		below := l.VirtualOn != 0 && a.index == l.VirtualOn && !a.addr().IsLinkLocalUnicast()
-		if (a.index == l.Index || below) && !v.isVIP(a) {
+		if (a.index == l.Index || below) && !s.isVIP(a) {
 			d.networks = append(d.networks, a)
 		}
 		onMaster := l.Master != 0 && a.index == l.Master && !a.addr().IsLinkLocalUnicast()
-		if onMaster && !v.isVIP(a) {
+		if onMaster && !s.isVIP(a) {
 			d.masterNetworks = append(d.masterNetworks, a)
 		}
 	}
-	if v.linkStates == nil {
-		v.linkStates = map[string]*linkState{}
+	if s.linkStates == nil {
+		s.linkStates = map[string]*linkState{}
 	}
-	v.linkStates[name] = d
+	s.linkStates[name] = d
 	return d, nil
 }
 
 // needsNoPrefixRoute reports whether a must be added without a prefix route: if its Spec sets
 // NoPrefixRoute, if it is a single-host prefix, or if the host already has a route to the network.
-func (v *Snapshot) needsNoPrefixRoute(a vipctl.Address, d *linkState) bool {
+func (s *Snapshot) needsNoPrefixRoute(a vipctl.Address, d *linkState) bool {
 	return a.Spec.NoPrefixRoute || a.Prefix.IsSingleIP() || anyNetworkContains(d.networks, a) ||
 		anyNetworkContains(d.masterNetworks, a)
 }
@@ -148,7 +148,7 @@ func anyNetworkContains(networks []address, a vipctl.Address) bool {
 // on the interface, or the host's address is on the bridge that the interface is a port of. An
 // address without a prefix route stops matching when the host loses its own address in that
 // network, and the route with it.
-func (v *Snapshot) matchesSpec(have address, a vipctl.Address, d *linkState) bool {
+func (s *Snapshot) matchesSpec(have address, a vipctl.Address, d *linkState) bool {
 	if have.prefix != a.Prefix || d.misordered[a.Prefix.Addr()] {
 		return false
 	}
@@ -161,7 +161,7 @@ func (v *Snapshot) matchesSpec(have address, a vipctl.Address, d *linkState) boo
 	if have.flags&unix.IFA_F_NOPREFIXROUTE == 0 {
 		return !a.Spec.NoPrefixRoute && (a.Prefix.IsSingleIP() || !anyNetworkContains(d.masterNetworks, a))
 	}
-	return v.needsNoPrefixRoute(a, d)
+	return s.needsNoPrefixRoute(a, d)
 }
 
 // A Difference lists the addresses, routes and rules that are missing or have the wrong settings.
@@ -179,12 +179,12 @@ func (d Difference) Empty() bool {
 // Audit compares the host with the desired addresses, routes and rules. The result can be passed
 // directly to AddAddresses, AddRoutes and AddRules. Everything on a nonexistent interface is
 // reported as missing. Lifetimes are ignored, because the caller renews them.
-func (v *Snapshot) Audit(addrs []vipctl.Address, routes []fsm.Route, rules []fsm.Rule) (Difference, error) {
-	v.k.configMu.Lock()
-	defer v.k.configMu.Unlock()
+func (s *Snapshot) Audit(addrs []vipctl.Address, routes []fsm.Route, rules []fsm.Rule) (Difference, error) {
+	s.k.configMu.Lock()
+	defer s.k.configMu.Unlock()
 	var d Difference
 	for _, a := range addrs {
-		ok, err := v.isInstalled(a)
+		ok, err := s.isInstalled(a)
 		if err != nil && !errors.Is(err, ErrNoLink) {
 			return Difference{}, err
 		}
@@ -195,16 +195,16 @@ func (v *Snapshot) Audit(addrs []vipctl.Address, routes []fsm.Route, rules []fsm
 	if len(routes) == 0 && len(rules) == 0 {
 		return d, nil
 	}
-	if err := v.loadRoutesAndRules(); err != nil {
+	if err := s.loadRoutesAndRules(); err != nil {
 		return Difference{}, err
 	}
 	for _, r := range routes {
-		if !v.hasRoute(r, addrs) {
+		if !s.hasRoute(r, addrs) {
 			d.Routes = append(d.Routes, r)
 		}
 	}
 	for _, r := range rules {
-		if len(v.missingRules(r)) > 0 {
+		if len(s.missingRules(r)) > 0 {
 			d.Rules = append(d.Rules, r)
 		}
 	}
@@ -213,13 +213,13 @@ func (v *Snapshot) Audit(addrs []vipctl.Address, routes []fsm.Route, rules []fsm
 
 // isInstalled reports whether a exists exactly once on its interface, is managed by this daemon,
 // and has the right settings.
-func (v *Snapshot) isInstalled(a vipctl.Address) (bool, error) {
-	d, err := v.lookupLink(a.Link)
+func (s *Snapshot) isInstalled(a vipctl.Address) (bool, error) {
+	d, err := s.lookupLink(a.Link)
 	if err != nil {
 		return false, err
 	}
-	entries := v.entriesOn(d.Index, a.Prefix.Addr())
-	return len(entries) == 1 && v.isOurs(entries[0]) && v.matchesSpec(entries[0], a, d), nil
+	entries := s.entriesOn(d.Index, a.Prefix.Addr())
+	return len(entries) == 1 && s.isManaged(entries[0]) && s.matchesSpec(entries[0], a, d), nil
 }
 
 // linkIndex returns the index of the named interface. The error wraps ErrNoLink if the interface

@@ -30,8 +30,8 @@ func (k *Kernel) Sysctl(version, device, name string) (value string, err error) 
 	return value, err
 }
 
-// SetSysctl writes a sysctl, named as in Sysctl. It skips the write if the value is already correct,
-// because the file may be read-only.
+// SetSysctl writes a sysctl, named as in Sysctl. It skips the write if the value is already
+// correct, because the file may be read-only.
 func (k *Kernel) SetSysctl(version, device, name, value string) error {
 	have, err := k.Sysctl(version, device, name)
 	if err != nil || have == value {

@@ -29,14 +29,14 @@ func (k *Kernel) Uplinks(vips []netip.Addr, names []string) ([]Uplink, error) {
 	if err != nil {
 		return nil, err
 	}
-	v, err := k.Snapshot()
+	s, err := k.Snapshot()
 	if err != nil {
 		return nil, err
 	}
 	lan := map[int]bool{}
 	k.configMu.Lock()
 	for _, addr := range vips {
-		for _, index := range subnets.LongestMatch(v.hostAddrsByLink, addr) {
+		for _, index := range subnets.LongestMatch(s.hostAddrsByLink, addr) {
 			lan[index] = true
 		}
 	}
@@ -59,8 +59,8 @@ func (k *Kernel) Uplinks(vips []netip.Addr, names []string) ([]Uplink, error) {
 	return out, nil
 }
 
-// RouteInterface returns the index of the interface through which addr is routed, or false if there is no
-// route.
+// RouteInterface returns the index of the interface through which addr is routed, or false if there
+// is no route.
 func (k *Kernel) RouteInterface(addr netip.Addr) (int, bool) {
 	routes, err := k.nl.RouteGet(addr.AsSlice())
 	if err != nil || len(routes) == 0 {
@@ -76,8 +76,8 @@ func (k *Kernel) hasProxySysctl(link string) bool {
 }
 
 // isEnabled reports whether a sysctl is set to 1. An unreadable sysctl counts as disabled. That is
-// the safe choice for the proxy ARP and NDP sysctls: the fence (the BPF packet filter that enforces
-// leases) then blocks proxy replies just as it blocks the host's own replies.
+// the safe choice for the proxy ARP and NDP sysctls: the fence then blocks proxy replies just as it
+// blocks the host's own replies.
 func (k *Kernel) isEnabled(version, device, name string) bool {
 	value, err := k.Sysctl(version, device, name)
 	return err == nil && value == "1"

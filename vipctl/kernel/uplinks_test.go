@@ -13,12 +13,13 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// TestOutlets checks that interfaces that lead to other hosts are outlets: the VIP's LAN, a bridge
+// TestOutlets checks that interfaces that lead to other hosts are uplinks: the VIP's LAN, a bridge
 // with a NIC, and a VPN. Container interfaces and their bridges are not, unless the cluster
 // configuration names them.
 func TestOutlets(t *testing.T) {
 	nstest.RequireRoot(t)
-	a, b := nstest.New(t), nstest.New(t)
+	a := nstest.New(t)
+	b := nstest.New(t)
 	for _, name := range []string{"eth0", "pod", "port", "named"} {
 		nstest.Connect(t, a, name, b, name)
 	}
@@ -34,12 +35,12 @@ func TestOutlets(t *testing.T) {
 			return err
 		}
 		containers := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "docker0"}}
-		lan := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}
-		card := &netlink.Macvlan{
+		newLAN := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}
+		nic := &netlink.Macvlan{
 			LinkAttrs: netlink.LinkAttrs{Name: "card", ParentIndex: below.Attrs().Index},
 			Mode:      netlink.MACVLAN_MODE_BRIDGE,
 		}
-		for _, l := range []netlink.Link{containers, lan, card} {
+		for _, l := range []netlink.Link{containers, newLAN, nic} {
 			if err := netlink.LinkAdd(l); err != nil {
 				return err
 			}
@@ -47,7 +48,7 @@ func TestOutlets(t *testing.T) {
 		if err := netlink.LinkSetMaster(port, containers); err != nil {
 			return err
 		}
-		if err := netlink.LinkSetMaster(card, lan); err != nil {
+		if err := netlink.LinkSetMaster(nic, newLAN); err != nil {
 			return err
 		}
 		return errors.Join(os.WriteFile(sysctlPath("ipv4", "br0", "proxy_arp"), []byte("1"), 0),
@@ -57,26 +58,26 @@ func TestOutlets(t *testing.T) {
 	found, err := k.Uplinks([]netip.Addr{netip.MustParseAddr("10.0.0.200")}, []string{"named"})
 	must.Do(t, err)
 	var got []string
-	for _, o := range found {
-		name := o.Name
-		if o.Proxies {
+	for _, u := range found {
+		name := u.Name
+		if u.Proxies {
 			name += " proxies"
 		}
-		if o.Private {
+		if u.Private {
 			name += " privately"
 		}
 		got = append(got, name)
 	}
 	slices.Sort(got)
 	if want := []string{"br0 proxies", "eth0 proxies privately", "named"}; !slices.Equal(got, want) {
-		t.Errorf("the host speaks to others by %q, want %q", got, want)
+		t.Errorf("Uplinks() = %q, want %q", got, want)
 	}
 
-	// The card "pod" may lead to the LAN of a link-local address, which somebody puts there too.
+	// The interface "pod" has the link-local VIP too, so it may lead to the VIP's LAN.
 	a.AddAddr(t, "pod", "fe80::1/64")
 	a.AddAddr(t, "pod", "fe80::2/64")
 	found, err = k.Uplinks([]netip.Addr{netip.MustParseAddr("fe80::1")}, []string{"eth0"})
-	if err != nil || !slices.ContainsFunc(found, func(o Uplink) bool { return o.Name == "pod" }) {
-		t.Errorf("a second card on the LAN of a link-local address is not among %+v, %v", found, err)
+	if err != nil || !slices.ContainsFunc(found, func(u Uplink) bool { return u.Name == "pod" }) {
+		t.Errorf("Uplinks(link-local VIP) = %+v, %v; want them to include pod, which also has that address", found, err)
 	}
 }

@@ -48,7 +48,7 @@ type AddressGone struct {
 // Watch returns nil when ctx is done, and an error only after five seconds of continuous failure.
 func (k *Kernel) Watch(ctx context.Context, onLink func(LinkChange), onAddrGone func(AddressGone)) error {
 	w := &watcher{k: k, onLink: onLink, onAddrGone: onAddrGone, links: map[int]LinkChange{}, addrs: map[addrKey]bool{}}
-	if err := w.follower().Run(ctx); err != nil {
+	if err := w.subscriber().Run(ctx); err != nil {
 		return fmt.Errorf("watch links and addresses: %w", err)
 	}
 	return nil
@@ -63,7 +63,7 @@ type watcher struct {
 	addrs      map[addrKey]bool
 }
 
-func (w *watcher) follower() rtnetlink.Subscriber {
+func (w *watcher) subscriber() rtnetlink.Subscriber {
 	return rtnetlink.Subscriber{
 		In:     w.k.InNamespace,
 		Groups: []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR},

@@ -15,48 +15,48 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// watchOf follows a host, and returns a function that waits for a piece of news.
-func watchOf(t *testing.T, k *Kernel) (expect func(string)) {
+// startWatch runs Watch until the test ends, and returns a function that waits for an event.
+func startWatch(t *testing.T, k *Kernel) (expect func(string)) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	news := make(chan string, 1000)
+	events := make(chan string, 1000)
 	ended := make(chan error, 1)
 	go func() {
 		ended <- k.Watch(ctx,
 			func(c LinkChange) {
-				news <- fmt.Sprintf("%s up=%v carrier=%v gone=%v", c.Name, c.Up, c.Carrier, c.Gone)
+				events <- fmt.Sprintf("%s up=%v carrier=%v gone=%v", c.Name, c.Up, c.Carrier, c.Gone)
 			},
-			func(g AddressGone) { news <- fmt.Sprintf("%s off %s", g.Addr, g.Link) })
+			func(g AddressGone) { events <- fmt.Sprintf("%s off %s", g.Addr, g.Link) })
 	}()
 	t.Cleanup(func() {
 		cancel()
 		if err := <-ended; err != nil {
-			t.Errorf("watch: %v", err)
+			t.Errorf("Watch() = %v, want nil", err)
 		}
 	})
 	return func(want string) {
 		t.Helper()
 		after := time.After(2 * long)
-		var heard []string
+		var received []string
 		for {
 			select {
-			case got := <-news:
+			case got := <-events:
 				if got == want {
 					return
 				}
-				heard = append(heard, got)
+				received = append(received, got)
 			case <-after:
-				t.Fatalf("waited for %q, heard %q", want, heard)
+				t.Fatalf("timed out waiting for the Watch event %q; received %q", want, received)
 			}
 		}
 	}
 }
 
 func TestWatch(t *testing.T) {
-	k, host, neighbour := lan(t)
-	number(t, host, "1")
-	expect := watchOf(t, k)
-	expect("eth0 up=true carrier=true gone=false") // what there is, first
+	k, host, neighbour := newLAN(t)
+	addHostAddrs(t, host, "1")
+	expect := startWatch(t, k)
+	expect("eth0 up=true carrier=true gone=false") // the initial state comes first
 
 	neighbour.Run(t, func() error { return setDown("eth0") })
 	expect("eth0 up=true carrier=false gone=false")
@@ -75,7 +75,7 @@ func TestWatch(t *testing.T) {
 		expect(p.Addr().String() + " off eth0")
 	}
 	add(t, k, vip4, time.Second)
-	expect("192.0.2.200 off eth0") // its time is over
+	expect("192.0.2.200 off eth0") // its lifetime expires
 
 	nstest.Connect(t, host, "eth1", neighbour, "eth1")
 	expect("eth1 up=true carrier=true gone=false")
@@ -104,7 +104,7 @@ func TestWatch(t *testing.T) {
 // TestAltNames checks that an interface is found by each of its names, and that its change events
 // list all of them.
 func TestAltNames(t *testing.T) {
-	k, host, _ := lan(t)
+	k, host, _ := newLAN(t)
 	host.Run(t, func() error {
 		l, err := netlink.LinkByName("eth0")
 		if err != nil {
@@ -113,28 +113,30 @@ func TestAltNames(t *testing.T) {
 		return netlink.LinkAddAltName(l, "enp9s0")
 	})
 	if l, err := k.Link("enp9s0"); err != nil || l.Name != "eth0" {
-		t.Errorf("%+v, error %v", l, err)
+		t.Errorf("Link(alternative name) = %+v, %v; want eth0", l, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), long)
 	defer cancel()
-	var told []string
+	var altNames []string
 	err := k.Watch(ctx, func(c LinkChange) {
 		if c.Name != "eth0" || ctx.Err() != nil { // setting it down may cause several events
 			return
 		}
-		if told = append(told, c.AltNames...); len(told) == 1 { // now with the next message of the kernel
+		altNames = append(altNames, c.AltNames...)
+		if len(altNames) == 1 { // trigger a notification, which must list the name too
 			host.Run(t, func() error { return setDown("eth0") })
 		} else {
 			cancel()
 		}
 	}, func(AddressGone) {})
-	if err != nil || !slices.Equal(told, []string{"enp9s0", "enp9s0"}) {
-		t.Errorf("told of %q, error %v", told, err)
+	if err != nil || !slices.Equal(altNames, []string{"enp9s0", "enp9s0"}) {
+		t.Errorf("Watch() reported the alternative names %q and returned %v, want enp9s0 in two events and nil",
+			altNames, err)
 	}
 }
 
 func TestWatchLeavingABridge(t *testing.T) {
-	k, host, neighbour := lan(t)
+	k, host, neighbour := newLAN(t)
 	var bridge, port netlink.Link
 	host.Run(t, func() error {
 		bridge = &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}
@@ -149,7 +151,7 @@ func TestWatchLeavingABridge(t *testing.T) {
 	})
 	w := &watcher{k: k, onLink: func(c LinkChange) {
 		if c.Gone {
-			t.Errorf("%s is said to be gone", c.Name)
+			t.Errorf("%s was reported as gone after eth0 left the bridge, want it still present", c.Name)
 		}
 	}, onAddrGone: func(AddressGone) {}, links: map[int]LinkChange{}, addrs: map[addrKey]bool{}}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -164,24 +166,24 @@ func TestWatchLeavingABridge(t *testing.T) {
 	}
 	go func() {
 		defer close(ended)
-		if err := w.follower().Run(ctx); err != nil {
-			t.Error(err)
+		if err := w.subscriber().Run(ctx); err != nil {
+			t.Errorf("Subscriber.Run() = %v, want nil", err)
 		}
 	}()
 	defer func() { cancel(); <-ended }()
 	host.Run(t, func() error { return netlink.LinkSetNoMaster(port) })
-	// The order of news is kept: when this one is heard, the others were.
+	// Notifications are ordered, so once mark0 is reported, the earlier ones have been handled.
 	nstest.Connect(t, host, "mark0", neighbour, "mark0")
 	select {
 	case <-saw:
 	case <-time.After(long):
-		t.Fatal("no news")
+		t.Fatal("timed out waiting for the event for the new interface mark0")
 	}
 }
 
-// TestWatchResyncs: what was missed is said after the next round.
+// TestWatchResyncs checks that a resync reports the changes that were missed.
 func TestWatchResyncs(t *testing.T) {
-	k, host, _ := lan(t)
+	k, host, _ := newLAN(t)
 	index := 0
 	host.Run(t, func() error {
 		l, err := netlink.LinkByName("eth0")
@@ -190,10 +192,10 @@ func TestWatchResyncs(t *testing.T) {
 		}
 		return err
 	})
-	var news []string
+	var events []string
 	w := &watcher{k: k,
-		onLink:     func(c LinkChange) { news = append(news, fmt.Sprintf("%s gone=%v", c.Name, c.Gone)) },
-		onAddrGone: func(g AddressGone) { news = append(news, fmt.Sprintf("%s off %s", g.Addr, g.Link)) },
+		onLink:     func(c LinkChange) { events = append(events, fmt.Sprintf("%s gone=%v", c.Name, c.Gone)) },
+		onAddrGone: func(g AddressGone) { events = append(events, fmt.Sprintf("%s off %s", g.Addr, g.Link)) },
 		links: map[int]LinkChange{
 			999:   {Name: "eth9", Index: 999, Up: true},
 			index: {Name: "old0", Index: index},
@@ -201,28 +203,28 @@ func TestWatchResyncs(t *testing.T) {
 		addrs: map[addrKey]bool{{index, vip4.Addr()}: true, {999, vip6.Addr()}: true},
 	}
 	must.Do(t, w.resync())
-	said := map[string]bool{}
-	for _, n := range news {
-		said[n] = true
+	reported := map[string]bool{}
+	for _, n := range events {
+		reported[n] = true
 	}
 	for _, want := range []string{
 		"192.0.2.200 off old0", "2001:db8::200 off eth9", "eth9 gone=true", "old0 gone=true", "eth0 gone=false",
 	} {
-		if !said[want] {
-			t.Errorf("%q not said, but %q", want, news)
+		if !reported[want] {
+			t.Errorf("events from the resync = %q, want them to include %q", events, want)
 		}
 	}
-	news = nil
-	if err := w.resync(); err != nil || len(news) != 0 {
-		t.Errorf("with nothing changed: %q, %v", news, err)
+	events = nil
+	if err := w.resync(); err != nil || len(events) != 0 {
+		t.Errorf("resync() without changes reported %q, %v; want no events", events, err)
 	}
 }
 
-// TestWatchSurvivesOverflow drowns the subscription in changes while nobody reads: the kernel
-// drops news, and the last state is said all the same.
+// TestWatchSurvivesOverflow floods the subscription while its reader is blocked, so that the kernel
+// drops notifications, and checks that the final state is still reported.
 func TestWatchSurvivesOverflow(t *testing.T) {
-	k, host, _ := lan(t)
-	number(t, host, "1")
+	k, host, _ := newLAN(t)
+	addHostAddrs(t, host, "1")
 	holding := make(chan struct{})
 	release := make(chan struct{})
 	gone := make(chan struct{})
@@ -240,20 +242,20 @@ func TestWatchSurvivesOverflow(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
-	looks := 0
+	resyncs := 0
 	go func() {
 		defer close(ended)
-		f := w.follower()
+		f := w.subscriber()
 		f.Look = func() error {
-			looks++
+			resyncs++
 			return w.resync()
 		}
 		if err := f.Run(ctx); err != nil {
-			t.Error(err)
+			t.Errorf("Subscriber.Run() = %v, want nil", err)
 		}
 	}()
 	add(t, k, vip4, time.Minute)
-	nstest.Eventually(t, "the watch has begun", func() bool {
+	nstest.Eventually(t, "the watcher reports an address removal and blocks", func() bool {
 		add(t, k, vip6, time.Minute)
 		remove(t, k, vip6)
 		select {
@@ -282,12 +284,12 @@ func TestWatchSurvivesOverflow(t *testing.T) {
 	select {
 	case <-gone:
 	case <-time.After(2 * long):
-		t.Error("the end was lost in the flood")
+		t.Error("the removal of the VIP was not reported after the overflow, want the resync to report it")
 	}
 	cancel()
 	<-ended
-	if looks == 1 {
-		t.Error("nothing was dropped: this test proves nothing")
+	if resyncs == 1 {
+		t.Error("the watcher resynchronized only at the start, want an overflow to cause another resync")
 	}
 }
 
