@@ -16,8 +16,8 @@ type Address struct {
 	Spec fsm.AddressSpec
 }
 
-// ScopedAddr returns the address in a form that is unique on a host. An IPv6 link-local address gets
-// its interface as the zone, using the name from the cluster configuration, as in
+// ScopedAddr returns the address in a form that is unique on a host. An IPv6 link-local address
+// gets its interface as the zone, using the name from the cluster configuration, as in
 // fsm.Group.ScopedAddrs. Other addresses are returned without a zone.
 func (a Address) ScopedAddr() netip.Addr {
 	if addr := a.Prefix.Addr(); fsm.IsIPv6LinkLocal(addr) {

@@ -15,8 +15,9 @@ const (
 	maxClaimsPerWindow = 10
 )
 
-// ClaimLimiter counts claims by other hosts to this host's VIPs (see ParseConflict) and rate-limits how
-// often they are reported. The zero value is ready to use. It is not safe for concurrent use.
+// A ClaimLimiter counts claims by other hosts to this host's VIPs (see ParseConflict) and
+// rate-limits how often they are reported. The zero value is ready to use. It is not safe for
+// concurrent use.
 type ClaimLimiter struct {
 	counters map[netip.Addr]*claimCounter
 }
@@ -30,14 +31,14 @@ type claimCounter struct {
 // Record records n frames in which another host claimed addr, and returns whether the caller should
 // report them now. If so, count is the number of such claims since the last report, including these
 // n.
-func (c *ClaimLimiter) Record(now election.Instant, addr netip.Addr, n int) (count int, report bool) {
-	if c.counters == nil {
-		c.counters = map[netip.Addr]*claimCounter{}
+func (l *ClaimLimiter) Record(now election.Instant, addr netip.Addr, n int) (count int, report bool) {
+	if l.counters == nil {
+		l.counters = map[netip.Addr]*claimCounter{}
 	}
-	counter := c.counters[addr]
+	counter := l.counters[addr]
 	if counter == nil {
 		counter = &claimCounter{windowStart: now}
-		c.counters[addr] = counter
+		l.counters[addr] = counter
 	}
 	counter.unreported += n
 	if now.Sub(counter.windowStart) >= claimWindow {
@@ -54,10 +55,10 @@ func (c *ClaimLimiter) Record(now election.Instant, addr netip.Addr, n int) (cou
 }
 
 // Keep discards the counters of all addresses for which keep returns false.
-func (c *ClaimLimiter) Keep(keep func(netip.Addr) bool) {
-	for a := range c.counters {
+func (l *ClaimLimiter) Keep(keep func(netip.Addr) bool) {
+	for a := range l.counters {
 		if !keep(a) {
-			delete(c.counters, a)
+			delete(l.counters, a)
 		}
 	}
 }

@@ -16,7 +16,8 @@
 //	if err != nil {
 //		return err
 //	}
-//	start, schedule := time.Now(), vipctl.Schedule(5, 0)
+//	start := time.Now()
+//	schedule := vipctl.Schedule(5, 0)
 //	for n := 0; ; n++ {
 //		offset, ok := schedule.At(n)
 //		if !ok {
@@ -26,24 +27,27 @@
 //		send(frame) // for example, on a packet socket
 //	}
 //
-// Some neighbors ignore gratuitous announcements. [UnicastARP] and [UnicastNS] build unicast requests
-// that update the cache of one such neighbor, and [Tellings] plans which of these to send. To let a
-// new owner know the neighbors of the previous one, nodes exchange their neighbor tables as a
-// [Segment] (see [AppendSegment] and [DecodeSegment]) and store them in a [Book].
+// Some neighbors ignore gratuitous announcements. [UnicastARP] and [UnicastNS] build unicast
+// requests that update the cache of one such neighbor, and [PlanUnicastAnnouncements] plans which
+// of these to send. To let a new owner know the neighbors of the previous one, nodes exchange their
+// neighbor tables as a [Segment] (see [AppendSegment] and [DecodeSegment]) and store them in a
+// [NeighbourCache].
 //
 // # Detecting address conflicts
 //
 // [ProbeARP] and [NeighborSolicitation] build frames that ask whether another host uses an address,
 // without changing any cache. [ParseConflict] extracts the claimed address from a reply or
-// announcement, and [Claims] limits how often such claims are reported.
+// announcement, and [ClaimLimiter] limits how often such claims are reported.
 //
 // # Egress queueing delay
 //
 // A frame that was sent just before a lease expired can still be waiting in a traffic control queue
-// afterwards. [Queue] describes a queueing discipline or class, and [MaxQueueDelay] and [Waits]
-// compute an upper bound on that delay from the queue settings.
+// afterwards. [Queue] describes a queueing discipline or class, and [MaxQueueDelay] and
+// [QueueDelays] compute an upper bound on that delay from the queue settings.
 //
 // # Subpackages
+//
+// These subpackages are meant for use by other programs:
 //
 //   - [github.com/quorate/quorate/vipctl/kernel] adds and removes addresses, routes and rules,
 //     watches interfaces, and opens packet sockets.
@@ -51,12 +55,16 @@
 //     conflicts.
 //   - [github.com/quorate/quorate/vipctl/fence] attaches a BPF program that stops the host from
 //     using a VIP after its lease expires, even if the process has died.
-//   - [github.com/quorate/quorate/vipctl/arpfilter] blocks ARP for VIPs on interfaces that do not
-//     have the fence.
 //   - [github.com/quorate/quorate/vipctl/traffic] closes the connections of a VIP and waits for
 //     egress queues to drain.
 //   - [github.com/quorate/quorate/vipctl/vmac] manages macvlan interfaces with VRRP virtual MAC
 //     addresses.
+//
+// The others exist for quorate's own use, and are exported only for compatibility. The same goes
+// for kernel.Kernel.Dump and lan.HelloSocket, which use their types.
+//
+//   - [github.com/quorate/quorate/vipctl/arpfilter] blocks ARP for VIPs on interfaces that do not
+//     have the fence.
 //   - [github.com/quorate/quorate/vipctl/hello] detects whether an interface can reach its LAN.
 //   - [github.com/quorate/quorate/vipctl/rtnetlink] is the low-level netlink client that the other
 //     subpackages use.

@@ -83,8 +83,8 @@ func ProbeARP(addr netip.Addr, mac net.HardwareAddr) ([]byte, error) {
 	return arpFrame(ethernet.Broadcast, arp.OperationRequest, mac, netip.IPv4Unspecified(), zeroMAC, addr)
 }
 
-// UnicastARP returns a unicast Ethernet frame announcing to one neighbor that the IPv4 address addr is
-// now at mac. The frame is an ARP request from addr for the neighbor's own address.
+// UnicastARP returns a unicast Ethernet frame announcing to one neighbor that the IPv4 address addr
+// is now at mac. The frame is an ARP request from addr for the neighbor's own address.
 //
 // Under RFC 826, the receiver of a request records the sender's address before it replies. This has
 // three advantages over a reply:
@@ -146,10 +146,11 @@ func UnsolicitedNA(addr netip.Addr, mac net.HardwareAddr, router bool, to Audien
 	}
 }
 
-// UnicastNS returns a unicast Ethernet frame announcing to one neighbor that the IPv6 address addr is
-// now at mac. Like UnicastARP it uses a request: a Neighbor Solicitation from addr for the neighbor's
-// own address. The receiver records the sender's link-layer address (RFC 4861, section 7.2.3), even
-// if it drops unsolicited advertisements (drop_unsolicited_na) or has no cache entry yet.
+// UnicastNS returns a unicast Ethernet frame announcing to one neighbor that the IPv6 address addr
+// is now at mac. Like UnicastARP it uses a request: a Neighbor Solicitation from addr for the
+// neighbor's own address. The receiver records the sender's link-layer address (RFC 4861, section
+// 7.2.3), even if it drops unsolicited advertisements (drop_unsolicited_na) or has no cache entry
+// yet.
 func UnicastNS(addr netip.Addr, mac net.HardwareAddr, to Neighbour) ([]byte, error) {
 	if err := checkTarget(addr, mac); err != nil {
 		return nil, fmt.Errorf("unicast neighbor solicitation to %s for %s: %w", to.Addr, addr, err)

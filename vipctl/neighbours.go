@@ -55,18 +55,20 @@ const (
 	// MaxNeighbours is the maximum number of neighbors that are stored per interface and address
 	// family.
 	MaxNeighbours = 128
-	// MaxUnicastAnnouncements is the maximum number of unicast announcements (see UnicastAnnouncement) in one takeover. At
-	// 5,000 frames per second, they are all sent within a second.
+	// MaxUnicastAnnouncements is the maximum number of unicast announcements (see
+	// UnicastAnnouncement) in one takeover. At 5,000 frames per second, they are all sent within a
+	// second.
 	MaxUnicastAnnouncements = 4096
-	// MaxAnnouncementsPerNeighbour is the maximum number of VIPs announced by unicast to one neighbor in one
-	// takeover. Each VIP creates an entry in the neighbor's table. On Linux that table holds 1,024
-	// entries (gc_thresh3), and filling it displaces hosts that the neighbor really uses.
+	// MaxAnnouncementsPerNeighbour is the maximum number of VIPs announced by unicast to one
+	// neighbor in one takeover. Each VIP creates an entry in the neighbor's table. On Linux that
+	// table holds 1,024 entries (gc_thresh3), and filling it displaces hosts that the neighbor
+	// really uses.
 	MaxAnnouncementsPerNeighbour = 64
 )
 
-// NewestNeighbours returns the most recently seen neighbors, newest first, with each IP address listed once
-// and at most limit entries per address family. Entries without a usable unicast IP and MAC address
-// are omitted.
+// NewestNeighbours returns the most recently seen neighbors, newest first, with each IP address
+// listed once and at most limit entries per address family. Entries without a usable unicast IP and
+// MAC address are omitted.
 func NewestNeighbours(all []Neighbour, limit int) []Neighbour {
 	all = slices.DeleteFunc(slices.Clone(all), func(n Neighbour) bool { return !n.isValid() })
 	slices.SortFunc(all, func(a, b Neighbour) int {
@@ -84,16 +86,17 @@ func NewestNeighbours(all []Neighbour, limit int) []Neighbour {
 	})
 }
 
-// A UnicastAnnouncement is one unicast announcement to send: it informs the neighbor To that the VIP Addr is
+// A UnicastAnnouncement informs the neighbor To that the VIP Addr is
 // now on this host. See UnicastARP and UnicastNS.
 type UnicastAnnouncement struct {
 	Addr netip.Addr
 	To   Neighbour
 }
 
-// PlanUnicastAnnouncements plans at most limit unicast announcements of addrs to the given neighbors. Each neighbor
-// gets all addresses of its own family before the next neighbor gets any. If the neighbors are
-// sorted newest first (see NewestNeighbours), the limit therefore cuts off the least recently seen ones.
+// PlanUnicastAnnouncements plans at most limit unicast announcements of addrs to the given
+// neighbors. Each neighbor gets all addresses of its own family before the next neighbor gets any.
+// If the neighbors are sorted newest first (see NewestNeighbours), the limit therefore cuts off the
+// least recently seen ones.
 func PlanUnicastAnnouncements(addrs []netip.Addr, to []Neighbour, limit int) []UnicastAnnouncement {
 	var out []UnicastAnnouncement
 	for _, n := range to {
@@ -143,28 +146,28 @@ func overlaps(a, b []netip.Prefix) bool {
 	return slices.ContainsFunc(a, func(p netip.Prefix) bool { return slices.ContainsFunc(b, p.Overlaps) })
 }
 
-// bookEntryTTL is how long a NeighbourCache keeps a neighbor after it was last reported. Hosts that hold a
-// VIP report their neighbors every minute.
-const bookEntryTTL = 20 * time.Minute
+// cacheEntryTTL is how long a NeighbourCache keeps a neighbor after it was last reported. Hosts
+// that hold a VIP report their neighbors every minute.
+const cacheEntryTTL = 20 * time.Minute
 
-// maxBookEntries limits the size of a NeighbourCache. It is enough for several interfaces on each of seven
-// nodes.
-const maxBookEntries = 8192
+// maxCacheEntries limits the size of a NeighbourCache. It is enough for several interfaces on each
+// of seven nodes.
+const maxCacheEntries = 8192
 
-// A NeighbourCache is a cache of the neighbors that the nodes of a cluster have reported to each other. The
-// zero value is empty and ready to use. It is not safe for concurrent use.
+// A NeighbourCache is a cache of the neighbors that the nodes of a cluster have reported to each
+// other. The zero value is empty and ready to use. It is not safe for concurrent use.
 type NeighbourCache struct {
-	entries map[bookKey]bookEntry
+	entries map[cacheKey]cacheEntry
 }
 
-// A bookKey identifies a neighbor. It includes the MAC address because the same link-local address
+// A cacheKey identifies a neighbor. It includes the MAC address because the same link-local address
 // can exist on several LANs.
-type bookKey struct {
+type cacheKey struct {
 	addr netip.Addr
 	mac  MAC
 }
 
-type bookEntry struct {
+type cacheEntry struct {
 	networks  []netip.Prefix   // shared by all entries from the same Segment
 	lastSeen  election.Instant // when the neighbor was last seen
 	learnedAt election.Instant // when the entry was last reported
@@ -172,40 +175,40 @@ type bookEntry struct {
 
 // Learn adds or refreshes the neighbors of s, which may come from another node or from this host.
 // It ignores invalid neighbors, and new ones while the NeighbourCache is full.
-func (b *NeighbourCache) Learn(now election.Instant, s Segment) {
-	if b.entries == nil {
-		b.entries = map[bookKey]bookEntry{}
+func (c *NeighbourCache) Learn(now election.Instant, s Segment) {
+	if c.entries == nil {
+		c.entries = map[cacheKey]cacheEntry{}
 	}
-	if len(b.entries)+len(s.Neighbours) > maxBookEntries {
-		b.Expire(now)
+	if len(c.entries)+len(s.Neighbours) > maxCacheEntries {
+		c.Expire(now)
 	}
 	networks := slices.Clone(s.Networks)
 	for _, n := range s.Neighbours {
-		k := bookKey{n.Addr, n.MAC}
-		if _, known := b.entries[k]; !n.isValid() || !known && len(b.entries) >= maxBookEntries {
+		k := cacheKey{n.Addr, n.MAC}
+		if _, known := c.entries[k]; !n.isValid() || !known && len(c.entries) >= maxCacheEntries {
 			continue
 		}
-		b.entries[k] = bookEntry{networks, now - election.Instant(n.Age), now}
+		c.entries[k] = cacheEntry{networks, now - election.Instant(n.Age), now}
 	}
 }
 
 // Expire removes the entries that have not been reported for 20 minutes and returns the number of
 // remaining entries.
-func (b *NeighbourCache) Expire(now election.Instant) int {
-	for k, e := range b.entries {
-		if now.Sub(e.learnedAt) > bookEntryTTL {
-			delete(b.entries, k)
+func (c *NeighbourCache) Expire(now election.Instant) int {
+	for k, e := range c.entries {
+		if now.Sub(e.learnedAt) > cacheEntryTTL {
+			delete(c.entries, k)
 		}
 	}
-	return len(b.entries)
+	return len(c.entries)
 }
 
-// OnNetworks returns the neighbors on any LAN that overlaps one of the given networks, in unspecified
-// order.
-func (b *NeighbourCache) OnNetworks(now election.Instant, networks []netip.Prefix) []Neighbour {
+// OnNetworks returns the neighbors on any LAN that overlaps one of the given networks, in
+// unspecified order.
+func (c *NeighbourCache) OnNetworks(now election.Instant, networks []netip.Prefix) []Neighbour {
 	var out []Neighbour
-	for k, e := range b.entries {
-		if now.Sub(e.learnedAt) <= bookEntryTTL && overlaps(e.networks, networks) {
+	for k, e := range c.entries {
+		if now.Sub(e.learnedAt) <= cacheEntryTTL && overlaps(e.networks, networks) {
 			out = append(out, Neighbour{k.addr, k.mac, max(0, time.Duration(now-e.lastSeen))})
 		}
 	}
@@ -217,11 +220,11 @@ func SameNeighbours(a, b []Neighbour) bool {
 	if len(a) != len(b) {
 		return false
 	}
-	in := make(map[bookKey]bool, len(a))
+	in := make(map[cacheKey]bool, len(a))
 	for _, n := range a {
-		in[bookKey{n.Addr, n.MAC}] = true
+		in[cacheKey{n.Addr, n.MAC}] = true
 	}
-	return !slices.ContainsFunc(b, func(n Neighbour) bool { return !in[bookKey{n.Addr, n.MAC}] })
+	return !slices.ContainsFunc(b, func(n Neighbour) bool { return !in[cacheKey{n.Addr, n.MAC}] })
 }
 
 // A Segment is encoded as one or more self-contained datagrams:

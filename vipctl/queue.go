@@ -7,9 +7,9 @@ import (
 )
 
 // A Queue is a queueing discipline (qdisc) of an interface, or a class of one, with the settings
-// that bound how long a frame waits in it. The wait matters because the fence (the BPF packet
-// filter that enforces leases) runs before all queues: a frame that passes it just before the lease
-// expires can still be queued, and leave the host afterwards.
+// that bound how long a frame waits in it. The wait matters because the fence runs before all
+// queues: a frame that passes it just before the lease expires can still be queued, and leave the
+// host afterwards.
 type Queue struct {
 	Kind   string // the name used by tc(8), such as "tbf"
 	Class  bool   // true for a class, false for the qdisc itself
@@ -39,9 +39,9 @@ type QueueState struct {
 // Empty reports whether the queue has no backlog.
 func (s QueueState) Empty() bool { return s.Waiting == 0 && s.Frames == 0 }
 
-// DrainedSince reports whether the bytes sent since the earlier sample amount to at least that sample's
-// backlog. If so, and the queue preserves frame order, every frame that was waiting then has been
-// sent.
+// DrainedSince reports whether the bytes sent since the earlier sample amount to at least that
+// sample's backlog. If so, and the queue preserves frame order, every frame that was waiting then
+// has been sent.
 func (s QueueState) DrainedSince(earlier QueueState) bool {
 	return s.Sent >= earlier.Sent && s.Sent-earlier.Sent >= earlier.Waiting
 }
@@ -55,8 +55,8 @@ func KeepsOrder(queues []Queue) bool {
 // fifoKinds lists the qdisc kinds that have a single queue and preserve its order.
 var fifoKinds = []string{"tbf", "bfifo", "pfifo", "codel", "pie", "red"}
 
-// A QueueDelay is the maximum time that a frame can spend in egress queues, with the interface and the
-// kind of queue that contribute most to it.
+// A QueueDelay is the maximum time that a frame can spend in egress queues, with the interface and
+// the kind of queue that contribute most to it.
 type QueueDelay struct {
 	For    time.Duration
 	Device string
@@ -91,19 +91,19 @@ func MaxQueueDelay(queues []Queue, maxFrameLen uint64) QueueDelay {
 }
 
 // transmitTime returns the time needed to send bytes at rate bytes per second, rounded up and
-// capped at maxWait.
+// capped at maxDelay.
 func transmitTime(bytes, rate uint64) time.Duration {
 	s := float64(bytes) / float64(rate)
-	if s >= maxWait.Seconds() {
-		return maxWait
+	if s >= maxDelay.Seconds() {
+		return maxDelay
 	}
 	return time.Duration(math.Ceil(s * float64(time.Second)))
 }
 
-// maxWait caps all waits. It is longer than any lease, and small enough not to overflow in sums.
-const maxWait = 24 * time.Hour
+// maxDelay caps all waits. It is longer than any lease, and small enough not to overflow in sums.
+const maxDelay = 24 * time.Hour
 
-func addSaturating(a, b time.Duration) time.Duration { return min(maxWait, a+min(b, maxWait)) }
+func addSaturating(a, b time.Duration) time.Duration { return min(maxDelay, a+min(b, maxDelay)) }
 
 // maxDepth exceeds the deepest nesting of classes or interfaces that the kernel allows.
 const maxDepth = 16
@@ -182,27 +182,27 @@ type QueuedDevice struct {
 	Below  []int // indexes of the lower interfaces
 }
 
-// QueueDelays returns the maximum egress queueing delay of each interface, by name: the wait in its own
-// queues plus the wait on the slowest path through its lower interfaces. Interfaces without a delay
-// are omitted. devices is keyed by interface index.
+// QueueDelays returns the maximum egress queueing delay of each interface, by name: the wait in its
+// own queues plus the wait on the slowest path through its lower interfaces. Interfaces without a
+// delay are omitted. devices is keyed by interface index.
 func QueueDelays(devices map[int]QueuedDevice) map[string]QueueDelay {
 	out := map[string]QueueDelay{}
 	for _, d := range devices {
-		if w := egressWait(devices, d, 0); w.For > 0 {
+		if w := egressDelay(devices, d, 0); w.For > 0 {
 			out[d.Name] = w
 		}
 	}
 	return out
 }
 
-func egressWait(devices map[int]QueuedDevice, d QueuedDevice, depth int) QueueDelay {
+func egressDelay(devices map[int]QueuedDevice, d QueuedDevice, depth int) QueueDelay {
 	const linkHeaderLen = 18 // Ethernet header with a VLAN tag, in bytes
 	own := MaxQueueDelay(d.Queues, uint64(max(d.MTU, 0))+linkHeaderLen)
 	own.Device = d.Name
 	var below QueueDelay
 	for _, i := range d.Below {
 		if o, ok := devices[i]; ok && depth < maxDepth {
-			if w := egressWait(devices, o, depth+1); w.For > below.For {
+			if w := egressDelay(devices, o, depth+1); w.For > below.For {
 				below = w
 			}
 		}
@@ -214,9 +214,9 @@ func egressWait(devices map[int]QueuedDevice, d QueuedDevice, depth int) QueueDe
 	return own
 }
 
-// LowerInterfaces returns the indexes of the interfaces that a frame can traverse when it leaves through the
-// interface top. They are grouped by level: the first level holds only top, and each further level
-// holds the interfaces directly below the previous one.
+// LowerInterfaces returns the indexes of the interfaces that a frame can traverse when it leaves
+// through the interface top. They are grouped by level: the first level holds only top, and each
+// further level holds the interfaces directly below the previous one.
 func LowerInterfaces(devices map[int]QueuedDevice, top int) [][]int {
 	var out [][]int
 	for level := []int{top}; len(level) > 0 && len(out) <= maxDepth; {

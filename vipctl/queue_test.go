@@ -21,13 +21,13 @@ func TestLongestWait(t *testing.T) {
 		queues []Queue
 		want   time.Duration
 	}{
-		"nothing":               {},
-		"as fast as the device": {[]Queue{root(Queue{Kind: "fq_codel", Packets: 10240, Bytes: 32 << 20})}, 0},
+		"no queues":     {},
+		"no rate limit": {[]Queue{root(Queue{Kind: "fq_codel", Packets: 10240, Bytes: 32 << 20})}, 0},
 		"a limit in bytes": {
 			[]Queue{root(Queue{Kind: "tbf", Bytes: 375_000, Rate: 20 * mbit})},
 			150 * time.Millisecond,
 		},
-		"more waits than it may": {
+		"backlog above the limit": {
 			[]Queue{root(Queue{
 				Kind:       "tbf",
 				Bytes:      375_000,
@@ -36,7 +36,7 @@ func TestLongestWait(t *testing.T) {
 			})},
 			200 * time.Millisecond,
 		},
-		"another queue within": {[]Queue{
+		"nested queue": {[]Queue{
 			root(Queue{Kind: "tbf", Bytes: 375_000, Rate: 20 * mbit}),
 			{Kind: "pfifo", Handle: 0x20000, Parent: 0x10001, Packets: 1000},
 		}, 607200 * time.Microsecond},
@@ -52,7 +52,7 @@ func TestLongestWait(t *testing.T) {
 			{Kind: "bfifo", Handle: 0x20000, Parent: 0x10010, Bytes: 1_000_000},
 			{Kind: "bfifo", Handle: 0x30000, Parent: 0x10020, Bytes: 1_000_000},
 		}, 800 * time.Millisecond},
-		"the sum where that is slower": {[]Queue{
+		"parent slower than its classes": {[]Queue{
 			root(Queue{Kind: "htb"}),
 			{Kind: "htb", Class: true, Handle: 0x10001, Parent: RootQueue, Rate: 10 * mbit},
 			{Kind: "htb", Class: true, Handle: 0x10010, Parent: 0x10001, Rate: 10 * mbit},
@@ -60,22 +60,22 @@ func TestLongestWait(t *testing.T) {
 			{Kind: "bfifo", Handle: 0x20000, Parent: 0x10010, Bytes: 1_000_000},
 			{Kind: "bfifo", Handle: 0x30000, Parent: 0x10020, Bytes: 1_000_000},
 		}, 1600 * time.Millisecond},
-		"held back": {
+		"netem delay": {
 			[]Queue{root(Queue{Kind: "netem", Packets: 1000, Delay: 30 * time.Millisecond})},
 			30 * time.Millisecond,
 		},
-		"a rate of next to 0": {[]Queue{root(Queue{Kind: "tbf", Bytes: 1 << 40, Rate: 1})}, maxWait},
+		"rate near zero": {[]Queue{root(Queue{Kind: "tbf", Bytes: 1 << 40, Rate: 1})}, maxDelay},
 		"its own parent": {
 			[]Queue{{Kind: "tbf", Handle: 0x10000, Parent: 0x10001, Bytes: 125_000, Rate: 10 * mbit}},
 			100 * time.Millisecond,
 		},
-		"parents in a ring": {[]Queue{
+		"cyclic parents": {[]Queue{
 			{Kind: "htb", Class: true, Handle: 0x10001, Parent: 0x10002, Rate: mbit},
 			{Kind: "htb", Class: true, Handle: 0x10002, Parent: 0x10001, Rate: mbit},
 		}, 0},
 	} {
 		if got := MaxQueueDelay(tt.queues, frame); got.For != tt.want {
-			t.Errorf("%s: MaxQueueDelay = %v by %q, want %v", name, got.For, got.Kind, tt.want)
+			t.Errorf("%s: MaxQueueDelay() = %v (qdisc %q), want %v", name, got.For, got.Kind, tt.want)
 		}
 	}
 }
@@ -113,10 +113,10 @@ func TestQueueStatePassed(t *testing.T) {
 		now  QueueState
 		want bool
 	}{
-		"nothing was sent":   {then, false},
-		"not all":            {QueueState{Sent: 1499, Waiting: 900, Frames: 2}, false},
-		"all, and more came": {QueueState{Sent: 1500, Waiting: 900, Frames: 2}, true},
-		"a newer queue":      {QueueState{Sent: 10, Waiting: 10, Frames: 1}, false},
+		"nothing sent":              {then, false},
+		"backlog partly sent":       {QueueState{Sent: 1499, Waiting: 900, Frames: 2}, false},
+		"backlog sent, more queued": {QueueState{Sent: 1500, Waiting: 900, Frames: 2}, true},
+		"queue recreated":           {QueueState{Sent: 10, Waiting: 10, Frames: 1}, false},
 	} {
 		if got := tt.now.DrainedSince(then); got != tt.want {
 			t.Errorf("%s: DrainedSince = %v, want %v", name, got, tt.want)
@@ -124,6 +124,6 @@ func TestQueueStatePassed(t *testing.T) {
 	}
 	if !KeepsOrder([]Queue{{Kind: "tbf"}, {Kind: "bfifo"}}) || KeepsOrder([]Queue{{Kind: "tbf"}, {Kind: "fq_codel"}}) ||
 		KeepsOrder([]Queue{{Kind: "htb"}}) {
-		t.Error("KeepsOrder: want it of tbf over a fifo alone")
+		t.Error("KeepsOrder() is wrong for one of tbf+bfifo, tbf+fq_codel and htb; want true, false, false")
 	}
 }

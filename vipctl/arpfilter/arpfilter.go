@@ -1,6 +1,6 @@
 // Package arpfilter blocks ARP for the cluster's virtual IP addresses (VIPs) on interfaces that do
-// not have the fence, the BPF packet filter that enforces leases. The ARP filter lives in the
-// kernel and keeps working without a running process.
+// not have the fence. The ARP filter lives in the kernel and keeps working without a running
+// process.
 //
 // Linux replies to ARP for any of its IPv4 addresses on every interface. An interface created while
 // the daemon is running briefly has no fence, and one created after the daemon has died never gets
@@ -11,6 +11,9 @@
 //
 // IPv6 needs no such table, because Linux replies to a Neighbor Solicitation only for the addresses
 // of the receiving interface.
+//
+// This package exists for quorate's own use, and is exported only for compatibility. It is not
+// meant for other programs.
 package arpfilter
 
 import (
@@ -155,7 +158,7 @@ func isUnavailable(err error) bool {
 }
 
 // addChain adds a chain that drops ARP packets which have one of the VIPs at offset and pass
-// through an interface that the BPF fence is not attached to.
+// through an interface that the fence is not attached to.
 func (f *Filter) addChain(c *nftables.Conn, name string, hook nftables.ChainHook, device expr.MetaKey, offset uint32) {
 	chain := c.AddChain(&nftables.Chain{
 		Table:    f.table,

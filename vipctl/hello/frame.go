@@ -35,7 +35,8 @@ const (
 // (Hello.Hears).
 const MaxPeers = 64
 
-// MaxUnreachableVIPs is the maximum number of unreachable VIPs that one frame can report (Hello.Silent).
+// MaxUnreachableVIPs is the maximum number of unreachable VIPs that one frame can report
+// (Hello.Silent).
 const MaxUnreachableVIPs = 8
 
 // A Tag identifies a cluster or node by the first four bytes of its random ID.
@@ -59,14 +60,14 @@ var ErrMalformed = errors.New("malformed hello")
 // Append appends the frame payload for h to b and returns the extended slice. Lists longer than
 // MaxPeers or MaxUnreachableVIPs are truncated.
 func (h Hello) Append(b []byte) []byte {
-	hears := h.Hears[:min(len(h.Hears), MaxPeers)]
-	b = append(append(b, magic...), version, byte(len(hears)))
-	for _, t := range append([]Tag{h.Cluster, h.From}, hears...) {
+	peers := h.Hears[:min(len(h.Hears), MaxPeers)]
+	b = append(append(b, magic...), version, byte(len(peers)))
+	for _, t := range append([]Tag{h.Cluster, h.From}, peers...) {
 		b = binary.BigEndian.AppendUint32(b, uint32(t))
 	}
-	if silent := h.Silent[:min(len(h.Silent), MaxUnreachableVIPs)]; len(silent) > 0 {
-		b = append(b, byte(len(silent)))
-		for _, a := range silent {
+	if unreachable := h.Silent[:min(len(h.Silent), MaxUnreachableVIPs)]; len(unreachable) > 0 {
+		b = append(b, byte(len(unreachable)))
+		for _, a := range unreachable {
 			raw := a.As16()
 			b = append(b, raw[:]...)
 		}
@@ -74,9 +75,9 @@ func (h Hello) Append(b []byte) []byte {
 	return b
 }
 
-// FilterWords returns the bytes that start the payload of every hello frame of a cluster, for use in a
-// socket filter. The results first and second are the big-endian 32-bit words at offsets 0 and 4.
-// In first, only the bits set in mask are significant.
+// FilterWords returns the bytes that start the payload of every hello frame of a cluster, for use
+// in a socket filter. The results first and second are the big-endian 32-bit words at offsets 0 and
+// 4. In first, only the bits set in mask are significant.
 func FilterWords(cluster Tag) (first, mask, second uint32) {
 	return uint32(magic[0])<<24 | uint32(magic[1])<<16 | version<<8, 0xffffff00, uint32(cluster)
 }
@@ -91,7 +92,8 @@ func Parse(b []byte) (h Hello, err error) {
 	case b[3] > MaxPeers || len(b) < headerLen+int(b[3])*tagLen:
 		return h, fmt.Errorf("%w: %d nodes in %d bytes, the maximum is %d nodes", ErrMalformed, b[3], len(b), MaxPeers)
 	}
-	h.Cluster, h.From = Tag(binary.BigEndian.Uint32(b[4:])), Tag(binary.BigEndian.Uint32(b[8:]))
+	h.Cluster = Tag(binary.BigEndian.Uint32(b[4:]))
+	h.From = Tag(binary.BigEndian.Uint32(b[8:]))
 	for i := range int(b[3]) {
 		h.Hears = append(h.Hears, Tag(binary.BigEndian.Uint32(b[headerLen+i*tagLen:])))
 	}

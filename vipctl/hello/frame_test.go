@@ -13,23 +13,25 @@ func TestFrame(t *testing.T) {
 	b := h.Append(nil)
 	want := []byte{'q', 'H', 1, 2, 1, 2, 3, 4, 0, 0, 0, 5, 0, 0, 0, 6, 0x80, 0, 0, 0}
 	if !slices.Equal(b, want) {
-		t.Fatalf("got  %x\nwant %x", b, want)
+		t.Fatalf("Append() =\n %x, want\n %x", b, want)
 	}
 	if got, err := Parse(append(b, make([]byte, 26)...)); err != nil || !reflect.DeepEqual(got, h) {
-		t.Errorf("padded, it reads %+v (%v), want %+v", got, err, h)
+		t.Errorf("Parse(padded frame) = %+v, %v; want %+v", got, err, h)
 	}
 	full := h
 	full.Silent = []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1")}
 	if got, err := Parse(append(full.Append(nil), 0)); err != nil || !reflect.DeepEqual(got, full) {
-		t.Errorf("with silent addresses it reads %+v (%v), want %+v", got, err, full)
+		t.Errorf("Parse(frame with unreachable VIPs) = %+v, %v; want %+v", got, err, full)
 	}
 	for n := range b {
 		if got, err := Parse(b[:n]); !errors.Is(err, ErrMalformed) {
-			t.Errorf("%d of %d bytes: %+v, %v", n, len(b), got, err)
+			t.Errorf("Parse(first %d of %d bytes) = %+v, %v; want ErrMalformed", n, len(b), got, err)
 		}
 	}
-	if h.Hears = make([]Tag, 300); len(h.Append(nil)) != headerLen+MaxPeers*tagLen {
-		t.Errorf("300 nodes take %d bytes", len(h.Append(nil)))
+	h.Hears = make([]Tag, 300)
+	if len(h.Append(nil)) != headerLen+MaxPeers*tagLen {
+		t.Errorf("Append() with 300 peers = %d bytes, want %d, for MaxPeers",
+			len(h.Append(nil)), headerLen+MaxPeers*tagLen)
 	}
 }
 
@@ -41,12 +43,12 @@ func FuzzParse(f *testing.F) {
 		h, err := Parse(b)
 		if err != nil {
 			if !errors.Is(err, ErrMalformed) {
-				t.Fatalf("error %v is not ErrMalformed", err)
+				t.Fatalf("Parse() error = %v, want one that wraps ErrMalformed", err)
 			}
 			return
 		}
 		if again, err := Parse(h.Append(nil)); err != nil || !reflect.DeepEqual(again, h) {
-			t.Fatalf("said again it reads %+v (%v), was %+v", again, err, h)
+			t.Fatalf("Parse(re-encoded hello) = %+v, %v; want %+v", again, err, h)
 		}
 	})
 }

@@ -10,27 +10,27 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// A lan is some ports that hear each other, unless cut says otherwise.
+// A lan simulates ports that receive each other's hellos, except where blocked returns true.
 type lan struct {
-	now   election.Instant
-	ports []*Port
-	due   []election.Instant
-	asked []election.Instant // when others were asked; zero: nobody is
-	cut   func(from, to int) bool
-	other bool // somebody else is there who answers
-	told  []string
-	state []State
-	at    []election.Instant // of the last news
+	now          election.Instant
+	ports        []*Port
+	due          []election.Instant
+	replyAt      []election.Instant // when the reply to each port's probe arrives, or zero
+	blocked      func(from, to int) bool
+	hasResponder bool // another host on the LAN replies to probes
+	changes      []string
+	state        []State
+	changedAt    []election.Instant // time of each port's last status change
 }
 
 func newLAN(n int, r *rand.Rand) *lan {
 	l := &lan{
-		now:   election.Instant(time.Hour),
-		cut:   func(int, int) bool { return false },
-		due:   make([]election.Instant, n),
-		asked: make([]election.Instant, n),
-		state: make([]State, n),
-		at:    make([]election.Instant, n),
+		now:       election.Instant(time.Hour),
+		blocked:   func(int, int) bool { return false },
+		due:       make([]election.Instant, n),
+		replyAt:   make([]election.Instant, n),
+		state:     make([]State, n),
+		changedAt: make([]election.Instant, n),
 	}
 	var all []Tag
 	for i := range n {
@@ -45,31 +45,31 @@ func newLAN(n int, r *rand.Rand) *lan {
 	return l
 }
 
-// pass lets time pass, a millisecond at a time.
-func (l *lan) pass(d time.Duration) {
+// advance runs the simulation for d, in steps of a millisecond.
+func (l *lan) advance(d time.Duration) {
 	for end := l.now + election.Instant(d); l.now < end; l.now += election.Instant(time.Millisecond) {
 		for i, p := range l.ports {
-			if at := l.asked[i]; at != 0 && l.now >= at {
-				l.asked[i] = 0
+			if at := l.replyAt[i]; at != 0 && l.now >= at {
+				l.replyAt[i] = 0
 				l.due[i] = l.now
 				p.RecordReply(l.now)
 			}
 			if l.now < l.due[i] {
 				continue
 			}
-			do := p.Step(l.now)
-			l.due[i] = do.Next
-			if do.News != nil {
-				l.state[i] = do.News.State
-				l.at[i] = l.now
-				l.told = append(l.told, fmt.Sprintf("%d %v", i, do.News.State))
+			actions := p.Step(l.now)
+			l.due[i] = actions.Next
+			if actions.News != nil {
+				l.state[i] = actions.News.State
+				l.changedAt[i] = l.now
+				l.changes = append(l.changes, fmt.Sprintf("%d %v", i, actions.News.State))
 			}
-			if do.Ask && l.other && !l.cut(i, -1) {
-				l.asked[i] = l.now + election.Instant(AnswerWithin)
+			if actions.Ask && l.hasResponder && !l.blocked(i, -1) {
+				l.replyAt[i] = l.now + election.Instant(AnswerWithin)
 			}
 			for o, to := range l.ports {
-				if do.Say != nil && o != i && !l.cut(i, o) {
-					to.Receive(l.now, *do.Say)
+				if actions.Say != nil && o != i && !l.blocked(i, o) {
+					to.Receive(l.now, *actions.Say)
 				}
 			}
 		}
@@ -79,26 +79,27 @@ func (l *lan) pass(d time.Duration) {
 func TestPort(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	l := newLAN(3, r)
-	l.pass(5 * time.Second)
+	l.advance(5 * time.Second)
 	if !slices.Equal(l.state, []State{Reachable, Reachable, Reachable}) {
-		t.Fatalf("at first %v", l.told)
+		t.Fatalf("states after 5s = %v, want all Reachable; changes: %v", l.state, l.changes)
 	}
-	l.told = nil
-	l.pass(time.Hour)
-	if l.told != nil {
-		t.Fatalf("in an hour without a fault %v", l.told)
+	l.changes = nil
+	l.advance(time.Hour)
+	if l.changes != nil {
+		t.Fatalf("status changes in an hour without faults = %v, want none", l.changes)
 	}
-	off := true
-	l.cut = func(a, b int) bool { return off && (a == 0 || b == 0) }
-	l.pass(LostAfter + 100*time.Millisecond)
-	if fmt.Sprint(l.told) != "[0 doubted 0 lost]" {
-		t.Errorf("cut off %v", l.told)
+	down := true
+	l.blocked = func(a, b int) bool { return down && (a == 0 || b == 0) }
+	l.advance(LostAfter + 100*time.Millisecond)
+	if fmt.Sprint(l.changes) != "[0 doubted 0 lost]" {
+		t.Errorf("status changes after port 0 was cut off = %v, want [0 doubted 0 lost]", l.changes)
 	}
-	l.told = nil
-	off = false
-	l.pass(5 * time.Minute)
-	if got := fmt.Sprint(l.told); got != "[0 rests 0 reached]" && got != "[0 doubted 0 rests 0 reached]" {
-		t.Errorf("mended %v", l.told)
+	l.changes = nil
+	down = false
+	l.advance(5 * time.Minute)
+	if got := fmt.Sprint(l.changes); got != "[0 rests 0 reached]" && got != "[0 doubted 0 rests 0 reached]" {
+		t.Errorf("status changes after port 0 was reconnected = %v, want [0 rests 0 reached], optionally after 0 doubted",
+			l.changes)
 	}
 }
 
@@ -106,56 +107,59 @@ func TestPort(t *testing.T) {
 // is reset after a long stable period.
 func TestPortHoldDown(t *testing.T) {
 	l := newLAN(2, rand.New(rand.NewPCG(1, 1)))
-	off := false
-	l.cut = func(a, b int) bool { return off }
-	rests := func() (d time.Duration) {
-		off = true
-		l.pass(6 * time.Second)
-		off = false
+	down := false
+	l.blocked = func(a, b int) bool { return down }
+	holdDownTime := func() (d time.Duration) {
+		down = true
+		l.advance(6 * time.Second)
+		down = false
 		for l.state[0] != HoldDown {
-			l.pass(100 * time.Millisecond)
+			l.advance(100 * time.Millisecond)
 		}
 		for began := l.now; l.state[0] == HoldDown; d = time.Duration(l.now - began) {
-			l.pass(100 * time.Millisecond)
+			l.advance(100 * time.Millisecond)
 		}
 		return d.Round(time.Second)
 	}
-	l.pass(5 * time.Second)
+	l.advance(5 * time.Second)
 	var got []time.Duration
 	for range 6 {
-		got = append(got, rests())
+		got = append(got, holdDownTime())
 	}
-	l.pass(flapResetAfter)
-	if got = append(got, rests()); fmt.Sprint(got) != "[30s 1m0s 2m0s 4m0s 8m0s 8m0s 30s]" {
-		t.Errorf("it rests for %v", got)
+	l.advance(flapResetAfter)
+	got = append(got, holdDownTime())
+	const want = "[30s 1m0s 2m0s 4m0s 8m0s 8m0s 30s]"
+	if fmt.Sprint(got) != want {
+		t.Errorf("hold-down times of six flaps and one after a stable period = %v, want %s", got, want)
 	}
 }
 
 // TestAllNodesDoubtBeforeAnyLoses checks that when a whole LAN fails at once, every node reaches
-// Doubted before any reaches Lost. Otherwise the group would move to a node that is no better. A
-// third of a second is allowed for the state to propagate.
+// Unconfirmed before any reaches Lost. Otherwise the group would move to a node that is no better.
+// A third of a second is allowed for the state to propagate.
 func TestAllNodesDoubtBeforeAnyLoses(t *testing.T) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		l := newLAN(2+r.IntN(4), r)
-		l.other = r.IntN(2) == 0
-		l.pass(5*time.Second + time.Duration(r.Int64N(int64(Interval))))
-		l.cut = func(int, int) bool { return true }
-		var doubted, lost election.Instant
+		l.hasResponder = r.IntN(2) == 0
+		l.advance(5*time.Second + time.Duration(r.Int64N(int64(Interval))))
+		l.blocked = func(int, int) bool { return true }
+		var lastUnconfirmed, lost election.Instant
 		for range 5000 {
-			l.pass(time.Millisecond)
+			l.advance(time.Millisecond)
 			for i, s := range l.state {
 				switch {
 				case s == Unconfirmed:
-					doubted = max(doubted, l.at[i])
+					lastUnconfirmed = max(lastUnconfirmed, l.changedAt[i])
 				case s == Lost && lost == 0:
-					lost = l.at[i]
+					lost = l.changedAt[i]
 				}
 			}
 		}
-		if gap := time.Duration(lost - doubted); lost == 0 || slices.Contains(l.state, Reachable) ||
+		if gap := time.Duration(lost - lastUnconfirmed); lost == 0 || slices.Contains(l.state, Reachable) ||
 			gap < time.Second/3 {
-			t.Fatalf("seed %d: the last is in doubt %v before the first calls it lost: %v", seed, gap, l.told)
+			t.Fatalf("seed %d: the last port became Unconfirmed %v before the first became Lost; "+
+				"want at least 333ms, and no port still Reachable; changes: %v", seed, gap, l.changes)
 		}
 	}
 }
@@ -163,18 +167,19 @@ func TestAllNodesDoubtBeforeAnyLoses(t *testing.T) {
 // TestPortProbes checks that probe replies establish reachability where hellos do not pass.
 func TestPortProbes(t *testing.T) {
 	l := newLAN(2, rand.New(rand.NewPCG(1, 1)))
-	l.cut = func(_, to int) bool { return to >= 0 }
-	l.other = true
-	l.pass(5 * time.Second)
-	l.told = nil
-	l.pass(time.Minute)
-	if !slices.Equal(l.state, []State{Reachable, Reachable}) || l.told != nil {
-		t.Errorf("%v, and then %v", l.state, l.told)
+	l.blocked = func(_, to int) bool { return to >= 0 }
+	l.hasResponder = true
+	l.advance(5 * time.Second)
+	l.changes = nil
+	l.advance(time.Minute)
+	if !slices.Equal(l.state, []State{Reachable, Reachable}) || l.changes != nil {
+		t.Errorf("with probe replies but no hellos: states = %v, changes = %v; want both Reachable and no changes",
+			l.state, l.changes)
 	}
-	l.other = false
-	l.pass(LostAfter + time.Second)
+	l.hasResponder = false
+	l.advance(LostAfter + time.Second)
 	if !slices.Equal(l.state, []State{Lost, Lost}) {
-		t.Errorf("nobody answers: %v", l.state)
+		t.Errorf("states without probe replies or hellos = %v, want both Lost", l.state)
 	}
 }
 
@@ -191,14 +196,15 @@ func TestPortIgnoresForeignHellos(t *testing.T) {
 	} {
 		p.Receive(now, h)
 	}
-	if do := p.Step(now); do.News.State != Unconfirmed || len(do.Say.Hears) != 0 {
-		t.Errorf("after hellos of others it says %+v, %v", do.Say, do.News)
+	if actions := p.Step(now); actions.News.State != Unconfirmed || len(actions.Say.Hears) != 0 {
+		t.Errorf("after foreign hellos: Step() sends %+v with status %v, want no listed peers and Unconfirmed",
+			actions.Say, actions.News)
 	}
 	for range 10 {
 		now += election.Instant(Interval)
 		p.RecordOverflow(now)
-		if do := p.Step(now); do.News != nil {
-			t.Errorf("in a flood it is %v", do.News.State)
+		if actions := p.Step(now); actions.News != nil {
+			t.Errorf("Step() during a flood changed the state to %v, want no change", actions.News.State)
 		}
 	}
 }

@@ -17,8 +17,7 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// A HelloSocket sends and receives hellos on one interface. Hellos are the frames that nodes broadcast
-// every second to check that they can reach the LAN (see package hello). The socket is not
+// A HelloSocket sends and receives hellos (see package hello) on one interface. The socket is not
 // registered with Go's network poller, so incoming frames do not wake the process. The caller polls
 // for them with Poll.
 type HelloSocket struct {
@@ -28,9 +27,9 @@ type HelloSocket struct {
 	senders map[hello.Tag][6]byte // the source MAC address of each node's last hello
 }
 
-// Limits for receiving hello frames. HelloSocket.Poll reads at most maxHellosPerRead frames per call.
-// If floodThreshold or more were queued, the socket buffer was nearly full and others may have been
-// lost.
+// Limits for receiving hello frames. HelloSocket.Poll reads at most maxHellosPerRead frames per
+// call. If floodThreshold or more were queued, the socket buffer was nearly full and others may
+// have been lost.
 const (
 	maxHellosPerRead = 512
 	helloBufferSize  = 64 << 10 // bytes; holds about 80 frames
@@ -39,9 +38,8 @@ const (
 
 const ethernetHeaderLen = 14
 
-// OpenHelloSocket opens an OpenHelloSocket, which exchanges one cluster's LAN reachability broadcasts (hellos) on an
-// interface. The error wraps errors.ErrUnsupported if the interface has no Ethernet address, as
-// with loopback.
+// OpenHelloSocket opens a HelloSocket for one cluster's hellos on an interface. The error wraps
+// errors.ErrUnsupported if the interface has no Ethernet address, as with loopback.
 func (lans LANs) OpenHelloSocket(link string, cluster hello.Tag) (*HelloSocket, error) {
 	l, err := lans.kernel.Link(link)
 	if err != nil {
@@ -50,35 +48,35 @@ func (lans LANs) OpenHelloSocket(link string, cluster hello.Tag) (*HelloSocket, 
 	if !l.HasNeighbours() {
 		return nil, fmt.Errorf("open hello socket on %s, which is not Ethernet: %w", link, errors.ErrUnsupported)
 	}
-	g := &HelloSocket{mac: l.MAC, frame: make([]byte, 1024), senders: map[hello.Tag][6]byte{}}
-	if err := lans.kernel.InNamespace(func() error { return g.open(l, cluster) }); err != nil {
+	s := &HelloSocket{mac: l.MAC, frame: make([]byte, 1024), senders: map[hello.Tag][6]byte{}}
+	if err := lans.kernel.InNamespace(func() error { return s.open(l, cluster) }); err != nil {
 		return nil, fmt.Errorf("open hello socket on %s: %w", link, err)
 	}
-	return g, nil
+	return s, nil
 }
 
-func (g *HelloSocket) open(l kernel.LinkInfo, cluster hello.Tag) (err error) {
-	if g.socket, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0); err != nil {
+func (s *HelloSocket) open(l kernel.LinkInfo, cluster hello.Tag) (err error) {
+	if s.socket, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0); err != nil {
 		return os.NewSyscallError("socket", err)
 	}
 	err = errors.Join(
-		rtnetlink.Attach(g.socket, helloFilter(cluster)),
-		unix.SetsockoptInt(g.socket, unix.SOL_SOCKET, unix.SO_RCVBUF, helloBufferSize),
-		unix.SetsockoptInt(g.socket, unix.SOL_SOCKET, unix.SO_TIMESTAMPNS, 1),
-		unix.Bind(g.socket, &unix.SockaddrLinklayer{
+		rtnetlink.Attach(s.socket, helloFilter(cluster)),
+		unix.SetsockoptInt(s.socket, unix.SOL_SOCKET, unix.SO_RCVBUF, helloBufferSize),
+		unix.SetsockoptInt(s.socket, unix.SOL_SOCKET, unix.SO_TIMESTAMPNS, 1),
+		unix.Bind(s.socket, &unix.SockaddrLinklayer{
 			Protocol: hello.EtherType<<8&0xff00 | hello.EtherType>>8,
 			Ifindex:  l.Index,
 		}),
 	)
 	if err != nil {
-		return errors.Join(err, g.Close())
+		return errors.Join(err, s.Close())
 	}
 	return nil
 }
 
-// helloFilter returns a socket filter that accepts only the hellos (LAN reachability broadcasts) of
-// one cluster. It rejects unicast frames, so that a flood addressed to this host alone cannot crowd
-// out its hellos while the other nodes still receive theirs.
+// helloFilter returns a socket filter that accepts only the hellos of one cluster. It rejects
+// unicast frames, so that a flood addressed to this host alone cannot crowd out its hellos while
+// the other nodes still receive theirs.
 func helloFilter(cluster hello.Tag) []bpf.Instruction {
 	const broadcast = 1 // PACKET_BROADCAST
 	first, mask, second := hello.FilterWords(cluster)
@@ -99,12 +97,12 @@ func dropUnless(value uint32, load ...bpf.Instruction) []bpf.Instruction {
 	return append(load, bpf.JumpIf{Cond: bpf.JumpEqual, Val: value, SkipTrue: 1}, bpf.RetConstant{Val: 0})
 }
 
-// Broadcast broadcasts a hello, the periodic frame with which nodes check that they can reach the LAN. A
-// frame dropped by a full queue is not an error, because the next hello follows within a second.
-func (g *HelloSocket) Broadcast(h hello.Hello) error {
+// Broadcast sends a hello. A frame dropped by a full queue is not an error, because the next hello
+// follows within a second.
+func (s *HelloSocket) Broadcast(h hello.Hello) error {
 	f := ethernet.Frame{
 		Destination: ethernet.Broadcast,
-		Source:      g.mac,
+		Source:      s.mac,
 		EtherType:   hello.EtherType,
 		Payload:     h.Append(nil),
 	}
@@ -112,19 +110,19 @@ func (g *HelloSocket) Broadcast(h hello.Hello) error {
 	if err != nil {
 		return fmt.Errorf("encode a hello: %w", err)
 	}
-	if _, err = unix.Write(g.socket, b); err != nil && !errors.Is(err, unix.ENOBUFS) && !errors.Is(err, unix.EAGAIN) {
+	if _, err = unix.Write(s.socket, b); err != nil && !errors.Is(err, unix.ENOBUFS) && !errors.Is(err, unix.EAGAIN) {
 		return os.NewSyscallError("send hello", err)
 	}
 	return nil
 }
 
-// Poll calls handle for each hello (a node's LAN reachability broadcast) received since the
-// previous call, with the time since its arrival. It does not block. overflow is true if so many
-// frames were queued that others may have been lost.
-func (g *HelloSocket) Poll(handle func(ago time.Duration, h hello.Hello)) (overflow bool, err error) {
+// Poll calls handle for each hello received since the previous call, with the time since its
+// arrival. It does not block. overflow is true if so many frames were queued that others may have
+// been lost.
+func (s *HelloSocket) Poll(handle func(ago time.Duration, h hello.Hello)) (overflow bool, err error) {
 	control := make([]byte, 64)
 	for i := range maxHellosPerRead {
-		n, controlLen, _, _, err := unix.Recvmsg(g.socket, g.frame, control, 0)
+		n, controlLen, _, _, err := unix.Recvmsg(s.socket, s.frame, control, 0)
 		switch {
 		case errors.Is(err, unix.EAGAIN):
 			return i >= floodThreshold, nil
@@ -135,27 +133,27 @@ func (g *HelloSocket) Poll(handle func(ago time.Duration, h hello.Hello)) (overf
 		case n < ethernetHeaderLen:
 			continue
 		}
-		if h, err := hello.Parse(g.frame[ethernetHeaderLen:n]); err == nil {
-			g.recordSender(h.From, [6]byte(g.frame[6:]))
+		if h, err := hello.Parse(s.frame[ethernetHeaderLen:n]); err == nil {
+			s.recordSender(h.From, [6]byte(s.frame[6:]))
 			handle(kernel.FrameAge(control[:controlLen]), h)
 		}
 	}
 	return true, nil
 }
 
-// maxSenders is the maximum number of nodes whose MAC addresses a Greeter stores.
+// maxSenders is the maximum number of nodes whose MAC addresses a HelloSocket stores.
 const maxSenders = 1024
 
-func (g *HelloSocket) recordSender(node hello.Tag, mac [6]byte) {
-	if len(g.senders) >= maxSenders {
-		clear(g.senders) // current nodes are learned again within a second
+func (s *HelloSocket) recordSender(node hello.Tag, mac [6]byte) {
+	if len(s.senders) >= maxSenders {
+		clear(s.senders) // current nodes are learned again within a second
 	}
-	g.senders[node] = mac
+	s.senders[node] = mac
 }
 
 // MACOf returns the source address of the last hello that Poll read from a node, or nil.
-func (g *HelloSocket) MACOf(node hello.Tag) net.HardwareAddr {
-	mac, known := g.senders[node]
+func (s *HelloSocket) MACOf(node hello.Tag) net.HardwareAddr {
+	mac, known := s.senders[node]
 	if !known {
 		return nil
 	}
@@ -163,4 +161,4 @@ func (g *HelloSocket) MACOf(node hello.Tag) net.HardwareAddr {
 }
 
 // Close closes the socket.
-func (g *HelloSocket) Close() error { return unix.Close(g.socket) }
+func (s *HelloSocket) Close() error { return unix.Close(s.socket) }

@@ -27,8 +27,8 @@ var (
 
 const long, short = nstest.LongTimeout, nstest.QuietPeriod
 
-// lan is a host with its LANs, and a neighbour.
-func lan(t *testing.T) (on LANs, host, neighbour *nstest.Host) {
+// newLAN returns a host with its LANs, connected to a neighbour by eth0.
+func newLAN(t *testing.T) (lans LANs, host, neighbour *nstest.Host) {
 	host = nstest.New(t)
 	neighbour = nstest.New(t)
 	nstest.Connect(t, host, "eth0", neighbour, "eth0")
@@ -37,21 +37,21 @@ func lan(t *testing.T) (on LANs, host, neighbour *nstest.Host) {
 		if err == nil {
 			t.Cleanup(func() { k.Close() })
 		}
-		on = Of(k)
+		lans = Of(k)
 		return err
 	})
-	return on, host, neighbour
+	return lans, host, neighbour
 }
 
-func number(t *testing.T, h *nstest.Host, last string) {
+func addHostAddrs(t *testing.T, h *nstest.Host, last string) {
 	t.Helper()
 	h.AddAddr(t, "eth0", "192.0.2."+last+"/24")
 	h.AddAddr(t, "eth0", "2001:db8::"+last+"/64")
 }
 
-func add(t *testing.T, on LANs, p netip.Prefix, valid time.Duration) {
+func add(t *testing.T, lans LANs, p netip.Prefix, valid time.Duration) {
 	t.Helper()
-	must.Do(t, on.kernel.AddAddresses([]vipctl.Address{{Link: "eth0", Prefix: p}}, valid))
+	must.Do(t, lans.kernel.AddAddresses([]vipctl.Address{{Link: "eth0", Prefix: p}}, valid))
 }
 
 func setDown(name string) error {
@@ -62,11 +62,11 @@ func setDown(name string) error {
 	return netlink.LinkSetDown(l)
 }
 
-// announce announces addresses, again where a busy machine did not take the frames in time.
-func announce(t *testing.T, on LANs, addrs ...netip.Addr) {
+// announce announces addrs, and retries if sending times out on a busy machine.
+func announce(t *testing.T, lans LANs, addrs ...netip.Addr) {
 	t.Helper()
-	nstest.Eventually(t, "the device takes the frames", func() bool {
-		err := on.Announce("eth0", addrs)
+	nstest.Eventually(t, "Announce succeeds without a timeout", func() bool {
+		err := lans.Announce("eth0", addrs)
 		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatal(err)
 		}
@@ -80,7 +80,7 @@ func announce(t *testing.T, on LANs, addrs ...netip.Addr) {
 // TestAnnounce captures announcements at the other end of the link, also after the interface has
 // changed its MAC address and after it has been recreated.
 func TestAnnounce(t *testing.T) {
-	on, host, neighbour := lan(t)
+	lans, host, neighbour := newLAN(t)
 	check := func() {
 		t.Helper()
 		conn := neighbour.ListenPacket(t, "eth0")
@@ -90,10 +90,10 @@ func TestAnnounce(t *testing.T) {
 			"reply":    frame(t)(vipctl.GratuitousARP(vip4.Addr(), mac, vipctl.Reply)),
 			"neighbor": frame(t)(vipctl.UnsolicitedNA(vip6.Addr(), mac, false, vipctl.AllNodes)),
 		} {
-			announce(t, on, vip4.Addr())
-			announce(t, on, vip6.Addr())
+			announce(t, lans, vip4.Addr())
+			announce(t, lans, vip6.Addr())
 			if !nstest.WaitForFrame(t, conn, long, func(b []byte) bool { return slices.Equal(b, want) }) {
-				t.Errorf("%s not heard", name)
+				t.Errorf("the neighbour did not receive the %s announcement, want the frame %x", name, want)
 			}
 		}
 	}
@@ -118,14 +118,14 @@ func TestAnnounce(t *testing.T) {
 	host.Run(t, func() error {
 		return os.WriteFile("/proc/sys/net/ipv6/conf/eth0/forwarding", []byte("1"), 0)
 	})
-	if !on.isIPv6Router("eth0") {
-		t.Error("a router is not seen as one")
+	if !lans.isIPv6Router("eth0") {
+		t.Error("isIPv6Router() with forwarding enabled = false, want true")
 	}
-	if err := on.Announce("eth9", []netip.Addr{vip4.Addr()}); !errors.Is(err, kernel.ErrNoLink) {
-		t.Errorf("where there is no device: %v", err)
+	if err := lans.Announce("eth9", []netip.Addr{vip4.Addr()}); !errors.Is(err, kernel.ErrNoLink) {
+		t.Errorf("Announce() on a missing interface = %v, want ErrNoLink", err)
 	}
-	if err := on.Announce("lo", []netip.Addr{vip4.Addr()}); err != nil {
-		t.Errorf("where there is nobody to tell: %v", err)
+	if err := lans.Announce("lo", []netip.Addr{vip4.Addr()}); err != nil {
+		t.Errorf("Announce() on loopback = %v, want nil", err)
 	}
 }
 
@@ -138,26 +138,26 @@ func frame(t *testing.T) func([]byte, error) []byte {
 }
 
 func TestProbe(t *testing.T) {
-	on, host, neighbour := lan(t)
-	number(t, host, "1")
+	lans, host, neighbour := newLAN(t)
+	addHostAddrs(t, host, "1")
 	probe := func(p netip.Prefix, wait time.Duration) string {
 		t.Helper()
-		_, mac, found, err := on.Probe(t.Context(), "eth0", []netip.Addr{p.Addr()}, 2, short/2, wait)
+		_, mac, found, err := lans.Probe(t.Context(), "eth0", []netip.Addr{p.Addr()}, 2, short/2, wait)
 		if err != nil || found != (mac != nil) {
-			t.Fatalf("%s: %v %v %v", p, mac, found, err)
+			t.Fatalf("Probe(%s) = MAC %v, found %v, error %v; want no error, and a MAC exactly if found",
+				p, mac, found, err)
 		}
 		return mac.String()
 	}
 	for _, p := range vips {
 		if got := probe(p, short); got != "" {
-			t.Errorf("%s: nobody has it, but %s", p, got)
+			t.Errorf("Probe(unused address %s) found it at %s, want no conflict", p, got)
 		}
 	}
-	number(t, neighbour, "200")
+	addHostAddrs(t, neighbour, "200")
 	for _, p := range vips {
-		// An answer to all nodes is lost when the neighbour table is full, which all namespaces of
-		// the machine share.
-		nstest.Eventually(t, p.String()+" is found", func() bool {
+		// A reply to all nodes is lost if the neighbour table, which all namespaces share, is full.
+		nstest.Eventually(t, "Probe finds "+p.String()+" at the neighbour's MAC address", func() bool {
 			return probe(p, time.Second) == neighbour.MAC(t, "eth0").String()
 		})
 	}
@@ -166,25 +166,25 @@ func TestProbe(t *testing.T) {
 // TestProbeSelf checks that a reply from a second interface of this host on the same LAN is not a
 // conflict.
 func TestProbeSelf(t *testing.T) {
-	on, host, _ := lan(t)
+	lans, host, _ := newLAN(t)
 	nstest.Connect(t, host, "loop0", host, "loop1")
-	add(t, on, netip.MustParsePrefix("192.0.2.200/32"), time.Minute)
-	if _, mac, found, err := on.Probe(t.Context(), "loop0", []netip.Addr{vip4.Addr()}, 1, 0, short); err != nil ||
-		found {
-		t.Errorf("found itself: %v %v %v", mac, found, err)
+	add(t, lans, netip.MustParsePrefix("192.0.2.200/32"), time.Minute)
+	_, mac, found, err := lans.Probe(t.Context(), "loop0", []netip.Addr{vip4.Addr()}, 1, 0, short)
+	if err != nil || found {
+		t.Errorf("Probe(address of this host) = MAC %v, found %v, error %v; want no conflict", mac, found, err)
 	}
 	conn := host.ListenPacket(t, "loop0")
 	if _, ok := nstest.ProbeAddr(t, conn, host.MAC(t, "loop0"), vip4.Addr(), long); !ok {
-		t.Error("the other end did not answer at all: this test proves nothing")
+		t.Error("the host's second interface did not reply to a probe, want a reply as a precondition of the test")
 	}
 }
 
 func TestProbeEndsWithItsContext(t *testing.T) {
-	on, _, _ := lan(t)
+	lans, _, _ := newLAN(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(short/3, cancel)
-	if _, _, _, err := on.Probe(ctx, "eth0", []netip.Addr{vip4.Addr()}, 1, 0, time.Hour); !errors.Is(err,
-		context.Canceled) {
-		t.Errorf("err = %v", err)
+	_, _, _, err := lans.Probe(ctx, "eth0", []netip.Addr{vip4.Addr()}, 1, 0, time.Hour)
+	if !errors.Is(err, context.Canceled) {
+		t.Errorf("Probe() with a cancelled context: error = %v, want context.Canceled", err)
 	}
 }

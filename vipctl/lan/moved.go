@@ -12,7 +12,7 @@ import (
 func init() {
 	moved.LANOf = func(k any) moved.LAN { return Of(k.(*kernel.Kernel)) }
 	moved.WatchClaims = func(ctx context.Context, k any, link string, addrs []netip.Addr,
-		heard func(netip.Addr, net.HardwareAddr, int)) error {
-		return Of(k.(*kernel.Kernel)).WatchClaims(ctx, link, addrs, func(c Claim) { heard(c.Addr, c.MAC, c.Dropped) })
+		onClaim func(netip.Addr, net.HardwareAddr, int)) error {
+		return Of(k.(*kernel.Kernel)).WatchClaims(ctx, link, addrs, func(c Claim) { onClaim(c.Addr, c.MAC, c.Dropped) })
 	}
 }

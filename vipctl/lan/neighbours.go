@@ -60,11 +60,11 @@ func (lans LANs) Neighbours(link string) (none vipctl.Segment, err error) {
 	}, nil
 }
 
-// AddNeighbours adds neighbors to the kernel's neighbor table for an interface, in the state STALE. The
-// kernel can then send to them without first resolving their MAC addresses, which would fail for
-// hosts that do not receive broadcasts. Existing entries are left unchanged. If a neighbor has
-// moved, the kernel resolves it again after a few seconds, as usual. AddNeighbours continues after an
-// error and returns the first one.
+// AddNeighbours adds neighbors to the kernel's neighbor table for an interface, in the state STALE.
+// The kernel can then send to them without first resolving their MAC addresses, which would fail
+// for hosts that do not receive broadcasts. Existing entries are left unchanged. If a neighbor has
+// moved, the kernel resolves it again after a few seconds, as usual. AddNeighbours continues after
+// an error and returns the first one.
 func (lans LANs) AddNeighbours(link string, neighbours []vipctl.Neighbour) error {
 	l, err := lans.kernel.Link(link)
 	if err != nil {

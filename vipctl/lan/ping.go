@@ -19,11 +19,10 @@ import (
 // Ping pings addr on an interface with an ARP probe or Neighbor Solicitation every interval
 // until ctx is done, and then returns nil. The probes do not change any neighbor's cache.
 //
-// It calls onSent with the send time of each probe, except for probes dropped by the fence (the BPF
-// packet filter that enforces leases). It calls onReply for each reply, with the time at which the
-// kernel received it and the MAC address that it gives. The two callbacks run on separate
-// goroutines. For IPv6, announcements and replies to other hosts also count as replies, because
-// they are indistinguishable.
+// It calls onSent with the send time of each probe, except for probes dropped by the fence. It
+// calls onReply for each reply, with the time at which the kernel received it and the MAC address
+// that it gives. The two callbacks run on separate goroutines. For IPv6, announcements and replies
+// to other hosts also count as replies, because they are indistinguishable.
 func (lans LANs) Ping(ctx context.Context, link string, addr netip.Addr, interval time.Duration,
 	onSent func(time.Time), onReply func(time.Time, net.HardwareAddr)) error {
 	fail := func(err error) error { return fmt.Errorf("resolve %s on %s: %w", addr, link, err) }

@@ -38,8 +38,8 @@ var errAddressInUse = errors.New("an address is in use")
 // Probe returns the first address claimed by a MAC address that does not belong to this host. On an
 // interface without an Ethernet address it sends nothing and reports no conflict.
 //
-// If the fence (the BPF packet filter that enforces leases) blocks an address, its probe is dropped
-// on egress. Probe then returns an error rather than reporting the address as free.
+// If the fence blocks an address, its probe is dropped on egress. Probe then returns an error
+// rather than reporting the address as free.
 func (lans LANs) Probe(ctx context.Context, link string, addrs []netip.Addr, count int, gap, wait time.Duration) (
 	addr netip.Addr, mac net.HardwareAddr, found bool, err error) {
 	l, err := lans.kernel.Link(link)

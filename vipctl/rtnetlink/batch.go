@@ -1,7 +1,10 @@
 // Package rtnetlink is a small netlink client for the cases in which github.com/vishvananda/netlink
 // is too slow or reports too little. [Conn.Run] sends a [Batch] of many requests with few system
-// calls, [Conn.Dump] streams a large dump entry by entry, and [Follower] subscribes to notifications
-// and recovers when some are lost.
+// calls, [Conn.Dump] streams a large dump entry by entry, and [Subscriber] subscribes to
+// notifications and recovers when some are lost.
+//
+// This package exists for quorate's own use, and is exported only for compatibility. It is not
+// meant for other programs.
 package rtnetlink
 
 import (
@@ -20,8 +23,8 @@ type Batch struct {
 	starts []int // offset of each request in buf
 }
 
-// DumpRequest returns a dump request for Conn.Dump, with body as in Add. The caller may add attributes by
-// which the kernel filters the dump.
+// DumpRequest returns a dump request for Conn.Dump, with body as in Add. The caller may add
+// attributes by which the kernel filters the dump.
 func DumpRequest(kind uint16, body []byte) *Batch {
 	b := &Batch{}
 	b.Add(kind, unix.NLM_F_DUMP, body)

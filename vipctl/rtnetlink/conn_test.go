@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// addAddress writes the request for an IPv4 address on a device.
+// addAddress appends a request that adds an IPv4 address to an interface.
 func addAddress(b *Batch, index uint32, p netip.Prefix, bits byte) {
 	b.Add(unix.RTM_NEWADDR, unix.NLM_F_CREATE,
 		binary.NativeEndian.AppendUint32([]byte{unix.AF_INET, bits, 0, 0}, index))
@@ -20,8 +20,8 @@ func addAddress(b *Batch, index uint32, p netip.Prefix, bits byte) {
 	b.Attr(unix.IFA_ADDRESS, p.Addr().AsSlice())
 }
 
-// TestRepliesMatchRequests: each request has the answer that is its own, though only failures and
-// the end of a chunk are answered.
+// TestRepliesMatchRequests checks that each request gets its own result, although the kernel
+// replies only to failures and to the last request of a chunk.
 func TestRepliesMatchRequests(t *testing.T) {
 	host := nstest.New(t)
 	neighbour := nstest.New(t)
@@ -57,23 +57,24 @@ func TestRepliesMatchRequests(t *testing.T) {
 	}
 	for i, got := range c.Run(&b, false) {
 		if !errors.Is(got, want[i]) || (got == nil) != (want[i] == nil) {
-			t.Errorf("request %d: %v, want %v", i, got, want[i])
+			t.Errorf("Run() result for request %d = %v, want %v", i, got, want[i])
 		}
 	}
-	// And once more, stopping at the first chunk with a failure.
-	answers := c.Run(&b, true)
-	if !slices.ContainsFunc(answers[:chunkSize], func(err error) bool { return errors.Is(err, unix.ENODEV) }) ||
-		slices.ContainsFunc(answers[chunkSize:], func(err error) bool { return !errors.Is(err, ErrNotSent) }) {
-		t.Errorf("answers with stop: %v", answers)
+	// Run the batch again, stopping after the first chunk with a failure.
+	results := c.Run(&b, true)
+	if !slices.ContainsFunc(results[:chunkSize], func(err error) bool { return errors.Is(err, unix.ENODEV) }) ||
+		slices.ContainsFunc(results[chunkSize:], func(err error) bool { return !errors.Is(err, ErrNotSent) }) {
+		t.Errorf("Run(stopOnError) = %v, want ENODEV within the first chunk and ErrNotSent for all later requests",
+			results)
 	}
 	for _, name := range []string{"eth9", "", "a name that is too long"} {
 		if index, err := c.Index(name); !errors.Is(err, unix.ENODEV) {
-			t.Errorf("device %q has number %d, %v", name, index, err)
+			t.Errorf("Index(%q) = %d, %v; want ENODEV", name, index, err)
 		}
 	}
 }
 
-// TestMalformedMessages: whatever comes is read within its bounds.
+// TestMalformedMessages checks that parsing truncated input stays within its bounds.
 func TestMalformedMessages(t *testing.T) {
 	var b Batch
 	p := netip.MustParsePrefix("192.0.2.200/24")
@@ -82,21 +83,24 @@ func TestMalformedMessages(t *testing.T) {
 	for m := range messages(whole) {
 		n := 0
 		for kind, value := range Attributes(m.data[unix.SizeofIfAddrmsg:]) {
-			if n++; kind != unix.IFA_LOCAL && kind != unix.IFA_ADDRESS || !slices.Equal(value, p.Addr().AsSlice()) {
-				t.Errorf("read back attribute %d: %v", kind, value)
+			n++
+			if kind != unix.IFA_LOCAL && kind != unix.IFA_ADDRESS || !slices.Equal(value, p.Addr().AsSlice()) {
+				t.Errorf("parsed attribute of type %d = %v, want IFA_LOCAL or IFA_ADDRESS with %v",
+					kind, value, p.Addr())
 			}
 		}
 		if m.kind != unix.RTM_NEWADDR || Uint32(m.data[4:]) != 3 || n != 2 {
-			t.Errorf("read back %+v with %d attributes", m, n)
+			t.Errorf("parsed message = %+v with %d attributes, want RTM_NEWADDR for interface 3 with 2", m, n)
 		}
 	}
-	for n := range whole { // cut off anywhere
+	for n := range whole { // truncate at every length
 		for m := range messages(whole[:n]) {
-			t.Errorf("a message in the first %d bytes of %d: %v", n, len(whole), m)
+			t.Errorf("messages(first %d of %d bytes) yielded %v, want nothing", n, len(whole), m)
 		}
 		for kind, value := range Attributes(whole[24:max(n, 24)]) {
 			if len(value) > n {
-				t.Errorf("attribute %d of %d bytes out of %d", kind, len(value), n)
+				t.Errorf("Attributes() yielded type %d with %d bytes from a message cut to %d bytes, want no more than that",
+					kind, len(value), n)
 			}
 		}
 	}

@@ -73,8 +73,8 @@ func Attributes(b []byte) iter.Seq2[uint16, []byte] {
 			if n < unix.SizeofRtAttr || n > len(b) {
 				return
 			}
-			if !yield(binary.NativeEndian.Uint16(b[2:])&^(unix.NLA_F_NESTED|unix.NLA_F_NET_BYTEORDER),
-				b[unix.SizeofRtAttr:n]) {
+			kind := binary.NativeEndian.Uint16(b[2:]) &^ (unix.NLA_F_NESTED | unix.NLA_F_NET_BYTEORDER)
+			if !yield(kind, b[unix.SizeofRtAttr:n]) {
 				return
 			}
 			b = b[min(align(n), len(b)):]

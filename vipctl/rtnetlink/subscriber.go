@@ -69,12 +69,12 @@ type Subscriber struct {
 
 // Run processes notifications until ctx is done, and then returns nil. It retries after errors, and
 // returns an error only after five seconds of continuous failure.
-func (f Subscriber) Run(ctx context.Context) error {
+func (s Subscriber) Run(ctx context.Context) error {
 	// Pause even after a successful resynchronization. If notifications arrive faster than they can
 	// be processed, resynchronizing must not use all CPU time.
 	const maxFailures, pause = 500, 10 * time.Millisecond
 	for failed := 0; ; {
-		synced, err := f.runOnce(ctx)
+		synced, err := s.runOnce(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -93,29 +93,29 @@ func (f Subscriber) Run(ctx context.Context) error {
 
 // runOnce subscribes, resynchronizes, and then processes notifications until an error occurs.
 // synced reports whether Look succeeded at least once.
-func (f Subscriber) runOnce(ctx context.Context) (synced bool, err error) {
-	var s *subscription
-	if err := f.In(func() (err error) {
-		s, err = subscribe(f.Groups, f.Filter)
+func (s Subscriber) runOnce(ctx context.Context) (synced bool, err error) {
+	var sub *subscription
+	if err := s.In(func() (err error) {
+		sub, err = subscribe(s.Groups, s.Filter)
 		return err
 	}); err != nil {
 		return false, fmt.Errorf("subscribe to netlink notifications: %w", err)
 	}
-	defer s.file.Close()
-	defer context.AfterFunc(ctx, func() { s.file.Close() })()
+	defer sub.file.Close()
+	defer context.AfterFunc(ctx, func() { sub.file.Close() })()
 	// Resynchronize only after subscribing, so that every change shows up either in the
 	// resynchronization or in a notification.
 	for next := (time.Time{}); ; { // zero means no periodic resync
-		if !synced || f.Every > 0 && !time.Now().Before(next) {
-			if err := f.In(f.Look); err != nil {
+		if !synced || s.Every > 0 && !time.Now().Before(next) {
+			if err := s.In(s.Look); err != nil {
 				return synced, err
 			}
 			synced = true
-			if f.Every > 0 {
-				next = time.Now().Add(syncx.AlignedDelay(f.Every))
+			if s.Every > 0 {
+				next = time.Now().Add(syncx.AlignedDelay(s.Every))
 			}
 		}
-		msgs, err := s.receive(next)
+		msgs, err := sub.receive(next)
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, unix.EINTR):
 			continue
@@ -123,7 +123,7 @@ func (f Subscriber) runOnce(ctx context.Context) (synced bool, err error) {
 			return synced, fmt.Errorf("receive: %w", err)
 		}
 		for _, m := range msgs {
-			if err := f.In(func() error { return f.Hear(m) }); err != nil {
+			if err := s.In(func() error { return s.Hear(m) }); err != nil {
 				return synced, err
 			}
 		}
@@ -194,9 +194,9 @@ func (s *subscription) receive(deadline time.Time) ([]syscall.NetlinkMessage, er
 // See kernel.Protocol.
 const Mark = 112
 
-// IgnoreManagedAddresses returns a socket filter that drops notifications about added or renewed addresses
-// that have the protocol Mark. The process already knows about those, and a thousand renewals every
-// few seconds would otherwise wake it a thousand times.
+// IgnoreManagedAddresses returns a socket filter that drops notifications about added or renewed
+// addresses that have the protocol Mark. The process already knows about those, and a thousand
+// renewals every few seconds would otherwise wake it a thousand times.
 func IgnoreManagedAddresses() []bpf.Instruction {
 	// Classic BPF loads values in network byte order.
 	var kind [2]byte
@@ -220,9 +220,9 @@ func IgnoreManagedAddresses() []bpf.Instruction {
 	}
 }
 
-// GrowReceiveBuffer sets the receive buffer of a socket to 1 MiB, enough for about a thousand messages that
-// arrive while the reader waits for a CPU. Exceeding the system limit requires CAP_NET_ADMIN;
-// without it the size is capped at that limit.
+// GrowReceiveBuffer sets the receive buffer of a socket to 1 MiB, enough for about a thousand
+// messages that arrive while the reader waits for a CPU. Exceeding the system limit requires
+// CAP_NET_ADMIN; without it the size is capped at that limit.
 func GrowReceiveBuffer(fd int) error {
 	const size = 1 << 20
 	if unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, size) == nil {

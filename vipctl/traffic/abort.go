@@ -109,7 +109,8 @@ func (a *aborter) receiveUntil(deadline time.Time) error {
 		switch {
 		case !ok || !a.pending[c]:
 		case h.Flags&tcpsegment.RST != 0:
-			if delete(a.pending, c); len(a.pending) == 0 {
+			delete(a.pending, c)
+			if len(a.pending) == 0 {
 				return errAllAborted
 			}
 		case h.Flags&tcpsegment.ACK != 0:

@@ -19,28 +19,28 @@ import (
 type Conn struct{ Own, Peer netip.AddrPort }
 
 // Connections calls fn for every TCP connection between one of addrs and another host, including
-// NAT connections. It has the side effects of SweepSockets. isOutlet reports whether an interface
+// NAT connections. It has the side effects of SweepSockets. isUplink reports whether an interface
 // index leads to other hosts.
 func Connections(
-	k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool, fn func(own, peer netip.Addr),
+	k *kernel.Kernel, addrs []netip.Addr, isUplink func(device int) bool, fn func(own, peer netip.Addr),
 ) error {
 	report := func(c Conn) { fn(c.Own.Addr(), c.Peer.Addr()) }
-	if err := SweepSockets(k, addrs, isOutlet, func(c Conn) bool { report(c); return true }); err != nil {
+	if err := SweepSockets(k, addrs, isUplink, func(c Conn) bool { report(c); return true }); err != nil {
 		return err
 	}
-	return NATConnections(k, addrs, isOutlet, report)
+	return NATConnections(k, addrs, isUplink, report)
 }
 
 // SweepSockets calls keep for every TCP socket that connects one of addrs with another host, and
 // resets the socket if keep returns false. It also resets the sockets that cannot outlive a move:
-// those that are still connecting, and those whose peer is a local program or container. isOutlet
+// those that are still connecting, and those whose peer is a local program or container. isUplink
 // reports whether an interface index leads to other hosts.
-func SweepSockets(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool, keep func(Conn) bool) error {
+func SweepSockets(k *kernel.Kernel, addrs []netip.Addr, isUplink func(device int) bool, keep func(Conn) bool) error {
 	linksByAddr, err := resolveZones(k, addrs)
 	if err != nil || len(addrs) == 0 {
 		return err
 	}
-	isExternal := routedVia(k, isOutlet)
+	isExternal := routedVia(k, isUplink)
 	deadline := time.Now().Add(resetTimeout)
 	isRemote := func(peer netip.Addr) bool {
 		_, isVIP := linksByAddr[peer]
@@ -92,14 +92,14 @@ func destroyConns(c *rtnetlink.Conn, conns map[Conn]bool, deadline time.Time) {
 }
 
 // NATConnections calls fn for every open TCP connection between one of addrs and another host that
-// this host translates, for example for a container. isOutlet reports whether an interface index
+// this host translates, for example for a container. isUplink reports whether an interface index
 // leads to other hosts.
-func NATConnections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool, fn func(Conn)) error {
+func NATConnections(k *kernel.Kernel, addrs []netip.Addr, isUplink func(device int) bool, fn func(Conn)) error {
 	if len(addrs) == 0 || !hasConntrackEntries(k) {
 		return nil
 	}
 	wanted := slicesx.Set(addrs)
-	isExternal := routedVia(k, isOutlet)
+	isExternal := routedVia(k, isUplink)
 	_, err := withNetlinkConn(k, unix.NETLINK_NETFILTER, func(c *rtnetlink.Conn) (int, error) {
 		return 0, forEachFlow(c, time.Now().Add(conntrackTimeout), func(f flow, entry []byte) {
 			peer, ok := f.natPeer(wanted)

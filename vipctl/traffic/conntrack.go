@@ -25,17 +25,17 @@ var udpConnections = socketKind{unix.IPPROTO_UDP, 1 << unix.BPF_TCP_ESTABLISHED,
 // to or from the address, for example for a container. It returns the number of connections
 // terminated.
 //
-// isOutlet reports whether an interface index is one through which the host must not send from
+// isUplink reports whether an interface index is one through which the host must not send from
 // these addresses. NAT connections to peers behind other interfaces are kept, because local
 // containers may use them to reach a service at the VIP's new owner.
 //
 // EndConnections takes at most two seconds. It tries each kind of connection even if another fails.
 // The error wraps errors.ErrUnsupported if the kernel lacks support.
-func EndConnections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool) (int, error) {
+func EndConnections(k *kernel.Kernel, addrs []netip.Addr, isUplink func(device int) bool) (int, error) {
 	tcp, tcpErr := ResetConnections(k, addrs)
 	udp, udpErr := closeSockets(k, udpConnections, addrs)
 	wanted := slicesx.Set(addrs)
-	isExternal := routedVia(k, isOutlet)
+	isExternal := routedVia(k, isUplink)
 	translated, err := flushConntrack(k, addrs, func(f flow) bool {
 		peer, ok := f.natPeer(wanted)
 		return ok && isExternal(peer)
@@ -43,17 +43,17 @@ func EndConnections(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device i
 	return tcp + udp + translated, errors.Join(tcpErr, udpErr, err)
 }
 
-// DeleteStaleConntrack deletes stale connection tracking entries so that local programs and containers reach
-// addrs at their current location. Call it after the addresses have been added to or removed from
-// this host.
+// DeleteStaleConntrack deletes stale connection tracking entries so that local programs and
+// containers reach addrs at their current location. Call it after the addresses have been added to
+// or removed from this host.
 //
 // The kernel decides once per connection whether to apply NAT, for example to a local container
 // with a published port, and does not reconsider when an address moves. Once the entry is deleted,
 // the next packet reaches the new owner, which resets TCP connections.
 //
-// isOutlet reports whether an interface index leads to other hosts. Connections from those hosts
+// isUplink reports whether an interface index leads to other hosts. Connections from those hosts
 // are kept, unless they go to a local container through an address that has left.
-func DeleteStaleConntrack(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(device int) bool) error {
+func DeleteStaleConntrack(k *kernel.Kernel, addrs []netip.Addr, isUplink func(device int) bool) error {
 	if !hasConntrackEntries(k) {
 		return nil
 	}
@@ -73,7 +73,7 @@ func DeleteStaleConntrack(k *kernel.Kernel, addrs []netip.Addr, isOutlet func(de
 			isLocal[addr] = true
 		}
 	}
-	isExternal := routedVia(k, isOutlet)
+	isExternal := routedVia(k, isUplink)
 	_, err = flushConntrack(k, addrs, func(f flow) bool { return f.isStale(isLocal, isExternal) })
 	return err
 }

@@ -17,32 +17,34 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// TestEndNATConnections: a container behind a published port no longer speaks as the address; one
-// that published another address goes on, and so does what is only forwarded.
+// TestEndNATConnections checks that a container behind a published port can no longer send from a
+// released VIP. Connections through another VIP and forwarded connections must keep working.
 func TestEndNATConnections(t *testing.T) {
-	k, host, neighbour := pair(t)
+	k, host, neighbour := newLAN(t)
 	if n, err := EndConnections(k, []netip.Addr{vip4.Addr(), vip6.Addr()}, lanOnly(t, k)); err != nil || n != 0 {
-		t.Fatalf("on a host without connections: %d, %v", n, err)
+		t.Fatalf("EndConnections() without connections = %d, %v; want 0, nil", n, err)
 	}
 	if _, err := exec.LookPath("nft"); err != nil {
-		t.Skip("needs nft, to translate addresses; run: apt-get install nftables")
+		t.Skip("this test needs nft for NAT; run: apt-get install nftables")
 	}
-	box := nstest.New(t)
-	nstest.Connect(t, host, "box", box, "eth0")
-	number(t, host, "1")
-	number(t, neighbour, "9")
+	container := nstest.New(t)
+	nstest.Connect(t, host, "box", container, "eth0")
+	addHostAddrs(t, host, "1")
+	addHostAddrs(t, neighbour, "9")
 	other4 := netip.MustParsePrefix("192.0.2.201/24")
 	other6 := netip.MustParsePrefix("2001:db8::201/64")
-	put(t, k, vip4, vip6, other4, other6)
+	addVIPs(t, k, vip4, vip6, other4, other6)
 	host.WaitForIPv6(t)
-	for _, a := range []struct{ box, host string }{{"198.51.100.2/24", "198.51.100.1/24"},
-		{"2001:db8:b::2/64", "2001:db8:b::1/64"}} {
-		box.AddAddr(t, "eth0", a.box)
+	for _, a := range []struct{ container, host string }{
+		{"198.51.100.2/24", "198.51.100.1/24"},
+		{"2001:db8:b::2/64", "2001:db8:b::1/64"},
+	} {
+		container.AddAddr(t, "eth0", a.container)
 		host.AddAddr(t, "box", a.host)
 	}
-	host.AddAddr(t, "box", "fe80::1/64") // without which the kernel asks for no neighbour on behalf of others
-	command(t, box, "ip", "route add default via 198.51.100.1")
-	command(t, box, "ip", "-6 route add default via 2001:db8:b::1")
+	host.AddAddr(t, "box", "fe80::1/64") // needed to resolve neighbours for forwarded packets
+	command(t, container, "ip", "route add default via 198.51.100.1")
+	command(t, container, "ip", "-6 route add default via 2001:db8:b::1")
 	host.Run(t, func() error {
 		if err := os.WriteFile("/proc/sys/net/ipv6/conf/all/forwarding", []byte("1"), 0); err != nil {
 			return err
@@ -55,58 +57,58 @@ func TestEndNATConnections(t *testing.T) {
 	}; }`)
 
 	var server *net.UDPConn
-	box.Run(t, func() (err error) {
+	container.Run(t, func() (err error) {
 		server, err = net.ListenUDP("udp", &net.UDPAddr{Port: 7})
 		return err
 	})
 	t.Cleanup(func() { server.Close() })
-	asks := map[netip.Addr]*net.UDPConn{}
+	clients := map[netip.Addr]*net.UDPConn{}
 	peers := map[netip.Addr]netip.AddrPort{}
 	for _, a := range []netip.Addr{vip4.Addr(), vip6.Addr(), other4.Addr(), other6.Addr(), ip("198.51.100.2")} {
-		if a == ip("198.51.100.2") { // nothing is translated for who knows the container itself
+		if a == ip("198.51.100.2") { // the container's own address, reached without NAT
 			command(t, neighbour, "ip", "route add 198.51.100.0/24 via 192.0.2.1")
 		}
 		neighbour.Run(t, func() (err error) {
-			asks[a], err = net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(a, 7)))
+			clients[a], err = net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(a, 7)))
 			return err
 		})
-		t.Cleanup(func() { asks[a].Close() })
-		must.Get(asks[a].Write([]byte("?")))(t)
+		t.Cleanup(func() { clients[a].Close() })
+		must.Get(clients[a].Write([]byte("?")))(t)
 		_ = server.SetReadDeadline(time.Now().Add(long))
 		_, from, err := server.ReadFromUDPAddrPort(make([]byte, 9))
 		if err != nil {
-			t.Fatalf("the container is not reached by %s: %v", a, err)
+			t.Fatalf("the container received no datagram sent to %s: %v; want it forwarded", a, err)
 		}
 		peers[a] = from
 	}
-	// hears says whether the container still reaches the client from the address: a connected
-	// socket takes nothing from another.
-	hears := func(a netip.Addr, within time.Duration) bool {
+	// reachesClient reports whether the container can still reach the client from the address a.
+	// The client's socket is connected, so it drops datagrams from other sources.
+	reachesClient := func(a netip.Addr, within time.Duration) bool {
 		must.Get(server.WriteToUDPAddrPort([]byte("!"), peers[a]))(t)
-		_ = asks[a].SetReadDeadline(time.Now().Add(within))
-		_, err := asks[a].Read(make([]byte, 9))
+		_ = clients[a].SetReadDeadline(time.Now().Add(within))
+		_, err := clients[a].Read(make([]byte, 9))
 		return err == nil
 	}
-	for a := range asks {
-		if !hears(a, long) {
-			t.Fatalf("nothing is heard from %s before", a)
+	for a := range clients {
+		if !reachesClient(a, long) {
+			t.Fatalf("before EndConnections, the client receives no reply from %s, want one", a)
 		}
 	}
 	leaving := []netip.Addr{vip4.Addr(), vip6.Addr(), ip("198.51.100.2")}
 	if n, err := EndConnections(k, leaving, func(int) bool { return false }); err != nil || n != 0 {
-		t.Errorf("deleted %d, %v; want none with somebody who is not outside", n, err)
+		t.Errorf("EndConnections() with no uplinks = %d, %v; want 0, nil", n, err)
 	}
 	if n, err := EndConnections(k, leaving, lanOnly(t, k)); err != nil || n != 2 {
-		t.Errorf("deleted %d, %v; want the two of the addresses", n, err)
+		t.Errorf("EndConnections() = %d, %v; want 2, the NAT connections of the two VIPs", n, err)
 	}
-	for a := range asks {
+	for a := range clients {
 		gone := a == vip4.Addr() || a == vip6.Addr()
 		wait := long
 		if gone {
 			wait = short
 		}
-		if hears(a, wait) == gone {
-			t.Errorf("%s: heard %v", a, !gone)
+		if reachesClient(a, wait) == gone {
+			t.Errorf("after EndConnections, the client receives replies from %s: %v, want %v", a, gone, !gone)
 		}
 	}
 }
@@ -115,15 +117,15 @@ func TestEndNATConnections(t *testing.T) {
 // first host in a container with a published port. A program on the host and another container send
 // requests throughout, each from a single socket.
 func TestFollow(t *testing.T) {
-	k, host, neighbour := pair(t)
+	k, host, neighbour := newLAN(t)
 	if _, err := exec.LookPath("nft"); err != nil {
-		t.Skip("needs nft, to translate addresses; run: apt-get install nftables")
+		t.Skip("this test needs nft for NAT; run: apt-get install nftables")
 	}
-	number(t, host, "1")
-	number(t, neighbour, "9")
-	box := nstest.New(t)
+	addHostAddrs(t, host, "1")
+	addHostAddrs(t, neighbour, "9")
+	container := nstest.New(t)
 	guest := nstest.New(t)
-	for i, h := range []*nstest.Host{box, guest} {
+	for i, h := range []*nstest.Host{container, guest} {
 		link := []string{"box", "guest"}[i]
 		net := []string{"198.51.100.", "203.0.113."}[i]
 		nstest.Connect(t, host, link, h, "eth0")
@@ -141,7 +143,7 @@ func TestFollow(t *testing.T) {
 	for name, at := range map[string]struct {
 		*nstest.Host
 		addr netip.Addr
-	}{"host": {box, ip("198.51.100.2")}, "neighbour": {neighbour, vip4.Addr()}} {
+	}{"host": {container, ip("198.51.100.2")}, "neighbour": {neighbour, vip4.Addr()}} {
 		var udp *net.UDPConn
 		at.Run(t, func() (err error) {
 			udp, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(at.addr, 7)))
@@ -158,23 +160,23 @@ func TestFollow(t *testing.T) {
 			}
 		}()
 	}
-	tcp := listen(t, box, ":7")
+	tcp := listen(t, container, ":7")
 	address := vip4.String()
 	command(t, host, "ip", "addr add "+address+" dev eth0")
 	long := dial(t, host, tcp, vip4.Addr())
-	asks := map[string]*net.UDPConn{}
+	clients := map[string]*net.UDPConn{}
 	for name, h := range map[string]*nstest.Host{"a program": host, "a container": guest} {
 		h.Run(t, func() (err error) {
-			asks[name], err = net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(vip4.Addr(), 7)))
+			clients[name], err = net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(vip4.Addr(), 7)))
 			return err
 		})
-		t.Cleanup(func() { asks[name].Close() })
+		t.Cleanup(func() { clients[name].Close() })
 	}
-	answered := func(name string) string {
+	respondent := func(name string) string {
 		b := make([]byte, 9)
-		_, _ = asks[name].Write([]byte("?"))
-		_ = asks[name].SetReadDeadline(time.Now().Add(short))
-		n, _ := asks[name].Read(b)
+		_, _ = clients[name].Write([]byte("?"))
+		_ = clients[name].SetReadDeadline(time.Now().Add(short))
+		n, _ := clients[name].Read(b)
 		return string(b[:n])
 	}
 	for _, owner := range []string{"host", "neighbour", "host"} {
@@ -185,32 +187,33 @@ func TestFollow(t *testing.T) {
 			command(t, neighbour, "ip", "addr flush to "+vip4.Addr().String())
 			command(t, host, "ip", "addr replace "+address+" dev eth0")
 		}
-		for name := range asks {
-			if got := answered(name); got == owner && owner == "neighbour" {
-				t.Errorf("%s asks the %s by itself: this test proves nothing", name, got)
+		for name := range clients {
+			if got := respondent(name); got == owner && owner == "neighbour" {
+				t.Errorf("%s reached the %s before DeleteStaleConntrack, want a stale NAT entry as a precondition of the test",
+					name, got)
 			}
 		}
 		must.Do(t, DeleteStaleConntrack(k, []netip.Addr{vip4.Addr()}, lanOnly(t, k)))
-		if owner == "neighbour" { // where nobody knows the connection
+		if owner == "neighbour" { // the new owner does not know the connection
 			nstest.Eventually(t, "the TCP connection of a program is reset", func() bool {
-				_, err := long.here.Write([]byte("?"))
+				_, err := long.dialed.Write([]byte("?"))
 				return errors.Is(err, unix.ECONNRESET) || errors.Is(err, unix.EPIPE)
 			})
 		}
-		for name := range asks {
-			nstest.Eventually(t, name+" asks the "+owner, func() bool { return answered(name) == owner })
+		for name := range clients {
+			nstest.Eventually(t, name+" gets replies from the "+owner, func() bool { return respondent(name) == owner })
 		}
 	}
 }
 
-// lanOnly is true for the device that leads to the neighbours.
+// lanOnly returns an isUplink function that is true only for eth0.
 func lanOnly(t *testing.T, k *kernel.Kernel) func(int) bool {
 	t.Helper()
 	eth0 := must.Get(k.Link("eth0"))(t)
 	return func(device int) bool { return device == eth0.Index }
 }
 
-// command runs a program on a host; nft gets its script on a line.
+// command runs a program on a host. args is split at spaces, except for nft, which gets it whole.
 func command(t *testing.T, h *nstest.Host, name, args string) {
 	t.Helper()
 	cmd := exec.Command(name, strings.Fields(args)...)
@@ -222,23 +225,23 @@ func command(t *testing.T, h *nstest.Host, name, args string) {
 	cmd.Stderr = &out
 	h.Run(t, cmd.Start)
 	if err := cmd.Wait(); err != nil {
-		t.Fatalf("%s %s: %v: %s", name, args, err, &out)
+		t.Fatalf("setup command %s %s failed: %v: %s", name, args, err, &out)
 	}
 }
 
 // TestEndUDP checks that a connected UDP socket gets an error, and that other sockets keep working.
 func TestEndUDP(t *testing.T) {
-	k, host, neighbour := pair(t)
-	number(t, host, "1")
-	number(t, neighbour, "9")
-	put(t, k, vip4, vip6)
-	var peers *net.UDPConn // somebody is there, so that nothing is refused
+	k, host, neighbour := newLAN(t)
+	addHostAddrs(t, host, "1")
+	addHostAddrs(t, neighbour, "9")
+	addVIPs(t, k, vip4, vip6)
+	var peers *net.UDPConn // a listener, so that datagrams cause no ICMP errors
 	neighbour.Run(t, func() (err error) {
 		peers, err = net.ListenUDP("udp", &net.UDPAddr{Port: 7})
 		return err
 	})
 	t.Cleanup(func() { peers.Close() })
-	speaks := func(from, to string, connected bool) func() error {
+	newSender := func(from, to string, connected bool) func() error {
 		var conn *net.UDPConn
 		peer := &net.UDPAddr{IP: net.ParseIP(to), Port: 7}
 		host.Run(t, func() (err error) {
@@ -251,7 +254,7 @@ func TestEndUDP(t *testing.T) {
 		})
 		t.Cleanup(func() { conn.Close() })
 		return func() (err error) {
-			for range 2 { // the first also tells what has happened before
+			for range 2 { // the first write may return an earlier pending error
 				if connected {
 					_, err = conn.Write([]byte("?"))
 				} else {
@@ -261,23 +264,23 @@ func TestEndUDP(t *testing.T) {
 			return err
 		}
 	}
-	leaving := []func() error{speaks("192.0.2.200", "192.0.2.9", true), speaks("2001:db8::200", "2001:db8::9", true)}
+	leaving := []func() error{newSender("192.0.2.200", "192.0.2.9", true), newSender("2001:db8::200", "2001:db8::9", true)}
 	staying := []func() error{
-		speaks("192.0.2.1", "192.0.2.9", true), speaks("2001:db8::1", "2001:db8::9", true),
-		speaks("192.0.2.200", "192.0.2.9", false), speaks("2001:db8::200", "2001:db8::9", false),
+		newSender("192.0.2.1", "192.0.2.9", true), newSender("2001:db8::1", "2001:db8::9", true),
+		newSender("192.0.2.200", "192.0.2.9", false), newSender("2001:db8::200", "2001:db8::9", false),
 	}
 	if n, err := EndConnections(k, []netip.Addr{vip4.Addr(), vip6.Addr()}, lanOnly(t, k)); err != nil ||
 		n != len(leaving) {
-		t.Fatalf("ended %d, %v", n, err)
+		t.Fatalf("EndConnections() = %d, %v; want %d, the connected sockets of the VIPs", n, err, len(leaving))
 	}
-	for i, speak := range leaving {
-		if speak() == nil {
-			t.Errorf("connected socket %d goes on", i)
+	for i, send := range leaving {
+		if send() == nil {
+			t.Errorf("write on the VIP's connected socket %d after EndConnections = nil, want an error", i)
 		}
 	}
-	for i, speak := range staying {
-		if err := speak(); err != nil {
-			t.Errorf("socket %d, which stays: %v", i, err)
+	for i, send := range staying {
+		if err := send(); err != nil {
+			t.Errorf("write on the unaffected socket %d after EndConnections = %v, want nil", i, err)
 		}
 	}
 }

@@ -20,8 +20,8 @@ const long, short = nstest.LongTimeout, nstest.QuietPeriod
 
 func ip(text string) netip.Addr { return netip.MustParseAddr(text) }
 
-// pair is a host with a Kernel, and a neighbour.
-func pair(t testing.TB) (k *kernel.Kernel, host, neighbour *nstest.Host) {
+// newLAN returns a host with a Kernel, connected to a neighbour by eth0.
+func newLAN(t testing.TB) (k *kernel.Kernel, host, neighbour *nstest.Host) {
 	t.Helper()
 	host = nstest.New(t)
 	neighbour = nstest.New(t)
@@ -39,13 +39,13 @@ func open(t testing.TB, host *nstest.Host) (k *kernel.Kernel) {
 	return k
 }
 
-func number(t testing.TB, h *nstest.Host, last string) {
+func addHostAddrs(t testing.TB, h *nstest.Host, last string) {
 	t.Helper()
 	h.AddAddr(t, "eth0", "192.0.2."+last+"/24")
 	h.AddAddr(t, "eth0", "2001:db8::"+last+"/64")
 }
 
-func put(t testing.TB, k *kernel.Kernel, on ...netip.Prefix) {
+func addVIPs(t testing.TB, k *kernel.Kernel, on ...netip.Prefix) {
 	t.Helper()
 	var at []vipctl.Address
 	for _, p := range on {

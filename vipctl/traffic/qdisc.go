@@ -32,8 +32,9 @@ func parseQueue(entry []byte, class bool) (device int, q vipctl.Queue, ok bool) 
 	if len(entry) < sizeofTcMsg {
 		return 0, q, false
 	}
-	device, q.Handle, q.Parent = int(int32(rtnetlink.Uint32(entry[4:]))), rtnetlink.Uint32(entry[8:]),
-		rtnetlink.Uint32(entry[12:])
+	device = int(int32(rtnetlink.Uint32(entry[4:])))
+	q.Handle = rtnetlink.Uint32(entry[8:])
+	q.Parent = rtnetlink.Uint32(entry[12:])
 	var options []byte
 	for kind, value := range rtnetlink.Attributes(entry[sizeofTcMsg:]) {
 		switch kind {
@@ -62,7 +63,8 @@ func parseQueueState(stats []byte) (s vipctl.QueueState) {
 		case statsBasic:
 			s.Sent = parseUint64(value)
 		case statsQueue:
-			s.Frames, s.Waiting = rtnetlink.Uint32(value), uint32At(value, 4)
+			s.Frames = rtnetlink.Uint32(value)
+			s.Waiting = uint32At(value, 4)
 		}
 	}
 	return s
@@ -85,7 +87,8 @@ func parseQdiscLimits(q *vipctl.Queue, b []byte) {
 		switch (qdiscOption{q.Kind, kind}) {
 		case qdiscOption{"tbf", 1}:
 			// TCA_TBF_PARMS, which starts with the rate, peak rate and byte limit.
-			q.Rate, q.Bytes = max(q.Rate, uint32At(value, rateOffset)), uint32At(value, 2*sizeofRate)
+			q.Rate = max(q.Rate, uint32At(value, rateOffset))
+			q.Bytes = uint32At(value, 2*sizeofRate)
 		case qdiscOption{"tbf", 4}:
 			q.Rate = parseUint64(value)
 		case qdiscOption{"red", 1}, qdiscOption{"fq_codel", 9}:
@@ -138,7 +141,8 @@ func parseClassLimits(q *vipctl.Queue, b []byte) {
 // attributes that follow it.
 func parseNetemLimits(q *vipctl.Queue, b []byte) {
 	const size, tick = 24, 64
-	delay, jitter := uint32At(b, 0)*tick, uint32At(b, 20)*tick
+	delay := uint32At(b, 0) * tick
+	jitter := uint32At(b, 20) * tick
 	q.Packets = uint32At(b, 4)
 	for kind, value := range rtnetlink.Attributes(skipBytes(b, size)) {
 		switch kind {

@@ -1,9 +1,9 @@
 // Package traffic handles the traffic that a host could still send from a virtual IP address (VIP)
 // after the VIP has moved away.
 //
-// [ResetConnections] and [EndConnections] terminate the VIP's connections, and [Follow] deletes
-// stale connection tracking entries. [Waits] computes how long frames can remain in egress queues,
-// and [Drain] waits until they have left.
+// [ResetConnections] and [EndConnections] terminate the VIP's connections, and
+// [DeleteStaleConntrack] deletes stale connection tracking entries. [QueueDelays] computes how long
+// frames can remain in egress queues, and [WaitForQueuedFrames] waits until they have left.
 package traffic
 
 import (
@@ -22,13 +22,13 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// QueueDelays returns, by interface name, the maximum time that a frame can wait in the egress queues of
-// each interface and its lower interfaces, computed from the queue settings. It omits interfaces
-// whose queues drain as fast as the interface accepts frames.
+// QueueDelays returns, by interface name, the maximum time that a frame can wait in the egress
+// queues of each interface and its lower interfaces, computed from the queue settings. It omits
+// interfaces whose queues drain as fast as the interface accepts frames.
 func QueueDelays(k *kernel.Kernel) (map[string]vipctl.QueueDelay, error) {
 	queues, err := listQueues(k, unix.RTM_GETQDISC, 0, true)
-	if err != nil || !slices.ContainsFunc(queues,
-		func(q linkQueue) bool { return q.Rate > 0 || q.Delay > 0 || hasClasses(q.Queue) }) {
+	addsDelay := func(q linkQueue) bool { return q.Rate > 0 || q.Delay > 0 || hasClasses(q.Queue) }
+	if err != nil || !slices.ContainsFunc(queues, addsDelay) {
 		return nil, err
 	}
 	devices, err := linkStack(k)
@@ -113,12 +113,14 @@ func linkStack(k *kernel.Kernel) (map[int]vipctl.QueuedDevice, error) {
 // stackedKinds lists the interface types whose frames leave through their parent.
 var stackedKinds = []string{"vlan", "macvlan", "macvtap", "ipvlan", "ipvtap", "macsec"}
 
-// drainPollInterval is the interval at which WaitForQueuedFrames polls queues that have not drained yet.
+// drainPollInterval is the interval at which WaitForQueuedFrames polls queues that have not drained
+// yet.
 const drainPollInterval = time.Millisecond
 
-// WaitForQueuedFrames waits until all frames currently queued on the named interfaces and their lower interfaces
-// have been sent. If a queue can reorder frames, WaitForQueuedFrames waits until it is empty. If all queues are
-// already empty, WaitForQueuedFrames needs only one netlink request. It returns an error if ctx is done first.
+// WaitForQueuedFrames waits until all frames currently queued on the named interfaces and their
+// lower interfaces have been sent. If a queue can reorder frames, WaitForQueuedFrames waits until
+// it is empty. If all queues are already empty, WaitForQueuedFrames needs only one netlink request.
+// It returns an error if ctx is done first.
 func WaitForQueuedFrames(ctx context.Context, k *kernel.Kernel, links []string) error {
 	now, err := rootQueues(k)
 	if err != nil || allEmpty(now) {

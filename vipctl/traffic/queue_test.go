@@ -20,14 +20,13 @@ import (
 
 const mbit = 1_000_000 / 8
 
-// queuedPair is a host with a device eth0 that has this queueing discipline, and one that
-// hears what comes out of it.
-func queuedPair(t testing.TB, q func(netlink.QdiscAttrs) netlink.Qdisc) (here, there *nstest.Host) {
+// newQueuedLAN returns two connected hosts. The first has the given root qdisc on eth0.
+func newQueuedLAN(t testing.TB, q func(netlink.QdiscAttrs) netlink.Qdisc) (local, remote *nstest.Host) {
 	t.Helper()
-	here = nstest.New(t)
-	there = nstest.New(t)
-	nstest.Connect(t, here, "eth0", there, "eth0")
-	here.Run(t, func() error {
+	local = nstest.New(t)
+	remote = nstest.New(t)
+	nstest.Connect(t, local, "eth0", remote, "eth0")
+	local.Run(t, func() error {
 		l, err := netlink.LinkByName("eth0")
 		if err != nil {
 			return err
@@ -38,7 +37,7 @@ func queuedPair(t testing.TB, q func(netlink.QdiscAttrs) netlink.Qdisc) (here, t
 			Parent:    netlink.HANDLE_ROOT,
 		}))
 	})
-	return here, there
+	return local, remote
 }
 
 func tbf(rate uint64, limit uint32) func(netlink.QdiscAttrs) netlink.Qdisc {
@@ -47,14 +46,14 @@ func tbf(rate uint64, limit uint32) func(netlink.QdiscAttrs) netlink.Qdisc {
 	}
 }
 
-func waitsOf(t testing.TB, k *kernel.Kernel) map[string]vipctl.QueueDelay {
+func queueDelays(t testing.TB, k *kernel.Kernel) map[string]vipctl.QueueDelay {
 	t.Helper()
 	return must.Get(QueueDelays(k))(t)
 }
 
 func TestWaits(t *testing.T) {
-	here, _ := queuedPair(t, tbf(20*mbit, 375_000))
-	here.Run(t, func() error {
+	local, _ := newQueuedLAN(t, tbf(20*mbit, 375_000))
+	local.Run(t, func() error {
 		l, err := netlink.LinkByName("eth0")
 		if err != nil {
 			return err
@@ -64,20 +63,20 @@ func TestWaits(t *testing.T) {
 			Mode:      netlink.MACVLAN_MODE_BRIDGE,
 		})
 	})
-	k := open(t, here)
+	k := open(t, local)
 	want := vipctl.QueueDelay{For: 150 * time.Millisecond, Device: "eth0", Kind: "tbf"}
-	if got := waitsOf(t, k); len(got) != 2 || got["eth0"] != want || got["above"] != want {
-		t.Errorf("QueueDelays = %v, want %v for eth0 and for the device on it alone", got, want)
+	if got := queueDelays(t, k); len(got) != 2 || got["eth0"] != want || got["above"] != want {
+		t.Errorf("QueueDelays() = %v, want %v for only eth0 and the macvlan on it", got, want)
 	}
 }
 
 func TestWaitsOfClasses(t *testing.T) {
-	here, _ := queuedPair(t, func(a netlink.QdiscAttrs) netlink.Qdisc { return netlink.NewHtb(a) })
-	k := open(t, here)
-	if got := waitsOf(t, k); len(got) != 0 {
+	local, _ := newQueuedLAN(t, func(a netlink.QdiscAttrs) netlink.Qdisc { return netlink.NewHtb(a) })
+	k := open(t, local)
+	if got := queueDelays(t, k); len(got) != 0 {
 		t.Errorf("QueueDelays = %v, want none: no class has a rate", got)
 	}
-	here.Run(t, func() error {
+	local.Run(t, func() error {
 		l, err := netlink.LinkByName("eth0")
 		if err != nil {
 			return err
@@ -90,18 +89,18 @@ func TestWaitsOfClasses(t *testing.T) {
 			netlink.HtbClassAttrs{Rate: 8 * 10 * mbit}))
 	})
 	// The kernel gives a class a queue for as many frames as the device's txqueuelen.
-	if got := waitsOf(t, k)["eth0"]; got.Kind != "htb" || got.For < time.Second || got.For > 2*time.Second {
-		t.Errorf("Waits of eth0 = %v, want some 1.2 s: 1000 frames at 10 Mbit/s", got)
+	if got := queueDelays(t, k)["eth0"]; got.Kind != "htb" || got.For < time.Second || got.For > 2*time.Second {
+		t.Errorf("QueueDelays()[eth0] = %v, want htb with about 1.2 s, for 1000 frames at 10 Mbit/s", got)
 	}
 }
 
-// TestDrain checks that the initial backlog has been sent when WaitForQueuedFrames returns, however much traffic
-// follows it.
+// TestDrain checks that the initial backlog has been sent when WaitForQueuedFrames returns, however
+// much traffic follows it.
 func TestDrain(t *testing.T) {
-	here, there := queuedPair(t, tbf(8*mbit, 200_000))
-	k := open(t, here)
-	in := there.ListenPacket(t, "eth0")
-	out := here.ListenPacket(t, "eth0")
+	local, remote := newQueuedLAN(t, tbf(8*mbit, 200_000))
+	k := open(t, local)
+	in := remote.ListenPacket(t, "eth0")
+	out := local.ListenPacket(t, "eth0")
 	must.Do(t, kernel.PacketSocket{Conn: in}.EnableTimestamps())
 	frame := func(mark byte) []byte {
 		f := make([]byte, 1000)
@@ -119,7 +118,7 @@ func TestDrain(t *testing.T) {
 		beforeRead := time.Now()
 		return readArrival(t, in, frame(3)).Before(beforeRead)
 	})
-	const first = 60 // some 60 ms
+	const first = 60 // about 60 ms of backlog
 	for range first {
 		nstest.Send(t, out, frame(1))
 	}
@@ -129,7 +128,8 @@ func TestDrain(t *testing.T) {
 	go func() {
 		defer close(followed)
 		for ctx.Err() == nil {
-			_, _ = out.WriteTo(frame(2), &packet.Addr{HardwareAddr: bytes.Repeat([]byte{0xff}, 6)}) // the queue may be full
+			// Ignore errors, since the queue may be full.
+			_, _ = out.WriteTo(frame(2), &packet.Addr{HardwareAddr: bytes.Repeat([]byte{0xff}, 6)})
 			time.Sleep(500 * time.Microsecond)
 		}
 	}()
@@ -139,7 +139,8 @@ func TestDrain(t *testing.T) {
 	<-followed
 	for i := range first {
 		if at := readArrival(t, in, frame(1)); at.After(drained) {
-			t.Errorf("frame %d arrived %v after WaitForQueuedFrames had returned", i, at.Sub(drained))
+			t.Errorf("queued frame %d arrived %v after WaitForQueuedFrames returned, want it before",
+				i, at.Sub(drained))
 		}
 	}
 }
@@ -164,49 +165,50 @@ func readArrival(t *testing.T, conn *packet.Conn, want []byte) time.Time {
 		}
 	}))
 	var stamp unix.Timespec
-	must.Get(binary.Decode(must.Get(unix.ParseSocketControlMessage(control))(t)[0].Data, binary.NativeEndian,
-		&stamp))(t)
+	messages := must.Get(unix.ParseSocketControlMessage(control))(t)
+	must.Get(binary.Decode(messages[0].Data, binary.NativeEndian, &stamp))(t)
 	return time.Unix(stamp.Unix())
 }
 
-// TestDrainStopsWithContext checks that WaitForQueuedFrames waits for a stuck queue until the context is done.
+// TestDrainStopsWithContext checks that WaitForQueuedFrames waits for a stuck queue until the
+// context is done.
 func TestDrainStopsWithContext(t *testing.T) {
-	here, _ := queuedPair(t, tbf(1000, 100_000))
-	k := open(t, here)
-	out := here.ListenPacket(t, "eth0")
+	local, _ := newQueuedLAN(t, tbf(1000, 100_000))
+	k := open(t, local)
+	out := local.ListenPacket(t, "eth0")
 	for range 20 {
 		nstest.Send(t, out, append(bytes.Repeat([]byte{0xff}, 12), make([]byte, 1000)...))
 	}
 	ctx, stop := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer stop()
 	if err := WaitForQueuedFrames(ctx, k, []string{"eth0"}); err == nil {
-		t.Error("Drain returned without an error although 20,000 bytes wait at 1,000 a second")
+		t.Error("WaitForQueuedFrames() with a 20 s backlog and a 20 ms timeout = nil, want an error")
 	}
 	if err := WaitForQueuedFrames(t.Context(), k, []string{"lo"}); err != nil {
-		t.Errorf("Drain of another device = %v, want nil at once", err)
+		t.Errorf("WaitForQueuedFrames(lo) with a backlog only on eth0 = %v, want nil", err)
 	}
 }
 
 func TestFollowQueues(t *testing.T) {
-	here, _ := queuedPair(t, tbf(20*mbit, 100_000))
-	k := open(t, here)
-	news := make(chan struct{}, 1)
+	local, _ := newQueuedLAN(t, tbf(20*mbit, 100_000))
+	k := open(t, local)
+	changes := make(chan struct{}, 1)
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() {
 		ended <- WatchQueues(ctx, k, func() {
 			select {
-			case news <- struct{}{}:
+			case changes <- struct{}{}:
 			default:
 			}
 		})
 	}()
-	nstest.Eventually(t, "a first look", func() bool { return len(news) > 0 })
-	<-news
+	nstest.Eventually(t, "WatchQueues makes its initial call", func() bool { return len(changes) > 0 })
+	<-changes
 	limit := uint32(100_000)
-	nstest.Eventually(t, "news of a change", func() bool {
+	nstest.Eventually(t, "WatchQueues reports a changed qdisc", func() bool {
 		limit++
-		here.Run(t, func() error {
+		local.Run(t, func() error {
 			l, err := netlink.LinkByName("eth0")
 			if err != nil {
 				return err
@@ -218,7 +220,7 @@ func TestFollowQueues(t *testing.T) {
 			}))
 		})
 		select {
-		case <-news:
+		case <-changes:
 			return true
 		case <-time.After(10 * time.Millisecond):
 			return false
@@ -226,18 +228,18 @@ func TestFollowQueues(t *testing.T) {
 	})
 	stop()
 	if err := <-ended; err != nil {
-		t.Error(err)
+		t.Errorf("WatchQueues() after cancellation = %v, want nil", err)
 	}
 }
 
-// attribute is one of a netlink message.
+// attribute encodes a netlink attribute.
 func attribute(kind uint16, value []byte) []byte {
 	b := binary.NativeEndian.AppendUint16(nil, uint16(4+len(value)))
 	b = append(binary.NativeEndian.AppendUint16(b, kind), value...)
 	return append(b, make([]byte, -len(b)&3)...)
 }
 
-// encode describes a queueing discipline of device 2, with these options.
+// encode returns the dump entry of a root qdisc on interface 2 with the given options.
 func encode(kind string, options ...[]byte) []byte {
 	b := make([]byte, sizeofTcMsg)
 	binary.NativeEndian.PutUint32(b[4:], 2)
@@ -271,7 +273,7 @@ func TestParseQueue(t *testing.T) {
 		tt.want.Handle = 0x10000
 		tt.want.Parent = vipctl.RootQueue
 		if device, got, ok := parseQueue(tt.m, false); !ok || device != 2 || got != tt.want {
-			t.Errorf("%s: read %d, %+v, %v, want device 2 and %+v", name, device, got, ok, tt.want)
+			t.Errorf("parseQueue(%s) = %d, %+v, %v; want 2, %+v, true", name, device, got, ok, tt.want)
 		}
 	}
 }
@@ -288,7 +290,7 @@ func FuzzQueue(f *testing.F) {
 			return
 		}
 		if w := vipctl.MaxQueueDelay([]vipctl.Queue{q}, 1518); w.For < 0 || w.For > 24*time.Hour {
-			t.Errorf("%+v: a wait of %v", q, w.For)
+			t.Errorf("MaxQueueDelay(%+v) = %v, want 0 to 24h", q, w.For)
 		}
 	})
 }

@@ -38,9 +38,8 @@ const resetStates = 1<<unix.BPF_TCP_ESTABLISHED | 1<<unix.BPF_TCP_SYN_SENT | 1<<
 
 // ResetConnections resets every TCP connection whose local address is one of addrs, including IPv4
 // connections on IPv6 sockets, and returns their number. Local programs see ECONNABORTED. The peer
-// is sent an RST, provided that the address is still on this host and the fence (the BPF packet
-// filter that enforces leases) still lets its packets out. Connections established during the call
-// may be missed.
+// is sent an RST, provided that the address is still on this host and the fence still lets its
+// packets out. Connections established during the call may be missed.
 //
 // With more than 128 connections, ResetConnections stops after half a second, and returns an error
 // if that was not enough. The error wraps errors.ErrUnsupported if the kernel lacks support

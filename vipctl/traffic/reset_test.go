@@ -15,22 +15,23 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// A client is a connection, and the end of it that was accepted.
+// A client holds both ends of a TCP connection.
 type client struct {
-	here, there net.Conn
+	dialed, accepted net.Conn
 }
 
 // alive reports whether a byte gets through to the client.
 func (c client) alive(t *testing.T) bool {
 	t.Helper()
-	_, writeErr := c.there.Write([]byte{1})
-	must.Do(t, c.here.SetReadDeadline(time.Now().Add(long)))
-	_, err := io.ReadFull(c.here, make([]byte, 1))
+	_, writeErr := c.accepted.Write([]byte{1})
+	must.Do(t, c.dialed.SetReadDeadline(time.Now().Add(long)))
+	_, err := io.ReadFull(c.dialed, make([]byte, 1))
 	if errors.Is(err, unix.ECONNRESET) {
 		return false
 	}
 	if err != nil || writeErr != nil {
-		t.Fatalf("neither alive nor reset: %v, %v", writeErr, err)
+		t.Fatalf("checking the connection: write error %v, read error %v; want either success or ECONNRESET",
+			writeErr, err)
 	}
 	return true
 }
@@ -52,25 +53,25 @@ func dial(t testing.TB, from *nstest.Host, l *net.TCPListener, addr netip.Addr) 
 	t.Helper()
 	var c client
 	from.Run(t, func() (err error) {
-		c.here, err = net.DialTimeout("tcp", netip.AddrPortFrom(addr, uint16(l.Addr().(*net.TCPAddr).Port)).String(),
-			long)
+		to := netip.AddrPortFrom(addr, uint16(l.Addr().(*net.TCPAddr).Port))
+		c.dialed, err = net.DialTimeout("tcp", to.String(), long)
 		return err
 	})
 	var err error
-	if c.there, err = l.Accept(); err != nil {
+	if c.accepted, err = l.Accept(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { c.here.Close(); c.there.Close() })
+	t.Cleanup(func() { c.dialed.Close(); c.accepted.Close() })
 	return c
 }
 
 // TestResetConnections checks that exactly the connections of the given addresses are reset,
 // whichever socket accepted them, and that listening sockets still accept new ones.
 func TestResetConnections(t *testing.T) {
-	k, host, neighbour := pair(t)
-	number(t, host, "1")
-	number(t, neighbour, "9")
-	put(t, k, vip4, vip6)
+	k, host, neighbour := newLAN(t)
+	addHostAddrs(t, host, "1")
+	addHostAddrs(t, neighbour, "9")
+	addVIPs(t, k, vip4, vip6)
 	host.WaitForIPv6(t)
 	any6 := listen(t, host, "[::]:0")
 	only4 := listen(t, host, vip4.Addr().String()+":0")
@@ -83,44 +84,44 @@ func TestResetConnections(t *testing.T) {
 		"IPv4 mapped": dial(t, neighbour, any6, ip("192.0.2.1")),
 		"IPv6":        dial(t, neighbour, any6, ip("2001:db8::1")),
 	}
-	// Many addresses, so that the filter in the kernel is wider than what is meant.
+	// With this many addresses, the kernel's filter matches more than the wanted ones.
 	addrs := []netip.Addr{vip4.Addr(), vip6.Addr()}
 	for a := ip("192.0.2.3"); len(addrs) < 150; a = a.Next() {
 		addrs = append(addrs, a)
 	}
 	if n, err := ResetConnections(k, addrs); err != nil || n != len(leaving) {
-		t.Fatalf("reset %d, %v", n, err)
+		t.Fatalf("ResetConnections() = %d, %v; want %d, nil", n, err, len(leaving))
 	}
 	for what, c := range leaving {
 		if c.alive(t) {
-			t.Errorf("%s goes on", what)
+			t.Errorf("the %s connection to the VIP is alive after ResetConnections, want it reset", what)
 		}
 	}
 	for what, c := range staying {
 		if !c.alive(t) {
-			t.Errorf("%s of another address was reset", what)
+			t.Errorf("the %s connection to another address was reset, want it alive", what)
 		}
 	}
 	if !dial(t, neighbour, only4, vip4.Addr()).alive(t) {
-		t.Error("nobody listens any more")
+		t.Error("a new connection after ResetConnections was reset, want the listener to keep working")
 	}
 	if n, err := ResetConnections(k, []netip.Addr{ip("192.0.2.77")}); err != nil || n != 0 {
-		t.Errorf("where there are none: %d, %v", n, err)
+		t.Errorf("ResetConnections(IPv4 address without connections) = %d, %v; want 0, nil", n, err)
 	}
 	if n, err := ResetConnections(k, []netip.Addr{ip("2001:db8::77")}); err != nil || n != 0 {
-		t.Errorf("where there are none, with IPv6 alone: %d, %v", n, err)
+		t.Errorf("ResetConnections(IPv6 address without connections) = %d, %v; want 0, nil", n, err)
 	}
 	if n, err := ResetConnections(k, nil); err != nil || n != 0 {
-		t.Errorf("of no address: %d, %v", n, err)
+		t.Errorf("ResetConnections(no addresses) = %d, %v; want 0, nil", n, err)
 	}
 }
 
 // TestResetIsBounded checks that running out of time is reported as an error if there are many
 // connections, and that a few connections are reset however late the process is scheduled.
 func TestResetIsBounded(t *testing.T) {
-	_, host, neighbour := pair(t)
-	number(t, host, "1")
-	number(t, neighbour, "9")
+	_, host, neighbour := newLAN(t)
+	addHostAddrs(t, host, "1")
+	addHostAddrs(t, neighbour, "9")
 	l := listen(t, host, "[::]:0")
 	addr := ip("192.0.2.1")
 	resetLate := func() (int, error) {
@@ -134,16 +135,16 @@ func TestResetIsBounded(t *testing.T) {
 	}
 	c := dial(t, neighbour, l, addr)
 	if n, err := resetLate(); err != nil || n != 1 || c.alive(t) {
-		t.Errorf("reset %d connections, %v; want the only one", n, err)
+		t.Errorf("destroyMatching(1 connection, past the deadline) = %d, %v; want it reset", n, err)
 	}
 	for range 129 {
 		c = dial(t, neighbour, l, addr)
 	}
 	if n, err := resetLate(); !errors.Is(err, errTooSlow) || n != 0 {
-		t.Errorf("reset %d connections, %v; want none and a timeout", n, err)
+		t.Errorf("destroyMatching(129 connections, past the deadline) = %d, %v; want 0 and errTooSlow", n, err)
 	}
 	if !c.alive(t) {
-		t.Error("a connection was reset after the deadline")
+		t.Error("a connection was reset although destroyMatching timed out, want it alive")
 	}
 }
 
@@ -155,7 +156,7 @@ func TestCoveringNetworks(t *testing.T) {
 	addrs = append(addrs, ip("192.0.2.200"))
 	nets := coveringNetworks(addrs, maxFilterNetworks)
 	if len(nets) == 0 || len(nets) > maxFilterNetworks {
-		t.Fatalf("%d networks: %v", len(nets), nets)
+		t.Fatalf("coveringNetworks() returned %d networks %v, want 1 to %d", len(nets), nets, maxFilterNetworks)
 	}
 	for _, a := range addrs {
 		in := false
@@ -163,11 +164,11 @@ func TestCoveringNetworks(t *testing.T) {
 			in = in || n.Contains(a)
 		}
 		if !in {
-			t.Errorf("%s is in none of %v", a, nets)
+			t.Errorf("coveringNetworks() = %v, want one that contains %s", nets, a)
 		}
 	}
 	if got := coveringNetworks([]netip.Addr{vip4.Addr(), vip6.Addr()}, 16); len(got) != 2 || !got[0].IsSingleIP() ||
 		!got[1].IsSingleIP() {
-		t.Errorf("of two: %v", got)
+		t.Errorf("coveringNetworks(two addresses) = %v, want two single-address prefixes", got)
 	}
 }

@@ -13,9 +13,9 @@ func TestTranslatedSource(t *testing.T) {
 	if _, err := exec.LookPath("nft"); err != nil {
 		t.Skip("needs nft; run: apt-get install nftables")
 	}
-	k, host, neighbour := pair(t)
-	number(t, host, "1")
-	number(t, neighbour, "9")
+	k, host, neighbour := newLAN(t)
+	addHostAddrs(t, host, "1")
+	addHostAddrs(t, neighbour, "9")
 	command(t, host, "nft", `table inet fw { chain outgoing { type nat hook postrouting priority 100
 		udp dport 7950 snat ip to 192.0.2.200
 		udp dport 7950 snat ip6 to 2001:db8::200
@@ -45,7 +45,7 @@ func TestTranslatedSource(t *testing.T) {
 			})
 		}
 		if got := must.Get(TranslatedSource(k, src, dst))(t); got != tt.want {
-			t.Errorf("%+v: got %v", tt, got)
+			t.Errorf("TranslatedSource(%v, %v) = %v, want %v (datagram sent: %t)", src, dst, got, tt.want, tt.send)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 const long, short = nstest.LongTimeout, nstest.QuietPeriod
 
-// open returns the devices of a host, as a new life of the daemon has them.
+// open returns a new Devices for the host, as a restarted daemon would have.
 func open(t *testing.T, host *nstest.Host) *Devices {
 	t.Helper()
 	var k *kernel.Kernel
@@ -21,7 +21,7 @@ func open(t *testing.T, host *nstest.Host) *Devices {
 	return Of(k)
 }
 
-// conf is the file of a setting.
-func conf(version, device, name string) string {
+// sysctlPath returns the /proc path of an interface's sysctl.
+func sysctlPath(version, device, name string) string {
 	return "/proc/sys/net/" + version + "/conf/" + device + "/" + name
 }

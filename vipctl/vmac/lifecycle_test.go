@@ -14,17 +14,17 @@ import (
 )
 
 func TestVirtualMACSurvivesRestart(t *testing.T) {
-	l := newSwitched(t)
+	l := newSwitchedLAN(t)
 	for _, v := range vmacs {
-		first := ensure(t, l.ka, v.Device)
+		first := ensure(t, l.devicesA, v.Device)
 		if first.Up || first.MAC.String() != v.MAC().String() || first.VirtualOn == 0 {
-			t.Errorf("made %+v", first)
+			t.Errorf("Ensure() created %+v, want it down, with a parent and MAC %v", first, v.MAC())
 		}
-		must.Do(t, l.ka.Raise(v.Device))
+		must.Do(t, l.devicesA.Raise(v.Device))
 		if again := ensure(t, open(t, l.a), v.Device); again.Index != first.Index || !again.Up {
-			t.Errorf("found %+v, want the same, up", again)
+			t.Errorf("Ensure() after a restart = %+v, want the existing interface %d, still up", again, first.Index)
 		}
-		// Spoiled by somebody.
+		// Another program changes the MAC address.
 		l.a.Run(t, func() error {
 			dev, err := netlink.LinkByName(first.Name)
 			if err != nil {
@@ -32,11 +32,12 @@ func TestVirtualMACSurvivesRestart(t *testing.T) {
 			}
 			return netlink.LinkSetHardwareAddr(dev, net.HardwareAddr{2, 0, 0, 0, 0, 1})
 		})
-		if again := ensure(t, l.ka, v.Device); again.Index == first.Index || again.MAC.String() != v.MAC().String() {
-			t.Errorf("found %+v, want a new one", again)
+		if again := ensure(t, l.devicesA, v.Device); again.Index == first.Index || again.MAC.String() != v.MAC().String() {
+			t.Errorf("Ensure() after the MAC address was changed = %+v, want a new interface with MAC %v",
+				again, v.MAC())
 		}
 	}
-	// With the parent they go too.
+	// Deleting the parent deletes the macvlans too.
 	l.a.Run(t, func() error {
 		dev, err := netlink.LinkByName("eth0")
 		if err != nil {
@@ -45,17 +46,17 @@ func TestVirtualMACSurvivesRestart(t *testing.T) {
 		return netlink.LinkDel(dev)
 	})
 	for _, v := range vmacs {
-		if err := errors.Join(l.ka.Lower(v.Device), l.ka.Remove(v.Device)); err != nil {
-			t.Error(err)
+		if err := errors.Join(l.devicesA.Lower(v.Device), l.devicesA.Remove(v.Device)); err != nil {
+			t.Errorf("Lower() and Remove() after the parent was deleted = %v, want nil", err)
 		}
-		if err := l.ka.Raise(v.Device); !errors.Is(err, kernel.ErrNoLink) {
-			t.Errorf("Raise = %v, want %v", err, kernel.ErrNoLink)
+		if err := l.devicesA.Raise(v.Device); !errors.Is(err, kernel.ErrNoLink) {
+			t.Errorf("Raise() after the parent was deleted = %v, want %v", err, kernel.ErrNoLink)
 		}
 	}
 }
 
 func TestVirtualMACErrorsAreActionable(t *testing.T) {
-	l := newSwitched(t)
+	l := newSwitchedLAN(t)
 	l.a.Run(t, func() error {
 		eth0, err := netlink.LinkByName("eth0")
 		if err != nil {
@@ -113,39 +114,40 @@ func TestVirtualMACErrorsAreActionable(t *testing.T) {
 		{with(func(v *Device) { v.Parent = "port0" }), "use the bridge or bond"},
 		{with(func(v *Device) { v.VRID = 9 }), "does not belong to this cluster"},
 	} {
-		if l, err := l.ka.Ensure(c.v); err == nil || !strings.Contains(err.Error(), c.want) || l.Index != 0 {
-			t.Errorf("%+v: %v; want an error with %q", c.v, err, c.want)
+		if l, err := l.devicesA.Ensure(c.v); err == nil || !strings.Contains(err.Error(), c.want) || l.Index != 0 {
+			t.Errorf("Ensure(%+v) error = %v, want no interface and an error containing %q", c.v, err, c.want)
 		}
 	}
-	if _, err := l.ka.Ensure(with(func(v *Device) { v.Parent = "nosuch0" })); !errors.Is(err, kernel.ErrNoLink) {
-		t.Errorf("without a parent: %v, want %v", err, kernel.ErrNoLink)
+	if _, err := l.devicesA.Ensure(with(func(v *Device) { v.Parent = "nosuch0" })); !errors.Is(err, kernel.ErrNoLink) {
+		t.Errorf("Ensure() with a missing parent: error = %v, want %v", err, kernel.ErrNoLink)
 	}
 	for file, value := range map[string]string{"arp_filter": "1", "arp_ignore": "3"} {
-		setting(t, l.a, conf("ipv4", "all", file), value)
-		if _, err := l.ka.Ensure(good); err == nil || !strings.Contains(err.Error(), file+" is "+value) {
-			t.Errorf("all.%s=%s: %v", file, value, err)
+		writeSysctl(t, l.a, sysctlPath("ipv4", "all", file), value)
+		if _, err := l.devicesA.Ensure(good); err == nil || !strings.Contains(err.Error(), file+" is "+value) {
+			t.Errorf("Ensure() with all.%s=%s: error = %v, want one that names the sysctl and its value",
+				file, value, err)
 		}
-		setting(t, l.a, conf("ipv4", "all", file), "0")
+		writeSysctl(t, l.a, sysctlPath("ipv4", "all", file), "0")
 	}
-	if err := l.ka.Raise(good); !errors.Is(err, kernel.ErrNoLink) {
-		t.Errorf("raised one that is not there: %v", err)
+	if err := l.devicesA.Raise(good); !errors.Is(err, kernel.ErrNoLink) {
+		t.Errorf("Raise(missing interface) = %v, want ErrNoLink", err)
 	}
-	if err := errors.Join(l.ka.Lower(good), l.ka.Remove(good)); err != nil {
-		t.Errorf("lowered and removed one that is not there: %v", err)
+	if err := errors.Join(l.devicesA.Lower(good), l.devicesA.Remove(good)); err != nil {
+		t.Errorf("Lower() and Remove() of a missing interface = %v, want nil", err)
 	}
-	if got := settingOf(t, l.a, conf("ipv4", "eth0", "arp_ignore")); got != "0" {
-		t.Errorf("an error left arp_ignore at %s", got)
+	if got := readSysctl(t, l.a, sysctlPath("ipv4", "eth0", "arp_ignore")); got != "0" {
+		t.Errorf("parent's arp_ignore after the failed calls = %s, want it unchanged (0)", got)
 	}
 }
 
 // TestParentIsRenamed renames the parent while the group is held. The node then releases the group,
 // and must stop sending from the virtual MAC address.
 func TestParentIsRenamed(t *testing.T) {
-	l := newSwitched(t)
+	l := newSwitchedLAN(t)
 	at := map[Device]int{}
 	for _, v := range vmacs {
-		at[v.Device] = ensure(t, l.ka, v.Device).Index
-		must.Do(t, l.ka.Raise(v.Device))
+		at[v.Device] = ensure(t, l.devicesA, v.Device).Index
+		must.Do(t, l.devicesA.Raise(v.Device))
 	}
 	l.a.Run(t, func() error {
 		dev, err := netlink.LinkByName("eth0")
@@ -155,26 +157,30 @@ func TestParentIsRenamed(t *testing.T) {
 		return netlink.LinkSetName(dev, "lan0")
 	})
 	for _, v := range vmacs {
-		must.Do(t, l.ka.Lower(v.Device))
-		if v.Family == vrrpcompat.IPv6 { // a new document has the new name, and then the old one goes
+		must.Do(t, l.devicesA.Lower(v.Device))
+		// A new configuration adopts the interface under the new name before the old entry is
+		// removed.
+		if v.Family == vrrpcompat.IPv6 {
 			renamed := v.Device
 			renamed.Parent = "lan0"
-			if again := ensure(t, l.ka, renamed); again.Index != at[v.Device] {
-				t.Errorf("found %+v, want the same", again)
+			if again := ensure(t, l.devicesA, renamed); again.Index != at[v.Device] {
+				t.Errorf("Ensure() with the parent's new name = %+v, want the existing interface %d",
+					again, at[v.Device])
 			}
-			must.Do(t, l.ka.Remove(v.Device))
-			v.Device, at[renamed] = renamed, at[v.Device]
+			must.Do(t, l.devicesA.Remove(v.Device))
+			at[renamed] = at[v.Device]
+			v.Device = renamed
 		}
 		l.a.Run(t, func() error {
 			dev, err := netlink.LinkByIndex(at[v.Device])
 			if err == nil && dev.Attrs().Flags&net.FlagUp != 0 {
-				t.Errorf("the lowered %v is up", v.Device)
+				t.Errorf("the %v is up after Lower with a renamed parent, want it down", v.Device)
 			}
 			return err
 		})
-		must.Do(t, l.ka.Remove(v.Device))
+		must.Do(t, l.devicesA.Remove(v.Device))
 	}
-	if left, err := l.ka.List(vmacs[0].Tag); err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+	if left, err := l.devicesA.List(vmacs[0].Tag); err != nil || len(left) > 0 {
+		t.Errorf("List() after Remove = %v, %v; want none", left, err)
 	}
 }

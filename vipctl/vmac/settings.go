@@ -97,12 +97,12 @@ func (ds *Devices) restoreParent(m installedDevice) error {
 		return nil
 	}
 	var errs []error
-	for _, s := range []struct{ name, ours, before string }{
+	for _, s := range []struct{ name, applied, before string }{
 		{"arp_ignore", arpIgnoreOthers, m.original.arpIgnore},
 		{"arp_announce", arpAnnounceOwn, m.original.arpAnnounce},
 	} {
 		have, err := ds.kernel.Sysctl("ipv4", parent.Name, s.name)
-		if err == nil && s.before != "" && have == s.ours {
+		if err == nil && s.before != "" && have == s.applied {
 			err = ds.setSysctl("ipv4", parent.Name, s.name, s.before)
 		}
 		errs = append(errs, err)
@@ -163,9 +163,9 @@ func (ds *Devices) configureIPv6(device, forwarding string) error {
 	// otherwise reply for the parent's addresses.
 	return errors.Join(ds.setSysctl("ipv4", device, "arp_ignore", arpIgnoreAll),
 		ds.setSysctls("ipv6", device, [][2]string{
-			// Do not derive a link-local address from the MAC address, because it would be the same on
-			// every node of the virtual router. This must come first, because the kernel generates the
-			// address as soon as IPv6 is enabled.
+			// Do not derive a link-local address from the MAC address, because it would be the same
+			// on every node of the virtual router. This must come first, because the kernel
+			// generates the address as soon as IPv6 is enabled.
 			{"addr_gen_mode", "1"},
 			// Do not configure addresses from router advertisements either.
 			{"accept_ra", "0"},

@@ -14,13 +14,13 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// setting writes one.
-func setting(t *testing.T, h *nstest.Host, file, value string) {
+// writeSysctl writes a sysctl file in the host's namespace.
+func writeSysctl(t *testing.T, h *nstest.Host, file, value string) {
 	t.Helper()
 	h.Run(t, func() error { return os.WriteFile(file, []byte(value), 0) })
 }
 
-func settingOf(t *testing.T, h *nstest.Host, file string) (value string) {
+func readSysctl(t *testing.T, h *nstest.Host, file string) (value string) {
 	t.Helper()
 	h.Run(t, func() error {
 		text, err := os.ReadFile(file)
@@ -30,13 +30,13 @@ func settingOf(t *testing.T, h *nstest.Host, file string) (value string) {
 	return value
 }
 
-// allSettings reads everything below a device's folders.
-func allSettings(t *testing.T, h *nstest.Host, device string) map[string]string {
+// readAllSysctls returns all IPv4 and IPv6 sysctls of an interface, by path.
+func readAllSysctls(t *testing.T, h *nstest.Host, device string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
 	h.Run(t, func() error {
 		for _, version := range []string{"ipv4", "ipv6"} {
-			files, err := filepath.Glob(conf(version, device, "*"))
+			files, err := filepath.Glob(sysctlPath(version, device, "*"))
 			if err != nil {
 				return err
 			}
@@ -49,7 +49,7 @@ func allSettings(t *testing.T, h *nstest.Host, device string) map[string]string 
 		return nil
 	})
 	if len(all) < 50 {
-		t.Fatalf("only %d settings of %s", len(all), device)
+		t.Fatalf("read %d sysctls of %s, want at least 50", len(all), device)
 	}
 	return all
 }
@@ -66,52 +66,52 @@ func TestParentSettingsAreRestored(t *testing.T) {
 	} {
 		t.Run("arp_ignore "+c.ignore+" arp_announce "+c.announce, func(t *testing.T) {
 			t.Parallel()
-			l := newSwitched(t)
-			ignore := conf("ipv4", "eth0", "arp_ignore")
-			announce := conf("ipv4", "eth0", "arp_announce")
-			setting(t, l.a, ignore, c.ignore)
-			setting(t, l.a, announce, c.announce)
-			before := allSettings(t, l.a, "eth0")
+			l := newSwitchedLAN(t)
+			ignore := sysctlPath("ipv4", "eth0", "arp_ignore")
+			announce := sysctlPath("ipv4", "eth0", "arp_announce")
+			writeSysctl(t, l.a, ignore, c.ignore)
+			writeSysctl(t, l.a, announce, c.announce)
+			before := readAllSysctls(t, l.a, "eth0")
 			first := vmacs[0].Device
 			second := vmacs[0].Device
-			six := vmacs[1].Device
+			ipv6 := vmacs[1].Device
 			other := vmacs[0].Device
 			second.VRID = 52
 			other.VRID = 53
 			other.Tag = "0"
-			ensure(t, l.ka, six)
-			if after := allSettings(t, l.a, "eth0"); !mapsEqual(before, after) {
-				t.Error("an IPv6 one changes the parent's settings")
+			ensure(t, l.devicesA, ipv6)
+			if after := readAllSysctls(t, l.a, "eth0"); !mapsEqual(before, after) {
+				t.Error("the parent's sysctls changed after Ensure(IPv6 device), want them unchanged")
 			}
 			for _, v := range []Device{first, second, other} {
-				ensure(t, l.ka, v)
+				ensure(t, l.devicesA, v)
 			}
 			want := func(when, i, a string) {
 				t.Helper()
-				if gotI, gotA := settingOf(t, l.a, ignore), settingOf(t, l.a, announce); gotI != i || gotA != a {
-					t.Errorf("%s: arp_ignore %s, arp_announce %s, want %s, %s", when, gotI, gotA, i, a)
+				if gotI, gotA := readSysctl(t, l.a, ignore), readSysctl(t, l.a, announce); gotI != i || gotA != a {
+					t.Errorf("%s: parent's arp_ignore = %s, arp_announce = %s; want %s, %s", when, gotI, gotA, i, a)
 				}
 			}
 			want("with virtual MACs", c.wantIgnore, c.wantAnnounce)
-			life := open(t, l.a) // a later one, that knows nothing
-			left, err := life.List("abc123")
+			restarted := open(t, l.a) // has no state from the first run
+			left, err := restarted.List("abc123")
 			if err != nil || len(left) != 3 || !slices.Contains(left, first) || !slices.Contains(left, second) ||
-				!slices.Contains(left, six) {
-				t.Fatalf("Leftovers = %v, %v", left, err)
+				!slices.Contains(left, ipv6) {
+				t.Fatalf("List() after a restart = %v, %v; want the three devices with this tag", left, err)
 			}
 			for _, v := range left {
-				must.Do(t, life.Remove(v))
+				must.Do(t, restarted.Remove(v))
 			}
-			want("with another daemon's", c.wantIgnore, c.wantAnnounce)
-			for range 2 { // again is no error
-				must.Do(t, life.Remove(other))
+			want("with only another daemon's virtual MAC left", c.wantIgnore, c.wantAnnounce)
+			for range 2 { // removing it twice is not an error
+				must.Do(t, restarted.Remove(other))
 			}
-			if after := allSettings(t, l.a, "eth0"); !mapsEqual(before, after) {
-				want("afterwards", c.ignore, c.announce)
-				t.Error("the parent is not as it was found")
+			if after := readAllSysctls(t, l.a, "eth0"); !mapsEqual(before, after) {
+				want("after removing all virtual MACs", c.ignore, c.announce)
+				t.Error("the parent's sysctls differ after removing all virtual MACs, want the original values")
 			}
-			if left, err := life.List("abc123"); err != nil || len(left) != 0 {
-				t.Errorf("left: %v, %v", left, err)
+			if left, err := restarted.List("abc123"); err != nil || len(left) != 0 {
+				t.Errorf("List() after Remove = %v, %v; want none", left, err)
 			}
 		})
 	}
@@ -129,34 +129,34 @@ func mapsEqual(a, b map[string]string) bool {
 // TestSettingsChangedMeanwhile checks that Remove keeps changes made by others, and that the next
 // takeover repairs settings that another program broke.
 func TestSettingsChangedMeanwhile(t *testing.T) {
-	l := newSwitched(t)
+	l := newSwitchedLAN(t)
 	v := vmacs[0]
-	link := ensure(t, l.ka, v.Device)
-	setting(t, l.a, conf("ipv4", link.Name, "rp_filter"), "1") // as udev would, by sysctl.d
-	setting(t, l.a, conf("ipv4", "eth0", "arp_announce"), "0")
-	must.Do(t, errors.Join(l.ka.Raise(v.Device),
-		l.ka.kernel.AddAddresses([]vipctl.Address{{Link: link.Name, Prefix: v.vip}}, time.Minute)))
+	link := ensure(t, l.devicesA, v.Device)
+	writeSysctl(t, l.a, sysctlPath("ipv4", link.Name, "rp_filter"), "1") // as udev would, from sysctl.d
+	writeSysctl(t, l.a, sysctlPath("ipv4", "eth0", "arp_announce"), "0")
+	must.Do(t, errors.Join(l.devicesA.Raise(v.Device),
+		l.devicesA.kernel.AddAddresses([]vipctl.Address{{Link: link.Name, Prefix: v.vip}}, time.Minute)))
 	if !l.client.CanReach(t, v.vip.Addr(), long) {
-		t.Error("does not answer")
+		t.Error("the VIP is unreachable after another program changed the sysctls, want Raise to repair them")
 	}
-	setting(t, l.a, conf("ipv4", "eth0", "arp_ignore"), "2")
-	letGo(t, l.ka, v)
-	must.Do(t, l.ka.Remove(v.Device))
+	writeSysctl(t, l.a, sysctlPath("ipv4", "eth0", "arp_ignore"), "2")
+	release(t, l.devicesA, v)
+	must.Do(t, l.devicesA.Remove(v.Device))
 	for name, want := range map[string]string{"arp_ignore": "2", "arp_announce": "0"} {
-		if got := settingOf(t, l.a, conf("ipv4", "eth0", name)); got != want {
-			t.Errorf("%s = %s, want %s", name, got, want)
+		if got := readSysctl(t, l.a, sysctlPath("ipv4", "eth0", name)); got != want {
+			t.Errorf("parent's %s after Remove = %s, want %s, as another program set it", name, got, want)
 		}
 	}
 }
 
 // TestVirtualMACForwards checks that the interface copies its parent's forwarding setting.
 func TestVirtualMACForwards(t *testing.T) {
-	l := newSwitched(t)
+	l := newSwitchedLAN(t)
 	for i, version := range []string{"ipv4", "ipv6"} {
-		setting(t, l.a, conf(version, "eth0", "forwarding"), "1")
-		link := ensure(t, l.ka, vmacs[i].Device)
-		if got := settingOf(t, l.a, conf(version, link.Name, "forwarding")); got != "1" {
-			t.Errorf("%s forwarding = %s, want 1", version, got)
+		writeSysctl(t, l.a, sysctlPath(version, "eth0", "forwarding"), "1")
+		link := ensure(t, l.devicesA, vmacs[i].Device)
+		if got := readSysctl(t, l.a, sysctlPath(version, link.Name, "forwarding")); got != "1" {
+			t.Errorf("%s forwarding on the virtual MAC interface = %s, want the parent's value, 1", version, got)
 		}
 	}
 }

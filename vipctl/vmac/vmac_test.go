@@ -22,15 +22,15 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A switched LAN is three hosts on a switch: two that can hold the virtual addresses, and a client.
-type switched struct {
-	a, b, client, sw *nstest.Host
-	ka, kb           *Devices
+// A switchedLAN is three hosts on a switch: two that can hold the VIPs, and a client.
+type switchedLAN struct {
+	a, b, client, sw   *nstest.Host
+	devicesA, devicesB *Devices
 }
 
-func newSwitched(t *testing.T) *switched {
+func newSwitchedLAN(t *testing.T) *switchedLAN {
 	t.Helper()
-	l := &switched{a: nstest.New(t), b: nstest.New(t), client: nstest.New(t), sw: nstest.New(t)}
+	l := &switchedLAN{a: nstest.New(t), b: nstest.New(t), client: nstest.New(t), sw: nstest.New(t)}
 	l.sw.Run(t, func() error {
 		if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "br0"}}); err != nil {
 			return err
@@ -53,14 +53,16 @@ func newSwitched(t *testing.T) *switched {
 		})
 		h.AddAddr(t, "eth0", []string{"192.0.2.1/24", "192.0.2.2/24", "192.0.2.9/24"}[i])
 		h.AddAddr(t, "eth0", []string{"2001:db8::1/64", "2001:db8::2/64", "2001:db8::9/64"}[i])
-		h.AddAddr(t, "eth0", []string{"fe80::1/64", "fe80::2/64", "fe80::9/64"}[i]) // by which the kernel asks for neighbours
+		// The kernel sends Neighbor Solicitations from the link-local address.
+		h.AddAddr(t, "eth0", []string{"fe80::1/64", "fe80::2/64", "fe80::9/64"}[i])
 	}
-	l.ka, l.kb = open(t, l.a), open(t, l.b)
+	l.devicesA = open(t, l.a)
+	l.devicesB = open(t, l.b)
 	return l
 }
 
-// port tells on which of the switch's ports a hardware address was seen last.
-func (l *switched) port(t *testing.T, mac net.HardwareAddr) (name string) {
+// port returns the switch port on which mac was last seen.
+func (l *switchedLAN) port(t *testing.T, mac net.HardwareAddr) (name string) {
 	t.Helper()
 	l.sw.Run(t, func() error {
 		list, err := netlink.NeighList(0, unix.AF_BRIDGE)
@@ -81,8 +83,8 @@ func (l *switched) port(t *testing.T, mac net.HardwareAddr) (name string) {
 	return name
 }
 
-// neighbour is the hardware address at which a host has another.
-func neighbour(t *testing.T, h *nstest.Host, addr netip.Addr) (mac net.HardwareAddr) {
+// neighbourMAC returns the MAC address for addr in the host's neighbour table.
+func neighbourMAC(t *testing.T, h *nstest.Host, addr netip.Addr) (mac net.HardwareAddr) {
 	t.Helper()
 	h.Run(t, func() error {
 		list, err := netlink.NeighList(0, netlink.FAMILY_ALL)
@@ -99,7 +101,7 @@ func neighbour(t *testing.T, h *nstest.Host, addr netip.Addr) (mac net.HardwareA
 	return mac
 }
 
-// vmac is one virtual MAC with its address.
+// A vmac is a virtual MAC interface with its VIP.
 type vmac struct {
 	Device
 	vip netip.Prefix
@@ -115,8 +117,8 @@ func ensure(t *testing.T, k *Devices, v Device) kernel.LinkInfo {
 	return must.Get(k.Ensure(v))(t)
 }
 
-// take does what the Active router does.
-func take(t *testing.T, k *Devices, v vmac) {
+// takeOver brings the interface up, adds the VIP and announces it, as a new Active router does.
+func takeOver(t *testing.T, k *Devices, v vmac) {
 	t.Helper()
 	l := ensure(t, k, v.Device)
 	must.Do(t, errors.Join(k.Raise(v.Device),
@@ -124,10 +126,10 @@ func take(t *testing.T, k *Devices, v vmac) {
 		lan.Of(k.kernel).Announce(l.Name, []netip.Addr{v.vip.Addr()})))
 }
 
-func letGo(t *testing.T, k *Devices, v vmac) {
+func release(t *testing.T, k *Devices, v vmac) {
 	t.Helper()
-	must.Do(t, errors.Join(k.kernel.RemoveAddresses([]vipctl.Address{{Link: ensure(t, k, v.Device).Name,
-		Prefix: v.vip}}), k.Lower(v.Device)))
+	addr := vipctl.Address{Link: ensure(t, k, v.Device).Name, Prefix: v.vip}
+	must.Do(t, errors.Join(k.kernel.RemoveAddresses([]vipctl.Address{addr}), k.Lower(v.Device)))
 }
 
 func TestVirtualMACAddress(t *testing.T) {
@@ -139,10 +141,11 @@ func TestVirtualMACAddress(t *testing.T) {
 		{Device{Family: vrrpcompat.IPv6, VRID: 255}, "00:00:5e:00:02:ff"},
 	} {
 		if got := c.v.MAC().String(); got != c.want {
-			t.Errorf("%v: %s, want %s", c.v, got, c.want)
+			t.Errorf("MAC() of the %v = %s, want %s", c.v, got, c.want)
 		}
 		if name := c.v.linkName(1<<31 - 1); len(name) > 15 || !IsName(name) {
-			t.Errorf("the name %q has %d characters, and is known as such: %v", name, len(name), IsName(name))
+			t.Errorf("linkName(largest index) = %q with %d characters, IsName() = %v; want at most 15 and true",
+				name, len(name), IsName(name))
 		}
 	}
 }
@@ -151,13 +154,13 @@ func TestVirtualMACAddress(t *testing.T) {
 // interface replies for the VIP, that only the parent replies for the host's own address, and that
 // the host's own requests do not use the VIP as the sender.
 func TestVirtualMACAnswers(t *testing.T) {
-	for _, check := range []string{"0", "1", "2"} {
-		t.Run("rp_filter "+check, func(t *testing.T) {
+	for _, rpFilter := range []string{"0", "1", "2"} {
+		t.Run("rp_filter "+rpFilter, func(t *testing.T) {
 			t.Parallel()
-			l := newSwitched(t)
-			setting(t, l.a, conf("ipv4", "all", "rp_filter"), check)
+			l := newSwitchedLAN(t)
+			writeSysctl(t, l.a, sysctlPath("ipv4", "all", "rp_filter"), rpFilter)
 			for _, v := range vmacs {
-				take(t, l.ka, v)
+				takeOver(t, l.devicesA, v)
 			}
 			for _, v := range vmacs {
 				own := netip.MustParseAddr("192.0.2.1")
@@ -166,35 +169,36 @@ func TestVirtualMACAnswers(t *testing.T) {
 				}
 				conn := l.client.ListenPacket(t, "eth0")
 				mac := l.client.MAC(t, "eth0")
-				for addr, want := range map[netip.Addr]string{v.vip.Addr(): v.MAC().String(),
-					own: l.a.MAC(t, "eth0").String()} {
-					if got := answers(t, conn, mac, addr); len(got) != 1 || got[0] != want {
-						t.Errorf("%v is answered for by %v, want %s", addr, got, want)
+				wantMAC := map[netip.Addr]string{v.vip.Addr(): v.MAC().String(), own: l.a.MAC(t, "eth0").String()}
+				for addr, want := range wantMAC {
+					if got := claimingMACs(t, conn, mac, addr); len(got) != 1 || got[0] != want {
+						t.Errorf("a probe for %v got replies from %v, want only %s", addr, got, want)
 					}
 				}
-				// The host has to ask for the client, to answer it.
-				forget(t, l.a)
-				forget(t, l.client)
+				// Force the host to resolve the client before it can reply.
+				flushNeighbours(t, l.a)
+				flushNeighbours(t, l.client)
 				if !l.client.CanReach(t, v.vip.Addr(), long) {
-					t.Errorf("%v does not answer", v.vip.Addr())
+					t.Errorf("the client cannot reach the VIP %v, want a reply", v.vip.Addr())
 				}
 				nstest.WaitForFrame(t, conn, short, func(b []byte) bool {
 					if addr, sender, ok := vipctl.ParseConflict(b); ok && addr == v.vip.Addr() &&
 						sender.String() != v.MAC().String() {
-						t.Errorf("%v was told to be at %v", addr, sender)
+						t.Errorf("the host claimed the VIP %v with MAC %v, want only the virtual MAC %v",
+							addr, sender, v.MAC())
 					}
 					return false
 				})
-				if got := neighbour(t, l.client, v.vip.Addr()); got.String() != v.MAC().String() {
-					t.Errorf("the client has %v at %v, want %v", v.vip.Addr(), got, v.MAC())
+				if got := neighbourMAC(t, l.client, v.vip.Addr()); got.String() != v.MAC().String() {
+					t.Errorf("the client's neighbour entry for %v = %v, want %v", v.vip.Addr(), got, v.MAC())
 				}
 			}
 		})
 	}
 }
 
-// answers probes for addr and returns the distinct MAC addresses that claim it.
-func answers(t *testing.T, conn *packet.Conn, from net.HardwareAddr, addr netip.Addr) (macs []string) {
+// claimingMACs probes for addr and returns the distinct MAC addresses that claim it.
+func claimingMACs(t *testing.T, conn *packet.Conn, from net.HardwareAddr, addr netip.Addr) (macs []string) {
 	t.Helper()
 	first, ok := nstest.ProbeAddr(t, conn, from, addr, long)
 	if !ok {
@@ -210,8 +214,8 @@ func answers(t *testing.T, conn *packet.Conn, from net.HardwareAddr, addr netip.
 	return macs
 }
 
-// forget empties a host's neighbour table.
-func forget(t *testing.T, h *nstest.Host) {
+// flushNeighbours empties a host's neighbour table.
+func flushNeighbours(t *testing.T, h *nstest.Host) {
 	t.Helper()
 	h.Run(t, func() error {
 		list, err := netlink.NeighList(0, netlink.FAMILY_ALL)
@@ -232,30 +236,33 @@ func forget(t *testing.T, h *nstest.Host) {
 // TestVirtualMACMoves checks that a move between hosts changes no neighbor entry, and that the
 // switch learns the new port immediately, before any request is sent.
 func TestVirtualMACMoves(t *testing.T) {
-	l := newSwitched(t)
+	l := newSwitchedLAN(t)
 	for _, v := range vmacs {
-		ensure(t, l.kb, v.Device) // the Backup has it too, down
-		take(t, l.ka, v)
+		ensure(t, l.devicesB, v.Device) // the Backup also has the interface, but down
+		takeOver(t, l.devicesA, v)
 		if !l.client.CanReach(t, v.vip.Addr(), long) {
-			t.Fatalf("%v does not answer", v.vip.Addr())
+			t.Fatalf("the client cannot reach the VIP %v before the move, want a reply", v.vip.Addr())
 		}
 		for _, step := range []struct {
 			from, to *Devices
 			port     string
-		}{{l.ka, l.kb, "b"}, {l.kb, l.ka, "a"}} {
-			letGo(t, step.from, v)
-			take(t, step.to, v)
+		}{{l.devicesA, l.devicesB, "b"}, {l.devicesB, l.devicesA, "a"}} {
+			release(t, step.from, v)
+			takeOver(t, step.to, v)
 			if got := l.port(t, v.MAC()); got != step.port {
-				t.Errorf("the switch has %v at port %q, want %q", v.MAC(), got, step.port)
+				t.Errorf("after the move, the switch has %v on port %q, want %q", v.MAC(), got, step.port)
 			}
-			if got := neighbour(t, l.client, v.vip.Addr()); got.String() != v.MAC().String() {
-				t.Errorf("the client has %v at %v, want %v", v.vip.Addr(), got, v.MAC())
+			if got := neighbourMAC(t, l.client, v.vip.Addr()); got.String() != v.MAC().String() {
+				t.Errorf("after the move, the client's neighbour entry for %v = %v, want %v",
+					v.vip.Addr(), got, v.MAC())
 			}
 			if !l.client.CanReach(t, v.vip.Addr(), long) {
-				t.Errorf("%v does not answer at %s", v.vip.Addr(), step.port)
+				t.Errorf("the client cannot reach the VIP %v after the move to host %s, want a reply",
+					v.vip.Addr(), step.port)
 			}
-			if got := neighbour(t, l.client, v.vip.Addr()); got.String() != v.MAC().String() {
-				t.Errorf("afterwards the client has %v at %v, want %v", v.vip.Addr(), got, v.MAC())
+			if got := neighbourMAC(t, l.client, v.vip.Addr()); got.String() != v.MAC().String() {
+				t.Errorf("after traffic to the new owner, the client's neighbour entry for %v = %v, want %v",
+					v.vip.Addr(), got, v.MAC())
 			}
 		}
 	}
@@ -264,28 +271,29 @@ func TestVirtualMACMoves(t *testing.T) {
 // TestDownVirtualMACSendsNothing checks that a Backup sends nothing from the virtual MAC address,
 // which would make the switch send it the Active router's frames.
 func TestDownVirtualMACSendsNothing(t *testing.T) {
-	l := newSwitched(t)
+	l := newSwitchedLAN(t)
 	conn := l.client.ListenPacket(t, "eth0")
 	for _, v := range vmacs {
-		take(t, l.kb, v)
-		letGo(t, l.kb, v)
+		takeOver(t, l.devicesB, v)
+		release(t, l.devicesB, v)
 		if nstest.WaitForFrame(t, conn, time.Millisecond, func([]byte) bool { return false }) {
-			t.Fatal("unreachable")
+			t.Fatal("WaitForFrame(match nothing) = true, want false")
 		}
-		must.Do(t, l.kb.Raise(v.Device))
-		must.Do(t, l.kb.Lower(v.Device))
-		nstest.WaitForFrame(t, conn, 10*time.Millisecond, func([]byte) bool { return false }) // what was sent while it was up
+		must.Do(t, l.devicesB.Raise(v.Device))
+		must.Do(t, l.devicesB.Lower(v.Device))
+		// Discard the frames sent while the interface was up.
+		nstest.WaitForFrame(t, conn, 10*time.Millisecond, func([]byte) bool { return false })
 		mac := v.MAC()
 		if nstest.WaitForFrame(t, conn, short, func(b []byte) bool { return bytes.Equal(b[6:12], mac) }) {
-			t.Errorf("the lowered %v sends", v.Device)
+			t.Errorf("the %v sent a frame after Lower, want none", v.Device)
 		}
-		if got := answersNow(t, conn, l.client.MAC(t, "eth0"), v.vip.Addr()); got {
-			t.Errorf("the lowered %v answers", v.Device)
+		if got := repliesToProbe(t, conn, l.client.MAC(t, "eth0"), v.vip.Addr()); got {
+			t.Errorf("the %v replied to a probe after Lower, want no reply", v.Device)
 		}
 	}
 }
 
-func answersNow(t *testing.T, conn *packet.Conn, from net.HardwareAddr, addr netip.Addr) bool {
+func repliesToProbe(t *testing.T, conn *packet.Conn, from net.HardwareAddr, addr netip.Addr) bool {
 	t.Helper()
 	_, ok := nstest.ProbeAddr(t, conn, from, addr, short)
 	return ok
@@ -294,25 +302,27 @@ func answersNow(t *testing.T, conn *packet.Conn, from net.HardwareAddr, addr net
 // TestFramesFromSameMACReachParent checks that frames from another router with the same MAC address
 // reach the listener on the parent, and that a probe finds that router.
 func TestFramesFromSameMACReachParent(t *testing.T) {
-	l := newSwitched(t)
+	l := newSwitchedLAN(t)
 	for _, v := range vmacs {
-		take(t, l.kb, v)
+		takeOver(t, l.devicesB, v)
 		l.b.WaitForIPv6(t)
-		ensure(t, l.ka, v.Device)
-		_, mac, found, err := lan.Of(l.ka.kernel).Probe(t.Context(), "eth0", []netip.Addr{v.vip.Addr()}, 3,
+		ensure(t, l.devicesA, v.Device)
+		_, mac, found, err := lan.Of(l.devicesA.kernel).Probe(t.Context(), "eth0", []netip.Addr{v.vip.Addr()}, 3,
 			50*time.Millisecond, long)
 		if err != nil || !found || mac.String() != v.MAC().String() {
-			t.Errorf("Probe = %v, %v, %v, want %v", mac, found, err, v.MAC())
+			t.Errorf("Probe(VIP on another router with the same MAC) = %v, %v, %v; want %v, true, nil",
+				mac, found, err, v.MAC())
 		}
-		// And while our own is up, as after a partition.
-		must.Do(t, l.ka.Raise(v.Device))
+		// Repeat while the local interface is up too, as after a network partition.
+		must.Do(t, l.devicesA.Raise(v.Device))
 		conn := l.a.ListenPacket(t, "eth0")
-		must.Do(t, lan.Of(l.kb.kernel).Announce(ensure(t, l.kb, v.Device).Name, []netip.Addr{v.vip.Addr()}))
+		must.Do(t, lan.Of(l.devicesB.kernel).Announce(ensure(t, l.devicesB, v.Device).Name, []netip.Addr{v.vip.Addr()}))
 		if !nstest.WaitForFrame(t, conn, long, func(b []byte) bool {
 			addr, mac, ok := vipctl.ParseConflict(b)
 			return ok && addr == v.vip.Addr() && mac.String() == v.MAC().String()
 		}) {
-			t.Errorf("the announcement of another %v is not heard on the parent", v.Device)
+			t.Errorf("the parent did not receive another router's announcement from the %v, want it delivered",
+				v.Device)
 		}
 	}
 }
@@ -320,11 +330,11 @@ func TestFramesFromSameMACReachParent(t *testing.T) {
 // TestVirtualMACIgnoresRouterDiscovery checks that an interface with a link-local VIP sends no
 // Router Solicitations and ignores Router Advertisements.
 func TestVirtualMACIgnoresRouterDiscovery(t *testing.T) {
-	l := newSwitched(t)
+	l := newSwitchedLAN(t)
 	v := vmac{vmacs[1].Device, netip.MustParsePrefix("fe80::33/64")}
 	conn := l.client.ListenPacket(t, "eth0")
 	mac := v.MAC()
-	take(t, l.ka, v)
+	takeOver(t, l.devicesA, v)
 	seen := false
 	const icmpv6, routerSolicitation = 58, 133
 	if nstest.WaitForFrame(t, conn, 2*time.Second, func(b []byte) bool {
@@ -334,38 +344,39 @@ func TestVirtualMACIgnoresRouterDiscovery(t *testing.T) {
 		seen = true
 		return len(b) > 54 && b[12] == 0x86 && b[20] == icmpv6 && b[54] == routerSolicitation
 	}) {
-		t.Error("it asks for routers")
+		t.Error("the virtual MAC interface sent a Router Solicitation, want none")
 	}
 	if !seen {
-		t.Error("nothing came from it, not even the announcement")
+		t.Error("no frame came from the virtual MAC address, want at least the announcement")
 	}
 }
 
 // TestVirtualMACLeavesRoutesAlone checks that the interface generates no address of its own and
 // changes none of the host's routes.
 func TestVirtualMACLeavesRoutesAlone(t *testing.T) {
-	l := newSwitched(t)
+	l := newSwitchedLAN(t)
 	before := routes(t, l.a)
 	for _, v := range vmacs {
-		take(t, l.ka, v)
-		if got := addrsOn(t, l.ka, ensure(t, l.ka, v.Device).Index); len(got) != 1 || got[0] != v.vip {
+		takeOver(t, l.devicesA, v)
+		if got := addrsOn(t, l.devicesA, ensure(t, l.devicesA, v.Device).Index); len(got) != 1 || got[0] != v.vip {
 			t.Errorf("%v has addresses %v, want %v", v.Device, got, v.vip)
 		}
 	}
 	if after := routes(t, l.a); !slices.Equal(before, after) {
-		t.Errorf("routes before\n%s\nand after\n%s", strings.Join(before, "\n"), strings.Join(after, "\n"))
+		t.Errorf("routes after the takeover:\n%s\nwant them unchanged:\n%s",
+			strings.Join(after, "\n"), strings.Join(before, "\n"))
 	}
-	// Where the host has no address of the network, and for link-local ones, the device is the way.
+	// A VIP outside the host's subnets, or a link-local one, gets a route through the macvlan.
 	for i, p := range []string{"198.51.100.7/24", "fe80::33/64"} {
-		take(t, l.ka, vmac{vmacs[i].Device, netip.MustParsePrefix(p)})
-		want := netip.MustParsePrefix(p).Masked().String() + " " + ensure(t, l.ka, vmacs[i].Device).Name
+		takeOver(t, l.devicesA, vmac{vmacs[i].Device, netip.MustParsePrefix(p)})
+		want := netip.MustParsePrefix(p).Masked().String() + " " + ensure(t, l.devicesA, vmacs[i].Device).Name
 		if got := routes(t, l.a); !slices.Contains(got, want) {
-			t.Errorf("no route %q in\n%s", want, strings.Join(got, "\n"))
+			t.Errorf("routes after the takeover:\n%s\nwant them to include %q", strings.Join(got, "\n"), want)
 		}
 	}
 }
 
-// routes are the main table's networks with their devices.
+// routes returns the destination and interface of each route in the main table.
 func routes(t *testing.T, h *nstest.Host) (list []string) {
 	t.Helper()
 	h.Run(t, func() error {

@@ -16,14 +16,14 @@ import (
 
 // LAN is the part of lan.LANs that the deprecated methods use.
 type LAN interface {
-	AddNeighbours(link string, with []vipctl.Neighbour) error
+	AddNeighbours(link string, neighbours []vipctl.Neighbour) error
 	Announce(link string, addrs []netip.Addr) error
 	Ping(ctx context.Context, link string, addr netip.Addr, every time.Duration, asked func(time.Time),
 		answered func(time.Time, net.HardwareAddr)) error
 	Neighbours(link string) (vipctl.Segment, error)
 	Probe(ctx context.Context, link string, addrs []netip.Addr, count int,
 		gap, wait time.Duration) (netip.Addr, net.HardwareAddr, bool, error)
-	AnnounceUnicast(link string, tell []vipctl.UnicastAnnouncement) error
+	AnnounceUnicast(link string, announcements []vipctl.UnicastAnnouncement) error
 }
 
 // A Device has the same fields as vmac.Device.
@@ -58,7 +58,7 @@ type Devices interface {
 var (
 	LANOf       func(kernel any) LAN
 	WatchClaims func(ctx context.Context, kernel any, link string, addrs []netip.Addr,
-		heard func(netip.Addr, net.HardwareAddr, int)) error
+		onClaim func(netip.Addr, net.HardwareAddr, int)) error
 	DevicesOf        func(kernel any) Devices
 	ResetConnections func(kernel any, addrs []netip.Addr) (int, error)
 )

@@ -75,7 +75,8 @@ func Parse(packet []byte) (Header, bool) {
 func split(packet []byte) (addrs, tcp []byte) {
 	switch {
 	case len(packet) >= ipv4Len && packet[0]>>4 == 4:
-		length, offset := int(packet[0]&0x0f)*4, binary.BigEndian.Uint16(packet[6:])&0x1fff
+		length := int(packet[0]&0x0f) * 4
+		offset := binary.BigEndian.Uint16(packet[6:]) & 0x1fff
 		if packet[9] == protocolTCP && offset == 0 && length >= ipv4Len && length <= len(packet) {
 			return packet[12:ipv4Len], packet[length:]
 		}

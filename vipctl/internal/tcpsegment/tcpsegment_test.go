@@ -23,7 +23,7 @@ func TestRoundTrip(t *testing.T) {
 		}
 		addrs, tcp := split(packet)
 		if sum := checksum.Sum(protocolTCP + len(tcp)).Add(addrs).Add(tcp).Checksum(); sum != 0 {
-			t.Errorf("%s: the TCP checksum is off by %#x", want.From, sum)
+			t.Errorf("packet from %s: verifying the TCP checksum gives %#x, want 0", want.From, sum)
 		}
 		if want.From.Addr().Is6() {
 			packet = slices.Insert(packet, ipv6Len, protocolTCP, 0, 1, 4, 0, 0, 0, 0)
@@ -34,7 +34,7 @@ func TestRoundTrip(t *testing.T) {
 		}
 		for n := range packet {
 			if got, ok := Parse(packet[:n]); ok {
-				t.Errorf("Parse of the first %d bytes = %+v", n, got)
+				t.Errorf("Parse(first %d bytes) = %+v, true; want false", n, got)
 			}
 		}
 	}
