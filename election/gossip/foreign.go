@@ -70,12 +70,12 @@ func newLogBridge(l *slog.Logger, f *foreignCounter) *log.Logger {
 // noisyPrefixes lists the prefixes of memberlist log lines that are of no use to an operator. Most
 // are caused by a node that is down or partitioned, which MembersChanged reports once.
 var noisyPrefixes = []string{
-	"Stream connection", "Initiating push/pull", "Failed UDP ping", "Failed to send UDP", "Failed to send indirect",
-	"Failed fallback TCP ping", "Suspect ", "Marking ", "Refuting ", "Push/Pull with", "failed to receive",
-	"Failed to send gossip",
-	"Failed to send ack", "Failed to send nack", "Failed to forward ack", "failed to join", "Conflicting address",
-	"Got ping for unexpected node",
-	"Failed to push local state", "Updating address for", emptyStreamMessage,
+	"Stream connection", "Initiating push/pull", "Failed UDP ping", "Failed to send UDP",
+	"Failed to send indirect", "Failed fallback TCP ping", "Suspect ", "Marking ", "Refuting ",
+	"Push/Pull with", "failed to receive", "Failed to send gossip", "Failed to send ack",
+	"Failed to send nack", "Failed to forward ack", "failed to join", "Conflicting address",
+	"Got ping for unexpected node", "Failed to push local state", "Updating address for",
+	emptyStreamMessage,
 }
 
 // emptyStreamMessage is the line that memberlist logs for a connection that closed before sending

@@ -30,10 +30,10 @@ func TestLogBridge(t *testing.T) {
 		l := slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug}))
 		newLogBridge(l, newForeignCounter(l)).Print(tt.line)
 		if !strings.Contains(out.String(), tt.want) || strings.Count(out.String(), "\n") != 1 {
-			t.Errorf("%s\ngives %q\nwant %s", tt.line, &out, tt.want)
+			t.Errorf("memberlist line %q is logged as %q, want one line that contains %q", tt.line, &out, tt.want)
 		}
 		if strings.Contains(tt.line, "from=") && !strings.Contains(out.String(), "from=10.0.0.9:") {
-			t.Errorf("%s\nloses the sender: %q", tt.line, &out)
+			t.Errorf("memberlist line %q is logged as %q, want it to keep the sender's address", tt.line, &out)
 		}
 	}
 }
@@ -48,10 +48,10 @@ func TestForeignIsLoggedOnceAMinute(t *testing.T) {
 			time.Sleep(time.Second) // virtual
 		}
 		if lines := strings.Count(out.String(), "\n"); lines != 3 {
-			t.Errorf("%d lines in three minutes, want 3", lines)
+			t.Errorf("rejected packets logged %d lines in three minutes, want 3", lines)
 		}
 		if n := f.snapshot()[ForeignKey]; n != 180 {
-			t.Errorf("counted %d of 180", n)
+			t.Errorf("count of rejected packets = %d, want 180", n)
 		}
 	})
 }

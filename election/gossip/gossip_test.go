@@ -25,15 +25,15 @@ import (
 	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
 
-// patience bounds every wait for real sockets. It is long: the machine may be busy.
-const patience = eventually.Slack
+// waitTimeout bounds every wait for real sockets. It is long because the machine may be busy.
+const waitTimeout = eventually.Slack
 
-// A node is a Gossip with what it received.
+// A node is a Gossip together with a record of what it received.
 type node struct {
 	*Gossip
 	id   fsm.InstanceID
 	addr netip.AddrPort
-	stop func() // ends Run and waits for it
+	stop func() // stops Run and waits for it to return
 
 	mu      sync.Mutex
 	got     []received
@@ -73,10 +73,10 @@ func (n *node) wake() {
 	}
 }
 
-// until waits for cond, which is tried whenever something arrives and now and then.
-func (n *node) until(t testing.TB, what string, cond func() bool) {
+// waitFor waits until cond is true. It polls cond periodically and whenever something arrives.
+func (n *node) waitFor(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(waitTimeout)
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	for !cond() {
@@ -84,8 +84,8 @@ func (n *node) until(t testing.TB, what string, cond func() bool) {
 		case <-n.arrived:
 		case <-tick.C:
 		case <-deadline:
-			t.Fatalf("node %s: not seen within %s: %s\nmembers %v\nlog:\n%s",
-				n.id.Short(), patience, what, n.Members(), n.logs)
+			t.Fatalf("node %s: timed out after %s waiting for %s\nmembers: %v\nlog:\n%s",
+				n.id.Short(), waitTimeout, what, n.Members(), n.logs)
 		}
 	}
 }
@@ -112,14 +112,17 @@ func (n *node) all() []received {
 	return slices.Clone(n.got)
 }
 
-func (n *node) knows(count int) func() bool { return func() bool { return len(n.Members()) == count } }
+func (n *node) hasMembers(count int) func() bool {
+	return func() bool { return len(n.Members()) == count }
+}
 
 func instance(n byte) fsm.InstanceID { return fsm.InstanceID{15: n} }
 
-// prepare returns a configuration with a port of its own on ip.
+// prepare returns the configuration of node n, with a reserved port on ip.
 func prepare(t testing.TB, ip string, n byte, peers ...netip.AddrPort) (Config, *node) {
 	t.Helper()
-	streams, err := net.Listen("tcp", net.JoinHostPort(ip, fmt.Sprint(ports.Reserve(t)))) // Open takes the same port for UDP
+	// Open uses the same port for UDP.
+	streams, err := net.Listen("tcp", net.JoinHostPort(ip, fmt.Sprint(ports.Reserve(t))))
 	if err != nil {
 		t.Skipf("no address %s on this host: %v", ip, err)
 	}
@@ -153,14 +156,14 @@ func run(t testing.TB, cfg Config, nd *node) *node {
 		select {
 		case err := <-ended:
 			if err != nil {
-				t.Errorf("node %s: Run: %v", nd.id.Short(), err)
+				t.Errorf("node %s: Run() = %v, want nil", nd.id.Short(), err)
 			}
-		case <-time.After(patience):
-			t.Errorf("node %s: Run did not end", nd.id.Short())
+		case <-time.After(waitTimeout):
+			t.Errorf("node %s: Run did not return after its context was cancelled", nd.id.Short())
 		}
 	})
 	t.Cleanup(nd.stop)
-	nd.until(t, "running", func() bool { return g.list.Load() != nil })
+	nd.waitFor(t, "gossip to start", func() bool { return g.list.Load() != nil })
 	return nd
 }
 
@@ -178,11 +181,11 @@ func TestThreeNodesFindEachOther(t *testing.T) {
 			c := start(t, ip, 3, a.addr)
 			all := []*node{a, b, c}
 			for _, n := range all {
-				n.until(t, "two members", n.knows(2))
+				n.waitFor(t, "two members", n.hasMembers(2))
 			}
 			if m := b.Members()[0]; m.Instance != a.id || m.Name != "n1" || m.Address != a.addr ||
 				m.Version != "1.2.3" || m.Role != fsm.Member {
-				t.Errorf("member = %+v", m)
+				t.Errorf("first member of n2 = %+v, want member n1 at %s with version 1.2.3", m, a.addr)
 			}
 			for _, from := range all {
 				for _, to := range all {
@@ -190,10 +193,10 @@ func TestThreeNodesFindEachOther(t *testing.T) {
 				}
 			}
 			for _, to := range all {
-				to.until(t, "a datagram of each", to.received(3))
+				to.waitFor(t, "a datagram from each node", to.received(3))
 				for _, from := range all {
 					if !slices.Contains(to.all(), received{from.addr, "hello"}) {
-						t.Errorf("%s has nothing from %s: %v", to.addr, from.addr, to.all())
+						t.Errorf("%s received %v, want a datagram from %s among them", to.addr, to.all(), from.addr)
 					}
 				}
 			}
@@ -205,29 +208,29 @@ func TestUpdateLeaveAndRestart(t *testing.T) {
 	a := start(t, "127.0.0.1", 1)
 	cfg, nd := prepare(t, "127.0.0.1", 2, a.addr)
 	b := run(t, cfg, nd)
-	a.until(t, "b", a.change(Joined, b.id))
+	a.waitFor(t, "n2 to join", a.change(Joined, b.id))
 
 	formed := cfg.Meta
 	formed.Cluster = fsm.ClusterID{1, 2, 3}
 	formed.HasState = true
 	must.Do(t, b.UpdateMeta(formed))
-	a.until(t, "the update", a.change(Updated, b.id))
+	a.waitFor(t, "the metadata update of n2", a.change(Updated, b.id))
 	if m := a.Members()[0]; m.Cluster != formed.Cluster || !m.HasState {
-		t.Errorf("member after the update = %+v", m)
+		t.Errorf("member after UpdateMeta = %+v, want cluster %s and HasState", m, formed.Cluster)
 	}
 
 	b.stop()
-	a.until(t, "b gone", a.change(Gone, b.id))
+	a.waitFor(t, "n2 to leave", a.change(Gone, b.id))
 	if len(a.Members()) != 0 {
-		t.Errorf("members after b left = %v", a.Members())
+		t.Errorf("Members() after n2 left = %v, want none", a.Members())
 	}
 	if err := b.Send(a.addr, nil); !errors.Is(err, ErrNotRunning) {
-		t.Errorf("send after Run = %v, want ErrNotRunning", err)
+		t.Errorf("Send() after Run has returned = %v, want ErrNotRunning", err)
 	}
 
 	again, nd := prepare(t, "127.0.0.1", 2, a.addr)
 	run(t, again, nd)
-	a.until(t, "b restarted", a.change(Restarted, b.id))
+	a.waitFor(t, "n2 to be reported as restarted", a.change(Restarted, b.id))
 }
 
 // A node's metadata can change while gossip is starting. The update waits for the start, so that
@@ -236,16 +239,16 @@ func TestUpdateMetaDuringStartup(t *testing.T) {
 	cfg, nd := prepare(t, "127.0.0.1", 1)
 	g := must.Get(Open(cfg))(t)
 	nd.Gossip = g
-	g.table.mu.Lock() // memberlist waits for it when it has taken over what the node said at first
+	g.table.mu.Lock() // blocks memberlist after it has read the initial metadata
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	updated := make(chan error, 1)
 	go func() { ended <- g.Run(ctx) }()
-	for end := time.Now().Add(patience); g.metaMu.TryLock(); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); g.metaMu.TryLock(); time.Sleep(time.Millisecond) {
 		g.metaMu.Unlock()
 		if time.Now().After(end) {
 			g.table.mu.Unlock()
-			t.Fatal("a change does not wait for the start")
+			t.Fatal("Run never locked metaMu during startup, want it held so that UpdateMeta waits")
 		}
 	}
 	now := cfg.Meta
@@ -253,8 +256,8 @@ func TestUpdateMetaDuringStartup(t *testing.T) {
 	go func() { updated <- g.UpdateMeta(now) }()
 	g.table.mu.Unlock()
 	must.Do(t, <-updated)
-	if said, err := parseMember(g.list.Load().LocalNode()); err != nil || !said.HasState {
-		t.Errorf("the others hear %+v: %v", said, err)
+	if announced, err := parseMember(g.list.Load().LocalNode()); err != nil || !announced.HasState {
+		t.Errorf("announced metadata after UpdateMeta during startup = %+v, %v; want HasState", announced, err)
 	}
 	stop()
 	if err := <-ended; err != nil {
@@ -266,9 +269,10 @@ func TestUpdateMetaDuringStartup(t *testing.T) {
 func TestSendNeedsNoMembership(t *testing.T) {
 	a, b := start(t, "127.0.0.1", 1), start(t, "127.0.0.1", 2)
 	must.Do(t, a.Send(b.addr, []byte("x")))
-	b.until(t, "the datagram", b.received(1))
+	b.waitFor(t, "the datagram", b.received(1))
 	if len(a.Members()) != 0 || len(b.Members()) != 0 {
-		t.Error("they know each other; the test shows nothing")
+		t.Errorf("Members() = %v and %v, want none: the test needs nodes that do not know each other",
+			a.Members(), b.Members())
 	}
 }
 
@@ -277,7 +281,7 @@ func TestSendNeedsNoMembership(t *testing.T) {
 func TestBurst(t *testing.T) {
 	a := start(t, "127.0.0.1", 1)
 	b := start(t, "127.0.0.1", 2, a.addr)
-	b.until(t, "a", b.knows(1))
+	b.waitFor(t, "n1 to join", b.hasMembers(1))
 	const rounds, burst = 20, 100
 	for round := range rounds {
 		for i := range burst {
@@ -285,20 +289,20 @@ func TestBurst(t *testing.T) {
 			binary.BigEndian.PutUint32(payload, uint32(round*burst+i))
 			must.Do(t, a.Send(b.addr, payload))
 		}
-		b.until(t, fmt.Sprintf("burst %d", round), b.received((round+1)*burst))
+		b.waitFor(t, fmt.Sprintf("burst %d", round), b.received((round+1)*burst))
 	}
 	seen := map[uint32]bool{}
 	for _, r := range b.all() {
 		if len(r.payload) != MaxPayload {
-			t.Fatalf("%d bytes arrived, want %d", len(r.payload), MaxPayload)
+			t.Fatalf("received a payload of %d bytes, want %d", len(r.payload), MaxPayload)
 		}
 		seen[binary.BigEndian.Uint32([]byte(r.payload))] = true
 	}
 	if len(seen) != rounds*burst {
-		t.Errorf("%d different datagrams of %d arrived", len(seen), rounds*burst)
+		t.Errorf("received %d distinct datagrams, want %d", len(seen), rounds*burst)
 	}
 	if err := a.Send(b.addr, make([]byte, hardMaxPayload+1)); err == nil {
-		t.Error("a payload above the bound was sent")
+		t.Error("Send(payload above hardMaxPayload) = nil, want an error")
 	}
 }
 
@@ -323,16 +327,18 @@ func TestForeignPacketsAreClassified(t *testing.T) {
 	}
 	want := map[ForeignReason]uint64{ForeignCluster: n + 1, ForeignKey: n + 1, ForeignFormat: 3}
 	for reason, count := range want {
-		a.until(t, reason.String(), func() bool { return a.RejectedCounts()[reason] == count })
+		a.waitFor(t, fmt.Sprintf("%d rejections with reason %s", count, reason), func() bool {
+			return a.RejectedCounts()[reason] == count
+		})
 		if lines := strings.Count(a.logs.String(), "reason="+reason.String()); lines != 1 {
-			t.Errorf("%s: %d log lines, want one for all", reason, lines)
+			t.Errorf("rejections with reason %s logged %d lines, want 1", reason, lines)
 		}
 	}
 	if !strings.Contains(a.logs.String(), "from="+k.addr.String()) {
-		t.Errorf("the log does not name the sender with another key:\n%s", a.logs)
+		t.Errorf("log lacks the sender with the wrong key, want from=%s in:\n%s", k.addr, a.logs)
 	}
 	if len(a.all()) != 0 {
-		t.Errorf("foreign datagrams reached the sink: %v", a.all())
+		t.Errorf("the sink received foreign datagrams %v, want none", a.all())
 	}
 }
 
@@ -342,9 +348,9 @@ func TestForeignNodeDoesNotJoin(t *testing.T) {
 	cfg, nd := prepare(t, "127.0.0.1", 2, a.addr)
 	cfg.Cluster = "staging"
 	b := run(t, cfg, nd)
-	a.until(t, "the refusal", func() bool { return a.RejectedCounts()[ForeignCluster] > 0 })
+	a.waitFor(t, "the other cluster's node to be rejected", func() bool { return a.RejectedCounts()[ForeignCluster] > 0 })
 	if len(a.Members()) != 0 || len(b.Members()) != 0 {
-		t.Errorf("members: %v and %v", a.Members(), b.Members())
+		t.Errorf("Members() of nodes in different clusters = %v and %v, want none", a.Members(), b.Members())
 	}
 }
 
@@ -353,11 +359,11 @@ func TestClashes(t *testing.T) {
 	cfg, nd := prepare(t, "127.0.0.1", 2, a.addr)
 	cfg.Meta.Name = "n1"
 	run(t, cfg, nd)
-	a.until(t, "the clash of names", a.change(NameClash, instance(2)))
+	a.waitFor(t, "the name clash to be reported", a.change(NameClash, instance(2)))
 
 	copied, nd := prepare(t, "127.0.0.1", 2, a.addr) // the same data_dir at another address
 	run(t, copied, nd)
-	a.until(t, "the clash of instances", a.change(InstanceClash, instance(2)))
+	a.waitFor(t, "the instance clash to be reported", a.change(InstanceClash, instance(2)))
 }
 
 func TestPortInUse(t *testing.T) {
@@ -367,12 +373,12 @@ func TestPortInUse(t *testing.T) {
 	_, err := Open(cfg)
 	if !errors.Is(err, syscall.EADDRINUSE) || !strings.Contains(err.Error(), a.addr.String()) ||
 		!strings.Contains(err.Error(), "peers:") {
-		t.Errorf("Open on a port in use: %v", err)
+		t.Errorf("Open() on a port in use = %v, want EADDRINUSE with the address and a hint about peers", err)
 	}
 }
 
 func TestOpenRefuses(t *testing.T) {
-	for name, spoil := range map[string]func(*Config){
+	for name, change := range map[string]func(*Config){
 		"short key":    func(c *Config) { c.Keys = [][]byte{c.Keys[0][:15]} },
 		"no key":       func(c *Config) { c.Keys = nil },
 		"no cluster":   func(c *Config) { c.Cluster = "" },
@@ -383,10 +389,10 @@ func TestOpenRefuses(t *testing.T) {
 		"no instance":  func(c *Config) { c.Meta.Instance = fsm.InstanceID{} },
 	} {
 		cfg, _ := prepare(t, "127.0.0.1", 1)
-		spoil(&cfg)
+		change(&cfg)
 		if g, err := Open(cfg); err == nil {
 			g.Close()
-			t.Errorf("%s: accepted", name)
+			t.Errorf("Open(invalid configuration: %s) succeeded, want an error", name)
 		}
 	}
 	longest := Meta{
@@ -396,7 +402,7 @@ func TestOpenRefuses(t *testing.T) {
 		processID: ^uint64(0),
 	}
 	if _, err := longest.encode(); err != nil {
-		t.Errorf("the documented lengths do not fit: %v", err)
+		t.Errorf("encode() with the longest documented name and version = %v, want nil", err)
 	}
 }
 
@@ -407,27 +413,28 @@ func FuzzEnvelope(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		k, from, payload, ok := parseEnvelope(b)
 		if ok && !bytes.Equal(append(appendEnvelope(nil, k, from), payload...), b) {
-			t.Fatalf("%x reads as %v from %v with %x", b, k, from, payload)
+			t.Fatalf("parseEnvelope(%x) = kind %v, from %v, payload %x; want values that encode to the same bytes",
+				b, k, from, payload)
 		}
 	})
 }
 
-// TestPayloadKinds: what is about neighbours goes where it belongs, and what only a later version
-// knows is counted.
+// Neighbour lists reach their own handler, and payload kinds of a later version are counted.
 func TestPayloadKinds(t *testing.T) {
-	heard := make(chan string, 10)
+	delivered := make(chan string, 10)
 	cfg, n := prepare(t, "127.0.0.1", 1)
-	cfg.Neighbours = func(from netip.AddrPort, payload []byte) { heard <- from.String() + " " + string(payload) }
+	cfg.Neighbours = func(from netip.AddrPort, payload []byte) { delivered <- from.String() + " " + string(payload) }
 	run(t, cfg, n)
 	must.Do(t, n.SendNeighbours(n.addr, []byte("a list")))
-	n.until(t, "the list", func() bool { return len(heard) > 0 })
-	if got, want := <-heard, n.addr.String()+" a list"; got != want {
-		t.Errorf("heard %q, want %q", got, want)
+	n.waitFor(t, "the neighbour list", func() bool { return len(delivered) > 0 })
+	if got, want := <-delivered, n.addr.String()+" a list"; got != want {
+		t.Errorf("Neighbours handler received %q, want %q", got, want)
 	}
-	must.Do(t, n.send(appendEnvelope(nil, 77, n.addr), n.addr, []byte("of tomorrow")))
-	n.until(t, "an unknown kind", func() bool { return n.RejectedCounts()[ForeignKind] == 1 })
-	if n.received(1)() || len(heard) != 0 {
-		t.Errorf("a lease came out of it: %v", n.all())
+	must.Do(t, n.send(appendEnvelope(nil, 77, n.addr), n.addr, []byte("future kind")))
+	n.waitFor(t, "the unknown kind to be counted", func() bool { return n.RejectedCounts()[ForeignKind] == 1 })
+	if n.received(1)() || len(delivered) != 0 {
+		t.Errorf("the sink received %v and the Neighbours handler %d more payloads, want nothing in either",
+			n.all(), len(delivered))
 	}
 }
 
@@ -453,11 +460,16 @@ func FuzzMember(f *testing.F) {
 		}
 		again, err := m.encode()
 		if err != nil {
-			return // it is longer than memberlist carries
+			return // the metadata exceeds memberlist's limit
 		}
-		if same, err := parseMember(&memberlist.Node{Name: fsm.InstanceID{1}.String(), Addr: net.IP{10, 0, 0, 1},
-			Port: 7950, Meta: again}); err != nil || same != m {
-			t.Fatalf("%s reads %+v, and said again %+v (%v)", b, m, same, err)
+		same, err := parseMember(&memberlist.Node{
+			Name: fsm.InstanceID{1}.String(),
+			Addr: net.IP{10, 0, 0, 1},
+			Port: 7950,
+			Meta: again,
+		})
+		if err != nil || same != m {
+			t.Fatalf("metadata %s after a round trip = %+v, %v; want %+v", b, same, err, m)
 		}
 	})
 }

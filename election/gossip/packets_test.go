@@ -48,7 +48,7 @@ func TestUnreachablePeersDoNotDelayOthers(t *testing.T) {
 						if errors.Is(err, errReserved) {
 							reserved++
 						} else if err != nil {
-							t.Fatalf("send to the unreachable %v: %v", dead, err)
+							t.Fatalf("send to the unreachable peer %v = %v, want nil or errReserved", dead, err)
 						}
 					}
 				}
@@ -65,13 +65,13 @@ func TestUnreachablePeersDoNotDelayOthers(t *testing.T) {
 					return err == nil
 				})
 				if err != nil {
-					t.Fatalf("round %d: send to the live peer: %v", round, err)
+					t.Fatalf("round %d: send to the live peer = %v, want nil", round, err)
 				}
 				must.Do(t, peer.SetReadDeadline(time.Now().Add(time.Minute)))
 				must.Get(peer.Read(packet))(t)
 			}
 			if reserved == 0 {
-				t.Error("the unreachable peers never reached their share of the send buffer")
+				t.Error("no send to an unreachable peer failed with errReserved, want them to exhaust their share of the buffer")
 			}
 		})
 	}
@@ -97,7 +97,7 @@ func TestWriteDoesNotBlockOnFullBuffer(t *testing.T) {
 			return
 		}
 	}
-	t.Error("120 kB went into a send buffer of 16 kB without EAGAIN")
+	t.Error("wrote 120 kB to a send buffer of 16 kB, want a write to fail with EAGAIN")
 }
 
 func TestActivePeers(t *testing.T) {
@@ -106,20 +106,20 @@ func TestActivePeers(t *testing.T) {
 	ip := netip.MustParseAddr("10.0.0.2")
 	peers.add(start, ip)
 	if !peers.has(start.Add(activeWindow), netip.MustParseAddr("::ffff:10.0.0.2")) {
-		t.Error("a peer is not active one window after its packet")
+		t.Error("has(peer) one window after its packet = false, want true")
 	}
 	if peers.has(start.Add(activeWindow), ip.Next()) {
-		t.Error("a peer that never sent a packet is active")
+		t.Error("has(peer that never sent a packet) = true, want false")
 	}
 	later := start.Add(2 * activeWindow)
 	if peers.has(later, ip) {
-		t.Error("a peer is still active two windows after its packet")
+		t.Error("has(peer) two windows after its packet = true, want false")
 	}
 	for range 2 * maxActivePeers {
 		ip = ip.Next()
 		peers.add(later, ip)
 	}
 	if len(peers.current) != maxActivePeers {
-		t.Errorf("the set has %d peers, want %d", len(peers.current), maxActivePeers)
+		t.Errorf("the set of active peers has %d entries, want it capped at %d", len(peers.current), maxActivePeers)
 	}
 }

@@ -17,7 +17,7 @@ func TestDatagramsAreNetworkControl(t *testing.T) {
 		tos := must.Get(unix.GetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_TOS))(t)
 		priority := must.Get(unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PRIORITY))(t)
 		if tos != 0xc0 || priority != 6 {
-			t.Errorf("TOS %#x and priority %d, want 0xc0 (CS6) and 6", tos, priority)
+			t.Errorf("UDP socket has TOS %#x and priority %d, want 0xc0 (CS6) and 6", tos, priority)
 		}
 		return nil
 	}))

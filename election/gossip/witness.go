@@ -22,9 +22,9 @@ type Witness struct {
 	Take func(payload []byte)
 }
 
-// A ReturnPathLearner is a PacketConn on a host that other nodes reach through NAT. After each received lease
-// datagram, Learn is called with the sender's listening address. The ReturnPathLearner can then send packets
-// for that address back along the path on which the datagram arrived.
+// A ReturnPathLearner is a PacketConn on a host that other nodes reach through NAT. After each
+// received lease datagram, Learn is called with the sender's listening address. The connection can
+// then send packets for that address back along the path on which the datagram arrived.
 type ReturnPathLearner interface{ Learn(from netip.AddrPort) }
 
 // A witnessPeer is a Witness with its encoded label and its ciphers.

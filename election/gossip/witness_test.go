@@ -13,19 +13,19 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A recordingSink is a sink that keeps the leases. What is more than it has room for was sent
-// several times.
+// A recordingSink is a Sink that records lease datagrams. It drops those that exceed its capacity,
+// which can only be retransmissions.
 type recordingSink chan string
 
-func (t recordingSink) Datagram(_ netip.AddrPort, payload []byte) {
+func (s recordingSink) Datagram(_ netip.AddrPort, payload []byte) {
 	select {
-	case t <- string(payload):
+	case s <- string(payload):
 	default:
 	}
 }
 func (recordingSink) MembersChanged([]Change) {}
 
-// open returns a running node with that name of a cluster.
+// openNamed returns a running node of the named cluster.
 func openNamed(t *testing.T, cluster string, key byte, alone bool, to recordingSink) *Gossip {
 	t.Helper()
 	udp := must.Get(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
@@ -73,22 +73,22 @@ func TestWitnessHasItsOwnKey(t *testing.T) {
 	}))
 	exchange := func(what string, send func() error, to recordingSink, want string) {
 		t.Helper()
-		for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
+		for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); {
 			if err := send(); err != nil && !strings.Contains(err.Error(), ErrNotRunning.Error()) {
 				t.Fatal(err)
 			}
 			select {
 			case got := <-to:
 				if got == "list" || got == "test" {
-					t.Fatalf("%s: the witness was sent the %s", what, got)
+					t.Fatalf("%s: the witness received the payload %q, want only lease datagrams", what, got)
 				}
-				if got == want { // else it was sent twice before
+				if got == want { // otherwise it is a retransmission from an earlier exchange
 					return
 				}
 			case <-time.After(20 * time.Millisecond):
 			}
 		}
-		t.Fatalf("%s: nothing came", what)
+		t.Fatalf("%s: timed out waiting for the payload %q", what, want)
 	}
 	exchange("to the witness", func() error { return n.Send(w.cfg.Address, []byte("question")) }, atWitness, "question")
 	exchange("from the witness", func() error { return w.Send(n.cfg.Address, []byte("answer")) }, fromWitness, "answer")
@@ -97,18 +97,18 @@ func TestWitnessHasItsOwnKey(t *testing.T) {
 		"a survey":             func() error { return n.SendSurvey(w.cfg.Address, []byte("test")) },
 	} {
 		if err := send(); err != nil {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("sending %s to the witness = %v, want it dropped without an error", what, err)
 		}
 	}
 	exchange("only leases go to the witness", func() error { return n.Send(w.cfg.Address, []byte("last")) }, atWitness,
 		"last")
 	select {
 	case got := <-node:
-		t.Errorf("the witness's word was taken for that of a node: %q", got)
+		t.Errorf("the sink for nodes received the witness's payload %q, want it delivered only to Witness.Take", got)
 	default:
 	}
 	if err := n.SetWitness(Witness{Address: w.cfg.Address, Label: label}); err == nil {
-		t.Error("a witness without a key was taken")
+		t.Error("SetWitness() without a key = nil, want an error")
 	}
 }
 
@@ -127,9 +127,10 @@ func TestEarlyWitnessPacketsAreNotForeign(t *testing.T) {
 		{fsm.ClusterID{}, "", false},
 	} {
 		g := &Gossip{table: newMemberTable(Member{Meta: Meta{Cluster: tt.cluster}})}
-		if got := g.handleWitnessPacket(append([]byte{labelType, byte(len(tt.label))},
-			tt.label...)); got != tt.witness {
-			t.Errorf("label %q in cluster %s: taken for the witness's %v", tt.label, tt.cluster.Short(), got)
+		packet := append([]byte{labelType, byte(len(tt.label))}, tt.label...)
+		if got := g.handleWitnessPacket(packet); got != tt.witness {
+			t.Errorf("handleWitnessPacket(label %q) in cluster %s = %v, want %v",
+				tt.label, tt.cluster.Short(), got, tt.witness)
 		}
 	}
 }
