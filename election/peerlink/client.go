@@ -79,8 +79,8 @@ func newLink(cfg Config) *Link {
 // NewClient returns a Client for a process that does not listen for connections.
 func NewClient(cfg Config) *Client { return newLink(cfg).client }
 
-// ReportFailure sends the peer a report, f, of why a node's daemon is not running. Peers of older versions
-// reply with a *RemoteError.
+// ReportFailure tells the peer why a node's daemon is not running. Peers of older versions reply
+// with a *RemoteError.
 func (c *Client) ReportFailure(ctx context.Context, to Peer, f Failure) error {
 	return c.call(ctx, to, pathFailed, helloTimeout, f, &struct{}{})
 }

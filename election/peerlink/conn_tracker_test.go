@@ -35,7 +35,7 @@ func TestRotation(t *testing.T) {
 	}
 	first := connect()
 	if n := len(a.conns.conns); n != 2 {
-		t.Errorf("%d connections are known, want 2", n)
+		t.Errorf("the link tracks %d connections, want 2", n)
 	}
 	for _, step := range []Keys{{old, next}, {next, old}, {next}} {
 		ended := 0
@@ -44,16 +44,17 @@ func TestRotation(t *testing.T) {
 			connect()
 		}
 		if last := len(step) == 1; (ended > 0) != last {
-			t.Errorf("%v: %d connections ended", step.Fingerprints(), ended)
+			t.Errorf("SetCredentials(keys %v) revoked %d connections, want some only when the old key is dropped",
+				step.Fingerprints(), ended)
 		}
 	}
-	_ = first.SetReadDeadline(time.Now().Add(patience))
+	_ = first.SetReadDeadline(time.Now().Add(waitTimeout))
 	if _, err := first.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
-		t.Errorf("a connection by the old key goes on: %v", err)
+		t.Errorf("Read on a connection that uses the retired key = %v, want the connection closed", err)
 	}
-	if _, err := serve(t, "127.0.0.1", credentials(t, Keys{old}, 3), identity("prod", 9, 3),
-		&fakeNode{}).Client().Hello(t.Context(), a.peer()); ReasonOf(err) != OtherKey {
-		t.Errorf("who has the old key alone: %v", err)
+	outdated := serve(t, "127.0.0.1", credentials(t, Keys{old}, 3), identity("prod", 9, 3), &fakeNode{})
+	if _, err := outdated.Client().Hello(t.Context(), a.peer()); ReasonOf(err) != OtherKey {
+		t.Errorf("Hello() from a node that has only the retired key = %v, want a refusal with OtherKey", err)
 	}
 }
 
@@ -69,9 +70,9 @@ func TestRotationWithWitness(t *testing.T) {
 	for _, step := range []Keys{{old, next}, {next, old}, {next}} {
 		a.SetWitness(w.addr, credentials(t, step, 1), a.Network())
 	}
-	_ = first.SetReadDeadline(time.Now().Add(patience))
+	_ = first.SetReadDeadline(time.Now().Add(waitTimeout))
 	if _, err := first.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
-		t.Errorf("a connection by the old key goes on: %v", err)
+		t.Errorf("Read on a witness connection that uses the retired key = %v, want the connection closed", err)
 	}
 }
 
@@ -95,7 +96,7 @@ func TestMayFollow(t *testing.T) {
 		{Keys{a}, nil, false},
 	} {
 		if got := tt.next.CanReplace(tt.now); got != tt.want {
-			t.Errorf("%v after %v: %v", tt.next.Fingerprints(), tt.now.Fingerprints(), got)
+			t.Errorf("%v.CanReplace(%v) = %v, want %v", tt.next.Fingerprints(), tt.now.Fingerprints(), got, tt.want)
 		}
 	}
 }
@@ -113,8 +114,8 @@ func TestCertificateTimes(t *testing.T) {
 		want        string
 	}{
 		{"valid", now.Add(-time.Hour), now.Add(time.Hour), ""},
-		{"not yet", now.Add(time.Hour), now.Add(2 * time.Hour), "check the clock"},
-		{"over", now.Add(-2 * time.Hour), now.Add(-time.Hour), "replace the certificate"},
+		{"not yet valid", now.Add(time.Hour), now.Add(2 * time.Hour), "check the clock"},
+		{"expired", now.Add(-2 * time.Hour), now.Add(-time.Hour), "replace the certificate"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			files := writePEM(t, keys)
@@ -138,11 +139,11 @@ func TestCertificateTimes(t *testing.T) {
 			c, err := files.Credentials()
 			must.Do(t, err)
 			if !c.NotAfter().Equal(leaf.NotAfter) {
-				t.Errorf("it ends %v, want %v", c.NotAfter(), leaf.NotAfter)
+				t.Errorf("NotAfter() = %v, want %v", c.NotAfter(), leaf.NotAfter)
 			}
 			switch err := c.CheckValidity(now); {
 			case tt.want == "" && err != nil, tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)):
-				t.Errorf("in time: %v, want %q", err, tt.want)
+				t.Errorf("CheckValidity() = %v, want an error that contains %q (nil if that is empty)", err, tt.want)
 			}
 		})
 	}
@@ -160,13 +161,14 @@ func FuzzParseKeys(f *testing.F) {
 			for line := range strings.Lines(string(text)) {
 				if line = strings.TrimSpace(line); len(line) > 8 && !strings.HasPrefix(line, "#") &&
 					strings.Contains(err.Error(), line) {
-					t.Fatalf("the error tells the secret: %v", err)
+					t.Fatalf("ParseKeys() = %v, want an error that does not quote the key file", err)
 				}
 			}
 			return
 		}
 		if again, err := ParseKeys(ks.Text()); err != nil || !slices.Equal(again, ks) {
-			t.Fatalf("written again it is %v, %v", again.Fingerprints(), err)
+			t.Fatalf("key fingerprints after a round trip = %v, %v; want %v",
+				again.Fingerprints(), err, ks.Fingerprints())
 		}
 	})
 }

@@ -46,9 +46,9 @@ type Credentials struct {
 // Same reports whether c and o were read from files with identical contents.
 func (c Credentials) Same(o Credentials) bool { return c.checksum == o.checksum }
 
-// CanReplace reports whether a running node may replace its current credentials with c. The two must
-// trust each other, so that the node can still connect to nodes that have not switched yet. Any
-// replacement is allowed if the current certificate is outside its validity period.
+// CanReplace reports whether a running node may replace its current credentials with c. The two
+// must trust each other, so that the node can still connect to nodes that have not switched yet.
+// Any replacement is allowed if the current certificate is outside its validity period.
 func (c Credentials) CanReplace(current Credentials) bool {
 	if current.CheckValidity(time.Now()) != nil {
 		return true // other nodes already refuse the current certificate
@@ -72,8 +72,8 @@ func timeWithinValidity(leaf *x509.Certificate) time.Time {
 	return leaf.NotAfter
 }
 
-// NotAfter returns the expiry time of an operator-supplied certificate, or zero for a certificate that
-// is derived from the cluster key.
+// NotAfter returns the expiry time of an operator-supplied certificate, or zero for a certificate
+// that is derived from the cluster key.
 func (c Credentials) NotAfter() time.Time {
 	if c.certFile == "" {
 		return time.Time{}
@@ -81,8 +81,8 @@ func (c Credentials) NotAfter() time.Time {
 	return c.leaf.Leaf.NotAfter
 }
 
-// CheckValidity returns nil if the certificate is within its validity period at now. Otherwise the error
-// explains why other nodes refuse it.
+// CheckValidity returns nil if the certificate is within its validity period at now. Otherwise the
+// error explains why other nodes refuse it.
 func (c Credentials) CheckValidity(now time.Time) error {
 	const day = time.DateOnly + " 15:04 MST"
 	switch from, until := c.leaf.Leaf.NotBefore, c.leaf.Leaf.NotAfter; {

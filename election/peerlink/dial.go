@@ -10,19 +10,19 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// DialRaft opens a Raft stream to the node at an address, and exchanges identities (hello frames)
-// with it. If expect is not zero, DialRaft fails unless the node is that instance. It times out
-// after two seconds.
+// DialRaft opens a Raft stream to the node at an address, and exchanges identities with it. If
+// expect is not zero, DialRaft fails unless the node is that instance. It times out after two
+// seconds.
 func (l *Link) DialRaft(ctx context.Context, to netip.AddrPort, expect fsm.InstanceID) (net.Conn, error) {
-	checkMemory := func(RaftPosition) error { return nil }
+	checkPosition := func(RaftPosition) error { return nil }
 	if l.cfg.Recall != nil {
-		checkMemory = l.cfg.Recall(expect)
+		checkPosition = l.cfg.Recall(expect)
 	}
 	return l.dial(ctx, to, ProtocolRaft, func(c *tls.Conn) error {
 		id, ok := certInstance(c.ConnectionState())
-		m, err := dialHello(c, l.cfg.Identity(), expect, id, ok)
+		position, err := dialHello(c, l.cfg.Identity(), expect, id, ok)
 		if err == nil {
-			err = checkMemory(m)
+			err = checkPosition(position)
 		}
 		return err
 	})

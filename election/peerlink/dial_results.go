@@ -33,8 +33,8 @@ func (d *dialResults) record(to netip.AddrPort, err error, identityChecked bool)
 	d.last[to] = err
 }
 
-// DialResults returns the outcome of this node's last connection to each address: nil for success, a
-// *Refused, or a network error.
+// DialResults returns the outcome of this node's last connection to each address: nil for success,
+// a *Refused, or a network error.
 func (l *Link) DialResults() map[netip.AddrPort]error {
 	l.dialResults.mu.Lock()
 	defer l.dialResults.mu.Unlock()

@@ -38,31 +38,31 @@ type helloFrame struct {
 	Instance  fsm.InstanceID       // the sender's instance ID
 	// Expects has two meanings. The dialling side sends the instance that it expects at the
 	// address, or zero for any. The accepting side sends its Raft term and last log index as an
-	// encoded Memory; earlier versions send zero.
+	// encoded RaftPosition; earlier versions send zero.
 	Expects fsm.InstanceID
 }
 
-// A RaftPosition is the high-water mark of a node's Raft state, used to detect a rollback of its disk.
-// Unless the disk is restored from an earlier copy, the term never decreases, and the index never
-// falls below an entry that the node has applied.
+// A RaftPosition is the high-water mark of a node's Raft state, used to detect a rollback of its
+// disk. Unless the disk is restored from an earlier copy, the term never decreases, and the index
+// never falls below an entry that the node has applied.
 type RaftPosition struct {
 	Term  uint64 // the newest term that the node has taken part in
 	Index uint64 // the index of the last entry in the node's log
 }
 
-// IsBehind reports whether m has a lower Raft term or log index than before, an earlier report from
+// IsBehind reports whether p has a lower Raft term or log index than before, an earlier report from
 // the same node. That indicates that the node's disk was rolled back.
-func (m RaftPosition) IsBehind(before RaftPosition) bool {
-	return m.Term < before.Term || m.Index < before.Index
+func (p RaftPosition) IsBehind(before RaftPosition) bool {
+	return p.Term < before.Term || p.Index < before.Index
 }
 
-func (m RaftPosition) encode() (b fsm.InstanceID) {
-	binary.BigEndian.PutUint64(b[:8], m.Term)
-	binary.BigEndian.PutUint64(b[8:], m.Index)
+func (p RaftPosition) encode() (b fsm.InstanceID) {
+	binary.BigEndian.PutUint64(b[:8], p.Term)
+	binary.BigEndian.PutUint64(b[8:], p.Index)
 	return b
 }
 
-func decodeMemory(b fsm.InstanceID) RaftPosition {
+func decodeRaftPosition(b fsm.InstanceID) RaftPosition {
 	return RaftPosition{binary.BigEndian.Uint64(b[:8]), binary.BigEndian.Uint64(b[8:])}
 }
 
@@ -140,7 +140,7 @@ func acceptHello(
 	certified fsm.InstanceID,
 	hasCert bool,
 	admit func(fsm.InstanceID) bool,
-	memory RaftPosition,
+	position RaftPosition,
 ) error {
 	f, err := readFrame(conn)
 	if err != nil {
@@ -156,10 +156,10 @@ func acceptHello(
 	}
 	if refusal != nil {
 		// A write error is ignored: the peer is refused whether or not it learns the reason.
-		_ = local.writeFrame(conn, refusal.Reason, memory.encode())
+		_ = local.writeFrame(conn, refusal.Reason, position.encode())
 		return refusal
 	}
-	return local.writeFrame(conn, 0, memory.encode())
+	return local.writeFrame(conn, 0, position.encode())
 }
 
 // dialHello exchanges identities on the dialling side of a Raft stream: it sends a helloFrame, then
@@ -185,7 +185,7 @@ func dialHello(
 	if f.Verdict != 0 {
 		return RaftPosition{}, &Refused{Reason: f.Verdict, ByPeer: true, Detail: "see the peer's log"}
 	}
-	return decodeMemory(f.Expects), nil
+	return decodeRaftPosition(f.Expects), nil
 }
 
 func certMismatch(certified, claimed fsm.InstanceID) *Refused {

@@ -25,8 +25,8 @@ type readWriter struct {
 	io.Writer
 }
 
-// said returns the frame of a node.
-func said(id Identity, verdict Reason) []byte {
+// encodeFrame returns the hello frame of a node.
+func encodeFrame(id Identity, verdict Reason) []byte {
 	var b bytes.Buffer
 	_ = id.writeFrame(&b, verdict, fsm.InstanceID{15: 2})
 	return b.Bytes()
@@ -36,7 +36,7 @@ func TestHello(t *testing.T) {
 	for _, tt := range []struct {
 		name             string
 		dialler, accepts Identity
-		expect           byte // instance; 0: any
+		expect           byte // the instance that the dialler expects; 0 for any
 		want             Reason
 	}{
 		{"both formed", identity("prod", 9, 1), identity("prod", 9, 2), 2, 0},
@@ -47,7 +47,7 @@ func TestHello(t *testing.T) {
 		{"longest name", identity(strings.Repeat("x", 64), 9, 1), identity(strings.Repeat("x", 64), 9, 2), 0, 0},
 		{"other name", identity("prod", 9, 1), identity("staging", 9, 2), 2, OtherCluster},
 		{"name is a prefix", identity("prod", 9, 1), identity("prod2", 9, 2), 2, OtherCluster},
-		{"formed apart", identity("prod", 9, 1), identity("prod", 8, 2), 2, OtherClusterID},
+		{"formed separately", identity("prod", 9, 1), identity("prod", 8, 2), 2, OtherClusterID},
 		{"other instance", identity("prod", 9, 1), identity("prod", 9, 2), 3, OtherInstance},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -62,13 +62,13 @@ func TestHello(t *testing.T) {
 			if tt.expect != 0 {
 				expect = fsm.InstanceID{15: tt.expect}
 			}
-			remembers, dialled := dialHello(a, tt.dialler, expect, tt.accepts.Instance, true)
-			if want := (RaftPosition{Term: 3, Index: 70}); tt.want == 0 && remembers != want {
-				t.Errorf("the dialler hears that the other side remembers %+v, want %+v", remembers, want)
+			position, dialled := dialHello(a, tt.dialler, expect, tt.accepts.Instance, true)
+			if want := (RaftPosition{Term: 3, Index: 70}); tt.want == 0 && position != want {
+				t.Errorf("dialHello() returns the Raft position %+v, want %+v", position, want)
 			}
 			for side, err := range map[string]error{"dialler": dialled, "acceptor": <-accepted} {
 				if ReasonOf(err) != tt.want || (tt.want == 0) != (err == nil) {
-					t.Errorf("%s: %v, want reason %v", side, err, tt.want)
+					t.Errorf("handshake error of the %s = %v, want reason %v (0 for no error)", side, err, tt.want)
 				}
 			}
 		})
@@ -83,53 +83,54 @@ func TestHelloRefusedByPeer(t *testing.T) {
 		go func() {
 			defer b.Close()
 			if _, err := readFrame(b); err == nil {
-				_, _ = b.Write(said(identity("prod", 9, 2), verdict))
+				_, _ = b.Write(encodeFrame(identity("prod", 9, 2), verdict))
 			}
 		}()
 		_, err := dialHello(a, identity("prod", 9, 1), fsm.InstanceID{}, fsm.InstanceID{}, false)
 		var r *Refused
 		if ReasonOf(err) != verdict || !errors.As(err, &r) || !r.ByPeer {
-			t.Errorf("verdict %v gives %v", verdict, err)
+			t.Errorf("dialHello() when the peer refuses with %v = %v, want a refusal by the peer with that reason",
+				verdict, err)
 		}
 		a.Close()
 	}
 }
 
 func TestHelloOfAnotherVersion(t *testing.T) {
-	future := said(identity("prod", 9, 1), 0)
-	// what it means then is not ours to check
+	future := encodeFrame(identity("prod", 9, 1), 0)
+	// In another version, the remaining fields may have any value.
 	future[4] = 2
 	future[6] = 200
 	var answer bytes.Buffer
 	err := acceptHello(readWriter{bytes.NewReader(future), &answer}, identity("prod", 9, 2), fsm.InstanceID{}, false,
 		nil, RaftPosition{})
 	if ReasonOf(err) != OtherVersion {
-		t.Fatalf("accepting version 2 = %v", err)
+		t.Fatalf("acceptHello(frame of version 2) = %v, want a refusal with OtherVersion", err)
 	}
 	f, err := readFrame(&answer)
 	if err != nil || f.Verdict != OtherVersion {
-		t.Errorf("the answer is %+v, %v", f, err)
+		t.Errorf("reply to a frame of version 2 = %+v, %v; want the verdict OtherVersion", f, err)
 	}
 }
 
 func TestHelloAgainstCertificate(t *testing.T) {
-	hello := said(identity("prod", 9, 1), 0)
+	hello := encodeFrame(identity("prod", 9, 1), 0)
 	var answer bytes.Buffer
 	err := acceptHello(readWriter{bytes.NewReader(hello), &answer}, identity("prod", 9, 2), fsm.InstanceID{15: 7}, true,
 		nil, RaftPosition{})
 	if ReasonOf(err) != BadHello {
-		t.Errorf("a hello that contradicts its certificate = %v", err)
+		t.Errorf("acceptHello(frame that contradicts the certificate) = %v, want a refusal with BadHello", err)
 	}
-	_, err = dialHello(readWriter{bytes.NewReader(said(identity("prod", 9, 2), 0)), io.Discard}, identity("prod", 9, 1),
+	_, err = dialHello(readWriter{bytes.NewReader(encodeFrame(identity("prod", 9, 2), 0)), io.Discard}, identity("prod", 9, 1),
 		fsm.InstanceID{}, fsm.InstanceID{15: 7}, true)
 	if ReasonOf(err) != BadHello {
-		t.Errorf("an answer that contradicts its certificate = %v", err)
+		t.Errorf("dialHello() with a reply that contradicts the certificate = %v, want a refusal with BadHello", err)
 	}
 }
 
 func FuzzReadFrame(f *testing.F) {
-	f.Add(said(identity("prod", 9, 1), 0))
-	f.Add(said(identity(strings.Repeat("n", 64), 0, 1), OtherKey))
+	f.Add(encodeFrame(identity("prod", 9, 1), 0))
+	f.Add(encodeFrame(identity(strings.Repeat("n", 64), 0, 1), OtherKey))
 	f.Add([]byte("GET / HTTP/1.1\r\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		got, err := readFrame(bytes.NewReader(b))
@@ -138,9 +139,10 @@ func FuzzReadFrame(f *testing.F) {
 		}
 		var again bytes.Buffer
 		id := Identity{string(got.Name[:got.Length]), got.ClusterID, got.Instance}
-		if must.Do(t, id.writeFrame(&again, got.Verdict, got.Expects)); !bytes.Equal(again.Bytes()[8:],
-			b[8:again.Len()]) {
-			t.Fatalf("%x reads as %+v, which writes %x", b, got, again.Bytes())
+		must.Do(t, id.writeFrame(&again, got.Verdict, got.Expects))
+		if !bytes.Equal(again.Bytes()[8:], b[8:again.Len()]) {
+			t.Fatalf("readFrame(%x) = %+v, which encodes to %x; want the same bytes after the header",
+				b, got, again.Bytes())
 		}
 	})
 }
@@ -148,14 +150,14 @@ func FuzzReadFrame(f *testing.F) {
 // An instance that is not admitted to Raft is refused with an error that names it.
 func TestHelloNotAdmitted(t *testing.T) {
 	var answer bytes.Buffer
-	hello := said(identity("prod", 9, 1), 0)
+	hello := encodeFrame(identity("prod", 9, 1), 0)
 	other := func(id fsm.InstanceID) bool { return id != fsm.InstanceID{15: 1} }
 	err := acceptHello(readWriter{bytes.NewReader(hello), &answer}, identity("prod", 9, 2), fsm.InstanceID{}, false,
 		other, RaftPosition{})
 	if ReasonOf(err) != NotAdmitted {
-		t.Fatalf("error %v", err)
+		t.Fatalf("acceptHello(instance that is not admitted) = %v, want a refusal with NotAdmitted", err)
 	}
 	if f, err := readFrame(&answer); err != nil || f.Verdict != NotAdmitted {
-		t.Fatalf("the other side is told %v, %v", f.Verdict, err)
+		t.Fatalf("verdict in the reply = %v, %v; want NotAdmitted", f.Verdict, err)
 	}
 }

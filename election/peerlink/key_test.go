@@ -22,37 +22,37 @@ func TestWriteAndLoadKeys(t *testing.T) {
 	must.Do(t, WriteKey(path))
 	info, err := os.Stat(path)
 	if err != nil || info.Mode().Perm() != 0o600 {
-		t.Fatalf("mode %v, %v", info.Mode(), err)
+		t.Fatalf("mode of the new key file = %v, %v; want 0600", info.Mode(), err)
 	}
 	k, err := LoadKeys(path)
 	must.Do(t, err)
 	before, _ := os.ReadFile(path)
 	if err := WriteKey(path); !errors.Is(err, fs.ErrExist) {
-		t.Errorf("a second WriteKey = %v, want a refusal", err)
+		t.Errorf("WriteKey() on an existing file = %v, want fs.ErrExist", err)
 	}
 	if after, _ := os.ReadFile(path); !bytes.Equal(before, after) {
-		t.Error("the refused WriteKey changed the file")
+		t.Error("a refused WriteKey changed the key file, want it untouched")
 	}
 	again, err := LoadKeys(path)
 	if err != nil || !slices.Equal(again, k) {
-		t.Errorf("the same file gave another key: %v", err)
+		t.Errorf("second LoadKeys() = %v, %v; want the same keys %v", again.Fingerprints(), err, k.Fingerprints())
 	}
 	other, err := ParseKeys(GenerateKey())
 	must.Do(t, err)
 	if mine := k.Gossip()[0]; bytes.Equal(other.Gossip()[0], mine) || len(mine) != 32 ||
 		bytes.Equal(mine, k[0].secret[:]) {
-		t.Error("gossip keys are not 32 derived bytes of their own")
+		t.Errorf("Gossip() key has %d bytes, want 32 that differ from the secret and from another key's", len(mine))
 	}
 	for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%x"} {
 		if text := fmt.Sprintf(verb, k); strings.Contains(text, fmt.Sprintf("%x", k[0].secret[:4])) ||
 			strings.Contains(text, fmt.Sprint(k[0].secret[:4])) {
-			t.Errorf("%s prints the secret: %s", verb, text)
+			t.Errorf("Sprintf(%q, keys) = %s, want the secret hidden", verb, text)
 		}
 	}
 	var log bytes.Buffer
 	slog.New(slog.NewJSONHandler(&log, nil)).Info("x", "key", k[0])
 	if !strings.Contains(log.String(), k[0].String()) {
-		t.Errorf("slog has %s", &log)
+		t.Errorf("slog output for a key = %s, want the placeholder %q", &log, k[0].String())
 	}
 }
 
@@ -65,12 +65,12 @@ func TestKeySavedOnWindows(t *testing.T) {
 		wide = append(wide, b, 0)
 	}
 	for name, text := range map[string]string{
-		"line ends":   "\ufeff" + strings.ReplaceAll(string(good), "\n", "\r\n"),
-		"of old Macs": strings.ReplaceAll(string(good), "\n", "\r"),
-		"UTF-16":      string(wide),
+		"a BOM and CRLF":  "\ufeff" + strings.ReplaceAll(string(good), "\n", "\r\n"),
+		"CR line endings": strings.ReplaceAll(string(good), "\n", "\r"),
+		"UTF-16":          string(wide),
 	} {
 		if got, err := ParseKeys([]byte(text)); err != nil || !slices.Equal(got, want) {
-			t.Errorf("%s: %v, error %v", name, got, err)
+			t.Errorf("ParseKeys(file with %s) = %v, %v; want the original key", name, got, err)
 		}
 	}
 }
@@ -102,21 +102,21 @@ func TestLoadKeyRefuses(t *testing.T) {
 		must.Do(t, os.Chmod(path, tt.mode))
 		_, err := LoadKeys(path)
 		if err == nil {
-			t.Errorf("%s: accepted", tt.name)
+			t.Errorf("%s: LoadKeys() succeeded, want an error", tt.name)
 			continue
 		}
 		for _, want := range append(tt.want, path) {
 			if !strings.Contains(err.Error(), want) {
-				t.Errorf("%s: error %q does not say %q", tt.name, err, want)
+				t.Errorf("%s: LoadKeys() = %q, want an error that contains %q", tt.name, err, want)
 			}
 		}
 	}
 	if _, err := LoadKeys(filepath.Join(t.TempDir(), "none")); !errors.Is(err, fs.ErrNotExist) ||
 		!strings.Contains(err.Error(), "quorate keygen") {
-		t.Errorf("a missing file = %v", err)
+		t.Errorf("LoadKeys(missing file) = %v, want fs.ErrNotExist with a hint to run quorate keygen", err)
 	}
 	if _, err := LoadKeys(t.TempDir()); err == nil || !strings.Contains(err.Error(), "not a regular file") {
-		t.Errorf("a directory = %v", err)
+		t.Errorf("LoadKeys(directory) = %v, want a \"not a regular file\" error", err)
 	}
 }
 
@@ -124,16 +124,16 @@ func TestCredentials(t *testing.T) {
 	key := parse(t, GenerateKey())
 	a, b := credentials(t, key, 1), credentials(t, key, 2)
 	if !a.roots.Equal(b.roots) {
-		t.Error("two nodes derive different authorities from one key")
+		t.Error("two nodes derived different authorities from one key, want the same")
 	}
 	if a.leaf.Leaf.SerialNumber.Cmp(b.leaf.Leaf.SerialNumber) == 0 {
-		t.Error("serial numbers repeat")
+		t.Error("the certificates of two nodes have the same serial number, want different ones")
 	}
 	if a.leaf.Leaf.NotBefore.Year() != 1970 || a.leaf.Leaf.NotAfter.Year() != 2100 {
-		t.Errorf("valid from %s to %s", a.leaf.Leaf.NotBefore, a.leaf.Leaf.NotAfter)
+		t.Errorf("certificate is valid from %s to %s, want 1970 to 2100", a.leaf.Leaf.NotBefore, a.leaf.Leaf.NotAfter)
 	}
 	if got := a.leaf.Leaf.URIs[0].String(); got != instanceURN+(fsm.InstanceID{15: 1}).String() {
-		t.Errorf("URI = %s", got)
+		t.Errorf("certificate URI = %s, want %s followed by the instance ID", got, instanceURN)
 	}
 }
 
@@ -153,18 +153,18 @@ func TestTLSFiles(t *testing.T) {
 	other := writePEM(t, parse(t, GenerateKey()))
 	mixed := TLSFiles{CA: other.CA, Cert: good.Cert, Key: good.Key}
 	if _, err := mixed.Credentials(); ReasonOf(err) != OtherKey || !strings.Contains(err.Error(), other.CA) {
-		t.Errorf("a certificate of another authority = %v", err)
+		t.Errorf("Credentials() with a certificate of another authority = %v, want OtherKey and the path of tls.ca", err)
 	}
 	mixed = TLSFiles{CA: good.CA, Cert: good.Cert, Key: other.Key}
 	if _, err := mixed.Credentials(); err == nil {
-		t.Error("the key of another certificate was accepted")
+		t.Error("Credentials() with the private key of another certificate succeeded, want an error")
 	}
 	must.Do(t, os.Chmod(good.Key, 0o644))
 	if _, err := good.Credentials(); err == nil || !strings.Contains(err.Error(), "chmod 600") {
-		t.Errorf("a key that all may read = %v", err)
+		t.Errorf("Credentials() with a world-readable key = %v, want an error that advises chmod 600", err)
 	}
 	if _, err := (TLSFiles{CA: good.Key, Cert: good.Cert, Key: good.Key}).Credentials(); err == nil ||
 		!strings.Contains(err.Error(), "no PEM certificate") {
-		t.Errorf("a private key as tls.ca = %v", err)
+		t.Errorf("Credentials() with a private key as tls.ca = %v, want a \"no PEM certificate\" error", err)
 	}
 }

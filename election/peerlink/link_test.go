@@ -25,8 +25,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
 
-// patience bounds every wait for real sockets. It is long: the machine may be busy.
-const patience = eventually.Slack
+// waitTimeout bounds every wait for real sockets. It is long because the machine may be busy.
+const waitTimeout = eventually.Slack
 
 type node struct {
 	*Link
@@ -48,7 +48,8 @@ func serve(t testing.TB, ip string, creds Credentials, id Identity, h Handlers) 
 		Identity:    func() Identity { return id },
 		Log:         slog.New(slog.NewTextHandler(n.logs, nil)),
 	}))(t)
-	n.Link, n.addr = l, l.Address()
+	n.Link = l
+	n.addr = l.Address()
 	makePatient(t, l.Client())
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -58,31 +59,31 @@ func serve(t testing.TB, ip string, creds Credentials, id Identity, h Handlers) 
 		select {
 		case err := <-ended:
 			if err != nil {
-				t.Errorf("Run: %v", err)
+				t.Errorf("Run() = %v, want nil", err)
 			}
-		case <-time.After(patience):
-			t.Error("Run did not end")
+		case <-time.After(waitTimeout):
+			t.Error("Run did not return after its context was cancelled")
 		}
 	})
 	t.Cleanup(n.stop)
 	return n
 }
 
-func until(t testing.TB, what string, cond func() bool) {
+func waitFor(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(waitTimeout)
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for !cond() {
 		select {
 		case <-tick.C:
 		case <-deadline:
-			t.Fatalf("not seen within %s: %s", patience, what)
+			t.Fatalf("timed out after %s waiting for %s", waitTimeout, what)
 		}
 	}
 }
 
-// writePEM stores the identity that a key gives as files.
+// writePEM writes the credentials that are derived from a key to PEM files.
 func writePEM(t testing.TB, k Keys) TLSFiles {
 	t.Helper()
 	c := credentials(t, k, 1)
@@ -96,8 +97,11 @@ func writePEM(t testing.TB, k Keys) TLSFiles {
 		must.Do(t, os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600))
 		return path
 	}
-	return TLSFiles{CA: write("ca", "CERTIFICATE", ca.Raw), Cert: write("cert", "CERTIFICATE", c.leaf.Leaf.Raw),
-		Key: write("key", "PRIVATE KEY", private)}
+	return TLSFiles{
+		CA:   write("ca", "CERTIFICATE", ca.Raw),
+		Cert: write("cert", "CERTIFICATE", c.leaf.Leaf.Raw),
+		Key:  write("key", "PRIVATE KEY", private),
+	}
 }
 
 func TestStreams(t *testing.T) {
@@ -107,25 +111,25 @@ func TestStreams(t *testing.T) {
 			a := serve(t, ip, credentials(t, key, 1), identity("prod", 9, 1), &fakeNode{})
 			b := serve(t, ip, credentials(t, key, 2), identity("prod", 9, 2), &fakeNode{})
 			raft := must.Get(a.DialRaft(t.Context(), b.addr, fsm.InstanceID{15: 2}))(t)
-			echo(t, raft, b.Raft())
+			checkStream(t, raft, b.Raft())
 			gossip := must.Get(a.DialGossip(t.Context(), b.addr))(t)
-			echo(t, gossip, b.Gossip())
+			checkStream(t, gossip, b.Gossip())
 			if from := AddrOf(raft); from != b.addr {
-				t.Errorf("remote address %s, want %s", from, b.addr)
+				t.Errorf("AddrOf(Raft stream) = %s, want %s", from, b.addr)
 			}
 			if v := raft.(*tls.Conn).ConnectionState().Version; v != tls.VersionTLS13 {
-				t.Errorf("TLS version %x", v)
+				t.Errorf("TLS version = %#x, want TLS 1.3", v)
 			}
 			b.Raft().Close()
 			if _, err := b.Raft().Accept(); !errors.Is(err, net.ErrClosed) {
-				t.Errorf("accept after close = %v", err)
+				t.Errorf("Accept() after Close = %v, want net.ErrClosed", err)
 			}
 		})
 	}
 }
 
-// echo checks that what goes in at one end comes out at the other.
-func echo(t *testing.T, out net.Conn, l net.Listener) {
+// checkStream checks that data written to out arrives on the next connection that l accepts.
+func checkStream(t *testing.T, out net.Conn, l net.Listener) {
 	t.Helper()
 	defer out.Close()
 	in := must.Get(l.Accept())(t)
@@ -133,7 +137,7 @@ func echo(t *testing.T, out net.Conn, l net.Listener) {
 	must.Get(out.Write([]byte("ping")))(t)
 	got := make([]byte, 4)
 	if _, err := io.ReadFull(in, got); err != nil || string(got) != "ping" {
-		t.Fatalf("received %q, %v", got, err)
+		t.Fatalf("read %q, %v from the accepted stream; want \"ping\"", got, err)
 	}
 }
 
@@ -146,11 +150,10 @@ func TestSocketOptions(t *testing.T) {
 	defer in.Close()
 	for name, conn := range map[string]net.Conn{"dialled": out, "accepted": in} {
 		if ms := userTimeout(t, conn); ms != int(deadPeerTimeout.Milliseconds()) {
-			t.Errorf("%s connection: TCP_USER_TIMEOUT is %d ms", name, ms)
+			t.Errorf("%s connection: TCP_USER_TIMEOUT = %d ms, want %v", name, ms, deadPeerTimeout)
 		}
-		if most := segment(t, conn); most > maxSegmentSize {
-			t.Errorf("%s connection: a segment carries up to %d bytes, want at most %d, which pass where large frames are lost",
-				name, most, maxSegmentSize)
+		if most := maxSegment(t, conn); most > maxSegmentSize {
+			t.Errorf("%s connection: TCP_MAXSEG = %d, want at most %d", name, most, maxSegmentSize)
 		}
 	}
 }
@@ -179,22 +182,23 @@ func TestRefusalsOnBothSides(t *testing.T) {
 			for range attempts {
 				conn, err := a.DialRaft(t.Context(), b.addr, tt.expect)
 				if conn != nil || ReasonOf(err) != tt.want || !strings.Contains(err.Error(), tt.text) {
-					t.Fatalf("dial = %v, %v; want reason %s and text %q", conn, err, tt.want, tt.text)
+					t.Fatalf("DialRaft() = %v, %v; want a refusal with reason %s that contains %q",
+						conn, err, tt.want, tt.text)
 				}
 			}
 			for side, n := range map[string]*node{"dialler": a, "acceptor": b} {
-				expectCount(t, side+"'s refusals", attempts, failedBefore, func() uint64 {
+				expectCount(t, "refusals on the "+side, attempts, failedBefore, func() uint64 {
 					// The acceptor can time out before it reads that the dialler has refused it.
 					return n.Refusals()[tt.want] + n.Refusals()[HandshakeTimedOut]
 				})
-				until(t, side+" logs", func() bool {
+				waitFor(t, "the "+side+" to log the refusal", func() bool {
 					return strings.Contains(n.logs.String(), "reason="+tt.want.String())
 				})
 				if lines := strings.Count(n.logs.String(), "reason="+tt.want.String()); lines != 1 {
-					t.Errorf("%s: %d log lines for %d attempts:\n%s", side, lines, attempts, n.logs)
+					t.Errorf("the %s logged %d lines for %d refusals, want 1:\n%s", side, lines, attempts, n.logs)
 				}
 				if !strings.Contains(n.logs.String(), tt.text) {
-					t.Errorf("%s: the log does not say %q:\n%s", side, tt.text, n.logs)
+					t.Errorf("log of the %s lacks %q:\n%s", side, tt.text, n.logs)
 				}
 			}
 		})
@@ -213,11 +217,11 @@ func TestRefusedAfterOwnHandshake(t *testing.T) {
 	_, err := a.DialRaft(t.Context(), b.addr, fsm.InstanceID{})
 	var r *Refused
 	if !errors.As(err, &r) || r.Reason != OtherKey || !r.ByPeer {
-		t.Errorf("raft: %v", err)
+		t.Errorf("DialRaft() to a peer that does not trust this node = %v, want a refusal by the peer with OtherKey", err)
 	}
 	_, err = a.Client().Hello(t.Context(), b.peer())
 	if !errors.As(err, &r) || r.Reason != OtherKey || !r.ByPeer {
-		t.Errorf("rpc: %v", err)
+		t.Errorf("Hello() to a peer that does not trust this node = %v, want a refusal by the peer with OtherKey", err)
 	}
 }
 
@@ -226,13 +230,13 @@ func TestRefusedAfterOwnHandshake(t *testing.T) {
 func TestUnauthenticatedPeersAreRejected(t *testing.T) {
 	key := parse(t, GenerateKey())
 	b := serve(t, "127.0.0.1", credentials(t, key, 2), identity("prod", 9, 2), &fakeNode{})
-	knows := credentials(t, key, 1).tlsConfig(false)
-	anonymous := knows.Clone()
+	trusted := credentials(t, key, 1).tlsConfig(false)
+	anonymous := trusted.Clone()
 	anonymous.Certificates = nil
-	old := knows.Clone()
+	old := trusted.Clone()
 	old.MinVersion = tls.VersionTLS12
 	old.MaxVersion = tls.VersionTLS12
-	for name, cfg := range map[string]*tls.Config{"no certificate": anonymous, "no protocol": knows, "TLS 1.2": old} {
+	for name, cfg := range map[string]*tls.Config{"no certificate": anonymous, "no protocol": trusted, "TLS 1.2": old} {
 		for _, protocols := range [][]string{nil, {"h2"}, {ProtocolRaft}} {
 			if name == "no protocol" && len(protocols) > 0 && protocols[0] == ProtocolRaft {
 				continue
@@ -243,9 +247,10 @@ func TestUnauthenticatedPeersAreRejected(t *testing.T) {
 			if err != nil {
 				continue
 			}
-			conn.SetDeadline(time.Now().Add(patience))
+			conn.SetDeadline(time.Now().Add(waitTimeout))
 			if n, err := conn.Read(make([]byte, 1)); n > 0 || errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Errorf("%s, %v: the connection stays open: %d, %v", name, protocols, n, err)
+				t.Errorf("client with %s and ALPN %v: Read() = %d, %v; want the connection closed",
+					name, protocols, n, err)
 			}
 			conn.Close()
 		}
@@ -253,7 +258,7 @@ func TestUnauthenticatedPeersAreRejected(t *testing.T) {
 	b.stop()
 	for _, l := range []net.Listener{b.Raft(), b.Gossip()} {
 		if conn, err := l.Accept(); err == nil {
-			t.Errorf("%s was handed out", conn.RemoteAddr())
+			t.Errorf("Accept() returned the unauthenticated connection from %s, want an error", conn.RemoteAddr())
 		}
 	}
 }
@@ -266,16 +271,16 @@ func TestListenRefuses(t *testing.T) {
 	_, err := Listen(cfg)
 	if !errors.Is(err, syscall.EADDRINUSE) || !strings.Contains(err.Error(), a.addr.String()) ||
 		!strings.Contains(err.Error(), "peers:") {
-		t.Errorf("port in use = %v", err)
+		t.Errorf("Listen() on a port in use = %v, want EADDRINUSE with the address and a hint about peers", err)
 	}
 	cfg.Address = netip.MustParseAddrPort("192.0.2.1:7950")
 	if _, err := Listen(cfg); !errors.Is(err, syscall.EADDRNOTAVAIL) ||
 		!strings.Contains(err.Error(), "no interface of this host has the address 192.0.2.1") {
-		t.Errorf("somebody else's address = %v", err)
+		t.Errorf("Listen() on a non-local address = %v, want EADDRNOTAVAIL and an explanation that names the address", err)
 	}
 	cfg.Identity = func() Identity { return identity(strings.Repeat("x", 65), 0, 1) }
 	if _, err := Listen(cfg); err == nil || !strings.Contains(err.Error(), "1 to 64") {
-		t.Errorf("a name of 65 bytes = %v", err)
+		t.Errorf("Listen() with a cluster name of 65 bytes = %v, want an error that states the range 1 to 64", err)
 	}
 }
 
@@ -295,26 +300,28 @@ func TestSlowHandshakes(t *testing.T) {
 			t.Cleanup(func() { conn.Close() })
 			silent = append(silent, conn)
 		}
-		until(t, "a refusal", func() bool {
+		waitFor(t, "idle clients to be refused or to time out", func() bool {
 			return b.Refusals()[TooManyHandshakes] > 0 || int(b.Refusals()[HandshakeTimedOut]) == len(silent)
 		})
 		return b.Refusals()[TooManyHandshakes] > 0
 	})
-	until(t, "the surplus", func() bool { return b.Refusals()[TooManyHandshakes] > 0 })
+	waitFor(t, "a client above the quota to be refused", func() bool { return b.Refusals()[TooManyHandshakes] > 0 })
 	conn, err := a.DialRaft(t.Context(), b.addr, fsm.InstanceID{15: 2})
 	if err != nil {
-		t.Fatalf("a node beside silent strangers: %v", err)
+		t.Fatalf("DialRaft() while idle clients use up their quota = %v, want nil", err)
 	}
 	conn.Close()
 	expectCount(t, "closed connections", uint64(len(silent)), failedBefore, func() uint64 {
 		r := b.Refusals()
 		return r[HandshakeTimedOut] + r[TooManyHandshakes]
 	})
-	until(t, "the timeouts", func() bool { return b.Refusals()[HandshakeTimedOut] >= maxHandshakesPerAddr })
+	waitFor(t, "the idle clients to time out", func() bool {
+		return b.Refusals()[HandshakeTimedOut] >= maxHandshakesPerAddr
+	})
 	for _, conn := range silent {
-		conn.SetReadDeadline(time.Now().Add(patience))
+		conn.SetReadDeadline(time.Now().Add(waitTimeout))
 		if _, err := conn.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatalf("a silent connection is still open: %v", err)
+			t.Fatalf("Read on an idle client's connection = %v, want it closed by the server", err)
 		}
 	}
 }
@@ -331,7 +338,9 @@ func TestSlowHello(t *testing.T) {
 		return tls.Dial("tcp", b.addr.String(), cfg)
 	}))(t)
 	defer conn.Close()
-	until(t, "thrown out", func() bool { return int(b.Refusals()[HandshakeTimedOut]) == attempts })
+	waitFor(t, "the client without a hello frame to time out", func() bool {
+		return int(b.Refusals()[HandshakeTimedOut]) == attempts
+	})
 }
 
 func TestDialEndsWithContext(t *testing.T) {
@@ -350,6 +359,6 @@ func TestDialEndsWithContext(t *testing.T) {
 	}()
 	to := silent.Addr().(*net.TCPAddr).AddrPort()
 	if _, err := a.DialRaft(ctx, to, fsm.InstanceID{}); !errors.Is(err, context.Canceled) {
-		t.Errorf("dial = %v, want context.Canceled", err)
+		t.Errorf("DialRaft() cancelled during the handshake = %v, want context.Canceled", err)
 	}
 }

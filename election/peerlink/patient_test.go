@@ -2,6 +2,7 @@ package peerlink
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/http"
 	"net/netip"
@@ -38,9 +39,9 @@ var failedAttempts atomic.Uint64
 // than the attempts that failed since failedAttempts was failedBefore can explain.
 func expectCount(t *testing.T, what string, want, failedBefore uint64, count func() uint64) {
 	t.Helper()
-	until(t, what, func() bool { return count() >= want })
+	waitFor(t, fmt.Sprintf("%d %s", want, what), func() bool { return count() >= want })
 	if got := count(); got > want+failedAttempts.Load()-failedBefore {
-		t.Errorf("%s: got %d, want %d", what, got, want)
+		t.Errorf("number of %s = %d, want %d", what, got, want)
 	}
 }
 

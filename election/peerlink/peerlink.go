@@ -66,10 +66,10 @@ type Config struct {
 	// open a Raft stream. If Memory is nil, zeros are sent.
 	Memory func() RaftPosition
 	// Recall is used to detect that a peer's disk was restored from an earlier copy. It is called
-	// before the peer is dialled for Raft, and returns a function that checks the Raft term and log
-	// index (Memory) in the peer's reply. That function must return an error if the peer had
-	// reported higher values before the dial began. It must ignore values reported during the dial,
-	// which can legitimately be newer than the reply. If Recall is nil, the check is skipped.
+	// before the peer is dialled for Raft, and returns a function that checks the RaftPosition in
+	// the peer's reply. That function must return an error if the peer had reported higher values
+	// before the dial began. It must ignore values reported during the dial, which can legitimately
+	// be newer than the reply. If Recall is nil, the check is skipped.
 	Recall func(fsm.InstanceID) func(RaftPosition) error
 	// UserAgent identifies the program to other nodes, for example "quorate/1.0.0". If it is empty,
 	// the default of net/http is sent.
@@ -226,11 +226,11 @@ func (l *Link) handshake(ctx context.Context, conn net.Conn) (*tls.Conn, error) 
 			return nil
 		}
 		id, ok := certInstance(state)
-		memory := RaftPosition{}
+		position := RaftPosition{}
 		if l.cfg.Memory != nil {
-			memory = l.cfg.Memory()
+			position = l.cfg.Memory()
 		}
-		err := acceptHello(secure, l.cfg.Identity(), id, ok, l.cfg.Admit, memory)
+		err := acceptHello(secure, l.cfg.Identity(), id, ok, l.cfg.Admit, position)
 		if err != nil {
 			secure.CloseWrite() // lets the refusal arrive before the connection closes
 		}

@@ -25,7 +25,7 @@ func TestConnectionsAreNetworkControl(t *testing.T) {
 			tos := must.Get(unix.GetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_TOS))(t)
 			priority := must.Get(unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_PRIORITY))(t)
 			if tos != 0xc0 || priority != 6 {
-				t.Errorf("%s: TOS %#x and priority %d, want 0xc0 (CS6) and 6", name, tos, priority)
+				t.Errorf("%s connection has TOS %#x and priority %d, want 0xc0 (CS6) and 6", name, tos, priority)
 			}
 		}))
 	}

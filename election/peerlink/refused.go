@@ -116,25 +116,25 @@ type refusalCounter struct {
 func newRefusalCounter(log *slog.Logger) *refusalCounter { return &refusalCounter{log: log} }
 
 // record counts a refusal. It is safe for concurrent use.
-func (t *refusalCounter) record(r *Refused) {
-	if int(r.Reason) < len(t.counts) {
-		t.counts[r.Reason].Add(1)
+func (c *refusalCounter) record(r *Refused) {
+	if int(r.Reason) < len(c.counts) {
+		c.counts[r.Reason].Add(1)
 	}
-	if t.limiter.Allow(fmt.Sprint(r.Reason, r.Peer.Addr(), r.ByPeer)) {
-		t.log.Warn("peer connection rejected",
+	if c.limiter.Allow(fmt.Sprint(r.Reason, r.Peer.Addr(), r.ByPeer)) {
+		c.log.Warn("peer connection rejected",
 			"peer", r.Peer, "reason", r.Reason, "by_peer", r.ByPeer, "detail", r.Detail)
 	}
 }
 
 // recordError counts err if it is a refusal, and returns err.
-func (t *refusalCounter) recordError(err error) error {
+func (c *refusalCounter) recordError(err error) error {
 	var r *Refused
 	if errors.As(err, &r) {
-		t.record(r)
+		c.record(r)
 	}
 	return err
 }
 
-func (t *refusalCounter) snapshot() map[Reason]uint64 {
-	return loglimit.SnapshotCounts[Reason](t.counts[:])
+func (c *refusalCounter) snapshot() map[Reason]uint64 {
+	return loglimit.SnapshotCounts[Reason](c.counts[:])
 }

@@ -13,10 +13,10 @@ import (
 func TestRefusalLogIsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		tally := newRefusalCounter(slog.New(slog.NewTextHandler(&out, nil)))
+		counter := newRefusalCounter(slog.New(slog.NewTextHandler(&out, nil)))
 		for i := range 120 {
 			for _, ip := range []byte{1, 2} { // ports differ from attempt to attempt
-				tally.record(&Refused{
+				counter.record(&Refused{
 					Reason: OtherKey,
 					Peer:   netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, ip}), uint16(40000+i)),
 				})
@@ -24,10 +24,10 @@ func TestRefusalLogIsRateLimited(t *testing.T) {
 			time.Sleep(time.Second) // virtual
 		}
 		if lines := strings.Count(out.String(), "\n"); lines != 4 {
-			t.Errorf("%d lines for two peers in two minutes, want 4", lines)
+			t.Errorf("refusals of two peers logged %d lines in two minutes, want 4", lines)
 		}
-		if n := tally.snapshot()[OtherKey]; n != 240 {
-			t.Errorf("counted %d of 240", n)
+		if n := counter.snapshot()[OtherKey]; n != 240 {
+			t.Errorf("count of refusals = %d, want 240", n)
 		}
 	})
 }
@@ -41,11 +41,12 @@ func TestReasonNames(t *testing.T) {
 	}
 	for r := OtherKey; r <= TooManyHandshakes; r++ {
 		if back, ok := parseReason(r.String()); !ok || back != r || seen[r.String()] {
-			t.Errorf("%d is %q, which reads as %d", r, r, back)
+			t.Errorf("reason %d has the name %q, which parses as %d; want a unique name that parses as the same reason",
+				r, r, back)
 		}
 		seen[r.String()] = true
 	}
 	if _, ok := parseReason(""); ok {
-		t.Error("the empty code is a reason")
+		t.Error("parseReason(\"\") succeeded, want it to fail")
 	}
 }

@@ -24,15 +24,15 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A fakeNode answers with what it was given.
+// A fakeNode implements Handlers. It records the requests and returns preset replies.
 type fakeNode struct {
 	step     RekeyStep
 	failure  Failure
 	hello    election.Hello
 	err      error
-	block    chan struct{} // calls of Campaign wait for it, or their context
+	block    chan struct{} // Campaign blocks until this is closed or its context is done
 	from     fsm.InstanceID
-	pledge   election.BootstrapPromise
+	promise  election.BootstrapPromise
 	command  []byte
 	joined   fsm.Node
 	entered  chan struct{}
@@ -48,7 +48,7 @@ func (f *fakeNode) Hello(context.Context) (election.Hello, error) { return f.hel
 
 func (f *fakeNode) Pledge(_ context.Context, from fsm.InstanceID, p election.BootstrapPromise) error {
 	f.from = from
-	f.pledge = p
+	f.promise = p
 	return f.err
 }
 
@@ -123,51 +123,60 @@ func TestRPCRoundTrip(t *testing.T) {
 		Document: fsm.Document{Revision: 1, MaxHold: time.Second, Groups: []fsm.Group{{Name: "web",
 			Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}, Placement: fsm.PlacementLeader}}},
 	}
-	f := &fakeNode{
-		hello: election.Hello{Cluster: "prod", Node: node, Peers: []netip.AddrPort{addr}, HasState: true, Pledge: p,
-			ClusterID: fsm.ClusterID{9}, Members: []fsm.Node{node}},
-	} // and no leader: an invalid address must pass
+	// Leader is unset, because an invalid address must survive encoding.
+	f := &fakeNode{hello: election.Hello{
+		Cluster:   "prod",
+		Node:      node,
+		Peers:     []netip.AddrPort{addr},
+		HasState:  true,
+		Pledge:    p,
+		ClusterID: fsm.ClusterID{9},
+		Members:   []fsm.Node{node},
+	}}
 	a, b := pair(t, f)
 	c := a.Client()
 	got, err := c.Hello(t.Context(), b.peer())
 	if err != nil || !reflect.DeepEqual(got, f.hello) {
-		t.Errorf("hello: %+v, %v", got, err)
+		t.Errorf("Hello() = %+v, %v; want %+v", got, err, f.hello)
 	}
-	if err := c.Pledge(t.Context(), b.peer(), p); err != nil || !reflect.DeepEqual(f.pledge, p) {
-		t.Errorf("pledge: %v; callee saw %+v", err, f.pledge)
+	if err := c.Pledge(t.Context(), b.peer(), p); err != nil || !reflect.DeepEqual(f.promise, p) {
+		t.Errorf("Pledge() = %v, and the handler received %+v; want nil and %+v", err, f.promise, p)
 	}
 	command, err := fsm.Command{Enrol: &fsm.Enrol{Node: node}, At: time.Unix(1, 0).UTC()}.Encode()
 	must.Do(t, err)
 	proposed, err := c.Propose(t.Context(), b.peer(), command)
 	if err != nil || proposed.Index != 42 || !bytes.Equal(f.command, command) {
-		t.Errorf("propose: %+v, %v; callee saw %s", proposed, err, f.command)
+		t.Errorf("Propose() = %+v, %v, and the handler received %s; want index 42 and %s",
+			proposed, err, f.command, command)
 	}
 	if err := c.Campaign(t.Context(), Peer{b.addr, fsm.InstanceID{15: 2}}); err != nil || f.campaign != 1 {
-		t.Errorf("campaign: %v, %d", err, f.campaign)
+		t.Errorf("Campaign() = %v after %d handler calls, want nil after 1", err, f.campaign)
 	}
 	if err := c.Join(t.Context(), b.peer(), node); err != nil || f.joined != node {
-		t.Errorf("join: %v; callee saw %+v", err, f.joined)
+		t.Errorf("Join() = %v, and the handler received %+v; want nil and %+v", err, f.joined, node)
 	}
 	f.verdict = Validation{Errors: []string{"vips.web.interface: no such device"}, Warnings: []string{"b"}}
 	if v, err := c.Validate(t.Context(), b.peer(), p.Document); err != nil || !reflect.DeepEqual(v, f.verdict) ||
 		!reflect.DeepEqual(f.document, p.Document) {
-		t.Errorf("validate: %+v, %v; callee saw %+v", v, err, f.document)
+		t.Errorf("Validate() = %+v, %v, and the handler received %+v; want %+v and %+v",
+			v, err, f.document, f.verdict, p.Document)
 	}
 	if got, err := c.Doctor(t.Context(), b.peer(), json.RawMessage(`{"nonce":7}`)); err != nil ||
 		string(bytes.TrimSpace(got)) != `{"nonce":7}` || string(f.command) != `{"nonce":7}` {
-		t.Errorf("doctor: %s, %v; callee saw %s", got, err, f.command)
+		t.Errorf("Doctor() = %s, %v, and the handler received %s; want nonce 7 in both", got, err, f.command)
 	}
 	if got, err := c.Try(t.Context(), b.peer(), json.RawMessage(`{"nonce":8}`)); err != nil ||
 		string(bytes.TrimSpace(got)) != `{"nonce":8}` || string(f.command) != `{"nonce":8}` {
-		t.Errorf("try: %s, %v; callee saw %s", got, err, f.command)
+		t.Errorf("Try() = %s, %v, and the handler received %s; want nonce 8 in both", got, err, f.command)
 	}
 	step := RekeyStep{77, Keys{NewKey(), NewKey()}, true}
 	if got, err := c.Rekey(t.Context(), b.peer(), step); err != nil || !reflect.DeepEqual(f.step, step) ||
 		!slices.Equal(got, step.Keys.Fingerprints()) {
-		t.Errorf("rekey: %v, %v; callee saw %+v", got, err, f.step)
+		t.Errorf("Rekey() = %v, %v, and the handler received %+v; want %v and %+v",
+			got, err, f.step, step.Keys.Fingerprints(), step)
 	}
 	if want := (fsm.InstanceID{15: 1}); f.from != want {
-		t.Errorf("caller = %s", f.from)
+		t.Errorf("caller ID passed to the handler = %s, want %s", f.from, want)
 	}
 }
 
@@ -178,11 +187,13 @@ func TestErrorsCrossTheNetwork(t *testing.T) {
 		f.err = fmt.Errorf("assign %q: %w", "web", c.err)
 		err := a.Client().Campaign(t.Context(), b.peer())
 		if !errors.Is(err, c.err) || !strings.Contains(err.Error(), `assign "web": `+c.err.Error()) {
-			t.Errorf("%s arrived as %v", c.code, err)
+			t.Errorf("handler error with code %s reached the caller as %v, want the same sentinel and text",
+				c.code, err)
 		}
 		for _, other := range errorCodes {
 			if other.err != c.err && errors.Is(err, other.err) {
-				t.Errorf("%s arrived also as %s", c.code, other.code)
+				t.Errorf("handler error with code %s also matches the sentinel of %s, want only its own",
+					c.code, other.code)
 			}
 		}
 	}
@@ -191,7 +202,8 @@ func TestErrorsCrossTheNetwork(t *testing.T) {
 	var remote *RemoteError
 	if !errors.As(err, &remote) || remote.Code != codeFailed || !strings.Contains(err.Error(), "disk on fire") ||
 		remote.Unwrap() != nil {
-		t.Errorf("another error arrived as %v", err)
+		t.Errorf("handler error without a sentinel reached the caller as %v, want a RemoteError with code %q and the same text",
+			err, codeFailed)
 	}
 }
 
@@ -206,7 +218,7 @@ func TestCallerWithoutListener(t *testing.T) {
 	makePatient(t, c)
 	want := Failure{Node: "n7", Error: "the port is taken"}
 	if err := c.ReportFailure(t.Context(), Peer{Address: b.addr}, want); err != nil || f.failure != want {
-		t.Errorf("%v; it heard %+v", err, f.failure)
+		t.Errorf("ReportFailure() = %v, and the handler received %+v; want nil and %+v", err, f.failure, want)
 	}
 }
 
@@ -225,14 +237,14 @@ func TestCallsWithWrongIdentityAreRefused(t *testing.T) {
 		{"other cluster", credentials(t, key, 1), identity("ünï cödé/\n", 9, 1), fsm.InstanceID{}, OtherCluster},
 		{"other formation", credentials(t, key, 1), identity("prod", 8, 1), fsm.InstanceID{}, OtherClusterID},
 		{"other instance", credentials(t, key, 1), identity("prod", 9, 1), fsm.InstanceID{15: 7}, OtherInstance},
-		{"not its certificate", credentials(t, key, 5), identity("prod", 9, 1), fsm.InstanceID{}, BadHello},
+		{"certificate of another instance", credentials(t, key, 5), identity("prod", 9, 1), fsm.InstanceID{}, BadHello},
 	} {
 		a := serve(t, "127.0.0.1", tt.creds, tt.id, &fakeNode{})
 		failedBefore := failedAttempts.Load()
 		timeouts := b.Refusals()[HandshakeTimedOut]
 		err := a.Client().Campaign(t.Context(), Peer{b.addr, tt.to})
 		if ReasonOf(err) != tt.want {
-			t.Errorf("%s: %v, want reason %s", tt.name, err, tt.want)
+			t.Errorf("%s: Campaign() = %v, want a refusal with reason %s", tt.name, err, tt.want)
 		}
 		expectCount(t, "refusals for "+tt.name, 1, failedBefore, func() uint64 {
 			// The acceptor can time out before it reads that the caller has refused it.
@@ -240,7 +252,7 @@ func TestCallsWithWrongIdentityAreRefused(t *testing.T) {
 		})
 	}
 	if f.campaign != 0 {
-		t.Error("a refused call reached its handler")
+		t.Errorf("refused calls reached the handler %d times, want 0", f.campaign)
 	}
 }
 
@@ -281,15 +293,16 @@ func TestBadRequests(t *testing.T) {
 		status, body := post(tt.path, tt.body)
 		if status != tt.status || !strings.Contains(body, `"code":"`+tt.code+`"`) ||
 			!strings.Contains(body, `"error":"`) {
-			t.Errorf("%s: %d %s", tt.name, status, body)
+			t.Errorf("%s: response = %d %s, want status %d and an error with code %q",
+				tt.name, status, body, tt.status, tt.code)
 		}
 	}
 	if f.command != nil || f.campaign != 0 {
-		t.Error("a bad request reached its handler")
+		t.Errorf("bad requests reached a handler (command %q, %d campaigns), want none to", f.command, f.campaign)
 	}
 	if err := a.Client().Join(t.Context(), b.peer(), fsm.Node{Name: strings.Repeat("x", maxBodySize)}); err == nil ||
 		!strings.Contains(err.Error(), "the maximum is") {
-		t.Errorf("a request above the bound: %v", err)
+		t.Errorf("Join() with an oversized request = %v, want an error that states the maximum", err)
 	}
 }
 
@@ -298,7 +311,7 @@ func TestNotFoundIsNoSentinel(t *testing.T) {
 	err := a.Client().call(t.Context(), b.peer(), "/peer/9/hello", time.Second, struct{}{}, &struct{}{})
 	var remote *RemoteError
 	if !errors.As(err, &remote) || remote.Unwrap() != nil {
-		t.Errorf("a call of a later version: %v", err)
+		t.Errorf("call to an unknown path = %v, want a RemoteError without a sentinel", err)
 	}
 }
 
@@ -308,13 +321,13 @@ func TestStopEndsCalls(t *testing.T) {
 	called := make(chan error, 1)
 	go func() { called <- a.Client().Campaign(t.Context(), b.peer()) }()
 	<-f.entered
-	b.stop()          // returns only when the handler did
-	if f.ended != 1 { // the race detector looks at this line too
-		t.Error("Run ended before the handler")
+	b.stop()          // returns only after the handler has returned
+	if f.ended != 1 { // the race detector also checks this read
+		t.Error("Run returned while a handler was still running, want it to wait")
 	}
 	<-called
 	if _, err := net.Dial("tcp", b.addr.String()); err == nil {
-		t.Error("the port is still open after Run")
+		t.Error("Dial() after Run has returned succeeded, want the port closed")
 	}
 }
 
@@ -323,8 +336,8 @@ func userTimeout(t *testing.T, conn net.Conn) (ms int) {
 	return tcpOption(t, conn, unix.TCP_USER_TIMEOUT)
 }
 
-// segment is how many bytes a segment carries at most.
-func segment(t *testing.T, conn net.Conn) int {
+// maxSegment returns the maximum TCP segment size of conn.
+func maxSegment(t *testing.T, conn net.Conn) int {
 	t.Helper()
 	return tcpOption(t, conn, unix.TCP_MAXSEG)
 }
