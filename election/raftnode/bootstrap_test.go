@@ -20,81 +20,81 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// formationCluster is hosts that find each other before there is a cluster. It runs in a
-// bubble; data directories are real, the Raft stores in memory.
+// A formationCluster is a set of hosts that have yet to form a cluster. It runs in a synctest
+// bubble, with real data directories and in-memory Raft stores.
 type formationCluster struct {
 	*lan
-	mu      sync.Mutex
-	formers map[netip.AddrPort]*Bootstrapper // reachable ones
-	lost    map[netip.AddrPort]bool          // pledges to these get lost on the way
-	busy    time.Duration                    // until a question is answered
-	doing   map[string]election.Formation
-	stops   map[int]func()
-	listen  time.Duration
-	speaks  map[netip.AddrPort]time.Time // who belongs to a cluster, and from when it speaks to whoever has none
+	mu            sync.Mutex
+	bootstrappers map[netip.AddrPort]*Bootstrapper // the reachable hosts
+	lost          map[netip.AddrPort]bool          // requests for a promise to these addresses are lost
+	latency       time.Duration                    // the latency of each request
+	status        map[string]election.Formation
+	stops         map[int]func()
+	listen        time.Duration
+	knownSince    map[netip.AddrPort]time.Time // members of an existing cluster, and when each becomes known
 }
 
 func newFormationCluster(t *testing.T, n int) *formationCluster {
 	return &formationCluster{
-		lan:     newLAN(t, n),
-		formers: map[netip.AddrPort]*Bootstrapper{},
-		lost:    map[netip.AddrPort]bool{},
-		doing:   map[string]election.Formation{},
-		stops:   map[int]func(){},
+		lan:           newLAN(t, n),
+		bootstrappers: map[netip.AddrPort]*Bootstrapper{},
+		lost:          map[netip.AddrPort]bool{},
+		status:        map[string]election.Formation{},
+		stops:         map[int]func(){},
 	}
 }
 
-func (v *formationCluster) at(a netip.AddrPort) (*Bootstrapper, error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if f := v.formers[a]; f != nil {
-		return f, nil
+func (c *formationCluster) at(a netip.AddrPort) (*Bootstrapper, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if bs := c.bootstrappers[a]; bs != nil {
+		return bs, nil
 	}
 	return nil, errors.New("connection refused")
 }
 
-// reach is at, with the time that it takes.
-func (v *formationCluster) reach(ctx context.Context, a netip.AddrPort) (*Bootstrapper, error) {
+// reach is like at, but simulates the latency of a request.
+func (c *formationCluster) reach(ctx context.Context, a netip.AddrPort) (*Bootstrapper, error) {
 	select {
-	case <-time.After(v.busy):
-		return v.at(a)
+	case <-time.After(c.latency):
+		return c.at(a)
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-func (v *formationCluster) Hello(ctx context.Context, a netip.AddrPort) (election.Hello, error) {
-	f, err := v.reach(ctx, a)
+func (c *formationCluster) Hello(ctx context.Context, a netip.AddrPort) (election.Hello, error) {
+	bs, err := c.reach(ctx, a)
 	if err != nil {
 		return election.Hello{}, err
 	}
-	return f.Hello(), nil
+	return bs.Hello(), nil
 }
 
-func (v *formationCluster) Pledge(ctx context.Context, a netip.AddrPort, p election.BootstrapPromise) error {
-	v.mu.Lock()
-	lost := v.lost[a]
-	v.mu.Unlock()
-	f, err := v.reach(ctx, a)
+func (c *formationCluster) Pledge(ctx context.Context, a netip.AddrPort, p election.BootstrapPromise) error {
+	c.mu.Lock()
+	lost := c.lost[a]
+	c.mu.Unlock()
+	bs, err := c.reach(ctx, a)
 	if lost || err != nil {
 		return errors.Join(err, errors.New("no answer"))
 	}
-	return f.AcceptPromise(p)
+	return bs.AcceptPromise(p)
 }
 
-func (v *formationCluster) Join(ctx context.Context, a netip.AddrPort, self fsm.Node) error {
-	f, err := v.at(a)
+func (c *formationCluster) Join(ctx context.Context, a netip.AddrPort, self fsm.Node) error {
+	bs, err := c.at(a)
 	if err != nil {
 		return err
 	}
-	n := f.cfg.Node
+	n := bs.cfg.Node
 	return errors.Join(n.Propose(ctx, fsm.Command{Enrol: &fsm.Enrol{Node: self}}), n.AddNonvoter(ctx, self))
 }
 
-func (v *formationCluster) heard() (out []netip.AddrPort) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	for a, from := range v.speaks {
+func (c *formationCluster) knownMembers() (out []netip.AddrPort) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for a, from := range c.knownSince {
 		if !time.Now().Before(from) {
 			out = append(out, a)
 		}
@@ -102,266 +102,278 @@ func (v *formationCluster) heard() (out []netip.AddrPort) {
 	return out
 }
 
-func (v *formationCluster) losePledgesTo(a netip.AddrPort, lost bool) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.lost[a] = lost
+func (c *formationCluster) dropPromiseRequestsTo(a netip.AddrPort, lost bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lost[a] = lost
 }
 
-// move starts a host with the data directory; peers are all hosts of the village.
-func (v *formationCluster) addNode(i int, d *DataDir, peers ...netip.AddrPort) {
-	h := v.hosts[i]
+// addNode starts host i with the given data directory and peers.
+func (c *formationCluster) addNode(i int, d *DataDir, peers ...netip.AddrPort) {
+	h := c.hosts[i]
 	h.self.ID = d.Instance()
-	v.adjust = func(h *host, n *Node) { n.cfg.Dir = d }
-	v.start(i)
-	f := NewBootstrapper(BootstrapperConfig{
+	c.adjust = func(h *host, n *Node) { n.cfg.Dir = d }
+	c.start(i)
+	bs := NewBootstrapper(BootstrapperConfig{
 		Node:     h.Node,
 		Cluster:  "prod",
 		Peers:    peers,
 		Document: document(),
-		Ask:      v,
-		Log:      quiet(),
-		Known:    v.heard,
-		Listen:   v.listen,
-		Progress: func(p election.Formation) { v.mu.Lock(); v.doing[h.self.Name] = p; v.mu.Unlock() },
+		Ask:      c,
+		Log:      discardLogger(),
+		Known:    c.knownMembers,
+		Listen:   c.listen,
+		Progress: func(p election.Formation) {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.status[h.self.Name] = p
+		},
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
-	go func() { defer close(done); _ = f.Run(ctx) }()
-	v.mu.Lock()
-	v.formers[h.self.Address] = f
-	v.mu.Unlock()
-	v.stops[i] = sync.OnceFunc(func() {
-		v.mu.Lock()
-		delete(v.formers, h.self.Address)
-		v.mu.Unlock()
+	go func() { defer close(done); _ = bs.Run(ctx) }()
+	c.mu.Lock()
+	c.bootstrappers[h.self.Address] = bs
+	c.mu.Unlock()
+	c.stops[i] = sync.OnceFunc(func() {
+		c.mu.Lock()
+		delete(c.bootstrappers, h.self.Address)
+		c.mu.Unlock()
 		cancel()
 		<-done
 		if err := h.stop(); err != nil {
-			v.t.Error(err)
+			c.t.Error(err)
 		}
 	})
 }
 
-func (v *formationCluster) addresses() (a []netip.AddrPort) {
-	for _, h := range v.hosts {
+func (c *formationCluster) addresses() (a []netip.AddrPort) {
+	for _, h := range c.hosts {
 		a = append(a, h.self.Address)
 	}
 	return a
 }
 
-func (v *formationCluster) progress(name string) election.Formation {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.doing[name]
+func (c *formationCluster) progress(name string) election.Formation {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.status[name]
 }
 
 func withFormationCluster(t *testing.T, n int, f func(*testing.T, *formationCluster, []*DataDir)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		v := newFormationCluster(t, n)
+		c := newFormationCluster(t, n)
 		var dirs []*DataDir
 		for range n {
 			dirs = append(dirs, openDir(t, t.TempDir()))
 		}
 		defer func() {
-			for _, stop := range v.stops {
+			for _, stop := range c.stops {
 				stop()
 			}
-			time.Sleep(time.Minute) // what is still on its way gives up
+			time.Sleep(time.Minute) // let pending requests time out
 		}()
-		f(t, v, dirs)
+		f(t, c, dirs)
 	})
 }
 
-func (v *formationCluster) waitForSingleCluster() {
-	v.t.Helper()
-	v.everywhere("formed", func(h *host) bool { return h.State().Formed() })
-	for _, h := range v.hosts {
-		if a, b := h.State(), v.hosts[0].State(); a.Cluster != b.Cluster || len(a.Nodes) != len(v.hosts) ||
+func (c *formationCluster) waitForSingleCluster() {
+	c.t.Helper()
+	c.waitOnAll("the cluster is formed", func(h *host) bool { return h.State().Formed() })
+	for _, h := range c.hosts {
+		if a, b := h.State(), c.hosts[0].State(); a.Cluster != b.Cluster || len(a.Nodes) != len(c.hosts) ||
 			a.Document.Revision != 1 || a.Name != "prod" {
-			v.t.Errorf("%s is in cluster %s with %d nodes, %s in %s",
-				h.self.Name, a.Cluster, len(a.Nodes), v.hosts[0].self.Name, b.Cluster)
+			c.t.Errorf("%s is in cluster %s (%q) with %d nodes at revision %d, want cluster %s (\"prod\") with %d nodes at revision 1",
+				h.self.Name, a.Cluster, a.Name, len(a.Nodes), a.Document.Revision, b.Cluster, len(c.hosts))
 		}
 	}
 }
 
 func TestThreeFormOneCluster(t *testing.T) {
-	withFormationCluster(t, 3, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
-		peers := v.addresses()
-		v.addNode(2, dirs[2], peers...)
-		v.addNode(0, dirs[0], peers...)
+	withFormationCluster(t, 3, func(t *testing.T, c *formationCluster, dirs []*DataDir) {
+		peers := c.addresses()
+		c.addNode(2, dirs[2], peers...)
+		c.addNode(0, dirs[0], peers...)
 		time.Sleep(time.Minute)
-		if p := v.progress("n1"); p.Step != election.StepWait ||
+		if p := c.progress("n1"); p.Step != election.StepWait ||
 			!strings.Contains(p.Reason, "10.0.0.2:7950 (connection refused)") {
-			t.Errorf("with n2 missing n1 does %q; want it to wait and name the peer", p)
+			t.Errorf("formation status of n1 while n2 is down = %q, want it to wait and name n2's address", p)
 		}
-		if v.hosts[0].HasState() {
-			t.Fatal("n1 formed a cluster without n2")
+		if c.hosts[0].HasState() {
+			t.Fatal("n1 has Raft state while n2 is down, want it to wait for all peers")
 		}
 		before := time.Now()
-		v.addNode(1, dirs[1], peers...)
-		v.waitForSingleCluster()
+		c.addNode(1, dirs[1], peers...)
+		c.waitForSingleCluster()
 		if took := time.Since(before); took > 3*formInterval {
-			t.Errorf("forming took %v of virtual time", took)
+			t.Errorf("forming the cluster took %v, want at most %v", took, 3*formInterval)
 		}
-		await1(t, "done", func() bool { return v.progress("n2").Step == election.StepDone })
-		if h := v.hosts[1].Node; !h.AcceptsFrom(instance('q')) {
-			t.Error("a member refuses Raft from an instance that its log may not know yet")
+		waitUntil(t, "n2 reports that formation is done", func() bool { return c.progress("n2").Step == election.StepDone })
+		if h := c.hosts[1].Node; !h.AcceptsFrom(instance('q')) {
+			t.Error("AcceptsFrom(unknown instance) on a member = false, want true: its log may be behind")
 		}
 	})
 }
 
 // A cluster forms even if busy hosts take longer to reply than the base timeout allows.
 func TestBusyHostsFormACluster(t *testing.T) {
-	withFormationCluster(t, 3, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
-		v.busy = 3 * time.Second
-		for i := range v.hosts {
-			v.addNode(i, dirs[i], v.addresses()...)
+	withFormationCluster(t, 3, func(t *testing.T, c *formationCluster, dirs []*DataDir) {
+		c.latency = 3 * time.Second
+		for i := range c.hosts {
+			c.addNode(i, dirs[i], c.addresses()...)
 		}
-		v.waitForSingleCluster()
+		c.waitForSingleCluster()
 	})
 }
 
 func TestSingleNodeBootstraps(t *testing.T) {
-	withFormationCluster(t, 1, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
-		v.addNode(0, dirs[0], v.addresses()...)
-		v.waitForSingleCluster()
+	withFormationCluster(t, 1, func(t *testing.T, c *formationCluster, dirs []*DataDir) {
+		c.addNode(0, dirs[0], c.addresses()...)
+		c.waitForSingleCluster()
 	})
 }
 
 func TestBootstrapPlanSurvivesRestart(t *testing.T) {
-	withFormationCluster(t, 3, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
-		peers := v.addresses()
-		v.losePledgesTo(peers[2], true)
-		for i := range v.hosts {
-			v.addNode(i, dirs[i], peers...)
+	withFormationCluster(t, 3, func(t *testing.T, c *formationCluster, dirs []*DataDir) {
+		peers := c.addresses()
+		c.dropPromiseRequestsTo(peers[2], true)
+		for i := range c.hosts {
+			c.addNode(i, dirs[i], peers...)
 		}
-		await1(t, "n2 pledged", func() bool { return !dirs[1].BootstrapPromise().IsZero() })
-		await1(t, "n1 waits for n3", func() bool {
-			return strings.Contains(v.progress("n1").Reason, "request bootstrap agreement from n3 (10.0.0.3:7950)")
+		waitUntil(t, "n2 has stored a bootstrap promise", func() bool { return !dirs[1].BootstrapPromise().IsZero() })
+		waitUntil(t, "n1 waits for n3", func() bool {
+			return strings.Contains(c.progress("n1").Reason, "request bootstrap agreement from n3 (10.0.0.3:7950)")
 		})
-		if h := v.hosts[1].Node; !h.AcceptsFrom(v.hosts[0].self.ID) || h.AcceptsFrom(instance('q')) {
-			t.Error("a pledged node must listen to the nodes of its pledge, and only to them")
+		if h := c.hosts[1].Node; !h.AcceptsFrom(c.hosts[0].self.ID) || h.AcceptsFrom(instance('q')) {
+			t.Errorf("AcceptsFrom() after a bootstrap promise = %v for n1 and %v for an unknown instance, want true and false",
+				h.AcceptsFrom(c.hosts[0].self.ID), h.AcceptsFrom(instance('q')))
 		}
 		planned := dirs[1].BootstrapPromise().Cluster
-		v.stops[0]()
-		v.losePledgesTo(peers[2], false)
+		c.stops[0]()
+		c.dropPromiseRequestsTo(peers[2], false)
 		time.Sleep(time.Minute)
-		if p := v.progress("n2"); p.Step != election.StepWait ||
+		if p := c.progress("n2"); p.Step != election.StepWait ||
 			!strings.Contains(p.Reason, "agreed to join the cluster that n1 (10.0.0.1:7950) is bootstrapping") {
-			t.Errorf("a pledged node without its former does %q", p)
+			t.Errorf("formation status of n2 while its bootstrapper is down = %q, want it to wait for n1", p)
 		}
-		v.addNode(0, dirs[0], peers...)
-		v.waitForSingleCluster()
-		if got := v.hosts[2].State().Cluster; got != planned {
-			t.Errorf("cluster %s, planned before the restart as %s", got, planned)
+		c.addNode(0, dirs[0], peers...)
+		c.waitForSingleCluster()
+		if got := c.hosts[2].State().Cluster; got != planned {
+			t.Errorf("cluster ID = %s, want %s as planned before the restart", got, planned)
 		}
 	})
 }
 
 func TestPeerProposesFormWhenBootstrapperIsGone(t *testing.T) {
-	withFormationCluster(t, 3, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
+	withFormationCluster(t, 3, func(t *testing.T, c *formationCluster, dirs []*DataDir) {
 		plan := election.BootstrapPromise{
 			Cluster:  instance(77),
 			Name:     "prod",
 			Former:   dirs[0].Instance(),
 			Document: document(),
 		}
-		for i, h := range v.hosts {
+		for i, h := range c.hosts {
 			h.self.ID = dirs[i].Instance()
 			plan.Nodes = append(plan.Nodes, h.self)
 		}
-		older := plan // of which n2 did not hear that it was replaced
-		older.Cluster, older.Nodes = instance(66), append(slices.Clone(plan.Nodes[:2]), fsm.Node{
+		older := plan // n2 does not know that this plan was replaced
+		older.Cluster = instance(66)
+		older.Nodes = append(slices.Clone(plan.Nodes[:2]), fsm.Node{
 			ID:      instance('q'),
 			Name:    "n3",
 			Address: plan.Nodes[2].Address,
 		})
 		for i, d := range dirs {
-			pledge := []election.BootstrapPromise{{}, older, plan}[i] // n1 has none, or it could declare the plan before it is gone
-			must.Do(t, d.setPledge(pledge))
-			v.addNode(i, d, netip.MustParseAddrPort("10.9.9.9:1")) // so none of them forms
+			// n1 has no promise. Otherwise it could propose the Form command before it stops.
+			promise := []election.BootstrapPromise{{}, older, plan}[i]
+			must.Do(t, d.setPromise(promise))
+			// an unreachable peer keeps all nodes from bootstrapping
+			c.addNode(i, d, netip.MustParseAddrPort("10.9.9.9:1"))
 		}
-		h := v.hosts[0]
+		h := c.hosts[0]
 		must.Do(t, h.Bootstrap(t.Context(), plan.Nodes))
-		await1(t, "the log reached n2 and n3", func() bool {
-			return v.hosts[1].VoterLog().Last.Has(h.self.ID) && v.hosts[2].VoterLog().Last.Has(h.self.ID)
+		waitUntil(t, "the log reached n2 and n3", func() bool {
+			return c.hosts[1].VoterLog().Last.Has(h.self.ID) && c.hosts[2].VoterLog().Last.Has(h.self.ID)
 		})
-		v.stops[0]()
-		delete(v.stops, 0)
-		v.hosts = v.hosts[1:]
-		must.Do(t, v.hosts[0].Campaign(t.Context()))
-		await1(t, "n2 leads", func() bool { return v.hosts[0].Leader().Self })
+		c.stops[0]()
+		delete(c.stops, 0)
+		c.hosts = c.hosts[1:]
+		must.Do(t, c.hosts[0].Campaign(t.Context()))
+		waitUntil(t, "n2 leads", func() bool { return c.hosts[0].Leader().Self })
 		time.Sleep(time.Minute)
-		if v.hosts[0].State().Formed() {
-			t.Fatal("n2 declared a plan that is not the log's")
+		if c.hosts[0].State().Formed() {
+			t.Fatal("n2 formed the cluster from an outdated plan that does not match the Raft log, want it to wait")
 		}
-		must.Do(t, v.hosts[1].Campaign(t.Context()))
-		v.everywhere("declared", func(h *host) bool {
+		must.Do(t, c.hosts[1].Campaign(t.Context()))
+		c.waitOnAll("the planned cluster of 3 is formed", func(h *host) bool {
 			return h.State().Cluster == plan.Cluster && len(h.State().Nodes) == 3
 		})
 	})
 }
 
 func TestLateNodeJoinsAndWipedOneIsRefused(t *testing.T) {
-	withFormationCluster(t, 4, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
-		all := v.hosts
-		v.hosts = all[:3]
-		peers := v.addresses()
-		for i := range v.hosts {
-			v.addNode(i, dirs[i], peers...)
+	withFormationCluster(t, 4, func(t *testing.T, c *formationCluster, dirs []*DataDir) {
+		all := c.hosts
+		c.hosts = all[:3]
+		peers := c.addresses()
+		for i := range c.hosts {
+			c.addNode(i, dirs[i], peers...)
 		}
-		v.waitForSingleCluster()
-		v.hosts = all
-		v.addNode(3, dirs[3], peers...)
-		await1(t, "n4 is in", func() bool {
+		c.waitForSingleCluster()
+		c.hosts = all
+		c.addNode(3, dirs[3], peers...)
+		waitUntil(t, "n4 has joined", func() bool {
 			return all[3].State().Cluster == all[0].State().Cluster && len(all[3].State().Nodes) == 4
 		})
 
-		v.stops[1]()
+		c.stops[1]()
 		old := all[1].self.ID
 		store := raft.NewInmemStore()
-		all[1].log, all[1].term, all[1].snaps = store, store, raft.NewInmemSnapshotStore()
+		all[1].log = store
+		all[1].term = store
+		all[1].snaps = raft.NewInmemSnapshotStore()
 		wiped := openDir(t, t.TempDir())
-		v.unreachable = raft.ServerAddress(peers[1].String()) // streams are refused to an instance that is not the one expected
-		v.addNode(1, wiped, peers...)
-		await1(t, "n2 is refused", func() bool { return v.progress("n2").Step == election.StepRefused })
+		// The real transport refuses streams to an unexpected instance.
+		c.unreachable = raft.ServerAddress(peers[1].String())
+		c.addNode(1, wiped, peers...)
+		waitUntil(t, "n2 is refused", func() bool { return c.progress("n2").Step == election.StepRefused })
 		for _, want := range []string{`"n2"`, old.Short(), wiped.Instance().Short()} {
-			if p := v.progress("n2"); !strings.Contains(p.Reason, want) {
-				t.Errorf("refused with %q; want it to name %s", p, want)
+			if p := c.progress("n2"); !strings.Contains(p.Reason, want) {
+				t.Errorf("refusal of the wiped node = %q, want it to name %s", p, want)
 			}
 		}
 		time.Sleep(time.Minute)
 		if all[1].HasState() {
-			t.Error("the wiped node got state from somewhere")
+			t.Error("HasState() on the refused, wiped node = true, want false")
 		}
 	})
 }
 
 func TestPledgeIsGivenOnce(t *testing.T) {
-	withFormationCluster(t, 2, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
-		v.addNode(1, dirs[1], v.addresses()...)
-		f := must.Get(v.at(v.hosts[1].self.Address))(t)
-		ask := func(former byte, cluster byte) error {
-			n1 := v.hosts[0].self
-			n1.ID = instance(former)
-			return f.AcceptPromise(election.BootstrapPromise{
+	withFormationCluster(t, 2, func(t *testing.T, c *formationCluster, dirs []*DataDir) {
+		c.addNode(1, dirs[1], c.addresses()...)
+		bs := must.Get(c.at(c.hosts[1].self.Address))(t)
+		ask := func(bootstrapper byte, cluster byte) error {
+			n1 := c.hosts[0].self
+			n1.ID = instance(bootstrapper)
+			return bs.AcceptPromise(election.BootstrapPromise{
 				Cluster: instance(cluster),
 				Name:    "prod",
 				Former:  n1.ID,
-				Nodes:   []fsm.Node{n1, v.hosts[1].self},
+				Nodes:   []fsm.Node{n1, c.hosts[1].self},
 			})
 		}
 		if err := errors.Join(ask(1, 10), ask(1, 11)); err != nil {
-			t.Errorf("the same former asks again: %v", err)
+			t.Errorf("AcceptPromise() twice from the same bootstrapper = %v, want nil", err)
 		}
 		if err := ask(2, 12); !errors.Is(err, election.ErrAlreadyPromised) ||
 			!strings.Contains(fmt.Sprint(err), instance(1).String()) {
-			t.Errorf("another former asks: %v; want ErrAlreadyPromised with the first", err)
+			t.Errorf("AcceptPromise() from another bootstrapper = %v, want ErrAlreadyPromised that names the first", err)
 		}
 		if got := dirs[1].BootstrapPromise().Cluster; got != instance(11) {
-			t.Errorf("pledged to cluster %s", got)
+			t.Errorf("promised cluster ID = %s, want %s from the first bootstrapper's second request",
+				got, instance(11))
 		}
 	})
 }
@@ -370,52 +382,55 @@ func TestPledgeIsGivenOnce(t *testing.T) {
 // empty disk. It must not form a second cluster.
 func TestWipedFirstHostFormsNoSecondCluster(t *testing.T) {
 	for name, tt := range map[string]struct {
-		spoken time.Duration // until the others speak to it
-		down   bool          // they do not answer
-		word   bool          // a person says that nobody else is left
-		step   election.FormationStep
-		says   string
+		contactAfter time.Duration // how long until the existing cluster contacts the host
+		down         bool          // the existing cluster does not reply
+		beginAlone   bool          // the operator has created the begin-alone file
+		step         election.FormationStep
+		wantText     string
 	}{
-		"they speak to it, and answer": {
-			spoken: 900 * time.Millisecond,
-			step:   election.StepRefused,
-			says:   "run `quorate remove n1` on n2",
+		"the cluster contacts the host and replies": {
+			contactAfter: 900 * time.Millisecond,
+			step:         election.StepRefused,
+			wantText:     "run `quorate remove n1` on n2",
 		},
-		"they are known, and do not":      {down: true, step: election.StepWait, says: "10.0.0.2:7950 (not in `peers`"},
-		"a person says that they are not": {down: true, word: true, step: election.StepDone},
-		"a person is wrong about that":    {word: true, step: election.StepRefused, says: "`quorate remove n1`"},
+		"the cluster is known but unreachable": {down: true, step: election.StepWait, wantText: "10.0.0.2:7950 (not in `peers`"},
+		"begin-alone, and the cluster is down": {down: true, beginAlone: true, step: election.StepDone},
+		"begin-alone, but the cluster is up":   {beginAlone: true, step: election.StepRefused, wantText: "`quorate remove n1`"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withFormationCluster(t, 2, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
-				v.listen = time.Second
-				peers := v.addresses()
-				v.addNode(0, dirs[0], peers[0])
-				await1(t, "n1 is in a cluster by itself", func() bool { return v.hosts[0].State().Formed() })
-				v.addNode(1, dirs[1], peers...)
-				await1(t, "n2 is in it too", func() bool { return len(v.hosts[1].State().Nodes) == 2 })
-				v.stops[0]()
+			withFormationCluster(t, 2, func(t *testing.T, c *formationCluster, dirs []*DataDir) {
+				c.listen = time.Second
+				peers := c.addresses()
+				c.addNode(0, dirs[0], peers[0])
+				waitUntil(t, "n1 has formed a single-node cluster", func() bool { return c.hosts[0].State().Formed() })
+				c.addNode(1, dirs[1], peers...)
+				waitUntil(t, "n2 has joined", func() bool { return len(c.hosts[1].State().Nodes) == 2 })
+				c.stops[0]()
 				if tt.down {
-					v.stops[1]()
-					delete(v.stops, 1)
+					c.stops[1]()
+					delete(c.stops, 1)
 				}
-				first := v.hosts[0]
+				first := c.hosts[0]
 				store := raft.NewInmemStore()
-				first.log, first.term, first.snaps = store, store, raft.NewInmemSnapshotStore()
+				first.log = store
+				first.term = store
+				first.snaps = raft.NewInmemSnapshotStore()
 				wiped := openDir(t, t.TempDir())
-				if tt.word {
+				if tt.beginAlone {
 					must.Do(t, os.WriteFile(wiped.aloneFilePath(), nil, 0o600))
 				}
-				v.unreachable = raft.ServerAddress(peers[0].String())
-				v.speaks = map[netip.AddrPort]time.Time{peers[1]: time.Now().Add(tt.spoken)}
-				v.addNode(0, wiped, peers[0])
+				c.unreachable = raft.ServerAddress(peers[0].String())
+				c.knownSince = map[netip.AddrPort]time.Time{peers[1]: time.Now().Add(tt.contactAfter)}
+				c.addNode(0, wiped, peers[0])
 				time.Sleep(time.Minute)
-				p := v.progress("n1")
-				if p.Step != tt.step || !strings.Contains(p.String(), tt.says) ||
+				p := c.progress("n1")
+				if p.Step != tt.step || !strings.Contains(p.String(), tt.wantText) ||
 					first.HasState() != (tt.step == election.StepDone) {
-					t.Errorf("it does %q, want %s with %q; it has state: %v", p, tt.step, tt.says, first.HasState())
+					t.Errorf("formation status = %q and HasState() = %v, want step %s with %q, and state only if done",
+						p, first.HasState(), tt.step, tt.wantText)
 				}
 				if wiped.hasAloneFile() && tt.step == election.StepDone {
-					t.Error("a person's word outlives what it was for")
+					t.Error("the begin-alone file still exists after bootstrapping, want it removed")
 				}
 			})
 		})
@@ -424,27 +439,27 @@ func TestWipedFirstHostFormsNoSecondCluster(t *testing.T) {
 
 // A node that knows of an existing cluster refuses every request for a bootstrap promise.
 func TestNoPledgeWhileClusterExists(t *testing.T) {
-	withFormationCluster(t, 2, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
-		v.speaks = map[netip.AddrPort]time.Time{netip.MustParseAddrPort("10.0.0.9:7950"): time.Now()}
-		v.addNode(1, dirs[1], v.addresses()...)
+	withFormationCluster(t, 2, func(t *testing.T, c *formationCluster, dirs []*DataDir) {
+		c.knownSince = map[netip.AddrPort]time.Time{netip.MustParseAddrPort("10.0.0.9:7950"): time.Now()}
+		c.addNode(1, dirs[1], c.addresses()...)
 		time.Sleep(formInterval / 2)
-		v.hosts[0].self.ID = instance(1)
-		f := must.Get(v.at(v.hosts[1].self.Address))(t)
+		c.hosts[0].self.ID = instance(1)
+		bs := must.Get(c.at(c.hosts[1].self.Address))(t)
 		plan := election.BootstrapPromise{
 			Cluster: instance(10),
 			Name:    "prod",
 			Former:  instance(1),
-			Nodes:   []fsm.Node{v.hosts[0].self, v.hosts[1].self},
+			Nodes:   []fsm.Node{c.hosts[0].self, c.hosts[1].self},
 		}
-		if err := f.AcceptPromise(plan); !errors.Is(err, election.ErrBadPromise) {
-			t.Errorf("%v, want a refusal", err)
+		if err := bs.AcceptPromise(plan); !errors.Is(err, election.ErrBadPromise) {
+			t.Errorf("AcceptPromise() while a member of an existing cluster is known = %v, want ErrBadPromise", err)
 		}
-		v.mu.Lock()
-		v.speaks = nil
-		v.mu.Unlock()
+		c.mu.Lock()
+		c.knownSince = nil
+		c.mu.Unlock()
 		time.Sleep(time.Second)
-		if err := f.AcceptPromise(plan); err != nil {
-			t.Errorf("with nobody else about: %v", err)
+		if err := bs.AcceptPromise(plan); err != nil {
+			t.Errorf("AcceptPromise() when no other cluster is known = %v, want nil", err)
 		}
 	})
 }
@@ -452,30 +467,30 @@ func TestNoPledgeWhileClusterExists(t *testing.T) {
 // Two nodes that start at the same time are both told to begin alone. At most one of them
 // bootstraps.
 func TestAtMostOneNodeBeginsAlone(t *testing.T) {
-	withFormationCluster(t, 3, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
+	withFormationCluster(t, 3, func(t *testing.T, c *formationCluster, dirs []*DataDir) {
 		for _, d := range dirs[:2] {
 			must.Do(t, os.WriteFile(d.aloneFilePath(), nil, 0o600))
 		}
 		for i, d := range dirs {
-			v.addNode(i, d, v.addresses()...)
+			c.addNode(i, d, c.addresses()...)
 		}
 		time.Sleep(time.Minute)
-		if a, b := v.hosts[0], v.hosts[1]; a.HasState() && b.HasState() && a.State().Cluster != b.State().Cluster {
-			t.Errorf("two clusters, %s and %s", a.State().Cluster, b.State().Cluster)
+		if a, b := c.hosts[0], c.hosts[1]; a.HasState() && b.HasState() && a.State().Cluster != b.State().Cluster {
+			t.Errorf("the nodes formed two clusters, %s and %s, want at most one", a.State().Cluster, b.State().Cluster)
 		}
 	})
 }
 
 // The first host begins alone while the others are already running, and they join it.
 func TestPeersJoinNodeThatBeganAlone(t *testing.T) {
-	withFormationCluster(t, 2, func(t *testing.T, v *formationCluster, dirs []*DataDir) {
-		peers := append(v.addresses(), netip.MustParseAddrPort("10.0.0.9:7950")) // which is not there yet
+	withFormationCluster(t, 2, func(t *testing.T, c *formationCluster, dirs []*DataDir) {
+		peers := append(c.addresses(), netip.MustParseAddrPort("10.0.0.9:7950")) // a peer that is not running yet
 		must.Do(t, os.WriteFile(dirs[0].aloneFilePath(), nil, 0o600))
 		for i, d := range dirs {
-			v.addNode(i, d, peers...)
+			c.addNode(i, d, peers...)
 		}
-		await1(t, "both are in one cluster", func() bool {
-			return len(v.hosts[1].State().Nodes) == 2 && v.hosts[1].State().Cluster == v.hosts[0].State().Cluster
+		waitUntil(t, "both nodes are in one cluster", func() bool {
+			return len(c.hosts[1].State().Nodes) == 2 && c.hosts[1].State().Cluster == c.hosts[0].State().Cluster
 		})
 	})
 }

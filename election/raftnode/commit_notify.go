@@ -81,55 +81,55 @@ type commitNotifier struct {
 }
 
 func (n *Node) notifier(id raft.ServerID) *commitNotifier {
-	x, _ := n.notifiers.LoadOrStore(id, &commitNotifier{retryNow: syncx.NewSignal()})
-	return x.(*commitNotifier)
+	notifier, _ := n.notifiers.LoadOrStore(id, &commitNotifier{retryNow: syncx.NewSignal()})
+	return notifier.(*commitNotifier)
 }
 
 // setCommit records a new commit, and reports whether the caller must start runNotifier.
-func (x *commitNotifier) setCommit(index, term uint64) bool {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if term < x.term || term == x.term && index <= x.index {
+func (c *commitNotifier) setCommit(index, term uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if term < c.term || term == c.term && index <= c.index {
 		return false
 	}
-	x.index = index
-	x.term = term
-	begin := !x.running
-	x.running = true
+	c.index = index
+	c.term = term
+	begin := !c.running
+	c.running = true
 	return begin
 }
 
 // claimResend reports whether the caller must start runNotifier to repeat the last notification. It
 // returns false if one is running already, or if nothing has been committed in the term yet.
-func (x *commitNotifier) claimResend(term uint64) bool {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	begin := !x.running && x.term == term
-	x.running = x.running || begin
+func (c *commitNotifier) claimResend(term uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	begin := !c.running && c.term == term
+	c.running = c.running || begin
 	return begin
 }
 
-func (x *commitNotifier) latest() (index, term uint64) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.index, x.term
+func (c *commitNotifier) latest() (index, term uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.index, c.term
 }
 
 // finish marks the notifier as idle and returns true, unless a newer commit than the given one has
 // been recorded.
-func (x *commitNotifier) finish(index, term uint64) bool {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.running = x.index != index || x.term != term
-	return !x.running
+func (c *commitNotifier) finish(index, term uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.running = c.index != index || c.term != term
+	return !c.running
 }
 
 // runNotifier sends the newest commit to a follower until the follower accepts it, the follower
 // leaves the configuration, or this node is no longer the leader.
 func (n *Node) runNotifier(id raft.ServerID) {
-	x := n.notifier(id)
+	notifier := n.notifier(id)
 	for attempt := 0; ; attempt++ {
-		index, term := x.latest()
+		index, term := notifier.latest()
 		var (
 			r         raft.AppendEntriesResponse
 			err       error
@@ -143,7 +143,7 @@ func (n *Node) runNotifier(id raft.ServerID) {
 			done = err == nil && (r.Success || r.Term > term)
 		}
 		if done {
-			if x.finish(index, term) {
+			if notifier.finish(index, term) {
 				return
 			}
 			attempt = -1
@@ -156,7 +156,7 @@ func (n *Node) runNotifier(id raft.ServerID) {
 			pause = retryInterval
 		}
 		select {
-		case <-x.retryNow:
+		case <-notifier.retryNow:
 			attempt = 0
 		case <-time.After(pause):
 		}

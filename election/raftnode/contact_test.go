@@ -38,7 +38,7 @@ func (c countingTransport) AppendEntries(
 // sustain its leadership.
 func TestLeaderSendsEveryHeartbeat(t *testing.T) {
 	for _, lease := range []time.Duration{250 * time.Millisecond, time.Minute} {
-		bubble(t, 3, func(t *testing.T, l *lan) {
+		withLAN(t, 3, func(t *testing.T, l *lan) {
 			var sent atomic.Int64
 			l.lease = lease
 			l.wrapTransports(func(_ *host, inner voteTransport) voteTransport {
@@ -50,7 +50,8 @@ func TestLeaderSendsEveryHeartbeat(t *testing.T) {
 			const followers = 2
 			interval := followers * time.Minute / time.Duration(max(1, sent.Load()-before))
 			if want := min(Timeout(lease)/5, rafttiming.MaxHeartbeatInterval); interval > want {
-				t.Errorf("lease %v: a heartbeat every %v, want at most %v", lease, interval, want)
+				t.Errorf("with a lease of %v, the leader sends a heartbeat every %v, want at most %v",
+					lease, interval, want)
 			}
 		})
 	}
@@ -78,7 +79,7 @@ func (l legacyTransport) AppendEntries(
 // Followers keep a leader of an earlier release, which sends lease renewals instead of most
 // heartbeats.
 func TestFollowersKeepLegacyLeader(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, l *lan) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
 		l.wrapTransports(func(_ *host, inner voteTransport) voteTransport {
 			return legacyTransport{inner, new(sync.Map)}
 		})
@@ -87,7 +88,8 @@ func TestFollowersKeepLegacyLeader(t *testing.T) {
 		_, _, before := l.hosts[1].sink.all()
 		time.Sleep(10 * time.Minute)
 		if _, _, after := l.hosts[1].sink.all(); len(after) != len(before) || !l.hosts[0].Leader().Self {
-			t.Errorf("in 10 idle minutes a follower saw these changes of leader: %+v", after[len(before):])
+			t.Errorf("in 10 idle minutes a follower saw the leader changes %+v, want none and n1 to remain the leader",
+				after[len(before):])
 		}
 	})
 }
@@ -95,18 +97,18 @@ func TestFollowersKeepLegacyLeader(t *testing.T) {
 // Lease renewals can get through while Raft's connections fail. A leader that cannot commit is
 // replaced anyway, and a leader of this release steps down after the timeout of hashicorp/raft.
 func TestRenewalsAloneDoNotKeepLeader(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, l *lan) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
 		l.form()
 		time.Sleep(time.Second)
 		l.partition(0)
 		began := time.Now()
-		await1(t, "the first has given way", func() bool { return !l.hosts[0].Leader().Self })
+		waitUntil(t, "n1 has stepped down", func() bool { return !l.hosts[0].Leader().Self })
 		if took := time.Since(began); took > 2*Timeout(l.lease) {
-			t.Errorf("the leader stepped down after %v", took)
+			t.Errorf("the partitioned leader stepped down after %v, want at most %v", took, 2*Timeout(l.lease))
 		}
 		l.leaderExcept(l.hosts[0])
 		if took := time.Since(began); took > 4*time.Second {
-			t.Errorf("another leads after %v", took)
+			t.Errorf("a new leader was elected %v after the partition, want at most 4s", took)
 		}
 	})
 }

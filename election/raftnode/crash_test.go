@@ -18,8 +18,11 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// crashDir says in which data directory the child works, and crashLook that it is only to open it.
-const crashDir, crashLook = "QUORATE_CRASH_DIR", "QUORATE_CRASH_LOOK"
+// Environment variables for the child process.
+const (
+	crashDir  = "QUORATE_CRASH_DIR"  // the data directory
+	crashLook = "QUORATE_CRASH_LOOK" // if set, the child only reports what it finds
+)
 
 // TestCrashChild is the child process that TestCrash kills. It prints what it found in its data
 // directory, and then each write that it has acknowledged as durable.
@@ -40,7 +43,7 @@ func TestCrashChild(t *testing.T) {
 		Role:    fsm.Member,
 		Address: netip.MustParseAddrPort(s.Addr().String()),
 	}
-	n, err := Open(Config{Self: self, Dir: d, Stream: s, Sink: &recorder{}, Log: quiet()})
+	n, err := Open(Config{Self: self, Dir: d, Stream: s, Sink: &recorder{}, Log: discardLogger()})
 	if err != nil {
 		fmt.Printf("\nrefused %v\n", err)
 		return
@@ -51,7 +54,7 @@ func TestCrashChild(t *testing.T) {
 		}
 		os.Exit(0)
 	}()
-	await1(t, "it runs", func() bool { return n.raft.Load() != nil })
+	waitUntil(t, "Raft is running", func() bool { return n.raft.Load() != nil })
 	if !n.HasState() {
 		must.Do(t, n.Bootstrap(t.Context(), []fsm.Node{self}))
 	}
@@ -83,17 +86,17 @@ func TestCrashChild(t *testing.T) {
 	}
 }
 
-// A crash is what a child said before it ended.
-type crash struct {
+// A childReport is what a child process printed before it exited.
+type childReport struct {
 	refused     string
-	found, hold uint64 // at the start
-	entry, next uint64 // acknowledged: the last entry, and the longest hold
-	rest        string // what is neither
+	found, hold uint64 // the last entry and the lease bound that it found at startup
+	entry, next uint64 // the last entry and the lease bound that it acknowledged as durable
+	rest        string // all other output
 }
 
-// work runs a child in a directory, and kills it so long after the first thing that it did there;
-// 0: it ends by itself.
-func work(t *testing.T, dir string, life time.Duration) (c crash) {
+// runChild runs a child process on a data directory, and kills it the given time after its first
+// write. If life is 0, the child only opens the directory and exits.
+func runChild(t *testing.T, dir string, life time.Duration) (c childReport) {
 	t.Helper()
 	child := exec.Command(os.Args[0], "-test.run=^TestCrashChild$", "-test.count=1", "-test.timeout=5m")
 	child.Env = append(os.Environ(), crashDir+"="+dir)
@@ -120,7 +123,7 @@ func work(t *testing.T, dir string, life time.Duration) (c crash) {
 			c.rest += line + "\n"
 		}
 	}
-	_ = child.Wait() // it was killed, or has said why it ended
+	_ = child.Wait() // the child was killed, or has printed why it exited
 	return c
 }
 
@@ -131,29 +134,31 @@ func TestCrash(t *testing.T) {
 	rounds := tier.Size(3, 12)
 	r := rand.New(rand.NewPCG(1, 2))
 	dir := t.TempDir()
-	var last crash
+	var last childReport
 	for i := range rounds {
-		now := work(t, dir, time.Duration(r.IntN(40))*time.Millisecond+time.Microsecond)
+		now := runChild(t, dir, time.Duration(r.IntN(40))*time.Millisecond+time.Microsecond)
 		if now.refused != "" || now.entry == 0 {
-			t.Fatalf("round %d: after a kill it does not start: %s\n%s", i, now.refused, now.rest)
+			t.Fatalf("round %d: the node committed nothing after a kill, want it to start; error: %q\n%s",
+				i, now.refused, now.rest)
 		}
 		if now.found < last.entry || now.hold < last.next {
-			t.Fatalf("round %d: it found entry %d and hold %d, and had acknowledged %d and %d",
+			t.Fatalf("round %d: after a kill the node has entry %d and lease bound %d ms, want at least the acknowledged %d and %d ms",
 				i, now.found, now.hold, last.entry, last.next)
 		}
 		now.next = max(now.next, now.hold)
 		last = now
-		for _, file := range files(t, dir) {
+		for _, file := range nonEmptyFiles(t, dir) {
 			damaged := t.TempDir()
 			must.Do(t, os.CopyFS(damaged, os.DirFS(dir)))
 			info := must.Get(os.Stat(filepath.Join(damaged, file)))(t)
 			size := r.Int64N(info.Size() + 1)
 			must.Do(t, os.Truncate(filepath.Join(damaged, file), size))
-			c := work(t, damaged, 0)
+			c := runChild(t, damaged, 0)
 			advice := strings.Contains(c.refused, "delete") || strings.Contains(c.refused, "write ")
 			if c.refused == "" && (c.found < last.entry || c.hold < last.next) || c.refused != "" && !advice ||
 				c.refused+c.rest == "" && c.found == 0 {
-				t.Errorf("%s has %d of %d bytes: found entry %d of %d, hold %d of %d; refused: %q\n%.1500s",
+				t.Errorf("%s truncated to %d of %d bytes: the node has entry %d of %d and lease bound %d of %d ms, error %q; "+
+					"want all acknowledged writes or an error with advice\n%.1500s",
 					file, size, info.Size(), c.found, last.entry, c.hold, last.next, c.refused, c.rest)
 			}
 		}
@@ -161,8 +166,8 @@ func TestCrash(t *testing.T) {
 	t.Logf("%d entries acknowledged", last.entry)
 }
 
-// files are those of a data directory that have something in them.
-func files(t *testing.T, dir string) (all []string) {
+// nonEmptyFiles returns the non-empty files in a data directory.
+func nonEmptyFiles(t *testing.T, dir string) (all []string) {
 	t.Helper()
 	must.Do(t, fs.WalkDir(os.DirFS(dir), ".", func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {

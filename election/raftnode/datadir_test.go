@@ -29,34 +29,35 @@ func TestDataDirPersistsAcrossReopen(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a", "b")
 	d := openDir(t, path)
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o700 {
-		t.Fatalf("made with mode %v, error %v; want 0700", info.Mode(), err)
+		t.Fatalf("mode of the new data directory = %v, %v; want 0700", info.Mode(), err)
 	}
 	id := d.Instance()
-	pledge := election.BootstrapPromise{
+	promise := election.BootstrapPromise{
 		Cluster: instance(9),
 		Name:    "prod",
 		Former:  instance(1),
 		Nodes:   []fsm.Node{{ID: instance(1), Name: "n1", Role: fsm.Witness}},
 	}
 	if d.MaxLeaseBound() != 0 || !d.BootstrapPromise().IsZero() || id.IsZero() {
-		t.Fatalf("a new directory remembers %v, %v, instance %v", d.MaxLeaseBound(), d.BootstrapPromise(), id)
+		t.Fatalf("new data directory has lease bound %v, promise %v and instance %v; want only the instance ID set",
+			d.MaxLeaseBound(), d.BootstrapPromise(), id)
 	}
-	must.Do(t, errors.Join(d.SetMaxLeaseBound(1500*time.Millisecond), d.setPledge(pledge)))
+	must.Do(t, errors.Join(d.SetMaxLeaseBound(1500*time.Millisecond), d.setPromise(promise)))
 	d.Close()
 
 	d = openDir(t, path)
 	if d.Instance() != id {
-		t.Errorf("instance %s, was %s", d.Instance(), id)
+		t.Errorf("Instance() after reopening = %s, want %s", d.Instance(), id)
 	}
 	if got := d.MaxLeaseBound(); got != 1500*time.Millisecond {
-		t.Errorf("longest hold %v, was 1.5s", got)
+		t.Errorf("MaxLeaseBound() after reopening = %v, want 1.5s", got)
 	}
-	if got := d.BootstrapPromise(); got.Former != pledge.Former || got.Cluster != pledge.Cluster ||
-		got.Nodes[0] != pledge.Nodes[0] {
-		t.Errorf("pledge %+v, was %+v", got, pledge)
+	if got := d.BootstrapPromise(); got.Former != promise.Former || got.Cluster != promise.Cluster ||
+		got.Nodes[0] != promise.Nodes[0] {
+		t.Errorf("BootstrapPromise() after reopening = %+v, want %+v", got, promise)
 	}
 	if left, _ := filepath.Glob(filepath.Join(path, ".*")); len(left) != 0 {
-		t.Errorf("temporary files are left: %v", left)
+		t.Errorf("the data directory contains the temporary files %v, want none", left)
 	}
 }
 
@@ -68,19 +69,19 @@ func TestDataDirLock(t *testing.T) {
 		"TryLock":     func() error { _, err := TryLock(path); return err },
 	} {
 		err := open()
-		if want := fmt.Sprintf("another quorate process (pid %d) is using %s",
-			os.Getpid(), path); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s of a directory in use: %v; want ErrLocked with %q", name, err, want)
+		want := fmt.Sprintf("another quorate process (pid %d) is using %s", os.Getpid(), path)
+		if !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s(directory in use) = %v, want ErrLocked with %q", name, err, want)
 		}
 	}
 	d.Close()
 	unlock, err := TryLock(path)
 	if err != nil {
-		t.Fatalf("TryLock after Close: %v", err)
+		t.Fatalf("TryLock() after Close = %v, want nil", err)
 	}
 	unlock()
 	if _, err := TryLock(filepath.Join(path, "never")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("TryLock where no daemon ever ran: %v; want fs.ErrNotExist", err)
+		t.Errorf("TryLock(missing directory) = %v, want fs.ErrNotExist", err)
 	}
 }
 
@@ -89,27 +90,28 @@ func TestDataDirRefuses(t *testing.T) {
 		{fileInstance, "xyz", "32 hexadecimal digits"},
 		{fileMaxBound, "soon", "write the longest lease"},
 		{fileMaxBound, "-1s", "write the longest lease"},
-		{filePledge, "{", "pledge"},
+		{filePromise, "{", "pledge"},
 	}
 	for _, tt := range tests {
 		path := t.TempDir()
 		must.Do(t, os.WriteFile(filepath.Join(path, tt.file), []byte(tt.content), 0o600))
 		if _, err := OpenDataDir(path); err == nil || !strings.Contains(err.Error(), tt.want) ||
 			!strings.Contains(err.Error(), tt.file) {
-			t.Errorf("%q in %s: error %v; want it to name the file and say %q", tt.content, tt.file, err, tt.want)
+			t.Errorf("OpenDataDir() with %q in the file %s = %v, want an error that names the file and contains %q",
+				tt.content, tt.file, err, tt.want)
 		}
 		if _, err := TryLock(path); err != nil {
-			t.Errorf("after a failed open the lock is still held: %v", err)
+			t.Errorf("TryLock() after a failed OpenDataDir = %v, want the lock released", err)
 		}
 	}
 	file := filepath.Join(t.TempDir(), "file")
 	must.Do(t, os.WriteFile(file, nil, 0o600))
 	if _, err := OpenDataDir(filepath.Join(file, "data")); err == nil || !strings.Contains(err.Error(), "is a file") {
-		t.Errorf("a file in the path: %v", err)
+		t.Errorf("OpenDataDir(path below a file) = %v, want an \"is a file\" error", err)
 	}
 }
 
-// onTmpfs runs f, in a mount namespace of its own, on a file system of the size.
+// onTmpfs runs f in a private mount namespace, on a file system of the given size.
 func onTmpfs(t *testing.T, size string, f func(path string)) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root: mounts a small file system to fill it")
@@ -149,14 +151,14 @@ func TestDataDirDiskFullAndReadOnly(t *testing.T) {
 		_ = os.WriteFile(filepath.Join(path, "ballast"), make([]byte, 1<<20), 0o600) // fails when full, as it should
 		if err := d.SetMaxLeaseBound(2 * time.Second); err == nil ||
 			!strings.Contains(err.Error(), "the disk is full") {
-			t.Errorf("on a full disk: %v", err)
+			t.Errorf("SetMaxLeaseBound() on a full disk = %v, want a \"the disk is full\" error", err)
 		}
 		if got := d.MaxLeaseBound(); got != time.Second {
-			t.Errorf("after a failed write the longest hold is %v, want the old 1s", got)
+			t.Errorf("MaxLeaseBound() after a failed write = %v, want the previous 1s", got)
 		}
-		if _, err := Open(Config{Self: fsm.Node{ID: d.Instance()}, Dir: d, Sink: &recorder{},
-			Log: quiet()}); err == nil || !strings.Contains(err.Error(), "the disk is full") {
-			t.Errorf("open on a full disk: %v", err)
+		_, err = Open(Config{Self: fsm.Node{ID: d.Instance()}, Dir: d, Sink: &recorder{}, Log: discardLogger()})
+		if err == nil || !strings.Contains(err.Error(), "the disk is full") {
+			t.Errorf("Open() on a full disk = %v, want a \"the disk is full\" error", err)
 		}
 		d.Close()
 		if err := unix.Mount("", path, "", unix.MS_REMOUNT|unix.MS_RDONLY, ""); err != nil {
@@ -165,18 +167,18 @@ func TestDataDirDiskFullAndReadOnly(t *testing.T) {
 		}
 		if _, err := OpenDataDir(path); err == nil || !strings.Contains(err.Error(), "read-only") ||
 			!strings.Contains(err.Error(), path) {
-			t.Errorf("on a read-only file system: %v", err)
+			t.Errorf("OpenDataDir() on a read-only file system = %v, want a \"read-only\" error that names the path", err)
 		}
 	})
 }
 
-// TestCorruptWitnessedFile: the node cannot tell any more whether the witness has forgotten votes,
-// and says what to do.
+// If the record of the witness's position is corrupt, the node can no longer detect a rollback of
+// the witness. The error tells the operator what to do.
 func TestCorruptWitnessedFile(t *testing.T) {
 	d := must.Get(OpenDataDir(t.TempDir()))(t)
 	defer d.Close()
-	must.Do(t, os.WriteFile(filepath.Join(d.Path(), fileWitnessed), []byte("{\n"), 0o600))
+	must.Do(t, os.WriteFile(filepath.Join(d.Path(), fileWitnessPosition), []byte("{\n"), 0o600))
 	if _, err := d.WitnessPosition(); err == nil || !strings.Contains(err.Error(), damagedAdvice) {
-		t.Errorf("a damaged file: %v", err)
+		t.Errorf("WitnessPosition() with a corrupt file = %v, want an error that contains %q", err, damagedAdvice)
 	}
 }

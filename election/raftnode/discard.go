@@ -9,16 +9,17 @@ import (
 const (
 	// fileDiscard marks a data directory whose state is deleted when it is next opened.
 	fileDiscard = "discard"
-	// fileAllowBootstrap lets a node with BootstrapperConfig.JoinOnly take part in forming a cluster. It
-	// is in the data directory so that the permission is lost together with the node's state.
+	// fileAllowBootstrap lets a node with BootstrapperConfig.JoinOnly take part in forming a
+	// cluster. It is in the data directory so that the permission is lost together with the node's
+	// state.
 	fileAllowBootstrap = "allow-bootstrap"
 )
 
 // instanceFiles lists everything in a data directory that belongs to one instance. Other files,
 // such as the blocklist, describe the host and outlive the instance.
 var instanceFiles = []string{
-	fileAllowBootstrap, fileAlone, fileLog, "snapshots", fileState, filePledge, fileSuperseded,
-	fileWitnessed, fileMaxBound, fileInstance,
+	fileAllowBootstrap, fileAlone, fileLog, "snapshots", fileState, filePromise, fileSuperseded,
+	fileWitnessPosition, fileMaxBound, fileInstance,
 }
 
 // Discard durably marks the directory so that the next OpenDataDir deletes the node's state and
@@ -68,10 +69,10 @@ func (d *DataDir) AllowBootstrap(allow bool) error {
 // mayBootstrap reports whether this node may form a cluster, or promise another node to help.
 //
 //quorate:rule rejoin-never-bootstraps
-func (f *Bootstrapper) mayBootstrap() bool {
-	if !f.cfg.JoinOnly {
+func (b *Bootstrapper) mayBootstrap() bool {
+	if !b.cfg.JoinOnly {
 		return true
 	}
-	_, err := os.Stat(f.cfg.Node.cfg.Dir.file(fileAllowBootstrap))
+	_, err := os.Stat(b.cfg.Node.cfg.Dir.file(fileAllowBootstrap))
 	return err == nil
 }

@@ -44,57 +44,57 @@ func newDiskMonitor(stallThreshold time.Duration, onChange func(DiskHealth)) *di
 }
 
 // trackWrite runs one write for hashicorp/raft and records its latency and result.
-func (w *diskMonitor) trackWrite(write func() error) error {
-	return w.track(write, func(err error, elapsed time.Duration) {
-		w.writeLatency.add(elapsed)
-		w.writeErr = err
+func (m *diskMonitor) trackWrite(write func() error) error {
+	return m.track(write, func(err error, elapsed time.Duration) {
+		m.writeLatency.add(elapsed)
+		m.writeErr = err
 	})
 }
 
-// track runs write while watching for a stall, and then calls record with w.mu held.
-func (w *diskMonitor) track(write func() error, record func(error, time.Duration)) error {
-	w.mu.Lock()
-	id := w.nextID
-	w.nextID++
-	w.inflight[id] = time.Now()
-	w.mu.Unlock()
-	stallTimer := time.AfterFunc(w.stallThreshold, w.checkStalls)
+// track runs write while watching for a stall, and then calls record with m.mu held.
+func (m *diskMonitor) track(write func() error, record func(error, time.Duration)) error {
+	m.mu.Lock()
+	id := m.nextID
+	m.nextID++
+	m.inflight[id] = time.Now()
+	m.mu.Unlock()
+	stallTimer := time.AfterFunc(m.stallThreshold, m.checkStalls)
 	err := write()
 	stallTimer.Stop()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	record(err, time.Since(w.inflight[id]))
-	delete(w.inflight, id)
-	w.updateHealthLocked()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	record(err, time.Since(m.inflight[id]))
+	delete(m.inflight, id)
+	m.updateHealthLocked()
 	return err
 }
 
 // recordFailure records the error of a disk write whose duration was not measured.
-func (w *diskMonitor) recordFailure(err error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.writeErr = err
-	w.updateHealthLocked()
+func (m *diskMonitor) recordFailure(err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.writeErr = err
+	m.updateHealthLocked()
 }
 
 // checkStalls updates the health after a write may have exceeded the stall threshold.
-func (w *diskMonitor) checkStalls() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.updateHealthLocked()
+func (m *diskMonitor) checkStalls() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.updateHealthLocked()
 }
 
-func (w *diskMonitor) updateHealthLocked() {
-	h := DiskHealth{Err: cmp.Or(w.writeErr, w.probeErr)}
-	for _, start := range w.inflight {
-		if time.Since(start) >= w.stallThreshold && (h.StalledSince.IsZero() || start.Before(h.StalledSince)) {
+func (m *diskMonitor) updateHealthLocked() {
+	h := DiskHealth{Err: cmp.Or(m.writeErr, m.probeErr)}
+	for _, start := range m.inflight {
+		if time.Since(start) >= m.stallThreshold && (h.StalledSince.IsZero() || start.Before(h.StalledSince)) {
 			h.StalledSince = start
 		}
 	}
-	same := h.StalledSince.Equal(w.health.StalledSince) && fmt.Sprint(h.Err) == fmt.Sprint(w.health.Err)
-	w.health = h
+	same := h.StalledSince.Equal(m.health.StalledSince) && fmt.Sprint(h.Err) == fmt.Sprint(m.health.Err)
+	m.health = h
 	if !same {
-		w.onChange(h)
+		m.onChange(h)
 	}
 }
 
@@ -115,11 +115,12 @@ var probeData [probeSize]byte
 
 // runProbes probes the disk periodically until ctx is done. A hung disk can block it forever, so
 // callers must not wait for it to return.
-func (w *diskMonitor) runProbes(ctx context.Context, dir string) {
+func (m *diskMonitor) runProbes(ctx context.Context, dir string) {
+	probe := func() error { return probeWrite(filepath.Join(dir, fileProbe)) }
+	record := func(err error, _ time.Duration) { m.probeErr = err }
 	for pause := probeInterval; syncx.Sleep(ctx, pause); {
 		pause = syncx.AlignedDelay(probeInterval)
-		if w.track(func() error { return probeWrite(filepath.Join(dir, fileProbe)) },
-			func(err error, _ time.Duration) { w.probeErr = err }) != nil {
+		if err := m.track(probe, record); err != nil {
 			pause = probeRetryInterval
 		}
 	}

@@ -12,23 +12,23 @@ import (
 func TestDiskProbe(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		var told []DiskHealth
-		w := newDiskMonitor(time.Second, func(h DiskHealth) { told = append(told, h) })
+		var reports []DiskHealth
+		m := newDiskMonitor(time.Second, func(h DiskHealth) { reports = append(reports, h) })
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		go w.runProbes(ctx, dir+"/missing")
+		go m.runProbes(ctx, dir+"/missing")
 		time.Sleep(3 * probeInterval)
 		synctest.Wait()
-		if len(told) != 1 || told[0].Healthy() || !strings.Contains(told[0].Err.Error(), "cannot write to the disk") {
-			t.Fatalf("reported %+v, want once that it takes no writes", told)
+		if len(reports) != 1 || reports[0].Healthy() || !strings.Contains(reports[0].Err.Error(), "cannot write to the disk") {
+			t.Fatalf("disk health reports after failed probes = %+v, want one \"cannot write to the disk\" error", reports)
 		}
 		stop()
 		synctest.Wait()
-		go w.runProbes(t.Context(), dir)
+		go m.runProbes(t.Context(), dir)
 		time.Sleep(probeInterval + 1)
 		synctest.Wait()
-		if len(told) != 2 || !told[1].Healthy() {
-			t.Errorf("reported %+v, want that it works again", told)
+		if len(reports) != 2 || !reports[1].Healthy() {
+			t.Errorf("disk health reports after a successful probe = %+v, want a second one that is healthy", reports)
 		}
 	})
 }

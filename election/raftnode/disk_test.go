@@ -14,23 +14,23 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// faulty is a log store on a disk that can hang or fail.
-type faulty struct {
+// A faultyStore is a log store on a disk that can hang or fail.
+type faultyStore struct {
 	*raft.InmemStore
 	mu   sync.Mutex
-	hang chan struct{} // writes wait until it is closed; nil: they do not
+	hang chan struct{} // if not nil, writes block until it is closed
 	err  error
-	slow time.Duration // each write takes so long
+	slow time.Duration // the latency of each write
 }
 
-func (f *faulty) set(hang chan struct{}, err error) {
+func (f *faultyStore) set(hang chan struct{}, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.hang = hang
 	f.err = err
 }
 
-func (f *faulty) write(do func() error) error {
+func (f *faultyStore) write(do func() error) error {
 	f.mu.Lock()
 	hang := f.hang
 	err := f.err
@@ -46,23 +46,23 @@ func (f *faulty) write(do func() error) error {
 	return do()
 }
 
-func (f *faulty) StoreLogs(e []*raft.Log) error {
+func (f *faultyStore) StoreLogs(e []*raft.Log) error {
 	return f.write(func() error { return f.InmemStore.StoreLogs(e) })
 }
 
-func (f *faulty) SetUint64(k []byte, v uint64) error {
+func (f *faultyStore) SetUint64(k []byte, v uint64) error {
 	return f.write(func() error { return f.InmemStore.SetUint64(k, v) })
 }
 
-func onFaultyDisk(l *lan, i int) *faulty {
-	f := &faulty{InmemStore: raft.NewInmemStore()}
+func onFaultyDisk(l *lan, i int) *faultyStore {
+	f := &faultyStore{InmemStore: raft.NewInmemStore()}
 	l.hosts[i].log = f
 	l.hosts[i].term = f
 	return f
 }
 
 func TestHungDiskOfTheLeaderIsReported(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, l *lan) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
 		f := onFaultyDisk(l, 0)
 		l.form()
 		h := l.hosts[0]
@@ -72,22 +72,22 @@ func TestHungDiskOfTheLeaderIsReported(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		if err := h.Propose(ctx, assign(h, h.self.ID)); !errors.Is(err, ErrUnknownOutcome) {
-			t.Fatalf("propose on a hung disk: %v, want ErrUnknownOutcome", err)
+			t.Fatalf("Propose() on a hung disk = %v, want ErrUnknownOutcome", err)
 		}
 		_, disk, _ := h.sink.all()
 		if len(disk) != 1 || disk[0].StalledSince.Before(began) || disk[0].StalledSince.Sub(began) > time.Second {
-			t.Fatalf("disk reported as %+v, want stalled since %v, once", disk, began)
+			t.Fatalf("disk health reports = %+v, want one, stalled since %v", disk, began)
 		}
 		if !h.Leader().Self {
-			t.Fatal("the test is pointless: Raft itself noticed")
+			t.Fatal("the node with the hung disk stepped down by itself, but the test needs it to remain the leader")
 		}
-		if err := l.hosts[1].Campaign(t.Context()); err != nil { // what the agents do about it
+		if err := l.hosts[1].Campaign(t.Context()); err != nil { // as the agents would
 			t.Fatal(err)
 		}
-		await1(t, "n2 leads", func() bool { return l.hosts[1].Leader().Self })
+		waitUntil(t, "n2 leads", func() bool { return l.hosts[1].Leader().Self })
 		f.set(nil, nil)
 		close(hang)
-		await1(t, "n1 follows and its disk is well", func() bool {
+		waitUntil(t, "n1 follows n2 and its disk is healthy", func() bool {
 			_, disk, _ := h.sink.all()
 			return disk[len(disk)-1].Healthy() && h.Leader().ID == l.hosts[1].self.ID
 		})
@@ -95,31 +95,31 @@ func TestHungDiskOfTheLeaderIsReported(t *testing.T) {
 }
 
 func TestFullDiskIsReportedAndNothingPanics(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, l *lan) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
 		f := onFaultyDisk(l, 0)
 		l.form()
 		h := l.hosts[0]
 		f.set(nil, syscall.ENOSPC)
 		if err := h.Propose(t.Context(), assign(h, h.self.ID)); !errors.Is(err, ErrUnknownOutcome) ||
 			!errors.Is(err, syscall.ENOSPC) {
-			t.Fatalf("propose on a full disk: %v", err)
+			t.Fatalf("Propose() on a full disk = %v, want ErrUnknownOutcome and ENOSPC", err)
 		}
-		await1(t, "another leads", func() bool { return l.hosts[1].Leader().Self || l.hosts[2].Leader().Self })
+		waitUntil(t, "another node leads", func() bool { return l.hosts[1].Leader().Self || l.hosts[2].Leader().Self })
 		_, disk, _ := h.sink.all()
 		if len(disk) != 1 || !errors.Is(disk[0].Err, syscall.ENOSPC) {
-			t.Fatalf("disk reported as %+v, want full, once", disk)
+			t.Fatalf("disk health reports = %+v, want one with ENOSPC", disk)
 		}
-		// The others led in a new term, which n1 cannot write down; then it can.
+		// The new leader has a new term, which n1 can store only once its disk has space again.
 		f.set(nil, nil)
-		await1(t, "n1 follows", func() bool {
+		waitUntil(t, "n1 follows", func() bool {
 			i := h.Leader()
 			return !i.ID.IsZero() && !i.Self && h.Stats().Term == i.Term
 		})
 		_, disk, _ = h.sink.all()
 		if !disk[len(disk)-1].Healthy() {
-			t.Errorf("the disk is still reported as %+v", disk)
+			t.Errorf("disk health reports after space was freed = %+v, want the last one healthy", disk)
 		}
-		// And stopping does not hang on a term that cannot be written.
+		// Stopping must not hang on a term that cannot be written.
 		f.set(nil, syscall.ENOSPC)
 		must.Do(t, l.leader().Campaign(t.Context()))
 		for _, other := range l.hosts[1:] {
@@ -128,7 +128,7 @@ func TestFullDiskIsReportedAndNothingPanics(t *testing.T) {
 				break
 			}
 		}
-		await1(t, "n1 tries to write the new term", func() bool {
+		waitUntil(t, "n1 tries to write the new term", func() bool {
 			_, disk, _ := h.sink.all()
 			return errors.Is(disk[len(disk)-1].Err, syscall.ENOSPC)
 		})
@@ -137,13 +137,13 @@ func TestFullDiskIsReportedAndNothingPanics(t *testing.T) {
 			t.Error(err)
 		}
 		if took := time.Since(before); took >= shutdownTimeout {
-			t.Errorf("stopping took %v", took)
+			t.Errorf("stopping with a full disk took %v, want less than %v", took, shutdownTimeout)
 		}
 	})
 }
 
 func TestStoppingDoesNotWaitForAHungDisk(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, l *lan) {
+	withLAN(t, 1, func(t *testing.T, l *lan) {
 		f := onFaultyDisk(l, 0)
 		l.form()
 		h := l.hosts[0]
@@ -153,7 +153,7 @@ func TestStoppingDoesNotWaitForAHungDisk(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := h.Propose(ctx, assign(h, h.self.ID)); !errors.Is(err, ErrUnknownOutcome) {
-			t.Fatalf("propose on a hung disk: %v", err)
+			t.Fatalf("Propose() on a hung disk = %v, want ErrUnknownOutcome", err)
 		}
 		closed := false
 		h.stores.close = func() error { closed = true; return nil }
@@ -162,10 +162,10 @@ func TestStoppingDoesNotWaitForAHungDisk(t *testing.T) {
 			t.Error(err)
 		}
 		if took := time.Since(before); took != shutdownTimeout {
-			t.Errorf("stopping took %v of virtual time, want %v", took, shutdownTimeout)
+			t.Errorf("stopping with a hung disk took %v, want %v", took, shutdownTimeout)
 		}
 		if closed {
-			t.Error("the files were closed under a write")
+			t.Error("the stores were closed while a write was in progress, want them left open")
 		}
 	})
 }
@@ -173,9 +173,9 @@ func TestStoppingDoesNotWaitForAHungDisk(t *testing.T) {
 // On three machines that need a third of a second per write, an election takes more than a second.
 // With a lease that suits such machines, the election completes and the winner stays the leader.
 func TestSlowMachinesElect(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, l *lan) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
 		l.lease = 4 * time.Second
-		var disks []*faulty
+		var disks []*faultyStore
 		for i := range l.hosts {
 			disks = append(disks, onFaultyDisk(l, i))
 		}
@@ -195,7 +195,7 @@ func TestSlowMachinesElect(t *testing.T) {
 			term := next.Leader().Term
 			time.Sleep(20 * time.Second)
 			if got := next.Leader(); !got.Self || got.Term != term {
-				t.Fatalf("after 20 s %+v leads, want %s in term %d still", got, next.self.Name, term)
+				t.Fatalf("Leader() 20s after the election = %+v, want still %s in term %d", got, next.self.Name, term)
 			}
 		}
 	})

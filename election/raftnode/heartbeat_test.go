@@ -19,8 +19,8 @@ type fastPathTransport struct {
 
 func (s *fastPathTransport) SetHeartbeatHandler(h func(raft.RPC)) { s.handler = h }
 
-// beat delivers a heartbeat of the leader and returns the answer; none: it waits for
-// the node's main loop.
+// beat delivers a heartbeat from the leader, and returns a channel for the response. No response
+// arrives while the heartbeat waits for the node's main loop.
 func (s *fastPathTransport) beat(leader *host, term uint64) <-chan raft.RPCResponse {
 	answer := make(chan raft.RPCResponse, 1)
 	go s.handler(raft.RPC{RespChan: answer, Command: &raft.AppendEntriesRequest{
@@ -47,7 +47,7 @@ func within(d time.Duration, answer <-chan raft.RPCResponse) (raft.RPCResponse, 
 // disk. One that changes the term is queued with the other requests, but the new leader is reported
 // immediately.
 func TestHeartbeatsThatChangeTheTermWait(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, l *lan) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
 		var beats *fastPathTransport
 		f := onFaultyDisk(l, 2)
 		l.adjust = func(h *host, n *Node) {
@@ -63,7 +63,7 @@ func TestHeartbeatsThatChangeTheTermWait(t *testing.T) {
 		leader := l.leader()
 		follower := l.hosts[2]
 		if leader == follower {
-			t.Fatal("the third host leads; the test is about a follower")
+			t.Fatal("n3 is the leader, but the test needs it to be a follower")
 		}
 		term := leader.Leader().Term
 		hang := make(chan struct{})
@@ -74,29 +74,36 @@ func TestHeartbeatsThatChangeTheTermWait(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 		if r, ok := within(time.Millisecond, beats.beat(leader, term)); !ok || r.Error != nil ||
 			!r.Response.(*raft.AppendEntriesResponse).Success {
-			t.Errorf("a heartbeat of the present term: %+v, answered %v", r, ok)
+			t.Errorf("response to a heartbeat of the current term while the disk hangs = %+v (received: %v), want success",
+				r, ok)
 		}
 		newer := beats.beat(leader, term+3)
 		if r, ok := within(rafttiming.MinTimeout-time.Millisecond, newer); ok {
-			t.Errorf("a heartbeat of a newer term passed the main loop: %+v", r)
+			t.Errorf("heartbeat of a newer term got the response %+v while the disk hangs, want it to wait for the main loop",
+				r)
 		}
 		if r, _ := within(2*time.Millisecond, newer); !errors.Is(r.Error, errMainLoopBlocked) {
-			t.Errorf("after the sender's patience: %+v, want %v", r, errMainLoopBlocked)
+			t.Errorf("response to a blocked heartbeat after the timeout = %+v, want the error %q",
+				r, errMainLoopBlocked)
 		}
 		if got := follower.Node.raft.Load().CurrentTerm(); got != term {
-			t.Errorf("the term is %d, want %d still", got, term)
+			t.Errorf("term while the disk hangs = %d, want still %d", got, term)
 		}
 		if got := follower.Leader(); got.Term != term+3 || got.ID != leader.self.ID || got.Self {
-			t.Errorf("the leader is %+v, want %s in term %d", got, leader.self.Name, term+3)
+			t.Errorf("Leader() after a heartbeat of a newer term = %+v, want %s in term %d",
+				got, leader.self.Name, term+3)
 		}
 		close(hang)
 		f.set(nil, nil)
-		await1(t, "the disk's work to be done", func() bool { return follower.AppliedIndex() == leader.AppliedIndex() })
+		waitUntil(t, "the follower has caught up", func() bool {
+			return follower.AppliedIndex() == leader.AppliedIndex()
+		})
 		if r, ok := within(time.Second, beats.beat(leader, term+3)); !ok || r.Error != nil {
-			t.Errorf("a heartbeat of a newer term, with the disk well: %+v, answered %v", r, ok)
+			t.Errorf("response to a heartbeat of a newer term on a healthy disk = %+v (received: %v), want no error",
+				r, ok)
 		}
 		if got := follower.Node.raft.Load().CurrentTerm(); got != term+3 {
-			t.Errorf("the term is %d, want %d", got, term+3)
+			t.Errorf("term after a heartbeat of a newer term = %d, want %d", got, term+3)
 		}
 	})
 }
@@ -117,15 +124,15 @@ func TestStoredTermNeverDecreases(t *testing.T) {
 		return returned
 	}
 	if !write(7) || !write(8) || !write(8) {
-		t.Error("a term that does not go back was not written")
+		t.Error("SetUint64() terminated its goroutine for one of the terms 7, 8, 8; want it to return")
 	}
 	if write(7) {
-		t.Error("an older term was taken")
+		t.Error("SetUint64(term 7) after term 8 returned, want it to terminate its goroutine")
 	}
 	if got, err := store.GetUint64([]byte(keyCurrentTerm)); err != nil || got != 8 {
-		t.Errorf("the term is %d (%v), want 8", got, err)
+		t.Errorf("stored term = %d, %v; want 8", got, err)
 	}
 	if err := s.SetUint64([]byte("LastVoteTerm"), 3); err != nil {
-		t.Errorf("another key: %v", err)
+		t.Errorf("SetUint64(LastVoteTerm, 3) = %v, want nil: only the current term is monotonic", err)
 	}
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
+func discardLogger() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
-// recorder is a Sink that keeps everything.
+// A recorder is a Sink that records all events.
 type recorder struct {
 	mu      sync.Mutex
 	applied []Applied
@@ -29,14 +29,29 @@ type recorder struct {
 	disk    []DiskHealth
 }
 
-func (r *recorder) Applied(a Applied) { r.mu.Lock(); r.applied = append(r.applied, a); r.mu.Unlock() }
+func (r *recorder) Applied(a Applied) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.applied = append(r.applied, a)
+}
+
 func (r *recorder) VoterSets(l election.VoterLog) {
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	r.voters = append(r.voters, l)
-	r.mu.Unlock()
 }
-func (r *recorder) Leader(l LeaderInfo) { r.mu.Lock(); r.leaders = append(r.leaders, l); r.mu.Unlock() }
-func (r *recorder) Disk(h DiskHealth)   { r.mu.Lock(); r.disk = append(r.disk, h); r.mu.Unlock() }
+
+func (r *recorder) Leader(l LeaderInfo) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.leaders = append(r.leaders, l)
+}
+
+func (r *recorder) Disk(h DiskHealth) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.disk = append(r.disk, h)
+}
 
 func (r *recorder) all() (a []Applied, d []DiskHealth, l []LeaderInfo) {
 	r.mu.Lock()
@@ -54,7 +69,7 @@ func document() fsm.Document {
 	}}
 }
 
-// host is one node with memory that outlives its runs: a host with a disk.
+// A host is one node together with in-memory stores that survive its restarts, like a disk.
 type host struct {
 	self  fsm.Node
 	log   raft.LogStore
@@ -66,17 +81,17 @@ type host struct {
 	stop func() error
 }
 
-// lan is hosts in memory, to be used in a synctest bubble.
+// A lan is a set of hosts with in-memory transports, for use in a synctest bubble.
 type lan struct {
 	t       *testing.T
 	hosts   []*host
 	mu      sync.Mutex
 	trans   map[raft.ServerAddress]*raft.InmemTransport
-	running sync.Map           // by instance: its *Node
-	adjust  func(*host, *Node) // before each run
+	running sync.Map           // instance ID to *Node
+	adjust  func(*host, *Node) // called before each start of a node
 	resume  bool               // see Config
 	lease   time.Duration      // of all nodes
-	// unreachable gets no connections when it starts.
+	// A host that starts at this address gets no connections.
 	unreachable raft.ServerAddress
 }
 
@@ -99,7 +114,7 @@ func (l *lan) start(i int) *host {
 	h := l.hosts[i]
 	h.sink = &recorder{}
 	s := must.Get(newStores(h.log, h.term, h.snaps, newDiskMonitor(defaultDiskStall, h.sink.Disk)))(l.t)
-	closed := struct { // it is in s already
+	closed := struct { // a placeholder: s already wraps the real stores
 		raft.LogStore
 		raft.StableStore
 		io.Closer
@@ -109,7 +124,7 @@ func (l *lan) start(i int) *host {
 		Dir:           &DataDir{},
 		Store:         closed,
 		Sink:          h.sink,
-		Log:           quiet(),
+		Log:           discardLogger(),
 		CommitTimeout: defaultCommitTimeout,
 		Resume:        l.resume,
 		Lease:         l.lease,
@@ -124,11 +139,11 @@ func (l *lan) start(i int) *host {
 	l.running.Store(h.self.ID, h.Node)
 	go l.renew(ctx, h.self.ID, h.Node)
 	h.stop = sync.OnceValue(func() error { cancel(); return <-ended })
-	await1(l.t, "node runs", func() bool { return h.Node.raft.Load() != nil })
+	waitUntil(l.t, "Raft is running", func() bool { return h.Node.raft.Load() != nil })
 	return h
 }
 
-// renew tells the others what the node's renewals say of Raft, until ctx ends.
+// renew simulates the node's lease renewals, which carry its view of Raft, until ctx is done.
 func (l *lan) renew(ctx context.Context, from fsm.InstanceID, n *Node) {
 	tick := time.NewTicker(80 * time.Millisecond)
 	defer tick.Stop()
@@ -145,7 +160,7 @@ func (l *lan) renew(ctx context.Context, from fsm.InstanceID, n *Node) {
 			as.Role = election.RaftLeader
 		}
 		l.running.Range(func(id, other any) bool {
-			if id != from && n.State().Formed() { // before that a node asks for nothing
+			if id != from && n.State().Formed() { // a node sends no renewals before the cluster is formed
 				other.(*Node).RecordRenewal(from, as, 0)
 			}
 			return true
@@ -172,7 +187,7 @@ func (l *lan) connect(addr string) voteTransport {
 	return tr
 }
 
-// partition ends all connections of a host.
+// partition disconnects a host from all others.
 func (l *lan) partition(i int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -192,42 +207,42 @@ func (l *lan) nodes() (nodes []fsm.Node) {
 	return nodes
 }
 
-// form starts all hosts, bootstraps on the first, which then leads, and declares
-// the cluster.
+// form starts all hosts, bootstraps Raft on the first, waits until that host leads, and commits the
+// Form command.
 func (l *lan) form() {
 	for i := range l.hosts {
 		l.start(i)
 	}
 	h := l.hosts[0]
 	must.Do(l.t, errors.Join(h.Bootstrap(l.t.Context(), l.nodes()), h.Campaign(l.t.Context())))
-	await1(l.t, "the first leads", func() bool { return h.Leader().Self })
+	waitUntil(l.t, "n1 leads", func() bool { return h.Leader().Self })
 	l.propose(h, fsm.Command{
 		Form: &fsm.Form{Cluster: instance(99), Name: "prod", Nodes: l.nodes(), Document: document()},
 	})
-	l.everywhere("formed", func(h *host) bool { return h.State().Formed() })
+	l.waitOnAll("the cluster is formed", func(h *host) bool { return h.State().Formed() })
 }
 
 func (l *lan) propose(h *host, c fsm.Command) {
 	l.t.Helper()
 	if err := h.Propose(l.t.Context(), c); err != nil {
-		l.t.Fatalf("%s proposes %+v: %v", h.self.Name, c, err)
+		l.t.Fatalf("Propose(%+v) on %s = %v, want nil", c, h.self.Name, err)
 	}
 }
 
-func (l *lan) everywhere(what string, ok func(*host) bool) {
+func (l *lan) waitOnAll(what string, ok func(*host) bool) {
 	l.t.Helper()
 	for _, h := range l.hosts {
-		await1(l.t, what+" on "+h.self.Name, func() bool { return ok(h) })
+		waitUntil(l.t, what+" on "+h.self.Name, func() bool { return ok(h) })
 	}
 }
 
 func (l *lan) leader() *host { return l.leaderExcept(nil) }
 
-// leaderExcept waits for a leader that is another host than the given one.
+// leaderExcept waits until a host other than old leads, and returns it.
 func (l *lan) leaderExcept(old *host) *host {
 	l.t.Helper()
 	var found *host
-	await1(l.t, "a leader", func() bool {
+	waitUntil(l.t, "a leader is elected", func() bool {
 		for _, h := range l.hosts {
 			if h != old && h.Node.raft.Load() != nil && h.Leader().Self {
 				found = h
@@ -243,14 +258,14 @@ func (l *lan) stopAll() {
 	for _, h := range l.hosts {
 		if h.stop != nil {
 			if err := h.stop(); err != nil {
-				l.t.Errorf("%s stopped with %v", h.self.Name, err)
+				l.t.Errorf("Run() on %s = %v, want nil", h.self.Name, err)
 			}
 		}
 	}
 }
 
-// await1 polls until ok, in virtual time where there is a bubble.
-func await1(t *testing.T, what string, ok func() bool) {
+// waitUntil polls until ok returns true. In a synctest bubble it uses virtual time.
+func waitUntil(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -259,7 +274,7 @@ func await1(t *testing.T, what string, ok func() bool) {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("in vain waited for: %s", what)
+			t.Fatalf("timed out after 30s waiting until %s", what)
 		}
 	}
 }

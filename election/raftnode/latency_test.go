@@ -12,9 +12,9 @@ func TestLatency(t *testing.T) {
 	}
 	got := l.get()
 	if got.Count != 3 || got.Sum != time.Minute+1001*time.Microsecond {
-		t.Errorf("%+v", got)
+		t.Errorf("histogram of three samples = %+v, want Count 3 and Sum 1m0.001001s", got)
 	}
 	if got.Classes[0] != 1 || got.Classes[1] != 2 || got.Classes[len(got.Classes)-1] != 2 {
-		t.Errorf("classes %v", got.Classes)
+		t.Errorf("histogram buckets = %v, want 1 in the first, and 2 in the second and the last", got.Classes)
 	}
 }

@@ -35,33 +35,33 @@ const repeatWindow = 30 * time.Second
 
 // isRepeat records an occurrence of msg, and reports whether the previous one was recent. A node
 // without quorum fails an election about once a second, for as long as the outage lasts.
-func (b *slogSink) isRepeat(now time.Time, msg string) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	last, seen := b.lastSeen[msg]
-	b.lastSeen[msg] = now
+func (s *slogSink) isRepeat(now time.Time, msg string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	last, seen := s.lastSeen[msg]
+	s.lastSeen[msg] = now
 	return seen && now.Sub(last) < repeatWindow
 }
 
 // Accept implements hclog.SinkAdapter. It is called for every log line.
-func (b *slogSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
+func (s *slogSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	to := slogLevels[level]
 	if slices.Contains(demotedToInfo, msg) {
 		to = slog.LevelInfo
-		if b.isRepeat(time.Now(), msg) {
+		if s.isRepeat(time.Now(), msg) {
 			to = slog.LevelDebug
 		}
 	} else if slices.Contains(demotedToDebug, msg) {
 		to = slog.LevelDebug
 	}
-	if !b.log.Enabled(context.Background(), to) {
+	if !s.log.Enabled(context.Background(), to) {
 		return
 	}
 	attrs := slices.Clone(args)
 	for i := 1; i < len(attrs); i += 2 { // keys and values alternate
 		attrs[i] = toLogValue(attrs[i])
 	}
-	b.log.Log(context.Background(), to, msg, attrs...)
+	s.log.Log(context.Background(), to, msg, attrs...)
 }
 
 var slogLevels = map[hclog.Level]slog.Level{

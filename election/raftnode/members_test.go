@@ -13,52 +13,54 @@ import (
 )
 
 func TestRemoveServer(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, l *lan) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
 		l.form()
 		h := l.hosts[0]
 		gone := l.hosts[2]
-		if err := l.hosts[1].RemoveServer(t.Context(), gone.self.ID, l.hosts[1].VoterLog().Last); !errors.Is(err,
-			ErrNotLeader) {
-			t.Errorf("on a follower: %v", err)
+		follower := l.hosts[1]
+		err := follower.RemoveServer(t.Context(), gone.self.ID, follower.VoterLog().Last)
+		if !errors.Is(err, ErrNotLeader) {
+			t.Errorf("RemoveServer() on a follower = %v, want ErrNotLeader", err)
 		}
 		if err := h.RemoveServer(t.Context(), h.self.ID, h.VoterLog().Last); !errors.Is(err, ErrIsLeader) {
-			t.Errorf("the leader itself: %v", err)
+			t.Errorf("RemoveServer(leader) = %v, want ErrIsLeader", err)
 		}
 		if err := h.RemoveServer(t.Context(), instance('z'), h.VoterLog().Last); err != nil {
-			t.Errorf("one that is not there: %v", err)
+			t.Errorf("RemoveServer(unknown instance) = %v, want nil", err)
 		}
 		l.propose(h, fsm.Command{Retire: &fsm.Retire{Node: gone.self.ID}})
 		if !h.AcceptsFrom(gone.self.ID) {
-			t.Error("a removed node is refused while its vote may be needed")
+			t.Error("AcceptsFrom(retired node that is still a voter) = false, want true")
 		}
 		must.Do(t, errors.Join(gone.stop(), h.RemoveServer(t.Context(), gone.self.ID, h.VoterLog().Last)))
 		for _, left := range l.hosts[:2] {
-			await1(t, "two voters on "+left.self.Name, func() bool {
+			waitUntil(t, left.self.Name+" has two committed voters", func() bool {
 				v := left.VoterLog()
 				return v.LastCommitted && len(v.Last.Voters) == 2 && !v.Last.Has(gone.self.ID)
 			})
 			if left.AcceptsFrom(gone.self.ID) {
-				t.Errorf("%s listens to a node that was removed", left.self.Name)
+				t.Errorf("AcceptsFrom(removed node) on %s = true, want false", left.self.Name)
 			}
 		}
-		// It was away and knows nothing of it. It stands for leader, and disturbs nobody.
+		// The removed node was down and does not know of its removal. Its campaign must have no
+		// effect.
 		term := h.Leader().Term
 		l.start(2)
 		must.Do(t, gone.Campaign(t.Context()))
 		l.propose(h, assign(h, l.hosts[1].self.ID))
 		if got := h.Leader(); got.Term != term || !got.Self {
-			t.Errorf("the removed node's candidacy made %+v of the leader of term %d", got, term)
+			t.Errorf("Leader() after the removed node campaigned = %+v, want still n1 in term %d", got, term)
 		}
 		must.Do(t, h.RemoveServer(t.Context(), l.hosts[1].self.ID, h.VoterLog().Last))
 		if err := h.RemoveServer(t.Context(), h.self.ID, h.VoterLog().Last); !errors.Is(err, ErrLastVoter) {
-			t.Errorf("the last voter: %v", err)
+			t.Errorf("RemoveServer(last voter) = %v, want ErrLastVoter", err)
 		}
 	})
 }
 
 // A node that returns at a new address keeps its vote, and the voter set does not change.
 func TestVoterKeepsVoteAtNewAddress(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, l *lan) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
 		l.form()
 		h := l.hosts[0]
 		moved := l.hosts[2]
@@ -66,18 +68,18 @@ func TestVoterKeepsVoteAtNewAddress(t *testing.T) {
 		must.Do(t, moved.stop())
 		moved.self.Address = netip.MustParseAddrPort("10.0.0.99:7950")
 		l.start(2)
-		l.propose(h, assign(h, l.hosts[1].self.ID)) // it is sent to the old address, for as long as that is known
+		l.propose(h, assign(h, l.hosts[1].self.ID)) // replication still uses the old address
 		must.Do(t, h.AddNonvoter(t.Context(), moved.self))
-		await1(t, "the moved node follows", func() bool {
+		waitUntil(t, "the moved node follows", func() bool {
 			return moved.State().Assignments["web"].Owner == l.hosts[1].self.ID
 		})
 		if id, ok := h.InstanceAt(raft.ServerAddress(moved.self.Address.String())); !ok || id != moved.self.ID {
-			t.Errorf("instance at the new address: %v, %v", id, ok)
+			t.Errorf("InstanceAt(new address) = %v, %v; want %v, true", id, ok, moved.self.ID)
 		}
 		if after := h.VoterLog(); !after.Equal(before) {
-			t.Errorf("voters %+v, were %+v", after, before)
+			t.Errorf("VoterLog() after an address change = %+v, want it unchanged at %+v", after, before)
 		}
-		if err := l.hosts[1].stop(); err != nil { // now its vote is needed
+		if err := l.hosts[1].stop(); err != nil { // the moved node's vote is now needed
 			t.Fatal(err)
 		}
 		l.propose(h, assign(h, moved.self.ID))
@@ -87,26 +89,26 @@ func TestVoterKeepsVoteAtNewAddress(t *testing.T) {
 // A change of voters is refused if it is based on a set that is no longer the last one, however
 // late it arrives, or if the configuration changes while it is in flight.
 func TestChangeWithOutdatedVoterSetFails(t *testing.T) {
-	bubble(t, 4, func(t *testing.T, l *lan) {
+	withLAN(t, 4, func(t *testing.T, l *lan) {
 		l.form()
 		h := l.hosts[0]
-		judged := h.VoterLog().Last
-		must.Do(t, h.RemoveServer(t.Context(), l.hosts[3].self.ID, judged))
-		if err := h.RemoveServer(t.Context(), l.hosts[2].self.ID, judged); !errors.Is(err, ErrVotersChanged) {
-			t.Errorf("a removal judged by the set before: %v", err)
+		outdated := h.VoterLog().Last
+		must.Do(t, h.RemoveServer(t.Context(), l.hosts[3].self.ID, outdated))
+		if err := h.RemoveServer(t.Context(), l.hosts[2].self.ID, outdated); !errors.Is(err, ErrVotersChanged) {
+			t.Errorf("RemoveServer() with an outdated voter set = %v, want ErrVotersChanged", err)
 		}
 		must.Do(t, h.AddNonvoter(t.Context(), l.hosts[3].self))
-		if err := h.AddVoter(t.Context(), l.hosts[3].self, judged); !errors.Is(err, ErrVotersChanged) {
-			t.Errorf("a vote judged by the set before: %v", err)
+		if err := h.AddVoter(t.Context(), l.hosts[3].self, outdated); !errors.Is(err, ErrVotersChanged) {
+			t.Errorf("AddVoter() with an outdated voter set = %v, want ErrVotersChanged", err)
 		}
 		last := h.stores.voters.configs
 		h.stores.voters.configs = last[:len(last)-1] // as if it had changed since it was read
 		if err := h.AddVoter(t.Context(), l.hosts[3].self, h.VoterLog().Last); err == nil {
-			t.Error("a vote over a configuration that is not the last")
+			t.Error("AddVoter() based on an outdated configuration index = nil, want an error")
 		}
 		h.stores.voters.configs = last
 		if err := h.AddVoter(t.Context(), l.hosts[3].self, h.VoterLog().Last); err != nil {
-			t.Errorf("judged by the last set: %v", err)
+			t.Errorf("AddVoter() with the current voter set = %v, want nil", err)
 		}
 	})
 }
@@ -130,27 +132,27 @@ func TestCurrentConfigurationIndex(t *testing.T) {
 		do   func()
 		want uint64
 	}{
-		{"the first", func() { v.onStored([]*raft.Log{config(1), command(2), command(3)}) }, 1},
-		{"another", func() { v.onStored([]*raft.Log{config(4), command(5), config(6)}) }, 6},
-		{"cut off", func() { v.onDeleted(6, 6) }, 4},
-		{"overwritten", func() { v.onStored([]*raft.Log{command(4)}) }, 1},
-		{"once more", func() { v.onStored([]*raft.Log{command(5), config(6), command(7)}) }, 6},
-		{"a snapshot behind it", func() {
+		{"the first configuration", func() { v.onStored([]*raft.Log{config(1), command(2), command(3)}) }, 1},
+		{"two more configurations", func() { v.onStored([]*raft.Log{config(4), command(5), config(6)}) }, 6},
+		{"a truncation", func() { v.onDeleted(6, 6) }, 4},
+		{"an overwrite", func() { v.onStored([]*raft.Log{command(4)}) }, 1},
+		{"a new configuration", func() { v.onStored([]*raft.Log{command(5), config(6), command(7)}) }, 6},
+		{"a snapshot that includes the configuration", func() {
 			v.onSnapshot(raft.SnapshotMeta{Index: 7, Term: 1, ConfigurationIndex: 6})
 		}, 6},
-		{"compacted", func() { v.onDeleted(1, 7) }, 6},
-		{"a snapshot before it", func() {
+		{"a compaction", func() { v.onDeleted(1, 7) }, 6},
+		{"a snapshot that precedes the configuration", func() {
 			v.onStored([]*raft.Log{command(8), config(9)})
 			v.onSnapshot(raft.SnapshotMeta{Index: 8, Term: 1, ConfigurationIndex: 6})
 		}, 9},
-		{"cut off behind the snapshot", func() { v.onDeleted(9, 9) }, 6},
+		{"a truncation after the snapshot", func() { v.onDeleted(9, 9) }, 6},
 		{"the leader's snapshot", func() {
 			v.onSnapshot(raft.SnapshotMeta{Index: 20, Term: 2, ConfigurationIndex: 15})
 		}, 15},
 	} {
 		step.do()
 		if got, err := v.configIndex(v.current().Last); err != nil || got != step.want {
-			t.Fatalf("%s: in force is %d, %v; want %d", step.what, got, err, step.want)
+			t.Fatalf("configIndex() after %s = %d, %v; want %d", step.what, got, err, step.want)
 		}
 	}
 }

@@ -194,7 +194,8 @@ func (n *Node) AddVoter(ctx context.Context, node fsm.Node, expected election.Vo
 
 // RemoveServer removes a voter or non-voter from the Raft configuration. Removing an unknown server
 // is not an error. The preconditions and the meaning of expected are the same as for AddVoter.
-// RemoveServer fails with ErrLastVoter for the only voter, and with ErrIsLeader for this node itself.
+// RemoveServer fails with ErrLastVoter for the only voter, and with ErrIsLeader for this node
+// itself.
 func (n *Node) RemoveServer(ctx context.Context, id fsm.InstanceID, expected election.VoterSet) error {
 	r, err := n.raftIfLeader()
 	if err != nil {

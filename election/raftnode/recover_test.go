@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// lostCluster is a cluster of three that has stopped. web was assigned to n3.
+// lostCluster runs a cluster of three, assigns web to n3, and stops all nodes.
 func lostCluster(t *testing.T) (selves []fsm.Node, dirs []*DataDir, epoch uint64) {
 	nodes, selves, dirs, stops := realCluster(t, 0)
 	for _, c := range []fsm.Command{
@@ -31,7 +31,7 @@ func lostCluster(t *testing.T) (selves []fsm.Node, dirs []*DataDir, epoch uint64
 	return selves, dirs, epoch
 }
 
-// checkRecovered starts the node and looks whether it is a cluster of its own.
+// checkRecovered starts the node and checks that it is the only member of a recovered cluster.
 func checkRecovered(t *testing.T, self fsm.Node, d *DataDir, lost []fsm.Node, epoch uint64) {
 	t.Helper()
 	n, _ := runReal(t, self, d, listen(t, self.Address.String()), 0)
@@ -39,40 +39,44 @@ func checkRecovered(t *testing.T, self fsm.Node, d *DataDir, lost []fsm.Node, ep
 	st := n.State()
 	if !st.Formed() || st.Cluster != instance(77) || st.Name != "prod" || len(st.Nodes) != 1 ||
 		st.Nodes[self.ID] != self {
-		t.Errorf("cluster %s (%s) with nodes %v", st.Cluster, st.Name, st.Nodes)
+		t.Errorf("recovered cluster is %s (%q) with nodes %v, want %s (\"prod\") with only %v",
+			st.Cluster, st.Name, st.Nodes, instance(77), self)
 	}
 	for _, e := range st.Events {
 		if e.Kind == fsm.EventRemoved && e.At.IsZero() {
-			t.Errorf("the removal of %s has no time", st.NameOf(e.Node))
+			t.Errorf("the removal event of %s has a zero time, want a timestamp", st.NameOf(e.Node))
 		}
 	}
 	if len(st.Document.Groups) != 1 || st.Document.Revision != 1 || len(st.Drained) != 0 {
-		t.Errorf("document %+v, drained %v", st.Document, st.Drained)
+		t.Errorf("recovered configuration = %+v with drained nodes %v, want revision 1 with one group and none drained",
+			st.Document, st.Drained)
 	}
 	for _, l := range lost {
 		if st.Retired[l.ID].Name != l.Name || n.AcceptsFrom(l.ID) {
-			t.Errorf("%s: retired as %q, accepted %v", l.Name, st.Retired[l.ID].Name, n.AcceptsFrom(l.ID))
+			t.Errorf("lost node %s is retired as %q and AcceptsFrom() = %v, want its own name and false",
+				l.Name, st.Retired[l.ID].Name, n.AcceptsFrom(l.ID))
 		}
 		enrol := n.Propose(t.Context(), fsm.Command{Enrol: &fsm.Enrol{Node: l}})
 		if !errors.Is(enrol, fsm.ErrRetired) {
-			t.Errorf("%s comes back: %v, want ErrRetired", l.Name, enrol)
+			t.Errorf("Propose(Enrol of the lost node %s) = %v, want ErrRetired", l.Name, enrol)
 		}
 	}
 	if got := n.VoterLog(); len(got.Last.Voters) != 1 || !got.Last.Has(self.ID) || !got.LastCommitted ||
 		!got.Previous.IsZero() {
-		t.Errorf("voters %+v", got)
+		t.Errorf("VoterLog() after recovery = %+v, want only this node, committed, and no previous set", got)
 	}
 	voter := election.NewVoter(self.ID, 0, 0, n.LogAtStart())
 	voter.SetAppliedState(st)
 	if !voter.Ready(1) {
-		t.Errorf("the voter waits for what the log no longer has: %+v, state at %d", n.LogAtStart(), st.Index)
+		t.Errorf("Ready() = false after recovery with LogAtStart %+v and state index %d, want true",
+			n.LogAtStart(), st.Index)
 	}
-	// The log goes on behind what there was: no epoch comes twice.
+	// The log continues the old numbering, so no epoch is reused.
 	must.Do(t, n.Propose(t.Context(), fsm.Command{
 		Assign: &fsm.Assign{Group: "web", Owner: self.ID, Seen: epoch, Reason: fsm.ReasonGone},
 	}))
 	if got := n.State().Assignments["web"]; got.Owner != self.ID || got.Epoch <= epoch {
-		t.Errorf("assigned %+v, was at epoch %d", got, epoch)
+		t.Errorf("assignment after recovery = %+v, want this node as the owner and an epoch above %d", got, epoch)
 	}
 }
 
@@ -80,18 +84,19 @@ func TestRecover(t *testing.T) {
 	selves, dirs, epoch := lostCluster(t)
 	must.Do(t, dirs[0].SetSupersededBy(SupersedingCluster{Cluster: instance(8), Nodes: selves[2:], Leader: selves[2]}))
 	if s, err := dirs[0].SupersededBy(); err != nil || s.Cluster != instance(8) || s.Leader != selves[2] {
-		t.Errorf("it stands back for %+v, %v", s, err)
+		t.Errorf("SupersededBy() = %+v, %v; want cluster %s, led by n3", s, err, instance(8))
 	}
-	left := must.Get(ReadRecoveryInfo(dirs[0], quiet()))(t)
-	if left.State.Assignments["web"].Epoch != epoch || left.LastIndex < epoch || left.LastTerm == 0 ||
-		len(left.Voters) != 3 {
-		t.Errorf("survivor %+v of state %+v; want web at epoch %d", left, left.State, epoch)
+	info := must.Get(ReadRecoveryInfo(dirs[0], discardLogger()))(t)
+	if info.State.Assignments["web"].Epoch != epoch || info.LastIndex < epoch || info.LastTerm == 0 ||
+		len(info.Voters) != 3 {
+		t.Errorf("ReadRecoveryInfo() = %+v with state %+v, want 3 voters and a log that includes web's epoch %d",
+			info, info.State, epoch)
 	}
-	moved := selves[0] // its address may be another by now
-	moved.Address = netip.MustParseAddrPort(address(t))
-	must.Do(t, Recover(dirs[0], moved, instance(77), quiet()))
+	moved := selves[0] // the address may have changed since
+	moved.Address = netip.MustParseAddrPort(reserveAddress(t))
+	must.Do(t, Recover(dirs[0], moved, instance(77), discardLogger()))
 	if s, err := dirs[0].SupersededBy(); s != nil || err != nil {
-		t.Errorf("recovered, it stands back for %+v, %v", s, err)
+		t.Errorf("SupersededBy() after recovery = %+v, %v; want nil", s, err)
 	}
 	checkRecovered(t, moved, dirs[0], selves[1:], epoch)
 }
@@ -100,21 +105,21 @@ func TestRecover(t *testing.T) {
 func TestInterruptedRecover(t *testing.T) {
 	tier.Long(t)
 	selves, dirs, epoch := lostCluster(t)
-	s := must.Get(openStores(dirs[0], nil, newRaftLogger(quiet()), newDiskMonitor(time.Hour, func(DiskHealth) {})))(t)
-	left := must.Get(s.readSurvivor())(t)
-	state := must.Get(singleNodeState(left.State, selves[0], instance(77)))(t)
-	must.Do(t, errors.Join(s.writeRecoverySnapshot(state, selves[0], left), s.close()))
+	s := must.Get(openStores(dirs[0], nil, newRaftLogger(discardLogger()), newDiskMonitor(time.Hour, func(DiskHealth) {})))(t)
+	info := must.Get(s.readRecoveryInfo())(t)
+	state := must.Get(singleNodeState(info.State, selves[0], instance(77)))(t)
+	must.Do(t, errors.Join(s.writeRecoverySnapshot(state, selves[0], info), s.close()))
 	checkRecovered(t, selves[0], dirs[0], selves[1:], epoch)
 }
 
 func TestRecoverWithoutCluster(t *testing.T) {
 	d := realDir(t)
-	if _, err := ReadRecoveryInfo(d, quiet()); !errors.Is(err, ErrNothingToRecover) {
-		t.Errorf("a directory without a cluster: %v", err)
+	if _, err := ReadRecoveryInfo(d, discardLogger()); !errors.Is(err, ErrNothingToRecover) {
+		t.Errorf("ReadRecoveryInfo(directory without a cluster) = %v, want ErrNothingToRecover", err)
 	}
-	if err := Recover(d, fsm.Node{ID: d.Instance(), Name: "n1"}, instance(77), quiet()); !errors.Is(err,
-		ErrNothingToRecover) {
-		t.Errorf("recovered from nothing: %v", err)
+	err := Recover(d, fsm.Node{ID: d.Instance(), Name: "n1"}, instance(77), discardLogger())
+	if !errors.Is(err, ErrNothingToRecover) {
+		t.Errorf("Recover(directory without a cluster) = %v, want ErrNothingToRecover", err)
 	}
 }
 
@@ -138,9 +143,9 @@ func TestSurvivorIgnoresStaleLogTail(t *testing.T) {
 	must.Do(t, log.StoreLog(&raft.Log{Index: 4, Term: 4, Type: raft.LogCommand, Data: tail}))
 	s, err := newStores(log, log, snaps, newDiskMonitor(time.Hour, func(DiskHealth) {}))
 	must.Do(t, err)
-	left, err := s.readSurvivor()
-	if err != nil || left.LastIndex != 3 || left.LastTerm != 5 || len(left.State.Assignments) != 0 {
-		t.Errorf("survivor %+v with assignments %v, error %v; want the snapshot's end",
-			left, left.State.Assignments, err)
+	info, err := s.readRecoveryInfo()
+	if err != nil || info.LastIndex != 3 || info.LastTerm != 5 || len(info.State.Assignments) != 0 {
+		t.Errorf("readRecoveryInfo() = %+v with assignments %v, %v; want index 3, term 5 and no assignments",
+			info, info.State.Assignments, err)
 	}
 }

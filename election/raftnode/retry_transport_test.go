@@ -17,11 +17,11 @@ func TestCommitIndexIsCappedAtLastEntry(t *testing.T) {
 		entries      int
 		commit, want uint64
 	}{
-		{"nothing new, and a commit that came meanwhile", 7, 0, 8, 7},
+		{"no new entries, and a later commit", 7, 0, 8, 7},
 		{"a follower that is far behind", 7, 2, 100, 9},
-		{"from the beginning", 0, 3, 5, 3},
+		{"empty follower log", 0, 3, 5, 3},
 		{"entries that are not committed", 7, 2, 8, 8},
-		{"all is told", 7, 0, 7, 7},
+		{"follower is up to date", 7, 0, 7, 7},
 		{"a heartbeat", 0, 0, 0, 0},
 	} {
 		a := &raft.AppendEntriesRequest{
@@ -30,7 +30,7 @@ func TestCommitIndexIsCappedAtLastEntry(t *testing.T) {
 			LeaderCommitIndex: tt.commit,
 		}
 		if got := cappedCommitIndex(a); got != tt.want {
-			t.Errorf("%s: %d, want %d", tt.name, got, tt.want)
+			t.Errorf("%s: cappedCommitIndex() = %d, want %d", tt.name, got, tt.want)
 		}
 	}
 }
@@ -50,7 +50,7 @@ func TestLimitEntries(t *testing.T) {
 		{[]*raft.Log{small, large}, 1},
 	} {
 		if got := len(limitEntries(tt.all)); got != tt.want {
-			t.Errorf("%d of %d entries, want %d", got, len(tt.all), tt.want)
+			t.Errorf("limitEntries() returns %d of %d entries, want %d", got, len(tt.all), tt.want)
 		}
 	}
 }
@@ -58,9 +58,9 @@ func TestLimitEntries(t *testing.T) {
 // A follower does not commit a previous leader's entry when the new leader has committed a
 // different one at that index.
 func TestStaleEntryIsNotCommitted(t *testing.T) {
-	scripted(t, healthyDisk, func(s *script) {
+	withFakeLeader(t, healthyDisk, func(s *fakeLeader) {
 		must.Do(t, s.send(s.entries(1, 1, s.log(5, 0))))
-		// The leader of term 2 has four of these and has committed a fifth of its own.
+		// The leader of term 2 has four of these entries, and has committed a fifth of its own.
 		a := &raft.AppendEntriesRequest{
 			RPCHeader:         s.header(),
 			Term:              2,
@@ -72,23 +72,23 @@ func TestStaleEntryIsNotCommitted(t *testing.T) {
 		p := retryTransport{s.InmemTransport, s.to.Node}
 		if err := p.AppendEntries(s.to.id, raft.ServerAddress(s.to.self.Address.String()), a, &r); err != nil ||
 			!r.Success {
-			t.Fatalf("answered %+v, %v", r, err)
+			t.Fatalf("AppendEntries() = %+v, %v; want success", r, err)
 		}
 		if got := s.to.Stats(); got.CommitIndex != 4 || got.LastIndex != 5 {
-			t.Errorf("%d of %d entries are committed, want 4 of 5", got.CommitIndex, got.LastIndex)
+			t.Errorf("the follower has committed %d of %d entries, want 4 of 5", got.CommitIndex, got.LastIndex)
 		}
 	})
 }
 
 // Pipelining is refused, so that no request bypasses AppendEntries.
 func TestNoPipeline(t *testing.T) {
-	if _, err := (retryTransport{}).AppendEntriesPipeline("", ""); !errors.Is(err,
-		raft.ErrPipelineReplicationNotSupported) {
-		t.Errorf("a pipeline: %v", err)
+	_, err := retryTransport{}.AppendEntriesPipeline("", "")
+	if !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
+		t.Errorf("AppendEntriesPipeline() = %v, want ErrPipelineReplicationNotSupported", err)
 	}
 }
 
-// staleTransport has as many connections to a process that is dead.
+// A staleTransport fails one request for each pooled connection to a process that has exited.
 type staleTransport struct {
 	voteTransport
 	dead int
@@ -133,10 +133,10 @@ func TestElectionOutlivesDeadConnections(t *testing.T) {
 		"transfer": func(p retryTransport) error { return p.TimeoutNow("n2", "", nil, nil) },
 	} {
 		if err := ask(retryTransport{&staleTransport{dead: maxPool}, &Node{}}); err != nil {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s request with a pool of dead connections = %v, want it retried until it succeeds", what, err)
 		}
 		if err := ask(retryTransport{&staleTransport{dead: 100}, &Node{}}); err == nil {
-			t.Errorf("%s: no error from a dead process", what)
+			t.Errorf("%s request to a dead process = nil, want an error", what)
 		}
 	}
 }

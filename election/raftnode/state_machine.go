@@ -114,8 +114,8 @@ func (m *stateMachine) Restore(r io.ReadCloser) error {
 type stateSnapshot struct{ state *fsm.State }
 
 // Persist writes the snapshot.
-func (f stateSnapshot) Persist(sink raft.SnapshotSink) error {
-	b, err := f.state.Encode()
+func (s stateSnapshot) Persist(sink raft.SnapshotSink) error {
+	b, err := s.state.Encode()
 	if err == nil {
 		_, err = sink.Write(b)
 	}

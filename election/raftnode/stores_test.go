@@ -21,7 +21,7 @@ import (
 // that fails.
 func reopen(t *testing.T, d *DataDir) *stores {
 	t.Helper()
-	return must.Get(openStores(d, nil, newRaftLogger(quiet()), newDiskMonitor(time.Second, func(DiskHealth) {})))(t)
+	return must.Get(openStores(d, nil, newRaftLogger(discardLogger()), newDiskMonitor(time.Second, func(DiskHealth) {})))(t)
 }
 
 func command(term, index uint64) *raft.Log {
@@ -47,10 +47,10 @@ func TestStoresLoadExistingState(t *testing.T) {
 		fill func(*testing.T, *stores) error
 		want want
 	}{
-		{"nothing", func(*testing.T, *stores) error { return nil }, want{}},
+		{"empty", func(*testing.T, *stores) error { return nil }, want{}},
 		{"only a term", func(_ *testing.T, s *stores) error { return s.stable.SetUint64([]byte(keyCurrentTerm), 7) },
 			want{has: true}},
-		{"log alone", func(_ *testing.T, s *stores) error {
+		{"log only", func(_ *testing.T, s *stores) error {
 			return s.log.StoreLogs([]*raft.Log{members(1, 1, "abc"), command(2, 2), members(2, 3, "abcd"), noop(3, 4)})
 		}, want{
 			election.VoterLog{Last: set(2, 3, "abcd"), Previous: set(1, 1, "abc")},
@@ -71,7 +71,7 @@ func TestStoresLoadExistingState(t *testing.T) {
 			true,
 			election.VoterLog{Last: set(1, 1, "abc"), LastCommitted: true},
 		}},
-		{"compacted, with a change behind the snapshot", func(t *testing.T, s *stores) error {
+		{"compacted, with a change after the snapshot", func(t *testing.T, s *stores) error {
 			err := s.log.StoreLogs([]*raft.Log{members(1, 1, "abc"), command(2, 2), noop(3, 3)})
 			takeSnapshot(t, s, 3, 3, 1, "abc", &fsm.State{Index: 2, Term: 2})
 			return errors.Join(err, s.log.DeleteRange(1, 3),
@@ -82,7 +82,7 @@ func TestStoresLoadExistingState(t *testing.T) {
 			true,
 			election.VoterLog{Last: set(3, 4, "abcd"), Previous: set(1, 1, "abc")},
 		}},
-		{"a sent snapshot over a log that went another way", func(t *testing.T, s *stores) error {
+		{"the leader's snapshot over a diverged log", func(t *testing.T, s *stores) error {
 			err := s.log.StoreLogs([]*raft.Log{members(1, 1, "abcd"), command(1, 2), command(2, 3),
 				members(2, 4, "abc"), command(2, 5)})
 			takeSnapshot(t, s, 3, 3, 1, "abcd", &fsm.State{Index: 3, Term: 3})
@@ -100,18 +100,18 @@ func TestStoresLoadExistingState(t *testing.T) {
 			s := reopen(t, d)
 			must.Do(t, errors.Join(tt.fill(t, s), s.close()))
 			if got := s.voters.current(); !tt.want.live.Last.IsZero() && !got.Equal(tt.want.live) {
-				t.Errorf("before the restart the voter log\n got %+v\nwant %+v", got, tt.want.live)
+				t.Errorf("voter log before the restart:\n got %+v\nwant %+v", got, tt.want.live)
 			}
 			s = reopen(t, d)
 			defer s.close()
 			if got := s.voters.current(); !got.Equal(tt.want.voters) {
-				t.Errorf("voter log\n got %+v\nwant %+v", got, tt.want.voters)
+				t.Errorf("voter log after the restart:\n got %+v\nwant %+v", got, tt.want.voters)
 			}
 			if s.atStart != tt.want.atStart {
-				t.Errorf("at start %+v, want %+v", s.atStart, tt.want.atStart)
+				t.Errorf("LogAtStart after the restart = %+v, want %+v", s.atStart, tt.want.atStart)
 			}
 			if got := s.hasState.Load(); got != tt.want.has {
-				t.Errorf("has state: %v, want %v", got, tt.want.has)
+				t.Errorf("hasState after the restart = %v, want %v", got, tt.want.has)
 			}
 		})
 	}
@@ -122,9 +122,9 @@ func TestLostLogIsRefused(t *testing.T) {
 	s := reopen(t, d)
 	must.Do(t, errors.Join(s.log.StoreLog(members(1, 1, "abc")), s.close(),
 		os.Remove(filepath.Join(d.Path(), fileLog))))
-	_, err := openStores(d, nil, newRaftLogger(quiet()), newDiskMonitor(time.Second, func(DiskHealth) {}))
+	_, err := openStores(d, nil, newRaftLogger(discardLogger()), newDiskMonitor(time.Second, func(DiskHealth) {}))
 	if err == nil || !strings.Contains(err.Error(), "delete the whole directory") {
-		t.Errorf("a voter that lost its log comes back under its old id: %v", err)
+		t.Errorf("openStores() after the log was deleted = %v, want an error that advises deleting the whole directory", err)
 	}
 }
 
@@ -146,10 +146,11 @@ func TestTruncatedLogFile(t *testing.T) {
 	refused := 0
 	for size := 1; size < len(whole); size += 4096/2 + 1 {
 		must.Do(t, os.WriteFile(file, whole[:size], 0o600))
-		s, err := openStores(d, nil, newRaftLogger(quiet()), newDiskMonitor(time.Second, func(DiskHealth) {}))
+		s, err := openStores(d, nil, newRaftLogger(discardLogger()), newDiskMonitor(time.Second, func(DiskHealth) {}))
 		switch {
 		case err != nil && !strings.Contains(err.Error(), "delete the whole directory"):
-			t.Errorf("%d of %d bytes: the error does not say what to do: %v", size, len(whole), err)
+			t.Errorf("log truncated to %d of %d bytes: openStores() = %v, want advice to delete the whole directory",
+				size, len(whole), err)
 		case err != nil:
 			refused++
 		default:
@@ -157,12 +158,13 @@ func TestTruncatedLogFile(t *testing.T) {
 			last, err := s.log.LastIndex()
 			if err := errors.Join(err, s.log.StoreLog(command(3, entries+1)), s.close()); err != nil ||
 				last != entries {
-				t.Errorf("%d of %d bytes: opened with %d entries of %d; %v", size, len(whole), last, entries, err)
+				t.Errorf("log truncated to %d of %d bytes: opened with %d of %d entries and error %v, want all entries and no error",
+					size, len(whole), last, entries, err)
 			}
 		}
 	}
 	if opened == 0 || refused == 0 {
-		t.Errorf("%d lengths opened and %d were refused: both are wanted", opened, refused)
+		t.Errorf("%d truncated logs were opened and %d rejected, want at least one of each", opened, refused)
 	}
 }
 
@@ -170,14 +172,14 @@ func TestTruncatedLogFile(t *testing.T) {
 // is rejected.
 func TestDamagedSnapshot(t *testing.T) {
 	for name, tt := range map[string]struct {
-		first, last uint64 // of the log; zero: it is empty
-		want        uint64 // the last command at the start; zero: refused
+		first, last uint64 // the bounds of the log; zero if it is empty
+		want        uint64 // LogAtStart.LastCommand; zero if the directory must be rejected
 	}{
-		"the log has it all":   {11, 22, 22},
-		"and more":             {5, 22, 22},
-		"the log begins later": {12, 22, 0},
-		"the log ends earlier": {5, 19, 0},
-		"the log is empty":     {0, 0, 0},
+		"the log has all entries":         {11, 22, 22},
+		"the log has earlier entries too": {5, 22, 22},
+		"the log begins later":            {12, 22, 0},
+		"the log ends earlier":            {5, 19, 0},
+		"the log is empty":                {0, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := openDir(t, t.TempDir())
@@ -189,20 +191,20 @@ func TestDamagedSnapshot(t *testing.T) {
 			takeSnapshot(t, s, 2, 20, 1, "abc", &fsm.State{Index: 20, Term: 2})
 			list, err := s.snaps.List()
 			if err != nil || len(list) != 2 || list[0].Index != 20 {
-				t.Fatalf("snapshots %v, %v", list, err)
+				t.Fatalf("List() = %v, %v; want 2 snapshots, the newest at index 20", list, err)
 			}
 			must.Do(t, errors.Join(s.close(),
 				os.WriteFile(filepath.Join(d.Path(), "snapshots", list[0].ID, "state.bin"), []byte("x"), 0o600)))
-			s, err = openStores(d, nil, newRaftLogger(quiet()), newDiskMonitor(time.Second, func(DiskHealth) {}))
+			s, err = openStores(d, nil, newRaftLogger(discardLogger()), newDiskMonitor(time.Second, func(DiskHealth) {}))
 			switch {
 			case tt.want == 0 && err == nil:
-				t.Errorf("it is opened, with %+v at the start", s.atStart)
+				t.Errorf("openStores() succeeded with LogAtStart %+v, want an error because entries are missing", s.atStart)
 			case tt.want == 0 && !strings.Contains(err.Error(), "delete the whole directory"):
-				t.Errorf("the error does not say what to do: %v", err)
+				t.Errorf("openStores() = %v, want advice to delete the whole directory", err)
 			case tt.want != 0 && err != nil:
-				t.Error(err)
+				t.Errorf("openStores() = %v, want it to skip the corrupt snapshot", err)
 			case tt.want != 0 && s.atStart.LastCommand != tt.want:
-				t.Errorf("the log at the start is %+v, want %d as the last command", s.atStart, tt.want)
+				t.Errorf("LogAtStart = %+v, want LastCommand %d", s.atStart, tt.want)
 			}
 			if err == nil {
 				if err := s.close(); err != nil {
@@ -215,43 +217,43 @@ func TestDamagedSnapshot(t *testing.T) {
 
 func TestDiskMonitor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var mu sync.Mutex // the report comes from a timer too
-		var told []DiskHealth
-		w := newDiskMonitor(time.Second, func(h DiskHealth) {
+		var mu sync.Mutex // a timer goroutine reports too
+		var reports []DiskHealth
+		m := newDiskMonitor(time.Second, func(h DiskHealth) {
 			mu.Lock()
 			defer mu.Unlock()
-			told = append(told, h)
+			reports = append(reports, h)
 		})
 		full := errors.New("full")
 		began := time.Now()
 		hang := make(chan struct{})
 		ended := make(chan error)
-		go func() { ended <- w.trackWrite(func() error { <-hang; return nil }) }()
+		go func() { ended <- m.trackWrite(func() error { <-hang; return nil }) }()
 		expect := func(when string, want ...DiskHealth) {
 			t.Helper()
 			synctest.Wait()
 			mu.Lock()
 			defer mu.Unlock()
-			if len(told) != len(want) {
-				t.Fatalf("%s: told %+v, want %+v", when, told, want)
+			if len(reports) != len(want) {
+				t.Fatalf("disk health reports %s = %+v, want %+v", when, reports, want)
 			}
 			for i := range want {
-				if !told[i].StalledSince.Equal(want[i].StalledSince) || told[i].Err != want[i].Err {
-					t.Fatalf("%s: told %+v, want %+v", when, told, want)
+				if !reports[i].StalledSince.Equal(want[i].StalledSince) || reports[i].Err != want[i].Err {
+					t.Fatalf("disk health reports %s = %+v, want %+v", when, reports, want)
 				}
 			}
-			told = nil
+			reports = nil
 		}
 		time.Sleep(time.Second - 1)
-		expect("just before the limit")
+		expect("just before the stall threshold")
 		time.Sleep(time.Nanosecond)
-		expect("at the limit", DiskHealth{StalledSince: began})
-		if err := w.trackWrite(func() error { return full }); err != full {
-			t.Fatal(err)
+		expect("at the stall threshold", DiskHealth{StalledSince: began})
+		if err := m.trackWrite(func() error { return full }); err != full {
+			t.Fatalf("trackWrite() = %v, want the write's error %q", err, full)
 		}
-		expect("another write failed", DiskHealth{StalledSince: began, Err: full})
+		expect("after another write failed", DiskHealth{StalledSince: began, Err: full})
 		close(hang)
 		must.Do(t, <-ended)
-		expect("the slow write succeeded", DiskHealth{})
+		expect("after the slow write succeeded", DiskHealth{})
 	})
 }

@@ -32,8 +32,8 @@ func (plainTCP) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, er
 	return net.DialTimeout("tcp", string(to), timeout)
 }
 
-// address is one on which a node can listen again when it is restarted.
-func address(t testing.TB) string { return fmt.Sprint("127.0.0.1:", ports.Reserve(t)) }
+// reserveAddress returns a loopback address on which a node can listen again after a restart.
+func reserveAddress(t testing.TB) string { return fmt.Sprint("127.0.0.1:", ports.Reserve(t)) }
 
 func listen(t testing.TB, addr string) plainTCP {
 	t.Helper()
@@ -50,7 +50,7 @@ func runReal(t testing.TB, self fsm.Node, d *DataDir, s Stream, commit time.Dura
 		Dir:           d,
 		Stream:        s,
 		Sink:          &recorder{},
-		Log:           quiet(),
+		Log:           discardLogger(),
 		CommitTimeout: commit,
 		Lease:         rafttiming.MaxTimeout,
 	}))(t)
@@ -65,7 +65,7 @@ func runReal(t testing.TB, self fsm.Node, d *DataDir, s Stream, commit time.Dura
 		stopped = true
 		cancel()
 		if err := <-ended; err != nil {
-			t.Errorf("%s: %v", self.Name, err)
+			t.Errorf("Run() on %s = %v, want nil", self.Name, err)
 		}
 	}
 	t.Cleanup(stop)
@@ -86,7 +86,7 @@ func realCluster(
 ) (nodes []*Node, selves []fsm.Node, dirs []*DataDir, stops []func()) {
 	for i := range 3 {
 		d := realDir(t)
-		s := listen(t, address(t))
+		s := listen(t, reserveAddress(t))
 		self := fsm.Node{
 			ID:      d.Instance(),
 			Name:    fmt.Sprint("n", i+1),
@@ -171,7 +171,8 @@ func TestClusterOnTCPAndDisk(t *testing.T) {
 	at := n.LogAtStart()
 	reelected := at.LastTerm > term // each new leader adds a command
 	if !n.HasState() || at.LastCommand < applied || at.LastCommand > applied && !reelected {
-		t.Errorf("after the restart: state %v, log at start %+v; applied before: %d", n.HasState(), at, applied)
+		t.Errorf("after a restart, HasState() = %v and LogAtStart() = %+v; want true and last command %d, or later only in a new term",
+			n.HasState(), at, applied)
 	}
 	eventually.True(t, "n3 has caught up", 0, func() bool { return n.AppliedIndex() >= applied })
 	eventually.True(t, "all nodes follow n3", 0, func() bool {
@@ -182,9 +183,9 @@ func TestClusterOnTCPAndDisk(t *testing.T) {
 
 func TestOpenRefusesAnotherInstancesDirectory(t *testing.T) {
 	d := realDir(t)
-	_, err := Open(Config{Self: fsm.Node{ID: instance(1)}, Dir: d, Sink: &recorder{}, Log: quiet()})
+	_, err := Open(Config{Self: fsm.Node{ID: instance(1)}, Dir: d, Sink: &recorder{}, Log: discardLogger()})
 	if err == nil || !strings.Contains(err.Error(), d.Instance().String()) {
-		t.Errorf("open with another identity: %v", err)
+		t.Errorf("Open() with another instance's directory = %v, want an error that names that instance", err)
 	}
 }
 
@@ -192,7 +193,7 @@ func TestLogBridge(t *testing.T) {
 	var out bytes.Buffer
 	log := slog.New(slog.NewJSONHandler(&out, &slog.HandlerOptions{Level: slog.LevelInfo}))
 	b := newRaftLogger(log)
-	b.Error("failed to heartbeat to", "peer", "x") // repeats; debug here
+	b.Error("failed to heartbeat to", "peer", "x") // demoted to the debug level
 	b.Debug("a detail")
 	b.Named("net").With("node", "n1").Warn("odd", "error", fmt.Errorf("broken"), "took", hclog.Fmt("%d ms", 3))
 	for range 3 { // a node without quorum repeats this for as long as the outage lasts
@@ -202,19 +203,19 @@ func TestLogBridge(t *testing.T) {
 	for _, l := range strings.Split(strings.TrimSpace(out.String()), "\n") {
 		m := map[string]any{}
 		if err := json.Unmarshal([]byte(l), &m); err != nil {
-			t.Fatalf("%s: %v", l, err)
+			t.Fatalf("log line %s is not valid JSON: %v", l, err)
 		}
 		lines = append(lines, m)
 	}
 	if len(lines) != 2 {
-		t.Fatalf("logged %v, want two lines", lines)
+		t.Fatalf("log lines at the info level = %v, want 2", lines)
 	}
 	if l := lines[0]; l["level"] != "WARN" || l["msg"] != "odd" || l["error"] != "broken" || l["took"] != "3 ms" ||
 		l["node"] != "n1" {
-		t.Errorf("logged %v", l)
+		t.Errorf("first log line = %v, want the warning \"odd\" with error=broken, took=\"3 ms\" and node=n1", l)
 	}
 	if l := lines[1]; l["level"] != "INFO" {
-		t.Errorf("an election at level %v, want INFO", l["level"])
+		t.Errorf("election message has level %v, want INFO", l["level"])
 	}
 }
 
@@ -239,17 +240,17 @@ func TestRepeatedElectionMessage(t *testing.T) {
 func TestLogFileIsLockedInMemory(t *testing.T) {
 	d := must.Get(OpenDataDir(t.TempDir()))(t)
 	defer d.Close()
-	n := must.Get(Open(Config{Self: fsm.Node{ID: d.Instance()}, Dir: d, Sink: &recorder{}, Log: quiet()}))(t)
+	n := must.Get(Open(Config{Self: fsm.Node{ID: d.Instance()}, Dir: d, Sink: &recorder{}, Log: discardLogger()}))(t)
 	path := d.file(fileLog)
 	for index := uint64(1); index <= 3; index++ {
 		must.Do(t, n.stores.log.StoreLog(&raft.Log{Index: index, Term: 1, Data: make([]byte, 100<<10)}))
 		size := must.Get(os.Stat(path))(t).Size()
 		if locked := resident.LockedBytes(t, os.Getpid(), path); locked != size {
-			t.Errorf("after entry %d, %d of %d bytes are locked", index, locked, size)
+			t.Errorf("after entry %d, %d bytes of the log file are locked in memory, want all %d", index, locked, size)
 		}
 	}
 	must.Do(t, n.stores.close())
 	if locked := resident.LockedBytes(t, os.Getpid(), path); locked != 0 {
-		t.Errorf("%d bytes are still locked after the stores were closed", locked)
+		t.Errorf("%d bytes of the log file are locked after the stores were closed, want 0", locked)
 	}
 }

@@ -41,7 +41,7 @@ func (s slowVoter) RequestPreVote(
 func TestClusterAdoptsHigherTerm(t *testing.T) {
 	const ahead = 1000
 	for _, size := range []int{3, 5} {
-		bubble(t, size, func(t *testing.T, l *lan) {
+		withLAN(t, size, func(t *testing.T, l *lan) {
 			late := l.hosts[size-1]
 			l.wrapTransports(func(_ *host, inner voteTransport) voteTransport {
 				return slowVoter{inner, serverID(late.self.ID)}
@@ -56,12 +56,13 @@ func TestClusterAdoptsHigherTerm(t *testing.T) {
 			leader := l.leader()
 			elected := leader.Leader()
 			if elected.Term <= ahead || !late.State().Drained[late.self.ID] {
-				t.Fatalf("%d voters: the leader has term %d, and the returned voter has applied entry %d of %d; want a term above %d",
+				t.Fatalf("%d voters: the leader has term %d and the returned voter has applied entry %d of %d, "+
+					"want it caught up in a term above %d",
 					size, elected.Term, late.AppliedIndex(), leader.AppliedIndex(), ahead)
 			}
 			time.Sleep(time.Minute)
 			if now := leader.Leader(); now != elected {
-				t.Errorf("%d voters: the leadership changed again, from %+v to %+v", size, elected, now)
+				t.Errorf("%d voters: the leader changed again from %+v to %+v, want it stable", size, elected, now)
 			}
 		})
 	}
@@ -76,25 +77,25 @@ func (preVoteDropper) RequestPreVote(
 	return errors.New("dropped")
 }
 
-// A voter whose own pre-vote has just failed is already a candidate. Campaign must start an election
-// nevertheless, without waiting for Raft's election timeout.
+// A voter whose own pre-vote has just failed is already a candidate. Campaign must start an
+// election nevertheless, without waiting for Raft's election timeout.
 func TestCampaignAfterFailedPreVote(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, l *lan) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
 		l.wrapTransports(func(_ *host, inner voteTransport) voteTransport { return preVoteDropper{inner} })
 		l.form()
 		next := l.hosts[2]
-		l.everywhere("the log is replicated", func(h *host) bool {
+		l.waitOnAll("the log is replicated", func(h *host) bool {
 			return h.AppliedIndex() == l.hosts[0].AppliedIndex()
 		})
 		must.Do(t, l.hosts[0].stop())
-		await1(t, "n3 is a candidate", func() bool { return next.raft.Load().State() == raft.Candidate })
+		waitUntil(t, "n3 is a candidate", func() bool { return next.raft.Load().State() == raft.Candidate })
 		time.Sleep(10 * time.Millisecond) // let the pre-vote fail
 
 		start := time.Now()
 		must.Do(t, next.Campaign(t.Context()))
-		await1(t, "n3 leads", func() bool { return next.Leader().Self })
+		waitUntil(t, "n3 leads", func() bool { return next.Leader().Self })
 		if took := time.Since(start); took > Timeout(l.lease)/4 {
-			t.Errorf("the election took %v", took)
+			t.Errorf("the election after a failed pre-vote took %v, want at most %v", took, Timeout(l.lease)/4)
 		}
 	})
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// A voterTracker feeds an election.VoterSetTracker with the entries and snapshots that hashicorp/raft
-// stores. Leases need the last two voter sets with their log positions (lease.md, V5), and
-// Raft.GetConfiguration returns no index. A voterTracker is safe for concurrent use.
+// A voterTracker feeds an election.VoterSetTracker with the entries and snapshots that
+// hashicorp/raft stores. Leases need the last two voter sets with their log positions (lease.md,
+// V5), and Raft.GetConfiguration returns no index. A voterTracker is safe for concurrent use.
 type voterTracker struct {
-	mu    sync.Mutex
-	trail election.VoterSetTracker
+	mu      sync.Mutex
+	tracker election.VoterSetTracker
 	// Called with mu held, which keeps the reports in order; nil until attach is called.
 	onChange func(election.VoterLog)
 
@@ -84,8 +84,8 @@ func (v *voterTracker) onSnapshot(meta raft.SnapshotMeta) {
 func (v *voterTracker) update(change func(*election.VoterSetTracker) bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if change(&v.trail) && v.onChange != nil {
-		v.onChange(v.trail.View())
+	if change(&v.tracker) && v.onChange != nil {
+		v.onChange(v.tracker.View())
 	}
 }
 
@@ -94,13 +94,13 @@ func (v *voterTracker) attach(onChange func(election.VoterLog)) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.onChange = onChange
-	onChange(v.trail.View())
+	onChange(v.tracker.View())
 }
 
 func (v *voterTracker) current() election.VoterLog {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.trail.View()
+	return v.tracker.View()
 }
 
 // configIndex returns the log index of the current configuration, or ErrVotersChanged if expected
@@ -109,7 +109,7 @@ func (v *voterTracker) current() election.VoterLog {
 func (v *voterTracker) configIndex(expected election.VoterSet) (index uint64, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	last := v.trail.View().Last
+	last := v.tracker.View().Last
 	if last.Term != expected.Term || last.Index != expected.Index || len(v.configs) == 0 {
 		return 0, fmt.Errorf("the change is based on the voters of entry %d, term %d, but the current voters are "+
 			"those of entry %d, term %d: %w",

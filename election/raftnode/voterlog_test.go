@@ -73,16 +73,16 @@ func TestVoterTracker(t *testing.T) {
 		steps []func(*voterTracker)
 		want  election.VoterLog
 	}{
-		{"nothing", nil, election.VoterLog{}},
+		{"empty log", nil, election.VoterLog{}},
 		{"bootstrapped, not committed", []func(*voterTracker){store(members(1, 1, "abc"))},
 			election.VoterLog{Last: set(1, 1, "abc")}},
-		{"committed by what stands behind it",
+		{"committed by a later entry",
 			[]func(*voterTracker){store(members(1, 1, "abc"), noop(2, 2)), commit(2)},
 			election.VoterLog{Last: set(1, 1, "abc"), LastCommitted: true}},
 		{"the order of servers does not matter",
 			[]func(*voterTracker){store(members(1, 1, "abc")), store(members(1, 4, "cab"))},
 			election.VoterLog{Last: set(1, 1, "abc")}},
-		{"a non-voter makes no new set and does not take the old one's commit", []func(*voterTracker){
+		{"adding a non-voter keeps the set and its commit status", []func(*voterTracker){
 			store(members(1, 1, "abc")), commit(1), store(members(2, 5, "abc", 'd'))},
 			election.VoterLog{Last: set(1, 1, "abc"), LastCommitted: true}},
 		{"an appended set has its predecessor",
@@ -92,57 +92,57 @@ func TestVoterTracker(t *testing.T) {
 			store(members(1, 1, "abc")), store(members(1, 2, "abcd")), commit(2), store(members(1, 3, "abcde")),
 			commit(3), store(members(1, 4, "abcdef"))},
 			election.VoterLog{Last: set(1, 4, "abcdef"), Previous: set(1, 3, "abcde")}},
-		{"cut off: back to the one before", []func(*voterTracker){
+		{"truncation restores the previous set", []func(*voterTracker){
 			store(members(1, 1, "abcd")), commit(3), store(members(2, 5, "abc")), del(4, 9)},
 			election.VoterLog{Last: set(1, 1, "abcd"), LastCommitted: true}},
-		{"cut off behind it: stays",
+		{"truncation after the set keeps it",
 			[]func(*voterTracker){store(members(1, 1, "abcd"), members(2, 5, "abc")), del(6, 9)},
 			election.VoterLog{Last: set(2, 5, "abc"), Previous: set(1, 1, "abcd")}},
-		{"replaced without a word", []func(*voterTracker){
+		{"overwritten without truncation", []func(*voterTracker){
 			store(members(1, 1, "abcd")), commit(3), store(members(2, 5, "abc")), store(members(3, 5, "bcd"))},
 			election.VoterLog{Last: set(3, 5, "bcd"), Previous: set(1, 1, "abcd")}},
-		{"compaction keeps what is in force", []func(*voterTracker){
+		{"compaction keeps the current set", []func(*voterTracker){
 			store(members(1, 1, "abc"), noop(1, 2), noop(1, 3)), commit(3), snap(1, 3, 1, "abc"), del(1, 2)},
 			election.VoterLog{Last: set(1, 1, "abc"), LastCommitted: true}},
-		{"compaction keeps the predecessor of an open change", []func(*voterTracker){
+		{"compaction keeps the predecessor of an uncommitted set", []func(*voterTracker){
 			store(members(1, 1, "abc"), noop(1, 2), noop(1, 3)), commit(3), store(members(1, 4, "ab")),
 			snap(1, 3, 1, "abc"), del(1, 3)},
 			election.VoterLog{Last: set(1, 4, "ab"), Previous: set(1, 1, "abc")}},
-		{"after a restart behind compaction: the snapshot's", []func(*voterTracker){snap(4, 90, 60, "abc")},
+		{"restart after compaction uses the snapshot's set", []func(*voterTracker){snap(4, 90, 60, "abc")},
 			election.VoterLog{Last: set(4, 60, "abc"), LastCommitted: true}},
-		{"sent snapshot with a set never seen",
+		{"leader's snapshot with an unknown set",
 			[]func(*voterTracker){store(members(1, 1, "abc")), commit(1), snap(4, 90, 60, "abcd")},
 			election.VoterLog{Last: set(4, 60, "abcd"), LastCommitted: true}},
-		{"sent snapshot takes the place of another leader's set", []func(*voterTracker){
+		{"leader's snapshot replaces another leader's set", []func(*voterTracker){
 			store(members(1, 1, "abcd")), commit(3), store(members(2, 50, "abc")), snap(3, 55, 1, "abcd")},
 			election.VoterLog{Last: set(3, 1, "abcd"), LastCommitted: true}},
-		{"a set behind the snapshot, of an earlier term, is dead", []func(*voterTracker){
+		{"a set after the snapshot with an earlier term is dropped", []func(*voterTracker){
 			store(members(1, 1, "abcd")), commit(3), store(members(2, 58, "abc")), snap(3, 55, 1, "abcd")},
 			election.VoterLog{Last: set(1, 1, "abcd"), LastCommitted: true}},
-		{"a set behind the snapshot, of its term, lives", []func(*voterTracker){
+		{"a set after the snapshot with the same term is kept", []func(*voterTracker){
 			store(members(1, 1, "abcd")), commit(3), store(members(3, 58, "abc")), snap(3, 55, 1, "abcd")},
 			election.VoterLog{Last: set(3, 58, "abc"), Previous: set(1, 1, "abcd")}},
-		{"a late old snapshot takes nothing back", []func(*voterTracker){
+		{"a delayed old snapshot is ignored", []func(*voterTracker){
 			store(members(1, 1, "abc")), commit(1), store(members(1, 60, "abcd")), commit(70), snap(1, 55, 1, "abc")},
 			election.VoterLog{Last: set(1, 60, "abcd"), Previous: set(1, 1, "abc"), LastCommitted: true}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			v := &voterTracker{}
-			var told []election.VoterLog
-			v.attach(func(l election.VoterLog) { told = append(told, l) })
+			var reports []election.VoterLog
+			v.attach(func(l election.VoterLog) { reports = append(reports, l) })
 			for _, step := range tt.steps {
 				step(v)
 			}
 			if got := v.current(); !got.Equal(tt.want) {
-				t.Errorf("voter log\n got %+v\nwant %+v", got, tt.want)
+				t.Errorf("current voter log:\n got %+v\nwant %+v", got, tt.want)
 			}
-			if last := told[len(told)-1]; !last.Equal(tt.want) {
-				t.Errorf("told last\n got %+v\nwant %+v", last, tt.want)
+			if last := reports[len(reports)-1]; !last.Equal(tt.want) {
+				t.Errorf("last reported voter log:\n got %+v\nwant %+v", last, tt.want)
 			}
-			if repeats := len(told) - len(slices.CompactFunc(slices.Clone(told),
-				election.VoterLog.Equal)); repeats != 0 {
-				t.Errorf("told %d times what had not changed", repeats)
+			distinct := slices.CompactFunc(slices.Clone(reports), election.VoterLog.Equal)
+			if repeats := len(reports) - len(distinct); repeats != 0 {
+				t.Errorf("the tracker reported an unchanged voter log %d times, want 0", repeats)
 			}
 		})
 	}

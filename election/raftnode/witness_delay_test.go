@@ -12,14 +12,14 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// slow delays entries on their way to one host.
-type slow struct {
+// A slowTransport delays entries on their way to one host.
+type slowTransport struct {
 	voteTransport
 	to raft.ServerAddress
 	by *atomic.Int64
 }
 
-func (s slow) AppendEntries(
+func (s slowTransport) AppendEntries(
 	id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	if to == s.to && len(args.Entries) > 0 {
@@ -31,7 +31,7 @@ func (s slow) AppendEntries(
 // The witness never has an entry that a healthy host lacks. If a host does not write its entries,
 // the first commit is delayed briefly.
 func TestWitnessReceivesEntriesLast(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, l *lan) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
 		var by atomic.Int64
 		other := l.hosts[1]
 		witness := l.hosts[2]
@@ -40,7 +40,7 @@ func TestWitnessReceivesEntriesLast(t *testing.T) {
 		l.adjust = func(_ *host, n *Node) {
 			open := n.newTransport
 			n.newTransport = func() voteTransport {
-				return slow{open(), raft.ServerAddress(other.self.Address.String()), &by}
+				return slowTransport{open(), raft.ServerAddress(other.self.Address.String()), &by}
 			}
 		}
 		l.form()
@@ -57,21 +57,23 @@ func TestWitnessReceivesEntriesLast(t *testing.T) {
 			for range 300 {
 				time.Sleep(time.Millisecond)
 				if w, o := witness.Stats().LastIndex, other.Stats().LastIndex; w > o {
-					t.Fatalf("%v: the witness has entry %d, and the other host only %d", late, w, o)
+					t.Fatalf("delay %v: the witness has entry %d and the other host only %d, want the host to get it first",
+						late, w, o)
 				}
 			}
 			<-decided
-			await1(t, "the witness to know it", func() bool {
+			waitUntil(t, "the witness knows the commit index", func() bool {
 				return witness.Stats().CommitIndex == l.hosts[0].Stats().CommitIndex
 			})
 		}
 		by.Store(int64(2 * time.Second))
 		if first, next := decide(), decide(); first < maxHostLag || first > 2*maxHostLag || next > maxHostLag/4 {
-			t.Errorf("while the other host writes nothing, a decision takes %v, and the next one %v", first, next)
+			t.Errorf("while the other host is stalled, two commits took %v and %v, want %v to %v and at most %v",
+				first, next, maxHostLag, 2*maxHostLag, maxHostLag/4)
 		}
 		for _, late := range []bool{true, false} {
 			if l.hosts[0].IsLagging(other.self.ID) != late {
-				t.Errorf("the other host lacks something: want %v", late)
+				t.Errorf("IsLagging(other host) = %v, want %v", !late, late)
 			}
 			time.Sleep(5 * time.Second)
 		}
@@ -92,10 +94,10 @@ func TestWitnessKnownWithoutDisk(t *testing.T) {
 	select {
 	case known := <-is:
 		if !known {
-			t.Error("the witness is not known")
+			t.Error("isSharedWitness(stored witness) = false, want true")
 		}
 	case <-time.After(10 * time.Second):
-		t.Error("it waits for the disk")
+		t.Error("isSharedWitness blocked for 10s during a write to the data directory, want it to return at once")
 	}
 }
 
@@ -122,7 +124,7 @@ func (d sendOnlyTransport) AppendEntries(
 // A leader that has stopped receiving gives the witness no entry that the other host lacks. The
 // witness would refuse that host its vote.
 func TestIsolatedLeaderWithholdsEntriesFromWitness(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, l *lan) {
+	withLAN(t, 3, func(t *testing.T, l *lan) {
 		var deaf atomic.Bool
 		leader := l.hosts[0]
 		other := l.hosts[1]
@@ -139,12 +141,13 @@ func TestIsolatedLeaderWithholdsEntriesFromWitness(t *testing.T) {
 		time.Sleep(time.Second)
 		deaf.Store(true)
 		l.running.Delete(leader.self.ID) // the renewals of the others no longer reach it
-		if err := leader.Propose(t.Context(),
-			fsm.Command{Drain: &fsm.Drain{Node: other.self.ID, Drained: true}}); err == nil {
-			t.Error("an entry was committed without any reply")
+		drain := fsm.Command{Drain: &fsm.Drain{Node: other.self.ID, Drained: true}}
+		if err := leader.Propose(t.Context(), drain); err == nil {
+			t.Error("Propose() on a leader that receives no replies = nil, want an error")
 		}
 		if w, o := witness.Stats().LastIndex, other.Stats().LastIndex; w > o {
-			t.Errorf("the witness has entry %d, and the other host only %d", w, o)
+			t.Errorf("the isolated leader gave the witness entry %d while the other host has only %d, want it withheld",
+				w, o)
 		}
 	})
 }
