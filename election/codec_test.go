@@ -63,7 +63,7 @@ func TestDatagramRoundTrip(t *testing.T) {
 		for i, d := range AppendRenewal(nil, want) {
 			m := decode(t, d).(Renewal)
 			if parts := len(AppendRenewal(nil, want)); int(m.Part) != i || int(m.Parts) != parts {
-				t.Fatalf("datagram %d of %d says part %d of %d", i, parts, m.Part, m.Parts)
+				t.Fatalf("datagram %d of %d decodes as part %d of %d, want the same numbers", i, parts, m.Part, m.Parts)
 			}
 			m.Part = 0
 			m.Parts = 0
@@ -74,13 +74,13 @@ func TestDatagramRoundTrip(t *testing.T) {
 				m.Groups = nil
 				want.Groups = nil
 				if !reflect.DeepEqual(m, want) {
-					t.Fatalf("part %d: %+v, want %+v", i, m, want)
+					t.Fatalf("decoded part %d without its groups = %+v, want %+v", i, m, want)
 				}
 				want = sampleRenewal(groups)
 			}
 		}
 		if !reflect.DeepEqual(got, want) {
-			t.Fatalf("%d groups: got %+v, want %+v", groups, got, want)
+			t.Fatalf("renewal with %d groups after a round trip = %+v, want %+v", groups, got, want)
 		}
 
 		wantA := sampleAnswer(groups)
@@ -94,19 +94,19 @@ func TestDatagramRoundTrip(t *testing.T) {
 			}
 		}
 		if !reflect.DeepEqual(gotA, wantA) {
-			t.Fatalf("%d groups: got %+v, want %+v", groups, gotA, wantA)
+			t.Fatalf("answer with %d groups after a round trip = %+v, want %+v", groups, gotA, wantA)
 		}
 	}
 	r := release(n1, 42)
 	if got := decode(t, AppendRelease(nil, r)[0]); !reflect.DeepEqual(got, r) {
-		t.Fatalf("got %+v, want %+v", got, r)
+		t.Fatalf("release after a round trip = %+v, want %+v", got, r)
 	}
 }
 
 func decode(t *testing.T, d []byte) any {
 	t.Helper()
 	if len(d) > MaxDatagram {
-		t.Fatalf("a datagram of %d bytes, want at most %d", len(d), MaxDatagram)
+		t.Fatalf("encoded datagram has %d bytes, want at most %d", len(d), MaxDatagram)
 	}
 	return must.Get(Decode(d))(t)
 }
@@ -118,11 +118,15 @@ func TestDecodeRejectsTruncatedDatagram(t *testing.T) {
 	r.Raft = RaftView{}
 	r.Reaches = nil
 	r.Others = NonvoterReport{}
-	for _, d := range [][]byte{AppendRenewal(nil, r)[0], AppendAnswer(nil, sampleAnswer(2))[0],
-		AppendRelease(nil, release(n1, 1))[0]} {
+	datagrams := [][]byte{
+		AppendRenewal(nil, r)[0],
+		AppendAnswer(nil, sampleAnswer(2))[0],
+		AppendRelease(nil, release(n1, 1))[0],
+	}
+	for _, d := range datagrams {
 		for n := range d {
 			if m, err := Decode(d[:n]); !errors.Is(err, ErrMalformed) {
-				t.Fatalf("%d of %d bytes: %+v, %v", n, len(d), m, err)
+				t.Fatalf("Decode(first %d of %d bytes) = %+v, %v; want ErrMalformed", n, len(d), m, err)
 			}
 		}
 	}
@@ -147,7 +151,7 @@ func TestDecodeIsForwardCompatible(t *testing.T) {
 			d = AppendRelease(nil, m)[0]
 		}
 		if got := decode(t, append(d, 1, 2, 3)); !reflect.DeepEqual(got, want) {
-			t.Errorf("got %+v, want %+v", got, want)
+			t.Errorf("Decode(datagram with unknown values and trailing bytes) = %+v, want %+v", got, want)
 		}
 	}
 }
@@ -170,7 +174,7 @@ func TestLargestRenewalFits(t *testing.T) {
 		groups += len(decode(t, d).(Renewal).Groups)
 	}
 	if groups != len(r.Groups) {
-		t.Errorf("%d groups came, want %d", groups, len(r.Groups))
+		t.Errorf("the parts of the largest renewal contain %d groups, want %d", groups, len(r.Groups))
 	}
 }
 
@@ -192,18 +196,19 @@ func TestRenewalOfManyParts(t *testing.T) {
 	parts := AppendRenewal(nil, r)
 	for i, d := range parts {
 		m, err := Decode(d)
-		part, is := m.(Renewal)
-		if err != nil || !is {
-			t.Fatalf("datagram %d reads %T, %v", i, m, err)
+		part, ok := m.(Renewal)
+		if err != nil || !ok {
+			t.Fatalf("Decode(datagram %d) = %T, %v; want a Renewal and no error", i, m, err)
 		}
 		if int(part.Part) != i || int(part.Parts) != len(parts) || len(d) > 2*MaxDatagram {
-			t.Fatalf("datagram %d of %d says that it is part %d of %d, and has %d bytes",
-				i, len(parts), part.Part, part.Parts, len(d))
+			t.Fatalf("datagram %d of %d decodes as part %d of %d and has %d bytes, want the same numbers and at most %d bytes",
+				i, len(parts), part.Part, part.Parts, len(d), 2*MaxDatagram)
 		}
 		groups = append(groups, part.Groups...)
 	}
 	if !slices.Equal(groups, r.Groups) {
-		t.Errorf("%d groups came, want %d", len(groups), len(r.Groups))
+		t.Errorf("the %d decoded groups differ from the %d that were encoded, want them equal",
+			len(groups), len(r.Groups))
 	}
 }
 
@@ -216,19 +221,19 @@ func FuzzDecode(f *testing.F) {
 		m, err := Decode(b)
 		if err != nil {
 			if !errors.Is(err, ErrMalformed) {
-				t.Fatalf("error %v is not ErrMalformed", err)
+				t.Fatalf("Decode error = %v, want it to wrap ErrMalformed", err)
 			}
 			return
 		}
 		if len(b) > MaxDatagram {
-			return // what we send would be split
+			return // encoding would split the message
 		}
 		var again [][]byte
 		want := m
 		switch m := m.(type) {
 		case Renewal:
 			again = AppendRenewal(nil, m)
-			// by itself
+			// The message is encoded as a single part.
 			m.Part = 0
 			m.Parts = 1
 			want = m
@@ -239,7 +244,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		got, err := Decode(again[0])
 		if err != nil || !reflect.DeepEqual(got, want) {
-			t.Fatalf("sent again it reads %+v (%v), was %+v", got, err, want)
+			t.Fatalf("message after a second round trip = %+v, %v; want %+v", got, err, want)
 		}
 	})
 }
@@ -249,9 +254,9 @@ func TestBriefRenewal(t *testing.T) {
 	r := sampleRenewal(300)
 	r.Parts = 1
 	r.List = r.Digest()
-	var told GroupListCache
+	var cache GroupListCache
 	for _, d := range AppendRenewal(nil, r) {
-		told.Add(decode(t, d).(Renewal))
+		cache.Add(decode(t, d).(Renewal))
 	}
 	later := r
 	later.Groups = slices.Clone(r.Groups)
@@ -260,15 +265,15 @@ func TestBriefRenewal(t *testing.T) {
 		later.Groups[i].Since += time.Minute
 	}
 	if later.List = later.Digest(); later.List != r.List {
-		t.Fatal("time alone makes another list")
+		t.Fatalf("Digest() of the same groups a minute later = %x, want it unchanged at %x", later.List, r.List)
 	}
-	brief := AppendRenewal(nil, later.Compact())
-	if len(brief) != 1 {
-		t.Fatalf("%d datagrams for a list that is known", len(brief))
+	compact := AppendRenewal(nil, later.Compact())
+	if len(compact) != 1 {
+		t.Fatalf("compact renewal takes %d datagrams, want 1", len(compact))
 	}
-	got, known := told.Expand(decode(t, brief[0]).(Renewal))
+	got, known := cache.Expand(decode(t, compact[0]).(Renewal))
 	if !known || !reflect.DeepEqual(got, later) {
-		t.Fatalf("known %v: it reads %+v, want %+v", known, got, later)
+		t.Fatalf("Expand(compact renewal) = %+v, %v; want %+v, true", got, known, later)
 	}
 
 	a := Answer{
@@ -280,17 +285,19 @@ func TestBriefRenewal(t *testing.T) {
 	}
 	short := AppendAnswer(nil, a.WithCacheStatus(got, true))
 	if want := (CacheStatus{List: r.List, All: true}); len(short) != 1 || decode(t, short[0]).(Answer).Known != want {
-		t.Errorf("%d datagrams for a yes to all, the first %+v", len(short), decode(t, short[0]))
+		t.Errorf("answer that confirms all groups takes %d datagrams, the first %+v; want 1 with Known = %+v",
+			len(short), decode(t, short[0]), want)
 	}
-	for what, not := range map[string]func(*Answer){
-		"a no":                 func(a *Answer) { a.Groups[7].Verdict = VerdictStale },
-		"a wait":               func(a *Answer) { a.Groups[7].Blocked = 1 },
-		"a group is left out":  func(a *Answer) { a.Groups = a.Groups[1:] },
-		"a group of elsewhere": func(a *Answer) { a.Groups[7].Epoch++ },
+	for what, change := range map[string]func(*Answer){
+		"a refused group":   func(a *Answer) { a.Groups[7].Verdict = VerdictStale },
+		"a blocked group":   func(a *Answer) { a.Groups[7].Blocked = 1 },
+		"a missing group":   func(a *Answer) { a.Groups = a.Groups[1:] },
+		"a different epoch": func(a *Answer) { a.Groups[7].Epoch++ },
 	} {
 		a.Groups = later.ConfirmAll()
-		if not(&a); a.WithCacheStatus(got, true).Known.All {
-			t.Errorf("%s is a yes to all", what)
+		change(&a)
+		if a.WithCacheStatus(got, true).Known.All {
+			t.Errorf("answer with %s: Known.All = true, want false", what)
 		}
 	}
 }
@@ -299,28 +306,30 @@ func TestBriefRenewal(t *testing.T) {
 // is not expanded.
 func TestDigestMismatch(t *testing.T) {
 	r := sampleRenewal(3)
-	r.Parts, r.List = 1, r.Digest()
-	var told GroupListCache
-	told.Add(r)
+	r.Parts = 1
+	r.List = r.Digest()
+	var cache GroupListCache
+	cache.Add(r)
 	for what, change := range map[string]func(*Renewal){
-		"boot":    func(r *Renewal) { r.Stamp.Boot[0]++ },
-		"epoch":   func(r *Renewal) { r.Groups[1].Epoch++ },
-		"phase":   func(r *Renewal) { r.Groups[1].Phase++ },
-		"unfit":   func(r *Renewal) { r.Groups[1].Unfit = 0 },
-		"adjust":  func(r *Renewal) { r.Groups[1].Adjust++ },
-		"keeps":   func(r *Renewal) { r.Groups[1].KeepsConnections = false },
-		"since":   func(r *Renewal) { r.Groups[1].Since++ },
-		"not all": func(r *Renewal) { r.Groups[1].Since = 0 },
-		"name":    func(r *Renewal) { r.Groups[1].Group = "other" },
-		"fewer":   func(r *Renewal) { r.Groups = r.Groups[:2] },
-		"none":    func(r *Renewal) { r.Groups = nil },
+		"boot":             func(r *Renewal) { r.Stamp.Boot[0]++ },
+		"epoch":            func(r *Renewal) { r.Groups[1].Epoch++ },
+		"phase":            func(r *Renewal) { r.Groups[1].Phase++ },
+		"unfit":            func(r *Renewal) { r.Groups[1].Unfit = 0 },
+		"adjust":           func(r *Renewal) { r.Groups[1].Adjust++ },
+		"kept connections": func(r *Renewal) { r.Groups[1].KeepsConnections = false },
+		"since":            func(r *Renewal) { r.Groups[1].Since++ },
+		"zero since":       func(r *Renewal) { r.Groups[1].Since = 0 },
+		"name":             func(r *Renewal) { r.Groups[1].Group = "other" },
+		"fewer groups":     func(r *Renewal) { r.Groups = r.Groups[:2] },
+		"no groups":        func(r *Renewal) { r.Groups = nil },
 	} {
 		other := r
 		other.Groups = slices.Clone(r.Groups)
 		change(&other)
 		other.List = other.Digest()
-		if got, known := told.Expand(other.Compact()); known || other.List == r.List {
-			t.Errorf("%s: known as %+v", what, got.Groups)
+		if got, known := cache.Expand(other.Compact()); known || other.List == r.List {
+			t.Errorf("after a change (%s): Expand ok = %v, digest unchanged = %v; want both false; expanded groups: %+v",
+				what, known, other.List == r.List, got.Groups)
 		}
 	}
 }

@@ -18,7 +18,7 @@ func TestDeprecatedClock(t *testing.T) {
 	}{
 		"nominal":                     {ClockReading{Tick: 10_000}, 0, 0, true},
 		"chrony's tick, at the bound": {ClockReading{Tick: 10_040}, 4000, 0, true},
-		"above by a little":           {ClockReading{Tick: 10_040, Frequency: 1 << 16}, 4001, 0, false},
+		"just above the bound":        {ClockReading{Tick: 10_040, Frequency: 1 << 16}, 4001, 0, false},
 		"frequency against the tick":  {ClockReading{Tick: 10_041, Frequency: -150 << 16}, 3950, 0, true},
 		"timesyncd, 0.3 s": {
 			ClockReading{Tick: 10_000, Offset: 300 * ms, Constant: 1},
@@ -26,23 +26,23 @@ func TestDeprecatedClock(t *testing.T) {
 			19 * time.Second,
 			true,
 		},
-		"a pulse corrects all in a second": {
+		"PPS corrects the offset in a second": {
 			ClockReading{Tick: 10_000, Offset: 20 * ms, Pulse: true},
 			20_000,
 			2 * time.Second,
 			true,
 		},
 		"an offset that was replaced":      {ClockReading{Tick: 10_000, Lately: 37 * ms}, 37_000, time.Second, true},
-		"a slew that was over at once":     {ClockReading{Tick: 10_000, Ran: 83_000}, 83_000, 0, true},
+		"a slew that has already ended":    {ClockReading{Tick: 10_000, Ran: 83_000}, 83_000, 0, true},
 		"no reading at all":                {ClockReading{}, 1e6, 0, false},
-		"a constant that would shift all":  {ClockReading{Tick: 10_000, Offset: 300 * ms, Constant: 62}, 1e6, 0, false},
+		"time constant out of range":       {ClockReading{Tick: 10_000, Offset: 300 * ms, Constant: 62}, 1e6, 0, false},
 		"an offset that cannot be negated": {ClockReading{Tick: 10_000, Offset: lowest}, 1e6, 0, false},
 	} {
 		lasts, ends := tt.r.Lasts()
 		if got := tt.r.Deviation(); got != tt.want || lasts != tt.lasts || ends != tt.ends ||
 			(CheckClock(tt.r) != nil) != (tt.want > MaxClockDeviation) {
-			t.Errorf("%s: Deviation() = %d, want %d; lasts %v (%v), want %v (%v); CheckClock says %v",
-				name, got, tt.want, lasts, ends, tt.lasts, tt.ends, CheckClock(tt.r))
+			t.Errorf("%s: Deviation() = %d, want %d; Lasts() = %v, %v, want %v, %v; CheckClock() = %v, want an error only above %d",
+				name, got, tt.want, lasts, ends, tt.lasts, tt.ends, CheckClock(tt.r), MaxClockDeviation)
 		}
 	}
 
@@ -58,21 +58,21 @@ func TestDeprecatedClock(t *testing.T) {
 		at(1_083_300, 5_083_000, 5_083_001): 0, // within the bound
 		at(1_087_980, 5_083_000, 5_083_000): 60_000,
 		at(1_078_020, 5_083_001, 5_083_001): 59_999,
-		at(1_083_000, 5_083_000, 5_183_000): 0, // the process had to wait
+		at(1_083_000, 5_083_000, 5_183_000): 0, // the process was delayed between the readings
 	} {
 		if got := RanOff(first, to); got != want {
-			t.Errorf("from %v to %v: %d ppm, want %d", first, to, got, want)
+			t.Errorf("RanOff(%v, %v) = %d ppm, want %d", first, to, got, want)
 		}
 	}
 
-	var c Corrections // what was read counts for a second after it was last true
+	var c Corrections // a reading counts for a second after it was last valid
 	c.Lately(0, 100)
 	for _, read := range []struct {
 		after time.Duration
 		want  int64
 	}{{time.Millisecond, 100}, {time.Second, 100}, {4 * time.Second, 0}} {
 		if got := c.Lately(Instant(read.after), 0); got != read.want {
-			t.Errorf("%v after an offset was replaced %d counts, want %d", read.after, got, read.want)
+			t.Errorf("Lately() %v after an offset was replaced = %d, want %d", read.after, got, read.want)
 		}
 	}
 }

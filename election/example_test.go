@@ -72,8 +72,8 @@ func Example() {
 	renew := func(now election.Instant, owner, voter fsm.InstanceID) {
 		epoch := state.Assignments["web"].Epoch
 		holders[owner].SetEpoch(epoch)
-		poll := election.VoterInput{Now: now, State: state, Log: voterLog, ClockOK: true}
-		answer, _ := voters[voter].Renewal(poll, election.Renewal{
+		input := election.VoterInput{Now: now, State: state, Log: voterLog, ClockOK: true}
+		answer, _ := voters[voter].Renewal(input, election.Renewal{
 			Sender: election.Sender{Cluster: state.Cluster, From: owner},
 			Stamp:  election.Stamp{Boot: boots[owner], At: now},
 			Lease:  lease,

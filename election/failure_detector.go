@@ -8,9 +8,9 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// FailureDetector is a node's failure detector. It tracks which nodes receive from which, using the node's
-// own observations and the reports in other nodes' renewals. From these it determines when a node
-// is lost and when to campaign for Raft leadership. Neither decision affects safety.
+// A FailureDetector tracks which nodes receive from which, using the node's own observations and
+// the reports in other nodes' renewals. From these it determines when a node is lost and when to
+// campaign for Raft leadership. Neither decision affects safety.
 //
 // A FailureDetector is not safe for concurrent use.
 type FailureDetector struct {
@@ -32,15 +32,15 @@ type FailureDetector struct {
 // onsetTimes records, for each node, since when a condition has been continuously true.
 type onsetTimes map[fsm.InstanceID]Instant
 
-func (s onsetTimes) update(id fsm.InstanceID, now Instant, active bool) (Instant, bool) {
+func (t onsetTimes) update(id fsm.InstanceID, now Instant, active bool) (Instant, bool) {
 	if !active {
-		delete(s, id)
+		delete(t, id)
 		return 0, false
 	}
-	if _, ok := s[id]; !ok {
-		s[id] = now
+	if _, ok := t[id]; !ok {
+		t[id] = now
 	}
-	return s[id], true
+	return t[id], true
 }
 
 // A peerReport is a node's latest report of the nodes that it receives from, together with the
@@ -65,8 +65,8 @@ func (r peerReport) receivesFrom(id fsm.InstanceID, within time.Duration) bool {
 	return r.others.receivesFrom(id)
 }
 
-// NewFailureDetector returns a FailureDetector for a process that starts at now. lease and renew are this node's
-// lease duration and renewal interval.
+// NewFailureDetector returns a FailureDetector for a process that starts at now. lease and renew
+// are this node's lease duration and renewal interval.
 func NewFailureDetector(self fsm.InstanceID, now Instant, lease, renew time.Duration) *FailureDetector {
 	return &FailureDetector{
 		self:           self,
@@ -82,42 +82,42 @@ func NewFailureDetector(self fsm.InstanceID, now Instant, lease, renew time.Dura
 	}
 }
 
-// RecordRenewal records a new renewal from a node, which shows that the node is alive. Replies do not count
-// as a sign of life, because only renewals extend a lease: a node that has not renewed for one
-// lease duration has lost every group that it held.
-func (h *FailureDetector) RecordRenewal(now Instant, from fsm.InstanceID) {
-	h.lastRenewal[from] = now
-	h.lastDatagram[from] = now
+// RecordRenewal records a new renewal from a node, which shows that the node is alive. Replies do
+// not count as a sign of life, because only renewals extend a lease: a node that has not renewed
+// for one lease duration has lost every group that it held.
+func (fd *FailureDetector) RecordRenewal(now Instant, from fsm.InstanceID) {
+	fd.lastRenewal[from] = now
+	fd.lastDatagram[from] = now
 }
 
 // RecordDatagram records the arrival of any datagram from a node. The datagram may be a replay.
-func (h *FailureDetector) RecordDatagram(now Instant, from fsm.InstanceID) {
-	h.lastDatagram[from] = now
+func (fd *FailureDetector) RecordDatagram(now Instant, from fsm.InstanceID) {
+	fd.lastDatagram[from] = now
 }
 
-// RecordReport records the reachability report in a node's renewal: the nodes that it receives from,
-// and the lease that it requests.
-func (h *FailureDetector) RecordReport(now Instant, from fsm.InstanceID, lease time.Duration, hears []PeerContact) {
+// RecordReport records the reachability report in a node's renewal: the nodes that it receives
+// from, and the lease that it requests.
+func (fd *FailureDetector) RecordReport(now Instant, from fsm.InstanceID, lease time.Duration, contacts []PeerContact) {
 	r := peerReport{
 		continuousSince: now,
 		received:        now,
 		lease:           lease,
-		renewalAge:      make(map[fsm.InstanceID]time.Duration, len(hears)),
+		renewalAge:      make(map[fsm.InstanceID]time.Duration, len(contacts)),
 	}
-	if last, ok := h.reports[from]; ok && now.Sub(last.received) < h.SilenceTimeout(from) {
+	if last, ok := fd.reports[from]; ok && now.Sub(last.received) < fd.SilenceTimeout(from) {
 		r.continuousSince = last.continuousSince
 	}
-	for _, s := range hears {
+	for _, s := range contacts {
 		r.renewalAge[s.Node] = s.Ago
 	}
-	h.reports[from] = r
+	fd.reports[from] = r
 }
 
-// LegacyReport returns this node's reachability report: the age of the last renewal from each node, sorted
-// by instance ID and limited to 32 nodes. See Report for larger clusters.
-func (h *FailureDetector) LegacyReport(now Instant) []PeerContact {
-	out := make([]PeerContact, 0, len(h.lastRenewal))
-	for id, at := range h.lastRenewal {
+// LegacyReport returns this node's reachability report: the age of the last renewal from each node,
+// sorted by instance ID and limited to 32 nodes. See Report for larger clusters.
+func (fd *FailureDetector) LegacyReport(now Instant) []PeerContact {
+	out := make([]PeerContact, 0, len(fd.lastRenewal))
+	for id, at := range fd.lastRenewal {
 		out = append(out, PeerContact{Node: id, Ago: now.Sub(at)})
 	}
 	slices.SortFunc(out, func(a, b PeerContact) int { return a.Node.Compare(b.Node) })
@@ -126,17 +126,18 @@ func (h *FailureDetector) LegacyReport(now Instant) []PeerContact {
 
 // Tick records a tick of the caller's event loop, which is due once per renewal interval. A tick
 // that is more than two intervals late means that the process was paused. All other nodes then
-// appear unreachable, so the node must listen for a whole lease again before CanDeclareLost returns true.
-func (h *FailureDetector) Tick(now Instant) {
-	if late := now.Sub(h.lastTick) - h.renew; late > 2*h.renew {
-		h.RestartListening(now)
+// appear unreachable, so the node must listen for a whole lease again before CanDeclareLost returns
+// true.
+func (fd *FailureDetector) Tick(now Instant) {
+	if late := now.Sub(fd.lastTick) - fd.renew; late > 2*fd.renew {
+		fd.RestartListening(now)
 	}
-	h.lastTick = now
-	for id, at := range h.lastRenewal {
+	fd.lastTick = now
+	for id, at := range fd.lastRenewal {
 		if now.Sub(at) > peerRetention {
-			delete(h.lastRenewal, id)
-			delete(h.lastDatagram, id)
-			delete(h.reports, id)
+			delete(fd.lastRenewal, id)
+			delete(fd.lastDatagram, id)
+			delete(fd.reports, id)
 		}
 	}
 }
@@ -144,45 +145,46 @@ func (h *FailureDetector) Tick(now Instant) {
 // peerRetention is how long an unreachable node stays in this node's reports.
 const peerRetention = time.Hour
 
-// RestartListening restarts the listening period. The node could not receive anything before now, so earlier
-// silence is not held against other nodes.
-func (h *FailureDetector) RestartListening(now Instant) {
-	h.listeningSince = now
-	h.lastTick = now
-	clear(h.lostSince)
-	clear(h.missedSince)
+// RestartListening restarts the listening period. The node could not receive anything before now,
+// so earlier silence is not held against other nodes.
+func (fd *FailureDetector) RestartListening(now Instant) {
+	fd.listeningSince = now
+	fd.lastTick = now
+	clear(fd.lostSince)
+	clear(fd.missedSince)
 }
 
-// CanDeclareLost reports whether this node has been listening without interruption for a whole lease, and
-// may therefore consider other nodes lost.
-func (h *FailureDetector) CanDeclareLost(now Instant) bool {
-	return now.Sub(h.listeningSince) >= h.lease && now.Sub(h.lastTick) <= 3*h.renew
+// CanDeclareLost reports whether this node has been listening without interruption for a whole
+// lease, and may therefore consider other nodes lost.
+func (fd *FailureDetector) CanDeclareLost(now Instant) bool {
+	return now.Sub(fd.listeningSince) >= fd.lease && now.Sub(fd.lastTick) <= 3*fd.renew
 }
 
-// SilenceTimeout returns how long node id must be silent to count as unreachable: the lease that it last
-// requested, or this node's own lease if that is longer. Leases can differ, for example during a
-// rolling restart with a new lease setting. A node with a longer lease renews less often, and no
+// SilenceTimeout returns how long node id must be silent to count as unreachable: the lease that it
+// last requested, or this node's own lease if that is longer. Leases can differ, for example during
+// a rolling restart with a new lease setting. A node with a longer lease renews less often, and no
 // other node could take over from it any sooner.
-func (h *FailureDetector) SilenceTimeout(id fsm.InstanceID) time.Duration {
-	return max(h.lease, h.reports[id].lease)
+func (fd *FailureDetector) SilenceTimeout(id fsm.InstanceID) time.Duration {
+	return max(fd.lease, fd.reports[id].lease)
 }
 
-// Unreachable reports whether this node has received no renewal from node id for a lease (see SilenceTimeout).
-func (h *FailureDetector) Unreachable(now Instant, id fsm.InstanceID) bool {
-	return !h.receivesFrom(now, h.self, id, h.SilenceTimeout(id))
+// Unreachable reports whether this node has received no renewal from node id for a lease (see
+// SilenceTimeout).
+func (fd *FailureDetector) Unreachable(now Instant, id fsm.InstanceID) bool {
+	return !fd.receivesFrom(now, fd.self, id, fd.SilenceTimeout(id))
 }
 
-// ReceivedWithin reports whether any datagram from node id, not just a new renewal, arrived within the
-// last d. A node that serves a VIP without a majority's confirmation, because it cannot reach the
-// others, must treat every datagram as a sign that they may be back.
-func (h *FailureDetector) ReceivedWithin(now Instant, id fsm.InstanceID, d time.Duration) bool {
-	return h.SinceLastDatagram(now, id) < d
+// ReceivedWithin reports whether any datagram from node id, not just a new renewal, arrived within
+// the last d. A node that serves a VIP without a majority's confirmation, because it cannot reach
+// the others, must treat every datagram as a sign that they may be back.
+func (fd *FailureDetector) ReceivedWithin(now Instant, id fsm.InstanceID, d time.Duration) bool {
+	return fd.SinceLastDatagram(now, id) < d
 }
 
-// SinceLastDatagram returns the time since the last datagram from node id, or the maximum duration if none
-// has arrived.
-func (h *FailureDetector) SinceLastDatagram(now Instant, id fsm.InstanceID) time.Duration {
-	at, ok := h.lastDatagram[id]
+// SinceLastDatagram returns the time since the last datagram from node id, or the maximum duration
+// if none has arrived.
+func (fd *FailureDetector) SinceLastDatagram(now Instant, id fsm.InstanceID) time.Duration {
+	at, ok := fd.lastDatagram[id]
 	if !ok {
 		return math.MaxInt64
 	}
@@ -191,100 +193,100 @@ func (h *FailureDetector) SinceLastDatagram(now Instant, id fsm.InstanceID) time
 
 // receivesFrom reports whether voter has received from node id within the given duration, as far as
 // this node knows. A report that is a lease old is ignored, because the voter itself may be down.
-func (h *FailureDetector) receivesFrom(now Instant, voter, id fsm.InstanceID, within time.Duration) bool {
+func (fd *FailureDetector) receivesFrom(now Instant, voter, id fsm.InstanceID, within time.Duration) bool {
 	if voter == id {
 		return true
 	}
-	if voter == h.self {
-		at, ok := h.lastRenewal[id]
+	if voter == fd.self {
+		at, ok := fd.lastRenewal[id]
 		return ok && now.Sub(at) < within
 	}
-	r, ok := h.reports[voter]
-	return ok && now.Sub(r.received) < h.SilenceTimeout(voter) && r.receivesFrom(id, within)
+	r, ok := fd.reports[voter]
+	return ok && now.Sub(r.received) < fd.SilenceTimeout(voter) && r.receivesFrom(id, within)
 }
 
 // Lost reports whether node id is lost, and since when this node has known it. A node is lost if no
 // majority of the voters receives from it, or if it reports that it receives from no majority. In
-// both cases it gets no confirmations and cannot hold a group. Call Lost only while CanDeclareLost is
-// true.
+// both cases it gets no confirmations and cannot hold a group. Call Lost only while CanDeclareLost
+// is true.
 //
 // A node that is unreachable only from the leader is not lost, so a network fault between the
 // leader and one node moves no group.
-func (h *FailureDetector) Lost(now Instant, id fsm.InstanceID, voters VoterSet) (since Instant, lost bool) {
-	return h.lostSince.update(id, now, id != h.self && !h.ReachableByMajority(now, id, voters))
+func (fd *FailureDetector) Lost(now Instant, id fsm.InstanceID, voters VoterSet) (since Instant, lost bool) {
+	return fd.lostSince.update(id, now, id != fd.self && !fd.ReachableByMajority(now, id, voters))
 }
 
-// SelfReachable reports whether a majority of the voters receives from this node, as far as this node
-// knows.
-func (h *FailureDetector) SelfReachable(now Instant, voters VoterSet) bool {
-	return h.ReachableByMajority(now, h.self, voters)
+// SelfReachable reports whether a majority of the voters receives from this node, as far as this
+// node knows.
+func (fd *FailureDetector) SelfReachable(now Instant, voters VoterSet) bool {
+	return fd.ReachableByMajority(now, fd.self, voters)
 }
 
 // isReachable reports whether a majority of the voters has received from node id within the given
 // duration, and the node does not report being isolated.
-func (h *FailureDetector) isReachable(now Instant, id fsm.InstanceID, voters VoterSet, within time.Duration) bool {
-	return voters.MajorityMatches(func(v fsm.InstanceID) bool { return h.receivesFrom(now, v, id, within) }) &&
-		!h.reportsIsolation(now, id, voters)
+func (fd *FailureDetector) isReachable(now Instant, id fsm.InstanceID, voters VoterSet, within time.Duration) bool {
+	return voters.MajorityMatches(func(v fsm.InstanceID) bool { return fd.receivesFrom(now, v, id, within) }) &&
+		!fd.reportsIsolation(now, id, voters)
 }
 
 // reportsIsolation reports whether node id has recently reported that it receives from no majority
 // of the voters. An empty report, which does not even list the node itself, only means that the
 // node has just started.
-func (h *FailureDetector) reportsIsolation(now Instant, id fsm.InstanceID, voters VoterSet) bool {
-	r, ok := h.reports[id]
-	if !ok || now.Sub(r.received) >= h.SilenceTimeout(id) || len(r.renewalAge) == 0 {
+func (fd *FailureDetector) reportsIsolation(now Instant, id fsm.InstanceID, voters VoterSet) bool {
+	r, ok := fd.reports[id]
+	if !ok || now.Sub(r.received) >= fd.SilenceTimeout(id) || len(r.renewalAge) == 0 {
 		return false
 	}
 	return !voters.MajorityMatches(func(v fsm.InstanceID) bool {
-		return v == id || r.receivesFrom(v, max(h.maxSilence(v), h.SilenceTimeout(id)))
+		return v == id || r.receivesFrom(v, max(fd.maxSilence(v), fd.SilenceTimeout(id)))
 	})
 }
 
 // HasQuorum reports whether this node receives from a majority of the voters, counting itself.
-func (h *FailureDetector) HasQuorum(now Instant, voters VoterSet) bool {
-	return voters.MajorityMatches(func(v fsm.InstanceID) bool { return !h.Unreachable(now, v) })
+func (fd *FailureDetector) HasQuorum(now Instant, voters VoterSet) bool {
+	return voters.MajorityMatches(func(v fsm.InstanceID) bool { return !fd.Unreachable(now, v) })
 }
 
-// HasMajorityReports reports whether a majority of the voters, including this node, has been sending
-// reachability reports for longer than one round of renewals. Until then all nodes would appear
-// lost.
+// HasMajorityReports reports whether a majority of the voters, including this node, has been
+// sending reachability reports for longer than one round of renewals. Until then all nodes would
+// appear lost.
 //
-// The wait matters when a partition heals: this node hears from the voters one at a time, and could
-// otherwise depose a leader whose renewal is still in flight. The last reports of voters that have
-// gone silent are ignored, because they are too old to show whether the leader is silent.
-func (h *FailureDetector) HasMajorityReports(now Instant, voters VoterSet) bool {
+// The wait matters when a partition heals: this node receives from the voters one at a time, and
+// could otherwise depose a leader whose renewal is still in flight. The last reports of voters that
+// have gone silent are ignored, because they are too old to show whether the leader is silent.
+func (fd *FailureDetector) HasMajorityReports(now Instant, voters VoterSet) bool {
 	return voters.MajorityMatches(func(v fsm.InstanceID) bool {
-		r, ok := h.reports[v]
-		if v == h.self || !ok {
-			return v == h.self
+		r, ok := fd.reports[v]
+		if v == fd.self || !ok {
+			return v == fd.self
 		}
-		steady := now.Sub(r.continuousSince) > h.renew*5/4
-		return steady && h.reportIsRecent(now, v) && !h.reportIsOutdated(now, v, voters)
+		steady := now.Sub(r.continuousSince) > fd.renew*5/4
+		return steady && fd.reportIsRecent(now, v) && !fd.reportIsOutdated(now, v, voters)
 	})
 }
 
 // reportIsRecent reports whether the voter's last report is recent enough to rely on.
-func (h *FailureDetector) reportIsRecent(now Instant, voter fsm.InstanceID) bool {
-	r, ok := h.reports[voter]
-	return ok && now.Sub(r.received) < h.leaderTimeout(voter)
+func (fd *FailureDetector) reportIsRecent(now Instant, voter fsm.InstanceID) bool {
+	r, ok := fd.reports[voter]
+	return ok && now.Sub(r.received) < fd.leaderTimeout(voter)
 }
 
 // leaderTimeout returns how long a leader must be silent before the voters campaign to replace it.
 // The timeout is slightly shorter than the leader's lease, so that a new leader is in place when
 // the groups may move. A change of leader does not by itself move any group.
-func (h *FailureDetector) leaderTimeout(leader fsm.InstanceID) time.Duration {
-	return h.SilenceTimeout(leader) - h.campaignLeadTime(leader)
+func (fd *FailureDetector) leaderTimeout(leader fsm.InstanceID) time.Duration {
+	return fd.SilenceTimeout(leader) - fd.campaignLeadTime(leader)
 }
 
-func (h *FailureDetector) campaignLeadTime(leader fsm.InstanceID) time.Duration {
-	return min(h.SilenceTimeout(leader)/5, CampaignHeadStart)
+func (fd *FailureDetector) campaignLeadTime(leader fsm.InstanceID) time.Duration {
+	return min(fd.SilenceTimeout(leader)/5, CampaignHeadStart)
 }
 
 // NextTimeout returns the next time at which a silence timeout expires: a currently reachable voter
 // will have been silent for a lease, the leader will have been silent for long enough to be
-// replaced, or a shared witness must be polled (see WitnessPollDelay). The caller should send a renewal at
-// that time, so that other nodes can react without waiting for the next regular one.
-func (h *FailureDetector) NextTimeout(now Instant, leader fsm.InstanceID, voters VoterSet) (next Instant, found bool) {
+// replaced, or a shared witness must be polled (see WitnessPollDelay). The caller should send a
+// renewal at that time, so that other nodes can react without waiting for the next regular one.
+func (fd *FailureDetector) NextTimeout(now Instant, leader fsm.InstanceID, voters VoterSet) (next Instant, found bool) {
 	consider := func(at Instant) {
 		if at > now && (!found || at < next) {
 			next = at
@@ -292,14 +294,14 @@ func (h *FailureDetector) NextTimeout(now Instant, leader fsm.InstanceID, voters
 		}
 	}
 	for _, id := range voters.Voters {
-		at, ok := h.lastRenewal[id]
-		if id == h.self || !ok {
+		at, ok := fd.lastRenewal[id]
+		if id == fd.self || !ok {
 			continue
 		}
-		consider(at.Add(h.SilenceTimeout(id)))
-		consider(h.pollDeadline(now, id, voters))
+		consider(at.Add(fd.SilenceTimeout(id)))
+		consider(fd.pollDeadline(now, id, voters))
 		if id == leader {
-			consider(at.Add(h.leaderTimeout(id)))
+			consider(at.Add(fd.leaderTimeout(id)))
 		}
 	}
 	return next, found
@@ -313,35 +315,35 @@ func (h *FailureDetector) NextTimeout(now Instant, leader fsm.InstanceID, voters
 // witnesses reports which voters are witnesses; nil means that there are none. A witness may be far
 // away, and an election in which it campaigns at the same time as another voter has no winner. It
 // therefore campaigns two leases after the other voters.
-func (h *FailureDetector) NextCampaign(
+func (fd *FailureDetector) NextCampaign(
 	now Instant, leader fsm.InstanceID, voters VoterSet, witnesses func(fsm.InstanceID) bool, last Instant,
 ) (Instant, bool) {
-	if leader.IsZero() || leader == h.self || !voters.Has(h.self) {
+	if leader.IsZero() || leader == fd.self || !voters.Has(fd.self) {
 		return 0, false
 	}
-	if !h.CanDeclareLost(now) || !h.HasMajorityReports(now, voters) {
+	if !fd.CanDeclareLost(now) || !fd.HasMajorityReports(now, voters) {
 		return 0, false
 	}
-	since, missed := h.missedSince.update(leader, now, !h.isReachable(now, leader, voters, h.leaderTimeout(leader)))
+	since, missed := fd.missedSince.update(leader, now, !fd.isReachable(now, leader, voters, fd.leaderTimeout(leader)))
 	if !missed {
 		return 0, false
 	}
 	if last >= since {
-		round := time.Duration(len(voters.Voters))*CampaignStep + h.lease
+		round := time.Duration(len(voters.Voters))*CampaignStep + fd.lease
 		return last.Add(round), true
 	}
 	slot := 0
 	witnessDelay := time.Duration(0)
 	isWitness := func(id fsm.InstanceID) bool { return witnesses != nil && witnesses(id) }
-	if isWitness(h.self) {
-		witnessDelay = 2 * h.lease
+	if isWitness(fd.self) {
+		witnessDelay = 2 * fd.lease
 	}
 	for _, id := range voters.Voters {
-		before := id.Compare(h.self) < 0
-		if isWitness(id) != isWitness(h.self) {
-			before = isWitness(h.self)
+		before := id.Compare(fd.self) < 0
+		if isWitness(id) != isWitness(fd.self) {
+			before = isWitness(fd.self)
 		}
-		if before && id != leader && !h.Unreachable(now, id) {
+		if before && id != leader && !fd.Unreachable(now, id) {
 			slot++
 		}
 	}
@@ -352,5 +354,5 @@ func (h *FailureDetector) NextCampaign(
 	// leader's lease ends; the turns of the others count from its end. Otherwise two elections
 	// could overlap and both fail, because on a busy machine an election takes longer than
 	// CampaignStep.
-	return since.Add(h.campaignLeadTime(leader) + witnessDelay + time.Duration(slot)*CampaignStep), true
+	return since.Add(fd.campaignLeadTime(leader) + witnessDelay + time.Duration(slot)*CampaignStep), true
 }

@@ -34,8 +34,8 @@ func (r Renewal) Digest() (d Digest) {
 	return Digest(sum[:])
 }
 
-// Compact returns a copy of r that carries only the digest of its groups, for a voter that has cached
-// the list of groups.
+// Compact returns a copy of r that carries only the digest of its groups, for a voter that has
+// cached the list of groups.
 func (r Renewal) Compact() Renewal {
 	r.Groups = nil
 	return r
@@ -53,28 +53,28 @@ type GroupListCache struct {
 
 // Add appends the groups from one datagram of a renewal that lists its groups in full, not just by
 // digest. A datagram of a different renewal resets the list first.
-func (l *GroupListCache) Add(r Renewal) {
-	if l.stamp != r.Stamp.At || l.digest != r.List {
-		*l = GroupListCache{digest: r.List, stamp: r.Stamp.At}
+func (c *GroupListCache) Add(r Renewal) {
+	if c.stamp != r.Stamp.At || c.digest != r.List {
+		*c = GroupListCache{digest: r.List, stamp: r.Stamp.At}
 	}
 	if r.List != (Digest{}) {
-		l.groups = append(l.groups, r.Groups...)
+		c.groups = append(c.groups, r.Groups...)
 	}
 }
 
 // HasDigest reports whether d is nonzero and is the digest of the list.
-func (l *GroupListCache) HasDigest(d Digest) bool { return l.digest == d && d != Digest{} }
+func (c *GroupListCache) HasDigest(d Digest) bool { return c.digest == d && d != Digest{} }
 
 // Expand fills in the groups of a digest-only renewal from the cached list. It returns false if the
 // digest is that of a different list.
-func (l *GroupListCache) Expand(r Renewal) (Renewal, bool) {
-	if !l.matches(r) {
+func (c *GroupListCache) Expand(r Renewal) (Renewal, bool) {
+	if !c.matches(r) {
 		return r, false
 	}
-	r.Groups = slices.Clone(l.groups)
+	r.Groups = slices.Clone(c.groups)
 	for i := range r.Groups {
 		if g := &r.Groups[i]; g.Since != 0 {
-			g.Since += r.Stamp.At.Sub(l.stamp)
+			g.Since += r.Stamp.At.Sub(c.stamp)
 		}
 	}
 	return r, true
@@ -84,7 +84,7 @@ func (l *GroupListCache) Expand(r Renewal) (Renewal, bool) {
 // would confirm groups that were never requested.
 //
 //quorate:rule digest-matches-cached-list
-func (l *GroupListCache) matches(r Renewal) bool { return l.HasDigest(r.List) }
+func (c *GroupListCache) matches(r Renewal) bool { return c.HasDigest(r.List) }
 
 // CacheStatus is the part of an Answer that refers to the renewal's list of groups.
 type CacheStatus struct {
@@ -92,8 +92,8 @@ type CacheStatus struct {
 	All  bool   // all requested groups are confirmed, and none must wait for another node's lease
 }
 
-// WithCacheStatus returns a copy of the answer to renewal r with its Known field filled in. cached says
-// whether the voter has cached the renewal's list of groups. If so, and if the answer confirms
+// WithCacheStatus returns a copy of the answer to renewal r with its Known field filled in. cached
+// says whether the voter has cached the renewal's list of groups. If so, and if the answer confirms
 // every group without making the sender wait for another node's lease, the single flag Known.All
 // replaces the per-group replies.
 func (a Answer) WithCacheStatus(r Renewal, cached bool) Answer {
@@ -108,7 +108,8 @@ func (a Answer) WithCacheStatus(r Renewal, cached bool) Answer {
 	return a
 }
 
-// ConfirmAll returns the per-group replies of a voter that confirms every group that the renewal requests.
+// ConfirmAll returns the per-group replies of a voter that confirms every group that the renewal
+// requests.
 func (r Renewal) ConfirmAll() (all []GroupAnswer) {
 	for _, g := range r.Groups {
 		if g.RequestsLease() {

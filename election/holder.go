@@ -45,9 +45,9 @@ func NewHolder(boot BootID, started Instant) *Holder {
 	return &Holder{boot: boot, notBefore: started, answers: map[fsm.InstanceID][]confirmation{}}
 }
 
-// SetEpoch makes the holder accept replies only for the given epoch (the Raft log index of an owner
-// assignment). If the epoch changes, the stored replies are discarded. A deadline that was already
-// written to the kernel's packet filter (the fence) is allowed to run to its end.
+// SetEpoch makes the holder accept replies only for the given epoch. If the epoch changes, the
+// stored replies are discarded. A deadline that was already written to the fence is allowed to run
+// to its end.
 //
 //quorate:rule new-epoch-discards-replies
 func (h *Holder) SetEpoch(epoch uint64) {
@@ -75,7 +75,7 @@ func (h *Holder) voidBefore(at Instant) { h.notBefore = max(h.notBefore, at) }
 // it was accepted. A reply is rejected if it:
 //
 //   - is not a confirmation
-//   - is for another boot of this host, or for another owner assignment (epoch)
+//   - is for another boot of this host, or for another epoch
 //   - echoes a timestamp from the future
 //   - answers a renewal sent before the process started or last released the group
 //
@@ -129,8 +129,8 @@ func (h *Holder) isValidAnswer(receipt Instant, sent Stamp, g GroupAnswer) bool 
 	return h.isCurrentBoot(sent) && isSentBeforeReceipt(sent, receipt) && h.isSentAfterCutoff(sent)
 }
 
-// isCurrentEpoch reports whether a reply is for the current owner assignment (epoch). Confirming an
-// earlier assignment implies nothing about this one.
+// isCurrentEpoch reports whether a reply is for the current epoch. Confirming an earlier assignment
+// implies nothing about this one.
 //
 //quorate:rule reply-matches-epoch
 func (h *Holder) isCurrentEpoch(epoch uint64) bool { return epoch == h.epoch }
@@ -191,8 +191,8 @@ func (h *Holder) Deadline(now Instant, own VoterLog) (Instant, bool) {
 	return d, ok && d.After(now)
 }
 
-// MaxDeadline returns the latest deadline that any single reply has ever granted. Deadline never returns
-// a later time.
+// MaxDeadline returns the latest deadline that any single reply has ever granted. Deadline never
+// returns a later time.
 func (h *Holder) MaxDeadline() Instant { return h.latest }
 
 // NextStart returns the earliest time after now at which the stored replies will allow the node to

@@ -79,7 +79,8 @@ func (m *LinkMeter) OnReceived(now Instant, r Renewal, self fsm.InstanceID, leas
 	m.lastStamp = r.Stamp.At
 	m.lastArrival = now
 	c, ok := r.CountersFor(self)
-	if m.measured = ok; !ok {
+	m.measured = ok
+	if !ok {
 		m.out = lossEstimate{}
 		m.in = lossEstimate{}
 		return
@@ -130,8 +131,8 @@ func SmoothRTT(rtt, sample time.Duration) time.Duration {
 func microseconds(at Instant) uint32 { return uint32(at / Instant(time.Microsecond)) }
 
 func (e *lossEstimate) decay(factor float64) {
-	e.sent = e.sent * factor
-	e.lost = e.lost * factor
+	e.sent *= factor
+	e.lost *= factor
 }
 
 // update accounts for the renewals since the last update. It waits until the receiver's counter

@@ -23,7 +23,7 @@ func TestLinkCountersOnTheWire(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := msg.(Renewal).Links; !reflect.DeepEqual(got, want) {
-			t.Errorf("without the last %d bytes: got %v, want %v", cut, got, want)
+			t.Errorf("Links decoded without the last %d bytes = %v, want %v", cut, got, want)
 		}
 	}
 }
@@ -53,6 +53,6 @@ func TestLinkMeter(t *testing.T) {
 	}
 	q, ok := atA.Quality()
 	if !ok || q.LossOut < 0.24 || q.LossOut > 0.26 || q.LossIn != 0 || (q.RTT-2*oneWay).Abs() > 100*time.Microsecond {
-		t.Errorf("got %+v, %v; want 25%% outbound loss, no inbound loss and a round trip of 20 ms", q, ok)
+		t.Errorf("Quality() = %+v, %v; want 25%% outbound loss, no inbound loss and a round trip of 20 ms", q, ok)
 	}
 }

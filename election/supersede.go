@@ -13,8 +13,8 @@ import (
 // of both clusters, obtained over authenticated connections, so replayed or cached data has no
 // effect. Both sides see the same replies and reach the same result without using a clock.
 
-// A ConflictState is the information that a node reports to resolve a conflict with another cluster that
-// has the same name and key.
+// A ConflictState is the information that a node reports to resolve a conflict with another cluster
+// that has the same name and key.
 type ConflictState struct {
 	Serves bool // the node's cluster is able to serve a group
 	// Turns is a generation counter: how many times the node's cluster has been superseded (has
@@ -30,11 +30,10 @@ type ConflictState struct {
 //quorate:rule yield-only-to-a-majority
 func (h Hello) isLeader() bool { return h.Leader == h.Node.Address }
 
-// ResolveClusterConflict resolves a conflict between clusters that have the same name and key, all but one of which
-// must step down. replies holds the current replies from the nodes of all these clusters.
-// self.Stance must be set. ResolveClusterConflict returns the new Stance.Turns for the cluster of self, which counts
-// how often that cluster has stepped down or resumed. If it must step down, ResolveClusterConflict also returns the
-// leader of the winning cluster.
+// ResolveClusterConflict decides between clusters that have the same name and key, all but one of
+// which must step down. replies holds the current replies from the nodes of all these clusters.
+// self.Stance must be set. The result is the new ConflictState.Turns for the cluster of self and,
+// if that cluster must step down, the leader of the winning cluster.
 //
 // Two clusters can each step down in favour of the other if they decided on different replies. The
 // one that wins according to mustYield then resumes. A cluster does not resume merely because it
@@ -76,9 +75,8 @@ func (h Hello) supersedes(cluster fsm.ClusterID, replies []Hello) bool {
 	})
 }
 
-// maxTurns returns how many times the cluster has stepped down in favour of a duplicate cluster or
-// resumed afterwards. That is the highest Stance.Turns in its nodes' replies, which its other nodes
-// adopt.
+// maxTurns returns the highest ConflictState.Turns in the replies of a cluster's nodes, which its
+// other nodes adopt.
 func maxTurns(cluster fsm.ClusterID, replies []Hello) (turns uint) {
 	for _, h := range replies {
 		if h.ClusterID == cluster && h.Stance != nil {
@@ -105,7 +103,7 @@ func mustYield(own, other fsm.ClusterID, replies []Hello) bool {
 	a := representativeHello(own, replies)
 	b := representativeHello(other, replies)
 	// Older releases neither report nor compare whether a cluster is able to serve a group
-	// (Stance.Serves). If either cluster has a node of such a release, skip that comparison so that
+	// (ConflictState.Serves). If either cluster has a node of such a release, skip that comparison so that
 	// both clusters pick the same winner.
 	legacy := slices.ContainsFunc(replies, func(h Hello) bool {
 		return h.Stance == nil && (h.ClusterID == own || h.ClusterID == other)
@@ -115,14 +113,17 @@ func mustYield(own, other fsm.ClusterID, replies []Hello) bool {
 	}
 	// Only `quorate recover` moves a node to another cluster with the same data directory. The
 	// cluster that the node moved to wins.
-	if movedToOther, movedToOwn := hasMovedMember(other, a, replies),
-		hasMovedMember(own, b, replies); movedToOther != movedToOwn {
+	movedToOther := hasMovedMember(other, a, replies)
+	movedToOwn := hasMovedMember(own, b, replies)
+	if movedToOther != movedToOwn {
 		return movedToOther
 	}
 	// Two node instances cannot run at one address at the same time. If one cluster has a node at
 	// an address that the other cluster used, it must therefore be the newer cluster, and it steps
 	// down.
-	if later, earlier := hasReplacedMember(own, b, replies), hasReplacedMember(other, a, replies); later != earlier {
+	later := hasReplacedMember(own, b, replies)
+	earlier := hasReplacedMember(other, a, replies)
+	if later != earlier {
 		return later
 	}
 	if len(a.Members) != len(b.Members) {
@@ -152,10 +153,10 @@ func representativeHello(cluster fsm.ClusterID, replies []Hello) (best Hello) {
 func hasMovedMember(cluster fsm.ClusterID, from Hello, replies []Hello) bool {
 	removed := representativeHello(cluster, replies).Removed
 	return slices.ContainsFunc(from.Members, func(n fsm.Node) bool {
-		return slices.ContainsFunc(replies, func(h Hello) bool {
+		replied := slices.ContainsFunc(replies, func(h Hello) bool {
 			return h.ClusterID == cluster && h.Node.ID == n.ID
-		}) ||
-			slices.ContainsFunc(removed, func(r fsm.Node) bool { return r.ID == n.ID })
+		})
+		return replied || slices.ContainsFunc(removed, func(r fsm.Node) bool { return r.ID == n.ID })
 	})
 }
 

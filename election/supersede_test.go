@@ -9,12 +9,12 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// A clusterFixture is nodes of several clusters of one name, and what each says when it is asked.
+// A clusterFixture holds the Hellos of the nodes of several clusters with the same name.
 type clusterFixture []Hello
 
-// lives adds a node: instance id, at an address, in a cluster with these members, which are
-// instance and address in turn.
-func (w clusterFixture) lives(cluster, id, at byte, leads bool, members ...byte) clusterFixture {
+// addNode adds a node with the given instance ID and address to a cluster. members lists the
+// cluster's members as pairs of instance ID and address.
+func (f clusterFixture) addNode(cluster, id, at byte, leads bool, members ...byte) clusterFixture {
 	h := Hello{Cluster: "prod", Node: conflictNode(id, at), HasState: true, ClusterID: fsm.ClusterID{cluster}}
 	for i := 0; i < len(members); i += 2 {
 		h.Members = append(h.Members, conflictNode(members[i], members[i+1]))
@@ -22,23 +22,29 @@ func (w clusterFixture) lives(cluster, id, at byte, leads bool, members ...byte)
 	if leads {
 		h.Leader = h.Node.Address
 	}
-	return append(w, h)
+	return append(f, h)
 }
 
 func conflictNode(id, at byte) fsm.Node {
 	n := formNode(at)
-	n.ID, n.Name = fsm.InstanceID{id}, fmt.Sprintf("i%d", id)
+	n.ID = fsm.InstanceID{id}
+	n.Name = fmt.Sprintf("i%d", id)
 	return n
 }
 
-func (w clusterFixture) with(change func(*Hello)) clusterFixture { change(&w[len(w)-1]); return w }
+// with applies change to the node that was added last.
+func (f clusterFixture) with(change func(*Hello)) clusterFixture {
+	change(&f[len(f)-1])
+	return f
+}
 
-// without has all nodes say which clusters can serve: all but one.
-func (w clusterFixture) without(cannot byte) clusterFixture {
-	for i := range w {
-		w[i].Stance = &ConflictState{Serves: w[i].ClusterID != fsm.ClusterID{cannot}}
+// allServeExcept makes every node report that its cluster can serve, except for the nodes of the
+// given cluster.
+func (f clusterFixture) allServeExcept(cannot byte) clusterFixture {
+	for i := range f {
+		f[i].Stance = &ConflictState{Serves: f[i].ClusterID != fsm.ClusterID{cannot}}
 	}
-	return w
+	return f
 }
 
 // Of two clusters that can serve, exactly one is superseded, and it is the expected one, regardless
@@ -48,59 +54,81 @@ func TestConflictSupersedesExactlyOneCluster(t *testing.T) {
 		return func(h *Hello) { h.Removed = append(h.Removed, conflictNode(id, at)) }
 	}
 	for name, tt := range map[string]struct {
-		town clusterFixture
-		back byte // the cluster that stands back; zero: none
+		nodes      clusterFixture
+		superseded byte // the cluster that must step down; zero if none
 	}{
-		"the first host lost its disk and began anew": {clusterFixture{}.lives(9, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(9,
-			3, 3, false, 1, 1, 2, 2, 3, 3).lives(1, 11, 1, true, 11, 1), 1},
-		"and others joined it, more than are left of the old one": {clusterFixture{}.lives(9, 2, 2, true, 1, 1, 2, 2, 3,
-			3).lives(9, 3, 3, false, 1, 1, 2, 2, 3, 3).
-			lives(1, 11, 1, true, 11, 1, 14, 4, 15, 5, 16, 6).lives(1, 14, 4, false, 11, 1, 14, 4, 15, 5, 16, 6), 1},
-		"it was removed from the old one, which has one node": {clusterFixture{}.lives(9, 2, 2, true, 2,
-			2).with(removed(1, 1)).lives(1, 11, 1, true, 11, 1), 1},
-		"the old one has no majority": {clusterFixture{}.lives(9, 2, 2, false, 1, 1, 2, 2, 3,
-			3).lives(1, 11, 1, true, 11, 1), 0},
-		"the old one remembers a leader": {clusterFixture{}.lives(9, 2, 2, false, 1, 1, 2, 2, 3,
-			3).with(func(h *Hello) { h.Leader = formNode(3).Address }).
-			lives(1, 11, 1, true, 11, 1), 0},
-		"one old disk comes back to a cluster that was formed anew": {clusterFixture{}.lives(1, 3, 3, false, 1, 1, 2, 2,
-			3, 3).
-			lives(9, 11, 1, true, 11, 1, 12, 2, 13, 3).lives(9, 12, 2, false, 11, 1, 12, 2, 13, 3), 0},
-		"one that was a cluster by itself, in its place": {clusterFixture{}.lives(1, 1, 1, true, 1, 1).
-			lives(9, 12, 2, true, 11, 1, 12, 2, 13, 3).lives(9, 13, 3, false, 11, 1, 12, 2, 13, 3), 1},
-		"and at another address": {clusterFixture{}.lives(1, 1, 7, true, 1, 7).
-			lives(9, 11, 1, true, 11, 1, 12, 2, 13, 3).lives(9, 12, 2, false, 11, 1, 12, 2, 13, 3), 1},
-		"there, before its cluster has noticed that": {clusterFixture{}.lives(1, 1, 7, true, 1,
-			1).with(func(h *Hello) { h.Leader = h.Node.Address }).
-			lives(9, 11, 1, true, 11, 1, 12, 2, 13, 3).lives(9, 12, 2, false, 11, 1, 12, 2, 13, 3), 1},
-		"two lost nodes come back after a recover": {clusterFixture{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(1, 3,
-			3, false, 1, 1, 2, 2, 3, 3).
-			lives(9, 1, 1, true, 1, 1).with(removed(2, 2)).with(removed(3, 3)), 1},
-		"it was recovered on a witness": {clusterFixture{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(1, 3, 3, false,
-			1, 1, 2, 2, 3, 3).
-			lives(9, 1, 1, true, 1, 1).with(removed(2, 2)).with(removed(3, 3)).without(9), 9},
-		"and one node is too old to ask for that": {clusterFixture{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).lives(1, 3,
-			3, false, 1, 1, 2, 2, 3, 3).
-			lives(9, 1, 1, true, 1, 1).without(9).with(func(h *Hello) { h.Stance = nil }), 1},
-		"who was taken from the other one does not answer": {clusterFixture{}.lives(1, 2, 2, true, 1, 1, 2, 2, 3, 3).
-			lives(9, 4, 4, true, 1, 1, 4, 4).with(removed(2, 2)).with(removed(3, 3)), 1},
-		"nothing tells which came later": {clusterFixture{}.lives(9, 1, 1, true, 1, 1).lives(10, 2, 2, true, 2, 2), 10},
-		"one stands back already": {clusterFixture{}.lives(1, 1, 1, false, 1,
-			1).with(func(h *Hello) { h.StandsBack = true }).lives(10, 2, 2, true, 2, 2), 0},
-		"one cluster": {clusterFixture{}.lives(9, 1, 1, true, 1, 1, 2, 2).lives(9, 2, 2, false, 1, 1,
-			2, 2), 0},
-		"another name": {clusterFixture{}.lives(9, 1, 1, true, 1, 1).lives(10, 2, 2, true, 2,
-			2).with(func(h *Hello) { h.Cluster = "test" }), 0},
+		"the first host lost its disk and formed a new cluster": {clusterFixture{}.
+			addNode(9, 2, 2, true, 1, 1, 2, 2, 3, 3).
+			addNode(9, 3, 3, false, 1, 1, 2, 2, 3, 3).
+			addNode(1, 11, 1, true, 11, 1), 1},
+		"the new cluster has grown larger than the old one": {clusterFixture{}.
+			addNode(9, 2, 2, true, 1, 1, 2, 2, 3, 3).
+			addNode(9, 3, 3, false, 1, 1, 2, 2, 3, 3).
+			addNode(1, 11, 1, true, 11, 1, 14, 4, 15, 5, 16, 6).
+			addNode(1, 14, 4, false, 11, 1, 14, 4, 15, 5, 16, 6), 1},
+		"the host was removed from the old cluster, which has one node": {clusterFixture{}.
+			addNode(9, 2, 2, true, 2, 2).with(removed(1, 1)).
+			addNode(1, 11, 1, true, 11, 1), 1},
+		"the old cluster has no quorum": {clusterFixture{}.
+			addNode(9, 2, 2, false, 1, 1, 2, 2, 3, 3).
+			addNode(1, 11, 1, true, 11, 1), 0},
+		"the old cluster only remembers a leader": {clusterFixture{}.
+			addNode(9, 2, 2, false, 1, 1, 2, 2, 3, 3).with(func(h *Hello) { h.Leader = formNode(3).Address }).
+			addNode(1, 11, 1, true, 11, 1), 0},
+		"an old disk returns after the cluster was formed again": {clusterFixture{}.
+			addNode(1, 3, 3, false, 1, 1, 2, 2, 3, 3).
+			addNode(9, 11, 1, true, 11, 1, 12, 2, 13, 3).
+			addNode(9, 12, 2, false, 11, 1, 12, 2, 13, 3), 0},
+		"an old single-node cluster returns at a member's address": {clusterFixture{}.
+			addNode(1, 1, 1, true, 1, 1).
+			addNode(9, 12, 2, true, 11, 1, 12, 2, 13, 3).
+			addNode(9, 13, 3, false, 11, 1, 12, 2, 13, 3), 1},
+		"an old single-node cluster returns at another address": {clusterFixture{}.
+			addNode(1, 1, 7, true, 1, 7).
+			addNode(9, 11, 1, true, 11, 1, 12, 2, 13, 3).
+			addNode(9, 12, 2, false, 11, 1, 12, 2, 13, 3), 1},
+		"an old single-node cluster has not recorded its new address yet": {clusterFixture{}.
+			addNode(1, 1, 7, true, 1, 1).with(func(h *Hello) { h.Leader = h.Node.Address }).
+			addNode(9, 11, 1, true, 11, 1, 12, 2, 13, 3).
+			addNode(9, 12, 2, false, 11, 1, 12, 2, 13, 3), 1},
+		"two lost nodes return after a recovery": {clusterFixture{}.
+			addNode(1, 2, 2, true, 1, 1, 2, 2, 3, 3).
+			addNode(1, 3, 3, false, 1, 1, 2, 2, 3, 3).
+			addNode(9, 1, 1, true, 1, 1).with(removed(2, 2)).with(removed(3, 3)), 1},
+		"the cluster was recovered on a witness": {clusterFixture{}.
+			addNode(1, 2, 2, true, 1, 1, 2, 2, 3, 3).
+			addNode(1, 3, 3, false, 1, 1, 2, 2, 3, 3).
+			addNode(9, 1, 1, true, 1, 1).with(removed(2, 2)).with(removed(3, 3)).allServeExcept(9), 9},
+		"the recovered witness is too old to report whether it can serve": {clusterFixture{}.
+			addNode(1, 2, 2, true, 1, 1, 2, 2, 3, 3).
+			addNode(1, 3, 3, false, 1, 1, 2, 2, 3, 3).
+			addNode(9, 1, 1, true, 1, 1).allServeExcept(9).with(func(h *Hello) { h.Stance = nil }), 1},
+		"the recovered node does not reply": {clusterFixture{}.
+			addNode(1, 2, 2, true, 1, 1, 2, 2, 3, 3).
+			addNode(9, 4, 4, true, 1, 1, 4, 4).with(removed(2, 2)).with(removed(3, 3)), 1},
+		"no evidence of which cluster is newer": {clusterFixture{}.
+			addNode(9, 1, 1, true, 1, 1).
+			addNode(10, 2, 2, true, 2, 2), 10},
+		"one cluster is already superseded": {clusterFixture{}.
+			addNode(1, 1, 1, false, 1, 1).with(func(h *Hello) { h.StandsBack = true }).
+			addNode(10, 2, 2, true, 2, 2), 0},
+		"one cluster": {clusterFixture{}.
+			addNode(9, 1, 1, true, 1, 1, 2, 2).
+			addNode(9, 2, 2, false, 1, 1, 2, 2), 0},
+		"different cluster names": {clusterFixture{}.
+			addNode(9, 1, 1, true, 1, 1).
+			addNode(10, 2, 2, true, 2, 2).with(func(h *Hello) { h.Cluster = "test" }), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for i, self := range tt.town {
-				heard := append(append([]Hello{}, tt.town[:i]...), tt.town[i+1:]...)
+			for i, self := range tt.nodes {
+				replies := append(append([]Hello{}, tt.nodes[:i]...), tt.nodes[i+1:]...)
 				if self.StandsBack {
 					continue
 				}
-				if _, to := ResolveClusterConflict(self,
-					heard); (to != nil) != (self.ClusterID == fsm.ClusterID{tt.back}) {
-					t.Errorf("%s of cluster %s stands back for %v", self.Node.Name, self.ClusterID.Short(), to)
+				_, winner := ResolveClusterConflict(self, replies)
+				if want := (self.ClusterID == fsm.ClusterID{tt.superseded}); (winner != nil) != want {
+					t.Errorf("ResolveClusterConflict() on %s of cluster %s returns the winner %v, want a winner: %v",
+						self.Node.Name, self.ClusterID.Short(), winner, want)
 				}
 			}
 		})
@@ -110,70 +138,75 @@ func TestConflictSupersedesExactlyOneCluster(t *testing.T) {
 // Two clusters are superseded by a third, which is briefly unreachable. Neither may resume just
 // because the other is superseded.
 func TestSupersededByThirdCluster(t *testing.T) {
-	w := clusterFixture{}.lives(1, 1, 1, true, 1, 1).lives(2, 2, 2, true, 2, 2).without(0)
+	w := clusterFixture{}.addNode(1, 1, 1, true, 1, 1).addNode(2, 2, 2, true, 2, 2).allServeExcept(0)
 	for i := range w {
-		w[i].StandsBack, w[i].Stance.Turns, w[i].Peers = true, 1, []netip.AddrPort{formNode(3).Address}
+		w[i].StandsBack = true
+		w[i].Stance.Turns = 1
+		w[i].Peers = []netip.AddrPort{formNode(3).Address}
 	}
 	for i, self := range w {
 		if turns, _ := ResolveClusterConflict(self, w[1-i:][:1]); turns != 1 {
-			t.Errorf("%s goes on", self.Node.Name)
+			t.Errorf("ResolveClusterConflict() on %s returns %d turns, want 1 (still superseded)",
+				self.Node.Name, turns)
 		}
 	}
 }
 
-// A clusterConflict is two clusters of three nodes that judge each other, while answers are lost
-// and late, and what they judge by changes.
+// A clusterConflict simulates two clusters of three nodes that resolve their conflict while replies
+// are lost or delayed, and while the inputs of the decision change.
 type clusterConflict struct {
 	*rand.Rand
 	nodes clusterFixture // the first three are in one cluster, the others in the second
 	lead  [2]int
 }
 
-// answers returns what a node hears, without what is lost.
-func (f *clusterConflict) answers(at int, lost float64) (self Hello, heard []Hello) {
-	for i, h := range f.nodes {
+// hellos returns the Hello of a node and the replies that it receives. Each reply is lost with the
+// given probability.
+func (sim *clusterConflict) hellos(at int, lost float64) (self Hello, replies []Hello) {
+	for i, h := range sim.nodes {
 		stance := *h.Stance
 		h.Stance = &stance
 		h.StandsBack = stance.Turns%2 == 1
-		for _, o := range f.nodes[3-i/3*3:][:3] {
+		for _, o := range sim.nodes[3-i/3*3:][:3] {
 			h.Peers = append(h.Peers, o.Node.Address)
 		}
-		h.Leader = f.nodes[i/3*3+f.lead[i/3]].Node.Address
+		h.Leader = sim.nodes[i/3*3+sim.lead[i/3]].Node.Address
 		if i == at {
 			self = h
-		} else if f.Float64() >= lost {
-			heard = append(heard, h)
+		} else if sim.Float64() >= lost {
+			replies = append(replies, h)
 		}
 	}
-	return self, heard
+	return self, replies
 }
 
-// judged does what the member does with the result.
-func (f *clusterConflict) judged(at int, self Hello, heard []Hello) {
-	if turns, to := ResolveClusterConflict(self, heard); turns%2 == 0 || to != nil {
-		f.nodes[at].Stance.Turns = turns
+// resolve decides the conflict on one node, and stores the result as the daemon does.
+func (sim *clusterConflict) resolve(at int, self Hello, replies []Hello) {
+	if turns, to := ResolveClusterConflict(self, replies); turns%2 == 0 || to != nil {
+		sim.nodes[at].Stance.Turns = turns
 	}
 }
 
-// upset changes what the clusters judge by: who can serve, who leads, and what a node remembers.
-func (f *clusterConflict) upset() {
-	c := f.IntN(2)
-	switch n := f.nodes[f.IntN(6)]; f.IntN(3) {
+// perturb changes one input of the decision: whether a cluster can serve, which node leads it, or
+// the count that a node remembers.
+func (sim *clusterConflict) perturb() {
+	c := sim.IntN(2)
+	switch n := sim.nodes[sim.IntN(6)]; sim.IntN(3) {
 	case 0:
-		can := f.IntN(2) == 0
-		for _, n := range f.nodes[3*c : 3*c+3] {
+		can := sim.IntN(2) == 0
+		for _, n := range sim.nodes[3*c : 3*c+3] {
 			n.Stance.Serves = can
 		}
 	case 1:
-		f.lead[c] = f.IntN(3)
+		sim.lead[c] = sim.IntN(3)
 	default:
-		n.Stance.Turns %= 2 // it was started again
+		n.Stance.Turns %= 2 // the node restarts
 	}
 }
 
-// state says for each node whether it stands back.
-func (f *clusterConflict) state() (out string) {
-	for _, n := range f.nodes {
+// state returns one digit per node: 1 if it is superseded, and 0 otherwise.
+func (sim *clusterConflict) state() (out string) {
+	for _, n := range sim.nodes {
 		out += fmt.Sprint(n.Stance.Turns % 2)
 	}
 	return out
@@ -183,46 +216,48 @@ func (f *clusterConflict) state() (out string) {
 // connected and stable. No later change reverses that result.
 func TestExactlyOneClusterSurvives(t *testing.T) {
 	for seed := range uint64(300) {
-		f := &clusterConflict{Rand: rand.New(rand.NewPCG(seed, 0))}
+		sim := &clusterConflict{Rand: rand.New(rand.NewPCG(seed, 0))}
 		for i := range byte(6) {
 			of := []byte{1, 1, 2, 2, 3, 3}
 			if i > 2 {
 				of = []byte{4, 4, 5, 5, 6, 6}
 			}
-			f.nodes = f.nodes.lives(i/3+1, i+1, i+1, false, of...)
+			sim.nodes = sim.nodes.addNode(i/3+1, i+1, i+1, false, of...)
 		}
-		if f.IntN(2) == 0 { // the second one was recovered from the first one
-			f.nodes[3+f.IntN(3)].Removed = []fsm.Node{conflictNode(1, 1)}
+		if sim.IntN(2) == 0 { // the second cluster was recovered from the first
+			sim.nodes[3+sim.IntN(3)].Removed = []fsm.Node{conflictNode(1, 1)}
 		}
-		f.nodes.without(byte(f.IntN(4)))
-		var story []string
+		sim.nodes.allServeExcept(byte(sim.IntN(4)))
+		var history []string
 		for range 20 {
-			at := f.IntN(6)
-			self, heard := f.answers(at, 0.3)
-			for range f.IntN(3) {
-				if other := f.IntN(6); other != at { // which judges meanwhile
-					s, h := f.answers(other, 0.3)
-					f.judged(other, s, h)
+			at := sim.IntN(6)
+			self, replies := sim.hellos(at, 0.3)
+			for range sim.IntN(3) {
+				if other := sim.IntN(6); other != at { // another node decides in the meantime
+					s, h := sim.hellos(other, 0.3)
+					sim.resolve(other, s, h)
 				}
-				f.upset()
+				sim.perturb()
 			}
-			f.judged(at, self, heard)
-			story = append(story, f.state())
+			sim.resolve(at, self, replies)
+			history = append(history, sim.state())
 		}
 		for i := range 40 {
-			if i == 20 && f.state() != "000111" && f.state() != "111000" {
-				t.Fatalf("seed %d: %q, and at last %s", seed, story, f.state())
+			if i == 20 && sim.state() != "000111" && sim.state() != "111000" {
+				t.Fatalf("seed %d: superseded flags of the six nodes = %s, want 000111 or 111000; history: %q",
+					seed, sim.state(), history)
 			}
-			before := f.state()
+			before := sim.state()
 			if i >= 20 {
-				f.upset()
+				sim.perturb()
 			}
-			for _, at := range f.Perm(6) {
-				self, heard := f.answers(at, 0)
-				f.judged(at, self, heard)
+			for _, at := range sim.Perm(6) {
+				self, replies := sim.hellos(at, 0)
+				sim.resolve(at, self, replies)
 			}
-			if i >= 20 && f.state() != before {
-				t.Fatalf("seed %d: %s became %s", seed, before, f.state())
+			if i >= 20 && sim.state() != before {
+				t.Fatalf("seed %d: superseded flags changed from %s to %s after the conflict was resolved, want no change",
+					seed, before, sim.state())
 			}
 		}
 	}

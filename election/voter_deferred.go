@@ -23,25 +23,26 @@ func (v *Voter) deferRequest(now Instant, r Renewal, g GroupState) {
 	v.deferred[groupKey{g.Group, r.From}] = deferredRequest{now, r}
 }
 
-// RetryDeferred retries the lease requests that could not be confirmed earlier, and returns the replies to
-// those that are now confirmed. Call it after applying log entries or after SetMaxLeaseBound. A request
-// that has waited longer than the lease it asks for is dropped. As with Renewal, a positive need is
-// a duration that the caller must write to disk and pass to SetMaxLeaseBound.
-func (v *Voter) RetryDeferred(p VoterInput) (replies []Reply, need time.Duration) {
+// RetryDeferred retries the lease requests that could not be confirmed earlier, and returns the
+// replies to those that are now confirmed. Call it after applying log entries or after
+// SetMaxLeaseBound. A request that has waited longer than the lease it asks for is dropped. As with
+// Renewal, a positive need is a duration that the caller must write to disk and pass to
+// SetMaxLeaseBound.
+func (v *Voter) RetryDeferred(in VoterInput) (replies []Reply, need time.Duration) {
 	keys := slices.SortedFunc(maps.Keys(v.deferred), func(a, b groupKey) int {
 		return cmp.Or(cmp.Compare(a.group, b.group), a.node.Compare(b.node))
 	})
 	for _, k := range keys {
 		q := v.deferred[k]
-		expired := p.Now.Sub(q.received) >= q.renewal.Lease
-		if !expired && isEpochUnapplied(p.State.Assignments[k.group], q.renewal.Groups[0]) {
+		expired := in.Now.Sub(q.received) >= q.renewal.Lease
+		if !expired && isEpochUnapplied(in.State.Assignments[k.group], q.renewal.Groups[0]) {
 			continue
 		}
 		delete(v.deferred, k)
 		if expired {
 			continue
 		}
-		a, n := v.Renewal(p, q.renewal)
+		a, n := v.Renewal(in, q.renewal)
 		need = max(need, n)
 		if len(a.Groups) == 1 && a.Groups[0].Verdict == VerdictConfirmed {
 			replies = mergeReply(replies, q.renewal.From, a)

@@ -36,9 +36,9 @@ type recordTimes struct {
 //quorate:rule report-blocked-time
 func (v *Voter) blockedFor(now Instant, st *fsm.State, group string, renewal Renewal) time.Duration {
 	var longest time.Duration
-	for n := range v.groupRecords(v.groups.find(st, group)) {
-		if n.belongsToOther(renewal) {
-			longest = max(longest, n.expiry.Sub(now))
+	for rec := range v.groupRecords(v.groups.find(st, group)) {
+		if rec.belongsToOther(renewal) {
+			longest = max(longest, rec.expiry.Sub(now))
 		}
 	}
 	return longest
@@ -61,8 +61,8 @@ func (k recordKey) belongsToOther(renewal Renewal) bool {
 func (v *Voter) groupRecords(g *fsm.Group) iter.Seq[leaseRecord] {
 	return func(yield func(leaseRecord) bool) {
 		for _, p := range g.Addresses {
-			for _, n := range v.records[p.Addr()] {
-				if !yield(n) {
+			for _, rec := range v.records[p.Addr()] {
+				if !yield(rec) {
 					return
 				}
 			}
@@ -70,14 +70,14 @@ func (v *Voter) groupRecords(g *fsm.Group) iter.Seq[leaseRecord] {
 	}
 }
 
-// RemainingLease returns the longest time for which owner could still be serving the group, according to the
-// leases that this voter has confirmed.
+// RemainingLease returns the longest time for which owner could still be serving the group,
+// according to the leases that this voter has confirmed.
 func (v *Voter) RemainingLease(
 	now Instant, st *fsm.State, group string, owner fsm.InstanceID,
 ) (remaining time.Duration) {
-	for n := range v.groupRecords(v.groups.find(st, group)) {
-		if n.group == group && n.node == owner {
-			remaining = max(remaining, n.expiry.Sub(now))
+	for rec := range v.groupRecords(v.groups.find(st, group)) {
+		if rec.group == group && rec.node == owner {
+			remaining = max(remaining, rec.expiry.Sub(now))
 		}
 	}
 	return remaining
@@ -98,9 +98,9 @@ func (v *Voter) recordLease(now Instant, st *fsm.State, r Renewal, g GroupState)
 
 func (v *Voter) upsertRecord(addr netip.Addr, record leaseRecord) {
 	records := v.records[addr]
-	for i, n := range records {
-		if n.recordKey == record.recordKey {
-			records[i].recordTimes = n.extended(record.recordTimes)
+	for i, rec := range records {
+		if rec.recordKey == record.recordKey {
+			records[i].recordTimes = rec.extended(record.recordTimes)
 			return
 		}
 	}
@@ -112,8 +112,8 @@ func (v *Voter) upsertRecord(addr netip.Addr, record leaseRecord) {
 // confirmation (lease.md, V3).
 //
 //quorate:rule never-shorten-record
-func (n recordTimes) extended(other recordTimes) recordTimes {
-	return recordTimes{expiry: max(n.expiry, other.expiry), stamp: max(n.stamp, other.stamp)}
+func (t recordTimes) extended(other recordTimes) recordTimes {
+	return recordTimes{expiry: max(t.expiry, other.expiry), stamp: max(t.stamp, other.stamp)}
 }
 
 // Release forgets the leases that the sender renewed before this release, and from now on rejects
@@ -135,9 +135,9 @@ func (v *Voter) Release(now Instant, r Release) {
 	if len(newReleases) == 0 {
 		return
 	}
-	v.deleteRecords(func(n leaseRecord) bool {
-		s, released := newReleases[n.group]
-		return released && n.node == r.From && n.isReleasedBy(n.boot, s)
+	v.deleteRecords(func(rec leaseRecord) bool {
+		s, released := newReleases[rec.group]
+		return released && rec.node == r.From && rec.isReleasedBy(rec.boot, s)
 	})
 }
 
@@ -146,8 +146,8 @@ func (v *Voter) Release(now Instant, r Release) {
 // period of ownership (lease.md, V1).
 //
 //quorate:rule release-keeps-newer-records
-func (n recordTimes) isReleasedBy(boot BootID, released Stamp) bool {
-	return boot == released.Boot && n.stamp < released.At
+func (t recordTimes) isReleasedBy(boot BootID, released Stamp) bool {
+	return boot == released.Boot && t.stamp < released.At
 }
 
 // pruneInterval is how often the voter deletes its records of expired leases. Such records block
@@ -160,7 +160,7 @@ func (v *Voter) prune(now Instant) {
 		return
 	}
 	v.nextPrune = now.Add(pruneInterval)
-	v.deleteRecords(func(n leaseRecord) bool { return n.expiry <= now })
+	v.deleteRecords(func(rec leaseRecord) bool { return rec.expiry <= now })
 }
 
 func (v *Voter) deleteRecords(match func(leaseRecord) bool) {
@@ -184,20 +184,20 @@ type groupIndex struct {
 
 // find returns the named group in the applied cluster configuration, or a zero Group if there is
 // none.
-func (x *groupIndex) find(st *fsm.State, name string) *fsm.Group {
+func (idx *groupIndex) find(st *fsm.State, name string) *fsm.Group {
 	groups := st.Document.Groups
 	if len(groups) == 0 {
 		return &fsm.Group{}
 	}
 	// Rebuild the index if the groups slice has changed. Comparing its address and length is
 	// enough, because a configuration is never modified in place.
-	if x.first != &groups[0] || x.count != len(groups) {
-		*x = groupIndex{first: &groups[0], count: len(groups), byName: make(map[string]int, len(groups))}
+	if idx.first != &groups[0] || idx.count != len(groups) {
+		*idx = groupIndex{first: &groups[0], count: len(groups), byName: make(map[string]int, len(groups))}
 		for i := range groups {
-			x.byName[groups[i].Name] = i
+			idx.byName[groups[i].Name] = i
 		}
 	}
-	i, ok := x.byName[name]
+	i, ok := idx.byName[name]
 	if !ok {
 		return &fsm.Group{}
 	}

@@ -25,8 +25,8 @@ func (s VoterSet) Has(id fsm.InstanceID) bool { return slices.Contains(s.Voters,
 //quorate:rule majority-exceeds-half
 func (s VoterSet) Majority() int { return len(s.Voters)/2 + 1 }
 
-// MajorityMatches reports whether match returns true for a majority of the set. It returns false for an empty
-// set.
+// MajorityMatches reports whether match returns true for a majority of the set. It returns false
+// for an empty set.
 func (s VoterSet) MajorityMatches(match func(fsm.InstanceID) bool) bool {
 	n := 0
 	for _, id := range s.Voters {
@@ -70,10 +70,10 @@ type VoterLog struct {
 	LastCommitted  bool
 }
 
-// RequiredVoterSets returns the voter sets whose majorities a lease holder needs. logs describes the
-// holder's own Raft log and the logs reported in all unexpired replies from voters. newest is the
-// newest set in any of them, and is zero if no voters are known. previous is the set before it, and
-// is zero (not required) if any log shows that newest is committed.
+// RequiredVoterSets returns the voter sets whose majorities a lease holder needs. logs describes
+// the holder's own Raft log and the logs reported in all unexpired replies from voters. newest is
+// the newest set in any of them, and is zero if no voters are known. previous is the set before it,
+// and is zero (not required) if any log shows that newest is committed.
 func RequiredVoterSets(logs []VoterLog) (newest, previous VoterSet) {
 	for _, l := range logs {
 		if l.Last.isNewerThan(newest) {

@@ -36,7 +36,8 @@ func TestMajorityValue(t *testing.T) {
 				})
 			})
 			if got != tt.want || allocs != 0 {
-				t.Errorf("got %d with %v allocations, want %d with none", got, allocs, tt.want)
+				t.Errorf("MajorityValue(%v) = %d with %v allocations, want %d with none",
+					tt.values, got, allocs, tt.want)
 			}
 		})
 	}

@@ -2,22 +2,22 @@ package election
 
 import "slices"
 
-// A VoterSetTracker tracks the voter sets in one node's Raft log and snapshots as entries are stored,
-// truncated, committed and compacted. Leases depend only on the last two sets and their log
+// A VoterSetTracker tracks the voter sets in one node's Raft log and snapshots as entries are
+// stored, truncated, committed and compacted. Leases depend only on the last two sets and their log
 // positions, which View returns (lease.md, V5 and section 3, detail 7).
 //
-// The zero value represents an empty log. A VoterSetTracker is not safe for concurrent use, and a copy
-// must not be modified alongside the original. The methods that update it report whether the view
-// has changed.
+// The zero value represents an empty log. A VoterSetTracker is not safe for concurrent use, and a
+// copy must not be modified alongside the original. The methods that update it report whether the
+// view has changed.
 type VoterSetTracker struct {
 	sets      []VoterSet // in log order; consecutive sets have different voters
 	committed uint64     // highest index known to be committed
 	view      VoterLog
 }
 
-// RecordAppend records that entries were written to the log, starting at index first. sets holds the
-// configuration changes among them in log order, each with sorted voters. The new entries replace
-// any previous ones from first on, whether or not RecordDeletion was called for those.
+// RecordAppend records that entries were written to the log, starting at index first. sets holds
+// the configuration changes among them in log order, each with sorted voters. The new entries
+// replace any previous ones from first on, whether or not RecordDeletion was called for those.
 func (t *VoterSetTracker) RecordAppend(first uint64, sets ...VoterSet) bool {
 	t.dropUncommitted(first, ^uint64(0))
 	for _, s := range sets {
@@ -35,9 +35,9 @@ func (t *VoterSetTracker) appendSet(s VoterSet) {
 	t.sets = append(t.sets, s)
 }
 
-// RecordDeletion records that the entries from first to last were removed from the Raft log. Committed
-// voter sets in that range remain in effect, because they were only compacted into a snapshot.
-// Uncommitted ones were truncated in favour of another leader's log, and are dropped.
+// RecordDeletion records that the entries from first to last were removed from the Raft log.
+// Committed voter sets in that range remain in effect, because they were only compacted into a
+// snapshot. Uncommitted ones were truncated in favour of another leader's log, and are dropped.
 func (t *VoterSetTracker) RecordDeletion(first, last uint64) bool {
 	t.dropUncommitted(first, last)
 	return t.updateView()

@@ -8,7 +8,7 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// A referenceLog is a log that forgets nothing, to compare a trail with.
+// A referenceLog is a Raft log that is never compacted. It is the model for a VoterSetTracker.
 type referenceLog struct {
 	rng       *rand.Rand
 	term      uint64
@@ -17,59 +17,61 @@ type referenceLog struct {
 	committed uint64
 }
 
-func (p *referenceLog) end() uint64 { return uint64(len(p.terms)) }
+func (log *referenceLog) end() uint64 { return uint64(len(log.terms)) }
 
 // store appends some entries and returns the sets in them.
-func (p *referenceLog) store() []VoterSet {
+func (log *referenceLog) store() []VoterSet {
 	var sets []VoterSet
-	for range 1 + p.rng.IntN(3) {
-		p.terms = append(p.terms, p.term)
-		if p.rng.IntN(3) == 0 {
-			sets = append(sets, VoterSet{Term: p.term, Index: p.end(), Voters: p.someVoters()})
+	for range 1 + log.rng.IntN(3) {
+		log.terms = append(log.terms, log.term)
+		if log.rng.IntN(3) == 0 {
+			sets = append(sets, VoterSet{Term: log.term, Index: log.end(), Voters: log.someVoters()})
 		}
 	}
-	p.sets = append(p.sets, sets...)
+	log.sets = append(log.sets, sets...)
 	return sets
 }
 
-// someVoters returns one of few sets, so that some that follow each other are equal.
-func (p *referenceLog) someVoters() []fsm.InstanceID {
-	return []fsm.InstanceID{{1}, {2}, {3}, {4}}[:2+p.rng.IntN(3)]
+// someVoters returns one of only three sets, so that consecutive sets are sometimes equal.
+func (log *referenceLog) someVoters() []fsm.InstanceID {
+	return []fsm.InstanceID{{1}, {2}, {3}, {4}}[:2+log.rng.IntN(3)]
 }
 
-// cut goes on to a later term, whose leader lacks some of what is not committed, and
-// returns the first index that is cut off.
-func (p *referenceLog) cut() uint64 {
-	p.term++
-	first := p.someOpen() + 1
-	p.terms = p.terms[:first-1]
-	p.sets = slices.DeleteFunc(p.sets, func(s VoterSet) bool { return s.Index >= first })
+// truncate starts a later term whose leader lacks some uncommitted entries, and returns the first
+// index that was removed.
+func (log *referenceLog) truncate() uint64 {
+	log.term++
+	first := log.randomTailIndex() + 1
+	log.terms = log.terms[:first-1]
+	log.sets = slices.DeleteFunc(log.sets, func(s VoterSet) bool { return s.Index >= first })
 	return first
 }
 
-// someOpen is an index from the committed one to the last.
-func (p *referenceLog) someOpen() uint64 { return p.committed + p.rng.Uint64N(p.end()-p.committed+1) }
+// randomTailIndex returns an index between the commit index and the last index, inclusive.
+func (log *referenceLog) randomTailIndex() uint64 {
+	return log.committed + log.rng.Uint64N(log.end()-log.committed+1)
+}
 
-// committedSet is the set in force at the end of what is committed.
-func (p *referenceLog) committedSet() VoterSet {
+// committedSet returns the last committed voter set.
+func (log *referenceLog) committedSet() VoterSet {
 	var set VoterSet
-	for _, s := range p.sets {
-		if s.Index <= p.committed {
+	for _, s := range log.sets {
+		if s.Index <= log.committed {
 			set = s
 		}
 	}
 	return set
 }
 
-// view is the last two sets that differ, each where it was made.
-func (p *referenceLog) view() VoterLog {
-	made := slices.CompactFunc(slices.Clone(p.sets), func(a, b VoterSet) bool {
+// view returns the last two distinct voter sets, each with the position at which it first appeared.
+func (log *referenceLog) view() VoterLog {
+	made := slices.CompactFunc(slices.Clone(log.sets), func(a, b VoterSet) bool {
 		return slices.Equal(a.Voters, b.Voters)
 	})
 	var l VoterLog
 	if n := len(made); n > 0 {
 		l.Last = made[n-1]
-		l.LastCommitted = made[n-1].Index <= p.committed
+		l.LastCommitted = made[n-1].Index <= log.committed
 		if n > 1 {
 			l.Previous = made[n-2]
 		}
@@ -77,35 +79,35 @@ func (p *referenceLog) view() VoterLog {
 	return l
 }
 
-// step does one thing to the log and to a trail, and says what, and whether the trail
-// reported a change.
-func (p *referenceLog) step(trail *VoterSetTracker) (string, bool) {
-	switch end := p.end(); p.rng.IntN(8) {
+// step applies one random operation to the log and to the tracker. It returns the name of the
+// operation, and whether the tracker reported a change.
+func (log *referenceLog) step(tracker *VoterSetTracker) (string, bool) {
+	switch end := log.end(); log.rng.IntN(8) {
 	case 0:
-		return "cut off", trail.RecordDeletion(p.cut(), end)
+		return "a truncation", tracker.RecordDeletion(log.truncate(), end)
 	case 1:
-		first := p.cut()
-		return "replaced without a word", trail.RecordAppend(first, p.store()...)
+		first := log.truncate()
+		return "an overwrite without truncation", tracker.RecordAppend(first, log.store()...)
 	case 2:
-		p.committed = p.someOpen()
-		return "committed", trail.Commit(p.committed)
+		log.committed = log.randomTailIndex()
+		return "a commit", tracker.Commit(log.committed)
 	case 3:
-		if p.committed == 0 {
+		if log.committed == 0 {
 			break
 		}
-		changed := trail.Snapshot(p.terms[p.committed-1], p.committed, p.committedSet())
-		return "compacted", trail.RecordDeletion(1, p.committed) || changed
+		changed := tracker.Snapshot(log.terms[log.committed-1], log.committed, log.committedSet())
+		return "a compaction", tracker.RecordDeletion(1, log.committed) || changed
 	case 4:
-		if p.committed == 0 {
+		if log.committed == 0 {
 			break
 		}
-		old := p.committed - 1
-		changed := trail.Commit(old)
-		return "told again what is old",
-			trail.Snapshot(p.term, old, VoterSet{Index: old, Voters: p.someVoters()}) || changed
+		old := log.committed - 1
+		changed := tracker.Commit(old)
+		return "an outdated commit and snapshot",
+			tracker.Snapshot(log.term, old, VoterSet{Index: old, Voters: log.someVoters()}) || changed
 	}
-	first := p.end() + 1
-	return "stored", trail.RecordAppend(first, p.store()...)
+	first := log.end() + 1
+	return "an append", tracker.RecordAppend(first, log.store()...)
 }
 
 // After any sequence of stores, replacements, truncations, commits and compactions, the view
@@ -113,17 +115,18 @@ func (p *referenceLog) step(trail *VoterSetTracker) (string, bool) {
 // changes.
 func TestVoterSetTracker(t *testing.T) {
 	for seed := range uint64(200) {
-		var trail VoterSetTracker
+		var tracker VoterSetTracker
 		log := referenceLog{rng: rand.New(rand.NewPCG(seed, 3)), term: 1}
 		for range 200 {
-			was := trail.View()
-			what, changed := log.step(&trail)
-			got, want := trail.View(), log.view()
+			was := tracker.View()
+			what, changed := log.step(&tracker)
+			got, want := tracker.View(), log.view()
 			if !got.Equal(want) {
-				t.Fatalf("seed %d, %s:\n got %+v\nwant %+v", seed, what, got, want)
+				t.Fatalf("seed %d: View() after %s:\n got %+v\nwant %+v", seed, what, got, want)
 			}
 			if changed == got.Equal(was) {
-				t.Fatalf("seed %d, %s: changed is %v, from %+v to %+v", seed, what, changed, was, got)
+				t.Fatalf("seed %d: %s reports changed = %v, want %v: the view went from %+v to %+v",
+					seed, what, changed, !changed, was, got)
 			}
 		}
 	}

@@ -19,20 +19,20 @@ func TestReplace(t *testing.T) {
 		must.Do(t, Replace(path, []byte(text), 0o640))
 		got, err := os.ReadFile(file)
 		if err != nil || string(got) != text {
-			t.Errorf("%s: %q, %v", path, got, err)
+			t.Errorf("after Replace(%s), the file contains %q, %v; want %q", path, got, err, text)
 		}
 	}
 	info, err := os.Lstat(link)
 	if err != nil || info.Mode()&os.ModeSymlink == 0 {
-		t.Errorf("the link is gone: %v, %v", info, err)
+		t.Errorf("Lstat(link) after Replace = %v, %v; want it to remain a symbolic link", info, err)
 	}
 	if info, err = os.Stat(file); err != nil || info.Mode().Perm() != 0o640 {
-		t.Errorf("mode %v, %v", info.Mode(), err)
+		t.Errorf("file mode after Replace = %v, %v; want 0640", info.Mode(), err)
 	}
 	if err := Replace(filepath.Join(dir, "missing", "key"), nil, 0o600); err == nil {
-		t.Error("a file was written into a directory that is not there")
+		t.Error("Replace() in a missing directory = nil, want an error")
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) != 2 {
-		t.Errorf("something is left beside: %v, %v", left, err)
+		t.Errorf("directory entries after Replace = %v, %v; want only the file and the link", left, err)
 	}
 }
