@@ -5,15 +5,17 @@ package fsm
 type Action struct {
 	Path string // configuration key, such as checks.page.http or vips.web.hooks.active
 	// Does describes the action. It is a CommandCheck (run a program), an HTTPCheck or Target
-	// (contact a service), a FileCheck (read a file), a ProcessOrUnit (look up a process or unit), or a
-	// Route or Rule (install it on the host). Callers must reject types that they do not recognise.
+	// (contact a service), a FileCheck (read a file), a ProcessOrUnit (look up a process or unit),
+	// or a Route or Rule (install it on the host). Callers must reject types that they do not
+	// recognise.
 	Does any
 }
 
 // A Target is the host, with or without a port, that a TCP or ICMP health check probes.
 type Target string
 
-// A ProcessOrUnit is the name of a process or systemd unit that a health check looks up on the host.
+// A ProcessOrUnit is the name of a process or systemd unit that a health check looks up on the
+// host.
 type ProcessOrUnit string
 
 // Actions returns every side effect of the configuration: the programs that nodes run, the files

@@ -7,14 +7,13 @@ import (
 	"testing"
 )
 
-// TestActionsCoverEveryField: only root may have the nodes do something new, and Actions says what
-// they do. So each field of a document is known to it, or stands here, among those by which nodes
-// do nothing but serve addresses.
+// Only root may add side effects to a configuration, and Actions is how they are detected. Every
+// field must therefore either appear in Actions or be listed here as having no side effects.
 func TestActionsCoverEveryField(t *testing.T) {
 	for _, tt := range []struct {
-		of    any
-		serve string
-		in    func(any) Document
+		of      any
+		passive string
+		in      func(any) Document
 	}{
 		{Document{}, "Part Revision MaxHold", func(v any) Document { return v.(Document) }},
 		{
@@ -35,15 +34,15 @@ func TestActionsCoverEveryField(t *testing.T) {
 			v := reflect.New(reflect.TypeOf(tt.of)).Elem()
 			fill(v.Field(i))
 			acts := len(tt.in(v.Interface()).Actions()) > 0
-			if serves := slices.Contains(strings.Fields(tt.serve), f.Name); acts == serves {
-				t.Errorf("%T.%s: in Actions %v, and in the list of this test %v; it must be in one of them",
-					tt.of, f.Name, acts, serves)
+			if listed := slices.Contains(strings.Fields(tt.passive), f.Name); acts == listed {
+				t.Errorf("%T.%s: reported by Actions() = %v, listed as free of side effects = %v; want exactly one of them",
+					tt.of, f.Name, acts, listed)
 			}
 		}
 	}
 }
 
-// fill sets a value and all that is in it.
+// fill recursively sets v to a non-zero value.
 func fill(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.String:

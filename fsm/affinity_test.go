@@ -13,15 +13,15 @@ func TestApart(t *testing.T) {
 	sc := newScene(t, 2, doc(one, two))
 	sc.want("web=n1:first db=n2:first")
 	sc.alive("n1", false)
-	sc.want("web=n2:owner-lost") // there is no other
+	sc.want("web=n2:owner-lost") // no other node is left
 	sc.alive("n1", true)
-	sc.want("db=n1:apart") // the later in the document goes
+	sc.want("db=n1:apart") // the later group in the configuration moves
 	sc.on("db=n2", ReasonMove)
-	sc.want("web=n1:apart") // not what a person just put there
+	sc.want("web=n1:apart") // the manually moved group stays
 	sc.node("n2", func(n *NodeView) { n.Failing = map[string]bool{"db": true} })
 	sc.want("db=n1:check-failed web=n2:apart")
 	sc.node("n2", func(n *NodeView) { n.Unfit = map[string]bool{"web": true} })
-	sc.want("web=n1:owner-unfit") // better on one node than on none
+	sc.want("web=n1:owner-unfit") // sharing a node is better than having no owner
 }
 
 // TestApartByPriority checks that, of two conflicting groups, the one that gains score moves, so
@@ -32,7 +32,7 @@ func TestApartByPriority(t *testing.T) {
 	one.Apart = []string{"db"}
 	sc := newScene(t, 2, doc(one, two)).on("web=n2 db=n2", ReasonLost)
 	sc.want("web=n1:apart")
-	// Neither is to have its way at the price of the other's company.
+	// Neither group preempts if it would then share a node with the other.
 	one.Preempt = Preempt{Yes: true}
 	two.Preempt = Preempt{Yes: true}
 	two.Priority = one.Priority
@@ -52,9 +52,9 @@ func TestTogether(t *testing.T) {
 	sc.failing("db", "n2")
 	sc.want("web=n1:together db=n1:check-failed")
 	sc.on("db=n3", ReasonMove)
-	sc.want("web=n3:together") // one moved by hand takes the others along
+	sc.want("web=n3:together") // the other groups follow a manual move
 	sc.failing("db", "n1", "n2", "n3")
-	sc.want("") // none is fit for both
+	sc.want("") // no node is eligible for both
 	sc.failing("db", "n2", "n3")
 	sc.want("web=n1:together db=n1:check-failed")
 }
@@ -74,7 +74,7 @@ func TestTogetherSplit(t *testing.T) {
 	sc.failing("db", "n2", "n3")
 	sc.want("web=n2:check-failed")
 	sc.failing("db", "n3")
-	sc.want("db=n2:together") // where the one is that was moved last
+	sc.want("db=n2:together") // joins the group that moved last
 	sc.failing("web", "n1", "n2", "n3")
 	sc.alive("n2", false)
 	sc.want("web=n1:owner-lost db=n1:owner-lost")
@@ -94,7 +94,7 @@ func TestTogetherAvoidsNodeThatFailedToOpen(t *testing.T) {
 	sc.node("n3", func(n *NodeView) { n.Failed = nil })
 	sc.want("db=n3:together")
 
-	// Nor does one leave the other where both are served.
+	// Nor does one group leave the other while both are being served.
 	sc = newScene(t, 2, doc(one, two)).on("web=n1 db=n1", ReasonFirst)
 	sc.failing("web", "n1")
 	sc.failing("db", "n1")
@@ -124,7 +124,9 @@ func TestApartWaits(t *testing.T) {
 
 // TestApartIsSymmetric checks that it makes no difference whether one or both groups declare apart.
 func TestApartIsSymmetric(t *testing.T) {
-	one, two, three := web, db, group("mail", "10.0.0.3/24")
+	one := web
+	two := db
+	three := group("mail", "10.0.0.3/24")
 	one.Apart = []string{"db", "mail"}
 	two.Apart = []string{"web"}
 	sc := newScene(t, 2, doc(two, three, one)).on("db=n1 mail=n2", ReasonFirst)
@@ -147,7 +149,7 @@ func TestTogetherByPriority(t *testing.T) {
 	sc.want("web=n2:preempt db=n2:together")
 	sc.adjust("n2", "db", -30)
 	sc.want("web=n3:check-failed db=n3:check-failed")
-	// Apart from its set for now, a group is not moved about for its own sake.
+	// While a group is split from its set, it does not move merely to improve its score.
 	sc.failing("web", "n3")
 	sc.failing("db", "n1", "n2")
 	sc.want("web=n1:check-failed")
@@ -192,7 +194,7 @@ func BenchmarkPlace(b *testing.B) {
 					Reason: ReasonLost,
 				}
 			}
-			b.Run("well", func(b *testing.B) {
+			b.Run("healthy", func(b *testing.B) {
 				for b.Loop() {
 					Place(s, v)
 				}

@@ -8,14 +8,15 @@ import (
 // Routers keep using a dead owner's route until the BGP hold timer expires, unless another path is
 // better. Each new owner therefore prepends its AS fewer times, so that its path wins at once.
 const (
-	// MaxASPathLength is the number of times an owner's AS appears in the AS path in the steady state.
+	// MaxASPathLength is the number of times an owner's AS appears in the AS path in the steady
+	// state.
 	MaxASPathLength = 1 + 4*pathStep
 	// pathStep is how much shorter each new owner's AS path is. The router next to the dead host
 	// compares that host's route with one that has crossed the fabric, which adds two ASes, or four
 	// in a three-tier fabric.
 	pathStep = 5
-	// StaleRouteTime is how long a route can outlive its owner: the BGP hold time or graceful restart
-	// time, plus one second. Routes may last longer if a leaf router restarts; see
+	// StaleRouteTime is how long a route can outlive its owner: the BGP hold time or graceful
+	// restart time, plus one second. Routes may last longer if a leaf router restarts; see
 	// State.PathLength.
 	StaleRouteTime = 10 * time.Second
 )
@@ -47,7 +48,7 @@ func (s *State) PathLength(group string, retention time.Duration) int {
 		if shortest < MaxASPathLength && last.Sub(e.At) >= 2*retention {
 			break
 		}
-		shortest = shortest - pathStep
+		shortest -= pathStep
 		last = e.At
 	}
 	return max(1, min(length, shortest))
@@ -64,9 +65,9 @@ func (s *State) nextRank(group string, now time.Time) uint8 {
 		return 0
 	}
 	last := MaxASPathLength
-	// An owner announces a shortened AS path only for StaleRouteTime, measured on its own clock, and
-	// then reverts to MaxASPathLength. The previous owner's shorter path therefore matters only if it
-	// got the group recently.
+	// An owner announces a shortened AS path only for StaleRouteTime, measured on its own clock,
+	// and then reverts to MaxASPathLength. The previous owner's shorter path therefore matters only
+	// if it got the group recently.
 	if e, known := s.OwnerChange(group, prev.Epoch); known && now.Sub(e.At) < 2*StaleRouteTime {
 		last = prev.PathLength()
 	}

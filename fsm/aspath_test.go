@@ -9,7 +9,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// routed is a group that routers lead to.
+// routed returns a group that is announced by BGP.
 func routed() Group {
 	g := group("web", "10.99.0.1/32")
 	g.Announce.By = ByBGP
@@ -25,25 +25,25 @@ func TestRank(t *testing.T) {
 		after time.Duration
 		want  int
 	}{
-		{0, MaxASPathLength}, // nobody was owner before
+		{0, MaxASPathLength}, // the first owner
 		{time.Hour, 16}, {2*StaleRouteTime - 1, 11}, {time.Second, 6}, {time.Second, 1}, {time.Second, 1},
 		{2 * StaleRouteTime, 16}, {0, 11},
 	} {
 		at = at.Add(step.after)
 		c := assign("web", []InstanceID{a, b}[i%2], s.Assignments["web"].Epoch)
 		c.At = at
-		next := applying(t, s, c)
+		next := mustApply(t, s, c)
 		if got := next.Assignments["web"].PathLength(); got != step.want {
-			t.Errorf("owner %d, %v after the last: the AS is %d times in the path, want %d",
+			t.Errorf("owner %d, assigned %v after the previous one: PathLength() = %d, want %d",
 				i, step.after, got, step.want)
 		}
-		// Nodes that read a snapshot and those that apply entries together agree.
+		// A node that restores a snapshot and applies a batch reaches the same result.
 		stored := must.Get(s.Encode())(t)
 		again := must.Get(DecodeState(stored))(t)
 		all, errs := again.ApplyAll([]Entry{{again.Index + 1, 1, c}})
 		if errs[0] != nil || all.Assignments["web"] != next.Assignments["web"] {
-			t.Errorf("owner %d: from a snapshot it is %+v, and else %+v (%v)",
-				i, all.Assignments["web"], next.Assignments["web"], errs[0])
+			t.Errorf("owner %d: ApplyAll() after a snapshot gives %+v, %v; want %+v as from Apply",
+				i, all.Assignments["web"], errs[0], next.Assignments["web"])
 		}
 		s = next
 	}
@@ -57,7 +57,7 @@ func TestPathLength(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for i, step := range []struct {
 		after       time.Duration
-		short, long int // with leaves that keep routes for StaleRouteTime, and for longer
+		short, long int // the path length if routers retain routes for StaleRouteTime, and for longer
 	}{
 		{0, 21, 16},
 		{time.Hour, 16, 16},
@@ -70,10 +70,11 @@ func TestPathLength(t *testing.T) {
 		at = at.Add(step.after)
 		c := assign("web", []InstanceID{a, b}[i%2], s.Assignments["web"].Epoch)
 		c.At = at
-		s = applying(t, s, c)
-		if short, long := s.PathLength("web", StaleRouteTime),
-			s.PathLength("web", kept); short != step.short || long != step.long {
-			t.Errorf("owner %d, %v after the last: %d, and %d with long restarts; want %d and %d",
+		s = mustApply(t, s, c)
+		short := s.PathLength("web", StaleRouteTime)
+		long := s.PathLength("web", kept)
+		if short != step.short || long != step.long {
+			t.Errorf("owner %d, assigned %v after the previous one: PathLength() = %d, and %d with long retention; want %d and %d",
 				i, step.after, short, long, step.short, step.long)
 		}
 	}
@@ -81,9 +82,9 @@ func TestPathLength(t *testing.T) {
 
 // TestNoRankOnALAN checks that LAN groups have no Rank, which releases below level 4 cannot decode.
 func TestNoRankOnALAN(t *testing.T) {
-	s := applying(t, formed(t, web), assign("web", a, 0), assign("web", b, 2))
+	s := mustApply(t, formed(t, web), assign("web", a, 0), assign("web", b, 2))
 	if got := s.Assignments["web"].Rank; got != 0 {
-		t.Errorf("rank %d", got)
+		t.Errorf("Rank of a LAN group = %d, want 0", got)
 	}
 }
 
@@ -93,19 +94,20 @@ func TestRoutedNeedsLevel(t *testing.T) {
 	other := routed()
 	other.Name = "db"
 	other.Addresses = []netip.Prefix{netip.MustParsePrefix("10.99.0.2/32")}
-	for _, level := range []uint8{0, 1, 4, 5, Level} { // no cluster went by the others
+	for _, level := range []uint8{0, 1, 4, 5, Level} { // no release used levels 2 and 3
 		old := formed(t, web)
 		young := formed(t, routed())
 		if level > 0 {
-			old = applying(t, old, raise(level))
-			young = applying(t, young, raise(level))
+			old = mustApply(t, old, raise(level))
+			young = mustApply(t, young, raise(level))
 		}
 		if err := old.Check(doc(web, other)); (err == nil) != (level >= 4) ||
 			err != nil && !errors.Is(err, ErrBadDocument) {
-			t.Errorf("the first one at level %d: %v", level, err)
+			t.Errorf("Check(first BGP group) at level %d = %v, want ErrBadDocument below level 4 and nil otherwise",
+				level, err)
 		}
 		if err := young.Check(doc(routed(), other)); err != nil {
-			t.Errorf("the second one at level %d: %v", level, err)
+			t.Errorf("Check(second BGP group) at level %d = %v, want nil", level, err)
 		}
 	}
 }

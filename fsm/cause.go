@@ -36,7 +36,7 @@ type Cause struct {
 // LeaseLapse records why the previous owner of a group was lost.
 type LeaseLapse struct {
 	Group string
-	Epoch uint64 // log index of the entry that assigned the new owner
+	Epoch uint64 // the epoch of the new owner
 	Cause Cause
 }
 

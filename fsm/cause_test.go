@@ -17,28 +17,24 @@ func TestCauseInHistory(t *testing.T) {
 			Kind: CauseClockStopped,
 			For:  300 * time.Millisecond,
 		},
-		"n1 could not reach a majority of the voters for 60.0 s": {Kind: CauseUnreachable,
-			For: time.Minute},
+		"n1 could not reach a majority of the voters for 60.0 s": {
+			Kind: CauseUnreachable,
+			For:  time.Minute,
+		},
 		"n1 had 93% packet loss": {Kind: CausePacketLoss, LossPercent: 93},
 	} {
-		s := applying(t, formed(t, web), assign("web", a, 0), assign("web", b, 2),
-			Command{
-				Report: &Report{
-					Lapsed: []LeaseLapse{{Group: "web", Epoch: 3, Cause: cause}, {Group: "db", Epoch: 3, Cause: cause}},
-				},
-			},
-			Command{
-				Report: &Report{
-					Lapsed: []LeaseLapse{{Group: "web", Epoch: 3, Cause: Cause{Kind: CausePaused, For: time.Hour}}},
-				},
-			})
+		first := []LeaseLapse{{Group: "web", Epoch: 3, Cause: cause}, {Group: "db", Epoch: 3, Cause: cause}}
+		second := []LeaseLapse{{Group: "web", Epoch: 3, Cause: Cause{Kind: CausePaused, For: time.Hour}}}
+		s := mustApply(t, formed(t, web), assign("web", a, 0), assign("web", b, 2),
+			Command{Report: &Report{Lapsed: first}},
+			Command{Report: &Report{Lapsed: second}})
 		e, _ := s.NextOwnerChange("web", 2)
 		if got := s.ExplainCause(e); got != want {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("ExplainCause() = %q, want %q", got, want)
 		}
 		if explained, err := Explain(s, View{Nodes: map[InstanceID]NodeView{}}, "web"); err != nil ||
 			explained.Cause != want {
-			t.Errorf("Explain returns the cause %q and %v, want %q", explained.Cause, err, want)
+			t.Errorf("Explain() returns the cause %q, %v; want %q", explained.Cause, err, want)
 		}
 	}
 }

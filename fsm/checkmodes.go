@@ -11,7 +11,8 @@ import (
 // checkModesLevel is the cluster format version that introduced both keys.
 const checkModesLevel = 7
 
-// validateMode rejects the combinations of selects_role, owner_only and other keys that cannot work.
+// validateMode rejects the combinations of selects_role, owner_only and other keys that cannot
+// work.
 func (c Check) validateMode(s section) {
 	if c.SelectsRole && c.Weight != 0 {
 		s.addProblem("selects_role", true,

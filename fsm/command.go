@@ -20,7 +20,7 @@ type Command struct {
 	Report  *Report  `json:",omitempty"`
 	// Raises the cluster's format version. A node that does not support the new version stops.
 	Raise *Raise `json:",omitempty"`
-	LetGo *LetGo `json:",omitempty"` // requires format version 4 (see Level)
+	LetGo *LetGo `json:",omitempty"` // requires format version 4
 	// Proposer's wall clock, used for the history and for Assignment.Rank.
 	At time.Time `json:",omitzero"`
 }
@@ -35,8 +35,8 @@ type Form struct {
 }
 
 // Assign sets the owner of a group. It is a compare-and-swap that takes effect only if the group's
-// epoch (the log index of its current assignment) still equals Seen. A decision based on stale
-// state therefore changes nothing, and a new leader can act immediately.
+// epoch still equals Seen. A decision based on stale state therefore changes nothing, and a new
+// leader can act immediately.
 type Assign struct {
 	Group string
 	// The new owner; zero leaves the group without one, which is valid only with ReasonAllFail.

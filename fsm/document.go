@@ -207,8 +207,7 @@ func (g Group) validateRouted(s section) {
 	for i, p := range g.Addresses {
 		if p.Bits() != p.Addr().BitLen() {
 			s.item("addresses", i).child("address").addCodedProblem(ProblemBGPPrefixLength, "", p.String(),
-				"must have the prefix length /%d, because it "+
-					"is announced as a host route", p.Addr().BitLen())
+				"must have the prefix length /%d, because it is announced as a host route", p.Addr().BitLen())
 		}
 	}
 }
@@ -241,8 +240,7 @@ func (d Document) validateAffinity(top section, indexes map[string]int) {
 		for j, name := range g.Apart {
 			if k, ok := indexes[name]; ok && k != i && roots[k] == roots[i] {
 				s.item("apart", j).addCodedProblem(ProblemApartAndTogether, "", name,
-					"must also be together with %s, directly or "+
-						"through other groups", g.Name)
+					"must also be together with %s, directly or through other groups", g.Name)
 			}
 		}
 		if g.placement() != first.placement() {
@@ -274,10 +272,10 @@ func (s section) checkGroupRefs(
 	s.checkRefs(key, names, indexes, "group")
 }
 
-// AffinityRoots partitions the groups into sets that must share a node, and returns, for each group, the
-// index of the first group in its set. The sets are the transitive closure of Group.Together,
-// ignoring unknown names. Groups that share a link-local address are always in the same set. An
-// unconstrained group maps to its own index.
+// AffinityRoots partitions the groups into sets that must share a node, and returns, for each
+// group, the index of the first group in its set. The sets are the transitive closure of
+// Group.Together, ignoring unknown names. Groups that share a link-local address are always in the
+// same set. An unconstrained group maps to its own index.
 func (d Document) AffinityRoots() []int { return d.findRoots(true) }
 
 // linkLocalRoots partitions the groups into sets and returns the index of the first group in each

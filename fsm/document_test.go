@@ -14,9 +14,11 @@ func check(name string) Check {
 	return Check{Name: name, TCP: "127.0.0.1:80", Interval: time.Second, Timeout: time.Second, Rise: 2, Fall: 3}
 }
 
-// full is a document with everything in it, at the bounds where there are any.
-func full() Document {
-	one, two, three := web, db, group("mail", "10.0.0.202/24")
+// fullDocument returns a configuration that uses every feature, with values at their limits.
+func fullDocument() Document {
+	one := web
+	two := db
+	three := group("mail", "10.0.0.202/24")
 	one.Placement = PlacementPriority
 	two.Placement = PlacementPriority
 	one.Priority = map[string]uint8{"n1": 254, "n2": 0}
@@ -75,7 +77,7 @@ func full() Document {
 }
 
 func TestFullDocument(t *testing.T) {
-	must.Do(t, full().Check())
+	must.Do(t, fullDocument().Check())
 }
 
 func TestValidateGroups(t *testing.T) {
@@ -88,43 +90,43 @@ func TestValidateGroups(t *testing.T) {
 			"vips.web.when_all_fail: is not a valid value"},
 		"quorum loss": {func(g, _, _ *Group) { g.OnQuorumLoss = 3 },
 			"vips.web.on_quorum_loss: is not a valid value"},
-		"weight below": {func(g, _, _ *Group) { g.Weight = -1 }, "vips.web.weight: must be 0 to 1000"},
-		"weight above": {func(g, _, _ *Group) { g.Weight = 1001 }, "vips.web.weight: must be 0 to 1000"},
-		"delay above": {func(g, _, _ *Group) { g.Preempt.Delay = time.Hour + 1 },
+		"weight too low":  {func(g, _, _ *Group) { g.Weight = -1 }, "vips.web.weight: must be 0 to 1000"},
+		"weight too high": {func(g, _, _ *Group) { g.Weight = 1001 }, "vips.web.weight: must be 0 to 1000"},
+		"delay too long": {func(g, _, _ *Group) { g.Preempt.Delay = time.Hour + 1 },
 			"vips.web.preempt: must be 0s to 1h0m0s"},
-		"delay below": {func(g, _, _ *Group) { g.Preempt.Delay = -1 },
+		"negative delay": {func(g, _, _ *Group) { g.Preempt.Delay = -1 },
 			"vips.web.preempt: must be 0s to 1h0m0s"},
-		"delay of nothing": {func(g, _, _ *Group) { g.Preempt.Yes = false },
+		"delay without preempt": {func(g, _, _ *Group) { g.Preempt.Yes = false },
 			"vips.web.preempt: has a delay although preemption is disabled"},
-		"priority above": {func(g, _, _ *Group) { g.Priority = map[string]uint8{"n1": 255} },
+		"priority too high": {func(g, _, _ *Group) { g.Priority = map[string]uint8{"n1": 255} },
 			"vips.web.priority.n1: must map a node name to a priority from 0 to 254"},
-		"priority of no name": {func(g, _, _ *Group) { g.Priority = map[string]uint8{"": 1} },
+		"priority without node name": {func(g, _, _ *Group) { g.Priority = map[string]uint8{"": 1} },
 			"vips.web.priority: must map a node name to a priority from 0 to 254"},
 		"unknown check": {func(g, _, _ *Group) { g.Checks = []string{"nosuch"} },
 			"vips.web.checks[0]: no health check with this name is defined"},
 		"check twice": {func(g, _, _ *Group) { g.Checks = []string{"tcp", "tcp"} },
 			"vips.web.checks[1]: health check is listed twice, first at vips.web.checks[0]"},
-		"device without name": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{}} },
+		"interface without name": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{}} },
 			"vips.web.track_interfaces[0].name: must be an interface name of 1 to 15 bytes without spaces or /"},
-		"device with long name": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{Interface: "sixteen-bytes-16"}} },
+		"interface name too long": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{Interface: "sixteen-bytes-16"}} },
 			"vips.web.track_interfaces[0].name: must be an interface name of 1 to 15 bytes without spaces or /"},
-		"device with slash": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{Interface: "a/b"}} },
+		"interface with slash": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{Interface: "a/b"}} },
 			"vips.web.track_interfaces[0].name: must be an interface name of 1 to 15 bytes without spaces or /"},
-		"device twice": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{"eth1", 0}, {"eth1", 1}} },
+		"duplicate interface": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{"eth1", 0}, {"eth1", 1}} },
 			"vips.web.track_interfaces[1].name: duplicate interface, first at"},
-		"device's weight": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{"eth1", 255}} },
+		"interface weight too high": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{"eth1", 255}} },
 			"vips.web.track_interfaces[0].weight: must be -254 to 254"},
 		"hook without program": {func(g, _, _ *Group) { g.Hooks.Backup = []string{""} },
 			"vips.web.hooks.backup: must be a program and its arguments, at most"},
-		"hook of many words": {func(g, _, _ *Group) { g.Hooks.Fault = make([]string, 257) },
+		"hook with too many arguments": {func(g, _, _ *Group) { g.Hooks.Fault = make([]string, 257) },
 			"vips.web.hooks.fault: must be a program and its arguments, at most"},
 		"hook with zero byte": {func(g, _, _ *Group) { g.Hooks.Active = []string{"up", "a\x00"} },
 			`vips.web.hooks.active[1]: must not contain any of "\x00"`},
-		"hook with long word": {func(g, _, _ *Group) { g.Hooks.Active = []string{strings.Repeat("x", 4097)} },
+		"hook argument too long": {func(g, _, _ *Group) { g.Hooks.Active = []string{strings.Repeat("x", 4097)} },
 			"vips.web.hooks.active[0]: must be at most 4096 bytes long"},
 		"hook without timeout": {func(g, _, _ *Group) { g.Hooks.Timeout = 0 },
 			"vips.web.hooks.timeout: must be 10ms to 1h0m0s"},
-		"hook with long one": {func(g, _, _ *Group) { g.Hooks.Timeout = time.Hour + 1 },
+		"hook timeout too long": {func(g, _, _ *Group) { g.Hooks.Timeout = time.Hour + 1 },
 			"vips.web.hooks.timeout: must be 10ms to 1h0m0s"},
 		"apart from unknown": {func(_, _, g *Group) { g.Apart = []string{"nosuch"} },
 			"vips.mail.apart[0]: no group with this name is defined"},
@@ -138,23 +140,23 @@ func TestValidateGroups(t *testing.T) {
 			"vips.mail.together[0]: no group with this name is defined"},
 		"together with itself": {func(g, _, _ *Group) { g.Together = []string{"web"} },
 			"vips.web.together[0]: a group cannot list itself in together"},
-		"both": {func(_, g, _ *Group) { g.Apart = []string{"web"} },
+		"apart and together": {func(_, g, _ *Group) { g.Apart = []string{"web"} },
 			"vips.db.apart[0]: must also be together with db, directly or through other groups"},
-		"both, by way of others": {func(_, g, h *Group) {
+		"apart and transitively together": {func(_, g, h *Group) {
 			g.Together = []string{"mail"}
 			h.Apart = []string{"web"}
 			h.Placement = g.Placement
 			h.Preempt = g.Preempt
 		}, "vips.mail.apart[0]: must also be together with mail, directly or through other groups"},
-		"together, placed otherwise": {func(_, g, _ *Group) { g.Placement = PlacementLeader },
+		"together with different placement": {func(_, g, _ *Group) { g.Placement = PlacementLeader },
 			"vips.db.placement: must match group web (priority), because the two groups move together"},
-		"together, preempted otherwise": {func(_, g, _ *Group) { g.Preempt.Delay = 0 },
+		"together with different preempt": {func(_, g, _ *Group) { g.Preempt.Delay = 0 },
 			"vips.db.preempt: must match group web (1h0m0s), because the two groups move together"},
 	} {
-		d := full()
+		d := fullDocument()
 		tt.change(&d.Groups[0], &d.Groups[1], &d.Groups[2])
 		if err := d.Check(); !errors.Is(err, ErrBadDocument) || !strings.Contains(err.Error(), tt.want) {
-			t.Errorf("%s: error %v, want %q in it", name, err, tt.want)
+			t.Errorf("%s: Check() = %v, want ErrBadDocument that contains %q", name, err, tt.want)
 		}
 	}
 }
@@ -164,26 +166,26 @@ func TestValidateHealthChecks(t *testing.T) {
 		change func(*Check)
 		want   string
 	}{
-		"nothing": {func(c *Check) { c.TCP = "" }, "checks.c: has no health check type"},
-		"several": {func(c *Check) {
+		"no type": {func(c *Check) { c.TCP = "" }, "checks.c: has no health check type"},
+		"several types": {func(c *Check) {
 			c.ICMP = "a"
 			c.Systemd = "b"
 		}, "checks.c.icmp: cannot be combined with tcp: a health check has exactly one type"},
 		"no name": {func(c *Check) { c.Name = "" }, "checks: must have a unique name of 1 to 63 bytes"},
 		"long name": {func(c *Check) { c.Name = strings.Repeat("x", 64) },
 			"checks.xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"},
-		"interval below": {func(c *Check) { c.Interval = 99 * time.Millisecond },
+		"interval too short": {func(c *Check) { c.Interval = 99 * time.Millisecond },
 			"checks.c.interval: must be 100ms to 1h0m0s"},
-		"interval above": {func(c *Check) { c.Interval = 61 * time.Minute },
+		"interval too long": {func(c *Check) { c.Interval = 61 * time.Minute },
 			"checks.c.interval: must be 100ms to 1h0m0s"},
-		"timeout below": {func(c *Check) { c.Timeout = 9 * time.Millisecond },
+		"timeout too short": {func(c *Check) { c.Timeout = 9 * time.Millisecond },
 			"checks.c.timeout: must be 10ms to 10m0s"},
-		"timeout above": {func(c *Check) { c.Timeout = 11 * time.Minute },
+		"timeout too long": {func(c *Check) { c.Timeout = 11 * time.Minute },
 			"checks.c.timeout: must be 10ms to 10m0s"},
-		"rise":         {func(c *Check) { c.Rise = 0 }, "checks.c.rise: must be 1 to 100"},
-		"fall":         {func(c *Check) { c.Fall = 101 }, "checks.c.fall: must be 1 to 100"},
-		"weight above": {func(c *Check) { c.Weight = 255 }, "checks.c.weight: must be -254 to 254"},
-		"weight below": {func(c *Check) { c.Weight = -255 }, "checks.c.weight: must be -254 to 254"},
+		"rise":            {func(c *Check) { c.Rise = 0 }, "checks.c.rise: must be 1 to 100"},
+		"fall":            {func(c *Check) { c.Fall = 101 }, "checks.c.fall: must be 1 to 100"},
+		"weight too high": {func(c *Check) { c.Weight = 255 }, "checks.c.weight: must be -254 to 254"},
+		"weight too low":  {func(c *Check) { c.Weight = -255 }, "checks.c.weight: must be -254 to 254"},
 		"tcp without port": {func(c *Check) { c.TCP = "localhost" },
 			"checks.c.tcp: must be HOST:PORT, with an IPv6 address in brackets"},
 		"tcp without host": {func(c *Check) { c.TCP = ":80" },
@@ -209,11 +211,11 @@ func TestValidateHealthChecks(t *testing.T) {
 			c.TCP = ""
 			c.Systemd = "a b"
 		}, "systemd: "},
-		"command of none": {func(c *Check) {
+		"empty command": {func(c *Check) {
 			c.TCP = ""
 			c.Command = &CommandCheck{}
 		}, "checks.c.command.argv: must be a program and its arguments, at most"},
-		"command's user": {func(c *Check) {
+		"command user with space": {func(c *Check) {
 			c.TCP = ""
 			c.Command = &CommandCheck{[]string{"x"}, "a b"}
 		}, `checks.c.command.user: must not contain any of " \t\r\n\x00"`},
@@ -221,7 +223,7 @@ func TestValidateHealthChecks(t *testing.T) {
 			c.TCP = ""
 			c.File = &FileCheck{Path: "run/ok"}
 		}, "checks.c.file.path: must be an absolute path"},
-		"file's match": {func(c *Check) {
+		"file match too long": {func(c *Check) {
 			c.TCP = ""
 			c.File = &FileCheck{"/x", strings.Repeat("x", 4097)}
 		}, "checks.c.file.match: must be at most 4096 bytes long"},
@@ -230,19 +232,19 @@ func TestValidateHealthChecks(t *testing.T) {
 		d.Checks = []Check{check("c")}
 		tt.change(&d.Checks[0])
 		if err := d.Check(); !errors.Is(err, ErrBadDocument) || !strings.Contains(err.Error(), tt.want) {
-			t.Errorf("%s: error %v, want %q in it", name, err, tt.want)
+			t.Errorf("%s: Check() = %v, want ErrBadDocument that contains %q", name, err, tt.want)
 		}
 	}
 	d := doc(web)
 	d.Checks = []Check{check("c"), check("c")}
 	if err := d.Check(); err == nil ||
 		!strings.Contains(err.Error(), "checks.c: must have a unique name of 1 to 63 bytes") {
-		t.Errorf("twice: %v", err)
+		t.Errorf("Check() with a duplicate health check name = %v, want a \"must have a unique name\" error", err)
 	}
 	d = doc(web)
 	d.Hooks = Hooks{Active: []string{"up"}}
 	if err := d.Check(); err == nil || !strings.Contains(err.Error(), "hooks.timeout: must be 10ms to 1h0m0s") {
-		t.Errorf("hooks of the cluster: %v", err)
+		t.Errorf("Check() with global hooks without a timeout = %v, want an error about hooks.timeout", err)
 	}
 }
 
@@ -251,7 +253,7 @@ func TestValidateHTTPCheck(t *testing.T) {
 		change func(*HTTPCheck)
 		want   string
 	}{
-		"as it is": {func(*HTTPCheck) {}, ""},
+		"valid":    {func(*HTTPCheck) {}, ""},
 		"plain":    {func(h *HTTPCheck) { h.URL = "http://a" }, ""},
 		"insecure": {func(h *HTTPCheck) { h.Insecure = true }, ""},
 		"other scheme": {func(h *HTTPCheck) { h.URL = "ftp://a" },
@@ -262,11 +264,11 @@ func TestValidateHTTPCheck(t *testing.T) {
 			`checks.c.http.url: must not contain any of " \t\r\n\x00"`},
 		"host": {func(h *HTTPCheck) { h.Host = "a b" },
 			`checks.c.http.host: must not contain any of " \t\r\n\x00"`},
-		"status below": {func(h *HTTPCheck) { h.StatusMin = 99 },
+		"status too low": {func(h *HTTPCheck) { h.StatusMin = 99 },
 			"checks.c.http.status: must be 100 to 599, with the lower bound of a range first"},
-		"status above": {func(h *HTTPCheck) { h.StatusMax = 600 },
+		"status too high": {func(h *HTTPCheck) { h.StatusMax = 600 },
 			"checks.c.http.status: must be 100 to 599, with the lower bound of a range first"},
-		"status backward": {func(h *HTTPCheck) { h.StatusMax = 199 },
+		"status range reversed": {func(h *HTTPCheck) { h.StatusMax = 199 },
 			"checks.c.http.status: must be 100 to 599, with the lower bound of a range first"},
 		"match": {func(h *HTTPCheck) { h.Match = strings.Repeat("x", 4097) },
 			"checks.c.http.match: must be at most 4096 bytes long"},
@@ -293,22 +295,23 @@ func TestValidateHTTPCheck(t *testing.T) {
 		d.Checks = []Check{c}
 		switch err := d.Check(); {
 		case tt.want == "" && err != nil:
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Check() = %v, want nil", name, err)
 		case tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)):
-			t.Errorf("%s: error %v, want %q in it", name, err, tt.want)
+			t.Errorf("%s: Check() = %v, want an error that contains %q", name, err, tt.want)
 		}
 	}
 }
 
 func TestCheckNodes(t *testing.T) {
 	s := formed(t, web)
-	d := full()
+	d := fullDocument()
 	must.Do(t, s.CheckNodes(d))
 	d.Groups[0].Priority = map[string]uint8{"n1": 1, "n9": 2}
 	err := s.CheckNodes(d)
 	if !errors.Is(err, ErrBadDocument) ||
 		!strings.Contains(err.Error(), `unknown node "n9"; the cluster's nodes are n1, n2, w`) {
-		t.Fatalf("error %v", err)
+		t.Fatalf("CheckNodes() with a priority for n9 = %v, want ErrBadDocument that names n9 and lists the cluster's nodes",
+			err)
 	}
 }
 
@@ -317,6 +320,6 @@ func TestHeads(t *testing.T) {
 	d.Groups[3].Together = []string{"c", "nosuch"}
 	d.Groups[4].Together = []string{"db"}
 	if got := d.AffinityRoots(); !slices.Equal(got, []int{0, 1, 2, 1, 1}) {
-		t.Fatalf("heads %v", got)
+		t.Fatalf("AffinityRoots() = %v, want [0 1 2 1 1]", got)
 	}
 }

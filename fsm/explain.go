@@ -230,8 +230,8 @@ func (p *plan) describePolicy(u *unit, g *Group) []string {
 	return []string{text}
 }
 
-// describeConflicts lists the units (sets of groups placed as a whole) that share a node with u
-// although they should be apart from it, and where the planned moves send each of them.
+// describeConflicts lists the units that share a node with u although they should be apart from it,
+// and where the planned moves send each of them.
 func (p *plan) describeConflicts(u *unit, plan []Assign) (out []string) {
 	for _, i := range u.apart {
 		r := &p.units[i]

@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// told is an explanation as text, a line each.
-func told(e Explanation) string {
+// formatExplanation renders an explanation as text, with one line per candidate and per event.
+func formatExplanation(e Explanation) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s %s owner=%q reason=%q together=%v\n", e.Group, e.Placement, e.Owner, e.Reason, e.Together)
 	for _, c := range e.Candidates {
@@ -30,8 +30,8 @@ func (sc *scene) explain(group, want string) {
 	if err != nil {
 		sc.t.Fatal(err)
 	}
-	if got := told(e); got != strings.TrimPrefix(want, "\n") {
-		sc.t.Errorf("got\n%s\nwant%s", got, want)
+	if got := formatExplanation(e); got != strings.TrimPrefix(want, "\n") {
+		sc.t.Errorf("Explain(%q) =\n%s\nwant%s", group, got, want)
 	}
 }
 
@@ -132,7 +132,8 @@ db leader owner="n2" reason="not-open" together=[web]
   n3 100 false: is stopping
   w 0 false: is a witness and never holds a VIP
   > the group should move (check-failed), but stays until another node is eligible: its owner fails a health check, or a weighted one has lowered its score
-  > the groups that must be together are split, because every node is ineligible for one of them or recently failed to bring it up; they will be reunited as soon as one node can own them all
+  > the groups that must be together are split, because every node is ineligible `+
+		`for one of them or recently failed to bring it up; they will be reunited as soon as one node can own them all
   > placement is leader: the owner keeps the group even if another node becomes the leader
 `)
 }
@@ -141,7 +142,7 @@ func TestExplainUnknownGroup(t *testing.T) {
 	_, err := Explain(formed(t, web, db), View{}, "nosuch")
 	if !errors.Is(err, ErrUnknown) ||
 		!strings.Contains(err.Error(), `unknown group "nosuch"; configured groups: web, db`) {
-		t.Fatalf("error %v", err)
+		t.Fatalf("Explain(unknown group) = %v, want ErrUnknown that lists the configured groups", err)
 	}
 }
 
@@ -153,6 +154,6 @@ func TestExplanationInJSON(t *testing.T) {
 		`{"name":"w","score":0,"fit":false,"why":["is a witness and never holds a VIP"]}],` +
 		`"next":["no node is eligible; the group will go to the first node that becomes eligible"]}`
 	if string(data) != want {
-		t.Fatalf("got  %s\nwant %s", data, want)
+		t.Fatalf("explanation as JSON:\n got %s\nwant %s", data, want)
 	}
 }

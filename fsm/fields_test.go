@@ -11,7 +11,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-var updateFields = flag.Bool("update", false, "write testdata/fields.txt anew, for the present level")
+var updateFields = flag.Bool("update", false, "rewrite testdata/fields.txt for the current format version")
 
 // TestStoredFields detects changes to the stored fields. A node of an older version stops at an
 // unknown field, so every new field needs a new level.
@@ -23,13 +23,13 @@ func TestStoredFields(t *testing.T) {
 	}
 	want := must.Get(os.ReadFile(file))(t)
 	if got != string(want) {
-		t.Errorf("what is stored has other fields than %s says. Nodes of an earlier version stop at a field that they do not know: "+
+		t.Errorf("the stored fields differ from %s. Nodes of an earlier version stop at an unknown field, so "+
 			"raise fsm.Level, write the field only from then on, add it to gates in tests/compat/gates_test.go "+
-			"(docs/maintainers/contributing.md, The formats), and run this test with -update.\nnow:\n%s", file, got)
+			"(docs/maintainers/contributing.md, The formats), and run this test with -update.\ncurrent fields:\n%s", file, got)
 	}
 }
 
-// storedFields are the paths of a type's fields in JSON.
+// storedFields returns the JSON paths of a type's fields.
 func storedFields(path string, of reflect.Type, within []reflect.Type) []string {
 	for of.Kind() == reflect.Pointer || of.Kind() == reflect.Slice || of.Kind() == reflect.Map {
 		of = of.Elem()

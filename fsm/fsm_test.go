@@ -38,13 +38,13 @@ func group(name string, addrs ...string) Group {
 
 var web, db = group("web", "10.0.0.200/24"), group("db", "10.0.0.201/24")
 
-// applying applies commands one after the other, at indices 1, 2, …
-func applying(t *testing.T, s *State, commands ...Command) *State {
+// mustApply applies the commands at consecutive log indexes, and fails the test on an error.
+func mustApply(t *testing.T, s *State, commands ...Command) *State {
 	t.Helper()
 	for _, c := range commands {
 		next, err := s.Apply(s.Index+1, 1, c)
 		if err != nil {
-			t.Fatalf("apply %+v: %v", c, err)
+			t.Fatalf("Apply(%+v) = %v, want nil", c, err)
 		}
 		s = next
 	}
@@ -53,7 +53,7 @@ func applying(t *testing.T, s *State, commands ...Command) *State {
 
 func formed(t *testing.T, groups ...Group) *State {
 	t.Helper()
-	return applying(t, &State{}, Command{Form: &Form{
+	return mustApply(t, &State{}, Command{Form: &Form{
 		Cluster: ClusterID{9}, Name: "prod", Document: doc(groups...),
 		Nodes: []Node{node(a, "n1", Member), node(b, "n2", Member), node(w, "w", Witness)},
 	}})
@@ -66,9 +66,9 @@ func assign(g string, to InstanceID, seen uint64) Command {
 // TestAssign checks that the epoch is the log index, and that Assign is a compare-and-swap on it.
 func TestAssign(t *testing.T) {
 	s := formed(t, web)
-	s = applying(t, s, assign("web", a, 0))
+	s = mustApply(t, s, assign("web", a, 0))
 	if got := s.Assignments["web"]; got.Owner != a || got.Epoch != 2 {
-		t.Fatalf("assignment %+v", got)
+		t.Fatalf("assignment after an Assign at index 2 = %+v, want owner n1 and epoch 2", got)
 	}
 	for _, tt := range []struct {
 		c    Command
@@ -81,53 +81,55 @@ func TestAssign(t *testing.T) {
 	} {
 		next, err := s.Apply(3, 1, tt.c)
 		if !errors.Is(err, tt.want) {
-			t.Errorf("%+v: %v, want %v", tt.c.Assign, err, tt.want)
+			t.Errorf("Apply(%+v) = %v, want %v", tt.c.Assign, err, tt.want)
 		}
 		if next.Index != 3 || next.Assignments["web"] != s.Assignments["web"] {
-			t.Errorf("%+v: the refused command changed something, or the index did not move", tt.c.Assign)
+			t.Errorf("after the rejected %+v, index = %d and assignment = %+v; want 3 and an unchanged assignment",
+				tt.c.Assign, next.Index, next.Assignments["web"])
 		}
 	}
 	if s.Index != 2 {
-		t.Error("Apply changed its receiver")
+		t.Errorf("Index of the original state after Apply = %d, want still 2", s.Index)
 	}
 }
 
 func TestCommandsRejectedBeforeForm(t *testing.T) {
 	s := &State{}
 	if _, err := s.Apply(1, 1, assign("web", a, 0)); !errors.Is(err, ErrNotFormed) {
-		t.Fatalf("error %v", err)
+		t.Fatalf("Apply(Assign) before Form = %v, want ErrNotFormed", err)
 	}
-	s = applying(t, s, Command{Lead: &Lead{Node: a}})
+	s = mustApply(t, s, Command{Lead: &Lead{Node: a}})
 	if s.Index != 1 || s.Formed() {
-		t.Fatalf("state %+v", s)
+		t.Fatalf("state after a Lead before Form = %+v, want index 1 and not formed", s)
 	}
-	if _, err := formed(t, web).Apply(2, 1,
-		Command{Form: &Form{Cluster: ClusterID{8}, Document: doc(web)}}); !errors.Is(err, ErrFormed) {
-		t.Fatalf("formed twice: %v", err)
+	form := Command{Form: &Form{Cluster: ClusterID{8}, Document: doc(web)}}
+	if _, err := formed(t, web).Apply(2, 1, form); !errors.Is(err, ErrFormed) {
+		t.Fatalf("Apply(second Form) = %v, want ErrFormed", err)
 	}
 }
 
 // TestReplaceDocument checks that a group whose VIPs change gets a new epoch with the same owner,
 // and that other groups and other changes keep their epochs (lease.md, V7).
 func TestReplaceDocument(t *testing.T) {
-	s := applying(t, formed(t, web, db), assign("web", a, 0), assign("db", b, 0))
-	talkative := db
-	talkative.Announce.Repeat = 9
-	s = applying(t, s, Command{
-		Replace: &Replace{Seen: 1, Document: doc(group("web", "10.0.0.200/24", "10.0.0.210/24"), talkative)},
+	s := mustApply(t, formed(t, web, db), assign("web", a, 0), assign("db", b, 0))
+	reannounced := db
+	reannounced.Announce.Repeat = 9
+	s = mustApply(t, s, Command{
+		Replace: &Replace{Seen: 1, Document: doc(group("web", "10.0.0.200/24", "10.0.0.210/24"), reannounced)},
 	})
 	if got := s.Assignments["web"]; got.Epoch != 4 || got.Owner != a || got.Reason != ReasonDocument {
-		t.Errorf("web: %+v, want epoch 4 with the same owner", got)
+		t.Errorf("assignment after a VIP was added = %+v, want epoch 4 with the same owner and ReasonDocument", got)
 	}
 	if got := s.Assignments["db"]; got.Epoch != 3 {
-		t.Errorf("db: %+v, want epoch 3 still", got)
+		t.Errorf("assignment after only announce.repeat changed = %+v, want still epoch 3", got)
 	}
 	if _, err := s.Apply(5, 1, Command{Replace: &Replace{Seen: 1, Document: doc(web)}}); !errors.Is(err, ErrStale) {
-		t.Errorf("an old revision was replaced: %v", err)
+		t.Errorf("Apply(Replace based on an old revision) = %v, want ErrStale", err)
 	}
-	s = applying(t, s, Command{Replace: &Replace{Seen: 2, Document: doc(web)}})
+	s = mustApply(t, s, Command{Replace: &Replace{Seen: 2, Document: doc(web)}})
 	if _, ok := s.Assignments["db"]; ok || s.Document.Revision != 3 {
-		t.Errorf("db is still assigned, or revision %d is not 3", s.Document.Revision)
+		t.Errorf("after db was deleted, it has an assignment: %v, and the revision is %d; want false and 3",
+			ok, s.Document.Revision)
 	}
 }
 
@@ -142,24 +144,24 @@ func TestReplaceNeverLowersTheBound(t *testing.T) {
 	} {
 		d := doc(web)
 		d.MaxHold = bound.asked
-		s = applying(t, s, Command{Replace: &Replace{Seen: uint64(seen + 1), Document: d}})
+		s = mustApply(t, s, Command{Replace: &Replace{Seen: uint64(seen + 1), Document: d}})
 		if s.Document.MaxHold != bound.want {
-			t.Fatalf("asked for %v, got %v, want %v", bound.asked, s.Document.MaxHold, bound.want)
+			t.Fatalf("MaxHold after a Replace with %v = %v, want %v", bound.asked, s.Document.MaxHold, bound.want)
 		}
 	}
 }
 
 func TestBadDocument(t *testing.T) {
 	for name, d := range map[string]Document{
-		"no bound":          {Groups: []Group{web}},
-		"no address":        doc(group("web")),
-		"name twice":        doc(web, group("web", "10.0.0.9/24")),
-		"address twice":     doc(web, group("db", "10.0.0.200/32")),
-		"name missing":      doc(group("", "10.0.0.9/24")),
-		"name over 63 byte": doc(group(string(make([]byte, 64)), "10.0.0.9/24")),
+		"no MaxHold":         {Groups: []Group{web}},
+		"no address":         doc(group("web")),
+		"name twice":         doc(web, group("web", "10.0.0.9/24")),
+		"address twice":      doc(web, group("db", "10.0.0.200/32")),
+		"name missing":       doc(group("", "10.0.0.9/24")),
+		"name over 63 bytes": doc(group(string(make([]byte, 64)), "10.0.0.9/24")),
 	} {
 		if err := d.Check(); !errors.Is(err, ErrBadDocument) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Check() = %v, want ErrBadDocument", name, err)
 		}
 	}
 }
@@ -173,7 +175,7 @@ func TestEnrolNamesMissingField(t *testing.T) {
 	} {
 		_, err := formed(t, web).Apply(2, 1, Command{Enrol: &Enrol{n}})
 		if !errors.Is(err, ErrUnknown) || !strings.HasSuffix(err.Error(), want) {
-			t.Errorf("got %v, want an error that ends with %q", err, want)
+			t.Errorf("Apply(Enrol of an incomplete node) = %v, want ErrUnknown that ends with %q", err, want)
 		}
 	}
 }
@@ -181,36 +183,36 @@ func TestEnrolNamesMissingField(t *testing.T) {
 // TestEnrol checks that a node name cannot be reused with a different instance ID.
 func TestEnrol(t *testing.T) {
 	s := formed(t, web)
-	if _, err := s.Apply(2, 1, Command{Enrol: &Enrol{node(InstanceID{7}, "n1", Member)}}); !errors.Is(err,
-		ErrNameTaken) {
-		t.Fatalf("error %v", err)
+	enrol := Command{Enrol: &Enrol{node(InstanceID{7}, "n1", Member)}}
+	if _, err := s.Apply(2, 1, enrol); !errors.Is(err, ErrNameTaken) {
+		t.Fatalf("Apply(Enrol with another instance's name) = %v, want ErrNameTaken", err)
 	}
-	s = applying(t, s, Command{Enrol: &Enrol{node(InstanceID{7}, "n7", Member)}},
+	s = mustApply(t, s, Command{Enrol: &Enrol{node(InstanceID{7}, "n7", Member)}},
 		Command{Enrol: &Enrol{node(a, "n1", Witness)}})
 	if s.Nodes[a].Role != Witness || len(s.Nodes) != 4 {
-		t.Fatalf("nodes %+v", s.Nodes)
+		t.Fatalf("nodes after adding n7 and changing the role of n1 = %+v, want 4 nodes with n1 as a witness", s.Nodes)
 	}
 }
 
 func TestHistoryIsBounded(t *testing.T) {
 	s := formed(t, web)
 	for i := range HistoryLength + 10 {
-		s = applying(t, s, assign("web", []InstanceID{a, b}[i%2], s.Assignments["web"].Epoch))
+		s = mustApply(t, s, assign("web", []InstanceID{a, b}[i%2], s.Assignments["web"].Epoch))
 	}
 	if len(s.Events) != HistoryLength {
-		t.Fatalf("%d changes kept, want %d", len(s.Events), HistoryLength)
+		t.Fatalf("the history has %d events, want it capped at %d", len(s.Events), HistoryLength)
 	}
 	if last := s.Events[HistoryLength-1]; last.Index != s.Assignments["web"].Epoch {
-		t.Fatalf("the newest is %+v", last)
+		t.Fatalf("newest event = %+v, want the last assignment, at index %d", last, s.Assignments["web"].Epoch)
 	}
 }
 
 func TestSnapshotRoundTrip(t *testing.T) {
-	s := applying(t, formed(t, web, db), assign("web", a, 0))
+	s := mustApply(t, formed(t, web, db), assign("web", a, 0))
 	data := must.Get(s.Encode())(t)
 	got := must.Get(DecodeState(data))(t)
 	if !reflect.DeepEqual(got, s) {
-		t.Fatalf("got %+v, want %+v", got, s)
+		t.Fatalf("state after a snapshot round trip = %+v, want %+v", got, s)
 	}
 }
 
@@ -233,17 +235,17 @@ func FuzzDecodeCommand(f *testing.F) {
 			return
 		}
 		if _, err := c.Encode(); err != nil {
-			t.Fatalf("cannot be written again: %v", err)
+			t.Fatalf("Encode() of a decoded command = %v, want nil", err)
 		}
 		s := &State{Cluster: ClusterID{1}}
 		next, _ := s.Apply(1, 1, c)
 		if next.Index != 1 {
-			t.Fatalf("index %d after one entry", next.Index)
+			t.Fatalf("Index after applying entry 1 = %d, want 1", next.Index)
 		}
 	})
 }
 
-// Place.
+// Tests of Place.
 
 func alive(ids ...InstanceID) View {
 	v := View{Nodes: map[InstanceID]NodeView{}}
@@ -257,30 +259,30 @@ func alive(ids ...InstanceID) View {
 }
 
 func TestPlace(t *testing.T) {
-	owned := func(t *testing.T) *State { return applying(t, formed(t, web), assign("web", a, 0)) }
+	owned := func(t *testing.T) *State { return mustApply(t, formed(t, web), assign("web", a, 0)) }
 	with := func(v View, id InstanceID, n NodeView) View { v.Nodes[id] = n; return v }
 	mark := map[string]bool{"web": true}
 	tests := []struct {
 		name   string
 		state  func(*testing.T) *State
 		view   View
-		to     InstanceID // zero: nothing to do
+		to     InstanceID // zero if the group must not move
 		reason Reason
 	}{
 		{"first owner is the leader", func(t *testing.T) *State { return formed(t, web) }, alive(b, a, w), b,
 			ReasonFirst},
 		{"a witness never owns", func(t *testing.T) *State { return formed(t, web) }, alive(w, b), b, ReasonFirst},
-		{"who has it keeps it", owned, alive(b, a), InstanceID{}, 0},
+		{"the owner keeps the group", owned, alive(b, a), InstanceID{}, 0},
 		{"lost", owned, alive(b), b, ReasonLost},
-		{"nobody else", owned, alive(w), InstanceID{}, 0},
+		{"no other member", owned, alive(w), InstanceID{}, 0},
 		{"stopping", owned, with(alive(b), a, NodeView{Alive: true, Stopping: true}), b, ReasonShutdown},
-		{"unfit", owned, with(alive(b), a, NodeView{Alive: true, Unfit: mark}), b, ReasonUnfit},
+		{"ineligible", owned, with(alive(b), a, NodeView{Alive: true, Unfit: mark}), b, ReasonUnfit},
 		{"overdue", owned, with(alive(b), a, NodeView{Alive: true, Overdue: mark}), b, ReasonTakeoverTimeout},
-		{"the next one is unfit too", owned, with(alive(), b, NodeView{Alive: true, Unfit: mark}), InstanceID{}, 0},
-		{"role taken away", func(t *testing.T) *State {
-			return applying(t, owned(t), Command{Enrol: &Enrol{node(a, "n1", Witness)}})
+		{"the only other member is ineligible", owned, with(alive(), b, NodeView{Alive: true, Unfit: mark}), InstanceID{}, 0},
+		{"the owner became a witness", func(t *testing.T) *State {
+			return mustApply(t, owned(t), Command{Enrol: &Enrol{node(a, "n1", Witness)}})
 		}, alive(a, b), b, ReasonGone},
-		{"the least tried first", func(t *testing.T) *State { return formed(t, web) },
+		{"fewest failed takeovers first", func(t *testing.T) *State { return formed(t, web) },
 			with(alive(b, a), b, NodeView{Alive: true, Failed: map[string]int{"web": 1}}), a, ReasonFirst},
 	}
 	for _, tt := range tests {
@@ -289,17 +291,17 @@ func TestPlace(t *testing.T) {
 			got := Place(s, tt.view)
 			if tt.to.IsZero() {
 				if len(got) != 0 {
-					t.Fatalf("Place = %+v, want nothing", got)
+					t.Fatalf("Place() = %+v, want no moves", got)
 				}
 				return
 			}
 			if len(got) != 1 || got[0].Owner != tt.to || got[0].Reason != tt.reason {
-				t.Fatalf("Place = %+v, want %s for %v", got, tt.to.Short(), tt.reason)
+				t.Fatalf("Place() = %+v, want one move to %s with reason %v", got, tt.to.Short(), tt.reason)
 			}
-			s = applying(t, s, Command{Assign: &got[0]})
+			s = mustApply(t, s, Command{Assign: &got[0]})
 			if tt.view.Nodes[tt.to].Failed == nil {
 				if again := Place(s, tt.view); len(again) != 0 {
-					t.Fatalf("Place is not content with its own result: %+v", again)
+					t.Fatalf("Place() after committing its result = %+v, want no moves", again)
 				}
 			}
 		})
@@ -318,6 +320,7 @@ func TestRetireKeepsLastNode(t *testing.T) {
 	}
 	next, err := s.Apply(6, 1, Command{Retire: &Retire{Node: n2.ID}})
 	if !errors.Is(err, ErrStale) || len(next.Nodes) != 1 || len(next.Retired) != 1 {
-		t.Errorf("%v; nodes %v, removed %v", err, next.Nodes, next.Retired)
+		t.Errorf("Apply(Retire of the last node) = %v with nodes %v and retired %v, want ErrStale and one of each",
+			err, next.Nodes, next.Retired)
 	}
 }

@@ -34,9 +34,9 @@ const (
 
 // String returns the name of the kind as used in JSON output and on the command line.
 func (k EventKind) String() string {
-	return enum.Name(k, "event", "formed", "owner", "document", "drain", "undrain", "joined", "changed", "removed",
-		"leader", "reopened",
-		"hook-failed", "hook-succeeded")
+	return enum.Name(k, "event",
+		"formed", "owner", "document", "drain", "undrain", "joined", "changed", "removed",
+		"leader", "reopened", "hook-failed", "hook-succeeded")
 }
 
 // An Event is one entry of the cluster's history. Kind determines which fields are set. An Event is
@@ -131,8 +131,8 @@ func (e *Event) measuredOutage() (time.Duration, bool) {
 	return out, true
 }
 
-// ServesUntilApplied reports whether, in a move for this reason, the old owner keeps serving the group until
-// it applies the change.
+// ServesUntilApplied reports whether, in a move for this reason, the old owner keeps serving the
+// group until it applies the change.
 func (r Reason) ServesUntilApplied() bool {
 	switch r {
 	case ReasonLost, ReasonTakeoverTimeout, ReasonUnfit, ReasonGone, ReasonNoLAN:
@@ -159,7 +159,7 @@ type Report struct {
 // CheckFailure records which health checks failed on the previous owner and caused a group to move.
 type CheckFailure struct {
 	Group string
-	Epoch uint64 // log index of the entry that assigned the new owner
+	Epoch uint64 // the epoch of the new owner
 	Why   string
 }
 
@@ -198,8 +198,8 @@ func (s *State) appendEvent(e Event) {
 	s.Events = append(slices.Clone(s.Events[max(0, len(s.Events)+1-HistoryLength):]), &e)
 }
 
-// OwnerChange returns the event for the group's assignment with the given epoch (its log index), if that
-// event is still in the history.
+// OwnerChange returns the event for the group's assignment with the given epoch, if that event is
+// still in the history.
 func (s *State) OwnerChange(group string, epoch uint64) (*Event, bool) {
 	if i := s.findOwnerEvent(group, epoch); i >= 0 {
 		return s.Events[i], true
@@ -207,8 +207,8 @@ func (s *State) OwnerChange(group string, epoch uint64) (*Event, bool) {
 	return nil, false
 }
 
-// NextOwnerChange returns the group's first change of owner after the assignment with the given epoch,
-// if that event is still in the history.
+// NextOwnerChange returns the group's first change of owner after the assignment with the given
+// epoch, if that event is still in the history.
 func (s *State) NextOwnerChange(group string, epoch uint64) (*Event, bool) {
 	i, _ := slices.BinarySearchFunc(s.Events, epoch+1, func(e *Event, index uint64) int {
 		return cmp.Compare(e.Index, index)
@@ -222,7 +222,7 @@ func (s *State) NextOwnerChange(group string, epoch uint64) (*Event, bool) {
 }
 
 // findOwnerEvent returns the position in s.Events of the event for the group's assignment with the
-// given epoch (its log index), or -1.
+// given epoch, or -1.
 func (s *State) findOwnerEvent(group string, epoch uint64) int {
 	i, _ := slices.BinarySearchFunc(s.Events, epoch, func(e *Event, index uint64) int {
 		return cmp.Compare(e.Index, index)
@@ -367,8 +367,8 @@ func (s *State) recordCommand(prev *State, index uint64, c Command) {
 	s.appendEvent(e)
 }
 
-// LastOwnerChanges returns, for each group, the most recent event that changed its owner. Groups without such
-// an event in the history are omitted.
+// LastOwnerChanges returns, for each group, the most recent event that changed its owner. Groups
+// without such an event in the history are omitted.
 func (s *State) LastOwnerChanges() map[string]*Event {
 	out := map[string]*Event{}
 	for _, e := range slices.Backward(s.Events) {

@@ -24,8 +24,8 @@ func kinds(s *State) (out []string) {
 // commands create none.
 func TestHistoryRecordsEveryChange(t *testing.T) {
 	s := formed(t, web)
-	s = applying(t, s,
-		Command{Lead: &Lead{Node: a}}, // of the term that the state is in already: said a second time
+	s = mustApply(t, s,
+		Command{Lead: &Lead{Node: a}}, // a repetition in the current term
 		assign("web", a, 0),
 		Command{Drain: &Drain{Node: b, Drained: true, By: "root@n1"}},
 		Command{Drain: &Drain{Node: b, Drained: true}},
@@ -41,16 +41,17 @@ func TestHistoryRecordsEveryChange(t *testing.T) {
 	want := []string{"formed", "owner", "drain", "undrain", "joined", "changed", "removed", "document", "owner",
 		"leader"}
 	if got := kinds(s); !slices.Equal(got, want) {
-		t.Fatalf("%v, want %v", got, want)
+		t.Fatalf("event kinds = %v, want %v", got, want)
 	}
 	if e := s.Events[2]; e.Node != b || e.By != "root@n1" {
-		t.Errorf("drain: %+v", e)
+		t.Errorf("drain event = %+v, want node n2, by root@n1", e)
 	}
 	if e := s.Events[9]; e.Node != b || e.Term != s.Term || e.Index != s.Index {
-		t.Errorf("leader: %+v", e)
+		t.Errorf("leader event = %+v, want node n2, term %d and index %d", e, s.Term, s.Index)
 	}
 	if e := s.Events[8]; e.From != a || e.To != a || e.Reason != ReasonDocument || e.Index != s.Events[7].Index {
-		t.Errorf("a group whose addresses changed: %+v after %+v", e, s.Events[7])
+		t.Errorf("event after a change of VIPs = %+v, want n1 to n1 with ReasonDocument at the index of %+v",
+			e, s.Events[7])
 	}
 }
 
@@ -60,12 +61,12 @@ func TestReport(t *testing.T) {
 	lost.Assign.Reason = ReasonLost
 	lost.Assign.Detected = 250 * ms
 	lost.Assign.Elected = 30 * ms
-	s := applying(t, formed(t, web, db), assign("web", a, 0), lost)
+	s := mustApply(t, formed(t, web, db), assign("web", a, 0), lost)
 	if _, known := s.Events[2].Outage(); known {
-		t.Error("an outage is known before anybody said that it is over")
+		t.Error("Outage() is known before the new owner has reported, want unknown")
 	}
 	before := s
-	s = applying(t, s,
+	s = mustApply(t, s,
 		report(TakeoverTiming{"web", 3, 20 * ms, 6 * ms, 4 * ms}, TakeoverTiming{"db", 3, ms, ms, ms},
 			TakeoverTiming{"web", 99, ms, ms, ms}),
 		report(TakeoverTiming{"web", 3, ms, ms, ms}),
@@ -75,19 +76,19 @@ func TestReport(t *testing.T) {
 	e, ok := s.OwnerChange("web", 3)
 	want := Phases{250 * ms, 30 * ms, 8 * ms, 20 * ms, 6 * ms, 4 * ms}
 	if !ok || e.Phases != want || !e.Opened || e.Updated != 6 {
-		t.Fatalf("%+v", e)
+		t.Fatalf("event after the reports = %+v, want phases %+v, opened, and updated at index 6", e, want)
 	}
 	if out, known := e.Outage(); !known || out != 318*ms {
-		t.Errorf("outage %v, %v", out, known)
+		t.Errorf("Outage() = %v, %v; want 318ms, true", out, known)
 	}
 	if len(s.Events) != len(before.Events) || before.Events[2].Opened || s.Events[1] != before.Events[1] {
-		t.Error("a report changed another event, or an earlier state")
+		t.Error("a report added an event, or changed another event or an earlier state; want only its own event updated")
 	}
 	if got := s.EventsAfter(3); len(got) != 1 || got[0] != e {
-		t.Errorf("behind index 3: %+v", got)
+		t.Errorf("EventsAfter(3) = %+v, want only the updated event", got)
 	}
 	if got := s.EventsAfter(6); len(got) != 0 {
-		t.Errorf("behind index 6: %+v", got)
+		t.Errorf("EventsAfter(6) = %+v, want none", got)
 	}
 }
 
@@ -106,7 +107,7 @@ func TestOutage(t *testing.T) {
 	opened := func(epoch uint64) Command { return report(TakeoverTiming{"web", epoch, 3 * ms, 2 * ms, ms}) }
 	tests := []struct {
 		name  string
-		then  []Command // after a has it at epoch 2, which is reported at 3
+		then  []Command // applied after the first assignment (index 2) and its report (index 3)
 		epoch uint64
 		want  time.Duration
 		known bool
@@ -114,40 +115,40 @@ func TestOutage(t *testing.T) {
 		{"first", nil, 2, 0, false},
 		{"moved", []Command{change(b, 2, ReasonMove, 0, at), opened(4)}, 4, 6 * ms, true},
 		{"lost", []Command{change(b, 2, ReasonLost, 250*ms, at), opened(4)}, 4, 266 * ms, true},
-		{"given to one that does not open",
+		{"lost, then takeover timeout",
 			[]Command{change(b, 2, ReasonLost, 250*ms, at), change(w, 4, ReasonTakeoverTimeout, 700*ms, at), opened(5)},
 			5, 976 * ms, true},
-		{"moved to one that does not open",
+		{"moved, then takeover timeout",
 			[]Command{change(b, 2, ReasonMove, 0, at), change(w, 4, ReasonTakeoverTimeout, 700*ms, at), opened(5)}, 5,
 			716 * ms, true},
-		{"nobody had it", []Command{change(InstanceID{}, 2, ReasonAllFail, 0, at),
+		{"restored after having no owner", []Command{change(InstanceID{}, 2, ReasonAllFail, 0, at),
 			change(b, 4, ReasonRestore, 0, at.Add(time.Minute)), opened(5)}, 5, time.Minute + 6*ms, true},
-		{"nobody has it", []Command{change(InstanceID{}, 2, ReasonAllFail, 0, at)}, 4, 0, false},
+		{"no owner", []Command{change(InstanceID{}, 2, ReasonAllFail, 0, at)}, 4, 0, false},
 		{"start unknown", []Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)), opened(4)}, 4, 0, false},
-		{"start unknown, then not opened",
+		{"start unknown, then takeover timeout",
 			[]Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)),
 				change(w, 4, ReasonTakeoverTimeout, 700*ms, at), opened(5)}, 5, 0, false},
 		{"start unknown, then lost again",
 			[]Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)), opened(4),
 				change(a, 4, ReasonLost, 250*ms, at), opened(6)}, 6, 266 * ms, true},
-		{"renamed", []Command{change(a, 2, ReasonDocument, 0, at), opened(4)}, 4, 0, false},
+		{"reassigned to the same owner", []Command{change(a, 2, ReasonDocument, 0, at), opened(4)}, 4, 0, false},
 	}
 	for _, tt := range tests {
-		s := applying(t, formed(t, web), append([]Command{change(a, 0, ReasonFirst, 0, at), opened(2)}, tt.then...)...)
+		s := mustApply(t, formed(t, web), append([]Command{change(a, 0, ReasonFirst, 0, at), opened(2)}, tt.then...)...)
 		e, ok := s.OwnerChange("web", tt.epoch)
 		if !ok {
-			t.Errorf("%s: no event of epoch %d", tt.name, tt.epoch)
+			t.Errorf("%s: OwnerChange(web, %d) found no event, want one", tt.name, tt.epoch)
 			continue
 		}
 		if out, known := e.Outage(); out != tt.want || known != tt.known {
-			t.Errorf("%s: outage %v, known %v; want %v, %v", tt.name, out, known, tt.want, tt.known)
+			t.Errorf("%s: Outage() = %v, %v; want %v, %v", tt.name, out, known, tt.want, tt.known)
 		}
 	}
 }
 
 // TestReopened checks that a Reopened report creates an event only for the group's current epoch.
 func TestReopened(t *testing.T) {
-	s := applying(t, formed(t, web), assign("web", a, 0), assign("web", b, 2), Command{
+	s := mustApply(t, formed(t, web), assign("web", a, 0), assign("web", b, 2), Command{
 		Report: &Report{Reopened: []Interruption{
 			{Group: "web", Epoch: 2, Dark: time.Second, Why: "lease-expired"},
 			{Group: "web", Epoch: 3, Dark: 5 * time.Second, Why: strings.Repeat("x", 99)},
@@ -155,27 +156,28 @@ func TestReopened(t *testing.T) {
 		}},
 	})
 	if want := []string{"formed", "owner", "owner", "reopened"}; !slices.Equal(kinds(s), want) {
-		t.Fatalf("%v, want %v", kinds(s), want)
+		t.Fatalf("event kinds = %v, want %v", kinds(s), want)
 	}
 	e := s.Events[3]
 	if out, known := e.Outage(); e.Group != "web" || e.To != b || e.Index != 4 || len(e.Why) != maxWhyLen ||
 		out != 5*time.Second || !known {
-		t.Errorf("%+v", e)
+		t.Errorf("reopened event = %+v, want web on n2 at index 4, an outage of 5s and Why truncated to %d bytes",
+			e, maxWhyLen)
 	}
 }
 
 // TestHistoryInSnapshot checks that the history survives a snapshot unchanged.
 func TestHistoryInSnapshot(t *testing.T) {
-	s := applying(t, formed(t, web), assign("web", a, 0), report(TakeoverTiming{"web", 2, ms, ms, ms}),
+	s := mustApply(t, formed(t, web), assign("web", a, 0), report(TakeoverTiming{"web", 2, ms, ms, ms}),
 		Command{Drain: &Drain{Node: b, Drained: true}})
 	b := must.Get(s.Encode())(t)
 	back := must.Get(DecodeState(b))(t)
 	if len(back.Events) != len(s.Events) {
-		t.Fatalf("%d events, had %d", len(back.Events), len(s.Events))
+		t.Fatalf("the history has %d events after a snapshot round trip, want %d", len(back.Events), len(s.Events))
 	}
 	for i, e := range back.Events {
 		if !e.At.Equal(s.Events[i].At) || *e != *s.Events[i] {
-			t.Errorf("%+v, was %+v", *e, *s.Events[i])
+			t.Errorf("event after a snapshot round trip = %+v, want %+v", *e, *s.Events[i])
 		}
 	}
 }
@@ -195,10 +197,10 @@ func TestMinOutage(t *testing.T) {
 		Phases: Phases{Detected: time.Second, Waited: time.Second},
 	}
 	if d, ok := e.MinOutage(); ok {
-		t.Errorf("got a lower bound of %v for an outage with a known start", d)
+		t.Errorf("MinOutage() with a known start = %v, true; want false", d)
 	}
 	e.StartUnknown = true
 	if d, ok := e.MinOutage(); d != 2*time.Second || !ok {
-		t.Errorf("got %v, %v; want 2s, true", d, ok)
+		t.Errorf("MinOutage() with an unknown start = %v, %v; want 2s, true", d, ok)
 	}
 }

@@ -2,7 +2,7 @@ package fsm
 
 import "testing"
 
-// noLAN has these nodes, and no others, say that they do not reach the group's LAN.
+// noLAN makes exactly the named nodes report that they cannot reach the group's LAN.
 func (sc *scene) noLAN(group string, names ...string) {
 	for id, n := range sc.v.Nodes {
 		n.NoLAN = nil
@@ -27,25 +27,25 @@ func TestPlaceByLAN(t *testing.T) {
 		more  func(sc *scene)
 		want  string
 	}{
-		"the owner is cut off":                   {on: "web=n1", noLAN: []string{"n1"}, want: "web=n2:no-lan"},
-		"all are, at once":                       {on: "web=n1", noLAN: []string{"n1", "n2", "n3"}},
-		"another is":                             {on: "web=n1", noLAN: []string{"n3"}},
-		"no preempt into a port that is blocked": {on: "web=n2", noLAN: []string{"n1"}},
-		"when it is not any more":                {on: "web=n2", want: "web=n1:preempt"},
-		"a drained owner waits for one that is in": {
+		"the owner cannot reach the LAN":      {on: "web=n1", noLAN: []string{"n1"}, want: "web=n2:no-lan"},
+		"no node can reach the LAN":           {on: "web=n1", noLAN: []string{"n1", "n2", "n3"}},
+		"a standby cannot reach the LAN":      {on: "web=n1", noLAN: []string{"n3"}},
+		"no preemption by a node without LAN": {on: "web=n2", noLAN: []string{"n1"}},
+		"preemption once the LAN is back":     {on: "web=n2", want: "web=n1:preempt"},
+		"a drained owner waits for a node with LAN": {
 			on:    "web=n1",
 			noLAN: []string{"n2", "n3"},
 			more:  func(sc *scene) { sc.do(Command{Drain: &Drain{Node: sc.id("n1"), Drained: true}}) },
 		},
-		"one that is lost does not": {
+		"a lost owner is replaced by a node without LAN": {
 			on:    "web=n1",
 			noLAN: []string{"n2", "n3"},
 			more:  func(sc *scene) { sc.alive("n1", false) },
 			want:  "web=n2:owner-lost",
 		},
-		"nor one that stops": {on: "web=n1", noLAN: []string{"n2", "n3"}, want: "web=n2:shutdown",
+		"a stopping owner is replaced by a node without LAN": {on: "web=n1", noLAN: []string{"n2", "n3"}, want: "web=n2:shutdown",
 			more: func(sc *scene) { sc.node("n1", func(n *NodeView) { n.Stopping = true }) }},
-		"before one that fails a check": {on: "web=n1", noLAN: []string{"n3"}, want: "web=n3:owner-lost",
+		"no LAN is preferred to a failing health check": {on: "web=n1", noLAN: []string{"n3"}, want: "web=n3:owner-lost",
 			more: func(sc *scene) { sc.alive("n1", false); sc.failing("web", "n2") }},
 		"a new group, and no node in the LAN": {noLAN: []string{"n1", "n2", "n3"}, want: "web=n1:first"},
 	} {

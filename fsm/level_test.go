@@ -16,33 +16,33 @@ func raise(level uint8) Command { return Command{Raise: &Raise{level}} }
 func TestLevel(t *testing.T) {
 	s := formed(t, web)
 	if s.Level != 0 {
-		t.Fatalf("a cluster begins at level %d; release 8e083f1 must understand it", s.Level)
+		t.Fatalf("Level of a new cluster = %d, want 0, which release 8e083f1 supports", s.Level)
 	}
-	said := map[InstanceID]uint8{}
+	reported := map[InstanceID]uint8{}
 	for id := range s.Nodes {
-		said[id] = Level + 1
+		reported[id] = Level + 1
 	}
-	can := func(id InstanceID) (uint8, bool) { level, ok := said[id]; return level, ok }
+	can := func(id InstanceID) (uint8, bool) { level, ok := reported[id]; return level, ok }
 	if got := s.CommonLevel(can); got != Level {
-		t.Errorf("all understand more than this version, and it would raise to %d, want %d", got, Level)
+		t.Errorf("CommonLevel() when all nodes support a later level = %d, want %d", got, Level)
 	}
-	said[b] = 0
+	reported[b] = 0
 	if got := s.CommonLevel(can); got != 0 {
-		t.Errorf("one understands level 0 only, and it would raise to %d", got)
+		t.Errorf("CommonLevel() when one node supports only level 0 = %d, want 0", got)
 	}
-	delete(said, b)
+	delete(reported, b)
 	if got := s.CommonLevel(can); got != 0 {
-		t.Errorf("one said nothing, and it would raise to %d", got)
+		t.Errorf("CommonLevel() when one node has not reported = %d, want 0", got)
 	}
-	s = applying(t, s, raise(1))
+	s = mustApply(t, s, raise(1))
 	if s.Level != 1 || s.CommonLevel(can) != 1 {
-		t.Errorf("level %d, and agreed are %d, want 1", s.Level, s.CommonLevel(can))
+		t.Errorf("after a Raise to 1, Level = %d and CommonLevel() = %d; want 1 for both", s.Level, s.CommonLevel(can))
 	}
 	if _, err := s.Apply(9, 1, raise(1)); !errors.Is(err, ErrStale) {
-		t.Errorf("raised to where it is: %v", err)
+		t.Errorf("Apply(Raise to the current level) = %v, want ErrStale", err)
 	}
 	if _, err := DecodeCommand([]byte(`{"Raise":{"Level":250}}`)); err == nil {
-		t.Error("an unknown level was taken")
+		t.Error("DecodeCommand(Raise to level 250) succeeded, want an error")
 	}
 }
 
@@ -53,9 +53,9 @@ func TestLevelRules(t *testing.T) {
 		name   string
 		change func(*Document)
 	}{
-		{"a bound on leases of 146 years", func(d *Document) { d.MaxHold = 1 << 62 }},
-		{"a line end in a group's name", func(d *Document) { d.Groups[0].Name = "web\nGROUP db" }},
-		{"a line end in a check's name", func(d *Document) { d.Checks[0].Name = "up\nGROUP db" }},
+		{"MaxHold of 146 years", func(d *Document) { d.MaxHold = 1 << 62 }},
+		{"newline in a group name", func(d *Document) { d.Groups[0].Name = "web\nGROUP db" }},
+		{"newline in a health check name", func(d *Document) { d.Checks[0].Name = "up\nGROUP db" }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := formed(t, web)
@@ -66,16 +66,16 @@ func TestLevelRules(t *testing.T) {
 			}
 			c.change(&doc)
 			replace := Command{Replace: &Replace{Seen: s.Document.Revision, Document: doc}}
-			before := applying(t, s, replace)
-			if _, err := applying(t, s, raise(1)).Apply(9, 1, replace); !errors.Is(err, ErrBadDocument) {
-				t.Errorf("at level 1 it was taken: %v", err)
+			before := mustApply(t, s, replace)
+			if _, err := mustApply(t, s, raise(1)).Apply(9, 1, replace); !errors.Is(err, ErrBadDocument) {
+				t.Errorf("Apply(Replace) at level 1 = %v, want ErrBadDocument", err)
 			}
-			// What is there already does not keep the next document out.
-			after := applying(t, before, raise(1))
+			// A value that was accepted at level 0 does not block the next revision.
+			after := mustApply(t, before, raise(1))
 			next := doc
 			next.Groups = []Group{web}
 			next.Checks = nil
-			applying(t, after, Command{Replace: &Replace{Seen: after.Document.Revision, Document: next}})
+			mustApply(t, after, Command{Replace: &Replace{Seen: after.Document.Revision, Document: next}})
 		})
 	}
 }
@@ -84,14 +84,14 @@ func TestLevelRules(t *testing.T) {
 // is rejected instead of ignored.
 func TestSnapshotFormats(t *testing.T) {
 	old := formed(t, web)
-	for _, s := range []*State{old, applying(t, old, raise(1))} {
+	for _, s := range []*State{old, mustApply(t, old, raise(1))} {
 		b := must.Get(s.Encode())(t)
 		if listed := b[0] == '['; listed != (s.Level > 0) {
-			t.Errorf("level %d: %.20s", s.Level, b)
+			t.Errorf("snapshot at level %d starts with %.20s, want an object at level 0 and an array above", s.Level, b)
 		}
 		again := must.Get(DecodeState(b))(t)
 		if c, err := again.Encode(); err != nil || !bytes.Equal(b, c) {
-			t.Errorf("level %d: written again it is\n%s\nand was\n%s", s.Level, c, b)
+			t.Errorf("snapshot at level %d after a round trip (error %v):\n got %s\nwant %s", s.Level, err, c, b)
 		}
 	}
 	for text, newer := range map[string]bool{
@@ -108,7 +108,7 @@ func TestSnapshotFormats(t *testing.T) {
 		``:                     false,
 	} {
 		if _, err := DecodeState([]byte(text)); err == nil || errors.Is(err, ErrNewer) != newer {
-			t.Errorf("%s: %v", text, err)
+			t.Errorf("DecodeState(%s) = %v, want an error (ErrNewer: %v)", text, err, newer)
 		}
 	}
 }
@@ -127,10 +127,10 @@ func FuzzDecodeState(f *testing.F) {
 		first := must.Get(s.Encode())(t)
 		again, err := DecodeState(first)
 		if err != nil {
-			t.Fatalf("%s is written as %s, and that is refused: %v", b, first, err)
+			t.Fatalf("snapshot %s encodes as %s, for which DecodeState() = %v, want nil", b, first, err)
 		}
 		if second, err := again.Encode(); err != nil || !bytes.Equal(first, second) {
-			t.Fatalf("%s and then %s (%v)", first, second, err)
+			t.Fatalf("snapshot after a round trip = %s, %v; want %s", second, err, first)
 		}
 	})
 }

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// lans is a document in which a pair of routers has one link-local address as the gateway of
+// sharedGatewayDoc returns a configuration in which one link-local address is the gateway of
 // several LANs.
-func lans(change func(i int, g *Group)) Document {
+func sharedGatewayDoc(change func(i int, g *Group)) Document {
 	d := doc()
 	for i, name := range []string{"red", "green", "blue"} {
 		g := group(name, "fe80::1/64", "10.0."+string(rune('1'+i))+".1/24")
@@ -23,20 +23,20 @@ func lans(change func(i int, g *Group)) Document {
 	return d
 }
 
-// owners returns who has each group when all that Place wants is done.
+// owners commits the moves that Place proposes, and returns the owner of each group.
 func (sc *scene) owners() string {
 	sc.t.Helper()
 	for range 2 {
 		for _, a := range Place(sc.s, sc.v) {
-			sc.s = applying(sc.t, sc.s, Command{Assign: &a})
+			sc.s = mustApply(sc.t, sc.s, Command{Assign: &a})
 		}
 	}
 	if more := Place(sc.s, sc.v); len(more) > 0 {
-		sc.t.Errorf("it does not come to an end: %+v", more)
+		sc.t.Errorf("Place() after two rounds of moves = %+v, want no more moves", more)
 	}
 	var out []string
 	for _, g := range sc.s.Document.Groups {
-		name := "nobody"
+		name := "none"
 		if id := sc.s.Assignments[g.Name].Owner; !id.IsZero() {
 			name = sc.s.Nodes[id].Name
 		}
@@ -56,25 +56,25 @@ func TestTied(t *testing.T) {
 			}
 		}
 	}
-	sc := newScene(t, 3, lans(nil))
+	sc := newScene(t, 3, sharedGatewayDoc(nil))
 	for _, step := range []struct {
 		when string
 		do   func()
 		want string
 	}{
-		{"at first", func() {}, "n1 n1 n1"},
+		{"initially", func() {}, "n1 n1 n1"},
 		{"the owner has lost one LAN", func() { sc.node("n1", unfit("red")) }, "n2 n2 n2"},
-		{"each has lost one, the owner another", func() {
+		{"each node has lost a different LAN", func() {
 			sc.node("n2", unfit("green"))
 			sc.node("n3", unfit("blue"))
 		}, "n2 n2 n2"},
-		{"the owner has lost two", func() { sc.node("n2", unfit("green", "blue")) }, "n1 n1 n1"},
+		{"the owner has lost two LANs", func() { sc.node("n2", unfit("green", "blue")) }, "n1 n1 n1"},
 		{"the owner is lost, and no other can serve all", func() { sc.alive("n1", false) }, "n3 n3 n3"},
 		{"one LAN is lost everywhere", func() {
 			sc.node("n3", unfit("red", "blue"))
 			sc.node("n2", unfit("red"))
 		}, "n2 n2 n2"},
-		{"the owner failed to open one, and the other cannot serve it", func() {
+		{"the owner failed to bring up a group that the other node cannot serve", func() {
 			sc.node("n2", func(n *NodeView) {
 				n.Overdue = map[string]bool{"green": true}
 				n.Failed = map[string]int{"green": 1}
@@ -84,22 +84,22 @@ func TestTied(t *testing.T) {
 	} {
 		step.do()
 		if got := sc.owners(); got != step.want {
-			t.Errorf("%s: %s, want %s", step.when, got, step.want)
+			t.Errorf("%s: owners of the groups = %q, want %q", step.when, got, step.want)
 		}
 	}
 }
 
-// TestSharedLinkLocalAllFail: a group that is to have no owner rather than one that fails its check
-// has none, and the others stay.
+// With AllFailRelease, a group that fails its health check everywhere has no owner, and the groups
+// that share its link-local address keep theirs.
 func TestSharedLinkLocalAllFail(t *testing.T) {
-	sc := newScene(t, 2, lans(func(_ int, g *Group) { g.WhenAllFail = AllFailRelease }))
+	sc := newScene(t, 2, sharedGatewayDoc(func(_ int, g *Group) { g.WhenAllFail = AllFailRelease }))
 	sc.failing("red", "n1", "n2")
-	if got := sc.owners(); got != "nobody n1 n1" {
-		t.Errorf("one fails everywhere: %s", got)
+	if got := sc.owners(); got != "none n1 n1" {
+		t.Errorf("owners when red fails on all nodes = %q, want \"none n1 n1\"", got)
 	}
 	sc.failing("red", "n1")
 	if got := sc.owners(); got != "n2 n2 n2" {
-		t.Errorf("it passes on the other node: %s", got)
+		t.Errorf("owners when red passes on n2 = %q, want \"n2 n2 n2\"", got)
 	}
 }
 
@@ -107,55 +107,55 @@ func TestSharedLinkLocalAllFail(t *testing.T) {
 func TestSharedLinkLocal(t *testing.T) {
 	for name, c := range map[string]struct {
 		d    Document
-		want string // a part of the error
+		want string // substring of the error; empty if the configuration is valid
 	}{
-		"on three links": {lans(nil), ""},
-		"twice on one": {lans(func(_ int, g *Group) { g.Interface = "lan" }),
+		"on three links": {sharedGatewayDoc(nil), ""},
+		"on the same link": {sharedGatewayDoc(func(_ int, g *Group) { g.Interface = "lan" }),
 			"vips.green.addresses[0].address: duplicate address, first at vips.red.addresses[0].address"},
-		"no link-local one": {lans(func(_ int, g *Group) {
+		"not link-local": {sharedGatewayDoc(func(_ int, g *Group) {
 			g.Addresses = []netip.Prefix{netip.MustParsePrefix("2001:db8::1/64")}
 		}), "duplicate address"},
-		"to be apart": {lans(func(i int, g *Group) { g.Apart = [][]string{nil, {"red"}, nil}[i] }),
+		"in groups that are apart": {sharedGatewayDoc(func(i int, g *Group) { g.Apart = [][]string{nil, {"red"}, nil}[i] }),
 			"must also be together with green, directly or through other groups"},
-		"with two policies": {lans(func(i int, g *Group) { g.Placement = []Placement{0, 0, PlacementSpread}[i] }),
+		"with two policies": {sharedGatewayDoc(func(i int, g *Group) { g.Placement = []Placement{0, 0, PlacementSpread}[i] }),
 			"must match group red (leader), because the two groups share a link-local address and therefore move together"},
 	} {
 		err := c.d.Check()
 		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
-			t.Errorf("%s: %v, want %q", name, err, c.want)
+			t.Errorf("%s: Check() = %v, want an error that contains %q (nil if that is empty)", name, err, c.want)
 		}
 	}
-	one := lans(nil)
+	one := sharedGatewayDoc(nil)
 	one.Groups = one.Groups[:1]
 	s := newScene(t, 3, one).s
 	s.Level = 4
-	replace := Command{Replace: &Replace{Seen: 1, Document: lans(nil)}}
+	replace := Command{Replace: &Replace{Seen: 1, Document: sharedGatewayDoc(nil)}}
 	if _, err := s.Apply(100, 1, replace); !errors.Is(err, ErrBadDocument) ||
 		!strings.Contains(err.Error(), "format version 5") {
-		t.Errorf("beside nodes of an older version: %v", err)
+		t.Errorf("Apply(shared link-local address) at level 4 = %v, want ErrBadDocument that names format version 5", err)
 	}
-	s = applying(t, s, Command{Raise: &Raise{Level: 5}})
-	if s = applying(t, s, replace); len(s.Document.Groups) != 3 {
-		t.Errorf("%+v", s.Document)
+	s = mustApply(t, s, Command{Raise: &Raise{Level: 5}})
+	if s = mustApply(t, s, replace); len(s.Document.Groups) != 3 {
+		t.Errorf("configuration after the Replace at level 5 = %+v, want 3 groups", s.Document)
 	}
-	if addrs := s.Document.Groups[1].ScopedAddrs(); !slices.Equal(addrs,
-		[]netip.Addr{netip.MustParseAddr("fe80::1%lan-green"), netip.MustParseAddr("10.0.2.1")}) {
-		t.Errorf("on the links: %v", addrs)
+	want := []netip.Addr{netip.MustParseAddr("fe80::1%lan-green"), netip.MustParseAddr("10.0.2.1")}
+	if addrs := s.Document.Groups[1].ScopedAddrs(); !slices.Equal(addrs, want) {
+		t.Errorf("ScopedAddrs() = %v, want %v", addrs, want)
 	}
 }
 
-// TestSharedLinkLocalGroupsStayTogether: in random states and views, tied groups have one owner
-// when all is committed that Place wants, and Place is content with that.
+// In random states and views, groups that share a link-local address have one owner once the result
+// of Place is committed, and Place then proposes no more moves.
 func TestSharedLinkLocalGroupsStayTogether(t *testing.T) {
 	vip := netip.MustParsePrefix("fe80::1/64")
 	split := 0
 	for seed := range uint64(randomRuns) {
-		m := newMaker(seed)
-		s := m.state()
+		gen := newGenerator(seed)
+		s := gen.state()
 		one := &s.Document.Groups[0]
 		for i := range s.Document.Groups {
 			g := &s.Document.Groups[i]
-			if was := *g; i == 0 || m.odds(50) {
+			if was := *g; i == 0 || gen.chance(50) {
 				g.Addresses = append(slices.Clip(g.Addresses), vip)
 				g.Interface = "lan-" + g.Name
 				g.Placement = one.Placement
@@ -165,12 +165,12 @@ func TestSharedLinkLocalGroupsStayTogether(t *testing.T) {
 				}
 			}
 		}
-		v := m.view(s)
+		v := gen.view(s)
 		for _, a := range Place(s, v) {
-			s = applying(t, s, Command{Assign: &a})
+			s = mustApply(t, s, Command{Assign: &a})
 		}
 		if again := Place(s, v); len(again) != 0 {
-			t.Fatalf("seed %d: Place is not content with its own result: %+v", seed, again)
+			t.Fatalf("seed %d: Place() after committing its result = %+v, want no moves", seed, again)
 		}
 		var owner InstanceID
 		for _, g := range s.Document.Groups {
@@ -180,7 +180,8 @@ func TestSharedLinkLocalGroupsStayTogether(t *testing.T) {
 			}
 			if !owner.IsZero() && a.Owner != owner {
 				split++
-				t.Errorf("seed %d: %s and another group have %s and two owners", seed, g.Name, vip)
+				t.Errorf("seed %d: %s and another group that shares %s have different owners, want the same",
+					seed, g.Name, vip)
 			}
 			owner = a.Owner
 		}

@@ -24,8 +24,8 @@ type AddressSpec struct {
 	Unadvertised  bool // omit the VIP from VRRP adverts, hiding it from external routers
 }
 
-// InstalledSpec returns the settings with which the VIP a is configured on a host's interface. It clears
-// Unadvertised, which affects only VRRP adverts.
+// InstalledSpec returns the settings with which the VIP a is configured on a host's interface. It
+// clears Unadvertised, which affects only VRRP adverts.
 func (g Group) InstalledSpec(a netip.Addr) AddressSpec {
 	s := g.Specs[a]
 	s.Unadvertised = false
@@ -66,9 +66,12 @@ type Route struct {
 
 // String formats the route in the syntax of ip-route(8).
 func (r Route) String() string {
-	s := r.To.String() + humanize.Prefixed(" via ", r.Via) + humanize.Prefixed(" dev ", r.Interface) +
+	s := r.To.String() +
+		humanize.Prefixed(" via ", r.Via) +
+		humanize.Prefixed(" dev ", r.Interface) +
 		humanize.Prefixed(" src ", r.Source) +
-		humanize.Prefixed(" table ", r.Table) + humanize.Prefixed(" metric ", r.Metric)
+		humanize.Prefixed(" table ", r.Table) +
+		humanize.Prefixed(" metric ", r.Metric)
 	if r.OnLink {
 		s += " onlink"
 	}
@@ -152,8 +155,7 @@ func (spec AddressSpec) validate(s section, a netip.Addr) {
 	checkEnum(s, "scope", spec.Scope, 0, ScopeHost)
 	if !a.Is4() && spec.Scope > ScopeGlobal {
 		s.addCodedProblem(ProblemIPv4Only, "scope", spec.Scope,
-			"applies only to IPv4: the kernel derives the scope of "+
-				"an IPv6 address from its prefix")
+			"applies only to IPv4: the kernel derives the scope of an IPv6 address from its prefix")
 	}
 	if spec.Label == "" {
 		return

@@ -8,13 +8,12 @@ import (
 	"unicode"
 )
 
-// minPartRevisions is how many revisions in the history are reserved for each named part (a
-// separately maintained section of the configuration). A part's revisions beyond this number are
-// evicted first.
+// minPartRevisions is how many revisions in the history are reserved for each named part. A part's
+// revisions beyond this number are evicted first.
 const minPartRevisions = 4
 
-// OnlyPart returns the configuration reduced to one part (a separately maintained section; see
-// Document). The global hooks belong to the unnamed part.
+// OnlyPart returns the configuration reduced to one part (see Document). The global hooks belong to
+// the unnamed part.
 func (d Document) OnlyPart(part string) Document {
 	d = d.filterParts(func(p string) bool { return p == part })
 	d.Part = part
@@ -44,8 +43,8 @@ func (d Document) partsByKey() map[string]string {
 	return part
 }
 
-// WithPart returns the configuration with the part next.Part replaced by the contents of next. Group
-// and health check names must be unique across all parts; a clash returns an ErrBadDocument.
+// WithPart returns the configuration with the part next.Part replaced by the contents of next.
+// Group and health check names must be unique across all parts; a clash returns an ErrBadDocument.
 func (d Document) WithPart(next Document) (Document, error) {
 	rest := d.filterParts(func(p string) bool { return p != next.Part })
 	taken := rest.partsByKey()
@@ -63,7 +62,8 @@ func (d Document) WithPart(next Document) (Document, error) {
 	if next.Part != "" {
 		next.Hooks = d.Hooks
 	}
-	next.Groups, next.Checks = slices.Concat(next.Groups, rest.Groups), slices.Concat(next.Checks, rest.Checks)
+	next.Groups = slices.Concat(next.Groups, rest.Groups)
+	next.Checks = slices.Concat(next.Checks, rest.Checks)
 	slices.SortStableFunc(next.Groups, func(a, b Group) int { return strings.Compare(a.Part, b.Part) })
 	slices.SortStableFunc(next.Checks, func(a, b Check) int { return strings.Compare(a.Part, b.Part) })
 	return next, nil
@@ -94,8 +94,8 @@ func (s *State) checkParts(d Document) error {
 	return nil
 }
 
-// PartRevision returns the revision that last changed a part of the configuration. If that revision is
-// no longer retained, it returns the latest revision that could have done so.
+// PartRevision returns the revision that last changed a part of the configuration. If that revision
+// is no longer retained, it returns the latest revision that could have done so.
 func (s *State) PartRevision(part string) uint64 {
 	for _, r := range slices.Backward(s.Revisions) {
 		if r.Document.Part == part {

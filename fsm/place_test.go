@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A scene is a cluster of members n1, n2, … and a witness w, to be placed on.
+// A scene is the state and the view of a cluster with members n1, n2, … and a witness w.
 type scene struct {
 	t *testing.T
 	s *State
@@ -23,7 +23,7 @@ func newScene(t *testing.T, members int, d Document) *scene {
 		f.Nodes = append(f.Nodes, node(InstanceID{byte(i + 1)}, fmt.Sprintf("n%d", i+1), Member))
 	}
 	f.Nodes = append(f.Nodes, node(InstanceID{200}, "w", Witness))
-	sc.s = applying(t, &State{}, Command{Form: f})
+	sc.s = mustApply(t, &State{}, Command{Form: f})
 	for _, n := range f.Nodes {
 		sc.v.Nodes[n.ID] = NodeView{Alive: true}
 	}
@@ -34,7 +34,7 @@ func (sc *scene) id(name string) InstanceID {
 	sc.t.Helper()
 	n, ok := sc.s.NodeByName(name)
 	if !ok {
-		sc.t.Fatalf("no node %q", name)
+		sc.t.Fatalf("the test cluster has no node named %q", name)
 	}
 	return n.ID
 }
@@ -67,7 +67,7 @@ func (sc *scene) adjust(name, group string, by int) {
 	sc.node(name, func(n *NodeView) { put(&n.Adjust, group, by) })
 }
 
-func (sc *scene) do(c Command) { sc.t.Helper(); sc.s = applying(sc.t, sc.s, c) }
+func (sc *scene) do(c Command) { sc.t.Helper(); sc.s = mustApply(sc.t, sc.s, c) }
 
 // on puts groups on nodes, given as "web=n1 db=n2".
 func (sc *scene) on(where string, why Reason) *scene {
@@ -81,8 +81,8 @@ func (sc *scene) on(where string, why Reason) *scene {
 	return sc
 }
 
-// want has Place decide, compares what it says with "web=n2:drain db=-:all-fail", and
-// carries it out. What follows must be nothing.
+// want runs Place, compares its moves with a list such as "web=n2:drain db=-:all-fail", and commits
+// them. A second call of Place must then propose nothing.
 func (sc *scene) want(what string) {
 	sc.t.Helper()
 	var got []string
@@ -96,10 +96,10 @@ func (sc *scene) want(what string) {
 		sc.do(Command{Assign: &all[i]})
 	}
 	if strings.Join(got, " ") != what {
-		sc.t.Fatalf("Place says %q, want %q", strings.Join(got, " "), what)
+		sc.t.Fatalf("Place() proposes the moves %q, want %q", strings.Join(got, " "), what)
 	}
 	if again := Place(sc.s, sc.v); len(again) != 0 {
-		sc.t.Fatalf("and then %+v", again)
+		sc.t.Fatalf("Place() after committing its result = %+v, want no moves", again)
 	}
 }
 
@@ -150,28 +150,28 @@ func TestPriority(t *testing.T) {
 		view    func(*scene)
 		want    string
 	}{
-		"the highest": {on: "", want: "web=n1:first"},
-		"of equals the lowest name": {
+		"highest priority wins": {on: "", want: "web=n1:first"},
+		"lowest name breaks a tie": {
 			on:   "web=n1",
 			view: func(sc *scene) { sc.alive("n1", false) },
 			want: "web=n2:owner-lost",
 		},
 		"no preempt": {on: "web=n2", want: ""},
 		"preempt":    {on: "web=n2", preempt: Preempt{Yes: true}, want: "web=n1:preempt"},
-		"an equal takes nothing": {
+		"equal priority does not preempt": {
 			on:      "web=n3",
 			preempt: Preempt{Yes: true},
 			view:    func(sc *scene) { sc.alive("n1", false) },
 			want:    "",
 		},
-		"not what a person put there": {on: "web=n2", why: ReasonMove, preempt: Preempt{Yes: true}, want: ""},
-		"not one tried in vain": {
+		"manual move is not preempted": {on: "web=n2", why: ReasonMove, preempt: Preempt{Yes: true}, want: ""},
+		"node with a failed takeover does not preempt": {
 			on:      "web=n2",
 			preempt: Preempt{Yes: true},
 			view:    func(sc *scene) { sc.node("n1", func(n *NodeView) { n.Failed = map[string]int{"web": 1} }) },
 			want:    "",
 		},
-		"priority 0 is left": {on: "web=n4", want: "web=n1:document"},
+		"group leaves priority 0": {on: "web=n4", want: "web=n1:document"},
 		"priority 0 is better than none": {on: "web=n4", view: func(sc *scene) {
 			for _, n := range []string{"n1", "n2", "n3"} {
 				sc.alive(n, false)
@@ -182,18 +182,22 @@ func TestPriority(t *testing.T) {
 				sc.alive(n, false)
 			}
 		}, want: ""},
-		"weights move the order": {
+		"weights change the order": {
 			on:   "",
 			view: func(sc *scene) { sc.adjust("n1", "web", -40) },
 			want: "web=n2:first",
 		},
-		"who comes down leaves": {
+		"degraded owner is replaced": {
 			on:   "web=n1",
 			view: func(sc *scene) { sc.adjust("n1", "web", -40) },
 			want: "web=n2:check-failed",
 		},
-		"not if still the best": {on: "web=n1", view: func(sc *scene) { sc.adjust("n1", "web", -20) }, want: ""},
-		"not if all come down": {
+		"degraded owner stays if it is still the best": {
+			on:   "web=n1",
+			view: func(sc *scene) { sc.adjust("n1", "web", -20) },
+			want: "",
+		},
+		"owner stays if all nodes are degraded": {
 			on: "web=n1",
 			view: func(sc *scene) {
 				sc.adjust("n1", "web", -90)
@@ -202,20 +206,20 @@ func TestPriority(t *testing.T) {
 			},
 			want: "",
 		},
-		"who comes up needs preempt": {on: "web=n1", view: func(sc *scene) { sc.adjust("n2", "web", 90) }, want: ""},
-		"who comes up with preempt": {
+		"improved standby needs preempt": {on: "web=n1", view: func(sc *scene) { sc.adjust("n2", "web", 90) }, want: ""},
+		"improved standby preempts": {
 			on:      "web=n1",
 			preempt: Preempt{Yes: true},
 			view:    func(sc *scene) { sc.adjust("n2", "web", 90) },
 			want:    "web=n2:preempt",
 		},
-		"a score has an end": {
+		"score is capped": {
 			on:      "web=n1",
 			preempt: Preempt{Yes: true},
 			view:    func(sc *scene) { sc.adjust("n1", "web", 110); sc.adjust("n2", "web", 250) },
 			want:    "",
 		},
-		"coming down asks for no delay": {
+		"degradation ignores the preempt delay": {
 			on:      "web=n1",
 			preempt: Preempt{Yes: true, Delay: time.Hour},
 			view: func(sc *scene) {
@@ -285,12 +289,12 @@ func TestChecks(t *testing.T) {
 		sc.failing("web", "n1")
 		sc.want("web=n2:check-failed")
 		sc.failing("web")
-		sc.want("") // who has it keeps it
+		sc.want("") // the owner keeps the group
 		sc.failing("web", "n1", "n2")
 		if g.WhenAllFail != AllFailRelease {
-			sc.want("") // and is not passed round
+			sc.want("") // the group does not move between failing nodes
 			sc.alive("n2", false)
-			sc.want("web=n1:owner-lost") // a check may be wrong, a dead owner is wrong for sure
+			sc.want("web=n1:owner-lost") // a health check may be wrong, but a lost owner certainly does not serve
 			sc.alive("n2", true)
 			sc.want("")
 			sc.failing("web", "n1")
@@ -298,14 +302,14 @@ func TestChecks(t *testing.T) {
 			continue
 		}
 		sc.alive("n2", false)
-		sc.want("") // not served where it is, and nobody passes
+		sc.want("") // the owner is lost, and no node passes
 		sc.alive("n2", true)
 		sc.want("web=-:all-fail")
 		sc.want("")
 		sc.failing("web", "n1")
 		sc.want("web=n2:restore")
 		sc.alive("n2", false)
-		sc.want("") // the one that is left fails, and nobody serves already
+		sc.want("") // the remaining node fails its check, and the group is down already
 	}
 }
 
@@ -361,9 +365,9 @@ func TestDrain(t *testing.T) {
 	drain("n1", true)
 	sc.want("")
 	drain("n2", true)
-	sc.want("") // nobody else: better a drained owner than none
+	sc.want("") // a drained owner is better than none
 	sc.node("n2", func(n *NodeView) { n.Unfit = map[string]bool{"web": true} })
-	sc.want("") // and a drained node takes nothing
+	sc.want("") // a drained node gets no new groups
 	drain("n1", false)
 	sc.want("web=n1:owner-unfit db=n1:drain")
 	drain("n2", false)
@@ -384,26 +388,27 @@ func TestSpread(t *testing.T) {
 		sc.do(Command{Assign: &a})
 	}
 	if got := sc.counts(); got != "10 10 10 10 10" {
-		t.Fatalf("groups on n1 to n5: %s", got)
+		t.Fatalf("number of groups on n1 to n5 = %s, want 10 each", got)
 	}
 	sc.alive("n3", false)
 	out := Place(sc.s, sc.v)
 	for _, a := range out {
 		if sc.s.Assignments[a.Group].Owner != sc.id("n3") || a.Reason != ReasonLost {
-			t.Fatalf("%+v moves", a)
+			t.Fatalf("Place() after n3 failed proposes %+v, want only the groups of n3 to move, with ReasonLost", a)
 		}
 		sc.do(Command{Assign: &a})
 	}
 	if got := sc.counts(); len(out) != 10 || got != "13 13 0 12 12" {
-		t.Fatalf("%d moves, and groups on n1 to n5: %s", len(out), got)
+		t.Fatalf("after n3 failed, %d groups moved and n1 to n5 have %s; want 10 moves and 13 13 0 12 12",
+			len(out), got)
 	}
 	sc.alive("n3", true)
-	sc.want("") // who comes back takes nothing
+	sc.want("") // a returning node does not preempt
 }
 
 func (sc *scene) counts() string {
 	var out []string
-	for i := range len(sc.s.Nodes) - 1 { // but the witness
+	for i := range len(sc.s.Nodes) - 1 { // all nodes except the witness
 		n := 0
 		for _, a := range sc.s.Assignments {
 			if a.Owner == (InstanceID{byte(i + 1)}) {
@@ -432,7 +437,7 @@ func TestSpreadRebalancesOnReturn(t *testing.T) {
 	sc.node("n3", func(n *NodeView) { n.FitFor = nil })
 	sc.want("s8=n3:preempt s6=n3:preempt s7=n3:preempt")
 	if got := sc.counts(); got != "3 3 3" {
-		t.Fatalf("groups on n1 to n3: %s", got)
+		t.Fatalf("number of groups on n1 to n3 after rebalancing = %s, want 3 each", got)
 	}
 }
 
@@ -444,7 +449,7 @@ func TestSpreadWeights(t *testing.T) {
 	groups[1].Weight = 2 // 3 against 4: not worth a move
 	sc.do(Command{Replace: &Replace{Seen: 1, Document: doc(groups...)}})
 	sc.want("")
-	groups[0].Weight = 1 // 1 against 4: one of weight 1 goes
+	groups[0].Weight = 1 // 1 against 4: a group of weight 1 moves
 	sc.do(Command{Replace: &Replace{Seen: 2, Document: doc(groups...)}})
 	sc.want("s3=n1:preempt")
 }
@@ -458,7 +463,7 @@ func TestSpreadAvoidsNeedlessMoves(t *testing.T) {
 	sc := newScene(t, 2, doc(groups...)).on("s0=n1 s1=n1 s2=n2", ReasonLost)
 	sc.want("") // 4 against 1
 	sc.on("s2=n1", ReasonMove).on("s1=n1 s0=n1", ReasonMove)
-	sc.want("") // 5 against 0, as a person wanted
+	sc.want("") // 5 against 0, but the groups were moved manually
 	sc.on("s2=n1", ReasonLost)
 	sc.node("n2", func(n *NodeView) { n.Failed = map[string]int{"s2": 1} })
 	sc.want("")
@@ -477,24 +482,24 @@ func TestScoreAndExclusionReason(t *testing.T) {
 		may   bool
 	}{"n1": {254, true}, "n2": {1, true}, "n3": {0, false}, "w": {0, false}} {
 		if got := Score(sc.s, sc.v, "web", sc.id(name)); got != want.score {
-			t.Errorf("score of %s is %d, want %d", name, got, want.score)
+			t.Errorf("Score(%s) = %d, want %d", name, got, want.score)
 		}
-		if got := unopposed(sc.s, sc.v, "web", sc.id(name)); got != want.may {
-			t.Errorf("%s may have it: %v", name, got)
+		if got := isEligible(sc.s, sc.v, "web", sc.id(name)); got != want.may {
+			t.Errorf("eligibility of %s = %v, want %v", name, got, want.may)
 		}
 	}
 	if Score(sc.s, sc.v, "nosuch", sc.id("n1")) != 0 || Score(sc.s, sc.v, "web", InstanceID{99}) != 0 ||
-		unopposed(sc.s, sc.v, "nosuch", sc.id("n1")) {
-		t.Error("a group or node that the state does not have has a score")
+		isEligible(sc.s, sc.v, "nosuch", sc.id("n1")) {
+		t.Error("an unknown group or node has a score or is eligible, want score 0 and ineligible")
 	}
 	sc.failing("web", "n1")
 	sc.do(Command{Drain: &Drain{Node: sc.id("n2"), Drained: true}})
-	if unopposed(sc.s, sc.v, "web", sc.id("n1")) || unopposed(sc.s, sc.v, "web", sc.id("n2")) {
-		t.Error("nothing speaks against a node that fails a check, or is drained")
+	if isEligible(sc.s, sc.v, "web", sc.id("n1")) || isEligible(sc.s, sc.v, "web", sc.id("n2")) {
+		t.Error("n1 (failing health check) or n2 (drained) is eligible, want both excluded")
 	}
 }
 
-func unopposed(s *State, v View, group string, id InstanceID) bool {
+func isEligible(s *State, v View, group string, id InstanceID) bool {
 	g, ok := s.Document.Group(group)
 	node, known := s.Nodes[id]
 	return ok && known && exclusionReason(s, node, v.Nodes[id], &g) == 0
@@ -505,7 +510,7 @@ func TestViewEqual(t *testing.T) {
 	id := InstanceID{1}
 	same := View{Nodes: map[InstanceID]NodeView{id: {}}}
 	if !same.Equal(View{Nodes: map[InstanceID]NodeView{id: {}}}) || same.Equal(View{}) {
-		t.Error("views are compared by who is in them")
+		t.Error("Equal() is false for identical views or true for views with different nodes, want the opposite")
 	}
 	of := reflect.TypeFor[NodeView]()
 	for i := range of.NumField() {
@@ -518,22 +523,23 @@ func TestViewEqual(t *testing.T) {
 			f.SetMapIndex(reflect.ValueOf("web"), reflect.Zero(f.Type().Elem()))
 		}
 		if same.Equal(View{Nodes: map[InstanceID]NodeView{id: n}}) {
-			t.Errorf("%s makes no difference", of.Field(i).Name)
+			t.Errorf("Equal() = true for views that differ in NodeView.%s, want false", of.Field(i).Name)
 		}
 	}
 }
 
-// TestFit checks that priority 0 affects Fit but not Healthy, and that a failing health check affects
-// both, even at priority 0.
+// TestFit checks that priority 0 affects Eligible but not Healthy, and that a failing health check
+// affects both, even at priority 0.
 func TestFit(t *testing.T) {
 	sc := newScene(t, 3, doc(preferring("web", "10.0.0.1/24", map[string]uint8{"n1": 0, "n2": 0}, Preempt{})))
 	sc.failing("web", "n2")
 	for name, want := range map[string]bool{"n1": true, "n2": false, "n3": true, "w": false} {
 		if got := Healthy(sc.s, sc.v, &sc.s.Document.Groups[0], sc.id(name)); got != want {
-			t.Errorf("%s: well %v, want %v", name, got, want)
+			t.Errorf("Healthy(%s) = %v, want %v", name, got, want)
 		}
-		if got := Eligible(sc.s, sc.v, &sc.s.Document.Groups[0], sc.id(name)); got != (want && name != "n1") { // which has priority 0
-			t.Errorf("%s: fit %v", name, got)
+		wantEligible := want && name != "n1" // n1 has priority 0
+		if got := Eligible(sc.s, sc.v, &sc.s.Document.Groups[0], sc.id(name)); got != wantEligible {
+			t.Errorf("Eligible(%s) = %v, want %v", name, got, wantEligible)
 		}
 	}
 }

@@ -87,8 +87,8 @@ func (h Hooks) forEach(fn func(key string, argv []string)) {
 	}
 }
 
-// A Check is a health check that members run locally. Exactly one of the fields from HTTP to Systemd
-// is set.
+// A Check is a health check that members run locally. Exactly one of the fields from HTTP to
+// Systemd is set.
 type Check struct {
 	Name    string
 	Part    string        `json:",omitempty"` // see Group.Part

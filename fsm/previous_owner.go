@@ -34,8 +34,8 @@ func (s *State) PreviousOwners(group string) (owners []PreviousOwner) {
 	return owners
 }
 
-// PlannedPredecessor returns the node among PreviousOwners that gave the group away in a planned move, and the
-// epoch (log index) of that move. The results are zero if there is no such node.
+// PlannedPredecessor returns the node among PreviousOwners that gave the group away in a planned
+// move, and the epoch of that move. The results are zero if there is no such node.
 func (s *State) PlannedPredecessor(group string) (node InstanceID, epoch uint64) {
 	for _, o := range s.PreviousOwners(group) {
 		if !o.Lost {
@@ -45,5 +45,6 @@ func (s *State) PlannedPredecessor(group string) (node InstanceID, epoch uint64)
 	return InstanceID{}, 0
 }
 
-var plannedMoveReasons = []Reason{ReasonMove, ReasonDrain, ReasonShutdown, ReasonDocument, ReasonPreempt, ReasonApart,
-	ReasonTogether}
+var plannedMoveReasons = []Reason{
+	ReasonMove, ReasonDrain, ReasonShutdown, ReasonDocument, ReasonPreempt, ReasonApart, ReasonTogether,
+}

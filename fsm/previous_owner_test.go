@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// TestPlannedPredecessor checks which previous owner may have relayed connections after each change of owner.
+// TestPlannedPredecessor checks which previous owner may have relayed connections after each change
+// of owner.
 func TestPlannedPredecessor(t *testing.T) {
 	c := InstanceID{3}
 	s := formed(t, web)
@@ -19,21 +20,22 @@ func TestPlannedPredecessor(t *testing.T) {
 		{a, ReasonFirst, InstanceID{}},
 		{b, ReasonMove, a},
 		{a, ReasonDrain, b},
-		{b, ReasonLost, InstanceID{}}, // a was lost, and what b had kept is no longer behind another owner
+		{b, ReasonLost, InstanceID{}}, // a was lost, and b is the owner again
 		{a, ReasonMove, b},
 		{c, ReasonLost, b},
 		{b, ReasonPreempt, c},
 		{a, ReasonCheck, c},
-		{b, ReasonDocument, a}, // its priority is 0 now
+		{b, ReasonDocument, a}, // the priority of a is now 0
 		{a, ReasonLost, InstanceID{}},
 		{c, ReasonCheck, InstanceID{}}, // a's planned move stopped counting when a owned the group again
 	} {
 		s.Nodes[c] = Node{ID: c, Name: "n3", Role: Member}
-		s = applying(t, s, Command{
+		s = mustApply(t, s, Command{
 			Assign: &Assign{Group: "web", Owner: step.to, Seen: s.Assignments["web"].Epoch, Reason: step.reason},
 		})
 		if who, _ := s.PlannedPredecessor("web"); who != step.want {
-			t.Errorf("to %v by %v: %v has connections, want %v", step.to, step.reason, who, step.want)
+			t.Errorf("PlannedPredecessor() after a move to %v with reason %v = %v, want %v",
+				step.to, step.reason, who, step.want)
 		}
 	}
 }
@@ -56,7 +58,7 @@ func TestPreviousOwners(t *testing.T) {
 		{b, ReasonCheck, "n1"},
 	} {
 		s.Nodes[c] = Node{ID: c, Name: "n3", Role: Member}
-		s = applying(t, s, Command{
+		s = mustApply(t, s, Command{
 			Assign: &Assign{Group: "web", Owner: step.to, Seen: s.Assignments["web"].Epoch, Reason: step.reason},
 		})
 		var got []string
@@ -68,7 +70,8 @@ func TestPreviousOwners(t *testing.T) {
 			got = append(got, name)
 		}
 		if strings.Join(got, ", ") != step.want {
-			t.Errorf("to %s for %v: got %q, want %q", s.NameOf(step.to), step.reason, got, step.want)
+			t.Errorf("PreviousOwners() after a move to %s with reason %v = %q, want %q",
+				s.NameOf(step.to), step.reason, got, step.want)
 		}
 	}
 }
@@ -113,10 +116,10 @@ func TestKeepConnectionsRules(t *testing.T) {
 		"with announce: bgp": keeps(func(g *Group) { *g = routed(); g.KeepFor = time.Minute }),
 	} {
 		if err := s.Check(d); !errors.Is(err, ErrBadDocument) || !strings.Contains(err.Error(), name) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("Check() = %v, want ErrBadDocument that contains %q", err, name)
 		}
 	}
-	if err := applying(t, s, raise(Level)).Check(keeps(func(*Group) {})); err != nil {
-		t.Error(err)
+	if err := mustApply(t, s, raise(Level)).Check(keeps(func(*Group) {})); err != nil {
+		t.Errorf("Check(keep_connections) at the current level = %v, want nil", err)
 	}
 }

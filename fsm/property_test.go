@@ -11,47 +11,47 @@ import (
 	"time"
 )
 
-// A maker makes random states and views, the same for the same seed.
-type maker struct{ *rand.Rand }
+// A generator produces random states and views, which depend only on the seed.
+type generator struct{ *rand.Rand }
 
-func newMaker(seed uint64) maker { return maker{rand.New(rand.NewPCG(seed, 5))} }
+func newGenerator(seed uint64) generator { return generator{rand.New(rand.NewPCG(seed, 5))} }
 
-func (m maker) odds(percent int) bool { return m.IntN(100) < percent }
+func (gen generator) chance(percent int) bool { return gen.IntN(100) < percent }
 
-func (m maker) group(i int, nodes []Node) Group {
+func (gen generator) group(i int, nodes []Node) Group {
 	g := Group{
 		Name:        fmt.Sprintf("g%02d", i),
 		Addresses:   []netip.Prefix{netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), 24)},
-		Placement:   Placement(1 + m.IntN(3)),
-		WhenAllFail: AllFail(m.IntN(3)),
-		Weight:      m.IntN(5),
+		Placement:   Placement(1 + gen.IntN(3)),
+		WhenAllFail: AllFail(gen.IntN(3)),
+		Weight:      gen.IntN(5),
 		Priority:    map[string]uint8{},
 	}
-	if m.odds(50) {
-		g.Preempt = Preempt{Yes: true, Delay: time.Duration(m.IntN(3)) * time.Second}
+	if gen.chance(50) {
+		g.Preempt = Preempt{Yes: true, Delay: time.Duration(gen.IntN(3)) * time.Second}
 	}
 	for _, n := range nodes {
-		if m.odds(40) {
-			g.Priority[n.Name] = []uint8{0, 50, 100, 100, 150, 254}[m.IntN(6)]
+		if gen.chance(40) {
+			g.Priority[n.Name] = []uint8{0, 50, 100, 100, 150, 254}[gen.IntN(6)]
 		}
 	}
-	if m.odds(30) {
+	if gen.chance(30) {
 		g.Checks = []string{"up"}
 	}
-	if m.odds(30) {
+	if gen.chance(30) {
 		g.TrackInterfaces = []Track{{"eth1", -20}}
 	}
 	return g
 }
 
-// company adds links between the groups that the document can have.
-func (m maker) company(d *Document) {
-	for range m.IntN(2 * len(d.Groups)) {
-		i, j := m.IntN(len(d.Groups)), m.IntN(len(d.Groups))
+// addAffinities adds random apart and together constraints that keep the configuration valid.
+func (gen generator) addAffinities(d *Document) {
+	for range gen.IntN(2 * len(d.Groups)) {
+		i, j := gen.IntN(len(d.Groups)), gen.IntN(len(d.Groups))
 		was := d.Groups[i]
 		g := &d.Groups[i]
 		other := d.Groups[j]
-		if m.odds(60) {
+		if gen.chance(60) {
 			g.Apart = append(slices.Clone(g.Apart), other.Name)
 		} else {
 			g.Together = append(slices.Clone(g.Together), other.Name)
@@ -64,18 +64,18 @@ func (m maker) company(d *Document) {
 	}
 }
 
-func (m maker) state() *State {
+func (gen generator) state() *State {
 	s := &State{Cluster: ClusterID{9}, Index: 1000, Nodes: map[InstanceID]Node{}, Assignments: map[string]Assignment{}}
 	var nodes []Node
-	for i := range 1 + m.IntN(5) {
+	for i := range 1 + gen.IntN(5) {
 		role := Member
-		if m.odds(10) {
+		if gen.chance(10) {
 			role = Witness
 		}
 		n := node(InstanceID{byte(i + 1)}, fmt.Sprintf("n%d", i+1), role)
 		nodes = append(nodes, n)
 		s.Nodes[n.ID] = n
-		if m.odds(10) {
+		if gen.chance(10) {
 			s.Drained = cloneMap(s.Drained)
 			s.Drained[n.ID] = true
 		}
@@ -88,16 +88,16 @@ func (m maker) state() *State {
 			Timeout:  time.Second,
 			Rise:     1,
 			Fall:     1,
-			Weight:   []int{0, 20, -20}[m.IntN(3)],
+			Weight:   []int{0, 20, -20}[gen.IntN(3)],
 		},
 	}}
-	for i := range 1 + m.IntN(12) {
-		s.Document.Groups = append(s.Document.Groups, m.group(i, nodes))
+	for i := range 1 + gen.IntN(12) {
+		s.Document.Groups = append(s.Document.Groups, gen.group(i, nodes))
 	}
-	m.company(&s.Document)
+	gen.addAffinities(&s.Document)
 	for i, g := range s.Document.Groups {
-		a := Assignment{Epoch: uint64(i + 1), Reason: Reason(1 + m.IntN(int(ReasonRestore)))}
-		switch m.IntN(10) {
+		a := Assignment{Epoch: uint64(i + 1), Reason: Reason(1 + gen.IntN(int(ReasonRestore)))}
+		switch gen.IntN(10) {
 		case 0:
 			continue
 		case 1:
@@ -105,78 +105,78 @@ func (m maker) state() *State {
 		case 2:
 			a.Owner = InstanceID{99}
 		default:
-			a.Owner = nodes[m.IntN(len(nodes))].ID
+			a.Owner = nodes[gen.IntN(len(nodes))].ID
 		}
 		s.Assignments[g.Name] = a
 	}
 	return s
 }
 
-func (m maker) view(s *State) View {
+func (gen generator) view(s *State) View {
 	v := View{Nodes: map[InstanceID]NodeView{}}
-	trouble := m.IntN(40) // percent
+	trouble := gen.IntN(40) // percent
 	for i := range len(s.Nodes) {
 		id := InstanceID{byte(i + 1)}
-		n := NodeView{Alive: !m.odds(trouble / 2), Stopping: m.odds(trouble / 4)}
+		n := NodeView{Alive: !gen.chance(trouble / 2), Stopping: gen.chance(trouble / 4)}
 		for _, g := range s.Document.Groups {
-			if m.odds(trouble / 3) {
+			if gen.chance(trouble / 3) {
 				put(&n.Unfit, g.Name, true)
 			}
-			if m.odds(trouble) {
+			if gen.chance(trouble) {
 				put(&n.Failing, g.Name, true)
 			}
-			if m.odds(trouble / 2) {
+			if gen.chance(trouble / 2) {
 				put(&n.NoLAN, g.Name, true)
 			}
-			if m.odds(trouble) {
-				put(&n.Failed, g.Name, 1+m.IntN(3))
+			if gen.chance(trouble) {
+				put(&n.Failed, g.Name, 1+gen.IntN(3))
 			}
-			if m.odds(trouble) {
-				put(&n.Adjust, g.Name, m.IntN(60)-40)
+			if gen.chance(trouble) {
+				put(&n.Adjust, g.Name, gen.IntN(60)-40)
 			}
-			if m.odds(trouble) {
-				put(&n.FitFor, g.Name, time.Duration(m.IntN(4))*time.Second)
+			if gen.chance(trouble) {
+				put(&n.FitFor, g.Name, time.Duration(gen.IntN(4))*time.Second)
 			}
-			if s.Assignments[g.Name].Owner == id && m.odds(trouble/3) {
+			if s.Assignments[g.Name].Owner == id && gen.chance(trouble/3) {
 				put(&n.Overdue, g.Name, true)
 			}
 		}
 		v.Nodes[id] = n
-		if m.odds(30) {
+		if gen.chance(30) {
 			v.Leader = id
 		}
 	}
 	return v
 }
 
-func put[V any](m *map[string]V, key string, v V) {
-	if *m == nil {
-		*m = map[string]V{}
+func put[V any](gen *map[string]V, key string, v V) {
+	if *gen == nil {
+		*gen = map[string]V{}
 	}
-	(*m)[key] = v
+	(*gen)[key] = v
 }
 
 const randomRuns = 2000
 
-// commit applies one assignment, and has the view say of it what a leader would: the
-// new owner is not overdue.
+// commit applies one assignment, after checking that the view does not list the new owner as
+// overdue.
 func commit(t *testing.T, s *State, v View, a Assign) *State {
 	t.Helper()
 	if n := v.Nodes[a.Owner]; n.Overdue[a.Group] {
-		t.Fatalf("%+v is to an owner that is overdue", a)
+		t.Fatalf("Place() proposes %+v, whose owner is overdue for the group; want another node", a)
 	}
-	return applying(t, s, Command{Assign: &a})
+	return mustApply(t, s, Command{Assign: &a})
 }
 
 // TestPlaceInvariants checks the documented guarantees of Place on random states and views.
 func TestPlaceInvariants(t *testing.T) {
 	for seed := range uint64(randomRuns) {
-		m := newMaker(seed)
-		s := m.state()
-		v := m.view(s)
+		gen := newGenerator(seed)
+		s := gen.state()
+		v := gen.view(s)
 		out := Place(s, v)
 		if again := Place(s, v); !reflect.DeepEqual(again, out) {
-			t.Fatalf("seed %d: twice the same gives\n%+v\nand\n%+v", seed, out, again)
+			t.Fatalf("seed %d: Place() is not deterministic:\n first %+v\nsecond %+v", seed, out, again)
 		}
 		after := s
 		for _, a := range out {
@@ -184,51 +184,56 @@ func TestPlaceInvariants(t *testing.T) {
 			after = commit(t, after, v, a)
 		}
 		if again := Place(after, v); len(again) != 0 {
-			t.Fatalf("seed %d: Place is not content with its own result: %+v then %+v", seed, out, again)
+			t.Fatalf("seed %d: Place() after committing %+v = %+v, want no moves", seed, out, again)
 		}
-		checkLeft(t, seed, after, v)
+		checkFinalPlacement(t, seed, after, v)
 	}
 }
 
-// checkAssign: nobody but a node that can gets a group, and a group that is well moves
-// for a reason of the document's only.
+// checkAssign checks that a group is assigned only to a suitable node, and that it leaves a healthy
+// owner only if the configuration requires that.
 func checkAssign(t *testing.T, seed uint64, s *State, v View, a Assign) {
 	t.Helper()
 	g, _ := s.Document.Group(a.Group)
 	was, had := s.Assignments[a.Group]
-	anyFit := false
+	anyEligible := false
 	for id := range s.Nodes {
-		anyFit = anyFit || unopposed(s, v, a.Group, id) && !v.Nodes[id].Overdue[a.Group]
+		anyEligible = anyEligible || isEligible(s, v, a.Group, id) && !v.Nodes[id].Overdue[a.Group]
 	}
 	if a.Seen != was.Epoch || had && a.Owner == was.Owner {
-		t.Fatalf("seed %d: %+v of %+v", seed, a, was)
+		t.Fatalf("seed %d: Place() proposes %+v for the assignment %+v, want its epoch in Seen and a different owner",
+			seed, a, was)
 	}
 	switch {
 	case a.Owner.IsZero():
-		if a.Reason != ReasonAllFail || anyFit || g.WhenAllFail != AllFailRelease ||
+		if a.Reason != ReasonAllFail || anyEligible || g.WhenAllFail != AllFailRelease ||
 			!v.Nodes[was.Owner].Failing[a.Group] {
-			t.Fatalf("seed %d: nobody gets it, %+v", seed, a)
+			t.Fatalf("seed %d: Place() releases the group with %+v, want that only if all nodes fail and the policy is AllFailRelease",
+				seed, a)
 		}
-	case unopposed(s, v, a.Group, a.Owner):
-	case !anyFit && exclusionReason(s, s.Nodes[a.Owner], v.Nodes[a.Owner], &g) == ReasonNoLAN:
-	case anyFit, g.WhenAllFail == AllFailRelease,
+	case isEligible(s, v, a.Group, a.Owner):
+	case !anyEligible && exclusionReason(s, s.Nodes[a.Owner], v.Nodes[a.Owner], &g) == ReasonNoLAN:
+	case anyEligible, g.WhenAllFail == AllFailRelease,
 		exclusionReason(s, s.Nodes[a.Owner], v.Nodes[a.Owner], &g) != ReasonCheck:
-		t.Fatalf("seed %d: %+v to a node that is not fit", seed, a)
+		t.Fatalf("seed %d: Place() proposes %+v, whose owner is ineligible; want an eligible node or a permitted fallback",
+			seed, a)
 	}
-	well := had && unopposed(s, v, a.Group, was.Owner) && !v.Nodes[was.Owner].Overdue[a.Group]
-	asked := len(g.Apart)+len(g.Together) > 0 || linked(s, a.Group)
+	ownerHealthy := had && isEligible(s, v, a.Group, was.Owner) && !v.Nodes[was.Owner].Overdue[a.Group]
+	hasAffinity := len(g.Apart)+len(g.Together) > 0 || linked(s, a.Group)
 	switch a.Reason {
 	case ReasonApart, ReasonTogether:
-		if !well || !asked {
-			t.Fatalf("seed %d: %+v, which is well, or alone", seed, a)
+		if !ownerHealthy || !hasAffinity {
+			t.Fatalf("seed %d: Place() proposes %+v, want this reason only for a group with a healthy owner and an affinity",
+				seed, a)
 		}
 	case ReasonPreempt:
-		if !well || !g.Preempt.Yes || g.Placement == PlacementLeader {
-			t.Fatalf("seed %d: %+v without preempt", seed, a)
+		if !ownerHealthy || !g.Preempt.Yes || g.Placement == PlacementLeader {
+			t.Fatalf("seed %d: Place() proposes %+v, want preemption only from a healthy owner, if it is enabled and applies",
+				seed, a)
 		}
 	default:
-		if well && a.Reason != ReasonCheck {
-			t.Fatalf("seed %d: %+v, which is well", seed, a)
+		if ownerHealthy && a.Reason != ReasonCheck {
+			t.Fatalf("seed %d: Place() proposes %+v, want a healthy owner to keep its group", seed, a)
 		}
 	}
 }
@@ -240,9 +245,9 @@ func linked(s *State, group string) bool {
 	})
 }
 
-// checkLeft: no group is left where it cannot be while a node is fit for it, and all
-// that are together are, if a node is fit for them.
-func checkLeft(t *testing.T, seed uint64, s *State, v View) {
+// checkFinalPlacement checks that no group remains on an ineligible node while an eligible one
+// exists, and that groups that must be together share a node if one is eligible for them all.
+func checkFinalPlacement(t *testing.T, seed uint64, s *State, v View) {
 	t.Helper()
 	p := newPlan(s, v)
 	for i := range p.units {
@@ -253,7 +258,8 @@ func checkLeft(t *testing.T, seed uint64, s *State, v View) {
 		for _, g := range u.members {
 			if at := p.owner(g); at == noNode || at != p.currentNode(u) ||
 				!p.isEligible(u, at) && !(p.isServedBy(u, at) && p.minPenalty(u) == penaltyFailedOpen) {
-				t.Fatalf("seed %d: %s is left at %d", seed, p.groups[g].Name, at)
+				t.Fatalf("seed %d: group %s remains on node index %d, want it on an eligible node together with its unit",
+					seed, p.groups[g].Name, at)
 			}
 		}
 	}
@@ -263,16 +269,17 @@ func checkLeft(t *testing.T, seed uint64, s *State, v View) {
 // leader does, and checks that no additional moves appear.
 func TestPlaceIsStableUnderPartialCommit(t *testing.T) {
 	for seed := range uint64(randomRuns) {
-		m := newMaker(seed)
-		s := m.state()
-		v := m.view(s)
+		gen := newGenerator(seed)
+		s := gen.state()
+		v := gen.view(s)
 		out := Place(s, v)
 		v.Pending = true
 		for i, a := range out {
 			s = commit(t, s, v, a)
 			for _, b := range Place(s, v) {
 				if !slices.ContainsFunc(out[i+1:], func(c Assign) bool { return c.Group == b.Group }) {
-					t.Fatalf("seed %d: of %+v after %d now %+v", seed, out, i+1, b)
+					t.Fatalf("seed %d: with the plan %+v and %d moves committed, Place() adds %+v; want only the remaining moves",
+						seed, out, i+1, b)
 				}
 			}
 		}
@@ -283,16 +290,16 @@ func TestPlaceIsStableUnderPartialCommit(t *testing.T) {
 // except those with apart or together constraints, or with placement spread and preempt.
 func TestPlaceDoesNotMoveUnrelatedGroups(t *testing.T) {
 	for seed := range uint64(randomRuns) {
-		m := newMaker(seed)
-		s := m.state()
-		v := m.view(s)
+		gen := newGenerator(seed)
+		s := gen.state()
+		v := gen.view(s)
 		for _, a := range Place(s, v) {
 			s = commit(t, s, v, a)
 		}
-		changed := m.IntN(len(s.Document.Groups))
+		changed := gen.IntN(len(s.Document.Groups))
 		was := s.Document.Groups[changed]
 		s.Document.Groups = slices.Clone(s.Document.Groups)
-		g := m.group(changed, slices.Collect(func(yield func(Node) bool) {
+		g := gen.group(changed, slices.Collect(func(yield func(Node) bool) {
 			for _, n := range s.Nodes {
 				_ = yield(n)
 			}
@@ -307,7 +314,8 @@ func TestPlaceDoesNotMoveUnrelatedGroups(t *testing.T) {
 			moved, _ := s.Document.Group(a.Group)
 			if a.Group != g.Name && len(moved.Apart)+len(moved.Together) == 0 && !linked(s, a.Group) &&
 				(moved.Placement != PlacementSpread || !moved.Preempt.Yes) {
-				t.Fatalf("seed %d: %s was changed and %+v moves", seed, g.Name, a)
+				t.Fatalf("seed %d: after a change to group %s, Place() proposes %+v; want unrelated groups to stay",
+					seed, g.Name, a)
 			}
 		}
 	}
@@ -316,17 +324,19 @@ func TestPlaceDoesNotMoveUnrelatedGroups(t *testing.T) {
 // TestExplainAgreesWithPlace checks that Explain is consistent with Place and describes every node.
 func TestExplainAgreesWithPlace(t *testing.T) {
 	for seed := range uint64(randomRuns / 10) {
-		m := newMaker(seed)
-		s := m.state()
-		v := m.view(s)
+		gen := newGenerator(seed)
+		s := gen.state()
+		v := gen.view(s)
 		for _, g := range s.Document.Groups {
 			e, err := Explain(s, v, g.Name)
 			if err != nil || len(e.Next) == 0 || len(e.Candidates) != len(s.Nodes) {
-				t.Fatalf("seed %d: %+v, %v", seed, e, err)
+				t.Fatalf("seed %d: Explain() = %+v, %v; want at least one next event and a candidate for each node",
+					seed, e, err)
 			}
 			for _, c := range e.Candidates {
 				if !c.Fit && len(c.Why) == 0 {
-					t.Fatalf("seed %d: %s of %s is not fit, and nothing says why", seed, c.Name, g.Name)
+					t.Fatalf("seed %d: Explain() gives no reason why %s is ineligible for %s, want at least one",
+						seed, c.Name, g.Name)
 				}
 			}
 		}
@@ -336,14 +346,14 @@ func TestExplainAgreesWithPlace(t *testing.T) {
 func FuzzPlace(f *testing.F) {
 	f.Add(uint64(1), uint64(2))
 	f.Fuzz(func(t *testing.T, a, b uint64) {
-		s := newMaker(a).state()
-		v := newMaker(b).view(s)
+		s := newGenerator(a).state()
+		v := newGenerator(b).view(s)
 		for _, as := range Place(s, v) {
 			checkAssign(t, a, s, v, as)
 			s = commit(t, s, v, as)
 		}
 		if again := Place(s, v); len(again) != 0 {
-			t.Fatalf("not content with its own result: %+v", again)
+			t.Fatalf("Place() after committing its result = %+v, want no moves", again)
 		}
 	})
 }
@@ -352,8 +362,8 @@ func FuzzPlace(f *testing.F) {
 // the original state.
 func TestApplyAll(t *testing.T) {
 	for seed := range uint64(randomRuns / 4) {
-		m := newMaker(seed)
-		before := m.state()
+		gen := newGenerator(seed)
+		before := gen.state()
 		was, err := before.Encode()
 		if err != nil {
 			t.Fatal(err)
@@ -362,18 +372,18 @@ func TestApplyAll(t *testing.T) {
 		one := before
 		for i := range 30 {
 			c := Command{At: time.Unix(int64(i), 0)}
-			switch g := before.Document.Groups[m.IntN(len(before.Document.Groups))].Name; {
-			case m.odds(90):
+			switch g := before.Document.Groups[gen.IntN(len(before.Document.Groups))].Name; {
+			case gen.chance(90):
 				c.Assign = &Assign{
 					Group:  g,
-					Owner:  InstanceID{byte(1 + m.IntN(4))},
+					Owner:  InstanceID{byte(1 + gen.IntN(4))},
 					Seen:   one.Assignments[g].Epoch,
 					Reason: ReasonMove,
 				}
-				if m.odds(10) {
+				if gen.chance(10) {
 					c.Assign.Seen++ // stale
 				}
-			case m.odds(50):
+			case gen.chance(50):
 				c.Lead = &Lead{Node: InstanceID{1}}
 			default:
 				c.Report = &Report{Opened: []TakeoverTiming{{Group: g, Epoch: one.Assignments[g].Epoch}}}
@@ -384,10 +394,10 @@ func TestApplyAll(t *testing.T) {
 		}
 		all, errs := before.ApplyAll(entries)
 		if !reflect.DeepEqual(all, one) || len(errs) != len(entries) {
-			t.Fatalf("seed %d: at once\n%+v\none after the other\n%+v", seed, all, one)
+			t.Fatalf("seed %d: ApplyAll() differs from repeated Apply:\n got %+v\nwant %+v", seed, all, one)
 		}
 		if now, err := before.Encode(); err != nil || !bytes.Equal(now, was) {
-			t.Fatalf("seed %d: the state before has become %s (%v), was %s", seed, now, err, was)
+			t.Fatalf("seed %d: original state after ApplyAll = %s, %v; want it unchanged at %s", seed, now, err, was)
 		}
 	}
 }

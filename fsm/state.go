@@ -36,8 +36,11 @@ type State struct {
 	Revisions   []Revision
 	Assignments map[string]Assignment // keyed by group name; absent if the group never had an owner
 	Events      []*Event              // the history, oldest first; at most HistoryLength
-	HeldOn      []UnconfirmedHold     `json:",omitempty"` // requires format version 4 (see Level)
-	// The failures of active hooks, by group; read them with HookFailure. Requires format version 7.
+	// HeldOn lists the VIPs that former owners might still serve without a confirmed lease. It
+	// requires format version 4.
+	HeldOn []UnconfirmedHold `json:",omitempty"`
+	// The failures of active hooks, by group; read them with HookFailure. Requires format version
+	// 7.
 	HookFailures map[string]HookResult `json:",omitempty"`
 }
 
@@ -110,7 +113,7 @@ func (s *State) Apply(index, term uint64, c Command) (*State, error) {
 	case c.Raise != nil:
 		err = next.applyRaise(index, *c.Raise)
 	case c.LetGo != nil:
-		next.removeHeldOn(func(h UnconfirmedHold) bool { return h.Node == c.LetGo.Node && h.Before <= c.LetGo.Index })
+		next.removeUnconfirmedHolds(func(h UnconfirmedHold) bool { return h.Node == c.LetGo.Node && h.Before <= c.LetGo.Index })
 	}
 	if err != nil {
 		unchanged := *s
@@ -275,9 +278,10 @@ func (s *State) recordRevision(c Command, by string) {
 	}
 }
 
-// SameVIPConfig reports whether two versions of a group serve the same VIPs on the same interfaces with
-// the same settings. If they do not, the group must be assigned again, with a new Assignment.Epoch.
-// Routes and rules are ignored, because they follow the VIPs and no other node depends on them.
+// SameVIPConfig reports whether two versions of a group serve the same VIPs on the same interfaces
+// with the same settings. If they do not, the group must be assigned again, with a new
+// Assignment.Epoch. Routes and rules are ignored, because they follow the VIPs and no other node
+// depends on them.
 //
 //quorate:rule new-epoch-on-vip-change
 func SameVIPConfig(a, b Group) bool {
@@ -349,9 +353,11 @@ func (s *State) applyRetire(r Retire) error {
 			"first, or power off its host and use --stopped: %w",
 			n.Name, ErrStale)
 	}
-	s.Nodes, s.Drained, s.Retired = withoutKey(s.Nodes, id), withoutKey(s.Drained, id), cloneMap(s.Retired)
+	s.Nodes = withoutKey(s.Nodes, id)
+	s.Drained = withoutKey(s.Drained, id)
+	s.Retired = cloneMap(s.Retired)
 	s.Retired[id] = n
-	s.removeHeldOn(func(h UnconfirmedHold) bool { return h.Node == id })
+	s.removeUnconfirmedHolds(func(h UnconfirmedHold) bool { return h.Node == id })
 	return nil
 }
 

@@ -36,14 +36,18 @@
 // the stored format. Decoding rejects unknown fields. To allow rolling upgrades, the cluster uses a
 // new field only after all nodes support the format version that introduced it; see [Level].
 //
+// # Use in other programs
+//
+// This package is meant for use in other programs, by itself or together with package election. It
+// has no subpackages.
+//
 // # Terms used in names
 //
 //   - Document: the cluster configuration.
 //   - Level: the cluster format version.
-//   - Fit, Unfit: eligible or ineligible to own a group.
-//   - Open: to bring a group up, that is, to start serving its VIPs.
+//   - Fit, Unfit (in fields and in ReasonUnfit): eligible or ineligible to own a group.
+//   - Opened, Reopened (in the history): the owner has started or resumed serving its group.
 //   - Enrol, Retire: to add a node, or to remove it permanently.
-//   - HeldOn: VIPs that a node may still serve without a confirmed lease.
 package fsm
 
 import (
@@ -99,7 +103,7 @@ func ParseInstanceID(s string) (id InstanceID, _ error) {
 
 // A ClusterID is a random identifier that is generated when a cluster is formed. Every lease
 // datagram carries it, because a cluster that is formed again under the same name restarts its
-// epochs (the log indexes of assignments) at one and must not accept the old cluster's datagrams.
+// epochs at one and must not accept the old cluster's datagrams.
 type ClusterID = InstanceID
 
 // A Role determines whether a node can own groups.
@@ -215,8 +219,9 @@ type Group struct {
 // Addrs returns the group's VIPs without their prefix lengths.
 func (g Group) Addrs() []netip.Addr { return slicesx.Map(g.Addresses, netip.Prefix.Addr) }
 
-// IsIPv6LinkLocal reports whether a is an IPv6 link-local unicast address. Such an address is scoped to one
-// link (RFC 4291, section 2.5.6), so the same value on another link is a different address.
+// IsIPv6LinkLocal reports whether a is an IPv6 link-local unicast address. Such an address is
+// scoped to one link (RFC 4291, section 2.5.6), so the same value on another link is a different
+// address.
 func IsIPv6LinkLocal(a netip.Addr) bool { return a.Is6() && !a.Is4In6() && a.IsLinkLocalUnicast() }
 
 // InterfaceOf returns the configured interface for the VIP a: its own, or else the group's, or else
@@ -318,7 +323,7 @@ const (
 
 // String returns the reason as it appears in logs and JSON output.
 func (r Reason) String() string {
-	return enum.Name(r, "reason", "first", "owner-lost", "not-open", "owner-unfit", "move", "shutdown", "document",
-		"owner-gone",
+	return enum.Name(r, "reason",
+		"first", "owner-lost", "not-open", "owner-unfit", "move", "shutdown", "document", "owner-gone",
 		"check-failed", "drain", "preempt", "apart", "together", "all-fail", "restore", "no-lan")
 }

@@ -20,24 +20,22 @@ type UnconfirmedHold struct {
 }
 
 // LetGo records that a node has applied the log up to Index and serves no VIP without a confirmed
-// lease. It clears the node's entries up to that index in State.HeldOn, the list of VIPs that
-// former owners might still serve.
+// lease. It clears the node's entries up to that index in State.HeldOn.
 type LetGo struct {
 	Node  InstanceID
 	Index uint64
 }
 
-// maxHeldOn limits the length of State.HeldOn, the list of VIPs that former owners might still be
-// serving without a lease. A configuration change that would grow the list beyond it is rejected. A
-// change of owner is never rejected, because such changes add at most one entry per node and
-// configured group.
-const maxHeldOn = 4096
+// maxUnconfirmedHolds limits the length of State.HeldOn. A configuration change that would grow the
+// list beyond it is rejected. A change of owner is never rejected, because such changes add at most
+// one entry per node and configured group.
+const maxUnconfirmedHolds = 4096
 
-// addHeldOn records that a node may still hold the VIPs that it has just lost. Removed nodes are
-// not recorded, because the operator who removes a node asserts that its host is stopped.
+// addUnconfirmedHold records that a node may still hold the VIPs that it has just lost. Removed
+// nodes are not recorded, because the operator who removes a node asserts that its host is stopped.
 //
 //quorate:rule list-unconfirmed-holders
-func (s *State) addHeldOn(index uint64, node InstanceID, lost []netip.Addr) {
+func (s *State) addUnconfirmedHold(index uint64, node InstanceID, lost []netip.Addr) {
 	if _, removed := s.Retired[node]; s.Level <= 1 || removed || node.IsZero() || len(lost) == 0 {
 		return
 	}
@@ -54,13 +52,13 @@ func (s *State) trackOwnerChange(index uint64, group string, to InstanceID) {
 	}
 	owner := s.Assignments[group].Owner
 	if g, ok := s.Document.Group(group); ok && owner != to && g.OnQuorumLoss == QuorumLossHold {
-		s.addHeldOn(index, owner, g.Addrs())
+		s.addUnconfirmedHold(index, owner, g.Addrs())
 	}
 }
 
 // trackDocumentChange records the VIPs that the previous configuration allowed their owners to keep
 // without a confirmed lease (QuorumLossHold), and that the new one does not. It returns an error if
-// that grows State.HeldOn beyond maxHeldOn.
+// that grows State.HeldOn beyond maxUnconfirmedHolds.
 func (s *State) trackDocumentChange(index uint64, prev Document, owners map[string]Assignment) error {
 	before := len(s.HeldOn)
 	for _, g := range prev.Groups {
@@ -71,20 +69,20 @@ func (s *State) trackDocumentChange(index uint64, prev Document, owners map[stri
 		if cur, ok := s.Document.Group(g.Name); ok && cur.OnQuorumLoss == QuorumLossHold {
 			lost = slices.DeleteFunc(lost, func(a netip.Addr) bool { return slices.Contains(cur.Addrs(), a) })
 		}
-		s.addHeldOn(index, owners[g.Name].Owner, lost)
+		s.addUnconfirmedHold(index, owners[g.Name].Owner, lost)
 	}
-	if n := len(s.HeldOn); n > maxHeldOn && n > before {
+	if n := len(s.HeldOn); n > maxUnconfirmedHolds && n > before {
 		return fmt.Errorf("%w: unreachable nodes may still hold the VIPs of %d groups from earlier revisions "+
 			"(on_quorum_loss: hold), and the limit is %d; start those nodes, or power off their hosts and run "+
-			"`quorate remove --stopped`", ErrBadDocument, n, maxHeldOn)
+			"`quorate remove --stopped`", ErrBadDocument, n, maxUnconfirmedHolds)
 	}
 	return nil
 }
 
-// initHeldOn seeds State.HeldOn, the VIPs that former owners might still serve without a quorum,
-// when the cluster's format version is raised to one that supports the field. Earlier changes of
-// owner were not tracked, so any cluster member might still hold any VIP of a QuorumLossHold group.
-func (s *State) initHeldOn(index uint64) {
+// initUnconfirmedHolds seeds State.HeldOn when the cluster's format version is raised to one that
+// supports the field. Earlier changes of owner were not tracked, so any cluster member might still
+// hold any VIP of a QuorumLossHold group.
+func (s *State) initUnconfirmedHolds(index uint64) {
 	var addrs []netip.Addr
 	for _, g := range s.Document.Groups {
 		if g.OnQuorumLoss == QuorumLossHold {
@@ -93,7 +91,7 @@ func (s *State) initHeldOn(index uint64) {
 	}
 	for _, id := range slices.SortedFunc(maps.Keys(s.Nodes), InstanceID.Compare) {
 		if s.Nodes[id].Role == Member {
-			s.addHeldOn(index, id, addrs)
+			s.addUnconfirmedHold(index, id, addrs)
 		}
 	}
 }
@@ -109,9 +107,9 @@ func (s *State) mayHoldUnconfirmed(id InstanceID) bool {
 		})
 }
 
-// removeHeldOn deletes the matching entries. An empty list becomes nil, as it is after restoring a
-// snapshot.
-func (s *State) removeHeldOn(match func(UnconfirmedHold) bool) {
+// removeUnconfirmedHolds deletes the matching entries. An empty list becomes nil, as it is after
+// restoring a snapshot.
+func (s *State) removeUnconfirmedHolds(match func(UnconfirmedHold) bool) {
 	s.HeldOn = slices.DeleteFunc(slices.Clone(s.HeldOn), match)
 	if len(s.HeldOn) == 0 {
 		s.HeldOn = nil
@@ -119,7 +117,8 @@ func (s *State) removeHeldOn(match func(UnconfirmedHold) bool) {
 }
 
 // WaitReason returns a human-readable reason why the group's owner must wait for another node
-// before it brings the group up (see UnconfirmedHolders). It returns "" if there is no need to wait.
+// before it brings the group up (see UnconfirmedHolders). It returns "" if there is no need to
+// wait.
 func (s *State) WaitReason(g *Group) string {
 	holders := s.UnconfirmedHolders(g, s.Assignments[g.Name].Owner)
 	if len(holders) == 0 {
@@ -131,9 +130,10 @@ func (s *State) WaitReason(g *Group) string {
 		holders[0].Addresses[0])
 }
 
-// UnconfirmedHolders returns the other nodes that might still serve VIPs of g without a confirmed lease, with
-// the VIPs concerned. The given node must not bring the group up until the result is empty. The
-// result is always empty for a group with QuorumLossHold, which tolerates a second owner.
+// UnconfirmedHolders returns the other nodes that might still serve VIPs of g without a confirmed
+// lease, with the VIPs concerned. The given node must not bring the group up until the result is
+// empty. The result is always empty for a group with QuorumLossHold, which tolerates a second
+// owner.
 //
 //quorate:rule await-unconfirmed-holder
 func (s *State) UnconfirmedHolders(g *Group, node InstanceID) (holders []UnconfirmedHold) {

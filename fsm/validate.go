@@ -27,8 +27,8 @@ func (c Check) validate(s section) {
 	}
 }
 
-// UsesNodeAddress reports whether the URL has a port but no host. Each node then sends the request to its
-// own node address.
+// UsesNodeAddress reports whether the URL has a port but no host. Each node then sends the request
+// to its own node address.
 func (h HTTPCheck) UsesNodeAddress() bool {
 	_, rest, _ := strings.Cut(h.URL, "://")
 	return strings.HasPrefix(rest, ":")

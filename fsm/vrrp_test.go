@@ -31,50 +31,50 @@ func TestCheckVRRP(t *testing.T) {
 	peer := func(a string, lo, hi uint8) Peer { return Peer{netip.MustParseAddr(a), lo, hi} }
 	for name, tt := range map[string]struct {
 		change func(*Group)
-		want   string // part of the error; empty: none
+		want   string // substring of the error; empty if the configuration is valid
 	}{
-		"as it is":   {func(*Group) {}, ""},
+		"valid":      {func(*Group) {}, ""},
 		"no adverts": {func(g *Group) { g.VRRP = VRRP{} }, ""},
 		"both families": {func(g *Group) {
 			g.Addresses = append(g.Addresses, v6)
 			g.VRRP.AlsoV2 = true
 			g.VRRP.Password = "8 bytes!"
 		}, ""},
-		"version 2": {func(g *Group) { g.VRRP.Version = 2; g.VRRP.Interval = 255 * time.Second }, ""},
-		"longest":   {func(g *Group) { g.VRRP.Interval = 40950 * time.Millisecond }, ""},
+		"version 2":        {func(g *Group) { g.VRRP.Version = 2; g.VRRP.Interval = 255 * time.Second }, ""},
+		"longest interval": {func(g *Group) { g.VRRP.Interval = 40950 * time.Millisecond }, ""},
 		"unicast": {func(g *Group) {
 			g.VRRP.Unicast = []Peer{peer("10.0.0.2", 255, 255), peer("fe80::2", 1, 255)}
 		}, ""},
 		"virtual MAC": {func(g *Group) { g.VMAC = true }, ""},
 		"version 4":   {func(g *Group) { g.VRRP.Version = 4 }, "vips.web.vrrp.version: is not a valid value"},
 		"no version":  {func(g *Group) { g.VRRP.Version = 0 }, "vips.web.vrrp.version: is not a valid value"},
-		"2 beside 2": {func(g *Group) {
+		"AlsoV2 with version 2": {func(g *Group) {
 			g.VRRP.Version = 2
 			g.VRRP.AlsoV2 = true
 		}, "vips.web.vrrp.version: must be 3 if version 2 adverts are sent as well"},
-		"2 and IPv6": {func(g *Group) { g.VRRP.Version = 2; g.Addresses = append(g.Addresses, v6) },
+		"IPv6 with version 2": {func(g *Group) { g.VRRP.Version = 2; g.Addresses = append(g.Addresses, v6) },
 			"vips.web.vrrp.version: version 2 does not support the group's IPv6 addresses"},
 		"priority 0":       {func(g *Group) { g.VRRP.Priority = 0 }, "vips.web.vrrp.priority: is not a valid value"},
 		"no checksum":      {func(g *Group) { g.VRRP.Checksum = 0 }, "vips.web.vrrp.checksum: is not a valid value"},
-		"another checksum": {func(g *Group) { g.VRRP.Checksum = 4 }, "vips.web.vrrp.checksum: is not a valid value"},
+		"unknown checksum": {func(g *Group) { g.VRRP.Checksum = 4 }, "vips.web.vrrp.checksum: is not a valid value"},
 		"no policy":        {func(g *Group) { g.VRRP.Outranked = 0 }, "vips.web.vrrp.outranked: is not a valid value"},
 		"long password": {func(g *Group) {
 			g.VRRP.Version = 2
 			g.VRRP.Password = "nine bytes"
 		}, "at most 8"},
-		"password in 3": {func(g *Group) { g.VRRP.Password = "secret" },
+		"password with version 3": {func(g *Group) { g.VRRP.Password = "secret" },
 			"vips.web.vrrp.password: version 3 has no authentication (RFC 9568,"},
-		"between steps": {func(g *Group) { g.VRRP.Interval = 1005 * time.Millisecond },
+		"interval not in centiseconds": {func(g *Group) { g.VRRP.Interval = 1005 * time.Millisecond },
 			"vips.web.vrrp.interval: must be 10ms to 40.95s in whole 10ms"},
 		"no interval": {func(g *Group) { g.VRRP.Interval = 0 },
 			"vips.web.vrrp.interval: must be 10ms to 40.95s in whole 10ms"},
-		"too long": {func(g *Group) { g.VRRP.Interval = 40960 * time.Millisecond },
+		"interval too long": {func(g *Group) { g.VRRP.Interval = 40960 * time.Millisecond },
 			"vips.web.vrrp.interval: must be 10ms to 40.95s in whole 10ms"},
-		"no second in 2": {func(g *Group) {
+		"fractional interval with version 2": {func(g *Group) {
 			g.VRRP.Version = 2
 			g.VRRP.Interval = 1500 * time.Millisecond
 		}, "vips.web.vrrp.interval: must be 1s to 4m15s in whole seconds with"},
-		"no peer's address": {func(g *Group) { g.VRRP.Unicast = []Peer{{MinTTL: 1, MaxTTL: 255}} },
+		"peer without address": {func(g *Group) { g.VRRP.Unicast = []Peer{{MinTTL: 1, MaxTTL: 255}} },
 			"vips.web.vrrp.unicast[0].address: must be a unicast address"},
 		"multicast peer": {func(g *Group) { g.VRRP.Unicast = []Peer{peer("224.0.0.18", 1, 255)} },
 			"vips.web.vrrp.unicast[0].address: must be a unicast address"},
@@ -83,11 +83,11 @@ func TestCheckVRRP(t *testing.T) {
 		}, "vips.web.vrrp.unicast[1].address: duplicate peer, first at"},
 		"no TTL": {func(g *Group) { g.VRRP.Unicast = []Peer{peer("10.0.0.2", 0, 255)} },
 			"vips.web.vrrp.unicast[0].min_ttl: must be at least 1"},
-		"TTL backwards": {func(g *Group) { g.VRRP.Unicast = []Peer{peer("10.0.0.2", 255, 254)} },
+		"TTL range reversed": {func(g *Group) { g.VRRP.Unicast = []Peer{peer("10.0.0.2", 255, 254)} },
 			"vips.web.vrrp.unicast[0].min_ttl: must not exceed max_ttl"},
 		"peer of other family": {func(g *Group) { g.VRRP.Unicast = []Peer{peer("fe80::2", 255, 255)} },
 			"vips.web.vrrp.unicast: has no peer in the address family of 10.0.0.200, so no router would receive its adverts"},
-		"virtual MAC of no id": {func(g *Group) {
+		"virtual MAC without ID": {func(g *Group) {
 			g.VMAC = true
 			g.VRRP = VRRP{}
 		}, "vips.web.vmac: requires vrrp.id, from which the virtual MAC address is derived (RFC 9568, section 7.3)"},
@@ -95,9 +95,9 @@ func TestCheckVRRP(t *testing.T) {
 		err := withVRRP(tt.change).Check()
 		switch {
 		case tt.want == "" && err != nil:
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Check() = %v, want nil", name, err)
 		case tt.want != "" && (!errors.Is(err, ErrBadDocument) || !strings.Contains(err.Error(), tt.want)):
-			t.Errorf("%s: error %v, want %q in it", name, err, tt.want)
+			t.Errorf("%s: Check() = %v, want ErrBadDocument that contains %q", name, err, tt.want)
 		}
 	}
 }
@@ -109,13 +109,13 @@ func TestSameReachOfVirtualMAC(t *testing.T) {
 		was, is func(*Group)
 		want    bool
 	}{
-		"switched on": {func(*Group) {}, func(g *Group) { g.VMAC = true }, false},
-		"of another id": {func(g *Group) { g.VMAC = true }, func(g *Group) {
+		"vmac enabled": {func(*Group) {}, func(g *Group) { g.VMAC = true }, false},
+		"ID changed with vmac": {func(g *Group) { g.VMAC = true }, func(g *Group) {
 			g.VMAC = true
 			g.VRRP.ID = 52
 		}, false},
-		"id without one": {func(*Group) {}, func(g *Group) { g.VRRP.ID = 52 }, true},
-		"something else of it": {func(g *Group) { g.VMAC = true }, func(g *Group) {
+		"ID changed without vmac": {func(*Group) {}, func(g *Group) { g.VRRP.ID = 52 }, true},
+		"priority changed with vmac": {func(g *Group) { g.VMAC = true }, func(g *Group) {
 			g.VMAC = true
 			g.VRRP.Priority = 1
 		}, true},
@@ -125,7 +125,7 @@ func TestSameReachOfVirtualMAC(t *testing.T) {
 		tt.was(&was)
 		tt.is(&is)
 		if got := SameVIPConfig(was, is); got != tt.want {
-			t.Errorf("%s: %v, want %v", name, got, tt.want)
+			t.Errorf("%s: SameVIPConfig() = %v, want %v", name, got, tt.want)
 		}
 	}
 }
@@ -141,7 +141,7 @@ func TestVRRPEnumStrings(t *testing.T) {
 		Outranked(0).String():         "outranked(0)",
 	} {
 		if got != want {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("String() = %q, want %q", got, want)
 		}
 	}
 }
