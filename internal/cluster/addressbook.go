@@ -22,9 +22,9 @@ import (
 // if there is no key file.
 type addressBook string
 
-// A bookEntry is the address book's entry for one cluster. Entries are keyed by cluster name,
-// because two daemons on a host can share a key file.
-type bookEntry struct {
+// A addressBookEntry is the address book's entry for one cluster. Entries are keyed by cluster
+// name, because two daemons on a host can share a key file.
+type addressBookEntry struct {
 	// Key fingerprint; an entry with a different key belongs to a different cluster.
 	Key   string           `json:"key"`
 	Nodes []netip.AddrPort `json:"nodes"`
@@ -37,12 +37,12 @@ func addressBookFor(keyFile string) addressBook {
 	return addressBook(keyFile + ".nodes")
 }
 
-func (b addressBook) read() (map[string]bookEntry, error) {
+func (b addressBook) read() (map[string]addressBookEntry, error) {
 	text, err := os.ReadFile(string(b))
 	if b == "" || errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	entries := map[string]bookEntry{}
+	entries := map[string]addressBookEntry{}
 	if err == nil {
 		err = json.Unmarshal(text, &entries)
 	}
@@ -70,9 +70,9 @@ func (b addressBook) save(nodes []netip.AddrPort, cluster, key string) error {
 		return nil
 	}
 	if entries == nil {
-		entries = map[string]bookEntry{}
+		entries = map[string]addressBookEntry{}
 	}
-	entries[cluster] = bookEntry{Key: key, Nodes: nodes}
+	entries[cluster] = addressBookEntry{Key: key, Nodes: nodes}
 	text, err := json.MarshalIndent(entries, "", "  ")
 	if err != nil {
 		return err
@@ -83,11 +83,11 @@ func (b addressBook) save(nodes []netip.AddrPort, cluster, key string) error {
 // updateAddressBook saves the current node addresses. If this cluster has yielded to a duplicate
 // with the same name and key, it saves the duplicate's addresses instead, because no node should
 // rejoin the cluster that yielded.
-func (n *Member) updateAddressBook() {
-	st := n.raft.State()
-	_, isMember := st.Nodes[n.self.ID]
+func (m *Member) updateAddressBook() {
+	st := m.raft.State()
+	_, isMember := st.Nodes[m.self.ID]
 	addrs := sortedAddresses(fsm.ByName(st.Nodes))
-	if s := n.supersededBy.Load(); s != nil {
+	if s := m.supersededBy.Load(); s != nil {
 		addrs = sortedAddresses(s.Nodes)
 		isMember = len(s.Nodes) > 0
 	}
@@ -98,27 +98,27 @@ func (n *Member) updateAddressBook() {
 	}
 	// Leave out a witness that is shared between clusters, because it cannot help to find the other
 	// nodes.
-	addrs = slices.DeleteFunc(addrs, func(a netip.AddrPort) bool { return a == n.witness.addr() })
-	err := n.book.save(addrs, n.cfg.Cluster, n.secrets.Keys()[0].Fingerprint())
-	wasUnwritable := n.bookUnwritable.Swap(err != nil)
+	addrs = slices.DeleteFunc(addrs, func(a netip.AddrPort) bool { return a == m.witness.addr() })
+	err := m.addressBook.save(addrs, m.cfg.Cluster, m.secrets.Keys()[0].Fingerprint())
+	wasUnwritable := m.addressBookUnwritable.Swap(err != nil)
 	if err != nil && !wasUnwritable {
-		n.log.Info("failed to save the node addresses; relying on `peers` in the configuration file", "error", err)
+		m.log.Info("failed to save the node addresses; relying on `peers` in the configuration file", "error", err)
 	}
 }
 
 // describeAddressBook adds a problem to s if the address book is not writable and `peers` names no
 // other node. After losing its data_dir, such a node could not find its cluster.
-func (n *Member) describeAddressBook(s *nodestatus.Status) {
-	if !n.bookUnwritable.Load() {
+func (m *Member) describeAddressBook(s *nodestatus.Status) {
+	if !m.addressBookUnwritable.Load() {
 		return
 	}
-	st := n.raft.State()
-	for _, m := range st.Nodes {
-		if slices.Contains(*n.peers.Load(), m.Address) && m.ID != n.self.ID {
+	st := m.raft.State()
+	for _, node := range st.Nodes {
+		if slices.Contains(*m.peers.Load(), node.Address) && node.ID != m.self.ID {
 			return
 		}
 	}
-	if others := sortedAddresses(n.keyHolders(st)); len(others) > 1 {
+	if others := sortedAddresses(m.keyHolders(st)); len(others) > 1 {
 		s.Problems = append(s.Problems, "`peers` in this node's configuration file lists no other node, so the host "+
 			"could form a second cluster if it lost its data_dir; set: "+
 			strings.TrimSpace(string(config.Render(config.Config{Peers: others}))))

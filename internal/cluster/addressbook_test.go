@@ -26,36 +26,36 @@ func TestAddressBook(t *testing.T) {
 		b := addressBookFor(key)
 		if got, err := b.lookup(cluster, []string{"other", fingerprint}); err != nil ||
 			!slices.Equal(got, at(hosts...)) {
-			t.Errorf("%s with key %s: %v, %v; want %v", cluster, fingerprint, got, err, at(hosts...))
+			t.Errorf("lookup(%q) with key %s = %v, %v; want %v", cluster, fingerprint, got, err, at(hosts...))
 		}
 	}
-	note := func(cluster, fingerprint string, hosts ...byte) error {
+	save := func(cluster, fingerprint string, hosts ...byte) error {
 		b := addressBookFor(key)
 		return b.save(at(hosts...), cluster, fingerprint)
 	}
 	want("prod", "k1")
-	for _, err := range []error{note("prod", "k1", 1, 3), note("test", "k1", 9), note("prod", "k1", 1, 2, 3)} {
+	for _, err := range []error{save("prod", "k1", 1, 3), save("test", "k1", 9), save("prod", "k1", 1, 2, 3)} {
 		must.Do(t, err)
 	}
 	want("prod", "k1", 1, 2, 3)
 	want("test", "k1", 9)
-	want("prod", "k2") // the key was made anew, and so was the cluster
+	want("prod", "k2") // a new key means a new cluster
 	must.Do(t, os.WriteFile(key+".nodes", []byte(`{"prod": {"key": "k1", "nodes": ["10.0`), 0o600))
 	b := addressBookFor(key)
 	if _, err := b.lookup("prod", []string{"k1"}); err == nil || !strings.Contains(err.Error(), key+".nodes") {
-		t.Errorf("a damaged file: %v", err)
+		t.Errorf("lookup() with a corrupt file = %v, want an error that names the file", err)
 	}
-	if err := note("prod", "k1", 1); err != nil {
-		t.Error(err)
+	if err := save("prod", "k1", 1); err != nil {
+		t.Errorf("save() over a corrupt file = %v, want nil", err)
 	}
 	want("prod", "k1", 1)
 
 	gone := addressBookFor(filepath.Join(t.TempDir(), "read-only", "key"))
 	if err := gone.save(at(1), "prod", "k1"); err == nil {
-		t.Error("a file that cannot be written is no problem")
+		t.Error("save() in a missing directory = nil, want an error")
 	}
 	none := addressBookFor("")
 	if err := none.save(at(1), "prod", "k1"); err != nil {
-		t.Errorf("without a key file: %v", err)
+		t.Errorf("save() without a key file = %v, want nil", err)
 	}
 }

@@ -10,51 +10,51 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// TestConnPool takes connections that were kept. Those that have ended, or lead to another address,
-// are never returned.
+// TestConnPool checks that the pool returns its newest connection, and never one that is closed or
+// leads to another address.
 func TestConnPool(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s connPool
+		var pool connPool
 		ctx, end := context.WithCancel(t.Context())
 		id := fsm.InstanceID{1}
 		at := netip.MustParseAddrPort("10.0.0.1:7950")
 		moved := netip.MustParseAddrPort("10.0.0.2:7950")
 		var ours, theirs []net.Conn
-		keep := func(at netip.AddrPort) {
+		put := func(at netip.AddrPort) {
 			a, b := net.Pipe()
 			ours = append(ours, a)
 			theirs = append(theirs, b)
-			s.put(ctx, id, at, a, 3)
+			pool.put(ctx, id, at, a, 3)
 			synctest.Wait()
 		}
 		for range 4 {
-			keep(at)
+			put(at)
 		}
 		if _, err := theirs[0].Write([]byte{1}); err == nil {
-			t.Error("the oldest one of four is still open")
+			t.Error("the oldest of 4 connections is still open with a limit of 3, want it closed")
 		}
 		_ = theirs[3].Close()
 		synctest.Wait()
-		if n := s.count(id); n != 2 {
-			t.Errorf("%d are left after one has ended, want 2", n)
+		if n := pool.count(id); n != 2 {
+			t.Errorf("count() after the peer closed one of 3 connections = %d, want 2", n)
 		}
-		if got := s.get(id, at); got != ours[2] {
-			t.Errorf("the newest that works was not returned, but %v", got)
+		if got := pool.get(id, at); got != ours[2] {
+			t.Errorf("get() = %v, want the newest open connection", got)
 		}
 		go func() { _, _ = theirs[2].Write([]byte{7}) }()
 		b := make([]byte, 1)
 		if _, err := ours[2].Read(b); err != nil || b[0] != 7 {
-			t.Errorf("what came by it was lost: %v, %v", b, err)
+			t.Errorf("Read() on a connection from the pool = %v, %v; want the peer's byte 7", b, err)
 		}
-		if got := s.get(id, moved); got != nil || s.count(id) != 0 {
-			t.Errorf("a connection to the earlier address was returned, or kept: %v", got)
+		if got := pool.get(id, moved); got != nil || pool.count(id) != 0 {
+			t.Errorf("get(new address) = %v with %d connections left, want nil and 0", got, pool.count(id))
 		}
-		keep(at)
+		put(at)
 		end()
 		synctest.Wait()
-		keep(at)
-		if got := s.get(id, at); got != nil {
-			t.Error("one was kept after the end")
+		put(at)
+		if got := pool.get(id, at); got != nil {
+			t.Errorf("get() after the context was cancelled = %v, want nil", got)
 		}
 		synctest.Wait()
 	})
@@ -65,12 +65,12 @@ func TestConnPoolAlreadyClosedConn(t *testing.T) {
 	id := fsm.InstanceID{1}
 	at := netip.MustParseAddrPort("10.0.0.1:7950")
 	for range 2000 {
-		var s connPool
+		var pool connPool
 		ours, theirs := net.Pipe()
 		_ = theirs.Close()
-		s.put(t.Context(), id, at, ours, 1)
-		if s.get(id, at) != nil {
-			t.Fatal("a connection that has ended was taken")
+		pool.put(t.Context(), id, at, ours, 1)
+		if pool.get(id, at) != nil {
+			t.Fatal("get() returned a connection that the peer had closed, want nil")
 		}
 	}
 }

@@ -37,7 +37,8 @@ func TestFindingsSender(t *testing.T) {
 	} {
 		got := string(sender.next(step.current))
 		if (got == "") != (step.want == "") || !strings.Contains(got, step.want) || sender.isIdle() != step.idle {
-			t.Errorf("step %d: sends %q, idle %t; want %q, idle %t", i, got, sender.isIdle(), step.want, step.idle)
+			t.Errorf("step %d: next() = %q and isIdle() = %t, want a datagram with %q (none if empty) and %t",
+				i, got, sender.isIdle(), step.want, step.idle)
 		}
 	}
 }
@@ -52,7 +53,8 @@ func TestEncodeFindingsLimitsSize(t *testing.T) {
 	var got []nodestatus.ReportedFinding
 	must.Do(t, json.Unmarshal(payload, &got))
 	if len(payload) > gossip.MaxPayload || len(got) == 0 {
-		t.Errorf("%d findings in %d bytes, want at least one in at most %d", len(got), len(payload), gossip.MaxPayload)
+		t.Errorf("encodeFindings() put %d findings into %d bytes, want at least one in at most %d",
+			len(got), len(payload), gossip.MaxPayload)
 	}
 }
 
@@ -61,7 +63,7 @@ func TestEncodeFindingsRemovesProgramOutput(t *testing.T) {
 		{Message: "check db: exit status 1; it printed last: hunter2"},
 	}))
 	if strings.Contains(payload, "hunter2") || !strings.Contains(payload, "check db") {
-		t.Errorf("payload = %s", payload)
+		t.Errorf("encodeFindings() = %s, want the message without the program's output", payload)
 	}
 }
 
@@ -77,7 +79,8 @@ func TestPeerFindingsExpire(t *testing.T) {
 		s := nodestatus.Status{Members: []nodestatus.MemberStatus{{Address: "10.0.0.2:7950", Alive: tc.alive}}}
 		reports.describe(start.Add(tc.after), &s)
 		if got := len(s.Members[0].Findings); got != tc.want {
-			t.Errorf("after %v, alive %t: %d findings, want %d", tc.after, tc.alive, got, tc.want)
+			t.Errorf("describe() %v after the report (peer alive: %t) adds %d findings, want %d",
+				tc.after, tc.alive, got, tc.want)
 		}
 	}
 }
@@ -96,6 +99,7 @@ func TestQuorumChangesAreLoggedOnce(t *testing.T) {
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
 	if len(lines) != 2 || !strings.Contains(lines[0], "unreachable=[n2]") ||
 		!strings.Contains(lines[1], "quorum restored") {
-		t.Errorf("log:\n%s", &out)
+		t.Errorf("log after losing and regaining quorum:\n%s\nwant two lines, with \"unreachable=[n2]\" and \"quorum restored\"",
+			&out)
 	}
 }

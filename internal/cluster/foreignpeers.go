@@ -46,38 +46,38 @@ func (s *foreignPeerSet) all() []netip.AddrPort {
 
 // observeRenewal records the sender of a renewal if it belongs to another cluster. Nodes send
 // renewals to every address in their cluster's node list.
-func (n *Member) observeRenewal(from netip.AddrPort, r election.Renewal) {
-	if r.Cluster.IsZero() || r.Cluster == n.raft.State().Cluster {
+func (m *Member) observeRenewal(from netip.AddrPort, r election.Renewal) {
+	if r.Cluster.IsZero() || r.Cluster == m.raft.State().Cluster {
 		return
 	}
-	n.foreignPeers.add(from)
+	m.foreignPeers.add(from)
 	if r.Raft.Role != election.RaftFollower && r.Raft.Role != election.RaftNoLeader {
-		n.foreignPeers.leaderSeen.Notify()
+		m.foreignPeers.leaderSeen.Notify()
 	}
 }
 
 // knownNodes returns the addresses of current or former members of a cluster with this name and
 // key, regardless of `peers`. It is used only while this node has no Raft state.
-func (n *Member) knownNodes() []netip.AddrPort {
-	out := n.foreignPeers.all()
-	for _, m := range n.gossip.Members() {
-		if m.HasState {
-			out = append(out, m.Address)
+func (m *Member) knownNodes() []netip.AddrPort {
+	out := m.foreignPeers.all()
+	for _, peer := range m.gossip.Members() {
+		if peer.HasState {
+			out = append(out, peer.Address)
 		}
 	}
 	return out
 }
 
-// loadAddressBook adds the node addresses that an earlier run saved on disk to n.foreignPeers, the
+// loadAddressBook adds the node addresses that an earlier run saved on disk to m.foreignPeers, the
 // nodes to contact outside this node's cluster. A node that has lost its Raft state thus finds its
 // previous cluster.
-func (n *Member) loadAddressBook() {
-	if n.raft.HasState() {
+func (m *Member) loadAddressBook() {
+	if m.raft.HasState() {
 		return
 	}
-	addrs, err := n.book.lookup(n.cfg.Cluster, n.secrets.Keys().Fingerprints())
+	addrs, err := m.addressBook.lookup(m.cfg.Cluster, m.secrets.Keys().Fingerprints())
 	if err != nil {
-		n.log.Warn("cannot determine whether this host belonged to a cluster before", "error", err)
+		m.log.Warn("cannot determine whether this host belonged to a cluster before", "error", err)
 	}
-	n.foreignPeers.add(addrs...)
+	m.foreignPeers.add(addrs...)
 }

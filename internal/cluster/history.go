@@ -5,12 +5,12 @@ import "github.com/quorate/quorate/election/raftnode"
 // logOwnerChange logs each move of a group to this node. It waits until the move's entry in the
 // replicated event history is complete, which takes a report from both the leader and the new
 // owner.
-func (n *Member) logOwnerChange(a raftnode.Applied) {
-	if a.Command.Report == nil || a.State.Index <= n.raft.LogAtStart().LastCommand {
+func (m *Member) logOwnerChange(a raftnode.Applied) {
+	if a.Command.Report == nil || a.State.Index <= m.raft.LogAtStart().LastCommand {
 		return
 	}
 	for _, e := range a.State.Events {
-		movedHere := e.To == n.self.ID && e.From != e.To
+		movedHere := e.To == m.self.ID && e.From != e.To
 		finished := e.Opened && e.Phases.Committed != 0
 		if e.Updated != a.State.Index || !movedHere || !finished {
 			continue
@@ -20,6 +20,6 @@ func (n *Member) logOwnerChange(a raftnode.Applied) {
 		if outage, known := e.Outage(); known {
 			args = append(args, "outage", outage)
 		}
-		n.log.Info("vip moved here", args...)
+		m.log.Info("vip moved here", args...)
 	}
 }

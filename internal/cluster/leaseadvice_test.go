@@ -26,13 +26,13 @@ func TestAdviseLease(t *testing.T) {
 			250,
 			&nodestatus.LeaseAdvice{Interruptions: 2, LongestMS: 1400, LeaseMS: 2000},
 		},
-		"one pause of two groups":  {[]*fsm.Event{long, long}, 250, nil},
-		"one pause is old":         {[]*fsm.Event{pause(25*time.Hour, time.Second), long}, 250, nil},
-		"one was a real outage":    {[]*fsm.Event{pause(time.Hour, time.Minute), long}, 250, nil},
-		"the lease was raised now": {[]*fsm.Event{short, long}, 2000, nil},
+		"one pause of two groups":    {[]*fsm.Event{long, long}, 250, nil},
+		"one pause is old":           {[]*fsm.Event{pause(25*time.Hour, time.Second), long}, 250, nil},
+		"one was a real outage":      {[]*fsm.Event{pause(time.Hour, time.Minute), long}, 250, nil},
+		"the lease was since raised": {[]*fsm.Event{short, long}, 2000, nil},
 	} {
 		if got := adviseLease(&fsm.State{Events: tt.events}, tt.leaseMS, now); !reflect.DeepEqual(got, tt.want) {
-			t.Errorf("%s: got %+v, want %+v", name, got, tt.want)
+			t.Errorf("%s: adviseLease() = %+v, want %+v", name, got, tt.want)
 		}
 	}
 }

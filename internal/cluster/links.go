@@ -15,13 +15,13 @@ import (
 
 // linkStatuses returns the result of the latest connection attempt to each peer that has been
 // dialed.
-func (n *Member) linkStatuses() []nodestatus.LinkStatus {
-	dialResults := n.link.DialResults()
-	others := n.peerAddresses()
+func (m *Member) linkStatuses() []nodestatus.LinkStatus {
+	dialResults := m.link.DialResults()
+	others := m.peerAddresses()
 	slices.SortFunc(others, netip.AddrPort.Compare)
 	var out []nodestatus.LinkStatus
 	for _, addr := range slices.Compact(others) {
-		if err, dialed := dialResults[addr]; dialed && addr != n.self.Address {
+		if err, dialed := dialResults[addr]; dialed && addr != m.self.Address {
 			out = append(out, newLinkStatus(addr, err))
 		}
 	}
@@ -30,10 +30,10 @@ func (n *Member) linkStatuses() []nodestatus.LinkStatus {
 
 // replacementInstance returns the ID of a gossip member that runs at address but is not the
 // instance id. It returns "" if there is none.
-func (n *Member) replacementInstance(address string, id fsm.InstanceID) string {
-	for _, m := range n.gossip.Members() {
-		if m.Address.String() == address && m.Instance != id {
-			return m.Instance.String()
+func (m *Member) replacementInstance(address string, id fsm.InstanceID) string {
+	for _, peer := range m.gossip.Members() {
+		if peer.Address.String() == address && peer.Instance != id {
+			return peer.Instance.String()
 		}
 	}
 	return ""

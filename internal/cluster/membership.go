@@ -24,47 +24,47 @@ const (
 // maintainMembership runs the periodic membership chores. In particular, a member that has no
 // contact with a leader may have changed its address, so it announces its address to the other
 // nodes. This is also how a node learns that it was removed while it was down.
-func (n *Member) maintainMembership(ctx context.Context) {
-	n.updateAddressBook()
-	duplicateDetector{n}.triggerIfNeeded()
-	if n.raft.Leader().Self {
-		n.syncRaftAddresses(ctx)
-		n.raiseFormatVersion(ctx)
+func (m *Member) maintainMembership(ctx context.Context) {
+	m.updateAddressBook()
+	duplicateDetector{m}.triggerIfNeeded()
+	if m.raft.Leader().Self {
+		m.syncRaftAddresses(ctx)
+		m.raiseFormatVersion(ctx)
 	}
-	if n.raft.HasState() && !n.isKnownAtAddress() {
-		n.announceAddress(ctx)
+	if m.raft.HasState() && !m.isKnownAtAddress() {
+		m.announceAddress(ctx)
 	}
 }
 
 // isKnownAtAddress reports whether this node knows a leader, and the Raft configuration does not
 // list it at a different address.
-func (n *Member) isKnownAtAddress() bool {
-	for _, m := range n.raft.Stats().Members {
-		if m.ID == n.self.ID && m.Address != n.self.Address {
+func (m *Member) isKnownAtAddress() bool {
+	for _, server := range m.raft.Stats().Members {
+		if server.ID == m.self.ID && server.Address != m.self.Address {
 			return false
 		}
 	}
-	return !n.raft.Leader().ID.IsZero()
+	return !m.raft.Leader().ID.IsZero()
 }
 
 // announceAddress sends a join request with this node's current address to all peers, since any of
 // them could be the leader.
-func (n *Member) announceAddress(ctx context.Context) {
+func (m *Member) announceAddress(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, maintenanceTimeout)
 	defer cancel()
-	if n.raft.Leader().Self {
-		if err := n.handleJoin(ctx, n.self); err != nil {
-			n.log.Debug("the cluster rejected this node's new address", "error", err)
+	if m.raft.Leader().Self {
+		if err := m.handleJoin(ctx, m.self); err != nil {
+			m.log.Debug("the cluster rejected this node's new address", "error", err)
 		}
 		return
 	}
-	forEachPeer(n.peerAddresses(), n.self.Address, func(addr netip.AddrPort) {
-		err := bootstrapClient{n}.Join(ctx, addr, n.self)
+	forEachPeer(m.peerAddresses(), m.self.Address, func(addr netip.AddrPort) {
+		err := bootstrapClient{m}.Join(ctx, addr, m.self)
 		if errors.Is(err, fsm.ErrRetired) ||
-			peerlink.ReasonOf(err) == peerlink.OtherClusterID && n.wasDroppedByRecovery(ctx, addr) {
-			n.markRemoved()
+			peerlink.ReasonOf(err) == peerlink.OtherClusterID && m.wasDroppedByRecovery(ctx, addr) {
+			m.markRemoved()
 		} else if err != nil {
-			n.log.Debug("peer did not acknowledge this node's address", "peer", addr, "error", err)
+			m.log.Debug("peer did not acknowledge this node's address", "peer", addr, "error", err)
 		}
 	})
 }
@@ -85,40 +85,40 @@ func forEachPeer(all []netip.AddrPort, own netip.AddrPort, fn func(netip.AddrPor
 // wasDroppedByRecovery reports whether `quorate recover` rebuilt this node's cluster without this
 // node, judging by the reply of the node at addr. The rebuilt cluster has a new ID, so it rejects
 // this node's join requests.
-func (n *Member) wasDroppedByRecovery(ctx context.Context, addr netip.AddrPort) bool {
-	h, err := bootstrapClient{n}.Hello(ctx, addr)
-	return err == nil && slices.ContainsFunc(h.Removed, func(m fsm.Node) bool { return m.ID == n.self.ID })
+func (m *Member) wasDroppedByRecovery(ctx context.Context, addr netip.AddrPort) bool {
+	h, err := bootstrapClient{m}.Hello(ctx, addr)
+	return err == nil && slices.ContainsFunc(h.Removed, func(node fsm.Node) bool { return node.ID == m.self.ID })
 }
 
 // markRemoved records that this node was removed from the cluster, and logs it once.
-func (n *Member) markRemoved() {
-	if !n.removed.Swap(true) && !n.cfg.AutoRejoin {
-		n.log.Error("this node was removed from the cluster; stop it, and delete its data_dir if it should rejoin",
-			"data_dir", n.cfg.DataDir)
+func (m *Member) markRemoved() {
+	if !m.removed.Swap(true) && !m.cfg.AutoRejoin {
+		m.log.Error("this node was removed from the cluster; stop it, and delete its data_dir if it should rejoin",
+			"data_dir", m.cfg.DataDir)
 	}
 }
 
 // syncRaftAddresses updates the addresses in the Raft configuration to match the replicated node
 // list. It does not change which nodes vote.
-func (n *Member) syncRaftAddresses(ctx context.Context) {
-	nodes := n.raft.State().Nodes
-	for _, m := range n.raft.Stats().Members {
-		node, known := nodes[m.ID]
-		if !known || node.Address == m.Address {
+func (m *Member) syncRaftAddresses(ctx context.Context) {
+	nodes := m.raft.State().Nodes
+	for _, server := range m.raft.Stats().Members {
+		node, known := nodes[server.ID]
+		if !known || node.Address == server.Address {
 			continue
 		}
-		if err := n.raft.AddNonvoter(ctx, node); err != nil {
-			n.log.Warn("failed to update a node's address; retrying",
+		if err := m.raft.AddNonvoter(ctx, node); err != nil {
+			m.log.Warn("failed to update a node's address; retrying",
 				"node", node.Name, "address", node.Address, "error", err)
 			return
 		}
-		n.log.Info("node address changed", "node", node.Name, "address", node.Address, "was", m.Address)
+		m.log.Info("node address changed", "node", node.Name, "address", node.Address, "was", server.Address)
 	}
 }
 
 // handleJoin processes a node's request to join the cluster or to update its address.
-func (n *Member) handleJoin(ctx context.Context, node fsm.Node) error {
-	st := n.raft.State()
+func (m *Member) handleJoin(ctx context.Context, node fsm.Node) error {
+	st := m.raft.State()
 	if !st.Formed() {
 		return fsm.ErrNotFormed
 	}
@@ -129,26 +129,26 @@ func (n *Member) handleJoin(ctx context.Context, node fsm.Node) error {
 				node.Address, other.Name, other.ID.Short(), node.ID.Short(), fsm.ErrNameTaken, other.Name)
 		}
 	}
-	if err := n.checkNodeVersion(st, node); err != nil {
+	if err := m.checkNodeVersion(st, node); err != nil {
 		return err
 	}
 	if _, known := st.Nodes[node.ID]; !known {
-		if n.secrets.isRotating() {
+		if m.secrets.isRotating() {
 			return errors.New("the cluster key is being rotated; retrying")
 		}
-		if err := n.checkCapacity(st); err != nil {
+		if err := m.checkCapacity(st); err != nil {
 			return err
 		}
 	}
-	return n.agent.Join(ctx, node)
+	return m.agent.Join(ctx, node)
 }
 
 // isBenignNameClash reports whether c is a clash of two node names that should be ignored, because
 // one of the nodes has been removed and only lingers in gossip. A node that has not joined yet does
 // not know which nodes were removed, so it ignores all name clashes; a real clash makes its join
 // request fail.
-func (n *Member) isBenignNameClash(c gossip.Change) bool {
-	st := n.raft.State()
+func (m *Member) isBenignNameClash(c gossip.Change) bool {
+	st := m.raft.State()
 	_, member := st.Retired[c.Member.Instance]
 	_, other := st.Retired[c.Other.Instance]
 	eitherRetired := member || other

@@ -20,22 +20,23 @@ type instanceClash struct {
 
 // describeClashes returns a message for each pair of nodes that share a name or a data_dir. It
 // ignores removed nodes, and a host's earlier instance from before its data_dir was replaced.
-func (n *Member) describeClashes() (out []string) {
-	all := append(n.gossip.Members(), gossip.Member{
-		Address: n.self.Address,
-		Meta:    gossip.Meta{Instance: n.self.ID, Name: n.self.Name},
+func (m *Member) describeClashes() (out []string) {
+	all := append(m.gossip.Members(), gossip.Member{
+		Address: m.self.Address,
+		Meta:    gossip.Meta{Instance: m.self.ID, Name: m.self.Name},
 	})
 	for i, one := range all {
 		for _, other := range all[i+1:] {
 			if one.Name == other.Name && one.Address != other.Address &&
-				!n.isBenignNameClash(gossip.Change{Kind: gossip.NameClash, Member: one, Other: other}) {
+				!m.isBenignNameClash(gossip.Change{Kind: gossip.NameClash, Member: one, Other: other}) {
 				out = append(out, fmt.Sprintf("two nodes are named %s, at %s and at %s: change `node` on one of them, or stop it",
 					one.Name, one.Address, other.Address))
 			}
 		}
 	}
-	if c := n.lastInstanceClash.Load(); c != nil && time.Since(c.at) < 2*time.Minute {
-		out = append(out, fmt.Sprintf("the hosts at %s and %s use copies of the same data_dir: stop one of them, and empty its data_dir",
+	if c := m.lastInstanceClash.Load(); c != nil && time.Since(c.at) < 2*time.Minute {
+		out = append(out, fmt.Sprintf("the hosts at %s and %s use copies of the same data_dir: "+
+			"stop one of them, and empty its data_dir",
 			c.one.Address, c.other.Address))
 	}
 	return out

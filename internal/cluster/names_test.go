@@ -20,12 +20,13 @@ func TestUnknownNames(t *testing.T) {
 	const may = ": 0, but no node has this name, so the host that it should exclude may get the group"
 	st.Document.Revision = 1
 	want := []string{
-		"`speaks_for` in this node's configuration file lists dbs, but the cluster has no such group: correct the file, and restart quorate",
+		"`speaks_for` in this node's configuration file lists dbs, but the cluster has no such group: " +
+			"correct the file, and restart quorate",
 		"web: `priority` has N1: 150, but no node has this name, so it has no effect" + called,
 		"db: `priority` has lb2" + may + called,
 		"db: `priority` has n3" + may + called,
 	}
 	if got := describeUnknownNames(st, []string{"db", "dbs"}); !slices.Equal(got, want) {
-		t.Errorf("%q\nwant %q", got, want)
+		t.Errorf("describeUnknownNames():\n got %q\nwant %q", got, want)
 	}
 }

@@ -62,7 +62,7 @@ func startSingleNodeCluster(t *testing.T) *Member {
 	t.Cleanup(func() { dir.Close() })
 	secrets := must.Get(NewSecrets(peerlink.Keys{peerlink.NewKey()}, dir.Instance()))(t)
 	addr := reserveAddress(t)
-	n := must.Get(Join(Config{
+	member := must.Get(Join(Config{
 		Config: &config.Config{
 			Cluster: "test", Node: "n1", Role: fsm.Member, Address: addr, Peers: []netip.AddrPort{addr},
 			DataDir: dataDir, Lease: 250 * time.Millisecond, Renew: 50 * time.Millisecond,
@@ -75,9 +75,9 @@ func startSingleNodeCluster(t *testing.T) *Member {
 			Log: slog.New(slog.DiscardHandler),
 		},
 	}))(t)
-	background.Run(t, func(ctx context.Context) error { return n.Run(ctx) })
-	eventually.True(t, "the cluster is formed", 5*time.Second, func() bool { return n.raft.State().Formed() })
-	return n
+	background.Run(t, func(ctx context.Context) error { return member.Run(ctx) })
+	eventually.True(t, "the cluster is formed", 5*time.Second, func() bool { return member.raft.State().Formed() })
+	return member
 }
 
 // reserveAddress returns a loopback address whose port no other process takes during the test.

@@ -13,13 +13,13 @@ import (
 )
 
 var (
-	patient1 = fsm.InstanceID{15: 1}
-	patient2 = fsm.InstanceID{15: 2}
-	address1 = netip.MustParseAddrPort("10.0.0.1:7950")
-	address2 = netip.MustParseAddrPort("10.0.0.2:7950")
+	instance1 = fsm.InstanceID{15: 1}
+	instance2 = fsm.InstanceID{15: 2}
+	address1  = netip.MustParseAddrPort("10.0.0.1:7950")
+	address2  = netip.MustParseAddrPort("10.0.0.2:7950")
 )
 
-// newPathProbe is the part of a node in a survey with one other.
+// newPathProbe returns one node's side of a probe between two nodes.
 func newPathProbe(self, other fsm.InstanceID, at netip.AddrPort, send func(netip.AddrPort, []byte) error) *pathProbe {
 	return &pathProbe{
 		nonce: 7,
@@ -29,21 +29,20 @@ func newPathProbe(self, other fsm.InstanceID, at netip.AddrPort, send func(netip
 	}
 }
 
-// TestPathProbe has two nodes measure each other over a way that loses what is long in
-// one direction.
+// TestPathProbe lets two nodes measure a path that drops large datagrams in one direction.
 func TestPathProbe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var a, b *pathProbe
-		a = newPathProbe(patient1, patient2, address2, func(to netip.AddrPort, p []byte) error {
+		a = newPathProbe(instance1, instance2, address2, func(to netip.AddrPort, p []byte) error {
 			if to != address2 {
-				t.Errorf("sent to %s", to)
+				t.Errorf("the probe sent a datagram to %s, want %s", to, address2)
 			}
 			if len(p) < 1000 {
 				b.handleDatagram(address1, p)
 			}
 			return nil
 		})
-		b = newPathProbe(patient2, patient1, address1, func(_ netip.AddrPort, p []byte) error {
+		b = newPathProbe(instance2, instance1, address1, func(_ netip.AddrPort, p []byte) error {
 			a.handleDatagram(address2, p)
 			return nil
 		})
@@ -54,44 +53,46 @@ func TestPathProbe(t *testing.T) {
 		work.Go(func() { b.run(ctx, doctor.MinProbeDuration) })
 		work.Wait()
 		var f, g doctor.Facts
-		a.paths[patient2].dialError = "refused"
+		a.paths[instance2].dialError = "refused"
 		a.addResults(&f)
 		b.addResults(&g)
-		if p := f.Paths[0]; len(f.Paths) != 1 || p.To != patient2.String() || p.TCPProblem != "refused" ||
+		if p := f.Paths[0]; len(f.Paths) != 1 || p.To != instance2.String() || p.TCPProblem != "refused" ||
 			p.Sent != pingsPerProbe || p.Replies != pingsPerProbe {
-			t.Errorf("the path: %+v", f.Paths)
+			t.Errorf("paths measured by the first node = %+v, want one to the second, "+
+				"with TCP problem \"refused\" and %d pings answered",
+				f.Paths, pingsPerProbe)
 		}
-		small := doctor.PacketCount{From: patient2.String(), Kind: "small", Count: 5}
-		large := doctor.PacketCount{From: patient2.String(), Kind: "large", Count: 5}
+		small := doctor.PacketCount{From: instance2.String(), Kind: "small", Count: 5}
+		large := doctor.PacketCount{From: instance2.String(), Kind: "large", Count: 5}
 		if len(f.Received) != 2 || !slices.Contains(f.Received, small) || !slices.Contains(f.Received, large) {
-			t.Errorf("heard by the first: %+v", f.Received)
+			t.Errorf("the first node received %+v, want 5 small and 5 large datagrams", f.Received)
 		}
-		if small.From = patient1.String(); len(g.Received) != 1 || g.Received[0] != small {
-			t.Errorf("heard by the second: %+v", g.Received)
+		if small.From = instance1.String(); len(g.Received) != 1 || g.Received[0] != small {
+			t.Errorf("the second node received %+v, want only 5 small datagrams", g.Received)
 		}
 	})
 }
 
-// TestPathProbeIgnoresUnknownSenders: what is of no node of this survey is neither counted nor
-// answered.
+// Datagrams that do not come from a participant in this probe are neither counted nor answered.
 func TestPathProbeIgnoresUnknownSenders(t *testing.T) {
-	d := newPathProbe(patient1, patient2, address2, func(netip.AddrPort, []byte) error {
-		t.Error("answered")
+	d := newPathProbe(instance1, instance2, address2, func(netip.AddrPort, []byte) error {
+		t.Error("the probe replied to a datagram that it should ignore, want no reply")
 		return nil
 	})
 	for name, tc := range map[string]struct {
 		from netip.AddrPort
 		tag  doctor.Tag
 	}{
-		"another survey":  {address2, doctor.Tag{Kind: doctor.Ping, Nonce: 8, From: patient2}},
-		"another node":    {address2, doctor.Tag{Kind: doctor.Ping, Nonce: 7, From: fsm.InstanceID{9}}},
-		"another address": {address1, doctor.Tag{Kind: doctor.Ping, Nonce: 7, From: patient2}},
-		"of the future":   {address2, doctor.Tag{Kind: doctor.Pong, Nonce: 7, From: patient2, Asked: 1 << 62}},
+		"another nonce":      {address2, doctor.Tag{Kind: doctor.Ping, Nonce: 8, From: instance2}},
+		"another node":       {address2, doctor.Tag{Kind: doctor.Ping, Nonce: 7, From: fsm.InstanceID{9}}},
+		"another address":    {address1, doctor.Tag{Kind: doctor.Ping, Nonce: 7, From: instance2}},
+		"a future timestamp": {address2, doctor.Tag{Kind: doctor.Pong, Nonce: 7, From: instance2, Asked: 1 << 62}},
 	} {
 		d.handleDatagram(tc.from, tc.tag.Append(nil))
-		if w := d.paths[patient2]; len(w.received) > 0 || len(w.samples) > 0 {
-			t.Errorf("%s: %+v", name, w)
+		if w := d.paths[instance2]; len(w.received) > 0 || len(w.samples) > 0 {
+			t.Errorf("path statistics after a datagram with %s = %+v, want nothing counted", name, w)
 		}
 	}
-	(&Member{}).onProbeDatagram(address2, doctor.Tag{Kind: doctor.Ping, Nonce: 7, From: patient2}.Append(nil)) // no survey
+	// A datagram that arrives while no probe is running is ignored.
+	(&Member{}).onProbeDatagram(address2, doctor.Tag{Kind: doctor.Ping, Nonce: 7, From: instance2}.Append(nil))
 }

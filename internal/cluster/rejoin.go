@@ -40,24 +40,25 @@ type rejoiner struct {
 }
 
 // runAutoRejoin runs until ctx is done, or until this node has been told to stop and rejoin.
-func (n *Member) runAutoRejoin(ctx context.Context) error {
-	r := rejoiner{Member: n}
-	for n.cfg.AutoRejoin && syncx.Sleep(ctx, maintenanceInterval) {
+func (m *Member) runAutoRejoin(ctx context.Context) error {
+	r := rejoiner{Member: m}
+	for m.cfg.AutoRejoin && syncx.Sleep(ctx, maintenanceInterval) {
 		r.removeReplacedMembers(ctx)
 		if !r.isFullyRemoved(ctx) {
 			continue
 		}
-		if err := n.dir.Discard(); err != nil {
+		if err := m.dir.Discard(); err != nil {
 			return fmt.Errorf("discard the state of this removed node: %w", err)
 		}
-		n.discarded.Store(true)
-		n.Stop()
+		m.discarded.Store(true)
+		m.Stop()
 		break
 	}
 	return nil
 }
 
-// removeReplacedMembers removes, on the leader, each member that has been replaced for replaceDelay.
+// removeReplacedMembers removes, on the leader, each member that has been replaced for
+// replaceDelay.
 func (r *rejoiner) removeReplacedMembers(ctx context.Context) {
 	before := r.replacedSince
 	r.replacedSince = map[fsm.InstanceID]time.Time{}
@@ -149,9 +150,9 @@ func automaticRemoval(old fsm.Node, by string) core.Removal {
 // vote. Until then the cluster may still need the vote.
 func (r *rejoiner) isFullyRemoved(ctx context.Context) bool {
 	_, retired := r.raft.State().Retired[r.self.ID]
-	told := retired || r.removed.Load()
+	notified := retired || r.removed.Load()
 	leaderless := r.raft.HasState() && r.raft.Leader().ID.IsZero()
-	if !told && !leaderless {
+	if !notified && !leaderless {
 		return false
 	}
 	// The leader may have joined while this node was away, so follow the replies to it.
@@ -168,14 +169,14 @@ func (r *rejoiner) isFullyRemoved(ctx context.Context) bool {
 		// Hello.Removed omits a node whose address has been reused.
 		listed := slices.ContainsFunc(h.Removed, func(m fsm.Node) bool { return m.ID == r.self.ID })
 		sameCluster := own.IsZero() || own == h.ClusterID
-		removed := listed || told && sameCluster
+		removed := listed || notified && sameCluster
 		return removed && !h.StandsBack && len(h.Voters) > 0 && !slices.Contains(h.Voters, r.self.ID)
 	})
 }
 
 // committedVoters returns the value of election.Hello.Voters for this node.
-func (n *Member) committedVoters() []fsm.InstanceID {
-	if log := n.raft.VoterLog(); n.raft.Leader().Self && log.LastCommitted {
+func (m *Member) committedVoters() []fsm.InstanceID {
+	if log := m.raft.VoterLog(); m.raft.Leader().Self && log.LastCommitted {
 		return log.Last.Voters
 	}
 	return nil

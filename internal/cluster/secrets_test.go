@@ -48,8 +48,9 @@ func newAuthority(t *testing.T) (a authority) {
 	return a
 }
 
-// certify writes a certificate of the first authority, and accepts all of them.
-func certify(t *testing.T, files *config.TLSFiles, until time.Time, by ...authority) {
+// writeTLSFiles writes a certificate that is signed by the first authority, and a CA file with all
+// of them.
+func writeTLSFiles(t *testing.T, files *config.TLSFiles, until time.Time, by ...authority) {
 	t.Helper()
 	private := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
 	template := &x509.Certificate{
@@ -93,16 +94,17 @@ func TestSecretsReload(t *testing.T) {
 	write(a)
 	first := newAuthority(t)
 	second := newAuthority(t)
-	certify(t, cfg.TLS, time.Now().Add(time.Hour), first)
+	writeTLSFiles(t, cfg.TLS, time.Now().Add(time.Hour), first)
 	s := must.Get(OpenSecrets(cfg, fsm.InstanceID{1}))(t)
 	var used peerlink.Keys
 	s.install = func(keys peerlink.Keys, _ peerlink.Credentials) error { used = keys; return nil }
-	look := func(changes bool, problem string) {
+	checkReload := func(changes bool, problem string) {
 		t.Helper()
 		changed, err := s.reload()
 		if changed != changes || (err != nil) != (problem != "") ||
 			err != nil && !strings.Contains(err.Error(), problem) {
-			t.Errorf("changed %v, %v; want %v, %q", changed, err, changes, problem)
+			t.Errorf("reload() = %v, %v; want %v and an error that contains %q (nil if that is empty)",
+				changed, err, changes, problem)
 		}
 	}
 	problems := func() string {
@@ -110,42 +112,45 @@ func TestSecretsReload(t *testing.T) {
 		s.Describe(&st, time.Now())
 		return strings.Join(st.Problems, "\n")
 	}
-	look(false, "")
+	checkReload(false, "")
 	if got := problems(); !strings.Contains(got, "expires on ") {
-		t.Errorf("a certificate that ends in an hour: %q", got)
+		t.Errorf("status problems for a certificate that expires in an hour = %q, want an expiry warning", got)
 	}
 	later := time.Now().Add(365 * 24 * time.Hour)
-	certify(t, cfg.TLS, later, first)
-	look(true, "")
+	writeTLSFiles(t, cfg.TLS, later, first)
+	checkReload(true, "")
 	if got := problems(); got != "" || s.creds.NotAfter().Unix() != later.Unix() {
-		t.Errorf("the new certificate is in force until %v, want %v; problems %q", s.creds.NotAfter(), later, got)
+		t.Errorf("after renewal, the active certificate expires at %v with problems %q; want %v and none",
+			s.creds.NotAfter(), got, later)
 	}
 	write(b)
-	look(false, "differs from the active key")
+	checkReload(false, "differs from the active key")
 	if got := problems(); !strings.Contains(got, "quorate keys rotate") {
-		t.Errorf("problems %q", got)
+		t.Errorf("status problems after the key file was replaced = %q, want advice to run quorate keys rotate", got)
 	}
 	write(a, b)
-	look(true, "")
+	checkReload(true, "")
 	if !slices.Equal(used, peerlink.Keys{a, b}) || !strings.Contains(problems(), "key rotation is unfinished") {
-		t.Errorf("keys %v, problems %q", used.Fingerprints(), problems())
+		t.Errorf("after a second key was added, installed keys = %v and problems = %q; want both keys and an unfinished rotation",
+			used.Fingerprints(), problems())
 	}
 	must.Do(t, os.Remove(cfg.TLS.Cert))
-	look(false, "read tls.cert")
-	certify(t, cfg.TLS, later.Add(time.Hour), first)
-	look(true, "")
-	certify(t, cfg.TLS, later, second)
-	look(false, "first put both CAs into the file")
+	checkReload(false, "read tls.cert")
+	writeTLSFiles(t, cfg.TLS, later.Add(time.Hour), first)
+	checkReload(true, "")
+	writeTLSFiles(t, cfg.TLS, later, second)
+	checkReload(false, "first put both CAs into the file")
 	for _, by := range [][]authority{{first, second}, {second, first}, {second}} {
-		certify(t, cfg.TLS, later, by...)
-		look(true, "")
+		writeTLSFiles(t, cfg.TLS, later, by...)
+		checkReload(true, "")
 	}
-	// While the key is changed, a file that somebody puts back does not cut the node off.
+	// Restoring the old key file during a rotation does not disconnect the node.
 	must.Get(s.applyRotationStep(peerlink.RekeyStep{Change: 1, Keys: peerlink.Keys{b, a}}))(t)
 	write(a)
-	look(false, "was modified during a key rotation")
+	checkReload(false, "was modified during a key rotation")
 	if !slices.Equal(s.keys, peerlink.Keys{b, a}) || !s.isRotating() {
-		t.Errorf("keys %v, busy: %v", s.keys.Fingerprints(), s.isRotating())
+		t.Errorf("after the old key file was restored, keys = %v and isRotating() = %v; want the rotation's two keys and true",
+			s.keys.Fingerprints(), s.isRotating())
 	}
 }
 
@@ -161,11 +166,11 @@ func TestOneKeyRotationAtATime(t *testing.T) {
 	s.install = func(peerlink.Keys, peerlink.Credentials) error { return nil }
 	for i, tt := range []struct {
 		step peerlink.RekeyStep
-		want peerlink.Keys // nil: refused
+		want peerlink.Keys // nil if the step is refused
 	}{
 		{peerlink.RekeyStep{}, peerlink.Keys{a}},
 		{peerlink.RekeyStep{Change: 1}, peerlink.Keys{a}},
-		{peerlink.RekeyStep{Change: 1, Keys: peerlink.Keys{b}}, nil}, // the others would not understand it
+		{peerlink.RekeyStep{Change: 1, Keys: peerlink.Keys{b}}, nil}, // the other nodes do not accept this key yet
 		{peerlink.RekeyStep{Change: 1, Keys: peerlink.Keys{a, b}}, peerlink.Keys{a, b}},
 		{peerlink.RekeyStep{Change: 2, Keys: peerlink.Keys{a, c}}, nil},
 		{peerlink.RekeyStep{Change: 1, Keys: peerlink.Keys{b, a}}, peerlink.Keys{b, a}},
@@ -176,11 +181,12 @@ func TestOneKeyRotationAtATime(t *testing.T) {
 	} {
 		got, err := s.applyRotationStep(tt.step)
 		if (err != nil) != (tt.want == nil) || !slices.Equal(got, tt.want.Fingerprints()) {
-			t.Errorf("step %d: %v, %v; want %v", i+1, got, err, tt.want.Fingerprints())
+			t.Errorf("step %d: applyRotationStep() = %v, %v; want %v (an error if that is empty)",
+				i+1, got, err, tt.want.Fingerprints())
 		}
 		stored, err := peerlink.LoadKeys(cfg.KeyFile)
 		if err != nil || !slices.Equal(stored, s.keys) {
-			t.Errorf("step %d: the file has %v (%v), and in force is %v",
+			t.Errorf("step %d: the key file has %v, %v; want the active keys %v",
 				i+1, stored.Fingerprints(), err, s.keys.Fingerprints())
 		}
 	}

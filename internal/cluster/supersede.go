@@ -21,8 +21,8 @@ import (
 const (
 	// duplicateCheckInterval is the minimum time between checks for a duplicate cluster.
 	duplicateCheckInterval = 250 * time.Millisecond
-	// duplicateQueryTimeout is the time limit for one round of Hello RPCs, which ask other nodes to
-	// describe themselves, during a check for a duplicate cluster.
+	// duplicateQueryTimeout is the time limit for one round of Hello RPCs during a check for a
+	// duplicate cluster.
 	duplicateQueryTimeout = 500 * time.Millisecond
 )
 
@@ -33,18 +33,18 @@ type duplicateDetector struct{ *Member }
 // watch waits for triggers until ctx is done, and on each one checks whether this cluster must
 // yield to a duplicate with the same name and key. Datagrams and gossip only trigger a check and
 // are not used as evidence, because they could be replayed.
-func (n duplicateDetector) watch(ctx context.Context) error {
+func (d duplicateDetector) watch(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-n.foreignPeers.leaderSeen:
+		case <-d.foreignPeers.leaderSeen:
 		}
-		if n.raft.State().Formed() {
-			n.evaluate(ctx)
+		if d.raft.State().Formed() {
+			d.evaluate(ctx)
 		}
 		pause := duplicateCheckInterval
-		if n.supersededBy.Load() != nil {
+		if d.supersededBy.Load() != nil {
 			pause = maintenanceInterval
 		}
 		if !syncx.Sleep(ctx, pause) {
@@ -57,16 +57,16 @@ func (n duplicateDetector) watch(ctx context.Context) error {
 // members of another cluster: they might not know this node's address, so no lease renewal from
 // them would trigger the check. The other is that this node has yielded to a duplicate, because the
 // rest of its cluster may have resumed service since.
-func (n duplicateDetector) triggerIfNeeded() {
-	if st := n.raft.State(); st.Formed() && (n.supersededBy.Load() != nil || len(n.otherClusterAddrs(st.Cluster)) > 0) {
-		n.foreignPeers.leaderSeen.Notify()
+func (d duplicateDetector) triggerIfNeeded() {
+	if st := d.raft.State(); st.Formed() && (d.supersededBy.Load() != nil || len(d.otherClusterAddrs(st.Cluster)) > 0) {
+		d.foreignPeers.leaderSeen.Notify()
 	}
 }
 
 // otherClusterAddrs returns the addresses of the gossip members that belong to a cluster other than
 // own.
-func (n duplicateDetector) otherClusterAddrs(own fsm.ClusterID) (out []netip.AddrPort) {
-	for _, m := range n.gossip.Members() {
+func (d duplicateDetector) otherClusterAddrs(own fsm.ClusterID) (out []netip.AddrPort) {
+	for _, m := range d.gossip.Members() {
 		if !m.Cluster.IsZero() && m.Cluster != own {
 			out = append(out, m.Address)
 		}
@@ -74,16 +74,16 @@ func (n duplicateDetector) otherClusterAddrs(own fsm.ClusterID) (out []netip.Add
 	return out
 }
 
-func (n duplicateDetector) evaluate(ctx context.Context) {
-	self, err := n.localHello(ctx)
+func (d duplicateDetector) evaluate(ctx context.Context) {
+	self, err := d.localHello(ctx)
 	if err != nil {
 		return // the agent has stopped
 	}
-	hellos := n.collectHellos(ctx, append(n.otherClusterAddrs(self.ClusterID), n.foreignPeers.all()...), nil)
+	hellos := d.collectHellos(ctx, append(d.otherClusterAddrs(self.ClusterID), d.foreignPeers.all()...), nil)
 	isOther := func(h election.Hello) bool {
 		return !h.ClusterID.IsZero() && h.ClusterID != self.ClusterID || h.StandsBack
 	}
-	if n.supersededBy.Load() == nil && !slices.ContainsFunc(hellos, isOther) {
+	if d.supersededBy.Load() == nil && !slices.ContainsFunc(hellos, isOther) {
 		return
 	}
 	var all []netip.AddrPort // possible addresses of the nodes of both clusters
@@ -95,11 +95,11 @@ func (n duplicateDetector) evaluate(ctx context.Context) {
 			all = append(all, h.Peers...)
 		}
 	}
-	hellos = append(hellos, n.collectHellos(ctx, all, hellos)...)
+	hellos = append(hellos, d.collectHellos(ctx, all, hellos)...)
 	turns, winner := election.ResolveClusterConflict(self, hellos)
-	switch superseded := n.supersededBy.Load() != nil; {
+	switch superseded := d.supersededBy.Load() != nil; {
 	case winner != nil && !superseded:
-		n.setSuperseded(&raftnode.SupersedingCluster{
+		d.setSuperseded(&raftnode.SupersedingCluster{
 			Cluster: winner.ClusterID,
 			Nodes:   winner.Members,
 			Leader:  winner.Node,
@@ -109,24 +109,24 @@ func (n duplicateDetector) evaluate(ctx context.Context) {
 		// (same name and key). No such cluster was found this time, so change nothing.
 		return
 	case winner == nil && superseded:
-		n.setSuperseded(nil)
+		d.setSuperseded(nil)
 	}
-	n.supersedeCount.Store(uint64(turns))
+	d.supersedeCount.Store(uint64(turns))
 }
 
-// collectHellos concurrently asks the nodes at addrs to describe themselves (the Hello RPC) and
-// returns the replies. It skips this node and the nodes whose replies are already in asked.
-func (n duplicateDetector) collectHellos(
+// collectHellos concurrently calls Hello on the nodes at addrs and returns the replies. It skips
+// this node and the nodes whose replies are already in asked.
+func (d duplicateDetector) collectHellos(
 	ctx context.Context, addrs []netip.AddrPort, asked []election.Hello,
 ) (out []election.Hello) {
 	ctx, cancel := context.WithTimeout(ctx, duplicateQueryTimeout)
 	defer cancel()
 	var mu sync.Mutex
-	forEachPeer(addrs, n.self.Address, func(a netip.AddrPort) {
+	forEachPeer(addrs, d.self.Address, func(a netip.AddrPort) {
 		if slices.ContainsFunc(asked, func(h election.Hello) bool { return h.Node.Address == a }) {
 			return
 		}
-		h, err := bootstrapClient(n).Hello(ctx, a)
+		h, err := bootstrapClient(d).Hello(ctx, a)
 		if err != nil {
 			return // nothing is known about a node that does not reply
 		}
@@ -140,77 +140,78 @@ func (n duplicateDetector) collectHellos(
 // localHello returns this node's description of itself, the reply to a Hello RPC. A node that has
 // yielded to a duplicate cluster lists that cluster's nodes, so that the rest of its own cluster
 // can find them.
-func (n *Member) localHello(ctx context.Context) (election.Hello, error) {
-	h := n.bootstrapper.Hello()
-	if s := n.supersededBy.Load(); s != nil {
-		h.StandsBack, h.Peers = true, sortedAddresses(s.Nodes)
+func (m *Member) localHello(ctx context.Context) (election.Hello, error) {
+	h := m.bootstrapper.Hello()
+	if s := m.supersededBy.Load(); s != nil {
+		h.StandsBack = true
+		h.Peers = sortedAddresses(s.Nodes)
 	}
 	if h.ClusterID.IsZero() {
 		return h, nil
 	}
-	can, err := n.agent.CanServe(ctx)
-	h.Stance = &election.ConflictState{Serves: can, Turns: uint(n.supersedeCount.Load())}
+	can, err := m.agent.CanServe(ctx)
+	h.Stance = &election.ConflictState{Serves: can, Turns: uint(m.supersedeCount.Load())}
 	return h, err
 }
 
 // restoreSuperseded restores, after a restart, the saved decision that this node has stepped down
 // in favor of another cluster with the same name and key.
-func (n duplicateDetector) restoreSuperseded() {
-	s, err := n.dir.SupersededBy()
+func (d duplicateDetector) restoreSuperseded() {
+	s, err := d.dir.SupersededBy()
 	// The file exists only if this node has yielded to a duplicate cluster, so keep yielding even
 	// if it is unreadable.
 	if err != nil {
-		n.log.Error("this node's cluster was superseded, but the record of the other cluster is unreadable",
+		d.log.Error("this node's cluster was superseded, but the record of the other cluster is unreadable",
 			"error", err)
 		s = &raftnode.SupersedingCluster{}
 	}
 	if s != nil {
-		n.supersedeCount.Store(1)
-		n.setSuperseded(s)
+		d.supersedeCount.Store(1)
+		d.setSuperseded(s)
 	}
 }
 
 // setSuperseded makes this node yield to s, a duplicate cluster with the same name and key, and
 // saves that across restarts. The node then holds no VIPs and confirms no leases. A nil s clears
 // the state.
-func (n duplicateDetector) setSuperseded(s *raftnode.SupersedingCluster) {
-	n.supersededBy.Store(s)
+func (d duplicateDetector) setSuperseded(s *raftnode.SupersedingCluster) {
+	d.supersededBy.Store(s)
 	var cause error
-	write := n.dir.ClearSupersededBy
+	write := d.dir.ClearSupersededBy
 	if s != nil {
-		cause = fmt.Errorf("%s; %s", n.reason(*s), n.remedy(*s))
-		write = func() error { return n.dir.SetSupersededBy(*s) }
+		cause = fmt.Errorf("%s; %s", d.reason(*s), d.remedy(*s))
+		write = func() error { return d.dir.SetSupersededBy(*s) }
 	}
-	n.agent.Post(core.Superseded{Err: cause})
+	d.agent.Post(core.Superseded{Err: cause})
 	// The gossip metadata names the cluster that this node has yielded to, which prompts the other
 	// nodes to check for a duplicate too.
-	n.publishMeta("that this cluster is superseded")
+	d.publishMeta("that this cluster is superseded")
 	if err := write(); err != nil {
-		n.log.Warn("failed to save whether this cluster is superseded; it will be detected again after a restart",
+		d.log.Warn("failed to save whether this cluster is superseded; it will be detected again after a restart",
 			"error", err)
 	}
 }
 
-func (n duplicateDetector) reason(s raftnode.SupersedingCluster) string {
+func (d duplicateDetector) reason(s raftnode.SupersedingCluster) string {
 	return fmt.Sprintf("this cluster was superseded by another with the same name and key, led by %s (%s), and no longer holds VIPs",
 		cmp.Or(s.Leader.Name, "an unknown node"), s.Leader.Address)
 }
 
 // remedy returns the steps that an operator must take for this node to join s, the duplicate
 // cluster that it has yielded to.
-func (n duplicateDetector) remedy(s raftnode.SupersedingCluster) string {
+func (d duplicateDetector) remedy(s raftnode.SupersedingCluster) string {
 	var steps []string
 	for _, m := range s.Nodes {
-		if m.ID != n.self.ID && (m.Name == n.self.Name || m.Address == n.self.Address) {
+		if m.ID != d.self.ID && (m.Name == d.self.Name || m.Address == d.self.Address) {
 			steps = append(steps, fmt.Sprintf("run `quorate remove %s` on %s", m.Name, s.Leader.Name))
 		}
 	}
 	steps = append(steps, "stop quorate on this host")
-	if n.bookUnwritable.Load() && !slices.Contains(*n.peers.Load(), s.Leader.Address) {
+	if d.addressBookUnwritable.Load() && !slices.Contains(*d.peers.Load(), s.Leader.Address) {
 		steps = append(steps, fmt.Sprintf("add %s to `peers` in its configuration file", s.Leader.Address))
 	}
 	return strings.Join(steps, ", ") +
-		fmt.Sprintf(", run `rm -r %s`, and start quorate again to join that cluster", n.dir.Path())
+		fmt.Sprintf(", run `rm -r %s`, and start quorate again to join that cluster", d.dir.Path())
 }
 
 func sortedAddresses(nodes []fsm.Node) (out []netip.AddrPort) {
@@ -221,9 +222,9 @@ func sortedAddresses(nodes []fsm.Node) (out []netip.AddrPort) {
 	return out
 }
 
-func (n duplicateDetector) describe(s *nodestatus.Status) {
-	if winner := n.supersededBy.Load(); winner != nil && s.State == nodestatus.NodeSuperseded {
-		s.Formation = &nodestatus.FormationStatus{Step: s.State, Reason: n.reason(*winner), Hint: n.remedy(*winner)}
+func (d duplicateDetector) describe(s *nodestatus.Status) {
+	if winner := d.supersededBy.Load(); winner != nil && s.State == nodestatus.NodeSuperseded {
+		s.Formation = &nodestatus.FormationStatus{Step: s.State, Reason: d.reason(*winner), Hint: d.remedy(*winner)}
 		s.Problems = append(s.Problems, s.Formation.Reason+"; "+s.Formation.Hint)
 	}
 }

@@ -40,53 +40,54 @@ type voterConnState struct {
 // probeVoters checks whether this node could request votes from the other voters, and publishes the
 // unreachable ones through gossip. It skips nodes that are missing from gossip, which the status
 // already reports as unreachable, and a shared witness that has a pooled connection.
-func (n *Member) probeVoters(ctx context.Context) {
-	n.voterConns.tick++
-	healthy := *n.voterConns.unreachable.Load() == "" && !n.raft.Leader().ID.IsZero()
-	if healthy && n.voterConns.tick%healthyProbeTicks != 1 {
+func (m *Member) probeVoters(ctx context.Context) {
+	m.voterConns.tick++
+	healthy := *m.voterConns.unreachable.Load() == "" && !m.raft.Leader().ID.IsZero()
+	if healthy && m.voterConns.tick%healthyProbeTicks != 1 {
 		return
 	}
 	alive := map[fsm.InstanceID]bool{}
-	for _, m := range n.gossip.Members() {
-		alive[m.Instance] = true
+	for _, peer := range m.gossip.Members() {
+		alive[peer.Instance] = true
 	}
-	log, nodes := n.raft.VoterLog().Last, n.raft.State().Nodes
+	voters := m.raft.VoterLog().Last
+	nodes := m.raft.State().Nodes
 	var unreached []string
-	if log.Has(n.self.ID) {
+	if voters.Has(m.self.ID) {
 		to := map[fsm.InstanceID]netip.AddrPort{}
-		for _, id := range log.Voters {
-			_, isSharedWitness := n.witness.witnessMeta(id)
+		for _, id := range voters.Voters {
+			_, isSharedWitness := m.witness.witnessMeta(id)
 			node, known := nodes[id]
 			if !known {
 				continue
 			}
-			if alive[id] || (isSharedWitness && n.voterConns.pool.count(id) == 0) {
+			if alive[id] || (isSharedWitness && m.voterConns.pool.count(id) == 0) {
 				to[id] = node.Address
 			}
 		}
-		unreached = n.findUnreachable(ctx, to)
+		unreached = m.findUnreachable(ctx, to)
 	}
 	slices.Sort(unreached)
 	list := strings.Join(unreached[:min(len(unreached), maxUnreachableVoters)], " ")
-	if ctx.Err() != nil || list == *n.voterConns.unreachable.Load() {
+	if ctx.Err() != nil || list == *m.voterConns.unreachable.Load() {
 		return
 	}
-	n.voterConns.unreachable.Store(&list)
-	n.publishMeta("this node's unreachable voters")
+	m.voterConns.unreachable.Store(&list)
+	m.publishMeta("this node's unreachable voters")
 }
 
 // findUnreachable returns the short IDs of the instances to which two attempts to open a Raft
 // connection failed.
-func (n *Member) findUnreachable(ctx context.Context, to map[fsm.InstanceID]netip.AddrPort) (failed []string) {
+func (m *Member) findUnreachable(ctx context.Context, to map[fsm.InstanceID]netip.AddrPort) (failed []string) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	for id, addr := range to {
 		wg.Go(func() {
-			if n.isReachable(ctx, id, addr) {
+			if m.isReachable(ctx, id, addr) {
 				return
 			}
 			syncx.Sleep(ctx, voterRetryDelay)
-			if !n.isReachable(ctx, id, addr) {
+			if !m.isReachable(ctx, id, addr) {
 				mu.Lock()
 				defer mu.Unlock()
 				failed = append(failed, id.Short())
@@ -100,21 +101,21 @@ func (n *Member) findUnreachable(ctx context.Context, to map[fsm.InstanceID]neti
 // maintainWitnessConns keeps the pool of pre-dialed connections to each witness full until ctx is
 // done, dialing one connection at a time. The pool is empty after startup, and an election uses it
 // up. Raft applies log entries right after both, so that is used as the signal to refill it.
-func (n *Member) maintainWitnessConns(ctx context.Context) error {
+func (m *Member) maintainWitnessConns(ctx context.Context) error {
 	for {
 		select {
-		case <-n.voterConns.applied:
+		case <-m.voterConns.applied:
 		case <-time.After(syncx.AlignedDelay(voterProbeInterval)):
 		case <-ctx.Done():
 			return nil
 		}
-		nodes := n.raft.State().Nodes
-		for _, id := range n.raft.VoterLog().Last.Voters {
-			if nodes[id].Role != fsm.Witness || id == n.self.ID {
+		nodes := m.raft.State().Nodes
+		for _, id := range m.raft.VoterLog().Last.Voters {
+			if nodes[id].Role != fsm.Witness || id == m.self.ID {
 				continue
 			}
-			for range connsPerWitness - n.voterConns.pool.count(id) {
-				if n.dialPooled(ctx, id, nodes[id].Address) != nil {
+			for range connsPerWitness - m.voterConns.pool.count(id) {
+				if m.dialPooled(ctx, id, nodes[id].Address) != nil {
 					break
 				}
 			}
@@ -124,22 +125,22 @@ func (n *Member) maintainWitnessConns(ctx context.Context) error {
 
 // isReachable reports whether a Raft connection to a node can be opened. A node that explicitly
 // rejects the connection counts as reachable; linkStatuses reports the reason.
-func (n *Member) isReachable(ctx context.Context, id fsm.InstanceID, addr netip.AddrPort) bool {
-	err := n.dialPooled(ctx, id, addr)
+func (m *Member) isReachable(ctx context.Context, id fsm.InstanceID, addr netip.AddrPort) bool {
+	err := m.dialPooled(ctx, id, addr)
 	return err == nil || peerlink.ReasonOf(err) != 0
 }
 
 // dialPooled opens a Raft connection and adds it to the pool, ready for an election. An unused
 // connection is closed when ctx is done.
-func (n *Member) dialPooled(ctx context.Context, id fsm.InstanceID, addr netip.AddrPort) error {
-	conn, err := n.link.DialRaft(ctx, addr, id)
+func (m *Member) dialPooled(ctx context.Context, id fsm.InstanceID, addr netip.AddrPort) error {
+	conn, err := m.link.DialRaft(ctx, addr, id)
 	if err != nil {
 		return err
 	}
 	limit := 1
-	if n.raft.State().Nodes[id].Role == fsm.Witness {
+	if m.raft.State().Nodes[id].Role == fsm.Witness {
 		limit = connsPerWitness
 	}
-	n.voterConns.pool.put(ctx, id, addr, conn, limit)
+	m.voterConns.pool.put(ctx, id, addr, conn, limit)
 	return nil
 }

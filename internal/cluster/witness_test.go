@@ -24,37 +24,38 @@ func TestWitnessRemembers(t *testing.T) {
 	id := fsm.InstanceID{1}
 	for what, tt := range map[string]struct {
 		id           fsm.InstanceID
-		says         peerlink.RaftPosition
-		forgot       bool
+		reported     peerlink.RaftPosition
+		rolledBack   bool
 		term, latest uint64
 	}{
-		"as much":          {id, peerlink.RaftPosition{Term: 5, Index: 70}, false, 5, 70},
-		"more":             {id, peerlink.RaftPosition{Term: 6, Index: 90}, false, 6, 70},
+		"same position":    {id, peerlink.RaftPosition{Term: 5, Index: 70}, false, 5, 70},
+		"later position":   {id, peerlink.RaftPosition{Term: 6, Index: 90}, false, 6, 70},
 		"an earlier term":  {id, peerlink.RaftPosition{Term: 4, Index: 90}, true, 5, 70},
 		"fewer entries":    {id, peerlink.RaftPosition{Term: 5, Index: 69}, true, 5, 70},
-		"damaged votes":    {id, peerlink.RaftPosition{Term: 1 << 62, Index: 90}, true, 5, 70},
-		"nothing is said":  {id, peerlink.RaftPosition{}, false, 5, 70}, // while it starts: it may be a copy
+		"implausible term": {id, peerlink.RaftPosition{Term: 1 << 62, Index: 90}, true, 5, 70},
+		"zero position":    {id, peerlink.RaftPosition{}, false, 5, 70}, // the witness is starting
 		"another instance": {fsm.InstanceID{2}, peerlink.RaftPosition{Term: 1, Index: 1}, false, 5, 70},
 	} {
-		b := witnessClient{
+		w := witnessClient{
 			Member:    &Member{cfg: &config.Config{}, log: slog.New(slog.DiscardHandler)},
 			info:      witness.RegisterResponse{Instance: id},
 			highWater: raftnode.WitnessPosition{Instance: id, Term: 5, Index: 70},
 		}
-		err := b.rollbackChecker(tt.id)(tt.says)
-		if tt.says == (peerlink.RaftPosition{}) {
+		err := w.rollbackChecker(tt.id)(tt.reported)
+		if tt.reported == (peerlink.RaftPosition{}) {
 			if err == nil || !strings.Contains(err.Error(), "is starting") {
-				t.Errorf("%s: %v", what, err)
+				t.Errorf("%s: rollback check = %v, want an \"is starting\" error", what, err)
 			}
 			err = nil
 		}
-		if (err != nil) != tt.forgot ||
-			tt.forgot && (peerlink.ReasonOf(err) != peerlink.RolledBack ||
+		if (err != nil) != tt.rolledBack ||
+			tt.rolledBack && (peerlink.ReasonOf(err) != peerlink.RolledBack ||
 				!strings.Contains(err.Error(), "older copy")) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: rollback check = %v, want a RolledBack refusal: %v", what, err, tt.rolledBack)
 		}
-		if (b.rejectedID == id) != tt.forgot || b.highWater.Term != tt.term || b.highWater.Index != tt.latest {
-			t.Errorf("%s: refused %s, and it is remembered that it had %+v", what, b.rejectedID.Short(), b.highWater)
+		if (w.rejectedID == id) != tt.rolledBack || w.highWater.Term != tt.term || w.highWater.Index != tt.latest {
+			t.Errorf("%s: rejected instance = %s and high-water mark = %+v, want rejected: %v, term %d and index %d",
+				what, w.rejectedID.Short(), w.highWater, tt.rolledBack, tt.term, tt.latest)
 		}
 	}
 }
@@ -63,33 +64,34 @@ func TestWitnessRemembers(t *testing.T) {
 // host failed right after the witness became a voter and has no high-water mark yet.
 func TestWitnessIsAhead(t *testing.T) {
 	id := fsm.InstanceID{1}
-	b := witnessClient{Member: &Member{}, highWater: raftnode.WitnessPosition{Instance: id}}
-	if err := b.rollbackChecker(id)(peerlink.RaftPosition{Term: 5, Index: 70}); err != nil || b.lastIndex != 70 {
-		t.Errorf("the witness has 70 entries, and this host knows of %d: %v", b.lastIndex, err)
+	w := witnessClient{Member: &Member{}, highWater: raftnode.WitnessPosition{Instance: id}}
+	if err := w.rollbackChecker(id)(peerlink.RaftPosition{Term: 5, Index: 70}); err != nil || w.lastIndex != 70 {
+		t.Errorf("rollback check without a high-water mark records index %d and returns %v, want 70 and nil",
+			w.lastIndex, err)
 	}
 }
 
 // TestWitnessLimitsFormatVersion checks that a new cluster does not adopt a format version that its
 // older witness lacks, since the witness could then never join.
 func TestWitnessLimitsFormatVersion(t *testing.T) {
-	line := witnesstoken.Token{Addr: netip.MustParseAddrPort("10.0.0.9:7950")}
+	token := witnesstoken.Token{Addr: netip.MustParseAddrPort("10.0.0.9:7950")}
 	errSilent := errors.New("silent")
 	known := witness.RegisterResponse{Instance: fsm.InstanceID{1}, Level: fsm.Level - 1}
 	for what, tt := range map[string]struct {
-		line  witnesstoken.Token
-		is    witness.RegisterResponse
-		wrong error
+		token witnesstoken.Token
+		info  witness.RegisterResponse
+		err   error
 		want  uint8
 	}{
-		"there is none":           {want: fsm.Level},
-		"it was not asked yet":    {line: line},
-		"it does not answer":      {line: line, wrong: errSilent, want: fsm.Level},
-		"it is of an older one":   {line: line, is: known, want: fsm.Level - 1},
-		"and does not answer now": {line: line, is: known, wrong: errSilent, want: fsm.Level - 1},
+		"no witness":                     {want: fsm.Level},
+		"not registered yet":             {token: token},
+		"unreachable":                    {token: token, err: errSilent, want: fsm.Level},
+		"older witness":                  {token: token, info: known, want: fsm.Level - 1},
+		"older witness, now unreachable": {token: token, info: known, err: errSilent, want: fsm.Level - 1},
 	} {
-		b := witnessClient{Member: &Member{cfg: &config.Config{Witness: tt.line}}, info: tt.is, registerErr: tt.wrong}
-		if got := b.maxFormatVersion(); got != tt.want {
-			t.Errorf("%s: level %d, want %d", what, got, tt.want)
+		w := witnessClient{Member: &Member{cfg: &config.Config{Witness: tt.token}}, info: tt.info, registerErr: tt.err}
+		if got := w.maxFormatVersion(); got != tt.want {
+			t.Errorf("%s: maxFormatVersion() = %d, want %d", what, got, tt.want)
 		}
 	}
 }
@@ -101,19 +103,19 @@ func TestWitnessNewIdentity(t *testing.T) {
 	refused := fsm.InstanceID{2}
 	fresh := fsm.InstanceID{3}
 	for from, ask := range map[fsm.InstanceID]bool{refused: false, fresh: true} {
-		b := witnessClient{
+		w := witnessClient{
 			Member:         &Member{log: slog.New(slog.DiscardHandler)},
 			info:           witness.RegisterResponse{Instance: known},
 			rejectedID:     refused,
 			lastRegistered: time.Now(),
 		}
-		b.handleDatagram(election.AppendRenewal(nil, election.Renewal{
+		w.handleDatagram(election.AppendRenewal(nil, election.Renewal{
 			Sender: election.Sender{From: from},
 			Lease:  time.Second,
 		})[0])
-		if b.lastRegistered.IsZero() != ask {
-			t.Errorf("instance %s speaks: it is asked at once: %v, want %v",
-				from.Short(), b.lastRegistered.IsZero(), ask)
+		if w.lastRegistered.IsZero() != ask {
+			t.Errorf("after a datagram from instance %s, a registration is due: %v, want %v",
+				from.Short(), w.lastRegistered.IsZero(), ask)
 		}
 	}
 }
@@ -123,7 +125,7 @@ func TestWitnessNewIdentity(t *testing.T) {
 // release 1c6c6ae still reports itself ineligible for groups whose health checks have no result
 // there.
 func TestWitnessGroupReportsAreIgnored(t *testing.T) {
-	said := election.Renewal{
+	renewal := election.Renewal{
 		Sender:  election.Sender{From: fsm.InstanceID{1}},
 		Lease:   time.Second,
 		Applied: 7,
@@ -132,13 +134,13 @@ func TestWitnessGroupReportsAreIgnored(t *testing.T) {
 		Sources: []netip.Addr{netip.MustParseAddr("10.0.0.3")},
 		Reaches: []uint32{1},
 	}
-	said.List = said.Digest()
-	got := sanitizeWitnessRenewal(said)
+	renewal.List = renewal.Digest()
+	got := sanitizeWitnessRenewal(renewal)
 	if len(got.Groups)+len(got.Sources)+len(got.Reaches) > 0 || got.IsCompact() || got.Raft != (election.RaftView{}) {
-		t.Errorf("the node takes over %+v", got)
+		t.Errorf("sanitizeWitnessRenewal() = %+v, want no groups, sources, LANs, digest or claim to leadership", got)
 	}
-	if got.Applied != 7 || got.From != said.From {
-		t.Errorf("what the witness says of itself is lost: %+v", got)
+	if got.Applied != 7 || got.From != renewal.From {
+		t.Errorf("sanitizeWitnessRenewal() = %+v, want the sender and the applied index 7 kept", got)
 	}
 }
 
@@ -147,15 +149,16 @@ func TestWitnessGroupReportsAreIgnored(t *testing.T) {
 func TestWitnessHasProblem(t *testing.T) {
 	at := netip.MustParseAddrPort("198.51.100.7:7950")
 	for _, problem := range []string{"", "its disk is nearly full"} {
-		b := witnessClient{
+		w := witnessClient{
 			Member: &Member{cfg: &config.Config{Witness: witnesstoken.Token{Addr: at}}},
 			info:   witness.RegisterResponse{Instance: fsm.InstanceID{1}, Problem: problem},
 		}
 		s := nodestatus.Status{ClusterID: "01"}
-		b.describe(&s)
+		w.describe(&s)
 		if s.Witness != at.String() || len(s.Problems) > 0 != (problem != "") ||
 			problem != "" && !strings.Contains(s.Problems[0], problem) {
-			t.Errorf("%q: the status has %q and names witness %s", problem, s.Problems, s.Witness)
+			t.Errorf("describe() with the witness problem %q gives problems %q and witness %q, want only that problem and %s",
+				problem, s.Problems, s.Witness, at)
 		}
 	}
 }
@@ -163,9 +166,10 @@ func TestWitnessHasProblem(t *testing.T) {
 // TestIsSharedWitness checks that the shared witness is recognized by its address, even before any
 // contact with it.
 func TestIsSharedWitness(t *testing.T) {
-	n := &Member{cfg: &config.Config{Witness: witnesstoken.Token{Addr: netip.MustParseAddrPort("198.51.100.7:7950")}}}
-	n.witness.Member = n
-	if !n.IsSharedWitness("198.51.100.7:7950") || n.IsSharedWitness("10.0.0.1:7950") {
-		t.Error("the witness counts as a node with a host, or a node as the witness")
+	m := &Member{cfg: &config.Config{Witness: witnesstoken.Token{Addr: netip.MustParseAddrPort("198.51.100.7:7950")}}}
+	m.witness.Member = m
+	if !m.IsSharedWitness("198.51.100.7:7950") || m.IsSharedWitness("10.0.0.1:7950") {
+		t.Errorf("IsSharedWitness() = %v for the witness and %v for a member, want true and false",
+			m.IsSharedWitness("198.51.100.7:7950"), m.IsSharedWitness("10.0.0.1:7950"))
 	}
 }
