@@ -18,7 +18,7 @@ type Reading struct {
 // maxSlewPercent is the most by which a time service is assumed to slow CLOCK_BOOTTIME. chrony
 // slews by up to 8.3% by default and 10% at most, and systemd-timesyncd by 5%. The kernel can be
 // told to slew by 12.5% for one second, but docs/safety.md excludes that case. Allowing for it
-// would make the BPF fence block the VIPs of every killed owner earlier still, by 3% of the lease.
+// would make the fence block the VIPs of every killed owner earlier still, by 3% of the lease.
 const maxSlewPercent = 10
 
 // ShortenForSlew shortens d so that a timer set to the result expires within d, even if its clock
@@ -30,7 +30,7 @@ func ShortenForSlew(d time.Duration) time.Duration {
 	return d - (max(d, 0)*maxSlewPercent+99)/100
 }
 
-// FenceDeadline converts a lease deadline to CLOCK_BOOTTIME, the clock of the BPF fence. The fence
+// FenceDeadline converts a lease deadline to CLOCK_BOOTTIME, the clock of the fence. The fence
 // starts to block the VIP no later than deadline, regardless of how that clock is slewed from now
 // on. A zero deadline converts to zero, which keeps the VIP blocked.
 func (r Reading) FenceDeadline(deadline election.Instant) vipctl.Boottime {
@@ -40,8 +40,8 @@ func (r Reading) FenceDeadline(deadline election.Instant) vipctl.Boottime {
 	return max(r.Boot+vipctl.Boottime(ShortenForSlew(deadline.Sub(r.Now))), 1)
 }
 
-// Inherit converts an unexpired deadline, which a previous run of the daemon left in the BPF fence,
-// to two times on the lease clock. This node is allowed to hold the VIP without a renewal until
+// Inherit converts an unexpired deadline, which a previous run of the daemon left in the fence, to
+// two times on the lease clock. This node is allowed to hold the VIP without a renewal until
 // holdUntil, which is no later than the previous run's lease deadline. By closedBy the fence blocks
 // the VIP on its own, even if its clock is slowed by maxSlewPercent.
 func (r Reading) Inherit(fenceDeadline vipctl.Boottime) (holdUntil, closedBy election.Instant) {

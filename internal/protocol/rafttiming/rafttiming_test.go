@@ -6,6 +6,7 @@ import "testing"
 // on a leader with the longest one.
 func TestHeartbeatsFitEveryTimeout(t *testing.T) {
 	if MaxHeartbeatInterval >= MinTimeout {
-		t.Errorf("heartbeats can be %v apart, and a follower may time out after %v", MaxHeartbeatInterval, MinTimeout)
+		t.Errorf("MaxHeartbeatInterval = %v, want less than MinTimeout = %v, or a follower can time out on a live leader",
+			MaxHeartbeatInterval, MinTimeout)
 	}
 }

@@ -72,7 +72,10 @@ func (l *Limiter) Serve(
 		if dropped != &conn {
 			wg.Go(func() {
 				stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-				authenticated := func() { stop(); l.release(from.Addr().Unmap(), &conn) }
+				authenticated := func() {
+					stop()
+					l.release(from.Addr().Unmap(), &conn)
+				}
 				defer authenticated()
 				handle(conn, authenticated)
 			})

@@ -11,62 +11,64 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestLimiter has strangers open as many connections as they can. Another address must get in, and
-// all must be able to leave.
+// TestLimiter opens as many unauthenticated connections as possible from several addresses. A new
+// address must still be admitted, and releasing all connections must empty the Limiter.
 func TestLimiter(t *testing.T) {
-	g := Limiter{MaxTotal: 128, MaxPerAddr: 16}
-	of := func(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}) }
-	enter := func(i int) (conn, out *net.Conn) {
+	limiter := Limiter{MaxTotal: 128, MaxPerAddr: 16}
+	addr := func(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}) }
+	connect := func(i int) (conn, dropped *net.Conn) {
 		conn = new(net.Conn)
-		return conn, g.admit(of(i), conn)
+		return conn, limiter.admit(addr(i), conn)
 	}
-	for i := range 10 { // ten strangers take what they get
+	for i := range 10 { // ten addresses each connect until they reach a limit
 		var first *net.Conn
-		for n := range 2 * g.MaxPerAddr {
-			conn, out := enter(i)
+		for n := range 2 * limiter.MaxPerAddr {
+			conn, dropped := connect(i)
 			if n == 0 {
 				first = conn
 			}
-			if out != nil {
-				if out != first {
-					t.Errorf("address %d: not its oldest connection makes room", i)
+			if dropped != nil {
+				if dropped != first {
+					t.Errorf("at the limit for address %d, admit() dropped a newer connection, want the oldest", i)
 				}
 				break
 			}
 		}
 	}
-	if g.total < g.MaxTotal-g.MaxPerAddr || g.total >= g.MaxTotal {
-		t.Errorf("strangers took %d of %d places", g.total, g.MaxTotal)
+	if limiter.total < limiter.MaxTotal-limiter.MaxPerAddr || limiter.total >= limiter.MaxTotal {
+		t.Errorf("ten addresses hold %d slots, want at least %d and fewer than %d",
+			limiter.total, limiter.MaxTotal-limiter.MaxPerAddr, limiter.MaxTotal)
 	}
-	last, out := enter(200)
-	if out != nil {
-		t.Error("no place for a new address")
+	last, dropped := connect(200)
+	if dropped != nil {
+		t.Error("admit() for a new address dropped a connection, want it to use a reserved slot")
 	}
-	g.release(of(200), last)
-	g.release(of(200), last)
-	for i, all := range g.byAddr {
+	limiter.release(addr(200), last)
+	limiter.release(addr(200), last)
+	for i, all := range limiter.byAddr {
 		for _, conn := range slices.Clone(all) {
-			g.release(i, conn)
+			limiter.release(i, conn)
 		}
 	}
-	if g.total != 0 || len(g.byAddr) != 0 {
-		t.Errorf("after all left: %d, %v", g.total, g.byAddr)
+	if limiter.total != 0 || len(limiter.byAddr) != 0 {
+		t.Errorf("after releasing all connections, total = %d and byAddr = %v, want 0 and empty",
+			limiter.total, limiter.byAddr)
 	}
 }
 
-// TestServeStopsWithIdleClient has a stranger that says nothing. The port must be able to end all
-// the same.
+// TestServeStopsWithIdleClient checks that a client that sends nothing does not keep Serve from
+// returning.
 func TestServeStopsWithIdleClient(t *testing.T) {
-	port := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
-	silent := must.Get(net.Dial("tcp", port.Addr().String()))(t)
-	defer silent.Close()
-	ctx, end := context.WithCancel(t.Context())
-	context.AfterFunc(ctx, func() { port.Close() })
-	g := Limiter{MaxTotal: 4, MaxPerAddr: 2}
-	if err := g.Serve(ctx, port, slog.New(slog.DiscardHandler), func(conn net.Conn, _ func()) {
-		end()
+	listener := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
+	idle := must.Get(net.Dial("tcp", listener.Addr().String()))(t)
+	defer idle.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	context.AfterFunc(ctx, func() { listener.Close() })
+	limiter := Limiter{MaxTotal: 4, MaxPerAddr: 2}
+	if err := limiter.Serve(ctx, listener, slog.New(slog.DiscardHandler), func(conn net.Conn, _ func()) {
+		cancel()
 		_, _ = conn.Read(make([]byte, 1)) // until the connection is closed
-	}); err != nil || g.total != 0 {
-		t.Errorf("%v, and %d are left", err, g.total)
+	}); err != nil || limiter.total != 0 {
+		t.Errorf("after cancellation, Serve() = %v with %d connections registered, want nil and 0", err, limiter.total)
 	}
 }

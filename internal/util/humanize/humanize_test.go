@@ -6,8 +6,8 @@ import (
 
 func TestDurationFormats(t *testing.T) {
 	for _, tc := range []struct {
-		ms                            float64
-		exact, tenths, glance, number string
+		ms                          float64
+		precise, fixed, short, bare string
 	}{
 		{0, "0 ms", "0.0 ms", "0.0 ms", "0"},
 		{0.04, "0 ms", "0.0 ms", "0.0 ms", "0"},
@@ -20,17 +20,17 @@ func TestDurationFormats(t *testing.T) {
 		{60_000, "1 min", "60000.0 ms", "60.0 s", "60000"},
 		{90_000, "90 s", "90000.0 ms", "90.0 s", "90000"},
 	} {
-		if got := PreciseDuration(tc.ms); got != tc.exact {
-			t.Errorf("Exact(%v) = %q, want %q", tc.ms, got, tc.exact)
+		if got := PreciseDuration(tc.ms); got != tc.precise {
+			t.Errorf("PreciseDuration(%v) = %q, want %q", tc.ms, got, tc.precise)
 		}
-		if got := FixedMillis(tc.ms); got != tc.tenths {
-			t.Errorf("Tenths(%v) = %q, want %q", tc.ms, got, tc.tenths)
+		if got := FixedMillis(tc.ms); got != tc.fixed {
+			t.Errorf("FixedMillis(%v) = %q, want %q", tc.ms, got, tc.fixed)
 		}
-		if got := ShortDuration(tc.ms); got != tc.glance {
-			t.Errorf("Glance(%v) = %q, want %q", tc.ms, got, tc.glance)
+		if got := ShortDuration(tc.ms); got != tc.short {
+			t.Errorf("ShortDuration(%v) = %q, want %q", tc.ms, got, tc.short)
 		}
-		if got := BareMillis(tc.ms); got != tc.number {
-			t.Errorf("Number(%v) = %q, want %q", tc.ms, got, tc.number)
+		if got := BareMillis(tc.ms); got != tc.bare {
+			t.Errorf("BareMillis(%v) = %q, want %q", tc.ms, got, tc.bare)
 		}
 	}
 }

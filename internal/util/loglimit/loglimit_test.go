@@ -11,15 +11,15 @@ func TestAllow(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	for i := range 180 {
 		if got, want := l.AllowAt(now.Add(time.Duration(i)*time.Second), "disk"), i%60 == 0; got != want {
-			t.Errorf("after %d s: %v, want %v", i, got, want)
+			t.Errorf("AllowAt(same key, after %d s) = %v, want %v (once per minute)", i, got, want)
 		}
 	}
 	for i := range 10 * maxKeys {
 		if !l.AllowAt(now, strconv.Itoa(i)) {
-			t.Errorf("the first of problem %d is not allowed", i)
+			t.Errorf("AllowAt(new key %d) = false, want true", i)
 		}
 	}
 	if len(l.last) > maxKeys {
-		t.Errorf("remembers %d problems, want %d at most", len(l.last), maxKeys)
+		t.Errorf("the Limiter remembers %d keys, want at most %d", len(l.last), maxKeys)
 	}
 }

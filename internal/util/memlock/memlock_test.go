@@ -33,7 +33,7 @@ func TestLockGrowsWithFile(t *testing.T) {
 	f.Extend()
 	want("after Close", 0)
 	if logged.Len() > 0 {
-		t.Errorf("unexpected warning: %s", &logged)
+		t.Errorf("locking a small file logged %q, want no warning", &logged)
 	}
 }
 
@@ -50,10 +50,10 @@ func TestLockWarnsOnce(t *testing.T) {
 		f.Extend()
 	}
 	if n := strings.Count(logged.String(), "cannot lock the database"); n != 1 {
-		t.Errorf("%d warnings, want 1:\n%s", n, &logged)
+		t.Errorf("locking an oversized file logged %d warnings, want 1:\n%s", n, &logged)
 	}
 	if got := resident.LockedBytes(t, os.Getpid(), path); got > MaxSize {
-		t.Errorf("%d bytes are locked, want at most %d", got, MaxSize)
+		t.Errorf("%d bytes of an oversized file are locked, want at most %d", got, MaxSize)
 	}
 }
 
@@ -62,6 +62,6 @@ func TestLockOfMissingFile(t *testing.T) {
 	f := Lock(filepath.Join(t.TempDir(), "missing"), slog.New(slog.NewTextHandler(&logged, nil)))
 	f.Extend()
 	if err := f.Close(); err != nil || !strings.Contains(logged.String(), "no such file") {
-		t.Errorf("Close returned %v, and the log has %q", err, &logged)
+		t.Errorf("for a missing file, Close() = %v and log = %q, want nil and a \"no such file\" warning", err, &logged)
 	}
 }

@@ -87,8 +87,8 @@ func checkUnlimited() error {
 }
 
 // lockProgram reads the whole executable into memory and locks it. The code alone is not enough,
-// because the runtime reads tables in the other segments. Neither are the pages used so far, because
-// a standby has not yet run the code of a takeover.
+// because the runtime reads tables in the other segments. Neither are the pages used so far,
+// because a standby has not yet run the code of a takeover.
 func lockProgram() error {
 	pc, _, _, _ := runtime.Caller(0)
 	segments, err := mappingsOfFileAt(pc)

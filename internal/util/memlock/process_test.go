@@ -29,7 +29,7 @@ func inChild(t *testing.T) bool {
 	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), variable+"=1")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("%v:\n%s", err, out)
+		t.Errorf("the test failed in its child process: %v\n%s", err, out)
 	}
 	return false
 }
@@ -52,13 +52,13 @@ func limitLocking(t *testing.T, limit uint64) {
 // lockProcess calls LockProcess, and returns its result and its log.
 func lockProcess(t *testing.T) (Result, string) {
 	if _, called := ProcessResult(); called {
-		t.Error("ProcessResult reports a result before LockProcess")
+		t.Error("ProcessResult() reports a result before LockProcess was called, want none")
 	}
 	var logged bytes.Buffer
 	LockProcess(slog.New(slog.NewTextHandler(&logged, nil)))
 	r, called := ProcessResult()
 	if !called {
-		t.Error("ProcessResult reports no result after LockProcess")
+		t.Error("ProcessResult() reports no result after LockProcess was called, want one")
 	}
 	return r, logged.String()
 }
@@ -84,12 +84,12 @@ func TestLockProcessLocksWholeProgram(t *testing.T) {
 		return
 	}
 	if r, logged := lockProcess(t); r != (Result{}) || logged != "" {
-		t.Fatalf("result %+v, log %q", r, logged)
+		t.Fatalf("LockProcess() result = %+v and log = %q, want no errors and an empty log", r, logged)
 	}
 	pc, _, _, _ := runtime.Caller(0)
 	segments := must.Get(mappingsOfFileAt(pc))(t)
 	if len(segments) < 3 {
-		t.Errorf("segments %+v, want at least code, constants and variables", segments)
+		t.Errorf("mappings of the executable = %+v, want at least three: code, constants and variables", segments)
 	}
 	pagemap := must.Get(os.Open("/proc/self/pagemap"))(t)
 	defer pagemap.Close()
@@ -99,7 +99,8 @@ func TestLockProcessLocksWholeProgram(t *testing.T) {
 			var entry [8]byte
 			must.Get(pagemap.ReadAt(entry[:], int64(addr/page)*8))(t)
 			if present := entry[7]&0x80 != 0; !present || !isLocked(addr) {
-				t.Fatalf("page %#x of %+v: present %t, locked %t", addr, m, present, isLocked(addr))
+				t.Fatalf("after LockProcess, page %#x of mapping %+v: present = %t, locked = %t; want both true",
+					addr, m, present, isLocked(addr))
 			}
 		}
 	}
@@ -117,23 +118,23 @@ func TestLockProcessLocksHeapOnUse(t *testing.T) {
 	lockProcess(t)
 	block := make([]byte, size)
 	if grown := statusBytes(t, "RssAnon") - before; grown > size/2 {
-		t.Errorf("%d bytes became resident without being used", grown)
+		t.Errorf("after LockProcess, an unused allocation made %d bytes resident, want at most %d", grown, size/2)
 	}
 	for i := 0; i < size; i += unix.Getpagesize() {
 		block[i] = 1
 	}
 	addr := uintptr(unsafe.Pointer(&block[size/2]))
 	if !isLocked(addr) {
-		t.Error("a new allocation is not locked")
+		t.Error("memory allocated after LockProcess is not locked, want it locked")
 	}
 	inUse := statusBytes(t, "RssAnon")
 	runtime.KeepAlive(block)
 	debug.FreeOSMemory()
 	if freed := inUse - statusBytes(t, "RssAnon"); freed < size/2 {
-		t.Errorf("the runtime returned only %d of %d bytes to the kernel", freed, size)
+		t.Errorf("FreeOSMemory() returned %d of %d locked bytes to the kernel, want at least half", freed, size)
 	}
 	if !isLocked(addr) {
-		t.Error("returned memory would not be locked when it is used again")
+		t.Error("memory returned to the kernel lost its lock, want it locked for its next use")
 	}
 }
 
@@ -146,13 +147,14 @@ func TestLockProcessUnderLimit(t *testing.T) {
 	limitLocking(t, 64<<10)
 	r, logged := lockProcess(t)
 	if r.Program == nil || r.Heap == nil || !strings.Contains(r.Heap.Error(), "limited to 64 KiB") {
-		t.Errorf("result %+v", r)
+		t.Errorf("LockProcess() under a 64 KiB limit = %+v, want a Program error, and a Heap error that names the limit",
+			r)
 	}
 	if strings.Count(logged, "\n") != 1 || !strings.Contains(logged, "CAP_IPC_LOCK") {
-		t.Errorf("log %q, want one warning that names CAP_IPC_LOCK", logged)
+		t.Errorf("LockProcess() under a 64 KiB limit logged %q, want one warning that names CAP_IPC_LOCK", logged)
 	}
 	if locked := statusBytes(t, "VmLck"); locked != 0 {
-		t.Errorf("%d bytes are locked", locked)
+		t.Errorf("LockProcess() under a 64 KiB limit left %d bytes locked, want 0", locked)
 	}
 	must.Get(unix.Mmap(-1, 0, 1<<20, unix.PROT_READ, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS))(t)
 }
@@ -174,6 +176,6 @@ func TestLockProcessKeepsMaxSize(t *testing.T) {
 	f.Extend()
 	must.Do(t, f.Close())
 	if got := resident.LockedBytes(t, os.Getpid(), path); got != MaxSize {
-		t.Errorf("%d bytes of the other mapping are locked, want %d", got, MaxSize)
+		t.Errorf("%d bytes of a second mapping of an oversized file are locked, want %d", got, MaxSize)
 	}
 }

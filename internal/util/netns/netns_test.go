@@ -14,11 +14,11 @@ import (
 func TestNew(t *testing.T) {
 	nstest.RequireRoot(t)
 	const process, thread = "/proc/self/ns/net", "/proc/thread-self/ns/net"
-	was := must.Get(os.Readlink(process))(t)
+	original := must.Get(os.Readlink(process))(t)
 	for range 20 {
-		var all sync.WaitGroup
+		var wg sync.WaitGroup
 		for range 10 {
-			all.Go(func() {
+			wg.Go(func() {
 				h, err := netns.New()
 				if err != nil {
 					t.Error(err)
@@ -26,8 +26,9 @@ func TestNew(t *testing.T) {
 				}
 				defer h.Close()
 				if err := h.Do(func() error {
-					if in, err := os.Readlink(thread); err != nil || in == was {
-						t.Errorf("the new namespace is %s, %v", in, err)
+					if in, err := os.Readlink(thread); err != nil || in == original {
+						t.Errorf("namespace inside Do() = %s, %v; want one other than the original %s",
+							in, err, original)
 					}
 					return nil
 				}); err != nil {
@@ -35,9 +36,9 @@ func TestNew(t *testing.T) {
 				}
 			})
 		}
-		all.Wait()
+		wg.Wait()
 	}
-	if is := must.Get(os.Readlink(process))(t); is != was {
-		t.Errorf("the process has gone from %s to %s", was, is)
+	if current := must.Get(os.Readlink(process))(t); current != original {
+		t.Errorf("after New() and Do(), the process's namespace = %s, want the original %s", current, original)
 	}
 }

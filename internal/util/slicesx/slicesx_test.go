@@ -18,7 +18,7 @@ func TestDifference(t *testing.T) {
 			}
 		}
 		if got := Difference(all, even); !slices.Equal(got, odd) {
-			t.Errorf("of %d: %v", n, got)
+			t.Errorf("Difference(first %d integers, the even ones) = %v, want the odd ones", n, got)
 		}
 	}
 }

@@ -22,7 +22,7 @@ type account struct {
 func lookupAccount(name string) (account, error) {
 	u, err := user.Lookup(name)
 	if err != nil {
-		if _, number := strconv.ParseUint(name, 10, 32); number == nil {
+		if _, parseErr := strconv.ParseUint(name, 10, 32); parseErr == nil {
 			u, err = user.LookupId(name)
 		}
 	}

@@ -17,6 +17,6 @@ func TestOutputSurvivesStall(t *testing.T) {
 	must.Get(w.WriteString("no disk\n"))(t)
 	must.Do(t, pipe.SetReadDeadline(time.Unix(1, 0)))
 	if got := readOutput(pipe).finish(-time.Second); got != "no disk\n" {
-		t.Errorf("output %q, want %q", got, "no disk\n")
+		t.Errorf("finish() with an expired timeout = %q, want the unread output %q", got, "no disk\n")
 	}
 }

@@ -29,14 +29,14 @@ func script(t *testing.T, mode os.FileMode, text string) string {
 func TestRunReportsExitStatus(t *testing.T) {
 	out, err := Run(t.Context(), Job{Argv: sh("cat; echo here; echo there >&2"), Stdin: []byte("said\n")})
 	if err != nil || out != "said\nhere\nthere\n" {
-		t.Errorf("a program that ends well: %q, %v", out, err)
+		t.Errorf("Run(successful program) = %q, %v; want its stdin, stdout and stderr lines and no error", out, err)
 	}
 	out, err = Run(t.Context(), Job{Argv: sh("echo no disk; exit 3")})
 	if err == nil || err.Error() != "exit status 3" || out != "no disk\n" {
-		t.Errorf("a program that fails: %q, %v", out, err)
+		t.Errorf("Run(program that exits with 3) = %q, %v; want %q, exit status 3", out, err, "no disk\n")
 	}
 	if _, err = Run(t.Context(), Job{Argv: sh("kill -9 $$")}); err == nil || err.Error() != "signal: killed" {
-		t.Errorf("a program that somebody else kills: %v", err)
+		t.Errorf("Run(program that dies of SIGKILL) error = %v, want \"signal: killed\"", err)
 	}
 }
 
@@ -46,25 +46,25 @@ func TestStartErrors(t *testing.T) {
 		job  Job
 		want string
 	}{
-		"nothing":            {Job{}, "no program is configured"},
-		"missing":            {Job{Argv: []string{"/nowhere/to/be/found"}}, "does not exist on this node; install it"},
-		"missing in PATH":    {Job{Argv: []string{"quorate-no-such-program"}}, "not in the daemon's PATH"},
-		"not executable":     {Job{Argv: []string{script(t, 0o644, "#!/bin/sh\n")}}, "chmod +x"},
-		"a directory":        {Job{Argv: []string{t.TempDir()}}, "cannot be executed"},
-		"no such loader":     {Job{Argv: []string{script(t, 0o755, "#!/nowhere/python\n")}}, "interpreter"},
-		"neither":            {Job{Argv: []string{script(t, 0o755, "echo hello\n")}}, "#!/bin/sh"},
-		"unknown user":       {Job{Argv: sh("true"), User: "quorate-nobody"}, `user "quorate-nobody"`},
-		"unknown number":     {Job{Argv: sh("true"), User: "3999999999"}, `user "3999999999"`},
-		"a zero byte":        {Job{Argv: []string{"/bin/true", "a\x00b"}}, "invalid argument"},
-		"a number too large": {Job{Argv: sh("true"), User: "99999999999999"}, "create the user on this node"},
+		"no program":          {Job{}, "no program is configured"},
+		"missing":             {Job{Argv: []string{"/nowhere/to/be/found"}}, "does not exist on this node; install it"},
+		"missing in PATH":     {Job{Argv: []string{"quorate-no-such-program"}}, "not in the daemon's PATH"},
+		"not executable":      {Job{Argv: []string{script(t, 0o644, "#!/bin/sh\n")}}, "chmod +x"},
+		"a directory":         {Job{Argv: []string{t.TempDir()}}, "cannot be executed"},
+		"missing interpreter": {Job{Argv: []string{script(t, 0o755, "#!/nowhere/python\n")}}, "interpreter"},
+		"no #! line":          {Job{Argv: []string{script(t, 0o755, "echo hello\n")}}, "#!/bin/sh"},
+		"unknown user":        {Job{Argv: sh("true"), User: "quorate-nobody"}, `user "quorate-nobody"`},
+		"unknown UID":         {Job{Argv: sh("true"), User: "3999999999"}, `user "3999999999"`},
+		"NUL in an argument":  {Job{Argv: []string{"/bin/true", "a\x00b"}}, "invalid argument"},
+		"UID out of range":    {Job{Argv: sh("true"), User: "99999999999999"}, "create the user on this node"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := Run(t.Context(), c.job)
 			if err == nil || !strings.Contains(err.Error(), c.want) {
-				t.Fatalf("error %v, want one with %q", err, c.want)
+				t.Fatalf("Run(%q) error = %v, want one containing %q", c.job.Argv, err, c.want)
 			}
 			if strings.ContainsRune(err.Error(), '\n') {
-				t.Errorf("more than one line: %q", err)
+				t.Errorf("Run(%q) error = %q, want a single line", c.job.Argv, err)
 			}
 		})
 	}
@@ -81,39 +81,38 @@ func TestTimeoutKillsChildren(t *testing.T) {
 		}
 		cancel()
 	}()
-	out, err := Run(ctx, Job{
-		Argv: sh("echo begun; sleep 1000 & echo $! >" + pidFile + ".new; mv " + pidFile + ".new " + pidFile + "; wait"),
-	})
+	script := "echo begun; sleep 1000 & echo $! >" + pidFile + ".new; mv " + pidFile + ".new " + pidFile + "; wait"
+	out, err := Run(ctx, Job{Argv: sh(script)})
 	if !errors.Is(err, ErrKilled) || out != "begun\n" {
-		t.Fatalf("%q, %v, want ErrKilled", out, err)
+		t.Fatalf("Run() cancelled while running = %q, %v; want %q, ErrKilled", out, err, "begun\n")
 	}
 	awaitGone(t, readPID(t, pidFile))
 	if _, err := Run(ctx, Job{Argv: sh("true")}); !errors.Is(err, ErrKilled) {
-		t.Errorf("with a context that is over: %v, want ErrKilled", err)
+		t.Errorf("Run() with a cancelled context: error = %v, want ErrKilled", err)
 	}
 }
 
 // TestOrphanedChild checks that Run does not wait for a child that keeps the output open, and kills
 // the child only if KillOrphans is set.
 func TestOrphanedChild(t *testing.T) {
-	for _, alone := range []bool{true, false} {
-		t.Run("alone="+strconv.FormatBool(alone), func(t *testing.T) {
+	for _, killOrphans := range []bool{true, false} {
+		t.Run("KillOrphans="+strconv.FormatBool(killOrphans), func(t *testing.T) {
 			pidFile := filepath.Join(t.TempDir(), "pid")
 			out, err := Run(t.Context(), Job{
 				Argv:        sh("sleep 1000 & echo $! >" + pidFile + "; echo left"),
-				KillOrphans: alone,
+				KillOrphans: killOrphans,
 			})
 			pid := readPID(t, pidFile)
-			if !alone {
+			if !killOrphans {
 				defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
 			}
 			if err != nil || out != "left\n" {
-				t.Errorf("%q, %v", out, err)
+				t.Errorf("Run(program that leaves a child behind) = %q, %v; want %q, nil", out, err, "left\n")
 			}
-			if alone {
+			if killOrphans {
 				awaitGone(t, pid)
 			} else if err := unix.Kill(pid, 0); err != nil {
-				t.Errorf("the child is gone: %v", err)
+				t.Errorf("without KillOrphans, the child is gone (%v), want it still running", err)
 			}
 		})
 	}
@@ -130,14 +129,15 @@ func TestChildOutsideProcessGroup(t *testing.T) {
 	})
 	defer func() { _ = unix.Kill(readPID(t, pidFile), unix.SIGKILL) }()
 	if err != nil {
-		t.Error(err)
+		t.Errorf("Run(program whose child left the process group) error = %v, want nil", err)
 	}
 }
 
 func TestLargeOutput(t *testing.T) {
 	out := must.Get(Run(t.Context(), Job{Argv: sh("yes 0123456789 | head -c 64M; echo; echo the end")}))(t)
 	if len(out) != MaxOutput || !strings.HasSuffix(out, "\nthe end\n") {
-		t.Errorf("%d bytes that end in %q, want %d", len(out), out[max(0, len(out)-20):], MaxOutput)
+		t.Errorf("Run(program that prints 64 MiB) returned %d bytes ending in %q, want the last %d bytes",
+			len(out), out[max(0, len(out)-20):], MaxOutput)
 	}
 }
 
@@ -150,13 +150,13 @@ func TestUser(t *testing.T) {
 	for _, name := range []string{"nobody", "65534"} {
 		out, err := Run(t.Context(), Job{Argv: sh("id -u; id -un; echo $USER; pwd"), User: name})
 		if err != nil || out != "65534\nnobody\nnobody\n/\n" {
-			t.Errorf("as %s: %q, %v", name, out, err)
+			t.Errorf("Run() as user %s = %q, %v; want UID 65534, user nobody and directory /", name, out, err)
 		}
 	}
 	secret := script(t, 0o700, "#!/bin/sh\n")
 	if _, err := Run(t.Context(), Job{Argv: []string{secret}, User: "nobody"}); err == nil ||
 		!strings.Contains(err.Error(), "by user nobody") {
-		t.Errorf("a program that nobody may run: %v", err)
+		t.Errorf("Run(root-only program) as user nobody: error = %v, want one containing \"by user nobody\"", err)
 	}
 }
 
@@ -166,7 +166,7 @@ func TestChildRunsAtNormalPriority(t *testing.T) {
 	before, err := os.ReadFile(score)
 	must.Do(t, err)
 	if err := errors.Join(setNice(-5), os.WriteFile(score, []byte("-500"), 0)); err != nil {
-		t.Skipf("cannot become urgent, which needs root: %v", err)
+		t.Skipf("cannot raise the priority, which needs root: %v", err)
 	}
 	defer func() {
 		if err := errors.Join(setNice(0), os.WriteFile(score, before, 0)); err != nil {
@@ -177,7 +177,8 @@ func TestChildRunsAtNormalPriority(t *testing.T) {
 		Argv: sh("nice; until [ $(cat /proc/$$/oom_score_adj) = 0 ]; do :; done; echo expendable"),
 	})
 	if err != nil || out != "0\nexpendable\n" {
-		t.Errorf("%q, %v", out, err)
+		t.Errorf("Run() from a high-priority process = %q, %v; want %q (nice 0, OOM score 0)",
+			out, err, "0\nexpendable\n")
 	}
 }
 
@@ -199,17 +200,17 @@ func TestFilterEnv(t *testing.T) {
 		slices.ContainsFunc(got, func(s string) bool {
 			return strings.HasPrefix(s, "NOTIFY") || strings.HasPrefix(s, "WATCH")
 		}) {
-		t.Errorf("environment %q", got)
+		t.Errorf("FilterEnv() = %q, want A=b kept, and NOTIFY_SOCKET and WATCHDOG_USEC removed", got)
 	}
 	if !slices.ContainsFunc(got, func(s string) bool { return strings.HasPrefix(s, "PATH=/usr/local/sbin") }) {
-		t.Errorf("no PATH in %q", got)
+		t.Errorf("FilterEnv(environment without PATH) = %q, want the default PATH added", got)
 	}
 	if got := FilterEnv([]string{"PATH=/opt"}); !slices.Equal(got, []string{"PATH=/opt"}) {
-		t.Errorf("environment %q", got)
+		t.Errorf("FilterEnv([PATH=/opt]) = %q, want it unchanged", got)
 	}
 	out, err := Run(t.Context(), Job{Argv: sh("echo $QUORATE_X"), Env: []string{"QUORATE_X=1 2"}})
 	if err != nil || out != "1 2\n" {
-		t.Errorf("%q, %v", out, err)
+		t.Errorf("Run(echo $QUORATE_X) with the variable in Job.Env = %q, %v; want %q, nil", out, err, "1 2\n")
 	}
 }
 
@@ -223,16 +224,17 @@ func TestTailBufferKeepsLastBytes(t *testing.T) {
 		}
 		all.WriteString(s)
 		if n, err := got.Write([]byte(s)); n != len(s) || err != nil {
-			t.Fatalf("Write = %d, %v", n, err)
+			t.Fatalf("tailBuffer.Write() = %d, %v; want %d, nil", n, err, len(s))
 		}
 		want := all.String()
 		want = want[max(0, len(want)-MaxOutput):]
 		if got.String() != want {
-			t.Fatalf("after %d writes %d bytes, want the last %d", i+1, len(got.String()), len(want))
+			t.Fatalf("after %d writes, the %d bytes in the tailBuffer differ from the last %d bytes written",
+				i+1, len(got.String()), len(want))
 		}
 	}
 	if cap(got.b) > 8*MaxOutput {
-		t.Errorf("it takes %d bytes of memory", cap(got.b))
+		t.Errorf("tailBuffer capacity = %d bytes, want at most %d", cap(got.b), 8*MaxOutput)
 	}
 }
 
@@ -249,7 +251,7 @@ func TestOneLine(t *testing.T) {
 		got := OneLine(in, 10)
 		if in == "ä ö ü ß ä ö ü ß ä" {
 			if r := []rune(got); len(r) != 10 || r[0] != '…' {
-				t.Errorf("OneLine(%q) = %q", in, got)
+				t.Errorf("OneLine(%q, 10) = %q, want 10 runes starting with an ellipsis", in, got)
 			}
 			continue
 		}
@@ -265,7 +267,7 @@ func readPID(t *testing.T, file string) int {
 	return must.Get(strconv.Atoi(strings.TrimSpace(string(b))))(t)
 }
 
-// awaitGone waits until the process is gone, or dead and only not fetched by init yet.
+// awaitGone waits until the process has exited. It may remain a zombie until init reaps it.
 func awaitGone(t *testing.T, pid int) {
 	t.Helper()
 	for end := time.Now().Add(eventually.Slack); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
@@ -275,5 +277,5 @@ func awaitGone(t *testing.T, pid int) {
 		}
 	}
 	_ = unix.Kill(pid, unix.SIGKILL)
-	t.Errorf("process %d lives on", pid)
+	t.Errorf("child process %d is still running, want it killed", pid)
 }

@@ -13,10 +13,11 @@ func TestSleep(t *testing.T) {
 		defer cancel()
 		began := time.Now()
 		if !Sleep(ctx, 2*time.Second) || time.Since(began) != 2*time.Second {
-			t.Errorf("was woken after %s, want 2s", time.Since(began))
+			t.Errorf("Sleep(2s) returned after %s, want it to return true after 2s", time.Since(began))
 		}
 		if Sleep(ctx, 2*time.Second) || time.Since(began) != 3*time.Second {
-			t.Errorf("the context has ended after 3s, and that was told after %s", time.Since(began))
+			t.Errorf("Sleep() under a context that expires at 3s returned at %s, want it to return false at 3s",
+				time.Since(began))
 		}
 	})
 }
@@ -26,19 +27,19 @@ func TestTicks(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3500*time.Millisecond)
 		defer cancel()
 		began := time.Now()
-		looks := 0
+		ticks := 0
 		for range Ticks(ctx, time.Second) {
-			if got, want := time.Since(began), time.Duration(looks)*time.Second; got != want {
-				t.Errorf("look %d after %s, want %s", looks, got, want)
+			if got, want := time.Since(began), time.Duration(ticks)*time.Second; got != want {
+				t.Errorf("Ticks(1s) yielded tick %d after %s, want %s", ticks, got, want)
 			}
-			looks++
+			ticks++
 		}
-		if looks != 4 || time.Since(began) != 3500*time.Millisecond {
-			t.Errorf("%d looks in %s, want 4 in 3.5s", looks, time.Since(began))
+		if ticks != 4 || time.Since(began) != 3500*time.Millisecond {
+			t.Errorf("Ticks(1s) under a 3.5s timeout yielded %d ticks in %s, want 4 in 3.5s", ticks, time.Since(began))
 		}
 		for range Ticks(t.Context(), time.Second) {
-			looks++
-			if looks == 6 {
+			ticks++
+			if ticks == 6 {
 				break
 			}
 		}
@@ -49,13 +50,13 @@ func TestTicks(t *testing.T) {
 // second, and keep their interval even though they take time to run.
 func TestAlignedDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, every := range []time.Duration{2 * time.Second, 5 * time.Second} {
-			for _, took := range []time.Duration{0, 1, 300 * time.Millisecond, every - 1} {
-				time.Sleep(AlignedDelay(every))
-				if time.Sleep(took); AlignedDelay(every) != every-took ||
-					time.Now().Add(processPhase-took).Nanosecond() != 0 {
-					t.Errorf("at %v, after a chore of %v, one of every %v is due in %v",
-						time.Now(), took, every, AlignedDelay(every))
+		for _, interval := range []time.Duration{2 * time.Second, 5 * time.Second} {
+			for _, took := range []time.Duration{0, 1, 300 * time.Millisecond, interval - 1} {
+				time.Sleep(AlignedDelay(interval))
+				time.Sleep(took)
+				if AlignedDelay(interval) != interval-took || time.Now().Add(processPhase-took).Nanosecond() != 0 {
+					t.Errorf("at %v, after a task that took %v, AlignedDelay(%v) = %v; want %v, in phase with the process",
+						time.Now(), took, interval, AlignedDelay(interval), interval-took)
 				}
 			}
 		}

@@ -58,8 +58,8 @@ func HostInternal(list []netlink.Link) map[int]bool {
 //
 //quorate:rule link-local-exempt-only-on-other-link
 func OtherLinks(list []netlink.Link, names []string) map[vipctl.InterfaceVLAN]bool {
-	// The loopback interface always has index 1 and is on no link.
 	sets := groupByLink(list)
+	// The loopback interface always has index 1 and is on no link.
 	own := map[int]bool{1: true}
 	ports := map[int][]int{}
 	missing := slicesx.Set(names)
@@ -111,7 +111,9 @@ func groupByLink(list []netlink.Link) linkSets {
 	kind := map[int]string{}
 	ovs := 0
 	for _, l := range list {
-		sets[l.Attrs().Index], kind[l.Attrs().Index] = l.Attrs().Index, l.Type()
+		index := l.Attrs().Index
+		sets[index] = index
+		kind[index] = l.Type()
 	}
 	for _, l := range list {
 		a := l.Attrs()

@@ -22,11 +22,11 @@ func Of(vip netip.Addr) netip.Addr {
 	hash := sha256.Sum256(original)
 	alias := make([]byte, len(original))
 	if vip.Is4() {
-		// 255.255.255.255 is the broadcast address
+		// The first byte stays below 255, because 255.255.255.255 is the broadcast address.
 		alias[0] = 240 + hash[0]%15
 		alias[1] = hash[1]
 	} else {
-		// byte 8 separates aliases from the results of fence.KeyForMAC
+		// Byte 8 distinguishes aliases from the results of fence.KeyForMAC.
 		alias[0] = 1
 		alias[8] = 0x71
 		copy(alias[9:14], hash[:])
