@@ -26,20 +26,20 @@ func command(script string) fsm.Check {
 }
 
 func TestCommand(t *testing.T) {
-	expectRun(t, command(`[ "$QUORATE_CHECK,$QUORATE_NODE,$QUORATE_GROUP" = "mine,n1,web db" ]`), plenty, "")
-	expectRun(t, command("echo no disk; echo at all >&2; exit 3"), plenty,
+	expectRun(t, command(`[ "$QUORATE_CHECK,$QUORATE_NODE,$QUORATE_GROUP" = "mine,n1,web db" ]`), longTimeout, "")
+	expectRun(t, command("echo no disk; echo at all >&2; exit 3"), longTimeout,
 		"exit status 3; it printed last: no disk at all")
-	expectRun(t, command("exit 1"), plenty, "exit status 1")
+	expectRun(t, command("exit 1"), longTimeout, "exit status 1")
 	expectRun(t, command("echo begun; sleep 1000"), 300*time.Millisecond, "it was still running and was killed")
-	expectRun(t, command("sleep 1000 & exit 0"), plenty, "") // a child that keeps the output open
-	expectRun(t, command("yes | head -c 4M; exit 1"), plenty, "y y y")
-	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{"/nowhere/check"}}}, plenty,
+	expectRun(t, command("sleep 1000 & exit 0"), longTimeout, "") // a child that keeps the output open
+	expectRun(t, command("yes | head -c 4M; exit 1"), longTimeout, "y y y")
+	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{"/nowhere/check"}}}, longTimeout,
 		"does not exist on this node; install it")
-	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{"/bin/true"}, User: "quorate-nobody"}}, plenty,
+	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{"/bin/true"}, User: "quorate-nobody"}}, longTimeout,
 		"create the user on this node")
 	plain := filepath.Join(t.TempDir(), "check")
 	must.Do(t, os.WriteFile(plain, []byte("#!/bin/sh\n"), 0o600))
-	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{plain}}}, plenty, "chmod +x")
+	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{plain}}}, longTimeout, "chmod +x")
 }
 
 // TestProcess covers a running process with the exact name, a zombie, and a process that is gone.
@@ -50,7 +50,7 @@ func TestProcess(t *testing.T) {
 	must.Do(t, copyFile(program, sleep))
 	probe := buildProbe(spec{check: fsm.Check{Process: name}}, "n1")
 	if err := probe(t.Context()); err == nil || !strings.Contains(err.Error(), "no process named "+name) {
-		t.Errorf("without one: %v", err)
+		t.Errorf("process check before the process starts = %v, want a \"no process named\" error", err)
 	}
 	run := exec.Command(program, "1000")
 	must.Do(t, run.Start())
@@ -59,20 +59,20 @@ func TestProcess(t *testing.T) {
 		_ = run.Wait()
 	}()
 	// Start can return before the kernel has set the name and the arguments of the process.
-	eventually.True(t, "the process is found", 0, func() bool { return probe(t.Context()) == nil })
+	eventually.True(t, "the process check finds the started process", 0, func() bool { return probe(t.Context()) == nil })
 	if err := probe(t.Context()); err != nil {
-		t.Errorf("with the cached PID: %v", err)
+		t.Errorf("process check with the cached PID = %v, want nil", err)
 	}
-	expectRun(t, fsm.Check{Process: name[:15]}, plenty, "") // the name that ps shows
-	expectRun(t, fsm.Check{Process: name[:14]}, plenty, "no process named")
+	expectRun(t, fsm.Check{Process: name[:15]}, longTimeout, "") // the name that ps shows
+	expectRun(t, fsm.Check{Process: name[:14]}, longTimeout, "no process named")
 	must.Do(t, run.Process.Kill())
 	must.Do(t, unix.Waitid(unix.P_PID, run.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil))
 	if err := probe(t.Context()); err == nil {
-		t.Error("a dead one that nobody fetched counts")
+		t.Error("process check passes for a zombie, want a failure")
 	}
 	_ = run.Wait()
 	if err := probe(t.Context()); err == nil {
-		t.Error("one that is gone counts")
+		t.Error("process check passes after the process was reaped, want a failure")
 	}
 }
 
@@ -115,11 +115,11 @@ func TestProcessEntries(t *testing.T) {
 		"a-script-with-a-game": false, "sh": true, "broken": false, "short": false, "irq": false, "x": false,
 	} {
 		if err := processProbe(proc, name)(t.Context()); (err == nil) != want {
-			t.Errorf("%q: %v, want found: %t", name, err, want)
+			t.Errorf("process check for %q = %v, want found = %t", name, err, want)
 		}
 	}
 	if err := processProbe(filepath.Join(proc, "none"), "x")(t.Context()); err == nil {
-		t.Error("without /proc it passes")
+		t.Error("process check passes without a /proc directory, want a failure")
 	}
 }
 
@@ -138,17 +138,18 @@ func TestFile(t *testing.T) {
 		check fsm.FileCheck
 		want  string
 	}{
-		"there": {fsm.FileCheck{Path: good}, ""}, "match": {fsm.FileCheck{Path: good, Match: `^\d+\n$`}, ""},
-		"no match":  {fsm.FileCheck{Path: good, Match: "^0"}, `does not match "^0"`},
-		"missing":   {fsm.FileCheck{Path: dir + "/none"}, "no such file"},
-		"too late":  {fsm.FileCheck{Path: long, Match: "needle"}, "read 65536 bytes"},
-		"pipe":      {fsm.FileCheck{Path: pipe}, "is a pipe, want a regular file"},
-		"directory": {fsm.FileCheck{Path: dir}, "is a directory"},
-		"device":    {fsm.FileCheck{Path: "/dev/zero"}, "is a device"},
-		"kernel's":  {fsm.FileCheck{Path: "/proc/self/stat", Match: "^[0-9]"}, ""},
-		"pattern":   {fsm.FileCheck{Path: good, Match: "["}, `match "["`},
+		"exists":         {fsm.FileCheck{Path: good}, ""},
+		"match":          {fsm.FileCheck{Path: good, Match: `^\d+\n$`}, ""},
+		"no match":       {fsm.FileCheck{Path: good, Match: "^0"}, `does not match "^0"`},
+		"missing":        {fsm.FileCheck{Path: dir + "/none"}, "no such file"},
+		"past the limit": {fsm.FileCheck{Path: long, Match: "needle"}, "read 65536 bytes"},
+		"pipe":           {fsm.FileCheck{Path: pipe}, "is a pipe, want a regular file"},
+		"directory":      {fsm.FileCheck{Path: dir}, "is a directory"},
+		"device":         {fsm.FileCheck{Path: "/dev/zero"}, "is a device"},
+		"procfs":         {fsm.FileCheck{Path: "/proc/self/stat", Match: "^[0-9]"}, ""},
+		"bad pattern":    {fsm.FileCheck{Path: good, Match: "["}, `match "["`},
 	} {
-		t.Run(name, func(t *testing.T) { expectRun(t, fsm.Check{File: &c.check}, plenty, c.want) })
+		t.Run(name, func(t *testing.T) { expectRun(t, fsm.Check{File: &c.check}, longTimeout, c.want) })
 	}
 }
 
@@ -156,16 +157,19 @@ func TestFile(t *testing.T) {
 func TestSystemd(t *testing.T) {
 	bin := t.TempDir()
 	t.Setenv("PATH", bin)
-	expectRun(t, fsm.Check{Systemd: "nginx.service"}, plenty, "not in the daemon's PATH")
-	fake := "#!/bin/sh\n[ \"$1 $2\" = 'is-active --' ] || exit 9\ncase $3 in up.service) echo active;; slow.service) while :; do :; done;; *) echo inactive; exit 3;; esac\n"
+	expectRun(t, fsm.Check{Systemd: "nginx.service"}, longTimeout, "not in the daemon's PATH")
+	const fake = `#!/bin/sh
+[ "$1 $2" = 'is-active --' ] || exit 9
+case $3 in up.service) echo active;; slow.service) while :; do :; done;; *) echo inactive; exit 3;; esac
+`
 	must.Do(t, os.WriteFile(filepath.Join(bin, "systemctl"), []byte(fake), 0o700))
-	expectRun(t, fsm.Check{Systemd: "up.service"}, plenty, "")
-	expectRun(t, fsm.Check{Systemd: "nginx.service"}, plenty, "unit nginx.service: inactive")
-	expectRun(t, fsm.Check{Systemd: "slow.service"}, little, "it was still running and was killed")
+	expectRun(t, fsm.Check{Systemd: "up.service"}, longTimeout, "")
+	expectRun(t, fsm.Check{Systemd: "nginx.service"}, longTimeout, "unit nginx.service: inactive")
+	expectRun(t, fsm.Check{Systemd: "slow.service"}, shortTimeout, "it was still running and was killed")
 }
 
 func TestCheckWithoutKind(t *testing.T) {
-	expectRun(t, fsm.Check{Name: "new"}, plenty, "upgrade it")
+	expectRun(t, fsm.Check{Name: "new"}, longTimeout, "upgrade it")
 }
 
 // TestFileCheckEndToEnd runs a Checker on a real file and checks the reports that the daemon would
@@ -198,18 +202,18 @@ func TestFileCheckEndToEnd(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- c.Run(ctx) }()
 	if r := <-reports; r.pass || !strings.Contains(r.why, "no such file") {
-		t.Errorf("the first report: %+v", r)
+		t.Errorf("report before the file exists = %+v, want a failure with \"no such file\"", r)
 	}
 	must.Do(t, os.WriteFile(path, nil, 0o600))
 	if r := <-reports; !r.pass || r.why != "" {
-		t.Errorf("with the file: %+v", r)
+		t.Errorf("report after creating the file = %+v, want a pass without a reason", r)
 	}
 	must.Do(t, os.Remove(path))
 	if r := <-reports; r.pass {
-		t.Errorf("without it again: %+v", r)
+		t.Errorf("report after removing the file = %+v, want a failure", r)
 	}
 	cancel()
 	if err := <-ended; err != nil {
-		t.Error(err)
+		t.Errorf("Run() = %v after cancellation, want nil", err)
 	}
 }

@@ -44,18 +44,18 @@ type attempt struct {
 	hung      bool // the run has already been counted as a failure
 }
 
-// startMonitor starts a monitor for s. v is the initial state, which is carried over from the
-// previous definition of the check if there was one.
-func (c *Checker) startMonitor(ctx context.Context, s spec, v checkState) *monitor {
+// startMonitor starts a monitor for s. The initial state is carried over from the previous
+// definition of the check if there was one.
+func (c *Checker) startMonitor(ctx context.Context, s spec, state checkState) *monitor {
 	ctx, cancel := context.WithCancel(ctx)
-	v.rise = max(s.check.Rise, 1)
-	v.fall = max(s.check.Fall, 1)
-	w := &monitor{c: c, spec: s, cancel: cancel, state: v}
-	w.running.Go(func() {
+	state.rise = max(s.check.Rise, 1)
+	state.fall = max(s.check.Fall, 1)
+	m := &monitor{c: c, spec: s, cancel: cancel, state: state}
+	m.running.Go(func() {
 		defer cancel()
-		w.run(ctx)
+		m.run(ctx)
 	})
-	return w
+	return m
 }
 
 // stop stops the monitor and returns its final state. The monitor reports nothing after stop
@@ -78,8 +78,9 @@ func (m *monitor) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-wait:
-			wait = time.After(time.Until(started.Add(nextRunOffset(time.Since(started), m.interval(),
-				scheduleJitter(m.spec.check.Name, m.interval())))))
+			jitter := scheduleJitter(m.spec.check.Name, m.interval())
+			next := started.Add(nextRunOffset(time.Since(started), m.interval(), jitter))
+			wait = time.After(time.Until(next))
 			m.startAttempt(ctx, probe)
 		case <-m.attempt.hangTimer:
 			m.attempt.hung = true

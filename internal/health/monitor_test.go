@@ -16,78 +16,79 @@ import (
 	"github.com/quorate/quorate/tests/testutil/background"
 )
 
-// A bench is a Checker with made-up probes, in virtual time.
-type bench struct {
+// A harness runs a Checker with fake probes in virtual time.
+type harness struct {
 	*Checker
-	began time.Time
-	mu    sync.Mutex
-	told  []string
-	runs  map[string][]time.Duration // when runs of a check began
-	act   map[string]func(context.Context) error
+	started  time.Time
+	mu       sync.Mutex
+	reported []string
+	runs     map[string][]time.Duration // the start times of each check's runs
+	probes   map[string]func(context.Context) error
 }
 
-// start runs a Checker on probes that do what act says of their check.
-func start(t *testing.T, doc fsm.Document, act map[string]func(context.Context) error) *bench {
+// start runs a Checker that uses the given probes, which are keyed by check name.
+func start(t *testing.T, doc fsm.Document, probes map[string]func(context.Context) error) *harness {
 	t.Helper()
-	b := &bench{began: time.Now(), runs: map[string][]time.Duration{}, act: act}
-	b.Checker = New(Options{
+	h := &harness{started: time.Now(), runs: map[string][]time.Duration{}, probes: probes}
+	h.Checker = New(Options{
 		Node: "n1",
 		Log:  slog.New(slog.DiscardHandler),
 		Report: func(check string, pass bool, why string) {
-			b.mu.Lock()
-			defer b.mu.Unlock()
-			b.told = append(b.told, strings.TrimSpace(fmt.Sprintf("%s %t %s", check, pass, why)))
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			h.reported = append(h.reported, strings.TrimSpace(fmt.Sprintf("%s %t %s", check, pass, why)))
 		},
 	})
-	b.makeProbe = func(s spec, _ string) probe {
+	h.makeProbe = func(s spec, _ string) probe {
 		return func(ctx context.Context) error {
-			b.mu.Lock()
-			b.runs[s.check.Name] = append(b.runs[s.check.Name], time.Since(b.began))
-			do := b.act[s.check.Name]
-			b.mu.Unlock()
+			h.mu.Lock()
+			h.runs[s.check.Name] = append(h.runs[s.check.Name], time.Since(h.started))
+			do := h.probes[s.check.Name]
+			h.mu.Unlock()
 			return do(ctx)
 		}
 	}
-	background.Run(t, b.Run)
-	b.Update(doc)
+	background.Run(t, h.Run)
+	h.Update(doc)
 	synctest.Wait()
-	return b
+	return h
 }
 
-func (b *bench) set(check string, do func(context.Context) error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.act[check] = do
+func (h *harness) setProbe(check string, do func(context.Context) error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.probes[check] = do
 }
 
-// expect takes what was reported since the last time.
-func (b *bench) expect(t *testing.T, want ...string) {
+// expectReports checks the reports since the previous call, and clears them.
+func (h *harness) expectReports(t *testing.T, want ...string) {
 	t.Helper()
 	synctest.Wait()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if !slices.Equal(b.told, want) {
-		t.Errorf("at %s reported %q, want %q", time.Since(b.began), b.told, want)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !slices.Equal(h.reported, want) {
+		t.Errorf("at %s, the new health reports (check, passing, reason) = %q, want %q",
+			time.Since(h.started), h.reported, want)
 	}
-	b.told = nil
+	h.reported = nil
 }
 
-// gaps are the times between the last n runs.
-func (b *bench) gaps(check string, n int) []time.Duration {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+// runGaps returns the intervals between the last n runs of a check.
+func (h *harness) runGaps(check string, n int) []time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	var out []time.Duration
-	all := b.runs[check]
+	all := h.runs[check]
 	for i := max(1, len(all)-n); i < len(all); i++ {
 		out = append(out, all[i]-all[i-1])
 	}
 	return out
 }
 
-func (b *bench) count(check string) int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return len(b.runs[check])
+func (h *harness) runCount(check string) int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.runs[check])
 }
 
 func check(name string) fsm.Check {
@@ -107,14 +108,14 @@ func pass(context.Context) error { return nil }
 
 func fail(context.Context) error { return errors.New("status 500,\n want 200") }
 
-// until waits for the context, as a probe does that hears nothing.
-func until(ctx context.Context) error {
+// waitForTimeout blocks until ctx is done, like a probe that gets no reply.
+func waitForTimeout(ctx context.Context) error {
 	<-ctx.Done()
 	return errTimeout
 }
 
-// lasts passes after a time.
-func lasts(ctx context.Context, d time.Duration) error {
+// passAfter succeeds after d, unless ctx is done first.
+func passAfter(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):
 		return nil
@@ -125,20 +126,20 @@ func lasts(ctx context.Context, d time.Duration) error {
 
 func TestReportsFirstResultAndChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := start(t, document(check("web")), map[string]func(context.Context) error{"web": pass})
-		b.expect(t, "web true")
+		h := start(t, document(check("web")), map[string]func(context.Context) error{"web": pass})
+		h.expectReports(t, "web true")
 		time.Sleep(time.Minute)
-		b.expect(t)
-		b.set("web", fail)
+		h.expectReports(t)
+		h.setProbe("web", fail)
 		time.Sleep(2 * time.Second)
-		b.expect(t)
+		h.expectReports(t)
 		time.Sleep(time.Second)
-		b.expect(t, "web false status 500, want 200")
-		b.set("web", pass)
+		h.expectReports(t, "web false status 500, want 200")
+		h.setProbe("web", pass)
 		time.Sleep(time.Second)
-		b.expect(t)
+		h.expectReports(t)
 		time.Sleep(time.Second)
-		b.expect(t, "web true")
+		h.expectReports(t, "web true")
 	})
 }
 
@@ -147,19 +148,20 @@ func TestReportsFirstResultAndChanges(t *testing.T) {
 func TestRunsKeepSchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		took := time.Duration(0)
-		b := start(t, document(check("web")), map[string]func(context.Context) error{
+		h := start(t, document(check("web")), map[string]func(context.Context) error{
 			"web": func(ctx context.Context) error {
 				took = (took + 130*time.Millisecond) % (400 * time.Millisecond)
-				return lasts(ctx, took)
+				return passAfter(ctx, took)
 			},
 		})
 		time.Sleep(time.Minute)
-		for _, gap := range b.gaps("web", 50) {
+		for _, gap := range h.runGaps("web", 50) {
 			if gap != time.Second {
-				t.Fatalf("a gap of %s, want 1s: %v", gap, b.gaps("web", 50))
+				t.Fatalf("interval between two runs of a slow check = %s, want 1s; all intervals: %v",
+					gap, h.runGaps("web", 50))
 			}
 		}
-		if first := b.runs["web"][1]; first <= 500*time.Millisecond || first > time.Second {
+		if first := h.runs["web"][1]; first <= 500*time.Millisecond || first > time.Second {
 			t.Errorf("the second run began after %s, want half an interval to a whole one", first)
 		}
 	})
@@ -170,24 +172,25 @@ func TestRunsKeepSchedule(t *testing.T) {
 func TestHungRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		b := start(t, document(check("deaf"), check("well")), map[string]func(context.Context) error{
-			"deaf": func(context.Context) error { <-release; return nil }, "well": pass,
+		h := start(t, document(check("hung"), check("healthy")), map[string]func(context.Context) error{
+			"hung":    func(context.Context) error { <-release; return nil },
+			"healthy": pass,
 		})
-		b.expect(t, "well true")
+		h.expectReports(t, "healthy true")
 		time.Sleep(700 * time.Millisecond)
-		b.expect(t, "deaf false timed out (timeout 500ms), and cannot be cancelled")
+		h.expectReports(t, "hung false timed out (timeout 500ms), and cannot be cancelled")
 		time.Sleep(time.Minute)
-		if n := b.count("deaf"); n != 1 {
-			t.Errorf("%d runs beside each other", n)
+		if n := h.runCount("hung"); n != 1 {
+			t.Errorf("the hung check was started %d times, want 1 (no overlapping runs)", n)
 		}
-		if n := b.count("well"); n < 60 {
-			t.Errorf("the other ran %d times in a minute", n)
+		if n := h.runCount("healthy"); n < 60 {
+			t.Errorf("while another check hung, the healthy check ran %d times in a minute, want at least 60", n)
 		}
-		b.set("deaf", pass)
-		close(release) // its late success counts for nothing
-		b.expect(t)
+		h.setProbe("hung", pass)
+		close(release) // the late success is ignored
+		h.expectReports(t)
 		time.Sleep(2 * time.Second)
-		b.expect(t, "deaf true")
+		h.expectReports(t, "hung true")
 	})
 }
 
@@ -196,13 +199,13 @@ func TestHungRun(t *testing.T) {
 func TestHangAfterPassing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		b := start(t, document(check("web")), map[string]func(context.Context) error{"web": pass})
-		b.expect(t, "web true")
-		b.set("web", func(context.Context) error { <-release; return nil })
+		h := start(t, document(check("web")), map[string]func(context.Context) error{"web": pass})
+		h.expectReports(t, "web true")
+		h.setProbe("web", func(context.Context) error { <-release; return nil })
 		time.Sleep(4 * time.Second)
 		synctest.Wait()
-		if len(b.told) != 1 || !strings.HasPrefix(b.told[0], "web false the run that started ") {
-			t.Errorf("reported %q", b.told)
+		if len(h.reported) != 1 || !strings.HasPrefix(h.reported[0], "web false the run that started ") {
+			t.Errorf("reports after a passing check hung = %q, want one failure about the stuck run", h.reported)
 		}
 		close(release)
 	})
@@ -215,54 +218,55 @@ func TestTimeoutLongerThanInterval(t *testing.T) {
 		c := check("slow")
 		c.Timeout = 2500 * time.Millisecond
 		c.Interval = time.Second
-		b := start(t, document(c), map[string]func(context.Context) error{"slow": until})
+		h := start(t, document(c), map[string]func(context.Context) error{"slow": waitForTimeout})
 		time.Sleep(2500 * time.Millisecond)
-		b.expect(t, "slow false timed out (timeout 2.5s)")
-		b.set("slow", func(ctx context.Context) error { return lasts(ctx, 2400*time.Millisecond) })
+		h.expectReports(t, "slow false timed out (timeout 2.5s)")
+		h.setProbe("slow", func(ctx context.Context) error { return passAfter(ctx, 2400*time.Millisecond) })
 		time.Sleep(7 * time.Second)
-		b.expect(t, "slow true")
+		h.expectReports(t, "slow true")
 	})
 }
 
 func TestUpdateRestartsOnlyChangedChecks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := start(t, document(check("a"), check("b"), check("c")),
+		h := start(t, document(check("a"), check("b"), check("c")),
 			map[string]func(context.Context) error{"a": pass, "b": pass, "c": pass, "d": fail})
-		b.expect(t, sorted(b, "a true", "b true", "c true")...)
+		h.expectReports(t, inAnyOrder(h, "a true", "b true", "c true")...)
 		time.Sleep(10300 * time.Millisecond)
 		changed := check("b")
 		changed.TCP = "192.0.2.1:81"
-		b.set("b", fail)
-		b.Update(document(check("d"), changed, check("a")))
-		// The changed one keeps its verdict until the new form has failed often enough.
-		b.expect(t, sorted(b, "b true", "d false status 500, want 200")...)
+		h.setProbe("b", fail)
+		h.Update(document(check("d"), changed, check("a")))
+		// The changed check keeps its result until the new definition has failed often enough.
+		h.expectReports(t, inAnyOrder(h, "b true", "d false status 500, want 200")...)
 		time.Sleep(10 * time.Second)
-		b.expect(t, "b false status 500, want 200")
-		for _, gap := range b.gaps("a", 18) {
+		h.expectReports(t, "b false status 500, want 200")
+		for _, gap := range h.runGaps("a", 18) {
 			if gap != time.Second {
-				t.Errorf("the unchanged one was disturbed: %v", b.gaps("a", 18))
+				t.Errorf("after Update, the intervals between runs of an unchanged check = %v, want 1s each",
+					h.runGaps("a", 18))
 			}
 		}
-		if n := b.count("c"); n > 11 {
-			t.Errorf("the removed one ran on: %d runs", n)
+		if n := h.runCount("c"); n > 11 {
+			t.Errorf("the check removed after 10.3s ran %d times, want at most 11", n)
 		}
-		b.Update(document())
+		h.Update(document())
 		synctest.Wait()
-		was := b.count("a")
+		was := h.runCount("a")
 		time.Sleep(time.Minute)
-		if b.count("a") != was {
-			t.Error("without checks, a check ran")
+		if h.runCount("a") != was {
+			t.Error("a check ran after Update removed all checks, want no runs")
 		}
 	})
 }
 
-// sorted waits and returns what is expected in the order in which it came: checks that
-// begin together report in any.
-func sorted(b *bench, want ...string) []string {
+// inAnyOrder waits for the Checker to become idle, and sorts both the recorded reports and want.
+// Checks that start together may report in any order.
+func inAnyOrder(h *harness, want ...string) []string {
 	synctest.Wait()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	slices.Sort(b.told)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	slices.Sort(h.reported)
 	slices.Sort(want)
 	return want
 }
@@ -270,16 +274,16 @@ func sorted(b *bench, want ...string) []string {
 // TestUpdateRiseAndFall checks that new rise and fall values apply immediately.
 func TestUpdateRiseAndFall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := start(t, document(check("a")), map[string]func(context.Context) error{"a": pass})
+		h := start(t, document(check("a")), map[string]func(context.Context) error{"a": pass})
 		time.Sleep(5100 * time.Millisecond)
 		c := check("a")
 		c.Fall = 1
 		c.Weight = 20
-		b.expect(t, "a true")
-		b.set("a", fail)
-		b.Update(document(c))
+		h.expectReports(t, "a true")
+		h.setProbe("a", fail)
+		h.Update(document(c))
 		time.Sleep(2 * time.Second)
-		b.expect(t, "a false status 500, want 200")
+		h.expectReports(t, "a false status 500, want 200")
 	})
 }
 
@@ -288,11 +292,11 @@ func TestUpdateRiseAndFall(t *testing.T) {
 // first update and waits for a new one.
 func TestUpdateRemovesAndRestoresCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := start(t, document(check("a"), check("b")), map[string]func(context.Context) error{"a": pass, "b": pass})
-		b.told = nil
-		b.Update(document(check("b")))
-		b.Update(document(check("a"), check("b")))
-		b.expect(t, "a true")
+		h := start(t, document(check("a"), check("b")), map[string]func(context.Context) error{"a": pass, "b": pass})
+		h.reported = nil
+		h.Update(document(check("b")))
+		h.Update(document(check("a"), check("b")))
+		h.expectReports(t, "a true")
 	})
 }
 
@@ -300,17 +304,17 @@ func TestUpdateRemovesAndRestoresCheck(t *testing.T) {
 func TestUpdateDuringHungRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		b := start(t, document(check("a")), map[string]func(context.Context) error{
+		h := start(t, document(check("a")), map[string]func(context.Context) error{
 			"a": func(context.Context) error { <-release; return nil },
 		})
 		time.Sleep(100 * time.Millisecond)
 		changed := check("a")
 		changed.TCP = "192.0.2.1:81"
-		b.set("a", fail)
-		b.Update(document(changed))
-		b.expect(t, "a false status 500, want 200")
+		h.setProbe("a", fail)
+		h.Update(document(changed))
+		h.expectReports(t, "a false status 500, want 200")
 		close(release)
-		b.expect(t)
+		h.expectReports(t)
 	})
 }
 
@@ -322,17 +326,17 @@ func TestStopReportsNothing(t *testing.T) {
 			Node: "n1",
 			Log:  slog.New(slog.DiscardHandler),
 			Report: func(check string, pass bool, why string) {
-				t.Errorf("reported %s %t %s", check, pass, why)
+				t.Errorf("a run cancelled by shutdown reported (%s, %t, %q), want no report", check, pass, why)
 			},
 		})
-		c.makeProbe = func(spec, string) probe { return until }
+		c.makeProbe = func(spec, string) probe { return waitForTimeout }
 		c.Update(document(check("a"), check("b")))
 		ended := make(chan error, 1)
 		go func() { ended <- c.Run(ctx) }()
 		time.Sleep(100 * time.Millisecond)
 		cancel()
 		if err := <-ended; err != nil {
-			t.Error(err)
+			t.Errorf("Run() = %v after cancellation, want nil", err)
 		}
 	})
 }
@@ -341,18 +345,18 @@ func TestStopReportsNothing(t *testing.T) {
 // will start the new definition of a check.
 func TestUpdateDuringShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, end := context.WithCancel(t.Context())
+		ctx, cancel := context.WithCancel(t.Context())
 		c := New(Options{Log: slog.New(slog.DiscardHandler), Report: func(string, bool, string) {}})
 		c.makeProbe = func(spec, string) probe { return pass }
-		watches := map[string]*monitor{}
+		monitors := map[string]*monitor{}
 		c.Update(document(check("web")))
-		c.reconcile(ctx, watches)
-		end()
+		c.reconcile(ctx, monitors)
+		cancel()
 		synctest.Wait()
 		slower := check("web")
 		slower.Interval = time.Minute
 		c.Update(document(slower))
-		c.reconcile(ctx, watches)
+		c.reconcile(ctx, monitors)
 	})
 }
 
@@ -363,7 +367,7 @@ func TestCommandReceivesGroups(t *testing.T) {
 	c.Update(fsm.Document{Checks: []fsm.Check{check("a"), check("b")}, Groups: []fsm.Group{
 		{Name: "web", Checks: []string{"a", "b"}}, {Name: "db", Checks: []string{"a"}}, {Name: "dns"},
 	}})
-	if want, _ := c.takeDesired(); want[0].groups != "web db" || want[1].groups != "web" {
-		t.Errorf("groups %q and %q", want[0].groups, want[1].groups)
+	if specs, _ := c.takeDesired(); specs[0].groups != "web db" || specs[1].groups != "web" {
+		t.Errorf(`groups of checks a and b = %q and %q, want "web db" and "web"`, specs[0].groups, specs[1].groups)
 	}
 }

@@ -27,7 +27,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/ports"
 )
 
-// expectRun runs a check once, with a short timeout where it is meant to run out.
+// expectRun runs a check once. It must fail with an error that contains want, or pass if want is
+// empty.
 func expectRun(t *testing.T, c fsm.Check, timeout time.Duration, want string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
@@ -35,23 +36,23 @@ func expectRun(t *testing.T, c fsm.Check, timeout time.Duration, want string) {
 	err := buildProbe(spec{check: c, groups: "web db"}, "n1")(ctx)
 	switch {
 	case want == "" && err != nil:
-		t.Errorf("fails: %v", err)
+		t.Errorf("health check failed with %q, want it to pass", err)
 	case want != "" && err == nil:
-		t.Errorf("passes, want a failure with %q", want)
+		t.Errorf("health check passed, want a failure containing %q", want)
 	case want != "" && !strings.Contains(err.Error(), want):
-		t.Errorf("fails: %v; want %q", err, want)
+		t.Errorf("health check failed with %q, want a failure containing %q", err, want)
 	}
 }
 
 const (
-	plenty = eventually.Slack
-	little = 50 * time.Millisecond
+	longTimeout  = eventually.Slack
+	shortTimeout = 50 * time.Millisecond
 )
 
-// forever is a body that never ends.
-type forever struct{}
+// An endlessBody is a response body that never ends.
+type endlessBody struct{}
 
-func (forever) Read(p []byte) (int, error) {
+func (endlessBody) Read(p []byte) (int, error) {
 	for i := range p {
 		p[i] = 'x'
 	}
@@ -72,7 +73,7 @@ func newServer(t *testing.T) (server, secure *httptest.Server) {
 	mux.HandleFunc("/silent", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	mux.HandleFunc("/endless", func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "begun ")
-		_, _ = io.Copy(w, forever{})
+		_, _ = io.Copy(w, endlessBody{})
 	})
 	mux.HandleFunc("/slow", func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "begun ")
@@ -107,7 +108,7 @@ func newServer(t *testing.T) (server, secure *httptest.Server) {
 
 func TestHTTP(t *testing.T) {
 	server, secure := newServer(t)
-	t.Setenv("HTTP_PROXY", "http://192.0.2.1:1") // is not used
+	t.Setenv("HTTP_PROXY", "http://192.0.2.1:1") // the probe must ignore it
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	must.Do(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{
 		Type:  "CERTIFICATE",
@@ -123,32 +124,32 @@ func TestHTTP(t *testing.T) {
 		timeout time.Duration
 		want    string
 	}{
-		"ok":          {plain("/ok", ""), plenty, ""},
-		"match":       {plain("/ok", "^state: (up|starting)"), plenty, ""},
-		"no match":    {plain("/ok", "down"), plenty, `the body does not match "down"`},
-		"bad pattern": {plain("/ok", "("), plenty, `match "("`},
-		"bad url":     {fsm.HTTPCheck{URL: "ftp://x/", StatusMin: 200, StatusMax: 200}, plenty, "want http://"},
-		"status":      {plain("/broken", ""), plenty, "status 503, want 200 to 299"},
+		"ok":          {plain("/ok", ""), longTimeout, ""},
+		"match":       {plain("/ok", "^state: (up|starting)"), longTimeout, ""},
+		"no match":    {plain("/ok", "down"), longTimeout, `the body does not match "down"`},
+		"bad pattern": {plain("/ok", "("), longTimeout, `match "("`},
+		"bad url":     {fsm.HTTPCheck{URL: "ftp://x/", StatusMin: 200, StatusMax: 200}, longTimeout, "want http://"},
+		"status":      {plain("/broken", ""), longTimeout, "status 503, want 200 to 299"},
 		"one status": {
 			fsm.HTTPCheck{URL: server.URL + "/ok", StatusMin: 204, StatusMax: 204},
-			plenty,
+			longTimeout,
 			"status 200, want 204",
 		},
-		"redirect":        {plain("/elsewhere", ""), plenty, "the redirect to /ok is not followed"},
-		"redirect wanted": {fsm.HTTPCheck{URL: server.URL + "/elsewhere", StatusMin: 302, StatusMax: 302}, plenty, ""},
-		"silent":          {plain("/silent", ""), little, "timed out"},
-		"endless":         {plain("/endless", "^begun x+$"), plenty, ""},
-		"endless, unread": {plain("/endless", ""), plenty, ""},
-		"too late":        {plain("/late", "needle"), plenty, "read 65536 bytes"},
-		"long headers":    {plain("/headers", ""), plenty, "exceeded"},
-		"closes":          {plain("/closes", ""), plenty, "EOF"},
+		"redirect":        {plain("/elsewhere", ""), longTimeout, "the redirect to /ok is not followed"},
+		"redirect wanted": {fsm.HTTPCheck{URL: server.URL + "/elsewhere", StatusMin: 302, StatusMax: 302}, longTimeout, ""},
+		"no response":     {plain("/silent", ""), shortTimeout, "timed out"},
+		"endless":         {plain("/endless", "^begun x+$"), longTimeout, ""},
+		"endless, unread": {plain("/endless", ""), longTimeout, ""},
+		"past the limit":  {plain("/late", "needle"), longTimeout, "read 65536 bytes"},
+		"long headers":    {plain("/headers", ""), longTimeout, "exceeded"},
+		"closes":          {plain("/closes", ""), longTimeout, "EOF"},
 		"password": {
 			fsm.HTTPCheck{
 				URL:       strings.Replace(server.URL, "//", "//me:pass@", 1) + "/secret",
 				StatusMin: 200,
 				StatusMax: 200,
 			},
-			plenty,
+			longTimeout,
 			"",
 		},
 		"host": {
@@ -159,43 +160,43 @@ func TestHTTP(t *testing.T) {
 				StatusMax: 200,
 				Match:     "host web.example$",
 			},
-			plenty,
+			longTimeout,
 			"",
 		},
 		"tls unknown": {
 			fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200},
-			plenty,
+			longTimeout,
 			"certificate",
 		},
 		"tls insecure": {
 			fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200, Insecure: true},
-			plenty,
+			longTimeout,
 			"",
 		},
-		"tls ca": {fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200, CA: ca}, plenty, ""},
+		"tls ca": {fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200, CA: ca}, longTimeout, ""},
 		"tls name": {
 			fsm.HTTPCheck{URL: secure.URL + "/ok", Host: "example.com:8443", StatusMin: 200, StatusMax: 200, CA: ca},
-			plenty,
+			longTimeout,
 			"",
 		},
 		"tls other name": {
 			fsm.HTTPCheck{URL: secure.URL + "/ok", Host: "elsewhere.example", StatusMin: 200, StatusMax: 200, CA: ca},
-			plenty,
+			longTimeout,
 			"not elsewhere.example",
 		},
 		"no ca": {
 			fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200, CA: "/nowhere.pem"},
-			plenty,
+			longTimeout,
 			"ca: open /nowhere.pem",
 		},
 		"empty ca": {
 			fsm.HTTPCheck{URL: secure.URL + "/ok", StatusMin: 200, StatusMax: 200, CA: empty},
-			plenty,
+			longTimeout,
 			"no PEM certificate",
 		},
 		"not http": {
 			fsm.HTTPCheck{URL: strings.Replace(secure.URL, "https", "http", 1) + "/ok", StatusMin: 200, StatusMax: 200},
-			plenty,
+			longTimeout,
 			"status 400",
 		},
 	} {
@@ -204,18 +205,18 @@ func TestHTTP(t *testing.T) {
 	t.Run("slow", func(t *testing.T) {
 		check := plain("/slow", "never")
 		// The timeout must expire after the header has arrived, however long that takes.
-		for timeout := little; timeout < plenty; timeout *= 2 {
+		for timeout := shortTimeout; timeout < longTimeout; timeout *= 2 {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			err := buildProbe(spec{check: fsm.Check{HTTP: &check}}, "n1")(ctx)
 			cancel()
 			if err == nil || !strings.Contains(err.Error(), "timed out") {
-				t.Fatalf("got %v, want a timeout", err)
+				t.Fatalf("HTTP check with a stalled body = %v, want a timeout", err)
 			}
 			if strings.Contains(err.Error(), "of the body: timed out") {
 				return
 			}
 		}
-		t.Error("no error says that reading the body timed out")
+		t.Error("HTTP check with a stalled body never failed with \"of the body: timed out\", want that error")
 	})
 }
 
@@ -223,19 +224,19 @@ func TestHTTP(t *testing.T) {
 func TestTCP(t *testing.T) {
 	l := must.Get(net.Listen("tcp", fmt.Sprint("127.0.0.1:", ports.Reserve(t))))(t)
 	defer l.Close()
-	expectRun(t, fsm.Check{TCP: l.Addr().String()}, plenty, "")
-	silent := fsm.HTTPCheck{URL: "http://" + l.Addr().String(), StatusMin: 200, StatusMax: 200}
-	expectRun(t, fsm.Check{HTTP: &silent}, little, "timed out")
-	silent.URL = "https://" + l.Addr().String()
-	expectRun(t, fsm.Check{HTTP: &silent}, little, "timed out")
+	expectRun(t, fsm.Check{TCP: l.Addr().String()}, longTimeout, "")
+	unanswered := fsm.HTTPCheck{URL: "http://" + l.Addr().String(), StatusMin: 200, StatusMax: 200}
+	expectRun(t, fsm.Check{HTTP: &unanswered}, shortTimeout, "timed out")
+	unanswered.URL = "https://" + l.Addr().String()
+	expectRun(t, fsm.Check{HTTP: &unanswered}, shortTimeout, "timed out")
 	_ = l.Close()
-	expectRun(t, fsm.Check{TCP: l.Addr().String()}, plenty, "connection refused")
-	expectRun(t, fsm.Check{HTTP: &silent}, plenty, "connection refused")
-	expectRun(t, fsm.Check{TCP: "127.0.0.1"}, plenty, "missing port")
+	expectRun(t, fsm.Check{TCP: l.Addr().String()}, longTimeout, "connection refused")
+	expectRun(t, fsm.Check{HTTP: &unanswered}, longTimeout, "connection refused")
+	expectRun(t, fsm.Check{TCP: "127.0.0.1"}, longTimeout, "missing port")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := tcpProbe("127.0.0.1:9")(ctx); err != errTimeout {
-		t.Errorf("cut off: %v", err)
+		t.Errorf("TCP check with a cancelled context = %v, want errTimeout", err)
 	}
 }
 
@@ -244,17 +245,17 @@ func TestICMP(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("this test opens raw sockets, which needs root")
 	}
-	expectRun(t, fsm.Check{ICMP: "127.0.0.1"}, plenty, "")
-	expectRun(t, fsm.Check{ICMP: "::ffff:127.0.0.1"}, plenty, "")
+	expectRun(t, fsm.Check{ICMP: "127.0.0.1"}, longTimeout, "")
+	expectRun(t, fsm.Check{ICMP: "::ffff:127.0.0.1"}, longTimeout, "")
 	if _, err := os.Stat("/proc/net/if_inet6"); err == nil {
-		expectRun(t, fsm.Check{ICMP: "::1"}, plenty, "")
+		expectRun(t, fsm.Check{ICMP: "::1"}, longTimeout, "")
 	}
-	expectRun(t, fsm.Check{ICMP: "localhost"}, plenty, "")
-	expectRun(t, fsm.Check{ICMP: "fe80::1%nodevice"}, plenty, "ping fe80::1%nodevice: interface nodevice: ")
+	expectRun(t, fsm.Check{ICMP: "localhost"}, longTimeout, "")
+	expectRun(t, fsm.Check{ICMP: "fe80::1%nodevice"}, longTimeout, "ping fe80::1%nodevice: interface nodevice: ")
 }
 
-// TestICMPIgnoresUnrelatedReplies: answers to others come in between, and an answer of another kind
-// is none.
+// TestICMPIgnoresUnrelatedReplies checks that echo skips replies to other requests, and replies of
+// another ICMP type.
 func TestICMPIgnoresUnrelatedReplies(t *testing.T) {
 	f := icmpFamilies[true]
 	to := netip.MustParseAddr("127.0.0.1")
@@ -263,54 +264,55 @@ func TestICMPIgnoresUnrelatedReplies(t *testing.T) {
 		t.Skipf("this test opens a raw socket, which needs root: %v", err)
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), plenty)
+	ctx, cancel := context.WithTimeout(t.Context(), longTimeout)
 	defer cancel()
 	var noise sync.WaitGroup
 	for range 20 {
 		noise.Go(func() { _ = ping(ctx, to) })
 	}
 	if err := f.echo(ctx, conn, to); err != nil {
-		t.Error(err)
+		t.Errorf("echo() among 20 concurrent pings = %v, want nil", err)
 	}
 	noise.Wait()
 	f.request = ipv4.ICMPTypeTimestamp
-	short, end := context.WithTimeout(ctx, little)
+	short, end := context.WithTimeout(ctx, shortTimeout)
 	defer end()
 	if err := f.echo(short, conn, to); !errors.Is(err, errTimeout) {
-		t.Errorf("without an answer: %v", err)
+		t.Errorf("echo() that receives only a timestamp reply = %v, want errTimeout", err)
 	}
 }
 
 func TestICMPIsReply(t *testing.T) {
 	f := icmpFamilies[true]
 	for name, packet := range map[string][]byte{
-		"empty":     nil,
-		"short":     {0, 0},
-		"a request": {8, 0, 0, 0, 0, 1, 0, 1, 'n'},
-		"another's": {0, 0, 0, 0, 0, 1, 0, 1, 'x'},
-		"longer":    {0, 0, 0, 0, 0, 1, 0, 1, 'n', 'n'},
+		"empty":        nil,
+		"short":        {0, 0},
+		"echo request": {8, 0, 0, 0, 0, 1, 0, 1, 'n'},
+		"other nonce":  {0, 0, 0, 0, 0, 1, 0, 1, 'x'},
+		"longer nonce": {0, 0, 0, 0, 0, 1, 0, 1, 'n', 'n'},
 	} {
 		if f.isReply(packet, []byte("n")) {
-			t.Errorf("%s is taken for the answer", name)
+			t.Errorf("isReply(%s) = true, want false", name)
 		}
 	}
 	if !f.isReply([]byte{0, 0, 0, 0, 0, 1, 0, 1, 'n'}, []byte("n")) {
-		t.Error("the answer is not taken")
+		t.Error("isReply(echo reply with the right nonce) = false, want true")
 	}
 }
 
-// TestURLWithoutHostUsesNodeAddress: a URL with a port alone is asked at the node's own address.
+// TestURLWithoutHostUsesNodeAddress checks that a URL with a port but no host gets the node
+// address.
 func TestURLWithoutHostUsesNodeAddress(t *testing.T) {
-	for _, c := range []struct{ at, url, want string }{
+	for _, c := range []struct{ addr, url, want string }{
 		{"10.0.0.1", "http://:80/healthz", "http://10.0.0.1:80/healthz"},
 		{"2001:db8::1", "https://:443", "https://[2001:db8::1]:443"},
-		{"", "http://:80/", "http://127.0.0.1:80/"}, // a router of its own has no address
+		{"", "http://:80/", "http://127.0.0.1:80/"}, // a standalone VRRP router has no node address
 		{"10.0.0.1", "http://web:80/a://:1", "http://web:80/a://:1"},
 	} {
-		at, _ := netip.ParseAddr(c.at)
-		asked := New(Options{Address: at}).withNodeAddress(fsm.Check{HTTP: &fsm.HTTPCheck{URL: c.url}})
-		if asked.HTTP.URL != c.want {
-			t.Errorf("%s on %s: %s, want %s", c.url, c.at, asked.HTTP.URL, c.want)
+		addr, _ := netip.ParseAddr(c.addr)
+		got := New(Options{Address: addr}).withNodeAddress(fsm.Check{HTTP: &fsm.HTTPCheck{URL: c.url}})
+		if got.HTTP.URL != c.want {
+			t.Errorf("withNodeAddress(%s) with node address %q = %s, want %s", c.url, c.addr, got.HTTP.URL, c.want)
 		}
 	}
 }

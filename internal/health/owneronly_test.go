@@ -22,32 +22,32 @@ func TestOwnerOnlyCheck(t *testing.T) {
 				{Name: "app", Interval: time.Second, Timeout: time.Second, Rise: 5, Fall: 3, OwnerOnly: true},
 			},
 		}
-		b := start(t, doc, map[string]func(context.Context) error{"app": fail})
-		b.SetActive("db", true)
+		h := start(t, doc, map[string]func(context.Context) error{"app": fail})
+		h.SetActive("db", true)
 		time.Sleep(time.Minute)
-		b.expect(t)
+		h.expectReports(t)
 
-		b.SetActive("web", true)
-		b.expect(t, "app false down")
-		b.set("app", pass)
+		h.SetActive("web", true)
+		h.expectReports(t, "app false down")
+		h.setProbe("app", pass)
 		time.Sleep(time.Second)
-		b.expect(t, "app true")
+		h.expectReports(t, "app true")
 
-		b.SetActive("web", true) // the hooks run again
-		b.set("app", fail)
+		h.SetActive("web", true) // the hooks run again
+		h.setProbe("app", fail)
 		time.Sleep(3 * time.Second)
-		b.expect(t, "app false down")
-		b.set("app", pass)
+		h.expectReports(t, "app false down")
+		h.setProbe("app", pass)
 		time.Sleep(4 * time.Second)
-		b.expect(t) // rise applies now
+		h.expectReports(t) // rise applies now
 
-		b.SetActive("web", false)
-		b.SetActive("web", true)
-		b.expect(t, "app true")
+		h.SetActive("web", false)
+		h.SetActive("web", true)
+		h.expectReports(t, "app true")
 
-		b.SetActive("web", false)
-		b.set("app", fail)
+		h.SetActive("web", false)
+		h.setProbe("app", fail)
 		time.Sleep(time.Minute)
-		b.expect(t)
+		h.expectReports(t)
 	})
 }

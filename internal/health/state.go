@@ -20,29 +20,29 @@ type checkState struct {
 
 // observe records the result of a run and reports whether the state must be passed to
 // Options.Report.
-func (v *checkState) observe(ok bool) (report bool) {
+func (s *checkState) observe(ok bool) (report bool) {
 	switch {
-	case !v.known, v.starting && ok:
-		v.known = true
-		v.pass = ok
-		v.starting = v.starting && !ok
+	case !s.known, s.starting && ok:
+		s.known = true
+		s.pass = ok
+		s.starting = s.starting && !ok
 		report = true
-	case ok == v.pass:
-		v.streak = 0
+	case ok == s.pass:
+		s.streak = 0
 	default:
-		v.streak++
-		need := v.fall
+		s.streak++
+		need := s.fall
 		if ok {
-			need = v.rise
+			need = s.rise
 		}
-		if v.streak >= need {
-			v.pass = ok
-			v.streak = 0
+		if s.streak >= need {
+			s.pass = ok
+			s.streak = 0
 			report = true
 		}
 	}
-	report = report || !v.reported
-	v.reported = true
+	report = report || !s.reported
+	s.reported = true
 	return report
 }
 

@@ -24,7 +24,7 @@ func TestFormatFIFOLine(t *testing.T) {
 		fault:  "INSTANCE \"web\" FAULT 150\n",
 	} {
 		if got := formatFIFOLine(core.Transition{Group: "web", To: state}, 150); got != want {
-			t.Errorf("line = %q, want %q", got, want)
+			t.Errorf("formatFIFOLine(%s) = %q, want %q", state, got, want)
 		}
 	}
 }
@@ -33,22 +33,22 @@ func TestFormatFIFOLine(t *testing.T) {
 // transitions.
 func TestFIFO(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "fifo")
-	r, _, _ := begin(t, func(r *Runner) { r.SetFIFO(path) })
+	r, _, _ := startRunner(t, func(r *Runner) { r.SetFIFO(path) })
 	r.Update(fsm.Document{Groups: []fsm.Group{{Name: "web"}}})
-	r.Transition(to("web", "", backup))
-	r.Transition(to("web", backup, active))
-	r.Transition(to("db", backup, fault)) // not in the document any more
+	r.Transition(transition("web", "", backup))
+	r.Transition(transition("web", backup, active))
+	r.Transition(transition("db", backup, fault)) // no longer in the configuration
 	f := openFIFO(t, path)
 	defer f.Close()
 	in := bufio.NewScanner(f)
 	for _, want := range []string{`INSTANCE "web" BACKUP 150`, `INSTANCE "web" MASTER 150`, `INSTANCE "db" FAULT 150`} {
 		if !in.Scan() || in.Text() != want {
-			t.Fatalf("read %q, want %q", in.Text(), want)
+			t.Fatalf("next line from the FIFO = %q, want %q", in.Text(), want)
 		}
 	}
 	info, err := os.Stat(path)
 	if err != nil || info.Mode() != os.ModeNamedPipe|0o600 {
-		t.Errorf("the pipe: %v, %v", info.Mode(), err)
+		t.Errorf("mode of the FIFO = %v, %v; want a named pipe with mode 0600", info.Mode(), err)
 	}
 }
 
@@ -56,29 +56,29 @@ func TestFIFO(t *testing.T) {
 func TestSetFIFO(t *testing.T) {
 	first := filepath.Join(t.TempDir(), "first")
 	second := filepath.Join(t.TempDir(), "second")
-	r, _, end := begin(t, func(r *Runner) { r.SetFIFO(first) })
+	r, _, stop := startRunner(t, func(r *Runner) { r.SetFIFO(first) })
 	r.Update(fsm.Document{Groups: []fsm.Group{{Name: "web"}}})
-	was := openFIFO(t, first)
-	defer was.Close()
+	firstPipe := openFIFO(t, first)
+	defer firstPipe.Close()
 	r.SetFIFO(second)
 	f := openFIFO(t, second)
 	defer f.Close()
-	r.Transition(to("web", "", backup))
+	r.Transition(transition("web", "", backup))
 	if in := bufio.NewScanner(f); !in.Scan() || in.Text() != `INSTANCE "web" BACKUP 150` {
-		t.Fatalf("read %q", in.Text())
+		t.Fatalf("line from the second FIFO after SetFIFO = %q, want the transition of web to BACKUP", in.Text())
 	}
 	r.SetFIFO("")
-	r.Transition(to("web", backup, active))
-	end()
+	r.Transition(transition("web", backup, active))
+	stop()
 	if r.fifo.inode != 0 {
-		t.Errorf("the pipe is open: %+v", &r.fifo)
+		t.Errorf("after SetFIFO(\"\"), the pipe is still open (%+v), want it closed", &r.fifo)
 	}
 }
 
 // openFIFO waits for the Runner to create the pipe, and opens it.
 func openFIFO(t *testing.T, path string) *os.File {
 	t.Helper()
-	eventually.True(t, path+" exists", 0, func() bool {
+	eventually.True(t, "the Runner creates the FIFO "+path, 0, func() bool {
 		_, err := os.Stat(path)
 		return err == nil
 	})
@@ -91,24 +91,24 @@ func TestFIFOWithoutReader(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "fifo")
 	var f fifo
 	defer f.close()
-	const each = `INSTANCE "web" MASTER 150` + "\n"
+	const line = `INSTANCE "web" MASTER 150` + "\n"
 	written := 0
 	err := error(nil)
 	for ; err == nil; written++ {
-		err = f.write(path, each)
+		err = f.write(path, line)
 	}
 	if !errors.Is(err, unix.EAGAIN) {
-		t.Fatal(err)
+		t.Fatalf("write() to a full FIFO = %v, want EAGAIN", err)
 	}
 	in := must.Get(os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0))(t)
 	defer in.Close()
-	b := make([]byte, written*len(each))
+	b := make([]byte, written*len(line))
 	n, err := in.Read(b)
-	if err != nil || string(b[:n]) != strings.Repeat(each, n/len(each)) {
-		t.Errorf("read %d bytes, which are not whole lines: %v", n, err)
+	if err != nil || string(b[:n]) != strings.Repeat(line, n/len(line)) {
+		t.Errorf("reading a full FIFO returned %d bytes, %v; want only complete lines and no error", n, err)
 	}
-	if err := f.write(path, each); err != nil {
-		t.Errorf("dropped with room in the pipe: %v", err)
+	if err := f.write(path, line); err != nil {
+		t.Errorf("write() after the FIFO was drained = %v, want nil", err)
 	}
 }
 
@@ -118,42 +118,42 @@ func TestFIFORemovedOrReplaced(t *testing.T) {
 	var f fifo
 	defer f.close()
 	must.Do(t, f.write(path, "a\n"))
-	// Somebody removed it: there is a new one with the next line.
+	// If the pipe is removed, the next write creates it again.
 	must.Do(t, os.Remove(path))
 	must.Do(t, f.write(path, "b\n"))
 	in := must.Get(os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0))(t)
 	defer in.Close()
 	b := make([]byte, 100)
 	if n, err := in.Read(b); err != nil || string(b[:n]) != "b\n" {
-		t.Errorf("read %q, %v", b[:n], err)
+		t.Errorf("reading the recreated FIFO = %q, %v; want %q, nil", b[:n], err, "b\n")
 	}
-	// A file that only looks like one is left alone.
-	for name, put := range map[string]func() error{
+	// Anything else at that path is left alone.
+	for name, create := range map[string]func() error{
 		"file": func() error { return os.WriteFile(path, []byte("precious"), 0o600) },
 		"link": func() error { return os.Symlink("/dev/null", path) },
 		"dir":  func() error { return os.Mkdir(path, 0o700) },
 	} {
 		must.Do(t, os.Remove(path))
-		must.Do(t, put())
+		must.Do(t, create())
 		if err := f.write(path, "c\n"); err == nil || !strings.Contains(err.Error(), "is not a named pipe: delete it") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("write() with a %s in place of the FIFO = %v, want an \"is not a named pipe\" error", name, err)
 		}
 	}
 	if err := f.write(dir+"/none/fifo", "a\n"); err == nil ||
 		!strings.Contains(err.Error(), "its directory must exist") {
-		t.Error(err)
+		t.Errorf("write() to a FIFO in a missing directory = %v, want an \"its directory must exist\" error", err)
 	}
 }
 
 // TestHooksRunWithoutUsableFIFO checks that hooks run even if the pipe cannot be opened.
 func TestHooksRunWithoutUsableFIFO(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "none", "fifo")
-	r, rec, end := begin(t, func(r *Runner) { r.SetFIFO(path) })
-	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Active: rec.say("up")})}})
-	r.Transition(to("web", backup, active))
+	r, rec, stop := startRunner(t, func(r *Runner) { r.SetFIFO(path) })
+	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Active: rec.echo("up")})}})
+	r.Transition(transition("web", backup, active))
 	rec.await(t, 1)
-	end()
+	stop()
 	if !strings.Contains(rec.String(), "failed to write to the notification FIFO") {
-		t.Errorf("nothing of it in the log:\n%s", rec.String())
+		t.Errorf("log lacks the warning \"failed to write to the notification FIFO\":\n%s", rec.String())
 	}
 }

@@ -21,23 +21,23 @@ import (
 	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
 
-// A record is what programs wrote down, and what was logged.
-type record struct {
+// A recorder collects the lines that hooks write to a file, and the Runner's log.
+type recorder struct {
 	dir string
 	syncbuf.Buffer
 }
 
-// argv is a program that runs a line of shell, with $OUT as the file of the record.
-func (r *record) argv(script string) []string {
+// argv returns a command that runs a shell script with $OUT set to the recorder's file.
+func (r *recorder) argv(script string) []string {
 	return []string{"/bin/sh", "-c", "OUT=" + r.dir + "/out\n" + script}
 }
 
-// say is a program that notes a word with the group and state.
-func (r *record) say(word string) []string {
+// echo returns a command that records word, the group and the transition.
+func (r *recorder) echo(word string) []string {
 	return r.argv(`echo ` + word + ` $QUORATE_GROUP $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`)
 }
 
-func (r *record) lines() []string {
+func (r *recorder) lines() []string {
 	b, err := os.ReadFile(filepath.Join(r.dir, "out"))
 	if err != nil {
 		return nil
@@ -45,22 +45,23 @@ func (r *record) lines() []string {
 	return strings.Split(strings.TrimSuffix(string(b), "\n"), "\n")
 }
 
-// await returns what the programs noted once that is n lines.
-func (r *record) await(t *testing.T, n int) []string {
+// await waits until the hooks have written at least n lines, and returns them.
+func (r *recorder) await(t *testing.T, n int) []string {
 	t.Helper()
-	for end := time.Now().Add(eventually.Slack); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
+	for deadline := time.Now().Add(eventually.Slack); time.Now().Before(deadline); time.Sleep(2 * time.Millisecond) {
 		if l := r.lines(); len(l) >= n {
 			return l
 		}
 	}
-	t.Fatalf("noted %q, want %d lines; log:\n%s", r.lines(), n, r.String())
+	t.Fatalf("timed out: the hooks wrote %q, want at least %d lines; log:\n%s", r.lines(), n, r.String())
 	return nil
 }
 
-// begin runs a Runner; end stops it and waits.
-func begin(t *testing.T, change func(*Runner)) (r *Runner, rec *record, end func()) {
+// startRunner starts a Runner, after passing it to change if that is not nil. stop stops the Runner
+// and waits for it.
+func startRunner(t *testing.T, change func(*Runner)) (r *Runner, rec *recorder, stop func()) {
 	t.Helper()
-	rec = &record{dir: t.TempDir()}
+	rec = &recorder{dir: t.TempDir()}
 	r = New(Options{
 		Cluster:  "prod",
 		Node:     "n1",
@@ -72,8 +73,8 @@ func begin(t *testing.T, change func(*Runner)) (r *Runner, rec *record, end func
 	if change != nil {
 		change(r)
 	}
-	end = background.Run(t, r.Run)
-	return r, rec, end
+	stop = background.Run(t, r.Run)
+	return r, rec, stop
 }
 
 func group(name string, h fsm.Hooks) fsm.Group {
@@ -85,7 +86,7 @@ func group(name string, h fsm.Hooks) fsm.Group {
 
 const active, backup, fault = nodestatus.GroupActive, nodestatus.GroupBackup, nodestatus.GroupFault
 
-func to(group string, from, state nodestatus.GroupState) core.Transition {
+func transition(group string, from, state nodestatus.GroupState) core.Transition {
 	return core.Transition{
 		Group:     group,
 		From:      from,
@@ -97,19 +98,20 @@ func to(group string, from, state nodestatus.GroupState) core.Transition {
 }
 
 func TestHookInput(t *testing.T) {
-	r, rec, _ := begin(t, nil)
+	r, rec, _ := startRunner(t, nil)
 	// The hook also inherits the variables that the test runner sets.
 	const script = `cat >>$OUT; env -u QUORATE_BINARY -u QUORATE_LONG_TESTS | grep ^QUORATE_ | sort >>$OUT`
 	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Active: rec.argv(script)})}})
-	r.Transition(to("web", backup, active))
+	r.Transition(transition("web", backup, active))
 	got := rec.await(t, 9)
 	var m map[string]any
 	if err := json.Unmarshal([]byte(got[0]), &m); err != nil {
-		t.Fatalf("%q: %v", got[0], err)
+		t.Fatalf("the hook's stdin %q is not valid JSON: %v", got[0], err)
 	}
-	want := `{"cluster":"prod","node":"n1","group":"web","state":"active","previous":"backup","epoch":7,"reason":"owner-lost","addresses":["192.0.2.10/24","2001:db8::1/64"]}`
+	want := `{"cluster":"prod","node":"n1","group":"web","state":"active","previous":"backup","epoch":7,` +
+		`"reason":"owner-lost","addresses":["192.0.2.10/24","2001:db8::1/64"]}`
 	if got[0] != want {
-		t.Errorf("stdin %s\nwant  %s", got[0], want)
+		t.Errorf("the hook's stdin = %s\nwant %s", got[0], want)
 	}
 	env := []string{
 		"QUORATE_ADDRESSES=192.0.2.10/24 2001:db8::1/64", "QUORATE_CLUSTER=prod", "QUORATE_EPOCH=7",
@@ -117,71 +119,73 @@ func TestHookInput(t *testing.T) {
 		"QUORATE_PREVIOUS=backup", "QUORATE_REASON=owner-lost", "QUORATE_STATE=active",
 	}
 	if !slices.Equal(got[1:], env) {
-		t.Errorf("environment %q\nwant %q", got[1:], env)
+		t.Errorf("the hook's environment = %q\nwant %q", got[1:], env)
 	}
 }
 
 // TestOrder checks that a group's hooks run in order, its own before the cluster-wide ones, and
 // that nothing runs for a state without a hook.
 func TestOrder(t *testing.T) {
-	r, rec, _ := begin(t, nil)
+	r, rec, _ := startRunner(t, nil)
 	own := fsm.Hooks{
 		Active: rec.argv(`sleep 0.05; echo own $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`),
-		Fault:  rec.say("fault"),
+		Fault:  rec.echo("fault"),
 	}
 	r.Update(fsm.Document{Groups: []fsm.Group{group("web", own)}, Hooks: fsm.Hooks{
 		Active:  rec.argv(`echo all $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`),
 		Backup:  rec.argv(`echo all $QUORATE_PREVIOUS-$QUORATE_STATE >>$OUT`),
 		Timeout: eventually.Slack,
 	}})
-	for _, s := range [][2]nodestatus.GroupState{{"", backup}, {backup, active}, {active, active}, {active, fault},
-		{fault, backup}} {
-		r.Transition(to("web", s[0], s[1]))
+	transitions := [][2]nodestatus.GroupState{
+		{"", backup}, {backup, active}, {active, active}, {active, fault}, {fault, backup},
+	}
+	for _, s := range transitions {
+		r.Transition(transition("web", s[0], s[1]))
 	}
 	want := []string{"all -backup", "own backup-active", "all backup-active", "own active-active", "all active-active",
 		"fault web active-fault", "all fault-backup"}
 	if got := rec.await(t, len(want)); !slices.Equal(got, want) {
-		t.Errorf("noted %q\nwant  %q", got, want)
+		t.Errorf("order of hook runs = %q\nwant %q", got, want)
 	}
 }
 
 // TestSlowHookDelaysOnlyItsGroup checks that a blocked hook delays the later hooks of its own
 // group, but not those of other groups.
 func TestSlowHookDelaysOnlyItsGroup(t *testing.T) {
-	r, rec, _ := begin(t, nil)
+	r, rec, _ := startRunner(t, nil)
 	r.Update(fsm.Document{Groups: []fsm.Group{
 		group("web", fsm.Hooks{
 			Active: rec.argv(`echo begun >>$OUT; until [ -e $OUT.go ]; do sleep 0.01; done`),
-			Backup: rec.say("after"),
+			Backup: rec.echo("after"),
 		}),
-		group("db", fsm.Hooks{Active: rec.say("other")}),
+		group("db", fsm.Hooks{Active: rec.echo("other")}),
 	}})
-	r.Transition(to("web", backup, active))
+	r.Transition(transition("web", backup, active))
 	rec.await(t, 1)
-	r.Transition(to("web", active, backup))
-	r.Transition(to("db", backup, active))
+	r.Transition(transition("web", active, backup))
+	r.Transition(transition("db", backup, active))
 	rec.await(t, 2)
 	must.Do(t, os.WriteFile(filepath.Join(rec.dir, "out.go"), nil, 0o600))
 	want := []string{"begun", "other db backup-active", "after web active-backup"}
 	if got := rec.await(t, 3); !slices.Equal(got, want) {
-		t.Errorf("noted %q, want %q", got, want)
+		t.Errorf("order of hook runs while web's hook is blocked = %q, want %q", got, want)
 	}
 }
 
 // TestHookKilledAtTimeout checks that a hook that never exits is killed together with its children.
 func TestHookKilledAtTimeout(t *testing.T) {
-	r, rec, _ := begin(t, nil)
+	r, rec, _ := startRunner(t, nil)
 	r.Update(fsm.Document{
 		Groups: []fsm.Group{group("web", fsm.Hooks{
 			Active:  rec.argv(`sleep 1000 & wait`),
 			Timeout: 100 * time.Millisecond,
 		})},
-		Hooks: fsm.Hooks{Active: rec.say("after"), Timeout: eventually.Slack},
+		Hooks: fsm.Hooks{Active: rec.echo("after"), Timeout: eventually.Slack},
 	})
-	r.Transition(to("web", backup, active))
+	r.Transition(transition("web", backup, active))
 	rec.await(t, 1)
 	// After a stall of killTimeout, the next hook starts before this message is logged.
-	eventually.True(t, "the kill is logged", 0, func() bool {
+	eventually.True(t, "the Runner logs \"hook was killed\" for the hook that timed out", 0, func() bool {
 		return strings.Contains(rec.String(), "hook was killed")
 	})
 }
@@ -189,7 +193,7 @@ func TestHookKilledAtTimeout(t *testing.T) {
 // TestBadPrograms checks that a hook that fails or cannot be started is logged, and that the next
 // hook still runs.
 func TestBadPrograms(t *testing.T) {
-	r, rec, _ := begin(t, nil)
+	r, rec, _ := startRunner(t, nil)
 	plain := filepath.Join(t.TempDir(), "plain")
 	must.Do(t, os.WriteFile(plain, []byte("#!/bin/sh\n"), 0o600))
 	r.Update(fsm.Document{
@@ -201,20 +205,20 @@ func TestBadPrograms(t *testing.T) {
 			}),
 		},
 		Hooks: fsm.Hooks{
-			Active:  rec.say("on"),
-			Backup:  rec.say("on"),
+			Active:  rec.echo("on"),
+			Backup:  rec.echo("on"),
 			Fault:   rec.argv("yes | head -c 4M; echo on >>$OUT"),
 			Timeout: eventually.Slack,
 		},
 	})
-	r.Transition(to("web", backup, active))
-	r.Transition(to("web", active, backup))
-	r.Transition(to("web", backup, fault))
+	r.Transition(transition("web", backup, active))
+	r.Transition(transition("web", active, backup))
+	r.Transition(transition("web", backup, fault))
 	rec.await(t, 3)
 	for _, want := range []string{"it does not exist on this node; install it", "chmod +x",
 		`error="exit status 4" printed="no cloud"`} {
 		if !strings.Contains(rec.String(), want) {
-			t.Errorf("no %q in the log:\n%s", want, rec.String())
+			t.Errorf("log of the failed hooks lacks %q:\n%s", want, rec.String())
 		}
 	}
 }
@@ -222,83 +226,85 @@ func TestBadPrograms(t *testing.T) {
 // TestDeletedGroupRunsFinalHooks checks that the last transition of a deleted group runs the hooks
 // that the group had.
 func TestDeletedGroupRunsFinalHooks(t *testing.T) {
-	r, rec, _ := begin(t, nil)
+	r, rec, _ := startRunner(t, nil)
 	r.Update(fsm.Document{
-		Groups: []fsm.Group{group("web", fsm.Hooks{Backup: rec.say("own")}),
-			group("db", fsm.Hooks{Backup: rec.say("own")})},
+		Groups: []fsm.Group{
+			group("web", fsm.Hooks{Backup: rec.echo("own")}),
+			group("db", fsm.Hooks{Backup: rec.echo("own")}),
+		},
 	})
-	r.Transition(to("web", backup, active))
-	r.Transition(to("web", active, fault))
+	r.Transition(transition("web", backup, active))
+	r.Transition(transition("web", active, fault))
 	r.Update(fsm.Document{Revision: 2})
 	r.Update(fsm.Document{Revision: 3})
-	r.Transition(to("web", fault, backup))
+	r.Transition(transition("web", fault, backup))
 	rec.await(t, 1)
 	if len(r.nonBackup) > 0 {
-		t.Errorf("kept: %v", r.nonBackup)
+		t.Errorf("after the deleted group became backup, nonBackup = %v, want it empty", r.nonBackup)
 	}
-	// It comes back as another.
-	r.Update(fsm.Document{Revision: 4, Groups: []fsm.Group{group("web", fsm.Hooks{Backup: rec.say("new")})}})
-	r.Transition(to("web", active, backup))
-	if got, want := rec.await(t, 2),
-		[]string{"own web fault-backup", "new web active-backup"}; !slices.Equal(got, want) {
-		t.Errorf("noted %q, want %q", got, want)
+	// A new group with the same name uses its own hooks.
+	r.Update(fsm.Document{Revision: 4, Groups: []fsm.Group{group("web", fsm.Hooks{Backup: rec.echo("new")})}})
+	r.Transition(transition("web", active, backup))
+	want := []string{"own web fault-backup", "new web active-backup"}
+	if got := rec.await(t, 2); !slices.Equal(got, want) {
+		t.Errorf("hook runs of a deleted and recreated group = %q, want %q", got, want)
 	}
 }
 
 // TestStopWaits checks that hooks queued before shutdown still run.
 func TestStopWaits(t *testing.T) {
-	r, rec, end := begin(t, nil)
+	r, rec, stop := startRunner(t, nil)
 	r.Update(fsm.Document{
 		Groups: []fsm.Group{group("web", fsm.Hooks{
 			Active: rec.argv(`sleep 0.1; echo first >>$OUT`),
-			Backup: rec.say("last"),
+			Backup: rec.echo("last"),
 		})},
 	})
-	r.Transition(to("web", backup, active))
-	r.Transition(to("web", active, backup))
-	end()
+	r.Transition(transition("web", backup, active))
+	r.Transition(transition("web", active, backup))
+	stop()
 	if got, want := rec.lines(), []string{"first", "last web active-backup"}; !slices.Equal(got, want) {
-		t.Errorf("noted %q, want %q", got, want)
+		t.Errorf("hook runs when Run returned = %q, want all queued hooks: %q", got, want)
 	}
 }
 
 // TestStopKills checks that hooks are killed when the shutdown timeout expires.
 func TestStopKills(t *testing.T) {
-	r, rec, end := begin(t, func(r *Runner) { r.shutdownTimeout = 50 * time.Millisecond })
+	r, rec, stop := startRunner(t, func(r *Runner) { r.shutdownTimeout = 50 * time.Millisecond })
 	r.Update(fsm.Document{
 		Groups: []fsm.Group{group("web", fsm.Hooks{
 			Active:  rec.argv(`echo begun >>$OUT; sleep 1000`),
-			Backup:  rec.say("never"),
+			Backup:  rec.echo("never"),
 			Timeout: time.Hour,
 		})},
 	})
-	r.Transition(to("web", backup, active))
-	r.Transition(to("web", active, backup))
+	r.Transition(transition("web", backup, active))
+	r.Transition(transition("web", active, backup))
 	rec.await(t, 1)
-	end()
+	stop()
 	if got := rec.lines(); len(got) != 1 {
-		t.Errorf("noted %q", got)
+		t.Errorf("hook runs after the shutdown timeout = %q, want only the one that had already started", got)
 	}
 	if got := rec.String(); !strings.Contains(got, "did not exit in time; killing them") {
-		t.Errorf("log:\n%s", got)
+		t.Errorf("log after the shutdown timeout lacks \"did not exit in time; killing them\":\n%s", got)
 	}
 }
 
 // TestManyGroups checks that the hooks of many groups run concurrently and that none is lost.
 func TestManyGroups(t *testing.T) {
-	r, rec, end := begin(t, nil)
+	r, rec, stop := startRunner(t, nil)
 	var doc fsm.Document
 	for i := range 3 * maxRunning {
-		doc.Groups = append(doc.Groups, group(fmt.Sprint("g", i), fsm.Hooks{Active: rec.say("up")}))
+		doc.Groups = append(doc.Groups, group(fmt.Sprint("g", i), fsm.Hooks{Active: rec.echo("up")}))
 	}
 	r.Update(doc)
 	for _, g := range doc.Groups {
-		r.Transition(to(g.Name, backup, active))
+		r.Transition(transition(g.Name, backup, active))
 	}
 	rec.await(t, len(doc.Groups))
-	end()
+	stop()
 	if len(r.queues) > 0 {
-		t.Errorf("%d queues are left", len(r.queues))
+		t.Errorf("%d queues are left after all hooks ran, want 0", len(r.queues))
 	}
 }
 
@@ -306,38 +312,38 @@ func TestFullQueueKeepsFirstAndLast(t *testing.T) {
 	var q queue
 	states := []nodestatus.GroupState{active, backup}
 	for i := range maxWaiting {
-		if n := q.push(job{transition: core.Transition{To: states[i%2], From: states[(i+1)%2],
-			Epoch: uint64(i)}}); n != 0 {
-			t.Fatalf("job %d: %d left out", i, n)
+		j := job{transition: core.Transition{To: states[i%2], From: states[(i+1)%2], Epoch: uint64(i)}}
+		if n := q.push(j); n != 0 {
+			t.Fatalf("push(job %d) to a queue with room skipped %d jobs, want 0", i, n)
 		}
 	}
 	if n := q.push(job{transition: core.Transition{To: fault, From: backup, Epoch: 99}}); n != maxWaiting-1 {
-		t.Errorf("%d left out, want %d", n, maxWaiting-1)
+		t.Errorf("push() to a full queue skipped %d jobs, want %d", n, maxWaiting-1)
 	}
 	first, _ := q.pop()
 	last, _ := q.pop()
 	if first.transition.Epoch != 0 || first.skipped != 0 {
-		t.Errorf("the next is %+v", first)
+		t.Errorf("first job after an overflow = %+v, want epoch 0 and none skipped", first)
 	}
 	if last.transition.Epoch != 99 || last.transition.From != active || last.skipped != maxWaiting-1 {
-		t.Errorf("the latest is %+v", last)
+		t.Errorf("second job after an overflow = %+v, want epoch 99, from active, %d skipped", last, maxWaiting-1)
 	}
 	if j, ok := q.pop(); ok {
-		t.Errorf("another is left: %+v", j)
+		t.Errorf("third pop() after an overflow = %+v, want an empty queue", j)
 	}
-	// What is left out twice is counted once.
+	// After repeated overflows, each skipped transition is counted exactly once.
 	q = queue{}
 	for i := range 10 * maxWaiting {
 		q.push(job{transition: core.Transition{Epoch: uint64(i)}})
 		if len(q.waiting) > maxWaiting {
-			t.Fatalf("%d wait", len(q.waiting))
+			t.Fatalf("queue length = %d, want at most %d", len(q.waiting), maxWaiting)
 		}
 	}
-	left := 0
+	total := 0
 	for j, ok := q.pop(); ok; j, ok = q.pop() {
-		left += 1 + j.skipped
+		total += 1 + j.skipped
 	}
-	if left != 10*maxWaiting {
-		t.Errorf("%d transitions are accounted for, want %d", left, 10*maxWaiting)
+	if total != 10*maxWaiting {
+		t.Errorf("after repeated overflows, queued plus skipped transitions = %d, want %d", total, 10*maxWaiting)
 	}
 }

@@ -25,14 +25,14 @@ func TestFullFIFOQueueDoesNotBlock(t *testing.T) {
 	var done atomic.Bool
 	go func() {
 		for range maxQueuedLines - len(r.lines) + excess {
-			r.Transition(to("web", backup, active))
+			r.Transition(transition("web", backup, active))
 		}
 		done.Store(true)
 	}()
 	eventually.True(t, "Transition returns although the queue for the FIFO is full", 0, done.Load)
 
 	if got := len(r.lines); got != maxQueuedLines {
-		t.Errorf("%d lines are queued, want %d", got, maxQueuedLines)
+		t.Errorf("after an overflow, %d lines are queued for the FIFO, want %d", got, maxQueuedLines)
 	}
 	if got := strings.Count(log.String(), "level=WARN"); got != excess {
 		t.Errorf("logged %d warnings, want one for each of the %d dropped lines", got, excess)
