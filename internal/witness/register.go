@@ -118,8 +118,9 @@ func Register(
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	req.Ticket = t.Ticket()
 	var resp RegisterResponse
-	if err := errors.Join(json.NewEncoder(conn).Encode(req),
-		json.NewDecoder(io.LimitReader(conn, maxMessageSize)).Decode(&resp)); err != nil {
+	sendErr := json.NewEncoder(conn).Encode(req)
+	receiveErr := json.NewDecoder(io.LimitReader(conn, maxMessageSize)).Decode(&resp)
+	if err := errors.Join(sendErr, receiveErr); err != nil {
 		return resp, fmt.Errorf("register with the witness at %s: %w", t.Addr, err)
 	}
 	if resp.Error != "" {

@@ -23,7 +23,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-var seeds = flag.Uint64("seeds", 30, "how many runs TestUnderALeader has")
+var seeds = flag.Uint64("seeds", 30, "number of random runs of TestUnderALeader")
 
 // TestUnderALeader runs a Follower with two hashicorp/raft servers. Messages to the follower are
 // lost, delayed and duplicated, its disk fails, and all three servers crash. Committed entries must
@@ -31,61 +31,61 @@ var seeds = flag.Uint64("seeds", 30, "how many runs TestUnderALeader has")
 func TestUnderALeader(t *testing.T) {
 	for seed := range *seeds {
 		synctest.Test(t, func(t *testing.T) {
-			c := newTrio(t, seed)
+			c := newTestCluster(t, seed)
 			for range 40 {
-				c.fault()
+				c.injectFault()
 				c.propose()
 				time.Sleep(time.Duration(c.rng.IntN(1500)) * time.Millisecond)
 			}
-			c.end()
+			c.healAndVerify()
 		})
 		if t.Failed() {
-			t.Fatalf("seed %d", seed)
+			t.Fatalf("the run with seed %d failed; see the errors above", seed)
 		}
 	}
 }
 
-// A trio is two servers of the library, and the follower.
-type trio struct {
+// A testCluster consists of two hashicorp/raft servers and the Follower under test.
+type testCluster struct {
 	t       *testing.T
 	seed    uint64
 	rng     *rand.Rand
 	hosts   [2]*host
 	servers raft.Configuration
 
-	mu      sync.Mutex
-	follow  *Follower // nil while it is off
-	disk    Record
-	full    bool                  // the follower's disk takes nothing
-	badness atomic.Int32          // how often something happens to a message of the follower's, in percent
-	log     map[uint64]string     // what was applied, by index
-	states  map[uint64]*fsm.State // after each index
-	told    uint64                // the newest state that the follower has told of, in any process
-	early   map[uint64]*fsm.State // states that the follower told before a host had them
+	mu           sync.Mutex
+	follower     *Follower // nil while it is stopped
+	disk         Record
+	diskFull     bool                  // writes to the follower's disk fail
+	faultPercent atomic.Int32          // the probability of each fault per message
+	log          map[uint64]string     // the applied entries, by index
+	states       map[uint64]*fsm.State // the hosts' state after each index
+	lastReported uint64                // the highest index that the follower reported, across restarts
+	reported     map[uint64]*fsm.State // the states that the follower reported, by index
 }
 
-// A host is one server of the library. Its stores survive a crash.
+// A host is one hashicorp/raft server. Its stores survive a crash.
 type host struct {
-	c     *trio
+	c     *testCluster
 	id    fsm.InstanceID
 	addr  raft.ServerAddress
 	log   *raft.InmemStore
 	snaps raft.SnapshotStore
 	trans *raft.InmemTransport
-	raft  *raft.Raft // nil while it is off
+	raft  *raft.Raft // nil while it is stopped
 	state *fsm.State
 }
 
 var witness = raft.Server{ID: raft.ServerID(fsm.InstanceID{9}.String()), Address: "witness", Suffrage: raft.Voter}
 
-func newTrio(t *testing.T, seed uint64) *trio {
-	c := &trio{
-		t:      t,
-		seed:   seed,
-		rng:    rand.New(&shared{PCG: rand.NewPCG(seed, 1)}),
-		log:    map[uint64]string{},
-		states: map[uint64]*fsm.State{},
-		early:  map[uint64]*fsm.State{},
+func newTestCluster(t *testing.T, seed uint64) *testCluster {
+	c := &testCluster{
+		t:        t,
+		seed:     seed,
+		rng:      rand.New(&lockedSource{PCG: rand.NewPCG(seed, 1)}),
+		log:      map[uint64]string{},
+		states:   map[uint64]*fsm.State{},
+		reported: map[uint64]*fsm.State{},
 	}
 	all := raft.Configuration{Servers: []raft.Server{witness}}
 	for i := range c.hosts {
@@ -106,14 +106,14 @@ func newTrio(t *testing.T, seed uint64) *trio {
 	c.servers = all
 	for _, h := range c.hosts {
 		_, trans := raft.NewInmemTransport(h.addr)
-		must.Do(t, raft.BootstrapCluster(h.settings(), h.log, h.log, h.snaps, trans, all))
+		must.Do(t, raft.BootstrapCluster(h.raftConfig(), h.log, h.log, h.snaps, trans, all))
 		h.start()
 	}
-	c.restart()
+	c.restartFollower()
 	return c
 }
 
-func (h *host) settings() *raft.Config {
+func (h *host) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(h.id.String())
 	c.HeartbeatTimeout = 500 * time.Millisecond
@@ -136,7 +136,7 @@ func (h *host) start() {
 	}
 	h.state = &fsm.State{}
 	var err error
-	if h.raft, err = raft.NewRaft(h.settings(), h, h.log, h.log, h.snaps, &wire{h.trans, h}); err != nil {
+	if h.raft, err = raft.NewRaft(h.raftConfig(), h, h.log, h.log, h.snaps, &transport{h.trans, h}); err != nil {
 		h.c.t.Fatal(err)
 	}
 }
@@ -153,26 +153,27 @@ func (h *host) stop() {
 	h.raft = nil
 }
 
-// Apply checks that every server applies the same at each index.
+// Apply checks that every server applies the same entry at each index.
 func (h *host) Apply(l *raft.Log) any {
 	h.c.mu.Lock()
 	defer h.c.mu.Unlock()
-	now := fmt.Sprintf("term %d: %s", l.Term, l.Data)
-	if was, known := h.c.log[l.Index]; known && was != now {
-		h.c.t.Errorf("seed %d: entry %d is %q on %s, and was %q", h.c.seed, l.Index, now, h.addr, was)
+	entry := fmt.Sprintf("term %d: %s", l.Term, l.Data)
+	if previous, known := h.c.log[l.Index]; known && previous != entry {
+		h.c.t.Errorf("seed %d: entry %d = %q on %s, want %q as applied earlier",
+			h.c.seed, l.Index, entry, h.addr, previous)
 	}
-	h.c.log[l.Index] = now
+	h.c.log[l.Index] = entry
 	c, err := fsm.DecodeCommand(l.Data)
 	if err != nil {
-		h.c.t.Error(err)
+		h.c.t.Errorf("seed %d: DecodeCommand(entry %d) = %v, want no error", h.c.seed, l.Index, err)
 		return err
 	}
 	h.state, _ = h.state.Apply(l.Index, l.Term, c)
-	h.c.states[l.Index] = lean(h.state)
+	h.c.states[l.Index] = trimmed(h.state)
 	return nil
 }
 
-func (h *host) Snapshot() (raft.FSMSnapshot, error) { return frozen{h.state}, nil }
+func (h *host) Snapshot() (raft.FSMSnapshot, error) { return stateSnapshot{h.state}, nil }
 
 func (h *host) Restore(r io.ReadCloser) (err error) {
 	b, err := io.ReadAll(r)
@@ -182,44 +183,44 @@ func (h *host) Restore(r io.ReadCloser) (err error) {
 	return errors.Join(err, r.Close())
 }
 
-type frozen struct{ *fsm.State }
+type stateSnapshot struct{ *fsm.State }
 
-func (f frozen) Persist(to raft.SnapshotSink) error {
+func (f stateSnapshot) Persist(to raft.SnapshotSink) error {
 	b, err := f.Encode()
 	if err == nil {
 		_, err = to.Write(b)
 	}
 	return errors.Join(err, to.Close())
 }
-func (frozen) Release() {}
+func (stateSnapshot) Release() {}
 
-// lean returns what the follower keeps of a state.
-func lean(s *fsm.State) *fsm.State {
+// trimmed returns the part of a state that the follower keeps.
+func trimmed(s *fsm.State) *fsm.State {
 	l, _ := new(Follower).trimState(s, 0)
 	return l
 }
 
-// A wire is a host's transport, which also leads to the follower.
-type wire struct {
+// A transport is a host's in-memory transport, extended to reach the follower.
+type transport struct {
 	*raft.InmemTransport
 	h *host
 }
 
-func (w *wire) AppendEntries(
+func (tr *transport) AppendEntries(
 	id raft.ServerID, to raft.ServerAddress, a *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse,
 ) error {
 	if to != witness.Address {
-		return w.InmemTransport.AppendEntries(id, to, a, r)
+		return tr.InmemTransport.AppendEntries(id, to, a, r)
 	}
 	if a.PrevLogEntry == 0 && len(a.Entries) > 0 {
-		w.h.sendSnapshot(a)
+		tr.h.sendSnapshot(a)
 	}
-	return ask(w.h.c, copied(a), nil, r)
+	return callFollower(tr.h.c, cloneRequest(a), nil, r)
 }
 
-// copied copies a request with its entries, because the library uses them again, and the follower
-// keeps them.
-func copied(a *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+// cloneRequest copies a request and its entries, because hashicorp/raft reuses them and the
+// follower retains them.
+func cloneRequest(a *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	b := *a
 	b.Entries = nil
 	for _, e := range a.Entries {
@@ -229,11 +230,12 @@ func copied(a *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	return &b
 }
 
-// sendSnapshot sends the follower a snapshot now and then, as if the leader had no earlier entries
-// any more.
+// sendSnapshot sends the follower a snapshot half of the time, as if the leader had compacted its
+// log.
 func (h *host) sendSnapshot(a *raft.AppendEntriesRequest) {
 	h.c.mu.Lock()
-	state, send := h.state, h.c.rng.IntN(2) == 0
+	state := h.state
+	send := h.c.rng.IntN(2) == 0
 	h.c.mu.Unlock()
 	if b, err := state.Encode(); send && err == nil && state.Index > 0 {
 		s := &raft.InstallSnapshotRequest{
@@ -246,135 +248,138 @@ func (h *host) sendSnapshot(a *raft.AppendEntriesRequest) {
 			ConfigurationIndex: 1,
 			Size:               int64(len(b)),
 		}
-		_ = ask(h.c, s, b, new(raft.InstallSnapshotResponse)) // if it is lost, it is not sent again
+		_ = callFollower(h.c, s, b, new(raft.InstallSnapshotResponse)) // not retried if it is lost
 	}
 }
 
-func (w *wire) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+func (tr *transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-func (w *wire) RequestVote(
+func (tr *transport) RequestVote(
 	id raft.ServerID, to raft.ServerAddress, a *raft.RequestVoteRequest, r *raft.RequestVoteResponse,
 ) error {
 	if to != witness.Address {
-		return w.InmemTransport.RequestVote(id, to, a, r)
+		return tr.InmemTransport.RequestVote(id, to, a, r)
 	}
-	return ask(w.h.c, a, nil, r)
+	return callFollower(tr.h.c, a, nil, r)
 }
 
-func (w *wire) RequestPreVote(
+func (tr *transport) RequestPreVote(
 	id raft.ServerID, to raft.ServerAddress, a *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse,
 ) error {
 	if to != witness.Address {
-		return w.InmemTransport.RequestPreVote(id, to, a, r)
+		return tr.InmemTransport.RequestPreVote(id, to, a, r)
 	}
-	return ask(w.h.c, a, nil, r)
+	return callFollower(tr.h.c, a, nil, r)
 }
 
 var errLost = errors.New("lost")
 
-// ask takes a request to the follower, by a bad network.
-func ask[T any](c *trio, request any, snapshot []byte, answer *T) error {
+// callFollower delivers a request to the follower over a network that loses, delays and duplicates
+// messages.
+func callFollower[T any](c *testCluster, request any, snapshot []byte, response *T) error {
 	c.mu.Lock()
 	lost := c.chance()
 	late := c.chance()
-	twice := c.chance()
-	deaf := c.chance()
+	duplicated := c.chance()
+	replyLost := c.chance()
 	wait := time.Duration(1+c.rng.IntN(3)) * time.Millisecond
 	if late {
 		wait *= 100
 	}
 	c.mu.Unlock()
 	time.Sleep(wait)
-	if twice { // the copy comes much later
-		again := request
+	if duplicated { // the duplicate arrives much later
+		duplicate := request
 		if a, ok := request.(*raft.AppendEntriesRequest); ok {
-			again = copied(a)
+			duplicate = cloneRequest(a)
 		}
-		time.AfterFunc(50*wait, func() { _, _ = c.handle(again, snapshot) })
+		time.AfterFunc(50*wait, func() { _, _ = c.handle(duplicate, snapshot) })
 	}
 	if lost {
 		return errLost
 	}
 	r, err := c.handle(request, snapshot)
-	if err != nil || deaf {
+	if err != nil || replyLost {
 		return errors.Join(err, errLost)
 	}
-	*answer = *r.(*T)
+	*response = *r.(*T)
 	return nil
 }
 
-func (c *trio) chance() bool { return c.rng.IntN(100) < int(c.badness.Load()) }
+func (c *testCluster) chance() bool { return c.rng.IntN(100) < int(c.faultPercent.Load()) }
 
-// A shared source of random numbers serves the goroutines of both servers.
-type shared struct {
+// A lockedSource is a source of random numbers that is safe for concurrent use.
+type lockedSource struct {
 	mu sync.Mutex
 	*rand.PCG
 }
 
-func (s *shared) Uint64() uint64 {
+func (s *lockedSource) Uint64() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.PCG.Uint64()
 }
 
-func (c *trio) handle(request any, snapshot []byte) (any, error) {
+func (c *testCluster) handle(request any, snapshot []byte) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.follow == nil {
+	if c.follower == nil {
 		return nil, errLost
 	}
-	r, news, err := c.follow.Handle(time.Now(), request, snapshot)
+	r, events, err := c.follower.Handle(time.Now(), request, snapshot)
 	if errors.Is(err, ErrLogDiverged) {
-		c.t.Errorf("seed %d: %v", c.seed, err)
+		c.t.Errorf("seed %d: Handle() = %v, want no divergence from a correct leader", c.seed, err)
 	}
-	for _, ev := range news {
+	for _, ev := range events {
 		if a, ok := ev.(core.Applied); ok {
-			c.tells(a.State)
+			c.recordApplied(a.State)
 		}
 	}
 	return r, err
 }
 
-// tells checks a state that the follower tells its core.
-func (c *trio) tells(s *fsm.State) {
-	if s.Index < c.told {
-		c.t.Errorf("seed %d: the follower goes back to entry %d, and has told of %d", c.seed, s.Index, c.told)
+// recordApplied checks and records a state that the follower reports to its core.
+func (c *testCluster) recordApplied(s *fsm.State) {
+	if s.Index < c.lastReported {
+		c.t.Errorf("seed %d: the follower reported the state at index %d, want at least %d, which it reported earlier",
+			c.seed, s.Index, c.lastReported)
 	}
-	c.told = s.Index
-	c.early[s.Index] = s
+	c.lastReported = s.Index
+	c.reported[s.Index] = s
 }
 
-// restart begins the follower anew, with what its disk has.
-func (c *trio) restart() {
-	c.follow = New(c.disk, func(r Record) error {
-		if c.full {
+// restartFollower creates a new follower from the record on its disk.
+func (c *testCluster) restartFollower() {
+	c.follower = New(c.disk, func(r Record) error {
+		if c.diskFull {
 			return errors.New("no space left on device")
 		}
 		if r.Term < c.disk.Term || r.Last.Before(c.disk.Last) {
-			c.t.Errorf("seed %d: it writes %+v after %+v", c.seed, r, c.disk)
+			c.t.Errorf("seed %d: the follower saved %+v after %+v, want a term and log position that never decrease",
+				c.seed, r, c.disk)
 		}
 		c.disk = r
 		return nil
 	})
 }
 
-// fault makes something fail, or mends it.
-func (c *trio) fault() {
+// injectFault causes or repairs a random fault.
+func (c *testCluster) injectFault() {
 	a, b := c.hosts[0], c.hosts[1]
 	switch c.rng.IntN(9) {
 	case 0, 1:
 		c.mu.Lock()
-		c.restart()
+		c.restartFollower()
 		c.mu.Unlock()
 	case 2:
 		c.mu.Lock()
-		c.follow = nil
+		c.follower = nil
 		c.mu.Unlock()
 	case 3:
 		c.mu.Lock()
-		c.full = !c.full
+		c.diskFull = !c.diskFull
 		c.mu.Unlock()
 	case 4, 5:
 		if h := c.hosts[c.rng.IntN(2)]; h.raft != nil {
@@ -391,20 +396,20 @@ func (c *trio) fault() {
 		c.connect()
 	case 8:
 		c.mu.Lock()
-		c.badness.Store(c.rng.Int32N(50))
+		c.faultPercent.Store(c.rng.Int32N(50))
 		c.mu.Unlock()
 	}
 }
 
-func (c *trio) connect() {
+func (c *testCluster) connect() {
 	if a, b := c.hosts[0], c.hosts[1]; a.raft != nil && b.raft != nil {
 		a.trans.Connect(b.addr, b.trans)
 		b.trans.Connect(a.addr, a.trans)
 	}
 }
 
-// propose has the leaders write some entries.
-func (c *trio) propose() {
+// propose makes each leader append a random number of entries.
+func (c *testCluster) propose() {
 	for _, h := range c.hosts {
 		for range c.rng.IntN(6) {
 			if h.raft != nil && h.raft.State() == raft.Leader {
@@ -414,9 +419,9 @@ func (c *trio) propose() {
 	}
 }
 
-var at = netip.MustParseAddrPort("10.0.0.1:7950")
+var nodeAddr = netip.MustParseAddrPort("10.0.0.1:7950")
 
-func (c *trio) command() []byte {
+func (c *testCluster) command() []byte {
 	cmd := fsm.Command{Drain: &fsm.Drain{Node: fsm.InstanceID{byte(1 + c.rng.IntN(2))}, Drained: c.rng.IntN(2) == 0}}
 	if c.rng.IntN(3) == 0 {
 		cmd = fsm.Command{
@@ -425,8 +430,8 @@ func (c *trio) command() []byte {
 				Name:     "test",
 				Document: fsm.Document{MaxHold: time.Second},
 				Nodes: []fsm.Node{
-					{ID: fsm.InstanceID{1}, Name: "a", Address: at},
-					{ID: fsm.InstanceID{2}, Name: "b", Address: at},
+					{ID: fsm.InstanceID{1}, Name: "a", Address: nodeAddr},
+					{ID: fsm.InstanceID{2}, Name: "b", Address: nodeAddr},
 				},
 			},
 		}
@@ -438,13 +443,13 @@ func (c *trio) command() []byte {
 	return b
 }
 
-// end mends everything, and checks that all have the same in the end.
-func (c *trio) end() {
+// healAndVerify repairs all faults, and checks that the follower converges on the hosts' state.
+func (c *testCluster) healAndVerify() {
 	c.mu.Lock()
-	c.badness.Store(0)
-	c.full = false
-	if c.follow == nil {
-		c.restart()
+	c.faultPercent.Store(0)
+	c.diskFull = false
+	if c.follower == nil {
+		c.restartFollower()
 	}
 	c.mu.Unlock()
 	for _, h := range c.hosts {
@@ -457,7 +462,8 @@ func (c *trio) end() {
 	for try := 0; index == 0; try++ {
 		time.Sleep(time.Second)
 		if try > 60 {
-			c.t.Fatalf("seed %d: no leader writes anything", c.seed)
+			c.t.Fatalf("seed %d: no entry was committed within a minute after all faults were repaired, want one",
+				c.seed)
 		}
 		for _, h := range c.hosts {
 			if h.raft.State() != raft.Leader {
@@ -474,13 +480,14 @@ func (c *trio) end() {
 	}
 	time.Sleep(20 * time.Second)
 	c.mu.Lock()
-	if c.told < index {
-		c.t.Errorf("seed %d: entry %d is committed, and the follower has told of %d; it has %+v, applied %d, last %+v",
-			c.seed, index, c.told, c.disk, c.follow.applied, c.follow.lastPosition())
+	if c.lastReported < index {
+		c.t.Errorf("seed %d: the follower reported index %d, want at least the committed %d (record %+v, applied %d, last %+v)",
+			c.seed, c.lastReported, index, c.disk, c.follower.applied, c.follower.lastPosition())
 	}
-	for i, s := range c.early {
-		if want := c.states[i]; want != nil && !reflect.DeepEqual(lean(s), want) {
-			c.t.Errorf("seed %d: after entry %d the follower has %+v, want %+v", c.seed, i, s, want)
+	for i, s := range c.reported {
+		if want := c.states[i]; want != nil && !reflect.DeepEqual(trimmed(s), want) {
+			c.t.Errorf("seed %d: the follower's state after entry %d = %+v, want the hosts' state %+v",
+				c.seed, i, s, want)
 		}
 	}
 	c.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// from returns the header of a server's messages.
-func from(n byte) raft.RPCHeader {
+// headerFrom returns the RPC header of server n.
+func headerFrom(n byte) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: 3, ID: []byte(fsm.InstanceID{n}.String()), Addr: []byte{'a' + n}}
 }
 
@@ -22,24 +22,27 @@ func entry(term, index uint64, kind raft.LogType, data string) *raft.Log {
 	return &raft.Log{Term: term, Index: index, Type: kind, Data: []byte(data)}
 }
 
-// TestInvalidMessagesAreRejected begins with three entries of term 2, of which two are committed.
-// None of the messages may change anything. The library would end the process by some of them.
+// TestInvalidMessagesAreRejected starts with three entries of term 2, of which two are committed.
+// No invalid message may apply anything. Some of them would crash hashicorp/raft.
 func TestInvalidMessagesAreRejected(t *testing.T) {
 	now := time.Unix(0, 0)
 	f := New(Record{}, func(Record) error { return nil })
 	first := &raft.AppendEntriesRequest{
-		RPCHeader:         from(1),
+		RPCHeader:         headerFrom(1),
 		Term:              2,
 		LeaderCommitIndex: 2,
-		Entries: []*raft.Log{entry(2, 1, raft.LogNoop, ""), entry(2, 2, raft.LogNoop, ""),
-			entry(2, 3, raft.LogNoop, "")},
+		Entries: []*raft.Log{
+			entry(2, 1, raft.LogNoop, ""),
+			entry(2, 2, raft.LogNoop, ""),
+			entry(2, 3, raft.LogNoop, ""),
+		},
 	}
 	if r, _, err := f.Handle(now, first, nil); err != nil || !r.(*raft.AppendEntriesResponse).Success {
-		t.Fatal(r, err)
+		t.Fatalf("Handle(three valid entries) = %+v, %v; want success", r, err)
 	}
-	after := func(prev uint64, entries ...*raft.Log) *raft.AppendEntriesRequest {
+	appendAfter := func(prev uint64, entries ...*raft.Log) *raft.AppendEntriesRequest {
 		return &raft.AppendEntriesRequest{
-			RPCHeader:         from(1),
+			RPCHeader:         headerFrom(1),
 			Term:              5,
 			PrevLogEntry:      prev,
 			PrevLogTerm:       2,
@@ -49,39 +52,41 @@ func TestInvalidMessagesAreRejected(t *testing.T) {
 	}
 	noop := func(term, index uint64) *raft.Log { return entry(term, index, raft.LogNoop, "") }
 	for _, tt := range []struct {
-		what     string
+		name     string
 		request  any
 		snapshot string
 		want     string
 	}{
-		{"a list of servers that is none", after(3, entry(5, 4, raft.LogConfiguration, "x")), "",
+		{"malformed server list", appendAfter(3, entry(5, 4, raft.LogConfiguration, "x")), "",
 			"invalid server list"},
-		{"a very long one", after(3, entry(5, 4, raft.LogConfiguration, strings.Repeat("x", maxConfigurationSize+1))),
-			"", "65537 bytes"},
-		{"a gap", after(3, noop(5, 4), noop(5, 7)), "", "not followed by the next entry"},
-		{"a gap at once", after(3, noop(5, 5)), "", "not followed by the next entry"},
-		{"terms that fall", after(3, noop(5, 4), noop(4, 5)), "", "not followed by the next entry"},
-		{"an entry of the future", after(3, noop(6, 4)), "", "not followed by the next entry"},
-		{"no entry", after(3, nil), "", "not followed by the next entry"},
-		{"a term near the end", &raft.AppendEntriesRequest{RPCHeader: from(1), Term: ^uint64(0) - 1}, "",
+		{"oversized server list",
+			appendAfter(3, entry(5, 4, raft.LogConfiguration, strings.Repeat("x", maxConfigurationSize+1))), "",
+			"65537 bytes"},
+		{"gap between entries", appendAfter(3, noop(5, 4), noop(5, 7)), "", "not followed by the next entry"},
+		{"gap before the first entry", appendAfter(3, noop(5, 5)), "", "not followed by the next entry"},
+		{"decreasing terms", appendAfter(3, noop(5, 4), noop(4, 5)), "", "not followed by the next entry"},
+		{"entry from a later term", appendAfter(3, noop(6, 4)), "", "not followed by the next entry"},
+		{"nil entry", appendAfter(3, nil), "", "not followed by the next entry"},
+		{"term close to overflow", &raft.AppendEntriesRequest{RPCHeader: headerFrom(1), Term: ^uint64(0) - 1}, "",
 			"invalid request"},
-		{"nobody", &raft.AppendEntriesRequest{Term: 5}, "", "invalid request"},
-		{"another past", after(1, noop(5, 2)), "", "has diverged"},
-		{"an earlier entry of another term",
-			&raft.AppendEntriesRequest{RPCHeader: from(1), Term: 5, PrevLogEntry: 2, PrevLogTerm: 1}, "",
+		{"missing sender", &raft.AppendEntriesRequest{Term: 5}, "", "invalid request"},
+		{"overwrite of a committed entry", appendAfter(1, noop(5, 2)), "", "has diverged"},
+		{"committed entry with another term",
+			&raft.AppendEntriesRequest{RPCHeader: headerFrom(1), Term: 5, PrevLogEntry: 2, PrevLogTerm: 1}, "",
 			"has diverged"},
-		{"a command of nobody", after(3, entry(5, 4, raft.LogCommand, "{}")), "", "apply entry 4"},
-		{"a snapshot that is none",
-			&raft.InstallSnapshotRequest{RPCHeader: from(1), Term: 5, LastLogIndex: 9, LastLogTerm: 5}, "x",
+		{"empty command", appendAfter(3, entry(5, 4, raft.LogCommand, "{}")), "", "apply entry 4"},
+		{"malformed snapshot",
+			&raft.InstallSnapshotRequest{RPCHeader: headerFrom(1), Term: 5, LastLogIndex: 9, LastLogTerm: 5}, "x",
 			"snapshot"},
-		{"a snapshot that grows",
-			&raft.InstallSnapshotRequest{RPCHeader: from(1), Term: 5, LastLogIndex: 9, LastLogTerm: 5},
+		{"snapshot with too many objects",
+			&raft.InstallSnapshotRequest{RPCHeader: headerFrom(1), Term: 5, LastLogIndex: 9, LastLogTerm: 5},
 			strings.Repeat("{}", maxJSONObjects+1), "400001 objects"},
-		{"to lead", &raft.TimeoutNowRequest{RPCHeader: from(1)}, "", "cannot become the leader"},
+		{"leadership transfer", &raft.TimeoutNowRequest{RPCHeader: headerFrom(1)}, "", "cannot become the leader"},
 	} {
-		_, news, err := f.Handle(now, tt.request, []byte(tt.snapshot))
+		_, events, err := f.Handle(now, tt.request, []byte(tt.snapshot))
 		if err == nil || !strings.Contains(err.Error(), tt.want) || f.applied != 2 {
-			t.Errorf("%s: %v, %v, and %d entries are applied; want %q", tt.what, news, err, f.applied, tt.want)
+			t.Errorf("Handle(%s) = events %v, error %v, with %d entries applied; want an error containing %q and 2 applied",
+				tt.name, events, err, f.applied, tt.want)
 		}
 	}
 }
@@ -90,7 +95,7 @@ func TestInvalidMessagesAreRejected(t *testing.T) {
 // large configurations must still be able to add the witness.
 func TestLargeEntries(t *testing.T) {
 	f := New(Record{}, func(Record) error { return nil })
-	a := &raft.AppendEntriesRequest{RPCHeader: from(1), Term: 2}
+	a := &raft.AppendEntriesRequest{RPCHeader: headerFrom(1), Term: 2}
 	for i := range uint64(64) {
 		a.Entries = append(a.Entries, entry(2, i+1, raft.LogNoop, strings.Repeat("x", 1<<19)))
 	}
@@ -98,50 +103,52 @@ func TestLargeEntries(t *testing.T) {
 		a.LeaderCommitIndex = commit
 		r, _, err := f.Handle(time.Unix(0, 0), a, nil)
 		if err != nil || !r.(*raft.AppendEntriesResponse).Success {
-			t.Fatal(r, err)
+			t.Fatalf("Handle(64 large entries, commit index %d) = %+v, %v; want success", commit, r, err)
 		}
 		if held := f.MemoryUsage() > 32<<20-1; held != (commit == 0) {
-			t.Errorf("after a commit of %d entries it weighs %d bytes", commit, f.MemoryUsage())
+			t.Errorf("with %d of 64 large entries committed, MemoryUsage() = %d, want at least 32 MiB only if none is",
+				commit, f.MemoryUsage())
 		}
 	}
 }
 
-// TestCommitsOnlyReceivedEntries keeps an entry of a leader that is gone, and hears of a commit
-// beyond what the next leader has sent. That entry was never committed.
+// TestCommitsOnlyReceivedEntries leaves the follower with an uncommitted entry from a former
+// leader. The next leader's commit index is beyond the entries it has sent, and must not commit
+// that entry.
 func TestCommitsOnlyReceivedEntries(t *testing.T) {
 	f := New(Record{}, func(Record) error { return nil })
 	for _, a := range []*raft.AppendEntriesRequest{
 		{
-			RPCHeader: from(1),
+			RPCHeader: headerFrom(1),
 			Term:      2,
 			Entries:   []*raft.Log{entry(2, 1, raft.LogNoop, ""), entry(2, 2, raft.LogNoop, "")},
 		},
-		{RPCHeader: from(2), Term: 3, PrevLogEntry: 1, PrevLogTerm: 2, LeaderCommitIndex: 2},
+		{RPCHeader: headerFrom(2), Term: 3, PrevLogEntry: 1, PrevLogTerm: 2, LeaderCommitIndex: 2},
 	} {
 		if _, _, err := f.Handle(time.Unix(0, 0), a, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if f.applied != 1 {
-		t.Errorf("%d entries are applied, and 1 is known to be committed", f.applied)
+		t.Errorf("applied index = %d, want 1, because entry 2 is from a former leader and uncommitted", f.applied)
 	}
 }
 
 // TestVotes sends vote requests and checks that a denied request changes no state.
 func TestVotes(t *testing.T) {
 	now := time.Unix(0, 0)
-	full := false
+	diskFull := false
 	f := New(Record{Term: 4, Vote: "b", Last: Position{3, 7}}, func(Record) error {
-		if full {
+		if diskFull {
 			return errors.New("no space")
 		}
 		return nil
 	})
-	ask := func(by byte, term uint64, last Position, transfer bool) bool {
+	requestVote := func(candidate byte, term uint64, last Position, transfer bool) bool {
 		t.Helper()
-		was := f.record
-		header := from(by)
-		if by == 0 {
+		before := f.record
+		header := headerFrom(candidate)
+		if candidate == 0 {
 			header.Addr = make([]byte, 1<<20)
 		}
 		r, _, err := f.Handle(now, &raft.RequestVoteRequest{
@@ -152,64 +159,65 @@ func TestVotes(t *testing.T) {
 			LeadershipTransfer: transfer,
 		}, nil)
 		granted := err == nil && r.(*raft.RequestVoteResponse).Granted
-		if !granted && f.record != was {
-			t.Errorf("a refusal changes %+v to %+v", was, f.record)
+		if !granted && f.record != before {
+			t.Errorf("a denied vote request changed the record from %+v to %+v, want it unchanged", before, f.record)
 		}
 		return granted
 	}
-	enough := Position{3, 7}
-	could := &raft.RequestPreVoteRequest{RPCHeader: from(2), Term: 4, LastLogTerm: 3, LastLogIndex: 7}
-	if r, _, err := f.Handle(now, could, nil); err != nil || !r.(*raft.RequestPreVoteResponse).Granted {
-		t.Error("after a vote for a host that is lost the other one never stands for election") // it loses this term, and wins the next one
+	upToDate := Position{3, 7}
+	preVote := &raft.RequestPreVoteRequest{RPCHeader: headerFrom(2), Term: 4, LastLogTerm: 3, LastLogIndex: 7}
+	if r, _, err := f.Handle(now, preVote, nil); err != nil || !r.(*raft.RequestPreVoteResponse).Granted {
+		// The candidate loses this term, and wins the next one.
+		t.Errorf("Handle(pre-vote for a term whose vote went to another host) = %+v, %v; want it granted", r, err)
 	}
 	for _, tt := range []struct {
-		what string
-		by   byte
-		term uint64
-		last Position
-		want bool
+		name      string
+		candidate byte
+		term      uint64
+		last      Position
+		want      bool
 	}{
-		{"an earlier term", 1, 3, enough, false},
-		{"the vote is given", 2, 4, enough, false},
-		{"it has the vote", 1, 4, enough, true},
-		{"an entry too few", 2, 5, Position{3, 6}, false},
-		{"an earlier leader's log", 2, 5, Position{2, 99}, false},
-		{"a shorter log of a later leader", 2, 5, Position{4, 1}, true},
-		{"a term near the end", 2, maxTerm, enough, false},
-		{"an address of many bytes", 0, 5, enough, false}, // the vote would be on the disk
+		{"earlier term", 1, 3, upToDate, false},
+		{"already voted for another candidate", 2, 4, upToDate, false},
+		{"already voted for this candidate", 1, 4, upToDate, true},
+		{"log is one entry short", 2, 5, Position{3, 6}, false},
+		{"log ends in an earlier term", 2, 5, Position{2, 99}, false},
+		{"shorter log that ends in a later term", 2, 5, Position{4, 1}, true},
+		{"term close to overflow", 2, maxTerm, upToDate, false},
+		{"oversized address", 0, 5, upToDate, false}, // a vote would write the address to disk
 	} {
-		if got := ask(tt.by, tt.term, tt.last, false); got != tt.want {
-			t.Errorf("%s: %v, want %v", tt.what, got, tt.want)
+		if got := requestVote(tt.candidate, tt.term, tt.last, false); got != tt.want {
+			t.Errorf("RequestVote(%s): granted = %v, want %v", tt.name, got, tt.want)
 		}
 	}
-	if _, _, err := f.Handle(now, &raft.AppendEntriesRequest{RPCHeader: from(1), Term: 6}, nil); err != nil {
+	if _, _, err := f.Handle(now, &raft.AppendEntriesRequest{RPCHeader: headerFrom(1), Term: 6}, nil); err != nil {
 		t.Fatal(err)
 	}
-	if ask(2, 7, enough, false) || !ask(1, 7, enough, false) {
-		t.Error("while a leader is heard, only that one may have the vote")
+	if requestVote(2, 7, upToDate, false) || !requestVote(1, 7, upToDate, false) {
+		t.Error("during contact with a leader, another candidate got the vote or the leader did not; want only the leader to get it")
 	}
-	if _, _, err := f.Handle(now, &raft.AppendEntriesRequest{RPCHeader: from(1), Term: 7}, nil); err != nil {
+	if _, _, err := f.Handle(now, &raft.AppendEntriesRequest{RPCHeader: headerFrom(1), Term: 7}, nil); err != nil {
 		t.Fatal(err)
 	}
-	full = true
-	if ask(2, 8, enough, true) {
-		t.Error("a vote that is not on the disk")
+	diskFull = true
+	if requestVote(2, 8, upToDate, true) {
+		t.Error("RequestVote was granted although the vote could not be saved, want it denied")
 	}
-	full = false
-	if !ask(2, 8, enough, true) {
-		t.Error("who campaigns at once is refused for the leader's sake")
+	diskFull = false
+	if !requestVote(2, 8, upToDate, true) {
+		t.Error("RequestVote for a leadership transfer was denied during contact with the leader, want it granted")
 	}
 	now = now.Add(rafttiming.LeaderContactWindow)
-	if !ask(1, 9, enough, false) {
-		t.Error("a leader that is silent still counts")
+	if !requestVote(1, 9, upToDate, false) {
+		t.Error("RequestVote was denied after LeaderContactWindow without contact, want it granted")
 	}
 }
 
-// TestMemoryUsage sends entries that take memory without having data. They must count as long as
-// they are kept.
+// TestMemoryUsage checks that entries without data count toward MemoryUsage, and that their
+// extensions are dropped.
 func TestMemoryUsage(t *testing.T) {
 	f := New(Record{}, func(Record) error { return nil })
-	a := &raft.AppendEntriesRequest{RPCHeader: from(1), Term: 1}
+	a := &raft.AppendEntriesRequest{RPCHeader: headerFrom(1), Term: 1}
 	for i := range uint64(1000) {
 		e := entry(1, i+1, raft.LogNoop, "")
 		e.Extensions = make([]byte, 1<<10)
@@ -217,7 +225,7 @@ func TestMemoryUsage(t *testing.T) {
 	}
 	if _, _, err := f.Handle(time.Unix(0, 0), a, nil); err != nil || f.MemoryUsage() < 100_000 ||
 		f.log[0].Extensions != nil {
-		t.Errorf("%v, 1000 entries count as %d bytes, and %d bytes beside the first are kept",
+		t.Errorf("Handle(1000 empty entries) = %v, MemoryUsage() = %d, %d extension bytes kept; want nil, >= 100000, 0",
 			err, f.MemoryUsage(), len(f.log[0].Extensions))
 	}
 }
@@ -232,7 +240,7 @@ func TestRefusedSnapshot(t *testing.T) {
 	}).Encode())(t)
 	for range 2 {
 		s := &raft.InstallSnapshotRequest{
-			RPCHeader:     from(1),
+			RPCHeader:     headerFrom(1),
 			Term:          5,
 			LastLogIndex:  9,
 			LastLogTerm:   5,
@@ -240,7 +248,8 @@ func TestRefusedSnapshot(t *testing.T) {
 		}
 		if _, _, err := f.Handle(time.Unix(0, 0), s, large); err == nil ||
 			!strings.Contains(err.Error(), "the maximum is") || f.MemoryUsage() != 0 {
-			t.Errorf("%v; it counts as %d bytes", err, f.MemoryUsage())
+			t.Errorf("Handle(oversized snapshot) = %v, MemoryUsage() = %d; want a size limit error and 0",
+				err, f.MemoryUsage())
 		}
 	}
 }

@@ -58,26 +58,26 @@ func controlRequest[T any](ctx context.Context, dir, method, path string) (T, er
 
 // listenControl opens the control socket and returns a function that serves it until ctx is done. A
 // failure to open the socket is only logged, so that the clusters are still served.
-func (w *Server) listenControl(ctx context.Context) func() error {
-	l, err := api.ListenUnix(filepath.Join(w.opt.Dir, fileControl))
+func (s *Server) listenControl(ctx context.Context) func() error {
+	l, err := api.ListenUnix(filepath.Join(s.opt.Dir, fileControl))
 	if err != nil {
-		w.opt.Log.Warn("`quorate witness list` and `quorate witness forget` cannot reach this witness", "error", err)
+		s.opt.Log.Warn("`quorate witness list` and `quorate witness forget` cannot reach this witness", "error", err)
 		return func() error { return nil }
 	}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /v1/clusters", w.handleList)
+	mux.HandleFunc("GET /v1/clusters", s.handleList)
 	mux.HandleFunc("DELETE /v1/clusters/{which}", func(out http.ResponseWriter, req *http.Request) {
-		c, err := w.forgetByName(req.PathValue("which"), req.FormValue("force") == "true")
+		c, err := s.forgetByName(req.PathValue("which"), req.FormValue("force") == "true")
 		writeJSONResponse(out, c, err)
 	})
 	mux.HandleFunc("POST /v1/line", func(out http.ResponseWriter, _ *http.Request) {
-		writeJSONResponse(out, struct{}{}, w.renewTicket())
+		writeJSONResponse(out, struct{}{}, s.renewTicket())
 	})
-	return func() error { return api.Serve(ctx, l, mux, w.opt.Log) }
+	return func() error { return api.Serve(ctx, l, mux, s.opt.Log) }
 }
 
-func (w *Server) handleList(out http.ResponseWriter, _ *http.Request) {
-	writeJSONResponse(out, w.Clusters(), nil)
+func (s *Server) handleList(out http.ResponseWriter, _ *http.Request) {
+	writeJSONResponse(out, s.Clusters(), nil)
 }
 
 // writeJSONResponse writes body or err as JSON, in the format of the daemon's API.
@@ -96,15 +96,15 @@ func writeJSONResponse(out http.ResponseWriter, body any, err error) {
 //
 // If the cluster does return, createTenant gives the witness a new identity in it, so the deleted
 // votes cannot be cast twice.
-func (w *Server) forgetByName(nameOrID string, force bool) (Cluster, error) {
-	c, err := findCluster(w.Clusters(), nameOrID)
+func (s *Server) forgetByName(nameOrID string, force bool) (Cluster, error) {
+	c, err := findCluster(s.Clusters(), nameOrID)
 	if err != nil {
 		return c, err
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	t := w.tenants[c.ID]
-	uptime := time.Since(w.started)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t := s.tenants[c.ID]
+	uptime := time.Since(s.started)
 	switch {
 	case force || t == nil || t.ctx.Err() != nil:
 	case !c.Silent:
@@ -115,15 +115,15 @@ func (w *Server) forgetByName(nameOrID string, force bool) (Cluster, error) {
 		return c, fmt.Errorf("this witness has just started and does not know yet whether cluster %s is still active: retry in %d s",
 			c, (silenceTimeout-uptime)/time.Second+1)
 	}
-	if err = w.deleteTenant(c.ID); err == nil {
-		id := w.ident
+	if err = s.deleteTenant(c.ID); err == nil {
+		id := s.ident
 		id.Known = slices.DeleteFunc(slices.Clone(id.Known), func(known fsm.ClusterID) bool { return known == c.ID })
-		err = w.saveIdentity(id)
+		err = s.saveIdentity(id)
 	}
 	if err != nil {
 		return c, fmt.Errorf("forget cluster %s: %w", c, err)
 	}
-	w.opt.Log.Info("forgot cluster on request", "cluster", c.Name, "id", c.ID.Short())
+	s.opt.Log.Info("forgot cluster on request", "cluster", c.Name, "id", c.ID.Short())
 	return c, nil
 }
 

@@ -17,26 +17,26 @@ import (
 // cluster is deleted, and only if it is inactive.
 func TestForget(t *testing.T) {
 	dir := t.TempDir()
-	forget := func(which, refused string) {
+	forget := func(nameOrID, wantErr string) {
 		t.Helper()
-		if _, err := Forget(t.Context(), dir, which, false); (err == nil) != (refused == "") ||
-			err != nil && !strings.Contains(err.Error(), refused) {
-			t.Errorf("forget %s: %v, want %q", which, err, refused)
+		if _, err := Forget(t.Context(), dir, nameOrID, false); (err == nil) != (wantErr == "") ||
+			err != nil && !strings.Contains(err.Error(), wantErr) {
+			t.Errorf("Forget(%s) error = %v, want one containing %q (empty means success)", nameOrID, err, wantErr)
 		}
 	}
 	forget("shop", "no witness is running with --dir "+dir)
-	w, end := serve(t, dir, freePort(t), 9)
+	w, stop := serve(t, dir, freePort(t), 9)
 	ids := []fsm.ClusterID{{1}, {2}, {3}}
 	keys := peerlink.NewKey()
-	introduce := func(id fsm.ClusterID) fsm.InstanceID {
+	registerCluster := func(id fsm.ClusterID) fsm.InstanceID {
 		t.Helper()
-		is, problem := (&fakeCluster{t, w.Token(), id}).says(witness.RegisterRequest{}, keys)
+		instance, problem := (&fakeCluster{t, w.Token(), id}).register(witness.RegisterRequest{}, keys)
 		if problem != "" {
-			t.Fatal(problem)
+			t.Fatalf("registering cluster %s failed: %s", id.Short(), problem)
 		}
-		return is
+		return instance
 	}
-	was := introduce(ids[0])
+	first := registerCluster(ids[0])
 	var err error
 	const tooEarly = "has just started and does not know yet whether cluster shop (01000000) is still active: retry in 10 s"
 	eventually.RetryStalled(t, time.Second, func() bool { // the message counts down in seconds
@@ -47,10 +47,10 @@ func TestForget(t *testing.T) {
 		return err == nil || strings.Contains(err.Error(), tooEarly)
 	})
 	if err == nil || !strings.Contains(err.Error(), tooEarly) {
-		t.Errorf("forget shop: %v, want %q", err, tooEarly)
+		t.Errorf("Forget(shop) right after startup: error = %v, want one containing %q", err, tooEarly)
 	}
 	for _, id := range ids[1:] {
-		introduce(id)
+		registerCluster(id)
 	}
 	w.mu.Lock()
 	w.started = w.started.Add(-silenceTimeout)
@@ -65,26 +65,28 @@ func TestForget(t *testing.T) {
 	forget(ids[0].Short(), "")
 	forget(ids[0].Short(), "no cluster with that name or id")
 	if _, err := os.Stat(w.clusterDir(ids[0])); !os.IsNotExist(err) {
-		t.Errorf("its files are still there: %v", err)
+		t.Errorf("after Forget, Stat(cluster directory) = %v, want it not to exist", err)
 	}
-	if now := introduce(ids[0]); now == was {
-		t.Errorf("it came back, and the witness is %s there as before", now.Short())
+	if second := registerCluster(ids[0]); second == first {
+		t.Errorf("after Forget and a new registration, the witness's instance is still %s, want a new one",
+			second.Short())
 	}
 	active.lastSeen.Store(new(time.Now()))
 	all, err := ListClusters(t.Context(), dir)
 	if err != nil || len(all) != 3 || all[2].ID != ids[2] || all[2].Silent ||
 		time.Since(all[2].LastSeen) > time.Minute {
-		t.Errorf("%v, %+v", err, all)
+		t.Errorf("ListClusters() = %+v, %v; want 3 clusters, the last being the recently active %s",
+			all, err, ids[2].Short())
 	}
 
-	end()
+	stop()
 	forget(ids[1].String(), "no witness is running")
 	must.Do(t, os.Remove(w.clusterDir(ids[1])+"/"+fileTenantMeta))
-	w, end = serve(t, dir, freePort(t), 9)
-	defer end()
-	introduce(ids[0])
-	forget(ids[1].String(), "") // it is not served, since its files are damaged
+	w, stop = serve(t, dir, freePort(t), 9)
+	defer stop()
+	registerCluster(ids[0])
+	forget(ids[1].String(), "") // not served, because its files are damaged
 	if _, err := os.Stat(w.clusterDir(ids[1])); !os.IsNotExist(err) {
-		t.Errorf("its damaged files are still there: %v", err)
+		t.Errorf("after Forget of a damaged cluster, Stat(its directory) = %v, want it not to exist", err)
 	}
 }

@@ -19,11 +19,11 @@ func TestLargeDocuments(t *testing.T) {
 	*pairLease = 4 * time.Second // a busy machine needs more than a second for so many groups
 	dir := t.TempDir()
 	at := freePort(t)
-	w, end := serve(t, dir, at, 9)
+	w, stop := serve(t, dir, at, 9)
 	s := newPair(t, 0, w.Token())
 	startAll(t, []*pair{s})
 	defer s.kill()
-	s.await(t, "the witness to vote", func() bool { return len(s.hosts[0].raft().VoterLog().Last.Voters) == 3 })
+	s.await(t, "the witness becomes a voter", func() bool { return len(s.hosts[0].raft().VoterLog().Last.Voters) == 3 })
 	doc := fsm.Document{Groups: make([]fsm.Group, 2000)}
 	for i := range doc.Groups {
 		doc.Groups[i] = fsm.Group{
@@ -33,22 +33,22 @@ func TestLargeDocuments(t *testing.T) {
 			Addresses: []netip.Prefix{netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), 8)},
 		}
 	}
-	end()
+	stop()
 	for i := range 8 {
 		doc.Groups[0].Announce.Repeat = 1 + i%5
 		s.apply(t, doc)
 	}
-	_, end = serve(t, dir, at, 9)
-	defer end()
-	s.loseOne(t)
+	_, stop = serve(t, dir, at, 9)
+	defer stop()
+	s.killStandby(t)
 }
 
-// apply puts a document in by the leader.
-func (s *pair) apply(t *testing.T, doc fsm.Document) {
+// apply commits a cluster configuration through the leader.
+func (p *pair) apply(t *testing.T, doc fsm.Document) {
 	t.Helper()
-	s.await(t, "a leader to take the document", func() bool {
-		for _, h := range s.hosts {
-			if a := h.part.Agent(); h.raft().Leader().Self {
+	p.await(t, "a leader commits the configuration", func() bool {
+		for _, h := range p.hosts {
+			if a := h.member.Agent(); h.raft().Leader().Self {
 				cmd, err := a.PlanApply(t.Context(), doc, 0, "a test")
 				return err == nil && a.Commit(t.Context(), cmd) == nil
 			}

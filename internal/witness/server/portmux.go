@@ -98,7 +98,7 @@ func (m *portMux) addCluster(cluster fsm.ClusterID, onConnDelta func(int)) *tena
 // acceptLoop accepts and dispatches connections until ctx is done. It passes registration
 // connections to register.
 func (m *portMux) acceptLoop(ctx context.Context, register func(net.Conn)) error {
-	return m.preauth.Serve(ctx, m.tcp, m.log, func(conn net.Conn, known func()) {
+	return m.preauth.Serve(ctx, m.tcp, m.log, func(conn net.Conn, identified func()) {
 		// Fails only if the connection is already closed.
 		_ = conn.SetReadDeadline(time.Now().Add(prefaceTimeout))
 		cluster, err := witness.ReadPreface(conn)
@@ -106,7 +106,7 @@ func (m *portMux) acceptLoop(ctx context.Context, register func(net.Conn)) error
 		if err == nil && cluster.IsZero() {
 			register(conn)
 		}
-		known()
+		identified()
 		m.mu.RLock()
 		defer m.mu.RUnlock()
 		if tp := m.ports[cluster]; tp != nil && err == nil {

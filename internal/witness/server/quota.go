@@ -30,8 +30,7 @@ var (
 	errFileQuota   = errors.New("the witness reached its open file limit, and this cluster had the most connections")
 )
 
-// A quota shares a limited resource, either bytes of memory or file descriptors, among the tenants
-// (one per cluster served).
+// A quota shares a limited resource, either bytes of memory or file descriptors, among the tenants.
 type quota struct {
 	limit    int
 	evictErr error // the error with which service to a cluster is stopped when it uses too much
@@ -41,9 +40,9 @@ type quota struct {
 	usage map[*tenant]int
 }
 
-// add adjusts the usage of a tenant (one of the clusters that this witness serves) by n. While the
-// total exceeds the limit, it stops the tenant with the highest usage. A tenant that uses less than
-// an equal share is therefore never affected by others.
+// add adjusts the usage of a tenant by n. While the total exceeds the limit, it stops the tenant
+// with the highest usage. A tenant that uses less than an equal share is therefore never affected
+// by others.
 func (q *quota) add(t *tenant, n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -107,8 +106,8 @@ type meteredConn struct {
 // passed.
 func (m *meteredConn) finishRequest() {
 	if m.large {
-		time.AfterFunc(m.handleDuration+time.Second*time.Duration(m.bytesRead)/largeRequestRate,
-			func() { <-m.tenant.largeSlot })
+		delay := m.handleDuration + time.Second*time.Duration(m.bytesRead)/largeRequestRate
+		time.AfterFunc(delay, func() { <-m.tenant.largeSlot })
 		_ = m.SetReadDeadline(time.Time{}) // if the connection is closed, the next read reports it
 	}
 	m.tenant.server.memoryQuota.add(m.tenant, -m.bytesRead)

@@ -18,10 +18,10 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// TestMemoryQuota has clusters send more than the witness has room for. The one that has most goes,
-// and nobody else.
+// TestMemoryQuota checks that only the tenant with the highest usage is evicted when the total
+// exceeds the limit.
 func TestMemoryQuota(t *testing.T) {
-	m := quota{limit: maxTenantMemory, evictErr: errMemoryQuota, usage: map[*tenant]int{}}
+	q := quota{limit: maxTenantMemory, evictErr: errMemoryQuota, usage: map[*tenant]int{}}
 	all := make([]*tenant, 4)
 	for i := range all {
 		all[i] = &tenant{}
@@ -29,44 +29,48 @@ func TestMemoryQuota(t *testing.T) {
 	}
 	const share = maxTenantMemory / 4
 	for _, s := range all {
-		m.add(s, share-1)
+		q.add(s, share-1)
 	}
-	m.add(all[0], -share/2)
-	m.add(all[1], share/2) // there is room for it
-	if m.add(all[2], 4); all[1].ctx.Err() != nil {
-		t.Fatal("a cluster is ended although there was room")
+	q.add(all[0], -share/2)
+	q.add(all[1], share/2) // still within the limit
+	q.add(all[2], 4)
+	if all[1].ctx.Err() != nil {
+		t.Fatal("tenant 1 was evicted while the total was within the limit, want no eviction")
 	}
-	m.add(all[3], share)
+	q.add(all[3], share)
 	for i, s := range all {
-		if ended := errors.Is(context.Cause(s.ctx), errMemoryQuota); ended != (i == 3) {
-			t.Errorf("cluster %d is ended: %v", i, ended)
+		if evicted := errors.Is(context.Cause(s.ctx), errMemoryQuota); evicted != (i == 3) {
+			t.Errorf("after exceeding the limit, tenant %d: evicted = %v, want only tenant 3, the largest, evicted",
+				i, evicted)
 		}
 	}
-	m.add(all[3], -share) // its connections end later
-	if want := share/2 - 1 + share - 1 + share/2 + share + 3; m.total != want {
-		t.Errorf("the others have %d bytes, want %d", m.total, want)
+	q.add(all[3], -share) // the evicted tenant's connections close later
+	if want := share/2 - 1 + share - 1 + share/2 + share + 3; q.total != want {
+		t.Errorf("quota total after the eviction = %d bytes, want %d", q.total, want)
 	}
-	m.add(all[0], share) // little enough: the other one has more
-	m.add(all[0], maxTenantMemory-m.total)
-	m.add(all[2], 1)
+	q.add(all[0], share) // still less than tenant 1 uses
+	q.add(all[0], maxTenantMemory-q.total)
+	q.add(all[2], 1)
 	if all[2].ctx.Err() != nil || all[0].ctx.Err() == nil {
-		t.Error("who had little is ended, and not the one that had most")
+		t.Errorf("after small tenant 2 exceeded the limit, its error = %v and large tenant 0's = %v; want only tenant 0 evicted",
+			all[2].ctx.Err(), all[0].ctx.Err())
 	}
-	m.releaseAll(all[1])
-	m.releaseAll(all[2])
-	if m.total != 0 || len(m.usage) != 0 {
-		t.Errorf("%d bytes of %d clusters are left", m.total, len(m.usage))
+	q.releaseAll(all[1])
+	q.releaseAll(all[2])
+	if q.total != 0 || len(q.usage) != 0 {
+		t.Errorf("after releaseAll, the quota counts %d bytes of %d tenants, want 0 and 0", q.total, len(q.usage))
 	}
 }
 
-// TestFileQuota has a cluster keep more connections open than there are for all. It is the one that
-// goes, and another one is served.
+// TestFileQuota checks that a cluster that exceeds the shared connection limit is evicted, and that
+// another cluster is still served.
 func TestFileQuota(t *testing.T) {
-	w, end := serve(t, t.TempDir(), freePort(t), 9)
-	defer end()
-	c, key := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}, peerlink.NewKey()
-	if _, problem := c.says(witness.RegisterRequest{}, key); problem != "" {
-		t.Fatal(problem)
+	w, stop := serve(t, t.TempDir(), freePort(t), 9)
+	defer stop()
+	c := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}
+	key := peerlink.NewKey()
+	if _, problem := c.register(witness.RegisterRequest{}, key); problem != "" {
+		t.Fatalf("registering the well-behaved cluster failed: %s", problem)
 	}
 	v := newHostileCluster(t, w.Token(), 0)
 	w.fileQuota.mu.Lock()
@@ -77,41 +81,47 @@ func TestFileQuota(t *testing.T) {
 			defer conn.Close()
 		}
 	}
-	eventually.True(t, "a cluster is stopped", 0, func() bool { return healthy(w) < 2 })
-	if why := context.Cause(w.tenants[v.id].ctx); !errors.Is(why, errFileQuota) || healthy(w) != 1 {
-		t.Errorf("it is ended: %v, and %d clusters are served", why, healthy(w))
+	eventually.True(t, "the witness evicts a cluster for exceeding the file quota", 0, func() bool { return countHealthy(w) < 2 })
+	if cause := context.Cause(w.tenants[v.id].ctx); !errors.Is(cause, errFileQuota) || countHealthy(w) != 1 {
+		t.Errorf("the cluster with many connections stopped with %v, and %d clusters are healthy; want errFileQuota and 1",
+			cause, countHealthy(w))
 	}
 	for _, limit := range []uint64{256, 1024, 1 << 40} {
 		if s, c := splitFileLimit(unix.Rlimit{Cur: limit}); s > maxPreauthConns || s+c > int(limit)*3/4 || s < 64 {
-			t.Errorf("of %d files strangers may have %d, and clusters %d", limit, s, c)
+			t.Errorf("splitFileLimit(%d) = %d unauthenticated, %d for clusters; want the first from 64 to %d, and at most 75%% in all",
+				limit, s, c, maxPreauthConns)
 		}
 	}
 }
 
-// TestCoreRecordsCountTowardQuota has a node of a cluster release groups that do not exist, again
-// and again. What the witness has to remember of that must count.
+// TestCoreRecordsCountTowardQuota repeatedly releases groups that do not exist. The records that
+// the witness keeps of them must count toward the memory quota.
 func TestCoreRecordsCountTowardQuota(t *testing.T) {
-	w, end := serve(t, t.TempDir(), freePort(t), 9)
-	defer end()
+	w, stop := serve(t, t.TempDir(), freePort(t), 9)
+	defer stop()
 	c := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}
 	node := fsm.InstanceID{9}
-	is, _ := c.says(witness.RegisterRequest{}, peerlink.NewKey())
+	instance, _ := c.register(witness.RegisterRequest{}, peerlink.NewKey())
 	form, err := fsm.Command{Form: &fsm.Form{
 		Cluster:  c.id,
 		Name:     "shop",
 		Document: fsm.Document{MaxHold: time.Second},
 		Nodes: []fsm.Node{
 			{ID: node, Name: "n1", Address: freePort(t)},
-			{ID: is, Name: "witness", Address: w.opt.Advertise, Role: fsm.Witness},
+			{ID: instance, Name: "witness", Address: w.opt.Advertise, Role: fsm.Witness},
 		},
 	}}.Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := w.tenants[c.id]
-	if _, err := s.handleRaftRequest(&raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte(node.String())},
-		Term: 1, LeaderCommitIndex: 1,
-		Entries: []*raft.Log{{Term: 1, Index: 1, Data: form}}}, nil, &meteredConn{tenant: s}); err != nil {
+	request := &raft.AppendEntriesRequest{
+		RPCHeader:         raft.RPCHeader{ID: []byte(node.String())},
+		Term:              1,
+		LeaderCommitIndex: 1,
+		Entries:           []*raft.Log{{Term: 1, Index: 1, Data: form}},
+	}
+	if _, err := s.handleRaftRequest(request, nil, &meteredConn{tenant: s}); err != nil {
 		t.Fatal(err)
 	}
 	w.memoryQuota.mu.Lock()
@@ -125,7 +135,7 @@ func TestCoreRecordsCountTowardQuota(t *testing.T) {
 			},
 		})
 	}
-	if why := context.Cause(s.ctx); !errors.Is(why, errMemoryQuota) {
-		t.Errorf("it is ended: %v", why)
+	if cause := context.Cause(s.ctx); !errors.Is(cause, errMemoryQuota) {
+		t.Errorf("after 20,000 releases of unknown groups, the tenant's stop cause = %v, want errMemoryQuota", cause)
 	}
 }

@@ -15,24 +15,24 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestWitnessRejoins restarts the witness after many kinds of trouble: it has lost files, the
-// cluster has another key, or an operator removes it. Each time it must vote again without help. If
-// it has lost votes, it must have a new identity.
+// TestWitnessRejoins restarts the witness after various incidents: it has lost files, the cluster
+// key has changed, or an operator removes it. Each time it must become a voter again without help.
+// If it has lost votes, it must have a new identity.
 func TestWitnessRejoins(t *testing.T) {
 	t.Parallel()
-	for n := range 3 { // they share the troubles, since each takes seconds of waiting
-		t.Run(fmt.Sprint("pair ", n), func(t *testing.T) { comesBack(t, n) })
+	for n := range 3 { // the cases are spread over three clusters, because each takes seconds
+		t.Run(fmt.Sprint("pair ", n), func(t *testing.T) { testRejoin(t, n) })
 	}
 }
 
-func comesBack(t *testing.T, n int) {
+func testRejoin(t *testing.T, n int) {
 	t.Parallel()
 	dir := t.TempDir()
 	at := freePort(t)
-	w, end := serve(t, dir, at, 9)
+	w, stop := serve(t, dir, at, 9)
 	s := newPair(t, 0, w.Token())
 	startAll(t, []*pair{s})
-	listed := func() (id fsm.InstanceID) {
+	listedInstance := func() (id fsm.InstanceID) {
 		for _, m := range s.hosts[0].raft().State().Nodes {
 			if m.Address == at {
 				id = m.ID
@@ -40,15 +40,15 @@ func comesBack(t *testing.T, n int) {
 		}
 		return id
 	}
-	votes := func(not fsm.InstanceID) fsm.InstanceID {
+	awaitVoter := func(except fsm.InstanceID) fsm.InstanceID {
 		t.Helper()
-		s.await(t, "the witness to vote", func() bool {
+		s.await(t, "the witness becomes a voter with the expected identity", func() bool {
 			voters := s.hosts[0].raft().VoterLog().Last.Voters
-			return len(voters) == 3 && listed() != not && !listed().IsZero()
+			return len(voters) == 3 && listedInstance() != except && !listedInstance().IsZero()
 		})
-		return listed()
+		return listedInstance()
 	}
-	was := votes(fsm.InstanceID{})
+	previous := awaitVoter(fsm.InstanceID{})
 	remove := func(what ...string) func() {
 		return func() {
 			for _, name := range what {
@@ -56,55 +56,60 @@ func comesBack(t *testing.T, n int) {
 			}
 		}
 	}
-	again := func() {
+	restartHosts := func() {
 		s.kill()
 		startAll(t, []*pair{s})
 	}
 	for _, tt := range []struct {
-		pair int
-		what string
-		do   func() // while the witness is away
-		then func()
-		same bool
+		pair         int
+		name         string
+		whileStopped func()
+		afterStart   func()
+		sameInstance bool
 	}{
-		{what: "nothing", same: true},
-		{what: "the file of the votes is lost", do: remove("clusters.db")},
+		{name: "plain restart", sameInstance: true},
+		{name: "vote database lost", whileStopped: remove("clusters.db")},
 		{
-			pair: 1,
-			what: "all but its key is lost, and both hosts start anew after it",
-			do:   remove("clusters.db", "clusters"),
-			then: func() { votes(was); again() },
+			pair:         1,
+			name:         "everything but the witness key lost, then both hosts restart",
+			whileStopped: remove("clusters.db", "clusters"),
+			afterStart:   func() { awaitVoter(previous); restartHosts() },
 		},
-		{pair: 2, what: "the key of the cluster is changed, and both hosts start anew", same: true, do: func() {
-			s.keys = peerlink.Keys{peerlink.NewKey()}
-			again()
-		}},
-		{pair: 2, what: "an operator ends the cluster there, and it comes back", then: func() {
+		{
+			pair:         2,
+			name:         "cluster key changed, and both hosts restart",
+			sameInstance: true,
+			whileStopped: func() {
+				s.keys = peerlink.Keys{peerlink.NewKey()}
+				restartHosts()
+			},
+		},
+		{pair: 2, name: "cluster forgotten, then registers again", afterStart: func() {
 			s.kill()
 			// A packet that is still queued makes the cluster count as active again.
-			s.await(t, "the witness to forget the cluster", func() bool {
+			s.await(t, "Forget succeeds for the stopped cluster", func() bool {
 				w.mu.Lock() // skip the wait for silenceTimeout
 				w.started = w.started.Add(-silenceTimeout)
-				for _, site := range w.tenants {
-					site.lastSeen.Store(&time.Time{})
+				for _, tn := range w.tenants {
+					tn.lastSeen.Store(&time.Time{})
 				}
 				w.mu.Unlock()
 				_, err := Forget(t.Context(), dir, "shop", false)
 				if err != nil && !strings.Contains(err.Error(), "is still active") {
-					t.Fatal(err)
+					t.Fatalf("Forget(shop) = %v, want success or an \"is still active\" error", err)
 				}
 				return err == nil
 			})
 			startAll(t, []*pair{s})
 		}},
-		{what: "an operator removes it", then: func() {
-			s.await(t, "a leader to remove the witness", func() bool {
-				if listed() != was { // an attempt that reported an error was committed after all
+		{name: "witness removed from the cluster", afterStart: func() {
+			s.await(t, "a leader removes the witness", func() bool {
+				if listedInstance() != previous { // an attempt that reported an error was committed after all
 					return true
 				}
 				return slices.ContainsFunc(s.hosts[:], func(h *pairHost) bool {
 					removal := core.Removal{Node: "witness", Force: true, By: "the test"}
-					return h.raft().Leader().Self && h.part.Agent().Remove(t.Context(), removal) == nil
+					return h.raft().Leader().Self && h.member.Agent().Remove(t.Context(), removal) == nil
 				})
 			})
 		}},
@@ -112,29 +117,30 @@ func comesBack(t *testing.T, n int) {
 		if tt.pair != n {
 			continue
 		}
-		end()
-		if tt.do != nil {
-			tt.do()
+		stop()
+		if tt.whileStopped != nil {
+			tt.whileStopped()
 		}
-		w, end = serve(t, dir, at, 9)
-		if tt.then != nil {
-			tt.then()
+		w, stop = serve(t, dir, at, 9)
+		if tt.afterStart != nil {
+			tt.afterStart()
 		}
-		not := was
-		if tt.same {
-			not = fsm.InstanceID{}
+		except := previous
+		if tt.sameInstance {
+			except = fsm.InstanceID{}
 		}
-		s.await(t, "the witness to hear the cluster", func() bool {
+		s.await(t, "the witness lists the cluster as active", func() bool {
 			all := w.Clusters()
 			return len(all) == 1 && !all[0].Silent
 		})
-		now := votes(not)
-		if (now == was) != tt.same {
-			t.Errorf("%s: the witness is instance %s, and was %s", tt.what, now.Short(), was.Short())
+		current := awaitVoter(except)
+		if (current == previous) != tt.sameInstance {
+			t.Errorf("%s: the witness's instance went from %s to %s, want unchanged = %t",
+				tt.name, previous.Short(), current.Short(), tt.sameInstance)
 		}
-		was = now
-		t.Logf("%s: it votes", tt.what)
+		previous = current
+		t.Logf("%s: the witness is a voter again", tt.name)
 	}
-	end()
+	stop()
 	s.kill()
 }

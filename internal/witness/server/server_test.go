@@ -24,18 +24,18 @@ import (
 
 var loopback = netip.MustParseAddr("127.0.0.1")
 
-// freePort returns a port on which the witness can be started again and again.
+// freePort returns a reserved port, on which the witness can be restarted.
 func freePort(t *testing.T) netip.AddrPort { return netip.AddrPortFrom(loopback, ports.Reserve(t)) }
 
-// serve runs a witness until end is called. It returns once Run has loaded the stored clusters and
+// serve runs a witness until stop is called. It returns once Run has loaded the stored clusters and
 // serves the control socket.
-func serve(t *testing.T, dir string, at netip.AddrPort, most int) (w *Server, end func()) {
+func serve(t *testing.T, dir string, at netip.AddrPort, maxClusters int) (w *Server, stop func()) {
 	t.Helper()
 	w = must.Get(Open(Options{
 		Dir:         dir,
 		Listen:      at,
 		Advertise:   at,
-		MaxClusters: most,
+		MaxClusters: maxClusters,
 		Version:     "1.2.3",
 		Log:         slog.New(slog.DiscardHandler),
 	}))(t)
@@ -52,7 +52,7 @@ func serve(t *testing.T, dir string, at netip.AddrPort, most int) (w *Server, en
 	return w, func() {
 		cancel()
 		if err := <-ended; err != nil {
-			t.Errorf("the witness ended: %v", err)
+			t.Errorf("the witness's Run() = %v after cancellation, want nil", err)
 		}
 	}
 }
@@ -70,99 +70,105 @@ func register(
 
 // A fakeCluster is a cluster that a test registers with the witness.
 type fakeCluster struct {
-	t    *testing.T
-	line witnesstoken.Token
-	id   fsm.ClusterID
+	t     *testing.T
+	token witnesstoken.Token
+	id    fsm.ClusterID
 }
 
-// says introduces the cluster. It returns who the witness is there, or why it refuses the cluster.
-func (c *fakeCluster) says(i witness.RegisterRequest, keys ...peerlink.Key) (fsm.InstanceID, string) {
+// register registers the cluster. It returns the witness's instance in that cluster, and the error
+// text if the registration fails.
+func (c *fakeCluster) register(req witness.RegisterRequest, keys ...peerlink.Key) (fsm.InstanceID, string) {
 	c.t.Helper()
-	i.Cluster, i.Name, i.Keys = c.id, "shop", string(peerlink.Keys(keys).Text())
-	a, err := register(c.t, c.line, i)
+	req.Cluster = c.id
+	req.Name = "shop"
+	req.Keys = string(peerlink.Keys(keys).Text())
+	resp, err := register(c.t, c.token, req)
 	if err != nil {
-		return a.Instance, err.Error()
+		return resp.Instance, err.Error()
 	}
-	if a.Version != "1.2.3" || a.Level != fsm.Level || a.Instance.IsZero() {
-		c.t.Errorf("the witness says that it is %+v", a)
+	if resp.Version != "1.2.3" || resp.Level != fsm.Level || resp.Instance.IsZero() {
+		c.t.Errorf("registration response = %+v, want version 1.2.3, level %d and a nonzero instance", resp, fsm.Level)
 	}
-	return a.Instance, ""
+	return resp.Instance, ""
 }
 
 func TestRegistration(t *testing.T) {
 	dir := t.TempDir()
 	at := freePort(t)
-	w, end := serve(t, dir, at, 1)
+	w, stop := serve(t, dir, at, 1)
 	c := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}
 	old := peerlink.NewKey()
 	next := peerlink.NewKey()
 	last := peerlink.NewKey()
-	first, problem := c.says(witness.RegisterRequest{}, old)
+	first, problem := c.register(witness.RegisterRequest{}, old)
 	if problem != "" {
-		t.Fatal(problem)
+		t.Fatalf("the first registration failed: %s", problem)
 	}
 	before := string(peerlink.Keys{next}.Text())
 	for _, tt := range []struct {
-		what    string
-		i       witness.RegisterRequest
+		name    string
+		req     witness.RegisterRequest
 		keys    peerlink.Keys
-		refused string
+		wantErr string
 	}{
-		{"again", witness.RegisterRequest{}, peerlink.Keys{old}, ""},
-		{"another cluster of that id", witness.RegisterRequest{FromLeader: true}, peerlink.Keys{last},
+		{"same key again", witness.RegisterRequest{}, peerlink.Keys{old}, ""},
+		{"same cluster ID, unrelated key", witness.RegisterRequest{FromLeader: true}, peerlink.Keys{last},
 			"with a different key"},
-		{"a node that does not lead has another key too", witness.RegisterRequest{}, peerlink.Keys{old, next}, ""},
-		{"that was not taken over", witness.RegisterRequest{}, peerlink.Keys{next}, "with a different key"},
-		{"the leader has it", witness.RegisterRequest{FromLeader: true}, peerlink.Keys{next, old}, ""},
-		{"the leader has only that", witness.RegisterRequest{FromLeader: true}, peerlink.Keys{next}, ""},
-		{"the key of before", witness.RegisterRequest{}, peerlink.Keys{old}, "with a different key"},
-		{"the key changed at once, and the last one proves who that is",
+		{"follower with an additional key", witness.RegisterRequest{}, peerlink.Keys{old, next}, ""},
+		{"only the key that a follower added", witness.RegisterRequest{}, peerlink.Keys{next}, "with a different key"},
+		{"leader with an additional key", witness.RegisterRequest{FromLeader: true}, peerlink.Keys{next, old}, ""},
+		{"leader with only the new key", witness.RegisterRequest{FromLeader: true}, peerlink.Keys{next}, ""},
+		{"retired key", witness.RegisterRequest{}, peerlink.Keys{old}, "with a different key"},
+		{"new key, authenticated by the previous one",
 			witness.RegisterRequest{FromLeader: true, PreviousKeys: before}, peerlink.Keys{last}, ""},
 	} {
-		id, problem := c.says(tt.i, tt.keys...)
-		if !strings.Contains(problem, tt.refused) || (problem == "") != (tt.refused == "") ||
+		id, problem := c.register(tt.req, tt.keys...)
+		if !strings.Contains(problem, tt.wantErr) || (problem == "") != (tt.wantErr == "") ||
 			problem == "" && id != first {
-			t.Errorf("%s: instance %s, %q, want %q", tt.what, id.Short(), problem, tt.refused)
+			t.Errorf("register(%s) = instance %s, error %q; want error %q, or instance %s if that is empty",
+				tt.name, id.Short(), problem, tt.wantErr, first.Short())
 		}
 	}
 	other := &fakeCluster{t, w.Token(), fsm.ClusterID{2}}
-	if _, problem := other.says(witness.RegisterRequest{}, old); !strings.Contains(problem, "--max-clusters") {
-		t.Errorf("one cluster too many: %q", problem)
+	if _, problem := other.register(witness.RegisterRequest{}, old); !strings.Contains(problem, "--max-clusters") {
+		t.Errorf("registering a cluster beyond MaxClusters: error = %q, want one that names --max-clusters", problem)
 	}
 
-	end()
-	w, end = serve(t, dir, at, 2)
-	if id, problem := c.says(witness.RegisterRequest{}, last); id != first {
-		t.Errorf("after a restart the witness is %s, %q, want %s", id.Short(), problem, first.Short())
+	stop()
+	w, stop = serve(t, dir, at, 2)
+	if id, problem := c.register(witness.RegisterRequest{}, last); id != first {
+		t.Errorf("registering after a restart = instance %s, error %q; want the same instance %s",
+			id.Short(), problem, first.Short())
 	}
-	second, problem := c.says(witness.RegisterRequest{RejectedInstance: first}, last)
+	second, problem := c.register(witness.RegisterRequest{RejectedInstance: first}, last)
 	if problem != "" || second == first {
-		t.Errorf("the witness must begin anew, and is %s, %q", second.Short(), problem)
+		t.Errorf("registering with RejectedInstance = instance %s, error %q; want a new instance and no error",
+			second.Short(), problem)
 	}
-	if id, _ := c.says(witness.RegisterRequest{RejectedInstance: first}, last); id != second {
-		t.Errorf("the same word again made it another one: %s, want %s", id.Short(), second.Short())
+	if id, _ := c.register(witness.RegisterRequest{RejectedInstance: first}, last); id != second {
+		t.Errorf("repeating the same RejectedInstance = instance %s, want it to stay %s", id.Short(), second.Short())
 	}
 	if all := w.Clusters(); len(all) != 1 || all[0].Name != "shop" || !all[0].Silent {
-		t.Errorf("the page has %+v", all)
+		t.Errorf("Clusters() = %+v, want one inactive cluster named shop", all)
 	}
-	end()
+	stop()
 
-	_, end = serve(t, t.TempDir(), at, 1)
-	defer end()
-	if _, problem := c.says(witness.RegisterRequest{}, last); !strings.Contains(problem,
-		"does not match the witness token") {
-		t.Errorf("another witness at that address: %q", problem)
+	_, stop = serve(t, t.TempDir(), at, 1)
+	defer stop()
+	_, problem = c.register(witness.RegisterRequest{}, last)
+	if !strings.Contains(problem, "does not match the witness token") {
+		t.Errorf("registering with a different witness at the same address: error = %q, want a token mismatch", problem)
 	}
 }
 
-// TestGarbageInput sends nonsense to the port. The witness must still answer others, and no cluster
-// may receive the nonsense.
+// TestGarbageInput sends garbage to the port. The witness must still accept registrations, and no
+// cluster may receive the garbage.
 func TestGarbageInput(t *testing.T) {
-	w, end := serve(t, t.TempDir(), freePort(t), 9)
-	defer end()
+	w, stop := serve(t, t.TempDir(), freePort(t), 9)
+	defer stop()
 	c := &fakeCluster{t, w.Token(), fsm.ClusterID{1}}
-	for _, text := range []string{"", "GET / HTTP/1.1\r\n\r\n", "QRTW",
-		"QRTW\x01\x00\x00\x00" + strings.Repeat("\x07", 16)} {
+	garbage := []string{"", "GET / HTTP/1.1\r\n\r\n", "QRTW", "QRTW\x01\x00\x00\x00" + strings.Repeat("\x07", 16)}
+	for _, text := range garbage {
 		conn := must.Get(net.Dial("tcp", w.opt.Listen.String()))(t)
 		defer conn.Close()
 		must.Get(conn.Write([]byte(text)))(t)
@@ -172,41 +178,43 @@ func TestGarbageInput(t *testing.T) {
 	for _, text := range []string{"x", "\xf4\xff", "\xf4\x20" + witness.Label(fsm.ClusterID{1}) + "not sealed"} {
 		must.Get(udp.Write([]byte(text)))(t)
 	}
-	if _, problem := c.says(witness.RegisterRequest{}, peerlink.NewKey()); problem != "" {
-		t.Error(problem)
+	if _, problem := c.register(witness.RegisterRequest{}, peerlink.NewKey()); problem != "" {
+		t.Errorf("registering after garbage input: error = %q, want none", problem)
 	}
 	if all := w.Clusters(); len(all) != 1 || !all[0].LastSeen.IsZero() {
-		t.Error("a packet that no key opens counts as heard")
+		t.Errorf("after an unauthenticated packet, Clusters() = %+v, want one cluster that was never seen", all)
 	}
 }
 
-// TestPacketQueueIsPerCluster checks that a cluster which does not read what comes in its name
-// loses packets, and that other clusters lose none.
+// TestPacketQueueIsPerCluster checks that a cluster that does not read its packets loses some, and
+// that other clusters lose none.
 func TestPacketQueueIsPerCluster(t *testing.T) {
-	f := must.Get(openPortMux(Options{Listen: freePort(t)}, maxPreauthConns))(t)
-	defer f.close()
-	loud := f.addCluster(fsm.ClusterID{1}, nil)
-	quiet := f.addCluster(fsm.ClusterID{2}, nil)
+	mux := must.Get(openPortMux(Options{Listen: freePort(t)}, maxPreauthConns))(t)
+	defer mux.close()
+	loud := mux.addCluster(fsm.ClusterID{1}, nil)
+	quiet := mux.addCluster(fsm.ClusterID{2}, nil)
 	for range 2 * packetQueueLength {
 		loud.enqueue(&packet{b: []byte{1}})
 	}
 	quiet.enqueue(&packet{b: []byte{2}, returnTo: returnPath{to: netip.AddrPortFrom(loopback, 9)}})
 	b := make([]byte, 9)
 	if n, from, err := quiet.ReadFromUDPAddrPort(b); err != nil || n != 1 || b[0] != 2 || from.Port() != 9 {
-		t.Errorf("the quiet cluster got %x from %s, %v", b[:n], from, err)
+		t.Errorf("the quiet cluster read %x from %s, %v; want its packet 02 from port 9", b[:n], from, err)
 	}
 	if n := len(loud.packets); n != packetQueueLength {
-		t.Errorf("%d packets of the loud cluster wait", n)
+		t.Errorf("the flooded cluster has %d packets queued, want %d", n, packetQueueLength)
 	}
-	full := election.Renewal{Groups: make([]election.GroupState, 2000)} // what a host alone sends that has all groups of the largest document
-	for i := range full.Groups {
-		full.Groups[i].Group = fmt.Sprintf("%063d", i)
+	// This is the renewal of a host that owns every group of the largest configuration.
+	full := election.Renewal{Groups: make([]election.GroupState, 2000)}
+	for req := range full.Groups {
+		full.Groups[req].Group = fmt.Sprintf("%063d", req)
 	}
 	if n := len(election.AppendRenewal(nil, full)); n < 100 || 4*n > packetQueueLength {
-		t.Errorf("a host sends %d packets at once, and only %d may wait", n, packetQueueLength)
+		t.Errorf("the largest renewal takes %d packets, want at least 100 and at most a quarter of the queue length %d",
+			n, packetQueueLength)
 	}
 	if _, err := quiet.Dial(t.Context(), netip.AddrPort{}); err == nil {
-		t.Error("it called somebody")
+		t.Error("tenantPort.Dial() succeeded, want an error: a shared witness makes no outgoing connections")
 	}
 }
 
@@ -214,10 +222,10 @@ func TestPacketQueueIsPerCluster(t *testing.T) {
 // stalled disk cannot pause the leases of every cluster.
 func TestVotesAreLockedInMemory(t *testing.T) {
 	dir := t.TempDir()
-	_, end := serve(t, dir, freePort(t), 1)
-	defer end()
+	_, stop := serve(t, dir, freePort(t), 1)
+	defer stop()
 	path := filepath.Join(dir, fileVotes)
 	if locked, size := resident.LockedBytes(t, os.Getpid(), path), statOrZero(path).Size; locked != size {
-		t.Errorf("%d of %d bytes are locked", locked, size)
+		t.Errorf("%d of the vote database's %d bytes are locked in memory, want all", locked, size)
 	}
 }

@@ -65,7 +65,8 @@ func listenUDP(addr netip.AddrPort) (UDPConn, error) {
 func readPacket(conn UDPConn, b []byte) (int, returnPath, error) {
 	var control [64]byte
 	n, size, _, from, err := conn.ReadMsgUDPAddrPort(b, control[:])
-	return n, returnPath{netip.AddrPortFrom(from.Addr().Unmap(), from.Port()), replyControlMessage(control[:size])}, err
+	to := netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
+	return n, returnPath{to, replyControlMessage(control[:size])}, err
 }
 
 // replyControlMessage converts the packet info of a received packet into the control message for

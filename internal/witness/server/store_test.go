@@ -20,10 +20,10 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-func voteStoreAt(t testing.TB, dir string) *voteStore {
+func openTestStore(t testing.TB, dir string) *voteStore {
 	t.Helper()
-	j := must.Get(openVoteStore(dir))(t)
-	return j
+	store := must.Get(openVoteStore(dir))(t)
+	return store
 }
 
 // TestVotes saves records for several clusters and checks that they survive repeated reopening of
@@ -31,16 +31,16 @@ func voteStoreAt(t testing.TB, dir string) *voteStore {
 func TestVotes(t *testing.T) {
 	dir := t.TempDir()
 	want := map[fsm.ClusterID]raftvoter.Record{}
-	j := voteStoreAt(t, dir)
+	store := openTestStore(t, dir)
 	rng := rand.New(rand.NewPCG(1, 1))
 	for range 200 {
 		id := fsm.ClusterID{byte(rng.IntN(5))}
 		switch rng.IntN(10) {
 		case 0:
-			must.Do(t, j.close())
-			j = voteStoreAt(t, dir)
+			must.Do(t, store.close())
+			store = openTestStore(t, dir)
 		case 1:
-			must.Do(t, (&Server{runCtx: t.Context(), store: j, opt: Options{Dir: dir}}).deleteTenant(id))
+			must.Do(t, (&Server{runCtx: t.Context(), store: store, opt: Options{Dir: dir}}).deleteTenant(id))
 			delete(want, id)
 		default:
 			want[id] = raftvoter.Record{
@@ -48,21 +48,22 @@ func TestVotes(t *testing.T) {
 				Vote: "10.0.0.1:7950",
 				Last: raftvoter.Position{Term: rng.Uint64(), Index: rng.Uint64()},
 			}
-			must.Do(t, j.save(id, want[id]))
+			must.Do(t, store.save(id, want[id]))
 		}
 		for n := range byte(5) {
 			id := fsm.ClusterID{n}
-			got, err := j.load(id)
+			got, err := store.load(id)
 			if r, known := want[id]; got != r || known != (err == nil) || !known && !errors.Is(err, errVotesLost) {
-				t.Fatalf("cluster %d: %+v, %v, want %+v", n, got, err, r)
+				t.Fatalf("load(cluster %d) = %+v, %v; want %+v, with errVotesLost only if nothing is saved",
+					n, got, err, r)
 			}
 		}
 	}
-	must.Do(t, j.close())
+	must.Do(t, store.close())
 }
 
-// writtenAt makes the file say when it was last written, if it has votes.
-func writtenAt(t *testing.T, dir string, at time.Time) {
+// setWriteTime overwrites the time of the last write that the vote database records.
+func setWriteTime(t *testing.T, dir string, at time.Time) {
 	t.Helper()
 	db, err := bbolt.Open(filepath.Join(dir, "clusters.db"), 0o600, nil)
 	if err == nil {
@@ -82,53 +83,56 @@ func writtenAt(t *testing.T, dir string, at time.Time) {
 // ones are not cast twice. Merely setting the file's mode or owner must not discard them.
 func TestCopiedVotes(t *testing.T) {
 	earlier := time.Now().Add(-2 * timestampTolerance)
-	for what, tt := range map[string]struct {
+	for name, tt := range map[string]struct {
 		do   func(dir, file string) error
-		want string // why the votes are removed; empty if they are not
+		want string // why the votes are discarded; empty if they are kept
 	}{
-		"nothing": {func(string, string) error { return nil }, ""},
-		"the mode is set again": {func(dir, file string) error {
-			writtenAt(t, dir, earlier)
+		"untouched": {func(string, string) error { return nil }, ""},
+		"chmod to the same mode": {func(dir, file string) error {
+			setWriteTime(t, dir, earlier)
 			new(writeMarker).load(dir)
 			all, _ := filepath.Glob(filepath.Join(dir, markerPrefix+"*"))
 			return errors.Join(os.Rename(all[0], filepath.Join(dir, markerPrefix+"1")),
 				os.Chtimes(file, earlier, earlier))
 		}, ""},
-		"cp": {func(dir, _ string) error { writtenAt(t, dir, earlier); return nil }, "another process has modified"},
+		"cp": {func(dir, _ string) error { setWriteTime(t, dir, earlier); return nil }, "another process has modified"},
 		"cp -p": {func(dir, file string) error {
-			writtenAt(t, dir, earlier)
+			setWriteTime(t, dir, earlier)
 			return os.Chtimes(file, earlier, earlier)
 		}, "content is older"},
-		"another file": {func(dir, file string) error {
-			writtenAt(t, dir, earlier)
+		"replaced by a copy": {func(dir, file string) error {
+			setWriteTime(t, dir, earlier)
 			text, err := os.ReadFile(file)
 			return errors.Join(err, os.WriteFile(file+"+", text, 0o600), os.Rename(file+"+", file),
 				os.Chtimes(file, earlier, earlier))
 		}, "the file was replaced"},
-		"the end is lost": {func(_, file string) error { return os.Truncate(file, 8192) }, "corrupt"},
-		"a page is nonsense": {func(_, file string) error {
+		"truncated": {func(_, file string) error { return os.Truncate(file, 8192) }, "corrupt"},
+		"zeroed pages": {func(_, file string) error {
 			f, err := os.OpenFile(file, os.O_WRONLY, 0)
 			if err == nil {
 				_, err = f.WriteAt(make([]byte, 20_000), 8192)
 			}
 			return errors.Join(err, f.Close())
 		}, "corrupt"},
-		"nonsense": {func(_, file string) error { return os.WriteFile(file, make([]byte, 1<<16), 0o600) }, "corrupt"},
-		"nothing is in it, as if the disk had been full": {func(_, file string) error { return os.Truncate(file, 0) },
-			"its votes are lost"},
+		"all zeros": {func(_, file string) error { return os.WriteFile(file, make([]byte, 1<<16), 0o600) }, "corrupt"},
+		"empty, as after a full disk": {
+			func(_, file string) error { return os.Truncate(file, 0) },
+			"its votes are lost",
+		},
 	} {
 		dir := t.TempDir()
 		id := fsm.ClusterID{1}
-		j := voteStoreAt(t, dir)
-		must.Do(t, errors.Join(j.save(id, raftvoter.Record{Term: 7}), j.close(),
+		store := openTestStore(t, dir)
+		must.Do(t, errors.Join(store.save(id, raftvoter.Record{Term: 7}), store.close(),
 			tt.do(dir, filepath.Join(dir, fileVotes))))
-		j = voteStoreAt(t, dir)
-		r, err := j.load(id)
+		store = openTestStore(t, dir)
+		r, err := store.load(id)
 		if lost := tt.want != ""; lost != errors.Is(err, errVotesLost) || lost != (r.Term == 0) ||
 			lost && !strings.Contains(err.Error(), tt.want) {
-			t.Errorf("%s: %+v, %v, want %q", what, r, err, tt.want)
+			t.Errorf("vote database %s: load() = %+v, %v; want errVotesLost with %q, or term 7 if that is empty",
+				name, r, err, tt.want)
 		}
-		must.Do(t, j.close())
+		must.Do(t, store.close())
 	}
 }
 
@@ -136,8 +140,8 @@ func TestCopiedVotes(t *testing.T) {
 // because bbolt would crash the process.
 func TestDamagedKey(t *testing.T) {
 	dir := t.TempDir()
-	j := voteStoreAt(t, dir)
-	err := j.write(func(votes *bbolt.Bucket) error {
+	store := openTestStore(t, dir)
+	err := store.write(func(votes *bbolt.Bucket) error {
 		for i := range byte(200) {
 			if err := votes.Put(bytes.Repeat([]byte{i}, 16), make([]byte, 60)); err != nil {
 				return err
@@ -146,19 +150,20 @@ func TestDamagedKey(t *testing.T) {
 		return nil
 	})
 	file := filepath.Join(dir, fileVotes)
-	text, wrong := os.ReadFile(file)
-	if err = errors.Join(err, j.close(), wrong); err == nil {
+	text, readErr := os.ReadFile(file)
+	if err = errors.Join(err, store.close(), readErr); err == nil {
 		err = os.WriteFile(file, bytes.ReplaceAll(text, bytes.Repeat([]byte{100}, 16), bytes.Repeat([]byte{228}, 16)),
 			0o600)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	j = voteStoreAt(t, dir)
-	if !strings.Contains(j.resetReason, "corrupt") {
-		t.Errorf("the votes are removed because %q", j.resetReason)
+	store = openTestStore(t, dir)
+	if !strings.Contains(store.resetReason, "corrupt") {
+		t.Errorf("resetReason for a database with keys out of order = %q, want it to contain \"corrupt\"",
+			store.resetReason)
 	}
-	must.Do(t, j.close())
+	must.Do(t, store.close())
 }
 
 // TestCopiedVotesOnOldKernel checks that a copy is detected on a kernel that does not report file
@@ -169,13 +174,14 @@ func TestCopiedVotesOnOldKernel(t *testing.T) {
 	dir := t.TempDir()
 	for _, copied := range []bool{false, false, true} {
 		if copied {
-			writtenAt(t, dir, time.Now().Add(-2*timestampTolerance))
+			setWriteTime(t, dir, time.Now().Add(-2*timestampTolerance))
 		}
-		j := voteStoreAt(t, dir)
-		if lost := j.resetReason != ""; lost != copied {
-			t.Errorf("copied: %v, and the votes are removed because %q", copied, j.resetReason)
+		store := openTestStore(t, dir)
+		if lost := store.resetReason != ""; lost != copied {
+			t.Errorf("database copied = %v, resetReason = %q; want the votes discarded only for a copy",
+				copied, store.resetReason)
 		}
-		must.Do(t, j.close())
+		must.Do(t, store.close())
 	}
 }
 
@@ -183,63 +189,66 @@ func TestCopiedVotesOnOldKernel(t *testing.T) {
 // must not mistake it for a copy.
 func TestOpenedWithoutVotes(t *testing.T) {
 	dir := t.TempDir()
-	must.Do(t, voteStoreAt(t, dir).close())
-	writtenAt(t, dir, time.Now().Add(-timestampTolerance/2))
+	must.Do(t, openTestStore(t, dir).close())
+	setWriteTime(t, dir, time.Now().Add(-timestampTolerance/2))
 	opened := time.Now()
-	j := voteStoreAt(t, dir)
-	err := j.db.View(func(tx *boltTx) error {
+	store := openTestStore(t, dir)
+	err := store.db.View(func(tx *boltTx) error {
 		if at := decodeUint64(tx.Bucket(bucketVotes).Get(keyWritten)); int64(at) < opened.UnixNano() {
-			t.Errorf("opening the file has changed it, and it says that it was last written %v before",
+			t.Errorf("after reopening, the database's recorded write time is %v before the open, want it updated",
 				time.Duration(opened.UnixNano()-int64(at)))
 		}
 		return nil
 	})
-	must.Do(t, errors.Join(err, j.close()))
+	must.Do(t, errors.Join(err, store.close()))
 }
 
 // TestWritesAreBatched checks that the writes of many clusters at the same time need only few
 // transactions.
 func TestWritesAreBatched(t *testing.T) {
-	j := voteStoreAt(t, t.TempDir())
-	j.db.MaxBatchDelay = time.Second // so that a slow machine has them together too
+	store := openTestStore(t, t.TempDir())
+	store.db.MaxBatchDelay = time.Second // so that the writes are batched on a slow machine too
 	const clusters = 50
-	writes := func() int64 { s := j.db.Stats(); return s.TxStats.GetWrite() }
+	writes := func() int64 { s := store.db.Stats(); return s.TxStats.GetWrite() }
 	before := writes()
 	var all sync.WaitGroup
 	for i := range clusters {
 		all.Go(func() {
-			if err := j.save(fsm.ClusterID{byte(i + 1)}, raftvoter.Record{Term: 2}); err != nil {
+			if err := store.save(fsm.ClusterID{byte(i + 1)}, raftvoter.Record{Term: 2}); err != nil {
 				t.Error(err)
 			}
 		})
 	}
 	all.Wait()
-	const alone = clusters * 2 // each transaction writes two pages at least
-	if took := writes() - before; took >= alone {
-		t.Errorf("%d clusters took %d writes, as if each had written by itself", clusters, took)
+	const unbatched = clusters * 2 // each transaction writes at least two pages
+	if took := writes() - before; took >= unbatched {
+		t.Errorf("saving %d clusters at once took %d page writes, want fewer than %d (batched)",
+			clusters, took, unbatched)
 	}
-	must.Do(t, j.close())
+	must.Do(t, store.close())
 }
 
 func TestVoteStoreInUse(t *testing.T) {
 	dir := t.TempDir()
-	j := voteStoreAt(t, dir)
-	defer j.close()
+	store := openTestStore(t, dir)
+	defer store.close()
 	if _, err := openVoteStore(dir); err == nil {
-		t.Errorf("%s was opened twice", filepath.Join(dir, "clusters.db"))
+		t.Errorf("a second openVoteStore() of %s succeeded, want an error because it is locked",
+			filepath.Join(dir, "clusters.db"))
 	}
 }
 
 // TestDiskProblem checks that a failed write is reported to the clusters.
 func TestDiskProblem(t *testing.T) {
-	j := voteStoreAt(t, t.TempDir())
-	for _, wrong := range []bool{false, true} {
-		if wrong {
-			must.Do(t, j.db.Close())
+	store := openTestStore(t, t.TempDir())
+	for _, closed := range []bool{false, true} {
+		if closed {
+			must.Do(t, store.db.Close())
 		}
-		_ = j.save(fsm.ClusterID{1}, raftvoter.Record{}) // the journal remembers the result
-		if strings.Contains(j.diskProblem(), "cannot persist its votes") != wrong {
-			t.Errorf("the file is closed: %v, and it says %q", wrong, j.diskProblem())
+		_ = store.save(fsm.ClusterID{1}, raftvoter.Record{}) // the store remembers the result
+		if strings.Contains(store.diskProblem(), "cannot persist its votes") != closed {
+			t.Errorf("database closed = %v, diskProblem() = %q; want \"cannot persist its votes\" only if it is closed",
+				closed, store.diskProblem())
 		}
 	}
 }

@@ -17,17 +17,17 @@ import (
 )
 
 var record = flag.String("record", "",
-	"have TestStored write the directory of a witness with a cluster in it into `file`, for a release")
+	"make TestStored archive a witness directory with one cluster in `file`, for a release")
 
 // TestStored opens the witness directories written by earlier releases. Each contains one two-host
 // cluster at the format version of that release.
 func TestStored(t *testing.T) {
 	if *record != "" {
-		keep(t, *record)
+		recordWitnessDir(t, *record)
 	}
 	files, err := filepath.Glob("../../../tests/compat/testdata/*/witness.tar.gz")
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no directories: %v", err)
+		t.Fatalf("found no tests/compat/testdata/*/witness.tar.gz (error %v), want at least one", err)
 	}
 	for _, file := range files {
 		t.Run(filepath.Base(filepath.Dir(file)), func(t *testing.T) { openStored(t, file) })
@@ -40,52 +40,54 @@ func openStored(t *testing.T, file string) {
 	if out, err := exec.Command("tar", "-C", dir, "-xzf", file).CombinedOutput(); err != nil {
 		t.Fatalf("unpack %s: %v\n%s", file, err, out)
 	}
-	writtenAt(t, dir, time.Now()) // as if it was not a copy
-	was := must.Get(ReadToken(dir))(t)
-	w, end := serve(t, dir, freePort(t), 9)
-	defer end()
-	now := w.Token()
-	if now.Addr = was.Addr; now != was {
-		t.Errorf("the witness is %s, and was %s", now, was)
+	setWriteTime(t, dir, time.Now()) // so that it is not detected as a copy
+	stored := must.Get(ReadToken(dir))(t)
+	w, stop := serve(t, dir, freePort(t), 9)
+	defer stop()
+	current := w.Token()
+	current.Addr = stored.Addr
+	if current != stored {
+		t.Errorf("Token() of the restored witness = %s, want the stored %s", current, stored)
 	}
 	all := w.Clusters()
 	if len(all) != 1 || all[0].Name != "shop" || !slices.Equal(all[0].Hosts, []string{"n1", "n2"}) {
-		t.Fatalf("it serves %+v", all)
+		t.Fatalf("Clusters() of the restored witness = %+v, want one cluster shop with hosts n1 and n2", all)
 	}
-	site := w.tenants[all[0].ID]
+	tn := w.tenants[all[0].ID]
 	c := &fakeCluster{t, w.Token(), all[0].ID}
-	if id, problem := c.says(witness.RegisterRequest{}, site.keys...); problem != "" || id != site.dir.Instance() {
-		t.Errorf("the cluster is met as %s: %s", id, problem)
+	if id, problem := c.register(witness.RegisterRequest{}, tn.keys...); problem != "" || id != tn.dir.Instance() {
+		t.Errorf("registering the stored cluster = instance %s, error %q; want %s and no error",
+			id, problem, tn.dir.Instance())
 	}
-	if _, problem := c.says(witness.RegisterRequest{}, peerlink.NewKey()); problem == "" {
-		t.Error("a cluster with another key is taken for it")
+	if _, problem := c.register(witness.RegisterRequest{}, peerlink.NewKey()); problem == "" {
+		t.Error("registering the stored cluster's ID with another key succeeded, want an error")
 	}
 	if r, _ := w.store.load(c.id); r.Term < r.Last.Term || r.Last.Term < 2 || r.Last.Index < 9 {
-		t.Errorf("of its votes it remembers %+v", r)
+		t.Errorf("restored record = %+v, want Term >= Last.Term >= 2 and Last.Index >= 9", r)
 	}
 }
 
-// keep has a witness serve a cluster until that goes by this version's level, and packs its
-// directory.
-func keep(t *testing.T, file string) {
+// recordWitnessDir runs a witness until its cluster has reached the current format version, and
+// archives the witness's directory in file.
+func recordWitnessDir(t *testing.T, file string) {
 	t.Helper()
 	dir := t.TempDir()
-	w, end := serve(t, dir, freePort(t), 9)
+	w, stop := serve(t, dir, freePort(t), 9)
 	s := newPair(t, 0, w.Token())
 	startAll(t, []*pair{s})
-	s.await(t, "the witness to vote", func() bool {
+	s.await(t, "the witness becomes a voter at the current format version", func() bool {
 		all := w.Clusters()
 		return len(all) == 1 && all[0].Level == fsm.Level && len(s.hosts[0].raft().VoterLog().Last.Voters) == 3
 	})
 	s.kill()
-	startAll(t, []*pair{s}) // from its second introduction on the witness's disk has the names of the hosts
-	s.await(t, "the witness to write down who they are", func() bool {
+	startAll(t, []*pair{s}) // the witness saves the host names at the second registration
+	s.await(t, "the witness saves the host names", func() bool {
 		text, err := os.ReadFile(filepath.Join(w.clusterDir(w.Clusters()[0].ID), fileTenantMeta))
 		return err == nil && strings.Contains(string(text), "n2")
 	})
-	end()
+	stop()
 	s.kill()
 	if out, err := exec.Command("tar", "-C", dir, "--exclude=control", "-czf", file, ".").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("tar failed: %v\n%s", err, out)
 	}
 }

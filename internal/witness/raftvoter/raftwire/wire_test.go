@@ -16,18 +16,18 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// A conn is what comes by a connection, and what goes.
+// A conn combines the two directions of a fake connection.
 type conn struct {
 	io.Reader
 	io.Writer
 }
 
-func request(t testing.TB, kind byte, what any) []byte {
+func request(t testing.TB, kind byte, body any) []byte {
 	t.Helper()
 	b := bytes.NewBuffer([]byte{kind})
 	handle := new(codec.MsgpackHandle)
 	handle.TimeNotBuiltin = true
-	must.Do(t, codec.NewEncoder(b, handle).Encode(what))
+	must.Do(t, codec.NewEncoder(b, handle).Encode(body))
 	return b.Bytes()
 }
 
@@ -38,7 +38,7 @@ func TestRequests(t *testing.T) {
 	entry := &raft.Log{Index: 4, Term: 2, Type: raft.LogCommand, Data: []byte("x"), AppendedAt: time.Unix(7, 0).UTC()}
 	all := []struct {
 		kind byte
-		what any
+		body any
 	}{
 		{0, &raft.AppendEntriesRequest{
 			RPCHeader:         header,
@@ -62,7 +62,7 @@ func TestRequests(t *testing.T) {
 	}
 	var sent bytes.Buffer
 	for _, r := range all {
-		sent.Write(request(t, r.kind, r.what))
+		sent.Write(request(t, r.kind, r.body))
 		if r.kind == 2 {
 			sent.WriteString("state")
 		}
@@ -73,34 +73,35 @@ func TestRequests(t *testing.T) {
 		if a, ok := got.(*raft.AppendEntriesRequest); ok && len(a.Entries) == 1 {
 			a.Entries[0].AppendedAt = a.Entries[0].AppendedAt.UTC()
 		}
-		if err != nil || !reflect.DeepEqual(got, r.what) || (string(snapshot) == "state") != (r.kind == 2) {
-			t.Errorf("%+v, %q, %v, want %+v", got, snapshot, err, r.what)
+		if err != nil || !reflect.DeepEqual(got, r.body) || (string(snapshot) == "state") != (r.kind == 2) {
+			t.Errorf("Next() = %+v, snapshot %q, %v; want %+v, with snapshot data only for InstallSnapshot",
+				got, snapshot, err, r.body)
 		}
 	}
 }
 
-// TestSizeLimits sends what would take much memory.
+// TestSizeLimits checks that oversized and malformed requests are rejected with bounded memory.
 func TestSizeLimits(t *testing.T) {
 	tier.Long(t)
 	many := append([]byte{0, 0x81, 0xa7}, "Entries\xdd\x00\xff\xff\xff"...)
 	for what, sent := range map[string][]byte{
 		"16 million empty entries": append(many, bytes.Repeat([]byte{0x80}, 0xffffff)...),
-		"a large snapshot":         request(t, 2, &raft.InstallSnapshotRequest{Size: MaxSnapshotSize + 1}),
-		"a large entry": request(t, 0, &raft.AppendEntriesRequest{
+		"oversized snapshot":       request(t, 2, &raft.InstallSnapshotRequest{Size: MaxSnapshotSize + 1}),
+		"oversized entry": request(t, 0, &raft.AppendEntriesRequest{
 			Entries: []*raft.Log{{Data: make([]byte, MaxRequestSize)}},
 		}),
-		"a small one": request(t, 2, &raft.InstallSnapshotRequest{Size: -1}),
-		"no request":  []byte("GET / HTTP/1.1"),
-		"deep":        append([]byte{0}, bytes.Repeat([]byte{0x91}, 1<<20)...),
+		"negative snapshot size": request(t, 2, &raft.InstallSnapshotRequest{Size: -1}),
+		"HTTP request":           []byte("GET / HTTP/1.1"),
+		"deeply nested arrays":   append([]byte{0}, bytes.Repeat([]byte{0x91}, 1<<20)...),
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		if r, _, err := New(conn{bytes.NewReader(sent), io.Discard}).Next(); err == nil {
-			t.Errorf("%s is taken for %.100v", what, r)
+			t.Errorf("Next(%s) = %.100v, want an error", what, r)
 		}
 		runtime.ReadMemStats(&after)
 		if took := after.TotalAlloc - before.TotalAlloc; took > 768<<20 {
-			t.Errorf("%s takes %d MB", what, took>>20)
+			t.Errorf("Next(%s) allocated %d MB, want at most 768", what, took>>20)
 		}
 	}
 }
