@@ -9,48 +9,50 @@ import (
 	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
-// literal matches a value in an advice. It does not match words about a value.
-var literal = regexp.MustCompile(`(?:^use|^add|^did you mean|such as| or|,) ("[^"]+"|\[[^\]]+\]|\{[^}]+\}|[^ ,;?\[\]]*[0-9][^ ,;?\[\]]*)(?:[ ,;?]|$)`)
+// suggestedValue matches a concrete value in a hint, as opposed to a description of a value.
+var suggestedValue = regexp.MustCompile(`(?:^use|^add|^did you mean|such as| or|,) ` +
+	`("[^"]+"|\[[^\]]+\]|\{[^}]+\}|[^ ,;?\[\]]*[0-9][^ ,;?\[\]]*)(?:[ ,;?]|$)`)
 
-// TestSuggestedValuesAreAccepted checks that a value which a message proposes is accepted when
-// somebody writes it.
+// TestSuggestedValuesAreAccepted checks that a value that a hint suggests is accepted when it is
+// put into the file.
 func TestSuggestedValuesAreAccepted(t *testing.T) {
 	data := samples.Read(t, "testdata")
 	tried := 0
 	for f, text := range data.Files(t, "*.yaml") {
-		_, err := host().Parse(f, text)
+		_, err := testHost().Parse(f, text)
 		var all Errors
 		if !errors.As(err, &all) {
 			continue
 		}
 		for _, e := range all {
-			do, _, _ := strings.Cut(e.Hint, "; ")
-			for _, m := range literal.FindAllStringSubmatch(do, -1) {
+			advice, _, _ := strings.Cut(e.Hint, "; ")
+			for _, m := range suggestedValue.FindAllStringSubmatch(advice, -1) {
 				lines := strings.Split(string(text), "\n")
-				if strings.HasSuffix(m[1], ":") || !follow(lines, e, m[1]) {
+				if strings.HasSuffix(m[1], ":") || !replaceValue(lines, e, m[1]) {
 					continue
 				}
 				tried++
-				_, err := host().Parse(f, []byte(strings.Join(lines, "\n")))
-				var again Errors
-				errors.As(err, &again)
-				for _, o := range again {
+				_, err := testHost().Parse(f, []byte(strings.Join(lines, "\n")))
+				var remaining Errors
+				errors.As(err, &remaining)
+				for _, o := range remaining {
 					if o.Text == e.Text && o.Path == e.Path || strings.HasPrefix(o.Text, "invalid YAML") ||
 						o.Path == e.Path && strings.HasPrefix(o.Text, "must be") {
-						t.Errorf("%s\nfollowed with %s:\n%s", e.Error(), m[1], o.Error())
+						t.Errorf("the error remains after following its hint, want it fixed\nerror: %s\nwith the suggested value %s: %s",
+							e.Error(), m[1], o.Error())
 					}
 				}
 			}
 		}
 	}
 	if tried < 50 {
-		t.Errorf("%d advices have a value", tried)
+		t.Errorf("tested %d hints that suggest a value, want at least 50", tried)
 	}
 }
 
-// follow writes another value in the place of the one that the error is about. It reports whether
-// the file has that value in one piece.
-func follow(lines []string, e *Error, value string) bool {
+// replaceValue replaces the value that e is about. It returns false if that value does not appear
+// literally at the error's position.
+func replaceValue(lines []string, e *Error, value string) bool {
 	if e.Line == 0 || e.Value == "" {
 		return false
 	}

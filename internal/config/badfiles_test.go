@@ -11,7 +11,7 @@ import (
 
 const goodFile = "cluster: prod\npeers: [10.0.0.1:7950]\nkey_file: /k\nvips:\n  web:\n    addresses: [10.0.0.200/24]\n"
 
-// inUTF16 returns a text as some editors save it, with the lower byte of each two first.
+// inUTF16 encodes s as little-endian UTF-16 with a byte order mark, as some editors do.
 func inUTF16(s string) string {
 	b := []byte{0xff, 0xfe}
 	for _, c := range utf16.Encode([]rune(s)) {
@@ -20,7 +20,7 @@ func inUTF16(s string) string {
 	return string(b)
 }
 
-// badFiles are files that are too odd or too large for testdata.
+// badFiles returns invalid files that are too unusual or too large for testdata.
 func badFiles() map[string]string {
 	return map[string]string{
 		"utf16-no-mark":   inUTF16(goodFile)[2:],
@@ -46,7 +46,8 @@ func badFiles() map[string]string {
 		"password-open": goodFile + "    vrrp:\n      version: 2\n      password: \"s3cret\n      id: 51\n",
 		"password-flow": goodFile + "    vrrp: {id: 300, version: 2, password: s3cret, interval: 1ms}\n",
 		"password-long": goodFile +
-			"    vrrp:\n      id: 51\n      version: 2\n      password:\n        a s3cret that is too long, and has a comma\n",
+			"    vrrp:\n      id: 51\n      version: 2\n      password:\n" +
+			"        a s3cret that is too long, and has a comma\n",
 		"password-wrong": goodFile + "    vrrp: {id: 51, version: 2, pasword: s3cret}\n",
 		"password-twice": goodFile + "    vrrp: {id: 51, version: 2, password: s3cret, password: s3cret}\n",
 		"password-list":  goodFile + "    vrrp: {id: 51, version: 2, password: [s3cret]}\n",
@@ -59,17 +60,21 @@ func badFiles() map[string]string {
 			"addresses: [10.0.0.200/24] # 🚀🚀 \n    hooks: {active: [/bin/宛先, 中文, {}]}", 1),
 		"tag": strings.Replace(goodFile, "prod", "!!binary cHJvZA==", 1),
 		"tag-empty": goodFile +
-			"    preempt: !!bool\n    reset_connections: !!bool yes\n    routes: [{to: 192.0.2.0/24, via: 10.0.0.254, metric: !!int x, table: !!int \"\", onlink: !!bool}]\n",
+			"    preempt: !!bool\n    reset_connections: !!bool yes\n" +
+			"    routes: [{to: 192.0.2.0/24, via: 10.0.0.254, metric: !!int x, table: !!int \"\", onlink: !!bool}]\n",
 		"tag-python": strings.Replace(goodFile, "prod", "!!python/object/apply:os.system [id]", 1),
 		"yaml-1.1": "%YAML 1.1\n---\n" +
 			strings.Replace(goodFile, "    addresses", "    vmac: yes\n    addresses", 1),
 		"billion-laughs": "a: &a [x,x]\nb: &b [*a,*a]\nc: &c [*b,*b]\n",
-		"json":           `{"cluster": "prod", "peers": ["10.0.0.1:7950"], "key_file": "/k", "vips": {"web": {"addresses": ["10.0.0.200"]}}}`,
-		"html":           "<!DOCTYPE html>\n<html><body>404 Not Found</body></html>\n",
-		"conf":           "! Configuration File for keepalived\nvrrp_instance VI_1 {\n    state MASTER\n    interface eth0\n}\n",
-		"conf-global":    "global_defs {\n    router_id a\n}\nvrrp_instance VI_1 {\n    state MASTER\n}\n",
-		"markdown":       "```yaml\n" + goodFile + "```\n",
-		"merge-conflict": "cluster: prod\n<<<<<<< HEAD\npeers: [10.0.0.1:7950]\n=======\npeers: [10.0.0.2:7950]\n>>>>>>> theirs\n",
+		"json": `{"cluster": "prod", "peers": ["10.0.0.1:7950"], "key_file": "/k", ` +
+			`"vips": {"web": {"addresses": ["10.0.0.200"]}}}`,
+		"html": "<!DOCTYPE html>\n<html><body>404 Not Found</body></html>\n",
+		"conf": "! Configuration File for keepalived\nvrrp_instance VI_1 {\n    state MASTER\n" +
+			"    interface eth0\n}\n",
+		"conf-global": "global_defs {\n    router_id a\n}\nvrrp_instance VI_1 {\n    state MASTER\n}\n",
+		"markdown":    "```yaml\n" + goodFile + "```\n",
+		"merge-conflict": "cluster: prod\n<<<<<<< HEAD\npeers: [10.0.0.1:7950]\n=======\npeers: [10.0.0.2:7950]\n" +
+			">>>>>>> theirs\n",
 	}
 }
 
@@ -86,14 +91,15 @@ func TestBadFiles(t *testing.T) {
 	data := samples.Read(t, "testdata")
 	for name, text := range badFiles() {
 		t.Run(name, func(t *testing.T) {
-			_, err := host().Parse(name+".yaml", []byte(text))
+			_, err := testHost().Parse(name+".yaml", []byte(text))
 			if err == nil {
-				t.Fatal("it was accepted")
+				t.Fatalf("Parse(%s.yaml) succeeded, want an error", name)
 			}
 			got := err.Error() + "\n"
 			if len(got) > 40000 || strings.Contains(got, "s3cret") || !utf8.ValidString(got) ||
 				strings.ContainsAny(got, "\x1b\x00\r") {
-				t.Errorf("%d bytes: %.2000q", len(got), got)
+				t.Errorf("Parse() error (%d bytes) = %.2000q, want at most 40000 bytes of UTF-8 without the password or control characters",
+					len(got), got)
 			}
 			checkErrors(t, err, name+".yaml")
 			data.Compare(t, "testdata/bad.txtar", "bad/"+name+".txt", []byte(got), *update)
@@ -107,14 +113,14 @@ func TestUnusualEncodingsAreAccepted(t *testing.T) {
 		"byte order mark":    "\ufeff" + goodFile,
 		"UTF-16":             inUTF16(goodFile),
 		"CRLF":               strings.ReplaceAll(goodFile, "\n", "\r\n"),
-		"no last line end":   strings.TrimSpace(goodFile),
+		"no final newline":   strings.TrimSpace(goodFile),
 		"comments in GBK":    "# \xb1\xb8\xbb\xfa\n" + strings.ReplaceAll(goodFile, "\n", " # \xd6\xf7\n"),
 		"comment in Latin-1": strings.Replace(goodFile, "prod", "\"prod\" # f\xfcr's", 1),
-		"document marks":     "---\n" + goodFile + "...\n",
+		"document markers":   "---\n" + goodFile + "...\n",
 		"tabs after values":  strings.ReplaceAll(goodFile, "\n", "\t# note\n"),
 	} {
-		if _, err := host().Parse("x.yaml", []byte(text)); err != nil {
-			t.Errorf("%s: %v", name, err)
+		if _, err := testHost().Parse("x.yaml", []byte(text)); err != nil {
+			t.Errorf("Parse(valid file with %s) = %v, want no error", name, err)
 		}
 	}
 }

@@ -20,18 +20,21 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the expected texts in testdata")
 
-// host returns the host that the golden files are for.
-func host() Host {
+// testHost returns the host for which the golden files were generated.
+func testHost() Host {
 	return Host{
 		Name: func() (string, error) { return "n1", nil },
 		Addresses: func() ([]netip.Addr, error) {
-			return []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("192.0.2.7"),
-				netip.MustParseAddr("10.0.0.1")}, nil
+			return []netip.Addr{
+				netip.MustParseAddr("127.0.0.1"),
+				netip.MustParseAddr("192.0.2.7"),
+				netip.MustParseAddr("10.0.0.1"),
+			}, nil
 		},
 	}
 }
 
-// render returns a configuration in the form that the golden files have.
+// render formats a configuration for the golden files.
 func render(c *Config) string {
 	var b strings.Builder
 	for _, w := range c.Warnings {
@@ -57,7 +60,7 @@ func render(c *Config) string {
 		fmt.Fprintf(&b, "%s %v on %q %s announce %+v%s\n",
 			g.Name, g.Addresses, g.Interface, g.Placement, g.Announce, renderVRRP(g))
 	}
-	b.WriteString(renderRest(c.Document))
+	b.WriteString(renderPolicy(c.Document))
 	return b.String()
 }
 
@@ -95,11 +98,12 @@ func TestGolden(t *testing.T) {
 	for f, text := range data.Files(t, "*.yaml") {
 		name := strings.TrimSuffix(f, ".yaml")
 		t.Run(name, func(t *testing.T) {
-			cfg, err := host().Parse(f, text)
+			cfg, err := testHost().Parse(f, text)
 			wantOK := strings.HasPrefix(name, "ok-") || strings.HasPrefix(name, "warn-") ||
 				strings.HasPrefix(name, "typed-")
 			if wantOK != (err == nil) {
-				t.Fatalf("Parse: error %v", err)
+				t.Fatalf("Parse(%s) error = %v, want success = %t (only ok-, warn- and typed- samples are valid)",
+					f, err, wantOK)
 			}
 			var got string
 			if err != nil {
@@ -108,7 +112,8 @@ func TestGolden(t *testing.T) {
 			} else {
 				got = render(cfg)
 				if (len(cfg.Warnings) > 0) != strings.HasPrefix(name, "warn-") {
-					t.Errorf("warnings %q", cfg.Warnings)
+					t.Errorf("Parse(%s) warnings = %q, want warnings if and only if the name starts with warn-",
+						f, cfg.Warnings)
 				}
 			}
 			all.WriteString(got)
@@ -121,30 +126,30 @@ func TestGolden(t *testing.T) {
 	checkRuleHints(t, all.String())
 }
 
-// checkErrors checks what must be true for every error of Parse. It must join *Errors about that
-// file, each on one line.
+// checkErrors checks the invariants of an error from Parse: it must wrap a list of *Error values,
+// each about the given file and on one line.
 func checkErrors(t *testing.T, err error, file string) {
 	t.Helper()
 	joined, ok := err.(interface{ Unwrap() []error })
 	if !ok {
-		t.Fatalf("error %T is not a join", err)
+		t.Fatalf("the parse error has type %T, want one that wraps a list of errors", err)
 	}
 	for _, e := range joined.Unwrap() {
 		var ce *Error
 		if !errors.As(e, &ce) {
-			t.Fatalf("error %T is not an *Error", e)
+			t.Fatalf("a wrapped parse error has type %T, want *Error", e)
 		}
 		if ce.File != file || ce.Text == "" || strings.ContainsAny(e.Error(), "\n\r\x1b\x00") {
-			t.Errorf("error %q: want one line of %s with a text", e, file)
+			t.Errorf("parse error = %q, want a single line that names the file %s and has a description", e, file)
 		}
 		if (ce.Line == 0) != (ce.Column == 0) {
-			t.Errorf("error %q: line %d column %d", e, ce.Line, ce.Column)
+			t.Errorf("parse error %q is at line %d, column %d; want both set or both zero", e, ce.Line, ce.Column)
 		}
 	}
 }
 
-// oneLineEach returns the errors of a file without the lines of the file.
-func oneLineEach(err error) string {
+// errorLines formats each error on one line, without the excerpts from the file.
+func errorLines(err error) string {
 	all := Errors(nil)
 	if !errors.As(err, &all) {
 		return err.Error()
@@ -166,34 +171,34 @@ func TestHostDefaults(t *testing.T) {
 		return func() ([]netip.Addr, error) { return out, nil }
 	}
 	name := func(s string) func() (string, error) { return func() (string, error) { return s, nil } }
-	fails := errors.New("no such thing")
+	errLookup := errors.New("no such thing")
 	tests := []struct {
 		name string
 		host Host
-		want string // part of the error; empty: none
+		want string // a substring of the error; empty for success
 	}{
 		{"first private", Host{name("a"), addrs("192.0.2.1", "10.0.0.1", "10.0.0.9"), nil}, ""},
-		{"a left VIP is not the own address", Host{name("a"), addrs("10.0.0.200", "10.0.0.1"), nil}, ""},
+		{"leftover VIP is not the node address", Host{name("a"), addrs("10.0.0.200", "10.0.0.1"), nil}, ""},
 		{"no private address", Host{name("a"), addrs("192.0.2.1"), nil},
 			"this host has no private address; add address:"},
 		{"another private address", Host{name("a"), addrs("10.0.0.9"), nil},
 			"got 10.0.0.9:7950; set address to this node's entry in peers"},
-		{"addresses fail", Host{name("a"), func() ([]netip.Addr, error) { return nil, fails }, nil}, "no such thing"},
-		{"host name fails", Host{func() (string, error) { return "", fails }, addrs("10.0.0.1"), nil},
+		{"address lookup fails", Host{name("a"), func() ([]netip.Addr, error) { return nil, errLookup }, nil}, "no such thing"},
+		{"hostname lookup fails", Host{func() (string, error) { return "", errLookup }, addrs("10.0.0.1"), nil},
 			"node: is not set, and the hostname cannot be read: no such thing; add node: NAME"},
-		{"host name is no node name", Host{name("a b"), addrs("10.0.0.1"), nil}, "got a b; add node: NAME"},
+		{"hostname is not a valid node name", Host{name("a b"), addrs("10.0.0.1"), nil}, "got a b; add node: NAME"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			cfg, err := tt.host.Parse("q.yaml", []byte(text))
 			if tt.want == "" {
 				if err != nil || cfg.Address.String() != "10.0.0.1:7950" || cfg.Node != "a" {
-					t.Fatalf("cfg %+v, error %v", cfg, err)
+					t.Fatalf("Parse() = %+v, %v; want node a with address 10.0.0.1:7950", cfg, err)
 				}
 				return
 			}
 			if err == nil || !strings.Contains(err.Error(), tt.want) {
-				t.Fatalf("error %v, want %q in it", err, tt.want)
+				t.Fatalf("Parse() error = %v, want one containing %q", err, tt.want)
 			}
 		})
 	}
@@ -202,21 +207,22 @@ func TestHostDefaults(t *testing.T) {
 func TestLoad(t *testing.T) {
 	dir := t.TempDir()
 	if _, err := Load(filepath.Join(dir, "none.yaml")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("missing file: %v", err)
+		t.Errorf("Load(missing file) error = %v, want os.ErrNotExist", err)
 	}
 	if _, err := Load(dir); err == nil {
-		t.Error("a directory was read")
+		t.Error("Load(directory) succeeded, want an error")
 	}
 	path := filepath.Join(dir, "q.yaml")
-	text := "cluster: prod\naddress: 10.0.0.1:7950\nnode: n1\npeers: [10.0.0.1:7950]\nkey_file: /k\nvips: {web: {addresses: [10.0.0.200/24]}}\n"
+	text := "cluster: prod\naddress: 10.0.0.1:7950\nnode: n1\npeers: [10.0.0.1:7950]\nkey_file: /k\n" +
+		"vips: {web: {addresses: [10.0.0.200/24]}}\n"
 	must.Do(t, os.WriteFile(path, []byte(text), 0o600))
 	cfg, err := Load(path)
 	if err != nil || cfg.Node != "n1" {
-		t.Fatalf("cfg %+v, error %v", cfg, err)
+		t.Fatalf("Load(valid file) = %+v, %v; want the configuration of node n1", cfg, err)
 	}
 	must.Do(t, os.WriteFile(path, []byte(text+strings.Repeat("# more\n", yamlfile.MaxFile/7)), 0o600))
 	if _, err := Load(path); err == nil || !strings.Contains(err.Error(), "larger than 1048576 bytes") {
-		t.Errorf("long file: %v", err)
+		t.Errorf("Load(oversized file) error = %v, want one containing \"larger than 1048576 bytes\"", err)
 	}
 }
 
@@ -226,9 +232,10 @@ func TestMaxHold(t *testing.T) {
 	for _, extra := range []string{"", "lease: 30s\n", "fence: lifetime\n", "fence: lifetime\nlease: 30s\n"} {
 		text := "cluster: prod\npeers: [10.0.0.1:7950]\nkey_file: /k\n" + extra +
 			"vips: {web: {addresses: [10.0.0.200/24]}}\n"
-		cfg := must.Get(host().Parse("q.yaml", []byte(text)))(t)
+		cfg := must.Get(testHost().Parse("q.yaml", []byte(text)))(t)
 		if hold := cfg.Lease + cfg.Grace(); cfg.Document.MaxHold < hold || cfg.Document.MaxHold < 5*time.Second {
-			t.Errorf("%q: max hold %s, lease and grace %s", extra, cfg.Document.MaxHold, hold)
+			t.Errorf("with the settings %q, MaxHold = %s, want at least 5s and at least lease plus grace period (%s)",
+				extra, cfg.Document.MaxHold, hold)
 		}
 	}
 }
@@ -240,9 +247,9 @@ func FuzzParse(f *testing.F) {
 		f.Add(file)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		cfg, err := host().Parse("f.yaml", b)
+		cfg, err := testHost().Parse("f.yaml", b)
 		if (cfg == nil) != (err != nil) {
-			t.Fatalf("cfg %v with error %v", cfg, err)
+			t.Fatalf("Parse() = %v, %v; want either a configuration or an error", cfg, err)
 		}
 		if err != nil {
 			checkErrors(t, err, "f.yaml")
@@ -260,35 +267,35 @@ func checkConfig(t *testing.T, c *Config) {
 	case ElectVRRP:
 		if c.Address.IsValid() || c.Peers != nil || c.KeyFile != "" || c.TLS != nil || c.DataDir != "" ||
 			c.Lease != 0 || c.Renew != 0 || c.Fence != 0 {
-			t.Errorf("something of a cluster: %+v", c)
+			t.Errorf("accepted configuration with election: vrrp = %+v, want all cluster-only fields zero", c)
 		}
 	default:
-		t.Errorf("%v", c.Election)
+		t.Errorf("accepted configuration has election %v, want raft or vrrp", c.Election)
 	}
 	if c.Node == "" {
-		t.Errorf("incomplete: %+v", c)
+		t.Errorf("accepted configuration = %+v, want a node name", c)
 	}
 	if err := c.Document.Check(); err != nil {
-		t.Error(err)
+		t.Errorf("Document.Check() of an accepted configuration = %v, want nil", err)
 	}
 	for _, g := range c.Document.Groups {
 		if g.Placement == 0 || g.Preempt.Yes && c.Election == ElectRaft && g.Placement == fsm.PlacementLeader {
-			t.Errorf("group %+v", g)
+			t.Errorf("accepted group = %+v, want a placement, and no preempt with placement: leader", g)
 		}
 		for _, p := range g.Addresses {
 			if a := p.Addr(); a.IsMulticast() || a.IsLoopback() || a.IsUnspecified() || a.Is4In6() || a.Zone() != "" {
-				t.Errorf("address %s", p)
+				t.Errorf("accepted VIP = %s, want a unicast address that is not loopback, IPv4-mapped or zoned", p)
 			}
 		}
 		if c.Election == ElectVRRP && g.VRRP.ID == 0 {
-			t.Errorf("group %s without VRRP", g.Name)
+			t.Errorf("accepted group %s has no VRRP id, want one with election: vrrp", g.Name)
 		}
 		if c.Election == ElectRaft && g.VRRP.Priority == 255 {
-			t.Errorf("group %+v", g)
+			t.Errorf("accepted group = %+v, want a VRRP priority below 255 with election: raft", g)
 		}
 		if v := g.VRRP; v.ID != 0 {
 			if _, err := vrrpcompat.IntervalOf(vrrpcompat.Version(v.Version), v.Interval); err != nil {
-				t.Errorf("group %s: %v", g.Name, err)
+				t.Errorf("accepted group %s has an invalid advert interval: %v", g.Name, err)
 			}
 		}
 	}
@@ -298,7 +305,7 @@ func checkClustered(t *testing.T, c *Config) {
 	t.Helper()
 	roundTrip(t, c.Document)
 	if c.Cluster == "" || c.KeyFile == "" || len(c.Peers) == 0 || len(c.Peers) > 7 {
-		t.Errorf("incomplete: %+v", c)
+		t.Errorf("accepted configuration = %+v, want a cluster name, a key file and 1 to 7 peers", c)
 	}
 	own := 0
 	for _, p := range c.Peers {
@@ -307,21 +314,22 @@ func checkClustered(t *testing.T, c *Config) {
 		}
 	}
 	if own != 1 {
-		t.Errorf("own address %s is %d times in %v", c.Address, own, c.Peers)
+		t.Errorf("accepted node address %s appears %d times in peers %v, want once", c.Address, own, c.Peers)
 	}
 	if c.Lease < 50*time.Millisecond || c.Lease > 30*time.Second || c.Renew < 5*time.Millisecond ||
 		2*c.Renew > c.Lease {
-		t.Errorf("lease %s renew %s", c.Lease, c.Renew)
+		t.Errorf("accepted lease = %s and renew = %s, want a lease of 50ms to 30s, and renew from 5ms to half the lease",
+			c.Lease, c.Renew)
 	}
 	if c.Fence == Lifetime && c.Lease < 3*time.Second {
-		t.Errorf("fence lifetime with lease %s", c.Lease)
+		t.Errorf("accepted lease with fence: lifetime = %s, want at least 3s", c.Lease)
 	}
 }
 
 // TestNodeAddressFoundInPeers checks that a host finds its address among the peers, even with a
 // non-default port or a public address.
 func TestNodeAddressFoundInPeers(t *testing.T) {
-	for peer, on := range map[string][]string{
+	for peer, hostAddrs := range map[string][]string{
 		"10.0.0.2:7960":     {"192.168.1.5", "10.0.0.2"},
 		"198.51.100.2:7950": {"198.51.100.2"},
 		"10.0.0.2:7950":     {"10.0.0.2"},
@@ -329,28 +337,29 @@ func TestNodeAddressFoundInPeers(t *testing.T) {
 		host := Host{
 			Name: func() (string, error) { return "n2", nil },
 			Addresses: func() (all []netip.Addr, err error) {
-				for _, a := range on {
+				for _, a := range hostAddrs {
 					all = append(all, netip.MustParseAddr(a))
 				}
 				return all, nil
 			},
 		}
-		cfg, err := host.Parse("q.yaml",
-			fmt.Appendf(nil, "cluster: c\nkey_file: /k\npeers: [10.0.0.7:7950, %s, 10.0.0.9:7950]\nvips:\n  web: {interface: eth0, addresses: [10.0.0.200/24]}\n",
-				peer))
+		text := "cluster: c\nkey_file: /k\npeers: [10.0.0.7:7950, " + peer + ", 10.0.0.9:7950]\n" +
+			"vips:\n  web: {interface: eth0, addresses: [10.0.0.200/24]}\n"
+		cfg, err := host.Parse("q.yaml", []byte(text))
 		if err != nil || cfg.Address.String() != peer {
-			t.Errorf("on a host with %v: %v, %v; want %s", on, cfg, err, peer)
+			t.Errorf("Parse() on a host with the addresses %v = %v, %v; want the node address %s",
+				hostAddrs, cfg, err, peer)
 		}
 	}
 }
 
-// An empty mapping in the place of any value is accepted or refused, and never causes a panic.
+// TestEmptyMappingAsValue checks that an empty mapping in place of a list does not cause a panic.
 func TestEmptyMappingAsValue(t *testing.T) {
 	for _, key := range []string{"addresses: {}", "routes: {}", "rules: {}", "track_interfaces: {}", "checks: {}",
 		"vrrp: {id: 1, unicast: {}}"} {
 		text := "vips: {web: {" + key + "}}"
 		if _, err := ParseDocument("quorate.yaml", []byte(text)); err == nil {
-			t.Errorf("%s: a group without addresses is accepted", text)
+			t.Errorf("ParseDocument(%s) succeeded, want an error for a group without addresses", text)
 		}
 	}
 }

@@ -46,9 +46,9 @@ func (c *checker) checkDocumentOnly() {
 }
 
 // Size limits of a cluster. With more groups, exchanging the group lists between nodes would take
-// so long that leases could expire. The address limit is the capacity of one host's fence (the BPF
-// packet filter that enforces leases), because the last surviving node holds every VIP. A node that
-// has a larger configuration from an earlier version keeps running with it.
+// so long that leases could expire. The address limit is the capacity of one host's fence, because
+// the last surviving node holds every VIP. A node that has a larger configuration from an earlier
+// version keeps running with it.
 const (
 	MaxGroups    = 2000
 	maxAddresses = 4096
@@ -76,7 +76,7 @@ func SizeProblems(doc *fsm.Document) (out []Problem) {
 }
 
 // countVirtualMACs returns the number of distinct virtual router MAC addresses in doc. Like VIPs,
-// they take up entries in the BPF packet filter that enforces leases.
+// they take up entries in the fence.
 func countVirtualMACs(doc *fsm.Document) int {
 	all := map[string]bool{}
 	for _, g := range doc.Groups {
@@ -109,8 +109,7 @@ func (c *Config) ErrorFor(p Problem) *Error {
 
 // ParseDocument parses the cluster configuration from a complete configuration file, or from a file
 // that contains only vips, checks and hooks. It also validates the lease and fence keys, because
-// they determine MaxHold, the cluster's cap on a node's lease plus its grace period for frames
-// still in transit. It ignores the other node-local keys. It does not verify that the advert
+// they determine MaxHold. It ignores the other node-local keys. It does not verify that the advert
 // interval leaves enough time for a failover: that depends on each node's lease and is left to
 // CheckDocument.
 //
@@ -296,8 +295,8 @@ func CheckDocument(cfg *Config, doc fsm.Document, links []Link, worstFailover ti
 				"cannot be used on a node with fence: lifetime, which cannot relay connections",
 				"", "remove the key, use fence: bpf, or give this node priority 0")
 		}
-		if text, hint := CheckAdvertInterval(g.VRRP, worstFailover); worstFailover > 0 && g.VRRP.Version == 3 &&
-			text != "" {
+		text, hint := CheckAdvertInterval(g.VRRP, worstFailover)
+		if worstFailover > 0 && g.VRRP.Version == 3 && text != "" {
 			h.add("vips."+g.Name+".vrrp.interval", text, "", hint)
 		}
 	}

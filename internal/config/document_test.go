@@ -20,9 +20,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
-// renderRest returns what a document says about placement, health and hooks, in the form that the
-// golden files have.
-func renderRest(d fsm.Document) string {
+// renderPolicy formats the placement, health checks and hooks of a cluster configuration for the
+// golden files.
+func renderPolicy(d fsm.Document) string {
 	var b strings.Builder
 	for _, k := range d.Checks {
 		fmt.Fprintf(&b, "check %s every %s timeout %s rise %d fall %d weight %d:",
@@ -37,10 +37,12 @@ func renderRest(d fsm.Document) string {
 		if f := k.File; f != nil {
 			fmt.Fprintf(&b, " file %s match %q", f.Path, f.Match)
 		}
-		for _, s := range []struct{ kind, what string }{{"tcp", k.TCP}, {"icmp", k.ICMP}, {"process", k.Process},
-			{"systemd", k.Systemd}} {
-			if s.what != "" {
-				fmt.Fprintf(&b, " %s %s", s.kind, s.what)
+		targets := []struct{ kind, target string }{
+			{"tcp", k.TCP}, {"icmp", k.ICMP}, {"process", k.Process}, {"systemd", k.Systemd},
+		}
+		for _, s := range targets {
+			if s.target != "" {
+				fmt.Fprintf(&b, " %s %s", s.kind, s.target)
 			}
 		}
 		b.WriteString("\n")
@@ -75,12 +77,12 @@ func renderRest(d fsm.Document) string {
 			fmt.Fprintf(&b, "%s:%s\n", g.Name, line)
 		}
 		b.WriteString(renderHooks(g.Name+" hooks", g.Hooks))
-		b.WriteString(renderReach(g))
+		b.WriteString(renderResources(g))
 	}
 	return b.String()
 }
 
-func renderReach(g fsm.Group) string {
+func renderResources(g fsm.Group) string {
 	var b strings.Builder
 	for _, p := range g.Addresses {
 		if s, special := g.Specs[p.Addr()]; special {
@@ -109,23 +111,24 @@ func renderHooks(what string, h fsm.Hooks) string {
 	return fmt.Sprintf("%s: active %q backup %q fault %q timeout %s\n", what, h.Active, h.Backup, h.Fault, h.Timeout)
 }
 
-var sameDocument = []cmp.Option{
+var documentCmpOpts = []cmp.Option{
 	cmpopts.IgnoreFields(fsm.Document{}, "Revision", "MaxHold"),
 	cmp.Comparer(func(a, b netip.Prefix) bool { return a == b }),
 	cmp.Comparer(func(a, b netip.Addr) bool { return a == b }),
 	cmpopts.EquateEmpty(),
 }
 
-// roundTrip checks that rendering a document and reading it again gives the same document.
+// roundTrip checks that rendering a cluster configuration and parsing the result preserves it.
 func roundTrip(t *testing.T, doc fsm.Document) {
 	t.Helper()
 	text := RenderDocument(doc)
 	got, err := ParseDocument("d.yaml", text)
 	if err != nil {
-		t.Fatalf("read back: %v\n%s", err, text)
+		t.Fatalf("ParseDocument(RenderDocument(doc)) = %v, want no error; rendered text:\n%s", err, text)
 	}
-	if d := cmp.Diff(doc, got, sameDocument...); d != "" {
-		t.Fatalf("(-document +read back)\n%s\n%s", d, text)
+	if d := cmp.Diff(doc, got, documentCmpOpts...); d != "" {
+		t.Fatalf("configuration differs after rendering and parsing (-original +parsed):\n%s\nrendered text:\n%s",
+			d, text)
 	}
 	must.Do(t, got.Check())
 }
@@ -134,31 +137,33 @@ func roundTrip(t *testing.T, doc fsm.Document) {
 // trip through rendering and parsing, and that `quorate apply` parses the same configuration from
 // the original file.
 func TestRenderGolden(t *testing.T) {
-	read := 0
+	tested := 0
 	for name, b := range samples.Read(t, "testdata").Files(t, "*.yaml") {
 		if !strings.HasPrefix(name, "ok-") && !strings.HasPrefix(name, "warn-") {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
-			cfg, err := host().Parse(name, b)
+			cfg, err := testHost().Parse(name, b)
 			must.Do(t, err)
 			doc, err := ParseDocument(name, b)
 			if cfg.Election == ElectVRRP {
 				if err == nil || !strings.Contains(err.Error(), "have no cluster configuration") {
-					t.Fatalf("a document of a router of its own: error %v", err)
+					t.Fatalf("ParseDocument(file with election: vrrp) error = %v, want one containing \"have no cluster configuration\"",
+						err)
 				}
 				return
 			}
 			must.Do(t, err)
-			if d := cmp.Diff(cfg.Document, doc, sameDocument[1:]...); d != "" {
-				t.Errorf("(-Parse +ParseDocument)\n%s", d)
+			if d := cmp.Diff(cfg.Document, doc, documentCmpOpts[1:]...); d != "" {
+				t.Errorf("Parse and ParseDocument return different cluster configurations (-Parse +ParseDocument):\n%s",
+					d)
 			}
 			roundTrip(t, doc)
-			read++
+			tested++
 		})
 	}
-	if read < 15 {
-		t.Errorf("%d documents", read)
+	if tested < 15 {
+		t.Errorf("round-tripped %d sample configurations, want at least 15", tested)
 	}
 }
 
@@ -168,21 +173,22 @@ func TestRender(t *testing.T) {
 	all := must.Get(os.ReadFile(allKeys))(t)
 	files := maps.Collect(samples.Read(t, "testdata").Files(t, "*.yaml"))
 	files[allKeys] = all
-	same := append([]cmp.Option{cmpopts.IgnoreUnexported(Config{}), cmpopts.IgnoreFields(Config{}, "Warnings", "Taken"),
-		cmpopts.EquateComparable(netip.AddrPort{})}, sameDocument[1:]...)
+	opts := append([]cmp.Option{cmpopts.IgnoreUnexported(Config{}), cmpopts.IgnoreFields(Config{}, "Warnings", "Taken"),
+		cmpopts.EquateComparable(netip.AddrPort{})}, documentCmpOpts[1:]...)
 	for f, b := range files {
-		want, err := host().Parse(f, b)
+		want, err := testHost().Parse(f, b)
 		if err != nil {
 			continue
 		}
 		text := Render(*want)
-		got, err := host().Parse(f, text)
+		got, err := testHost().Parse(f, text)
 		if err != nil {
-			t.Errorf("%s: %v\n%s", f, err, text)
+			t.Errorf("%s: Parse(Render(cfg)) = %v, want no error; rendered text:\n%s", f, err, text)
 			continue
 		}
-		if d := cmp.Diff(want, got, same...); d != "" {
-			t.Errorf("%s: (-file +read back)\n%s\n%s", f, d, text)
+		if d := cmp.Diff(want, got, opts...); d != "" {
+			t.Errorf("%s: configuration differs after rendering and parsing (-original +parsed):\n%s\nrendered text:\n%s",
+				f, d, text)
 		}
 	}
 }
@@ -199,15 +205,18 @@ vips:
       priority: {n1: 150, n2: 100}
 `
 	text := Render(Config{Election: ElectVRRP, Document: fsm.Document{Groups: []fsm.Group{{
-		Name: "web", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}, Preempt: fsm.Preempt{Yes: true},
-		Priority: map[string]uint8{"n1": 150, "n2": 100}, VRRP: fsm.VRRP{ID: 51},
+		Name:      "web",
+		Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")},
+		Preempt:   fsm.Preempt{Yes: true},
+		Priority:  map[string]uint8{"n1": 150, "n2": 100},
+		VRRP:      fsm.VRRP{ID: 51},
 	}}}})
 	if d := cmp.Diff(want, string(text)); d != "" {
-		t.Errorf("(-want +got)\n%s", d)
+		t.Errorf("Render(standalone VRRP configuration) differs (-want +got):\n%s", d)
 	}
-	cfg, err := host().Parse("n1.yaml", text)
+	cfg, err := testHost().Parse("n1.yaml", text)
 	if err != nil || cfg.Document.Groups[0].VRRP.Priority != 150 {
-		t.Errorf("%+v, error %v", cfg, err)
+		t.Errorf("Parse(rendered file) on n1 = %+v, %v; want VRRP priority 150", cfg, err)
 	}
 }
 
@@ -223,8 +232,8 @@ const oneGroup = "vips: {web: {addresses: [10.0.0.200/24]}}\n"
 func TestParseDocument(t *testing.T) {
 	tests := []struct {
 		name, text string
-		hold       time.Duration // of a document that is taken
-		want       string        // the error
+		hold       time.Duration // the expected MaxHold of an accepted file
+		want       string        // the expected error
 	}{
 		{name: "vips alone", text: oneGroup, hold: 5 * time.Second},
 		{
@@ -233,13 +242,13 @@ func TestParseDocument(t *testing.T) {
 			hold: 5 * time.Second,
 		},
 		{
-			name: "what is of a node is left out",
+			name: "node-local keys are ignored",
 			text: "cluster: other\nnode: n9\naddress: 10.0.0.9:1\npeers: []\nkey_file: relative\n" + oneGroup,
 			hold: 5 * time.Second,
 		},
 		{name: "a longer lease", text: "lease: 20s\nfence: lifetime\n" + oneGroup, hold: 21500 * time.Millisecond},
 		{
-			name: "adverts are for the nodes to judge",
+			name: "advert interval is left to the nodes",
 			text: "vips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 1, interval: 10ms}}}\n",
 			hold: 5 * time.Second,
 		},
@@ -249,11 +258,12 @@ func TestParseDocument(t *testing.T) {
 			want: "d.yaml:1:8: lease: must be 50ms to 30s",
 		},
 		{name: "an unknown key", text: "vip: {}\n", want: "d.yaml:1:1: vip: unknown key; did you mean vips?"},
-		{name: "nothing", text: "# nothing\n", want: "d.yaml: the file is empty; add vips with at least one group"},
+		{name: "empty file", text: "# nothing\n", want: "d.yaml: the file is empty; add vips with at least one group"},
 		{
 			name: "no groups",
 			text: "checks: {}\n",
-			want: "d.yaml:1:1: vips: required; define at least one group; apply replaces all existing groups, and vips: {} removes them",
+			want: "d.yaml:1:1: vips: required; define at least one group; apply replaces all existing groups, " +
+				"and vips: {} removes them",
 		},
 		{name: "not a mapping", text: "[]\n", want: "d.yaml:1:1: must be a mapping"},
 		{
@@ -262,9 +272,10 @@ func TestParseDocument(t *testing.T) {
 			want: "the file is larger than 1048576 bytes",
 		},
 		{
-			name: "a router of its own",
+			name: "standalone VRRP router",
 			text: "election: vrrp\nvips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 1}}}\n",
-			want: "d.yaml:1:11: election: standalone VRRP routers have no cluster configuration, got vrrp; edit vips in the configuration file of each router",
+			want: "d.yaml:1:11: election: standalone VRRP routers have no cluster configuration, got vrrp; " +
+				"edit vips in the configuration file of each router",
 		},
 	}
 	for _, tt := range tests {
@@ -273,14 +284,15 @@ func TestParseDocument(t *testing.T) {
 			if tt.want != "" {
 				if err == nil || !strings.HasPrefix(err.Error(), tt.want) &&
 					!strings.Contains(err.Error(), ": "+tt.want) {
-					t.Fatalf("error %v, want %s", err, tt.want)
+					t.Fatalf("ParseDocument() error = %v, want %q", err, tt.want)
 				}
 				checkErrors(t, err, "d.yaml")
 				return
 			}
 			must.Do(t, err)
 			if err := doc.Check(); err != nil || doc.MaxHold != tt.hold || doc.Revision != 0 {
-				t.Errorf("max hold %s, want %s; revision %d; %v", doc.MaxHold, tt.hold, doc.Revision, err)
+				t.Errorf("ParseDocument() = MaxHold %s, revision %d, Check() error %v; want %s, 0, nil",
+					doc.MaxHold, doc.Revision, err, tt.hold)
 			}
 		})
 	}
@@ -312,7 +324,7 @@ checks:
 `
 	doc := must.Get(ParseDocument("d.yaml", []byte(text)))(t)
 	if d := cmp.Diff(text, string(RenderDocument(doc))); d != "" {
-		t.Errorf("(-written +rendered)\n%s", d)
+		t.Errorf("RenderDocument() differs from the parsed text, which has no defaults (-want +got):\n%s", d)
 	}
 	// Zero means the default (fsm.Group).
 	g := &doc.Groups[0]
@@ -320,18 +332,21 @@ checks:
 	g.WhenAllFail = 0
 	g.OnQuorumLoss = 0
 	if d := cmp.Diff(text, string(RenderDocument(doc))); d != "" {
-		t.Errorf("with zeros (-written +rendered)\n%s", d)
+		t.Errorf("RenderDocument() with zeros in place of the defaults differs (-want +got):\n%s", d)
 	}
 }
 
 func TestCheckDocument(t *testing.T) {
 	links := []Link{link("lo", "127.0.0.1/8"), link("eth0", "10.0.0.1/24")}
 	doc := must.Get(ParseDocument("d.yaml",
-		[]byte("vips:\n  web: {addresses: [10.0.0.200/24, 10.9.0.200/24], track_interfaces: [eth1], vrrp: {id: 1, interval: 100ms}}\n"+
+		[]byte("vips:\n  web: {addresses: [10.0.0.200/24, 10.9.0.200/24], track_interfaces: [eth1], vrrp: {id: 1, "+
+			"interval: 100ms}}\n"+
 			"  two: {addresses: [10.0.0.201/24], vrrp: {id: 2, version: 2, interval: 1s}}\n")))(t)
 	want := []string{
-		"vips.web.track_interfaces[eth1]: no such interface on this host, got eth1; use one of eth0, or remove it: a missing interface counts as down",
-		"vips.web.addresses[10.9.0.200]: is not in any subnet of this host (10.0.0.0/24 on eth0), got 10.9.0.200/24; set interface to the one that faces the clients (eth0), or correct the address",
+		"vips.web.track_interfaces[eth1]: no such interface on this host, got eth1; use one of eth0, or remove it: " +
+			"a missing interface counts as down",
+		"vips.web.addresses[10.9.0.200]: is not in any subnet of this host (10.0.0.0/24 on eth0), " +
+			"got 10.9.0.200/24; set interface to the one that faces the clients (eth0), or correct the address",
 	}
 	show := func(all []Problem) []string {
 		var out []string
@@ -341,12 +356,11 @@ func TestCheckDocument(t *testing.T) {
 		return out
 	}
 	if d := cmp.Diff(want, show(CheckDocument(&Config{}, doc, links, 0))); d != "" {
-		t.Errorf("(-want +got)\n%s", d)
+		t.Errorf("CheckDocument() problems differ (-want +got):\n%s", d)
 	}
 	got := show(CheckDocument(&Config{}, doc, links, WorstFailover(DefaultLease, (&Config{Fence: BPF}).Grace())))
-	if len(got) != len(want)+1 ||
-		!strings.HasPrefix(got[2],
-			"vips.web.vrrp.interval: with adverts every 100ms, an external backup router takes over") {
-		t.Errorf("with a lease: %q", got)
+	const wantInterval = "vips.web.vrrp.interval: with adverts every 100ms, an external backup router takes over"
+	if len(got) != len(want)+1 || !strings.HasPrefix(got[2], wantInterval) {
+		t.Errorf("CheckDocument() with a failover time = %q, want a third problem starting with %q", got, wantInterval)
 	}
 }

@@ -23,7 +23,7 @@ func FuzzParseDocument(f *testing.F) {
 		roundTrip(t, doc)
 		for _, p := range Warnings(doc) {
 			if p.Path == "" || p.Text == "" || p.Hint == "" {
-				t.Errorf("warning %+v", p)
+				t.Errorf("Warnings() returned %+v, want a path, a text and a hint", p)
 			}
 		}
 	})

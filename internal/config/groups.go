@@ -73,8 +73,8 @@ func routePath(group string, r fsm.Route) string {
 
 func rulePath(group string, r fsm.Rule) string { return fmt.Sprintf("vips.%s.rules[%s]", group, r) }
 
-func trackPath(group, device string) string {
-	return fmt.Sprintf("vips.%s.track_interfaces[%s]", group, device)
+func trackPath(group, iface string) string {
+	return fmt.Sprintf("vips.%s.track_interfaces[%s]", group, iface)
 }
 
 // checkAddressSpec validates the interface, advertise and label settings of one VIP.
@@ -90,8 +90,8 @@ func (c *checker) checkAddressSpec(group, item *value, a netip.Addr) {
 	}
 	label := item.child("label")
 	own, _ := item.child("interface").parsed.(string)
-	device, _ := group.child("interface").parsed.(string)
-	if text, hint := values.CheckLabel(label.text, cmp.Or(own, device)); label.isValid() && text != "" {
+	iface, _ := group.child("interface").parsed.(string)
+	if text, hint := values.CheckLabel(label.text, cmp.Or(own, iface)); label.isValid() && text != "" {
 		c.reject(label, text, hint)
 	}
 }

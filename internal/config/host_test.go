@@ -12,17 +12,19 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
+// link returns an interface with the given addresses. An address with the suffix " left" has a
+// lifetime, like one that a daemon left behind; all others are permanent.
 func link(name string, addrs ...string) Link {
 	l := Link{Name: name, Loopback: name == "lo"}
 	for _, a := range addrs {
-		left, isLeft := strings.CutSuffix(a, " left")
-		l.Addresses = append(l.Addresses, LinkAddress{Prefix: netip.MustParsePrefix(left), Permanent: !isLeft})
+		prefix, temporary := strings.CutSuffix(a, " left")
+		l.Addresses = append(l.Addresses, LinkAddress{Prefix: netip.MustParsePrefix(prefix), Permanent: !temporary})
 	}
 	return l
 }
 
-func macvlan(l Link, below string) Link {
-	l.MacvlanParent = below
+func macvlan(l Link, parent string) Link {
+	l.MacvlanParent = parent
 	return l
 }
 
@@ -35,17 +37,17 @@ func TestInterfacesFor(t *testing.T) {
 	}
 	tests := []struct{ addr, want string }{
 		{"10.2.0.200", "eth0"},
-		{"10.1.0.200", "eth1 eth2"}, // the longest prefix, and it is there twice
+		{"10.1.0.200", "eth1 eth2"}, // the longest prefix is on two interfaces
 		{"2001:db8::200", "eth1"},
-		{"10.7.0.9", "eth0"},    // not the loopback device's network
-		{"10.9.9.9", "eth0"},    // not the network that the left VIP brought itself
-		{"192.0.2.1", ""},       // a network of one address is none
-		{"198.51.100.1", ""},    // nowhere
-		{"2001:db8:1::200", ""}, // nowhere
+		{"10.7.0.9", "eth0"},    // the loopback interface's subnet does not count
+		{"10.9.9.9", "eth0"},    // nor does the subnet that the leftover VIP added
+		{"192.0.2.1", ""},       // nor does a single-address subnet
+		{"198.51.100.1", ""},    // in no subnet
+		{"2001:db8:1::200", ""}, // in no subnet
 	}
 	for _, tt := range tests {
 		if got := strings.Join(InterfacesFor(netip.MustParseAddr(tt.addr), links), " "); got != tt.want {
-			t.Errorf("DevicesFor(%s) = %q, want %q", tt.addr, got, tt.want)
+			t.Errorf("InterfacesFor(%s) = %q, want %q", tt.addr, got, tt.want)
 		}
 	}
 }
@@ -57,22 +59,22 @@ func TestCheckHost(t *testing.T) {
 	tests := []struct {
 		name, top, vips string
 		links           []Link
-		want            string // the error, or what each line of it must have; empty: none
+		want            string // a substring of the errors, one per line; empty for success
 	}{
-		{name: "all here", vips: "web: {addresses: [10.0.0.200/24, 2001:db8::200/64], vrrp: {id: 51}}", links: base},
-		{name: "interface written", vips: "web: {addresses: [172.16.0.200/24], interface: eth1}", links: base},
+		{name: "valid", vips: "web: {addresses: [10.0.0.200/24, 2001:db8::200/64], vrrp: {id: 51}}", links: base},
+		{name: "explicit interface", vips: "web: {addresses: [172.16.0.200/24], interface: eth1}", links: base},
 		{
-			name:  "left of an earlier life",
+			name:  "VIP left by a previous run",
 			vips:  "web: {addresses: [10.0.0.200/24]}",
 			links: with(link("eth2", "10.0.0.200/24 left")),
 		},
 		{
-			name:  "a VIP of the file on another device, from a running daemon",
+			name:  "VIP of a running daemon on another interface",
 			vips:  "web: {addresses: [10.0.0.200/24]}\n  db: {addresses: [10.0.0.201/24], interface: eth1}",
 			links: with(link("eth1", "10.0.0.201/24 left")),
 		},
 		{
-			name:  "a network of the host on another device, from DHCP",
+			name:  "DHCP address in the same subnet on another interface",
 			vips:  "web: {addresses: [10.0.0.200/24]}",
 			links: with(link("eth1", "10.0.0.9/24 left")),
 			want:  "matches the subnets of eth0 and eth1",
@@ -81,38 +83,48 @@ func TestCheckHost(t *testing.T) {
 			name:  "outside every network",
 			vips:  "web: {addresses: [172.16.0.200/24]}",
 			links: base,
-			want:  "q.yaml:6:21: vips.web.addresses[172.16.0.200]: is not in any subnet of this host (10.0.0.0/24 on eth0, fe80::/64 on eth0, 10.1.0.0/24 on eth1, 2001:db8::/64 on eth1), got 172.16.0.200/24; set interface to the one that faces the clients (eth0, eth1), or correct the address",
+			want: "q.yaml:6:21: vips.web.addresses[172.16.0.200]: is not in any subnet of this host (10.0.0.0/24 on " +
+				"eth0, fe80::/64 on eth0, 10.1.0.0/24 on eth1, 2001:db8::/64 on eth1), got 172.16.0.200/24; " +
+				"set interface to the one that faces the clients (eth0, eth1), or correct the address",
 		},
 		{
-			name:  "no such device",
+			name:  "no such interface",
 			vips:  "web: {addresses: [10.0.0.200/24], interface: eth9}",
 			links: base,
-			want:  "q.yaml:6:48: vips.web.interface: no such interface on this host, got eth9; use one of eth0, eth1, or omit the key if the interface names differ between nodes",
+			want: "q.yaml:6:48: vips.web.interface: no such interface on this host, got eth9; use one of eth0, " +
+				"eth1, or omit the key if the interface names differ between nodes",
 		},
 		{
-			name:  "own address elsewhere",
+			name:  "node address of another host",
 			top:   "address: 10.0.0.2:7950\n",
 			vips:  "web: {addresses: [10.0.0.200/24]}",
 			links: base,
-			want:  "q.yaml:4:10: address: is not an address of this host, got 10.0.0.2; set address to this host's entry in peers; its addresses are 10.0.0.1, fe80::1, 10.1.0.1, 2001:db8::1",
+			want: "q.yaml:4:10: address: is not an address of this host, got 10.0.0.2; " +
+				"set address to this host's entry in peers; its addresses are 10.0.0.1, fe80::1, 10.1.0.1, 2001:db8::1",
 		},
 		{
 			name:  "address of the host itself",
 			vips:  "web: {addresses: [10.1.0.1/24]}",
 			links: base,
-			want:  "q.yaml:6:21: vips.web.addresses[10.1.0.1]: is statically configured on this host, on interface eth1, got 10.1.0.1/24; give the group an address that is not configured on any host, or remove it with: ip address del 10.1.0.1/24 dev eth1",
+			want: "q.yaml:6:21: vips.web.addresses[10.1.0.1]: is statically configured on this host, " +
+				"on interface eth1, got 10.1.0.1/24; give the group an address that is not configured on any host, " +
+				"or remove it with: ip address del 10.1.0.1/24 dev eth1",
 		},
 		{
-			name:  "one id, one device in the end",
-			vips:  "web: {addresses: [10.0.0.200/24], vrrp: {id: 51}}\n  db: {addresses: [10.9.0.200/24], interface: eth0, vrrp: {id: 51}}",
+			name: "same VRRP id on the same resolved interface",
+			vips: "web: {addresses: [10.0.0.200/24], vrrp: {id: 51}}\n" +
+				"  db: {addresses: [10.9.0.200/24], interface: eth0, vrrp: {id: 51}}",
 			links: base,
-			want:  "q.yaml:7:64: vips.db.vrrp.id: VRRP id 51 is already used on interface eth0 by group web; give each group its own id, or merge the two groups",
+			want: "q.yaml:7:64: vips.db.vrrp.id: VRRP id 51 is already used on interface eth0 by group web; " +
+				"give each group its own id, or merge the two groups",
 		},
 		{
 			name:  "a virtual MAC address above a macvlan",
 			vips:  "web: {addresses: [10.7.0.200/24, 10.7.0.201/24], vrrp: {id: 51}, vmac: true}",
 			links: with(macvlan(link("mv0", "10.7.0.1/24"), "eth1")),
-			want:  "vips.web.vmac: needs a macvlan interface on top of mv0, which is itself a macvlan and cannot have one; remove vmac, or set interface: eth1 (the parent interface, which needs a host address for VRRP)",
+			want: "vips.web.vmac: needs a macvlan interface on top of mv0, " +
+				"which is itself a macvlan and cannot have one; remove vmac, or set interface: " +
+				"eth1 (the parent interface, which needs a host address for VRRP)",
 		},
 		{
 			name:  "a virtual MAC address in a container",
@@ -126,45 +138,49 @@ func TestCheckHost(t *testing.T) {
 			links: with(macvlan(link("mv0", "10.7.0.1/24"), "eth1")),
 		},
 		{
-			name:  "one id, two devices in one family",
+			name:  "one VRRP id on two interfaces in one family",
 			vips:  "web: {addresses: [10.0.0.200/24, 10.1.0.200/24], vrrp: {id: 51}}",
 			links: base,
 			want:  "is on interface eth1, but other VIPs of the group are on eth0",
 		},
 		{
-			name:  "tracked devices",
+			name:  "tracked interfaces",
 			vips:  "web: {addresses: [10.0.0.200/24], track_interfaces: [eth1, {name: eth0, weight: -5}]}",
 			links: base,
 		},
 		{
-			name:  "tracked devices not here",
-			vips:  "web: {addresses: [10.0.0.200/24], interface: eth9, track_interfaces: [eth1, {name: eth8, weight: -5}, eth7]}",
+			name: "missing tracked interfaces",
+			vips: "web: {addresses: [10.0.0.200/24], interface: eth9, track_interfaces: [eth1, {name: eth8, " +
+				"weight: -5}, eth7]}",
 			links: base,
-			want: "q.yaml:6:48: vips.web.interface: no such interface on this host, got eth9; use one of eth0, eth1, or omit the key if the interface names differ between nodes\n" +
-				"q.yaml:6:86: vips.web.track_interfaces[eth8]: no such interface on this host, got eth8; use one of eth0, eth1, or remove it: a missing interface counts as down\n" +
-				"q.yaml:6:105: vips.web.track_interfaces[eth7]: no such interface on this host, got eth7; use one of eth0, eth1, or remove it: a missing interface counts as down",
+			want: "q.yaml:6:48: vips.web.interface: no such interface on this host, got eth9; use one of eth0, " +
+				"eth1, or omit the key if the interface names differ between nodes\n" +
+				"q.yaml:6:86: vips.web.track_interfaces[eth8]: no such interface on this host, got eth8; " +
+				"use one of eth0, eth1, or remove it: a missing interface counts as down\n" +
+				"q.yaml:6:105: vips.web.track_interfaces[eth7]: no such interface on this host, got eth7; " +
+				"use one of eth0, eth1, or remove it: a missing interface counts as down",
 		},
 		{
-			name: "another name of a device",
+			name: "alternative interface name",
 			vips: "web: {addresses: [172.16.0.200/24], interface: enp9s0, track_interfaces: [enp9s0], vrrp: {id: 51}}\n" +
 				"  db: {addresses: [172.16.0.201/24], interface: eth2, vrrp: {id: 51}}",
 			links: with(Link{Name: "eth2", AltNames: []string{"enp9s0"}}),
 			want:  "VRRP id 51 is already used on interface eth2 by group web",
 		},
-		{name: "two devices without adverts", vips: "web: {addresses: [10.0.0.200/24, 10.1.0.200/24]}", links: base},
+		{name: "two interfaces without VRRP", vips: "web: {addresses: [10.0.0.200/24, 10.1.0.200/24]}", links: base},
 		{
-			name:  "a witness needs no device",
+			name:  "a witness needs no interface",
 			top:   "role: witness\n",
 			vips:  "web: {addresses: [172.16.0.200/24], interface: eth9}",
 			links: base,
 		},
 		{
-			name:  "never on this host",
+			name:  "priority 0 on this host",
 			vips:  "web: {addresses: [172.16.0.200/24], interface: eth9, priority: {n1: 0}}",
 			links: base,
 		},
 		{
-			name:  "never on this host, which has it",
+			name:  "priority 0 on a host that has the VIP statically",
 			vips:  "web: {addresses: [10.1.0.1/24], priority: {n1: 0}}",
 			links: base,
 			want:  "is statically configured on this host, on interface",
@@ -180,17 +196,17 @@ func TestCheckHost(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			text := "cluster: prod\npeers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]\nkey_file: /k\n" +
 				cmp.Or(tt.top, "node: n1\n") + "vips:\n  " + tt.vips + "\n"
-			cfg, err := host().Parse("q.yaml", []byte(text))
+			cfg, err := testHost().Parse("q.yaml", []byte(text))
 			must.Do(t, err)
 			err = CheckHost(cfg, tt.links)
 			if tt.want == "" {
 				if err != nil {
-					t.Fatalf("CheckHost: %v", err)
+					t.Fatalf("CheckHost() = %v, want nil", err)
 				}
 				return
 			}
-			if err == nil || !strings.Contains(oneLineEach(err), tt.want) {
-				t.Fatalf("CheckHost:\n%v\nwant\n%s", err, tt.want)
+			if err == nil || !strings.Contains(errorLines(err), tt.want) {
+				t.Fatalf("CheckHost() =\n%v\nwant an error containing\n%s", err, tt.want)
 			}
 		})
 	}
@@ -202,58 +218,58 @@ func TestCheckHost(t *testing.T) {
 func TestCheckNode(t *testing.T) {
 	parse := func(address, more string) *Config {
 		t.Helper()
-		cfg := must.Get(host().Parse("q.yaml",
-			[]byte("cluster: prod\nnode: n1\naddress: 10.0.0.1:7950\npeers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]\nkey_file: /k\n"+
-				more+
-				"vips:\n  web: {addresses: ["+address+"]}\n  db: {addresses: [10.9.0.200/24], interface: card1}\n")))(t)
-		return cfg
+		text := "cluster: prod\nnode: n1\naddress: 10.0.0.1:7950\n" +
+			"peers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]\nkey_file: /k\n" + more +
+			"vips:\n  web: {addresses: [" + address + "]}\n  db: {addresses: [10.9.0.200/24], interface: card1}\n"
+		return must.Get(testHost().Parse("q.yaml", []byte(text)))(t)
 	}
 	links := []Link{link("lo", "127.0.0.1/8"), link("eth0", "10.0.0.1/24", "10.0.0.7/24")}
-	real := []Link{link("lo", "10.0.0.9/32"), link("eth0", "10.0.0.1/24")}
-	answering := []Link{real[0], real[1]}
-	answering[0].AnswersARP = true
-	const speaks = "speaks_for: [web]\n"
+	realServer := []Link{link("lo", "10.0.0.9/32"), link("eth0", "10.0.0.1/24")}
+	answersARP := []Link{realServer[0], realServer[1]}
+	answersARP[0].AnswersARP = true
+	const speaksFor = "speaks_for: [web]\n"
 	tests := map[string]struct {
 		vip, file string
 		links     []Link
 		want      string
 	}{
-		"a missing device": {"10.0.0.200/24", "", links, ""},
-		"an address that is taken": {"10.0.0.7/24", speaks, links,
+		"missing interface": {"10.0.0.200/24", "", links, ""},
+		"statically configured VIP": {"10.0.0.7/24", speaksFor, links,
 			"is statically configured on this host, on interface"},
-		"an address on loopback": {"10.0.0.9/24", "", answering,
+		"VIP on loopback": {"10.0.0.9/24", "", answersARP,
 			"add web to speaks_for if this host is a real server"},
-		"that of a real server":          {"10.0.0.9/24", speaks, real, ""},
-		"one from before the key":        {"10.0.0.9/24", "", real, ""},
-		"a real server that answers ARP": {"10.0.0.9/24", speaks, answering, "arp_ignore=1"},
-		"no own address":                 {"10.0.0.200/24", "", links[:1], "is not an address of this host"},
+		"real server":                    {"10.0.0.9/24", speaksFor, realServer, ""},
+		"real server without speaks_for": {"10.0.0.9/24", "", realServer, ""},
+		"real server that answers ARP":   {"10.0.0.9/24", speaksFor, answersARP, "arp_ignore=1"},
+		"missing node address":           {"10.0.0.200/24", "", links[:1], "is not an address of this host"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			cfg := parse(tt.vip, tt.file)
 			if err := CheckNode(cfg, tt.links); tt.want == "" && err != nil ||
 				tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
-				t.Errorf("CheckNode: %v, want %q", err, tt.want)
+				t.Errorf("CheckNode() = %v, want an error containing %q (empty means success)", err, tt.want)
 			}
-			of := CheckGroups(cfg, tt.links).Error()
-			if !strings.Contains(of, "card1") || tt.want != "" && strings.Contains(of, tt.want) {
-				t.Errorf("CheckGroups: %s", of)
+			groupErrs := CheckGroups(cfg, tt.links).Error()
+			if !strings.Contains(groupErrs, "card1") || tt.want != "" && strings.Contains(groupErrs, tt.want) {
+				t.Errorf("CheckGroups() = %s, want it to report the missing interface card1 and not to repeat CheckNode's error",
+					groupErrs)
 			}
 		})
 	}
 }
 
 func TestCheckHostLoopbackCluster(t *testing.T) {
-	cfg := must.Get(host().Parse("q.yaml",
+	cfg := must.Get(testHost().Parse("q.yaml",
 		[]byte("cluster: c\naddress: 127.0.0.2:7950\npeers: [127.0.0.1:7950, 127.0.0.2:7950, 127.0.0.3:7950]\n"+
 			"key_file: /k\nvips: {web: {addresses: [10.0.0.200/24], interface: eth0}}\n")))(t)
 	if err := CheckHost(cfg, []Link{link("lo", "127.0.0.1/8"), link("eth0")}); err != nil {
-		t.Error(err)
+		t.Errorf("CheckHost(cluster on loopback addresses) = %v, want nil", err)
 	}
 }
 
-// TestCheckAdvertInterval checks for every possible lease that there is a suggestion, that it is
-// right, and that no shorter interval would do.
+// TestCheckAdvertInterval checks for every possible lease that there is a suggested advert
+// interval, that it is accepted, and that no shorter interval is.
 func TestCheckAdvertInterval(t *testing.T) {
 	for lease := 50 * time.Millisecond; lease <= maxLease; lease += 9 * time.Millisecond {
 		for _, fence := range []FenceKind{BPF, Lifetime} {
@@ -267,27 +283,29 @@ func TestCheckAdvertInterval(t *testing.T) {
 				if v.Version == 2 {
 					step = time.Second
 				}
-				least, ok := vrrpcompat.Version(v.Version).ShortestInterval(vrrpcompat.Priority(v.Priority), worst)
+				shortest, ok := vrrpcompat.Version(v.Version).ShortestInterval(vrrpcompat.Priority(v.Priority), worst)
 				if !ok {
-					t.Fatalf("lease %s, %+v: no interval is long enough", lease, v)
+					t.Fatalf("lease %s, %+v: ShortestInterval() found no advert interval, want one", lease, v)
 				}
-				if v.Interval = least.Duration(); !silent(v, worst) {
-					t.Fatalf("lease %s, %+v: outrun", lease, v)
+				v.Interval = shortest.Duration()
+				if !intervalAccepted(v, worst) {
+					t.Fatalf("lease %s: CheckAdvertInterval(%+v) rejects the suggested interval, want it accepted", lease, v)
 				}
-				if v.Interval -= step; v.Interval > 0 && silent(v, worst) {
-					t.Fatalf("lease %s, %+v: not outrun by a shorter interval", lease, v)
+				v.Interval -= step
+				if v.Interval > 0 && intervalAccepted(v, worst) {
+					t.Fatalf("lease %s: CheckAdvertInterval(%+v) accepts less than the suggested interval, want a problem", lease, v)
 				}
 			}
 		}
 	}
-	if !silent(fsm.VRRP{}, time.Hour) {
-		t.Error("a group without adverts can be outrun")
+	if !intervalAccepted(fsm.VRRP{}, time.Hour) {
+		t.Error("CheckAdvertInterval(group without VRRP) reports a problem, want none")
 	}
 }
 
-func silent(v fsm.VRRP, worst time.Duration) bool {
-	text, do := CheckAdvertInterval(v, worst)
-	return text == "" && do == ""
+func intervalAccepted(v fsm.VRRP, worst time.Duration) bool {
+	text, hint := CheckAdvertInterval(v, worst)
+	return text == "" && hint == ""
 }
 
 // TestWorstFailover checks the example in docs/maintainers/lease.md, section 4.
@@ -300,11 +318,11 @@ func TestWorstFailover(t *testing.T) {
 func TestFenceKindString(t *testing.T) {
 	for k, want := range map[FenceKind]string{BPF: "bpf", Lifetime: "lifetime", 0: "fence(0)"} {
 		if k.String() != want {
-			t.Errorf("%d: %q, want %q", k, k.String(), want)
+			t.Errorf("FenceKind(%d).String() = %q, want %q", k, k.String(), want)
 		}
 	}
 	if r := fsm.Witness.String(); r != "witness" {
-		t.Errorf("the file's word for a witness is %q", r)
+		t.Errorf("fsm.Witness.String() = %q, want \"witness\", the spelling in the file", r)
 	}
 }
 
@@ -334,17 +352,18 @@ func TestRouteConflictsWithHost(t *testing.T) {
 			"duplicates a rule that already exists on this host"},
 		{"rules: [{from: 10.0.0.200/32, table: 7}]", ""},
 	} {
-		doc, placed, err := ParseDocumentWithPositions("d.yaml",
+		doc, locate, err := ParseDocumentWithPositions("d.yaml",
 			[]byte("vips:\n  web:\n    addresses: [10.0.0.200/16, '2001:db8::1/128']\n    interface: eth0\n    "+
 				tt.group+"\n"))
 		must.Do(t, err)
 		got := ""
 		for _, p := range CheckDocument(&Config{}, doc, []Link{lo, eth0}, 0) {
-			got += placed(p.String())
+			got += locate(p.String())
 		}
 		if (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) ||
 			got != "" && !strings.HasPrefix(got, "d.yaml:5:") {
-			t.Errorf("%s: %q, want %q", tt.group, got, tt.want)
+			t.Errorf("CheckDocument(group with %s) = %q, want a problem at d.yaml:5 containing %q (empty means none)",
+				tt.group, got, tt.want)
 		}
 	}
 }

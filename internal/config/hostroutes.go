@@ -68,12 +68,12 @@ func RouteInterface(g fsm.Group, r fsm.Route, links []Link) string {
 
 // checkLabel verifies that a VIP's label starts with the name of the interface that the VIP is
 // assigned to.
-func (h *hostChecker) checkLabel(g fsm.Group, p netip.Prefix, device string) {
+func (h *hostChecker) checkLabel(g fsm.Group, p netip.Prefix, iface string) {
 	label := g.Specs[p.Addr()].Label
-	if named, _, _ := strings.Cut(label, ":"); label != "" && device != "" && named != device {
+	if named, _, _ := strings.Cut(label, ":"); label != "" && iface != "" && named != iface {
 		h.add(vipPath(g.Name, p),
-			fmt.Sprintf("has the label %s, but belongs on interface %s on this host", label, device), p.String(),
-			"set interface: "+named+" for this address, use a label that starts with "+device+", or remove the label")
+			fmt.Sprintf("has the label %s, but belongs on interface %s on this host", label, iface), p.String(),
+			"set interface: "+named+" for this address, use a label that starts with "+iface+", or remove the label")
 	}
 }
 
@@ -90,8 +90,7 @@ func (h *hostChecker) checkRoutesAndRules(g fsm.Group) {
 			h.add(path, "has a next hop that is not in exactly one subnet of this host ("+h.listNetworks()+")",
 				r.Via.String(),
 				"set interface to the one that leads to the next hop ("+h.listInterfaces()+
-					"), and add onlink: true if the next hop is "+
-					"outside its subnets")
+					"), and add onlink: true if the next hop is outside its subnets")
 		default:
 			h.checkRoute(g, r)
 		}
@@ -113,7 +112,7 @@ func (h *hostChecker) checkRoutesAndRules(g fsm.Group) {
 func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 	haveRoutes := false
 	direct := r.OnLink || !r.Via.IsValid() || r.Via.IsLinkLocalUnicast()
-	device := RouteInterface(g, r, h.links)
+	iface := RouteInterface(g, r, h.links)
 	for _, l := range h.links {
 		for _, own := range l.Routes {
 			haveRoutes = true
@@ -123,7 +122,7 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 					"use another metric or table, or remove the route from the host's network configuration")
 				return
 			}
-			if !direct && l.hasName(device) {
+			if !direct && l.hasName(iface) {
 				direct = !own.Via.IsValid() && own.To.Contains(r.Via)
 			}
 		}
@@ -133,16 +132,15 @@ func (h *hostChecker) checkRoute(g fsm.Group, r fsm.Route) {
 		if direct {
 			break
 		}
-		if p.Contains(r.Via) && VIPInterface(g, p.Addr(), h.links) == device {
+		if p.Contains(r.Via) && VIPInterface(g, p.Addr(), h.links) == iface {
 			hostInSubnet := len(InterfacesFor(p.Addr(), h.links)) > 0
 			direct = !hostInSubnet && !g.Specs[p.Addr()].NoPrefixRoute
 		}
 	}
 	if haveRoutes && !direct {
-		h.add(routePath(g.Name, r), "has a next hop outside this host's subnets on "+device, r.Via.String(),
+		h.add(routePath(g.Name, r), "has a next hop outside this host's subnets on "+iface, r.Via.String(),
 			"correct the next hop or the host's prefix length ("+h.listNetworks()+
-				"), or add onlink: true if the next hop is "+
-				"directly connected")
+				"), or add onlink: true if the next hop is directly connected")
 	}
 }
 

@@ -63,8 +63,13 @@ type key struct {
 	boundsSuffix string
 	parse        parser // overrides the kind's parser
 
-	def         string // default value in YAML syntax
-	defaultText string // description of a default that has no literal value
+	// def is the default value in YAML syntax. The reader stores it in the field whenever the key
+	// is omitted. A new key of the cluster configuration must therefore not have a default that is
+	// stored as a nonzero value: a cluster below the key's format version would reject every file.
+	def string
+	// defaultText describes a default that is not a literal value. It is only documentation, and
+	// leaves the field of an omitted key zero.
+	defaultText string
 	// defaultFunc computes a default that depends on the election mode or on preceding keys.
 	defaultFunc func(section any, e Election) any
 
@@ -350,7 +355,7 @@ func joinWithOr(choices []string) string {
 type stringChoice string
 
 // String implements fmt.Stringer.
-func (w stringChoice) String() string { return string(w) }
+func (c stringChoice) String() string { return string(c) }
 
 func choiceList[T fmt.Stringer](choices ...T) []fmt.Stringer {
 	return slicesx.Map(choices, func(c T) fmt.Stringer { return c })

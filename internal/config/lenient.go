@@ -218,8 +218,6 @@ func (r *reader) recordNormalized(n, canonical *yaml.Node, v *value) {
 	if onlyQuotingDiffers || wrappedInList {
 		return
 	}
-	r.normalized = append(r.normalized,
-		r.Error(yamlfile.NodePos(n),
-			v.path, fmt.Sprintf("%s is interpreted as %s",
-				yamlfile.Printable(n.Value), yamlfile.FormatInline(canonical)), "", "").Error())
+	text := fmt.Sprintf("%s is interpreted as %s", yamlfile.Printable(n.Value), yamlfile.FormatInline(canonical))
+	r.normalized = append(r.normalized, r.Error(yamlfile.NodePos(n), v.path, text, "", "").Error())
 }

@@ -22,7 +22,7 @@ func TestEncodedSizeLimit(t *testing.T) {
 	for _, tc := range []struct {
 		peers    string
 		argument int // bytes in the hook of each group
-		refused  bool
+		rejected bool
 	}{{three, 1, false}, {three, 250, true}, {one, 250, false}} {
 		var b strings.Builder
 		fmt.Fprintf(&b, "cluster: c\nnode: n1\naddress: %s\npeers: [%s]\nkey_file: /k\nvips:\n", one, tc.peers)
@@ -32,9 +32,10 @@ func TestEncodedSizeLimit(t *testing.T) {
 		}
 		cfg := must.Get(Parse("node.yaml", []byte(b.String())))(t)
 		for _, err := range []error{CheckLimits(cfg), CheckFirstStart(cfg, []Link{link("eth0", "10.0.0.1/24")})} {
-			if (err != nil) != tc.refused ||
+			if (err != nil) != tc.rejected ||
 				err != nil && !strings.Contains(err.Error(), "maximum message size between nodes is 1040384") {
-				t.Errorf("%+v: %.300v", tc, err)
+				t.Errorf("size check with peers [%s] and %d-byte hook arguments = %.300v, want a message size error = %t",
+					tc.peers, tc.argument, err, tc.rejected)
 			}
 		}
 	}
@@ -45,7 +46,8 @@ func TestWarnsAboutPrioritiesForTooManyNodes(t *testing.T) {
 	for i := range election.MaxNodes + 1 {
 		g.Priority[fmt.Sprint("n", i)] = 1
 		if got := Warnings(fsm.Document{Groups: []fsm.Group{g}}); (len(got) > 0) != (i == election.MaxNodes) {
-			t.Fatalf("%d nodes: %v", i+1, got)
+			t.Fatalf("Warnings() with priorities for %d nodes = %v, want a warning only above %d nodes",
+				i+1, got, election.MaxNodes)
 		}
 	}
 }
@@ -85,7 +87,8 @@ func TestRouterIndex(t *testing.T) {
 				return o.VRRP.ID == g.VRRP.ID && sameLink(o, g)
 			})
 			if got, found := index.Find(g.VRRP.ID, g); got != want.Name || found != wantFound {
-				t.Fatalf("%v on %q: found group %q, want %q", g.Addresses, g.Interface, got, want.Name)
+				t.Fatalf("RouterIndex.Find(%v on %q) = group %q, want %q as found by comparing all pairs",
+					g.Addresses, g.Interface, got, want.Name)
 			}
 			index.Add(g)
 		}

@@ -14,7 +14,8 @@ import (
 // configuration pages, on a host with the interfaces that they describe.
 func TestManualExamples(t *testing.T) {
 	// clusterKeys completes the examples that show only a part of the file.
-	const clusterKeys = "cluster: prod\npeers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]\nkey_file: /etc/quorate/cluster.key\n"
+	const clusterKeys = "cluster: prod\npeers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]\n" +
+		"key_file: /etc/quorate/cluster.key\n"
 	host := Host{
 		Name:      func() (string, error) { return "n1", nil },
 		Addresses: func() ([]netip.Addr, error) { return []netip.Addr{netip.MustParseAddr("10.0.0.1")}, nil },
@@ -34,7 +35,7 @@ func TestManualExamples(t *testing.T) {
 		path := "docs/" + page + ".md"
 		examples := yamlBlock.FindAllStringSubmatch(string(must.Get(os.ReadFile("../../"+path))(t)), -1)
 		if len(examples) == 0 {
-			t.Errorf("%s has no examples", path)
+			t.Errorf("%s has no YAML examples, want at least one", path)
 		}
 		for _, e := range examples {
 			indent := e[1]
@@ -48,7 +49,7 @@ func TestManualExamples(t *testing.T) {
 				err = CheckHost(cfg, links)
 			}
 			if err != nil {
-				t.Errorf("%s\n%v", text, err)
+				t.Errorf("an example in %s is rejected, want it accepted:\n%s\n%v", path, text, err)
 			}
 		}
 	}

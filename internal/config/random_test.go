@@ -14,17 +14,17 @@ import (
 
 func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
 
-func some[T any](r *rand.Rand, most int, one func(i int) T) []T {
+func randomSlice[T any](r *rand.Rand, maxLen int, gen func(i int) T) []T {
 	var out []T
-	for i := range r.IntN(most + 1) {
-		out = append(out, one(i))
+	for i := range r.IntN(maxLen + 1) {
+		out = append(out, gen(i))
 	}
 	return out
 }
 
-// oddName returns a name that some YAML readers take for something else. It is another one for each
-// i.
-func oddName(i int) string {
+// ambiguousName returns a name that some YAML parsers read as another type. Consecutive values of i
+// yield different names.
+func ambiguousName(i int) string {
 	names := []string{"web", "null", "true", "no", "0x1f", "12", "1e3", "y", "NaN", "_", "2001-12-14", "0b1", "Inf",
 		"off"}
 	return names[i%len(names)]
@@ -41,7 +41,7 @@ func randomArgv(r *rand.Rand) []string {
 		return nil
 	}
 	return append([]string{"/usr/bin/" + pick(r, "true", "a b", "x:y", "#z", "ü")},
-		some(r, 3, func(int) string { return randomText(r) })...)
+		randomSlice(r, 3, func(int) string { return randomText(r) })...)
 }
 
 func randomHooks(r *rand.Rand) fsm.Hooks {
@@ -90,7 +90,8 @@ func randomCheck(r *rand.Rand, name string) fsm.Check {
 
 func randomGroup(r *rand.Rand, name string, i int, checks []fsm.Check) fsm.Group {
 	g := fsm.Group{
-		Name: name, Interface: pick(r, "", "eth0", "br-1", "null", "12", "vlan.7", "~"),
+		Name:      name,
+		Interface: pick(r, "", "eth0", "br-1", "null", "12", "vlan.7", "~"),
 		Addresses: []netip.Prefix{netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, byte(i), 9}), 24)},
 		Placement: pick(r, fsm.PlacementLeader, fsm.PlacementPriority, fsm.PlacementSpread),
 		Hooks:     randomHooks(r),
@@ -114,10 +115,10 @@ func randomGroup(r *rand.Rand, name string, i int, checks []fsm.Check) fsm.Group
 			g.Checks = append(g.Checks, k.Name)
 		}
 	}
-	g.TrackInterfaces = some(r, 3, func(i int) fsm.Track {
+	g.TrackInterfaces = randomSlice(r, 3, func(i int) fsm.Track {
 		return fsm.Track{Interface: fmt.Sprint(pick(r, "eth", "1", "~"), i)}
 	})
-	randomReach(r, &g)
+	randomResources(r, &g)
 	if r.IntN(2) == 0 {
 		g.VRRP = randomVRRP(r, i, len(g.Addresses) == 2)
 		g.VMAC = r.IntN(2) == 0
@@ -125,16 +126,16 @@ func randomGroup(r *rand.Rand, name string, i int, checks []fsm.Check) fsm.Group
 	return g
 }
 
-func randomReach(r *rand.Rand, g *fsm.Group) {
-	device := g.Interface
+func randomResources(r *rand.Rand, g *fsm.Group) {
+	iface := g.Interface
 	for _, p := range g.Addresses {
-		s := fsm.AddressSpec{Interface: pick(r, "", "eth7", "null")} // and more by the table
+		s := fsm.AddressSpec{Interface: pick(r, "", "eth7", "null")} // randomizeSection sets other fields
 		if s.Interface != "" {
-			device = s.Interface
+			iface = s.Interface
 		}
-		if p.Addr().Is4() && device != "" {
+		if p.Addr().Is4() && iface != "" {
 			s.Scope = pick(r, 0, fsm.ScopeSite, fsm.ScopeLink, fsm.ScopeHost)
-			s.Label = pick(r, "", device, device+":x")
+			s.Label = pick(r, "", iface, iface+":x")
 		}
 		if s != (fsm.AddressSpec{}) && r.IntN(2) == 0 {
 			if g.Specs == nil {
@@ -142,12 +143,12 @@ func randomReach(r *rand.Rand, g *fsm.Group) {
 			}
 			g.Specs[p.Addr()] = s
 		}
-		device = g.Interface
+		iface = g.Interface
 	}
 	own := g.Addresses[0].Addr()
-	third := own.As4()[2] // another for each group
-	g.Routes = some(r, 3, func(i int) fsm.Route {
-		to := fsm.Route{
+	third := own.As4()[2] // differs between groups
+	g.Routes = randomSlice(r, 3, func(i int) fsm.Route {
+		route := fsm.Route{
 			To:        netip.PrefixFrom(netip.AddrFrom4([4]byte{192, 168, third, byte(i)}), 32),
 			Interface: pick(r, "eth0", "null"),
 			Table:     pick(r, 0, uint32(1), 4294967295),
@@ -155,14 +156,14 @@ func randomReach(r *rand.Rand, g *fsm.Group) {
 			Source:    pick(r, netip.Addr{}, own),
 		}
 		if r.IntN(2) == 0 {
-			to.Via = netip.AddrFrom4([4]byte{10, 0, third, 254})
-			to.OnLink = r.IntN(2) == 0
-			to.Interface = pick(r, to.Interface, "")
-			to.OnLink = to.OnLink && to.Interface != ""
+			route.Via = netip.AddrFrom4([4]byte{10, 0, third, 254})
+			route.OnLink = r.IntN(2) == 0
+			route.Interface = pick(r, route.Interface, "")
+			route.OnLink = route.OnLink && route.Interface != ""
 		}
-		return to
+		return route
 	})
-	g.Rules = some(r, 3, func(i int) fsm.Rule {
+	g.Rules = randomSlice(r, 3, func(i int) fsm.Rule {
 		return fsm.Rule{
 			From:      netip.PrefixFrom(own, 32),
 			To:        pick(r, netip.Prefix{}, netip.MustParsePrefix("198.51.100.0/24")),
@@ -184,7 +185,10 @@ func randomVRRP(r *rand.Rand, i int, v6 bool) fsm.VRRP {
 		Checksum: pick(r, fsm.ChecksumAuto, fsm.ChecksumPseudoHeader, fsm.ChecksumPlain),
 	}
 	if !v6 && r.IntN(2) == 0 {
-		v.Version, v.AlsoV2, v.Checksum, v.Interval = 2, false, fsm.ChecksumAuto, pick(r, time.Second, 255*time.Second)
+		v.Version = 2
+		v.AlsoV2 = false
+		v.Checksum = fsm.ChecksumAuto
+		v.Interval = pick(r, time.Second, 255*time.Second)
 	}
 	if v.Version == 2 || v.AlsoV2 {
 		v.Password = pick(r, "", "secret", "1234", "null", "a: b #", `'"\`, " x ")
@@ -201,25 +205,26 @@ func randomVRRP(r *rand.Rand, i int, v6 bool) fsm.VRRP {
 	return v
 }
 
-// ruled has the keys whose values depend on others, or whose text must have a special form. The
-// functions above make these values.
+// ruled lists the keys whose values depend on other keys or must have a special form. The functions
+// above generate their values.
 var ruled = []string{
-	"addresses", "address", "interface", "scope", "label", "advertise", "placement", "preempt", "vmac", "apart",
-	"together", "checks", "name",
-	"to", "via", "source", "onlink", "from", "mark", "table", "metric", "id", "version", "checksum", "password",
-	"min_ttl", "max_ttl",
-	"http", "tcp", "icmp", "command", "process", "file", "systemd", "url", "host", "match", "ca", "insecure", "argv",
-	"user", "path", "active", "backup", "fault",
+	"addresses", "address", "interface", "scope", "label", "advertise", "placement", "preempt", "vmac",
+	"apart", "together", "checks", "name",
+	"to", "via", "source", "onlink", "from", "mark", "table", "metric",
+	"id", "version", "checksum", "password", "min_ttl", "max_ttl",
+	"http", "tcp", "icmp", "command", "process", "file", "systemd",
+	"url", "host", "match", "ca", "insecure", "argv", "user", "path",
+	"active", "backup", "fault",
 	"priority", "status", "selects_role", "owner_only", "start_period",
 }
 
-// sprinkle gives each other key a value that the table allows. So a new key is tested without a
-// change here.
-func sprinkle(r *rand.Rand, s *section, v reflect.Value) {
+// randomizeSection gives each key that is not in ruled a random value that the key table allows. A
+// new key is therefore tested without a change to this file.
+func randomizeSection(r *rand.Rand, s *section, v reflect.Value) {
 	for i := range s.keys {
 		k := &s.keys[i]
 		if k.nested != nil {
-			into(r, k, v)
+			randomizeNested(r, k, v)
 			continue
 		}
 		if slices.Contains(ruled, k.name) || s == vrrpKeys && k.name == "interval" {
@@ -243,68 +248,68 @@ func sprinkle(r *rand.Rand, s *section, v reflect.Value) {
 		case kindPath:
 			value = "/" + randomText(r)
 		default:
-			panic("no random value of " + k.kind.name + " for " + k.name)
+			panic("cannot generate a random " + k.kind.name + " for the key " + k.name + ": add a case for its kind")
 		}
-		if _, wrong, _ := k.validate(value); wrong != "" {
-			panic("a random value for " + k.name + " " + wrong + ": add the key to ruled, and make its values by hand")
+		if _, problem, _ := k.validate(value); problem != "" {
+			panic("the random value for the key " + k.name + " " + problem + ": add the key to ruled, and generate its values")
 		}
 		k.set(v, reflect.ValueOf(value))
 	}
 }
 
-// into sprinkles the structs of a section, if it has any.
-func into(r *rand.Rand, k *key, section reflect.Value) {
+// randomizeNested calls randomizeSection for each struct that is nested under k.
+func randomizeNested(r *rand.Rand, k *key, section reflect.Value) {
 	in := reflect.New(k.get(section).Type()).Elem()
 	in.Set(k.get(section))
 	switch {
 	case in.Kind() == reflect.Slice:
 		for i := range in.Len() {
-			sprinkle(r, k.nested, in.Index(i))
+			randomizeSection(r, k.nested, in.Index(i))
 		}
 	case in.Kind() == reflect.Pointer && !in.IsNil():
-		sprinkle(r, k.nested, in.Elem())
+		randomizeSection(r, k.nested, in.Elem())
 	case in.Kind() == reflect.Struct && (k.alwaysDefaults || !in.IsZero()):
-		sprinkle(r, k.nested, in)
+		randomizeSection(r, k.nested, in)
 	}
 	k.set(section, in)
 }
 
-// randomDocument makes a document that keeps all rules.
+// randomDocument returns a random valid cluster configuration.
 func randomDocument(r *rand.Rand) fsm.Document {
 	first := r.IntN(100)
 	doc := fsm.Document{
 		MaxHold: minMaxHold,
 		Hooks:   randomHooks(r),
-		Checks:  some(r, 4, func(i int) fsm.Check { return randomCheck(r, oddName(first+i)) }),
+		Checks:  randomSlice(r, 4, func(i int) fsm.Check { return randomCheck(r, ambiguousName(first+i)) }),
 	}
 	for i := range 1 + r.IntN(6) {
-		doc.Groups = append(doc.Groups, randomGroup(r, oddName(first+i), i, doc.Checks))
+		doc.Groups = append(doc.Groups, randomGroup(r, ambiguousName(first+i), i, doc.Checks))
 	}
 	for i := range doc.Groups {
 		g := &doc.Groups[i]
 		for _, other := range doc.Groups {
 			switch same := other.Placement == g.Placement && other.Preempt == g.Preempt; {
 			case other.Name == g.Name || r.IntN(3) > 0:
-			case i%2 == 0 && same: // the even ones are together, the odd ones apart
+			case i%2 == 0 && same: // groups with an even index get affinities
 				g.Together = append(g.Together, other.Name)
 			}
 		}
 	}
-	head := map[string]int{}
+	root := map[string]int{}
 	for i, h := range doc.AffinityRoots() {
-		head[doc.Groups[i].Name] = h
+		root[doc.Groups[i].Name] = h
 	}
 	for i := range doc.Groups {
 		g := &doc.Groups[i]
 		for _, other := range doc.Groups {
-			if head[other.Name] != head[g.Name] && r.IntN(3) == 0 {
+			if root[other.Name] != root[g.Name] && r.IntN(3) == 0 {
 				g.Apart = append(g.Apart, other.Name)
 			}
 		}
 	}
 	cfg := Config{Document: doc}
 	for _, name := range []string{"vips", "checks", "hooks"} {
-		into(r, topKeys.find(name), reflect.ValueOf(&cfg).Elem())
+		randomizeNested(r, topKeys.find(name), reflect.ValueOf(&cfg).Elem())
 	}
 	for i := range cfg.Document.Groups {
 		g := &cfg.Document.Groups[i]

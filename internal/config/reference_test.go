@@ -7,7 +7,7 @@ import (
 )
 
 func TestReferenceIsCurrent(t *testing.T) {
-	current(t, "../../docs/configuration-reference.md", Reference())
+	checkGenerated(t, "../../docs/configuration-reference.md", Reference())
 }
 
 func TestReferenceScopeAndEffect(t *testing.T) {
@@ -22,10 +22,10 @@ func TestReferenceScopeAndEffect(t *testing.T) {
 		"lease":     "node-local | restart",
 		"neighbors": "node-local | restart",
 	} {
-		row := regexp.MustCompile("(?m)^\\| `" + name +
-			"` \\|[^|]+\\|[^|]+\\| ([^|]+\\|[^|]+) \\|").FindStringSubmatch(text)
+		pattern := regexp.MustCompile("(?m)^\\| `" + name + "` \\|[^|]+\\|[^|]+\\| ([^|]+\\|[^|]+) \\|")
+		row := pattern.FindStringSubmatch(text)
 		if row == nil || row[1] != want {
-			t.Errorf("key %s: got %q, want %q", name, row, want)
+			t.Errorf("Reference() row for the key %s = %q, want the scope and effect %q", name, row, want)
 		}
 	}
 }
@@ -35,7 +35,8 @@ func TestClusterWideKeys(t *testing.T) {
 	inDocument := regexp.MustCompile(`^Document\.`)
 	for _, k := range topKeys.keys {
 		if got, want := slices.Contains(clusterWideKeys, k.name), inDocument.MatchString(k.field); got != want {
-			t.Errorf("key %s: listed as cluster-wide = %v, want %v", k.name, got, want)
+			t.Errorf("clusterWideKeys lists the key %s = %v, want %v (exactly the keys stored in Config.Document)",
+				k.name, got, want)
 		}
 	}
 }

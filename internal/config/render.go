@@ -57,9 +57,8 @@ func addApplyComment(file *yaml.Node) {
 }
 
 // RenderDocument returns doc as YAML that ParseDocument accepts, omitting defaults. Parsing the
-// output yields an equal configuration, except for Revision and MaxHold (the limit on lease
-// durations, including their grace period), which have no YAML keys. The output contains the VRRP
-// passwords.
+// output yields an equal configuration, except for Revision and MaxHold, which have no YAML keys.
+// The output contains the VRRP passwords.
 func RenderDocument(doc fsm.Document) []byte { return renderFile(Config{Document: doc}, true) }
 
 // A renderer converts structs to YAML nodes according to the key table.

@@ -51,14 +51,15 @@ func checkRuleHints(t *testing.T, output string) {
 	for code, rule := range ruleHints {
 		message, ok := ruleMessages[code]
 		if !ok {
-			t.Errorf("problem code %d is missing from ruleMessages", code)
+			t.Errorf("problem code %d has a hint but no entry in ruleMessages, want one", code)
 			continue
 		}
 		hasBoth := func(line string) bool {
 			return strings.Contains(line, message) && strings.Contains(line, rule.hint)
 		}
 		if !slices.ContainsFunc(lines, hasBoth) {
-			t.Errorf("no test file produces %q with the hint %q", message, rule.hint)
+			t.Errorf("no sample in testdata produces the error %q with the hint %q, want one for each rule",
+				message, rule.hint)
 		}
 	}
 }
@@ -76,6 +77,6 @@ vips:
   db: {addresses: [10.0.0.201/24]}
 `))
 	if want := ruleHints[fsm.ProblemApartAndTogether].hint; err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("got %v, want the hint %q", err, want)
+		t.Errorf("Parse(group named \"required\" that is both apart and together) = %v, want the hint %q", err, want)
 	}
 }

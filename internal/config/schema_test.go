@@ -29,8 +29,8 @@ const (
 // TestExampleFiles checks that the generated files in the repository match the output of `quorate
 // check`.
 func TestExampleFiles(t *testing.T) {
-	current(t, allKeys, Example())
-	current(t, schemaFile, string(JSONSchema()))
+	checkGenerated(t, allKeys, Example())
+	checkGenerated(t, schemaFile, string(JSONSchema()))
 }
 
 // TestExample checks that the example file contains every key and parses without warnings. It must
@@ -41,46 +41,48 @@ func TestExample(t *testing.T) {
 		for _, k := range s.keys {
 			if !regexp.MustCompile(`(?m)^[# ]*(- \{)?`+k.name+`: `).MatchString(text) &&
 				!strings.Contains(text, k.name+":\n") {
-				t.Errorf("no %s of section %q", k.name, s.path)
+				t.Errorf("Example() lacks the key %s of section %q, want every key", k.name, s.path)
 			}
 		}
 	}
-	cfg, err := host().Parse("example.yaml", []byte(text))
+	cfg, err := testHost().Parse("example.yaml", []byte(text))
 	if err != nil || len(cfg.Warnings) > 0 {
-		t.Fatalf("error %v, warnings %q", err, cfg.Warnings)
+		t.Fatalf("Parse(Example()) = error %v, warnings %q; want neither", err, cfg.Warnings)
 	}
-	offLines := "\n"
+	commentedLines := "\n"
 	for _, s := range allSections() {
 		for _, k := range s.keys {
 			if block := k.kind == nil; k.commentedOut && block {
-				offLines += k.name + ":\n"
+				commentedLines += k.name + ":\n"
 			} else if k.commentedOut {
-				offLines += k.name + ": " + k.exampleValue() + "\n"
+				commentedLines += k.name + ": " + k.exampleValue() + "\n"
 			}
 		}
 	}
-	instead := []string{"password", "tcp", "icmp", "command", "process", "file", "systemd"} // of the checks: one kind each
-	instead = append(instead, "start_period")                                               // requires owner_only
+	// These keys cannot be uncommented on their own. A health check has only one type.
+	instead := []string{"password", "tcp", "icmp", "command", "process", "file", "systemd"}
+	instead = append(instead, "start_period") // requires owner_only
 	lines := strings.Split(text, "\n")
 	tried := 0
 	for i, l := range lines {
 		m := regexp.MustCompile(`^( *)# ([a-z_]+):( .*)?$`).FindStringSubmatch(l)
-		if m == nil || !strings.Contains(offLines, "\n"+m[2]+":"+m[3]+"\n") {
+		if m == nil || !strings.Contains(commentedLines, "\n"+m[2]+":"+m[3]+"\n") {
 			continue
 		}
-		with := slices.Clone(lines)
-		with[i] = m[1] + m[2] + ":" + m[3]
-		for j := i + 1; m[3] == "" && j < len(with) && strings.HasPrefix(with[j], m[1]+"#   "); j++ {
-			with[j] = strings.Replace(with[j], "# ", "", 1)
+		edited := slices.Clone(lines)
+		edited[i] = m[1] + m[2] + ":" + m[3]
+		for j := i + 1; m[3] == "" && j < len(edited) && strings.HasPrefix(edited[j], m[1]+"#   "); j++ {
+			edited[j] = strings.Replace(edited[j], "# ", "", 1)
 		}
 		tried++
-		_, err := host().Parse("example.yaml", []byte(strings.Join(with, "\n")))
+		_, err := testHost().Parse("example.yaml", []byte(strings.Join(edited, "\n")))
 		if (err != nil) != slices.Contains(instead, m[2]) {
-			t.Errorf("with line %d, %s: %v", i+1, m[2], err)
+			t.Errorf("Parse(Example() with the key %s on line %d uncommented) = %v, want an error = %t",
+				m[2], i+1, err, slices.Contains(instead, m[2]))
 		}
 	}
-	if want := strings.Count(offLines, "\n"); tried < want-1 {
-		t.Errorf("%d keys are commented out", tried)
+	if want := strings.Count(commentedLines, "\n"); tried < want-1 {
+		t.Errorf("found %d commented-out keys in Example(), want at least %d", tried, want-1)
 	}
 }
 
@@ -88,37 +90,40 @@ func TestExample(t *testing.T) {
 // removed from the example, nothing may change.
 func TestDocumentedDefaults(t *testing.T) {
 	lines := strings.Split(Example(), "\n")
-	whole, err := host().Parse("x.yaml", []byte(strings.Join(lines, "\n")))
+	whole, err := testHost().Parse("x.yaml", []byte(strings.Join(lines, "\n")))
 	must.Do(t, err)
-	same := append([]cmp.Option{cmp.FilterPath(func(p cmp.Path) bool {
+	opts := append([]cmp.Option{cmp.FilterPath(func(p cmp.Path) bool {
 		n := p.Last().String()
 		return n == ".src" || n == ".byPath" || n == ".file"
-	}, cmp.Ignore())}, sameDocument[1:]...)
+	}, cmp.Ignore())}, documentCmpOpts[1:]...)
+	// These keys are required, or their example differs from the default.
+	skipped := []string{"cluster", "peers", "key_file", "addresses", "interface", "id", "http", "checks"}
 	tried := 0
 	for i, l := range lines {
 		m := regexp.MustCompile(`^ *([a-z_]+): (.+)$`).FindStringSubmatch(l)
-		if m == nil || slices.Contains([]string{"cluster", "peers", "key_file", "addresses", "interface", "id", "http",
-			"checks"}, m[1]) {
-			continue // required, or of another value than the default
+		if m == nil || slices.Contains(skipped, m[1]) {
+			continue
 		}
-		got, err := host().Parse("x.yaml", []byte(strings.Join(slices.Delete(slices.Clone(lines), i, i+1), "\n")))
+		got, err := testHost().Parse("x.yaml", []byte(strings.Join(slices.Delete(slices.Clone(lines), i, i+1), "\n")))
 		if err != nil {
-			t.Errorf("without line %d, %s: %v", i+1, m[1], err)
+			t.Errorf("Parse(Example() without line %d, key %s) = %v, want no error", i+1, m[1], err)
 			continue
 		}
 		tried++
-		if d := cmp.Diff(*whole, *got,
-			append(same, cmp.Exporter(func(reflect.Type) bool { return true }))...); d != "" {
-			t.Errorf("without line %d, %s: (-with +without)\n%s", i+1, m[1], d)
+		exportAll := cmp.Exporter(func(reflect.Type) bool { return true })
+		if d := cmp.Diff(*whole, *got, append(opts, exportAll)...); d != "" {
+			t.Errorf("removing line %d (key %s) from Example() changes the result, so it is not the default (-with +without):\n%s",
+				i+1, m[1], d)
 		}
 	}
 	if tried < 25 {
-		t.Errorf("%d keys with defaults", tried)
+		t.Errorf("tested %d keys with defaults in Example(), want at least 25", tried)
 	}
 	doc, err := ParseDocument("x.yaml", []byte("hooks: {fault: [/x]}\n"+oneGroup))
 	if want := (fsm.Announce{Repeat: DefaultRepeat, Refresh: DefaultRefresh}); err != nil ||
 		doc.Groups[0].Announce != want || doc.Hooks.Timeout != DefaultHookTimeout {
-		t.Errorf("%+v is not what the constants say, error %v", doc, err)
+		t.Errorf("ParseDocument(minimal file) = %+v, %v; want DefaultRepeat, DefaultRefresh and DefaultHookTimeout",
+			doc, err)
 	}
 }
 
@@ -130,7 +135,7 @@ func compileSchema(t *testing.T) *jsonschema.Schema {
 	return must.Get(c.Compile(schemaID))(t)
 }
 
-// asJSON returns a YAML node in the form in which an editor hands it to the schema.
+// asJSON converts a YAML node to the JSON value that an editor validates against the schema.
 func asJSON(n *yaml.Node) any {
 	switch n.Kind {
 	case yaml.DocumentNode:
@@ -170,14 +175,14 @@ func TestJSONSchema(t *testing.T) {
 	s := compileSchema(t)
 	examples, _ := filepath.Glob("../../deploy/examples/*.yaml")
 	if len(examples) < 8 {
-		t.Fatalf("%d examples", len(examples))
+		t.Fatalf("found %d files in deploy/examples, want at least 8", len(examples))
 	}
 	files := maps.Collect(samples.Read(t, "testdata").Files(t, "*.yaml"))
 	for _, f := range examples {
 		b := must.Get(os.ReadFile(f))(t)
 		files[f] = b
 	}
-	caught := map[string]bool{}
+	rejected := map[string]bool{}
 	for f, b := range files {
 		var n yaml.Node
 		if yaml.Unmarshal(b, &n) != nil || len(n.Content) == 0 {
@@ -187,25 +192,27 @@ func TestJSONSchema(t *testing.T) {
 		err := s.Validate(asJSON(&n))
 		good := strings.Contains(f, "/") || strings.HasPrefix(name, "ok-") || strings.HasPrefix(name, "warn-")
 		if good && err != nil {
-			t.Errorf("%s is refused: %v", f, err)
+			t.Errorf("the JSON Schema rejects the valid file %s, want it accepted: %v", f, err)
 		}
-		caught[name] = !good && err != nil
+		rejected[name] = !good && err != nil
 	}
-	for _, name := range []string{"key-unknown-near", "key-unknown-far", "key-wrong-case", "checks-misspelt",
+	for _, name := range []string{
+		"key-unknown-near", "key-unknown-far", "key-wrong-case", "checks-misspelt",
 		"check-kinds", "check-numbers", "check-http", "check-command",
 		"log-level", "log-format", "fence-unknown", "election-unknown", "election-vrrp", "election-vrrp-placement",
-		"election-vrrp-policy", "election-vrrp-no-vrrp",
-		"election-vrrp-no-id", "announce-bounds", "file-list", "file-scalar", "file-everything-wrong", "typed-list",
-		"addresses-form", "routes-keys", "rules-keys"} {
-		if caught[name] {
+		"election-vrrp-policy", "election-vrrp-no-vrrp", "election-vrrp-no-id",
+		"announce-bounds", "file-list", "file-scalar", "file-everything-wrong", "typed-list",
+		"addresses-form", "routes-keys", "rules-keys",
+	} {
+		if rejected[name] {
 			continue
 		}
-		t.Errorf("%s.yaml is valid by the schema", name)
+		t.Errorf("the JSON Schema accepts %s.yaml, want it rejected", name)
 	}
 }
 
-// current compares a file with what it should contain. With -update it writes the file.
-func current(t *testing.T, path, want string) {
+// checkGenerated checks that a generated file is up to date. With -update it rewrites the file.
+func checkGenerated(t *testing.T, path, want string) {
 	t.Helper()
 	if *update {
 		must.Do(t, os.WriteFile(path, []byte(want), 0o644))

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestSecretFieldsAreTagged checks the tag of each field whose value can be a secret. By this tag
-// package secret removes it from data that leaves the host.
+// TestSecretFieldsAreTagged checks the tag of each field whose value can be a secret. Package
+// redact uses the tag to remove the value from data that leaves the host.
 func TestSecretFieldsAreTagged(t *testing.T) {
 	marked := 0
 	var walk func(s *section, in reflect.Type)
@@ -24,29 +24,30 @@ func TestSecretFieldsAreTagged(t *testing.T) {
 			}
 			if k.accessor != nil {
 				if k.nested != nil {
-					walk(k.nested, element(k.get(reflect.New(in).Elem()).Type()))
+					walk(k.nested, elementType(k.get(reflect.New(in).Elem()).Type()))
 				}
 				continue
 			}
 			f := in.FieldByIndex(k.fieldIndex(in))
 			if want != "" {
-				if marked++; f.Tag.Get("secret") != want {
-					t.Errorf("%s.%s can hold a secret, and its field %s.%s has no tag `secret:%q`",
+				marked++
+				if f.Tag.Get("secret") != want {
+					t.Errorf("%s.%s can hold a secret, but its field %s.%s lacks the tag `secret:%q`",
 						s.path, k.name, in, f.Name, want)
 				}
 			}
 			if k.nested != nil {
-				walk(k.nested, element(f.Type))
+				walk(k.nested, elementType(f.Type))
 			}
 		}
 	}
 	walk(topKeys, reflect.TypeFor[Config]())
 	if marked < 6 {
-		t.Errorf("%d keys can hold a secret, which cannot be all", marked)
+		t.Errorf("found %d keys that can hold a secret, want at least 6", marked)
 	}
 }
 
-func element(t reflect.Type) reflect.Type {
+func elementType(t reflect.Type) reflect.Type {
 	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice || t.Kind() == reflect.Map {
 		t = t.Elem()
 	}

@@ -38,18 +38,20 @@ func TestLargestDocument(t *testing.T) {
 		}
 		_, err := ParseDocument("many.yaml", []byte(b.String()))
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%d groups with %d addresses: %.500v", c.groups, c.addresses, err)
+			t.Errorf("ParseDocument(%d groups, %d addresses) = %.500v, want an error containing %q (empty means success)",
+				c.groups, c.addresses, err, c.want)
 		}
 		own := "cluster: c\nnode: n1\naddress: 10.0.0.1:7950\npeers: [10.0.0.1:7950]\nkey_file: /k\ndata_dir: /d\n"
 		cfg, err := Parse("node.yaml", []byte(own+b.String()))
 		if err != nil {
-			t.Errorf("a node that was set up with %d groups and %d addresses does not start any more: %.500v",
+			t.Errorf("Parse(%d groups, %d addresses) = %.500v, want no error, so that an existing node still starts",
 				c.groups, c.addresses, err)
 			continue
 		}
-		if err := CheckFirstStart(cfg,
-			[]Link{link("lo", "127.0.0.1/8"), link("eth0", "10.0.0.1/24")}); (err == nil) != (c.want == "") {
-			t.Errorf("a new node with %d groups and %d addresses: %.500v", c.groups, c.addresses, err)
+		links := []Link{link("lo", "127.0.0.1/8"), link("eth0", "10.0.0.1/24")}
+		if err := CheckFirstStart(cfg, links); (err == nil) != (c.want == "") {
+			t.Errorf("CheckFirstStart(%d groups, %d addresses) = %.500v, want an error = %t",
+				c.groups, c.addresses, err, c.want != "")
 		}
 	}
 }

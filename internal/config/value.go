@@ -35,9 +35,9 @@ type valueIndex map[string]*value
 
 // pos returns the file position of path or, if the file omits that key, of its closest enclosing
 // section.
-func (p valueIndex) pos(path string) yamlfile.Pos {
+func (idx valueIndex) pos(path string) yamlfile.Pos {
 	for ; path != ""; path = path[:max(0, strings.LastIndexByte(path, '.'))] {
-		if v := p[path]; v != nil {
+		if v := idx[path]; v != nil {
 			return v.pos
 		}
 	}

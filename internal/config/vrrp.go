@@ -55,8 +55,7 @@ func (c *checker) checkVRRPPriority(v *value, r *fsm.VRRP) {
 		r.Priority = c.localPriority(p)
 	case c.election == ElectVRRP:
 		c.checkRouterPriority(p,
-			fmt.Sprintf("use a priority in this range, or omit the key for the default of %d",
-				vrrpcompat.PriorityDefault))
+			fmt.Sprintf("use a priority in this range, or omit the key for the default of %d", vrrpcompat.PriorityDefault))
 	case p.parsed == nil:
 		c.reject(p, "must be a single number, because the whole cluster appears to external routers as one router",
 			hint+"; to prefer a node, set placement: priority and priority: {n1: 150, n2: 100} in the group")
@@ -156,7 +155,8 @@ func (c *checker) checkAdvertAddresses(group *value, g *fsm.Group) {
 	list := group.child("addresses")
 	for _, a := range g.Advertised() {
 		family := vrrpcompat.FamilyOf(a)
-		if count[family]++; count[family] == 1 && family == vrrpcompat.IPv6 && !a.IsLinkLocalUnicast() {
+		count[family]++
+		if count[family] == 1 && family == vrrpcompat.IPv6 && !a.IsLinkLocalUnicast() {
 			c.warn(list, fmt.Sprintf("advertises %v as its first IPv6 address, which is not link-local (RFC 9568, "+
 				"section 5.2.9); some routers, such as Arista EOS, ignore such adverts", a),
 				"if you have such routers, list a link-local address such as fe80::200/64 first, here and in their configuration")

@@ -38,15 +38,16 @@ func checkGroupWeights(g fsm.Group, weights []int, e Election, nodes int) (text,
 	bonus := 0
 	penalty := 0
 	for _, w := range weights {
-		bonus = bonus + max(w, 0)
-		penalty = penalty + min(w, 0)
+		bonus += max(w, 0)
+		penalty += min(w, 0)
 	}
 	const removeWeight = "remove the weight so that a failure makes the node ineligible"
 	switch {
 	case bonus == 0 && penalty == 0:
 		return "", ""
 	case e == ElectVRRP && !g.Preempt.Yes:
-		return "the weights can never move this group, because a VRRP backup does not take over from a running master without preempt",
+		return "the weights can never move this group, because a VRRP backup does not take over from a " +
+				"running master without preempt",
 			"set preempt: true, or " + removeWeight
 	case e != ElectVRRP && g.Placement != fsm.PlacementPriority:
 		return "", "" // the other placements compare only the weights

@@ -42,7 +42,8 @@ func TestIneffectiveWeights(t *testing.T) {
 		got := IneffectiveWeights(doc, tt.election, tt.nodes)
 		if tt.want == "" && len(got) > 0 ||
 			tt.want != "" && (len(got) != 1 || !strings.Contains(got[0].String(), tt.want)) {
-			t.Errorf("%s with %d nodes: got %q, want %q", tt.group, tt.nodes, got, tt.want)
+			t.Errorf("IneffectiveWeights({%s}, %d nodes) = %q, want one warning containing %q (empty means none)",
+				tt.group, tt.nodes, got, tt.want)
 		}
 	}
 }

@@ -42,7 +42,8 @@ func (b Baseline) Matches(file fsm.Document) bool { return !b.IsZero() && Equal(
 // Compare reports whether file has edits that were never applied to the cluster with the state st.
 // It also returns the new baseline, which is b unless file agrees with a later revision.
 func Compare(file fsm.Document, st *fsm.State, b Baseline) (edited bool, next Baseline) {
-	// Revisions before the baseline do not count: a file that is reverted to one of them is an edit.
+	// Revisions before the baseline do not count: a file that is reverted to one of them is an
+	// edit.
 	oldest := uint64(0)
 	if b.Cluster == st.Cluster {
 		oldest = b.Revision

@@ -67,7 +67,8 @@ func TestCompare(t *testing.T) {
 			b = Baseline{st.Cluster, tc.baseline, cluster(t, tc.applied[:tc.baseline]...).Document}
 		}
 		if edited, next := Compare(version(t, tc.file), st, b); edited != tc.edited || next.Revision != tc.next {
-			t.Errorf("%s: edited %v, baseline %d; want %v, %d", tc.name, edited, next.Revision, tc.edited, tc.next)
+			t.Errorf("%s: Compare() = edited %v, baseline revision %d; want %v, %d",
+				tc.name, edited, next.Revision, tc.edited, tc.next)
 		}
 	}
 }
@@ -76,7 +77,7 @@ func TestCompare(t *testing.T) {
 func TestCompareDuringReplay(t *testing.T) {
 	st := cluster(t, 1)
 	if _, next := Compare(version(t, 1), st, Baseline{st.Cluster, 2, version(t, 2)}); next.Revision != 2 {
-		t.Errorf("the baseline fell to revision %d", next.Revision)
+		t.Errorf("Compare() during log replay lowered the baseline to revision %d, want it to stay at 2", next.Revision)
 	}
 }
 
@@ -90,31 +91,32 @@ func TestCompareIgnoresPartsOrderAndLease(t *testing.T) {
 	file.MaxHold *= 2
 	for _, b := range []Baseline{{}, {st.Cluster, 1, version(t, 1)}} {
 		if edited, next := Compare(file, st, b); edited || next.IsZero() || !b.IsZero() && next.Revision != b.Revision {
-			t.Errorf("baseline %d: edited %v, next baseline %d", b.Revision, edited, next.Revision)
+			t.Errorf("Compare(reordered file, baseline %d) = edited %v, baseline %d; want unedited, with a baseline set and otherwise kept",
+				b.Revision, edited, next.Revision)
 		}
 	}
 }
 
 func TestAdvice(t *testing.T) {
 	if got := Advice("f", version(t, 2), version(t, 1)); !strings.Contains(got, "then `quorate apply f`") {
-		t.Errorf("got %q, want the advice to apply the file", got)
+		t.Errorf("Advice(edited file) = %q, want the advice to run `quorate apply f`", got)
 	}
 	if got := Advice("f", version(t, 0), version(t, 1)); !strings.Contains(got, "add web, db to the file") {
-		t.Errorf("got %q, want a warning about the missing groups", got)
+		t.Errorf("Advice(file without groups) = %q, want the advice to add web and db to the file", got)
 	}
 }
 
 func TestSaveAndLoad(t *testing.T) {
 	dir := t.TempDir()
 	if b, err := Load(dir); err != nil || !b.IsZero() {
-		t.Errorf("empty directory: %+v, %v", b, err)
+		t.Errorf("Load(empty directory) = %+v, %v; want the zero baseline and no error", b, err)
 	}
 	must.Do(t, Baseline{fsm.ClusterID{1}, 3, version(t, 1)}.Save(dir))
 	if b, err := Load(dir); err != nil || b.Revision != 3 || !b.Matches(version(t, 1)) || b.Matches(version(t, 2)) {
-		t.Errorf("loaded %+v, %v", b, err)
+		t.Errorf("Load() after Save() = %+v, %v; want revision 3 with the saved configuration", b, err)
 	}
 	must.Do(t, os.WriteFile(filepath.Join(dir, baselineFile), []byte("{"), 0o600))
 	if b, err := Load(dir); err == nil || !b.IsZero() {
-		t.Errorf("damaged file: %+v, %v", b, err)
+		t.Errorf("Load(damaged file) = %+v, %v; want the zero baseline and an error", b, err)
 	}
 }

@@ -78,7 +78,8 @@ func canExecute(name, uid string, groups []string) bool {
 	if _, err := unix.Getxattr(name, "system.posix_acl_access", nil); err == nil {
 		return true
 	}
-	stat, mode := info.Sys().(*syscall.Stat_t), info.Mode().Perm()
+	stat := info.Sys().(*syscall.Stat_t)
+	mode := info.Mode().Perm()
 	switch {
 	case fmt.Sprint(stat.Uid) == uid:
 		return mode&0o100 != 0

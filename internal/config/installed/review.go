@@ -164,7 +164,8 @@ func (r *reviewer) checkKeepalived(s source) (found bool) {
 			r.warn(s.location(l)+" controls or tests keepalived, which no longer manages the VIPs",
 				"remove that command, unless keepalived still runs as a load balancer")
 		case stopsProcess.MatchString(command) && !nullSignal.MatchString(command):
-			r.warn(s.location(l)+" fails over by stopping keepalived, which has no effect on quorate, so the VIP would stay on a node whose service is down",
+			r.warn(s.location(l)+" fails over by stopping keepalived, which has no effect on quorate, "+
+				"so the VIP would stay on a node whose service is down",
 				"replace that command with `exit 1`")
 		default:
 			r.warn(s.location(l)+" tests keepalived, which will no longer be running", hintTestService)
@@ -177,9 +178,11 @@ var (
 	// alwaysSucceeds matches a line whose last command cannot fail.
 	alwaysSucceeds = regexp.MustCompile(`(?:(?:^|;|\|\|)\s*(?:exit 0|(?:/usr)?(?:/bin/)?true|:)|^[^&]*\|\s*wc(?: -\w+)?)\s*;?$`)
 	// exitsEarly matches anything with which a script could fail before its last command.
-	exitsEarly = regexp.MustCompile(`\b(?:exit|exec|kill|source|trap|eval|errexit|pipefail)\b|\bset\s+-\w*[eu]|(?:^|[;&|]\s*)\.\s|\$\{\w+:?\?`)
+	exitsEarly = regexp.MustCompile(`\b(?:exit|exec|kill|source|trap|eval|errexit|pipefail)\b|\bset\s+-\w*[eu]|` +
+		`(?:^|[;&|]\s*)\.\s|\$\{\w+:?\?`)
 	// grepsItself matches a search of the full process list, which always finds the grep process.
-	grepsItself = regexp.MustCompile(`^(?:/\S*/)?ps\s+(?:-ef|-?aux|ax)\w*\s*\|\s*(?:/\S*/)?grep\s+(?:-[qic]+\s+)?["']?\w[\w-]*["']?\s*(?:>\s*/dev/null)?$`)
+	grepsItself = regexp.MustCompile(`^(?:/\S*/)?ps\s+(?:-ef|-?aux|ax)\w*\s*\|\s*` +
+		`(?:/\S*/)?grep\s+(?:-[qic]+\s+)?["']?\w[\w-]*["']?\s*(?:>\s*/dev/null)?$`)
 )
 
 // checkCanFail warns about a health check that passes whatever the state of the service.

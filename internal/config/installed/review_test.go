@@ -23,7 +23,7 @@ func wantProblem(t *testing.T, name string, got []config.Problem, want string) {
 	if want == "" && len(got) == 0 || want != "" && len(got) == 1 && strings.Contains(got[0].String(), want) {
 		return
 	}
-	t.Errorf("%s: got %q, want %q", name, got, want)
+	t.Errorf("review of %q: warnings = %q, want one containing %q (empty means none)", name, got, want)
 }
 
 func TestReviewCheckScript(t *testing.T) {
@@ -121,7 +121,7 @@ func TestLoadSandbox(t *testing.T) {
 	check := func(name string, want Sandbox) {
 		t.Helper()
 		if got := LoadSandbox(root); !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: got %+v, want %+v", name, got, want)
+			t.Errorf("%s: LoadSandbox() = %+v, want %+v", name, got, want)
 		}
 	}
 	check("systemd is not running", Sandbox{})
@@ -130,7 +130,8 @@ func TestLoadSandbox(t *testing.T) {
 
 	root["usr/lib/systemd/system/quorate.service.d/override.conf"] = &fstest.MapFile{Data: []byte("PrivateTmp=no\n")}
 	root["etc/systemd/system/quorate.service.d/override.conf"] = &fstest.MapFile{Data: []byte(
-		"[Service]\r\nProtectHome = read-only\r\nCapabilityBoundingSet=CAP_DAC_OVERRIDE\nBindReadOnlyPaths=-/srv/a:/tmp/a\nReadWritePaths=/etc/a/\n")}
+		"[Service]\r\nProtectHome = read-only\r\nCapabilityBoundingSet=CAP_DAC_OVERRIDE\n" +
+			"BindReadOnlyPaths=-/srv/a:/tmp/a\nReadWritePaths=/etc/a/\n")}
 	want := PackagedSandbox()
 	want.ProtectHome = false
 	want.NoDACOverride = false
@@ -156,7 +157,7 @@ func TestReviewAccess(t *testing.T) {
 		"user nobody cannot run "+program)
 	must.Do(t, os.Chown(program, 4711, 4711))
 	wantProblem(t, "root with CAP_DAC_OVERRIDE", reviewAccess(commandCheck("", program), Sandbox{}), "")
-	wantProblem(t, "root without it", reviewAccess(commandCheck("", program), noOverride),
+	wantProblem(t, "root without CAP_DAC_OVERRIDE", reviewAccess(commandCheck("", program), noOverride),
 		"permissions of "+program+", which apply to root too")
 
 	must.Do(t, os.Symlink("/root", link))

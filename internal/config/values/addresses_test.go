@@ -18,8 +18,9 @@ func TestAddrPortSuggestion(t *testing.T) {
 		"2001:db8:1:2:3:4:5:7950":   `"[2001:db8:1:2:3:4:5:7950]:7950"`,
 		"fd00::1:2":                 `"[fd00::1:2]:7950"`,
 	} {
-		if _, wrong, do := ParseAddrPort(text); wrong == "" || do != "use "+want {
-			t.Errorf("%s: %s; %s, want %s", text, wrong, do, want)
+		if _, problem, hint := ParseAddrPort(text); problem == "" || hint != "use "+want {
+			t.Errorf("ParseAddrPort(%q) = problem %q, hint %q; want a problem and the hint to use %s",
+				text, problem, hint, want)
 		}
 	}
 }
@@ -39,7 +40,7 @@ func TestDurationFlag(t *testing.T) {
 			got = flag.String()
 		}
 		if !strings.HasSuffix(got, want) {
-			t.Errorf("%s: %s, want %s", text, got, want)
+			t.Errorf("DurationFlag.Set(%q) gives the value or error %q, want it to end in %q", text, got, want)
 		}
 	}
 }

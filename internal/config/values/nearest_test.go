@@ -39,7 +39,7 @@ func TestSameHost(t *testing.T) {
 		{"n1", "n2", false},
 	} {
 		if got := SameHost(tt.a, tt.b); got != tt.want {
-			t.Errorf("SameHost(%q, %q) = %v", tt.a, tt.b, got)
+			t.Errorf("SameHost(%q, %q) = %v, want %v", tt.a, tt.b, got, tt.want)
 		}
 	}
 }

@@ -98,7 +98,7 @@ func (f *DurationFlag) String() string {
 }
 
 // Type returns the name of the value's type for the help text.
-func (l *DurationFlag) Type() string { return "duration" }
+func (f *DurationFlag) Type() string { return "duration" }
 
 // NormalizeBool rewrites yes and on to true, and no and off to false, ignoring case.
 func NormalizeBool(s string) string {

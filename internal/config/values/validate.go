@@ -358,17 +358,17 @@ func CheckIncomingInterface(s string) (text, hint string) {
 }
 
 // CheckLabel validates an address label, the name under which older tools show the address. If
-// device is not empty, the label must start with that interface name.
-func CheckLabel(s, device string) (text, hint string) {
+// iface is not empty, the label must start with that interface name.
+func CheckLabel(s, iface string) (text, hint string) {
 	named, rest, has := strings.Cut(s, ":")
 	invalid := strings.ContainsFunc(rest, func(r rune) bool { return r <= ' ' || r > '~' || r == '/' })
-	hint = "use a label such as " + cmp.Or(device, "eth0") + ":web"
+	hint = "use a label such as " + cmp.Or(iface, "eth0") + ":web"
 	emptySuffix := has && rest == ""
 	switch {
 	case len(s) > MaxInterfaceNameLen || !IsInterfaceName(named) || emptySuffix || invalid:
 		return fmt.Sprintf("must be INTERFACE or INTERFACE:TEXT, at most %d bytes", MaxInterfaceNameLen), hint
-	case device != "" && named != device:
-		return "must start with the name of the address's interface, " + device, hint
+	case iface != "" && named != iface:
+		return "must start with the name of the address's interface, " + iface, hint
 	}
 	return "", ""
 }

@@ -30,8 +30,7 @@ func (r *Report) decode(b []byte) ([]byte, bool) {
 	if loc := controlChars.FindIndex(valid); loc != nil {
 		c, _ := utf8.DecodeRune(valid[loc[0]:])
 		r.addFileError(posAfter(valid[:loc[0]]), fmt.Sprintf("control character U+%04X is not allowed in YAML", c),
-			"remove it, and check that this is the right "+
-				"file and that it is not corrupted")
+			"remove it, and check that this is the right file and that it is not corrupted")
 		return nil, false
 	}
 	return valid, true
@@ -40,8 +39,8 @@ func (r *Report) decode(b []byte) ([]byte, bool) {
 // DecodeBOM converts text that starts with a UTF-8 or UTF-16 byte order mark to UTF-8 without the
 // mark. It returns other input unchanged.
 func DecodeBOM(b []byte) []byte {
-	if text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b); err == nil &&
-		!bytes.HasPrefix(b, utf32BOM) {
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b)
+	if err == nil && !bytes.HasPrefix(b, utf32BOM) {
 		return text
 	}
 	return b

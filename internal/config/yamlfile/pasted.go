@@ -10,10 +10,13 @@ import (
 
 // typographyReplacer undoes the character substitutions of word processors, phones and input
 // methods, and removes invisible characters.
-var typographyReplacer = strings.NewReplacer("“", `"`, "”", `"`, "„", `"`, "«", `"`, "»", `"`, "‘", "'", "’", "'", "‚",
-	"'",
-	"\u2010", "-", "\u2011", "-", "\u2012", "-", "–", "-", "—", "-", "−", "-", "…", "...", "。", ".", "、", ",", "\u00ad",
-	"", "\u200b", "", "\u2060", "", "\ufeff", "")
+var typographyReplacer = strings.NewReplacer(
+	"“", `"`, "”", `"`, "„", `"`, "«", `"`, "»", `"`,
+	"‘", "'", "’", "'", "‚", "'",
+	"\u2010", "-", "\u2011", "-", "\u2012", "-", "–", "-", "—", "-", "−", "-",
+	"…", "...", "。", ".", "、", ",",
+	"\u00ad", "", "\u200b", "", "\u2060", "", "\ufeff", "",
+)
 
 // toKeyboardChars replaces typographic and full-width characters in s with their ASCII equivalents.
 // If that changes s and the result is enclosed in quotes, it also strips the quotes.

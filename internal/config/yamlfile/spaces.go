@@ -12,7 +12,8 @@ import (
 
 // fakeSpaces lists the characters that look like a space or are invisible, but that YAML does not
 // treat as white space. They typically come from text copied from a web page or word processor.
-const fakeSpaces = "\u00a0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u200b\u202f\u205f\u2060\u3000\ufeff"
+const fakeSpaces = "\u00a0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a" +
+	"\u200b\u202f\u205f\u2060\u3000\ufeff"
 
 // NormalizeSpaces replaces invisible and space-like Unicode characters with ASCII spaces. It also
 // returns the first character that it replaced, or 0 if there was none.
@@ -74,7 +75,6 @@ func (r *Report) addFakeSpaceError(pos Pos, text string) {
 			`replace it with a plain space; to fix the whole file: sed -i 's/\xC2\xA0/ /g' FILE`)
 		return
 	}
-	r.addFileError(pos, fmt.Sprintf("invisible or space-like character U+%04X, which YAML does not treat as whitespace",
-		c),
-		"replace it with a plain space, or remove it")
+	problem := fmt.Sprintf("invisible or space-like character U+%04X, which YAML does not treat as whitespace", c)
+	r.addFileError(pos, problem, "replace it with a plain space, or remove it")
 }

@@ -74,32 +74,7 @@ func (r *Report) addSyntaxError(err error) {
 	if r.reportFakeSpaceInLines(from, pos.Line) {
 		return
 	}
-	text := le.Message + humanize.Prefixed(" ", le.ContextMsg)
-	hint := "check the indentation (spaces only), quotes and " +
-		"brackets before this position"
-	for _, n := range syntaxHelpTable {
-		if strings.Contains(le.Message, n.match) {
-			text = n.text
-			hint = n.hint
-			if n.useContextPos && le.ContextMark.Line > 0 {
-				pos = Pos{le.ContextMark.Line, le.ContextMark.Column}
-			}
-			break
-		}
-	}
-	if c := r.src.runeAt(pos); strings.Contains(le.Message, "cannot start any token") && c != 0 {
-		text = fmt.Sprintf("an unquoted value cannot start with %c", c)
-		hint = "put it in quotes"
-		if c == '\t' {
-			text = "tab in the indentation"
-			hint = "indent with spaces"
-		} else if c == '`' {
-			hint = "remove the backticks around the value"
-		}
-	}
-	if le.ContextMark.Line > 0 && le.ContextMark.Line != pos.Line {
-		hint += fmt.Sprintf("; it starts on line %d", le.ContextMark.Line)
-	}
+	pos, text, hint := r.explainParserError(le)
 	if conflictMarker.MatchString(r.src.line(pos.Line)) {
 		text = "unresolved merge conflict"
 		hint = "keep one side, and remove the conflict markers"
@@ -131,6 +106,38 @@ func (r *Report) addSyntaxError(err error) {
 		hint = hintImport
 	}
 	r.addFileError(pos, "invalid YAML: "+text, hint)
+}
+
+// explainParserError returns the position, a simpler text and a hint for an error, based on the
+// parser's message.
+func (r *Report) explainParserError(le *yaml.LoadError) (pos Pos, text, hint string) {
+	pos = Pos{le.Mark.Line, le.Mark.Column}
+	text = le.Message + humanize.Prefixed(" ", le.ContextMsg)
+	hint = "check the indentation (spaces only), quotes and brackets before this position"
+	for _, help := range syntaxHelpTable {
+		if strings.Contains(le.Message, help.match) {
+			text = help.text
+			hint = help.hint
+			if help.useContextPos && le.ContextMark.Line > 0 {
+				pos = Pos{le.ContextMark.Line, le.ContextMark.Column}
+			}
+			break
+		}
+	}
+	if c := r.src.runeAt(pos); strings.Contains(le.Message, "cannot start any token") && c != 0 {
+		text = fmt.Sprintf("an unquoted value cannot start with %c", c)
+		hint = "put it in quotes"
+		if c == '\t' {
+			text = "tab in the indentation"
+			hint = "indent with spaces"
+		} else if c == '`' {
+			hint = "remove the backticks around the value"
+		}
+	}
+	if le.ContextMark.Line > 0 && le.ContextMark.Line != pos.Line {
+		hint += fmt.Sprintf("; it starts on line %d", le.ContextMark.Line)
+	}
+	return pos, text, hint
 }
 
 // unquotedIPv6Port matches an unquoted [ADDRESS]:PORT, which YAML mistakes for a list.

@@ -177,11 +177,11 @@ func FixUnquotedIPv6(n *yaml.Node) *yaml.Node {
 	if n.Kind != yaml.MappingNode || len(n.Content) != 2 {
 		return n
 	}
-	if key, value := n.Content[0],
-		n.Content[1]; key.Kind != yaml.SequenceNode || len(key.Content) != 1 || value.Kind != yaml.ScalarNode {
+	key, value := n.Content[0], n.Content[1]
+	if key.Kind != yaml.SequenceNode || len(key.Content) != 1 || value.Kind != yaml.ScalarNode {
 		return n
 	}
-	return StringAt(n, "["+n.Content[0].Content[0].Value+"]:"+n.Content[1].Value)
+	return StringAt(n, "["+key.Content[0].Value+"]:"+value.Value)
 }
 
 // StringAt returns a string scalar with the given text at the position of n.
