@@ -56,7 +56,8 @@ func measureDisk(ctx context.Context, dir string) doctor.Disk {
 	d.Writes = len(latencies)
 	if d.Writes > 0 {
 		slices.Sort(latencies)
-		d.MedianMS, d.MaxMS = election.Millis(latencies[len(latencies)/2]), election.Millis(latencies[len(latencies)-1])
+		d.MedianMS = election.Millis(latencies[len(latencies)/2])
+		d.MaxMS = election.Millis(latencies[len(latencies)-1])
 	}
 	return d
 }

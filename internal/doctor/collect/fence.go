@@ -12,7 +12,7 @@ import (
 // unusedAddr appears in no ARP packet, so a filter for it drops nothing.
 var unusedAddr = netip.AddrFrom4([4]byte{255, 255, 255, 255})
 
-// checkFenceSupport tests whether this host can run the BPF fence and the ARP filter for new
+// checkFenceSupport tests whether this host can run the fence and the ARP filter for new
 // interfaces, and stores the result in out.
 func checkFenceSupport(out *doctor.Fence) {
 	kind, err := fence.DetectKind()

@@ -29,8 +29,7 @@ import (
 // Options describes which host facilities the node uses.
 type Options struct {
 	DataDir string // empty if the node stores nothing
-	// How leases are enforced: bpf (a packet filter) or lifetime (address lifetimes); empty for
-	// neither.
+	// The fence mode: bpf or lifetime, or empty if the node has no fence.
 	Fence string
 }
 
@@ -38,7 +37,8 @@ type Options struct {
 // not wait for the disk once ctx is done.
 func Gather(ctx context.Context, opt Options) doctor.Host {
 	h := doctor.Host{MissingCaps: missingCaps(), Kernel: kernel.Release(), Cloud: detectCloud(), NonlocalBind: -1}
-	h.Privileged, h.MACs = len(h.MissingCaps) == 0, hostMACs()
+	h.Privileged = len(h.MissingCaps) == 0
+	h.MACs = hostMACs()
 	if err := fence.CheckTimeNamespace(); err != nil {
 		h.TimeNamespaceProblem = err.Error()
 	}
@@ -130,17 +130,17 @@ func readSysctl(path ...string) (int, error) {
 // effectiveSysctls returns the sysctl values that apply to an interface. For the IPv4 settings, the
 // kernel uses the greater of the "all" value and the interface's own
 // (Documentation/networking/ip-sysctl.rst).
-func effectiveSysctls(device string) map[string]int {
+func effectiveSysctls(iface string) map[string]int {
 	out := map[string]int{}
 	for _, name := range []string{"arp_ignore", "arp_announce", "rp_filter", "promote_secondaries",
 		"drop_gratuitous_arp"} {
-		own, err := readSysctl("ipv4/conf", device, name)
+		own, err := readSysctl("ipv4/conf", iface, name)
 		all, aerr := readSysctl("ipv4/conf", "all", name)
 		if err == nil && aerr == nil {
 			out[name] = max(own, all)
 		}
 	}
-	if own, err := readSysctl("ipv6/conf", device, "disable_ipv6"); err == nil {
+	if own, err := readSysctl("ipv6/conf", iface, "disable_ipv6"); err == nil {
 		out["disable_ipv6"] = own
 	}
 	return out

@@ -25,40 +25,45 @@ func TestGather(t *testing.T) {
 	h := Gather(t.Context(), Options{DataDir: dir, Fence: "bpf"})
 	if !h.Privileged || h.Kernel == "" || h.TimeNamespaceProblem != "" || len(h.MACs) == 0 || h.NonlocalBind < 0 ||
 		h.SockDestroy == 0 {
-		t.Errorf("%+v", h)
+		t.Errorf("Gather() = %+v, want Privileged, a kernel, MACs, known NonlocalBind and SockDestroy, no time namespace problem",
+			h)
 	}
 	if f := h.Fence; f.Problem != "" || f.Kind == "" {
-		t.Errorf("the fence: %+v", f)
+		t.Errorf("Gather().Fence = %+v, want a kind and no problem", f)
 	}
 	if d := h.Disk; d.Problem != "" || d.Path != dir || d.Writes+int(d.PendingMS) == 0 {
-		t.Errorf("the disk: %+v", d)
+		t.Errorf("Gather().Disk = %+v, want the path %s, completed or pending writes, and no problem", d, dir)
 	}
 	if left, err := os.ReadDir(dir); err != nil || h.Disk.PendingMS == 0 && len(left) > 0 {
-		t.Errorf("left in data_dir: %v, %v", left, err)
+		t.Errorf("ReadDir(data_dir) after Gather() = %v, %v; want no leftover files", left, err)
 	}
-	t.Logf("%+v", h)
+	t.Logf("Gather() = %+v", h)
 }
 
 func TestUnwritableDisk(t *testing.T) {
-	free := func() { diskTestSem <- struct{}{}; <-diskTestSem }
-	free()          // on a busy machine the writes of another test may still go on
-	for range 100 { // one that has just ended is none that hangs
-		if d := measureDisk(t.Context(), filepath.Join(t.TempDir(), "none")); d.Problem == "" && d.PendingMS < 1000 ||
-			d.Writes != 0 {
-			t.Fatalf("%+v", d)
+	awaitDiskTest := func() {
+		diskTestSem <- struct{}{}
+		<-diskTestSem
+	}
+	awaitDiskTest() // on a busy machine, the writes of another test may still be running
+	// Repeat, because a disk test that has just ended must not be mistaken for a hung one.
+	for range 100 {
+		d := measureDisk(t.Context(), filepath.Join(t.TempDir(), "none"))
+		if d.Problem == "" && d.PendingMS < 1000 || d.Writes != 0 {
+			t.Fatalf("measureDisk(missing directory) = %+v, want a problem (or a real stall) and no writes", d)
 		}
 	}
-	free()
-	// If there is a pipe in the place of the file and nobody reads it, opening it waits for ever.
+	awaitDiskTest()
+	// Opening a named pipe that has no reader blocks forever.
 	dir := t.TempDir()
 	must.Do(t, unix.Mkfifo(filepath.Join(dir, diskFile), 0o600))
-	for _, which := range []string{"a write that hangs", "a second one beside it"} {
+	for _, which := range []string{"hung write", "while another test hangs"} {
 		if d := measureDisk(t.Context(), dir); d.PendingMS == 0 || d.Problem != "" || d.Writes != 0 {
-			t.Errorf("%s: %+v", which, d)
+			t.Errorf("measureDisk(%s) = %+v, want PendingMS set, no problem and no writes", which, d)
 		}
 	}
-	defer must.Get(os.OpenFile(filepath.Join(dir, diskFile), os.O_RDWR, 0))(t).Close() // the first one ends
-	free()
+	defer must.Get(os.OpenFile(filepath.Join(dir, diskFile), os.O_RDWR, 0))(t).Close() // unblocks the first write
+	awaitDiskTest()
 }
 
 func TestInterfaceUses(t *testing.T) {
@@ -91,30 +96,31 @@ func TestInterfaceUses(t *testing.T) {
 		{Interface: noInterface, VIPs: []netip.Addr{a("10.0.2.1")}},
 	}
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("%+v", got)
+		t.Errorf("InterfaceUses() = %+v\nwant %+v", got, want)
 	}
 	if d := DescribeInterfaces(got[3:], nil); d[0].Index != 0 {
-		t.Errorf("%+v", d)
+		t.Errorf("DescribeInterfaces(missing interface) = %+v, want index 0", d)
 	}
 	if d := DescribeInterfaces([]InterfaceUse{{Interface: "lo"}}, nil); d[0].Index != 1 || d[0].MTU == 0 ||
 		d[0].Sysctls == nil {
-		t.Errorf("%+v", d)
+		t.Errorf("DescribeInterfaces(lo) = %+v, want index 1, an MTU and sysctls", d)
 	}
 }
 
 func TestRounds(t *testing.T) {
-	if RoundStart(doctor.MinProbeDuration, 0) != StartDelay ||
-		RoundStart(doctor.MinProbeDuration, Rounds) != doctor.MinProbeDuration-drainTime {
-		t.Errorf("from %s to %s", RoundStart(doctor.MinProbeDuration, 0), RoundStart(doctor.MinProbeDuration, Rounds))
+	first := RoundStart(doctor.MinProbeDuration, 0)
+	end := RoundStart(doctor.MinProbeDuration, Rounds)
+	if wantEnd := doctor.MinProbeDuration - drainTime; first != StartDelay || end != wantEnd {
+		t.Errorf("the rounds of the shortest probe run from %s to %s, want %s to %s", first, end, StartDelay, wantEnd)
 	}
-	if again := RoundStart(doctor.MinProbeDuration, Rounds-1) - RoundStart(doctor.MinProbeDuration,
-		0); again <= time.Second {
-		t.Errorf("the last announcement comes %s after the first: some ignore one for a second", again)
+	// Some hosts ignore announcements for a second after they have changed a neighbour entry.
+	if span := RoundStart(doctor.MinProbeDuration, Rounds-1) - first; span <= time.Second {
+		t.Errorf("the last round of the shortest probe starts %s after the first, want more than 1s", span)
 	}
 }
 
 func TestRouteMTU(t *testing.T) {
 	if got := RouteMTU(netip.MustParseAddrPort("127.0.0.1:7950")); got < 1500 {
-		t.Errorf("loopback's MTU is %d", got)
+		t.Errorf("RouteMTU(loopback) = %d, want at least 1500", got)
 	}
 }

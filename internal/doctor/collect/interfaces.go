@@ -33,16 +33,16 @@ type InterfaceUse struct {
 // AddInterfaces sets f.Interfaces to the interfaces that the groups in doc use on this host,
 // including their queueing delays.
 func AddInterfaces(f *doctor.Facts, doc fsm.Document, k *kernel.Kernel) {
-	waits, err := traffic.QueueDelays(k)
+	delays, err := traffic.QueueDelays(k)
 	if err != nil {
 		f.Skipped = append(f.Skipped, doctor.SkippedCheck{ID: "queue", Reason: err.Error()})
 	}
-	f.Interfaces = DescribeInterfaces(InterfaceUses(doc, NewInterfaceResolver(k)), waits)
+	f.Interfaces = DescribeInterfaces(InterfaceUses(doc, NewInterfaceResolver(k)), delays)
 }
 
-// DescribeInterfaces reads the link state and sysctls of the given interfaces. waits holds the
+// DescribeInterfaces reads the link state and sysctls of the given interfaces. delays holds the
 // maximum queueing delay by interface name and need not cover all of them.
-func DescribeInterfaces(uses []InterfaceUse, waits map[string]vipctl.QueueDelay) []doctor.Interface {
+func DescribeInterfaces(uses []InterfaceUse, delays map[string]vipctl.QueueDelay) []doctor.Interface {
 	var out []doctor.Interface
 	for _, u := range uses {
 		d := doctor.Interface{
@@ -54,20 +54,23 @@ func DescribeInterfaces(uses []InterfaceUse, waits map[string]vipctl.QueueDelay)
 		}
 		if l, err := netlink.LinkByName(u.Interface); err == nil {
 			a := l.Attrs()
-			d.Index, d.MTU, d.MAC = a.Index, a.MTU, a.HardwareAddr.String()
+			d.Index = a.Index
+			d.MTU = a.MTU
+			d.MAC = a.HardwareAddr.String()
 			d.Up = a.RawFlags&unix.IFF_UP != 0
 			d.Carrier = a.RawFlags&unix.IFF_LOWER_UP != 0
 			d.NoARP = a.RawFlags&unix.IFF_NOARP != 0
 			d.Sysctls = effectiveSysctls(u.Interface)
 			d.OffSubnet = offSubnetVIPs(u, l)
 			d.Misrouted, d.ReturnPath = misroutedVIPs(u, l)
-			d.KeepsConnections, d.DefaultRouteVia = len(u.Keeping) > 0, otherDefaultRoute(u.Keeping, l)
+			d.KeepsConnections = len(u.Keeping) > 0
+			d.DefaultRouteVia = otherDefaultRoute(u.Keeping, l)
 			// Check only strict rp_filter. Skip virtual MAC interfaces, which have their own
 			// setting.
 			if d.Sysctls["rp_filter"] == 1 && !u.VMAC {
 				d.RPFiltered = rpFilteredVIPs(u, l, d.OffSubnet)
 			}
-			if w := waits[u.Interface]; w.For > 0 {
+			if w := delays[u.Interface]; w.For > 0 {
 				d.QueueDelayMS = float64(w.For) / float64(time.Millisecond)
 				d.Queue = w.Kind + " on " + w.Device
 			}

@@ -47,17 +47,17 @@ var (
 )
 
 // openMulticastTests opens a socket for each multicast test that applies to the interface.
-func (s *interfaceProbe) openMulticastTests() (out []multicastTest) {
+func (p *interfaceProbe) openMulticastTests() (out []multicastTest) {
 	var all []multicastTest
-	if s.iface.Adverts4 {
+	if p.iface.Adverts4 {
 		all = append(all, multicastTests4...)
 	}
-	if s.iface.Adverts6 {
+	if p.iface.Adverts6 {
 		all = append(all, multicastTests6...)
 	}
 	for _, m := range all {
-		if err := m.open(&net.Interface{Index: s.iface.Index}); err != nil {
-			s.skipf(m.checkID, "open a socket for %s: %v", m.kind, err)
+		if err := m.open(&net.Interface{Index: p.iface.Index}); err != nil {
+			p.skipf(m.checkID, "open a socket for %s: %v", m.kind, err)
 			continue
 		}
 		out = append(out, m)
@@ -65,18 +65,18 @@ func (s *interfaceProbe) openMulticastTests() (out []multicastTest) {
 	return out
 }
 
-func (m *multicastTest) open(device *net.Interface) (err error) {
+func (m *multicastTest) open(iface *net.Interface) (err error) {
 	if m.conn, err = net.ListenPacket(m.network, ""); err != nil {
 		return err
 	}
 	if m.kind == doctor.Multicast4 || m.kind == doctor.Protocol4 {
-		p := ipv4.NewPacketConn(m.conn)
-		err = errors.Join(p.SetMulticastInterface(device), p.SetMulticastTTL(doctor.TestTTL),
-			p.SetMulticastLoopback(false))
+		conn := ipv4.NewPacketConn(m.conn)
+		err = errors.Join(conn.SetMulticastInterface(iface), conn.SetMulticastTTL(doctor.TestTTL),
+			conn.SetMulticastLoopback(false))
 	} else {
-		p := ipv6.NewPacketConn(m.conn)
-		err = errors.Join(p.SetMulticastInterface(device), p.SetMulticastHopLimit(doctor.TestTTL),
-			p.SetMulticastLoopback(false))
+		conn := ipv6.NewPacketConn(m.conn)
+		err = errors.Join(conn.SetMulticastInterface(iface), conn.SetMulticastHopLimit(doctor.TestTTL),
+			conn.SetMulticastLoopback(false))
 	}
 	if err != nil {
 		_ = m.conn.Close()

@@ -26,50 +26,50 @@ type testNeighbor struct {
 // of every other node. Linux accepts an unsolicited announcement only if it already has an entry
 // for the address, so this makes the host behave like a client that has recently talked to it. No
 // entry is created if a real host could have the address.
-func (s *interfaceProbe) addTestNeighbors() (out []testNeighbor) {
-	try := func(p testNeighbor) {
-		if err := s.addTestNeighbor(p); err != nil {
-			s.skipf(p.checkID, "%v", err)
+func (p *interfaceProbe) addTestNeighbors() (out []testNeighbor) {
+	try := func(n testNeighbor) {
+		if err := p.addTestNeighbor(n); err != nil {
+			p.skipf(n.checkID, "%v", err)
 			return
 		}
-		out = append(out, p)
+		out = append(out, n)
 	}
-	for i, p := range s.Request.Nodes {
-		if p.Instance == s.Self.String() {
+	for i, node := range p.Request.Nodes {
+		if node.Instance == p.Self.String() {
 			continue
 		}
-		v4, v6 := doctor.TestAddresses(s.Request.Nonce, i)
-		if s.hasVIP(netip.Addr.Is4) {
-			try(testNeighbor{p.Instance, v4, netlink.FAMILY_V4, "garp"})
+		v4, v6 := doctor.TestAddresses(p.Request.Nonce, i)
+		if p.hasVIP(netip.Addr.Is4) {
+			try(testNeighbor{node.Instance, v4, netlink.FAMILY_V4, "garp"})
 		}
-		if s.hasVIP(netip.Addr.Is6) && s.iface.Sysctls["disable_ipv6"] == 0 {
-			try(testNeighbor{p.Instance, v6, netlink.FAMILY_V6, "na"})
+		if p.hasVIP(netip.Addr.Is6) && p.iface.Sysctls["disable_ipv6"] == 0 {
+			try(testNeighbor{node.Instance, v6, netlink.FAMILY_V6, "na"})
 		}
 	}
 	return out
 }
 
-func (s *interfaceProbe) addTestNeighbor(p testNeighbor) error {
-	used, err := isSubnetInUse(p.addr, p.family)
+func (p *interfaceProbe) addTestNeighbor(n testNeighbor) error {
+	used, err := isSubnetInUse(n.addr, n.family)
 	if err == nil && used {
 		return fmt.Errorf("this host has an address in the subnet of %s, a documentation range used for the test; "+
-			"run the command again to use another range", p.addr)
+			"run the command again to use another range", n.addr)
 	}
 	if err == nil {
-		err = netlink.NeighAdd(s.neighborEntry(p))
+		err = netlink.NeighAdd(p.neighborEntry(n))
 	}
 	if err != nil {
-		return fmt.Errorf("add a neighbour entry for %s: %w", p.addr, err)
+		return fmt.Errorf("add a neighbour entry for %s: %w", n.addr, err)
 	}
 	return nil
 }
 
-func (s *interfaceProbe) neighborEntry(p testNeighbor) *netlink.Neigh {
+func (p *interfaceProbe) neighborEntry(n testNeighbor) *netlink.Neigh {
 	return &netlink.Neigh{
-		LinkIndex:    s.iface.Index,
-		Family:       p.family,
+		LinkIndex:    p.iface.Index,
+		Family:       n.family,
 		State:        unix.NUD_STALE,
-		IP:           p.addr.AsSlice(),
+		IP:           n.addr.AsSlice(),
 		HardwareAddr: doctor.PlaceholderMAC(),
 	}
 }
@@ -90,28 +90,28 @@ func isSubnetInUse(addr netip.Addr, family int) (bool, error) {
 
 // collectTestNeighbors records whether the other nodes' ARP and NA announcements updated the
 // neighbour entries that were created for the test, and then removes those entries.
-func (s *interfaceProbe) collectTestNeighbors(neighbors []testNeighbor) {
-	for _, p := range neighbors {
-		list, err := netlink.NeighList(s.iface.Index, p.family)
+func (p *interfaceProbe) collectTestNeighbors(neighbors []testNeighbor) {
+	for _, n := range neighbors {
+		list, err := netlink.NeighList(p.iface.Index, n.family)
 		found := false
-		for _, n := range list {
-			if n.IP.Equal(p.addr.AsSlice()) {
+		for _, entry := range list {
+			if entry.IP.Equal(n.addr.AsSlice()) {
 				found = true
-				s.out.addNeighborUpdate(doctor.NeighborUpdate{
-					Interface: s.iface.Name,
-					From:      p.from,
-					IPv6:      p.addr.Is6(),
-					Changed:   !bytes.Equal(n.HardwareAddr, doctor.PlaceholderMAC()),
+				p.out.addNeighborUpdate(doctor.NeighborUpdate{
+					Interface: p.iface.Name,
+					From:      n.from,
+					IPv6:      n.addr.Is6(),
+					Changed:   !bytes.Equal(entry.HardwareAddr, doctor.PlaceholderMAC()),
 				})
 			}
 		}
 		if !found {
-			s.skipf(p.checkID, "the neighbour entry for %s was removed during the test (%v)", p.addr, err)
+			p.skipf(n.checkID, "the neighbour entry for %s was removed during the test (%v)", n.addr, err)
 		}
-		if err := netlink.NeighDel(s.neighborEntry(p)); err != nil && !errors.Is(err, unix.ENOENT) &&
+		if err := netlink.NeighDel(p.neighborEntry(n)); err != nil && !errors.Is(err, unix.ENOENT) &&
 			!errors.Is(err, unix.ENODEV) {
-			s.skipf(p.checkID, "failed to remove the neighbour entry for %s, which will expire on its own: %v",
-				p.addr, err)
+			p.skipf(n.checkID, "failed to remove the neighbour entry for %s, which will expire on its own: %v",
+				n.addr, err)
 		}
 	}
 }

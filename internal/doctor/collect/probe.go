@@ -42,32 +42,32 @@ func RoundStart(duration time.Duration, i int) time.Duration {
 }
 
 // Run sends and receives test packets for the duration given in the request.
-func (s Probe) Run(ctx context.Context) Results {
-	ctx, cancel := context.WithTimeout(ctx, s.Request.Duration)
+func (p Probe) Run(ctx context.Context) Results {
+	ctx, cancel := context.WithTimeout(ctx, p.Request.Duration)
 	defer cancel()
 	r := &recorder{packetCounts: map[doctor.PacketCount]int{}, claims: map[doctor.Claim]bool{}}
 	var wg sync.WaitGroup
-	for _, d := range s.Interfaces {
+	for _, d := range p.Interfaces {
 		mac, ok := usableEthernetMAC(d)
 		if !ok {
 			r.addSkipped("lan", d.Name, "the interface is down or is not Ethernet")
 			continue
 		}
-		one := &interfaceProbe{Probe: s, iface: d, mac: mac, out: r, start: time.Now()}
+		one := &interfaceProbe{Probe: p, iface: d, mac: mac, out: r, start: time.Now()}
 		wg.Go(func() { one.run(ctx) })
 	}
 	wg.Wait()
-	for h, n := range r.packetCounts {
-		h.Count = n
-		r.Received = append(r.Received, h)
+	for count, n := range r.packetCounts {
+		count.Count = n
+		r.Received = append(r.Received, count)
 	}
 	r.Claims = slices.Collect(maps.Keys(r.claims))
 	return r.Results
 }
 
 // selfIndex returns this node's index in Request.Nodes, or -1 if it is not listed.
-func (s Probe) selfIndex() int {
-	return slices.IndexFunc(s.Request.Nodes, func(p doctor.Peer) bool { return p.Instance == s.Self.String() })
+func (p Probe) selfIndex() int {
+	return slices.IndexFunc(p.Request.Nodes, func(peer doctor.Peer) bool { return peer.Instance == p.Self.String() })
 }
 
 // maxRecords limits how many distinct packet counters a probe stores, and how many claims (records
@@ -84,33 +84,33 @@ type recorder struct {
 	claims       map[doctor.Claim]bool
 }
 
-func (r *recorder) countPacket(device string, t doctor.Tag) {
+func (r *recorder) countPacket(iface string, t doctor.Tag) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	key := doctor.PacketCount{Interface: device, From: t.From.String(), Index: int(t.Index), Kind: t.Kind.String()}
+	key := doctor.PacketCount{Interface: iface, From: t.From.String(), Index: int(t.Index), Kind: t.Kind.String()}
 	if _, known := r.packetCounts[key]; known || len(r.packetCounts) < maxRecords {
 		r.packetCounts[key]++
 	}
 }
 
-func (r *recorder) addClaim(device string, addr netip.Addr, mac net.HardwareAddr) {
+func (r *recorder) addClaim(iface string, addr netip.Addr, mac net.HardwareAddr) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.claims) < maxRecords {
-		r.claims[doctor.Claim{Interface: device, Address: addr.String(), MAC: mac.String()}] = true
+		r.claims[doctor.Claim{Interface: iface, Address: addr.String(), MAC: mac.String()}] = true
 	}
 }
 
-func (r *recorder) addNeighborUpdate(l doctor.NeighborUpdate) {
+func (r *recorder) addNeighborUpdate(update doctor.NeighborUpdate) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.NeighborUpdates = append(r.NeighborUpdates, l)
+	r.NeighborUpdates = append(r.NeighborUpdates, update)
 }
 
-func (r *recorder) addSkipped(id, device, reason string) {
+func (r *recorder) addSkipped(id, iface, reason string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if u := (doctor.SkippedCheck{ID: id, Interface: device, Reason: reason}); !slices.Contains(r.Skipped, u) {
+	if u := (doctor.SkippedCheck{ID: id, Interface: iface, Reason: reason}); !slices.Contains(r.Skipped, u) {
 		r.Skipped = append(r.Skipped, u)
 	}
 }

@@ -30,36 +30,36 @@ type interfaceProbe struct {
 }
 
 // skipf records that a check could not be run on this interface, with a formatted reason.
-func (s *interfaceProbe) skipf(id, format string, args ...any) {
-	s.out.addSkipped(id, s.iface.Name, fmt.Sprintf(format, args...))
+func (p *interfaceProbe) skipf(id, format string, args ...any) {
+	p.out.addSkipped(id, p.iface.Name, fmt.Sprintf(format, args...))
 }
 
 // run sends the test packets and listens for those of other nodes until ctx is done.
-func (s *interfaceProbe) run(ctx context.Context) {
-	conns, err := s.listen()
+func (p *interfaceProbe) run(ctx context.Context) {
+	conns, err := p.listen()
 	defer func() {
 		for _, c := range conns {
 			_ = c.Close() // a close error cannot affect the results
 		}
 	}()
 	if err != nil {
-		s.skipf("lan", "%v", err)
+		p.skipf("lan", "%v", err)
 		return
 	}
-	neighbors := s.addTestNeighbors()
-	defer s.collectTestNeighbors(neighbors)
+	neighbors := p.addTestNeighbors()
+	defer p.collectTestNeighbors(neighbors)
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	for _, c := range conns {
-		readers.Go(func() { s.readFrames(ctx, c) })
+		readers.Go(func() { p.readFrames(ctx, c) })
 	}
-	s.sendRounds(ctx, conns[0])
+	p.sendRounds(ctx, conns[0])
 }
 
 // listen opens a packet socket for each frame type that the probe receives. The first socket is
 // also used for sending. The caller must close the returned sockets even if there is an error.
-func (s *interfaceProbe) listen() (conns []kernel.PacketSocket, err error) {
-	d := kernel.LinkInfo{Index: s.iface.Index, MTU: s.iface.MTU, Name: s.iface.Name, MAC: s.mac}
+func (p *interfaceProbe) listen() (conns []kernel.PacketSocket, err error) {
+	d := kernel.LinkInfo{Index: p.iface.Index, MTU: p.iface.MTU, Name: p.iface.Name, MAC: p.mac}
 	for _, l := range []struct {
 		protocol int
 		filter   []bpf.Instruction
@@ -105,105 +105,105 @@ var multicastFilter6 = []bpf.Instruction{
 }
 
 // readFrames handles incoming frames until ctx is done.
-func (s *interfaceProbe) readFrames(ctx context.Context, conn kernel.PacketSocket) {
+func (p *interfaceProbe) readFrames(ctx context.Context, conn kernel.PacketSocket) {
 	err := conn.Receive(ctx, func(_ time.Time, frame []byte) error {
-		s.handleFrame(frame)
+		p.handleFrame(frame)
 		return nil
 	})
 	if err != nil {
-		s.skipf("lan", "failed to receive frames: %v", err)
+		p.skipf("lan", "failed to receive frames: %v", err)
 	}
 }
 
-func (s *interfaceProbe) handleFrame(frame []byte) {
+func (p *interfaceProbe) handleFrame(frame []byte) {
 	if t, ok := doctor.ParseFrame(frame); ok {
-		if t.Nonce == s.Request.Nonce && t.From != s.Self {
-			s.out.countPacket(s.iface.Name, t)
+		if t.Nonce == p.Request.Nonce && t.From != p.Self {
+			p.out.countPacket(p.iface.Name, t)
 		}
 		return
 	}
 	addr, mac, ok := vipctl.ParseConflict(frame)
-	if ok && mac.String() != s.mac.String() && slices.Contains(s.iface.VIPs, addr.String()) {
-		s.out.addClaim(s.iface.Name, addr, mac)
+	if ok && mac.String() != p.mac.String() && slices.Contains(p.iface.VIPs, addr.String()) {
+		p.out.addClaim(p.iface.Name, addr, mac)
 	}
 }
 
-func (s *interfaceProbe) newTag(k doctor.Kind) doctor.Tag {
-	return doctor.Tag{Kind: k, Nonce: s.Request.Nonce, From: s.Self, Index: uint32(s.iface.Index)}
+func (p *interfaceProbe) newTag(k doctor.Kind) doctor.Tag {
+	return doctor.Tag{Kind: k, Nonce: p.Request.Nonce, From: p.Self, Index: uint32(p.iface.Index)}
 }
 
 const queryRounds = 2 // number of rounds in which the VIPs are queried
 
 // sendRounds sends all test packets once per round, and then blocks until ctx is done.
-func (s *interfaceProbe) sendRounds(ctx context.Context, conn kernel.PacketSocket) {
-	frames := s.buildFrames()
-	tests := s.openMulticastTests()
+func (p *interfaceProbe) sendRounds(ctx context.Context, conn kernel.PacketSocket) {
+	frames := p.buildFrames()
+	tests := p.openMulticastTests()
 	defer func() {
 		for _, m := range tests {
 			_ = m.conn.Close()
 		}
 	}()
 	for i := range Rounds {
-		if !syncx.Sleep(ctx, time.Until(s.start.Add(RoundStart(s.Request.Duration, i)))) {
+		if !syncx.Sleep(ctx, time.Until(p.start.Add(RoundStart(p.Request.Duration, i)))) {
 			return
 		}
 		for _, f := range frames {
-			s.sendFrame(conn, f)
+			p.sendFrame(conn, f)
 		}
 		for _, m := range tests {
 			// Do not block for long on a full queue.
 			_ = m.conn.SetDeadline(time.Now().Add(time.Second))
-			if _, err := m.conn.WriteTo(s.newTag(m.kind).Payload(), m.to); err != nil {
-				s.skipf(m.checkID, "failed to send: %v", err)
+			if _, err := m.conn.WriteTo(p.newTag(m.kind).Payload(), m.to); err != nil {
+				p.skipf(m.checkID, "failed to send: %v", err)
 			}
 		}
 		if i < queryRounds {
-			s.queryVIPs(ctx, conn)
+			p.queryVIPs(ctx, conn)
 		}
 	}
 	<-ctx.Done()
 }
 
-func (s *interfaceProbe) sendFrame(conn kernel.PacketSocket, frame []byte) {
+func (p *interfaceProbe) sendFrame(conn kernel.PacketSocket, frame []byte) {
 	err := conn.Send([][]byte{frame})
-	// ENOBUFS means that a queue is full or that quorate's own BPF packet filter dropped the frame.
+	// ENOBUFS means that a queue is full or that the fence dropped the frame.
 	if err != nil && !errors.Is(err, unix.ENOBUFS) && !errors.Is(err, os.ErrDeadlineExceeded) {
-		s.skipf("lan", "failed to send a frame: %v", err)
+		p.skipf("lan", "failed to send a frame: %v", err)
 	}
 }
 
 // buildFrames returns the Ethernet frames of one round: the test frames, and the announcements of
 // this node's test addresses.
-func (s *interfaceProbe) buildFrames() (out [][]byte) {
-	out = append(out, s.newTag(doctor.Broadcast).Frame(s.mac, 60),
-		s.newTag(doctor.FullSize).Frame(s.mac, 14+s.iface.MTU))
-	if s.iface.VMAC {
-		out = append(out, s.newTag(doctor.Forged).Frame(doctor.ForgedMAC(s.Self), 60))
+func (p *interfaceProbe) buildFrames() (out [][]byte) {
+	out = append(out, p.newTag(doctor.Broadcast).Frame(p.mac, 60),
+		p.newTag(doctor.FullSize).Frame(p.mac, 14+p.iface.MTU))
+	if p.iface.VMAC {
+		out = append(out, p.newTag(doctor.Forged).Frame(doctor.ForgedMAC(p.Self), 60))
 	}
-	index := s.selfIndex()
+	index := p.selfIndex()
 	if index < 0 {
 		return out
 	}
-	v4, v6 := doctor.TestAddresses(s.Request.Nonce, index)
+	v4, v6 := doctor.TestAddresses(p.Request.Nonce, index)
 	add := func(f []byte, err error) {
 		if err != nil {
-			s.skipf("garp", "%v", err)
+			p.skipf("garp", "%v", err)
 			return
 		}
 		out = append(out, f)
 	}
-	if s.hasVIP(netip.Addr.Is4) {
-		add(vipctl.GratuitousARP(v4, s.mac, vipctl.Request))
-		add(vipctl.GratuitousARP(v4, s.mac, vipctl.Reply))
+	if p.hasVIP(netip.Addr.Is4) {
+		add(vipctl.GratuitousARP(v4, p.mac, vipctl.Request))
+		add(vipctl.GratuitousARP(v4, p.mac, vipctl.Reply))
 	}
-	if s.hasVIP(netip.Addr.Is6) {
-		add(vipctl.UnsolicitedNA(v6, s.mac, false, vipctl.AllNodes))
+	if p.hasVIP(netip.Addr.Is6) {
+		add(vipctl.UnsolicitedNA(v6, p.mac, false, vipctl.AllNodes))
 	}
 	return out
 }
 
-func (s *interfaceProbe) hasVIP(family func(netip.Addr) bool) bool {
-	return slices.ContainsFunc(s.iface.VIPs, func(text string) bool {
+func (p *interfaceProbe) hasVIP(family func(netip.Addr) bool) bool {
+	return slices.ContainsFunc(p.iface.VIPs, func(text string) bool {
 		a, err := netip.ParseAddr(text)
 		return err == nil && family(a)
 	})
@@ -216,10 +216,10 @@ const (
 
 // queryVIPs sends an ARP probe or Neighbor Solicitation for each VIP to find out which hosts hold
 // it. The queries do not change any host's neighbour table.
-func (s *interfaceProbe) queryVIPs(ctx context.Context, conn kernel.PacketSocket) {
-	for i, text := range s.iface.VIPs {
+func (p *interfaceProbe) queryVIPs(ctx context.Context, conn kernel.PacketSocket) {
+	for i, text := range p.iface.VIPs {
 		if i == maxQueriedVIPs {
-			s.skipf("duplicate-address", "only the first %d addresses were probed", maxQueriedVIPs)
+			p.skipf("duplicate-address", "only the first %d addresses were probed", maxQueriedVIPs)
 			return
 		}
 		addr, err := netip.ParseAddr(text)
@@ -230,12 +230,12 @@ func (s *interfaceProbe) queryVIPs(ctx context.Context, conn kernel.PacketSocket
 		if addr.Is6() {
 			buildQuery = vipctl.NeighborSolicitation
 		}
-		frame, err := buildQuery(addr, s.mac)
+		frame, err := buildQuery(addr, p.mac)
 		if err != nil {
-			s.skipf("duplicate-address", "%v", err)
+			p.skipf("duplicate-address", "%v", err)
 			continue
 		}
-		s.sendFrame(conn, frame)
+		p.sendFrame(conn, frame)
 		if i%queriesPerMillisecond == queriesPerMillisecond-1 && !syncx.Sleep(ctx, time.Millisecond) {
 			return
 		}

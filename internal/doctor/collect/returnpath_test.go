@@ -51,7 +51,9 @@ func TestMisroutedVIPs(t *testing.T) {
 				h.Run(t, func() error {
 					got := DescribeInterfaces([]InterfaceUse{use}, nil)[0]
 					if got.ReturnPath != want || (len(got.Misrouted) == 1) != (want != "") {
-						t.Errorf("%s: misrouted %q because %q, want %q", role, got.Misrouted, got.ReturnPath, want)
+						t.Errorf("as the %s, DescribeInterfaces() has Misrouted = %q, ReturnPath = %q; "+
+							"want ReturnPath %q, and the VIP misrouted unless that is empty",
+							role, got.Misrouted, got.ReturnPath, want)
 					}
 					return nil
 				})

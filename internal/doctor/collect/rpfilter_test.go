@@ -13,21 +13,21 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// TestRPFilteredVIPs asks a real kernel with strict rp_filter whether it would take the packets of
-// clients, before and after it has the address.
+// TestRPFilteredVIPs asks a real kernel with strict rp_filter whether it would accept client
+// packets, before and after the VIP is added.
 func TestRPFilteredVIPs(t *testing.T) {
 	nstest.RequireRoot(t)
 	for name, c := range map[string]struct {
 		address string
-		own     []string // the host's own addresses, by "device address"
-		route   string   // to clients, by eth1
+		own     []string // the host's own addresses, as "INTERFACE ADDRESS"
+		route   string   // a route to clients through eth1
 		want    bool
 	}{
-		"alone":                           {"192.0.2.200/32", []string{"eth0 10.0.0.1/24"}, "", true},
-		"alone, and clients are by there": {"192.0.2.200/32", []string{"eth0 10.0.0.1/24"}, "198.51.100.0/24", false},
-		"in the device's network":         {"192.0.2.200/24", []string{"eth1 192.0.2.1/24"}, "", false},
-		"it brings its network":           {"192.0.2.200/24", []string{"eth0 10.0.0.1/24"}, "", false},
-		"two cards in one network": {"192.0.2.200/24", []string{"eth0 192.0.2.1/24", "eth1 192.0.2.2/24"}, "",
+		"/32 VIP without a route":         {"192.0.2.200/32", []string{"eth0 10.0.0.1/24"}, "", true},
+		"/32 VIP with a route to clients": {"192.0.2.200/32", []string{"eth0 10.0.0.1/24"}, "198.51.100.0/24", false},
+		"VIP in the interface's subnet":   {"192.0.2.200/24", []string{"eth1 192.0.2.1/24"}, "", false},
+		"VIP that adds its own subnet":    {"192.0.2.200/24", []string{"eth0 10.0.0.1/24"}, "", false},
+		"two NICs in one subnet": {"192.0.2.200/24", []string{"eth0 192.0.2.1/24", "eth1 192.0.2.2/24"}, "",
 			true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -55,14 +55,14 @@ func TestRPFilteredVIPs(t *testing.T) {
 			if p.IsSingleIP() {
 				u.Slash32 = u.VIPs
 			}
-			for _, there := range []bool{false, true} {
-				if there {
+			for _, hasVIP := range []bool{false, true} {
+				if hasVIP {
 					h.AddAddr(t, "eth1", c.address)
 				}
 				h.Run(t, func() error {
-					if got := DescribeInterfaces([]InterfaceUse{u}, nil)[0].RPFiltered; slices.Contains(got,
-						p.Addr().String()) != c.want {
-						t.Errorf("with the address %v: refused %q, want %v", there, got, c.want)
+					got := DescribeInterfaces([]InterfaceUse{u}, nil)[0].RPFiltered
+					if slices.Contains(got, p.Addr().String()) != c.want {
+						t.Errorf("with the VIP installed = %v, RPFiltered = %q, want the VIP listed = %v", hasVIP, got, c.want)
 					}
 					return nil
 				})

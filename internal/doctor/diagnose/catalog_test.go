@@ -73,10 +73,10 @@ func TestFindingsPage(t *testing.T) {
 func TestCatalogIsComplete(t *testing.T) {
 	for id, e := range catalog {
 		if e.cause == "" {
-			t.Errorf("%s has no cause", id)
+			t.Errorf("catalog[%q] has no cause, want one for every finding", id)
 		}
 		if e.impact != "" && e.advice == "" && e.fix == "" {
-			t.Errorf("%s has neither advice nor fix", id)
+			t.Errorf("catalog[%q] has an impact but neither advice nor a fix, want one of them", id)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 // mismatchTexts holds the message and advice for each link state in which two nodes reject each
 // other. %[1]s is the node that differs, and %[2]s is the node that it differs from.
-var mismatchTexts = map[nodestatus.LinkState]struct{ what, do string }{
+var mismatchTexts = map[nodestatus.LinkState]struct{ message, advice string }{
 	"other-key": {"%[1]s has a different cluster key than %[2]s",
 		"copy the key_file of %[2]s to %[1]s, then restart quorate on %[1]s"},
 	"other-cluster": {"%[1]s has a different `cluster` name than %[2]s",
@@ -63,8 +63,9 @@ func findMismatch(s nodestatus.Status) (f Finding, addrs []string) {
 		caveat = "; if this node is the misconfigured one, do the reverse"
 	}
 	text := mismatchTexts[state]
-	f = newFinding(string(state), Warning, fmt.Sprintf(text.what, differs, from),
-		fmt.Sprintf(text.do, differs, from)+caveat)
+	message := fmt.Sprintf(text.message, differs, from)
+	advice := fmt.Sprintf(text.advice, differs, from) + caveat
+	f = newFinding(string(state), Warning, message, advice)
 	if peerCluster := clusters[0]; peerCluster != "" {
 		f.Message += fmt.Sprintf(": this node uses %q, and the peer %q", s.Cluster, peerCluster)
 	}
@@ -141,7 +142,8 @@ func noQuorumFinding(s nodestatus.Status) Finding {
 	}
 	f := newFinding("quorum", Outage,
 		"no quorum: this node cannot reach a majority of voters, so it cannot hold or move VIPs",
-		"start the unreachable nodes, or fix the network to them; if a majority is permanently lost, see `quorate recover --help`")
+		"start the unreachable nodes, or fix the network to them; "+
+			"if a majority is permanently lost, see `quorate recover --help`")
 	if slices.ContainsFunc(s.VIPs, func(v nodestatus.VIPStatus) bool { return v.Unconfirmed }) {
 		// A group that is held without a quorum has an Unsafe finding. Give the loss of quorum the
 		// same grade, so that the cause sorts before its symptoms.
@@ -197,9 +199,9 @@ func unreachableFinding(s nodestatus.Status, m nodestatus.MemberStatus) Finding 
 		service = "quorate-witness"
 		lostAdvice = "see docs/witness.md to replace it"
 	}
-	f := newFinding("node-silent", Warning, "node "+name+" is unreachable", fmt.Sprintf("check its host and "+
-		"`systemctl status %s` on it, and %s; if it is permanently lost: %s", service, firewallAdvice(m.Address),
-		lostAdvice))
+	advice := fmt.Sprintf("check its host and `systemctl status %s` on it, and %s; if it is permanently lost: %s",
+		service, firewallAdvice(m.Address), lostAdvice)
+	f := newFinding("node-silent", Warning, "node "+name+" is unreachable", advice)
 	if m.Voter && FaultTolerance(s.Members) < 1 {
 		f.Grade = Broken
 	}

@@ -8,28 +8,28 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
-// TestRootCauseComesFirst: the first finding is the cause, and its advice never makes things worse:
-// a node is removed only where it cannot come back.
+// TestRootCauseComesFirst checks that the first finding is the cause, and that no advice makes
+// things worse: removing a node is recommended only if it cannot come back.
 func TestRootCauseComesFirst(t *testing.T) {
 	link := func(n string, state nodestatus.LinkState) nodestatus.LinkStatus {
 		return nodestatus.LinkStatus{Address: "10.0.0." + n + ":7950", State: state}
 	}
-	// alone has no cluster, and these links to the other peers.
-	alone := func(step nodestatus.NodePhase, reason, do string, links ...nodestatus.LinkStatus) nodestatus.Status {
+	// unformed returns the status of a node without a cluster, with the given links to its peers.
+	unformed := func(step nodestatus.NodePhase, reason, advice string, links ...nodestatus.LinkStatus) nodestatus.Status {
 		return nodestatus.Status{
 			Cluster:  "prod",
 			Node:     "n1",
 			Election: "raft",
 			State:    step,
-			Problems: []string{string(step) + ": " + reason + "; " + do},
+			Problems: []string{string(step) + ": " + reason + "; " + advice},
 			Around: nodestatus.Around{
 				Links:     links,
-				Formation: &nodestatus.FormationStatus{Step: step, Reason: reason, Hint: do},
+				Formation: &nodestatus.FormationStatus{Step: step, Reason: reason, Hint: advice},
 			},
 		}
 	}
-	// formed is a cluster of three, of which these are silent.
-	formed := func(quorum bool, silent string, links ...nodestatus.LinkStatus) nodestatus.Status {
+	// formed returns the status of a three-node cluster in which the named nodes are unreachable.
+	formed := func(quorum bool, unreachable string, links ...nodestatus.LinkStatus) nodestatus.Status {
 		s := healthyStatus()
 		s.VIPs = nil
 		s.Quorum = quorum
@@ -39,21 +39,27 @@ func TestRootCauseComesFirst(t *testing.T) {
 			m := &s.Members[i]
 			m.Instance = m.Name[1:]
 			m.Address = "10.0.0." + m.Name[1:] + ":7950"
-			m.Alive = !strings.Contains(silent, m.Name)
+			m.Alive = !strings.Contains(unreachable, m.Name)
 		}
 		return s
 	}
-	other := func(l nodestatus.LinkStatus) nodestatus.LinkStatus { l.Cluster = "test"; return l }
-	with := func(s nodestatus.Status, change func(*nodestatus.Status)) nodestatus.Status { change(&s); return s }
-	const waits = "10.0.0.3:7950 (no answer) must answer once before a cluster is formed"
+	inOtherCluster := func(l nodestatus.LinkStatus) nodestatus.LinkStatus {
+		l.Cluster = "test"
+		return l
+	}
+	with := func(s nodestatus.Status, change func(*nodestatus.Status)) nodestatus.Status {
+		change(&s)
+		return s
+	}
+	const waitReason = "10.0.0.3:7950 (no answer) must answer once before a cluster is formed"
 	for name, tc := range map[string]struct {
-		s        nodestatus.Status
-		grade    Grade
-		what, do string
-		not      string // in no advice at all
+		s               nodestatus.Status
+		grade           Grade
+		message, advice string
+		forbiddenAdvice string // must not occur in the advice of any finding
 	}{
-		"waits for a peer": {alone("waiting", waits, "start quorate there", link("2", "well"), link("3", "silent")),
-			Outage, "this node has not joined a cluster yet: " + waits, "start quorate there", ""},
+		"waiting for a peer": {unformed("waiting", waitReason, "start quorate there", link("2", "well"), link("3", "silent")),
+			Outage, "this node has not joined a cluster yet: " + waitReason, "start quorate there", ""},
 		"an older daemon": {
 			nodestatus.Status{State: "waiting"},
 			Outage,
@@ -61,33 +67,33 @@ func TestRootCauseComesFirst(t *testing.T) {
 			"start quorate on every node in `peers`",
 			"",
 		},
-		"joins": {alone("joining", "requesting to join the cluster through 10.0.0.2:7950", ""), Warning,
+		"joining": {unformed("joining", "requesting to join the cluster through 10.0.0.2:7950", ""), Warning,
 			"this node is joining its cluster", "wait", "remove"},
-		"removed": {alone("removed", "this node was removed from the cluster", "stop it"), Warning,
+		"removed": {unformed("removed", "this node was removed from the cluster", "stop it"), Warning,
 			"this node was removed", "stop it", "quorate remove"},
 		"removed, and others serve": {with(formed(false, "n2 n3"), func(s *nodestatus.Status) {
 			s.State = nodestatus.NodeRemoved
 			s.Formation = &nodestatus.FormationStatus{Reason: "this node was removed from the cluster", Hint: "stop it"}
 			s.VIPs = []nodestatus.VIPStatus{{Name: "web", Owner: "n2"}}
 		}), Warning, "this node was removed", "stop it", "quorate"},
-		"another key here": {alone("waiting", waits, "", link("2", "other-key"), link("3", "other-key")),
+		"wrong key on this node": {unformed("waiting", waitReason, "", link("2", "other-key"), link("3", "other-key")),
 			Outage, "this node has a different cluster key than 10.0.0.2:7950",
 			"copy the key_file of 10.0.0.2:7950 to this node", ""},
-		"another key there": {alone("waiting", waits, "", link("2", "well"), link("3", "other-key")), Outage,
+		"wrong key on a peer": {unformed("waiting", waitReason, "", link("2", "well"), link("3", "other-key")), Outage,
 			"10.0.0.3:7950 has a different cluster key than this node",
 			"copy the key_file of this node to 10.0.0.3:7950", ""},
-		"another key, here or there": {alone("waiting", waits, "", link("2", "closed"), link("3", "other-key")), Outage,
+		"wrong key on either side": {unformed("waiting", waitReason, "", link("2", "closed"), link("3", "other-key")), Outage,
 			"10.0.0.3:7950 has a different cluster key than this node", "if this node is the misconfigured one", ""},
-		"another name here": {alone("waiting", waits, "", other(link("2", "other-cluster")),
-			other(link("3", "other-cluster"))), Outage, `this node uses "prod", and the peer "test"`, "on this node",
+		"wrong cluster name on this node": {unformed("waiting", waitReason, "", inOtherCluster(link("2", "other-cluster")),
+			inOtherCluster(link("3", "other-cluster"))), Outage, `this node uses "prod", and the peer "test"`, "on this node",
 			""},
-		"another authority": {with(alone("waiting", waits, "", link("2", "well"), link("3", "other-key")),
+		"different CA": {with(unformed("waiting", waitReason, "", link("2", "well"), link("3", "other-key")),
 			func(s *nodestatus.Status) { s.CertificateExpiry = time.Unix(1, 0) }),
 			Outage, "10.0.0.3:7950 has a certificate from a different CA than this node", "`tls`", "key_file"},
 		"a member with another key": {formed(true, "n3", link("2", "well"), link("3", "other-key")), Warning,
 			"n3 (10.0.0.3:7950) has a different cluster key than this node", "copy", "remove"},
-		"a stranger beside a cluster":  {formed(true, "", link("9", "other-key")), Healthy, "", "", ""},
-		"a member that is heard again": {formed(true, "", link("3", "other-key")), Healthy, "", "", ""},
+		"non-member with another key":    {formed(true, "", link("9", "other-key")), Healthy, "", "", ""},
+		"member that is reachable again": {formed(true, "", link("3", "other-key")), Healthy, "", "", ""},
 		"a member with a new disk": {with(formed(true, "n3"),
 			func(s *nodestatus.Status) { s.Members[2].ReplacedBy = "33" }), Warning,
 			"node n3 (10.0.0.3:7950) came back with a new data_dir", "quorate remove n3", ""},
@@ -115,15 +121,15 @@ func TestRootCauseComesFirst(t *testing.T) {
 			"node n3 (10.0.0.3:7950) is unreachable: its host does not respond", "check its host", ""},
 		"two daemons are stopped": {formed(false, "n2 n3", link("2", "closed"), link("3", "closed")), Outage,
 			"no quorum: n2 and n3 are unreachable", "start quorate on n2 and n3", "recover"},
-		"cut off": {formed(false, "n2 n3", link("2", "silent"), link("3", "silent")), Outage,
+		"partitioned": {formed(false, "n2 n3", link("2", "silent"), link("3", "silent")), Outage,
 			"no quorum: n2 and n3 are unreachable", "check its own cable", ""},
-		"without its own address": {with(formed(false, "n2 n3", link("2", "silent"), link("3", "silent")),
+		"node address missing": {with(formed(false, "n2 n3", link("2", "silent"), link("3", "silent")),
 			func(s *nodestatus.Status) { s.NodeAddressMissing = "address: 10.0.0.1 is no address of this host" }),
 			Outage, "no longer configured on the host: address: 10.0.0.1 is no address", "add the address back",
 			"cable"},
-		"cut off by its key": {formed(false, "n2 n3", link("2", "other-key"), link("3", "other-key")), Outage,
+		"no quorum because of a wrong key": {formed(false, "n2 n3", link("2", "other-key"), link("3", "other-key")), Outage,
 			"this node has a different cluster key than n2 (10.0.0.2:7950)", "copy", "remove"},
-		"an address of another host": {with(formed(true, ""), func(s *nodestatus.Status) {
+		"VIP used by another host": {with(formed(true, ""), func(s *nodestatus.Status) {
 			s.VIPs = []nodestatus.VIPStatus{
 				{
 					Name:     "web",
@@ -137,19 +143,21 @@ func TestRootCauseComesFirst(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			all := Findings(tc.s)
-			if tc.what == "" {
+			if tc.message == "" {
 				if len(all) != 0 {
-					t.Errorf("%+v, want nothing", all)
+					t.Errorf("Findings() = %+v, want none", all)
 				}
 				return
 			}
 			if len(all) == 0 || all[0].Grade.String() != tc.grade.String() ||
-				!strings.Contains(all[0].Message, tc.what) || !strings.Contains(all[0].Advice, tc.do) {
-				t.Errorf("%+v, want %s: %s; %s", all, tc.grade, tc.what, tc.do)
+				!strings.Contains(all[0].Message, tc.message) || !strings.Contains(all[0].Advice, tc.advice) {
+				t.Errorf("Findings() = %+v, want the first to have grade %s, a message with %q and advice with %q",
+					all, tc.grade, tc.message, tc.advice)
 			}
 			for _, f := range all {
-				if tc.not != "" && strings.Contains(f.Advice, tc.not) {
-					t.Errorf("%q advises: %s", f.Message, f.Advice)
+				if tc.forbiddenAdvice != "" && strings.Contains(f.Advice, tc.forbiddenAdvice) {
+					t.Errorf("the advice for the finding %q = %q, want it not to mention %q",
+						f.Message, f.Advice, tc.forbiddenAdvice)
 				}
 			}
 		})

@@ -11,7 +11,7 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
-// healthyStatus is a cluster of three whose groups are served.
+// healthyStatus returns the status of a three-node cluster whose groups are all served.
 func healthyStatus() nodestatus.Status {
 	return nodestatus.Status{
 		Cluster:   "prod",
@@ -36,17 +36,17 @@ func healthyStatus() nodestatus.Status {
 	}
 }
 
-// TestMostSevereFirst: what a person has to do first is said first.
+// TestMostSevereFirst checks that the summary names the most urgent problem.
 func TestMostSevereFirst(t *testing.T) {
 	for name, tc := range map[string]struct {
-		change func(*nodestatus.Status)
-		want   Grade
-		what   string
-		basis  string
+		change  func(*nodestatus.Status)
+		want    Grade
+		message string
+		basis   string
 	}{
-		"well": {func(*nodestatus.Status) {}, Healthy, "all VIPs are up",
+		"healthy": {func(*nodestatus.Status) {}, Healthy, "all VIPs are up",
 			"3 of 3 voters reachable, tolerates 1 failure; fence bpf; lease 250 ms, at least 231 ms remaining"},
-		"a node is silent": {func(s *nodestatus.Status) { s.Members[2].Alive = false }, Warning, "node n3",
+		"a node is unreachable": {func(s *nodestatus.Status) { s.Members[2].Alive = false }, Warning, "node n3",
 			"2 of 3 voters reachable, no fault tolerance"},
 		"a check fails on a backup": {func(s *nodestatus.Status) {
 			s.Members[2].Ineligible = map[string][]string{"check-failed": {"a", "b", "c", "d"}}
@@ -59,16 +59,16 @@ func TestMostSevereFirst(t *testing.T) {
 			s.VIPs[1].Open = false
 			s.VIPs[1].Moving = true
 		}, Healthy, "all VIPs are up", "3 of 3"},
-		"the leader is silent": {func(s *nodestatus.Status) {
+		"the leader is unreachable": {func(s *nodestatus.Status) {
 			s.Leader = ""
 			s.Members[1].Alive = false
 		}, Warning, "node n2", "2 of 3"},
-		"the owner cannot do its part": {func(s *nodestatus.Status) {
+		"the owner is not operational": {func(s *nodestatus.Status) {
 			s.Members[1].UnableReason = "its disk is full"
 			s.VIPs[1].Open = false
 		}, Outage,
 			"node n2 is reachable but not operational: its disk is full (and 1 more", "3 of 3"},
-		"held without proof": {func(s *nodestatus.Status) {
+		"held without quorum": {func(s *nodestatus.Status) {
 			s.Instance = "1"
 			s.Quorum = false
 			s.VIPs[0].Unconfirmed = true
@@ -76,7 +76,7 @@ func TestMostSevereFirst(t *testing.T) {
 			s.Members[1].Alive = false
 			s.Members[2].Alive = false
 		}, Unsafe, "no quorum: n2 and n3 are unreachable, and may hold", "1 of 3"},
-		"a group is not served, and a node is silent": {func(s *nodestatus.Status) {
+		"a group is down, and a node is unreachable": {func(s *nodestatus.Status) {
 			s.Members[1].Alive = false
 			s.VIPs[1].Open = false
 		}, Outage,
@@ -87,13 +87,13 @@ func TestMostSevereFirst(t *testing.T) {
 			s.Members[1].Alive = false
 		}, Warning,
 			"this node does not confirm leases yet", "2 of 3"},
-		"two answer, and a group is not served": {func(s *nodestatus.Status) {
+		"address conflict, and a group is down": {func(s *nodestatus.Status) {
 			s.VIPs[0].Claims = []nodestatus.ClaimStatus{
 				{Address: "10.0.0.200", MAC: "02::9", Count: 1, LastAgoMS: nodestatus.MaxClaimAgeMS - 1},
 			}
 			s.VIPs[1].Open = false
 		}, Unsafe, "web: address conflict: another host", "3 of 3"},
-		"two answered long ago": {func(s *nodestatus.Status) {
+		"old address conflict": {func(s *nodestatus.Status) {
 			s.VIPs[0].Claims = []nodestatus.ClaimStatus{{LastAgoMS: nodestatus.MaxClaimAgeMS}}
 		}, Healthy, "all VIPs are up", "3 of 3"},
 		"one voter is cut off by TCP": {func(s *nodestatus.Status) {
@@ -102,12 +102,12 @@ func TestMostSevereFirst(t *testing.T) {
 			s.Members[2].UnreachableVoters = []string{"n1", "n2"}
 		}, Warning, "cannot connect over TCP: n1 → n3, n2 → n3, n3 → n1, n3 → n2; if a voter fails",
 			"3 of 3 voters reachable, no fault tolerance"},
-		"an address by hand elsewhere": {func(s *nodestatus.Status) {
+		"VIP added manually on another node": {func(s *nodestatus.Status) {
 			s.VIPs[1].ManuallyAddedOn = []string{"n3"}
 			s.VIPs[1].Addresses = []string{"10.0.0.201/24"}
 		}, Warning,
 			"database: a VIP (10.0.0.201/24) is also configured on n3", "3 of 3"},
-		"a setting keeps clients from an answer": {func(s *nodestatus.Status) {
+		"a sysctl blocks clients": {func(s *nodestatus.Status) {
 			s.VIPs[0].Addresses = []string{"10.0.0.200/24"}
 			s.Settings = []nodestatus.SettingStatus{
 				{ID: "arp-ignore", Addresses: []string{"10.0.0.200"}, Description: "arp_ignore is 8"},
@@ -126,44 +126,45 @@ func TestMostSevereFirst(t *testing.T) {
 					},
 				},
 			}
-			s.VIPs[0].Addresses, s.Settings = []string{"10.0.0.200/24"}, BlockingSettings(f)
+			s.VIPs[0].Addresses = []string{"10.0.0.200/24"}
+			s.Settings = BlockingSettings(f)
 		}, Warning, "ib0 is not an Ethernet interface", "3 of 3"},
 		"two nodes are left": {func(s *nodestatus.Status) { s.Members = s.Members[:2] }, Warning,
 			"the cluster has two nodes", "2 of 2 voters reachable, no fault tolerance"},
-		"a witness is still to come": {func(s *nodestatus.Status) {
+		"the witness has not joined yet": {func(s *nodestatus.Status) {
 			s.Members = s.Members[:2]
 			s.Witness = "198.51.100.7:7950"
 		}, Warning,
 			"the witness at 198.51.100.7:7950 is not a voter yet", "2 of 2 voters reachable, no fault tolerance"},
-		"the third has no vote yet": {func(s *nodestatus.Status) { s.Members[2].Voter = false }, Warning,
+		"the third node is not a voter yet": {func(s *nodestatus.Status) { s.Members[2].Voter = false }, Warning,
 			"node n3 is not a voter yet", "2 of 2 voters reachable, no fault tolerance"},
 		"no majority": {func(s *nodestatus.Status) { s.Quorum = false }, Outage, "no quorum", "3 of 3"},
 		"not formed": {func(s *nodestatus.Status) {
-			*s = nodestatus.Status{Node: "n1",
-				State: "pledging"}
+			*s = nodestatus.Status{Node: "n1", State: "pledging"}
 		}, Outage, "not formed yet (pledging)", "no cluster, seen from n1: no voters known"},
 		"removed": {func(s *nodestatus.Status) {
 			*s = nodestatus.Status{State: "removed", Problems: []string{"stop it"}}
 		}, Warning, "stop it", "no cluster"},
-		"a router of its own": {func(s *nodestatus.Status) {
+		"standalone VRRP router": {func(s *nodestatus.Status) {
 			*s = nodestatus.Status{Node: "n1", Election: nodestatus.ElectionVRRP}
 		}, Healthy, "VRRP is running", "cannot guarantee a single owner"},
-		"a shadow": {func(s *nodestatus.Status) { s.Shadow = true }, Healthy, "all VIPs would be up",
+		"shadow mode": {func(s *nodestatus.Status) { s.Shadow = true }, Healthy, "all VIPs would be up",
 			"3 of 3"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := healthyStatus()
 			tc.change(&s)
 			got := Summarize(s, Findings(s))
-			if got.Grade != tc.want || !strings.Contains(got.Message, tc.what) ||
+			if got.Grade != tc.want || !strings.Contains(got.Message, tc.message) ||
 				!strings.Contains(got.Basis, tc.basis) {
-				t.Errorf("%+v", got)
+				t.Errorf("Summarize() = %+v, want grade %s, a message with %q and a basis with %q",
+					got, tc.want, tc.message, tc.basis)
 			}
 		})
 	}
 }
 
-// TestRemovedNode: a node that was removed says so, and nothing else.
+// TestRemovedNode checks that a removed node reports its removal and nothing else.
 func TestRemovedNode(t *testing.T) {
 	s := nodestatus.Status{
 		Node:     "n3",
@@ -172,7 +173,7 @@ func TestRemovedNode(t *testing.T) {
 		Problems: []string{"this node was removed from the cluster: stop it"},
 	}
 	if got := Findings(s); len(got) != 1 {
-		t.Errorf("findings %v, want the one", got)
+		t.Errorf("Findings(removed node) = %v, want exactly one", got)
 	}
 }
 
@@ -183,7 +184,7 @@ func TestIdenticalGroupFindingsAreMerged(t *testing.T) {
 	for i := range 998 {
 		s.VIPs = append(s.VIPs, nodestatus.VIPStatus{Name: fmt.Sprintf("g%d", i), State: nodestatus.GroupUnowned})
 	}
-	// it had an owner
+	// The group web had an owner before, so its finding differs from that of the new groups.
 	s.VIPs[0].State = nodestatus.GroupUnowned
 	s.VIPs[0].Epoch = 7
 	s.VIPs[0].Owner = ""
@@ -204,14 +205,19 @@ func TestIdenticalGroupFindingsAreMerged(t *testing.T) {
 			Page:    "docs/findings.md#group",
 		},
 	}
-	if got := Findings(s); !slices.EqualFunc(got, want,
-		func(a, b Finding) bool { a.groups = nil; return reflect.DeepEqual(a, b) }) {
-		t.Errorf("%d findings %v, want %v", len(got), got[:min(len(got), 3)], want)
+	equal := func(a, b Finding) bool {
+		a.groups = nil
+		return reflect.DeepEqual(a, b)
+	}
+	if got := Findings(s); !slices.EqualFunc(got, want, equal) {
+		t.Errorf("Findings(999 unowned groups) = %d findings starting with %v, want %v",
+			len(got), got[:min(len(got), 3)], want)
 	}
 	s.VIPs = s.VIPs[:2+maxUnmergedFindings]
 	if got := Findings(s); len(got) != 1+maxUnmergedFindings ||
 		got[1].Message != "g0: the VIP is down: no owner has been assigned yet" ||
 		got[1].Advice != "quorate explain g0" {
-		t.Errorf("%d findings for some groups, want one for each: %v", len(got), got)
+		t.Errorf("Findings(%d unowned groups) = %v, want a separate finding with its own advice for each",
+			1+maxUnmergedFindings, got)
 	}
 }

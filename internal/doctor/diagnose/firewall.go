@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// A firewall that drops packets looks like a host that is down, and one that rejects them looks like
-// a stopped daemon. The advice for an unreachable node therefore always mentions the firewall.
+// A firewall that drops packets looks like a host that is down, and one that rejects them looks
+// like a stopped daemon. The advice for an unreachable node therefore always mentions the firewall.
 
 // firewallAdvice returns the advice to open the ports of the given node addresses.
 func firewallAdvice(addresses ...string) string {

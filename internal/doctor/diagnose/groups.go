@@ -19,9 +19,9 @@ const batchedAssignmentAdvice = "check again shortly: hundreds of new groups are
 // finding that many groups share is merged into one. total is the number of groups in the cluster.
 func allGroupFindings(s nodestatus.Status, total int) (out []Finding) {
 	type kind struct {
-		id    string
-		grade Grade
-		what  string
+		id      string
+		grade   Grade
+		message string
 	}
 	groupsByKind := map[kind][]string{}
 	var perGroup []Finding
@@ -45,7 +45,7 @@ func allGroupFindings(s nodestatus.Status, total int) (out []Finding) {
 			f.groups = groupsByKind[k]
 			groupsByKind[k] = nil
 			f.Message = fmt.Sprintf("%d of %d groups, such as %s: %s", n, total, group, f.Message)
-			if k.what == noOwnerYet {
+			if k.message == noOwnerYet {
 				f.Advice = batchedAssignmentAdvice
 			}
 		default:

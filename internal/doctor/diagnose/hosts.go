@@ -18,10 +18,10 @@ func hostFindings(s nodestatus.Status, explained []string) (out findingList) {
 		case !m.Alive && !isStarting(s):
 			out = append(out, escalateIfOutage(s, m, unreachableFinding(s, m)))
 		case m.Alive && m.UnableReason != "":
-			out = append(out, escalateIfOutage(s, m,
-				newFinding("node-unable", Warning, "node "+m.Name+" is reachable but not operational: "+m.UnableReason,
-					"run `quorate status` on "+m.Name+
-						" for details, and do not stop another node until this is resolved")))
+			message := "node " + m.Name + " is reachable but not operational: " + m.UnableReason
+			advice := "run `quorate status` on " + m.Name +
+				" for details, and do not stop another node until this is resolved"
+			out = append(out, escalateIfOutage(s, m, newFinding("node-unable", Warning, message, advice)))
 		case m.Alive && m.Voter && !m.Ready:
 			out.add("not-ready", Warning, dontStopAdvice, "node %s does not confirm leases yet", m.Name)
 		case m.Alive:

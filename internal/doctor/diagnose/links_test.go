@@ -15,11 +15,11 @@ func TestLinkFindings(t *testing.T) {
 	}}
 	got := linkFindings(s)
 	if len(got) != 1 || got[0].Grade != Warning || got[0].Message != "packet loss between nodes: 60% from n2 to n1" {
-		t.Errorf("got %+v", got)
+		t.Errorf("linkFindings() = %+v, want one warning about 60%% loss from n2 to n1", got)
 	}
 	s.Members[1].Link.LossIn = 0.05
 	if got := linkFindings(s); len(got) > 0 {
-		t.Errorf("with little loss: %+v", got)
+		t.Errorf("linkFindings() with at most 5%% loss = %+v, want none", got)
 	}
 }
 
@@ -33,7 +33,7 @@ func TestLinkFindingsTruncatesList(t *testing.T) {
 		})
 	}
 	if got := linkFindings(s); len(got) != 1 || !strings.HasSuffix(got[0].Message, "50% from n3 to n1 and 2 more") {
-		t.Errorf("got %+v", got)
+		t.Errorf("linkFindings(six lossy paths) = %+v, want one finding that lists four paths \"and 2 more\"", got)
 	}
 }
 
@@ -42,6 +42,7 @@ func TestDescribeLeaseAdvice(t *testing.T) {
 		LeaseAdvice: &nodestatus.LeaseAdvice{Interruptions: 3, LongestMS: 1400, LeaseMS: 2000},
 	})
 	if !strings.Contains(got, "3 times in the last 24 hours, for up to 1.4 s; lease: 2s would") {
-		t.Errorf("got %q", got)
+		t.Errorf("DescribeLeaseAdvice() = %q, want it to mention 3 interruptions of up to 1.4 s and suggest lease: 2s",
+			got)
 	}
 }

@@ -38,14 +38,14 @@ type hostEvaluator struct {
 }
 
 // forInterface returns a copy of the evaluator whose findings apply to the given interface.
-func (e hostEvaluator) forInterface(device string) hostEvaluator {
-	e.iface = device
+func (e hostEvaluator) forInterface(iface string) hostEvaluator {
+	e.iface = iface
 	return e
 }
 
 // addHostFinding adds a finding about the node, or about its interface if one is selected.
 func (e hostEvaluator) addHostFinding(g Grade, id, format string, args ...any) {
-	e.addFinding(g, id, location{node: e.Name, device: e.iface}, format, args...)
+	e.addFinding(g, id, location{node: e.Name, iface: e.iface}, format, args...)
 }
 
 // checkHost evaluates the facts that a node reports about itself.
@@ -99,26 +99,26 @@ func (e hostEvaluator) checkKernel() {
 }
 
 func (e hostEvaluator) checkFence() {
-	n := e.Host.Fence
+	fence := e.Host.Fence
 	switch {
-	case n.Mode == "":
+	case fence.Mode == "":
 		return
-	case n.Mode == nodestatus.FenceLifetime:
+	case fence.Mode == nodestatus.FenceLifetime:
 		e.addHostFinding(Warning, "fence", "fence: lifetime has a resolution of one second, and a process that "+
 			"freezes at the wrong moment can cause two owners")
 		return
-	case n.Problem != "":
+	case fence.Problem != "":
 		severity := Broken
 		if !e.Host.Privileged {
 			severity = Note // the daemon may have privileges that this process lacks
 		}
-		e.addHostFinding(severity, "fence", "%s", n.Problem)
+		e.addHostFinding(severity, "fence", "%s", fence.Problem)
 		return
 	}
-	e.addHostFinding(Healthy, "fence", "%s", n.Kind)
-	if n.NewInterfaceProblem != "" {
+	e.addHostFinding(Healthy, "fence", "%s", fence.Kind)
+	if fence.NewInterfaceProblem != "" {
 		e.addHostFinding(Note, "new-devices", "an interface created while the daemon is down may answer ARP for a "+
-			"VIP for up to 10 s: %s", n.NewInterfaceProblem)
+			"VIP for up to 10 s: %s", fence.NewInterfaceProblem)
 	}
 }
 

@@ -54,7 +54,7 @@ func (e *evaluator) checkLAN() {
 // reportClaim reports that a host with an unknown MAC address serves a VIP. If a node did not reply
 // to the probe, the MAC address may be that node's, so the finding is only a warning.
 func (e hostEvaluator) reportClaim(c doctor.Claim) {
-	if a, silent := slicesx.Find(e.in.Answers, func(a doctor.Reply) bool { return a.Facts == nil }); silent {
+	if a, missing := slicesx.Find(e.in.Answers, func(a doctor.Reply) bool { return a.Facts == nil }); missing {
 		e.addHostFinding(Warning, "duplicate-address", "%s is using %s: this is either %s, which did not reply to "+
 			"the probe, or a host outside the cluster",
 			c.MAC, c.Address, a.Name)

@@ -55,12 +55,12 @@ func (e *evaluator) nodeName(instance string) string {
 }
 
 // receivedCount returns how many test packets of the given kind f's node received from the instance
-// from. index is the sending interface and device is the receiving one; 0 and "" select the cluster
+// from. index is the sending interface and iface is the receiving one; 0 and "" select the cluster
 // port.
-func receivedCount(f *doctor.Facts, from string, index int, device string, kind doctor.Kind) int {
-	for _, h := range f.Received {
-		if h.From == from && h.Index == index && h.Interface == device && h.Kind == kind.String() {
-			return h.Count
+func receivedCount(f *doctor.Facts, from string, index int, iface string, kind doctor.Kind) int {
+	for _, c := range f.Received {
+		if c.From == from && c.Index == index && c.Interface == iface && c.Kind == kind.String() {
+			return c.Count
 		}
 	}
 	return 0
@@ -205,20 +205,20 @@ func (e *evaluator) checkSharedLAN(from, to *doctor.Facts, out, in doctor.Interf
 // checkNeighborUpdates checks that the sender's announcements updated the receiver's neighbour
 // table.
 func (e *evaluator) checkNeighborUpdates(from, to *doctor.Facts, in doctor.Interface) {
-	for _, l := range to.NeighborUpdates {
-		if l.From != from.Instance || l.Interface != in.Name {
+	for _, update := range to.NeighborUpdates {
+		if update.From != from.Instance || update.Interface != in.Name {
 			continue
 		}
 		id := "garp"
 		what := "a gratuitous ARP"
-		if l.IPv6 {
+		if update.IPv6 {
 			id = "na"
 			what = "a Neighbor Advertisement"
 		}
 		e.countCheck(id)
-		if !l.Changed {
+		if !update.Changed {
 			because := ""
-			if !l.IPv6 && in.Sysctls["drop_gratuitous_arp"] == 1 {
+			if !update.IPv6 && in.Sysctls["drop_gratuitous_arp"] == 1 {
 				because = ": drop_gratuitous_arp is 1 on that node"
 			}
 			e.addFinding(Broken, id, location{from.Name, to.Name, in.Name},

@@ -43,10 +43,10 @@ func TestDerivedProblems(t *testing.T) {
 			want := Findings(s)
 			s.Problems = append(s.Problems, derived...)
 			if got := Findings(s); !reflect.DeepEqual(got, want) {
-				t.Errorf("Findings = %+v, want %+v", got, want)
+				t.Errorf("Findings() after adding the derived problems = %+v, want them unchanged: %+v", got, want)
 			}
 			if got := PrimaryProblems(s); !slices.Equal(got, []string{"the disk is full"}) {
-				t.Errorf("PrimaryProblems = %q", got)
+				t.Errorf("PrimaryProblems() = %q, want only \"the disk is full\"", got)
 			}
 		})
 	}
@@ -56,8 +56,9 @@ func TestDerivedProblems(t *testing.T) {
 // the daemon does not set VIPStatus.NoStandby.
 func TestStandbyProblemFromOlderDaemon(t *testing.T) {
 	s := healthyStatus()
-	s.Problems = []string{"no other node may take web, should the owner fail: each is drained, not heard, a witness, or of priority 0"}
+	s.Problems = []string{"no other node may take web, should the owner fail: " +
+		"each is drained, not heard, a witness, or of priority 0"}
 	if got := Findings(s); len(got) != 1 || got[0].Message != s.Problems[0] {
-		t.Errorf("Findings = %+v, want the problem", got)
+		t.Errorf("Findings(status of an older daemon without a standby) = %+v, want only its problem text", got)
 	}
 }

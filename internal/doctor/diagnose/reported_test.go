@@ -9,8 +9,8 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
-// ownerAndStandby returns the status of a healthy cluster as seen from n1, which owns the group web,
-// and from n3.
+// ownerAndStandby returns the status of a healthy cluster as seen from n1, which owns the group
+// web, and from n3.
 func ownerAndStandby() (owner, standby nodestatus.Status) {
 	owner = healthyStatus()
 	standby = healthyStatus()
@@ -78,10 +78,10 @@ func TestSameVerdictOnEveryNode(t *testing.T) {
 			}
 			if got := Summarize(standby, Findings(standby)).Message; strings.Contains(got, "this node") ||
 				!strings.Contains(got, "reported by n1") {
-				t.Errorf("the standby's message %q does not name the owner", got)
+				t.Errorf("the standby's summary = %q, want it to say \"reported by n1\" and not \"this node\"", got)
 			}
 			if got := FindingsToReport(standby); len(got) != 0 {
-				t.Errorf("the standby forwards %+v", got)
+				t.Errorf("FindingsToReport(standby) = %+v, want none: reported findings must not be forwarded", got)
 			}
 		})
 	}
@@ -102,7 +102,7 @@ func TestIgnoredReports(t *testing.T) {
 		standby.Members[0].Findings = FindingsToReport(owner)
 		change(&standby, &standby.Members[0].Findings[0])
 		if got := Findings(standby); len(got) != 0 {
-			t.Errorf("%s: findings = %+v, want none", name, got)
+			t.Errorf("Findings() with an invalid or outdated report (%s) = %+v, want none", name, got)
 		}
 	}
 }
@@ -128,7 +128,7 @@ func TestNothingToReport(t *testing.T) {
 		s := healthyStatus()
 		change(&s)
 		if got := FindingsToReport(s); len(got) != 0 {
-			t.Errorf("%s: reports %+v", name, got)
+			t.Errorf("%s: FindingsToReport() = %+v, want none", name, got)
 		}
 	}
 }
@@ -147,7 +147,8 @@ func TestMergedReport(t *testing.T) {
 	got := Findings(standby)
 	if len(got) != 1 || !strings.Contains(got[0].Message, "16 of 18 groups") ||
 		!strings.Contains(got[0].Message, "the kernel rejected") {
-		t.Errorf("findings = %+v, want one with the owner's cause", got)
+		t.Errorf("the standby's Findings() = %+v, want one about 16 of 18 groups with the cause that the owner reported",
+			got)
 	}
 }
 
@@ -162,15 +163,15 @@ func TestSingleHostWithWitness(t *testing.T) {
 	s.Members[1].Role = "witness"
 	s.Members[1].Address = s.Witness
 	if got := Findings(s); len(got) != 0 || WaitReason(s) != "" {
-		t.Errorf("findings = %+v and wait reason %q, want none", got, WaitReason(s))
+		t.Errorf("for one host and a witness, Findings() = %+v and WaitReason() = %q, want neither", got, WaitReason(s))
 	}
 	isNote := func(f Finding) bool { return f.ID == "voters" && strings.Contains(f.Message, "only one host") }
 	if got := findingsWithNotes(s); !slices.ContainsFunc(got, isNote) {
-		t.Errorf("notes = %+v, want one about the missing host", got)
+		t.Errorf("for one host and a witness, findingsWithNotes() = %+v, want a voters note about the only host", got)
 	}
 	s.Members[1].Alive = false
 	if got := Findings(s); len(got) == 0 || got[0].ID != "node-silent" {
-		t.Errorf("with an unreachable witness: findings = %+v", got)
+		t.Errorf("Findings() with an unreachable witness = %+v, want node-silent first", got)
 	}
 }
 
@@ -207,14 +208,16 @@ func TestBlockedPortIsNamed(t *testing.T) {
 			s.Members[0].Instance = "1"
 			for i := 1; i < 3; i++ {
 				m := &s.Members[i]
-				m.Alive, m.Address = false, fmt.Sprintf("10.0.0.%d:7000", i+1)
+				m.Alive = false
+				m.Address = fmt.Sprintf("10.0.0.%d:7000", i+1)
 				s.Links = append(s.Links, nodestatus.LinkStatus{Address: m.Address, State: state})
 			}
 			change(&s)
 			got := Summarize(s, Findings(s))
 			namesPeer := strings.Contains(got.Message, "n3") || strings.Contains(got.Message, "10.0.0.3")
 			if !namesPeer || !strings.Contains(got.Advice, "firewall allows TCP and UDP on port 7000") {
-				t.Errorf("%s, %s: %q; %q", name, state, got.Message, got.Advice)
+				t.Errorf("port blocked (%s, link state %s): summary = %q, advice = %q; want them to name n3, the firewall and port 7000",
+					name, state, got.Message, got.Advice)
 			}
 		}
 	}

@@ -25,11 +25,15 @@ func TestStopWarning(t *testing.T) {
 		var s nodestatus.Status
 		for i, kind := range tc.nodes {
 			s.Members = append(s.Members, nodestatus.MemberStatus{
-				Name: fmt.Sprint("n", i+1), Voter: kind != 'n', Alive: kind != 'd', Ready: kind != 's',
+				Name:  fmt.Sprint("n", i+1),
+				Voter: kind != 'n',
+				Alive: kind != 'd',
+				Ready: kind != 's',
 			})
 		}
 		if got := StopWarning(s, tc.stop); !strings.Contains(got, tc.want) || (got == "") != (tc.want == "") {
-			t.Errorf("stop %s of %s: got %q, want %q", tc.stop, tc.nodes, got, tc.want)
+			t.Errorf("StopWarning(%s) in the cluster %q = %q, want a warning containing %q (empty means none)",
+				tc.stop, tc.nodes, got, tc.want)
 		}
 	}
 }

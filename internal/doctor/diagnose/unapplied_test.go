@@ -11,8 +11,13 @@ import (
 // clusterSeenFrom returns the status of a healthy cluster in which n1 owns the group web.
 func clusterSeenFrom(node string) nodestatus.Status {
 	s := nodestatus.Status{
-		ClusterID: "1", Node: node, Leader: "n1", State: nodestatus.NodeRunning, Quorum: true, Ready: true,
-		VIPs: []nodestatus.VIPStatus{{Name: "web", Owner: "n1", Epoch: 1, Open: true}},
+		ClusterID: "1",
+		Node:      node,
+		Leader:    "n1",
+		State:     nodestatus.NodeRunning,
+		Quorum:    true,
+		Ready:     true,
+		VIPs:      []nodestatus.VIPStatus{{Name: "web", Owner: "n1", Epoch: 1, Open: true}},
 	}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		s.Members = append(s.Members, nodestatus.MemberStatus{
@@ -36,7 +41,8 @@ func TestFindingsOnEveryNode(t *testing.T) {
 	n2.VIPs[0].HookFailure = "exit status 1"
 	n1.Problems = DerivedProblems(n1)
 	if len(n1.Problems) != 1 || !strings.HasSuffix(n1.Problems[0], "are not active: apply it") {
-		t.Errorf("problems: %q", n1.Problems)
+		t.Errorf("DerivedProblems(status with an unapplied file) = %q, want one ending in \"are not active: apply it\"",
+			n1.Problems)
 	}
 	n2.Members[0].Findings = FindingsToReport(n1)
 	for _, s := range []nodestatus.Status{n1, n2} {
@@ -46,7 +52,7 @@ func TestFindingsOnEveryNode(t *testing.T) {
 		}
 		slices.Sort(got)
 		if want := []string{"warning hook-failed", "warning not-applied"}; !slices.Equal(got, want) {
-			t.Errorf("on %s: got %q, want %q", s.Node, got, want)
+			t.Errorf("Findings() on %s = %q, want %q", s.Node, got, want)
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
-// voters makes a cluster in which all hear each other, and which cannot connect where pairs say so,
-// as "1>2".
+// voters returns n voters that all exchange UDP. A pair such as "1>2" means that node 1 cannot
+// connect to node 2 over TCP.
 func voters(n int, pairs ...string) []nodestatus.MemberStatus {
 	all := make([]nodestatus.MemberStatus, n)
 	for i := range all {
@@ -27,10 +27,11 @@ func voters(n int, pairs ...string) []nodestatus.MemberStatus {
 	return all
 }
 
-// with has the third one be a witness, and those of these numbers lack something that was decided.
-func with(members []nodestatus.MemberStatus, behind ...int) []nodestatus.MemberStatus {
+// withWitness makes the third member a witness, and marks the members with the given numbers as
+// lagging behind the Raft log.
+func withWitness(members []nodestatus.MemberStatus, lagging ...int) []nodestatus.MemberStatus {
 	members[2].Role = "witness"
-	for _, n := range behind {
+	for _, n := range lagging {
 		members[n-1].Lagging = true
 	}
 	return members
@@ -47,19 +48,19 @@ func TestFaultTolerance(t *testing.T) {
 		{voters(4), 1},
 		{voters(5), 2},
 		{voters(33), 16},
-		{voters(3, "1>2", "1>3", "2>1", "3>1"), 0}, // a firewall around one
-		{voters(3, "2>3", "3>2"), 0},               // 1 may lead, and nobody else after it
+		{voters(3, "1>2", "1>3", "2>1", "3>1"), 0}, // a firewall isolates node 1
+		{voters(3, "2>3", "3>2"), 0},               // only node 1 can lead
 		{voters(3, "2>3"), 1},                      // if 1 fails, 3 may lead
 		{voters(5, "2>3", "3>2"), 2},
 		{voters(3, "1>2", "2>1", "1>3", "3>1", "2>3", "3>2"), -1},
-		{with(voters(3)), 1},
-		{with(voters(5), 4), 2},
-		{with(voters(5), 4, 5), 1},  // if 1 and 2 fail, only the witness has everything
-		{with(voters(3), 2), 0},     // if 1 fails, only the witness has everything
-		{with(voters(3, "1>3")), 0}, // if 2 fails, 1 reaches nobody, and the witness does not lead
+		{withWitness(voters(3)), 1},
+		{withWitness(voters(5), 4), 2},
+		{withWitness(voters(5), 4, 5), 1},  // if 1 and 2 fail, only the witness has the whole log
+		{withWitness(voters(3), 2), 0},     // if 1 fails, only the witness has the whole log
+		{withWitness(voters(3, "1>3")), 0}, // if 2 fails, 1 has no majority, and the witness cannot lead
 	} {
 		if got := FaultTolerance(tc.members); got != tc.want {
-			t.Errorf("%v: %d, want %d", tc.members, got, tc.want)
+			t.Errorf("FaultTolerance(%+v) = %d, want %d", tc.members, got, tc.want)
 		}
 	}
 }
@@ -67,66 +68,69 @@ func TestFaultTolerance(t *testing.T) {
 // TestUnableVoter checks that a voter that is reachable but cannot work counts as failed.
 func TestUnableVoter(t *testing.T) {
 	s := nodestatus.Status{Node: "1", Members: voters(3)}
-	s.Members[1].UnableReason = "it hears nobody"
+	s.Members[1].UnableReason = "it receives no packets"
 	if got := FaultTolerance(s.Members); got != 0 {
-		t.Errorf("%d of three may fail, want none", got)
+		t.Errorf("FaultTolerance(three voters, one not operational) = %d, want 0", got)
 	}
-	cut := voters(3, "1>2", "2>1")
-	if cut[1].UnableReason = s.Members[1].UnableReason; len(tcpBlockedPairs(cut)) > 0 {
-		t.Errorf("connections: %q, which the node's own trouble explains", tcpBlockedPairs(cut))
+	blocked := voters(3, "1>2", "2>1")
+	blocked[1].UnableReason = s.Members[1].UnableReason
+	if got := tcpBlockedPairs(blocked); len(got) > 0 {
+		t.Errorf("tcpBlockedPairs() = %q, want none for a node that is not operational", got)
 	}
 	restarted := voters(3)
 	restarted[2].Ready = false
 	if got := FaultTolerance(restarted); got != 0 {
-		t.Errorf("%d of three may fail while one of them does not confirm leases yet, want none", got)
+		t.Errorf("FaultTolerance(three voters, one not confirming leases yet) = %d, want 0", got)
 	}
 	if f := hostFindings(s, nil); len(f) != 1 || f[0].Grade != Warning ||
-		!strings.Contains(f[0].Message, "node 2 is reachable but not operational: it hears nobody") {
-		t.Errorf("findings: %+v", f)
+		!strings.Contains(f[0].Message, "node 2 is reachable but not operational: it receives no packets") {
+		t.Errorf("hostFindings() = %+v, want one warning that node 2 is reachable but not operational, with the reason",
+			f)
 	}
 }
 
-// TestWaitReason: one answer to "may I stop the next one now?".
+// TestWaitReason checks when it is safe to stop the next node.
 func TestWaitReason(t *testing.T) {
 	for name, tc := range map[string]struct {
 		voters int
 		change func(*nodestatus.Status)
-		want   string // part of the answer; empty: yes
+		want   string // a substring of the reason; empty if it is safe
 	}{
-		"well":                  {3, func(*nodestatus.Status) {}, ""},
-		"one node":              {1, func(*nodestatus.Status) {}, ""},
-		"two nodes":             {2, func(*nodestatus.Status) {}, ""},
-		"two nodes, one silent": {2, func(s *nodestatus.Status) { s.Members[1].Alive = false }, "unreachable"},
+		"healthy":                    {3, func(*nodestatus.Status) {}, ""},
+		"one node":                   {1, func(*nodestatus.Status) {}, ""},
+		"two nodes":                  {2, func(*nodestatus.Status) {}, ""},
+		"two nodes, one unreachable": {2, func(s *nodestatus.Status) { s.Members[1].Alive = false }, "unreachable"},
 		"this node has started": {3, func(s *nodestatus.Status) {
 			s.Ready = false
 			s.Members[0].Ready = false
 		}, "this node does not confirm leases yet"},
 		"another node has started": {3, func(s *nodestatus.Status) { s.Members[2].Ready = false }, "the vote of 3"},
-		"another one is behind": {3, func(s *nodestatus.Status) { s.Members[2].Lagging = true },
+		"another node is lagging": {3, func(s *nodestatus.Status) { s.Members[2].Lagging = true },
 			"3 has not caught up"},
 		"one host and two witnesses": {3, func(s *nodestatus.Status) {
 			s.Members[1].Role = "witness"
 			s.Members[2].Role = "witness"
 		}, ""},
-		"another has no vote yet": {3, func(s *nodestatus.Status) { s.Members[2].Voter = false }, "the vote of 3"},
-		"another cannot do its part": {5, func(s *nodestatus.Status) { s.Members[2].UnableReason = "its disk is full" },
+		"another node is not a voter yet": {3, func(s *nodestatus.Status) { s.Members[2].Voter = false }, "the vote of 3"},
+		"another node is not operational": {5, func(s *nodestatus.Status) { s.Members[2].UnableReason = "its disk is full" },
 			"the vote of 3"},
-		"one of three is silent":     {3, func(s *nodestatus.Status) { s.Members[2].Alive = false }, "unreachable"},
-		"one of five is silent":      {5, func(s *nodestatus.Status) { s.Members[2].Alive = false }, ""},
-		"an eighth node has no vote": {8, func(s *nodestatus.Status) { s.Members[7].Voter = false }, ""},
-		"the witness is to come":     {2, func(s *nodestatus.Status) { s.Witness = "198.51.100.7:7950" }, "witness"},
-		"no cluster":                 {3, func(s *nodestatus.Status) { s.ClusterID = "" }, "not formed"},
-		"routers":                    {0, func(s *nodestatus.Status) { s.Election = nodestatus.ElectionVRRP }, ""},
+		"one of three is unreachable": {3, func(s *nodestatus.Status) { s.Members[2].Alive = false }, "unreachable"},
+		"one of five is unreachable":  {5, func(s *nodestatus.Status) { s.Members[2].Alive = false }, ""},
+		"an eighth node has no vote":  {8, func(s *nodestatus.Status) { s.Members[7].Voter = false }, ""},
+		"the witness has not joined":  {2, func(s *nodestatus.Status) { s.Witness = "198.51.100.7:7950" }, "witness"},
+		"no cluster":                  {3, func(s *nodestatus.Status) { s.ClusterID = "" }, "not formed"},
+		"routers":                     {0, func(s *nodestatus.Status) { s.Election = nodestatus.ElectionVRRP }, ""},
 	} {
 		s := nodestatus.Status{ClusterID: "fedc", Node: "1", Ready: true, Members: voters(tc.voters)}
 		tc.change(&s)
 		if got := WaitReason(s); (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
-			t.Errorf("%s: %q, want %q", name, got, tc.want)
+			t.Errorf("%s: WaitReason() = %q, want a reason containing %q (empty means none)", name, got, tc.want)
 		}
 	}
 }
 
-// survives tries every loss of k nodes: some node that is left must reach a majority.
+// survives reports whether, after the loss of any k nodes, some remaining member still reaches a
+// majority.
 func survives(members []nodestatus.MemberStatus, k int) bool {
 	majority := len(members)/2 + 1
 	for lost := range 1 << len(members) {
@@ -173,7 +177,8 @@ func TestFaultToleranceHoldsForAnyFailure(t *testing.T) {
 			m[0].Role = "witness"
 		}
 		if k := FaultTolerance(m); k >= 0 && !survives(m, k) {
-			t.Fatalf("%d nodes, cut %v: %d may fail, and do not", n, pairs, k)
+			t.Fatalf("FaultTolerance(%d nodes, blocked connections %v) = %d, but some set of that many failures leaves no possible leader",
+				n, pairs, k)
 		}
 	}
 }

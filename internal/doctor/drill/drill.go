@@ -110,7 +110,8 @@ func Analyze(r Record) Analysis {
 		if n == len(r.Replies) || r.Replies[n].At >= next {
 			continue
 		}
-		if s.Answered++; s.Answered > 1 {
+		s.Answered++
+		if s.Answered > 1 {
 			considerGap(r.Replies[n].At, r.Requests[nextRequest:i])
 		}
 		lastReply = r.Replies[n].At
