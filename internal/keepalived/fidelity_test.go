@@ -28,9 +28,9 @@ func importTexts(t *testing.T, election config.Election, texts ...string) ([]fsm
 	return must.Get(config.Parse("imported.yaml", res.YAML))(t).Document.Groups, report.String()
 }
 
-// instanceOn returns an instance with id 51 on a device, with further lines in its block.
-func instanceOn(device string, lines ...string) string {
-	return "vrrp_instance V {\ninterface " + device + "\nvirtual_router_id 51\n" + strings.Join(lines, "\n") + "\n}\n"
+// instanceOn returns an instance with id 51 on an interface, with further lines in its block.
+func instanceOn(iface string, lines ...string) string {
+	return "vrrp_instance V {\ninterface " + iface + "\nvirtual_router_id 51\n" + strings.Join(lines, "\n") + "\n}\n"
 }
 
 // TestInterfaceAndMACOfVIPs checks that each VIP ends up on the same interface, with the same MAC
@@ -47,11 +47,11 @@ func TestInterfaceAndMACOfVIPs(t *testing.T) {
 		election     config.Election
 		want, report string
 	}{
-		"other device":             {files: []string{instanceOn("eth0", "use_vmac", own, other)}, want: split},
-		"excluded on other device": {files: []string{instanceOn("eth0", "use_vmac", own, excluded)}, want: split},
+		"other interface":               {files: []string{instanceOn("eth0", "use_vmac", own, other)}, want: split},
+		"excluded on another interface": {files: []string{instanceOn("eth0", "use_vmac", own, excluded)}, want: split},
 		"only excluded addresses": {want: split,
 			files: []string{instanceOn("eth0", "use_vmac", "virtual_ipaddress_excluded { 10.0.0.200/24 }", excluded)}},
-		"excluded on own device": {
+		"excluded on the own interface": {
 			want: "V: 10.0.0.200 eth0 vmac; V: 10.0.0.201 eth0 vmac",
 			files: []string{instanceOn("eth0", "use_vmac", own,
 				"virtual_ipaddress_excluded { 10.0.0.201/24 dev eth0 }")},
@@ -60,7 +60,7 @@ func TestInterfaceAndMACOfVIPs(t *testing.T) {
 			files: []string{instanceOn("eth0", own, other)},
 			want:  "V: 10.0.0.200 eth0; V: 10.1.0.200 eth1",
 		},
-		"only the other device": {files: []string{instanceOn("eth0", "use_vmac", other)}, want: "V: 10.1.0.200 eth1",
+		"only the other interface": {files: []string{instanceOn("eth0", "use_vmac", other)}, want: "V: 10.1.0.200 eth1",
 			report: "n1.conf:4: lost: use_vmac: the group moves to eth1"},
 		"plain VRRP": {files: []string{instanceOn("eth0", "use_vmac", own, other)}, election: config.ElectVRRP,
 			want:   "V: 10.0.0.200 eth0 vmac",
@@ -69,14 +69,14 @@ func TestInterfaceAndMACOfVIPs(t *testing.T) {
 			files: []string{instanceOn("eth0", "virtual_ipaddress { 10.0.0.200/24 dev web0 }", "use_vmac web0")}},
 		"default macvlan": {want: "V: 10.0.0.200 eth0 vmac",
 			files: []string{instanceOn("eth0", "use_vmac", "virtual_ipaddress { 10.0.0.200/24 dev vrrp.51 }")}},
-		"device name differs between nodes": {
+		"interface name differs between nodes": {
 			want: "V: 10.0.0.200 eth0; V-excluded: 2001:db8::1 eth0; V-excluded: 10.1.0.200 any",
 			files: []string{
 				instanceOn("eth0", own, "virtual_ipaddress_excluded { 2001:db8::1/64\n10.1.0.200/24 dev eth1 }"),
 				instanceOn("eth0", own, "virtual_ipaddress_excluded { 2001:db8::1/64\n10.1.0.200/24 dev ens4 }"),
 			},
 		},
-		"group moves away from an unnamed device": {want: "V: 10.1.0.200 eth1; V-excluded: 10.0.0.200 any",
+		"group moves away from an unnamed interface": {want: "V: 10.1.0.200 eth1; V-excluded: 10.0.0.200 any",
 			files: []string{
 				instanceOn("eth0", other, "virtual_ipaddress_excluded { 10.0.0.200/24 }"),
 				instanceOn("ens3", other, "virtual_ipaddress_excluded { 10.0.0.200/24 }"),
@@ -90,21 +90,21 @@ func TestInterfaceAndMACOfVIPs(t *testing.T) {
 			var got []string
 			for _, g := range groups {
 				for _, a := range g.Addrs() {
-					device := g.InterfaceOf(a)
-					if device == "" {
-						device = "any"
+					iface := g.InterfaceOf(a)
+					if iface == "" {
+						iface = "any"
 					}
 					if g.VMAC {
-						device += " vmac"
+						iface += " vmac"
 					}
-					got = append(got, fmt.Sprintf("%s: %s %s", g.Name, a, device))
+					got = append(got, fmt.Sprintf("%s: %s %s", g.Name, a, iface))
 				}
 			}
 			if got := strings.Join(got, "; "); got != tc.want {
-				t.Errorf("got  %s\nwant %s", got, tc.want)
+				t.Errorf("imported VIPs (group: address interface) = %s\nwant %s", got, tc.want)
 			}
 			if !strings.Contains(report, tc.report) {
-				t.Errorf("the report lacks %q:\n%s", tc.report, report)
+				t.Errorf("the import report lacks %q:\n%s", tc.report, report)
 			}
 		})
 	}
@@ -130,10 +130,12 @@ func TestPeerTTL(t *testing.T) {
 				"virtual_ipaddress { 10.0.0.200/24 }")
 			groups, report := importTexts(t, config.ElectRaft, text)
 			if p := groups[0].VRRP.Unicast[0]; p.MinTTL != tc.min || p.MaxTTL != tc.max {
-				t.Errorf("TTL %d to %d, want %d to %d", p.MinTTL, p.MaxTTL, tc.min, tc.max)
+				t.Errorf("imported TTL range of the unicast peer = %d to %d, want %d to %d",
+					p.MinTTL, p.MaxTTL, tc.min, tc.max)
 			}
 			if reported := strings.Contains(report, "n1.conf:4: trap: "+tc.trap); reported != (tc.trap != "") {
-				t.Errorf("want a trap for %q, got:\n%s", tc.trap, report)
+				t.Errorf("want a trap about %q on line 4 (empty means none), but the import report is:\n%s",
+					tc.trap, report)
 			}
 		})
 	}
@@ -147,13 +149,14 @@ func TestMinGARPKeepsConfiguredRepeat(t *testing.T) {
 		"vrrp_garp_master_repeat 5\nvrrp_min_garp true": 5,
 		"vrrp_min_garp\nvrrp_garp_master_repeat 5":      5,
 	} {
-		groups, report := importTexts(t, config.ElectRaft, "global_defs {\n"+globals+"\n}\n"+one)
+		groups, report := importTexts(t, config.ElectRaft, "global_defs {\n"+globals+"\n}\n"+oneInstance)
 		if got := groups[0].Announce.Repeat; got != want {
-			t.Errorf("%q: repeat %d, want %d", globals, got, want)
+			t.Errorf("importing global_defs %q: Announce.Repeat = %d, want %d", globals, got, want)
 		}
 		differs := strings.HasPrefix(globals, "vrrp_garp_master_repeat 5")
 		if strings.Contains(report, "lowers it to 1") != differs {
-			t.Errorf("%q: report:\n%s", globals, report)
+			t.Errorf("importing global_defs %q: want the \"lowers it to 1\" trap = %t, but the report is:\n%s",
+				globals, differs, report)
 		}
 	}
 }
@@ -161,11 +164,12 @@ func TestMinGARPKeepsConfiguredRepeat(t *testing.T) {
 // TestSyncMemberWithoutID checks that a sync group member without a VRRP ID can still be found
 // after it was colocated with another group.
 func TestSyncMemberWithoutID(t *testing.T) {
-	text := "vrrp_sync_group G { group { V W } }\n" + one +
+	text := "vrrp_sync_group G { group { V W } }\n" + oneInstance +
 		"vrrp_instance W { interface eth1\nvirtual_ipaddress { 10.1.0.200/24 } }\n"
-	second := text + "vrrp_sync_group H { group { W X } }\nvrrp_instance X { interface eth2\nvirtual_ipaddress { 10.2.0.200/24 } }\n"
+	second := text + "vrrp_sync_group H { group { W X } }\n" +
+		"vrrp_instance X { interface eth2\nvirtual_ipaddress { 10.2.0.200/24 } }\n"
 	groups, _ := importTexts(t, config.ElectRaft, text, second)
 	if got := fmt.Sprint(groups[1].Together, groups[2].Together); got != "[V] [W]" {
-		t.Errorf("W and X are together with %s, want [V] [W]", got)
+		t.Errorf("Together of the imported groups W and X = %s, want [V] [W]", got)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
-var update = flag.Bool("update", false, "write the expected texts in testdata anew; the diff is the review")
+var update = flag.Bool("update", false, "rewrite the expected output in testdata")
 
 // A sample has the files of one import, from the archives in testdata. They are called NAME.conf,
 // or NAME.n1.conf, NAME.n2.conf and so on. The first line of the first file may have options for
@@ -61,11 +61,11 @@ func optionsOf(t *testing.T, file string, text []byte) Options {
 		case "lenient":
 			opt.Lenient = true
 		case "witness":
-			line, err := witnesstoken.Parse(value)
+			token, err := witnesstoken.Parse(value)
 			if err != nil {
-				t.Fatalf("%s: %v", file, err)
+				t.Fatalf("%s: invalid witness token in the options line: %v", file, err)
 			}
-			opt.Witness = line
+			opt.Witness = token
 		case "config-id":
 			opt.ConfigID[""] = value
 		case "peers":
@@ -75,7 +75,7 @@ func optionsOf(t *testing.T, file string, text []byte) Options {
 				})
 			}
 		default:
-			t.Fatalf("%s: unknown option %s", file, w)
+			t.Fatalf("%s: unknown option %s in the options line", file, w)
 		}
 	}
 	return opt
@@ -89,8 +89,9 @@ func TestGolden(t *testing.T) {
 	for _, s := range allSamples(t, data) {
 		t.Run(s.name, func(t *testing.T) {
 			res, err := Import(data, s.sources, s.opt)
-			if refused := strings.HasPrefix(s.name, "err-"); refused != (err != nil) {
-				t.Errorf("Import: error %v", err)
+			if wantErr := strings.HasPrefix(s.name, "err-"); wantErr != (err != nil) {
+				t.Errorf("Import(%s) error = %v, want an error = %t (only err- samples are invalid)",
+					s.name, err, wantErr)
 			}
 			var report bytes.Buffer
 			if _, err := res.Report.WriteTo(&report); err != nil {
@@ -99,9 +100,10 @@ func TestGolden(t *testing.T) {
 			if err != nil {
 				report.WriteString("error: " + strings.ReplaceAll(err.Error(), "\n", "\nerror: ") + "\n")
 			} else {
-				accepted(t, s.name, res.YAML)
+				checkValidConfig(t, s.name, res.YAML)
 				if strings.HasPrefix(s.name, "common-") && res.Report.IsLossy() {
-					t.Error("something is lost")
+					t.Errorf("Import(%s) is lossy, want a common- sample to translate without loss; report:\n%s",
+						s.name, &report)
 				}
 			}
 			archive := data.Archive(s.sources[0].Path)
@@ -111,23 +113,23 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// samplesOf returns the texts of all samples. The fuzz test begins with them.
-func samplesOf(t testing.TB) (out []string) {
+// sampleTexts returns the contents of all samples, which seed the fuzz test.
+func sampleTexts(t testing.TB) (out []string) {
 	for _, text := range samples.Read(t, "testdata").Files(t, "*.conf") {
 		out = append(out, string(text))
 	}
 	return out
 }
 
-// accepted checks that a new file is a valid configuration.
-func accepted(t *testing.T, name string, b []byte) {
+// checkValidConfig checks that a generated file is a valid configuration.
+func checkValidConfig(t *testing.T, name string, b []byte) {
 	t.Helper()
 	host := config.Host{
 		Name:      func() (string, error) { return "nobody", nil },
 		Addresses: func() ([]netip.Addr, error) { return nil, nil },
 	}
 	if _, err := host.Parse(name+".yaml", b); err != nil {
-		t.Errorf("not a configuration: %v", err)
+		t.Errorf("config.Parse(output of the import) = %v, want a valid configuration", err)
 	}
 }
 
@@ -151,12 +153,12 @@ func TestSameOnAllNodes(t *testing.T) {
 			s.opt.Node = n.Node
 			res, err := Import(data, s.sources, s.opt)
 			if err != nil {
-				break // another test has the errors
+				break // TestGolden covers the errors
 			}
 			if text := shared(res.YAML); first == "" {
 				first = text
 			} else if text != first {
-				t.Errorf("%s: the file of %s has other groups than that of %s:\n%s\n%s",
+				t.Errorf("%s: the files generated for %s and %s differ in cluster-wide keys, want them equal:\n%s\n%s",
 					s.name, n.Node, s.sources[0].Node, text, first)
 			}
 		}

@@ -13,12 +13,12 @@ import (
 	"github.com/quorate/quorate/internal/keepalived/grammar"
 )
 
-// files returns a file system with one file, which is that of node n1.
-func files(text string) (fstest.MapFS, []Source) {
+// singleFile returns a file system with one file, which belongs to node n1.
+func singleFile(text string) (fstest.MapFS, []Source) {
 	return fstest.MapFS{"n1.conf": {Data: []byte(text)}}, []Source{{Node: "n1", Path: "n1.conf"}}
 }
 
-const one = "vrrp_instance V { interface eth0\nvirtual_router_id 51\nvirtual_ipaddress { 10.0.0.200/24 } }\n"
+const oneInstance = "vrrp_instance V { interface eth0\nvirtual_router_id 51\nvirtual_ipaddress { 10.0.0.200/24 } }\n"
 
 func peers(addresses ...string) (out []Peer) {
 	for _, a := range addresses {
@@ -32,8 +32,8 @@ func peers(addresses ...string) (out []Peer) {
 	return out
 }
 
-// TestRejectsHugeAndBinaryFiles has files that must be refused, and that nobody could read as
-// samples: they are very large, or no text.
+// TestRejectsHugeAndBinaryFiles covers invalid files that are unsuitable as samples, because they
+// are very large or binary.
 func TestRejectsHugeAndBinaryFiles(t *testing.T) {
 	for name, tc := range map[string]struct{ text, want string }{
 		"a megabyte of nesting": {strings.Repeat("{", 1<<20),
@@ -46,27 +46,27 @@ func TestRejectsHugeAndBinaryFiles(t *testing.T) {
 		"too long":               {strings.Repeat("# a comment\n", 400_000), "larger than 4194304 bytes"},
 		"too many lines": {"~SEQ(A, 1, 1000) ~SEQ(B, 1, 1000) x\n",
 			"n1.conf:1: the configuration expands beyond the limit of 200000 lines"},
-		"repetition in a list":    {"$M= \\\n $M \\\n $M\n$M\n", "nested deeper than the limit of 32 levels"},
-		"a name that doubles":     {"$A=$A $A\n$A\n", "nested deeper than the limit of 32 levels"},
-		"an unfinished paragraph": {"$M= \\\n a \\", "found no VIPs to import"},
-		"no instances":            {"global_defs { }", "found no VIPs to import"},
+		"repetition in a list":             {"$M= \\\n $M \\\n $M\n$M\n", "nested deeper than the limit of 32 levels"},
+		"a name that doubles":              {"$A=$A $A\n$A\n", "nested deeper than the limit of 32 levels"},
+		"unfinished multi-line definition": {"$M= \\\n a \\", "found no VIPs to import"},
+		"no instances":                     {"global_defs { }", "found no VIPs to import"},
 		"many unknown": {strings.Repeat("x\n", 1) + manyUnknown(),
 			"more errors; fix the errors above first"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			fsys, sources := files(tc.text)
+			fsys, sources := singleFile(tc.text)
 			res, err := Import(fsys, sources, Options{Election: config.ElectRaft, Cluster: "prod"})
 			if err == nil || !strings.Contains(err.Error(), tc.want) {
-				t.Fatalf("error %v, want %q", err, tc.want)
+				t.Fatalf("Import() error = %v, want one containing %q", err, tc.want)
 			}
 			if res.YAML != nil {
-				t.Errorf("and yet it wrote %q", res.YAML)
+				t.Errorf("Import() failed but returned the output %q, want none", res.YAML)
 			}
 			if n := len(err.Error()); n > 64<<10 {
-				t.Errorf("an error of %d bytes", n)
+				t.Errorf("Import() error has %d bytes, want at most 64 KiB", n)
 			}
 			if !strings.Contains(err.Error(), "; ") {
-				t.Errorf("the error does not say what to do: %v", err)
+				t.Errorf("Import() error = %v, want a hint after \"; \"", err)
 			}
 		})
 	}
@@ -81,81 +81,81 @@ func manyUnknown() string {
 	return b.String() + "}\n"
 }
 
-// TestNodeNamePrecedence checks where a node's name comes from. The first of these counts: what the
-// caller says, the name of the file's directory, the router_id, and for a single file the host's
-// name.
+// TestNodeNamePrecedence checks where a node's name comes from. In order of precedence:
+// Source.Node, the name of the file's directory, the router_id, and for a single file the hostname.
 func TestNodeNamePrecedence(t *testing.T) {
 	fsys := fstest.MapFS{
-		"etc/keepalived/keepalived.conf": {Data: []byte("global_defs { router_id lb-1.example.org }\n" + one)},
-		"plain.conf":                     {Data: []byte(one)},
-		"hosts/n1/keepalived.conf":       {Data: []byte(one)},
-		"hosts/n2/keepalived.conf":       {Data: []byte(one)},
+		"etc/keepalived/keepalived.conf": {Data: []byte("global_defs { router_id lb-1.example.org }\n" + oneInstance)},
+		"plain.conf":                     {Data: []byte(oneInstance)},
+		"hosts/n1/keepalived.conf":       {Data: []byte(oneInstance)},
+		"hosts/n2/keepalived.conf":       {Data: []byte(oneInstance)},
 	}
 	for name, tc := range map[string]struct {
 		sources []Source
-		want    string // node: of the file, or an error
+		want    string // a line of the output, or a substring of the error
 	}{
-		"said": {[]Source{{Node: "web1", Path: "plain.conf"}}, "node: web1\n"},
+		"explicit": {[]Source{{Node: "web1", Path: "plain.conf"}}, "node: web1\n"},
 		"directory": {
 			[]Source{{Path: "hosts/n1/keepalived.conf"}, {Path: "hosts/n2/keepalived.conf"}},
 			"node: n1\n",
 		},
 		"router_id": {[]Source{{Path: "etc/keepalived/keepalived.conf"}}, "node: lb-1.example.org\n"},
 		"host":      {[]Source{{Path: "plain.conf"}}, "node: here\n"},
-		"twice": {
+		"duplicate": {
 			[]Source{{Path: "hosts/n1/keepalived.conf"}, {Node: "n1", Path: "plain.conf"}},
 			"duplicate node n1, first defined by hosts/n1/keepalived.conf; pass the file as NAME=plain.conf",
 		},
-		"two without": {
+		"no name among several files": {
 			[]Source{{Path: "hosts/n1/keepalived.conf"}, {Path: "plain.conf"}},
 			"plain.conf: cannot derive a node name from the file's directory or router_id",
 		},
-		"not a name": {
+		"invalid name": {
 			[]Source{{Node: "a b", Path: "plain.conf"}},
 			"plain.conf: cannot derive a node name from the file's directory or router_id",
 		},
-		"not there":      {[]Source{{Node: "n1", Path: "none.conf"}}, "none.conf: cannot be read: file does not exist"},
-		"a directory":    {[]Source{{Node: "n1", Path: "hosts"}}, "hosts: cannot be read"},
-		"another's node": {[]Source{{Node: "n1", Path: "plain.conf"}, {Node: "n3", Path: "plain.conf"}}, "node: n1\n"},
+		"missing file":            {[]Source{{Node: "n1", Path: "none.conf"}}, "none.conf: cannot be read: file does not exist"},
+		"a directory":             {[]Source{{Node: "n1", Path: "hosts"}}, "hosts: cannot be read"},
+		"same file for two nodes": {[]Source{{Node: "n1", Path: "plain.conf"}, {Node: "n3", Path: "plain.conf"}}, "node: n1\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			res, err := Import(fsys, tc.sources, Options{Election: config.ElectVRRP, Host: "here"})
 			if got := fmt.Sprintf("%s%v", res.YAML, err); !strings.Contains(got, tc.want) {
-				t.Errorf("got %s, want %q", got, tc.want)
+				t.Errorf("Import() output or error = %s, want it to contain %q", got, tc.want)
 			}
 		})
 	}
 	_, err := Import(fsys, []Source{{Node: "n1", Path: "plain.conf"}}, Options{Election: config.ElectVRRP, Node: "n9"})
 	if err == nil || !strings.Contains(err.Error(), "no file belongs to node n9; use one of these node names: n1") {
-		t.Errorf("another node: %v", err)
+		t.Errorf("Import(for unknown node n9) error = %v, want one that lists the valid node n1", err)
+	}
+}
+
+func TestImportWithoutSources(t *testing.T) {
+	res, err := Import(fstest.MapFS{}, nil, Options{})
+	if res == nil || res.YAML != nil || err == nil || !strings.Contains(err.Error(), "no keepalived.conf to import") {
+		t.Errorf("Import(no sources) = %v, %v; want an empty result and a \"no keepalived.conf to import\" error",
+			res, err)
 	}
 }
 
 // TestPeers checks that a peer address without a name goes to the node with that unicast_src_ip, or
 // else to the next node in order.
-func TestImportWithoutSources(t *testing.T) {
-	res, err := Import(fstest.MapFS{}, nil, Options{})
-	if res == nil || res.YAML != nil || err == nil || !strings.Contains(err.Error(), "no keepalived.conf to import") {
-		t.Errorf("got %v, %v; want an empty result and an error", res, err)
-	}
-}
-
 func TestPeers(t *testing.T) {
 	from := func(src string) []byte {
-		return []byte(strings.Replace(one, "virtual_ip", "unicast_src_ip "+src+"\nvirtual_ip", 1))
+		return []byte(strings.Replace(oneInstance, "virtual_ip", "unicast_src_ip "+src+"\nvirtual_ip", 1))
 	}
 	fsys := fstest.MapFS{"n1.conf": {Data: from("10.0.0.1")}, "n2.conf": {Data: from("10.0.0.2")}}
 	sources := []Source{{Node: "n1", Path: "n1.conf"}, {Node: "n2", Path: "n2.conf"}}
 	for name, tc := range map[string]struct {
 		peers []Peer
-		want  string // address: of the file, or an error
+		want  string // a line of the output, or a substring of the error
 	}{
 		"by source": {peers("10.0.0.9", "10.0.0.2", "10.0.0.1"), "\naddress: 10.0.0.1:7950\n"},
 		"in order":  {peers("10.1.0.1", "10.1.0.2", "10.1.0.3"), "\naddress: 10.1.0.1:7950\n"},
 		"by name":   {peers("10.1.0.3", "n2=10.1.0.2", "n1=10.1.0.1"), "\naddress: 10.1.0.1:7950\n"},
 		"witness": {peers("n1=10.0.0.1", "n2=10.0.0.2", "w=10.0.0.3"),
 			"peers: ['10.0.0.1:7950', '10.0.0.2:7950', '10.0.0.3:7950']"},
-		"one is not": {peers("n1=10.0.0.1", "a=10.0.0.2", "b=10.0.0.3"),
+		"node without an address": {peers("n1=10.0.0.1", "a=10.0.0.2", "b=10.0.0.3"),
 			"--peers has no address for node n2; add n2=ADDRESS"},
 		"two": {peers("10.0.0.1", "10.0.0.2"),
 			"two nodes cannot keep quorum: if either fails, the other is not a majority and must release its VIPs"},
@@ -164,7 +164,7 @@ func TestPeers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			res, err := Import(fsys, sources, Options{Election: config.ElectRaft, Cluster: "prod", Peers: tc.peers})
 			if got := fmt.Sprintf("%s%v", res.YAML, err); !strings.Contains(got, tc.want) {
-				t.Errorf("got %s, want %q", got, tc.want)
+				t.Errorf("Import() output or error = %s, want it to contain %q", got, tc.want)
 			}
 		})
 	}
@@ -173,11 +173,14 @@ func TestPeers(t *testing.T) {
 // TestEveryKeyword imports a file with and without each keyword of the grammar. If neither the
 // output nor the report differs, the keyword is being dropped silently.
 func TestEveryKeyword(t *testing.T) {
-	const file, end = "vrrp_instance V {\nWORD\n", "interface eth0\nvirtual_router_id 51\nvirtual_ipaddress { 10.0.0.200/24 } }\n"
+	const (
+		file = "vrrp_instance V {\nWORD\n"
+		end  = "interface eth0\nvirtual_router_id 51\nvirtual_ipaddress { 10.0.0.200/24 } }\n"
+	)
 	within := map[string]string{
 		"vrrp_instance":   file + end,
-		"global_defs":     "global_defs {\nWORD\n}\n" + one,
-		"vrrp_sync_group": "vrrp_sync_group G {\nWORD\ngroup { V }\n}\n" + one,
+		"global_defs":     "global_defs {\nWORD\n}\n" + oneInstance,
+		"vrrp_sync_group": "vrrp_sync_group G {\nWORD\ngroup { V }\n}\n" + oneInstance,
 		"vrrp_script": "vrrp_script c {\nscript /bin/true\nWORD\n}\nvrrp_instance V {\ntrack_script { c }\n" +
 			end,
 		"vrrp_track_process": "vrrp_track_process c {\nprocess x\nWORD\n}\nvrrp_instance V {\ntrack_process { c }\n" +
@@ -200,11 +203,12 @@ func TestEveryKeyword(t *testing.T) {
 		"file":             "/y",
 		"track_interface":  "eth9",
 	}
-	// What these say is of use only beside others: a password or peers, version 3, a device or name
-	// that is missing.
-	beside := strings.Fields("auth_pass unicast_src_ip mcast_src_ip native_ipv6 v3_checksum_as_v2 router_id default_interface vrrp_down_timer_adverts down_timer_adverts")
+	// These keywords matter only together with other settings: a password or peers, version 3, or a
+	// missing interface or node name.
+	contextOnly := strings.Fields(`auth_pass unicast_src_ip mcast_src_ip native_ipv6 v3_checksum_as_v2 router_id
+		default_interface vrrp_down_timer_adverts down_timer_adverts`)
 	n := 0
-	try := func(text, word string, k grammar.Keyword) {
+	testKeyword := func(text, word string, k grammar.Keyword) {
 		value, ok := values[word]
 		switch {
 		case k.Shape == grammar.Section:
@@ -216,76 +220,78 @@ func TestEveryKeyword(t *testing.T) {
 		}
 		for _, mode := range []config.Election{config.ElectRaft, config.ElectVRRP} {
 			result := func(line string) string {
-				fsys, sources := files(strings.Replace(text, "WORD", line, 1))
+				fsys, sources := singleFile(strings.Replace(text, "WORD", line, 1))
 				res, err := Import(fsys, sources, Options{
 					Election: mode,
 					Cluster:  "prod",
 					Peers:    peers("10.0.0.1", "10.0.0.2", "10.0.0.3"),
 				})
 				if err != nil {
-					t.Fatalf("%s: %v", line, err)
+					t.Fatalf("Import(file with the line %q) = %v, want no error", line, err)
 				}
-				accepted(t, line, res.YAML)
+				checkValidConfig(t, line, res.YAML)
 				var report strings.Builder
 				if _, err := res.Report.WriteTo(&report); err != nil {
 					t.Fatal(err)
 				}
 				return string(res.YAML) + report.String()
 			}
-			if result(word+" "+value) == result("") && !slices.Contains(beside, word) {
-				t.Errorf("nothing is said of %s %s, %v", word, value, mode)
+			if result(word+" "+value) == result("") && !slices.Contains(contextOnly, word) {
+				t.Errorf("the line \"%s %s\" changes neither the output nor the report with election: %v, want it translated or reported",
+					word, value, mode)
 			}
 		}
 		n++
 	}
 	for word, k := range grammar.Root {
-		try("WORD\n"+one, word, k)
+		testKeyword("WORD\n"+oneInstance, word, k)
 		for inner, ik := range k.Sub {
-			try(within[cmp.Or(definitionKeywords[word], word)], inner, ik)
+			testKeyword(within[cmp.Or(definitionKeywords[word], word)], inner, ik)
 		}
 	}
 	for word, k := range grammar.Auth {
-		try(within["authentication"], word, k)
+		testKeyword(within["authentication"], word, k)
 	}
 	if n < 200 {
-		t.Errorf("only %d keywords were tried", n)
+		t.Errorf("tested %d keywords of the grammar, want at least 200", n)
 	}
 }
 
 // FuzzImport checks that the import of arbitrary text terminates, that every error is one line with
 // a hint, and that any output is a valid configuration.
 func FuzzImport(f *testing.F) {
-	for _, s := range samplesOf(f) {
+	for _, s := range sampleTexts(f) {
 		f.Add(s, true)
 	}
-	f.Add(one, false)
-	f.Fuzz(func(t *testing.T, text string, plain bool) {
-		fsys, sources := files(text)
+	f.Add(oneInstance, false)
+	f.Fuzz(func(t *testing.T, text string, standalone bool) {
+		fsys, sources := singleFile(text)
 		opt := Options{
 			Election: config.ElectRaft,
 			Cluster:  "prod",
 			Peers:    peers("10.9.9.1", "10.9.9.2", "10.9.9.3"),
 			Lenient:  true,
 		}
-		if plain {
+		if standalone {
 			opt.Election = config.ElectVRRP
 		}
 		res, err := Import(fsys, sources, opt)
 		if err == nil {
-			accepted(t, text, res.YAML)
-			both := append(sources, Source{Node: "n2", Path: "n1.conf"}) // node n2 has the same file, but reads the lines for @n2
+			checkValidConfig(t, text, res.YAML)
+			// Node n2 has the same file, but reads the lines for @n2.
+			both := append(sources, Source{Node: "n2", Path: "n1.conf"})
 			if res, err := Import(fsys, both, opt); err == nil {
-				accepted(t, text, res.YAML)
+				checkValidConfig(t, text, res.YAML)
 			}
 			return
 		}
 		joined, ok := err.(interface{ Unwrap() []error })
 		if !ok {
-			t.Fatalf("%T, not joined errors", err)
+			t.Fatalf("Import() error has type %T, want one that wraps a list of errors", err)
 		}
 		for _, err := range joined.Unwrap() {
 			if !strings.Contains(err.Error(), "; ") || strings.Contains(err.Error(), "\n") {
-				t.Errorf("error %q", err)
+				t.Errorf("Import() error = %q, want a single line with a hint after \"; \"", err)
 			}
 		}
 	})

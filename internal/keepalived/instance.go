@@ -98,10 +98,10 @@ func (n *node) readInstance(s *statement) {
 			in.byKeyword[st.keyword()] = st
 		}
 	}
-	device := in.byKeyword["interface"]
-	in.iface = cmp.Or(device.arg(0), n.global.iface)
-	if reason := joinHint(values.CheckInterface(in.iface)); device != nil && reason != "" {
-		in.report(device, Lost, reason)
+	ifaceStmt := in.byKeyword["interface"]
+	in.iface = cmp.Or(ifaceStmt.arg(0), n.global.iface)
+	if reason := joinHint(values.CheckInterface(in.iface)); ifaceStmt != nil && reason != "" {
+		in.report(ifaceStmt, Lost, reason)
 		in.iface = ""
 	}
 	for _, st := range all {
@@ -249,7 +249,8 @@ func (in *instance) applyDefaults() {
 }
 
 func (in *instance) resolvePassword() {
-	s, kind := in.byKeyword["auth_pass"], in.byKeyword["auth_type"].arg(0)
+	s := in.byKeyword["auth_pass"]
+	kind := in.byKeyword["auth_type"].arg(0)
 	switch {
 	case in.Version == 3 || in.global.strict:
 		in.report(s, Trap, "keepalived uses no password with version 3 or vrrp_strict")

@@ -70,9 +70,8 @@ func suggestKeyword(known grammar.Keywords, word string) string {
 func (n *node) reportUnknown(known grammar.Keywords, scope string, s *statement) {
 	text := fmt.Sprintf("unknown keyword %q %s", s.keyword(), scope)
 	if s.hasBlock {
-		n.reject(s, text+"; keepalived treats its } as the end of the enclosing block, so the rest of that block has no effect"+
-			suggestKeyword(known, s.keyword()),
-			"correct or remove it, or skip it with --lenient")
+		text += "; keepalived treats its } as the end of the enclosing block, so the rest of that block has no effect"
+		n.reject(s, text+suggestKeyword(known, s.keyword()), "correct or remove it, or skip it with --lenient")
 		return
 	}
 	n.HasUnknown = true

@@ -27,13 +27,13 @@ const hintImportInParts = "import fewer instances at a time"
 
 // reserveCopy accounts for size bytes of settings that are about to be copied for a statement. If
 // the total exceeds maxCopiedBytes, it records an error and returns false.
-func (j *importState) reserveCopy(s *statement, size int) bool {
-	if j.copiedBytes > maxCopiedBytes {
+func (st *importState) reserveCopy(s *statement, size int) bool {
+	if st.copiedBytes > maxCopiedBytes {
 		return false
 	}
-	j.copiedBytes += size
-	if j.copiedBytes > maxCopiedBytes {
-		j.addError(s.pos, fmt.Sprintf("tracking settings, repeated for each group that they apply to, exceed the limit of %d MiB",
+	st.copiedBytes += size
+	if st.copiedBytes > maxCopiedBytes {
+		st.addError(s.pos, fmt.Sprintf("tracking settings, repeated for each group that they apply to, exceed the limit of %d MiB",
 			maxCopiedBytes>>20),
 			"track fewer scripts and interfaces, or "+hintImportInParts)
 		return false
@@ -51,9 +51,9 @@ func sizeOfRefs(refs []trackRef) (size int) {
 
 // checkReportSize records an error if findings were dropped, because the user could not review
 // them.
-func (j *importState) checkReportSize() {
-	if j.overflow != nil {
-		j.addError(*j.overflow, fmt.Sprintf("the report exceeds the limit of %d findings", maxFindings),
+func (st *importState) checkReportSize() {
+	if st.overflow != nil {
+		st.addError(*st.overflow, fmt.Sprintf("the report exceeds the limit of %d findings", maxFindings),
 			"fix the listed findings, or "+hintImportInParts)
 	}
 }

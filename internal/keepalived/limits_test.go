@@ -12,7 +12,7 @@ import (
 )
 
 func importText(text string) (*Result, error) {
-	fsys, sources := files(text)
+	fsys, sources := singleFile(text)
 	return Import(fsys, sources, Options{
 		Election: config.ElectRaft,
 		Cluster:  "prod",
@@ -25,8 +25,8 @@ func importText(text string) (*Result, error) {
 func numberedLines(n int, line string) string {
 	var b strings.Builder
 	for i := range n {
-		b.WriteString(strings.NewReplacer("NUM", fmt.Sprint(i), "ADDR",
-			fmt.Sprintf("%d.%d", i/250, 1+i%250)).Replace(line) + "\n")
+		replacer := strings.NewReplacer("NUM", fmt.Sprint(i), "ADDR", fmt.Sprintf("%d.%d", i/250, 1+i%250))
+		b.WriteString(replacer.Replace(line) + "\n")
 	}
 	return b.String()
 }
@@ -53,7 +53,8 @@ func TestTranslationLimits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			res, err := importText(tc.text)
 			if err == nil || !strings.Contains(err.Error(), tc.want) || res.YAML != nil {
-				t.Errorf("%d bytes written, error %.300v, want %q", len(res.YAML), err, tc.want)
+				t.Errorf("Import() = %d bytes of output, error %.300v; want no output and an error containing %q",
+					len(res.YAML), err, tc.want)
 			}
 		})
 	}
@@ -69,7 +70,7 @@ func TestLongListsScaleLinearly(t *testing.T) {
 		"excluded addresses": func(n int) string {
 			return instanceOn("eth0", firstVIP, "virtual_ipaddress_excluded {", numberedLines(n, "10.1.ADDR/32"), "}")
 		},
-		"one link-local address on many devices": func(n int) string {
+		"one link-local address on many interfaces": func(n int) string {
 			return instanceOn("eth0", firstVIP, "virtual_ipaddress_excluded {", numberedLines(n, "fe80::1/64 dev eNUM"),
 				"}")
 		},
@@ -88,7 +89,8 @@ func TestLongListsScaleLinearly(t *testing.T) {
 				return after.TotalAlloc - before.TotalAlloc
 			}
 			if small, large := allocated(400), allocated(1600); large > 7*small {
-				t.Errorf("%d kB for 400 entries, %d kB for 1600", small>>10, large>>10)
+				t.Errorf("Import() allocated %d kB for 400 entries and %d kB for 1600, want at most 7 times as much",
+					small>>10, large>>10)
 			}
 		})
 	}
@@ -99,7 +101,7 @@ func TestNameAllocator(t *testing.T) {
 	n.allocate("a-3", "")
 	for _, want := range []string{"a", "a-2", "a-4"} {
 		if got := n.allocate("a", ""); got != want {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("allocate(\"a\") with a-3 already in use = %q, want %q", got, want)
 		}
 	}
 	long := strings.Repeat("x", fsm.MaxGroupName)
@@ -107,7 +109,7 @@ func TestNameAllocator(t *testing.T) {
 	for i := 2; i <= 120; i++ {
 		suffix := fmt.Sprint("-", i)
 		if got, want := n.allocate(long, ""), long[len(suffix):]+suffix; got != want {
-			t.Fatalf("got %q, want %q", got, want)
+			t.Fatalf("allocate(name of the maximum length, already in use) = %q, want %q", got, want)
 		}
 	}
 }

@@ -75,7 +75,7 @@ const maxDepth = 16
 
 // parse builds the statement tree from preprocessed lines. Each line is one statement, unless
 // braces divide it. The opening brace of a block may be on the line after its keyword.
-func (j *importState) parse(lines []conf.Line) []*statement {
+func (st *importState) parse(lines []conf.Line) []*statement {
 	root := &statement{}
 	open := []*statement{root}
 	damaged := false // a line was skipped as malformed, so braces may be unbalanced
@@ -84,12 +84,12 @@ func (j *importState) parse(lines []conf.Line) []*statement {
 		matches := tokenPattern.FindAllStringIndex(l.Text, -1)
 		count += len(matches)
 		if count > maxTokens {
-			j.addError(l.Pos, fmt.Sprintf("the configuration expands beyond the limit of %d words and braces",
+			st.addError(l.Pos, fmt.Sprintf("the configuration expands beyond the limit of %d words and braces",
 				maxTokens), hintImportInParts)
 			return nil
 		}
 		if slices.ContainsFunc(matches, func(m []int) bool { return l.Text[m[0]:m[1]] == `"` }) {
-			j.addError(l.Pos, "unterminated double quote", `close it on the same line, and use \" for a literal quote`)
+			st.addError(l.Pos, "unterminated double quote", `close it on the same line, and use \" for a literal quote`)
 			damaged = true
 			continue
 		}
@@ -103,15 +103,14 @@ func (j *importState) parse(lines []conf.Line) []*statement {
 					cur = last
 				}
 				if cur == nil {
-					j.HasUnknown = true
-					j.addFinding(l.Pos, Trap, "{", "unexpected opening brace: keepalived ignores it, so the next } "+
+					st.HasUnknown = true
+					st.addFinding(l.Pos, Trap, "{", "unexpected opening brace: keepalived ignores it, so the next } "+
 						"closes the enclosing block; check for a missing keyword")
 					continue
 				}
 				if len(open) > maxDepth {
-					j.addError(l.Pos, fmt.Sprintf("blocks are nested more than %d deep", maxDepth),
-						"check that this is a keepalived.conf, and "+
-							"that its braces are balanced")
+					st.addError(l.Pos, fmt.Sprintf("blocks are nested more than %d deep", maxDepth),
+						"check that this is a keepalived.conf, and that its braces are balanced")
 					return root.block
 				}
 				cur.hasBlock = true
@@ -123,18 +122,16 @@ func (j *importState) parse(lines []conf.Line) []*statement {
 			case w == "}" && damaged:
 				return root.block
 			case w == "}":
-				j.HasUnknown = true
-				j.addFinding(l.Pos, Trap, "}",
+				st.HasUnknown = true
+				st.addFinding(l.Pos, Trap, "}",
 					"unmatched closing brace, which keepalived ignores; check for a missing { above")
 				cur = nil
 			case cur == nil:
-				if last := top.lastBlockless(); top == root && last != nil &&
-					grammar.Root[last.keyword()].Shape == grammar.Section {
-					top = last
-					top.hasBlock, open = true, append(open, top)
-					j.HasUnknown = true
-					j.addFinding(top.pos, Trap, top.subject(), "the { is missing or commented out; keepalived "+
-						"continues as if it were there")
+				if top == root {
+					if section := st.recoverMissingBrace(root); section != nil {
+						top = section
+						open = append(open, section)
+					}
 				}
 				cur = &statement{pos: l.Pos, order: order}
 				from = m[0]
@@ -149,21 +146,41 @@ func (j *importState) parse(lines []conf.Line) []*statement {
 			}
 		}
 	}
-	if n := len(open); n > 1 && !damaged {
-		last := open[n-1]
-		for _, s := range open[1:] {
-			if in := s.misplacedTopLevel(); in != nil {
-				j.addError(last.pos, fmt.Sprintf("the { of %s, or one inside it, is never closed: %s on line %d is inside the block",
-					last.subject(), in.subject(), in.pos.Line),
-					"add the missing } before that line")
-				return nil
-			}
-		}
-		j.HasUnknown = true
-		j.addFinding(last.pos, Trap, last.subject(),
-			"its { is never closed: keepalived closes it at the end of the file")
+	if len(open) > 1 && !damaged && !st.recoverUnclosed(open[1:]) {
+		return nil
 	}
 	return root.block
+}
+
+// recoverMissingBrace checks whether the last top-level statement needs a block but has no opening
+// brace. If so, it reports that, opens the block as keepalived does, and returns the statement.
+func (st *importState) recoverMissingBrace(root *statement) *statement {
+	last := root.lastBlockless()
+	if last == nil || grammar.Root[last.keyword()].Shape != grammar.Section {
+		return nil
+	}
+	last.hasBlock = true
+	st.HasUnknown = true
+	st.addFinding(last.pos, Trap, last.subject(),
+		"the { is missing or commented out; keepalived continues as if it were there")
+	return last
+}
+
+// recoverUnclosed reports the blocks that are still open at the end of the input, outermost first.
+// It returns false, after recording an error, if they cannot simply be closed there.
+func (st *importState) recoverUnclosed(open []*statement) bool {
+	last := open[len(open)-1]
+	for _, s := range open {
+		if in := s.misplacedTopLevel(); in != nil {
+			text := fmt.Sprintf("the { of %s, or one inside it, is never closed: %s on line %d is inside the block",
+				last.subject(), in.subject(), in.pos.Line)
+			st.addError(last.pos, text, "add the missing } before that line")
+			return false
+		}
+	}
+	st.HasUnknown = true
+	st.addFinding(last.pos, Trap, last.subject(), "its { is never closed: keepalived closes it at the end of the file")
+	return true
 }
 
 // lastBlockless returns the last statement in the block of s if that statement has no block of its

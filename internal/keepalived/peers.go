@@ -20,7 +20,8 @@ func (t *translation) setPeers(c *config.Config) {
 	}
 	all := find()
 	if len(all) == 2 && t.Witness.IsZero() {
-		t.addError(filePos{}, "two nodes cannot keep quorum: if either fails, the other is not a majority and must release its VIPs",
+		t.addError(filePos{},
+			"two nodes cannot keep quorum: if either fails, the other is not a majority and must release its VIPs",
 			"add a third vote: run `quorate witness` on another host and pass its witness token with --witness, or add "+
 				"a witness node's address to --peers; or import as two plain VRRP routers with --election vrrp")
 	}

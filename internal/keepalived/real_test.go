@@ -21,9 +21,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// runReal starts keepalived with a file, in a network namespace with the devices that the file
-// needs. It ends when keepalived has written down how it understood the file.
-const runReal = `
+// runKeepalivedScript starts keepalived with a file, in a network namespace with the interfaces
+// that the file needs. It exits once keepalived has dumped its parsed configuration.
+const runKeepalivedScript = `
 ip link set lo up
 for i in $DEVICES; do
 	ip link add "$i" type veth && ip link set "$i" up
@@ -38,7 +38,7 @@ for i in $(seq 300); do
 done
 `
 
-var theirs = flag.String("files", "",
+var otherFilesDir = flag.String("files", "",
 	"a directory of other keepalived.conf files, to be compared in place of the samples")
 
 // TestMatchesRealKeepalived compares how the importer and the installed keepalived understand each
@@ -49,14 +49,14 @@ func TestMatchesRealKeepalived(t *testing.T) {
 	if os.Geteuid() != 0 || err != nil || !strings.Contains(string(version), "v2.2.7") {
 		t.Skip("needs root and keepalived 2.2.7")
 	}
-	if *theirs != "" {
-		files := os.DirFS(*theirs)
+	if *otherFilesDir != "" {
+		files := os.DirFS(*otherFilesDir)
 		all, err := fs.Glob(files, "*.conf")
 		if err != nil || len(all) == 0 {
-			t.Fatalf("%d files: %v", len(all), err)
+			t.Fatalf("Glob(%s/*.conf) = %d files, %v; want at least one", *otherFilesDir, len(all), err)
 		}
 		for _, f := range all {
-			compareReal(t, files, *theirs, Source{Node: "n1", Path: f}, Options{Election: config.ElectVRRP})
+			compareWithKeepalived(t, files, *otherFilesDir, Source{Node: "n1", Path: f}, Options{Election: config.ElectVRRP})
 		}
 		return
 	}
@@ -65,46 +65,49 @@ func TestMatchesRealKeepalived(t *testing.T) {
 	must.Do(t, os.CopyFS(dir, data))
 	for _, s := range allSamples(t, data) {
 		for _, src := range s.sources {
-			compareReal(t, data, dir, src, s.opt)
+			compareWithKeepalived(t, data, dir, src, s.opt)
 		}
 	}
 }
 
-// compareReal compares one file. data has it for the importer, and dir has it for keepalived.
-func compareReal(t *testing.T, data fs.FS, dir string, src Source, opt Options) {
+// compareWithKeepalived compares one file. The importer reads it from data, and keepalived from
+// dir.
+func compareWithKeepalived(t *testing.T, data fs.FS, dir string, src Source, opt Options) {
 	t.Run(src.Path, func(t *testing.T) {
 		t.Parallel()
-		j := &translation{importState: &importState{Options: opt, Report: &Report{}}}
-		n := j.readNode(data, src)
-		if len(j.errs) > 0 {
-			t.Skip("the importer refuses it")
+		tr := &translation{importState: &importState{Options: opt, Report: &Report{}}}
+		n := tr.readNode(data, src)
+		if len(tr.errs) > 0 {
+			t.Skip("the importer rejects the file")
 		}
-		real := told(t, dir, src.Path, n)
+		summaries := keepalivedSummaries(t, dir, src.Path, n)
 		for _, in := range n.instances {
-			if r, ok := real[in.name]; !ok && len(real) > 0 && !j.said(in.stmt, msgNotRun) {
-				t.Errorf("keepalived has no instance %s, and the report does not say so", in.name)
-			} else if ok && r != summary(in) {
-				t.Errorf("instance %s: keepalived has\n%s\nand the importer\n%s", in.name, r, summary(in))
+			if r, ok := summaries[in.name]; !ok && len(summaries) > 0 && !tr.hasTrap(in.stmt, msgNotRun) {
+				t.Errorf("keepalived does not run instance %s, but the import report has no trap about that", in.name)
+			} else if ok && r != importerSummary(in) {
+				t.Errorf("instance %s is parsed differently, want the same\nkeepalived: %s\nimporter:   %s",
+					in.name, r, importerSummary(in))
 			}
 		}
 	})
 }
 
-// said reports whether the report has a trap about a statement with a text in it.
-func (j *importState) said(s *statement, text string) bool {
-	return slices.ContainsFunc(j.Findings, func(f Finding) bool {
+// hasTrap reports whether the report has a trap about the statement that contains text.
+func (st *importState) hasTrap(s *statement, text string) bool {
+	return slices.ContainsFunc(st.Findings, func(f Finding) bool {
 		return f.filePos == s.pos && f.Class == Trap && strings.Contains(f.Text, text)
 	})
 }
 
-// summary returns a text with the values of an instance that are compared.
-func summary(in *instance) string {
+// importerSummary formats the values of an imported instance that are compared with keepalived's.
+func importerSummary(in *instance) string {
 	var vips []string
-	for i, v := range slices.Concat(in.vips, in.excluded) { // both, because keepalived excludes what does not fit into an advert
+	// Include both lists, because keepalived excludes the VIPs that do not fit into an advert.
+	for i, v := range slices.Concat(in.vips, in.excluded) {
 		if i < len(in.vips) && v.Addr().Is6() != in.isIPv6() { // the report says that it is lost
 			continue
 		}
-		if in.node.said(v.stmt, msgAddressDropped) {
+		if in.node.hasTrap(v.stmt, msgAddressDropped) {
 			continue
 		}
 		if slices.Contains(v.stmt.words, "peer") { // the report says that the peer is lost
@@ -121,7 +124,7 @@ func summary(in *instance) string {
 	if version == 2 {
 		interval = fmt.Sprintf("%d sec", in.Interval/time.Second)
 	}
-	var missing []string // scripts that it tracks and for which keepalived finds no definition
+	var missing []string // tracked scripts for which keepalived finds no definition
 	for _, u := range in.tracks {
 		if u.kind == "vrrp_script" && !in.node.isDefined(u) {
 			missing = append(missing, u.name)
@@ -138,27 +141,27 @@ var (
 	realAddress = regexp.MustCompile(`^ {5}([0-9a-f:.]+)(/[0-9]+)?(?: |$)`)
 )
 
-// told runs keepalived, and returns a summary of each instance as keepalived understood it. If
-// keepalived does not start, there are none.
-func told(t *testing.T, dir, file string, n *node) map[string]string {
+// keepalivedSummaries runs keepalived, and returns a summary of each instance as keepalived parsed
+// it. The result is empty if keepalived does not start.
+func keepalivedSummaries(t *testing.T, dir, file string, n *node) map[string]string {
 	t.Helper()
-	devices := []string{"eth0"}
+	ifaces := []string{"eth0"}
 	for _, in := range n.instances {
-		devices = append(devices, in.iface)
+		ifaces = append(ifaces, in.iface)
 		for _, u := range in.tracks {
 			if u.kind == "track_interface" {
-				devices = append(devices, u.name)
+				ifaces = append(ifaces, u.name)
 			}
 		}
 		for _, v := range in.vips {
-			devices = append(devices, v.spec.Interface)
+			ifaces = append(ifaces, v.spec.Interface)
 		}
 	}
-	slices.Sort(devices)
+	slices.Sort(ifaces)
 	scratch := t.TempDir()
 	cmd := exec.Command("unshare", "-n", "-m", "-p", "-f", "--kill-child", "--propagation", "private", "sh", "-c",
-		runReal, "sh", filepath.Join(dir, file), scratch)
-	cmd.Env = append(os.Environ(), "DEVICES="+strings.Join(slices.Compact(devices), " "),
+		runKeepalivedScript, "sh", filepath.Join(dir, file), scratch)
+	cmd.Env = append(os.Environ(), "DEVICES="+strings.Join(slices.Compact(ifaces), " "),
 		"ID="+cmp.Or(n.configID, "none"))
 	_ = cmd.Run() // the exit code is that of keepalived, and does not matter
 	b := must.Get(os.ReadFile(filepath.Join(scratch, "out")))(t)
@@ -174,10 +177,12 @@ func told(t *testing.T, dir, file string, n *node) map[string]string {
 			if m := realValue.FindStringSubmatch(line); m != nil {
 				values[m[1]] = m[2]
 			}
-			if strings.HasPrefix(line, "   ") && !strings.HasPrefix(line, "    ") { // lines with another indent come from another process
+			// Lines with another indentation come from another process.
+			if strings.HasPrefix(line, "   ") && !strings.HasPrefix(line, "    ") {
 				listed = strings.Contains(line, "Virtual IP")
 			} else if m := realAddress.FindStringSubmatch(line); m != nil && listed {
-				if v := (vip{stmt: &statement{words: wordList{m[1] + m[2]}}}); n.readVIP(&v) == "" { // only addresses that a host can have
+				// Include only addresses that a host can have.
+				if v := (vip{stmt: &statement{words: wordList{m[1] + m[2]}}}); n.readVIP(&v) == "" {
 					vips = append(vips, v.Prefix.String())
 				}
 			}
@@ -185,7 +190,8 @@ func told(t *testing.T, dir, file string, n *node) map[string]string {
 		slices.Sort(vips)
 		var missing []string
 		for _, m := range realMissing.FindAllStringSubmatch(string(b), -1) {
-			if m[1] == name && !strings.Contains(string(b), "user for vrrp script "+m[2]) { // the script's user may not exist on this host
+			// The script's user may not exist on this host.
+			if m[1] == name && !strings.Contains(string(b), "user for vrrp script "+m[2]) {
 				missing = append(missing, m[2])
 			}
 		}

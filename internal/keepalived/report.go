@@ -86,9 +86,12 @@ const maxLocations = 4
 func (r *Report) WriteTo(w io.Writer) (int64, error) {
 	all := slices.Clone(r.Findings)
 	slices.SortStableFunc(all, func(a, b Finding) int {
-		return cmp.Or(slices.Index(classOrder, a.Class)-slices.Index(classOrder, b.Class), cmp.Compare(a.File, b.File),
+		return cmp.Or(
+			slices.Index(classOrder, a.Class)-slices.Index(classOrder, b.Class),
+			cmp.Compare(a.File, b.File),
 			a.Line-b.Line,
-			cmp.Compare(a.Subject+a.Text, b.Subject+b.Text))
+			cmp.Compare(a.Subject+a.Text, b.Subject+b.Text),
+		)
 	})
 	locations := map[Finding][]string{} // keyed by the finding with its file position cleared
 	var unique []Finding

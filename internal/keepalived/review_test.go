@@ -32,7 +32,7 @@ func importPair(t *testing.T, e config.Election, script, instance string) string
 	}
 	res := must.Get(Import(fsys, sources, opt))(t)
 	if res.Report.IsLossy() {
-		t.Errorf("the report would fail --strict: %v", res.Report.Findings)
+		t.Errorf("Report.IsLossy() = true, want false so that --strict passes; findings: %v", res.Report.Findings)
 	}
 	var report strings.Builder
 	must.Get(res.Report.WriteTo(&report))(t)
@@ -78,7 +78,8 @@ func TestReview(t *testing.T) {
 	} {
 		report := importPair(t, max(tt.election, config.ElectRaft), tt.script, tt.instance)
 		if !strings.Contains(report, tt.want) || tt.wantNot != "" && strings.Contains(report, tt.wantNot) {
-			t.Errorf("%+v: got\n%s", tt, report)
+			t.Errorf("import of script %q with instance settings %q: want a report with %q and without %q, got:\n%s",
+				tt.script, tt.instance, tt.want, tt.wantNot, report)
 		}
 	}
 }

@@ -136,9 +136,9 @@ func (t *translation) addVIP(g *group, v vip) {
 	if s.Interface == g.Interface {
 		s.Interface = ""
 	}
-	if device := cmp.Or(s.Interface, g.Interface); s.Label != "" {
-		reason := joinHint(values.CheckLabel(s.Label, device))
-		if device == "" {
+	if iface := cmp.Or(s.Interface, g.Interface); s.Label != "" {
+		reason := joinHint(values.CheckLabel(s.Label, iface))
+		if iface == "" {
 			reason = "a label must start with the interface name, but the interface is selected by subnet; set " +
 				"interface to keep the label"
 		}

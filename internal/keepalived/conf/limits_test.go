@@ -58,16 +58,18 @@ func TestLimits(t *testing.T) {
 			}
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
-			lines, notes := Read(fsys, "main", "main", "")
+			lines, diags := Read(fsys, "main", "main", "")
 			runtime.ReadMemStats(&after)
-			if len(lines) > 0 || len(notes) == 0 {
-				t.Fatalf("%d lines and %d notes, want only notes", len(lines), len(notes))
+			if len(lines) > 0 || len(diags) == 0 {
+				t.Fatalf("Read() = %d lines and %d diagnostics, want no lines and at least one diagnostic",
+					len(lines), len(diags))
 			}
-			if last := notes[len(notes)-1]; last.Pos.String() != tc.at || last.Text != tc.want.text || last.Skippable {
-				t.Errorf("got  %s: %s\nwant %s: %s", last.Pos, last.Text, tc.at, tc.want.text)
+			if last := diags[len(diags)-1]; last.Pos.String() != tc.at || last.Text != tc.want.text || last.Skippable {
+				t.Errorf("last diagnostic of Read() = %s: %s (skippable = %t)\nwant %s: %s (not skippable)",
+					last.Pos, last.Text, last.Skippable, tc.at, tc.want.text)
 			}
 			if n := after.TotalAlloc - before.TotalAlloc; n > maxAllocated {
-				t.Errorf("allocated %d MiB", n>>20)
+				t.Errorf("Read() allocated %d MiB, want at most %d", n>>20, maxAllocated>>20)
 			}
 		})
 	}

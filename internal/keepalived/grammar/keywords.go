@@ -86,11 +86,13 @@ func reportedBlock(class Class, text string) Keyword {
 }
 
 // valueRequired lists the keywords for which keepalived 2.2.7 requires an argument.
-var valueRequired = strings.Fields(`state interface virtual_router_id priority advert_int version preempt_delay mcast_src_ip mcast_dst_ip unicast_src_ip
-	unicast_ttl notify notify_master notify_backup notify_fault notify_stop garp_master_delay garp_master_repeat garp_master_refresh
-	garp_master_refresh_repeat garp_lower_prio_delay garp_lower_prio_repeat down_timer_adverts lvs_sync_daemon_interface interval timeout rise fall
-	weight user process quorum vrrp_version vrrp_garp_master_delay vrrp_garp_master_repeat vrrp_garp_master_refresh vrrp_garp_interval
-	vrrp_gna_interval vrrp_mcast_group4 vrrp_mcast_group6 vrrp_startup_delay smtp_server smtp_connect_timeout`)
+var valueRequired = strings.Fields(`
+	state interface virtual_router_id priority advert_int version preempt_delay mcast_src_ip mcast_dst_ip
+	unicast_src_ip unicast_ttl notify notify_master notify_backup notify_fault notify_stop garp_master_delay
+	garp_master_repeat garp_master_refresh garp_master_refresh_repeat garp_lower_prio_delay garp_lower_prio_repeat
+	down_timer_adverts lvs_sync_daemon_interface interval timeout rise fall weight user process quorum vrrp_version
+	vrrp_garp_master_delay vrrp_garp_master_repeat vrrp_garp_master_refresh vrrp_garp_interval vrrp_gna_interval
+	vrrp_mcast_group4 vrrp_mcast_group6 vrrp_startup_delay smtp_server smtp_connect_timeout`)
 
 // IsBlockless reports whether word is a known keyword that takes no block in any context.
 func IsBlockless(word string) bool {

@@ -27,7 +27,8 @@ var (
 	downTimer = Keyword{
 		Shape:          Value,
 		HarmlessValues: "3",
-		StandaloneLoss: "quorate always uses 3 (RFC 9568, section 6.1); a router with another value waits for a different time",
+		StandaloneLoss: "quorate always uses 3 (RFC 9568, section 6.1); " +
+			"a router with another value waits for a different time",
 	}
 )
 
@@ -71,9 +72,8 @@ var Global = build(rootAndGlobalRows, []row{
 	{"startup_script startup_script_timeout", reportedValue(Lost, startText)},
 	{"shutdown_script shutdown_script_timeout", reportedValue(Lost, stopText)},
 	{"vrrp_startup_delay vrrp_delay_after_boot", Keyword{
-		Shape: Value,
-		StandaloneLoss: "no startup delay: after starting, a router " +
-			"waits only for its master down interval",
+		Shape:          Value,
+		StandaloneLoss: "no startup delay: after starting, a router waits only for its master down interval",
 	}},
 	{"max_auto_priority min_auto_priority_delay", Keyword{Shape: Value, StandaloneLoss: lateText}},
 	// keepalived sends mail only if one of these keywords is set, so the loss of mail alerts is
@@ -83,25 +83,31 @@ var Global = build(rootAndGlobalRows, []row{
 	{"enable_snmp_vrrp enable_snmp_keepalived enable_snmp_rfc enable_snmp_rfcv2 enable_snmp_rfcv3 enable_traps snmp_socket",
 		reportedValue(Lost, "quorate has no SNMP agent; use the Prometheus metrics")},
 	{"enable_dbus dbus_service_name dbus_no_interface_name",
-		reportedValue(Lost, "quorate has no D-Bus interface; use the API "+
-			"on the Unix socket")},
-	{"set_supplementary_groups umask vrrp_priority vrrp_no_swap vrrp_rt_priority vrrp_cpu_affinity vrrp_rlimit_rttime vrrp_rlimit_rtime",
+		reportedValue(Lost, "quorate has no D-Bus interface; use the API on the Unix socket")},
+	{`set_supplementary_groups umask vrrp_priority vrrp_no_swap vrrp_rt_priority
+		vrrp_cpu_affinity vrrp_rlimit_rttime vrrp_rlimit_rtime`,
 		reportedValue(Changed, serviceText)},
-	{`lvs_sync_daemon lvs_flush lvs_flush_on_stop lvs_flush_onstop lvs_timeouts lvs_notify_fifo lvs_notify_fifo_script disable_lvs
-		lvs_netlink_cmd_rcv_bufs lvs_netlink_cmd_rcv_bufs_force lvs_netlink_monitor_rcv_bufs lvs_netlink_monitor_rcv_bufs_force
+	{`lvs_sync_daemon lvs_flush lvs_flush_on_stop lvs_flush_onstop lvs_timeouts
+		lvs_notify_fifo lvs_notify_fifo_script disable_lvs
+		lvs_netlink_cmd_rcv_bufs lvs_netlink_cmd_rcv_bufs_force
+		lvs_netlink_monitor_rcv_bufs lvs_netlink_monitor_rcv_bufs_force
 		smtp_alert_checker enable_snmp_checker checker_log_all_failures`, reportedValue(LVS, lvsText)},
-	{`vrrp_garp_interval vrrp_gna_interval vrrp_garp_master_delay vrrp_garp_master_refresh_repeat vrrp_garp_extra_if vrrp_vmac_garp_intvl
+	{`vrrp_garp_interval vrrp_gna_interval vrrp_garp_master_delay vrrp_garp_master_refresh_repeat
+		vrrp_garp_extra_if vrrp_vmac_garp_intvl
 		vrrp_garp_lower_prio_delay vrrp_garp_lower_prio_repeat vrrp_lower_prio_no_advert vrrp_higher_prio_send_advert
 		vrrp_skip_check_adv_addr vrrp_owner_ignore_adverts vrrp_check_unicast_src log_unknown_vrids vmac_prefix vmac_addr_prefix
 		nftables nftables_priority nftables_counters nftables_ifindex vrrp_iptables vrrp_ipsets
-		fifo_write_vrrp_states_on_reload enable_script_security dynamic_interfaces no_email_faults smtp_server smtp_helo_name smtp_connect_timeout notification_email_from
+		fifo_write_vrrp_states_on_reload enable_script_security dynamic_interfaces no_email_faults
+		smtp_server smtp_helo_name smtp_connect_timeout notification_email_from
 		vrrp_rx_bufs_policy vrrp_rx_bufs_multiplier process_monitor_rcv_bufs process_monitor_rcv_bufs_force
-		vrrp_netlink_cmd_rcv_bufs vrrp_netlink_cmd_rcv_bufs_force vrrp_netlink_monitor_rcv_bufs vrrp_netlink_monitor_rcv_bufs_force
+		vrrp_netlink_cmd_rcv_bufs vrrp_netlink_cmd_rcv_bufs_force
+		vrrp_netlink_monitor_rcv_bufs vrrp_netlink_monitor_rcv_bufs_force
 		reload_check_config reload_time_file reload_repeat reload_file include_check tmp_config_directory config_save_dir
 		process_names vrrp_process_name checker_process_name bfd_process_name parent_process_name use_symlink_paths
 		checker_priority checker_no_swap checker_rt_priority checker_cpu_affinity checker_rlimit_rttime checker_rlimit_rtime
 		bfd_priority bfd_no_swap bfd_rt_priority bfd_cpu_affinity bfd_rlimit_rttime bfd_rlimit_rtime
-		data_use_instance state_dump_file stats_dump_file json_dump_file json_version random_seed iproute_usr_dir iproute_etc_dir`,
+		data_use_instance state_dump_file stats_dump_file json_dump_file json_version random_seed
+		iproute_usr_dir iproute_etc_dir`,
 		unneeded},
 })
 
@@ -145,8 +151,10 @@ var Instance = build(trackAndNotifyRows, []row{
 	{"auth_hmac", reportedBlock(Lost,
 		"quorate does not support keepalived's HMAC trailer, so peers in mode enforce reject its adverts; set mode "+
 			"receive-only on them while both are running")},
-	{`preempt accept debug owner_ignore_adverts lower_prio_no_advert garp_lower_prio_delay garp_lower_prio_repeat higher_prio_send_advert
-		skip_check_adv_addr track_src_ip unicast_fault_no_peer check_unicast_src old_unicast_checksum kernel_rx_buf_size no_virtual_ipaddress
+	{`preempt accept debug owner_ignore_adverts lower_prio_no_advert garp_lower_prio_delay
+		garp_lower_prio_repeat higher_prio_send_advert
+		skip_check_adv_addr track_src_ip unicast_fault_no_peer check_unicast_src old_unicast_checksum
+		kernel_rx_buf_size no_virtual_ipaddress
 		promote_secondaries garp_master_delay garp_master_refresh_repeat garp_extra_if vmac_garp_intvl linkbeat_use_polling`,
 		unneeded},
 })

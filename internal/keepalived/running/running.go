@@ -47,9 +47,9 @@ func addressesInProc(proc string) (out []netip.Addr) {
 		}
 		host, _ := os.Hostname() // keepalived's default config-id
 		file := cmp.Or(flagValue(args, "-f", "--use-file"), "/etc/keepalived/keepalived.conf")
-		out = append(out, keepalived.Addresses(regularFileFS(root),
-			keepalived.Source{Path: strings.TrimPrefix(file, "/")},
-			cmp.Or(flagValue(args, "-i", "--config-id"), host))...)
+		source := keepalived.Source{Path: strings.TrimPrefix(file, "/")}
+		configID := cmp.Or(flagValue(args, "-i", "--config-id"), host)
+		out = append(out, keepalived.Addresses(regularFileFS(root), source, configID)...)
 	}
 	slices.SortFunc(out, netip.Addr.Compare)
 	return slices.Compact(out) // keepalived runs as two processes, so each VIP was found twice

@@ -46,7 +46,7 @@ func TestAddresses(t *testing.T) {
 	process("13", "keepalived", "keepalived\x00", "net:[2]", usual, instance("10.0.0.5/24"))
 	process("14", "nginx", "keepalived\x00", "net:[1]", usual, instance("10.0.0.6/24"))
 	process("15", "keepalived", "keepalived\x00", "net:[1]", "none", "")
-	process("16", "keepalived", "keepalived\x00-f\x00/pipe\x00", "net:[1]", "none", "") // nobody writes to it
+	process("16", "keepalived", "keepalived\x00-f\x00/pipe\x00", "net:[1]", "none", "") // a FIFO without a writer
 	process("17", "keepalived", "keepalived\x00", "net:[1]", usual, "include /pi*\ninclude /more/*\n")
 	write("17/root/more/one", instance("10.0.0.7/24"))
 	for _, pid := range []string{"16", "17"} {
@@ -57,6 +57,6 @@ func TestAddresses(t *testing.T) {
 	want := []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2"),
 		netip.MustParseAddr("10.0.0.7"), netip.MustParseAddr("2001:db8::3")}
 	if !slices.Equal(got, want) {
-		t.Errorf("%v, want %v", got, want)
+		t.Errorf("addressesInProc() = %v, want %v", got, want)
 	}
 }

@@ -43,7 +43,8 @@ var (
 	// failure.
 	ignorableSyntax = regexp.MustCompile(`\s*(?:(?:\d|&)?>>?\s*/dev/null|2>&1|\|\|\s*exit\s+[1-9]\d*|;\s*$)`)
 	devTCP          = regexp.MustCompile(`^(?:\d*<|true\s*<|: *<|cat\s*<|exec \d*<>?)\s*/dev/tcp/([A-Za-z0-9.:_-]+)/(\d{1,5})$`)
-	processProbe    = regexp.MustCompile(`^(?:/\S*/)?(?:killall -0|killall -s 0|pkill -0 -x|pidof|pgrep -x) ([A-Za-z0-9_.-]{1,15})$`)
+	processProbe    = regexp.MustCompile(
+		`^(?:/\S*/)?(?:killall -0|killall -s 0|pkill -0 -x|pidof|pgrep -x) ([A-Za-z0-9_.-]{1,15})$`)
 )
 
 // ProbeTarget recognizes commands that only test whether a TCP port is open or a process is

@@ -26,21 +26,21 @@ func TestExecArgs(t *testing.T) {
 	} {
 		c, ok := Parse(line)
 		if !ok {
-			t.Errorf("%s: no command", line)
+			t.Errorf("Parse(%s) found no command, want one", line)
 			continue
 		}
 		if got := strings.Join(c.WithTrailingArgs().ExecArgs(), "|"); got != want {
-			t.Errorf("%s\ngot  %s\nwant %s", line, got, want)
+			t.Errorf("ExecArgs() for %s\ngot  %s\nwant %s", line, got, want)
 		}
 	}
 	for _, line := range []string{`script`, `script ""`, `script "it's"`, `script " "`} {
 		if c, ok := Parse(line); ok {
-			t.Errorf("%s: %q", line, c)
+			t.Errorf("Parse(%s) = %q, want it rejected as missing or malformed", line, c)
 		}
 	}
 }
 
-// TestProbeTarget checks which commands are recognised as a question for a program or a port.
+// TestProbeTarget checks which commands are recognized as a test for a process or an open port.
 func TestProbeTarget(t *testing.T) {
 	for line, want := range map[string]string{
 		"killall -0 nginx":                          " nginx",
@@ -53,7 +53,8 @@ func TestProbeTarget(t *testing.T) {
 	} {
 		c, _ := Parse(`script "` + line + `"`)
 		if tcp, process := c.WithTrailingArgs().ProbeTarget(); tcp+" "+process != want {
-			t.Errorf("%s: %q %q, want %q", line, tcp, process, want)
+			t.Errorf("ProbeTarget(%s) = tcp %q, process %q; want %q (both, separated by a space)",
+				line, tcp, process, want)
 		}
 	}
 }
