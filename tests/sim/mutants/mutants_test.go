@@ -25,19 +25,19 @@ import (
 
 var (
 	mutantsFrom = flag.String("mutants", "near",
-		"where TestMutants begins to look: near the seed in testdata/seeds.txt; "+
-			"full: at seed 0; update: near, and write what was found to testdata/seeds.txt")
-	mutantsBudget = flag.Int("mutants-budget", 20000, "how many seeds a mutant is looked for in")
+		"where TestMutants starts its search for a failing seed: near (at the seed in testdata/seeds.txt), "+
+			"full (at seed 0), or update (like near, and write the results to testdata/seeds.txt)")
+	mutantsBudget = flag.Int("mutants-budget", 20000, "maximum number of seeds to try for each mutant")
 )
 
 const (
 	seedsFile = "testdata/seeds.txt"
-	// mostRuns is how many one process makes. It makes them all, also when the first one has shown
-	// the mutant.
-	mostRuns = 50
-	// runPatience limits one run of a mutated binary. It only detects hangs: at low priority on a
+	// runsPerProcess is the number of seeds that one test process runs. It runs all of them, even
+	// if the first one detects the mutant.
+	runsPerProcess = 50
+	// runTimeout limits one run of a mutated binary. It only detects hangs: at low priority on a
 	// busy machine, a run takes twenty times its CPU time.
-	runPatience = time.Hour
+	runTimeout = time.Hour
 )
 
 // shortSample lists the mutants of the short tier. TestChaos detects each of them in many seeds, so
@@ -50,8 +50,8 @@ var shortSample = []string{"recompute-start-each-renewal", "report-blocked-time"
 // caught.
 func TestMutants(t *testing.T) {
 	t.Parallel()
-	top := must.Get(filepath.Abs("../../.."))(t)
-	lab := newMutantLab(t, top)
+	root := must.Get(filepath.Abs("../../.."))(t)
+	runner := newMutantRunner(t, root)
 	t.Run("each", func(t *testing.T) {
 		for _, m := range mutants {
 			t.Run(m.rule, func(t *testing.T) {
@@ -59,133 +59,142 @@ func TestMutants(t *testing.T) {
 					tier.Long(t)
 				}
 				t.Parallel()
-				lab.try(t, m)
+				runner.check(t, m)
 			})
 		}
 	})
 	if *mutantsFrom == "update" && !t.Failed() {
-		lab.writeSeeds(t)
+		runner.writeSeeds(t)
 	}
 }
 
-// TestMutantsMatchRules compares what the sources mark, what is taken out, and what
-// the tables of docs/maintainers/lease.md have.
+// TestMutantsMatchRules checks that the rules marked in the sources, the mutants and the tables in
+// docs/maintainers/lease.md all list the same rule ids.
 func TestMutantsMatchRules(t *testing.T) {
 	t.Parallel()
-	top := must.Get(filepath.Abs("../../.."))(t)
-	rules := findRules(t, top)
+	root := must.Get(filepath.Abs("../../.."))(t)
+	rules := findRules(t, root)
 	rows := ruleRows(t, "../../../docs/maintainers/lease.md")
 	listed := map[string]bool{}
 	for _, m := range mutants {
 		if listed[m.rule] {
-			t.Errorf("rule %s has two mutants", m.rule)
+			t.Errorf("rule %s has two entries in the mutants table, want one", m.rule)
 		}
 		listed[m.rule] = true
 		if _, ok := rules[m.rule]; !ok {
-			t.Errorf("the mutant of %s has no function marked %s%s", m.rule, ruleMark, m.rule)
+			t.Errorf("the mutants table lists rule %s, but no function is marked %s%s", m.rule, ruleMark, m.rule)
 		}
 	}
 	for _, name := range shortSample {
 		if !listed[name] {
-			t.Errorf("shortSample names the rule %s, which has no mutant", name)
+			t.Errorf("shortSample lists rule %s, but the mutants table does not", name)
 		}
 	}
 	for name, r := range rules {
 		if !listed[name] {
-			t.Errorf("rule %s (%s in %s) has no mutant", name, r.fn, r.file)
+			t.Errorf("rule %s (%s in %s) has no entry in the mutants table, want one for every rule",
+				name, r.fn, r.file)
 		}
 		if _, ok := rows[name]; !ok {
-			t.Errorf("rule %s (%s in %s) has no row in docs/maintainers/lease.md", name, r.fn, r.file)
+			t.Errorf("rule %s (%s in %s) has no row in docs/maintainers/lease.md, want one for every rule",
+				name, r.fn, r.file)
 		}
 	}
 	for name := range rows {
 		if _, ok := rules[name]; !ok {
-			t.Errorf("docs/maintainers/lease.md has a row for rule %s, which no function is marked as", name)
+			t.Errorf("docs/maintainers/lease.md has a row for rule %s, but no function is marked with that id", name)
 		}
 	}
 }
 
-// ruleRows are the rows of all tables whose first column is headed "id", by that.
+// ruleRows returns the rows of all Markdown tables whose first column is headed "id", keyed by that
+// column.
 func ruleRows(t *testing.T, file string) map[string]string {
 	t.Helper()
 	text := must.Get(os.ReadFile(file))(t)
 	rows := map[string]string{}
-	in := false
+	inRuleTable := false
 	for line := range strings.Lines(string(text)) {
 		cells := strings.Split(line, "|")
 		switch {
 		case len(cells) < 3:
-			in = false
+			inRuleTable = false
 		case strings.TrimSpace(cells[1]) == "id":
-			in = true
-		case in && strings.Contains(cells[1], "`"):
+			inRuleTable = true
+		case inRuleTable && strings.Contains(cells[1], "`"):
 			rows[strings.Trim(cells[1], " `")] = line
 		}
 	}
 	return rows
 }
 
-// A mutantLab has the binaries that can do without any of the rules.
-type mutantLab struct {
-	top     string
-	overlay string
-	dir     string
-	mu      sync.Mutex
-	built   map[string]func() (string, error) // by package
-	seeds   map[string]uint64                 // by rule
-	failed  []string                          // lines of seedsFile that are about no rule
+// A mutantRunner builds and runs test binaries in which any set of rules can be disabled.
+type mutantRunner struct {
+	root        string // the root of the source tree
+	overlay     string
+	dir         string
+	mu          sync.Mutex
+	built       map[string]func() (string, error) // by package
+	seeds       map[string]uint64                 // by rule
+	failedLines []string                          // lines of seedsFile that start with failedMarker
 }
 
-func newMutantLab(t *testing.T, top string) *mutantLab {
+func newMutantRunner(t *testing.T, root string) *mutantRunner {
 	t.Helper()
-	ways := map[string]mutant{}
-	proofs := map[string]bool{}
+	byRule := map[string]mutant{}
+	testPkgs := map[string]bool{}
 	for _, m := range mutants {
-		ways[m.rule], proofs[filepath.Join(top, m.proof().pkg)] = m, true
+		byRule[m.rule] = m
+		testPkgs[filepath.Join(root, m.detector().pkg)] = true
 	}
-	must.Get(testbin.Sources(append([]string{"-deps", "-test"}, slices.Collect(maps.Keys(proofs))...)...))(t)
-	l := &mutantLab{top: top, dir: t.TempDir(), overlay: writeOverlay(t, top, findRules(t, top), ways),
-		built: map[string]func() (string, error){}, seeds: map[string]uint64{}}
-	l.readSeeds(t)
-	return l
+	must.Get(testbin.Sources(append([]string{"-deps", "-test"}, slices.Collect(maps.Keys(testPkgs))...)...))(t)
+	r := &mutantRunner{
+		root:    root,
+		dir:     t.TempDir(),
+		overlay: writeOverlay(t, root, findRules(t, root), byRule),
+		built:   map[string]func() (string, error){},
+		seeds:   map[string]uint64{},
+	}
+	r.readSeeds(t)
+	return r
 }
 
-// binary builds the tests of a package, once.
-func (l *mutantLab) binary(t *testing.T, pkg string) string {
+// binary builds the test binary of a package on first use, and returns its path.
+func (r *mutantRunner) binary(t *testing.T, pkg string) string {
 	t.Helper()
-	l.mu.Lock()
-	build := l.built[pkg]
+	r.mu.Lock()
+	build := r.built[pkg]
 	if build == nil {
-		to := filepath.Join(l.dir, fmt.Sprintf("%d.test", len(l.built)))
+		to := filepath.Join(r.dir, fmt.Sprintf("%d.test", len(r.built)))
 		build = sync.OnceValues(func() (string, error) {
-			c := exec.Command("go", "test", "-c", "-vet=off", "-overlay", l.overlay, "-ldflags", "-s -w", "-o", to, pkg)
-			c.Dir = l.top
+			c := exec.Command("go", "test", "-c", "-vet=off", "-overlay", r.overlay, "-ldflags", "-s -w", "-o", to, pkg)
+			c.Dir = r.root
 			if out, err := c.CombinedOutput(); err != nil {
 				return "", fmt.Errorf("build the mutants of %s: %w\n%s", pkg, err, out)
 			}
 			return to, nil
 		})
-		l.built[pkg] = build
+		r.built[pkg] = build
 	}
-	l.mu.Unlock()
+	r.mu.Unlock()
 	return must.Get(build())(t)
 }
 
-// run runs a test without the rules named and returns what it printed, and whether
-// it passed. What neither passes nor fails in an orderly way fails t.
-func (l *mutantLab) run(t *testing.T, without []string, of proof, args ...string) (output string, passed bool) {
+// run runs a test with the given rules disabled, and returns its output and whether it passed. If
+// the test panics, hangs or does not run, t fails.
+func (r *mutantRunner) run(t *testing.T, disabled []string, d detector, args ...string) (output string, passed bool) {
 	t.Helper()
-	test, sub, _ := strings.Cut(of.test, "/")
+	test, sub, _ := strings.Cut(d.test, "/")
 	pattern := "^" + test + "$"
 	if sub != "" {
 		pattern += "/^" + sub + "$"
 	}
-	binary := l.binary(t, of.pkg) // building does not count toward the timeout
-	ctx, cancel := context.WithTimeout(t.Context(), runPatience)
+	binary := r.binary(t, d.pkg) // building does not count toward the timeout
+	ctx, cancel := context.WithTimeout(t.Context(), runTimeout)
 	defer cancel()
 	c := exec.CommandContext(ctx, binary, append([]string{"-test.run", pattern, "-test.v"}, args...)...)
-	c.Dir = filepath.Join(l.top, of.pkg)
-	c.Env = append(os.Environ(), mutantsVar+"="+strings.Join(without, ","), "GOMAXPROCS=1", tier.EnvVar+"=1")
+	c.Dir = filepath.Join(r.root, d.pkg)
+	c.Env = append(os.Environ(), mutantsVar+"="+strings.Join(disabled, ","), "GOMAXPROCS=1", tier.EnvVar+"=1")
 	var out bytes.Buffer
 	c.Stdout = &out
 	c.Stderr = &out
@@ -199,154 +208,165 @@ func (l *mutantLab) run(t *testing.T, without []string, of proof, args ...string
 		!strings.Contains(output, "\npanic: "):
 		return output, false
 	}
-	t.Fatalf("without %v: %s of %s neither passes nor fails: %v\n%s", without, of.test, of.pkg, err, tail(output))
+	t.Fatalf("with the rules %v disabled, %s in %s exited with %v, want an ordinary pass or failure; end of output:\n%s",
+		disabled, d.test, d.pkg, err, tail(output))
 	return "", false
 }
 
 func tail(s string) string { return s[max(0, len(s)-4000):] }
 
-// try asks for proof that the product needs m's rule: a run, or a test, in which
-// nothing is amiss but without the rule. For a second line, nothing is amiss without
-// it either, nor without its first line, but without both.
-func (l *mutantLab) try(t *testing.T, m mutant) {
+// check verifies that m's rule is needed. It looks for a run that fails with the rule disabled and
+// passes with all rules enabled. For a masked rule, the run must fail with both rules disabled, and
+// pass with only one of them disabled.
+func (r *mutantRunner) check(t *testing.T, m mutant) {
 	t.Helper()
-	of := m.proof()
-	l.mu.Lock()
-	first := l.seeds[m.rule]
-	l.mu.Unlock()
+	d := m.detector()
+	r.mu.Lock()
+	first := r.seeds[m.rule]
+	r.mu.Unlock()
 	last := first + uint64(*mutantsBudget)
-	if of.runs == "" {
+	if d.seedsFlag == "" {
 		last = first + 1
 	}
 	for seed := first; seed < last; seed++ {
-		var said string
-		seed, said = l.hunt(t, of, m.without(), seed)
-		if m.behind != "" && (!l.passes(t, of, seed, m.rule) || !l.passes(t, of, seed, m.behind)) {
-			continue // one of them is enough for this run
+		var violation string
+		seed, violation = r.findFailingSeed(t, d, m.disabledRules(), seed)
+		if m.maskedBy != "" && (!r.passes(t, d, seed, m.rule) || !r.passes(t, d, seed, m.maskedBy)) {
+			continue // this seed already fails with only one of the two rules disabled
 		}
-		if !l.passes(t, of, seed) {
-			t.Fatalf("the product itself breaks a promise in %s at seed %d", of.test, seed)
+		if !r.passes(t, d, seed) {
+			t.Fatalf("%s fails at seed %d with all rules enabled, want it to pass: the product has a defect",
+				d.test, seed)
 		}
-		t.Logf("%s, seed %d: %s", m, seed, said)
-		l.mu.Lock()
-		l.seeds[m.rule] = seed
-		l.mu.Unlock()
+		t.Logf("%s, seed %d: %s", m, seed, violation)
+		r.mu.Lock()
+		r.seeds[m.rule] = seed
+		r.mu.Unlock()
 		return
 	}
-	t.Fatalf("%s: each run of %d needs one of the two alone", m, last-first)
+	t.Fatalf("%s: every failing run among %d seeds also fails with only one of the two rules disabled, "+
+		"want a run that fails only with both disabled", m, last-first)
 }
 
-// A proof is where the lack of a rule shows.
-type proof struct {
-	pkg, test string
-	runs      string // the flag that says how many seeds; empty: there are none
-	part      int    // the test makes one run for so many
+// A detector is the test that fails when a rule is disabled.
+type detector struct {
+	pkg, test   string
+	seedsFlag   string // the flag that sets the number of seeds; empty if the test takes no seeds
+	seedsPerRun int    // the test divides that number by this, and makes as many runs
 }
 
-func (m mutant) proof() proof {
+func (m mutant) detector() detector {
 	switch {
 	case m.test != "":
 		pkg, test, _ := strings.Cut(m.test, " ")
-		if m.test == queuedRuns {
-			return proof{pkg, test, "-seeds", 4}
+		if m.test == queuedTest {
+			return detector{pkg: pkg, test: test, seedsFlag: "-seeds", seedsPerRun: 4}
 		}
-		return proof{pkg, test, "", 0}
+		return detector{pkg: pkg, test: test}
 	case m.script != "":
-		return proof{"./tests/sim", "TestAmbush/" + m.script, "-seeds", 24}
+		return detector{pkg: "./tests/sim", test: "TestAmbush/" + m.script, seedsFlag: "-seeds", seedsPerRun: 24}
 	}
-	return proof{"./tests/sim", "TestChaos", "-seeds", 1}
+	return detector{pkg: "./tests/sim", test: "TestChaos", seedsFlag: "-seeds", seedsPerRun: 1}
 }
 
-func (m mutant) without() []string {
-	if m.behind == "" {
+func (m mutant) disabledRules() []string {
+	if m.maskedBy == "" {
 		return []string{m.rule}
 	}
-	return []string{m.rule, m.behind}
+	return []string{m.rule, m.maskedBy}
 }
 
-// String says what is taken out, and where that shows.
+// String names the disabled rules and the test that detects their absence.
 func (m mutant) String() string {
-	return "without " + strings.Join(m.without(), " and ") + ", by " + m.proof().test
+	return strings.Join(m.disabledRules(), " and ") + " disabled in " + m.detector().test
 }
 
-// complaint is how a test reports a broken promise.
-var complaint = regexp.MustCompile(`(?m)seed (\d+): (.*)$`)
+// violationPattern matches the line in which a simulator test reports a violation.
+var violationPattern = regexp.MustCompile(`(?m)seed (\d+): (.*)$`)
 
-// hunt looks for the first seed, from the given one, at which a promise is broken.
-func (l *mutantLab) hunt(t *testing.T, of proof, without []string, first uint64) (seed uint64, said string) {
+// findFailingSeed returns the first seed, starting at first, for which the test fails with the
+// given rules disabled. It also returns the violation that the test reports.
+func (r *mutantRunner) findFailingSeed(
+	t *testing.T, d detector, disabled []string, first uint64,
+) (seed uint64, violation string) {
 	t.Helper()
-	if of.runs == "" {
-		out, passed := l.run(t, without, of)
+	if d.seedsFlag == "" {
+		out, passed := r.run(t, disabled, d)
 		if passed {
-			t.Fatalf("%s passes without %s", of.test, strings.Join(without, " and "))
+			t.Fatalf("%s passes with %s disabled, want it to fail", d.test, strings.Join(disabled, " and "))
 		}
-		return 0, firstComplaint(out)
+		return 0, firstFailure(out)
 	}
-	for tried, runs := 0, 1; tried < *mutantsBudget; tried, runs = tried+runs, mostRuns { // mostly the first one shows it
-		out, passed := l.run(t, without, of, of.runs, strconv.Itoa(runs*of.part), "-first",
-			strconv.FormatUint(first+uint64(tried), 10))
+	// The first seed usually fails, so it is tried on its own.
+	for tried, runs := 0, 1; tried < *mutantsBudget; tried, runs = tried+runs, runsPerProcess {
+		out, passed := r.run(t, disabled, d,
+			d.seedsFlag, strconv.Itoa(runs*d.seedsPerRun), "-first", strconv.FormatUint(first+uint64(tried), 10))
 		if passed {
 			continue
 		}
-		found := complaint.FindStringSubmatch(out)
+		found := violationPattern.FindStringSubmatch(out)
 		if found == nil {
-			t.Fatalf("%s fails without %s and names no seed:\n%s", of.test, strings.Join(without, " and "), tail(out))
+			t.Fatalf("%s fails with %s disabled, but its output names no seed, want a line \"seed N: violation\":\n%s",
+				d.test, strings.Join(disabled, " and "), tail(out))
 		}
 		seed := must.Get(strconv.ParseUint(found[1], 10, 64))(t)
 		return seed, found[2]
 	}
-	t.Fatalf("without %s, no promise is broken in %d runs of %s from seed %d: is the rule needed, or are the runs too tame?",
-		strings.Join(without, " and "), *mutantsBudget, of.test, first)
+	t.Fatalf("with %s disabled, %d runs of %s from seed %d found no violation, "+
+		"want one: either the rule is unnecessary or the simulated faults are too mild",
+		strings.Join(disabled, " and "), *mutantsBudget, d.test, first)
 	return 0, ""
 }
 
-func firstComplaint(output string) string {
+// firstFailure returns the first message in the output of a failed test.
+func firstFailure(output string) string {
 	for line := range strings.Lines(output) {
 		if strings.Contains(line, "_test.go:") {
 			return strings.TrimSpace(line)
 		}
 	}
-	return "(it says nothing)"
+	return "(no failure message)"
 }
 
-// passes makes one run.
-func (l *mutantLab) passes(t *testing.T, of proof, seed uint64, without ...string) bool {
+// passes reports whether the test passes for one seed with the given rules disabled.
+func (r *mutantRunner) passes(t *testing.T, d detector, seed uint64, disabled ...string) bool {
 	t.Helper()
 	var args []string
-	if of.runs != "" {
-		args = []string{of.runs, "1", "-first", strconv.FormatUint(seed, 10)}
+	if d.seedsFlag != "" {
+		args = []string{d.seedsFlag, "1", "-first", strconv.FormatUint(seed, 10)}
 	}
-	_, passed := l.run(t, without, of, args...)
+	_, passed := r.run(t, disabled, d, args...)
 	return passed
 }
 
-// failed, in the place of a rule, is a run that failed once. tests/sim makes it again each time.
-const failed = "failed"
+// failedMarker replaces the rule id on a line of seedsFile that records a past failure. The tests
+// in tests/sim repeat that seed as a regression test.
+const failedMarker = "failed"
 
-func (l *mutantLab) readSeeds(t *testing.T) {
+func (r *mutantRunner) readSeeds(t *testing.T) {
 	t.Helper()
 	text := must.Get(os.ReadFile(seedsFile))(t)
 	for line := range strings.Lines(string(text)) {
 		var rule, test string
 		var seed uint64
 		if _, err := fmt.Sscan(line, &rule, &seed, &test); err != nil {
-			t.Fatalf("%s: %q: want a rule, a seed and a test: %v", seedsFile, line, err)
+			t.Fatalf("%s: cannot parse the line %q, want \"RULE SEED TEST\": %v", seedsFile, line, err)
 		}
-		if rule == failed {
-			l.failed = append(l.failed, line)
+		if rule == failedMarker {
+			r.failedLines = append(r.failedLines, line)
 		} else if *mutantsFrom != "full" {
-			l.seeds[rule] = seed
+			r.seeds[rule] = seed
 		}
 	}
 }
 
-func (l *mutantLab) writeSeeds(t *testing.T) {
+func (r *mutantRunner) writeSeeds(t *testing.T) {
 	t.Helper()
-	lines := l.failed
+	lines := r.failedLines
 	for _, m := range mutants {
-		if of := m.proof(); of.runs != "" {
-			test, _, _ := strings.Cut(of.test, "/")
-			lines = append(lines, fmt.Sprintf("%s %d %s\n", m.rule, l.seeds[m.rule], test))
+		if d := m.detector(); d.seedsFlag != "" {
+			test, _, _ := strings.Cut(d.test, "/")
+			lines = append(lines, fmt.Sprintf("%s %d %s\n", m.rule, r.seeds[m.rule], test))
 		}
 	}
 	slices.Sort(lines)

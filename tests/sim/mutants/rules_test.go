@@ -17,31 +17,31 @@ import (
 	"github.com/quorate/quorate/tests/testutil/testbin"
 )
 
-// ruleMark ends the doc comment of each function that is one rule of safety.
+// ruleMark ends the doc comment of each function that implements a safety rule.
 const ruleMark = "//quorate:rule "
 
-// A rule is one function of the product that can be taken out.
+// A rule is a product function that implements one safety rule, and that a mutant can disable.
 type rule struct {
 	name string
-	file string // below the top of the tree
+	file string // relative to the root of the source tree
 	pkg  string // the name in the package clause
 	fn   string
-	body int  // offset in the file of what follows the opening brace
-	void bool // it returns nothing
+	body int  // file offset just after the function's opening brace
+	void bool // the function has no results
 }
 
-// findRules reads the rules out of the sources, by name.
-func findRules(t *testing.T, top string) map[string]rule {
+// findRules returns the rules that are marked in the sources, by name.
+func findRules(t *testing.T, root string) map[string]rule {
 	t.Helper()
 	rules := map[string]rule{}
-	for _, file := range must.Get(testbin.Sources(top + "/..."))(t) {
-		name := must.Get(filepath.Rel(top, file))(t)
+	for _, file := range must.Get(testbin.Sources(root + "/..."))(t) {
+		name := must.Get(filepath.Rel(root, file))(t)
 		if strings.HasPrefix(name, "tests/") || !strings.HasSuffix(name, ".go") {
 			continue
 		}
-		for _, r := range rulesOf(t, file) {
-			if other, twice := rules[r.name]; twice {
-				t.Fatalf("rule %s is %s and %s; each rule is one function", r.name, other.fn, r.fn)
+		for _, r := range rulesInFile(t, file) {
+			if other, duplicate := rules[r.name]; duplicate {
+				t.Fatalf("rule %s marks both %s and %s, want exactly one function per rule", r.name, other.fn, r.fn)
 			}
 			r.file = name
 			rules[r.name] = r
@@ -50,13 +50,13 @@ func findRules(t *testing.T, top string) map[string]rule {
 	return rules
 }
 
-func rulesOf(t *testing.T, file string) []rule {
+func rulesInFile(t *testing.T, file string) []rule {
 	t.Helper()
 	fset := token.NewFileSet()
 	parsed := must.Get(parser.ParseFile(fset, file, nil, parser.ParseComments))(t)
 	var marked int
 	for _, c := range parsed.Comments {
-		marked += len(marks(c))
+		marked += len(markedRules(c))
 	}
 	var out []rule
 	for _, d := range parsed.Decls {
@@ -64,18 +64,19 @@ func rulesOf(t *testing.T, file string) []rule {
 		if !ok {
 			continue
 		}
-		for _, name := range marks(fn.Doc) {
+		for _, name := range markedRules(fn.Doc) {
 			out = append(out, rule{name: name, pkg: parsed.Name.Name, fn: fn.Name.Name,
 				body: fset.Position(fn.Body.Lbrace).Offset + 1, void: fn.Type.Results == nil})
 		}
 	}
 	if len(out) != marked {
-		t.Fatalf("%s: %d of %d marks are not in the doc comment of a function", file, marked-len(out), marked)
+		t.Fatalf("%s: %d of %d rule marks are outside the doc comment of a function, want none",
+			file, marked-len(out), marked)
 	}
 	return out
 }
 
-func marks(c *ast.CommentGroup) []string {
+func markedRules(c *ast.CommentGroup) []string {
 	var names []string
 	if c != nil {
 		for _, line := range c.List {
@@ -87,35 +88,37 @@ func marks(c *ast.CommentGroup) []string {
 	return names
 }
 
-// mutantsVar names, by commas, the rules that a mutated binary is to do without.
+// mutantsVar is the environment variable that lists, separated by commas, the rules that a mutated
+// binary disables.
 const mutantsVar = "QUORATE_MUTANTS"
 
-// writeOverlay copies the sources with a way round each rule that the environment
-// can choose, and returns the file that `go build -overlay` takes. So one binary is
-// every mutant, and the product when nothing is chosen; the sources in the tree know
-// nothing of it.
-func writeOverlay(t *testing.T, top string, rules map[string]rule, ways map[string]mutant) string {
+// writeOverlay writes copies of the sources in which mutantsVar can disable each rule, and returns
+// the file to pass to `go build -overlay`. One binary thus serves for all mutants, and behaves like
+// the product if no rule is disabled. The source tree is not modified.
+func writeOverlay(t *testing.T, root string, rules map[string]rule, byRule map[string]mutant) string {
 	t.Helper()
 	dir := t.TempDir()
 	replace := map[string]string{}
-	put := func(file, text string) {
+	addFile := func(file, text string) {
 		written := filepath.Join(dir, fmt.Sprintf("%d.go", len(replace)))
-		replace[filepath.Join(top, file)] = written
+		replace[filepath.Join(root, file)] = written
 		must.Do(t, os.WriteFile(written, []byte(text), 0o600))
 	}
 	byFile := map[string][]rule{}
 	byDir := map[string][]rule{}
-	for _, name := range slices.Sorted(maps.Keys(rules)) { // the same text each time, so that Go's cache has what is compiled of it
+	// Sort the rules so that the generated text is the same each time, and Go's build cache
+	// applies.
+	for _, name := range slices.Sorted(maps.Keys(rules)) {
 		r := rules[name]
 		byFile[r.file] = append(byFile[r.file], r)
 		byDir[filepath.Dir(r.file)] = append(byDir[filepath.Dir(r.file)], r)
 	}
-	for file, in := range byFile {
-		source := must.Get(os.ReadFile(filepath.Join(top, file)))(t)
-		put(file, withWaysRound(string(source), in, ways))
+	for file, fileRules := range byFile {
+		source := must.Get(os.ReadFile(filepath.Join(root, file)))(t)
+		addFile(file, insertMutants(string(source), fileRules, byRule))
 	}
-	for dir, in := range byDir {
-		put(filepath.Join(dir, "mutants_switch.go"), switches(in[0].pkg, in, ways))
+	for dir, pkgRules := range byDir {
+		addFile(filepath.Join(dir, "mutants_switch.go"), switchFile(pkgRules[0].pkg, pkgRules, byRule))
 	}
 	text := must.Get(json.Marshal(map[string]any{"Replace": replace}))(t)
 	list := filepath.Join(dir, "overlay.json")
@@ -123,28 +126,31 @@ func writeOverlay(t *testing.T, top string, rules map[string]rule, ways map[stri
 	return list
 }
 
-// withWaysRound puts each mutant's body before the rule's own, on condition.
-func withWaysRound(source string, in []rule, ways map[string]mutant) string {
-	slices.SortFunc(in, func(a, b rule) int { return b.body - a.body }) // offsets stay good
-	for _, r := range in {
-		way := ways[r.name].body
+// insertMutants inserts each mutant's body at the start of its rule's function, guarded by the
+// rule's switch.
+func insertMutants(source string, rules []rule, byRule map[string]mutant) string {
+	// Work from the end of the file, so that the remaining offsets stay valid.
+	slices.SortFunc(rules, func(a, b rule) int { return b.body - a.body })
+	for _, r := range rules {
+		body := byRule[r.name].body
 		if r.void {
-			way += "\nreturn"
+			body += "\nreturn"
 		}
-		source = source[:r.body] + fmt.Sprintf("\nif %s {\n%s\n}\n", variable(r), way) + source[r.body:]
+		source = source[:r.body] + fmt.Sprintf("\nif %s {\n%s\n}\n", switchName(r), body) + source[r.body:]
 	}
 	return source
 }
 
-// switches is the file that reads the environment, once, for one package.
-func switches(pkg string, in []rule, ways map[string]mutant) string {
+// switchFile returns the source of a file that declares, for one package, a variable per rule that
+// says whether the rule is disabled.
+func switchFile(pkg string, rules []rule, byRule map[string]mutant) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "package %s\n\nimport (\n\"os\"\n\"slices\"\n\"strings\"\n\"sync\"\n)\nvar _ sync.Mutex\n", pkg)
 	fmt.Fprintf(&b, "var mutants = strings.Split(os.Getenv(%q), \",\")\n", mutantsVar)
-	for _, r := range in {
-		fmt.Fprintf(&b, "var %s = slices.Contains(mutants, %q)\n%s\n", variable(r), r.name, ways[r.name].decl)
+	for _, r := range rules {
+		fmt.Fprintf(&b, "var %s = slices.Contains(mutants, %q)\n%s\n", switchName(r), r.name, byRule[r.name].decl)
 	}
 	return b.String()
 }
 
-func variable(r rule) string { return "without_" + strings.ReplaceAll(r.name, "-", "_") }
+func switchName(r rule) string { return "without_" + strings.ReplaceAll(r.name, "-", "_") }

@@ -1,29 +1,30 @@
 package mutants
 
-// A mutant is the product without one rule. What is amiss then shows in TestChaos,
-// or in an ambush or a test that was made for what chance hardly ever does. A second
-// line is seen only when its first line is away as well; then neither alone is.
+// A mutant is the product with one rule disabled. By default TestChaos must detect it. If random
+// faults rarely expose the mutant, script or test names a more specific test.
 type mutant struct {
-	rule   string
-	body   string // in place of the function's
-	decl   string // what the body needs besides
-	behind string // the first line
-	script string // of TestAmbush
-	test   string // "package Test"
+	rule string
+	body string // replaces the body of the rule's function
+	decl string // package-level declarations that body needs
+	// maskedBy is set for a rule that is a second line of defence. It names the other rule that
+	// prevents the same fault. The test fails only if both rules are disabled.
+	maskedBy string
+	script   string // the fault script of TestAmbush that detects the mutant
+	test     string // the test that detects the mutant, as "PACKAGE TEST"
 }
 
-// queuedRuns are those of hosts that hold frames back. Each has a seed, as those of TestChaos.
-const queuedRuns = "./tests/sim TestQueued"
+// queuedTest simulates hosts whose transmit queues delay frames. Like TestChaos, it takes seeds.
+const queuedTest = "./tests/sim TestQueued"
 
 var mutants = []mutant{
 	// The voter.
 	{rule: "confirm-only-applied-epoch", body: `return false`},
 	{rule: "refuse-superseded-epoch", body: `return false`},
 	{
-		rule:   "refuse-on-outdated-state",
-		body:   `return false`,
-		behind: "recompute-start-each-renewal",
-		script: "a snapshot that comes late",
+		rule:     "refuse-on-outdated-state",
+		body:     `return false`,
+		maskedBy: "recompute-start-each-renewal",
+		script:   "a snapshot that comes late",
 	},
 	{rule: "refuse-reordered-renewal", body: `return false`, test: "./election TestVoterRefuses"},
 	{rule: "refuse-renewal-before-release", body: `return false`, test: "./election TestReleaseVoidsOlderRenewal"},
@@ -59,10 +60,10 @@ var mutants = []mutant{
 	{rule: "record-includes-drift", body: `return d`},
 	{rule: "report-blocked-time", body: `return 0`},
 	{
-		rule:   "replay-log-before-confirming",
-		body:   `return true`,
-		behind: "recompute-start-each-renewal",
-		script: "a log that is not replayed yet",
+		rule:     "replay-log-before-confirming",
+		body:     `return true`,
+		maskedBy: "recompute-start-each-renewal",
+		script:   "a log that is not replayed yet",
 	},
 	{rule: "wait-after-restart", body: `return 0`},
 	{rule: "write-bound-before-confirming", body: `return false`},
@@ -74,16 +75,16 @@ var mutants = []mutant{
 	{rule: "start-from-receipt-time", body: `return sent`},
 	{rule: "start-after-blocked", body: `return from`},
 	{rule: "use-requested-lease", body: `return from.Add(max(stated, 400*time.Millisecond))`},
-	{rule: "start-and-deadline-from-one-reply", behind: "refuse-superseded-epoch", body: `
+	{rule: "start-and-deadline-from-one-reply", maskedBy: "refuse-superseded-epoch", body: `
 		c := confirmation{start: earliestStart(startBase(a.Echo.At, receipt), g.Blocked),
 			deadline: leaseDeadline(deadlineBase(a.Echo.At, receipt), a.Lease), log: a.Log}
 		for _, o := range h.answers[a.From] {
 			c.start = min(c.start, o.start)
 		}
 		return c`},
-	// As the rules could be misread: what blocks counts until the group was once open
-	// under this epoch, and then no more.
-	{rule: "recompute-start-each-renewal", behind: "refuse-superseded-epoch", decl: `var startedOnce sync.Map`, body: `
+	// This mutant is a plausible misreading of the protocol: lease records block the owner only
+	// until it has first opened the group in this epoch.
+	{rule: "recompute-start-each-renewal", maskedBy: "refuse-superseded-epoch", decl: `var startedOnce sync.Map`, body: `
 		at := now
 		if e, ok := startedOnce.Load(h); ok && e == h.epoch {
 			at = now.Add(1 << 60)
@@ -103,10 +104,10 @@ var mutants = []mutant{
 	},
 	{rule: "reply-matches-boot", body: `return true`, test: "./election TestHolderRejectsInvalidAnswers"},
 	{
-		rule:   "ignore-future-reply",
-		body:   `return true`,
-		behind: "reply-matches-boot",
-		script: "late answer to an earlier boot",
+		rule:     "ignore-future-reply",
+		body:     `return true`,
+		maskedBy: "reply-matches-boot",
+		script:   "late answer to an earlier boot",
 	},
 	{rule: "ignore-reply-to-void-request", body: `return true`, script: "late answer after a release"},
 	{
@@ -175,7 +176,7 @@ var mutants = []mutant{
 	{rule: "read-clock-after-dequeue", body: `return a.cfg.Now().Add(-a.cfg.Core.Lease / 20)`},
 	{rule: "shorten-deadline-for-slew", body: `return d`, test: "./tests/sim TestStories/slew-after-a-kill"},
 
-	// The order of things on the host.
+	// The order of operations on the host.
 	{rule: "cleanup-before-first-renewal", body: `return true`},
 	{
 		rule: "no-adoption-with-empty-log",
@@ -216,7 +217,7 @@ var mutants = []mutant{
 	{rule: "close-fence-before-removing", body: ``},
 	{rule: "remove-before-release", body: `return true`},
 	{rule: "drain-queues-before-release", body: `return gone`},
-	{rule: "grace-covers-slowest-queue", body: `return h.shared.Grace`, test: queuedRuns},
+	{rule: "grace-covers-slowest-queue", body: `return h.shared.Grace`, test: queuedTest},
 	{
 		rule: "old-queue-delay-until-drained",
 		body: `return q.current[link]`,
@@ -227,7 +228,7 @@ var mutants = []mutant{
 		body: `return g.maxLinkQueueDelay(addrLists)`,
 		test: "./internal/agent/core/groups TestRoutedGroupCountsAllQueues",
 	},
-	{rule: "longer-queue-voids-replies", body: `return false`, test: queuedRuns},
+	{rule: "longer-queue-voids-replies", body: `return false`, test: queuedTest},
 	{
 		rule: "no-adoption-behind-slow-queue",
 		body: `return false`,
@@ -294,7 +295,7 @@ var mutants = []mutant{
 		return out`, test: "./tests/sim TestStories/gateway-of-a-frozen-owner"},
 	{rule: "newest-blocklist-wins", body: `return false`, test: "./internal/host/guard TestNewestCopyWins"},
 
-	// One cluster.
+	// At most one cluster with the same name.
 	{rule: "bootstrap-needs-all-known-nodes", body: `return nil`, test: "./election TestDecideFormation"},
 	{
 		rule: "listen-before-bootstrap",
