@@ -16,47 +16,49 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// deferredExecutor is a stage whose worker has not begun yet.
+// A deferredExecutor collects host jobs for the test to run later. It runs LAN jobs immediately and
+// drops tasks.
 type deferredExecutor struct {
 	Executor
 	jobs []func()
 }
 
-func (l *deferredExecutor) SubmitHost(do func()) { l.jobs = append(l.jobs, do) }
-func (l *deferredExecutor) SubmitLAN(do func())  { do() }
+func (e *deferredExecutor) SubmitHost(job func()) { e.jobs = append(e.jobs, job) }
+func (e *deferredExecutor) SubmitLAN(job func())  { job() }
 
-func (l *deferredExecutor) SubmitTask(time.Duration, func(context.Context)) {}
+func (e *deferredExecutor) SubmitTask(time.Duration, func(context.Context)) {}
 
-// A recordingHost writes down what each call is about, and refuses one address.
+// A recordingHost records each call with the last byte of its addresses. A call that includes the
+// address rejects fails.
 type recordingHost struct {
 	Host
 	calls   []string
-	refuses netip.Prefix
+	rejects netip.Prefix
 }
 
-func (h *recordingHost) note(what string, at []vipctl.Address) error {
-	for _, p := range at {
-		what += fmt.Sprint(" ", p.Prefix.Addr().As4()[3])
+func (h *recordingHost) record(call string, addrs []vipctl.Address) error {
+	for _, p := range addrs {
+		call += fmt.Sprint(" ", p.Prefix.Addr().As4()[3])
 	}
-	h.calls = append(h.calls, what)
-	if slices.ContainsFunc(at, func(p vipctl.Address) bool { return p.Prefix == h.refuses }) {
-		return errors.New("the kernel says no")
+	h.calls = append(h.calls, call)
+	if slices.ContainsFunc(addrs, func(p vipctl.Address) bool { return p.Prefix == h.rejects }) {
+		return errors.New("injected kernel error")
 	}
 	return nil
 }
 
-func (h *recordingHost) Install(with core.Resources, _ time.Duration) error {
-	return h.note("put", with.Addrs)
+func (h *recordingHost) Install(r core.Resources, _ time.Duration) error {
+	return h.record("install", r.Addrs)
 }
-func (h *recordingHost) Remove(with core.Resources) error { return h.note("take", with.Addrs) }
+func (h *recordingHost) Remove(r core.Resources) error { return h.record("remove", r.Addrs) }
 func (h *recordingHost) ResetConnections(addrs []netip.Addr) error {
-	return h.note("reset", []vipctl.Address{{Prefix: netip.PrefixFrom(addrs[0], 32)}})
+	return h.record("reset", []vipctl.Address{{Prefix: netip.PrefixFrom(addrs[0], 32)}})
 }
 
 // Consecutive installs are merged into one call, and so are consecutive removals. Other jobs keep
 // their position. The failure of one group does not affect the others.
 func TestHostOpsAreBatched(t *testing.T) {
-	at := func(i int) core.Resources {
+	resources := func(i int) core.Resources {
 		return core.Resources{
 			Addrs: []vipctl.Address{
 				{Link: "eth0", Prefix: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 32)},
@@ -64,27 +66,31 @@ func TestHostOpsAreBatched(t *testing.T) {
 		}
 	}
 	name := func(i int) string { return fmt.Sprint("g", i) }
-	bind := func(i int) core.Effect { return core.Ensure{Group: name(i), Resources: at(i)} }
-	unbind := func(i int) core.Effect { return core.Ensure{Group: name(i), Remove: at(i), ResetConns: i == 2} }
-	for refused, want := range map[int][]string{
-		0: {"put 1 2 3", "take 1 2", "reset 2", "put 1"},
-		2: {"put 1 2 3", "put 1", "put 2", "put 3", "take 1 2", "take 1", "take 2", "put 1"},
+	install := func(i int) core.Effect { return core.Ensure{Group: name(i), Resources: resources(i)} }
+	remove := func(i int) core.Effect {
+		return core.Ensure{Group: name(i), Remove: resources(i), ResetConns: i == 2}
+	}
+	for rejected, want := range map[int][]string{
+		0: {"install 1 2 3", "remove 1 2", "reset 2", "install 1"},
+		2: {"install 1 2 3", "install 1", "install 2", "install 3", "remove 1 2", "remove 1", "remove 2", "install 1"},
 	} {
-		h := &recordingHost{refuses: at(refused).Addrs[0].Prefix}
+		h := &recordingHost{rejects: resources(rejected).Addrs[0].Prefix}
 		worker := &deferredExecutor{}
 		a := New(Config{Now: func() election.Instant { return 1 }, Fence: &recordingFence{}, Host: h, Executor: worker,
 			Log: slog.New(slog.NewTextHandler(io.Discard, nil))})
-		a.perform([]core.Effect{bind(1), core.Log{}, bind(2)})
-		a.perform([]core.Effect{core.SetFence{Group: name(3)}, bind(3), unbind(1), unbind(2), bind(1)})
+		a.perform([]core.Effect{install(1), core.Log{}, install(2)})
+		a.perform([]core.Effect{core.SetFence{Group: name(3)}, install(3), remove(1), remove(2), install(1)})
 		for _, job := range worker.jobs {
 			job()
 		}
 		if !slices.Equal(h.calls, want) {
-			t.Errorf("group %d refused: %q, want %q", refused, h.calls, want)
+			t.Errorf("with the address of group %d rejected (0 for none), host calls = %q, want %q",
+				rejected, h.calls, want)
 		}
 		for _, item := range a.replies.drain() {
-			if ev := item.(core.EnsureResult); (ev.Err != nil) != (refused != 0 && ev.Group == name(refused)) {
-				t.Errorf("group %d refused: %s ends with %v", refused, ev.Group, ev.Err)
+			if ev := item.(core.EnsureResult); (ev.Err != nil) != (rejected != 0 && ev.Group == name(rejected)) {
+				t.Errorf("with the address of group %d rejected (0 for none), the result for %s has Err = %v; "+
+					"want an error only for the rejected group", rejected, ev.Group, ev.Err)
 			}
 		}
 	}
@@ -93,7 +99,7 @@ func TestHostOpsAreBatched(t *testing.T) {
 // quorate shadow has no ConnRelay, even if the groups set keep_connections.
 func TestInstallWithoutConnRelay(t *testing.T) {
 	worker := &deferredExecutor{}
-	at := []vipctl.Address{{Link: "eth0", Prefix: netip.MustParsePrefix("10.0.0.1/32")}}
+	addrs := []vipctl.Address{{Link: "eth0", Prefix: netip.MustParsePrefix("10.0.0.1/32")}}
 	a := New(Config{
 		Now:      func() election.Instant { return 1 },
 		Fence:    &recordingFence{},
@@ -105,55 +111,56 @@ func TestInstallWithoutConnRelay(t *testing.T) {
 		core.Ensure{
 			Group:     "routed",
 			RelayFor:  time.Minute,
-			Resources: core.Resources{Addrs: at, RoutesAndRules: make([]core.RouteOrRule, 1)},
+			Resources: core.Resources{Addrs: addrs, RoutesAndRules: make([]core.RouteOrRule, 1)},
 		},
-		core.Ensure{Group: "plain", Resources: core.Resources{Addrs: at}},
+		core.Ensure{Group: "plain", Resources: core.Resources{Addrs: addrs}},
 	})
 	for _, job := range worker.jobs {
 		job()
 	}
 	if got := a.replies.drain(); len(got) != 2 {
-		t.Errorf("%+v, want an answer for each", got)
+		t.Errorf("results of two Ensure effects without a ConnRelay = %+v, want one for each", got)
 	}
 }
 
-// A slowRelay notes whether the core had its answer when it was told to prepare.
+// A slowRelay calls a function of the test when Prepare is called.
 type slowRelay struct {
 	ConnRelay
 	prepare func()
 }
 
 func (slowRelay) Reclaim([]vipctl.Address) error { return nil }
-func (k slowRelay) Prepare() error               { k.prepare(); return nil }
+func (r slowRelay) Prepare() error               { r.prepare(); return nil }
 
 // Announcing a group does not wait for ConnRelay.Prepare, which only its next move needs.
 func TestRelayPreparesAfterResults(t *testing.T) {
 	var a *Agent
 	worker := &deferredExecutor{}
-	answered := false
+	resultPosted := false
 	a = New(Config{
 		Now:      func() election.Instant { return 1 },
 		Host:     Nop{},
 		Executor: worker,
-		Relay:    slowRelay{prepare: func() { answered = a.HasPending() }},
+		Relay:    slowRelay{prepare: func() { resultPosted = a.HasPending() }},
 	})
 	a.perform([]core.Effect{
 		core.Ensure{Group: "web", RelayFor: time.Minute, Resources: core.Resources{Addrs: make([]vipctl.Address, 1)}},
 	})
-	if worker.jobs[0](); !answered {
-		t.Error("the keeper did not prepare, or did so before the core had its answer")
+	worker.jobs[0]()
+	if !resultPosted {
+		t.Error("ConnRelay.Prepare was not called after the EnsureResult was posted, want it called last")
 	}
 }
 
-// A resetHost notes whose connections are reset.
+// A resetHost records the addresses whose connections are reset.
 type resetHost struct {
 	Host
-	of []netip.Addr
+	reset []netip.Addr
 }
 
 func (h *resetHost) Remove(core.Resources) error { return nil }
 func (h *resetHost) ResetConnections(addrs []netip.Addr) error {
-	h.of = append(h.of, addrs...)
+	h.reset = append(h.reset, addrs...)
 	return nil
 }
 
@@ -179,7 +186,7 @@ func TestResetsOnOneLink(t *testing.T) {
 		},
 	})
 	worker.jobs[0]()
-	if want := []netip.Addr{netip.MustParseAddr("fe80::1%red")}; !slices.Equal(h.of, want) {
-		t.Errorf("connections of %v are reset, want %v", h.of, want)
+	if want := []netip.Addr{netip.MustParseAddr("fe80::1%red")}; !slices.Equal(h.reset, want) {
+		t.Errorf("ResetConnections was called for %v, want %v", h.reset, want)
 	}
 }

@@ -40,7 +40,8 @@ func TestLinkForAfterIPv6IsDisabled(t *testing.T) {
 		vip := netip.MustParsePrefix(tt.vip)
 		link, _, err := a.linkFor(vip.Addr(), []vipctl.Address{{Link: "eth0", Prefix: vip}}, tt.vmac)
 		if !errors.Is(err, tt.wantErr) || (link == "eth0") != (tt.wantErr == nil) {
-			t.Errorf("%s, vmac %v: got interface %q and error %v, want error %v", vip, tt.vmac, link, err, tt.wantErr)
+			t.Errorf("linkFor(%s, vmac %t) = %q, %v; want the error %v, and eth0 only if that is nil",
+				vip, tt.vmac, link, err, tt.wantErr)
 		}
 	}
 }

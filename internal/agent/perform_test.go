@@ -15,13 +15,13 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// inlineExecutor is a stage on which everything is done when it is asked for.
+// An inlineExecutor runs host and LAN jobs immediately.
 type inlineExecutor struct{ Executor }
 
 func (inlineExecutor) SubmitHost(do func()) { do() }
 func (inlineExecutor) SubmitLAN(do func())  { do() }
 
-// slowFence takes its time for each write, on a clock of its own.
+// A slowFence advances its own clock by 3 ms for each write.
 type slowFence struct {
 	Nop
 	now election.Instant
@@ -37,7 +37,7 @@ func (f *slowFence) Set([]netip.Addr, election.Instant) error {
 // decision and write does not count from too early. If the fence cannot be closed, the same step
 // does not remove the addresses.
 func TestFenceCloseTimeIsReadAfterWrite(t *testing.T) {
-	for _, err := range []error{nil, errors.New("the kernel says no")} {
+	for _, err := range []error{nil, errors.New("injected kernel error")} {
 		f := &slowFence{now: 1000, err: err}
 		a := New(Config{
 			Core:     core.Config{},
@@ -64,23 +64,24 @@ func TestFenceCloseTimeIsReadAfterWrite(t *testing.T) {
 		}
 		switch {
 		case err != nil && len(got) > 0:
-			t.Errorf("the fence is open, and it reports %+v", got)
+			t.Errorf("although closing the fence failed, the agent posted the removal results %+v, want none", got)
 		case err == nil && (len(got) != 1 || got[0].FenceClosedAt != f.now):
-			t.Errorf("it reports %+v, and the fence was shut at %v", got, f.now)
+			t.Errorf("removal results = %+v, want one with FenceClosedAt = %v, the time after the fence write",
+				got, f.now)
 		}
 	}
 }
 
-// recordingFence writes down each call, and refuses those with an address.
+// A recordingFence records each call of Set. A call that includes the address rejects fails.
 type recordingFence struct {
 	calls   []string
-	refuses netip.Addr
+	rejects netip.Addr
 }
 
 func (f *recordingFence) Set(addrs []netip.Addr, until election.Instant) error {
 	f.calls = append(f.calls, fmt.Sprintf("%d until %d", len(addrs), until))
-	if slices.Contains(addrs, f.refuses) {
-		return errors.New("the kernel says no")
+	if slices.Contains(addrs, f.rejects) {
+		return errors.New("injected kernel error")
 	}
 	return nil
 }
@@ -101,11 +102,11 @@ func TestEqualDeadlinesShareOneWrite(t *testing.T) {
 		core.SetFence{Group: "a", Addrs: []netip.Addr{a}},
 		core.SetFence{Group: "b", Addrs: []netip.Addr{b}},
 	}
-	for refuses, want := range map[netip.Addr][]string{
+	for rejects, want := range map[netip.Addr][]string{
 		{}: {"2 until 9", "1 until 7", "1 until 0", "1 until 0"},
 		b:  {"2 until 9", "1 until 9", "1 until 9", "1 until 0", "1 until 7", "1 until 0", "1 until 0"},
 	} {
-		f := &recordingFence{refuses: refuses}
+		f := &recordingFence{rejects: rejects}
 		agent := New(Config{
 			Core:     core.Config{},
 			Now:      func() election.Instant { return 1 },
@@ -116,7 +117,8 @@ func TestEqualDeadlinesShareOneWrite(t *testing.T) {
 		})
 		agent.perform(effects)
 		if !slices.Equal(f.calls, want) {
-			t.Errorf("refusing %v: written %q, want %q", refuses, f.calls, want)
+			t.Errorf("with a fence that rejects %v, the writes (address count and deadline) = %q, want %q",
+				rejects, f.calls, want)
 		}
 	}
 }

@@ -32,8 +32,8 @@ func (r *interruptRecorder) StopRelay(ctx context.Context, _ []vipctl.Address) (
 	return 0, nil
 }
 
-// TestInterruptStopRelay checks that an interrupt reaches only its own request, even if the task has
-// not started yet, and that a late one is ignored.
+// TestInterruptStopRelay checks that an interrupt reaches only its own request, even if the task
+// has not started yet, and that a late one is ignored.
 func TestInterruptStopRelay(t *testing.T) {
 	executor := &taskCollector{Executor: &deferredExecutor{}}
 	relay := &interruptRecorder{}
@@ -48,12 +48,13 @@ func TestInterruptStopRelay(t *testing.T) {
 	}
 	a.perform([]core.Effect{core.InterruptStopRelay{Gen: 1}})
 	if want := []bool{false, true}; !slices.Equal(relay.interrupted, want) {
-		t.Errorf("interrupted = %v, want %v", relay.interrupted, want)
+		t.Errorf("after an interrupt of the second of two StopRelay requests, their contexts were canceled = %v, want %v",
+			relay.interrupted, want)
 	}
 	if results := a.replies.drain(); len(results) != 2 {
-		t.Errorf("results = %+v, want one for each request", results)
+		t.Errorf("results of two StopRelay requests = %+v, want one for each", results)
 	}
 	for gen := range a.relayStops.Range {
-		t.Errorf("request %v is still registered", gen)
+		t.Errorf("StopRelay request %v is still in relayStops after it has finished, want it removed", gen)
 	}
 }

@@ -13,23 +13,23 @@ import (
 // pages were lost.
 func TestPager(t *testing.T) {
 	t.Parallel()
-	const room = 8
+	const pageSize = 8
 	r := rand.New(rand.NewPCG(1, 2))
-	var turns core.Pager[uint32]
+	var pager core.Pager[uint32]
 	var known []uint32
 	for range 2000 {
 		var all []uint32
-		for range r.IntN(5 * room) {
+		for range r.IntN(5 * pageSize) {
 			all = append(all, r.Uint32N(100))
 		}
 		slices.Sort(all)
 		all = slices.Compact(all)
-		turns.Next(all, room, cmp.Compare) // is lost
-		for range 2 + len(all)/(room-1) {
-			known = core.MergePage(known, turns.Next(all, room, cmp.Compare), room)
+		pager.Next(all, pageSize, cmp.Compare) // this page is lost
+		for range 2 + len(all)/(pageSize-1) {
+			known = core.MergePage(known, pager.Next(all, pageSize, cmp.Compare), pageSize)
 		}
 		if !slices.Equal(known, all) {
-			t.Fatalf("known: %v, and the list is %v", known, all)
+			t.Fatalf("after one cycle of pages the receiver's list = %v, want %v", known, all)
 		}
 	}
 }

@@ -11,12 +11,12 @@ import (
 // and waits for run to return. The test fails if run returns an error.
 func Run(t testing.TB, run func(context.Context) error) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- run(ctx) }()
+	done := make(chan error, 1)
+	go func() { done <- run(ctx) }()
 	stop = sync.OnceFunc(func() {
 		cancel()
-		if err := <-ended; err != nil {
-			t.Errorf("Run ended with an error: %v", err)
+		if err := <-done; err != nil {
+			t.Errorf("the component running in the background returned %v, want nil", err)
 		}
 	})
 	t.Cleanup(stop)

@@ -218,7 +218,7 @@ func (c *Cluster) RemoveNode(n fsm.Node) { c.Apply(fsm.Command{Retire: &fsm.Reti
 func (c *Cluster) WantRaftCalls(desc string, got []string, want ...string) {
 	c.t.Helper()
 	if !slices.Equal(got, want) {
-		c.t.Fatalf("%s: Raft is asked for %q, want %q", desc, got, want)
+		c.t.Fatalf("%s: Raft membership and leadership requests = %q, want %q", desc, got, want)
 	}
 }
 
@@ -288,7 +288,7 @@ func (c *Cluster) Freeze(d time.Duration) { c.Now = c.Now.Add(d) }
 func (c *Cluster) MustHold(held, unconfirmed bool) {
 	c.t.Helper()
 	if v := c.VIP(); (v.State == "active") != held || v.Unconfirmed != unconfirmed {
-		c.t.Fatalf("state %s, without proof: %v; want held: %v, without proof: %v",
+		c.t.Fatalf("at this point the group has state %q and Unconfirmed = %t; want active = %t and Unconfirmed = %t",
 			v.State, v.Unconfirmed, held, unconfirmed)
 	}
 }
@@ -313,12 +313,14 @@ func (c *Cluster) TakeOver(reason fsm.Reason, blockedFor time.Duration) {
 func (c *Cluster) MustNotAnnounce() {
 	c.t.Helper()
 	if closed, opened := CountFenceUpdates(c.Emitted); closed == 0 || opened != 0 {
-		c.t.Fatalf("the fence was shut %d times and opened %d times", closed, opened)
+		c.t.Fatalf("while the group waits for its lease, the fence was closed %d times and opened %d times, "+
+			"want at least once and never", closed, opened)
 	}
 	for _, e := range c.Emitted {
 		switch e := e.(type) {
 		case core.Announce, core.Advertise, core.AnnounceUnicast, core.Transition:
-			c.t.Fatalf("%+v before the group is open", e)
+			c.t.Fatalf("the core emitted %T %+v before the group was open, want no announcements or transitions yet",
+				e, e)
 		case core.Ensure:
 			if !e.Resources.IsEmpty() {
 				return

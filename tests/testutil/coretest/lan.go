@@ -69,21 +69,21 @@ func (l *LAN) Add(name string, v fsm.VRRP, preempt fsm.Preempt, end4, end6 byte,
 		Preempt:   preempt,
 	}}}
 	must.Do(l.t, doc.Check())
-	h := &Router{
+	rt := &Router{
 		LAN:   l,
 		name:  name,
 		Bound: map[netip.Addr]bool{},
 		Core:  node.NewStandalone(core.StandaloneConfig{Node: name, StartedAt: l.Now, Document: doc}),
 	}
-	h.Sources = map[vrrpcompat.Family]netip.Addr{
+	rt.Sources = map[vrrpcompat.Family]netip.Addr{
 		vrrpcompat.IPv4: netip.AddrFrom4([4]byte{10, 0, 0, end4}),
 		vrrpcompat.IPv6: netip.AddrFrom16([16]byte{0xfe, 0x80, 15: end6}),
 	}
-	l.Routers = append(l.Routers, h)
+	l.Routers = append(l.Routers, rt)
 	for _, f := range []vrrpcompat.Family{vrrpcompat.IPv4, vrrpcompat.IPv6} {
-		h.Step(core.SourceChanged{Link: "eth0", Family: f, Addr: h.Sources[f]})
+		rt.Step(core.SourceChanged{Link: "eth0", Family: f, Addr: rt.Sources[f]})
 	}
-	return h
+	return rt
 }
 
 func (l *LAN) schedule(d time.Duration, do func()) {
@@ -103,13 +103,13 @@ func (l *LAN) Run(d time.Duration) {
 			next = min(next, l.queue[0].at)
 		}
 		var woken []*Router
-		for _, h := range l.Routers {
-			if w := max(h.Core.NextWakeup(), l.Now); !h.Stopped && w <= next {
+		for _, rt := range l.Routers {
+			if w := max(rt.Core.NextWakeup(), l.Now); !rt.Stopped && w <= next {
 				if w < next {
 					next = w
 					woken = nil
 				}
-				woken = append(woken, h)
+				woken = append(woken, rt)
 			}
 		}
 		l.Now = next
@@ -119,8 +119,8 @@ func (l *LAN) Run(d time.Duration) {
 			do()
 			continue
 		}
-		for _, h := range woken {
-			h.Step(core.TimerFired{})
+		for _, rt := range woken {
+			rt.Step(core.TimerFired{})
 		}
 		if next == end && len(woken) == 0 {
 			return
@@ -184,7 +184,7 @@ func (rt *Router) execute(e core.Effect) {
 	case core.Advertise:
 		rt.advertise(e)
 	case core.Send, core.Propose, core.Campaign:
-		rt.LAN.t.Fatalf("%s does what only a cluster does: %#v", rt.name, e)
+		rt.LAN.t.Fatalf("standalone router %s emitted %#v, want no cluster effects", rt.name, e)
 	case core.Done:
 		rt.record("done")
 		rt.Stopped = true
@@ -216,19 +216,20 @@ func (rt *Router) Kill() { rt.Stopped = true }
 // IsActive reports whether the router is running and holds the VIPs.
 func (rt *Router) IsActive() bool { return !rt.Stopped && len(rt.Bound) > 0 }
 
-// MustBeOnlyActive fails the test unless h is the only router that holds the group, and reports
-// itself as Active. If h is nil, no router may hold the group.
-func (l *LAN) MustBeOnlyActive(h *Router) {
+// MustBeOnlyActive fails the test unless rt is the only router that holds the group, and reports
+// itself as Active. If rt is nil, no router may hold the group.
+func (l *LAN) MustBeOnlyActive(rt *Router) {
 	l.t.Helper()
 	for _, o := range l.Routers {
-		if o.IsActive() != (o == h) {
-			l.t.Fatalf("at %v %s holds the group: %v\n%s",
-				l.Elapsed(), o.name, o.IsActive(), strings.Join(o.Actions, "\n"))
+		if o.IsActive() != (o == rt) {
+			l.t.Fatalf("at %v, router %s holds the group = %t, want %t; its actions:\n%s",
+				l.Elapsed(), o.name, o.IsActive(), o == rt, strings.Join(o.Actions, "\n"))
 		}
 	}
-	if h != nil {
-		if v := h.Core.Status(l.Now).VIPs[0]; v.State != "active" || v.Owner != h.name || v.VRRP.State != "Active" {
-			l.t.Fatalf("%s says of itself %+v %+v", h.name, v, v.VRRP)
+	if rt != nil {
+		if v := rt.Core.Status(l.Now).VIPs[0]; v.State != "active" || v.Owner != rt.name || v.VRRP.State != "Active" {
+			l.t.Fatalf("status of router %s = %+v with VRRP %+v, want state active, itself as the owner and VRRP state Active",
+				rt.name, v, v.VRRP)
 		}
 	}
 }
@@ -243,7 +244,8 @@ func (rt *Router) LastTime(action string) time.Duration {
 			return d
 		}
 	}
-	rt.LAN.t.Fatalf("%s never did %q:\n%s", rt.name, action, strings.Join(rt.Actions, "\n"))
+	rt.LAN.t.Fatalf("router %s never performed the expected action %q; its actions:\n%s",
+		rt.name, action, strings.Join(rt.Actions, "\n"))
 	return 0
 }
 
@@ -252,8 +254,8 @@ func (l *LAN) Elapsed() time.Duration { return l.Now.Sub(lanStart) }
 
 // AddWithCheck starts a router whose group has a health check named "c" with the given weight.
 func (l *LAN) AddWithCheck(name string, priority uint8, weight int) *Router {
-	h := l.Add(name, fsm.VRRP{Priority: priority}, PreemptEnabled, 1, 1, Addr)
-	doc := h.Core.Shared.State.Document
+	rt := l.Add(name, fsm.VRRP{Priority: priority}, PreemptEnabled, 1, 1, Addr)
+	doc := rt.Core.Shared.State.Document
 	doc.Checks = []fsm.Check{
 		{
 			Name:     "c",
@@ -268,9 +270,9 @@ func (l *LAN) AddWithCheck(name string, priority uint8, weight int) *Router {
 	doc.Groups = slices.Clone(doc.Groups)
 	doc.Groups[0].Checks = []string{"c"}
 	must.Do(l.t, doc.Check())
-	h.Core = node.NewStandalone(core.StandaloneConfig{Node: name, StartedAt: l.Now, Document: doc})
+	rt.Core = node.NewStandalone(core.StandaloneConfig{Node: name, StartedAt: l.Now, Document: doc})
 	for _, f := range []vrrpcompat.Family{vrrpcompat.IPv4, vrrpcompat.IPv6} {
-		h.Step(core.SourceChanged{Link: "eth0", Family: f, Addr: h.Sources[f]})
+		rt.Step(core.SourceChanged{Link: "eth0", Family: f, Addr: rt.Sources[f]})
 	}
-	return h
+	return rt
 }

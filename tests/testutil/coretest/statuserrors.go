@@ -30,8 +30,8 @@ func ErrorsMissingFromStatus(effects []core.Effect, status func() nodestatus.Sta
 		s.Starting = false // findings are otherwise withheld for two seconds
 		found := diagnose.Findings(s)
 		if !slices.ContainsFunc(found, func(f diagnose.Finding) bool { return strings.Contains(f.Message, subject) }) {
-			out = append(out, fmt.Sprintf("the log says %q %v as an error, and the status names no problem of %s: %v",
-				l.Text, l.Args, subject, found))
+			out = append(out, fmt.Sprintf("the core logged the error %q %v, but no status finding mentions %q, "+
+				"want one; findings: %v", l.Text, l.Args, subject, found))
 		}
 	}
 	return out

@@ -76,10 +76,10 @@ func TestRetryStalled(t *testing.T) {
 				return calls > tc.failures
 			})
 			if calls != tc.wantCalls {
-				t.Errorf("%s: %d calls, want %d", name, calls, tc.wantCalls)
+				t.Errorf("%s: RetryStalled called the operation %d times, want %d", name, calls, tc.wantCalls)
 			}
 			if len(r.retries) != tc.wantCalls-1 {
-				t.Errorf("%s: %d retries were recorded, want %d", name, len(r.retries), tc.wantCalls-1)
+				t.Errorf("%s: RetryStalled recorded %d retries, want %d", name, len(r.retries), tc.wantCalls-1)
 			}
 		})
 	}

@@ -151,7 +151,11 @@ func (c *Cluster) Drain(_ context.Context, node string, drained bool, _ string) 
 	c.drained[node] = drained
 	for group, owner := range c.owners {
 		if drained && owner == node {
-			c.owners[group] = map[bool]string{true: "n2", false: "n3"}[node == "n3"]
+			next := "n3"
+			if node == "n3" {
+				next = "n2"
+			}
+			c.owners[group] = next
 		}
 	}
 	return nil

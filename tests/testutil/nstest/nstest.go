@@ -26,7 +26,7 @@ import (
 func RequireRoot(t testing.TB) {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("needs root, to make network namespaces; run: sudo go test")
+		t.Skip("needs root to create network namespaces; run: sudo go test")
 	}
 }
 
@@ -63,8 +63,8 @@ func (h *Host) Run(t testing.TB, f func() error) {
 	}
 }
 
-// SetSysctls sets kernel parameters in the host's namespace. Each setting has the form that sysctl(8)
-// takes, such as net.ipv4.ip_forward=1.
+// SetSysctls sets kernel parameters in the host's namespace. Each setting has the form that
+// sysctl(8) takes, such as net.ipv4.ip_forward=1.
 func (h *Host) SetSysctls(t testing.TB, settings ...string) {
 	t.Helper()
 	for _, setting := range settings {
@@ -95,7 +95,7 @@ func Connect(t testing.TB, a *Host, aName string, b *Host, bName string) {
 // and frames sent earlier are lost.
 func (h *Host) waitOperUp(t testing.TB, name string) {
 	t.Helper()
-	Eventually(t, name+" runs", func() bool {
+	Eventually(t, "interface "+name+" to be operationally up", func() bool {
 		var l netlink.Link
 		h.Run(t, func() (err error) {
 			l, err = netlink.LinkByName(name)
@@ -148,7 +148,7 @@ func (h *Host) AddAddr(t testing.TB, name, prefix string) {
 // has no carrier, are ignored.
 func (h *Host) WaitForIPv6(t testing.TB) {
 	t.Helper()
-	Eventually(t, "the IPv6 addresses are usable", func() (ready bool) {
+	Eventually(t, "the IPv6 addresses to become usable", func() (ready bool) {
 		h.Run(t, func() (err error) {
 			if ready, err = isIPv6Ready(); errors.Is(err, netlink.ErrDumpInterrupted) {
 				return nil
@@ -258,8 +258,8 @@ func ProbeAddr(
 // an outgoing frame. Tests check for drops at the receiving end.
 func Send(t testing.TB, conn *packet.Conn, frame []byte) {
 	t.Helper()
-	if _, err := conn.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]}); err != nil &&
-		!errors.Is(err, unix.ENOBUFS) {
+	_, err := conn.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]})
+	if err != nil && !errors.Is(err, unix.ENOBUFS) {
 		t.Fatal(err)
 	}
 }
@@ -310,7 +310,7 @@ func drainFrames(t testing.TB, conn *packet.Conn) (frames [][]byte) {
 		return true
 	})
 	if err != nil || !errors.Is(failed, unix.EAGAIN) {
-		t.Fatal(errors.Join(err, failed))
+		t.Fatalf("reading the queued frames ended with %v, want EAGAIN", errors.Join(err, failed))
 	}
 	return frames
 }
@@ -353,7 +353,7 @@ func isRefused(addr netip.Addr, wait time.Duration) (bool, error) {
 		// Calling connect again returns the result of the pending attempt.
 		switch err := unix.Connect(fd, to); {
 		case err == nil:
-			return false, errors.New("port 9 is open: the test expects it closed")
+			return false, errors.New("TCP port 9 accepted the connection, want it to be closed")
 		case errors.Is(err, unix.ECONNREFUSED):
 			return true, nil
 		case wait <= 0:

@@ -17,14 +17,14 @@ func TestAddressIsUsableAtOnce(t *testing.T) {
 	for _, prefix := range []string{"192.0.2.1/24", "2001:db8::1/64"} {
 		addr := netip.MustParsePrefix(prefix).Addr()
 		if replier, ok := ProbeAddr(t, conn, mac, addr, time.Nanosecond); ok || replier != nil {
-			t.Errorf("%s replied for %s before it was added", replier, addr)
+			t.Errorf("ProbeAddr got a reply from %s for %s before the address was added, want none", replier, addr)
 		}
 		server.AddAddr(t, "eth0", prefix)
 		if !server.CanReach(t, addr, QuietPeriod) {
-			t.Errorf("%s is unreachable right after AddAddr", addr)
+			t.Errorf("CanReach(%s) = false right after AddAddr, want true", addr)
 		}
 		if replier, _ := ProbeAddr(t, conn, mac, addr, LongTimeout); !slices.Equal(replier, server.MAC(t, "eth0")) {
-			t.Errorf("%q replied for %s, want the server", replier, addr)
+			t.Errorf("ProbeAddr got a reply from %q for %s, want the server's MAC address", replier, addr)
 		}
 	}
 }

@@ -36,6 +36,6 @@ func Reserve(t testing.TB) uint16 {
 			return port
 		}
 	}
-	t.Fatalf("each port from %d to %d is taken", firstPort, firstPort+numPorts-1)
+	t.Fatalf("cannot reserve a port: all ports from %d to %d are in use", firstPort, firstPort+numPorts-1)
 	return 0
 }

@@ -14,7 +14,7 @@ func TestReserve(t *testing.T) {
 	for range 100 {
 		port := Reserve(t)
 		if seen[port] {
-			t.Fatalf("port %d was given twice", port)
+			t.Fatalf("Reserve returned port %d twice in one test, want distinct ports", port)
 		}
 		seen[port] = true
 		for _, ip := range []string{"127.0.0.1", "127.0.0.2"} {

@@ -39,7 +39,7 @@ func Read(t testing.TB, dir string) *Set {
 	t.Helper()
 	paths, err := filepath.Glob(filepath.Join(dir, "*.txtar"))
 	if err != nil || len(paths) == 0 {
-		t.Fatalf("%s has no *.txtar, error %v", dir, err)
+		t.Fatalf("found no *.txtar archive in %s (error: %v), want at least one", dir, err)
 	}
 	s := &Set{MapFS: fstest.MapFS{}, archives: map[string]string{}}
 	for _, path := range paths {
@@ -49,11 +49,11 @@ func Read(t testing.TB, dir string) *Set {
 			name, isQuoted := strings.CutSuffix(f.Name, quotedSuffix)
 			if isQuoted {
 				if f.Data, err = unquote(f.Data); err != nil {
-					t.Fatalf("%s: %s: %v", path, f.Name, err)
+					t.Fatalf("%s: cannot unquote the file %s: %v", path, f.Name, err)
 				}
 			}
-			if other, twice := s.archives[name]; twice {
-				t.Fatalf("%s is in %s and in %s: give one another name", name, other, path)
+			if other, duplicate := s.archives[name]; duplicate {
+				t.Fatalf("the file name %s appears in both %s and %s, want unique names: rename one", name, other, path)
 			}
 			s.MapFS[name] = &fstest.MapFile{Data: f.Data, Mode: 0o644}
 			s.archives[name] = path
@@ -68,7 +68,7 @@ func (s *Set) Files(t testing.TB, pattern string) iter.Seq2[string, []byte] {
 	t.Helper()
 	names, err := s.Glob(pattern)
 	if err != nil || len(names) == 0 {
-		t.Fatalf("no file in the archives is like %s, error %v", pattern, err)
+		t.Fatalf("no file in the archives matches %s (error: %v), want at least one", pattern, err)
 	}
 	return func(yield func(string, []byte) bool) {
 		for _, name := range names {
@@ -95,7 +95,8 @@ func (s *Set) Compare(t testing.TB, archive, name string, got []byte, update boo
 		want = f.Data
 	}
 	if d := udiff.Unified(archive+": "+name, "got", string(want), string(got)); d != "" {
-		t.Errorf("not as expected; if it is as good: go test -run '%s$' -update\n%s", t.Name(), d)
+		t.Errorf("output differs from the golden file; if the change is intended, run: go test -run '%s$' -update\n%s",
+			t.Name(), d)
 	}
 }
 
@@ -133,8 +134,9 @@ func caseName(file string) string {
 // encodeFile returns the archive entry for a file, quoted if necessary.
 func encodeFile(name string, data []byte) txtar.File {
 	f := txtar.File{Name: name, Data: data}
-	if alone := txtar.Parse(txtar.Format(&txtar.Archive{Files: []txtar.File{f}})); len(alone.Files) == 1 &&
-		bytes.Equal(alone.Files[0].Data, data) && isPrintable(data) {
+	parsed := txtar.Parse(txtar.Format(&txtar.Archive{Files: []txtar.File{f}}))
+	roundTrips := len(parsed.Files) == 1 && bytes.Equal(parsed.Files[0].Data, data)
+	if roundTrips && isPrintable(data) {
 		return f
 	}
 	var b bytes.Buffer
@@ -156,7 +158,7 @@ func unquote(lines []byte) ([]byte, error) {
 	for line := range strings.Lines(string(lines)) {
 		text, err := strconv.Unquote(strings.TrimSuffix(line, "\n"))
 		if err != nil {
-			return nil, fmt.Errorf("%q is no Go string: %w", line, err)
+			return nil, fmt.Errorf("%q is not a Go string literal: %w", line, err)
 		}
 		out = append(out, text...)
 	}

@@ -40,11 +40,14 @@ func TestWrite(t *testing.T) {
 	if !strings.HasPrefix(got, "The subject.\n\n-- web.yaml --\na: 1\n-- web.") ||
 		strings.Count(got, quotedSuffix+" --\n") != 7 ||
 		!strings.Contains(got, "-- crlf (quoted) --\n\"a\\r\\n\"\n\"b\\r\\n\"\n") {
-		t.Error(got)
+		t.Errorf("want an archive with the web.* files right after web.yaml, 7 quoted files, and crlf quoted line "+
+			"by line; got:\n%s", got)
 	}
 	set.Compare(t, path, "web.txt", nil, true)
 	if set := Read(t, dir); set.Archive("web.txt") != "" || set.Archive("web.more") != path ||
 		len(set.MapFS) != len(texts)+1 {
-		t.Error("a file of which nothing is expected is still there, or others are not")
+		t.Errorf("after an update of web.txt with empty output: Archive(web.txt) = %q, Archive(web.more) = %q, %d "+
+			"files; want \"\", %q, %d files",
+			set.Archive("web.txt"), set.Archive("web.more"), len(set.MapFS), path, len(texts)+1)
 	}
 }

@@ -1,8 +1,8 @@
 // Package tier divides the tests into two tiers.
 //
 // The short tier is what `make test` and a plain `go test ./...` run. The long tier adds the
-// end-to-end tests, the slowest cases of each package and more seeds for the searches. It is selected
-// by the environment variable QUORATE_LONG_TESTS=1, which `make test-all` sets.
+// end-to-end tests, the slowest cases of each package and more seeds for the searches. It is
+// selected by the environment variable QUORATE_LONG_TESTS=1, which `make test-all` sets.
 package tier
 
 import (
@@ -15,9 +15,9 @@ const EnvVar = "QUORATE_LONG_TESTS"
 
 // IsLong reports whether the long tier is selected.
 //
-// Call IsLong and Size from a test, and not from TestMain or a variable initializer. Go's test cache
-// notices only the environment variables that are read while the tests run, and would otherwise
-// report the result of one tier for the other.
+// Call IsLong and Size from a test, and not from TestMain or a variable initializer. Go's test
+// cache notices only the environment variables that are read while the tests run, and would
+// otherwise report the result of one tier for the other.
 func IsLong() bool { return os.Getenv(EnvVar) == "1" }
 
 // Long skips the test unless the long tier is selected.

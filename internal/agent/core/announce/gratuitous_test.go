@@ -24,11 +24,12 @@ func TestNothingIsSentAfterCutoff(t *testing.T) {
 	s.AdvanceWithoutInstall(coretest.Lease)
 	for _, e := range coretest.Effects[Announce](s.Emitted) {
 		if e.Until.After(s.Deadline.Add(-20 * time.Millisecond)) {
-			t.Fatalf("may be announced until %v, and the deadline is %v", e.Until, s.Deadline)
+			t.Fatalf("an announcement may be sent until %v, want at least 20ms before the lease deadline %v",
+				e.Until, s.Deadline)
 		}
 	}
 	if len(coretest.Effects[Announce](s.Emitted)) == 0 {
-		t.Fatal("nothing was announced")
+		t.Fatal("the new owner emitted no Announce effect, want at least one")
 	}
 }
 
@@ -47,57 +48,63 @@ func TestThousandAddressesAreAnnounced(t *testing.T) {
 	s.Form(doc)
 	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
-	var said []netip.Addr
-	last := election.Instant(0)
-	first := 0
-	for i, end := len(s.Emitted), s.Now.Add(time.Second); len(said) < len(addrs); {
-		if s.Advance(time.Millisecond); s.Now > end {
-			t.Fatalf("%d announced in a second", len(said))
+	var announced []netip.Addr
+	lastChunkAt := election.Instant(0)
+	onceCount := 0
+	for i, end := len(s.Emitted), s.Now.Add(time.Second); len(announced) < len(addrs); {
+		s.Advance(time.Millisecond)
+		if s.Now > end {
+			t.Fatalf("%d addresses were announced within a second, want all %d", len(announced), len(addrs))
 		}
 		for ; i < len(s.Emitted); i++ {
 			switch e := s.Emitted[i].(type) {
 			case Announce:
-				late := s.Now.Sub(last) - vipctl.AnnounceChunk*addressInterval
+				late := s.Now.Sub(lastChunkAt) - vipctl.AnnounceChunk*addressInterval
 				if len(e.Addrs) > vipctl.AnnounceChunk || late < -2*time.Millisecond ||
-					said != nil && late > 10*time.Millisecond {
-					t.Fatalf("%d addresses %v after those before", len(e.Addrs), s.Now.Sub(last))
+					announced != nil && late > 10*time.Millisecond {
+					t.Fatalf("a chunk of %d addresses was announced %v after the previous one, "+
+						"want at most %d addresses about every %v",
+						len(e.Addrs), s.Now.Sub(lastChunkAt), vipctl.AnnounceChunk, vipctl.AnnounceChunk*addressInterval)
 				}
-				if quiet := s.Deadline.Add(-election.AnnounceMargin); e.Until > quiet || e.First != (said == nil) {
-					t.Fatalf("announced until %v, and nothing is to be said from %v; first: %v",
-						e.Until, quiet, e.First)
+				if cutoff := s.Deadline.Add(-election.AnnounceMargin); e.Until > cutoff || e.First != (announced == nil) {
+					t.Fatalf("Announce has Until = %v, want at most the cutoff %v; and First = %t, "+
+						"want it set only on the first chunk", e.Until, cutoff, e.First)
 				}
-				said = append(said, PlainAddrs(e.Addrs)...)
-				last = s.Now
+				announced = append(announced, PlainAddrs(e.Addrs)...)
+				lastChunkAt = s.Now
 			case AnnounceOnce:
-				if len(e.Addrs) != len(addrs) || said != nil {
-					t.Fatalf("the first word is of %d addresses, after %d were announced", len(e.Addrs), len(said))
+				if len(e.Addrs) != len(addrs) || announced != nil {
+					t.Fatalf("AnnounceOnce covers %d addresses and follows the full announcement of %d, "+
+						"want it to cover all and come first", len(e.Addrs), len(announced))
 				}
-				first++
+				onceCount++
 			case AnnounceUnicast:
-				if len(said) < len(addrs) {
-					t.Fatal("neighbours are told before everybody is")
+				if len(announced) < len(addrs) {
+					t.Fatalf("unicast announcements began after the broadcasts for %d addresses, want all %d first",
+						len(announced), len(addrs))
 				}
 			}
 		}
 	}
-	if first != 1 {
-		t.Errorf("the first word was sent %d times", first)
+	if onceCount != 1 {
+		t.Errorf("AnnounceOnce was emitted %d times, want once", onceCount)
 	}
-	slices.SortFunc(said, netip.Addr.Compare)
-	if len(slices.Compact(said)) != len(addrs) {
-		t.Fatalf("%d different addresses announced", len(slices.Compact(said)))
+	slices.SortFunc(announced, netip.Addr.Compare)
+	if len(slices.Compact(announced)) != len(addrs) {
+		t.Fatalf("%d distinct addresses were announced, want %d", len(slices.Compact(announced)), len(addrs))
 	}
 	s.Advance(2 * unicastInterval)
-	tell := coretest.Effects[AnnounceUnicast](s.Emitted)
-	if len(tell) != 1 || len(tell[0].Addrs) != len(addrs) {
-		t.Fatalf("told: %d times", len(tell))
+	unicasts := coretest.Effects[AnnounceUnicast](s.Emitted)
+	if len(unicasts) != 1 || len(unicasts[0].Addrs) != len(addrs) {
+		t.Fatalf("got %d AnnounceUnicast effects after the broadcasts, want one that covers all addresses", len(unicasts))
 	}
-	s.Step(UnicastAnnounced{Group: "web", Gen: tell[0].Gen, More: true})
+	s.Step(UnicastAnnounced{Group: "web", Gen: unicasts[0].Gen, More: true})
 	before := len(s.Emitted)
 	s.Advance(2 * unicastInterval)
-	if next := coretest.Effects[AnnounceUnicast](s.Emitted[before:]); len(next) != 1 || next[0].Gen != tell[0].Gen ||
-		next[0].Addrs != nil {
-		t.Fatalf("told on: %+v", next)
+	next := coretest.Effects[AnnounceUnicast](s.Emitted[before:])
+	if len(next) != 1 || next[0].Gen != unicasts[0].Gen || next[0].Addrs != nil {
+		t.Fatalf("after a result with More set, AnnounceUnicast effects = %+v, want one with the same Gen and no Addrs",
+			next)
 	}
 }
 
@@ -107,7 +114,7 @@ func TestUnicastSkipsRemovedAddresses(t *testing.T) {
 	s.Advance(100 * time.Millisecond)
 	first := coretest.Effects[AnnounceUnicast](s.Emitted)
 	if len(first) != 1 || len(first[0].Addrs) != 2 {
-		t.Fatalf("told %+v", first)
+		t.Fatalf("AnnounceUnicast effects after the takeover = %+v, want one with both addresses", first)
 	}
 	before := len(s.Emitted)
 	s.SetAddresses(coretest.Addr)
@@ -115,7 +122,8 @@ func TestUnicastSkipsRemovedAddresses(t *testing.T) {
 	s.Advance(100 * time.Millisecond)
 	for _, e := range coretest.Effects[AnnounceUnicast](s.Emitted[before:]) {
 		if e.Gen == first[0].Gen || !slices.Equal(PlainAddrs(e.Addrs), []netip.Addr{coretest.Addr.Addr()}) {
-			t.Fatalf("told %+v", e)
+			t.Fatalf("after an address left the group, AnnounceUnicast = %+v, want a new Gen and only %v",
+				e, coretest.Addr.Addr())
 		}
 	}
 }
@@ -140,18 +148,21 @@ func TestFirstAnnouncementIsImmediate(t *testing.T) {
 	}
 	s.Advance(2 * time.Second)
 	first := map[string]int{}
-	said := 0
+	announcements := 0
 	for _, e := range coretest.Effects[AnnounceOnce](s.Emitted) {
 		first[e.Group] += len(e.Addrs)
 	}
 	for _, e := range coretest.Effects[Announce](s.Emitted) {
-		if said++; e.First {
+		announcements++
+		if e.First {
 			first[e.Group] += len(e.Addrs)
 		}
 	}
-	// What was announced before it was on the host is announced first once more.
-	if first["bulk"] != len(bulk.Addresses)+vipctl.AnnounceChunk || first["web"] != 1 || said < 6 {
-		t.Errorf("the first announcements were of %v addresses; then there were %d announcements", first, said)
+	// Addresses that were announced before their installation get a first announcement again
+	// afterwards, so one chunk of bulk counts twice.
+	if first["bulk"] != len(bulk.Addresses)+vipctl.AnnounceChunk || first["web"] != 1 || announcements < 6 {
+		t.Errorf("first announcements covered %v addresses per group, with %d Announce effects in total; "+
+			"want bulk:%d, web:1 and at least 6 effects", first, announcements, len(bulk.Addresses)+vipctl.AnnounceChunk)
 	}
 }
 
@@ -163,15 +174,15 @@ func TestFirstAnnouncementAfterFenceFailure(t *testing.T) {
 		addrs = append(addrs, netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, 0, byte(1 + i)}), 16))
 	}
 	s := coretest.NewOwnerWithAddrs(t, addrs...)
-	did := s.EffectsDuring(func() {
+	effects := s.EffectsDuring(func() {
 		s.Step(FenceFailed{Group: "web", Err: coretest.ErrKernel})
 		s.Advance(10 * time.Second)
 	})
 	if v := s.VIP(); v.State != "active" {
-		t.Fatalf("the group is %s (%s)", v.State, v.Problem)
+		t.Fatalf("10s after a fence failure the group's state = %q (problem %q), want active", v.State, v.Problem)
 	}
-	if said := coretest.Effects[AnnounceOnce](did); len(said) != 1 || len(said[0].Addrs) != len(addrs) {
-		t.Errorf("%d first words, want one for all addresses", len(said))
+	if once := coretest.Effects[AnnounceOnce](effects); len(once) != 1 || len(once[0].Addrs) != len(addrs) {
+		t.Errorf("the reopened group emitted %d AnnounceOnce effects, want one that covers all addresses", len(once))
 	}
 }
 
@@ -182,12 +193,12 @@ func TestAnnouncementsPassASwitchThatDropsMost(t *testing.T) {
 	for _, groups := range []int{1, addrs} {
 		s := coretest.NewSingleNode(t, time.Hour)
 		doc := coretest.Document()
-		one := doc.Groups[0]
+		template := doc.Groups[0]
 		doc.Groups = nil
-		one.VRRP = fsm.VRRP{}
-		one.Addresses = nil
+		template.VRRP = fsm.VRRP{}
+		template.Addresses = nil
 		for i := range groups {
-			g := one
+			g := template
 			g.Name = fmt.Sprintf("g%02d", i)
 			for n := range addrs / groups {
 				g.Addresses = append(g.Addresses,
@@ -201,16 +212,16 @@ func TestAnnouncementsPassASwitchThatDropsMost(t *testing.T) {
 			s.Apply(fsm.Command{Assign: &fsm.Assign{Group: g.Name, Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
 		}
 		passed := map[netip.Addr]bool{}
-		room := float64(burst)
+		tokens := float64(burst)
 		seen := len(s.Emitted)
 		for range 3000 {
 			s.Advance(10 * time.Millisecond)
-			room = min(room+rate/100.0, burst)
+			tokens = min(tokens+rate/100.0, burst)
 			for _, e := range coretest.Effects[Announce](s.Emitted[seen:]) {
-				for form := range 3 { // the last one is a question, by which nobody learns anything
+				for form := range 3 { // the third frame is a request, which updates no neighbour cache
 					for _, a := range PlainAddrs(e.Addrs) {
-						if room >= 1 {
-							room--
+						if tokens >= 1 {
+							tokens--
 							if form < 2 {
 								passed[a] = true
 							}
@@ -221,7 +232,8 @@ func TestAnnouncementsPassASwitchThatDropsMost(t *testing.T) {
 			seen = len(s.Emitted)
 		}
 		if len(passed) != addrs {
-			t.Errorf("in %d groups: the switch let %d of %d addresses pass", groups, len(passed), addrs)
+			t.Errorf("with %d groups, the rate-limiting switch passed announcements for %d addresses within 30s, want all %d",
+				groups, len(passed), addrs)
 		}
 	}
 }

@@ -25,42 +25,45 @@ func TestAddressLeavesAnOpenGroup(t *testing.T) {
 	before := len(s.Emitted)
 	s.SetAddresses(coretest.Addr)
 	gone := []netip.Addr{coretest.OtherAddr.Addr()}
-	did := s.Emitted[before:]
-	shut := coretest.Effects[SetFence](did)
-	off := coretest.Removals(did)
-	if len(shut) == 0 || shut[0].Until != 0 || !slices.Equal(shut[0].Addrs, gone) || len(off) != 1 ||
-		!slices.Equal(PlainAddrs(off[0].Remove.Addrs), gone) {
-		t.Fatalf("fence %+v, removed %+v; want %v shut and taken off", shut, off, gone)
+	effects := s.Emitted[before:]
+	fenceWrites := coretest.Effects[SetFence](effects)
+	removals := coretest.Removals(effects)
+	if len(fenceWrites) == 0 || fenceWrites[0].Until != 0 || !slices.Equal(fenceWrites[0].Addrs, gone) || len(removals) != 1 ||
+		!slices.Equal(PlainAddrs(removals[0].Remove.Addrs), gone) {
+		t.Fatalf("after an address left the group: fence writes %+v, removals %+v; "+
+			"want the fence closed first and one removal, both for only %v", fenceWrites, removals, gone)
 	}
-	for _, e := range shut[1:] {
+	for _, e := range fenceWrites[1:] {
 		if e.Until == 0 || slices.Contains(e.Addrs, gone[0]) {
-			t.Fatalf("then the fence of %v is set to %v", e.Addrs, e.Until)
+			t.Fatalf("a later fence write sets %v to %v, want only open deadlines for the address that stays",
+				e.Addrs, e.Until)
 		}
 	}
 	s.EffectCursor = len(s.Emitted)
-	for _, e := range coretest.Effects[ResolveLinks](did) {
+	for _, e := range coretest.Effects[ResolveLinks](effects) {
 		s.Step(coretest.ResolvedOn("eth0", e))
 	}
 	s.AdvanceWithoutInstall(coretest.Lease)
 	if len(coretest.Effects[ClearFence](s.Emitted[before:])) > 0 {
-		t.Fatal("the entry is deleted before the address was seen gone")
+		t.Fatal("the fence entry was deleted before the address removal was confirmed, want it kept until then")
 	}
-	s.Step(EnsureResult{Group: "web", Gen: off[0].Gen, Err: coretest.ErrKernel})
+	s.Step(EnsureResult{Group: "web", Gen: removals[0].Gen, Err: coretest.ErrKernel})
 	s.AdvanceWithoutInstall(removeRetryInterval)
 	if got := coretest.Removals(s.Emitted[before:]); len(got) != 2 {
-		t.Fatalf("a removal that failed is tried %d times, want twice", len(got))
+		t.Fatalf("after a failed removal there are %d removal requests in total, want 2", len(got))
 	}
-	s.Step(EnsureResult{Group: "web", Gen: off[0].Gen, FenceClosedAt: s.Now})
+	s.Step(EnsureResult{Group: "web", Gen: removals[0].Gen, FenceClosedAt: s.Now})
 	s.AdvanceWithoutInstall(10 * time.Millisecond)
 	if got := coretest.Effects[ClearFence](s.Emitted[before:]); len(got) != 1 || !slices.Equal(got[0].Addrs, gone) {
-		t.Fatalf("deleted %+v, want the entry of %v", got, gone)
+		t.Fatalf("after the removal was confirmed, ClearFence effects = %+v, want one for %v", got, gone)
 	}
 	s.AdvanceWithoutInstall(2 * coretest.Lease)
-	did = s.Emitted[before:]
-	if v := s.VIP(); v.State != "active" || s.HasRelease(did) || len(coretest.Transitions(did)) > 0 ||
-		len(coretest.Installs(did)) > 0 {
-		t.Fatalf("the group is %s, released: %v, hooks told %q, bound %+v",
-			v.State, s.HasRelease(did), coretest.Transitions(did), coretest.Installs(did))
+	effects = s.Emitted[before:]
+	if v := s.VIP(); v.State != "active" || s.HasRelease(effects) || len(coretest.Transitions(effects)) > 0 ||
+		len(coretest.Installs(effects)) > 0 {
+		t.Fatalf("after an address left: state %q, release sent %t, transitions %q, installs %+v; "+
+			"want active with no release, transitions or installs",
+			v.State, s.HasRelease(effects), coretest.Transitions(effects), coretest.Installs(effects))
 	}
 }
 
@@ -68,24 +71,17 @@ func TestAddressLeavesAnOpenGroup(t *testing.T) {
 // be sent only when all addresses are gone, including the one that was leaving.
 func TestCloseDuringAddressRemoval(t *testing.T) {
 	for name, do := range map[string]func(s *coretest.SingleNode){
-		"another owner": func(s *coretest.SingleNode) {
-			s.Apply(fsm.Command{
-				Assign: &fsm.Assign{
-					Group:  "web",
-					Owner:  s.Other.ID,
-					Seen:   s.State.Assignments["web"].Epoch,
-					Reason: fsm.ReasonMove,
-				},
-			})
+		"reassigned to another node": func(s *coretest.SingleNode) {
+			s.AssignToOther()
 		},
-		"the fence of what leaves cannot be shut": func(s *coretest.SingleNode) {
+		"closing the fence fails": func(s *coretest.SingleNode) {
 			s.Step(FenceFailed{Group: "web", Err: coretest.ErrKernel})
 		},
-		"another device": func(s *coretest.SingleNode) {
+		"interface changes": func(s *coretest.SingleNode) {
 			all := coretest.Effects[ResolveLinks](s.Emitted)
 			s.Step(coretest.ResolvedOn("eth1", all[len(all)-1]))
 		},
-		"no device": func(s *coretest.SingleNode) {
+		"interface disappears": func(s *coretest.SingleNode) {
 			all := coretest.Effects[ResolveLinks](s.Emitted)
 			s.Step(LinksResolved{Group: "web", Gen: all[len(all)-1].Gen, Err: coretest.ErrKernel})
 		},
@@ -97,20 +93,21 @@ func TestCloseDuringAddressRemoval(t *testing.T) {
 			first := coretest.Removals(s.Emitted[before:])[0]
 			second := len(s.Emitted)
 			do(s)
-			off := coretest.Removals(s.Emitted[second:])
-			if len(off) != 1 || !slices.Equal(PlainAddrs(off[0].Remove.Addrs),
+			removals := coretest.Removals(s.Emitted[second:])
+			if len(removals) != 1 || !slices.Equal(PlainAddrs(removals[0].Remove.Addrs),
 				[]netip.Addr{coretest.Addr.Addr(), coretest.OtherAddr.Addr()}) {
-				t.Fatalf("taken off: %+v, want both", off)
+				t.Fatalf("removals when the group closes = %+v, want one with both the remaining and the leaving address",
+					removals)
 			}
 			s.Step(EnsureResult{Group: "web", Gen: first.Gen, FenceClosedAt: s.Now})
 			s.AdvanceWithoutInstall(50 * time.Millisecond)
 			if s.HasRelease(s.Emitted[before:]) {
-				t.Fatal("released when only what left it before was gone")
+				t.Fatal("a release was sent when only the leaving address was gone, want none until all addresses are gone")
 			}
-			s.Step(EnsureResult{Group: "web", Gen: off[0].Gen, FenceClosedAt: s.Now})
+			s.Step(EnsureResult{Group: "web", Gen: removals[0].Gen, FenceClosedAt: s.Now})
 			s.AdvanceWithoutInstall(50 * time.Millisecond)
 			if !s.HasRelease(s.Emitted[before:]) {
-				t.Fatal("not released")
+				t.Fatal("no release was sent after all addresses were removed, want one")
 			}
 		})
 	}
@@ -139,37 +136,43 @@ func TestConsecutiveAddressChanges(t *testing.T) {
 			s.Advance(time.Duration(random.IntN(9)) * time.Millisecond)
 		}
 		s.Advance(time.Second)
-		there := map[netip.Addr]bool{want[0]: true}
+		installed := map[netip.Addr]bool{want[0]: true}
 		open := map[netip.Addr]bool{want[0]: true}
 		for _, e := range s.Emitted[before:] {
 			switch e := e.(type) {
 			case SetFence:
 				for _, a := range e.Addrs {
-					if open[a] = e.Until != 0; a == want[0] && e.Until == 0 {
-						t.Fatalf("seed %d: the address that stays is shut", seed)
+					open[a] = e.Until != 0
+					if a == want[0] && e.Until == 0 {
+						t.Fatalf("seed %d: the fence was closed for %v, which is in every configuration; want it open", seed, a)
 					}
 				}
 			case ClearFence:
 				for _, a := range e.Addrs {
-					if delete(open, a); there[a] {
-						t.Fatalf("seed %d: the entry of %v is deleted, and it is on the host", seed, a)
+					delete(open, a)
+					if installed[a] {
+						t.Fatalf("seed %d: the fence entry of %v was deleted while the address is installed, "+
+							"want it removed first", seed, a)
 					}
 				}
 			case Ensure:
 				for _, p := range e.Remove.Addrs {
-					delete(there, p.Prefix.Addr())
+					delete(installed, p.Prefix.Addr())
 				}
 				for _, p := range e.Addrs {
-					if there[p.Prefix.Addr()] = true; !open[p.Prefix.Addr()] {
-						t.Fatalf("seed %d: %v is put on the host behind a shut fence, or none", seed, p)
+					installed[p.Prefix.Addr()] = true
+					if !open[p.Prefix.Addr()] {
+						t.Fatalf("seed %d: %v was installed without an open fence entry, want the fence opened first",
+							seed, p)
 					}
 				}
 			}
 		}
-		if has := slices.SortedFunc(maps.Keys(there), netip.Addr.Compare); !slices.Equal(has, want) ||
-			!maps.Equal(there, open) || s.VIP().State != "active" || s.NextGroupState().Since == 0 {
-			t.Fatalf("seed %d: want %v, on the host is %v, and the fence is open for %v; it says %+v",
-				seed, want, has, open, s.NextGroupState())
+		if got := slices.SortedFunc(maps.Keys(installed), netip.Addr.Compare); !slices.Equal(got, want) ||
+			!maps.Equal(installed, open) || s.VIP().State != "active" || s.NextGroupState().Since == 0 {
+			t.Fatalf("seed %d: installed %v, fence entries %v, state %q, renewal %+v; "+
+				"want exactly %v installed and open, state active and a nonzero Since",
+				seed, got, open, s.VIP().State, s.NextGroupState(), want)
 		}
 	}
 }
@@ -181,44 +184,45 @@ func TestAddressJoinsAnOpenGroup(t *testing.T) {
 	s.SetAddresses(coretest.Addr, coretest.OtherAddr)
 	all := coretest.Effects[ResolveLinks](s.Emitted)
 	if r := s.NextGroupState(); r.Phase != election.PhaseOpen || r.Since != 0 {
-		t.Fatalf("it says %+v, and has not all addresses yet", r)
+		t.Fatalf("while an address is still joining, the renewal reports %+v, want phase open and Since = 0", r)
 	}
-	// It looks again if no answer came.
+	// The core repeats the interface lookup if it gets no result.
 	all = append(all, coretest.Effects[ResolveLinks](s.Emitted)...)
 	s.Emitted = nil
 	s.EffectCursor = 0
 	s.Step(coretest.ResolvedOn("eth0", all[len(all)-1]))
 	s.Advance(time.Second)
-	fresh := []vipctl.Address{{Link: "eth0", Prefix: coretest.OtherAddr}}
-	asked := coretest.Effects[Probe](s.Emitted)
-	bound := coretest.Installs(s.Emitted)
-	if len(asked) != 1 || !slices.Equal(asked[0].Addrs, fresh) || len(bound) != 1 ||
-		!slices.Equal(bound[0].Addrs, fresh) {
-		t.Fatalf("asked for %+v, bound %+v; want %v", asked, bound, fresh)
+	added := []vipctl.Address{{Link: "eth0", Prefix: coretest.OtherAddr}}
+	probes := coretest.Effects[Probe](s.Emitted)
+	installs := coretest.Installs(s.Emitted)
+	if len(probes) != 1 || !slices.Equal(probes[0].Addrs, added) || len(installs) != 1 ||
+		!slices.Equal(installs[0].Addrs, added) {
+		t.Fatalf("probes %+v, installs %+v; want one of each, for only the new address %v", probes, installs, added)
 	}
 	fenced := false
 	for _, e := range s.Emitted {
 		switch e := e.(type) {
 		case SetFence:
 			if e.Until == 0 {
-				t.Fatalf("the fence of %v is shut", e.Addrs)
+				t.Fatalf("the fence was closed for %v while an address joined, want it to stay open", e.Addrs)
 			}
 			fenced = fenced || slices.Contains(e.Addrs, coretest.OtherAddr.Addr())
 		case Ensure:
 			if !fenced {
-				t.Fatal("bound before its fence was written")
+				t.Fatal("the new address was installed before its fence entry was written, want the fence first")
 			}
 		case Announce:
-			if !slices.Contains(e.Addrs, fresh[0]) {
-				t.Fatalf("announced %v, want %v among them", e.Addrs, fresh)
+			if !slices.Contains(e.Addrs, added[0]) {
+				t.Fatalf("an announcement covers %v, want it to include the new address %v", e.Addrs, added)
 			}
 		}
 	}
 	if n := len(coretest.Effects[Announce](s.Emitted)); n != 2 {
-		t.Fatalf("announced %d times in the first second, want 2", n)
+		t.Fatalf("the new address was announced %d times in the first second, want 2", n)
 	}
 	if r := s.NextGroupState(); r.Phase != election.PhaseOpen || r.Since == 0 || s.VIP().Problem != "" {
-		t.Fatalf("it says %+v, status %+v", r, s.VIP())
+		t.Fatalf("after the address has joined: renewal %+v, status %+v; want phase open, a nonzero Since and no problem",
+			r, s.VIP())
 	}
 }
 
@@ -229,24 +233,27 @@ func TestConflictOnJoiningAddress(t *testing.T) {
 	s.SetAddresses(coretest.Addr, coretest.OtherAddr)
 	all := coretest.Effects[ResolveLinks](s.Emitted)
 	s.Step(coretest.ResolvedOn("eth0", all[len(all)-1]))
-	asked := coretest.Effects[Probe](s.Emitted)
+	probes := coretest.Effects[Probe](s.Emitted)
 	s.Step(Probed{
 		Group: "web",
-		Gen:   asked[len(asked)-1].Gen,
+		Gen:   probes[len(probes)-1].Gen,
 		Addr:  coretest.OtherAddr.Addr(),
 		MAC:   "02:00:00:00:00:99",
 	})
 	s.EffectCursor = len(s.Emitted)
 	s.Advance(900 * time.Millisecond)
 	if v := s.VIP(); v.State != "active" || v.Problem != "10.0.0.201 is at 02:00:00:00:00:99" {
-		t.Fatalf("status %+v", v)
+		t.Fatalf("with a conflict on the joining address, status = %+v, want state active and the conflict as its problem",
+			v)
 	}
 	if r := s.NextGroupState(); r.Unfit != 0 || r.Since != 0 {
-		t.Fatalf("it says %+v; no other node could do better", r)
+		t.Fatalf("with a conflict on the joining address, the renewal reports %+v, "+
+			"want Unfit = 0 (a move would not help) and Since = 0", r)
 	}
 	s.Advance(200 * time.Millisecond)
 	if v := s.VIP(); v.Problem != "" || s.NextGroupState().Since == 0 {
-		t.Fatalf("the other host is gone: %+v", v)
+		t.Fatalf("after the conflicting host is gone, status = %+v, want no problem, and a nonzero Since in the renewal",
+			v)
 	}
 }
 
@@ -270,7 +277,8 @@ func TestAddressForAnotherNode(t *testing.T) {
 	doc.Groups[1].Addresses = []netip.Prefix{coretest.ThirdAddr, coretest.OtherAddr}
 	s.ReplaceConfig(doc)
 	if got := coretest.Removals(s.Emitted[before:]); len(got) != 1 || len(got[0].Remove.Addrs) != 2 {
-		t.Fatalf("taken off: %+v, want both", got)
+		t.Fatalf("after an address moved to another node's group, removals = %+v, "+
+			"want one with both addresses of the old group", got)
 	}
 }
 
@@ -282,34 +290,27 @@ func TestReleaseWaitsForQueuesToFlush(t *testing.T) {
 		fails    bool
 		want     time.Duration
 	}{
-		"the fence was shut":        {want: 0},
-		"the lifetime is the fence": {lifetime: true, want: election.GraceBPF},
-		"it could not be shut":      {fails: true, want: election.GraceBPF},
+		"fence closed":             {want: 0},
+		"fence: lifetime":          {lifetime: true, want: election.GraceBPF},
+		"closing the fence failed": {fails: true, want: election.GraceBPF},
 	} {
 		s := coretest.NewOwnerWithAddrs(t, coretest.Addr)
 		s.Core.Shared.LifetimeFence = tt.lifetime
 		before := len(s.Emitted)
-		s.Apply(fsm.Command{
-			Assign: &fsm.Assign{
-				Group:  "web",
-				Owner:  s.Other.ID,
-				Seen:   s.State.Assignments["web"].Epoch,
-				Reason: fsm.ReasonMove,
-			},
-		})
+		s.AssignToOther()
 		if tt.fails {
 			s.Step(FenceFailed{Group: "web", Err: coretest.ErrKernel})
 		}
-		off := coretest.Removals(s.Emitted[before:])
-		shut := s.Now
+		removals := coretest.Removals(s.Emitted[before:])
+		closedAt := s.Now
 		s.Now = s.Now.Add(20 * time.Millisecond)
-		s.Step(EnsureResult{Group: "web", Gen: off[len(off)-1].Gen, FenceClosedAt: shut})
-		gone := s.Now
-		for !s.HasRelease(s.Emitted[before:]) && s.Now.Sub(gone) < time.Second {
+		s.Step(EnsureResult{Group: "web", Gen: removals[len(removals)-1].Gen, FenceClosedAt: closedAt})
+		removedAt := s.Now
+		for !s.HasRelease(s.Emitted[before:]) && s.Now.Sub(removedAt) < time.Second {
 			s.Step(TimerFired{})
 		}
-		if got := s.Now.Sub(gone); got != tt.want {
-			t.Errorf("%s: released %v after the address was gone, want %v", name, got, tt.want)
+		if got := s.Now.Sub(removedAt); got != tt.want {
+			t.Errorf("%s: the release was sent %v after the address was removed, want %v", name, got, tt.want)
 		}
 	}
 }
@@ -322,15 +323,16 @@ func TestOutdatedProbeResultIsIgnored(t *testing.T) {
 	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
 	s.Step(coretest.ResolvedOn("eth0", coretest.Effects[ResolveLinks](s.Emitted)[0]))
-	for end := s.Now.Add(time.Second); s.Now.Before(end) &&
-		len(coretest.Effects[Probe](s.Emitted)) == 0; s.Step(TimerFired{}) {
+	end := s.Now.Add(time.Second)
+	for s.Now.Before(end) && len(coretest.Effects[Probe](s.Emitted)) == 0 {
 		for _, e := range coretest.Effects[WriteLeaseBound](s.Emitted) {
 			s.Step(LeaseBoundWritten{Bound: e.Bound})
 		}
+		s.Step(TimerFired{})
 	}
 	first := coretest.Effects[Probe](s.Emitted)
 	if len(first) != 1 {
-		t.Fatalf("asked %d times", len(first))
+		t.Fatalf("setup: the new owner emitted %d probes, want 1", len(first))
 	}
 	s.SetAddresses(coretest.OtherAddr)
 	s.Step(Probed{Group: "web", Gen: first[0].Gen})
@@ -338,7 +340,7 @@ func TestOutdatedProbeResultIsIgnored(t *testing.T) {
 	got := coretest.Effects[Probe](s.Emitted)
 	if len(got) != 2 || !slices.Equal(got[1].Addrs, []vipctl.Address{{Link: "eth0", Prefix: coretest.OtherAddr}}) ||
 		s.VIP().State != "active" {
-		t.Fatalf("asked for %+v, and the group is %s; want %s asked for before it is held",
-			got, s.VIP().State, coretest.OtherAddr)
+		t.Fatalf("after the VIP changed during a probe: probes %+v, state %q; "+
+			"want a second probe for %s, and then state active", got, s.VIP().State, coretest.OtherAddr)
 	}
 }

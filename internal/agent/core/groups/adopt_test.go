@@ -22,21 +22,21 @@ func TestAdoptsInheritedAddresses(t *testing.T) {
 	r.FinishStartup("eth0")
 	for _, name := range []string{"web", "db"} {
 		if v := r.Group(name); v.State != "active" {
-			t.Fatalf("%s is %s, want it held", name, v.State)
+			t.Fatalf("after a restart with all VIPs inherited, group %s has state %q, want active", name, v.State)
 		}
 	}
 	if got := coretest.StartupCleanups(r.Emitted); len(got) != 1 || len(got[0].Remove.Addrs) != 0 {
-		t.Errorf("takes off %v, want nothing", got)
+		t.Errorf("startup cleanups = %v, want one that removes no address", got)
 	}
 	if got := r.NextRenewal(coretest.RenewInterval).Groups; len(got) != 2 || got[0].Phase != election.PhaseOpen ||
 		got[1].Phase != election.PhaseOpen {
-		t.Errorf("its renewal says %+v, want two open groups", got)
+		t.Errorf("groups in the first renewal = %+v, want two with phase open", got)
 	}
 	if w := coretest.Effects[SetFence](r.Emitted); len(w) != 0 || len(r.Releases()) != 0 {
-		t.Errorf("wrote %v and released %v before any answer", w, r.Releases())
+		t.Errorf("before any voter has replied: fence writes %v, releases %v; want none", w, r.Releases())
 	}
 	r.Step(Announced{Group: "web"})
-	r.Step(Datagram{Message: election.Answer{ // from a voter that this process has not heard before
+	r.Step(Datagram{Message: election.Answer{ // from a voter that is new to this process
 		Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: r.Other.ID},
 		Lease:  coretest.Lease,
 		Echo:   election.Stamp{Boot: election.BootID{1}, At: r.Core.Shared.StartedAt.Add(-time.Millisecond)},
@@ -47,7 +47,7 @@ func TestAdoptsInheritedAddresses(t *testing.T) {
 		},
 	}})
 	if w := coretest.Effects[SetFence](r.Emitted); len(w) != 0 {
-		t.Errorf("an answer to the earlier life has it write %v", w)
+		t.Errorf("a reply to the previous run's renewal caused the fence writes %v, want none", w)
 	}
 }
 
@@ -58,16 +58,16 @@ func TestInheritedDeadline(t *testing.T) {
 		coretest.ThirdAddr)
 	r.FinishStartup("eth0")
 	if left, want := r.Group("web").LeaseRemainingMS, election.Millis(r.Inherited[0].Until.Sub(r.Now)); left != want {
-		t.Fatalf("%v ms are left, want %v", left, want)
+		t.Fatalf("LeaseRemainingMS of the adopted group = %v, want %v, from its earliest fence entry", left, want)
 	}
 	for r.Group("web").State == "active" {
 		r.Step(TimerFired{})
 	}
 	if late := r.Now.Sub(r.Inherited[0].Until); late < 0 || late > time.Millisecond {
-		t.Fatalf("let go %v after the deadline", late)
+		t.Fatalf("the adopted group was closed %v after its inherited deadline, want 0 to 1ms", late)
 	}
 	if got := coretest.Removals(r.Emitted); len(got) != 1 || len(got[0].Remove.Addrs) != 2 {
-		t.Fatalf("takes off %v, want both addresses", got)
+		t.Fatalf("removals after the inherited deadline = %v, want one with both addresses", got)
 	}
 }
 
@@ -76,38 +76,46 @@ func TestInheritedDeadline(t *testing.T) {
 func TestMismatchedGroupIsNotAdopted(t *testing.T) {
 	all := []netip.Addr{coretest.Addr.Addr(), coretest.OtherAddr.Addr()}
 	for name, tt := range map[string]struct {
-		change func(doc *fsm.Document)
-		left   []netip.Prefix
-		shut   []netip.Addr
+		change     func(doc *fsm.Document)
+		inherited  []netip.Prefix
+		wantClosed []netip.Addr
 	}{
-		"an address is not there": {nil, []netip.Prefix{coretest.OtherAddr}, all[1:]},
-		"the document does not have one": {func(d *fsm.Document) { d.Groups[0].Addresses = d.Groups[0].Addresses[:1] },
-			[]netip.Prefix{coretest.Addr, coretest.OtherAddr}, all[1:]},
-		"the network is another": {func(d *fsm.Document) {
-			d.Groups[0].Addresses[0] = netip.PrefixFrom(coretest.Addr.Addr(), 25)
-		}, []netip.Prefix{coretest.Addr, coretest.OtherAddr}, all},
-		"it gets a virtual MAC address": {func(d *fsm.Document) { d.Groups[0].VMAC = true },
-			[]netip.Prefix{coretest.Addr, coretest.OtherAddr}, all},
-		"the group is gone": {func(d *fsm.Document) { d.Groups[0].Name = "web2" },
-			[]netip.Prefix{coretest.Addr}, all[:1]},
+		"an address is missing": {nil, []netip.Prefix{coretest.OtherAddr}, all[1:]},
+		"an address is no longer configured": {
+			func(d *fsm.Document) { d.Groups[0].Addresses = d.Groups[0].Addresses[:1] },
+			[]netip.Prefix{coretest.Addr, coretest.OtherAddr}, all[1:],
+		},
+		"the prefix length differs": {
+			func(d *fsm.Document) { d.Groups[0].Addresses[0] = netip.PrefixFrom(coretest.Addr.Addr(), 25) },
+			[]netip.Prefix{coretest.Addr, coretest.OtherAddr}, all,
+		},
+		"the group has a virtual MAC address": {
+			func(d *fsm.Document) { d.Groups[0].VMAC = true },
+			[]netip.Prefix{coretest.Addr, coretest.OtherAddr}, all,
+		},
+		"the group is replaced by another": {
+			func(d *fsm.Document) { d.Groups[0].Name = "web2" },
+			[]netip.Prefix{coretest.Addr}, all[:1],
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			doc := coretest.TwoGroupDocument()
 			if tt.change != nil {
 				tt.change(&doc)
 			}
-			r := coretest.NewRestartedNode(t, doc, tt.left...)
+			r := coretest.NewRestartedNode(t, doc, tt.inherited...)
 			r.Step(Applied{State: r.State})
-			if got := r.ClosedAddrs(); !slices.Equal(got, tt.shut) {
-				t.Errorf("shuts %v, want %v", got, tt.shut)
+			if got := r.ClosedAddrs(); !slices.Equal(got, tt.wantClosed) {
+				t.Errorf("addresses with a closed fence = %v, want %v", got, tt.wantClosed)
 			}
 			if got := coretest.StartupCleanups(r.Emitted); len(got) != 1 ||
-				len(slicesx.Difference(tt.shut, PlainAddrs(got[0].Remove.Addrs))) > 0 {
-				t.Errorf("takes off %v, want %v among them", got, tt.shut)
+				len(slicesx.Difference(tt.wantClosed, PlainAddrs(got[0].Remove.Addrs))) > 0 {
+				t.Errorf("startup cleanups = %v, want one whose removal includes %v", got, tt.wantClosed)
 			}
 			r.FinishCleanup()
-			if got := coretest.Effects[ClearFence](r.Emitted); len(got) != 1 || !slices.Equal(got[0].Addrs, tt.shut) {
-				t.Errorf("forgets the entries of %v, want %v", got, tt.shut)
+			got := coretest.Effects[ClearFence](r.Emitted)
+			if len(got) != 1 || !slices.Equal(got[0].Addrs, tt.wantClosed) {
+				t.Errorf("after the cleanup, ClearFence effects = %v, want one for %v", got, tt.wantClosed)
 			}
 		})
 	}
@@ -120,7 +128,7 @@ func TestAdoptedGroupIsReleased(t *testing.T) {
 		link string
 		do   func(r *coretest.RestartedNode)
 	}{
-		"another owner": {"eth0", func(r *coretest.RestartedNode) {
+		"reassigned to another node": {"eth0", func(r *coretest.RestartedNode) {
 			r.State, _ = r.State.Apply(r.State.Index+1, 1, fsm.Command{
 				Assign: &fsm.Assign{
 					Group:  "web",
@@ -130,7 +138,7 @@ func TestAdoptedGroupIsReleased(t *testing.T) {
 				},
 			})
 		}},
-		"another device": {"eth1", func(*coretest.RestartedNode) {}},
+		"interface changed": {"eth1", func(*coretest.RestartedNode) {}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.Addr, coretest.OtherAddr)
@@ -138,20 +146,20 @@ func TestAdoptedGroupIsReleased(t *testing.T) {
 			r.FinishStartup(tt.link)
 			want := []netip.Addr{coretest.Addr.Addr(), coretest.OtherAddr.Addr()}
 			if got := r.ClosedAddrs(); !slices.Equal(got, want) {
-				t.Fatalf("shuts %v, want %v", got, want)
+				t.Fatalf("addresses with a closed fence = %v, want %v", got, want)
 			}
-			off := coretest.Removals(r.Emitted)
-			if len(off) != 1 || len(off[0].Remove.Addrs) != 2 || off[0].Remove.Addrs[0].Link != "eth0" {
-				t.Fatalf("takes off %v, want both from eth0", off)
+			removals := coretest.Removals(r.Emitted)
+			if len(removals) != 1 || len(removals[0].Remove.Addrs) != 2 || removals[0].Remove.Addrs[0].Link != "eth0" {
+				t.Fatalf("removals = %v, want one that removes both addresses from eth0", removals)
 			}
 			r.AdvanceWithoutInstall(coretest.RenewInterval)
 			if got := r.Releases(); len(got) != 0 {
-				t.Fatalf("%v released, and the addresses are there", got)
+				t.Fatalf("releases for %v were sent before the address removal was confirmed, want none", got)
 			}
-			r.Step(EnsureResult{Group: "web", Gen: off[0].Gen, FenceClosedAt: r.Now})
+			r.Step(EnsureResult{Group: "web", Gen: removals[0].Gen, FenceClosedAt: r.Now})
 			r.AdvanceWithoutInstall(3 * election.GraceBPF)
 			if got := r.Releases(); !slices.Contains(got, "web") {
-				t.Fatalf("released %v, want web: its addresses are gone", got)
+				t.Fatalf("after the address removal was confirmed, released groups = %v, want web among them", got)
 			}
 		})
 	}
@@ -166,13 +174,14 @@ func TestAdoptedGroupMayBeUnconfirmed(t *testing.T) {
 		r := coretest.NewRestartedNode(t, doc, coretest.Addr, coretest.OtherAddr)
 		r.FinishStartup("eth0")
 		if v := r.Group("web"); v.State != "active" {
-			t.Fatalf("%v: web is %s, want it kept", loss, v.State)
+			t.Fatalf("on_quorum_loss %v: after the restart the group's state = %q, want active", loss, v.State)
 		}
 		r.SlowReset = true
-		did := r.EffectsDuring(r.AssignToOther)
-		shut, _ := coretest.CountFenceUpdates(did)
-		if got := len(coretest.Effects[ResetConnections](did)); got != resets || shut != 1-resets {
-			t.Errorf("%v: %d resets and shut %d times, want %d and %d", loss, got, shut, resets, 1-resets)
+		effects := r.EffectsDuring(r.AssignToOther)
+		closed, _ := coretest.CountFenceUpdates(effects)
+		if got := len(coretest.Effects[ResetConnections](effects)); got != resets || closed != 1-resets {
+			t.Errorf("on_quorum_loss %v: a move caused %d connection resets and %d immediate fence closes, want %d and %d",
+				loss, got, closed, resets, 1-resets)
 		}
 	}
 }
@@ -200,16 +209,18 @@ func TestRestartDoesNotTriggerFailover(t *testing.T) {
 		},
 	})
 	r.Step(Applied{State: r.State})
-	said := r.NextRenewal(coretest.RenewInterval)
-	if len(said.Hears) != 0 {
-		t.Errorf("hears %v, want nothing said of that yet", said.Hears)
+	renewal := r.NextRenewal(coretest.RenewInterval)
+	if len(renewal.Hears) != 0 {
+		t.Errorf("the first renewal after a restart lists the reachable nodes %v, want an empty list", renewal.Hears)
 	}
-	for _, g := range said.Groups {
+	for _, g := range renewal.Groups {
 		if g.Unfit != 0 {
-			t.Errorf("unfit for %s: %s", g.Group, g.Unfit)
+			t.Errorf("the first renewal after a restart reports group %s as ineligible (%s), want eligible",
+				g.Group, g.Unfit)
 		}
 	}
-	if said = r.NextRenewal(coretest.Lease); len(said.Hears) != 1 || said.Hears[0].Node != r.Self.ID {
-		t.Errorf("after a lease it hears %v, want itself alone", said.Hears)
+	renewal = r.NextRenewal(coretest.Lease)
+	if len(renewal.Hears) != 1 || renewal.Hears[0].Node != r.Self.ID {
+		t.Errorf("after a lease without contact, the renewal lists the reachable nodes %v, want only itself", renewal.Hears)
 	}
 }

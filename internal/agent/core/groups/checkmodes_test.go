@@ -31,7 +31,7 @@ func ownerWithChecks(t *testing.T, checks ...fsm.Check) *coretest.SingleNode {
 	return s
 }
 
-// reportedReason returns why the node tells its peers that it should not be chosen.
+// reportedReason returns the reason for ineligibility that the node reports to its peers.
 func reportedReason(s *coretest.SingleNode) election.Unfit {
 	return s.Core.Controller.LastReport(s.Self.ID, "web").Unfit
 }
@@ -48,23 +48,30 @@ func TestRoleCheck(t *testing.T) {
 	s.SetCheckResult("primary", false)
 	s.Advance(3 * time.Second)
 	if v := s.VIP(); !v.Failing || v.OtherRole != nil || !hasFinding(s, "check") {
-		t.Fatalf("the owner does not report its failing role check: %+v", v)
+		t.Fatalf("status of an owner whose role check fails = %+v, want Failing, no OtherRole and a \"check\" finding",
+			v)
 	}
 
-	s.WantTransitions("demotion", func() { s.AssignToOther(); s.Advance(time.Second) }, "active→backup move")
+	s.WantTransitions("after a move away from a demoted owner", func() { s.AssignToOther(); s.Advance(time.Second) },
+		"active→backup move")
 	if v := s.VIP(); v.Failing || v.Problem != "" || !slices.Equal(v.OtherRole, []string{"primary"}) ||
 		hasFinding(s, "check") {
-		t.Fatalf("a healthy replica reports a problem: %+v", v)
+		t.Fatalf("status of a healthy replica = %+v, "+
+			"want OtherRole [primary], not Failing, no problem and no \"check\" finding", v)
 	}
 	if got := reportedReason(s); got != election.UnfitRole ||
 		!s.Core.Controller.View().Nodes[s.Self.ID].Failing["web"] {
-		t.Fatalf("a replica reports %q, want it to be excluded from placement because of its role", got)
+		t.Fatalf("a replica reports the reason %q, want %q and that placement treats it as failing",
+			got, election.UnfitRole)
 	}
 
-	s.WantTransitions("another check fails", func() { s.SetCheckResult("alive", false) }, "backup→fault check-failed")
-	if v := s.VIP(); v.Problem != "check alive: it is so" || !hasFinding(s, "check") ||
+	s.WantTransitions("after an ordinary health check fails", func() { s.SetCheckResult("alive", false) },
+		"backup→fault check-failed")
+	if v := s.VIP(); v.Problem != "check alive: test reason" || !hasFinding(s, "check") ||
 		reportedReason(s) != election.UnfitCheck {
-		t.Fatalf("a dead replica does not report only its ordinary health check: %+v", v)
+		t.Fatalf("a replica with a failing health check has status %+v and reports %q; "+
+			"want only the check \"alive\" as its problem, a \"check\" finding and %q",
+			v, reportedReason(s), election.UnfitCheck)
 	}
 }
 
@@ -84,37 +91,39 @@ func TestPeerIneligibilityWarnings(t *testing.T) {
 			Groups: []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Since: time.Minute, Unfit: reason}},
 		})
 		if got := hasFinding(s, "unfit"); got != want || s.VIP().NoStandby {
-			t.Errorf("a peer reports %s: warning %v, want %v; no standby: %v", reason, got, want, s.VIP().NoStandby)
+			t.Errorf("a peer reports %s: \"unfit\" finding present = %t, want %t; NoStandby = %t, want false",
+				reason, got, want, s.VIP().NoStandby)
 		}
 		_, err := s.Core.Controller.Move("web", "n2")
 		if wantMove := reason == election.UnfitBackoff || reason == election.UnfitUnproven; (err == nil) != wantMove {
-			t.Errorf("a peer reports %s: move returned %v, want it to be allowed: %v", reason, err, wantMove)
+			t.Errorf("a peer reports %s: Move to that peer = %v, want success = %t", reason, err, wantMove)
 		}
 	}
 }
 
-// TestOwnerCheckStatus follows what a node reports from the start period to the end of its backoff.
+// TestOwnerCheckStatus follows a node's reports from the start period to the end of its backoff.
 func TestOwnerCheckStatus(t *testing.T) {
 	s := ownerWithChecks(t, fsm.Check{Name: "app", OwnerOnly: true, StartPeriod: 2 * time.Second})
-	want := func(unfit election.Unfit, problem string) {
+	want := func(reason election.Unfit, problem string) {
 		t.Helper()
 		got := reportedReason(s)
 		v := s.VIP()
-		if got != unfit || !strings.Contains(v.Problem, problem) || problem == "" && v.Problem != "" {
-			t.Fatalf("reports %q with problem %q, want %q with %q", got, v.Problem, unfit, problem)
+		if got != reason || !strings.Contains(v.Problem, problem) || problem == "" && v.Problem != "" {
+			t.Fatalf("the node reports the reason %q with the problem %q, want %q with a problem containing %q",
+				got, v.Problem, reason, problem)
 		}
 	}
 	s.SetCheckResult("app", false)
 	want(0, "the service is starting")
 	s.Advance(2 * time.Second)
-	want(election.UnfitCheck, "check app: it is so")
+	want(election.UnfitCheck, "check app: test reason")
 
 	// The service recovers just before the move is applied. The node must back off all the same.
 	s.SetCheckResult("app", true)
 	want(0, "")
 	s.AssignToOther()
 	s.Advance(time.Second)
-	want(election.UnfitBackoff, "after a failure of check app: it is so")
-	s.WantTransitions("the backoff ends", func() { s.Advance(70 * time.Second) }, "fault→backup move")
+	want(election.UnfitBackoff, "after a failure of check app: test reason")
+	s.WantTransitions("after the backoff has ended", func() { s.Advance(70 * time.Second) }, "fault→backup move")
 	want(election.UnfitUnproven, "")
 }

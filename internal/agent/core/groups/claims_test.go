@@ -15,21 +15,25 @@ const defendInterval = 10 * time.Second
 func TestClaimIsReportedAndDefended(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(20 * time.Second) // past the announcements of the takeover
-	if did := s.ReceiveClaim(); len(coretest.Effects[Announce](did)) != 1 {
-		t.Fatalf("defended %d times, want once", len(coretest.Effects[Announce](did)))
+	if effects := s.ReceiveClaim(); len(coretest.Effects[Announce](effects)) != 1 {
+		t.Fatalf("the first claim by another host caused %d announcements, want 1",
+			len(coretest.Effects[Announce](effects)))
 	}
 	s.Advance(time.Second)
-	if did := s.ReceiveClaim(); len(coretest.Effects[Announce](did)) != 0 {
-		t.Fatal("defended twice in a second")
+	if effects := s.ReceiveClaim(); len(coretest.Effects[Announce](effects)) != 0 {
+		t.Fatal("a second claim one second later caused an announcement, want at most one per 10s")
 	}
 	v := s.VIP()
 	if len(v.Claims) != 1 || v.Claims[0].MAC != coretest.OtherMAC || v.Claims[0].Count != 6 ||
 		v.Claims[0].Address != coretest.Addr.Addr().String() || v.Problem == "" {
-		t.Fatalf("status %+v, problem %q", v.Claims, v.Problem)
+		t.Fatalf("after two claims of 3 frames: Claims %+v, problem %q; "+
+			"want one entry for %v from %s with Count 6, and a problem",
+			v.Claims, v.Problem, coretest.Addr.Addr(), coretest.OtherMAC)
 	}
 	s.Advance(defendInterval)
-	if did := s.ReceiveClaim(); len(coretest.Effects[Announce](did)) != 1 {
-		t.Fatal("not defended any more")
+	if effects := s.ReceiveClaim(); len(coretest.Effects[Announce](effects)) != 1 {
+		t.Fatalf("a claim after the defend interval caused %d announcements, want 1",
+			len(coretest.Effects[Announce](effects)))
 	}
 	s.Advance(time.Minute)
 	if v := s.VIP(); len(v.Claims) != 1 || v.Problem != "" {
@@ -42,23 +46,25 @@ func TestClaimIsReportedAndDefended(t *testing.T) {
 func TestAlternatingClaimsDoNotFloodLog(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(20 * time.Second)
-	said := 0
+	logged := 0
 	for i := range 20 {
 		mac := coretest.OtherMAC
 		if i%2 == 1 {
 			mac = "02:00:00:00:00:98"
 		}
-		did := s.EffectsDuring(func() {
+		effects := s.EffectsDuring(func() {
 			s.Step(AddressClaimed{Link: "eth0", Addr: coretest.Addr.Addr(), MAC: mac, Count: 1})
 		})
-		said += len(coretest.Effects[Log](did))
+		logged += len(coretest.Effects[Log](effects))
 	}
-	if v := s.VIP(); said != 1 || len(v.Claims) != 1 || v.Claims[0].Count != 20 {
-		t.Errorf("said %d times, status %+v", said, v.Claims)
+	if v := s.VIP(); logged != 1 || len(v.Claims) != 1 || v.Claims[0].Count != 20 {
+		t.Errorf("20 alternating claims from two hosts caused %d log messages and Claims %+v, "+
+			"want 1 message and one entry with Count 20", logged, v.Claims)
 	}
 	s.Advance(defendInterval)
-	if did := s.ReceiveClaim(); len(coretest.Effects[Log](did)) != 1 {
-		t.Error("who claims it now is not named")
+	if effects := s.ReceiveClaim(); len(coretest.Effects[Log](effects)) != 1 {
+		t.Errorf("a claim from a different host after the defend interval caused %d log messages, want 1",
+			len(coretest.Effects[Log](effects)))
 	}
 }
 
@@ -69,11 +75,12 @@ func TestPreviousOwnerClaimIsNotReported(t *testing.T) {
 	s.Advance(500 * time.Millisecond)
 	s.ReceiveClaim()
 	if v := s.VIP(); len(v.Claims) != 0 {
-		t.Fatalf("complains of %+v", v.Claims)
+		t.Fatalf("after a claim right after the takeover, Claims = %+v, want none", v.Claims)
 	}
 	s.AssignToOther()
 	s.Advance(2 * time.Second)
-	if did := s.ReceiveClaim(); len(coretest.Effects[Announce](did)) != 0 || len(s.VIP().Claims) != 0 {
-		t.Fatal("an address is defended that is another node's")
+	if effects := s.ReceiveClaim(); len(coretest.Effects[Announce](effects)) != 0 || len(s.VIP().Claims) != 0 {
+		t.Fatalf("a claim to a VIP that another node owns caused the effects %+v and Claims %+v, "+
+			"want no announcement and no entry", effects, s.VIP().Claims)
 	}
 }

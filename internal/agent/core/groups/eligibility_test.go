@@ -18,7 +18,7 @@ func TestHoldsNothingWhileFenceIsMissing(t *testing.T) {
 	s.Emitted = nil
 	s.Step(FenceAttachResult{Err: coretest.ErrKernel})
 	if got := coretest.Effects[SetFence](s.Emitted); len(got) != 1 || got[0].Until != 0 {
-		t.Fatalf("with a device that has no fence, the fence is set to %v; want it shut", got)
+		t.Fatalf("after the fence failed to attach to an interface, fence writes = %v, want one that closes it", got)
 	}
 }
 
@@ -30,15 +30,15 @@ func TestSupersededClusterReleasesGroups(t *testing.T) {
 	s.EffectCursor = 0
 	s.Step(Superseded{Err: coretest.ErrKernel})
 	if got := coretest.Effects[SetFence](s.Emitted); len(got) != 1 || got[0].Until != 0 {
-		t.Fatalf("the fence is set to %v; want it shut", got)
+		t.Fatalf("after the cluster was superseded, fence writes = %v, want one that closes the fence", got)
 	}
 	if st := s.Core.Status(s.Now); st.State != "superseded" {
-		t.Errorf("it says that it is %s", st.State)
+		t.Errorf("after the cluster was superseded, the node's state = %q, want superseded", st.State)
 	}
 	s.Step(Superseded{})
 	s.Advance(time.Second)
 	if v := s.VIP(); v.State != "active" {
-		t.Errorf("the other cluster stands back too, and the group is %s", v.State)
+		t.Errorf("after the other cluster stepped down too, the group's state = %q, want active", v.State)
 	}
 	s.Step(Superseded{Err: coretest.ErrKernel})
 	s.Apply(fsm.Command{
@@ -57,28 +57,21 @@ func TestSupersededClusterReleasesGroups(t *testing.T) {
 	for _, e := range coretest.Effects[Send](s.Emitted) {
 		if a, ok := coretest.DecodeFirst(t, e).(election.Answer); ok {
 			if a.Groups[0].Verdict == election.VerdictConfirmed {
-				t.Fatal("it confirms a lease of another node")
+				t.Fatal("the voter of a superseded cluster confirmed another node's lease, want a refusal")
 			}
 			return
 		}
 	}
-	t.Fatal("it does not answer")
+	t.Fatal("the voter of a superseded cluster did not reply to a renewal, want a refusal")
 }
 
 // A node must release a group as soon as it is reassigned, without waiting for the lease to expire.
 func TestReassignmentReleasesGroup(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Emitted = nil
-	s.Apply(fsm.Command{
-		Assign: &fsm.Assign{
-			Group:  "web",
-			Owner:  s.Other.ID,
-			Seen:   s.State.Assignments["web"].Epoch,
-			Reason: fsm.ReasonMove,
-		},
-	})
+	s.AssignToOther()
 	if got := coretest.Effects[SetFence](s.Emitted); len(got) == 0 || got[len(got)-1].Until != 0 {
-		t.Fatalf("another is named, and the fence is set to %v; want it shut", got)
+		t.Fatalf("after the group was reassigned, fence writes = %v, want the last one to close the fence", got)
 	}
 }
 
@@ -97,7 +90,8 @@ func TestUninstallableGroup(t *testing.T) {
 	s := coretest.NewOwner(t)
 	predict(s, noIPv6)
 	if v := s.VIP(); v.State != "active" || v.Problem != "" {
-		t.Fatalf("the owner has state %s and problem %q, want active without a problem", v.State, v.Problem)
+		t.Fatalf("with a predicted install error the owner has state %q and problem %q, want active without a problem",
+			v.State, v.Problem)
 	}
 
 	s = coretest.NewOwner(t)
@@ -106,11 +100,12 @@ func TestUninstallableGroup(t *testing.T) {
 	predict(s, noIPv6)
 	if got := s.NextGroupState().Unfit; got != election.UnfitKernel ||
 		!strings.Contains(s.VIP().Problem, "IPv6 is disabled") {
-		t.Fatalf("the standby reports %q with problem %q, want the predicted error", got, s.VIP().Problem)
+		t.Fatalf("with a predicted install error the standby reports %q with problem %q, want %q with that error",
+			got, s.VIP().Problem, election.UnfitKernel)
 	}
 	predict(s, nil)
 	if got := s.NextGroupState().Unfit; got != 0 {
-		t.Fatalf("the standby still reports %q after the host was fixed", got)
+		t.Fatalf("after the predicted install error is gone, the standby reports %q, want it eligible", got)
 	}
 }
 
@@ -130,7 +125,8 @@ func TestUnneededInterfaceIsNoProblem(t *testing.T) {
 		s.Advance(time.Second)
 		s.Step(LinkChanged{Name: "eth0"})
 		if got := s.VIP().Problem; (got != "") != tt.wantProblem {
-			t.Errorf("%s with priority %d: problem %q, want one: %v", tt.role, tt.priority, got, tt.wantProblem)
+			t.Errorf("%s with priority %d and the interface down: problem = %q, want a problem = %t",
+				tt.role, tt.priority, got, tt.wantProblem)
 		}
 	}
 }

@@ -17,48 +17,37 @@ func TestTransitions(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	doc := coretest.Document()
 	doc.Groups[0].VRRP = fsm.VRRP{}
-	s.WantTransitions("before anything is known", func() { s.Form(doc) })
-	s.WantTransitions("nobody owns it", func() { s.Advance(100 * time.Millisecond) }, "→backup ")
+	s.WantTransitions("before the startup cleanup has finished", func() { s.Form(doc) })
+	s.WantTransitions("while the group has no owner", func() { s.Advance(100 * time.Millisecond) }, "→backup ")
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
-	s.WantTransitions("named", func() { s.Advance(time.Second) }, "backup→active first")
+	s.WantTransitions("after the first assignment", func() { s.Advance(time.Second) }, "backup→active first")
 	last := coretest.Effects[Transition](s.Emitted)
 	if e := last[len(last)-1]; e.Group != "web" || e.Epoch != s.State.Assignments["web"].Epoch ||
 		!slices.Equal(e.Addresses, doc.Groups[0].Addresses) {
-		t.Fatalf("hooks are told %+v", e)
+		t.Fatalf("last transition = %+v, want group web with its current epoch and configured addresses", e)
 	}
-	s.WantTransitions("nothing new", func() { s.Advance(time.Second) })
-	s.WantTransitions("no carrier", func() { s.Step(LinkChanged{Name: "eth0"}) }, "active→fault no-carrier")
-	s.WantTransitions("carrier", func() {
+	s.WantTransitions("in the steady state", func() { s.Advance(time.Second) })
+	s.WantTransitions("after the loss of carrier", func() { s.Step(LinkChanged{Name: "eth0"}) },
+		"active→fault no-carrier")
+	s.WantTransitions("after carrier has returned", func() {
 		s.Step(LinkChanged{Name: "eth0", OK: true})
 		s.Advance(time.Second)
 	}, "fault→backup no-carrier", "backup→active first")
-	s.WantTransitions("another is named", func() {
-		s.Apply(fsm.Command{
-			Assign: &fsm.Assign{
-				Group:  "web",
-				Owner:  s.Other.ID,
-				Seen:   s.State.Assignments["web"].Epoch,
-				Reason: fsm.ReasonMove,
-			},
-		})
+	s.WantTransitions("after a move to the other node", func() {
+		s.AssignToOther()
 	}, "active→backup move")
 	doc.Checks = []fsm.Check{
 		{Name: "c", File: &fsm.FileCheck{Path: "/x"}, Interval: time.Second, Timeout: time.Second, Rise: 1, Fall: 1},
 	}
 	doc.Groups[0].Checks = []string{"c"}
-	s.WantTransitions("a check without a result", func() { s.ReplaceConfig(doc); s.Advance(time.Second) })
-	s.WantTransitions("a check that fails", func() { s.Step(CheckResult{Check: "c"}) }, "backup→fault check-failed")
-	s.WantTransitions("and passes", func() { s.Step(CheckResult{Check: "c", Pass: true}) }, "fault→backup move")
-	s.Apply(fsm.Command{
-		Assign: &fsm.Assign{
-			Group:  "web",
-			Owner:  s.Self.ID,
-			Seen:   s.State.Assignments["web"].Epoch,
-			Reason: fsm.ReasonMove,
-		},
-	})
-	s.WantTransitions("named again", func() { s.Advance(time.Second) }, "backup→active move")
-	s.WantTransitions("nobody is named", func() {
+	s.WantTransitions("after a health check was added", func() { s.ReplaceConfig(doc); s.Advance(time.Second) })
+	s.WantTransitions("after the health check failed", func() { s.Step(CheckResult{Check: "c"}) },
+		"backup→fault check-failed")
+	s.WantTransitions("after the health check passed", func() { s.Step(CheckResult{Check: "c", Pass: true}) },
+		"fault→backup move")
+	assignToSelf(s)
+	s.WantTransitions("after the move back", func() { s.Advance(time.Second) }, "backup→active move")
+	s.WantTransitions("after the group was unassigned", func() {
 		s.Apply(fsm.Command{
 			Assign: &fsm.Assign{Group: "web", Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonAllFail},
 		})
@@ -71,13 +60,14 @@ func TestTransitions(t *testing.T) {
 			Reason: fsm.ReasonRestore,
 		},
 	})
-	s.WantTransitions("named once more", func() { s.Advance(time.Second) }, "backup→active restore")
+	s.WantTransitions("after the group was restored", func() { s.Advance(time.Second) }, "backup→active restore")
 	gone := doc
 	gone.Groups = nil
-	s.WantTransitions("the group is deleted", func() { s.ReplaceConfig(gone); s.Advance(time.Second) },
+	s.WantTransitions("after the group was deleted", func() { s.ReplaceConfig(gone); s.Advance(time.Second) },
 		"active→backup group-deleted")
 	if len(coretest.Effects[UnwatchAdverts](s.Emitted)) != 1 {
-		t.Fatal("the group is still there")
+		t.Fatalf("after the group was deleted, got %d UnwatchAdverts effects, want 1",
+			len(coretest.Effects[UnwatchAdverts](s.Emitted)))
 	}
 }
 
@@ -86,16 +76,16 @@ func TestTransitions(t *testing.T) {
 func TestTransitionsComeLast(t *testing.T) {
 	s := coretest.NewOwner(t)
 	for name, effects := range map[string][]Effect{
-		"no carrier": s.EffectsDuring(func() { s.Step(LinkChanged{Name: "eth0"}) }),
-		"abandoned":  coretest.NewOwner(t).Core.Abandon(s.Now),
+		"carrier is lost": s.EffectsDuring(func() { s.Step(LinkChanged{Name: "eth0"}) }),
+		"Abandon":         coretest.NewOwner(t).Core.Abandon(s.Now),
 	} {
 		if len(coretest.Transitions(effects)) != 1 || len(coretest.Removals(effects)) != 1 {
-			t.Fatalf("%s: %v", name, effects)
+			t.Fatalf("%s: effects = %v, want exactly one transition and one removal among them", name, effects)
 		}
 		first := slices.IndexFunc(effects, func(e Effect) bool { _, is := e.(Transition); return is })
 		for _, e := range effects[first:] {
 			if _, is := e.(Transition); !is {
-				t.Fatalf("%s: %T comes after a hook", name, e)
+				t.Fatalf("%s: the effect %T follows a Transition, want transitions last", name, e)
 			}
 		}
 	}
@@ -115,18 +105,18 @@ func TestWitnessHasNoTransitions(t *testing.T) {
 func TestTransitionsAfterPartitionHeals(t *testing.T) {
 	p := coretest.NewPair(t, fsm.QuorumLossRelease)
 	p.Partitioned = true
-	p.WantTransitions("cut off", func() { p.Run(2 * coretest.Lease) }, "active→backup lease-expired")
+	p.WantTransitions("during a partition", func() { p.Run(2 * coretest.Lease) }, "active→backup lease-expired")
 	p.Partitioned = false
-	p.WantTransitions("healed", func() { p.Run(2 * coretest.Lease) }, "backup→backup lease-expired",
-		"backup→active first")
-	p.WantTransitions("and no more", func() { p.Run(time.Second) })
+	p.WantTransitions("after the partition healed", func() { p.Run(2 * coretest.Lease) },
+		"backup→backup lease-expired", "backup→active first")
+	p.WantTransitions("in the steady state after the partition", func() { p.Run(time.Second) })
 
 	s := coretest.NewOwner(t)
-	back := func(stopping bool) func() {
+	peerReturns := func(stopping bool) func() {
 		s.ReceiveRenewal(election.Renewal{Health: election.Health{Stopping: stopping}})
 		s.AdvanceWithoutInstall(2 * coretest.Lease)
 		return func() { s.ReceiveRenewal(election.Renewal{}); s.AdvanceWithoutInstall(coretest.Lease) }
 	}
-	s.WantTransitions("another is back", back(false), "active→active first")
-	s.WantTransitions("another is back that had said that it would end", back(true))
+	s.WantTransitions("after an unreachable peer returned", peerReturns(false), "active→active first")
+	s.WantTransitions("after a peer returned from an announced shutdown", peerReturns(true))
 }

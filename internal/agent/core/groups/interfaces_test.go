@@ -20,7 +20,7 @@ import (
 func TestUnrelatedInterfacesAreIgnored(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(20 * time.Second)
-	did := s.EffectsDuring(func() {
+	effects := s.EffectsDuring(func() {
 		for i := range 300 {
 			name := fmt.Sprintf("veth%d", i)
 			s.Step(LinkChanged{Name: name, MAC: "02:00:00:00:00:01"})
@@ -29,11 +29,11 @@ func TestUnrelatedInterfacesAreIgnored(t *testing.T) {
 			s.Step(LinkChanged{Name: name, Deleted: true, MAC: "02:00:00:00:00:02"})
 		}
 	})
-	if got := coretest.Effects[Log](did); len(got) > 0 {
-		t.Errorf("%d lines of log, the first: %+v", len(got), got[0])
+	if got := coretest.Effects[Log](effects); len(got) > 0 {
+		t.Errorf("changes of unrelated interfaces caused %d log messages, want none; the first: %+v", len(got), got[0])
 	}
-	if got := coretest.Effects[ResolveLinks](did); len(got) > 0 {
-		t.Errorf("the group's devices are looked for %d times", len(got))
+	if got := coretest.Effects[ResolveLinks](effects); len(got) > 0 {
+		t.Errorf("changes of unrelated interfaces caused %d ResolveLinks requests, want none", len(got))
 	}
 }
 
@@ -41,20 +41,20 @@ func TestUnrelatedInterfacesAreIgnored(t *testing.T) {
 // soon, but only once for many new interfaces.
 func TestNewInterfaceTriggersResolve(t *testing.T) {
 	s := coretest.NewOwner(t)
-	asked := coretest.Effects[ResolveLinks](s.EffectsDuring(func() {
+	lookups := coretest.Effects[ResolveLinks](s.EffectsDuring(func() {
 		s.Step(LinkChanged{Name: "eth0", Deleted: true})
 	}))
-	s.Step(LinksResolved{Group: "web", Gen: asked[0].Gen, Err: errors.New("no such device")})
+	s.Step(LinksResolved{Group: "web", Gen: lookups[0].Gen, Err: errors.New("no such device")})
 	s.EffectCursor = len(s.Emitted)
-	did := s.EffectsDuring(func() {
+	effects := s.EffectsDuring(func() {
 		for i := range 300 {
 			s.Step(LinkChanged{Name: fmt.Sprintf("veth%d", i)})
 			s.Step(LinkChanged{Name: fmt.Sprintf("veth%d", i), OK: true})
 		}
 		s.Advance(coretest.Lease)
 	})
-	if got := len(coretest.Effects[ResolveLinks](did)); got == 0 || got > 50 {
-		t.Errorf("looked for a device %d times, want a few", got)
+	if got := len(coretest.Effects[ResolveLinks](effects)); got == 0 || got > 50 {
+		t.Errorf("300 new interfaces caused %d ResolveLinks requests, want 1 to 50", got)
 	}
 }
 
@@ -62,19 +62,20 @@ func TestNewInterfaceTriggersResolve(t *testing.T) {
 // fenced off and removed from the old interface before it is installed on the new one.
 func TestNetworkMovesToAnotherInterface(t *testing.T) {
 	s := coretest.NewOwner(t)
-	asked := coretest.Effects[ResolveLinks](s.ReplyToReconcile(func(Reconcile) ReconcileResult {
+	lookups := coretest.Effects[ResolveLinks](s.ReplyToReconcile(func(Reconcile) ReconcileResult {
 		return ReconcileResult{NetworksChanged: true}
 	}))
-	if len(asked) != 1 || len(asked[0].Current) != 1 || asked[0].Current[0].Link != "eth0" {
-		t.Fatalf("asked %+v, want once, with the present device", asked)
+	if len(lookups) != 1 || len(lookups[0].Current) != 1 || lookups[0].Current[0].Link != "eth0" {
+		t.Fatalf("ResolveLinks requests after the host's networks changed = %+v, want one with eth0 as the current interface",
+			lookups)
 	}
 	s.EffectCursor = len(s.Emitted)
-	did := s.EffectsDuring(func() {
-		s.Step(coretest.ResolvedOn("br0", asked[0]))
+	effects := s.EffectsDuring(func() {
+		s.Step(coretest.ResolvedOn("br0", lookups[0]))
 		s.Advance(time.Second)
 	})
 	var order []string
-	for _, e := range did {
+	for _, e := range effects {
 		switch e := e.(type) {
 		case SetFence:
 			order = append(order, fmt.Sprintf("fence open %t", e.Until != 0))
@@ -83,16 +84,16 @@ func TestNetworkMovesToAnotherInterface(t *testing.T) {
 				order = append(order, "remove "+p.Link)
 			}
 			for _, p := range e.Addrs {
-				order = append(order, "put "+p.Link)
+				order = append(order, "install "+p.Link)
 			}
 		}
 	}
-	if want := []string{"fence open false", "remove eth0", "fence open true",
-		"put br0"}; !slices.Equal(slices.Compact(order)[:min(4, len(order))], want) {
-		t.Errorf("did %q, want %q", order, want)
+	want := []string{"fence open false", "remove eth0", "fence open true", "install br0"}
+	if !slices.Equal(slices.Compact(order)[:min(4, len(order))], want) {
+		t.Errorf("host operations after the network moved to br0 = %q, want them to start with %q", order, want)
 	}
 	if v := s.VIP(); v.State != "active" {
-		t.Errorf("the group is %+v", v)
+		t.Errorf("status after the network moved to br0 = %+v, want state active", v)
 	}
 }
 
@@ -100,16 +101,17 @@ func TestNetworkMovesToAnotherInterface(t *testing.T) {
 // problem.
 func TestKeepsServingWithoutHostAddress(t *testing.T) {
 	s := coretest.NewOwner(t)
-	asked := coretest.Effects[ResolveLinks](s.ReplyToReconcile(func(Reconcile) ReconcileResult {
+	lookups := coretest.Effects[ResolveLinks](s.ReplyToReconcile(func(Reconcile) ReconcileResult {
 		return ReconcileResult{NetworksChanged: true}
 	}))
-	answer := coretest.ResolvedOn("eth0", asked[0])
-	answer.KeptErr = errors.New("it stays")
+	result := coretest.ResolvedOn("eth0", lookups[0])
+	result.KeptErr = errors.New("no matching subnet")
 	s.EffectCursor = len(s.Emitted)
-	s.Step(answer)
+	s.Step(result)
 	s.Advance(time.Second)
-	if v := s.VIP(); v.State != "active" || !strings.Contains(v.Problem, "it stays") {
-		t.Errorf("the group is %+v", v)
+	if v := s.VIP(); v.State != "active" || !strings.Contains(v.Problem, "no matching subnet") {
+		t.Errorf("status after the host lost its own address = %+v, want state active with the lookup error as the problem",
+			v)
 	}
 }
 
@@ -126,18 +128,19 @@ func TestOutdatedResolveResultIsIgnored(t *testing.T) {
 	s.ReplaceConfig(doc)
 	resolves := coretest.Effects[ResolveLinks](s.Emitted)
 	if len(resolves) != 2 {
-		t.Fatalf("asked %d times for the devices, want 2", len(resolves))
+		t.Fatalf("got %d ResolveLinks requests for two configuration revisions, want 2", len(resolves))
 	}
 	s.Step(coretest.ResolvedOn("eth0", resolves[0]))
 	s.AdvanceWithoutInstall(time.Second)
 	if got := coretest.Installs(s.Emitted); len(got) > 0 {
-		t.Fatalf("binds %v by a reply for an older document", got)
+		t.Fatalf("a lookup result for the previous configuration caused the installs %v, want none", got)
 	}
 	s.Step(coretest.ResolvedOn("eth0", resolves[1]))
 	s.AdvanceWithoutInstall(time.Second)
 	got := coretest.Installs(s.Emitted)
 	if len(got) != 1 || !slices.Equal(got[0].Addrs, []vipctl.Address{{Link: "eth0", Prefix: coretest.OtherAddr}}) {
-		t.Fatalf("binds %v, want %s", got, coretest.OtherAddr)
+		t.Fatalf("installs after the lookup for the current configuration = %v, want one for %s on eth0",
+			got, coretest.OtherAddr)
 	}
 }
 
@@ -155,20 +158,19 @@ func TestMACChangeTriggersAnnouncement(t *testing.T) {
 		{"eth0", coretest.OtherMAC, 1},
 		{"eth1", coretest.OtherMAC, 0},
 	} {
-		if got := coretest.Effects[Announce](s.EffectsDuring(func() {
-			s.Step(LinkChanged{Name: tt.link, OK: true,
-				MAC: tt.mac})
-		})); len(got) != tt.want {
-			t.Errorf("%s has %s: announced %d times, want %d", tt.link, tt.mac, len(got), tt.want)
+		effects := s.EffectsDuring(func() { s.Step(LinkChanged{Name: tt.link, OK: true, MAC: tt.mac}) })
+		if got := coretest.Effects[Announce](effects); len(got) != tt.want {
+			t.Errorf("after %s reported the MAC address %s, got %d announcements, want %d",
+				tt.link, tt.mac, len(got), tt.want)
 		}
 	}
 }
 
-// If the configuration names no interface, the status must still say which one is down.
+// If the configuration names no interface, the status must still report which one is down.
 func TestStatusNamesDownInterface(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Step(LinkChanged{Name: "eth0"})
 	if v := s.VIP(); !strings.Contains(v.Problem, "eth0 is down") {
-		t.Errorf("the problem is %q", v.Problem)
+		t.Errorf("after eth0 went down, the group's problem = %q, want it to contain \"eth0 is down\"", v.Problem)
 	}
 }

@@ -31,7 +31,7 @@ func TestHoldUnconfirmed(t *testing.T) {
 	deadline := p.Deadline
 	p.Run(deadline.Sub(p.Now) - coretest.RenewInterval/2 - 3*time.Millisecond)
 	p.MustHold(true, false)
-	var loud []string
+	var errorLogs []string
 	p.Run(coretest.RenewInterval)
 	for range 25 * 4 {
 		p.MustHold(true, true)
@@ -39,11 +39,11 @@ func TestHoldUnconfirmed(t *testing.T) {
 	}
 	for _, e := range coretest.Effects[Log](p.Emitted) {
 		if e.Level == Error {
-			loud = append(loud, e.Text)
+			errorLogs = append(errorLogs, e.Text)
 		}
 	}
-	if len(loud) != 3 || !strings.Contains(loud[2], "WITHOUT QUORUM") {
-		t.Fatalf("in 25 s the log says %q, want three errors", loud)
+	if len(errorLogs) != 3 || !strings.Contains(errorLogs[2], "WITHOUT QUORUM") {
+		t.Fatalf("errors logged in 25s without a quorum = %q, want 3, the last containing \"WITHOUT QUORUM\"", errorLogs)
 	}
 	p.Partitioned = false
 	p.Run(3 * coretest.Lease)
@@ -57,28 +57,21 @@ func TestHoldUnconfirmed(t *testing.T) {
 // reopen until a majority confirms it.
 func TestUnconfirmedHoldEnds(t *testing.T) {
 	for name, end := range map[string]func(p *coretest.Cluster){
-		"the process stood still": func(p *coretest.Cluster) { p.Freeze(2 * coretest.Lease) },
-		"a voter says stale":      func(p *coretest.Cluster) { callStale(p.SingleNode) },
-		"a voter says stale, and connections are to go on": func(p *coretest.Cluster) {
+		"the process is paused": func(p *coretest.Cluster) { p.Freeze(2 * coretest.Lease) },
+		"a voter replies stale": func(p *coretest.Cluster) { receiveStaleReply(p.SingleNode) },
+		"a voter replies stale with keep_connections": func(p *coretest.Cluster) {
 			keepConnections(p.SingleNode, keepFor)
-			callStale(p.SingleNode)
+			receiveStaleReply(p.SingleNode)
 		},
-		"another asks by a newer epoch": func(p *coretest.Cluster) {
+		"a peer requests a newer epoch": func(p *coretest.Cluster) {
 			p.ReceiveRenewal(election.Renewal{
 				Groups: []election.GroupState{{Group: "web", Epoch: 99, Phase: election.PhaseWaiting}},
 			})
 		},
-		"another is named": func(p *coretest.Cluster) {
-			p.Apply(fsm.Command{
-				Assign: &fsm.Assign{
-					Group:  "web",
-					Owner:  p.Other.ID,
-					Seen:   p.State.Assignments["web"].Epoch,
-					Reason: fsm.ReasonMove,
-				},
-			})
+		"reassigned to another node": func(p *coretest.Cluster) {
+			p.AssignToOther()
 		},
-		"a newer epoch": func(p *coretest.Cluster) {
+		"reassigned to this node": func(p *coretest.Cluster) {
 			p.Apply(fsm.Command{
 				Assign: &fsm.Assign{
 					Group:  "web",
@@ -88,21 +81,21 @@ func TestUnconfirmedHoldEnds(t *testing.T) {
 				},
 			})
 		},
-		"the voters are heard and do not answer": func(p *coretest.Cluster) {
+		"the voters are reachable but do not reply": func(p *coretest.Cluster) {
 			p.Partitioned = false
 			p.NoReplies = true
 		},
-		"the voters are heard and say no": func(p *coretest.Cluster) {
+		"the voters are reachable but not ready": func(p *coretest.Cluster) {
 			p.Partitioned = false
 			p.Verdict = election.VerdictNotReady
 		},
-		"the device is down": func(p *coretest.Cluster) {
+		"the interface goes down": func(p *coretest.Cluster) {
 			p.Step(LinkChanged{Name: "eth0"})
 			p.Run(coretest.Lease)
 			p.Step(LinkChanged{Name: "eth0", OK: true})
 		},
-		"the process is to end": func(p *coretest.Cluster) { p.Step(Stop{}) },
-		"the document says release": func(p *coretest.Cluster) {
+		"the node stops": func(p *coretest.Cluster) { p.Step(Stop{}) },
+		"on_quorum_loss changes to release": func(p *coretest.Cluster) {
 			doc := p.State.Document
 			doc.Groups = coretest.Document().Groups
 			doc.Groups[0].VRRP = fsm.VRRP{}
@@ -155,10 +148,10 @@ func TestUnconfirmedGroupClosesImmediately(t *testing.T) {
 	p.Run(2 * coretest.Lease)
 	p.MustHold(true, true)
 	p.SlowReset = true
-	did := p.EffectsDuring(p.AssignToOther)
-	if shut, _ := coretest.CountFenceUpdates(did); shut != 1 || len(coretest.Effects[ResetConnections](did)) != 0 {
-		t.Errorf("shut %d times, and waits for %+v; want it shut at once",
-			shut, coretest.Effects[ResetConnections](did))
+	effects := p.EffectsDuring(p.AssignToOther)
+	if closed, _ := coretest.CountFenceUpdates(effects); closed != 1 || len(coretest.Effects[ResetConnections](effects)) != 0 {
+		t.Errorf("moving an unconfirmed group caused %d fence closes and the resets %+v, "+
+			"want 1 immediate close and no reset to wait for", closed, coretest.Effects[ResetConnections](effects))
 	}
 }
 
@@ -167,14 +160,15 @@ func TestUnconfirmedGroupClosesImmediately(t *testing.T) {
 func TestStaleReplyReleasesGroup(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Emitted = nil
-	callStale(s)
+	receiveStaleReply(s)
 	if got := coretest.Effects[SetFence](s.Emitted); len(got) == 0 || got[len(got)-1].Until != 0 {
-		t.Fatalf("a voter reports a newer owner, and the fence is set to %v; want it shut", got)
+		t.Fatalf("after a voter reported a newer owner, fence writes = %v, want the last one to close the fence", got)
 	}
 }
 
-// callStale has the other node, a voter, answer that it knows a newer owner of web.
-func callStale(s *coretest.SingleNode) {
+// receiveStaleReply delivers a reply in which the other node, as a voter, reports a newer owner of
+// web.
+func receiveStaleReply(s *coretest.SingleNode) {
 	s.Step(Datagram{Message: election.Answer{
 		Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID},
 		Echo:   election.Stamp{Boot: election.BootID{1}, At: s.Now},

@@ -12,7 +12,8 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// newGateway returns a node that is the gateway of two LANs by one link-local address.
+// newGateway returns a node that holds the same link-local gateway address on two LANs, in the
+// groups red and blue.
 func newGateway(t *testing.T) *coretest.SingleNode {
 	t.Helper()
 	s := coretest.NewSingleNode(t, time.Hour)
@@ -30,9 +31,9 @@ func newGateway(t *testing.T) *coretest.SingleNode {
 		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: g.Name, Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
 	}
 	s.FinishCleanup()
-	asked := coretest.Effects[ResolveLinks](s.Emitted)
-	s.EffectCursor = len(s.Emitted) // Attend knows one device
-	for _, e := range asked {
+	lookups := coretest.Effects[ResolveLinks](s.Emitted)
+	s.EffectCursor = len(s.Emitted) // Advance would resolve both groups to eth0
+	for _, e := range lookups {
 		s.Step(LinksResolved{
 			Group: e.Group.Name,
 			Gen:   e.Gen,
@@ -42,18 +43,18 @@ func newGateway(t *testing.T) *coretest.SingleNode {
 	s.Advance(5 * time.Second)
 	for _, g := range doc.Groups {
 		if v := s.Group(g.Name); v.State != "active" {
-			t.Fatalf("%s is %+v", g.Name, v)
+			t.Fatalf("setup: status of group %s = %+v, want state active", g.Name, v)
 		}
 	}
 	return s
 }
 
-// TestSameLinkLocalAddressOnTwoLinks: each group opens and shuts its own address, and removes it
-// from its own device.
+// Two groups have the same link-local VIP on different interfaces. Moving one must close the fence
+// and remove the address only on that group's interface.
 func TestSameLinkLocalAddressOnTwoLinks(t *testing.T) {
 	s := newGateway(t)
 	red := netip.MustParseAddr("fe80::1%red")
-	did := s.EffectsDuring(func() {
+	effects := s.EffectsDuring(func() {
 		s.Apply(fsm.Command{
 			Assign: &fsm.Assign{
 				Group:  "red",
@@ -64,38 +65,39 @@ func TestSameLinkLocalAddressOnTwoLinks(t *testing.T) {
 		})
 		s.Advance(50 * time.Millisecond)
 	})
-	for _, e := range coretest.Effects[SetFence](did) {
+	for _, e := range coretest.Effects[SetFence](effects) {
 		if e.Until == 0 && !slices.Equal(e.Addrs, []netip.Addr{red}) {
-			t.Errorf("it shuts %v", e.Addrs)
+			t.Errorf("moving group red closed the fence for %v, want only %v", e.Addrs, red)
 		}
 	}
-	for _, e := range coretest.Removals(did) {
+	for _, e := range coretest.Removals(effects) {
 		if len(e.Remove.Addrs) != 1 || e.Remove.Addrs[0].Link != "red" {
-			t.Errorf("it removes %v", e.Remove.Addrs)
+			t.Errorf("moving group red removed %v, want only the address on interface red", e.Remove.Addrs)
 		}
 	}
-	if shut, _ := coretest.CountFenceUpdates(did); shut == 0 || len(coretest.Removals(did)) == 0 {
-		t.Errorf("it keeps what another node has: %+v", did)
+	if closed, _ := coretest.CountFenceUpdates(effects); closed == 0 || len(coretest.Removals(effects)) == 0 {
+		t.Errorf("want the move of group red to close the fence and remove the address; effects: %+v", effects)
 	}
 	if v := s.Group("blue"); v.State != "active" {
-		t.Errorf("the other group is %+v", v)
+		t.Errorf("status of group blue after group red moved = %+v, want state active", v)
 	}
 }
 
-// TestLinkLocalOrphan: an address that was left on one link is taken off there, and one that a
-// group has on its link is none.
+// A stale link-local address must be removed from its interface. The same address is not an orphan
+// on an interface where a group holds it.
 func TestLinkLocalOrphan(t *testing.T) {
 	s := newGateway(t)
-	on := func(link string) []vipctl.Address {
-		return []vipctl.Address{{Link: link, Prefix: netip.MustParsePrefix("fe80::1/64")}}
+	reportOrphanOn := func(link string) []Ensure {
+		orphans := []vipctl.Address{{Link: link, Prefix: netip.MustParsePrefix("fe80::1/64")}}
+		return coretest.Effects[Ensure](s.ReplyToReconcile(func(Reconcile) ReconcileResult {
+			return ReconcileResult{Orphans: orphans}
+		}))
 	}
-	if did := s.ReplyToReconcile(func(Reconcile) ReconcileResult { return ReconcileResult{Orphans: on("blue")} }); len(coretest.Effects[Ensure](did)) != 0 {
-		t.Errorf("an address that is held is taken off: %+v", did)
+	if got := reportOrphanOn("blue"); len(got) != 0 {
+		t.Errorf("an orphan report for the VIP that group blue holds caused the requests %+v, want none", got)
 	}
-	did := coretest.Effects[Ensure](s.ReplyToReconcile(func(Reconcile) ReconcileResult {
-		return ReconcileResult{Orphans: on("green")}
-	}))
-	if len(did) != 1 || len(did[0].Remove.Addrs) != 1 || did[0].Remove.Addrs[0].Link != "green" {
-		t.Errorf("an address that is not held: %+v", did)
+	got := reportOrphanOn("green")
+	if len(got) != 1 || len(got[0].Remove.Addrs) != 1 || got[0].Remove.Addrs[0].Link != "green" {
+		t.Errorf("an orphan on the unused interface green caused the requests %+v, want one removal from green", got)
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// newEarly returns a node that has become the owner of its group, already has its addresses on the
-// host, and waits until the last owner's notes have run out.
-func newEarly(t *testing.T) *coretest.Cluster {
+// newPrestaged returns a new owner that has prestaged its group's addresses, and is waiting for the
+// previous owner's lease records to expire.
+func newPrestaged(t *testing.T) *coretest.Cluster {
 	t.Helper()
 	p := coretest.NewPair(t, 0)
 	p.TakeOver(fsm.ReasonMove, 100*time.Millisecond)
@@ -21,7 +21,8 @@ func newEarly(t *testing.T) *coretest.Cluster {
 		p.Run(time.Millisecond)
 	}
 	if left := p.BlockedUntil.Sub(p.Now); left <= 0 || left > 10*time.Millisecond {
-		t.Fatalf("%v before the notes end it has done %+v", left, p.Emitted)
+		t.Fatalf("setup: the wait for the prestaging ended %v before the lease records expire, "+
+			"want within their last 10ms; effects: %+v", left, p.Emitted)
 	}
 	p.MustNotAnnounce()
 	return p
@@ -29,14 +30,15 @@ func newEarly(t *testing.T) *coretest.Cluster {
 
 // A prestaged group must open with a single fence write and become active immediately.
 func TestPrestagedGroupOpensWithOneWrite(t *testing.T) {
-	p := newEarly(t)
+	p := newPrestaged(t)
 	p.Run(p.BlockedUntil.Sub(p.Now) - 2*time.Millisecond)
 	p.MustHold(false, false)
 	p.MustNotAnnounce()
-	did := p.EffectsDuring(func() { p.Run(5 * time.Millisecond) })
+	effects := p.EffectsDuring(func() { p.Run(5 * time.Millisecond) })
 	p.MustHold(true, false)
-	if _, moved := coretest.CountFenceUpdates(did); moved == 0 || len(coretest.Installs(p.Emitted)) != 1 {
-		t.Fatalf("the fence was opened %d times, after %+v", moved, coretest.Installs(p.Emitted))
+	if _, opened := coretest.CountFenceUpdates(effects); opened == 0 || len(coretest.Installs(p.Emitted)) != 1 {
+		t.Fatalf("when the lease records expired: fence opened %d times, all installs %+v; "+
+			"want it opened, and only the prestaging install", opened, coretest.Installs(p.Emitted))
 	}
 }
 
@@ -49,18 +51,20 @@ func TestPrestageAfterLostOwner(t *testing.T) {
 	p.TakeOver(fsm.ReasonLost, 200*time.Millisecond)
 	p.Run(3 * time.Millisecond)
 	if len(coretest.Installs(p.Emitted)) != 1 {
-		t.Fatalf("it waits for an answer: %+v", p.Emitted)
+		t.Fatalf("want one install right after a takeover from a lost owner, before any reply; effects: %+v", p.Emitted)
 	}
 	p.MustNotAnnounce()
 	p.NoReplies = false
 	p.Core.Shared.RenewSoon()
 	p.Run(p.BlockedUntil.Sub(p.Now) - 20*time.Millisecond)
 	if len(coretest.Removals(p.Emitted)) != 1 || len(coretest.Installs(p.Emitted)) != 1 {
-		t.Fatalf("the notes run on, and it does %+v", p.Emitted)
+		t.Fatalf("while the lease records last much longer, "+
+			"want the prestaged addresses removed once and not reinstalled; effects: %+v", p.Emitted)
 	}
 	p.Run(15 * time.Millisecond)
 	if len(coretest.Installs(p.Emitted)) != 2 {
-		t.Fatal("it is not there when the notes are about to end")
+		t.Fatalf("shortly before the lease records expire there are %d installs in total, want 2",
+			len(coretest.Installs(p.Emitted)))
 	}
 	p.Run(10 * time.Millisecond)
 	p.MustHold(true, false)
@@ -78,8 +82,8 @@ func TestUnusedPrestageIsRemoved(t *testing.T) {
 		}
 	}
 	for name, end := range map[string]func(p *coretest.Cluster){
-		"another is named": func(p *coretest.Cluster) { p.AssignToOther() },
-		"it is named anew, and the notes run on": func(p *coretest.Cluster) {
+		"reassigned to another node": func(p *coretest.Cluster) { p.AssignToOther() },
+		"reassigned to this node while the lease records last": func(p *coretest.Cluster) {
 			p.Apply(fsm.Command{
 				Assign: &fsm.Assign{
 					Group:  "web",
@@ -89,25 +93,26 @@ func TestUnusedPrestageIsRemoved(t *testing.T) {
 				},
 			})
 		},
-		"the device is down": func(p *coretest.Cluster) { p.Step(LinkChanged{Name: "eth0"}) },
-		"the fence fails":    func(p *coretest.Cluster) { p.Step(FenceFailed{Group: "web", Err: coretest.ErrKernel}) },
-		"the process ends":   func(p *coretest.Cluster) { p.Emitted = append(p.Emitted, p.Core.Abandon(p.Now)...) },
-		"another address":    replace(func(g *fsm.Group) { g.Addresses = []netip.Prefix{coretest.OtherAddr} }),
-		"a route is to come": replace(func(g *fsm.Group) {
+		"the interface goes down": func(p *coretest.Cluster) { p.Step(LinkChanged{Name: "eth0"}) },
+		"a fence write fails":     func(p *coretest.Cluster) { p.Step(FenceFailed{Group: "web", Err: coretest.ErrKernel}) },
+		"the process exits":       func(p *coretest.Cluster) { p.Emitted = append(p.Emitted, p.Core.Abandon(p.Now)...) },
+		"the address changes":     replace(func(g *fsm.Group) { g.Addresses = []netip.Prefix{coretest.OtherAddr} }),
+		"a route is added": replace(func(g *fsm.Group) {
 			g.Routes = []fsm.Route{{To: netip.MustParsePrefix("192.0.2.0/24"), Interface: "eth0"}}
 		}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := newEarly(t)
-			p.BlockedUntil = p.BlockedUntil.Add(time.Hour) // for whoever asks again
+			p := newPrestaged(t)
+			p.BlockedUntil = p.BlockedUntil.Add(time.Hour) // applies to all further renewals
 			end(p)
 			p.Run(coretest.RenewInterval + 20*time.Millisecond)
-			if off := coretest.Removals(p.Emitted); len(off) == 0 || len(off[0].Remove.Addrs) != 1 ||
-				off[0].Remove.Addrs[0].Prefix != coretest.Addr {
-				t.Fatalf("taken off: %+v", off)
+			if removals := coretest.Removals(p.Emitted); len(removals) == 0 || len(removals[0].Remove.Addrs) != 1 ||
+				removals[0].Remove.Addrs[0].Prefix != coretest.Addr {
+				t.Fatalf("removals after the takeover was canceled = %+v, want the first to remove only %v",
+					removals, coretest.Addr)
 			}
-			if _, moved := coretest.CountFenceUpdates(p.Emitted); moved != 0 {
-				t.Fatal("it was open")
+			if _, opened := coretest.CountFenceUpdates(p.Emitted); opened != 0 {
+				t.Fatalf("the fence was opened %d times for a takeover that was canceled, want 0", opened)
 			}
 		})
 	}

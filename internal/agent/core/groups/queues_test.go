@@ -18,31 +18,32 @@ import (
 // requests.
 func TestQueueDelayExceedsLeaseBound(t *testing.T) {
 	s := coretest.NewOwnerWithAddrs(t, coretest.Document().Groups[0].Addresses...)
-	const device = "eth0"
-	queued := func(d time.Duration) []Effect {
+	const link = "eth0"
+	setQueueDelay := func(d time.Duration) []Effect {
 		return s.EffectsDuring(func() {
 			s.Step(QueueDelaysChanged{
-				Delays: map[string]vipctl.QueueDelay{device: {For: d, Device: device, Kind: "tbf"}},
+				Delays: map[string]vipctl.QueueDelay{link: {For: d, Device: link, Kind: "tbf"}},
 			})
 		})
 	}
-	if got := coretest.Effects[SetFence](queued(10 * time.Second)); len(got) == 0 || got[0].Until != 0 {
-		t.Fatalf("the fence is set to %v; want it shut", got)
+	if got := coretest.Effects[SetFence](setQueueDelay(10 * time.Second)); len(got) == 0 || got[0].Until != 0 {
+		t.Fatalf("with a queue delay of 10s, fence writes = %v, want the first to close the fence", got)
 	}
-	if problem := s.VIP().Problem; !strings.Contains(problem, "tbf on "+device) {
-		t.Errorf("the status names as the problem: %q", problem)
+	if problem := s.VIP().Problem; !strings.Contains(problem, "tbf on "+link) {
+		t.Errorf("with a queue delay of 10s, the group's problem = %q, want it to name the queue \"tbf on eth0\"",
+			problem)
 	}
 	grace := func() float64 { return s.Core.Status(s.Now).GraceMS }
 	if got := grace(); got != election.Millis(s.Core.Shared.Grace) {
-		t.Errorf("a grace of %v ms is stated, want that of other devices", got)
+		t.Errorf("with a queue delay of 10s, GraceMS = %v, want the default grace period %v", got, s.Core.Shared.Grace)
 	}
-	queued(20 * time.Millisecond)
-	s.Advance(30 * time.Second) // the queue has sent what was in it
+	setQueueDelay(20 * time.Millisecond)
+	s.Advance(30 * time.Second) // the old backlog has drained
 	if v := s.VIP(); v.State != "active" {
-		t.Errorf("with a queue that a lease covers, the group is %s (%s)", v.State, v.Problem)
+		t.Errorf("with a queue delay of 20ms, the group's state = %q (problem %q), want active", v.State, v.Problem)
 	}
 	if got := grace(); got != 20 {
-		t.Errorf("a grace of %v ms is stated, want 20", got)
+		t.Errorf("with a queue delay of 20ms, GraceMS = %v, want 20", got)
 	}
 }
 
@@ -56,32 +57,33 @@ func TestRoutedGroupCountsAllQueues(t *testing.T) {
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonMove}})
 	s.Advance(time.Second)
 	if v := s.VIP(); v.State != "active" {
-		t.Fatalf("the group is %s (%s)", v.State, v.Problem)
+		t.Fatalf("setup: the group's state = %q (problem %q), want active", v.State, v.Problem)
 	}
-	queued := func(d time.Duration) []Effect {
+	setQueueDelay := func(d time.Duration) []Effect {
 		return s.EffectsDuring(func() {
 			s.Step(QueueDelaysChanged{
 				Delays: map[string]vipctl.QueueDelay{"eth7": {For: d, Device: "eth7", Kind: "tbf"}},
 			})
 		})
 	}
-	queued(20 * time.Millisecond)
+	setQueueDelay(20 * time.Millisecond)
 	if got := s.Core.Status(s.Now).GraceMS; got != 20 {
-		t.Errorf("a grace of %v ms is stated, want 20", got)
+		t.Errorf("for a BGP group and a queue delay of 20ms on another interface, GraceMS = %v, want 20", got)
 	}
-	if got := coretest.Effects[SetFence](queued(10 * time.Second)); len(got) == 0 || got[0].Until != 0 {
-		t.Errorf("the fence is set to %v; want it shut", got)
+	if got := coretest.Effects[SetFence](setQueueDelay(10 * time.Second)); len(got) == 0 || got[0].Until != 0 {
+		t.Errorf("for a BGP group and a queue delay of 10s on another interface, fence writes = %v, "+
+			"want the first to close the fence", got)
 	}
 	if got := coretest.Effects[DrainQueues](s.Emitted); len(got) == 0 || !slices.Equal(got[0].Links, []string{"eth7"}) {
-		t.Errorf("watched until they are empty: %+v, want the queues of eth7", got)
+		t.Errorf("DrainQueues effects after the BGP group closed = %+v, want the first to cover eth7", got)
 	}
 }
 
 // When a group changes from BGP to LAN announcements, its earlier frames may still be queued on any
 // interface.
 func TestRoutedQueueDelayOutlastsConfigChange(t *testing.T) {
-	// Of the group on the LAN; first it stays where it is.
-	for _, device := range []string{"eth0", "eth1"} {
+	// The group's interface after the change. It is on eth0 before.
+	for _, link := range []string{"eth0", "eth1"} {
 		s := coretest.NewSingleNode(t, time.Hour)
 		doc := coretest.BGPDocument()
 		doc.Groups[0].Interface = "eth0"
@@ -94,11 +96,11 @@ func TestRoutedQueueDelayOutlastsConfigChange(t *testing.T) {
 		})
 		s.Advance(time.Second)
 		if v := s.VIP(); v.State != "active" {
-			t.Fatalf("the group is %s (%s)", v.State, v.Problem)
+			t.Fatalf("setup: the group's state = %q (problem %q), want active", v.State, v.Problem)
 		}
 		doc.Groups = slices.Clone(doc.Groups)
 		doc.Groups[0].Announce.By = fsm.ByLAN
-		doc.Groups[0].Interface = device
+		doc.Groups[0].Interface = link
 		changed := s.Now
 		before := len(s.Emitted)
 		s.ReplaceConfig(doc)
@@ -114,7 +116,8 @@ func TestRoutedQueueDelayOutlastsConfigChange(t *testing.T) {
 			}
 		}
 		if after := released.Sub(changed); after < 100*time.Millisecond {
-			t.Errorf("to %s: released %v after the change, want at least 100ms", device, after)
+			t.Errorf("after a change from BGP to the LAN on %s, the group was released after %v, "+
+				"want at least the queue delay of 100ms", link, after)
 		}
 	}
 }

@@ -15,9 +15,11 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-func missing(what Resources, err error) func(e Reconcile) ReconcileResult {
+// reportMissing returns a reply to a Reconcile in which the resources of group web were missing,
+// and their reinstallation had the result err.
+func reportMissing(resources Resources, err error) func(e Reconcile) ReconcileResult {
 	return func(e Reconcile) ReconcileResult {
-		return ReconcileResult{Groups: []EnsureResult{{Group: "web", Gen: e.Want[0].Gen, Missing: what, Err: err}}}
+		return ReconcileResult{Groups: []EnsureResult{{Group: "web", Gen: e.Want[0].Gen, Missing: resources, Err: err}}}
 	}
 }
 
@@ -25,9 +27,10 @@ func missing(what Resources, err error) func(e Reconcile) ReconcileResult {
 func TestMissingAddressIsRepaired(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(20 * time.Second) // past the announcements of the takeover
-	did := s.ReplyToReconcile(missing(Resources{Addrs: []vipctl.Address{{Link: "eth0", Prefix: coretest.Addr}}}, nil))
-	if s.VIP().Repairs != 1 || len(coretest.Effects[Announce](did)) != 1 {
-		t.Fatalf("mended %d times, announced %+v; want both once", s.VIP().Repairs, coretest.Effects[Announce](did))
+	effects := s.ReplyToReconcile(reportMissing(Resources{Addrs: []vipctl.Address{{Link: "eth0", Prefix: coretest.Addr}}}, nil))
+	if s.VIP().Repairs != 1 || len(coretest.Effects[Announce](effects)) != 1 {
+		t.Fatalf("after a missing address was reinstalled: Repairs = %d, announcements %+v; want 1 repair and 1 announcement",
+			s.VIP().Repairs, coretest.Effects[Announce](effects))
 	}
 }
 
@@ -35,10 +38,11 @@ func TestMissingAddressIsRepaired(t *testing.T) {
 func TestFailedRepairReleasesGroup(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(time.Second)
-	did := s.ReplyToReconcile(missing(Resources{Addrs: []vipctl.Address{{Link: "eth0", Prefix: coretest.Addr}}},
+	effects := s.ReplyToReconcile(reportMissing(Resources{Addrs: []vipctl.Address{{Link: "eth0", Prefix: coretest.Addr}}},
 		coretest.ErrKernel))
-	if shut, _ := coretest.CountFenceUpdates(did); shut != 1 || s.VIP().State == "active" {
-		t.Fatalf("shut %d times, state %s; want it let go", shut, s.VIP().State)
+	if closed, _ := coretest.CountFenceUpdates(effects); closed != 1 || s.VIP().State == "active" {
+		t.Fatalf("after a missing address could not be reinstalled: %d fence closes, state %q; "+
+			"want 1 close and the group released", closed, s.VIP().State)
 	}
 }
 
@@ -46,17 +50,19 @@ func TestFailedRepairReleasesGroup(t *testing.T) {
 func TestRouteInstallFailure(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(time.Second)
-	route := missing(Resources{
+	routeFails := reportMissing(Resources{
 		RoutesAndRules: []RouteOrRule{fsm.Route{To: netip.MustParsePrefix("192.0.2.0/24"), Interface: "eth0"}},
 	}, coretest.ErrKernel)
-	looks := 0
-	for ; s.VIP().State == "active"; looks++ {
-		if s.ReplyToReconcile(route); looks > 10 {
-			t.Fatal("held for ever")
+	passes := 0
+	for ; s.VIP().State == "active"; passes++ {
+		s.ReplyToReconcile(routeFails)
+		if passes > 10 {
+			t.Fatalf("the group is still active after %d failed attempts to install its route, want it released", passes)
 		}
 	}
-	if looks < 3 {
-		t.Fatalf("let go after %d looks", looks)
+	if passes < 3 {
+		t.Fatalf("the group was released after %d failed attempts to install its route, want at least 3 attempts",
+			passes)
 	}
 }
 
@@ -67,24 +73,25 @@ func TestOrphanIsRemoved(t *testing.T) {
 	s.Form(coretest.Document())
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
 	s.Advance(2 * coretest.Lease)
-	at := vipctl.Address{Link: "eth0", Prefix: coretest.Addr}
-	stray := func(Reconcile) ReconcileResult { return ReconcileResult{Orphans: []vipctl.Address{at}} }
-	did := s.ReplyToReconcile(stray)
-	off := coretest.Removals(did)
-	if shut, _ := coretest.CountFenceUpdates(did); shut != 1 || len(off) != 1 ||
-		!slices.Equal(off[0].Remove.Addrs, []vipctl.Address{at}) || len(coretest.Effects[ClearFence](did)) != 0 {
-		t.Fatalf("done about it: %+v; want it shut, then taken off", did)
+	orphan := vipctl.Address{Link: "eth0", Prefix: coretest.Addr}
+	reportOrphan := func(Reconcile) ReconcileResult { return ReconcileResult{Orphans: []vipctl.Address{orphan}} }
+	effects := s.ReplyToReconcile(reportOrphan)
+	removals := coretest.Removals(effects)
+	if closed, _ := coretest.CountFenceUpdates(effects); closed != 1 || len(removals) != 1 ||
+		!slices.Equal(removals[0].Remove.Addrs, []vipctl.Address{orphan}) || len(coretest.Effects[ClearFence](effects)) != 0 {
+		t.Fatalf("effects for an orphaned VIP = %+v, want one fence close, one removal of that VIP and no ClearFence yet",
+			effects)
 	}
-	did = s.EffectsDuring(func() {
-		s.Step(EnsureResult{Group: "web", Gen: off[0].Gen, FenceClosedAt: s.Now})
+	effects = s.EffectsDuring(func() {
+		s.Step(EnsureResult{Group: "web", Gen: removals[0].Gen, FenceClosedAt: s.Now})
 		s.Advance(20 * time.Millisecond)
 	})
-	if got := coretest.Effects[ClearFence](did); len(got) != 1 ||
+	if got := coretest.Effects[ClearFence](effects); len(got) != 1 ||
 		!slices.Equal(got[0].Addrs, []netip.Addr{coretest.Addr.Addr()}) {
-		t.Fatalf("forgotten: %+v", got)
+		t.Fatalf("after the orphan's removal was confirmed, ClearFence effects = %+v, want one for the orphan", got)
 	}
 	if s.VIP().Held {
-		t.Fatal("held")
+		t.Fatal("after the orphan's removal, the status has Held = true, want false")
 	}
 }
 
@@ -92,37 +99,38 @@ func TestOrphanIsRemoved(t *testing.T) {
 // without affecting the other addresses. An address that is currently joining or leaving must not
 // be touched.
 func TestOrphanOfOpenGroup(t *testing.T) {
-	stray := vipctl.Address{Link: "eth0", Prefix: coretest.OtherAddr}
-	found := func(Reconcile) ReconcileResult { return ReconcileResult{Orphans: []vipctl.Address{stray}} }
+	orphan := vipctl.Address{Link: "eth0", Prefix: coretest.OtherAddr}
+	reportOrphan := func(Reconcile) ReconcileResult { return ReconcileResult{Orphans: []vipctl.Address{orphan}} }
 	for name, tt := range map[string]struct {
 		do   func(s *coretest.SingleNode)
 		want int
 	}{
-		"the LAN is asked about it": {func(s *coretest.SingleNode) {
+		"the orphan is being probed": {func(s *coretest.SingleNode) {
 			s.SetAddresses(coretest.Addr, coretest.OtherAddr)
 			all := coretest.Effects[ResolveLinks](s.Emitted)
 			s.Step(coretest.ResolvedOn("eth0", all[len(all)-1]))
 		}, 1},
-		"it joins": {func(s *coretest.SingleNode) {
+		"the orphan is being installed": {func(s *coretest.SingleNode) {
 			s.SetAddresses(coretest.Addr, coretest.OtherAddr)
 			all := coretest.Effects[ResolveLinks](s.Emitted)
 			s.Step(coretest.ResolvedOn("eth0", all[len(all)-1]))
-			asked := coretest.Effects[Probe](s.Emitted)
-			s.Step(Probed{Group: "web", Gen: asked[len(asked)-1].Gen})
+			probes := coretest.Effects[Probe](s.Emitted)
+			s.Step(Probed{Group: "web", Gen: probes[len(probes)-1].Gen})
 		}, 0},
 	} {
 		s := coretest.NewOwnerWithAddrs(t, coretest.Addr)
 		tt.do(s)
-		s.EffectCursor = len(s.Emitted) // nothing else is answered
-		did := s.ReplyToReconcile(found)
-		off := coretest.Removals(did)
-		if shut, _ := coretest.CountFenceUpdates(did); shut != tt.want || len(off) != tt.want ||
+		s.EffectCursor = len(s.Emitted) // leave the pending requests without a result
+		effects := s.ReplyToReconcile(reportOrphan)
+		removals := coretest.Removals(effects)
+		if closed, _ := coretest.CountFenceUpdates(effects); closed != tt.want || len(removals) != tt.want ||
 			s.VIP().State != "active" {
-			t.Errorf("%s: shut %d times, taken off %+v, state %s; want %d", name, shut, off, s.VIP().State, tt.want)
+			t.Errorf("%s: %d fence closes, removals %+v, state %q; want %d of each and state active",
+				name, closed, removals, s.VIP().State, tt.want)
 		}
-		for _, e := range off {
-			if !slices.Equal(e.Remove.Addrs, []vipctl.Address{stray}) {
-				t.Errorf("%s: takes off %v", name, e.Addrs)
+		for _, e := range removals {
+			if !slices.Equal(e.Remove.Addrs, []vipctl.Address{orphan}) {
+				t.Errorf("%s: the removal covers %v, want only the orphan %v", name, e.Remove.Addrs, orphan)
 			}
 		}
 	}
@@ -133,15 +141,19 @@ func TestOrphanOfOpenGroup(t *testing.T) {
 func TestAddressOnTwoInterfaces(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(time.Second)
-	at := vipctl.Address{Link: "eth1", Prefix: coretest.Addr}
-	did := s.ReplyToReconcile(func(Reconcile) ReconcileResult { return ReconcileResult{Orphans: []vipctl.Address{at}} })
-	got := coretest.Installs(did)
-	if len(got) != 1 || !slices.Equal(got[0].Remove.Addrs, []vipctl.Address{at}) || len(got[0].Addrs) != 1 ||
+	duplicate := vipctl.Address{Link: "eth1", Prefix: coretest.Addr}
+	effects := s.ReplyToReconcile(func(Reconcile) ReconcileResult {
+		return ReconcileResult{Orphans: []vipctl.Address{duplicate}}
+	})
+	got := coretest.Installs(effects)
+	if len(got) != 1 || !slices.Equal(got[0].Remove.Addrs, []vipctl.Address{duplicate}) || len(got[0].Addrs) != 1 ||
 		got[0].Addrs[0].Link != "eth0" {
-		t.Fatalf("done about it: %+v", did)
+		t.Fatalf("effects for a duplicate of the VIP on eth1 = %+v, "+
+			"want one request that removes it there and reinstalls it on eth0", effects)
 	}
-	if shut, _ := coretest.CountFenceUpdates(did); shut != 0 || s.VIP().State != "active" {
-		t.Fatalf("shut %d times, state %s", shut, s.VIP().State)
+	if closed, _ := coretest.CountFenceUpdates(effects); closed != 0 || s.VIP().State != "active" {
+		t.Fatalf("after a duplicate of the VIP was found: %d fence closes, state %q; want 0 and active",
+			closed, s.VIP().State)
 	}
 }
 
@@ -149,23 +161,24 @@ func TestAddressOnTwoInterfaces(t *testing.T) {
 // requested.
 func TestOutdatedOrphanReportIsIgnored(t *testing.T) {
 	for name, p := range map[string]vipctl.Address{
-		"in its place":        {Link: "eth0", Prefix: coretest.Addr},
-		"on the device above": {Link: "qv-1", Prefix: coretest.Addr},
+		"orphan on the group's interface":   {Link: "eth0", Prefix: coretest.Addr},
+		"orphan on a virtual MAC interface": {Link: "qv-1", Prefix: coretest.Addr},
 	} {
 		s := coretest.NewSingleNode(t, time.Hour)
 		s.KernelErr = coretest.ErrKernel
 		s.Form(coretest.Document())
 		s.Advance(coretest.ReconcileInterval + coretest.Lease)
-		asked := coretest.Effects[Reconcile](s.Emitted)
-		if len(asked) != 1 || len(asked[0].Want) != 0 {
-			t.Fatalf("asked for %+v", asked)
+		requests := coretest.Effects[Reconcile](s.Emitted)
+		if len(requests) != 1 || len(requests[0].Want) != 0 {
+			t.Fatalf("setup: Reconcile requests before the assignment = %+v, want one without groups", requests)
 		}
 		s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
 		s.Advance(100 * time.Millisecond)
-		did := s.EffectsDuring(func() { s.Step(ReconcileResult{Orphans: []vipctl.Address{p}}) })
-		if s.VIP().State != "active" || len(coretest.Removals(did)) != 0 {
-			t.Errorf("%s: state %s, taken off %+v", name, s.VIP().State, coretest.Removals(did))
+		effects := s.EffectsDuring(func() { s.Step(ReconcileResult{Orphans: []vipctl.Address{p}}) })
+		if s.VIP().State != "active" || len(coretest.Removals(effects)) != 0 {
+			t.Errorf("%s, reported by an outdated reconciliation: state %q, removals %+v; want active and none",
+				name, s.VIP().State, coretest.Removals(effects))
 		}
 	}
 }
@@ -175,24 +188,26 @@ func TestOutdatedOrphanReportIsIgnored(t *testing.T) {
 func TestManyAddressesGone(t *testing.T) {
 	s := coretest.NewOwnerWithAddrs(t, coretest.Addr, coretest.OtherAddr)
 	s.Advance(time.Second)
-	s.KernelErr = coretest.ErrKernel // the test answers
-	looks := func(do func()) int { return len(coretest.Effects[Reconcile](s.EffectsDuring(do))) }
-	if once := looks(func() {
+	s.KernelErr = coretest.ErrKernel // the test replies to Reconcile itself
+	countReconciles := func(do func()) int { return len(coretest.Effects[Reconcile](s.EffectsDuring(do))) }
+	if got := countReconciles(func() {
 		for range 100 {
 			s.Step(AddressRemoved{Link: "eth0", Addr: coretest.Addr.Addr()})
 			s.Step(AddressRemoved{Link: "eth0", Addr: coretest.OtherAddr.Addr()})
 		}
-	}); once != 1 {
-		t.Fatalf("looked %d times, want once", once)
+	}); got != 1 {
+		t.Fatalf("200 AddressRemoved events caused %d Reconcile requests, want 1", got)
 	}
-	if again := looks(func() { s.Step(ReconcileResult{}) }); again != 1 {
-		t.Fatalf("looked %d times more, want once", again)
+	if got := countReconciles(func() { s.Step(ReconcileResult{}) }); got != 1 {
+		t.Fatalf("the first result after further AddressRemoved events caused %d Reconcile requests, want 1", got)
 	}
-	if again := looks(func() { s.Step(ReconcileResult{}) }); again != 0 {
-		t.Fatalf("and %d times more", again)
+	if got := countReconciles(func() { s.Step(ReconcileResult{}) }); got != 0 {
+		t.Fatalf("the second result, with no AddressRemoved event in between, caused %d Reconcile requests, want 0",
+			got)
 	}
-	if others := looks(func() { s.Step(AddressRemoved{Link: "eth0", Addr: coretest.ThirdAddr.Addr()}) }); others != 0 {
-		t.Fatal("looked for an address that is not held")
+	notHeld := AddressRemoved{Link: "eth0", Addr: coretest.ThirdAddr.Addr()}
+	if got := countReconciles(func() { s.Step(notHeld) }); got != 0 {
+		t.Fatalf("the removal of an address that is not held caused %d Reconcile requests, want 0", got)
 	}
 }
 
@@ -207,26 +222,27 @@ func TestRoutesChangeWhileOpen(t *testing.T) {
 	doc := s.State.Document
 	doc.Groups = slices.Clone(doc.Groups)
 	doc.Groups[0].Routes = []fsm.Route{route(1), route(2)}
-	did := s.EffectsDuring(func() { s.ReplaceConfig(doc) })
-	got := coretest.Installs(did)
+	effects := s.EffectsDuring(func() { s.ReplaceConfig(doc) })
+	got := coretest.Installs(effects)
 	if len(got) != 1 || !slices.Equal(got[0].RoutesAndRules, RoutesAndRules(&doc.Groups[0])) ||
 		!got[0].Remove.IsEmpty() {
-		t.Fatalf("with two routes: %+v", got)
+		t.Fatalf("installs after two routes were added = %+v, want one with both routes that removes nothing", got)
 	}
-	if shut, _ := coretest.CountFenceUpdates(did); shut != 0 || s.VIP().State != "active" {
-		t.Fatal("the group was let go for its routes")
+	if closed, _ := coretest.CountFenceUpdates(effects); closed != 0 || s.VIP().State != "active" {
+		t.Fatalf("after two routes were added: %d fence closes, state %q; want 0 and active", closed, s.VIP().State)
 	}
 	doc.Groups = slices.Clone(doc.Groups)
 	doc.Groups[0].Routes = []fsm.Route{route(2), route(3)}
 	got = coretest.Installs(s.EffectsDuring(func() { s.ReplaceConfig(doc) }))
 	if len(got) != 1 || !slices.Equal(got[0].RoutesAndRules, RoutesAndRules(&doc.Groups[0])) ||
 		!slices.Equal(got[0].Remove.RoutesAndRules, []RouteOrRule{route(1)}) {
-		t.Fatalf("with one other: %+v", got)
+		t.Fatalf("installs after one route was replaced = %+v, want one with the current routes that removes %v",
+			got, route(1))
 	}
 	s.Step(EnsureResult{Group: "web", Gen: got[0].Gen, Removed: got[0].Remove})
-	off := coretest.Removals(s.EffectsDuring(s.AssignToOther))
-	if len(off) != 1 || !slices.Equal(off[0].Remove.RoutesAndRules, RoutesAndRules(&doc.Groups[0])) {
-		t.Fatalf("taken off with the group: %+v", off)
+	removals := coretest.Removals(s.EffectsDuring(s.AssignToOther))
+	if len(removals) != 1 || !slices.Equal(removals[0].Remove.RoutesAndRules, RoutesAndRules(&doc.Groups[0])) {
+		t.Fatalf("removals after the group moved away = %+v, want one with exactly the current routes", removals)
 	}
 }
 
@@ -243,12 +259,12 @@ func TestRouteWaitsForSourceAddress(t *testing.T) {
 	before := len(s.Emitted)
 	s.ReplaceConfig(doc)
 	if got := coretest.Installs(s.Emitted[before:]); len(got) != 0 {
-		t.Fatalf("put in before its source is there: %+v", got)
+		t.Fatalf("installs before the route's source VIP has joined = %+v, want none", got)
 	}
 	s.Advance(time.Second)
 	got := coretest.Installs(s.Emitted[before:])
 	if len(got) != 1 || !slices.Equal(got[0].RoutesAndRules, RoutesAndRules(&doc.Groups[0])) {
-		t.Fatalf("put in with its source: %+v", got)
+		t.Fatalf("installs once the route's source VIP joins = %+v, want one that includes the route", got)
 	}
 }
 
@@ -272,18 +288,19 @@ func TestAddressSettingsChangeInPlace(t *testing.T) {
 	got := coretest.Installs(s.Emitted[before:])
 	if len(got) != 1 || !slices.Equal(got[0].Addrs,
 		[]vipctl.Address{{Link: "eth0", Prefix: coretest.Addr, Spec: spec}}) {
-		t.Fatalf("put: %+v", got)
+		t.Fatalf("installs after the address's scope changed = %+v, want one with the address on eth0 and the new scope",
+			got)
 	}
 	s.AdvanceWithoutInstall(coretest.Lease * 2)
-	if shut, _ := coretest.CountFenceUpdates(s.Emitted[before:]); shut != 0 || s.VIP().State != "active" {
-		t.Fatalf("shut %d times, state %s", shut, s.VIP().State)
+	if closed, _ := coretest.CountFenceUpdates(s.Emitted[before:]); closed != 0 || s.VIP().State != "active" {
+		t.Fatalf("after the address's scope changed: %d fence closes, state %q; want 0 and active", closed, s.VIP().State)
 	}
 	doc.Groups = slices.Clone(doc.Groups)
 	doc.Groups[0].Specs = map[netip.Addr]fsm.AddressSpec{coretest.Addr.Addr(): {Interface: "eth1"}}
 	before = len(s.Emitted)
 	s.ReplaceConfig(doc)
-	if shut, _ := coretest.CountFenceUpdates(s.Emitted[before:]); shut != 1 {
-		t.Fatalf("with another device it is shut %d times, want once", shut)
+	if closed, _ := coretest.CountFenceUpdates(s.Emitted[before:]); closed != 1 {
+		t.Fatalf("after the address's interface changed, the fence was closed %d times, want 1", closed)
 	}
 }
 
@@ -293,37 +310,37 @@ const refreshInterval = 3 * time.Second
 // must release the group after two consecutive failed lifetime refreshes, but tolerate a single
 // failure.
 func TestRepeatedRefreshFailureReleasesGroup(t *testing.T) {
-	answer := func(s *coretest.SingleNode, err error) {
-		asked := coretest.Effects[Reconcile](s.Emitted)
+	reply := func(s *coretest.SingleNode, err error) {
+		requests := coretest.Effects[Reconcile](s.Emitted)
 		s.Emitted = nil
 		s.EffectCursor = 0
-		for _, e := range asked {
+		for _, e := range requests {
 			s.Step(coretest.AllPresent(e, err))
 		}
 	}
-	pass := func(s *coretest.SingleNode) { s.AdvanceWithoutInstall(refreshInterval + 100*time.Millisecond) }
+	awaitRefresh := func(s *coretest.SingleNode) { s.AdvanceWithoutInstall(refreshInterval + 100*time.Millisecond) }
 	for name, tt := range map[string]struct {
 		do   func(s *coretest.SingleNode)
 		held bool
 	}{
-		"it fails once": {func(s *coretest.SingleNode) {
-			pass(s)
-			answer(s, coretest.ErrKernel)
-			pass(s)
-			answer(s, nil)
-			pass(s)
-			answer(s, coretest.ErrKernel)
+		"isolated failures": {func(s *coretest.SingleNode) {
+			awaitRefresh(s)
+			reply(s, coretest.ErrKernel)
+			awaitRefresh(s)
+			reply(s, nil)
+			awaitRefresh(s)
+			reply(s, coretest.ErrKernel)
 		}, true},
-		"it fails twice": {func(s *coretest.SingleNode) {
-			pass(s)
-			answer(s, nil)
-			pass(s)
-			answer(s, coretest.ErrKernel)
-			pass(s)
-			answer(s, coretest.ErrKernel)
+		"two consecutive failures": {func(s *coretest.SingleNode) {
+			awaitRefresh(s)
+			reply(s, nil)
+			awaitRefresh(s)
+			reply(s, coretest.ErrKernel)
+			awaitRefresh(s)
+			reply(s, coretest.ErrKernel)
 		}, false},
-		"an answer to an earlier tenure": {func(s *coretest.SingleNode) {
-			pass(s)
+		"failure of an outdated request": {func(s *coretest.SingleNode) {
+			awaitRefresh(s)
 			s.Step(EnsureResult{Group: "web", Gen: 1, Err: coretest.ErrKernel})
 		}, true},
 	} {
@@ -336,7 +353,8 @@ func TestRepeatedRefreshFailureReleasesGroup(t *testing.T) {
 			v := s.VIP()
 			if held := v.State == "active"; held != tt.held ||
 				!tt.held && !strings.HasPrefix(v.Problem, election.UnfitKernel.String()) {
-				t.Fatalf("held: %v, %s; want held: %v", held, v.Problem, tt.held)
+				t.Fatalf("after the lifetime refreshes, group active = %t with problem %q; "+
+					"want active = %t, and the problem %q if released", held, v.Problem, tt.held, election.UnfitKernel)
 			}
 		})
 	}

@@ -14,40 +14,42 @@ import (
 // clients of its kept connections, and that it opens the fence only once the relay is removed.
 func TestTakeoverInterruptsStopRelay(t *testing.T) {
 	lastConnectionEnds := func(s *coretest.SingleNode) { s.Step(RelayPolled{Group: "web"}) }
-	comeBackWhileLeased := func(s *coretest.SingleNode) {
+	assignToSelfWhileLeased := func(s *coretest.SingleNode) {
 		held := election.GroupState{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Phase: election.PhaseWaiting}
 		s.ReceiveRenewal(election.Renewal{Groups: []election.GroupState{held}})
-		comeBack(s)
+		assignToSelf(s)
 	}
 	for name, steps := range map[string][2]func(*coretest.SingleNode){
-		"the relay stops first":   {lastConnectionEnds, comeBack},
-		"the group returns first": {comeBackWhileLeased, lastConnectionEnds},
+		"the relay stops first":   {lastConnectionEnds, assignToSelf},
+		"the group returns first": {assignToSelfWhileLeased, lastConnectionEnds},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := keeping(t)
+			s := newKeepingOwner(t)
 			s.AssignToOther()
 			s.Advance(time.Second)
-			did := s.EffectsDuring(func() { steps[0](s) })
-			if got := coretest.Effects[InterruptStopRelay](did); len(got) > 0 {
-				t.Fatalf("interrupted too early: %+v", got)
+			effects := s.EffectsDuring(func() { steps[0](s) })
+			if got := coretest.Effects[InterruptStopRelay](effects); len(got) > 0 {
+				t.Fatalf("after only the first step, InterruptStopRelay effects = %+v, want none yet", got)
 			}
-			did = slices.Concat(did, s.EffectsDuring(func() { steps[1](s) }))
-			stops := coretest.Effects[StopRelay](did)
-			interrupts := coretest.Effects[InterruptStopRelay](did)
+			effects = slices.Concat(effects, s.EffectsDuring(func() { steps[1](s) }))
+			stops := coretest.Effects[StopRelay](effects)
+			interrupts := coretest.Effects[InterruptStopRelay](effects)
 			if len(stops) != 1 || len(interrupts) != 1 || interrupts[0].Gen != stops[0].Gen {
-				t.Fatalf("stops %+v, interrupts %+v; want one of each for the same request", stops, interrupts)
+				t.Fatalf("StopRelay effects %+v, InterruptStopRelay effects %+v; want one of each with the same Gen",
+					stops, interrupts)
 			}
 
-			did = s.EffectsDuring(func() { s.Advance(4 * coretest.Lease) })
-			if s.Deadline != 0 || len(coretest.Installs(did)) > 0 {
-				t.Fatal("the node serves the group while its relay is being removed")
+			effects = s.EffectsDuring(func() { s.Advance(4 * coretest.Lease) })
+			if s.Deadline != 0 || len(coretest.Installs(effects)) > 0 {
+				t.Fatalf("while StopRelay is pending: fence deadline %v, installs %+v; want a closed fence and no installs",
+					s.Deadline, coretest.Installs(effects))
 			}
-			if got := coretest.Effects[InterruptStopRelay](did); len(got) > 0 {
-				t.Errorf("interrupted again: %+v", got)
+			if got := coretest.Effects[InterruptStopRelay](effects); len(got) > 0 {
+				t.Errorf("further InterruptStopRelay effects for the same request = %+v, want none", got)
 			}
 			s.Step(RelayStopped{Group: "web", Gen: stops[0].Gen})
 			if s.Deadline == 0 {
-				t.Error("the fence is still closed after the relay was removed")
+				t.Error("the fence is still closed after the relay was removed, want it open")
 			}
 		})
 	}

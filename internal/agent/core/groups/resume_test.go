@@ -14,9 +14,9 @@ import (
 
 const keepOnFailover = 5 * time.Second
 
-// keepingOnFailover returns the owner of a group with keep_connections_on_failover.
-func keepingOnFailover(t *testing.T) *coretest.SingleNode {
-	s := relaying(t)
+// newFailoverKeepingOwner returns the owner of a group with keep_connections_on_failover.
+func newFailoverKeepingOwner(t *testing.T) *coretest.SingleNode {
+	s := newRelayingOwner(t)
 	doc := s.State.Document
 	doc.Groups = slices.Clone(doc.Groups)
 	doc.Groups[0].KeepOnFailover = keepOnFailover
@@ -24,9 +24,9 @@ func keepingOnFailover(t *testing.T) *coretest.SingleNode {
 	return s
 }
 
-// relaying returns the owner of a group with keep_connections, on a host that can relay.
-func relaying(t *testing.T) *coretest.SingleNode {
-	s := keeping(t)
+// newRelayingOwner returns the owner of a group with keep_connections, on a host that can relay.
+func newRelayingOwner(t *testing.T) *coretest.SingleNode {
+	s := newKeepingOwner(t)
 	s.Core.Shared.CanRelay = true
 	return s
 }
@@ -37,8 +37,8 @@ func loseQuorum(s *coretest.SingleNode) {
 	s.Step(VotersChanged{Log: election.VoterLog{Last: set, LastCommitted: true}})
 }
 
-// assignFor applies a change of owner to the node that does not own the group now.
-func assignFor(s *coretest.SingleNode, reason fsm.Reason) {
+// swapOwner assigns the group to the node that does not own it now.
+func swapOwner(s *coretest.SingleNode, reason fsm.Reason) {
 	a := s.State.Assignments["web"]
 	for id := range s.State.Nodes {
 		if id != a.Owner {
@@ -56,7 +56,7 @@ func lastRemoval(t *testing.T, s *coretest.SingleNode, f func()) Ensure {
 		s.Advance(10 * time.Millisecond)
 	}))
 	if len(removals) == 0 {
-		t.Fatal("nothing was removed")
+		t.Fatal("the change of owner caused no removal within 10ms, want at least one")
 	}
 	return removals[len(removals)-1]
 }
@@ -77,23 +77,24 @@ func TestLostOwnerResumes(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := keepingOnFailover(t)
+			s := newFailoverKeepingOwner(t)
 			from := len(s.Emitted)
 			pause(s)
-			assignFor(s, fsm.ReasonLost)
+			swapOwner(s, fsm.ReasonLost)
 			s.Advance(3 * time.Second)
-			did := s.Emitted[from:]
-			removals := coretest.Removals(did)
+			effects := s.Emitted[from:]
+			removals := coretest.Removals(effects)
 			if slices.ContainsFunc(removals, func(e Ensure) bool { return e.ResetConns }) ||
-				len(coretest.Effects[ResetConnections](did)) > 0 {
-				t.Errorf("connections were reset: %+v", removals)
+				len(coretest.Effects[ResetConnections](effects)) > 0 {
+				t.Errorf("the lost owner reset its connections, want them kept; removals: %+v", removals)
 			}
 			if len(removals) == 0 || removals[len(removals)-1].RelayFor == 0 ||
-				len(coretest.Effects[PollRelay](did)) == 0 {
-				t.Errorf("connections were not kept: %+v", removals)
+				len(coretest.Effects[PollRelay](effects)) == 0 {
+				t.Errorf("the lost owner's removals = %+v, want the last to have RelayFor set, and PollRelay effects",
+					removals)
 			}
 			if s.Deadline != 0 {
-				t.Errorf("the fence is open until %v", s.Deadline)
+				t.Errorf("the lost owner's fence deadline = %v, want 0 (closed)", s.Deadline)
 			}
 		})
 	}
@@ -102,7 +103,7 @@ func TestLostOwnerResumes(t *testing.T) {
 // TestLostOwnerResetsConnections checks the cases in which a returning owner must not resume.
 func TestLostOwnerResetsConnections(t *testing.T) {
 	for name, prepare := range map[string]func(s *coretest.SingleNode){
-		"this host speaks for the group": func(s *coretest.SingleNode) { s.Core.Shared.SpeaksFor = []string{"web"} },
+		"this host has speaks_for": func(s *coretest.SingleNode) { s.Core.Shared.SpeaksFor = []string{"web"} },
 		"this host is a real server": func(s *coretest.SingleNode) {
 			s.Loopback = Loopback{Addrs: []netip.Addr{coretest.Addr.Addr()}}
 			s.Advance(2 * time.Second)
@@ -115,7 +116,8 @@ func TestLostOwnerResetsConnections(t *testing.T) {
 		},
 		"a health check fails": func(s *coretest.SingleNode) {
 			doc := s.State.Document
-			doc.Groups, doc.Checks = slices.Clone(doc.Groups), coretest.DocumentWithChecks().Checks
+			doc.Groups = slices.Clone(doc.Groups)
+			doc.Checks = coretest.DocumentWithChecks().Checks
 			doc.Groups[0].Checks = []string{"must"}
 			s.ReplaceConfig(doc)
 			s.SetCheckResult("must", false)
@@ -129,12 +131,12 @@ func TestLostOwnerResetsConnections(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := keepingOnFailover(t)
+			s := newFailoverKeepingOwner(t)
 			loseQuorum(s)
 			s.Advance(time.Second)
 			prepare(s)
-			if r := lastRemoval(t, s, func() { assignFor(s, fsm.ReasonLost) }); r.RelayFor != 0 || !r.ResetConns {
-				t.Errorf("got %+v, want the connections reset", r)
+			if r := lastRemoval(t, s, func() { swapOwner(s, fsm.ReasonLost) }); r.RelayFor != 0 || !r.ResetConns {
+				t.Errorf("the lost owner's last removal = %+v, want ResetConns and no RelayFor", r)
 			}
 		})
 	}
@@ -143,33 +145,34 @@ func TestLostOwnerResetsConnections(t *testing.T) {
 // TestFailedCheckKeepsNothing checks that neither host treats a move after a failed health check as
 // a reason to keep connections.
 func TestFailedCheckKeepsNothing(t *testing.T) {
-	s := keepingOnFailover(t)
-	if r := lastRemoval(t, s, func() { assignFor(s, fsm.ReasonCheck) }); r.RelayFor != 0 {
-		t.Errorf("the old owner keeps its connections: %+v", r)
+	s := newFailoverKeepingOwner(t)
+	if r := lastRemoval(t, s, func() { swapOwner(s, fsm.ReasonCheck) }); r.RelayFor != 0 {
+		t.Errorf("the old owner's removal after a failed health check = %+v, want RelayFor = 0", r)
 	}
-	did := s.EffectsDuring(func() {
-		assignFor(s, fsm.ReasonCheck)
+	effects := s.EffectsDuring(func() {
+		swapOwner(s, fsm.ReasonCheck)
 		s.Advance(time.Second)
 	})
-	if s.Deadline == 0 || len(coretest.Effects[RelayToPrevious](did)) > 0 {
-		t.Errorf("the new owner has the deadline %v and the effects %+v, want it to serve without a relay",
-			s.Deadline, did)
+	if s.Deadline == 0 || len(coretest.Effects[RelayToPrevious](effects)) > 0 {
+		t.Errorf("the new owner after a failed health check has the fence deadline %v and the effects %+v, "+
+			"want an open fence and no RelayToPrevious", s.Deadline, effects)
 	}
 }
 
 // TestNewOwnerWithholdsResets checks how long the successor of a lost owner waits for it, and that
 // keep_connections alone does not make it wait.
 func TestNewOwnerWithholdsResets(t *testing.T) {
-	for want, s := range map[int]*coretest.SingleNode{1: keepingOnFailover(t), 0: relaying(t)} {
-		assignFor(s, fsm.ReasonCheck)
+	for want, s := range map[int]*coretest.SingleNode{1: newFailoverKeepingOwner(t), 0: newRelayingOwner(t)} {
+		swapOwner(s, fsm.ReasonCheck)
 		s.Advance(time.Second)
 		relays := coretest.Effects[RelayToPrevious](s.EffectsDuring(func() {
-			assignFor(s, fsm.ReasonLost)
+			swapOwner(s, fsm.ReasonLost)
 			s.Advance(time.Second)
 		}))
 		if len(relays) != want ||
 			want == 1 && (relays[0].Wait > keepOnFailover || relays[0].Wait < keepOnFailover-time.Second) {
-			t.Errorf("got %+v, want %d relays that wait for about %v", relays, want, keepOnFailover)
+			t.Errorf("RelayToPrevious effects after a takeover from a lost owner = %+v, want %d, with a Wait of about %v",
+				relays, want, keepOnFailover)
 		}
 	}
 }

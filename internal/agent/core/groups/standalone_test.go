@@ -25,7 +25,7 @@ func TestStandaloneCheckLowersPriority(t *testing.T) {
 	l.MustBeOnlyActive(b)
 	a.LastTime("advert ipv4 90")
 	if v := a.Core.Status(l.Now).VIPs[0]; v.VRRP.Priority != 90 || v.VRRP.Routers[0].Priority != 90 {
-		t.Fatalf("status %+v, want priority 90", v.VRRP)
+		t.Fatalf("VRRP status with a failing check of weight -60 = %+v, want priority 90", v.VRRP)
 	}
 	a.Step(CheckResult{Check: "c", Pass: true})
 	l.Run(5 * time.Second)
@@ -49,12 +49,13 @@ func TestStandaloneCheckStopsRouter(t *testing.T) {
 	l.Run(5 * time.Second)
 	l.MustBeOnlyActive(b)
 	if took := b.LastTime("bind") - failed; took > time.Second {
-		t.Fatalf("b took over after %v, want its skew", took)
+		t.Fatalf("router b took over %v after the health check of a failed, want its skew time, at most 1s", took)
 	}
 	a.LastTime("advert ipv4 0")
 	v := a.Core.Status(l.Now).VIPs[0]
 	if v.VRRP.Routers[0].State != vrrpcompat.Initialize.String() || !strings.Contains(v.Problem, "it is gone") {
-		t.Fatalf("status %+v %+v", v, v.VRRP)
+		t.Fatalf("status with a failing health check = %+v with VRRP %+v, "+
+			"want router state Initialize and the check's reason as the problem", v, v.VRRP)
 	}
 }
 

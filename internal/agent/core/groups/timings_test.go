@@ -15,35 +15,37 @@ import (
 // failed report.
 func TestOwnerReportsTimings(t *testing.T) {
 	s := coretest.NewFollowerOwner(t, func(*coretest.SingleNode) {})
-	if n := len(coretest.Effects[Announce](s.Emitted)); n == 0 || !coretest.Effects[Announce](s.Emitted)[0].First ||
-		n > 1 && coretest.Effects[Announce](s.Emitted)[1].First {
-		t.Fatal("of the announcements not the first is marked as such")
+	announcements := coretest.Effects[Announce](s.Emitted)
+	if n := len(announcements); n == 0 || !announcements[0].First || n > 1 && announcements[1].First {
+		t.Fatalf("announcements after the takeover = %+v, want First set only on the first", announcements)
 	}
 	if got := coretest.Reports(s.EffectsDuring(func() { s.Advance(2 * coretest.ReportDelay) })); len(got) != 0 {
-		t.Fatalf("it reports %+v before it has announced", got)
+		t.Fatalf("timing reports before the first Announced event = %+v, want none", got)
 	}
 	epoch := s.State.Assignments["web"].Epoch
 	if got := coretest.Reports(s.EffectsDuring(func() {
 		s.Step(Announced{Group: "web"})
 		s.Advance(coretest.ReportDelay - 100*time.Millisecond)
 	})); len(got) != 0 {
-		t.Fatalf("it reports %+v at once", got)
+		t.Fatalf("timing reports before the report delay has passed = %+v, want none", got)
 	}
 	got := coretest.Reports(s.EffectsDuring(func() { s.Advance(200 * time.Millisecond) }))
 	if len(got) != 1 || len(got[0].Opened) != 1 || len(got[0].Committed) != 0 {
-		t.Fatalf("it reports %+v", got)
+		t.Fatalf("timing reports after the report delay = %+v, want one with one Opened entry and no Committed entry",
+			got)
 	}
 	if o := got[0].Opened[0]; o.Group != "web" || o.Epoch != epoch || o.Waited < 0 || o.Bound <= 0 ||
 		o.Announced < 2*coretest.ReportDelay {
-		t.Fatalf("it reports %+v of epoch %d", o, epoch)
+		t.Fatalf("takeover timing = %+v, want group web, epoch %d, Waited >= 0, Bound > 0 and Announced >= %v",
+			o, epoch, 2*coretest.ReportDelay)
 	}
 	for try := range 3 {
 		again := coretest.Reports(s.EffectsDuring(func() {
-			s.Step(Proposed{Command: fsm.Command{Report: &got[0]}, Err: errors.New("nobody leads")})
+			s.Step(Proposed{Command: fsm.Command{Report: &got[0]}, Err: errors.New("no leader")})
 			s.Advance(coretest.ReportDelay + 200*time.Millisecond)
 		}))
 		if len(again) != 1 || again[0].Opened[0] != got[0].Opened[0] {
-			t.Fatalf("after %d failures it reports %+v", try+1, again)
+			t.Fatalf("timing reports after %d failed proposals = %+v, want the same report again", try+1, again)
 		}
 	}
 	if again := coretest.Reports(s.EffectsDuring(func() {
@@ -51,7 +53,7 @@ func TestOwnerReportsTimings(t *testing.T) {
 		s.Step(Announced{Group: "web"})
 		s.Advance(time.Minute)
 	})); len(again) != 0 {
-		t.Fatalf("it goes on reporting: %+v", again)
+		t.Fatalf("timing reports after the report was committed = %+v, want none", again)
 	}
 }
 
@@ -68,7 +70,8 @@ func TestReportAfterARestart(t *testing.T) {
 	}))
 	if len(got) != 1 || len(got[0].Opened) != 0 || len(got[0].Reopened) != 1 || got[0].Reopened[0].Dark != 0 ||
 		got[0].Reopened[0].Why != "daemon-restarted" {
-		t.Fatalf("it reports %+v", got)
+		t.Fatalf("timing reports after a restart = %+v, "+
+			"want no Opened entry, and one Reopened entry with Why = daemon-restarted and Dark = 0", got)
 	}
 }
 
@@ -89,11 +92,13 @@ func TestInterruptionIsReported(t *testing.T) {
 		s.Advance(5 * coretest.ReportDelay)
 	}))
 	if len(got) != 1 || len(got[0].Reopened) != 1 || len(got[0].Opened) != 0 {
-		t.Fatalf("it reports %+v", got)
+		t.Fatalf("timing reports after an interruption = %+v, want one with one Reopened entry and no Opened entry",
+			got)
 	}
 	if r := got[0].Reopened[0]; r.Group != "web" || r.Epoch != s.State.Assignments["web"].Epoch ||
 		r.Why != "no-carrier" || r.Dark < 3*time.Second || r.Dark > 3600*time.Millisecond {
-		t.Errorf("it reports %+v", r)
+		t.Errorf("reported interruption = %+v, want group web, its current epoch, Why = no-carrier and Dark from 3s to 3.6s",
+			r)
 	}
 }
 
@@ -102,18 +107,20 @@ func TestNoReportWithoutAGap(t *testing.T) {
 	s := coretest.NewFollowerOwner(t, func(*coretest.SingleNode) {})
 	s.Step(Announced{Group: "web"})
 	doc := coretest.Document()
-	doc.Groups[0].VRRP, doc.Groups[0].Addresses = fsm.VRRP{}, append(doc.Groups[0].Addresses, coretest.OtherAddr)
+	doc.Groups[0].VRRP = fsm.VRRP{}
+	doc.Groups[0].Addresses = append(doc.Groups[0].Addresses, coretest.OtherAddr)
 	s.ReplaceConfig(doc)
 	s.Advance(500 * time.Millisecond)
 	v := s.VIP()
 	if v.State != "active" || v.Epoch != s.State.Index {
-		t.Fatalf("%+v", v)
+		t.Fatalf("status after an address was added = %+v, want state active and the new epoch %d", v, s.State.Index)
 	}
 	s.Step(Announced{Group: "web"})
 	for _, r := range coretest.Reports(s.EffectsDuring(func() { s.Advance(5 * coretest.ReportDelay) })) {
 		for _, o := range r.Opened {
 			if o.Epoch == v.Epoch {
-				t.Errorf("it reports %+v", o)
+				t.Errorf("the node reported the takeover timing %+v for a new epoch without an interruption, want none",
+					o)
 			}
 		}
 	}

@@ -20,12 +20,12 @@ func TestIneligibleHostDropsInherited(t *testing.T) {
 	for name, tt := range map[string]struct {
 		before, then, after func(r *coretest.RestartedNode)
 	}{
-		"a bare device, nothing is applied yet": {
+		"fence fails to attach before the log is applied": {
 			func(*coretest.RestartedNode) {},
 			func(r *coretest.RestartedNode) { r.Step(FenceAttachResult{Err: coretest.ErrKernel}) },
 			func(r *coretest.RestartedNode) { r.Step(FenceAttachResult{}) },
 		},
-		"a bare device, while the host is swept": {
+		"fence fails to attach during the cleanup": {
 			func(r *coretest.RestartedNode) { r.Step(Applied{State: r.State}) },
 			func(r *coretest.RestartedNode) { r.Step(FenceAttachResult{Err: coretest.ErrKernel}) },
 			func(r *coretest.RestartedNode) { r.Step(FenceAttachResult{}) },
@@ -36,26 +36,28 @@ func TestIneligibleHostDropsInherited(t *testing.T) {
 			tt.before(r)
 			tt.then(r)
 			if got := r.ClosedAddrs(); !slices.Equal(got, want) {
-				t.Fatalf("shuts %v, want %v", got, want)
+				t.Fatalf("addresses with a closed fence = %v, want %v", got, want)
 			}
-			sweeps := coretest.StartupCleanups(r.Emitted)
-			if off := sweeps[len(sweeps)-1].Remove.Addrs; len(slicesx.Difference(want, PlainAddrs(off))) > 0 {
-				t.Fatalf("takes off %+v, want %v among them", off, want)
+			cleanups := coretest.StartupCleanups(r.Emitted)
+			if removed := cleanups[len(cleanups)-1].Remove.Addrs; len(slicesx.Difference(want, PlainAddrs(removed))) > 0 {
+				t.Fatalf("the last startup cleanup removes %+v, want it to include %v", removed, want)
 			}
-			if len(sweeps) > 1 { // the first one left them alone
-				r.Step(EnsureResult{Gen: sweeps[0].Gen})
+			if len(cleanups) > 1 { // the first cleanup spared the inherited VIPs
+				r.Step(EnsureResult{Gen: cleanups[0].Gen})
 			}
 			if got := coretest.Effects[ClearFence](r.Emitted); len(got) != 0 {
-				t.Fatalf("forgets %v too early", got)
+				t.Fatalf("ClearFence effects before the removal of the inherited VIPs was confirmed = %v, want none",
+					got)
 			}
-			tt.after(r) // what was shut stays shut
+			tt.after(r) // this must not reopen the closed VIPs
 			r.FinishStartup("eth0")
 			again := r.EffectsDuring(r.FinishCleanup)
 			if got := coretest.Effects[ClearFence](r.Emitted); len(got) != 1 || !slices.Equal(got[0].Addrs, want) {
-				t.Errorf("forgets the entries of %v, want %v once", got, want)
+				t.Errorf("ClearFence effects after the cleanup = %v, want one for %v", got, want)
 			}
 			if v := r.Group("web"); v.Open || len(coretest.StartupCleanups(again)) > 0 {
-				t.Errorf("sweeps once more: %+v, and web is %s", again, v.State)
+				t.Errorf("a repeated cleanup result caused the effects %+v, and web has state %q; "+
+					"want no further cleanup and web not open", again, v.State)
 			}
 		})
 	}
@@ -67,33 +69,35 @@ func TestIneligibleHostDropsInherited(t *testing.T) {
 func TestInheritedExpiresBeforeCleanup(t *testing.T) {
 	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.Addr, coretest.OtherAddr)
 	want := []netip.Addr{coretest.Addr.Addr(), coretest.OtherAddr.Addr()}
-	off := func(within time.Duration) []Ensure {
+	cleanupsWithin := func(within time.Duration) []Ensure {
 		return coretest.StartupCleanups(r.EffectsDuring(func() { r.AdvanceWithoutInstall(within) }))
 	}
-	if got := off(coretest.InheritedLease - coretest.RenewInterval); len(got) != 0 || len(r.ClosedAddrs()) != 0 {
-		t.Fatalf("takes off %v and shuts %v, and nothing has run out", got, r.ClosedAddrs())
+	if got := cleanupsWithin(coretest.InheritedLease - coretest.RenewInterval); len(got) != 0 || len(r.ClosedAddrs()) != 0 {
+		t.Fatalf("before the inherited deadline: cleanups %v, closed addresses %v; want none", got, r.ClosedAddrs())
 	}
-	first := off(2 * coretest.RenewInterval)
+	first := cleanupsWithin(2 * coretest.RenewInterval)
 	if len(first) != 1 || !slices.Equal(PlainAddrs(first[0].Remove.Addrs), want) ||
 		!slices.Equal(r.ClosedAddrs(), want) {
-		t.Fatalf("takes off %+v and shuts %v, want %v", first, r.ClosedAddrs(), want)
+		t.Fatalf("after the inherited deadline: cleanups %+v, closed addresses %v; "+
+			"want one cleanup, and %v removed and closed", first, r.ClosedAddrs(), want)
 	}
 	r.Step(EnsureResult{Gen: first[0].Gen, Err: coretest.ErrKernel})
-	second := off(cleanupRetryInterval + coretest.RenewInterval)
+	second := cleanupsWithin(cleanupRetryInterval + coretest.RenewInterval)
 	if len(second) != 1 || len(coretest.Effects[ClearFence](r.Emitted)) != 0 {
-		t.Fatalf("tried again: %+v; forgotten: %v", second, coretest.Effects[ClearFence](r.Emitted))
+		t.Fatalf("after a failed cleanup: retries %+v, ClearFence effects %v; want one retry and no ClearFence",
+			second, coretest.Effects[ClearFence](r.Emitted))
 	}
 	late := EnsureResult{Gen: first[0].Gen}
 	r.Step(late)
 	if got := coretest.Effects[ClearFence](r.Emitted); len(got) != 0 {
-		t.Fatalf("forgets %v by an old reply", got)
+		t.Fatalf("the result of an outdated cleanup caused the ClearFence effects %v, want none", got)
 	}
 	r.Step(EnsureResult{Gen: second[0].Gen})
 	if got := coretest.Effects[ClearFence](r.Emitted); len(got) != 1 || !slices.Equal(got[0].Addrs, want) {
-		t.Fatalf("forgets %v, want %v", got, want)
+		t.Fatalf("ClearFence effects after the retry succeeded = %v, want one for %v", got, want)
 	}
 	if len(r.Releases()) != 0 {
-		t.Fatalf("released %v before the host was swept", r.Releases())
+		t.Fatalf("releases for %v were sent before the full startup cleanup, want none", r.Releases())
 	}
 }
 
@@ -103,10 +107,11 @@ func TestInheritedExpiresBeforeCleanup(t *testing.T) {
 func TestCleanupAfterFenceFailure(t *testing.T) {
 	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.Addr, coretest.OtherAddr)
 	r.Step(FenceAttachResult{Err: coretest.ErrKernel})
-	did := r.EffectsDuring(func() { r.Step(FenceFailed{Err: coretest.ErrKernel}) })
-	if off := coretest.StartupCleanups(did); len(off) != 1 || len(off[0].Remove.Addrs) != 2 ||
-		len(coretest.Effects[SetFence](did)) != 0 {
-		t.Fatalf("done about it: %+v, want both taken off", did)
+	effects := r.EffectsDuring(func() { r.Step(FenceFailed{Err: coretest.ErrKernel}) })
+	if cleanups := coretest.StartupCleanups(effects); len(cleanups) != 1 || len(cleanups[0].Remove.Addrs) != 2 ||
+		len(coretest.Effects[SetFence](effects)) != 0 {
+		t.Fatalf("effects after closing the fence for inherited VIPs failed = %+v, "+
+			"want one cleanup of both addresses and no fence write", effects)
 	}
 }
 
@@ -115,12 +120,12 @@ func TestCleanupAfterFenceFailure(t *testing.T) {
 func TestLateRemovalResultIsIgnored(t *testing.T) {
 	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.Addr, coretest.OtherAddr)
 	r.Step(FenceAttachResult{Err: coretest.ErrKernel})
-	off := coretest.StartupCleanups(r.Emitted)
+	cleanups := coretest.StartupCleanups(r.Emitted)
 	r.Step(FenceAttachResult{})
 	r.FinishStartup("eth0")
-	did := r.EffectsDuring(func() { r.Step(EnsureResult{Gen: off[0].Gen}) })
-	if got := coretest.Effects[ClearFence](did); len(got) != 0 {
-		t.Fatalf("forgets the entries of %v after the sweep", got)
+	effects := r.EffectsDuring(func() { r.Step(EnsureResult{Gen: cleanups[0].Gen}) })
+	if got := coretest.Effects[ClearFence](effects); len(got) != 0 {
+		t.Fatalf("a late removal result after the cleanup caused the ClearFence effects %v, want none", got)
 	}
 }
 
@@ -129,13 +134,14 @@ func TestLateRemovalResultIsIgnored(t *testing.T) {
 // the previous run's lease. The delayed release carries the time at which the group was actually
 // released.
 func TestReleaseWaitsForInheritedLease(t *testing.T) {
-	// Nothing of web is on the host, so it has nothing to let go.
+	// No VIP of web is on the host, so web is released as soon as the cleanup ends.
 	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.ThirdAddr)
 	r.FinishStartup("eth0")
-	let := r.Now
+	releasedAt := r.Now
 	for r.Now.Before(r.Inherited[0].Until) {
 		if got := r.Releases(); len(got) != 0 {
-			t.Fatalf("%v released %v before what was kept is over", got, r.Inherited[0].Until.Sub(r.Now))
+			t.Fatalf("releases for %v were sent %v before the inherited lease of db ends, want none until then",
+				got, r.Inherited[0].Until.Sub(r.Now))
 		}
 		r.Step(TimerFired{})
 	}
@@ -146,10 +152,11 @@ func TestReleaseWaitsForInheritedLease(t *testing.T) {
 	r.EffectCursor = 0
 	r.AdvanceWithoutInstall(coretest.RenewInterval + 2*election.GraceBPF)
 	if got := r.Releases(); !slices.Contains(got, "web") {
-		t.Fatalf("released %v, want web by now", got)
+		t.Fatalf("released groups after the inherited lease ended = %v, want web among them", got)
 	}
-	if at := r.ReleaseStamps["web"]; at.Sub(let) > 2*election.GraceBPF {
-		t.Errorf("stamped %v after it was let go", at.Sub(let))
+	if at := r.ReleaseStamps["web"]; at.Sub(releasedAt) > 2*election.GraceBPF {
+		t.Errorf("the delayed release of web is stamped %v after the group was released, want at most %v",
+			at.Sub(releasedAt), 2*election.GraceBPF)
 	}
 }
 
@@ -160,37 +167,37 @@ func TestEmptyLogInheritsNothing(t *testing.T) {
 		coretest.ThirdAddr)
 	r.Start(election.LogAtStart{})
 	if got := r.ClosedAddrs(); len(got) != 3 {
-		t.Fatalf("shuts %v in its first step, want all three", got)
+		t.Fatalf("with an empty log, the first step closed the fence for %v, want all three inherited VIPs", got)
 	}
 	r.FinishStartup("eth0")
 	if r.Group("db").Open {
-		t.Fatal("db is open")
+		t.Fatal("with an empty log, group db is open after the startup, want it not adopted")
 	}
 }
 
 // A former leader that campaigns immediately after its restart must be the only candidate. The
 // other nodes must therefore wait for the last lease that they know of.
 func TestRestartUnnoticed(t *testing.T) {
-	left := []InheritedAddr{{Until: election.Instant(time.Second)}, {Until: election.Instant(2 * time.Second)}}
+	inherited := []InheritedAddr{{Until: election.Instant(time.Second)}, {Until: election.Instant(2 * time.Second)}}
 	for _, tt := range []struct {
-		left []InheritedAddr
-		now  time.Duration
-		want bool
+		inherited []InheritedAddr
+		now       time.Duration
+		want      bool
 	}{
 		{nil, 0, false},
-		{left, 0, true},
-		{left, 2*time.Second - missedIn, true},
-		{left, 2*time.Second - missedIn + 1, false},
-		{left, 3 * time.Second, false},
+		{inherited, 0, true},
+		{inherited, 2*time.Second - failoverMargin, true},
+		{inherited, 2*time.Second - failoverMargin + 1, false},
+		{inherited, 3 * time.Second, false},
 	} {
-		if got := RestartUnnoticed(tt.left, election.Instant(tt.now)); got != tt.want {
-			t.Errorf("%v left at %v: %v, want %v", tt.left, tt.now, got, tt.want)
+		if got := RestartUnnoticed(tt.inherited, election.Instant(tt.now)); got != tt.want {
+			t.Errorf("RestartUnnoticed(%v, %v) = %t, want %t", tt.inherited, tt.now, got, tt.want)
 		}
 	}
 }
 
 const (
-	missedIn             = 200 * time.Millisecond
+	failoverMargin       = 200 * time.Millisecond
 	cleanupRetryInterval = time.Second
 )
 
@@ -203,15 +210,16 @@ func TestCleanupFollowsConfig(t *testing.T) {
 	doc.Groups[0].Addresses = []netip.Prefix{coretest.OtherAddr}
 	s.ReplaceConfig(doc)
 	if got := coretest.StartupCleanups(s.Emitted); len(got) != 1 {
-		t.Fatalf("%d sweeps at once, want 1", len(got))
+		t.Fatalf("after a configuration change during the cleanup, %d cleanups are in flight, want 1", len(got))
 	}
 	s.FinishCleanup()
 	got := coretest.StartupCleanups(s.Emitted)
 	if len(got) != 2 || !slices.Contains(PlainAddrs(got[1].Remove.Addrs), coretest.OtherAddr.Addr()) {
-		t.Fatalf("sweeps %v; %s has not been looked for", got, coretest.OtherAddr.Addr())
+		t.Fatalf("startup cleanups = %v, want a second one that covers the new VIP %s", got, coretest.OtherAddr.Addr())
 	}
-	if s.FinishCleanup(); len(coretest.StartupCleanups(s.Emitted)) != 2 {
-		t.Fatal("the second sweep was not the last")
+	s.FinishCleanup()
+	if got := coretest.StartupCleanups(s.Emitted); len(got) != 2 {
+		t.Fatalf("after the second cleanup finished there are %d cleanups in total, want 2", len(got))
 	}
 }
 
@@ -223,7 +231,7 @@ func TestCleanupWaitsForLogReplay(t *testing.T) {
 	s.Core.Shared.Voter = election.NewVoter(s.Self.ID, 0, 0, election.LogAtStart{LastCommand: 2, LastTerm: 1})
 	s.Form(coretest.Document())
 	if got := coretest.StartupCleanups(s.Emitted); len(got) != 0 {
-		t.Fatalf("swept %v, and the log has more", got)
+		t.Fatalf("startup cleanups before the log is replayed = %v, want none", got)
 	}
 	doc := coretest.Document()
 	old := doc.Groups[0].Addresses[0].Addr()
@@ -232,6 +240,7 @@ func TestCleanupWaitsForLogReplay(t *testing.T) {
 	got := coretest.StartupCleanups(s.Emitted)
 	if len(got) != 1 || !slices.Contains(PlainAddrs(got[0].Remove.Addrs), coretest.OtherAddr.Addr()) ||
 		!slices.Contains(PlainAddrs(got[0].Remove.Addrs), old) {
-		t.Fatalf("swept %v, want one sweep for %s and %s", got, old, coretest.OtherAddr.Addr())
+		t.Fatalf("startup cleanups after the log is replayed = %v, want one that covers both %s and %s",
+			got, old, coretest.OtherAddr.Addr())
 	}
 }

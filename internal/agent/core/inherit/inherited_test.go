@@ -11,14 +11,14 @@ import (
 // The fence may run on a slowed clock, so an adopted VIP counts as open for longer than this
 // process may hold it.
 func TestInheritedUntil(t *testing.T) {
-	over := election.Instant(time.Second)
-	p := Cleanup{
+	closedBy := election.Instant(time.Second)
+	c := Cleanup{
 		adopted: []core.InheritedAddr{
-			{Until: over.Add(-25 * time.Millisecond), ClosedBy: over},
+			{Until: closedBy.Add(-25 * time.Millisecond), ClosedBy: closedBy},
 			{Until: 1, ClosedBy: 2},
 		},
 	}
-	if got := p.InheritedUntil(); got != over.Add(election.GraceBPF) {
-		t.Errorf("%v, want the grace after %v", got, over)
+	if got := c.InheritedUntil(); got != closedBy.Add(election.GraceBPF) {
+		t.Errorf("InheritedUntil() = %v, want the latest ClosedBy, %v, plus the grace period", got, closedBy)
 	}
 }

@@ -13,22 +13,25 @@ import (
 func TestDrainedAt(t *testing.T) {
 	const ms = election.Instant(time.Millisecond)
 	for _, tt := range []struct {
-		gone, shut, seen election.Instant
-		longest          time.Duration
-		want             election.Instant
+		removed, closed, drained election.Instant
+		maxDelay                 time.Duration
+		want                     election.Instant
 	}{
-		{gone: 100 * ms, want: 105 * ms}, {gone: 100 * ms, shut: 99 * ms, want: 104 * ms},
-		{gone: 100 * ms, shut: 95 * ms, want: 100 * ms}, {gone: 100 * ms, shut: 50 * ms, want: 100 * ms},
-		// The queue holds frames back, and was seen to have sent them, or was not.
-		{gone: 100 * ms, shut: 99 * ms, longest: 150 * time.Millisecond, want: 249 * ms},
-		{gone: 100 * ms, shut: 99 * ms, seen: 180 * ms, longest: 150 * time.Millisecond, want: 185 * ms},
-		{gone: 100 * ms, shut: 99 * ms, seen: 100 * ms, longest: 150 * time.Millisecond, want: 105 * ms},
-		{gone: 100 * ms, shut: 99 * ms, seen: 300 * ms, longest: 150 * time.Millisecond, want: 249 * ms},
-		{gone: 100 * ms, seen: 90 * ms, longest: 150 * time.Millisecond, want: 250 * ms}, // it is not known when the fence was shut, so what was seen does not count
+		{removed: 100 * ms, want: 105 * ms},
+		{removed: 100 * ms, closed: 99 * ms, want: 104 * ms},
+		{removed: 100 * ms, closed: 95 * ms, want: 100 * ms},
+		{removed: 100 * ms, closed: 50 * ms, want: 100 * ms},
+		// The queue delays frames, with and without a confirmation that it has drained.
+		{removed: 100 * ms, closed: 99 * ms, maxDelay: 150 * time.Millisecond, want: 249 * ms},
+		{removed: 100 * ms, closed: 99 * ms, drained: 180 * ms, maxDelay: 150 * time.Millisecond, want: 185 * ms},
+		{removed: 100 * ms, closed: 99 * ms, drained: 100 * ms, maxDelay: 150 * time.Millisecond, want: 105 * ms},
+		{removed: 100 * ms, closed: 99 * ms, drained: 300 * ms, maxDelay: 150 * time.Millisecond, want: 249 * ms},
+		// The confirmation does not count if the time at which the fence closed is unknown.
+		{removed: 100 * ms, drained: 90 * ms, maxDelay: 150 * time.Millisecond, want: 250 * ms},
 	} {
-		if got := DrainedAt(tt.gone, tt.shut, tt.seen, tt.longest); got != tt.want {
-			t.Errorf("gone at %v, shut at %v, drained at %v, at the latest after %v: %v, want %v",
-				tt.gone, tt.shut, tt.seen, tt.longest, got, tt.want)
+		if got := DrainedAt(tt.removed, tt.closed, tt.drained, tt.maxDelay); got != tt.want {
+			t.Errorf("DrainedAt(removed %v, closed %v, drained %v, max delay %v) = %v, want %v",
+				tt.removed, tt.closed, tt.drained, tt.maxDelay, got, tt.want)
 		}
 	}
 }

@@ -32,20 +32,24 @@ func TestPlacementWaitsForConfigSync(t *testing.T) {
 		c.SetCheckResult("plus", true)
 		c.Run(2 * time.Second)
 		if c.VIP().State != "active" {
-			t.Fatalf("%+v", c.VIP())
+			t.Fatalf("setup: the group's status = %+v, want state active", c.VIP())
 		}
 		return c
 	}
-	assigned := func(c *coretest.Cluster, first func(c *coretest.Cluster)) []fsm.Assign {
+	proposedAfter := func(c *coretest.Cluster, action func(c *coretest.Cluster)) []fsm.Assign {
 		var out []fsm.Assign
-		for _, e := range coretest.Effects[Propose](c.EffectsDuring(func() { first(c); c.Run(2 * coretest.Lease) })) {
+		effects := c.EffectsDuring(func() {
+			action(c)
+			c.Run(2 * coretest.Lease)
+		})
+		for _, e := range coretest.Effects[Propose](effects) {
 			out = append(out, *e.Command.Assign)
 		}
 		return out
 	}
-	without := func(c *coretest.Cluster) {
+	changeConfig := func(c *coretest.Cluster) {
 		for _, n := range c.Nodes[1:] {
-			c.AppliedIndex[n.ID] = c.State.Index // they say what they said before
+			c.AppliedIndex[n.ID] = c.State.Index // the peers keep reporting on the old configuration
 		}
 		doc := c.State.Document
 		doc.Groups = slices.Clone(doc.Groups)
@@ -61,49 +65,59 @@ func TestPlacementWaitsForConfigSync(t *testing.T) {
 	}
 
 	c := setup()
-	if got := assigned(c, without); len(got) > 0 {
-		t.Fatalf("by words of an earlier document it assigns %+v", got)
+	if got := proposedAfter(c, changeConfig); len(got) > 0 {
+		t.Fatalf("while the peers report on the old configuration, proposed assignments = %+v, want none", got)
 	}
-	if got := assigned(c, func(c *coretest.Cluster) { clear(c.PriorityAdjust); clear(c.AppliedIndex) }); len(got) != 1 ||
-		got[0].Group != "new" {
-		t.Fatalf("when all speak of this one it assigns %+v, want the new group and nothing else", got)
+	allCatchUp := func(c *coretest.Cluster) {
+		clear(c.PriorityAdjust)
+		clear(c.AppliedIndex)
+	}
+	if got := proposedAfter(c, allCatchUp); len(got) != 1 || got[0].Group != "new" {
+		t.Fatalf("once all peers have the new configuration, proposed assignments = %+v, want only one for the new group",
+			got)
 	}
 
 	c = setup()
-	if got := assigned(c, func(c *coretest.Cluster) { without(c); c.Step(LinkChanged{Name: "eth0"}) }); len(got) > 0 {
-		t.Fatalf("to a node that does not know the document it gives %+v", got)
+	loseCarrier := func(c *coretest.Cluster) { c.Step(LinkChanged{Name: "eth0"}) }
+	if got := proposedAfter(c, func(c *coretest.Cluster) { changeConfig(c); loseCarrier(c) }); len(got) > 0 {
+		t.Fatalf("with an ineligible owner and no peer on the new configuration, proposed assignments = %+v, want none",
+			got)
 	}
-	if got := assigned(c, func(c *coretest.Cluster) { delete(c.AppliedIndex, c.Nodes[2].ID) }); len(got) == 0 ||
-		got[0].Group != "web" ||
+	n3CatchesUp := func(c *coretest.Cluster) { delete(c.AppliedIndex, c.Nodes[2].ID) }
+	if got := proposedAfter(c, n3CatchesUp); len(got) == 0 || got[0].Group != "web" ||
 		got[0].Owner != c.Nodes[2].ID || got[0].Reason != fsm.ReasonUnfit {
-		t.Fatalf("with one that does, and an owner that cannot hold its group, it assigns %+v", got)
+		t.Fatalf("with an ineligible owner and n3 on the new configuration, proposed assignments = %+v, "+
+			"want web to n3 with ReasonUnfit", got)
 	}
 
 	c = setup()
-	without(c)
+	changeConfig(c)
 	c.Run(3 * coretest.Lease)
-	if got := assigned(c, func(c *coretest.Cluster) { c.Step(LinkChanged{Name: "eth0"}) }); len(got) > 0 {
-		t.Fatalf("to nodes that never spoke of the document it gives %+v", got)
+	if got := proposedAfter(c, loseCarrier); len(got) > 0 {
+		t.Fatalf("with an ineligible owner and peers that never apply the new configuration, proposed assignments = "+
+			"%+v, want none", got)
 	}
 
 	c = setup()
-	next := func(c *coretest.Cluster) { // n2 speaks of a document that the leader is still to apply
+	failCheckWithPeerAhead := func(c *coretest.Cluster) { // n2 has applied more than the leader
 		c.AppliedIndex[c.Nodes[1].ID] = c.State.Index + 1
 		c.Run(coretest.Lease)
 		c.SetCheckResult("plus", false)
 	}
-	if got := assigned(c, next); len(got) > 0 {
-		t.Fatalf("by the word of a node that is ahead it assigns %+v", got)
+	if got := proposedAfter(c, failCheckWithPeerAhead); len(got) > 0 {
+		t.Fatalf("while a peer has applied more of the log than the leader, proposed assignments = %+v, want none", got)
 	}
-	if got := assigned(c, func(c *coretest.Cluster) { clear(c.AppliedIndex) }); len(got) != 1 ||
+	if got := proposedAfter(c, func(c *coretest.Cluster) { clear(c.AppliedIndex) }); len(got) != 1 ||
 		got[0].Owner != c.Nodes[1].ID {
-		t.Fatalf("when both speak of one document it assigns %+v, want n2", got)
+		t.Fatalf("once the leader and its peers have applied the same log, proposed assignments = %+v, want one to n2",
+			got)
 	}
 
 	c = setup()
-	next(c)
+	failCheckWithPeerAhead(c)
 	c.Run(2 * coretest.Lease)
-	if got := assigned(c, func(*coretest.Cluster) {}); len(got) != 1 {
-		t.Fatalf("where a node stays ahead it assigns %+v, want what it would by itself", got)
+	if got := proposedAfter(c, func(*coretest.Cluster) {}); len(got) != 1 {
+		t.Fatalf("after a peer has been ahead for three leases, proposed assignments = %+v, want one, as the wait is over",
+			got)
 	}
 }

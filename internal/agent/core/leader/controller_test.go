@@ -18,19 +18,20 @@ func TestPeerConditionIsReported(t *testing.T) {
 	s.Form(coretest.DocumentWithChecks())
 	s.Advance(time.Second)
 	for _, tt := range []struct {
-		said           election.GroupState
+		report         election.GroupState
 		unfit, failing bool
 	}{
 		{election.GroupState{}, false, false},
 		{election.GroupState{Unfit: election.UnfitCheck, Adjust: -7}, false, true},
 		{election.GroupState{Unfit: election.UnfitKernel, Adjust: 9}, true, false},
 	} {
-		tt.said.Group = "web"
-		tt.said.Phase = election.PhaseIdle
-		s.ReceiveRenewal(election.Renewal{Groups: []election.GroupState{tt.said}})
+		tt.report.Group = "web"
+		tt.report.Phase = election.PhaseIdle
+		s.ReceiveRenewal(election.Renewal{Groups: []election.GroupState{tt.report}})
 		v := s.Core.Controller.View().Nodes[s.Other.ID]
-		if v.Unfit["web"] != tt.unfit || v.Failing["web"] != tt.failing || v.Adjust["web"] != int(tt.said.Adjust) {
-			t.Errorf("of %+v it sees %+v", tt.said, v)
+		if v.Unfit["web"] != tt.unfit || v.Failing["web"] != tt.failing || v.Adjust["web"] != int(tt.report.Adjust) {
+			t.Errorf("after a peer reported %+v, its placement view = %+v, want Unfit = %t, Failing = %t and the same Adjust",
+				tt.report, v, tt.unfit, tt.failing)
 		}
 	}
 }
@@ -45,17 +46,17 @@ func TestUnassignedGroupIsReleased(t *testing.T) {
 		})
 	}))
 	if len(got) != 1 || got[0].Until != 0 {
-		t.Fatalf("nobody is named, and the fence is set to %v; want it shut", got)
+		t.Fatalf("after the group was unassigned, fence writes = %v, want one that closes the fence", got)
 	}
 	s.Advance(time.Second)
 	if v := s.VIP(); v.State != "unowned" || v.Owner != "" || v.Reason != "all-fail" || v.Held {
-		t.Fatalf("status %+v", v)
+		t.Fatalf("status of the unassigned group = %+v, want state unowned, no owner, reason all-fail and not Held", v)
 	}
 	if got := coretest.Effects[Advertise](s.Emitted); len(got) == 0 || got[len(got)-1].VRRP.Priority != 0 {
-		t.Fatalf("the last advert is %+v, want priority 0: nobody of the cluster has it", got)
+		t.Fatalf("adverts after the group was unassigned = %+v, want the last to have priority 0", got)
 	}
 	if got := s.NextGroupState(); got.Group != "" {
-		t.Fatalf("it says %+v of a group that nobody owns", got)
+		t.Fatalf("the renewal reports %+v for the unassigned group, want no entry", got)
 	}
 	s.Apply(fsm.Command{
 		Assign: &fsm.Assign{
@@ -67,7 +68,7 @@ func TestUnassignedGroupIsReleased(t *testing.T) {
 	})
 	s.Advance(time.Second)
 	if v := s.VIP(); v.State != "active" {
-		t.Fatalf("named again, it is %+v", v)
+		t.Fatalf("status after the group was assigned again = %+v, want state active", v)
 	}
 }
 
@@ -93,17 +94,17 @@ func TestRefusedMoves(t *testing.T) {
 			c.Run(2 * coretest.Lease)
 		}
 		if _, err := c.Core.Controller.Move("web", "n2"); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("move: %v, want that %q", err, want)
+			t.Errorf("Move(web, n2) = %v, want an error containing %q", err, want)
 		}
 	}
 	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)
 	if _, err := c.Core.Controller.Move("api", "n2"); err == nil {
-		t.Error("a group that is not there is moved")
+		t.Error("Move of the unknown group api succeeded, want an error")
 	}
 	cmd, err := c.Core.Controller.Move("web", "n2")
 	if err != nil || cmd.Assign == nil || cmd.Assign.Owner != c.Nodes[1].ID {
-		t.Errorf("move: %+v, %v", cmd, err)
+		t.Errorf("Move(web, n2) to an eligible node = %+v, %v; want an Assign to n2", cmd, err)
 	}
 }
 
@@ -112,8 +113,8 @@ func TestRefusedMoves(t *testing.T) {
 // it for ten leases.
 func TestFailuresAreRemembered(t *testing.T) {
 	for name, reason := range map[string]fsm.Reason{
-		"not open in time":         fsm.ReasonTakeoverTimeout,
-		"unfit before it was open": fsm.ReasonUnfit,
+		"takeover times out":        fsm.ReasonTakeoverTimeout,
+		"ineligible before opening": fsm.ReasonUnfit,
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := coretest.NewCluster(t, 3, 0)
@@ -124,17 +125,20 @@ func TestFailuresAreRemembered(t *testing.T) {
 			doc.Groups[0].Priority = map[string]uint8{"n1": 150, "n2": 200, "n3": 100}
 			c.ReplaceConfig(doc)
 			c.Run(time.Second)
-			// Waits until the node is named again, and makes it fail again.
-			fail := func() (after time.Duration) {
+			// assignAndFail waits until the group is assigned to n2 again, makes n2 fail, and
+			// returns how long the wait took.
+			assignAndFail := func() (after time.Duration) {
 				t.Helper()
 				from := c.Now
 				for len(c.RunAndCommit(20*time.Millisecond)) == 0 {
 					if c.Now.Sub(from) > time.Minute {
-						t.Fatal("n2 is not named any more")
+						t.Fatal("the leader made no assignment within a minute, " +
+							"want the group to return to the preferred node n2")
 					}
 				}
 				if c.State.Assignments["web"].Owner != c.Nodes[1].ID {
-					t.Fatalf("named: %+v", c.State.Assignments["web"])
+					t.Fatalf("the next assignment = %+v, want the preferred node n2 as the owner",
+						c.State.Assignments["web"])
 				}
 				after = c.Now.Sub(from)
 				if reason == fsm.ReasonUnfit {
@@ -143,23 +147,25 @@ func TestFailuresAreRemembered(t *testing.T) {
 				for len(c.RunAndCommit(20*time.Millisecond)) == 0 && c.Now.Sub(from) < time.Minute {
 				}
 				if a := c.State.Assignments["web"]; a.Owner != c.Self.ID || a.Reason != reason {
-					t.Fatalf("from n2 the group goes by %+v", a)
+					t.Fatalf("the assignment after n2 failed = %+v, want owner n1 with reason %v", a, reason)
 				}
 				return after
 			}
-			fail()
-			first := fail()
-			second := fail()
+			assignAndFail()
+			first := assignAndFail()
+			second := assignAndFail()
 			if first < time.Second || second < first+time.Second {
-				t.Fatalf("n2 is named again after %v, and then after %v", first, second)
+				t.Fatalf("n2 got the group back %v after its first failure and %v after its second, "+
+					"want at least 1s and then at least 1s more", first, second)
 			}
 			c.Run(coretest.Lease)
-			failed := func() int { return c.Core.Controller.View().Nodes[c.Nodes[1].ID].Failed["web"] }
-			if failed() != 3 {
-				t.Fatalf("with the group open elsewhere: %d failures", failed())
+			failures := func() int { return c.Core.Controller.View().Nodes[c.Nodes[1].ID].Failed["web"] }
+			if failures() != 3 {
+				t.Fatalf("while another node serves the group, the failure count of n2 = %d, want 3", failures())
 			}
-			// Names the node again, which then holds the group for so long and fails.
-			holdsFor := func(d time.Duration) {
+			// holdAndFail waits until the group is assigned to n2 again, lets n2 serve it for d,
+			// and then makes n2 fail.
+			holdAndFail := func(d time.Duration) {
 				for c.State.Assignments["web"].Owner != c.Nodes[1].ID {
 					c.RunAndCommit(20 * time.Millisecond)
 				}
@@ -170,11 +176,14 @@ func TestFailuresAreRemembered(t *testing.T) {
 					c.RunAndCommit(20 * time.Millisecond)
 				}
 			}
-			if holdsFor(9 * coretest.Lease); failed() != 4 {
-				t.Fatalf("after nine leases with the group it has %d failures, want them remembered", failed())
+			holdAndFail(9 * coretest.Lease)
+			if failures() != 4 {
+				t.Fatalf("after n2 served for nine leases and failed again, its failure count = %d, want 4", failures())
 			}
-			if holdsFor(11 * coretest.Lease); failed() != 1 {
-				t.Fatalf("after eleven leases with the group it has %d failures, want the last one only", failed())
+			holdAndFail(11 * coretest.Lease)
+			if failures() != 1 {
+				t.Fatalf("after n2 served for eleven leases and failed again, its failure count = %d, want it reset to 1",
+					failures())
 			}
 		})
 	}

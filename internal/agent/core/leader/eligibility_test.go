@@ -17,35 +17,36 @@ func TestEligibleDuration(t *testing.T) {
 	doc.Groups[0].Placement = fsm.PlacementPriority
 	doc.Groups[0].Preempt = fsm.Preempt{Yes: true, Delay: time.Minute}
 	s.Form(doc)
-	tell := func(d time.Duration, r election.Renewal) {
+	renewFor := func(d time.Duration, r election.Renewal) {
 		for end := s.Now.Add(d); s.Now.Before(end); {
 			s.ReceiveRenewal(r)
 			s.Advance(20 * time.Millisecond)
 		}
 	}
-	fitFor := func() time.Duration { return s.Core.Controller.View().Nodes[s.Other.ID].FitFor["web"] }
-	tell(time.Second, election.Renewal{})
-	if d := fitFor(); d < 500*time.Millisecond || d > 1100*time.Millisecond {
-		t.Fatalf("fit for %v by who has listened for a second", d)
+	eligibleFor := func() time.Duration { return s.Core.Controller.View().Nodes[s.Other.ID].FitFor["web"] }
+	renewFor(time.Second, election.Renewal{})
+	if d := eligibleFor(); d < 500*time.Millisecond || d > 1100*time.Millisecond {
+		t.Fatalf("after 1s of healthy renewals the peer counts as eligible for %v, want 0.5s to 1.1s", d)
 	}
-	tell(time.Second, election.Renewal{})
-	before := fitFor()
+	renewFor(time.Second, election.Renewal{})
+	before := eligibleFor()
 	s.ReceiveRenewal(election.Renewal{
 		Groups: []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Unfit: election.UnfitCheck}},
 	})
 	s.ReceiveRenewal(election.Renewal{}) // between two ticks
-	if d := fitFor(); before < time.Second || d > 10*time.Millisecond {
-		t.Fatalf("fit for %v, and after a failure that was short for %v", before, d)
+	if d := eligibleFor(); before < time.Second || d > 10*time.Millisecond {
+		t.Fatalf("the peer counts as eligible for %v before a brief failure and %v after it, "+
+			"want at least 1s and at most 10ms", before, d)
 	}
-	tell(2*time.Second, election.Renewal{})
+	renewFor(2*time.Second, election.Renewal{})
 	s.Apply(fsm.Command{Drain: &fsm.Drain{Node: s.Other.ID, Drained: true}})
-	tell(time.Second, election.Renewal{})
+	renewFor(time.Second, election.Renewal{})
 	s.Apply(fsm.Command{Drain: &fsm.Drain{Node: s.Other.ID}})
-	tell(time.Second, election.Renewal{})
-	if d := fitFor(); d < 900*time.Millisecond || d > 1200*time.Millisecond {
-		t.Fatalf("fit for %v, a second after it was drained", d)
+	renewFor(time.Second, election.Renewal{})
+	if d := eligibleFor(); d < 900*time.Millisecond || d > 1200*time.Millisecond {
+		t.Fatalf("1s after it was undrained the peer counts as eligible for %v, want 0.9s to 1.2s", d)
 	}
 	if got := s.Core.Controller.View().Nodes[s.Self.ID].FitFor["web"]; got < 4*time.Second {
-		t.Fatalf("this node has been fit for %v", got)
+		t.Fatalf("this node, which never failed, counts as eligible for %v, want at least 4s", got)
 	}
 }

@@ -14,19 +14,19 @@ import (
 	"github.com/quorate/quorate/tests/testutil/coretest"
 )
 
-// spaced is the time between two changes of the voters.
-var spaced = election.VoterChangeInterval(coretest.Document().MaxHold)
+// changeInterval is the minimum time between two voter changes.
+var changeInterval = election.VoterChangeInterval(coretest.Document().MaxHold)
 
 // A removed node must lose its vote, with the same spacing as any other voter change.
 func TestRemovedVoter(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	c.RemoveNode(c.Nodes[2])
-	c.WantRaftCalls("too soon", c.Run(spaced-100*time.Millisecond))
-	c.WantRaftCalls("in time", c.Run(300*time.Millisecond), "remove n3")
+	c.WantRaftCalls("before the voter change interval has passed", c.Run(changeInterval-100*time.Millisecond))
+	c.WantRaftCalls("after the voter change interval", c.Run(300*time.Millisecond), "remove n3")
 	c.RemoveNode(c.Nodes[1])
-	c.WantRaftCalls("too soon again", c.Run(spaced-400*time.Millisecond))
-	c.WantRaftCalls("in time again", c.Run(800*time.Millisecond), "remove n2")
-	c.WantRaftCalls("and no more", c.Run(2*spaced))
+	c.WantRaftCalls("before the second interval has passed", c.Run(changeInterval-400*time.Millisecond))
+	c.WantRaftCalls("after the second interval", c.Run(800*time.Millisecond), "remove n2")
+	c.WantRaftCalls("after both removals are complete", c.Run(2*changeInterval))
 }
 
 // While a removed node still has a vote, it must get renewals and its replies must count, because
@@ -35,19 +35,19 @@ func TestRemovedVoterGetsRenewals(t *testing.T) {
 	c := coretest.NewCluster(t, 2, 0)
 	c.Run(time.Second)
 	c.RemoveNode(c.Nodes[1])
-	asked := func() bool {
-		return slices.ContainsFunc(coretest.Effects[Send](c.EffectsDuring(func() { c.Run(coretest.Lease) })),
-			func(e Send) bool {
-				return slices.Contains(e.To, c.Nodes[1].Address)
-			})
+	getsRenewals := func() bool {
+		sends := coretest.Effects[Send](c.EffectsDuring(func() { c.Run(coretest.Lease) }))
+		return slices.ContainsFunc(sends, func(e Send) bool { return slices.Contains(e.To, c.Nodes[1].Address) })
 	}
-	if !asked() || !c.Core.Shared.IsAlive(c.Nodes[1].ID) {
-		t.Fatal("the removed voter is not asked, or not heard")
+	if !getsRenewals() || !c.Core.Shared.IsAlive(c.Nodes[1].ID) {
+		t.Fatalf("a removed node that still has a vote gets no renewals or is not alive (IsAlive = %t), "+
+			"want renewals and alive", c.Core.Shared.IsAlive(c.Nodes[1].ID))
 	}
-	c.Run(2 * spaced)
-	c.Dead[c.Nodes[1].ID] = true // otherwise its questions would be answered
-	if len(c.Voters()) != 1 || asked() {
-		t.Fatalf("%d voters, and the one that lost its vote is still asked", len(c.Voters()))
+	c.Run(2 * changeInterval)
+	c.Dead[c.Nodes[1].ID] = true // otherwise it would get replies to its own renewals
+	if len(c.Voters()) != 1 || getsRenewals() {
+		t.Fatalf("after the removal there are %d voters, want 1, and no more datagrams to the removed node",
+			len(c.Voters()))
 	}
 }
 
@@ -56,10 +56,10 @@ func TestRemovedVoterGetsRenewals(t *testing.T) {
 func TestRemovalOfLiveVoterWaits(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 1)
 	c.Lagging[c.Nodes[3].ID] = true
-	c.WantRaftCalls("a newcomer", c.Run(time.Second), "log n4")
+	c.WantRaftCalls("after n4 joined", c.Run(time.Second), "log n4")
 	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Nodes[2].ID, Reason: fsm.ReasonFirst}})
 	c.RemoveNode(c.Nodes[2])
-	c.WantRaftCalls("it owns a group", c.Run(2*spaced))
+	c.WantRaftCalls("while the removed voter owns a group", c.Run(2*changeInterval))
 	c.Apply(fsm.Command{
 		Assign: &fsm.Assign{
 			Group:  "web",
@@ -70,17 +70,17 @@ func TestRemovalOfLiveVoterWaits(t *testing.T) {
 	})
 	c.Lagging = map[fsm.InstanceID]bool{}
 	c.EditRenewal = func(_ fsm.Node, r *election.Renewal) { r.Health.VoterReady = false }
-	c.WantRaftCalls("it still waits after its start", c.Run(spaced))
+	c.WantRaftCalls("while the replacement is not ready to vote", c.Run(changeInterval))
 	c.EditRenewal = func(_ fsm.Node, r *election.Renewal) { r.Health.Stopping = true }
-	c.WantRaftCalls("it stops", c.Run(spaced))
+	c.WantRaftCalls("while the replacement is stopping", c.Run(changeInterval))
 	c.EditRenewal = nil
-	c.WantRaftCalls("all is well", c.Run(3*spaced), "vote n4", "remove n3")
+	c.WantRaftCalls("once the replacement is ready", c.Run(3*changeInterval), "vote n4", "remove n3")
 
 	c = coretest.NewCluster(t, 3, 1)
-	c.WantRaftCalls("a newcomer", c.Run(time.Second), "log n4")
+	c.WantRaftCalls("after n4 joined", c.Run(time.Second), "log n4")
 	c.Dead[c.Nodes[2].ID] = true
 	c.RemoveNode(c.Nodes[2])
-	c.WantRaftCalls("it is dead", c.Run(3*spaced), "remove n3", "vote n4")
+	c.WantRaftCalls("after a dead voter was removed", c.Run(3*changeInterval), "remove n3", "vote n4")
 }
 
 // A vote must not be revoked if the other voters would have no majority without it. The last vote
@@ -89,14 +89,14 @@ func TestRemovalLeavesAMajority(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	c.Dead[c.Nodes[2].ID] = true
 	c.RemoveNode(c.Nodes[1])
-	c.WantRaftCalls("one of the two that are left is dead", c.Run(3*spaced))
+	c.WantRaftCalls("while one of the two remaining voters is dead", c.Run(3*changeInterval))
 	delete(c.Dead, c.Nodes[2].ID)
-	c.WantRaftCalls("it is back", c.Run(spaced), "remove n2")
+	c.WantRaftCalls("after the dead voter has returned", c.Run(changeInterval), "remove n2")
 
 	c = coretest.NewCluster(t, 1, 1)
 	c.Lagging[c.Nodes[1].ID] = true
 	c.RemoveNode(c.Nodes[0])
-	c.WantRaftCalls("the last voter", c.Run(3*spaced), "log n2")
+	c.WantRaftCalls("after the last voter was removed", c.Run(3*changeInterval), "log n2")
 }
 
 // A removed leader must hand over the leadership instead of revoking its own vote, and must not
@@ -105,55 +105,55 @@ func TestRemovedLeaderHandsOver(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)
 	c.RemoveNode(c.Self)
-	got := c.Run(3 * spaced)
+	got := c.Run(3 * changeInterval)
 	if len(got) < 3 || slices.ContainsFunc(got, func(s string) bool { return s != "hand over to n2" }) {
-		t.Fatalf("Raft is asked for %q, want the leadership to be handed to n2, again and again", got)
+		t.Fatalf("Raft requests of a removed leader = %q, want only handovers to n2, at least 3", got)
 	}
 	if s := c.Core.Status(c.Now); s.State != "removed" {
-		t.Fatalf("state %q, want removed", s.State)
+		t.Fatalf("the state of the removed node = %q, want removed", s.State)
 	}
 	c.Step(LeaderChanged{ID: c.Nodes[1].ID, Term: 2})
 	c.Dead[c.Nodes[1].ID] = true
-	c.WantRaftCalls("the new leader is lost", c.Run(2*time.Second))
+	c.WantRaftCalls("on a removed node after the new leader is lost", c.Run(2*time.Second))
 }
 
 // Nodes beyond the maximum number of voters must become nonvoters. When a voter is removed, one of
 // them must be promoted.
 func TestNodesBeyondMaxVoters(t *testing.T) {
 	c := coretest.NewCluster(t, election.MaxVoters, 2)
-	c.WantRaftCalls("two more", c.Run(3*spaced), "log n8", "log n9")
+	c.WantRaftCalls("with two nodes beyond the maximum number of voters", c.Run(3*changeInterval), "log n8", "log n9")
 	c.Dead[c.Nodes[3].ID] = true
 	c.Lagging[c.Nodes[7].ID] = true
 	c.RemoveNode(c.Nodes[3])
-	c.WantRaftCalls("one is removed", c.Run(3*spaced), "remove n4", "vote n9")
+	c.WantRaftCalls("after a voter was removed", c.Run(3*changeInterval), "remove n4", "vote n9")
 	c.Lagging = map[fsm.InstanceID]bool{}
 	c.RemoveNode(c.Nodes[7])
-	c.WantRaftCalls("so is one without a vote", c.Run(time.Second), "remove n8")
+	c.WantRaftCalls("after a nonvoter was removed", c.Run(time.Second), "remove n8")
 	if v := c.Core.Shared.VoterLog.Last.Voters; len(v) != election.MaxVoters {
-		t.Fatalf("%d voters, want %d", len(v), election.MaxVoters)
+		t.Fatalf("after a voter was replaced there are %d voters, want %d", len(v), election.MaxVoters)
 	}
 }
 
 // A configuration change that Raft rejects is retried.
 func TestServerRemovalIsRetried(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
-	c.Run(spaced)
+	c.Run(changeInterval)
 	c.RemoveNode(c.Nodes[2])
 	if got := coretest.Effects[RemoveServer](c.Emitted); len(got) != 1 {
-		t.Fatalf("asked %d times", len(got))
+		t.Fatalf("removing a voter caused %d RemoveServer requests, want 1", len(got))
 	}
 	c.RunCursor = len(c.Emitted)
 	c.Step(ServersChanged{Request: RemoveServer{ID: c.Nodes[2].ID}, Err: coretest.ErrKernel})
-	c.WantRaftCalls("after a while", c.Run(proposalTimeout+time.Second), "remove n3")
+	c.WantRaftCalls("after Raft rejected the removal", c.Run(proposalTimeout+time.Second), "remove n3")
 }
 
 // A new node at the address of a removed one must wait until the removed node has left the Raft
 // configuration, because Raft allows only one server per address.
 func TestFreshNodeAtTheSameAddress(t *testing.T) {
-	for name, dead := range map[string]bool{"of a dead one": true, "of one that still runs": false} {
+	for name, dead := range map[string]bool{"old node is dead": true, "old node is running": false} {
 		t.Run(name, func(t *testing.T) {
 			c := coretest.NewCluster(t, 3, 0)
-			c.Run(2 * spaced)
+			c.Run(2 * changeInterval)
 			c.Dead[c.Nodes[2].ID] = dead
 			c.SetVoters(c.Nodes...) // the set of voters has just changed
 			c.Run(time.Second)
@@ -162,8 +162,8 @@ func TestFreshNodeAtTheSameAddress(t *testing.T) {
 			fresh.ID = fsm.InstanceID{77}
 			c.Nodes = append(c.Nodes, fresh)
 			c.Apply(fsm.Command{Enrol: &fsm.Enrol{Node: fresh}})
-			c.WantRaftCalls("too soon", c.Run(spaced/2))
-			c.WantRaftCalls("in time", c.Run(3*spaced), "remove n3", "log n3", "vote n3")
+			c.WantRaftCalls("before the voter change interval has passed", c.Run(changeInterval/2))
+			c.WantRaftCalls("after the voter change interval", c.Run(3*changeInterval), "remove n3", "log n3", "vote n3")
 		})
 	}
 }
@@ -172,13 +172,13 @@ func TestFreshNodeAtTheSameAddress(t *testing.T) {
 // removal again.
 func TestNextLeaderRepeatsRemoval(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
-	c.Run(2 * spaced)
+	c.Run(2 * changeInterval)
 	c.RemoveNode(c.Nodes[2])
-	c.WantRaftCalls("removed", c.Run(time.Second), "remove n3")
+	c.WantRaftCalls("after a voter was removed", c.Run(time.Second), "remove n3")
 	for term := range uint64(2) {
 		c.Step(LeaderChanged{ID: c.Nodes[1].ID, Term: 2 + 2*term})
 		c.Step(LeaderChanged{ID: c.Self.ID, Self: true, Term: 3 + 2*term})
-		c.WantRaftCalls("by a new leader", c.Run(time.Second), "remove n3")
+		c.WantRaftCalls("after this node became the leader again", c.Run(time.Second), "remove n3")
 	}
 }
 
@@ -192,7 +192,8 @@ func TestNodeAddressMismatch(t *testing.T) {
 		c.Apply(fsm.Command{Enrol: &fsm.Enrol{Node: n}})
 		c.Run(time.Second)
 		if p := c.Core.Status(c.Now).Problems; (len(p) == 1) != (n == moved) {
-			t.Fatalf("known at %v it has the problems %q", n.Address, p)
+			t.Fatalf("with the node registered at %v and configured at %v, problems = %q, "+
+				"want one only if the addresses differ", n.Address, c.Self.Address, p)
 		}
 	}
 }
@@ -200,9 +201,9 @@ func TestNodeAddressMismatch(t *testing.T) {
 // A node corrects its own name in the replicated state. A shared witness must not, because it does
 // not know its name in each cluster.
 func TestNodeCorrectsOwnName(t *testing.T) {
-	for _, named := range []bool{false, true} {
+	for _, shared := range []bool{false, true} {
 		c := coretest.NewCluster(t, 3, 0)
-		c.Core.Shared.SharedWitness = named
+		c.Core.Shared.SharedWitness = shared
 		other := c.Self
 		other.Name = "witness-2"
 		c.Apply(fsm.Command{Enrol: &fsm.Enrol{Node: other}})
@@ -210,8 +211,9 @@ func TestNodeCorrectsOwnName(t *testing.T) {
 		proposed := slices.ContainsFunc(coretest.Effects[Propose](c.Emitted), func(p Propose) bool {
 			return p.Command.Enrol != nil
 		})
-		if proposed == named {
-			t.Errorf("named by others: %v, and it proposed its own entry: %v", named, proposed)
+		if proposed == shared {
+			t.Errorf("with a different name in the cluster and SharedWitness = %t, the node proposed a correction = "+
+				"%t, want %t", shared, proposed, !shared)
 		}
 	}
 }
@@ -222,16 +224,16 @@ func TestRemovedInstanceCannotJoin(t *testing.T) {
 	c.RemoveNode(c.Nodes[2])
 	err := c.Core.Controller.Members.CheckJoin(c.Nodes[2])
 	if !errors.Is(err, fsm.ErrRetired) || !strings.Contains(err.Error(), "delete its data_dir") {
-		t.Fatalf("the removed instance: %v", err)
+		t.Fatalf("CheckJoin of a removed instance = %v, want ErrRetired with the advice to delete its data_dir", err)
 	}
 	fresh := c.Nodes[2]
 	fresh.ID = fsm.InstanceID{77}
 	if err := c.Core.Controller.Members.CheckJoin(fresh); err != nil {
-		t.Fatalf("a fresh instance of that name: %v", err)
+		t.Fatalf("CheckJoin of a new instance with a removed node's name = %v, want nil", err)
 	}
 	fresh.Name = c.Nodes[1].Name
 	if err := c.Core.Controller.Members.CheckJoin(fresh); !errors.Is(err, fsm.ErrNameTaken) {
-		t.Fatalf("another name's: %v", err)
+		t.Fatalf("CheckJoin of a new instance with a current node's name = %v, want ErrNameTaken", err)
 	}
 }
 
@@ -256,7 +258,7 @@ func TestRemovedOwnerKeepsServing(t *testing.T) {
 	s.Form(coretest.Document())
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
 	s.Advance(time.Second)
-	ask := func() {
+	renew := func() {
 		s.ReceiveRenewal(election.Renewal{
 			Groups: []election.GroupState{
 				{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Phase: election.PhaseOpen},
@@ -264,9 +266,9 @@ func TestRemovedOwnerKeepsServing(t *testing.T) {
 		})
 		s.AdvanceWithoutInstall(5 * time.Millisecond)
 	}
-	ask()
+	renew()
 	s.Apply(fsm.Command{Retire: &fsm.Retire{Node: s.Other.ID}})
-	answers := func(f func()) (got []election.Verdict) {
+	verdictsDuring := func(f func()) (got []election.Verdict) {
 		for _, e := range coretest.Effects[Send](s.EffectsDuring(f)) {
 			if a, is := coretest.DecodeFirst(t, e).(election.Answer); is && slices.Contains(e.To, s.Other.Address) {
 				got = append(got, a.Groups[0].Verdict)
@@ -274,8 +276,9 @@ func TestRemovedOwnerKeepsServing(t *testing.T) {
 		}
 		return got
 	}
-	if got := answers(ask); !slices.Equal(got, []election.Verdict{election.VerdictConfirmed}) {
-		t.Fatalf("the removed owner is answered %v", got)
+	if got := verdictsDuring(renew); !slices.Equal(got, []election.Verdict{election.VerdictConfirmed}) {
+		t.Fatalf("verdicts for the renewal of a removed node that still owns the group = %v, want one confirmation",
+			got)
 	}
 	s.Apply(fsm.Command{
 		Assign: &fsm.Assign{
@@ -295,7 +298,7 @@ func TestRemovedOwnerKeepsServing(t *testing.T) {
 	s.Step(Datagram{Message: election.Release{Sender: election.Sender{Cluster: fsm.ClusterID{8}, From: s.Other.ID}}})
 	s.Advance(30 * time.Millisecond)
 	if v := s.VIP(); v.State != "active" {
-		t.Fatalf("30 ms after the removed owner's release the group is %s", v.State)
+		t.Fatalf("30ms after the removed owner's release, the new owner's state = %q, want active", v.State)
 	}
 }
 
@@ -310,7 +313,7 @@ func TestChangeWaitsForTheCommit(t *testing.T) {
 	s.Apply(fsm.Command{Lead: &fsm.Lead{Node: s.Self.ID}})
 	s.AdvanceWithoutInstall(election.VoterChangeInterval(5 * time.Second))
 	if !s.Core.Controller.Members.MayChangeVoters() {
-		t.Fatal("a change is not allowed after the whole spacing")
+		t.Fatal("MayChangeVoters() = false after the voter change interval has passed, want true")
 	}
 	next := s.Core.Shared.VoterLog
 	next.Previous = next.Last
@@ -319,7 +322,7 @@ func TestChangeWaitsForTheCommit(t *testing.T) {
 	s.Step(VotersChanged{Log: next})
 	s.AdvanceWithoutInstall(time.Second)
 	if s.Core.Controller.Members.MayChangeVoters() {
-		t.Fatal("a change is allowed on top of one that is not committed")
+		t.Fatal("MayChangeVoters() = true while the last voter change is uncommitted, want false")
 	}
 }
 
@@ -332,31 +335,39 @@ func TestCanServe(t *testing.T) {
 		atOnce  bool
 		later   bool
 	}{
-		"all is well": {func(*coretest.Cluster) {}, true, true},
-		"not known yet": {func(c *coretest.Cluster) {
+		"all nodes healthy": {func(*coretest.Cluster) {}, true, true},
+		"other nodes' state unknown": {func(c *coretest.Cluster) {
 			c.Drain(0)
 			c.Dead[c.Nodes[1].ID] = true
 			c.Dead[c.Nodes[2].ID] = true
 		}, true, true},
-		"all drained":   {func(c *coretest.Cluster) { c.Drain(0); c.Drain(1); c.Drain(2) }, false, false},
-		"the owner too": {func(c *coretest.Cluster) { c.Assign(1); c.Drain(0); c.Drain(1); c.Drain(2) }, true, true},
-		"never to be": {func(c *coretest.Cluster) {
+		"all nodes drained": {func(c *coretest.Cluster) { c.Drain(0); c.Drain(1); c.Drain(2) }, false, false},
+		"all nodes drained, one still owns the group": {func(c *coretest.Cluster) {
+			c.Assign(1)
+			c.Drain(0)
+			c.Drain(1)
+			c.Drain(2)
+		}, true, true},
+		"all priorities 0": {func(c *coretest.Cluster) {
 			c.SetPriorities(map[string]uint8{"n1": 0, "n2": 0, "n3": 0})
 		}, false, false},
-		"without a card": {func(c *coretest.Cluster) { c.Drain(0); c.EditRenewal = withoutDevice }, true, false},
+		"no undrained node has the interface": {func(c *coretest.Cluster) {
+			c.Drain(0)
+			c.EditRenewal = reportNoInterface
+		}, true, false},
 	} {
 		c := coretest.NewCluster(t, 3, 0)
 		tt.prepare(c)
 		if got := c.Core.Controller.CanServe(); got != tt.atOnce {
-			t.Errorf("%s: at once %v", name, got)
+			t.Errorf("%s: CanServe() right after the start = %t, want %t", name, got, tt.atOnce)
 		}
 		c.Run(5 * time.Second)
 		if got := c.Core.Controller.CanServe(); got != tt.later {
-			t.Errorf("%s: later %v", name, got)
+			t.Errorf("%s: CanServe() after 5s = %t, want %t", name, got, tt.later)
 		}
 	}
 }
 
-func withoutDevice(_ fsm.Node, r *election.Renewal) {
+func reportNoInterface(_ fsm.Node, r *election.Renewal) {
 	r.Groups = []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Unfit: election.UnfitNoDevice}}
 }

@@ -29,7 +29,8 @@ func TestReportsAreBatched(t *testing.T) {
 	}
 	if len(all) != 3 || len(all[0].Opened) != maxReportItems || len(all[2].Opened) != 1 ||
 		all[2].Opened[0].Epoch != 2*maxReportItems {
-		t.Errorf("%d reports", len(all))
+		t.Errorf("%d timings were proposed in %d reports, want 3 in order, with %d timings in the first and 1 in the last",
+			2*maxReportItems+1, len(all), maxReportItems)
 	}
 }
 
@@ -49,7 +50,8 @@ func TestOutageStartUnknown(t *testing.T) {
 			got = cmp.Or(p.Command.Assign, got)
 		}
 		if got == nil || got.Reason != fsm.ReasonGone || got.StartUnknown == served {
-			t.Errorf("owner seen serving: %v; proposed %+v", served, got)
+			t.Errorf("with the removed owner seen serving = %t, the proposed assignment = %+v, "+
+				"want ReasonGone and StartUnknown = %t", served, got, !served)
 		}
 	}
 }

@@ -28,25 +28,25 @@ func TestNoopPlacementIsCached(t *testing.T) {
 	view := func(alive bool) fsm.View {
 		return fsm.View{Leader: b, Nodes: map[fsm.InstanceID]fsm.NodeView{a: {Alive: alive}, b: {Alive: true}}}
 	}
-	d := New(core.NewNodeState(core.Config{}))
+	c := New(core.NewNodeState(core.Config{}))
 	for _, step := range []struct {
-		what  string
+		name  string
 		state *fsm.State
 		view  fsm.View
 		moves int
 	}{
-		{"all is well", state(false), view(true), 0},
+		{"all nodes are healthy", state(false), view(true), 0},
 		{"the owner is lost", nil, view(false), 1},
-		{"it is still lost", nil, view(false), 1},
-		{"it is back", nil, view(true), 0},
-		{"nothing happens", nil, view(true), 0},
-		{"it is drained", state(true), view(true), 1},
+		{"the owner is still lost", nil, view(false), 1},
+		{"the owner is back", nil, view(true), 0},
+		{"nothing has changed", nil, view(true), 0},
+		{"the owner is drained", state(true), view(true), 1},
 	} {
 		if step.state != nil {
-			d.shared.State = step.state
+			c.shared.State = step.state
 		}
-		if got := d.place(step.view); len(got) != step.moves {
-			t.Errorf("%s: %d moves, want %d", step.what, len(got), step.moves)
+		if got := c.place(step.view); len(got) != step.moves {
+			t.Errorf("%s: place() returned %d moves, want %d", step.name, len(got), step.moves)
 		}
 	}
 }

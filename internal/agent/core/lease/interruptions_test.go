@@ -43,7 +43,7 @@ func TestPausesAreAttributed(t *testing.T) {
 		}
 		deadline := s.Now.Add(lease)
 		if cause := m.CauseOfExpiry(deadline); cause.Kind != 0 {
-			t.Errorf("without an interruption: %+v", cause)
+			t.Errorf("CauseOfExpiry without an interruption = %+v, want no cause", cause)
 		}
 		var ownPause time.Duration
 		if kind == fsm.CausePaused {
@@ -51,13 +51,13 @@ func TestPausesAreAttributed(t *testing.T) {
 		}
 		step(ownPause, length)
 		if cause := m.CauseOfExpiry(deadline); cause.Kind != kind || (cause.For-length).Abs() > renew {
-			t.Errorf("got %+v, want %v for %v", cause, kind, length)
+			t.Errorf("CauseOfExpiry after an interruption = %+v, want kind %v for about %v", cause, kind, length)
 		}
 		if got := m.LongestPause(s.Now.Add(9 * time.Minute)); got != length {
-			t.Errorf("%v: the longest pause is %v, want %v", kind, got, length)
+			t.Errorf("%v: LongestPause after 9 minutes = %v, want %v", kind, got, length)
 		}
 		if got := m.LongestPause(s.Now.Add(11 * time.Minute)); got != 0 {
-			t.Errorf("%v: a pause of %v is still reported after 11 minutes", kind, got)
+			t.Errorf("%v: LongestPause after 11 minutes = %v, want 0", kind, got)
 		}
 	}
 }

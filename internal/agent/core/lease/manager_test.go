@@ -18,17 +18,19 @@ func TestUptimeOfYears(t *testing.T) {
 	s.Form(coretest.Document())
 	s.Step(LinksResolved{Group: "web", Gen: 1, Err: coretest.ErrKernel}) // so that the renewal has to report it
 	if since := s.NextRenewal(coretest.RenewInterval).Groups[0].Since; since > time.Minute {
-		t.Fatalf("the group has been idle for %v in a process of some milliseconds", since)
+		t.Fatalf("on a host with two years of uptime, a new process reports its group as idle for %v, want at most 1m",
+			since)
 	}
 	s.Step(Datagram{Message: election.Renewal{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID},
 		Stamp: election.Stamp{Boot: election.BootID{2}, At: 1}}})
-	if hears := s.NextRenewal(coretest.RenewInterval).Hears; len(hears) != 1 {
-		t.Fatalf("hears %v, want the other node", hears)
+	if reachable := s.NextRenewal(coretest.RenewInterval).Hears; len(reachable) != 1 {
+		t.Fatalf("reachable nodes in the renewal = %v, want only the peer that has just sent a datagram", reachable)
 	}
-	if hears := s.NextRenewal(2 * time.Hour).Hears; len(hears) != 1 || hears[0].Node != s.Self.ID {
-		t.Fatalf("hears %v, which was silent for two hours", hears)
+	if reachable := s.NextRenewal(2 * time.Hour).Hears; len(reachable) != 1 || reachable[0].Node != s.Self.ID {
+		t.Fatalf("reachable nodes in the renewal after two hours without contact = %v, want only the node itself",
+			reachable)
 	}
-	s.NextRenewal(2 * year) // what matters is that it can be decoded
+	s.NextRenewal(2 * year) // fails the test if the renewal cannot be decoded
 }
 
 // Two machines run with copies of one data directory. Until the voter receives from the first again
@@ -38,7 +40,7 @@ func TestCopiedDataDirIsBlocked(t *testing.T) {
 	s.Form(coretest.Document())
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
 	epoch := s.State.Index
-	ask := func(boot byte, at election.Instant) election.GroupAnswer {
+	renew := func(boot byte, at election.Instant) election.GroupAnswer {
 		s.Emitted = nil
 		s.Step(Datagram{Message: election.Renewal{
 			Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID},
@@ -52,15 +54,16 @@ func TestCopiedDataDirIsBlocked(t *testing.T) {
 				return a.Groups[0]
 			}
 		}
-		t.Fatalf("no answer to boot %d", boot)
+		t.Fatalf("the voter sent no reply to the renewal from boot %d, want one", boot)
 		return election.GroupAnswer{}
 	}
-	ask(2, 1)
-	s.AdvanceWithoutInstall(10 * time.Millisecond) // the longest hold is on disk by then
-	if a := ask(2, 2); a.Verdict != election.VerdictConfirmed || a.Blocked != 0 {
-		t.Fatalf("answer to the first: %+v, want an unblocked yes", a)
+	renew(2, 1)
+	s.AdvanceWithoutInstall(10 * time.Millisecond) // the lease bound is on disk by then
+	if a := renew(2, 2); a.Verdict != election.VerdictConfirmed || a.Blocked != 0 {
+		t.Fatalf("reply to the original machine = %+v, want a confirmation with Blocked = 0", a)
 	}
-	if a := ask(3, 1); a.Verdict == election.VerdictConfirmed && a.Blocked < coretest.Lease {
-		t.Fatalf("answer to the copy: %+v; it must wait for the other one's lease", a)
+	if a := renew(3, 1); a.Verdict == election.VerdictConfirmed && a.Blocked < coretest.Lease {
+		t.Fatalf("reply to the machine with the copied data_dir = %+v, want a refusal or Blocked of at least one lease",
+			a)
 	}
 }

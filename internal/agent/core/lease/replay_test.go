@@ -17,7 +17,7 @@ func TestReplayedDatagramsAreIgnored(t *testing.T) {
 	s.Form(coretest.Document())
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
 	epoch := s.Core.Shared.State.Assignments["web"].Epoch
-	asks := func(boot byte, at time.Duration) election.Renewal {
+	renewal := func(boot byte, at time.Duration) election.Renewal {
 		return election.Renewal{
 			Sender:  election.Sender{Cluster: s.Core.Shared.State.Cluster, From: s.Other.ID},
 			Parts:   1,
@@ -27,39 +27,40 @@ func TestReplayedDatagramsAreIgnored(t *testing.T) {
 			Groups:  []election.GroupState{{Group: "web", Epoch: epoch, Phase: election.PhaseWaiting}},
 		}
 	}
-	before, after := asks(2, time.Hour), asks(3, time.Second)
+	before, after := renewal(2, time.Hour), renewal(3, time.Second)
 	for _, r := range []election.Renewal{before, after} {
 		s.Now = s.Now.Add(coretest.RenewInterval)
 		s.Step(Datagram{Message: r})
 	}
-	s.Now = s.Now.Add(cloneTime) // two boots in turn have been heard
-	s.Step(Datagram{Message: asks(3, 20*time.Second)})
+	s.Now = s.Now.Add(cloneTime) // wait out any refusal caused by the two boot IDs
+	s.Step(Datagram{Message: renewal(3, 20*time.Second)})
 	last := s.Now
 	for s.Now.Sub(last) < 2*coretest.Lease {
 		s.Now = s.Now.Add(coretest.RenewInterval)
 		s.Step(Datagram{Message: before})
 		s.Step(Datagram{Message: after})
-		s.Step(Datagram{Message: asks(3, 20*time.Second)})
+		s.Step(Datagram{Message: renewal(3, 20*time.Second)})
 	}
 	if !s.Core.Shared.Detector.Unreachable(s.Now, s.Other.ID) {
-		t.Error("a dead node lives by what it said long ago")
+		t.Error("a node from which only replayed datagrams arrived for two leases counts as reachable, want unreachable")
 	}
-	did := s.EffectsDuring(func() { s.Step(Datagram{Message: asks(3, 30*time.Second)}) })
-	for _, e := range coretest.Effects[Send](did) {
+	effects := s.EffectsDuring(func() { s.Step(Datagram{Message: renewal(3, 30*time.Second)}) })
+	for _, e := range coretest.Effects[Send](effects) {
 		if a, ok := coretest.DecodeFirst(t, e).(election.Answer); ok {
 			for _, g := range a.Groups {
 				if g.Verdict == election.VerdictClonedInstance {
-					t.Error("the node counts as two machines")
+					t.Error("after replayed datagrams from an earlier boot, the verdict is VerdictClonedInstance, " +
+						"want the replays ignored")
 				}
 			}
 			return
 		}
 	}
-	t.Error("the node is not answered")
+	t.Error("the voter sent no reply to a fresh renewal after the replayed ones, want one")
 }
 
-// cloneTime is longer than the time for which a voter refuses a node that it has heard from two
-// boots.
+// cloneTime exceeds the time for which a voter refuses a node after receiving datagrams from two of
+// its boots.
 const cloneTime = 11 * time.Second
 
 // A nonvoter must already have the other nodes' lease bound on disk, because they need its vote as
@@ -74,19 +75,20 @@ func TestLeaseBoundIsWrittenBeforePromotion(t *testing.T) {
 	})
 	s.Form(coretest.Document())
 	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
-	did := s.EffectsDuring(func() {
+	effects := s.EffectsDuring(func() {
 		s.ReceiveRenewal(election.Renewal{
 			Groups: []election.GroupState{
 				{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Phase: election.PhaseOpen},
 			},
 		})
 	})
-	if w := coretest.Effects[WriteLeaseBound](did); len(w) != 1 || w[0].Bound < coretest.Lease {
-		t.Errorf("written: %+v, want a lease and its grace", w)
+	if w := coretest.Effects[WriteLeaseBound](effects); len(w) != 1 || w[0].Bound < coretest.Lease {
+		t.Errorf("WriteLeaseBound effects of a nonvoter after a renewal = %+v, want one that covers at least the lease",
+			w)
 	}
-	for _, e := range coretest.Effects[Send](did) {
+	for _, e := range coretest.Effects[Send](effects) {
 		if a, ok := coretest.DecodeFirst(t, e).(election.Answer); ok {
-			t.Errorf("a node without a vote answers %+v", a)
+			t.Errorf("a nonvoter sent the reply %+v, want none", a)
 		}
 	}
 }

@@ -36,10 +36,10 @@ func TestWitnessReportsBothMembers(t *testing.T) {
 		},
 	})
 	s.Now = s.Now.Add(time.Minute)
-	var did []Effect
+	var effects []Effect
 	for range 2 {
 		s.Now = s.Now.Add(lease.WitnessIdleInterval - 10*time.Millisecond)
-		did = s.EffectsDuring(func() {
+		effects = s.EffectsDuring(func() {
 			for _, n := range []fsm.Node{s.Other, third} {
 				s.Step(Datagram{
 					Message: election.Renewal{
@@ -53,14 +53,14 @@ func TestWitnessReportsBothMembers(t *testing.T) {
 			s.Step(TimerFired{})
 		})
 	}
-	said := coretest.Effects[Send](did)
-	last, _ := coretest.DecodeFirst(t, said[len(said)-1]).(election.Renewal)
+	sends := coretest.Effects[Send](effects)
+	last, _ := coretest.DecodeFirst(t, sends[len(sends)-1]).(election.Renewal)
 	for _, h := range last.Hears {
 		if h.Ago > 10*time.Millisecond {
-			t.Errorf("the witness says that it heard %v %v ago; it was spoken to a moment ago", h.Node, h.Ago)
+			t.Errorf("the witness reports its last contact with %v as %v ago, want at most 10ms", h.Node, h.Ago)
 		}
 	}
 	if len(last.Hears) != 2 {
-		t.Errorf("the witness hears %v, want both members", last.Hears)
+		t.Errorf("reachable nodes in the witness's renewal = %v, want both members", last.Hears)
 	}
 }

@@ -16,19 +16,19 @@ func TestRenewalAlignsWithLeader(t *testing.T) {
 	s.Form(coretest.Document())
 	s.FinishCleanup()
 	s.Step(LeaderChanged{ID: s.Other.ID, Term: 1})
-	s.AdvanceWithoutInstall(2 * coretest.Lease) // by now it has sent what it sends at its start
+	s.AdvanceWithoutInstall(2 * coretest.Lease) // wait until the startup datagrams are sent
 	for i := range 10 {
 		s.Emitted = nil
 		s.AdvanceWithoutInstall(coretest.RenewInterval - 2*time.Millisecond) // a step takes a millisecond
 		early := len(coretest.Effects[Send](s.Emitted))
 		s.Emitted = nil
 		s.ReceiveRenewal(election.Renewal{})
-		if said := coretest.Effects[Send](s.Emitted); i > 1 && (early != 0 || len(said) != 1) {
-			t.Errorf("renewal %d: sent %d datagrams before the leader's and %d at it, want its own renewal at it",
-				i, early, len(said))
+		if sends := coretest.Effects[Send](s.Emitted); i > 1 && (early != 0 || len(sends) != 1) {
+			t.Errorf("round %d: the follower sent %d datagrams before the leader's renewal and %d on its arrival, "+
+				"want 0 and 1", i, early, len(sends))
 		}
 	}
 	if s.NextRenewal(2*coretest.RenewInterval).From != s.Self.ID {
-		t.Error("without the leader's renewals it does not renew")
+		t.Error("without renewals from the leader, the next renewal is not from this node, want it to renew on its own timer")
 	}
 }

@@ -25,23 +25,27 @@ func TestPartialRenewalIsIgnored(t *testing.T) {
 			Groups: []election.GroupState{{Group: group, Phase: election.PhaseIdle, Unfit: election.UnfitKernel}},
 		}})
 	}
-	seen := func() map[string]bool { return s.Core.Controller.View().Nodes[s.Other.ID].Unfit }
+	ineligible := func() map[string]bool { return s.Core.Controller.View().Nodes[s.Other.ID].Unfit }
 	part(1, 0, "api")
 	if v := s.Core.Controller.View().Nodes[s.Other.ID]; v.Alive || len(v.Unfit) != 0 {
-		t.Fatalf("by half of its first renewal the other is %+v", v)
+		t.Fatalf("after half of its first renewal, the peer's placement view = %+v, want not Alive and no Unfit entries",
+			v)
 	}
-	part(1, 0, "api") // once more
-	if len(seen()) != 0 {
-		t.Fatal("one part twice counts as two")
+	part(1, 0, "api") // a duplicate
+	if len(ineligible()) != 0 {
+		t.Fatalf("after the same part of a renewal arrived twice, the peer is ineligible for %v, "+
+			"want the renewal still ignored", ineligible())
 	}
 	part(1, 1, "web")
 	part(2, 1, "web")
-	if !seen()["web"] || !seen()["api"] {
-		t.Fatalf("after one whole renewal and half of the next the other is unfit for %v", seen())
+	if !ineligible()["web"] || !ineligible()["api"] {
+		t.Fatalf("after one complete renewal and half of the next, the peer is ineligible for %v, want api and web",
+			ineligible())
 	}
 	part(2, 0, "other")
-	if seen()["api"] || !seen()["other"] {
-		t.Fatalf("after two whole renewals the other is unfit for %v", seen())
+	if ineligible()["api"] || !ineligible()["other"] {
+		t.Fatalf("after the second complete renewal, the peer is ineligible for %v, want \"other\" and no longer api",
+			ineligible())
 	}
 }
 
@@ -63,9 +67,10 @@ func TestWronglyNumberedParts(t *testing.T) {
 		part := r
 		part.Groups = r.Groups[:n]
 		p.BeginRenewal(part)
-		said, known := p.Expand(part)
-		if whole, _ := p.EndPart(said, known); !whole || p.HasList(r) != (n == 2) {
-			t.Errorf("after %d of 2 groups, whole: %v, the list is kept: %v", n, whole, p.HasList(r))
+		expanded, known := p.Expand(part)
+		if complete, _ := p.EndPart(expanded, known); !complete || p.HasList(r) != (n == 2) {
+			t.Errorf("after a part with %d of 2 groups: complete = %t, HasList = %t; want true and %t",
+				n, complete, p.HasList(r), n == 2)
 		}
 	}
 }
@@ -74,22 +79,16 @@ func TestWronglyNumberedParts(t *testing.T) {
 // waiting for the move.
 func TestStoppingOwnerIsReplacedAtOnce(t *testing.T) {
 	p := coretest.NewPair(t, fsm.QuorumLossRelease)
-	p.Apply(fsm.Command{
-		Assign: &fsm.Assign{
-			Group:  "web",
-			Owner:  p.Other.ID,
-			Seen:   p.State.Assignments["web"].Epoch,
-			Reason: fsm.ReasonMove,
-		},
-	})
+	p.AssignToOther()
 	p.Run(2 * coretest.RenewInterval)
-	p.Step(TimerFired{}) // its own tick is over
-	did := p.EffectsDuring(func() {
+	p.Step(TimerFired{}) // run any due tick now, so that it cannot cause the move
+	effects := p.EffectsDuring(func() {
 		p.ReceiveRenewal(election.Renewal{Health: election.Health{VoterReady: true, Stopping: true}})
 	})
-	moved := coretest.Effects[Propose](did)
-	if len(moved) != 1 || moved[0].Command.Assign == nil || moved[0].Command.Assign.Owner != p.Self.ID ||
-		moved[0].Command.Assign.Reason != fsm.ReasonShutdown {
-		t.Fatalf("proposed %+v, want web to be moved at once", moved)
+	proposals := coretest.Effects[Propose](effects)
+	if len(proposals) != 1 || proposals[0].Command.Assign == nil || proposals[0].Command.Assign.Owner != p.Self.ID ||
+		proposals[0].Command.Assign.Reason != fsm.ReasonShutdown {
+		t.Fatalf("proposals on a renewal from a stopping owner = %+v, want one assignment to this node with ReasonShutdown",
+			proposals)
 	}
 }

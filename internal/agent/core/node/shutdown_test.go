@@ -18,9 +18,9 @@ func TestStopWaitsForTakeoverCandidate(t *testing.T) {
 		do    func(c *coretest.Cluster)
 		waits bool
 	}{
-		"another is well":  {func(*coretest.Cluster) {}, true},
-		"both are drained": {func(c *coretest.Cluster) { c.Drain(1); c.Drain(2) }, false},
-		"neither is to have it": {func(c *coretest.Cluster) {
+		"another node is eligible":    {func(*coretest.Cluster) {}, true},
+		"the other nodes are drained": {func(c *coretest.Cluster) { c.Drain(1); c.Drain(2) }, false},
+		"the other nodes have priority 0": {func(c *coretest.Cluster) {
 			doc := c.State.Document
 			doc.Groups[0].Priority = map[string]uint8{"n2": 0, "n3": 0}
 			c.ReplaceConfig(doc)
@@ -28,21 +28,21 @@ func TestStopWaitsForTakeoverCandidate(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := coretest.NewCluster(t, 3, 0)
-			c.Step(LeaderChanged{ID: c.Nodes[1].ID, Term: 2}) // this leader does nothing here
+			c.Step(LeaderChanged{ID: c.Nodes[1].ID, Term: 2}) // the simulated leader never reassigns the group
 			c.Assign(0)
 			tt.do(c)
 			c.Run(time.Second)
 			if v := c.VIP(); v.State != "active" {
-				t.Fatalf("the group is %s", v.State)
+				t.Fatalf("setup: the group's state = %q, want active", v.State)
 			}
 			c.Step(Stop{})
 			c.Run(reassignTimeout / 2)
 			if waits := c.VIP().State == "active"; waits != tt.waits {
-				t.Fatalf("a second after it is asked to stop it waits: %v, want %v", waits, tt.waits)
+				t.Fatalf("1s after Stop the node still serves its group = %t, want %t", waits, tt.waits)
 			}
 			c.Run(reassignTimeout)
 			if c.VIP().State == "active" {
-				t.Fatal("it waits for ever")
+				t.Fatal("the node still serves its group 3s after Stop, want it released after the 2s timeout")
 			}
 		})
 	}

@@ -16,7 +16,8 @@ func TestStatusOfNodes(t *testing.T) {
 	c.Drain(1)
 	s := c.Core.Status(c.Now)
 	if s.Revision != c.State.Document.Revision || s.Members[0].Drained || !s.Members[1].Drained {
-		t.Fatalf("status %+v", s)
+		t.Fatalf("status after n2 was drained = %+v, want revision %d, n1 not drained and n2 drained",
+			s, c.State.Document.Revision)
 	}
 }
 
@@ -31,7 +32,7 @@ func TestReleasedPeerIsIneligible(t *testing.T) {
 	}
 	c.Run(2 * coretest.RenewInterval)
 	if got := c.Core.Status(c.Now).Members[2].Ineligible; len(got["released-by-hand"]) != 1 {
-		t.Errorf("Ineligible = %v, want web as released-by-hand", got)
+		t.Errorf("Ineligible of a peer right after its manual release = %v, want web under released-by-hand", got)
 	}
 }
 
@@ -41,10 +42,11 @@ func TestNewGroup(t *testing.T) {
 	s.Form(coretest.Document())
 	s.Advance(2 * time.Second)
 	if v := s.VIP(); !v.New {
-		t.Errorf("after two seconds without an owner it is not new: %+v", v)
+		t.Errorf("status of a group that has had no owner for 2s = %+v, want New", v)
 	}
 	s.Advance(2 * time.Second)
 	if found := diagnose.Findings(s.Core.Status(s.Now)); s.VIP().New || diagnose.WorstGrade(found) != diagnose.Outage {
-		t.Errorf("after four seconds without an owner: %v", found)
+		t.Errorf("a group that has had no owner for 4s has New = %t and the findings %v, want false and an outage",
+			s.VIP().New, found)
 	}
 }

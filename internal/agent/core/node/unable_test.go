@@ -17,33 +17,35 @@ import (
 // renewals, and the other nodes must neither rely on it nor move a group to it. A voter that has
 // just started sends the same report, which is not a problem.
 func TestUnableVoterIsReported(t *testing.T) {
-	for name, say := range map[string]func(n fsm.Node, r *election.Renewal){
-		"deaf":            func(n fsm.Node, r *election.Renewal) { r.Hears = []election.PeerContact{{Node: n.ID}} },
-		"without a disk":  func(_ fsm.Node, r *election.Renewal) { r.Health.VoterReady = false },
-		"as it should be": func(fsm.Node, *election.Renewal) {},
+	for name, edit := range map[string]func(n fsm.Node, r *election.Renewal){
+		"cannot receive": func(n fsm.Node, r *election.Renewal) { r.Hears = []election.PeerContact{{Node: n.ID}} },
+		"disk full":      func(_ fsm.Node, r *election.Renewal) { r.Health.VoterReady = false },
+		"healthy":        func(fsm.Node, *election.Renewal) {},
 	} {
 		c := coretest.NewCluster(t, 3, 0)
 		c.Run(time.Second)
-		sick := c.Nodes[2]
+		peer := c.Nodes[2]
 		c.EditRenewal = func(n fsm.Node, r *election.Renewal) {
-			if n.ID == sick.ID {
-				say(n, r)
+			if n.ID == peer.ID {
+				edit(n, r)
 			}
 		}
 		c.Run(coretest.RenewInterval)
-		if why := c.Core.Shared.UnableReason(c.Now, sick.ID); why != "" && name == "without a disk" {
-			t.Errorf("%s, at once: %q", name, why)
+		if why := c.Core.Shared.UnableReason(c.Now, peer.ID); why != "" && name == "disk full" {
+			t.Errorf("%s: UnableReason after one renewal = %q, want none yet, because the peer may have just started",
+				name, why)
 		}
 		c.Run(4 * coretest.Lease)
-		_, err := c.Core.Controller.Move("web", sick.Name)
+		_, err := c.Core.Controller.Move("web", peer.Name)
 		for _, m := range c.Core.Status(c.Now).Members {
-			if bad := m.Name == sick.Name && name != "as it should be"; bad != (m.UnableReason != "") ||
-				bad == m.Ready {
-				t.Errorf("%s: %s is ready: %v, unable: %q", name, m.Name, m.Ready, m.UnableReason)
+			if unable := m.Name == peer.Name && name != "healthy"; unable != (m.UnableReason != "") ||
+				unable == m.Ready {
+				t.Errorf("n3 %s: member %s has Ready = %t and UnableReason = %q, "+
+					"want Ready = %t, and a reason only if not ready", name, m.Name, m.Ready, m.UnableReason, !unable)
 			}
 		}
-		if (err != nil) != (name != "as it should be") {
-			t.Errorf("%s: a move there: %v", name, err)
+		if (err != nil) != (name != "healthy") {
+			t.Errorf("n3 %s: Move(web, n3) = %v, want an error unless n3 is healthy", name, err)
 		}
 	}
 }
@@ -53,22 +55,22 @@ func TestUnableVoterIsReported(t *testing.T) {
 func TestAbleAfterRestart(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)
-	sick := c.Nodes[2]
+	peer := c.Nodes[2]
 	applied := uint64(1) << 20
 	c.EditRenewal = func(n fsm.Node, r *election.Renewal) {
-		if n.ID == sick.ID {
+		if n.ID == peer.ID {
 			r.Health.VoterReady = false
 			r.Applied = applied
 		}
 	}
 	c.Run(4 * coretest.Lease)
-	if c.Core.Shared.UnableReason(c.Now, sick.ID) == "" {
-		t.Fatal("a node that writes nothing seems to be well")
+	if c.Core.Shared.UnableReason(c.Now, peer.ID) == "" {
+		t.Fatal("UnableReason of a peer whose voter has not been ready for four leases is empty, want a reason")
 	}
 	applied = 0
 	c.Run(coretest.RenewInterval)
-	if why := c.Core.Shared.UnableReason(c.Now, sick.ID); why != "" {
-		t.Errorf("just after its restart: %s", why)
+	if why := c.Core.Shared.UnableReason(c.Now, peer.ID); why != "" {
+		t.Errorf("UnableReason of a peer that has just restarted = %q, want none", why)
 	}
 }
 
@@ -77,7 +79,8 @@ func TestOwnDiskFailure(t *testing.T) {
 	c.Run(time.Second)
 	c.Step(DiskHealthChanged{Err: errors.New("no space left")})
 	if m := c.Core.Status(c.Now).Members[0]; m.Ready || !strings.Contains(m.UnableReason, "no space left") {
-		t.Errorf("this node is ready: %v, unable: %q", m.Ready, m.UnableReason)
+		t.Errorf("after a disk failure this node has Ready = %t and UnableReason = %q, want false and the disk error",
+			m.Ready, m.UnableReason)
 	}
 }
 
@@ -86,19 +89,20 @@ func TestOwnDiskFailure(t *testing.T) {
 func TestStatusReportsLostOutboundTraffic(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 0)
 	c.Run(time.Second)
-	said := func() bool {
+	reportsProblem := func() bool {
 		return slices.ContainsFunc(c.Core.Status(c.Now).Problems, func(p string) bool {
 			return strings.Contains(p, "this node is not operational: it cannot exchange UDP datagrams with a majority")
 		})
 	}
-	if said() {
-		t.Error("a node that is heard says that it is not")
+	if reportsProblem() {
+		t.Error("a node that all peers can reach reports that it cannot exchange datagrams, want no such problem")
 	}
 	c.EditRenewal = func(_ fsm.Node, r *election.Renewal) {
 		r.Hears = slices.DeleteFunc(r.Hears, func(h election.PeerContact) bool { return h.Node == c.Nodes[0].ID })
 	}
 	c.Run(4 * coretest.Lease)
-	if !said() {
-		t.Errorf("problems: %q", c.Core.Status(c.Now).Problems)
+	if !reportsProblem() {
+		t.Errorf("problems of a node whose datagrams reach no peer = %q, want one that says it cannot exchange UDP datagrams",
+			c.Core.Status(c.Now).Problems)
 	}
 }

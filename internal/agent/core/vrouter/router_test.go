@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-var lan6 = netip.MustParsePrefix("fd00::200/64")
+var vip6 = netip.MustParsePrefix("fd00::200/64")
 
 // For both VRRP versions and address families, a lone router must take the group exactly after the
 // down interval, with no delay from the probe. The other router must take over within the skew time
@@ -36,15 +36,15 @@ func TestRouterFailover(t *testing.T) {
 			2 * skewA3,
 			2 * skewB3,
 		},
-		"v3, IPv6": {fsm.VRRP{Version: 3, Interval: interval}, []netip.Prefix{lan6}, 2 * skewA3, 2 * skewB3},
+		"v3, IPv6": {fsm.VRRP{Version: 3, Interval: interval}, []netip.Prefix{vip6}, 2 * skewA3, 2 * skewB3},
 		"v3, both families": {
 			fsm.VRRP{Version: 3, Interval: interval},
-			[]netip.Prefix{coretest.Addr, lan6},
+			[]netip.Prefix{coretest.Addr, vip6},
 			2 * skewA3,
 			2 * skewB3,
 		},
 		"v2": {fsm.VRRP{Version: 2, Interval: interval}, []netip.Prefix{coretest.Addr}, skewA3, skewB3},
-		"v3 with v2 besides": {
+		"v3 and v2": {
 			fsm.VRRP{Version: 3, AlsoV2: true, Interval: interval},
 			[]netip.Prefix{coretest.Addr},
 			2 * skewA3,
@@ -63,29 +63,30 @@ func TestRouterFailover(t *testing.T) {
 			l.Run(20 * time.Second)
 			l.MustBeOnlyActive(a)
 			if at, want := a.LastTime("bind"), 3*interval+tt.skewA; at != want {
-				t.Fatalf("a holds it at %v, want %v", at, want)
+				t.Fatalf("router a installed the VIP at %v, want %v, its down interval", at, want)
 			}
-			heard := len(b.Actions)
+			before := len(b.Actions)
 			a.Step(Stop{})
 			stopped := l.Elapsed()
 			l.Run(3 * interval)
 			l.MustBeOnlyActive(b)
 			if took := b.LastTime("bind") - stopped; took < tt.skewB || took > tt.skewB+10*time.Millisecond {
-				t.Fatalf("b took over %v after a's stop, want the skew %v", took, tt.skewB)
+				t.Fatalf("router b took over %v after router a stopped, want its skew time %v", took, tt.skewB)
 			}
 			a.LastTime("done")
-			if slices.ContainsFunc(b.Actions[heard:], func(s string) bool { return strings.HasSuffix(s, "probe") }) {
-				t.Fatal("b asked the LAN about an address that it had heard advertised")
+			if slices.ContainsFunc(b.Actions[before:], func(s string) bool { return strings.HasSuffix(s, "probe") }) {
+				t.Fatal("router b probed for a VIP that router a had advertised, want no probe")
 			}
 			c := l.Add("c", high, coretest.PreemptEnabled, 3, 3, tt.addrs...) // preempts
 			l.Run(20 * time.Second)
 			l.MustBeOnlyActive(c)
-			said := c.LastTime(fmt.Sprintf("advert %v 150", vrrpcompat.FamilyOf(tt.addrs[0].Addr())))
+			lastAdvert := c.LastTime(fmt.Sprintf("advert %v 150", vrrpcompat.FamilyOf(tt.addrs[0].Addr())))
 			c.Kill()
 			l.Run(20 * time.Second)
 			l.MustBeOnlyActive(b)
-			if took := b.LastTime("bind") - said - coretest.LANDelay; took != 3*interval+tt.skewB {
-				t.Fatalf("b took over %v after c's last advert, want %v", took, 3*interval+tt.skewB)
+			if took := b.LastTime("bind") - lastAdvert - coretest.LANDelay; took != 3*interval+tt.skewB {
+				t.Fatalf("router b took over %v after the last advert of the crashed router c, want its down interval %v",
+					took, 3*interval+tt.skewB)
 			}
 		})
 	}
@@ -95,8 +96,8 @@ func TestRouterFailover(t *testing.T) {
 // families, and send priority 0 in the one where it still can. It must later take both again.
 func TestFamiliesMoveTogether(t *testing.T) {
 	l := coretest.NewLAN(t)
-	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr, lan6)
-	b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, 2, 2, coretest.Addr, lan6)
+	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr, vip6)
+	b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, 2, 2, coretest.Addr, vip6)
 	l.Run(10 * time.Second)
 	l.MustBeOnlyActive(a)
 	lost := l.Elapsed()
@@ -104,12 +105,13 @@ func TestFamiliesMoveTogether(t *testing.T) {
 	l.Run(coretest.LANDelay)
 	l.MustBeOnlyActive(nil)
 	if at := a.LastTime("advert ipv4 0"); at != lost {
-		t.Fatalf("priority 0 at %v, want %v", at, lost)
+		t.Fatalf("after losing its IPv6 source, router a sent the IPv4 priority 0 advert at %v, want immediately at %v",
+			at, lost)
 	}
 	l.Run(10 * time.Second)
-	l.MustBeOnlyActive(b) // IPv6 is ready only after the down interval, so both come then
+	l.MustBeOnlyActive(b) // both families wait for the IPv6 down interval
 	if n := strings.Count(strings.Join(b.Actions, "\n"), "bind"); n != 1 {
-		t.Fatalf("b binds and unbinds %d times, want once", n)
+		t.Fatalf("router b installed or removed the VIPs %d times, want a single install", n)
 	}
 	l.Run(30 * time.Second)
 	l.MustBeOnlyActive(b)
@@ -122,17 +124,17 @@ func TestFamiliesMoveTogether(t *testing.T) {
 // both.
 func TestOneFamilyOutranked(t *testing.T) {
 	l := coretest.NewLAN(t)
-	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr, lan6)
+	a := l.Add("a", fsm.VRRP{Priority: 150}, coretest.PreemptEnabled, 1, 1, coretest.Addr, vip6)
 	l.Run(10 * time.Second)
 	l.MustBeOnlyActive(a)
 	for range 20 {
 		l.Broadcast(nil, netip.MustParseAddr("fe80::99"), vrrpcompat.Advert{
-			Version: vrrpcompat.V3, VRID: 51, Priority: 200, Interval: 100, Addresses: []netip.Addr{lan6.Addr()}})
+			Version: vrrpcompat.V3, VRID: 51, Priority: 200, Interval: 100, Addresses: []netip.Addr{vip6.Addr()}})
 		l.Run(time.Second)
 		l.MustBeOnlyActive(nil)
 	}
 	if n := strings.Count(strings.Join(a.Actions, "\n"), " bind"); n != 1 {
-		t.Fatalf("bound %d times, want once", n)
+		t.Fatalf("while outranked in IPv6 only, the router has installed the VIPs %d times in total, want 1", n)
 	}
 	l.Run(5 * time.Second)
 	l.MustBeOnlyActive(a)
@@ -142,17 +144,17 @@ func TestOneFamilyOutranked(t *testing.T) {
 // lower-priority router that appears.
 func TestWaitingRouterDoesNotPreempt(t *testing.T) {
 	l := coretest.NewLAN(t)
-	a := l.Add("a", fsm.VRRP{Priority: 150}, fsm.Preempt{}, 1, 1, coretest.Addr, lan6)
-	hear := func(from string, p vrrpcompat.Priority, vip netip.Prefix) {
+	a := l.Add("a", fsm.VRRP{Priority: 150}, fsm.Preempt{}, 1, 1, coretest.Addr, vip6)
+	advertise := func(from string, p vrrpcompat.Priority, vip netip.Prefix) {
 		l.Broadcast(nil, netip.MustParseAddr(from), vrrpcompat.Advert{
 			Version: vrrpcompat.V3, VRID: 51, Priority: p, Interval: 100, Addresses: []netip.Addr{vip.Addr()}})
 	}
 	for range 10 { // IPv4 is free, and IPv6 is not
-		hear("fe80::99", 200, lan6)
+		advertise("fe80::99", 200, vip6)
 		l.Run(time.Second)
 	}
 	for range 10 {
-		hear("10.0.0.99", 100, coretest.Addr)
+		advertise("10.0.0.99", 100, coretest.Addr)
 		l.Run(time.Second)
 		l.MustBeOnlyActive(nil)
 	}
@@ -164,17 +166,20 @@ func TestWaitingRouterDoesNotPreempt(t *testing.T) {
 // address in one family. If both start at the same instant, they must not yield to each other
 // forever.
 func TestTie(t *testing.T) {
-	for _, ends := range [][4]byte{{2, 2, 1, 1}, {2, 1, 1, 2}, {1, 2, 2, 1}} {
+	for _, lastBytes := range [][4]byte{{2, 2, 1, 1}, {2, 1, 1, 2}, {1, 2, 2, 1}} {
 		l := coretest.NewLAN(t)
-		a := l.Add("a", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, ends[0], ends[1], coretest.Addr, lan6)
-		b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, ends[2], ends[3], coretest.Addr, lan6)
+		a := l.Add("a", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, lastBytes[0], lastBytes[1], coretest.Addr, vip6)
+		b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, lastBytes[2], lastBytes[3], coretest.Addr, vip6)
 		l.Run(30 * time.Second)
-		binds := strings.Count(strings.Join(append(a.Actions, b.Actions...), "\n"), " bind")
+		countInstalls := func() int {
+			return strings.Count(strings.Join(append(a.Actions, b.Actions...), "\n"), " bind")
+		}
+		installs := countInstalls()
 		l.Run(60 * time.Second)
-		if after := strings.Count(strings.Join(append(a.Actions, b.Actions...), "\n"),
-			" bind"); a.IsActive() == b.IsActive() || after != binds || binds > 4 {
-			t.Errorf("sources %v: a holds %v, b holds %v, %d binds, later %d",
-				ends, a.IsActive(), b.IsActive(), binds, after)
+		if after := countInstalls(); a.IsActive() == b.IsActive() || after != installs || installs > 4 {
+			t.Errorf("tie with source addresses ending in %v: a active = %t, b active = %t, %d installs after 30s and "+
+				"%d after 90s; want exactly one active router, and at most 4 installs, all in the first 30s",
+				lastBytes, a.IsActive(), b.IsActive(), installs, after)
 		}
 	}
 }
@@ -192,11 +197,12 @@ func TestRouterWithoutCarrier(t *testing.T) {
 	a.Step(LinkChanged{Name: "eth0"})
 	l.Run(5 * time.Second)
 	l.MustBeOnlyActive(b)
-	if said := strings.Join(a.Actions[n:], "\n"); strings.Contains(said, "advert") {
-		t.Fatalf("a says on a dead link:\n%s", said)
+	if actions := strings.Join(a.Actions[n:], "\n"); strings.Contains(actions, "advert") {
+		t.Fatalf("router a sent an advert on an interface without carrier, want none; its actions:\n%s", actions)
 	}
 	if v := a.Core.Status(l.Now).VIPs[0]; v.State != "fault" || v.VRRP.Routers[0].State != "Initialize" {
-		t.Fatalf("status %+v %+v", v, v.VRRP.Routers)
+		t.Fatalf("status without carrier = %+v with routers %+v, want state fault and router state Initialize",
+			v, v.VRRP.Routers)
 	}
 	a.Isolated = false
 	a.Step(LinkChanged{Name: "eth0", OK: true})
@@ -224,10 +230,10 @@ func TestRouterRefreshes(t *testing.T) {
 	a := l.Add("a", fsm.VRRP{Priority: 255}, coretest.PreemptEnabled, 1, 1, coretest.Addr)
 	l.Run(60 * time.Second)
 	if n := strings.Count(strings.Join(a.Actions, "\n"), "refresh"); n < 14 {
-		t.Fatalf("renewed %d times in a minute, want each 4 s at least", n)
+		t.Fatalf("the address lifetime was refreshed %d times in a minute, want at least 14 (every 4s)", n)
 	}
 	if n := strings.Count(strings.Join(a.Actions, "\n"), "advert ipv4 255"); n < 59 || n > 62 {
-		t.Fatalf("%d adverts in a minute, want one a second", n)
+		t.Fatalf("the router sent %d adverts in a minute, want 59 to 62 (one a second)", n)
 	}
 }
 
@@ -246,13 +252,14 @@ func TestRouterProbesLAN(t *testing.T) {
 	l.Run(8 * time.Second)
 	if v := a.Core.Status(l.Now).VIPs[0]; a.IsActive() || v.State != "fault" ||
 		!strings.Contains(v.Problem, "02:00:00:00:00:09") {
-		t.Fatalf("holds %v, says %+v", a.IsActive(), v)
+		t.Fatalf("with a host that uses the VIP without adverts: active = %t, status %+v; "+
+			"want inactive, state fault and that host's MAC address in the problem", a.IsActive(), v)
 	}
 	l.Broadcast(nil, netip.MustParseAddr("10.0.0.99"), vrrpcompat.Advert{
 		Version: vrrpcompat.V3, VRID: 51, Priority: 100, Interval: 100, Addresses: []netip.Addr{coretest.Addr.Addr()}})
 	l.Run(time.Second)
 	if !a.IsActive() {
-		t.Fatal("it does not preempt a router that it hears")
+		t.Fatal("the router is not active after the conflicting host advertised a lower priority, want it to preempt")
 	}
 }
 
@@ -271,7 +278,8 @@ func TestRouterAfterAPause(t *testing.T) {
 	a.Isolated = false
 	l.Run(50 * time.Millisecond)
 	if a.IsActive() {
-		t.Fatalf("a answers before it has listened:\n%s", strings.Join(a.Actions[len(a.Actions)-5:], "\n"))
+		t.Fatalf("router a is active 50ms after a long pause, want it to restart as Backup; its last actions:\n%s",
+			strings.Join(a.Actions[len(a.Actions)-5:], "\n"))
 	}
 	l.Run(10 * time.Second)
 	l.MustBeOnlyActive(a)
@@ -284,10 +292,11 @@ func TestRouterStatus(t *testing.T) {
 	s := a.Core.Status(l.Now)
 	if s.Election != "vrrp" || s.SingleOwner || s.State != "running" || s.VIPs[0].State != "backup" ||
 		s.VIPs[0].Owner != "" || s.VIPs[0].VRRP.Routers[0].Source != "10.0.0.1" {
-		t.Fatalf("status %+v", s)
+		t.Fatalf("status of a starting standalone router = %+v, want election vrrp, no SingleOwner, state running, "+
+			"and a backup group without an owner and with source 10.0.0.1", s)
 	}
 	if s := node.New(Config{}).Status(0); s.Election != "raft" || !s.SingleOwner {
-		t.Fatalf("status of a cluster's node: %+v", s)
+		t.Fatalf("status of a clustered node = %+v, want election raft and SingleOwner", s)
 	}
 }
 
@@ -295,36 +304,37 @@ func TestRouterStatus(t *testing.T) {
 // Peers with global addresses must be compared with this router's global address, which is lower
 // than theirs, and not with its link-local address, which is always higher.
 func TestUnicastTieStandalone(t *testing.T) {
-	theirs := netip.MustParseAddr("2001:db8::104")
-	elsewhere := netip.MustParseAddr("2001:db8:1::104")
+	rival := netip.MustParseAddr("2001:db8::104")
+	remotePeer := netip.MustParseAddr("2001:db8:1::104")
 	for _, tt := range []struct {
-		self, there string // the source address of the adverts to them, and of those to the peer in another network
-		holds       bool
+		// The source addresses of the adverts to the rival, and to the peer in another network.
+		toRival, toRemote string
+		holds             bool
 	}{{"2001:db8::3", "2001:db8:1::3", false}, {"2001:db8::200", "2001:db8::1", true}} {
 		l := coretest.NewLAN(t)
-		a := l.Add("a", fsm.VRRP{
+		settings := fsm.VRRP{
 			Priority: 100,
-			Unicast:  []fsm.Peer{{Addr: elsewhere, MinTTL: 1, MaxTTL: 255}, {Addr: theirs, MinTTL: 1, MaxTTL: 255}},
-		},
-			coretest.PreemptEnabled, 1, 1, lan6)
+			Unicast:  []fsm.Peer{{Addr: remotePeer, MinTTL: 1, MaxTTL: 255}, {Addr: rival, MinTTL: 1, MaxTTL: 255}},
+		}
+		a := l.Add("a", settings, coretest.PreemptEnabled, 1, 1, vip6)
 		l.Run(10 * time.Second)
-		l.MustBeOnlyActive(nil) // nobody could be told
-		for peer, from := range map[netip.Addr]string{theirs: tt.self, elsewhere: tt.there} {
+		l.MustBeOnlyActive(nil) // the router has no source address for any peer yet
+		for peer, from := range map[netip.Addr]string{rival: tt.toRival, remotePeer: tt.toRemote} {
 			a.Step(SourceChanged{Link: "eth0", Family: vrrpcompat.IPv6, Peer: peer, Addr: netip.MustParseAddr(from)})
 		}
 		l.Run(10 * time.Second)
 		l.MustBeOnlyActive(a)
-		l.Broadcast(nil, theirs, vrrpcompat.Advert{
+		l.Broadcast(nil, rival, vrrpcompat.Advert{
 			Version:   vrrpcompat.V3,
 			VRID:      51,
 			Priority:  100,
 			Interval:  100,
-			Addresses: []netip.Addr{lan6.Addr()},
+			Addresses: []netip.Addr{vip6.Addr()},
 		})
 		l.Run(time.Second)
 		if a.IsActive() != tt.holds {
-			t.Errorf("speaks from %s and hears %v of equal priority: holds the group: %v, want %v",
-				tt.self, theirs, a.IsActive(), tt.holds)
+			t.Errorf("with source %s, after an equal-priority advert from %v, the router holds the group = %t, want %t",
+				tt.toRival, rival, a.IsActive(), tt.holds)
 		}
 	}
 }

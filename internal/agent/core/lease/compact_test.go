@@ -28,21 +28,21 @@ func TestConfirmationOfOldListIsIgnored(t *testing.T) {
 		})
 		p.Run(coretest.Lease)
 	}
-	now := p.NextRenewal(coretest.RenewInterval)
-	yes := func(list election.Digest) {
+	current := p.NextRenewal(coretest.RenewInterval)
+	confirmAll := func(list election.Digest) {
 		p.Step(Datagram{
 			Message: election.Answer{
 				Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: p.Other.ID},
-				Echo:   now.Stamp,
-				Lease:  now.Lease,
+				Echo:   current.Stamp,
+				Lease:  current.Lease,
 				Log:    p.Core.Shared.VoterLog,
 				Known:  election.CacheStatus{List: list, All: true},
 			},
 		})
 		p.Advance(20 * time.Millisecond)
 	}
-	yes(before.List)
+	confirmAll(before.List)
 	p.MustHold(false, false)
-	yes(now.List)
+	confirmAll(current.List)
 	p.MustHold(true, false)
 }
