@@ -50,12 +50,12 @@ func (a *timerAlarm) Close() {
 // detect that a goroutine is blocked on it, and so can freeze a process that holds the lock.
 type chanMutex chan struct{}
 
-func (l chanMutex) lock()   { l <- struct{}{} }
-func (l chanMutex) unlock() { <-l }
+func (m chanMutex) lock()   { m <- struct{}{} }
+func (m chanMutex) unlock() { <-m }
 
-func (l chanMutex) tryLock() bool {
+func (m chanMutex) tryLock() bool {
 	select {
-	case l <- struct{}{}:
+	case m <- struct{}{}:
 		return true
 	default:
 		return false

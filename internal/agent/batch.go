@@ -34,8 +34,8 @@ func (b *batch[E]) start() []E {
 	return b.jobs
 }
 
-// submitHost queues a job, behind all earlier jobs, for the host worker (the goroutine that
-// configures the kernel). Later operations start a new batch.
+// submitHost queues a job for the host worker, behind all earlier jobs. Later operations start a
+// new batch.
 func (a *Agent) submitHost(job func()) {
 	a.hostBatch = nil
 	a.cfg.Executor.SubmitHost(job)
@@ -51,5 +51,6 @@ func (a *Agent) submitHostOp(op hostOp) {
 	}
 	b := &batch[hostOp]{jobs: []hostOp{op}}
 	a.submitHost(func() { a.runHostOps(b.start()) })
-	a.hostBatch, a.hostBatchRemoves = b, op.isRemoveOnly()
+	a.hostBatch = b
+	a.hostBatchRemoves = op.isRemoveOnly()
 }

@@ -56,7 +56,7 @@ func (a *Agent) install(r core.Resources, until election.Instant) error {
 }
 
 // A hostOp is a request to add or remove addresses, routes and rules (core.Ensure), plus a time by
-// which all earlier updates of the BPF packet filter were complete.
+// which all earlier updates of the fence were complete.
 type hostOp struct {
 	core.Ensure
 	fenceWrittenAt election.Instant
@@ -76,8 +76,8 @@ func (a *Agent) runHostOps(ops []hostOp) {
 	canMerge := func(op hostOp) bool { return op.isAddrsOnly() && op.RelayFor == merged.RelayFor }
 	for _, op := range ops {
 		if canMerge(op) {
-			merged.Addrs, merged.Remove.Addrs = append(merged.Addrs, op.Addrs...),
-				append(merged.Remove.Addrs, op.Remove.Addrs...)
+			merged.Addrs = append(merged.Addrs, op.Addrs...)
+			merged.Remove.Addrs = append(merged.Remove.Addrs, op.Remove.Addrs...)
 		}
 	}
 	// Do not merge: each group's address lifetime depends on its own lease deadline.
@@ -96,8 +96,8 @@ func (a *Agent) runHostOps(ops []hostOp) {
 	}
 	// Setting up the connection relay (keep_connections) can be slow, so it runs last. Otherwise it
 	// would delay the results above, which the core needs before it announces the VIPs.
-	if op, relays := slicesx.Find(ops, func(op hostOp) bool { return op.RelayFor > 0 && len(op.Addrs) > 0 }); relays &&
-		a.cfg.Relay != nil {
+	op, relays := slicesx.Find(ops, func(op hostOp) bool { return op.RelayFor > 0 && len(op.Addrs) > 0 })
+	if relays && a.cfg.Relay != nil {
 		a.warnIfRelayFailed(op.Group, a.cfg.Relay.Prepare())
 	}
 }
@@ -105,7 +105,7 @@ func (a *Agent) runHostOps(ops []hostOp) {
 // ensure removes the unwanted resources of an operation and then installs the wanted ones.
 func (a *Agent) ensure(op hostOp) (res core.EnsureResult) {
 	// A standalone node resets TCP connections before it removes the addresses. A cluster node
-	// resets them in postEnsureResult instead, while its BPF packet filter blocks the VIPs.
+	// resets them in postEnsureResult instead, while its fence blocks the VIPs.
 	if a.cfg.Standalone != nil && op.ResetConns && len(op.Remove.Addrs) > 0 {
 		a.resetConns(op.Group, core.ZonedAddrs(op.Remove.Addrs))
 	}
@@ -137,8 +137,8 @@ func (a *Agent) warnIfRelayFailed(group string, err error) {
 }
 
 // postEnsureResult reports the result of a host operation to the core. If the operation removed a
-// group's VIPs, which the BPF packet filter already blocks, the report is delayed until this node's
-// queued announcements have been sent or dropped. Otherwise one of them could arrive after the next
+// group's VIPs, which the fence already blocks, the report is delayed until this node's queued
+// announcements have been sent or dropped. Otherwise one of them could arrive after the next
 // owner's announcements.
 func (a *Agent) postEnsureResult(op hostOp, res core.EnsureResult) {
 	res.Group = op.Group

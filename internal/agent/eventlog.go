@@ -25,10 +25,9 @@ const idleAfter = 2 * time.Second
 
 const timeFormat = "2006-01-02 15:04:05.000000 "
 
-// An eventLog keeps the core's most recent events and the effects (actions) that each produced.
-// Entries are formatted immediately rather than on demand, because the core may later modify the
-// data that an event or effect refers to, and retaining old cluster states would take too much
-// memory.
+// An eventLog keeps the core's most recent events and the effects that each produced. Entries are
+// formatted immediately rather than on demand, because the core may later modify the data that an
+// event or effect refers to, and retaining old cluster states would take too much memory.
 //
 // Lease datagrams arrive many times a second. Routine events are therefore confined to half of the
 // capacity, so that they cannot evict notable ones.
@@ -59,8 +58,8 @@ type logEntry struct {
 	text      string
 }
 
-// add records an event and the actions (effects) that it caused. ev is nil if they came from
-// Abandon, the emergency release of all groups. Only the event loop calls add.
+// add records an event and the effects that it caused. ev is nil if they came from Abandon, the
+// emergency release of all groups. Only the event loop calls add.
 func (l *eventLog) add(now election.Instant, ev core.Event, effects []core.Effect) {
 	if l.maxEntries == 0 {
 		return

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// maxTextLen limits the logged text of an event and, separately, that of the actions that it
+	// maxTextLen limits the logged text of an event and, separately, that of the effects that it
 	// caused. It keeps formatting cheap for the event loop even if one event causes hundreds of
-	// actions.
+	// effects.
 	maxTextLen = 2000
 	// maxListItems limits the number of list elements that are printed.
 	maxListItems = 12
@@ -123,8 +123,8 @@ func (w *eventWriter) writeBrief(x any) bool {
 func (w *eventWriter) writeApplied(s *fsm.State) {
 	prev := w.state
 	w.state = s
-	w.add("Applied Index=", strconv.FormatUint(s.Index, 10), " Revision=", strconv.FormatUint(s.Document.Revision, 10),
-		"\n")
+	w.add("Applied Index=", strconv.FormatUint(s.Index, 10))
+	w.add(" Revision=", strconv.FormatUint(s.Document.Revision, 10), "\n")
 	if prev == nil {
 		return // this is the first state since startup, so its history events are not new
 	}
@@ -154,9 +154,13 @@ func exportedFields(t reflect.Type) []fieldInfo {
 	var all []fieldInfo
 	for i := range t.NumField() {
 		if f := t.Field(i); f.IsExported() {
-			all = append(all, fieldInfo{i, f.Name, f.Anonymous && f.Type.Kind() == reflect.Struct,
-				f.Tag.Get("secret") != "",
-				f.Type.Kind() == reflect.Bool || f.Type == reflect.TypeFor[election.Instant]()})
+			all = append(all, fieldInfo{
+				index:    i,
+				name:     f.Name,
+				embedded: f.Anonymous && f.Type.Kind() == reflect.Struct,
+				secret:   f.Tag.Get("secret") != "",
+				showZero: f.Type.Kind() == reflect.Bool || f.Type == reflect.TypeFor[election.Instant](),
+			})
 		}
 	}
 	fieldCache.Store(t, all)

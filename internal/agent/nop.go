@@ -33,9 +33,9 @@ func (Nop) Remove(core.Resources) error                 { return nil }
 func (Nop) Reconcile(
 	want []core.Desired, _ []netip.Addr, _ func(election.Instant) time.Duration,
 ) (out core.ReconcileResult) {
-	for _, h := range want {
-		if h.RefreshLifetime {
-			out.Groups = append(out.Groups, core.EnsureResult{Group: h.Group, Gen: h.Gen})
+	for _, d := range want {
+		if d.RefreshLifetime {
+			out.Groups = append(out.Groups, core.EnsureResult{Group: d.Group, Gen: d.Gen})
 		}
 	}
 	return out

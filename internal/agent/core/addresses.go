@@ -89,8 +89,8 @@ func IfFuture(now, at election.Instant) election.Instant {
 // the new settings.
 func PartitionAddrs(addrs []vipctl.Address, def fsm.Group) (kept, removed []vipctl.Address) {
 	for _, p := range addrs {
-		if spec := AddressOnLink(def, p.Link, p.Prefix).Spec; slices.Contains(def.Addresses, p.Prefix) &&
-			spec.Interface == p.Spec.Interface {
+		spec := AddressOnLink(def, p.Link, p.Prefix).Spec
+		if slices.Contains(def.Addresses, p.Prefix) && spec.Interface == p.Spec.Interface {
 			p.Spec = spec
 			kept = append(kept, p)
 		} else {

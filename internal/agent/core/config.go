@@ -23,26 +23,25 @@ type Config struct {
 	// transmit queue that delays frames for longer extends it; see QueueDelaysChanged.
 	Grace time.Duration
 	// LifetimeFence is true if lease expiry is enforced only by the kernel's address lifetimes,
-	// without the BPF packet filter. Each lifetime must then track the lease deadline exactly.
-	// Otherwise lifetimes are only a second line of defence.
+	// without the BPF fence. Each lifetime must then track the lease deadline exactly. Otherwise
+	// lifetimes are only a second line of defence.
 	LifetimeFence bool
-	// Standalone is true if there is no cluster, so that only the process itself stops the host from
-	// serving a VIP.
+	// Standalone is true if there is no cluster, so that only the process itself stops the host
+	// from serving a VIP.
 	Standalone bool
 	// CanRelay is true if this host can forward the packets of established connections to the
 	// previous owner of a group.
 	CanRelay bool
-	// The longest lease, including its grace period for frames in transit, that this node confirmed
-	// as a voter before the daemon restarted.
+	// MaxLeaseBound is the longest lease bound (a lease plus its grace period) that this node
+	// confirmed as a voter before the daemon restarted.
 	MaxLeaseBound time.Duration
 	LogAtStart    election.LogAtStart
 	// InheritedAddrs are the VIPs that the host still serves under the lease of a previous run of
 	// the daemon. There are none if address lifetimes enforce the leases instead of BPF
 	// (LifetimeFence).
 	InheritedAddrs []InheritedAddr
-	// InitialBlocklist lists the addresses that the previous run blocked this host from sending
-	// from. SpeaksFor lists the groups whose VIPs this host is allowed to send from without owning
-	// them.
+	// InitialBlocklist is the blocklist of the previous run. SpeaksFor lists the groups whose VIPs
+	// this host is allowed to send from without owning them.
 	InitialBlocklist []netip.Addr
 	SpeaksFor        []string
 }

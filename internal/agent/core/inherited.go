@@ -10,11 +10,11 @@ import (
 )
 
 // An InheritedAddr is a VIP that a previous run of the daemon left on this host, and whose lease
-// deadline in the BPF packet filter has not yet passed.
+// deadline in the fence has not yet passed.
 type InheritedAddr struct {
 	Addr  vipctl.Address // address and interface only; Addr.Spec is unset
 	Until election.Instant
-	// When the packet filter is certain to block the VIP, even if its clock runs slow.
+	// When the fence is certain to block the VIP, even if its clock runs slow.
 	ClosedBy election.Instant
 }
 
@@ -27,18 +27,18 @@ const failoverMargin = 150*time.Millisecond + election.CampaignHeadStart
 // consider it alive. That is so if the last lease of its previous run has enough time left, because
 // they do not start a failover before that lease ends.
 func RestartUnnoticed(inherited []InheritedAddr, now election.Instant) bool {
-	return slices.ContainsFunc(inherited, func(l InheritedAddr) bool { return l.Until.Sub(now) >= failoverMargin })
+	return slices.ContainsFunc(inherited, func(a InheritedAddr) bool { return a.Until.Sub(now) >= failoverMargin })
 }
 
 // InheritedInPlace reports whether the daemon's previous run left every address in addrs on the
 // interface where it belongs. Only then can this process keep serving the group without
 // interruption: an address on another interface would not be found during removal, and an address
-// that is not on the host has no packet filter entry.
+// that is not on the host has no fence entry.
 //
 //quorate:rule adopt-only-intact-group
-func InheritedInPlace(addrs []vipctl.Address, left []InheritedAddr) bool {
+func InheritedInPlace(addrs []vipctl.Address, inherited []InheritedAddr) bool {
 	return !slices.ContainsFunc(addrs, func(p vipctl.Address) bool {
-		return !slices.ContainsFunc(left, func(l InheritedAddr) bool {
+		return !slices.ContainsFunc(inherited, func(l InheritedAddr) bool {
 			return l.Addr.Link == p.Link && l.Addr.Prefix == p.Prefix
 		})
 	})
@@ -48,6 +48,6 @@ func InheritedInPlace(addrs []vipctl.Address, left []InheritedAddr) bool {
 // for the addresses of a group. Only replies from the voters can extend it.
 //
 //quorate:rule adopt-earliest-deadline
-func InheritedDeadline(left []InheritedAddr) election.Instant {
-	return slices.MinFunc(left, func(a, b InheritedAddr) int { return cmp.Compare(a.Until, b.Until) }).Until
+func InheritedDeadline(inherited []InheritedAddr) election.Instant {
+	return slices.MinFunc(inherited, func(a, b InheritedAddr) int { return cmp.Compare(a.Until, b.Until) }).Until
 }

@@ -69,9 +69,8 @@ func newVirtualRouter(v fsm.VRRP, addr netip.Addr) (r vrrpcompat.Virtual, err er
 // SameVRRP reports whether two VRRP configurations are equal.
 func SameVRRP(a, b fsm.VRRP) bool {
 	return a.ID == b.ID && a.Version == b.Version && a.AlsoV2 == b.AlsoV2 && a.Priority == b.Priority &&
-		a.Interval == b.Interval &&
-		a.Checksum == b.Checksum && a.Password == b.Password && a.Outranked == b.Outranked &&
-		slices.Equal(a.Unicast, b.Unicast)
+		a.Interval == b.Interval && a.Checksum == b.Checksum && a.Password == b.Password &&
+		a.Outranked == b.Outranked && slices.Equal(a.Unicast, b.Unicast)
 }
 
 // RouterAddrs returns the subset of addrs that belongs to the virtual router.

@@ -31,7 +31,7 @@ var mutants = []mutant{
 	{rule: "limit-renewal-parts", body: `return true`, test: "./election TestRenewalOfManyParts"},
 	{
 		rule: "cache-only-complete-list",
-		body: `return told.HasDigest(r.List)`,
+		body: `return received.HasDigest(r.List)`,
 		test: "./internal/agent/core/node TestWronglyNumberedParts",
 	},
 	{rule: "digest-matches-cached-list", body: `return true`, test: "./election TestDigestMismatch"},
@@ -188,7 +188,7 @@ var mutants = []mutant{
 		body: `return true`,
 		test: "./internal/agent/core/groups TestAdoptedGroupIsReleased",
 	},
-	{rule: "adopt-earliest-deadline", body: `return left[0].Until.Add(1e9)`},
+	{rule: "adopt-earliest-deadline", body: `return inherited[0].Until.Add(1e9)`},
 	{
 		rule: "no-adoption-without-fence",
 		body: ``,
@@ -216,8 +216,8 @@ var mutants = []mutant{
 	{rule: "fence-on-every-interface", body: `return false`},
 	{rule: "close-fence-before-removing", body: ``},
 	{rule: "remove-before-release", body: `return true`},
-	{rule: "drain-queues-before-release", body: `return gone`},
-	{rule: "grace-covers-slowest-queue", body: `return h.shared.Grace`, test: queuedTest},
+	{rule: "drain-queues-before-release", body: `return removed`},
+	{rule: "grace-covers-slowest-queue", body: `return gs.shared.Grace`, test: queuedTest},
 	{
 		rule: "old-queue-delay-until-drained",
 		body: `return q.current[link]`,
@@ -240,7 +240,7 @@ var mutants = []mutant{
 		test: "./internal/agent/core/groups TestHandoverIsBounded",
 	},
 	{rule: "keep-fence-until-reset-ends", body: `return true`},
-	{rule: "end-relay-before-exit", body: `return s.phase != idle`, test: "./tests/sim TestStories/connections-stay"},
+	{rule: "end-relay-before-exit", body: `return l.phase != idle`, test: "./tests/sim TestStories/connections-stay"},
 	{rule: "relay-from-alias-address", body: `return vip`, test: "./tests/sim TestStories/kept-download-is-flooded"},
 	{
 		rule: "no-relay-for-exempt-vip",

@@ -58,8 +58,8 @@ type Gratuitous struct {
 	since     election.Instant // when the schedule started
 	extra     roundState       // repetitions outside the schedule
 	unicast   unicastState
-	opened    bool // the BPF packet filter that enforces leases lets the VIPs' traffic through
-	// A core.AnnounceOnce was sent as soon as the packet filter unblocked the VIPs.
+	opened    bool // the fence lets the VIPs' traffic through
+	// A core.AnnounceOnce was sent as soon as the fence unblocked the VIPs.
 	announcedEarly bool
 }
 
@@ -86,56 +86,56 @@ type unicastState struct {
 	inFlight bool // a chunk is being sent
 }
 
-func (a *Gratuitous) announce(v View, m Trigger) {
+func (g *Gratuitous) announce(v View, trigger Trigger) {
 	if v.Def.UsesBGP() {
 		return
 	}
-	switch m {
+	switch trigger {
 	case OnFenceOpened:
 		// Installing a thousand addresses takes about 10 ms, and so does announcing them. Do both
 		// in parallel, since clients get no reply until the addresses are installed anyway.
-		if !a.opened && len(v.Bound) > vipctl.AnnounceChunk && !v.Def.VMAC {
+		if !g.opened && len(v.Bound) > vipctl.AnnounceChunk && !v.Def.VMAC {
 			v.Shared.Emit(core.AnnounceOnce{Group: v.Def.Name, Addrs: v.Bound, Until: v.Cutoff})
-			a.announcedEarly = true
+			g.announcedEarly = true
 		}
-		a.opened = true
+		g.opened = true
 	case OnActivated:
-		*a = Gratuitous{since: v.Shared.Now, opened: true, announcedEarly: a.announcedEarly}
+		*g = Gratuitous{since: v.Shared.Now, opened: true, announcedEarly: g.announcedEarly}
 	case OnFenceClosed, OnRemoved:
 		// OnRemoved is needed too, because OnFenceClosed is not sent if blocking the VIPs failed.
-		a.opened = false
-		a.announcedEarly = false
+		g.opened = false
+		g.announcedEarly = false
 	case OnTick:
-		a.runSchedule(v)
-		a.sendChunk(v, &a.extra)
-		a.sendUnicast(v)
+		g.runSchedule(v)
+		g.sendChunk(v, &g.extra)
+		g.sendUnicast(v)
 	}
 }
 
 // AddAddrs announces addresses that were added to the group, and restarts the schedule.
-func (a *Gratuitous) AddAddrs(now election.Instant, addrs []vipctl.Address) {
-	a.since = now
-	a.scheduled.remaining = slices.Concat(a.scheduled.remaining, addrs)
-	a.scheduled.count = 1
-	a.scheduled.duration = 0
-	a.scheduled.unicastNext = true
+func (g *Gratuitous) AddAddrs(now election.Instant, addrs []vipctl.Address) {
+	g.since = now
+	g.scheduled.remaining = slices.Concat(g.scheduled.remaining, addrs)
+	g.scheduled.count = 1
+	g.scheduled.duration = 0
+	g.scheduled.unicastNext = true
 }
 
 // CompletedAt returns when the last of the group's addresses was added.
-func (a *Gratuitous) CompletedAt() election.Instant { return a.since }
+func (g *Gratuitous) CompletedAt() election.Instant { return g.since }
 
 // RetainAddrs is called when addresses leave the group. If unicast announcements to neighbours are
 // in progress, they restart with the remaining addresses.
-func (a *Gratuitous) RetainAddrs(remaining []vipctl.Address) {
-	if a.unicast.gen != 0 {
-		a.unicast = unicastState{addrs: remaining}
+func (g *Gratuitous) RetainAddrs(remaining []vipctl.Address) {
+	if g.unicast.gen != 0 {
+		g.unicast = unicastState{addrs: remaining}
 	}
 }
 
 // Repeat announces addrs once more, outside the schedule.
-func (a *Gratuitous) Repeat(addrs []vipctl.Address) {
-	queued := a.extra.remaining
-	a.extra.remaining = append(slices.Clip(queued), slicesx.Difference(addrs, queued)...)
+func (g *Gratuitous) Repeat(addrs []vipctl.Address) {
+	queued := g.extra.remaining
+	g.extra.remaining = append(slices.Clip(queued), slicesx.Difference(addrs, queued)...)
 }
 
 // roundSchedule returns the start of announcement round n relative to the takeover, and the time
@@ -156,12 +156,12 @@ func roundSchedule(n, repeat int, refresh time.Duration) (at, duration time.Dura
 
 // runSchedule sends the announcements that are due and schedules the next call. Rounds never
 // overlap.
-func (a *Gratuitous) runSchedule(v View) {
-	r := &a.scheduled
+func (g *Gratuitous) runSchedule(v View) {
+	r := &g.scheduled
 	repeat := max(v.Def.Announce.Repeat, 1)
 	refresh := v.Def.Announce.Refresh
-	if at, duration, ok := roundSchedule(r.count, repeat, refresh); ok && len(r.remaining) == 0 &&
-		v.Shared.Now >= a.since.Add(at) {
+	at, duration, ok := roundSchedule(r.count, repeat, refresh)
+	if ok && len(r.remaining) == 0 && v.Shared.Now >= g.since.Add(at) {
 		r.remaining = v.FilterPresent(v.Bound)
 		r.unicastNext = r.count == 0
 		r.startedAt = v.Shared.Now
@@ -171,9 +171,9 @@ func (a *Gratuitous) runSchedule(v View) {
 		}
 		r.count++
 	}
-	a.sendChunk(v, r)
+	g.sendChunk(v, r)
 	if at, _, ok := roundSchedule(r.count, repeat, refresh); ok && len(r.remaining) == 0 {
-		v.WakeAt(core.IfFuture(v.Shared.Now, a.since.Add(at)))
+		v.WakeAt(core.IfFuture(v.Shared.Now, g.since.Add(at)))
 	}
 }
 
@@ -199,7 +199,7 @@ func (r *roundState) sendTime(at vipctl.Address, duration time.Duration) electio
 
 // sendChunk sends the next batch of a round of gratuitous ARP or NA announcements once its reserved
 // time has come. All groups reserve their times from one rate limiter, the Pacer.
-func (a *Gratuitous) sendChunk(v View, r *roundState) {
+func (g *Gratuitous) sendChunk(v View, r *roundState) {
 	r.remaining = v.FilterPresent(r.remaining)
 	if len(r.remaining) == 0 || v.Shared.Now >= v.Cutoff {
 		r.slot = 0
@@ -212,7 +212,7 @@ func (a *Gratuitous) sendChunk(v View, r *roundState) {
 	if r.slot == 0 { // reserve a time to send under the rate limit, after all earlier announcements
 		r.slot = v.Pacer.reserveBroadcast(v.Shared.Now, min(len(r.remaining), vipctl.AnnounceChunk))
 	}
-	unannounced := r == &a.scheduled && !r.sentAny && !a.announcedEarly
+	unannounced := r == &g.scheduled && !r.sentAny && !g.announcedEarly
 	delayed := r.slot > v.Shared.Now || len(r.remaining) > vipctl.AnnounceChunk
 	if unannounced && delayed {
 		v.Shared.Emit(core.AnnounceOnce{Group: v.Def.Name, Addrs: r.remaining, Until: v.Cutoff})
@@ -237,20 +237,20 @@ func (a *Gratuitous) sendChunk(v View, r *roundState) {
 		Group: v.Def.Name,
 		Addrs: chunk,
 		Until: v.Cutoff,
-		First: r == &a.scheduled && !r.sentAny,
+		First: r == &g.scheduled && !r.sentAny,
 	})
 	r.sentAny = true
 	if len(rest) > 0 {
 		v.WakeAt(max(v.Shared.Now.Add(time.Duration(len(chunk))*addressInterval), r.sendTime(rest[0], r.duration)))
 	} else if r.unicastNext {
 		r.unicastNext = false
-		a.unicast.addrs = v.FilterPresent(v.Bound)
+		g.unicast.addrs = v.FilterPresent(v.Bound)
 	}
 }
 
 // sendUnicast sends the next chunk of unicast announcements to the group's known neighbours.
-func (a *Gratuitous) sendUnicast(v View) {
-	u := &a.unicast
+func (g *Gratuitous) sendUnicast(v View) {
+	u := &g.unicast
 	finished := len(u.addrs) == 0 && u.gen == 0
 	if u.inFlight || finished || v.Shared.Now >= v.Cutoff {
 		return
@@ -266,7 +266,9 @@ func (a *Gratuitous) sendUnicast(v View) {
 	e := core.AnnounceUnicast{Group: v.Def.Name, Gen: u.gen, Until: v.Cutoff}
 	if u.gen == 0 {
 		u.gen = v.Shared.NextGen()
-		e.Gen, e.Addrs, u.addrs = u.gen, v.FilterPresent(u.addrs), nil
+		e.Gen = u.gen
+		e.Addrs = v.FilterPresent(u.addrs)
+		u.addrs = nil
 	}
 	u.inFlight = true
 	v.Shared.Emit(e)
@@ -274,8 +276,8 @@ func (a *Gratuitous) sendUnicast(v View) {
 
 // OnUnicastAnnounced records that a batch of unicast announcements was sent or has expired. It
 // returns false if the result is stale because it belongs to an earlier series of batches.
-func (a *Gratuitous) OnUnicastAnnounced(now election.Instant, ev core.UnicastAnnounced) bool {
-	u := &a.unicast
+func (g *Gratuitous) OnUnicastAnnounced(now election.Instant, ev core.UnicastAnnounced) bool {
+	u := &g.unicast
 	if u.gen != ev.Gen {
 		return false
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // Routes announces a group to the BGP routers of a fabric. Routes need no deadline: if one leads to
-// a node whose lease has expired, that node's packet filter drops the traffic.
+// a node whose lease has expired, that node's fence drops the traffic.
 //
 // Routes propagate slowly; each FRR router adds 50 ms. The next owner therefore announces the group
 // while the previous owner still holds it. Both routes then exist, and that of the next owner has
@@ -32,11 +32,11 @@ type pathKey struct {
 	retention time.Duration // how long routers may keep the route of a previous owner
 }
 
-func (r *Routes) announce(v View, m Trigger) {
+func (r *Routes) announce(v View, trigger Trigger) {
 	if !v.Def.UsesBGP() && r.announced == nil {
 		return
 	}
-	switch m {
+	switch trigger {
 	case OnPending:
 		r.update(v, v.UpcomingAddrs(), false)
 	case OnFenceOpened:
@@ -60,7 +60,8 @@ func (r *Routes) update(v View, addrs []vipctl.Address, first bool) {
 	}
 	retention := max(fsm.StaleRouteTime, v.Shared.RouteRetention+time.Second)
 	if key := (pathKey{v.Shared.State.Assignments[v.Def.Name].Epoch, retention}); key != r.shortKey {
-		r.shortKey, r.shortPathLength = key, v.Shared.State.PathLength(v.Def.Name, retention)
+		r.shortKey = key
+		r.shortPathLength = v.Shared.State.PathLength(v.Def.Name, retention)
 	}
 	pathLength := r.shortPathLength
 	if steadyAt := r.since.Add(retention); pathLength < fsm.MaxASPathLength && len(addrs) > 0 {

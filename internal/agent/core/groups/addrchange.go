@@ -13,10 +13,9 @@ import (
 )
 
 // This file adds and removes addresses of a group that this node is serving, without interrupting
-// the others. Such a change gives the group a new epoch (assignment version). The remaining
-// addresses keep their lease deadline, which is extended when the voters confirm the new epoch.
-// Removed addresses are blocked immediately, and added ones are served only after that
-// confirmation.
+// the others. Such a change gives the group a new epoch. The remaining addresses keep their lease
+// deadline, which is extended when the voters confirm the new epoch. Removed addresses are blocked
+// immediately, and added ones are served only after that confirmation.
 
 // A group's addresses can change again before the previous change has completed. Addresses that are
 // still being removed are then merged into the new removal. Addresses that are already being added
@@ -38,7 +37,8 @@ type joinState struct {
 // setAddrs replaces the list of addresses that are waiting to be added to a group that this node
 // already serves. If the list is empty, it resets all state except listenUntil.
 func (j *joinState) setAddrs(addrs []vipctl.Address) {
-	if j.addrs = addrs; len(addrs) == 0 {
+	j.addrs = addrs
+	if len(addrs) == 0 {
 		*j = joinState{listenUntil: j.listenUntil}
 	}
 }
@@ -66,7 +66,8 @@ func (g *group) changeAddresses(def fsm.Group) {
 			g.lifecycle.setPhase(waiting)
 		}
 	}
-	g.resolved.known, g.resolved.pending = false, g.resolved.pending || g.resolved.known
+	g.resolved.pending = g.resolved.pending || g.resolved.known
+	g.resolved.known = false
 	*g.def = def
 	if g.lifecycle.isOpen() {
 		routesChanged := g.syncRoutesAndRules(g.installed.bound)
@@ -139,9 +140,9 @@ func (g *group) advanceLeaving() {
 // routers on that interface.
 func (g *group) planJoin(oldRouters []*vrouter.VRouter) {
 	j := &g.installed.joining
-	for _, s := range g.vrrp.Routers {
-		if !slices.ContainsFunc(oldRouters,
-			func(b *vrouter.VRouter) bool { return b.Link == s.Link && b.Family == s.Family }) {
+	for _, vr := range g.vrrp.Routers {
+		sameRouter := func(old *vrouter.VRouter) bool { return old.Link == vr.Link && old.Family == vr.Family }
+		if !slices.ContainsFunc(oldRouters, sameRouter) {
 			j.listenUntil = g.shared.Now.Add(vrouter.ListenDuration(g.def.VRRP.Interval))
 		}
 	}
@@ -226,8 +227,8 @@ func (g *group) onJoinResult(ev core.EnsureResult) {
 		g.onInstallError(ev.Err)
 		return
 	}
-	g.LogForGroup(core.Info, "added addresses to group", "epoch", g.lifecycle.epoch, "addresses",
-		core.PlainAddrs(g.installed.joining.addrs))
+	g.LogForGroup(core.Info, "added addresses to group",
+		"epoch", g.lifecycle.epoch, "addresses", core.PlainAddrs(g.installed.joining.addrs))
 	g.announcers.LAN.AddAddrs(g.shared.Now, g.installed.joining.addrs)
 	g.conflict = conflict{}
 	g.installed.joining.setAddrs(nil)

@@ -9,15 +9,15 @@ import (
 // previous run left, except for addresses that are still served under that run's lease. This
 // process takes over the groups of those addresses. It shuts down all other groups as if it had
 // been serving them, so that the voters receive a release for them.
-func (h *Groups) onCleanupDone() {
-	inherited := h.PreviousRun.Finish()
-	for _, g := range h.table.all() {
+func (gs *Groups) onCleanupDone() {
+	inherited := gs.PreviousRun.Finish()
+	for _, g := range gs.table.all() {
 		g.MarkDirty()
 		if leftovers := inherited[g.name]; len(leftovers) > 0 {
 			g.adopt(leftovers)
 		} else {
-			g.lifecycle.enterPhase(closing, h.shared.Now)
-			g.installed.removal = removal{goneAt: h.shared.Now}
+			g.lifecycle.enterPhase(closing, gs.shared.Now)
+			g.installed.removal = removal{goneAt: gs.shared.Now}
 		}
 	}
 }

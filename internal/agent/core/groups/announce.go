@@ -6,7 +6,7 @@ import (
 )
 
 // announce passes a lifecycle event of the group to its announcers (ARP and NDP, VRRP and BGP).
-func (g *group) announce(m announce.Trigger) { g.announcers.Announce(g.announceView(), m) }
+func (g *group) announce(trigger announce.Trigger) { g.announcers.Announce(g.announceView(), trigger) }
 
 // announceView returns the group's state in the form that the announcers need.
 func (g *group) announceView() announce.View {

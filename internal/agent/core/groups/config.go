@@ -4,26 +4,26 @@ import "github.com/quorate/quorate/fsm"
 
 // MarkAllGroupsDirty schedules every group's state machine to run before the processing of the
 // current event ends.
-func (h *Groups) MarkAllGroupsDirty() {
-	for _, g := range h.table.all() {
+func (gs *Groups) MarkAllGroupsDirty() {
+	for _, g := range gs.table.all() {
 		g.MarkDirty()
 	}
 }
 
 // OnConfigChanged applies a new cluster configuration: it creates new groups, updates existing ones
 // and marks removed ones as deleted.
-func (h *Groups) OnConfigChanged() {
-	configured := h.shared.GroupNames()
-	for name, g := range h.table.byName {
+func (gs *Groups) OnConfigChanged() {
+	configured := gs.shared.GroupNames()
+	for name, g := range gs.table.byName {
 		g.lifecycle.deleted = !configured[name]
 		g.MarkDirty()
 	}
-	for _, def := range h.shared.State.Document.Groups {
-		g := h.table.byName[def.Name]
+	for _, def := range gs.shared.State.Document.Groups {
+		g := gs.table.byName[def.Name]
 		switch {
 		case g == nil:
-			g = h.newGroup(def)
-			h.table.add(g)
+			g = gs.newGroup(def)
+			gs.table.add(g)
 			g.resolveLinks()
 		case !fsm.SameVIPConfig(*g.def, def):
 			g.changeAddresses(def)
@@ -31,16 +31,16 @@ func (h *Groups) OnConfigChanged() {
 			g.updateDefinition(def)
 		}
 	}
-	h.table.byAddr = nil
-	h.healthChecks.setDefinitions(h.shared.State.Document.Checks)
-	h.updateRouters()
+	gs.table.byAddr = nil
+	gs.healthChecks.setDefinitions(gs.shared.State.Document.Checks)
+	gs.updateRouters()
 }
 
 // OnAssignmentsApplied starts removing what the daemon's previous run left on the host, if that is
-// due. It also updates each group's owner and epoch (assignment version) from the replicated state.
-func (h *Groups) OnAssignmentsApplied() {
-	h.PreviousRun.Start()
-	for _, g := range h.table.all() {
+// due. It also updates each group's owner and epoch from the replicated state.
+func (gs *Groups) OnAssignmentsApplied() {
+	gs.PreviousRun.Start()
+	for _, g := range gs.table.all() {
 		g.applyAssignment()
 	}
 }

@@ -14,17 +14,17 @@ type healthCheckSet struct {
 
 // setDefinitions replaces the health checks with those of a new cluster configuration. It discards
 // the results of removed checks, because a later check with the same name may test something else.
-func (c *healthCheckSet) setDefinitions(defs []fsm.Check) {
+func (s *healthCheckSet) setDefinitions(defs []fsm.Check) {
 	byName := map[string]*fsm.Check{}
 	for i := range defs {
 		byName[defs[i].Name] = &defs[i]
 	}
-	for name := range c.defs {
+	for name := range s.defs {
 		if byName[name] == nil {
-			delete(c.results, name)
+			delete(s.results, name)
 		}
 	}
-	c.defs = byName
+	s.defs = byName
 }
 
 // maxPriorityAdjustment bounds the sum of the weights in both directions. Priorities range from 1
@@ -134,11 +134,11 @@ func (s *healthSummary) add(weight int, pass bool, subject, reason string) {
 
 // onHealthCheckResult stores the result of a health check, and re-evaluates eligibility if the
 // check has started to pass or fail.
-func (h *Groups) onHealthCheckResult(ev core.CheckResult) {
-	prev, known := h.healthChecks.results[ev.Check]
-	h.healthChecks.results[ev.Check] = ev
+func (gs *Groups) onHealthCheckResult(ev core.CheckResult) {
+	prev, known := gs.healthChecks.results[ev.Check]
+	gs.healthChecks.results[ev.Check] = ev
 	if !known || prev.Pass != ev.Pass { // otherwise only the message has changed
-		h.updateRouters()
-		h.onEligibilityChanged()
+		gs.updateRouters()
+		gs.onEligibilityChanged()
 	}
 }

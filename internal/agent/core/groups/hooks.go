@@ -10,18 +10,19 @@ import (
 // EmitTransitions emits a core.Transition for each group whose state differs from the one last
 // reported to the hooks, or whose hooks must run again. It is called last in a step, so that no
 // other effect waits for a hook.
-func (h *Groups) EmitTransitions() {
-	if !h.AnyGroupAdvanced {
+func (gs *Groups) EmitTransitions() {
+	if !gs.AnyGroupAdvanced {
 		return
 	}
-	h.AnyGroupAdvanced = false
-	if h.shared.Self.Role == fsm.Witness { // a witness never holds a group
+	gs.AnyGroupAdvanced = false
+	if gs.shared.Self.Role == fsm.Witness { // a witness never holds a group
 		return
 	}
-	h.table.forEachMatching(wasAdvanced, func(g *group) {
+	gs.table.forEachMatching(wasAdvanced, func(g *group) {
 		g.lifecycle.advanced = false
 		g.lifecycle.invalidateChunk()
-		if g.lifecycle.phase == active && g.notified.state == nodestatus.GroupActive && !g.notified.rerun { // the common case
+		stillActive := g.lifecycle.phase == active && g.notified.state == nodestatus.GroupActive
+		if stillActive && !g.notified.rerun { // the common case
 			return
 		}
 		to, reason := g.hookState()
@@ -29,7 +30,7 @@ func (h *Groups) EmitTransitions() {
 			return
 		}
 		epoch := g.assignment().Epoch
-		h.shared.Emit(core.Transition{
+		gs.shared.Emit(core.Transition{
 			Group:     g.name,
 			To:        to,
 			From:      g.notified.state,
@@ -89,31 +90,31 @@ type quorumTracker struct{ everReached, lost bool }
 
 // WatchQuorum reruns the hooks of all groups when this node regains a quorum. Actions that the
 // hooks took during the partition may have had no effect, or taken effect too late.
-func (h *Groups) WatchQuorum() {
-	reachable := h.shared.HasQuorum()
-	if reachable && h.quorum.lost {
-		h.rerunHooks(func(*group) bool { return true })
+func (gs *Groups) WatchQuorum() {
+	reachable := gs.shared.HasQuorum()
+	if reachable && gs.quorum.lost {
+		gs.rerunHooks(func(*group) bool { return true })
 	}
-	h.quorum = quorumTracker{everReached: h.quorum.everReached || reachable, lost: h.quorum.everReached && !reachable}
+	gs.quorum = quorumTracker{everReached: gs.quorum.everReached || reachable, lost: gs.quorum.everReached && !reachable}
 }
 
 // OnPeerReturned is called on a message from a peer. If the peer was unreachable for a lease and
 // had not announced a shutdown, the hooks of the active groups run again, because the peer may
 // meanwhile have changed external state such as cloud routes.
-func (h *Groups) OnPeerReturned(from fsm.InstanceID) {
-	if p := h.shared.Peers[from]; p != nil && !p.Health.Stopping && h.shared.IsUnreachable(h.shared.Now, from) {
-		h.rerunHooks(func(g *group) bool { return g.lifecycle.phase == active })
+func (gs *Groups) OnPeerReturned(from fsm.InstanceID) {
+	if p := gs.shared.Peers[from]; p != nil && !p.Health.Stopping && gs.shared.IsUnreachable(gs.shared.Now, from) {
+		gs.rerunHooks(func(g *group) bool { return g.lifecycle.phase == active })
 	}
 }
 
 // rerunHooks schedules the hooks of the matching groups to run again, and reannounces all VIPs held
 // on this host.
-func (h *Groups) rerunHooks(match func(*group) bool) {
-	for _, g := range h.table.byName {
+func (gs *Groups) rerunHooks(match func(*group) bool) {
+	for _, g := range gs.table.byName {
 		if match(g) {
 			g.notified.requestRerun()
 			g.MarkDirty()
 		}
 	}
-	h.reannounce("")
+	gs.reannounce("")
 }

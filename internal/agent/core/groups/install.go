@@ -55,8 +55,9 @@ type installState struct {
 // markInstalling records that the group's addresses, routes and rules are being installed. It gives
 // the request a new generation number, so that results of earlier requests are ignored.
 func (g *group) markInstalling(addrs []vipctl.Address) {
-	g.installed.gen, g.installed.bound, g.installed.routesAndRules = g.shared.NextGen(), addrs,
-		routesAndRulesFor(g.def, g.resolved.addrs)
+	g.installed.gen = g.shared.NextGen()
+	g.installed.bound = addrs
+	g.installed.routesAndRules = routesAndRulesFor(g.def, g.resolved.addrs)
 }
 
 // ensureRequest returns a request to install the given addresses together with the group's routes
@@ -103,8 +104,8 @@ func (g *group) syncRoutesAndRules(addrs []vipctl.Address) bool {
 	}
 	// Routes and rules that are no longer wanted are removed by the next call to refresh.
 	obsolete := g.excludeUsedByOthers(slicesx.Difference(g.installed.routesAndRules, want))
-	g.installed.obsoleteRoutesAndRules = slicesx.Difference(slices.Concat(g.installed.obsoleteRoutesAndRules, obsolete),
-		want)
+	obsolete = slices.Concat(g.installed.obsoleteRoutesAndRules, obsolete)
+	g.installed.obsoleteRoutesAndRules = slicesx.Difference(obsolete, want)
 	g.installed.routesAndRules = want
 	return true
 }

@@ -17,39 +17,39 @@ const resolveInterval = 5 * time.Second
 
 // onLinkChange handles a change of a network interface. Groups on an interface that is down are
 // released immediately, because waiting for the lease to expire would only delay the failover.
-func (h *Groups) onLinkChange(ev core.LinkChanged) {
-	inUse := h.isLinkInUse(ev.Name)
-	wasDown, known := h.ports.IsDown(ev.Name)
-	oldMAC := h.ports.UpdateLink(ev)
+func (gs *Groups) onLinkChange(ev core.LinkChanged) {
+	inUse := gs.isLinkInUse(ev.Name)
+	wasDown, known := gs.ports.IsDown(ev.Name)
+	oldMAC := gs.ports.UpdateLink(ev)
 	if oldMAC != "" && inUse { // neighbours do not notice a new MAC address on their own
-		h.shared.Log(core.Warn, "interface MAC address changed; announcing its VIPs again", "link", ev.Name, "was",
-			oldMAC, "is", ev.MAC)
-		h.reannounce(ev.Name)
+		gs.shared.Log(core.Warn, "interface MAC address changed; announcing its VIPs again",
+			"link", ev.Name, "was", oldMAC, "is", ev.MAC)
+		gs.reannounce(ev.Name)
 	}
 	if ev.Deleted && !inUse {
-		h.ports.DeleteLink(ev.Name)
+		gs.ports.DeleteLink(ev.Name)
 	}
-	if known && wasDown == !ev.OK && !h.isLinkAwaited(ev.Name) {
+	if known && wasDown == !ev.OK && !gs.isLinkAwaited(ev.Name) {
 		return
 	}
 	if !inUse {
 		// A new interface may be one that a group is still missing. Container interfaces can appear
 		// and disappear by the hundred, so schedule a single lookup soon rather than one per event.
-		h.nextResolveAt = min(h.nextResolveAt, h.shared.Now)
+		gs.nextResolveAt = min(gs.nextResolveAt, gs.shared.Now)
 		return
 	}
-	h.updateRouters()
-	for _, g := range h.table.all() {
+	gs.updateRouters()
+	for _, g := range gs.table.all() {
 		if !g.resolved.known || g.usesLink(ev.Name) {
 			g.resolveLinks()
 		}
 	}
-	h.onEligibilityChanged()
+	gs.onEligibilityChanged()
 }
 
 // isLinkInUse reports whether any group uses the interface.
-func (h *Groups) isLinkInUse(link string) bool {
-	for _, g := range h.table.byName {
+func (gs *Groups) isLinkInUse(link string) bool {
+	for _, g := range gs.table.byName {
 		if g.usesLink(link) {
 			return true
 		}
@@ -75,8 +75,8 @@ func (g *group) configuresLink(link string) bool {
 
 // isLinkAwaited reports whether the interface is configured for a group whose interfaces have not
 // been found yet. An event for such an interface means that it is new or was renamed back.
-func (h *Groups) isLinkAwaited(link string) bool {
-	for _, g := range h.table.byName {
+func (gs *Groups) isLinkAwaited(link string) bool {
+	for _, g := range gs.table.byName {
 		if !g.resolved.known && g.configuresLink(link) {
 			return true
 		}
@@ -86,12 +86,12 @@ func (h *Groups) isLinkAwaited(link string) bool {
 
 // retryResolveIfDue periodically repeats the lookup for groups whose interfaces have not been
 // found.
-func (h *Groups) retryResolveIfDue() {
-	if h.shared.Now < h.nextResolveAt {
+func (gs *Groups) retryResolveIfDue() {
+	if gs.shared.Now < gs.nextResolveAt {
 		return
 	}
-	h.nextResolveAt = h.shared.Now.Add(resolveInterval)
-	for _, g := range h.table.all() {
+	gs.nextResolveAt = gs.shared.Now.Add(resolveInterval)
+	for _, g := range gs.table.all() {
 		if !g.resolved.known {
 			g.resolveLinks()
 		}
@@ -113,18 +113,20 @@ func (g *group) resolveLinks() {
 
 // onResolved handles the result of an interface lookup (core.ResolveLinks). If this node is serving
 // the group and its addresses now belong on another interface, it stops serving the group.
-func (h *Groups) onResolved(ev core.LinksResolved) {
-	g := h.table.byName[ev.Group]
+func (gs *Groups) onResolved(ev core.LinksResolved) {
+	g := gs.table.byName[ev.Group]
 	if g == nil || ev.Gen != g.resolved.gen {
 		return // the result is for an older version of the group
 	}
 	g.MarkDirty()
 	if ev.Err != nil {
 		// A witness needs no interface.
-		if h.shared.Self.Role != fsm.Witness && (g.resolved.known || g.resolved.err != ev.Err.Error()) {
+		if gs.shared.Self.Role != fsm.Witness && (g.resolved.known || g.resolved.err != ev.Err.Error()) {
 			g.LogForGroup(core.Warn, "no interface for the group on this host", "error", ev.Err)
 		}
-		g.resolved.known, g.resolved.pending, g.resolved.err = false, false, ev.Err.Error()
+		g.resolved.known = false
+		g.resolved.pending = false
+		g.resolved.err = ev.Err.Error()
 		return
 	}
 	if g.lifecycle.isOpen() && len(slicesx.Difference(g.installed.bound, ev.Addrs)) > 0 {

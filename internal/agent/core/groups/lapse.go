@@ -39,7 +39,7 @@ func (g *group) explainLapse() (fsm.LeaseLapse, bool) {
 	if cause.Kind == 0 {
 		return fsm.LeaseLapse{}, false
 	}
-	g.LogForGroup(core.Warn, "the group failed over because "+cause.Describe("this node"), "epoch", l.epoch, "cause",
-		cause.Kind.String())
+	g.LogForGroup(core.Warn, "the group failed over because "+cause.Describe("this node"),
+		"epoch", l.epoch, "cause", cause.Kind.String())
 	return fsm.LeaseLapse{Group: g.name, Epoch: l.epoch, Cause: cause}, true
 }

@@ -21,8 +21,7 @@ type groupLease struct {
 	// (on_quorum_loss: hold). See fsm.State.UnconfirmedHolders.
 	heldElsewhere []netip.Addr
 	// queueDelay is how long the group's frames can wait in transmit queues after passing the
-	// packet filter, if that is longer than usual. The voters make the next owner wait for this
-	// time too.
+	// fence, if that is longer than usual. The voters make the next owner wait for this time too.
 	queueDelay vipctl.QueueDelay
 
 	// unconfirmedSince is when this node began to hold the group without a majority confirming its
@@ -58,9 +57,8 @@ func (l *groupLease) earliestStart() (from election.Instant, ok bool) {
 	return l.replies.NextStart(l.shared.Now, l.shared.VoterLog)
 }
 
-// updateEpoch records the group's epoch (assignment version) and reports whether it has changed.
-// The current lease deadline remains valid, but only the voters' replies for the new epoch can
-// extend it.
+// updateEpoch records the group's epoch and reports whether it has changed. The current lease
+// deadline remains valid, but only the voters' replies for the new epoch can extend it.
 func (l *groupLease) updateEpoch(epoch uint64) bool {
 	if l.lifecycle.epoch == epoch {
 		return false
@@ -208,8 +206,8 @@ func (l *groupLease) onStaleReply(a election.Answer, ga election.GroupAnswer) {
 		return
 	}
 	if changed := l.lifecycle.markStale(); changed {
-		l.LogForGroup(core.Info, "a voter reports a newer owner", "epoch", l.lifecycle.epoch, "voter",
-			l.shared.NodeName(a.From))
+		l.LogForGroup(core.Info, "a voter reports a newer owner",
+			"epoch", l.lifecycle.epoch, "voter", l.shared.NodeName(a.From))
 	}
 }
 
@@ -243,8 +241,8 @@ func (l *groupLease) onRefusal(a election.Answer, ga election.GroupAnswer) {
 func (l *groupLease) release() {
 	l.lifecycle.enterPhase(idle, l.shared.Now)
 	l.lifecycle.deadline = 0
-	l.releasedAt, l.repeatUntil = l.shared.Now,
-		max(l.shared.Now, l.groups.PreviousRun.InheritedUntil()).Add(l.shared.Lease)
+	l.releasedAt = l.shared.Now
+	l.repeatUntil = max(l.shared.Now, l.groups.PreviousRun.InheritedUntil()).Add(l.shared.Lease)
 	l.invalidateReplies()
 	l.groups.pendingReleases = append(l.groups.pendingReleases, l)
 }

@@ -22,27 +22,25 @@ const (
 	closing       // the VIPs are blocked, and the addresses are being, or were just, removed
 )
 
-// A lifecycle holds a group's phase, lease deadline, assignment versions (epochs) and scheduling
-// state. It is a separate type because every step of the node's state machine scans these fields of
-// every group.
+// A lifecycle holds a group's phase, lease deadline, epochs and scheduling state. It is a separate
+// type because every step of the node's state machine scans these fields of every group.
 type lifecycle struct {
 	phase phase
 	// since is when the group entered the idle, waiting, active or closing phase.
 	since election.Instant
-	// deadline is the lease deadline last written to the fence (the BPF packet filter). It is zero
-	// unless the phase is binding or active.
+	// deadline is the lease deadline last written to the fence. It is zero unless the phase is
+	// binding or active.
 	deadline election.Instant
 	// deadlineWrittenAt is when the deadline was last written, or zero if the previous run wrote
 	// it.
 	deadlineWrittenAt election.Instant
 	// epoch is the Raft log index of the group's latest assignment that this node has applied.
 	epoch uint64
-	// confirmedEpoch is the latest epoch (assignment version) for which a majority confirmed this
-	// node's lease. It lags behind the epoch field until replies for the new epoch arrive.
+	// confirmedEpoch is the latest epoch for which a majority confirmed this node's lease. It lags
+	// behind the epoch field until replies for the new epoch arrive.
 	confirmedEpoch uint64
-	// staleEpoch is the latest epoch (assignment version) that a voter rejected as stale. A newer
-	// assignment then exists that this node has not applied yet, and the node stops requesting a
-	// lease for the stale one.
+	// staleEpoch is the latest epoch that a voter rejected as stale. A newer assignment then exists
+	// that this node has not applied yet, and the node stops requesting a lease for the stale one.
 	staleEpoch uint64
 
 	// Connections that continue here after a move, forwarded by the new owner.
@@ -60,80 +58,78 @@ type lifecycle struct {
 
 // invalidateChunk discards the cached summary of the run of groups (groupChunk) that contains this
 // group.
-func (s *lifecycle) invalidateChunk() {
-	if s.chunk != nil {
-		s.chunk.cacheValid = false
+func (l *lifecycle) invalidateChunk() {
+	if l.chunk != nil {
+		l.chunk.cacheValid = false
 	}
 }
 
 // isPresent reports whether this host still has any of the group's addresses or connections.
-// Connections that continue here after the group has moved away count too: only the BPF packet
-// filter hides them from other hosts, and the process removes that filter on exit if no group is
-// present.
+// Connections that continue here after the group has moved away count too: only the fence hides
+// them from other hosts, and the process removes the fence on exit if no group is present.
 //
 //quorate:rule end-relay-before-exit
-func (s *lifecycle) isPresent() bool { return s.phase != idle || len(s.relay.addrs) > 0 }
+func (l *lifecycle) isPresent() bool { return l.phase != idle || len(l.relay.addrs) > 0 }
 
-// isOpen reports whether the fence (the BPF packet filter that enforces leases) might be passing
-// the group's traffic.
-func (s *lifecycle) isOpen() bool { return s.phase == binding || s.phase == active }
+// isOpen reports whether the fence might be passing the group's traffic.
+func (l *lifecycle) isOpen() bool { return l.phase == binding || l.phase == active }
 
 // enterPhase switches to phase p and records the time. setPhase, by contrast, keeps the time, for
 // phases that continue an operation begun earlier.
-func (s *lifecycle) enterPhase(p phase, now election.Instant) {
-	s.since = now
-	s.setPhase(p)
+func (l *lifecycle) enterPhase(p phase, now election.Instant) {
+	l.since = now
+	l.setPhase(p)
 }
 
-func (s *lifecycle) setPhase(p phase) {
-	s.phase = p
-	s.invalidateChunk()
+func (l *lifecycle) setPhase(p phase) {
+	l.phase = p
+	l.invalidateChunk()
 }
 
 // openUntil sets the lease deadline and enters the binding phase, in which the VIPs' traffic is
 // allowed and the addresses are being installed.
-func (s *lifecycle) openUntil(deadline election.Instant) {
-	s.deadline = deadline
-	s.deadlineWrittenAt = 0
-	s.setPhase(binding)
+func (l *lifecycle) openUntil(deadline election.Instant) {
+	l.deadline = deadline
+	l.deadlineWrittenAt = 0
+	l.setPhase(binding)
 }
 
 // markConfirmed records that a majority has confirmed the lease for the group's current assignment.
-func (s *lifecycle) markConfirmed() { s.confirmedEpoch = s.epoch }
+func (l *lifecycle) markConfirmed() { l.confirmedEpoch = l.epoch }
 
 // markStale records that a voter has rejected the group's current assignment as outdated. It
 // returns false if that was already known.
-func (s *lifecycle) markStale() (changed bool) {
-	changed = s.staleEpoch != s.epoch
-	s.staleEpoch = s.epoch
+func (l *lifecycle) markStale() (changed bool) {
+	changed = l.staleEpoch != l.epoch
+	l.staleEpoch = l.epoch
 	return changed
 }
 
 // isStale reports whether a voter knows a newer assignment of the group than this node has applied.
 //
 //quorate:rule release-on-stale-reply
-func (s *lifecycle) isStale() bool { return s.staleEpoch != 0 && s.staleEpoch == s.epoch }
+func (l *lifecycle) isStale() bool { return l.staleEpoch != 0 && l.staleEpoch == l.epoch }
 
-func (s *lifecycle) markDirty() {
-	s.dirty = true
-	s.invalidateChunk()
+func (l *lifecycle) markDirty() {
+	l.dirty = true
+	l.invalidateChunk()
 }
 
-func (s *lifecycle) wakeAt(at election.Instant) {
-	s.dueAt = core.Earliest(s.dueAt, at)
-	s.invalidateChunk()
+func (l *lifecycle) wakeAt(at election.Instant) {
+	l.dueAt = core.Earliest(l.dueAt, at)
+	l.invalidateChunk()
 }
 
-func (s *lifecycle) scheduleRouterTick(at election.Instant) {
-	s.routerDueAt = at
-	s.invalidateChunk()
+func (l *lifecycle) scheduleRouterTick(at election.Instant) {
+	l.routerDueAt = at
+	l.invalidateChunk()
 }
 
 // beginAdvance is called before the group's state machine runs. It clears the dirty flag and the
 // wake-up time, which that run computes again.
-func (s *lifecycle) beginAdvance() {
-	s.dirty = false
-	s.dueAt = 0
-	s.advanced = true
-	s.invalidateChunk()
+func (l *lifecycle) beginAdvance() {
+	l.dirty = false
+	l.dueAt = 0
+	l.advanced = true
+	l.invalidateChunk()
 }

@@ -26,4 +26,4 @@ type conflict struct {
 func (c *conflict) String() string { return c.addr.String() + " is at " + c.mac }
 
 // requestRerun makes the hooks run again for the same state, if they have run before.
-func (p *notifiedState) requestRerun() { p.rerun = p.state != "" }
+func (n *notifiedState) requestRerun() { n.rerun = n.state != "" }

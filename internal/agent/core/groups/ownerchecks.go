@@ -72,8 +72,8 @@ func (g *group) setOwnerChecksRunning(running bool) {
 		backoff := g.ownerCheckBackoff(defs)
 		s.backoffUntil = g.shared.Now.Add(backoff)
 		s.unproven = true
-		g.LogForGroup(core.Warn, "backing off after an owner-only health check failed", "for", backoff, "failures",
-			s.failures)
+		g.LogForGroup(core.Warn, "backing off after an owner-only health check failed",
+			"for", backoff, "failures", s.failures)
 		g.shared.RenewSoon()
 	}
 	s.running = running
@@ -103,7 +103,8 @@ func (g *group) ownerCheckBackoff(defs []*fsm.Check) time.Duration {
 // updateOwnerChecks records start periods, failures and recoveries. It runs whenever the group's
 // state machine does, which is on every tick and after every change of a result.
 func (g *group) updateOwnerChecks() {
-	s, defs := &g.ownerChecks, g.ownerOnlyChecks()
+	s := &g.ownerChecks
+	defs := g.ownerOnlyChecks()
 	if len(defs) == 0 {
 		*s = ownerCheckState{running: s.running}
 		return
@@ -123,7 +124,9 @@ func (g *group) updateOwnerChecks() {
 		if r.Pass {
 			end = min(end, now)
 		} else if known && now >= end {
-			s.failure, s.failedAt, s.failedEpoch = "check "+def.Name+": "+r.Reason, now, g.assignment().Epoch
+			s.failure = "check " + def.Name + ": " + r.Reason
+			s.failedAt = now
+			s.failedEpoch = g.assignment().Epoch
 		}
 		g.wakeIfFuture(end)
 		ends[def.Name] = end

@@ -11,8 +11,8 @@ import (
 
 // A prestageState describes a group that is prestaged: its addresses are installed in advance,
 // while the voters still make this node wait out the previous owner's lease and grace period. The
-// fence (the BPF packet filter) blocks the addresses meanwhile. When the wait ends, a single fence
-// write unblocks the whole group, even if it has a thousand addresses.
+// fence blocks the addresses meanwhile. When the wait ends, a single fence write unblocks the whole
+// group, even if it has a thousand addresses.
 //
 // While the addresses are installed, packets that this host sends to them are delivered locally. A
 // group is therefore prestaged only after the previous owner's lease has expired, when no node can
@@ -64,8 +64,8 @@ func (g *group) maybePrestage() {
 }
 
 // canPrestage reports whether the group's addresses can be installed in advance of a takeover. The
-// previous owner's lease must be the only obstacle to serving the group, and the packet filter must
-// be enough to keep the host from serving it early. Two kinds of group are excluded. With
+// previous owner's lease must be the only obstacle to serving the group, and the fence must be
+// enough to keep the host from serving it early. Two kinds of group are excluded. With
 // on_quorum_loss: hold, the previous owner might keep serving after its lease. With a virtual MAC
 // address, the VMAC interface must be up only on the host that serves the group.
 func (g *group) canPrestage() bool {

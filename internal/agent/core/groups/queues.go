@@ -8,42 +8,41 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// This file accounts for the transmit queues that frames enter after the fence (the BPF packet
-// filter that enforces leases). A frame that passes the fence just before the lease deadline or a
-// planned release leaves the host only when its queue sends it, and the voters must wait for that
-// time too.
+// This file accounts for the transmit queues that frames enter after the fence. A frame that passes
+// the fence just before the lease deadline or a planned release leaves the host only when its queue
+// sends it, and the voters must wait for that time too.
 
 // UpdateQueueDelays recomputes how long each group's frames can wait in transmit queues. It runs
 // first in each step, because the configuration, an interface or a queueing discipline may have
 // changed.
-func (h *Groups) UpdateQueueDelays() {
-	if h.queues.IsEmpty() && !h.hasSlowQueue {
+func (gs *Groups) UpdateQueueDelays() {
+	if gs.queues.IsEmpty() && !gs.hasSlowQueue {
 		return
 	}
-	h.hasSlowQueue = false
-	before := h.GracePeriod()
-	for _, g := range h.table.all() {
-		prev, wait := g.lease.queueDelay,
-			g.maxQueueDelay(g.resolved.addrs, g.installed.bound, g.installed.leaving.Addrs)
+	gs.hasSlowQueue = false
+	before := gs.GracePeriod()
+	for _, g := range gs.table.all() {
+		prev := g.lease.queueDelay
+		wait := g.maxQueueDelay(g.resolved.addrs, g.installed.bound, g.installed.leaving.Addrs)
 		moved := g.lease.setQueueDelay(wait)
 		// A longer queue delay shortens the lease deadline. If the new deadline has already passed,
 		// do not write it: the group is about to be released anyway.
-		if moved && g.lifecycle.deadline > h.shared.Now {
+		if moved && g.lifecycle.deadline > gs.shared.Now {
 			g.writeDeadline(g.installed.bound)
 		}
-		h.hasSlowQueue = h.hasSlowQueue || wait.For > 0
+		gs.hasSlowQueue = gs.hasSlowQueue || wait.For > 0
 		if wait != prev && g.lease.isQueueDelayTooLong() {
 			g.LogForGroup(core.Error, "a transmit queue on this host can delay frames for longer than the maximum "+
 				"lease; this node cannot hold the group",
-				"device", wait.Device, "queue", wait.Kind, "for", wait.For, "bound",
-				h.shared.State.Document.MaxHold-h.shared.Lease)
-			h.onEligibilityChanged()
+				"device", wait.Device, "queue", wait.Kind, "for", wait.For,
+				"bound", gs.shared.State.Document.MaxHold-gs.shared.Lease)
+			gs.onEligibilityChanged()
 		} else if wait.For < prev.For {
 			g.MarkDirty()
 		}
 	}
-	if after := h.GracePeriod(); after != before {
-		h.shared.Log(core.Info, "transmit queue delay changed; adjusting the grace period that the next owner waits for",
+	if after := gs.GracePeriod(); after != before {
+		gs.shared.Log(core.Info, "transmit queue delay changed; adjusting the grace period that the next owner waits for",
 			"grace", after, "was", before)
 	}
 }
@@ -92,14 +91,14 @@ func (g *group) watchQueuesFlush(r *removal) {
 
 // onQueuesFlushed records that the transmit queues have sent all frames that they held when the
 // addresses were blocked.
-func (h *Groups) onQueuesFlushed(ev core.QueuesDrained) {
-	g := h.table.byName[ev.Group]
+func (gs *Groups) onQueuesFlushed(ev core.QueuesDrained) {
+	g := gs.table.byName[ev.Group]
 	if g == nil {
 		return
 	}
 	for _, r := range []*removal{&g.installed.removal, &g.installed.leaving} {
 		if r.gen == ev.Gen {
-			r.drainedAt = h.shared.Now
+			r.drainedAt = gs.shared.Now
 			g.MarkDirty()
 		}
 	}

@@ -16,7 +16,7 @@ const (
 	// kernel reports are repaired immediately; the periodic pass finds the rest.
 	reconcileInterval = time.Second
 	// refreshInterval is how often the kernel lifetimes of the VIPs are refreshed when the BPF
-	// packet filter enforces the leases and the lifetimes are only a fallback.
+	// fence enforces the leases and the lifetimes are only a fallback.
 	refreshInterval = 3 * time.Second
 	// refreshTimeout is how long failures to refresh the addresses' lifetimes are tolerated,
 	// counted from the last successful refresh. It leaves room for a retry, and is shorter than the
@@ -33,25 +33,25 @@ type reconcileState struct {
 
 // startRefreshIfDue reports whether the next reconciliation must refresh the address lifetimes. If
 // so, it also schedules the following refresh.
-func (u *reconcileState) startRefreshIfDue(now election.Instant) bool {
-	if now < u.nextRefreshAt {
+func (r *reconcileState) startRefreshIfDue(now election.Instant) bool {
+	if now < r.nextRefreshAt {
 		return false
 	}
-	u.nextRefreshAt = now.Add(refreshInterval)
+	r.nextRefreshAt = now.Add(refreshInterval)
 	return true
 }
 
 // recordResult records the result of a refresh or repair. It returns false if the group can no
 // longer be served: a missing address could not be reinstalled, or no attempt has succeeded for
 // refreshTimeout.
-func (u *reconcileState) recordResult(now election.Instant, ev core.EnsureResult) (ok bool) {
+func (r *reconcileState) recordResult(now election.Instant, ev core.EnsureResult) (ok bool) {
 	if ev.Err != nil {
-		u.nextRefreshAt = now
-		return len(ev.Missing.Addrs) == 0 && now.Sub(u.lastSuccessAt) < refreshTimeout
+		r.nextRefreshAt = now
+		return len(ev.Missing.Addrs) == 0 && now.Sub(r.lastSuccessAt) < refreshTimeout
 	}
-	u.lastSuccessAt = now
+	r.lastSuccessAt = now
 	if !ev.Missing.IsEmpty() {
-		u.repairCount++
+		r.repairCount++
 	}
 	return true
 }
@@ -66,78 +66,78 @@ type reconcilePass struct {
 }
 
 // reconcileIfDue starts a pass that compares the host with the desired state of all groups, if one
-// is due and none is running. If the BPF packet filter enforces the leases, address lifetimes are
-// only a backup, and this pass also refreshes them.
-func (h *Groups) reconcileIfDue() {
-	if !h.isCleanupDone() || h.reconciliation.activeGens != nil || h.shared.Now < h.reconciliation.dueAt {
+// is due and none is running. If the BPF fence enforces the leases, address lifetimes are only a
+// backup, and this pass also refreshes them.
+func (gs *Groups) reconcileIfDue() {
+	if !gs.isCleanupDone() || gs.reconciliation.activeGens != nil || gs.shared.Now < gs.reconciliation.dueAt {
 		return
 	}
-	h.reconciliation = reconcilePass{dueAt: h.shared.Now.Add(reconcileInterval), activeGens: map[string]uint64{}}
-	e := core.Reconcile{VIPs: h.shared.State.Document.Addrs()}
-	for _, g := range h.table.all() {
+	gs.reconciliation = reconcilePass{dueAt: gs.shared.Now.Add(reconcileInterval), activeGens: map[string]uint64{}}
+	e := core.Reconcile{VIPs: gs.shared.State.Document.Addrs()}
+	for _, g := range gs.table.all() {
 		if g.lifecycle.phase == active {
-			h.reconciliation.activeGens[g.name] = g.installed.gen
-			renew := !h.shared.LifetimeFence && g.reconcile.startRefreshIfDue(h.shared.Now)
+			gs.reconciliation.activeGens[g.name] = g.installed.gen
+			renew := !gs.shared.LifetimeFence && g.reconcile.startRefreshIfDue(gs.shared.Now)
 			e.Want = append(e.Want, core.Desired{
 				Ensure:          g.ensureRequest(g.FilterPresent(g.installed.bound), g.installed.gen),
 				RefreshLifetime: renew,
 			})
 		}
 	}
-	h.shared.Emit(e)
+	gs.shared.Emit(e)
 }
 
 // onReconcileResult handles the result of a reconciliation: the differences that the host worker
 // found, and whether it could repair them.
-func (h *Groups) onReconcileResult(ev core.ReconcileResult) {
-	activeGens := h.reconciliation.activeGens
-	h.reconciliation.activeGens = nil
+func (gs *Groups) onReconcileResult(ev core.ReconcileResult) {
+	activeGens := gs.reconciliation.activeGens
+	gs.reconciliation.activeGens = nil
 	if ev.Err != nil {
-		h.shared.Log(core.Warn, "failed to read this host's addresses and routes", "error", ev.Err)
-		for _, g := range h.table.all() {
+		gs.shared.Log(core.Warn, "failed to read this host's addresses and routes", "error", ev.Err)
+		for _, g := range gs.table.all() {
 			if g.lifecycle.phase == active {
 				g.onRefreshResult(core.EnsureResult{Err: ev.Err})
 			}
 		}
 		return
 	}
-	h.setUninstallable(ev.Uninstallable)
+	gs.setUninstallable(ev.Uninstallable)
 	if ev.NetworksChanged {
-		for _, g := range h.table.all() {
+		for _, g := range gs.table.all() {
 			g.resolveLinks()
 		}
 	}
 	// Match each manually added VIP to its configured address, because the configuration may use
 	// another name for the interface.
 	for i, p := range ev.ManualVIPs {
-		for _, g := range h.table.all() {
+		for _, g := range gs.table.all() {
 			if idx := slices.IndexFunc(g.resolved.addrs, p.Is); idx >= 0 {
 				ev.ManualVIPs[i].Spec = g.resolved.addrs[idx].Spec
 			}
 		}
 	}
-	if !h.shared.Standalone {
-		if changed := h.VIPBlocklist.Update(ev.Foreign, ev.Loopback, ev.ManualVIPs); changed {
-			h.onEligibilityChanged()
+	if !gs.shared.Standalone {
+		if changed := gs.VIPBlocklist.Update(ev.Foreign, ev.Loopback, ev.ManualVIPs); changed {
+			gs.onEligibilityChanged()
 		}
 	}
 	for _, group := range ev.Groups {
-		h.onEnsureResult(group)
+		gs.onEnsureResult(group)
 	}
 	for _, p := range ev.Orphans {
-		h.removeOrphan(p, activeGens)
+		gs.removeOrphan(p, activeGens)
 	}
-	h.reconcileIfDue()
+	gs.reconcileIfDue()
 }
 
 // onEnsureResult dispatches the result of a core.Ensure, which installs or removes resources, to
 // the operation that requested it.
-func (h *Groups) onEnsureResult(ev core.EnsureResult) {
-	g := h.table.byName[ev.Group]
+func (gs *Groups) onEnsureResult(ev core.EnsureResult) {
+	g := gs.table.byName[ev.Group]
 	switch {
 	case ev.Group == "":
-		if done := h.PreviousRun.OnEnsureResult(ev); done {
-			h.onCleanupDone()
+		if done := gs.PreviousRun.OnEnsureResult(ev); done {
+			gs.onCleanupDone()
 		}
 	case g == nil, ev.Gen == 0:
 		// Nothing waits for this result; the next reconciliation checks the host.
@@ -178,20 +178,20 @@ func (g *group) onRefreshResult(ev core.EnsureResult) {
 }
 
 // removeOrphan removes a configured VIP that this daemon installed but that no group accounts for.
-// The BPF packet filter that enforces leases has no entry for such an address, so the host would
-// serve it. The steps are the same as for a released group: block the address in the filter, remove
-// it, and delete the filter entry only once the address is confirmed gone.
+// The fence has no entry for such an address, so the host would serve it. The steps are the same as
+// for a released group: block the address in the fence, remove it, and delete the fence entry only
+// once the address is confirmed gone.
 //
 // activeGens lists the groups that this node was serving when the reconciliation began. An address
 // of a group that it has started serving since then is not an orphan.
-func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
+func (gs *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 	addr := p.Prefix.Addr()
-	if fsm.IsIPv6LinkLocal(addr) && h.isAddressManaged(p) {
+	if fsm.IsIPv6LinkLocal(addr) && gs.isAddressManaged(p) {
 		// Keep this link-local VIP: a group now uses it on this link, even if other groups have it
 		// elsewhere.
 		return
 	}
-	for _, g := range h.table.all() {
+	for _, g := range gs.table.all() {
 		switch {
 		case g.lifecycle.phase == active && activeGens[g.name] == g.installed.gen &&
 			slices.ContainsFunc(g.installed.bound, func(b vipctl.Address) bool {
@@ -203,10 +203,10 @@ func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 			// reinstall the group in the same request.
 			req := g.ensureRequest(g.installed.bound, g.installed.gen)
 			req.Remove.Addrs = []vipctl.Address{p}
-			h.shared.Emit(req)
+			gs.shared.Emit(req)
 			return
 		case !slices.Contains(g.def.Addrs(), addr), g.lifecycle.phase == binding, g.lifecycle.phase == closing,
-			h.isAddressManaged(p):
+			gs.isAddressManaged(p):
 			continue
 		}
 		g.LogForGroup(core.Warn, "removing a VIP that this node does not hold", "address", p.Prefix, "link", p.Link)
@@ -214,7 +214,7 @@ func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 		// itself. Keep the address blocked until then.
 		if g.lifecycle.phase == active {
 			g.closeFence([]vipctl.Address{p})
-			h.shared.Emit(core.Ensure{Group: g.name, Remove: core.Resources{Addrs: []vipctl.Address{p}}})
+			gs.shared.Emit(core.Ensure{Group: g.name, Remove: core.Resources{Addrs: []vipctl.Address{p}}})
 		} else {
 			g.purge([]vipctl.Address{p})
 		}
@@ -224,9 +224,9 @@ func (h *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 
 // isAddressManaged reports whether any group has installed the address on this host or is removing
 // it.
-func (h *Groups) isAddressManaged(addr vipctl.Address) bool {
+func (gs *Groups) isAddressManaged(addr vipctl.Address) bool {
 	matches := func(p vipctl.Address) bool { return p.Is(addr) }
-	for _, o := range h.table.byName {
+	for _, o := range gs.table.byName {
 		if slices.ContainsFunc(o.installed.bound, matches) || slices.ContainsFunc(o.installed.leaving.Addrs, matches) {
 			return true
 		}
@@ -237,8 +237,8 @@ func (h *Groups) isAddressManaged(addr vipctl.Address) bool {
 	return false
 }
 
-// purge blocks addrs in the packet filter and removes them from the host. They belong to a group
-// that this node does not hold.
+// purge blocks addrs in the fence and removes them from the host. They belong to a group that this
+// node does not hold.
 func (g *group) purge(addrs []vipctl.Address) {
 	g.installed.bound = addrs
 	g.beginRemoval()
@@ -257,16 +257,16 @@ func (g *group) refresh() {
 
 // onAddressGone starts a reconciliation immediately if an address of an active group was removed
 // from the host.
-func (h *Groups) onAddressGone(ev core.AddressRemoved) {
-	groups := h.table.all()
+func (gs *Groups) onAddressGone(ev core.AddressRemoved) {
+	groups := gs.table.all()
 	if !fsm.IsIPv6LinkLocal(ev.Addr) {
-		groups = h.table.groupsWithAddr(ev.Addr)
+		groups = gs.table.groupsWithAddr(ev.Addr)
 	}
 	for _, g := range groups {
 		if g.lifecycle.phase == active &&
 			slices.Contains(core.PlainAddrs(g.FilterPresent(g.installed.bound)), ev.Addr) {
-			h.reconciliation.dueAt = 0
-			h.reconcileIfDue()
+			gs.reconciliation.dueAt = 0
+			gs.reconcileIfDue()
 			return
 		}
 	}

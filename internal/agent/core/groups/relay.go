@@ -90,7 +90,7 @@ func (g *group) shouldRelayForPreviousOwner() bool {
 // canKeepConnections reports whether the group's connections can continue on this host after a
 // planned move, and logs the reason if keep_connections is set and they cannot. Keeping them
 // requires that the next owner can relay packets, that both nodes reach each other on the group's
-// LAN, and that the BPF packet filter hides the connections from all other hosts.
+// LAN, and that the fence hides the connections from all other hosts.
 func (g *group) canKeepConnections() bool {
 	if g.def.KeepFor == 0 || g.plannedMoveSource().Node != g.shared.Self.ID {
 		return false
@@ -99,7 +99,8 @@ func (g *group) canKeepConnections() bool {
 	obstacle := ""
 	switch p := g.shared.Peer(next); {
 	case g.canSendWithoutLease():
-		obstacle = "this host may send from the group's VIPs without owning them (speaks_for, or a real server), so the LAN would see two owners"
+		obstacle = "this host may send from the group's VIPs without owning them (speaks_for, or a real server), " +
+			"so the LAN would see two owners"
 	case len(g.installed.leaving.Addrs) > 0:
 		// Open connections cannot be kept across this move. Addresses that were just deleted from
 		// the group are removed in the same request as the other VIPs, so their connections would
@@ -111,8 +112,8 @@ func (g *group) canKeepConnections() bool {
 		obstacle = "this node and the next owner do not reach each other on the group's LAN"
 	}
 	if obstacle != "" {
-		g.LogForGroup(core.Warn, "resetting open connections although the group has keep_connections", "next",
-			g.shared.NodeName(next), "reason", obstacle)
+		g.LogForGroup(core.Warn, "resetting open connections although the group has keep_connections",
+			"next", g.shared.NodeName(next), "reason", obstacle)
 	}
 	return obstacle == ""
 }
@@ -130,17 +131,17 @@ func (g *group) startRelay() {
 }
 
 // KeepsConnections reports whether this host serves connections of any group that has moved away.
-func (h *Groups) KeepsConnections() bool {
-	return slices.ContainsFunc(h.table.all(), (*group).keepsConnections)
+func (gs *Groups) KeepsConnections() bool {
+	return slices.ContainsFunc(gs.table.all(), (*group).keepsConnections)
 }
 
 // keepsConnections reports whether this host serves connections of the group although it has moved
 // away. It is true from the moment at which this node has applied the move.
 func (g *group) keepsConnections() bool { return len(g.lifecycle.relay.addrs) > 0 || g.handover.keep }
 
-// canSendWithoutLease reports whether the packet filter lets this host send from the group's VIPs
-// without owning them. If so, connections cannot be kept after a move, because their packets would
-// reach other hosts directly instead of through the new owner.
+// canSendWithoutLease reports whether the fence lets this host send from the group's VIPs without
+// owning them. If so, connections cannot be kept after a move, because their packets would reach
+// other hosts directly instead of through the new owner.
 //
 //quorate:rule no-relay-for-exempt-vip
 func (g *group) canSendWithoutLease() bool {
@@ -172,15 +173,16 @@ func (g *group) advanceRelay() {
 	}
 	if g.shared.Now >= relay.nextPollAt {
 		g.shared.Emit(core.PollRelay{Group: g.name, Addrs: relay.addrs})
-		relay.nextPollAt = g.shared.Now.Add(min(relayPollInterval,
-			max(firstRelayPollDelay, 2*g.shared.Since(g.lifecycle.since))))
+		delay := max(firstRelayPollDelay, 2*g.shared.Since(g.lifecycle.since))
+		relay.nextPollAt = g.shared.Now.Add(min(relayPollInterval, delay))
 	}
 	g.WakeAt(min(relay.nextPollAt, relay.until))
 }
 
-// interruptStopRelayIfWaiting shortens the pending core.StopRelay if this node is about to serve the
-// group again, which it must not do before the result (see isAddressInUse). Waiting for the clients
-// to confirm the resets would only prolong the outage, because no owner is left to relay them.
+// interruptStopRelayIfWaiting shortens the pending core.StopRelay if this node is about to serve
+// the group again, which it must not do before the result (see isAddressInUse). Waiting for the
+// clients to confirm the resets would only prolong the outage, because no owner is left to relay
+// them.
 func (g *group) interruptStopRelayIfWaiting() {
 	relay := &g.lifecycle.relay
 	if g.lifecycle.phase == waiting && relay.interruptedGen != relay.stopGen {
@@ -215,12 +217,12 @@ func (g *group) shouldContinueRelay() bool {
 // onRelayStopped handles the result of a core.StopRelay, which ends the connections that stayed on
 // this host after the group moved. On success it clears their state, and on failure it schedules a
 // retry.
-func (h *Groups) onRelayStopped(ev core.RelayStopped) {
-	g := h.table.byName[ev.Group]
+func (gs *Groups) onRelayStopped(ev core.RelayStopped) {
+	g := gs.table.byName[ev.Group]
 	if g == nil || g.lifecycle.relay.stopGen != ev.Gen {
 		return
 	}
-	h.shared.SetProblem("cannot end the kept connections of "+ev.Group+"; the fence stays in place until that succeeds",
+	gs.shared.SetProblem("cannot end the kept connections of "+ev.Group+"; the fence stays in place until that succeeds",
 		ev.Err)
 	g.keptConnsReset += ev.Reset
 	if ev.Err == nil {
@@ -230,6 +232,6 @@ func (h *Groups) onRelayStopped(ev core.RelayStopped) {
 		return
 	}
 	g.lifecycle.relay.stopGen = 0
-	g.lifecycle.relay.until = h.shared.Now
-	g.WakeAt(h.shared.Now.Add(removeRetryInterval))
+	g.lifecycle.relay.until = gs.shared.Now
+	g.WakeAt(gs.shared.Now.Add(removeRetryInterval))
 }

@@ -77,8 +77,8 @@ func (g *group) tryResume(addrs []vipctl.Address, closedAt election.Instant) {
 		afterFailover: true,
 		starting:      true,
 	}
-	g.LogForGroup(core.Info, "resuming open connections after a failover; the new owner relays them", "for",
-		until.Sub(g.shared.Now))
+	g.LogForGroup(core.Info, "resuming open connections after a failover; the new owner relays them",
+		"for", until.Sub(g.shared.Now))
 }
 
 // resumeObstacle returns why the connections of addrs cannot continue until the given time, or "".

@@ -84,19 +84,19 @@ func (g *group) hasYielded() bool {
 }
 
 // updateRouters re-evaluates for all virtual routers which adverts they can send.
-func (h *Groups) updateRouters() {
-	for _, g := range h.table.all() {
+func (gs *Groups) updateRouters() {
+	for _, g := range gs.table.all() {
 		g.routerView().Refresh()
 	}
 }
 
 // onAdvertSourceChanged handles a change of the source address of this host's adverts, including
 // the loss of any usable source.
-func (h *Groups) onAdvertSourceChanged(ev core.SourceChanged) {
-	h.ports.UpdateSource(h.shared.Now, ev)
-	h.updateRouters()
+func (gs *Groups) onAdvertSourceChanged(ev core.SourceChanged) {
+	gs.ports.UpdateSource(gs.shared.Now, ev)
+	gs.updateRouters()
 	// Report the new source address, so that peers do not mistake this node for an external router.
-	h.shared.RenewSoon()
+	gs.shared.RenewSoon()
 }
 
 // RefreshClusterAdvertSources tells the VRRP speaker and the virtual routers which adverts come
@@ -104,22 +104,22 @@ func (h *Groups) onAdvertSourceChanged(ev core.SourceChanged) {
 // addresses that the peers report. An unreachable node stays on the list, so that its last adverts
 // are not mistaken for an external router's. A node that is not yet listed counts as an external
 // router, which can keep this node from serving a group until that node's next renewal arrives.
-func (h *Groups) RefreshClusterAdvertSources() {
+func (gs *Groups) RefreshClusterAdvertSources() {
 	var sources []netip.Addr
-	for _, n := range h.shared.Nodes() {
-		if n.ID == h.shared.Self.ID {
+	for _, n := range gs.shared.Nodes() {
+		if n.ID == gs.shared.Self.ID {
 			continue
 		}
 		sources = append(sources, n.Address.Addr().Unmap().WithZone(""))
-		sources = append(sources, h.shared.Peer(n.ID).Sources...)
+		sources = append(sources, gs.shared.Peer(n.ID).Sources...)
 	}
 	slices.SortFunc(sources, netip.Addr.Compare)
 	sources = slices.Compact(sources)
-	if changed := h.ports.UpdateClusterSources(sources); !changed {
+	if changed := gs.ports.UpdateClusterSources(sources); !changed {
 		return
 	}
-	h.shared.Emit(core.SetClusterSources{Sources: sources})
-	for _, g := range h.table.all() {
+	gs.shared.Emit(core.SetClusterSources{Sources: sources})
+	for _, g := range gs.table.all() {
 		g.routerView().NotifyGates(vrrpcompat.SetClusterSources{From: sources})
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // A groupTable indexes the groups by name and iterates over them in a fixed order, so that the same
-// events always produce the same actions.
+// events always produce the same effects.
 type groupTable struct {
 	byName map[string]*group
 	sorted []*group      // nil if it must be rebuilt
@@ -32,28 +32,32 @@ type groupChunk struct {
 
 const groupsPerChunk = 64
 
-func (r *groupTable) add(g *group) {
-	r.byName[g.name] = g
-	r.sorted = nil
+func (t *groupTable) add(g *group) {
+	t.byName[g.name] = g
+	t.sorted = nil
 }
-func (r *groupTable) remove(g *group) { delete(r.byName, g.name); r.sorted = nil }
+
+func (t *groupTable) remove(g *group) {
+	delete(t.byName, g.name)
+	t.sorted = nil
+}
 
 // all returns the groups sorted by name, and rebuilds the chunks if necessary.
-func (r *groupTable) all() []*group {
-	if r.sorted == nil {
-		r.sorted = slices.SortedFunc(maps.Values(r.byName), func(a, b *group) int {
+func (t *groupTable) all() []*group {
+	if t.sorted == nil {
+		t.sorted = slices.SortedFunc(maps.Values(t.byName), func(a, b *group) int {
 			return cmp.Compare(a.def.Name, b.def.Name)
 		})
-		r.chunks = nil
-		for groups := range slices.Chunk(r.sorted, groupsPerChunk) {
+		t.chunks = nil
+		for groups := range slices.Chunk(t.sorted, groupsPerChunk) {
 			chunk := &groupChunk{groups: groups}
 			for _, g := range groups {
 				g.lifecycle.chunk = chunk
 			}
-			r.chunks = append(r.chunks, chunk)
+			t.chunks = append(t.chunks, chunk)
 		}
 	}
-	return r.sorted
+	return t.sorted
 }
 
 // summary merges the lifecycle states of the chunk's groups into one. In the result, the dirty and
@@ -66,8 +70,8 @@ func (c *groupChunk) summary() *lifecycle {
 		for _, g := range c.groups {
 			c.cached.dirty = c.cached.dirty || g.lifecycle.dirty
 			c.cached.advanced = c.cached.advanced || g.lifecycle.advanced
-			c.cached.dueAt, c.cached.routerDueAt = core.Earliest(c.cached.dueAt, g.lifecycle.dueAt),
-				core.Earliest(c.cached.routerDueAt, g.lifecycle.routerDueAt)
+			c.cached.dueAt = core.Earliest(c.cached.dueAt, g.lifecycle.dueAt)
+			c.cached.routerDueAt = core.Earliest(c.cached.routerDueAt, g.lifecycle.routerDueAt)
 			if g.lifecycle.isPresent() {
 				c.cached.phase = active
 			}
@@ -78,9 +82,9 @@ func (c *groupChunk) summary() *lifecycle {
 
 // forEachMatching calls fn, in order, for each group whose lifecycle satisfies match. That includes
 // a group that starts to match during the iteration, if the iteration has not yet passed it.
-func (r *groupTable) forEachMatching(match func(*lifecycle) bool, fn func(*group)) {
-	r.all()
-	for _, chunk := range r.chunks {
+func (t *groupTable) forEachMatching(match func(*lifecycle) bool, fn func(*group)) {
+	t.all()
+	for _, chunk := range t.chunks {
 		if !match(chunk.summary()) {
 			continue
 		}
@@ -92,13 +96,13 @@ func (r *groupTable) forEachMatching(match func(*lifecycle) bool, fn func(*group
 	}
 }
 
-func isDirty(s *lifecycle) bool     { return s.dirty }
-func wasAdvanced(s *lifecycle) bool { return s.advanced }
+func isDirty(l *lifecycle) bool     { return l.dirty }
+func wasAdvanced(l *lifecycle) bool { return l.advanced }
 
 // nextWakeup returns the earliest instant at which a group is due, or zero if none is.
-func (r *groupTable) nextWakeup(now election.Instant) (at election.Instant) {
-	r.all()
-	for _, chunk := range r.chunks {
+func (t *groupTable) nextWakeup(now election.Instant) (at election.Instant) {
+	t.all()
+	for _, chunk := range t.chunks {
 		s := chunk.summary()
 		at = core.Earliest(at, s.dueAt, s.routerDueAt)
 		if s.dirty { // a group needs processing again after its state machine has already run
@@ -110,7 +114,7 @@ func (r *groupTable) nextWakeup(now election.Instant) (at election.Instant) {
 
 // allIdle reports whether every group is idle on this host, with no connections remaining from an
 // earlier move.
-func (r *groupTable) allIdle() bool {
-	r.all()
-	return !slices.ContainsFunc(r.chunks, func(b *groupChunk) bool { return b.summary().isPresent() })
+func (t *groupTable) allIdle() bool {
+	t.all()
+	return !slices.ContainsFunc(t.chunks, func(c *groupChunk) bool { return c.summary().isPresent() })
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// A failoverTimings records when this node passed each stage of taking over a group, for one
-// assignment (epoch). The event history uses it to show how long each stage of a failover took. It
-// only observes the group and influences no decision.
+// A failoverTimings records when this node passed each stage of taking over a group, for one epoch.
+// The event history uses it to show how long each stage of a failover took. It only observes the
+// group and influences no decision.
 type failoverTimings struct {
 	epoch     uint64
 	ownedHere bool // the assignment names this node as the owner
@@ -34,10 +34,10 @@ type failoverTimings struct {
 // UpdateTimings updates the failover timings of every group whose state machine ran for the current
 // event. It returns a report for the event history that lists the groups which left this node
 // because of failing health checks or an expired lease.
-func (h *Groups) UpdateTimings() (r fsm.Report) {
-	h.table.forEachMatching(wasAdvanced, func(g *group) {
-		m := &g.timings
-		if m.ownedHere && !g.isOwner() {
+func (gs *Groups) UpdateTimings() (r fsm.Report) {
+	gs.table.forEachMatching(wasAdvanced, func(g *group) {
+		t := &g.timings
+		if t.ownedHere && !g.isOwner() {
 			if failed := g.failedChecks(); failed != "" {
 				r.Failed = append(r.Failed, fsm.CheckFailure{Group: g.name, Epoch: g.lifecycle.epoch, Why: failed})
 			}
@@ -46,8 +46,8 @@ func (h *Groups) UpdateTimings() (r fsm.Report) {
 		if lapsed, ok := g.explainLapse(); ok {
 			r.Lapsed = append(r.Lapsed, lapsed)
 		}
-		if m.epoch != g.lifecycle.epoch || m.ownedHere {
-			m.update(g)
+		if t.epoch != g.lifecycle.epoch || t.ownedHere {
+			t.update(g)
 		}
 	})
 	return r
@@ -79,10 +79,10 @@ const reasonDaemonRestarted = "daemon-restarted"
 // update records when the group first reached each phase of a takeover, and when this node stopped
 // serving it. If the group was assigned before this process started, the initial takeover is not
 // reported.
-func (m *failoverTimings) update(g *group) {
-	if m.epoch != g.lifecycle.epoch {
+func (t *failoverTimings) update(g *group) {
+	if t.epoch != g.lifecycle.epoch {
 		beforeStart := g.lifecycle.epoch <= g.shared.LogAtStart.LastCommand
-		*m = failoverTimings{
+		*t = failoverTimings{
 			epoch:      g.lifecycle.epoch,
 			ownedHere:  g.isOwner(),
 			assignedAt: g.shared.Now,
@@ -90,63 +90,63 @@ func (m *failoverTimings) update(g *group) {
 		}
 		// If the group is already held, it was reassigned to this node without interruption, and
 		// there is no takeover to report.
-		m.firstOpenPending = m.ownedHere && !m.held && !beforeStart
+		t.firstOpenPending = t.ownedHere && !t.held && !beforeStart
 		if beforeStart {
-			m.closeReason = reasonDaemonRestarted
+			t.closeReason = reasonDaemonRestarted
 		}
 	}
 	switch {
-	case !m.ownedHere:
+	case !t.ownedHere:
 	case !g.lifecycle.isOpen():
-		if m.held {
-			m.held = false
-			m.closedAt = min(g.shared.Now, m.deadline)
-			m.closeReason = g.notified.closeReason
+		if t.held {
+			t.held = false
+			t.closedAt = min(g.shared.Now, t.deadline)
+			t.closeReason = g.notified.closeReason
 		}
-		// the group must be opened again
-		m.leaseGrantedAt = 0
-		m.installedAt = 0
-	case m.held:
-		m.deadline = g.lifecycle.deadline
-	case g.lifecycle.phase == binding && m.leaseGrantedAt == 0 && !g.installed.inherited:
-		m.leaseGrantedAt = g.shared.Now
+		// The group must be opened again.
+		t.leaseGrantedAt = 0
+		t.installedAt = 0
+	case t.held:
+		t.deadline = g.lifecycle.deadline
+	case g.lifecycle.phase == binding && t.leaseGrantedAt == 0 && !g.installed.inherited:
+		t.leaseGrantedAt = g.shared.Now
 	case g.lifecycle.phase == active:
-		m.held = true
-		m.deadline = g.lifecycle.deadline
-		if m.leaseGrantedAt != 0 { // zero if the previous run of the daemon obtained the lease
-			m.installedAt = g.shared.Now
+		t.held = true
+		t.deadline = g.lifecycle.deadline
+		if t.leaseGrantedAt != 0 { // zero if the previous run of the daemon obtained the lease
+			t.installedAt = g.shared.Now
 		}
 	}
 }
 
 // OnFirstAnnouncement is called when a group's VIPs have been announced for the first time since
 // this node began serving them. It returns the failover timings as a report for the event history.
-func (h *Groups) OnFirstAnnouncement(ev core.Announced) (r fsm.Report) {
-	g := h.table.byName[ev.Group]
+func (gs *Groups) OnFirstAnnouncement(ev core.Announced) (r fsm.Report) {
+	g := gs.table.byName[ev.Group]
 	if g == nil || !g.timings.held || g.timings.installedAt == 0 || g.timings.epoch != g.lifecycle.epoch {
 		return r
 	}
-	m := &g.timings
-	if m.firstOpenPending {
+	t := &g.timings
+	if t.firstOpenPending {
 		r.Opened = []fsm.TakeoverTiming{{
 			Group:     ev.Group,
-			Epoch:     m.epoch,
-			Waited:    m.leaseGrantedAt.Sub(m.assignedAt),
-			Bound:     m.installedAt.Sub(m.leaseGrantedAt),
-			Announced: h.shared.Since(m.installedAt),
+			Epoch:     t.epoch,
+			Waited:    t.leaseGrantedAt.Sub(t.assignedAt),
+			Bound:     t.installedAt.Sub(t.leaseGrantedAt),
+			Announced: gs.shared.Since(t.installedAt),
 		}}
 	} else {
-		reopened := fsm.Interruption{Group: ev.Group, Epoch: m.epoch, Why: m.closeReason}
-		if m.closedAt != 0 {
-			reopened.Dark = h.shared.Since(m.closedAt)
+		reopened := fsm.Interruption{Group: ev.Group, Epoch: t.epoch, Why: t.closeReason}
+		if t.closedAt != 0 {
+			reopened.Dark = gs.shared.Since(t.closedAt)
 		}
-		if m.closeReason == reasonLeaseExpired {
-			reopened.Cause = h.voters.CauseOfExpiry(m.closedAt)
+		if t.closeReason == reasonLeaseExpired {
+			reopened.Cause = gs.voters.CauseOfExpiry(t.closedAt)
 		}
 		r.Reopened = []fsm.Interruption{reopened}
 	}
-	m.firstOpenPending = false
-	m.leaseGrantedAt = 0
-	m.installedAt = 0
+	t.firstOpenPending = false
+	t.leaseGrantedAt = 0
+	t.installedAt = 0
 	return r
 }

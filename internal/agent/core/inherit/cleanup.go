@@ -19,11 +19,10 @@ import (
 
 // A Cleanup adopts or removes, at startup, the VIPs that a previous run left on the host.
 //
-// The previous run leaves unexpired lease deadlines in the fence (the BPF packet filter), and the
-// voters admit no other owner for at least as long. Continuing to serve those VIPs is therefore
-// safe: the previous run could have held them for just as long. The new process adopts them with
-// the deadline that is in the kernel. From then on only replies to its own renewals can extend the
-// deadline.
+// The previous run leaves unexpired lease deadlines in the fence, and the voters admit no other
+// owner for at least as long. Continuing to serve those VIPs is therefore safe: the previous run
+// could have held them for just as long. The new process adopts them with the deadline that is in
+// the kernel. From then on only replies to its own renewals can extend the deadline.
 type Cleanup struct {
 	shared    *core.NodeState
 	blocklist *Blocklist
@@ -38,9 +37,8 @@ type Cleanup struct {
 	revision uint64
 	RetryAt  election.Instant // when a failed removal is retried
 
-	open []core.InheritedAddr // VIPs of the previous run that the packet filter still passes
-	// VIPs that are now blocked. Their packet filter entries are deleted once the addresses are
-	// gone.
+	open []core.InheritedAddr // VIPs of the previous run that the fence still passes
+	// VIPs that are now blocked. Their fence entries are deleted once the addresses are gone.
 	closed []netip.Addr
 	// By group, the previous run's VIPs that this process will keep serving instead of removing.
 	toAdopt map[string][]core.InheritedAddr
@@ -51,8 +49,8 @@ type Cleanup struct {
 
 // NewCleanup returns a Cleanup that has not yet loaded the addresses left by the previous run. See
 // Init.
-func NewCleanup(s *core.NodeState, g *Blocklist, q *QueueDelays) *Cleanup {
-	return &Cleanup{shared: s, blocklist: g, queues: q}
+func NewCleanup(s *core.NodeState, b *Blocklist, q *QueueDelays) *Cleanup {
+	return &Cleanup{shared: s, blocklist: b, queues: q}
 }
 
 // hasQueueDelay reports whether the previous run left a VIP in service on an interface whose
@@ -80,8 +78,8 @@ func (c *Cleanup) startedWithEmptyLog() bool { return c.shared.LogAtStart.LastCo
 
 // DropIfIneligible immediately blocks and removes the VIPs left by the previous run if this host is
 // not allowed to keep them. That is the case if the Raft log was empty, if an interface lacks the
-// BPF packet filter, if the cluster has stepped down in favor of another, or if a transmit queue
-// can delay frames.
+// fence, if the cluster has stepped down in favor of another, or if a transmit queue can delay
+// frames.
 //
 // It also removes such VIPs if their lease expires before their group is known. The full cleanup
 // (see Start) might never run if the rest of the cluster no longer knows this node.
@@ -117,7 +115,8 @@ func (c *Cleanup) startRemoval() {
 		e.Remove.Addrs = append(e.Remove.Addrs, onAnyLink(a))
 	}
 	slices.SortFunc(e.Remove.Addrs, func(a, b vipctl.Address) int { return a.Prefix.Addr().Compare(b.Prefix.Addr()) })
-	e.Gen, e.Remove.Addrs = c.gen, slices.Compact(e.Remove.Addrs)
+	e.Gen = c.gen
+	e.Remove.Addrs = slices.Compact(e.Remove.Addrs)
 	c.shared.Emit(e)
 }
 
@@ -130,8 +129,8 @@ func onAnyLink(a netip.Addr) vipctl.Address {
 const cleanupRetryInterval = time.Second
 
 // OnEnsureResult handles the result of removing the previous run's addresses (startRemoval), and
-// deletes their entries from the BPF packet filter. It reports whether the cleanup is complete, so
-// that from now on every VIP on this host is held by this process. See Finish.
+// deletes their entries from the fence. It reports whether the cleanup is complete, so that from
+// now on every VIP on this host is held by this process. See Finish.
 func (c *Cleanup) OnEnsureResult(ev core.EnsureResult) (clean bool) {
 	if c.gen == 0 || ev.Gen != c.gen {
 		return false
@@ -159,8 +158,8 @@ func (c *Cleanup) OnEnsureResult(ev core.EnsureResult) (clean bool) {
 	return true
 }
 
-// OnFenceFailed retries the removal after a failed write to the packet filter. The previous run's
-// lease deadlines expire on their own, but the addresses must still be removed.
+// OnFenceFailed retries the removal after a failed write to the fence. The previous run's lease
+// deadlines expire on their own, but the addresses must still be removed.
 func (c *Cleanup) OnFenceFailed() {
 	if c.gen != 0 {
 		c.gen = 0

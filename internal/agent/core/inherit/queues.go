@@ -51,7 +51,10 @@ func (q *QueueDelays) Set(now election.Instant, delays map[string]vipctl.QueueDe
 	for _, link := range q.Links() {
 		previous[link] = q.Delay(now, link)
 	}
-	q.current, q.previous, q.previousUntil = delays, previous, now.Add(q.MaxDelay(now).For)
+	previousUntil := now.Add(q.MaxDelay(now).For) // computed from the old delays
+	q.current = delays
+	q.previous = previous
+	q.previousUntil = previousUntil
 }
 
 // IsEmpty reports whether no queue currently delays frames.
@@ -62,21 +65,21 @@ func (q *QueueDelays) IsEmpty() bool { return len(q.current) == 0 }
 //
 // The result is the earlier of two times:
 //
-//   - seen, when the queues were found drained, plus election.GraceBPF;
-//   - shut, when the VIPs were blocked, plus longest, the worst-case queue delay.
+//   - drained, when the queues were found drained, plus election.GraceBPF;
+//   - closed, when the fence was closed, plus maxDelay, the worst-case queue delay.
 //
-// It is never before gone, when the addresses were removed. If shut is unknown, frames are assumed
-// to have been sent until gone.
+// It is never before removed, when the addresses were removed. If closed is unknown, frames are
+// assumed to have been sent until the removal.
 //
 //quorate:rule drain-queues-before-release
-func DrainedAt(gone, shut, seen election.Instant, longest time.Duration) election.Instant {
-	if shut == 0 {
-		shut = gone
-		seen = 0
+func DrainedAt(removed, closed, drained election.Instant, maxDelay time.Duration) election.Instant {
+	if closed == 0 {
+		closed = removed
+		drained = 0
 	}
-	at := shut.Add(max(longest, election.GraceBPF))
-	if seen != 0 {
-		at = min(at, max(seen, shut).Add(election.GraceBPF))
+	at := closed.Add(max(maxDelay, election.GraceBPF))
+	if drained != 0 {
+		at = min(at, max(drained, closed).Add(election.GraceBPF))
 	}
-	return max(gone, at)
+	return max(removed, at)
 }

@@ -45,8 +45,7 @@ func routedOnLoopback(doc fsm.Document, lo core.Loopback) (out []netip.Addr) {
 }
 
 // updateRealServerAddrs recomputes which of the VIPs blocked on this host are set up on its
-// loopback interface as for a real server (a backend behind a load balancer). It reports whether
-// that list has changed.
+// loopback interface as for a real server. It reports whether that list has changed.
 func (b *Blocklist) updateRealServerAddrs() (changed bool) {
 	var addrs []netip.Addr
 	for _, a := range b.loopback.Addrs {
@@ -67,9 +66,8 @@ func (b *Blocklist) updateRealServerAddrs() (changed bool) {
 	return changed
 }
 
-// RealServerGroups returns the groups for which this host is set up as a real server (a backend
-// behind a load balancer), but which are missing from speaks_for, the setting that allows it to
-// send from VIPs that it does not own.
+// RealServerGroups returns the groups for which this host is set up as a real server, but which are
+// missing from speaks_for.
 func (b *Blocklist) RealServerGroups() (groups []string) {
 	for _, def := range b.shared.State.Document.Groups {
 		if slices.ContainsFunc(def.Addrs(), func(a netip.Addr) bool { return slices.Contains(b.realServerAddrs, a) }) {
@@ -96,8 +94,8 @@ func (b *Blocklist) loopbackProblems() (out []string) {
 			case a.Is4() && b.loopback.UsedAsARPSender:
 				out = append(out, fmt.Sprintf("%s of group %s is configured on this host's loopback interface, and "+
 					"the host uses it as the sender of ARP requests. Neighbours would mistake this host for the owner, "+
-					"so the fence drops those requests, and clients may get no reply. Set sysctl net.ipv4.conf.all.arp_announce=2",
-					a, def.Name))
+					"so the fence drops those requests, and clients may get no reply. "+
+					"Set sysctl net.ipv4.conf.all.arp_announce=2", a, def.Name))
 			}
 		}
 	}

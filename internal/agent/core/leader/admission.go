@@ -121,17 +121,17 @@ func (a *admission) recordAdmitted() {
 
 // AdmitWaiting assigns owners again if the concurrency limit has held back some groups and others
 // have come up in the meantime.
-func (lc *Controller) AdmitWaiting() {
-	if lc.shared.Leader.Self && lc.Admission.hasWaiting && lc.Admission.progressed {
-		lc.Decide()
+func (c *Controller) AdmitWaiting() {
+	if c.shared.Leader.Self && c.Admission.hasWaiting && c.Admission.progressed {
+		c.Decide()
 	}
 }
 
 // admit returns the moves that fit within the limit on groups being brought up at once. The others
 // are proposed again after some groups have come up.
-func (lc *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
-	lc.Admission.hasWaiting = false
-	lc.Admission.progressed = false
+func (c *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
+	c.Admission.hasWaiting = false
+	c.Admission.progressed = false
 	if len(moves) == 0 {
 		return nil
 	}
@@ -139,36 +139,36 @@ func (lc *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
 	inFlight := 0
 	for _, a := range moves {
 		moved[a.Group] = true
-		if lc.isAssignInFlight(a.Group) {
+		if c.isAssignInFlight(a.Group) {
 			inFlight++
 		}
 	}
-	for name, a := range lc.shared.State.Assignments {
-		if !moved[name] && !a.Owner.IsZero() && lc.isOpening(name) {
+	for name, a := range c.shared.State.Assignments {
+		if !moved[name] && !a.Owner.IsZero() && c.isOpening(name) {
 			inFlight++
 		}
 	}
-	backingOff := lc.Admission.isBackingOff()
+	backingOff := c.Admission.isBackingOff()
 	admittedNew := false
 	for _, a := range moves {
-		limit := lc.Admission.window
+		limit := c.Admission.window
 		if a.Reason != fsm.ReasonFirst {
 			limit *= failoverWindowFactor
 		} else if backingOff {
 			limit = 0
 		}
 		switch {
-		case lc.isAssignInFlight(a.Group):
+		case c.isAssignInFlight(a.Group):
 		case inFlight >= limit:
-			lc.Admission.hasWaiting = true
+			c.Admission.hasWaiting = true
 		default:
 			admitted = append(admitted, a)
-			inFlight = inFlight + 1
+			inFlight++
 			admittedNew = admittedNew || a.Reason == fsm.ReasonFirst
 		}
 	}
 	if admittedNew {
-		lc.Admission.recordAdmitted()
+		c.Admission.recordAdmitted()
 	}
 	return admitted
 }
@@ -176,27 +176,27 @@ func (lc *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
 // isOpening reports whether the owner is believed to be bringing up the group's VIPs. A group that
 // another node failed to bring up does not count: it might have an address conflict, in which case
 // no node can serve it.
-func (lc *Controller) isOpening(group string) bool {
-	o := lc.openings[group]
+func (c *Controller) isOpening(group string) bool {
+	o := c.openings[group]
 	timeout := openingTimeout
-	if lc.shared.State.Assignments[group].Reason != fsm.ReasonFirst {
-		timeout = lc.shared.Lease
+	if c.shared.State.Assignments[group].Reason != fsm.ReasonFirst {
+		timeout = c.shared.Lease
 	}
-	if lc.isAssignInFlight(group) {
+	if c.isAssignInFlight(group) {
 		return true
 	}
 	firstAttempt := o != nil && o.openedAt == 0 && len(o.failed) == 0
-	return firstAttempt && lc.shared.Since(o.since) < timeout && !lc.isBlockedByHolder(group)
+	return firstAttempt && c.shared.Since(o.since) < timeout && !c.isBlockedByHolder(group)
 }
 
 // estimateOpenTimes returns, for each node, the time needed to probe and install the addresses of
 // the groups that it owns but does not serve yet. The time is significant only with about a
 // thousand addresses.
-func estimateOpenTimes(lc *Controller) map[fsm.InstanceID]time.Duration {
+func estimateOpenTimes(c *Controller) map[fsm.InstanceID]time.Duration {
 	out := map[fsm.InstanceID]time.Duration{}
-	for _, def := range lc.shared.State.Document.Groups {
-		if o := lc.openings[def.Name]; o != nil && o.openedAt == 0 {
-			out[lc.shared.GroupOwner(def.Name)] += time.Duration(len(def.Addresses)) * time.Millisecond
+	for _, def := range c.shared.State.Document.Groups {
+		if o := c.openings[def.Name]; o != nil && o.openedAt == 0 {
+			out[c.shared.GroupOwner(def.Name)] += time.Duration(len(def.Addresses)) * time.Millisecond
 		}
 	}
 	return out

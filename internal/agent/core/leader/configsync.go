@@ -12,38 +12,38 @@ const configSyncLeases = 3
 // isConfigPending reports whether a node still reports on an earlier configuration. Health checks
 // and weights from different configurations are not comparable: a group would move to the node with
 // the more favorable configuration, and move away again once that node catches up.
-func (lc *Controller) isConfigPending() bool {
-	return lc.isDocumentRecent() && lc.anyPeerApplied(func(applied uint64) bool { return applied < lc.documentIndex })
+func (c *Controller) isConfigPending() bool {
+	return c.isDocumentRecent() && c.anyPeerApplied(func(applied uint64) bool { return applied < c.documentIndex })
 }
 
 // isPeerAhead reports whether a peer has applied entries that the leader has not, which may include
 // a new configuration.
-func (lc *Controller) isPeerAhead() bool {
-	if !lc.anyPeerApplied(func(applied uint64) bool { return applied > lc.shared.State.Index }) {
-		lc.peerAheadSince = 0
+func (c *Controller) isPeerAhead() bool {
+	if !c.anyPeerApplied(func(applied uint64) bool { return applied > c.shared.State.Index }) {
+		c.peerAheadSince = 0
 		return false
 	}
-	if lc.peerAheadSince == 0 {
-		lc.peerAheadSince = lc.shared.Now
+	if c.peerAheadSince == 0 {
+		c.peerAheadSince = c.shared.Now
 	}
-	return lc.shared.Since(lc.peerAheadSince) < configSyncLeases*lc.shared.Lease
+	return c.shared.Since(c.peerAheadSince) < configSyncLeases*c.shared.Lease
 }
 
 // anyPeerApplied reports whether match is true for the applied index of any other live node.
-func (lc *Controller) anyPeerApplied(match func(applied uint64) bool) bool {
-	return lc.shared.AnyOtherNode(func(n fsm.Node) bool {
-		return match(lc.shared.Peer(n.ID).Applied) && lc.shared.IsAlive(n.ID)
+func (c *Controller) anyPeerApplied(match func(applied uint64) bool) bool {
+	return c.shared.AnyOtherNode(func(n fsm.Node) bool {
+		return match(c.shared.Peer(n.ID).Applied) && c.shared.IsAlive(n.ID)
 	})
 }
 
-func (lc *Controller) isDocumentRecent() bool {
-	return lc.shared.Since(lc.DocumentAppliedAt) < configSyncLeases*lc.shared.Lease
+func (c *Controller) isDocumentRecent() bool {
+	return c.shared.Since(c.DocumentAppliedAt) < configSyncLeases*c.shared.Lease
 }
 
 // areChecksPending reports whether some nodes might still lack the first result of a new health
 // check. Nodes get that result at different times, and placement would mistake the first node to
 // have it for the best owner.
-func (lc *Controller) areChecksPending() bool { return lc.newChecks && lc.isDocumentRecent() }
+func (c *Controller) areChecksPending() bool { return c.newChecks && c.isDocumentRecent() }
 
 // clearCheckResults removes the nodes' health check results, which depend on the configuration,
 // from the placement input v. What remains is enough to decide urgent moves of groups.

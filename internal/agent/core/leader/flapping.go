@@ -50,10 +50,11 @@ type flapState struct {
 
 func isFailover(r fsm.Reason) bool { return r == fsm.ReasonLost || r == fsm.ReasonTakeoverTimeout }
 
-// recordOwnerChange updates a group's flapState for a new assignment. It must run before o is reset.
-func (lc *Controller) recordOwnerChange(o *openProgress, reason fsm.Reason) {
+// recordOwnerChange updates a group's flapState for a new assignment. It must run before o is
+// reset.
+func (c *Controller) recordOwnerChange(o *openProgress, reason fsm.Reason) {
 	prev := o.flaps
-	o.flaps = flapState{assignedAt: lc.shared.Now, replacedLost: o.epoch != 0 && isFailover(reason)}
+	o.flaps = flapState{assignedAt: c.shared.Now, replacedLost: o.epoch != 0 && isFailover(reason)}
 	if !o.flaps.replacedLost {
 		return
 	}
@@ -64,58 +65,59 @@ func (lc *Controller) recordOwnerChange(o *openProgress, reason fsm.Reason) {
 		}
 	}
 	// Every node derives the count from elapsed time, because only the leader knows of the delay.
-	if lc.shared.Since(o.since) >= deadAfter {
+	if c.shared.Since(o.since) >= deadAfter {
 		o.flaps.delays = prev.delays + 1
 	}
 }
 
 // recordServing records a report that the owner is serving the group. It must run before o.since is
 // updated.
-func (lc *Controller) recordServing(o *openProgress) {
+func (c *Controller) recordServing(o *openProgress) {
 	f := &o.flaps
-	if f.servingSince == 0 || lc.shared.Since(o.since) >= lc.shared.Lease {
-		f.servingSince = lc.shared.Now
+	if f.servingSince == 0 || c.shared.Since(o.since) >= c.shared.Lease {
+		f.servingSince = c.shared.Now
 	}
-	f.steady = f.steady || lc.shared.Since(f.servingSince) >= briefTenure
+	f.steady = f.steady || c.shared.Since(f.servingSince) >= briefTenure
 }
 
 // observeOwnerLoss records whether heavy packet loss has followed a group to its owner.
-func (lc *Controller) observeOwnerLoss(f *flapState, owner fsm.InstanceID) {
-	if f.replacedLost && !f.lossFollowed && lc.shared.Since(f.assignedAt) < lossOnsetWindow {
-		f.lossFollowed = lc.hasHeavyLoss(owner)
+func (c *Controller) observeOwnerLoss(f *flapState, owner fsm.InstanceID) {
+	if f.replacedLost && !f.lossFollowed && c.shared.Since(f.assignedAt) < lossOnsetWindow {
+		f.lossFollowed = c.hasHeavyLoss(owner)
 	}
 }
 
-func (lc *Controller) hasHeavyLoss(id fsm.InstanceID) bool {
-	p := lc.shared.Peers[id]
+func (c *Controller) hasHeavyLoss(id fsm.InstanceID) bool {
+	p := c.shared.Peers[id]
 	return p != nil && p.Link.Loss() >= heavyLoss
 }
 
 // delaysFailover reports whether the leader should not propose a yet, because the fault appears to
 // follow the group from one owner to the next.
-func (lc *Controller) delaysFailover(a fsm.Assign) bool {
-	o, owner := lc.openings[a.Group], lc.shared.GroupOwner(a.Group)
+func (c *Controller) delaysFailover(a fsm.Assign) bool {
+	o := c.openings[a.Group]
+	owner := c.shared.GroupOwner(a.Group)
 	if o == nil || !isFailover(a.Reason) {
 		return false
 	}
 	f := &o.flaps
 	delay := flapDelay
-	alive := lc.shared.Detector.ReceivedWithin(lc.shared.Now, owner, deadAfter)
+	alive := c.shared.Detector.ReceivedWithin(c.shared.Now, owner, deadAfter)
 	if alive {
 		delay <<= min(f.delays, maxFlapDoublings)
 	}
-	if lc.shared.Since(o.since) >= delay {
+	if c.shared.Since(o.since) >= delay {
 		return false
 	}
-	lossy := f.lossFollowed && lc.hasHeavyLoss(owner) && alive
+	lossy := f.lossFollowed && c.hasHeavyLoss(owner) && alive
 	circling := f.briefTenures >= maxBriefTenures && !f.steady
 	if !lossy && !circling {
 		return false
 	}
 	if !f.delaying {
 		f.delaying = true
-		lc.shared.Log(core.Warn, "delaying failover: the fault moves with the VIP, as a traffic flood does",
-			"group", a.Group, "owner", lc.shared.NodeName(owner), "for", delay)
+		c.shared.Log(core.Warn, "delaying failover: the fault moves with the VIP, as a traffic flood does",
+			"group", a.Group, "owner", c.shared.NodeName(owner), "for", delay)
 	}
 	return true
 }

@@ -39,11 +39,11 @@ const (
 
 // AddTimings adds to the next event history report the groups that this host has begun serving, and
 // the failed health checks or expired leases that made other groups leave it.
-func (lc *Controller) AddTimings(r fsm.Report) {
-	if lc.shared.State.Level < 6 {
+func (c *Controller) AddTimings(r fsm.Report) {
+	if c.shared.State.Level < 6 {
 		r.Failed = nil // older nodes cannot decode this field
 	}
-	if lc.shared.State.Level < 7 { // nor can they decode causes
+	if c.shared.State.Level < 7 { // nor can they decode causes
 		r.Lapsed = nil
 		r.Reopened = slices.Clone(r.Reopened)
 		for i := range r.Reopened {
@@ -51,8 +51,8 @@ func (lc *Controller) AddTimings(r fsm.Report) {
 		}
 	}
 	if len(r.Opened)+len(r.Reopened)+len(r.Failed)+len(r.Lapsed) > 0 {
-		lc.scheduleReport()
-		all := &lc.timings
+		c.scheduleReport()
+		all := &c.timings
 		all.Lapsed = append(all.Lapsed, r.Lapsed...)
 		all.Opened = append(all.Opened, r.Opened...)
 		all.Reopened = append(all.Reopened, r.Reopened...)
@@ -62,48 +62,49 @@ func (lc *Controller) AddTimings(r fsm.Report) {
 
 // scheduleReport sets the time of the next report if none is pending. The delay lets the timings of
 // many groups share one report.
-func (lc *Controller) scheduleReport() {
-	if p := &lc.timings; p.isEmpty() {
-		p.dueAt = lc.shared.Now.Add(reportDelay)
+func (c *Controller) scheduleReport() {
+	if p := &c.timings; p.isEmpty() {
+		p.dueAt = c.shared.Now.Add(reportDelay)
 	}
 }
 
 // recordDecisionTimes stores in a new owner assignment how long failure detection and leader
 // election took, and remembers when the assignment was proposed. It stores no durations if the
 // previous owner keeps serving until the move.
-func (lc *Controller) recordDecisionTimes(a *fsm.Assign) {
-	lc.timings.proposed[a.Group] = proposal{baseEpoch: a.Seen, to: a.Owner, reason: a.Reason, at: lc.shared.Now}
-	prev := lc.shared.State.Assignments[a.Group]
-	o := lc.openings[a.Group]
+func (c *Controller) recordDecisionTimes(a *fsm.Assign) {
+	c.timings.proposed[a.Group] = proposal{baseEpoch: a.Seen, to: a.Owner, reason: a.Reason, at: c.shared.Now}
+	prev := c.shared.State.Assignments[a.Group]
+	o := c.openings[a.Group]
 	if prev.Owner.IsZero() || o == nil || o.epoch != prev.Epoch {
 		return
 	}
-	a.StartUnknown = lc.shared.State.Level >= 7 && lc.isOutageStartUnknown(o, a.Reason)
+	a.StartUnknown = c.shared.State.Level >= 7 && c.isOutageStartUnknown(o, a.Reason)
 	from := o.since
-	detected := lc.shared.Now
+	detected := c.shared.Now
 	switch a.Reason {
 	case fsm.ReasonLost:
-		from, detected = lc.lossTimes(prev.Owner, o)
+		from, detected = c.lossTimes(prev.Owner, o)
 	case fsm.ReasonNoLAN:
 		// The owner lost the LAN, so clients have had no service for at least hello.LostAfter.
-		from = max(o.openedAt, lc.shared.Now.Add(-hello.LostAfter))
+		from = max(o.openedAt, c.shared.Now.Add(-hello.LostAfter))
 	case fsm.ReasonUnfit, fsm.ReasonTakeoverTimeout, fsm.ReasonGone:
-		from = max(from, lc.releasedAt(a.Group, prev.Owner, o))
+		from = max(from, c.releasedAt(a.Group, prev.Owner, o))
 	default:
 		return
 	}
-	a.Detected, a.Elected = max(0, detected.Sub(from)), max(0, lc.shared.Since(detected))
+	a.Detected = max(0, detected.Sub(from))
+	a.Elected = max(0, c.shared.Since(detected))
 }
 
 // isOutageStartUnknown reports whether a group that is about to move may have been down for longer
 // than this node can measure. That is the case if it has never seen the current owner serve the
 // group, and either the assignment predates this process or the owner failed. The history itself
 // accounts for an owner that merely did not bring the group up in time.
-func (lc *Controller) isOutageStartUnknown(o *openProgress, reason fsm.Reason) bool {
+func (c *Controller) isOutageStartUnknown(o *openProgress, reason fsm.Reason) bool {
 	if o.openedAt != 0 {
 		return false
 	}
-	predatesProcess := o.epoch <= lc.shared.LogAtStart.LastCommand
+	predatesProcess := o.epoch <= c.shared.LogAtStart.LastCommand
 	return predatesProcess || !reason.ServesUntilApplied() && reason != fsm.ReasonTakeoverTimeout
 }
 
@@ -111,12 +112,12 @@ func (lc *Controller) isOutageStartUnknown(o *openProgress, reason fsm.Reason) b
 // detectable. The loss of an unreachable owner is detectable once it has been silent for one lease
 // duration, even if this node became leader only later. If the owner is reachable but reports
 // having no quorum, it is known to have held the group until its last report of holding it.
-func (lc *Controller) lossTimes(owner fsm.InstanceID, o *openProgress) (from, detected election.Instant) {
-	since, _ := lc.shared.Detector.Lost(lc.shared.Now, owner, lc.shared.VoterLog.Last)
-	lastSeen := lc.shared.Detector.LastSeenByMajority(lc.shared.Now, owner, lc.shared.VoterLog.Last)
-	lease := lc.shared.Detector.SilenceTimeout(owner)
+func (c *Controller) lossTimes(owner fsm.InstanceID, o *openProgress) (from, detected election.Instant) {
+	since, _ := c.shared.Detector.Lost(c.shared.Now, owner, c.shared.VoterLog.Last)
+	lastSeen := c.shared.Detector.LastSeenByMajority(c.shared.Now, owner, c.shared.VoterLog.Last)
+	lease := c.shared.Detector.SilenceTimeout(owner)
 	from = max(o.since, lastSeen)
-	if lc.shared.Since(from) >= lease {
+	if c.shared.Since(from) >= lease {
 		return from, min(since, from.Add(lease))
 	}
 	return o.since, since
@@ -124,8 +125,8 @@ func (lc *Controller) lossTimes(owner fsm.InstanceID, o *openProgress) (from, de
 
 // releasedAt returns when the owner released a group, according to its own report. It is zero if
 // the owner has not reported a release, or never served the group's VIPs.
-func (lc *Controller) releasedAt(group string, owner fsm.InstanceID, o *openProgress) election.Instant {
-	s := lc.LastReport(owner, group)
+func (c *Controller) releasedAt(group string, owner fsm.InstanceID, o *openProgress) election.Instant {
+	s := c.LastReport(owner, group)
 	switch since := s.ReceivedAt.Add(-s.Since); {
 	case o.openedAt == 0, s.Phase != election.PhaseIdle:
 		return 0
@@ -139,24 +140,24 @@ func (lc *Controller) releasedAt(group string, owner fsm.InstanceID, o *openProg
 }
 
 // MeasureProposals records how long this leader's assignments took to commit.
-func (lc *Controller) MeasureProposals() {
-	waiting := lc.timings.proposed
+func (c *Controller) MeasureProposals() {
+	waiting := c.timings.proposed
 	if len(waiting) == 0 {
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(waiting)) {
 		p := waiting[name]
-		a := lc.shared.State.Assignments[name]
-		if a.Epoch == p.baseEpoch && lc.shared.Leader.Self {
+		a := c.shared.State.Assignments[name]
+		if a.Epoch == p.baseEpoch && c.shared.Leader.Self {
 			continue
 		}
 		delete(waiting, name)
 		if a.Owner == p.to && a.Reason == p.reason && !a.Owner.IsZero() {
-			lc.scheduleReport()
-			lc.timings.Committed = append(lc.timings.Committed, fsm.CommitTiming{
+			c.scheduleReport()
+			c.timings.Committed = append(c.timings.Committed, fsm.CommitTiming{
 				Group: name,
 				Epoch: a.Epoch,
-				Took:  lc.shared.Since(p.at),
+				Took:  c.shared.Since(p.at),
 			})
 		}
 	}
@@ -164,13 +165,13 @@ func (lc *Controller) MeasureProposals() {
 
 // ProposeReport proposes a Raft entry that adds the pending failover timings to the event history,
 // once they are due. Nothing else depends on the timings, so they can wait.
-func (lc *Controller) ProposeReport() {
-	p := &lc.timings
-	if p.inFlight || lc.shared.Now < p.dueAt || lc.shared.Leader.ID.IsZero() || lc.shared.Stopping || p.isEmpty() {
+func (c *Controller) ProposeReport() {
+	p := &c.timings
+	if p.inFlight || c.shared.Now < p.dueAt || c.shared.Leader.ID.IsZero() || c.shared.Stopping || p.isEmpty() {
 		return
 	}
 	p.inFlight = true
-	lc.shared.Emit(core.Propose{Command: fsm.Command{Report: &fsm.Report{
+	c.shared.Emit(core.Propose{Command: fsm.Command{Report: &fsm.Report{
 		Opened:    reportChunk(p.Opened),
 		Reopened:  reportChunk(p.Reopened),
 		Committed: reportChunk(p.Committed),
@@ -181,14 +182,14 @@ func (lc *Controller) ProposeReport() {
 
 // onReportProposed handles the result of proposing failover timings for the event history, and
 // schedules a retry if the proposal failed.
-func (lc *Controller) onReportProposed(r *fsm.Report, err error) {
-	p := &lc.timings
+func (c *Controller) onReportProposed(r *fsm.Report, err error) {
+	p := &c.timings
 	p.inFlight = false
 	if err != nil {
-		p.dueAt = lc.shared.Now.Add(reportDelay)
+		p.dueAt = c.shared.Now.Add(reportDelay)
 		return
 	}
-	p.dueAt = lc.shared.Now
+	p.dueAt = c.shared.Now
 	p.Opened = p.Opened[len(r.Opened):]
 	p.Committed = p.Committed[len(r.Committed):]
 	p.Reopened = p.Reopened[len(r.Reopened):]

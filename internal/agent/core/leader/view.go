@@ -7,48 +7,48 @@ import (
 )
 
 // View returns this node's knowledge of all nodes, as input for fsm.Place.
-func (lc *Controller) View() fsm.View {
-	v := lc.reportedView()
+func (c *Controller) View() fsm.View {
+	v := c.reportedView()
 	for id, n := range v.Nodes {
-		if id != lc.shared.Self.ID && n.Alive && lc.shared.Peer(id).Applied < lc.documentIndex {
+		if id != c.shared.Self.ID && n.Alive && c.shared.Peer(id).Applied < c.documentIndex {
 			// The peer has not applied the current configuration, so its eligibility is unknown. It
 			// keeps its groups and gets no others.
-			for _, g := range lc.shared.State.Document.Groups {
-				if lc.shared.GroupOwner(g.Name) != id {
+			for _, g := range c.shared.State.Document.Groups {
+				if c.shared.GroupOwner(g.Name) != id {
 					setLazy(&n.Unfit, g.Name, true)
 				}
 			}
 			v.Nodes[id] = n
 		}
 	}
-	lc.addOpeningStatus(v)
+	c.addOpeningStatus(v)
 	return v
 }
 
 // reportedView returns the state of each node as that node reports it, based on the configuration
 // revision that it has applied.
-func (lc *Controller) reportedView() fsm.View {
-	v := fsm.View{Leader: lc.shared.Leader.ID, Nodes: map[fsm.InstanceID]fsm.NodeView{}}
-	for id := range lc.shared.State.Nodes {
-		v.Nodes[id] = lc.nodeView(id)
+func (c *Controller) reportedView() fsm.View {
+	v := fsm.View{Leader: c.shared.Leader.ID, Nodes: map[fsm.InstanceID]fsm.NodeView{}}
+	for id := range c.shared.State.Nodes {
+		v.Nodes[id] = c.nodeView(id)
 	}
 	return v
 }
 
 // addOpeningStatus marks in v, the input to placement, the nodes that recently failed to start
 // serving a group, and the owners that are taking too long to start.
-func (lc *Controller) addOpeningStatus(v fsm.View) {
-	toOpen := estimateOpenTimes(lc)
-	for name, o := range lc.openings {
+func (c *Controller) addOpeningStatus(v fsm.View) {
+	toOpen := estimateOpenTimes(c)
+	for name, o := range c.openings {
 		for id, f := range o.failed {
-			if n, known := v.Nodes[id]; known && f.isBackingOff(lc.shared.Now) {
+			if n, known := v.Nodes[id]; known && f.isBackingOff(c.shared.Now) {
 				setLazy(&n.Failed, name, f.count)
 				v.Nodes[id] = n
 			}
 		}
-		a := lc.shared.State.Assignments[name]
+		a := c.shared.State.Assignments[name]
 		if n, known := v.Nodes[a.Owner]; known && a.Epoch == o.epoch &&
-			lc.isOverdue(name, a.Owner, o, toOpen[a.Owner]) {
+			c.isOverdue(name, a.Owner, o, toOpen[a.Owner]) {
 			setLazy(&n.Overdue, name, true)
 			v.Nodes[a.Owner] = n
 		}
@@ -57,17 +57,17 @@ func (lc *Controller) addOpeningStatus(v fsm.View) {
 
 // CanServe reports whether the cluster could serve at least one group if no other host had its
 // VIPs. Facts that this node cannot know yet are assumed to be favorable.
-func (lc *Controller) CanServe() bool {
-	informed := lc.readySince != 0 && lc.shared.Since(lc.readySince) > core.StartupGrace
-	for id := range lc.shared.State.Nodes {
-		v := fsm.View{Nodes: map[fsm.InstanceID]fsm.NodeView{id: {Alive: !informed || lc.shared.IsAlive(id)}}}
-		for i := range lc.shared.State.Document.Groups {
-			g := &lc.shared.State.Document.Groups[i]
+func (c *Controller) CanServe() bool {
+	informed := c.readySince != 0 && c.shared.Since(c.readySince) > core.StartupGrace
+	for id := range c.shared.State.Nodes {
+		v := fsm.View{Nodes: map[fsm.InstanceID]fsm.NodeView{id: {Alive: !informed || c.shared.IsAlive(id)}}}
+		for i := range c.shared.State.Document.Groups {
+			g := &c.shared.State.Document.Groups[i]
 			// A drained node keeps its groups until another node can take them.
-			keeps := lc.shared.GroupOwner(g.Name) == id && v.Nodes[id].Alive
-			u := lc.LastReport(id, g.Name).Unfit
+			keeps := c.shared.GroupOwner(g.Name) == id && v.Nodes[id].Alive
+			u := c.LastReport(id, g.Name).Unfit
 			noLink := informed && (u == election.UnfitNoDevice || u == election.UnfitNoCarrier)
-			if (keeps || fsm.Eligible(lc.shared.State, v, g, id)) && !noLink {
+			if (keeps || fsm.Eligible(c.shared.State, v, g, id)) && !noLink {
 				return true
 			}
 		}
@@ -75,18 +75,18 @@ func (lc *Controller) CanServe() bool {
 	return false
 }
 
-func (lc *Controller) nodeView(id fsm.InstanceID) fsm.NodeView {
-	n := fsm.NodeView{Alive: lc.shared.IsAlive(id)}
-	if id == lc.shared.Self.ID {
-		n.Stopping = lc.shared.Stopping
-		for _, g := range lc.shared.State.Document.Groups {
-			addGroupReport(&n, lc.Local.GroupReport(g.Name))
+func (c *Controller) nodeView(id fsm.InstanceID) fsm.NodeView {
+	n := fsm.NodeView{Alive: c.shared.IsAlive(id)}
+	if id == c.shared.Self.ID {
+		n.Stopping = c.shared.Stopping
+		for _, g := range c.shared.State.Document.Groups {
+			addGroupReport(&n, c.Local.GroupReport(g.Name))
 		}
 	} else {
-		p := lc.shared.Peer(id)
+		p := c.shared.Peer(id)
 		n.Stopping = p.Health.Stopping
 		for name, g := range p.Groups {
-			if a := lc.shared.State.Assignments[name]; isOverridable(g.Unfit) && a.Owner == id && p.Applied < a.Epoch {
+			if a := c.shared.State.Assignments[name]; isOverridable(g.Unfit) && a.Owner == id && p.Applied < a.Epoch {
 				// Ignore such a report from before the node became the group's owner: an operator
 				// might have moved the group there despite the report.
 				g.Unfit = 0
@@ -94,7 +94,7 @@ func (lc *Controller) nodeView(id fsm.InstanceID) fsm.NodeView {
 			addGroupReport(&n, g.GroupState)
 		}
 	}
-	lc.addEligibleDurations(id, &n)
+	c.addEligibleDurations(id, &n)
 	return n
 }
 
@@ -138,13 +138,13 @@ type noopPlacement struct {
 
 // place returns the moves that fsm.Place proposes. It skips the call if the state and the view
 // equal those of the last call that proposed no moves.
-func (lc *Controller) place(v fsm.View) []fsm.Assign {
-	if lc.lastNoop.state == lc.shared.State && lc.lastNoop.view.Equal(v) {
+func (c *Controller) place(v fsm.View) []fsm.Assign {
+	if c.lastNoop.state == c.shared.State && c.lastNoop.view.Equal(v) {
 		return nil
 	}
-	moves := fsm.Place(lc.shared.State, v)
+	moves := fsm.Place(c.shared.State, v)
 	if len(moves) == 0 {
-		lc.lastNoop = noopPlacement{lc.shared.State, v}
+		c.lastNoop = noopPlacement{c.shared.State, v}
 	}
 	return moves
 }

@@ -97,7 +97,8 @@ func (m *Manager) measureClockJump() time.Duration {
 				jump = c.offset - c.atTick
 				found = true
 			}
-			// Follow a falling offset slowly: that is enough for drift, and ignores a late datagram.
+			// Follow a falling offset slowly: that is enough for drift, and ignores a late
+			// datagram.
 			c.atTick = max(c.offset, c.atTick-m.shared.RenewInterval/8)
 			c.updated = false
 		}

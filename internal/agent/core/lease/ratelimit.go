@@ -23,15 +23,15 @@ const (
 )
 
 // recordSend charges the limiter for a renewal with the given number of groups.
-func (p *renewalLimiter) recordSend(now election.Instant, groups int, renew time.Duration) {
-	p.gap = min(time.Duration(groups)*costPerGroup, renew/2)
-	p.repaidAt = max(p.repaidAt, now).Add(p.gap)
+func (l *renewalLimiter) recordSend(now election.Instant, groups int, renew time.Duration) {
+	l.gap = min(time.Duration(groups)*costPerGroup, renew/2)
+	l.repaidAt = max(l.repaidAt, now).Add(l.gap)
 }
 
 // nextAllowed returns the earliest time at which the rate limit allows a renewal in addition to the
 // periodic ones.
-func (p *renewalLimiter) nextAllowed() election.Instant {
-	return p.repaidAt.Add(-(renewalBurst - 1) * p.gap)
+func (l *renewalLimiter) nextAllowed() election.Instant {
+	return l.repaidAt.Add(-(renewalBurst - 1) * l.gap)
 }
 
 // NextRenewalAt returns the earliest time at which the pending lease renewal can be sent. It is

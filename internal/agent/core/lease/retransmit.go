@@ -73,12 +73,12 @@ func (m *Manager) ForgetRemovedPeers() {
 
 // recordRequest records whether the renewal that is about to be sent requests leases, and whether
 // its list of groups differs from the previous one.
-func (t *retransmitter) recordRequest(now election.Instant, wantsLease, newList bool) {
+func (r *retransmitter) recordRequest(now election.Instant, wantsLease, newList bool) {
 	switch {
 	case !wantsLease:
-		t.requestedSince = 0
-	case newList, t.requestedSince == 0:
-		t.requestedSince = now
+		r.requestedSince = 0
+	case newList, r.requestedSince == 0:
+		r.requestedSince = now
 	}
 }
 
@@ -160,8 +160,8 @@ func (m *Manager) NextRetransmitAt() election.Instant { return m.retransmit.dueA
 
 // planRetransmits returns the peers that need an extra renewal now, and schedules the next one.
 func (m *Manager) planRetransmits() (due []fsm.InstanceID) {
-	t := &m.retransmit
-	t.dueAt = 0
+	r := &m.retransmit
+	r.dueAt = 0
 	// A shared witness responds to each renewal that it needs to; see EchoRenewal.
 	if !m.shared.State.Formed() || m.isPolled() {
 		return nil
@@ -176,13 +176,13 @@ func (m *Manager) planRetransmits() (due []fsm.InstanceID) {
 		case max(at, earliest) <= m.shared.Now:
 			due = append(due, id)
 		default:
-			t.dueAt = core.Earliest(t.dueAt, max(at, earliest))
+			r.dueAt = core.Earliest(r.dueAt, max(at, earliest))
 		}
 	}
 	for _, id := range m.shared.VoterLog.Last.Voters {
 		plan(id)
 	}
-	for id := range t.missedBy {
+	for id := range r.missedBy {
 		if !m.shared.VoterLog.Last.Has(id) {
 			plan(id)
 		}

@@ -60,8 +60,8 @@ func (nopCluster) CauseOfExpiry(election.Instant) fsm.Cause { return fsm.Cause{}
 func (nopCluster) Decide()                      {}
 func (nopCluster) OnGroupOpened(string, uint64) {}
 
-// Step processes one event at the given time and returns the effects: the actions that the caller
-// must execute, in order.
+// Step processes one event at the given time and returns the effects that the caller must execute,
+// in order.
 func (s *Standalone) Step(now election.Instant, ev core.Event) []core.Effect {
 	s.Shared.BeginStep(now)
 	if !s.started {

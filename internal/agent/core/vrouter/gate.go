@@ -11,12 +11,12 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// newGate returns the gate for virtual router s, which replaces prev. A gate decides whether VRRP
-// routers outside the cluster allow this node to serve the group. If such a router outranked prev,
-// the new gate listens for adverts before it allows that.
-func (v View) newGate(s, prev *VRouter) (*vrrpcompat.Gate, error) {
+// newGate returns the gate for the virtual router vr, which replaces prev. A gate decides whether
+// VRRP routers outside the cluster allow this node to serve the group. If such a router outranked
+// prev, the new gate listens for adverts before it allows that.
+func (v View) newGate(vr, prev *VRouter) (*vrrpcompat.Gate, error) {
 	cfg := vrrpcompat.GateConfig{
-		Virtual:   s.VirtualRouter.Virtual,
+		Virtual:   vr.VirtualRouter.Virtual,
 		Priority:  vrrpcompat.Priority(v.Def.VRRP.Priority),
 		Outranked: vrrpcompat.PolicyYield,
 	}
@@ -33,21 +33,21 @@ func (v View) newGate(s, prev *VRouter) (*vrrpcompat.Gate, error) {
 
 // logGateEffect logs that an external VRRP router has begun or ceased to outrank this node. The
 // group acts on the change through BlockReason, and the next renewal reports it to the other nodes.
-func (v View) logGateEffect(s *VRouter, e vrrpcompat.Effect) {
+func (v View) logGateEffect(vr *VRouter, e vrrpcompat.Effect) {
 	switch e := e.(type) {
 	case vrrpcompat.Yield:
 		if e.To.From.IsValid() {
 			v.Log(core.Warn, "a VRRP router outside the cluster takes precedence; yielding the group",
-				"link", s.Link, "router", e.To.From, "priority", uint8(e.To.Priority))
+				"link", vr.Link, "router", e.To.From, "priority", uint8(e.To.Priority))
 		}
 	case vrrpcompat.Resume:
-		v.Log(core.Info, "no VRRP router outside the cluster takes precedence any more", "link", s.Link)
+		v.Log(core.Info, "no VRRP router outside the cluster takes precedence any more", "link", vr.Link)
 	case vrrpcompat.Alarm:
 		v.Log(core.Error, "a VRRP router outside the cluster takes precedence, but the group is still held "+
-			"(outranked: hold): two hosts hold the VIP", "link", s.Link, "router", e.Of.From, "priority",
-			uint8(e.Of.Priority))
+			"(outranked: hold): two hosts hold the VIP",
+			"link", vr.Link, "router", e.Of.From, "priority", uint8(e.Of.Priority))
 	case vrrpcompat.AlarmOver:
-		v.Log(core.Info, "the VRRP router outside the cluster that took precedence is gone", "link", s.Link)
+		v.Log(core.Info, "the VRRP router outside the cluster that took precedence is gone", "link", vr.Link)
 	default:
 		return
 	}
@@ -58,9 +58,9 @@ func (v View) logGateEffect(s *VRouter, e vrrpcompat.Effect) {
 // NotifyGates passes an event, such as that this node has started sending the group's adverts, to
 // the vrrpcompat.Gate of each virtual router.
 func (v View) NotifyGates(ev vrrpcompat.Event) {
-	for _, s := range v.Routers {
-		if s.Gate != nil {
-			v.deliver(s, ev)
+	for _, vr := range v.Routers {
+		if vr.Gate != nil {
+			v.deliver(vr, ev)
 		}
 	}
 }
@@ -73,27 +73,27 @@ func (v View) NotifyGates(ev vrrpcompat.Event) {
 
 // cannotSendTo reports whether this node cannot send adverts to a router that it receives adverts
 // from. That router stays Active, and so outranks this node regardless of its priority.
-func (v View) cannotSendTo(s *VRouter, from netip.Addr) bool {
-	to := s.Peers[0] // the zero address if adverts are multicast
+func (v View) cannotSendTo(vr *VRouter, from netip.Addr) bool {
+	to := vr.Peers[0] // the zero address if adverts are multicast
 	if to.IsValid() {
 		to = from.WithZone("")
 	}
-	return v.Ports.lacksSource(v.Shared.Now, s, to)
+	return v.Ports.lacksSource(v.Shared.Now, vr, to)
 }
 
 // NoSourceProblem describes the virtual routers that cannot send adverts to any peer. It returns ""
 // if there are none or if that is irrelevant for the group.
 func (v View) NoSourceProblem() string {
-	// Without a cluster (election: vrrp, which sets Unfenced) there is nothing to report here: a
-	// Router that cannot send already shows that by being in the VRRP state Initialize.
+	// Without a cluster (election: vrrp) there is nothing to report here: a Router that cannot send
+	// already shows that by being in the VRRP state Initialize.
 	if v.Shared.Standalone || v.Def.VRRP.ID == 0 {
 		return ""
 	}
 	var where []string
-	for _, s := range v.Routers {
-		if !slices.ContainsFunc(s.Peers,
-			func(peer netip.Addr) bool { return !v.Ports.lacksSource(v.Shared.Now, s, peer) }) {
-			where = append(where, fmt.Sprintf("%s on %s", s.Family, s.Link))
+	for _, vr := range v.Routers {
+		hasSource := func(peer netip.Addr) bool { return !v.Ports.lacksSource(v.Shared.Now, vr, peer) }
+		if !slices.ContainsFunc(vr.Peers, hasSource) {
+			where = append(where, fmt.Sprintf("%s on %s", vr.Family, vr.Link))
 		}
 	}
 	if len(where) == 0 {

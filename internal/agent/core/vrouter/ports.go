@@ -114,7 +114,7 @@ const noSourceGrace = 200 * time.Millisecond
 // lacksSource reports whether adverts to the peer have had no source address for noSourceGrace. The
 // zero peer stands for the multicast group. An interface without carrier does not count, because it
 // cannot send anything at all.
-func (p *Ports) lacksSource(now election.Instant, s *VRouter, peer netip.Addr) bool {
-	since, known := p.noSourceSince[advertPath{s.Link, s.Family, peer}]
-	return known && now.Sub(max(since, s.CreatedAt)) >= noSourceGrace && !p.down[s.Link]
+func (p *Ports) lacksSource(now election.Instant, vr *VRouter, peer netip.Addr) bool {
+	since, known := p.noSourceSince[advertPath{vr.Link, vr.Family, peer}]
+	return known && now.Sub(max(since, vr.CreatedAt)) >= noSourceGrace && !p.down[vr.Link]
 }

@@ -15,9 +15,9 @@ import (
 // another host and falls back to Backup, the others advertise priority 0, so that the winner takes
 // them over too, and restart as Backup.
 
-func (v View) newRouter(s *VRouter) (*vrrpcompat.Router, error) {
+func (v View) newRouter(vr *VRouter) (*vrrpcompat.Router, error) {
 	return vrrpcompat.NewRouter(vrrpcompat.RouterConfig{
-		Virtual:      s.VirtualRouter.Virtual,
+		Virtual:      vr.VirtualRouter.Virtual,
 		Priority:     vrrpcompat.Priority(v.Def.VRRP.Priority),
 		Preempt:      v.Def.Preempt.Yes,
 		PreemptDelay: v.Def.Preempt.Delay,
@@ -31,13 +31,13 @@ func (v View) SetRunning(running bool) {
 		return
 	}
 	v.running = running
-	for _, s := range v.Routers {
+	for _, vr := range v.Routers {
 		switch {
-		case s.Router == nil:
+		case vr.Router == nil:
 		case running:
-			v.deliver(s, vrrpcompat.Startup{})
+			v.deliver(vr, vrrpcompat.Startup{})
 		default:
-			v.deliver(s, vrrpcompat.Shutdown{})
+			v.deliver(vr, vrrpcompat.Shutdown{})
 		}
 	}
 }
@@ -45,8 +45,8 @@ func (v View) SetRunning(running bool) {
 // inactiveState returns the state of the first Router that is not Active. If all are Active it
 // returns "", or "backup" while the group is backing off after losing a priority tie.
 func (v View) inactiveState() string {
-	for _, s := range v.Routers {
-		if state := s.Router.State(); state != vrrpcompat.Active {
+	for _, vr := range v.Routers {
+		if state := vr.Router.State(); state != vrrpcompat.Active {
 			return strings.ToLower(state.String())
 		}
 	}
@@ -58,18 +58,18 @@ func (v View) inactiveState() string {
 
 // deliverToRouter passes another router's advert to the Router at index i.
 func (v View) deliverToRouter(i int, ev core.AdvertReceived) {
-	s := v.Routers[i]
-	was := s.Router.State()
-	if was == vrrpcompat.Active && !v.Open && !v.Def.Preempt.Yes && s.Router.Priority() != vrrpcompat.PriorityOwner {
+	vr := v.Routers[i]
+	was := vr.Router.State()
+	if was == vrrpcompat.Active && !v.Open && !v.Def.Preempt.Yes && vr.Router.Priority() != vrrpcompat.PriorityOwner {
 		// This Router is Active only internally: it sends no adverts until the group's other
 		// Routers are Active too. It must therefore not preempt a router that is already
 		// advertising.
-		v.restart(s)
+		v.restart(vr)
 	}
-	v.deliver(s, vrrpcompat.Received{From: ev.From, Advert: ev.Advert, Self: s.LocalAddrFor(ev.From)})
-	steppedDown := was == vrrpcompat.Active && s.Router.State() == vrrpcompat.Backup
-	if v.Open && steppedDown && ev.Advert.Priority == s.Router.Priority() {
-		v.BackoffUntil = s.tieBackoffEnd(v.Shared.Now, i)
+	v.deliver(vr, vrrpcompat.Received{From: ev.From, Advert: ev.Advert, Self: vr.LocalAddrFor(ev.From)})
+	steppedDown := was == vrrpcompat.Active && vr.Router.State() == vrrpcompat.Backup
+	if v.Open && steppedDown && ev.Advert.Priority == vr.Router.Priority() {
+		v.BackoffUntil = vr.tieBackoffEnd(v.Shared.Now, i)
 	}
 }
 
@@ -77,27 +77,27 @@ func (v View) deliverToRouter(i int, ev core.AdvertReceived) {
 // priority tie. The higher address wins a tie, so one host can win in IPv4 and the other in IPv6.
 // Both would then fall back to Backup and retry simultaneously forever. To break the symmetry, the
 // backoff grows with i.
-func (s *VRouter) tieBackoffEnd(now election.Instant, i int) election.Instant {
+func (vr *VRouter) tieBackoffEnd(now election.Instant, i int) election.Instant {
 	if i == 0 {
 		return 0
 	}
-	return now.Add(s.Version.DownInterval(s.Router.Priority(), s.Interval) + time.Duration(i)*s.Interval.Duration())
+	return now.Add(vr.Version.DownInterval(vr.Router.Priority(), vr.Interval) + time.Duration(i)*vr.Interval.Duration())
 }
 
 // restart returns the Router to Backup, so that it listens for adverts again.
-func (v View) restart(s *VRouter) {
-	v.deliver(s, vrrpcompat.Shutdown{})
+func (v View) restart(vr *VRouter) {
+	v.deliver(vr, vrrpcompat.Shutdown{})
 	if v.running {
-		v.deliver(s, vrrpcompat.Startup{})
+		v.deliver(vr, vrrpcompat.Startup{})
 	}
 }
 
 // RestartActive returns the group's Active Routers to Backup. It is called when the group is
 // released.
 func (v View) RestartActive() {
-	for _, s := range v.Routers {
-		if s.Router != nil && s.Router.State() == vrrpcompat.Active {
-			v.restart(s)
+	for _, vr := range v.Routers {
+		if vr.Router != nil && vr.Router.State() == vrrpcompat.Active {
+			v.restart(vr)
 		}
 	}
 }
@@ -109,14 +109,14 @@ const probeLeadTime = 500 * time.Millisecond
 // ProbeAt returns when to start the address conflict probe: shortly before the last of the group's
 // VRRP routers is due to become Active. It returns zero if a router is missing or in state
 // Initialize.
-func (r *Set) ProbeAt(now election.Instant) election.Instant {
+func (s *Set) ProbeAt(now election.Instant) election.Instant {
 	at := now
-	for _, s := range r.Routers {
-		if s.Router == nil || s.Router.State() == vrrpcompat.Initialize {
+	for _, vr := range s.Routers {
+		if vr.Router == nil || vr.Router.State() == vrrpcompat.Initialize {
 			return 0
 		}
-		if s.Router.State() == vrrpcompat.Backup {
-			at = max(at, s.NextWakeup().Add(-probeLeadTime))
+		if vr.Router.State() == vrrpcompat.Backup {
+			at = max(at, vr.NextWakeup().Add(-probeLeadTime))
 		}
 	}
 	return at

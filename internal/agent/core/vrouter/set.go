@@ -38,8 +38,8 @@ type View struct {
 	Ports    *Ports
 	Def      *fsm.Group
 	Priority vrrpcompat.Priority // priority in the group's adverts
-	// Open is true if the fence (the packet filter that enforces leases) might be passing the
-	// group's traffic. Active is true if the addresses are installed too.
+	// Open is true if the fence might be passing the group's traffic. Active is true if the
+	// addresses are installed too.
 	Open, Active bool
 	Group
 }
@@ -76,29 +76,30 @@ func (v View) Configure(addrs []vipctl.Address) {
 	addrs = core.AdvertisedAddrs(*v.Def, addrs)
 	virtuals, err := core.VirtualRouters(v.Def.VRRP, addrs)
 	sameSettings := core.SameVRRP(prevDef.VRRP, v.Def.VRRP) && prevDef.Preempt == v.Def.Preempt
-	for _, vr := range virtuals {
-		prev, _ := slicesx.Find(old, func(s *VRouter) bool { return s.Link == vr.Link && s.Family == vr.Family })
-		if prev != nil && slices.Equal(prev.Addresses, vr.Addresses) && sameSettings {
-			prev.Addrs = core.RouterAddrs(addrs, vr)
+	for _, virtual := range virtuals {
+		prev, _ := slicesx.Find(old, func(vr *VRouter) bool { return vr.Link == virtual.Link && vr.Family == virtual.Family })
+		if prev != nil && slices.Equal(prev.Addresses, virtual.Addresses) && sameSettings {
+			prev.Addrs = core.RouterAddrs(addrs, virtual)
 			v.Routers = append(v.Routers, prev)
 			continue
 		}
-		s := &VRouter{
-			VirtualRouter: vr,
+		vr := &VRouter{
+			VirtualRouter: virtual,
 			CreatedAt:     v.Shared.Now,
-			Addrs:         core.RouterAddrs(addrs, vr),
-			Peers:         core.AdvertPeers(v.Def.VRRP, vr.Family),
+			Addrs:         core.RouterAddrs(addrs, virtual),
+			Peers:         core.AdvertPeers(v.Def.VRRP, virtual.Family),
 		}
 		if prev != nil {
-			s.ExternalSeen = prev.ExternalSeen
+			vr.ExternalSeen = prev.ExternalSeen
 		}
-		if err = v.initRouter(s, prev); err != nil {
+		if err = v.initRouter(vr, prev); err != nil {
 			break
 		}
-		v.Routers = append(v.Routers, s)
+		v.Routers = append(v.Routers, vr)
 	}
 	if err != nil {
-		v.Routers, v.Err = nil, err.Error()
+		v.Routers = nil
+		v.Err = err.Error()
 		v.Log(core.Error, "invalid virtual router configuration; not holding the group", "error", err)
 	}
 	v.Refresh()
@@ -108,18 +109,18 @@ func (v View) Configure(addrs []vipctl.Address) {
 
 // initRouter creates the Gate or Router of a new virtual router and passes it the current state of
 // this node.
-func (v View) initRouter(s, prev *VRouter) (err error) {
+func (v View) initRouter(vr, prev *VRouter) (err error) {
 	if !v.Shared.Standalone {
-		if s.Gate, err = v.newGate(s, prev); err == nil {
-			s.Step(v.Shared.Now, vrrpcompat.SetClusterSources{From: v.Ports.clusterSources})
-			s.Step(v.Shared.Now, vrrpcompat.SetServing{Yes: v.Active})
+		if vr.Gate, err = v.newGate(vr, prev); err == nil {
+			vr.Step(v.Shared.Now, vrrpcompat.SetClusterSources{From: v.Ports.clusterSources})
+			vr.Step(v.Shared.Now, vrrpcompat.SetServing{Yes: v.Active})
 		}
 		return err
 	}
-	if s.Router, err = v.newRouter(s); err == nil {
-		v.syncPriority(s)
+	if vr.Router, err = v.newRouter(vr); err == nil {
+		v.syncPriority(vr)
 		if v.running {
-			v.deliver(s, vrrpcompat.Startup{})
+			v.deliver(vr, vrrpcompat.Startup{})
 		}
 	}
 	return err
@@ -129,19 +130,19 @@ func (v View) initRouter(s, prev *VRouter) (err error) {
 // the Routers. A Backup adjusts its timer to the priority, and an Active Router sends it in its
 // next advert.
 func (v View) Refresh() {
-	for _, s := range v.Routers {
-		v.syncSources(s)
-		v.syncPriority(s)
+	for _, vr := range v.Routers {
+		v.syncSources(vr)
+		v.syncPriority(vr)
 	}
 }
 
-func (v View) syncSources(s *VRouter) {
+func (v View) syncSources(vr *VRouter) {
 	source := map[netip.Addr]netip.Addr{}
-	for _, peer := range s.Peers {
-		if v.Ports.down[s.Link] {
+	for _, peer := range vr.Peers {
+		if v.Ports.down[vr.Link] {
 			break
 		}
-		path := advertPath{s.Link, s.Family, peer}
+		path := advertPath{vr.Link, vr.Family, peer}
 		if _, noSource := v.Ports.noSourceSince[path]; noSource {
 			v.startListening() // a host that cannot send adverts can still receive them
 		}
@@ -149,16 +150,16 @@ func (v View) syncSources(s *VRouter) {
 			source[peer] = a
 		}
 	}
-	if maps.Equal(source, s.Source) {
+	if maps.Equal(source, vr.Source) {
 		return
 	}
-	s.Source = source
+	vr.Source = source
 	if len(source) == 0 {
-		v.deliver(s, vrrpcompat.LinkDown{})
+		v.deliver(vr, vrrpcompat.LinkDown{})
 		return
 	}
 	v.startListening()
-	v.deliver(s, vrrpcompat.LinkUp{Source: s.PrimarySource()})
+	v.deliver(vr, vrrpcompat.LinkUp{Source: vr.PrimarySource()})
 }
 
 // startListening starts the period of listening for an external router that is already Active. No
@@ -171,24 +172,24 @@ func (v View) startListening() {
 
 // HandleAdvert processes an advert from another router.
 func (v View) HandleAdvert(ev core.AdvertReceived) {
-	for i, s := range v.Routers {
-		if s.Link != ev.Link || s.Family != vrrpcompat.FamilyOf(ev.From) ||
-			s.CheckAdvert(ev.Advert, ev.From, s.LocalAddrFor(ev.From)) != nil {
+	for i, vr := range v.Routers {
+		if vr.Link != ev.Link || vr.Family != vrrpcompat.FamilyOf(ev.From) ||
+			vr.CheckAdvert(ev.Advert, ev.From, vr.LocalAddrFor(ev.From)) != nil {
 			continue
 		}
-		if !s.ExternalSeen && ev.Advert.Priority != vrrpcompat.PriorityRelease &&
+		if !vr.ExternalSeen && ev.Advert.Priority != vrrpcompat.PriorityRelease &&
 			!slices.Contains(v.Ports.clusterSources, ev.From.WithZone("")) {
-			s.ExternalSeen = true
-			v.OnExternalAdvert(s.Addrs)
+			vr.ExternalSeen = true
+			v.OnExternalAdvert(vr.Addrs)
 		}
-		if s.Router != nil {
+		if vr.Router != nil {
 			v.deliverToRouter(i, ev)
 		} else {
-			v.deliver(s, vrrpcompat.Received{
+			v.deliver(vr, vrrpcompat.Received{
 				From:    ev.From,
 				Advert:  ev.Advert,
-				Self:    s.LocalAddrFor(ev.From),
-				Unheard: v.cannotSendTo(s, ev.From),
+				Self:    vr.LocalAddrFor(ev.From),
+				Unheard: v.cannotSendTo(vr, ev.From),
 			})
 		}
 	}
@@ -197,33 +198,33 @@ func (v View) HandleAdvert(ev core.AdvertReceived) {
 // Tick runs the timers that are due in the group's VRRP state machines (each a vrrpcompat.Gate or
 // Router).
 func (v View) Tick() {
-	for _, s := range v.Routers {
-		if v.Shared.IsDue(s.NextWakeup()) {
-			v.deliver(s, vrrpcompat.Tick{})
+	for _, vr := range v.Routers {
+		if v.Shared.IsDue(vr.NextWakeup()) {
+			v.deliver(vr, vrrpcompat.Tick{})
 		}
 	}
 }
 
 // nextWakeup returns the earliest time at which a virtual router needs a Tick, or zero if none
 // does.
-func (r *Set) nextWakeup() (at election.Instant) {
-	for _, s := range r.Routers {
-		at = core.Earliest(at, s.NextWakeup())
+func (s *Set) nextWakeup() (at election.Instant) {
+	for _, vr := range s.Routers {
+		at = core.Earliest(at, vr.NextWakeup())
 	}
 	return at
 }
 
-func (v View) syncPriority(s *VRouter) {
-	if s.Router != nil && s.Router.Priority() != v.Priority {
-		v.deliver(s, vrrpcompat.SetPriority{Priority: v.Priority})
+func (v View) syncPriority(vr *VRouter) {
+	if vr.Router != nil && vr.Router.Priority() != v.Priority {
+		v.deliver(vr, vrrpcompat.SetPriority{Priority: v.Priority})
 		v.MarkDirty()
 	}
 }
 
 // deliver passes an event to a virtual router and applies the resulting effects.
-func (v View) deliver(s *VRouter, ev vrrpcompat.Event) {
-	for _, e := range s.Step(v.Shared.Now, ev) {
-		v.applyEffect(s, ev, e)
+func (v View) deliver(vr *VRouter, ev vrrpcompat.Event) {
+	for _, e := range vr.Step(v.Shared.Now, ev) {
+		v.applyEffect(vr, ev, e)
 	}
 	v.ScheduleTick(v.nextWakeup())
 }
@@ -231,35 +232,35 @@ func (v View) deliver(s *VRouter, ev vrrpcompat.Event) {
 // applyEffect carries out an action that a Gate or Router has requested. It ignores Bind and
 // Unbind, because the group adds and removes its addresses based on the state of all of its virtual
 // routers.
-func (v View) applyEffect(s *VRouter, cause vrrpcompat.Event, e vrrpcompat.Effect) {
+func (v View) applyEffect(vr *VRouter, cause vrrpcompat.Event, e vrrpcompat.Effect) {
 	switch e := e.(type) {
 	case vrrpcompat.Send:
 		_, isReply := cause.(vrrpcompat.Received)
 		switch {
 		case e.Priority == vrrpcompat.PriorityRelease:
 			if v.Open { // send the priority 0 advert only if this host has claimed the VIPs
-				v.Resign(s.Addrs)
+				v.Resign(vr.Addrs)
 			}
 		case isReply && v.Active:
 			// Only adverts that reply to another router are sent from here; the group sends the
 			// periodic ones itself.
-			v.AdvertiseNow(s.Addrs)
+			v.AdvertiseNow(vr.Addrs)
 		}
 	case vrrpcompat.Announce:
-		v.Reannounce(s.Addrs)
+		v.Reannounce(vr.Addrs)
 	case vrrpcompat.Changed:
 		v.Cause = e.Cause
 		v.MarkDirty()
-		v.Log(core.Debug, "virtual router", "link", s.Link, "family", s.Family.String(),
+		v.Log(core.Debug, "virtual router", "link", vr.Link, "family", vr.Family.String(),
 			"from", e.From.String(), "to", e.To.String(), "reason", e.Cause.String())
 	case vrrpcompat.OwnerConflict:
-		if s.ConflictingOwner != e.From {
-			s.ConflictingOwner = e.From
-			v.Log(core.Error, "another VRRP router also claims to be the address owner (priority 255)", "link", s.Link,
+		if vr.ConflictingOwner != e.From {
+			vr.ConflictingOwner = e.From
+			v.Log(core.Error, "another VRRP router also claims to be the address owner (priority 255)", "link", vr.Link,
 				"router", e.From)
 		}
 	default:
-		v.logGateEffect(s, e)
+		v.logGateEffect(vr, e)
 	}
 }
 
@@ -278,7 +279,7 @@ func (v View) BlockReason(free bool) string {
 	case !free && v.Shared.Now < v.ListenUntil:
 		// An external router may hold the VIPs, since no cluster node was seen to hold them.
 		return "listening"
-	case slices.ContainsFunc(v.Routers, func(s *VRouter) bool { return !s.Gate.Allows() }):
+	case slices.ContainsFunc(v.Routers, func(vr *VRouter) bool { return !vr.Gate.Allows() }):
 		return "outranked"
 	}
 	return ""
@@ -287,11 +288,11 @@ func (v View) BlockReason(free bool) string {
 // AddrsToProbe returns the addresses that need an address conflict probe. It omits those that an
 // external router advertises, because VRRP decides who holds them. If there are any such addresses,
 // it also omits those that the configuration excludes from adverts.
-func (r *Set) AddrsToProbe(def *fsm.Group, addrs []vipctl.Address) []vipctl.Address {
+func (s *Set) AddrsToProbe(def *fsm.Group, addrs []vipctl.Address) []vipctl.Address {
 	var advertised []vipctl.Address
-	for _, s := range r.Routers {
-		if s.ExternalSeen {
-			advertised = append(advertised, s.Addrs...)
+	for _, vr := range s.Routers {
+		if vr.ExternalSeen {
+			advertised = append(advertised, vr.Addrs...)
 		}
 	}
 	if len(advertised) == 0 {
@@ -303,12 +304,12 @@ func (r *Set) AddrsToProbe(def *fsm.Group, addrs []vipctl.Address) []vipctl.Addr
 }
 
 // Outranked returns the highest-priority external router that outranks the cluster.
-func (r *Set) Outranked() (strongest vrrpcompat.Rival, found bool) {
-	for _, s := range r.Routers {
-		if s.Gate == nil {
+func (s *Set) Outranked() (strongest vrrpcompat.Rival, found bool) {
+	for _, vr := range s.Routers {
+		if vr.Gate == nil {
 			continue
 		}
-		if rival, ok := s.Gate.Outranked(); ok && (!found || rival.Priority > strongest.Priority) {
+		if rival, ok := vr.Gate.Outranked(); ok && (!found || rival.Priority > strongest.Priority) {
 			strongest = rival
 			found = true
 		}
@@ -318,8 +319,8 @@ func (r *Set) Outranked() (strongest vrrpcompat.Rival, found bool) {
 
 // OutrankedProblem describes the external VRRP router that outranks the cluster, or returns "" if
 // there is none.
-func (r *Set) OutrankedProblem(policy fsm.Outranked) string {
-	rival, ok := r.Outranked()
+func (s *Set) OutrankedProblem(policy fsm.Outranked) string {
+	rival, ok := s.Outranked()
 	switch {
 	case !ok:
 		return ""

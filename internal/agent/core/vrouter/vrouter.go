@@ -35,20 +35,20 @@ type VRouter struct {
 
 // Step passes an event to the virtual router's state machine (a Gate or a Router), and returns the
 // actions that it requests.
-func (s *VRouter) Step(now election.Instant, ev vrrpcompat.Event) []vrrpcompat.Effect {
-	if s.Router != nil {
-		return s.Router.Step(now, ev)
+func (vr *VRouter) Step(now election.Instant, ev vrrpcompat.Event) []vrrpcompat.Effect {
+	if vr.Router != nil {
+		return vr.Router.Step(now, ev)
 	}
-	return s.Gate.Step(now, ev)
+	return vr.Gate.Step(now, ev)
 }
 
 // NextWakeup returns when the next Tick is due, or zero if none is.
-func (s *VRouter) NextWakeup() (at election.Instant) {
+func (vr *VRouter) NextWakeup() (at election.Instant) {
 	var ok bool
-	if s.Router != nil {
-		at, ok = s.Router.Wake()
+	if vr.Router != nil {
+		at, ok = vr.Router.Wake()
 	} else {
-		at, ok = s.Gate.Wake()
+		at, ok = vr.Gate.Wake()
 	}
 	if !ok {
 		return 0
@@ -68,9 +68,9 @@ func ListenDuration(interval time.Duration) time.Duration {
 
 // PrimarySource returns the source address shown in the status: that for the first peer that has
 // one, or the zero address if there is none.
-func (s *VRouter) PrimarySource() netip.Addr {
-	for _, peer := range s.Peers {
-		if a := s.Source[peer]; a.IsValid() {
+func (vr *VRouter) PrimarySource() netip.Addr {
+	for _, peer := range vr.Peers {
+		if a := vr.Source[peer]; a.IsValid() {
 			return a
 		}
 	}
@@ -81,16 +81,16 @@ func (s *VRouter) PrimarySource() netip.Addr {
 // used to break priority ties, and to recognize this router's own adverts when they loop back. If
 // this router cannot send adverts to that sender, LocalAddrFor returns the lowest possible address,
 // so that the sender wins a tie (see vrrpcompat.Received).
-func (s *VRouter) LocalAddrFor(from netip.Addr) netip.Addr {
+func (vr *VRouter) LocalAddrFor(from netip.Addr) netip.Addr {
 	from = from.WithZone("")
-	for _, a := range s.Source {
+	for _, a := range vr.Source {
 		if a == from {
 			return a
 		}
 	}
-	switch a := s.Source[from]; {
-	case !s.Peers[0].IsValid():
-		return s.Source[netip.Addr{}]
+	switch a := vr.Source[from]; {
+	case !vr.Peers[0].IsValid():
+		return vr.Source[netip.Addr{}]
 	case a.IsValid():
 		return a
 	case from.Is4():
@@ -101,25 +101,25 @@ func (s *VRouter) LocalAddrFor(from netip.Addr) netip.Addr {
 
 // Status returns the status of the virtual router. A Router that is waiting for the rest of its
 // group is shown as Backup, because that is how other hosts see it.
-func (s *VRouter) Status(held bool, priority uint8) nodestatus.RouterStatus {
+func (vr *VRouter) Status(held bool, priority uint8) nodestatus.RouterStatus {
 	out := nodestatus.RouterStatus{
-		Link:     s.Link,
-		Family:   s.Family.String(),
-		VRID:     uint8(s.VRID),
+		Link:     vr.Link,
+		Family:   vr.Family.String(),
+		VRID:     uint8(vr.VRID),
 		State:    vrrpcompat.Backup.String(),
 		Priority: priority,
 	}
-	if a := s.PrimarySource(); a.IsValid() {
+	if a := vr.PrimarySource(); a.IsValid() {
 		out.Source = a.String()
 	}
 	switch {
 	case held:
 		out.State = vrrpcompat.Active.String()
-	case len(s.Source) == 0, s.Router != nil && s.Router.State() == vrrpcompat.Initialize:
+	case len(vr.Source) == 0, vr.Router != nil && vr.Router.State() == vrrpcompat.Initialize:
 		out.State = vrrpcompat.Initialize.String()
 	}
-	if s.Gate != nil {
-		if r, ok := s.Gate.Outranked(); ok {
+	if vr.Gate != nil {
+		if r, ok := vr.Gate.Outranked(); ok {
 			out.Outranked = &nodestatus.RivalStatus{From: r.From.String(), Priority: uint8(r.Priority)}
 			out.Alarm = held
 		}

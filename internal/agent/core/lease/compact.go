@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// A groupList tracks this node's current list of group states (election.GroupListCache) and the peers that
-// have cached it.
+// A groupList tracks this node's current list of group states (election.GroupListCache) and the
+// peers that have cached it.
 type groupList struct {
 	digest     election.Digest
 	confirmAll []election.GroupAnswer // a confirmation for every requested group
@@ -30,7 +30,7 @@ type cachedList struct {
 }
 
 // sendRenewal sends a renewal to the given peers, or to all that need it if only is nil. Peers that
-// have cached this node's group list get a brief form, which carries only the list's digest.
+// have cached this node's group list get the compact form, which carries only the list's digest.
 func (m *Manager) sendRenewal(r election.Renewal, only []fsm.InstanceID) {
 	if m.shared.State.Level > 0 {
 		r.List = r.Digest()
@@ -38,9 +38,10 @@ func (m *Manager) sendRenewal(r election.Renewal, only []fsm.InstanceID) {
 	wantsLease := slices.ContainsFunc(r.Groups, election.GroupState.RequestsLease)
 	m.retransmit.recordRequest(m.shared.Now, wantsLease, r.List != m.list.digest)
 	if r.List != m.list.digest {
-		m.list.digest, m.list.confirmAll = r.List, r.ConfirmAll()
+		m.list.digest = r.List
+		m.list.confirmAll = r.ConfirmAll()
 	}
-	var brief, skipped []netip.AddrPort
+	var compact, skipped []netip.AddrPort
 	isRecipient := m.chooseRecipients(wantsLease, only)
 	for _, n := range m.shared.Nodes() {
 		if n.ID == m.shared.Self.ID {
@@ -53,7 +54,7 @@ func (m *Manager) sendRenewal(r election.Renewal, only []fsm.InstanceID) {
 		m.recordSent(n.ID)
 		switch {
 		case m.peerHasList(n.ID, r.List):
-			brief = append(brief, n.Address)
+			compact = append(compact, n.Address)
 		case m.shared.State.Level > 1 && !(wantsLease && m.shared.MayVote(n.ID)):
 			m.list.cachedBy[n.ID] = cachedList{digest: r.List, assumed: true}
 		default:
@@ -61,11 +62,11 @@ func (m *Manager) sendRenewal(r election.Renewal, only []fsm.InstanceID) {
 			delete(m.list.cachedBy, n.ID)
 		}
 	}
-	if to := slicesx.Difference(m.shared.PeerAddrs(), slices.Concat(brief, skipped)); len(to) > 0 {
+	if to := slicesx.Difference(m.shared.PeerAddrs(), slices.Concat(compact, skipped)); len(to) > 0 {
 		m.shared.Emit(core.Send{To: to, Datagrams: election.AppendRenewal(nil, r)})
 	}
-	if len(brief) > 0 {
-		m.shared.Emit(core.Send{To: brief, Datagrams: election.AppendRenewal(nil, r.Compact())})
+	if len(compact) > 0 {
+		m.shared.Emit(core.Send{To: compact, Datagrams: election.AppendRenewal(nil, r.Compact())})
 	}
 }
 
