@@ -130,6 +130,12 @@ func (c *Client) Close() {
 	})
 }
 
+// Host returns the host on which the client runs.
+func (c *Client) Host() *Host { return c.host }
+
+// Target returns the address to which the client sends its requests.
+func (c *Client) Target() netip.Addr { return c.trace.Target }
+
 // Trace returns a copy of everything recorded so far.
 func (c *Client) Trace() Trace {
 	c.mu.Lock()

@@ -34,7 +34,8 @@ const (
 )
 
 const (
-	// DefaultLease is quorate's default lease. It can expire whenever a busy machine stalls a daemon.
+	// DefaultLease is quorate's default lease. It can expire whenever a busy machine stalls a
+	// daemon.
 	DefaultLease = 250 * time.Millisecond
 	// LongLease outlasts a stall of 3 s, so the owner changes only when a test causes that. It is
 	// below the maximum that voters accept by default. Every failover and restart takes a lease.
@@ -83,9 +84,9 @@ type Cluster struct {
 	Probes4    []*Probe              // the outside probe, then the inside probe if any
 	Probes6    []*Probe              // likewise for VIP6; empty without IPv6
 	Watches    map[string]*VRRPWatch // by host name
+	KeyFile    string                // path of the cluster key
 
 	opt            ClusterOptions
-	keyFile        string // path of the cluster key
 	keepalivedHost *Host
 }
 
@@ -139,12 +140,12 @@ func NewCluster(ctx context.Context, l *Lab, opt ClusterOptions) (*Cluster, erro
 
 // prepare generates the cluster key and creates each node's host and configuration file.
 func (c *Cluster) prepare(ctx context.Context) error {
-	c.keyFile = filepath.Join(c.Lab.dir, "cluster.key")
-	if _, err := runCLI(ctx, c.opt.Binary, "keygen", "--out", c.keyFile); err != nil {
+	c.KeyFile = filepath.Join(c.Lab.dir, "cluster.key")
+	if _, err := RunCLI(ctx, c.opt.Binary, "keygen", "--out", c.KeyFile); err != nil {
 		return err
 	}
 	for i := range c.opt.Nodes {
-		n, err := c.makeNode(fmt.Sprintf("n%d", i+1), i+1)
+		n, err := c.NewNode(fmt.Sprintf("n%d", i+1), i+1)
 		if err != nil {
 			return err
 		}
@@ -153,8 +154,9 @@ func (c *Cluster) prepare(ctx context.Context) error {
 	return nil
 }
 
-// makeNode creates a node on host number i, with its data directory and configuration file.
-func (c *Cluster) makeNode(name string, i int) (*Node, error) {
+// NewNode creates a node on host number i, with its data directory and configuration file. It
+// neither starts the node nor adds it to c.Nodes.
+func (c *Cluster) NewNode(name string, i int) (*Node, error) {
 	h, err := c.Lab.addHost(name, i, c.opt.Virtio)
 	if err != nil {
 		return nil, err
@@ -162,9 +164,9 @@ func (c *Cluster) makeNode(name string, i int) (*Node, error) {
 	n := &Node{
 		Name:          name,
 		Host:          h,
-		binary:        c.opt.Binary,
+		Binary:        c.opt.Binary,
 		privateMounts: c.opt.PrivateMounts,
-		nice:          c.opt.Nice,
+		Nice:          c.opt.Nice,
 		Config:        filepath.Join(c.Lab.dir, name+".yaml"),
 		Socket:        filepath.Join(c.Lab.dir, name+".sock"),
 		Data:          filepath.Join(c.Lab.dir, name),
@@ -177,7 +179,7 @@ func (c *Cluster) makeNode(name string, i int) (*Node, error) {
 		return nil, fmt.Errorf("create the data directory of %s: %w", name, err)
 	}
 	if c.opt.Disks {
-		if n.disk, err = c.Lab.NewDisk(n.Data); err != nil {
+		if n.Disk, err = c.Lab.NewDisk(n.Data); err != nil {
 			return nil, err
 		}
 	}
@@ -198,7 +200,7 @@ func (c *Cluster) config(n *Node) string {
 		peers = append(peers, fmt.Sprintf("10.0.0.%d:7950", i+1))
 	}
 	var vips []string
-	for _, v := range c.vips() {
+	for _, v := range c.VIPs() {
 		vips = append(vips, v.String())
 	}
 	var extra string
@@ -221,7 +223,7 @@ vips:
     addresses: [%s]
     interface: eth0
     vrrp: {id: %d, priority: 254, interval: %v}
-%s%s%s`, n.Name, n.Host.IPv4, strings.Join(peers, ", "), c.keyFile, n.Data, c.opt.Lease, extra, n.Socket,
+%s%s%s`, n.Name, n.Host.IPv4, strings.Join(peers, ", "), c.KeyFile, n.Data, c.opt.Lease, extra, n.Socket,
 		Group, strings.Join(vips, ", "), VRID, c.opt.AdvertInterval,
 		indent(c.opt.ExtraGroupKeys, 4), indent(c.opt.ExtraGroups, 2), indent(c.opt.Checks, 0))
 }
@@ -235,16 +237,20 @@ func indent(text string, by int) string {
 	return b.String()
 }
 
-func (c *Cluster) vips() []netip.Prefix {
+// Options returns the cluster's options, with defaults filled in.
+func (c *Cluster) Options() ClusterOptions { return c.opt }
+
+// VIPs returns the VIPs of the default group.
+func (c *Cluster) VIPs() []netip.Prefix {
 	if c.opt.IPv6 {
 		return []netip.Prefix{VIP4, VIP6}
 	}
 	return []netip.Prefix{VIP4}
 }
 
-// vipAddrs returns the group's VIPs without their prefix lengths.
-func (c *Cluster) vipAddrs() (out []netip.Addr) {
-	for _, v := range c.vips() {
+// VIPAddrs returns the group's VIPs without their prefix lengths.
+func (c *Cluster) VIPAddrs() (out []netip.Addr) {
+	for _, v := range c.VIPs() {
 		out = append(out, v.Addr())
 	}
 	return out
@@ -301,7 +307,7 @@ func (c *Cluster) startProbes(h *Host, index int) error {
 }
 
 func (c *Cluster) startWatch(h *Host) error {
-	w, err := h.StartVRRPWatch(c.vipAddrs()...)
+	w, err := h.StartVRRPWatch(c.VIPAddrs()...)
 	if err != nil {
 		return err
 	}
@@ -320,14 +326,14 @@ func (c *Cluster) startKeepalived(ctx context.Context) error {
 		return err
 	}
 	c.Keepalived, err = h.StartKeepalived(KeepalivedOptions{
-		Priority: 100, VRID: VRID, Interval: max(c.opt.AdvertInterval, time.Second), VIPs: c.vips(),
+		Priority: 100, VRID: VRID, Interval: max(c.opt.AdvertInterval, time.Second), VIPs: c.VIPs(),
 	})
 	if err != nil {
 		return err
 	}
 	// keepalived logs one "VRRP sockpool" line per address family. If it then receives no adverts,
 	// it leaves the Backup state after three intervals, which the verdict reports.
-	for listening := 0; listening < len(c.vips()); {
+	for listening := 0; listening < len(c.VIPs()); {
 		if err := Sleep(ctx, pollInterval); err != nil {
 			return err
 		}
@@ -477,6 +483,14 @@ func (c *Cluster) Node(name string) *Node {
 func (c *Cluster) OtherNode(n *Node) *Node {
 	i := slices.Index(c.Nodes, n)
 	return c.Nodes[(i+1)%len(c.Nodes)]
+}
+
+// Without returns a view of the cluster that lacks n. Use it to wait for the other nodes while n is
+// down.
+func (c *Cluster) Without(n *Node) *Cluster {
+	rest := *c
+	rest.Nodes = slices.DeleteFunc(slices.Clone(c.Nodes), func(other *Node) bool { return other == n })
+	return &rest
 }
 
 // Move asks the daemon of node from to move the group to node to.

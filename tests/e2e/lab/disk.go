@@ -89,9 +89,10 @@ func freezeIoctl(path string, request uint) error {
 }
 
 // Fill writes a filler file until the disk has no free space.
-func (d *Disk) Fill() error { return fillFile(d.fillerPath()) }
+func (d *Disk) Fill() error { return FillFile(d.fillerPath()) }
 
-func fillFile(path string) error {
+// FillFile writes to the file at path until its file system has no free space.
+func FillFile(path string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("fill a disk: %w", err)

@@ -46,7 +46,7 @@ func (l *Lab) NewFabric(binary string, extraBGP ...string) (*Fabric, error) {
 	f := &Fabric{}
 	hosts := map[string]*Host{}
 	for _, name := range []string{"spine", "leaf1", "leaf2", "client", "inside1", "inside2", "n1", "n2", "n3"} {
-		h, err := l.addDetachedHost(name)
+		h, err := l.AddDetachedHost(name)
 		if err != nil {
 			return nil, err
 		}
@@ -205,8 +205,8 @@ func (f *Fabric) makeNodes(l *Lab, binary string, hosts map[string]*Host) error 
 			Config: base + ".yaml",
 			Socket: base + ".sock",
 			Data:   base + ".data",
-			binary: binary,
-			nice:   PackagedNice,
+			Binary: binary,
+			Nice:   PackagedNice,
 		}
 		config := fmt.Sprintf("cluster: fabric\nnode: %s\naddress: %s\npeers: [%s]\nkey_file: %s\ndata_dir: %s\nsocket: %s\n"+
 			// The priority of n1 makes the group move from one leaf to the other.
@@ -227,6 +227,13 @@ func (f *Fabric) LeafOf(n *Node) *FRR {
 		return f.Leaves[0]
 	}
 	return f.Leaves[1]
+}
+
+// SpineAddrs returns the spine's addresses on its link to the given leaf.
+func (f *Fabric) SpineAddrs(leaf *FRR) (v4, v6 netip.Addr) {
+	// Links are numbered from 1, and those of the nodes come first.
+	ends4, ends6 := linkAddrs(len(f.Nodes) + slices.Index(f.Leaves, leaf) + 1)
+	return ends4[0], ends6[0]
 }
 
 // Isolate silently drops all frames to and from a node. The leaf still sees carrier on the link.

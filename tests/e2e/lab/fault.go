@@ -30,8 +30,8 @@ type Fault struct {
 	// Verify, if not nil, runs after recovery and checks that the fault really occurred and had the
 	// expected effect.
 	Verify func(context.Context, *Injection) error
-	// During, if not nil, runs at the end of Duration, while the fault is still in effect. Its error
-	// is returned after the fault has been undone.
+	// During, if not nil, runs at the end of Duration, while the fault is still in effect. Its
+	// error is returned after the fault has been undone.
 	During func(context.Context, *Injection) error
 }
 

@@ -39,7 +39,7 @@ func (c *Cluster) RunFrozenKeepalived(ctx context.Context, duration time.Duratio
 			Priority: 150 - 50*i,
 			VRID:     VRID,
 			Interval: PairAdvertInterval,
-			VIPs:     c.vips(),
+			VIPs:     c.VIPs(),
 		})
 		if err != nil {
 			return res, err

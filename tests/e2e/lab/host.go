@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 
@@ -78,7 +79,7 @@ func (l *Lab) addHost(name string, n int, virtio bool) (*Host, error) {
 	if n < 1 || n > MaxHost {
 		return nil, fmt.Errorf("host %s: number %d is outside 1 to %d", name, n, MaxHost)
 	}
-	h, err := l.addDetachedHost(name)
+	h, err := l.AddDetachedHost(name)
 	if err != nil {
 		return nil, err
 	}
@@ -89,8 +90,9 @@ func (l *Lab) addHost(name string, n int, virtio bool) (*Host, error) {
 	return h, nil
 }
 
-// addDetachedHost creates a host whose only interface is lo. Closing the lab removes the host.
-func (l *Lab) addDetachedHost(name string) (*Host, error) {
+// AddDetachedHost creates a host whose only interface is lo. It has no addresses and no switch
+// port. Closing the lab removes the host.
+func (l *Lab) AddDetachedHost(name string) (*Host, error) {
 	if !hostNamePattern.MatchString(name) {
 		return nil, fmt.Errorf("host name %q: want a lower-case letter, then at most 12 lower-case letters or digits",
 			name)
@@ -204,8 +206,28 @@ func (h *Host) close() error {
 // namespace. f must not call Do on the same host.
 func (h *Host) Do(f func() error) error { return h.ns.do(f) }
 
+// EnterNamespace moves the calling goroutine into the host's network namespace for the rest of its
+// life. Unlike [Host.Do], it allows blocking calls and several goroutines at once.
+func (h *Host) EnterNamespace() error {
+	runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
+	return enterNetns(h.ns.name)
+}
+
 // Namespace returns the name of the host's network namespace, for use with `ip netns exec`.
 func (h *Host) Namespace() string { return h.ns.name }
+
+// Lab returns the lab that the host belongs to.
+func (h *Host) Lab() *Lab { return h.lab }
+
+// SwitchPort returns the name of the host's port on the bridge. See [Lab.SwitchNamespace].
+func (h *Host) SwitchPort() string { return h.port }
+
+// Interface returns the host's eth0.
+func (h *Host) Interface() *net.Interface { return h.ifi }
+
+// Netlink returns a route netlink handle in the host's network namespace. It is nil for a detached
+// host.
+func (h *Host) Netlink() *netlink.Handle { return h.nl }
 
 // An Address is an IP address configured on a host's eth0.
 type Address struct {
@@ -304,6 +326,22 @@ func dropRule(percent int) string {
 		return "drop"
 	}
 	return "numgen random mod 100 < " + strconv.Itoa(percent) + " drop"
+}
+
+// DropFrames drops the frames in direction d that match any of the given nftables expressions,
+// until undo is called.
+func (h *Host) DropFrames(d Direction, matches ...string) (undo func() error, err error) {
+	chain := fmt.Sprintf("drop%d", h.lab.numDropChains.Add(1))
+	var script strings.Builder
+	fmt.Fprintf(&script, "add chain netdev lab %s { type filter hook %s device %q priority 0; policy accept; }\n",
+		chain, d.hook(), h.port)
+	for _, match := range matches {
+		fmt.Fprintf(&script, "add rule netdev lab %s %s drop\n", chain, match)
+	}
+	undo = func() error {
+		return h.lab.nft(fmt.Sprintf("flush chain netdev lab %s\ndelete chain netdev lab %s\n", chain, chain))
+	}
+	return undo, h.lab.nft(script.String())
 }
 
 // Unplug takes the host's switch port down, so that the host loses carrier.

@@ -116,6 +116,12 @@ func (t Trace) Between(from, to Instant) Trace {
 	return out
 }
 
+// HasReplySince reports whether the latest reply belongs to a request that was sent at or after
+// since.
+func (t Trace) HasReplySince(since Instant) bool {
+	return len(t.Replies) > 0 && t.Replies[len(t.Replies)-1].Sent >= since
+}
+
 // A Span is a closed interval of time.
 type Span struct {
 	From Instant `json:"from"`

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
@@ -33,18 +34,18 @@ func startPair(t *testing.T, interval time.Duration) *keepalivedPair {
 	user := addHost(t, l, "user", 13)
 	var err error
 	k.probe, err = judge.StartProbe(testVIP.Addr(), DefaultPeriod, 0)
-	must(t, err)
+	must.Do(t, err)
 	k.client, err = user.StartClient(testVIP.Addr(), DefaultPeriod)
-	must(t, err)
+	must.Do(t, err)
 	for i, name := range []string{"k1", "k2"} {
 		h := addHost(t, l, name, i+1)
-		must(t, h.ServeEcho())
+		must.Do(t, h.ServeEcho())
 		k.watches[i], err = h.StartVRRPWatch(testVIP.Addr())
-		must(t, err)
+		must.Do(t, err)
 		k.procs[i], err = h.StartKeepalived(KeepalivedOptions{
 			Priority: 150 - 50*i, VRID: 51, Interval: interval, VIPs: []netip.Prefix{testVIP},
 		})
-		must(t, err)
+		must.Do(t, err)
 		k.hosts[i] = h
 		// The second comes when the first is master: it has no reason to act then.
 		until(t, "k1 answers", 15*time.Second, func() bool { return k.latest() == "k1" })
@@ -52,7 +53,7 @@ func startPair(t *testing.T, interval time.Duration) *keepalivedPair {
 	// A stall of k1 makes k2 take over for a moment.
 	until(t, "k2 stays in the Backup state for a second", time.Second, func() bool {
 		from := Now()
-		pause(time.Second)
+		time.Sleep(time.Second)
 		return !k.watches[1].WasActive(from, Now())
 	})
 	if !k.watches[0].WasActive(0, Now()) {
@@ -60,9 +61,6 @@ func startPair(t *testing.T, interval time.Duration) *keepalivedPair {
 	}
 	return k
 }
-
-// pause lets a fault last: the length of a fault is part of what is measured.
-func pause(d time.Duration) { <-time.After(d) }
 
 // latest names the host of the latest answer.
 func (k *keepalivedPair) latest() string {
@@ -76,7 +74,7 @@ func (k *keepalivedPair) latest() string {
 func (k *keepalivedPair) split(t *testing.T, why string, from Instant) {
 	t.Helper()
 	until(t, "two hosts answer: "+why, 3*time.Second, func() bool {
-		pause(100 * time.Millisecond)
+		time.Sleep(100 * time.Millisecond)
 		return TotalLength(Overlaps([]Trace{k.probe.TraceBetween(from, Now())})) > 2*time.Second
 	})
 }
@@ -84,7 +82,7 @@ func (k *keepalivedPair) split(t *testing.T, why string, from Instant) {
 // verdict judges from an instant till now, and logs a row.
 func (k *keepalivedPair) verdict(t *testing.T, row string, from Instant) (two, outage time.Duration) {
 	t.Helper()
-	must(t, k.probe.Err())
+	must.Do(t, k.probe.Err())
 	to := Now()
 	tr := k.probe.Trace().Between(from, to)
 	two = TotalLength(Overlaps([]Trace{tr}))
@@ -105,7 +103,7 @@ func TestJudge_seesKeepalivedSplitBrain(t *testing.T) {
 		t.Parallel() // they wait most of the time
 		k := startPair(t, 100*time.Millisecond)
 		from := Now()
-		must(t, k.procs[0].Kill())
+		must.Do(t, k.procs[0].Kill())
 		k.split(t, "the dead one's address stays", from)
 		k.verdict(t, "kill -9", from)
 	})
@@ -113,9 +111,9 @@ func TestJudge_seesKeepalivedSplitBrain(t *testing.T) {
 		t.Parallel() // they wait most of the time
 		k := startPair(t, 100*time.Millisecond)
 		from := Now()
-		must(t, k.procs[0].Freeze())
+		must.Do(t, k.procs[0].Freeze())
 		k.split(t, "the kernel answers for the frozen one", from)
-		must(t, k.procs[0].Thaw())
+		must.Do(t, k.procs[0].Thaw())
 		thawed := Now()
 		until(t, "k1 alone answers in the end", 5*time.Second, func() bool {
 			now := Now()
@@ -131,10 +129,10 @@ func TestJudge_seesKeepalivedSplitBrain(t *testing.T) {
 		// soon for the probe to notice.
 		until(t, "an outage of 1 s is followed by two owners", eventually.Slack, func() bool {
 			from := Now()
-			must(t, k.hosts[0].Isolate())
+			must.Do(t, k.hosts[0].Isolate())
 			until(t, "k2 takes over", 5*time.Second, func() bool { return k.latest() == "k2" })
-			must(t, k.hosts[0].ClearLoss())
-			pause(2500 * time.Millisecond)
+			must.Do(t, k.hosts[0].ClearLoss())
+			time.Sleep(2500 * time.Millisecond)
 			two, outage := k.verdict(t, "cut and mended", from)
 			if two == 0 || outage < time.Second {
 				eventually.RecordRetry(t, "an outage of %v was followed by %v with two owners", outage, two)
@@ -152,16 +150,16 @@ func TestJudge_seesKeepalivedSplitBrain(t *testing.T) {
 func pullAndStopKeepalived(t *testing.T, retry eventually.RetryFunc) {
 	k := startPair(t, 100*time.Millisecond)
 	from := Now()
-	must(t, k.hosts[0].Unplug())
-	pause(2 * time.Second)
-	must(t, k.hosts[0].Replug())
-	pause(3 * time.Second)
+	must.Do(t, k.hosts[0].Unplug())
+	time.Sleep(2 * time.Second)
+	must.Do(t, k.hosts[0].Replug())
+	time.Sleep(3 * time.Second)
 	k.verdict(t, "cable out 2 s and in again", from)
 	until(t, "k1 is back", 5*time.Second, func() bool { return k.latest() == "k1" })
 	from = Now()
-	must(t, k.procs[0].Stop(eventually.Slack))
+	must.Do(t, k.procs[0].Stop(eventually.Slack))
 	until(t, "k2 answers after the clean stop", 5*time.Second, func() bool { return k.latest() == "k2" })
-	pause(time.Second)
+	time.Sleep(time.Second)
 	// keepalived has no fence, so a stall while it stops does cause two owners.
 	if two, _ := k.verdict(t, "clean stop", from); two != 0 {
 		retry("clean stop of keepalived: %v with two owners, want none", two)

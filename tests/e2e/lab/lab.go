@@ -9,6 +9,9 @@
 //
 // The observers do not depend on the daemons under test. See [Probe], [Client], [VRRPWatch] and
 // [Cluster.Judge].
+//
+// The tests in this package cover the harness itself. The tests of quorate are in
+// tests/e2e/scenarios.
 package lab
 
 import (
@@ -79,6 +82,8 @@ type Lab struct {
 	bridge  *netns
 	onRetry func(error) // may be nil
 
+	numDropChains atomic.Int64 // chains that Host.DropFrames has created
+
 	mu             sync.Mutex
 	hosts          []*Host
 	procs          []*Process
@@ -141,6 +146,12 @@ func makeBridge(opt Options) error {
 
 // Dir returns the directory that holds the logs and configuration files.
 func (l *Lab) Dir() string { return l.dir }
+
+// ID returns the prefix of the names of the lab's resources.
+func (l *Lab) ID() string { return l.id }
+
+// SwitchNamespace returns the name of the network namespace that holds the bridge and its ports.
+func (l *Lab) SwitchNamespace() string { return l.bridge.name }
 
 // Hosts returns the hosts in the order in which they were added.
 func (l *Lab) Hosts() []*Host {

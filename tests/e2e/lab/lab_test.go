@@ -14,72 +14,31 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-var until = eventually.True
-
 var testVIP = netip.MustParsePrefix("10.0.0.200/24")
-
-func addHost(t *testing.T, l *Lab, name string, n int) *Host {
-	t.Helper()
-	return need(l.AddHost(name, n))(t)
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// need returns the value of what a function returns: n := need(c.Owner(ctx))(t). The test ends if
-// there is an error.
-func need[T any](v T, err error) func(*testing.T) T {
-	return func(t *testing.T) T {
-		t.Helper()
-		must(t, err)
-		return v
-	}
-}
-
-// answering says whether the observer got an answer sent after since.
-func answering(tr func() Trace, since Instant) bool {
-	a := tr().Replies
-	return len(a) > 0 && a[len(a)-1].Sent >= since
-}
-
-// silent waits for a stretch in which questions were asked and none was answered.
-func silent(t *testing.T, what string, tr func() Trace) {
-	t.Helper()
-	since := Now().Add(50 * time.Millisecond) // what is on its way may arrive
-	until(t, what+": 30 questions", 10*time.Second, func() bool {
-		asked := tr().Requests
-		return len(asked) > 30 && asked[len(asked)-30] > since
-	})
-	if answering(tr, since) {
-		t.Errorf("%s: answered all the same", what)
-	}
-}
 
 func TestFaults_atPort(t *testing.T) {
 	tier.Long(t)
+	t.Parallel()
 	l := NewForTest(t)
 	a := addHost(t, l, "a", 1)
 	judge := addHost(t, l, "judge", 12)
 	user := addHost(t, l, "user", 13)
-	must(t, a.ServeEcho())
-	p4 := need(judge.StartProbe(a.IPv4, DefaultPeriod, 0))(t)
-	p6 := need(judge.StartProbe(a.IPv6, DefaultPeriod, 1))(t)
-	c4 := need(user.StartClient(a.IPv4, DefaultPeriod))(t)
-	c6 := need(user.StartClient(a.IPv6, DefaultPeriod))(t)
+	must.Do(t, a.ServeEcho())
+	p4 := must.Get(judge.StartProbe(a.IPv4, DefaultPeriod, 0))(t)
+	p6 := must.Get(judge.StartProbe(a.IPv6, DefaultPeriod, 1))(t)
+	c4 := must.Get(user.StartClient(a.IPv4, DefaultPeriod))(t)
+	c6 := must.Get(user.StartClient(a.IPv6, DefaultPeriod))(t)
 
 	observers := map[string]func() Trace{"ARP": p4.Trace, "NDP": p6.Trace, "UDP4": c4.Trace, "UDP6": c6.Trace}
 	allAnswer := func(when string) {
 		t.Helper()
 		since := Now()
 		for name, tr := range observers {
-			until(t, name+" is answered "+when, 10*time.Second, func() bool { return answering(tr, since) })
+			until(t, name+" is answered "+when, 10*time.Second, func() bool { return tr().HasReplySince(since) })
 		}
 	}
 	noneAnswers := func(when string) {
@@ -90,23 +49,23 @@ func TestFaults_atPort(t *testing.T) {
 	}
 	allAnswer("at first")
 
-	must(t, a.Isolate())
+	must.Do(t, a.Isolate())
 	noneAnswers("in a cut")
 	if !carrier(t, a) {
 		t.Error("a silent cut took the carrier away")
 	}
-	must(t, a.ClearLoss())
+	must.Do(t, a.ClearLoss())
 	allAnswer("after mending")
 
-	must(t, a.IsolateOneWay(Inbound))
+	must.Do(t, a.IsolateOneWay(Inbound))
 	noneAnswers("with frames to the host lost")
-	must(t, a.IsolateOneWay(Outbound))
+	must.Do(t, a.IsolateOneWay(Outbound))
 	noneAnswers("with frames from the host lost")
-	must(t, a.ClearLoss())
-	must(t, a.ClearLoss())
+	must.Do(t, a.ClearLoss())
+	must.Do(t, a.ClearLoss())
 	allAnswer("after mending twice")
 
-	must(t, a.SetLoss(50))
+	must.Do(t, a.SetLoss(50))
 	since := Now()
 	until(t, "200 questions", 10*time.Second, func() bool {
 		return len(p4.Trace().Between(since, Now()).Requests) >= 200
@@ -119,31 +78,31 @@ func TestFaults_atPort(t *testing.T) {
 	if err := a.SetLoss(101); err == nil {
 		t.Error("a loss of 101 percent was accepted")
 	}
-	must(t, a.ClearLoss())
+	must.Do(t, a.ClearLoss())
 	allAnswer("after a lossy time")
 
-	must(t, a.Unplug())
+	must.Do(t, a.Unplug())
 	until(t, "carrier gone", 5*time.Second, func() bool { return !carrier(t, a) })
 	noneAnswers("with the cable out")
-	must(t, a.Replug())
+	must.Do(t, a.Replug())
 	until(t, "carrier back", 5*time.Second, func() bool { return carrier(t, a) })
 	allAnswer("after plugging in")
 
-	must(t, l.Partition(a, judge))
+	must.Do(t, l.Partition(a, judge))
 	silent(t, "user across a partition", c4.Trace)
 	since = Now()
-	until(t, "judge inside the partition is answered", 5*time.Second, func() bool { return answering(p4.Trace, since) })
-	must(t, l.Heal())
+	until(t, "judge inside the partition is answered", 5*time.Second, func() bool { return p4.Trace().HasReplySince(since) })
+	must.Do(t, l.Heal())
 	allAnswer("after healing")
 
-	must(t, l.Block(a, user))
-	must(t, l.Block(a, user))
+	must.Do(t, l.Block(a, user))
+	must.Do(t, l.Block(a, user))
 	silent(t, "user, to whom a's frames are lost", c4.Trace)
 	since = Now()
-	until(t, "judge is answered beside that", 5*time.Second, func() bool { return answering(p4.Trace, since) })
-	must(t, l.Unblock(a, user))
+	until(t, "judge is answered beside that", 5*time.Second, func() bool { return p4.Trace().HasReplySince(since) })
+	must.Do(t, l.Unblock(a, user))
 	silent(t, "user, with one of two blocks undone", c4.Trace)
-	must(t, l.Unblock(a, user))
+	must.Do(t, l.Unblock(a, user))
 	if err := l.Unblock(a, user); err == nil {
 		t.Error("what is not blocked was unblocked")
 	}
@@ -155,13 +114,13 @@ func TestFaults_atPort(t *testing.T) {
 		}
 	}
 	for _, p := range []*Probe{p4, p6} {
-		must(t, p.Err())
+		must.Do(t, p.Err())
 	}
 }
 
 func carrier(t *testing.T, h *Host) (up bool) {
 	t.Helper()
-	must(t, h.Do(func() error {
+	must.Do(t, h.Do(func() error {
 		ifi, err := net.InterfaceByName("eth0")
 		if err == nil {
 			up = ifi.Flags&net.FlagRunning != 0
@@ -180,12 +139,12 @@ func TestJudge_seesDuplicateAddress(t *testing.T) {
 	b := addHost(t, l, "b", 2)
 	judge := addHost(t, l, "judge", 12)
 	vip6 := netip.MustParsePrefix("2001:db8::200/64")
-	p4 := need(judge.StartProbe(testVIP.Addr(), DefaultPeriod, 0))(t)
-	p6 := need(judge.StartProbe(vip6.Addr(), DefaultPeriod, 0))(t)
+	p4 := must.Get(judge.StartProbe(testVIP.Addr(), DefaultPeriod, 0))(t)
+	p6 := must.Get(judge.StartProbe(vip6.Addr(), DefaultPeriod, 0))(t)
 	give := func(h *Host, verb string) {
 		t.Helper()
-		must(t, run("ip", "-n", h.Namespace(), "addr", verb, testVIP.String(), "dev", "eth0"))
-		must(t, run("ip", "-n", h.Namespace(), "addr", verb, vip6.String(), "dev", "eth0", "nodad"))
+		must.Do(t, run("ip", "-n", h.Namespace(), "addr", verb, testVIP.String(), "dev", "eth0"))
+		must.Do(t, run("ip", "-n", h.Namespace(), "addr", verb, vip6.String(), "dev", "eth0", "nodad"))
 	}
 	give(a, "replace")
 	until(t, "a answers", 5*time.Second, func() bool {
@@ -202,12 +161,12 @@ func TestJudge_seesDuplicateAddress(t *testing.T) {
 	give(a, "del")
 	for name, p := range map[string]*Probe{"ARP": p4, "NDP": p6} {
 		since := Now()
-		until(t, name+": b answers", 5*time.Second, func() bool { return answering(p.Trace, since) })
+		until(t, name+": b answers", 5*time.Second, func() bool { return p.Trace().HasReplySince(since) })
 		tr := p.Trace()
 		if got := TotalLength(Overlaps([]Trace{tr})); got < 150*time.Millisecond {
 			t.Errorf("%s: %v with two owners, want at least 150ms; owners %v", name, got, Owners(tr.Replies, 0, Now()))
 		}
-		must(t, p.Err())
+		must.Do(t, p.Err())
 	}
 }
 
@@ -218,22 +177,22 @@ func TestJudge_seesHandOvers(t *testing.T) {
 	l := NewForTest(t)
 	hosts := [2]*Host{addHost(t, l, "a", 1), addHost(t, l, "b", 2)}
 	judge := addHost(t, l, "judge", 12)
-	p := need(judge.StartProbe(testVIP.Addr(), DefaultPeriod, 0))(t)
-	addr := need(netlink.ParseAddr(testVIP.String()))(t)
+	p := must.Get(judge.StartProbe(testVIP.Addr(), DefaultPeriod, 0))(t)
+	addr := must.Get(netlink.ParseAddr(testVIP.String()))(t)
 	link := func(h *Host) netlink.Link {
 		return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "eth0", Index: h.ifi.Index}}
 	}
-	must(t, hosts[0].nl.AddrAdd(link(hosts[0]), addr))
+	must.Do(t, hosts[0].nl.AddrAdd(link(hosts[0]), addr))
 	for n := range 50 {
 		old := hosts[n%2]
 		next := hosts[(n+1)%2]
 		since := Now()
-		until(t, old.Name+" answers", 5*time.Second, func() bool { return answering(p.Trace, since) })
-		pause(20*time.Millisecond + time.Duration(n)*100*time.Microsecond)
-		must(t, old.nl.AddrDel(link(old), addr))
-		must(t, next.nl.AddrAdd(link(next), addr))
+		until(t, old.Name+" answers", 5*time.Second, func() bool { return p.Trace().HasReplySince(since) })
+		time.Sleep(20*time.Millisecond + time.Duration(n)*100*time.Microsecond)
+		must.Do(t, old.nl.AddrDel(link(old), addr))
+		must.Do(t, next.nl.AddrAdd(link(next), addr))
 	}
-	must(t, p.Err())
+	must.Do(t, p.Err())
 	tr := p.Trace()
 	if got := Overlaps([]Trace{tr}); len(got) != 0 {
 		t.Errorf("Overlaps = %v, want none", got)
@@ -248,8 +207,8 @@ func TestJudge_seesHandOvers(t *testing.T) {
 func TestStepWallClock(t *testing.T) {
 	tier.Long(t)
 	l := NewForTest(t)
-	self := need(os.Executable())(t)
-	p := need(addHost(t, l, "a", 1).Start(Command{
+	self := must.Get(os.Executable())(t)
+	p := must.Get(addHost(t, l, "a", 1).Start(Command{
 		Name: "time",
 		Args: []string{self},
 		Env:  []string{tellTime + "=1"},
@@ -261,7 +220,7 @@ func TestStepWallClock(t *testing.T) {
 		}
 		unix, err1 := strconv.ParseInt(lines[len(lines)/2*2-2], 10, 64)
 		boot, err2 := strconv.ParseInt(lines[len(lines)/2*2-1], 10, 64)
-		must(t, errors.Join(err1, err2))
+		must.Do(t, errors.Join(err1, err2))
 		return time.Unix(unix, 0), Instant(boot)
 	}
 	for _, by := range []time.Duration{0, 40 * time.Hour, 10 * time.Hour, -50 * time.Hour} {
@@ -269,7 +228,7 @@ func TestStepWallClock(t *testing.T) {
 		if errors.Is(err, ErrNoClockStep) {
 			t.Skip(err)
 		}
-		must(t, err)
+		must.Do(t, err)
 		want := map[time.Duration]time.Duration{
 			0:               0,
 			40 * time.Hour:  40 * time.Hour,
@@ -282,8 +241,8 @@ func TestStepWallClock(t *testing.T) {
 			return ahead > want-time.Minute && ahead < want+time.Minute && Now().Sub(boot) < time.Minute
 		})
 	}
-	must(t, p.Kill())
-	must(t, p.StepWallClock(time.Hour))
+	must.Do(t, p.Kill())
+	must.Do(t, p.StepWallClock(time.Hour))
 }
 
 func TestProcess(t *testing.T) {
@@ -292,13 +251,13 @@ func TestProcess(t *testing.T) {
 	a := addHost(t, l, "a", 1)
 	inode := func(c Command) string {
 		t.Helper()
-		p := need(a.Start(c))(t)
-		must(t, p.Wait(10*time.Second))
-		out := need(os.ReadFile(p.Log))(t)
+		p := must.Get(a.Start(c))(t)
+		must.Do(t, p.Wait(10*time.Second))
+		out := must.Get(os.ReadFile(p.Log))(t)
 		return strings.TrimSpace(string(out))
 	}
 	link := []string{"readlink", "/proc/self/ns/net", "/proc/self/ns/mnt"}
-	mine := need(exec.Command(link[0], link[1:]...).Output())(t)
+	mine := must.Get(exec.Command(link[0], link[1:]...).Output())(t)
 	own := strings.Fields(string(mine))
 	plain := strings.Fields(inode(Command{Name: "plain", Args: link}))
 	apart := strings.Fields(inode(Command{Name: "apart", Args: link, PrivateMounts: true}))
@@ -310,7 +269,7 @@ func TestProcess(t *testing.T) {
 	}
 
 	// A family: the shell's child leaves the group, and is to be reached all the same.
-	p := need(a.Start(Command{Name: "family", Args: []string{"sh", "-c", "setsid sleep 1000 & sleep 1000 & wait"}}))(t)
+	p := must.Get(a.Start(Command{Name: "family", Args: []string{"sh", "-c", "setsid sleep 1000 & sleep 1000 & wait"}}))(t)
 	until(t, "the family is complete", 5*time.Second, func() bool {
 		return len(descendants(p.Pid())) == 2 && len(p.escapedDescendants()) == 1
 	})
@@ -318,24 +277,24 @@ func TestProcess(t *testing.T) {
 	states := func() string {
 		var s strings.Builder
 		for _, pid := range family {
-			s.WriteString(state(pid))
+			s.WriteString(processState(pid))
 		}
 		return s.String()
 	}
-	must(t, p.Freeze())
+	must.Do(t, p.Freeze())
 	until(t, "all frozen", 5*time.Second, func() bool { return states() == "TTT" })
-	must(t, p.Thaw())
+	must.Do(t, p.Thaw())
 	until(t, "all thawed", 5*time.Second, func() bool { return !strings.Contains(states(), "T") })
-	must(t, p.Freeze())
-	must(t, p.Kill())
+	must.Do(t, p.Freeze())
+	must.Do(t, p.Kill())
 	until(t, "all gone", 5*time.Second, func() bool { return strings.Trim(states(), "-Z") == "" })
-	must(t, p.Kill())
-	must(t, p.Stop(time.Second))
+	must.Do(t, p.Kill())
+	must.Do(t, p.Stop(time.Second))
 }
 
-// state gives the letter of /proc/PID/stat, or "-" when there is no such process.
-func state(pid int) string {
-	data, err := os.ReadFile("/proc/" + itoa(pid) + "/stat")
+// processState returns the state letter from /proc/PID/stat, or "-" if there is no such process.
+func processState(pid int) string {
+	data, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
 		return "-"
 	}
@@ -343,4 +302,29 @@ func state(pid int) string {
 	return rest[:1]
 }
 
-func itoa(n int) string { return strconv.Itoa(n) }
+var until = eventually.True
+
+func addHost(t *testing.T, l *Lab, name string, n int) *Host {
+	t.Helper()
+	return must.Get(l.AddHost(name, n))(t)
+}
+
+// silent waits for a stretch in which questions were asked and none was answered.
+func silent(t *testing.T, what string, tr func() Trace) {
+	t.Helper()
+	since := Now().Add(50 * time.Millisecond) // what is on its way may arrive
+	until(t, what+": 30 questions", 10*time.Second, func() bool {
+		asked := tr().Requests
+		return len(asked) > 30 && asked[len(asked)-30] > since
+	})
+	if tr().HasReplySince(since) {
+		t.Errorf("%s: answered all the same", what)
+	}
+}
+
+// output is what a process has printed so far, in all its lives.
+func output(t *testing.T, p *Process) string {
+	t.Helper()
+	b := must.Get(os.ReadFile(p.Log))(t)
+	return string(b)
+}

@@ -20,11 +20,11 @@ type Node struct {
 	Config string // path of the configuration file
 	Socket string // path of the API socket
 	Data   string // path of the data_dir
+	Binary string // path of the program that the next Start runs
+	Nice   int    // niceness of the daemon
+	Disk   *Disk  // nil unless ClusterOptions.Disks is set
 
-	binary        string
 	privateMounts bool
-	nice          int
-	disk          *Disk         // nil unless ClusterOptions.Disks is set
 	memory        *MemoryCgroup // nil unless ClusterOptions.MemoryCgroups is set
 	proc          *Process
 }
@@ -36,10 +36,10 @@ func (n *Node) Start() error {
 	}
 	p, err := n.Host.Start(Command{
 		Name:          "quorate",
-		Args:          []string{n.binary, "run", "--config", n.Config},
+		Args:          []string{n.Binary, "run", "--config", n.Config},
 		PrivateMounts: n.privateMounts,
 		Memory:        n.memory,
-		Nice:          n.nice,
+		Nice:          n.Nice,
 	})
 	if err != nil {
 		return err
@@ -73,7 +73,7 @@ func (n *Node) exitError() error {
 // Move asks this node's daemon to move the group to the given node, and retries on transient
 // errors.
 func (n *Node) Move(ctx context.Context, to *Node) error {
-	return n.Host.lab.retryTransient(ctx, func() error {
+	return n.Host.lab.RetryTransient(ctx, func() error {
 		err := n.moveOnce(ctx, to)
 		// An earlier attempt, or a failover after the owner stalled, has moved the group.
 		if err != nil && strings.Contains(err.Error(), "is on "+to.Name+" already") {
@@ -85,7 +85,7 @@ func (n *Node) Move(ctx context.Context, to *Node) error {
 
 // moveOnce is like Move but does not retry.
 func (n *Node) moveOnce(ctx context.Context, to *Node) error {
-	_, err := runCLI(ctx, n.binary, "move", Group, to.Name, "--socket", n.Socket)
+	_, err := RunCLI(ctx, n.Binary, "move", Group, to.Name, "--socket", n.Socket)
 	return err
 }
 
@@ -95,7 +95,7 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	if n.proc == nil || !n.proc.Running() {
 		return s, fmt.Errorf("%s does not run", n.Name)
 	}
-	out, cliErr := runCLI(ctx, n.binary, "status", "--json", "--socket", n.Socket)
+	out, cliErr := RunCLI(ctx, n.Binary, "status", "--json", "--socket", n.Socket)
 	if err := json.Unmarshal(out, &s); err != nil && cliErr == nil {
 		return s, fmt.Errorf("read the status of %s: %w; it was: %s", n.Name, err, out)
 	}
@@ -204,9 +204,10 @@ type StatusClaim struct {
 }
 
 // Group returns the status of the lab's default group, and reports whether the group exists.
-func (s Status) Group() (StatusVIP, bool) { return s.groupByName(Group) }
+func (s Status) Group() (StatusVIP, bool) { return s.GroupByName(Group) }
 
-func (s Status) groupByName(name string) (StatusVIP, bool) {
+// GroupByName returns the status of the named group, and reports whether the group exists.
+func (s Status) GroupByName(name string) (StatusVIP, bool) {
 	i := slices.IndexFunc(s.VIPs, func(v StatusVIP) bool { return v.Name == name })
 	if i < 0 {
 		return StatusVIP{}, false
@@ -214,14 +215,14 @@ func (s Status) groupByName(name string) (StatusVIP, bool) {
 	return s.VIPs[i], true
 }
 
-// runCLI runs the quorate binary and returns its standard output, even if the command fails.
-func runCLI(ctx context.Context, binary string, args ...string) ([]byte, error) {
-	return runCLIOn(ctx, nil, binary, args...)
+// RunCLI runs the quorate binary and returns its standard output, even if the command fails.
+func RunCLI(ctx context.Context, binary string, args ...string) ([]byte, error) {
+	return RunCLIOn(ctx, nil, binary, args...)
 }
 
-// runCLIOn is like runCLI but runs the command in the network namespace of h. If h is nil, the
+// RunCLIOn is like RunCLI but runs the command in the network namespace of h. If h is nil, the
 // command runs outside the lab's namespaces.
-func runCLIOn(ctx context.Context, h *Host, binary string, args ...string) ([]byte, error) {
+func RunCLIOn(ctx context.Context, h *Host, binary string, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	var out, stderr bytes.Buffer

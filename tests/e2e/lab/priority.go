@@ -9,15 +9,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// originalNice is the niceness that the test process had before raisePriority, or nil if its
+// originalNice is the niceness that the test process had before RaisePriority, or nil if its
 // priority is unchanged. It is set before any test starts.
 var originalNice *int
 
-// raisePriority gives the test process, and the short commands that it runs, the priority of the
+// RaisePriority gives the test process, and the short commands that it runs, the priority of the
 // daemons. Otherwise a busy machine starves the tests and their clients, while the idle clusters
 // and the probes keep using CPU time for as long as the tests take. Without the privilege to raise
 // its priority, the process runs as before.
-func raisePriority() error {
+func RaisePriority() error {
 	raw, err := unix.Getpriority(unix.PRIO_PROCESS, 0)
 	if err != nil {
 		return fmt.Errorf("get the priority of the test process: %w", err)
@@ -38,7 +38,7 @@ func raisePriority() error {
 }
 
 // withOriginalPriority calls start, so that the process that it starts does not inherit the effect
-// of raisePriority. The calling goroutine must be locked to its thread.
+// of RaisePriority. The calling goroutine must be locked to its thread.
 func withOriginalPriority(start func() error) error {
 	if originalNice == nil {
 		return start()

@@ -108,6 +108,12 @@ func (p *Probe) Close() {
 	})
 }
 
+// Host returns the host on which the probe runs.
+func (p *Probe) Host() *Host { return p.host }
+
+// Target returns the address that the probe asks for.
+func (p *Probe) Target() netip.Addr { return p.trace.Target }
+
 // Trace returns a copy of everything recorded so far.
 func (p *Probe) Trace() Trace {
 	p.receiver.catchUp(Now())

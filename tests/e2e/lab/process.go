@@ -164,6 +164,10 @@ func (p *Process) Freeze() error { return p.signal(unix.SIGSTOP) }
 // Thaw resumes the process and its descendants with SIGCONT.
 func (p *Process) Thaw() error { return p.signal(unix.SIGCONT) }
 
+// Terminate sends SIGTERM to the main process. Unlike Stop, it does not wait for the process to
+// exit.
+func (p *Process) Terminate() error { return kill(p.Pid(), unix.SIGTERM) }
+
 // startupPeriod is how long a new process may still be reading its configuration, without signal
 // handlers installed.
 const startupPeriod = 3 * time.Second

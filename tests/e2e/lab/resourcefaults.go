@@ -90,10 +90,10 @@ func (c *Cluster) CheckSupported(f Fault) error {
 }
 
 func fillDisk(ctx context.Context, inj *Injection) (func() error, error) {
-	if err := inj.Node.disk.Fill(); err != nil {
+	if err := inj.Node.Disk.Fill(); err != nil {
 		return nil, err
 	}
-	return inj.Node.disk.Unfill, inj.waitForOtherLeader(ctx, diskErrorMessage)
+	return inj.Node.Disk.Unfill, inj.waitForOtherLeader(ctx, diskErrorMessage)
 }
 
 // diskErrorMessage is the message that a node logs when its disk is full or has failed.
@@ -119,18 +119,18 @@ func expectLogged(words ...string) func(context.Context, *Injection) error {
 }
 
 func failDisk(ctx context.Context, inj *Injection) (func() error, error) {
-	if err := inj.Node.disk.FailReadOnly(); err != nil {
+	if err := inj.Node.Disk.FailReadOnly(); err != nil {
 		return nil, err
 	}
-	return func() error { return errors.Join(inj.Node.proc.Kill(), inj.Node.disk.Replace(), inj.Node.Start()) },
+	return func() error { return errors.Join(inj.Node.proc.Kill(), inj.Node.Disk.Replace(), inj.Node.Start()) },
 		inj.waitForOtherLeader(ctx, diskErrorMessage)
 }
 
 func freezeDisk(ctx context.Context, inj *Injection) (func() error, error) {
-	if err := inj.Node.disk.Freeze(); err != nil {
+	if err := inj.Node.Disk.Freeze(); err != nil {
 		return nil, err
 	}
-	return inj.Node.disk.Thaw, inj.waitForOtherLeader(ctx, "")
+	return inj.Node.Disk.Thaw, inj.waitForOtherLeader(ctx, "")
 }
 
 // waitForOtherLeader generates Raft commits, which a leader with a faulty disk cannot write, until
@@ -161,7 +161,7 @@ func (inj *Injection) waitForOtherLeader(ctx context.Context, wantLog string) er
 // moveRepeatedly moves the group back and forth between the two other nodes until ctx is cancelled.
 // It returns the result of the last completed move.
 func (inj *Injection) moveRepeatedly(ctx context.Context) (last error) {
-	to := [2]*Node{inj.Peer, inj.Cluster.thirdNode(inj.Node, inj.Peer)}
+	to := [2]*Node{inj.Peer, inj.Cluster.ThirdNode(inj.Node, inj.Peer)}
 	for turn := 0; ; turn++ {
 		// Errors are expected: the group may be on the target already, or the leader cannot write.
 		moveCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -176,8 +176,8 @@ func (inj *Injection) moveRepeatedly(ctx context.Context) (last error) {
 	}
 }
 
-// thirdNode returns a node other than a and b, or a if there is none.
-func (c *Cluster) thirdNode(a, b *Node) *Node {
+// ThirdNode returns a node other than a and b, or a if there is none.
+func (c *Cluster) ThirdNode(a, b *Node) *Node {
 	for _, n := range c.Nodes {
 		if n != a && n != b {
 			return n

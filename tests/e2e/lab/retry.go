@@ -10,9 +10,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// retryTransient calls op, and retries it for up to eventually.Slack while it fails with an error
+// RetryTransient calls op, and retries it for up to eventually.Slack while it fails with an error
 // that a busy machine can cause.
-func (l *Lab) retryTransient(ctx context.Context, op func() error) error {
+func (l *Lab) RetryTransient(ctx context.Context, op func() error) error {
 	deadline := Now().Add(eventually.Slack)
 	for attempt := 1; ; attempt++ {
 		err := op()
@@ -35,8 +35,8 @@ func (l *Lab) recordRetry(err error) {
 	}
 }
 
-// recordRetriedMove is like recordRetry for a move. It ignores the rejection of a target that is not
-// eligible yet, which is the documented result after a restart or a manual release.
+// recordRetriedMove is like recordRetry for a move. It ignores the rejection of a target that is
+// not eligible yet, which is the documented result after a restart or a manual release.
 func (l *Lab) recordRetriedMove(err error) {
 	if !strings.Contains(err.Error(), "cannot hold group") {
 		l.recordRetry(err)

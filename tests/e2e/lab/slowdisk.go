@@ -65,8 +65,8 @@ func (l *Lab) NewSlowDisk() (*SlowDisk, error) {
 
 func (d *SlowDisk) dataFile() string { return filepath.Join(d.dir, "data") }
 
-// Install copies a program to the disk for host h, and returns the path of the copy. Each host needs
-// its own, because the kernel does not evict pages that another process has mapped.
+// Install copies a program to the disk for host h, and returns the path of the copy. Each host
+// needs its own, because the kernel does not evict pages that another process has mapped.
 func (d *SlowDisk) Install(program string, h *Host) (string, error) {
 	from, err := os.Open(program)
 	if err != nil {
@@ -84,7 +84,7 @@ func (d *SlowDisk) Install(program string, h *Host) (string, error) {
 
 // InstallNode makes the node run its own copy of the daemon from the disk, from its next start.
 func (d *SlowDisk) InstallNode(n *Node) (err error) {
-	n.binary, err = d.Install(n.binary, n.Host)
+	n.Binary, err = d.Install(n.Binary, n.Host)
 	return err
 }
 

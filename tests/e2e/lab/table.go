@@ -47,7 +47,7 @@ func FaultByName(name string) (Fault, bool) {
 // probe can observe an owner that is partitioned together with its clients.
 func FaultTable() []Fault {
 	return slices.Concat(processFaults(), linkFaults(), commandFaults(), pairFaults(), leaderFaults(), clockFaults(),
-		loadFaults())
+		LoadFaults())
 }
 
 func processFaults() []Fault {
@@ -291,7 +291,8 @@ func clockFaults() []Fault {
 	}
 }
 
-func loadFaults() []Fault {
+// LoadFaults returns the entries of [FaultTable] that saturate the machine's CPUs.
+func LoadFaults() []Fault {
 	return []Fault{
 		{
 			Name:        "starve",
@@ -436,7 +437,7 @@ func releaseWhileFrozen(ctx context.Context, inj *Injection) (func() error, erro
 
 // runRelease runs `quorate release` on the target's host.
 func (inj *Injection) runRelease(ctx context.Context) ([]byte, error) {
-	return runCLIOn(ctx, inj.Node.Host, inj.Node.binary, "release", "--config", inj.Node.Config)
+	return RunCLIOn(ctx, inj.Node.Host, inj.Node.Binary, "release", "--config", inj.Node.Config)
 }
 
 // blockPair returns an injectFunc that drops the frames from the target to its peer, from the peer

@@ -83,7 +83,7 @@ func MoveDuringTransfer() Fault {
 
 // StartStreams opens streams from the cluster's client host to the VIPs. See [Host.StartStreams].
 func (c *Cluster) StartStreams(perAddr, size int, interval time.Duration) (*TCPStreams, error) {
-	return c.Client.host.StartStreams(c.vipAddrs(), perAddr, size, interval)
+	return c.Client.host.StartStreams(c.VIPAddrs(), perAddr, size, interval)
 }
 
 // StartStreams opens perAddr connections to each address. Each connection repeatedly sends a block

@@ -40,8 +40,8 @@ func NewForTest(t testing.TB) *Lab {
 
 // RunTests runs the tests of a package and returns the exit code. It is meant for tests that mostly
 // wait for timers, so parallel may exceed the number of CPUs. Unless -parallel is given, RunTests
-// runs that many tests at once. It sets *dir to a temporary directory for building the program under
-// test, and removes the directory afterwards.
+// runs that many tests at once. It sets *dir to a temporary directory for building the program
+// under test, and removes the directory afterwards.
 func RunTests(m interface{ Run() int }, parallel int, dir *string) int {
 	flag.Parse()
 	code, err := runTests(m, parallel, dir)

@@ -18,13 +18,13 @@ const HTTPPort = "7951"
 // and does not retry a script that failed to load.
 const httpTimeout = time.Minute
 
-// httpURL returns the URL of the node's HTTP server on the lab's LAN.
-func (n *Node) httpURL() *url.URL {
+// HTTPURL returns the URL of the node's HTTP server on the lab's LAN.
+func (n *Node) HTTPURL() *url.URL {
 	return &url.URL{Scheme: "http", Host: net.JoinHostPort(n.Host.IPv4.String(), HTTPPort)}
 }
 
-// dial opens a connection from the node's network namespace.
-func (n *Node) dial(_ context.Context, network, address string) (conn net.Conn, err error) {
+// Dial opens a connection from the node's network namespace.
+func (n *Node) Dial(_ context.Context, network, address string) (conn net.Conn, err error) {
 	err = n.Host.Do(func() error {
 		conn, err = net.DialTimeout(network, address, httpTimeout) //nolint:noctx // the namespace is the thread's
 		return err
@@ -39,8 +39,8 @@ func (n *Node) ProxyHTTP() (address string, stop func(), err error) {
 	if err != nil {
 		return "", nil, fmt.Errorf("serve the page of %s: %w", n.Name, err)
 	}
-	proxy := httputil.NewSingleHostReverseProxy(n.httpURL())
-	proxy.Transport = &http.Transport{DialContext: n.dial}
+	proxy := httputil.NewSingleHostReverseProxy(n.HTTPURL())
+	proxy.Transport = &http.Transport{DialContext: n.Dial}
 	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
 	s := &http.Server{Handler: proxy, ReadHeaderTimeout: httpTimeout}
 	go func() { _ = s.Serve(l) }() // returns when the server is closed

@@ -16,7 +16,8 @@ import (
 const advertInterval = 5 * time.Second
 
 // TestCluster injects each fault into the owner of an IPv4 and an IPv6 VIP. Another node must take
-// over while the fault lasts, two hosts must never answer at once, and keepalived must stay a Backup.
+// over while the fault lasts, two hosts must never answer at once, and keepalived must stay a
+// Backup.
 //
 // The test runs beside the compiler and other tests, so it has a long lease and asserts no time.
 func TestCluster(t *testing.T) {
@@ -53,7 +54,8 @@ func TestCluster(t *testing.T) {
 	}
 }
 
-// runFault injects the named fault, and undoes it once another host answers in both address families.
+// runFault injects the named fault, and undoes it once another host answers in both address
+// families.
 func runFault(t *testing.T, c *lab.Cluster, name string) {
 	fault, ok := lab.FaultByName(name)
 	if !ok {

@@ -9,9 +9,10 @@ import (
 
 // hostKey returns a word that changes with the user ID and with the set of installed programs.
 //
-// Tests skip themselves without root or without a program that they need, and Go's test cache tracks
-// neither. The cache would replay such a skip after sudo, or after make test-all has installed the
-// program. The flag -skip is part of the cache key, so each step skips a test of this name.
+// Tests skip themselves without root or without a program that they need, and Go's test cache
+// tracks neither. The cache would replay such a skip after sudo, or after make test-all has
+// installed the program. The flag -skip is part of the cache key, so each step skips a test of this
+// name.
 func hostKey() string {
 	hash := sha256.New()
 	fmt.Fprintln(hash, os.Geteuid())

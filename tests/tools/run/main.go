@@ -32,7 +32,7 @@ func main() {
 	flag.BoolVar(&opt.all, "all", false, "run lint and the long tier instead of the short tier")
 	flag.StringVar(&opt.suite, "suite", "", "with -all, run only this suite: "+strings.Join(suites, ", "))
 	flag.BoolVar(&opt.resume, "resume", false, "with -all, run only what has not passed in the last run")
-	flag.IntVar(&opt.runs, "runs", 1, "with -all, how often the lab injects each fault")
+	flag.IntVar(&opt.runs, "runs", 1, "with -all, how often the scenarios inject each fault")
 	flag.StringVar(&opt.since, "since", "", "test only the packages that have changed since this commit")
 	flag.Parse()
 	ok, err := run(opt)

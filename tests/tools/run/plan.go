@@ -28,14 +28,14 @@ const (
 
 var (
 	// realDaemons matches the packages that start daemons in network namespaces.
-	realDaemons = regexp.MustCompile(`^\./tests/e2e/(lab|interop|readme|services|smoke)$`)
+	realDaemons = regexp.MustCompile(`^\./tests/e2e/(lab|scenarios|interop|readme|services|smoke)$`)
 	// searches matches the packages that check many seeds or states.
 	searches = regexp.MustCompile(`^\./tests/(sim|sim/crowd|sim/model|sim/mutants|sim/raftmodel)$`)
 	// product matches the packages of the product.
 	product = regexp.MustCompile(`^\./(cmd|election|fsm|internal|vipctl|vrrpcompat)(/|$)`)
 	// longOnly matches the packages that make test does not even compile. They test nothing of the
 	// product in the short tier, and some have large dependencies.
-	longOnly = regexp.MustCompile(`^\./tests/e2e/(browser|interop|kubernetes|lab|services)(/|$)`)
+	longOnly = regexp.MustCompile(`^\./tests/e2e/(browser|interop|kubernetes|lab|scenarios|services)(/|$)`)
 )
 
 // unraced maps tests to their packages. These tests are so large that the race detector would make
@@ -92,7 +92,7 @@ func classify(all []pkg) (c packageClasses) {
 	return c
 }
 
-// longPlan returns the phases of make test-all. runs is how often the lab injects each fault.
+// longPlan returns the phases of make test-all. runs is how often the scenarios inject each fault.
 //
 // The first phase uses all CPUs. The later ones run daemons with real leases, and must leave
 // CPU time unused: a hypervisor may pause a virtual machine that exhausts its CPU quota, and
@@ -100,8 +100,9 @@ func classify(all []pkg) (c packageClasses) {
 func longPlan(all []pkg, runs int) []phase {
 	classes := classify(all)
 	lab := step{name: "lab", daemons: true, packages: []string{"./tests/e2e/lab"}}
+	scenarios := step{name: "scenarios", daemons: true, packages: []string{"./tests/e2e/scenarios"}}
 	if runs > 1 {
-		lab.flags = []string{"-runs", fmt.Sprint(runs)}
+		scenarios.flags = []string{"-runs", fmt.Sprint(runs)}
 	}
 	interop := step{name: "interop", daemons: true, packages: []string{"./tests/e2e/interop"}}
 	services := step{name: "services", daemons: true, packages: []string{"./tests/e2e/services", smokePackage}}
@@ -120,7 +121,9 @@ func longPlan(all []pkg, runs int) []phase {
 			slices.Concat(inSuite(suiteUnit, controllerStep), inSuite(suiteLint, lintStep)),
 			inSuite(suiteE2E, prebuildStep),
 		},
-		{inSuite(suiteE2E, lab)},
+		// Some scenarios saturate the machine, so not even the tests of the harness run beside
+		// them.
+		{inSuite(suiteE2E, lab, scenarios)},
 		{inSuite(suiteE2E, interop), inSuite(suiteE2E, services, readme)},
 	}
 }
@@ -133,8 +136,8 @@ var (
 		tool:     []string{"make", "--no-print-directory"},
 		packages: []string{"lint"},
 	}
-	// prebuildStep fills Go's build cache with the programs that the end-to-end tests build, so that
-	// the compiler does not compete with their daemons.
+	// prebuildStep fills Go's build cache with the programs that the end-to-end tests build, so
+	// that the compiler does not compete with their daemons.
 	prebuildStep = step{
 		name:     "prebuild",
 		niced:    true,

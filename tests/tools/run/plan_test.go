@@ -20,8 +20,8 @@ func countSteps(plan []phase) map[string]int {
 	return counts
 }
 
-// TestPlansCoverEveryPackage checks that make test-all runs every package, and that make test leaves
-// out only end-to-end packages.
+// TestPlansCoverEveryPackage checks that make test-all runs every package, and that make test
+// leaves out only end-to-end packages.
 func TestPlansCoverEveryPackage(t *testing.T) {
 	t.Chdir("../../..")
 	all := must.Get(list())(t)
@@ -44,6 +44,25 @@ func TestPlansCoverEveryPackage(t *testing.T) {
 		isOptional := strings.HasPrefix(name, "./tests/e2e/") && name != smokePackage
 		if short[name] > 1 || short[name] == 0 && !isOptional {
 			t.Errorf("make test runs %s in %d steps, want 1", name, short[name])
+		}
+	}
+}
+
+// TestScenariosRunAlone checks that no step runs in parallel with the tests of the lab or with the
+// scenarios, and that only the scenarios receive -runs, which no other package defines.
+func TestScenariosRunAlone(t *testing.T) {
+	for _, p := range longPlan(nil, 5) {
+		for _, s := range slices.Concat(p...) {
+			if (s.name == "lab" || s.name == "scenarios") && len(p) != 1 {
+				t.Errorf("step %s is in a phase with %d parallel lanes, want 1", s.name, len(p))
+			}
+			var want []string
+			if s.name == "scenarios" {
+				want = []string{"-runs", "5"}
+			}
+			if !slices.Equal(s.flags, want) {
+				t.Errorf("step %s passes the flags %q to its tests, want %q", s.name, s.flags, want)
+			}
 		}
 	}
 }

@@ -15,11 +15,12 @@ const passedFile = "out/passed"
 // package has passed, or "STEP PACKAGE TEST".
 type passed map[string]bool
 
-// whole takes the place of a test if a package has failed although none of its tests has. All of them
-// then have to run again.
+// whole takes the place of a test if a package has failed although none of its tests has. All of
+// them then have to run again.
 const whole = "*"
 
-// openPassed opens passedFile for writing. With resume, it keeps the file's contents and returns them.
+// openPassed opens passedFile for writing. With resume, it keeps the file's contents and returns
+// them.
 func openPassed(resume bool) (f *os.File, before passed, err error) {
 	mode := os.O_TRUNC
 	if resume {
@@ -45,8 +46,8 @@ func parsePassed(text string) passed {
 	return all
 }
 
-// remaining returns the invocations that are left of a step: one for each package that has passed in
-// part, and one for all packages of which nothing has passed.
+// remaining returns the invocations that are left of a step: one for each package that has passed
+// in part, and one for all packages of which nothing has passed.
 func (p passed) remaining(s step) (calls []step) {
 	rest := s
 	rest.packages = nil

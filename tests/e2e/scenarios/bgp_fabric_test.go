@@ -1,0 +1,210 @@
+package scenarios
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/tests/e2e/lab"
+	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
+)
+
+// TestFabric moves a group between hosts that share no LAN, and makes its owners fail in every
+// possible way, three of them within one BGP hold time. The routers keep forwarding some clients to
+// a lost owner, but two owners must never reply at once.
+func TestFabric(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	eventually.Passes(t, failOverOnFabric)
+}
+
+// failOverOnFabric is one attempt of TestFabric. A pause of the machine can move the group.
+func failOverOnFabric(t *testing.T, retry eventually.RetryFunc) {
+	f, _ := newFabric(t, lab.DefaultLease)
+	owner := ledTo(t, f, nil)
+
+	t.Log("moved on purpose")
+	next := f.Nodes[(slices.Index(f.Nodes, owner)+1)%3]
+	must.Do(t, owner.Move(t.Context(), next))
+	owner = ledTo(t, f, owner)
+	if owner != next {
+		retry("%s answers, and it was moved to %s", owner.Name, next.Name)
+	}
+	for _, row := range []struct {
+		what     string
+		do, undo func(*lab.Node) error
+	}{
+		{"its daemon killed", func(n *lab.Node) error { return n.Process().Kill() }, (*lab.Node).Start},
+		{"cut off", f.Isolate, f.Reconnect},
+		{"frozen", func(n *lab.Node) error { return n.Process().Freeze() }, func(n *lab.Node) error { return n.Process().Thaw() }},
+	} {
+		t.Log(row.what)
+		lost := owner
+		must.Do(t, row.do(lost))
+		owner = ledTo(t, f, lost)
+		must.Do(t, row.undo(lost))
+		well(t, f)
+	}
+
+	t.Log("a leaf starts anew")
+	if owner != f.Nodes[1] { // whoever is at the other leaf is alone there, and cut off from the others by this
+		must.Do(t, owner.Move(t.Context(), f.Nodes[1]))
+	}
+	before := well(t, f)
+	for _, p := range f.Leaves[1].Processes {
+		must.Do(t, p.Kill())
+	}
+	must.Do(t, f.Leaves[1].Start())
+	if after := well(t, f); before.Owner != f.Nodes[1] || after != before {
+		retry("%s was owner in epoch %d, and %s is in epoch %d",
+			before.Owner.Name, before.Epoch, after.Owner.Name, after.Epoch)
+	}
+}
+
+// newFabric starts a fabric, its nodes and its clients. The lines in bgp are added to the routers'
+// configuration. The test fails if two owners ever replied at once.
+func newFabric(t *testing.T, lease time.Duration, bgp ...string) (f *lab.Fabric, binary string) {
+	t.Helper()
+	l := lab.NewForTest(t)
+	binary, err := buildQuorate()
+	must.Do(t, err)
+	f, err = l.NewFabric(binary, bgp...)
+	if errors.Is(err, fs.ErrNotExist) {
+		t.Skip(err)
+	}
+	must.Do(t, err)
+	for _, n := range f.Nodes {
+		edit(t, n, "vips:", fmt.Sprintf("lease: %v\nvips:", lease))
+		must.Do(t, n.Start())
+	}
+	must.Do(t, f.StartClients(10*time.Millisecond))
+	from := lab.Now()
+	t.Cleanup(func() {
+		if both := f.Judge(from, lab.Now()).Overlaps; len(both) > 0 {
+			t.Errorf("two owners answered at %v", both)
+		}
+		for _, n := range f.Nodes {
+			noPanic(t, n.Process())
+		}
+	})
+	return f, binary
+}
+
+// TestFabricLeafRestarts restarts BGP on the owner's leaf for longer than the hold time while the
+// leaf keeps forwarding (RFC 4724). The group must not move. The leaf then restarts again without
+// forwarding, which looks the same to BGP, and the group must move.
+func TestFabricLeafRestarts(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	eventually.Passes(t, restartLeaf)
+}
+
+// restartLeaf is one attempt of TestFabricLeafRestarts. On a busy machine, FRR can refuse the first
+// session after its restart and then drop the stale route, which rightly moves the group.
+func restartLeaf(t *testing.T, retry eventually.RetryFunc) {
+	f, _ := newFabric(t, lab.LongLease, "bgp graceful-restart", "bgp graceful-restart preserve-fw-state")
+	first := f.Nodes[0] // alone at its leaf
+	leaf := f.LeafOf(first)
+	// When BGP is back on the leaf, FRR drops all ways for a moment, which is longer than a lease.
+	// That between the hosts is to stay.
+	ip(t, f.Spine.Host, "route", "add", first.Host.IPv4.String(), "via", "10.91.4.2")
+	ip(t, leaf.Host, "route", "add", "10.91.0.0/16", "via", "10.91.4.1")
+	if owner := well(t, f).Owner; owner != first {
+		must.Do(t, owner.Move(t.Context(), first))
+	}
+	before := well(t, f)
+	bgpd := leaf.Processes[slices.IndexFunc(leaf.Processes, func(p *lab.Process) bool {
+		return strings.HasSuffix(p.Name, "bgpd")
+	})]
+	must.Do(t, bgpd.Kill())
+	time.Sleep(10 * time.Second) // the hold time is 9 s, and FRR waits for two minutes
+	bgpd = must.Get(leaf.StartDaemon("bgpd"))(t)
+	if after := well(t, f); after != before || before.Owner != first {
+		retry("%s was owner in epoch %d, and %s is in epoch %d",
+			before.Owner.Name, before.Epoch, after.Owner.Name, after.Epoch)
+		return
+	}
+	must.Do(t, bgpd.Kill())
+	for _, vip := range []string{lab.RoutedVIP4.String(), lab.RoutedVIP6.String()} {
+		ip(t, leaf.Host, "route", "add", "blackhole", vip, "metric", "1")
+	}
+	until(t, "another node is owner", eventually.Slack, func() bool {
+		s, err := f.Nodes[2].APIStatus(t.Context())
+		g, ok := s.Group()
+		return err == nil && ok && g.Owner != first.Name
+	})
+}
+
+// TestFabricDoctor checks that the doctor detects routers that strip the hosts' AS from the path,
+// and reports nothing for a fabric that leaves the path unchanged.
+func TestFabricDoctor(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	f, binary := newFabric(t, lab.LongLease)
+	at := well(t, f)
+	other := f.Nodes[(slices.Index(f.Nodes, at.Owner)+1)%3]
+	<-time.After(2*fsm.StaleRouteTime + time.Second) // until then the path may be short
+	found := func() (out []string) {
+		_, text := call(t, other.Host, binary, "doctor", "--json", "--time", "2s", "--socket", other.Socket)
+		var r doctor.Report
+		must.Do(t, json.Unmarshal([]byte(text), &r))
+		for _, x := range r.Findings {
+			if x.Severity > doctor.OK && slices.Contains([]string{"route", "path", "hold-time"}, x.ID) {
+				t.Logf("%s: %s", x.Node, x.Message)
+				out = append(out, x.ID+" "+x.Node)
+			}
+		}
+		slices.Sort(out)
+		return slices.Compact(out)
+	}
+	if got := found(); len(got) > 0 {
+		t.Errorf("all is well, and it finds %v", got)
+	}
+	leaf := f.LeafOf(at.Owner)
+	v4, v6 := f.SpineAddrs(leaf)
+	_, err := leaf.Vtysh("-c", "configure terminal", "-c", "router bgp",
+		"-c", "address-family ipv4 unicast", "-c", fmt.Sprintf("neighbor %s remove-private-AS", v4), "-c", "exit",
+		"-c", "address-family ipv6 unicast", "-c", fmt.Sprintf("neighbor %s remove-private-AS", v6))
+	must.Do(t, err)
+	var want []string
+	for _, n := range f.Nodes {
+		if f.LeafOf(n) != leaf {
+			want = append(want, "path "+n.Name)
+		}
+	}
+	until(t, "the doctor sees that the path is shorter", eventually.Slack, func() bool {
+		return slices.Equal(found(), want)
+	})
+}
+
+// well waits until all is well.
+func well(t *testing.T, f *lab.Fabric) (to lab.Ownership) {
+	t.Helper()
+	until(t, "all is well", eventually.Slack, func() (yes bool) {
+		var err error
+		to, err = f.CheckHealthy(t.Context())
+		return err == nil
+	})
+	return to
+}
+
+// ledTo waits until all clients are answered by one node, which is not the given one.
+func ledTo(t *testing.T, f *lab.Fabric, not *lab.Node) (owner *lab.Node) {
+	t.Helper()
+	from := lab.Now()
+	until(t, "one node answers all clients", eventually.Slack, func() bool {
+		owner = f.ServingNode()
+		return owner != nil && owner != not
+	})
+	t.Logf("%s answers all clients after %v", owner.Name, lab.Now().Sub(from).Round(10*time.Millisecond))
+	return owner
+}

@@ -1,0 +1,170 @@
+package scenarios
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/tests/e2e/lab"
+	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
+)
+
+// fine is how often a probe asks that measures planned moves.
+const fine = time.Millisecond
+
+// secondProbe asks for another address than the cluster's probes do. Nobody may ever
+// have seen two owners of it.
+func secondProbe(t *testing.T, c *lab.Cluster, addr netip.Addr, period time.Duration) *lab.Probe {
+	t.Helper()
+	p := must.Get(c.Probes4[0].Host().StartProbe(addr, period, 1))(t)
+	t.Cleanup(func() {
+		if spans := lab.Overlaps([]lab.Trace{p.Trace()}); len(spans) > 0 || p.Err() != nil {
+			t.Errorf("%v: two owners at %v; the probe: %v", addr, spans, p.Err())
+		}
+	})
+	return p
+}
+
+// TestPlacementHealth fails a health check on the owner. The group moves while the old owner is
+// still serving, so the outage must be no longer than for a planned move.
+func TestPlacementHealth(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	eventually.Passes(t, testPlacementHealth)
+}
+
+func testPlacementHealth(t *testing.T, retry eventually.RetryFunc) {
+	dir := t.TempDir()
+	c := formedCluster(t, lab.ClusterOptions{
+		ExtraGroupKeys: "checks: [service]\n",
+		Checks: fmt.Sprintf("checks:\n  service:\n    command: [/bin/sh, -c, 'test ! -e %s/$QUORATE_NODE']\n"+
+			"    interval: 200ms\n    timeout: 2s\n    rise: 2\n    fall: 2\n", dir),
+	})
+	probe := secondProbe(t, c, lab.VIP4.Addr(), fine)
+	for range 3 {
+		healthy(t, c)
+		owner := ownerOf(t, c)
+		from := lab.Now()
+		mark := filepath.Join(dir, owner.Name)
+		must.Do(t, os.WriteFile(mark, nil, 0o600))
+		until(t, lab.Group+" leaves "+owner.Name, 10*time.Second, func() bool {
+			got := lab.Owners(probe.TraceBetween(from, lab.Now()).Replies, from, lab.Now())
+			return len(got) >= 2
+		})
+		time.Sleep(300 * time.Millisecond)
+		v := must.Get(c.Judge(from, lab.Now()))(t)
+		outage := lab.Outage(probe.TraceBetween(from, lab.Now()).Replies, from, lab.Now()).Length()
+		t.Logf("check failed on %s: answered by %v; outage %v, as the client saw it %v",
+			owner.Name, v.Owners, outage, v.ClientOutage)
+		if bound := lab.Handover.MaxOutage(0) + hiccup; outage > bound {
+			t.Errorf("a move by a check took %v without an answer, want at most %v", outage, bound)
+		}
+		other := c.OtherNode(owner)
+		until(t, "explain on another node names the check", eventually.Slack, func() bool {
+			_, out := call(t, other.Host, other.Binary, "explain", lab.Group, "--socket", other.Socket)
+			return strings.Contains(strings.Join(strings.Fields(out), " "), "check service:")
+		})
+		until(t, "the events name the check", eventually.Slack, func() bool {
+			return strings.Contains(command(t, c, other, "events"), "check-failed: check service")
+		})
+		must.Do(t, os.Remove(mark))
+	}
+
+	// When it fails everywhere, the group stays where it is.
+	owner := ownerOf(t, c)
+	from := lab.Now()
+	for _, n := range c.Nodes {
+		must.Do(t, os.WriteFile(filepath.Join(dir, n.Name), nil, 0o600))
+	}
+	time.Sleep(2 * time.Second)
+	v := must.Get(c.Judge(from, lab.Now()))(t)
+	t.Logf("the checks fail everywhere: before on %s, answered by %v, outage %v", owner.Name, v.Owners, v.Outage)
+	if len(v.Owners) > 2 { // who is the first to fail may lose it to one that does not fail yet
+		retry("the checks fail everywhere, and the group is passed round: %v", v.Owners)
+	}
+}
+
+// TestOwnerOnlyCheck runs a service that real hooks start and stop. The service is a file that the
+// active hook creates after a delay, unless the service is broken.
+func TestOwnerOnlyCheck(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	dir := t.TempDir()
+	stop := fmt.Sprintf(`[/bin/sh, -c, 'rm -f %s/$QUORATE_NODE']`, dir)
+	c := formedCluster(t, lab.ClusterOptions{
+		ProbeInterval: slowProbes,
+		Lease:         time.Second,
+		ExtraGroups: fmt.Sprintf(`app:
+  addresses: [10.0.0.210/24]
+  checks: [app]
+  hooks:
+    active: [/bin/sh, -c, 'cd %s; sleep 0.5; test -e broken || touch $QUORATE_NODE']
+    backup: %s
+    fault: %[2]s
+`, dir, stop),
+		Checks: fmt.Sprintf(`checks:
+  app: {command: [/bin/sh, -c, 'test -e %s/$QUORATE_NODE'], interval: 200ms, timeout: 5s, fall: 1, owner_only: true, start_period: 3s}
+`, dir),
+	})
+	group := func(n *lab.Node) lab.StatusVIP {
+		v, _ := status(t, n).GroupByName("app")
+		return v
+	}
+	// count returns how many nodes report a problem that contains text.
+	count := func(text string) (n int) {
+		for _, node := range c.Nodes {
+			if strings.Contains(group(node).Problem, text) {
+				n++
+			}
+		}
+		return n
+	}
+	// crash ends the service on the given nodes. The test repeats it while it waits, because on a
+	// busy machine a lease can expire, and the active hook then starts the service again.
+	crash := func(nodes ...*lab.Node) {
+		for _, n := range nodes {
+			must.Do(t, os.RemoveAll(filepath.Join(dir, n.Name)))
+		}
+	}
+	// waitForService waits until the service runs on the owner. If except is not nil, it crashes
+	// the service on that node and waits for another owner.
+	waitForService := func(what string, except *lab.Node) (owner *lab.Node) {
+		until(t, what, eventually.Slack, func() bool {
+			if except != nil {
+				crash(except)
+			}
+			if owner = c.Node(group(c.Nodes[0]).Owner); owner == nil || owner == except {
+				return false
+			}
+			_, err := os.Stat(filepath.Join(dir, owner.Name))
+			v := group(owner)
+			return err == nil && v.State == "active" && v.Problem == ""
+		})
+		return owner
+	}
+
+	first := waitForService("the service runs on the first owner", nil)
+	waitForService("the service runs on another node", first)
+
+	must.Do(t, os.WriteFile(filepath.Join(dir, "broken"), nil, 0o600))
+	until(t, "two nodes back off, and the third keeps the group", eventually.Slack, func() bool {
+		crash(c.Nodes...)
+		return count("check app: ") == 3 && count("backing off") == 2
+	})
+
+	must.Do(t, os.Remove(filepath.Join(dir, "broken")))
+	last := c.Node(group(first).Owner)
+	target := c.OtherNode(last)
+	until(t, "the group is moved to a node that is backing off", eventually.Slack, func() bool {
+		call(t, target.Host, target.Binary, "move", "app", target.Name, "--socket", target.Socket)
+		return group(target).Owner == target.Name
+	})
+	waitForService("the repaired service runs", nil)
+	judgeWhole(t, c)
+}

@@ -1,0 +1,202 @@
+package scenarios
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/tests/e2e/lab"
+	"github.com/quorate/quorate/tests/testutil/eventually"
+	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
+)
+
+// keepFor is the value of keep_connections in TestHostsKept.
+const keepFor = 8 * time.Second
+
+// A keptMove is a planned move from old to owner, after which old keeps its connections.
+type keptMove struct {
+	t                 *testing.T
+	stalls            *stallWatch
+	old, owner, third *lab.Node
+	client            *lab.Host
+}
+
+// A keptCase is something that happens while connections are kept.
+type keptCase struct {
+	name    string
+	conns   int                          // per VIP; default 10
+	inject  func(keptMove) (undo func()) // nil if nothing happens; undo may be nil too
+	resets  bool                         // the connections must be reset, instead of continuing
+	wantLog string                       // the reason for the reset that the old host must log, if any
+}
+
+var keptCases = []keptCase{
+	{name: "moved", conns: 500},
+	{name: "moved back", inject: func(m keptMove) func() { return m.moveTo(m.old) }},
+	{name: "the owner's daemon is killed", inject: func(m keptMove) func() { return m.kill(m.owner) }},
+	{name: "the owner is cut off", inject: func(m keptMove) func() { return m.isolate(m.owner) }},
+	{name: "moved on to a third", resets: true, inject: func(m keptMove) func() { return m.moveTo(m.third) }},
+	{name: "the old host's daemon is killed", resets: true, inject: func(m keptMove) func() { return m.kill(m.old) }},
+	{name: "the old host is cut off", resets: true, inject: func(m keptMove) func() { return m.isolate(m.old) }},
+	{name: "the old host's daemon is frozen", resets: true, inject: func(m keptMove) func() { return m.freeze(m.old) }},
+	{name: "the old host has no route to a client", resets: true, inject: keptMove.removeRoute,
+		wantLog: "are reset: this host does not route client"},
+	{name: "the time is over", resets: true},
+}
+
+func (m keptMove) moveTo(n *lab.Node) (undo func()) {
+	must.Do(m.t, m.owner.Move(m.t.Context(), n))
+	return nil
+}
+
+func (m keptMove) kill(n *lab.Node) (undo func()) {
+	m.stalls.expectLoss(n)
+	must.Do(m.t, n.Process().Kill())
+	return func() { must.Do(m.t, n.Start()) }
+}
+
+func (m keptMove) isolate(n *lab.Node) (undo func()) {
+	m.stalls.expectLoss(n)
+	must.Do(m.t, n.Host.Isolate())
+	return func() { must.Do(m.t, n.Host.ClearLoss()) }
+}
+
+func (m keptMove) freeze(n *lab.Node) (undo func()) {
+	m.stalls.expectLoss(n)
+	must.Do(m.t, n.Process().Freeze())
+	return func() { must.Do(m.t, n.Process().Thaw()) }
+}
+
+func (m keptMove) removeRoute() (undo func()) {
+	ip(m.t, m.old.Host, "route", "add", "unreachable", m.client.IPv4.String())
+	return func() { ip(m.t, m.old.Host, "route", "del", "unreachable", m.client.IPv4.String()) }
+}
+
+// TestHostsKept moves a group with keep_connections under load. Open connections must continue on
+// the previous owner through every daemon or host fault that they can survive, and must be reset
+// promptly otherwise. There must never be two owners.
+func TestHostsKept(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	c := formedCluster(t, lab.ClusterOptions{
+		IPv6:           true,
+		Lease:          lab.DefaultLease,
+		ExtraGroupKeys: "keep_connections: " + keepFor.String(),
+	})
+	for _, tt := range keptCases {
+		t.Run(tt.name, func(t *testing.T) {
+			must.Do(t, repeatOnStall(t, c, func(w *stallWatch) error { return tt.run(t, c, w) }))
+		})
+	}
+}
+
+func (tt keptCase) run(t *testing.T, c *lab.Cluster, w *stallWatch) error {
+	m := keptMove{t: t, stalls: w, old: ownerOf(t, c), client: c.Client.Host()}
+	m.owner = c.OtherNode(m.old)
+	m.third = c.ThirdNode(m.old, m.owner)
+	perVIP := max(tt.conns, 10)
+	streams, err := c.StartStreams(perVIP, 100, 300*time.Millisecond)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = streams.Close() }()
+	movedAt := lab.Now()
+	logOffset := len(output(t, m.old.Process()))
+	oldLog := func() string { return output(t, m.old.Process())[logOffset:] }
+	checkDeadline := func() {
+		if lab.Now().Sub(movedAt) > keepFor {
+			w.invalidate("the case took longer than connections are kept")
+		}
+	}
+	if err := m.moveWithLocalClients(c, oldLog); err != nil {
+		return err
+	}
+	if tt.inject != nil {
+		time.Sleep(500 * time.Millisecond)
+		if undo := tt.inject(m); undo != nil {
+			defer undo()
+		}
+	}
+	if tt.resets {
+		if err := w.until("all connections are reset",
+			func() bool { return streams.NumFailed() == 2*perVIP }); err != nil {
+			return err
+		}
+		return w.until("the old host logs the reason", func() bool {
+			checkDeadline()
+			return strings.Contains(oldLog(), tt.wantLog)
+		})
+	}
+	time.Sleep(3 * time.Second)
+	echoed := streams.BytesEchoed.Load()
+	until(t, "the connections continue", eventually.Slack, func() bool {
+		return streams.BytesEchoed.Load() > echoed || streams.NumFailed() > 0
+	})
+	if err := streams.Close(); err != nil {
+		checkDeadline()
+		return fmt.Errorf("%d of %d connections broke: %.300v", len(streams.Errors), 2*perVIP, err)
+	}
+	return nil
+}
+
+// moveWithLocalClients makes the move while programs on the old host are connected to the VIPs.
+// Their connections must be reset, and the old host must keep the others.
+func (m keptMove) moveWithLocalClients(c *lab.Cluster, oldLog func() string) error {
+	local, err := m.old.Host.StartStreams(c.VIPAddrs(), 1, 100, 100*time.Millisecond)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = local.Close() }()
+	must.Do(m.t, m.old.Move(m.t.Context(), m.owner))
+	if err := m.stalls.until("the old host's own connections are reset",
+		func() bool { return local.NumFailed() == 2 }); err != nil {
+		return err
+	}
+	// A node that has just started or resumed has not exchanged hello frames yet.
+	if strings.Contains(oldLog(), "resetting open connections although") {
+		m.stalls.invalidate("the nodes were not ready to keep connections")
+		return fmt.Errorf("%s did not keep its connections:\n%s", m.old.Name, oldLog())
+	}
+	return nil
+}
+
+// TestHostsKeptOnVirtio moves a group between virtual machines. A transfer in large blocks must
+// continue, and a client on the next owner, which cannot be relayed, must be reset although it only
+// receives.
+func TestHostsKeptOnVirtio(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	c := formedCluster(t, lab.ClusterOptions{IPv6: true, Virtio: true, ExtraGroupKeys: "keep_connections: 10m"})
+	greeted(t, c)
+	old := ownerOf(t, c)
+	next := c.OtherNode(old)
+	streams := must.Get(c.StartStreams(1, 1<<16, 0))(t)
+	defer func() { _ = streams.Close() }()
+	var onNext net.Conn
+	must.Do(t, next.Host.Do(func() (err error) {
+		onNext, err = net.DialTimeout("tcp", netip.AddrPortFrom(lab.VIP4.Addr(), lab.EchoPort).String(), eventually.Slack)
+		return err
+	}))
+	defer onNext.Close()
+	must.Do(t, old.Move(t.Context(), next))
+
+	// At most 0.3 MB/s pass if the hypervisor drops large frames, so the wait then times out.
+	// BenchmarkKeptDownload in internal/host compares the speed with that of a direct transfer.
+	goal := streams.BytesEchoed.Load() + 100<<20
+	until(t, "100 MB have passed", time.Second, func() bool {
+		return streams.BytesEchoed.Load() > goal || streams.NumFailed() > 0
+	})
+	if err := streams.Close(); err != nil {
+		t.Errorf("the transfer failed after the move: %v", err)
+	}
+	must.Do(t, onNext.SetReadDeadline(time.Now().Add(hiccup)))
+	if _, err := onNext.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the client on the next owner got %v, want a reset", err)
+	}
+}
