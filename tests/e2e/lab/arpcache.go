@@ -56,7 +56,7 @@ func (h *Host) NewARPCache(addrs []netip.Prefix, oldOwner MAC) (*ARPCache, error
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("hear announcements on %s: %w", h.Name, err)
+		return nil, fmt.Errorf("listen for announcements on %s: %w", h.Name, err)
 	}
 	return c, nil
 }

@@ -55,11 +55,11 @@ func (h *Host) ScanARP(ctx context.Context, addrs []netip.Addr, ignore MAC) (ARP
 		return err
 	})
 	if err != nil {
-		return scan, fmt.Errorf("open the roll call's socket on %s: %w", h.Name, err)
+		return scan, fmt.Errorf("open the ARP scan's socket on %s: %w", h.Name, err)
 	}
 	read, err := newFrameReader(conn)
 	if err != nil {
-		return scan, errors.Join(fmt.Errorf("prepare the roll call's socket on %s: %w", h.Name, err), conn.Close())
+		return scan, errors.Join(fmt.Errorf("prepare the ARP scan's socket on %s: %w", h.Name, err), conn.Close())
 	}
 	tuneRuntime(1)
 	defer tuneRuntime(-1)
@@ -125,9 +125,13 @@ func (h *Host) buildScanRequests(addrs []netip.Addr) (map[netip.Addr][]byte, err
 
 // sendScanRequests sends the requests of a scan from a dedicated high-priority thread, as [Probe]
 // does.
-func sendScanRequests(ctx context.Context, control func(func(uintptr)) error, addrs []netip.Addr,
+func sendScanRequests(
+	ctx context.Context,
+	control func(func(uintptr)) error,
+	addrs []netip.Addr,
 	frames map[netip.Addr][]byte,
-	missing func(netip.Addr) bool) (err error) {
+	missing func(netip.Addr) bool,
+) (err error) {
 	// Never unlocked, so that no other goroutine inherits the thread's priority.
 	runtime.LockOSThread()
 	prioritizeThread()
@@ -135,7 +139,8 @@ func sendScanRequests(ctx context.Context, control func(func(uintptr)) error, ad
 		pending := append([]netip.Addr(nil), addrs...)
 		for next := 0; ; {
 			for range min(scanBatchSize, len(pending)) {
-				if next %= len(pending); !missing(pending[next]) {
+				next %= len(pending)
+				if !missing(pending[next]) {
 					pending = append(pending[:next], pending[next+1:]...)
 					if len(pending) == 0 {
 						return
@@ -143,13 +148,13 @@ func sendScanRequests(ctx context.Context, control func(func(uintptr)) error, ad
 					continue
 				}
 				if errno := sendRaw(fd, frames[pending[next]]); errno != 0 && !isLinkDown(errno) {
-					err = fmt.Errorf("ask for %s: %w", pending[next], errno)
+					err = fmt.Errorf("send an ARP request for %s: %w", pending[next], errno)
 					return
 				}
 				next++
 			}
 			if ctx.Err() != nil {
-				err = fmt.Errorf("%d of %d addresses are not answered for, %s among them: %w",
+				err = fmt.Errorf("no ARP reply for %d of %d addresses, including %s: %w",
 					len(pending), len(addrs), pending[0], context.Cause(ctx))
 				return
 			}

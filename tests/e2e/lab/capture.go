@@ -44,10 +44,10 @@ func (h *Host) Capture(filter []bpf.RawInstruction, onFrame func(frame []byte, a
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("capture what leaves %s: %w", h.Name, err)
+		return nil, fmt.Errorf("capture the outgoing frames of %s: %w", h.Name, err)
 	}
 	if c.receiver, err = newFrameReader(c.conn); err != nil {
-		return nil, errors.Join(fmt.Errorf("capture what leaves %s: %w", h.Name, err), c.conn.Close())
+		return nil, errors.Join(fmt.Errorf("capture the outgoing frames of %s: %w", h.Name, err), c.conn.Close())
 	}
 	c.wg.Go(c.readLoop)
 	h.lab.onClose(c.Close)

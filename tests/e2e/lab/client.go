@@ -36,8 +36,8 @@ func (h *Host) ServeEcho() error {
 	}
 	p4 := ipv4.NewPacketConn(c4)
 	p6 := ipv6.NewPacketConn(c6)
-	if err := errors.Join(p4.SetControlMessage(ipv4.FlagDst, true),
-		p6.SetControlMessage(ipv6.FlagDst, true)); err != nil {
+	err = errors.Join(p4.SetControlMessage(ipv4.FlagDst, true), p6.SetControlMessage(ipv6.FlagDst, true))
+	if err != nil {
 		return errors.Join(fmt.Errorf("serve echo on %s: %w", h.Name, err), c4.Close(), c6.Close())
 	}
 	var wg sync.WaitGroup
@@ -63,7 +63,7 @@ func (h *Host) ServeEcho() error {
 		})
 	})
 	h.lab.onClose(func() {
-		// stops both echo loops
+		// Closing the sockets stops both echo loops.
 		_ = c4.Close()
 		_ = c6.Close()
 		wg.Wait()
@@ -151,7 +151,8 @@ func (c *Client) TraceBetween(from, to Instant) Trace {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t := c.trace
-	t.Requests, t.Replies = nil, repliesBetween(t.Replies, from, to)
+	t.Requests = nil
+	t.Replies = repliesBetween(t.Replies, from, to)
 	return t
 }
 

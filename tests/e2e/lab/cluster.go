@@ -338,7 +338,8 @@ func (c *Cluster) startKeepalived(ctx context.Context) error {
 			return err
 		}
 		if !c.Keepalived.Running() {
-			return fmt.Errorf("keepalived ended: %w; its log is %s", c.Keepalived.Wait(0), c.Keepalived.Log)
+			return fmt.Errorf("keepalived exited during startup: %w; its log is %s",
+				c.Keepalived.Wait(0), c.Keepalived.Log)
 		}
 		logText, err := os.ReadFile(c.Keepalived.Log)
 		if err != nil {
@@ -390,11 +391,13 @@ func (c *Cluster) checkHealthy(ctx context.Context) error {
 		from := min(from, p.requests.nthLatest(int(stable/p.trace.Period)))
 		tr := p.TraceBetween(from, now)
 		if got := Owners(tr.Replies, from, now); len(got) != 1 || got[0] != owner.Host.Name {
-			return fmt.Errorf("%s is owner, and in the last %v %v answered for %s", owner.Name, stable, got, tr.Target)
+			return fmt.Errorf("the hosts that replied for %s in the last %v are %v, want only the owner %s",
+				tr.Target, stable, got, owner.Name)
 		}
-		if gap := Outage(tr.Replies, from, now); gap.Length() > stable/2+LongestProbeGap(tr, from, now).Length() {
-			return fmt.Errorf("%s left %s unanswered for %v in the last %v",
-				owner.Name, tr.Target, gap.Length(), stable)
+		maxOutage := stable/2 + LongestProbeGap(tr, from, now).Length()
+		if outage := Outage(tr.Replies, from, now).Length(); outage > maxOutage {
+			return fmt.Errorf("the owner %s did not reply for %s during %v of the last %v, want at most %v",
+				owner.Name, tr.Target, outage, stable, maxOutage)
 		}
 	}
 	return nil
@@ -424,7 +427,8 @@ func (c *Cluster) checkAgreement(ctx context.Context) (owner, leader *Node, err 
 			return nil, nil, err
 		}
 		if !s.Quorum || s.Leader == "" {
-			return nil, nil, fmt.Errorf("%s sees quorum %v, leader %q", n.Name, s.Quorum, s.Leader)
+			return nil, nil, fmt.Errorf("%s reports quorum %t and leader %q, want a quorum and a leader",
+				n.Name, s.Quorum, s.Leader)
 		}
 		alive := 0
 		for _, m := range s.Members {
@@ -437,22 +441,24 @@ func (c *Cluster) checkAgreement(ctx context.Context) (owner, leader *Node, err 
 		}
 		g, ok := s.Group()
 		if !ok {
-			return nil, nil, fmt.Errorf("%s knows no group %q", n.Name, Group)
+			return nil, nil, fmt.Errorf("the status of %s lacks the group %q", n.Name, Group)
 		}
 		if (g.State == "active") != (g.Owner == n.Name) {
-			return nil, nil, fmt.Errorf("%s is %s, and says that the owner is %q", n.Name, g.State, g.Owner)
+			return nil, nil, fmt.Errorf("%s is in state %s and reports the owner %q, want the owner and no other node active",
+				n.Name, g.State, g.Owner)
 		}
 		names = append(names, g.Owner)
 		leaders = append(leaders, s.Leader)
 	}
 	if len(slices.Compact(names)) != 1 || len(slices.Compact(leaders)) != 1 {
-		return nil, nil, fmt.Errorf("the nodes disagree: owners %v, leaders %v", names, leaders)
+		return nil, nil, fmt.Errorf("the nodes report the owners %v and the leaders %v, want one of each",
+			names, leaders)
 	}
 	if owner = c.Node(names[0]); owner == nil {
-		return nil, nil, fmt.Errorf("the owner %q is no node of the lab", names[0])
+		return nil, nil, fmt.Errorf("the nodes report the owner %q, want one of the expected nodes", names[0])
 	}
 	if leader = c.Node(leaders[0]); leader == nil {
-		return nil, nil, fmt.Errorf("the leader %q is no node of the lab", leaders[0])
+		return nil, nil, fmt.Errorf("the nodes report the leader %q, want one of the expected nodes", leaders[0])
 	}
 	return owner, leader, nil
 }

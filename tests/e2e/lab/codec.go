@@ -153,7 +153,7 @@ func (h *Host) addSenders6(index int) error {
 	for n := range senderIPs {
 		addr := lanAddr(sender6(index, n))
 		if err := h.nl.AddrReplace(eth0, addr); err != nil {
-			return fmt.Errorf("give %s the probe's sender address %v: %w", h.Name, addr.IPNet, err)
+			return fmt.Errorf("add the probe's sender address %v to %s: %w", addr.IPNet, h.Name, err)
 		}
 	}
 	return nil
@@ -184,8 +184,8 @@ func (c ndpCodec) request(id int) ([]byte, error) {
 	ip := make([]byte, ipv6Header, ipv6Header+len(icmp))
 	ip[0] = 6 << 4
 	binary.BigEndian.PutUint16(ip[4:], uint16(len(icmp)))
-	// RFC 4861, section 7.1.1, requires a hop limit of 255
 	ip[6] = protoICMP6
+	// RFC 4861, section 7.1.1, requires a hop limit of 255.
 	ip[7] = ndp.HopLimit
 	copy(ip[8:], src.AsSlice())
 	copy(ip[24:], dst.AsSlice())

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrNoDisks indicates that this machine cannot mount a file as a loop device.
-var ErrNoDisks = errors.New("no disks in files here")
+var ErrNoDisks = errors.New("this machine cannot mount a file as a disk")
 
 // A Disk is a separate ext4 file system backed by a file. It can be filled, frozen or made
 // read-only without affecting anything else.
@@ -117,7 +117,8 @@ func (d *Disk) Unfill() error { return os.Remove(d.fillerPath()) }
 func (d *Disk) FailReadOnly() error {
 	mountErr := run("mount", "-o", "remount,abort", d.path) // mount reports the injected error
 	if err := os.WriteFile(d.fillerPath(), nil, 0o600); !errors.Is(err, unix.EROFS) {
-		return fmt.Errorf("%s should be read-only, and writing a file says %w: %w", d.path, err, mountErr)
+		return fmt.Errorf("writing to the aborted disk %s returned %w, want EROFS; mount returned %w",
+			d.path, err, mountErr)
 	}
 	return nil
 }

@@ -50,8 +50,8 @@ func (l *Lab) NewFabric(binary string, extraBGP ...string) (*Fabric, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := errors.Join(h.Do(enableForwarding),
-			run("ip", "-n", h.ns.name, "link", "set", "lo", "up")); err != nil {
+		err = errors.Join(h.Do(enableForwarding), run("ip", "-n", h.ns.name, "link", "set", "lo", "up"))
+		if err != nil {
 			return nil, err
 		}
 		hosts[name] = h
@@ -160,8 +160,12 @@ func (f *Fabric) connect(upper, lower linkEnd) error {
 
 func bgpConfig(as int, neighbours map[int]int, extra []string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "router bgp %d\n no bgp ebgp-requires-policy\n no bgp default ipv4-unicast\n bgp bestpath as-path multipath-relax\n timers bgp 3 9\n",
-		as)
+	fmt.Fprintf(&b, `router bgp %d
+ no bgp ebgp-requires-policy
+ no bgp default ipv4-unicast
+ bgp bestpath as-path multipath-relax
+ timers bgp 3 9
+`, as)
 	for _, line := range extra {
 		fmt.Fprintf(&b, " %s\n", line)
 	}
@@ -208,11 +212,18 @@ func (f *Fabric) makeNodes(l *Lab, binary string, hosts map[string]*Host) error 
 			Binary: binary,
 			Nice:   PackagedNice,
 		}
-		config := fmt.Sprintf("cluster: fabric\nnode: %s\naddress: %s\npeers: [%s]\nkey_file: %s\ndata_dir: %s\nsocket: %s\n"+
-			// The priority of n1 makes the group move from one leaf to the other.
-			"bgp: {as: 65500, neighbors: [%s, \"%s\"]}\nvips:\n  %s: {addresses: [%s/32, \"%s/128\"], announce: bgp, placement: priority, priority: {n1: 200}}\n",
-			name, peers[i], strings.Join(peers, ", "), key, n.Data, n.Socket, v4[0], v6[0], Group, RoutedVIP4,
-			RoutedVIP6)
+		// The priority of n1 makes the group move from one leaf to the other.
+		config := fmt.Sprintf(`cluster: fabric
+node: %s
+address: %s
+peers: [%s]
+key_file: %s
+data_dir: %s
+socket: %s
+bgp: {as: 65500, neighbors: [%s, "%s"]}
+vips:
+  %s: {addresses: [%s/32, "%s/128"], announce: bgp, placement: priority, priority: {n1: 200}}
+`, name, peers[i], strings.Join(peers, ", "), key, n.Data, n.Socket, v4[0], v6[0], Group, RoutedVIP4, RoutedVIP6)
 		if err := errors.Join(os.WriteFile(n.Config, []byte(config), 0o644), h.ServeEcho()); err != nil {
 			return err
 		}
@@ -297,7 +308,7 @@ type Ownership struct {
 // up.
 func (f *Fabric) CheckHealthy(ctx context.Context) (current Ownership, err error) {
 	if current.Owner = f.ServingNode(); current.Owner == nil {
-		return current, errors.New("the clients are not all answered by one node")
+		return current, errors.New("the clients get replies from no node or from several, want one node to serve all")
 	}
 	for _, n := range f.Nodes {
 		s, err := n.APIStatus(ctx)
@@ -305,12 +316,13 @@ func (f *Fabric) CheckHealthy(ctx context.Context) (current Ownership, err error
 			return current, err
 		}
 		if slices.ContainsFunc(s.Members, func(m StatusMember) bool { return !m.Alive }) || len(s.Problems) > 0 {
-			return current, fmt.Errorf("%s is not well: members %v, problems %q", n.Name, s.Members, s.Problems)
+			return current, fmt.Errorf("%s reports the members %v and the problems %q, want all alive and no problems",
+				n.Name, s.Members, s.Problems)
 		}
 		g, _ := s.Group()
 		if g.Owner != current.Owner.Name || current.Epoch != 0 && g.Epoch != current.Epoch {
-			return current, fmt.Errorf("%s answers, and %s says that %s is owner in epoch %d",
-				current.Owner.Name, n.Name, g.Owner, g.Epoch)
+			return current, fmt.Errorf("%s reports the owner %s in epoch %d, want the serving node %s and one epoch on all nodes",
+				n.Name, g.Owner, g.Epoch, current.Owner.Name)
 		}
 		current.Epoch = g.Epoch
 	}

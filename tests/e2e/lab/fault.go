@@ -80,7 +80,7 @@ const (
 
 // String returns the effect's name for use in reports.
 func (e Effect) String() string {
-	return enum.Name(e, "effect", "unnoticed", "hand-over", "take-over", "late take-over", "dark")
+	return enum.Name(e, "effect", "no outage", "handover", "takeover", "late takeover", "unbounded outage")
 }
 
 // MaxOutage returns the longest outage that the design permits for this effect, or 0 if there is no
@@ -208,7 +208,7 @@ func (c *Cluster) ArrangeOwner(ctx context.Context, ownerIsLeader bool) error {
 			}
 		}
 	}
-	return fmt.Errorf("after %d moves leader and owner are still not arranged (owner leads: want %v)",
+	return fmt.Errorf("after %d moves, the owner being the Raft leader is still not %t",
 		tries, ownerIsLeader)
 }
 
@@ -237,7 +237,7 @@ func (c *Cluster) RunFault(ctx context.Context, f Fault) (res FaultResult, err e
 		if undo != nil {
 			err = errors.Join(err, undo())
 		}
-		return res, fmt.Errorf("do %q to %s: %w", f.Title(), inj.Node.Name, err)
+		return res, fmt.Errorf("inject %q into %s: %w", f.Title(), inj.Node.Name, err)
 	}
 	if err := Sleep(ctx, f.Duration); err != nil {
 		return res, err
@@ -257,7 +257,7 @@ func (c *Cluster) RunFault(ctx context.Context, f Fault) (res FaultResult, err e
 	}
 	if f.Verify != nil {
 		if err := f.Verify(ctx, inj); err != nil {
-			return res, fmt.Errorf("check %q at %s: %w", f.Title(), inj.Node.Name, err)
+			return res, fmt.Errorf("verify %q at %s: %w", f.Title(), inj.Node.Name, err)
 		}
 	}
 	return res, duringErr

@@ -94,12 +94,13 @@ func (r *frameReader) catchUp(to Instant) {
 	deadline := Now().Add(eventually.Slack)
 	// Each iteration wakes an idle reader by expiring its read deadline. Pause between iterations,
 	// or the reader would never get to read.
-	for pause := time.Millisecond; Instant(r.handledUpTo.Load()) < to &&
-		Now() < deadline; pause = min(2*pause, 50*time.Millisecond) {
+	pause := time.Millisecond
+	for Instant(r.handledUpTo.Load()) < to && Now() < deadline {
 		if r.conn.SetReadDeadline(time.Now()) != nil {
 			return // the socket is closed
 		}
 		<-time.After(pause)
+		pause = min(2*pause, 50*time.Millisecond)
 	}
 }
 

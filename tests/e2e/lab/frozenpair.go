@@ -87,7 +87,8 @@ func (c *Cluster) waitForResponders(ctx context.Context, hosts []string) error {
 			return nil
 		}
 		if now > deadline {
-			return fmt.Errorf("%v answer for %s, want %v; the logs are in %s", got, VIP4.Addr(), hosts, c.Lab.dir)
+			return fmt.Errorf("the hosts that reply for %s are %v, want %v; the logs are in %s",
+				VIP4.Addr(), got, hosts, c.Lab.dir)
 		}
 		if err := Sleep(ctx, pollInterval); err != nil {
 			return err

@@ -114,8 +114,8 @@ func (f *FRR) Start() error {
 // StartDaemon starts the named daemon and waits until it accepts vtysh connections.
 func (f *FRR) StartDaemon(name string) (*Process, error) {
 	// A killed daemon leaves a stale PID file.
-	if err := os.Remove(filepath.Join(frrRunDir, f.pathspace, name+".pid")); err != nil &&
-		!errors.Is(err, fs.ErrNotExist) {
+	pidFile := filepath.Join(frrRunDir, f.pathspace, name+".pid")
+	if err := os.Remove(pidFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	// FRR daemons change their user ID, which clears the parent-death signal. Run each in a PID
@@ -123,10 +123,11 @@ func (f *FRR) StartDaemon(name string) (*Process, error) {
 	p, err := f.Host.Start(Command{
 		Name: name,
 		Nice: PackagedNice,
-		Args: []string{"unshare", "--pid", "--fork", "--kill-child",
-			"sh", "-c", "\"$@\"; exit", "sh", filepath.Join(frrDaemonDir, name), "-N", f.pathspace, "--log", "stdout",
-			"-f",
-			filepath.Join(frrConfigDir, f.pathspace, name+".conf")},
+		Args: []string{
+			"unshare", "--pid", "--fork", "--kill-child", "sh", "-c", `"$@"; exit`, "sh",
+			filepath.Join(frrDaemonDir, name), "-N", f.pathspace, "--log", "stdout",
+			"-f", filepath.Join(frrConfigDir, f.pathspace, name+".conf"),
+		},
 	})
 	if err != nil {
 		return nil, err
@@ -178,7 +179,7 @@ func (f *FRR) Configure(lines ...string) error {
 	}
 	out, err := f.Vtysh(args...)
 	if strings.TrimSpace(out) != "" {
-		err = errors.Join(err, fmt.Errorf("FRR says to %q: %s", lines, out))
+		err = errors.Join(err, fmt.Errorf("FRR rejected the configuration %q: %s", lines, out))
 	}
 	return err
 }

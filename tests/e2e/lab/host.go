@@ -83,7 +83,8 @@ func (l *Lab) addHost(name string, n int, virtio bool) (*Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	h.IPv4, h.IPv6 = netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}), numberedIPv6(0, n)
+	h.IPv4 = netip.AddrFrom4([4]byte{10, 0, 0, byte(n)})
+	h.IPv6 = numberedIPv6(0, n)
 	if err := h.attachToBridge(virtio); err != nil {
 		return nil, fmt.Errorf("make host %s: %w", name, err)
 	}
@@ -116,7 +117,11 @@ func numberedIPv6(group uint16, n int) netip.Addr {
 
 func (h *Host) attachToBridge(virtio bool) error {
 	var thread int
-	if err := h.ns.do(func() error { thread = unix.Gettid(); return disableDADAndRA() }); err != nil {
+	err := h.ns.do(func() error {
+		thread = unix.Gettid()
+		return disableDADAndRA()
+	})
+	if err != nil {
 		return err
 	}
 	if virtio {
@@ -126,7 +131,7 @@ func (h *Host) attachToBridge(virtio bool) error {
 		}
 		h.lab.onClose(func() { _ = cable.Close() })
 	}
-	err := h.lab.bridge.do(func() error {
+	err = h.lab.bridge.do(func() error {
 		if virtio {
 			return errors.Join(netlink.LinkSetMaster(namedLink(h.port), namedLink("br0")),
 				netlink.LinkSetUp(namedLink(h.port)))

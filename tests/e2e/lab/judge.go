@@ -72,7 +72,7 @@ type identity struct {
 	host string
 }
 
-func (a Reply) identity() identity { return identity{a.MAC, a.Host} }
+func (r Reply) identity() identity { return identity{r.MAC, r.Host} }
 
 // An Announcement is a gratuitous ARP or an unsolicited neighbour advertisement for the VIP.
 type Announcement struct {

@@ -8,10 +8,11 @@ import (
 
 var macA, macB, macC = MAC{0xa}, MAC{0xb}, MAC{0xc}
 
-// script makes a trace out of one word for each question, asked every 5 ms from 1 s on:
-// "-" nobody answers, "a" host a after 100 µs, "ab" both, b 30 µs after a; a capital
-// letter answers 6 ms late, that is after the next question.
-func script(words ...string) Trace {
+// makeTrace builds a trace with one request per word, sent every 5 ms starting at 1 s. Each letter
+// is a reply from the host of that name: "a" arrives after 100 µs, and in "ab" host b replies 30 µs
+// after a. A capital letter arrives after 6 ms, which is after the next request. "-" means no
+// reply.
+func makeTrace(words ...string) Trace {
 	t := Trace{Observer: "judge", Period: DefaultPeriod}
 	macs := map[rune]MAC{'a': macA, 'b': macB, 'c': macC, 'A': macA, 'B': macB}
 	for n, w := range words {
@@ -43,29 +44,29 @@ func TestOverlaps(t *testing.T) {
 		want  time.Duration
 	}{
 		{"one owner", []string{"a", "a", "a", "a"}, 0},
-		{"nobody", []string{"-", "-"}, 0},
-		{"hand-over with a gap", []string{"a", "a", "-", "-", "b", "b"}, 0},
-		{"hand-over without a gap", []string{"a", "a", "b", "b"}, 0},
-		{"there and back, slowly", []string{"a", "-", "-", "b", "-", "-", "a"}, 0},
-		{"one question, two answers", []string{"a", "ab", "b"}, 5 * time.Millisecond},
-		{"one question, two answers, nothing else", []string{"ab"}, 5 * time.Millisecond},
-		{"one of b's between two of a's", []string{"a", "b", "a"}, 5 * time.Millisecond},
+		{"no owner", []string{"-", "-"}, 0},
+		{"handover with a gap", []string{"a", "a", "-", "-", "b", "b"}, 0},
+		{"handover without a gap", []string{"a", "a", "b", "b"}, 0},
+		{"slow handover and failback", []string{"a", "-", "-", "b", "-", "-", "a"}, 0},
+		{"two replies to one request", []string{"a", "ab", "b"}, 5 * time.Millisecond},
+		{"two replies to the only request", []string{"ab"}, 5 * time.Millisecond},
+		{"a reply of b between two of a", []string{"a", "b", "a"}, 5 * time.Millisecond},
 		{"flapping", []string{"a", "b", "a", "b"}, 10 * time.Millisecond},
-		{"both for five questions", []string{"a", "ab", "ab", "ab", "ab", "ab", "b"}, 25 * time.Millisecond},
-		{"both, with losses of fewer than a run", []string{"ab", "a", "-", "ab", "b"}, 20 * time.Millisecond},
-		{"twice", []string{"ab", "a", "a", "a", "a", "a", "ab"}, 10 * time.Millisecond},
+		{"two owners for five requests", []string{"a", "ab", "ab", "ab", "ab", "ab", "b"}, 25 * time.Millisecond},
+		{"two owners with brief loss", []string{"ab", "a", "-", "ab", "b"}, 20 * time.Millisecond},
+		{"two separate overlaps", []string{"ab", "a", "a", "a", "a", "a", "ab"}, 10 * time.Millisecond},
 		{"three owners count once", []string{"abc", "abc", "abc"}, 15 * time.Millisecond},
-		// a's answer was held up somewhere and overtaken by b's: when a gave it is unknown.
-		{"an answer overtaken", []string{"a", "A", "b"}, 0},
-		{"answers overtaken", []string{"a", "A", "A", "A", "b", "b", "b"}, 0},
+		// The reply of a was delayed and overtaken by that of b, so it is unknown when a sent it.
+		{"one reply overtaken", []string{"a", "A", "b"}, 0},
+		{"several replies overtaken", []string{"a", "A", "A", "A", "b", "b", "b"}, 0},
 		{"two owners, one of them slow", []string{"Ab", "Ab", "Ab", "Ab", "Ab"}, 15 * time.Millisecond},
-		{"one question, one of two answers late", []string{"aB", "-", "-"}, 0},
+		{"two replies to one request, one late", []string{"aB", "-", "-"}, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			got := Overlaps([]Trace{script(tt.words...)})
-			// Hosts answer 30 µs apart, so spans begin and end that much beside a period.
+			got := Overlaps([]Trace{makeTrace(tt.words...)})
+			// Hosts reply 30 µs apart, so the spans are not exact multiples of the period.
 			if d := TotalLength(got).Round(time.Millisecond); d != tt.want {
-				t.Errorf("Overlaps(%v) = %v, together %v; want %v", tt.words, got, d, tt.want)
+				t.Errorf("Overlaps(%q) = %v with a total length of %v, want %v", tt.words, got, d, tt.want)
 			}
 		})
 	}
@@ -74,52 +75,55 @@ func TestOverlaps(t *testing.T) {
 // TestOverlapsAcrossObservers checks that the traces of two observers are combined. An owner that
 // is partitioned together with one observer is visible only to that observer.
 func TestOverlapsAcrossObservers(t *testing.T) {
-	inside := script("a", "a", "a", "a", "a", "-", "-", "-")
-	outside := script("-", "-", "b", "b", "b", "b", "b", "b")
+	inside := makeTrace("a", "a", "a", "a", "a", "-", "-", "-")
+	outside := makeTrace("-", "-", "b", "b", "b", "b", "b", "b")
 	for i := range outside.Replies {
 		outside.Replies[i].At += Instant(time.Millisecond)
 	}
 	got := TotalLength(Overlaps([]Trace{inside, outside}))
 	if want := 15 * time.Millisecond; got != want {
-		t.Errorf("two observers: %v with two owners, want %v", got, want)
+		t.Errorf("the overlap in the traces of both observers = %v, want %v", got, want)
 	}
 	if d := TotalLength(Overlaps([]Trace{outside})); d != 0 {
-		t.Errorf("one observer alone: %v with two owners, want 0", d)
+		t.Errorf("the overlap in the trace of the outside observer alone = %v, want 0", d)
 	}
 }
 
 // TestOverlapsForClients checks that two owners are detected from a client's replies, which have no
 // MAC address.
 func TestOverlapsForClients(t *testing.T) {
-	tr := script("ab", "ab", "ab")
+	tr := makeTrace("ab", "ab", "ab")
 	for i, a := range tr.Replies {
-		tr.Replies[i].MAC, tr.Replies[i].Host = MAC{}, a.MAC.String()
+		tr.Replies[i].MAC = MAC{}
+		tr.Replies[i].Host = a.MAC.String()
 	}
 	if got, want := TotalLength(Overlaps([]Trace{tr})).Round(time.Millisecond), 15*time.Millisecond; got != want {
-		t.Errorf("%v with two owners, want %v", got, want)
+		t.Errorf("the overlap in a trace without MAC addresses = %v, want %v", got, want)
 	}
 }
 
 func TestOutage(t *testing.T) {
-	tr := script("a", "a", "-", "-", "-", "b", "b", "-")
-	from, to := tr.Requests[0], tr.Requests[7]
+	tr := makeTrace("a", "a", "-", "-", "-", "b", "b", "-")
+	from := tr.Requests[0]
+	to := tr.Requests[7]
 	got := Outage(tr.Replies, from, to)
 	want := Span{tr.Replies[1].At, tr.Replies[2].At}
 	if got != want {
-		t.Errorf("Outage = %v (%v), want %v (%v)", got, got.Length(), want, want.Length())
+		t.Errorf("Outage() with a gap between two owners = %v (%v), want %v (%v)",
+			got, got.Length(), want, want.Length())
 	}
 	if got := Outage(nil, from, to); got != (Span{from, to}) {
-		t.Errorf("Outage without answers = %v, want the whole window", got)
+		t.Errorf("Outage() without replies = %v, want the whole window %v", got, Span{from, to})
 	}
-	if got := Outage(tr.Replies[:2], from, to); got != (Span{tr.Replies[1].At, to}) {
-		t.Errorf("Outage that lasts to the end = %v", got)
+	if got, want := Outage(tr.Replies[:2], from, to), (Span{tr.Replies[1].At, to}); got != want {
+		t.Errorf("Outage() with no replies at the end of the window = %v, want %v", got, want)
 	}
 	if got := Owners(tr.Replies, from, to); !slices.Equal(got, []string{"a", "b"}) {
-		t.Errorf("Owners = %v", got)
+		t.Errorf("Owners() = %v, want [a b]", got)
 	}
 	tr.Requests = slices.Delete(tr.Requests, 2, 5)
 	if got := LongestProbeGap(tr, from, to).Length(); got != 20*time.Millisecond {
-		t.Errorf("Blind = %v, want 20ms", got)
+		t.Errorf("LongestProbeGap() with three requests missing = %v, want 20ms", got)
 	}
 }
 
@@ -136,23 +140,28 @@ func TestRequestLog_match(t *testing.T) {
 		ok   bool
 	}{
 		{3, 3*ms + ms/2, 3, true},
-		{3, (round+3)*ms - ms/10, 3, true},          // the next question with the same id was not asked yet
-		{3, (round+3)*ms - ms/100, round + 3, true}, // a clock reading's width before it
+		{3, (round+3)*ms - ms/10, 3, true},          // before the next request with the same ID
+		{3, (round+3)*ms - ms/100, round + 3, true}, // within clockSlack of that request
 		{31, 30 * ms, 0, false},
 		{7, 3 * round * ms, 2*round + 7, true},
 	} {
 		got, ok := asked.match(tt.id, tt.at)
 		if got != tt.want || ok != tt.ok {
-			t.Errorf("find(id %d, at %d) = %d, %v; want %d, %v", tt.id, tt.at, got, ok, tt.want, tt.ok)
+			t.Errorf("requestLog.match(%d, %d) = %d, %v; want %d, %v", tt.id, tt.at, got, ok, tt.want, tt.ok)
 		}
 	}
 }
 
 func TestCreatorPID(t *testing.T) {
-	for name, want := range map[string]int{"qlab-123-1-n1": 123, "qlab-x-1": 0, "other-1-2": 0, "qlab-7": 0,
-		"qlab--3-x": 0} {
+	for name, want := range map[string]int{
+		"qlab-123-1-n1": 123,
+		"qlab-x-1":      0,
+		"other-1-2":     0,
+		"qlab-7":        0,
+		"qlab--3-x":     0,
+	} {
 		if got, ok := creatorPID(name); ok != (want != 0) || ok && got != want {
-			t.Errorf("maker(%q) = %d, %v; want %d", name, got, ok, want)
+			t.Errorf("creatorPID(%q) = %d, %t; want %d, %t", name, got, ok, want, want != 0)
 		}
 	}
 }

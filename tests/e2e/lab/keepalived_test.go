@@ -12,8 +12,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// keepalivedPair is two keepalived of the machine's version, 150 and 100, as the
-// daemons under test.
+// A keepalivedPair is two instances of the system's keepalived, with priorities 150 and 100.
 type keepalivedPair struct {
 	lab     *Lab
 	hosts   [2]*Host
@@ -47,39 +46,39 @@ func startPair(t *testing.T, interval time.Duration) *keepalivedPair {
 		})
 		must.Do(t, err)
 		k.hosts[i] = h
-		// The second comes when the first is master: it has no reason to act then.
-		until(t, "k1 answers", 15*time.Second, func() bool { return k.latest() == "k1" })
+		// Start k2 only once k1 is the master, so that k2 has no reason to take over.
+		waitUntil(t, "k1 holds the VIP", 15*time.Second, func() bool { return k.latestOwner() == "k1" })
 	}
 	// A stall of k1 makes k2 take over for a moment.
-	until(t, "k2 stays in the Backup state for a second", time.Second, func() bool {
+	waitUntil(t, "k2 stays in the Backup state for a second", time.Second, func() bool {
 		from := Now()
 		time.Sleep(time.Second)
 		return !k.watches[1].WasActive(from, Now())
 	})
 	if !k.watches[0].WasActive(0, Now()) {
-		t.Error("the watch saw nothing of the master")
+		t.Error("WasActive() for the keepalived master = false, want true")
 	}
 	return k
 }
 
-// latest names the host of the latest answer.
-func (k *keepalivedPair) latest() string {
+// latestOwner returns the name of the host that sent the latest reply.
+func (k *keepalivedPair) latestOwner() string {
 	if a := k.probe.Trace().Replies; len(a) > 0 {
 		return a[len(a)-1].Host
 	}
 	return ""
 }
 
-// split waits until the judge has seen two owners for two seconds since an instant.
-func (k *keepalivedPair) split(t *testing.T, why string, from Instant) {
+// waitForSplitBrain waits until the probe has seen two owners for two seconds since from.
+func (k *keepalivedPair) waitForSplitBrain(t *testing.T, why string, from Instant) {
 	t.Helper()
-	until(t, "two hosts answer: "+why, 3*time.Second, func() bool {
+	waitUntil(t, "the probe has seen two owners for 2 s because "+why, 3*time.Second, func() bool {
 		time.Sleep(100 * time.Millisecond)
 		return TotalLength(Overlaps([]Trace{k.probe.TraceBetween(from, Now())})) > 2*time.Second
 	})
 }
 
-// verdict judges from an instant till now, and logs a row.
+// verdict logs and returns the time with two owners and the outage since from.
 func (k *keepalivedPair) verdict(t *testing.T, row string, from Instant) (two, outage time.Duration) {
 	t.Helper()
 	must.Do(t, k.probe.Err())
@@ -87,7 +86,7 @@ func (k *keepalivedPair) verdict(t *testing.T, row string, from Instant) (two, o
 	tr := k.probe.Trace().Between(from, to)
 	two = TotalLength(Overlaps([]Trace{tr}))
 	outage = Outage(tr.Replies, from, to).Length()
-	t.Logf("keepalived, %s: outage %v, client outage %v, two owners %v, %d announcements, longest time without a question %v",
+	t.Logf("keepalived, %s: outage %v, client outage %v, two owners %v, %d announcements, longest probe gap %v",
 		row, outage, Outage(k.client.Trace().Replies, from, to).Length(), two, len(tr.Announcements),
 		LongestProbeGap(tr, from, to).Length())
 	return two, outage
@@ -100,40 +99,40 @@ func TestJudge_seesKeepalivedSplitBrain(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	t.Run("kill -9", func(t *testing.T) {
-		t.Parallel() // they wait most of the time
+		t.Parallel()
 		k := startPair(t, 100*time.Millisecond)
 		from := Now()
 		must.Do(t, k.procs[0].Kill())
-		k.split(t, "the dead one's address stays", from)
+		k.waitForSplitBrain(t, "the killed master's VIP remains", from)
 		k.verdict(t, "kill -9", from)
 	})
 	t.Run("freeze", func(t *testing.T) {
-		t.Parallel() // they wait most of the time
+		t.Parallel()
 		k := startPair(t, 100*time.Millisecond)
 		from := Now()
 		must.Do(t, k.procs[0].Freeze())
-		k.split(t, "the kernel answers for the frozen one", from)
+		k.waitForSplitBrain(t, "the frozen master's kernel keeps replying", from)
 		must.Do(t, k.procs[0].Thaw())
 		thawed := Now()
-		until(t, "k1 alone answers in the end", 5*time.Second, func() bool {
+		waitUntil(t, "only k1 has replied for a second after the thaw", 5*time.Second, func() bool {
 			now := Now()
 			return now.Sub(thawed) > time.Second &&
 				slices.Equal(Owners(k.probe.TraceBetween(now.Add(-time.Second), now).Replies, 0, now), []string{"k1"})
 		})
 		k.verdict(t, "frozen and thawed", from)
 	})
-	t.Run("cut and mend", func(t *testing.T) {
-		t.Parallel() // they wait most of the time
+	t.Run("partition and heal", func(t *testing.T) {
+		t.Parallel()
 		k := startPair(t, time.Second)
 		// Both own the VIP until one receives an advert from the other. By chance, that can be too
 		// soon for the probe to notice.
-		until(t, "an outage of 1 s is followed by two owners", eventually.Slack, func() bool {
+		waitUntil(t, "an outage of 1 s is followed by two owners", eventually.Slack, func() bool {
 			from := Now()
 			must.Do(t, k.hosts[0].Isolate())
-			until(t, "k2 takes over", 5*time.Second, func() bool { return k.latest() == "k2" })
+			waitUntil(t, "k2 takes over", 5*time.Second, func() bool { return k.latestOwner() == "k2" })
 			must.Do(t, k.hosts[0].ClearLoss())
 			time.Sleep(2500 * time.Millisecond)
-			two, outage := k.verdict(t, "cut and mended", from)
+			two, outage := k.verdict(t, "partitioned and healed", from)
 			if two == 0 || outage < time.Second {
 				eventually.RecordRetry(t, "an outage of %v was followed by %v with two owners", outage, two)
 				return false
@@ -142,7 +141,7 @@ func TestJudge_seesKeepalivedSplitBrain(t *testing.T) {
 		})
 	})
 	t.Run("pull, clean stop", func(t *testing.T) {
-		t.Parallel() // they wait most of the time
+		t.Parallel()
 		eventually.Passes(t, pullAndStopKeepalived)
 	})
 }
@@ -154,14 +153,18 @@ func pullAndStopKeepalived(t *testing.T, retry eventually.RetryFunc) {
 	time.Sleep(2 * time.Second)
 	must.Do(t, k.hosts[0].Replug())
 	time.Sleep(3 * time.Second)
-	k.verdict(t, "cable out 2 s and in again", from)
-	until(t, "k1 is back", 5*time.Second, func() bool { return k.latest() == "k1" })
+	k.verdict(t, "unplugged for 2 s", from)
+	waitUntil(t, "k1 holds the VIP after it was replugged", 5*time.Second, func() bool {
+		return k.latestOwner() == "k1"
+	})
 	from = Now()
 	must.Do(t, k.procs[0].Stop(eventually.Slack))
-	until(t, "k2 answers after the clean stop", 5*time.Second, func() bool { return k.latest() == "k2" })
+	waitUntil(t, "k2 holds the VIP after the clean stop of k1", 5*time.Second, func() bool {
+		return k.latestOwner() == "k2"
+	})
 	time.Sleep(time.Second)
 	// keepalived has no fence, so a stall while it stops does cause two owners.
 	if two, _ := k.verdict(t, "clean stop", from); two != 0 {
-		retry("clean stop of keepalived: %v with two owners, want none", two)
+		retry("after a clean stop of keepalived, the VIP had two owners for %v, want never", two)
 	}
 }

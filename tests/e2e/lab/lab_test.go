@@ -33,84 +33,93 @@ func TestFaults_atPort(t *testing.T) {
 	c4 := must.Get(user.StartClient(a.IPv4, DefaultPeriod))(t)
 	c6 := must.Get(user.StartClient(a.IPv6, DefaultPeriod))(t)
 
-	observers := map[string]func() Trace{"ARP": p4.Trace, "NDP": p6.Trace, "UDP4": c4.Trace, "UDP6": c6.Trace}
-	allAnswer := func(when string) {
+	observers := map[string]func() Trace{
+		"the ARP probe":   p4.Trace,
+		"the NDP probe":   p6.Trace,
+		"the IPv4 client": c4.Trace,
+		"the IPv6 client": c6.Trace,
+	}
+	expectReplies := func(when string) {
 		t.Helper()
 		since := Now()
 		for name, tr := range observers {
-			until(t, name+" is answered "+when, 10*time.Second, func() bool { return tr().HasReplySince(since) })
+			waitUntil(t, name+" gets a reply "+when, 10*time.Second, func() bool { return tr().HasReplySince(since) })
 		}
 	}
-	noneAnswers := func(when string) {
+	expectNoReplies := func(when string) {
 		t.Helper()
 		for name, tr := range observers {
-			silent(t, name+" "+when, tr)
+			checkNoReplies(t, name+" "+when, tr)
 		}
 	}
-	allAnswer("at first")
+	expectReplies("before any fault")
 
 	must.Do(t, a.Isolate())
-	noneAnswers("in a cut")
-	if !carrier(t, a) {
-		t.Error("a silent cut took the carrier away")
+	expectNoReplies("after Isolate")
+	if !hasCarrier(t, a) {
+		t.Error("the host has no carrier after Isolate, want the carrier to stay up")
 	}
 	must.Do(t, a.ClearLoss())
-	allAnswer("after mending")
+	expectReplies("after ClearLoss")
 
 	must.Do(t, a.IsolateOneWay(Inbound))
-	noneAnswers("with frames to the host lost")
+	expectNoReplies("after IsolateOneWay(Inbound)")
 	must.Do(t, a.IsolateOneWay(Outbound))
-	noneAnswers("with frames from the host lost")
+	expectNoReplies("after IsolateOneWay(Outbound)")
 	must.Do(t, a.ClearLoss())
 	must.Do(t, a.ClearLoss())
-	allAnswer("after mending twice")
+	expectReplies("after two calls of ClearLoss")
 
 	must.Do(t, a.SetLoss(50))
 	since := Now()
-	until(t, "200 questions", 10*time.Second, func() bool {
+	waitUntil(t, "the ARP probe has sent 200 requests", 10*time.Second, func() bool {
 		return len(p4.Trace().Between(since, Now()).Requests) >= 200
 	})
 	// Requests and replies each get through half the time, so about 50 of 200 are answered.
 	last := p4.TraceBetween(since, Now()).Requests[199]
 	if got := len(p4.TraceBetween(since, last).Replies); got < 10 || got > 120 {
-		t.Errorf("with half of the frames lost each way, %d of 200 questions were answered", got)
+		t.Errorf("after SetLoss(50), %d of 200 requests got a reply, want 10 to 120", got)
 	}
 	if err := a.SetLoss(101); err == nil {
-		t.Error("a loss of 101 percent was accepted")
+		t.Error("SetLoss(101) = nil, want an error")
 	}
 	must.Do(t, a.ClearLoss())
-	allAnswer("after a lossy time")
+	expectReplies("after the packet loss has ended")
 
 	must.Do(t, a.Unplug())
-	until(t, "carrier gone", 5*time.Second, func() bool { return !carrier(t, a) })
-	noneAnswers("with the cable out")
+	waitUntil(t, "the host has no carrier after Unplug", 5*time.Second, func() bool { return !hasCarrier(t, a) })
+	expectNoReplies("after Unplug")
 	must.Do(t, a.Replug())
-	until(t, "carrier back", 5*time.Second, func() bool { return carrier(t, a) })
-	allAnswer("after plugging in")
+	waitUntil(t, "the host has carrier after Replug", 5*time.Second, func() bool { return hasCarrier(t, a) })
+	expectReplies("after Replug")
 
 	must.Do(t, l.Partition(a, judge))
-	silent(t, "user across a partition", c4.Trace)
+	checkNoReplies(t, "the client outside the partition", c4.Trace)
 	since = Now()
-	until(t, "judge inside the partition is answered", 5*time.Second, func() bool { return p4.Trace().HasReplySince(since) })
+	waitUntil(t, "the probe inside the partition gets a reply", 5*time.Second, func() bool {
+		return p4.Trace().HasReplySince(since)
+	})
 	must.Do(t, l.Heal())
-	allAnswer("after healing")
+	expectReplies("after Heal")
 
 	must.Do(t, l.Block(a, user))
 	must.Do(t, l.Block(a, user))
-	silent(t, "user, to whom a's frames are lost", c4.Trace)
+	checkNoReplies(t, "the blocked client", c4.Trace)
 	since = Now()
-	until(t, "judge is answered beside that", 5*time.Second, func() bool { return p4.Trace().HasReplySince(since) })
+	waitUntil(t, "the probe gets a reply while the client is blocked", 5*time.Second, func() bool {
+		return p4.Trace().HasReplySince(since)
+	})
 	must.Do(t, l.Unblock(a, user))
-	silent(t, "user, with one of two blocks undone", c4.Trace)
+	checkNoReplies(t, "the client that was blocked twice and unblocked once", c4.Trace)
 	must.Do(t, l.Unblock(a, user))
 	if err := l.Unblock(a, user); err == nil {
-		t.Error("what is not blocked was unblocked")
+		t.Error("Unblock of a pair that is not blocked = nil, want an error")
 	}
-	allAnswer("after unblocking")
+	expectReplies("after Unblock")
 
-	for _, ans := range p4.Trace().Replies {
-		if ans.MAC != a.MAC || ans.Host != "a" || ans.Seq < 0 {
-			t.Fatalf("ARP answer %+v: want one of host a (%v) with its question", ans, a.MAC)
+	for _, reply := range p4.Trace().Replies {
+		if reply.MAC != a.MAC || reply.Host != "a" || reply.Seq < 0 {
+			t.Fatalf("the probe recorded the reply %+v, want host a, MAC %v and a matching request", reply, a.MAC)
 		}
 	}
 	for _, p := range []*Probe{p4, p6} {
@@ -118,7 +127,7 @@ func TestFaults_atPort(t *testing.T) {
 	}
 }
 
-func carrier(t *testing.T, h *Host) (up bool) {
+func hasCarrier(t *testing.T, h *Host) (up bool) {
 	t.Helper()
 	must.Do(t, h.Do(func() error {
 		ifi, err := net.InterfaceByName("eth0")
@@ -141,30 +150,34 @@ func TestJudge_seesDuplicateAddress(t *testing.T) {
 	vip6 := netip.MustParsePrefix("2001:db8::200/64")
 	p4 := must.Get(judge.StartProbe(testVIP.Addr(), DefaultPeriod, 0))(t)
 	p6 := must.Get(judge.StartProbe(vip6.Addr(), DefaultPeriod, 0))(t)
-	give := func(h *Host, verb string) {
+	changeVIPs := func(h *Host, verb string) {
 		t.Helper()
 		must.Do(t, run("ip", "-n", h.Namespace(), "addr", verb, testVIP.String(), "dev", "eth0"))
 		must.Do(t, run("ip", "-n", h.Namespace(), "addr", verb, vip6.String(), "dev", "eth0", "nodad"))
 	}
-	give(a, "replace")
-	until(t, "a answers", 5*time.Second, func() bool {
+	changeVIPs(a, "replace")
+	waitUntil(t, "both probes have more than 20 replies from host a", 5*time.Second, func() bool {
 		return len(p4.Trace().Replies) > 20 && len(p6.Trace().Replies) > 20
 	})
 	if got := Overlaps([]Trace{p4.Trace()}); len(got) != 0 {
-		t.Errorf("one owner: Overlaps = %v", got)
+		t.Errorf("with one owner, Overlaps() = %v, want none", got)
 	}
-	give(b, "replace")
-	until(t, "both probes have seen two owners for 150 ms", 5*time.Second, func() bool {
-		return min(TotalLength(Overlaps([]Trace{p4.Trace()})),
-			TotalLength(Overlaps([]Trace{p6.Trace()}))) >= 150*time.Millisecond
+	changeVIPs(b, "replace")
+	waitUntil(t, "both probes have seen two owners for 150 ms", 5*time.Second, func() bool {
+		overlap4 := TotalLength(Overlaps([]Trace{p4.Trace()}))
+		overlap6 := TotalLength(Overlaps([]Trace{p6.Trace()}))
+		return min(overlap4, overlap6) >= 150*time.Millisecond
 	})
-	give(a, "del")
+	changeVIPs(a, "del")
 	for name, p := range map[string]*Probe{"ARP": p4, "NDP": p6} {
 		since := Now()
-		until(t, name+": b answers", 5*time.Second, func() bool { return p.Trace().HasReplySince(since) })
+		waitUntil(t, "host b replies to the "+name+" probe", 5*time.Second, func() bool {
+			return p.Trace().HasReplySince(since)
+		})
 		tr := p.Trace()
 		if got := TotalLength(Overlaps([]Trace{tr})); got < 150*time.Millisecond {
-			t.Errorf("%s: %v with two owners, want at least 150ms; owners %v", name, got, Owners(tr.Replies, 0, Now()))
+			t.Errorf("the %s probe saw two owners for %v, want at least 150ms; owners: %v",
+				name, got, Owners(tr.Replies, 0, Now()))
 		}
 		must.Do(t, p.Err())
 	}
@@ -187,7 +200,9 @@ func TestJudge_seesHandOvers(t *testing.T) {
 		old := hosts[n%2]
 		next := hosts[(n+1)%2]
 		since := Now()
-		until(t, old.Name+" answers", 5*time.Second, func() bool { return p.Trace().HasReplySince(since) })
+		waitUntil(t, "host "+old.Name+" replies to the probe", 5*time.Second, func() bool {
+			return p.Trace().HasReplySince(since)
+		})
 		time.Sleep(20*time.Millisecond + time.Duration(n)*100*time.Microsecond)
 		must.Do(t, old.nl.AddrDel(link(old), addr))
 		must.Do(t, next.nl.AddrAdd(link(next), addr))
@@ -195,15 +210,15 @@ func TestJudge_seesHandOvers(t *testing.T) {
 	must.Do(t, p.Err())
 	tr := p.Trace()
 	if got := Overlaps([]Trace{tr}); len(got) != 0 {
-		t.Errorf("Overlaps = %v, want none", got)
+		t.Errorf("after 50 clean handovers, Overlaps() = %v, want none", got)
 	}
 	if got := Owners(tr.Replies, 0, Now()); len(got) < 50 {
-		t.Errorf("%d owners one after the other, want at least 50", len(got))
+		t.Errorf("after 50 handovers, Owners() has %d entries, want at least 50", len(got))
 	}
 }
 
-// TestStepWallClock steps the time of day of a process that tells it, ahead and back, while its
-// other clock and everybody else's go on as they were.
+// TestStepWallClock steps the wall clock of one process forward and back. The boot clock of that
+// process, and the clocks of other processes, must be unaffected.
 func TestStepWallClock(t *testing.T) {
 	tier.Long(t)
 	l := NewForTest(t)
@@ -211,10 +226,10 @@ func TestStepWallClock(t *testing.T) {
 	p := must.Get(addHost(t, l, "a", 1).Start(Command{
 		Name: "time",
 		Args: []string{self},
-		Env:  []string{tellTime + "=1"},
+		Env:  []string{printTimeEnv + "=1"},
 	}))(t)
-	told := func() (wall time.Time, monotonic Instant) {
-		lines := strings.Fields(output(t, p))
+	lastPrinted := func() (wall time.Time, monotonic Instant) {
+		lines := strings.Fields(readLog(t, p))
 		if len(lines) < 2 {
 			return wall, 0
 		}
@@ -235,8 +250,8 @@ func TestStepWallClock(t *testing.T) {
 			10 * time.Hour:  50 * time.Hour,
 			-50 * time.Hour: 0,
 		}[by]
-		until(t, "the process is "+want.String()+" ahead", 5*time.Second, func() bool {
-			wall, boot := told()
+		waitUntil(t, "the wall clock of the process is "+want.String()+" ahead", 5*time.Second, func() bool {
+			wall, boot := lastPrinted()
 			ahead := time.Until(wall)
 			return ahead > want-time.Minute && ahead < want+time.Minute && Now().Sub(boot) < time.Minute
 		})
@@ -249,7 +264,7 @@ func TestProcess(t *testing.T) {
 	tier.Long(t)
 	l := NewForTest(t)
 	a := addHost(t, l, "a", 1)
-	inode := func(c Command) string {
+	runAndRead := func(c Command) string {
 		t.Helper()
 		p := must.Get(a.Start(c))(t)
 		must.Do(t, p.Wait(10*time.Second))
@@ -259,18 +274,20 @@ func TestProcess(t *testing.T) {
 	link := []string{"readlink", "/proc/self/ns/net", "/proc/self/ns/mnt"}
 	mine := must.Get(exec.Command(link[0], link[1:]...).Output())(t)
 	own := strings.Fields(string(mine))
-	plain := strings.Fields(inode(Command{Name: "plain", Args: link}))
-	apart := strings.Fields(inode(Command{Name: "apart", Args: link, PrivateMounts: true}))
+	plain := strings.Fields(runAndRead(Command{Name: "plain", Args: link}))
+	apart := strings.Fields(runAndRead(Command{Name: "apart", Args: link, PrivateMounts: true}))
 	if plain[0] == own[0] || plain[1] != own[1] {
-		t.Errorf("plain start: namespaces %v, the test's own %v; want another net and the same mnt", plain, own)
+		t.Errorf("a process has the namespaces %v and the test has %v, want different net and equal mnt", plain, own)
 	}
 	if apart[0] != plain[0] || apart[1] == own[1] {
-		t.Errorf("start with own mounts: namespaces %v; want net %s and another mnt than %s", apart, plain[0], own[1])
+		t.Errorf("a process with PrivateMounts has the namespaces %v, want %s and a mount namespace other than %s",
+			apart, plain[0], own[1])
 	}
 
-	// A family: the shell's child leaves the group, and is to be reached all the same.
-	p := must.Get(a.Start(Command{Name: "family", Args: []string{"sh", "-c", "setsid sleep 1000 & sleep 1000 & wait"}}))(t)
-	until(t, "the family is complete", 5*time.Second, func() bool {
+	// One of the shell's children leaves the process group. Signals must still reach it.
+	const script = "setsid sleep 1000 & sleep 1000 & wait"
+	p := must.Get(a.Start(Command{Name: "family", Args: []string{"sh", "-c", script}}))(t)
+	waitUntil(t, "the shell has two children, one of them outside its process group", 5*time.Second, func() bool {
 		return len(descendants(p.Pid())) == 2 && len(p.escapedDescendants()) == 1
 	})
 	family := append(descendants(p.Pid()), p.Pid())
@@ -282,12 +299,18 @@ func TestProcess(t *testing.T) {
 		return s.String()
 	}
 	must.Do(t, p.Freeze())
-	until(t, "all frozen", 5*time.Second, func() bool { return states() == "TTT" })
+	waitUntil(t, "all three processes are stopped after Freeze", 5*time.Second, func() bool {
+		return states() == "TTT"
+	})
 	must.Do(t, p.Thaw())
-	until(t, "all thawed", 5*time.Second, func() bool { return !strings.Contains(states(), "T") })
+	waitUntil(t, "no process is stopped after Thaw", 5*time.Second, func() bool {
+		return !strings.Contains(states(), "T")
+	})
 	must.Do(t, p.Freeze())
 	must.Do(t, p.Kill())
-	until(t, "all gone", 5*time.Second, func() bool { return strings.Trim(states(), "-Z") == "" })
+	waitUntil(t, "all processes have exited after Kill", 5*time.Second, func() bool {
+		return strings.Trim(states(), "-Z") == ""
+	})
 	must.Do(t, p.Kill())
 	must.Do(t, p.Stop(time.Second))
 }
@@ -302,28 +325,29 @@ func processState(pid int) string {
 	return rest[:1]
 }
 
-var until = eventually.True
+var waitUntil = eventually.True
 
 func addHost(t *testing.T, l *Lab, name string, n int) *Host {
 	t.Helper()
 	return must.Get(l.AddHost(name, n))(t)
 }
 
-// silent waits for a stretch in which questions were asked and none was answered.
-func silent(t *testing.T, what string, tr func() Trace) {
+// checkNoReplies waits until an observer has sent 30 more requests, and checks that none got a
+// reply.
+func checkNoReplies(t *testing.T, observer string, tr func() Trace) {
 	t.Helper()
-	since := Now().Add(50 * time.Millisecond) // what is on its way may arrive
-	until(t, what+": 30 questions", 10*time.Second, func() bool {
-		asked := tr().Requests
-		return len(asked) > 30 && asked[len(asked)-30] > since
+	since := Now().Add(50 * time.Millisecond) // frames in flight may still arrive
+	waitUntil(t, observer+" has sent 30 requests", 10*time.Second, func() bool {
+		sent := tr().Requests
+		return len(sent) > 30 && sent[len(sent)-30] > since
 	})
 	if tr().HasReplySince(since) {
-		t.Errorf("%s: answered all the same", what)
+		t.Errorf("%s got a reply, want none", observer)
 	}
 }
 
-// output is what a process has printed so far, in all its lives.
-func output(t *testing.T, p *Process) string {
+// readLog returns everything that a process has logged so far, including its earlier runs.
+func readLog(t *testing.T, p *Process) string {
 	t.Helper()
 	b := must.Get(os.ReadFile(p.Log))(t)
 	return string(b)

@@ -10,10 +10,10 @@ import (
 
 // printTimeEnv is the environment variable that makes the test binary print the time in a loop.
 // Each line has the wall clock in seconds and the boot time in nanoseconds.
-const tellTime = "QUORATE_LAB_PRINT_TIME"
+const printTimeEnv = "QUORATE_LAB_PRINT_TIME"
 
 func TestMain(m *testing.M) {
-	for os.Getenv(tellTime) != "" {
+	for os.Getenv(printTimeEnv) != "" {
 		fmt.Println(time.Now().Unix(), int64(Now()))
 		time.Sleep(20 * time.Millisecond)
 	}

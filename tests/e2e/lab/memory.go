@@ -13,7 +13,7 @@ import (
 )
 
 // ErrNoMemoryCgroups indicates that memory cgroups cannot be created on this machine.
-var ErrNoMemoryCgroups = errors.New("no memory groups here")
+var ErrNoMemoryCgroups = errors.New("this machine cannot create memory cgroups")
 
 // A cgroup is a control group of any controller.
 type cgroup struct{ dir string }
@@ -79,11 +79,11 @@ func (g *cgroup) wrap(args []string) []string {
 func (g *MemoryCgroup) LimitHeadroom(bytes int) error {
 	b, err := os.ReadFile(filepath.Join(g.dir, g.usageFile))
 	if err != nil {
-		return fmt.Errorf("read the use of a memory group: %w", err)
+		return fmt.Errorf("read the usage of a memory cgroup: %w", err)
 	}
 	used, err := strconv.Atoi(strings.TrimSpace(string(b)))
 	if err != nil {
-		return fmt.Errorf("read the use of a memory group: %w", err)
+		return fmt.Errorf("parse the usage of a memory cgroup: %w", err)
 	}
 	return g.setLimit(used + bytes)
 }
@@ -98,7 +98,7 @@ func (g *MemoryCgroup) setLimit(limit int) error {
 		text = "max"
 	}
 	if err := os.WriteFile(filepath.Join(g.dir, g.limitFile), []byte(text), 0); err != nil {
-		return fmt.Errorf("limit a memory group: %w", err)
+		return fmt.Errorf("set the limit of a memory cgroup: %w", err)
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func (g *MemoryCgroup) setLimit(limit int) error {
 func (g *MemoryCgroup) LimitHits() (int, error) {
 	b, err := os.ReadFile(filepath.Join(g.dir, g.eventsFile))
 	if err != nil {
-		return 0, fmt.Errorf("read how often a memory group was full: %w", err)
+		return 0, fmt.Errorf("read the limit hits of a memory cgroup: %w", err)
 	}
 	text := string(b) // v1 has a single number; v2 has lines of keys and values
 	for line := range strings.Lines(text) {
@@ -117,7 +117,7 @@ func (g *MemoryCgroup) LimitHits() (int, error) {
 	}
 	n, err := strconv.Atoi(strings.TrimSpace(text))
 	if err != nil {
-		return 0, fmt.Errorf("read how often a memory group was full: %w", err)
+		return 0, fmt.Errorf("parse the limit hits of a memory cgroup: %w", err)
 	}
 	return n, nil
 }
@@ -133,7 +133,7 @@ func rereadCommand(path string) []string {
 func createUncachedFile(path string, size int) error {
 	f, err := os.Create(path)
 	if err != nil {
-		return fmt.Errorf("make a long file: %w", err)
+		return fmt.Errorf("create an uncached file: %w", err)
 	}
 	defer func() { _ = f.Close() }()
 	block := make([]byte, 1<<20)
@@ -147,7 +147,7 @@ func createUncachedFile(path string, size int) error {
 		err = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
 	}
 	if err != nil {
-		return fmt.Errorf("make a long file: %w", err)
+		return fmt.Errorf("write an uncached file: %w", err)
 	}
 	return nil
 }
@@ -160,7 +160,7 @@ func memoryHogCommand() []string {
 // preferForOOMKill makes the process the OOM killer's first choice.
 func (p *Process) preferForOOMKill() error {
 	if err := os.WriteFile(p.procPath("oom_score_adj"), []byte("1000"), 0); err != nil {
-		return fmt.Errorf("have %s die first for want of memory: %w", p.Name, err)
+		return fmt.Errorf("set oom_score_adj of %s: %w", p.Name, err)
 	}
 	return nil
 }

@@ -143,7 +143,7 @@ func killProcessesIn(name string) error {
 		return nil // a concurrent cleanup removed the namespace
 	}
 	if err != nil {
-		return fmt.Errorf("look at namespace %s: %w", name, err)
+		return fmt.Errorf("stat namespace %s: %w", name, err)
 	}
 	procs, err := os.ReadDir("/proc")
 	if err != nil {
@@ -163,7 +163,7 @@ func killProcessesIn(name string) error {
 			continue
 		}
 		if err := unix.Kill(pid, unix.SIGKILL); err != nil && !errors.Is(err, unix.ESRCH) {
-			errs = append(errs, fmt.Errorf("end left-over process %d in %s: %w", pid, name, err))
+			errs = append(errs, fmt.Errorf("kill stale process %d in %s: %w", pid, name, err))
 		}
 	}
 	return errors.Join(errs...)

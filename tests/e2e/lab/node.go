@@ -32,7 +32,7 @@ type Node struct {
 // Start starts the node's daemon, which must not be running already.
 func (n *Node) Start() error {
 	if n.proc != nil && n.proc.Running() {
-		return fmt.Errorf("start %s: it runs already (pid %d)", n.Name, n.proc.Pid())
+		return fmt.Errorf("start %s: it is already running (pid %d)", n.Name, n.proc.Pid())
 	}
 	p, err := n.Host.Start(Command{
 		Name:          "quorate",
@@ -63,10 +63,10 @@ func (n *Node) exitError() error {
 	}
 	log, err := os.ReadFile(n.proc.Log)
 	if err != nil {
-		return fmt.Errorf("%s ended by itself (%s), and its log cannot be read: %w", n.Name, how, err)
+		return fmt.Errorf("%s exited unexpectedly (%s), and its log cannot be read: %w", n.Name, how, err)
 	}
 	lines := strings.Split(strings.TrimSpace(string(log)), "\n")
-	return fmt.Errorf("%s ended by itself (%s); the end of its log %s:\n%s",
+	return fmt.Errorf("%s exited unexpectedly (%s); the end of its log %s:\n%s",
 		n.Name, how, n.proc.Log, strings.Join(lines[max(0, len(lines)-6):], "\n"))
 }
 
@@ -93,11 +93,11 @@ func (n *Node) moveOnce(ctx context.Context, to *Node) error {
 func (n *Node) Status(ctx context.Context) (Status, error) {
 	var s Status
 	if n.proc == nil || !n.proc.Running() {
-		return s, fmt.Errorf("%s does not run", n.Name)
+		return s, fmt.Errorf("%s is not running", n.Name)
 	}
 	out, cliErr := RunCLI(ctx, n.Binary, "status", "--json", "--socket", n.Socket)
 	if err := json.Unmarshal(out, &s); err != nil && cliErr == nil {
-		return s, fmt.Errorf("read the status of %s: %w; it was: %s", n.Name, err, out)
+		return s, fmt.Errorf("parse the status of %s: %w; the output was: %s", n.Name, err, out)
 	}
 	// Otherwise the daemon replied, although the command exits with 1 when there is no quorum.
 	if s.Node == "" {
@@ -110,10 +110,10 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 func (n *Node) APIStatus(ctx context.Context) (Status, error) {
 	var s Status
 	if n.proc == nil || !n.proc.Running() {
-		return s, fmt.Errorf("%s does not run", n.Name)
+		return s, fmt.Errorf("%s is not running", n.Name)
 	}
 	if err := GetJSON(ctx, n.Socket, "/v1/status", &s); err != nil {
-		return s, fmt.Errorf("ask %s: %w", n.Name, err)
+		return s, fmt.Errorf("get the status of %s: %w", n.Name, err)
 	}
 	return s, nil
 }
@@ -140,7 +140,7 @@ func GetJSON(ctx context.Context, socket, path string, v any) error {
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s %s", path, resp.Status)
+		return fmt.Errorf("GET %s returned %s, want 200 OK", path, resp.Status)
 	}
 	return json.NewDecoder(resp.Body).Decode(v)
 }

@@ -74,7 +74,8 @@ func (l *Lab) updateBlocks(pairs [][2]string, delta int) error {
 `)
 	}
 	for p, delta := range want {
-		before, after := l.blocked[p], l.blocked[p]+delta
+		before := l.blocked[p]
+		after := before + delta
 		switch {
 		case after < 0:
 			return fmt.Errorf("unblock %s to %s: it is not blocked", p[0], p[1])
@@ -99,7 +100,8 @@ func (l *Lab) updateBlocks(pairs [][2]string, delta int) error {
 // host. Frames from other hosts, such as clients, pass. Each call replaces the previous one, and a
 // percentage of 0 ends the loss.
 func (l *Lab) SetLossTowards(to *Host, senders []*Host, percent int) error {
-	script := "table bridge lossy { chain towards { type filter hook forward priority 0; }; }\nflush chain bridge lossy towards\n"
+	script := "table bridge lossy { chain towards { type filter hook forward priority 0; }; }\n" +
+		"flush chain bridge lossy towards\n"
 	if percent > 0 {
 		for _, from := range senders {
 			script += fmt.Sprintf("add rule bridge lossy towards iifname %q oifname %q %s\n",

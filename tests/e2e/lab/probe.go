@@ -189,21 +189,28 @@ func (p *Probe) sendRequest() (more bool) {
 	select {
 	case <-p.cancel:
 	default:
-		n := p.requests.len()
-		errno := unix.Errno(0)
-		if !p.requests.add(Now()) {
-			p.setErr(fmt.Errorf("asked %d times, which is all it can log", n))
-		} else if err := p.receiver.raw.Control(func(fd uintptr) {
-			errno = sendRaw(fd,
-				p.requestFrames[n%senderIDs])
-		}); err != nil || errno != 0 && !isLinkDown(errno) {
-			p.setErr(fmt.Errorf("send question %d: %w", n, cmp.Or(err, error(errno))))
-		} else {
+		err := p.sendNext()
+		if err == nil {
 			return true
 		}
+		p.setErr(err)
 	}
 	p.sendWG.Done()
 	return false
+}
+
+// sendNext logs and sends one request. It ignores the errors of a link that is down.
+func (p *Probe) sendNext() error {
+	n := p.requests.len()
+	if !p.requests.add(Now()) {
+		return fmt.Errorf("the request log is full after %d requests", n)
+	}
+	var errno unix.Errno
+	err := p.receiver.raw.Control(func(fd uintptr) { errno = sendRaw(fd, p.requestFrames[n%senderIDs]) })
+	if err != nil || errno != 0 && !isLinkDown(errno) {
+		return fmt.Errorf("send request %d: %w", n, cmp.Or(err, error(errno)))
+	}
+	return nil
 }
 
 // A sendSchedule defines when probes send: at every multiple of period on the clock, plus offset.
@@ -277,7 +284,8 @@ func tuneRuntime(n int) {
 	if runtimeTuning.probes == 0 {
 		runtimeTuning.gcPercent = debug.SetGCPercent(relaxedGCPercent)
 	}
-	if runtimeTuning.probes += n; runtimeTuning.probes == 0 {
+	runtimeTuning.probes += n
+	if runtimeTuning.probes == 0 {
 		debug.SetGCPercent(runtimeTuning.gcPercent)
 	}
 }
@@ -331,7 +339,8 @@ func (p *Probe) record(mac MAC, id int, at Instant) {
 	}
 	a := Reply{MAC: mac, Host: host, At: at, Seq: -1}
 	if n, ok := p.requests.match(id, at); ok {
-		a.Seq, a.Sent = n, p.requests.at(n)
+		a.Seq = n
+		a.Sent = p.requests.at(n)
 	}
 	p.trace.Replies = append(p.trace.Replies, a)
 }

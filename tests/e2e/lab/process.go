@@ -90,7 +90,8 @@ func (l *Lab) start(ns *netns, c Command) (*Process, error) {
 	if err := ns.do(func() error { return withOriginalPriority(p.cmd.Start) }); err != nil {
 		return nil, fmt.Errorf("start %s: %w", p.Name, err)
 	}
-	l.procs, p.startedAt = append(l.procs, p), Now()
+	l.procs = append(l.procs, p)
+	p.startedAt = Now()
 	go func() {
 		p.err = p.cmd.Wait()
 		close(p.done)
@@ -139,7 +140,7 @@ func (p *Process) Wait(timeout time.Duration) error {
 	case <-p.done:
 		return p.err
 	case <-time.After(timeout + eventually.Slack):
-		return fmt.Errorf("%s (pid %d) still runs after %v; its log is %s",
+		return fmt.Errorf("%s (pid %d) has not exited after %v; its log is %s",
 			p.Name, p.Pid(), timeout+eventually.Slack, p.Log)
 	}
 }
@@ -200,7 +201,7 @@ func (p *Process) signal(sig unix.Signal) error {
 	escaped := p.escapedDescendants()
 	if sig == unix.SIGKILL && len(escaped) > 0 {
 		if err := kill(-p.Pid(), unix.SIGSTOP); err != nil {
-			return fmt.Errorf("hold %s still: %w", p.Name, err)
+			return fmt.Errorf("suspend %s: %w", p.Name, err)
 		}
 	}
 	for _, pid := range append(escaped, -p.Pid()) {

@@ -64,7 +64,7 @@ func ResourceFaults() []Fault {
 		},
 		Fault{
 			Name:        "oom",
-			Description: "killed for want of memory",
+			Description: "killed by the OOM killer",
 			Target:      TargetOwner,
 			Effect:      Takeover,
 			Duration:    3 * time.Second,
@@ -84,7 +84,7 @@ func (c *Cluster) CheckSupported(f Fault) error {
 	case kind == "wall" && runtime.GOARCH != "amd64":
 		return ErrNoClockStep
 	case kind == "partition" && c.Inside == nil:
-		return errors.New("the cluster has no host inside")
+		return errors.New("the partition fault requires ClusterOptions.InsideProbe")
 	}
 	return nil
 }
@@ -122,8 +122,8 @@ func failDisk(ctx context.Context, inj *Injection) (func() error, error) {
 	if err := inj.Node.Disk.FailReadOnly(); err != nil {
 		return nil, err
 	}
-	return func() error { return errors.Join(inj.Node.proc.Kill(), inj.Node.Disk.Replace(), inj.Node.Start()) },
-		inj.waitForOtherLeader(ctx, diskErrorMessage)
+	undo := func() error { return errors.Join(inj.Node.proc.Kill(), inj.Node.Disk.Replace(), inj.Node.Start()) }
+	return undo, inj.waitForOtherLeader(ctx, diskErrorMessage)
 }
 
 func freezeDisk(ctx context.Context, inj *Injection) (func() error, error) {
@@ -194,8 +194,8 @@ const memoryHeadroom = 32 << 20 // bytes
 func exhaustMemory(ctx context.Context, inj *Injection) (func() error, error) {
 	n := inj.Node
 	path := filepath.Join(inj.Cluster.Lab.dir, "long")
-	if err := errors.Join(createUncachedFile(path, 4*memoryHeadroom),
-		n.memory.LimitHeadroom(memoryHeadroom)); err != nil {
+	err := errors.Join(createUncachedFile(path, 4*memoryHeadroom), n.memory.LimitHeadroom(memoryHeadroom))
+	if err != nil {
 		return nil, err
 	}
 	p, err := n.Host.Start(Command{Name: "reader", Args: rereadCommand(path), Memory: n.memory})
@@ -217,7 +217,8 @@ func verifyMemoryLimitHit(_ context.Context, inj *Injection) error {
 	const minHits = 100
 	times, err := inj.Node.memory.LimitHits()
 	if err == nil && times < minHits {
-		err = fmt.Errorf("the memory of %s was full only %d times", inj.Node.Name, times)
+		err = fmt.Errorf("the cgroup of %s reached its memory limit %d times, want at least %d",
+			inj.Node.Name, times, minHits)
 	}
 	return err
 }
@@ -235,7 +236,7 @@ func oomKillNode(_ context.Context, inj *Injection) (func() error, error) {
 	}
 	err = n.proc.Wait(limit)
 	if n.proc.Running() {
-		return nil, errors.Join(fmt.Errorf("the kernel does not end it: %w", err), p.Kill())
+		return nil, errors.Join(fmt.Errorf("the OOM killer did not kill the daemon: %w", err), p.Kill())
 	}
 	return func() error { return errors.Join(n.memory.RemoveLimit(), n.Start()) }, p.Kill()
 }

@@ -46,10 +46,12 @@ func (l *Lab) recordRetriedMove(err error) {
 // transientErrors lists substrings of the errors that a command returns when a node was short of
 // CPU time or waited for its disk.
 var transientErrors = []string{
+	// The new owner was slow.
 	"(not-open", "(owner-lost", "did not start serving it within", "no response within", "did not answer for it within",
-	"no answer within", "is unreachable from a majority", "is not heard by a majority", // The new owner was slow
+	"no answer within", "is unreachable from a majority", "is not heard by a majority",
+	// The leader was slow.
 	"the outcome is unknown", "the outcome is not known", "no Raft leader is known", "this node is not the Raft leader",
-	"the Raft leader is busy", // The leader was slow
+	"the Raft leader is busy",
 }
 
 func isTransient(msg string) bool {

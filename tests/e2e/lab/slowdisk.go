@@ -91,9 +91,9 @@ func (d *SlowDisk) InstallNode(n *Node) (err error) {
 // Congest makes p and its descendants compete for the disk with other readers on host h, until the
 // returned process is killed.
 func (d *SlowDisk) Congest(h *Host, p *Process) (*Process, error) {
+	procs := filepath.Join(d.throttle.dir, "cgroup.procs")
 	for _, pid := range append(descendants(p.Pid()), p.Pid()) {
-		if err := os.WriteFile(filepath.Join(d.throttle.dir, "cgroup.procs"), []byte(strconv.Itoa(pid)),
-			0); err != nil {
+		if err := os.WriteFile(procs, []byte(strconv.Itoa(pid)), 0); err != nil {
 			return nil, fmt.Errorf("throttle %s: %w", p.Name, err)
 		}
 	}

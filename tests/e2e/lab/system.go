@@ -27,7 +27,7 @@ done
 mount -t tmpfs run /run
 mkdir -m 1777 /run/lock
 rm -rf /etc/quorate /var/lib/quorate
-rm -f /var/lib/man-db/auto-update # an index of all manual pages takes dpkg a while
+rm -f /var/lib/man-db/auto-update # keeps dpkg from indexing all manual pages, which is slow
 hostname "$1"
 touch "$2"
 while sleep 1d; do :; done`
@@ -60,7 +60,7 @@ func (h *Host) Boot(ctx context.Context) (*System, error) {
 		}
 		if !p.Running() || Now() > deadline {
 			log, _ := os.ReadFile(p.Log)
-			return nil, fmt.Errorf("boot %s: it is not up: %s", h.Name, log)
+			return nil, fmt.Errorf("boot %s: the boot script exited or timed out: %s", h.Name, log)
 		}
 		if err := Sleep(ctx, 10*time.Millisecond); err != nil {
 			return nil, err

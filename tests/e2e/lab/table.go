@@ -46,8 +46,9 @@ func FaultByName(name string) (Fault, bool) {
 // those that do. The partition fault requires ClusterOptions.InsideProbe, because only the inside
 // probe can observe an owner that is partitioned together with its clients.
 func FaultTable() []Fault {
-	return slices.Concat(processFaults(), linkFaults(), commandFaults(), pairFaults(), leaderFaults(), clockFaults(),
-		LoadFaults())
+	return slices.Concat(
+		processFaults(), linkFaults(), commandFaults(), pairFaults(), leaderFaults(), clockFaults(), LoadFaults(),
+	)
 }
 
 func processFaults() []Fault {
@@ -114,7 +115,7 @@ func processFaults() []Fault {
 		},
 		{
 			Name:          "kill-start",
-			Description:   "kill -9, started within the lease",
+			Description:   "kill -9, restarted within the lease",
 			Target:        TargetOwner,
 			Effect:        Takeover,
 			Duration:      quickRestartDelay,
@@ -123,7 +124,7 @@ func processFaults() []Fault {
 		},
 		{
 			Name:          "stop-start",
-			Description:   "clean stop, started at once",
+			Description:   "clean stop, restarted immediately",
 			Target:        TargetOwner,
 			Effect:        Handover,
 			FixedDuration: true,
@@ -131,7 +132,7 @@ func processFaults() []Fault {
 		},
 		{
 			Name:        "kill-all",
-			Description: "all three killed for %v, started",
+			Description: "all nodes killed, restarted after %v",
 			Target:      TargetOwner,
 			Effect:      UnboundedOutage,
 			Duration:    3 * time.Second,
@@ -139,7 +140,7 @@ func processFaults() []Fault {
 		},
 		{
 			Name:        "two-killed",
-			Description: "the owner and another killed for %v, started",
+			Description: "the owner and a peer killed, restarted after %v",
 			Target:      TargetOwner,
 			Effect:      UnboundedOutage,
 			Duration:    5 * time.Second,
@@ -164,7 +165,7 @@ func linkFaults() []Fault {
 		},
 		{
 			Name:        "deaf",
-			Description: "deaf %v",
+			Description: "inbound frames dropped for %v",
 			Target:      TargetOwner,
 			Effect:      LateTakeover,
 			Layer:       LinkLayer,
@@ -173,7 +174,7 @@ func linkFaults() []Fault {
 		},
 		{
 			Name:        "mute",
-			Description: "mute %v",
+			Description: "outbound frames dropped for %v",
 			Target:      TargetOwner,
 			Effect:      Takeover,
 			Layer:       LinkLayer,
@@ -182,7 +183,7 @@ func linkFaults() []Fault {
 		},
 		{
 			Name:          "flap",
-			Description:   "cable out and in, 8 times 60 ms",
+			Description:   "cable unplugged 8 times for 60 ms",
 			Target:        TargetOwner,
 			Effect:        LateTakeover,
 			Layer:         LinkLayer,
@@ -205,7 +206,7 @@ func commandFaults() []Fault {
 	return []Fault{
 		{
 			Name:        "release",
-			Description: "release by hand",
+			Description: "manual release",
 			Target:      TargetOwner,
 			Effect:      Takeover,
 			Layer:       CommandLayer,
@@ -213,7 +214,7 @@ func commandFaults() []Fault {
 		},
 		{
 			Name:        "release-frozen",
-			Description: "release by hand while frozen",
+			Description: "manual release while frozen",
 			Target:      TargetOwner,
 			Effect:      Takeover,
 			Duration:    500 * time.Millisecond,
@@ -226,7 +227,7 @@ func pairFaults() []Fault {
 	return []Fault{
 		{
 			Name:        "pair",
-			Description: "one pair cut for %v",
+			Description: "partitioned from one peer for %v",
 			Target:      TargetOwner,
 			Effect:      NoOutage,
 			Layer:       PairLayer,
@@ -235,7 +236,7 @@ func pairFaults() []Fault {
 		},
 		{
 			Name:        "pair-from",
-			Description: "not heard by one other for %v",
+			Description: "frames to one peer dropped for %v",
 			Target:      TargetOwner,
 			Effect:      NoOutage,
 			Layer:       PairLayer,
@@ -244,7 +245,7 @@ func pairFaults() []Fault {
 		},
 		{
 			Name:        "pair-to",
-			Description: "deaf to one other for %v",
+			Description: "frames from one peer dropped for %v",
 			Target:      TargetOwner,
 			Effect:      NoOutage,
 			Layer:       PairLayer,
@@ -272,7 +273,7 @@ func clockFaults() []Fault {
 	return []Fault{
 		{
 			Name:        "wall-step",
-			Description: "time of day stepped 400 days ahead for %v, then back",
+			Description: "wall clock stepped 400 days ahead for %v, then back",
 			Target:      TargetOwner,
 			Effect:      NoOutage,
 			Layer:       ProcessLayer,
@@ -281,7 +282,7 @@ func clockFaults() []Fault {
 		},
 		{
 			Name:        "wall-kill",
-			Description: "time of day stepped 400 days at all, ahead and back; kill -9",
+			Description: "wall clocks stepped 400 days ahead or back on all nodes; kill -9",
 			Target:      TargetOwner,
 			Effect:      Takeover,
 			Duration:    3 * time.Second,
@@ -296,7 +297,7 @@ func LoadFaults() []Fault {
 	return []Fault{
 		{
 			Name:        "starve",
-			Description: "busy loops, 2 to a processor, for %v",
+			Description: "two busy loops per CPU for %v",
 			Target:      TargetOwner,
 			Effect:      NoOutage,
 			Layer:       LoadLayer,
@@ -305,7 +306,7 @@ func LoadFaults() []Fault {
 		},
 		{
 			Name:        "starve-kill",
-			Description: "starved, and kill -9",
+			Description: "CPU load and kill -9",
 			Target:      TargetOwner,
 			Effect:      Takeover,
 			Duration:    3 * time.Second,
@@ -313,7 +314,7 @@ func LoadFaults() []Fault {
 		},
 		{
 			Name:        "starve-cut",
-			Description: "starved, and cut %v",
+			Description: "CPU load and isolated for %v",
 			Target:      TargetOwner,
 			Effect:      Takeover,
 			Duration:    5 * time.Second,
@@ -427,10 +428,10 @@ func releaseWhileFrozen(ctx context.Context, inj *Injection) (func() error, erro
 	}
 	out, err := inj.runRelease(ctx)
 	if err == nil {
-		return p.Thaw, fmt.Errorf("quorate release succeeded beside a frozen daemon: %s", out)
+		return p.Thaw, fmt.Errorf("quorate release succeeded while the daemon is frozen, want a refusal: %s", out)
 	}
 	if !strings.Contains(err.Error(), "does not respond") {
-		return p.Thaw, fmt.Errorf("quorate release does not say why it refuses: %w", err)
+		return p.Thaw, fmt.Errorf("quorate release failed without saying that the daemon does not respond: %w", err)
 	}
 	return p.Thaw, nil
 }
@@ -514,7 +515,7 @@ func verifyClockStepLogged(_ context.Context, inj *Injection) error {
 	}
 	// One match is enough, because a follower may have had nothing to log.
 	if !strings.Contains(all.String(), ahead) && !strings.Contains(all.String(), back) {
-		return fmt.Errorf("no line of the logs has %q or %q: the step was not seen; they are\n%s",
+		return fmt.Errorf("no log line contains %q or %q, want the daemons to see the stepped clock; logs:\n%s",
 			ahead, back, all.String())
 	}
 	return nil

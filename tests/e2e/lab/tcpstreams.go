@@ -75,7 +75,7 @@ func MoveDuringTransfer() Fault {
 				if err := streams.Close(); err != nil || after > before {
 					return err
 				}
-				return errors.New("nothing has passed since the move")
+				return errors.New("the TCP connection has transferred no data since the move, want it to continue")
 			}, err
 		},
 	}
@@ -133,7 +133,7 @@ func (s *TCPStreams) echoLoop(c net.Conn, size int, interval time.Duration) erro
 			return err
 		}
 		if !bytes.Equal(block, back) {
-			return errors.New("other bytes came back")
+			return errors.New("the echoed data differs from the data that was sent")
 		}
 		s.BytesEchoed.Add(int64(size))
 		<-time.After(interval)

@@ -16,7 +16,7 @@ import (
 func NewForTest(t testing.TB) *Lab {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("this test makes network namespaces and needs root")
+		t.Skip("this test creates network namespaces and needs root")
 	}
 	if _, err := CleanUpStale(); err != nil {
 		t.Fatal(err)

@@ -37,7 +37,7 @@ func (u Usage) WakeupsPerSecond(since Usage) float64 {
 func (p *Process) Usage() (u Usage, err error) {
 	for _, pid := range append(descendants(p.Pid()), p.Pid()) {
 		if err := u.add(filepath.Join("/proc", strconv.Itoa(pid))); err != nil {
-			return u, fmt.Errorf("read what %s (pid %d) takes: %w", p.Name, pid, err)
+			return u, fmt.Errorf("read the resource usage of %s (pid %d): %w", p.Name, pid, err)
 		}
 	}
 	u.At = Now()
@@ -61,7 +61,7 @@ func (u *Usage) add(dir string) error {
 		var ran time.Duration
 		var waited, times int
 		if _, err := fmt.Sscan(string(text), &ran, &waited, &times); err != nil {
-			return fmt.Errorf("%s has %q: %w", thread, text, err)
+			return fmt.Errorf("parse %q from %s: %w", text, thread, err)
 		}
 		u.CPUTime += ran
 		u.Wakeups += times
@@ -72,7 +72,7 @@ func (u *Usage) add(dir string) error {
 	}
 	fields := strings.Fields(string(text))
 	if len(fields) < 2 {
-		return fmt.Errorf("%s/statm has %q", dir, text)
+		return fmt.Errorf("%s/statm contains %q, want at least two fields", dir, text)
 	}
 	pages, err := strconv.Atoi(fields[1])
 	u.Memory += pages * os.Getpagesize()

@@ -63,7 +63,7 @@ func (c *Cluster) observersErr() error {
 		errs = append(errs, w.Err())
 	}
 	if c.Keepalived != nil && !c.Keepalived.Running() {
-		errs = append(errs, fmt.Errorf("keepalived ended by itself: %w; its log is %s",
+		errs = append(errs, fmt.Errorf("keepalived exited unexpectedly: %w; its log is %s",
 			c.Keepalived.Wait(0), c.Keepalived.Log))
 	}
 	return errors.Join(errs...)

@@ -75,7 +75,7 @@ func (h *Host) StartVRRPWatch(addrs ...netip.Addr) (*VRRPWatch, error) {
 	})
 	h.lab.onClose(w.Close)
 	if err != nil {
-		return nil, fmt.Errorf("follow the addresses of %s: %w", h.Name, err)
+		return nil, fmt.Errorf("subscribe to the address changes of %s: %w", h.Name, err)
 	}
 	w.wg.Go(func() { w.setErr(w.trackAddresses(addrs)) })
 	return w, nil

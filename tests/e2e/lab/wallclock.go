@@ -18,7 +18,7 @@ import (
 
 // ErrNoClockStep indicates that the wall clock of a single process cannot be stepped on this
 // architecture.
-var ErrNoClockStep = errors.New("the time of day of one process can be stepped on amd64 only")
+var ErrNoClockStep = errors.New("the wall clock of a single process can be stepped only on amd64")
 
 // clockGettimeStub is amd64 code that replaces clock_gettime in one process. Stepping the machine's
 // wall clock would affect every process. However, programs read the clock through the vDSO (see
@@ -33,8 +33,9 @@ var ErrNoClockStep = errors.New("the time of day of one process can be stepped o
 //	1: ret
 //
 // The patched process sees a stepped wall clock, while its other clocks are unchanged.
-var clockGettimeStub = []byte{0xb8, 0xe4, 0, 0, 0, 0x0f, 0x05, 0x85, 0xff, 0x75, 0x07, 0x48, 0x81, 0x06, 0, 0, 0, 0,
-	0xc3}
+var clockGettimeStub = []byte{
+	0xb8, 0xe4, 0, 0, 0, 0x0f, 0x05, 0x85, 0xff, 0x75, 0x07, 0x48, 0x81, 0x06, 0, 0, 0, 0, 0xc3,
+}
 
 // stubStepOffset is the offset in clockGettimeStub of the step, a signed 32-bit number of seconds.
 const stubStepOffset = 14
@@ -53,13 +54,13 @@ func (p *Process) StepWallClock(by time.Duration) error {
 		}
 		done, err := p.tryStepWallClock(int64(by / time.Second))
 		if err != nil {
-			return fmt.Errorf("step the time of day of %s: %w", p.Name, err)
+			return fmt.Errorf("step the wall clock of %s: %w", p.Name, err)
 		}
 		if done {
 			return nil
 		}
 	}
-	return fmt.Errorf("step the time of day of %s: a thread was reading it, %d times over", p.Name, tries)
+	return fmt.Errorf("step the wall clock of %s: a thread was inside clock_gettime in all %d attempts", p.Name, tries)
 }
 
 // tryStepWallClock makes one attempt to patch the vDSO. It returns false if a thread was executing
@@ -131,7 +132,7 @@ func (p *Process) waitStopped() error {
 			return nil
 		}
 		if Now() > deadline {
-			return errors.New("it does not stop")
+			return errors.New("some threads are still running 5 s after SIGSTOP")
 		}
 		time.Sleep(time.Millisecond)
 	}
@@ -151,7 +152,7 @@ func (p *Process) hasThreadIn(from, to uint64) (bool, error) {
 		words := strings.Fields(string(b)) // the last field is the program counter
 		pc, err := strconv.ParseUint(words[len(words)-1], 0, 64)
 		if err != nil {
-			return false, fmt.Errorf("read where a thread stands, %q: %w", b, err)
+			return false, fmt.Errorf("parse the program counter in %q: %w", b, err)
 		}
 		if from <= pc && pc < to {
 			return true, nil
@@ -173,7 +174,7 @@ func vdsoStart(pid string) (uint64, error) {
 		from, _, _ := strings.Cut(line, "-")
 		return strconv.ParseUint(from, 16, 64)
 	}
-	return 0, errors.New("it has no [vdso]")
+	return 0, errors.New("the process has no [vdso] mapping")
 }
 
 // clockGettimeOffset returns the offset of clock_gettime in the vDSO, which is the same in every

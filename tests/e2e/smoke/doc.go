@@ -1,3 +1,3 @@
-// Package smoke has the only end-to-end test of the short tier: a cluster of real daemons beside
-// keepalived, which goes through a kill, a partition and a move.
+// Package smoke has the only end-to-end test of the short tier. It runs a cluster of real daemons
+// next to keepalived, and injects a kill, a partition and a move.
 package smoke

@@ -16,10 +16,10 @@ import (
 const advertInterval = 5 * time.Second
 
 // TestCluster injects each fault into the owner of an IPv4 and an IPv6 VIP. Another node must take
-// over while the fault lasts, two hosts must never answer at once, and keepalived must stay a
-// Backup.
+// over while the fault lasts, there must never be two owners, and keepalived must stay a Backup.
 //
-// The test runs beside the compiler and other tests, so it has a long lease and asserts no time.
+// The test runs alongside the compiler and other tests, so it uses a long lease and asserts no time
+// limits.
 func TestCluster(t *testing.T) {
 	l := lab.NewForTest(t)
 	if _, err := exec.LookPath("keepalived"); err != nil {
@@ -47,24 +47,24 @@ func TestCluster(t *testing.T) {
 	<-keepalivedTimeout
 	verdict := must.Get(c.Judge(0, lab.Now()))(t)
 	if verdict.TwoOwners != 0 {
-		t.Errorf("two hosts answered for %v at %v, want never", verdict.TwoOwners, verdict.Overlaps)
+		t.Errorf("the VIP had two owners for %v (at %v), want never", verdict.TwoOwners, verdict.Overlaps)
 	}
 	if verdict.KeepalivedActive {
-		t.Error("keepalived became the master, want it to stay a Backup")
+		t.Error("the external keepalived became active, want it to stay in the Backup state")
 	}
 }
 
-// runFault injects the named fault, and undoes it once another host answers in both address
+// runFault injects the named fault, and undoes it once another host replies in both address
 // families.
 func runFault(t *testing.T, c *lab.Cluster, name string) {
 	fault, ok := lab.FaultByName(name)
 	if !ok {
-		t.Fatalf("the lab has no fault %q", name)
+		t.Fatalf("FaultByName(%q) found no fault", name)
 	}
 	fault.Duration = 0
 	fault.During = func(_ context.Context, inj *lab.Injection) error {
 		for _, probe := range []*lab.Probe{c.Probes4[0], c.Probes6[0]} {
-			eventually.True(t, "another host than "+inj.Node.Name+" answers", lab.LongLease, func() bool {
+			eventually.True(t, "a host other than "+inj.Node.Name+" replies for the VIP", lab.LongLease, func() bool {
 				now := lab.Now()
 				replies := probe.TraceBetween(now.Add(-time.Second), now).Replies
 				return len(replies) > 0 && replies[len(replies)-1].Host != inj.Node.Name
