@@ -1,10 +1,10 @@
 package scenarios
 
 import (
+	"fmt"
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -28,51 +28,52 @@ func TestAdminApplyConfig(t *testing.T) {
 	n3 := c.Nodes[2]
 	file := filepath.Join(t.TempDir(), "vips.yaml")
 	write := func(text string) { must.Do(t, os.WriteFile(file, []byte(text), 0o600)) }
-	present := order(t, c, n1, 0, nil, "history", "1", "--socket", n1.Socket)
+	current := expectCLI(t, c, n1, 0, nil, "history", "1")
 	web, _ := status(t, n1).Group()
 
-	must.Do(t, run("ip", "-n", n3.Host.Namespace(), "link", "add", "extra", "type", "veth", "peer", "name", "extra-end"))
-	write(strings.Replace(present, "api:\n", "api:\n    track_interfaces: [extra]\n", 1))
-	line := strings.Count(present[:strings.Index(present, "api:\n")], "\n") + 2
-	where := ": " + file + ":" + strconv.Itoa(line) + ":24: vips.api.track_interfaces[extra]" // each refusal names the host and the line
-	out := order(t, c, n1, 1, []string{"nothing was changed", n1.Name + where, n2.Name + where}, "apply", file,
-		"--socket", n1.Socket)
+	must.Do(t, run("ip", "-n", n3.Host.Namespace(), "link", "add", "extra",
+		"type", "veth", "peer", "name", "extra-end"))
+	write(strings.Replace(current, "api:\n", "api:\n    track_interfaces: [extra]\n", 1))
+	line := strings.Count(current[:strings.Index(current, "api:\n")], "\n") + 2
+	// Each rejection names the host and the line.
+	where := fmt.Sprintf(": %s:%d:24: vips.api.track_interfaces[extra]", file, line)
+	out := expectCLI(t, c, n1, 1, []string{"nothing was changed", n1.Name + where, n2.Name + where}, "apply", file)
 	if strings.Contains(out, n3.Name+": ") {
-		t.Errorf("%s has the device, and is said to miss it:\n%s", n3.Name, out)
+		t.Errorf("quorate apply reports an error for %s, want none because it has the interface:\n%s", n3.Name, out)
 	}
 
 	from := lab.Now()
-	write(strings.Replace(present, "10.0.0.201/24", "10.0.0.202/24", 1))
-	order(t, c, n2, 0, []string{"api: 10.0.0.201/24 removed, 10.0.0.202/24 added", "would create revision 2"}, "diff",
-		file, "--socket", n2.Socket)
-	order(t, c, n2, 0, []string{"revision 1 → 2"}, "apply", file, "--socket", n2.Socket)
-	order(t, c, n1, 0, []string{"no changes"}, "apply", file, "--socket", n1.Socket)
-	order(t, c, n3, 1, []string{"at revision 2, applied by root@" + n2.Name, "based on revision 1"}, "apply", "--seen",
-		"1", file, "--socket", n3.Socket)
-	until(t, "the new address is held", 10*time.Second, func() bool {
-		return somebodyHolds(t, c, netip.MustParseAddr("10.0.0.202"))
+	write(strings.Replace(current, "10.0.0.201/24", "10.0.0.202/24", 1))
+	wantDiff := []string{"api: 10.0.0.201/24 removed, 10.0.0.202/24 added", "would create revision 2"}
+	expectCLI(t, c, n2, 0, wantDiff, "diff", file)
+	expectCLI(t, c, n2, 0, []string{"revision 1 → 2"}, "apply", file)
+	expectCLI(t, c, n1, 0, []string{"no changes"}, "apply", file)
+	wantConflict := []string{"at revision 2, applied by root@" + n2.Name, "based on revision 1"}
+	expectCLI(t, c, n3, 1, wantConflict, "apply", "--seen", "1", file)
+	waitUntil(t, "a node has the VIP that was added", 10*time.Second, func() bool {
+		return anyNodeHasAddress(t, c, netip.MustParseAddr("10.0.0.202"))
 	})
-	order(t, c, n3, 0, []string{"revision 2 → 3"}, "rollback", "1", "--socket", n3.Socket)
-	until(t, "the old address is held again", 10*time.Second, func() bool {
-		return somebodyHolds(t, c, netip.MustParseAddr("10.0.0.201")) &&
-			!somebodyHolds(t, c, netip.MustParseAddr("10.0.0.202"))
+	expectCLI(t, c, n3, 0, []string{"revision 2 → 3"}, "rollback", "1")
+	waitUntil(t, "the rollback has replaced the new VIP with the old one", 10*time.Second, func() bool {
+		return anyNodeHasAddress(t, c, netip.MustParseAddr("10.0.0.201")) &&
+			!anyNodeHasAddress(t, c, netip.MustParseAddr("10.0.0.202"))
 	})
-	order(t, c, n1, 0, []string{"root@" + n2.Name, "root@" + n3.Name + " (rollback to 1)"}, "history", "--socket",
-		n1.Socket)
+	expectCLI(t, c, n1, 0, []string{"root@" + n2.Name, "root@" + n3.Name + " (rollback to 1)"}, "history")
 	if got, _ := status(t, n1).Group(); got.Owner != web.Owner || got.Epoch != web.Epoch {
-		t.Errorf("web was %+v and is %+v, and no document changed it", web, got)
+		t.Errorf("after changes to another group, web has owner %s in epoch %d, want %s in epoch %d as before",
+			got.Owner, got.Epoch, web.Owner, web.Epoch)
 	}
 	v := must.Get(c.Judge(from, lab.Now()))(t)
-	if len(v.Owners) != 1 || v.Outage > hiccup {
-		t.Errorf("web: answered by %v, longest outage %v, while documents were applied that leave it alone",
-			v.Owners, v.Outage)
+	if len(v.Owners) != 1 || v.Outage > maxStall {
+		t.Errorf("during changes to another group, web had owners %v and an outage of %v, want one owner and at most %v",
+			v.Owners, v.Outage, maxStall)
 	}
 }
 
-func somebodyHolds(t *testing.T, c *lab.Cluster, ip netip.Addr) bool {
+func anyNodeHasAddress(t *testing.T, c *lab.Cluster, ip netip.Addr) bool {
 	t.Helper()
 	for _, n := range c.Nodes {
-		if holds(t, n, ip) {
+		if hasAddress(t, n, ip) {
 			return true
 		}
 	}
@@ -87,22 +88,21 @@ func TestAdminDrain(t *testing.T) {
 	c := formedCluster(t, lab.ClusterOptions{})
 	owner := ownerOf(t, c)
 	other := c.OtherNode(owner)
-	order(t, c, other, 1, []string{owner.Name + " is running and owns " + lab.Group, "quorate drain"}, "remove", owner.Name,
-		"--socket", other.Socket)
-	order(t, c, owner, 0, []string{owner.Name + " is drained; moved " + lab.Group}, "drain", "--socket", owner.Socket)
-	order(t, c, other, 1, []string{"is drained"}, "move", lab.Group, owner.Name, "--socket", other.Socket)
+	wantRefusal := []string{owner.Name + " is running and owns " + lab.Group, "quorate drain"}
+	expectCLI(t, c, other, 1, wantRefusal, "remove", owner.Name)
+	expectCLI(t, c, owner, 0, []string{owner.Name + " is drained; moved " + lab.Group}, "drain")
+	expectCLI(t, c, other, 1, []string{"is drained"}, "move", lab.Group, owner.Name)
 	must.Do(t, owner.Process().Stop(20*time.Second))
 	must.Do(t, owner.Start())
-	healthy(t, c)
-	order(t, c, owner, 0, []string{"this node, drained"}, "members", "--socket", owner.Socket)
+	waitHealthy(t, c)
+	expectCLI(t, c, owner, 0, []string{"this node, drained"}, "members")
 	for _, n := range c.Without(owner).Nodes {
-		order(t, c, other, 0, []string{n.Name + " is drained"}, "drain", n.Name, "--socket", other.Socket, "--timeout",
-			"30s")
+		expectCLI(t, c, other, 0, []string{n.Name + " is drained"}, "drain", n.Name, "--timeout", "30s")
 		if ownerOf(t, c) == owner {
-			t.Fatalf("%s is drained and owns %s", owner.Name, lab.Group)
+			t.Fatalf("the drained node %s owns %s, want another owner", owner.Name, lab.Group)
 		}
-		order(t, c, other, 0, nil, "undrain", n.Name, "--socket", other.Socket)
+		expectCLI(t, c, other, 0, nil, "undrain", n.Name)
 	}
-	order(t, c, other, 0, nil, "undrain", owner.Name, "--socket", other.Socket)
-	order(t, c, other, 0, []string{lab.Group + ":"}, "move", lab.Group, owner.Name, "--socket", other.Socket)
+	expectCLI(t, c, other, 0, nil, "undrain", owner.Name)
+	expectCLI(t, c, other, 0, []string{lab.Group + ":"}, "move", lab.Group, owner.Name)
 }

@@ -30,42 +30,48 @@ func TestFabric(t *testing.T) {
 // failOverOnFabric is one attempt of TestFabric. A pause of the machine can move the group.
 func failOverOnFabric(t *testing.T, retry eventually.RetryFunc) {
 	f, _ := newFabric(t, lab.DefaultLease)
-	owner := ledTo(t, f, nil)
+	owner := waitForServingNode(t, f, nil)
 
-	t.Log("moved on purpose")
+	t.Log("planned move")
 	next := f.Nodes[(slices.Index(f.Nodes, owner)+1)%3]
 	must.Do(t, owner.Move(t.Context(), next))
-	owner = ledTo(t, f, owner)
+	owner = waitForServingNode(t, f, owner)
 	if owner != next {
-		retry("%s answers, and it was moved to %s", owner.Name, next.Name)
+		retry("after a planned move, %s serves the clients, want %s", owner.Name, next.Name)
 	}
 	for _, row := range []struct {
 		what     string
 		do, undo func(*lab.Node) error
 	}{
-		{"its daemon killed", func(n *lab.Node) error { return n.Process().Kill() }, (*lab.Node).Start},
-		{"cut off", f.Isolate, f.Reconnect},
-		{"frozen", func(n *lab.Node) error { return n.Process().Freeze() }, func(n *lab.Node) error { return n.Process().Thaw() }},
+		{"killed", func(n *lab.Node) error { return n.Process().Kill() }, (*lab.Node).Start},
+		{"isolated", f.Isolate, f.Reconnect},
+		{
+			"frozen",
+			func(n *lab.Node) error { return n.Process().Freeze() },
+			func(n *lab.Node) error { return n.Process().Thaw() },
+		},
 	} {
-		t.Log(row.what)
+		t.Log("the owner is " + row.what)
 		lost := owner
 		must.Do(t, row.do(lost))
-		owner = ledTo(t, f, lost)
+		owner = waitForServingNode(t, f, lost)
 		must.Do(t, row.undo(lost))
-		well(t, f)
+		waitFabricHealthy(t, f)
 	}
 
-	t.Log("a leaf starts anew")
-	if owner != f.Nodes[1] { // whoever is at the other leaf is alone there, and cut off from the others by this
+	t.Log("a leaf restarts")
+	// The restart partitions the node at the other leaf from the majority, so it must not be the
+	// owner.
+	if owner != f.Nodes[1] {
 		must.Do(t, owner.Move(t.Context(), f.Nodes[1]))
 	}
-	before := well(t, f)
+	before := waitFabricHealthy(t, f)
 	for _, p := range f.Leaves[1].Processes {
 		must.Do(t, p.Kill())
 	}
 	must.Do(t, f.Leaves[1].Start())
-	if after := well(t, f); before.Owner != f.Nodes[1] || after != before {
-		retry("%s was owner in epoch %d, and %s is in epoch %d",
+	if after := waitFabricHealthy(t, f); before.Owner != f.Nodes[1] || after != before {
+		retry("the owner was %s in epoch %d before the leaf restarted and is %s in epoch %d, want n2 in the same epoch",
 			before.Owner.Name, before.Epoch, after.Owner.Name, after.Epoch)
 	}
 }
@@ -83,17 +89,17 @@ func newFabric(t *testing.T, lease time.Duration, bgp ...string) (f *lab.Fabric,
 	}
 	must.Do(t, err)
 	for _, n := range f.Nodes {
-		edit(t, n, "vips:", fmt.Sprintf("lease: %v\nvips:", lease))
+		editConfig(t, n, "vips:", fmt.Sprintf("lease: %v\nvips:", lease))
 		must.Do(t, n.Start())
 	}
 	must.Do(t, f.StartClients(10*time.Millisecond))
 	from := lab.Now()
 	t.Cleanup(func() {
 		if both := f.Judge(from, lab.Now()).Overlaps; len(both) > 0 {
-			t.Errorf("two owners answered at %v", both)
+			t.Errorf("the clients saw two owners at %v, want never", both)
 		}
 		for _, n := range f.Nodes {
-			noPanic(t, n.Process())
+			checkNoPanic(t, n.Process())
 		}
 	})
 	return f, binary
@@ -114,30 +120,30 @@ func restartLeaf(t *testing.T, retry eventually.RetryFunc) {
 	f, _ := newFabric(t, lab.LongLease, "bgp graceful-restart", "bgp graceful-restart preserve-fw-state")
 	first := f.Nodes[0] // alone at its leaf
 	leaf := f.LeafOf(first)
-	// When BGP is back on the leaf, FRR drops all ways for a moment, which is longer than a lease.
-	// That between the hosts is to stay.
-	ip(t, f.Spine.Host, "route", "add", first.Host.IPv4.String(), "via", "10.91.4.2")
-	ip(t, leaf.Host, "route", "add", "10.91.0.0/16", "via", "10.91.4.1")
-	if owner := well(t, f).Owner; owner != first {
+	// When BGP returns on the leaf, FRR drops all routes for longer than a lease. Static routes
+	// keep the nodes connected.
+	runIP(t, f.Spine.Host, "route", "add", first.Host.IPv4.String(), "via", "10.91.4.2")
+	runIP(t, leaf.Host, "route", "add", "10.91.0.0/16", "via", "10.91.4.1")
+	if owner := waitFabricHealthy(t, f).Owner; owner != first {
 		must.Do(t, owner.Move(t.Context(), first))
 	}
-	before := well(t, f)
+	before := waitFabricHealthy(t, f)
 	bgpd := leaf.Processes[slices.IndexFunc(leaf.Processes, func(p *lab.Process) bool {
 		return strings.HasSuffix(p.Name, "bgpd")
 	})]
 	must.Do(t, bgpd.Kill())
 	time.Sleep(10 * time.Second) // the hold time is 9 s, and FRR waits for two minutes
 	bgpd = must.Get(leaf.StartDaemon("bgpd"))(t)
-	if after := well(t, f); after != before || before.Owner != first {
-		retry("%s was owner in epoch %d, and %s is in epoch %d",
+	if after := waitFabricHealthy(t, f); after != before || before.Owner != first {
+		retry("the owner was %s in epoch %d before the graceful restart and is %s in epoch %d, want n1 in the same epoch",
 			before.Owner.Name, before.Epoch, after.Owner.Name, after.Epoch)
 		return
 	}
 	must.Do(t, bgpd.Kill())
 	for _, vip := range []string{lab.RoutedVIP4.String(), lab.RoutedVIP6.String()} {
-		ip(t, leaf.Host, "route", "add", "blackhole", vip, "metric", "1")
+		runIP(t, leaf.Host, "route", "add", "blackhole", vip, "metric", "1")
 	}
-	until(t, "another node is owner", eventually.Slack, func() bool {
+	waitUntil(t, "the group has left the node whose leaf stopped forwarding", eventually.Slack, func() bool {
 		s, err := f.Nodes[2].APIStatus(t.Context())
 		g, ok := s.Group()
 		return err == nil && ok && g.Owner != first.Name
@@ -150,11 +156,11 @@ func TestFabricDoctor(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	f, binary := newFabric(t, lab.LongLease)
-	at := well(t, f)
+	at := waitFabricHealthy(t, f)
 	other := f.Nodes[(slices.Index(f.Nodes, at.Owner)+1)%3]
 	<-time.After(2*fsm.StaleRouteTime + time.Second) // until then the path may be short
 	found := func() (out []string) {
-		_, text := call(t, other.Host, binary, "doctor", "--json", "--time", "2s", "--socket", other.Socket)
+		_, text := runOn(t, other.Host, binary, "doctor", "--json", "--time", "2s", "--socket", other.Socket)
 		var r doctor.Report
 		must.Do(t, json.Unmarshal([]byte(text), &r))
 		for _, x := range r.Findings {
@@ -167,7 +173,7 @@ func TestFabricDoctor(t *testing.T) {
 		return slices.Compact(out)
 	}
 	if got := found(); len(got) > 0 {
-		t.Errorf("all is well, and it finds %v", got)
+		t.Errorf("in a healthy fabric the doctor reports %q, want no routing findings", got)
 	}
 	leaf := f.LeafOf(at.Owner)
 	v4, v6 := f.SpineAddrs(leaf)
@@ -181,15 +187,15 @@ func TestFabricDoctor(t *testing.T) {
 			want = append(want, "path "+n.Name)
 		}
 	}
-	until(t, "the doctor sees that the path is shorter", eventually.Slack, func() bool {
+	waitUntil(t, fmt.Sprintf("the doctor reports the shortened AS path as %q", want), eventually.Slack, func() bool {
 		return slices.Equal(found(), want)
 	})
 }
 
-// well waits until all is well.
-func well(t *testing.T, f *lab.Fabric) (to lab.Ownership) {
+// waitFabricHealthy waits until the fabric is healthy, and returns the owner and its epoch.
+func waitFabricHealthy(t *testing.T, f *lab.Fabric) (to lab.Ownership) {
 	t.Helper()
-	until(t, "all is well", eventually.Slack, func() (yes bool) {
+	waitUntil(t, "one node serves all clients and no node reports a problem", eventually.Slack, func() bool {
 		var err error
 		to, err = f.CheckHealthy(t.Context())
 		return err == nil
@@ -197,14 +203,14 @@ func well(t *testing.T, f *lab.Fabric) (to lab.Ownership) {
 	return to
 }
 
-// ledTo waits until all clients are answered by one node, which is not the given one.
-func ledTo(t *testing.T, f *lab.Fabric, not *lab.Node) (owner *lab.Node) {
+// waitForServingNode waits until one node other than except serves all clients, and returns it.
+func waitForServingNode(t *testing.T, f *lab.Fabric, except *lab.Node) (owner *lab.Node) {
 	t.Helper()
 	from := lab.Now()
-	until(t, "one node answers all clients", eventually.Slack, func() bool {
+	waitUntil(t, "one new owner serves all clients", eventually.Slack, func() bool {
 		owner = f.ServingNode()
-		return owner != nil && owner != not
+		return owner != nil && owner != except
 	})
-	t.Logf("%s answers all clients after %v", owner.Name, lab.Now().Sub(from).Round(10*time.Millisecond))
+	t.Logf("%s serves all clients after %v", owner.Name, lab.Now().Sub(from).Round(10*time.Millisecond))
 	return owner
 }

@@ -10,18 +10,16 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// clientsCluster has the group edge on a second LAN, with a client that asks for it there. The
-// nodes hear each other by the first.
-func clientsCluster(t *testing.T, keys string) (c *lab.Cluster, client *lab.Client) {
+// clientLANCluster starts a cluster that serves the edge group on a second LAN, and a client on
+// that LAN. The nodes reach each other over the first LAN.
+func clientLANCluster(t *testing.T, keys string) (c *lab.Cluster, client *lab.Client) {
 	t.Helper()
 	c = newCluster(t, lab.ClusterOptions{
 		ProbeInterval: slowProbes,
 		ExtraGroups:   "edge: {addresses: [" + edgeVIP.String() + "], interface: eth1, " + keys + "}\n",
 	})
 	br := c.Lab.SwitchNamespace()
-	must.Do(t, run("ip", "-n", br, "link", "add", "clients", "type", "bridge", "stp_state", "0", "forward_delay", "0",
-		"mcast_snooping", "0"))
-	must.Do(t, run("ip", "-n", br, "link", "set", "clients", "up"))
+	addBridge(t, c.Lab, "clients")
 	outside := addHost(t, c.Lab, "outside", 40)
 	plug := func(h *lab.Host) {
 		plugEdge(t, h)
@@ -32,17 +30,17 @@ func clientsCluster(t *testing.T, keys string) (c *lab.Cluster, client *lab.Clie
 		plug(n.Host)
 		must.Do(t, n.Start())
 	}
-	healthy(t, c)
-	edgeOwner(t, c)
+	waitHealthy(t, c)
+	waitForEdgeOwner(t, c)
 	client = must.Get(outside.StartClient(edgeVIP.Addr(), lab.DefaultPeriod))(t)
 	return c, client
 }
 
-// passes has the switch pass a node's frames on the clients' LAN, or none, as spanning tree does.
-// The carrier stays.
-func passes(t *testing.T, n *lab.Node, yes bool) {
+// setPortForwarding sets whether a node's switch port on the client LAN forwards frames, as
+// spanning tree does. The carrier stays up.
+func setPortForwarding(t *testing.T, n *lab.Node, forward bool) {
 	t.Helper()
-	state := map[bool]string{true: "3", false: "0"}[yes]
+	state := map[bool]string{true: "3", false: "0"}[forward] // BR_STATE_FORWARDING or BR_STATE_DISABLED
 	must.Do(t, run("bridge", "-n", n.Host.Lab().SwitchNamespace(), "link", "set", "dev", "e"+n.Name, "state", state))
 }
 
@@ -51,28 +49,28 @@ func passes(t *testing.T, n *lab.Node, yes bool) {
 func TestClientLANFailure(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	c, client := clientsCluster(t, "placement: leader")
-	greeted(t, c)
-	owner := edgeOwner(t, c)
+	c, client := clientLANCluster(t, "placement: leader")
+	waitForHellos(t, c)
+	owner := waitForEdgeOwner(t, c)
 	since := lab.Now()
-	until(t, "the client is served", eventually.Slack, func() bool { return client.Trace().HasReplySince(since) })
+	waitUntil(t, "the client is served", eventually.Slack, func() bool { return client.Trace().HasReplySince(since) })
 	died := lab.Now()
-	passes(t, owner, false)
-	until(t, "another node serves the client", eventually.Slack, func() bool {
-		answers := client.Trace().Replies
-		return len(answers) > 0 && answers[len(answers)-1].Sent > died && answers[len(answers)-1].Host != owner.Name
+	setPortForwarding(t, owner, false)
+	waitUntil(t, "another node serves the client", eventually.Slack, func() bool {
+		replies := client.Trace().Replies
+		return len(replies) > 0 && replies[len(replies)-1].Sent > died && replies[len(replies)-1].Host != owner.Name
 	})
 	for _, a := range client.Trace().Replies {
 		if a.Host != owner.Name && a.At > died {
-			t.Logf("no answer for %v", a.At.Sub(died))
+			t.Logf("the client's outage was %v", a.At.Sub(died))
 			break
 		}
 	}
-	next := edgeOwner(t, c)
-	until(t, "the events give no-lan as the reason", eventually.Slack, func() bool {
-		return strings.Contains(says(t, c, next, "events"), "no-lan")
+	next := waitForEdgeOwner(t, c)
+	waitUntil(t, "the events give no-lan as the reason", eventually.Slack, func() bool {
+		return strings.Contains(cliOutput(t, c, next, "events"), "no-lan")
 	})
-	until(t, "explain says why "+owner.Name+" is not chosen", eventually.Slack, func() bool {
-		return strings.Contains(says(t, c, owner, "explain", edge), "cannot reach the LAN")
+	waitUntil(t, "quorate explain says that "+owner.Name+" cannot reach the LAN", eventually.Slack, func() bool {
+		return strings.Contains(cliOutput(t, c, owner, "explain", edge), "cannot reach the LAN")
 	})
 }

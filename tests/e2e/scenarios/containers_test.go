@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	containers     = 250 // how many devices come, one right after the other
-	containersLeft = 50  // how many of them stay
+	containers     = 250 // interfaces that are created in quick succession
+	containersLeft = 50  // interfaces that exist at any one time
 )
 
 // TestHostsContainers starts and stops containers on the owner while its cable is unplugged.
@@ -32,18 +32,20 @@ func TestHostsContainers(t *testing.T) {
 func testHostsContainers(t *testing.T, retry eventually.RetryFunc) {
 	c := edgeCluster(t, lab.ClusterOptions{ProbeInterval: slowProbes})
 	inside := addHost(t, c.Lab, "inside", 110)
-	pull := func(owner *lab.Node) time.Duration {
+	measureFailover := func(owner *lab.Node) time.Duration {
 		from := lab.Now()
 		port := "e" + owner.Name
 		must.Do(t, run("ip", "-n", c.Lab.SwitchNamespace(), "link", "set", port, "down"))
-		until(t, "another node holds "+edge, eventually.Slack, func() bool { return edgeOwner(t, c) != owner })
+		waitUntil(t, "another node holds "+edge, eventually.Slack, func() bool {
+			return waitForEdgeOwner(t, c) != owner
+		})
 		took := lab.Now().Sub(from)
 		must.Do(t, run("ip", "-n", c.Lab.SwitchNamespace(), "link", "set", port, "up"))
 		return took
 	}
-	quiet := pull(edgeOwner(t, c))
+	quiet := measureFailover(waitForEdgeOwner(t, c))
 
-	owner := edgeOwner(t, c)
+	owner := waitForEdgeOwner(t, c)
 	var b strings.Builder
 	for i := range containers {
 		fmt.Fprintf(&b, "link add c%d type veth peer name c%d netns %s\nlink set c%d up\n", i, i, inside.Namespace(), i)
@@ -53,25 +55,26 @@ func testHostsContainers(t *testing.T, retry eventually.RetryFunc) {
 	}
 	file := filepath.Join(c.Lab.Dir(), "containers")
 	must.Do(t, os.WriteFile(file, []byte(b.String()), 0o644))
-	runtime := exec.Command("ip", "-batch", file)
-	must.Do(t, owner.Host.Do(runtime.Start))
-	until(t, "a part of the devices is there", 30*time.Second, func() bool {
-		code, _ := call(t, owner.Host, "ip", "link", "show", fmt.Sprintf("c%d", containers/5))
+	batch := exec.Command("ip", "-batch", file)
+	must.Do(t, owner.Host.Do(batch.Start))
+	waitUntil(t, "a fifth of the container interfaces have been created", 30*time.Second, func() bool {
+		code, _ := runOn(t, owner.Host, "ip", "link", "show", fmt.Sprintf("c%d", containers/5))
 		return code == 0
 	})
-	busy := pull(owner)
-	must.Do(t, runtime.Wait())
-	until(t, "every device has the fence", 30*time.Second, func() bool {
-		return len(fenced(t, owner.Host)) == containersLeft+3
+	busy := measureFailover(owner)
+	must.Do(t, batch.Wait())
+	waitUntil(t, "the fence is attached to every remaining interface", 30*time.Second, func() bool {
+		return len(fencedInterfaces(t, owner.Host)) == containersLeft+3
 	})
 
-	t.Logf("the cable of the owner comes out: another holds the group after %v, while containers start after %v",
-		quiet, busy)
-	if busy > 10*max(quiet, 250*time.Millisecond) { // with a look at every device for each new one it was some hundred times as long
-		retry("while containers start another holds the group after %v, else after %v", busy, quiet)
+	t.Logf("failover after unplugging the owner took %v without containers and %v while they start", quiet, busy)
+	// Rescanning all interfaces for each new one would make the failover hundreds of times slower.
+	if limit := 10 * max(quiet, 250*time.Millisecond); busy > limit {
+		retry("failover took %v while containers start and %v without them, want at most %v", busy, quiet, limit)
 	}
-	if said := output(t, owner.Process()); strings.Contains(said, "without the fence") ||
-		strings.Count(said, "\n") > containers {
-		t.Errorf("%s let go of everything because devices came, or has logged much of them:\n%s", owner.Name, said)
+	log := readLog(t, owner.Process())
+	if strings.Contains(log, "without the fence") || strings.Count(log, "\n") > containers {
+		t.Errorf("while containers started, %s logged %q or more than %d lines, want neither:\n%s",
+			owner.Name, "without the fence", containers, log)
 	}
 }

@@ -23,25 +23,27 @@ func TestHostsDeadDaemon(t *testing.T) {
 	c := formedCluster(t, lab.ClusterOptions{IPv6: true})
 	dead := ownerOf(t, c)
 	must.Do(t, dead.Process().Kill())
-	if !holds(t, dead, lab.VIP4.Addr()) || !holds(t, dead, lab.VIP6.Addr()) {
+	if !hasAddress(t, dead, lab.VIP4.Addr()) || !hasAddress(t, dead, lab.VIP6.Addr()) {
 		t.Fatalf("%s lacks a VIP right after its daemon was killed, want both to remain", dead.Name)
 	}
-	_, out := call(t, dead.Host, dead.Binary, "status", "--config", dead.Config)
-	stillThere := holds(t, dead, lab.VIP4.Addr()) && holds(t, dead, lab.VIP6.Addr())
-	if stillThere && !hasAll(out, lab.VIP4.String(), lab.VIP6.Addr().String(), "OWNER REACHABLE", "in ") {
-		t.Errorf("status on the host of the dead daemon:\n%s", out)
+	_, out := runOn(t, dead.Host, dead.Binary, "status", "--config", dead.Config)
+	stillThere := hasAddress(t, dead, lab.VIP4.Addr()) && hasAddress(t, dead, lab.VIP6.Addr())
+	want := []string{lab.VIP4.String(), lab.VIP6.Addr().String(), "OWNER REACHABLE", "in "}
+	if stillThere && !containsAll(out, want...) {
+		t.Errorf("quorate status on the host of the killed daemon printed:\n%s\nwant it to contain %q", out, want)
 	}
 	rest := c.Without(dead)
-	healthy(t, rest)
+	waitHealthy(t, rest)
 	for _, vip := range c.VIPAddrs() {
-		until(t, dead.Name+" reaches "+vip.String()+" at its new owner",
-			backstop+fence.InboundDropPeriod+eventually.Slack, func() bool {
-				return servedBy(t, dead.Host, net.JoinHostPort(vip.String(), strconv.Itoa(lab.EchoPort))) == ownerOf(t,
-					rest).Host.Name
-			})
+		service := net.JoinHostPort(vip.String(), strconv.Itoa(lab.EchoPort))
+		limit := backstop + fence.InboundDropPeriod + eventually.Slack
+		waitUntil(t, dead.Name+" reaches "+vip.String()+" at its new owner", limit, func() bool {
+			return servedBy(t, dead.Host, service) == ownerOf(t, rest).Host.Name
+		})
 	}
-	if _, out := call(t, dead.Host, dead.Binary, "status", "--config", dead.Config); strings.Count(out,
-		"yes") != len(c.VIPAddrs()) {
-		t.Errorf("status when both are reached:\n%s", out)
+	_, out = runOn(t, dead.Host, dead.Binary, "status", "--config", dead.Config)
+	if strings.Count(out, "yes") != len(c.VIPAddrs()) {
+		t.Errorf("quorate status on the host of the killed daemon printed:\n%s\nwant OWNER REACHABLE to be yes for both VIPs",
+			out)
 	}
 }

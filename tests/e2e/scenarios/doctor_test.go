@@ -24,7 +24,7 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A second group, so that what is done to its address is nothing to the judge.
+// A second group, which the probes do not observe. Tests can give its VIP to two hosts.
 const (
 	sideGroup = "side"
 	sideVRID  = 52
@@ -32,34 +32,36 @@ const (
 
 var sideVIP = netip.MustParseAddr("10.0.0.201")
 
-// A clinic is a cluster in which faults are planted: owner holds both groups and asks,
-// and one and other are the other nodes.
-type clinic struct {
+// A doctorFixture is a cluster to inject faults into. owner holds both groups and runs the doctor,
+// and one and other are the remaining nodes.
+type doctorFixture struct {
 	*lab.Cluster
 	owner, one, other *lab.Node
 }
 
-// examine runs the doctor at the owner, and wants its exit code to say what it found.
-func (c *clinic) examine(t *testing.T, args ...string) doctor.Report {
+// examine runs quorate doctor on the owner, and checks that its exit code matches its report.
+func (c *doctorFixture) examine(t *testing.T, args ...string) doctor.Report {
 	t.Helper()
 	begun := lab.Now()
-	code, out := call(t, c.owner.Host,
-		append([]string{c.Options().Binary, "doctor", "--json", "--time", "2s", "--socket", c.owner.Socket}, args...)...)
+	argv := []string{c.Options().Binary, "doctor", "--json", "--time", "2s", "--socket", c.owner.Socket}
+	code, out := runOn(t, c.owner.Host, append(argv, args...)...)
 	var r doctor.Report
 	if err := json.Unmarshal([]byte(out), &r); err != nil {
-		t.Fatalf("exit %d: %v: %s", code, err, out)
+		t.Fatalf("quorate doctor --json exited with %d and printed invalid JSON: %v\n%s", code, err, out)
 	}
 	if (code == 1) != (r.Broken > 0) || code > 1 {
-		t.Errorf("exit %d, and %d findings would break a failover", code, r.Broken)
+		t.Errorf("quorate doctor exited with %d and has %d broken findings, want 1 if there are any and 0 otherwise",
+			code, r.Broken)
 	}
-	if took := lab.Now().Sub(begun); took > 10*time.Second+eventually.Slack {
-		t.Errorf("it took %v", took)
+	const limit = 10*time.Second + eventually.Slack
+	if took := lab.Now().Sub(begun); took > limit {
+		t.Errorf("quorate doctor took %v, want at most %v", took, limit)
 	}
 	return r
 }
 
-// grave lists what is worse than a note.
-func grave(r doctor.Report) (out []string) {
+// seriousFindings describes the findings that are more severe than a note.
+func seriousFindings(r doctor.Report) (out []string) {
 	for _, f := range r.Findings {
 		if f.Severity > doctor.Note {
 			out = append(out, fmt.Sprintf("%s %s %s>%s: %s", f.Severity, f.ID, f.Node, f.To, f.Message))
@@ -68,7 +70,7 @@ func grave(r doctor.Report) (out []string) {
 	return out
 }
 
-// sysctl sets a number on a host's eth0.
+// sysctl sets a kernel parameter of a host's eth0.
 func sysctl(h *lab.Host, version, name, value string) (undo func() error, err error) {
 	path := filepath.Join("/proc/sys/net", version, "conf/eth0", name)
 	var was []byte
@@ -81,35 +83,49 @@ func sysctl(h *lab.Host, version, name, value string) (undo func() error, err er
 	return func() error { return h.Do(func() error { return os.WriteFile(path, was, 0) }) }, err
 }
 
-// A lesion is a fault for the doctor to find.
-type lesion struct {
-	name  string
-	id    string
-	nodes func(*clinic) []string // whom the findings must name, "from>to" or "node>"; nil: whomever
-	with  []string               // ids that may be broken besides
-	plant func(*clinic) (undo func() error, err error)
+// A doctorCase is a fault that the doctor must find.
+type doctorCase struct {
+	name       string
+	id         string                        // of the expected finding
+	nodes      func(*doctorFixture) []string // that the findings must name, as "from>to" or "node>"; nil for any
+	alsoBroken []string                      // IDs of other findings that may be broken too
+	inject     func(*doctorFixture) (undo func() error, err error)
 }
 
-func between(from func(*clinic) *lab.Node, to func(*clinic) *lab.Node) func(*clinic) []string {
-	return func(c *clinic) []string { return []string{from(c).Name + ">" + to(c).Name} }
+// between returns the doctorCase.nodes of a fault on the path from one node to another.
+func between(from, to func(*doctorFixture) *lab.Node) func(*doctorFixture) []string {
+	return func(c *doctorFixture) []string { return []string{from(c).Name + ">" + to(c).Name} }
 }
 
-func owner(c *clinic) *lab.Node { return c.owner }
-func one(c *clinic) *lab.Node   { return c.one }
-func other(c *clinic) *lab.Node { return c.other }
+// onlyOther is the doctorCase.nodes of a fault of the node other.
+func onlyOther(c *doctorFixture) []string { return []string{c.other.Name + ">"} }
 
-var lesions = []lesion{
-	{name: "UDP blocked one way", id: "udp", nodes: between(one, other), plant: func(c *clinic) (func() error, error) {
-		return c.other.Host.DropFrames(lab.Inbound, fmt.Sprintf("ip saddr %s udp dport 7950", c.one.Host.IPv4))
-	}},
-	{name: "TCP blocked one way", id: "tcp", nodes: between(one, other), plant: func(c *clinic) (func() error, error) {
-		return c.other.Host.DropFrames(lab.Inbound, fmt.Sprintf("ip saddr %s tcp dport 7950", c.one.Host.IPv4))
-	}},
+func owner(c *doctorFixture) *lab.Node { return c.owner }
+func one(c *doctorFixture) *lab.Node   { return c.one }
+func other(c *doctorFixture) *lab.Node { return c.other }
+
+var doctorCases = []doctorCase{
+	{
+		name:  "UDP blocked one way",
+		id:    "udp",
+		nodes: between(one, other),
+		inject: func(c *doctorFixture) (func() error, error) {
+			return c.other.Host.DropFrames(lab.Inbound, fmt.Sprintf("ip saddr %s udp dport 7950", c.one.Host.IPv4))
+		},
+	},
+	{
+		name:  "TCP blocked one way",
+		id:    "tcp",
+		nodes: between(one, other),
+		inject: func(c *doctorFixture) (func() error, error) {
+			return c.other.Host.DropFrames(lab.Inbound, fmt.Sprintf("ip saddr %s tcp dport 7950", c.one.Host.IPv4))
+		},
+	},
 	{
 		name:  "a switch port with a smaller MTU",
 		id:    "mtu",
 		nodes: between(one, owner),
-		plant: func(c *clinic) (func() error, error) {
+		inject: func(c *doctorFixture) (func() error, error) {
 			set := func(mtu string) error {
 				return run("ip", "-n", c.Lab.SwitchNamespace(), "link", "set", c.one.Host.SwitchPort(), "mtu", mtu)
 			}
@@ -120,32 +136,33 @@ var lesions = []lesion{
 		name:  "multicast not delivered",
 		id:    "multicast",
 		nodes: between(owner, other),
-		plant: func(c *clinic) (func() error, error) {
-			return c.other.Host.DropFrames(lab.Inbound, "ether daddr 01:00:5e:00:00:12", "ether daddr 33:33:00:00:00:12")
+		inject: func(c *doctorFixture) (func() error, error) {
+			return c.other.Host.DropFrames(lab.Inbound,
+				"ether daddr 01:00:5e:00:00:12", "ether daddr 33:33:00:00:00:12")
 		},
 	},
 	{
 		name:  "protocol 112 filtered",
 		id:    "protocol-112",
 		nodes: between(owner, other),
-		plant: func(c *clinic) (func() error, error) {
+		inject: func(c *doctorFixture) (func() error, error) {
 			return c.other.Host.DropFrames(lab.Inbound, "ip protocol 112")
 		},
 	},
 	{
-		name:  "frames to everybody lost",
+		name:  "broadcast frames dropped",
 		id:    "lan",
 		nodes: between(one, other),
-		plant: func(c *clinic) (func() error, error) {
+		inject: func(c *doctorFixture) (func() error, error) {
 			return c.other.Host.DropFrames(lab.Inbound,
 				fmt.Sprintf("ether saddr %s ether daddr ff:ff:ff:ff:ff:ff", c.one.Host.MAC))
 		},
 	},
 	{
-		name:  "another source address dropped",
+		name:  "frames with another source MAC dropped",
 		id:    "forged-mac",
 		nodes: between(one, owner),
-		plant: func(c *clinic) (func() error, error) {
+		inject: func(c *doctorFixture) (func() error, error) {
 			return c.one.Host.DropFrames(lab.Outbound, fmt.Sprintf("ether saddr != %s", c.one.Host.MAC))
 		},
 	},
@@ -153,46 +170,64 @@ var lesions = []lesion{
 		name:  "gratuitous ARP ignored",
 		id:    "garp",
 		nodes: between(owner, other),
-		plant: func(c *clinic) (func() error, error) {
+		inject: func(c *doctorFixture) (func() error, error) {
 			return sysctl(c.other.Host, "ipv4", "drop_gratuitous_arp", "1")
 		},
 	},
 	{
-		name:  "ARP not answered",
-		id:    "arp-ignore",
-		nodes: func(c *clinic) []string { return []string{c.other.Name + ">"} },
-		plant: func(c *clinic) (func() error, error) { return sysctl(c.other.Host, "ipv4", "arp_ignore", "8") },
+		name:   "ARP not answered",
+		id:     "arp-ignore",
+		nodes:  onlyOther,
+		inject: func(c *doctorFixture) (func() error, error) { return sysctl(c.other.Host, "ipv4", "arp_ignore", "8") },
 	},
-	{name: "the address on another host", id: "duplicate-address", plant: func(c *clinic) (func() error, error) {
-		address := func(what string) error {
-			return run("ip", "-n", c.Client.Host().Namespace(), "addr", what, sideVIP.String()+"/32", "dev", "eth0")
-		}
-		return func() error { return address("del") }, address("add")
-	}},
-	{name: "the router id on another router", id: "vrid-collision", plant: func(c *clinic) (func() error, error) {
-		return forgeAdverts(c.Client.Host(), vrrpcompat.Advert{
-			Version:   vrrpcompat.V3,
-			VRID:      lab.VRID,
-			Priority:  1,
-			Interval:  10,
-			Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.240")},
-		})
-	}},
-	{name: "a node stopped", id: "node-silent", nodes: func(c *clinic) []string { return []string{c.other.Name + ">"} },
-		with: []string{"tcp"}, plant: func(c *clinic) (func() error, error) {
+	{
+		name: "the address on another host",
+		id:   "duplicate-address",
+		inject: func(c *doctorFixture) (func() error, error) {
+			address := func(verb string) error {
+				return run("ip", "-n", c.Client.Host().Namespace(), "addr", verb, sideVIP.String()+"/32", "dev", "eth0")
+			}
+			return func() error { return address("del") }, address("add")
+		},
+	},
+	{
+		name: "the router id on another router",
+		id:   "vrid-collision",
+		inject: func(c *doctorFixture) (func() error, error) {
+			return forgeAdverts(c.Client.Host(), vrrpcompat.Advert{
+				Version:   vrrpcompat.V3,
+				VRID:      lab.VRID,
+				Priority:  1,
+				Interval:  10,
+				Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.240")},
+			})
+		},
+	},
+	{
+		name:       "a node stopped",
+		id:         "node-silent",
+		nodes:      onlyOther,
+		alsoBroken: []string{"tcp"},
+		inject: func(c *doctorFixture) (func() error, error) {
 			return c.other.Process().Thaw, c.other.Process().Freeze()
-		}},
+		},
+	},
 	// With its log stuck, a node on a busy machine may be slow to answer.
-	{name: "a disk that hangs", id: "disk", nodes: func(c *clinic) []string { return []string{c.other.Name + ">"} },
-		with: []string{"rtt"}, plant: func(c *clinic) (func() error, error) {
+	{
+		name:       "a disk that hangs",
+		id:         "disk",
+		nodes:      onlyOther,
+		alsoBroken: []string{"rtt"},
+		inject: func(c *doctorFixture) (func() error, error) {
 			if c.other.Disk == nil {
 				return nil, lab.ErrNoDisks
 			}
 			return c.other.Disk.Thaw, c.other.Disk.Freeze()
-		}},
+		},
+	},
 }
 
-// forgeAdverts sends an advert ten times a second until it is undone.
+// forgeAdverts sends an advert ten times a second until undo is called.
 func forgeAdverts(h *lab.Host, a vrrpcompat.Advert) (undo func() error, err error) {
 	group := vrrpcompat.IPv4.Group()
 	b, err := a.AppendTo(nil, h.IPv4, group, vrrpcompat.PseudoHeader)
@@ -233,44 +268,46 @@ func forgeAdverts(h *lab.Host, a vrrpcompat.Advert) (undo func() error, err erro
 func TestDoctor(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	c := &clinic{Cluster: doctorCluster(t)}
+	c := &doctorFixture{Cluster: doctorCluster(t)}
 	c.assignRoles(t)
 	before := status(t, c.owner)
-	eventually.Passes(t, c.nothing)
-	for _, l := range lesions {
-		t.Run(l.name, func(t *testing.T) {
-			eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { c.try(t, retry, l) })
+	eventually.Passes(t, c.checkFindsNothing)
+	for _, tt := range doctorCases {
+		t.Run(tt.name, func(t *testing.T) {
+			eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { c.checkFinds(t, retry, tt) })
 		})
 	}
 	must.Do(t, c.WaitHealthy(t.Context(), eventually.Slack))
-	until(t, "every node could take over again", eventually.Slack, func() bool {
+	waitUntil(t, "every node is eligible again after the faults", eventually.Slack, func() bool {
 		return !slices.ContainsFunc(fullStatus(t, c.owner).Members, func(m nodestatus.MemberStatus) bool {
 			return len(m.Ineligible) > 0
 		})
 	})
-	eventually.Passes(t, c.nothing)
-	onlyOwnerHolds(t, c.Cluster)
+	eventually.Passes(t, c.checkFindsNothing)
+	waitOnlyOwnerHasVIPs(t, c.Cluster)
 	for i, v := range status(t, c.owner).VIPs {
 		if v.Epoch != before.VIPs[i].Epoch || v.Owner != before.VIPs[i].Owner {
-			t.Errorf("the doctor must not move a group: %+v was %+v", v, before.VIPs[i])
+			t.Errorf("after the doctor's runs, %s has owner %s in epoch %d, want %s in epoch %d as before",
+				v.Name, v.Owner, v.Epoch, before.VIPs[i].Owner, before.VIPs[i].Epoch)
 		}
 	}
 	for _, n := range c.Nodes {
-		_, out := call(t, n.Host, "ip", "neigh")
-		for _, test := range []string{"192.0.2.", "198.51.100.", "203.0.113.", "3fff:",
-			net.HardwareAddr(doctor.PlaceholderMAC()).String()} {
-			if strings.Contains(out, test) {
-				t.Errorf("left on %s:\n%s", n.Name, out)
+		_, out := runOn(t, n.Host, "ip", "neigh")
+		placeholderMAC := net.HardwareAddr(doctor.PlaceholderMAC()).String()
+		for _, testAddr := range []string{"192.0.2.", "198.51.100.", "203.0.113.", "3fff:", placeholderMAC} {
+			if strings.Contains(out, testAddr) {
+				t.Errorf("the neighbour table of %s still has the doctor's test address %s, want it removed:\n%s",
+					n.Name, testAddr, out)
 			}
 		}
 	}
-	c.down(t)
+	c.checkStoppedDaemon(t)
 }
 
-// assignRoles names the nodes by who owns the group now, which a busy machine can change.
-func (c *clinic) assignRoles(t *testing.T) {
+// assignRoles sets owner, one and other from the current owner, which can change on a busy machine.
+func (c *doctorFixture) assignRoles(t *testing.T) {
 	t.Helper()
-	healthy(t, c.Cluster)
+	waitHealthy(t, c.Cluster)
 	c.owner = ownerOf(t, c.Cluster)
 	c.one = c.OtherNode(c.owner)
 	c.other = c.OtherNode(c.one)
@@ -281,48 +318,56 @@ func doctorCluster(t *testing.T) *lab.Cluster {
 		ProbeInterval: slowProbes,
 		IPv6:          true,
 		Disks:         hasDisks(t),
-		ExtraGroups: fmt.Sprintf("%s:\n  addresses: [%s/24]\n  interface: eth0\n  vmac: true\n  vrrp: {id: %d, interval: 3s}\n",
-			sideGroup, sideVIP, sideVRID),
+		ExtraGroups: fmt.Sprintf(`%s:
+  addresses: [%s/24]
+  interface: eth0
+  vmac: true
+  vrrp: {id: %d, interval: 3s}
+`, sideGroup, sideVIP, sideVRID),
 	}
 	return formedCluster(t, opt)
 }
 
-// busy reports whether a busy machine alone can be why the doctor finds something.
-func busy(f doctor.Finding) bool { return f.Severity <= doctor.Note || f.ID == "rtt" || f.ID == "disk" }
+// mayBeDueToLoad reports whether a busy machine alone can explain a finding.
+func mayBeDueToLoad(f doctor.Finding) bool {
+	return f.Severity <= doctor.Note || f.ID == "rtt" || f.ID == "disk"
+}
 
-func (c *clinic) nothing(t *testing.T, retry eventually.RetryFunc) {
+// checkFindsNothing checks that the doctor inspects every node and finds no problem.
+func (c *doctorFixture) checkFindsNothing(t *testing.T, retry eventually.RetryFunc) {
 	t.Helper()
 	r := c.examine(t)
-	for tries := 0; tries < 2 && grave(r) != nil &&
-		!slices.ContainsFunc(r.Findings, func(f doctor.Finding) bool { return !busy(f) }); tries++ {
-		eventually.RecordRetry(t, "the doctor finds a healthy cluster slow: %q", grave(r))
+	isReal := func(f doctor.Finding) bool { return !mayBeDueToLoad(f) }
+	for tries := 0; tries < 2 && seriousFindings(r) != nil && !slices.ContainsFunc(r.Findings, isReal); tries++ {
+		eventually.RecordRetry(t, "the doctor finds a healthy cluster slow: %q", seriousFindings(r))
 		r = c.examine(t)
 	}
-	if bad := grave(r); bad != nil {
-		retry("in a healthy cluster:\n%s", strings.Join(bad, "\n"))
+	if bad := seriousFindings(r); bad != nil {
+		retry("the doctor reports problems in a healthy cluster, want none:\n%s", strings.Join(bad, "\n"))
 	}
 	for _, f := range r.Findings {
 		if f.ID == "unknown" {
-			retry("not looked at on %s: %s", f.Node, f.Message)
+			retry("the doctor could not run a check on %s, want all checks to run: %s", f.Node, f.Message)
 		}
 	}
-	if !slices.ContainsFunc(r.Findings,
-		func(f doctor.Finding) bool { return f.ID == "memory-lock" && f.Severity == doctor.OK }) {
-		retry("no finding says that the daemons are locked in memory")
+	isLocked := func(f doctor.Finding) bool { return f.ID == "memory-lock" && f.Severity == doctor.OK }
+	if !slices.ContainsFunc(r.Findings, isLocked) {
+		retry("the doctor's report has no memory-lock finding with severity OK, want one")
 	}
 	for _, n := range r.Nodes {
 		if !n.Replied {
-			retry("%s did not answer: %s", n.Name, n.Problem)
+			retry("%s did not reply to the doctor, want a reply from every node: %s", n.Name, n.Problem)
 		}
 	}
 	if len(r.Nodes) != 3 {
-		t.Errorf("%d nodes were asked", len(r.Nodes))
+		t.Errorf("the doctor's report lists %d nodes, want 3", len(r.Nodes))
 	}
 }
 
-func (c *clinic) try(t *testing.T, retry eventually.RetryFunc, l lesion) {
+// checkFinds injects a fault, and checks that the doctor reports it and no unrelated problem.
+func (c *doctorFixture) checkFinds(t *testing.T, retry eventually.RetryFunc, tt doctorCase) {
 	c.assignRoles(t)
-	undo, err := l.plant(c)
+	undo, err := tt.inject(c)
 	if errors.Is(err, lab.ErrNoDisks) {
 		t.Skip("this machine cannot mount a file as a disk")
 	}
@@ -337,38 +382,42 @@ func (c *clinic) try(t *testing.T, retry eventually.RetryFunc, l lesion) {
 	var named []string
 	for _, f := range r.Findings {
 		switch {
-		case f.ID == l.id && f.Severity == doctor.Broken:
+		case f.ID == tt.id && f.Severity == doctor.Broken:
 			named = append(named, f.Node+">"+f.To)
 			t.Logf("%v: %s → %s: %s", lab.Now().Sub(begun).Round(10*time.Millisecond), f.Node, f.To, f.Message)
-		case f.Severity == doctor.Broken && !slices.Contains(l.with, f.ID) && !busy(f):
-			retry("found besides: %s %s>%s: %s", f.ID, f.Node, f.To, f.Message)
+		case f.Severity == doctor.Broken && !slices.Contains(tt.alsoBroken, f.ID) && !mayBeDueToLoad(f):
+			retry("the doctor also reports %s for %s>%s as broken, want only %s: %s",
+				f.ID, f.Node, f.To, tt.id, f.Message)
 		}
 	}
 	if named == nil {
-		retry("not found; it found\n%s", strings.Join(grave(r), "\n"))
+		retry("the doctor does not report %s as broken; its findings are:\n%s",
+			tt.id, strings.Join(seriousFindings(r), "\n"))
 		return
 	}
-	if l.nodes == nil {
+	if tt.nodes == nil {
 		return
 	}
-	for _, want := range l.nodes(c) {
+	for _, want := range tt.nodes(c) {
 		if !slices.Contains(named, want) {
-			retry("it names %q, want %q among them", named, want)
+			retry("the doctor's %s findings name the nodes %q, want %q among them", tt.id, named, want)
 		}
 	}
 }
 
-// down: with its daemon stopped, a host is looked at by itself.
-func (c *clinic) down(t *testing.T) {
+// checkStoppedDaemon runs the doctor on a host whose daemon is stopped, and then against that host.
+func (c *doctorFixture) checkStoppedDaemon(t *testing.T) {
 	t.Helper()
 	must.Do(t, c.other.Process().Stop(5*time.Second))
-	code, out := call(t, c.other.Host, c.Options().Binary, "doctor", "--config", c.other.Config)
-	if code != 1 || !hasAll(out, "only this host was inspected", "BROKEN  daemon", "fence", "tcx", "disk", "eth0") {
-		t.Errorf("exit %d:\n%s", code, out)
+	code, out := runOn(t, c.other.Host, c.Options().Binary, "doctor", "--config", c.other.Config)
+	want := []string{"only this host was inspected", "BROKEN  daemon", "fence", "tcx", "disk", "eth0"}
+	if code != 1 || !containsAll(out, want...) {
+		t.Errorf("quorate doctor without a daemon exited with %d, want 1 and output with %q:\n%s", code, want, out)
 	}
-	code, out = call(t, c.owner.Host, c.Options().Binary, "doctor", "--socket", c.owner.Socket, "--node", c.other.Name,
-		"--time", "2s")
-	if code != 1 || !hasAll(out, "BROKEN  node-silent", c.other.Name, "2 of 3 nodes responded", "fix:") {
-		t.Errorf("exit %d:\n%s", code, out)
+	code, out = runOn(t, c.owner.Host,
+		c.Options().Binary, "doctor", "--socket", c.owner.Socket, "--node", c.other.Name, "--time", "2s")
+	want = []string{"BROKEN  node-silent", c.other.Name, "2 of 3 nodes responded", "fix:"}
+	if code != 1 || !containsAll(out, want...) {
+		t.Errorf("quorate doctor for a stopped node exited with %d, want 1 and output with %q:\n%s", code, want, out)
 	}
 }

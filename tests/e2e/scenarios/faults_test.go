@@ -17,13 +17,13 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-var runs = flag.Int("runs", 1, "how often TestFaults does each fault")
+var runs = flag.Int("runs", 1, "how often TestFaults injects each fault")
 
-// lastingLeases is how long most faults last in TestFaults: after two leases somebody
-// else has taken over, where that is to be.
-const lastingLeases = 3
+// faultLeases is the duration of most faults in TestFaults, in leases. Any failover completes
+// within two leases.
+const faultLeases = 3
 
-// A lane is a cluster and the faults that it goes through.
+// A lane is a cluster and the faults that are injected into it in order.
 type lane struct {
 	name   string
 	opt    lab.ClusterOptions
@@ -32,9 +32,9 @@ type lane struct {
 
 type laneFault struct {
 	lab.Fault
-	times int
-	leads bool // whether the owner is to lead
-	also  bool // and the other way, in turn
+	times     int
+	leads     bool // the owner must be the Raft leader
+	alternate bool // leads is inverted in every other round
 }
 
 // TestFaults injects every fault in the table *runs times. The group includes an IPv6 VIP, and a
@@ -46,30 +46,31 @@ func TestFaults(t *testing.T) {
 	}
 	usual := lab.ClusterOptions{
 		IPv6: true, Keepalived: true, InsideProbe: true, StablePeriod: 500 * time.Millisecond,
-		// When all nodes are down a router beside them does right to take over, after three of
-		// these.
+		// While all nodes are down, the external router correctly takes over after three intervals.
 		AdvertInterval: 5 * time.Second,
 	}
-	beside := append(ownerLeads(usual).halves(), anotherLeads(usual), lifetimeFence(usual))
-	alone := squeezed(usual)
-	all := newResults(append(slices.Clone(beside), alone)...)
-	// These take the machine from all.
+	parallel := append(ownerLeadsLane(usual).halves(), otherLeadsLane(usual), lifetimeFenceLane(usual))
+	alone := resourceLane(usual)
+	all := newResults(append(slices.Clone(parallel), alone)...)
+	// These faults saturate the machine, so they run before any parallel test starts.
 	t.Run(alone.name, func(t *testing.T) { alone.run(t, all) })
-	// The others wait most of the time, and each has a cluster of its own.
+	// The other lanes mostly wait, and each has its own cluster.
 	t.Parallel()
 	var wg sync.WaitGroup
-	for _, l := range beside {
-		wg.Go(func() { t.Run(l.name, func(t *testing.T) { l.run(t, all) }) }) // t.Parallel would have each wait for its turn
+	for _, l := range parallel {
+		// With t.Parallel, each lane would have to wait for a free slot.
+		wg.Go(func() { t.Run(l.name, func(t *testing.T) { l.run(t, all) }) })
 	}
 	wg.Wait()
 	t.Log("\n" + all.markdown())
-	if late := all.lateness(); late > outageBound {
-		t.Errorf("half of the outages were more than %v longer than their bounds, want at most %v", late, outageBound)
+	if late := all.medianExcess(); late > outageBound {
+		t.Errorf("the median outage exceeded its design limit by %v, want at most %v", late, outageBound)
 	}
 }
 
-// ownerLeads and anotherLeads share the doings of a fault.
-func ownerLeads(opt lab.ClusterOptions) lane {
+// ownerLeadsLane returns the lane in which the owner is the Raft leader. It gets half of the runs
+// of each fault, and otherLeadsLane gets the rest.
+func ownerLeadsLane(opt lab.ClusterOptions) lane {
 	l := lane{name: "owner_leads", opt: opt}
 	for _, f := range lab.FaultTable() {
 		if f.Target == lab.TargetOwner && f.Layer != lab.LoadLayer && !strings.HasPrefix(f.Name, "starve-") {
@@ -79,7 +80,7 @@ func ownerLeads(opt lab.ClusterOptions) lane {
 	return l
 }
 
-// halves are two lanes that share the faults, for a long one to be over sooner.
+// halves splits the lane in two, so that it finishes sooner.
 func (l lane) halves() []lane {
 	first := l
 	second := l
@@ -91,9 +92,9 @@ func (l lane) halves() []lane {
 	return []lane{first, second}
 }
 
-func anotherLeads(opt lab.ClusterOptions) lane {
+func otherLeadsLane(opt lab.ClusterOptions) lane {
 	l := lane{name: "another_leads", opt: opt}
-	for _, f := range ownerLeads(opt).faults {
+	for _, f := range ownerLeadsLane(opt).faults {
 		l.add(f.Fault, *runs/2, false)
 	}
 	for _, f := range lab.FaultTable() {
@@ -104,8 +105,9 @@ func anotherLeads(opt lab.ClusterOptions) lane {
 	return l
 }
 
-// lifetimeFence leaves out freezing: docs/safety.md says why that may show two owners.
-func lifetimeFence(opt lab.ClusterOptions) lane {
+// lifetimeFenceLane returns the lane for `fence: lifetime`. It omits the freeze, which can cause
+// two owners as docs/safety.md explains.
+func lifetimeFenceLane(opt lab.ClusterOptions) lane {
 	opt.Fence = "lifetime"
 	opt.Lease = 3 * time.Second
 	l := lane{name: "lifetime", opt: opt}
@@ -114,7 +116,7 @@ func lifetimeFence(opt lab.ClusterOptions) lane {
 		f.Description = "fence: lifetime; " + f.Description
 		l.add(f, *runs, true)
 		hold := 2 * opt.Lease
-		if f.Effect == lab.Handover { // no lease is waited for
+		if f.Effect == lab.Handover { // a handover does not wait for the lease
 			hold = time.Second
 		}
 		l.faults[len(l.faults)-1].Fault = f.WithDuration(hold)
@@ -122,15 +124,16 @@ func lifetimeFence(opt lab.ClusterOptions) lane {
 	return l
 }
 
-func squeezed(opt lab.ClusterOptions) lane {
+// resourceLane returns the lane whose faults deprive the nodes of CPU time, disk or memory.
+func resourceLane(opt lab.ClusterOptions) lane {
 	opt.Disks = true
 	opt.MemoryCgroups = true
-	l := lane{name: "squeezed", opt: opt}
+	l := lane{name: "resources", opt: opt}
 	for _, f := range append(lab.LoadFaults(), lab.ResourceFaults()...) {
 		l.add(f, *runs, f.Target != lab.TargetLeader)
 		last := &l.faults[len(l.faults)-1]
-		last.also = f.Target == lab.TargetOwner
-		if f.Effect == lab.NoOutage { // what is not to be noticed has to last
+		last.alternate = f.Target == lab.TargetOwner
+		if f.Effect == lab.NoOutage { // the absence of an outage means little after a short fault
 			last.Fault = f.WithDuration(2 * time.Second)
 		}
 	}
@@ -138,58 +141,58 @@ func squeezed(opt lab.ClusterOptions) lane {
 }
 
 func (l *lane) add(f lab.Fault, times int, leads bool) {
-	f = f.WithDuration(lastingLeases * cmp.Or(l.opt.Lease, lab.DefaultLease))
+	f = f.WithDuration(faultLeases * cmp.Or(l.opt.Lease, lab.DefaultLease))
 	if !f.FixedDuration {
 		f.During = awaitSameVerdict
 	}
 	l.faults = append(l.faults, laneFault{Fault: f, times: times, leads: leads})
 }
 
-// run goes through the lane. A fault that leaves its cluster unhealthy ends it: nothing
-// could be made of the next ones.
+// run injects the lane's faults. It stops after a fault that leaves the cluster unhealthy, because
+// later results would be meaningless.
 func (l lane) run(t *testing.T, all *results) {
 	c := l.cluster(t)
-	for n, well := 0, true; well && n < *runs; n++ {
-		t.Run(fmt.Sprintf("round_%d", n+1), func(t *testing.T) { well = l.round(t, c, n, all) })
+	for n, ok := 0, true; ok && n < *runs; n++ {
+		t.Run(fmt.Sprintf("round_%d", n+1), func(t *testing.T) { ok = l.round(t, c, n, all) })
 	}
 	v := must.Get(c.Judge(0, lab.Now()))(t)
 	if v.TwoOwners != 0 || v.KeepalivedActive {
-		t.Errorf("from start to end: %v with two owners at %v, keepalived left Backup: %v",
+		t.Errorf("over all faults, the VIP had two owners for %v (at %v) and keepalived was active: %t, want 0s and false",
 			v.TwoOwners, v.Overlaps, v.KeepalivedActive)
 	}
 	for _, n := range c.Nodes {
-		noPanic(t, n.Process())
+		checkNoPanic(t, n.Process())
 	}
 }
 
-// round does every fault once that is to be done more than n times, and says whether the
-// cluster is well in the end.
-func (l lane) round(t *testing.T, c *lab.Cluster, n int, all *results) (well bool) {
+// round injects each fault that has more than n runs, and reports whether the cluster recovered
+// from all of them.
+func (l lane) round(t *testing.T, c *lab.Cluster, n int, all *results) (ok bool) {
 	for _, f := range l.faults {
 		if n >= f.times {
 			continue
 		}
-		well = true
+		ok = true
 		t.Run(f.Name, func(t *testing.T) {
 			if err := c.CheckSupported(f.Fault); err != nil {
 				t.Skip(err)
 			}
-			well = false
-			must.Do(t, c.ArrangeOwner(t.Context(), f.leads != (f.also && n%2 == 1)))
+			ok = false
+			must.Do(t, c.ArrangeOwner(t.Context(), f.leads != (f.alternate && n%2 == 1)))
 			row, err := testFault(t, c, f.Fault)
 			if err == nil {
 				all.add(row)
-				well = true
+				ok = true
 			}
 		})
-		if !well {
+		if !ok {
 			return false
 		}
 	}
 	return true
 }
 
-// cluster forms the lane's cluster, without disks or memory groups where there are none.
+// cluster starts the lane's cluster, without disks or memory cgroups if the machine lacks them.
 func (l lane) cluster(t *testing.T) *lab.Cluster {
 	t.Helper()
 	path := must.Get(buildQuorate())(t)
@@ -210,14 +213,14 @@ func (l lane) cluster(t *testing.T) *lab.Cluster {
 	}
 }
 
-// results are the rows of all lanes, by fault.
+// results collects the results of all lanes, by fault.
 type results struct {
 	mu    sync.Mutex
 	order []string
 	rows  map[string][]lab.FaultResult
 }
 
-// newResults has a line for every fault of the lanes, in their order.
+// newResults returns empty results that list the lanes' faults in order.
 func newResults(lanes ...lane) *results {
 	r := &results{rows: map[string][]lab.FaultResult{}}
 	for _, l := range lanes {
@@ -236,8 +239,9 @@ func (r *results) add(row lab.FaultResult) {
 	r.rows[row.Fault] = append(r.rows[row.Fault], row)
 }
 
-// lateness is by how much the outages that have a bound exceeded it, as the median.
-func (r *results) lateness() time.Duration {
+// medianExcess returns the median amount by which the outages exceeded their limits. It ignores
+// faults without a limit.
+func (r *results) medianExcess() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var late []time.Duration
@@ -255,9 +259,8 @@ func (r *results) lateness() time.Duration {
 	return late[len(late)/2]
 }
 
-// markdown has a row for each fault. That there was one owner at a time, and that the keepalived
-// outside stayed Backup, is what every row has to say: only where it is otherwise is that written,
-// behind the fault.
+// markdown returns a table with one row per fault. A row mentions two owners, or a takeover by the
+// external keepalived, only if that happened.
 func (r *results) markdown() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -266,15 +269,15 @@ func (r *results) markdown() string {
 	for _, fault := range r.order {
 		rows := r.rows[fault]
 		if len(rows) == 0 {
-			fmt.Fprintf(&b, "| %s | not done | | | |\n", fault)
+			fmt.Fprintf(&b, "| %s | not run | | | |\n", fault)
 			continue
 		}
-		b.WriteString(summary(fault, rows) + "\n")
+		b.WriteString(summaryRow(fault, rows) + "\n")
 	}
 	return b.String()
 }
 
-func summary(fault string, rows []lab.FaultResult) string {
+func summaryRow(fault string, rows []lab.FaultResult) string {
 	var outages []time.Duration
 	var two time.Duration
 	changed := 0
@@ -309,46 +312,53 @@ func millis(d time.Duration) string {
 // TestSummary checks that a summary row reports two owners, or a takeover by keepalived, only if
 // that happened.
 func TestSummary(t *testing.T) {
-	well := lab.FaultResult{
+	ok := lab.FaultResult{
 		MaxOutage: 400 * time.Millisecond,
 		Verdict:   lab.Verdict{Outage: 10 * time.Millisecond, Owners: []string{"n1", "n2"}},
 	}
-	bad := well
+	bad := ok
 	bad.Verdict.TwoOwners = 7 * time.Millisecond
 	bad.Verdict.KeepalivedActive = true
-	for want, rows := range map[string][]lab.FaultResult{
-		"| kill -9 | 10 ms | 10 ms | 400 ms | 2 of 2 |": {well,
-			well},
-		"| kill -9: **two owners for 7 ms**: **keepalived left Backup** | 10 ms | 10 ms | 400 ms | 2 of 2 |": {well,
-			bad},
+	for _, tt := range []struct {
+		rows []lab.FaultResult
+		want string
+	}{
+		{[]lab.FaultResult{ok, ok}, "| kill -9 | 10 ms | 10 ms | 400 ms | 2 of 2 |"},
+		{
+			[]lab.FaultResult{ok, bad},
+			"| kill -9: **two owners for 7 ms**: **keepalived left Backup** | 10 ms | 10 ms | 400 ms | 2 of 2 |",
+		},
 	} {
-		if got := summary("kill -9", rows); got != want {
-			t.Errorf("%s, want %s", got, want)
+		if got := summaryRow("kill -9", tt.rows); got != tt.want {
+			t.Errorf("summaryRow() = %q, want %q", got, tt.want)
 		}
 	}
 }
 
-// outageBound is generous on purpose: how fast a fail-over is depends on the machine
-// and is for tests/sim to hold to the design. A busy machine may miss it now and then.
+// outageBound is how far the median outage may exceed its design limit. It is generous, because the
+// speed of a failover depends on the machine. tests/sim checks the exact limits.
 const outageBound = 5 * time.Second
 
-// testFault judges one doing of a fault; its error says that it did not come to its end.
+// testFault runs a fault once and checks what the observers saw. It returns an error if the run did
+// not complete, for example because the cluster did not recover.
 func testFault(t *testing.T, c *lab.Cluster, f lab.Fault) (lab.FaultResult, error) {
 	t.Helper()
 	stopWatching := watchStatus(t, c)
 	row, err := c.RunFault(t.Context(), f)
 	v := row.Verdict
 	checkNoFalseOK(t, c, stopWatching(), v.From, v.To)
-	t.Logf("%s at %s, leader %s: outage %v, IPv6 %v, client %v; two owners %v; answered by %v; longest time without a question %v",
+	t.Logf("%s at %s, leader %s: outage %v, IPv6 %v, client %v; two owners %v; owners %v; longest probe gap %v",
 		row.Fault, row.Node, row.Leader, v.Outage, v.Outage6, v.ClientOutage, v.TwoOwners, v.Owners, v.ProbeGap)
 	if err != nil {
 		t.Error(err)
 	}
 	if v.TwoOwners != 0 {
-		t.Errorf("%v with two owners, want none: %v", v.TwoOwners, v.Overlaps)
+		t.Errorf("during the fault %q, the VIP had two owners for %v (at %v), want never",
+			row.Fault, v.TwoOwners, v.Overlaps)
 	}
 	if v.KeepalivedActive {
-		t.Error("keepalived left Backup")
+		t.Errorf("during the fault %q, the external keepalived became active, want it to stay in the Backup state",
+			row.Fault)
 	}
 	return row, err
 }

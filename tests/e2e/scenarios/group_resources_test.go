@@ -2,6 +2,7 @@ package scenarios
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"strings"
@@ -19,8 +20,8 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// The group edge is on a device that the nodes do not need for each other, so that
-// anything can be done to it.
+// edge is a group on an interface that the nodes do not use to reach each other, so tests can break
+// that interface freely.
 const edge = "edge"
 
 var edgeVIP = netip.MustParsePrefix("10.9.0.200/24")
@@ -34,7 +35,7 @@ const edgeGroup = `edge:
   rules: [{from: 10.9.0.200/32, table: 100, priority: 100}]
 `
 
-// edgeCluster has a second device on each host, with a network of its own.
+// edgeCluster starts a cluster that serves the edge group on a second interface of each host.
 func edgeCluster(t *testing.T, opt lab.ClusterOptions) *lab.Cluster {
 	t.Helper()
 	opt.ExtraGroups = edgeGroup
@@ -43,25 +44,27 @@ func edgeCluster(t *testing.T, opt lab.ClusterOptions) *lab.Cluster {
 		plugEdge(t, n.Host)
 		must.Do(t, n.Start())
 	}
-	healthy(t, c)
-	edgeOwner(t, c)
+	waitHealthy(t, c)
+	waitForEdgeOwner(t, c)
 	return c
 }
 
+// plugEdge gives the host an eth1 in 10.9.0.0/24, whose switch port is not attached to any bridge.
 func plugEdge(t *testing.T, h *lab.Host) {
 	t.Helper()
 	br := h.Lab().SwitchNamespace()
 	port := "e" + h.Name
-	must.Do(t, run("ip", "link", "add", port, "netns", br, "type", "veth", "peer", "name", "eth1", "netns", h.Namespace()))
-	must.Do(t, run("ip", "-n", br, "link", "set", port, "up")) // to nobody
-	ip(t, h, "addr", "add", "10.9.0."+h.IPv4.String()[len("10.0.0."):]+"/24", "dev", "eth1")
-	ip(t, h, "link", "set", "eth1", "up")
+	must.Do(t, run("ip", "link", "add", port, "netns", br,
+		"type", "veth", "peer", "name", "eth1", "netns", h.Namespace()))
+	must.Do(t, run("ip", "-n", br, "link", "set", port, "up"))
+	runIP(t, h, "addr", "add", hostPrefix(h, "10.9.0."), "dev", "eth1")
+	runIP(t, h, "link", "set", "eth1", "up")
 }
 
-// edgeOwner waits until somebody holds the group edge.
-func edgeOwner(t *testing.T, c *lab.Cluster) (owner *lab.Node) {
+// waitForEdgeOwner waits until a node holds the edge group, and returns that node.
+func waitForEdgeOwner(t *testing.T, c *lab.Cluster) (owner *lab.Node) {
 	t.Helper()
-	until(t, "somebody holds "+edge, 10*time.Second, func() bool {
+	waitUntil(t, "a node holds the group "+edge, 10*time.Second, func() bool {
 		owner = nil
 		for _, n := range c.Nodes {
 			s, err := n.APIStatus(t.Context())
@@ -76,22 +79,23 @@ func edgeOwner(t *testing.T, c *lab.Cluster) (owner *lab.Node) {
 
 func moveEdge(t *testing.T, c *lab.Cluster, to *lab.Node) {
 	t.Helper()
-	until(t, "the move is accepted", 10*time.Second, func() bool { // its device may just have come
+	// The move is rejected at first if the target's interface has only just appeared.
+	waitUntil(t, "the move of "+edge+" to "+to.Name+" is accepted", 10*time.Second, func() bool {
 		_, err := lab.RunCLI(t.Context(), c.Options().Binary, "move", edge, to.Name, "--socket", to.Socket)
 		return err == nil || strings.Contains(err.Error(), "is on "+to.Name+" already")
 	})
-	held(t, to, edge, to, 5*time.Second)
+	waitForOwner(t, to, edge, to, 5*time.Second)
 }
 
-// edgeThings is what a host has of the group edge.
-func edgeThings(t *testing.T, h *lab.Host) (have []string) {
+// edgeResources returns the names of the edge group's addresses, routes and rules that a host has.
+func edgeResources(t *testing.T, h *lab.Host) (have []string) {
 	t.Helper()
-	addrs := ip(t, h, "addr", "show")
-	routes := ip(t, h, "-4", "route", "show", "table", "all")
-	rules := ip(t, h, "rule", "show")
-	for _, thing := range []struct {
+	addrs := runIP(t, h, "addr", "show")
+	routes := runIP(t, h, "-4", "route", "show", "table", "all")
+	rules := runIP(t, h, "rule", "show")
+	for _, resource := range []struct {
 		name    string
-		words   []string // all in one line
+		words   []string // must all be in one line of listing
 		listing string
 	}{
 		{"address", []string{" 10.9.0.200/24 "}, addrs},
@@ -100,20 +104,20 @@ func edgeThings(t *testing.T, h *lab.Host) (have []string) {
 		{"default", []string{"default via 10.9.0.254 dev eth1 table 100 "}, routes},
 		{"rule", []string{"100:", "from 10.9.0.200 lookup 100"}, rules},
 	} {
-		for line := range strings.Lines(thing.listing) {
-			if hasAll(line, thing.words...) {
-				have = append(have, thing.name)
+		for line := range strings.Lines(resource.listing) {
+			if containsAll(line, resource.words...) {
+				have = append(have, resource.name)
 			}
 		}
 	}
 	return have
 }
 
-const allThings = "address second route default rule"
+const allEdgeResources = "address second route default rule"
 
-// onlyHas waits until a node, or with nil whoever holds the group edge, has all that
-// belongs to it, and no other has any.
-func onlyHas(t *testing.T, c *lab.Cluster, owner *lab.Node, limit time.Duration) {
+// waitForEdgeResources waits until owner has all resources of the edge group and no other node has
+// any. If owner is nil, it stands for the current owner.
+func waitForEdgeResources(t *testing.T, c *lab.Cluster, owner *lab.Node, limit time.Duration) {
 	t.Helper()
 	var wrong string
 	t.Cleanup(func() {
@@ -121,25 +125,25 @@ func onlyHas(t *testing.T, c *lab.Cluster, owner *lab.Node, limit time.Duration)
 			t.Log(wrong)
 		}
 	})
-	until(t, "the owner alone has what belongs to "+edge, limit, func() bool {
+	waitUntil(t, "the owner has all resources of "+edge+" and no other node has any", limit, func() bool {
 		wrong = ""
 		holder := owner
 		if holder == nil {
-			holder = edgeOwner(t, c)
+			holder = waitForEdgeOwner(t, c)
 		}
 		for _, n := range c.Nodes {
-			have := strings.Join(edgeThings(t, n.Host), " ")
-			if n == holder && have != allThings || n != holder && have != "" {
-				wrong += n.Name + " has " + have + "; "
+			have := strings.Join(edgeResources(t, n.Host), " ")
+			if n == holder && have != allEdgeResources || n != holder && have != "" {
+				wrong += fmt.Sprintf("%s has the resources [%s] while %s is the owner; ", n.Name, have, holder.Name)
 			}
 		}
 		return wrong == ""
 	})
 }
 
-// absence has somebody take an address off, and returns for how long it was gone by the
-// kernel's own news.
-func absence(t *testing.T, h *lab.Host, addr netip.Addr, takeOff func()) time.Duration {
+// measureAbsence calls remove, which deletes addr from the host. It returns how long the address
+// was missing according to netlink notifications.
+func measureAbsence(t *testing.T, h *lab.Host, addr netip.Addr, remove func()) time.Duration {
 	t.Helper()
 	updates := make(chan netlink.AddrUpdate)
 	done := make(chan struct{})
@@ -160,12 +164,13 @@ func absence(t *testing.T, h *lab.Host, addr netip.Addr, takeOff func()) time.Du
 			}
 		}
 	}()
-	takeOff()
+	remove()
 	select {
 	case was := <-back:
 		return was
 	case <-time.After(eventually.Slack):
-		t.Fatalf("%s is not back on %s", addr, h.Name)
+		t.Fatalf("%s is still missing on %s %v after it was deleted, want the daemon to restore it",
+			addr, h.Name, eventually.Slack)
 		return 0
 	}
 }
@@ -177,13 +182,13 @@ func TestEdgeAddress(t *testing.T) {
 	t.Parallel()
 	c := edgeCluster(t, lab.ClusterOptions{IPv6: true})
 
-	t.Run("taken off by hand", func(t *testing.T) {
+	t.Run("removed manually", func(t *testing.T) {
 		owner := ownerOf(t, c)
-		time.Sleep(300 * time.Millisecond) // news of an address within a moment of the takeover may be old
+		time.Sleep(300 * time.Millisecond) // right after a takeover, address notifications may be stale
 		var quickest time.Duration
 		for _, vip := range []netip.Prefix{lab.VIP4, lab.VIP6, lab.VIP4, lab.VIP6, lab.VIP4} {
-			was := absence(t, owner.Host, vip.Addr(), func() {
-				ip(t, owner.Host, "addr", "del", vip.String(), "dev", "eth0")
+			was := measureAbsence(t, owner.Host, vip.Addr(), func() {
+				runIP(t, owner.Host, "addr", "del", vip.String(), "dev", "eth0")
 			})
 			t.Logf("%s was gone for %v", vip, was.Round(10*time.Microsecond))
 			if quickest == 0 || was < quickest {
@@ -191,63 +196,65 @@ func TestEdgeAddress(t *testing.T) {
 			}
 		}
 		if quickest > 200*time.Millisecond {
-			t.Errorf("the fastest of five repairs took %v; want a repair at once, and not by the periodic check",
+			t.Errorf("the fastest of five repairs of a deleted VIP took %v, want at most 200ms (no wait for the periodic check)",
 				quickest)
 		}
 	})
 	t.Run("connections", func(t *testing.T) {
-		const tries = 10 // a reset gets 5 ms, which a busy machine may let pass
+		const tries = 10 // the daemon allows 5 ms for a reset, which a busy machine can miss
 		for n := 1; ; n++ {
 			owner := ownerOf(t, c)
-			conn := talk(t, c, owner)
+			conn := connectToVIP(t, c, owner)
 			must.Do(t, c.Move(t.Context(), owner, c.OtherNode(owner)))
 			must.Do(t, conn.SetReadDeadline(time.Now().Add(time.Second)))
 			_, err := conn.Read(make([]byte, 1))
-			t.Logf("after move %d the client's connection says: %v", n, err)
+			t.Logf("after move %d, a read on the client's connection returned %v", n, err)
 			if errors.Is(err, unix.ECONNRESET) {
 				break
 			}
 			if n == tries {
-				t.Fatal("no client of a group that moved away was sent a reset")
+				t.Fatalf("in %d moves the client's connection was never reset; the last read returned %v, want ECONNRESET",
+					tries, err)
 			}
 			eventually.RecordRetry(t, "the client got %v after a move, want a reset", err)
-			healthy(t, c)
+			waitHealthy(t, c)
 		}
 	})
 	t.Run("routes and rules", func(t *testing.T) {
-		owner := edgeOwner(t, c)
-		onlyHas(t, c, owner, 5*time.Second)
-		ip(t, owner.Host, "route", "del", "192.0.2.0/24")
-		ip(t, owner.Host, "rule", "del", "from", "10.9.0.200", "table", "100")
-		onlyHas(t, c, owner, 3*time.Second)
-		call(t, owner.Host, "ip", "addr", "flush", "dev", "eth1", "scope", "link") // it gives up when addresses come back as fast as they go
-		onlyHas(t, c, owner, 3*time.Second)
+		owner := waitForEdgeOwner(t, c)
+		waitForEdgeResources(t, c, owner, 5*time.Second)
+		runIP(t, owner.Host, "route", "del", "192.0.2.0/24")
+		runIP(t, owner.Host, "rule", "del", "from", "10.9.0.200", "table", "100")
+		waitForEdgeResources(t, c, owner, 3*time.Second)
+		// Ignore the exit code: ip gives up if addresses return as fast as it deletes them.
+		runOn(t, owner.Host, "ip", "addr", "flush", "dev", "eth1", "scope", "link")
+		waitForEdgeResources(t, c, owner, 3*time.Second)
 		next := c.OtherNode(owner)
 		moveEdge(t, c, next)
-		onlyHas(t, c, next, 3*time.Second)
+		waitForEdgeResources(t, c, next, 3*time.Second)
 	})
 	t.Run("all or nothing", func(t *testing.T) {
-		owner := edgeOwner(t, c)
+		owner := waitForEdgeOwner(t, c)
 		broken := c.OtherNode(owner)
-		ip(t, broken.Host, "route", "add", "192.0.2.0/24", "via", "10.0.0.250") // the same, of somebody else
-		if _, err := lab.RunCLI(t.Context(), c.Options().Binary, "move", edge, broken.Name, "--socket",
-			owner.Socket); err != nil {
-			t.Logf("the move: %v", err)
+		runIP(t, broken.Host, "route", "add", "192.0.2.0/24", "via", "10.0.0.250") // conflicts with the group's route
+		_, err := lab.RunCLI(t.Context(), c.Options().Binary, "move", edge, broken.Name, "--socket", owner.Socket)
+		if err != nil {
+			t.Logf("the move to the node with a conflicting route returned %v", err)
 		}
-		logged(t, broken, 5*time.Second, "group=edge", "192.0.2.0/24")
-		next := edgeOwner(t, c)
-		until(t, "another node has "+edge, 10*time.Second, func() bool {
-			next = edgeOwner(t, c)
+		waitForLog(t, broken, 5*time.Second, "group=edge", "192.0.2.0/24")
+		next := waitForEdgeOwner(t, c)
+		waitUntil(t, "a node without the conflicting route holds "+edge, 10*time.Second, func() bool {
+			next = waitForEdgeOwner(t, c)
 			return next != broken
 		})
-		if have := edgeThings(t, broken.Host); len(have) > 0 {
-			t.Errorf("%s failed to install a route, but has %v of the group", broken.Name, have)
+		if have := edgeResources(t, broken.Host); len(have) > 0 {
+			t.Errorf("%s failed to install a route but has the group's resources %v, want none", broken.Name, have)
 		}
-		ip(t, broken.Host, "route", "del", "192.0.2.0/24")
-		onlyHas(t, c, nil, 3*time.Second)
+		runIP(t, broken.Host, "route", "del", "192.0.2.0/24")
+		waitForEdgeResources(t, c, nil, 3*time.Second)
 	})
-	t.Run("where it is not held", func(t *testing.T) {
-		other := c.OtherNode(edgeOwner(t, c))
+	t.Run("added on a standby", func(t *testing.T) {
+		other := c.OtherNode(waitForEdgeOwner(t, c))
 		must.Do(t, other.Host.Do(func() error {
 			k, err := kernel.Open()
 			if err != nil {
@@ -256,24 +263,24 @@ func TestEdgeAddress(t *testing.T) {
 			defer k.Close()
 			return k.AddAddresses([]vipctl.Address{{Link: "eth1", Prefix: edgeVIP}}, time.Minute)
 		}))
-		onlyHas(t, c, edgeOwner(t, c), 5*time.Second)
-		logged(t, other, time.Second, "that this node does not hold", edgeVIP.String())
+		waitForEdgeResources(t, c, waitForEdgeOwner(t, c), 5*time.Second)
+		waitForLog(t, other, time.Second, "that this node does not hold", edgeVIP.String())
 	})
 	t.Run("left by a dead daemon", func(t *testing.T) {
 		must.Do(t, repeatOnStall(t, c, func(w *stallWatch) error {
-			owner := edgeOwner(t, c)
+			owner := waitForEdgeOwner(t, c)
 			w.expectLoss(owner)
 			killed := lab.Now()
 			must.Do(t, owner.Process().Kill())
-			edgeOwner(t, c.Without(owner))
+			waitForEdgeOwner(t, c.Without(owner))
 			return restartAfterKill(t, w, owner, killed, edgeVIP)
 		}))
-		onlyHas(t, c, nil, 5*time.Second)
+		waitForEdgeResources(t, c, nil, 5*time.Second)
 	})
 }
 
-// talk connects the lab's client to a service on the owner of the group.
-func talk(t *testing.T, c *lab.Cluster, owner *lab.Node) (conn net.Conn) {
+// connectToVIP opens a TCP connection from the client's host to a listener on the owner.
+func connectToVIP(t *testing.T, c *lab.Cluster, owner *lab.Node) (conn net.Conn) {
 	t.Helper()
 	var l net.Listener
 	must.Do(t, owner.Host.Do(func() (err error) {

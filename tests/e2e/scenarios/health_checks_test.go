@@ -15,17 +15,17 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// fine is how often a probe asks that measures planned moves.
-const fine = time.Millisecond
+// fastProbes is the interval of a probe that measures planned moves.
+const fastProbes = time.Millisecond
 
-// secondProbe asks for another address than the cluster's probes do. Nobody may ever
-// have seen two owners of it.
-func secondProbe(t *testing.T, c *lab.Cluster, addr netip.Addr, period time.Duration) *lab.Probe {
+// startSecondProbe starts an additional probe for addr. The test fails if that probe ever sees two
+// owners.
+func startSecondProbe(t *testing.T, c *lab.Cluster, addr netip.Addr, period time.Duration) *lab.Probe {
 	t.Helper()
 	p := must.Get(c.Probes4[0].Host().StartProbe(addr, period, 1))(t)
 	t.Cleanup(func() {
 		if spans := lab.Overlaps([]lab.Trace{p.Trace()}); len(spans) > 0 || p.Err() != nil {
-			t.Errorf("%v: two owners at %v; the probe: %v", addr, spans, p.Err())
+			t.Errorf("the probe for %v saw two owners at %v and has the error %v, want neither", addr, spans, p.Err())
 		}
 	})
 	return p
@@ -46,37 +46,37 @@ func testPlacementHealth(t *testing.T, retry eventually.RetryFunc) {
 		Checks: fmt.Sprintf("checks:\n  service:\n    command: [/bin/sh, -c, 'test ! -e %s/$QUORATE_NODE']\n"+
 			"    interval: 200ms\n    timeout: 2s\n    rise: 2\n    fall: 2\n", dir),
 	})
-	probe := secondProbe(t, c, lab.VIP4.Addr(), fine)
+	probe := startSecondProbe(t, c, lab.VIP4.Addr(), fastProbes)
 	for range 3 {
-		healthy(t, c)
+		waitHealthy(t, c)
 		owner := ownerOf(t, c)
 		from := lab.Now()
 		mark := filepath.Join(dir, owner.Name)
 		must.Do(t, os.WriteFile(mark, nil, 0o600))
-		until(t, lab.Group+" leaves "+owner.Name, 10*time.Second, func() bool {
+		waitUntil(t, lab.Group+" moves away from "+owner.Name+", whose health check fails", 10*time.Second, func() bool {
 			got := lab.Owners(probe.TraceBetween(from, lab.Now()).Replies, from, lab.Now())
 			return len(got) >= 2
 		})
 		time.Sleep(300 * time.Millisecond)
 		v := must.Get(c.Judge(from, lab.Now()))(t)
 		outage := lab.Outage(probe.TraceBetween(from, lab.Now()).Replies, from, lab.Now()).Length()
-		t.Logf("check failed on %s: answered by %v; outage %v, as the client saw it %v",
+		t.Logf("health check failed on %s: owners %v, outage %v, client outage %v",
 			owner.Name, v.Owners, outage, v.ClientOutage)
-		if bound := lab.Handover.MaxOutage(0) + hiccup; outage > bound {
-			t.Errorf("a move by a check took %v without an answer, want at most %v", outage, bound)
+		if bound := lab.Handover.MaxOutage(0) + maxStall; outage > bound {
+			t.Errorf("the move after a failed health check caused an outage of %v, want at most %v", outage, bound)
 		}
 		other := c.OtherNode(owner)
-		until(t, "explain on another node names the check", eventually.Slack, func() bool {
-			_, out := call(t, other.Host, other.Binary, "explain", lab.Group, "--socket", other.Socket)
+		waitUntil(t, "quorate explain on another node names the failed health check", eventually.Slack, func() bool {
+			_, out := runOn(t, other.Host, other.Binary, "explain", lab.Group, "--socket", other.Socket)
 			return strings.Contains(strings.Join(strings.Fields(out), " "), "check service:")
 		})
-		until(t, "the events name the check", eventually.Slack, func() bool {
-			return strings.Contains(command(t, c, other, "events"), "check-failed: check service")
+		waitUntil(t, "quorate events names the failed health check", eventually.Slack, func() bool {
+			return strings.Contains(mustCLI(t, c, other, "events"), "check-failed: check service")
 		})
 		must.Do(t, os.Remove(mark))
 	}
 
-	// When it fails everywhere, the group stays where it is.
+	// If the check fails on every node, the group stays where it is.
 	owner := ownerOf(t, c)
 	from := lab.Now()
 	for _, n := range c.Nodes {
@@ -84,9 +84,10 @@ func testPlacementHealth(t *testing.T, retry eventually.RetryFunc) {
 	}
 	time.Sleep(2 * time.Second)
 	v := must.Get(c.Judge(from, lab.Now()))(t)
-	t.Logf("the checks fail everywhere: before on %s, answered by %v, outage %v", owner.Name, v.Owners, v.Outage)
-	if len(v.Owners) > 2 { // who is the first to fail may lose it to one that does not fail yet
-		retry("the checks fail everywhere, and the group is passed round: %v", v.Owners)
+	t.Logf("health check failed on every node: previous owner %s, owners %v, outage %v", owner.Name, v.Owners, v.Outage)
+	// The first node to fail may lose the group to one whose check has not failed yet.
+	if len(v.Owners) > 2 {
+		retry("while the health check fails on every node, the owners were %v, want at most one move", v.Owners)
 	}
 }
 
@@ -125,7 +126,7 @@ func TestOwnerOnlyCheck(t *testing.T) {
 		}
 		return n
 	}
-	// crash ends the service on the given nodes. The test repeats it while it waits, because on a
+	// crash stops the service on the given nodes. The test repeats it while it waits, because on a
 	// busy machine a lease can expire, and the active hook then starts the service again.
 	crash := func(nodes ...*lab.Node) {
 		for _, n := range nodes {
@@ -135,7 +136,7 @@ func TestOwnerOnlyCheck(t *testing.T) {
 	// waitForService waits until the service runs on the owner. If except is not nil, it crashes
 	// the service on that node and waits for another owner.
 	waitForService := func(what string, except *lab.Node) (owner *lab.Node) {
-		until(t, what, eventually.Slack, func() bool {
+		waitUntil(t, what, eventually.Slack, func() bool {
 			if except != nil {
 				crash(except)
 			}
@@ -153,7 +154,7 @@ func TestOwnerOnlyCheck(t *testing.T) {
 	waitForService("the service runs on another node", first)
 
 	must.Do(t, os.WriteFile(filepath.Join(dir, "broken"), nil, 0o600))
-	until(t, "two nodes back off, and the third keeps the group", eventually.Slack, func() bool {
+	waitUntil(t, "two nodes back off, and the third keeps the group", eventually.Slack, func() bool {
 		crash(c.Nodes...)
 		return count("check app: ") == 3 && count("backing off") == 2
 	})
@@ -161,10 +162,10 @@ func TestOwnerOnlyCheck(t *testing.T) {
 	must.Do(t, os.Remove(filepath.Join(dir, "broken")))
 	last := c.Node(group(first).Owner)
 	target := c.OtherNode(last)
-	until(t, "the group is moved to a node that is backing off", eventually.Slack, func() bool {
-		call(t, target.Host, target.Binary, "move", "app", target.Name, "--socket", target.Socket)
+	waitUntil(t, "the group is moved to a node that is backing off", eventually.Slack, func() bool {
+		runOn(t, target.Host, target.Binary, "move", "app", target.Name, "--socket", target.Socket)
 		return group(target).Owner == target.Name
 	})
 	waitForService("the repaired service runs", nil)
-	judgeWhole(t, c)
+	checkWholeRun(t, c)
 }

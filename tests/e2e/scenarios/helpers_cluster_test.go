@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,12 +18,12 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-var until = eventually.True
+var waitUntil = eventually.True
 
-// hiccup is how long a busy machine may stand still without failing a test. What is to be quicker
-// is measured in virtual time (tests/sim), and by make demo; here it is seen that nothing waits for
-// something that does not come.
-const hiccup = 5 * time.Second
+// maxStall is how long a busy machine may stall without failing a test. Tighter limits are checked
+// in virtual time (tests/sim) and by make demo. The tests here only check that nothing waits for an
+// event that never comes.
+const maxStall = 5 * time.Second
 
 // slowProbes is the ProbeInterval for tests whose subject is not a handover of the default group.
 // Probes are the largest CPU cost of the test process, because every host processes each request.
@@ -35,28 +36,29 @@ const slowProbes = 4 * lab.DefaultPeriod
 func newCluster(t *testing.T, opt lab.ClusterOptions) *lab.Cluster {
 	t.Helper()
 	l := lab.NewForTest(t)
-	path := must.Get(buildQuorate())(t)
+	binary := must.Get(buildQuorate())(t)
 	if opt.Lease == 0 {
 		opt.Lease = lab.LongLease
 		opt.AdvertInterval = lab.LongAdvertInterval
 	}
-	opt.Binary = path
+	opt.Binary = binary
 	opt.Nice = lab.PackagedNice
 	opt.StablePeriod = cmp.Or(opt.StablePeriod, 500*time.Millisecond)
-	opt.ClientInterval = 10 * lab.DefaultPeriod // what the client notices is judged in seconds here, and two owners are seen by the probes
+	// Tests allow the client outages of seconds, and it is the probes that detect two owners.
+	opt.ClientInterval = 10 * lab.DefaultPeriod
 	c := must.Get(lab.NewCluster(t.Context(), l, opt))(t)
-	t.Cleanup(func() { judgeWhole(t, c) })
+	t.Cleanup(func() { checkWholeRun(t, c) })
 	return c
 }
 
-// formedCluster is newCluster, started and formed.
+// formedCluster is like newCluster, but also starts the nodes and waits until they are healthy.
 func formedCluster(t *testing.T, opt lab.ClusterOptions) *lab.Cluster {
 	t.Helper()
 	c := newCluster(t, opt)
 	for _, n := range c.Nodes {
 		must.Do(t, n.Start())
 	}
-	healthy(t, c)
+	waitHealthy(t, c)
 	return c
 }
 
@@ -74,7 +76,7 @@ func hasDisks(t *testing.T) bool {
 	return true
 }
 
-func healthy(t *testing.T, c *lab.Cluster) {
+func waitHealthy(t *testing.T, c *lab.Cluster) {
 	t.Helper()
 	must.Do(t, c.WaitHealthy(t.Context(), eventually.Slack))
 }
@@ -83,9 +85,9 @@ func healthy(t *testing.T, c *lab.Cluster) {
 // tolerates a failure. A node that has restarted does not vote for one lease.
 func waitUntilFaultTolerant(t *testing.T, c *lab.Cluster) {
 	t.Helper()
-	healthy(t, c)
+	waitHealthy(t, c)
 	for _, n := range c.Nodes {
-		until(t, n.Name+" reports that the cluster tolerates a failure", c.Options().Lease, func() bool {
+		waitUntil(t, n.Name+" reports that the cluster tolerates a failure", c.Options().Lease, func() bool {
 			return diagnose.WaitReason(fullStatus(t, n)) == ""
 		})
 	}
@@ -96,40 +98,41 @@ func ownerOf(t *testing.T, c *lab.Cluster) *lab.Node {
 	return must.Get(c.Owner(t.Context()))(t)
 }
 
-// judgeWhole judges everything since the cluster's observers were started.
-func judgeWhole(t *testing.T, c *lab.Cluster) {
+// checkWholeRun fails the test if the probes have ever seen two owners, or if a daemon has
+// panicked.
+func checkWholeRun(t *testing.T, c *lab.Cluster) {
 	t.Helper()
 	v, err := c.Judge(0, lab.Now())
 	if err != nil {
 		t.Error(err)
 	}
 	if v.TwoOwners != 0 {
-		t.Errorf("from start to end: %v with two owners at %v", v.TwoOwners, v.Overlaps)
+		t.Errorf("during the whole test, the VIP had two owners for %v (at %v), want never", v.TwoOwners, v.Overlaps)
 	}
 	for _, n := range c.Nodes {
 		if n.Process() != nil {
-			noPanic(t, n.Process())
+			checkNoPanic(t, n.Process())
 		}
 	}
 }
 
-// addNode makes one more node, which lists itself among the peers.
+// addNode creates an additional node, which lists itself among its peers.
 func addNode(t *testing.T, c *lab.Cluster, name string, i int) *lab.Node {
 	t.Helper()
 	n := must.Get(c.NewNode(name, i))(t)
 	must.Do(t, n.Host.ServeEcho())
-	edit(t, n, "peers: [", "peers: ["+n.Host.IPv4.String()+":7950, ")
+	editConfig(t, n, "peers: [", "peers: ["+n.Host.IPv4.String()+":7950, ")
 	return n
 }
 
-// onlyOwnerHolds waits until the group's addresses are on the owner and nowhere else.
-func onlyOwnerHolds(t *testing.T, c *lab.Cluster) {
+// waitOnlyOwnerHasVIPs waits until the group's VIPs are on the owner and on no other node.
+func waitOnlyOwnerHasVIPs(t *testing.T, c *lab.Cluster) {
 	t.Helper()
-	until(t, "only the owner has the VIPs", 15*time.Second, func() bool {
+	waitUntil(t, "only the owner has the VIPs", 15*time.Second, func() bool {
 		owner := ownerOf(t, c)
 		for _, n := range c.Nodes {
 			for _, vip := range c.VIPAddrs() {
-				if holds(t, n, vip) != (n == owner) {
+				if hasAddress(t, n, vip) != (n == owner) {
 					return false
 				}
 			}
@@ -138,48 +141,55 @@ func onlyOwnerHolds(t *testing.T, c *lab.Cluster) {
 	})
 }
 
-// quietFrom checks that a host answered no question that was sent after an instant.
-func quietFrom(t *testing.T, c *lab.Cluster, h *lab.Host, end lab.Instant) {
+// checkNoRepliesSince checks that a host has not replied to any probe request sent at or after end.
+func checkNoRepliesSince(t *testing.T, c *lab.Cluster, h *lab.Host, end lab.Instant) {
 	t.Helper()
-	for _, p := range append(c.Probes4[:1:1], c.Probes6...) {
+	for _, p := range outsideProbes(c) {
 		tr := p.Trace()
 		must.Do(t, p.Err())
 		for _, a := range tr.Replies {
 			if a.Host == h.Name && a.Sent >= end {
-				t.Errorf("%s answered for %s %v after it had to be quiet", h.Name, tr.Target, a.Sent.Sub(end))
+				t.Errorf("%s replied to a request for %s sent %v after its deadline, want no replies after the deadline",
+					h.Name, tr.Target, a.Sent.Sub(end))
 				break
 			}
 		}
 	}
 }
 
-// silent waits for a stretch in which questions were asked and none was answered.
-func silent(t *testing.T, what string, tr func() lab.Trace) {
+// outsideProbes returns the outside IPv4 probe and the IPv6 probes.
+func outsideProbes(c *lab.Cluster) []*lab.Probe { return slices.Concat(c.Probes4[:1], c.Probes6) }
+
+// checkNoReplies waits until an observer has sent 30 more requests, and checks that none got a
+// reply.
+func checkNoReplies(t *testing.T, observer string, tr func() lab.Trace) {
 	t.Helper()
-	since := lab.Now().Add(50 * time.Millisecond) // what is on its way may arrive
-	until(t, what+": 30 questions", 10*time.Second, func() bool {
-		asked := tr().Requests
-		return len(asked) > 30 && asked[len(asked)-30] > since
+	since := lab.Now().Add(50 * time.Millisecond) // frames in flight may still arrive
+	waitUntil(t, observer+" has sent 30 requests", 10*time.Second, func() bool {
+		sent := tr().Requests
+		return len(sent) > 30 && sent[len(sent)-30] > since
 	})
 	if tr().HasReplySince(since) {
-		t.Errorf("%s: answered all the same", what)
+		t.Errorf("%s got a reply, want none", observer)
 	}
 }
 
-// agreed waits until the cluster goes by what all its nodes understand.
-func agreed(t *testing.T, c *lab.Cluster, level uint8) {
+// waitForLevel waits until the cluster has reached the given format version.
+func waitForLevel(t *testing.T, c *lab.Cluster, level uint8) {
 	t.Helper()
-	until(t, "the cluster goes by what all understand", eventually.Slack, func() bool {
-		return strings.Contains(command(t, c, c.Nodes[0], "members"), fmt.Sprintf(" level %d\n", level))
+	desc := fmt.Sprintf("quorate members shows the cluster format version %d", level)
+	waitUntil(t, desc, eventually.Slack, func() bool {
+		return strings.Contains(mustCLI(t, c, c.Nodes[0], "members"), fmt.Sprintf(" level %d\n", level))
 	})
 }
 
-// greeted waits until every node has been heard on the clients' LAN. That has no sign, but begins
-// when all have agreed on how they speak with each other.
-func greeted(t *testing.T, c *lab.Cluster) {
+// waitForHellos waits until the nodes have exchanged hello frames on the client LAN. The status
+// does not show that, but the exchange starts once the cluster has reached the current format
+// version.
+func waitForHellos(t *testing.T, c *lab.Cluster) {
 	t.Helper()
-	until(t, "the cluster has its level", eventually.Slack, func() bool {
-		return strings.Contains(says(t, c, c.Nodes[0], "status", "--json"), fmt.Sprintf(`"level": %d`, fsm.Level))
+	waitUntil(t, "the status shows the current cluster format version", eventually.Slack, func() bool {
+		return strings.Contains(cliOutput(t, c, c.Nodes[0], "status", "--json"), fmt.Sprintf(`"level": %d`, fsm.Level))
 	})
 	time.Sleep(5 * time.Second)
 }

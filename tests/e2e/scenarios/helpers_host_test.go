@@ -48,8 +48,8 @@ func addHost(t *testing.T, l *lab.Lab, name string, n int) *lab.Host {
 	return must.Get(l.AddHost(name, n))(t)
 }
 
-// call runs a command inside the host and returns its exit code and all it printed.
-func call(t *testing.T, h *lab.Host, args ...string) (code int, out string) {
+// runOn runs a command on the host, and returns its exit code and combined output.
+func runOn(t *testing.T, h *lab.Host, args ...string) (code int, out string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), commandTimeout)
 	defer cancel()
@@ -61,22 +61,23 @@ func call(t *testing.T, h *lab.Host, args ...string) (code int, out string) {
 	err := cmd.Wait()
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) {
-		t.Fatalf("%s: %v", strings.Join(args, " "), err)
+		t.Fatalf("run %q on %s: %v", args, h.Name, err)
 	}
 	return cmd.ProcessState.ExitCode(), buf.String()
 }
 
-func ip(t *testing.T, h *lab.Host, args ...string) string {
+// runIP runs ip(8) on the host and returns its output. It fails the test if the command fails.
+func runIP(t *testing.T, h *lab.Host, args ...string) string {
 	t.Helper()
-	code, out := call(t, h, append([]string{"ip"}, args...)...)
+	code, out := runOn(t, h, append([]string{"ip"}, args...)...)
 	if code != 0 {
-		t.Fatalf("%s: ip %s: %s", h.Name, strings.Join(args, " "), out)
+		t.Fatalf("ip %s on %s exited with %d: %s", strings.Join(args, " "), h.Name, code, out)
 	}
 	return out
 }
 
-// fenced lists the host's devices that have a BPF program in traffic control.
-func fenced(t *testing.T, h *lab.Host) (devices []string) {
+// fencedInterfaces returns the host's interfaces that have a tc BPF program attached.
+func fencedInterfaces(t *testing.T, h *lab.Host) (devices []string) {
 	t.Helper()
 	must.Do(t, h.Do(func() error {
 		list, err := net.Interfaces()
@@ -119,14 +120,14 @@ func hasPrograms(index int) (bool, error) {
 	return false, nil
 }
 
-func holds(t *testing.T, n *lab.Node, ip netip.Addr) bool {
+func hasAddress(t *testing.T, n *lab.Node, ip netip.Addr) bool {
 	t.Helper()
 	_, held, err := n.Host.LookupAddress(ip)
 	must.Do(t, err)
 	return held
 }
 
-// mountTmpfs puts a file system of its own under a path for as long as the test runs.
+// mountTmpfs mounts a tmpfs at path until the test ends.
 func mountTmpfs(t *testing.T, path string, flags uintptr, options string) {
 	t.Helper()
 	must.Do(t, unix.Mount("quorate-lab", path, "tmpfs", flags, options))
@@ -137,8 +138,8 @@ func mountTmpfs(t *testing.T, path string, flags uintptr, options string) {
 	})
 }
 
-// filter loads a script into the host's own packet filter.
-func filter(t *testing.T, h *lab.Host, script string) {
+// loadNFTables applies an nftables script on the host.
+func loadNFTables(t *testing.T, h *lab.Host, script string) {
 	t.Helper()
 	cmd := exec.Command("nft", "-f", "-")
 	cmd.Stdin = strings.NewReader(script)
@@ -151,9 +152,10 @@ func filter(t *testing.T, h *lab.Host, script string) {
 	}
 }
 
-// sender sends frames from a host, with its own hardware address: with another's the switch would
-// send that one's traffic here, which is a fault of the network that no program can mend.
-func sender(t *testing.T, h *lab.Host) func(frame []byte) error {
+// newFrameSender returns a function that sends raw frames from a host. It overwrites the source MAC
+// address with the host's own. Otherwise the switch would redirect another host's traffic, which is
+// a network fault that quorate cannot repair.
+func newFrameSender(t *testing.T, h *lab.Host) func(frame []byte) error {
 	t.Helper()
 	var conn *packet.Conn
 	must.Do(t, h.Do(func() (err error) {
@@ -168,18 +170,19 @@ func sender(t *testing.T, h *lab.Host) func(frame []byte) error {
 	}
 }
 
-// servedBy is the host whose echo service answers one datagram; empty: none.
+// servedBy sends one datagram to the echo service at address. It returns the name of the host that
+// replies, or "" if none does.
 func servedBy(t *testing.T, from *lab.Host, address string) string {
 	t.Helper()
-	const question = "who?"
+	const request = "who?"
 	var name string
 	must.Do(t, from.Do(func() error {
 		conn, err := net.Dial("udp", address)
 		if err != nil {
-			return nil // no way to it for now
+			return nil // there is no route at the moment
 		}
 		defer func() { _ = conn.Close() }()
-		if _, err := conn.Write([]byte(question)); err != nil {
+		if _, err := conn.Write([]byte(request)); err != nil {
 			return nil
 		}
 		if err := conn.SetReadDeadline(time.Now().Add(200 * time.Millisecond)); err != nil {
@@ -187,13 +190,23 @@ func servedBy(t *testing.T, from *lab.Host, address string) string {
 		}
 		b := make([]byte, 256)
 		if n, err := conn.Read(b); err == nil {
-			name = strings.TrimPrefix(string(b[:n]), question)
+			name = strings.TrimPrefix(string(b[:n]), request)
 		}
 		return nil
 	}))
 	return name
 }
 
-func own(h *lab.Host, network string) string {
+// hostPrefix returns the /24 address that consists of network followed by the host's number.
+func hostPrefix(h *lab.Host, network string) string {
 	return network + h.IPv4.String()[len("10.0.0."):] + "/24"
+}
+
+// addBridge adds another LAN to the lab's switch.
+func addBridge(t *testing.T, l *lab.Lab, name string) {
+	t.Helper()
+	ns := l.SwitchNamespace()
+	must.Do(t, run("ip", "-n", ns, "link", "add", name, "type", "bridge",
+		"stp_state", "0", "forward_delay", "0", "mcast_snooping", "0"))
+	must.Do(t, run("ip", "-n", ns, "link", "set", name, "up"))
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -21,31 +22,31 @@ import (
 // pollInterval is the pause between status requests.
 const pollInterval = 100 * time.Millisecond
 
-// output is what a process has printed so far, in all its lives.
-func output(t *testing.T, p *lab.Process) string {
+// readLog returns everything that a process has logged so far, including its earlier runs.
+func readLog(t *testing.T, p *lab.Process) string {
 	t.Helper()
 	b := must.Get(os.ReadFile(p.Log))(t)
 	return string(b)
 }
 
-func noPanic(t *testing.T, p *lab.Process) {
+func checkNoPanic(t *testing.T, p *lab.Process) {
 	t.Helper()
 	for _, sign := range []string{"panic:", "fatal error:", "DATA RACE", "goroutine 1 ["} {
-		if strings.Contains(output(t, p), sign) {
-			t.Errorf("%s: its log has %q:\n%s", p.Name, sign, output(t, p))
+		if strings.Contains(readLog(t, p), sign) {
+			t.Errorf("the log of %s contains %q, want no crash or data race:\n%s", p.Name, sign, readLog(t, p))
 		}
 	}
 }
 
-// logged waits until a node's log has all the words.
-func logged(t *testing.T, n *lab.Node, limit time.Duration, words ...string) {
+// waitForLog waits until a node's log contains all the given strings.
+func waitForLog(t *testing.T, n *lab.Node, limit time.Duration, words ...string) {
 	t.Helper()
-	until(t, n.Name+" logs "+strings.Join(words, ", "), limit, func() bool {
-		return hasAll(output(t, n.Process()), words...)
+	waitUntil(t, fmt.Sprintf("the log of %s contains %q", n.Name, words), limit, func() bool {
+		return containsAll(readLog(t, n.Process()), words...)
 	})
 }
 
-func hasAll(text string, words ...string) bool {
+func containsAll(text string, words ...string) bool {
 	for _, w := range words {
 		if !strings.Contains(text, w) {
 			return false
@@ -81,21 +82,22 @@ func getStatus(t *testing.T, n *lab.Node, into any) {
 	}
 }
 
-// groupOf is the group as a node sees it.
+// groupOf returns a node's status of the default group.
 func groupOf(t *testing.T, n *lab.Node) lab.StatusVIP {
 	t.Helper()
 	g, ok := status(t, n).Group()
 	if !ok {
-		t.Fatalf("%s knows no group %q", n.Name, lab.Group)
+		t.Fatalf("the status of %s lacks the group %q", n.Name, lab.Group)
 	}
 	return g
 }
 
-// held waits until the node asked says that a group is owned and open on another.
-func held(t *testing.T, asked *lab.Node, group string, by *lab.Node, limit time.Duration) lab.StatusVIP {
+// waitForOwner waits until the status of asked shows that the node by owns and serves the group.
+func waitForOwner(t *testing.T, asked *lab.Node, group string, by *lab.Node, limit time.Duration) lab.StatusVIP {
 	t.Helper()
 	var v lab.StatusVIP
-	until(t, fmt.Sprintf("%s is held by %s, as %s sees it", group, by.Name, asked.Name), limit, func() bool {
+	desc := fmt.Sprintf("the status of %s shows that %s holds %s", asked.Name, by.Name, group)
+	waitUntil(t, desc, limit, func() bool {
 		s, err := asked.APIStatus(t.Context())
 		v, _ = s.GroupByName(group)
 		return err == nil && v.Owner == by.Name && (v.Open || v.State == "active")
@@ -103,49 +105,53 @@ func held(t *testing.T, asked *lab.Node, group string, by *lab.Node, limit time.
 	return v
 }
 
-// problem waits until a node's status names all the words among its problems.
-func problem(t *testing.T, n *lab.Node, limit time.Duration, words ...string) lab.Status {
+// waitForProblem waits until the problems in a node's status contain all the given strings.
+func waitForProblem(t *testing.T, n *lab.Node, limit time.Duration, words ...string) lab.Status {
 	t.Helper()
 	var s lab.Status
-	until(t, n.Name+" has the problem "+strings.Join(words, ", "), limit, func() bool {
+	waitUntil(t, fmt.Sprintf("%s reports a problem that contains %q", n.Name, words), limit, func() bool {
 		var err error
-		// It may not have its socket yet.
+		// The daemon may not have created its socket yet.
 		s, err = n.APIStatus(t.Context())
-		return err == nil && hasAll(strings.Join(s.Problems, "\n"), words...)
+		return err == nil && containsAll(strings.Join(s.Problems, "\n"), words...)
 	})
 	return s
 }
 
-// edit replaces text in a node's configuration; old must be there.
-func edit(t *testing.T, n *lab.Node, old, with string) {
+// editConfig replaces the first occurrence of old in a node's configuration file. It fails the test
+// if there is none.
+func editConfig(t *testing.T, n *lab.Node, old, with string) {
 	t.Helper()
 	b := must.Get(os.ReadFile(n.Config))(t)
 	if !strings.Contains(string(b), old) {
-		t.Fatalf("the configuration of %s has no %q:\n%s", n.Name, old, b)
+		t.Fatalf("cannot edit the configuration of %s, because it does not contain %q:\n%s", n.Name, old, b)
 	}
 	must.Do(t, os.WriteFile(n.Config, []byte(strings.Replace(string(b), old, with, 1)), 0o644))
 }
 
-// order gives a node an order on its own host; it must end with the code and say the words.
-func order(t *testing.T, c *lab.Cluster, n *lab.Node, code int, words []string, args ...string) string {
+// expectCLI runs a quorate command against n's daemon, on n's host, and returns its output. It
+// fails the test unless the command exits with wantCode and prints all strings in wantText.
+func expectCLI(t *testing.T, c *lab.Cluster, n *lab.Node, wantCode int, wantText []string, args ...string) string {
 	t.Helper()
-	var got int
+	argv := slices.Concat([]string{c.Options().Binary}, args, []string{"--socket", n.Socket})
+	var code int
 	var out string
-	_ = c.Lab.RetryTransient(t.Context(), func() error { // what it said is judged below
-		if got, out = call(t, n.Host, append([]string{c.Options().Binary}, args...)...); got != code {
+	_ = c.Lab.RetryTransient(t.Context(), func() error { // the result is checked below
+		if code, out = runOn(t, n.Host, argv...); code != wantCode {
 			return errors.New(out)
 		}
 		return nil
 	})
-	if got != code || !hasAll(out, words...) {
-		t.Fatalf("%s: quorate %s: exit %d, want %d with %q; it said:\n%s",
-			n.Name, strings.Join(args, " "), got, code, words, out)
+	if code != wantCode || !containsAll(out, wantText...) {
+		t.Fatalf("quorate %s on %s exited with %d, want %d and output that contains %q; output:\n%s",
+			strings.Join(args, " "), n.Name, code, wantCode, wantText, out)
 	}
 	return out
 }
 
-// command calls a command of the node's own command line.
-func command(t *testing.T, c *lab.Cluster, n *lab.Node, args ...string) string {
+// mustCLI runs a quorate command against n's daemon and returns its output. It retries transient
+// errors, and fails the test on any other.
+func mustCLI(t *testing.T, c *lab.Cluster, n *lab.Node, args ...string) string {
 	t.Helper()
 	var out []byte
 	must.Do(t, c.Lab.RetryTransient(t.Context(), func() (err error) {
@@ -155,8 +161,8 @@ func command(t *testing.T, c *lab.Cluster, n *lab.Node, args ...string) string {
 	return string(out)
 }
 
-// says is what a command prints that asks a node, or its error.
-func says(t *testing.T, c *lab.Cluster, n *lab.Node, args ...string) string {
+// cliOutput runs a quorate command against n's daemon, and returns its output or its error message.
+func cliOutput(t *testing.T, c *lab.Cluster, n *lab.Node, args ...string) string {
 	t.Helper()
 	out, err := lab.RunCLI(t.Context(), c.Options().Binary, append(args, "--socket", n.Socket)...)
 	if err != nil {
@@ -165,25 +171,25 @@ func says(t *testing.T, c *lab.Cluster, n *lab.Node, args ...string) string {
 	return string(out)
 }
 
-// fetch sends a GET request to a node's HTTP server from the node's own host.
-func fetch(t *testing.T, n *lab.Node, path string) (int, string) {
+// httpGet sends a GET request to a node's HTTP server from the node's own host.
+func httpGet(t *testing.T, n *lab.Node, path string) (int, string) {
 	t.Helper()
 	web := http.Client{
 		Timeout:   commandTimeout,
 		Transport: &http.Transport{DisableKeepAlives: true, DialContext: n.Dial},
 	}
 	req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodGet, n.HTTPURL().String()+path, nil))(t)
-	answer := must.Get(web.Do(req))(t)
-	defer func() { _ = answer.Body.Close() }()
-	body := must.Get(io.ReadAll(answer.Body))(t)
-	return answer.StatusCode, string(body)
+	resp := must.Get(web.Do(req))(t)
+	defer func() { _ = resp.Body.Close() }()
+	body := must.Get(io.ReadAll(resp.Body))(t)
+	return resp.StatusCode, string(body)
 }
 
-// told is the history as a node's command line tells it.
-func told(t *testing.T, n *lab.Node, args ...string) (out api.Events) {
+// listEvents returns the result of `quorate events` on a node.
+func listEvents(t *testing.T, n *lab.Node, args ...string) (out api.Events) {
 	t.Helper()
-	text := must.Get(lab.RunCLI(t.Context(), n.Binary,
-		append([]string{"events", "--json", "--socket", n.Socket}, args...)...))(t)
+	args = append([]string{"events", "--json", "--socket", n.Socket}, args...)
+	text := must.Get(lab.RunCLI(t.Context(), n.Binary, args...))(t)
 	must.Do(t, json.Unmarshal(text, &out))
 	return out
 }

@@ -38,7 +38,7 @@ func watchStalls(t *testing.T, c *lab.Cluster) *stallWatch {
 	t.Helper()
 	w := &stallWatch{t: t, offsets: map[*lab.Node]int{}}
 	for _, n := range c.Nodes {
-		w.offsets[n] = len(output(t, n.Process()))
+		w.offsets[n] = len(readLog(t, n.Process()))
 	}
 	return w
 }
@@ -46,14 +46,14 @@ func watchStalls(t *testing.T, c *lab.Cluster) *stallWatch {
 // stalled reports whether there has been a stall since the watch was created.
 func (w *stallWatch) stalled() bool {
 	for n, offset := range w.offsets {
-		log := output(w.t, n.Process())
+		log := readLog(w.t, n.Process())
 		w.offsets[n] = len(log)
 		for line := range strings.Lines(log[offset:]) {
 			if w.victim != nil && (n == w.victim || strings.Contains(line, "from="+w.victim.Name+" ")) {
 				continue
 			}
 			for _, sign := range stallSigns {
-				if hasAll(line, sign...) {
+				if containsAll(line, sign...) {
 					w.invalidate(n.Name + " logged " + strings.TrimSpace(line))
 				}
 			}
@@ -76,17 +76,17 @@ func (w *stallWatch) invalidate(cause string) {
 	}
 }
 
-// until is like eventually.True for a condition that a stall can make unreachable. It returns an
-// error if there is a stall before cond holds.
-func (w *stallWatch) until(desc string, cond func() bool) error {
+// waitUntil is like eventually.True for a condition that a stall can make unreachable. It returns
+// an error if there is a stall before cond holds.
+func (w *stallWatch) waitUntil(desc string, cond func() bool) error {
 	w.t.Helper()
 	done := false
-	until(w.t, desc, eventually.Slack, func() bool {
+	waitUntil(w.t, desc, eventually.Slack, func() bool {
 		done = cond()
 		return done || w.stalled()
 	})
 	if !done {
-		return fmt.Errorf("interrupted while waiting until %s", desc)
+		return fmt.Errorf("a stall interrupted the wait until %s", desc)
 	}
 	return nil
 }
@@ -96,14 +96,14 @@ func (w *stallWatch) until(desc string, cond func() bool) error {
 // before it returns. It must report safety violations through testing.T, so that they are final.
 func repeatOnStall(t *testing.T, c *lab.Cluster, step func(*stallWatch) error) error {
 	t.Helper()
-	healthy(t, c)
+	waitHealthy(t, c)
 	for deadline := lab.Now().Add(eventually.Slack); ; {
 		w := watchStalls(t, c)
 		err := step(w)
 		if err == nil {
 			return nil
 		}
-		healthy(t, c) // a stalled node logs only after it has resumed
+		waitHealthy(t, c) // a stalled node logs only after it has resumed
 		if !w.stalled() || lab.Now() > deadline {
 			return err
 		}
@@ -119,10 +119,11 @@ func killOwner(t *testing.T, c *lab.Cluster, w *stallWatch) (*lab.Node, error) {
 	w.expectLoss(owner)
 	must.Do(t, owner.Process().Kill())
 	for _, vip := range c.VIPAddrs() {
-		if !holds(t, owner, vip) {
+		if !hasAddress(t, owner, vip) {
 			w.invalidate("the owner lost its lease before it was killed")
 			must.Do(t, owner.Start())
-			return nil, fmt.Errorf("%s is not on %s after its daemon was killed", vip, owner.Name)
+			return nil, fmt.Errorf("%s is missing on %s right after its daemon was killed, want it to remain",
+				vip, owner.Name)
 		}
 	}
 	return owner, nil
@@ -132,19 +133,20 @@ func killOwner(t *testing.T, c *lab.Cluster, w *stallWatch) (*lab.Node, error) {
 // the daemon logs that it has removed the given addresses, which its previous run left behind.
 func restartAfterKill(t *testing.T, w *stallWatch, n *lab.Node, killed lab.Instant, stale ...netip.Prefix) error {
 	t.Helper()
-	offset := len(output(t, n.Process()))
+	offset := len(readLog(t, n.Process()))
 	must.Do(t, n.Start())
-	until(t, n.Name+" has started", eventually.Slack, func() bool {
-		return strings.Contains(output(t, n.Process())[offset:], "quorate started")
+	waitUntil(t, n.Name+" has started", eventually.Slack, func() bool {
+		return strings.Contains(readLog(t, n.Process())[offset:], "quorate started")
 	})
-	log := output(t, n.Process())[offset:]
+	log := readLog(t, n.Process())[offset:]
 	for _, a := range stale {
 		if !strings.Contains(log, `removed stale addresses from previous run" address=`+a.String()) {
 			// The lifetime is 10 s, of which some had passed before the kill.
 			if lab.Now().Sub(killed) > 5*time.Second {
 				w.invalidate("the addresses may have expired before the restart")
 			}
-			return fmt.Errorf("%s did not log the removal of %s:\n%s", n.Name, a, log)
+			return fmt.Errorf("after its restart, the log of %s lacks the removal of the stale address %s:\n%s",
+				n.Name, a, log)
 		}
 	}
 	return nil

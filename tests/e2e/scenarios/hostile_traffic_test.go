@@ -28,62 +28,69 @@ func TestHostile(t *testing.T) {
 }
 
 func testHostile(t *testing.T, retry eventually.RetryFunc) {
-	c := formedCluster(t, lab.ClusterOptions{Lease: lab.DefaultLease}) // a flood must not make even a short lease expire
+	// A flood must not make even a short lease expire.
+	c := formedCluster(t, lab.ClusterOptions{Lease: lab.DefaultLease})
 	stranger := addHost(t, c.Lab, "stranger", 60)
 	dead := ownerOf(t, c)
-	epoch, from := groupOf(t, dead).Epoch, lab.Now()
-	record := recordDatagrams(t, c)
+	epoch := groupOf(t, dead).Epoch
+	from := lab.Now()
+	stopRecording := recordDatagrams(t, c)
 	var all sync.WaitGroup
 	for _, n := range c.Nodes {
-		all.Go(func() { talkNonsense(t, stranger, n.Host) })
+		all.Go(func() { sendGarbage(t, stranger, n.Host) })
 	}
 	all.Wait()
 	time.Sleep(time.Second)
-	frames := record()
+	frames := stopRecording()
 	now := status(t, dead)
 	v := must.Get(c.Judge(from, lab.Now()))(t)
-	t.Logf("%s refused %v and %v; nobody answered for %v; %d datagrams were heard",
+	t.Logf("%s rejected the connections %v and the datagrams %v; outage %v; %d datagrams were recorded",
 		dead.Name, now.Refused, now.Foreign, v.Outage, len(frames))
-	if g, _ := now.Group(); g.Epoch != epoch || v.Outage > hiccup {
-		retry("the group was moved to %s; nobody answered for %v", g.Owner, v.Outage)
+	if g, _ := now.Group(); g.Epoch != epoch || v.Outage > maxStall {
+		retry("after the flood, the owner is %s in epoch %d and the outage was %v, want epoch %d and at most %v",
+			g.Owner, g.Epoch, v.Outage, epoch, maxStall)
 	}
 	if now.Refused["too-many"] == 0 || now.Foreign["format"] == 0 {
-		retry("the flood was too slow to reach the limit on connections")
+		retry("after the flood, the rejection counters are %v and %v, want too-many and format above zero",
+			now.Refused, now.Foreign)
 	}
 
-	healthy(t, c)
-	dead, from = ownerOf(t, c), lab.Now()
+	waitHealthy(t, c)
+	dead = ownerOf(t, c)
+	from = lab.Now()
 	must.Do(t, dead.Process().Kill())
-	send := sender(t, stranger)
-	again := func(d time.Duration) {
+	send := newFrameSender(t, stranger)
+	replay := func(d time.Duration) {
 		for begun := lab.Now(); lab.Now().Sub(begun) < d; time.Sleep(100 * time.Millisecond) {
 			for _, f := range frames {
 				must.Do(t, send(f))
 			}
 		}
 	}
-	again(3 * time.Second)
+	replay(3 * time.Second)
 	owner := ownerOf(t, c.Without(dead))
 	epoch = groupOf(t, owner).Epoch
-	again(5 * time.Second)
+	replay(5 * time.Second)
 	s := status(t, owner)
 	if slices.ContainsFunc(s.Members, func(m lab.StatusMember) bool { return m.Name == dead.Name && m.Alive }) {
-		t.Errorf("%s is dead, and %s thinks that it hears it", dead.Name, owner.Name)
+		t.Errorf("while its datagrams are replayed, the killed node %s is alive in the status of %s, want it unreachable",
+			dead.Name, owner.Name)
 	}
 	v = must.Get(c.Judge(from, lab.Now()))(t)
-	if g, _ := s.Group(); g.Epoch != epoch || v.Outage > hiccup {
-		retry("the group moved again, to %s; nobody answered for %v", g.Owner, v.Outage)
+	if g, _ := s.Group(); g.Epoch != epoch || v.Outage > maxStall {
+		retry("after the replay, the owner is %s in epoch %d and the outage was %v, want epoch %d and at most %v",
+			g.Owner, g.Epoch, v.Outage, epoch, maxStall)
 	}
 	must.Do(t, dead.Start())
-	again(time.Second)
-	healthy(t, c)
+	replay(time.Second)
+	waitHealthy(t, c)
 }
 
-// talkNonsense opens hundreds of connections to a node, keeps them, and sends datagrams besides. It
-// makes the system calls itself: on a busy machine Go's sockets take so long that the first
-// connections are over before there are many.
-func talkNonsense(t *testing.T, from, to *lab.Host) {
-	words := []string{"", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",
+// sendGarbage opens hundreds of connections to a node, keeps them open, and also sends datagrams.
+// It uses system calls directly, because on a busy machine package net is so slow that the first
+// connections time out before there are many.
+func sendGarbage(t *testing.T, from, to *lab.Host) {
+	payloads := []string{"", "GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",
 		"SSH-2.0-x\r\n", string(make([]byte, 5000))}
 	if err := from.EnterNamespace(); err != nil {
 		t.Error(err)
@@ -91,17 +98,20 @@ func talkNonsense(t *testing.T, from, to *lab.Host) {
 	}
 	for i := range 400 {
 		for _, kind := range []int{unix.SOCK_DGRAM, unix.SOCK_STREAM} {
-			if fd, err := unix.Socket(unix.AF_INET, kind|unix.SOCK_CLOEXEC, 0); err == nil { // the node counts what came, and may refuse it
+			// Errors are ignored, because the node may reject a connection. The test checks its
+			// counters.
+			if fd, err := unix.Socket(unix.AF_INET, kind|unix.SOCK_CLOEXEC, 0); err == nil {
 				_ = unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &unix.Timeval{Sec: 1})
 				_ = unix.Connect(fd, &unix.SockaddrInet4{Addr: to.IPv4.As4(), Port: clusterPort})
-				_ = unix.Send(fd, []byte(words[i%len(words)]), unix.MSG_NOSIGNAL)
+				_ = unix.Send(fd, []byte(payloads[i%len(payloads)]), unix.MSG_NOSIGNAL)
 				time.AfterFunc(5*time.Second, func() { _ = unix.Close(fd) })
 			}
 		}
 	}
 }
 
-// recordDatagrams returns a function that ends the recording, and returns the frames.
+// recordDatagrams captures the datagrams between the nodes. The returned function stops the capture
+// and returns the frames.
 func recordDatagrams(t *testing.T, c *lab.Cluster) (end func() [][]byte) {
 	t.Helper()
 	var mu sync.Mutex
@@ -121,7 +131,7 @@ func recordDatagrams(t *testing.T, c *lab.Cluster) (end func() [][]byte) {
 		}))(t))
 	}
 	return func() [][]byte {
-		until(t, "the nodes have said 50 things", 0, func() bool {
+		waitUntil(t, "50 datagrams between the nodes have been captured", 0, func() bool {
 			mu.Lock()
 			defer mu.Unlock()
 			return len(frames) >= 50

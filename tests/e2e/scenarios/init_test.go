@@ -32,13 +32,12 @@ func TestInit(t *testing.T) {
 		h := must.Get(l.AddHost(fmt.Sprintf("n%d", n), n))(t)
 		hosts = append(hosts, h)
 	}
-	// Each host has its own files where the defaults are, and no systemd.
+	// Each host has private files at the default paths, and no systemd.
 	root := func(h *lab.Host) string { return filepath.Join(l.Dir(), h.Name) }
 	on := func(h *lab.Host, args ...string) (string, error) {
-		cmd := exec.Command("unshare", append([]string{"--mount", "sh", "-ec",
-			`for d in etc run var/lib var/log; do mkdir -p "$0/$d"; mount --bind "$0/$d" "/$d"; done; cd /etc; exec "$@"`,
-			root(h), binary},
-			args...)...)
+		const script = `for d in etc run var/lib var/log; do mkdir -p "$0/$d"; mount --bind "$0/$d" "/$d"; done; ` +
+			`cd /etc; exec "$@"`
+		cmd := exec.Command("unshare", append([]string{"--mount", "sh", "-ec", script, root(h), binary}, args...)...)
 		var out strings.Builder
 		cmd.Stdout = &out
 		cmd.Stderr = &out
@@ -53,36 +52,43 @@ func TestInit(t *testing.T) {
 			text, _ := os.ReadFile(filepath.Join(root(h), "run/quorate/quorate.pid"))
 			if pid, err := strconv.Atoi(strings.TrimSpace(string(text))); err == nil {
 				must.Do(t, syscall.Kill(pid, syscall.SIGTERM))
-				until(t, h.Name+" ends", eventually.Slack, func() bool { return syscall.Kill(pid, 0) != nil })
+				waitUntil(t, "the daemon on "+h.Name+" has exited", eventually.Slack, func() bool {
+					return syscall.Kill(pid, 0) != nil
+				})
 			}
 		}
 	})
-	// Its default route is in a network that the others are not in, as with many virtual machines.
-	for _, args := range []string{"link add nat type veth peer name outside", "address add 10.0.2.15/24 dev nat",
-		"link set outside up", "link set nat up",
-		"route add default via 10.0.2.2"} {
+	// As on many virtual machines, the first host's default route is in a network that the other
+	// hosts are not in.
+	for _, args := range []string{
+		"link add nat type veth peer name outside",
+		"address add 10.0.2.15/24 dev nat",
+		"link set outside up",
+		"link set nat up",
+		"route add default via 10.0.2.2",
+	} {
 		must.Do(t, hosts[0].Do(exec.Command("ip", strings.Fields(args)...).Run))
 	}
-	// A wrong answer is taken back: after that the host is as it was.
-	if out, err := on(hosts[0], "init", "--node", "wrong", "--vip", lab.VIP4.Addr().String(), "--peers",
-		hosts[1].IPv4.String()+",10.9.9.9"); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	// After a mistake, --undo must restore the host to its previous state.
+	vip := lab.VIP4.Addr().String()
+	wrongPeers := hosts[1].IPv4.String() + ",10.9.9.9"
+	if out, err := on(hosts[0], "init", "--node", "wrong", "--vip", vip, "--peers", wrongPeers); err != nil {
+		t.Fatalf("quorate init with an unreachable peer failed: %v\n%s", err, out)
 	}
 	if out, err := on(hosts[0], "init", "--undo"); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("quorate init --undo failed: %v\n%s", err, out)
 	}
 	for i, args := range [][]string{
-		{"--node", "n1", "--vip", lab.VIP4.Addr().String(), "--peers",
-			hosts[1].IPv4.String() + "," + hosts[2].IPv4.String()},
+		{"--node", "n1", "--vip", vip, "--peers", hosts[1].IPv4.String() + "," + hosts[2].IPv4.String()},
 		{"--invite", "--config", "quorate/quorate.yaml"},
 	} {
 		out, err := on(hosts[0], append([]string{"init"}, args...)...)
-		line := regexp.MustCompile(`quorate init --join (\S+)`).FindStringSubmatch(out)
-		if err != nil || line == nil {
-			t.Fatalf("%v\n%s", err, out)
+		token := regexp.MustCompile(`quorate init --join (\S+)`).FindStringSubmatch(out)
+		if err != nil || token == nil {
+			t.Fatalf("quorate init %q returned %v, want success and a join token; output:\n%s", args, err, out)
 		}
-		if out, err := on(hosts[i+1], "init", "--node", hosts[i+1].Name, "--join", line[1]); err != nil {
-			t.Fatalf("%v\n%s", err, out)
+		if out, err := on(hosts[i+1], "init", "--node", hosts[i+1].Name, "--join", token[1]); err != nil {
+			t.Fatalf("quorate init --join on %s failed: %v\n%s", hosts[i+1].Name, err, out)
 		}
 	}
 	for _, h := range hosts {
@@ -90,22 +96,23 @@ func TestInit(t *testing.T) {
 			Verdict string `json:"verdict"`
 			Members []any  `json:"members"`
 		}
-		until(t, h.Name+" says that all is well", eventually.Slack, func() bool {
+		waitUntil(t, "the status of "+h.Name+" is ok with three members", eventually.Slack, func() bool {
 			out, err := on(h, "status", "--json")
 			return err == nil && json.Unmarshal([]byte(out), &st) == nil && st.Verdict == "ok" && len(st.Members) == 3
 		})
 	}
-	if out, err := on(hosts[0], "init", "--undo"); err == nil ||
-		!strings.Contains(out, "is in cluster prod with other nodes") {
-		t.Errorf("--undo in a cluster that serves: %v\n%s", err, out)
+	const refusal = "is in cluster prod with other nodes"
+	if out, err := on(hosts[0], "init", "--undo"); err == nil || !strings.Contains(out, refusal) {
+		t.Errorf("quorate init --undo in a formed cluster returned %v, want a failure with %q:\n%s", err, refusal, out)
 	}
-	until(t, "--invite says that there is nobody to join", eventually.Slack, func() bool { // a node that stood still is missed for a moment
+	// Poll, because a node that has stalled briefly counts as missing.
+	waitUntil(t, "quorate init --invite reports that all peers have joined", eventually.Slack, func() bool {
 		out, err := on(hosts[0], "init", "--invite")
 		return err != nil && strings.Contains(out, "have already joined")
 	})
-	until(t, "one host has the address", eventually.Slack, func() bool {
+	waitUntil(t, "exactly one host has the VIP", eventually.Slack, func() bool {
 		have := slices.DeleteFunc(slices.Clone(hosts), func(h *lab.Host) bool {
-			return !holds(t, &lab.Node{Host: h}, lab.VIP4.Addr())
+			return !hasAddress(t, &lab.Node{Host: h}, lab.VIP4.Addr())
 		})
 		return len(have) == 1 // a stalled owner keeps its fenced address until it resumes
 	})

@@ -27,7 +27,7 @@ type keptMove struct {
 	client            *lab.Host
 }
 
-// A keptCase is something that happens while connections are kept.
+// A keptCase is an event that occurs while connections are kept.
 type keptCase struct {
 	name    string
 	conns   int                          // per VIP; default 10
@@ -40,14 +40,14 @@ var keptCases = []keptCase{
 	{name: "moved", conns: 500},
 	{name: "moved back", inject: func(m keptMove) func() { return m.moveTo(m.old) }},
 	{name: "the owner's daemon is killed", inject: func(m keptMove) func() { return m.kill(m.owner) }},
-	{name: "the owner is cut off", inject: func(m keptMove) func() { return m.isolate(m.owner) }},
-	{name: "moved on to a third", resets: true, inject: func(m keptMove) func() { return m.moveTo(m.third) }},
+	{name: "the owner is isolated", inject: func(m keptMove) func() { return m.isolate(m.owner) }},
+	{name: "moved to a third node", resets: true, inject: func(m keptMove) func() { return m.moveTo(m.third) }},
 	{name: "the old host's daemon is killed", resets: true, inject: func(m keptMove) func() { return m.kill(m.old) }},
-	{name: "the old host is cut off", resets: true, inject: func(m keptMove) func() { return m.isolate(m.old) }},
+	{name: "the old host is isolated", resets: true, inject: func(m keptMove) func() { return m.isolate(m.old) }},
 	{name: "the old host's daemon is frozen", resets: true, inject: func(m keptMove) func() { return m.freeze(m.old) }},
 	{name: "the old host has no route to a client", resets: true, inject: keptMove.removeRoute,
 		wantLog: "are reset: this host does not route client"},
-	{name: "the time is over", resets: true},
+	{name: "keep_connections expires", resets: true},
 }
 
 func (m keptMove) moveTo(n *lab.Node) (undo func()) {
@@ -74,8 +74,8 @@ func (m keptMove) freeze(n *lab.Node) (undo func()) {
 }
 
 func (m keptMove) removeRoute() (undo func()) {
-	ip(m.t, m.old.Host, "route", "add", "unreachable", m.client.IPv4.String())
-	return func() { ip(m.t, m.old.Host, "route", "del", "unreachable", m.client.IPv4.String()) }
+	runIP(m.t, m.old.Host, "route", "add", "unreachable", m.client.IPv4.String())
+	return func() { runIP(m.t, m.old.Host, "route", "del", "unreachable", m.client.IPv4.String()) }
 }
 
 // TestHostsKept moves a group with keep_connections under load. Open connections must continue on
@@ -107,8 +107,8 @@ func (tt keptCase) run(t *testing.T, c *lab.Cluster, w *stallWatch) error {
 	}
 	defer func() { _ = streams.Close() }()
 	movedAt := lab.Now()
-	logOffset := len(output(t, m.old.Process()))
-	oldLog := func() string { return output(t, m.old.Process())[logOffset:] }
+	logOffset := len(readLog(t, m.old.Process()))
+	oldLog := func() string { return readLog(t, m.old.Process())[logOffset:] }
 	checkDeadline := func() {
 		if lab.Now().Sub(movedAt) > keepFor {
 			w.invalidate("the case took longer than connections are kept")
@@ -124,23 +124,23 @@ func (tt keptCase) run(t *testing.T, c *lab.Cluster, w *stallWatch) error {
 		}
 	}
 	if tt.resets {
-		if err := w.until("all connections are reset",
-			func() bool { return streams.NumFailed() == 2*perVIP }); err != nil {
+		allReset := func() bool { return streams.NumFailed() == 2*perVIP }
+		if err := w.waitUntil("all kept connections are reset", allReset); err != nil {
 			return err
 		}
-		return w.until("the old host logs the reason", func() bool {
+		return w.waitUntil("the old host logs why it reset the connections", func() bool {
 			checkDeadline()
 			return strings.Contains(oldLog(), tt.wantLog)
 		})
 	}
 	time.Sleep(3 * time.Second)
 	echoed := streams.BytesEchoed.Load()
-	until(t, "the connections continue", eventually.Slack, func() bool {
+	waitUntil(t, "the kept connections transfer more data or fail", eventually.Slack, func() bool {
 		return streams.BytesEchoed.Load() > echoed || streams.NumFailed() > 0
 	})
 	if err := streams.Close(); err != nil {
 		checkDeadline()
-		return fmt.Errorf("%d of %d connections broke: %.300v", len(streams.Errors), 2*perVIP, err)
+		return fmt.Errorf("%d of %d kept connections broke, want none: %.300v", len(streams.Errors), 2*perVIP, err)
 	}
 	return nil
 }
@@ -154,14 +154,14 @@ func (m keptMove) moveWithLocalClients(c *lab.Cluster, oldLog func() string) err
 	}
 	defer func() { _ = local.Close() }()
 	must.Do(m.t, m.old.Move(m.t.Context(), m.owner))
-	if err := m.stalls.until("the old host's own connections are reset",
-		func() bool { return local.NumFailed() == 2 }); err != nil {
+	bothReset := func() bool { return local.NumFailed() == 2 }
+	if err := m.stalls.waitUntil("the old host's own connections are reset", bothReset); err != nil {
 		return err
 	}
 	// A node that has just started or resumed has not exchanged hello frames yet.
 	if strings.Contains(oldLog(), "resetting open connections although") {
 		m.stalls.invalidate("the nodes were not ready to keep connections")
-		return fmt.Errorf("%s did not keep its connections:\n%s", m.old.Name, oldLog())
+		return fmt.Errorf("%s reset its connections during the move, want them kept:\n%s", m.old.Name, oldLog())
 	}
 	return nil
 }
@@ -173,14 +173,15 @@ func TestHostsKeptOnVirtio(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	c := formedCluster(t, lab.ClusterOptions{IPv6: true, Virtio: true, ExtraGroupKeys: "keep_connections: 10m"})
-	greeted(t, c)
+	waitForHellos(t, c)
 	old := ownerOf(t, c)
 	next := c.OtherNode(old)
 	streams := must.Get(c.StartStreams(1, 1<<16, 0))(t)
 	defer func() { _ = streams.Close() }()
 	var onNext net.Conn
 	must.Do(t, next.Host.Do(func() (err error) {
-		onNext, err = net.DialTimeout("tcp", netip.AddrPortFrom(lab.VIP4.Addr(), lab.EchoPort).String(), eventually.Slack)
+		service := netip.AddrPortFrom(lab.VIP4.Addr(), lab.EchoPort)
+		onNext, err = net.DialTimeout("tcp", service.String(), eventually.Slack)
 		return err
 	}))
 	defer onNext.Close()
@@ -189,13 +190,13 @@ func TestHostsKeptOnVirtio(t *testing.T) {
 	// At most 0.3 MB/s pass if the hypervisor drops large frames, so the wait then times out.
 	// BenchmarkKeptDownload in internal/host compares the speed with that of a direct transfer.
 	goal := streams.BytesEchoed.Load() + 100<<20
-	until(t, "100 MB have passed", time.Second, func() bool {
+	waitUntil(t, "100 MB have been transferred since the move", time.Second, func() bool {
 		return streams.BytesEchoed.Load() > goal || streams.NumFailed() > 0
 	})
 	if err := streams.Close(); err != nil {
 		t.Errorf("the transfer failed after the move: %v", err)
 	}
-	must.Do(t, onNext.SetReadDeadline(time.Now().Add(hiccup)))
+	must.Do(t, onNext.SetReadDeadline(time.Now().Add(maxStall)))
 	if _, err := onNext.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("the client on the next owner got %v, want a reset", err)
 	}

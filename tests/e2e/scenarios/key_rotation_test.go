@@ -34,13 +34,13 @@ func TestKeys(t *testing.T) {
 	}
 	for _, n := range c.Nodes {
 		must.Do(t, os.WriteFile(file(n), must.Get(os.ReadFile(c.KeyFile))(t), 0o600))
-		edit(t, n, "key_file: "+c.KeyFile, "key_file: "+file(n))
+		editConfig(t, n, "key_file: "+c.KeyFile, "key_file: "+file(n))
 		must.Do(t, n.Start())
 	}
-	healthy(t, c)
+	waitHealthy(t, c)
 	owner := ownerOf(t, c)
 	third := c.OtherNode(owner)
-	agreed(t, c, fsm.Level)
+	waitForLevel(t, c, fsm.Level)
 	rotate := func() {
 		t.Helper()
 		must.Do(t, repeatOnStall(t, c, func(*stallWatch) error { return rotateKey(t, c, owner) }))
@@ -51,29 +51,29 @@ func TestKeys(t *testing.T) {
 	// A rotation must fail while a node is down, because that node would be locked out. The next
 	// rotation completes the interrupted one.
 	must.Do(t, third.Process().Stop(20*time.Second))
-	order(t, c, owner, 1, []string{third.Name, "run `quorate keys rotate` again"}, "keys", "rotate", "--socket",
-		owner.Socket)
+	expectCLI(t, c, owner, 1, []string{third.Name, "run `quorate keys rotate` again"}, "keys", "rotate")
 	must.Do(t, third.Start())
-	healthy(t, c)
+	waitHealthy(t, c)
 	restartWithKey(third, append(read(owner), old...))
-	healthy(t, c)
+	waitHealthy(t, c)
 	rotate()
 
-	present := read(third)
+	current := read(third)
 	restartWithKey(third, old)
-	until(t, "the old key is refused", eventually.Slack, func() bool {
+	waitUntil(t, "the node with the old key counts rejected connections", eventually.Slack, func() bool {
 		s, err := third.APIStatus(t.Context())
 		return err == nil && s.Refused["other-key"] > 0
 	})
-	restartWithKey(third, present)
-	healthy(t, c)
+	restartWithKey(third, current)
+	waitHealthy(t, c)
 }
 
 // rotateKey runs `quorate keys rotate` on n, and returns an error if that fails or disturbs the
 // group.
 func rotateKey(t *testing.T, c *lab.Cluster, n *lab.Node) error {
 	t.Helper()
-	epoch, from := groupOf(t, n).Epoch, lab.Now()
+	epoch := groupOf(t, n).Epoch
+	from := lab.Now()
 	out, err := lab.RunCLI(t.Context(), c.Options().Binary, "keys", "rotate", "--socket", n.Socket)
 	if err != nil {
 		return err
@@ -86,16 +86,18 @@ func rotateKey(t *testing.T, c *lab.Cluster, n *lab.Node) error {
 	must.Do(t, json.Unmarshal(listing, &all))
 	for _, node := range all {
 		if len(node.Keys) == 0 {
-			return fmt.Errorf("a node did not list its keys: %+v", node)
+			return fmt.Errorf("quorate keys lists no keys for a node, want one: %+v", node)
 		}
 		if len(node.Keys) != 1 || !strings.HasPrefix(string(out), "all nodes use the new key "+node.Keys[0]+";") {
-			t.Errorf("the keys are %+v after the rotation printed %s", node, out)
+			t.Errorf("after the rotation a node has the keys %+v, want only the key that the rotation printed: %s",
+				node, out)
 		}
 	}
 	time.Sleep(2 * time.Second)
 	v := must.Get(c.Judge(from, lab.Now()))(t)
-	if len(v.Owners) != 1 || max(v.Outage, v.Outage6) > hiccup || groupOf(t, n).Epoch != epoch {
-		return fmt.Errorf("the rotation disturbed the group: %+v", v)
+	if len(v.Owners) != 1 || max(v.Outage, v.Outage6) > maxStall || groupOf(t, n).Epoch != epoch {
+		return fmt.Errorf("the key rotation disturbed the group: %+v; want one owner, epoch %d and an outage of at most %v",
+			v, epoch, maxStall)
 	}
 	return nil
 }

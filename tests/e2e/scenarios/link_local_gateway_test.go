@@ -16,24 +16,23 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// plugLAN gives the hosts a card on a LAN of its own.
+// plugLAN creates a LAN, and connects each host to it through an interface with the LAN's name.
 func plugLAN(t *testing.T, lan string, hosts ...*lab.Host) {
 	t.Helper()
 	br := hosts[0].Lab().SwitchNamespace()
-	must.Do(t, run("ip", "-n", br, "link", "add", lan, "type", "bridge", "stp_state", "0", "forward_delay", "0",
-		"mcast_snooping", "0"))
-	must.Do(t, run("ip", "-n", br, "link", "set", lan, "up"))
+	addBridge(t, hosts[0].Lab(), lan)
 	for _, h := range hosts {
 		port := lan + "-" + h.Name
-		must.Do(t, run("ip", "link", "add", port, "netns", br, "type", "veth", "peer", "name", lan, "netns", h.Namespace()))
+		must.Do(t, run("ip", "link", "add", port, "netns", br,
+			"type", "veth", "peer", "name", lan, "netns", h.Namespace()))
 		must.Do(t, run("ip", "-n", br, "link", "set", port, "master", lan, "up"))
-		ip(t, h, "link", "set", lan, "up")
+		runIP(t, h, "link", "set", lan, "up")
 	}
 }
 
-// gateway returns the hardware address by which a host reaches fe80::1 on a device, or an empty
-// text.
-func gateway(t *testing.T, h *lab.Host, device string) string {
+// gatewayMAC returns the MAC address at which a host reaches fe80::1 on an interface, or "" if the
+// address is unreachable.
+func gatewayMAC(t *testing.T, h *lab.Host, device string) string {
 	t.Helper()
 	answered := false
 	must.Do(t, h.Do(func() error {
@@ -48,7 +47,7 @@ func gateway(t *testing.T, h *lab.Host, device string) string {
 	if !answered {
 		return ""
 	}
-	_, out := call(t, h, "ip", "-6", "neigh", "show", "fe80::1", "dev", device)
+	_, out := runOn(t, h, "ip", "-6", "neigh", "show", "fe80::1", "dev", device)
 	_, mac, _ := strings.Cut(out, "lladdr ")
 	return strings.Fields(mac + " ")[0]
 }
@@ -63,7 +62,8 @@ func TestHostsGatewayOfManyLANs(t *testing.T) {
 	lans := []string{"red", "green", "blue"}
 	groups := ""
 	for i, lan := range lans {
-		groups += fmt.Sprintf("%s: {addresses: [\"fe80::1/64\"], interface: %[1]s, vmac: %v, vrrp: {id: %d, interval: %v}}\n",
+		groups += fmt.Sprintf("%s: {addresses: [\"fe80::1/64\"], interface: %[1]s, "+
+			"vmac: %v, vrrp: {id: %d, interval: %v}}\n",
 			lan, i > 0, 100+i, lab.LongAdvertInterval)
 	}
 	c := newCluster(t, lab.ClusterOptions{ProbeInterval: slowProbes, ExtraGroups: groups})
@@ -76,14 +76,14 @@ func TestHostsGatewayOfManyLANs(t *testing.T) {
 		plugLAN(t, lan, hosts...)
 	}
 	for _, n := range c.Nodes {
-		ip(t, n.Host, "link", "add", "docker0", "type", "bridge")
-		ip(t, n.Host, "addr", "add", "fe80::1/64", "dev", "docker0", "nodad")
-		ip(t, n.Host, "link", "set", "docker0", "up")
+		runIP(t, n.Host, "link", "add", "docker0", "type", "bridge")
+		runIP(t, n.Host, "addr", "add", "fe80::1/64", "dev", "docker0", "nodad")
+		runIP(t, n.Host, "link", "set", "docker0", "up")
 		must.Do(t, n.Start())
 	}
-	served := func(when string, by func(owner string) bool) (owner string) {
+	waitServed := func(when string, by func(owner string) bool) (owner string) {
 		t.Helper()
-		until(t, "all LANs are served by one node "+when, eventually.Slack, func() bool {
+		waitUntil(t, "the expected node serves all LANs "+when, eventually.Slack, func() bool {
 			first, err := c.Nodes[0].APIStatus(t.Context())
 			if err != nil {
 				first, err = c.Nodes[1].APIStatus(t.Context())
@@ -94,7 +94,7 @@ func TestHostsGatewayOfManyLANs(t *testing.T) {
 			owner = ""
 			for _, lan := range lans {
 				g, ok := first.GroupByName(lan)
-				if !ok || !g.Open || owner != "" && g.Owner != owner || gateway(t, client, lan) == "" {
+				if !ok || !g.Open || owner != "" && g.Owner != owner || gatewayMAC(t, client, lan) == "" {
 					return false
 				}
 				owner = g.Owner
@@ -103,25 +103,25 @@ func TestHostsGatewayOfManyLANs(t *testing.T) {
 		})
 		return owner
 	}
-	owner := served("at first", func(string) bool { return true })
+	owner := waitServed("after startup", func(string) bool { return true })
 	other := c.Nodes[0]
 	if other.Name == owner {
 		other = c.Nodes[1]
 	}
 	waitUntilFaultTolerant(t, c)
-	command(t, c, other, "move", "green", other.Name)
-	if owner = served("after one was moved", func(string) bool { return true }); owner != other.Name {
-		t.Fatalf("%s serves the LANs after a move to %s", owner, other.Name)
+	mustCLI(t, c, other, "move", "green", other.Name)
+	if owner = waitServed("after one group was moved", func(string) bool { return true }); owner != other.Name {
+		t.Fatalf("after one group was moved, %s serves the LANs, want %s", owner, other.Name)
 	}
-	ip(t, other.Host, "link", "set", "blue", "down")
-	owner = served("after the owner has lost one of them", func(now string) bool { return now != owner })
-	ip(t, other.Host, "link", "set", "blue", "up")
+	runIP(t, other.Host, "link", "set", "blue", "down")
+	owner = waitServed("after the owner has lost one LAN", func(now string) bool { return now != owner })
+	runIP(t, other.Host, "link", "set", "blue", "up")
 	must.Do(t, c.Node(owner).Process().Kill())
-	served("after the owner was killed", func(now string) bool { return now != owner })
+	waitServed("after the owner was killed", func(now string) bool { return now != owner })
 	for _, n := range c.Nodes {
-		if _, out := call(t, n.Host, "ip", "-6", "addr", "show", "dev", "docker0"); !strings.Contains(out,
-			"fe80::1/64") {
-			t.Errorf("%s has lost the address that somebody else had put on docker0:\n%s", n.Name, out)
+		_, out := runOn(t, n.Host, "ip", "-6", "addr", "show", "dev", "docker0")
+		if !strings.Contains(out, "fe80::1/64") {
+			t.Errorf("%s no longer has fe80::1/64 on docker0, want the unmanaged address to stay:\n%s", n.Name, out)
 		}
 	}
 }
@@ -141,26 +141,27 @@ func TestHostsGatewayByVRRP(t *testing.T) {
 	for i, n := range c.Nodes {
 		text := fmt.Sprintf("{election: vrrp, node: %s, socket: %s, vips: {", n.Name, n.Socket)
 		for _, lan := range lans {
-			text += fmt.Sprintf("%s: {addresses: [\"fe80::1/64\"], interface: %[1]s, vrrp: {id: 51, priority: %d, interval: 100ms}}, ",
+			text += fmt.Sprintf("%s: {addresses: [\"fe80::1/64\"], interface: %[1]s, "+
+				"vrrp: {id: 51, priority: %d, interval: 100ms}}, ",
 				lan, 200-50*i)
 		}
 		must.Do(t, os.WriteFile(n.Config, []byte(text+"}}"), 0o644))
 		must.Do(t, n.Start())
 	}
-	served := func(when string, by ...*lab.Node) {
+	waitServed := func(when string, by ...*lab.Node) {
 		t.Helper()
 		for i, lan := range lans {
-			mac := strings.Fields(ip(t, by[i].Host, "-br", "link", "show", lan))[2]
-			until(t, by[i].Name+" serves "+lan+" "+when, eventually.Slack, func() bool {
-				return gateway(t, client, lan) == mac
+			mac := strings.Fields(runIP(t, by[i].Host, "-br", "link", "show", lan))[2]
+			waitUntil(t, by[i].Name+" serves "+lan+" "+when, eventually.Slack, func() bool {
+				return gatewayMAC(t, client, lan) == mac
 			})
 		}
 	}
 	best := c.Nodes[0]
 	backup := c.Nodes[1]
-	served("at first", best, best)
-	ip(t, best.Host, "link", "set", "red", "down")
-	served("after the best router has lost red", backup, best)
+	waitServed("after startup", best, best)
+	runIP(t, best.Host, "link", "set", "red", "down")
+	waitServed("after the preferred router has lost the LAN red", backup, best)
 	must.Do(t, best.Process().Stop(10*time.Second))
-	served("after it has ended", backup, backup)
+	waitServed("after the preferred router has exited", backup, backup)
 }

@@ -19,9 +19,9 @@ import (
 func TestEdgeIdle(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	const most = 56 << 20 // a third more than usual
-	// With a short lease, three such nodes on one busy machine pass the groups round, and take the
-	// processors from all other tests.
+	const maxMemory = 56 << 20 // a third more than usual
+	// With a short lease, three such nodes on one busy machine keep moving the groups, and starve
+	// all other tests of CPU time.
 	const lease = 2 * time.Second
 	c := formedCluster(t, lab.ClusterOptions{
 		ProbeInterval:  slowProbes,
@@ -29,9 +29,9 @@ func TestEdgeIdle(t *testing.T) {
 		Lease:          lease,
 		AdvertInterval: lease,
 	})
-	served := func(when string, from lab.Instant, asked *lab.Node) {
+	waitAllServed := func(when string, from lab.Instant, asked *lab.Node) {
 		t.Helper()
-		until(t, "every group is served "+when, eventually.Slack, func() bool {
+		waitUntil(t, "every group is served "+when, eventually.Slack, func() bool {
 			s, err := asked.APIStatus(t.Context())
 			return err == nil && len(s.VIPs) == 250 && !slices.ContainsFunc(s.VIPs, func(v lab.StatusVIP) bool {
 				owner := c.Node(v.Owner)
@@ -40,21 +40,23 @@ func TestEdgeIdle(t *testing.T) {
 		})
 		t.Logf("every group is served %v %s", lab.Now().Sub(from), when)
 	}
-	served("after the first start", lab.Now(), c.Nodes[0])
-	time.Sleep(5 * time.Second) // the announcements of the take-over are over
+	waitAllServed("after the first start", lab.Now(), c.Nodes[0])
+	time.Sleep(5 * time.Second) // until the new owner has finished its announcements
 	for _, n := range c.Nodes {
-		now := must.Get(n.Process().Usage())(t)
-		if t.Logf("%s: %d MB", n.Name, now.Memory>>20); now.Memory > most {
-			t.Errorf("%s takes %d MB, want at most %d", n.Name, now.Memory>>20, most>>20)
+		usage := must.Get(n.Process().Usage())(t)
+		t.Logf("%s uses %d MB", n.Name, usage.Memory>>20)
+		if usage.Memory > maxMemory {
+			t.Errorf("%s uses %d MB of memory with 250 groups, want at most %d MB",
+				n.Name, usage.Memory>>20, maxMemory>>20)
 		}
 	}
 
 	owner := ownerOf(t, c)
 	killed := lab.Now()
 	must.Do(t, owner.Process().Kill())
-	served("after the owner's end", killed, c.OtherNode(owner))
+	waitAllServed("after the owner was killed", killed, c.OtherNode(owner))
 	must.Do(t, owner.Start())
-	healthy(t, c)
+	waitHealthy(t, c)
 	for _, n := range c.Nodes {
 		must.Do(t, n.Process().Kill())
 	}
@@ -63,7 +65,7 @@ func TestEdgeIdle(t *testing.T) {
 	for _, n := range c.Nodes {
 		must.Do(t, n.Start())
 	}
-	served("after a power cut", began, c.Nodes[0])
+	waitAllServed("after a power failure", began, c.Nodes[0])
 }
 
 func idleGroups(n int) string {

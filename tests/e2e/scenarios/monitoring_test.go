@@ -5,7 +5,6 @@ import (
 	"math"
 	"net/http"
 	"regexp"
-	"strings"
 	"testing"
 	"time"
 
@@ -26,7 +25,7 @@ func TestObserve(t *testing.T) {
 	t.Parallel()
 	path := browser.FindChromium()
 	if path == "" {
-		t.Skip("no chromium here: apt-get install chromium")
+		t.Skip("chromium is not installed (apt-get install chromium)")
 	}
 	// The test expects exactly one outage, so the lease must outlast a stall on a busy machine.
 	c := formedCluster(t, lab.ClusterOptions{
@@ -46,7 +45,7 @@ func TestObserve(t *testing.T) {
 	const limit = eventually.Slack
 	// The headline changes within seconds once the page's scripts run. If one of them has failed
 	// to load, only a reload helps.
-	until(t, "the page's scripts run", limit, func() bool {
+	waitUntil(t, "the web UI has connected to the daemon", limit, func() bool {
 		err := b.WaitFor(`!document.querySelector('h1').innerText.includes('Connecting')`, 30*time.Second)
 		if err != nil {
 			eventually.RecordRetry(t, "reloading the page: %v", err)
@@ -60,69 +59,73 @@ func TestObserve(t *testing.T) {
 	must.Do(t, owner.Process().Kill())
 	must.Do(t, b.WaitFor(fmt.Sprintf(`/node %s .* is unreachable/.test(document.querySelector('h1').innerText)`,
 		owner.Name), limit))
-	must.Do(t, b.WaitFor(`/owner-lost.*without an owner/s.test(document.querySelector('.event[aria-label*=owner-lost]')?.innerText)`,
-		limit))
+	const lostEvent = `document.querySelector('.event[aria-label*=owner-lost]')`
+	must.Do(t, b.WaitFor(`/owner-lost.*without an owner/s.test(`+lostEvent+`?.innerText)`, limit))
 
 	var e api.Event
-	for _, one := range told(t, rest.Nodes[0], "--group", lab.Group, "-n", "0").Events {
-		if one.Kind == "owner" && one.From == owner.Name {
-			e = one
+	for _, event := range listEvents(t, rest.Nodes[0], "--group", lab.Group, "-n", "0").Events {
+		if event.Kind == "owner" && event.From == owner.Name {
+			e = event
 		}
 	}
 	if e.Reason != "owner-lost" || e.OutageMS == nil {
-		t.Fatalf("the history has %+v", e)
+		t.Fatalf("the event for the failover = %+v, want the reason owner-lost and an outage", e)
 	}
-	var heir *lab.Node
+	var newOwner *lab.Node
 	for _, n := range rest.Nodes {
 		if n.Name == e.To {
-			heir = n
+			newOwner = n
 		}
 	}
 
-	// The log has the same, once the leader and the new owner have both reported.
-	logged(t, heir, limit, "vip moved here", "from="+owner.Name)
-	line := regexp.MustCompile(`msg="vip moved here" .*from=` + owner.Name +
-		` .*`).FindString(output(t, heir.Process()))
+	// The log must agree, once the leader and the new owner have both reported.
+	waitForLog(t, newOwner, limit, "vip moved here", "from="+owner.Name)
+	movedHere := regexp.MustCompile(`msg="vip moved here" .*from=` + owner.Name + ` .*`)
+	line := movedHere.FindString(readLog(t, newOwner.Process()))
 	at := regexp.MustCompile(` at=(\S+)`).FindStringSubmatch(line)
 	lasted := regexp.MustCompile(` outage=(\S+)`).FindStringSubmatch(line)
-	if at == nil || lasted == nil ||
-		!hasAll(line, "group="+lab.Group, fmt.Sprintf("epoch=%d ", e.Index), "to="+e.To, "reason="+e.Reason) {
-		t.Fatalf("the log of %s has %q", heir.Name, line)
+	wantFields := []string{"group=" + lab.Group, fmt.Sprintf("epoch=%d ", e.Index), "to=" + e.To, "reason=" + e.Reason}
+	if at == nil || lasted == nil || !containsAll(line, wantFields...) {
+		t.Fatalf("%s logged the failover as %q, want at=, outage= and %q", newOwner.Name, line, wantFields)
 	}
 	moment := must.Get(time.Parse(time.RFC3339Nano, at[1]))(t)
 	outage := must.Get(time.ParseDuration(lasted[1]))(t)
-	for _, one := range told(t, heir, "--group", lab.Group, "-n", "0").Events { // another node may not have the last report yet
-		if one.Index == e.Index && one.Kind == e.Kind {
-			e = one // with all that was reported
+	// Read the event again from the new owner, because other nodes may lack its final report.
+	for _, event := range listEvents(t, newOwner, "--group", lab.Group, "-n", "0").Events {
+		if event.Index == e.Index && event.Kind == e.Kind {
+			e = event
 		}
 	}
 	ms := *e.OutageMS
 	if moment.Sub(e.At).Abs() >= time.Millisecond || math.Abs(outage.Seconds()*1000-ms) > 0.01 {
-		t.Errorf("the history has %v and %v ms, the log %v and %v", e.At, ms, moment, outage)
+		t.Errorf("the event has the time %v and an outage of %v ms, want %v and %v as in the log",
+			e.At, ms, moment, outage)
 	}
 
-	// The page: in its list, and in what it tells of the change.
-	shown := `document.querySelector('.event[aria-label*=owner-lost]').getAttribute('aria-label')`
+	// The web UI must show the same event and the new owner.
+	shown := lostEvent + `.getAttribute('aria-label')`
 	must.Do(t, b.WaitFor(fmt.Sprintf(`%s.includes(%q)`, shown, humanize.ShortDuration(ms)+" without an owner"), limit))
 	text := must.Get(b.Eval(shown))(t)
-	if want := []string{e.At.Local().Format("15:04:05.000"), lab.Group, owner.Name + " → " + e.To, e.Reason}; !hasAll(text,
-		want...) {
-		t.Errorf("the page has %q, want %q", text, want)
+	want := []string{e.At.Local().Format("15:04:05.000"), lab.Group, owner.Name + " → " + e.To, e.Reason}
+	if !containsAll(text, want...) {
+		t.Errorf("the web UI describes the failover as %q, want it to contain %q", text, want)
 	}
 	must.Do(t, b.WaitFor(fmt.Sprintf(`document.querySelector('#groups .chip').textContent == %q`, e.To), limit))
 
-	fetch(t, heir, "/metrics") // a series of a counter begins with 0
-	code, scraped := fetch(t, heir, "/metrics")
-	sum := fmt.Sprintf("quorate_failover_outage_seconds_sum %v\n", outage.Seconds())
-	if code != http.StatusOK ||
-		!hasAll(scraped, "quorate_vip_active{vip=\""+lab.Group+"\"} 1\n", "quorate_failover_outage_seconds_count 1\n",
-			`quorate_vip_transitions_total{reason="owner-lost",vip="`+lab.Group+`"} 1`+"\n", sum) {
-		i := max(0, strings.Index(scraped, "quorate_failover_outage_seconds_sum"))
-		t.Errorf("%d; want %s the metrics have %.80s", code, sum, scraped[i:])
+	httpGet(t, newOwner, "/metrics") // a new counter series is 0 in its first scrape
+	code, scraped := httpGet(t, newOwner, "/metrics")
+	wantSeries := []string{
+		`quorate_vip_active{vip="` + lab.Group + `"} 1` + "\n",
+		"quorate_failover_outage_seconds_count 1\n",
+		`quorate_vip_transitions_total{reason="owner-lost",vip="` + lab.Group + `"} 1` + "\n",
+		fmt.Sprintf("quorate_failover_outage_seconds_sum %v\n", outage.Seconds()),
 	}
-	if said := b.ConsoleMessages(); len(said) > 0 {
-		t.Errorf("the browser complains: %q", said)
+	if code != http.StatusOK || !containsAll(scraped, wantSeries...) {
+		t.Errorf("GET /metrics returned status %d, want 200 and the series %q; body:\n%s", code, wantSeries, scraped)
+	}
+	if messages := b.ConsoleMessages(); len(messages) > 0 {
+		t.Errorf("the browser console has the messages %q, want none", messages)
 	}
 	must.Do(t, owner.Start())
-	healthy(t, c)
+	waitHealthy(t, c)
 }

@@ -3,6 +3,7 @@ package scenarios
 import (
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,8 +15,10 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// deaf is a host that hears no ARP by broadcast and no Neighbor Advertisement by multicast.
-const deaf = `table netdev deaf { chain in { type filter hook ingress device "eth0" priority 0; policy accept;
+// dropAnnouncements is an nftables script that drops incoming broadcast ARP and multicast neighbour
+// advertisements.
+const dropAnnouncements = `table netdev announcements {
+chain in { type filter hook ingress device "eth0" priority 0; policy accept;
 	ether type arp ether daddr ff:ff:ff:ff:ff:ff drop
 	ether daddr & ff:ff:00:00:00:00 == 33:33:00:00:00:00 icmpv6 type nd-neighbor-advert drop
 }
@@ -42,19 +45,19 @@ func TestEdgeNeighbours(t *testing.T) {
 		IPv6:        true,
 		ExtraGroups: "taken: {addresses: [10.0.0.201/24, \"2001:db8::201/64\"], interface: eth0}\n",
 	})
-	filter(t, c.Client.Host(), deaf)
+	loadNFTables(t, c.Client.Host(), dropAnnouncements)
 	clients := []*lab.Client{c.Client, must.Get(c.Client.Host().StartClient(lab.VIP6.Addr(), lab.DefaultPeriod))(t)}
 	printer := addHost(t, c.Lab, "printer", 20)
 	addresses := func(verb string) {
 		for _, a := range []string{"10.0.0.201/24", "2001:db8::201/64"} {
-			ip(t, printer, "addr", verb, a, "dev", "eth0", "nodad")
+			runIP(t, printer, "addr", verb, a, "dev", "eth0", "nodad")
 		}
 	}
 	addresses("add")
 	for _, n := range c.Nodes {
 		must.Do(t, n.Start())
 	}
-	healthy(t, c)
+	waitHealthy(t, c)
 	taken := func(ok func(lab.StatusVIP) bool) func() bool {
 		return func() bool {
 			return slices.ContainsFunc(c.Nodes, func(n *lab.Node) bool {
@@ -64,49 +67,50 @@ func TestEdgeNeighbours(t *testing.T) {
 			})
 		}
 	}
-	until(t, "a node says who has the addresses", 20*time.Second, taken(func(v lab.StatusVIP) bool {
-		return v.State == "fault" && hasAll(v.Problem, "::201", printer.MAC.String()) ||
-			hasAll(v.Problem, "10.0.0.201", printer.MAC.String())
+	desc := "a node reports the MAC address of the host that has the VIPs"
+	waitUntil(t, desc, 20*time.Second, taken(func(v lab.StatusVIP) bool {
+		return v.State == "fault" && containsAll(v.Problem, "::201", printer.MAC.String()) ||
+			containsAll(v.Problem, "10.0.0.201", printer.MAC.String())
 	}))
 
 	next := c.OtherNode(ownerOf(t, c))
-	until(t, "the next owner knows the neighbours", 15*time.Second, func() bool {
-		return status(t, next).Neighbours >= 4
-	}) // two of the judge and two of the client
+	waitUntil(t, "the next owner knows the neighbours", 15*time.Second, func() bool {
+		return status(t, next).Neighbours >= 4 // two entries each for the probe and the client
+	})
 	keepNeighbourEntries(t, c.Client.Host())
 	must.Do(t, c.Move(t.Context(), next, next))
 	for _, client := range clients {
-		until(t, "the new owner serves the client at "+client.Target().String(), time.Second, func() bool {
+		waitUntil(t, "the new owner serves the client at "+client.Target().String(), time.Second, func() bool {
 			replies := client.Trace().Replies
 			return len(replies) > 0 && replies[len(replies)-1].Host == next.Name
 		})
 	}
-	healthy(t, c)
+	waitHealthy(t, c)
 
 	// The claims are repeated, because each owner counts only those that it has seen itself.
-	send := sender(t, printer)
+	send := newFrameSender(t, printer)
 	claim := func() {
 		must.Do(t, send(must.Get(vipctl.GratuitousARP(lab.VIP4.Addr(), printer.MAC[:], vipctl.Request))(t)))
 		must.Do(t, send(must.Get(vipctl.UnsolicitedNA(lab.VIP6.Addr(), printer.MAC[:], false, vipctl.AllNodes))(t)))
 	}
-	until(t, "the owner identifies the host that claims its VIPs", 15*time.Second, func() bool {
+	waitUntil(t, "the owner identifies the host that claims its VIPs", 15*time.Second, func() bool {
 		claim()
 		g := groupOf(t, ownerOf(t, c))
 		return len(g.Claims) == 2 && g.Claims[0].MAC == printer.MAC.String() && g.Claims[1].MAC == printer.MAC.String()
 	})
-	until(t, "every node reports the conflict", eventually.Slack, func() bool {
+	waitUntil(t, "every node reports the conflict", eventually.Slack, func() bool {
 		claim()
 		return !slices.ContainsFunc(c.Nodes, func(n *lab.Node) bool {
 			return diagnose.WorstGrade(diagnose.Findings(fullStatus(t, n))) != diagnose.Unsafe
 		})
 	})
 	for _, n := range c.Nodes {
-		if there := ip(t, n.Host, "addr", "show", "dev", "eth0"); hasAll(there, "10.0.0.201/") ||
-			hasAll(there, "::201/") {
-			t.Errorf("%s holds what another host has:\n%s", n.Name, there)
+		addrs := runIP(t, n.Host, "addr", "show", "dev", "eth0")
+		if strings.Contains(addrs, "10.0.0.201/") || strings.Contains(addrs, "::201/") {
+			t.Errorf("%s has a VIP that another host is using, want it on no node:\n%s", n.Name, addrs)
 		}
 	}
 	addresses("del")
-	until(t, "the addresses are held that nobody else has any more", eventually.Slack,
+	waitUntil(t, "the group becomes active once the other host has removed its VIPs", eventually.Slack,
 		taken(func(v lab.StatusVIP) bool { return v.State == "active" }))
 }

@@ -24,7 +24,8 @@ func TestOtherNamespace(t *testing.T) {
 	own := owner.Host.IPv4.String() + "/24"
 	must.Do(t, owner.Process().Kill())
 	for _, step := range [][]string{
-		{"netns", "exec", owner.Host.Namespace(), "sysctl", "-qw", "net.ipv4.conf.all.promote_secondaries=1"}, // the group's address stays
+		// Keeps the VIP when the node address is deleted.
+		{"netns", "exec", owner.Host.Namespace(), "sysctl", "-qw", "net.ipv4.conf.all.promote_secondaries=1"},
 		{"-n", owner.Host.Namespace(), "addr", "del", own, "dev", "eth0"},
 		{"-n", spare.Namespace(), "addr", "add", own, "dev", "eth0"},
 	} {
@@ -34,19 +35,23 @@ func TestOtherNamespace(t *testing.T) {
 		must.Do(t, run("ip", "-n", n.Host.Namespace(), "neigh", "flush", "all")) // as after an announcement
 	}
 	if _, there, err := owner.Host.LookupAddress(lab.VIP4.Addr()); err != nil || !there {
-		t.Fatalf("the first namespace has lost the address (%v): this test proves nothing", err)
+		t.Fatalf("in the first namespace, LookupAddress(VIP) = %t, %v, want the killed daemon's VIP to remain",
+			there, err)
 	}
 	left := owner.Host
 	owner.Host = spare
 	must.Do(t, owner.Start())
-	healthy(t, c)
-	until(t, "the lease of the first process is over", 2*lease, func() bool { return lab.Now() > from.Add(2*lease) })
+	waitHealthy(t, c)
+	waitUntil(t, "the lease of the first process has expired", 2*lease, func() bool {
+		return lab.Now() > from.Add(2*lease)
+	})
 	v := must.Get(c.Judge(from, lab.Now()))(t)
-	t.Logf("owners %v, nobody answered for %v", v.Owners, v.ClientOutage.Round(time.Millisecond))
+	t.Logf("owners %v, client outage %v", v.Owners, v.ClientOutage.Round(time.Millisecond))
 	if v.TwoOwners != 0 {
-		t.Errorf("two namespaces answered for %v", v.TwoOwners)
+		t.Errorf("after the restart in another namespace, the VIP had two owners for %v, want never", v.TwoOwners)
 	}
 	if len(v.Owners) == 0 || v.Owners[0] != left.Name {
-		t.Errorf("owners %v: %s did not answer after the kill, so this test proves nothing", v.Owners, left.Name)
+		t.Errorf("the owners after the kill were %v, want %s first; otherwise the test proves nothing",
+			v.Owners, left.Name)
 	}
 }

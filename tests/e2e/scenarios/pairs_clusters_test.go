@@ -23,36 +23,36 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// TestPairs starts a small cluster for each row returned by covering, and kills each host in turn.
-// Another host must take over that host's groups with their routes, rules and hooks, and all other
-// groups must be unaffected.
+// TestPairs starts a small cluster for each row returned by coveringRows, and kills each host in
+// turn. Another host must take over that host's groups with their routes, rules and hooks, and all
+// other groups must be unaffected.
 func TestPairs(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	for _, r := range covering() {
+	for _, r := range coveringRows() {
 		t.Run(r.String(), func(t *testing.T) {
 			t.Parallel()
-			eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { newTrial(t, r).run(t, retry) })
+			eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { newPairCluster(t, r).run(t, retry) })
 		})
 	}
 }
 
-// A trial is the cluster of one row.
-type trial struct {
+// A pairCluster is the cluster for one row.
+type pairCluster struct {
 	row
 	dir    string
 	binary string
-	nodes  []*lab.Node // those that can have groups come first
+	nodes  []*lab.Node // members come before the witness
 	probes map[string][]*lab.Probe
 }
 
-const firstTable = 100 // of the routes of the first group
+const firstTable = 100 // routing table of the first group
 
-var trialGroups = []string{"web", "db"}
+var pairGroups = []string{"web", "db"}
 
-func newTrial(t *testing.T, r row) *trial {
+func newPairCluster(t *testing.T, r row) *pairCluster {
 	l := lab.NewForTest(t)
-	c := &trial{row: r, dir: l.Dir(), probes: map[string][]*lab.Probe{}}
+	c := &pairCluster{row: r, dir: l.Dir(), probes: map[string][]*lab.Probe{}}
 	var err error
 	c.binary, err = buildQuorate()
 	must.Do(t, err)
@@ -70,7 +70,7 @@ func newTrial(t *testing.T, r row) *trial {
 		c.nodes = append(c.nodes, n)
 	}
 	judge := must.Get(l.AddHost("judge", 102))(t)
-	for i, g := range trialGroups {
+	for i, g := range pairGroups {
 		for _, a := range c.addresses(i) {
 			p := must.Get(judge.StartProbe(a.Addr(), 4*lab.DefaultPeriod, 0))(t)
 			c.probes[g] = append(c.probes[g], p)
@@ -83,12 +83,12 @@ func newTrial(t *testing.T, r row) *trial {
 	for _, n := range c.nodes {
 		must.Do(t, os.WriteFile(n.Config, []byte(c.config(n, witness)), 0o600))
 	}
-	must.Do(t, os.WriteFile(c.dir+"/document.yaml", []byte(c.document()), 0o600))
+	must.Do(t, os.WriteFile(c.dir+"/document.yaml", []byte(c.clusterConfig()), 0o600))
 	return c
 }
 
-// startWitness starts a witness of many clusters on the last host, and returns its line.
-func (c *trial) startWitness(t *testing.T) (line string) {
+// startWitness starts a shared witness on the last host, and returns its witness token.
+func (c *pairCluster) startWitness(t *testing.T) (token string) {
 	h := c.nodes[2].Host
 	dir := filepath.Join(c.dir, "witness")
 	c.nodes = c.nodes[:2]
@@ -96,23 +96,23 @@ func (c *trial) startWitness(t *testing.T) (line string) {
 		Name: "witness",
 		Args: []string{c.binary, "witness", "--address", c.address(h), "--dir", dir},
 	}))(t)
-	eventually.True(t, "the witness has a line", 5*time.Second, func() bool {
+	waitUntil(t, "the witness prints its token", 5*time.Second, func() bool {
 		out, err := lab.RunCLIOn(t.Context(), h, c.binary, "witness", "--token", "--dir", dir)
-		line = strings.TrimSpace(string(out))
-		return err == nil && line != ""
+		token = strings.TrimSpace(string(out))
+		return err == nil && token != ""
 	})
-	return line
+	return token
 }
 
-func (c *trial) address(h *lab.Host) string {
+func (c *pairCluster) address(h *lab.Host) string {
 	if c.row["family"] == "IPv6 between the nodes" {
 		return netip.AddrPortFrom(h.IPv6, 7950).String()
 	}
 	return netip.AddrPortFrom(h.IPv4, 7950).String()
 }
 
-// addresses are those of a group.
-func (c *trial) addresses(i int) (out []netip.Prefix) {
+// addresses returns the VIPs of group number i.
+func (c *pairCluster) addresses(i int) (out []netip.Prefix) {
 	if c.row["family"] != "IPv6" {
 		out = append(out, netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(200 + i)}), 24))
 	}
@@ -122,14 +122,20 @@ func (c *trial) addresses(i int) (out []netip.Prefix) {
 	return out
 }
 
-func (c *trial) config(n *lab.Node, witness string) string {
+func (c *pairCluster) config(n *lab.Node, witness string) string {
 	var peers []string
 	for _, p := range c.nodes {
 		peers = append(peers, fmt.Sprintf("%q", c.address(p.Host)))
 	}
-	lines := []string{"cluster: pairs", "node: " + n.Name, fmt.Sprintf("address: %q", c.address(n.Host)),
+	lines := []string{
+		"cluster: pairs",
+		"node: " + n.Name,
+		fmt.Sprintf("address: %q", c.address(n.Host)),
 		"peers: [" + strings.Join(peers, ", ") + "]",
-		"key_file: " + c.dir + "/key", "data_dir: " + c.dir + "/" + n.Name, "socket: " + n.Socket}
+		"key_file: " + c.dir + "/key",
+		"data_dir: " + c.dir + "/" + n.Name,
+		"socket: " + n.Socket,
+	}
 	if c.row["fence"] == "lifetime" {
 		lines = append(lines, "fence: lifetime", "lease: 3s")
 	} else {
@@ -145,14 +151,14 @@ func (c *trial) config(n *lab.Node, witness string) string {
 	if c.row["groups"] == "applied" {
 		return own + "vips: {before: {addresses: [10.0.0.210/24]}}\n"
 	}
-	return own + c.document()
+	return own + c.clusterConfig()
 }
 
-// document is the part that all nodes share.
-func (c *trial) document() string {
+// clusterConfig returns the cluster-wide part of the configuration.
+func (c *pairCluster) clusterConfig() string {
 	var b strings.Builder
 	b.WriteString("vips:\n")
-	for i, g := range trialGroups {
+	for i, g := range pairGroups {
 		fmt.Fprintf(&b, "  %s:\n    interface: eth0\n", g)
 		var addrs, routes, rules []string
 		for _, a := range c.addresses(i) {
@@ -196,7 +202,7 @@ func (c *trial) document() string {
 	return b.String()
 }
 
-func (c *trial) vrrp(i int) string {
+func (c *pairCluster) vrrp(i int) string {
 	interval := "2s"
 	if c.row["fence"] == "lifetime" {
 		interval = "4s"
@@ -217,12 +223,12 @@ func (c *trial) vrrp(i int) string {
 	return fmt.Sprintf("    vrrp: {id: %d, interval: %s%s}\n", lab.VRID+i, interval, more)
 }
 
-func (c *trial) run(t *testing.T, retry eventually.RetryFunc) {
+func (c *pairCluster) run(t *testing.T, retry eventually.RetryFunc) {
 	for _, n := range c.nodes {
 		must.Do(t, n.Start())
 	}
 	if c.row["groups"] == "applied" {
-		eventually.True(t, "the cluster takes a document", 10*time.Second, func() bool {
+		waitUntil(t, "quorate apply succeeds", 10*time.Second, func() bool {
 			_, err := lab.RunCLI(t.Context(), c.binary, "apply", c.dir+"/document.yaml", "--socket", c.nodes[0].Socket)
 			if err != nil && !strings.Contains(err.Error(), "not in a cluster") {
 				t.Log(err)
@@ -231,44 +237,47 @@ func (c *trial) run(t *testing.T, retry eventually.RetryFunc) {
 		})
 	}
 	for _, n := range c.nodes {
-		c.settle(t)
+		c.waitSettled(t)
 		owners := c.owners()
 		from := lab.Now()
 		must.Do(t, n.Process().Kill())
-		for _, g := range trialGroups {
-			eventually.True(t, fmt.Sprintf("another host than %s answers for %s", n.Name, g), 6*time.Second,
-				func() bool {
-					o := c.owners()[g]
-					return o != "" && o != n.Name
-				})
+		for _, g := range pairGroups {
+			desc := fmt.Sprintf("a host other than the killed %s holds %s", n.Name, g)
+			waitUntil(t, desc, 6*time.Second, func() bool {
+				o := c.owners()[g]
+				return o != "" && o != n.Name
+			})
 		}
-		for _, g := range trialGroups {
+		for _, g := range pairGroups {
 			if owners[g] == n.Name {
 				continue
 			}
 			for _, p := range c.probes[g] {
 				tr := p.TraceBetween(from, lab.Now())
-				if gap, blind := lab.Outage(tr.Replies, from, lab.Now()).Length(),
-					lab.LongestProbeGap(tr, from, lab.Now()).Length(); gap > 300*time.Millisecond+blind {
-					retry("%s was killed, and %v of %s, on %s, was silent for %v", n.Name, tr.Target, g, owners[g], gap)
+				outage := lab.Outage(tr.Replies, from, lab.Now()).Length()
+				limit := 300*time.Millisecond + lab.LongestProbeGap(tr, from, lab.Now()).Length()
+				if outage > limit {
+					retry("killing %s caused an outage of %v for %v of group %s on %s, want at most %v",
+						n.Name, outage, tr.Target, g, owners[g], limit)
 				}
 			}
 		}
 		must.Do(t, n.Start())
 	}
-	c.settle(t)
+	c.waitSettled(t)
 	for g, probes := range c.probes {
 		for _, p := range probes {
 			if both := lab.Overlaps([]lab.Trace{p.Trace()}); len(both) > 0 || p.Err() != nil {
-				t.Errorf("%s: two hosts answered at %v; the probe: %v", g, both, p.Err())
+				t.Errorf("the probe of group %s saw two owners at %v and has the error %v, want neither",
+					g, both, p.Err())
 			}
 		}
 	}
 }
 
-// owners returns who answers for each group now; empty: nobody, or several, or not for all
-// addresses.
-func (c *trial) owners() map[string]string {
+// owners returns the host that currently holds each group. The name is empty unless exactly one
+// host replies for all of the group's VIPs.
+func (c *pairCluster) owners() map[string]string {
 	out := map[string]string{}
 	now := lab.Now()
 	for g, probes := range c.probes {
@@ -288,14 +297,14 @@ func (c *trial) owners() map[string]string {
 	return out
 }
 
-// hostOf returns the host that answers. With vmac all answer with the hardware address of the
-// virtual router, and it is the one that runs and has the address.
-func (c *trial) hostOf(who string, a netip.Addr) (name string) {
+// hostOf returns the name of the host behind a reply. With vmac, every host replies with the
+// virtual router's MAC address, so the sender is the running node that has the VIP.
+func (c *pairCluster) hostOf(who string, a netip.Addr) (name string) {
 	if c.row["vrrp"] != "vmac" {
 		return who
 	}
 	for _, n := range c.nodes {
-		all, _ := n.Host.Netlink().AddrList(nil, netlink.FAMILY_ALL) // whoever asks, asks again
+		all, _ := n.Host.Netlink().AddrList(nil, netlink.FAMILY_ALL) // callers poll, so errors can be ignored
 		if slices.ContainsFunc(all, func(has netlink.Addr) bool { return has.IP.Equal(a.AsSlice()) }) &&
 			n.Process().Running() {
 			name = n.Name
@@ -304,98 +313,104 @@ func (c *trial) hostOf(who string, a netip.Addr) (name string) {
 	return name
 }
 
-// settle waits until the cluster could lose a host, and everything is where it belongs.
-func (c *trial) settle(t *testing.T) {
+// waitSettled waits until the cluster tolerates a failure, and every group is on the right host
+// with its routes, rules and hooks.
+func (c *pairCluster) waitSettled(t *testing.T) {
 	t.Helper()
 	var err error
 	for begun := time.Now(); ; time.Sleep(100 * time.Millisecond) {
-		if err = c.settled(t.Context()); err == nil {
+		if err = c.checkSettled(t.Context()); err == nil {
 			return
 		}
 		if time.Since(begun) > 25*time.Second+eventually.Slack {
-			t.Fatalf("the cluster does not settle: %v; logs are in %s", err, c.dir)
+			t.Fatalf("timed out waiting for the cluster to settle: %v; logs are in %s", err, c.dir)
 		}
 	}
 }
 
-// settled asks the daemons themselves, and starts the command line only when all is well: that
-// costs a process each time.
-func (c *trial) settled(ctx context.Context) error {
+// checkSettled returns an error unless the cluster has settled. It queries the API first and runs
+// the CLI only at the end, because starting a process is expensive.
+func (c *pairCluster) checkSettled(ctx context.Context) error {
 	for _, n := range c.nodes {
 		var s nodestatus.Status
 		if err := lab.GetJSON(ctx, n.Socket, "/v1/status", &s); err != nil {
 			return err
 		}
-		if said := diagnose.Summarize(s, diagnose.Findings(s)); !strings.Contains(said.Basis, ", tolerates 1 failure") {
-			return fmt.Errorf("%s does not say that one may fail: %+v", n.Name, said)
+		summary := diagnose.Summarize(s, diagnose.Findings(s))
+		if !strings.Contains(summary.Basis, ", tolerates 1 failure") {
+			return fmt.Errorf("the status summary of %s = %+v, want it to tolerate 1 failure", n.Name, summary)
 		}
 	}
 	owners := c.owners()
-	for i, g := range trialGroups {
+	for i, g := range pairGroups {
 		o := owners[g]
 		switch {
 		case o == "":
-			return fmt.Errorf("nobody answers for %s, or not one alone", g)
+			return fmt.Errorf("group %s has no owner or several, want exactly one", g)
 		case c.row["checks"] == "one fails" && o == "n2":
-			return fmt.Errorf("%s is on n2, where its check fails", g)
+			return fmt.Errorf("group %s is on n2, where its health check fails, want another node", g)
 		case c.row["placement"] == "priority" && (o == "n1") == (c.row["checks"] == "weight"):
-			return fmt.Errorf("%s is on %s, which does not have the highest priority", g, o)
+			return fmt.Errorf("group %s is on %s, want the node with the highest effective priority", g, o)
 		}
-		if err := errors.Join(c.routed(i, o), c.hooked(g, o)); err != nil {
+		if err := errors.Join(c.checkRoutes(i, o), c.checkHooks(g, o)); err != nil {
 			return err
 		}
 	}
-	if out, err := lab.RunCLI(ctx, c.binary, "status", "--socket", c.nodes[0].Socket); !strings.Contains(string(out),
-		", tolerates 1 failure") {
-		return fmt.Errorf("quorate status does not say that one may fail: %w\n%s", err, out)
+	out, err := lab.RunCLI(ctx, c.binary, "status", "--socket", c.nodes[0].Socket)
+	if !strings.Contains(string(out), ", tolerates 1 failure") {
+		return fmt.Errorf("quorate status does not report that the cluster tolerates 1 failure (error: %w):\n%s",
+			err, out)
 	}
 	return nil
 }
 
-// routed checks that the routes and rules of a group are on its owner's host, and on no other one.
-func (c *trial) routed(i int, owner string) error {
+// checkRoutes returns an error unless the routes and rules of group number i are on its owner's
+// host and on no other.
+func (c *pairCluster) checkRoutes(i int, owner string) error {
 	if c.row["routes and rules"] != "both" {
 		return nil
 	}
 	for _, n := range c.nodes {
 		for _, a := range c.addresses(i) {
 			family := nl.GetIPFamily(a.Addr().AsSlice())
-			routes, err := n.Host.Netlink().RouteListFiltered(family, &netlink.Route{Table: firstTable + i},
-				netlink.RT_FILTER_TABLE)
-			rules, err2 := n.Host.Netlink().RuleListFiltered(family, &netlink.Rule{Table: firstTable + i},
-				netlink.RT_FILTER_TABLE)
+			table := firstTable + i
+			handle := n.Host.Netlink()
+			routes, err := handle.RouteListFiltered(family, &netlink.Route{Table: table}, netlink.RT_FILTER_TABLE)
+			rules, err2 := handle.RuleListFiltered(family, &netlink.Rule{Table: table}, netlink.RT_FILTER_TABLE)
 			if err := errors.Join(err, err2); err != nil {
 				return err
 			}
 			route := len(routes) > 0
 			rule := len(rules) > 0
-			if has := n.Name == owner; route != has || rule != has {
-				return fmt.Errorf("%s answers for %v, and on %s its route is there: %v, its rule: %v",
-					owner, a, n.Name, route, rule)
+			if want := n.Name == owner; route != want || rule != want {
+				return fmt.Errorf("while %s holds %v, %s has its route: %t and its rule: %t, want both %t",
+					owner, a, n.Name, route, rule, want)
 			}
 		}
 	}
 	return nil
 }
 
-// hooked checks that the last hook of a group said "active" on its owner, and on no other node.
-func (c *trial) hooked(group, owner string) error {
+// checkHooks returns an error unless the group's latest hook was "active" on its owner and on no
+// other node.
+func (c *pairCluster) checkHooks(group, owner string) error {
 	if c.row["hooks"] != "all" {
 		return nil
 	}
-	said, err := os.ReadFile(c.dir + "/hooks")
+	log, err := os.ReadFile(c.dir + "/hooks")
 	if err != nil {
 		return err
 	}
 	last := map[string]string{}
-	for line := range strings.Lines(string(said)) {
+	for line := range strings.Lines(string(log)) {
 		if f := strings.Fields(line); len(f) == 3 && f[0] == group {
 			last[f[1]] = f[2]
 		}
 	}
 	for _, n := range c.nodes {
 		if (last[n.Name] == "active") != (n.Name == owner) {
-			return fmt.Errorf("%s answers for %s, and the last hook on %s said %q", owner, group, n.Name, last[n.Name])
+			return fmt.Errorf("while %s holds %s, the latest hook on %s was %q, want active on the owner only",
+				owner, group, n.Name, last[n.Name])
 		}
 	}
 	return nil

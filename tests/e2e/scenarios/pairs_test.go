@@ -13,15 +13,14 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// A setting is something that the author of a configuration chooses, with the choices that are
-// tried. The first one is the default.
+// A setting is a configuration option with the choices to test. The first choice is the default.
 type setting struct {
 	name    string
 	choices []string
 }
 
-// settings are tried in pairs: TestPairs has a cluster for each two choices. Whoever adds a setting
-// to the product adds it here.
+// settings are tested pairwise: every two choices occur together in some cluster of TestPairs. Add
+// each new configuration option here.
 var settings = []setting{
 	{"voters", []string{"three members", "role: witness", "quorate witness"}},
 	{"family", []string{"IPv4", "IPv6", "both", "IPv6 between the nodes"}},
@@ -35,10 +34,11 @@ var settings = []setting{
 	{"groups", []string{"from the start", "applied"}},
 }
 
-// refused are two choices that quorate check refuses.
-var refused = []pair{{"vrrp=version 2", "family=IPv6"}}
+// invalidPairs lists the combinations that quorate check rejects.
+var invalidPairs = []pair{{"vrrp=version 2", "family=IPv6"}}
 
-// triedBy says by which setting each field of a group is tried, or why it is not.
+// triedBy maps each field of fsm.Group to the setting that tests it, or to a reason in parentheses
+// why none does.
 var triedBy = map[string]string{
 	"Name":            "",
 	"Addresses":       "family",
@@ -53,17 +53,17 @@ var triedBy = map[string]string{
 	"Checks":          "checks",
 	"OnQuorumLoss":    "on_quorum_loss",
 	"Hooks":           "hooks",
-	"Announce":        "(repetitions change nothing else, and routers take tests/e2e/scenarios/bgp_fabric_test.go)",
-	"Weight":          "(one more number for placement)",
-	"Apart":           "(as placement spread)",
-	"Together":        "(as one group)",
-	"Specs":           "(of one address; vipctl has its tests)",
+	"Announce":        "(repeated announcements affect nothing else, and TestFabric covers BGP)",
+	"Weight":          "(only another input to placement)",
+	"Apart":           "(like placement: spread)",
+	"Together":        "(like a single group)",
+	"Specs":           "(options of one address, which vipctl tests)",
 	"KeepConnections": "(no client is connected)",
 	"KeepFor":         "(TestHostsKept)",
 	"KeepOnFailover":  "(TestPausedOwnerKeepsConnections)",
-	"Part":            "(who writes the group, which is the same for the hosts)",
-	"TrackInterfaces": "(as a check)",
-	"WhenAllFail":     "(all nodes fail there)",
+	"Part":            "(names who manages the group, which does not affect the hosts)",
+	"TrackInterfaces": "(like a health check)",
+	"WhenAllFail":     "(applies only if the checks fail on all nodes)",
 }
 
 // TestPairsHaveEverySetting fails if a group has a setting that the pairwise tests do not account
@@ -73,11 +73,11 @@ func TestPairsHaveEverySetting(t *testing.T) {
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[fsm.Group]()) {
 		by, known := triedBy[f.Name]
 		if !known {
-			t.Errorf("fsm.Group.%s: add it to settings, so that it is tried together with the others, and to triedBy",
+			t.Errorf("fsm.Group.%s is missing from triedBy; add it there, and to settings if it needs pairwise testing",
 				f.Name)
 		} else if by != "" && by[0] != '(' &&
 			!slices.ContainsFunc(settings, func(s setting) bool { return s.name == by }) {
-			t.Errorf("fsm.Group.%s is tried by %q, which is no setting", f.Name, by)
+			t.Errorf("triedBy[%q] = %q, want the name of an entry of settings or a reason in parentheses", f.Name, by)
 		}
 	}
 }
@@ -99,12 +99,12 @@ func (r row) pairs() (out []pair) {
 	return out
 }
 
-// isRefused looks at pairs in both orders.
-func (p pair) isRefused() bool {
-	return slices.Contains(refused, p) || slices.Contains(refused, pair{p[1], p[0]})
+// isInvalid reports whether invalidPairs contains p in either order.
+func (p pair) isInvalid() bool {
+	return slices.Contains(invalidPairs, p) || slices.Contains(invalidPairs, pair{p[1], p[0]})
 }
 
-// String names what is not the default.
+// String lists the choices that differ from the default.
 func (r row) String() string {
 	var out []string
 	for _, s := range settings {
@@ -115,25 +115,25 @@ func (r row) String() string {
 	return strings.ReplaceAll(strings.Join(out, ","), " ", "_")
 }
 
-// covering returns rows that have every pair of choices which is not refused. It is the same each
-// time.
-var covering = sync.OnceValue(func() []row {
+// coveringRows returns rows that together contain every valid pair of choices. The result is
+// deterministic.
+var coveringRows = sync.OnceValue(func() []row {
 	var best []row
 	for seed := range uint64(20) {
-		if rows := coveringBy(rand.New(rand.NewPCG(seed, 0))); best == nil || len(rows) < len(best) {
+		if rows := randomCovering(rand.New(rand.NewPCG(seed, 0))); best == nil || len(rows) < len(best) {
 			best = rows
 		}
 	}
 	return best
 })
 
-func coveringBy(r *rand.Rand) (rows []row) {
+func randomCovering(r *rand.Rand) (rows []row) {
 	todo := map[pair]bool{}
 	for i, a := range settings {
 		for _, b := range settings[i+1:] {
 			for _, x := range a.choices {
 				for _, y := range b.choices {
-					if p := (pair{a.name + "=" + x, b.name + "=" + y}); !p.isRefused() {
+					if p := (pair{a.name + "=" + x, b.name + "=" + y}); !p.isInvalid() {
 						todo[p] = true
 					}
 				}
@@ -145,9 +145,9 @@ func coveringBy(r *rand.Rand) (rows []row) {
 		most := 0
 		left := slices.SortedFunc(maps.Keys(todo), func(a, b pair) int { return slices.Compare(a[:], b[:]) })
 		for range 20 {
-			one := completed(r, todo, left[r.IntN(len(left))])
-			if n := news(one, todo); n > most {
-				top = one
+			candidate := completeRow(r, todo, left[r.IntN(len(left))])
+			if n := countUncovered(candidate, todo); n > most {
+				top = candidate
 				most = n
 			}
 		}
@@ -159,10 +159,10 @@ func coveringBy(r *rand.Rand) (rows []row) {
 	return rows
 }
 
-// news counts the pairs of a row that no row has yet; -1: one of them is refused.
-func news(r row, todo map[pair]bool) (n int) {
+// countUncovered returns the number of r's pairs that are in todo, or -1 if r has an invalid pair.
+func countUncovered(r row, todo map[pair]bool) (n int) {
 	for _, p := range r.pairs() {
-		if p.isRefused() {
+		if p.isInvalid() {
 			return -1
 		}
 		if todo[p] {
@@ -172,9 +172,9 @@ func news(r row, todo map[pair]bool) (n int) {
 	return n
 }
 
-// completed returns a row with a pair, and for each other setting the choice that brings the most
-// pairs.
-func completed(r *rand.Rand, todo map[pair]bool, begin pair) row {
+// completeRow returns a row that contains the pair begin. For each other setting, it picks the
+// choice that covers the most pairs in todo.
+func completeRow(r *rand.Rand, todo map[pair]bool, begin pair) row {
 	out := row{}
 	for _, c := range begin {
 		name, choice, _ := strings.Cut(c, "=")
@@ -188,12 +188,14 @@ func completed(r *rand.Rand, todo map[pair]bool, begin pair) row {
 		}
 		choice := ""
 		order := r.Perm(len(s.choices))
-		if s.name == "fence" { // a cluster with the second choice takes three times as long: it is taken only where it brings more
+		// A cluster with `fence: lifetime` takes three times as long, so prefer the default in a
+		// tie.
+		if s.name == "fence" {
 			slices.Sort(order)
 		}
 		for _, c := range order {
 			out[s.name] = s.choices[c]
-			if n := news(out, todo); n > most {
+			if n := countUncovered(out, todo); n > most {
 				choice = s.choices[c]
 				most = n
 			}
@@ -206,10 +208,10 @@ func completed(r *rand.Rand, todo map[pair]bool, begin pair) row {
 func TestCovering(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	rows := covering()
+	rows := coveringRows()
 	for _, r := range rows {
 		if len(r) != len(settings) {
-			t.Errorf("%v has no choice for each setting", r)
+			t.Errorf("row %v has %d choices, want one for each of the %d settings", r, len(r), len(settings))
 		}
 	}
 	for i, a := range settings {
@@ -217,9 +219,9 @@ func TestCovering(t *testing.T) {
 			for _, x := range a.choices {
 				for _, y := range b.choices {
 					p := pair{a.name + "=" + x, b.name + "=" + y}
-					if has := slices.ContainsFunc(rows,
-						func(r row) bool { return r[a.name] == x && r[b.name] == y }); has == p.isRefused() {
-						t.Errorf("%v is tried: %v", p, has)
+					covered := slices.ContainsFunc(rows, func(r row) bool { return r[a.name] == x && r[b.name] == y })
+					if want := !p.isInvalid(); covered != want {
+						t.Errorf("coveringRows() contains the pair %v: %t, want %t", p, covered, want)
 					}
 				}
 			}
@@ -227,6 +229,6 @@ func TestCovering(t *testing.T) {
 	}
 	t.Logf("%d clusters", len(rows))
 	if len(rows) > 30 {
-		t.Errorf("%d clusters take too long", len(rows))
+		t.Errorf("coveringRows() returned %d rows, want at most 30 to keep TestPairs fast", len(rows))
 	}
 }

@@ -27,17 +27,17 @@ func TestPausedOwnerKeepsConnections(t *testing.T) {
 	for _, tt := range []struct {
 		name       string
 		movedFirst bool // the owner got the group in a planned move just before
-		cutOff     bool // the whole host is paused, and not only its daemon
+		isolated   bool // the whole host is paused, and not only its daemon
 	}{
-		{name: "the host is paused", cutOff: true},
+		{name: "the host is paused", isolated: true},
 		{name: "the daemon stalls after a planned move", movedFirst: true},
 	} {
 		attempt := func(t *testing.T, w *stallWatch) error {
 			if old := ownerOf(t, c); tt.movedFirst {
 				must.Do(t, old.Move(t.Context(), c.OtherNode(old)))
-				healthy(t, c)
+				waitHealthy(t, c)
 			}
-			until(t, "no earlier owner has connections", 5*time.Second, func() bool {
+			waitUntil(t, "no earlier owner has connections", 5*time.Second, func() bool {
 				return !anyKeepsConnections(t, c)
 			})
 			paused := ownerOf(t, c)
@@ -47,19 +47,20 @@ func TestPausedOwnerKeepsConnections(t *testing.T) {
 			}
 			defer func() { _ = streams.Close() }()
 			w.expectLoss(paused)
-			if tt.cutOff {
+			if tt.isolated {
 				must.Do(t, paused.Host.Isolate())
 			}
 			must.Do(t, paused.Process().Freeze())
-			healthy(t, c.Without(paused))
+			waitHealthy(t, c.Without(paused))
 			must.Do(t, paused.Host.ClearLoss())
 			must.Do(t, paused.Process().Thaw())
 			echoed := streams.BytesEchoed.Load()
-			until(t, "the connections continue", 20*time.Second, func() bool {
+			waitUntil(t, "the paused owner's connections transfer more data or fail", 20*time.Second, func() bool {
 				return streams.BytesEchoed.Load() > echoed+20*10*100 || streams.NumFailed() > 0
 			})
 			if err := streams.Close(); err != nil {
-				return fmt.Errorf("%d of 20 connections broke: %.300v", len(streams.Errors), err)
+				return fmt.Errorf("%d of the paused owner's 20 connections broke, want none: %.300v",
+					len(streams.Errors), err)
 			}
 			return nil
 		}
@@ -82,7 +83,7 @@ func TestPausedOwnerKeepsConnections(t *testing.T) {
 // node relays for only one host, so the paused owner's connections must be reset rather than hang,
 // and those of the drained node must continue.
 func pauseAfterDrain(t *testing.T, c *lab.Cluster, retry eventually.RetryFunc) {
-	healthy(t, c)
+	waitHealthy(t, c)
 	drained := ownerOf(t, c)
 	kept, err := c.StartStreams(2, 100, 20*time.Millisecond)
 	if err != nil {
@@ -90,9 +91,9 @@ func pauseAfterDrain(t *testing.T, c *lab.Cluster, retry eventually.RetryFunc) {
 		return
 	}
 	defer func() { _ = kept.Close() }()
-	command(t, c, c.OtherNode(drained), "drain", drained.Name)
-	defer command(t, c, drained, "undrain", drained.Name)
-	healthy(t, c)
+	mustCLI(t, c, c.OtherNode(drained), "drain", drained.Name)
+	defer mustCLI(t, c, drained, "undrain", drained.Name)
+	waitHealthy(t, c)
 	paused := ownerOf(t, c)
 	lost, err := c.StartStreams(2, 100, 20*time.Millisecond)
 	if err != nil {
@@ -107,7 +108,7 @@ func pauseAfterDrain(t *testing.T, c *lab.Cluster, retry eventually.RetryFunc) {
 	must.Do(t, paused.Host.Isolate())
 	must.Do(t, paused.Process().Freeze())
 	onOtherHost := echoesMore(lost, 10) // the group had moved again before they were opened
-	until(t, "the paused owner's connections end", 5*time.Second, func() bool {
+	waitUntil(t, "the paused owner's connections are closed", 5*time.Second, func() bool {
 		return lost.NumFailed() == numStreams || onOtherHost()
 	})
 	must.Do(t, paused.Host.ClearLoss())
@@ -116,13 +117,13 @@ func pauseAfterDrain(t *testing.T, c *lab.Cluster, retry eventually.RetryFunc) {
 		retry("%d of the paused owner's %d connections ended, with %.300v; want all to be reset",
 			len(lost.Errors), numStreams, err)
 	}
-	healthy(t, c)
+	waitHealthy(t, c)
 	continued := echoesMore(kept, 10)
-	until(t, "the drained node's connections continue", 20*time.Second, func() bool {
+	waitUntil(t, "the drained node's connections continue", 20*time.Second, func() bool {
 		return continued() || kept.NumFailed() > 0
 	})
 	if err := kept.Close(); err != nil {
-		retry("connections of the drained node broke: %.300v", err)
+		retry("connections of the drained node broke, want all to continue: %.300v", err)
 	}
 }
 

@@ -37,9 +37,12 @@ func TestHostsStayOff(t *testing.T) {
 		return err == nil && len(s.VIPs) == groups+1 &&
 			!slices.ContainsFunc(s.VIPs, func(v lab.StatusVIP) bool { return !v.Open })
 	}
-	until(t, "every group is served", eventually.Slack, served)
-	for name, value := range map[string]string{"base_reachable_time_ms": "1000", "delay_first_probe_time": "1",
-		"ucast_solicit": "1"} {
+	waitUntil(t, "every group is served", eventually.Slack, served)
+	for name, value := range map[string]string{
+		"base_reachable_time_ms": "1000",
+		"delay_first_probe_time": "1",
+		"ucast_solicit":          "1",
+	} {
 		must.Do(t, owner.Host.Do(func() error {
 			return os.WriteFile("/proc/sys/net/ipv4/neigh/eth0/"+name, []byte(value), 0)
 		}))
@@ -51,22 +54,25 @@ func TestHostsStayOff(t *testing.T) {
 		must.Do(t, n.Process().Kill())
 	}
 	for _, n := range off {
-		until(t, "the owner resolves the MAC address of "+n.Name+" again", eventually.Slack, func() bool {
+		waitUntil(t, "the owner resolves the MAC address of "+n.Name+" again", eventually.Slack, func() bool {
 			return isResolving(t, owner.Host, n.Host)
 		})
 	}
 	time.Sleep(10 * time.Second) // three attempts to resolve the addresses
 	if full := sendBufferErrors(t, owner.Host); full != "0" {
-		t.Errorf("the owner's UDP socket was full %s times", full)
+		t.Errorf("with two hosts powered off, the owner's UDP send buffer was full %s times, want 0", full)
 	}
-	until(t, "every group is still served", eventually.Slack, served)
+	waitUntil(t, "every group is still served", eventually.Slack, served)
 }
 
 // isResolving reports whether h has no MAC address for peer and is sending ARP requests for it.
 func isResolving(t *testing.T, h, peer *lab.Host) bool {
 	t.Helper()
 	var entries []netlink.Neigh
-	must.Do(t, h.Do(func() (err error) { entries, err = netlink.NeighList(0, netlink.FAMILY_V4); return err }))
+	must.Do(t, h.Do(func() (err error) {
+		entries, err = netlink.NeighList(0, netlink.FAMILY_V4)
+		return err
+	}))
 	return slices.ContainsFunc(entries, func(n netlink.Neigh) bool {
 		return n.IP.String() == peer.IPv4.String() && n.State == netlink.NUD_INCOMPLETE
 	})
@@ -76,7 +82,10 @@ func isResolving(t *testing.T, h, peer *lab.Host) bool {
 func sendBufferErrors(t *testing.T, h *lab.Host) string {
 	t.Helper()
 	var snmp []byte
-	must.Do(t, h.Do(func() (err error) { snmp, err = os.ReadFile("/proc/thread-self/net/snmp"); return err }))
+	must.Do(t, h.Do(func() (err error) {
+		snmp, err = os.ReadFile("/proc/thread-self/net/snmp")
+		return err
+	}))
 	var rows [][]string // the names, then the values
 	for line := range strings.Lines(string(snmp)) {
 		if strings.HasPrefix(line, "Udp:") {

@@ -11,35 +11,35 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A caller is a host outside that talks to every service behind the group's addresses, and
-// goes on when nobody answers.
-type caller struct {
+// A serviceClient is an external host that exchanges traffic with every service behind the VIPs. It
+// keeps sending even if it gets no replies.
+type serviceClient struct {
 	host   *lab.Host
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	mu    sync.Mutex
-	hears map[string]string // service to the host that spoke last
+	mu         sync.Mutex
+	lastSender map[string]string // the host that each service's latest message came from
 }
 
-// callAll starts to talk. The caller's own end ends it, or the test's.
-func callAll(t *testing.T, h *lab.Host) *caller {
+// startServiceClient starts a client on h. It runs until it is closed or the test ends.
+func startServiceClient(t *testing.T, h *lab.Host) *serviceClient {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	c := &caller{host: h, cancel: cancel, hears: map[string]string{}}
+	c := &serviceClient{host: h, cancel: cancel, lastSender: map[string]string{}}
 	for _, s := range services {
 		if s.udp() {
 			var conn *net.UDPConn
 			at := &net.UDPAddr{}
-			if s.calls {
+			if s.sendsFirst {
 				at.Port = int(s.port)
 			}
 			must.Do(t, h.Do(func() (err error) {
 				conn, err = net.ListenUDP(s.network, at)
 				return err
 			}))
-			c.wg.Go(func() { c.listen(s, conn) })
-			c.wg.Go(func() { c.ask(ctx, s, conn) })
+			c.wg.Go(func() { c.receiveLoop(s, conn) })
+			c.wg.Go(func() { c.sendLoop(ctx, s, conn) })
 			continue
 		}
 		c.wg.Go(func() {
@@ -48,7 +48,7 @@ func callAll(t *testing.T, h *lab.Host) *caller {
 				return
 			}
 			for ctx.Err() == nil {
-				c.connect(ctx, s)
+				c.runConnection(ctx, s)
 			}
 		})
 	}
@@ -56,71 +56,71 @@ func callAll(t *testing.T, h *lab.Host) *caller {
 	return c
 }
 
-func (c *caller) close() {
+func (c *serviceClient) close() {
 	c.cancel()
 	c.wg.Wait()
 }
 
-// everyone says whether every service was heard from a host last.
-func (c *caller) everyone(from string) bool {
+// receivesAllFrom reports whether the latest message of every service came from the named host.
+func (c *serviceClient) receivesAllFrom(from string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range services {
-		if c.hears[s.name] != from {
+		if c.lastSender[s.name] != from {
 			return false
 		}
 	}
 	return true
 }
 
-func (c *caller) hear(s service, name []byte) {
+func (c *serviceClient) recordMessage(s service, name []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.hears[s.name] = string(name[max(0, len(name)-2):]) // several at once are one
+	c.lastSender[s.name] = string(name[max(0, len(name)-2):]) // one read can return several names
 }
 
-// ask says something a beat, until the end closes the socket.
-func (c *caller) ask(ctx context.Context, s service, conn *net.UDPConn) {
+// sendLoop sends a datagram every sendInterval. When ctx is cancelled, it closes conn.
+func (c *serviceClient) sendLoop(ctx context.Context, s service, conn *net.UDPConn) {
 	defer func() { _ = conn.Close() }()
 	for ctx.Err() == nil {
-		if !s.calls {
+		if !s.sendsFirst {
 			_, _ = conn.WriteToUDPAddrPort([]byte("?"), s.vip())
 		}
-		_ = lab.Sleep(ctx, beat)
+		_ = lab.Sleep(ctx, sendInterval)
 	}
 }
 
-func (c *caller) listen(s service, conn *net.UDPConn) {
+func (c *serviceClient) receiveLoop(s service, conn *net.UDPConn) {
 	for buf := make([]byte, 64); ; {
 		n, _, err := conn.ReadFromUDPAddrPort(buf)
 		if err != nil {
 			return
 		}
-		c.hear(s, buf[:n])
+		c.recordMessage(s, buf[:n])
 	}
 }
 
-// connect talks over one connection, until it ends or nothing is heard for a while.
-func (c *caller) connect(ctx context.Context, s service) {
-	const enough = 500 * time.Millisecond
-	dialing, cancel := context.WithTimeout(ctx, enough)
+// runConnection exchanges messages over one TCP connection until it fails or times out.
+func (c *serviceClient) runConnection(ctx context.Context, s service) {
+	const timeout = 500 * time.Millisecond
+	dialing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var d net.Dialer
 	conn, err := d.DialContext(dialing, s.network, s.vip().String())
 	if err != nil {
-		_ = lab.Sleep(ctx, beat)
+		_ = lab.Sleep(ctx, sendInterval)
 		return
 	}
 	defer func() { _ = conn.Close() }()
-	for buf := make([]byte, 64); ctx.Err() == nil; _ = lab.Sleep(ctx, beat) {
+	for buf := make([]byte, 64); ctx.Err() == nil; _ = lab.Sleep(ctx, sendInterval) {
 		if _, err := conn.Write([]byte("?")); err != nil {
 			return
 		}
-		_ = conn.SetReadDeadline(time.Now().Add(enough))
+		_ = conn.SetReadDeadline(time.Now().Add(timeout))
 		n, err := conn.Read(buf)
 		if err != nil {
 			return
 		}
-		c.hear(s, buf[:n])
+		c.recordMessage(s, buf[:n])
 	}
 }

@@ -18,75 +18,79 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A speech is one frame in which a host speaks as an address of the group.
-type speech struct {
-	at     lab.Instant
-	as     netip.Addr
-	by     string // the host that sent it
-	begun  string // the host where it began: another one when the sender only forwards it
-	answer bool   // it answers the judge's question who has the address
-	what   string // for people, and to count by
+// A vipFrame is a frame that a host sent from one of the group's VIPs.
+type vipFrame struct {
+	at      lab.Instant
+	vip     netip.Addr
+	sender  string // the host that sent the frame
+	origin  string // the host where the packet originated; differs from sender if it was forwarded
+	isReply bool   // the frame is a reply to the probe
+	kind    string // the protocol or service, for reports
 }
 
-// speeches are all that the nodes' switch ports have heard since the start.
-type speeches struct {
-	nodes []string
-	vips  []netip.Addr
-	asked []*lab.ProbeRequests // the judge's
+// A frameLog records the frames that the nodes send from the VIPs.
+type frameLog struct {
+	nodes         []string
+	vips          []netip.Addr
+	probeRequests []*lab.ProbeRequests // one entry per VIP
 
-	mu    sync.Mutex
-	heard []speech
-	taps  []*lab.Capture
+	mu       sync.Mutex
+	frames   []vipFrame
+	captures []*lab.Capture
 }
 
-// hearSpeeches listens at the switch port of every node. What a cut swallows is heard too.
-func hearSpeeches(t *testing.T, c *lab.Cluster) *speeches {
+// captureVIPFrames captures the outgoing frames of every node, including those that a partition
+// then drops.
+func captureVIPFrames(t *testing.T, c *lab.Cluster) *frameLog {
 	t.Helper()
-	s := &speeches{vips: c.VIPAddrs()}
-	for _, vip := range s.vips {
+	l := &frameLog{vips: c.VIPAddrs()}
+	for _, vip := range l.vips {
 		q := must.Get(c.Probes4[0].Host().NewProbeRequests(vip))(t)
-		s.asked = append(s.asked, q)
+		l.probeRequests = append(l.probeRequests, q)
 	}
 	for _, n := range c.Nodes {
-		s.nodes = append(s.nodes, n.Name)
+		l.nodes = append(l.nodes, n.Name)
 	}
 	for _, n := range c.Nodes {
-		tap := must.Get(n.Host.Capture(nil, func(frame []byte, at lab.Instant) { s.take(n.Host, frame, at) }))(t)
-		s.taps = append(s.taps, tap)
+		capture := must.Get(n.Host.Capture(nil, func(frame []byte, at lab.Instant) { l.record(n.Host, frame, at) }))(t)
+		l.captures = append(l.captures, capture)
 	}
-	return s
+	return l
 }
 
-func (s *speeches) take(h *lab.Host, frame []byte, at lab.Instant) {
+func (l *frameLog) record(h *lab.Host, frame []byte, at lab.Instant) {
 	if len(frame) < etherHeader || lab.MAC(frame[6:12]) != h.MAC {
-		return // bridged: whoever it is speaks with another hardware address
+		return // a bridged frame of another host
 	}
-	f, ok := speaks(frame)
-	answer := slices.ContainsFunc(s.asked, func(q *lab.ProbeRequests) bool { _, is := q.MatchReply(frame); return is })
-	if !ok || !slices.Contains(s.vips, f.as) {
+	f, ok := parseFrame(frame)
+	isReply := slices.ContainsFunc(l.probeRequests, func(q *lab.ProbeRequests) bool {
+		_, matches := q.MatchReply(frame)
+		return matches
+	})
+	if !ok || !slices.Contains(l.vips, f.vip) {
 		return
 	}
 	f.at = at
-	f.by = h.Name
-	f.begun = h.Name
-	f.answer = answer
+	f.sender = h.Name
+	f.origin = h.Name
+	f.isReply = isReply
 	if f.udp != nil { // every service ends its datagrams with its host's name
-		for _, name := range s.nodes {
+		for _, name := range l.nodes {
 			if strings.HasSuffix(string(f.udp), name) {
-				f.begun = name
+				f.origin = name
 			}
 		}
 	}
 	if f.udp == nil && forwarded(frame) {
-		f.begun = "another host"
+		f.origin = "another host"
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.heard = append(s.heard, f.speech)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.frames = append(l.frames, f.vipFrame)
 }
 
-// forwarded reports whether a router has taken a hop from the packet: hosts begin with 64, and with
-// 255 what is for their own link.
+// forwarded reports whether a router has decremented the packet's hop limit. Hosts start with 64,
+// or with 255 for link-local traffic.
 func forwarded(frame []byte) bool {
 	const header = etherHeader
 	switch binary.BigEndian.Uint16(frame[header-2:]) {
@@ -99,15 +103,15 @@ func forwarded(frame []byte) bool {
 }
 
 // between returns the matching frames in [from, to]. It fails the test if a capture has failed.
-func (s *speeches) between(t *testing.T, from, to lab.Instant, match func(speech) bool) (out []speech) {
+func (l *frameLog) between(t *testing.T, from, to lab.Instant, match func(vipFrame) bool) (out []vipFrame) {
 	t.Helper()
-	for _, tap := range s.taps {
-		tap.CatchUp(min(to, lab.Now()))
-		must.Do(t, tap.Err())
+	for _, capture := range l.captures {
+		capture.CatchUp(min(to, lab.Now()))
+		must.Do(t, capture.Err())
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, f := range s.heard {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, f := range l.frames {
 		if from <= f.at && f.at <= to && match(f) {
 			out = append(out, f)
 		}
@@ -116,39 +120,38 @@ func (s *speeches) between(t *testing.T, from, to lab.Instant, match func(speech
 }
 
 // reset discards the frames recorded so far.
-func (s *speeches) reset() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.heard = nil
+func (l *frameLog) reset() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.frames = nil
 }
 
-func (s *speeches) all() []speech {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Clone(s.heard)
+func (l *frameLog) all() []vipFrame {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.frames)
 }
 
-// beside returns what hosts other than the owner of an address said as that address. The
-// owner is who answers the judge, who asks all the time. One that is about to answer for the
-// first time is the owner from its first frame on; and from that instant on nobody else is.
-// What a host only forwards is not its own speech.
-func beside(heard []speech) (out []speech) {
-	heard = slices.DeleteFunc(slices.Clone(heard), func(f speech) bool { return f.begun != f.by })
-	slices.SortStableFunc(heard, func(a, b speech) int { return cmp.Compare(a.at, b.at) })
-	next := make([]string, len(heard)) // who answers next for the same address
+// framesFromNonOwners returns the frames that a host sent from a VIP while it was not the owner.
+// The owner is the host that replies to the probe. A new owner counts from its first frame of any
+// kind, and from that instant no other host does. Forwarded frames are ignored.
+func framesFromNonOwners(frames []vipFrame) (out []vipFrame) {
+	frames = slices.DeleteFunc(slices.Clone(frames), func(f vipFrame) bool { return f.origin != f.sender })
+	slices.SortStableFunc(frames, func(a, b vipFrame) int { return cmp.Compare(a.at, b.at) })
+	next := make([]string, len(frames)) // for each frame, the next host to reply for the same VIP
 	coming := map[netip.Addr]string{}
-	for i, f := range slices.Backward(heard) {
-		if f.answer {
-			coming[f.as] = f.by
+	for i, f := range slices.Backward(frames) {
+		if f.isReply {
+			coming[f.vip] = f.sender
 		}
-		next[i] = coming[f.as]
+		next[i] = coming[f.vip]
 	}
 	owner := map[netip.Addr]string{}
-	for i, f := range heard {
-		switch f.by {
-		case owner[f.as]:
+	for i, f := range frames {
+		switch f.sender {
+		case owner[f.vip]:
 		case next[i]:
-			owner[f.as] = f.by
+			owner[f.vip] = f.sender
 		default:
 			out = append(out, f)
 		}
@@ -156,15 +159,15 @@ func beside(heard []speech) (out []speech) {
 	return out
 }
 
-// A spoken frame is a speech with what its datagram carries.
-type spoken struct {
-	speech
-	udp []byte // nil: no UDP
+// A parsedFrame is a vipFrame with its UDP payload.
+type parsedFrame struct {
+	vipFrame
+	udp []byte // nil for other protocols
 }
 
-// speaks reads who a frame says that it is from: the sender of ARP, the target of a neighbour
-// advertisement, or the source of an IP packet.
-func speaks(frame []byte) (f spoken, ok bool) {
+// parseFrame extracts the address that a frame claims to be from: the sender of an ARP packet, the
+// target of a neighbour advertisement, or the source of an IP packet.
+func parseFrame(frame []byte) (f parsedFrame, ok bool) {
 	var e ethernet.Frame
 	if e.UnmarshalBinary(frame) != nil {
 		return f, false
@@ -176,19 +179,19 @@ func speaks(frame []byte) (f spoken, ok bool) {
 		if p.UnmarshalBinary(b) != nil {
 			return f, false
 		}
-		f.as = p.SenderIP
-		f.what = "ARP"
+		f.vip = p.SenderIP
+		f.kind = "ARP"
 		return f, true
 	case e.EtherType == ethernet.EtherTypeIPv4 && len(b) >= 20 && len(b) >= int(b[0]&15)*4:
-		f.as = netip.AddrFrom4([4]byte(b[12:16]))
-		f.carries(b[9], b[int(b[0]&15)*4:])
+		f.vip = netip.AddrFrom4([4]byte(b[12:16]))
+		f.parseTransport(b[9], b[int(b[0]&15)*4:])
 	case e.EtherType == ethernet.EtherTypeIPv6 && len(b) >= ipv6Header:
-		f.as = netip.AddrFrom16([16]byte(b[8:24]))
-		f.carries(b[6], b[ipv6Header:])
+		f.vip = netip.AddrFrom16([16]byte(b[8:24]))
+		f.parseTransport(b[6], b[ipv6Header:])
 		const advert, target = 136, 8
 		if b[6] == protoICMP6 && len(b) >= ipv6Header+target+16 && b[ipv6Header] == advert {
-			f.as = netip.AddrFrom16([16]byte(b[ipv6Header+target:][:16]))
-			f.what = "neighbour advertisement"
+			f.vip = netip.AddrFrom16([16]byte(b[ipv6Header+target:][:16]))
+			f.kind = "neighbour advertisement"
 		}
 	default:
 		return f, false
@@ -196,17 +199,17 @@ func speaks(frame []byte) (f spoken, ok bool) {
 	return f, true
 }
 
-// carries names what an IP packet carries, by the service that it belongs to.
-func (f *spoken) carries(protocol byte, b []byte) {
-	f.what = fmt.Sprintf("IP protocol %d", protocol)
+// parseTransport describes the payload of an IP packet, by its service if it belongs to one.
+func (f *parsedFrame) parseTransport(protocol byte, b []byte) {
+	f.kind = fmt.Sprintf("IP protocol %d", protocol)
 	if protocol != unix.IPPROTO_UDP && protocol != unix.IPPROTO_TCP || len(b) < 8 {
 		return
 	}
 	from := binary.BigEndian.Uint16(b)
-	f.what = fmt.Sprintf("%s, from port %d", f.what, from)
+	f.kind = fmt.Sprintf("%s, from port %d", f.kind, from)
 	for _, s := range services {
 		if from == s.port {
-			f.what = s.name
+			f.kind = s.name
 		}
 	}
 	if protocol == unix.IPPROTO_UDP {
@@ -216,38 +219,38 @@ func (f *spoken) carries(protocol byte, b []byte) {
 	}
 }
 
-// TestFramesFromNonOwner: the judge of silence, on what it may hear.
+// TestFramesFromNonOwner tests the analysis that TestSilence relies on.
 func TestFramesFromNonOwner(t *testing.T) {
 	vip := lab.VIP4.Addr()
-	says := func(by string, at lab.Instant) speech {
-		return speech{at: at, as: vip, by: by, begun: by, what: "says"}
+	data := func(sender string, at lab.Instant) vipFrame {
+		return vipFrame{at: at, vip: vip, sender: sender, origin: sender, kind: "data"}
 	}
-	answers := func(by string, at lab.Instant) speech {
-		return speech{at: at, as: vip, by: by, begun: by, answer: true}
+	reply := func(sender string, at lab.Instant) vipFrame {
+		return vipFrame{at: at, vip: vip, sender: sender, origin: sender, isReply: true}
 	}
+	otherVIP := vipFrame{at: 2, vip: lab.VIP6.Addr(), sender: "b", origin: "b", isReply: true}
 	for _, tt := range []struct {
-		name  string
-		heard []speech
-		want  []lab.Instant
+		name   string
+		frames []vipFrame
+		want   []lab.Instant
 	}{
-		{"one owner", []speech{answers("a", 1), says("a", 2), answers("a", 3), says("a", 4)}, nil},
-		{"a hand-over", []speech{answers("a", 1), says("a", 2), says("b", 3), answers("b", 4), says("b", 5)}, nil},
-		{"in the order of capture", []speech{says("b", 3), answers("b", 4), answers("a", 1), says("a", 2)}, nil},
-		{"the earlier owner goes on",
-			[]speech{answers("a", 1), answers("b", 4), says("a", 5), says("b", 6), says("a", 7)}, []lab.Instant{5, 7}},
-		{"and before the new one is heard to answer",
-			[]speech{answers("a", 1), says("b", 2), says("a", 3), answers("b", 4)}, []lab.Instant{3}},
-		{"a third", []speech{answers("a", 1), says("c", 2), answers("a", 3), says("c", 9)}, []lab.Instant{2, 9}},
-		{"forwarded", []speech{answers("a", 1), {at: 2, as: vip, by: "b", begun: "a"}, answers("a", 3)}, nil},
-		{"another address", []speech{answers("a", 1), {at: 2, as: lab.VIP6.Addr(), by: "b", begun: "b", answer: true},
-			says("a", 3)}, nil},
+		{"one owner", []vipFrame{reply("a", 1), data("a", 2), reply("a", 3), data("a", 4)}, nil},
+		{"handover", []vipFrame{reply("a", 1), data("a", 2), data("b", 3), reply("b", 4), data("b", 5)}, nil},
+		{"captured out of order", []vipFrame{data("b", 3), reply("b", 4), reply("a", 1), data("a", 2)}, nil},
+		{"the previous owner keeps sending",
+			[]vipFrame{reply("a", 1), reply("b", 4), data("a", 5), data("b", 6), data("a", 7)}, []lab.Instant{5, 7}},
+		{"the previous owner sends before the new owner's first reply",
+			[]vipFrame{reply("a", 1), data("b", 2), data("a", 3), reply("b", 4)}, []lab.Instant{3}},
+		{"a third host", []vipFrame{reply("a", 1), data("c", 2), reply("a", 3), data("c", 9)}, []lab.Instant{2, 9}},
+		{"forwarded", []vipFrame{reply("a", 1), {at: 2, vip: vip, sender: "b", origin: "a"}, reply("a", 3)}, nil},
+		{"another VIP", []vipFrame{reply("a", 1), otherVIP, data("a", 3)}, nil},
 	} {
 		var got []lab.Instant
-		for _, f := range beside(tt.heard) {
+		for _, f := range framesFromNonOwners(tt.frames) {
 			got = append(got, f.at)
 		}
 		if !slices.Equal(got, tt.want) {
-			t.Errorf("%s: beside the owner at %v, want %v", tt.name, got, tt.want)
+			t.Errorf("%s: framesFromNonOwners() returned the frames at %v, want %v", tt.name, got, tt.want)
 		}
 	}
 }

@@ -20,14 +20,14 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A service stands behind an address of the group, on every node. Each goes on speaking to
-// whoever has once spoken to it.
+// A service runs behind a VIP on every node. It keeps sending to each client that has ever
+// contacted it.
 type service struct {
-	name    string
-	network string
-	port    uint16
-	boxed   bool // in a container, for which the node translates
-	calls   bool // it is never spoken to: it speaks first, and the node gives it the address as its source
+	name        string
+	network     string
+	port        uint16
+	inContainer bool // runs in a container behind the node's NAT
+	sendsFirst  bool // sends without being contacted, and the node rewrites its source address to the VIP
 }
 
 var services = []service{
@@ -35,14 +35,14 @@ var services = []service{
 	{name: "IPv4 UDP socket", network: "udp4", port: 7102},
 	{name: "IPv6 TCP socket", network: "tcp6", port: 7103},
 	{name: "IPv4 TCP socket", network: "tcp4", port: 7104},
-	{name: "published UDP port", network: "udp4", port: 7105, boxed: true},
-	{name: "published TCP port", network: "tcp4", port: 7106, boxed: true},
-	{name: "container with the address as its source", network: "udp4", port: 7107, boxed: true, calls: true},
+	{name: "published UDP port", network: "udp4", port: 7105, inContainer: true},
+	{name: "published TCP port", network: "tcp4", port: 7106, inContainer: true},
+	{name: "container with the VIP as its source", network: "udp4", port: 7107, inContainer: true, sendsFirst: true},
 }
 
 func (s service) udp() bool { return strings.HasPrefix(s.network, "udp") }
 
-// vip is the address that clients know the service by.
+// vip returns the address at which clients reach the service.
 func (s service) vip() netip.AddrPort {
 	if strings.HasSuffix(s.network, "6") {
 		return netip.AddrPortFrom(lab.VIP6.Addr(), s.port)
@@ -50,13 +50,14 @@ func (s service) vip() netip.AddrPort {
 	return netip.AddrPortFrom(lab.VIP4.Addr(), s.port)
 }
 
-// beat is how often everybody says something.
-const beat = 10 * time.Millisecond
+// sendInterval is the time between the messages of each service and client.
+const sendInterval = 10 * time.Millisecond
 
-// The container's address and the node's on the cable between them, on every node.
-const boxAddr, nodeAddr = "172.16.0.2", "172.16.0.1"
+// The addresses of the container and of the node on the link between them. They are the same on
+// every node.
+const containerAddr, nodeAddr = "172.16.0.2", "172.16.0.1"
 
-// A backend is all services of one node.
+// A backend runs all services of one node.
 type backend struct {
 	node      *lab.Node
 	container *lab.Host
@@ -65,12 +66,12 @@ type backend struct {
 	udp    map[uint16]*net.UDPConn
 	peers  map[uint16]map[netip.AddrPort]bool // of the UDP services
 	conns  map[net.Conn]bool                  // of the TCP services
-	beats  int                                // how often everything was said
+	rounds int                                // completed rounds of sendLoop
 	closed bool
 }
 
-// serve starts every service on a node; they end with the lab.
-func serve(t *testing.T, n *lab.Node) *backend {
+// startBackend starts every service on a node. The services run until the test ends.
+func startBackend(t *testing.T, n *lab.Node) *backend {
 	t.Helper()
 	b := &backend{
 		node:  n,
@@ -78,7 +79,7 @@ func serve(t *testing.T, n *lab.Node) *backend {
 		peers: map[uint16]map[netip.AddrPort]bool{},
 		conns: map[net.Conn]bool{},
 	}
-	b.makeBox(t)
+	b.createContainer(t)
 	var wg sync.WaitGroup
 	var listeners []io.Closer
 	for _, s := range services {
@@ -87,7 +88,7 @@ func serve(t *testing.T, n *lab.Node) *backend {
 			b.udp[s.port] = conn
 			b.peers[s.port] = map[netip.AddrPort]bool{}
 			listeners = append(listeners, conn)
-			wg.Go(func() { b.learn(s.port, conn) })
+			wg.Go(func() { b.learnPeers(s.port, conn) })
 			continue
 		}
 		l := b.open(t, s).(*net.TCPListener)
@@ -95,7 +96,7 @@ func serve(t *testing.T, n *lab.Node) *backend {
 		wg.Go(func() { b.accept(l) })
 	}
 	done := make(chan struct{})
-	wg.Go(func() { b.speak(done) })
+	wg.Go(func() { b.sendLoop(done) })
 	t.Cleanup(func() {
 		close(done)
 		for _, l := range listeners {
@@ -104,14 +105,14 @@ func serve(t *testing.T, n *lab.Node) *backend {
 		b.mu.Lock()
 		b.closed = true
 		b.mu.Unlock()
-		b.forget()
+		b.dropClients()
 		wg.Wait()
 	})
 	return b
 }
 
-// makeBox makes a container behind the node, which translates for it.
-func (b *backend) makeBox(t *testing.T) {
+// createContainer creates a container behind the node, and the node's NAT rules for it.
+func (b *backend) createContainer(t *testing.T) {
 	t.Helper()
 	h := b.node.Host
 	b.container = must.Get(h.Lab().AddDetachedHost("box" + h.Name))(t)
@@ -121,7 +122,7 @@ func (b *backend) makeBox(t *testing.T) {
 		{"link", "add", "box", "netns", nodeNS, "type", "veth", "peer", "name", "eth0", "netns", containerNS},
 		{"-n", nodeNS, "addr", "add", nodeAddr + "/30", "dev", "box"},
 		{"-n", nodeNS, "link", "set", "box", "up"},
-		{"-n", containerNS, "addr", "add", boxAddr + "/30", "dev", "eth0"},
+		{"-n", containerNS, "addr", "add", containerAddr + "/30", "dev", "eth0"},
 		{"-n", containerNS, "link", "set", "eth0", "up"},
 		{"-n", containerNS, "route", "add", "default", "via", nodeAddr},
 	} {
@@ -131,23 +132,23 @@ func (b *backend) makeBox(t *testing.T) {
 	for _, s := range services {
 		l4, _ := strings.CutSuffix(s.network, "4")
 		switch {
-		case s.calls:
-			fmt.Fprintf(&out, "%s sport %d ip saddr %s snat to %s\n", l4, s.port, boxAddr, lab.VIP4.Addr())
-		case s.boxed:
+		case s.sendsFirst:
+			fmt.Fprintf(&out, "%s sport %d ip saddr %s snat to %s\n", l4, s.port, containerAddr, lab.VIP4.Addr())
+		case s.inContainer:
 			fmt.Fprintf(&in, "fib daddr type local ip daddr %s %s dport %d dnat to %s\n",
-				lab.VIP4.Addr(), l4, s.port, boxAddr)
+				lab.VIP4.Addr(), l4, s.port, containerAddr)
 		}
 	}
-	filter(t, h, fmt.Sprintf(`table ip published {
+	loadNFTables(t, h, fmt.Sprintf(`table ip published {
 		chain in { type nat hook prerouting priority -100; %s }
 		chain out { type nat hook postrouting priority 100; %s }
 	}`, &in, &out))
-	must.Do(t, h.Do(router))
+	must.Do(t, h.Do(enableRouting))
 }
 
-// router makes the calling thread's host forward packets, also out by the device that they
-// came in by, without telling anybody a shorter way.
-func router() error {
+// enableRouting makes the calling thread's network namespace forward packets, even through the
+// interface on which they arrived, without sending redirects.
+func enableRouting() error {
 	for key, value := range map[string]string{
 		"ipv4/ip_forward": "1", "ipv6/conf/all/forwarding": "1",
 		"ipv4/conf/all/rp_filter": "0", "ipv4/conf/eth0/rp_filter": "0",
@@ -160,15 +161,15 @@ func router() error {
 	return nil
 }
 
-// open opens a service's socket: bound to the address itself, whether that is here or not,
-// or in the container.
+// open opens a service's socket, either in the container or bound to the VIP. The host need not
+// have the VIP.
 func (b *backend) open(t *testing.T, s service) (socket io.Closer) {
 	t.Helper()
 	host := b.node.Host
 	at := s.vip()
-	if s.boxed {
+	if s.inContainer {
 		host = b.container
-		at = netip.AddrPortFrom(netip.MustParseAddr(boxAddr), s.port)
+		at = netip.AddrPortFrom(netip.MustParseAddr(containerAddr), s.port)
 	}
 	free := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
 		var serr error
@@ -192,21 +193,21 @@ func (b *backend) open(t *testing.T, s service) (socket io.Closer) {
 	return socket
 }
 
-// learn notes who speaks to a UDP service.
-func (b *backend) learn(port uint16, conn *net.UDPConn) {
+// learnPeers adds every sender to a UDP service's peers.
+func (b *backend) learnPeers(port uint16, conn *net.UDPConn) {
 	for buf := make([]byte, 64); ; {
 		_, from, err := conn.ReadFromUDPAddrPort(buf)
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
 		if err == nil {
-			b.tell(port, from)
+			b.addPeer(port, from)
 		}
 	}
 }
 
-// tell has a UDP service speak to somebody from now on.
-func (b *backend) tell(port uint16, to netip.AddrPort) {
+// addPeer makes a UDP service send to the given address from now on.
+func (b *backend) addPeer(port uint16, to netip.AddrPort) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.peers[port][to] = true
@@ -229,9 +230,9 @@ func (b *backend) accept(l *net.TCPListener) {
 	}
 }
 
-// speak says the node's name to everybody, again and again.
-func (b *backend) speak(done <-chan struct{}) {
-	tick := time.NewTicker(beat)
+// sendLoop sends the node's name to all peers and connections every sendInterval.
+func (b *backend) sendLoop(done <-chan struct{}) {
+	tick := time.NewTicker(sendInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -241,31 +242,32 @@ func (b *backend) speak(done <-chan struct{}) {
 		}
 		b.mu.Lock()
 		for port, peers := range b.peers {
-			for to := range peers { // an address that is not here may be refused: the next beat tries again
+			// Sending fails while the host lacks the VIP. The next round tries again.
+			for to := range peers {
 				_, _ = b.udp[port].WriteToUDPAddrPort([]byte(b.node.Name), to)
 			}
 		}
 		for conn := range b.conns {
-			_ = conn.SetWriteDeadline(time.Now().Add(beat))
+			_ = conn.SetWriteDeadline(time.Now().Add(sendInterval))
 			if _, err := conn.Write([]byte(b.node.Name)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 				_ = conn.Close()
 				delete(b.conns, conn)
 			}
 		}
-		b.beats++
+		b.rounds++
 		b.mu.Unlock()
 	}
 }
 
-// said returns how often everything was said so far.
-func (b *backend) said() int {
+// roundsSent returns the number of rounds that sendLoop has completed.
+func (b *backend) roundsSent() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.beats
+	return b.rounds
 }
 
-// forget ends every conversation.
-func (b *backend) forget() {
+// dropClients closes all connections and forgets all UDP peers.
+func (b *backend) dropClients() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, peers := range b.peers {

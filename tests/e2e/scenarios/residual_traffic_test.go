@@ -14,17 +14,19 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// The far host's own addresses, which the nodes reach through whom they are told to.
+// The addresses of the far host. They are outside the LAN's subnets, so a node can route to them
+// through another node.
 const far4, far6 = "198.51.100.9", "2001:db8:f::9"
 
-// A silence is a cluster whose services go on speaking, and what is heard of them.
-type silence struct {
+// A trafficFixture is a cluster whose services never stop sending from the VIPs, with a log of
+// their frames.
+type trafficFixture struct {
 	*lab.Cluster
-	heard   *speeches
-	behind  map[*lab.Node]*backend
-	near    *lab.Host // asks its neighbours who has an address, as hosts do
-	pinned  *lab.Host // goes on sending to the earlier owner
-	distant []*lab.Client
+	frames     *frameLog
+	backends   map[*lab.Node]*backend
+	near       *lab.Host     // resolves the VIPs with ARP and NDP, as usual
+	pinned     *lab.Host     // keeps sending to the previous owner
+	farClients []*lab.Client // on the far host, one per VIP
 }
 
 // TestSilence keeps services sending from a VIP on its previous owner. None of those frames may
@@ -33,98 +35,102 @@ type silence struct {
 func TestSilence(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	s := newSilence(t)
+	fx := newTrafficFixture(t)
 	t.Run("a planned move", func(t *testing.T) {
-		owner, end := s.begin(t)
-		must.Do(t, s.Move(t.Context(), owner, s.OtherNode(owner)))
-		end(s.settled(t, owner), true)
+		owner, end := fx.begin(t)
+		must.Do(t, fx.Move(t.Context(), owner, fx.OtherNode(owner)))
+		end(fx.waitHealthyElsewhere(t, owner), true)
 	})
-	t.Run("a cut that is mended", func(t *testing.T) {
-		owner, end := s.begin(t)
+	t.Run("a partition that heals", func(t *testing.T) {
+		owner, end := fx.begin(t)
 		must.Do(t, owner.Host.Isolate())
-		s.listen(t, owner, s.heir(t, owner))
+		fx.letServicesSend(t, owner, fx.waitForNewOwner(t, owner))
 		must.Do(t, owner.Host.ClearLoss())
-		end(s.settled(t, owner), true)
+		end(fx.waitHealthyElsewhere(t, owner), true)
 	})
 	t.Run("a freeze and a thaw", func(t *testing.T) {
-		owner, end := s.begin(t)
+		owner, end := fx.begin(t)
 		must.Do(t, owner.Process().Freeze())
-		s.listen(t, owner, s.heir(t, owner))
+		fx.letServicesSend(t, owner, fx.waitForNewOwner(t, owner))
 		must.Do(t, owner.Process().Thaw())
-		end(s.settled(t, owner), true)
+		end(fx.waitHealthyElsewhere(t, owner), true)
 	})
 	t.Run("a kill and a restart", func(t *testing.T) {
-		owner, end := s.begin(t)
+		owner, end := fx.begin(t)
 		must.Do(t, owner.Process().Kill())
-		s.heir(t, owner)
+		fx.waitForNewOwner(t, owner)
 		must.Do(t, owner.Start())
-		end(s.settled(t, owner), true)
+		end(fx.waitHealthyElsewhere(t, owner), true)
 	})
 	t.Run("a clean stop", func(t *testing.T) {
-		owner, end := s.begin(t)
+		owner, end := fx.begin(t)
 		must.Do(t, owner.Process().Stop(10*time.Second))
-		// Without the fence, the programs and the rules of the host can say what they like
-		// (docs/safety.md#what-is-not-guaranteed).
-		end(s.heir(t, owner), false, "IPv6 UDP socket", "container with the address as its source")
+		// A clean stop removes the fence, so the host's programs and NAT rules can send from the
+		// VIPs (docs/safety.md#what-is-not-guaranteed).
+		end(fx.waitForNewOwner(t, owner), false, "IPv6 UDP socket", "container with the VIP as its source")
 		must.Do(t, owner.Start())
 	})
 	t.Run("a kill", func(t *testing.T) {
-		owner, end := s.begin(t)
+		owner, end := fx.begin(t)
 		must.Do(t, owner.Process().Kill())
-		until(t, "the kernel takes the addresses off "+owner.Name, 20*time.Second, func() bool {
-			return !holds(t, owner, lab.VIP4.Addr()) && !holds(t, owner, lab.VIP6.Addr())
+		waitUntil(t, "the VIPs have expired on "+owner.Name, 20*time.Second, func() bool {
+			return !hasAddress(t, owner, lab.VIP4.Addr()) && !hasAddress(t, owner, lab.VIP6.Addr())
 		})
-		end(s.heir(t, owner), false)
+		end(fx.waitForNewOwner(t, owner), false)
 		must.Do(t, owner.Start())
 	})
-	for _, n := range s.Nodes {
-		shape(t, n.Host)
+	for _, n := range fx.Nodes {
+		limitRate(t, n.Host)
 	}
 	t.Run("a planned move from a full queue", func(t *testing.T) {
-		owner, end := s.begin(t)
-		defer flood(t, owner.Host, s.Client)()
-		must.Do(t, s.Move(t.Context(), owner, s.OtherNode(owner)))
-		end(s.settled(t, owner), false)
+		owner, end := fx.begin(t)
+		defer flood(t, owner.Host, fx.Client)()
+		must.Do(t, fx.Move(t.Context(), owner, fx.OtherNode(owner)))
+		end(fx.waitHealthyElsewhere(t, owner), false)
 	})
 	t.Run("a kill with a full queue", func(t *testing.T) {
-		owner, end := s.begin(t)
-		defer flood(t, owner.Host, s.Client)()
+		owner, end := fx.begin(t)
+		defer flood(t, owner.Host, fx.Client)()
 		must.Do(t, owner.Process().Kill())
-		end(s.heir(t, owner), false)
+		end(fx.waitForNewOwner(t, owner), false)
 	})
 }
 
-func newSilence(t *testing.T) *silence {
+func newTrafficFixture(t *testing.T) *trafficFixture {
 	t.Helper()
-	s := &silence{Cluster: newCluster(t, lab.ClusterOptions{IPv6: true, Lease: lab.DefaultLease}), behind: map[*lab.Node]*backend{}}
-	s.near, s.pinned = addHost(t, s.Lab, "near", 20), addHost(t, s.Lab, "pinned", 21)
-	far := addHost(t, s.Lab, "far", 22)
+	fx := &trafficFixture{
+		Cluster:  newCluster(t, lab.ClusterOptions{IPv6: true, Lease: lab.DefaultLease}),
+		backends: map[*lab.Node]*backend{},
+	}
+	fx.near = addHost(t, fx.Lab, "near", 20)
+	fx.pinned = addHost(t, fx.Lab, "pinned", 21)
+	far := addHost(t, fx.Lab, "far", 22)
 	for _, args := range [][]string{
 		{"addr", "add", far4 + "/32", "dev", "eth0"},
 		{"addr", "add", far6 + "/128", "dev", "eth0", "nodad"},
 		{"route", "add", lab.VIP4.Addr().String(), "dev", "eth0", "src", far4},
 		{"route", "add", lab.VIP6.Addr().String(), "dev", "eth0", "src", far6},
 	} {
-		ip(t, far, args...)
+		runIP(t, far, args...)
 	}
-	for _, n := range s.Nodes {
-		s.behind[n] = serve(t, n)
-		s.toFar(t, n, nil)
+	for _, n := range fx.Nodes {
+		fx.backends[n] = startBackend(t, n)
+		fx.routeToFarHost(t, n, nil)
 	}
-	s.heard = hearSpeeches(t, s.Cluster)
-	for _, n := range s.Nodes {
+	fx.frames = captureVIPFrames(t, fx.Cluster)
+	for _, n := range fx.Nodes {
 		must.Do(t, n.Start())
 	}
-	healthy(t, s.Cluster)
-	for _, vip := range s.VIPAddrs() {
+	waitHealthy(t, fx.Cluster)
+	for _, vip := range fx.VIPAddrs() {
 		client := must.Get(far.StartClient(vip, lab.DefaultPeriod))(t)
-		s.distant = append(s.distant, client)
+		fx.farClients = append(fx.farClients, client)
 	}
-	return s
+	return fx
 }
 
-// toFar has a node reach the far host through another one; nil: directly.
-func (s *silence) toFar(t *testing.T, n, through *lab.Node) {
+// routeToFarHost makes n reach the far host through another node, or directly if through is nil.
+func (fx *trafficFixture) routeToFarHost(t *testing.T, n, through *lab.Node) {
 	t.Helper()
 	for _, r := range [][]string{{"-4", far4}, {"-6", far6}} {
 		args := []string{r[0], "route", "replace", r[1], "dev", "eth0"}
@@ -133,131 +139,140 @@ func (s *silence) toFar(t *testing.T, n, through *lab.Node) {
 		} else if through != nil {
 			args = append(args, "via", through.Host.IPv6.String())
 		}
-		ip(t, n.Host, args...)
+		runIP(t, n.Host, args...)
 	}
 }
 
-// begin connects two callers to every service on the owner. One of them has a permanent neighbour
-// entry for the owner. The returned function checks all frames since then, once heir has taken
-// over. The services in allowed may continue to send.
-func (s *silence) begin(t *testing.T) (owner *lab.Node, end func(heir *lab.Node, forwards bool, allowed ...string)) {
+// An endFunc checks all frames since the call of begin, once newOwner has taken over. With forwards,
+// it also runs checkForwarding. The services in allowed may continue to send.
+type endFunc func(newOwner *lab.Node, forwards bool, allowed ...string)
+
+// begin connects two clients to every service on the owner. One of them has a permanent neighbour
+// entry for the owner.
+func (fx *trafficFixture) begin(t *testing.T) (owner *lab.Node, end endFunc) {
 	t.Helper()
 	var from lab.Instant
-	must.Do(t, repeatOnStall(t, s.Cluster, func(w *stallWatch) (err error) {
-		owner = ownerOf(t, s.Cluster)
-		from, err = s.connectCallers(t, w, owner)
+	must.Do(t, repeatOnStall(t, fx.Cluster, func(w *stallWatch) (err error) {
+		owner = ownerOf(t, fx.Cluster)
+		from, err = fx.connectClients(t, w, owner)
 		return err
 	}))
-	t.Cleanup(s.forgetCallers)
-	return owner, func(heir *lab.Node, forwards bool, allowed ...string) {
+	t.Cleanup(fx.dropClients)
+	return owner, func(newOwner *lab.Node, forwards bool, allowed ...string) {
 		t.Helper()
-		s.listen(t, owner, heir)
+		fx.letServicesSend(t, owner, newOwner)
 		if forwards {
-			s.forwards(t, owner)
+			fx.checkForwarding(t, owner)
 		}
-		s.judge(t, owner, from, allowed)
+		fx.checkFrames(t, owner, from, allowed)
 	}
 }
 
-// connectCallers starts the callers and waits until they receive from every service on owner. It
-// returns a time after which owner has sent frames. On error, it stops the callers.
-func (s *silence) connectCallers(t *testing.T, w *stallWatch, owner *lab.Node) (from lab.Instant, err error) {
+// connectClients starts the clients and waits until they receive from every service on owner. It
+// returns a time after which owner has sent frames. On error, it stops the clients.
+func (fx *trafficFixture) connectClients(t *testing.T, w *stallWatch, owner *lab.Node) (from lab.Instant, err error) {
 	t.Helper()
-	s.heard.reset()
-	for _, vip := range s.VIPAddrs() {
-		ip(t, s.pinned, "neigh", "replace", vip.String(), "lladdr", owner.Host.MAC.String(), "dev", "eth0", "nud",
-			"permanent")
+	fx.frames.reset()
+	for _, vip := range fx.VIPAddrs() {
+		runIP(t, fx.pinned, "neigh", "replace", vip.String(),
+			"lladdr", owner.Host.MAC.String(), "dev", "eth0", "nud", "permanent")
 	}
-	for _, h := range []*lab.Host{s.near, s.pinned} {
-		c := callAll(t, h)
+	for _, h := range []*lab.Host{fx.near, fx.pinned} {
+		c := startServiceClient(t, h)
 		defer func() {
 			if err != nil {
 				c.close()
-				s.forgetCallers()
+				fx.dropClients()
 			}
 		}()
 		for _, v := range services {
-			if v.calls {
-				s.behind[owner].tell(v.port, netip.AddrPortFrom(h.IPv4, v.port))
+			if v.sendsFirst {
+				fx.backends[owner].addPeer(v.port, netip.AddrPortFrom(h.IPv4, v.port))
 			}
 		}
-		if err := w.until(h.Name+" receives from every service on "+owner.Name,
-			func() bool { return c.everyone(owner.Name) }); err != nil {
+		connected := func() bool { return c.receivesAllFrom(owner.Name) }
+		if err := w.waitUntil(h.Name+" receives from every service on "+owner.Name, connected); err != nil {
 			return 0, err
 		}
 	}
 	from = lab.Now()
-	return from, w.until(owner.Name+" sends frames", func() bool { return len(s.sentBy(t, owner, from)) > 0 })
+	return from, w.waitUntil(owner.Name+" sends from a VIP", func() bool { return len(fx.sentBy(t, owner, from)) > 0 })
 }
 
-func (s *silence) forgetCallers() {
-	for _, b := range s.behind {
-		b.forget()
+func (fx *trafficFixture) dropClients() {
+	for _, b := range fx.backends {
+		b.dropClients()
 	}
 }
 
 // sentBy returns the frames from a VIP that have originated on n since the given time.
-func (s *silence) sentBy(t *testing.T, n *lab.Node, from lab.Instant) []speech {
+func (fx *trafficFixture) sentBy(t *testing.T, n *lab.Node, from lab.Instant) []vipFrame {
 	t.Helper()
-	return s.heard.between(t, from, lab.Now(), func(f speech) bool { return f.by == n.Name && f.begun == f.by })
+	return fx.frames.between(t, from, lab.Now(), func(f vipFrame) bool {
+		return f.sender == n.Name && f.origin == f.sender
+	})
 }
 
-// settled waits until all is well and another node than the earlier owner has the group. On a busy
-// machine it may have come back meanwhile: then it is moved.
-func (s *silence) settled(t *testing.T, earlier *lab.Node) *lab.Node {
+// waitHealthyElsewhere waits until the cluster is healthy with an owner other than previous, and
+// returns that owner. If the group has moved back on a busy machine, it moves the group again.
+func (fx *trafficFixture) waitHealthyElsewhere(t *testing.T, previous *lab.Node) *lab.Node {
 	t.Helper()
 	for {
-		healthy(t, s.Cluster)
-		if owner := ownerOf(t, s.Cluster); owner != earlier {
+		waitHealthy(t, fx.Cluster)
+		if owner := ownerOf(t, fx.Cluster); owner != previous {
 			return owner
 		}
-		must.Do(t, s.Move(t.Context(), earlier, s.OtherNode(earlier)))
+		must.Do(t, fx.Move(t.Context(), previous, fx.OtherNode(previous)))
 	}
 }
 
-// heir waits until another node than the earlier owner has the group.
-func (s *silence) heir(t *testing.T, earlier *lab.Node) (heir *lab.Node) {
+// waitForNewOwner waits until a node other than previous holds the group, and returns that node.
+func (fx *trafficFixture) waitForNewOwner(t *testing.T, previous *lab.Node) (newOwner *lab.Node) {
 	t.Helper()
-	until(t, "another than "+earlier.Name+" has the group", 20*time.Second, func() bool {
-		for _, n := range s.Without(earlier).Nodes {
+	waitUntil(t, "a node other than "+previous.Name+" holds the group", 20*time.Second, func() bool {
+		for _, n := range fx.Without(previous).Nodes {
 			l, err := n.APIStatus(t.Context())
 			if g, ok := l.Group(); err == nil && ok && g.State == "active" {
-				heir = n
+				newOwner = n
 				return true
 			}
 		}
 		return false
 	})
-	return heir
+	return newOwner
 }
 
-// listen goes on until everybody has had many occasions to speak.
-func (s *silence) listen(t *testing.T, earlier, heir *lab.Node) {
+// letServicesSend waits until the services of both nodes have had many opportunities to send.
+func (fx *trafficFixture) letServicesSend(t *testing.T, previous, newOwner *lab.Node) {
 	t.Helper()
-	time.Sleep(time.Second) // repetitions of TCP, and new attempts of callers
-	for _, n := range []*lab.Node{earlier, heir} {
-		b := s.behind[n]
-		said := b.said()
-		until(t, "the services of "+n.Name+" speak", 20*time.Second, func() bool { return b.said() > said+20 })
+	time.Sleep(time.Second) // for TCP retransmissions and the clients' reconnections
+	for _, n := range []*lab.Node{previous, newOwner} {
+		b := fx.backends[n]
+		goal := b.roundsSent() + 20
+		waitUntil(t, "the services of "+n.Name+" have sent 20 more rounds", 20*time.Second, func() bool {
+			return b.roundsSent() > goal
+		})
 	}
 }
 
-// forwards makes the current owner reach the far host through the earlier owner. Its packets from
-// the VIPs must arrive there.
-func (s *silence) forwards(t *testing.T, earlier *lab.Node) {
+// checkForwarding makes the current owner reach the far host through the previous owner. Its
+// packets from the VIPs must arrive there.
+func (fx *trafficFixture) checkForwarding(t *testing.T, previous *lab.Node) {
 	t.Helper()
-	must.Do(t, repeatOnStall(t, s.Cluster, func(w *stallWatch) error {
-		heir := s.settled(t, earlier)
-		s.toFar(t, heir, earlier)
-		defer s.toFar(t, heir, nil)
+	must.Do(t, repeatOnStall(t, fx.Cluster, func(w *stallWatch) error {
+		newOwner := fx.waitHealthyElsewhere(t, previous)
+		fx.routeToFarHost(t, newOwner, previous)
+		defer fx.routeToFarHost(t, newOwner, nil)
 		from := lab.Now()
-		for i, vip := range s.VIPAddrs() {
-			isForwarded := func(f speech) bool { return f.as == vip && f.by == earlier.Name && f.begun == heir.Name }
-			err := w.until(fmt.Sprintf("%s forwards the packets of %s from %s", earlier.Name, heir.Name, vip),
-				func() bool {
-					return len(s.heard.between(t, from, lab.Now(), isForwarded)) >= 10 &&
-						s.distant[i].Trace().HasReplySince(from)
-				})
+		for i, vip := range fx.VIPAddrs() {
+			isForwarded := func(f vipFrame) bool {
+				return f.vip == vip && f.sender == previous.Name && f.origin == newOwner.Name
+			}
+			desc := fmt.Sprintf("%s forwards the packets that %s sends from %s", previous.Name, newOwner.Name, vip)
+			err := w.waitUntil(desc, func() bool {
+				return len(fx.frames.between(t, from, lab.Now(), isForwarded)) >= 10 &&
+					fx.farClients[i].Trace().HasReplySince(from)
+			})
 			if err != nil {
 				return err
 			}
@@ -266,30 +281,33 @@ func (s *silence) forwards(t *testing.T, earlier *lab.Node) {
 	}))
 }
 
-// judge fails the test for each frame of somebody who was not the owner, but for those of the
+// checkFrames fails the test if a host other than the owner has sent from a VIP, except for the
 // allowed services.
-func (s *silence) judge(t *testing.T, earlier *lab.Node, from lab.Instant, allowed []string) {
+func (fx *trafficFixture) checkFrames(t *testing.T, previous *lab.Node, from lab.Instant, allowed []string) {
 	t.Helper()
-	if len(s.sentBy(t, earlier, from)) == 0 {
-		t.Errorf("%s was not heard at all: this test proves nothing", earlier.Name)
+	if len(fx.sentBy(t, previous, from)) == 0 {
+		t.Errorf("no frames of the previous owner %s were captured, want some; otherwise the test proves nothing",
+			previous.Name)
 	}
 	count := map[string]int{}
-	first := map[string]speech{}
-	for _, f := range beside(s.heard.all()) {
-		if f.at < from || slices.Contains(allowed, f.what) {
+	first := map[string]vipFrame{}
+	for _, f := range framesFromNonOwners(fx.frames.all()) {
+		if f.at < from || slices.Contains(allowed, f.kind) {
 			continue
 		}
-		what := f.by + ": " + f.what
-		if count[what]++; count[what] == 1 {
-			first[what] = f
+		kind := f.sender + ": " + f.kind
+		count[kind]++
+		if count[kind] == 1 {
+			first[kind] = f
 		}
 	}
 	var lines []string
-	for _, what := range slices.Sorted(maps.Keys(count)) {
-		lines = append(lines, fmt.Sprintf("%s: %d frames as %s, the first %v after the beginning",
-			what, count[what], first[what].as, first[what].at.Sub(from)))
+	for _, kind := range slices.Sorted(maps.Keys(count)) {
+		lines = append(lines, fmt.Sprintf("%s: %d frames from %s, the first %v after the start",
+			kind, count[kind], first[kind].vip, first[kind].at.Sub(from)))
 	}
 	if len(lines) > 0 {
-		t.Errorf("%s had the group before; heard beside the owner:\n%s", earlier.Name, strings.Join(lines, "\n"))
+		t.Errorf("after %s lost the group, hosts other than the owner sent from a VIP, want no such frames:\n%s",
+			previous.Name, strings.Join(lines, "\n"))
 	}
 }

@@ -29,7 +29,7 @@ func TestEdgeRestart(t *testing.T) {
 		}
 	}
 	stopOwner(t, c, lease)
-	onlyOwnerHolds(t, c)
+	waitOnlyOwnerHasVIPs(t, c)
 }
 
 // stopOwner stops the owner gracefully and starts it again. The daemon must exit as soon as it has
@@ -40,12 +40,13 @@ func stopOwner(t *testing.T, c *lab.Cluster, lease time.Duration) {
 	from := lab.Now()
 	must.Do(t, owner.Process().Stop(lease+20*time.Second))
 	took := lab.Now().Sub(from)
-	healthy(t, c.Without(owner))
+	waitHealthy(t, c.Without(owner))
 	if v := must.Get(c.Judge(from, lab.Now()))(t); max(took, v.Outage) >= lease {
-		t.Errorf("the stop took %v and the VIP was down for %v, with a lease of %v", took, v.Outage, lease)
+		t.Errorf("a clean stop of the owner took %v and caused an outage of %v, want both below the lease of %v",
+			took, v.Outage, lease)
 	}
 	must.Do(t, owner.Start())
-	healthy(t, c)
+	waitHealthy(t, c)
 }
 
 // restartOwner kills the owner, starts it again and watches for two leases.
@@ -54,30 +55,31 @@ func restartOwner(t *testing.T, c *lab.Cluster, lease time.Duration) {
 	owner := ownerOf(t, c)
 	epoch := groupOf(t, owner).Epoch
 	from := lab.Now()
-	const said = "adopted addresses from previous run"
-	before := strings.Count(output(t, owner.Process()), said)
+	const adoptedLog = "adopted addresses from previous run"
+	before := strings.Count(readLog(t, owner.Process()), adoptedLog)
 	must.Do(t, owner.Process().Kill())
 	must.Do(t, owner.Start())
 	kept := false
-	until(t, owner.Name+" keeps the addresses, or is ready without them", lease, func() bool {
+	waitUntil(t, owner.Name+" has adopted its VIPs or is ready without them", lease, func() bool {
 		// The daemon logs the adoption before it is ready, so the status must be read first.
 		s, err := owner.APIStatus(t.Context())
-		kept = strings.Count(output(t, owner.Process()), said) > before
+		kept = strings.Count(readLog(t, owner.Process()), adoptedLog) > before
 		return kept || err == nil && s.Ready
 	})
 	took := lab.Now().Sub(from)
 	if !kept {
-		t.Errorf("%s was ready %v after the kill, and has kept nothing", owner.Name, took.Round(time.Millisecond))
+		t.Errorf("%s was ready %v after the kill without adopting its VIPs, want it to adopt them",
+			owner.Name, took.Round(time.Millisecond))
 		return
 	}
-	until(t, "the lease is asked for", 2*lease, func() bool {
+	waitUntil(t, "the restarted owner is active after its old lease has expired", 2*lease, func() bool {
 		return lab.Now() > from.Add(lease) && groupOf(t, owner).State == "active"
 	})
 	must.Do(t, c.WaitHealthy(t.Context(), eventually.Slack))
 	v := must.Get(c.Judge(from.Add(-20*lab.DefaultPeriod), lab.Now()))(t)
-	t.Logf("kept %v after the kill; the client got nothing for %v",
+	t.Logf("the VIPs were adopted %v after the kill; the client's outage was %v",
 		took.Round(time.Millisecond), v.ClientOutage.Round(time.Millisecond))
-	for _, p := range append(c.Probes4[:1:1], c.Probes6...) {
+	for _, p := range outsideProbes(c) {
 		tr := p.Trace()
 		// The replies to the last requests may still be on their way.
 		for _, lost := range lostRequests(tr, v.From, v.To.Add(-c.Options().StablePeriod)) {
@@ -88,7 +90,7 @@ func restartOwner(t *testing.T, c *lab.Cluster, lease time.Duration) {
 		}
 	}
 	if now := groupOf(t, owner); !slices.Equal(v.Owners, []string{owner.Host.Name}) || now.Epoch != epoch {
-		t.Errorf("answered by %v; owner %s by epoch %d, want %s by %d: it was moved",
+		t.Errorf("after the restart, the probe saw owners %v and the owner is %s in epoch %d, want only %s in epoch %d",
 			v.Owners, now.Owner, now.Epoch, owner.Name, epoch)
 	}
 }

@@ -26,57 +26,78 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// A sabotage keeps a member's daemon from running.
+// A sabotage prevents a member's daemon from running properly.
 type sabotage struct {
-	name    string
-	prepare func(t *testing.T, c *lab.Cluster, n *lab.Node)               // while the member is well; nil: nothing
-	spoil   func(t *testing.T, c *lab.Cluster, n *lab.Node) (mend func()) // while it is stopped
-	says    string                                                        // how the daemon refuses to start; empty: it runs all the same
-	boots   bool                                                          // it runs after a reboot
-	bridge  bool                                                          // the network settings have eth0 in a bridge, which has the addresses
-	only4   bool                                                          // for IPv6 nothing keeps the host silent: docs/safety.md#assumptions
+	name string
+	// prepare, if not nil, runs while the member is healthy.
+	prepare func(t *testing.T, c *lab.Cluster, n *lab.Node)
+	// breakNode runs while the member is stopped.
+	breakNode func(t *testing.T, c *lab.Cluster, n *lab.Node) (repair func())
+
+	wantError       string // the error with which the daemon refuses to start; empty if it starts
+	runsAfterReboot bool   // the daemon starts after a reboot, despite wantError
+	bridge          bool   // the static configuration puts eth0 into a bridge, which has the addresses
+	ipv4Only        bool   // nothing blocks the IPv6 VIP in this case; see docs/safety.md#assumptions
 }
 
 var sabotages = []sabotage{
-	{name: "nothing broken", spoil: func(*testing.T, *lab.Cluster, *lab.Node) func() { return func() {} }},
-	{name: "a bridge since the boot", bridge: true, spoil: func(t *testing.T, _ *lab.Cluster, n *lab.Node) func() {
-		return func() {
-			call(t, n.Host, "ip", "link", "del", "lan") // unless it failed before that
-			ownAddresses(t, n.Host, "eth0")
-		}
-	}},
-	{name: "configuration broken", says: "cluster", spoil: misconfigured("cluster: demo", "cluster: [demo]")},
-	{name: "list in data_dir alone", says: "cluster", spoil: func(t *testing.T, c *lab.Cluster, n *lab.Node) func() {
-		must.Do(t, os.Remove(n.Config+".guarded"))
-		return misconfigured("cluster: demo", "cluster: [demo")(t, c, n)
-	}},
-	{name: "key gone", says: "no such file", spoil: misconfigured("cluster.key", "gone.key")},
-	{name: "data_dir read-only", says: "read-only", spoil: func(t *testing.T, _ *lab.Cluster, n *lab.Node) func() {
-		must.Do(t, unix.Mount(n.Data, n.Data, "", unix.MS_BIND, ""))
-		mend := func() { must.Do(t, unix.Unmount(n.Data, unix.MNT_DETACH)) }
-		if err := unix.Mount("", n.Data, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY, ""); err != nil {
-			mend()
-			t.Fatal(err)
-		}
-		return mend
-	}},
-	{name: "data_dir full", spoil: func(t *testing.T, _ *lab.Cluster, n *lab.Node) func() {
-		if n.Disk == nil {
-			t.Skip("this machine cannot mount a file as a disk")
-		}
-		must.Do(t, n.Disk.Fill())
-		return func() { must.Do(t, n.Disk.Unfill()) }
-	}},
-	{name: "file of another cluster", spoil: func(t *testing.T, _ *lab.Cluster, n *lab.Node) func() {
-		whole := must.Get(os.ReadFile(n.Config))(t)
-		edit(t, n, "cluster: demo", "cluster: other")
-		edit(t, n, lab.VIP4.String()+", "+lab.VIP6.String(), "10.0.0.201/24")
-		return func() { must.Do(t, os.WriteFile(n.Config, whole, 0o644)) }
-	}},
+	{name: "nothing broken", breakNode: breakNothing},
 	{
-		name: "port taken",
-		says: "another process is using this port",
-		spoil: func(t *testing.T, _ *lab.Cluster, n *lab.Node) func() {
+		name:   "bridge created at boot",
+		bridge: true,
+		breakNode: func(t *testing.T, _ *lab.Cluster, n *lab.Node) func() {
+			return func() {
+				runOn(t, n.Host, "ip", "link", "del", "lan") // missing if the case failed before the reboot
+				addNodeAddresses(t, n.Host, "eth0")
+			}
+		},
+	},
+	{name: "configuration broken", wantError: "cluster", breakNode: misconfigured("cluster: demo", "cluster: [demo]")},
+	{
+		name:      "blocklist only in data_dir",
+		wantError: "cluster",
+		breakNode: func(t *testing.T, c *lab.Cluster, n *lab.Node) func() {
+			must.Do(t, os.Remove(n.Config+".guarded"))
+			return misconfigured("cluster: demo", "cluster: [demo")(t, c, n)
+		},
+	},
+	{name: "key missing", wantError: "no such file", breakNode: misconfigured("cluster.key", "gone.key")},
+	{
+		name:      "data_dir read-only",
+		wantError: "read-only",
+		breakNode: func(t *testing.T, _ *lab.Cluster, n *lab.Node) func() {
+			must.Do(t, unix.Mount(n.Data, n.Data, "", unix.MS_BIND, ""))
+			repair := func() { must.Do(t, unix.Unmount(n.Data, unix.MNT_DETACH)) }
+			if err := unix.Mount("", n.Data, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY, ""); err != nil {
+				repair()
+				t.Fatal(err)
+			}
+			return repair
+		},
+	},
+	{
+		name: "data_dir full",
+		breakNode: func(t *testing.T, _ *lab.Cluster, n *lab.Node) func() {
+			if n.Disk == nil {
+				t.Skip("this machine cannot mount a file as a disk")
+			}
+			must.Do(t, n.Disk.Fill())
+			return func() { must.Do(t, n.Disk.Unfill()) }
+		},
+	},
+	{
+		name: "file of another cluster",
+		breakNode: func(t *testing.T, _ *lab.Cluster, n *lab.Node) func() {
+			original := must.Get(os.ReadFile(n.Config))(t)
+			editConfig(t, n, "cluster: demo", "cluster: other")
+			editConfig(t, n, lab.VIP4.String()+", "+lab.VIP6.String(), "10.0.0.201/24")
+			return func() { must.Do(t, os.WriteFile(n.Config, original, 0o644)) }
+		},
+	},
+	{
+		name:      "port taken",
+		wantError: "another process is using this port",
+		breakNode: func(t *testing.T, _ *lab.Cluster, n *lab.Node) func() {
 			var l net.Listener
 			must.Do(t, n.Host.Do(func() (err error) {
 				l, err = net.Listen("tcp", n.Host.IPv4.String()+":7950")
@@ -86,61 +107,70 @@ var sabotages = []sabotage{
 		},
 	},
 	{
-		name:  "no BPF",
-		only4: true,
-		says:  "the BPF fence is not available",
-		spoil: func(t *testing.T, c *lab.Cluster, n *lab.Node) func() {
-			whole := n.Binary
+		name:      "no BPF",
+		ipv4Only:  true,
+		wantError: "the BPF fence is not available",
+		breakNode: func(t *testing.T, c *lab.Cluster, n *lab.Node) func() {
+			original := n.Binary
 			n.Binary = filepath.Join(c.Lab.Dir(), "quorate-without-bpf")
-			script := "#!/bin/sh\nexec setpriv --bounding-set=-sys_admin,-bpf,-perfmon " + whole + " \"$@\"\n"
+			script := "#!/bin/sh\nexec setpriv --bounding-set=-sys_admin,-bpf,-perfmon " + original + " \"$@\"\n"
 			must.Do(t, os.WriteFile(n.Binary, []byte(script), 0o755))
-			return func() { n.Binary = whole }
+			return func() { n.Binary = original }
 		},
 	},
-	{name: "fence of another layout", says: "has an incompatible map layout", boots: true,
+	{
+		name:            "fence of another layout",
+		wantError:       "has an incompatible map layout",
+		runsAfterReboot: true,
 		prepare: func(t *testing.T, c *lab.Cluster, n *lab.Node) {
 			must.Do(t, n.Process().Stop(20*time.Second))
-			present := n.Binary
-			n.Binary = otherLayout(t, c, present)
+			current := n.Binary
+			n.Binary = buildOtherLayout(t, c, current)
 			must.Do(t, n.Start())
-			healthy(t, c)
-			n.Binary = present // from the next start on
+			waitHealthy(t, c)
+			n.Binary = current // takes effect at the next start
 		},
-		spoil: func(*testing.T, *lab.Cluster, *lab.Node) func() { return func() {} }},
-	{name: "data_dir not mounted", spoil: func(t *testing.T, _ *lab.Cluster, n *lab.Node) func() {
-		must.Do(t, unix.Mount("quorate-lab", n.Data, "tmpfs", 0, "size=32m"))
-		return func() { must.Do(t, unix.Unmount(n.Data, unix.MNT_DETACH)) }
-	}},
+		breakNode: breakNothing,
+	},
+	{
+		name: "data_dir not mounted",
+		breakNode: func(t *testing.T, _ *lab.Cluster, n *lab.Node) func() {
+			must.Do(t, unix.Mount("quorate-lab", n.Data, "tmpfs", 0, "size=32m"))
+			return func() { must.Do(t, unix.Unmount(n.Data, unix.MNT_DETACH)) }
+		},
+	},
 }
+
+func breakNothing(*testing.T, *lab.Cluster, *lab.Node) (repair func()) { return func() {} }
 
 func misconfigured(old, with string) func(*testing.T, *lab.Cluster, *lab.Node) func() {
 	return func(t *testing.T, _ *lab.Cluster, n *lab.Node) func() {
-		edit(t, n, old, with)
-		return func() { edit(t, n, with, old) }
+		editConfig(t, n, old, with)
+		return func() { editConfig(t, n, with, old) }
 	}
 }
 
-// otherLayout makes a quorate whose fence has room for half as many addresses, which is another
-// layout of its maps.
-func otherLayout(t *testing.T, c *lab.Cluster, binary string) string {
+// buildOtherLayout writes a copy of binary whose fence maps hold half as many addresses, which
+// makes their layout incompatible. It returns the path of the copy.
+func buildOtherLayout(t *testing.T, c *lab.Cluster, binary string) string {
 	t.Helper()
 	program := must.Get(os.ReadFile("../../../vipctl/fence/fence.bpf.o"))(t)
-	whole := must.Get(os.ReadFile(binary))(t)
-	at := bytes.Index(whole, program)
+	original := must.Get(os.ReadFile(binary))(t)
+	at := bytes.Index(original, program)
 	if at < 0 {
-		t.Skip("this quorate has another program for its fence than this source")
+		t.Skip("the binary under test does not embed the fence.bpf.o of this source tree")
 	}
-	// The size of a map is that of an array type in BTF: no name, kind 3, no size, two types, 4096
-	// elements.
+	// BTF encodes the size of a map as an array type: no name, kind 3, no size, two type IDs and
+	// 4096 elements.
 	sizes := regexp.MustCompile(`(?s)\x00{7}\x03\x00{4}.{8}\x00\x10\x00\x00`).FindAllIndex(program, -1)
 	if len(sizes) == 0 {
-		t.Fatal("no map of the fence has room for 4096 addresses")
+		t.Fatal("the BTF of fence.bpf.o has no map with 4096 entries, want at least one to patch")
 	}
 	for _, s := range sizes {
-		whole[at+s[1]-3] = 0x08
+		original[at+s[1]-3] = 0x08
 	}
 	path := filepath.Join(c.Lab.Dir(), "quorate-other-layout")
-	must.Do(t, os.WriteFile(path, whole, 0o755))
+	must.Do(t, os.WriteFile(path, original, 0o755))
 	return path
 }
 
@@ -157,7 +187,7 @@ func TestHostsSabotage(t *testing.T) {
 			t.Run("from "+cases[0].name, func(t *testing.T) {
 				c := formedCluster(t, lab.ClusterOptions{IPv6: true, Disks: hasDisks(t)})
 				for _, s := range cases {
-					t.Run(s.name, func(t *testing.T) { s.try(t, c) })
+					t.Run(s.name, func(t *testing.T) { s.run(t, c) })
 				}
 			})
 		})
@@ -165,32 +195,32 @@ func TestHostsSabotage(t *testing.T) {
 	wg.Wait()
 }
 
-func (s sabotage) try(t *testing.T, c *lab.Cluster) {
+func (s sabotage) run(t *testing.T, c *lab.Cluster) {
 	n := c.OtherNode(ownerOf(t, c))
 	if s.prepare != nil {
 		s.prepare(t, c, n)
 	}
 	since := s.stopWithStaticVIPs(t, c, n)
-	mend := func() {}
-	defer func() { // also after a failure, for the next row
+	repair := func() {}
+	defer func() { // restores the node for the next case, even after a failure
 		must.Do(t, n.Process().Kill())
 		s.unconfigure(t, n.Host)
-		mend()
+		repair()
 		must.Do(t, n.Start())
-		healthy(t, c)
+		waitHealthy(t, c)
 		must.Do(t, c.Move(t.Context(), c.OtherNode(n), n)) // it can serve again
-		healthy(t, c)
+		waitHealthy(t, c)
 	}()
 
-	s.silent(t, c, n, since, "stopped", false)
+	s.checkSilent(t, c, n, since, "stopped", false)
 
-	mend = s.spoil(t, c, n)
+	repair = s.breakNode(t, c, n)
 	must.Do(t, n.Start())
-	s.silent(t, c, n, since, "started", s.says == "")
+	s.checkSilent(t, c, n, since, "started", s.wantError == "")
 	s.reboot(t, n)
-	s.silent(t, c, n, since, "rebooted", s.says == "" || s.boots)
+	s.checkSilent(t, c, n, since, "rebooted", s.wantError == "" || s.runsAfterReboot)
 	must.Do(t, n.Process().Stop(20*time.Second))
-	s.silent(t, c, n, since, "stopped again", false)
+	s.checkSilent(t, c, n, since, "stopped again", false)
 }
 
 // stopWithStaticVIPs adds the VIPs to the host of the standby n, and stops its daemon. It returns
@@ -198,10 +228,12 @@ func (s sabotage) try(t *testing.T, c *lab.Cluster) {
 func (s sabotage) stopWithStaticVIPs(t *testing.T, c *lab.Cluster, n *lab.Node) (since lab.Instant) {
 	t.Helper()
 	other := c.OtherNode(n)
-	until(t, "the status is OK", eventually.Slack, func() bool { return len(complaints(t, other)) == 0 })
+	waitUntil(t, "the status of "+other.Name+" has no warnings", eventually.Slack, func() bool {
+		return len(statusWarnings(t, other)) == 0
+	})
 	if ownerOf(t, c) == n {
 		must.Do(t, c.Move(t.Context(), other, other))
-		healthy(t, c)
+		waitHealthy(t, c)
 	}
 	since = lab.Now()
 	s.configure(t, n.Host, "eth0")
@@ -211,17 +243,17 @@ func (s sabotage) stopWithStaticVIPs(t *testing.T, c *lab.Cluster, n *lab.Node) 
 
 // addresses returns the VIPs that are in the host's static network configuration.
 func (s sabotage) addresses() []netip.Prefix {
-	if s.only4 {
+	if s.ipv4Only {
 		return []netip.Prefix{lab.VIP4}
 	}
 	return []netip.Prefix{lab.VIP4, lab.VIP6}
 }
 
-// configure adds the VIPs to a device, without duplicate address detection.
+// configure adds the VIPs to an interface, without duplicate address detection.
 func (s sabotage) configure(t *testing.T, h *lab.Host, device string) {
 	t.Helper()
 	for _, vip := range s.addresses() {
-		ip(t, h, "addr", "replace", vip.String(), "dev", device, "nodad")
+		runIP(t, h, "addr", "replace", vip.String(), "dev", device, "nodad")
 	}
 }
 
@@ -229,55 +261,57 @@ func (s sabotage) configure(t *testing.T, h *lab.Host, device string) {
 func (s sabotage) unconfigure(t *testing.T, h *lab.Host) {
 	t.Helper()
 	for _, vip := range s.addresses() {
-		call(t, h, "ip", "addr", "del", vip.String(), "dev", "eth0")
+		runOn(t, h, "ip", "addr", "del", vip.String(), "dev", "eth0")
 	}
 }
 
-func ownAddresses(t *testing.T, h *lab.Host, device string) {
+func addNodeAddresses(t *testing.T, h *lab.Host, device string) {
 	t.Helper()
-	ip(t, h, "addr", "replace", h.IPv4.String()+"/24", "brd", "+", "dev", device)
-	ip(t, h, "addr", "replace", h.IPv6.String()+"/64", "dev", device, "nodad")
+	runIP(t, h, "addr", "replace", h.IPv4.String()+"/24", "brd", "+", "dev", device)
+	runIP(t, h, "addr", "replace", h.IPv6.String()+"/64", "dev", device, "nodad")
 }
 
-// silent waits until the daemon runs or has ended, as it should, and another node names the member
-// as one to look at. The member must have answered nothing since it got the address, nor for a
-// while after that.
-func (s sabotage) silent(t *testing.T, c *lab.Cluster, n *lab.Node, since lab.Instant, when string, runs bool) {
+// checkSilent waits until n's daemon is running or has exited, as given by runs, and until another
+// node reports a problem with n. It then checks that n's host has not replied for a VIP since the
+// given time.
+func (s sabotage) checkSilent(t *testing.T, c *lab.Cluster, n *lab.Node, since lab.Instant, when string, runs bool) {
 	t.Helper()
 	begun := lab.Now()
 	if runs {
-		until(t, when+": "+n.Name+" runs", 10*time.Second, func() bool {
+		waitUntil(t, "the daemon of "+n.Name+" is running after it was "+when, 10*time.Second, func() bool {
 			_, err := n.APIStatus(t.Context())
 			return err == nil
 		})
 	} else {
-		until(t, when+": "+n.Name+" ends", 10*time.Second, func() bool { return !n.Process().Running() })
+		waitUntil(t, "the daemon of "+n.Name+" has exited after it was "+when, 10*time.Second, func() bool {
+			return !n.Process().Running()
+		})
 	}
-	if when == "started" && !strings.Contains(output(t, n.Process()), s.says) {
-		t.Errorf("%s: the log lacks %q:\n%s", when, s.says, output(t, n.Process()))
+	if when == "started" && !strings.Contains(readLog(t, n.Process()), s.wantError) {
+		t.Errorf("the log of %s lacks the startup error %q:\n%s", n.Name, s.wantError, readLog(t, n.Process()))
 	}
 	other := c.OtherNode(n)
-	until(t, when+": "+other.Name+" names "+n.Name, 10*time.Second, func() bool {
-		return strings.Contains(strings.Join(complaints(t, other), "\n"), n.Name)
+	waitUntil(t, other.Name+" reports a problem with "+n.Name+" after it was "+when, 10*time.Second, func() bool {
+		return strings.Contains(strings.Join(statusWarnings(t, other), "\n"), n.Name)
 	})
 	named := lab.Now()
-	until(t, when+": an owner has answered for a while", eventually.Slack, func() bool {
+	waitUntil(t, "an owner has served for the stable period after "+n.Name+" was "+when, eventually.Slack, func() bool {
 		v := must.Get(c.Judge(named, lab.Now()))(t)
 		return lab.Now().Sub(named) > c.Options().StablePeriod && len(v.Owners) > 0
 	})
-	t.Logf("%s: named after %v", when, named.Sub(begun).Round(time.Millisecond))
+	t.Logf("%s was %s, and reported after %v", n.Name, when, named.Sub(begun).Round(time.Millisecond))
 	for _, vip := range s.addresses() {
-		if out := ip(t, n.Host, "addr", "show", "to", vip.Addr().String()); !hasAll(out, vip.String(),
-			"valid_lft forever") {
-			t.Errorf("%s: %v is not on the host any more as it was put there, so this proves nothing:\n%s",
-				when, vip, out)
+		out := runIP(t, n.Host, "addr", "show", "to", vip.Addr().String())
+		if !containsAll(out, vip.String(), "valid_lft forever") {
+			t.Errorf("after %s was %s, %v is not a permanent address on its host, want the static address to stay:\n%s",
+				n.Name, when, vip, out)
 		}
 	}
-	quietFrom(t, c, n.Host, since)
+	checkNoRepliesSince(t, c, n.Host, since)
 }
 
-// complaints returns the messages of all warnings and errors in a node's status.
-func complaints(t *testing.T, n *lab.Node) (all []string) {
+// statusWarnings returns the messages of all warnings and errors in a node's status.
+func statusWarnings(t *testing.T, n *lab.Node) (all []string) {
 	t.Helper()
 	for _, f := range diagnose.Findings(fullStatus(t, n)) {
 		if f.Grade > diagnose.Healthy {
@@ -287,19 +321,19 @@ func complaints(t *testing.T, n *lab.Node) (all []string) {
 	return all
 }
 
-// reboot leaves a host as a boot does that has the cluster's address in its network settings:
-// nothing of the time before is in its kernel, and the unit quorate-guard is ready before the
-// network is configured.
+// reboot simulates the reboot of a host that has the VIPs in its static network configuration. The
+// kernel loses all earlier state, and the quorate-guard unit is ready before the network is
+// configured.
 func (s sabotage) reboot(t *testing.T, n *lab.Node) {
 	t.Helper()
 	must.Do(t, n.Process().Kill())
-	ip(t, n.Host, "addr", "flush", "dev", "eth0", "scope", "global")
-	must.Do(t, n.Host.Do(unfence))
-	if code, out := call(t, n.Host, "nft", "flush", "ruleset"); code != 0 {
-		t.Fatal(out)
+	runIP(t, n.Host, "addr", "flush", "dev", "eth0", "scope", "global")
+	must.Do(t, n.Host.Do(detachFence))
+	if code, out := runOn(t, n.Host, "nft", "flush", "ruleset"); code != 0 {
+		t.Fatalf("nft flush ruleset on %s exited with %d: %s", n.Name, code, out)
 	}
-	if on := fenced(t, n.Host); len(on) > 0 {
-		t.Fatalf("there is still a fence on %v", on)
+	if on := fencedInterfaces(t, n.Host); len(on) > 0 {
+		t.Fatalf("after the simulated reboot, the fence is attached to %v, want no interface", on)
 	}
 	path := filepath.Join(t.TempDir(), "notify")
 	ready, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
@@ -312,27 +346,29 @@ func (s sabotage) reboot(t *testing.T, n *lab.Node) {
 	})
 	must.Do(t, err)
 	must.Do(t, ready.SetReadDeadline(time.Now().Add(eventually.Slack)))
-	for b, said := make([]byte, 1024), ""; said != "READY=1"; {
-		said = string(b[:must.Get(ready.Read(b))(t)])
+	buf := make([]byte, 1024)
+	for msg := ""; msg != "READY=1"; {
+		size := must.Get(ready.Read(buf))(t)
+		msg = string(buf[:size])
 	}
 	// Once it is ready, the guard must not need any CPU time to keep the host silent.
 	must.Do(t, guard.Freeze())
 	device := "eth0"
 	if s.bridge {
 		device = "lan"
-		ip(t, n.Host, "link", "add", device, "address", n.Host.MAC.String(), "type", "bridge", "forward_delay", "0")
-		ip(t, n.Host, "link", "set", "eth0", "master", device)
-		ip(t, n.Host, "link", "set", device, "up")
+		runIP(t, n.Host, "link", "add", device, "address", n.Host.MAC.String(), "type", "bridge", "forward_delay", "0")
+		runIP(t, n.Host, "link", "set", "eth0", "master", device)
+		runIP(t, n.Host, "link", "set", device, "up")
 	}
-	ownAddresses(t, n.Host, device)
+	addNodeAddresses(t, n.Host, device)
 	s.configure(t, n.Host, device)
-	time.Sleep(20 * lab.DefaultPeriod) // let the probes ask
+	time.Sleep(20 * lab.DefaultPeriod) // lets the probes send some requests
 	must.Do(t, guard.Thaw())
 	must.Do(t, n.Start())
 }
 
-// unfence takes every BPF program off the devices of a host.
-func unfence() error {
+// detachFence detaches all tc BPF programs in the calling thread's network namespace.
+func detachFence() error {
 	list, err := net.Interfaces()
 	if err != nil {
 		return err

@@ -17,74 +17,87 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// A glance is the first line of `quorate status` at one instant, on the node that is asked first.
-type glance struct {
-	from, to lab.Instant // when it was asked, and when the answer was there
+// A statusSample is the headline of one node's status at one time.
+type statusSample struct {
+	from, to lab.Instant // when the request was sent and when the response arrived
 	node     string
 	diagnose.Summary
 }
 
-// watchStatus looks at the status several times a second, as a monitor would, until the returned
-// function is called. It asks the first node whose daemon answers.
-func watchStatus(t *testing.T, c *lab.Cluster) (stop func() []glance) {
+// watchStatus polls the status several times a second, as a monitoring system would, until stop is
+// called. Each sample comes from the first node that responds.
+func watchStatus(t *testing.T, c *lab.Cluster) (stop func() []statusSample) {
 	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan []glance, 1)
+	done := make(chan []statusSample, 1)
 	go func() {
-		var seen []glance
+		var seen []statusSample
 		for lab.Sleep(ctx, 200*time.Millisecond) == nil {
 			for _, n := range c.Nodes {
 				var s nodestatus.Status
 				from := lab.Now()
 				if lab.GetJSON(ctx, n.Socket, "/v1/status", &s) == nil {
-					agree(t, s)
-					seen = append(seen, glance{from, lab.Now(), n.Name, diagnose.Summarize(s, diagnose.Findings(s))})
+					checkConsistent(t, s)
+					to := lab.Now()
+					seen = append(seen, statusSample{from, to, n.Name, diagnose.Summarize(s, diagnose.Findings(s))})
 					break
 				}
 			}
 		}
 		done <- seen
 	}()
-	return func() []glance { cancel(); return <-done }
+	return func() []statusSample {
+		cancel()
+		return <-done
+	}
 }
 
-// agree demands that all who judge a status say the same of it: the status itself, the doctor, and
-// the answer to whether the next node may be stopped.
-func agree(t *testing.T, s nodestatus.Status) {
+// checkConsistent checks that the findings of a status, the doctor's report on it, and the advice
+// on whether another node may be stopped agree with each other.
+func checkConsistent(t *testing.T, s nodestatus.Status) {
 	found := diagnose.Findings(s)
 	worst := diagnose.WorstGrade(found)
 	report := diagnose.Examine(doctor.ProbeResult{Node: s.Node, Daemon: true, Status: &s})
 	for _, f := range found {
-		if f.ID == "unanswered" { // no fault of this lab keeps an owner's answers away and lets its other frames pass
-			t.Errorf("%s says %q", s.Node, f.Message)
+		// No fault in the lab drops an owner's replies while passing its other frames.
+		if f.ID == "unanswered" {
+			t.Errorf("the status of %s has the finding unanswered (%q), want it never to occur in the lab",
+				s.Node, f.Message)
 		}
-		if !slices.ContainsFunc(report.Findings,
-			func(r doctor.Finding) bool { return r.ID == f.ID && r.Severity >= doctor.Warning }) {
-			t.Errorf("%s says %q, and its doctor nothing of %s: %+v", s.Node, f.Message, f.ID, report.Findings)
+		isSameProblem := func(r doctor.Finding) bool { return r.ID == f.ID && r.Severity >= doctor.Warning }
+		if !slices.ContainsFunc(report.Findings, isSameProblem) {
+			t.Errorf("the status of %s has the finding %s (%q), want the doctor to warn about it too; it reports %+v",
+				s.Node, f.ID, f.Message, report.Findings)
 		}
 	}
-	voters, _ := s.VoterCounts()
 	if broken := report.Broken > 0; worst >= diagnose.Outage && !broken || worst == diagnose.Healthy && broken {
-		t.Errorf("%s says %s, and its doctor found %d that would break a failover", s.Node, worst, report.Broken)
-	} else if may := diagnose.FaultTolerance(s.Members); voters > 2 && may < 1 &&
-		(diagnose.WaitReason(s) == "" || worst == diagnose.Healthy && !slices.ContainsFunc(s.Members, behind)) {
-		t.Errorf("%s says %s and to wait %q, and %d may fail", s.Node, worst, diagnose.WaitReason(s), may)
+		t.Errorf("the status of %s is %s and the doctor has %d broken findings, want some in an outage and none if healthy",
+			s.Node, worst, report.Broken)
+		return
+	}
+	voters, _ := s.VoterCounts()
+	tolerated := diagnose.FaultTolerance(s.Members)
+	looksHealthy := worst == diagnose.Healthy && !slices.ContainsFunc(s.Members, isLagging)
+	if voters > 2 && tolerated < 1 && (diagnose.WaitReason(s) == "" || looksHealthy) {
+		t.Errorf("the status of %s is %s with the wait reason %q, want a warning and a reason as it tolerates %d failures",
+			s.Node, worst, diagnose.WaitReason(s), tolerated)
 	}
 }
 
-// behind reports whether a node still lacks something that was decided. After each decision that is
-// so for a moment, and nothing is wrong then.
-func behind(m nodestatus.MemberStatus) bool { return m.Lagging }
+// isLagging reports whether a node has not applied the latest Raft entries yet. That is normal for
+// a moment after each commit.
+func isLagging(m nodestatus.MemberStatus) bool { return m.Lagging }
 
-// wantNoFalseOK fails the test if a status was OK although the client's requests had been lost for
+// checkNoFalseOK fails the test if a status was OK although the client's requests had been lost for
 // more than two leases and a second, and were still lost a second later.
-func checkNoFalseOK(t *testing.T, c *lab.Cluster, seen []glance, from, to lab.Instant) {
+func checkNoFalseOK(t *testing.T, c *lab.Cluster, seen []statusSample, from, to lab.Instant) {
 	t.Helper()
 	late := 2*c.Options().Lease + time.Second
 	for _, lost := range lostRequests(c.Client.Trace(), from, to) {
-		for _, g := range seen {
-			if g.Grade == diagnose.Healthy && g.from > lost.From.Add(late) && g.to.Add(time.Second) < lost.To {
-				t.Errorf("%s says %q %v after the client's requests began to be lost, which continued for another %v",
-					g.node, g.Message, g.from.Sub(lost.From), lost.To.Sub(g.from))
+		for _, sample := range seen {
+			inOutage := sample.from > lost.From.Add(late) && sample.to.Add(time.Second) < lost.To
+			if sample.Grade == diagnose.Healthy && inOutage {
+				t.Errorf("the status of %s was %q %v into an outage that lasted another %v, want it not to be OK",
+					sample.node, sample.Message, sample.from.Sub(lost.From), lost.To.Sub(sample.from))
 				return
 			}
 		}
@@ -123,7 +136,7 @@ func TestLostRequests(t *testing.T) {
 	}
 	want := []lab.Span{{From: 50 * ms, To: 100 * ms}, {From: 200 * ms, To: 250 * ms}, {From: 3000 * ms, To: 3000 * ms}}
 	if got := lostRequests(tr, 0, 3000*ms); !slices.Equal(got, want) {
-		t.Errorf("lostRequests = %v, want %v", got, want)
+		t.Errorf("lostRequests() = %v, want %v", got, want)
 	}
 }
 
@@ -139,16 +152,17 @@ func TestVoterWithoutTCP(t *testing.T) {
 		s := fullStatus(t, owner)
 		return diagnose.Summarize(s, diagnose.Findings(s))
 	}
-	until(t, "the status is OK", eventually.Slack, func() bool { return summary().Grade == diagnose.Healthy })
+	waitUntil(t, "the status is OK", eventually.Slack, func() bool { return summary().Grade == diagnose.Healthy })
 	cut := c.OtherNode(owner)
-	filter(t, cut.Host, "table inet firewall { chain in { type filter hook input priority 0; meta l4proto tcp drop; }; }")
-	until(t, "the status names the voter", eventually.Slack, func() bool {
+	loadNFTables(t, cut.Host,
+		"table inet firewall { chain in { type filter hook input priority 0; meta l4proto tcp drop; }; }")
+	waitUntil(t, "the status warns that "+cut.Name+" cannot connect over TCP", eventually.Slack, func() bool {
 		s := summary()
 		return s.Grade == diagnose.Warning && strings.Contains(s.Message, "cannot connect over TCP") &&
 			strings.Contains(s.Message, cut.Name) && strings.Contains(s.Basis, "no fault tolerance")
 	})
-	filter(t, cut.Host, "delete table inet firewall")
-	until(t, "the status is OK again", eventually.Slack, func() bool { return summary().Grade == diagnose.Healthy })
+	loadNFTables(t, cut.Host, "delete table inet firewall")
+	waitUntil(t, "the status is OK again", eventually.Slack, func() bool { return summary().Grade == diagnose.Healthy })
 }
 
 // reachableStatuses returns the status of each node that has a quorum and is reachable from another
@@ -168,8 +182,8 @@ func reachableStatuses(ctx context.Context, c *lab.Cluster, suspect *lab.Node) (
 		}
 	}
 	isSuspectAlive := func(m nodestatus.MemberStatus) bool { return m.Name == suspect.Name && m.Alive }
-	if slices.ContainsFunc(all,
-		func(s nodestatus.Status) bool { return slices.ContainsFunc(s.Members, isSuspectAlive) }) {
+	reachesSuspect := func(s nodestatus.Status) bool { return slices.ContainsFunc(s.Members, isSuspectAlive) }
+	if slices.ContainsFunc(all, reachesSuspect) {
 		add(suspect)
 	}
 	return all
@@ -189,7 +203,8 @@ func awaitSameVerdict(ctx context.Context, inj *lab.Injection) error {
 			return nil
 		}
 		if lab.Now() > deadline {
-			return fmt.Errorf("the nodes give different verdicts:\n%s", strings.Join(headlines, "\n"))
+			return fmt.Errorf("the reachable nodes report different status grades during the fault, want the same:\n%s",
+				strings.Join(headlines, "\n"))
 		}
 		if err := lab.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return err
@@ -206,31 +221,31 @@ func TestNoStandbyIsAProblem(t *testing.T) {
 	owner := ownerOf(t, c)
 	standbys := c.Without(owner).Nodes
 	for _, n := range standbys {
-		order(t, c, owner, 0, nil, "drain", n.Name, "--socket", owner.Socket)
+		expectCLI(t, c, owner, 0, nil, "drain", n.Name)
 	}
 	const text = "no other node can take over " + lab.Group
 	for _, n := range c.Nodes {
-		problem(t, n, eventually.Slack, text)
-		until(t, n.Name+" counts the missing standby once", eventually.Slack, func() bool {
-			_, scraped := fetch(t, n, "/metrics")
-			return hasAll(scraped, "\nquorate_problems 1\n", `id="standby"} 1`) &&
+		waitForProblem(t, n, eventually.Slack, text)
+		waitUntil(t, "the metrics of "+n.Name+" count the missing standby exactly once", eventually.Slack, func() bool {
+			_, scraped := httpGet(t, n, "/metrics")
+			return containsAll(scraped, "\nquorate_problems 1\n", `id="standby"} 1`) &&
 				!strings.Contains(scraped, `id="problem"`)
 		})
 	}
 
 	var found []doctor.Finding
-	for _, f := range (&clinic{Cluster: c, owner: owner}).examine(t).Findings {
+	for _, f := range (&doctorFixture{Cluster: c, owner: owner}).examine(t).Findings {
 		if strings.Contains(f.Message, "no other node can take over") {
 			found = append(found, f)
 		}
 	}
 	if len(found) != 1 || found[0].ID != "standby" {
-		t.Errorf("doctor reports %+v, want one finding with the id standby", found)
+		t.Errorf("the doctor's findings about the missing standby = %+v, want exactly one, with the ID standby", found)
 	}
 
-	order(t, c, owner, 0, nil, "undrain", standbys[0].Name, "--socket", owner.Socket)
-	until(t, "the problem is gone", eventually.Slack, func() bool {
-		_, scraped := fetch(t, owner, "/metrics")
+	expectCLI(t, c, owner, 0, nil, "undrain", standbys[0].Name)
+	waitUntil(t, "quorate_problems is 0 after the undrain", eventually.Slack, func() bool {
+		_, scraped := httpGet(t, owner, "/metrics")
 		return strings.Contains(scraped, "\nquorate_problems 0\n")
 	})
 }

@@ -20,15 +20,15 @@ import (
 )
 
 var record = flag.String("record", "",
-	"have TestStored build this `commit`, which counts as released, and write anew what its nodes store and say")
+	"make TestStored build the release at this `commit` and record its data directories and JSON output")
 
-// stored is where what the release stored and said is kept.
-func (r release) stored(file string) string {
+// fixturePath returns the path of a file that was recorded from the release.
+func (r release) fixturePath(file string) string {
 	return filepath.Join("../../compat/testdata", r.commit, file)
 }
 
-// asked are the commands whose JSON is kept, by the name of its file.
-var asked = map[string][]string{
+// recordedCommands lists the commands whose JSON output is recorded, by file name.
+var recordedCommands = map[string][]string{
 	"status":  {"status"},
 	"members": {"members"},
 	"events":  {"events"},
@@ -55,36 +55,39 @@ func TestStored(t *testing.T) {
 func startStored(t *testing.T, r release) {
 	t.Helper()
 	c := newCluster(t, lab.ClusterOptions{ProbeInterval: slowProbes, IPv6: true})
-	untar(t, r.stored("data.tar.gz"), c.Lab.Dir())
+	untar(t, r.fixturePath("data.tar.gz"), c.Lab.Dir())
 	for _, n := range c.Nodes {
 		must.Do(t, n.Start())
 	}
-	healthy(t, c)
+	waitHealthy(t, c)
 	// The recorded node was a standby, and some fields exist only there.
 	standby := c.Nodes[0]
 	waitUntilFaultTolerant(t, c)
 	if ownerOf(t, c) == standby {
 		must.Do(t, c.Move(t.Context(), standby, c.OtherNode(standby)))
-		healthy(t, c)
+		waitHealthy(t, c)
 	}
 	raiseCounters(t, standby)
-	for name, args := range asked {
+	for name, args := range recordedCommands {
 		var want, got any
-		must.Do(t, json.Unmarshal(must.Get(os.ReadFile(r.stored(name+".json")))(t), &want))
-		out := must.Get(lab.RunCLI(t.Context(), c.Options().Binary, append(args, "--json", "--socket", standby.Socket)...))(t)
+		must.Do(t, json.Unmarshal(must.Get(os.ReadFile(r.fixturePath(name+".json")))(t), &want))
+		argv := append(args, "--json", "--socket", standby.Socket)
+		out := must.Get(lab.RunCLI(t.Context(), c.Options().Binary, argv...))(t)
 		must.Do(t, json.Unmarshal(out, &got))
-		if missing := lacking(want, got, name); len(missing) > 0 {
-			t.Errorf("quorate %v --json lacks the fields %v of release %s", args, missing, r.commit)
+		if missing := missingFields(want, got, name); len(missing) > 0 {
+			t.Errorf("quorate %v --json lacks the fields %v, want every field that release %s printed",
+				args, missing, r.commit)
 		}
 	}
 	var before, after struct {
 		ClusterID string `json:"cluster_id"`
 	}
-	b := must.Get(os.ReadFile(r.stored("status.json")))(t)
+	b := must.Get(os.ReadFile(r.fixturePath("status.json")))(t)
 	must.Do(t, json.Unmarshal(b, &before))
 	getStatus(t, c.Nodes[1], &after)
 	if after.ClusterID != before.ClusterID || after.ClusterID == "" {
-		t.Errorf("this is cluster %q, and was %q", after.ClusterID, before.ClusterID)
+		t.Errorf("the cluster ID on the stored data = %q, want the release's non-empty ID %q",
+			after.ClusterID, before.ClusterID)
 	}
 }
 
@@ -97,27 +100,27 @@ func raiseCounters(t *testing.T, standby *lab.Node) {
 		must.Get(vipctl.GratuitousARP(lab.VIP4.Addr(), mac, vipctl.Request))(t),
 		must.Get(vipctl.UnsolicitedNA(lab.VIP6.Addr(), mac, false, vipctl.AllNodes))(t),
 	}
-	send := sender(t, standby.Host)
+	send := newFrameSender(t, standby.Host)
 	for _, frame := range claims {
 		// The kernel reports a frame that the fence has dropped as ENOBUFS.
 		if err := send(frame); !errors.Is(err, unix.ENOBUFS) {
 			t.Fatalf("sending a claim for a VIP from the standby returned %v, want ENOBUFS", err)
 		}
 	}
-	until(t, "the standby has received an advert", lab.LongAdvertInterval, func() bool {
+	waitUntil(t, "the standby has received an advert", lab.LongAdvertInterval, func() bool {
 		return len(fullStatus(t, standby).VRRPReceived) > 0
 	})
 }
 
-// lacking are the fields that the one has and the other has not. A list has what any of its
-// elements has.
-func lacking(was, is any, path string) (out []string) {
+// missingFields returns the paths of the JSON fields that was has and is lacks. Each element of a
+// list is compared with the element that matches it best.
+func missingFields(was, is any, path string) (out []string) {
 	switch was := was.(type) {
 	case map[string]any:
 		is, _ := is.(map[string]any)
 		for key, v := range was {
 			if now, there := is[key]; there {
-				out = append(out, lacking(v, now, path+"."+key)...)
+				out = append(out, missingFields(v, now, path+"."+key)...)
 			} else {
 				out = append(out, path+"."+key)
 			}
@@ -125,9 +128,9 @@ func lacking(was, is any, path string) (out []string) {
 	case []any:
 		is, _ := is.([]any)
 		for _, v := range was {
-			least := lacking(v, nil, path)
+			least := missingFields(v, nil, path)
 			for _, now := range is {
-				if l := lacking(v, now, path); len(l) < len(least) {
+				if l := missingFields(v, now, path); len(l) < len(least) {
 					least = l
 				}
 			}
@@ -138,8 +141,8 @@ func lacking(was, is any, path string) (out []string) {
 	return slices.Compact(out)
 }
 
-// recordStored has a cluster of the release go through all that its log can hold, and more than one
-// snapshot takes.
+// recordStored runs a cluster of the release for long enough to compact its Raft log, and saves its
+// data directories and JSON output as fixtures.
 func recordStored(t *testing.T, r release) {
 	t.Helper()
 	old := buildRelease(t, r.commit)
@@ -148,29 +151,29 @@ func recordStored(t *testing.T, r release) {
 		n.Binary = old
 		must.Do(t, n.Start())
 	}
-	healthy(t, c)
+	waitHealthy(t, c)
 	if r.level > 0 {
-		agreed(t, c, r.level)
+		waitForLevel(t, c, r.level)
 	}
-	const entries = 1100 // one more than the library compacts after
+	const entries = 1100 // more than the number after which Raft compacts its log
 	for range entries / 2 {
-		command(t, c, c.Nodes[0], "drain", c.Nodes[2].Name)
-		command(t, c, c.Nodes[0], "undrain", c.Nodes[2].Name)
+		mustCLI(t, c, c.Nodes[0], "drain", c.Nodes[2].Name)
+		mustCLI(t, c, c.Nodes[0], "undrain", c.Nodes[2].Name)
 	}
 	owner := ownerOf(t, c)
 	must.Do(t, c.Move(t.Context(), owner, c.OtherNode(owner)))
-	healthy(t, c)
-	for name, args := range asked {
+	waitHealthy(t, c)
+	for name, args := range recordedCommands {
 		out := must.Get(lab.RunCLI(t.Context(), old, append(args, "--json", "--socket", c.Nodes[0].Socket)...))(t)
-		must.Do(t, os.WriteFile(r.stored(name+".json"), out, 0o644))
+		must.Do(t, os.WriteFile(r.fixturePath(name+".json"), out, 0o644))
 	}
-	args := []string{"-C", c.Lab.Dir(), "-czf", r.stored("data.tar.gz")}
+	args := []string{"-C", c.Lab.Dir(), "-czf", r.fixturePath("data.tar.gz")}
 	for _, n := range c.Nodes {
 		must.Do(t, n.Process().Stop(20*time.Second))
 		args = append(args, n.Name)
 	}
 	if out, err := exec.Command("tar", args...).CombinedOutput(); err != nil {
-		t.Fatalf("keep the data directories: %v\n%s", err, out)
+		t.Fatalf("archive the data directories: %v\n%s", err, out)
 	}
 }
 

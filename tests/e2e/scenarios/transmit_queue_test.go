@@ -16,14 +16,13 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// A device that sends 20 Mbit/s and holds back what comes faster, for up to 150 ms.
-var shaped = []string{"tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", "20mbit", "burst", "5kb", "limit",
-	"375000"}
-
-func shape(t *testing.T, h *lab.Host) {
+// limitRate limits the host's eth0 to 20 Mbit/s. Excess frames are queued for up to 150 ms.
+func limitRate(t *testing.T, h *lab.Host) {
 	t.Helper()
-	if code, out := call(t, h, shaped...); code != 0 {
-		t.Fatalf("shape eth0 of %s: %s", h.Name, out)
+	code, out := runOn(t, h, "tc", "qdisc", "add", "dev", "eth0", "root",
+		"tbf", "rate", "20mbit", "burst", "5kb", "limit", "375000")
+	if code != 0 {
+		t.Fatalf("tc qdisc add on %s exited with %d: %s", h.Name, code, out)
 	}
 }
 
@@ -34,32 +33,31 @@ func TestQueue(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, lab.ClusterOptions{IPv6: true, Lease: 500 * time.Millisecond})
 	for _, n := range c.Nodes {
-		shape(t, n.Host)
+		limitRate(t, n.Host)
 		must.Do(t, n.Start())
 	}
-	healthy(t, c)
+	waitHealthy(t, c)
 	owner := ownerOf(t, c)
-	until(t, "the doctor reports the queue", eventually.Slack, func() bool {
-		_, out := call(t, owner.Host, owner.Binary, "doctor", "--socket", owner.Socket, "--node", owner.Name)
-		return hasAll(out, "tbf on eth0", "150.0 ms")
+	waitUntil(t, "the doctor reports the queue", eventually.Slack, func() bool {
+		_, out := runOn(t, owner.Host, owner.Binary, "doctor", "--socket", owner.Socket, "--node", owner.Name)
+		return containsAll(out, "tbf on eth0", "150.0 ms")
 	})
 
 	t.Run("killed", func(t *testing.T) {
-		must.Do(t, c.ArrangeOwner(t.Context(), false)) // who leads goes on, and names another as soon as it may
+		// If the leader survives, it assigns the next owner as early as possible.
+		must.Do(t, c.ArrangeOwner(t.Context(), false))
 		owner := ownerOf(t, c)
 		from := lab.Now()
 		must.Do(t, owner.Process().Kill())
-		stop := flood(t, owner.Host, c.Client) // after its last question, so that none is late
-		until(t, "another node answers", eventually.Slack, func() bool {
-			return wordOf(c, owner.Host, from, false) > from
-		})
+		stop := flood(t, owner.Host, c.Client) // after the kill, so that no renewal is delayed
+		waitForOtherSender(t, c, owner.Host, from)
 		time.Sleep(300 * time.Millisecond) // longer than a frame can wait
 		stop()
-		if err := checkInTurn(t, c, owner.Host, from); err != nil {
+		if err := checkFrameOrder(t, c, owner.Host, from); err != nil {
 			t.Error(err)
 		}
 		must.Do(t, owner.Start())
-		healthy(t, c)
+		waitHealthy(t, c)
 	})
 	t.Run("moved", func(t *testing.T) {
 		must.Do(t, repeatOnStall(t, c, func(*stallWatch) error { return moveWithFullQueue(t, c) }))
@@ -72,15 +70,15 @@ func moveWithFullQueue(t *testing.T, c *lab.Cluster) error {
 	owner := ownerOf(t, c)
 	stop := flood(t, owner.Host, c.Client)
 	from := lab.Now()
-	logOffset := len(output(t, owner.Process()))
+	logOffset := len(readLog(t, owner.Process()))
 	must.Do(t, c.Move(t.Context(), owner, c.OtherNode(owner)))
-	until(t, "another node answers", eventually.Slack, func() bool { return wordOf(c, owner.Host, from, false) > from })
+	waitForOtherSender(t, c, owner.Host, from)
 	time.Sleep(300 * time.Millisecond)
 	stop()
-	violation := checkInTurn(t, c, owner.Host, from)
-	healthy(t, c)
-	if strings.Contains(output(t, owner.Process())[logOffset:], "vip active") {
-		return fmt.Errorf("%s activated the group again", owner.Name)
+	violation := checkFrameOrder(t, c, owner.Host, from)
+	waitHealthy(t, c)
+	if strings.Contains(readLog(t, owner.Process())[logOffset:], "vip active") {
+		return fmt.Errorf("%s activated the group again after the move, want it to stay on the new owner", owner.Name)
 	}
 	if violation != nil {
 		t.Error(violation)
@@ -88,12 +86,12 @@ func moveWithFullQueue(t *testing.T, c *lab.Cluster) error {
 	return nil
 }
 
-// checkInTurn returns an error unless the last frame of the previous owner preceded the first frame
-// of any other host.
-func checkInTurn(t *testing.T, c *lab.Cluster, was *lab.Host, from lab.Instant) error {
+// checkFrameOrder returns an error unless the last frame of the previous owner preceded the first
+// frame of any other host.
+func checkFrameOrder(t *testing.T, c *lab.Cluster, was *lab.Host, from lab.Instant) error {
 	t.Helper()
 	var late time.Duration
-	for _, p := range append(c.Probes4[:1:1], c.Probes6...) {
+	for _, p := range outsideProbes(c) {
 		must.Do(t, p.Err())
 		for _, a := range p.TraceBetween(from, lab.Now()).Replies {
 			if a.Host == was.Name && a.Seq >= 0 {
@@ -101,25 +99,36 @@ func checkInTurn(t *testing.T, c *lab.Cluster, was *lab.Host, from lab.Instant) 
 			}
 		}
 	}
-	last := wordOf(c, was, from, true)
-	next := wordOf(c, was, from, false)
-	t.Logf("answers waited for up to %v; the last one of %s came %v before the first of the next owner",
+	last, next := handoverTimes(c, was, from)
+	t.Logf("replies were queued for up to %v; the last one of %s came %v before the first of the next owner",
 		late.Round(time.Millisecond), was.Name, next.Sub(last).Round(time.Millisecond))
 	if last >= next {
-		return fmt.Errorf("%s was still sending %v after the next owner had begun", was.Name, last.Sub(next))
+		return fmt.Errorf("the previous owner %s sent from the VIP %v after the next owner's first frame, want it to stop before",
+			was.Name, last.Sub(next))
 	}
 	return nil
 }
 
-// wordOf is when the host was last heard to have an address of the group; or, of the others,
-// when one of them first was. Zero: never.
-func wordOf(c *lab.Cluster, h *lab.Host, from lab.Instant, last bool) (at lab.Instant) {
-	take := func(host string, when lab.Instant) {
-		if (host == h.Name) == last && (at == 0 || (when > at) == last) {
-			at = when
+// waitForOtherSender waits until a host other than old has claimed a VIP since from.
+func waitForOtherSender(t *testing.T, c *lab.Cluster, old *lab.Host, from lab.Instant) {
+	t.Helper()
+	waitUntil(t, "a host other than "+old.Name+" replies for the VIP or announces it", eventually.Slack, func() bool {
+		_, firstOther := handoverTimes(c, old, from)
+		return firstOther > from
+	})
+}
+
+// handoverTimes returns when the probes last received a reply or announcement from old, and when
+// they first received one from any other host. A time is zero if there was none since from.
+func handoverTimes(c *lab.Cluster, old *lab.Host, from lab.Instant) (lastOld, firstOther lab.Instant) {
+	take := func(host string, at lab.Instant) {
+		if host == old.Name {
+			lastOld = max(lastOld, at)
+		} else if firstOther == 0 || at < firstOther {
+			firstOther = at
 		}
 	}
-	for _, p := range append(c.Probes4[:1:1], c.Probes6...) {
+	for _, p := range outsideProbes(c) {
 		tr := p.TraceBetween(from, lab.Now())
 		for _, a := range tr.Replies {
 			take(a.Host, a.At)
@@ -128,14 +137,14 @@ func wordOf(c *lab.Cluster, h *lab.Host, from lab.Instant, last bool) (at lab.In
 			take(a.Host, a.At)
 		}
 	}
-	return at
+	return lastOld, firstOther
 }
 
-// flood has the host send more than its device lets out, until stop is called. What waits is
-// bounded by the socket's buffer, so that there is room for other frames.
+// flood makes the host send faster than its rate limit until stop is called. The socket's send
+// buffer bounds the backlog, which leaves room in the queue for other frames.
 func flood(t *testing.T, h *lab.Host, to *lab.Client) (stop func()) {
 	t.Helper()
-	const frame, waiting = 1400, 235 // some 135 ms
+	const frame, waiting = 1400, 235 // about 135 ms at the rate limit
 	var conn *net.UDPConn
 	must.Do(t, h.Do(func() (err error) {
 		conn, err = net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(to.Host().IPv4, 9)))
@@ -144,7 +153,7 @@ func flood(t *testing.T, h *lab.Host, to *lab.Client) (stop func()) {
 	raw, err := conn.SyscallConn()
 	must.Do(t, err)
 	must.Do(t, raw.Control(func(fd uintptr) {
-		const perFrame = 2304 // of the buffer; the kernel doubles what is asked for
+		const perFrame = 2304 // bytes of send buffer; the kernel doubles the requested size
 		err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, waiting*perFrame/2)
 	}))
 	must.Do(t, err)

@@ -17,27 +17,27 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// A release is a commit that counts as released: what it wrote and said is understood by every
-// later version.
+// A release is a commit that counts as released. Every later version must understand its stored
+// data and its messages.
 type release struct {
 	commit string
-	level  uint8 // that its nodes agree on among themselves
+	level  uint8 // the cluster format version that its nodes reach
 }
 
 var releases = []release{{"8e083f1", 0}, {"add7414", 1}, {"1c6c6ae", 4}, {"52ef589", 5}, {"004fe3d9", 6}}
 
-// built has a function for each commit that builds it once.
-var built sync.Map
+// releaseBuilds maps each commit to a function that builds it once.
+var releaseBuilds sync.Map
 
 // buildRelease builds quorate from an earlier commit of this repository, and returns its path.
 func buildRelease(t *testing.T, commit string) string {
 	t.Helper()
 	if out, err := exec.Command("git", "-C", "../../..", "cat-file", "-e", commit).CombinedOutput(); err != nil {
-		t.Skipf("git does not give commit %s, which counts as released (a shallow clone? git fetch --unshallow): %v\n%s",
+		t.Skipf("the release commit %s is not in this repository (in a shallow clone, run git fetch --unshallow): %v\n%s",
 			commit, err, out)
 	}
 	dir := filepath.Join(buildDir, commit)
-	build, _ := built.LoadOrStore(commit, sync.OnceValue(func() error {
+	build, _ := releaseBuilds.LoadOrStore(commit, sync.OnceValue(func() error {
 		// The compiler must not inherit the effect of lab.RaisePriority.
 		return run("nice", "-n", strconv.Itoa(-lab.PackagedNice), "../../compat/build-release.sh", commit, dir)
 	}))
@@ -62,14 +62,14 @@ func upgrade(t *testing.T, r release) {
 	t.Helper()
 	old := buildRelease(t, r.commit)
 	c := newCluster(t, lab.ClusterOptions{IPv6: true, Lease: lab.DefaultLease, Keepalived: true})
-	present := c.Nodes[0].Binary
+	current := c.Nodes[0].Binary
 	for _, n := range c.Nodes {
 		n.Binary = old
 		must.Do(t, n.Start())
 	}
-	healthy(t, c)
+	waitHealthy(t, c)
 	if r.level > 0 {
-		agreed(t, c, r.level)
+		waitForLevel(t, c, r.level)
 	}
 	replace := func(n *lab.Node, binary string) {
 		t.Helper()
@@ -78,23 +78,23 @@ func upgrade(t *testing.T, r release) {
 		must.Do(t, n.Process().Stop(20*time.Second))
 		n.Binary = binary
 		must.Do(t, n.Start())
-		healthy(t, c)
+		waitHealthy(t, c)
 		v := must.Get(c.Judge(from, lab.Now()))(t)
-		t.Logf("%s is replaced, the owner: %v; nobody answered for %v",
-			n.Name, owned, max(v.Outage, v.Outage6, v.ClientOutage))
-		if bound := lab.Handover.MaxOutage(0) + hiccup + v.ProbeGap; max(v.Outage, v.Outage6, v.ClientOutage) > bound {
-			t.Errorf("nobody answered for %v, %v and %v, want what a planned move costs",
-				v.Outage, v.Outage6, v.ClientOutage)
+		outage := max(v.Outage, v.Outage6, v.ClientOutage)
+		t.Logf("restarted %s with another version (it was the owner: %t); outage %v", n.Name, owned, outage)
+		if bound := lab.Handover.MaxOutage(0) + maxStall + v.ProbeGap; outage > bound {
+			t.Errorf("restarting %s with another version caused outages of %v (IPv4), %v (IPv6) and %v (client), want at most %v",
+				n.Name, v.Outage, v.Outage6, v.ClientOutage, bound)
 		}
 	}
-	// together has both versions do everything to one another.
-	together := func() {
+	// exercise moves the group through all nodes, drains each node, and kills the owner.
+	exercise := func() {
 		t.Helper()
 		for range c.Nodes {
 			owner := ownerOf(t, c)
-			// A node that has just started does not know yet that it reaches the LAN. As long as
-			// there are nodes that do not know this reason, it says that a check fails.
-			until(t, "the other node can hold the group", eventually.Slack, func() bool {
+			// A node that has just started does not know yet whether it reaches the LAN. While some
+			// nodes are too old for that reason, it reports a failed health check instead.
+			waitUntil(t, "the other node can hold the group", eventually.Slack, func() bool {
 				err := c.Move(t.Context(), owner, c.OtherNode(owner))
 				if err != nil && strings.Contains(err.Error(), "cannot hold group "+lab.Group+": check-failed") {
 					return false
@@ -102,48 +102,49 @@ func upgrade(t *testing.T, r release) {
 				must.Do(t, err)
 				return true
 			})
-			healthy(t, c)
+			waitHealthy(t, c)
 		}
 		for _, n := range c.Nodes {
-			command(t, c, n, "drain")
-			command(t, c, n, "undrain")
+			mustCLI(t, c, n, "drain")
+			mustCLI(t, c, n, "undrain")
 		}
 		owner := ownerOf(t, c)
 		must.Do(t, owner.Process().Kill())
-		healthy(t, c.Without(owner))
+		waitHealthy(t, c.Without(owner))
 		must.Do(t, owner.Start())
-		healthy(t, c)
+		waitHealthy(t, c)
 	}
-	replace(c.Nodes[0], present)
-	together()
-	replace(c.Nodes[1], present)
-	together()
+	replace(c.Nodes[0], current)
+	exercise()
+	replace(c.Nodes[1], current)
+	exercise()
 	replace(c.Nodes[1], old)
-	replace(c.Nodes[1], present)
-	if out := command(t, c, c.Nodes[0], "members"); r.level < fsm.Level &&
-		!strings.Contains(out, fmt.Sprintf("level %d, rising to %d once", r.level, fsm.Level)) {
-		t.Errorf("one node is of the release still, and this is said:\n%s", out)
+	replace(c.Nodes[1], current)
+	want := fmt.Sprintf("level %d, rising to %d once", r.level, fsm.Level)
+	if out := mustCLI(t, c, c.Nodes[0], "members"); r.level < fsm.Level && !strings.Contains(out, want) {
+		t.Errorf("with one node not upgraded, quorate members printed:\n%s\nwant it to contain %q", out, want)
 	}
-	replace(c.Nodes[2], present)
-	together()
-	agreed(t, c, fsm.Level)
-	together()
+	replace(c.Nodes[2], current)
+	exercise()
+	waitForLevel(t, c, fsm.Level)
+	exercise()
 	if r.level == fsm.Level {
 		return
 	}
 
-	// From here there is no way back, and nothing goes on as if there were.
+	// A downgrade is no longer possible, and the old release must refuse to run.
 	last := c.OtherNode(ownerOf(t, c))
 	must.Do(t, last.Process().Stop(20*time.Second))
 	last.Binary = old
 	must.Do(t, last.Start())
-	until(t, "the release says that it is too old", eventually.Slack, func() bool {
-		return strings.Contains(output(t, last.Process()), "a newer version of quorate wrote it: install that version here")
+	waitUntil(t, "the old release logs that a newer version wrote its data", eventually.Slack, func() bool {
+		const want = "a newer version of quorate wrote it: install that version here"
+		return strings.Contains(readLog(t, last.Process()), want)
 	})
-	_ = last.Process().Stop(20 * time.Second) // it has ended by itself, or will
-	last.Binary = present
+	_ = last.Process().Stop(20 * time.Second) // the daemon exits with an error by itself
+	last.Binary = current
 	must.Do(t, last.Start())
-	healthy(t, c)
+	waitHealthy(t, c)
 }
 
 // TestMixedClusterKeepsLeader runs upgraded followers under a leader of release 004fe3d9, which
@@ -168,11 +169,11 @@ func TestMixedClusterKeepsLeader(t *testing.T) {
 		for _, n := range c.Nodes {
 			restart(n, old)
 		}
-		healthy(t, c)
+		waitHealthy(t, c)
 		leader := must.Get(c.Leader(t.Context()))(t)
 		for _, n := range c.Without(leader).Nodes {
 			restart(n, upgraded)
-			healthy(t, c)
+			waitHealthy(t, c)
 		}
 		time.Sleep(10 * time.Second)
 		now := must.Get(c.Leader(t.Context()))(t)
@@ -182,5 +183,6 @@ func TestMixedClusterKeepsLeader(t *testing.T) {
 		changes = append(changes, fmt.Sprintf("%s to %s", leader.Name, now.Name))
 		eventually.RecordRetry(t, "the leadership moved from %s to %s", leader.Name, now.Name)
 	}
-	t.Errorf("the leadership moved in every attempt: %s", strings.Join(changes, ", "))
+	t.Errorf("upgraded followers replaced the old release's leader in every attempt (%s), want it to stay the leader",
+		strings.Join(changes, ", "))
 }
