@@ -16,21 +16,20 @@ import (
 	"time"
 )
 
-// enough is for how long the tests of further packages are begun.
-const enough = 20 * time.Second
+// importerBudget is the time after which make changed starts no more tests of importing packages.
+const importerBudget = 20 * time.Second
 
 // A pkg is a package of this module.
 type pkg struct {
 	Dir, ImportPath                    string
 	Imports, TestImports, XTestImports []string
-	// Files and folders elsewhere in the tree that its sources name.
-	names      []string
-	concurrent bool // several goroutines can meet in it
+	references                         []string // files and directories outside Dir that its sources refer to
+	concurrent                         bool     // its non-test code starts or synchronises goroutines
 }
 
-// changed tests the packages that files belong to which changed since a commit, and then those that
-// import them, as far as that goes within seconds.
-func (r *runner) changed(since string, all []pkg) error {
+// testChanged tests the packages that have changed since a commit. It then tests the packages that
+// import them, until importerBudget is used up.
+func (r *runner) testChanged(since string, all []pkg) error {
 	files, err := changedFiles(since)
 	if err != nil {
 		return err
@@ -45,19 +44,20 @@ func (r *runner) changed(since string, all []pkg) error {
 	}
 	begun := time.Now()
 	r.runLane(changedSteps(own))
-	for len(importers) > 0 && time.Since(begun) < enough && !r.stop.Load() {
+	for len(importers) > 0 && time.Since(begun) < importerBudget && !r.stop.Load() {
 		next := importers[:min(4, len(importers))]
 		importers = importers[len(next):]
 		r.runLane(changedSteps(next))
 	}
-	left := slices.DeleteFunc(own, func(p string) bool { return !isSlow(p) })
-	if left = append(left, importers...); len(left) > 0 {
-		fmt.Println("\nnot tested, since it takes longer:", strings.Join(left, " "))
+	untested := slices.DeleteFunc(own, func(p string) bool { return !isSlow(p) })
+	untested = append(untested, importers...)
+	if len(untested) > 0 {
+		fmt.Println("\nnot tested, to save time:", strings.Join(untested, " "))
 	}
 	return nil
 }
 
-// changedFiles are the files that are not as in a commit, and those that git does not know yet.
+// changedFiles returns the files that differ from a commit, and the untracked files.
 func changedFiles(since string) (files []string, err error) {
 	for _, args := range [][]string{
 		{"diff", "-z", "--name-only", "--no-renames", since, "--"},
@@ -65,7 +65,7 @@ func changedFiles(since string) (files []string, err error) {
 	} {
 		out, err := exec.Command("git", args...).Output()
 		if err != nil {
-			return nil, fmt.Errorf("git %s: %w", args[0], explained(err))
+			return nil, fmt.Errorf("git %s: %w", args[0], withStderr(err))
 		}
 		files = append(files, strings.FieldsFunc(string(out), func(r rune) bool { return r == 0 })...)
 	}
@@ -73,21 +73,21 @@ func changedFiles(since string) (files []string, err error) {
 }
 
 var (
-	// elsewhere is a path in a source, to what is not below its own folder.
-	elsewhere = regexp.MustCompile(`"(\.\./[^"*]+)`)
-	// meeting is in a source that starts goroutines, or that has them wait for each other.
-	meeting = regexp.MustCompile(`(?m)^\s*go |\.Go\(|\bAfterFunc\(|\bsync\.(RW)?Mutex\b|\batomic\.`)
+	// outsidePath matches a string literal with a path outside the source file's directory.
+	outsidePath = regexp.MustCompile(`"(\.\./[^"*]+)`)
+	// concurrency matches source code that starts or synchronises goroutines.
+	concurrency = regexp.MustCompile(`(?m)^\s*go |\.Go\(|\bAfterFunc\(|\bsync\.(RW)?Mutex\b|\batomic\.`)
 )
 
-// list returns all packages, with their folders as seen from here.
-func list() (all []pkg, err error) {
+// listPackages returns all packages of the module, with Dir relative to the working directory.
+func listPackages() (all []pkg, err error) {
 	here, err := os.Getwd()
 	if err != nil {
 		return nil, err
 	}
 	out, err := exec.Command("go", "list", "-json=Dir,ImportPath,Imports,TestImports,XTestImports", "./...").Output()
 	if err != nil {
-		return nil, fmt.Errorf("go list: %w", explained(err))
+		return nil, fmt.Errorf("go list: %w", withStderr(err))
 	}
 	for d := json.NewDecoder(strings.NewReader(string(out))); ; {
 		var p pkg
@@ -105,39 +105,39 @@ func list() (all []pkg, err error) {
 			if err != nil {
 				return nil, err
 			}
-			for _, name := range elsewhere.FindAllStringSubmatch(string(text), -1) {
-				p.names = append(p.names, path.Join(p.Dir, name[1]))
+			for _, name := range outsidePath.FindAllStringSubmatch(string(text), -1) {
+				p.references = append(p.references, path.Join(p.Dir, name[1]))
 			}
-			p.concurrent = p.concurrent || !strings.HasSuffix(source, "_test.go") && meeting.Match(text)
+			p.concurrent = p.concurrent || !strings.HasSuffix(source, "_test.go") && concurrency.Match(text)
 		}
 		all = append(all, p)
 	}
 }
 
-// affected returns the packages that files belong to, and those that import them. A file belongs to
-// the package in whose folder it lies, or in the next one above, as test data and embedded files
-// do; and to every package that names it. What has few imports comes first: it is near to what
-// changed, and quick.
+// affected returns the packages that the files belong to, and the packages that import those. A
+// file belongs to the closest package at or above its directory, which covers test data and
+// embedded files, and to every package that refers to it. Packages with few imports come first,
+// because they are closest to the change and quickest to test.
 func affected(files []string, all []pkg) (own, importers []string) {
 	byDir := map[string]pkg{}
 	compiled := map[string]bool{}
 	for _, p := range all {
 		byDir[p.Dir] = p
 	}
-	mine := map[string]bool{"tests/arch": true} // it looks at all sources
+	changedDirs := map[string]bool{"tests/arch": true} // its tests read all sources
 	for _, file := range files {
 		for dir := path.Dir(file); dir != "."; dir = path.Dir(dir) {
 			if p, ok := byDir[dir]; ok {
-				mine[dir] = true
+				changedDirs[dir] = true
 				compiled[p.ImportPath] = compiled[p.ImportPath] ||
 					!strings.HasSuffix(file, "_test.go") && !strings.Contains(file, "/testdata/")
 				break
 			}
 		}
+		contains := func(name string) bool { return name == file || strings.HasPrefix(file, name+"/") }
 		for _, p := range all {
-			if slices.ContainsFunc(p.names,
-				func(name string) bool { return name == file || strings.HasPrefix(file, name+"/") }) {
-				mine[p.Dir] = true
+			if slices.ContainsFunc(p.references, contains) {
+				changedDirs[p.Dir] = true
 			}
 		}
 	}
@@ -146,7 +146,7 @@ func affected(files []string, all []pkg) (own, importers []string) {
 	for _, p := range all {
 		imports := slices.Concat(p.Imports, p.TestImports, p.XTestImports)
 		switch {
-		case mine[p.Dir]:
+		case changedDirs[p.Dir]:
 			own = append(own, "./"+p.Dir)
 		case everything || slices.ContainsFunc(imports, func(i string) bool { return compiled[i] }):
 			importers = append(importers, "./"+p.Dir)

@@ -49,7 +49,7 @@ func run(opt options) (ok bool, err error) {
 	if opt.suite != "" && !slices.Contains(suites, opt.suite) {
 		return false, fmt.Errorf("unknown suite %q; use one of %s", opt.suite, strings.Join(suites, ", "))
 	}
-	packages, err := list()
+	packages, err := listPackages()
 	if err != nil {
 		return false, err
 	}
@@ -62,7 +62,7 @@ func run(opt options) (ok bool, err error) {
 	}()
 	switch {
 	case opt.since != "":
-		err = r.changed(opt.since, packages)
+		err = r.testChanged(opt.since, packages)
 	case opt.all:
 		err = r.runLong(longPlan(packages, opt.runs), opt.resume)
 	default:
@@ -78,8 +78,8 @@ func run(opt options) (ok bool, err error) {
 	return ok, nil
 }
 
-// explained adds the standard error output of a failed command to its error.
-func explained(err error) error {
+// withStderr adds the standard error output of a failed command to its error.
+func withStderr(err error) error {
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return fmt.Errorf("%w: %s", err, exit.Stderr)
 	}

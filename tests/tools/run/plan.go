@@ -121,8 +121,7 @@ func longPlan(all []pkg, runs int) []phase {
 			slices.Concat(inSuite(suiteUnit, controllerStep), inSuite(suiteLint, lintStep)),
 			inSuite(suiteE2E, prebuildStep),
 		},
-		// Some scenarios saturate the machine, so not even the tests of the harness run beside
-		// them.
+		// Some scenarios saturate the machine, so nothing runs alongside them.
 		{inSuite(suiteE2E, lab, scenarios)},
 		{inSuite(suiteE2E, interop), inSuite(suiteE2E, services, readme)},
 	}
@@ -167,8 +166,9 @@ func unitSteps(classes packageClasses) []step {
 }
 
 func searchSteps() []step {
-	simulators := []string{"./tests/sim", "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants",
-		bubblePackage}
+	simulators := []string{
+		"./tests/sim", "./tests/sim/crowd", "./tests/sim/raftmodel", "./tests/sim/mutants", bubblePackage,
+	}
 	return []step{
 		{name: "seeds", niced: true, packages: simulators},
 		{name: "models", niced: true, packages: []string{"./tests/sim/model"}},

@@ -24,7 +24,7 @@ func countSteps(plan []phase) map[string]int {
 // leaves out only end-to-end packages.
 func TestPlansCoverEveryPackage(t *testing.T) {
 	t.Chdir("../../..")
-	all := must.Get(list())(t)
+	all := must.Get(listPackages())(t)
 	short := countSteps(shortPlan(all))
 	long := countSteps(longPlan(all, 1))
 	// These packages run both with and without the race detector.

@@ -18,15 +18,15 @@ import (
 	"github.com/quorate/quorate/tests/testutil/eventually"
 )
 
-// A report prints what people read of the tests, and remembers what they are told in the end.
-// Several steps may write to it at once.
+// A report prints the progress of the tests and collects their results for the summary. It is safe
+// for concurrent use.
 type report struct {
-	mu     sync.Mutex
-	out    io.Writer
-	passed io.Writer // the lines by which a later run goes on
-	ended  []ended
-	failed []failure
-	steps  []string // with the time that each took
+	mu      sync.Mutex
+	out     io.Writer
+	passed  io.Writer // receives the lines of passedFile
+	timings []timing
+	failed  []failure
+	steps   []string // the name and duration of each step
 
 	numPassed int // top-level tests
 	skipped   []note
@@ -39,40 +39,44 @@ type note struct {
 	reason string
 }
 
-type ended struct {
+// A timing is the duration of a top-level test.
+type timing struct {
 	pkg, test string
 	took      time.Duration
 }
 
+// A failure is an entry of the summary's list of failures.
 type failure struct {
-	what, said, again string
+	name   string // of the test, package or step
+	detail string
+	rerun  string // the command that reproduces the failure
 }
 
-// An event is a line of go test -json; go doc test2json has its fields.
+// An event is a line of the output of go test -json. See go doc test2json.
 type event struct {
 	Action, Package, Test, Output string
 	Elapsed                       float64
 	Key, Value                    string // of a test attribute
 }
 
-// A spoken is a line of output, and the test that it is of.
-type spoken struct{ test, text string }
+// An outputLine is a line of output and the test that printed it.
+type outputLine struct{ test, text string }
 
-// A running is a package whose tests run.
-type running struct {
-	said   []spoken
-	open   map[string]bool // tests: whether they run, or wait for others
-	failed map[string]bool
-	ended  []ended
-	cached bool
+// A packageRun is the state of a package whose tests are running.
+type packageRun struct {
+	output  []outputLine
+	open    map[string]bool // unfinished tests: true if running, false if paused
+	failed  map[string]bool
+	timings []timing
+	cached  bool
 }
 
-// read reads what go test says of a step until it ends, and reports whether a package failed.
+// read processes a step's events until go test exits, and reports whether anything failed.
 func (r *report) read(s step, from io.Reader) (failed bool) {
-	all := map[string]*running{}
+	all := map[string]*packageRun{}
 	for lines := bufio.NewReader(from); ; {
 		line, err := lines.ReadBytes('\n')
-		if err != nil { // go test has ended, and says how
+		if err != nil { // the caller checks the exit status
 			return failed
 		}
 		var e event
@@ -88,15 +92,15 @@ func (r *report) read(s step, from io.Reader) (failed bool) {
 		}
 		p := all[e.Package]
 		if p == nil {
-			p = &running{open: map[string]bool{}, failed: map[string]bool{}}
+			p = &packageRun{open: map[string]bool{}, failed: map[string]bool{}}
 			all[e.Package] = p
 		}
-		r.take(s, relative(e.Package, s.dir), p, e)
+		r.handleEvent(s, relative(e.Package, s.dir), p, e)
 		failed = failed || e.Action == "fail"
 	}
 }
 
-func (r *report) take(s step, pkg string, p *running, e event) {
+func (r *report) handleEvent(s step, pkg string, p *packageRun, e event) {
 	name := "./" + path.Join(s.dir, pkg) + " " + e.Test
 	switch e.Action {
 	case "run", "cont":
@@ -110,7 +114,7 @@ func (r *report) take(s step, pkg string, p *running, e event) {
 	case "output":
 		p.cached = p.cached || e.Test == "" && strings.HasSuffix(e.Output, "(cached)\n")
 		if !strings.HasPrefix(e.Output, "=== ") {
-			p.said = append(p.said, spoken{e.Test, e.Output})
+			p.output = append(p.output, outputLine{e.Test, e.Output})
 		}
 	case "pass", "fail", "skip":
 		took := time.Duration(e.Elapsed * float64(time.Second))
@@ -131,38 +135,38 @@ func (r *report) take(s step, pkg string, p *running, e event) {
 	}
 }
 
-// endTest ends a test that is no part of another one. If it failed, all is printed that it said,
-// and its parts that failed too.
-func (r *report) endTest(s step, pkg string, p *running, test, how string, took time.Duration) {
+// endTest records the result of a top-level test. It prints the output of the test and of its
+// subtests if they have failed.
+func (r *report) endTest(s step, pkg string, p *packageRun, test, action string, took time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	p.ended = append(p.ended, ended{pkg, test, took})
-	if how == "pass" {
+	p.timings = append(p.timings, timing{pkg, test, took})
+	if action == "pass" {
 		r.numPassed++
 	}
-	of := func(name string) bool { return name == test || strings.HasPrefix(name, test+"/") }
-	if how != "fail" {
+	belongs := func(name string) bool { return name == test || strings.HasPrefix(name, test+"/") }
+	if action != "fail" {
 		fmt.Fprintln(r.passed, s.name, pkg, test)
 	}
-	for _, line := range p.said {
-		if of(line.test) && p.failed[line.test] {
+	for _, line := range p.output {
+		if belongs(line.test) && p.failed[line.test] {
 			fmt.Fprint(r.out, line.text)
 		}
 	}
 	for name := range p.failed {
-		if of(name) && !hasPart(name, maps.Keys(p.failed)) {
-			r.failed = append(r.failed, failure{pkg + " " + name, p.why(name), s.rerunCommand(pkg, name)})
+		if belongs(name) && !hasSubtest(name, maps.Keys(p.failed)) {
+			r.failed = append(r.failed, failure{pkg + " " + name, p.failureDetail(name), s.rerunCommand(pkg, name)})
 		}
 	}
-	p.said = slices.DeleteFunc(p.said, func(line spoken) bool { return of(line.test) })
+	p.output = slices.DeleteFunc(p.output, func(line outputLine) bool { return belongs(line.test) })
 }
 
-// why is the last lines that a failed test began with their place. What it said before were mostly
-// notes, and the very last are often those of its clean-up.
-func (p *running) why(test string) string {
+// failureDetail returns the last messages of a failed test. It returns several, because the very
+// last ones often come from cleanup functions.
+func (p *packageRun) failureDetail(test string) string {
 	var lines []string
-	for _, line := range p.said {
-		if line.test == test && place.MatchString(line.text) {
+	for _, line := range p.output {
+		if line.test == test && sourcePosition.MatchString(line.text) {
 			lines = append(lines, strings.TrimSpace(line.text))
 		}
 	}
@@ -170,10 +174,10 @@ func (p *running) why(test string) string {
 }
 
 // skipReason returns the first line of the last message that a skipped test has logged.
-func (p *running) skipReason(test string) string {
-	for _, line := range slices.Backward(p.said) {
-		if line.test == test && place.MatchString(line.text) {
-			return strings.TrimSpace(place.ReplaceAllString(line.text, ""))
+func (p *packageRun) skipReason(test string) string {
+	for _, line := range slices.Backward(p.output) {
+		if line.test == test && sourcePosition.MatchString(line.text) {
+			return strings.TrimSpace(sourcePosition.ReplaceAllString(line.text, ""))
 		}
 	}
 	return "no reason given"
@@ -185,21 +189,21 @@ func (r *report) addNote(list *[]note, n note) {
 	*list = append(*list, n)
 }
 
-// place is the place in a source that package testing puts before what a test says.
-var place = regexp.MustCompile(`^ *\w+\.go:\d+: `)
+// sourcePosition matches the file name and line that package testing puts before each message.
+var sourcePosition = regexp.MustCompile(`^ *\w+\.go:\d+: `)
 
-// endPackage prints the line of a package, and what was said outside of tests that ended if it
-// failed.
-func (r *report) endPackage(s step, pkg string, p *running, failed bool, took time.Duration) {
+// endPackage prints a package's result. If the package has failed, it also prints the output that
+// belongs to no finished test.
+func (r *report) endPackage(s step, pkg string, p *packageRun, failed bool, took time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !p.cached {
-		r.ended = append(r.ended, p.ended...)
+		r.timings = append(r.timings, p.timings...)
 	}
 	if !failed {
 		fmt.Fprintln(r.passed, s.name, pkg)
 	}
-	for _, line := range p.said {
+	for _, line := range p.output {
 		if failed || strings.HasPrefix(line.text, "ok ") {
 			fmt.Fprint(r.out, line.text)
 		}
@@ -207,26 +211,30 @@ func (r *report) endPackage(s step, pkg string, p *running, failed bool, took ti
 	if !failed {
 		return
 	}
-	// What still runs when its package ends took too long, or something ended the program.
+	// A test that is still running at this point has timed out, or the test binary has crashed.
 	known := len(p.failed)
 	for test, runs := range p.open {
-		if runs && !hasPart(test, maps.Keys(p.open)) {
+		if runs && !hasSubtest(test, maps.Keys(p.open)) {
 			known++
-			r.failed = append(r.failed,
-				failure{pkg + " " + test,
-					"it still ran when its package ended, after " + took.Round(time.Second).String(),
-					s.rerunCommand(pkg, test)})
+			r.failed = append(r.failed, failure{
+				name:   pkg + " " + test,
+				detail: "still running when the test binary exited after " + took.Round(time.Second).String(),
+				rerun:  s.rerunCommand(pkg, test),
+			})
 		}
 	}
 	if known == 0 {
-		fmt.Fprintln(r.passed, s.name, pkg, whole)
-		r.failed = append(r.failed,
-			failure{pkg, "it does not build, or ended before its tests", s.rerunCommand(pkg, "")})
+		fmt.Fprintln(r.passed, s.name, pkg, allTests)
+		r.failed = append(r.failed, failure{
+			name:   pkg,
+			detail: "the package does not build, or its test binary failed outside any test",
+			rerun:  s.rerunCommand(pkg, ""),
+		})
 	}
 }
 
-// hasPart reports whether a test has parts among others.
-func hasPart(test string, others iter.Seq[string]) bool {
+// hasSubtest reports whether others contains a subtest of test.
+func hasSubtest(test string, others iter.Seq[string]) bool {
 	for other := range others {
 		if strings.HasPrefix(other, test+"/") {
 			return true
@@ -241,33 +249,33 @@ func (r *report) print(text string) {
 	fmt.Fprint(r.out, text)
 }
 
-// fail notes what failed beside the tests themselves.
+// fail records a failure that belongs to no test.
 func (r *report) fail(f failure) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.failed = append(r.failed, f)
 }
 
-// endTool notes how another tool than go test ended, and prints what it said if it found something.
-func (r *report) endTool(s step, said string, err error) {
+// endTool records the result of a step that is not go test, and prints its output if it has failed.
+func (r *report) endTool(s step, output string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err == nil {
 		fmt.Fprintln(r.passed, s.name, strings.Join(s.packages, " "))
 		return
 	}
-	fmt.Fprint(r.out, said)
+	fmt.Fprint(r.out, output)
 	r.failed = append(r.failed, failure{s.name, err.Error(), strings.Join(slices.Concat(s.tool, s.packages), " ")})
 }
 
-// endStep notes how long a step took, and what it took of the processors, which does not depend on
-// what else they do.
-func (r *report) endStep(s step, took time.Duration, of *os.ProcessState) {
+// endStep records a step's elapsed time and its CPU time, which does not depend on the machine's
+// load.
+func (r *report) endStep(s step, took time.Duration, state *os.ProcessState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	line := s.name + " " + took.Round(time.Second).String()
-	if of != nil { // it has started
-		line += fmt.Sprintf(" (processors %v)", (of.UserTime() + of.SystemTime()).Round(time.Second))
+	if state != nil { // nil if the command could not be started
+		line += fmt.Sprintf(" (CPU time %v)", (state.UserTime() + state.SystemTime()).Round(time.Second))
 	}
 	r.steps = append(r.steps, line)
 }

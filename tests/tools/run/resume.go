@@ -15,9 +15,9 @@ const passedFile = "out/passed"
 // package has passed, or "STEP PACKAGE TEST".
 type passed map[string]bool
 
-// whole takes the place of a test if a package has failed although none of its tests has. All of
+// allTests takes the place of a test if a package has failed although none of its tests has. All of
 // them then have to run again.
-const whole = "*"
+const allTests = "*"
 
 // openPassed opens passedFile for writing. With resume, it keeps the file's contents and returns
 // them.
@@ -60,7 +60,7 @@ func (p passed) remaining(s step) (calls []step) {
 		}
 		switch {
 		case p[s.name+" "+pkg]:
-		case len(tests) == 0 || slices.Contains(tests, whole):
+		case len(tests) == 0 || slices.Contains(tests, allTests):
 			rest.packages = append(rest.packages, pkg)
 		default:
 			slices.Sort(tests)

@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// examples are packages of a module of their own, whose tests end in every way.
+// examples is a module whose packages pass or fail in every possible way.
 var examples = map[string]string{
 	"go.mod":         "module " + module + "/x\ngo 1.26\n",
 	"good/a_test.go": "package a\nimport \"testing\"\nfunc TestGood(t *testing.T) { t.Log(\"quiet\") }\n",
@@ -20,13 +20,15 @@ var examples = map[string]string{
 import "testing"
 func TestGood(t *testing.T) {}
 func TestBad(t *testing.T) {
-	t.Run("is well", func(t *testing.T) { t.Log("quiet") })
+	t.Run("passes", func(t *testing.T) { t.Log("quiet") })
 	t.Run("it's (odd)", func(t *testing.T) { t.Log("a note"); t.Error("the reason") })
 }
 `,
 	"panics/a_test.go": "package a\nimport \"testing\"\nfunc TestPanic(t *testing.T) { panic(\"what now\") }\n",
-	"cut/a_test.go":    "package a\nimport (\"os\"; \"testing\")\nfunc TestCut(t *testing.T) { t.Run(\"off\", func(t *testing.T) { os.Exit(1) }) }\n",
-	"ends/a_test.go":   "package a\nimport (\"os\"; \"testing\")\nfunc TestMain(m *testing.M) { m.Run(); os.Exit(3) }\nfunc TestGood(t *testing.T) {}\n",
+	"cut/a_test.go": "package a\nimport (\"os\"; \"testing\")\n" +
+		"func TestCut(t *testing.T) { t.Run(\"off\", func(t *testing.T) { os.Exit(1) }) }\n",
+	"ends/a_test.go": "package a\nimport (\"os\"; \"testing\")\n" +
+		"func TestMain(m *testing.M) { m.Run(); os.Exit(3) }\nfunc TestGood(t *testing.T) {}\n",
 	"broken/a_test.go": "package a\nfunc TestBroken(t *testing.T) {}\n",
 }
 
@@ -42,8 +44,8 @@ func enterModule(t *testing.T, files map[string]string) {
 	must.Do(t, os.Symlink(".", "x"))
 }
 
-// TestFailures: every failure is told in the end, with its name and the command that repeats it,
-// and what has passed is not run again.
+// TestFailures checks that the summary lists every failure with the command that reproduces it, and
+// that a resumed run skips what has passed.
 func TestFailures(t *testing.T) {
 	enterModule(t, examples)
 	s := step{name: "some", dir: "x", packages: []string{"./good", "./bad", "./panics", "./cut", "./ends", "./broken"}}
@@ -56,32 +58,34 @@ func TestFailures(t *testing.T) {
 		packages: []string{"echo a finding; false"},
 	}})
 	if r.summarize() {
-		t.Error("all is said to be well")
+		t.Error("summarize() = true after failing steps, want false")
 	}
-	said, told, _ := strings.Cut(out.String(), " FAILED:\n")
-	for _, want := range []string{"the reason", "what now", "a finding", "undefined: testing",
-		"ok  \t" + module + "/x/good"} {
-		if !strings.Contains(said, want) {
-			t.Errorf("%q is not said:\n%s", want, said)
+	progress, summary, _ := strings.Cut(out.String(), " FAILED:\n")
+	for _, want := range []string{
+		"the reason", "what now", "a finding", "undefined: testing", "ok  \t" + module + "/x/good",
+	} {
+		if !strings.Contains(progress, want) {
+			t.Errorf("the output before the list of failures lacks %q:\n%s", want, progress)
 		}
 	}
-	if strings.Contains(said, "quiet") {
-		t.Errorf("what a test said that passed:\n%s", said)
+	if strings.Contains(progress, "quiet") {
+		t.Errorf("the output contains the log of a test that passed, want only those of failed tests:\n%s", progress)
 	}
 	for _, want := range []string{
-		"./bad TestBad/it's_(odd)\n        a_test.go:6: a note\n        a_test.go:6: the reason\nagain:  cd x && go test ./bad -run '^TestBad$/^it'\\''s_\\(odd\\)$'\n",
+		"./bad TestBad/it's_(odd)\n        a_test.go:6: a note\n        a_test.go:6: the reason\n" +
+			"rerun:  cd x && go test ./bad -run '^TestBad$/^it'\\''s_\\(odd\\)$'\n",
 		"./panics TestPanic\n", "./cut TestCut/off\n", "./ends\n", "./broken\n",
-		"tool\n        exit status 1\nagain:  sh -c echo a finding; false\n",
+		"tool\n        exit status 1\nrerun:  sh -c echo a finding; false\n",
 	} {
-		if !strings.Contains(told, "FAILED  "+want) {
-			t.Errorf("%q is not told:\n%s", want, told)
+		if !strings.Contains(summary, "FAILED  "+want) {
+			t.Errorf("the list of failures lacks %q:\n%s", want, summary)
 		}
 	}
-	if got := strings.Count(told, "FAILED  "); got != 6 {
-		t.Errorf("%d failures, want 6:\n%s", got, told)
+	if got := strings.Count(summary, "FAILED  "); got != 6 {
+		t.Errorf("the summary lists %d failures, want 6:\n%s", got, summary)
 	}
-	if want := "\n3 passed, 6 failed\n"; !strings.HasSuffix(told, want) {
-		t.Errorf("the summary does not end with %q:\n%s", want, told)
+	if want := "\n3 passed, 6 failed\n"; !strings.HasSuffix(summary, want) {
+		t.Errorf("the summary does not end with %q:\n%s", want, summary)
 	}
 
 	before := parsePassed(noted.String())
@@ -90,15 +94,20 @@ func TestFailures(t *testing.T) {
 		left = append(left, strings.Join(append(call.skip, call.packages...), " "))
 	}
 	if want := []string{"TestGood ./bad", "./panics ./cut ./ends ./broken"}; !slices.Equal(left, want) {
-		t.Errorf("left are %q, want %q", left, want)
+		t.Errorf("the skipped tests and the packages of the resumed steps = %q, want %q", left, want)
 	}
 }
 
-// TestAffected: which packages a file belongs to.
+// TestAffected checks which packages make changed selects for a changed file.
 func TestAffected(t *testing.T) {
 	all := []pkg{
 		{Dir: "fsm", ImportPath: "m/fsm"},
-		{Dir: "house", ImportPath: "m/house", Imports: []string{"m/fsm"}, names: []string{"docs/manual.md", "deploy"}},
+		{
+			Dir:        "house",
+			ImportPath: "m/house",
+			Imports:    []string{"m/fsm"},
+			references: []string{"docs/manual.md", "deploy"},
+		},
 		{Dir: "house/attic", ImportPath: "m/house/attic", XTestImports: []string{"m/house"}},
 		{Dir: "tests/arch", ImportPath: "m/tests/arch"},
 	}
@@ -115,10 +124,10 @@ func TestAffected(t *testing.T) {
 	} {
 		own, importers := affected([]string{tt.file}, slices.Clone(all))
 		if got := strings.Join(own, " "); got != tt.own {
-			t.Errorf("%s belongs to %s, want %s", tt.file, got, tt.own)
+			t.Errorf("affected(%s) returned the changed packages %q, want %q", tt.file, got, tt.own)
 		}
 		if got := strings.Join(importers, " "); got != tt.importers {
-			t.Errorf("%s: importers are %s, want %s", tt.file, got, tt.importers)
+			t.Errorf("affected(%s) returned the importers %q, want %q", tt.file, got, tt.importers)
 		}
 	}
 }
@@ -145,7 +154,7 @@ RETRIED ./x/a TestRetried/move: n1 stalled
 2 passed, 0 failed
 `
 	if got := summaryOf(t, step{name: "some", dir: "x", packages: []string{"./a"}}); !strings.HasSuffix(got, want) {
-		t.Errorf("the output is:\n%s\nwant it to end with:\n%s", got, want)
+		t.Errorf("the runner printed:\n%s\nwant it to end with:\n%s", got, want)
 	}
 }
 
@@ -180,7 +189,7 @@ func summaryOf(t *testing.T, s step) string {
 	r := &runner{report: report{out: &out, passed: io.Discard}}
 	r.runLane([]step{s})
 	if !r.summarize() {
-		t.Fatalf("the step failed:\n%s", &out)
+		t.Fatalf("step %s failed, want it to pass:\n%s", s.name, &out)
 	}
 	return out.String()
 }

@@ -28,11 +28,11 @@ func (r *report) summarize() bool {
 }
 
 func (r *report) printDurations() {
-	slow := slices.DeleteFunc(slices.Clone(r.ended), func(e ended) bool { return e.took < time.Second })
+	slow := slices.DeleteFunc(slices.Clone(r.timings), func(e timing) bool { return e.took < time.Second })
 	if len(slow) == 0 {
 		return
 	}
-	slices.SortFunc(slow, func(a, b ended) int { return cmp.Compare(b.took, a.took) })
+	slices.SortFunc(slow, func(a, b timing) int { return cmp.Compare(b.took, a.took) })
 	fmt.Fprintf(r.out, "\nSteps: %s\nThe slowest tests:\n", strings.Join(r.steps, ", "))
 	for _, e := range slow[:min(maxSlowTests, len(slow))] {
 		fmt.Fprintf(r.out, "%7.1f s  %s %s\n", e.took.Seconds(), e.pkg, e.test)
@@ -78,10 +78,10 @@ func (r *report) printFailures() {
 	}
 	fmt.Fprintf(r.out, "\n%d FAILED:\n", len(r.failed))
 	for _, f := range r.failed {
-		fmt.Fprintf(r.out, "\nFAILED  %s\n", f.what)
-		if f.said != "" {
-			fmt.Fprintf(r.out, "        %s\n", f.said)
+		fmt.Fprintf(r.out, "\nFAILED  %s\n", f.name)
+		if f.detail != "" {
+			fmt.Fprintf(r.out, "        %s\n", f.detail)
 		}
-		fmt.Fprintf(r.out, "again:  %s\n", f.again)
+		fmt.Fprintf(r.out, "rerun:  %s\n", f.rerun)
 	}
 }

@@ -52,7 +52,7 @@ func buildTested() error {
 	return os.Setenv(testbin.EnvVar, program)
 }
 
-// replaceTested keeps a new program in the place of those before it.
+// replaceTested installs a new binary and removes the earlier ones.
 func replaceTested(dir, program string, content []byte) error {
 	old, _ := filepath.Glob(filepath.Dir(dir) + "/*/quorate")
 	for _, file := range old {
