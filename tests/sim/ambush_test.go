@@ -9,20 +9,22 @@ import (
 	"github.com/quorate/quorate/tests/sim/raftmodel"
 )
 
-// A script is an ambush for what chance hardly ever puts together: the few moves that
-// only one of the rules keeps from making two owners. What is left to chance is when.
+// A script is a sequence of faults that random runs almost never produce, and in which a single
+// safety rule prevents two owners. Only the timing is random.
 type script struct {
 	name string
 	env  func(*Env)
 	play func(*arena)
 }
 
-// An arena is a World in which a group has an owner and is to be taken from it.
+// An arena is a World in which a script takes a group away from its owner.
 type arena struct {
 	*World
-	lease            time.Duration
-	late             float64 // how much of what is sent is late while it crawls
-	owner, to, third *host   // to is to be the next; third is another voter
+	lease     time.Duration
+	late      float64 // fraction of datagrams that runWithDelays delays
+	owner     *host
+	successor *host // the intended next owner
+	third     *host // another voter
 }
 
 // TestAmbush runs each fault script with many seeds. TestMutants uses the scripts to detect
@@ -40,21 +42,22 @@ func TestAmbush(t *testing.T) {
 					played++
 				}
 				if v := a.monitor.violations; len(v) > 0 {
-					told, _ := runAmbush(m, seed, testing.Verbose())
-					for _, line := range told.monitor.trace {
+					traced, _ := runAmbush(m, seed, testing.Verbose())
+					for _, line := range traced.monitor.trace {
 						t.Log(line)
 					}
 					t.Fatalf("seed %d: %s", seed, v[0])
 				}
 			}
 			if runs >= 20 && played < runs/2 {
-				t.Fatalf("only %d of %d runs came to the ambush", played, runs)
+				t.Fatalf("only %d of %d runs settled in time to play the script, want at least half", played, runs)
 			}
 		})
 	}
 }
 
-func runAmbush(m script, seed uint64, story bool) (*arena, bool) {
+// runAmbush plays a script with one seed. It returns false if the cluster did not settle first.
+func runAmbush(m script, seed uint64, trace bool) (*arena, bool) {
 	const lease = 250 * time.Millisecond
 	env := FaultFreeEnv(3)
 	env.Leases = []time.Duration{lease}
@@ -66,7 +69,7 @@ func runAmbush(m script, seed uint64, story bool) (*arena, bool) {
 	}
 	a := &arena{World: New(env, seed), lease: env.Leases[0], late: 0.9}
 	defer a.Close()
-	a.monitor.tracing = story
+	a.monitor.tracing = trace
 	for range 40 {
 		a.Run(a.lease)
 		if a.Holder(0) != nil && a.now > 4*a.lease {
@@ -77,10 +80,10 @@ func runAmbush(m script, seed uint64, story bool) (*arena, bool) {
 	if a.owner == nil || a.unsettledReason() != "" {
 		return a, false
 	}
-	a.to = a.another(a.owner)
-	a.third = a.another(a.owner, a.to)
+	a.successor = a.randomFounderExcept(a.owner)
+	a.third = a.randomFounderExcept(a.owner, a.successor)
 	a.Run(a.jitter(0, a.lease))
-	a.tracef("AMBUSH %s: of n%d by n%d", m.name, a.owner.i+1, a.to.i+1)
+	a.tracef("AMBUSH %s: of n%d by n%d", m.name, a.owner.i+1, a.successor.i+1)
 	m.play(a)
 	for range 16 {
 		if len(a.monitor.violations) == 0 {
@@ -90,8 +93,8 @@ func runAmbush(m script, seed uint64, story bool) (*arena, bool) {
 	return a, true
 }
 
-// another is one of the founders that is none of these.
-func (a *arena) another(not ...*host) *host {
+// randomFounderExcept returns a random founding host other than the given ones.
+func (a *arena) randomFounderExcept(not ...*host) *host {
 	for {
 		h := a.hosts[a.rng.IntN(a.env.Founders)]
 		taken := false
@@ -104,17 +107,18 @@ func (a *arena) another(not ...*host) *host {
 	}
 }
 
-// lead makes a host the leader, and waits until it can commit.
-func (a *arena) lead(h *host) {
+// makeLeader makes h the leader, and waits until it can commit.
+func (a *arena) makeLeader(h *host) {
 	a.campaign(h.i, raftmodel.Forced)
 	a.Run(40 * time.Millisecond)
 }
 
-func (a *arena) soon(most time.Duration) { a.Run(a.jitter(0, most)) }
+// runUpTo advances the simulation by a random time below limit.
+func (a *arena) runUpTo(limit time.Duration) { a.Run(a.jitter(0, limit)) }
 
-// back waits until a host that restarts has applied the log, and said that nothing of
-// its earlier life is left.
-func (a *arena) back(h *host) {
+// awaitRestart waits until a restarting host has applied the log and released the leases of its
+// previous run.
+func (a *arena) awaitRestart(h *host) {
 	for range 50 {
 		a.Run(time.Millisecond)
 		if h.isRunning() && a.raft.State(h.i).Formed() {
@@ -127,59 +131,61 @@ func (a *arena) back(h *host) {
 	a.Run(a.jitter(200*time.Microsecond, 1500*time.Microsecond))
 }
 
-// saysLittle has a host that restarts say only the first few things, among them
-// perhaps that it has let go, and then nothing: it is cut off.
-func (a *arena) saysLittle(h *host) {
+// isolateAfterRestart lets a restarting host send only its first few datagrams, which may include a
+// release, and then isolates it.
+func (a *arena) isolateAfterRestart(h *host) {
 	for !h.alive {
 		a.Run(100 * time.Microsecond)
 	}
 	h.trap = &trap{point: beforeSend, skip: a.rng.IntN(10), do: func() { a.isolate(h.i) }}
-	a.back(h)
+	a.awaitRestart(h)
 	a.isolate(h.i)
 }
 
-// backWithIt waits until it is named the owner again too, if it was taken for lost.
-func (a *arena) backWithIt(h *host) {
-	a.back(h)
+// awaitRestartAsOwner is like awaitRestart, but also moves the group back to h in case h was
+// declared lost.
+func (a *arena) awaitRestartAsOwner(h *host) {
+	a.awaitRestart(h)
 	a.Run(a.lease / 2)
 	a.move("web", h)
 }
 
-// crawl has what is sent for a while come late.
-func (a *arena) crawl(latest, during time.Duration) {
+// runWithDelays advances the simulation by during, and meanwhile delays most datagrams by up to
+// latest.
+func (a *arena) runWithDelays(latest, during time.Duration) {
 	a.net.quality.Late = a.late
 	a.net.quality.Latest = latest
 	a.Run(during)
 	a.net.quality = a.env.Net
 }
 
-// apart keeps two hosts from each other.
-func (a *arena) apart(x, y *host) { a.block(x.i, y.i); a.block(y.i, x.i) }
+// partition blocks all traffic between two hosts.
+func (a *arena) partition(x, y *host) { a.blockPair(x.i, y.i) }
 
-func (a *arena) take() { a.move("web", a.to) }
+func (a *arena) moveToSuccessor() { a.move("web", a.successor) }
 
 var scripts = []script{
 	{name: "late answer after a release", play: func(a *arena) {
-		a.lead(a.to)
-		a.crawl(a.lease*4/5, a.jitter(a.lease/3, a.lease))
+		a.makeLeader(a.successor)
+		a.runWithDelays(a.lease*4/5, a.jitter(a.lease/3, a.lease))
 		a.owner.setCarrier(false)
 		a.Run(a.jitter(2*time.Millisecond, 6*time.Millisecond))
 		a.isolate(a.owner.i)
 		a.owner.setCarrier(true)
-		a.soon(10 * time.Millisecond)
-		a.take()
+		a.runUpTo(10 * time.Millisecond)
+		a.moveToSuccessor()
 	}},
-	{name: "late answer to an earlier life", play: func(a *arena) {
-		a.lead(a.to)
-		a.crawl(a.lease*3/5, a.jitter(a.lease/2, a.lease))
+	{name: "late answer to an earlier process", play: func(a *arena) {
+		a.makeLeader(a.successor)
+		a.runWithDelays(a.lease*3/5, a.jitter(a.lease/2, a.lease))
 		a.owner.restart(a.jitter(500*time.Microsecond, 3*time.Millisecond))
-		a.saysLittle(a.owner)
-		a.take()
+		a.isolateAfterRestart(a.owner)
+		a.moveToSuccessor()
 	}},
 	{name: "late answer to an earlier boot", play: func(a *arena) {
-		a.lead(a.to)
-		a.crawl(a.lease*3/5, a.jitter(a.lease/2, a.lease))
-		a.owner.setCarrier(false) // it says that it has let go
+		a.makeLeader(a.successor)
+		a.runWithDelays(a.lease*3/5, a.jitter(a.lease/2, a.lease))
+		a.owner.setCarrier(false) // makes the owner send a release
 		a.Run(a.jitter(2*time.Millisecond, 4*time.Millisecond))
 		read := a.owner.clock()
 		a.owner.reboot()
@@ -187,71 +193,71 @@ var scripts = []script{
 		a.owner.clockOffset += read.Sub(a.owner.clock()) - back
 		a.owner.noCarrier = false
 		a.owner.start()
-		a.saysLittle(a.owner)
-		a.take()
+		a.isolateAfterRestart(a.owner)
+		a.moveToSuccessor()
 	}},
-	{name: "late release of an earlier tenure", play: func(a *arena) {
-		a.lead(a.third)
+	{name: "late release of an earlier epoch", play: func(a *arena) {
+		a.makeLeader(a.third)
 		a.move("web", a.third)
-		a.crawl(2*a.lease, a.lease)
+		a.runWithDelays(2*a.lease, a.lease)
 		a.move("web", a.owner)
 		a.Run(a.jitter(30*time.Millisecond, 100*time.Millisecond))
-		a.apart(a.owner, a.to)
+		a.partition(a.owner, a.successor)
 		a.Run(a.jitter(10*time.Millisecond, 2*a.lease))
 		a.isolate(a.owner.i)
-		a.take()
+		a.moveToSuccessor()
 	}},
 	{name: "the owner has a slewed clock", play: func(a *arena) {
-		a.lead(a.to)
+		a.makeLeader(a.successor)
 		a.owner.beginSlew(-0.1)
-		a.soon(a.lease / 6)
+		a.runUpTo(a.lease / 6)
 		a.isolate(a.owner.i)
-		a.take()
+		a.moveToSuccessor()
 	}},
-	{name: "the clock of an owner that is cut off is slewed as its lease ends", env: longLease, play: func(a *arena) {
-		a.lead(a.to)
+	{name: "the clock of an isolated owner is slewed as its lease ends", env: longLease, play: func(a *arena) {
+		a.makeLeader(a.successor)
 		a.Run(a.jitter(a.lease, 2*a.lease))
 		a.isolate(a.owner.i)
-		a.take()
+		a.moveToSuccessor()
 		a.Run(a.jitter(a.lease/3, a.lease*9/10))
 		a.owner.beginSlew(-0.1)
 	}},
 	{name: "the owner's clock is corrected by 0.3 s", play: playCorrected},
 	{name: "a longer hold is not on the disk", play: func(a *arena) {
-		a.lead(a.to)
+		a.makeLeader(a.successor)
 		a.env.DiskFails = 1
 		a.owner.lease = 3 * a.lease
 		a.owner.restart(time.Millisecond)
-		a.backWithIt(a.owner)
+		a.awaitRestartAsOwner(a.owner)
 		a.Run(a.jitter(2*a.lease, 4*a.lease))
-		a.apart(a.owner, a.to)
+		a.partition(a.owner, a.successor)
 		a.Run(a.jitter(2*a.lease, 4*a.lease))
 		a.env.DiskFails = 0
 		a.isolate(a.owner.i)
 		a.third.restart(time.Millisecond)
 		a.Run(a.jitter(0, a.lease))
-		a.take()
+		a.moveToSuccessor()
 	}},
 	{name: "a shorter lease after a restart", play: func(a *arena) {
-		a.lead(a.to)
+		a.makeLeader(a.successor)
 		a.owner.lease = 3 * a.lease
 		a.owner.restart(time.Millisecond)
-		a.back(a.owner)
+		a.awaitRestart(a.owner)
 		a.Run(4 * a.lease)
 		a.owner.lease = a.lease
 		a.owner.restart(time.Millisecond)
-		a.back(a.owner)
+		a.awaitRestart(a.owner)
 		a.Run(a.jitter(a.lease/3, a.lease))
 		a.isolate(a.owner.i)
-		a.take()
+		a.moveToSuccessor()
 	}},
 	{
 		name: "addresses in other groups after a restart",
 		env:  func(e *Env) { e.Document = makeDocument(e.Document.MaxHold, 2) },
 		play: playSwapped,
 	},
-	{name: "a slewed clock before the log is replayed", env: longLease, play: playSlewedHeir},
-	{name: "a kernel that refuses the fence", env: func(e *Env) { e.FenceFails = 0.2 }, play: func(a *arena) {
+	{name: "a slewed clock before the log is replayed", env: longLease, play: playSlewBeforeReplay},
+	{name: "the kernel rejects fence writes", env: func(e *Env) { e.FenceFails = 0.2 }, play: func(a *arena) {
 		for range 6 {
 			a.move("web", a.hosts[a.rng.IntN(3)])
 			a.Run(a.jitter(0, 2*a.lease))
@@ -265,143 +271,144 @@ var scripts = []script{
 		e.Hosts = 5
 		e.Founders = 3
 	}, play: playTwoChanges},
-	{name: "a snapshot that comes late", env: snapshots, play: playLateSnapshot},
-	{name: "a log that is not replayed yet", env: snapshots, play: playUnreplayed},
+	{name: "a snapshot that comes late", env: longTrailingLog, play: playLateSnapshot},
+	{name: "a log that is not replayed yet", env: longTrailingLog, play: playUnreplayed},
 	{name: "two changes past the owner's log", env: func(e *Env) {
 		e.Hosts = 5
 		e.Founders = 3
 	}, play: playPastTheLog},
 }
 
-// playRolledBack is lease.md, V5: the former leader has a set that nobody else has,
-// and the owner hears nobody but that one.
+// playRolledBack plays V5 of lease.md: the deposed leader has a voter set that no other node has,
+// and the owner reaches only that node.
 func playRolledBack(a *arena) {
-	former, fourth := a.third, a.another(a.owner, a.to, a.third)
-	a.lead(former)
-	a.untilSpaced(former)
-	a.isolate(former.i)
-	if _, err := a.raft.Demote(former.i, fourth.i); err != nil {
+	deposed := a.third
+	fourth := a.randomFounderExcept(a.owner, a.successor, a.third)
+	a.makeLeader(deposed)
+	a.awaitVoterChangeAllowed(deposed)
+	a.isolate(deposed.i)
+	if _, err := a.raft.Demote(deposed.i, fourth.i); err != nil {
 		return
 	}
-	a.campaign(a.to.i, raftmodel.Forced)
-	a.untilSpaced(a.to)
+	a.campaign(a.successor.i, raftmodel.Forced)
+	a.awaitVoterChangeAllowed(a.successor)
 	a.healNetwork()
-	a.split([]*host{former, a.owner}, []*host{a.to, fourth})
-	if _, err := a.raft.Remove(a.to.i, former.i); err == nil {
-		a.replicateAll(a.to)
+	a.split([]*host{deposed, a.owner}, []*host{a.successor, fourth})
+	if _, err := a.raft.Remove(a.successor.i, deposed.i); err == nil {
+		a.replicateAll(a.successor)
 	}
 	a.Run(a.jitter(10*time.Millisecond, 30*time.Millisecond))
-	a.take()
+	a.moveToSuccessor()
 }
 
-// playTwoChanges has two hosts join, and the next owner get its majority from them.
+// playTwoChanges adds two voters, which then form a majority with the successor.
 func playTwoChanges(a *arena) {
-	a.lead(a.to)
-	a.untilSpaced(a.to)
-	a.apart(a.owner, a.to)
-	a.join(2 * a.lease)
-	a.split([]*host{a.owner, a.third}, []*host{a.to, a.hosts[3], a.hosts[4]})
-	a.take()
+	a.makeLeader(a.successor)
+	a.awaitVoterChangeAllowed(a.successor)
+	a.partition(a.owner, a.successor)
+	a.joinSpareHosts(2 * a.lease)
+	a.split([]*host{a.owner, a.third}, []*host{a.successor, a.hosts[3], a.hosts[4]})
+	a.moveToSuccessor()
 }
 
-// playPastTheLog does so while nothing of Raft reaches the owner, so that its log has
-// neither change, for as long as it takes.
+// playPastTheLog is like playTwoChanges, but no Raft traffic reaches the owner, so its log has
+// neither change however long they take.
 func playPastTheLog(a *arena) {
-	a.lead(a.to)
-	a.withoutRaft(a.owner)
-	a.join(60 * a.lease)
-	a.split([]*host{a.owner, a.third}, []*host{a.to, a.hosts[3], a.hosts[4]})
-	a.take()
+	a.makeLeader(a.successor)
+	a.blockRaft(a.owner)
+	a.joinSpareHosts(60 * a.lease)
+	a.split([]*host{a.owner, a.third}, []*host{a.successor, a.hosts[3], a.hosts[4]})
+	a.moveToSuccessor()
 }
 
-// playLateSnapshot has the voter of both step back to before the next owner was named,
-// with the former one still asking.
+// playLateSnapshot uses a late snapshot to roll the third voter back to before the successor was
+// assigned, while the old owner is still sending renewals.
 func playLateSnapshot(a *arena) {
 	if !a.handOver() {
 		return
 	}
 	snapshot := a.raft.Snapshot(a.third.i)
-	_, applied := a.raft.InstallSnapshot(a.to.i, a.raft.Term(a.to.i), a.third.i, snapshot, true)
+	_, applied := a.raft.InstallSnapshot(a.successor.i, a.raft.Term(a.successor.i), a.third.i, snapshot, true)
 	a.handleApplied(a.third, applied)
-	a.withoutRaft(a.third)
-	a.noData(a.owner, a.third, false)
+	a.blockRaft(a.third)
+	a.setDatagramsBlocked(a.owner, a.third, false)
 	a.Run(2 * a.lease)
 }
 
-// playUnreplayed has it do so by restarting with a snapshot from then, and catch up
-// when the former owner has its yes.
+// playUnreplayed is like playLateSnapshot, but the voter restarts from the old snapshot, and
+// catches up only after it could have confirmed the old owner.
 func playUnreplayed(a *arena) {
 	if !a.handOver() {
 		return
 	}
 	a.third.restart(time.Millisecond)
-	a.withoutRaft(a.third)
-	a.noData(a.owner, a.third, false)
+	a.blockRaft(a.third)
+	a.setDatagramsBlocked(a.owner, a.third, false)
 	a.Run(a.jitter(5*a.lease/4, 2*a.lease))
-	a.noConn(a.third, a.to, false)
+	a.setStreamsBlocked(a.third, a.successor, false)
 	a.Run(a.lease)
 }
 
-// handOver has the owner not hear of the next one, and the voter of both make a
-// snapshot before. It reports whether the next one holds the group then.
+// handOver moves the group to the successor without the owner noticing. The voter that both use
+// takes a snapshot first. handOver reports whether the successor then holds the group.
 func (a *arena) handOver() bool {
-	a.lead(a.to)
+	a.makeLeader(a.successor)
 	a.raft.Compact(a.third.i)
-	a.withoutRaft(a.owner)
-	a.apart(a.owner, a.to)
-	a.noData(a.owner, a.third, true) // else it would learn that there is a next one
-	a.take()
+	a.blockRaft(a.owner)
+	a.partition(a.owner, a.successor)
+	a.setDatagramsBlocked(a.owner, a.third, true) // otherwise the owner would learn of its successor
+	a.moveToSuccessor()
 	for range 100 {
 		a.Run(a.lease / 20)
-		if a.Holder(0) == a.to {
-			a.soon(a.lease)
+		if a.Holder(0) == a.successor {
+			a.runUpTo(a.lease)
 			return true
 		}
 	}
 	return false
 }
 
-// playSwapped has two groups exchange their addresses while their owner restarts. It keeps
-// both, is not confirmed, and lets go of the one and is cut off with the other.
+// playSwapped swaps the VIPs of two groups while their owner restarts. The owner adopts both VIPs
+// but gets no confirmation. It releases one group, and is then isolated while it holds the other.
 func playSwapped(a *arena) {
-	a.lead(a.to)
+	a.makeLeader(a.successor)
 	a.owner.kill()
-	st := a.state(a.to)
-	_, _ = a.appendCommand(a.to.i, fsm.Command{
+	st := a.state(a.successor)
+	_, _ = a.appendCommand(a.successor.i, fsm.Command{
 		Replace: &fsm.Replace{Seen: st.Document.Revision, Document: makeDocument(st.Document.MaxHold, 1)},
-	}) // it leads
+	}) // cannot fail on the leader
 	a.Run(a.jitter(10*time.Millisecond, 20*time.Millisecond))
 	a.net.interceptor = &interceptor{}
 	a.net.interceptor.addRule(actionDrop, "renewal", a.owner.node.Name, "*")
 	a.owner.start()
-	a.back(a.owner)
-	a.move("web", a.to)
+	a.awaitRestart(a.owner)
+	a.move("web", a.successor)
 	a.Run(a.jitter(5*time.Millisecond, 40*time.Millisecond))
 	a.isolate(a.owner.i)
-	a.move("db", a.to)
+	a.move("db", a.successor)
 }
 
-func snapshots(e *Env) { e.Trailing = 100 }
+func longTrailingLog(e *Env) { e.Trailing = 100 }
 
-// withoutRaft keeps everybody's connections from a host, and lets datagrams pass.
-func (a *arena) withoutRaft(h *host) {
+// blockRaft blocks all streams to and from h. Datagrams still pass.
+func (a *arena) blockRaft(h *host) {
 	for _, o := range a.hosts {
-		a.noConn(h, o, h != o)
+		a.setStreamsBlocked(h, o, h != o)
 	}
 }
 
-func (a *arena) noData(x, y *host, not bool) {
-	a.net.datagramsBlocked[x.i][y.i] = not
-	a.net.datagramsBlocked[y.i][x.i] = not
+func (a *arena) setDatagramsBlocked(x, y *host, blocked bool) {
+	a.net.datagramsBlocked[x.i][y.i] = blocked
+	a.net.datagramsBlocked[y.i][x.i] = blocked
 }
 
-func (a *arena) noConn(x, y *host, not bool) {
-	a.net.streamsBlocked[x.i][y.i] = not
-	a.net.streamsBlocked[y.i][x.i] = not
+func (a *arena) setStreamsBlocked(x, y *host, blocked bool) {
+	a.net.streamsBlocked[x.i][y.i] = blocked
+	a.net.streamsBlocked[y.i][x.i] = blocked
 }
 
-// untilSpaced waits until a leader may change the voters.
-func (a *arena) untilSpaced(l *host) {
+// awaitVoterChangeAllowed waits until the leader l may change the voters.
+func (a *arena) awaitVoterChangeAllowed(l *host) {
 	for range 20 {
 		if l.isRunning() && l.mayChangeVoters() {
 			return
@@ -410,24 +417,24 @@ func (a *arena) untilSpaced(l *host) {
 	}
 }
 
-// split keeps some hosts from others.
+// split partitions two sets of hosts from each other.
 func (a *arena) split(some, others []*host) {
 	for _, x := range some {
 		for _, y := range others {
-			a.apart(x, y)
+			a.partition(x, y)
 		}
 	}
 }
 
-// join has the hosts that are no voters become voters, which is the leader's to do, and
-// waits for that.
-func (a *arena) join(most time.Duration) {
+// joinSpareHosts asks the leader to add all hosts that are not founders, and waits until they are
+// voters or the timeout expires.
+func (a *arena) joinSpareHosts(timeout time.Duration) {
 	for _, h := range a.hosts[a.env.Founders:] {
 		a.block(a.owner.i, h.i)
-		a.to.post(core.JoinRequested{Node: h.node})
+		a.successor.post(core.JoinRequested{Node: h.node})
 	}
-	for end := a.now + most; a.now < end && a.raft.Configuration(a.to.i).Voters.Len() < len(a.hosts); {
+	for end := a.now + timeout; a.now < end && a.raft.Configuration(a.successor.i).Voters.Len() < len(a.hosts); {
 		a.Run(time.Millisecond)
 	}
-	a.tracef("voters: %b", a.raft.Configuration(a.to.i).Voters)
+	a.tracef("voters: %b", a.raft.Configuration(a.successor.i).Voters)
 }

@@ -27,17 +27,17 @@ const (
 
 var (
 	chaosSeeds = flag.Int("seeds", 0,
-		"number of runs of TestChaos, of which other tests make a fraction; 0 for the default of the tier")
-	chaosFirst = flag.Uint64("first", 0, "the seed of the first of them")
-	chaosSeed  = flag.Int64("seed", -1, "make only this run of TestChaos, and tell its story")
+		"number of runs of TestChaos, from which the other tests derive theirs; 0 for the default of the tier")
+	chaosFirst = flag.Uint64("first", 0, "seed of the first run")
+	chaosSeed  = flag.Int64("seed", -1, "run only this seed, and print its trace")
 )
 
 // numSeeds returns the number of runs of TestChaos.
 func numSeeds() int { return cmp.Or(*chaosSeeds, tier.Size(shortSeeds, longSeeds)) }
 
-// some returns how many of its n runs a slow test makes: a twentieth in the short tier, a fifth in the
-// long tier, and all if -seeds asks for more than the long tier has.
-func some(n int) int {
+// scaledRuns returns how many of its n runs a slow test makes: a twentieth in the short tier, a
+// fifth in the long tier, and all if -seeds asks for more than the long tier has.
+func scaledRuns(n int) int {
 	if numSeeds() > longSeeds {
 		return n
 	}
@@ -50,36 +50,37 @@ func some(n int) int {
 // requires that enough processes keep their VIPs across a restart for that case to be covered.
 func TestChaos(t *testing.T) {
 	var kept atomic.Int64
-	manyRuns(t, numSeeds(), func(seed uint64, story bool) *Chaos {
-		x := RunChaos(seed, story)
-		kept.Add(int64(x.monitor.inherited))
-		return x
+	manyRuns(t, numSeeds(), func(seed uint64, trace bool) *Chaos {
+		c := RunChaos(seed, trace)
+		kept.Add(int64(c.monitor.inherited))
+		return c
 	})
-	if t.Logf("%d addresses were kept over a restart", kept.Load()); *chaosSeed < 0 && numSeeds() == longSeeds &&
-		kept.Load() < longSeeds/25 {
-		t.Errorf("want %d at least", longSeeds/25)
+	t.Logf("%d VIPs were kept across a restart", kept.Load())
+	if *chaosSeed < 0 && numSeeds() == longSeeds && kept.Load() < longSeeds/25 {
+		t.Errorf("VIPs kept across a restart = %d, want at least %d to cover that case", kept.Load(), longSeeds/25)
 	}
 }
 
-// TestMaintenance asks the same while nodes are drained and removed, services fail, and the
-// placement moves groups for all of that.
+// TestMaintenance checks the properties of TestChaos while nodes are drained and removed, health
+// checks fail, and placement moves groups in response.
 func TestMaintenance(t *testing.T) { manyRuns(t, (numSeeds()+3)/4, RunMaintenance) }
 
-// TestNonvoters asks the same of clusters in which some nodes have no vote, and say little to each
-// other.
+// TestNonvoters checks the properties of TestChaos in clusters with non-voters, which exchange few
+// datagrams with each other.
 func TestNonvoters(t *testing.T) { manyRuns(t, (numSeeds()+7)/8, RunWithNonvoters) }
 
-// TestSharedWitness asks the same of two hosts that seldom ask their third vote.
+// TestSharedWitness checks the properties of TestChaos on two hosts with a shared witness.
 func TestSharedWitness(t *testing.T) { manyRuns(t, (numSeeds()+7)/8, RunSharedWitness) }
 
-func manyRuns(t *testing.T, runs int, run func(seed uint64, story bool) *Chaos) {
+// manyRuns calls run for each seed, in parallel, and reports every run that fails.
+func manyRuns(t *testing.T, runs int, run func(seed uint64, trace bool) *Chaos) {
 	if *chaosSeed >= 0 {
-		x := run(uint64(*chaosSeed), true)
-		for _, line := range x.Trace() {
+		c := run(uint64(*chaosSeed), true)
+		for _, line := range c.Trace() {
 			t.Log(line)
 		}
-		if wrong := x.Failure(); wrong != "" {
-			t.Fatal(wrong)
+		if failure := c.Failure(); failure != "" {
+			t.Fatal(failure)
 		}
 		return
 	}
@@ -88,9 +89,9 @@ func manyRuns(t *testing.T, runs int, run func(seed uint64, story bool) *Chaos) 
 		seeds[i] = *chaosFirst + uint64(i)
 	}
 	if *chaosSeeds == 0 {
-		seeds = append(seeds, lateSeeds(t, uint64(runs))...)
+		seeds = append(seeds, recordedSeeds(t, uint64(runs))...)
 	}
-	defer debug.SetGCPercent(debug.SetGCPercent(800)) // a run leaves much and keeps nothing
+	defer debug.SetGCPercent(debug.SetGCPercent(800)) // runs allocate a lot and retain nothing
 	var next atomic.Uint64
 	var all sync.WaitGroup
 	var mu sync.Mutex
@@ -100,25 +101,25 @@ func manyRuns(t *testing.T, runs int, run func(seed uint64, story bool) *Chaos) 
 		all.Go(func() {
 			for i := next.Add(1) - 1; i < uint64(len(seeds)); i = next.Add(1) - 1 {
 				seed := seeds[i]
-				x := run(seed, false)
+				c := run(seed, false)
 				mu.Lock()
-				worst = max(worst, x.SettleTime)
-				if wrong := x.Failure(); wrong != "" {
+				worst = max(worst, c.SettleTime)
+				if failure := c.Failure(); failure != "" {
 					failed++
-					t.Errorf("seed %d: %s\n\tits story: go test ./tests/sim -run '%s$' -v -seed %d",
-						seed, wrong, t.Name(), seed)
+					t.Errorf("seed %d: %s\n\tto print the trace: go test ./tests/sim -run '%s$' -v -seed %d",
+						seed, failure, t.Name(), seed)
 				}
 				mu.Unlock()
 			}
 		})
 	}
 	all.Wait()
-	t.Logf("%d runs, %d failed; settled at worst %v after all was well", len(seeds), failed, worst)
+	t.Logf("%d runs, %d failed; the slowest settled %v after the faults ended", len(seeds), failed, worst)
 }
 
-// lateSeeds are what a test makes besides its usual runs: those in which a rule shows late, or that
-// failed once.
-func lateSeeds(t *testing.T, usual uint64) (seeds []uint64) {
+// recordedSeeds returns the seeds that a test runs in addition to its usual ones: those that detect
+// a mutant, and those that have failed before.
+func recordedSeeds(t *testing.T, usual uint64) (seeds []uint64) {
 	text := must.Get(os.ReadFile("mutants/testdata/seeds.txt"))(t)
 	for line := range strings.Lines(string(text)) {
 		var rule, test string
@@ -136,7 +137,7 @@ func lateSeeds(t *testing.T, usual uint64) (seeds []uint64) {
 // TestChaosIsDeterministic checks that a seed always produces the same run, so that failures can be
 // replayed.
 func TestChaosIsDeterministic(t *testing.T) {
-	for i := range uint64(some(24)) {
+	for i := range uint64(scaledRuns(24)) {
 		seed := i
 		run := RunChaos
 		if i%3 == 0 {
@@ -144,7 +145,8 @@ func TestChaosIsDeterministic(t *testing.T) {
 		}
 		a, b := run(seed, true), run(seed, true)
 		if !slices.Equal(a.Trace(), b.Trace()) {
-			t.Fatalf("seed %d tells two stories, of %d and of %d lines", seed, len(a.Trace()), len(b.Trace()))
+			t.Fatalf("two runs of seed %d have different traces (%d and %d lines), want identical ones",
+				seed, len(a.Trace()), len(b.Trace()))
 		}
 	}
 }

@@ -11,7 +11,7 @@
 //	go test ./tests/sim -run 'TestChaos$' -seeds 20000     # more runs on all cores, about 5 ms each
 //	go test ./tests/sim -run 'TestChaos$' -first 5000000   # a different range of seeds
 //	go test ./tests/sim -run 'TestChaos$' -seed 4711 -v    # one run, with its trace
-//	go test ./tests/sim -run TestStories -update           # update the golden traces in testdata
+//	go test ./tests/sim -run TestStories/NAME              # one story in testdata/stories
 //
 // A simulated process is a set of coroutines: the agent's loop, its two workers and one for each
 // task. A coroutine runs until it waits, so nothing depends on the Go scheduler. The agent's calls

@@ -9,26 +9,26 @@ type scheduledEvent struct {
 	do  func()
 }
 
-func (m scheduledEvent) before(o scheduledEvent) bool {
-	return m.at < o.at || m.at == o.at && m.seq < o.seq
+func (e scheduledEvent) before(o scheduledEvent) bool {
+	return e.at < o.at || e.at == o.at && e.seq < o.seq
 }
 
 // An eventHeap is a min-heap of scheduled events. It does not use container/heap, which would
 // allocate for each of the thousands of events in a run.
 type eventHeap []scheduledEvent
 
-func (q *eventHeap) push(m scheduledEvent) {
-	h := append(*q, m)
+func (q *eventHeap) push(e scheduledEvent) {
+	h := append(*q, e)
 	i := len(h) - 1
 	for i > 0 {
 		up := (i - 1) / 2
-		if !m.before(h[up]) {
+		if !e.before(h[up]) {
 			break
 		}
 		h[i] = h[up]
 		i = up
 	}
-	h[i] = m
+	h[i] = e
 	*q = h
 }
 

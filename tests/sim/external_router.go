@@ -63,18 +63,19 @@ func RunExternalRouter(seed uint64, outranked fsm.Outranked, trace bool) *Chaos 
 
 // checkAdvertiserPlacement describes a group that keeps changing owner or is not on the only host
 // that can send adverts. It returns the empty string if there is none.
-func (x *Chaos) checkAdvertiserPlacement() string {
-	x.Run(manualReleaseHoldoff + time.Second)
-	before := x.state(x.leader()).Assignments
-	x.Run(3 * time.Second)
-	speaker, st := x.hosts[len(x.hosts)-1].node, x.state(x.leader())
-	_, member := st.Nodes[speaker.ID]
+func (c *Chaos) checkAdvertiserPlacement() string {
+	c.Run(manualReleaseHoldoff + time.Second)
+	before := c.state(c.leader()).Assignments
+	c.Run(3 * time.Second)
+	advertiser := c.hosts[len(c.hosts)-1].node
+	st := c.state(c.leader())
+	_, member := st.Nodes[advertiser.ID]
 	for _, name := range slices.Sorted(maps.Keys(st.Assignments)) {
 		switch a := st.Assignments[name]; {
 		case a.Epoch != before[name].Epoch:
-			return name + " is passed round"
-		case x.env.MuteHosts == len(x.hosts)-1 && member && a.Owner != speaker.ID:
-			return name + " is not with the host that can speak"
+			return "group " + name + " keeps changing its owner, want it to stay"
+		case c.env.MuteHosts == len(c.hosts)-1 && member && a.Owner != advertiser.ID:
+			return "group " + name + " is not on " + advertiser.Name + ", the only host that can send adverts"
 		}
 	}
 	return ""
@@ -86,28 +87,28 @@ const manualReleaseHoldoff = 10 * time.Second
 // tickExternalRouter sends the external router's adverts and reschedules itself until the faults
 // end. It occasionally changes the router's priority, pauses it, or toggles a host's advert source
 // address.
-func (x *Chaos) tickExternalRouter() {
-	if x.healed {
+func (c *Chaos) tickExternalRouter() {
+	if c.healed {
 		return
 	}
-	if x.chance(0.05) {
-		x.externalPriority = [...]vrrpcompat.Priority{0, 0, 100, 254, 255}[x.rng.IntN(5)]
-		x.tracef("the router outside has priority %d", x.externalPriority)
+	if c.chance(0.05) {
+		c.externalPriority = [...]vrrpcompat.Priority{0, 0, 100, 254, 255}[c.rng.IntN(5)]
+		c.tracef("the external router has priority %d", c.externalPriority)
 	}
-	if h := x.hosts[x.rng.IntN(len(x.hosts))]; x.chance(0.02) {
+	if h := c.hosts[c.rng.IntN(len(c.hosts))]; c.chance(0.02) {
 		h.setAdvertSource(h.noAdvertSource)
 	}
-	if x.externalPriority != 0 {
-		for _, h := range x.hosts {
-			if h.isRunning() && !h.noCarrier && !x.chance(0.1) {
-				h.receiveExternalAdvert(x.externalPriority)
+	if c.externalPriority != 0 {
+		for _, h := range c.hosts {
+			if h.isRunning() && !h.noCarrier && !c.chance(0.1) {
+				h.receiveExternalAdvert(c.externalPriority)
 			}
 		}
 	}
-	x.after(x.jitter(advertInterval/8, advertInterval/4), x.tickExternalRouter)
+	c.after(c.jitter(advertInterval/8, advertInterval/4), c.tickExternalRouter)
 }
 
-var errNoAdvertSource = errors.New("there is no address to send from")
+var errNoAdvertSource = errors.New("no source address for adverts")
 
 // setAdvertSource adds or removes the source address that the host needs to send adverts.
 func (h *host) setAdvertSource(available bool) {
@@ -184,7 +185,7 @@ func (p *process) checkGate(addr netip.Addr) {
 		for _, v := range p.vrrp.virtuals[group] {
 			for _, a := range v.Addresses {
 				if a == addr && at < p.vrrp.lastDrainAt && p.w.now-at < advertInterval*5/2 {
-					p.w.violatef("n%d opens %s or keeps it open, and has heard a router with a better claim",
+					p.w.violatef("n%d opens or extends the fence of %s although it received an outranking VRRP advert",
 						p.i+1, addr)
 				}
 			}

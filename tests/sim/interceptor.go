@@ -56,77 +56,77 @@ func messageKind(msg any) string {
 
 func matches(pattern, s string) bool { return pattern == "*" || pattern == s }
 
-func (l packet) matches(kind, from, to string) bool {
-	return matches(kind, l.kind) && matches(from, l.from.node.Name) && matches(to, l.to.node.Name)
+func (p packet) matches(kind, from, to string) bool {
+	return matches(kind, p.kind) && matches(from, p.from.node.Name) && matches(to, p.to.node.Name)
 }
 
 // addRule adds a rule that takes precedence over all earlier ones.
-func (p *interceptor) addRule(action ruleAction, kind, from, to string) {
-	p.rules = append(p.rules, interceptRule{action, kind, from, to})
+func (ic *interceptor) addRule(action ruleAction, kind, from, to string) {
+	ic.rules = append(ic.rules, interceptRule{action, kind, from, to})
 }
 
 // intercept applies the rules to a datagram and reports whether it was dropped or delayed.
-func (p *interceptor) intercept(w *World, from, to *host, msg any) bool {
-	l := packet{messageKind(msg), from, to, msg}
+func (ic *interceptor) intercept(w *World, from, to *host, msg any) bool {
+	p := packet{messageKind(msg), from, to, msg}
 	action := actionPass
-	for _, r := range p.rules {
-		if l.matches(r.kind, r.from, r.to) {
+	for _, r := range ic.rules {
+		if p.matches(r.kind, r.from, r.to) {
 			action = r.action
 		}
 	}
-	p.recordLast(l)
+	ic.recordLast(p)
 	switch action {
 	case actionDelay:
-		p.delayed = append(p.delayed, l)
-		w.tracef("%s of %s to %s is kept", l.kind, l.from.node.Name, l.to.node.Name)
+		ic.delayed = append(ic.delayed, p)
+		w.tracef("%s from %s to %s is delayed", p.kind, p.from.node.Name, p.to.node.Name)
 	case actionDrop:
-		w.tracef("%s of %s to %s is dropped", l.kind, l.from.node.Name, l.to.node.Name)
+		w.tracef("%s from %s to %s is dropped", p.kind, p.from.node.Name, p.to.node.Name)
 	}
 	return action != actionPass
 }
 
-func (p *interceptor) recordLast(l packet) {
-	for i, o := range p.last {
-		if o.kind == l.kind && o.from == l.from && o.to == l.to {
-			p.last[i] = l
+func (ic *interceptor) recordLast(p packet) {
+	for i, o := range ic.last {
+		if o.kind == p.kind && o.from == p.from && o.to == p.to {
+			ic.last[i] = p
 			return
 		}
 	}
-	p.last = append(p.last, l)
+	ic.last = append(ic.last, p)
 }
 
 // deliver delivers the matching delayed datagrams, and lets future matching datagrams pass.
-func (p *interceptor) deliver(w *World, kind, from, to string) {
+func (ic *interceptor) deliver(w *World, kind, from, to string) {
 	var left []packet
-	for _, l := range p.delayed {
-		if !l.matches(kind, from, to) {
-			left = append(left, l)
+	for _, p := range ic.delayed {
+		if !p.matches(kind, from, to) {
+			left = append(left, p)
 			continue
 		}
-		l.deliver(w)
+		p.deliver(w)
 	}
-	p.delayed = left
-	p.addRule(actionPass, kind, from, to)
+	ic.delayed = left
+	ic.addRule(actionPass, kind, from, to)
 }
 
-func (l packet) deliver(w *World) {
-	w.tracef("%s of %s comes to %s", l.kind, l.from.node.Name, l.to.node.Name)
-	w.after(time.Microsecond, func() { l.to.post(core.Datagram{Message: l.message}) })
+func (p packet) deliver(w *World) {
+	w.tracef("%s from %s is delivered to %s", p.kind, p.from.node.Name, p.to.node.Name)
+	w.after(time.Microsecond, func() { p.to.post(core.Datagram{Message: p.message}) })
 }
 
 // repeat delivers a duplicate of the most recent datagram of a kind between two hosts.
-func (p *interceptor) repeat(w *World, kind string, from, to *host) {
-	for _, l := range p.last {
-		if l.kind == kind && l.from == from && l.to == to {
-			l.deliver(w)
+func (ic *interceptor) repeat(w *World, kind string, from, to *host) {
+	for _, p := range ic.last {
+		if p.kind == kind && p.from == from && p.to == to {
+			p.deliver(w)
 		}
 	}
 }
 
 // hasDelayed reports whether any delayed datagram matches.
-func (p *interceptor) hasDelayed(kind, from, to string) bool {
-	for _, l := range p.delayed {
-		if l.matches(kind, from, to) {
+func (ic *interceptor) hasDelayed(kind, from, to string) bool {
+	for _, p := range ic.delayed {
+		if p.matches(kind, from, to) {
 			return true
 		}
 	}

@@ -63,7 +63,7 @@ func storyDownload(_ *Story, a storyArgs) {
 	h := a.host(0)
 	addr := a.address(1)
 	if !h.alive || !h.holds(addr) || h.downloads[addr] != nil {
-		a.failf("n%d does not hold %s, or already has a download from it", h.i+1, zonedAddrs[addr])
+		a.failf("cannot start a download: n%d does not hold %s, or already has a download from it", h.i+1, zonedAddrs[addr])
 	}
 	h.downloads[addr] = &keptDownload{server: h.process, addr: addr}
 	h.downloads[addr].run()

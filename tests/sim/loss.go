@@ -16,7 +16,10 @@ func RunWithLossAndPauses(seed uint64, trace bool) *Chaos {
 func lossEnv(seed uint64) Env {
 	r := rand.New(rand.NewPCG(seed, 7))
 	e := FaultFreeEnv([]int{3, 3, 3, 5}[r.IntN(4)])
-	e.Level, e.Faults, e.ExtremeDrift, e.ProbeTime = fsm.Level, 12, r.IntN(2) == 0, 10*time.Millisecond
+	e.Level = fsm.Level
+	e.Faults = 12
+	e.ExtremeDrift = r.IntN(2) == 0
+	e.ProbeTime = 10 * time.Millisecond
 	e.Net = NetQuality{Dup: 0.1, Late: 0.05 * float64(r.IntN(3)), Latest: 2 * e.Leases[0]}
 	if r.IntN(4) == 0 {
 		e.Slow = 0.1
@@ -46,42 +49,42 @@ func lossEnv(seed uint64) Env {
 }
 
 // injectLossOrPause injects one fault, usually on the host that holds the first VIP.
-func (x *Chaos) injectLossOrPause() {
-	h := x.Holder(0)
-	if h == nil || x.chance(0.2) {
-		h = x.hosts[x.rng.IntN(len(x.hosts))]
+func (c *Chaos) injectLossOrPause() {
+	h := c.Holder(0)
+	if h == nil || c.chance(0.2) {
+		h = c.hosts[c.rng.IntN(len(c.hosts))]
 	}
-	switch x.rng.IntN(6) {
+	switch c.rng.IntN(6) {
 	case 0, 1:
-		in := x.oneOf(0, 0.6, 0.8, 0.95)
-		out := x.oneOf(0, 0, 0.6, 0.95)
-		x.tracef("FAULT loss of %v in and %v out, n%d", in, out, h.i+1)
-		x.setLoss(h.i, in, out)
-		x.after(x.jitter(x.lease, 4*x.lease), func() { x.setLoss(h.i, 0, 0) })
+		in := c.oneOf(0, 0.6, 0.8, 0.95)
+		out := c.oneOf(0, 0, 0.6, 0.95)
+		c.tracef("FAULT loss of %v in and %v out, n%d", in, out, h.i+1)
+		c.setLoss(h.i, in, out)
+		c.after(c.jitter(c.lease, 4*c.lease), func() { c.setLoss(h.i, 0, 0) })
 	case 2:
-		x.tracef("FAULT stalled daemon, n%d", h.i+1)
-		x.freezeTemporarily(h)
+		c.tracef("FAULT stalled daemon, n%d", h.i+1)
+		c.freezeTemporarily(h)
 	case 3:
-		x.pauseHost(h, x.jitter(x.lease/2, 4*x.lease))
+		c.pauseHost(h, c.jitter(c.lease/2, 4*c.lease))
 	default:
-		x.injectFault()
+		c.injectFault()
 	}
 }
 
 // pauseHost pauses a whole host, whose clock keeps running. Unlike a stalled daemon, it misses the
 // packets that are sent to it meanwhile.
-func (x *Chaos) pauseHost(h *host, d time.Duration) {
+func (c *Chaos) pauseHost(h *host, d time.Duration) {
 	if !h.isRunning() {
 		return
 	}
-	x.tracef("FAULT paused host, n%d", h.i+1)
+	c.tracef("FAULT paused host, n%d", h.i+1)
 	h.freeze()
-	x.isolate(h.i)
+	c.isolate(h.i)
 	p := h.process
-	x.after(d, func() {
-		for o := range x.hosts {
-			x.unblock(o, h.i)
-			x.unblock(h.i, o)
+	c.after(d, func() {
+		for o := range c.hosts {
+			c.unblock(o, h.i)
+			c.unblock(h.i, o)
 		}
 		p.thaw()
 	})

@@ -12,8 +12,7 @@ import (
 // serviceCheck is the name of the only health check in maintenance runs.
 const serviceCheck = "service"
 
-// maintenanceEnv draws the surroundings of a run of TestMaintenance: those of TestChaos, with a
-// document whose groups follow priorities, loads and checks.
+// maintenanceEnv is like chaosEnv, but its groups are placed by priority, load and health checks.
 func maintenanceEnv(seed uint64) Env {
 	e := chaosEnv(seed)
 	r := rand.New(rand.NewPCG(seed, 3))
@@ -75,13 +74,13 @@ func (w *World) submitCommand(cmd fsm.Command) bool {
 }
 
 // toggleDrain drains h, or undrains it if it is drained.
-func (x *Chaos) toggleDrain(h *host) {
-	l := x.leader()
+func (c *Chaos) toggleDrain(h *host) {
+	l := c.leader()
 	if l == nil {
 		return
 	}
-	if _, known := x.state(l).Nodes[h.node.ID]; known {
-		x.submitCommand(fsm.Command{Drain: &fsm.Drain{Node: h.node.ID, Drained: !x.state(l).Drained[h.node.ID]}})
+	if _, known := c.state(l).Nodes[h.node.ID]; known {
+		c.submitCommand(fsm.Command{Drain: &fsm.Drain{Node: h.node.ID, Drained: !c.state(l).Drained[h.node.ID]}})
 	}
 }
 
@@ -102,7 +101,7 @@ func (w *World) undrain() {
 }
 
 // toggleCheck switches h's health check between passing and failing.
-func (x *Chaos) toggleCheck(h *host) { h.reportHealth(h.checkFails) }
+func (c *Chaos) toggleCheck(h *host) { h.reportHealth(h.checkFails) }
 
 // reportHealth sets the result of the host's health check and reports it to the agent.
 func (h *host) reportHealth(healthy bool) {
@@ -113,13 +112,13 @@ func (h *host) reportHealth(healthy bool) {
 }
 
 // removeNode permanently removes h from the cluster, provided that at least three nodes remain.
-func (x *Chaos) removeNode(h *host) {
-	l := x.leader()
+func (c *Chaos) removeNode(h *host) {
+	l := c.leader()
 	if l == nil {
 		return
 	}
-	if _, known := x.state(l).Nodes[h.node.ID]; known && len(x.state(l).Nodes) > 3 {
-		x.submitCommand(fsm.Command{Retire: &fsm.Retire{Node: h.node.ID}})
+	if _, known := c.state(l).Nodes[h.node.ID]; known && len(c.state(l).Nodes) > 3 {
+		c.submitCommand(fsm.Command{Retire: &fsm.Retire{Node: h.node.ID}})
 	}
 }
 
@@ -142,16 +141,17 @@ type hookChecker struct {
 
 // Transition checks that e starts from the last reported state of its group and ends in a valid
 // state.
-func (t hookChecker) Transition(e core.Transition) {
+func (c hookChecker) Transition(e core.Transition) {
 	// From is empty if the group was deleted and recreated.
-	if last := t.last[e.Group]; e.From != last && (e.From != "" || last == "active") {
-		t.w.violatef("n%d: hooks are told that %s was %q, and were told last that it is %q",
-			t.i+1, e.Group, e.From, t.last[e.Group])
+	if last := c.last[e.Group]; e.From != last && (e.From != "" || last == "active") {
+		c.w.violatef("n%d: hook transition of group %s starts from state %q, want the last reported state %q",
+			c.i+1, e.Group, e.From, c.last[e.Group])
 	}
 	switch e.To {
 	case "active", "backup", "fault":
 	default:
-		t.w.violatef("n%d: hooks are told that %s is %q", t.i+1, e.Group, e.To)
+		c.w.violatef("n%d: hook transition of group %s ends in state %q, want active, backup or fault",
+			c.i+1, e.Group, e.To)
 	}
-	t.last[e.Group] = e.To
+	c.last[e.Group] = e.To
 }

@@ -9,49 +9,50 @@ import (
 
 // changeMembers injects a membership fault. It either runs one of two scripted sequences of voter
 // changes, or makes h request to join and tries to revoke its vote.
-func (x *Chaos) changeMembers(h *host) {
-	l := x.leader()
-	if l == nil || !x.state(l).Formed() {
+func (c *Chaos) changeMembers(h *host) {
+	l := c.leader()
+	if l == nil || !c.state(l).Formed() {
 		return
 	}
-	switch x.rng.IntN(5) {
+	switch c.rng.IntN(5) {
 	case 0, 1:
-		x.withNonLeaderOwner(x.rollBackVoterChange)
+		c.withNonLeaderOwner(c.rollBackVoterChange)
 	case 2, 3:
-		x.withNonLeaderOwner(x.joinTwoAndPartition)
+		c.withNonLeaderOwner(c.joinTwoAndPartition)
 	default:
-		if x.requestJoin(l, h); h != l {
-			x.revokeVote(l, h)
+		c.requestJoin(l, h)
+		if h != l {
+			c.revokeVote(l, h)
 		}
 	}
 }
 
 // withNonLeaderOwner picks a random group, moves leadership away from its owner if necessary, and
 // calls do once the leader has been in office for a short time.
-func (x *Chaos) withNonLeaderOwner(do func(l, owner *host, group string)) {
-	owner, group := x.randomOwner()
+func (c *Chaos) withNonLeaderOwner(do func(l, owner *host, group string)) {
+	owner, group := c.randomOwner()
 	if owner == nil {
 		return
 	}
-	l := x.leader()
+	l := c.leader()
 	if l == owner {
-		for _, h := range x.voters(l) {
-			if h != owner && x.campaign(h.i, raftmodel.Forced) {
+		for _, h := range c.voters(l) {
+			if h != owner && c.campaign(h.i, raftmodel.Forced) {
 				l = h
 				break
 			}
 		}
 	}
-	x.afterUnlessHealed(x.jitter(20*time.Millisecond, 40*time.Millisecond), func() {
-		if l != owner && l.isRunning() && x.raft.IsLeader(l.i) {
+	c.afterUnlessHealed(c.jitter(20*time.Millisecond, 40*time.Millisecond), func() {
+		if l != owner && l.isRunning() && c.raft.IsLeader(l.i) {
 			do(l, owner, group)
 		}
 	})
 }
 
 // requestJoin sends a join request from h to the leader l, unless h is already a member.
-func (x *Chaos) requestJoin(l, h *host) {
-	if _, known := x.state(l).Nodes[h.node.ID]; h.isRunning() && !known {
+func (c *Chaos) requestJoin(l, h *host) {
+	if _, known := c.state(l).Nodes[h.node.ID]; h.isRunning() && !known {
 		l.post(core.JoinRequested{Node: h.node})
 	}
 }
@@ -60,30 +61,31 @@ func (x *Chaos) requestJoin(l, h *host) {
 // appended. It keeps the normal spacing between voter changes, and requires that l reaches a
 // majority without h, since l might otherwise never commit again. The node keeps running, and the
 // leader later restores its vote.
-func (x *Chaos) revokeVote(l, h *host) bool {
-	if !l.mayChangeVoters() || !x.hasMajorityWithout(l, h) {
+func (c *Chaos) revokeVote(l, h *host) bool {
+	if !l.mayChangeVoters() || !c.hasMajorityWithout(l, h) {
 		return false
 	}
-	revoke := x.raft.Remove
-	if x.chance(0.5) {
-		revoke = x.raft.Demote
+	revoke := c.raft.Remove
+	if c.chance(0.5) {
+		revoke = c.raft.Demote
 	}
 	if _, err := revoke(l.i, h.i); err != nil {
 		return false
 	}
-	x.tracef("n%d takes n%d's vote away: %v", l.i+1, h.i+1, x.raft.Configuration(l.i))
-	x.replicateAll(l)
+	c.tracef("n%d revokes the vote of n%d: %v", l.i+1, h.i+1, c.raft.Configuration(l.i))
+	c.replicateAll(l)
 	return true
 }
 
-func (x *Chaos) hasMajorityWithout(l, without *host) bool {
+func (c *Chaos) hasMajorityWithout(l, without *host) bool {
 	remaining := 0
 	reachable := 0
-	for _, h := range x.voters(l) {
+	for _, h := range c.voters(l) {
 		if h == without {
 			continue
 		}
-		if remaining++; h == l || x.now-l.lastReceived[h.i] < x.lease {
+		remaining++
+		if h == l || c.now-l.lastReceived[h.i] < c.lease {
 			reachable++
 		}
 	}
@@ -91,10 +93,10 @@ func (x *Chaos) hasMajorityWithout(l, without *host) bool {
 }
 
 // voters returns the hosts that are voters according to the given host's log.
-func (x *Chaos) voters(of *host) []*host {
+func (c *Chaos) voters(of *host) []*host {
 	var out []*host
-	for _, h := range x.hosts {
-		if x.raft.Configuration(of.i).Voters.Has(h.i) {
+	for _, h := range c.hosts {
+		if c.raft.Configuration(of.i).Voters.Has(h.i) {
 			out = append(out, h)
 		}
 	}
@@ -104,8 +106,8 @@ func (x *Chaos) voters(of *host) []*host {
 // rollBackVoterChange makes the leader append a voter change only to its own log, and partitions it
 // together with the owner. The remaining hosts elect a new leader, which makes a different voter
 // change and reassigns the group (lease.md, V5).
-func (x *Chaos) rollBackVoterChange(l, owner *host, group string) {
-	voters := x.voters(l)
+func (c *Chaos) rollBackVoterChange(l, owner *host, group string) {
+	voters := c.voters(l)
 	if len(voters) < 4 || !l.mayChangeVoters() {
 		return
 	}
@@ -120,22 +122,22 @@ func (x *Chaos) rollBackVoterChange(l, owner *host, group string) {
 	}
 	next := rest[0]
 	gone := rest[1]
-	x.tracef("ROLL BACK: n%d cut off with the owner n%d, n%d follows", l.i+1, owner.i+1, next.i+1)
-	x.healNetwork()
-	x.isolate(l.i)
-	x.unblock(l.i, owner.i)
-	x.unblock(owner.i, l.i)
-	x.blockStreams(l.i, owner.i)
-	x.revokeVote(l, gone)
-	x.afterUnlessHealed(x.jitter(5*time.Millisecond, 20*time.Millisecond), func() {
-		x.campaign(next.i, raftmodel.Forced)
+	c.tracef("ROLL BACK: n%d is partitioned with the owner n%d, n%d becomes the leader", l.i+1, owner.i+1, next.i+1)
+	c.healNetwork()
+	c.isolate(l.i)
+	c.unblock(l.i, owner.i)
+	c.unblock(owner.i, l.i)
+	c.blockStreams(l.i, owner.i)
+	c.revokeVote(l, gone)
+	c.afterUnlessHealed(c.jitter(5*time.Millisecond, 20*time.Millisecond), func() {
+		c.campaign(next.i, raftmodel.Forced)
 	})
-	x.afterUnlessHealed(x.jitter(25*time.Millisecond, 60*time.Millisecond), func() {
-		x.isolatePair(l, owner)
-		x.pollUntil(6*x.lease, func() bool {
-			return next.isRunning() && x.raft.IsLeader(next.i) && x.revokeVote(next, l)
+	c.afterUnlessHealed(c.jitter(25*time.Millisecond, 60*time.Millisecond), func() {
+		c.isolatePair(l, owner)
+		c.pollUntil(6*c.lease, func() bool {
+			return next.isRunning() && c.raft.IsLeader(next.i) && c.revokeVote(next, l)
 		}, func() {
-			x.pollUntil(2*x.lease, func() bool { return next.isRunning() && x.move(group, next) }, func() {})
+			c.pollUntil(2*c.lease, func() bool { return next.isRunning() && c.move(group, next) }, func() {})
 		})
 	})
 }
@@ -143,9 +145,9 @@ func (x *Chaos) rollBackVoterChange(l, owner *host, group string) {
 // joinTwoAndPartition grows the cluster from three voters to five, and partitions the owner
 // together with one voter. Those two are a majority of the old voter set, while the rest are a
 // majority of the new one.
-func (x *Chaos) joinTwoAndPartition(l, owner *host, group string) {
-	voters := x.voters(l)
-	if len(x.hosts) < 5 || len(voters) != 3 || !x.raft.Configuration(l.i).Voters.Has(owner.i) {
+func (c *Chaos) joinTwoAndPartition(l, owner *host, group string) {
+	voters := c.voters(l)
+	if len(c.hosts) < 5 || len(voters) != 3 || !c.raft.Configuration(l.i).Voters.Has(owner.i) {
 		return
 	}
 	var ally *host
@@ -154,53 +156,53 @@ func (x *Chaos) joinTwoAndPartition(l, owner *host, group string) {
 			ally = h
 		}
 	}
-	x.tracef("JOIN IN HASTE: the owner n%d, with n%d, against n%d", owner.i+1, ally.i+1, l.i+1)
-	x.healNetwork()
+	c.tracef("TWO JOINS: the owner n%d and n%d are partitioned from n%d", owner.i+1, ally.i+1, l.i+1)
+	c.healNetwork()
 	hasVoters := func(n int) bool {
-		return l.isRunning() && x.raft.IsLeader(l.i) && len(x.voters(l)) >= n && x.raft.Voters(l.i).LastCommitted
+		return l.isRunning() && c.raft.IsLeader(l.i) && len(c.voters(l)) >= n && c.raft.Voters(l.i).LastCommitted
 	}
-	split := func() { x.isolatePair(owner, ally) }
-	if x.chance(0.5) { // the owner does not see the voter changes
-		for _, h := range x.hosts {
-			x.blockStreams(owner.i, h.i)
-			x.requestJoin(l, h)
+	split := func() { c.isolatePair(owner, ally) }
+	if c.chance(0.5) { // the owner does not see the voter changes
+		for _, h := range c.hosts {
+			c.blockStreams(owner.i, h.i)
+			c.requestJoin(l, h)
 		}
-		x.pollUntil(12*x.lease, func() bool { return hasVoters(5) }, split)
+		c.pollUntil(12*c.lease, func() bool { return hasVoters(5) }, split)
 		return
 	}
 	// The other voters have no record of the owner's lease, and the voter changes take less than
 	// one lease.
-	for _, h := range x.hosts {
+	for _, h := range c.hosts {
 		if h != ally {
-			x.blockDatagrams(owner.i, h.i)
+			c.blockDatagrams(owner.i, h.i)
 		}
 	}
-	x.afterUnlessHealed(x.lease*5/4, func() {
-		for _, h := range x.hosts {
-			x.requestJoin(l, h)
+	c.afterUnlessHealed(c.lease*5/4, func() {
+		for _, h := range c.hosts {
+			c.requestJoin(l, h)
 		}
 	})
-	x.pollUntil(8*x.lease, func() bool { return hasVoters(4) }, split)
-	x.pollUntil(12*x.lease, func() bool { return hasVoters(5) && x.move(group, l) }, func() {})
+	c.pollUntil(8*c.lease, func() bool { return hasVoters(4) }, split)
+	c.pollUntil(12*c.lease, func() bool { return hasVoters(5) && c.move(group, l) }, func() {})
 }
 
 // isolatePair partitions a and b from all other hosts, but not from each other.
-func (x *Chaos) isolatePair(a, b *host) {
-	x.isolate(a.i)
-	x.isolate(b.i)
-	x.unblock(a.i, b.i)
-	x.unblock(b.i, a.i)
+func (c *Chaos) isolatePair(a, b *host) {
+	c.isolate(a.i)
+	c.isolate(b.i)
+	c.unblock(a.i, b.i)
+	c.unblock(b.i, a.i)
 }
 
 // pollUntil checks cond every millisecond and calls do once it is true. It gives up after timeout,
 // or when the fault phase ends.
-func (x *Chaos) pollUntil(timeout time.Duration, cond func() bool, do func()) {
-	if timeout <= 0 || x.healed {
+func (c *Chaos) pollUntil(timeout time.Duration, cond func() bool, do func()) {
+	if timeout <= 0 || c.healed {
 		return
 	}
 	if cond() {
 		do()
 		return
 	}
-	x.afterUnlessHealed(time.Millisecond, func() { x.pollUntil(timeout-time.Millisecond, cond, do) })
+	c.afterUnlessHealed(time.Millisecond, func() { c.pollUntil(timeout-time.Millisecond, cond, do) })
 }

@@ -33,8 +33,7 @@ func (w *World) tracef(format string, args ...any) {
 	}
 }
 
-// timestamp formats the current true time in milliseconds. A brief trace rounds it, so that golden
-// files survive small timing changes.
+// timestamp formats the current true time in milliseconds. A brief trace rounds it.
 func (w *World) timestamp() string {
 	if w.monitor.brief {
 		return fmt.Sprintf("%6d ", w.now.Round(time.Millisecond).Milliseconds())
@@ -55,7 +54,7 @@ func (w *World) traceFence(h *host, addr netip.Addr, until election.Instant) {
 	switch {
 	case !w.monitor.tracing:
 	case until == 0:
-		w.tracef("n%d fence of %s shut", h.i+1, addr)
+		w.tracef("n%d fence of %s closed", h.i+1, addr)
 	case !w.monitor.brief || !h.clock().Before(before):
 		w.tracef("n%d fence of %s open for %v", h.i+1, addr, until.Sub(h.clock()).Round(time.Millisecond))
 	}
@@ -81,11 +80,12 @@ func (w *World) checkExclusion(h *host, a int) {
 		return
 	}
 	if h.hasAddress(a) && !h.lifetimeFence && !h.fence[a].set {
-		w.violatef("n%d has %s without an entry in the fence", h.i+1, zonedAddrs[a])
+		w.violatef("n%d has %s configured without a fence entry, want the entry written first", h.i+1, zonedAddrs[a])
 	}
 	for _, o := range w.hosts {
 		if o != h && o.canAnswer(a) && !w.allowsDualOwners(a, h, o) {
-			w.violatef("n%d and n%d answer for %s", min(h.i, o.i)+1, max(h.i, o.i)+1, zonedAddrs[a])
+			w.violatef("split brain: n%d and n%d can both send from %s, want at most one host",
+				min(h.i, o.i)+1, max(h.i, o.i)+1, zonedAddrs[a])
 		}
 	}
 	w.trackOutages(a)
@@ -99,7 +99,8 @@ func (w *World) trackOutages(a int) {
 	if a != 0 {
 		return
 	}
-	v, h := &w.monitor, w.Holder(0)
+	v := &w.monitor
+	h := w.Holder(0)
 	if h == nil {
 		v.servedUntil = min(v.servedUntil, w.now)
 		return
@@ -129,7 +130,8 @@ func (w *World) checkEpochs(h *host, applied raftmodel.Applied) {
 	for _, g := range applied.State.Document.Groups {
 		e := applied.State.Assignments[g.Name].Epoch
 		if e < h.epochs[g.Name] && e != 0 && !applied.Restored {
-			w.violatef("at n%d the epoch of %s steps back from %d to %d", h.i+1, g.Name, h.epochs[g.Name], e)
+			w.violatef("on n%d the epoch of group %s decreased from %d to %d, want it never to decrease",
+				h.i+1, g.Name, h.epochs[g.Name], e)
 		}
 		h.epochs[g.Name] = e
 	}
@@ -141,10 +143,10 @@ func (w *World) checkEpochs(h *host, applied raftmodel.Applied) {
 func (w *World) unsettledReason() string {
 	l := w.leader()
 	if l == nil {
-		return "nobody leads"
+		return "there is no leader"
 	}
 	if left := w.removedVoter(l); left != nil {
-		return fmt.Sprintf("n%d was removed and has a vote", left.i+1)
+		return fmt.Sprintf("n%d was removed but is still a voter", left.i+1)
 	}
 	doc := w.state(l).Document
 	for a, p := range Addresses {
@@ -155,11 +157,12 @@ func (w *World) unsettledReason() string {
 			case h.holds(a):
 				holders++
 			case h.hasAddress(a) || h.fence[a].set:
-				return fmt.Sprintf("n%d has leavings of %s", h.i+1, p.Addr())
+				return fmt.Sprintf("n%d has a stale address or fence entry for %s", h.i+1, p.Addr())
 			}
 		}
 		if wanted && holders != 1 || !wanted && holders != 0 {
-			return fmt.Sprintf("%s has %d holders; wanted: %v", p.Addr(), holders, wanted)
+			return fmt.Sprintf("%s has %d holders (in the configuration: %v), want 1 if it is configured and 0 otherwise",
+				p.Addr(), holders, wanted)
 		}
 	}
 	return ""

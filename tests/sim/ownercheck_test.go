@@ -111,10 +111,10 @@ func TestOwnerCheckFailureMovesGroup(t *testing.T) {
 	c.run(30 * time.Second)
 	c.wantStarts(2)
 	if took := c.starts[1].at - c.starts[0].at; took > 2*time.Second {
-		c.fail("the group moved after %v, but the service failed after 1s", took)
+		c.fail("the group moved after %v, want at most 2s for a service that failed after 1s", took)
 	}
 	if got := c.state(c.owner()).Assignments["web"].Reason; got != fsm.ReasonCheck {
-		c.fail("the group moved for the reason %s", got)
+		c.fail("reason for the move = %s, want %s", got, fsm.ReasonCheck)
 	}
 }
 
@@ -130,11 +130,12 @@ func TestOwnerCheckBacksOff(t *testing.T) {
 			c.run(30 * time.Second)
 			c.wantStarts(3)
 			if held := c.Holder(0) != nil; held != (policy == fsm.AllFailKeep) {
-				c.fail("the VIP is held: %v", held)
+				c.fail("VIP held after the service failed on all nodes = %v, want %v with policy %v",
+					held, !held, policy)
 			}
 			for range 60 {
 				if !c.campaign(c.next(c.leader()).i, raftmodel.Forced) {
-					c.fail("the leader did not change")
+					c.fail("a forced election did not change the leader, want it to succeed")
 				}
 				c.run(10 * time.Second)
 			}
@@ -145,7 +146,8 @@ func TestOwnerCheckBacksOff(t *testing.T) {
 				}
 				for i := 1; i < len(starts); i++ {
 					if gap, want := starts[i].at-starts[i-1].at, firstServiceBackoff<<(i-1); gap < want {
-						c.fail("n%d tried again %v after failure %d, want at least %v", h.i+1, gap, i, want)
+						c.fail("n%d restarted the service %v after failure %d, want a backoff of at least %v",
+							h.i+1, gap, i, want)
 					}
 				}
 			}

@@ -27,38 +27,40 @@ func RunPersistentFaults(seed uint64, trace bool) *Chaos {
 	lease := []time.Duration{100, 250}[r.IntN(2)] * time.Millisecond
 	env.Leases = []time.Duration{lease}
 	env.ProbeTime = 20 * time.Millisecond
-	x := &Chaos{World: New(env, seed), lease: lease}
-	defer x.Close()
-	e := newPlacementRun(x, seed, false)
-	x.monitor.tracing = trace
-	x.monitor.brief = true
-	e.traceDocument(x.env.Document)
-	x.Run(4 * time.Second)
-	s := &persistentFaults{placementRun: e, rand: r}
+	c := &Chaos{World: New(env, seed), lease: lease}
+	defer c.Close()
+	pr := newPlacementRun(c, seed, false)
+	c.monitor.tracing = trace
+	c.monitor.brief = true
+	pr.traceDocument(c.env.Document)
+	c.Run(4 * time.Second)
+	f := &persistentFaults{placementRun: pr, rand: r}
 	for range 1 + r.IntN(3) {
-		s.addFault()
+		f.addFault()
 	}
-	x.Run(persistentSettleTime)
-	clear(e.moves)
+	c.Run(persistentSettleTime)
+	clear(pr.moves)
 	downtime := map[string]time.Duration{}
 	const step = 20 * time.Millisecond
-	for at := time.Duration(0); at < persistentWatchTime && len(x.monitor.violations) == 0; at += step {
-		x.Run(step)
-		for _, g := range x.env.Document.Groups {
-			if x.Holder(x.addrIndex(g.Addrs()[0])) == nil {
+	for at := time.Duration(0); at < persistentWatchTime && len(c.monitor.violations) == 0; at += step {
+		c.Run(step)
+		for _, g := range c.env.Document.Groups {
+			if c.Holder(c.addrIndex(g.Addrs()[0])) == nil {
 				downtime[g.Name] += step
 			}
 		}
 	}
-	for _, g := range x.env.Document.Groups {
-		if n := e.moves[g.Name]; n > maxPersistentMoves {
-			x.violatef("%s changes its owner %d times in %v (%v)", g.Name, n, persistentWatchTime, s.descriptions)
+	for _, g := range c.env.Document.Groups {
+		if n := pr.moves[g.Name]; n > maxPersistentMoves {
+			c.violatef("group %s changed its owner %d times in %v, want at most %d; persistent faults: %q",
+				g.Name, n, persistentWatchTime, maxPersistentMoves, f.descriptions)
 		}
-		if d := downtime[g.Name]; d > 4*time.Second && s.canServe(g) {
-			x.violatef("%s is dark for %v of %v (%v)", g.Name, d, persistentWatchTime, s.descriptions)
+		if d := downtime[g.Name]; d > 4*time.Second && f.canServe(g) {
+			c.violatef("group %s was down for %v of %v although a node can serve it, want at most 4s; persistent faults: %q",
+				g.Name, d, persistentWatchTime, f.descriptions)
 		}
 	}
-	return x
+	return c
 }
 
 // persistentFaults tracks the faults injected by RunPersistentFaults.
@@ -67,84 +69,82 @@ type persistentFaults struct {
 	rand         *rand.Rand
 	descriptions []string
 	faulty       map[*host]bool // hosts that are ineligible or partitioned
-	not          map[string]map[*host]bool
 }
 
-func (s *persistentFaults) addFault() {
-	if s.faulty == nil {
-		s.faulty = map[*host]bool{}
-		s.not = map[string]map[*host]bool{}
+func (f *persistentFaults) addFault() {
+	if f.faulty == nil {
+		f.faulty = map[*host]bool{}
 	}
-	h := s.hosts[s.rand.IntN(len(s.hosts))]
-	o := s.hosts[(h.i+1+s.rand.IntN(len(s.hosts)-1))%len(s.hosts)]
+	h := f.hosts[f.rand.IntN(len(f.hosts))]
+	o := f.hosts[(h.i+1+f.rand.IntN(len(f.hosts)-1))%len(f.hosts)]
 	record := func(format string, args ...any) {
 		what := fmt.Sprintf(format, args...)
-		s.descriptions = append(s.descriptions, what)
-		s.tracef("STANDING %s", what)
+		f.descriptions = append(f.descriptions, what)
+		f.tracef("PERSISTENT FAULT %s", what)
 	}
-	switch s.rand.IntN(12) {
+	switch f.rand.IntN(12) {
 	case 0:
 		record("n%d does not reach n%d", h.i+1, o.i+1)
-		s.block(h.i, o.i)
-		s.faulty[h] = true
+		f.block(h.i, o.i)
+		f.faulty[h] = true
 	case 1:
 		record("datagrams of n%d do not reach n%d", h.i+1, o.i+1)
-		s.net.datagramsBlocked[h.i][o.i] = true
-		s.faulty[h] = true
+		f.net.datagramsBlocked[h.i][o.i] = true
+		f.faulty[h] = true
 	case 2:
-		record("n%d hears no datagrams", h.i+1)
-		for i := range s.hosts {
-			s.net.datagramsBlocked[i][h.i] = i != h.i
+		record("n%d receives no datagrams", h.i+1)
+		for i := range f.hosts {
+			f.net.datagramsBlocked[i][h.i] = i != h.i
 		}
-		s.faulty[h] = true
+		f.faulty[h] = true
 	case 3:
 		record("n%d is dead", h.i+1)
 		h.kill()
-		s.faulty[h] = true
+		f.faulty[h] = true
 	case 4:
-		record("n%d asks for too long a lease", h.i+1)
-		h.lease = 3 * s.lease
+		record("n%d requests a lease that is too long", h.i+1)
+		h.lease = 3 * f.lease
 		h.restart(time.Millisecond)
-		s.faulty[h] = true
+		f.faulty[h] = true
 	case 5:
 		record("the kernel of n%d refuses addresses", h.i+1)
 		h.rejectsAddresses = true
 		h.restart(time.Millisecond)
-		s.faulty[h] = true
+		f.faulty[h] = true
 	case 6:
 		record("n%d has no carrier", h.i+1)
 		h.setCarrier(false)
-		s.faulty[h] = true
+		f.faulty[h] = true
 	case 7:
-		record("n%d stands still", h.i+1)
+		record("n%d is frozen", h.i+1)
 		h.freeze()
-		s.faulty[h] = true
+		f.faulty[h] = true
 	case 8:
-		what := checkNames[s.rand.IntN(len(checkNames))]
+		what := checkNames[f.rand.IntN(len(checkNames))]
 		record("check %s fails on n%d", what, h.i+1)
-		s.setFailing(h, what, true)
-		s.faulty[h] = true
+		f.setFailing(h, what, true)
+		f.faulty[h] = true
 	case 9:
 		record("%s of n%d is down", trackedDevice, h.i+1)
 		h.post(core.LinkChanged{Name: trackedDevice})
-		s.faulty[h] = true
+		f.faulty[h] = true
 	case 10:
 		record("n%d is drained", h.i+1)
-		s.submitCommand(fsm.Command{Drain: &fsm.Drain{Node: h.node.ID, Drained: true}})
-		s.faulty[h] = true
+		f.submitCommand(fsm.Command{Drain: &fsm.Drain{Node: h.node.ID, Drained: true}})
+		f.faulty[h] = true
 	default:
 		record("n%d is removed", h.i+1)
-		s.submitCommand(fsm.Command{Retire: &fsm.Retire{Node: h.node.ID}})
-		s.faulty[h] = true
+		f.submitCommand(fsm.Command{Retire: &fsm.Retire{Node: h.node.ID}})
+		f.faulty[h] = true
 	}
 }
 
 // canServe reports whether a majority of the hosts is healthy and one of those is eligible for g.
-func (s *persistentFaults) canServe(g fsm.Group) bool {
+func (f *persistentFaults) canServe(g fsm.Group) bool {
 	healthy := 0
 	eligible := 0
-	for _, h := range s.hosts {
-		if s.faulty[h] {
+	for _, h := range f.hosts {
+		if f.faulty[h] {
 			continue
 		}
 		healthy++
@@ -152,5 +152,5 @@ func (s *persistentFaults) canServe(g fsm.Group) bool {
 			eligible++
 		}
 	}
-	return healthy > len(s.hosts)/2 && eligible > 0
+	return healthy > len(f.hosts)/2 && eligible > 0
 }

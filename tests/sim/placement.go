@@ -68,27 +68,27 @@ func runPlacement(seed uint64, hold, trace bool) *Chaos {
 		env.Slow = 0
 		env.Level = fsm.Level // disabling hold is unsafe below format version 4
 	}
-	x := &Chaos{World: New(env, seed), lease: env.Leases[0]}
-	defer x.Close()
-	e := newPlacementRun(x, seed, hold)
-	x.monitor.tracing = trace
-	x.net.quality = env.Net
-	x.tracef("%v", env)
-	e.traceDocument(x.env.Document)
-	x.Run(x.lease * 2)
+	c := &Chaos{World: New(env, seed), lease: env.Leases[0]}
+	defer c.Close()
+	pr := newPlacementRun(c, seed, hold)
+	c.monitor.tracing = trace
+	c.net.quality = env.Net
+	c.tracef("%v", env)
+	pr.traceDocument(c.env.Document)
+	c.Run(c.lease * 2)
 	for range env.Faults {
-		x.Run(x.jitter(0, x.lease*8/5))
-		if len(x.monitor.violations) > 0 {
-			return x
+		c.Run(c.jitter(0, c.lease*8/5))
+		if len(c.monitor.violations) > 0 {
+			return c
 		}
-		x.injectFault()
+		c.injectFault()
 	}
-	e.heal()
-	x.awaitSettledWithin(placementSettleTimeout)
-	if x.Failure() == "" {
-		e.checkConvergence()
+	pr.heal()
+	c.awaitSettledWithin(placementSettleTimeout)
+	if c.Failure() == "" {
+		pr.checkConvergence()
 	}
-	return x
+	return c
 }
 
 // placementSettleTimeout replaces settleTimeout in placement runs. It is longer because the voter
@@ -115,9 +115,9 @@ func placementEnv(seed uint64) Env {
 	return env
 }
 
-func newPlacementRun(x *Chaos, seed uint64, hold bool) *placementRun {
-	e := &placementRun{
-		Chaos:            x,
+func newPlacementRun(c *Chaos, seed uint64, hold bool) *placementRun {
+	pr := &placementRun{
+		Chaos:            c,
 		docRand:          rand.New(rand.NewPCG(seed, 5)),
 		holdOnQuorumLoss: hold,
 		failing:          map[failureKey]bool{},
@@ -127,21 +127,21 @@ func newPlacementRun(x *Chaos, seed uint64, hold bool) *placementRun {
 		runningChecks:    map[*process]map[string]fsm.Check{},
 		coverage:         map[string]int{},
 	}
-	x.placement = e
-	if n := len(x.hosts); n > x.env.Founders {
-		e.spare = x.hosts[n-1]
+	c.placement = pr
+	if n := len(c.hosts); n > c.env.Founders {
+		pr.spare = c.hosts[n-1]
 	}
-	if n := x.env.Founders; n >= 3 && e.docRand.IntN(5) == 0 {
-		x.hosts[n-1].node.Role = fsm.Witness
+	if n := c.env.Founders; n >= 3 && pr.docRand.IntN(5) == 0 {
+		c.hosts[n-1].node.Role = fsm.Witness
 	}
-	x.env.Document = e.randomDocument()
-	return e
+	c.env.Document = pr.randomDocument()
+	return pr
 }
 
 // countOwnerCandidates returns the number of founding hosts that are not witnesses.
-func (e *placementRun) countOwnerCandidates() int {
+func (pr *placementRun) countOwnerCandidates() int {
 	n := 0
-	for _, h := range e.hosts[:e.env.Founders] {
+	for _, h := range pr.hosts[:pr.env.Founders] {
 		if h.node.Role == fsm.Member {
 			n++
 		}
@@ -150,8 +150,8 @@ func (e *placementRun) countOwnerCandidates() int {
 }
 
 // randomDocument returns a valid cluster configuration with random policies of every kind.
-func (e *placementRun) randomDocument() fsm.Document {
-	maxLease := slices.Max(e.env.Leases)
+func (pr *placementRun) randomDocument() fsm.Document {
+	maxLease := slices.Max(pr.env.Leases)
 	for {
 		doc := fsm.Document{MaxHold: maxLease + 10*time.Millisecond}
 		for _, name := range checkNames {
@@ -162,48 +162,48 @@ func (e *placementRun) randomDocument() fsm.Document {
 				Timeout:  500 * time.Millisecond,
 				Rise:     2,
 				Fall:     3,
-				Weight:   e.pick(0, 0, -30, 40),
+				Weight:   pr.pick(0, 0, -30, 40),
 			})
 		}
-		order := e.docRand.Perm(randomAddrs)
-		if e.docRand.IntN(2) == 0 {
+		order := pr.docRand.Perm(randomAddrs)
+		if pr.docRand.IntN(2) == 0 {
 			slices.Sort(order) // each VIP stays in its group
 		}
-		n := 1 + e.docRand.IntN(4)
+		n := 1 + pr.docRand.IntN(4)
 		for i, name := range []string{"web", "db", "api", "ntp"}[:n] {
-			doc.Groups = append(doc.Groups, e.randomGroupSpec(name, i))
+			doc.Groups = append(doc.Groups, pr.randomGroupSpec(name, i))
 			doc.Groups[i].Addresses = []netip.Prefix{Addresses[order[i]]}
 		}
 		for _, a := range order[n:] {
-			if g := &doc.Groups[e.docRand.IntN(n)]; e.docRand.IntN(2) == 0 {
+			if g := &doc.Groups[pr.docRand.IntN(n)]; pr.docRand.IntN(2) == 0 {
 				g.Addresses = append(g.Addresses, Addresses[a])
 			}
 		}
-		e.addAffinityRules(doc.Groups)
+		pr.addAffinityRules(doc.Groups)
 		if doc.Check() == nil {
 			return doc
 		}
 	}
 }
 
-func (e *placementRun) pick(of ...int) int { return of[e.docRand.IntN(len(of))] }
+func (pr *placementRun) pick(of ...int) int { return of[pr.docRand.IntN(len(of))] }
 
-func (e *placementRun) randomGroupSpec(name string, i int) fsm.Group {
-	r := e.docRand
+func (pr *placementRun) randomGroupSpec(name string, i int) fsm.Group {
+	r := pr.docRand
 	g := makeGroup(name, uint8(51+i), i)
 	g.Placement = fsm.Placement(1 + r.IntN(3))
-	g.Weight = e.pick(0, 1, 3)
+	g.Weight = pr.pick(0, 1, 3)
 	if g.Placement != fsm.PlacementLeader && r.IntN(3) > 0 {
-		g.Preempt = fsm.Preempt{Yes: true, Delay: time.Duration(e.pick(0, 300, 900)) * time.Millisecond}
+		g.Preempt = fsm.Preempt{Yes: true, Delay: time.Duration(pr.pick(0, 300, 900)) * time.Millisecond}
 	}
 	if r.IntN(2) == 0 {
 		g.Priority = map[string]uint8{}
-		for h := range e.hosts {
+		for h := range pr.hosts {
 			if r.IntN(2) == 0 {
 				g.Priority[fmt.Sprintf("n%d", h+1)] = uint8(80 + r.IntN(40))
 			}
 		}
-		if e.countOwnerCandidates() >= 3 && r.IntN(4) == 0 {
+		if pr.countOwnerCandidates() >= 3 && r.IntN(4) == 0 {
 			g.Priority["n1"] = 0
 		}
 	}
@@ -213,20 +213,20 @@ func (e *placementRun) randomGroupSpec(name string, i int) fsm.Group {
 		}
 	}
 	if r.IntN(4) == 0 {
-		g.TrackInterfaces = []fsm.Track{{Interface: trackedDevice, Weight: e.pick(0, -20, 20)}}
+		g.TrackInterfaces = []fsm.Track{{Interface: trackedDevice, Weight: pr.pick(0, -20, 20)}}
 	}
-	g.WhenAllFail = fsm.AllFail(e.pick(1, 2))
-	if e.holdOnQuorumLoss && r.IntN(2) == 0 {
+	g.WhenAllFail = fsm.AllFail(pr.pick(1, 2))
+	if pr.holdOnQuorumLoss && r.IntN(2) == 0 {
 		g.OnQuorumLoss = fsm.QuorumLossHold
 	}
 	return g
 }
 
 // addAffinityRules adds random apart and together rules to groups.
-func (e *placementRun) addAffinityRules(groups []fsm.Group) {
+func (pr *placementRun) addAffinityRules(groups []fsm.Group) {
 	for i := 1; i < len(groups); i++ {
-		with := &groups[e.docRand.IntN(i)]
-		switch e.docRand.IntN(4) {
+		with := &groups[pr.docRand.IntN(i)]
+		switch pr.docRand.IntN(4) {
 		case 0:
 			groups[i].Apart = []string{with.Name}
 		case 1:
@@ -237,142 +237,143 @@ func (e *placementRun) addAffinityRules(groups []fsm.Group) {
 	}
 }
 
-func (e *placementRun) traceDocument(doc fsm.Document) {
-	if !e.monitor.tracing {
+func (pr *placementRun) traceDocument(doc fsm.Document) {
+	if !pr.monitor.tracing {
 		return
 	}
 	for _, g := range doc.Groups {
-		e.tracef("  %s %v: %v, preempt %v, priority %v, weight %d, apart %v, together %v, checks %v, track %v, %v, %v",
-			g.Name, g.Addresses, g.Placement,
-			g.Preempt, g.Priority, g.Weight, g.Apart, g.Together, g.Checks, g.TrackInterfaces, g.WhenAllFail,
-			g.OnQuorumLoss)
+		pr.tracef("  %s %v: %v, preempt %v, priority %v, weight %d, apart %v, together %v, checks %v, track %v, %v, %v",
+			g.Name, g.Addresses, g.Placement, g.Preempt, g.Priority, g.Weight, g.Apart, g.Together,
+			g.Checks, g.TrackInterfaces, g.WhenAllFail, g.OnQuorumLoss)
 	}
 	for _, c := range doc.Checks {
-		e.tracef("  check %s: weight %d", c.Name, c.Weight)
+		pr.tracef("  check %s: weight %d", c.Name, c.Weight)
 	}
 }
 
 // injectOperation performs one random operator action or health change.
-func (x *Chaos) injectOperation(h *host) {
-	e := x.placement
-	l := x.leader()
-	if l == nil || !x.state(l).Formed() {
+func (c *Chaos) injectOperation(h *host) {
+	pr := c.placement
+	l := c.leader()
+	if l == nil || !c.state(l).Formed() {
 		return
 	}
-	st := x.state(l)
-	switch n := x.rng.IntN(26); {
+	st := c.state(l)
+	switch n := c.rng.IntN(26); {
 	case n < 3:
-		e.applyNewDocument(st)
+		pr.applyNewDocument(st)
 	case n < 4: // two concurrent applies
-		e.applyNewDocument(st)
-		e.applyNewDocument(st)
+		pr.applyNewDocument(st)
+		pr.applyNewDocument(st)
 	case n < 10:
-		checkName := checkNames[x.rng.IntN(len(checkNames))]
-		e.setFailing(h, checkName, !e.failing[failureKey{h.i, checkName}])
+		checkName := checkNames[c.rng.IntN(len(checkNames))]
+		pr.setFailing(h, checkName, !pr.failing[failureKey{h.i, checkName}])
 	case n < 12: // the same health check on all hosts
-		checkName, fail := checkNames[x.rng.IntN(len(checkNames))], x.chance(0.5)
-		for _, o := range x.hosts {
-			e.setFailing(o, checkName, fail)
+		checkName := checkNames[c.rng.IntN(len(checkNames))]
+		fail := c.chance(0.5)
+		for _, o := range c.hosts {
+			pr.setFailing(o, checkName, fail)
 		}
 	case n < 14:
-		e.setFailing(h, trackedDevice, !e.failing[failureKey{h.i, trackedDevice}])
+		pr.setFailing(h, trackedDevice, !pr.failing[failureKey{h.i, trackedDevice}])
 	case n < 19:
-		x.toggleDrain(h)
+		c.toggleDrain(h)
 	case n < 20: // leave a group unowned
-		g := x.randomGroup()
-		x.submitCommand(fsm.Command{
+		g := c.randomGroup()
+		c.submitCommand(fsm.Command{
 			Assign: &fsm.Assign{Group: g, Seen: st.Assignments[g].Epoch, Reason: fsm.ReasonAllFail},
 		})
 	case n < 22:
-		e.removeOnce(l, h)
+		pr.removeOnce(l, h)
 	case n < 23:
-		x.campaign(h.i, raftmodel.Forced)
+		c.campaign(h.i, raftmodel.Forced)
 	case n < 24:
-		if h != l && e.removedHost == nil && l.mayChangeVoters() {
-			if _, err := x.raft.Demote(l.i, h.i); err == nil {
-				x.tracef("n%d loses its vote", h.i+1)
-				x.replicateAll(l)
+		if h != l && pr.removedHost == nil && l.mayChangeVoters() {
+			if _, err := c.raft.Demote(l.i, h.i); err == nil {
+				c.tracef("n%d loses its vote", h.i+1)
+				c.replicateAll(l)
 			}
 		}
 	default:
 		if n, known := st.Nodes[h.node.ID]; known && n.Role == fsm.Member && !st.Drained[h.node.ID] {
-			x.move(x.randomGroup(), h)
+			c.move(c.randomGroup(), h)
 		}
 	}
 }
 
 // applyNewDocument proposes a random cluster configuration to replace the one in st.
-func (e *placementRun) applyNewDocument(st *fsm.State) {
-	doc := e.randomDocument()
-	e.tracef("apply, for revision %d", st.Document.Revision)
-	e.traceDocument(doc)
-	e.submitCommand(fsm.Command{Replace: &fsm.Replace{Seen: st.Document.Revision, Document: doc, By: "root"}})
+func (pr *placementRun) applyNewDocument(st *fsm.State) {
+	doc := pr.randomDocument()
+	pr.tracef("apply, for revision %d", st.Document.Revision)
+	pr.traceDocument(doc)
+	pr.submitCommand(fsm.Command{Replace: &fsm.Replace{Seen: st.Document.Revision, Document: doc, By: "root"}})
 }
 
 // setFailing sets whether the named health check or tracked interface fails on h.
-func (e *placementRun) setFailing(h *host, name string, failing bool) {
-	e.failing[failureKey{h.i, name}] = failing
+func (pr *placementRun) setFailing(h *host, name string, failing bool) {
+	pr.failing[failureKey{h.i, name}] = failing
 	if name == trackedDevice {
 		h.post(core.LinkChanged{Name: name, OK: !failing})
 		return
 	}
-	if _, runs := e.runningChecks[h.process][name]; runs {
+	if _, runs := pr.runningChecks[h.process][name]; runs {
 		h.post(core.CheckResult{Check: name, Pass: !failing, Reason: "it is down"})
 	}
 }
 
 // removeOnce permanently removes h from the cluster, unless a node has already been removed in this
 // run. The host either keeps running or is decommissioned with the VIPs that it had.
-func (e *placementRun) removeOnce(l, h *host) {
-	st := e.state(l)
-	log := e.raft.Voters(l.i)
-	if _, known := st.Nodes[h.node.ID]; !known || e.removedHost != nil || h == e.spare || !log.LastCommitted {
+func (pr *placementRun) removeOnce(l, h *host) {
+	st := pr.state(l)
+	log := pr.raft.Voters(l.i)
+	if _, known := st.Nodes[h.node.ID]; !known || pr.removedHost != nil || h == pr.spare || !log.LastCommitted {
 		return
 	}
 	member := func(id fsm.InstanceID) bool { return id != h.node.ID && st.Nodes[id].Role == fsm.Member }
 	if !slices.ContainsFunc(log.Last.Voters, member) ||
-		!e.submitCommand(fsm.Command{Retire: &fsm.Retire{Node: h.node.ID, By: "root"}}) {
+		!pr.submitCommand(fsm.Command{Retire: &fsm.Retire{Node: h.node.ID, By: "root"}}) {
 		return
 	}
-	e.tracef("n%d is removed", h.i+1)
-	e.removedHost = h
+	pr.tracef("n%d is removed", h.i+1)
+	pr.removedHost = h
 	// Otherwise a second node might lose its vote too.
-	if len(log.Last.Voters) >= 3 && e.env.Weights.Member == 0 && e.chance(0.4) {
-		e.after(e.jitter(0, 2*e.lease), func() { e.decommission(h) })
+	if len(log.Last.Voters) >= 3 && pr.env.Weights.Member == 0 && pr.chance(0.4) {
+		pr.after(pr.jitter(0, 2*pr.lease), func() { pr.decommission(h) })
 	}
 }
 
 // decommission shuts down the removed host h permanently, provided that the cluster can do without
 // it.
-func (e *placementRun) decommission(h *host) {
-	if _, gone := e.lastState.Retired[h.node.ID]; !gone {
+func (pr *placementRun) decommission(h *host) {
+	if _, gone := pr.lastState.Retired[h.node.ID]; !gone {
 		return // the removal was not committed
 	}
-	set := e.raft.Voters(h.i).Last
-	for _, o := range e.hosts { // a node with an outdated voter set would not vote for a new voter
-		if log := e.raft.Voters(o.i); set.Has(o.node.ID) && (log.Last.Index != set.Index || !log.LastCommitted) {
+	set := pr.raft.Voters(h.i).Last
+	for _, o := range pr.hosts { // a node with an outdated voter set would not vote for a new voter
+		if log := pr.raft.Voters(o.i); set.Has(o.node.ID) && (log.Last.Index != set.Index || !log.LastCommitted) {
 			return
 		}
 	}
-	e.tracef("n%d is scrapped", h.i+1)
+	pr.tracef("n%d is decommissioned", h.i+1)
 	h.reboot()
 	h.decommissioned = true
 }
 
 // joinSpare makes the spare host join, under the name of the removed node if there is one. It
 // retries until the host is a member.
-func (e *placementRun) joinSpare() {
-	h, l := e.spare, e.leader()
+func (pr *placementRun) joinSpare() {
+	h := pr.spare
+	l := pr.leader()
 	if h == nil {
 		return
 	}
-	if l != nil && e.state(l).Formed() {
-		if _, known := e.state(l).Nodes[h.node.ID]; known {
+	if l != nil && pr.state(l).Formed() {
+		if _, known := pr.state(l).Nodes[h.node.ID]; known {
 			return
 		}
-		if e.removedHost != nil && h.node.Name != e.removedHost.node.Name {
-			if _, gone := e.state(l).Retired[e.removedHost.node.ID]; gone {
-				h.node.Name = e.removedHost.node.Name
+		if pr.removedHost != nil && h.node.Name != pr.removedHost.node.Name {
+			if _, gone := pr.state(l).Retired[pr.removedHost.node.ID]; gone {
+				h.node.Name = pr.removedHost.node.Name
 				h.restart(time.Millisecond)
 			}
 		}
@@ -380,60 +381,58 @@ func (e *placementRun) joinSpare() {
 			l.post(core.JoinRequested{Node: h.node})
 		}
 	}
-	e.after(200*time.Millisecond, e.joinSpare)
+	pr.after(200*time.Millisecond, pr.joinSpare)
 }
 
 // heal ends all faults and makes all nodes eligible again.
-func (e *placementRun) heal() {
-	e.healAll()
-	e.healedAt = e.now
-	clear(e.moves)
-	clear(e.failing)
-	for _, h := range e.hosts {
+func (pr *placementRun) heal() {
+	pr.healAll()
+	pr.healedAt = pr.now
+	clear(pr.moves)
+	clear(pr.failing)
+	for _, h := range pr.hosts {
 		for _, name := range append(slices.Clone(checkNames), trackedDevice) {
-			e.setFailing(h, name, false)
+			pr.setFailing(h, name, false)
 		}
 	}
-	e.undrainAll()
-	e.joinSpare()
-	e.forceCommits()
+	pr.undrainAll()
+	pr.joinSpare()
+	pr.forceCommits()
 }
 
 // forceCommits periodically commits a command without effect while any host lags behind the leader.
 // In the Raft model, unlike in raftnode, a duplicate snapshot rolls a host's state back until the
 // next commit.
-func (e *placementRun) forceCommits() {
-	l := e.leader()
-	if l != nil && e.state(l).Formed() &&
-		slices.ContainsFunc(e.hosts, func(h *host) bool {
-			return h.isRunning() && e.state(h).Index < e.state(l).Index
-		}) {
-		e.submitCommand(fsm.Command{Drain: &fsm.Drain{Node: l.node.ID}})
+func (pr *placementRun) forceCommits() {
+	l := pr.leader()
+	lags := func(h *host) bool { return h.isRunning() && pr.state(h).Index < pr.state(l).Index }
+	if l != nil && pr.state(l).Formed() && slices.ContainsFunc(pr.hosts, lags) {
+		pr.submitCommand(fsm.Command{Drain: &fsm.Drain{Node: l.node.ID}})
 	}
-	e.after(500*time.Millisecond, e.forceCommits)
+	pr.after(500*time.Millisecond, pr.forceCommits)
 }
 
 // undrainAll undrains all nodes. It repeats for 5 s to catch drain commands that are not committed
 // yet.
-func (e *placementRun) undrainAll() {
-	e.undrain()
-	if e.now-e.healedAt < 5*time.Second {
-		e.after(500*time.Millisecond, e.undrainAll)
+func (pr *placementRun) undrainAll() {
+	pr.undrain()
+	if pr.now-pr.healedAt < 5*time.Second {
+		pr.after(500*time.Millisecond, pr.undrainAll)
 	}
 }
 
 // onProcessStart resets the running health checks of a new process and reports the state of the
 // tracked interface to it.
-func (e *placementRun) onProcessStart(h *host) {
-	e.runningChecks[h.process] = map[string]fsm.Check{}
-	h.post(core.LinkChanged{Name: trackedDevice, OK: !e.failing[failureKey{h.i, trackedDevice}]})
+func (pr *placementRun) onProcessStart(h *host) {
+	pr.runningChecks[h.process] = map[string]fsm.Check{}
+	h.post(core.LinkChanged{Name: trackedDevice, OK: !pr.failing[failureKey{h.i, trackedDevice}]})
 }
 
 // syncChecks starts and stops health checks on h to match doc, as the daemon does after applying a
 // cluster configuration. Each new check reports its result after a delay.
-func (e *placementRun) syncChecks(h *host, doc fsm.Document) {
+func (pr *placementRun) syncChecks(h *host, doc fsm.Document) {
 	p := h.process
-	runs := e.runningChecks[h.process]
+	runs := pr.runningChecks[h.process]
 	if runs == nil {
 		return
 	}
@@ -443,10 +442,10 @@ func (e *placementRun) syncChecks(h *host, doc fsm.Document) {
 		if was, ok := runs[c.Name]; ok && was.Systemd == c.Systemd {
 			continue
 		}
-		h.afterIfAlive(e.jitter(time.Millisecond, 300*time.Millisecond), func() {
+		h.afterIfAlive(pr.jitter(time.Millisecond, 300*time.Millisecond), func() {
 			if h.process == p && p.alive {
 				runs[c.Name] = c
-				h.post(core.CheckResult{Check: c.Name, Pass: !e.failing[failureKey{h.i, c.Name}], Reason: "it is down"})
+				h.post(core.CheckResult{Check: c.Name, Pass: !pr.failing[failureKey{h.i, c.Name}], Reason: "it is down"})
 			}
 		})
 	}

@@ -20,7 +20,7 @@ const (
 var (
 	errNoLeader       = errors.New("no leader is known")
 	errNoAnswer       = errors.New("no answer")
-	errLeadershipLost = errors.New("the outcome is unknown: the leader lost its place")
+	errLeadershipLost = errors.New("the outcome is unknown: leadership was lost")
 )
 
 // raftHostState is the volatile Raft state of a host that raftmodel does not track.
@@ -138,7 +138,8 @@ func (h *host) runRaftTick() {
 		w.raft.ExpireTimeout(h.i)
 		h.notifyLeader()
 		w.campaign(h.i, raftmodel.Ordinary)
-		h.raftState.lastLeaderContact, h.raftState.electionTimeout = w.now, h.randomElectionTimeout()
+		h.raftState.lastLeaderContact = w.now
+		h.raftState.electionTimeout = h.randomElectionTimeout()
 	default:
 		w.maybeCompact(h)
 	}
@@ -309,7 +310,7 @@ func (w *World) sendSnapshot(l, f *host, term uint64) {
 		}
 		_, applied := w.raft.InstallSnapshot(l.i, term, f.i, snap, w.passesStreams(f.i, l.i))
 		if len(applied) > 0 {
-			w.tracef("n%d takes n%d's snapshot, index %d", f.i+1, l.i+1, applied[0].State.Index)
+			w.tracef("n%d installs the snapshot of n%d, index %d", f.i+1, l.i+1, applied[0].State.Index)
 		}
 		w.handleApplied(f, applied)
 		f.notifyLeader()
@@ -343,7 +344,7 @@ func (w *World) applySoon(h *host) {
 		all, err := w.raft.Apply(h.i, n)
 		w.handleApplied(h, all)
 		if err != nil { // hashicorp/raft panics in this case
-			w.tracef("n%d falls over its log: %v", h.i+1, err)
+			w.tracef("n%d crashes while applying its log: %v", h.i+1, err)
 			h.restart(10 * time.Millisecond)
 			return
 		}

@@ -23,10 +23,12 @@ func TestRecordedEventsShowFailover(t *testing.T) {
 	text := string(c.owner().agent.EventLog())
 	t.Log(text)
 	if n := strings.Count(text, "\n20"); n > 200 {
-		t.Errorf("%d events are kept", n)
+		t.Errorf("the event log has %d events, want at most its limit of 200", n)
 	}
-	if !regexp.MustCompile(`Kind=owner Group=web From=` + lost.node.Name + ` To=` + c.owner().node.Name +
-		`(?s:.*)-> Ensure Group=web`).MatchString(text) {
-		t.Errorf("it does not say who took the group, and that it was put on the host")
+	pattern := `Kind=owner Group=web From=` + lost.node.Name + ` To=` + c.owner().node.Name +
+		`(?s:.*)-> Ensure Group=web`
+	if !regexp.MustCompile(pattern).MatchString(text) {
+		t.Errorf("the event log does not show the owner change and then the VIP's installation, want a match for %q",
+			pattern)
 	}
 }

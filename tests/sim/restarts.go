@@ -47,238 +47,238 @@ func quickRestartEnv(seed uint64) Env {
 
 // injectRestartFault injects one random fault, usually related to a restart and aimed at a host
 // that holds a VIP.
-func (x *Chaos) injectRestartFault() {
-	h := x.hosts[x.rng.IntN(len(x.hosts))]
-	if o, _ := x.randomOwner(); o != nil && x.chance(0.7) {
+func (c *Chaos) injectRestartFault() {
+	h := c.hosts[c.rng.IntN(len(c.hosts))]
+	if o, _ := c.randomOwner(); o != nil && c.chance(0.7) {
 		h = o
 	}
 	kinds := []struct {
 		name string
 		do   func(h *host)
 	}{
-		{"back", x.restartQuickly},
-		{"back to another document", x.restartWithNewDocument},
-		{"back, and others have it", x.restartAndReassign},
-		{"all back", func(*host) { x.restartAll() }},
-		{"back twice", x.restartRepeatedly},
-		{"back, and to let go", x.restartAndRelease},
-		{"back after a release by hand", x.restartAfterManualRelease},
-		{"addresses flushed", x.flushAddresses},
-		{"parting", x.interruptHandover},
-		{"fence refuses", func(*host) { x.failFenceWrites() }},
-		{"documents in a row", func(*host) { x.applyDocumentBurst() }},
-		{"to and fro", x.reassignRepeatedly},
-		{"card", x.unplugSecondNIC},
-		{"frozen while it is all given away", x.freezeAndReassign},
-		{"held on", x.isolateBeyondLease},
-		{"the others back", x.restartOthers},
+		{"quick restart", c.restartQuickly},
+		{"restart with a new configuration", c.restartWithNewDocument},
+		{"restart and reassign", c.restartAndReassign},
+		{"restart all", func(*host) { c.restartAll() }},
+		{"repeated restarts", c.restartRepeatedly},
+		{"restart and release", c.restartAndRelease},
+		{"restart after a manual release", c.restartAfterManualRelease},
+		{"addresses flushed", c.flushAddresses},
+		{"interrupted handover", c.interruptHandover},
+		{"fence writes fail", func(*host) { c.failFenceWrites() }},
+		{"burst of configuration changes", func(*host) { c.applyDocumentBurst() }},
+		{"repeated reassignment", c.reassignRepeatedly},
+		{"second NIC unplugged", c.unplugSecondNIC},
+		{"freeze and reassign", c.freezeAndReassign},
+		{"isolated beyond the lease", c.isolateBeyondLease},
+		{"restart the others", c.restartOthers},
 	}
-	if i := x.rng.IntN(len(kinds) + 6); i < len(kinds) {
-		x.tracef("RETURN %s, n%d", kinds[i].name, h.i+1)
+	if i := c.rng.IntN(len(kinds) + 6); i < len(kinds) {
+		c.tracef("FAULT %s, n%d", kinds[i].name, h.i+1)
 		kinds[i].do(h)
 		return
 	}
-	x.injectFault()
+	c.injectFault()
 }
 
 // restartQuickly kills the process and restarts it in time to keep its VIPs.
-func (x *Chaos) restartQuickly(h *host) {
-	if x.chance(0.3) {
-		h.lease = x.env.Leases[x.rng.IntN(len(x.env.Leases))]
+func (c *Chaos) restartQuickly(h *host) {
+	if c.chance(0.3) {
+		h.lease = c.env.Leases[c.rng.IntN(len(c.env.Leases))]
 	}
-	h.restart(x.jitter(time.Millisecond, x.lease/10))
+	h.restart(c.jitter(time.Millisecond, c.lease/10))
 }
 
 // restartWithNewDocument restarts the process and changes the cluster configuration one or more
 // times while it is down or doing its startup cleanup.
-func (x *Chaos) restartWithNewDocument(h *host) {
-	x.restartQuickly(h)
-	for range 1 + x.rng.IntN(3) {
-		x.afterUnlessHealed(x.jitter(0, x.lease/3), x.applyRandomDocument)
+func (c *Chaos) restartWithNewDocument(h *host) {
+	c.restartQuickly(h)
+	for range 1 + c.rng.IntN(3) {
+		c.afterUnlessHealed(c.jitter(0, c.lease/3), c.applyRandomDocument)
 	}
-	if x.chance(0.5) {
-		x.afterUnlessHealed(x.jitter(0, x.lease/2), func() { x.reassignGroups(h) })
+	if c.chance(0.5) {
+		c.afterUnlessHealed(c.jitter(0, c.lease/2), func() { c.reassignGroups(h) })
 	}
-	if x.chance(0.3) {
-		x.afterUnlessHealed(x.jitter(0, x.lease/2), func() { x.isolate(h.i) })
+	if c.chance(0.3) {
+		c.afterUnlessHealed(c.jitter(0, c.lease/2), func() { c.isolate(h.i) })
 	}
 }
 
-func (x *Chaos) applyRandomDocument() {
-	l := x.leader()
-	if l == nil || !x.state(l).Formed() {
+func (c *Chaos) applyRandomDocument() {
+	l := c.leader()
+	if l == nil || !c.state(l).Formed() {
 		return
 	}
-	st := x.state(l)
-	doc := x.env.randomLayout(st.Document.MaxHold, x.rng)
+	st := c.state(l)
+	doc := c.env.randomLayout(st.Document.MaxHold, c.rng)
 	// A failed append only skips this fault.
-	_, _ = x.appendCommand(l.i, fsm.Command{Replace: &fsm.Replace{Seen: st.Document.Revision, Document: doc}})
+	_, _ = c.appendCommand(l.i, fsm.Command{Replace: &fsm.Replace{Seen: st.Document.Revision, Document: doc}})
 }
 
 // reassignGroups moves a random subset of the groups to random hosts, with a bias towards h.
-func (x *Chaos) reassignGroups(h *host) {
-	l := x.leader()
+func (c *Chaos) reassignGroups(h *host) {
+	l := c.leader()
 	if l == nil {
 		return
 	}
-	for _, g := range x.state(l).Document.Groups {
-		if x.chance(0.6) {
-			to := x.hosts[x.rng.IntN(len(x.hosts))]
-			if x.chance(0.3) {
+	for _, g := range c.state(l).Document.Groups {
+		if c.chance(0.6) {
+			to := c.hosts[c.rng.IntN(len(c.hosts))]
+			if c.chance(0.3) {
 				to = h
 			}
-			x.move(g.Name, to)
+			c.move(g.Name, to)
 		}
 	}
 }
 
 // restartAndReassign restarts the process and reassigns groups. The process may learn of the new
 // owners late or not at all.
-func (x *Chaos) restartAndReassign(h *host) {
-	x.restartQuickly(h)
-	if x.chance(0.4) {
-		x.delayDatagrams(x.jitter(x.lease/2, 2*x.lease))
+func (c *Chaos) restartAndReassign(h *host) {
+	c.restartQuickly(h)
+	if c.chance(0.4) {
+		c.delayDatagrams(c.jitter(c.lease/2, 2*c.lease))
 	}
-	x.afterUnlessHealed(x.jitter(0, x.lease/2), func() { x.reassignGroups(h) })
-	x.afterUnlessHealed(x.jitter(0, x.lease/2), func() {
-		switch x.rng.IntN(3) {
+	c.afterUnlessHealed(c.jitter(0, c.lease/2), func() { c.reassignGroups(h) })
+	c.afterUnlessHealed(c.jitter(0, c.lease/2), func() {
+		switch c.rng.IntN(3) {
 		case 0:
-			x.isolate(h.i)
+			c.isolate(h.i)
 		case 1:
-			x.blockRandomPeer(h)
+			c.blockRandomPeer(h)
 		}
 	})
 }
 
-func (x *Chaos) restartAll() {
-	for _, h := range x.hosts {
-		if x.chance(0.9) {
-			x.restartQuickly(h)
+func (c *Chaos) restartAll() {
+	for _, h := range c.hosts {
+		if c.chance(0.9) {
+			c.restartQuickly(h)
 		}
 	}
-	if x.chance(0.5) {
-		x.afterUnlessHealed(x.jitter(0, 2*x.lease), x.applyRandomDocument)
+	if c.chance(0.5) {
+		c.afterUnlessHealed(c.jitter(0, 2*c.lease), c.applyRandomDocument)
 	}
 }
 
-func (x *Chaos) restartRepeatedly(h *host) {
-	x.restartQuickly(h)
-	for at := time.Duration(0); at < x.lease && x.chance(0.7); {
-		at += x.jitter(time.Millisecond, x.lease/4)
-		x.afterUnlessHealed(at, func() { x.restartQuickly(h) })
+func (c *Chaos) restartRepeatedly(h *host) {
+	c.restartQuickly(h)
+	for at := time.Duration(0); at < c.lease && c.chance(0.7); {
+		at += c.jitter(time.Millisecond, c.lease/4)
+		c.afterUnlessHealed(at, func() { c.restartQuickly(h) })
 	}
-	if x.chance(0.5) {
-		x.afterUnlessHealed(x.jitter(0, x.lease), x.applyRandomDocument)
+	if c.chance(0.5) {
+		c.afterUnlessHealed(c.jitter(0, c.lease), c.applyRandomDocument)
 	}
-	if x.chance(0.5) {
-		x.afterUnlessHealed(x.jitter(0, x.lease), func() { x.reassignGroups(h) })
+	if c.chance(0.5) {
+		c.afterUnlessHealed(c.jitter(0, c.lease), func() { c.reassignGroups(h) })
 	}
 }
 
 // restartAndRelease restarts the process and soon afterwards injects a fault that makes it release
 // its VIPs.
-func (x *Chaos) restartAndRelease(h *host) {
-	x.restartQuickly(h)
-	x.afterUnlessHealed(x.jitter(0, x.lease/2), func() {
-		switch x.rng.IntN(6) {
+func (c *Chaos) restartAndRelease(h *host) {
+	c.restartQuickly(h)
+	c.afterUnlessHealed(c.jitter(0, c.lease/2), func() {
+		switch c.rng.IntN(6) {
 		case 0:
 			h.releaseManually()
 		case 1:
-			x.stopAndRestart(h)
+			c.stopAndRestart(h)
 		case 2:
-			x.flapCarrier(h, x.jitter(time.Millisecond, x.lease))
+			c.flapCarrier(h, c.jitter(time.Millisecond, c.lease))
 		case 3:
-			if x.env.Weights.Slew > 0 {
-				x.slewRandomly(h)
+			if c.env.Weights.Slew > 0 {
+				c.slewRandomly(h)
 			}
 		case 4:
-			x.detachFence(h)
+			c.detachFence(h)
 		default:
 			h.freeze()
-			x.after(x.jitter(time.Millisecond, x.lease), h.thaw)
+			c.after(c.jitter(time.Millisecond, c.lease), h.thaw)
 		}
 	})
-	if x.chance(0.3) {
-		x.afterUnlessHealed(x.jitter(0, x.lease), func() { x.isolate(h.i) })
+	if c.chance(0.3) {
+		c.afterUnlessHealed(c.jitter(0, c.lease), func() { c.isolate(h.i) })
 	}
 }
 
 // restartAfterManualRelease kills the daemon, clears its fence with `quorate release`, and starts
 // it again.
-func (x *Chaos) restartAfterManualRelease(h *host) {
+func (c *Chaos) restartAfterManualRelease(h *host) {
 	h.kill()
-	x.after(x.jitter(0, x.lease/20), func() {
+	c.after(c.jitter(0, c.lease/20), func() {
 		if !h.alive {
 			h.releaseManually()
 		}
-		x.after(x.jitter(0, x.lease/20), h.start)
+		c.after(c.jitter(0, c.lease/20), h.start)
 	})
 }
 
 // flushAddresses removes all VIPs from the host, up to four times.
-func (x *Chaos) flushAddresses(h *host) {
-	for range 1 + x.rng.IntN(4) {
-		x.after(x.jitter(0, x.lease/4), func() {
+func (c *Chaos) flushAddresses(h *host) {
+	for range 1 + c.rng.IntN(4) {
+		c.after(c.jitter(0, c.lease/4), func() {
 			for a := range Addresses {
 				h.removeAddress(a)
 			}
 		})
 	}
-	if x.chance(0.5) {
-		x.afterUnlessHealed(x.jitter(0, x.lease/4), func() { x.reassignGroups(h) })
+	if c.chance(0.5) {
+		c.afterUnlessHealed(c.jitter(0, c.lease/4), func() { c.reassignGroups(h) })
 	}
-	if x.chance(0.3) {
-		x.afterUnlessHealed(x.jitter(0, x.lease/4), x.applyRandomDocument)
+	if c.chance(0.3) {
+		c.afterUnlessHealed(c.jitter(0, c.lease/4), c.applyRandomDocument)
 	}
 }
 
 // interruptHandover injects a fault into the few milliseconds of a planned move in which the old
 // owner resets its connections.
-func (x *Chaos) interruptHandover(h *host) {
+func (c *Chaos) interruptHandover(h *host) {
 	if !h.isRunning() {
 		return
 	}
 	h.trap = &trap{point: beforeReset, do: func() {
-		switch x.rng.IntN(4) {
+		switch c.rng.IntN(4) {
 		case 0:
-			x.killAndRestart(h)
+			c.killAndRestart(h)
 		case 1:
-			x.restartQuickly(h)
+			c.restartQuickly(h)
 		case 2:
-			x.freezeTemporarily(h)
+			c.freezeTemporarily(h)
 		default:
-			x.after(x.jitter(0, 5*time.Millisecond), func() { x.reassignGroups(h) })
-			x.after(x.jitter(0, 5*time.Millisecond), x.applyRandomDocument)
+			c.after(c.jitter(0, 5*time.Millisecond), func() { c.reassignGroups(h) })
+			c.after(c.jitter(0, 5*time.Millisecond), c.applyRandomDocument)
 		}
 	}}
-	if l := x.leader(); l != nil {
-		for _, g := range x.state(l).Document.Groups {
-			x.move(g.Name, x.hosts[x.rng.IntN(len(x.hosts))])
+	if l := c.leader(); l != nil {
+		for _, g := range c.state(l).Document.Groups {
+			c.move(g.Name, c.hosts[c.rng.IntN(len(c.hosts))])
 		}
 	}
-	if x.chance(0.5) {
-		x.afterUnlessHealed(x.jitter(0, 20*time.Millisecond), func() { x.reassignGroups(h) })
+	if c.chance(0.5) {
+		c.afterUnlessHealed(c.jitter(0, 20*time.Millisecond), func() { c.reassignGroups(h) })
 	}
-	if x.chance(0.3) {
+	if c.chance(0.3) {
 		h.post(core.ReleaseRequested{})
 	}
 }
 
 // failFenceWrites temporarily makes many fence writes fail, at any position within a batch.
-func (x *Chaos) failFenceWrites() {
-	if x.env.Queues {
+func (c *Chaos) failFenceWrites() {
+	if c.env.Queues {
 		return // failing to shorten a deadline is outside the safety guarantee
 	}
-	was := x.env.FenceFails
-	x.env.FenceFails = x.oneOf(0.2, 0.5)
-	x.afterUnlessHealed(x.jitter(time.Millisecond, x.lease/2), func() { x.env.FenceFails = min(was, 0.05) })
-	if l := x.leader(); l != nil && x.chance(0.7) {
-		x.reassignGroups(l)
+	was := c.env.FenceFails
+	c.env.FenceFails = c.oneOf(0.2, 0.5)
+	c.afterUnlessHealed(c.jitter(time.Millisecond, c.lease/2), func() { c.env.FenceFails = min(was, 0.05) })
+	if l := c.leader(); l != nil && c.chance(0.7) {
+		c.reassignGroups(l)
 	}
-	if x.chance(0.5) {
-		for _, h := range slices.Clone(x.hosts) {
-			if x.chance(0.3) {
-				x.restartQuickly(h)
+	if c.chance(0.5) {
+		for _, h := range slices.Clone(c.hosts) {
+			if c.chance(0.3) {
+				c.restartQuickly(h)
 			}
 		}
 	}

@@ -2,6 +2,6 @@ package sim
 
 import "testing"
 
-// TestProcessReturnsWithinLease asks what TestChaos asks, with processes that come back within
+// TestProcessReturnsWithinLease checks the properties of TestChaos while processes restart within
 // their lease.
 func TestProcessReturnsWithinLease(t *testing.T) { manyRuns(t, (numSeeds()+3)/4, RunQuickRestarts) }

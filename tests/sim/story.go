@@ -61,7 +61,7 @@ func (s *Story) runLine(words []string) error {
 		return nil
 	}
 	if s.World == nil {
-		return fmt.Errorf("the first line is not a world")
+		return fmt.Errorf("the story must begin with a world line")
 	}
 	rest, err := s.await(words)
 	if err != nil || len(rest) == 0 || rest[0] == "end" {
@@ -69,7 +69,7 @@ func (s *Story) runLine(words []string) error {
 	}
 	do, ok := storyCommands[rest[0]]
 	if !ok {
-		return fmt.Errorf("no such command: %s; storyCommands has them all", rest[0])
+		return fmt.Errorf("unknown command %q; see storyCommands", rest[0])
 	}
 	s.tracef("-- %s", strings.Join(rest, " "))
 	return s.callWithArgs(func(a storyArgs) { do(s, a) }, rest[1:])
@@ -83,7 +83,7 @@ func (s *Story) await(words []string) ([]string, error) {
 	case first == "at" && len(words) > 1:
 		at, err := time.ParseDuration(words[1])
 		if err == nil && at < s.now {
-			err = fmt.Errorf("it is %v already", s.now)
+			err = fmt.Errorf("time %v is in the past: the story has reached %v", at, s.now)
 		}
 		if err == nil {
 			s.Run(at - s.now)
@@ -98,7 +98,7 @@ func (s *Story) await(words []string) ([]string, error) {
 	case first == "when" && len(words) > 1:
 		return nil, s.waitFor(words[1], words[2:])
 	}
-	return nil, fmt.Errorf("a line begins with at, + or when")
+	return nil, fmt.Errorf("the line begins with %q, want at, + or when", first)
 }
 
 // storyWaitTimeout is the maximum time that a `when` line waits for its condition.
@@ -107,7 +107,7 @@ const storyWaitTimeout = 10 * time.Second
 func (s *Story) waitFor(name string, words []string) error {
 	cond, ok := storyConditions[name]
 	if !ok {
-		return fmt.Errorf("no such condition: %s; storyConditions has them all", name)
+		return fmt.Errorf("unknown condition %q; see storyConditions", name)
 	}
 	for end := s.now + storyWaitTimeout; s.now < end; s.Run(100 * time.Microsecond) {
 		met := false
@@ -115,7 +115,7 @@ func (s *Story) waitFor(name string, words []string) error {
 			return err
 		}
 	}
-	return fmt.Errorf("not so within %v", storyWaitTimeout)
+	return fmt.Errorf("the condition is still false after %v, want true", storyWaitTimeout)
 }
 
 // An argError is the panic value with which storyArgs reports an invalid argument or a failed

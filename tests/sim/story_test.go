@@ -14,13 +14,13 @@ import (
 func TestStories(t *testing.T) {
 	files, err := filepath.Glob("testdata/stories/*.txt")
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no stories: %v", err)
+		t.Fatalf("found no files in testdata/stories (error: %v), want at least one", err)
 	}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			t.Parallel()
-			if told, err := Play(string(must.Get(os.ReadFile(file))(t))); err != nil {
-				t.Errorf("%v\n%s", err, told)
+			if trace, err := Play(string(must.Get(os.ReadFile(file))(t))); err != nil {
+				t.Errorf("%s failed: %v\ntrace:\n%s", file, err, trace)
 			}
 		})
 	}

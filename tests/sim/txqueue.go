@@ -28,7 +28,8 @@ func (q *egressQueue) currentDelay() time.Duration { return max(q.delay, electio
 // guarantee (safety.md#assumptions).
 func (q *egressQueue) fill(now election.Instant) {
 	if q.unreported {
-		q.since, q.prevDelay = now, q.currentDelay()
+		q.since = now
+		q.prevDelay = q.currentDelay()
 		q.unreported = false
 		q.delay = q.limit
 	}
@@ -71,12 +72,12 @@ func RunQueued(seed uint64, trace bool) *Chaos {
 		longest = max(longest, l)
 	}
 	e.Document.MaxHold = max(e.Document.MaxHold, longest+maxQueueDelay)
-	return runFaults(e, seed, trace, func(x *Chaos) {
+	return runFaults(e, seed, trace, func(c *Chaos) {
 		if r.IntN(3) > 0 {
-			x.injectFault()
+			c.injectFault()
 			return
 		}
-		h := x.hosts[r.IntN(len(x.hosts))]
+		h := c.hosts[r.IntN(len(c.hosts))]
 		h.setQueueLimit(time.Duration(r.Int64N(int64(maxQueueDelay))))
 	})
 }
@@ -90,7 +91,7 @@ func (h *host) setQueueLimit(limit time.Duration) {
 	if !h.isRunning() || h.txQueue.unreported {
 		return
 	}
-	h.w.tracef("n%d holds frames back for up to %v", h.i+1, limit)
+	h.w.tracef("n%d queues frames for up to %v", h.i+1, limit)
 	was := h.txQueue
 	h.txQueue.limit = limit
 	if limit > was.limit {
