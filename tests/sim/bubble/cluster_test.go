@@ -17,68 +17,80 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A cluster is the hosts of one bubble and what is between them. It belongs to the
-// goroutine of its test, which does everything to it.
+// A testCluster holds the hosts and the network of one bubble. Only the test's goroutine may use
+// it.
 type testCluster struct {
 	t        *testing.T
 	seed     uint64
 	rng      *rand.Rand
 	verbose  bool
-	judge    *judge
+	checker  *checker
 	net      *network
 	hosts    []*host
-	founders int           // how many of them form the cluster; the others join it
-	shared   *shared       // the witness of many clusters, if they have one
-	lease    time.Duration // of the hosts; zero: the constants lease and renew
+	founders int            // number of hosts that bootstrap the cluster; the others join
+	witness  *sharedWitness // nil if the cluster has no shared witness
+	lease    time.Duration  // lease of all hosts; if zero, the constants lease and renew apply
 	keys     peerlink.Keys
-	rekeys   bool // the hosts have key files, and the key is changed
+	rekeys   bool // the hosts use key files, so that the key can be rotated
 	// autoRejoin sets auto_rejoin on every host.
 	autoRejoin bool
 	slowDisks  atomic.Bool
-	due        []errand
+	due        []scheduledAction
 	stats      stats
 	// editConfig, if not nil, modifies the configuration of each process before it starts.
-	editConfig func(*life, *cluster.Config)
+	editConfig func(*process, *cluster.Config)
 }
 
-// stats is what one run showed.
+// stats holds the measurements of one or more runs.
 type stats struct {
-	takeovers map[string][]time.Duration // from what happened to an owner until another host served
-	settled   []time.Duration            // from the end of the faults until all was as it should be
+	takeovers map[string][]time.Duration // failover times by kind of owner loss
+	settled   []time.Duration            // times to settle after the faults ended
 	faults    int
-	handed    int // times that an address was opened
-	spoken    int // announcements and adverts that left
-	dropped   int // those that a fence kept back: the process was held up before it sent
+	opened    int // number of times that a fence was opened
+	sent      int // announcements and adverts that left a host
+	dropped   int // those that a fence dropped because the process was delayed before sending
 }
 
-// An errand is something that the test has to do later.
-type errand struct {
+// A scheduledAction is a function that the test's goroutine calls at a later time.
+type scheduledAction struct {
 	at time.Duration
 	do func()
 }
 
-// newCluster makes n hosts and starts nothing. It must be called in a bubble.
+// newCluster creates n hosts without starting them. It must be called in a bubble.
 func newCluster(t *testing.T, n int, seed uint64) *testCluster {
-	c := &testCluster{t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 1)), judge: newJudge(), net: newNetwork(seed),
-		founders: n, stats: stats{takeovers: map[string][]time.Duration{}}}
+	c := &testCluster{
+		t:        t,
+		seed:     seed,
+		rng:      rand.New(rand.NewPCG(seed, 1)),
+		checker:  newChecker(),
+		net:      newNetwork(seed),
+		founders: n,
+		stats:    stats{takeovers: map[string][]time.Duration{}},
+	}
 	var err error
 	if c.keys, err = peerlink.ParseKeys(peerlink.GenerateKey()); err != nil {
 		t.Fatal(err)
 	}
 	base := memoryDir(t)
 	for i := range n {
-		k := newKernel(c.judge, i, c.jitter(time.Second, time.Hour), 1+(c.rng.Float64()-0.5)*0.008)
+		k := newKernel(c.checker, i, c.jitter(time.Second, time.Hour), 1+(c.rng.Float64()-0.5)*0.008)
 		c.hosts = append(c.hosts, &host{
-			c: c, i: i, kernel: k, dir: dirOf(base, i), keyFile: dirOf(base, i) + ".key", role: fsm.Member,
-			addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}), 7950),
+			c:       c,
+			i:       i,
+			kernel:  k,
+			dir:     dirOf(base, i),
+			keyFile: dirOf(base, i) + ".key",
+			role:    fsm.Member,
+			addr:    netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}), 7950),
 		})
 		must.Do(t, c.keys.Write(c.hosts[i].keyFile))
 	}
 	return c
 }
 
-// memoryDir is a directory for the test, in memory if the host has such a file
-// system: each run writes some thousand times.
+// memoryDir returns a temporary directory, on an in-memory file system if there is one, because
+// each run writes thousands of times.
 func memoryDir(t *testing.T) string {
 	dir, err := os.MkdirTemp("/dev/shm", "quorate-bubble-")
 	if err != nil {
@@ -88,10 +100,10 @@ func memoryDir(t *testing.T) string {
 	return dir
 }
 
-// peersOf is the founders, the host itself, and whom a person has added.
+// peersOf returns the configured peers of h: the founders, h itself and its extraPeers.
 func (c *testCluster) peersOf(h *host) (peers []netip.AddrPort) {
 	for _, o := range c.hosts {
-		if o.i < c.founders || o == h || slices.Contains(h.knows, o) {
+		if o.i < c.founders || o == h || slices.Contains(h.extraPeers, o) {
 			peers = append(peers, o.addr)
 		}
 	}
@@ -104,14 +116,14 @@ func (c *testCluster) jitter(lo, hi time.Duration) time.Duration {
 
 func (c *testCluster) chance(p float64) bool { return c.rng.Float64() < p }
 
-// later has the test do something after a while.
+// later schedules do to run on the test's goroutine after d.
 func (c *testCluster) later(d time.Duration, do func()) {
-	c.due = append(c.due, errand{c.judge.now() + d, do})
+	c.due = append(c.due, scheduledAction{c.checker.now() + d, do})
 }
 
-// run lets d pass, and runs the errands that come due.
+// run advances time by d, and runs the scheduled actions that become due.
 func (c *testCluster) run(d time.Duration) {
-	end := c.judge.now() + d
+	end := c.checker.now() + d
 	for {
 		next := -1
 		at := end
@@ -121,7 +133,7 @@ func (c *testCluster) run(d time.Duration) {
 				at = e.at
 			}
 		}
-		if wait := at - c.judge.now(); wait > 0 {
+		if wait := at - c.checker.now(); wait > 0 {
 			time.Sleep(wait)
 		}
 		if next < 0 {
@@ -133,34 +145,34 @@ func (c *testCluster) run(d time.Duration) {
 	}
 }
 
-// await lets time pass until ok, and returns how long that took; after the bound it
-// ends the test with the story.
+// await advances time until ok returns true, and returns the elapsed time. It fails the test after
+// bound. what completes the phrase "waiting for".
 func (c *testCluster) await(what string, bound time.Duration, ok func() bool) time.Duration {
 	c.t.Helper()
-	began := c.judge.now()
+	began := c.checker.now()
 	for !ok() {
-		if c.judge.now()-began >= bound {
-			c.fail("in vain waited %v for: %s", bound, what)
+		if c.checker.now()-began >= bound {
+			c.fail("timed out after %v waiting for %s", bound, what)
 		}
 		c.run(time.Millisecond)
 	}
-	return c.judge.now() - began
+	return c.checker.now() - began
 }
 
-// fail ends the test with the story.
+// fail prints the trace and ends the test.
 func (c *testCluster) fail(format string, args ...any) {
 	c.t.Helper()
-	c.t.Logf("the story of seed %d:\n%s", c.seed, c.judge.text())
+	c.t.Logf("trace of seed %d:\n%s", c.seed, c.checker.traceText())
 	c.t.Errorf(format, args...)
 	c.killAll() // a bubble must not end with goroutines in it
 	c.t.FailNow()
 }
 
-// unsettled says what keeps each address from being served by one host, and nothing
-// of it left on another. Empty: nothing.
+// unsettled describes how the cluster differs from its desired state, in which each VIP has one
+// holder and no other host has its address or fence entry. It returns "" if it has settled.
 func (c *testCluster) unsettled() string {
-	c.judge.mu.Lock()
-	defer c.judge.mu.Unlock()
+	c.checker.mu.Lock()
+	defer c.checker.mu.Unlock()
 	for _, a := range vips {
 		servers := 0
 		for _, h := range c.hosts {
@@ -169,31 +181,31 @@ func (c *testCluster) unsettled() string {
 			}
 		}
 		if servers != 1 {
-			return fmt.Sprintf("%d hosts serve %s", servers, a)
+			return fmt.Sprintf("%d hosts serve %s, want 1", servers, a)
 		}
 	}
 	for _, h := range c.hosts {
-		if left := h.kernel.leavings(); left != "" {
+		if left := h.kernel.staleState(); left != "" {
 			return left
 		}
 	}
 	return ""
 }
 
-// settle waits until all has been as it should for a second, and returns how long it
-// took until then.
+// settle waits until the cluster has stayed settled for one second, and returns the time that it
+// took to get there.
 func (c *testCluster) settle(bound time.Duration) time.Duration {
 	c.t.Helper()
-	began := c.judge.now()
-	since := c.judge.now()
+	began := c.checker.now()
+	since := c.checker.now()
 	for {
-		wrong := c.unsettled()
-		now := c.judge.now()
+		reason := c.unsettled()
+		now := c.checker.now()
 		switch {
-		case wrong != "":
+		case reason != "":
 			since = now
 			if now-began >= bound {
-				c.fail("not settled %v after all was well: %s", bound, wrong)
+				c.fail("the cluster did not settle within %v: %s", bound, reason)
 			}
 		case now-since >= time.Second:
 			return since - began
@@ -213,16 +225,16 @@ func (c *testCluster) form() {
 	c.slowDisks.Store(true)
 }
 
-// agree waits until every host has a vote, and the same state as the others.
-func (c *testCluster) agree() {
+// awaitAgreement waits until all hosts are voters and have the same state.
+func (c *testCluster) awaitAgreement() {
 	c.t.Helper()
-	c.await("all hosts to vote and to have one state", settleBound, func() bool {
-		first, err := c.hosts[0].life.part.Raft().State().Encode()
+	c.await("all hosts to be voters with the same state", settleBound, func() bool {
+		first, err := c.hosts[0].proc.member.Raft().State().Encode()
 		if err != nil {
-			c.fail("encode the state: %v", err)
+			c.fail("State.Encode() on n1 failed: %v", err)
 		}
 		for _, h := range c.hosts {
-			raft := h.life.part.Raft()
+			raft := h.proc.member.Raft()
 			state, err := raft.State().Encode()
 			voters := raft.VoterLog()
 			if err != nil || !bytes.Equal(state, first) || len(voters.Last.Voters) != len(c.hosts) ||
@@ -234,58 +246,60 @@ func (c *testCluster) agree() {
 	})
 }
 
-// killAll ends every process at once.
+// killAll kills every process and tears down the bubble.
 func (c *testCluster) killAll() {
 	c.slowDisks.Store(false)
 	for _, h := range c.hosts {
-		if h.life != nil {
-			h.life.kill(false)
+		if h.proc != nil {
+			h.proc.kill(false)
 		}
 	}
-	c.wind()
+	c.tearDown()
 }
 
-// stopAll ends every process in good order and looks at what is left.
+// stopAll stops every process gracefully, and checks that none leaves a VIP or fence entry behind.
 func (c *testCluster) stopAll() {
 	c.t.Helper()
 	for _, h := range c.hosts {
-		h.life.stop()
+		h.proc.stop()
 	}
-	c.await("every process to end", stopBound, func() bool {
+	c.await("every process to exit after a stop", stopBound, func() bool {
 		for _, h := range c.hosts {
-			if !h.life.over() {
+			if !h.proc.exited() {
 				return false
 			}
 		}
 		return true
 	})
-	c.judge.mu.Lock()
+	c.checker.mu.Lock()
 	for _, h := range c.hosts {
 		if len(h.kernel.fence)+len(h.kernel.addrs) > 0 {
-			c.judge.violated("%s was stopped and left %v, fence %v", h.name(), h.kernel.addrs, h.kernel.fence)
+			c.checker.violatef("after a graceful stop, %s has the addresses %v and fence entries %v, want none",
+				h.name(), h.kernel.addrs, h.kernel.fence)
 		}
 	}
-	c.judge.mu.Unlock()
-	c.wind()
+	c.checker.mu.Unlock()
+	c.tearDown()
 }
 
-// wind ends what is made up, and lets the libraries' last goroutines end.
-func (c *testCluster) wind() {
+// tearDown waits for all processes, shuts down the simulated network and the witness, and gives the
+// libraries' last goroutines time to exit.
+func (c *testCluster) tearDown() {
 	for _, h := range c.hosts {
-		for _, l := range h.lives {
-			<-l.ended
+		for _, p := range h.procs {
+			<-p.ended
 		}
 	}
-	if c.shared != nil {
-		c.shared.kill()
+	if c.witness != nil {
+		c.witness.kill()
 	}
 	c.net.close()
 	time.Sleep(time.Minute)
 }
 
-func (l *life) over() bool {
+func (p *process) exited() bool {
 	select {
-	case <-l.ended:
+	case <-p.ended:
 		return true
 	default:
 		return false

@@ -18,7 +18,8 @@ import (
 )
 
 // TestDrill runs `quorate try` at the default lease. The drill must pass, which requires an outage
-// within the worst case that `quorate check` prints, and must report the outage that really occurred.
+// within the worst case that `quorate check` prints, and must report the outage that really
+// occurred.
 func TestDrill(t *testing.T) {
 	for _, tt := range []struct {
 		kill       bool
@@ -31,7 +32,7 @@ func TestDrill(t *testing.T) {
 		{kill: true, ownerLeads: false, maxOutage: 858 * time.Millisecond},
 	} {
 		t.Run(fmt.Sprintf("kill=%t,ownerLeads=%t", tt.kill, tt.ownerLeads), func(t *testing.T) {
-			for s := range from(max(1, numSeeds()/3)) {
+			for s := range seedRange(max(1, numSeeds()/3)) {
 				synctest.Test(t, func(t *testing.T) {
 					c, drills := formWithDrills(t, s)
 					owner := c.owner()
@@ -54,16 +55,16 @@ func formWithDrills(t *testing.T, seed uint64) (*testCluster, map[*host]*admin.D
 	c := newCluster(t, 3, seed)
 	c.lease = config.DefaultLease
 	drills := map[*host]*admin.Drills{}
-	c.editConfig = func(l *life, cfg *cluster.Config) {
-		d := admin.NewDrills(&admin.Node{Config: cfg.Config, Log: l.log()})
-		d.Host = drillHost{l}
+	c.editConfig = func(p *process, cfg *cluster.Config) {
+		d := admin.NewDrills(&admin.Node{Config: cfg.Config, Log: p.log()})
+		d.Host = drillHost{p}
 		cfg.Operator = admin.PeerHandler{Drills: d}
-		drills[l.host] = d
+		drills[p.host] = d
 	}
 	c.form()
 	for h, d := range drills {
-		d.Member = h.life.part
-		d.Agent = h.life.part.Agent()
+		d.Member = h.proc.member
+		d.Agent = h.proc.member.Agent()
 	}
 	return c, drills
 }
@@ -84,43 +85,45 @@ func (c *testCluster) checkDrill(d *admin.Drills, kill bool, maxOutage time.Dura
 		c.fail("Try = %+v, %v; want a drill that passes", report, err)
 	}
 	if now := c.owner(); now == old || report.Owner != old.name() || report.NewOwner != now.name() {
-		c.fail("the drill reports a change from %s to %s; the owner was %s and is %s",
+		c.fail("the drill reports an owner change from %s to %s, want the actual one from %s to another host (now %s)",
 			report.Owner, report.NewOwner, old.name(), now.name())
 	}
 	reported := time.Duration(report.OutageMS * float64(time.Millisecond))
 	if reported > maxOutage {
 		c.fail("the drill reports an outage of %v, want at most %v", reported, maxOutage)
 	}
-	// The probe notices both ends of the outage up to one interval late, and gap samples every 1 ms.
+	// The probe notices both ends of the outage up to one interval late, and gap samples every 1
+	// ms.
 	if (reported - actual).Abs() > 2*drill.RequestInterval+time.Millisecond {
-		c.fail("the drill reports an outage of %v, but the VIP was down for %v", reported, actual)
+		c.fail("the drill reports an outage of %v, want the actual outage of %v within two probe intervals",
+			reported, actual)
 	}
 }
 
 // A drillHost is the admin.DrillHost of a simulated process.
-type drillHost struct{ life *life }
+type drillHost struct{ proc *process }
 
 func (h *host) mac() net.HardwareAddr { return net.HardwareAddr{2, 0, 0, 0, 0, byte(h.i + 1)} }
 
 func (d drillHost) LinkFor(netip.Addr, string) (linux.LinkInfo, error) {
-	return linux.LinkInfo{Name: "eth0", MAC: d.life.host.mac()}, nil
+	return linux.LinkInfo{Name: "eth0", MAC: d.proc.host.mac()}, nil
 }
 
 // Probe gets a reply from every other host that serves addr when the request is sent.
 func (d drillHost) Probe(ctx context.Context, _ string, addr netip.Addr, onRequest func(time.Time),
 	onReply func(time.Time, net.HardwareAddr)) error {
-	c := d.life.host.c
+	c := d.proc.host.c
 	for pause(ctx, drill.RequestInterval) == nil {
 		onRequest(time.Now())
-		c.judge.mu.Lock()
+		c.checker.mu.Lock()
 		for _, h := range c.hosts {
-			if h != d.life.host && h.kernel.serves(addr) {
+			if h != d.proc.host && h.kernel.serves(addr) {
 				onReply(time.Now(), h.mac())
 			}
 		}
-		c.judge.mu.Unlock()
+		c.checker.mu.Unlock()
 	}
 	return nil
 }
 
-func (d drillHost) Kill() { d.life.kill(false) }
+func (d drillHost) Kill() { d.proc.kill(false) }

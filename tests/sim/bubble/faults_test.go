@@ -8,7 +8,7 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 )
 
-// A fault is one thing that is done to the cluster, as likely as its weight.
+// A fault is a kind of failure to inject. Its probability is proportional to its weight.
 type fault struct {
 	name   string
 	weight int
@@ -16,15 +16,15 @@ type fault struct {
 }
 
 var faults = []fault{
-	{"cut", 3, (*testCluster).cutOff},
-	{"deaf", 2, (*testCluster).deafen},
-	{"mute", 2, (*testCluster).muteHost},
-	{"one way", 2, (*testCluster).oneWay},
+	{"isolate", 3, (*testCluster).isolate},
+	{"block inbound", 2, (*testCluster).blockInbound},
+	{"block outbound", 2, (*testCluster).blockOutbound},
+	{"block one way", 2, (*testCluster).blockOneWay},
 	{"partition", 2, (*testCluster).partition},
-	{"no connections", 3, (*testCluster).unlink},
+	{"block streams", 3, (*testCluster).blockStreams},
 	{"release", 2, (*testCluster).release},
-	{"keys", 2, (*testCluster).rotateKey},
-	{"mend", 5, func(c *testCluster, _ *host) { c.net.mendAll() }},
+	{"rotate key", 2, (*testCluster).rotateKey},
+	{"heal", 5, func(c *testCluster, _ *host) { c.net.healAll() }},
 	{"freeze", 4, (*testCluster).freeze},
 	{"kill", 4, func(c *testCluster, h *host) { c.kill(h, false) }},
 	{"power", 2, func(c *testCluster, h *host) { c.kill(h, true) }},
@@ -33,12 +33,12 @@ var faults = []fault{
 	{"move", 5, (*testCluster).move},
 	{"campaign", 4, (*testCluster).campaign},
 	{"ambush", 8, (*testCluster).ambush},
-	{"amnesia", 3, (*testCluster).amnesia},
-	{"weather", 2, func(c *testCluster, _ *host) { c.turnWeather() }},
+	{"restart voters", 3, (*testCluster).restartVoters},
+	{"network conditions", 2, func(c *testCluster, _ *host) { c.randomizeConditions() }},
 }
 
-// fault does one thing, to a host that is drawn; every second time to one that
-// serves an address.
+// fault injects one random fault. Half of the time it picks a host that serves a VIP, and otherwise
+// any host.
 func (c *testCluster) fault() {
 	total := 0
 	for _, f := range faults {
@@ -46,12 +46,12 @@ func (c *testCluster) fault() {
 	}
 	at := c.rng.IntN(total)
 	h := c.hosts[c.rng.IntN(len(c.hosts))]
-	if k := c.judge.server(vips[c.rng.IntN(len(vips))]); k != nil && c.chance(0.5) {
+	if k := c.checker.holder(vips[c.rng.IntN(len(vips))]); k != nil && c.chance(0.5) {
 		h = c.hostOf(k)
 	}
 	for _, f := range faults {
 		if at -= f.weight; at < 0 {
-			c.judge.tell("FAULT %s, %s", f.name, h.name())
+			c.checker.tracef("FAULT %s, %s", f.name, h.name())
 			c.stats.faults++
 			f.do(c, h)
 			return
@@ -59,6 +59,7 @@ func (c *testCluster) fault() {
 	}
 }
 
+// others calls f for every host except h.
 func (c *testCluster) others(h *host, f func(o *host)) {
 	for _, o := range c.hosts {
 		if o != h {
@@ -67,56 +68,58 @@ func (c *testCluster) others(h *host, f func(o *host)) {
 	}
 }
 
-func (c *testCluster) cutBoth(a, b *host) {
-	c.net.cut(a.addr.Addr(), b.addr.Addr(), true)
-	c.net.cut(b.addr.Addr(), a.addr.Addr(), true)
+func (c *testCluster) blockPair(a, b *host) {
+	c.net.setBlocked(a.addr.Addr(), b.addr.Addr(), true)
+	c.net.setBlocked(b.addr.Addr(), a.addr.Addr(), true)
 }
 
-func (c *testCluster) cutOff(h *host) { c.others(h, func(o *host) { c.cutBoth(h, o) }) }
+func (c *testCluster) isolate(h *host) { c.others(h, func(o *host) { c.blockPair(h, o) }) }
 
-func (c *testCluster) deafen(h *host) {
-	c.others(h, func(o *host) { c.net.cut(o.addr.Addr(), h.addr.Addr(), true) })
+func (c *testCluster) blockInbound(h *host) {
+	c.others(h, func(o *host) { c.net.setBlocked(o.addr.Addr(), h.addr.Addr(), true) })
 }
 
-func (c *testCluster) muteHost(h *host) {
-	c.others(h, func(o *host) { c.net.cut(h.addr.Addr(), o.addr.Addr(), true) })
+func (c *testCluster) blockOutbound(h *host) {
+	c.others(h, func(o *host) { c.net.setBlocked(h.addr.Addr(), o.addr.Addr(), true) })
 }
 
-func (c *testCluster) oneWay(h *host) {
+func (c *testCluster) blockOneWay(h *host) {
 	if o := c.hosts[c.rng.IntN(len(c.hosts))]; o != h {
-		c.net.cut(h.addr.Addr(), o.addr.Addr(), true)
+		c.net.setBlocked(h.addr.Addr(), o.addr.Addr(), true)
 	}
 }
 
-// unlink lets only datagrams pass between a host and the others, or one of them.
-func (c *testCluster) unlink(h *host) {
+// blockStreams blocks TCP between h and either all other hosts or one of them. Datagrams still
+// pass.
+func (c *testCluster) blockStreams(h *host) {
 	one := c.chance(0.5)
 	c.others(h, func(o *host) {
 		if !one || o == c.hosts[(h.i+1)%len(c.hosts)] {
-			c.net.unlink(h.addr.Addr(), o.addr.Addr())
+			c.net.blockStreams(h.addr.Addr(), o.addr.Addr())
 		}
 	})
 }
 
-// release is quorate release on a host.
+// release runs `quorate release` on h.
 func (c *testCluster) release(h *host) {
 	if h.up() {
-		h.life.part.Agent().Release()
+		h.proc.member.Agent().Release()
 	}
 }
 
-// rotateKey is quorate keys rotate on a host. Whatever fails meanwhile, all have to understand each
-// other in the end. Who has yet to join would need the new key from a person.
+// rotateKey runs `quorate keys rotate` on h. All nodes must be able to communicate afterwards,
+// whatever fails meanwhile. It does nothing until all hosts have joined, because a joining host
+// would need the new key from an operator.
 func (c *testCluster) rotateKey(h *host) {
-	if !h.up() || len(h.life.part.Raft().State().Nodes) < len(c.hosts) {
+	if !h.up() || len(h.proc.member.Raft().State().Nodes) < len(c.hosts) {
 		return
 	}
-	part := h.life.part
+	part := h.proc.member
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		_, err := part.RotateKey(ctx)
-		c.judge.tell("another key by %s: %v", h.name(), err)
+		c.checker.tracef("key rotation on %s: %v", h.name(), err)
 	}()
 }
 
@@ -128,39 +131,39 @@ func (c *testCluster) partition(*host) {
 	for _, a := range c.hosts {
 		for _, b := range c.hosts {
 			if side[a] != side[b] {
-				c.cutBoth(a, b)
+				c.blockPair(a, b)
 			}
 		}
 	}
 }
 
-// freeze stops the process for a while: it neither sees the world nor touches it.
+// freeze suspends the process for a random time.
 func (c *testCluster) freeze(h *host) {
 	if !h.up() {
 		return
 	}
-	l := h.life
-	l.gate.shut()
-	c.later(c.jitter(5*time.Millisecond, 6*lease), l.gate.open)
+	p := h.proc
+	p.gate.close()
+	c.later(c.jitter(5*time.Millisecond, 6*lease), p.gate.open)
 }
 
-// kill ends the process, or the whole host, and starts it again after a while.
+// kill kills the process, or cuts the host's power, and restarts it after a random delay.
 func (c *testCluster) kill(h *host, power bool) {
-	if h.life == nil || h.life.over() {
+	if h.proc == nil || h.proc.exited() {
 		return
 	}
-	h.life.kill(power)
+	h.proc.kill(power)
 	c.restart(h, c.jitter(time.Millisecond, time.Second))
 }
 
-// restart starts a host after a while, and not before a process that was told to end
-// has done so.
+// restart starts a new process on h after a delay, but not before the old one has exited or been
+// killed.
 func (c *testCluster) restart(h *host, after time.Duration) {
-	l := h.life
+	p := h.proc
 	c.later(after, func() {
 		switch {
-		case h.life != l: // somebody else did
-		case !l.over() && !l.isDead():
+		case h.proc != p: // already restarted
+		case !p.exited() && !p.isDead():
 			c.restart(h, 5*time.Millisecond)
 		default:
 			h.start()
@@ -170,115 +173,115 @@ func (c *testCluster) restart(h *host, after time.Duration) {
 
 func (c *testCluster) stopHost(h *host) {
 	if h.up() {
-		h.life.stop()
+		h.proc.stop()
 		c.restart(h, c.jitter(time.Millisecond, time.Second))
 	}
 }
 
-// carrier takes the link away from a host for a while: it knows, and is cut off.
+// carrier temporarily takes h's link down: the agent is notified, and the host is isolated.
 func (c *testCluster) carrier(h *host) {
 	if !h.up() {
 		return
 	}
-	c.cutOff(h)
-	l := h.life
-	l.part.Agent().Post(core.LinkChanged{Name: "eth0"})
+	c.isolate(h)
+	p := h.proc
+	p.member.Agent().Post(core.LinkChanged{Name: "eth0"})
 	c.later(c.jitter(10*time.Millisecond, time.Second), func() {
-		l.part.Agent().Post(core.LinkChanged{Name: "eth0", OK: true})
+		p.member.Agent().Post(core.LinkChanged{Name: "eth0", OK: true})
 		c.others(h, func(o *host) {
-			c.net.cut(h.addr.Addr(), o.addr.Addr(), false)
-			c.net.cut(o.addr.Addr(), h.addr.Addr(), false)
+			c.net.setBlocked(h.addr.Addr(), o.addr.Addr(), false)
+			c.net.setBlocked(o.addr.Addr(), h.addr.Addr(), false)
 		})
 	})
 }
 
-// move asks a node to have a group moved to the host.
+// move asks a random node to move a random group to h.
 func (c *testCluster) move(h *host) {
 	c.moveTo(c.hosts[c.rng.IntN(len(c.hosts))], groups[c.rng.IntN(len(groups))], h)
 }
 
-var groups = []string{"web", "db"} // of vips, in their order
+var groups = []string{"web", "db"} // in the order of vips
 
 func (c *testCluster) moveTo(asked *host, group string, to *host) {
 	if !asked.up() {
 		return
 	}
-	part := asked.life.part
+	part := asked.proc.member
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
 		if err := part.Agent().Move(ctx, group, to.name()); err != nil {
-			c.judge.tell("move of %s to %s: %v", group, to.name(), err)
+			c.checker.tracef("move of %s to %s: %v", group, to.name(), err)
 		}
 	}()
 }
 
-// ambush takes the network or the processor away from an owner, and at the same time
-// names another: one that could hold at once, if it did not wait for the old lease.
+// ambush partitions or freezes an owner and assigns its group to another host, which could open
+// immediately if it did not wait for the old lease.
 func (c *testCluster) ambush(h *host) {
-	c.net.mendAll()
+	c.net.healAll()
 	i := c.rng.IntN(len(vips))
-	if k := c.judge.server(vips[i]); k != nil {
+	if k := c.checker.holder(vips[i]); k != nil {
 		h = c.hostOf(k)
 	}
-	take := []func(*host){c.cutOff, c.muteHost, c.deafen, c.freeze}[c.rng.IntN(4)]
-	take(h)
-	c.usurp(c.another(h), groups[i], 5*time.Millisecond)
+	disrupt := []func(*host){c.isolate, c.blockOutbound, c.blockInbound, c.freeze}[c.rng.IntN(4)]
+	disrupt(h)
+	c.forceTakeover(c.randomOther(h), groups[i], 5*time.Millisecond)
 }
 
-// usurp makes a host the leader and then the owner.
-func (c *testCluster) usurp(o *host, group string, soon time.Duration) {
+// forceTakeover makes o the leader and then the owner of the group.
+func (c *testCluster) forceTakeover(o *host, group string, soon time.Duration) {
 	c.later(soon, func() { c.campaign(o) })
-	for range 3 { // one of them comes when it leads, and has not moved it yet
+	for range 3 { // retry, because o may not be the leader yet
 		soon += c.jitter(10*time.Millisecond, 50*time.Millisecond)
 		c.later(soon, func() { c.moveTo(o, group, o) })
 	}
 }
 
-// amnesia cuts an owner off and restarts all others at once: none of them remembers
-// in memory whom it confirmed.
-func (c *testCluster) amnesia(h *host) {
-	c.net.mendAll()
+// restartVoters isolates an owner and restarts all other hosts at once, so that they all lose their
+// lease records.
+func (c *testCluster) restartVoters(h *host) {
+	c.net.healAll()
 	i := c.rng.IntN(len(vips))
-	if k := c.judge.server(vips[i]); k != nil {
+	if k := c.checker.holder(vips[i]); k != nil {
 		h = c.hostOf(k)
 	}
-	c.cutOff(h)
+	c.isolate(h)
 	c.others(h, func(o *host) {
 		if o.up() {
-			o.life.kill(false)
+			o.proc.kill(false)
 			c.restart(o, time.Millisecond)
 		}
 	})
-	c.usurp(c.another(h), groups[i], 20*time.Millisecond)
+	c.forceTakeover(c.randomOther(h), groups[i], 20*time.Millisecond)
 }
 
 func (c *testCluster) hostOf(k *kernel) *host {
 	return c.hosts[slices.IndexFunc(c.hosts, func(h *host) bool { return h.kernel == k })]
 }
 
-// another is any host but this one.
-func (c *testCluster) another(h *host) *host {
+// randomOther returns a random host other than h.
+func (c *testCluster) randomOther(h *host) *host {
 	return c.hosts[(h.i+1+c.rng.IntN(len(c.hosts)-1))%len(c.hosts)]
 }
 
-// campaign makes the host stand for leader.
+// campaign makes h start an election.
 func (c *testCluster) campaign(h *host) {
 	if !h.up() {
 		return
 	}
-	raft := h.life.part.Raft()
+	raft := h.proc.member.Raft()
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
 		if err := raft.Campaign(ctx); err != nil {
-			c.judge.tell("campaign of %s: %v", h.name(), err)
+			c.checker.tracef("campaign of %s: %v", h.name(), err)
 		}
 	}()
 }
 
-func (c *testCluster) turnWeather() {
-	w := weather{
+func (c *testCluster) randomizeConditions() {
+	cond := conditions{
 		loss:   c.oneOf(0, 0.02, 0.1),
 		dup:    c.oneOf(0, 0.1),
 		late:   c.oneOf(0, 0.02, 0.2),
@@ -286,29 +289,29 @@ func (c *testCluster) turnWeather() {
 		stall:  c.oneOf(0, 0.002, 0.01),
 	}
 	if c.chance(0.5) {
-		w.latest = lease
+		cond.latest = lease
 	}
-	c.net.setWeather(w)
+	c.net.setConditions(cond)
 }
 
 func (c *testCluster) oneOf(of ...float64) float64 { return of[c.rng.IntN(len(of))] }
 
-// heal ends every fault, and has every host run.
+// heal ends all faults and starts every host that is not running.
 func (c *testCluster) heal() {
-	c.judge.tell("HEALED")
-	c.net.mendAll()
-	c.net.setWeather(weather{})
+	c.checker.tracef("HEALED")
+	c.net.healAll()
+	c.net.setConditions(conditions{})
 	c.due = nil
 	for _, h := range c.hosts {
-		if h.life == nil {
+		if h.proc == nil {
 			h.start()
 		}
-		h.life.gate.open()
-		h.life.part.Agent().Post(core.LinkChanged{Name: "eth0", OK: true})
+		h.proc.gate.open()
+		h.proc.member.Agent().Post(core.LinkChanged{Name: "eth0", OK: true})
 	}
 	for _, h := range c.hosts {
 		if !h.up() {
-			c.await(h.name()+" to end", stopBound, func() bool { return h.life.over() || h.life.isDead() })
+			c.await(h.name()+" to exit", stopBound, func() bool { return h.proc.exited() || h.proc.isDead() })
 			h.start()
 		}
 	}

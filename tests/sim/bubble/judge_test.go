@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 )
 
-// inBubble runs a test with a cluster of three that is up and well.
+// inBubble runs a test on a healthy cluster of three hosts.
 func inBubble(t *testing.T, f func(t *testing.T, c *testCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, 1)
@@ -16,25 +16,25 @@ func inBubble(t *testing.T, f func(t *testing.T, c *testCluster)) {
 	})
 }
 
-// owner is the host that serves the first address.
+// owner returns the host that serves the first VIP. It fails the test if there is none.
 func (c *testCluster) owner() *host {
 	c.t.Helper()
-	k := c.judge.server(vips[0])
+	k := c.checker.holder(vips[0])
 	if k == nil {
-		c.fail("nobody serves %s", vips[0])
+		c.fail("no host serves the VIP %s, want one", vips[0])
 	}
 	return c.hostOf(k)
 }
 
-// sees fails the test unless the judge saw something of the kind.
-func (c *testCluster) sees(what string) {
+// wantViolation fails the test unless the checker recorded a violation that contains what.
+func (c *testCluster) wantViolation(what string) {
 	c.t.Helper()
-	for _, v := range c.judge.verdict() {
+	for _, v := range c.checker.recordedViolations() {
 		if strings.Contains(v, what) {
 			return
 		}
 	}
-	c.fail("the judge saw %q, want %q in it", c.judge.verdict(), what)
+	c.fail("recorded violations = %q, want one that contains %q", c.checker.recordedViolations(), what)
 }
 
 // TestCheckerDetectsBrokenFence uses a fence that ignores its deadlines, so that a dead owner keeps
@@ -42,12 +42,12 @@ func (c *testCluster) sees(what string) {
 func TestCheckerDetectsBrokenFence(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *testCluster) {
 		old := c.owner()
-		c.judge.mu.Lock()
-		old.kernel.sleeps = true
-		c.judge.mu.Unlock()
-		old.life.kill(false)
+		c.checker.mu.Lock()
+		old.kernel.ignoresDeadlines = true
+		c.checker.mu.Unlock()
+		old.proc.kill(false)
 		c.run(takeoverBound)
-		c.sees("for which " + old.name() + " can still answer")
+		c.wantViolation("while " + old.name() + " " + canStillSend)
 	})
 }
 
@@ -57,15 +57,15 @@ func TestCheckerDetectsBrokenFence(t *testing.T) {
 func TestCheckerDetectsSlowClock(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *testCluster) {
 		old := c.owner()
-		c.judge.mu.Lock()
+		c.checker.mu.Lock()
 		now := old.kernel.clock()
 		old.kernel.rate = 0.7
-		old.kernel.offset += now.Sub(old.kernel.clock()) // it goes on from the same reading
-		c.judge.mu.Unlock()
+		old.kernel.offset += now.Sub(old.kernel.clock()) // keep the clock from jumping
+		c.checker.mu.Unlock()
 		c.run(4 * lease)
-		old.life.kill(false)
+		old.proc.kill(false)
 		c.run(takeoverBound)
-		c.sees("for which " + old.name() + " can still answer")
+		c.wantViolation("while " + old.name() + " " + canStillSend)
 	})
 }
 
@@ -73,20 +73,20 @@ func TestCheckerDetectsSlowClock(t *testing.T) {
 // harness reports this state as unhealthy.
 func TestNoServiceWithoutMajority(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *testCluster) {
-		if wrong := c.unsettled(); wrong != "" {
-			t.Errorf("a cluster that is well: %s", wrong)
+		if reason := c.unsettled(); reason != "" {
+			t.Errorf("unsettled() on a healthy cluster = %q, want an empty string", reason)
 		}
 		old := c.owner()
-		c.others(old, func(o *host) { o.life.kill(true) })
+		c.others(old, func(o *host) { o.proc.kill(true) })
 		c.run(2 * lease)
-		if k := c.judge.server(vips[0]); k != nil {
-			t.Errorf("%s serves without a majority", k.name)
+		if k := c.checker.holder(vips[0]); k != nil {
+			t.Errorf("%s serves the VIP two leases after losing its majority, want no holder", k.name)
 		}
-		if wrong := c.unsettled(); !strings.Contains(wrong, "0 hosts serve") {
-			t.Errorf("a cluster without an owner: %q", wrong)
+		if reason, want := c.unsettled(), "0 hosts serve"; !strings.Contains(reason, want) {
+			t.Errorf("unsettled() on a cluster without a majority = %q, want it to contain %q", reason, want)
 		}
-		if wrong := c.judge.verdict(); len(wrong) > 0 {
-			t.Errorf("the judge saw %q", wrong)
+		if violations := c.checker.recordedViolations(); len(violations) > 0 {
+			t.Errorf("safety violations = %q, want none", violations)
 		}
 	})
 }

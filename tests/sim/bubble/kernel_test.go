@@ -11,58 +11,61 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// A judge sees all kernels at once, in true time. Everything that a kernel does is
-// done under its lock.
-type judge struct {
+// canStillSend appears in every violation that reports two hosts for one VIP.
+const canStillSend = "can still send from it"
+
+// A checker observes all kernels in true time. Its lock protects the state of every kernel.
+type checker struct {
 	mu         sync.Mutex
 	began      time.Time
 	kernels    []*kernel
-	story      []string
+	trace      []string
 	violations []string
-	dropped    int // frames that a fence kept from leaving
-	spoken     int // those that left
-	handed     int // times that an address was opened
+	dropped    int // number of frames that a fence dropped
+	sent       int // number of frames that left a host
+	opened     int // number of times that a fence was opened
 }
 
-func newJudge() *judge { return &judge{began: time.Now()} }
+func newChecker() *checker { return &checker{began: time.Now()} }
 
-// now is true time: the bubble's, since the run began.
-func (j *judge) now() time.Duration { return time.Since(j.began) }
+// now returns true time, which is the bubble's time since the start of the run.
+func (c *checker) now() time.Duration { return time.Since(c.began) }
 
-func (j *judge) tell(format string, args ...any) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.tellLocked(format, args...)
+func (c *checker) tracef(format string, args ...any) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.tracefLocked(format, args...)
 }
 
-func (j *judge) tellLocked(format string, args ...any) {
-	j.story = append(j.story, fmt.Sprintf("%12v  ", j.now().Round(time.Microsecond))+fmt.Sprintf(format, args...))
+func (c *checker) tracefLocked(format string, args ...any) {
+	c.trace = append(c.trace, fmt.Sprintf("%12v  ", c.now().Round(time.Microsecond))+fmt.Sprintf(format, args...))
 }
 
-func (j *judge) violated(format string, args ...any) {
+// violatef records a safety violation. The caller must hold the lock.
+func (c *checker) violatef(format string, args ...any) {
 	what := fmt.Sprintf(format, args...)
-	j.violations = append(j.violations, fmt.Sprintf("%v: %s", j.now(), what))
-	j.tellLocked("VIOLATION %s", what)
+	c.violations = append(c.violations, fmt.Sprintf("%v: %s", c.now(), what))
+	c.tracefLocked("VIOLATION %s", what)
 }
 
-// verdict is what must not be; nil: nothing.
-func (j *judge) verdict() []string {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return slices.Clone(j.violations)
+// recordedViolations returns the safety violations so far.
+func (c *checker) recordedViolations() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.violations)
 }
 
-func (j *judge) text() string {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return strings.Join(j.story, "\n")
+func (c *checker) traceText() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return strings.Join(c.trace, "\n")
 }
 
-// server returns the host that serves an address by right; nil: nobody.
-func (j *judge) server(a netip.Addr) *kernel {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	for _, k := range j.kernels {
+// holder returns the kernel that legitimately serves VIP a, or nil.
+func (c *checker) holder(a netip.Addr) *kernel {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, k := range c.kernels {
 		if k.serves(a) {
 			return k
 		}
@@ -70,168 +73,170 @@ func (j *judge) server(a netip.Addr) *kernel {
 	return nil
 }
 
-// A kernel is one host without its process: what goes on when that is gone.
+// A kernel is the state of a host that outlives its process. Its methods require the checker's
+// lock.
 type kernel struct {
-	j     *judge
-	name  string
-	boot  election.BootID
-	boots byte
+	checker *checker
+	name    string
+	boot    election.BootID
+	boots   byte
 
-	// The clock: true time at a rate of its own, from an offset.
+	// The clock is true time multiplied by rate, plus offset.
 	offset time.Duration
 	rate   float64
 
-	fence map[netip.Addr]election.Instant
-	tail  map[netip.Addr]election.Instant // until then frames can leave that an earlier word of the fence let pass
-	addrs map[netip.Addr]time.Duration    // until when, in true time
-	// sleeps makes a fence that forgets its deadlines: what a test breaks on purpose.
-	sleeps bool
+	fence       map[netip.Addr]election.Instant
+	lastFrameAt map[netip.Addr]election.Instant // until when frames passed under an earlier deadline can leave
+	addrs       map[netip.Addr]time.Duration    // true time at which each address expires
+	// ignoresDeadlines breaks the fence on purpose, to test the checker.
+	ignoresDeadlines bool
 }
 
-func newKernel(j *judge, i int, offset time.Duration, rate float64) *kernel {
+func newKernel(c *checker, i int, offset time.Duration, rate float64) *kernel {
 	k := &kernel{
-		j:      j,
-		name:   fmt.Sprintf("n%d", i+1),
-		boot:   election.BootID{byte(i + 1), 1},
-		boots:  1,
-		offset: offset,
-		rate:   rate,
-		fence:  map[netip.Addr]election.Instant{},
-		tail:   map[netip.Addr]election.Instant{},
-		addrs:  map[netip.Addr]time.Duration{},
+		checker:     c,
+		name:        fmt.Sprintf("n%d", i+1),
+		boot:        election.BootID{byte(i + 1), 1},
+		boots:       1,
+		offset:      offset,
+		rate:        rate,
+		fence:       map[netip.Addr]election.Instant{},
+		lastFrameAt: map[netip.Addr]election.Instant{},
+		addrs:       map[netip.Addr]time.Duration{},
 	}
-	j.kernels = append(j.kernels, k)
+	c.kernels = append(c.kernels, k)
 	return k
 }
 
-// clock is CLOCK_BOOTTIME of the host. Like all methods of a kernel, it needs the
-// judge's lock.
+// clock reads the host's CLOCK_BOOTTIME.
 func (k *kernel) clock() election.Instant {
-	return election.Instant(k.offset + time.Duration(float64(k.j.now())*k.rate))
+	return election.Instant(k.offset + time.Duration(float64(k.checker.now())*k.rate))
 }
 
 // has reports whether the address is on the host.
 func (k *kernel) has(a netip.Addr) bool {
 	until, ok := k.addrs[a]
-	return ok && k.j.now() < until
+	return ok && k.checker.now() < until
 }
 
 // open reports whether the fence lets frames of the address pass.
 func (k *kernel) open(a netip.Addr) bool {
 	until := k.fence[a]
-	return until != 0 && (k.sleeps || k.clock().Before(until))
+	return until != 0 && (k.ignoresDeadlines || k.clock().Before(until))
 }
 
-// answers reports whether frames of the address can leave the host: those that the
-// fence let pass stand in a queue for its grace, after a deadline and after the fence
-// was shut. The address need not be there: it may be any moment. So one that was
-// removed counts for as long as its fence is open, and for the grace after that.
-func (k *kernel) answers(a netip.Addr) bool {
-	if k.clock().Before(k.tail[a]) {
+// canAnswer reports whether frames from VIP a can leave the host. Frames that passed the fence can
+// stay queued for the grace period after the deadline passes or the fence closes. The address need
+// not be configured, because it could be added at any moment. A removed VIP therefore counts while
+// its fence is open, and for the grace period afterwards.
+func (k *kernel) canAnswer(a netip.Addr) bool {
+	if k.clock().Before(k.lastFrameAt[a]) {
 		return true
 	}
 	until := k.fence[a]
-	return until != 0 && (k.sleeps || k.clock().Before(until.Add(election.GraceBPF)))
+	return until != 0 && (k.ignoresDeadlines || k.clock().Before(until.Add(election.GraceBPF)))
 }
 
-// letting takes note that frames of the address passed until now, or until the
-// deadline, because that is about to be forgotten.
-func (k *kernel) letting(a netip.Addr) {
+// recordLastFrame records until when frames that passed under the current deadline can leave. Call
+// it before changing or deleting the deadline.
+func (k *kernel) recordLastFrame(a netip.Addr) {
 	if until := k.fence[a]; until != 0 {
-		k.tail[a] = max(k.tail[a], min(k.clock(), until).Add(election.GraceBPF))
+		k.lastFrameAt[a] = max(k.lastFrameAt[a], min(k.clock(), until).Add(election.GraceBPF))
 	}
 }
 
 func (k *kernel) serves(a netip.Addr) bool { return k.has(a) && k.open(a) }
 
-// setFence writes a deadline; zero shuts.
+// setFence writes the deadline of VIP a. Zero closes the fence.
 func (k *kernel) setFence(a netip.Addr, until election.Instant, lease time.Duration) {
 	was := k.open(a)
-	k.letting(a)
+	k.recordLastFrame(a)
 	k.fence[a] = until
 	switch is := k.open(a); {
 	case is && !was:
-		k.j.handed++
-		k.j.tellLocked("%s opens the fence for %s", k.name, a)
+		k.checker.opened++
+		k.checker.tracefLocked("%s opens the fence for %s", k.name, a)
 	case was && !is:
-		k.j.tellLocked("%s shuts the fence for %s", k.name, a)
+		k.checker.tracefLocked("%s closes the fence for %s", k.name, a)
 	}
 	if until.Sub(k.clock()) > lease {
-		k.j.violated("%s opens its fence for %s, its lease is %s", k.name, until.Sub(k.clock()), lease)
+		k.checker.violatef("%s opens its fence for %s, want at most its lease of %s",
+			k.name, until.Sub(k.clock()), lease)
 	}
-	if !k.answers(a) {
+	if !k.canAnswer(a) {
 		return
 	}
-	for _, o := range k.j.kernels {
-		if o != k && o.answers(a) {
-			k.j.violated("%s opens %s, for which %s can still answer until %v, its last frames until %v (it is %v there)",
-				k.name, a, o.name, o.fence[a], o.tail[a], o.clock())
+	for _, o := range k.checker.kernels {
+		if o != k && o.canAnswer(a) {
+			k.checker.violatef("split brain: %s opens %s while %s %s (its deadline: %v, last frame: %v, clock: %v)",
+				k.name, a, o.name, canStillSend, o.fence[a], o.lastFrameAt[a], o.clock())
 		}
 	}
 }
 
 func (k *kernel) deleteFence(a netip.Addr) {
 	if k.has(a) {
-		k.j.violated("%s takes the fence from %s, which is on the host", k.name, a)
+		k.checker.violatef("%s deletes the fence entry of %s while that VIP is still configured", k.name, a)
 	}
-	k.letting(a)
+	k.recordLastFrame(a)
 	delete(k.fence, a)
 }
 
 func (k *kernel) add(a netip.Addr, valid time.Duration) {
 	if _, fenced := k.fence[a]; !fenced {
-		k.j.violated("%s has %s without an entry in the fence", k.name, a)
+		k.checker.violatef("%s adds the VIP %s without a fence entry, want the entry written first", k.name, a)
 	}
-	k.addrs[a] = k.j.now() + valid
+	k.addrs[a] = k.checker.now() + valid
 }
 
-// speak sends a frame for the address: an announcement, or an advert that lists it.
-func (k *kernel) speak(what string, a netip.Addr) {
+// sendClaim sends an announcement or advert for VIP a through the fence.
+func (k *kernel) sendClaim(what string, a netip.Addr) {
 	if _, fenced := k.fence[a]; !fenced {
-		k.j.violated("%s sends %s for %s without an entry in the fence", k.name, what, a)
+		k.checker.violatef("%s sends %s for %s although it has no fence entry for that VIP", k.name, what, a)
 		return
 	}
 	if !k.open(a) {
-		k.j.dropped++ // the process was held up after it had looked at the clock
+		k.checker.dropped++ // the process was delayed after it read the clock
 		return
 	}
-	k.j.spoken++
-	for _, o := range k.j.kernels {
-		if o != k && o.answers(a) {
-			k.j.violated("%s sends %s for %s, for which %s can answer", k.name, what, a, o.name)
+	k.checker.sent++
+	for _, o := range k.checker.kernels {
+		if o != k && o.canAnswer(a) {
+			k.checker.violatef("split brain: %s sends %s for %s while %s %s", k.name, what, a, o.name, canStillSend)
 		}
 	}
 }
 
-// clear is what the daemon does with what an earlier life left, before anything else.
+// clear removes the previous run's addresses and fence entries, as the daemon does at startup.
 func (k *kernel) clear() {
 	for a := range k.fence {
-		k.letting(a)
+		k.recordLastFrame(a)
 	}
 	clear(k.addrs)
 	clear(k.fence)
 }
 
-// reboot begins another boot, with a clock that begins again.
+// reboot clears the kernel state, changes the boot ID and resets the clock.
 func (k *kernel) reboot() {
 	clear(k.addrs)
 	clear(k.fence)
-	clear(k.tail)
+	clear(k.lastFrameAt)
 	k.boots++
 	k.boot[1] = k.boots
-	k.offset = 10*time.Second - time.Duration(float64(k.j.now())*k.rate)
+	k.offset = 10*time.Second - time.Duration(float64(k.checker.now())*k.rate)
 }
 
-// leavings says what is on the host that should not be.
-func (k *kernel) leavings() string {
+// staleState describes a fence entry or address of a VIP that the host does not serve, or returns
+// "".
+func (k *kernel) staleState() string {
 	for a := range k.fence {
 		if !k.serves(a) {
-			return fmt.Sprintf("%s has a fence entry for %s and does not serve it", k.name, a)
+			return fmt.Sprintf("%s has a fence entry for %s but does not serve it", k.name, a)
 		}
 	}
 	for a := range k.addrs {
 		if k.has(a) && !k.serves(a) {
-			return fmt.Sprintf("%s has %s and does not serve it", k.name, a)
+			return fmt.Sprintf("%s has the address %s but does not serve it", k.name, a)
 		}
 	}
 	return ""

@@ -28,7 +28,7 @@ var topologies = []topology{
 		c := newCluster(t, 3, seed)
 		witness := c.hosts[2]
 		witness.role = fsm.Witness
-		c.net.far[witness.addr.Addr()] = 5 * time.Millisecond
+		c.net.extraLatency[witness.addr.Addr()] = 5 * time.Millisecond
 		return c
 	}},
 	{"shared witness", func(t *testing.T, seed uint64) *testCluster {
@@ -39,9 +39,9 @@ var topologies = []topology{
 
 // dropInbound makes a host stop receiving from every other node. Its own packets still arrive.
 func (c *testCluster) dropInbound(h *host) {
-	c.deafen(h)
-	if c.shared != nil {
-		c.net.cut(c.shared.at.Addr(), h.addr.Addr(), true)
+	c.blockInbound(h)
+	if c.witness != nil {
+		c.net.setBlocked(c.witness.at.Addr(), h.addr.Addr(), true)
 	}
 }
 
@@ -52,14 +52,14 @@ func (c *testCluster) otherHost(h *host) *host { return c.hosts[1-min(h.i, 1)] }
 func (c *testCluster) prepare(leader *host) {
 	c.t.Helper()
 	c.settle(settleBound)
-	c.whole()
+	c.awaitThreeVoters()
 	c.run(6 * time.Second) // a shared witness confirms no lease for 5 s after it joins
-	if err := leader.life.part.Raft().Campaign(context.Background()); err != nil {
-		c.fail("campaign on %s: %v", leader.name(), err)
+	if err := leader.proc.member.Raft().Campaign(context.Background()); err != nil {
+		c.fail("Campaign() on %s failed: %v", leader.name(), err)
 	}
 	c.run(c.jitter(2*time.Second, 3*time.Second))
 	if c.leader() != leader {
-		c.fail("%s did not become the leader", leader.name())
+		c.fail("%s is not the leader 2s after its campaign, want it to be", leader.name())
 	}
 }
 
@@ -74,22 +74,22 @@ func TestOwnerStopsReceiving(t *testing.T) {
 					tier.Long(t)
 				}
 				var took []time.Duration
-				for s := range from(max(1, numSeeds()/3)) {
+				for s := range seedRange(max(1, numSeeds()/3)) {
 					synctest.Test(t, func(t *testing.T) {
 						c := topo.build(t, s)
 						c.lease = lease
 						c.form()
-						took = append(took, c.replaceDeafOwner(true), c.replaceDeafOwner(false))
+						took = append(took, c.replaceNonReceivingOwner(true), c.replaceNonReceivingOwner(false))
 						c.finish()
 					})
 				}
-				t.Logf("another host served after %s", spread(took))
+				t.Logf("another host served after %s", summarize(took))
 			})
 		}
 	}
 }
 
-func (c *testCluster) replaceDeafOwner(ownerLeads bool) time.Duration {
+func (c *testCluster) replaceNonReceivingOwner(ownerLeads bool) time.Duration {
 	c.t.Helper()
 	old := c.owner()
 	if ownerLeads {
@@ -97,16 +97,17 @@ func (c *testCluster) replaceDeafOwner(ownerLeads bool) time.Duration {
 	} else {
 		c.prepare(c.otherHost(old))
 	}
-	c.judge.tell("the owner %s stops receiving; it is the leader: %t", old.name(), ownerLeads)
+	c.checker.tracef("the owner %s stops receiving; it is the leader: %t", old.name(), ownerLeads)
 	c.dropInbound(old)
-	took := c.await("another owner", config.WorstFailover(c.lease, election.GraceBPF), func() bool {
-		k := c.judge.server(vips[0])
+	worst := config.WorstFailover(c.lease, election.GraceBPF)
+	took := c.await("another host to take over from an owner that stopped receiving", worst, func() bool {
+		k := c.checker.holder(vips[0])
 		return k != nil && k != old.kernel
 	})
 	if gap := c.gap(5 * time.Second); gap > 5*time.Millisecond {
-		c.fail("the VIP was down again for %v", gap)
+		c.fail("after the takeover the VIP was down again for %v, want at most 5ms", gap)
 	}
-	c.net.mendAll()
+	c.net.healAll()
 	c.settle(settleBound)
 	return took
 }
@@ -114,14 +115,14 @@ func (c *testCluster) replaceDeafOwner(ownerLeads bool) time.Duration {
 // TestStandbyStopsReceiving checks that a standby that stops receiving disturbs neither the leader
 // nor the VIP.
 func TestStandbyStopsReceiving(t *testing.T) {
-	pairs(t, func(c *testCluster, _ *shared) {
+	forEachPair(t, func(c *testCluster, _ *sharedWitness) {
 		c.form()
 		owner := c.owner()
 		for range 3 {
 			c.prepare(owner)
 			c.dropInbound(c.otherHost(owner))
 			c.staysStable(owner, owner, 3*time.Second)
-			c.net.mendAll()
+			c.net.healAll()
 		}
 	})
 }
@@ -130,16 +131,16 @@ func TestStandbyStopsReceiving(t *testing.T) {
 // witness must keep its leader, so that either host can still take over if the other fails.
 func TestHostsStayPartitioned(t *testing.T) {
 	tier.Long(t)
-	pairs(t, func(c *testCluster, _ *shared) {
+	forEachPair(t, func(c *testCluster, _ *sharedWitness) {
 		c.form()
 		owner := c.owner()
 		leader := c.otherHost(owner)
 		c.prepare(leader)
-		c.cutBoth(owner, leader)
+		c.blockPair(owner, leader)
 		c.staysStable(owner, leader, 2*time.Minute)
-		owner.life.kill(true)
+		owner.proc.kill(true)
 		c.await("the other host to take over", config.WorstFailover(lease, election.GraceBPF), func() bool {
-			return c.judge.server(vips[0]) == leader.kernel
+			return c.checker.holder(vips[0]) == leader.kernel
 		})
 	})
 }
@@ -148,20 +149,20 @@ func TestHostsStayPartitioned(t *testing.T) {
 // within d.
 func (c *testCluster) staysStable(owner, leader *host, d time.Duration) {
 	c.t.Helper()
-	before := leader.life.part.Raft().Leader()
+	before := leader.proc.member.Raft().Leader()
 	if gap := c.gap(d); gap > 5*time.Millisecond || c.owner() != owner {
 		c.fail("the VIP was down for %v, and %s holds it; want %s throughout", gap, c.owner().name(), owner.name())
 	}
-	if after := leader.life.part.Raft().Leader(); after != before {
-		c.fail("the leadership changed from %+v to %+v", before, after)
+	if after := leader.proc.member.Raft().Leader(); after != before {
+		c.fail("the leadership changed from %+v to %+v during the fault, want no change", before, after)
 	}
 }
 
 // finish ends every process and reports the safety violations of the run.
 func (c *testCluster) finish() {
 	c.killAll()
-	for _, violation := range c.judge.verdict() {
-		c.t.Errorf("seed %d: %s", c.seed, violation)
+	for _, violation := range c.checker.recordedViolations() {
+		c.t.Errorf("seed %d: safety violation at %s", c.seed, violation)
 	}
 }
 
@@ -170,22 +171,24 @@ func (c *testCluster) finish() {
 // again once the firewall is fixed.
 func TestBlockedConnectionsAreReported(t *testing.T) {
 	tier.Long(t)
-	for _, wait := range []time.Duration{0, 4 * time.Second, 8 * time.Second} { // the attempts to connect are periodic
+	// Vary when the fault begins, because connection attempts are periodic.
+	for _, wait := range []time.Duration{0, 4 * time.Second, 8 * time.Second} {
 		inBubble(t, func(t *testing.T, c *testCluster) {
 			leader := c.owner()
 			c.prepare(leader)
 			c.run(wait)
 			tolerant := func() bool { return diagnose.FaultTolerance(leader.status().Members) == 1 }
-			c.await("fault tolerance", settleBound, tolerant)
+			c.await("the status to report fault tolerance", settleBound, tolerant)
 			blocked := c.otherHost(leader)
-			c.others(blocked, func(o *host) { c.net.unlink(blocked.addr.Addr(), o.addr.Addr()) })
+			c.others(blocked, func(o *host) { c.net.blockStreams(blocked.addr.Addr(), o.addr.Addr()) })
 			c.run(20 * time.Second)
 			if tolerant() {
-				c.fail("the status claims fault tolerance 20 s after %s lost its connections", blocked.name())
+				c.fail("the status reports fault tolerance 20s after TCP to %s was blocked, want no fault tolerance",
+					blocked.name())
 			}
-			c.net.mendAll()
+			c.net.healAll()
 			c.run(settleBound)
-			c.await("fault tolerance again", settleBound, tolerant)
+			c.await("the status to report fault tolerance again", settleBound, tolerant)
 		})
 	}
 }
@@ -198,9 +201,9 @@ func TestDeafOwnerOutOfLeadersReach(t *testing.T) {
 		leader := c.otherHost(old)
 		c.prepare(leader)
 		c.dropInbound(old)
-		c.net.cut(old.addr.Addr(), leader.addr.Addr(), true)
-		c.await("another owner", takeoverBound, func() bool {
-			k := c.judge.server(vips[0])
+		c.net.setBlocked(old.addr.Addr(), leader.addr.Addr(), true)
+		c.await("another host to take over from an owner that stopped receiving", takeoverBound, func() bool {
+			k := c.checker.holder(vips[0])
 			return k != nil && k != old.kernel
 		})
 	})
@@ -220,9 +223,10 @@ func TestWitnessNodeWithLongLease(t *testing.T) {
 			owner := c.owner()
 			leader := c.otherHost(owner)
 			c.prepare(leader)
-			c.net.cut(leader.addr.Addr(), owner.addr.Addr(), true)
+			c.net.setBlocked(leader.addr.Addr(), owner.addr.Addr(), true)
 			if gap := c.gap(10 * time.Second); gap > 5*time.Millisecond || c.owner() != owner {
-				c.fail("witness lease %v: the VIP was down for %v, and %s holds it", long, gap, c.owner().name())
+				c.fail("witness lease %v: the VIP was down for %v, and %s holds it; want %s throughout",
+					long, gap, c.owner().name(), owner.name())
 			}
 			c.finish()
 		})
@@ -238,15 +242,15 @@ func TestSoleHostKeepsPollingWitness(t *testing.T) {
 		host := c.hosts[0]
 		witness := c.hosts[1]
 		witness.role = fsm.Witness
-		witness.seldom = true
+		witness.mimicsShared = true
 		c.form()
 		c.run(5 * time.Second)
-		host.life.part.Agent().Release() // the host is ineligible for 10 s
+		host.proc.member.Agent().Release() // the host is ineligible for 10 s
 		c.run(2 * time.Second)
 		before := c.net.datagramsTo(witness.addr)
 		c.run(60 * renew)
 		if sent := c.net.datagramsTo(witness.addr) - before; sent < 55 {
-			c.fail("%d datagrams went to the witness in 60 renewal intervals", sent)
+			c.fail("datagrams sent to the witness in 60 renewal intervals = %d, want at least 55", sent)
 		}
 		c.finish()
 	})

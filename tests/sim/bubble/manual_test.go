@@ -54,7 +54,9 @@ type manualExample struct {
 // readManualExamples returns the YAML blocks of the README and the manual that define VIPs. Blocks
 // that show only a part of the file are completed with the keys of a three-node cluster.
 func readManualExamples(t *testing.T) (examples []manualExample) {
-	const clusterKeys = "cluster: prod\npeers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]\nkey_file: /etc/quorate/cluster.key"
+	const clusterKeys = "cluster: prod\n" +
+		"peers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]\n" +
+		"key_file: /etc/quorate/cluster.key"
 	yamlBlock := regexp.MustCompile("(?s)( *)```yaml(\n.*?) *```")
 	for _, path := range append(must.Get(filepath.Glob("../../../docs/*.md"))(t), "../../../README.md") {
 		page := string(must.Get(os.ReadFile(path))(t))
@@ -73,7 +75,7 @@ func readManualExamples(t *testing.T) (examples []manualExample) {
 		}
 	}
 	if len(examples) == 0 {
-		t.Fatal("found no examples in the manual")
+		t.Fatal("found no YAML examples with vips in the manual, want at least one")
 	}
 	return examples
 }
@@ -82,8 +84,8 @@ func readManualExamples(t *testing.T) (examples []manualExample) {
 func (e manualExample) parse(t *testing.T, number int) *config.Config {
 	name := fmt.Sprintf("n%d", number)
 	addr := netip.AddrFrom4([4]byte{10, 0, 0, byte(number)})
-	text := strings.NewReplacer("\nnode: n1", "\nnode: "+name, "\naddress: 10.0.0.1",
-		"\naddress: "+addr.String()).Replace(e.text)
+	replacer := strings.NewReplacer("\nnode: n1", "\nnode: "+name, "\naddress: 10.0.0.1", "\naddress: "+addr.String())
+	text := replacer.Replace(e.text)
 	h := config.Host{
 		Name:      func() (string, error) { return name, nil },
 		Addresses: func() ([]netip.Addr, error) { return []netip.Addr{addr}, nil },
@@ -97,7 +99,8 @@ func (e manualExample) runRouters(t *testing.T) {
 	for number := 1; number <= 2; number++ {
 		cfg := e.parse(t, number)
 		if len(cfg.Document.Groups) != 1 || len(cfg.Document.Checks) > 0 {
-			t.Fatal("coretest.LAN supports only one group without health checks")
+			t.Fatalf("the example has %d groups and %d health checks, but coretest.LAN supports only 1 and 0",
+				len(cfg.Document.Groups), len(cfg.Document.Checks))
 		}
 		g := cfg.Document.Groups[0]
 		lan.Add(cfg.Node, g.VRRP, g.Preempt, byte(number), byte(number), g.Addresses...)
@@ -115,10 +118,10 @@ func (e manualExample) runCluster(t *testing.T) {
 	cfg := e.parse(t, 1)
 	c := newCluster(t, len(cfg.Peers), 1)
 	c.lease = cfg.Lease
-	c.editConfig = func(l *life, join *cluster.Config) {
-		join.Config = e.parse(t, l.host.i+1)
-		join.Config.KeyFile = l.host.keyFile // the node writes its address book next to this file
-		services := healthyServices{l, cfg.Document}
+	c.editConfig = func(p *process, join *cluster.Config) {
+		join.Config = e.parse(t, p.host.i+1)
+		join.Config.KeyFile = p.host.keyFile // the node writes its address book next to this file
+		services := healthyServices{p, cfg.Document}
 		join.Agent.Hooks = services
 		join.Agent.BGP = services
 		join.Agent.Relay = idleRelay{}
@@ -133,7 +136,7 @@ func (e manualExample) runCluster(t *testing.T) {
 	})
 	c.run(renew) // lets the agents apply the cluster configuration
 	for _, h := range c.hosts {
-		healthyServices{h.life, cfg.Document}.start()
+		healthyServices{h.proc, cfg.Document}.start()
 	}
 	c.run(observationPeriod)
 
@@ -141,13 +144,14 @@ func (e manualExample) runCluster(t *testing.T) {
 	for _, h := range c.hosts {
 		s := h.status()
 		if tolerance := diagnose.FaultTolerance(s.Members); !s.Quorum || !s.Ready || tolerance < 1 {
-			t.Errorf("%s: quorum %t, ready %t, tolerates %d failures", s.Node, s.Quorum, s.Ready, tolerance)
+			t.Errorf("status of %s: quorum = %t, ready = %t, fault tolerance = %d; want true, true and at least 1",
+				s.Node, s.Quorum, s.Ready, tolerance)
 		}
 		statuses = append(statuses, s)
 	}
 	wantHealthy(t, cfg.Document, statuses)
-	if violations := c.judge.verdict(); len(violations) > 0 {
-		t.Errorf("safety violations: %q", violations)
+	if violations := c.checker.recordedViolations(); len(violations) > 0 {
+		t.Errorf("safety violations = %q, want none", violations)
 	}
 	c.killAll()
 }
@@ -169,7 +173,7 @@ func wantHealthy(t *testing.T, doc fsm.Document, statuses []nodestatus.Status) {
 			}
 		}
 		if len(findings) > 0 || len(problems) > 0 {
-			t.Errorf("%s reports the findings %+v and the problems %q", s.Node, findings, problems)
+			t.Errorf("%s reports the findings %+v and the problems %q, want none", s.Node, findings, problems)
 		}
 	}
 	for _, g := range doc.Groups {
@@ -181,19 +185,19 @@ func wantHealthy(t *testing.T, doc fsm.Document, statuses []nodestatus.Status) {
 
 // healthyServices stands in for the health checks, the hooks and the BGP speaker of one process.
 type healthyServices struct {
-	life *life
+	proc *process
 	doc  fsm.Document
 }
 
 // start reports established BGP sessions and the first result of each health check that runs on all
 // nodes. A check that selects a role passes only on n1.
 func (s healthyServices) start() {
-	post := s.life.part.Agent().Post
+	post := s.proc.member.Agent().Post
 	post(core.BGPChanged{V4: true, V6: true, RouteRetention: 9 * time.Second})
 	for _, check := range s.doc.Checks {
 		switch {
 		case check.OwnerOnly:
-		case check.SelectsRole && s.life.host.i > 0:
+		case check.SelectsRole && s.proc.host.i > 0:
 			post(core.CheckResult{Check: check.Name, Reason: "status 503"})
 		default:
 			post(core.CheckResult{Check: check.Name, Pass: true})
@@ -205,7 +209,7 @@ func (s healthyServices) start() {
 func (s healthyServices) Transition(t core.Transition) {
 	for _, check := range s.doc.Checks {
 		if check.OwnerOnly && t.To == nodestatus.GroupActive {
-			s.life.part.Agent().Post(core.CheckResult{Check: check.Name, Pass: true})
+			s.proc.member.Agent().Post(core.CheckResult{Check: check.Name, Pass: true})
 		}
 	}
 }

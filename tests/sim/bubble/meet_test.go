@@ -15,91 +15,101 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// silentBound is for how long nobody may serve while two clusters meet.
-const silentBound = 3 * time.Second
+// outageBound limits the total outage while two clusters meet.
+const outageBound = 3 * time.Second
 
-// A meeting is a cluster of which one host is recovered, so that there are two clusters.
+// A meeting is a cluster in which `quorate recover` is run on one host, which creates a second
+// cluster of the same name.
 type meeting struct {
 	*testCluster
-	witness *shared // of many clusters, if it has one
-	left    *host   // the one that is recovered
-	rest    []*host
+	recovered *host // the host on which `quorate recover` is run
+	rest      []*host
 }
 
-// meetings are the ways in which two clusters of one name come to meet. stays says whether the one
-// stays that was recovered, if that is certain.
+// meetings lists the ways in which two clusters of the same name can meet.
 var meetings = []struct {
-	name, stays string
-	hosts       int // if they are not three or five
-	meet        func(m *meeting)
+	name  string
+	stays string // whether the recovered cluster must survive: "yes", "no", or "" for either
+	// hosts selects the topology. 0 means three or five hosts, 1 two hosts and a shared witness,
+	// and 2 two hosts and a witness node. Any other value is the number of hosts.
+	hosts int
+	meet  func(m *meeting)
 }{
-	{"the others return", "yes", 0, func(m *meeting) { m.recovers(); m.comeBack(0) }},
-	{"some of them with nothing", "yes", 0, func(m *meeting) { m.recovers(); m.comeBack(0.4) }},
-	{"everything fails meanwhile", "yes", 0, func(m *meeting) { m.recovers(); m.comeBack(0.2); m.fails() }},
-	{"two are recovered", "", 0, func(m *meeting) { m.recovers(m.rest[0]); m.comeBack(0) }},
-	{"two are, and everything fails", "", 0, func(m *meeting) { m.recovers(m.rest[0]); m.comeBack(0.2); m.fails() }},
-	{"the others lived on behind a cut", "yes", 0, func(m *meeting) {
-		m.cutOff(m.left)
-		m.left.life.kill(true)
-		m.run(2 * time.Second)
-		m.recover(m.left)
-		m.left.start()
-		m.cutOff(m.left)
-		m.run(m.jitter(2*time.Second, 6*time.Second))
-		m.net.mendAll()
+	{"the others return", "yes", 0, func(m *meeting) { m.failAndRecover(); m.restartRest(0) }},
+	{"some return with empty disks", "yes", 0, func(m *meeting) { m.failAndRecover(); m.restartRest(0.4) }},
+	{"the others return during faults", "yes", 0, func(m *meeting) {
+		m.failAndRecover()
+		m.restartRest(0.2)
+		m.injectFaults()
 	}},
-	{"it is recovered once more, on a host that had joined it", "", 0, func(m *meeting) {
-		m.recovers()
+	{"two are recovered", "", 0, func(m *meeting) { m.failAndRecover(m.rest[0]); m.restartRest(0) }},
+	{"two are recovered, with faults", "", 0, func(m *meeting) {
+		m.failAndRecover(m.rest[0])
+		m.restartRest(0.2)
+		m.injectFaults()
+	}},
+	{"the others kept running behind a partition", "yes", 0, func(m *meeting) {
+		m.isolate(m.recovered)
+		m.recovered.proc.kill(true)
+		m.run(2 * time.Second)
+		m.recover(m.recovered)
+		m.recovered.start()
+		m.isolate(m.recovered)
+		m.run(m.jitter(2*time.Second, 6*time.Second))
+		m.net.healAll()
+	}},
+	{"recovered again, on a host that had joined the recovered cluster", "", 0, func(m *meeting) {
+		m.failAndRecover()
 		m.run(3 * time.Second)
 		second := m.rest[0]
 		second.loseDisk()
 		second.start()
-		m.await("the second to vote", time.Minute, func() bool {
-			log := second.life.part.Raft().VoterLog()
+		m.await("the second host to become a voter", time.Minute, func() bool {
+			log := second.proc.member.Raft().VoterLog()
 			return len(log.Last.Voters) == 2 && log.LastCommitted
 		})
 		m.run(2 * time.Second)
-		m.left, m.rest[0] = second, m.left
-		m.recovers()
-		m.comeBack(0)
+		m.recovered, m.rest[0] = second, m.recovered
+		m.failAndRecover()
+		m.restartRest(0)
 	}},
-	{"it was recovered on a drained host", "no", 0, func(m *meeting) {
-		if err := m.left.life.part.Agent().Drain(context.Background(), m.left.name(), true, "test"); err != nil {
-			m.fail("drain: %v", err)
+	{"recovered on a drained host", "no", 0, func(m *meeting) {
+		if err := m.recovered.proc.member.Agent().Drain(context.Background(), m.recovered.name(), true, "test"); err != nil {
+			m.fail("Drain(%s) failed: %v", m.recovered.name(), err)
 		}
-		m.await("its groups to leave", time.Minute, func() bool {
-			return !slices.Contains(m.servers(), m.left) && m.unsettled() == ""
+		m.await("the groups to leave the drained host", time.Minute, func() bool {
+			return !slices.Contains(m.holders(), m.recovered) && m.unsettled() == ""
 		})
-		m.run(time.Second) // until it knows that itself
-		m.recovers()
-		m.comeBack(0)
+		m.run(time.Second) // let the host apply the change
+		m.failAndRecover()
+		m.restartRest(0)
 	}},
-	{"two hosts and a witness", "yes", 2, func(m *meeting) { m.recovers(); m.comeBack(0) }},
-	{"it was recovered on the witness", "no", 2, func(m *meeting) {
+	{"two hosts and a witness", "yes", 2, func(m *meeting) { m.failAndRecover(); m.restartRest(0) }},
+	{"recovered on the witness", "no", 2, func(m *meeting) {
 		at := slices.IndexFunc(m.rest, func(h *host) bool { return h.role == fsm.Witness })
-		m.left, m.rest[at] = m.rest[at], m.left
-		m.recovers()
-		m.comeBack(0)
+		m.recovered, m.rest[at] = m.rest[at], m.recovered
+		m.failAndRecover()
+		m.restartRest(0)
 	}},
-	{"two hosts and the witness of many clusters", "yes", 1, func(m *meeting) {
+	{"two hosts and a shared witness", "yes", 1, func(m *meeting) {
 		m.witness.kill()
-		m.recovers()
+		m.failAndRecover()
 		if m.chance(0.5) {
-			m.comeBack(0)
-			m.maybe(4 * time.Second)
+			m.restartRest(0)
+			m.maybeRun(4 * time.Second)
 			m.witness.start()
 		} else {
 			m.witness.start()
-			m.maybe(9 * time.Second)
-			m.comeBack(0)
+			m.maybeRun(9 * time.Second)
+			m.restartRest(0)
 		}
 	}},
-	{"a new host joins one of two just then", "", 5, func(m *meeting) {
+	{"a new host joins one of the clusters as they meet", "", 5, func(m *meeting) {
 		other := m.rest[0]
 		third := m.rest[1]
-		m.cutBoth(m.left, other)
-		m.cutBoth(m.left, third)
-		m.recovers(other)
+		m.blockPair(m.recovered, other)
+		m.blockPair(m.recovered, third)
+		m.failAndRecover(other)
 		other.start()
 		for _, h := range m.rest[2:] {
 			m.net.setPower(h.addr.Addr(), false)
@@ -107,57 +117,59 @@ var meetings = []struct {
 		third.loseDisk()
 		m.run(4 * time.Second)
 		m.later(m.jitter(0, 5*time.Second), third.start)
-		m.later(2500*time.Millisecond, m.net.mendAll)
+		m.later(2500*time.Millisecond, m.net.healAll)
 		m.run(5 * time.Second)
 	}},
 }
 
-// recover is `quorate recover` on a host whose process has ended.
+// recover waits for h's process to exit, and then runs `quorate recover` on h.
 func (c *testCluster) recover(h *host) {
-	c.await("the end of "+h.name(), stopBound, h.life.over)
+	c.await(h.name()+" to exit", stopBound, h.proc.exited)
 	dir, err := raftnode.OpenDataDir(h.dir)
 	if err == nil {
 		id := fsm.ClusterID{byte(c.rng.IntN(256)), byte(h.i + 1)}
-		err = raftnode.Recover(dir, fsm.Node{ID: dir.Instance(), Name: h.name(), Address: h.addr, Role: h.role}, id,
-			slog.New(slog.DiscardHandler))
+		self := fsm.Node{ID: dir.Instance(), Name: h.name(), Address: h.addr, Role: h.role}
+		err = raftnode.Recover(dir, self, id, slog.New(slog.DiscardHandler))
 		dir.Close()
 	}
 	if err != nil {
-		c.fail("recover %s: %v", h.name(), err)
+		c.fail("recovering %s failed: %v", h.name(), err)
 	}
 }
 
-// recovers has all hosts fail, and one come back that is recovered. So are others, which do not
-// come back yet.
-func (m *meeting) recovers(others ...*host) {
+// failAndRecover powers off all hosts, recovers m.recovered and the given others, and starts only
+// m.recovered.
+func (m *meeting) failAndRecover(others ...*host) {
 	for _, h := range m.hosts {
-		h.life.kill(true)
+		h.proc.kill(true)
 	}
-	for _, h := range append(others, m.left) {
+	for _, h := range append(others, m.recovered) {
 		m.recover(h)
 	}
-	m.left.start()
-	m.maybe(4 * time.Second)
+	m.recovered.start()
+	m.maybeRun(4 * time.Second)
 }
 
-// comeBack starts the others, some of them with nothing.
-func (m *meeting) comeBack(empty float64) {
+// restartRest starts the remaining hosts. Each member loses its disk first with probability pWipe.
+func (m *meeting) restartRest(pWipe float64) {
 	for _, h := range m.rest {
-		m.maybe(3 * time.Second)
-		m.await("the end of "+h.name(), stopBound, h.life.over)
-		if h.role == fsm.Member && m.chance(empty) {
+		m.maybeRun(3 * time.Second)
+		m.await(h.name()+" to exit", stopBound, h.proc.exited)
+		if h.role == fsm.Member && m.chance(pWipe) {
 			h.loseDisk()
 		}
 		h.start()
 	}
 }
 
-// maybe lets up to a while pass, or nothing.
-func (m *meeting) maybe(most time.Duration) { m.run(m.jitter(0, most) * time.Duration(m.rng.IntN(2))) }
+// maybeRun advances time by up to limit, or half of the time not at all.
+func (m *meeting) maybeRun(limit time.Duration) {
+	m.run(m.jitter(0, limit) * time.Duration(m.rng.IntN(2)))
+}
 
-// fails makes some random faults, and ends them.
-func (m *meeting) fails() {
-	m.turnWeather()
+// injectFaults injects some random faults, and then ends them.
+func (m *meeting) injectFaults() {
+	m.randomizeConditions()
 	for range 4 + m.rng.IntN(12) {
 		m.run(m.jitter(0, 1500*time.Millisecond))
 		h := m.hosts[m.rng.IntN(len(m.hosts))]
@@ -165,24 +177,24 @@ func (m *meeting) fails() {
 		case 0, 1:
 			m.kill(h, m.chance(0.5))
 		case 2:
-			m.cutOff(h)
+			m.isolate(h)
 		case 3:
 			m.partition(h)
 		case 4:
 			m.freeze(h)
 		default:
-			m.net.mendAll()
+			m.net.healAll()
 		}
 	}
-	m.net.mendAll()
-	m.net.setWeather(weather{})
+	m.net.healAll()
+	m.net.setConditions(conditions{})
 	m.run(2 * time.Second)
 }
 
-// servers returns who serves the first address.
-func (c *testCluster) servers() (who []*host) {
-	c.judge.mu.Lock()
-	defer c.judge.mu.Unlock()
+// holders returns the hosts that serve the first VIP.
+func (c *testCluster) holders() (who []*host) {
+	c.checker.mu.Lock()
+	defer c.checker.mu.Unlock()
 	for _, h := range c.hosts {
 		if h.kernel.serves(vips[0]) {
 			who = append(who, h)
@@ -196,7 +208,7 @@ func (c *testCluster) servers() (who []*host) {
 // serve at once.
 func TestTwoClustersMeet(t *testing.T) {
 	tier.Long(t)
-	for s := range from(max(numSeeds(), len(meetings))) {
+	for s := range seedRange(max(numSeeds(), len(meetings))) {
 		k := meetings[s%uint64(len(meetings))]
 		synctest.Test(t, func(t *testing.T) {
 			m := &meeting{}
@@ -204,7 +216,7 @@ func TestTwoClustersMeet(t *testing.T) {
 			case 0:
 				m.testCluster = newCluster(t, 3+2*int(s/uint64(len(meetings))%2), s)
 			case 1:
-				m.testCluster, m.witness = newPair(t, s)
+				m.testCluster, _ = newPair(t, s)
 			case 2:
 				m.testCluster, _ = newSite(t, s, 10*time.Millisecond)
 			default:
@@ -212,65 +224,67 @@ func TestTwoClustersMeet(t *testing.T) {
 			}
 			m.form()
 			if m.witness != nil {
-				m.whole()
+				m.awaitThreeVoters()
 			}
 			m.run(2 * time.Second)
 			for _, i := range m.rng.Perm(len(m.hosts)) {
-				if h := m.hosts[i]; m.left == nil && h.role == fsm.Member {
-					m.left = h
+				if h := m.hosts[i]; m.recovered == nil && h.role == fsm.Member {
+					m.recovered = h
 				} else {
 					m.rest = append(m.rest, h)
 				}
 			}
 			k.meet(m)
-			two, none := m.oneStays()
-			t.Logf("seed %d, %s: two served for %v, and nobody for %v", s, k.name, two, none)
-			if stays := m.servers()[0].cluster() == m.left.cluster(); k.stays != "" && stays != (k.stays == "yes") {
-				m.fail("%s: the wrong one stays", k.name)
+			two, none := m.awaitSurvivor()
+			t.Logf("seed %d, %s: two hosts served for %v, and the VIP was down for %v", s, k.name, two, none)
+			if stays := m.holders()[0].cluster() == m.recovered.cluster(); k.stays != "" && stays != (k.stays == "yes") {
+				m.fail("%s: the recovered cluster survived = %v, want %v", k.name, stays, !stays)
 			}
 			m.killAll()
 		})
 	}
 }
 
-func (h *host) cluster() fsm.ClusterID { return h.life.part.Raft().Cluster() }
+func (h *host) cluster() fsm.ClusterID { return h.proc.member.Raft().Cluster() }
 
-// oneStays lets time pass until one host has served for three seconds, and returns for how long two
-// did before, and nobody.
-func (m *meeting) oneStays() (two, none time.Duration) {
-	began := m.judge.now()
-	for last := began; m.judge.now()-last < 3*time.Second; {
-		was := m.judge.now()
-		who := m.servers()
+// awaitSurvivor advances time until exactly one host has served for three seconds. It returns for
+// how long two hosts served before that, and for how long none did.
+func (m *meeting) awaitSurvivor() (two, none time.Duration) {
+	began := m.checker.now()
+	for last := began; m.checker.now()-last < 3*time.Second; {
+		was := m.checker.now()
+		who := m.holders()
 		m.run(5 * time.Millisecond)
-		took := m.judge.now() - was
+		took := m.checker.now() - was
 		switch {
 		case len(who) == 0:
 			none += took
 		case len(who) > 1:
 			two += took
 			if len(who) > 2 || who[0].cluster() == who[1].cluster() {
-				m.fail("%d hosts serve", len(who))
+				m.fail("%d hosts serve the VIP, want at most two and from different clusters", len(who))
 			}
 		default:
 			continue
 		}
-		if last = m.judge.now(); two > rivalBound || none > silentBound {
-			m.fail("two served for %v, and nobody for %v", two, none)
+		last = m.checker.now()
+		if two > rivalBound || none > outageBound {
+			m.fail("two hosts served for %v and the VIP was down for %v, want at most %v and %v",
+				two, none, rivalBound, outageBound)
 		}
 	}
-	stays := m.servers()[0].cluster()
+	stays := m.holders()[0].cluster()
 	for _, h := range m.hosts {
-		if !h.life.over() && h.formed() && h.cluster() != stays {
-			m.await(h.name()+" to stand back", gossipBound, func() bool {
+		if !h.proc.exited() && h.formed() && h.cluster() != stays {
+			m.await(h.name()+" to be superseded or removed", gossipBound, func() bool {
 				s := h.status().State
 				return s == nodestatus.NodeSuperseded || s == nodestatus.NodeRemoved
 			})
 		}
 	}
-	for _, wrong := range m.judge.verdict() {
-		if !strings.Contains(wrong, "can answer") && !strings.Contains(wrong, "can still answer") { // which two clusters may do for a moment
-			m.fail("%s", wrong)
+	for _, violation := range m.checker.recordedViolations() {
+		if !strings.Contains(violation, canStillSend) { // two clusters may briefly serve the same VIP
+			m.fail("safety violation at %s", violation)
 		}
 	}
 	return two, none

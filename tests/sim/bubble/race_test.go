@@ -2,6 +2,6 @@
 
 package bubble
 
-// The race detector makes a run five times as long. It sees a race whether or not that does harm,
-// and so it needs few runs.
+// The race detector makes a run five times as slow. It finds races even if they do no harm, so a
+// few runs are enough.
 const longSeeds = 2

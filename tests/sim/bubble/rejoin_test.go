@@ -34,28 +34,28 @@ func withAutoRejoin(t *testing.T, members int, f func(c *testCluster, spare *hos
 		}
 		c.awaitVoters(c.hosts[:members]...)
 		f(c, c.hosts[members])
-		if wrong := c.judge.verdict(); len(wrong) > 0 {
-			c.fail("%q", wrong)
+		if violations := c.checker.recordedViolations(); len(violations) > 0 {
+			c.fail("safety violations = %q, want none", violations)
 		}
 		c.killAll()
 	})
 }
 
-func (h *host) instance() fsm.InstanceID { return h.life.part.Self().ID }
+func (h *host) instance() fsm.InstanceID { return h.proc.member.Self().ID }
 
 // awaitVoters waits until the running instances of exactly these hosts are the voters.
 func (c *testCluster) awaitVoters(hosts ...*host) {
 	c.t.Helper()
-	c.await("the voters to be the expected instances", rejoinBound, func() bool {
+	c.await("exactly the expected hosts to be voters", rejoinBound, func() bool {
 		return !slices.ContainsFunc(hosts, func(h *host) bool {
-			log := h.life.part.Raft().VoterLog()
+			log := h.proc.member.Raft().VoterLog()
 			return len(log.Last.Voters) != len(hosts) || !log.LastCommitted || !log.Last.Has(h.instance())
 		})
 	})
 }
 
 func (h *host) reimage() {
-	h.life.kill(true)
+	h.proc.kill(true)
 	h.loseDisk()
 	h.start()
 }
@@ -64,9 +64,10 @@ func (h *host) reimage() {
 func (h *host) restartAfterDiscard() {
 	h.c.t.Helper()
 	old := h.instance()
-	h.c.await(h.name()+" to discard its state", rejoinBound, h.life.over)
-	if h.start(); h.instance() == old {
-		h.c.fail("%s kept its instance ID", h.name())
+	h.c.await(h.name()+" to discard its state", rejoinBound, h.proc.exited)
+	h.start()
+	if h.instance() == old {
+		h.c.fail("%s has the same instance ID after discarding its state, want a new one", h.name())
 	}
 }
 
@@ -76,7 +77,7 @@ func (c *testCluster) without(h *host) []*host {
 }
 
 func (h *host) hasMember(id fsm.InstanceID) bool {
-	_, ok := h.life.part.Raft().State().Nodes[id]
+	_, ok := h.proc.member.Raft().State().Nodes[id]
 	return ok
 }
 
@@ -89,7 +90,7 @@ func TestReimagedHostsRejoin(t *testing.T) {
 			c.awaitVoters(c.hosts[:3]...)
 			c.settle(takeoverBound)
 			if h.cluster() != id {
-				c.fail("%s is in another cluster", h.name())
+				c.fail("cluster ID of the reimaged %s = %v, want the original %v", h.name(), h.cluster(), id)
 			}
 		}
 	})
@@ -100,16 +101,16 @@ func TestReimagedHostsRejoin(t *testing.T) {
 func TestPartitionedHostIsReplaced(t *testing.T) {
 	withAutoRejoin(t, 3, func(c *testCluster, spare *host) {
 		old := c.owner()
-		c.cutOff(old)
+		c.isolate(old)
 		spare.nodeName = old.name()
 		spare.start()
 		members := c.without(old)
 		c.awaitVoters(members...)
-		c.net.mendAll()
+		c.net.healAll()
 		old.restartAfterDiscard()
 		c.run(rejoinBound)
 		if old.formed() {
-			c.fail("two hosts joined under one name")
+			c.fail("the replaced host rejoined although a new host has its name, want it to stay out")
 		}
 		c.awaitVoters(members...)
 		c.servedBy(takeoverBound, members...)
@@ -124,18 +125,18 @@ func TestPartitionedHolderIsNotReplaced(t *testing.T) {
 		for i := range doc.Groups {
 			doc.Groups[i].OnQuorumLoss = fsm.QuorumLossHold
 		}
-		agent := c.hosts[0].life.part.Agent()
+		agent := c.hosts[0].proc.member.Agent()
 		cmd, err := agent.PlanApply(c.t.Context(), doc, 0, "test")
 		if err == nil {
 			err = agent.Commit(c.t.Context(), cmd)
 		}
 		if err != nil {
-			c.fail("apply: %v", err)
+			c.fail("applying on_quorum_loss: hold failed: %v", err)
 		}
 		c.settle(takeoverBound)
 		old := c.owner()
 		survivor := c.without(old)[0]
-		c.cutOff(old)
+		c.isolate(old)
 		spare.nodeName = old.name()
 		spare.start()
 		c.run(rejoinBound)
@@ -144,13 +145,13 @@ func TestPartitionedHolderIsNotReplaced(t *testing.T) {
 		}
 
 		// Both sides have served the VIPs, as this setting permits.
-		old.life.kill(true)
-		c.judge.mu.Lock()
-		c.judge.violations = nil
-		c.judge.mu.Unlock()
-		if err := survivor.life.part.Agent().Remove(c.t.Context(),
-			core.Removal{Node: old.name(), Stopped: true}); err != nil {
-			c.fail("remove --stopped: %v", err)
+		old.proc.kill(true)
+		c.checker.mu.Lock()
+		c.checker.violations = nil
+		c.checker.mu.Unlock()
+		removal := core.Removal{Node: old.name(), Stopped: true}
+		if err := survivor.proc.member.Agent().Remove(c.t.Context(), removal); err != nil {
+			c.fail("Remove(%s, Stopped) = %v, want success", old.name(), err)
 		}
 		c.awaitVoters(c.without(old)...)
 	})
@@ -159,10 +160,10 @@ func TestPartitionedHolderIsNotReplaced(t *testing.T) {
 func TestRemovedHostRejoins(t *testing.T) {
 	withAutoRejoin(t, 3, func(c *testCluster, _ *host) {
 		h := c.hosts[2]
-		h.life.kill(true)
+		h.proc.kill(true)
 		c.run(time.Second)
-		if err := c.hosts[0].life.part.Agent().Remove(c.t.Context(), core.Removal{Node: h.name()}); err != nil {
-			c.fail("remove: %v", err)
+		if err := c.hosts[0].proc.member.Agent().Remove(c.t.Context(), core.Removal{Node: h.name()}); err != nil {
+			c.fail("Remove(%s) = %v, want success", h.name(), err)
 		}
 		c.awaitVoters(c.hosts[:2]...)
 		h.start()
@@ -176,11 +177,11 @@ func TestRemovedHostKeepsStateWhileItVotes(t *testing.T) {
 	withAutoRejoin(t, 3, func(c *testCluster, _ *host) {
 		removed := c.hosts[1]
 		down := c.hosts[2]
-		down.life.kill(true)
+		down.proc.kill(true)
 		c.run(3 * time.Second)
-		if err := c.hosts[0].life.part.Agent().Remove(c.t.Context(),
-			core.Removal{Node: removed.name(), Force: true}); err != nil {
-			c.fail("remove --force: %v", err)
+		removal := core.Removal{Node: removed.name(), Force: true}
+		if err := c.hosts[0].proc.member.Agent().Remove(c.t.Context(), removal); err != nil {
+			c.fail("Remove(%s, Force) = %v, want success", removed.name(), err)
 		}
 		c.run(rejoinBound)
 		if !removed.up() {
@@ -193,15 +194,16 @@ func TestRemovedHostKeepsStateWhileItVotes(t *testing.T) {
 }
 
 // TestWipedFoundersFormNoSecondCluster wipes all hosts that formed the cluster while the remaining
-// member is partitioned. They must wait, also after the partition heals, until an operator recovers.
+// member is partitioned. They must wait, also after the partition heals, until an operator
+// recovers.
 func TestWipedFoundersFormNoSecondCluster(t *testing.T) {
 	tier.Long(t)
 	withAutoRejoin(t, 4, func(c *testCluster, _ *host) {
 		founders := c.hosts[:3]
 		survivor := c.hosts[3]
-		c.cutOff(survivor)
+		c.isolate(survivor)
 		for _, h := range founders {
-			h.life.kill(true)
+			h.proc.kill(true)
 		}
 		for _, h := range founders {
 			h.loseDisk()
@@ -209,17 +211,17 @@ func TestWipedFoundersFormNoSecondCluster(t *testing.T) {
 		}
 		for range 2 {
 			c.run(rejoinBound)
-			if slices.ContainsFunc(founders, (*host).formed) || c.judge.server(vips[0]) != nil {
-				c.fail("a cluster runs without a majority of the original voters")
+			if slices.ContainsFunc(founders, (*host).formed) || c.checker.holder(vips[0]) != nil {
+				c.fail("the wiped founders formed a cluster or the VIP is served, want neither before a recovery")
 			}
-			c.net.mendAll()
+			c.net.healAll()
 		}
-		survivor.life.kill(false)
+		survivor.proc.kill(false)
 		c.recover(survivor)
 		survivor.start()
 		for _, h := range founders {
-			h.knows = []*host{survivor}
-			h.life.kill(false)
+			h.extraPeers = []*host{survivor}
+			h.proc.kill(false)
 			h.start()
 		}
 		c.awaitVoters(c.hosts[:4]...)
@@ -232,7 +234,7 @@ func TestWipedFoundersFormNoSecondCluster(t *testing.T) {
 func TestSurvivorRejoinsAfterRecovery(t *testing.T) {
 	withAutoRejoin(t, 4, func(c *testCluster, _ *host) {
 		for _, h := range c.hosts[:4] {
-			h.life.kill(true)
+			h.proc.kill(true)
 		}
 		c.recover(c.hosts[0])
 		c.hosts[0].start()

@@ -13,44 +13,44 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// rivalBound is within how long after two clusters of one name can speak to each other only one
-// still serves.
+// rivalBound limits how long two clusters of the same name may both serve once they can
+// communicate.
 const rivalBound = 5 * time.Second
 
-// gossipBound is within how long after that every node knows of the other cluster.
+// gossipBound limits the additional time until every node knows of the other cluster.
 const gossipBound = 5 * time.Second
 
-// loseDisk has a dead host begin with nothing but its configuration and key.
+// loseDisk erases the data directory of a dead host. Its configuration and key remain.
 func (h *host) loseDisk() {
-	h.c.await("the end of "+h.name(), stopBound, h.life.over) // else it keeps a copy
+	h.c.await(h.name()+" to exit", stopBound, h.proc.exited) // otherwise start would copy the old disk
 	h.dir += "-new"
 }
 
-func (h *host) formed() bool { return h.life.part.Raft().State().Formed() }
+func (h *host) formed() bool { return h.proc.member.Raft().State().Formed() }
 
-// status is what a person is told on the host.
+// status returns what `quorate status` shows on the host.
 func (h *host) status() nodestatus.Status {
-	s, err := h.life.part.Agent().Status(h.c.t.Context())
+	s, err := h.proc.member.Agent().Status(h.c.t.Context())
 	if err != nil {
-		h.c.fail("status of %s: %v", h.name(), err)
+		h.c.fail("Status() on %s failed: %v", h.name(), err)
 	}
-	h.life.part.Describe(&s)
+	h.proc.member.Describe(&s)
 	return s
 }
 
-// grown is a cluster whose first host was set up alone, and others joined. More hosts are beside
-// it.
-func grown(t *testing.T, n, beside int, f func(c *testCluster)) {
+// withGrownCluster runs f on a cluster of n hosts, of which the first bootstrapped alone and the
+// others joined. The given number of spare hosts exist but are not started.
+func withGrownCluster(t *testing.T, n, spares int, f func(c *testCluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, n+beside, 1)
+		c := newCluster(t, n+spares, 1)
 		c.founders = 1
 		c.form()
 		for _, h := range c.hosts[1:n] {
 			h.start()
 		}
 		for _, h := range c.hosts[:n] {
-			c.await("all to vote", settleBound, func() bool {
-				log := h.life.part.Raft().VoterLog()
+			c.await("all hosts to become voters", settleBound, func() bool {
+				log := h.proc.member.Raft().VoterLog()
 				return len(log.Last.Voters) == n && log.LastCommitted
 			})
 		}
@@ -59,38 +59,38 @@ func grown(t *testing.T, n, beside int, f func(c *testCluster)) {
 	})
 }
 
-// servedBy awaits that each address is served by exactly one host, of these, and stays so without
-// anybody beside it.
+// servedBy waits until each VIP is served by exactly one of the given hosts, and checks that the
+// cluster then stays settled for three seconds.
 func (c *testCluster) servedBy(bound time.Duration, hosts ...*host) {
 	c.t.Helper()
-	took := c.await("one cluster to serve", bound, func() bool {
+	took := c.await("only the expected hosts to serve the VIPs", bound, func() bool {
 		return c.unsettled() == "" && !slices.ContainsFunc(c.hosts, func(h *host) bool {
 			return !slices.Contains(hosts, h) && (h.kernel.serves(vips[0]) || h.kernel.serves(vips[1]))
 		})
 	})
 	c.t.Logf("one cluster serves after %v", took)
-	before := len(c.judge.verdict())
+	before := len(c.checker.recordedViolations())
 	c.run(3 * time.Second)
-	if after := c.judge.verdict(); len(after) > before || c.unsettled() != "" {
-		c.fail("later: %q, %s", after[before:], c.unsettled())
+	if after := c.checker.recordedViolations(); len(after) > before || c.unsettled() != "" {
+		c.fail("3s after settling: new violations = %q, unsettled() = %q; want neither", after[before:], c.unsettled())
 	}
 }
 
 // TestFirstHostLosesItsDisk checks that a host that returns with an empty disk does not bootstrap a
 // new cluster while the other hosts are reachable.
 func TestFirstHostLosesItsDisk(t *testing.T) {
-	grown(t, 3, 0, func(c *testCluster) {
+	withGrownCluster(t, 3, 0, func(c *testCluster) {
 		first := c.hosts[0]
-		first.life.kill(true)
+		first.proc.kill(true)
 		c.run(time.Second)
 		first.loseDisk()
 		first.start()
 		c.servedBy(takeoverBound, c.hosts[1:]...)
 		if first.formed() {
-			c.fail("it formed a second cluster")
+			c.fail("the host that lost its disk formed a second cluster, want it to wait")
 		}
-		if wrong := c.judge.verdict(); len(wrong) > 0 {
-			c.fail("%q", wrong)
+		if violations := c.checker.recordedViolations(); len(violations) > 0 {
+			c.fail("safety violations = %q, want none", violations)
 		}
 	})
 }
@@ -99,48 +99,52 @@ func TestFirstHostLosesItsDisk(t *testing.T) {
 // and bootstraps a new cluster, which a previously unknown host joins. When the partition heals,
 // the original cluster must continue and the new one must be superseded, even after a restart.
 func TestYoungerClusterIsSuperseded(t *testing.T) {
-	grown(t, 4, 1, func(c *testCluster) {
+	withGrownCluster(t, 4, 1, func(c *testCluster) {
 		old := c.hosts[1:4]
 		young := []*host{c.hosts[0], c.hosts[4]}
-		young[0].life.kill(true)
+		young[0].proc.kill(true)
 		for _, o := range old {
-			c.cutBoth(young[0], o)
-			c.cutBoth(young[1], o)
+			c.blockPair(young[0], o)
+			c.blockPair(young[1], o)
 		}
 		young[0].loseDisk()
 		young[0].start()
-		c.await("a second cluster", formBound, young[0].formed)
+		c.await("a second cluster to form", formBound, young[0].formed)
 		young[1].start()
-		c.await("both to be in it", formBound, func() bool { return len(young[1].life.part.Raft().State().Nodes) == 2 })
+		c.await("the new host to join the second cluster", formBound, func() bool {
+			return len(young[1].proc.member.Raft().State().Nodes) == 2
+		})
 		c.run(time.Second)
-		c.net.mendAll()
+		c.net.healAll()
 		c.servedBy(rivalBound, old...)
-		for _, h := range young { // the new host is kept from holding anything before it knows why
-			took := c.await(h.name()+" to say so", gossipBound, func() bool { return h.status().State == "superseded" })
+		for _, h := range young { // the new host may stop serving before it learns why
+			took := c.await(h.name()+" to report that it is superseded", gossipBound, func() bool {
+				return h.status().State == "superseded"
+			})
 			t.Logf("%s after another %v: %s", h.name(), took, h.status().Formation.Hint)
 		}
 		for _, o := range old {
-			c.cutBoth(young[0], o)
+			c.blockPair(young[0], o)
 		}
-		young[0].life.kill(false)
+		young[0].proc.kill(false)
 		young[0].start()
 		c.servedBy(rivalBound, old...)
-		c.net.mendAll()
+		c.net.healAll()
 
-		// What the message says has it join the cluster that is left.
+		// Following the hint in the status must let both hosts join the surviving cluster.
 		for _, h := range young {
-			h.life.kill(false)
+			h.proc.kill(false)
 			h.loseDisk()
 		}
-		if err := old[0].life.part.Agent().Remove(c.t.Context(),
-			core.Removal{Node: young[0].name(), Force: true, By: "test"}); err != nil {
-			c.fail("remove %s: %v", young[0].name(), err)
+		removal := core.Removal{Node: young[0].name(), Force: true, By: "test"}
+		if err := old[0].proc.member.Agent().Remove(c.t.Context(), removal); err != nil {
+			c.fail("Remove(%s, Force) = %v, want success", young[0].name(), err)
 		}
 		for _, h := range young {
-			h.knows = old[:1]
+			h.extraPeers = old[:1]
 			h.start()
-			c.await(h.name()+" is in the cluster that is left", formBound, func() bool {
-				return h.life.part.Raft().State().Cluster == old[0].life.part.Raft().State().Cluster
+			c.await(h.name()+" to join the surviving cluster", formBound, func() bool {
+				return h.proc.member.Raft().State().Cluster == old[0].proc.member.Raft().State().Cluster
 			})
 		}
 	})
@@ -151,20 +155,20 @@ func TestYoungerClusterIsSuperseded(t *testing.T) {
 // because no node of the other cluster remains.
 func TestAbsentNodeLearnsClusterResumed(t *testing.T) {
 	tier.Long(t)
-	grown(t, 5, 0, func(c *testCluster) {
+	withGrownCluster(t, 5, 0, func(c *testCluster) {
 		young := c.hosts[0]
 		old := c.hosts[1:4]
 		away := c.hosts[4]
-		young.life.kill(true)
+		young.proc.kill(true)
 		for _, h := range c.hosts[1:] {
-			c.cutBoth(young, h)
+			c.blockPair(young, h)
 		}
 		young.loseDisk()
 		young.start()
-		c.await("a second cluster", formBound, young.formed)
+		c.await("a second cluster to form", formBound, young.formed)
 		for _, h := range c.hosts {
-			h.life.kill(true)
-			c.await("its end", stopBound, h.life.over)
+			h.proc.kill(true)
+			c.await(h.name()+" to exit", stopBound, h.proc.exited)
 			dir, err := raftnode.OpenDataDir(h.dir)
 			if err == nil {
 				other := map[bool]*host{true: old[0], false: young}[h == young]
@@ -175,46 +179,48 @@ func TestAbsentNodeLearnsClusterResumed(t *testing.T) {
 				dir.Close()
 			}
 			if err != nil {
-				c.fail("have %s stand back: %v", h.name(), err)
+				c.fail("marking %s as superseded failed: %v", h.name(), err)
 			}
 		}
-		c.net.mendAll()
+		c.net.healAll()
 		for _, h := range c.hosts[:4] {
 			h.start()
 		}
 		c.servedBy(formBound, old...)
-		young.life.kill(true)
-		c.run(10 * time.Second) // until nobody speaks of it
+		young.proc.kill(true)
+		c.run(10 * time.Second) // until gossip has forgotten the other cluster
 		away.start()
-		c.await("it to go on", gossipBound, func() bool { return away.status().State == nodestatus.NodeRunning })
+		c.await("the returning host to resume", gossipBound, func() bool {
+			return away.status().State == nodestatus.NodeRunning
+		})
 	})
 }
 
 // TestClusterWithoutQuorumCannotSupersede checks that the last node of an older cluster, which has
 // no majority, cannot make a working cluster stop serving.
 func TestClusterWithoutQuorumCannotSupersede(t *testing.T) {
-	grown(t, 3, 0, func(c *testCluster) {
+	withGrownCluster(t, 3, 0, func(c *testCluster) {
 		for _, h := range c.hosts {
-			h.life.kill(true)
+			h.proc.kill(true)
 		}
 		stray := c.hosts[2]
 		young := c.hosts[:2]
 		for _, h := range young {
-			c.cutBoth(h, stray)
+			c.blockPair(h, stray)
 			h.loseDisk()
 		}
 		for _, h := range young {
 			h.start()
-			c.await("a cluster", formBound, h.formed)
+			c.await(h.name()+" to be in a new cluster", formBound, h.formed)
 		}
 		c.servedBy(formBound, young...)
 		stray.start()
 		c.run(2 * time.Second)
-		c.net.mendAll()
+		c.net.healAll()
 		c.servedBy(rivalBound, young...)
 		for _, h := range young {
 			if s := h.status(); s.State != "running" {
-				c.fail("%s says %s: %q", h.name(), s.State, s.Problems)
+				c.fail("state of %s = %s, want running; problems: %q", h.name(), s.State, s.Problems)
 			}
 		}
 	})

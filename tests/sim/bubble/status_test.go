@@ -20,22 +20,22 @@ func (h *host) wantVerdict(want diagnose.Grade) {
 // TestVerdictOfPartitionedHosts partitions two hosts from each other while both reach the witness.
 // Clients are served, so neither host may report an outage.
 func TestVerdictOfPartitionedHosts(t *testing.T) {
-	pairs(t, func(c *testCluster, w *shared) {
+	forEachPair(t, func(c *testCluster, w *sharedWitness) {
 		c.form()
-		c.whole()
+		c.awaitThreeVoters()
 		owner := c.owner()
 		standby := c.hosts[1-owner.i]
 		wantWarnings := func() {
 			c.run(10 * time.Second)
-			if c.judge.server(vips[0]) == nil {
-				c.fail("the VIP is down")
+			if c.checker.holder(vips[0]) == nil {
+				c.fail("the VIP is down during the partition, want it served")
 			}
 			owner.wantVerdict(diagnose.Warning)
 			standby.wantVerdict(diagnose.Warning)
 		}
 		partitionOwnerFrom := func(other netip.AddrPort, blocked bool) {
-			c.net.cut(owner.addr.Addr(), other.Addr(), blocked)
-			c.net.cut(other.Addr(), owner.addr.Addr(), blocked)
+			c.net.setBlocked(owner.addr.Addr(), other.Addr(), blocked)
+			c.net.setBlocked(other.Addr(), owner.addr.Addr(), blocked)
 		}
 		partitionOwnerFrom(standby.addr, true)
 		wantWarnings()
@@ -49,8 +49,8 @@ func TestVerdictOfPartitionedHosts(t *testing.T) {
 	})
 }
 
-// TestVerdictOfSingleHostWithWitness covers the middle of a migration from keepalived, when only one
-// host has joined.
+// TestVerdictOfSingleHostWithWitness covers the middle of a migration from keepalived, when only
+// one host has joined.
 func TestVerdictOfSingleHostWithWitness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newHostsWithWitness(t, 1, 1)
@@ -58,7 +58,7 @@ func TestVerdictOfSingleHostWithWitness(t *testing.T) {
 		c.run(voteBound)
 		s := c.hosts[0].status()
 		if voters, _ := s.VoterCounts(); voters != 2 {
-			c.fail("%d voters, want the host and the witness", voters)
+			c.fail("the status shows %d voters, want 2: the host and the witness", voters)
 		}
 		c.hosts[0].wantVerdict(diagnose.Healthy)
 		c.killAll()
