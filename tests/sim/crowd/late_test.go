@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// stutter has a node's process wait for a processor for a moment, again and again, as in a
-// container whose processor time is limited.
+// stutter stalls a node's process for late at regular intervals, as a container's CPU limit does.
 func stutter(w *World, n *Node, every, late time.Duration) {
 	w.after(every, func() {
 		at := w.now + late
@@ -26,15 +25,15 @@ func stutter(w *World, n *Node, every, late time.Duration) {
 func TestNewGroupsWithSlowLeader(t *testing.T) {
 	const groups = 60
 	w := formed(t, Env{Nodes: 3, Document: Document(1)})
-	defer w.fine(t)
+	defer w.wantNoViolations(t)
 	stutter(w, w.Leader(), 150*time.Millisecond, 50*time.Millisecond)
 	w.Run(10 * time.Second)
 	w.ResetStats()
 	w.apply(Document(groups))
 	if took, all := w.RunUntil(3*time.Minute, func() bool { return w.Served() == groups }); !all {
-		t.Errorf("after %v %d of %d groups are served", took, w.Served(), groups)
+		t.Errorf("groups served after %v with a stalling leader = %d, want all %d", took, w.Served(), groups)
 	}
 	if gap := w.Gap(Address(0).Addr()); gap > 0 {
-		t.Errorf("nobody answered for %v for the group that was there", gap)
+		t.Errorf("the existing group was down for %v while groups were added, want no outage", gap)
 	}
 }

@@ -18,13 +18,13 @@ import (
 )
 
 var (
-	scene       = flag.Int("scene", -1, "have TestScene play so many scenes, so that their work is counted")
-	sceneNodes  = flag.Int("scene.nodes", 3, "on so many nodes")
-	sceneGroups = flag.Int("scene.groups", 1, "with so many groups")
+	scene       = flag.Int("scene", -1, "number of scenes that TestScene plays")
+	sceneNodes  = flag.Int("scene.nodes", 3, "number of nodes in TestScene")
+	sceneGroups = flag.Int("scene.groups", 1, "number of groups in TestScene")
 )
 
-// scenes are what may not take more for each node or group because there are many. Each prepares
-// the next.
+// scenes are the activities whose cost per node or group must not grow with the size of the
+// cluster. Each starts from the result of the previous one.
 var scenes = []struct {
 	name string
 	play func(w *World)
@@ -46,18 +46,18 @@ var scenes = []struct {
 // counters. It plays the number of scenes given by -scene.
 func TestScene(t *testing.T) {
 	if *scene < 0 {
-		t.Skip("a helper process of another test")
+		t.Skip("only runs as a helper process of TestWorkScalesLinearly")
 	}
 	w := formed(t, Env{Nodes: *sceneNodes, Document: Document(1)})
 	w.Run(3 * time.Second)
 	for _, s := range scenes[:*scene] {
 		s.play(w)
-		w.served(t, "after "+s.name)
+		w.awaitServed(t, "after "+s.name)
 	}
-	w.fine(t)
+	w.wantNoViolations(t)
 }
 
-// A work counts how often each statement of the product was carried out.
+// work holds the number of statements executed in each block of the product's code.
 type work map[string]int
 
 func (w work) sum() (n int) {
@@ -67,21 +67,21 @@ func (w work) sum() (n int) {
 	return n
 }
 
-// counted builds this package so that it counts.
-func counted(t *testing.T) (program string) {
+// buildWithCounters builds this package's tests with coverage counters.
+func buildWithCounters(t *testing.T) (program string) {
 	t.Helper()
 	program = filepath.Join(t.TempDir(), "crowd.test")
 	cmd := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-covermode=count",
 		"-coverpkg=../../../fsm,../../../election,../../../internal/agent/...", "-o", program, ".")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %v\n%s", cmd.Args, err, out)
+		t.Fatalf("building the tests with %v failed: %v\n%s", cmd.Args, err, out)
 	}
 	return program
 }
 
-// play counts what each of the scenes from first to last takes. A program tells its counts only
-// when it ends, so each needs a run.
-func play(t *testing.T, program string, first, last, nodes, groups int) (each []work) {
+// measureScenes returns the work of each scene from first to last. A program writes its counters
+// only when it exits, so each scene needs its own run.
+func measureScenes(t *testing.T, program string, first, last, nodes, groups int) (each []work) {
 	t.Helper()
 	before := profile(t, program, first, nodes, groups)
 	for i := first; i <= last; i++ {
@@ -102,7 +102,7 @@ func profile(t *testing.T, program string, scenes, nodes, groups int) work {
 	cmd := exec.Command(program, "-test.run=^TestScene$", "-test.coverprofile="+profile,
 		fmt.Sprint("-scene=", scenes), fmt.Sprint("-scene.nodes=", nodes), fmt.Sprint("-scene.groups=", groups))
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %v\n%s", cmd.Args, err, out)
+		t.Fatalf("running the scenes with %v failed: %v\n%s", cmd.Args, err, out)
 	}
 	file := must.Get(os.Open(profile))(t)
 	defer file.Close()
@@ -121,29 +121,32 @@ func profile(t *testing.T, program string, scenes, nodes, groups int) work {
 // work. It counts executed statements instead of time, so machine load does not affect it.
 func TestWorkScalesLinearly(t *testing.T) {
 	tier.Long(t)
-	program := counted(t)
-	few := play(t, program, 0, len(scenes)-1, 3, 100)
-	many := play(t, program, 0, len(scenes)-1, 3, 1000)
+	program := buildWithCounters(t)
+	few := measureScenes(t, program, 0, len(scenes)-1, 3, 100)
+	many := measureScenes(t, program, 0, len(scenes)-1, 3, 1000)
 	for i, s := range scenes {
-		t.Run(s.name+", groups", func(t *testing.T) { straight(t, 16, few[i], many[i]) })
+		t.Run(s.name+", groups", func(t *testing.T) { wantLinear(t, 16, few[i], many[i]) })
 	}
-	t.Run("idle, nodes", func(t *testing.T) { // each of them looks through the list of all others now and then
-		straight(t, 25, play(t, program, 1, 1, 10, 1)[0], play(t, program, 1, 1, 100, 1)[0])
+	t.Run("idle, nodes", func(t *testing.T) { // every node periodically scans the list of all nodes
+		wantLinear(t, 25, measureScenes(t, program, 1, 1, 10, 1)[0], measureScenes(t, program, 1, 1, 100, 1)[0])
 	})
 }
 
-// straight fails the test if ten times as many make more than most times the work. It also names
-// the places that have grown by more than twice of that and take a good part of the work.
-func straight(t *testing.T, most int, few, many work) {
+// wantLinear fails the test if ten times the input takes more than maxFactor times the work. It
+// also reports the blocks that grew by more than twice that factor and account for over 5 % of the
+// work.
+func wantLinear(t *testing.T, maxFactor int, few, many work) {
 	t.Helper()
 	sum := many.sum()
-	t.Logf("%d statements, and %d with ten times as many", few.sum(), sum)
-	if sum > most*few.sum() {
-		t.Errorf("that is more than %d times the work", most)
+	t.Logf("%d statements, and %d with ten times the input", few.sum(), sum)
+	if sum > maxFactor*few.sum() {
+		t.Errorf("statements executed with ten times the input = %d, want at most %d times %d",
+			sum, maxFactor, few.sum())
 	}
 	for _, at := range slices.Sorted(maps.Keys(many)) {
-		if n := many[at]; n > 2*most*few[at] && n > sum/20 {
-			t.Errorf("%s takes %d %% of it, and %d times as much as before", at, 100*n/sum, n/max(few[at], 1))
+		if n := many[at]; n > 2*maxFactor*few[at] && n > sum/20 {
+			t.Errorf("with ten times the input, %s takes %d %% of the work and grew %d-fold, want at most %d-fold",
+				at, 100*n/sum, n/max(few[at], 1), 2*maxFactor)
 		}
 	}
 }
