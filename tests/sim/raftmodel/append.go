@@ -10,7 +10,7 @@ import (
 // Errors returned by Append and by configuration changes. In each case nothing was appended.
 var (
 	// ErrNotLeader means that the server is not the leader.
-	ErrNotLeader = errors.New("the server does not lead")
+	ErrNotLeader = errors.New("the server is not the leader")
 	// ErrLeadRequired means that the leader has not yet appended the fsm.Lead command, which must
 	// be the first command of its term.
 	ErrLeadRequired = errors.New("the first command of a term must be Lead")
@@ -18,7 +18,7 @@ var (
 	// has not yet committed an entry of its own term.
 	ErrUnstable = errors.New("the configuration is not stable")
 	// ErrNoChange means that a configuration change would have no effect or would leave no voters.
-	ErrNoChange = errors.New("not a possible change of the configuration")
+	ErrNoChange = errors.New("the configuration change has no effect or leaves no voters")
 )
 
 // Append appends cmd to the log of the leader l and returns its position. It does not replicate the
@@ -49,7 +49,8 @@ func (c *Cluster) AddNonvoter(l, s int) (Position, error) {
 func (c *Cluster) AddVoter(l, s int) (Position, error) {
 	return c.changeConfiguration(l, func(v Configuration) Configuration {
 		if v.Nonvoters.Has(s) {
-			v.Voters, v.Nonvoters = v.Voters.With(s), v.Nonvoters.Without(s)
+			v.Voters = v.Voters.With(s)
+			v.Nonvoters = v.Nonvoters.Without(s)
 		}
 		return v
 	})
@@ -59,7 +60,8 @@ func (c *Cluster) AddVoter(l, s int) (Position, error) {
 func (c *Cluster) Demote(l, s int) (Position, error) {
 	return c.changeConfiguration(l, func(v Configuration) Configuration {
 		if v.Voters.Has(s) {
-			v.Voters, v.Nonvoters = v.Voters.Without(s), v.Nonvoters.With(s)
+			v.Voters = v.Voters.Without(s)
+			v.Nonvoters = v.Nonvoters.With(s)
 		}
 		return v
 	})
@@ -87,7 +89,7 @@ func (c *Cluster) changeConfiguration(l int, edit func(Configuration) Configurat
 	was := sv.latest.Configuration
 	now := edit(was)
 	if now == was || now.Voters == 0 {
-		return Position{}, fmt.Errorf("from %b, %b to %b, %b: %w",
+		return Position{}, fmt.Errorf("changing voters %b and non-voters %b to %b and %b: %w",
 			was.Voters, was.Nonvoters, now.Voters, now.Nonvoters, ErrNoChange)
 	}
 	for gone := was.Voters &^ now.Voters; gone != 0; gone = gone.rest() {
@@ -110,8 +112,8 @@ func (c *Cluster) appendOwn(l int, e Entry) Position {
 	return e.Position
 }
 
-// store appends entries to a server's log. It updates the voter trail before any other server can
-// learn that the entries are stored.
+// store appends entries to a server's log. It updates the voter set tracker before any other server
+// can learn that the entries are stored.
 func (c *Cluster) store(s int, entries ...Entry) {
 	sv := c.servers[s]
 	for i := range entries {
@@ -120,7 +122,7 @@ func (c *Cluster) store(s int, entries ...Entry) {
 		}
 	}
 	sv.log = append(sv.log, entries...)
-	c.notifyVoters(s, sv.voterTrail.RecordAppend(entries[0].Index, c.voterSetsIn(entries, 0, ^uint64(0))...))
+	c.notifyVoters(s, sv.voterSets.RecordAppend(entries[0].Index, c.voterSetsIn(entries, 0, ^uint64(0))...))
 }
 
 // recordMatch records on the leader l that s has its log up to index. Non-voters are ignored,

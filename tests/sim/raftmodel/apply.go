@@ -45,7 +45,7 @@ func (c *Cluster) apply(s, n int) error {
 			c.out = append(c.out, Applied{State: st.to, Command: e.Command, Err: st.err, Position: e.Position})
 		case KindConfiguration:
 			sv.lastSeen = e.Position
-			c.notifyVoters(s, sv.voterTrail.Commit(e.Index))
+			c.notifyVoters(s, sv.voterSets.Commit(e.Index))
 		}
 	}
 	return nil

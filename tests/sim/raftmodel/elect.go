@@ -15,8 +15,8 @@ const (
 )
 
 // String returns the name of the campaign kind for use in traces.
-func (w Campaign) String() string {
-	if w == Forced {
+func (c Campaign) String() string {
+	if c == Forced {
 		return "forced"
 	}
 	return "ordinary"
@@ -43,14 +43,14 @@ func (c *Cluster) Elect(s int, mode Campaign, reach func(from, to int) bool) boo
 	}
 	sv.role = candidate
 	sv.leader = noServer
-	b := voteRequest{from: s, term: sv.term + 1, last: sv.last(), mode: mode}
-	if mode == Ordinary && !c.requestVotes(b, reach, (*server).preVote) {
+	req := voteRequest{from: s, term: sv.term + 1, last: sv.last(), mode: mode}
+	if mode == Ordinary && !c.requestVotes(req, reach, (*server).preVote) {
 		return false
 	}
-	sv.term = b.term
-	sv.votedTerm = b.term
+	sv.term = req.term
+	sv.votedTerm = req.term
 	sv.votedFor = s
-	if !c.requestVotes(b, reach, (*server).vote) {
+	if !c.requestVotes(req, reach, (*server).vote) {
 		return false
 	}
 	c.becomeLeader(s)
@@ -60,19 +60,19 @@ func (c *Cluster) Elect(s int, mode Campaign, reach func(from, to int) bool) boo
 // requestVotes sends the request to all voters and reports whether a majority granted it. A
 // candidate that loses and sees a higher term becomes a follower.
 func (c *Cluster) requestVotes(
-	b voteRequest, reach func(from, to int) bool, ask func(*server, voteRequest) (bool, uint64),
+	req voteRequest, reach func(from, to int) bool, ask func(*server, voteRequest) (bool, uint64),
 ) bool {
-	sv := c.servers[b.from]
+	sv := c.servers[req.from]
 	granted := 1
-	newest := b.term
-	for set := sv.latest.Voters.Without(b.from); set != 0; set = set.rest() {
+	newest := req.term
+	for set := sv.latest.Voters.Without(req.from); set != 0; set = set.rest() {
 		v := set.first()
 		voter := c.servers[v]
-		if !voter.up || reach != nil && !reach(b.from, v) {
+		if !voter.up || reach != nil && !reach(req.from, v) {
 			continue
 		}
-		yes, term := ask(voter, b)
-		if reach != nil && !reach(v, b.from) {
+		yes, term := ask(voter, req)
+		if reach != nil && !reach(v, req.from) {
 			continue
 		}
 		newest = max(newest, term)
@@ -83,7 +83,7 @@ func (c *Cluster) requestVotes(
 	if granted >= sv.latest.majority() {
 		return true
 	}
-	if newest > b.term {
+	if newest > req.term {
 		sv.term = newest
 		sv.becomeFollower()
 	}
@@ -91,17 +91,17 @@ func (c *Cluster) requestVotes(
 }
 
 // preVote reports whether the server would grant its vote, and returns its term.
-func (s *server) preVote(b voteRequest) (bool, uint64) {
-	return !s.ignoresRequest(b) && b.term >= s.term && s.isEligibleCandidate(b.from) && !isNewer(s.last(), b.last),
-		s.term
+func (s *server) preVote(req voteRequest) (bool, uint64) {
+	grants := !s.ignoresRequest(req) && req.term >= s.term && s.isEligibleCandidate(req.from) && !isNewer(s.last(), req.last)
+	return grants, s.term
 }
 
 // ignoresRequest reports whether the server rejects a vote request without looking at its term,
 // because the candidate is not in its configuration or because it has a leader. A server without a
 // configuration treats every candidate as known.
-func (s *server) ignoresRequest(b voteRequest) bool {
+func (s *server) ignoresRequest(req voteRequest) bool {
 	known := s.latest.all()
-	return known != 0 && !known.Has(b.from) || b.mode != Forced && s.leader != noServer && s.leader != b.from
+	return known != 0 && !known.Has(req.from) || req.mode != Forced && s.leader != noServer && s.leader != req.from
 }
 
 func (s *server) isEligibleCandidate(candidate int) bool {
@@ -110,25 +110,25 @@ func (s *server) isEligibleCandidate(candidate int) bool {
 
 // vote handles a vote request. It reports whether the vote was granted and returns the server's
 // term, which the request may have raised.
-func (s *server) vote(b voteRequest) (bool, uint64) {
-	if s.ignoresRequest(b) || b.term < s.term {
+func (s *server) vote(req voteRequest) (bool, uint64) {
+	if s.ignoresRequest(req) || req.term < s.term {
 		return false, s.term
 	}
-	if b.term > s.term {
+	if req.term > s.term {
 		s.becomeFollower()
-		s.term = b.term
+		s.term = req.term
 	}
-	if !s.isEligibleCandidate(b.from) {
+	if !s.isEligibleCandidate(req.from) {
 		return false, s.term
 	}
-	if s.votedTerm == b.term {
-		return s.votedFor == b.from, s.term
+	if s.votedTerm == req.term {
+		return s.votedFor == req.from, s.term
 	}
-	if isNewer(s.last(), b.last) {
+	if isNewer(s.last(), req.last) {
 		return false, s.term
 	}
-	s.votedTerm = b.term
-	s.votedFor = b.from
+	s.votedTerm = req.term
+	s.votedFor = req.from
 	return true, s.term
 }
 

@@ -22,7 +22,7 @@ type Started struct {
 func (c *Cluster) Start(s int) Started {
 	sv := c.servers[s]
 	if sv.up {
-		panic(fmt.Sprintf("raftmodel: server %d was started and runs already", s))
+		panic(fmt.Sprintf("raftmodel: Start called on the running server %d", s))
 	}
 	sv.up = true
 	sv.state = c.empty
@@ -34,22 +34,21 @@ func (c *Cluster) Start(s int) Started {
 		c.out = append(c.out, Applied{State: snap.State, Restored: true, Position: snap.Position})
 	}
 	sv.readConfigurations()
-	c.loadVoterTrail(sv, snap)
-	return Started{AtStart: sv.atStart(), Applied: c.out, Voters: sv.voterTrail.View()}
+	c.loadVoterSets(sv, snap)
+	return Started{AtStart: sv.atStart(), Applied: c.out, Voters: sv.voterSets.View()}
 }
 
-// loadVoterTrail loads the voter sets as raftnode does when it opens its stores. Log entries
-// covered by the snapshot are read first, because a snapshot does not record the term of its voter
-// set.
-func (c *Cluster) loadVoterTrail(sv *server, snap *Snapshot) {
-	sv.voterTrail = election.VoterSetTracker{}
+// loadVoterSets loads the voter sets as raftnode does when it opens its stores. Log entries covered
+// by the snapshot are read first, because a snapshot does not record the term of its voter set.
+func (c *Cluster) loadVoterSets(sv *server, snap *Snapshot) {
+	sv.voterSets = election.VoterSetTracker{}
 	from := uint64(0)
 	if snap != nil {
 		from = snap.Index + 1
-		sv.voterTrail.RecordAppend(0, c.voterSetsIn(sv.log, 0, from)...)
-		sv.voterTrail.Snapshot(snap.Term, snap.Index, c.snapshotVoterSet(snap))
+		sv.voterSets.RecordAppend(0, c.voterSetsIn(sv.log, 0, from)...)
+		sv.voterSets.Snapshot(snap.Term, snap.Index, c.snapshotVoterSet(snap))
 	}
-	sv.voterTrail.RecordAppend(from, c.voterSetsIn(sv.log, from, ^uint64(0))...)
+	sv.voterSets.RecordAppend(from, c.voterSetsIn(sv.log, from, ^uint64(0))...)
 }
 
 func (c *Cluster) snapshotVoterSet(snap *Snapshot) election.VoterSet {
@@ -67,8 +66,8 @@ func (c *Cluster) voterSetsIn(log []Entry, from, before uint64) []election.Voter
 	return sets
 }
 
-// atStart mirrors Node.LogAtStart in raftnode. Only commands count as entries that must be replayed,
-// not no-ops or configurations.
+// atStart corresponds to Node.LogAtStart in raftnode. Only commands count as entries that must be
+// replayed, not no-ops or configurations.
 func (s *server) atStart() election.LogAtStart {
 	at := election.LogAtStart{LastTerm: s.snapshotPosition().Term, LastCommand: s.state.Index}
 	for i := range s.log {
@@ -107,7 +106,7 @@ func (c *Cluster) HasState(s int) bool {
 }
 
 // ErrHasState means that Bootstrap was called on a server that already has state.
-var ErrHasState = errors.New("the server has state already")
+var ErrHasState = errors.New("the server already has state")
 
 // Bootstrap writes the first configuration to the empty disk of a running server.
 func (c *Cluster) Bootstrap(s int, conf Configuration) error {
@@ -124,7 +123,7 @@ func (c *Cluster) Bootstrap(s int, conf Configuration) error {
 }
 
 // ErrDown means that the server is not running.
-var ErrDown = errors.New("the server does not run")
+var ErrDown = errors.New("the server is not running")
 
 // Compact takes a snapshot of the state that s has applied and discards the log up to it, except
 // for the last Trailing entries. It returns false if nothing new was applied, or if a configuration
@@ -154,7 +153,7 @@ func (c *Cluster) storeSnapshot(s int, snap *Snapshot) {
 	}
 	all := append(append(sv.snapshots[:i:i], snap), sv.snapshots[i:]...)
 	sv.snapshots = all[:min(len(all), maxSnapshots)]
-	c.notifyVoters(s, sv.voterTrail.Snapshot(snap.Term, snap.Index, c.snapshotVoterSet(snap)))
+	c.notifyVoters(s, sv.voterSets.Snapshot(snap.Term, snap.Index, c.snapshotVoterSet(snap)))
 }
 
 // isNewer reports whether a is more up to date than b, comparing terms and then indexes as Raft
@@ -175,7 +174,7 @@ func (c *Cluster) compactLog(s int, index uint64) {
 	}
 	if to := min(index, last-c.Trailing); to >= first {
 		sv.log = sv.log[:copy(sv.log, sv.log[to-first+1:])]
-		c.notifyVoters(s, sv.voterTrail.RecordDeletion(first, to))
+		c.notifyVoters(s, sv.voterSets.RecordDeletion(first, to))
 	}
 }
 

@@ -167,7 +167,7 @@ type server struct {
 	applied     uint64 // highest index that the state machine has processed
 	state       *fsm.State
 	lastSeen    Position // last applied entry that is not a no-op
-	voterTrail  election.VoterSetTracker
+	voterSets   election.VoterSetTracker
 	replication // valid only on a leader
 }
 
@@ -241,7 +241,7 @@ func (c *Cluster) State(s int) *fsm.State { return c.servers[s].state }
 func (c *Cluster) Configuration(s int) Configuration { return c.servers[s].latest.Configuration }
 
 // Voters returns the voter sets according to a server's log (lease.md, V5).
-func (c *Cluster) Voters(s int) election.VoterLog { return c.servers[s].voterTrail.View() }
+func (c *Cluster) Voters(s int) election.VoterLog { return c.servers[s].voterSets.View() }
 
 // Snapshot returns the newest snapshot on a server's disk, or nil.
 func (c *Cluster) Snapshot(s int) *Snapshot {
@@ -330,6 +330,6 @@ func (c *Cluster) voterSet(e *Entry) election.VoterSet {
 // notifyVoters calls OnVoters for s if changed is true.
 func (c *Cluster) notifyVoters(s int, changed bool) {
 	if changed && c.OnVoters != nil {
-		c.OnVoters(s, c.servers[s].voterTrail.View())
+		c.OnVoters(s, c.servers[s].voterSets.View())
 	}
 }

@@ -181,7 +181,7 @@ func (c *Cluster) truncateLog(s int, index uint64) {
 	sv := c.servers[s]
 	last := sv.logEnd()
 	sv.log = sv.log[:index-sv.log[0].Index]
-	c.notifyVoters(s, sv.voterTrail.RecordDeletion(index, last))
+	c.notifyVoters(s, sv.voterSets.RecordDeletion(index, last))
 	if index <= sv.latest.index {
 		sv.latest = sv.committed
 	}
@@ -241,6 +241,6 @@ func (c *Cluster) dropDivergentLog(s int, snap *Snapshot) {
 	if e := sv.entryAt(snap.Index); e == nil || e.Term != snap.Term {
 		first, last := sv.log[0].Index, sv.logEnd()
 		sv.log = sv.log[:0]
-		c.notifyVoters(s, sv.voterTrail.RecordDeletion(first, last))
+		c.notifyVoters(s, sv.voterSets.RecordDeletion(first, last))
 	}
 }

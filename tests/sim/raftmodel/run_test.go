@@ -11,24 +11,24 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// A run drives a cluster by operations drawn from a seed.
+// A run drives a cluster with random operations.
 type run struct {
 	*Cluster
-	rng      *rand.Rand
-	loss     float64 // of each message or answer
-	restless float64 // how much of all that happens is elections
-	cut      []Set   // by server: whom it does not reach
-	kinds    runKinds
-	old      []sentSnapshot
-	wrong    string // what a server said of its log that is not so
+	rng          *rand.Rand
+	loss         float64 // probability that a message or reply is lost
+	electionRate float64 // fraction of operations that are elections
+	blocked      []Set   // for each server, the servers that it cannot reach
+	kinds        runKinds
+	old          []sentSnapshot
+	startError   string // describes a wrong result of Start; empty if there was none
 }
 
-// runKinds says what may happen in a run.
+// runKinds selects what may happen in a run.
 type runKinds struct {
 	members bool // configurations change
-	late    bool // snapshots arrive late, and again
-	lost    bool // and take the configuration back
-	single  bool // a message has one entry at most
+	late    bool // snapshots arrive late or twice
+	lost    bool // late snapshots also roll back the configuration
+	single  bool // a message carries at most one entry
 	mutant  func(x *run)
 }
 
@@ -39,171 +39,175 @@ type sentSnapshot struct {
 }
 
 const (
-	runServers = 5 // of them, those at the end are spare when members change
+	runServers = 5 // the last two start as spares if runKinds.members is set
 	runSteps   = 400
 )
 
 func newRun(seed uint64, kinds runKinds) *run {
-	x := &run{rng: rand.New(rand.NewPCG(seed, 2)), kinds: kinds, Cluster: New(), cut: make([]Set, runServers)}
+	r := &run{rng: rand.New(rand.NewPCG(seed, 2)), kinds: kinds, Cluster: New(), blocked: make([]Set, runServers)}
 	for i := range runServers {
-		x.AddServer(fsm.InstanceID{byte(0x10 * (7 - i)), byte(i)}) // their order is not the servers'
-		x.Start(i)
+		r.AddServer(fsm.InstanceID{byte(0x10 * (7 - i)), byte(i)}) // IDs are not in server order
+		r.Start(i)
 	}
 	voters := NewSet(0, 1, 2, 3, 4)
 	if kinds.members {
 		voters = NewSet(0, 1, 2)
 	}
-	x.LostConfigurations = kinds.lost
-	x.Trailing = []uint64{0, 0, 3}[x.rng.IntN(3)]
-	x.loss = []float64{0, 0.1, 0.4}[x.rng.IntN(3)]
-	x.restless = []float64{0.04, 0.1, 0.3}[x.rng.IntN(3)]
-	if err := x.Bootstrap(0, Configuration{Voters: voters}); err != nil {
+	r.LostConfigurations = kinds.lost
+	r.Trailing = []uint64{0, 0, 3}[r.rng.IntN(3)]
+	r.loss = []float64{0, 0.1, 0.4}[r.rng.IntN(3)]
+	r.electionRate = []float64{0.04, 0.1, 0.3}[r.rng.IntN(3)]
+	if err := r.Bootstrap(0, Configuration{Voters: voters}); err != nil {
 		panic(err)
 	}
-	return x
+	return r
 }
 
-// all makes the whole run, and returns what is wrong with it.
-func (x *run) all() error {
+// runAll performs all steps of the run, and returns the first violation.
+func (r *run) runAll() error {
 	for range runSteps {
-		x.do(x.rng.IntN(x.Len()))
-		if x.kinds.mutant != nil {
-			x.kinds.mutant(x)
+		r.do(r.rng.IntN(r.Len()))
+		if r.kinds.mutant != nil {
+			r.kinds.mutant(r)
 		}
-		if x.wrong != "" {
-			return errors.New(x.wrong)
+		if r.startError != "" {
+			return errors.New(r.startError)
 		}
-		if err := x.Violation(); err != nil {
+		if err := r.Violation(); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (x *run) reach(from, to int) bool {
-	return !x.cut[from].Has(to) && !(x.loss > 0 && x.rng.Float64() < x.loss)
+func (r *run) reach(from, to int) bool {
+	return !r.blocked[from].Has(to) && !(r.loss > 0 && r.rng.Float64() < r.loss)
 }
 
-func (x *run) do(s int) {
-	if x.rng.Float64() < x.restless {
-		x.Elect(s, Campaign(1+x.rng.IntN(2)), x.reach)
+func (r *run) do(s int) {
+	if r.rng.Float64() < r.electionRate {
+		r.Elect(s, Campaign(1+r.rng.IntN(2)), r.reach)
 		return
 	}
-	switch n := x.rng.IntN(200); {
+	switch n := r.rng.IntN(200); {
 	case n < 10:
-		x.ExpireTimeout(s)
+		r.ExpireTimeout(s)
 	case n < 135:
-		x.send(s)
+		r.send(s)
 	case n < 155:
-		x.propose(s)
+		r.propose(s)
 	case n < 170:
-		_, _ = x.Apply(s, x.rng.IntN(6)-1)
+		_, _ = r.Apply(s, r.rng.IntN(6)-1)
 	case n < 182:
-		if x.rng.IntN(2) == 0 {
-			_, _ = x.Apply(s, -1)
+		if r.rng.IntN(2) == 0 {
+			_, _ = r.Apply(s, -1)
 		}
-		x.Compact(s)
+		r.Compact(s)
 	case n < 185:
-		x.Crash(s)
+		r.Crash(s)
 	case n < 193:
-		x.start(s)
+		r.start(s)
 	case n < 196:
-		x.cut[s] = Set(x.rng.Uint64()) & NewSet(0, 1, 2, 3, 4)
+		r.blocked[s] = Set(r.rng.Uint64()) & NewSet(0, 1, 2, 3, 4)
 	default:
-		clear(x.cut)
+		clear(r.blocked)
 	}
 }
 
-// start starts a server if it is stopped, and looks at what it says of its log.
-func (x *run) start(s int) {
-	if x.IsUp(s) {
+// start starts a server if it is stopped, and checks what it reports about its log.
+func (r *run) start(s int) {
+	if r.IsUp(s) {
 		return
 	}
-	want := election.LogAtStart{LastTerm: x.Last(s).Term}
-	if snap := x.Snapshot(s); snap != nil {
+	want := election.LogAtStart{LastTerm: r.Last(s).Term}
+	if snap := r.Snapshot(s); snap != nil {
 		want.LastCommand = snap.State.Index
 	}
-	for _, e := range x.Log(s) {
+	for _, e := range r.Log(s) {
 		if e.Kind == KindCommand {
 			want.LastCommand = e.Index
 		}
 	}
-	if got := x.Start(s).AtStart; got != want {
-		x.wrong = fmt.Sprintf("server %d starts with %+v, want %+v", s, got, want)
+	if got := r.Start(s).AtStart; got != want {
+		r.startError = fmt.Sprintf("Start(%d).AtStart = %+v, want %+v", s, got, want)
 	}
 }
 
-// send has a leader, if there is one, send something.
-func (x *run) send(s int) {
-	for i := range x.Len() {
-		if l := (s + i) % x.Len(); x.IsLeader(l) {
-			for range 1 + x.rng.IntN(4) {
-				x.sendFrom(l)
+// send makes a leader, if there is one, send a few messages.
+func (r *run) send(s int) {
+	for i := range r.Len() {
+		if l := (s + i) % r.Len(); r.IsLeader(l) {
+			for range 1 + r.rng.IntN(4) {
+				r.sendFrom(l)
 			}
 			return
 		}
 	}
 }
 
-func (x *run) sendFrom(l int) {
-	f := x.rng.IntN(x.Len())
-	answered := x.reach(f, l)
-	if x.kinds.late && len(x.old) > 0 && x.rng.IntN(8) == 0 {
-		o := x.old[x.rng.IntN(len(x.old))]
-		x.InstallSnapshot(o.from, o.term, f, o.snap, answered)
+func (r *run) sendFrom(l int) {
+	f := r.rng.IntN(r.Len())
+	answered := r.reach(f, l)
+	if r.kinds.late && len(r.old) > 0 && r.rng.IntN(8) == 0 {
+		o := r.old[r.rng.IntN(len(r.old))]
+		r.InstallSnapshot(o.from, o.term, f, o.snap, answered)
 		return
 	}
-	if !x.reach(l, f) {
+	if !r.reach(l, f) {
 		return
 	}
-	if x.rng.IntN(8) == 0 {
-		x.Heartbeat(l, f, answered)
+	if r.rng.IntN(8) == 0 {
+		r.Heartbeat(l, f, answered)
 		return
 	}
 	upTo := uint64(0)
-	if x.kinds.single {
-		upTo = x.servers[l].next[f]
-	} else if x.rng.IntN(3) == 0 {
-		upTo = x.rng.Uint64N(x.Last(l).Index + 2)
+	if r.kinds.single {
+		upTo = r.servers[l].next[f]
+	} else if r.rng.IntN(3) == 0 {
+		upTo = r.rng.Uint64N(r.Last(l).Index + 2)
 	}
-	if x.Replicate(l, f, upTo, answered) == NeedsSnapshot {
-		o := sentSnapshot{l, x.Term(l), x.Snapshot(l)}
-		x.old = append(x.old, o)
-		x.InstallSnapshot(o.from, o.term, f, o.snap, answered)
+	if r.Replicate(l, f, upTo, answered) == NeedsSnapshot {
+		o := sentSnapshot{l, r.Term(l), r.Snapshot(l)}
+		r.old = append(r.old, o)
+		r.InstallSnapshot(o.from, o.term, f, o.snap, answered)
 	}
 }
 
-// propose appends something on a leader.
-func (x *run) propose(s int) {
-	for i := range x.Len() {
-		l := (s + i) % x.Len()
-		if !x.IsLeader(l) {
+// propose appends a command on a leader, and sometimes a membership change.
+func (r *run) propose(s int) {
+	for i := range r.Len() {
+		l := (s + i) % r.Len()
+		if !r.IsLeader(l) {
 			continue
 		}
-		if _, err := x.Append(l, x.command(l)); err == ErrLeadRequired {
-			_, _ = x.Append(l, fsm.Command{Lead: &fsm.Lead{Node: x.ID(l)}})
+		if _, err := r.Append(l, r.command(l)); err == ErrLeadRequired {
+			_, _ = r.Append(l, fsm.Command{Lead: &fsm.Lead{Node: r.ID(l)}})
 		}
-		if x.kinds.members && x.rng.IntN(2) == 0 {
-			change := []func(l, s int) (Position, error){x.AddNonvoter, x.AddVoter, x.AddVoter, x.Demote, x.Remove}
-			_, _ = change[x.rng.IntN(len(change))](l, x.rng.IntN(x.Len()))
+		if r.kinds.members && r.rng.IntN(2) == 0 {
+			change := []func(l, s int) (Position, error){r.AddNonvoter, r.AddVoter, r.AddVoter, r.Demote, r.Remove}
+			_, _ = change[r.rng.IntN(len(change))](l, r.rng.IntN(r.Len()))
 		}
 		return
 	}
 }
 
-// command forms the cluster, and then moves a group about.
-func (x *run) command(l int) fsm.Command {
-	st := x.State(l)
+// command returns a command that forms the cluster or, once it is formed, moves a group.
+func (r *run) command(l int) fsm.Command {
+	st := r.State(l)
 	if !st.Formed() {
-		f := &fsm.Form{Cluster: fsm.ClusterID{9}, Document: fsm.Document{MaxHold: time.Second,
-			Groups: []fsm.Group{{Name: "web", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}}}}}
-		for i := range x.Len() {
-			f.Nodes = append(f.Nodes, fsm.Node{ID: x.ID(i), Name: fmt.Sprint("n", i), Role: fsm.Member,
-				Address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 7950)})
+		web := fsm.Group{Name: "web", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}}
+		f := &fsm.Form{Cluster: fsm.ClusterID{9}, Document: fsm.Document{MaxHold: time.Second, Groups: []fsm.Group{web}}}
+		for i := range r.Len() {
+			f.Nodes = append(f.Nodes, fsm.Node{
+				ID:      r.ID(i),
+				Name:    fmt.Sprint("n", i),
+				Role:    fsm.Member,
+				Address: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 7950),
+			})
 		}
 		return fsm.Command{Form: f}
 	}
 	return fsm.Command{
-		Assign: &fsm.Assign{Group: "web", Owner: x.ID(x.rng.IntN(x.Len())), Seen: st.Assignments["web"].Epoch},
+		Assign: &fsm.Assign{Group: "web", Owner: r.ID(r.rng.IntN(r.Len())), Seen: st.Assignments["web"].Epoch},
 	}
 }

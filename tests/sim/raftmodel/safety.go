@@ -16,23 +16,24 @@ type safetyChecker struct {
 // violate them.
 func (c *Cluster) Violation() error { return c.safety.violation }
 
-func (t *safetyChecker) violatef(format string, args ...any) {
-	if t.violation == nil {
-		t.violation = fmt.Errorf(format, args...)
+func (c *safetyChecker) violatef(format string, args ...any) {
+	if c.violation == nil {
+		c.violation = fmt.Errorf(format, args...)
 	}
 }
 
 // recordLeader records that s won an election, and checks election safety and leader completeness.
-func (t *safetyChecker) recordLeader(s int, sv *server) {
-	for uint64(len(t.leaders)) <= sv.term {
-		t.leaders = append(t.leaders, 0)
+func (c *safetyChecker) recordLeader(s int, sv *server) {
+	for uint64(len(c.leaders)) <= sv.term {
+		c.leaders = append(c.leaders, 0)
 	}
-	if other := t.leaders[sv.term]; other != 0 {
-		t.violatef("servers %d and %d both lead in term %d", other-1, s, sv.term)
+	if other := c.leaders[sv.term]; other != 0 {
+		c.violatef("servers %d and %d are both leaders in term %d, want at most one", other-1, s, sv.term)
 	}
-	t.leaders[sv.term] = s + 1
-	if n := len(t.chosen); n > 0 && !sv.coversEntry(t.chosen[n-1]) {
-		t.violatef("server %d leads in term %d without the committed entry %+v", s, sv.term, t.chosen[n-1])
+	c.leaders[sv.term] = s + 1
+	if n := len(c.chosen); n > 0 && !sv.coversEntry(c.chosen[n-1]) {
+		c.violatef("server %d became the leader in term %d although it lacks the committed entry %+v",
+			s, sv.term, c.chosen[n-1])
 	}
 }
 
@@ -46,15 +47,16 @@ func (s *server) coversEntry(p Position) bool {
 
 // recordCommit records that s considers its log committed up to index, and checks that no different
 // entry was committed at the same indexes.
-func (t *safetyChecker) recordCommit(s int, sv *server, index uint64) {
+func (c *safetyChecker) recordCommit(s int, sv *server, index uint64) {
 	for i := sv.commit + 1; i <= index; i++ {
 		e := sv.entryAt(i)
 		switch {
 		case e == nil: // covered by a snapshot
-		case i > uint64(len(t.chosen)):
-			t.chosen = append(t.chosen, e.Position)
-		case t.chosen[i-1] != e.Position:
-			t.violatef("server %d takes entry %+v as committed, and committed is %+v", s, e.Position, t.chosen[i-1])
+		case i > uint64(len(c.chosen)):
+			c.chosen = append(c.chosen, e.Position)
+		case c.chosen[i-1] != e.Position:
+			c.violatef("server %d commits entry %+v, want the entry %+v that was already committed at that index",
+				s, e.Position, c.chosen[i-1])
 		}
 	}
 }
