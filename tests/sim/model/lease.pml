@@ -1,28 +1,26 @@
 /*
- * The lease protocol of docs/maintainers/lease.md, for Spin: at no instant do two hosts answer.
- * docs/maintainers/testing.md says what came of it.
+ * A Spin model of the lease protocol in docs/maintainers/lease.md. It asserts that two hosts can
+ * never send from the VIP at the same instant. docs/maintainers/testing.md has the results.
  *
- * WITHOUT_x takes rule x of lease.md out, WITH_x puts in what its section 2 tells of. The
- * test beside this file does so, one at a time, and fails unless Spin then finds two hosts
- * that answer.
+ * WITHOUT_x disables rule x of lease.md, and WITH_x adds a defect described in its section 2.
+ * model_test.go sets these macros in turn, and fails unless Spin then finds two owners.
  *
- * The environment is as hostile as the bounds allow. Every step is optional, so every
- * process may be frozen at any point for any time, while the fence goes on by itself.
- * Questions, answers and releases are lost, delayed, repeated and overtaken. Processes
- * end and start again as often as they like. A node that owns and votes is two processes
- * here, which may stop together and hear each other at once.
+ * The environment is as hostile as the bounds allow. Every step is optional, so any process may be
+ * frozen at any point for any time, while the fence keeps running. Renewals, replies and releases
+ * are lost, delayed, duplicated and reordered. Processes restart arbitrarily often. A node that is
+ * both owner and voter is modelled as two processes, which may stop together and communicate
+ * without delay.
  *
- * VOTERS is 1 where one voter stands for that which the majorities of both owners share:
- * what the others say is left out, as if they confirmed everything at once. With 3 there
- * are majorities.
+ * With VOTERS = 1, the single voter represents the intersection of both owners' majorities. The
+ * other voters are omitted, as if they confirmed everything immediately. With VOTERS = 3,
+ * majorities are modelled explicitly.
  *
- * Unless EPOCHS is set everybody may ask at any time, as if all were named at once: for
- * an address that stays where it is, the exclusion does not need Raft.
+ * Unless EPOCHS is set, every owner may request a lease at any time, as if all were assigned at
+ * once. For a VIP that stays in its group, mutual exclusion does not depend on Raft.
  *
- * Time is true time, in ticks, and every instant is kept as the ticks since or until
- * then, so that the states are finitely many without a bound on time. The clocks are at
- * their worst: what lasts is measured by the slowest, LEASE + GRACE taking DRIFT ticks
- * more than that, and what is waited for by the fastest.
+ * Time is true time, in ticks. Every instant is stored relative to now, so the state space is
+ * finite without a bound on time. Clocks take their worst-case rates. A lease is measured by the
+ * slowest clock, so that LEASE + GRACE lasts DRIFT ticks longer, and a wait by the fastest.
  */
 
 /* ---- The bounds ---- */
@@ -42,28 +40,28 @@
 #ifndef DRIFT
 #define DRIFT 1
 #endif
-#ifdef TWO_LEASES	/* a question may ask for a shorter one, too */
+#ifdef TWO_LEASES	/* a renewal may also request a shorter lease */
 #define SHORT (LEASE - 1)
 #else
 #define SHORT LEASE
 #endif
-#define USEFUL (LEASE + DRIFT)	/* an older question is worth nothing any more */
+#define USEFUL (LEASE + DRIFT)	/* an older renewal allows no deadline */
 #ifndef DELAY
-#define DELAY USEFUL	/* a release arrives within so many ticks, or never */
+#define DELAY USEFUL	/* a release arrives within this many ticks, or never */
 #endif
 
 #define PAIRS (VOTERS * OWNERS)
 #define VO(v, o) ((v) * OWNERS + (o))
 
-/* ---- Raft: whom each entry names ---- */
+/* ---- Raft: the owner that each entry assigns ---- */
 
 #ifdef EPOCHS
 byte owner[EPOCHS + 1];
 byte committed;
-bit learnt = 1;		/* somebody applied the last of them */
-byte knows[OWNERS];	/* the last entry that it applied: its epoch */
+bit learnt = 1;		/* some node has applied the last committed entry */
+byte knows[OWNERS];	/* the last entry that the owner applied, which is its epoch */
 byte applied[VOTERS];
-byte mustApply[VOTERS];	/* what its log held when it started */
+byte mustApply[VOTERS];	/* the end of the voter's log when it started */
 #define NAMED(o) (knows[o] > 0 && owner[knows[o]] == (o))
 #define EPOCH(o) knows[o]
 #else
@@ -73,40 +71,40 @@ byte mustApply[VOTERS];	/* what its log held when it started */
 
 /* ---- An owner ---- */
 
-byte fence[OWNERS];	/* the host answers for so many ticks more, grace included */
+byte fence[OWNERS];	/* remaining ticks in which the host can send, including the grace period */
 byte notBefore[OWNERS];	/* ticks since its start or last release, up to USEFUL */
-byte said[OWNERS];	/* a bit for each age: a release of that stamp is under way */
-byte wait[PAIRS];	/* of the answer that counts: ticks until it may be used */
-byte left[PAIRS];	/* of the answer that counts: ticks until its deadline; 0: none */
+byte said[OWNERS];	/* one bit per age: a release with that timestamp is in flight */
+byte wait[PAIRS];	/* ticks until the accepted reply may be used */
+byte left[PAIRS];	/* ticks until the deadline of the accepted reply; 0 if there is none */
 #ifdef FREEZE_BEFORE_WRITE
-byte toWrite[OWNERS];	/* as fence, computed and not written yet; 0: nothing */
+byte toWrite[OWNERS];	/* like fence, but computed and not yet written; 0 if none */
 #define AWAKE(o) (toWrite[o] == 0)
 #else
 #define AWAKE(o) true
 #endif
 #ifdef WITHOUT_RECOMPUTE_START_EACH_RENEWAL
-bit started[OWNERS];	/* since it was named */
+bit started[OWNERS];	/* the owner has opened since it was assigned */
 #endif
 
-/* Whoever may ask asks in each tick, unless it says a release in it: no two stamps of one
- * owner are equal. */
+/* An assigned owner sends a renewal in every tick in which it sends no release, so its timestamps
+ * are unique. */
 #define ASKED(o, at) (NAMED(o) && !(said[o] & (1 << (at))))
 
 /* ---- A voter ---- */
 
-byte silent[VOTERS];	/* ticks for which it confirms nothing after its start */
-byte note[PAIRS];	/* the owner may answer for so many ticks more */
-byte stamp[PAIRS];	/* ticks since the newest stamp that the note was taken for, up to DELAY */
+byte silent[VOTERS];	/* remaining ticks of the wait after a restart */
+byte note[PAIRS];	/* the lease record: remaining ticks in which the owner may send */
+byte stamp[PAIRS];	/* age of the newest renewal in the lease record, up to DELAY */
 #ifdef TWO_LEASES
-byte longest[VOTERS];	/* on disk: the longest hold ever confirmed */
+byte longest[VOTERS];	/* the lease bound on disk: the longest hold ever confirmed */
 #define LONGEST(v) longest[v]
 #else
 #define LONGEST(v) (LEASE + GRACE)
 #endif
 
-/* The answer under way from a voter to an owner. */
-byte answer[PAIRS];	/* its epoch; 0: none */
-byte age[PAIRS];	/* ticks since the stamp that it echoes */
+/* The reply in flight from a voter to an owner. */
+byte answer[PAIRS];	/* its epoch; 0 if there is no reply */
+byte age[PAIRS];	/* age of the timestamp that it echoes */
 byte blocked[PAIRS];
 #ifdef TWO_LEASES
 bit echoesShort[PAIRS];
@@ -125,8 +123,8 @@ inline clearAnswer(p) {
 
 /* ==== The rules of the owner ==== */
 
-/* reply-matches-epoch, ignore-reply-to-void-request: an answer counts only for its epoch, and if its question
- * was asked after the start and the last release. */
+/* reply-matches-epoch, ignore-reply-to-void-request: a reply counts only for its epoch, and only
+ * if its renewal was sent after the start and after the last release. */
 #if !defined(EPOCHS) || defined(WITHOUT_REPLY_MATCHES_EPOCH)
 #define OF_EPOCH(o, e) true
 #else
@@ -157,8 +155,8 @@ inline clearAnswer(p) {
 #define WAIT(p) blocked[p]
 #endif
 
-/* start-and-deadline-from-one-reply: start and deadline come from the same one. Of several of one voter, any may
- * be the last to arrive. */
+/* start-and-deadline-from-one-reply: the start and the deadline come from the same reply. Any of a
+ * voter's replies may be the last to arrive. */
 inline receive(p) {
 #ifdef WITHOUT_START_AND_DEADLINE_FROM_ONE_REPLY
 	wait[p] = (left[p] && wait[p] < WAIT(p) -> wait[p] : WAIT(p));
@@ -169,15 +167,15 @@ inline receive(p) {
 #endif
 }
 
-/* anew: both are judged each time. */
+/* recompute-start-each-renewal: both the start and the deadline are checked every time. */
 #ifdef WITHOUT_RECOMPUTE_START_EACH_RENEWAL
 #define MAY_START(o, p) (wait[p] == 0 || started[o])
 #else
 #define MAY_START(o, p) (wait[p] == 0)
 #endif
 
-/* majority, whole-majority-allows-deadline: n is the latest that each of a majority allows, as the ticks
- * until then and the grace; 0: nothing. */
+/* majority-exceeds-half, whole-majority-allows-deadline: n is the latest deadline that every
+ * member of a majority allows, in ticks from now plus the grace period, or 0 if there is none. */
 #ifdef WITHOUT_MAJORITY_EXCEEDS_HALF
 #define MAJORITY 1
 #else
@@ -198,7 +196,7 @@ inline deadline(o) {
 	d = 0; v = 0
 }
 
-/* The fence is opened until n, and the promise is looked at. */
+/* Opens the fence until n, and checks mutual exclusion. */
 inline write(o) {
 #ifdef WITHOUT_RECOMPUTE_START_EACH_RENEWAL
 	started[o] = (n > GRACE -> 1 : started[o]);
@@ -210,15 +208,16 @@ inline write(o) {
 	assert(most <= 1);
 	most = 0;
 #ifdef WITNESS
-	assert(!(WITNESS));	/* what is to be shown possible */
+	assert(!(WITNESS));	/* fails if the condition WITNESS is reachable */
 #endif
 	skip
 }
 
-/* Shutting leaves what the kernel has accepted already: that is gone within the grace. */
+/* Frames that passed the fence before it closed can still leave during the grace period. */
 inline shut(o) { fence[o] = (fence[o] > GRACE -> GRACE : fence[o]) }
 
-/* remove-before-release, drain-queues-before-release: a release is said when nothing of the tenure can be heard. */
+/* remove-before-release, drain-queues-before-release: a release is sent only when no more frames
+ * can leave the host. */
 #if defined(WITHOUT_REMOVE_BEFORE_RELEASE)
 #define MAY_RELEASE(o) true
 #elif defined(WITHOUT_DRAIN_QUEUES_BEFORE_RELEASE)
@@ -243,8 +242,8 @@ inline forgetAnswers(o) {
 	v = 0
 }
 
-/* restart-voids-requests: a process that ends and starts again is one that was frozen, but that it
- * forgets. The fence goes on without it, and here it need not even shut it at its start. */
+/* restart-voids-requests: a restart is like a freeze, except that the process loses its state. The
+ * fence keeps running, and in this model the new process need not even close it. */
 inline restartOwner(o) {
 #ifdef WITHOUT_RESTART_VOIDS_REQUESTS
 	notBefore[o] = USEFUL;
@@ -285,14 +284,14 @@ inline restartOwner(o) {
 #endif
 #endif
 
-/* replay-log-before-confirming: rule (a) */
+/* replay-log-before-confirming */
 #if !defined(EPOCHS) || defined(WITHOUT_REPLAY_LOG_BEFORE_CONFIRMING)
 #define REPLAYED(v) true
 #else
 #define REPLAYED(v) (applied[v] >= mustApply[v])
 #endif
 
-/* wait-after-restart: rule (b) */
+/* wait-after-restart */
 #if defined(WITHOUT_WAIT_AFTER_RESTART)
 #define RESTART_WAIT(v) 0
 #elif defined(WITH_RESTART_WAIT_OF_TODAY)
@@ -310,7 +309,7 @@ inline restartOwner(o) {
 #define WRITTEN(v, hold) (LONGEST(v) >= (hold))
 #endif
 
-/* refuse-reordered-renewal, as long as the note stands. */
+/* refuse-reordered-renewal, for as long as the lease record exists. */
 #ifdef WITHOUT_REFUSE_REORDERED_RENEWAL
 #define IN_ORDER(p, at) true
 #else
@@ -320,17 +319,18 @@ inline restartOwner(o) {
 #define MAY_CONFIRM(v, o, at, isShort) (ASKED(o, at) && IN_ORDER(VO(v, o), at) && silent[v] == 0 && REPLAYED(v) \
 	&& STATE_SAYS(v, EPOCH(o), o) && WRITTEN(v, LEASE_IF(isShort) + GRACE))
 
-/* blocked, block-by-address, other-boot-blocks: the longest note of anyone else. */
+/* report-blocked-time, block-by-address, other-boot-blocks: an owner is blocked by the longest
+ * lease record of any other owner. */
 #if defined(WITHOUT_REPORT_BLOCKED_TIME)
 #define BLOCKS(i, o) false
 #elif defined(WITHOUT_BLOCK_BY_ADDRESS)
-#define BLOCKS(i, o) ((i) == (o) && (i) != (o))	/* each knows the address in a group of its own */
+#define BLOCKS(i, o) ((i) == (o) && (i) != (o))	/* each owner has the address in a different group */
 #elif defined(WITHOUT_OTHER_BOOT_BLOCKS)
 #define BLOCKS(i, o) ((i) / 2 != (o) / 2)	/* 0 and 1 are one instance on two boots */
 #else
 #define BLOCKS(i, o) ((i) != (o))
 #endif
-/* What a voter notes and what blocks goes by the addresses of the state that it applied. */
+/* A voter records and blocks according to the addresses in the state that it has applied. */
 #ifdef DOCUMENTS
 #define HAS_ADDRESS(v, o) (applied[v] > 0 && owner[applied[v]] == (o))
 #else
@@ -343,7 +343,7 @@ inline restartOwner(o) {
 #else
 #define NOTED(isShort) WITH_DRIFT(LEASE_IF(isShort) + GRACE)
 #endif
-/* note, never-shorten-record */
+/* record-each-lease, never-shorten-record */
 inline take(p, at, isShort) {
 #ifndef WITHOUT_RECORD_EACH_LEASE
 #ifdef WITHOUT_NEVER_SHORTEN_RECORD
@@ -355,8 +355,8 @@ inline take(p, at, isShort) {
 	skip
 }
 
-/* Compute what blocks, take the note and answer, in one step. An answer that is still
- * under way is lost. */
+/* Computes the blocked time, records the lease and replies, all in one step. An earlier reply that
+ * is still in flight is lost. */
 inline confirm(v, o, at, isShort) {
 	clearAnswer(VO(v, o));
 	if
@@ -373,7 +373,7 @@ inline confirm(v, o, at, isShort) {
 #ifdef TWO_LEASES
 	echoesShort[VO(v, o)] = isShort;
 #endif
-#ifdef PROMPT	/* it arrives at once */
+#ifdef PROMPT	/* the reply arrives immediately */
 	if
 	:: COUNTS(o, VO(v, o)) -> receive(VO(v, o))
 	:: else
@@ -382,7 +382,7 @@ inline confirm(v, o, at, isShort) {
 #endif
 }
 
-/* release-keeps-newer-records: only a note with an older stamp goes. */
+/* release-keeps-newer-records: a release drops only a lease record with an older timestamp. */
 #ifdef WITHOUT_RELEASE_KEEPS_NEWER_RECORDS
 #define ENDED_BY(p, at) (note[p] > 0)
 #else
@@ -407,12 +407,12 @@ inline older(x, most) { x = (x < most -> x + 1 : most) }
 inline tick() {
 	for (i : 0 .. OWNERS - 1) {
 #ifdef WITHOUT_CLOCK_BOUND
-		fence[i] = (fence[i] == GRACE + 1 || fence[i] == 0 -> fence[i] : fence[i] - 1);	/* its clock stands still */
+		fence[i] = (fence[i] == GRACE + 1 || fence[i] == 0 -> fence[i] : fence[i] - 1);	/* the owner's clock stops */
 #else
 		less(fence[i]);
 #endif
 #if defined(FREEZE_BEFORE_WRITE) && !defined(WITH_RELATIVE_DEADLINE)
-		toWrite[i] = (toWrite[i] > 1 -> toWrite[i] - 1 : toWrite[i]);	/* at 1 it has passed, and opens nothing */
+		toWrite[i] = (toWrite[i] > 1 -> toWrite[i] - 1 : toWrite[i]);	/* at 1 the deadline has passed, and opens nothing */
 #endif
 		older(notBefore[i], USEFUL);
 		said[i] = (said[i] << 1) & ((1 << DELAY) - 1)
@@ -433,8 +433,8 @@ inline tick() {
 	i = 0
 }
 
-/* The voters are alike, and so are two owners unless Raft names them: of states that
- * differ only in who is who, one is looked at. */
+/* Symmetry reduction: the voters are interchangeable, and so are two owners unless Raft assigns
+ * them. Only one of the states that differ by such a permutation is explored. */
 hidden byte held;
 inline swap(a, b) { held = a; a = b; b = held }
 inline swapPairs(p, q) {
@@ -487,7 +487,7 @@ inline sort() {
 	skip
 }
 
-/* ==== What happens ==== */
+/* ==== Processes ==== */
 
 proctype Time() {
 	byte i;
@@ -497,9 +497,9 @@ end:	do
 }
 
 #ifdef EPOCHS
-/* An entry makes no difference before somebody applies it, so the next comes after that.
- * By symmetry the first names owner 0. With DOCUMENTS each entry moves the address to the
- * other group, and each owner owns one. */
+/* An entry has no effect until some node applies it, so the next entry is committed only after
+ * that. By symmetry, the first entry assigns owner 0. With DOCUMENTS, each entry moves the address
+ * to the other group, and each owner owns one group. */
 #ifdef DOCUMENTS
 #define OTHER (1 - owner[committed - 1])
 #else
@@ -521,7 +521,7 @@ proctype Owner(byte o) {
 	byte i, v, n, d, most;
 end:	do
 	:: d_step { true -> restartOwner(o); sort() }
-	/* It may let go at any time: a move, a check, the carrier, a stop, the end of a lease. */
+	/* The owner may stop at any time: on a move, failed check, carrier loss, shutdown or expiry. */
 	:: d_step { AWAKE(o) && fence[o] > GRACE -> shut(o); sort() }
 	:: d_step { AWAKE(o) && MAY_RELEASE(o) -> sayReleased(o); sort() }
 #ifndef PROMPT
@@ -544,8 +544,8 @@ end:	do
 	   }
 #endif
 #ifdef FREEZE_BEFORE_WRITE
-	/* The deadline is an instant: what is left of it goes by while the process is frozen
-	 * with it in its hand. It does nothing else before it has written it. */
+	/* The deadline is an instant, so it keeps approaching while the process is frozen after
+	 * computing it. The process does nothing else until it has written it. */
 	:: d_step { AWAKE(o) && NAMED(o) -> deadline(o); toWrite[o] = n; n = 0; sort() }
 	:: d_step { toWrite[o] -> n = toWrite[o]; toWrite[o] = 0; write(o); sort() }
 #ifdef WITH_TWO_WRITERS
@@ -553,7 +553,7 @@ end:	do
 	:: d_step { toWrite[o] && MAY_RELEASE(o) -> sayReleased(o); sort() }
 #endif
 #else
-	/* Without such a freeze, to be frozen before this step is the same. */
+	/* Otherwise a freeze within this step is equivalent to one before it. */
 	:: d_step { NAMED(o) -> deadline(o); write(o); sort() }
 #endif
 	od
@@ -582,7 +582,7 @@ end:	do
 	RELEASE(0, 2) RELEASE(1, 2)
 #endif
 #if USEFUL > 3 || DELAY > 3 || (OWNERS > 2 && DELAY > 2) || OWNERS > 3
-#error "not every question or release would be heard: see above"
+#error "these bounds need more CONFIRM or RELEASE cases: see above"
 #endif
 	:: d_step { true -> crashVoter(v); sort() }
 #ifdef EPOCHS

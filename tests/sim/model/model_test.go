@@ -14,25 +14,26 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// The bounds under which a rule shows, as defines of lease.pml. Each is searched
-// whole, also with no rule taken out.
+// The bounds under which the rules are tested, as macro definitions for lease.pml. Each is also
+// searched exhaustively with all rules enabled.
 var (
 	smallest  = ""
-	leases    = "TWO_LEASES LEASE=2 DRIFT=0" // questions that ask for leases of different length
-	freezes   = "FREEZE_BEFORE_WRITE"        // between computing a deadline and writing it
+	leases    = "TWO_LEASES LEASE=2 DRIFT=0" // renewals request leases of different lengths
+	freezes   = "FREEZE_BEFORE_WRITE"        // a freeze between computing a deadline and writing it
 	documents = "EPOCHS=3 DOCUMENTS"         // the address moves between groups
-	epochs    = "EPOCHS=3"                   // who is named is learned late
+	epochs    = "EPOCHS=3"                   // nodes learn of assignments late
 	majority  = "VOTERS=3 PROMPT"
 	three     = "OWNERS=3"
 )
 
-// A taking is what is taken out at once: a second line goes with its first.
-type taking struct {
+// A mutation is a set of rules that are disabled together. A rule that only backs up another is
+// disabled along with that one.
+type mutation struct {
 	bounds string
 	rules  []string
 }
 
-var takings = []taking{
+var mutations = []mutation{
 	{smallest, []string{"WITHOUT_RECOMPUTE_START_EACH_RENEWAL"}},
 	{smallest, []string{"WITHOUT_IGNORE_REPLY_TO_VOID_REQUEST"}},
 	{smallest, []string{"WITHOUT_REPORT_BLOCKED_TIME"}},
@@ -79,7 +80,8 @@ func TestExclusion(t *testing.T) {
 			out := search(t, bounds)
 			if !strings.Contains(out, "errors: 0") || strings.Contains(out, "Search not completed") ||
 				strings.Contains(out, "max search depth too small") {
-				t.Fatalf("not every state was searched, or two hosts answer:\n%s", out)
+				t.Fatalf("Spin found two hosts serving at once or did not finish, want a complete search with no errors:\n%s",
+					out)
 			}
 			t.Log(states.FindString(out))
 		})
@@ -90,12 +92,13 @@ func TestExclusion(t *testing.T) {
 // at the same time.
 func TestRules(t *testing.T) {
 	tier.Long(t)
-	for _, k := range takings {
+	for _, k := range mutations {
 		t.Run(strings.Join(k.rules, " and "), func(t *testing.T) {
 			t.Parallel()
 			if out := search(t, k.bounds, k.rules...); !strings.Contains(out, "assertion violated") ||
 				!strings.Contains(out, "errors: 1") {
-				t.Fatalf("no two hosts answer:\n%s", out)
+				t.Fatalf("with %v, Spin found no two hosts serving at once, want a violated assertion:\n%s",
+					k.rules, out)
 			}
 		})
 	}
@@ -104,26 +107,26 @@ func TestRules(t *testing.T) {
 // TestEveryModelRuleIsMutated checks that TestRules covers every rule that the model can disable.
 func TestEveryModelRuleIsMutated(t *testing.T) {
 	text := must.Get(os.ReadFile("lease.pml"))(t)
-	there := map[string]bool{}
+	defined := map[string]bool{}
 	listed := map[string]bool{}
 	for line := range strings.Lines(string(text)) {
 		if strings.HasPrefix(line, "#if") || strings.HasPrefix(line, "#elif") {
 			for _, r := range condition.FindAllString(line, -1) {
-				there[r] = true
+				defined[r] = true
 			}
 		}
 	}
-	for _, k := range takings {
+	for _, k := range mutations {
 		for _, r := range k.rules {
 			listed[r] = true
-			if !there[r] {
-				t.Errorf("lease.pml has no %s", r)
+			if !defined[r] {
+				t.Errorf("mutations sets the macro %s, but no #if in lease.pml tests it", r)
 			}
 		}
 	}
-	for r := range there {
+	for r := range defined {
 		if !listed[r] {
-			t.Errorf("%s is in lease.pml and is never set here", r)
+			t.Errorf("lease.pml can be mutated with %s, but no entry of mutations sets that macro", r)
 		}
 	}
 }
@@ -131,11 +134,11 @@ func TestEveryModelRuleIsMutated(t *testing.T) {
 var (
 	condition = regexp.MustCompile(`\bWITH(OUT)?_[A-Z_]*[A-Z]\b`)
 	states    = regexp.MustCompile(`\d+ states, stored`)
-	// turns keeps the searches from sharing a processor.
-	turns = make(chan struct{}, runtime.NumCPU())
+	// searchSlots limits the concurrent searches to one per CPU.
+	searchSlots = make(chan struct{}, runtime.NumCPU())
 )
 
-// search has Spin make a verifier of the model, runs it, and returns what that says.
+// search generates a verifier from the model with Spin, runs it and returns its output.
 func search(t *testing.T, bounds string, rules ...string) string {
 	t.Helper()
 	for _, tool := range []string{"spin", "gcc"} {
@@ -143,8 +146,8 @@ func search(t *testing.T, bounds string, rules ...string) string {
 			t.Skipf("%s is not installed (apt-get install %s)", tool, tool)
 		}
 	}
-	turns <- struct{}{}
-	defer func() { <-turns }()
+	searchSlots <- struct{}{}
+	defer func() { <-searchSlots }()
 	model := must.Get(filepath.Abs("lease.pml"))(t)
 	dir := t.TempDir()
 	args := []string{"-a"}
@@ -152,11 +155,11 @@ func search(t *testing.T, bounds string, rules ...string) string {
 		args = append(args, "-D"+d)
 	}
 	run(t, dir, "spin", append(args, model)...)
-	// most searches take less time than the compiler would need to make them quick
+	// Most searches take less time than optimizing the verifier would.
 	optimize := "-O0"
 	table := "-w20"
 	if bounds == epochs || len(rules) == 0 && slices.Contains([]string{documents, majority, three}, bounds) {
-		// these go through millions of states
+		// These searches visit millions of states.
 		optimize = "-O2"
 		table = "-w23"
 	}
@@ -165,14 +168,17 @@ func search(t *testing.T, bounds string, rules ...string) string {
 	return run(t, dir, "./pan", "-n", "-m300000", table)
 }
 
-// run returns what a command prints. That a verifier finds an error is no failure of it.
+// run runs a command and returns its output. A verifier exits with status 0 even if it finds an
+// error.
 func run(t *testing.T, dir, name string, args ...string) string {
 	t.Helper()
 	c := exec.CommandContext(t.Context(), name, args...)
-	c.Dir, c.Env = dir, append(os.Environ(), "GLIBC_TUNABLES=glibc.malloc.hugetlb=1") // a search waits for its memory half of the time
+	c.Dir = dir
+	// Use huge pages, because a search otherwise spends half of its time waiting for memory.
+	c.Env = append(os.Environ(), "GLIBC_TUNABLES=glibc.malloc.hugetlb=1")
 	out, err := c.CombinedOutput()
 	if err != nil {
-		t.Fatalf("%s %v: %v\n%s", name, args, err, out)
+		t.Fatalf("running %s %v failed: %v\n%s", name, args, err, out)
 	}
 	return string(out)
 }
