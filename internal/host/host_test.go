@@ -11,6 +11,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
 	"github.com/quorate/quorate/vipctl/kernel"
@@ -31,8 +32,9 @@ func TestRecentlyHadAddress(t *testing.T) {
 			t.Error(err)
 			return
 		}
-		h := New(k, NewVMACManager(vmac.Of(k), "", func() fsm.Document { return fsm.Document{} }, nil,
-			slog.New(slog.DiscardHandler)), nil, nil, nil)
+		emptyDoc := func() fsm.Document { return fsm.Document{} }
+		macs := NewVMACManager(vmac.Of(k), "", emptyDoc, nil, slog.New(slog.DiscardHandler))
+		h := New(Config{Kernel: k, VMACs: macs})
 		at := &netlink.Addr{IPNet: netlink.NewIPNet(net.IPv4(192, 0, 2, 1))}
 		own := netip.MustParseAddr("192.0.2.1")
 		for _, step := range []struct {
@@ -52,6 +54,19 @@ func TestRecentlyHadAddress(t *testing.T) {
 			if got != step.want {
 				t.Errorf("RecentlyHadAddress = %v, want %v", got, step.want)
 			}
+		}
+	})
+}
+
+// A Host without a LANWatcher must accept the calls that it would forward to one.
+func TestHostWithoutLANWatcher(t *testing.T) {
+	inNamespace(t, func() {
+		k := must.Get(kernel.Open())(t)
+		defer k.Close()
+		h := New(Config{Kernel: k, VMACs: &VMACManager{}})
+		must.Do(t, h.Remove(core.Resources{}))
+		if h.AnnounceUnicast("eth0", nil) != nil {
+			t.Error("AnnounceUnicast on a Host without a LANWatcher returned a function, want nil")
 		}
 	})
 }
@@ -76,7 +91,7 @@ func TestNetworksChanged(t *testing.T) {
 			}
 		}
 		must(err, netlink.AddrAdd(eth0, own))
-		h := New(k, &VMACManager{attachFence: func(string) error { return nil }}, nil, nil, nil)
+		h := New(Config{Kernel: k, VMACs: &VMACManager{attachFence: func(string) error { return nil }}})
 		if h.NetworksChanged() {
 			t.Error("nothing was changed")
 		}

@@ -28,12 +28,12 @@ type linkSupport struct{ exists, up, ipv6 bool }
 // findUninstallable returns the reason for each configured group that cannot be installed on this
 // host, by group name.
 func (h Host) findUninstallable(v *kernel.Snapshot) map[string]error {
-	if h.lan == nil {
+	if h.doc == nil {
 		return nil
 	}
 	var out map[string]error
 	c := installChecker{kernel: h.Kernel, view: v, links: map[string]linkSupport{}}
-	groups := h.lan.doc().Groups
+	groups := h.doc().Groups
 	for i := range groups {
 		if err := c.checkGroup(&groups[i]); err != nil {
 			if out == nil {

@@ -92,7 +92,7 @@ func TestInstallChecker(t *testing.T) {
 			if tt.route.To.IsValid() {
 				g.Routes = []fsm.Route{tt.route}
 			}
-			host := Host{Kernel: k, lan: &LAN{doc: func() fsm.Document { return fsm.Document{Groups: []fsm.Group{g}} }}}
+			host := Host{Kernel: k, doc: func() fsm.Document { return fsm.Document{Groups: []fsm.Group{g}} }}
 			predicted := host.findUninstallable(must.Get(k.Snapshot())(t))["web"]
 			if (predicted != nil) != (tt.want != "") ||
 				predicted != nil && !strings.Contains(predicted.Error(), tt.want) {

@@ -26,7 +26,7 @@ func (h Host) Install(res core.Resources, lifetime time.Duration) error {
 	if err != nil {
 		return err
 	}
-	h.lan.setHeld(res.Addrs, true)
+	h.lan.SetHeld(res.Addrs, true)
 	return h.installRoutesAndRules(res)
 }
 
@@ -52,7 +52,7 @@ func filterByType[T any](items []core.RouteOrRule) (all []T) {
 // Remove removes the resources in the reverse order of installation. It continues after an error
 // and returns all errors joined.
 func (h Host) Remove(res core.Resources) error {
-	h.lan.setHeld(res.Addrs, false)
+	h.lan.SetHeld(res.Addrs, false)
 	errs := []error{h.RemoveRules(filterByType[fsm.Rule](res.RoutesAndRules)),
 		h.RemoveRoutes(filterByType[fsm.Route](res.RoutesAndRules))}
 	if len(res.Addrs) > 0 {
@@ -234,8 +234,12 @@ func forEachLink(addrsByLink map[string][]netip.Addr, fn func(link string, addrs
 // addresses each time it is called. They go to the neighbours that are known to have communicated
 // with the addresses.
 func (h Host) AnnounceUnicast(link string, addrs []netip.Addr) (next func() (more bool, err error)) {
-	return h.lan.startUnicast(link, addrs)
+	return h.lan.StartUnicast(link, addrs)
 }
+
+// SetHelloLinks replaces the set of interfaces on which this node sends hellos. It does not block,
+// and the latest call wins. Only one goroutine may call it.
+func (h Host) SetHelloLinks(links core.SetHelloLinks) { h.lan.SetHelloLinks(links) }
 
 // fenceAdapter adapts fence.Fence to agent.Fence. Whereas fence.Fence stops at the first address
 // that it cannot write, fenceAdapter continues with the others.

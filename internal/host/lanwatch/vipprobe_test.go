@@ -1,4 +1,4 @@
-package host
+package lanwatch
 
 import (
 	"context"
@@ -123,8 +123,8 @@ func startProbePair(t *testing.T, k lanKernel, vip netip.Prefix, level uint8) *p
 		})
 		p.lans[i] = l
 	}
-	p.lans[1].setHeld([]vipctl.Address{{Link: "eth1", Prefix: vip}}, true)
-	Host{lan: p.lans[0]}.SetHelloLinks(core.SetHelloLinks{Cluster: 9, Self: 1, Nodes: []hello.Tag{1, 2},
+	p.lans[1].SetHeld([]vipctl.Address{{Link: "eth1", Prefix: vip}}, true)
+	p.lans[0].SetHelloLinks(core.SetHelloLinks{Cluster: 9, Self: 1, Nodes: []hello.Tag{1, 2},
 		Links: []core.HelloLink{{Link: "eth1", Gen: 1, Networks: []netip.Prefix{vip}}}})
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)

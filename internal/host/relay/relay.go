@@ -1,4 +1,8 @@
-package host
+// Package relay keeps established connections alive after their VIP has moved to another node
+// (keep_connections). The previous owner retains the connections, and the new owner relays their
+// packets to it. The fence does the forwarding; this package manages the kernel state around it,
+// and resets the connections that cannot continue.
+package relay
 
 import (
 	"cmp"
@@ -42,7 +46,7 @@ type ConnRelay struct {
 	fence *fence.Fence
 	k     *kernel.Kernel
 	name  string // name of the veth interface
-	table int    // routing table ID, derived from FenceTag because a host can run several clusters
+	table int    // routing table ID, derived from the tag because a host can run several clusters
 
 	abortConns abortFunc      // traffic.Abort, except in tests
 	aborts     sync.WaitGroup // the goroutines that call abortConns
@@ -72,7 +76,7 @@ type relayRuleKey struct {
 }
 
 func NewConnRelay(f *fence.Fence, k *kernel.Kernel, tag string) *ConnRelay {
-	id, _ := strconv.ParseUint(tag, 16, 24) // see FenceTag
+	id, _ := strconv.ParseUint(tag, 16, 24) // see host.FenceTag
 	return &ConnRelay{
 		fence:      f,
 		k:          k,
@@ -89,18 +93,23 @@ func NewConnRelay(f *fence.Fence, k *kernel.Kernel, tag string) *ConnRelay {
 // connections that are still established there. It withholds resets for unknown connections while
 // it waits for that host's first keepalive: for wait, or for fence.KeepaliveTimeout if wait is zero.
 func (r *ConnRelay) RelayToPrevious(vips []vipctl.Address, wait time.Duration) error {
-	return forEachLink(groupByLink(vips), func(link string, addrs []netip.Addr) error {
+	return forEachLink(vips, func(link string, addrs []netip.Addr) error {
 		return r.fence.RelayConnsWithTimeout(link, addrs, cmp.Or(wait, fence.KeepaliveTimeout))
 	})
 }
 
-// groupByLink groups the addresses by interface name.
-func groupByLink(addrs []vipctl.Address) map[string][]netip.Addr {
-	out := map[string][]netip.Addr{}
-	for _, a := range addrs {
-		out[a.Link] = append(out[a.Link], a.Prefix.Addr())
+// forEachLink groups the VIPs by interface and calls fn for each interface. It continues after an
+// error and returns all errors joined.
+func forEachLink(vips []vipctl.Address, fn func(link string, addrs []netip.Addr) error) error {
+	addrsByLink := map[string][]netip.Addr{}
+	for _, vip := range vips {
+		addrsByLink[vip.Link] = append(addrsByLink[vip.Link], vip.Prefix.Addr())
 	}
-	return out
+	var errs []error
+	for link, addrs := range addrsByLink {
+		errs = append(errs, fn(link, addrs))
+	}
+	return errors.Join(errs...)
 }
 
 // Reclaim is called when the addresses have been installed on their regular interfaces. If any of
@@ -123,7 +132,7 @@ func (r *ConnRelay) RetainConns(vips []vipctl.Address, duration time.Duration) e
 		// Let the packet filter forward this host's connections a little longer than duration, so
 		// that those still open at the end can be reset.
 		until := clock.Read().Boot + vipctl.Boottime(duration+fence.KeepaliveTimeout)
-		err = forEachLink(groupByLink(vips), func(link string, addrs []netip.Addr) error {
+		err = forEachLink(vips, func(link string, addrs []netip.Addr) error {
 			return r.fence.RetainConns(link, addrs, until)
 		})
 	}
@@ -397,10 +406,10 @@ func (r *ConnRelay) deleteRules() error {
 
 func relayLinkName(tag string) string { return "qk" + tag }
 
-// removeStaleRelayLink removes the veth interface on which a dead process kept VIPs for old
+// RemoveStale removes the veth interface on which a dead process kept VIPs for old
 // connections. The kernel removes it too, but that can take a while. Until then the host still has
 // those VIPs, and only the BPF packet filter blocks their traffic.
-func removeStaleRelayLink(k *kernel.Kernel, tag string) error {
+func RemoveStale(k *kernel.Kernel, tag string) error {
 	link, err := k.Link(relayLinkName(tag))
 	if err == nil {
 		err = ignoreNotFound(k.Netlink().LinkDel(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Index: link.Index}}))

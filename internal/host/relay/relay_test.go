@@ -1,4 +1,4 @@
-package host
+package relay
 
 import (
 	"bytes"
@@ -227,7 +227,7 @@ func TestUnrelayableConnectionsAreReset(t *testing.T) {
 		ip route replace default via 203.0.113.9; ip route replace default via 2001:db8:2::9`)
 	r.router.WaitForIPv6(t)
 	r.old.WaitForIPv6(t)
-	must.Do(t, SetEgressInterfaces(r.old.fence, r.old.kernel, relayVIPs, []string{"eth0", "eth1"}))
+	r.old.setUplinks(t, "eth0", "eth1")
 	far := r.connect(r.client, "a")
 	onNext := r.connect(r.next.Host, "a")
 	near := r.connect(r.router, "a")

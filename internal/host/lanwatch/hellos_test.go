@@ -1,4 +1,4 @@
-package host
+package lanwatch
 
 import (
 	"context"
@@ -86,7 +86,7 @@ func greeting(t *testing.T, f *fakeLAN, test func(l *LAN, told func() []hello.St
 		ended := make(chan error)
 		go func() { ended <- l.RunHellos(ctx) }()
 		synctest.Wait()
-		Host{lan: l}.SetHelloLinks(core.SetHelloLinks{
+		l.SetHelloLinks(core.SetHelloLinks{
 			Cluster: 9,
 			Self:    1,
 			Nodes:   []hello.Tag{1, 2},

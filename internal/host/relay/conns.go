@@ -1,4 +1,4 @@
-package host
+package relay
 
 import (
 	"context"
@@ -64,7 +64,7 @@ func (r *ConnRelay) resetUnrelayable(vips []vipctl.Address, next fsm.InstanceID,
 // PollRelay sends a keepalive that tells the new owner that this host still has connections for the
 // addresses, and returns the number of those connections.
 func (r *ConnRelay) PollRelay(addrs []vipctl.Address) (remaining int, err error) {
-	err = forEachLink(groupByLink(addrs), func(link string, addrs []netip.Addr) error {
+	err = forEachLink(addrs, func(link string, addrs []netip.Addr) error {
 		return errors.Join(r.findOwners(link, addrs), r.sendKeepalives(link, addrs))
 	})
 	remaining, countErr := r.countConnections(r.filterParked(addrs))
@@ -273,7 +273,7 @@ func (r *ConnRelay) resetAll(batch *resetBatch) {
 	// RST of a socket. Aborting can take 900 ms, which must not delay other batches.
 	r.aborts.Go(func() {
 		defer close(batch.aborted)
-		_ = forEachLink(groupByLink(batch.vips), func(link string, addrs []netip.Addr) error {
+		_ = forEachLink(batch.vips, func(link string, addrs []netip.Addr) error {
 			return r.abort(link, addrs, conns)
 		})
 	})

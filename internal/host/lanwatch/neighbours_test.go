@@ -1,4 +1,4 @@
-package host
+package lanwatch
 
 import (
 	"context"
@@ -199,7 +199,7 @@ func TestNeighboursAreShared(t *testing.T) {
 		if sent.Load() != 0 {
 			t.Fatalf("%d lists sent while nothing was held", sent.Load())
 		}
-		owner.setHeld(on("eth0", web4, web6), true)
+		owner.SetHeld(on("eth0", web4, web6), true)
 		pass(firstNeighbourScanDelay + time.Second)
 		if sent.Load() != 1 || next.NeighbourCount() != 2 {
 			t.Fatalf("%d lists sent, %d neighbours known", sent.Load(), next.NeighbourCount())
@@ -208,7 +208,7 @@ func TestNeighboursAreShared(t *testing.T) {
 		if sent.Load() != 1 {
 			t.Errorf("%d lists sent, and nothing was new", sent.Load())
 		}
-		finish(t, next.startUnicast("lan7", []netip.Addr{web4.Addr(), web6.Addr(), mac4.Addr()}))
+		finish(t, next.StartUnicast("lan7", []netip.Addr{web4.Addr(), web6.Addr(), mac4.Addr()}))
 		want := []string{"lan7 2001:db8::200 to fe80::9", "lan7 192.0.2.200 to 192.0.2.9",
 			"lan7 192.0.2.200 to 192.0.2.77"}
 		if !slices.Equal(nextKernel.told, want) {
@@ -229,7 +229,7 @@ func TestNeighboursAreShared(t *testing.T) {
 		if sent.Load() != 3 {
 			t.Errorf("after a minute %d lists were sent, want one more", sent.Load())
 		}
-		owner.setHeld(on("eth0", web4, web6), false)
+		owner.SetHeld(on("eth0", web4, web6), false)
 		pass(2 * neighbourResendInterval)
 		if sent.Load() != 3 {
 			t.Errorf("%d lists sent when nothing was held any more", sent.Load())
@@ -253,17 +253,11 @@ func TestNeighbourErrorsAreTolerated(t *testing.T) {
 	if l.NeighbourCount() != 0 {
 		t.Error("something was made of nonsense")
 	}
-	l.setHeld(on("eth0", web4), true)
+	l.SetHeld(on("eth0", web4), true)
 	f.fail(errors.New("no such device"))
 	l.scanNeighbours(l.now())
-	if more, err := l.startUnicast("eth0", []netip.Addr{web4.Addr()})(); more || err == nil {
+	if more, err := l.StartUnicast("eth0", []netip.Addr{web4.Addr()})(); more || err == nil {
 		t.Errorf("telling without a table: %v, %v", more, err)
-	}
-	var none *LAN
-	none.setHeld(nil, true)
-	none.setHeld(nil, false)
-	if none.startUnicast("eth0", nil) != nil {
-		t.Error("nobody tells something")
 	}
 }
 
@@ -283,7 +277,7 @@ func TestUnicastAnnouncementsAreFair(t *testing.T) {
 	var order []string
 	for i := range 250 {
 		a := netip.AddrFrom4([4]byte{10, 1, 1, byte(i)})
-		open[a.String()] = l.startUnicast("eth0", []netip.Addr{a})
+		open[a.String()] = l.StartUnicast("eth0", []netip.Addr{a})
 		order = append(order, a.String())
 	}
 	began := now
@@ -326,7 +320,7 @@ func TestUnicastAnnouncementsAreFair(t *testing.T) {
 	}
 	now += election.Instant(time.Minute)
 	before := len(f.told)
-	if more, err := l.startUnicast("eth0", []netip.Addr{web4.Addr()})(); !more || err != nil ||
+	if more, err := l.StartUnicast("eth0", []netip.Addr{web4.Addr()})(); !more || err != nil ||
 		len(f.told) != before+maxUnicastBurst {
 		t.Errorf("another take-over: %d frames, %v", len(f.told)-before, err)
 	}
@@ -347,8 +341,8 @@ func TestClaimsAreWatched(t *testing.T) {
 		if got := settled(); got != nil {
 			t.Errorf("while nothing is held: %v", got)
 		}
-		l.setHeld(on("eth0", web4), true)
-		l.setHeld(on("eth0", web6), true)
+		l.SetHeld(on("eth0", web4), true)
+		l.SetHeld(on("eth0", web6), true)
 		want := []string{"eth0 [192.0.2.200 2001:db8::200] x1"}
 		if got := settled(); !slices.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)
@@ -356,7 +350,7 @@ func TestClaimsAreWatched(t *testing.T) {
 		f.mu.Lock()
 		opened := f.opened
 		f.mu.Unlock()
-		l.setHeld(on("eth0", web4, web6), true)
+		l.SetHeld(on("eth0", web4, web6), true)
 		settled()
 		f.mu.Lock()
 		again := f.opened
@@ -364,16 +358,16 @@ func TestClaimsAreWatched(t *testing.T) {
 		if again != opened {
 			t.Error("the sockets were opened anew for what was held before")
 		}
-		l.setHeld(on("eth0", web4), false)
+		l.SetHeld(on("eth0", web4), false)
 		if got := settled(); !slices.Equal(got, []string{"eth0 [2001:db8::200] x1"}) {
 			t.Errorf("with one gone: %v", got)
 		}
-		l.setHeld(on("eth0", web6), false)
+		l.SetHeld(on("eth0", web6), false)
 		if got := settled(); got != nil {
 			t.Errorf("with all gone: %v", got)
 		}
 		f.fail(errors.New("no such device"))
-		l.setHeld(on("eth0", web4), true)
+		l.SetHeld(on("eth0", web4), true)
 		if got := settled(); got != nil {
 			t.Errorf("on a device that is gone: %v", got)
 		}
@@ -403,7 +397,7 @@ func TestClaimsAreRateLimited(t *testing.T) {
 	if len(*posted) != 0 {
 		t.Errorf("what is not held: %v", *posted)
 	}
-	l.setHeld(on("eth0", web4, mac4), true)
+	l.SetHeld(on("eth0", web4, mac4), true)
 	claim(web4, foreign, 0)
 	if want := []core.AddressClaimed{{Link: "eth0", Addr: web4.Addr(), MAC: foreign.String(),
 		Count: 1}}; !slices.Equal(*posted, want) {
@@ -432,7 +426,7 @@ func TestClaimsAreRateLimited(t *testing.T) {
 	if len(*posted) > 12 || count != 10002 {
 		t.Errorf("%d events that count %d", len(*posted), count)
 	}
-	l.setHeld(on("eth0", web4), false)
+	l.SetHeld(on("eth0", web4), false)
 	before := len(*posted)
 	if claim(web4, foreign, 0); len(*posted) != before {
 		t.Error("what was let go is told of")

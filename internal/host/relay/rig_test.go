@@ -1,4 +1,4 @@
-package host
+package relay
 
 import (
 	"context"
@@ -128,8 +128,18 @@ func (r *relayRig) addHost(name string, number int, opt relayOptions) *relayHost
 	t.Cleanup(func() { must.Do(t, errors.Join(h.relay.Close(), h.fence.Close(), h.kernel.Close())) })
 	must.Do(t, errors.Join(h.fence.Attach("eth0"), h.fence.Attach(h.link), h.fence.SetBlocklist(relayVIPs),
 		h.relay.Prepare()))
-	must.Do(t, SetEgressInterfaces(h.fence, h.kernel, relayVIPs, []string{h.link}))
+	h.setUplinks(t, h.link)
 	return h
+}
+
+// setUplinks registers the host's uplinks, which include the named interfaces, with its fence.
+func (h *relayHost) setUplinks(t testing.TB, names ...string) {
+	t.Helper()
+	var uplinks []fence.Uplink
+	for _, l := range must.Get(h.kernel.Uplinks(relayVIPs, names))(t) {
+		uplinks = append(uplinks, fence.Uplink{Index: l.Index, MAC: l.MAC, Proxies: l.Proxies, Private: l.Private})
+	}
+	must.Do(t, h.fence.SetUplinks(uplinks))
 }
 
 func (r *relayRig) addContainer(h *relayHost) *nstest.Host {

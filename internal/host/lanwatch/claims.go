@@ -1,4 +1,4 @@
-package host
+package lanwatch
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/host"
 	"github.com/quorate/quorate/internal/util/syncx"
 	"github.com/quorate/quorate/vipctl/lan"
 )
@@ -71,7 +72,7 @@ func (l *LAN) watchClaims(ctx context.Context, link string, addrs []netip.Addr) 
 // address are ignored, because all routers of the group share it.
 func (l *LAN) onClaim(link string, c lan.Claim) {
 	for _, g := range l.index.GroupsWith(l.doc(), c.Addr) {
-		if g.VMAC && slices.Equal(c.MAC, virtualMAC(g, c.Addr).MAC()) {
+		if g.VMAC && slices.Equal(c.MAC, host.VirtualMAC(g, c.Addr).MAC()) {
 			return
 		}
 	}

@@ -1,4 +1,9 @@
-package host
+// Package lanwatch observes the LANs on which the cluster's VIPs are served.
+//
+// It tracks which neighbours communicate with the VIPs, and sends them unicast announcements after
+// a takeover. It exchanges hellos, the broadcasts with which nodes test their LAN connectivity. It
+// also watches for other hosts that claim a VIP held here, and probes the VIPs of other nodes.
+package lanwatch
 
 import (
 	"context"
@@ -18,6 +23,7 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/clock"
 	"github.com/quorate/quorate/internal/doctor"
+	"github.com/quorate/quorate/internal/host"
 	"github.com/quorate/quorate/internal/util/loglimit"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/internal/util/syncx"
@@ -82,7 +88,7 @@ type LAN struct {
 	sendToPeers func(payload []byte) // sends a datagram to all peers; nil without a cluster
 	log         *slog.Logger
 	logLimit    loglimit.Limiter
-	index       GroupIndex
+	index       host.GroupIndex
 
 	heldChanged syncx.Signal // signalled when the held addresses change
 	// The latest set of interfaces on which to test LAN connectivity.
@@ -151,11 +157,8 @@ func (l *LAN) SetPeerSender(send func(payload []byte)) {
 	}
 }
 
-// setHeld records whether the addresses are held on this host, and wakes Run if that has changed.
-func (l *LAN) setHeld(addrs []vipctl.Address, isHeld bool) {
-	if l == nil {
-		return
-	}
+// SetHeld records whether the addresses are held on this host, and wakes Run if that has changed.
+func (l *LAN) SetHeld(addrs []vipctl.Address, isHeld bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	changed := false
@@ -318,14 +321,11 @@ type unicastJob struct {
 	updatedAt election.Instant
 }
 
-// startUnicast returns a function that sends the next batch of unicast announcements on the
+// StartUnicast returns a function that sends the next batch of unicast announcements on the
 // interface, and reports whether more remain. Neighbours that communicated with the previous owner
 // come first. The first call reads the kernel's neighbour table. The caller must pause between
 // calls, and stop when the node loses the addresses.
-func (l *LAN) startUnicast(link string, addrs []netip.Addr) (next func() (more bool, err error)) {
-	if l == nil {
-		return nil
-	}
+func (l *LAN) StartUnicast(link string, addrs []netip.Addr) (next func() (more bool, err error)) {
 	job := &unicastJob{link: link, addrs: addrs}
 	return func() (bool, error) {
 		now := l.now()

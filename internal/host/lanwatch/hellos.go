@@ -1,4 +1,4 @@
-package host
+package lanwatch
 
 import (
 	"context"
@@ -37,15 +37,12 @@ type helloSocket interface {
 // SetHelloLinks replaces the set of interfaces on which this node sends hellos (broadcasts that
 // test LAN connectivity). It does not block, and the latest call wins. Only one goroutine may call
 // it.
-func (h Host) SetHelloLinks(g core.SetHelloLinks) {
-	if h.lan == nil {
-		return
-	}
+func (l *LAN) SetHelloLinks(g core.SetHelloLinks) {
 	select {
-	case <-h.lan.helloConfig:
+	case <-l.helloConfig:
 	default:
 	}
-	h.lan.helloConfig <- g
+	l.helloConfig <- g
 }
 
 // NodeMAC returns the MAC address from which another node sends hellos on the LAN of an interface,
@@ -84,7 +81,7 @@ type helloPort struct {
 }
 
 // RunHellos exchanges hellos (broadcasts that test LAN connectivity) on the interfaces passed to
-// Host.SetHelloLinks, until ctx is cancelled.
+// SetHelloLinks, until ctx is cancelled.
 func (l *LAN) RunHellos(ctx context.Context) error {
 	h := &helloRunner{lan: l, ports: map[string]*helloPort{}, ctx: ctx}
 	l.hellos.Store(h)
