@@ -39,7 +39,7 @@ func TestStaleRelayInterfaceIsRemoved(t *testing.T) {
 	nstest.New(t).Run(t, func() error {
 		k := must.Get(kernel.Open())(t)
 		defer k.Close()
-		must.Do(t, relay.NewConnRelay(nil, k, tag).Prepare())
+		must.Do(t, relay.New(nil, k, tag).Prepare())
 		must.Get(k.Link(relayLink))(t)
 		for range 2 { // the second time there is nothing left
 			must.Do(t, RemoveStaleInterfaces(k, tag))

@@ -15,7 +15,7 @@ const maxClaimAgeToProbeMS = 10 * 60_000
 // probeClaimedVIPs probes the VIPs held here that another host has claimed. Most hosts announce an
 // address only once, so without the probes the conflict would disappear from the status while it
 // lasts. The claim watch receives the replies and counts each as a new claim.
-func (l *LAN) probeClaimedVIPs(ctx context.Context, st nodestatus.Status) {
+func (w *Watcher) probeClaimedVIPs(ctx context.Context, st nodestatus.Status) {
 	probed := 0
 	for _, v := range st.VIPs {
 		for _, c := range v.Claims {
@@ -26,9 +26,9 @@ func (l *LAN) probeClaimedVIPs(ctx context.Context, st nodestatus.Status) {
 			if probed++; probed > maxVIPProbesPerRound {
 				return
 			}
-			_, _, _, err = l.kernel.Probe(ctx, c.Interface, []netip.Addr{addr}, 1, 0, hello.AnswerWithin)
+			_, _, _, err = w.kernel.Probe(ctx, c.Interface, []netip.Addr{addr}, 1, 0, hello.AnswerWithin)
 			if err != nil && ctx.Err() == nil {
-				l.log.Debug("failed to probe a VIP that another host claimed", "address", addr, "error", err)
+				w.log.Debug("failed to probe a VIP that another host claimed", "address", addr, "error", err)
 			}
 		}
 	}

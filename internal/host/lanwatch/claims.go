@@ -22,13 +22,13 @@ const (
 	claimWatchRetryInterval = time.Second
 )
 
-// claimWatchers manages one watch per interface for other hosts that claim a VIP held here. It is
+// A claimWatchSet manages one watch per interface for other hosts that claim a VIP held here. It is
 // not safe for concurrent use.
-type claimWatchers struct {
-	lan    *LAN
-	ctx    context.Context
-	byLink map[string]*claimWatch
-	wg     sync.WaitGroup
+type claimWatchSet struct {
+	watcher *Watcher
+	ctx     context.Context
+	byLink  map[string]*claimWatch
+	wg      sync.WaitGroup
 }
 
 // A claimWatch is the running watch, on one interface, for other hosts that claim this host's VIPs.
@@ -39,30 +39,30 @@ type claimWatch struct {
 
 // sync starts and stops watches so that exactly the addresses in held, keyed by interface, are
 // watched.
-func (w *claimWatchers) sync(held map[string][]netip.Addr) {
-	for link, c := range w.byLink {
+func (s *claimWatchSet) sync(held map[string][]netip.Addr) {
+	for link, c := range s.byLink {
 		if !slices.Equal(c.addrs, held[link]) {
 			c.stop()
-			delete(w.byLink, link)
+			delete(s.byLink, link)
 		}
 	}
 	for link, addrs := range held {
-		if w.byLink[link] != nil {
+		if s.byLink[link] != nil {
 			continue
 		}
-		ctx, stop := context.WithCancel(w.ctx)
-		w.byLink[link] = &claimWatch{addrs, stop}
-		w.wg.Go(func() { w.lan.watchClaims(ctx, link, addrs) })
+		ctx, stop := context.WithCancel(s.ctx)
+		s.byLink[link] = &claimWatch{addrs, stop}
+		s.wg.Go(func() { s.watcher.watchClaims(ctx, link, addrs) })
 	}
 }
 
 // watchClaims listens for claims on one interface until ctx is cancelled. If the interface
 // disappears, it retries until the interface is back.
-func (l *LAN) watchClaims(ctx context.Context, link string, addrs []netip.Addr) {
+func (w *Watcher) watchClaims(ctx context.Context, link string, addrs []netip.Addr) {
 	for pause := claimWatchDebounce; syncx.Sleep(ctx, pause); pause = claimWatchRetryInterval {
-		err := l.kernel.WatchClaims(ctx, link, addrs, func(c lan.Claim) { l.onClaim(link, c) })
-		if err != nil && l.logLimit.Allow("claims "+link) {
-			l.log.Warn("failed to watch for address conflicts; retrying", "link", link, "error", err)
+		err := w.kernel.WatchClaims(ctx, link, addrs, func(c lan.Claim) { w.onClaim(link, c) })
+		if err != nil && w.logLimit.Allow("claims "+link) {
+			w.log.Warn("failed to watch for address conflicts; retrying", "link", link, "error", err)
 		}
 	}
 }
@@ -70,20 +70,20 @@ func (l *LAN) watchClaims(ctx context.Context, link string, addrs []netip.Addr) 
 // onClaim reports to the agent that another host claims a VIP held here. It reports at most ten
 // claims per second for each address and only counts the rest. Claims from the group's virtual MAC
 // address are ignored, because all routers of the group share it.
-func (l *LAN) onClaim(link string, c lan.Claim) {
-	for _, g := range l.index.GroupsWith(l.doc(), c.Addr) {
+func (w *Watcher) onClaim(link string, c lan.Claim) {
+	for _, g := range w.index.GroupsWith(w.doc(), c.Addr) {
 		if g.VMAC && slices.Equal(c.MAC, host.VirtualMAC(g, c.Addr).MAC()) {
 			return
 		}
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	held := l.linkLocked(link).held
-	l.claims.Keep(func(a netip.Addr) bool { return held[a] })
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	held := w.linkLocked(link).held
+	w.claims.Keep(func(a netip.Addr) bool { return held[a] })
 	if !held[c.Addr] {
 		return
 	}
-	if count, report := l.claims.Record(l.now(), c.Addr, 1+c.Dropped); report {
-		l.post(core.AddressClaimed{Link: link, Addr: c.Addr, MAC: c.MAC.String(), Count: count})
+	if count, report := w.claims.Record(w.now(), c.Addr, 1+c.Dropped); report {
+		w.post(core.AddressClaimed{Link: link, Addr: c.Addr, MAC: c.MAC.String(), Count: count})
 	}
 }

@@ -37,18 +37,18 @@ type helloSocket interface {
 // SetHelloLinks replaces the set of interfaces on which this node sends hellos (broadcasts that
 // test LAN connectivity). It does not block, and the latest call wins. Only one goroutine may call
 // it.
-func (l *LAN) SetHelloLinks(g core.SetHelloLinks) {
+func (w *Watcher) SetHelloLinks(g core.SetHelloLinks) {
 	select {
-	case <-l.helloConfig:
+	case <-w.helloConfig:
 	default:
 	}
-	l.helloConfig <- g
+	w.helloConfig <- g
 }
 
 // NodeMAC returns the MAC address from which another node sends hellos on the LAN of an interface,
 // or nil if none has arrived.
-func (l *LAN) NodeMAC(link string, node fsm.InstanceID) net.HardwareAddr {
-	h := l.hellos.Load()
+func (w *Watcher) NodeMAC(link string, node fsm.InstanceID) net.HardwareAddr {
+	h := w.hellos.Load()
 	if h == nil {
 		return nil
 	}
@@ -63,8 +63,8 @@ func (l *LAN) NodeMAC(link string, node fsm.InstanceID) net.HardwareAddr {
 // A helloRunner sends and receives hellos (broadcasts that test LAN connectivity) on the configured
 // interfaces.
 type helloRunner struct {
-	lan    *LAN
-	probes sync.WaitGroup
+	watcher *Watcher
+	probes  sync.WaitGroup
 
 	mu    sync.Mutex // guards the fields below
 	ctx   context.Context
@@ -82,17 +82,17 @@ type helloPort struct {
 
 // RunHellos exchanges hellos (broadcasts that test LAN connectivity) on the interfaces passed to
 // SetHelloLinks, until ctx is cancelled.
-func (l *LAN) RunHellos(ctx context.Context) error {
-	h := &helloRunner{lan: l, ports: map[string]*helloPort{}, ctx: ctx}
-	l.hellos.Store(h)
+func (w *Watcher) RunHellos(ctx context.Context) error {
+	h := &helloRunner{watcher: w, ports: map[string]*helloPort{}, ctx: ctx}
+	w.hellos.Store(h)
 	defer h.probes.Wait()
 	defer h.configure(core.SetHelloLinks{})
-	defer l.hellos.Store(nil)
+	defer w.hellos.Store(nil)
 	for wait := time.Duration(0); ; wait = h.pollAll() {
 		select {
 		case <-ctx.Done():
 			return nil
-		case g := <-l.helloConfig:
+		case g := <-w.helloConfig:
 			h.configure(g)
 		case <-time.After(wait):
 		}
@@ -112,7 +112,7 @@ func (h *helloRunner) configure(g core.SetHelloLinks) {
 			p.Gen = 0
 		}
 	}
-	now := h.lan.now()
+	now := h.watcher.now()
 	for _, want := range g.Links {
 		p := h.ports[want.Link]
 		if p == nil {
@@ -146,7 +146,7 @@ func (p *helloPort) close() {
 func (h *helloRunner) pollAll() time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	now := h.lan.now()
+	now := h.watcher.now()
 	next := now.Add(time.Hour)
 	for _, p := range h.ports {
 		if p.Gen == 0 {
@@ -162,14 +162,14 @@ func (h *helloRunner) pollAll() time.Duration {
 
 func (h *helloRunner) pollPort(p *helloPort, now election.Instant) (next election.Instant) {
 	if p.socket == nil {
-		g, err := h.lan.kernel.OpenHelloSocket(p.Link, p.Cluster)
+		g, err := h.watcher.kernel.OpenHelloSocket(p.Link, p.Cluster)
 		if err != nil {
-			if !errors.Is(err, errors.ErrUnsupported) && h.lan.logLimit.Allow("hello "+p.Link) {
-				h.lan.log.Warn("failed to send LAN hello; retrying", "link", p.Link, "error", err)
+			if !errors.Is(err, errors.ErrUnsupported) && h.watcher.logLimit.Allow("hello "+p.Link) {
+				h.watcher.log.Warn("failed to send LAN hello; retrying", "link", p.Link, "error", err)
 			}
 			p.Begin(now)
 			// Report to the agent that this LAN cannot be monitored.
-			h.lan.post(core.HelloResult{Link: p.Link, Gen: p.Gen})
+			h.watcher.post(core.HelloResult{Link: p.Link, Gen: p.Gen})
 			return now.Add(helloRetryInterval)
 		}
 		p.socket = g
@@ -186,7 +186,7 @@ func (h *helloRunner) pollPort(p *helloPort, now election.Instant) (next electio
 		p.close()
 	}
 	if action.News != nil {
-		h.lan.post(core.HelloResult{Link: p.Link, Gen: p.Gen, Status: *action.News})
+		h.watcher.post(core.HelloResult{Link: p.Link, Gen: p.Gen, Status: *action.News})
 	}
 	if g := p.HelloLink; action.Ask {
 		h.probes.Go(func() { h.probeNeighbours(h.ctx, g) })
@@ -197,28 +197,28 @@ func (h *helloRunner) pollPort(p *helloPort, now election.Instant) (next electio
 // probeNeighbours probes known hosts on the LAN without changing their ARP caches. A reply proves
 // that frames pass in both directions.
 func (h *helloRunner) probeNeighbours(ctx context.Context, g core.HelloLink) {
-	found, err := h.lan.anyNeighbourReplies(ctx, g)
-	if err != nil && h.lan.logLimit.Allow("ask "+g.Link) {
-		h.lan.log.Debug("failed to probe known neighbours on the LAN", "link", g.Link, "error", err)
+	found, err := h.watcher.anyNeighbourReplies(ctx, g)
+	if err != nil && h.watcher.logLimit.Allow("ask "+g.Link) {
+		h.watcher.log.Debug("failed to probe known neighbours on the LAN", "link", g.Link, "error", err)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if p := h.ports[g.Link]; found && p != nil && p.Gen == g.Gen {
-		p.RecordReply(h.lan.now())
+		p.RecordReply(h.watcher.now())
 	}
 }
 
 // anyNeighbourReplies reports whether a host on the LAN replies to a probe. It probes the
 // neighbours that this node or a peer has seen most recently.
-func (l *LAN) anyNeighbourReplies(ctx context.Context, g core.HelloLink) (bool, error) {
-	now := l.now()
-	own, err := l.neighbourTable(g.Link, now)
+func (w *Watcher) anyNeighbourReplies(ctx context.Context, g core.HelloLink) (bool, error) {
+	now := w.now()
+	own, err := w.neighbourTable(g.Link, now)
 	if err != nil {
 		return false, err
 	}
-	l.mu.Lock()
-	known := l.neighbourCache.OnNetworks(now, slices.Concat(own.Networks, g.Networks))
-	l.mu.Unlock()
+	w.mu.Lock()
+	known := w.neighbourCache.OnNetworks(now, slices.Concat(own.Networks, g.Networks))
+	w.mu.Unlock()
 	var addrs []netip.Addr
 	for _, n := range vipctl.NewestNeighbours(slices.Concat(own.Neighbours, known), maxNeighbourProbes) {
 		addrs = append(addrs, n.Addr)
@@ -226,7 +226,7 @@ func (l *LAN) anyNeighbourReplies(ctx context.Context, g core.HelloLink) (bool, 
 	if len(addrs) == 0 {
 		return false, nil
 	}
-	_, _, found, err := l.kernel.Probe(ctx, g.Link, addrs, 1, 0, hello.AnswerWithin)
+	_, _, found, err := w.kernel.Probe(ctx, g.Link, addrs, 1, 0, hello.AnswerWithin)
 	return found, err
 }
 

@@ -70,7 +70,7 @@ func (g *fakeHelloSocket) leave() {
 }
 
 // greeting runs the hellos of a node with one device in virtual time.
-func greeting(t *testing.T, f *fakeLAN, test func(l *LAN, told func() []hello.State)) {
+func greeting(t *testing.T, f *fakeLAN, test func(w *Watcher, told func() []hello.State)) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		var told []hello.State
@@ -80,13 +80,13 @@ func greeting(t *testing.T, f *fakeLAN, test func(l *LAN, told func() []hello.St
 			told = append(told, ev.(core.HelloResult).State)
 		}
 		began := time.Now()
-		l := newLAN(f, func() fsm.Document { return fsm.Document{} }, tell, slog.New(slog.DiscardHandler))
-		l.now = func() election.Instant { return election.Instant(time.Hour + time.Since(began)) }
+		w := newWatcher(f, func() fsm.Document { return fsm.Document{} }, tell, slog.New(slog.DiscardHandler))
+		w.now = func() election.Instant { return election.Instant(time.Hour + time.Since(began)) }
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error)
-		go func() { ended <- l.RunHellos(ctx) }()
+		go func() { ended <- w.RunHellos(ctx) }()
 		synctest.Wait()
-		l.SetHelloLinks(core.SetHelloLinks{
+		w.SetHelloLinks(core.SetHelloLinks{
 			Cluster: 9,
 			Self:    1,
 			Nodes:   []hello.Tag{1, 2},
@@ -100,7 +100,7 @@ func greeting(t *testing.T, f *fakeLAN, test func(l *LAN, told func() []hello.St
 			},
 		})
 		synctest.Wait()
-		test(l, func() []hello.State {
+		test(w, func() []hello.State {
 			synctest.Wait()
 			mu.Lock()
 			defer mu.Unlock()
@@ -117,7 +117,7 @@ func TestHellos(t *testing.T) {
 	g := &fakeHelloSocket{there: true}
 	f := &fakeLAN{greeter: g, watched: map[string]int{}}
 	f.table.Neighbours = []vipctl.Neighbour{{Addr: netip.MustParseAddr("10.0.0.7"), MAC: vipctl.MAC{2}}}
-	greeting(t, f, func(l *LAN, told func() []hello.State) {
+	greeting(t, f, func(w *Watcher, told func() []hello.State) {
 		time.Sleep(10*time.Second + time.Millisecond)
 		if n := len(g.hellos()); n < 9 || n > 11 {
 			t.Errorf("%d hellos in 10 s", n)
@@ -147,7 +147,7 @@ func TestHellos(t *testing.T) {
 func TestUnansweredVIPIsReported(t *testing.T) {
 	g := &fakeHelloSocket{there: true}
 	f := &fakeLAN{greeter: g}
-	greeting(t, f, func(l *LAN, _ func() []hello.State) {
+	greeting(t, f, func(w *Watcher, _ func() []hello.State) {
 		st := nodestatus.Status{
 			Node: "n1",
 			Members: []nodestatus.MemberStatus{
@@ -162,7 +162,7 @@ func TestUnansweredVIPIsReported(t *testing.T) {
 		ctx, stop := context.WithCancel(context.Background()) // the outer test's is of another bubble
 		ended := make(chan error)
 		go func() {
-			ended <- l.ProbeRemoteVIPs(func(context.Context) (nodestatus.Status, error) {
+			ended <- w.ProbeRemoteVIPs(func(context.Context) (nodestatus.Status, error) {
 				mu.Lock()
 				defer mu.Unlock()
 				return st, nil
@@ -176,7 +176,7 @@ func TestUnansweredVIPIsReported(t *testing.T) {
 			defer mu.Unlock()
 			now := st
 			now.VIPs = slices.Clone(st.VIPs)
-			if l.AnnotateStatus(&now); !slices.Equal(now.VIPs[0].Unanswered, want) {
+			if w.AnnotateStatus(&now); !slices.Equal(now.VIPs[0].Unanswered, want) {
 				t.Errorf("%s: %q get no answer, want %q", when, now.VIPs[0].Unanswered, want)
 			}
 		}
@@ -204,7 +204,7 @@ func TestUnansweredVIPIsReported(t *testing.T) {
 // If no hellos can be sent on an interface, the node's connectivity there is unknown, and the agent
 // must not count that against the node.
 func TestHelloSocketUnavailable(t *testing.T) {
-	greeting(t, &fakeLAN{failing: errors.ErrUnsupported}, func(_ *LAN, told func() []hello.State) {
+	greeting(t, &fakeLAN{failing: errors.ErrUnsupported}, func(_ *Watcher, told func() []hello.State) {
 		if got := told(); !slices.Equal(got, []hello.State{0}) {
 			t.Errorf("it is told %v", got)
 		}

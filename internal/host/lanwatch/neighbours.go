@@ -62,7 +62,7 @@ const (
 	neighbourTableTTL = time.Second
 )
 
-// lanKernel is the set of kernel operations that a LAN needs. See lan.LANs.
+// lanKernel is the set of kernel operations that a Watcher needs. See lan.LANs.
 type lanKernel interface {
 	Neighbours(link string) (vipctl.Segment, error)
 	AnnounceUnicast(link string, tell []vipctl.UnicastAnnouncement) error
@@ -74,13 +74,9 @@ type lanKernel interface {
 		gap, wait time.Duration) (netip.Addr, net.HardwareAddr, bool, error)
 }
 
-// A LAN tracks which neighbours communicate with the cluster's VIPs, and sends them unicast
-// announcements after a takeover. It also exchanges hellos (broadcasts that test LAN connectivity)
-// with the other nodes, and watches for other hosts that claim a VIP held here.
-//
-// Its methods are safe for concurrent use. SetPeerSender, HandlePeerNeighbours, NeighbourCount and
-// AnnotateStatus do nothing on a nil LAN.
-type LAN struct {
+// A Watcher observes the LANs on all interfaces of one node. It implements host.LANWatcher. Its
+// methods are safe for concurrent use.
+type Watcher struct {
 	kernel      lanKernel
 	doc         func() fsm.Document
 	post        func(core.Event)
@@ -121,21 +117,21 @@ type linkState struct {
 	preloadedAt election.Instant // when neighbours were last preloaded into the kernel's table
 }
 
-// linkLocked returns the state of the named interface, creating it if necessary. l.mu must be held.
-func (l *LAN) linkLocked(link string) *linkState {
-	if l.links[link] == nil {
-		l.links[link] = &linkState{held: map[netip.Addr]bool{}}
+// linkLocked returns the state of the named interface, creating it if necessary. w.mu must be held.
+func (w *Watcher) linkLocked(link string) *linkState {
+	if w.links[link] == nil {
+		w.links[link] = &linkState{held: map[netip.Addr]bool{}}
 	}
-	return l.links[link]
+	return w.links[link]
 }
 
-// NewLAN returns a LAN that knows no neighbours yet.
-func NewLAN(lans lan.LANs, doc func() fsm.Document, post func(core.Event), log *slog.Logger) *LAN {
-	return newLAN(lanKernelAdapter{lans}, doc, post, log)
+// New returns a Watcher that knows no neighbours yet.
+func New(lans lan.LANs, doc func() fsm.Document, post func(core.Event), log *slog.Logger) *Watcher {
+	return newWatcher(lanKernelAdapter{lans}, doc, post, log)
 }
 
-func newLAN(k lanKernel, doc func() fsm.Document, post func(core.Event), log *slog.Logger) *LAN {
-	return &LAN{
+func newWatcher(k lanKernel, doc func() fsm.Document, post func(core.Event), log *slog.Logger) *Watcher {
+	return &Watcher{
 		kernel:      k,
 		doc:         doc,
 		post:        post,
@@ -151,19 +147,19 @@ func newLAN(k lanKernel, doc func() fsm.Document, post func(core.Event), log *sl
 
 // SetPeerSender sets the function that sends neighbour lists to the other nodes. It must be called
 // before Run.
-func (l *LAN) SetPeerSender(send func(payload []byte)) {
-	if l != nil {
-		l.sendToPeers = send
+func (w *Watcher) SetPeerSender(send func(payload []byte)) {
+	if w != nil {
+		w.sendToPeers = send
 	}
 }
 
 // SetHeld records whether the addresses are held on this host, and wakes Run if that has changed.
-func (l *LAN) SetHeld(addrs []vipctl.Address, isHeld bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (w *Watcher) SetHeld(addrs []vipctl.Address, isHeld bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	changed := false
 	for _, p := range addrs {
-		held := l.linkLocked(p.Link).held
+		held := w.linkLocked(p.Link).held
 		addr := p.Prefix.Addr()
 		changed = changed || held[addr] != isHeld
 		if isHeld {
@@ -173,16 +169,16 @@ func (l *LAN) SetHeld(addrs []vipctl.Address, isHeld bool) {
 		}
 	}
 	if changed {
-		l.heldChanged.Notify()
+		w.heldChanged.Notify()
 	}
 }
 
 // heldByLink returns the sorted held addresses of each interface.
-func (l *LAN) heldByLink() map[string][]netip.Addr {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (w *Watcher) heldByLink() map[string][]netip.Addr {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	out := map[string][]netip.Addr{}
-	for link, d := range l.links {
+	for link, d := range w.links {
 		if len(d.held) > 0 {
 			out[link] = slices.SortedFunc(maps.Keys(d.held), netip.Addr.Compare)
 		}
@@ -192,18 +188,18 @@ func (l *LAN) heldByLink() map[string][]netip.Addr {
 
 // Run watches for claims and scans the neighbour table while any VIP is held. It returns when ctx
 // is cancelled.
-func (l *LAN) Run(ctx context.Context) error {
-	w := claimWatchers{lan: l, ctx: ctx, byLink: map[string]*claimWatch{}}
-	defer w.wg.Wait()
-	defer w.sync(nil)
+func (w *Watcher) Run(ctx context.Context) error {
+	claims := claimWatchSet{watcher: w, ctx: ctx, byLink: map[string]*claimWatch{}}
+	defer claims.wg.Wait()
+	defer claims.sync(nil)
 	var scan <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-l.heldChanged:
-			held := l.heldByLink()
-			w.sync(held)
+		case <-w.heldChanged:
+			held := w.heldByLink()
+			claims.sync(held)
 			switch {
 			case len(held) == 0:
 				scan = nil
@@ -211,7 +207,7 @@ func (l *LAN) Run(ctx context.Context) error {
 				scan = time.After(firstNeighbourScanDelay)
 			}
 		case <-scan:
-			l.scanNeighbours(l.now())
+			w.scanNeighbours(w.now())
 			scan = time.After(neighbourScanInterval)
 		}
 	}
@@ -219,57 +215,57 @@ func (l *LAN) Run(ctx context.Context) error {
 
 // scanNeighbours reads the neighbours on each interface with held VIPs. It sends the list to the
 // peers if it has changed or is due to be resent.
-func (l *LAN) scanNeighbours(now election.Instant) {
-	for link := range l.heldByLink() {
-		s, err := l.neighbourTable(link, now)
+func (w *Watcher) scanNeighbours(now election.Instant) {
+	for link := range w.heldByLink() {
+		s, err := w.neighbourTable(link, now)
 		if err != nil {
-			if l.logLimit.Allow("neighbours " + link) {
-				l.log.Warn("failed to list the VIPs' neighbours", "link", link, "error", err)
+			if w.logLimit.Allow("neighbours " + link) {
+				w.log.Warn("failed to list the VIPs' neighbours", "link", link, "error", err)
 			}
 			continue
 		}
-		l.mu.Lock()
-		l.neighbourCache.Learn(now, s)
-		d := l.linkLocked(link)
+		w.mu.Lock()
+		w.neighbourCache.Learn(now, s)
+		d := w.linkLocked(link)
 		send := d.sharedAt == 0 || now.Sub(d.sharedAt) >= neighbourResendInterval ||
 			!vipctl.SameNeighbours(d.shared, s.Neighbours)
 		if send {
 			d.shared = s.Neighbours
 			d.sharedAt = now
 		}
-		l.mu.Unlock()
-		if !send || l.sendToPeers == nil {
+		w.mu.Unlock()
+		if !send || w.sendToPeers == nil {
 			continue
 		}
 		for _, payload := range vipctl.AppendSegment(nil, s, gossip.MaxPayload) {
-			l.sendToPeers(payload)
+			w.sendToPeers(payload)
 		}
 	}
 }
 
 // neighbourTable returns the kernel's neighbour table for the interface, without the VIPs. The
 // result may be up to neighbourTableTTL old.
-func (l *LAN) neighbourTable(link string, now election.Instant) (vipctl.Segment, error) {
-	l.mu.Lock()
-	d := l.linkLocked(link)
+func (w *Watcher) neighbourTable(link string, now election.Instant) (vipctl.Segment, error) {
+	w.mu.Lock()
+	d := w.linkLocked(link)
 	known := d.table
 	at := d.tableAt
-	l.mu.Unlock()
+	w.mu.Unlock()
 	if at != 0 && now.Sub(at) < neighbourTableTTL {
 		return known, nil
 	}
-	s, err := l.kernel.Neighbours(link)
+	s, err := w.kernel.Neighbours(link)
 	if err != nil {
 		return s, err
 	}
-	vips := slicesx.Set(l.doc().Addrs())
+	vips := slicesx.Set(w.doc().Addrs())
 	s.Neighbours = slices.DeleteFunc(s.Neighbours, func(n vipctl.Neighbour) bool {
 		foreign := !slices.ContainsFunc(s.Networks, func(p netip.Prefix) bool { return p.Contains(n.Addr) })
 		// Omit the VIPs, and the entries that quorate doctor creates for its test addresses.
 		return vips[n.Addr] || foreign && doctor.IsTestAddress(n.Addr)
 	})
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	d.table = s
 	d.tableAt = now
 	return s, nil
@@ -277,36 +273,36 @@ func (l *LAN) neighbourTable(link string, now election.Instant) (vipctl.Segment,
 
 // HandlePeerNeighbours merges a neighbour list received from a peer into the cache, or queues a
 // message about VIP probes. It does not block.
-func (l *LAN) HandlePeerNeighbours(from netip.AddrPort, payload []byte) {
-	if l == nil {
+func (w *Watcher) HandlePeerNeighbours(from netip.AddrPort, payload []byte) {
+	if w == nil {
 		return
 	}
 	if len(payload) > 0 && payload[0] == vipMessageMarker {
-		if err := l.vipInbox.receive(l.now(), payload[1:]); err != nil && l.logLimit.Allow("probes of "+from.String()) {
-			l.log.Warn("dropped a malformed message", "from", from, "error", err)
+		if err := w.vipInbox.receive(w.now(), payload[1:]); err != nil && w.logLimit.Allow("probes of "+from.String()) {
+			w.log.Warn("dropped a malformed message", "from", from, "error", err)
 		}
 		return
 	}
 	s, err := vipctl.DecodeSegment(payload)
 	if err != nil {
-		if l.logLimit.Allow("neighbours of " + from.String()) {
-			l.log.Warn("dropped a neighbour list", "from", from, "error", err)
+		if w.logLimit.Allow("neighbours of " + from.String()) {
+			w.log.Warn("dropped a neighbour list", "from", from, "error", err)
 		}
 		return
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.neighbourCache.Learn(l.now(), s)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.neighbourCache.Learn(w.now(), s)
 }
 
 // NeighbourCount expires old entries and returns the number of neighbours that the cluster knows.
-func (l *LAN) NeighbourCount() int {
-	if l == nil {
+func (w *Watcher) NeighbourCount() int {
+	if w == nil {
 		return 0
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.neighbourCache.Expire(l.now())
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.neighbourCache.Expire(w.now())
 }
 
 // A unicastJob sends unicast announcements for a set of addresses to the neighbours on one
@@ -325,16 +321,16 @@ type unicastJob struct {
 // interface, and reports whether more remain. Neighbours that communicated with the previous owner
 // come first. The first call reads the kernel's neighbour table. The caller must pause between
 // calls, and stop when the node loses the addresses.
-func (l *LAN) StartUnicast(link string, addrs []netip.Addr) (next func() (more bool, err error)) {
+func (w *Watcher) StartUnicast(link string, addrs []netip.Addr) (next func() (more bool, err error)) {
 	job := &unicastJob{link: link, addrs: addrs}
 	return func() (bool, error) {
-		now := l.now()
+		now := w.now()
 		var planErr error
 		if !job.planned {
-			planErr = l.planUnicast(job, now)
+			planErr = w.planUnicast(job, now)
 		}
-		chunk := l.nextUnicastBatch(job, now)
-		err := l.kernel.AnnounceUnicast(link, chunk)
+		chunk := w.nextUnicastBatch(job, now)
+		err := w.kernel.AnnounceUnicast(link, chunk)
 		return len(job.plan) > 0, errors.Join(planErr, err)
 	}
 }
@@ -342,9 +338,9 @@ func (l *LAN) StartUnicast(link string, addrs []netip.Addr) (next func() (more b
 // planUnicast selects the neighbours to which the job sends unicast announcements. The job can have
 // neighbours to notify even if an error is returned. VIPs with a virtual MAC address need no
 // announcements, because the MAC address moves with them.
-func (l *LAN) planUnicast(job *unicastJob, now election.Instant) error {
+func (w *Watcher) planUnicast(job *unicastJob, now election.Instant) error {
 	job.planned = true
-	groups := l.index.ByAddress(l.doc())
+	groups := w.index.ByAddress(w.doc())
 	addrs := slices.DeleteFunc(slices.Clone(job.addrs), func(a netip.Addr) bool {
 		g := groups[a]
 		return g != nil && g.VMAC
@@ -355,16 +351,16 @@ func (l *LAN) planUnicast(job *unicastJob, now election.Instant) error {
 	for i, a := range addrs {
 		addrs[i] = a.WithZone("")
 	}
-	own, err := l.neighbourTable(job.link, now)
+	own, err := w.neighbourTable(job.link, now)
 	if err != nil {
 		return err
 	}
-	l.mu.Lock()
-	targets := l.neighbourCache.OnNetworks(now, own.Networks)
-	d := l.linkLocked(job.link)
+	w.mu.Lock()
+	targets := w.neighbourCache.OnNetworks(now, own.Networks)
+	d := w.linkLocked(job.link)
 	preload := d.preloadedAt == 0 || now.Sub(d.preloadedAt) > takeoverGap
 	d.preloadedAt = now
-	l.mu.Unlock()
+	w.mu.Unlock()
 	for _, n := range own.Neighbours {
 		n.Age += localNeighbourAgePenalty
 		targets = append(targets, n)
@@ -377,7 +373,7 @@ func (l *LAN) planUnicast(job *unicastJob, now election.Instant) error {
 	// Preloading the neighbour table lets the kernel reply to these neighbours without resolving
 	// their MAC addresses first. A neighbour that receives no broadcasts would not answer such a
 	// request.
-	return l.kernel.AddNeighbours(job.link, slices.DeleteFunc(targets, func(n vipctl.Neighbour) bool {
+	return w.kernel.AddNeighbours(job.link, slices.DeleteFunc(targets, func(n vipctl.Neighbour) bool {
 		return n.Age > maxPreloadAge
 	}))
 }
@@ -385,41 +381,41 @@ func (l *LAN) planUnicast(job *unicastJob, now election.Instant) error {
 // nextUnicastBatch dequeues and returns those of the job's unicast announcements that the rate
 // limit allows now. All jobs share the rate of one frame per unicastInterval. One takeover is
 // limited to vipctl.MaxUnicastAnnouncements frames in total, and vipctl.MaxAnnouncementsPerNeighbour to any one neighbour.
-func (l *LAN) nextUnicastBatch(job *unicastJob, now election.Instant) []vipctl.UnicastAnnouncement {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.framesByNeighbour == nil || now.Sub(l.lastUnicastAt) > takeoverGap { // a new takeover has begun
-		l.framesLeft = vipctl.MaxUnicastAnnouncements
-		l.framesByNeighbour = map[netip.Addr]int{}
+func (w *Watcher) nextUnicastBatch(job *unicastJob, now election.Instant) []vipctl.UnicastAnnouncement {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.framesByNeighbour == nil || now.Sub(w.lastUnicastAt) > takeoverGap { // a new takeover has begun
+		w.framesLeft = vipctl.MaxUnicastAnnouncements
+		w.framesByNeighbour = map[netip.Addr]int{}
 	}
-	l.tokens = min(maxUnicastBurst, l.tokens+float64(now-l.lastUnicastAt)/float64(unicastInterval))
-	l.lastUnicastAt = now
-	for other := range l.unicastJobs {
+	w.tokens = min(maxUnicastBurst, w.tokens+float64(now-w.lastUnicastAt)/float64(unicastInterval))
+	w.lastUnicastAt = now
+	for other := range w.unicastJobs {
 		if now.Sub(other.updatedAt) > unicastJobTimeout {
-			delete(l.unicastJobs, other)
+			delete(w.unicastJobs, other)
 		}
 	}
-	if l.unicastJobs[job] {
-		job.tokens += float64(now-job.updatedAt) / float64(unicastInterval) / float64(len(l.unicastJobs))
-	} else if len(l.unicastJobs) == 0 {
+	if w.unicastJobs[job] {
+		job.tokens += float64(now-job.updatedAt) / float64(unicastInterval) / float64(len(w.unicastJobs))
+	} else if len(w.unicastJobs) == 0 {
 		job.tokens = maxUnicastBurst
 	}
 	job.tokens = min(job.tokens, maxUnicastBurst)
-	l.unicastJobs[job] = true
+	w.unicastJobs[job] = true
 	job.updatedAt = now
-	job.plan = job.plan[:min(len(job.plan), l.framesLeft)]
+	job.plan = job.plan[:min(len(job.plan), w.framesLeft)]
 	var chunk []vipctl.UnicastAnnouncement
-	for limit := min(int(l.tokens), int(job.tokens)); len(job.plan) > 0 && len(chunk) < limit; job.plan = job.plan[1:] {
-		if next := job.plan[0]; l.framesByNeighbour[next.To.Addr] < vipctl.MaxAnnouncementsPerNeighbour {
-			l.framesByNeighbour[next.To.Addr]++
+	for limit := min(int(w.tokens), int(job.tokens)); len(job.plan) > 0 && len(chunk) < limit; job.plan = job.plan[1:] {
+		if next := job.plan[0]; w.framesByNeighbour[next.To.Addr] < vipctl.MaxAnnouncementsPerNeighbour {
+			w.framesByNeighbour[next.To.Addr]++
 			chunk = append(chunk, next)
 		}
 	}
-	l.framesLeft -= len(chunk)
-	l.tokens -= float64(len(chunk))
+	w.framesLeft -= len(chunk)
+	w.tokens -= float64(len(chunk))
 	job.tokens -= float64(len(chunk))
 	if len(job.plan) == 0 {
-		delete(l.unicastJobs, job)
+		delete(w.unicastJobs, job)
 	}
 	return chunk
 }

@@ -135,16 +135,16 @@ var (
 	lanNets          = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24"), netip.MustParsePrefix("2001:db8::/64")}
 )
 
-func newFakeLAN(t *testing.T) (*LAN, *fakeLAN, *[]core.AddressClaimed) {
+func newTestWatcher(t *testing.T) (*Watcher, *fakeLAN, *[]core.AddressClaimed) {
 	f := &fakeLAN{watched: map[string]int{}}
 	var posted []core.AddressClaimed
-	l := newLAN(f, func() fsm.Document { return lanDoc }, func(ev core.Event) {
+	w := newWatcher(f, func() fsm.Document { return lanDoc }, func(ev core.Event) {
 		posted = append(posted, ev.(core.AddressClaimed))
 	},
 		slog.New(slog.NewTextHandler(t.Output(), nil)))
 	start := time.Now()
-	l.now = func() election.Instant { return election.Instant(time.Hour + time.Since(start)) }
-	return l, f, &posted
+	w.now = func() election.Instant { return election.Instant(time.Hour + time.Since(start)) }
+	return w, f, &posted
 }
 
 func on(link string, at ...netip.Prefix) (out []vipctl.Address) {
@@ -183,8 +183,8 @@ func finish(t *testing.T, next func() (bool, error)) {
 // last.
 func TestNeighboursAreShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		owner, ownerKernel, _ := newFakeLAN(t)
-		next, nextKernel, _ := newFakeLAN(t)
+		owner, ownerKernel, _ := newTestWatcher(t)
+		next, nextKernel, _ := newTestWatcher(t)
 		from := netip.MustParseAddrPort("192.0.2.1:7950")
 		var sent atomic.Int64
 		owner.SetPeerSender(func(payload []byte) { sent.Add(1); next.HandlePeerNeighbours(from, payload) })
@@ -248,15 +248,15 @@ func TestNeighboursAreShared(t *testing.T) {
 // TestNeighbourErrorsAreTolerated checks that the LAN goes on when a table cannot be read, or a
 // device not be watched.
 func TestNeighbourErrorsAreTolerated(t *testing.T) {
-	l, f, _ := newFakeLAN(t)
-	l.HandlePeerNeighbours(netip.MustParseAddrPort("192.0.2.1:7950"), []byte{17, 1, 2})
-	if l.NeighbourCount() != 0 {
+	w, f, _ := newTestWatcher(t)
+	w.HandlePeerNeighbours(netip.MustParseAddrPort("192.0.2.1:7950"), []byte{17, 1, 2})
+	if w.NeighbourCount() != 0 {
 		t.Error("something was made of nonsense")
 	}
-	l.SetHeld(on("eth0", web4), true)
+	w.SetHeld(on("eth0", web4), true)
 	f.fail(errors.New("no such device"))
-	l.scanNeighbours(l.now())
-	if more, err := l.StartUnicast("eth0", []netip.Addr{web4.Addr()})(); more || err == nil {
+	w.scanNeighbours(w.now())
+	if more, err := w.StartUnicast("eth0", []netip.Addr{web4.Addr()})(); more || err == nil {
 		t.Errorf("telling without a table: %v, %v", more, err)
 	}
 }
@@ -264,20 +264,20 @@ func TestNeighbourErrorsAreTolerated(t *testing.T) {
 // TestUnicastAnnouncementsAreFair has 250 groups tell 128 neighbours each. Together they must send
 // as many frames as a takeover may and no faster than allowed, and each group must get its share.
 func TestUnicastAnnouncementsAreFair(t *testing.T) {
-	l, f, _ := newFakeLAN(t)
-	now := l.now()
-	l.now = func() election.Instant { return now }
+	w, f, _ := newTestWatcher(t)
+	now := w.now()
+	w.now = func() election.Instant { return now }
 	f.table.Networks = lanNets
 	for i := range vipctl.MaxNeighbours {
 		f.table.Neighbours = append(f.table.Neighbours,
 			peer(netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}).String(), byte(i), time.Duration(i)))
 	}
-	l.doc = func() fsm.Document { return fsm.Document{} }
+	w.doc = func() fsm.Document { return fsm.Document{} }
 	open := map[string]func() (bool, error){}
 	var order []string
 	for i := range 250 {
 		a := netip.AddrFrom4([4]byte{10, 1, 1, byte(i)})
-		open[a.String()] = l.StartUnicast("eth0", []netip.Addr{a})
+		open[a.String()] = w.StartUnicast("eth0", []netip.Addr{a})
 		order = append(order, a.String())
 	}
 	began := now
@@ -320,7 +320,7 @@ func TestUnicastAnnouncementsAreFair(t *testing.T) {
 	}
 	now += election.Instant(time.Minute)
 	before := len(f.told)
-	if more, err := l.StartUnicast("eth0", []netip.Addr{web4.Addr()})(); !more || err != nil ||
+	if more, err := w.StartUnicast("eth0", []netip.Addr{web4.Addr()})(); !more || err != nil ||
 		len(f.told) != before+maxUnicastBurst {
 		t.Errorf("another take-over: %d frames, %v", len(f.told)-before, err)
 	}
@@ -330,10 +330,10 @@ func TestUnicastAnnouncementsAreFair(t *testing.T) {
 // retried.
 func TestClaimsAreWatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, f, _ := newFakeLAN(t)
+		w, f, _ := newTestWatcher(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
-		go func() { ended <- l.Run(ctx) }()
+		go func() { ended <- w.Run(ctx) }()
 		settled := func() []string {
 			pass(100 * time.Millisecond)
 			return f.watches()
@@ -341,8 +341,8 @@ func TestClaimsAreWatched(t *testing.T) {
 		if got := settled(); got != nil {
 			t.Errorf("while nothing is held: %v", got)
 		}
-		l.SetHeld(on("eth0", web4), true)
-		l.SetHeld(on("eth0", web6), true)
+		w.SetHeld(on("eth0", web4), true)
+		w.SetHeld(on("eth0", web6), true)
 		want := []string{"eth0 [192.0.2.200 2001:db8::200] x1"}
 		if got := settled(); !slices.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)
@@ -350,7 +350,7 @@ func TestClaimsAreWatched(t *testing.T) {
 		f.mu.Lock()
 		opened := f.opened
 		f.mu.Unlock()
-		l.SetHeld(on("eth0", web4, web6), true)
+		w.SetHeld(on("eth0", web4, web6), true)
 		settled()
 		f.mu.Lock()
 		again := f.opened
@@ -358,16 +358,16 @@ func TestClaimsAreWatched(t *testing.T) {
 		if again != opened {
 			t.Error("the sockets were opened anew for what was held before")
 		}
-		l.SetHeld(on("eth0", web4), false)
+		w.SetHeld(on("eth0", web4), false)
 		if got := settled(); !slices.Equal(got, []string{"eth0 [2001:db8::200] x1"}) {
 			t.Errorf("with one gone: %v", got)
 		}
-		l.SetHeld(on("eth0", web6), false)
+		w.SetHeld(on("eth0", web6), false)
 		if got := settled(); got != nil {
 			t.Errorf("with all gone: %v", got)
 		}
 		f.fail(errors.New("no such device"))
-		l.SetHeld(on("eth0", web4), true)
+		w.SetHeld(on("eth0", web4), true)
 		if got := settled(); got != nil {
 			t.Errorf("on a device that is gone: %v", got)
 		}
@@ -386,18 +386,18 @@ func TestClaimsAreWatched(t *testing.T) {
 // TestClaimsAreRateLimited checks that the agent hears of claims to held addresses, and of no more
 // than ten a second in a flood.
 func TestClaimsAreRateLimited(t *testing.T) {
-	l, _, posted := newFakeLAN(t)
-	now := l.now()
-	l.now = func() election.Instant { return now }
+	w, _, posted := newTestWatcher(t)
+	now := w.now()
+	w.now = func() election.Instant { return now }
 	foreign := net.HardwareAddr{2, 0, 0, 0, 0, 0x99}
 	claim := func(p netip.Prefix, mac net.HardwareAddr, dropped int) {
-		l.onClaim("eth0", lan.Claim{Addr: p.Addr(), MAC: mac, Dropped: dropped})
+		w.onClaim("eth0", lan.Claim{Addr: p.Addr(), MAC: mac, Dropped: dropped})
 	}
 	claim(web4, foreign, 0)
 	if len(*posted) != 0 {
 		t.Errorf("what is not held: %v", *posted)
 	}
-	l.SetHeld(on("eth0", web4, mac4), true)
+	w.SetHeld(on("eth0", web4, mac4), true)
 	claim(web4, foreign, 0)
 	if want := []core.AddressClaimed{{Link: "eth0", Addr: web4.Addr(), MAC: foreign.String(),
 		Count: 1}}; !slices.Equal(*posted, want) {
@@ -426,7 +426,7 @@ func TestClaimsAreRateLimited(t *testing.T) {
 	if len(*posted) > 12 || count != 10002 {
 		t.Errorf("%d events that count %d", len(*posted), count)
 	}
-	l.SetHeld(on("eth0", web4), false)
+	w.SetHeld(on("eth0", web4), false)
 	before := len(*posted)
 	if claim(web4, foreign, 0); len(*posted) != before {
 		t.Error("what was let go is told of")

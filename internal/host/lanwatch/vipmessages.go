@@ -141,12 +141,12 @@ func (in *vipInbox) reporters(now election.Instant) map[unansweredVIP][]string {
 	return out
 }
 
-func (l *LAN) sendVIPMessage(m vipMessage) {
-	if l.sendToPeers == nil {
+func (w *Watcher) sendVIPMessage(m vipMessage) {
+	if w.sendToPeers == nil {
 		return
 	}
 	body, _ := json.Marshal(m) // the message has no value that can fail to encode
-	l.sendToPeers(append([]byte{vipMessageMarker}, body...))
+	w.sendToPeers(append([]byte{vipMessageMarker}, body...))
 }
 
 // requestHostAddrs asks the owner of vip for its host addresses on the VIP's LAN. It returns nil if
@@ -154,18 +154,18 @@ func (l *LAN) sendVIPMessage(m vipMessage) {
 //
 // The result must not be cached. An IPv6 probe is a duplicate address detection message, so it
 // would make the owner give up an address that has become tentative again after a link flap.
-func (l *LAN) requestHostAddrs(ctx context.Context, vip netip.Addr) []netip.Prefix {
-	for len(l.vipInbox.replies) > 0 { // discard replies to earlier requests and to other nodes
-		<-l.vipInbox.replies
+func (w *Watcher) requestHostAddrs(ctx context.Context, vip netip.Addr) []netip.Prefix {
+	for len(w.vipInbox.replies) > 0 { // discard replies to earlier requests and to other nodes
+		<-w.vipInbox.replies
 	}
-	l.sendVIPMessage(vipMessage{Request: vip})
+	w.sendVIPMessage(vipMessage{Request: vip})
 	ctx, cancel := context.WithTimeout(ctx, ownerReplyTimeout)
 	defer cancel()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case r := <-l.vipInbox.replies:
+		case r := <-w.vipInbox.replies:
 			if r.VIP == vip {
 				return r.Addrs
 			}
@@ -174,14 +174,14 @@ func (l *LAN) requestHostAddrs(ctx context.Context, vip netip.Addr) []netip.Pref
 }
 
 // serveHostAddrs replies to requests about the VIPs that this host holds, until ctx is cancelled.
-func (l *LAN) serveHostAddrs(ctx context.Context) {
+func (w *Watcher) serveHostAddrs(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case vip := <-l.vipInbox.requests:
-			if addrs, held := l.hostAddrsNextTo(vip); held {
-				l.sendVIPMessage(vipMessage{Reply: &hostAddrsReply{VIP: vip, Addrs: addrs}})
+		case vip := <-w.vipInbox.requests:
+			if addrs, held := w.hostAddrsNextTo(vip); held {
+				w.sendVIPMessage(vipMessage{Reply: &hostAddrsReply{VIP: vip, Addrs: addrs}})
 			}
 		}
 	}
@@ -189,17 +189,17 @@ func (l *LAN) serveHostAddrs(ctx context.Context) {
 
 // hostAddrsNextTo returns this host's own addresses on the interface that holds vip, in the same
 // address family. Addresses in the VIP's subnet come first.
-func (l *LAN) hostAddrsNextTo(vip netip.Addr) (addrs []netip.Prefix, held bool) {
+func (w *Watcher) hostAddrsNextTo(vip netip.Addr) (addrs []netip.Prefix, held bool) {
 	var inSubnet, others []netip.Prefix
-	for link, heldAddrs := range l.heldByLink() {
+	for link, heldAddrs := range w.heldByLink() {
 		if !slices.Contains(heldAddrs, vip) {
 			continue
 		}
 		held = true
-		vips := slicesx.Set(l.doc().Addrs())
-		all, err := l.kernel.UsableAddrs(link)
-		if err != nil && l.logLimit.Allow("addresses "+link) {
-			l.log.Warn("failed to list the addresses of an interface", "link", link, "error", err)
+		vips := slicesx.Set(w.doc().Addrs())
+		all, err := w.kernel.UsableAddrs(link)
+		if err != nil && w.logLimit.Allow("addresses "+link) {
+			w.log.Warn("failed to list the addresses of an interface", "link", link, "error", err)
 		}
 		for _, p := range all {
 			switch {
@@ -218,11 +218,11 @@ func (l *LAN) hostAddrsNextTo(vip netip.Addr) (addrs []netip.Prefix, held bool) 
 // UsableAddrs returns the addresses of an interface, except those that have not passed duplicate
 // address detection.
 func (lanKernelAdapter) UsableAddrs(link string) ([]netip.Prefix, error) {
-	l, err := netlink.LinkByName(link)
+	iface, err := netlink.LinkByName(link)
 	if err != nil {
 		return nil, err
 	}
-	all, err := netlink.AddrList(l, netlink.FAMILY_ALL)
+	all, err := netlink.AddrList(iface, netlink.FAMILY_ALL)
 	if err != nil {
 		return nil, err
 	}

@@ -47,17 +47,17 @@ type probeTarget struct {
 
 // ProbeRemoteVIPs returns a task that periodically probes the VIPs served by other nodes, and
 // replies to the other nodes' requests about local VIPs, until its context is cancelled.
-func (l *LAN) ProbeRemoteVIPs(status func(context.Context) (nodestatus.Status, error)) func(context.Context) error {
+func (w *Watcher) ProbeRemoteVIPs(status func(context.Context) (nodestatus.Status, error)) func(context.Context) error {
 	return func(ctx context.Context) error {
 		var wg sync.WaitGroup
 		defer wg.Wait()
-		wg.Go(func() { l.serveHostAddrs(ctx) })
+		wg.Go(func() { w.serveHostAddrs(ctx) })
 
 		failures := map[probeTarget]int{} // consecutive failed probes
 		for round, pause := 0, vipProbeInterval; syncx.Sleep(ctx, pause); round++ {
 			st, err := status(ctx)
-			l.probeClaimedVIPs(ctx, st)
-			if h := l.hellos.Load(); err == nil && h != nil {
+			w.probeClaimedVIPs(ctx, st)
+			if h := w.hellos.Load(); err == nil && h != nil {
 				prev := failures
 				failures = h.probeVIPs(ctx, st, prev, round)
 				h.publishUnanswered(st, listUnanswered(prev), listUnanswered(failures))
@@ -119,12 +119,12 @@ func (h *helloRunner) isUnanswered(ctx context.Context, target probeTarget, canA
 	if link == "" || !paired && !canAskOwner {
 		return false
 	}
-	if replied, err := h.lan.probeAny(ctx, link, []netip.Addr{target.vip.Addr()}); replied || err != nil {
+	if replied, err := h.watcher.probeAny(ctx, link, []netip.Addr{target.vip.Addr()}); replied || err != nil {
 		return false
 	}
 	var controls []netip.Addr
 	if canAskOwner {
-		for _, p := range h.lan.requestHostAddrs(ctx, target.vip.Addr()) {
+		for _, p := range h.watcher.requestHostAddrs(ctx, target.vip.Addr()) {
 			// Without hellos the network may not be a real LAN. A cloud routes a VIP from outside
 			// the host's subnet to its owner, and nothing replies to ARP for it.
 			if paired || p.Overlaps(target.vip) {
@@ -135,13 +135,13 @@ func (h *helloRunner) isUnanswered(ctx context.Context, target probeTarget, canA
 	if len(controls) == 0 {
 		return paired
 	}
-	replied, err := h.lan.probeAny(ctx, link, controls)
+	replied, err := h.watcher.probeAny(ctx, link, controls)
 	return replied && err == nil
 }
 
 // probeAny probes the addresses once, and reports whether another host replied for any of them.
-func (l *LAN) probeAny(ctx context.Context, link string, addrs []netip.Addr) (replied bool, err error) {
-	_, _, replied, err = l.kernel.Probe(ctx, link, addrs, 1, 0, hello.AnswerWithin)
+func (w *Watcher) probeAny(ctx context.Context, link string, addrs []netip.Addr) (replied bool, err error) {
+	_, _, replied, err = w.kernel.Probe(ctx, link, addrs, 1, 0, hello.AnswerWithin)
 	return replied, err
 }
 
@@ -160,7 +160,7 @@ func listUnanswered(failures map[probeTarget]int) (out []unansweredVIP) {
 // is the result of the round before.
 func (h *helloRunner) publishUnanswered(st nodestatus.Status, prev, unanswered []unansweredVIP) {
 	if st.FormatVersion >= vipMessageLevel && len(prev)+len(unanswered) > 0 {
-		h.lan.sendVIPMessage(vipMessage{Report: &vipReport{Node: st.Node, Unanswered: unanswered}})
+		h.watcher.sendVIPMessage(vipMessage{Report: &vipReport{Node: st.Node, Unanswered: unanswered}})
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -187,7 +187,7 @@ func (h *helloRunner) findLink(target probeTarget) (link string, paired bool) {
 	for _, name := range slices.Sorted(maps.Keys(h.ports)) {
 		switch p := h.ports[name]; {
 		case p.Gen == 0 || !p.carriesVIP(target.vip.Addr()):
-		case p.IsPaired(target.owner, h.lan.now()):
+		case p.IsPaired(target.owner, h.watcher.now()):
 			return name, true
 		case link == "" && p.socket != nil: // only an Ethernet interface has a socket
 			link = name
@@ -207,17 +207,17 @@ func helloTagsByNode(st nodestatus.Status) map[string]hello.Tag {
 }
 
 // AnnotateStatus adds to each group in st the nodes whose probes of its VIPs go unanswered.
-func (l *LAN) AnnotateStatus(st *nodestatus.Status) {
-	if l == nil {
+func (w *Watcher) AnnotateStatus(st *nodestatus.Status) {
+	if w == nil {
 		return
 	}
-	h := l.hellos.Load()
+	h := w.hellos.Load()
 	if h == nil {
 		return
 	}
 	tags := helloTagsByNode(*st)
 	fromHellos := h.unansweredBy(tags[st.Node])
-	fromReports := l.vipInbox.reporters(l.now())
+	fromReports := w.vipInbox.reporters(w.now())
 	if len(fromHellos)+len(fromReports) == 0 {
 		return
 	}
@@ -243,7 +243,7 @@ func (h *helloRunner) unansweredBy(self hello.Tag) map[netip.Addr][]hello.Tag {
 	defer h.mu.Unlock()
 	out := map[netip.Addr][]hello.Tag{}
 	for _, p := range h.ports {
-		for addr, by := range p.UnreachableReports(h.lan.now()) {
+		for addr, by := range p.UnreachableReports(h.watcher.now()) {
 			out[addr] = append(out[addr], by...)
 		}
 		for _, addr := range p.Silent {

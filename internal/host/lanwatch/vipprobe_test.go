@@ -90,9 +90,9 @@ func TestUnansweredNeedsReplyFromOwner(t *testing.T) {
 
 // A probePair is the standby n1 and the owner n2 of one VIP, connected by the cluster network.
 type probePair struct {
-	lans   [2]*LAN
-	status func(node int) nodestatus.Status
-	sent   atomic.Int64
+	watchers [2]*Watcher
+	status   func(node int) nodestatus.Status
+	sent     atomic.Int64
 }
 
 func startProbePair(t *testing.T, k lanKernel, vip netip.Prefix, level uint8) *probePair {
@@ -114,23 +114,23 @@ func startProbePair(t *testing.T, k lanKernel, vip netip.Prefix, level uint8) *p
 	}}
 	start := time.Now()
 	doc := fsm.Document{Groups: []fsm.Group{{Name: "web", Addresses: []netip.Prefix{vip}}}}
-	for i := range p.lans {
-		l := newLAN(k, func() fsm.Document { return doc }, func(core.Event) {}, slog.New(slog.DiscardHandler))
-		l.now = func() election.Instant { return election.Instant(time.Hour + time.Since(start)) }
-		l.SetPeerSender(func(payload []byte) {
+	for i := range p.watchers {
+		w := newWatcher(k, func() fsm.Document { return doc }, func(core.Event) {}, slog.New(slog.DiscardHandler))
+		w.now = func() election.Instant { return election.Instant(time.Hour + time.Since(start)) }
+		w.SetPeerSender(func(payload []byte) {
 			p.sent.Add(1)
-			p.lans[1-i].HandlePeerNeighbours(netip.AddrPort{}, payload)
+			p.watchers[1-i].HandlePeerNeighbours(netip.AddrPort{}, payload)
 		})
-		p.lans[i] = l
+		p.watchers[i] = w
 	}
-	p.lans[1].SetHeld([]vipctl.Address{{Link: "eth1", Prefix: vip}}, true)
-	p.lans[0].SetHelloLinks(core.SetHelloLinks{Cluster: 9, Self: 1, Nodes: []hello.Tag{1, 2},
+	p.watchers[1].SetHeld([]vipctl.Address{{Link: "eth1", Prefix: vip}}, true)
+	p.watchers[0].SetHelloLinks(core.SetHelloLinks{Cluster: 9, Self: 1, Nodes: []hello.Tag{1, 2},
 		Links: []core.HelloLink{{Link: "eth1", Gen: 1, Networks: []netip.Prefix{vip}}}})
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
-	for i, l := range p.lans {
-		probe := l.ProbeRemoteVIPs(func(context.Context) (nodestatus.Status, error) { return p.status(i), nil })
-		wg.Go(func() { _ = l.RunHellos(t.Context()) })
+	for i, w := range p.watchers {
+		probe := w.ProbeRemoteVIPs(func(context.Context) (nodestatus.Status, error) { return p.status(i), nil })
+		wg.Go(func() { _ = w.RunHellos(t.Context()) })
 		wg.Go(func() { _ = probe(t.Context()) })
 	}
 	return p
@@ -139,9 +139,9 @@ func startProbePair(t *testing.T, k lanKernel, vip netip.Prefix, level uint8) *p
 func (p *probePair) wantUnanswered(t *testing.T, want bool) {
 	t.Helper()
 	synctest.Wait()
-	for i, l := range p.lans {
+	for i, w := range p.watchers {
 		st := p.status(i)
-		l.AnnotateStatus(&st)
+		w.AnnotateStatus(&st)
 		if got := st.VIPs[0].Unanswered; slices.Equal(got, []string{"n1"}) != want || len(got) > 1 {
 			t.Errorf("%s lists %q as getting no reply, want n1: %v", st.Node, got, want)
 		}

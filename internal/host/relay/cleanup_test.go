@@ -26,7 +26,7 @@ func TestRelaysOfTwoClusters(t *testing.T) {
 			}
 			return n
 		}
-		keepers := []*ConnRelay{NewConnRelay(nil, k, "abc123"), NewConnRelay(nil, k, "abc124")}
+		keepers := []*Relay{New(nil, k, "abc123"), New(nil, k, "abc124")}
 		for i, r := range keepers {
 			must.Do(t, r.Prepare())
 			for _, a := range []string{"192.0.2.7/24", "2001:db8::7/64"} {

@@ -20,7 +20,7 @@ import (
 	"github.com/quorate/quorate/vipctl/traffic"
 )
 
-// This file holds the methods of ConnRelay that count and reset connections.
+// This file holds the methods of Relay that count and reset connections.
 
 // routeCheckBudget is how long ResetUnrelayable may spend on route lookups, because the next owner
 // cannot start until it returns. PollRelay checks the remaining clients after the move. Clients with
@@ -30,11 +30,11 @@ const routeCheckBudget = 10 * time.Millisecond
 // ResetUnrelayable resets the sockets of vips that could not continue through the node next: those
 // whose client runs on that node or is not routed through the VIP's interface. It is called while
 // this host still serves the VIPs, because the resets could not reach these clients later.
-func (r *ConnRelay) ResetUnrelayable(vips []vipctl.Address, next fsm.InstanceID) error {
+func (r *Relay) ResetUnrelayable(vips []vipctl.Address, next fsm.InstanceID) error {
 	return r.resetUnrelayable(vips, next, routeCheckBudget)
 }
 
-func (r *ConnRelay) resetUnrelayable(vips []vipctl.Address, next fsm.InstanceID, budget time.Duration) error {
+func (r *Relay) resetUnrelayable(vips []vipctl.Address, next fsm.InstanceID, budget time.Duration) error {
 	egress, err := r.fence.UplinkFunc()
 	if err != nil {
 		return err
@@ -63,7 +63,7 @@ func (r *ConnRelay) resetUnrelayable(vips []vipctl.Address, next fsm.InstanceID,
 
 // PollRelay sends a keepalive that tells the new owner that this host still has connections for the
 // addresses, and returns the number of those connections.
-func (r *ConnRelay) PollRelay(addrs []vipctl.Address) (remaining int, err error) {
+func (r *Relay) PollRelay(addrs []vipctl.Address) (remaining int, err error) {
 	err = forEachLink(addrs, func(link string, addrs []netip.Addr) error {
 		return errors.Join(r.findOwners(link, addrs), r.sendKeepalives(link, addrs))
 	})
@@ -76,7 +76,7 @@ const ownerReplyWait = 5 * time.Millisecond
 
 // findOwners probes the LAN for the addresses whose owner is unknown, because this host may have
 // missed the announcement. The fence learns the owner's MAC address from the reply.
-func (r *ConnRelay) findOwners(name string, addrs []netip.Addr) error {
+func (r *Relay) findOwners(name string, addrs []netip.Addr) error {
 	unknown := slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return r.fence.OwnerMAC(a) != nil })
 	if len(unknown) == 0 {
 		return nil
@@ -92,12 +92,12 @@ func (r *ConnRelay) findOwners(name string, addrs []netip.Addr) error {
 	})
 }
 
-func (r *ConnRelay) sendKeepalives(name string, addrs []netip.Addr) error {
+func (r *Relay) sendKeepalives(name string, addrs []netip.Addr) error {
 	return r.sendForEach(name, addrs, r.fence.Keepalives)
 }
 
 // sendForEach sends on an interface the frames that build returns for each address.
-func (r *ConnRelay) sendForEach(
+func (r *Relay) sendForEach(
 	name string, addrs []netip.Addr, build func(netip.Addr, net.HardwareAddr) ([][]byte, error),
 ) error {
 	link, err := r.k.Link(name)
@@ -125,7 +125,7 @@ func (r *ConnRelay) sendForEach(
 // If the new owner cannot relay the packets of one connection, countConnections returns zero and an
 // error, so that this host resets all connections. The new owner would not reset that one
 // connection, because it resets none while it receives keepalives from this host.
-func (r *ConnRelay) countConnections(addrs []netip.Addr) (total int, err error) {
+func (r *Relay) countConnections(addrs []netip.Addr) (total int, err error) {
 	if len(addrs) == 0 {
 		return 0, nil
 	}
@@ -153,7 +153,7 @@ func (r *ConnRelay) countConnections(addrs []netip.Addr) (total int, err error) 
 }
 
 // refreshCounts counts the connections of all parked VIPs and verifies that they can continue.
-func (r *ConnRelay) refreshCounts() error {
+func (r *Relay) refreshCounts() error {
 	r.mu.Lock()
 	parked := maps.Clone(r.parked)
 	r.mu.Unlock()
@@ -182,7 +182,7 @@ func (r *ConnRelay) refreshCounts() error {
 }
 
 // sweep calls keep for every connection of addrs, and resets the sockets for which it returns false.
-func (r *ConnRelay) sweep(addrs []netip.Addr, keep func(traffic.Conn) bool) error {
+func (r *Relay) sweep(addrs []netip.Addr, keep func(traffic.Conn) bool) error {
 	egress, err := r.fence.UplinkFunc()
 	if err != nil {
 		return err
@@ -200,7 +200,7 @@ func (r *ConnRelay) sweep(addrs []netip.Addr, keep func(traffic.Conn) bool) erro
 // It returns the number of connections that were still open. Before that it waits for the clients to
 // confirm the resets, unless ctx is cancelled. In either case nothing that it has started affects
 // the addresses after a successful return, so this host can serve them again.
-func (r *ConnRelay) StopRelay(ctx context.Context, vips []vipctl.Address) (reset int, err error) {
+func (r *Relay) StopRelay(ctx context.Context, vips []vipctl.Address) (reset int, err error) {
 	addrs := r.filterParked(vips)
 	batch := r.joinResetBatch(vips)
 	batch.once.Do(func() { r.resetAll(batch) })
@@ -227,7 +227,7 @@ type resetBatch struct {
 }
 
 // joinResetBatch adds vips to the batch that has not started yet, and returns it.
-func (r *ConnRelay) joinResetBatch(vips []vipctl.Address) *resetBatch {
+func (r *Relay) joinResetBatch(vips []vipctl.Address) *resetBatch {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.nextBatch == nil {
@@ -244,7 +244,7 @@ const maxAborted = 1 << 16
 // resetAll ends the connections of the batch's parked VIPs on this host, and starts to reset their
 // clients. It is best effort: each caller of StopRelay then unparks its own addresses and reports
 // the result.
-func (r *ConnRelay) resetAll(batch *resetBatch) {
+func (r *Relay) resetAll(batch *resetBatch) {
 	r.countMu.Lock()
 	defer r.countMu.Unlock()
 	r.nextCountAt = time.Time{} // invalidate the cached counts
@@ -283,7 +283,7 @@ func (r *ConnRelay) resetAll(batch *resetBatch) {
 type abortFunc func(*kernel.Kernel, kernel.LinkInfo, []traffic.Conn, func(netip.Addr, []byte) []byte) error
 
 // abort resets the connections of the addresses on one interface through their owner.
-func (r *ConnRelay) abort(name string, addrs []netip.Addr, connsByVIP map[netip.Addr][]traffic.Conn) error {
+func (r *Relay) abort(name string, addrs []netip.Addr, connsByVIP map[netip.Addr][]traffic.Conn) error {
 	var conns []traffic.Conn
 	for _, a := range addrs {
 		if r.fence.OwnerMAC(a) != nil {

@@ -21,21 +21,21 @@ func TestHandshakeSurvivesGapBetweenOwners(t *testing.T) {
 	for name, parked := range map[string]bool{"before the VIPs are parked": false, "after the VIPs are parked": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := newRelayRig(t, relayOptions{})
+			r := newRig(t, rigOptions{})
 			old := r.old
 			// The old host relays for an earlier owner, so its fence records the SYNs. It must not
 			// mistake them for SYNs from after the move.
 			must.Do(t, old.relay.RelayToPrevious(old.vips(), time.Hour))
-			must.Do(t, old.fence.SetUntil(relayVIPs, clock.Read().Boot+vipctl.Boottime(time.Hour)))
+			must.Do(t, old.fence.SetUntil(rigVIPs, clock.Read().Boot+vipctl.Boottime(time.Hour)))
 			r.sh(r.router, `nft 'table inet lossy { chain f { type filter hook forward priority 0; tcp dport 80 tcp flags == ack drop; }; }'`)
 			conns := r.dial(r.client)
-			must.Do(t, old.fence.SetUntil(relayVIPs, 0))
+			must.Do(t, old.fence.SetUntil(rigVIPs, 0))
 			if !parked {
 				awaitSYNACKRetransmission(t, old.Host, len(conns))
 			}
 			must.Do(t, old.relay.RetainConns(old.vips(), time.Hour))
 			if parked {
-				must.Do(t, old.fence.Delete(relayVIPs))
+				must.Do(t, old.fence.Delete(rigVIPs))
 				awaitSYNACKRetransmission(t, old.Host, len(conns))
 			}
 			r.sh(r.router, "nft delete table inet lossy")

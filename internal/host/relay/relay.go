@@ -27,7 +27,7 @@ import (
 	"github.com/quorate/quorate/vipctl/traffic"
 )
 
-// A ConnRelay keeps established connections alive on this host after their VIP has moved, with the
+// A Relay keeps established connections alive on this host after their VIP has moved, with the
 // new owner relaying their packets (keep_connections). It implements agent.ConnRelay.
 //
 // The VIP must be removed from its interface. Otherwise this host would use it as the source of
@@ -38,7 +38,7 @@ import (
 //
 // The veth's peer is in a network namespace that only this process references. However the process
 // dies, the kernel then removes the interface and with it the parked addresses.
-type ConnRelay struct {
+type Relay struct {
 	// NodeMAC returns another node's MAC address on an interface, or nil if it is unknown. It must
 	// be set before ResetUnrelayable is called.
 	NodeMAC func(link string, node fsm.InstanceID) net.HardwareAddr
@@ -59,8 +59,8 @@ type ConnRelay struct {
 	parked map[netip.Addr]string
 	// The parked VIPs whose connections have been ended, so that delivery must not be restored.
 	stopped   map[netip.Addr]bool
-	rules     map[relayRuleKey]bool // the installed routing rules
-	nextBatch *resetBatch           // the VIPs whose connections await a reset, or nil
+	rules     map[ruleKey]bool // the installed routing rules
+	nextBatch *resetBatch      // the VIPs whose connections await a reset, or nil
 
 	countMu     sync.Mutex // guards the fields below; also held while connections are reset
 	counts      map[netip.Addr]int
@@ -68,31 +68,32 @@ type ConnRelay struct {
 	nextCountAt time.Time            // when the cached counts expire
 }
 
-// A relayRuleKey identifies the routing rule for packets of one address family that arrive on one
+// A ruleKey identifies the routing rule for packets of one address family that arrive on one
 // interface.
-type relayRuleKey struct {
+type ruleKey struct {
 	link   string
 	family int
 }
 
-func NewConnRelay(f *fence.Fence, k *kernel.Kernel, tag string) *ConnRelay {
+// New returns the Relay of the cluster with the given fence tag. It changes nothing on the host.
+func New(f *fence.Fence, k *kernel.Kernel, tag string) *Relay {
 	id, _ := strconv.ParseUint(tag, 16, 24) // see host.FenceTag
-	return &ConnRelay{
+	return &Relay{
 		fence:      f,
 		k:          k,
-		name:       relayLinkName(tag),
+		name:       linkName(tag),
 		table:      0x71<<24 | int(id),
 		abortConns: traffic.Abort,
 		parked:     map[netip.Addr]string{},
 		stopped:    map[netip.Addr]bool{},
-		rules:      map[relayRuleKey]bool{},
+		rules:      map[ruleKey]bool{},
 	}
 }
 
 // RelayToPrevious makes this host, the new owner, forward to the previous owner the packets of
 // connections that are still established there. It withholds resets for unknown connections while
 // it waits for that host's first keepalive: for wait, or for fence.KeepaliveTimeout if wait is zero.
-func (r *ConnRelay) RelayToPrevious(vips []vipctl.Address, wait time.Duration) error {
+func (r *Relay) RelayToPrevious(vips []vipctl.Address, wait time.Duration) error {
 	return forEachLink(vips, func(link string, addrs []netip.Addr) error {
 		return r.fence.RelayConnsWithTimeout(link, addrs, cmp.Or(wait, fence.KeepaliveTimeout))
 	})
@@ -115,13 +116,13 @@ func forEachLink(vips []vipctl.Address, fn func(link string, addrs []netip.Addr)
 // Reclaim is called when the addresses have been installed on their regular interfaces. If any of
 // them had been moved to a veth interface to keep old connections alive, Reclaim removes them from
 // there.
-func (r *ConnRelay) Reclaim(addrs []vipctl.Address) error { return r.unpark(r.filterParked(addrs)) }
+func (r *Relay) Reclaim(addrs []vipctl.Address) error { return r.unpark(r.filterParked(addrs)) }
 
 // RetainConns moves addresses that are about to be removed from their interfaces to the relay's
 // veth interface, so that their connections continue for at most the given duration. On error it
 // removes them from the veth interface again. The addresses may also have been removed already,
 // provided that the fence blocks them.
-func (r *ConnRelay) RetainConns(vips []vipctl.Address, duration time.Duration) error {
+func (r *Relay) RetainConns(vips []vipctl.Address, duration time.Duration) error {
 	err := r.Prepare()
 	for _, a := range vips {
 		if err == nil {
@@ -144,14 +145,14 @@ func (r *ConnRelay) RetainConns(vips []vipctl.Address, duration time.Duration) e
 
 // Prepare creates the veth interface that holds VIPs whose connections stay on this host after a
 // handover, unless it already exists.
-func (r *ConnRelay) Prepare() error {
+func (r *Relay) Prepare() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.ensureLink()
 }
 
 // ensureLink creates the veth interface unless it exists and is up. The caller must hold r.mu.
-func (r *ConnRelay) ensureLink() error {
+func (r *Relay) ensureLink() error {
 	rt := r.k.Netlink()
 	if r.link != nil {
 		// Another program may have deleted the interface or set it down.
@@ -183,7 +184,7 @@ func (r *ConnRelay) ensureLink() error {
 }
 
 // deleteLink deletes the veth interface, which must have been created. The caller must hold r.mu.
-func (r *ConnRelay) deleteLink() error {
+func (r *Relay) deleteLink() error {
 	if err := r.k.Netlink().LinkDel(r.link); ignoreNotFound(err) != nil {
 		return fmt.Errorf("delete interface %s: %w", r.name, err)
 	}
@@ -192,7 +193,7 @@ func (r *ConnRelay) deleteLink() error {
 }
 
 // localRoute returns the route in the given table that delivers packets for a to local programs.
-func (r *ConnRelay) localRoute(a netip.Addr, table int) *netlink.Route {
+func (r *Relay) localRoute(a netip.Addr, table int) *netlink.Route {
 	return &netlink.Route{
 		LinkIndex: r.link.Attrs().Index,
 		Dst:       singleHostNet(a),
@@ -209,7 +210,7 @@ func singleHostNet(a netip.Addr) *net.IPNet {
 // park moves a VIP to the veth interface that keeps its connections alive after a handover. Packets
 // that arrive on the VIP's original interface are then looked up in a dedicated routing table,
 // which takes precedence over all tables except the kernel's local table.
-func (r *ConnRelay) park(vip vipctl.Address) error {
+func (r *Relay) park(vip vipctl.Address) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.parked[vip.Prefix.Addr()] = vip.Link
@@ -219,12 +220,12 @@ func (r *ConnRelay) park(vip vipctl.Address) error {
 
 // startDelivery installs the rule, route and address that deliver packets for the parked VIP a to
 // local programs. The caller must hold r.mu.
-func (r *ConnRelay) startDelivery(a netip.Addr) error {
+func (r *Relay) startDelivery(a netip.Addr) error {
 	rt := r.k.Netlink()
 	if r.link == nil {
 		return fmt.Errorf("interface %s does not exist", r.name)
 	}
-	if key := (relayRuleKey{r.parked[a], nl.GetIPFamily(a.AsSlice())}); !r.rules[key] {
+	if key := (ruleKey{r.parked[a], nl.GetIPFamily(a.AsSlice())}); !r.rules[key] {
 		// Let the kernel choose the rule's priority. An explicit one would change the default
 		// priority of rules that are added later.
 		rule := netlink.NewRule()
@@ -251,7 +252,7 @@ func (r *ConnRelay) startDelivery(a netip.Addr) error {
 
 // ensureDelivery verifies that packets from client to the parked VIP a reach local programs, and
 // reinstalls what is missing. By default, systemd-networkd removes the rules of other programs.
-func (r *ConnRelay) ensureDelivery(a, client netip.Addr) error {
+func (r *Relay) ensureDelivery(a, client netip.Addr) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	link := r.parked[a]
@@ -278,7 +279,7 @@ func (r *ConnRelay) ensureDelivery(a, client netip.Addr) error {
 
 // reinstall restores the veth interface, and the rules, routes and addresses of all parked VIPs.
 // The caller must hold r.mu.
-func (r *ConnRelay) reinstall() error {
+func (r *Relay) reinstall() error {
 	if err := errors.Join(r.ensureLink(), r.readRules()); err != nil {
 		return err
 	}
@@ -294,25 +295,25 @@ func (r *ConnRelay) reinstall() error {
 }
 
 // readRules updates r.rules from the kernel. The caller must hold r.mu.
-func (r *ConnRelay) readRules() error {
+func (r *Relay) readRules() error {
 	rules, err := r.listRules()
 	if err != nil {
 		return err
 	}
 	clear(r.rules)
 	for _, rule := range rules {
-		r.rules[relayRuleKey{rule.IifName, rule.Family}] = true
+		r.rules[ruleKey{rule.IifName, rule.Family}] = true
 	}
 	return nil
 }
 
-func (r *ConnRelay) listRules() ([]netlink.Rule, error) {
+func (r *Relay) listRules() ([]netlink.Rule, error) {
 	return r.k.Netlink().RuleListFiltered(netlink.FAMILY_ALL, &netlink.Rule{Table: r.table}, netlink.RT_FILTER_TABLE)
 }
 
 // stopDelivery stops delivering packets for the parked VIPs to local programs. It ignores errors,
 // because unpark repeats the work.
-func (r *ConnRelay) stopDelivery(addrs []netip.Addr) {
+func (r *Relay) stopDelivery(addrs []netip.Addr) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, a := range addrs {
@@ -322,7 +323,7 @@ func (r *ConnRelay) stopDelivery(addrs []netip.Addr) {
 }
 
 // removeFromLink deletes the route and address of a parked VIP. The caller must hold r.mu.
-func (r *ConnRelay) removeFromLink(a netip.Addr) error {
+func (r *Relay) removeFromLink(a netip.Addr) error {
 	if r.link == nil {
 		return nil
 	}
@@ -335,7 +336,7 @@ func (r *ConnRelay) removeFromLink(a netip.Addr) error {
 
 // filterParked returns those of the VIPs that are parked, that is, kept on the relay's veth
 // interface for old connections.
-func (r *ConnRelay) filterParked(vips []vipctl.Address) (addrs []netip.Addr) {
+func (r *Relay) filterParked(vips []vipctl.Address) (addrs []netip.Addr) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, vip := range vips {
@@ -349,7 +350,7 @@ func (r *ConnRelay) filterParked(vips []vipctl.Address) (addrs []netip.Addr) {
 // unpark removes the addresses from the veth interface that kept their connections alive after a
 // handover, and stops the BPF packet filter from sending their packets through the new owner. It
 // deletes the routing rules once the interface has no VIPs left.
-func (r *ConnRelay) unpark(addrs []netip.Addr) error {
+func (r *Relay) unpark(addrs []netip.Addr) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var errs []error
@@ -381,7 +382,7 @@ func ignoreNotFound(err error) error {
 
 // Close removes the relay's veth interface and routing rules. The BPF packet filter that enforces
 // leases must not be removed until Close has succeeded.
-func (r *ConnRelay) Close() error {
+func (r *Relay) Close() error {
 	r.aborts.Wait()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -394,7 +395,7 @@ func (r *ConnRelay) Close() error {
 	return r.deleteRules()
 }
 
-func (r *ConnRelay) deleteRules() error {
+func (r *Relay) deleteRules() error {
 	clear(r.rules)
 	rules, err := r.listRules()
 	errs := []error{err}
@@ -404,13 +405,13 @@ func (r *ConnRelay) deleteRules() error {
 	return errors.Join(errs...)
 }
 
-func relayLinkName(tag string) string { return "qk" + tag }
+func linkName(tag string) string { return "qk" + tag }
 
 // RemoveStale removes the veth interface on which a dead process kept VIPs for old
 // connections. The kernel removes it too, but that can take a while. Until then the host still has
 // those VIPs, and only the BPF packet filter blocks their traffic.
 func RemoveStale(k *kernel.Kernel, tag string) error {
-	link, err := k.Link(relayLinkName(tag))
+	link, err := k.Link(linkName(tag))
 	if err == nil {
 		err = ignoreNotFound(k.Netlink().LinkDel(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Index: link.Index}}))
 	}
@@ -418,6 +419,6 @@ func RemoveStale(k *kernel.Kernel, tag string) error {
 		return err
 	}
 	// Leftover rules are harmless, as their routing table is empty.
-	_ = NewConnRelay(nil, k, tag).deleteRules()
+	_ = New(nil, k, tag).deleteRules()
 	return nil
 }

@@ -26,17 +26,17 @@ const strictFirewall = `nft 'table inet wall { chain pre { type filter hook prer
 // if their clients send nothing.
 func TestKeptConnections(t *testing.T) {
 	for name, tt := range map[string]struct {
-		relayOptions
+		rigOptions
 		firewall bool
 	}{
 		"plain":                {},
 		"firewall":             {firewall: true},
-		"container":            {relayOptions: relayOptions{container: true}},
-		"bridge and container": {relayOptions{bridge: true, container: true}, true},
+		"container":            {rigOptions: rigOptions{container: true}},
+		"bridge and container": {rigOptions{bridge: true, container: true}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := newRelayRig(t, tt.relayOptions)
+			r := newRig(t, tt.rigOptions)
 			if tt.firewall {
 				r.sh(r.old.Host, strictFirewall)
 				r.sh(r.next.Host, strictFirewall)
@@ -58,7 +58,7 @@ func TestKeptConnections(t *testing.T) {
 			r.download(halfClosed, 1<<20)
 			fresh := r.connect(r.client, "b")
 			r.awaitCount(10)
-			for i := range relayVIPs {
+			for i := range rigVIPs {
 				must.Do(t, aborted[i].SetLinger(0))
 				must.Do(t, aborted[i].Close())
 				must.Do(t, closed[i].Close())
@@ -91,11 +91,11 @@ func closeWrite(t *testing.T, c *net.TCPConn) {
 // hypervisor performs only for IP packets.
 func TestKeptDownloadOnVirtio(t *testing.T) {
 	t.Parallel()
-	r := newRelayRig(t, relayOptions{virtio: true})
+	r := newRig(t, rigOptions{virtio: true})
 	conns := r.connect(r.client, "a")
 	r.move()
 	r.send(conns, string(downloadRequest))
-	for i, vip := range relayVIPs {
+	for i, vip := range rigVIPs {
 		atClient := r.client.ListenPacket(t, "eth0")
 		isOffloaded := func(frame []byte) bool {
 			const maxFrameLen, headersLen = 1514, 54
@@ -112,14 +112,14 @@ func TestKeptDownloadOnVirtio(t *testing.T) {
 // silent, and that the old host finds the owner although it has missed the announcement.
 func TestConnectionsAreKeptLate(t *testing.T) {
 	t.Parallel()
-	t.Run("host", func(t *testing.T) { testKeptLate(t, relayOptions{}) })
-	t.Run("container", func(t *testing.T) { testKeptLate(t, relayOptions{container: true}) })
+	t.Run("host", func(t *testing.T) { testKeptLate(t, rigOptions{}) })
+	t.Run("container", func(t *testing.T) { testKeptLate(t, rigOptions{container: true}) })
 }
 
-func testKeptLate(t *testing.T, opt relayOptions) {
-	r := newRelayRig(t, opt)
+func testKeptLate(t *testing.T, opt rigOptions) {
+	r := newRig(t, opt)
 	conns := r.connect(r.client, "a")
-	must.Do(t, r.old.fence.SetUntil(relayVIPs, 0))
+	must.Do(t, r.old.fence.SetUntil(rigVIPs, 0))
 	r.takeOver()
 	r.connect(r.client, "b")
 	r.send(conns, "hello")
@@ -133,7 +133,7 @@ func testKeptLate(t *testing.T, opt relayOptions) {
 // first, so the client sends nothing further. The old host must not accept new connections.
 func TestKeptHandshake(t *testing.T) {
 	t.Parallel()
-	r := newRelayRig(t, relayOptions{})
+	r := newRig(t, rigOptions{})
 	r.sh(r.router, `nft 'table inet slow { chain f { type filter hook forward priority 0; tcp dport 80 tcp flags == ack drop; }; }'`)
 	conns := r.dial(r.client)
 	r.move()
@@ -141,7 +141,7 @@ func TestKeptHandshake(t *testing.T) {
 	r.sh(r.router, "nft delete table inet slow")
 	r.expect(conns, "a")
 
-	for _, vip := range relayVIPs {
+	for _, vip := range rigVIPs {
 		r.sh(r.router, fmt.Sprintf("ip neigh replace %s dev eth0 lladdr %s", vip, r.old.MAC(t, "eth0")))
 		r.client.Run(t, func() error {
 			c, err := net.DialTimeout("tcp", netip.AddrPortFrom(vip, 80).String(), nstest.QuietPeriod)
@@ -163,7 +163,7 @@ func withSocket(t *testing.T, c *net.TCPConn, f func(fd int) error) {
 // errors of path MTU discovery.
 func TestKeptConnectionsWithUnusualPackets(t *testing.T) {
 	t.Parallel()
-	r := newRelayRig(t, relayOptions{})
+	r := newRig(t, rigOptions{})
 	conns := r.connect(r.client, "a")
 	r.move()
 	withSocket(t, conns[0], func(fd int) error {
@@ -183,10 +183,10 @@ func TestKeptConnectionsWithUnusualPackets(t *testing.T) {
 // TestLaterIPv6FragmentReachesOldHost checks that the owner forwards a fragment that has no ports.
 func TestLaterIPv6FragmentReachesOldHost(t *testing.T) {
 	t.Parallel()
-	r := newRelayRig(t, relayOptions{})
+	r := newRig(t, rigOptions{})
 	r.move()
 	fragment := slices.Concat[[]byte]([]byte{0x86, 0xdd, 0x60, 0, 0, 0, 0, 16, unix.IPPROTO_FRAGMENT, 64},
-		netip.MustParseAddr("2001:db8::9").AsSlice(), relayVIPs[1].AsSlice(),
+		netip.MustParseAddr("2001:db8::9").AsSlice(), rigVIPs[1].AsSlice(),
 		[]byte{unix.IPPROTO_TCP, 0, 0, 64, 0, 0, 0, 1}, []byte("the tail"))
 	atOld := r.old.ListenPacket(t, "eth0")
 	nstest.Send(t, r.router.ListenPacket(t, "eth0"),
@@ -201,7 +201,7 @@ func TestLaterIPv6FragmentReachesOldHost(t *testing.T) {
 // TestRelayStateIsRestored removes, one by one, the kernel objects that kept connections need.
 func TestRelayStateIsRestored(t *testing.T) {
 	t.Parallel()
-	r := newRelayRig(t, relayOptions{})
+	r := newRig(t, rigOptions{})
 	conns := r.connect(r.client, "a")
 	r.move()
 	for _, damage := range []string{
@@ -219,7 +219,7 @@ func TestRelayStateIsRestored(t *testing.T) {
 // routed through another interface, are reset before the move, and that the others continue.
 func TestUnrelayableConnectionsAreReset(t *testing.T) {
 	t.Parallel()
-	r := newRelayRig(t, relayOptions{})
+	r := newRig(t, rigOptions{})
 	nstest.Connect(t, r.old.Host, "eth1", r.router, "eth1")
 	r.sh(r.router, "ip addr add 203.0.113.9/24 dev eth1; ip addr add 2001:db8:2::9/64 dev eth1 nodad; echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter")
 	r.sh(r.old.Host, `ip addr add 203.0.113.1/24 dev eth1; ip addr add 2001:db8:2::1/64 dev eth1 nodad; echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter
@@ -245,7 +245,7 @@ func TestUnrelayableConnectionsAreReset(t *testing.T) {
 // the time for route lookups has run out, because no later reset would reach it.
 func TestClientOnNextOwnerIsResetWithoutBudget(t *testing.T) {
 	t.Parallel()
-	r := newRelayRig(t, relayOptions{})
+	r := newRig(t, rigOptions{})
 	others := r.connect(r.client, "a")
 	onNext := r.connect(r.next.Host, "a")
 	must.Do(t, r.old.relay.resetUnrelayable(r.old.vips(), fsm.InstanceID{}, -1))
@@ -258,7 +258,7 @@ func TestClientOnNextOwnerIsResetWithoutBudget(t *testing.T) {
 // TestPrepareRecovers checks that a veth interface that is not up is not reused.
 func TestPrepareRecovers(t *testing.T) {
 	t.Parallel()
-	r := newRelayRig(t, relayOptions{})
+	r := newRig(t, rigOptions{})
 	r.sh(r.old.Host, "ip link set "+r.old.relay.name+" down")
 	conns := r.connect(r.client, "a")
 	r.move()
@@ -272,7 +272,7 @@ func BenchmarkKeptDownload(b *testing.B) {
 	const size = 256 << 20
 	var direct, kept time.Duration
 	for b.Loop() {
-		r := newRelayRig(b, relayOptions{virtio: true})
+		r := newRig(b, rigOptions{virtio: true})
 		conns := r.connect(r.client, "a")
 		r.send(conns, string(downloadRequest))
 		measure := func() time.Duration {
@@ -285,7 +285,7 @@ func BenchmarkKeptDownload(b *testing.B) {
 		r.move()
 		kept += measure()
 	}
-	b.ReportMetric(float64(b.N*len(relayVIPs)*size)/1e6/direct.Seconds(), "direct-MB/s")
+	b.ReportMetric(float64(b.N*len(rigVIPs)*size)/1e6/direct.Seconds(), "direct-MB/s")
 	ratio := direct.Seconds() / kept.Seconds()
 	b.ReportMetric(ratio, "kept/direct")
 	if ratio < 0.1 {

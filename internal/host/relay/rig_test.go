@@ -27,38 +27,38 @@ import (
 	"github.com/quorate/quorate/vipctl/lan"
 )
 
-var relayVIPs = []netip.Addr{netip.MustParseAddr("192.0.2.200"), netip.MustParseAddr("2001:db8::200")}
+var rigVIPs = []netip.Addr{netip.MustParseAddr("192.0.2.200"), netip.MustParseAddr("2001:db8::200")}
 
-// relayOptions selects how the two hosts of a relayRig are set up.
-type relayOptions struct {
+// rigOptions selects how the two hosts of a rig are set up.
+type rigOptions struct {
 	virtio    bool // their NICs behave like virtio
 	bridge    bool // the VIPs are on a bridge, with br_netfilter
 	container bool // the service is behind a published port
 }
 
-// A relayRig has two hosts and a router on one LAN, and a client behind the router. The test plays
+// A rig has two hosts and a router on one LAN, and a client behind the router. The test plays
 // the part of the daemons. The VIPs start on the host old.
-type relayRig struct {
+type rig struct {
 	t                   testing.TB
 	lan, router, client *nstest.Host
-	old, next           *relayHost
+	old, next           *rigHost
 	stopPolling         func()
 }
 
-// A relayHost serves port 80. It greets with its name, and then echoes. After it has received
+// A rigHost serves port 80. It greets with its name, and then echoes. After it has received
 // downloadRequest it sends data without end.
-type relayHost struct {
+type rigHost struct {
 	*nstest.Host
 	link   string
 	fence  *fence.Fence
 	kernel *kernel.Kernel
-	relay  *ConnRelay
+	relay  *Relay
 }
 
 const downloadRequest = 'D'
 
-func newRelayRig(t testing.TB, opt relayOptions) *relayRig {
-	r := &relayRig{t: t, lan: nstest.New(t), router: nstest.New(t), client: nstest.New(t)}
+func newRig(t testing.TB, opt rigOptions) *rig {
+	r := &rig{t: t, lan: nstest.New(t), router: nstest.New(t), client: nstest.New(t)}
 	nstest.Connect(t, r.router, "eth0", r.lan, "router")
 	nstest.Connect(t, r.router, "far", r.client, "eth0")
 	r.sh(r.lan, "ip link add br0 up type bridge mcast_snooping 0; ip link set router master br0")
@@ -81,7 +81,7 @@ func newRelayRig(t testing.TB, opt relayOptions) *relayRig {
 const enableForwarding = "echo 1 >/proc/sys/net/ipv4/ip_forward; echo 1 >/proc/sys/net/ipv6/conf/all/forwarding"
 
 // sh runs a shell script in a namespace.
-func (r *relayRig) sh(h *nstest.Host, script string) {
+func (r *rig) sh(h *nstest.Host, script string) {
 	r.t.Helper()
 	h.Run(r.t, func() error {
 		if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
@@ -91,8 +91,8 @@ func (r *relayRig) sh(h *nstest.Host, script string) {
 	})
 }
 
-func (r *relayRig) addHost(name string, number int, opt relayOptions) *relayHost {
-	t, h, port := r.t, &relayHost{Host: nstest.New(r.t), link: "eth0"}, "port-"+name
+func (r *rig) addHost(name string, number int, opt rigOptions) *rigHost {
+	t, h, port := r.t, &rigHost{Host: nstest.New(r.t), link: "eth0"}, "port-"+name
 	if opt.virtio {
 		cable := must.Get(virtionic.Connect(h.Do, "eth0", r.lan.Do, port))(t)
 		t.Cleanup(func() { cable.Close() })
@@ -124,25 +124,25 @@ func (r *relayRig) addHost(name string, number int, opt relayOptions) *relayHost
 		}
 		return err
 	})
-	h.relay = NewConnRelay(h.fence, h.kernel, "abc123")
+	h.relay = New(h.fence, h.kernel, "abc123")
 	t.Cleanup(func() { must.Do(t, errors.Join(h.relay.Close(), h.fence.Close(), h.kernel.Close())) })
-	must.Do(t, errors.Join(h.fence.Attach("eth0"), h.fence.Attach(h.link), h.fence.SetBlocklist(relayVIPs),
+	must.Do(t, errors.Join(h.fence.Attach("eth0"), h.fence.Attach(h.link), h.fence.SetBlocklist(rigVIPs),
 		h.relay.Prepare()))
 	h.setUplinks(t, h.link)
 	return h
 }
 
 // setUplinks registers the host's uplinks, which include the named interfaces, with its fence.
-func (h *relayHost) setUplinks(t testing.TB, names ...string) {
+func (h *rigHost) setUplinks(t testing.TB, names ...string) {
 	t.Helper()
 	var uplinks []fence.Uplink
-	for _, l := range must.Get(h.kernel.Uplinks(relayVIPs, names))(t) {
+	for _, l := range must.Get(h.kernel.Uplinks(rigVIPs, names))(t) {
 		uplinks = append(uplinks, fence.Uplink{Index: l.Index, MAC: l.MAC, Proxies: l.Proxies, Private: l.Private})
 	}
 	must.Do(t, h.fence.SetUplinks(uplinks))
 }
 
-func (r *relayRig) addContainer(h *relayHost) *nstest.Host {
+func (r *rig) addContainer(h *rigHost) *nstest.Host {
 	container := nstest.New(r.t)
 	nstest.Connect(r.t, h.Host, "dock", container, "eth0")
 	r.sh(h.Host, enableForwarding+`
@@ -155,7 +155,7 @@ func (r *relayRig) addContainer(h *relayHost) *nstest.Host {
 	return container
 }
 
-func (r *relayRig) startService(h *nstest.Host, name string) {
+func (r *rig) startService(h *nstest.Host, name string) {
 	var l net.Listener
 	h.Run(r.t, func() (err error) {
 		// No TCP keepalives: an idle connection must be silent.
@@ -172,12 +172,12 @@ func (r *relayRig) startService(h *nstest.Host, name string) {
 				return
 			}
 			context.AfterFunc(r.t.Context(), func() { c.Close() })
-			go serveRelayClient(c, name)
+			go serveClient(c, name)
 		}
 	}()
 }
 
-func serveRelayClient(c net.Conn, name string) {
+func serveClient(c net.Conn, name string) {
 	defer c.Close()
 	buf := make([]byte, 1<<18)
 	_, err := io.WriteString(c, name)
@@ -191,37 +191,37 @@ func serveRelayClient(c net.Conn, name string) {
 	}
 }
 
-func (h *relayHost) vips() []vipctl.Address {
+func (h *rigHost) vips() []vipctl.Address {
 	return []vipctl.Address{
-		{Link: h.link, Prefix: netip.PrefixFrom(relayVIPs[0], 24)},
-		{Link: h.link, Prefix: netip.PrefixFrom(relayVIPs[1], 64)},
+		{Link: h.link, Prefix: netip.PrefixFrom(rigVIPs[0], 24)},
+		{Link: h.link, Prefix: netip.PrefixFrom(rigVIPs[1], 64)},
 	}
 }
 
-func (r *relayRig) serveVIPs(h *relayHost) {
-	must.Do(r.t, h.fence.SetUntil(relayVIPs, clock.Read().Boot+vipctl.Boottime(time.Hour)))
+func (r *rig) serveVIPs(h *rigHost) {
+	must.Do(r.t, h.fence.SetUntil(rigVIPs, clock.Read().Boot+vipctl.Boottime(time.Hour)))
 	must.Do(r.t, h.kernel.AddAddresses(h.vips(), time.Hour))
 	h.WaitForIPv6(r.t)
-	must.Do(r.t, lan.Of(h.kernel).Announce(h.link, relayVIPs))
+	must.Do(r.t, lan.Of(h.kernel).Announce(h.link, rigVIPs))
 }
 
 // move moves the VIPs from old to next in the order that the daemons use, and calls startPolling.
-func (r *relayRig) move() {
+func (r *rig) move() {
 	t := r.t
 	old := r.old
-	must.Do(t, old.fence.SetUntil(relayVIPs, 0))
+	must.Do(t, old.fence.SetUntil(rigVIPs, 0))
 	must.Do(t, old.relay.RetainConns(old.vips(), time.Hour))
 	r.takeOver()
 	r.startPolling()
 }
 
 // takeOver removes the VIPs from old, whose fence must be closed, and serves them on next.
-func (r *relayRig) takeOver() {
+func (r *rig) takeOver() {
 	t := r.t
 	old := r.old
 	r.sh(old.Host, fmt.Sprintf("ip addr del %s dev %[3]s; ip addr del %[2]s dev %[3]s",
 		old.vips()[0].Prefix, old.vips()[1].Prefix, old.link))
-	must.Do(t, old.fence.Delete(relayVIPs))
+	must.Do(t, old.fence.Delete(rigVIPs))
 	must.Do(t, r.next.relay.RelayToPrevious(r.next.vips(), time.Hour))
 	r.serveVIPs(r.next)
 }
@@ -229,28 +229,28 @@ func (r *relayRig) takeOver() {
 // startPolling polls the relay until the old host knows the new owner, and then sends keepalives
 // until stopPolling is called. It does not count connections in the background, because on a busy
 // machine that could delay a keepalive beyond its timeout.
-func (r *relayRig) startPolling() {
+func (r *rig) startPolling() {
 	t := r.t
 	old := r.old
 	nstest.Eventually(t, "the old host knows the new owner", func() bool {
 		_, _ = r.poll() // awaitCount checks the result
-		return old.fence.OwnerMAC(relayVIPs[0]) != nil && old.fence.OwnerMAC(relayVIPs[1]) != nil
+		return old.fence.OwnerMAC(rigVIPs[0]) != nil && old.fence.OwnerMAC(rigVIPs[1]) != nil
 	})
-	must.Do(t, old.relay.sendKeepalives(old.link, relayVIPs))
+	must.Do(t, old.relay.sendKeepalives(old.link, rigVIPs))
 	ctx, cancel := context.WithCancel(t.Context())
 	var poller sync.WaitGroup
 	r.stopPolling = func() { cancel(); poller.Wait() }
 	t.Cleanup(r.stopPolling)
 	poller.Go(func() {
 		for syncx.Sleep(ctx, 100*time.Millisecond) {
-			_ = old.relay.sendKeepalives(old.link, relayVIPs) // a failure shows as a reset
+			_ = old.relay.sendKeepalives(old.link, rigVIPs) // a failure shows as a reset
 		}
 	})
 }
 
 // poll calls PollRelay on the old host, bypassing its cache. A count is cached for twenty times as
 // long as it took, which on a busy machine can be minutes.
-func (r *relayRig) poll() (int, error) {
+func (r *rig) poll() (int, error) {
 	relay := r.old.relay
 	relay.countMu.Lock()
 	relay.nextCountAt = time.Time{}
@@ -259,7 +259,7 @@ func (r *relayRig) poll() (int, error) {
 }
 
 // awaitCount waits until the old host counts want connections.
-func (r *relayRig) awaitCount(want int) {
+func (r *rig) awaitCount(want int) {
 	r.t.Helper()
 	nstest.Eventually(r.t, fmt.Sprintf("the old host counts %d connections", want), func() bool {
 		n, err := r.poll()
@@ -268,10 +268,10 @@ func (r *relayRig) awaitCount(want int) {
 }
 
 // dial opens a connection from a host to each VIP.
-func (r *relayRig) dial(from *nstest.Host) (conns []*net.TCPConn) {
+func (r *rig) dial(from *nstest.Host) (conns []*net.TCPConn) {
 	r.t.Helper()
 	from.Run(r.t, func() error {
-		for _, vip := range relayVIPs {
+		for _, vip := range rigVIPs {
 			dialer := net.Dialer{Timeout: eventually.Slack, KeepAlive: -1}
 			c, err := dialer.Dial("tcp", netip.AddrPortFrom(vip, 80).String())
 			if err != nil {
@@ -286,14 +286,14 @@ func (r *relayRig) dial(from *nstest.Host) (conns []*net.TCPConn) {
 }
 
 // connect is like dial, and also waits for the greeting of the named host.
-func (r *relayRig) connect(from *nstest.Host, name string) []*net.TCPConn {
+func (r *rig) connect(from *nstest.Host, name string) []*net.TCPConn {
 	r.t.Helper()
 	conns := r.dial(from)
 	r.expect(conns, name)
 	return conns
 }
 
-func (r *relayRig) send(conns []*net.TCPConn, text string) {
+func (r *rig) send(conns []*net.TCPConn, text string) {
 	r.t.Helper()
 	for _, c := range conns {
 		must.Do(r.t, c.SetDeadline(time.Now().Add(eventually.Slack)))
@@ -301,7 +301,7 @@ func (r *relayRig) send(conns []*net.TCPConn, text string) {
 	}
 }
 
-func (r *relayRig) expect(conns []*net.TCPConn, want string) {
+func (r *rig) expect(conns []*net.TCPConn, want string) {
 	r.t.Helper()
 	for _, c := range conns {
 		must.Do(r.t, c.SetDeadline(time.Now().Add(eventually.Slack)))
@@ -312,14 +312,14 @@ func (r *relayRig) expect(conns []*net.TCPConn, want string) {
 	}
 }
 
-func (r *relayRig) echo(conns []*net.TCPConn, text string) {
+func (r *rig) echo(conns []*net.TCPConn, text string) {
 	r.t.Helper()
 	r.send(conns, text)
 	r.expect(conns, text)
 }
 
 // download reads n bytes from each connection.
-func (r *relayRig) download(conns []*net.TCPConn, n int) {
+func (r *rig) download(conns []*net.TCPConn, n int) {
 	r.t.Helper()
 	buf := make([]byte, 1<<18)
 	for _, c := range conns {
@@ -334,7 +334,7 @@ func (r *relayRig) download(conns []*net.TCPConn, n int) {
 }
 
 // expectReset waits, without sending anything, until the connections are reset.
-func (r *relayRig) expectReset(conns []*net.TCPConn) {
+func (r *rig) expectReset(conns []*net.TCPConn) {
 	r.t.Helper()
 	for _, c := range conns {
 		must.Do(r.t, c.SetDeadline(time.Now().Add(eventually.Slack)))

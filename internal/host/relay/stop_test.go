@@ -21,7 +21,7 @@ import (
 // group's client must still be reset.
 func TestInterruptedStopRelay(t *testing.T) {
 	t.Parallel()
-	r := newRelayRig(t, relayOptions{container: true}) // only an abort resets these clients
+	r := newRig(t, rigOptions{container: true}) // only an abort resets these clients
 	old, returning, staying := r.old, r.old.vips()[:1], r.old.vips()[1:]
 	conns := r.connect(r.client, "a")
 	r.move()
@@ -45,7 +45,7 @@ func TestInterruptedStopRelay(t *testing.T) {
 		stops.Go(func() {
 			defer close(done)
 			if n, err := old.relay.StopRelay(ctx, old.vips()[i:i+1]); n != 1 || err != nil {
-				t.Errorf("StopRelay(%s) = %d, %v; want 1", relayVIPs[i], n, err)
+				t.Errorf("StopRelay(%s) = %d, %v; want 1", rigVIPs[i], n, err)
 			}
 		})
 		awaitSignal(t, started, "the abort starts")
@@ -61,10 +61,10 @@ func TestInterruptedStopRelay(t *testing.T) {
 		t.Fatalf("parked VIPs: %v; want only %s", parked, staying[0].Prefix.Addr())
 	}
 
-	must.Do(t, r.next.fence.SetUntil(relayVIPs[:1], 0))
-	must.Do(t, old.fence.SetUntil(relayVIPs[:1], clock.Read().Boot+vipctl.Boottime(time.Hour)))
+	must.Do(t, r.next.fence.SetUntil(rigVIPs[:1], 0))
+	must.Do(t, old.fence.SetUntil(rigVIPs[:1], clock.Read().Boot+vipctl.Boottime(time.Hour)))
 	must.Do(t, old.kernel.AddAddresses(returning, time.Hour))
-	must.Do(t, lan.Of(old.kernel).Announce(old.link, relayVIPs[:1]))
+	must.Do(t, lan.Of(old.kernel).Announce(old.link, rigVIPs[:1]))
 	fresh := r.dial(r.client)[:1]
 	r.expect(fresh, "a")
 
