@@ -36,21 +36,20 @@ func findBlockingSettings(doc fsm.Document, k *kernel.Kernel) []nodestatus.Setti
 	})
 }
 
-// Get returns the settings of this host that would keep clients from reaching the VIPs in n's
-// current cluster configuration. It returns nil on a witness and with "election: vrrp".
-func (s *SettingsCache) Get(n *Node) []nodestatus.SettingStatus {
-	if n.Config.Role == fsm.Witness || n.Config.Election == config.ElectVRRP {
+// Get returns the settings of this host that would keep clients from reaching the VIPs in doc, the
+// current cluster configuration. It returns nil on a witness.
+func (s *SettingsCache) Get(cfg *config.Config, doc fsm.Document, k *kernel.Kernel) []nodestatus.SettingStatus {
+	if cfg.Role == fsm.Witness {
 		return nil
 	}
-	doc := n.Document()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.cachedAt.IsZero() || time.Since(s.cachedAt) >= settingsCacheTTL || s.revision != doc.Revision {
 		s.cachedAt = time.Now()
 		s.revision = doc.Revision
-		s.problems = findBlockingSettings(doc, n.Kernel)
-		s.problems = append(s.problems, findSourceNAT(n.Config, doc, func(dst netip.AddrPort) netip.Addr {
-			source, _ := traffic.TranslatedSource(n.Kernel, n.Config.Address, dst) // on an error, report nothing
+		s.problems = findBlockingSettings(doc, k)
+		s.problems = append(s.problems, findSourceNAT(cfg, doc, func(dst netip.AddrPort) netip.Addr {
+			source, _ := traffic.TranslatedSource(k, cfg.Address, dst) // on an error, report nothing
 			return source
 		})...)
 	}

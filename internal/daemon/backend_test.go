@@ -17,7 +17,7 @@ import (
 // The metrics receive every transition if the configuration file has an address for them.
 func TestTransitionListeners(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
-	n := newNode(Options{Config: &config.Config{Node: "n1", Cluster: "prod"}, Log: log})
+	n := newLiveNode(Options{Config: &config.Config{Node: "n1", Cluster: "prod"}, Log: log}, nil)
 	transitionListeners{n}.Transition(core.Transition{Group: "web", To: "active", Reason: "first"})
 	n.metrics = metrics.New(metrics.Source{
 		Status: func(context.Context) (nodestatus.Status, error) {

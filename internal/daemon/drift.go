@@ -68,46 +68,37 @@ func (m *driftMonitor) compare(st *fsm.State) (*nodestatus.UnappliedFile, drift.
 
 // loadDriftBaseline restores the baseline of the previous run. It must be called before the first
 // comparison.
-func (n *node) loadDriftBaseline() {
-	baseline, err := drift.Load(n.Config.DataDir)
+func (m *membership) loadDriftBaseline() {
+	baseline, err := drift.Load(m.node.cfg.DataDir)
 	if err != nil {
-		n.Log.Warn("ignoring the saved configuration baseline", "error", err)
+		m.node.log.Warn("ignoring the saved configuration baseline", "error", err)
 	}
-	n.drift.baseline = baseline
+	m.drift.baseline = baseline
 }
 
 // watchDrift logs unapplied edits and saves each new baseline, until ctx is done.
-func (n *node) watchDrift(ctx context.Context) error {
-	saved, _ := drift.Load(n.Config.DataDir) // loadDriftBaseline has logged any error
+func (m *membership) watchDrift(ctx context.Context) error {
+	saved, _ := drift.Load(m.node.cfg.DataDir) // loadDriftBaseline has logged any error
 	logged := ""
 	for ctx.Err() == nil {
 		select {
-		case <-n.drift.changed:
+		case <-m.drift.changed:
 			syncx.Sleep(ctx, driftSettleTime)
 		case <-ctx.Done():
 		}
-		unapplied, baseline := n.drift.compare(n.Member.Raft().State())
+		unapplied, baseline := m.drift.compare(m.node.member.Raft().State())
 		if baseline.Cluster != saved.Cluster || baseline.Revision != saved.Revision {
-			if err := baseline.Save(n.Config.DataDir); err != nil {
-				n.Log.Warn("cannot save the configuration baseline", "error", err)
+			if err := baseline.Save(m.node.cfg.DataDir); err != nil {
+				m.node.log.Warn("cannot save the configuration baseline", "error", err)
 			} else {
 				saved = baseline
 			}
 		}
 		problem := diagnose.DescribeUnappliedFile(unapplied)
 		if problem != "" && problem != logged {
-			n.Log.Warn(problem)
+			m.node.log.Warn(problem)
 		}
 		logged = problem
 	}
 	return nil
-}
-
-// onDocument is called with the cluster configuration of each new state, before the agent acts on
-// that state.
-func (n *node) onDocument(doc fsm.Document) {
-	if doc.Revision != n.services.revision {
-		n.drift.changed.Notify()
-	}
-	n.services.onConfig(doc)
 }

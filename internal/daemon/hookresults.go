@@ -19,7 +19,7 @@ const hookReportInterval = time.Second
 
 // reportHookResults keeps the hook failures in the replicated state in step with the results on
 // this node, so that every node shows them and the history records them.
-func (n *node) reportHookResults(ctx context.Context) error {
+func (n *memberNode) reportHookResults(ctx context.Context) error {
 	for {
 		select {
 		case <-n.services.hooks.ResultsChanged():
@@ -34,29 +34,25 @@ func (n *node) reportHookResults(ctx context.Context) error {
 // syncHookResults commits the hook results that the replicated state lacks. It returns true if it
 // must be called again. That is also the case while a hook has failed, because a new assignment to
 // this node or a higher format version then requires another report.
-func (n *node) syncHookResults(ctx context.Context) (again bool) {
+func (n *memberNode) syncHookResults(ctx context.Context) (again bool) {
 	results := n.services.hooks.ActiveResults()
-	report := n.Member.Raft().State().ReportHooks(n.Member.Self().ID, results)
+	report := n.member.Raft().State().ReportHooks(n.member.Self().ID, results)
 	if report == nil {
 		return slices.ContainsFunc(slices.Collect(maps.Values(results)),
 			func(failure string) bool { return failure != "" })
 	}
 	ctx, cancel := context.WithTimeout(ctx, api.AdminTimeout)
 	defer cancel()
-	if err := n.Agent.Commit(ctx, fsm.Command{Report: report}); err != nil {
-		n.Log.Debug("cannot record hook results, retrying", "error", err)
+	if err := n.agent.Commit(ctx, fsm.Command{Report: report}); err != nil {
+		n.log.Debug("cannot record hook results, retrying", "error", err)
 	}
 	return true
 }
 
 // describeHooks adds the failures of active hooks to a status. This node's own results take
-// precedence, because the replicated state lags behind them.
-func (n *node) describeHooks(s *nodestatus.Status) {
+// precedence, because the replicated state lags behind them. Without a cluster, state is empty.
+func (n *node) describeHooks(s *nodestatus.Status, state *fsm.State) {
 	results := n.services.hooks.ActiveResults()
-	state := &fsm.State{}
-	if n.Member != nil {
-		state = n.Member.Raft().State()
-	}
 	for i := range s.VIPs {
 		v := &s.VIPs[i]
 		v.HookFailure = state.HookFailure(v.Name)

@@ -10,7 +10,8 @@ import (
 )
 
 // A queueMonitor reports to the agent how long frames can wait in transmit queues after they have
-// passed the BPF packet filter that enforces leases.
+// passed the fence. A standalone VRRP router needs none, because other routers do not wait for its
+// queues to drain before taking over.
 type queueMonitor struct {
 	n *node
 	// queuesChanged is signalled when a queueing discipline changes, and linksChanged when an
@@ -19,18 +20,22 @@ type queueMonitor struct {
 	hasSlowQueue                bool // the last measurement found a queue that delays frames
 }
 
+func newQueueMonitor(n *node) *queueMonitor {
+	return &queueMonitor{n: n, queuesChanged: syncx.NewSignal(), linksChanged: syncx.NewSignal()}
+}
+
 // measure determines the queue delays of all interfaces and posts them to the agent. After startup
 // only run may call it.
 func (m *queueMonitor) measure() {
-	waits, err := traffic.QueueDelays(m.n.Kernel)
+	delays, err := traffic.QueueDelays(m.n.kernel)
 	if err != nil {
-		m.n.Log.Warn("failed to read the interfaces' transmit queues; using the last known values", "error", err)
+		m.n.log.Warn("failed to read the interfaces' transmit queues; using the last known values", "error", err)
 		return
 	}
-	if len(waits) > 0 || m.hasSlowQueue {
-		m.n.post(core.QueueDelaysChanged{Delays: waits})
+	if len(delays) > 0 || m.hasSlowQueue {
+		m.n.post(core.QueueDelaysChanged{Delays: delays})
 	}
-	m.hasSlowQueue = len(waits) > 0
+	m.hasSlowQueue = len(delays) > 0
 }
 
 // run measures the delay of the transmit queues whenever a queueing discipline changes. While a
@@ -57,14 +62,12 @@ func (m *queueMonitor) run(ctx context.Context) error {
 // watchQueues subscribes to changes of queueing disciplines, and resubscribes after an error, until
 // ctx is cancelled.
 func (m *queueMonitor) watchQueues(ctx context.Context) error {
-	// A standalone VRRP router need not watch its transmit queues, because other routers do not
-	// wait for them to drain before taking over.
-	for !m.n.isStandalone() && ctx.Err() == nil {
-		err := traffic.WatchQueues(ctx, m.n.Kernel, m.queuesChanged.Notify)
+	for ctx.Err() == nil {
+		err := traffic.WatchQueues(ctx, m.n.kernel, m.queuesChanged.Notify)
 		if ctx.Err() != nil {
 			return nil
 		}
-		m.n.Log.Warn("queueing discipline changes may be detected late", "error", err)
+		m.n.log.Warn("queueing discipline changes may be detected late", "error", err)
 		syncx.Sleep(ctx, fenceCheckInterval)
 	}
 	return nil

@@ -6,13 +6,18 @@ import (
 	"encoding/hex"
 	"path/filepath"
 
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/announce/vrrpspeaker"
+	"github.com/quorate/quorate/internal/cluster"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/daemon/shadow"
 	"github.com/quorate/quorate/internal/daemon/shadow/observer"
 	"github.com/quorate/quorate/internal/host"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/token/witnesstoken"
+	"github.com/quorate/quorate/vipctl/kernel"
 )
 
 const (
@@ -31,15 +36,14 @@ const (
 func Shadow(ctx context.Context, opt Options) (shadow.Report, error) {
 	opt.Config = ShadowConfig(opt.Config)
 	opt.Log = opt.Log.With("shadow", true)
-	n := newNode(opt)
-	// The observer records actions instead of changing the host.
-	n.Shadow, n.shadow = true, observer.New(n.Node)
-	err := n.open()
-	if err == nil {
-		err = n.run(ctx)
+	n := newShadowNode(opt)
+	var err error
+	if opt.Config.Election == config.ElectVRRP {
+		err = newShadowStandalone(n).run(ctx)
+	} else {
+		err = newShadowMember(n).run(ctx)
 	}
-	n.close()
-	return n.shadow.Report(), err
+	return n.observer.Report(), err
 }
 
 // ShadowConfig derives the configuration of a shadow node from base. The shadow has its own cluster
@@ -66,38 +70,145 @@ func ShadowConfig(base *config.Config) *config.Config {
 	return &c
 }
 
-// openObserver initialises the components that can run without changing the host.
-func (n *node) openObserver() (err error) {
-	n.Kernel.SetVIPFunc(n.isVIP)
-	n.macs = host.NewVMACManager(nil, n.tag, n.Document, n.attachFence, n.Log)
-	cfg := n.speakerConfig()
-	cfg.OnAdvert = n.shadow.OnAdvert
-	if !n.isStandalone() {
-		// Drop received adverts, except on a standalone router. A shadow cluster predicts which
-		// node would own each group if the current failover software were stopped everywhere, so it
-		// must ignore that software's adverts. A standalone router, however, knows its peers only
-		// through adverts, so it treats them as if quorate daemons had sent them.
-		cfg.Post = func(ev core.Event) {
-			if _, advert := ev.(core.AdvertReceived); !advert {
-				n.post(ev)
-			}
-		}
-	}
-	n.Speaker, err = vrrpspeaker.New(cfg)
-	return err
+// A shadowNode is a node whose observer records the agent's actions instead of carrying them out.
+type shadowNode struct {
+	*node
+	observer *observer.Observer
 }
 
-func (n *node) logShadowStartup() {
-	if n.isStandalone() {
-		n.Log.Info("quorate started in shadow mode: it changes nothing on this host and sends nothing",
-			"version", n.Version,
-			"node", n.Config.Node, "socket", n.Config.Socket)
-		return
+func newShadowNode(opt Options) *shadowNode {
+	n := newNode(opt)
+	n.admin.Shadow = true
+	return &shadowNode{node: n, observer: observer.New(n.cfg, n.document, n.log)}
+}
+
+// openObserver initialises the components that can run without changing the host, and returns an
+// agent configuration that uses them. See openSpeaker for speaker.
+func (n *shadowNode) openObserver(speaker vrrpspeaker.Config) (agent.Config, error) {
+	a, err := n.openKernel()
+	if err != nil {
+		return a, err
 	}
-	n.Log.Info("quorate started in shadow mode: it changes nothing on this host and communicates only with other shadow nodes",
-		"version", n.Version, "cluster", n.Config.Cluster, "node", n.Config.Node, "address", n.Config.Address,
-		"socket", n.Config.Socket, "data_dir", n.Config.DataDir)
-	if n.isClusterFormed() {
-		n.compareClusterConfig(n.Config)
+	n.kernel.SetVIPFunc(n.isVIP)
+	n.macs = host.NewVMACManager(nil, n.tag, n.document, attachNoFence, n.log)
+	speaker.OnAdvert = n.observer.OnAdvert
+	if err := n.openSpeaker(speaker); err != nil {
+		return a, err
 	}
+	a.Fence = agent.Nop{}
+	a.Host = n.observer.Host(host.New(host.Config{Kernel: n.kernel, VMACs: n.macs}))
+	a.VRRP = observer.ListenOnly(n.speaker)
+	a.Hooks = n.observer
+	return a, nil
+}
+
+// shadowTasks returns the tasks that every shadowNode runs, including commonTasks.
+func (n *shadowNode) shadowTasks() []cluster.Task {
+	// quorate only observes, so a removed address belongs to the other failover software.
+	onAddressGone := func(a kernel.AddressGone) { n.observer.OnAddressRemoved(a.Link, a.Addr) }
+	compare := func(ctx context.Context) { n.observer.Compare(ctx, n.agent, n.kernel) }
+	return append(n.commonTasks(nil, onAddressGone),
+		cluster.Task{Name: "shadow", Run: cluster.Periodic(observer.CompareInterval, compare)})
+}
+
+// A shadowStandalone is a plain VRRP router (election: vrrp) in shadow mode.
+type shadowStandalone struct{ *shadowNode }
+
+func newShadowStandalone(base *shadowNode) *shadowStandalone {
+	n := &shadowStandalone{base}
+	n.describe = n.describeStatus
+	return n
+}
+
+// run runs the router from startup to shutdown.
+func (n *shadowStandalone) run(ctx context.Context) error {
+	defer n.closeSockets()
+	// A standalone router knows its peers only through adverts, so it treats those of the current
+	// failover software as if quorate daemons had sent them.
+	a, err := n.openObserver(vrrpspeaker.Config{Post: n.post})
+	if err != nil {
+		return err
+	}
+	n.newStandaloneAgent(a)
+	if err := n.listenAPI(); err != nil {
+		return err
+	}
+	stopHooks := n.start(ctx)
+	defer stopHooks()
+	n.log.Info("quorate started in shadow mode: it changes nothing on this host and sends nothing",
+		"version", n.opt.Version, "node", n.cfg.Node, "socket", n.cfg.Socket)
+	return cluster.RunAgent(ctx, n.agent, n.shadowTasks()...)
+}
+
+func (n *shadowStandalone) describeStatus(s *nodestatus.Status) {
+	n.describeHooks(s, &fsm.State{})
+	s.VRRPReceived = n.speaker.Counts()
+	n.observer.AnnotateStatus(s)
+}
+
+// A shadowMember is a node of a shadow cluster.
+type shadowMember struct {
+	*shadowNode
+	membership *membership
+}
+
+func newShadowMember(base *shadowNode) *shadowMember {
+	n := &shadowMember{shadowNode: base, membership: newMembership(base.node)}
+	n.describe = n.describeStatus
+	return n
+}
+
+// run runs the node from startup to shutdown.
+func (n *shadowMember) run(ctx context.Context) error {
+	defer n.close()
+	if err := n.open(); err != nil {
+		return err
+	}
+	tasks := append(n.shadowTasks(), n.membership.reloadSecretsTask())
+	stopHooks := n.start(ctx)
+	defer stopHooks()
+	n.log.Info("quorate started in shadow mode: it changes nothing on this host and communicates only with other shadow nodes",
+		"version", n.opt.Version, "cluster", n.cfg.Cluster, "node", n.cfg.Node, "address", n.cfg.Address,
+		"socket", n.cfg.Socket, "data_dir", n.cfg.DataDir)
+	return n.member.Run(ctx, tasks...)
+}
+
+// open initialises all components and returns the first error.
+func (n *shadowMember) open() error {
+	if err := n.membership.open(); err != nil {
+		return err
+	}
+	a, err := n.openObserver(vrrpspeaker.Config{Post: n.postExceptAdverts, MaxFailoverTime: n.membership.maxFailover()})
+	if err != nil {
+		return err
+	}
+	if err := n.membership.join(a, nil); err != nil {
+		return err
+	}
+	return n.listenAPI()
+}
+
+// postExceptAdverts is like post, but drops received adverts. A shadow cluster predicts which node
+// would own each group if the current failover software were stopped everywhere, so it must ignore
+// that software's adverts.
+func (n *shadowMember) postExceptAdverts(ev core.Event) {
+	if _, isAdvert := ev.(core.AdvertReceived); !isAdvert {
+		n.post(ev)
+	}
+}
+
+// close releases the resources that open acquired and the tasks did not release.
+func (n *shadowMember) close() {
+	n.closeSockets()
+	n.membership.close()
+}
+
+func (n *shadowMember) describeStatus(s *nodestatus.Status) {
+	n.membership.describeCluster(s)
+	n.describeHooks(s, n.member.Raft().State())
+	s.NodeAddressMissing = n.membership.nodeAddressProblem()
+	s.Settings = n.membership.blockingSettings()
+	n.membership.describeSecrets(s)
+	s.VRRPReceived = n.speaker.Counts()
+	n.observer.AnnotateStatus(s)
 }

@@ -148,9 +148,7 @@ func newWatcher(k lanKernel, doc func() fsm.Document, post func(core.Event), log
 // SetPeerSender sets the function that sends neighbour lists to the other nodes. It must be called
 // before Run.
 func (w *Watcher) SetPeerSender(send func(payload []byte)) {
-	if w != nil {
-		w.sendToPeers = send
-	}
+	w.sendToPeers = send
 }
 
 // SetHeld records whether the addresses are held on this host, and wakes Run if that has changed.
@@ -274,9 +272,6 @@ func (w *Watcher) neighbourTable(link string, now election.Instant) (vipctl.Segm
 // HandlePeerNeighbours merges a neighbour list received from a peer into the cache, or queues a
 // message about VIP probes. It does not block.
 func (w *Watcher) HandlePeerNeighbours(from netip.AddrPort, payload []byte) {
-	if w == nil {
-		return
-	}
 	if len(payload) > 0 && payload[0] == vipMessageMarker {
 		if err := w.vipInbox.receive(w.now(), payload[1:]); err != nil && w.logLimit.Allow("probes of "+from.String()) {
 			w.log.Warn("dropped a malformed message", "from", from, "error", err)
@@ -297,9 +292,6 @@ func (w *Watcher) HandlePeerNeighbours(from netip.AddrPort, payload []byte) {
 
 // NeighbourCount expires old entries and returns the number of neighbours that the cluster knows.
 func (w *Watcher) NeighbourCount() int {
-	if w == nil {
-		return 0
-	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.neighbourCache.Expire(w.now())

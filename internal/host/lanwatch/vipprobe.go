@@ -208,9 +208,6 @@ func helloTagsByNode(st nodestatus.Status) map[string]hello.Tag {
 
 // AnnotateStatus adds to each group in st the nodes whose probes of its VIPs go unanswered.
 func (w *Watcher) AnnotateStatus(st *nodestatus.Status) {
-	if w == nil {
-		return
-	}
 	h := w.hellos.Load()
 	if h == nil {
 		return

@@ -15,8 +15,8 @@ import (
 // Host returns an agent.Host that changes nothing, and uses d to look up interfaces.
 func (o *Observer) Host(d linkResolver) agent.Host { return noopHost{linkResolver: d, observer: o} }
 
-// Speaker returns an agent.VRRPSpeaker that receives adverts and sends none.
-func (o *Observer) Speaker() agent.VRRPSpeaker { return listenOnlySpeaker{o.n.Speaker} }
+// ListenOnly returns an agent.VRRPSpeaker that receives adverts through s and sends none.
+func ListenOnly(s *vrrpspeaker.Speaker) agent.VRRPSpeaker { return listenOnlySpeaker{s} }
 
 // A linkResolver provides the read-only host operations that a shadow node needs.
 type linkResolver interface {

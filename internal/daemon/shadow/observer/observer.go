@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
-	"github.com/quorate/quorate/internal/admin"
+	"github.com/quorate/quorate/internal/agent"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/api"
 	"github.com/quorate/quorate/internal/config"
@@ -20,6 +20,7 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl"
+	"github.com/quorate/quorate/vipctl/kernel"
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
@@ -29,7 +30,9 @@ const CompareInterval = time.Second
 // An Observer records a shadow node's decisions instead of carrying them out, and compares them
 // with the actual state. Its methods are safe for concurrent use.
 type Observer struct {
-	n          *admin.Node
+	cluster    string
+	doc        func() fsm.Document
+	log        *slog.Logger
 	standalone bool // the node is a plain VRRP router (election: vrrp)
 	startedAt  time.Time
 
@@ -39,16 +42,19 @@ type Observer struct {
 	linkByAddr map[netip.Prefix]string
 }
 
-// New returns the Observer for n. Only n.Config needs to be set at this point.
-func New(n *admin.Node) *Observer {
+// New returns the Observer of the node with the configuration cfg. doc returns the current cluster
+// configuration.
+func New(cfg *config.Config, doc func() fsm.Document, log *slog.Logger) *Observer {
 	o := &Observer{
-		n:          n,
-		standalone: n.Config.Election == config.ElectVRRP,
+		cluster:    cfg.Cluster,
+		doc:        doc,
+		log:        log,
+		standalone: cfg.Election == config.ElectVRRP,
 		startedAt:  time.Now(),
 		nodes:      map[netip.Addr]string{},
 		linkByAddr: map[netip.Prefix]string{},
 	}
-	o.ledger = shadow.New(o.startedAt, n.Config.Node, o.standalone, func(a netip.Addr) string {
+	o.ledger = shadow.New(o.startedAt, cfg.Node, o.standalone, func(a netip.Addr) string {
 		return o.nodes[a.WithZone("")]
 	})
 	return o
@@ -59,7 +65,7 @@ func New(n *admin.Node) *Observer {
 func (o *Observer) OnAddressRemoved(link string, addr netip.Addr) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, g := range o.n.Document().Groups {
+	for _, g := range o.doc().Groups {
 		if belongsToGroup(g, link, addr) {
 			o.ledger.RecordAddressRemoved(g.Name)
 		}
@@ -76,16 +82,16 @@ func belongsToGroup(g fsm.Group, link string, addr netip.Addr) bool {
 }
 
 // Compare compares the actual and the predicted owner of each group once, and logs any changes.
-func (o *Observer) Compare(ctx context.Context) {
-	st, err := o.n.Agent.Status(ctx)
+func (o *Observer) Compare(ctx context.Context, node *agent.Agent, k *kernel.Kernel) {
+	st, err := node.Status(ctx)
 	if err != nil {
 		return // the agent has stopped
 	}
-	doc := o.n.Document()
-	ours := slicesx.Set(doc.Addrs())
-	local, err := o.n.Kernel.UnmanagedAddresses(func(a netip.Addr) bool { return ours[a] })
+	doc := o.doc()
+	isVIP := slicesx.Set(doc.Addrs())
+	local, err := k.UnmanagedAddresses(func(a netip.Addr) bool { return isVIP[a] })
 	if err != nil {
-		o.n.Log.Warn("failed to read this host's addresses", "error", err)
+		o.log.Warn("failed to read this host's addresses", "error", err)
 		return
 	}
 	o.mu.Lock()
@@ -153,7 +159,7 @@ func (o *Observer) logVerdict(s shadow.GroupReport) {
 			predicted = "another router"
 		}
 	}
-	o.n.Log.Log(context.Background(), level, text, "group", s.Group, "really", s.ActualOwner, "quorate", predicted)
+	o.log.Log(context.Background(), level, text, "group", s.Group, "really", s.ActualOwner, "quorate", predicted)
 }
 
 // OnAdvert records a received advert, even one that quorate would reject.
@@ -178,9 +184,9 @@ func (o *Observer) Transition(t core.Transition) {
 	switch {
 	case t.To == t.From:
 	case t.To == nodestatus.GroupActive:
-		o.n.Log.Info("would take over the group", "group", t.Group, "addresses", addrs, "reason", t.Reason)
+		o.log.Info("would take over the group", "group", t.Group, "addresses", addrs, "reason", t.Reason)
 	case t.From == nodestatus.GroupActive:
-		o.n.Log.Info("would release the group", "group", t.Group, "addresses", addrs, "reason", t.Reason, "to", t.To)
+		o.log.Info("would release the group", "group", t.Group, "addresses", addrs, "reason", t.Reason, "to", t.To)
 	}
 }
 
@@ -208,6 +214,6 @@ func (o *Observer) Report() shadow.Report {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	r := o.ledger.Report(time.Now())
-	r.Cluster = o.n.Config.Cluster
+	r.Cluster = o.cluster
 	return r
 }

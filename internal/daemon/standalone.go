@@ -1,0 +1,89 @@
+package daemon
+
+import (
+	"context"
+	"slices"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/cluster"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/host"
+	"github.com/quorate/quorate/internal/nodestatus"
+)
+
+// A standaloneNode is a plain VRRP router (election: vrrp). It has no cluster and no leases, and
+// therefore no fence.
+type standaloneNode struct{ *liveNode }
+
+func newStandaloneNode(opt Options) *standaloneNode {
+	n := &standaloneNode{}
+	n.liveNode = newLiveNode(opt, n.compareDocument)
+	n.describe = n.describeStatus
+	return n
+}
+
+// run runs the router from startup to shutdown.
+func (n *standaloneNode) run(ctx context.Context) error {
+	defer n.close()
+	if err := n.open(); err != nil {
+		return err
+	}
+	if err := n.serve(ctx); err != nil {
+		return err
+	}
+	return host.RemoveStaleInterfaces(n.kernel, n.tag)
+}
+
+// open initialises all components and returns the first error.
+func (n *standaloneNode) open() error {
+	a, err := n.openKernel()
+	if err != nil {
+		return err
+	}
+	if err := n.lockHost(func(int) bool { return false }); err != nil {
+		return err
+	}
+	if err := n.cleanUpWithoutFence(); err != nil {
+		return err
+	}
+	if err := n.openHost(&a, nil, 0); err != nil {
+		return err
+	}
+	n.newStandaloneAgent(a)
+	if err := n.listenAPI(); err != nil {
+		return err
+	}
+	n.newWebServer(n.metricsSource())
+	return nil
+}
+
+// serve runs all tasks until the agent has released all groups and stopped, or a task fails.
+func (n *standaloneNode) serve(ctx context.Context) error {
+	tasks := slices.Concat(n.commonTasks(nil, n.onAddressGone), n.liveTasks())
+	stopHooks := n.start(ctx)
+	defer stopHooks()
+	n.log.Warn("quorate started as a standalone VRRP router: a single owner is not guaranteed",
+		"version", n.opt.Version, "node", n.cfg.Node)
+	return cluster.RunAgent(ctx, n.agent, tasks...)
+}
+
+// close releases the resources that open acquired and serve did not release.
+func (n *standaloneNode) close() {
+	n.unlockHost()
+	n.closeSockets()
+}
+
+func (n *standaloneNode) describeStatus(s *nodestatus.Status) {
+	s.Problems = append(s.Problems, n.reloader.lastProblems()...)
+	n.describeHooks(s, &fsm.State{})
+	s.Problems = append(s.Problems, n.web.Problems()...)
+	s.Problems = append(s.Problems, n.otherClusters.Problems()...)
+	n.describeLAN(s)
+}
+
+// compareDocument implements reloader.compareDocument. A router reads its groups, health checks and
+// hooks only at startup.
+func (n *standaloneNode) compareDocument(file *config.Config) []string {
+	return n.reloader.requireRestart(file.Document, "the active ones",
+		"restart the daemon; another router takes over its groups in the meantime")
+}
