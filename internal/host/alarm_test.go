@@ -14,22 +14,22 @@ func TestAlarm(t *testing.T) {
 	a := must.Get(NewAlarm())(t)
 	began := clock.Now()
 	a.Set(began.Add(time.Hour))
-	for _, at := range []time.Duration{5 * time.Millisecond, 5 * time.Millisecond, 10 * time.Millisecond, -time.Hour,
-		-time.Hour} {
+	const ms = time.Millisecond
+	for _, at := range []time.Duration{5 * ms, 5 * ms, 10 * ms, -time.Hour, -time.Hour} {
 		a.Set(began.Add(at))
 		a.Set(began.Add(at))
 		if !a.Wait() {
-			t.Fatal("it ended")
+			t.Fatalf("Wait() with the alarm set to %v after the start = false, want true", at)
 		}
 		if now := clock.Now(); now.Before(began.Add(at)) {
-			t.Errorf("set to %v after the start, it woke after %v", at, now.Sub(began))
+			t.Errorf("the alarm fired %v after the start, want no earlier than %v", now.Sub(began), at)
 		}
 	}
-	ended := make(chan bool)
-	go func() { ended <- a.Wait() }()
+	fired := make(chan bool)
+	go func() { fired <- a.Wait() }()
 	a.Close()
-	if <-ended {
-		t.Error("it woke somebody after Close")
+	if <-fired {
+		t.Error("Wait() after Close = true, want false")
 	}
 	a.Set(clock.Now()) // this must do nothing
 }

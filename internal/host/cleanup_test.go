@@ -18,21 +18,20 @@ func TestLockFence(t *testing.T) {
 	unlock, err := LockFence(cluster)
 	must.Do(t, err)
 	if _, err := LockFence(cluster); err == nil || !strings.Contains(err.Error(), "another quorate process") {
-		t.Fatalf("locked twice: %v", err)
+		t.Fatalf("LockFence while the lock is held = %v, want an error that mentions another quorate process", err)
 	}
-	other, err := LockFence(cluster + "-other")
+	unlockOther, err := LockFence(cluster + "-other")
 	must.Do(t, err)
-	other()
+	unlockOther()
 	unlock()
-	again, err := LockFence(cluster)
+	unlock, err = LockFence(cluster)
 	if err != nil {
-		t.Fatalf("after the unlock: %v", err)
+		t.Fatalf("LockFence after the lock was released = %v, want no error", err)
 	}
-	again()
+	unlock()
 }
 
-// TestStaleRelayInterfaceIsRemoved: the fence may be taken off right after its daemon was killed,
-// and the kernel may not have removed by then what connections were kept on.
+// The fence may be detached right after its daemon was killed, before the kernel has removed the relay's veth interface. The cleanup must therefore remove that interface itself.
 func TestStaleRelayInterfaceIsRemoved(t *testing.T) {
 	const tag = "abc123"
 	const relayLink = "qk" + tag
@@ -41,11 +40,11 @@ func TestStaleRelayInterfaceIsRemoved(t *testing.T) {
 		defer k.Close()
 		must.Do(t, relay.New(nil, k, tag).Prepare())
 		must.Get(k.Link(relayLink))(t)
-		for range 2 { // the second time there is nothing left
+		for range 2 { // the second call finds nothing to remove
 			must.Do(t, RemoveStaleInterfaces(k, tag))
 		}
 		if l, err := k.Link(relayLink); err == nil {
-			t.Errorf("%s is still there", l.Name)
+			t.Errorf("interface %s still exists after RemoveStaleInterfaces, want it removed", l.Name)
 		}
 		return nil
 	})

@@ -23,13 +23,13 @@ func TestRecentlyHadAddress(t *testing.T) {
 	inNamespace(t, func() {
 		k, err := kernel.Open()
 		if err != nil {
-			t.Error(err)
+			t.Errorf("kernel.Open() failed: %v", err)
 			return
 		}
 		defer func() { _ = k.Close() }()
 		eth0, err := netlink.LinkByName("eth0")
 		if err != nil {
-			t.Error(err)
+			t.Errorf("look up the test interface eth0: %v", err)
 			return
 		}
 		emptyDoc := func() fsm.Document { return fsm.Document{} }
@@ -38,21 +38,26 @@ func TestRecentlyHadAddress(t *testing.T) {
 		at := &netlink.Addr{IPNet: netlink.NewIPNet(net.IPv4(192, 0, 2, 1))}
 		own := netip.MustParseAddr("192.0.2.1")
 		for _, step := range []struct {
+			when   string
 			change func(netlink.Link, *netlink.Addr) error
 			want   bool
-		}{{nil, false}, {netlink.AddrAdd, true}, {netlink.AddrDel, false}} {
+		}{
+			{"before the address is added", nil, false},
+			{"after the address was added", netlink.AddrAdd, true},
+			{"after the address was deleted", netlink.AddrDel, false},
+		} {
 			if step.change != nil {
 				must.Do(t, step.change(eth0, at))
 			}
 			var got bool
-			nstest.Eventually(t, "a result from a snapshot that has not expired", func() bool {
+			nstest.Eventually(t, "Reconcile and RecentlyHadAddress finish before the address cache expires", func() bool {
 				began := time.Now()
 				must.Do(t, h.Reconcile(nil, nil, nil).Err)
 				got = h.RecentlyHadAddress(own)
 				return time.Since(began) < hostAddrsTTL
 			})
 			if got != step.want {
-				t.Errorf("RecentlyHadAddress = %v, want %v", got, step.want)
+				t.Errorf("%s, RecentlyHadAddress(%s) = %v, want %v", step.when, own, got, step.want)
 			}
 		}
 	})
@@ -71,49 +76,50 @@ func TestHostWithoutLANWatcher(t *testing.T) {
 	})
 }
 
-// TestNetworksChanged: what was found out about devices while the host was without its network does
-// not stay, even if all is as before at the next look. And a device may have another name then.
+// An interface lookup that failed while the host's network was missing must be repeated, even if the network is back by the next check. Renaming an interface also counts as a change.
 func TestNetworksChanged(t *testing.T) {
 	inNamespace(t, func() {
 		k, err := kernel.Open()
 		if err != nil {
-			t.Error(err)
+			t.Errorf("kernel.Open() failed: %v", err)
 			return
 		}
 		defer k.Close()
 		eth0, err := netlink.LinkByName("eth0")
 		own := &netlink.Addr{IPNet: netlink.NewIPNet([]byte{192, 0, 2, 1})}
 		own.Mask = []byte{255, 255, 255, 0}
-		must := func(errs ...error) {
+		configure := func(errs ...error) {
 			t.Helper()
 			if err := errors.Join(errs...); err != nil {
-				t.Error(err)
+				t.Errorf("configure the test interface eth0: %v", err)
 			}
 		}
-		must(err, netlink.AddrAdd(eth0, own))
+		configure(err, netlink.AddrAdd(eth0, own))
 		h := New(Config{Kernel: k, VMACs: &VMACManager{attachFence: func(string) error { return nil }}})
 		if h.NetworksChanged() {
-			t.Error("nothing was changed")
+			t.Error("NetworksChanged() right after New = true, want false")
 		}
-		must(netlink.AddrDel(eth0, own))
+		configure(netlink.AddrDel(eth0, own))
 		if name, err := h.LinkFor(netip.MustParseAddr("192.0.2.200"), ""); err == nil {
-			t.Errorf("without the network it is on %s", name)
+			t.Errorf("LinkFor(192.0.2.200) after its subnet was removed from the host = %q, want an error", name)
 		}
-		must(netlink.AddrAdd(eth0, own))
+		configure(netlink.AddrAdd(eth0, own))
 		if !h.NetworksChanged() {
-			t.Error("it stays without a device")
+			t.Error("NetworksChanged() after a subnet was removed and added again = false, want true")
 		}
-		for value, fits := range map[string]bool{"1": false, "0": true} {
-			must(k.SetSysctl("ipv6", "eth0", "disable_ipv6", value))
-			for addr, want := range map[string]bool{"192.0.2.200": true, "2001:db8::200": fits} {
+		for value, hasIPv6 := range map[string]bool{"1": false, "0": true} {
+			configure(k.SetSysctl("ipv6", "eth0", "disable_ipv6", value))
+			for addr, want := range map[string]bool{"192.0.2.200": true, "2001:db8::200": hasIPv6} {
 				if _, err := h.LinkByName("eth0", netip.MustParseAddr(addr)); (err == nil) != want {
-					t.Errorf("disable_ipv6 is %s: %s: %v", value, addr, err)
+					t.Errorf("with disable_ipv6=%s, LinkByName(eth0, %s) = %v, want success: %v", value, addr, err, want)
 				}
 			}
 		}
-		must(netlink.LinkSetDown(eth0), netlink.LinkSetName(eth0, "ens5"))
-		if !h.NetworksChanged() || h.NetworksChanged() {
-			t.Error("another name must be news once")
+		configure(netlink.LinkSetDown(eth0), netlink.LinkSetName(eth0, "ens5"))
+		if !h.NetworksChanged() {
+			t.Error("first NetworksChanged() after an interface was renamed = false, want true")
+		} else if h.NetworksChanged() {
+			t.Error("second NetworksChanged() after an interface was renamed = true, want false")
 		}
 	})
 }

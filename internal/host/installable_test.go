@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// TestInstallChecker compares the prediction with what a real kernel does.
+// TestInstallChecker compares the prediction with the behaviour of a real kernel.
 func TestInstallChecker(t *testing.T) {
 	nstest.RequireRoot(t)
 	to4 := netip.MustParsePrefix("198.51.100.0/24")
@@ -96,7 +96,7 @@ func TestInstallChecker(t *testing.T) {
 			predicted := host.findUninstallable(must.Get(k.Snapshot())(t))["web"]
 			if (predicted != nil) != (tt.want != "") ||
 				predicted != nil && !strings.Contains(predicted.Error(), tt.want) {
-				t.Errorf("predicted %v, want %q", predicted, tt.want)
+				t.Errorf("findUninstallable = %v, want an error containing %q (nil if that is empty)", predicted, tt.want)
 			}
 
 			addrs := []vipctl.Address{{Link: "eth0", Prefix: g.Addresses[0]}}
@@ -105,7 +105,8 @@ func TestInstallChecker(t *testing.T) {
 				actual = k.AddRoutes(g.Routes, addrs)
 			}
 			if (actual != nil) != (predicted != nil) {
-				t.Errorf("predicted %v, but the kernel returned %v", predicted, actual)
+				t.Errorf("findUninstallable predicted %v, but installing the group returned %v; want both or neither to fail",
+					predicted, actual)
 			}
 		})
 	}

@@ -24,27 +24,27 @@ func inNamespace(t *testing.T, test func()) {
 	h.Run(t, func() error { test(); return nil })
 }
 
-// A tenant has what the daemon of one cluster has on a host that several clusters share.
-type tenant struct {
+// A testDaemon stands in for the daemon of one cluster on a host that several clusters share.
+type testDaemon struct {
 	t       *testing.T
 	cluster string
 	kernel  *kernel.Kernel
 	fence   *fence.Fence
 	others  *OtherClusters
-	die     func()
+	kill    func() // releases the fence lock, as the death of the process would
 }
 
-func newTenant(t *testing.T, cluster string, guards ...netip.Addr) *tenant {
-	d := &tenant{t: t, cluster: cluster}
+func newTestDaemon(t *testing.T, cluster string, blocklist ...netip.Addr) *testDaemon {
+	d := &testDaemon{t: t, cluster: cluster}
 	var err error
-	if d.die, err = LockFence(cluster); err != nil {
+	if d.kill, err = LockFence(cluster); err != nil {
 		t.Fatal(err)
 	}
 	if d.kernel, err = kernel.Open(); err == nil {
 		d.fence, err = fence.Open(fence.Options{Tag: FenceTag(cluster)})
 	}
 	if err == nil {
-		err = d.fence.SetBlocklist(guards)
+		err = d.fence.SetBlocklist(blocklist)
 	}
 	if err == nil {
 		_, err = d.fence.AttachAll()
@@ -56,59 +56,59 @@ func newTenant(t *testing.T, cluster string, guards ...netip.Addr) *tenant {
 	return d
 }
 
-// hold puts the address on the host in the way in which an owner has it.
-func (d *tenant) hold(a netip.Prefix, lease time.Duration) error {
+// hold opens the fence for the address and installs it, as an owner does.
+func (d *testDaemon) hold(a netip.Prefix, lease time.Duration) error {
 	if err := d.fence.SetUntil([]netip.Addr{a.Addr()}, clock.Read().Boot+vipctl.Boottime(lease)); err != nil {
 		return err
 	}
 	return d.kernel.AddAddresses([]vipctl.Address{{Link: "eth0", Prefix: a}}, time.Minute)
 }
 
-func (d *tenant) look(vips ...netip.Addr) []netip.Addr {
+// refresh checks the other clusters immediately, and returns the addresses that only they block.
+func (d *testDaemon) refresh(vips ...netip.Addr) []netip.Addr {
 	d.others.checkedAt = 0
 	return d.others.refresh(vips, d.fence)
 }
 
-// tookOff returns the addresses that the daemon removes as leftovers.
-func (d *tenant) tookOff(a netip.Addr) bool {
+// removeStale runs the daemon's cleanup for the address, and reports whether that removed it.
+func (d *testDaemon) removeStale(a netip.Addr) bool {
 	d.t.Helper()
 	removed, err := d.kernel.RemoveManagedAddresses([]netip.Addr{a})
 	if err != nil {
-		d.t.Error(err)
+		d.t.Errorf("RemoveManagedAddresses(%s) failed: %v", a, err)
 	}
 	return len(removed) > 0
 }
 
-var both = netip.MustParsePrefix("192.0.2.200/24")
+// sharedVIP is the VIP that both test clusters use.
+var sharedVIP = netip.MustParsePrefix("192.0.2.200/24")
 
-// TestOtherClusterKeepsItsAddresses checks that what another cluster's daemon has on this host
-// stays there while that daemon lives, and after its death until its lease is over. Only then is it
-// a leftover.
+// TestOtherClusterKeepsItsAddresses checks that the addresses of another cluster's daemon stay on this host while that daemon runs, and after its death until its lease expires. Only then are they stale.
 func TestOtherClusterKeepsItsAddresses(t *testing.T) {
 	inNamespace(t, func() {
-		first := newTenant(t, "first", both.Addr())
-		second := newTenant(t, "second")
-		if err := first.hold(both, time.Hour); err != nil {
-			t.Error(err)
+		first := newTestDaemon(t, "first", sharedVIP.Addr())
+		second := newTestDaemon(t, "second")
+		if err := first.hold(sharedVIP, time.Hour); err != nil {
+			t.Errorf("the first daemon failed to install the VIP: %v", err)
 		}
-		if second.tookOff(both.Addr()) {
-			t.Fatal("the address of a living daemon was taken off")
+		if second.removeStale(sharedVIP.Addr()) {
+			t.Fatal("the cleanup removed the VIP of another running daemon, want it kept")
 		}
-		if err := second.hold(both, time.Hour); err == nil || !strings.Contains(err.Error(), "another cluster") {
-			t.Errorf("a second daemon takes the address over: %v", err)
+		if err := second.hold(sharedVIP, time.Hour); err == nil || !strings.Contains(err.Error(), "another cluster") {
+			t.Errorf("installing a VIP that another daemon holds = %v, want an error that mentions another cluster", err)
 		}
-		if err := second.fence.Delete([]netip.Addr{both.Addr()}); err != nil {
-			t.Error(err)
+		if err := second.fence.Delete([]netip.Addr{sharedVIP.Addr()}); err != nil {
+			t.Errorf("delete the second daemon's fence entry: %v", err)
 		}
-		first.die()
-		if second.tookOff(both.Addr()) {
-			t.Fatal("the address of a dead daemon was taken off within its lease")
+		first.kill()
+		if second.removeStale(sharedVIP.Addr()) {
+			t.Fatal("the cleanup removed a dead daemon's VIP before its lease expired, want it kept")
 		}
-		if err := first.fence.SetUntil([]netip.Addr{both.Addr()}, clock.Read().Boot); err != nil {
-			t.Error(err)
+		if err := first.fence.SetUntil([]netip.Addr{sharedVIP.Addr()}, clock.Read().Boot); err != nil {
+			t.Errorf("expire the first daemon's fence entry: %v", err)
 		}
-		if !second.tookOff(both.Addr()) {
-			t.Error("the address of a dead daemon stays after its lease")
+		if !second.removeStale(sharedVIP.Addr()) {
+			t.Error("the cleanup kept a dead daemon's VIP after its lease expired, want it removed")
 		}
 	})
 }
@@ -120,38 +120,37 @@ func TestBelongsToOtherDaemon(t *testing.T) {
 		want  bool
 	}{{true, 0, true}, {true, 9, true}, {false, 9, true}, {false, 5, false}, {false, 0, false}} {
 		if got := belongsToOtherDaemon(c.alive, c.until, 5); got != c.want {
-			t.Errorf("alive %v, until %d: %v", c.alive, c.until, got)
+			t.Errorf("belongsToOtherDaemon(alive=%v, until=%d, now=5) = %v, want %v", c.alive, c.until, got, c.want)
 		}
 	}
 }
 
-// TestOtherClusterAddressIsNotFenced checks that the fence of one cluster gets no entry for an
-// address that the daemon of another cluster has here, because that would silence it. An address
-// that this cluster has here already keeps its entry.
+// TestOtherClusterAddressIsNotFenced checks that the fence of one cluster gets no entry for an address that another cluster's daemon holds on this host, because the entry would block that daemon's traffic. An address that this cluster already holds keeps its entry.
 func TestOtherClusterAddressIsNotFenced(t *testing.T) {
 	inNamespace(t, func() {
-		first := newTenant(t, "first", both.Addr())
-		second := newTenant(t, "second")
-		if err := first.hold(both, time.Hour); err != nil {
-			t.Error(err)
+		first := newTestDaemon(t, "first", sharedVIP.Addr())
+		second := newTestDaemon(t, "second")
+		if err := first.hold(sharedVIP, time.Hour); err != nil {
+			t.Errorf("the first daemon failed to install the VIP: %v", err)
 		}
-		second.look(both.Addr())
-		first.look(both.Addr())
-		vips, until := []netip.Addr{both.Addr()}, clock.Now().Add(time.Hour)
+		second.refresh(sharedVIP.Addr())
+		first.refresh(sharedVIP.Addr())
+		vips := []netip.Addr{sharedVIP.Addr()}
+		until := clock.Now().Add(time.Hour)
 		if err := second.others.WrapFence(fenceAdapter{second.fence}).Set(vips, until); err == nil {
-			t.Error("the second daemon may write an entry")
+			t.Error("writing a fence entry for a VIP that another daemon holds succeeded, want an error")
 		}
 		if entries, err := second.fence.Entries(); err != nil || len(entries) != 0 {
-			t.Errorf("entries of the second: %v, %v", entries, err)
+			t.Errorf("after a rejected write, the fence's Entries() = %v, %v; want no entries and no error", entries, err)
 		}
 		if err := first.others.WrapFence(fenceAdapter{first.fence}).Set(vips, until); err != nil {
-			t.Errorf("the first daemon may not renew its entry: %v", err)
+			t.Errorf("renewing the fence entry of a VIP that this daemon holds = %v, want no error", err)
 		}
 		if err := first.fence.Delete(vips); err != nil {
-			t.Error(err)
+			t.Errorf("delete the first daemon's fence entry: %v", err)
 		}
 		if err := second.others.WrapFence(fenceAdapter{second.fence}).Set(vips, until); err != nil {
-			t.Errorf("when the first has let go, the second may not have the address: %v", err)
+			t.Errorf("writing a fence entry after the other daemon released the VIP = %v, want no error", err)
 		}
 	})
 }
@@ -160,36 +159,37 @@ func TestOtherClusterAddressIsNotFenced(t *testing.T) {
 // previous cluster.
 func TestFenceOfADeadCluster(t *testing.T) {
 	other := netip.MustParseAddr("192.0.2.201")
-	for name, rest := range map[string][]netip.Addr{"of the same addresses": nil, "of others too": {other}} {
+	for name, rest := range map[string][]netip.Addr{"same VIPs": nil, "an additional VIP": {other}} {
 		t.Run(name, func(t *testing.T) {
 			inNamespace(t, func() {
-				first := newTenant(t, "first", append(rest, both.Addr())...)
-				if err := first.fence.SetUntil([]netip.Addr{both.Addr()}, clock.Read().Boot); err != nil {
-					t.Error(err)
+				first := newTestDaemon(t, "first", append(rest, sharedVIP.Addr())...)
+				if err := first.fence.SetUntil([]netip.Addr{sharedVIP.Addr()}, clock.Read().Boot); err != nil {
+					t.Errorf("expire the first daemon's fence entry: %v", err)
 				}
-				second := newTenant(t, "second")
-				second.look(both.Addr())
-				if left, err := fence.OtherFences(FenceTag("second")); err != nil || len(left) != 1 ||
-					len(left[0].Entries) != 1 {
-					t.Errorf("the fence of a living daemon was changed: %v, %v", left, err)
+				second := newTestDaemon(t, "second")
+				second.refresh(sharedVIP.Addr())
+				wantUnchanged := func(when string) {
+					t.Helper()
+					left, err := fence.OtherFences(FenceTag("second"))
+					if err != nil || len(left) != 1 || len(left[0].Entries) != 1 {
+						t.Errorf("%s, OtherFences = %v, %v; want the old fence with its one entry", when, left, err)
+					}
 				}
-				first.die()
-				second.look(both.Addr())
-				if left, err := fence.OtherFences(FenceTag("second")); err != nil || len(left) != 1 ||
-					len(left[0].Entries) != 1 {
-					t.Errorf("an address was taken out that no other fence guards: %v, %v", left, err)
+				wantUnchanged("while the old cluster's daemon runs")
+				first.kill()
+				second.refresh(sharedVIP.Addr())
+				wantUnchanged("while the new cluster's fence does not block the VIP")
+				if err := second.fence.SetBlocklist([]netip.Addr{sharedVIP.Addr()}); err != nil {
+					t.Errorf("set the second daemon's blocklist: %v", err)
 				}
-				if err := second.fence.SetBlocklist([]netip.Addr{both.Addr()}); err != nil {
-					t.Error(err)
-				}
-				second.look(both.Addr())
+				second.refresh(sharedVIP.Addr())
 				left, err := fence.OtherFences(FenceTag("second"))
 				if err != nil || len(left) != len(rest) {
-					t.Errorf("fences left: %v, %v", left, err)
+					t.Errorf("once the new cluster blocks the VIP, OtherFences = %v, %v; want %d fences", left, err, len(rest))
 				}
 				for _, o := range left {
 					if len(o.Entries) != 0 || !slices.Equal(o.Guarded, rest) {
-						t.Errorf("left in the fence: %v", o)
+						t.Errorf("the dead cluster's fence = %+v, want no entries and the blocklist %v", o, rest)
 					}
 				}
 			})
@@ -202,27 +202,29 @@ func TestFenceOfADeadCluster(t *testing.T) {
 // leave that cluster's blocklist once the other cluster blocks it.
 func TestAddressOfTwoClusters(t *testing.T) {
 	inNamespace(t, func() {
-		first := newTenant(t, "first", both.Addr())
-		second := newTenant(t, "second")
-		if err := first.hold(both, time.Hour); err != nil {
-			t.Error(err)
+		first := newTestDaemon(t, "first", sharedVIP.Addr())
+		second := newTestDaemon(t, "second")
+		if err := first.hold(sharedVIP, time.Hour); err != nil {
+			t.Errorf("the first daemon failed to install the VIP: %v", err)
 		}
 		for range 2 {
-			second.look(both.Addr())
-			first.look(both.Addr())
+			second.refresh(sharedVIP.Addr())
+			first.refresh(sharedVIP.Addr())
 		}
-		for _, d := range []*tenant{first, second} {
-			if p := d.others.Problems(); len(p) != 1 || !strings.Contains(p[0], both.Addr().String()) {
-				t.Errorf("%s says %q", d.cluster, p)
+		for _, d := range []*testDaemon{first, second} {
+			if p := d.others.Problems(); len(p) != 1 || !strings.Contains(p[0], sharedVIP.Addr().String()) {
+				t.Errorf("with a VIP in two clusters, Problems() of cluster %s = %q, want one that names %s",
+					d.cluster, p, sharedVIP.Addr())
 			}
 		}
-		if given := second.look(); !slices.Equal(given, []netip.Addr{both.Addr()}) {
-			t.Errorf("when its document does not name the address, the second gives up %v", given)
+		if blocked := second.refresh(); !slices.Equal(blocked, []netip.Addr{sharedVIP.Addr()}) {
+			t.Errorf("after the VIP left this cluster's configuration, the addresses blocked by other clusters = %v, want [%s]",
+				blocked, sharedVIP.Addr())
 		}
-		first.look(both.Addr())
-		for _, d := range []*tenant{first, second} {
+		first.refresh(sharedVIP.Addr())
+		for _, d := range []*testDaemon{first, second} {
 			if p := d.others.Problems(); len(p) != 0 {
-				t.Errorf("with one document corrected %s says %q", d.cluster, p)
+				t.Errorf("after the duplicate VIP was removed, Problems() of cluster %s = %q, want none", d.cluster, p)
 			}
 		}
 	})

@@ -17,19 +17,19 @@ func TestApplyWithFallback(t *testing.T) {
 	c := netip.MustParseAddr("10.0.0.3")
 	for _, tt := range []struct {
 		name    string
-		refused []netip.Addr
+		failing []netip.Addr
 		done    []netip.Addr
 	}{
-		{"none is refused", nil, []netip.Addr{a, b, c}},
-		{"the first is refused", []netip.Addr{a}, []netip.Addr{b, c}},
-		{"one in the middle is refused", []netip.Addr{b}, []netip.Addr{a, c}},
-		{"two are refused", []netip.Addr{a, c}, []netip.Addr{b}},
-		{"all are refused", []netip.Addr{a, b, c}, nil},
+		{"no address fails", nil, []netip.Addr{a, b, c}},
+		{"the first address fails", []netip.Addr{a}, []netip.Addr{b, c}},
+		{"the second address fails", []netip.Addr{b}, []netip.Addr{a, c}},
+		{"two addresses fail", []netip.Addr{a, c}, []netip.Addr{b}},
+		{"all addresses fail", []netip.Addr{a, b, c}, nil},
 	} {
 		var done []netip.Addr
 		err := applyWithFallback([]netip.Addr{a, b, c}, func(addrs []netip.Addr) error {
 			for _, addr := range addrs { // like the fence, it stops at the first address that it cannot write
-				if slices.Contains(tt.refused, addr) {
+				if slices.Contains(tt.failing, addr) {
 					return errors.New("cannot write " + addr.String())
 				}
 				if !slices.Contains(done, addr) {
@@ -40,15 +40,15 @@ func TestApplyWithFallback(t *testing.T) {
 		})
 		slices.SortFunc(done, netip.Addr.Compare)
 		if !slices.Equal(done, tt.done) {
-			t.Errorf("%s: done for %v, want %v", tt.name, done, tt.done)
+			t.Errorf("%s: applyWithFallback applied the operation to %v, want %v", tt.name, done, tt.done)
 		}
-		for _, addr := range tt.refused {
+		for _, addr := range tt.failing {
 			if err == nil || !strings.Contains(err.Error(), addr.String()) {
-				t.Errorf("%s: the error is %v, want it to name %v", tt.name, err, addr)
+				t.Errorf("%s: applyWithFallback = %v, want an error that names %v", tt.name, err, addr)
 			}
 		}
-		if len(tt.refused) == 0 && err != nil {
-			t.Errorf("%s: %v", tt.name, err)
+		if len(tt.failing) == 0 && err != nil {
+			t.Errorf("%s: applyWithFallback = %v, want no error", tt.name, err)
 		}
 	}
 }

@@ -21,59 +21,58 @@ func addrs(all ...string) (out []netip.Addr) {
 	return out
 }
 
-func listed(t *testing.T, m Store) []netip.Addr {
+func storedAddrs(t *testing.T, store Store) []netip.Addr {
 	t.Helper()
-	l := must.Get(m.Read())(t)
+	l := must.Get(store.Read())(t)
 	return l.Addresses
 }
 
-// TestNewestCopyWins: each of the two places can be lost, damaged or not be written.
+// The blocklist must survive if either of its two copies is lost, corrupt or not writable.
 func TestNewestCopyWins(t *testing.T) {
 	dir := t.TempDir()
-	m := NewStore(filepath.Join(dir, "quorate.yaml"), &config.Config{DataDir: filepath.Join(dir, "data")})
-	if l, err := m.Read(); err != nil || !l.IsEmpty() {
-		t.Fatalf("on a new host: %+v, %v", l, err)
+	store := NewStore(filepath.Join(dir, "quorate.yaml"), &config.Config{DataDir: filepath.Join(dir, "data")})
+	if l, err := store.Read(); err != nil || !l.IsEmpty() {
+		t.Fatalf("Read() with no stored copy = %+v, %v; want an empty blocklist and no error", l, err)
 	}
 	one := addrs("192.0.2.1")
 	two := addrs("192.0.2.1", "2001:db8::1")
 	check := func(when string, want []netip.Addr) {
 		t.Helper()
-		if d := cmp.Diff(want, listed(t, m), cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); d != "" {
-			t.Errorf("%s: -want +got\n%s", when, d)
+		if d := cmp.Diff(want, storedAddrs(t, store), cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); d != "" {
+			t.Errorf("%s, the addresses from Read() differ (-want +got):\n%s", when, d)
 		}
 	}
 	write := func(a []netip.Addr) {
 		t.Helper()
-		must.Do(t, m.Write(Blocklist{Cluster: "c", Addresses: a}))
+		must.Do(t, store.Write(Blocklist{Cluster: "c", Addresses: a}))
 	}
 	write(one) // there is no data directory
-	check("beside the file alone", one)
+	check("with a copy only next to the configuration file", one)
 	must.Do(t, os.Mkdir(filepath.Join(dir, "data"), 0o700))
 	write(one)
-	must.Do(t, os.Remove(m[0]))
-	check("in data_dir alone", one)
-	if err := os.Mkdir(m[0], 0o700); err != nil { // no file can take its place
+	must.Do(t, os.Remove(store[0]))
+	check("with a copy only in data_dir", one)
+	if err := os.Mkdir(store[0], 0o700); err != nil { // makes the first copy unwritable
 		t.Fatal(err)
 	}
 	write(two)
-	must.Do(t, os.Remove(m[0]))
-	must.Do(t, os.WriteFile(m[0], []byte(`{"serial":1,"cluster":"c","addresses":["192.0.2.1"]}`), 0o600))
-	check("with an earlier copy beside the file", two)
-	must.Do(t, os.WriteFile(m[1], []byte("{"), 0o600))
+	must.Do(t, os.Remove(store[0]))
+	must.Do(t, os.WriteFile(store[0], []byte(`{"serial":1,"cluster":"c","addresses":["192.0.2.1"]}`), 0o600))
+	check("with an older copy next to the configuration file", two)
+	must.Do(t, os.WriteFile(store[1], []byte("{"), 0o600))
 	check("with a damaged copy in data_dir", one)
 	write(two)
-	for i := range m {
-		check("with both written anew", listed(t, m[i:i+1]))
+	for i := range store {
+		check("after both copies were rewritten", storedAddrs(t, store[i:i+1]))
 	}
-	must.Do(t, os.WriteFile(m[0], nil, 0o600))
-	must.Do(t, os.WriteFile(m[1], nil, 0o600))
-	if _, err := m.Read(); err == nil {
-		t.Error("two damaged copies are taken for none")
+	must.Do(t, os.WriteFile(store[0], nil, 0o600))
+	must.Do(t, os.WriteFile(store[1], nil, 0o600))
+	if _, err := store.Read(); err == nil {
+		t.Error("Read() with two corrupt copies succeeded, want an error")
 	}
 }
 
-// TestBlocklistSurvivesClusterRename: with state in data_dir, a file that names another cluster
-// takes nothing off the list.
+// If data_dir contains Raft state, changing the cluster name in the file must not remove addresses from the blocklist.
 func TestBlocklistSurvivesClusterRename(t *testing.T) {
 	dir := t.TempDir()
 	own := netip.MustParsePrefix("192.0.2.9/24")
@@ -81,17 +80,17 @@ func TestBlocklistSurvivesClusterRename(t *testing.T) {
 	inFile := netip.MustParsePrefix("192.0.2.2/24")
 	cfg := &config.Config{Cluster: "other", DataDir: dir, Address: netip.AddrPortFrom(own.Addr(), 7950),
 		Document: fsm.Document{Groups: []fsm.Group{{Name: "web", Addresses: []netip.Prefix{inFile}}}}}
-	m := NewStore(filepath.Join(dir, "quorate.yaml"), cfg)
-	must.Do(t, m.Write(Blocklist{Cluster: "c", Addresses: written}))
+	store := NewStore(filepath.Join(dir, "quorate.yaml"), cfg)
+	must.Do(t, store.Write(Blocklist{Cluster: "c", Addresses: written}))
 	check := func(when string, want []netip.Addr) {
 		t.Helper()
-		if l, err := m.ForConfig(cfg); err != nil || !slices.Equal(l.Addresses, want) {
-			t.Errorf("%s: %v, %v, want %v", when, l.Addresses, err, want)
+		if l, err := store.ForConfig(cfg); err != nil || !slices.Equal(l.Addresses, want) {
+			t.Errorf("%s, ForConfig for a renamed cluster = %v, %v; want %v and no error", when, l.Addresses, err, want)
 		}
 	}
 	check("with a new data_dir", nil)
 	must.Do(t, os.WriteFile(filepath.Join(dir, "state"), nil, 0o600))
-	check("with that of a member", addrs("192.0.2.1", "192.0.2.2"))
+	check("with Raft state in data_dir", addrs("192.0.2.1", "192.0.2.2"))
 }
 
 // TestInterfacesSurviveClusterRename checks that a file that names another cluster does not remove
@@ -114,15 +113,14 @@ func TestInterfacesSurviveClusterRename(t *testing.T) {
 
 	got := must.Get(store.ForConfig(cfg))(t)
 	if want := []string{"eth0", "eth1"}; !slices.Equal(got.Interfaces, want) {
-		t.Errorf("Interfaces = %q, want %q", got.Interfaces, want)
+		t.Errorf("ForConfig for a renamed cluster: Interfaces = %q, want %q", got.Interfaces, want)
 	}
 	if d := cmp.Diff(map[netip.Addr][]string{stored: {"eth0"}, inFile.Addr(): {"eth1"}}, got.LinkLocal); d != "" {
-		t.Errorf("LinkLocal: -want +got\n%s", d)
+		t.Errorf("ForConfig for a renamed cluster: LinkLocal differs (-want +got):\n%s", d)
 	}
 }
 
-// TestDataDirFromInvalidConfig: where the file's own directory is read-only, the only list is in
-// data_dir.
+// NewStore must find data_dir even in an invalid configuration file. If the file's directory is read-only, data_dir holds the only copy of the blocklist.
 func TestDataDirFromInvalidConfig(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "quorate.yaml")
 	for text, want := range map[string]string{
@@ -133,8 +131,9 @@ func TestDataDirFromInvalidConfig(t *testing.T) {
 		"data_dir:\ncluster: c\n":                          config.DefaultDataDir,
 	} {
 		must.Do(t, os.WriteFile(file, []byte(text), 0o600))
-		if m := NewStore(file, nil); !slices.Equal(m, Store{file + ".guarded", filepath.Join(want, "guarded")}) {
-			t.Errorf("%q: %q, want it in %s", text, m, want)
+		wantStore := Store{file + ".guarded", filepath.Join(want, "guarded")}
+		if got := NewStore(file, nil); !slices.Equal(got, wantStore) {
+			t.Errorf("NewStore for the invalid configuration %q = %q, want %q", text, got, wantStore)
 		}
 	}
 }

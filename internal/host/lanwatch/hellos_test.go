@@ -21,70 +21,70 @@ import (
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
-// A fakeHelloSocket is a device on which another node hears this one, as long as that node is there.
+// A fakeHelloSocket receives hellos that acknowledge this node, for as long as a peer is present.
 type fakeHelloSocket struct {
-	mu     sync.Mutex
-	said   []time.Time
-	there  bool
-	closed int
+	mu      sync.Mutex
+	sentAt  []time.Time
+	hasPeer bool
+	closed  int
 }
 
-// hellos returns the hellos that were sent so far.
-func (g *fakeHelloSocket) hellos() []time.Time {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return slices.Clone(g.said)
+// hellos returns the times at which hellos were sent.
+func (sock *fakeHelloSocket) hellos() []time.Time {
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
+	return slices.Clone(sock.sentAt)
 }
 
-func (g *fakeHelloSocket) Broadcast(hello.Hello) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.said = append(g.said, time.Now())
+func (sock *fakeHelloSocket) Broadcast(hello.Hello) error {
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
+	sock.sentAt = append(sock.sentAt, time.Now())
 	return nil
 }
 
-func (g *fakeHelloSocket) Poll(take func(time.Duration, hello.Hello)) (bool, error) {
-	g.mu.Lock()
-	there := g.there
-	g.mu.Unlock()
-	if there {
-		take(0, hello.Hello{Cluster: 9, From: 2, Hears: []hello.Tag{1}})
+func (sock *fakeHelloSocket) Poll(receive func(time.Duration, hello.Hello)) (bool, error) {
+	sock.mu.Lock()
+	hasPeer := sock.hasPeer
+	sock.mu.Unlock()
+	if hasPeer {
+		receive(0, hello.Hello{Cluster: 9, From: 2, Hears: []hello.Tag{1}})
 	}
 	return false, nil
 }
 
-func (g *fakeHelloSocket) MACOf(hello.Tag) net.HardwareAddr { return nil }
+func (sock *fakeHelloSocket) MACOf(hello.Tag) net.HardwareAddr { return nil }
 
-func (g *fakeHelloSocket) Close() error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.closed++
+func (sock *fakeHelloSocket) Close() error {
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
+	sock.closed++
 	return nil
 }
 
-// leave removes the other node, so that nobody hears this one any more.
-func (g *fakeHelloSocket) leave() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.there = false
+// removePeer stops the peer's hellos.
+func (sock *fakeHelloSocket) removePeer() {
+	sock.mu.Lock()
+	defer sock.mu.Unlock()
+	sock.hasPeer = false
 }
 
-// greeting runs the hellos of a node with one device in virtual time.
-func greeting(t *testing.T, f *fakeLAN, test func(w *Watcher, told func() []hello.State)) {
+// withHellos runs test in virtual time, while a Watcher exchanges hellos on one interface. reported returns the LAN states that the Watcher has posted to the agent.
+func withHellos(t *testing.T, f *fakeLAN, test func(w *Watcher, reported func() []hello.State)) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
-		var told []hello.State
-		tell := func(ev core.Event) {
+		var reported []hello.State
+		post := func(ev core.Event) {
 			mu.Lock()
 			defer mu.Unlock()
-			told = append(told, ev.(core.HelloResult).State)
+			reported = append(reported, ev.(core.HelloResult).State)
 		}
 		began := time.Now()
-		w := newWatcher(f, func() fsm.Document { return fsm.Document{} }, tell, slog.New(slog.DiscardHandler))
+		w := newWatcher(f, func() fsm.Document { return fsm.Document{} }, post, slog.New(slog.DiscardHandler))
 		w.now = func() election.Instant { return election.Instant(time.Hour + time.Since(began)) }
 		ctx, stop := context.WithCancel(t.Context())
-		ended := make(chan error)
-		go func() { ended <- w.RunHellos(ctx) }()
+		done := make(chan error)
+		go func() { done <- w.RunHellos(ctx) }()
 		synctest.Wait()
 		w.SetHelloLinks(core.SetHelloLinks{
 			Cluster: 9,
@@ -104,50 +104,50 @@ func greeting(t *testing.T, f *fakeLAN, test func(w *Watcher, told func() []hell
 			synctest.Wait()
 			mu.Lock()
 			defer mu.Unlock()
-			return slices.Clone(told)
+			return slices.Clone(reported)
 		})
 		stop()
-		if err := <-ended; err != nil {
-			t.Error(err)
+		if err := <-done; err != nil {
+			t.Errorf("RunHellos after cancellation = %v, want nil", err)
 		}
 	})
 }
 
 func TestHellos(t *testing.T) {
-	g := &fakeHelloSocket{there: true}
-	f := &fakeLAN{greeter: g, watched: map[string]int{}}
+	sock := &fakeHelloSocket{hasPeer: true}
+	f := &fakeLAN{socket: sock, watched: map[string]int{}}
 	f.table.Neighbours = []vipctl.Neighbour{{Addr: netip.MustParseAddr("10.0.0.7"), MAC: vipctl.MAC{2}}}
-	greeting(t, f, func(w *Watcher, told func() []hello.State) {
+	withHellos(t, f, func(w *Watcher, reported func() []hello.State) {
 		time.Sleep(10*time.Second + time.Millisecond)
-		if n := len(g.hellos()); n < 9 || n > 11 {
-			t.Errorf("%d hellos in 10 s", n)
+		if n := len(sock.hellos()); n < 9 || n > 11 {
+			t.Errorf("sent %d hellos in 10 s, want 9 to 11", n)
 		}
-		if got := told(); !slices.Equal(got, []hello.State{hello.Reachable}) {
-			t.Errorf("it is told %v", got)
+		if got := reported(); !slices.Equal(got, []hello.State{hello.Reachable}) {
+			t.Errorf("while a peer acknowledges the hellos, the reported LAN states = %v, want [%v]", got, hello.Reachable)
 		}
-		g.leave()
-		f.answer(true)
+		sock.removePeer()
+		f.setReplies(true)
 		time.Sleep(10 * time.Second)
-		if got := told(); len(got) != 1 || len(f.told) == 0 {
-			t.Errorf("neighbours answer, and it is told %v; asked %v", got, f.told)
+		if got := reported(); len(got) != 1 || len(f.sent) == 0 {
+			t.Errorf("with the peer gone but a neighbour replying, the reported LAN states = %v and the probes = %v; "+
+				"want no new state and at least one probe", got, f.sent)
 		}
-		f.answer(false)
+		f.setReplies(false)
 		time.Sleep(5500 * time.Millisecond)
-		if got := told(); got[len(got)-1] != hello.Lost {
-			t.Errorf("nobody answers, and it is told %v", got)
+		if got := reported(); got[len(got)-1] != hello.Lost {
+			t.Errorf("with no host replying, the reported LAN states = %v, want the last to be %v", got, hello.Lost)
 		}
 	})
-	if g.closed != 1 {
-		t.Errorf("the device is closed %d times", g.closed)
+	if sock.closed != 1 {
+		t.Errorf("the hello socket was closed %d times, want once", sock.closed)
 	}
 }
 
-// TestUnansweredVIPIsReported: an address that is silent while its owner is heard on the LAN counts
-// after some turns, and as long as the same owner has it.
+// A VIP that does not reply to probes, although its owner is reachable on the LAN, is reported after several rounds. A change of owner resets the count.
 func TestUnansweredVIPIsReported(t *testing.T) {
-	g := &fakeHelloSocket{there: true}
-	f := &fakeLAN{greeter: g}
-	greeting(t, f, func(w *Watcher, _ func() []hello.State) {
+	sock := &fakeHelloSocket{hasPeer: true}
+	f := &fakeLAN{socket: sock}
+	withHellos(t, f, func(w *Watcher, _ func() []hello.State) {
 		st := nodestatus.Status{
 			Node: "n1",
 			Members: []nodestatus.MemberStatus{
@@ -159,16 +159,17 @@ func TestUnansweredVIPIsReported(t *testing.T) {
 			},
 		}
 		var mu sync.Mutex
-		ctx, stop := context.WithCancel(context.Background()) // the outer test's is of another bubble
-		ended := make(chan error)
+		// t.Context() belongs to the outer test, which is outside the synctest bubble.
+		ctx, stop := context.WithCancel(context.Background())
+		done := make(chan error)
 		go func() {
-			ended <- w.ProbeRemoteVIPs(func(context.Context) (nodestatus.Status, error) {
+			done <- w.ProbeRemoteVIPs(func(context.Context) (nodestatus.Status, error) {
 				mu.Lock()
 				defer mu.Unlock()
 				return st, nil
 			})(ctx)
 		}()
-		wants := func(when string, after time.Duration, want ...string) {
+		wantUnanswered := func(when string, after time.Duration, want ...string) {
 			t.Helper()
 			time.Sleep(after)
 			synctest.Wait()
@@ -176,27 +177,29 @@ func TestUnansweredVIPIsReported(t *testing.T) {
 			defer mu.Unlock()
 			now := st
 			now.VIPs = slices.Clone(st.VIPs)
-			if w.AnnotateStatus(&now); !slices.Equal(now.VIPs[0].Unanswered, want) {
-				t.Errorf("%s: %q get no answer, want %q", when, now.VIPs[0].Unanswered, want)
+			w.AnnotateStatus(&now)
+			if !slices.Equal(now.VIPs[0].Unanswered, want) {
+				t.Errorf("%s: the nodes reported as getting no reply from the VIP = %q, want %q",
+					when, now.VIPs[0].Unanswered, want)
 			}
 		}
-		f.answer(false)
-		wants("silent for a moment", vipProbeInterval+vipReprobeInterval/2)
-		wants("silent", 3*time.Second, "n1")
+		f.setReplies(false)
+		wantUnanswered("shortly after the VIP stopped replying", vipProbeInterval+vipReprobeInterval/2)
+		wantUnanswered("after several failed probes", 3*time.Second, "n1")
 		mu.Lock()
 		st.VIPs = slices.Clone(st.VIPs)
 		st.VIPs[0].Epoch++
 		mu.Unlock()
-		wants("another owner", vipReprobeInterval*3/2)
-		wants("silent again", 3*time.Second, "n1")
-		f.answer(true)
-		wants("answered", vipProbeInterval+time.Second)
-		f.answer(false)
-		g.leave()
-		wants("cut off", 20*time.Second)
+		wantUnanswered("right after a change of owner", vipReprobeInterval*3/2)
+		wantUnanswered("after several failed probes of the new owner", 3*time.Second, "n1")
+		f.setReplies(true)
+		wantUnanswered("after the VIP replied again", vipProbeInterval+time.Second)
+		f.setReplies(false)
+		sock.removePeer()
+		wantUnanswered("while this node is cut off from the LAN", 20*time.Second)
 		stop()
-		if err := <-ended; err != nil {
-			t.Error(err)
+		if err := <-done; err != nil {
+			t.Errorf("the ProbeRemoteVIPs task returned %v after cancellation, want nil", err)
 		}
 	})
 }
@@ -204,9 +207,9 @@ func TestUnansweredVIPIsReported(t *testing.T) {
 // If no hellos can be sent on an interface, the node's connectivity there is unknown, and the agent
 // must not count that against the node.
 func TestHelloSocketUnavailable(t *testing.T) {
-	greeting(t, &fakeLAN{failing: errors.ErrUnsupported}, func(_ *Watcher, told func() []hello.State) {
-		if got := told(); !slices.Equal(got, []hello.State{0}) {
-			t.Errorf("it is told %v", got)
+	withHellos(t, &fakeLAN{failing: errors.ErrUnsupported}, func(_ *Watcher, reported func() []hello.State) {
+		if got := reported(); !slices.Equal(got, []hello.State{0}) {
+			t.Errorf("without a hello socket, the reported LAN states = %v, want only the zero (unknown) state", got)
 		}
 	})
 }

@@ -24,17 +24,17 @@ import (
 	"github.com/quorate/quorate/vipctl/lan"
 )
 
-// A fakeLAN is a kernel with a LAN.
+// A fakeLAN is a lanKernel that records the frames that it is asked to send.
 type fakeLAN struct {
-	mu      sync.Mutex
-	table   vipctl.Segment
-	failing error
-	told    []string
-	met     []string
-	watched map[string]int // by device and addresses, how many watches there are
-	opened  int
-	greeter helloSocket
-	answers bool
+	mu        sync.Mutex
+	table     vipctl.Segment
+	failing   error
+	sent      []string       // unicast announcements and probes
+	preloaded []string       // the entries added to the neighbour table
+	watched   map[string]int // the number of running claim watches, by interface and addresses
+	opened    int
+	socket    helloSocket
+	replies   bool
 }
 
 func (f *fakeLAN) Neighbours(string) (vipctl.Segment, error) {
@@ -45,26 +45,26 @@ func (f *fakeLAN) Neighbours(string) (vipctl.Segment, error) {
 	return s, f.failing
 }
 
-func (f *fakeLAN) AnnounceUnicast(link string, tell []vipctl.UnicastAnnouncement) error {
+func (f *fakeLAN) AnnounceUnicast(link string, announcements []vipctl.UnicastAnnouncement) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, t := range tell {
-		f.told = append(f.told, fmt.Sprintf("%s %s to %s", link, t.Addr, t.To.Addr))
+	for _, t := range announcements {
+		f.sent = append(f.sent, fmt.Sprintf("%s %s to %s", link, t.Addr, t.To.Addr))
 	}
 	return f.failing
 }
 
-func (f *fakeLAN) AddNeighbours(link string, with []vipctl.Neighbour) error {
+func (f *fakeLAN) AddNeighbours(link string, neighbours []vipctl.Neighbour) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, n := range with {
-		f.met = append(f.met, link+" "+n.Addr.String())
+	for _, n := range neighbours {
+		f.preloaded = append(f.preloaded, link+" "+n.Addr.String())
 	}
 	return f.failing
 }
 
 func (f *fakeLAN) OpenHelloSocket(string, hello.Tag) (helloSocket, error) {
-	return f.greeter, f.failing
+	return f.socket, f.failing
 }
 
 func (f *fakeLAN) Probe(
@@ -72,15 +72,15 @@ func (f *fakeLAN) Probe(
 ) (netip.Addr, net.HardwareAddr, bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.told = append(f.told, fmt.Sprint("asks on ", link, " ", addrs))
-	return addrs[0], nil, f.answers, nil
+	f.sent = append(f.sent, fmt.Sprint("probe on ", link, " ", addrs))
+	return addrs[0], nil, f.replies, nil
 }
 
 func (f *fakeLAN) WatchClaims(ctx context.Context, link string, addrs []netip.Addr, _ func(lan.Claim)) error {
-	what := fmt.Sprint(link, " ", addrs)
+	key := fmt.Sprint(link, " ", addrs)
 	f.mu.Lock()
 	f.opened++
-	f.watched[what]++
+	f.watched[key]++
 	failing := f.failing
 	f.mu.Unlock()
 	if failing == nil {
@@ -88,8 +88,8 @@ func (f *fakeLAN) WatchClaims(ctx context.Context, link string, addrs []netip.Ad
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.watched[what]--; f.watched[what] == 0 {
-		delete(f.watched, what)
+	if f.watched[key]--; f.watched[key] == 0 {
+		delete(f.watched, key)
 	}
 	return failing
 }
@@ -98,17 +98,17 @@ func (f *fakeLAN) WatchClaims(ctx context.Context, link string, addrs []netip.Ad
 func (f *fakeLAN) watches() (out []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for what, n := range f.watched {
-		out = append(out, fmt.Sprint(what, " x", n))
+	for key, n := range f.watched {
+		out = append(out, fmt.Sprint(key, " x", n))
 	}
 	return out
 }
 
-// answer sets whether hosts answer when they are probed.
-func (f *fakeLAN) answer(yes bool) {
+// setReplies sets whether hosts reply to probes.
+func (f *fakeLAN) setReplies(replies bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.answers = yes
+	f.replies = replies
 }
 
 func (f *fakeLAN) fail(err error) {
@@ -131,41 +131,41 @@ var (
 			Addresses: []netip.Prefix{netip.MustParsePrefix("192.0.2.201/24")},
 		},
 	}}
-	web4, web6, mac4 = lanDoc.Groups[0].Addresses[0], lanDoc.Groups[0].Addresses[1], lanDoc.Groups[1].Addresses[0]
-	lanNets          = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24"), netip.MustParsePrefix("2001:db8::/64")}
+	web4    = lanDoc.Groups[0].Addresses[0]
+	web6    = lanDoc.Groups[0].Addresses[1]
+	mac4    = lanDoc.Groups[1].Addresses[0]
+	lanNets = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24"), netip.MustParsePrefix("2001:db8::/64")}
 )
 
 func newTestWatcher(t *testing.T) (*Watcher, *fakeLAN, *[]core.AddressClaimed) {
 	f := &fakeLAN{watched: map[string]int{}}
 	var posted []core.AddressClaimed
-	w := newWatcher(f, func() fsm.Document { return lanDoc }, func(ev core.Event) {
-		posted = append(posted, ev.(core.AddressClaimed))
-	},
-		slog.New(slog.NewTextHandler(t.Output(), nil)))
+	post := func(ev core.Event) { posted = append(posted, ev.(core.AddressClaimed)) }
+	w := newWatcher(f, func() fsm.Document { return lanDoc }, post, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	start := time.Now()
 	w.now = func() election.Instant { return election.Instant(time.Hour + time.Since(start)) }
 	return w, f, &posted
 }
 
-func on(link string, at ...netip.Prefix) (out []vipctl.Address) {
+func onLink(link string, at ...netip.Prefix) (out []vipctl.Address) {
 	for _, p := range at {
 		out = append(out, vipctl.Address{Link: link, Prefix: p})
 	}
 	return out
 }
 
-func peer(addr string, n byte, age time.Duration) vipctl.Neighbour {
+func newNeighbour(addr string, n byte, age time.Duration) vipctl.Neighbour {
 	return vipctl.Neighbour{Addr: netip.MustParseAddr(addr), MAC: vipctl.MAC{2, 0, 0, 0, 1, n}, Age: age}
 }
 
-// pass lets time go by in a bubble, and returns when all goroutines wait again.
-func pass(d time.Duration) {
+// advance advances the time of a synctest bubble, and returns when all goroutines are blocked.
+func advance(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
-// finish calls next until there is nobody left to tell.
-func finish(t *testing.T, next func() (bool, error)) {
+// sendAllBatches calls next until no unicast announcements remain.
+func sendAllBatches(t *testing.T, next func() (bool, error)) {
 	t.Helper()
 	for range 1000 {
 		more := must.Get(next())(t)
@@ -174,7 +174,7 @@ func finish(t *testing.T, next func() (bool, error)) {
 		}
 		time.Sleep(13 * time.Millisecond)
 	}
-	t.Fatal("it never ends")
+	t.Fatal("unicast announcements remain after 1000 batches, want them finished")
 }
 
 // The next owner must send unicast announcements to the hosts that used the previous owner, on
@@ -189,80 +189,80 @@ func TestNeighboursAreShared(t *testing.T) {
 		var sent atomic.Int64
 		owner.SetPeerSender(func(payload []byte) { sent.Add(1); next.HandlePeerNeighbours(from, payload) })
 		ownerKernel.table = vipctl.Segment{Networks: lanNets, Neighbours: []vipctl.Neighbour{
-			peer("192.0.2.9", 9, time.Minute), peer("fe80::9", 9, time.Second), peer("192.0.2.201", 1, 0)}}
-		nextKernel.table = vipctl.Segment{Networks: lanNets, Neighbours: []vipctl.Neighbour{peer("192.0.2.77", 77, 0)}}
+			newNeighbour("192.0.2.9", 9, time.Minute), newNeighbour("fe80::9", 9, time.Second), newNeighbour("192.0.2.201", 1, 0)}}
+		nextKernel.table = vipctl.Segment{Networks: lanNets, Neighbours: []vipctl.Neighbour{newNeighbour("192.0.2.77", 77, 0)}}
 
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error)
-		go func() { ended <- owner.Run(ctx) }()
-		pass(time.Minute)
+		done := make(chan error)
+		go func() { done <- owner.Run(ctx) }()
+		advance(time.Minute)
 		if sent.Load() != 0 {
-			t.Fatalf("%d lists sent while nothing was held", sent.Load())
+			t.Fatalf("sent %d neighbour lists while no VIP was held, want 0", sent.Load())
 		}
-		owner.SetHeld(on("eth0", web4, web6), true)
-		pass(firstNeighbourScanDelay + time.Second)
+		owner.SetHeld(onLink("eth0", web4, web6), true)
+		advance(firstNeighbourScanDelay + time.Second)
 		if sent.Load() != 1 || next.NeighbourCount() != 2 {
-			t.Fatalf("%d lists sent, %d neighbours known", sent.Load(), next.NeighbourCount())
+			t.Fatalf("after the first scan, the owner sent %d neighbour lists and its peer knows %d neighbours; want 1 and 2", sent.Load(), next.NeighbourCount())
 		}
-		pass(neighbourScanInterval * 2)
+		advance(neighbourScanInterval * 2)
 		if sent.Load() != 1 {
-			t.Errorf("%d lists sent, and nothing was new", sent.Load())
+			t.Errorf("after scans that found no change, the owner has sent %d neighbour lists, want still 1", sent.Load())
 		}
-		finish(t, next.StartUnicast("lan7", []netip.Addr{web4.Addr(), web6.Addr(), mac4.Addr()}))
+		sendAllBatches(t, next.StartUnicast("lan7", []netip.Addr{web4.Addr(), web6.Addr(), mac4.Addr()}))
 		want := []string{"lan7 2001:db8::200 to fe80::9", "lan7 192.0.2.200 to 192.0.2.9",
 			"lan7 192.0.2.200 to 192.0.2.77"}
-		if !slices.Equal(nextKernel.told, want) {
-			t.Errorf("told\n%s\nwant\n%s", strings.Join(nextKernel.told, "\n"), strings.Join(want, "\n"))
+		if !slices.Equal(nextKernel.sent, want) {
+			t.Errorf("the new owner sent the unicast announcements\n%s\nwant\n%s",
+				strings.Join(nextKernel.sent, "\n"), strings.Join(want, "\n"))
 		}
-		if want := []string{"lan7 fe80::9", "lan7 192.0.2.9"}; !slices.Equal(nextKernel.met, want) {
-			t.Errorf("the kernel was told of %v, want %v", nextKernel.met, want)
+		if want := []string{"lan7 fe80::9", "lan7 192.0.2.9"}; !slices.Equal(nextKernel.preloaded, want) {
+			t.Errorf("the entries preloaded into the new owner's neighbour table = %v, want %v", nextKernel.preloaded, want)
 		}
 
 		ownerKernel.mu.Lock()
-		ownerKernel.table.Neighbours = append(ownerKernel.table.Neighbours, peer("192.0.2.10", 10, 0))
+		ownerKernel.table.Neighbours = append(ownerKernel.table.Neighbours, newNeighbour("192.0.2.10", 10, 0))
 		ownerKernel.mu.Unlock()
-		pass(neighbourScanInterval)
+		advance(neighbourScanInterval)
 		if sent.Load() != 2 || next.NeighbourCount() != 3 {
-			t.Errorf("a new neighbour: %d lists sent, %d known", sent.Load(), next.NeighbourCount())
+			t.Errorf("after a new neighbour appeared, the owner has sent %d lists and its peer knows %d neighbours; want 2 and 3",
+				sent.Load(), next.NeighbourCount())
 		}
-		pass(neighbourResendInterval + neighbourScanInterval)
+		advance(neighbourResendInterval + neighbourScanInterval)
 		if sent.Load() != 3 {
-			t.Errorf("after a minute %d lists were sent, want one more", sent.Load())
+			t.Errorf("after the resend interval, the owner has sent %d neighbour lists, want 3", sent.Load())
 		}
-		owner.SetHeld(on("eth0", web4, web6), false)
-		pass(2 * neighbourResendInterval)
+		owner.SetHeld(onLink("eth0", web4, web6), false)
+		advance(2 * neighbourResendInterval)
 		if sent.Load() != 3 {
-			t.Errorf("%d lists sent when nothing was held any more", sent.Load())
+			t.Errorf("after releasing its VIPs, the node has sent %d neighbour lists, want still 3", sent.Load())
 		}
-		pass(20 * time.Minute)
+		advance(20 * time.Minute)
 		if n := next.NeighbourCount(); n != 0 {
-			t.Errorf("%d are known of whom nobody has spoken for long", n)
+			t.Errorf("NeighbourCount() 20 minutes after the last neighbour list = %d, want 0", n)
 		}
 		cancel()
-		if err := <-ended; err != nil {
-			t.Error(err)
+		if err := <-done; err != nil {
+			t.Errorf("Run after cancellation = %v, want nil", err)
 		}
 	})
 }
 
-// TestNeighbourErrorsAreTolerated checks that the LAN goes on when a table cannot be read, or a
-// device not be watched.
+// TestNeighbourErrorsAreTolerated checks that a Watcher survives a malformed neighbour list and an unreadable neighbour table.
 func TestNeighbourErrorsAreTolerated(t *testing.T) {
 	w, f, _ := newTestWatcher(t)
 	w.HandlePeerNeighbours(netip.MustParseAddrPort("192.0.2.1:7950"), []byte{17, 1, 2})
-	if w.NeighbourCount() != 0 {
-		t.Error("something was made of nonsense")
+	if n := w.NeighbourCount(); n != 0 {
+		t.Errorf("NeighbourCount() after a malformed neighbour list = %d, want 0", n)
 	}
-	w.SetHeld(on("eth0", web4), true)
+	w.SetHeld(onLink("eth0", web4), true)
 	f.fail(errors.New("no such device"))
 	w.scanNeighbours(w.now())
 	if more, err := w.StartUnicast("eth0", []netip.Addr{web4.Addr()})(); more || err == nil {
-		t.Errorf("telling without a table: %v, %v", more, err)
+		t.Errorf("first unicast batch with an unreadable neighbour table: more = %v, err = %v; want false and an error", more, err)
 	}
 }
 
-// TestUnicastAnnouncementsAreFair has 250 groups tell 128 neighbours each. Together they must send
-// as many frames as a takeover may and no faster than allowed, and each group must get its share.
+// TestUnicastAnnouncementsAreFair makes 250 groups announce to 128 neighbours each. Together they must use the whole frame budget of a takeover without exceeding the rate limit, and each group must get its share.
 func TestUnicastAnnouncementsAreFair(t *testing.T) {
 	w, f, _ := newTestWatcher(t)
 	now := w.now()
@@ -270,59 +270,63 @@ func TestUnicastAnnouncementsAreFair(t *testing.T) {
 	f.table.Networks = lanNets
 	for i := range vipctl.MaxNeighbours {
 		f.table.Neighbours = append(f.table.Neighbours,
-			peer(netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}).String(), byte(i), time.Duration(i)))
+			newNeighbour(netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}).String(), byte(i), time.Duration(i)))
 	}
 	w.doc = func() fsm.Document { return fsm.Document{} }
-	open := map[string]func() (bool, error){}
+	unfinished := map[string]func() (bool, error){}
 	var order []string
 	for i := range 250 {
 		a := netip.AddrFrom4([4]byte{10, 1, 1, byte(i)})
-		open[a.String()] = w.StartUnicast("eth0", []netip.Addr{a})
+		unfinished[a.String()] = w.StartUnicast("eth0", []netip.Addr{a})
 		order = append(order, a.String())
 	}
 	began := now
-	for len(open) > 0 {
+	for len(unfinished) > 0 {
 		for _, name := range order {
-			if next := open[name]; next != nil {
+			if next := unfinished[name]; next != nil {
 				if more, err := next(); err != nil {
-					t.Fatal(err)
+					t.Fatalf("unicast batch for %s failed: %v", name, err)
 				} else if !more {
-					delete(open, name)
+					delete(unfinished, name)
 				}
 			}
 		}
-		if most := 64 + int(time.Duration(now-began)/unicastInterval); len(f.told) > most {
-			t.Fatalf("%d frames after %v, want %d at most", len(f.told), time.Duration(now-began), most)
+		if limit := 64 + int(time.Duration(now-began)/unicastInterval); len(f.sent) > limit {
+			t.Fatalf("sent %d unicast announcements in %v, want at most %d", len(f.sent), time.Duration(now-began), limit)
 		}
-		if now += election.Instant(13 * time.Millisecond); now-began > election.Instant(5*time.Second) {
-			t.Fatalf("%d of them still tell after five seconds; %d frames were sent", len(open), len(f.told))
+		now += election.Instant(13 * time.Millisecond)
+		if now-began > election.Instant(5*time.Second) {
+			t.Fatalf("%d groups still have unicast announcements to send after 5 s and %d frames, want none",
+				len(unfinished), len(f.sent))
 		}
 	}
-	per := map[string]int{}
-	each := map[string]int{}
-	for _, what := range f.told {
-		words := strings.Fields(what)
-		per[words[1]]++
-		each[words[len(words)-1]]++
+	byVIP := map[string]int{}
+	byNeighbour := map[string]int{}
+	for _, key := range f.sent {
+		words := strings.Fields(key)
+		byVIP[words[1]]++
+		byNeighbour[words[len(words)-1]]++
 	}
-	for neighbour, n := range each {
+	for neighbour, n := range byNeighbour {
 		if n > vipctl.MaxAnnouncementsPerNeighbour {
-			t.Errorf("%s was told of %d addresses, want %d at most", neighbour, n, vipctl.MaxAnnouncementsPerNeighbour)
+			t.Errorf("neighbour %s received %d unicast announcements, want at most %d",
+				neighbour, n, vipctl.MaxAnnouncementsPerNeighbour)
 		}
 	}
 	for _, name := range order {
-		if per[name] < 4 {
-			t.Errorf("%s was told to %d neighbours of 128", name, per[name])
+		if byVIP[name] < 4 {
+			t.Errorf("VIP %s was announced to %d of 128 neighbours, want at least 4", name, byVIP[name])
 		}
 	}
-	if len(f.told) != vipctl.MaxUnicastAnnouncements {
-		t.Errorf("%d frames in all, want %d", len(f.told), vipctl.MaxUnicastAnnouncements)
+	if len(f.sent) != vipctl.MaxUnicastAnnouncements {
+		t.Errorf("the takeover sent %d unicast announcements in total, want %d", len(f.sent), vipctl.MaxUnicastAnnouncements)
 	}
 	now += election.Instant(time.Minute)
-	before := len(f.told)
-	if more, err := w.StartUnicast("eth0", []netip.Addr{web4.Addr()})(); !more || err != nil ||
-		len(f.told) != before+maxUnicastBurst {
-		t.Errorf("another take-over: %d frames, %v", len(f.told)-before, err)
+	before := len(f.sent)
+	more, err := w.StartUnicast("eth0", []netip.Addr{web4.Addr()})()
+	if !more || err != nil || len(f.sent) != before+maxUnicastBurst {
+		t.Errorf("first unicast batch of a later takeover: %d frames, more = %v, err = %v; want %d, true, nil",
+			len(f.sent)-before, more, err, maxUnicastBurst)
 	}
 }
 
@@ -332,59 +336,58 @@ func TestClaimsAreWatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, f, _ := newTestWatcher(t)
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error)
-		go func() { ended <- w.Run(ctx) }()
+		done := make(chan error)
+		go func() { done <- w.Run(ctx) }()
 		settled := func() []string {
-			pass(100 * time.Millisecond)
+			advance(100 * time.Millisecond)
 			return f.watches()
 		}
 		if got := settled(); got != nil {
-			t.Errorf("while nothing is held: %v", got)
+			t.Errorf("claim watches while no VIP is held = %v, want none", got)
 		}
-		w.SetHeld(on("eth0", web4), true)
-		w.SetHeld(on("eth0", web6), true)
+		w.SetHeld(onLink("eth0", web4), true)
+		w.SetHeld(onLink("eth0", web6), true)
 		want := []string{"eth0 [192.0.2.200 2001:db8::200] x1"}
 		if got := settled(); !slices.Equal(got, want) {
-			t.Errorf("got %v, want %v", got, want)
+			t.Errorf("claim watches while two VIPs are held = %v, want %v", got, want)
 		}
 		f.mu.Lock()
 		opened := f.opened
 		f.mu.Unlock()
-		w.SetHeld(on("eth0", web4, web6), true)
+		w.SetHeld(onLink("eth0", web4, web6), true)
 		settled()
 		f.mu.Lock()
 		again := f.opened
 		f.mu.Unlock()
 		if again != opened {
-			t.Error("the sockets were opened anew for what was held before")
+			t.Errorf("SetHeld for VIPs that were already held started %d claim watches, want 0", again-opened)
 		}
-		w.SetHeld(on("eth0", web4), false)
+		w.SetHeld(onLink("eth0", web4), false)
 		if got := settled(); !slices.Equal(got, []string{"eth0 [2001:db8::200] x1"}) {
-			t.Errorf("with one gone: %v", got)
+			t.Errorf("claim watches after the IPv4 VIP was released = %v, want one for 2001:db8::200 on eth0", got)
 		}
-		w.SetHeld(on("eth0", web6), false)
+		w.SetHeld(onLink("eth0", web6), false)
 		if got := settled(); got != nil {
-			t.Errorf("with all gone: %v", got)
+			t.Errorf("claim watches after all VIPs were released = %v, want none", got)
 		}
 		f.fail(errors.New("no such device"))
-		w.SetHeld(on("eth0", web4), true)
+		w.SetHeld(onLink("eth0", web4), true)
 		if got := settled(); got != nil {
-			t.Errorf("on a device that is gone: %v", got)
+			t.Errorf("claim watches while the interface is missing = %v, want none", got)
 		}
 		f.fail(nil)
-		pass(claimWatchRetryInterval)
+		advance(claimWatchRetryInterval)
 		if got := settled(); !slices.Equal(got, []string{"eth0 [192.0.2.200] x1"}) {
-			t.Errorf("when it is back: %v", got)
+			t.Errorf("claim watches after the interface returned = %v, want one for 192.0.2.200 on eth0", got)
 		}
 		cancel()
-		if err := <-ended; err != nil || f.watches() != nil {
-			t.Errorf("after the end: %v, %v", f.watches(), err)
+		if err := <-done; err != nil || f.watches() != nil {
+			t.Errorf("after cancellation, Run = %v and the claim watches = %v; want nil and none", err, f.watches())
 		}
 	})
 }
 
-// TestClaimsAreRateLimited checks that the agent hears of claims to held addresses, and of no more
-// than ten a second in a flood.
+// TestClaimsAreRateLimited checks that claims to held addresses are reported to the agent, at most ten per second during a flood.
 func TestClaimsAreRateLimited(t *testing.T) {
 	w, _, posted := newTestWatcher(t)
 	now := w.now()
@@ -395,22 +398,23 @@ func TestClaimsAreRateLimited(t *testing.T) {
 	}
 	claim(web4, foreign, 0)
 	if len(*posted) != 0 {
-		t.Errorf("what is not held: %v", *posted)
+		t.Errorf("a claim to a VIP that is not held posted %v, want no event", *posted)
 	}
-	w.SetHeld(on("eth0", web4, mac4), true)
+	w.SetHeld(onLink("eth0", web4, mac4), true)
 	claim(web4, foreign, 0)
-	if want := []core.AddressClaimed{{Link: "eth0", Addr: web4.Addr(), MAC: foreign.String(),
-		Count: 1}}; !slices.Equal(*posted, want) {
-		t.Errorf("posted %v, want %v", *posted, want)
+	want := []core.AddressClaimed{{Link: "eth0", Addr: web4.Addr(), MAC: foreign.String(), Count: 1}}
+	if !slices.Equal(*posted, want) {
+		t.Errorf("a claim to a held VIP posted %v, want %v", *posted, want)
 	}
 	claim(mac4, net.HardwareAddr{0, 0, 0x5e, 0, 1, 51}, 0)
 	if len(*posted) != 1 {
-		t.Errorf("the group's own virtual MAC address: %v", (*posted)[1:])
+		t.Errorf("a claim from the group's own virtual MAC address posted %v, want no event", (*posted)[1:])
 	}
 	claim(mac4, net.HardwareAddr{0, 0, 0x5e, 0, 1, 52}, 0)
 	claim(web6, foreign, 0) // not held
 	if len(*posted) != 2 {
-		t.Errorf("another virtual MAC address: %v", (*posted)[1:])
+		t.Errorf("a claim from another virtual MAC address and a claim to an unheld VIP posted %v, want one event",
+			(*posted)[1:])
 	}
 	for range 1000 {
 		claim(web4, foreign, 9)
@@ -424,11 +428,13 @@ func TestClaimsAreRateLimited(t *testing.T) {
 		}
 	}
 	if len(*posted) > 12 || count != 10002 {
-		t.Errorf("%d events that count %d", len(*posted), count)
+		t.Errorf("a flood of claims posted %d events that count %d claims, want at most 12 events that count 10002",
+			len(*posted), count)
 	}
-	w.SetHeld(on("eth0", web4), false)
+	w.SetHeld(onLink("eth0", web4), false)
 	before := len(*posted)
-	if claim(web4, foreign, 0); len(*posted) != before {
-		t.Error("what was let go is told of")
+	claim(web4, foreign, 0)
+	if len(*posted) != before {
+		t.Errorf("a claim to a released VIP posted %v, want no event", (*posted)[before:])
 	}
 }

@@ -67,13 +67,13 @@ func TestUnansweredNeedsReplyFromOwner(t *testing.T) {
 				if tt.ownerAddr != "" {
 					k.hostAddrs = append(k.hostAddrs, netip.MustParsePrefix(tt.ownerAddr))
 				}
-				k.fakeLAN = &fakeLAN{greeter: &fakeHelloSocket{there: tt.hellos}}
+				k.fakeLAN = &fakeLAN{socket: &fakeHelloSocket{hasPeer: tt.hellos}}
 				p := startProbePair(t, k, vip, tt.level)
 
 				time.Sleep(30 * time.Second)
 				p.wantUnanswered(t, tt.want)
 				if tt.level < vipMessageLevel && p.sent.Load() > 0 {
-					t.Errorf("sent %d messages that old nodes reject", p.sent.Load())
+					t.Errorf("sent %d VIP probe messages in a cluster whose old nodes reject them, want 0", p.sent.Load())
 				}
 				fixed.Store(true)
 				time.Sleep(3 * time.Second)
@@ -81,7 +81,7 @@ func TestUnansweredNeedsReplyFromOwner(t *testing.T) {
 				before := p.sent.Load()
 				time.Sleep(30 * time.Second)
 				if n := p.sent.Load() - before; n > 0 {
-					t.Errorf("sent %d messages while the VIP replies", n)
+					t.Errorf("sent %d VIP probe messages while the VIP replies, want 0", n)
 				}
 			})
 		})
@@ -143,7 +143,11 @@ func (p *probePair) wantUnanswered(t *testing.T, want bool) {
 		st := p.status(i)
 		w.AnnotateStatus(&st)
 		if got := st.VIPs[0].Unanswered; slices.Equal(got, []string{"n1"}) != want || len(got) > 1 {
-			t.Errorf("%s lists %q as getting no reply, want n1: %v", st.Node, got, want)
+			var wantNodes []string
+			if want {
+				wantNodes = []string{"n1"}
+			}
+			t.Errorf("the status of %s lists %q as getting no reply from the VIP, want %q", st.Node, got, wantNodes)
 		}
 	}
 }
@@ -153,7 +157,7 @@ func TestVIPInboxLimits(t *testing.T) {
 	in := newVIPInbox()
 	now := election.Instant(time.Hour)
 	if err := in.receive(now, []byte(`{"request":"no address"}`)); err == nil {
-		t.Error("accepted a malformed request")
+		t.Error("receive(request with an invalid address) succeeded, want an error")
 	}
 	for i := range 2 * maxVIPReports {
 		for _, body := range []string{
@@ -162,15 +166,15 @@ func TestVIPInboxLimits(t *testing.T) {
 			fmt.Sprintf(`{"report":{"node":"n%d","unanswered":[{"addr":"10.0.0.200","epoch":5}]}}`, i),
 		} {
 			if err := in.receive(now, []byte(body)); err != nil {
-				t.Fatal(err)
+				t.Fatalf("receive(%s) = %v, want no error", body, err)
 			}
 		}
 	}
 	vip := unansweredVIP{netip.MustParseAddr("10.0.0.200"), 5}
 	if got := len(in.reporters(now)[vip]); got != maxVIPReports {
-		t.Errorf("stored %d reports, want %d", got, maxVIPReports)
+		t.Errorf("after reports from %d peers, the inbox stores %d, want the limit of %d", 2*maxVIPReports, got, maxVIPReports)
 	}
 	if got := in.reporters(now.Add(vipReportTTL + 1)); len(got) > 0 {
-		t.Errorf("expired reports still count: %v", got)
+		t.Errorf("reporters() after all reports expired = %v, want none", got)
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // TestHandshakeSurvivesGapBetweenOwners loses the last ACK of a handshake, and stretches one step of
-// the move until the old host has retransmitted its SYN-ACK. The service speaks first, so the client
+// the move until the old host has retransmitted its SYN-ACK. The service sends first, so the client
 // would wait forever if the old host forgot the handshake.
 func TestHandshakeSurvivesGapBetweenOwners(t *testing.T) {
 	t.Parallel()
@@ -27,7 +27,7 @@ func TestHandshakeSurvivesGapBetweenOwners(t *testing.T) {
 			// mistake them for SYNs from after the move.
 			must.Do(t, old.relay.RelayToPrevious(old.vips(), time.Hour))
 			must.Do(t, old.fence.SetUntil(rigVIPs, clock.Read().Boot+vipctl.Boottime(time.Hour)))
-			r.sh(r.router, `nft 'table inet lossy { chain f { type filter hook forward priority 0; tcp dport 80 tcp flags == ack drop; }; }'`)
+			r.sh(r.router, startDroppingACKs)
 			conns := r.dial(r.client)
 			must.Do(t, old.fence.SetUntil(rigVIPs, 0))
 			if !parked {
@@ -38,7 +38,7 @@ func TestHandshakeSurvivesGapBetweenOwners(t *testing.T) {
 				must.Do(t, old.fence.Delete(rigVIPs))
 				awaitSYNACKRetransmission(t, old.Host, len(conns))
 			}
-			r.sh(r.router, "nft delete table inet lossy")
+			r.sh(r.router, stopDroppingACKs)
 			r.takeOver()
 			r.startPolling()
 			r.expect(conns, "a")
@@ -53,14 +53,14 @@ var retransmittedTimer = regexp.MustCompile(`timer:\(on,[^,]*,[1-9]`)
 // the test if h forgets one of them.
 func awaitSYNACKRetransmission(t *testing.T, h *nstest.Host, n int) {
 	t.Helper()
-	nstest.Eventually(t, "the SYN-ACKs are retransmitted", func() bool {
+	nstest.Eventually(t, "the previous owner retransmits the SYN-ACK of every unfinished handshake", func() bool {
 		var sockets []byte
 		h.Run(t, func() (err error) {
 			sockets, err = exec.Command("ss", "-Htno", "state", "syn-recv").Output()
 			return err
 		})
 		if got := bytes.Count(sockets, []byte("\n")); got != n {
-			t.Fatalf("the host has %d handshakes in progress, want %d:\n%s", got, n, sockets)
+			t.Fatalf("the previous owner has %d TCP handshakes in progress, want %d:\n%s", got, n, sockets)
 		}
 		return len(retransmittedTimer.FindAll(sockets, -1)) == n
 	})

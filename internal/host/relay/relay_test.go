@@ -21,6 +21,13 @@ import (
 const strictFirewall = `nft 'table inet wall { chain pre { type filter hook prerouting priority 0;
 	meta l4proto tcp ct state invalid drop; ct state new tcp flags != syn drop; }; }'`
 
+// These scripts make the router drop, and then pass again, the last ACK of each handshake.
+const (
+	startDroppingACKs = `nft 'table inet lossy { chain f { type filter hook forward priority 0;
+		tcp dport 80 tcp flags == ack drop; }; }'`
+	stopDroppingACKs = "nft delete table inet lossy"
+)
+
 // TestKeptConnections checks on several kinds of host that connections continue after a move, that
 // the old host notices when their clients end them, and that it resets the others in the end, even
 // if their clients send nothing.
@@ -66,7 +73,7 @@ func TestKeptConnections(t *testing.T) {
 			r.awaitCount(6)
 			r.stopPolling()
 			if n, err := r.old.relay.StopRelay(t.Context(), r.old.vips()); n != 6 || err != nil {
-				t.Errorf("StopRelay = %d, %v; want 6", n, err)
+				t.Errorf("StopRelay = %d, %v; want 6 connections reset and no error", n, err)
 			}
 			r.expectReset(slices.Concat(active, idle, halfClosed))
 			r.echo(fresh, "hello")
@@ -77,7 +84,7 @@ func TestKeptConnections(t *testing.T) {
 // closeWrite closes the sending side of a connection and waits until the FIN is acknowledged.
 func closeWrite(t *testing.T, c *net.TCPConn) {
 	must.Do(t, c.CloseWrite())
-	nstest.Eventually(t, "the FIN is acknowledged", func() bool {
+	nstest.Eventually(t, "the server acknowledges the client's FIN", func() bool {
 		var info *unix.TCPInfo
 		withSocket(t, c, func(fd int) (err error) {
 			info, err = unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
@@ -108,8 +115,7 @@ func TestKeptDownloadOnVirtio(t *testing.T) {
 	}
 }
 
-// TestConnectionsAreKeptLate checks that the owner withholds its resets while the old host is
-// silent, and that the old host finds the owner although it has missed the announcement.
+// TestConnectionsAreKeptLate checks that the owner withholds its resets while the old host sends no keepalives, and that the old host finds the owner although it has missed the announcement.
 func TestConnectionsAreKeptLate(t *testing.T) {
 	t.Parallel()
 	t.Run("host", func(t *testing.T) { testKeptLate(t, rigOptions{}) })
@@ -129,16 +135,15 @@ func testKeptLate(t *testing.T, opt rigOptions) {
 	r.expect(conns, "hello")
 }
 
-// TestKeptHandshake delays the last ACK of a handshake until after the move. The service speaks
-// first, so the client sends nothing further. The old host must not accept new connections.
+// TestKeptHandshake delays the last ACK of a handshake until after the move. The service sends first, so the client sends nothing further. The old host must not accept new connections.
 func TestKeptHandshake(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, rigOptions{})
-	r.sh(r.router, `nft 'table inet slow { chain f { type filter hook forward priority 0; tcp dport 80 tcp flags == ack drop; }; }'`)
+	r.sh(r.router, startDroppingACKs)
 	conns := r.dial(r.client)
 	r.move()
 	r.awaitCount(len(conns))
-	r.sh(r.router, "nft delete table inet slow")
+	r.sh(r.router, stopDroppingACKs)
 	r.expect(conns, "a")
 
 	for _, vip := range rigVIPs {
@@ -148,7 +153,7 @@ func TestKeptHandshake(t *testing.T) {
 			if err != nil {
 				return nil
 			}
-			t.Errorf("the old host accepted a new connection to %s", vip)
+			t.Errorf("the previous owner accepted a new connection to %s after the move, want the dial to fail", vip)
 			return c.Close()
 		})
 	}
@@ -192,9 +197,9 @@ func TestLaterIPv6FragmentReachesOldHost(t *testing.T) {
 	nstest.Send(t, r.router.ListenPacket(t, "eth0"),
 		slices.Concat[[]byte](r.next.MAC(t, "eth0"), r.router.MAC(t, "eth0"), fragment))
 	toOld := slices.Concat[[]byte](r.old.MAC(t, "eth0"), r.next.MAC(t, "eth0"), fragment)
-	if !nstest.WaitForFrame(t, atOld, nstest.LongTimeout,
-		func(frame []byte) bool { return bytes.Equal(frame, toOld) }) {
-		t.Error("the fragment did not reach the old host")
+	isRelayed := func(frame []byte) bool { return bytes.Equal(frame, toOld) }
+	if !nstest.WaitForFrame(t, atOld, nstest.LongTimeout, isRelayed) {
+		t.Error("an IPv6 fragment sent to the new owner did not reach the previous owner, want it relayed")
 	}
 }
 
@@ -221,8 +226,10 @@ func TestUnrelayableConnectionsAreReset(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, rigOptions{})
 	nstest.Connect(t, r.old.Host, "eth1", r.router, "eth1")
-	r.sh(r.router, "ip addr add 203.0.113.9/24 dev eth1; ip addr add 2001:db8:2::9/64 dev eth1 nodad; echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter")
-	r.sh(r.old.Host, `ip addr add 203.0.113.1/24 dev eth1; ip addr add 2001:db8:2::1/64 dev eth1 nodad; echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter
+	r.sh(r.router, `ip addr add 203.0.113.9/24 dev eth1; ip addr add 2001:db8:2::9/64 dev eth1 nodad
+		echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter`)
+	r.sh(r.old.Host, `ip addr add 203.0.113.1/24 dev eth1; ip addr add 2001:db8:2::1/64 dev eth1 nodad
+		echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter
 		ip addr add fe80::1/64 dev eth1 nodad
 		ip route replace default via 203.0.113.9; ip route replace default via 2001:db8:2::9`)
 	r.router.WaitForIPv6(t)
@@ -233,7 +240,7 @@ func TestUnrelayableConnectionsAreReset(t *testing.T) {
 	near := r.connect(r.router, "a")
 	err := r.old.relay.resetUnrelayable(r.old.vips(), fsm.InstanceID{}, time.Minute)
 	if err == nil || !strings.Contains(err.Error(), "does not route client") {
-		t.Errorf("resetUnrelayable = %v; want an error that names a client", err)
+		t.Errorf("resetUnrelayable with a client behind another interface = %v, want a \"does not route client\" error", err)
 	}
 	r.move()
 	r.expectReset(slices.Concat(far, onNext))

@@ -45,8 +45,7 @@ type rig struct {
 	stopPolling         func()
 }
 
-// A rigHost serves port 80. It greets with its name, and then echoes. After it has received
-// downloadRequest it sends data without end.
+// A rigHost serves port 80. It sends its name, and then echoes. After it has received downloadRequest it sends an endless stream.
 type rigHost struct {
 	*nstest.Host
 	link   string
@@ -69,7 +68,8 @@ func newRig(t testing.TB, opt rigOptions) *rig {
 		ip route add default via 198.51.100.1; ip route add default via 2001:db8:1::1`)
 	r.router.WaitForIPv6(t)
 	r.client.WaitForIPv6(t)
-	r.old, r.next = r.addHost("a", 1, opt), r.addHost("b", 2, opt)
+	r.old = r.addHost("a", 1, opt)
+	r.next = r.addHost("b", 2, opt)
 	if !r.next.fence.CanRelay() {
 		t.Skip("relaying connections requires Linux 5.10")
 	}
@@ -92,7 +92,9 @@ func (r *rig) sh(h *nstest.Host, script string) {
 }
 
 func (r *rig) addHost(name string, number int, opt rigOptions) *rigHost {
-	t, h, port := r.t, &rigHost{Host: nstest.New(r.t), link: "eth0"}, "port-"+name
+	t := r.t
+	h := &rigHost{Host: nstest.New(t), link: "eth0"}
+	port := "port-" + name
 	if opt.virtio {
 		cable := must.Get(virtionic.Connect(h.Do, "eth0", r.lan.Do, port))(t)
 		t.Cleanup(func() { cable.Close() })
@@ -232,7 +234,7 @@ func (r *rig) takeOver() {
 func (r *rig) startPolling() {
 	t := r.t
 	old := r.old
-	nstest.Eventually(t, "the old host knows the new owner", func() bool {
+	nstest.Eventually(t, "the previous owner's fence learns the new owner's MAC address", func() bool {
 		_, _ = r.poll() // awaitCount checks the result
 		return old.fence.OwnerMAC(rigVIPs[0]) != nil && old.fence.OwnerMAC(rigVIPs[1]) != nil
 	})
@@ -261,7 +263,7 @@ func (r *rig) poll() (int, error) {
 // awaitCount waits until the old host counts want connections.
 func (r *rig) awaitCount(want int) {
 	r.t.Helper()
-	nstest.Eventually(r.t, fmt.Sprintf("the old host counts %d connections", want), func() bool {
+	nstest.Eventually(r.t, fmt.Sprintf("PollRelay on the previous owner returns %d connections and no error", want), func() bool {
 		n, err := r.poll()
 		return n == want && err == nil
 	})
@@ -307,7 +309,7 @@ func (r *rig) expect(conns []*net.TCPConn, want string) {
 		must.Do(r.t, c.SetDeadline(time.Now().Add(eventually.Slack)))
 		got := make([]byte, len(want))
 		if _, err := io.ReadFull(c, got); err != nil || string(got) != want {
-			r.t.Fatalf("read from %s: %.20q, %v; want %.20q", c.RemoteAddr(), got, err, want)
+			r.t.Fatalf("the client read %.20[2]q, %[3]v from its connection to %[1]s; want %.20[4]q and no error", c.RemoteAddr(), got, err, want)
 		}
 	}
 }
@@ -327,7 +329,7 @@ func (r *rig) download(conns []*net.TCPConn, n int) {
 		for total := 0; total < n; {
 			read, err := c.Read(buf)
 			if total += read; err != nil {
-				r.t.Fatalf("download from %s: %v after %d of %d bytes", c.RemoteAddr(), err, total, n)
+				r.t.Fatalf("the download from %s failed after %d bytes: %v; want %d bytes", c.RemoteAddr(), total, err, n)
 			}
 		}
 	}
@@ -339,7 +341,7 @@ func (r *rig) expectReset(conns []*net.TCPConn) {
 	for _, c := range conns {
 		must.Do(r.t, c.SetDeadline(time.Now().Add(eventually.Slack)))
 		if _, err := io.Copy(io.Discard, c); !errors.Is(err, syscall.ECONNRESET) {
-			r.t.Errorf("connection to %s ended with %v; want a reset", c.RemoteAddr(), err)
+			r.t.Errorf("reading the client's connection to %s ended with error %v, want ECONNRESET", c.RemoteAddr(), err)
 		}
 	}
 }

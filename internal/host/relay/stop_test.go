@@ -22,7 +22,9 @@ import (
 func TestInterruptedStopRelay(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, rigOptions{container: true}) // only an abort resets these clients
-	old, returning, staying := r.old, r.old.vips()[:1], r.old.vips()[1:]
+	old := r.old
+	returning := old.vips()[:1]
+	staying := old.vips()[1:]
 	conns := r.connect(r.client, "a")
 	r.move()
 	r.echo(conns, "hello")
@@ -45,10 +47,10 @@ func TestInterruptedStopRelay(t *testing.T) {
 		stops.Go(func() {
 			defer close(done)
 			if n, err := old.relay.StopRelay(ctx, old.vips()[i:i+1]); n != 1 || err != nil {
-				t.Errorf("StopRelay(%s) = %d, %v; want 1", rigVIPs[i], n, err)
+				t.Errorf("StopRelay(%s) = %d, %v; want 1 connection reset and no error", rigVIPs[i], n, err)
 			}
 		})
-		awaitSignal(t, started, "the abort starts")
+		awaitSignal(t, started, "StopRelay starts to reset the clients")
 		return done
 	}
 	ctx, interrupt := context.WithCancel(t.Context())
@@ -58,7 +60,7 @@ func TestInterruptedStopRelay(t *testing.T) {
 	interrupt()
 	awaitSignal(t, returningDone, "the interrupted StopRelay returns")
 	if parked := old.relay.filterParked(old.vips()); len(parked) != 1 || parked[0] != staying[0].Prefix.Addr() {
-		t.Fatalf("parked VIPs: %v; want only %s", parked, staying[0].Prefix.Addr())
+		t.Fatalf("after the interrupted StopRelay returned, the parked VIPs = %v, want only the other group's %s", parked, staying[0].Prefix.Addr())
 	}
 
 	must.Do(t, r.next.fence.SetUntil(rigVIPs[:1], 0))
@@ -69,7 +71,7 @@ func TestInterruptedStopRelay(t *testing.T) {
 	r.expect(fresh, "a")
 
 	resumeAborts()
-	awaitSignal(t, stayingDone, "the other StopRelay returns")
+	awaitSignal(t, stayingDone, "the StopRelay that was not interrupted returns")
 	r.expectReset(conns[1:])
 	old.relay.aborts.Wait()
 	r.echo(fresh, "hello")
