@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
-// The metrics receive every transition if the configuration file has an address for them.
+// The metrics count every transition that happens after they were created.
 func TestTransitionListeners(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
 	n := newLiveNode(Options{Config: &config.Config{Node: "n1", Cluster: "prod"}, Log: log}, nil)
@@ -27,12 +27,12 @@ func TestTransitionListeners(t *testing.T) {
 	})
 	transitionListeners{n}.Transition(core.Transition{Group: "web", From: "active", To: "backup", Reason: "move"})
 	var w *httptest.ResponseRecorder
-	for range 2 { // a counter begins at 0
+	for range 2 { // the first scrape reports a new counter as 0
 		w = httptest.NewRecorder()
 		n.metrics.Handler(log).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	}
-	if text := w.Body.String(); !strings.Contains(text, `quorate_vip_transitions_total{reason="move",vip="web"} 1`) ||
-		strings.Contains(text, `reason="first"`) {
-		t.Error(text)
+	const want, unwanted = `quorate_vip_transitions_total{reason="move",vip="web"} 1`, `reason="first"`
+	if text := w.Body.String(); !strings.Contains(text, want) || strings.Contains(text, unwanted) {
+		t.Errorf("GET /metrics must contain %s and no %s, got:\n%s", want, unwanted, text)
 	}
 }

@@ -20,12 +20,12 @@ func TestHookPriority(t *testing.T) {
 		election config.Election
 		want     uint8
 	}{
-		"named":     {"n1", config.ElectRaft, 150},
-		"not named": {"n2", config.ElectRaft, 100},
-		"router":    {"n1", config.ElectVRRP, 200},
+		"node with a priority":    {"n1", config.ElectRaft, 150},
+		"node without a priority": {"n2", config.ElectRaft, 100},
+		"standalone router":       {"n1", config.ElectVRRP, 200},
 	} {
 		if got := hookPriorityFunc(&config.Config{Node: c.node, Election: c.election})(g); got != c.want {
-			t.Errorf("%s: %d, want %d", name, got, c.want)
+			t.Errorf("%s: the priority passed to hooks = %d, want %d", name, got, c.want)
 		}
 	}
 }
@@ -36,12 +36,12 @@ func TestChecksAndHooks(t *testing.T) {
 	dir := t.TempDir()
 	out := filepath.Join(dir, "out")
 	events := make(chan core.Event, 16)
-	o := newChecksAndHooks(&config.Config{Cluster: "prod", Node: "n1", FIFO: filepath.Join(dir, "fifo")},
+	services := newChecksAndHooks(&config.Config{Cluster: "prod", Node: "n1", FIFO: filepath.Join(dir, "fifo")},
 		func(ev core.Event) { events <- ev }, slog.New(slog.DiscardHandler))
-	end := o.startHooks(t.Context())
+	stopHooks := services.startHooks(t.Context())
 	ctx, cancel := context.WithCancel(t.Context())
 	checked := make(chan error, 1)
-	go func() { checked <- o.checks.Run(ctx) }()
+	go func() { checked <- services.checks.Run(ctx) }()
 
 	doc := fsm.Document{
 		Revision: 1,
@@ -62,20 +62,20 @@ func TestChecksAndHooks(t *testing.T) {
 			Timeout: time.Minute,
 		},
 	}
-	o.onConfig(doc)
+	services.onConfig(doc)
 	ev, ok := (<-events).(core.CheckResult)
 	if !ok || ev.Check != "flag" || ev.Pass || ev.Reason == "" {
-		t.Errorf("event %+v", ev)
+		t.Errorf("result of the check of a missing file = %+v, want a failed CheckResult for \"flag\" with a reason", ev)
 	}
 	doc.Hooks = fsm.Hooks{}
-	o.onConfig(doc) // the same revision: known
-	o.hooks.Transition(core.Transition{Group: "web", From: "active", To: "backup", Epoch: 7, Reason: "move"})
-	end()
+	services.onConfig(doc) // ignored, because the revision is unchanged
+	services.hooks.Transition(core.Transition{Group: "web", From: "active", To: "backup", Epoch: 7, Reason: "move"})
+	stopHooks()
 	if b, err := os.ReadFile(out); err != nil || string(b) != "n1 web backup 7\n" {
-		t.Errorf("the hook wrote %q, %v", b, err)
+		t.Errorf("output of the backup hook = %q, %v; want %q", b, err, "n1 web backup 7\n")
 	}
 	cancel()
 	if err := <-checked; err != nil {
-		t.Error(err)
+		t.Errorf("the health checker's Run after cancellation = %v, want nil", err)
 	}
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
-// TestDiffConfig: what can change while the daemon runs, and what is named instead.
+// TestDiffConfig checks which settings a reload applies, and the hints for the others.
 func TestDiffConfig(t *testing.T) {
-	now := config.Config{
+	active := config.Config{
 		Cluster: "prod",
 		Node:    "n1",
 		Lease:   250 * time.Millisecond,
@@ -24,10 +24,10 @@ func TestDiffConfig(t *testing.T) {
 		Peers:   []netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:7950")},
 	}
 	tests := []struct {
-		key    string
-		change func(*config.Config)
-		formed bool
-		do     string // part of it; empty: it can
+		key      string
+		change   func(*config.Config)
+		formed   bool
+		wantHint string // a substring of the hint; empty if a reload applies the change
 	}{
 		{"log", func(c *config.Config) { c.Log.Level = slog.LevelDebug }, true, ""},
 		{"log", func(c *config.Config) { c.Log.JSON = true }, true, ""},
@@ -56,16 +56,16 @@ func TestDiffConfig(t *testing.T) {
 		{"socket", func(c *config.Config) { c.Socket = "/s" }, true, "restart"},
 	}
 	other := config.Config{Election: config.ElectVRRP, Node: "n1", HTTP: "127.0.0.1:7952"}
-	if got := diffConfig(&now, &other, true, true); len(got) != 1 || got[0].key != "election" {
-		t.Errorf("with another election: %+v", got)
+	if got := diffConfig(&active, &other, true, true); len(got) != 1 || got[0].key != "election" {
+		t.Errorf("diffConfig with a different election mode = %+v, want only the change of election", got)
 	}
-	if got := diffConfig(&now, &now, true, true); len(got) != 0 {
-		t.Errorf("with itself: %+v", got)
+	if got := diffConfig(&active, &active, true, true); len(got) != 0 {
+		t.Errorf("diffConfig of identical configurations = %+v, want no changes", got)
 	}
-	corrected := now
+	corrected := active
 	corrected.HTTP = "0.0.0.0:7951"
-	if got := diffConfig(&now, &corrected, true, false); len(got) != 1 || got[0].hint != "" {
-		t.Errorf("another address with the port of one that could not be opened: %+v", got)
+	if got := diffConfig(&active, &corrected, true, false); len(got) != 1 || got[0].hint != "" {
+		t.Errorf("diffConfig with a new http address on the port of a failed listener = %+v, want one change without a hint", got)
 	}
 	covered := map[string]bool{}
 	for _, tt := range tests {
@@ -74,17 +74,26 @@ func TestDiffConfig(t *testing.T) {
 	for f := range reflect.TypeFor[config.Config]().Fields() {
 		name := strings.ToLower(f.Name)
 		if f.IsExported() && name != "document" && name != "warnings" && name != "taken" && !covered[name] {
-			t.Errorf("nothing is said of %s", f.Name)
+			t.Errorf("config.Config.%s has no test case, want one for every node-local setting that diffConfig must compare", f.Name)
 		}
 	}
 	for _, tt := range tests {
-		file := now
+		file := active
 		tt.change(&file)
-		got := diffConfig(&now, &file, tt.formed, true)
-		if len(got) != 1 || got[0].key != tt.key || (got[0].hint == "") != (tt.do == "") ||
-			!strings.Contains(got[0].hint, tt.do) || got[0].active == got[0].file ||
-			strings.Contains(got[0].file, "hush") {
-			t.Errorf("%s: %+v", tt.key, got)
+		got := diffConfig(&active, &file, tt.formed, true)
+		if len(got) != 1 || got[0].key != tt.key {
+			t.Errorf("diffConfig after changing %s = %+v, want one change of that key", tt.key, got)
+			continue
+		}
+		change := got[0]
+		if (change.hint == "") != (tt.wantHint == "") || !strings.Contains(change.hint, tt.wantHint) {
+			t.Errorf("diffConfig hint for %s = %q, want one containing %q (none if that is empty)", tt.key, change.hint, tt.wantHint)
+		}
+		if change.active == change.file {
+			t.Errorf("diffConfig shows both values of %s as %q, want them to differ", tt.key, change.file)
+		}
+		if strings.Contains(change.file, "hush") {
+			t.Errorf("diffConfig shows the new value of %s as %q, want the password omitted", tt.key, change.file)
 		}
 	}
 }
@@ -109,12 +118,13 @@ func TestFileComparedOncePerRevision(t *testing.T) {
 		result, _ := m.compare(st)
 		first := diagnose.DescribeUnappliedFile(result)
 		if (first == "") != (step.want == "") || !strings.Contains(first, step.want) {
-			t.Errorf("revision %d: problem = %q, want %q", have.Revision, first, step.want)
+			t.Errorf("revision %d: the unapplied-file problem = %q, want one containing %q (none if that is empty)",
+				have.Revision, first, step.want)
 		}
 		var again *nodestatus.UnappliedFile
 		allocs := testing.AllocsPerRun(100, func() { again, _ = m.compare(st) })
 		if allocs != 0 || again != result {
-			t.Errorf("revision %d: a repeated call allocates %v times and returns %v, want 0 and %v",
+			t.Errorf("revision %d: a repeated compare allocates %v times and returns %v, want 0 and the cached %v",
 				have.Revision, allocs, again, result)
 		}
 	}

@@ -28,63 +28,63 @@ func TestShadowHostIsReadOnly(t *testing.T) {
 		names = append(names, m.Name)
 	}
 	if want := []string{"LinkByName", "LinkFor", "NetworksChanged"}; !slices.Equal(names, want) {
-		t.Errorf("a shadow may ask the host for %v, want %v", names, want)
+		t.Errorf("the host methods available in shadow mode = %v, want %v", names, want)
 	}
-	if err := (listenOnlySpeaker{&vrrpspeaker.Speaker{}}).Advertise("eth0", fsm.VRRP{ID: 51}, nil); err != nil { // it has no socket to send by
-		t.Error(err)
+	speaker := listenOnlySpeaker{&vrrpspeaker.Speaker{}} // has no socket, so it cannot really send
+	if err := speaker.Advertise("eth0", fsm.VRRP{ID: 51}, nil); err != nil {
+		t.Errorf("Advertise in shadow mode = %v, want nil", err)
 	}
 }
 
-// A fakeDevices has the network on one device, and notes what would be done.
-type fakeDevices struct {
+// A fakeHost has the VIP's network on one interface, and records the agent's decisions.
+type fakeHost struct {
 	mu          sync.Mutex
-	device      string
-	rebuilt     bool
-	would       []vipctl.Address
+	link        string
+	changed     bool
+	installed   []vipctl.Address
 	transitions []string
 }
 
-func (f *fakeDevices) LinkFor(netip.Addr, string) (string, error) {
+func (f *fakeHost) LinkFor(netip.Addr, string) (string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.device, nil
+	return f.link, nil
 }
 
-func (f *fakeDevices) LinkByName(name string, _ netip.Addr) (string, error) { return name, nil }
+func (f *fakeHost) LinkByName(name string, _ netip.Addr) (string, error) { return name, nil }
 
-func (f *fakeDevices) NetworksChanged() (yes bool) {
+func (f *fakeHost) NetworksChanged() (result bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	yes = f.rebuilt
-	f.rebuilt = false
-	return yes
+	result = f.changed
+	f.changed = false
+	return result
 }
 
-func (f *fakeDevices) rebuild(device string) {
+func (f *fakeHost) moveNetwork(link string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.device = device
-	f.rebuilt = true
+	f.link = link
+	f.changed = true
 }
 
-func (f *fakeDevices) recordLinks(at []vipctl.Address) {
+func (f *fakeHost) recordLinks(at []vipctl.Address) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.would = append(f.would, at...)
+	f.installed = append(f.installed, at...)
 }
 
-func (f *fakeDevices) Transition(t core.Transition) {
+func (f *fakeHost) Transition(t core.Transition) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.transitions = append(f.transitions, t.Group+" "+string(t.To))
 }
 
-// TestShadowOnlyLogsDecisions has a router of its own take a group, follow its network to another
-// device, and end: it says so, and that is all.
+// TestShadowOnlyLogsDecisions makes a standalone router take over a group, follow its network to another interface, and stop. The router must only report these decisions.
 func TestShadowOnlyLogsDecisions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		vip := netip.MustParsePrefix("10.0.0.200/24")
-		f := &fakeDevices{device: "eth0"}
+		f := &fakeHost{link: "eth0"}
 		now := func() election.Instant { return election.Instant(time.Now().UnixNano()) }
 		a := agent.New(agent.Config{
 			Standalone: &core.StandaloneConfig{
@@ -103,23 +103,23 @@ func TestShadowOnlyLogsDecisions(t *testing.T) {
 		})
 		done := make(chan error)
 		go func() { done <- a.Run(t.Context()) }()
-		for _, device := range []string{"eth0", "br0"} {
-			a.Post(core.LinkChanged{Name: device, OK: true})
-			a.Post(core.SourceChanged{Link: device, Family: vrrpcompat.IPv4, Addr: netip.MustParseAddr("10.0.0.1")})
-			f.rebuild(device)
+		for _, link := range []string{"eth0", "br0"} {
+			a.Post(core.LinkChanged{Name: link, OK: true})
+			a.Post(core.SourceChanged{Link: link, Family: vrrpcompat.IPv4, Addr: netip.MustParseAddr("10.0.0.1")})
+			f.moveNetwork(link)
 			time.Sleep(time.Minute)
 		}
 		a.Post(core.Stop{})
 		if err := <-done; err != nil {
-			t.Error(err)
+			t.Errorf("the agent's Run after Stop = %v, want nil", err)
 		}
-		if want := []string{"web backup", "web active", "web backup", "web active",
-			"web backup"}; !slices.Equal(f.transitions, want) {
-			t.Errorf("transitions %q, want %q", f.transitions, want)
+		wantTransitions := []string{"web backup", "web active", "web backup", "web active", "web backup"}
+		if !slices.Equal(f.transitions, wantTransitions) {
+			t.Errorf("the group's transitions in shadow mode = %q, want %q", f.transitions, wantTransitions)
 		}
-		if want := []vipctl.Address{{Link: "eth0", Prefix: vip}, {Link: "br0", Prefix: vip}}; !slices.Equal(f.would,
-			want) {
-			t.Errorf("would have put %+v, want %+v", f.would, want)
+		wantInstalled := []vipctl.Address{{Link: "eth0", Prefix: vip}, {Link: "br0", Prefix: vip}}
+		if !slices.Equal(f.installed, wantInstalled) {
+			t.Errorf("the addresses that the shadow node would have installed = %+v, want %+v", f.installed, wantInstalled)
 		}
 	})
 }
