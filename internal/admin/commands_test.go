@@ -3,14 +3,13 @@ package admin
 import (
 	"net/netip"
 	"os/user"
+	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-
-	"reflect"
-	"slices"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/api"
@@ -19,8 +18,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// parsed reads a document as apply does.
-func parsed(t *testing.T, text string) fsm.Document {
+// mustParse parses a cluster configuration as quorate apply does.
+func mustParse(t *testing.T, text string) fsm.Document {
 	t.Helper()
 	return must.Get(config.ParseDocument("f.yaml", []byte(text)))(t)
 }
@@ -45,7 +44,7 @@ hooks: {active: [/bin/true]}
 `
 
 func TestDiffDocuments(t *testing.T) {
-	a, b := parsed(t, before), parsed(t, after)
+	a, b := mustParse(t, before), mustParse(t, after)
 	want := `@@ checks.nginx @@
  checks:
    nginx:
@@ -72,50 +71,50 @@ func TestDiffDocuments(t *testing.T) {
      checks: [nginx]
 `
 	if d := cmp.Diff(want, Diff(a, b)); d != "" {
-		t.Errorf("(-want +got)\n%s", d)
+		t.Errorf("Diff(before, after) differs (-want +got):\n%s", d)
 	}
-	// The order of the groups is nobody's concern.
+	// The order of the groups does not matter.
 	a.Groups[0], a.Groups[2] = a.Groups[2], a.Groups[0]
-	if got := Diff(a, parsed(t, before)); got != "" {
-		t.Errorf("the same in another order:\n%s", got)
+	if got := Diff(a, mustParse(t, before)); got != "" {
+		t.Errorf("Diff of the same groups in a different order is not empty:\n%s", got)
 	}
 	a.MaxHold = time.Minute
-	if got := Diff(parsed(t, before), a); !strings.Contains(got,
-		"\n-# maximum lease plus grace period of any node: 5s\n+# maximum lease plus grace period of any node: 1m0s\n") {
-		t.Errorf("a longer lease:\n%s", got)
+	want = "\n-# maximum lease plus grace period of any node: 5s\n+# maximum lease plus grace period of any node: 1m0s\n"
+	if got := Diff(mustParse(t, before), a); !strings.Contains(got, want) {
+		t.Errorf("Diff after raising MaxHold = %q, want it to contain %q", got, want)
 	}
 }
 
 func TestEffects(t *testing.T) {
-	a, b := parsed(t, before), parsed(t, after)
+	a, b := mustParse(t, before), mustParse(t, after)
 	want := []string{
 		"db: removed, with 10.0.0.202/24",
 		"web: 10.0.0.201/24 removed, 10.0.0.204/24 added; the owner stays and obtains a new lease",
 		"ftp: added, with 10.0.0.205/24",
 	}
 	if d := cmp.Diff(want, describeEffects(a, b)); d != "" {
-		t.Errorf("(-want +got)\n%s", d)
+		t.Errorf("describeEffects(before, after) differs (-want +got):\n%s", d)
 	}
-	for what, tc := range map[string]struct {
+	for name, tc := range map[string]struct {
 		change func(*fsm.Group)
 		want   string
 	}{
 		"priority": {func(g *fsm.Group) { g.Priority = map[string]uint8{"n1": 0} },
 			"mail: its addresses are unchanged"},
-		"device": {func(g *fsm.Group) { g.Interface = "eth1" }, "mail: the interface changes; the owner stays"},
-		"vmac":   {func(g *fsm.Group) { g.VMAC = true }, "mail: the MAC address changes; the owner stays"},
+		"interface": {func(g *fsm.Group) { g.Interface = "eth1" }, "mail: the interface changes; the owner stays"},
+		"vmac":      {func(g *fsm.Group) { g.VMAC = true }, "mail: the MAC address changes; the owner stays"},
 	} {
-		b := parsed(t, before)
+		b := mustParse(t, before)
 		tc.change(&b.Groups[2])
 		if got := describeEffects(a, b); len(got) != 1 || !strings.HasPrefix(got[0], tc.want) {
-			t.Errorf("%s: %q, want %q", what, got, tc.want)
+			t.Errorf("describeEffects after a change of %s = %q, want one line that starts with %q", name, got, tc.want)
 		}
 	}
-	order := parsed(t, before)
+	order := mustParse(t, before)
 	order.Groups[0].Addresses = []netip.Prefix{order.Groups[0].Addresses[1], order.Groups[0].Addresses[0]}
 	if got := describeEffects(a, order); len(got) != 1 ||
 		!strings.Contains(got[0], "the order of its addresses changes") {
-		t.Errorf("order: %q", got)
+		t.Errorf("describeEffects after swapping two addresses = %q, want one line saying that their order changes", got)
 	}
 }
 
@@ -139,56 +138,55 @@ func FuzzHunk(f *testing.F) {
 			}
 		}
 		if from != a || to != b {
-			t.Fatalf("%q to %q: goes from %q to %q", a, b, from, to)
+			t.Fatalf("diffHunk(%q, %q) transforms %q into %q, want the first argument into the second", a, b, from, to)
 		}
 	})
 }
 
-// TestCheckUnprivilegedChange: who may use the socket does not become root by it, and does not see
-// what root sees.
+// Access to the API socket must not let a user act as root, or read data that only root can read.
 func TestCheckUnprivilegedChange(t *testing.T) {
 	self := must.Get(user.Current())(t)
-	none := parsed(t, "vips: {web: {addresses: [10.0.0.200/24]}}")
-	for what, text := range map[string]string{
-		"a check":            "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {command: [/bin/true, a]}}",
-		"a hook":             "vips: {web: {addresses: [10.0.0.200/24]}}\nhooks: {fault: [/bin/true, a]}",
-		"a hook of a group":  "vips: {web: {addresses: [10.0.0.200/24], hooks: {backup: [/bin/true, a]}}}",
-		"a file":             "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {file: {path: /bin/true a, match: ^x}}}",
-		"a probe":            "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {http: {url: \"http://127.0.0.1\", match: /bin/true a}}}",
-		"a check as another": "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {command: {argv: [/bin/true, a], user: daemon}}}",
-		"a route":            "vips: {web: {addresses: [10.0.0.200/24], routes: [{to: 0.0.0.0/0, via: 10.0.0.66, table: 100}]}}",
-		"a rule":             "vips: {web: {addresses: [10.0.0.200/24], rules: [{interface: lo, table: 100, priority: 1}]}}",
-		"a network":          "vips: {web: {addresses: [10.0.0.200/24, 203.0.113.1/1]}}",
+	none := mustParse(t, "vips: {web: {addresses: [10.0.0.200/24]}}")
+	for name, text := range map[string]string{
+		"a command check":     "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {command: [/bin/true, a]}}",
+		"a hook":              "vips: {web: {addresses: [10.0.0.200/24]}}\nhooks: {fault: [/bin/true, a]}",
+		"a group hook":        "vips: {web: {addresses: [10.0.0.200/24], hooks: {backup: [/bin/true, a]}}}",
+		"a file check":        "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {file: {path: /bin/true a, match: ^x}}}",
+		"an HTTP check":       "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {http: {url: \"http://127.0.0.1\", match: /bin/true a}}}",
+		"a check with a user": "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {command: {argv: [/bin/true, a], user: daemon}}}",
+		"a route":             "vips: {web: {addresses: [10.0.0.200/24], routes: [{to: 0.0.0.0/0, via: 10.0.0.66, table: 100}]}}",
+		"a rule":              "vips: {web: {addresses: [10.0.0.200/24], rules: [{interface: lo, table: 100, priority: 1}]}}",
+		"a new subnet":        "vips: {web: {addresses: [10.0.0.200/24, 203.0.113.1/1]}}",
 	} {
-		doc := parsed(t, text)
-		for _, who := range []string{api.Root, self.Username} {
-			if err := (Commands{}).authorize(none, doc, who); err != nil {
-				t.Errorf("%s, by %s: %v", what, who, err)
+		doc := mustParse(t, text)
+		for _, username := range []string{api.Root, self.Username} {
+			if err := (Commands{}).authorize(none, doc, username); err != nil {
+				t.Errorf("adding %s as privileged user %s = %v, want no error", name, username, err)
 			}
 		}
 		if err := checkUnprivilegedChange(none, doc, nil, "operator"); err == nil ||
 			!strings.Contains(err.Error(), "apply it as root") {
-			t.Errorf("%s, by another: %v", what, err)
+			t.Errorf("adding %s as an unprivileged user = %v, want an error that says to apply it as root", name, err)
 		}
 		if err := checkUnprivilegedChange(doc, doc, nil, "operator"); err != nil {
-			t.Errorf("%s that is there already: %v", what, err)
+			t.Errorf("keeping %s as an unprivileged user = %v, want no error", name, err)
 		}
 		if err := checkUnprivilegedChange(doc, none, nil, "operator"); err != nil {
-			t.Errorf("%s goes: %v", what, err)
+			t.Errorf("removing %s as an unprivileged user = %v, want no error", name, err)
 		}
 	}
-	// The same words in other places are another program.
-	joined := parsed(t, "vips: {web: {addresses: [10.0.0.200/24]}}\nhooks: {fault: [/bin/true, \"a b\"]}")
-	split := parsed(t, "vips: {web: {addresses: [10.0.0.200/24]}}\nhooks: {fault: [/bin/true, a, b]}")
+	// The same words, split into different arguments, make a different command.
+	joined := mustParse(t, "vips: {web: {addresses: [10.0.0.200/24]}}\nhooks: {fault: [/bin/true, \"a b\"]}")
+	split := mustParse(t, "vips: {web: {addresses: [10.0.0.200/24]}}\nhooks: {fault: [/bin/true, a, b]}")
 	if checkUnprivilegedChange(joined, split, nil, "operator") == nil {
-		t.Error("other arguments are let through")
+		t.Error(`an unprivileged user may split a hook's argument "a b" into two, want an error`)
 	}
-	named := parsed(t, "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {command: {argv: [/bin/true], user: daemon}}}")
-	words := parsed(t, "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {command: [/bin/true, as, daemon]}}")
+	named := mustParse(t, "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {command: {argv: [/bin/true], user: daemon}}}")
+	words := mustParse(t, "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {command: [/bin/true, as, daemon]}}")
 	if checkUnprivilegedChange(named, words, nil, "operator") == nil {
-		t.Error("a program of another user is let through as the daemon's")
+		t.Error("an unprivileged user may make another user's check command run as the daemon's user, want an error")
 	}
-	// An address in a network that a host has brings no new way.
+	// An address in one of the host's subnets adds no new route.
 	links := []config.Link{
 		{Name: "eth1", Addresses: []config.LinkAddress{{Prefix: netip.MustParsePrefix("10.0.1.1/24")}}},
 		{Name: "eth2"},
@@ -202,40 +200,40 @@ func TestCheckUnprivilegedChange(t *testing.T) {
 		"10.0.2.1/24":   false,
 		"{address: 10.0.1.200/24, interface: eth2}": false,
 	} {
-		if err := checkUnprivilegedChange(none, parsed(t, "vips: {web: {addresses: [10.0.0.200/24, "+text+"]}}"), links,
-			"operator"); (err == nil) != allowed {
-			t.Errorf("the address %s: %v", text, err)
+		doc := mustParse(t, "vips: {web: {addresses: [10.0.0.200/24, "+text+"]}}")
+		if err := checkUnprivilegedChange(none, doc, links, "operator"); (err == nil) != allowed {
+			t.Errorf("adding the VIP %s as an unprivileged user = %v, want allowed: %v", text, err, allowed)
 		}
 	}
 }
 
-// TestSanitizeSnapshotDocument: a snapshot may say what a configuration file may, and no more.
+// A snapshot must not be able to express more than a configuration file can.
 func TestSanitizeSnapshotDocument(t *testing.T) {
 	doc := must.Get(config.ParseDocument("example", []byte(config.Example())))(t)
 	long := doc
 	long.MaxHold = 1 << 62
 	got := must.Get(sanitizeSnapshotDocument(long))(t)
 	if got.MaxHold > time.Minute {
-		t.Errorf("the snapshot sets the bound on leases to %v", got.MaxHold)
+		t.Errorf("sanitizeSnapshotDocument with a huge MaxHold returned MaxHold = %v, want at most 1m", got.MaxHold)
 	}
-	if got.MaxHold = doc.MaxHold; !reflect.DeepEqual(got, doc) {
-		t.Errorf("restored is\n%+v\nwant\n%+v", got, doc)
+	got.MaxHold = doc.MaxHold
+	if !reflect.DeepEqual(got, doc) {
+		t.Errorf("sanitizeSnapshotDocument of the example configuration =\n%+v\nwant it unchanged:\n%+v", got, doc)
 	}
 	forged := doc
 	forged.Groups = slices.Clone(doc.Groups)
 	forged.Groups[0].Name = "web\nactive db"
 	if _, err := sanitizeSnapshotDocument(forged); err == nil {
-		t.Error("a name with a line break is restored: it forges a line in the FIFO of notifications")
+		t.Error("sanitizeSnapshotDocument accepted a group name with a newline, which would forge a FIFO line; want an error")
 	}
 }
 
-// TestDescribePriorityChanges: a new priority of the adverts says whom outside the cluster it takes
-// the group from, or gives it to.
+// The description of a new VRRP priority names the external router that would lose or gain the VIPs.
 func TestDescribePriorityChanges(t *testing.T) {
 	doc := func(priority string) fsm.Document {
-		return parsed(t, "vips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 51, priority: "+priority+"}}}")
+		return mustParse(t, "vips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 51, priority: "+priority+"}}}")
 	}
-	heard := nodestatus.Status{
+	withRival := nodestatus.Status{
 		VIPs: []nodestatus.VIPStatus{
 			{
 				Name: "web",
@@ -252,14 +250,15 @@ func TestDescribePriorityChanges(t *testing.T) {
 		st       nodestatus.Status
 		want     string
 	}{
-		{"100", "200", heard, "takes over the VIPs from external router 10.0.0.8 (priority 150)"},
-		{"100", "120", heard, "priority is now 120 instead of 100"},
+		{"100", "200", withRival, "takes over the VIPs from external router 10.0.0.8 (priority 150)"},
+		{"100", "120", withRival, "priority is now 120 instead of 100"},
 		{"200", "100", nodestatus.Status{}, "an external router with a priority above 100 will take over the VIPs"},
-		{"100", "100", heard, ""},
+		{"100", "100", withRival, ""},
 	} {
 		got := strings.Join(describePriorityChanges(doc(tc.from), doc(tc.to), tc.st), "\n")
 		if !strings.HasSuffix(got, tc.want) || tc.want == "" && got != "" {
-			t.Errorf("from %s to %s: %q, want %q", tc.from, tc.to, got, tc.want)
+			t.Errorf("describePriorityChanges from priority %s to %s = %q, want the suffix %q (no text if that is empty)",
+				tc.from, tc.to, got, tc.want)
 		}
 	}
 }
@@ -267,15 +266,15 @@ func TestDescribePriorityChanges(t *testing.T) {
 // TestCheckSize checks that a configuration that does not fit into a message between nodes is
 // rejected with advice, unless there is no other node to send it to.
 func TestCheckSize(t *testing.T) {
-	doc := parsed(t, before)
+	doc := mustParse(t, before)
 	if err := checkSize(&doc, 3); err != nil {
-		t.Errorf("small configuration: %v", err)
+		t.Errorf("checkSize(small configuration, 3 nodes) = %v, want no error", err)
 	}
 	doc.Hooks.Active = []string{"/bin/true", strings.Repeat("x", 1<<20)}
 	if err := checkSize(&doc, 3); err == nil || !strings.Contains(err.Error(), "use fewer groups") {
-		t.Errorf("large configuration: got %v, want advice", err)
+		t.Errorf("checkSize(1 MiB configuration, 3 nodes) = %v, want an error that advises to use fewer groups", err)
 	}
 	if err := checkSize(&doc, 1); err != nil {
-		t.Errorf("large configuration on a single node: %v", err)
+		t.Errorf("checkSize(1 MiB configuration, 1 node) = %v, want no error", err)
 	}
 }

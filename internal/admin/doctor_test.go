@@ -18,15 +18,15 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestRecentClaims: what was claimed before the survey began is no claim of now.
+// Claims from before the doctor's probes began must not be reported.
 func TestRecentClaims(t *testing.T) {
 	st := nodestatus.Status{VIPs: []nodestatus.VIPStatus{{Name: "web", Claims: []nodestatus.ClaimStatus{
 		{Address: "10.0.0.200", MAC: "02:00:00:00:00:01", LastAgoMS: 100},
 		{Address: "10.0.0.201", MAC: "02:00:00:00:00:02", LastAgoMS: 5000},
 	}}}}
-	if got := recentClaims(st, time.Second); !slices.Equal(got,
-		[]doctor.Claim{{Address: "10.0.0.200", MAC: "02:00:00:00:00:01"}}) {
-		t.Errorf("claims of the last second: %+v", got)
+	want := []doctor.Claim{{Address: "10.0.0.200", MAC: "02:00:00:00:00:01"}}
+	if got := recentClaims(st, time.Second); !slices.Equal(got, want) {
+		t.Errorf("recentClaims within 1 s = %+v, want %+v", got, want)
 	}
 }
 
@@ -46,15 +46,15 @@ func TestRoutes(t *testing.T) {
 	got := Diagnostics{n}.probeRoutes(ctx, st)
 	if len(got) != 2 || got[0].Address != "192.0.2.1" || got[1].Address != "192.0.2.2" || got[0].Problem == "" ||
 		got[1].Problem == "" {
-		t.Errorf("%+v", got)
+		t.Errorf("probeRoutes with a cancelled context = %+v, want 192.0.2.1 and 192.0.2.2, each with a problem", got)
 	}
 }
 
-// TestDoctorPeerRequestErrors is how a node answers another's question when it cannot look.
+// TestDoctorPeerRequestErrors checks a node's replies to probe requests that it cannot serve.
 func TestDoctorPeerRequestErrors(t *testing.T) {
 	n := &Node{}
-	ask := func(question any) (r doctorReply, err error) {
-		b := must.Get(json.Marshal(question))(t)
+	send := func(request any) (r doctorReply, err error) {
+		b := must.Get(json.Marshal(request))(t)
 		if b, err = (PeerHandler{NewDrills(n)}).Doctor(t.Context(), fsm.InstanceID{15: 1}, b); err != nil {
 			return r, err
 		}
@@ -62,16 +62,16 @@ func TestDoctorPeerRequestErrors(t *testing.T) {
 	}
 	good := doctor.Request{Nonce: 1, Duration: doctor.MinProbeDuration}
 	n.measureMu.Lock()
-	if r, err := ask(good); err != nil || !r.Busy || r.Facts != nil {
-		t.Errorf("while it measures for another: %+v, %v", r, err)
+	if r, err := send(good); err != nil || !r.Busy || r.Facts != nil {
+		t.Errorf("doctor request during another measurement = %+v, %v; want Busy, no facts and no error", r, err)
 	}
 	n.Shadow = true
-	if _, err := ask(good); !errors.Is(err, errShadow) {
-		t.Errorf("a shadow: %v", err)
+	if _, err := send(good); !errors.Is(err, errShadow) {
+		t.Errorf("doctor request in shadow mode = %v, want %v", err, errShadow)
 	}
 	for _, bad := range []any{doctor.Request{}, []int{}} {
-		if _, err := ask(bad); err == nil || errors.Is(err, errShadow) {
-			t.Errorf("%+v: %v", bad, err)
+		if _, err := send(bad); err == nil || errors.Is(err, errShadow) {
+			t.Errorf("invalid doctor request %+v = %v, want a decoding or validation error", bad, err)
 		}
 	}
 }
@@ -119,7 +119,7 @@ func FuzzFacts(f *testing.F) {
 		for _, found := range r.Findings {
 			if found.ID == "" || found.Severity == 0 ||
 				found.Severity > doctor.OK && found.Message == "" && found.ID != "problem" {
-				t.Fatalf("%+v", found)
+				t.Fatalf("Examine returned the finding %+v, want an ID, a severity and, unless it is OK, a message", found)
 			}
 		}
 	})

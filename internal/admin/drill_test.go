@@ -12,8 +12,8 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
-// three is a healthy cluster of three, and its group on n1.
-func three() (nodestatus.Status, nodestatus.VIPStatus) {
+// healthyCluster returns the status of a healthy three-node cluster, and of a group that n1 owns.
+func healthyCluster() (nodestatus.Status, nodestatus.VIPStatus) {
 	st := nodestatus.Status{Node: "n2", Quorum: true}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		st.Members = append(st.Members, nodestatus.MemberStatus{
@@ -31,47 +31,48 @@ func TestHealthObjections(t *testing.T) {
 	for name, tc := range map[string]struct {
 		change func(*nodestatus.Status, *nodestatus.VIPStatus)
 		kill   bool
-		want   []string // a part of each
+		want   []string // a substring of each objection
 	}{
-		"all is well": {func(*nodestatus.Status, *nodestatus.VIPStatus) {}, true, nil},
-		"one is lost": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Alive = false },
+		"healthy cluster": {func(*nodestatus.Status, *nodestatus.VIPStatus) {}, true, nil},
+		"one node down": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Alive = false },
 			true, []string{"without n1 too few voters remain"}},
-		"one is not ready": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Ready = false },
+		"one node not ready": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Ready = false },
 			true, []string{"without n1 too few voters"}},
-		"one is lost, a move": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) {
+		"one node down, move": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) {
 			st.Members[2].Alive = false
 		}, false, nil},
-		"two are lost, a move": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) {
+		"two nodes down, move": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) {
 			st.Members[2].Alive = false
 			st.Members[1].Alive = false
 		}, false, []string{"too few voters remain"}},
-		"one has no vote": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Voter = false }, true,
+		"one non-voter": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Members[2].Voter = false }, true,
 			[]string{"without n1 too few voters"}},
 		"no quorum": {func(st *nodestatus.Status, _ *nodestatus.VIPStatus) { st.Quorum = false }, false,
 			[]string{"has no quorum"}},
-		"not open": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Open = false }, false,
+		"group not served": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Open = false }, false,
 			[]string{"is not serving it"}},
-		"open here": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
+		"group served by this node": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) {
 			v.Open = false
 			v.State = "active"
 		}, false, nil},
 		"held without quorum": {func(_ *nodestatus.Status, v *nodestatus.VIPStatus) { v.Unconfirmed = true }, true,
 			[]string{"on_quorum_loss: hold"}},
 	} {
-		st, v := three()
+		st, v := healthyCluster()
 		tc.change(&st, &v)
 		got := healthObjections(st, v, tc.kill)
 		if !slices.EqualFunc(got, tc.want, strings.Contains) {
-			t.Errorf("%s: %q, want %q", name, got, tc.want)
+			t.Errorf("%s: healthObjections = %q, want objections containing %q", name, got, tc.want)
 		}
 	}
 }
 
-// TestCheckDuration: while the lease runs, the kernel answers for a daemon that is dead.
+// A drill must outlast the failover, because a dead daemon's kernel serves the VIP until the lease expires.
 func TestCheckDuration(t *testing.T) {
 	for forMS, want := range map[int64]bool{1858: false, 1857: true, 10_000: false} {
 		if got := checkDuration(api.TryPlan{WorstFailoverMS: 857.5, DurationMS: forMS}); (got != nil) != want {
-			t.Errorf("for %d ms: %q", forMS, got)
+			t.Errorf("checkDuration for a drill of %d ms and a failover of 857.5 ms = %q, want an objection: %v",
+				forMS, got, want)
 		}
 	}
 }
@@ -103,7 +104,7 @@ func TestNextOwner(t *testing.T) {
 	} {
 		next, why := nextOwner(tc.e, "n1", tc.to)
 		if next != tc.next || (why == "") != (tc.want == "") || !strings.HasPrefix(why, tc.want) {
-			t.Errorf("to %q: %q, %q; want %q, %q", tc.to, next, why, tc.next, tc.want)
+			t.Errorf("nextOwner(owner n1, to %q) = %q, %q; want %q, %q", tc.to, next, why, tc.next, tc.want)
 		}
 	}
 }
@@ -119,28 +120,28 @@ func TestEvaluateDrill(t *testing.T) {
 	}
 	for name, tc := range map[string]struct {
 		change func(*api.TryReport)
-		want   []string // a part of each failure
+		want   []string // a substring of each failure
 	}{
-		"survived": {func(*api.TryReport) {}, nil},
+		"successful failover": {func(*api.TryReport) {}, nil},
 		"two owners": {func(r *api.TryReport) { r.TwoOwnersMS = 5 },
 			[]string{"two hosts answered for 10.0.0.200 at the same time for 5 ms"}},
-		"too long": {func(r *api.TryReport) {
+		"outage too long": {func(r *api.TryReport) {
 			r.OutageMS = 900
 			r.MinOutageMS = 890
 		}, []string{"was down for 900 ms (at least 890 ms); the configured worst case is 850 ms"}},
-		"blind": {func(r *api.TryReport) { r.ResolutionMS = 900 }, []string{"n3 sent no probe for 900 ms"}},
+		"probe stalled": {func(r *api.TryReport) { r.ResolutionMS = 900 }, []string{"n3 sent no probe for 900 ms"}},
 		"no node took over": {func(r *api.TryReport) {
 			r.Epoch = before
 			r.NewOwner = "n1"
 			r.OutageMS = 9000
 		}, []string{"no node took over", "was down"}},
-		"given to nobody": {func(r *api.TryReport) {
+		"group left without an owner": {func(r *api.TryReport) {
 			r.NewOwner = ""
 			r.UpAtEnd = false
 		}, []string{"no node took over"}},
-		"nobody answers": {func(r *api.TryReport) { r.UpAtEnd = false },
+		"VIP still down": {func(r *api.TryReport) { r.UpAtEnd = false },
 			[]string{"n2 took over, but the VIP is still down"}},
-		"kept": {func(r *api.TryReport) {
+		"owner recovered": {func(r *api.TryReport) {
 			r.Epoch = before
 			r.NewOwner = "n1"
 			r.OwnerRecovered = true
@@ -153,29 +154,28 @@ func TestEvaluateDrill(t *testing.T) {
 		r := good
 		tc.change(&r)
 		if got := evaluateDrill(r, before); !slices.EqualFunc(got, tc.want, strings.Contains) {
-			t.Errorf("%s: %q, want %q", name, got, tc.want)
+			t.Errorf("%s: evaluateDrill = %q, want failures containing %q", name, got, tc.want)
 		}
 	}
 }
 
-// TestInvalidDrillRequests: a question that is not understood, or about what is not there, is
-// refused.
+// A request that is malformed, unknown, or about a probe that does not exist must be rejected.
 func TestInvalidDrillRequests(t *testing.T) {
 	n := NewDrills(&Node{})
 	n.Host = nil // an invalid request must not reach the host
-	for question, want := range map[string]string{
+	for request, want := range map[string]string{
 		`{`:                      "decode the request",
 		`{}`:                     "does not support the request",
 		`{"result":{"nonce":7}}`: "is not probing",
 	} {
-		if _, err := (PeerHandler{Drills: n}).Try(t.Context(), fsm.InstanceID{}, []byte(question)); err == nil ||
-			!strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", question, err, want)
+		_, err := PeerHandler{Drills: n}.Try(t.Context(), fsm.InstanceID{}, []byte(request))
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("PeerHandler.Try(%s) = %v, want an error containing %q", request, err, want)
 		}
 	}
 }
 
-// TestProbeResult: it ends when somebody says so, and may be asked for again.
+// A request with Stop ends the probe, and its result can be fetched more than once.
 func TestProbeResult(t *testing.T) {
 	n := NewDrills(&Node{})
 	stopped := false
@@ -194,10 +194,11 @@ func TestProbeResult(t *testing.T) {
 		got, err := n.waitForProbeResult(t.Context(), probeResultRequest{Nonce: 7, Stop: true})
 		if err != nil || got.BecameOwner || got.Seen == nil || got.Seen.Requests != 1 || got.Seen.Answered != 1 ||
 			got.Seen.Hosts[0].MAC != "02:00:00:00:00:01" {
-			t.Errorf("%+v, %v", got, err)
+			t.Errorf("waitForProbeResult = %+v with analysis %+v, %v; want BecameOwner false, "+
+				"1 request answered by 02:00:00:00:00:01, and no error", got, got.Seen, err)
 		}
 	}
 	if !stopped {
-		t.Error("it was not told to end")
+		t.Error("waitForProbeResult with Stop left the probe running, want it stopped")
 	}
 }

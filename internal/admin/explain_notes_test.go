@@ -17,9 +17,10 @@ func TestWithHealthProblems(t *testing.T) {
 	notes := []string{own + generic, other}
 
 	if got := withHealthProblems(notes, nil); !slices.Equal(got, notes) {
-		t.Errorf("without a cause: got %q, want %q", got, notes)
+		t.Errorf("withHealthProblems without problems = %q, want the unchanged notes %q", got, notes)
 	}
-	if got, want := withHealthProblems(notes, []string{cause}), []string{own, other, cause}; !slices.Equal(got, want) {
-		t.Errorf("with a cause: got %q, want %q", got, want)
+	want := []string{own, other, cause}
+	if got := withHealthProblems(notes, []string{cause}); !slices.Equal(got, want) {
+		t.Errorf("withHealthProblems with a failing check = %q, want %q", got, want)
 	}
 }

@@ -9,12 +9,12 @@ import (
 )
 
 func TestForeignVIPProblems(t *testing.T) {
-	got := foreignVIPProblems(parsed(t, before), []kernel.InterfaceAddress{
+	got := foreignVIPProblems(mustParse(t, before), []kernel.InterfaceAddress{
 		{Link: "eth0", Prefix: netip.MustParsePrefix("10.0.0.5/24"), Valid: time.Hour},     // not a VIP
 		{Link: "eth0", Prefix: netip.MustParsePrefix("10.0.0.201/32"), Valid: time.Second}, // another cluster's
 		{Link: "eth0", Prefix: netip.MustParsePrefix("10.0.0.202/24")},                     // permanent
 	})
 	if len(got) != 1 || got[0].Path != "vips.web.addresses[10.0.0.201]" {
-		t.Errorf("problems = %v, want one for 10.0.0.201", got)
+		t.Errorf("foreignVIPProblems = %v, want one problem, at vips.web.addresses[10.0.0.201]", got)
 	}
 }

@@ -50,7 +50,8 @@ func TestFindSourceNAT(t *testing.T) {
 		reported := first.ID == "source-nat" && strings.Contains(first.Message, tt.dst) &&
 			strings.Contains(first.Advice, "fib saddr type != local")
 		if reported != tt.want || (len(settings) > 0) != tt.want {
-			t.Errorf("%+v: got %+v", tt, first)
+			t.Errorf("with packets to %s translated to source %s: findSourceNAT = %+v, first finding = %+v; "+
+				"want a source-nat finding with that destination and advice: %v", tt.dst, tt.source, settings, first, tt.want)
 		}
 	}
 }
