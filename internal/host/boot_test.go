@@ -10,7 +10,8 @@ import (
 	"github.com/quorate/quorate/election"
 )
 
-// TestBootIDForNamespace checks that the initial network namespace keeps the kernel's boot ID, which every released version uses, and that every other namespace gets a different ID.
+// TestBootIDForNamespace checks that the initial network namespace keeps the kernel's boot ID,
+// which every released version uses, and that every other namespace gets a different ID.
 func TestBootIDForNamespace(t *testing.T) {
 	boot := election.BootID{1, 2, 15: 3}
 	if got := bootIDForNamespace(boot, 0); got != boot {

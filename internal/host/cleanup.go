@@ -20,19 +20,19 @@ import (
 
 // FindInheritable returns the addresses left by the daemon's previous run that this process is
 // allowed to keep. Each was installed by quorate, is on exactly one interface and still has an
-// unexpired entry in the fence (the BPF packet filter that enforces leases). Addresses on VMAC
-// interfaces are excluded, because those interfaces are recreated.
+// unexpired entry in the fence. Addresses on VMAC interfaces are excluded, because those interfaces
+// are recreated.
 func FindInheritable(f *fence.Fence, k *kernel.Kernel, now clock.Reading) ([]core.InheritedAddr, error) {
 	entries, err := f.Entries()
 	if err != nil {
 		return nil, err
 	}
-	open := func(a netip.Addr) bool { return vipctl.Boottime(entries[a]) > now.Boot }
-	found, err := k.ManagedAddresses(open)
+	isOpen := func(a netip.Addr) bool { return vipctl.Boottime(entries[a]) > now.Boot }
+	found, err := k.ManagedAddresses(isOpen)
 	if err != nil {
 		return nil, err
 	}
-	foreign, err := k.UnmanagedAddresses(open)
+	foreign, err := k.UnmanagedAddresses(isOpen)
 	if err != nil {
 		return nil, err
 	}
@@ -40,23 +40,23 @@ func FindInheritable(f *fence.Fence, k *kernel.Kernel, now clock.Reading) ([]cor
 	for _, on := range toAddresses(slices.Concat(found, foreign)) {
 		occurrences[on.ScopedAddr()]++
 	}
-	var left []core.InheritedAddr
+	var inherited []core.InheritedAddr
 	for _, on := range found {
 		link, err := k.Link(on.Link)
 		addr := vipctl.Address{Link: on.Link, Prefix: on.Prefix}
 		if err != nil || link.VirtualOn != 0 || occurrences[addr.ScopedAddr()] > 1 {
 			continue
 		}
-		until, over := now.Inherit(vipctl.Boottime(entries[on.Prefix.Addr()]))
-		left = append(left, core.InheritedAddr{Addr: addr, Until: until, ClosedBy: over})
+		until, closedBy := now.Inherit(vipctl.Boottime(entries[on.Prefix.Addr()]))
+		inherited = append(inherited, core.InheritedAddr{Addr: addr, Until: until, ClosedBy: closedBy})
 	}
-	return left, nil
+	return inherited, nil
 }
 
 // RemoveStaleState removes the stale state of the previous run, except for the addresses in kept,
-// and returns the removed addresses. It first expires the entries of the fence (the BPF packet
-// filter that enforces leases). It then removes their addresses and those in extra, removes the
-// VMAC and connection relay interfaces with the given tag, and finally deletes the entries.
+// and returns the removed addresses. It first expires the entries of the fence. It then removes
+// their addresses and those in extra, removes the VMAC and connection relay interfaces with the
+// given tag, and finally deletes the entries.
 //
 // The caller must have exclusive use of the fence. An address that quorate did not install, such as
 // one without a lifetime, stays on the host. The fence then blocks it like any VIP that is not
@@ -71,26 +71,25 @@ func RemoveStaleState(
 	for _, l := range kept {
 		delete(entries, l.Addr.Prefix.Addr())
 	}
-	guarded := slices.SortedFunc(maps.Keys(entries), netip.Addr.Compare)
-	if err := f.SetUntil(guarded, 0); err != nil {
+	stale := slices.SortedFunc(maps.Keys(entries), netip.Addr.Compare)
+	if err := f.SetUntil(stale, 0); err != nil {
 		return nil, err
 	}
-	removed, err := k.RemoveManagedAddresses(slices.Concat(guarded, extra))
+	removed, err := k.RemoveManagedAddresses(slices.Concat(stale, extra))
 	if err == nil {
 		err = RemoveStaleInterfaces(k, tag)
 	}
 	if err != nil {
 		return removed, fmt.Errorf("%w; the remaining addresses stay fenced", err)
 	}
-	return removed, f.Delete(guarded)
+	return removed, f.Delete(stale)
 }
 
 // A TeardownResult describes the outcome of Teardown.
 type TeardownResult struct {
 	Removed         []kernel.InterfaceAddress // quorate's addresses that were removed
 	HadFenceEntries bool                      // the fence had entries
-	// VIPs added by an operator or another program. The fence's BPF programs stay attached to block
-	// them.
+	// VIPs added by an operator or another program. The fence stays attached to block them.
 	ManualVIPs []kernel.InterfaceAddress
 	// The error from resetting the connections of the removed VIPs. If it is not nil, some
 	// connections may survive (docs/safety.md#what-is-not-guaranteed).
@@ -98,8 +97,7 @@ type TeardownResult struct {
 }
 
 // Teardown removes everything that a stopped daemon had on this host: its addresses and those in
-// extra, the connections that would keep sending from them, and finally the fence (the BPF packet
-// filter that enforces leases).
+// extra, the connections that would keep sending from them, and finally the fence.
 //
 // It leaves addresses that quorate did not install. If one of them is a VIP of the cluster, the
 // fence stays to keep the host from serving it, unless unguard is true. After an error the fence
@@ -116,18 +114,16 @@ func Teardown(
 		return res, err
 	}
 	blocked = slices.AppendSeq(blocked, maps.Keys(entries))
-	if res.ManualVIPs, err = k.UnmanagedAddresses(func(a netip.Addr) bool {
-		return slices.Contains(blocked,
-			a)
-	}); err != nil {
+	isBlocked := func(a netip.Addr) bool { return slices.Contains(blocked, a) }
+	if res.ManualVIPs, err = k.UnmanagedAddresses(isBlocked); err != nil {
 		return res, err
 	}
 	var manual []netip.Addr
 	for _, s := range res.ManualVIPs {
 		manual = append(manual, s.Prefix.Addr())
 	}
-	// To block manually added VIPs, the BPF packet filter must know through which interfaces their
-	// traffic would leave the host.
+	// To block manually added VIPs, the fence must know through which interfaces their traffic
+	// would leave the host.
 	if len(manual) > 0 {
 		if err := SetEgressInterfaces(f, k, append(doc.Addrs(), manual...), ConfiguredInterfaces(doc)); err != nil {
 			return res, err
@@ -136,7 +132,8 @@ func Teardown(
 	if res.Removed, err = RemoveStaleState(f, k, tag, nil, extra...); err != nil {
 		return res, err
 	}
-	res.HadFenceEntries, res.ConnResetErr = len(entries) > 0, EndConnections(f, k, doc)
+	res.HadFenceEntries = len(entries) > 0
+	res.ConnResetErr = EndConnections(f, k, doc)
 	if len(res.ManualVIPs) == 0 || unguard {
 		res.ManualVIPs = nil
 		return res, f.Detach()
@@ -149,8 +146,8 @@ func Teardown(
 	return res, nil
 }
 
-// ManualVIPMessage returns a message about s, a manually added VIP. It explains that the BPF packet
-// filter stays in place to block that VIP, and how to resolve that.
+// ManualVIPMessage returns a message about s, a manually added VIP. It explains that the fence
+// stays in place to block that VIP, and how to resolve that.
 func ManualVIPMessage(s kernel.InterfaceAddress) string {
 	return fmt.Sprintf("%s is configured on %s outside quorate, and another node may hold it, so the fence stays "+
 		"attached and blocks it. Remove it (`ip address del %[1]s dev %[2]s`, and from the host's network "+
@@ -159,14 +156,14 @@ func ManualVIPMessage(s kernel.InterfaceAddress) string {
 }
 
 // EndConnections ends the connections that would keep sending from one of the cluster's VIPs once
-// the BPF packet filter is detached (see traffic.EndConnections). Call it while the filter is still
-// attached, because the kernel sends frames when a connection ends and the filter must drop them.
+// the fence is detached (see traffic.EndConnections). Call it while the fence is still attached,
+// because the kernel sends frames when a connection ends and the fence must drop them.
 //
 // It skips groups that are configured not to reset connections. It also skips addresses that remain
 // on the host after quorate's own were removed. Those belong to another program that has taken
 // over, or to a real server on the loopback interface.
 func EndConnections(f *fence.Fence, k *kernel.Kernel, doc fsm.Document) error {
-	guarded, err := f.Blocklist()
+	blocklist, err := f.Blocklist()
 	if err != nil {
 		return err
 	}
@@ -174,7 +171,7 @@ func EndConnections(f *fence.Fence, k *kernel.Kernel, doc fsm.Document) error {
 	if err != nil {
 		return err
 	}
-	toEnd := slicesx.Set(guarded)
+	toEnd := slicesx.Set(blocklist)
 	for _, g := range doc.Groups {
 		for _, a := range g.Addrs() {
 			toEnd[a] = !g.KeepConnections
@@ -192,8 +189,8 @@ func EndConnections(f *fence.Fence, k *kernel.Kernel, doc fsm.Document) error {
 	return err
 }
 
-// FenceTag returns a short hash of the cluster name, which distinguishes the cluster's BPF packet
-// filter (the fence) from those of other daemons on the host.
+// FenceTag returns a short hash of the cluster name, which distinguishes the cluster's fence from
+// those of other daemons on the host.
 func FenceTag(cluster string) string {
 	sum := sha256.Sum256([]byte(cluster))
 	return hex.EncodeToString(sum[:3])

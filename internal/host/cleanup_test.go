@@ -31,7 +31,8 @@ func TestLockFence(t *testing.T) {
 	unlock()
 }
 
-// The fence may be detached right after its daemon was killed, before the kernel has removed the relay's veth interface. The cleanup must therefore remove that interface itself.
+// The fence may be detached right after its daemon was killed, before the kernel has removed the
+// relay's veth interface. The cleanup must therefore remove that interface itself.
 func TestStaleRelayInterfaceIsRemoved(t *testing.T) {
 	const tag = "abc123"
 	const relayLink = "qk" + tag

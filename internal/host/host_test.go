@@ -76,7 +76,8 @@ func TestHostWithoutLANWatcher(t *testing.T) {
 	})
 }
 
-// An interface lookup that failed while the host's network was missing must be repeated, even if the network is back by the next check. Renaming an interface also counts as a change.
+// An interface lookup that failed while the host's network was missing must be repeated, even if
+// the network is back by the next check. Renaming an interface also counts as a change.
 func TestNetworksChanged(t *testing.T) {
 	inNamespace(t, func() {
 		k, err := kernel.Open()
@@ -111,7 +112,8 @@ func TestNetworksChanged(t *testing.T) {
 			configure(k.SetSysctl("ipv6", "eth0", "disable_ipv6", value))
 			for addr, want := range map[string]bool{"192.0.2.200": true, "2001:db8::200": hasIPv6} {
 				if _, err := h.LinkByName("eth0", netip.MustParseAddr(addr)); (err == nil) != want {
-					t.Errorf("with disable_ipv6=%s, LinkByName(eth0, %s) = %v, want success: %v", value, addr, err, want)
+					t.Errorf("with disable_ipv6=%s, LinkByName(eth0, %s) = %v, want success: %v",
+						value, addr, err, want)
 				}
 			}
 		}

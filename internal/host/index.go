@@ -9,8 +9,9 @@ import (
 )
 
 // A GroupIndex finds the groups of a cluster configuration by address. An IPv6 link-local address
-// has its interface name as the zone, as in fsm.Group.ScopedAddrs. Configurations are immutable, so the
-// index is built once for each. It is safe for concurrent use, and the zero value is ready to use.
+// has its interface name as the zone, as in fsm.Group.ScopedAddrs. Configurations are immutable, so
+// the index is built once for each. It is safe for concurrent use, and the zero value is ready to
+// use.
 type GroupIndex struct {
 	mu     sync.Mutex
 	groups []fsm.Group // the groups from which byAddr was built
@@ -19,8 +20,8 @@ type GroupIndex struct {
 
 // GroupsWith returns all groups that contain the address. Only a link-local address can be in more
 // than one.
-func (x *GroupIndex) GroupsWith(d fsm.Document, a netip.Addr) (groups []*fsm.Group) {
-	first := x.ByAddress(d)[a]
+func (idx *GroupIndex) GroupsWith(d fsm.Document, a netip.Addr) (groups []*fsm.Group) {
+	first := idx.ByAddress(d)[a]
 	if first == nil {
 		return nil
 	}
@@ -34,22 +35,22 @@ func (x *GroupIndex) GroupsWith(d fsm.Document, a netip.Addr) (groups []*fsm.Gro
 
 // ByAddress returns the groups of d by address. A link-local address without a zone maps to the
 // first group that contains it. The caller must not modify the map.
-func (x *GroupIndex) ByAddress(d fsm.Document) map[netip.Addr]*fsm.Group {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	same := len(d.Groups) == len(x.groups) && (len(d.Groups) == 0 || &d.Groups[0] == &x.groups[0])
-	if same && x.byAddr != nil {
-		return x.byAddr
+func (idx *GroupIndex) ByAddress(d fsm.Document) map[netip.Addr]*fsm.Group {
+	idx.mu.Lock()
+	defer idx.mu.Unlock()
+	same := len(d.Groups) == len(idx.groups) && (len(d.Groups) == 0 || &d.Groups[0] == &idx.groups[0])
+	if same && idx.byAddr != nil {
+		return idx.byAddr
 	}
-	x.groups = d.Groups
-	x.byAddr = map[netip.Addr]*fsm.Group{}
+	idx.groups = d.Groups
+	idx.byAddr = map[netip.Addr]*fsm.Group{}
 	for i := range d.Groups {
 		for _, a := range d.Groups[i].ScopedAddrs() {
-			x.byAddr[a] = &d.Groups[i]
-			if plain := a.WithZone(""); x.byAddr[plain] == nil {
-				x.byAddr[plain] = &d.Groups[i]
+			idx.byAddr[a] = &d.Groups[i]
+			if plain := a.WithZone(""); idx.byAddr[plain] == nil {
+				idx.byAddr[plain] = &d.Groups[i]
 			}
 		}
 	}
-	return x.byAddr
+	return idx.byAddr
 }

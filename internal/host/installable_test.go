@@ -96,7 +96,8 @@ func TestInstallChecker(t *testing.T) {
 			predicted := host.findUninstallable(must.Get(k.Snapshot())(t))["web"]
 			if (predicted != nil) != (tt.want != "") ||
 				predicted != nil && !strings.Contains(predicted.Error(), tt.want) {
-				t.Errorf("findUninstallable = %v, want an error containing %q (nil if that is empty)", predicted, tt.want)
+				t.Errorf("findUninstallable = %v, want an error containing %q (nil if that is empty)",
+					predicted, tt.want)
 			}
 
 			addrs := []vipctl.Address{{Link: "eth0", Prefix: g.Addresses[0]}}

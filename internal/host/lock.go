@@ -16,8 +16,8 @@ import (
 // first one's fence entries and detach its programs, and the first would continue without a fence.
 //
 // The lock is a Unix socket in the abstract namespace, which is private to each network namespace,
-// and the kernel frees it when its process dies. If a guard process holds the lock (see
-// LockUntilRequested), LockFence asks it to unlock.
+// and the kernel frees it when its process dies. If a guard process (`quorate guard`, which
+// maintains the fence while no daemon runs) holds the lock, LockFence asks it to unlock.
 func LockFence(cluster string) (unlock func(), err error) {
 	l, err := listenFenceLock(cluster)
 	if errors.Is(err, syscall.EADDRINUSE) && requestGuardUnlock(cluster) {
@@ -37,7 +37,7 @@ func LockFence(cluster string) (unlock func(), err error) {
 	return func() { _ = l.Close() }, nil
 }
 
-// ErrFenceLocked means that another process holds the lock on this cluster's BPF packet filter.
+// ErrFenceLocked means that another process holds the lock on this cluster's fence.
 var ErrFenceLocked = errors.New("another quorate process")
 
 func listenFenceLock(cluster string) (net.Listener, error) {
@@ -48,13 +48,12 @@ func listenFenceLock(cluster string) (net.Listener, error) {
 // request to unlock.
 func guardSocketName(cluster string) string { return "@quorate-guard-" + FenceTag(cluster) }
 
-// guardUnlockTimeout is how long a starting daemon waits for the guard process, which blocks the
-// VIPs while no daemon runs, to release its lock on the packet filter.
+// guardUnlockTimeout is how long a starting daemon waits for the guard process to release the fence
+// lock.
 const guardUnlockTimeout = 5 * time.Second
 
-// requestGuardUnlock asks a guard process, which maintains the BPF packet filter while no daemon
-// runs, to release its lock on that filter. It waits up to guardUnlockTimeout for that, and reports
-// whether a guard process was listening.
+// requestGuardUnlock asks a guard process to release the fence lock. It waits up to
+// guardUnlockTimeout for that, and reports whether a guard process was listening.
 func requestGuardUnlock(cluster string) bool {
 	conn, err := net.DialTimeout("unix", guardSocketName(cluster), guardUnlockTimeout)
 	if err != nil {
@@ -69,9 +68,9 @@ func requestGuardUnlock(cluster string) bool {
 	return true
 }
 
-// LockUntilRequested acquires the same lock as LockFence, for a guard process that maintains the
-// BPF packet filter while no daemon runs. When another process requests the lock, the returned
-// channel is closed, and that process waits for unlock to be called.
+// LockUntilRequested acquires the same lock as LockFence, for a guard process. When another process
+// requests the lock, the returned channel is closed, and that process waits for unlock to be
+// called.
 func LockUntilRequested(cluster string) (requested <-chan struct{}, unlock func(), err error) {
 	lockListener, err := listenFenceLock(cluster)
 	if errors.Is(err, syscall.EADDRINUSE) {
@@ -85,7 +84,7 @@ func LockUntilRequested(cluster string) (requested <-chan struct{}, unlock func(
 		return nil, nil, errors.Join(fmt.Errorf("listen for the daemon: %w", err), lockListener.Close())
 	}
 	wanted := make(chan struct{})
-	wg := sync.WaitGroup{}
+	var wg sync.WaitGroup
 	var waiting net.Conn
 	wg.Go(func() {
 		if conn, err := listener.Accept(); err == nil {

@@ -26,8 +26,8 @@ import (
 )
 
 // OtherClusters coordinates with the daemons of other clusters in this network namespace, so that
-// each address belongs to one cluster. Each daemon has its own fence, a BPF packet filter that
-// blocks the VIPs for which it has no lease.
+// each address belongs to one cluster. Each daemon has its own fence, which blocks the VIPs for
+// which it has no lease.
 //
 //   - An address that another daemon has on this host remains that daemon's. This daemon neither
 //     takes it over nor removes it.
@@ -52,8 +52,8 @@ type OtherClusters struct {
 	// configures the VIP.
 	markerSockets map[netip.Addr]net.PacketConn
 	problems      atomic.Pointer[[]string]
-	// Addresses that, at the last check, were in the BPF packet filter of another running daemon
-	// but not in this daemon's.
+	// Addresses that, at the last check, were in the fence of another running daemon but not in
+	// this daemon's.
 	busy atomic.Pointer[map[netip.Addr]bool]
 }
 
@@ -86,24 +86,23 @@ func (o *OtherClusters) heldAddrs() map[netip.Addr]bool {
 		o.log.Warn("failed to read the addresses of other clusters on this host", "error", err)
 	}
 	for _, other := range others {
+		alive := daemons.alive[other.Tag]
 		for a, until := range other.Entries {
-			held[a] = held[a] || belongsToOtherDaemon(daemons.alive[other.Tag], vipctl.Boottime(until),
-				clock.Read().Boot)
+			held[a] = held[a] || belongsToOtherDaemon(alive, vipctl.Boottime(until), clock.Read().Boot)
 		}
 	}
 	return held
 }
 
-// belongsToOtherDaemon reports whether an address listed in another daemon's BPF packet filter
-// still belongs to that daemon: the daemon is running, or its lease deadline for the address has
-// not passed.
+// belongsToOtherDaemon reports whether an address listed in another daemon's fence still belongs to
+// that daemon: the daemon is running, or its lease deadline for the address has not passed.
 //
 //quorate:rule leave-other-daemons-vips
 func belongsToOtherDaemon(alive bool, until, now vipctl.Boottime) bool { return alive || now < until }
 
-// WrapFence wraps the packet filter f so that it refuses to store a lease deadline for an address
-// that another cluster's daemon has on this host. Such a deadline would stop that daemon from
-// serving the address. The agent does not install an address whose deadline could not be stored.
+// WrapFence wraps f so that it refuses to store a lease deadline for an address that another
+// cluster's daemon has on this host. Such a deadline would stop that daemon from serving the
+// address. The agent does not install an address whose deadline could not be stored.
 func (o *OtherClusters) WrapFence(f agent.Fence) agent.Fence { return conflictCheckingFence{f, o} }
 
 type conflictCheckingFence struct {
@@ -111,14 +110,14 @@ type conflictCheckingFence struct {
 	others *OtherClusters
 }
 
-// Set writes the lease deadline of the addresses to the packet filter. If another cluster's daemon
-// on this host has any of them, it fails and writes nothing.
-func (s conflictCheckingFence) Set(addrs []netip.Addr, until election.Instant) error {
-	if a, ok := s.others.findConflict(addrs); ok {
-		return fmt.Errorf("the daemon of another cluster on this host holds %s: remove it from the configuration of one of the clusters",
-			a)
+// Set writes the lease deadline of the addresses to the fence. If another cluster's daemon on this
+// host has any of them, it fails and writes nothing.
+func (f conflictCheckingFence) Set(addrs []netip.Addr, until election.Instant) error {
+	if a, ok := f.others.findConflict(addrs); ok {
+		return fmt.Errorf("the daemon of another cluster on this host holds %s: "+
+			"remove it from the configuration of one of the clusters", a)
 	}
-	return s.Fence.Set(addrs, until)
+	return f.Fence.Set(addrs, until)
 }
 
 // findConflict returns one of addrs that another quorate daemon on this host holds, if there is
@@ -136,10 +135,9 @@ func (o *OtherClusters) findConflict(addrs []netip.Addr) (taken netip.Addr, ok b
 	return addrs[i], true
 }
 
-// discover returns the fences (the BPF packet filters that enforce leases) of other clusters on
-// this host, and what is known about their daemons. It finds none if this process lacks permission
-// to use BPF.
-func (o *OtherClusters) discover() (others []fence.OtherFence, n liveDaemons, err error) {
+// discover returns the fences of other clusters on this host, and what is known about their
+// daemons. It finds none if this process lacks permission to use BPF.
+func (o *OtherClusters) discover() (others []fence.OtherFence, daemons liveDaemons, err error) {
 	err = o.kernel.InNamespace(func() error {
 		if others, err = fence.OtherFences(o.tag); errors.Is(err, fence.ErrUnavailable) {
 			return nil
@@ -147,15 +145,15 @@ func (o *OtherClusters) discover() (others []fence.OtherFence, n liveDaemons, er
 		if err != nil || len(others) == 0 {
 			return err
 		}
-		n, err = o.scanSockets()
+		daemons, err = o.scanSockets()
 		return err
 	})
-	return others, n, err
+	return others, daemons, err
 }
 
 // refresh checks the other clusters on this host if a check is due, and returns the addresses that
-// their BPF packet filters block, except for those in vips. The own argument is this cluster's
-// filter, or nil if it has none.
+// their fences block, except for those in vips. The own argument is this cluster's fence, or nil if
+// it has none.
 func (o *OtherClusters) refresh(vips []netip.Addr, own *fence.Fence) []netip.Addr {
 	if o == nil {
 		return nil
@@ -170,8 +168,8 @@ func (o *OtherClusters) refresh(vips []netip.Addr, own *fence.Fence) []netip.Add
 }
 
 // resolveOverlaps handles VIPs of this cluster that other quorate daemons on this host also know.
-// It removes them from the BPF packet filters that dead daemons left behind, and reports those that
-// running daemons have configured too.
+// It removes them from the fences that dead daemons left behind, and reports those that running
+// daemons have configured too.
 func (o *OtherClusters) resolveOverlaps(vips []netip.Addr, own *fence.Fence) error {
 	others, daemons, err := o.discover()
 	if err != nil {
@@ -233,23 +231,23 @@ func DuplicateVIPMessage(a netip.Addr) string {
 	return text
 }
 
-// reclaimFromDeadDaemon removes this cluster's VIPs from the fence (BPF packet filter) that another
-// cluster's dead daemon has left on this host. A VIP is removed only once that daemon's lease has
-// expired and this cluster's own fence blocks it. If that leaves the other fence empty, its
-// programs are detached.
+// reclaimFromDeadDaemon removes this cluster's VIPs from the fence that another cluster's dead
+// daemon has left on this host. A VIP is removed only once that daemon's lease has expired and this
+// cluster's own fence blocks it. If that leaves the other fence empty, it is detached.
 func (o *OtherClusters) reclaimFromDeadDaemon(other fence.OtherFence, vips []netip.Addr, own *fence.Fence) error {
-	guarded := vips // without a BPF fence, address lifetimes enforce the leases of all VIPs
+	blocklist := vips // without a BPF fence, address lifetimes enforce the leases of all VIPs
 	if own != nil {
 		var err error
-		if guarded, err = own.Blocklist(); err != nil {
+		if blocklist, err = own.Blocklist(); err != nil {
 			return err
 		}
 	}
-	ours := func(a netip.Addr) bool {
-		return slices.Contains(vips, a) && slices.Contains(guarded, a) &&
+	canReclaim := func(a netip.Addr) bool {
+		return slices.Contains(vips, a) && slices.Contains(blocklist, a) &&
 			!belongsToOtherDaemon(false, vipctl.Boottime(other.Entries[a]), clock.Read().Boot)
 	}
-	if !slices.ContainsFunc(slices.AppendSeq(slices.Clone(other.Guarded), maps.Keys(other.Entries)), ours) {
+	inOtherFence := slices.AppendSeq(slices.Clone(other.Guarded), maps.Keys(other.Entries))
+	if !slices.ContainsFunc(inOtherFence, canReclaim) {
 		return nil
 	}
 	return o.kernel.InNamespace(func() error {
@@ -262,13 +260,13 @@ func (o *OtherClusters) reclaimFromDeadDaemon(other fence.OtherFence, vips []net
 		}
 		defer lock.Close()
 		o.log.Warn("removing this cluster's VIPs from a stale fence left by another cluster's daemon", "tag", other.Tag)
-		return removeFromFence(other.Tag, ours)
+		return removeFromFence(other.Tag, canReclaim)
 	})
 }
 
-// removeFromFence makes the BPF packet filter with the given cluster tag forget the matching
-// addresses: it removes their lease entries and stops blocking them. If no address remains, it
-// detaches the filter's programs.
+// removeFromFence makes the fence with the given cluster tag forget the matching addresses: it
+// removes their lease entries and stops blocking them. If no address remains, it detaches the
+// fence.
 func removeFromFence(tag string, match func(netip.Addr) bool) (err error) {
 	f, err := fence.Open(fence.Options{Tag: tag})
 	if err != nil {
@@ -279,22 +277,21 @@ func removeFromFence(tag string, match func(netip.Addr) bool) (err error) {
 	if err != nil {
 		return err
 	}
-	guarded, err := f.Blocklist()
+	blocklist, err := f.Blocklist()
 	if err != nil {
 		return err
 	}
 	toDelete := slices.DeleteFunc(slices.Collect(maps.Keys(entries)), func(a netip.Addr) bool { return !match(a) })
-	guarded = slices.DeleteFunc(guarded, match)
-	if len(guarded) == 0 && len(toDelete) == len(entries) {
+	blocklist = slices.DeleteFunc(blocklist, match)
+	if len(blocklist) == 0 && len(toDelete) == len(entries) {
 		return f.Detach()
 	}
 	// Unblocking takes two steps. Delete removes the addresses' lease deadlines, which puts them on
-	// the packet filter's list of blocked addresses. Guard then replaces that list with one that
-	// omits them.
+	// the blocklist. SetBlocklist then replaces that list with one that omits them.
 	if err := f.Delete(toDelete); err != nil {
 		return err
 	}
-	if err := f.SetBlocklist(guarded); err != nil {
+	if err := f.SetBlocklist(blocklist); err != nil {
 		return err
 	}
 	_, err = f.AttachAll()
@@ -320,11 +317,11 @@ type liveDaemons struct {
 
 // scanSockets reads the names of the abstract Unix sockets to find the running daemons, and the
 // VIPs that they have marked as configured in more than one cluster.
-func (o *OtherClusters) scanSockets() (n liveDaemons, err error) {
-	n = liveDaemons{map[string]bool{}, map[netip.Addr]bool{}}
+func (o *OtherClusters) scanSockets() (daemons liveDaemons, err error) {
+	daemons = liveDaemons{map[string]bool{}, map[netip.Addr]bool{}}
 	f, err := os.Open("/proc/thread-self/net/unix")
 	if err != nil {
-		return n, fmt.Errorf("list the other running daemons: %w", err)
+		return daemons, fmt.Errorf("list the other running daemons: %w", err)
 	}
 	defer f.Close()
 	lines := bufio.NewScanner(f)
@@ -332,16 +329,16 @@ func (o *OtherClusters) scanSockets() (n liveDaemons, err error) {
 		_, name, _ := strings.Cut(lines.Text(), "@quorate-")
 		name = "@quorate-" + name
 		if tag, ok := strings.CutPrefix(name, fenceLockPrefix); ok {
-			n.alive[tag] = true
+			daemons.alive[tag] = true
 		}
 		if rest, ok := strings.CutPrefix(name, vipMarkerPrefix); ok {
 			tag, text, _ := strings.Cut(rest, "-")
 			if a, err := netip.ParseAddr(text); err == nil && tag != o.tag {
-				n.configured[a] = true
+				daemons.configured[a] = true
 			}
 		}
 	}
-	return n, lines.Err()
+	return daemons, lines.Err()
 }
 
 // publishMarkers keeps an abstract Unix socket open for each address in wanted that is also a VIP

@@ -83,7 +83,9 @@ func (d *testDaemon) removeStale(a netip.Addr) bool {
 // sharedVIP is the VIP that both test clusters use.
 var sharedVIP = netip.MustParsePrefix("192.0.2.200/24")
 
-// TestOtherClusterKeepsItsAddresses checks that the addresses of another cluster's daemon stay on this host while that daemon runs, and after its death until its lease expires. Only then are they stale.
+// TestOtherClusterKeepsItsAddresses checks that the addresses of another cluster's daemon stay on
+// this host while that daemon runs, and after its death until its lease expires. Only then are they
+// stale.
 func TestOtherClusterKeepsItsAddresses(t *testing.T) {
 	inNamespace(t, func() {
 		first := newTestDaemon(t, "first", sharedVIP.Addr())
@@ -95,7 +97,8 @@ func TestOtherClusterKeepsItsAddresses(t *testing.T) {
 			t.Fatal("the cleanup removed the VIP of another running daemon, want it kept")
 		}
 		if err := second.hold(sharedVIP, time.Hour); err == nil || !strings.Contains(err.Error(), "another cluster") {
-			t.Errorf("installing a VIP that another daemon holds = %v, want an error that mentions another cluster", err)
+			t.Errorf("installing a VIP that another daemon holds = %v, want an error that mentions another cluster",
+				err)
 		}
 		if err := second.fence.Delete([]netip.Addr{sharedVIP.Addr()}); err != nil {
 			t.Errorf("delete the second daemon's fence entry: %v", err)
@@ -125,7 +128,9 @@ func TestBelongsToOtherDaemon(t *testing.T) {
 	}
 }
 
-// TestOtherClusterAddressIsNotFenced checks that the fence of one cluster gets no entry for an address that another cluster's daemon holds on this host, because the entry would block that daemon's traffic. An address that this cluster already holds keeps its entry.
+// TestOtherClusterAddressIsNotFenced checks that the fence of one cluster gets no entry for an
+// address that another cluster's daemon holds on this host, because the entry would block that
+// daemon's traffic. An address that this cluster already holds keeps its entry.
 func TestOtherClusterAddressIsNotFenced(t *testing.T) {
 	inNamespace(t, func() {
 		first := newTestDaemon(t, "first", sharedVIP.Addr())
@@ -141,7 +146,8 @@ func TestOtherClusterAddressIsNotFenced(t *testing.T) {
 			t.Error("writing a fence entry for a VIP that another daemon holds succeeded, want an error")
 		}
 		if entries, err := second.fence.Entries(); err != nil || len(entries) != 0 {
-			t.Errorf("after a rejected write, the fence's Entries() = %v, %v; want no entries and no error", entries, err)
+			t.Errorf("after a rejected write, the fence's Entries() = %v, %v; want no entries and no error",
+				entries, err)
 		}
 		if err := first.others.WrapFence(fenceAdapter{first.fence}).Set(vips, until); err != nil {
 			t.Errorf("renewing the fence entry of a VIP that this daemon holds = %v, want no error", err)
@@ -185,7 +191,8 @@ func TestFenceOfADeadCluster(t *testing.T) {
 				second.refresh(sharedVIP.Addr())
 				left, err := fence.OtherFences(FenceTag("second"))
 				if err != nil || len(left) != len(rest) {
-					t.Errorf("once the new cluster blocks the VIP, OtherFences = %v, %v; want %d fences", left, err, len(rest))
+					t.Errorf("once the new cluster blocks the VIP, OtherFences = %v, %v; want %d fences",
+						left, err, len(rest))
 				}
 				for _, o := range left {
 					if len(o.Entries) != 0 || !slices.Equal(o.Guarded, rest) {

@@ -196,11 +196,11 @@ func (h Host) RerouteLocalClients(addrs []netip.Addr) error {
 	if f == nil {
 		return nil
 	}
-	outlets, err := f.UplinkFunc()
+	isUplink, err := f.UplinkFunc()
 	if err != nil {
 		return err
 	}
-	return traffic.DeleteStaleConntrack(h.Kernel, addrs, outlets)
+	return traffic.DeleteStaleConntrack(h.Kernel, addrs, isUplink)
 }
 
 // DrainQueues blocks until the interfaces' transmit queues have sent the frames that they currently
@@ -245,8 +245,8 @@ func (h Host) SetHelloLinks(links core.SetHelloLinks) { h.lan.SetHelloLinks(link
 // that it cannot write, fenceAdapter continues with the others.
 type fenceAdapter struct{ fence *fence.Fence }
 
-// Set converts the lease deadline to the clock that the BPF packet filter uses, and writes it to
-// the filter for as many of the addresses as possible.
+// Set converts the lease deadline to the clock that the fence uses, and writes it to the fence for
+// as many of the addresses as possible.
 func (f fenceAdapter) Set(addrs []netip.Addr, until election.Instant) error {
 	return applyWithFallback(addrs, func(a []netip.Addr) error {
 		return f.fence.SetUntil(a, clock.Read().FenceDeadline(until))
@@ -254,13 +254,13 @@ func (f fenceAdapter) Set(addrs []netip.Addr, until election.Instant) error {
 }
 
 // SetBlocklist first makes addrs the set of addresses that this host must not use without a lease.
-// It then allows this host to send from the addresses in serves, as a real server behind a load
-// balancer does.
-func (f fenceAdapter) SetBlocklist(addrs, serves []netip.Addr) error {
+// It then allows this host to send from the addresses in realServerAddrs, as a real server behind a
+// load balancer does.
+func (f fenceAdapter) SetBlocklist(addrs, realServerAddrs []netip.Addr) error {
 	if err := f.fence.SetBlocklist(addrs); err != nil {
 		return err
 	}
-	return f.fence.SetRealServerVIPs(serves)
+	return f.fence.SetRealServerVIPs(realServerAddrs)
 }
 
 // Delete removes the fence entries of as many of the addresses as possible.

@@ -27,11 +27,10 @@ type sharedFence struct {
 	agent.Fence
 	doc   func() fsm.Document
 	index GroupIndex
-	// For each VIP, the packet filter entries that it can share with other VIPs: those of a
-	// link-local address or a virtual MAC address.
+	// For each VIP, the fence entries that it can share with other VIPs: those of a link-local
+	// address or a virtual MAC address.
 	entriesByAddr map[netip.Addr][]netip.Addr
-	// For each packet filter entry that several VIPs share, the lease deadline of each of those
-	// VIPs.
+	// For each fence entry that several VIPs share, the lease deadline of each of those VIPs.
 	deadlinesByEntry map[netip.Addr]map[netip.Addr]election.Instant
 }
 
@@ -52,9 +51,9 @@ func (f *sharedFence) Set(addrs []netip.Addr, until election.Instant) error {
 		f.updateShared(addrs, groups, func(addr, entry netip.Addr) { f.deadlinesByEntry[entry][addr] = until }))
 }
 
-// updateShared updates the packet filter entries that addrs share with other VIPs. It calls change
-// for each address and each shared entry that it uses. It then rewrites those entries, and deletes
-// the ones that are no longer used.
+// updateShared updates the fence entries that addrs share with other VIPs. It calls change for each
+// address and each shared entry that it uses. It then rewrites those entries, and deletes the ones
+// that are no longer used.
 func (f *sharedFence) updateShared(
 	addrs []netip.Addr, groups map[netip.Addr]*fsm.Group, change func(addr, entry netip.Addr),
 ) error {
@@ -81,7 +80,7 @@ func (f *sharedFence) updateShared(
 }
 
 // withoutLinkLocal returns the addresses that are not link-local. Only those have an entry of their
-// own in the BPF packet filter.
+// own in the fence.
 func withoutLinkLocal(addrs []netip.Addr) []netip.Addr {
 	if !slices.ContainsFunc(addrs, fsm.IsIPv6LinkLocal) {
 		return addrs
@@ -89,7 +88,7 @@ func withoutLinkLocal(addrs []netip.Addr) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(addrs), fsm.IsIPv6LinkLocal)
 }
 
-// sharedEntries returns the packet filter entries that addr can share with other VIPs: those for a
+// sharedEntries returns the fence entries that addr can share with other VIPs: those for a
 // link-local address and for a virtual MAC address. It derives them from groups on first use and
 // caches them.
 func (f *sharedFence) sharedEntries(addr netip.Addr, groups map[netip.Addr]*fsm.Group) (entries []netip.Addr) {
@@ -103,8 +102,7 @@ func (f *sharedFence) sharedEntries(addr netip.Addr, groups map[netip.Addr]*fsm.
 		entries = append(entries, fence.KeyForMAC(VirtualMAC(g, addr).MAC()))
 	}
 	if len(entries) == 0 {
-		// Not cached: a later configuration might make addr share a packet filter entry with other
-		// VIPs.
+		// Not cached: a later configuration might make addr share a fence entry with other VIPs.
 		return nil
 	}
 	f.entriesByAddr[addr] = entries

@@ -72,7 +72,8 @@ func TestNewestCopyWins(t *testing.T) {
 	}
 }
 
-// If data_dir contains Raft state, changing the cluster name in the file must not remove addresses from the blocklist.
+// If data_dir contains Raft state, changing the cluster name in the file must not remove addresses
+// from the blocklist.
 func TestBlocklistSurvivesClusterRename(t *testing.T) {
 	dir := t.TempDir()
 	own := netip.MustParsePrefix("192.0.2.9/24")
@@ -120,7 +121,8 @@ func TestInterfacesSurviveClusterRename(t *testing.T) {
 	}
 }
 
-// NewStore must find data_dir even in an invalid configuration file. If the file's directory is read-only, data_dir holds the only copy of the blocklist.
+// NewStore must find data_dir even in an invalid configuration file. If the file's directory is
+// read-only, data_dir holds the only copy of the blocklist.
 func TestDataDirFromInvalidConfig(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "quorate.yaml")
 	for text, want := range map[string]string{

@@ -22,23 +22,23 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// Enforce makes the BPF packet filter f drop traffic that this host sends from the VIPs in l.
+// Enforce makes f drop traffic that this host sends from the VIPs in b.
 // Addresses that f already blocks stay blocked, and existing lease deadlines are not changed.
-func (l Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
-	addrs := slices.Clone(l.Addresses)
+func (b Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
+	addrs := slices.Clone(b.Addresses)
 	manual, err := k.UnmanagedAddresses(func(a netip.Addr) bool {
-		return slices.Contains(l.Addresses, a) || slices.Contains(l.SpeaksFor, a)
+		return slices.Contains(b.Addresses, a) || slices.Contains(b.SpeaksFor, a)
 	})
 	if err != nil {
 		return err
 	}
-	// Block every VIP in l that an operator or another program has added to this host. That
+	// Block every VIP in b that an operator or another program has added to this host. That
 	// includes the VIPs that the host is otherwise allowed to send from without a lease
 	// (SpeaksFor), because it would now answer ARP for them.
 	for _, s := range manual {
 		addrs = append(addrs, s.Prefix.Addr())
 	}
-	if err := host.SetEgressInterfaces(f, k, addrs, l.Interfaces); err != nil {
+	if err := host.SetEgressInterfaces(f, k, addrs, b.Interfaces); err != nil {
 		return err
 	}
 	current, err := f.Blocklist()
@@ -48,7 +48,7 @@ func (l Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
 	if err := f.SetBlocklist(slices.Concat(current, addrs)); err != nil {
 		return err
 	}
-	if err := l.allowRealServer(f, k); err != nil {
+	if err := b.allowRealServer(f, k); err != nil {
 		return err
 	}
 	// Fails if the kernel lacks support, which the daemon and quorate doctor report.
@@ -57,8 +57,8 @@ func (l Blocklist) Enforce(f *fence.Fence, k *kernel.Kernel) error {
 }
 
 // allowRealServer lets a backend (real server) behind a load balancer send from the VIPs on its
-// loopback interface, which l would otherwise block.
-func (l Blocklist) allowRealServer(f *fence.Fence, k *kernel.Kernel) error {
+// loopback interface, which b would otherwise block.
+func (b Blocklist) allowRealServer(f *fence.Fence, k *kernel.Kernel) error {
 	v, err := k.Snapshot()
 	if err != nil {
 		return err
@@ -68,38 +68,36 @@ func (l Blocklist) allowRealServer(f *fence.Fence, k *kernel.Kernel) error {
 		return err
 	}
 	return f.SetRealServerVIPs(slices.DeleteFunc(lo.Addrs, func(a netip.Addr) bool {
-		return !slices.Contains(l.Addresses, a) || !inherit.IsRealServerSetup(a, lo)
+		return !slices.Contains(b.Addresses, a) || !inherit.IsRealServerSetup(a, lo)
 	}))
 }
 
-// An offlineFence is the BPF packet filter that blocks the VIPs on a host whose daemon is not
-// running.
+// An offlineFence is the fence that blocks the VIPs on a host whose daemon is not running.
 type offlineFence struct {
 	fence     *fence.Fence
 	kernel    *kernel.Kernel
-	attachErr error // names the interfaces to which the BPF packet filter could not be attached
+	attachErr error // names the interfaces to which the fence could not be attached
 }
 
-// openOfflineFence attaches the fence's BPF programs to every interface and makes them block the
-// addresses in l.
-func openOfflineFence(l Blocklist) (p *offlineFence, err error) {
-	p = &offlineFence{}
+// openOfflineFence attaches the fence to every interface and makes it block the addresses in b.
+func openOfflineFence(b Blocklist) (f *offlineFence, err error) {
+	f = &offlineFence{}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, p.close())
+			err = errors.Join(err, f.close())
 		}
 	}()
-	if p.kernel, err = kernel.Open(); err != nil {
-		return p, err
+	if f.kernel, err = kernel.Open(); err != nil {
+		return f, err
 	}
-	p.kernel.SetLinkLocalScope(func() map[netip.Addr][]string { return l.LinkLocal }, func(device int) bool {
-		return p.fence.HelloSeen(device)
+	f.kernel.SetLinkLocalScope(func() map[netip.Addr][]string { return b.LinkLocal }, func(device int) bool {
+		return f.fence.HelloSeen(device)
 	})
-	if p.fence, err = fence.Open(fence.Options{Tag: host.FenceTag(l.Cluster)}); err != nil {
-		return p, err
+	if f.fence, err = fence.Open(fence.Options{Tag: host.FenceTag(b.Cluster)}); err != nil {
+		return f, err
 	}
-	_, p.attachErr = p.fence.AttachAll()
-	return p, l.Enforce(p.fence, p.kernel)
+	_, f.attachErr = f.fence.AttachAll()
+	return f, b.Enforce(f.fence, f.kernel)
 }
 
 func (f *offlineFence) close() (err error) {
@@ -112,14 +110,14 @@ func (f *offlineFence) close() (err error) {
 	return err
 }
 
-// EnforceOnce attaches the BPF packet filter that enforces leases and makes it block the addresses
-// in l, on a host whose daemon is not running. It reports whether it tried to do so. It does
-// nothing if l is empty or another process holds the filter's lock.
-func EnforceOnce(l Blocklist) (attempted bool, err error) {
-	if l.IsEmpty() {
+// EnforceOnce attaches the fence and makes it block the addresses in b, on a host whose daemon is
+// not running. It reports whether it tried to do so. It does nothing if b is empty or another
+// process holds the fence lock.
+func EnforceOnce(b Blocklist) (attempted bool, err error) {
+	if b.IsEmpty() {
 		return false, nil
 	}
-	unlock, err := host.LockFence(l.Cluster)
+	unlock, err := host.LockFence(b.Cluster)
 	if errors.Is(err, host.ErrFenceLocked) {
 		return false, nil
 	}
@@ -127,46 +125,45 @@ func EnforceOnce(l Blocklist) (attempted bool, err error) {
 		return false, err
 	}
 	defer unlock()
-	p, err := openOfflineFence(l)
+	f, err := openOfflineFence(b)
 	if err != nil {
-		return true, handleOpenError(l, err)
+		return true, handleOpenError(b, err)
 	}
-	return true, errors.Join(p.attachErr, p.close())
+	return true, errors.Join(f.attachErr, f.close())
 }
 
-// handleOpenError handles a failure to set up the BPF packet filter that enforces leases, and falls
-// back to an ARP filter if BPF is unavailable. The returned error describes which protection the
-// host lacks.
-func handleOpenError(l Blocklist, err error) error {
+// handleOpenError handles a failure to set up the fence, and falls back to an ARP filter if BPF is
+// unavailable. The returned error describes which protection the host lacks.
+func handleOpenError(b Blocklist, err error) error {
 	switch {
 	case errors.Is(err, ebpf.ErrMapIncompatible):
 		// The BPF programs of another quorate version are attached and still block the VIPs.
 		return nil
-	case errors.Is(err, fence.ErrUnavailable) && blockARP(l) == nil:
+	case errors.Is(err, fence.ErrUnavailable) && blockARP(b) == nil:
 		return errors.New("the BPF fence is unavailable: only ARP replies for the cluster's VIPs are blocked on this host")
 	}
 	return fmt.Errorf("nothing blocks this host from using cluster VIPs that are configured on it: %w", err)
 }
 
-// blockARP stops the host from answering ARP for the addresses in l, which is all that a process
+// blockARP stops the host from answering ARP for the addresses in b, which is all that a process
 // without BPF can do. See package arpfilter.
-func blockARP(l Blocklist) error {
-	return arpfilter.New(host.FenceTag(l.Cluster)).Set(slices.Concat(l.Addresses, l.SpeaksFor), nil)
+func blockARP(b Blocklist) error {
+	return arpfilter.New(host.FenceTag(b.Cluster)).Set(slices.Concat(b.Addresses, b.SpeaksFor), nil)
 }
 
 // recheckInterval is how often all interfaces are checked even without a notification from the
 // kernel.
 const recheckInterval = 5 * time.Second
 
-// EnforceUntilDaemonStarts blocks the addresses in l from boot until the daemon starts. Unlike
+// EnforceUntilDaemonStarts blocks the addresses in b from boot until the daemon starts. Unlike
 // EnforceOnce, it also covers interfaces and addresses that appear in the meantime. It calls ready
 // once all existing ones are covered. It returns when the daemon requests the fence lock or ctx is
-// cancelled, and leaves the fence's BPF programs attached.
-func EnforceUntilDaemonStarts(ctx context.Context, l Blocklist, ready func()) error {
-	if l.IsEmpty() {
+// cancelled, and leaves the fence attached.
+func EnforceUntilDaemonStarts(ctx context.Context, b Blocklist, ready func()) error {
+	if b.IsEmpty() {
 		return nil
 	}
-	requested, unlock, err := host.LockUntilRequested(l.Cluster)
+	requested, unlock, err := host.LockUntilRequested(b.Cluster)
 	if errors.Is(err, host.ErrFenceLocked) {
 		return nil
 	}
@@ -174,9 +171,9 @@ func EnforceUntilDaemonStarts(ctx context.Context, l Blocklist, ready func()) er
 		return err
 	}
 	defer unlock()
-	p, err := openOfflineFence(l)
+	f, err := openOfflineFence(b)
 	if err != nil {
-		return handleOpenError(l, err)
+		return handleOpenError(b, err)
 	}
 	ready()
 	ctx, cancel := context.WithCancel(ctx)
@@ -184,7 +181,7 @@ func EnforceUntilDaemonStarts(ctx context.Context, l Blocklist, ready func()) er
 	g, ctx := errgroup.WithContext(ctx)
 	changed := syncx.NewSignal() // coalesces the bursts of changes during boot
 	g.Go(func() error { return watchInterfaces(ctx, changed) })
-	g.Go(func() error { return p.fence.Monitor(ctx, recheckInterval, func(fence.AttachEvent) {}) })
+	g.Go(func() error { return f.fence.Monitor(ctx, recheckInterval, func(fence.AttachEvent) {}) })
 	g.Go(func() error {
 		defer cancel()
 		for {
@@ -193,13 +190,13 @@ func EnforceUntilDaemonStarts(ctx context.Context, l Blocklist, ready func()) er
 				return nil
 			case <-ctx.Done():
 				return nil
-			case <-changed: // the packet filter must learn of each new egress interface
+			case <-changed: // the fence must learn of each new egress interface
 				// Fails if an interface has just vanished, which triggers another pass.
-				_ = l.Enforce(p.fence, p.kernel)
+				_ = b.Enforce(f.fence, f.kernel)
 			}
 		}
 	})
-	return errors.Join(g.Wait(), p.close())
+	return errors.Join(g.Wait(), f.close())
 }
 
 // watchInterfaces signals changed whenever an interface or an address may have changed, until ctx

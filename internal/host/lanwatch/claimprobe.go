@@ -23,7 +23,8 @@ func (w *Watcher) probeClaimedVIPs(ctx context.Context, st nodestatus.Status) {
 			if err != nil || c.LastAgoMS > maxClaimAgeToProbeMS {
 				continue
 			}
-			if probed++; probed > maxVIPProbesPerRound {
+			probed++
+			if probed > maxVIPProbesPerRound {
 				return
 			}
 			_, _, _, err = w.kernel.Probe(ctx, c.Interface, []netip.Addr{addr}, 1, 0, hello.AnswerWithin)

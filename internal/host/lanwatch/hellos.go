@@ -14,35 +14,32 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/vipctl"
 	"github.com/quorate/quorate/vipctl/hello"
-	"github.com/quorate/quorate/vipctl/lan"
 )
 
 const (
 	// helloRetryInterval is the delay before retrying an interface on which the socket for hellos
-	// (broadcasts that test LAN connectivity) could not be opened.
+	// could not be opened.
 	helloRetryInterval = 5 * time.Second
 	// maxNeighbourProbes is how many neighbours of each address family are probed at once.
 	maxNeighbourProbes = 8
 )
 
-// A helloSocket sends and receives hellos, the broadcasts with which nodes test their LAN
-// connectivity, on one interface. See lan.HelloSocket.
+// A helloSocket sends and receives hellos on one interface. See lan.HelloSocket.
 type helloSocket interface {
 	Broadcast(hello.Hello) error
-	Poll(take func(ago time.Duration, h hello.Hello)) (many bool, err error)
+	Poll(receive func(ago time.Duration, h hello.Hello)) (flooded bool, err error)
 	MACOf(node hello.Tag) net.HardwareAddr
 	Close() error
 }
 
-// SetHelloLinks replaces the set of interfaces on which this node sends hellos (broadcasts that
-// test LAN connectivity). It does not block, and the latest call wins. Only one goroutine may call
-// it.
-func (w *Watcher) SetHelloLinks(g core.SetHelloLinks) {
+// SetHelloLinks replaces the set of interfaces on which this node sends hellos. It does not block,
+// and the latest call wins. Only one goroutine may call it.
+func (w *Watcher) SetHelloLinks(cfg core.SetHelloLinks) {
 	select {
 	case <-w.helloConfig:
 	default:
 	}
-	w.helloConfig <- g
+	w.helloConfig <- cfg
 }
 
 // NodeMAC returns the MAC address from which another node sends hellos on the LAN of an interface,
@@ -60,8 +57,7 @@ func (w *Watcher) NodeMAC(link string, node fsm.InstanceID) net.HardwareAddr {
 	return nil
 }
 
-// A helloRunner sends and receives hellos (broadcasts that test LAN connectivity) on the configured
-// interfaces.
+// A helloRunner sends and receives hellos on the configured interfaces.
 type helloRunner struct {
 	watcher *Watcher
 	probes  sync.WaitGroup
@@ -71,8 +67,7 @@ type helloRunner struct {
 	ports map[string]*helloPort // by interface name
 }
 
-// A helloPort holds one interface's socket and state for exchanging hellos (broadcasts that test
-// LAN connectivity).
+// A helloPort holds one interface's socket and state for exchanging hellos.
 type helloPort struct {
 	core.HelloLink
 	hello.Port
@@ -80,8 +75,7 @@ type helloPort struct {
 	dueAt  election.Instant // when to poll the port next
 }
 
-// RunHellos exchanges hellos (broadcasts that test LAN connectivity) on the interfaces passed to
-// SetHelloLinks, until ctx is cancelled.
+// RunHellos exchanges hellos on the interfaces passed to SetHelloLinks, until ctx is cancelled.
 func (w *Watcher) RunHellos(ctx context.Context) error {
 	h := &helloRunner{watcher: w, ports: map[string]*helloPort{}, ctx: ctx}
 	w.hellos.Store(h)
@@ -92,8 +86,8 @@ func (w *Watcher) RunHellos(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case g := <-w.helloConfig:
-			h.configure(g)
+		case cfg := <-w.helloConfig:
+			h.configure(cfg)
 		case <-time.After(wait):
 		}
 	}
@@ -102,18 +96,18 @@ func (w *Watcher) RunHellos(ctx context.Context) error {
 // configure applies a new set of interfaces on which to test LAN connectivity. If an interface is
 // no longer listed, for example after a loss of carrier, its socket is closed but its state is
 // kept.
-func (h *helloRunner) configure(g core.SetHelloLinks) {
+func (h *helloRunner) configure(cfg core.SetHelloLinks) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for link, p := range h.ports {
-		if !slices.ContainsFunc(g.Links,
-			func(want core.HelloLink) bool { return want.Link == link && want.Gen == p.Gen }) {
+		isCurrent := func(want core.HelloLink) bool { return want.Link == link && want.Gen == p.Gen }
+		if !slices.ContainsFunc(cfg.Links, isCurrent) {
 			p.close()
 			p.Gen = 0
 		}
 	}
 	now := h.watcher.now()
-	for _, want := range g.Links {
+	for _, want := range cfg.Links {
 		p := h.ports[want.Link]
 		if p == nil {
 			p = &helloPort{}
@@ -128,9 +122,9 @@ func (h *helloRunner) configure(g core.SetHelloLinks) {
 		p.dueAt = now
 		p.HelloLink = want
 		p.Port.Asks = want.HasPeers
-		p.Cluster = g.Cluster
-		p.Self = g.Self
-		p.Nodes = g.Nodes
+		p.Cluster = cfg.Cluster
+		p.Self = cfg.Self
+		p.Nodes = cfg.Nodes
 	}
 }
 
@@ -162,7 +156,7 @@ func (h *helloRunner) pollAll() time.Duration {
 
 func (h *helloRunner) pollPort(p *helloPort, now election.Instant) (next election.Instant) {
 	if p.socket == nil {
-		g, err := h.watcher.kernel.OpenHelloSocket(p.Link, p.Cluster)
+		socket, err := h.watcher.kernel.OpenHelloSocket(p.Link, p.Cluster)
 		if err != nil {
 			if !errors.Is(err, errors.ErrUnsupported) && h.watcher.logLimit.Allow("hello "+p.Link) {
 				h.watcher.log.Warn("failed to send LAN hello; retrying", "link", p.Link, "error", err)
@@ -172,7 +166,7 @@ func (h *helloRunner) pollPort(p *helloPort, now election.Instant) (next electio
 			h.watcher.post(core.HelloResult{Link: p.Link, Gen: p.Gen})
 			return now.Add(helloRetryInterval)
 		}
-		p.socket = g
+		p.socket = socket
 	}
 	flooded, err := p.socket.Poll(func(ago time.Duration, msg hello.Hello) { p.Receive(now.Add(-ago), msg) })
 	if flooded {
@@ -188,36 +182,37 @@ func (h *helloRunner) pollPort(p *helloPort, now election.Instant) (next electio
 	if action.News != nil {
 		h.watcher.post(core.HelloResult{Link: p.Link, Gen: p.Gen, Status: *action.News})
 	}
-	if g := p.HelloLink; action.Ask {
-		h.probes.Go(func() { h.probeNeighbours(h.ctx, g) })
+	if action.Ask {
+		link := p.HelloLink // copied, because the probe runs without h.mu
+		h.probes.Go(func() { h.probeNeighbours(h.ctx, link) })
 	}
 	return action.Next
 }
 
 // probeNeighbours probes known hosts on the LAN without changing their ARP caches. A reply proves
 // that frames pass in both directions.
-func (h *helloRunner) probeNeighbours(ctx context.Context, g core.HelloLink) {
-	found, err := h.watcher.anyNeighbourReplies(ctx, g)
-	if err != nil && h.watcher.logLimit.Allow("ask "+g.Link) {
-		h.watcher.log.Debug("failed to probe known neighbours on the LAN", "link", g.Link, "error", err)
+func (h *helloRunner) probeNeighbours(ctx context.Context, link core.HelloLink) {
+	found, err := h.watcher.anyNeighbourReplies(ctx, link)
+	if err != nil && h.watcher.logLimit.Allow("ask "+link.Link) {
+		h.watcher.log.Debug("failed to probe known neighbours on the LAN", "link", link.Link, "error", err)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if p := h.ports[g.Link]; found && p != nil && p.Gen == g.Gen {
+	if p := h.ports[link.Link]; found && p != nil && p.Gen == link.Gen {
 		p.RecordReply(h.watcher.now())
 	}
 }
 
 // anyNeighbourReplies reports whether a host on the LAN replies to a probe. It probes the
 // neighbours that this node or a peer has seen most recently.
-func (w *Watcher) anyNeighbourReplies(ctx context.Context, g core.HelloLink) (bool, error) {
+func (w *Watcher) anyNeighbourReplies(ctx context.Context, link core.HelloLink) (bool, error) {
 	now := w.now()
-	own, err := w.neighbourTable(g.Link, now)
+	own, err := w.neighbourTable(link.Link, now)
 	if err != nil {
 		return false, err
 	}
 	w.mu.Lock()
-	known := w.neighbourCache.OnNetworks(now, slices.Concat(own.Networks, g.Networks))
+	known := w.neighbourCache.OnNetworks(now, slices.Concat(own.Networks, link.Networks))
 	w.mu.Unlock()
 	var addrs []netip.Addr
 	for _, n := range vipctl.NewestNeighbours(slices.Concat(own.Neighbours, known), maxNeighbourProbes) {
@@ -226,14 +221,6 @@ func (w *Watcher) anyNeighbourReplies(ctx context.Context, g core.HelloLink) (bo
 	if len(addrs) == 0 {
 		return false, nil
 	}
-	_, _, found, err := w.kernel.Probe(ctx, g.Link, addrs, 1, 0, hello.AnswerWithin)
+	_, _, found, err := w.kernel.Probe(ctx, link.Link, addrs, 1, 0, hello.AnswerWithin)
 	return found, err
-}
-
-// lanKernelAdapter adapts lan.LANs to the lanKernel interface.
-type lanKernelAdapter struct{ lan.LANs }
-
-// OpenHelloSocket opens a socket for hellos (broadcasts that test LAN connectivity) on an interface.
-func (k lanKernelAdapter) OpenHelloSocket(link string, cluster hello.Tag) (helloSocket, error) {
-	return k.LANs.OpenHelloSocket(link, cluster)
 }

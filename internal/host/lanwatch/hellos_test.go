@@ -30,46 +30,47 @@ type fakeHelloSocket struct {
 }
 
 // hellos returns the times at which hellos were sent.
-func (sock *fakeHelloSocket) hellos() []time.Time {
-	sock.mu.Lock()
-	defer sock.mu.Unlock()
-	return slices.Clone(sock.sentAt)
+func (s *fakeHelloSocket) hellos() []time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.sentAt)
 }
 
-func (sock *fakeHelloSocket) Broadcast(hello.Hello) error {
-	sock.mu.Lock()
-	defer sock.mu.Unlock()
-	sock.sentAt = append(sock.sentAt, time.Now())
+func (s *fakeHelloSocket) Broadcast(hello.Hello) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.sentAt = append(s.sentAt, time.Now())
 	return nil
 }
 
-func (sock *fakeHelloSocket) Poll(receive func(time.Duration, hello.Hello)) (bool, error) {
-	sock.mu.Lock()
-	hasPeer := sock.hasPeer
-	sock.mu.Unlock()
+func (s *fakeHelloSocket) Poll(receive func(time.Duration, hello.Hello)) (bool, error) {
+	s.mu.Lock()
+	hasPeer := s.hasPeer
+	s.mu.Unlock()
 	if hasPeer {
 		receive(0, hello.Hello{Cluster: 9, From: 2, Hears: []hello.Tag{1}})
 	}
 	return false, nil
 }
 
-func (sock *fakeHelloSocket) MACOf(hello.Tag) net.HardwareAddr { return nil }
+func (s *fakeHelloSocket) MACOf(hello.Tag) net.HardwareAddr { return nil }
 
-func (sock *fakeHelloSocket) Close() error {
-	sock.mu.Lock()
-	defer sock.mu.Unlock()
-	sock.closed++
+func (s *fakeHelloSocket) Close() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closed++
 	return nil
 }
 
 // removePeer stops the peer's hellos.
-func (sock *fakeHelloSocket) removePeer() {
-	sock.mu.Lock()
-	defer sock.mu.Unlock()
-	sock.hasPeer = false
+func (s *fakeHelloSocket) removePeer() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hasPeer = false
 }
 
-// withHellos runs test in virtual time, while a Watcher exchanges hellos on one interface. reported returns the LAN states that the Watcher has posted to the agent.
+// withHellos runs test in virtual time, while a Watcher exchanges hellos on one interface. reported
+// returns the LAN states that the Watcher has posted to the agent.
 func withHellos(t *testing.T, f *fakeLAN, test func(w *Watcher, reported func() []hello.State)) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
@@ -123,7 +124,8 @@ func TestHellos(t *testing.T) {
 			t.Errorf("sent %d hellos in 10 s, want 9 to 11", n)
 		}
 		if got := reported(); !slices.Equal(got, []hello.State{hello.Reachable}) {
-			t.Errorf("while a peer acknowledges the hellos, the reported LAN states = %v, want [%v]", got, hello.Reachable)
+			t.Errorf("while a peer acknowledges the hellos, the reported LAN states = %v, want [%v]",
+				got, hello.Reachable)
 		}
 		sock.removePeer()
 		f.setReplies(true)
@@ -143,7 +145,8 @@ func TestHellos(t *testing.T) {
 	}
 }
 
-// A VIP that does not reply to probes, although its owner is reachable on the LAN, is reported after several rounds. A change of owner resets the count.
+// A VIP that does not reply to probes, although its owner is reachable on the LAN, is reported
+// after several rounds. A change of owner resets the count.
 func TestUnansweredVIPIsReported(t *testing.T) {
 	sock := &fakeHelloSocket{hasPeer: true}
 	f := &fakeLAN{socket: sock}

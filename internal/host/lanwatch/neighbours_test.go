@@ -189,8 +189,13 @@ func TestNeighboursAreShared(t *testing.T) {
 		var sent atomic.Int64
 		owner.SetPeerSender(func(payload []byte) { sent.Add(1); next.HandlePeerNeighbours(from, payload) })
 		ownerKernel.table = vipctl.Segment{Networks: lanNets, Neighbours: []vipctl.Neighbour{
-			newNeighbour("192.0.2.9", 9, time.Minute), newNeighbour("fe80::9", 9, time.Second), newNeighbour("192.0.2.201", 1, 0)}}
-		nextKernel.table = vipctl.Segment{Networks: lanNets, Neighbours: []vipctl.Neighbour{newNeighbour("192.0.2.77", 77, 0)}}
+			newNeighbour("192.0.2.9", 9, time.Minute),
+			newNeighbour("fe80::9", 9, time.Second),
+			newNeighbour("192.0.2.201", 1, 0),
+		}}
+		nextKernel.table = vipctl.Segment{Networks: lanNets, Neighbours: []vipctl.Neighbour{
+			newNeighbour("192.0.2.77", 77, 0),
+		}}
 
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)
@@ -202,11 +207,13 @@ func TestNeighboursAreShared(t *testing.T) {
 		owner.SetHeld(onLink("eth0", web4, web6), true)
 		advance(firstNeighbourScanDelay + time.Second)
 		if sent.Load() != 1 || next.NeighbourCount() != 2 {
-			t.Fatalf("after the first scan, the owner sent %d neighbour lists and its peer knows %d neighbours; want 1 and 2", sent.Load(), next.NeighbourCount())
+			t.Fatalf("after the first scan, the owner sent %d neighbour lists and its peer knows %d neighbours; want 1 and 2",
+				sent.Load(), next.NeighbourCount())
 		}
 		advance(neighbourScanInterval * 2)
 		if sent.Load() != 1 {
-			t.Errorf("after scans that found no change, the owner has sent %d neighbour lists, want still 1", sent.Load())
+			t.Errorf("after scans that found no change, the owner has sent %d neighbour lists, want still 1",
+				sent.Load())
 		}
 		sendAllBatches(t, next.StartUnicast("lan7", []netip.Addr{web4.Addr(), web6.Addr(), mac4.Addr()}))
 		want := []string{"lan7 2001:db8::200 to fe80::9", "lan7 192.0.2.200 to 192.0.2.9",
@@ -216,7 +223,8 @@ func TestNeighboursAreShared(t *testing.T) {
 				strings.Join(nextKernel.sent, "\n"), strings.Join(want, "\n"))
 		}
 		if want := []string{"lan7 fe80::9", "lan7 192.0.2.9"}; !slices.Equal(nextKernel.preloaded, want) {
-			t.Errorf("the entries preloaded into the new owner's neighbour table = %v, want %v", nextKernel.preloaded, want)
+			t.Errorf("the entries preloaded into the new owner's neighbour table = %v, want %v",
+				nextKernel.preloaded, want)
 		}
 
 		ownerKernel.mu.Lock()
@@ -247,7 +255,8 @@ func TestNeighboursAreShared(t *testing.T) {
 	})
 }
 
-// TestNeighbourErrorsAreTolerated checks that a Watcher survives a malformed neighbour list and an unreadable neighbour table.
+// TestNeighbourErrorsAreTolerated checks that a Watcher survives a malformed neighbour list and an
+// unreadable neighbour table.
 func TestNeighbourErrorsAreTolerated(t *testing.T) {
 	w, f, _ := newTestWatcher(t)
 	w.HandlePeerNeighbours(netip.MustParseAddrPort("192.0.2.1:7950"), []byte{17, 1, 2})
@@ -258,11 +267,14 @@ func TestNeighbourErrorsAreTolerated(t *testing.T) {
 	f.fail(errors.New("no such device"))
 	w.scanNeighbours(w.now())
 	if more, err := w.StartUnicast("eth0", []netip.Addr{web4.Addr()})(); more || err == nil {
-		t.Errorf("first unicast batch with an unreadable neighbour table: more = %v, err = %v; want false and an error", more, err)
+		t.Errorf("first unicast batch with an unreadable neighbour table: more = %v, err = %v; want false and an error",
+			more, err)
 	}
 }
 
-// TestUnicastAnnouncementsAreFair makes 250 groups announce to 128 neighbours each. Together they must use the whole frame budget of a takeover without exceeding the rate limit, and each group must get its share.
+// TestUnicastAnnouncementsAreFair makes 250 groups announce to 128 neighbours each. Together they
+// must use the whole frame budget of a takeover without exceeding the rate limit, and each group
+// must get its share.
 func TestUnicastAnnouncementsAreFair(t *testing.T) {
 	w, f, _ := newTestWatcher(t)
 	now := w.now()
@@ -292,7 +304,8 @@ func TestUnicastAnnouncementsAreFair(t *testing.T) {
 			}
 		}
 		if limit := 64 + int(time.Duration(now-began)/unicastInterval); len(f.sent) > limit {
-			t.Fatalf("sent %d unicast announcements in %v, want at most %d", len(f.sent), time.Duration(now-began), limit)
+			t.Fatalf("sent %d unicast announcements in %v, want at most %d",
+				len(f.sent), time.Duration(now-began), limit)
 		}
 		now += election.Instant(13 * time.Millisecond)
 		if now-began > election.Instant(5*time.Second) {
@@ -319,7 +332,8 @@ func TestUnicastAnnouncementsAreFair(t *testing.T) {
 		}
 	}
 	if len(f.sent) != vipctl.MaxUnicastAnnouncements {
-		t.Errorf("the takeover sent %d unicast announcements in total, want %d", len(f.sent), vipctl.MaxUnicastAnnouncements)
+		t.Errorf("the takeover sent %d unicast announcements in total, want %d",
+			len(f.sent), vipctl.MaxUnicastAnnouncements)
 	}
 	now += election.Instant(time.Minute)
 	before := len(f.sent)
@@ -387,7 +401,8 @@ func TestClaimsAreWatched(t *testing.T) {
 	})
 }
 
-// TestClaimsAreRateLimited checks that claims to held addresses are reported to the agent, at most ten per second during a flood.
+// TestClaimsAreRateLimited checks that claims to held addresses are reported to the agent, at most
+// ten per second during a flood.
 func TestClaimsAreRateLimited(t *testing.T) {
 	w, _, posted := newTestWatcher(t)
 	now := w.now()

@@ -9,9 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
-
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/internal/util/slicesx"
 	"github.com/quorate/quorate/vipctl/hello"
@@ -31,8 +28,8 @@ const (
 	// vipReportTTL is how long a peer's list of unanswered VIPs is valid. The peer repeats the list
 	// after every round of probes.
 	vipReportTTL = 10 * time.Second
-	// maxHostAddrs limits the addresses in a hostAddrsReply, maxVIPReports the number of peers whose
-	// reports are stored, and vipQueueLen the queued requests and replies.
+	// maxHostAddrs limits the addresses in a hostAddrsReply, maxVIPReports the number of peers
+	// whose reports are stored, and vipQueueLen the queued requests and replies.
 	maxHostAddrs  = 4
 	maxVIPReports = 64
 	vipQueueLen   = 16
@@ -213,26 +210,4 @@ func (w *Watcher) hostAddrsNextTo(vip netip.Addr) (addrs []netip.Prefix, held bo
 	}
 	addrs = slices.Concat(inSubnet, others)
 	return addrs[:min(len(addrs), maxHostAddrs)], held
-}
-
-// UsableAddrs returns the addresses of an interface, except those that have not passed duplicate
-// address detection.
-func (lanKernelAdapter) UsableAddrs(link string) ([]netip.Prefix, error) {
-	iface, err := netlink.LinkByName(link)
-	if err != nil {
-		return nil, err
-	}
-	all, err := netlink.AddrList(iface, netlink.FAMILY_ALL)
-	if err != nil {
-		return nil, err
-	}
-	var out []netip.Prefix
-	for _, a := range all {
-		addr, ok := netip.AddrFromSlice(a.IP)
-		if ok && a.Flags&(unix.IFA_F_TENTATIVE|unix.IFA_F_DADFAILED) == 0 {
-			bits, _ := a.Mask.Size()
-			out = append(out, netip.PrefixFrom(addr.Unmap(), bits))
-		}
-	}
-	return out, nil
 }

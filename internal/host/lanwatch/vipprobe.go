@@ -20,12 +20,13 @@ import (
 // A probe has no sender address, and some switches and firewalls drop such packets although they
 // pass those of clients. A VIP therefore counts as unanswered only if the owner's own address on
 // that LAN does reply to the same kind of probe. If no such address is known, the VIP counts if the
-// two nodes receive each other's hellos (periodic broadcasts) on the LAN.
+// two nodes receive each other's hellos on the LAN.
 
 const (
 	// vipProbeInterval is the time between two rounds of probes. vipReprobeInterval applies instead
 	// while a VIP does not reply.
-	vipProbeInterval, vipReprobeInterval = 5 * time.Second, time.Second
+	vipProbeInterval   = 5 * time.Second
+	vipReprobeInterval = time.Second
 	// maxVIPProbesPerRound is how many VIPs are probed in a round, in addition to those that did
 	// not reply. The rest wait for later rounds.
 	maxVIPProbesPerRound = 8
@@ -37,8 +38,8 @@ const (
 	unansweredThreshold = 3
 )
 
-// A probeTarget is a VIP together with the current owner assignment (epoch) of its group. A change
-// of owner yields a new target, which resets the failure count.
+// A probeTarget is a VIP together with the current epoch of its group. A change of owner yields a
+// new target, which resets the failure count.
 type probeTarget struct {
 	vip   netip.Prefix
 	epoch uint64

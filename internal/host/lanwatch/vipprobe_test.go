@@ -73,7 +73,8 @@ func TestUnansweredNeedsReplyFromOwner(t *testing.T) {
 				time.Sleep(30 * time.Second)
 				p.wantUnanswered(t, tt.want)
 				if tt.level < vipMessageLevel && p.sent.Load() > 0 {
-					t.Errorf("sent %d VIP probe messages in a cluster whose old nodes reject them, want 0", p.sent.Load())
+					t.Errorf("sent %d VIP probe messages in a cluster whose old nodes reject them, want 0",
+						p.sent.Load())
 				}
 				fixed.Store(true)
 				time.Sleep(3 * time.Second)
@@ -172,7 +173,8 @@ func TestVIPInboxLimits(t *testing.T) {
 	}
 	vip := unansweredVIP{netip.MustParseAddr("10.0.0.200"), 5}
 	if got := len(in.reporters(now)[vip]); got != maxVIPReports {
-		t.Errorf("after reports from %d peers, the inbox stores %d, want the limit of %d", 2*maxVIPReports, got, maxVIPReports)
+		t.Errorf("after reports from %d peers, the inbox stores %d, want the limit of %d",
+			2*maxVIPReports, got, maxVIPReports)
 	}
 	if got := in.reporters(now.Add(vipReportTTL + 1)); len(got) > 0 {
 		t.Errorf("reporters() after all reports expired = %v, want none", got)

@@ -13,7 +13,8 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// When one of two daemons on a host exits, the routing rules for the other daemon's retained connections must remain.
+// When one of two daemons on a host exits, the routing rules for the other daemon's retained
+// connections must remain.
 func TestRelaysOfTwoClusters(t *testing.T) {
 	nstest.New(t).Run(t, func() error {
 		k := must.Get(kernel.Open())(t)

@@ -23,8 +23,9 @@ import (
 // This file holds the methods of Relay that count and reset connections.
 
 // routeCheckBudget is how long ResetUnrelayable may spend on route lookups, because the next owner
-// cannot start until it returns. PollRelay checks the remaining clients after the move. Clients with
-// an address of the next owner are always checked, because no reset can reach them after the move.
+// cannot start until it returns. PollRelay checks the remaining clients after the move. Clients
+// with an address of the next owner are always checked, because no reset can reach them after the
+// move.
 const routeCheckBudget = 10 * time.Millisecond
 
 // ResetUnrelayable resets the sockets of vips that could not continue through the node next: those
@@ -181,7 +182,8 @@ func (r *Relay) refreshCounts() error {
 	})
 }
 
-// sweep calls keep for every connection of addrs, and resets the sockets for which it returns false.
+// sweep calls keep for every connection of addrs, and resets the sockets for which it returns
+// false.
 func (r *Relay) sweep(addrs []netip.Addr, keep func(traffic.Conn) bool) error {
 	egress, err := r.fence.UplinkFunc()
 	if err != nil {
@@ -197,9 +199,9 @@ func (r *Relay) sweep(addrs []netip.Addr, keep func(traffic.Conn) bool) error {
 // their packets through the new owner. If some cannot be reset, for example on a firewall that
 // tracks a million connections, the new owner resets them once this host stops responding for them.
 //
-// It returns the number of connections that were still open. Before that it waits for the clients to
-// confirm the resets, unless ctx is cancelled. In either case nothing that it has started affects
-// the addresses after a successful return, so this host can serve them again.
+// It returns the number of connections that were still open. Before that it waits for the clients
+// to confirm the resets, unless ctx is cancelled. In either case nothing that it has started
+// affects the addresses after a successful return, so this host can serve them again.
 func (r *Relay) StopRelay(ctx context.Context, vips []vipctl.Address) (reset int, err error) {
 	addrs := r.filterParked(vips)
 	batch := r.joinResetBatch(vips)
@@ -207,7 +209,7 @@ func (r *Relay) StopRelay(ctx context.Context, vips []vipctl.Address) (reset int
 	select {
 	case <-batch.aborted:
 	case <-ctx.Done():
-		// The abort goes on for the other VIPs of the batch. It skips those that are unparked,
+		// The abort continues for the other VIPs of the batch. It skips those that are unparked,
 		// because the fence then knows no owner to address their packets to.
 	}
 	for _, a := range addrs {
@@ -261,7 +263,8 @@ func (r *Relay) resetAll(batch *resetBatch) {
 	total := 0
 	_ = r.sweep(addrs, func(c traffic.Conn) bool {
 		batch.counts[c.Own.Addr()]++
-		if total++; total <= maxAborted {
+		total++
+		if total <= maxAborted {
 			conns[c.Own.Addr()] = append(conns[c.Own.Addr()], c)
 		}
 		return true

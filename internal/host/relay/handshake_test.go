@@ -13,9 +13,9 @@ import (
 	"github.com/quorate/quorate/vipctl"
 )
 
-// TestHandshakeSurvivesGapBetweenOwners loses the last ACK of a handshake, and stretches one step of
-// the move until the old host has retransmitted its SYN-ACK. The service sends first, so the client
-// would wait forever if the old host forgot the handshake.
+// TestHandshakeSurvivesGapBetweenOwners loses the last ACK of a handshake, and stretches one step
+// of the move until the old host has retransmitted its SYN-ACK. The service sends first, so the
+// client would wait forever if the old host forgot the handshake.
 func TestHandshakeSurvivesGapBetweenOwners(t *testing.T) {
 	t.Parallel()
 	for name, parked := range map[string]bool{"before the VIPs are parked": false, "after the VIPs are parked": true} {

@@ -92,7 +92,8 @@ func New(f *fence.Fence, k *kernel.Kernel, tag string) *Relay {
 
 // RelayToPrevious makes this host, the new owner, forward to the previous owner the packets of
 // connections that are still established there. It withholds resets for unknown connections while
-// it waits for that host's first keepalive: for wait, or for fence.KeepaliveTimeout if wait is zero.
+// it waits for that host's first keepalive: for wait, or for fence.KeepaliveTimeout if wait is
+// zero.
 func (r *Relay) RelayToPrevious(vips []vipctl.Address, wait time.Duration) error {
 	return forEachLink(vips, func(link string, addrs []netip.Addr) error {
 		return r.fence.RelayConnsWithTimeout(link, addrs, cmp.Or(wait, fence.KeepaliveTimeout))
@@ -130,8 +131,8 @@ func (r *Relay) RetainConns(vips []vipctl.Address, duration time.Duration) error
 		}
 	}
 	if err == nil {
-		// Let the packet filter forward this host's connections a little longer than duration, so
-		// that those still open at the end can be reset.
+		// Let the fence forward this host's connections a little longer than duration, so that
+		// those still open at the end can be reset.
 		until := clock.Read().Boot + vipctl.Boottime(duration+fence.KeepaliveTimeout)
 		err = forEachLink(vips, func(link string, addrs []netip.Addr) error {
 			return r.fence.RetainConns(link, addrs, until)
@@ -240,9 +241,8 @@ func (r *Relay) startDelivery(a netip.Addr) error {
 	if err := rt.RouteReplace(r.localRoute(a, r.table)); err != nil || a.Is6() {
 		return err
 	}
-	if err := rt.AddrReplace(r.link,
-		&netlink.Addr{IPNet: singleHostNet(a), Scope: unix.RT_SCOPE_HOST,
-			Label: r.name + kernel.RetainedLabelSuffix}); err != nil {
+	addr := &netlink.Addr{IPNet: singleHostNet(a), Scope: unix.RT_SCOPE_HOST, Label: r.name + kernel.RetainedLabelSuffix}
+	if err := rt.AddrReplace(r.link, addr); err != nil {
 		return err
 	}
 	// Delete the route that the kernel added to its local table, or local programs would connect to
@@ -348,8 +348,8 @@ func (r *Relay) filterParked(vips []vipctl.Address) (addrs []netip.Addr) {
 }
 
 // unpark removes the addresses from the veth interface that kept their connections alive after a
-// handover, and stops the BPF packet filter from sending their packets through the new owner. It
-// deletes the routing rules once the interface has no VIPs left.
+// handover, and stops the fence from sending their packets through the new owner. It deletes the
+// routing rules once the interface has no VIPs left.
 func (r *Relay) unpark(addrs []netip.Addr) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -380,8 +380,8 @@ func ignoreNotFound(err error) error {
 	return err
 }
 
-// Close removes the relay's veth interface and routing rules. The BPF packet filter that enforces
-// leases must not be removed until Close has succeeded.
+// Close removes the relay's veth interface and routing rules. The fence must not be removed until
+// Close has succeeded.
 func (r *Relay) Close() error {
 	r.aborts.Wait()
 	r.mu.Lock()
@@ -407,9 +407,9 @@ func (r *Relay) deleteRules() error {
 
 func linkName(tag string) string { return "qk" + tag }
 
-// RemoveStale removes the veth interface on which a dead process kept VIPs for old
-// connections. The kernel removes it too, but that can take a while. Until then the host still has
-// those VIPs, and only the BPF packet filter blocks their traffic.
+// RemoveStale removes the veth interface on which a dead process kept VIPs for old connections. The
+// kernel removes it too, but that can take a while. Until then the host still has those VIPs, and
+// only the fence blocks their traffic.
 func RemoveStale(k *kernel.Kernel, tag string) error {
 	link, err := k.Link(linkName(tag))
 	if err == nil {

@@ -115,7 +115,8 @@ func TestKeptDownloadOnVirtio(t *testing.T) {
 	}
 }
 
-// TestConnectionsAreKeptLate checks that the owner withholds its resets while the old host sends no keepalives, and that the old host finds the owner although it has missed the announcement.
+// TestConnectionsAreKeptLate checks that the owner withholds its resets while the old host sends no
+// keepalives, and that the old host finds the owner although it has missed the announcement.
 func TestConnectionsAreKeptLate(t *testing.T) {
 	t.Parallel()
 	t.Run("host", func(t *testing.T) { testKeptLate(t, rigOptions{}) })
@@ -135,7 +136,8 @@ func testKeptLate(t *testing.T, opt rigOptions) {
 	r.expect(conns, "hello")
 }
 
-// TestKeptHandshake delays the last ACK of a handshake until after the move. The service sends first, so the client sends nothing further. The old host must not accept new connections.
+// TestKeptHandshake delays the last ACK of a handshake until after the move. The service sends
+// first, so the client sends nothing further. The old host must not accept new connections.
 func TestKeptHandshake(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, rigOptions{})
@@ -240,7 +242,8 @@ func TestUnrelayableConnectionsAreReset(t *testing.T) {
 	near := r.connect(r.router, "a")
 	err := r.old.relay.resetUnrelayable(r.old.vips(), fsm.InstanceID{}, time.Minute)
 	if err == nil || !strings.Contains(err.Error(), "does not route client") {
-		t.Errorf("resetUnrelayable with a client behind another interface = %v, want a \"does not route client\" error", err)
+		t.Errorf("resetUnrelayable with a client behind another interface = %v, want a \"does not route client\" error",
+			err)
 	}
 	r.move()
 	r.expectReset(slices.Concat(far, onNext))
@@ -273,8 +276,8 @@ func TestPrepareRecovers(t *testing.T) {
 }
 
 // BenchmarkKeptDownload compares a download through virtio NICs, with offloads on, before and after
-// a move. It fails if the kept download is ten times slower. If the hypervisor dropped large frames,
-// the factor would be several hundred.
+// a move. It fails if the kept download is ten times slower. If the hypervisor dropped large
+// frames, the factor would be several hundred.
 func BenchmarkKeptDownload(b *testing.B) {
 	const size = 256 << 20
 	var direct, kept time.Duration

@@ -45,7 +45,8 @@ type rig struct {
 	stopPolling         func()
 }
 
-// A rigHost serves port 80. It sends its name, and then echoes. After it has received downloadRequest it sends an endless stream.
+// A rigHost serves port 80. It sends its name, and then echoes. After it has received
+// downloadRequest it sends an endless stream.
 type rigHost struct {
 	*nstest.Host
 	link   string
@@ -108,7 +109,8 @@ func (r *rig) addHost(name string, number int, opt rigOptions) *rigHost {
 			t.Skip("br_netfilter is not loaded")
 		}
 		h.link = "br0"
-		r.sh(h.Host, fmt.Sprintf(`ip link add br0 up address 02:00:00:00:00:0%d type bridge mcast_snooping 0; ip link set eth0 master br0
+		r.sh(h.Host, fmt.Sprintf(`ip link add br0 up address 02:00:00:00:00:0%d type bridge mcast_snooping 0
+			ip link set eth0 master br0
 			cd /proc/sys/net/bridge; echo 1 >bridge-nf-call-iptables; echo 1 >bridge-nf-call-ip6tables`, number))
 	}
 	r.sh(h.Host, fmt.Sprintf(`ip addr add 192.0.2.%[1]d/24 dev %[2]s; ip addr add 2001:db8::%[1]d/64 dev %[2]s nodad
@@ -150,7 +152,8 @@ func (r *rig) addContainer(h *rigHost) *nstest.Host {
 	r.sh(h.Host, enableForwarding+`
 		ip addr add 172.17.0.1/24 dev dock; ip addr add fd17::1/64 dev dock nodad; ip addr add fe80::1/64 dev dock nodad
 		nft 'table inet published { chain pre { type nat hook prerouting priority -100;
-			fib daddr type local tcp dport 80 dnat ip to 172.17.0.2; fib daddr type local tcp dport 80 dnat ip6 to fd17::2; }; }'`)
+			fib daddr type local tcp dport 80 dnat ip to 172.17.0.2;
+			fib daddr type local tcp dport 80 dnat ip6 to fd17::2; }; }'`)
 	r.sh(container, `ip addr add 172.17.0.2/24 dev eth0; ip addr add fd17::2/64 dev eth0 nodad
 		ip route add default via 172.17.0.1; ip route add default via fd17::1`)
 	container.WaitForIPv6(r.t)
@@ -263,7 +266,8 @@ func (r *rig) poll() (int, error) {
 // awaitCount waits until the old host counts want connections.
 func (r *rig) awaitCount(want int) {
 	r.t.Helper()
-	nstest.Eventually(r.t, fmt.Sprintf("PollRelay on the previous owner returns %d connections and no error", want), func() bool {
+	desc := fmt.Sprintf("PollRelay on the previous owner returns %d connections and no error", want)
+	nstest.Eventually(r.t, desc, func() bool {
 		n, err := r.poll()
 		return n == want && err == nil
 	})
@@ -309,7 +313,8 @@ func (r *rig) expect(conns []*net.TCPConn, want string) {
 		must.Do(r.t, c.SetDeadline(time.Now().Add(eventually.Slack)))
 		got := make([]byte, len(want))
 		if _, err := io.ReadFull(c, got); err != nil || string(got) != want {
-			r.t.Fatalf("the client read %.20[2]q, %[3]v from its connection to %[1]s; want %.20[4]q and no error", c.RemoteAddr(), got, err, want)
+			r.t.Fatalf("reading the client's connection to %s = %.20q, %v; want %.20q and no error",
+				c.RemoteAddr(), got, err, want)
 		}
 	}
 }
@@ -329,7 +334,8 @@ func (r *rig) download(conns []*net.TCPConn, n int) {
 		for total := 0; total < n; {
 			read, err := c.Read(buf)
 			if total += read; err != nil {
-				r.t.Fatalf("the download from %s failed after %d bytes: %v; want %d bytes", c.RemoteAddr(), total, err, n)
+				r.t.Fatalf("the download from %s failed after %d bytes: %v; want %d bytes",
+					c.RemoteAddr(), total, err, n)
 			}
 		}
 	}
@@ -341,7 +347,8 @@ func (r *rig) expectReset(conns []*net.TCPConn) {
 	for _, c := range conns {
 		must.Do(r.t, c.SetDeadline(time.Now().Add(eventually.Slack)))
 		if _, err := io.Copy(io.Discard, c); !errors.Is(err, syscall.ECONNRESET) {
-			r.t.Errorf("reading the client's connection to %s ended with error %v, want ECONNRESET", c.RemoteAddr(), err)
+			r.t.Errorf("reading the client's connection to %s ended with error %v, want ECONNRESET",
+				c.RemoteAddr(), err)
 		}
 	}
 }

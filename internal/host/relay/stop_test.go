@@ -60,7 +60,8 @@ func TestInterruptedStopRelay(t *testing.T) {
 	interrupt()
 	awaitSignal(t, returningDone, "the interrupted StopRelay returns")
 	if parked := old.relay.filterParked(old.vips()); len(parked) != 1 || parked[0] != staying[0].Prefix.Addr() {
-		t.Fatalf("after the interrupted StopRelay returned, the parked VIPs = %v, want only the other group's %s", parked, staying[0].Prefix.Addr())
+		t.Fatalf("after the interrupted StopRelay returned, the parked VIPs = %v, want only the other group's %s",
+			parked, staying[0].Prefix.Addr())
 	}
 
 	must.Do(t, r.next.fence.SetUntil(rigVIPs[:1], 0))

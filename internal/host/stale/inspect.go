@@ -57,7 +57,7 @@ type Address struct {
 }
 
 // vmacEntryPrefix is the prefix of the pseudo-addresses that stand for virtual MAC addresses in the
-// BPF packet filter. See fence.KeyForMAC.
+// fence. See fence.KeyForMAC.
 var vmacEntryPrefix = netip.MustParsePrefix("100::/64")
 
 // Inspect reports the stale state on this host without changing it. If socket is not empty and
@@ -96,21 +96,21 @@ func Inspect(file, socket string) Report {
 		}
 		maps.DeleteFunc(entries, func(a netip.Addr, _ election.Instant) bool { return vmacEntryPrefix.Contains(a) })
 	}
-	ours, foreign, err := findVIPs(cfg, entries)
+	managed, foreign, err := findVIPs(cfg, entries)
 	if err != nil {
 		unknown("the addresses", err)
 	}
 	report.Addresses = append(report.Addresses,
-		buildAddressList(ours, foreign, entries, election.Instant(clock.Read().Boot))...)
+		buildAddressList(managed, foreign, entries, election.Instant(clock.Read().Boot))...)
 	return report
 }
 
 // findVIPs returns the installed addresses that are in the configuration or in entries, the lease
-// deadlines of the BPF packet filter. The result ours lists those that the daemon installed, and
-// foreign all others.
+// deadlines of the fence. The result managed lists those that the daemon installed, and foreign all
+// others.
 func findVIPs(
 	cfg *config.Config, entries map[netip.Addr]election.Instant,
-) (ours, foreign []kernel.InterfaceAddress, err error) {
+) (managed, foreign []kernel.InterfaceAddress, err error) {
 	k, err := kernel.Open()
 	if err != nil {
 		return nil, nil, err
@@ -118,43 +118,44 @@ func findVIPs(
 	defer func() { err = errors.Join(err, k.Close()) }()
 	k.SetLinkLocalScope(func() map[netip.Addr][]string { return host.LinkLocalInterfaces(cfg.Document) }, nil)
 	isVIP := func(a netip.Addr) bool {
-		_, guarded := entries[a]
-		return guarded || slices.Contains(cfg.Document.Addrs(), a)
+		_, hasEntry := entries[a]
+		return hasEntry || slices.Contains(cfg.Document.Addrs(), a)
 	}
-	if ours, err = k.ManagedAddresses(isVIP); err != nil {
+	if managed, err = k.ManagedAddresses(isVIP); err != nil {
 		return nil, nil, err
 	}
 	foreign, err = k.UnmanagedAddresses(isVIP)
-	return ours, foreign, err
+	return managed, foreign, err
 }
 
 func buildAddressList(
-	ours, foreign []kernel.InterfaceAddress, entries map[netip.Addr]election.Instant, now election.Instant,
+	managed, foreign []kernel.InterfaceAddress, entries map[netip.Addr]election.Instant, now election.Instant,
 ) []Address {
 	var out []Address
-	add := func(a netip.Addr, l Address) {
-		l.Fence = "none"
+	add := func(a netip.Addr, item Address) {
+		item.Fence = "none"
 		if until, ok := entries[a]; ok {
-			l.Fence = "shut"
+			item.Fence = "shut"
 			if remaining := until.Sub(now); remaining > 0 {
-				l.Fence, l.FenceMS = "open", election.Millis(remaining)
+				item.Fence = "open"
+				item.FenceMS = election.Millis(remaining)
 			}
 		}
 		// This host can connect to the VIP on its new owner only after the local copy of the
 		// address has expired.
-		l.ReachedMS = l.ExpiresMS
-		if l.Interface != "" && l.ExpiresMS == 0 {
-			l.ReachedMS = -1
+		item.ReachedMS = item.ExpiresMS
+		if item.Interface != "" && item.ExpiresMS == 0 {
+			item.ReachedMS = -1
 		}
-		out = append(out, l)
+		out = append(out, item)
 	}
-	found := slices.Concat(ours, foreign)
+	found := slices.Concat(managed, foreign)
 	for i, f := range found {
 		add(f.Prefix.Addr(), Address{
 			Address:   f.Prefix.String(),
 			Interface: f.Link,
 			ExpiresMS: election.Millis(f.Valid),
-			Foreign:   i >= len(ours),
+			Foreign:   i >= len(managed),
 		})
 	}
 	for a := range entries {

@@ -16,7 +16,8 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// buildAddressList merges the installed addresses with the fence entries, and lists each address once.
+// buildAddressList merges the installed addresses with the fence entries, and lists each address
+// once.
 func TestBuildAddressList(t *testing.T) {
 	const now = election.Instant(time.Hour)
 	on := func(prefix string, valid time.Duration) kernel.InterfaceAddress {

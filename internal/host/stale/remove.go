@@ -19,7 +19,7 @@ import (
 // Remove removes the stale state of a dead daemon from this host, and returns a description of each
 // removed item. It holds the lock on data_dir so that no daemon can start meanwhile, and fails with
 // raftnode.ErrLocked if one is running. With election: vrrp there is no data_dir, and it takes only
-// the lock on the fence (the BPF packet filter that enforces leases).
+// the fence lock.
 //
 // The fence stays if an operator or another program has added a VIP to this host, unless unguard is
 // set. warn receives errors that do not prevent the removal of the fence.
@@ -39,12 +39,11 @@ func Remove(cfg *config.Config, unguard bool, warn func(error)) ([]string, error
 
 // RemoveWithoutDataDir is like Remove, but also works for a cluster member whose configuration file
 // or data_dir cannot be read. cfg then contains the settings that are known from other sources. To
-// ensure that no daemon is running, it relies only on the lock for the BPF packet filter
-// (host.LockFence).
+// ensure that no daemon is running, it relies only on the fence lock (host.LockFence).
 //
-// It first blocks the addresses in that filter and then removes them. A filter entry is deleted
-// only once its address is confirmed gone. Addresses without a lifetime belong to the host and are
-// not removed.
+// It first blocks the addresses in the fence and then removes them. A fence entry is deleted only
+// once its address is confirmed gone. Addresses without a lifetime belong to the host and are not
+// removed.
 func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (removed []string, err error) {
 	k, err := kernel.Open()
 	if err != nil {
@@ -60,11 +59,11 @@ func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (r
 	// Makes k leave the addresses of other clusters untouched.
 	host.NewOtherClusters(k, cfg.Cluster, slog.Default())
 	k.SetLinkLocalScope(func() map[netip.Addr][]string { return host.LinkLocalInterfaces(cfg.Document) }, nil)
-	ours := cfg.Document.Addrs()
+	vips := cfg.Document.Addrs()
 	tag := host.FenceTag(cfg.Cluster)
 	var f *fence.Fence
 	var fenceErr error
-	// Plain VRRP has no leases, and no packet filter to enforce them.
+	// Plain VRRP has no leases, and no fence to enforce them.
 	if cfg.Election != config.ElectVRRP {
 		f, fenceErr = fence.Open(fence.Options{Tag: tag})
 	}
@@ -72,14 +71,13 @@ func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (r
 		fenceErr = nil // the BPF fence was never used on this host
 	}
 	if f == nil {
-		// Remove the addresses even if there is no BPF packet filter, because no daemon renews
-		// their lease.
-		found, err := k.RemoveManagedAddresses(ours)
+		// Remove the addresses even if there is no fence, because no daemon renews their lease.
+		found, err := k.RemoveManagedAddresses(vips)
 		return describe(found), errors.Join(err, host.RemoveStaleInterfaces(k, tag), arpfilter.New(tag).Remove(),
 			fenceErr)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	res, err := host.Teardown(f, k, tag, cfg.Document, unguard, ours...)
+	res, err := host.Teardown(f, k, tag, cfg.Document, unguard, vips...)
 	removed = describe(res.Removed)
 	if res.ConnResetErr != nil {
 		warn(fmt.Errorf("connections to released VIPs may stay open: %w", res.ConnResetErr))

@@ -1,0 +1,57 @@
+package lanwatch
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/vipctl"
+	"github.com/quorate/quorate/vipctl/hello"
+	"github.com/quorate/quorate/vipctl/lan"
+)
+
+// lanKernel is the set of kernel operations that a Watcher needs. See lan.LANs.
+type lanKernel interface {
+	Neighbours(link string) (vipctl.Segment, error)
+	AnnounceUnicast(link string, announcements []vipctl.UnicastAnnouncement) error
+	AddNeighbours(link string, neighbours []vipctl.Neighbour) error
+	WatchClaims(ctx context.Context, link string, addrs []netip.Addr, onClaim func(lan.Claim)) error
+	OpenHelloSocket(link string, cluster hello.Tag) (helloSocket, error)
+	UsableAddrs(link string) ([]netip.Prefix, error)
+	Probe(ctx context.Context, link string, addrs []netip.Addr, count int,
+		gap, wait time.Duration) (netip.Addr, net.HardwareAddr, bool, error)
+}
+
+// lanKernelAdapter adapts lan.LANs to the lanKernel interface.
+type lanKernelAdapter struct{ lan.LANs }
+
+// OpenHelloSocket opens a socket for hellos on an interface.
+func (k lanKernelAdapter) OpenHelloSocket(link string, cluster hello.Tag) (helloSocket, error) {
+	return k.LANs.OpenHelloSocket(link, cluster)
+}
+
+// UsableAddrs returns the addresses of an interface, except those that have not passed duplicate
+// address detection.
+func (lanKernelAdapter) UsableAddrs(link string) ([]netip.Prefix, error) {
+	iface, err := netlink.LinkByName(link)
+	if err != nil {
+		return nil, err
+	}
+	all, err := netlink.AddrList(iface, netlink.FAMILY_ALL)
+	if err != nil {
+		return nil, err
+	}
+	var out []netip.Prefix
+	for _, a := range all {
+		addr, ok := netip.AddrFromSlice(a.IP)
+		if ok && a.Flags&(unix.IFA_F_TENTATIVE|unix.IFA_F_DADFAILED) == 0 {
+			bits, _ := a.Mask.Size()
+			out = append(out, netip.PrefixFrom(addr.Unmap(), bits))
+		}
+	}
+	return out, nil
+}
