@@ -65,7 +65,8 @@ func TestChecksAndHooks(t *testing.T) {
 	services.onConfig(doc)
 	ev, ok := (<-events).(core.CheckResult)
 	if !ok || ev.Check != "flag" || ev.Pass || ev.Reason == "" {
-		t.Errorf("result of the check of a missing file = %+v, want a failed CheckResult for \"flag\" with a reason", ev)
+		t.Errorf("result of the check of a missing file = %+v, want a failed CheckResult for \"flag\" with a reason",
+			ev)
 	}
 	doc.Hooks = fsm.Hooks{}
 	services.onConfig(doc) // ignored, because the revision is unchanged

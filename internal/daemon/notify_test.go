@@ -6,7 +6,8 @@ import (
 	"testing/synctest"
 )
 
-// Messages that are queued while systemd is not reading are sent later, in order. Watchdog keepalives are dropped during that time.
+// Messages that are queued while systemd is not reading are sent later, in order. Watchdog
+// keepalives are dropped during that time.
 func TestNotifierNeverBlocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sent []string

@@ -65,7 +65,8 @@ func TestDiffConfig(t *testing.T) {
 	corrected := active
 	corrected.HTTP = "0.0.0.0:7951"
 	if got := diffConfig(&active, &corrected, true, false); len(got) != 1 || got[0].hint != "" {
-		t.Errorf("diffConfig with a new http address on the port of a failed listener = %+v, want one change without a hint", got)
+		t.Errorf("diffConfig with a new http address on the port of a failed listener = %+v, want one change without a hint",
+			got)
 	}
 	covered := map[string]bool{}
 	for _, tt := range tests {
@@ -74,7 +75,8 @@ func TestDiffConfig(t *testing.T) {
 	for f := range reflect.TypeFor[config.Config]().Fields() {
 		name := strings.ToLower(f.Name)
 		if f.IsExported() && name != "document" && name != "warnings" && name != "taken" && !covered[name] {
-			t.Errorf("config.Config.%s has no test case, want one for every node-local setting that diffConfig must compare", f.Name)
+			t.Errorf("config.Config.%s has no test case, want one for every node-local setting that diffConfig must compare",
+				f.Name)
 		}
 	}
 	for _, tt := range tests {
@@ -87,7 +89,8 @@ func TestDiffConfig(t *testing.T) {
 		}
 		change := got[0]
 		if (change.hint == "") != (tt.wantHint == "") || !strings.Contains(change.hint, tt.wantHint) {
-			t.Errorf("diffConfig hint for %s = %q, want one containing %q (none if that is empty)", tt.key, change.hint, tt.wantHint)
+			t.Errorf("diffConfig hint for %s = %q, want one containing %q (none if that is empty)",
+				tt.key, change.hint, tt.wantHint)
 		}
 		if change.active == change.file {
 			t.Errorf("diffConfig shows both values of %s as %q, want them to differ", tt.key, change.file)

@@ -18,8 +18,8 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// maxListEntries limits the length of each list in a report, because a node can run in shadow
-// (observe-only) mode for weeks.
+// maxListEntries limits the length of each list in a report, because a node can run in shadow mode
+// for weeks.
 const maxListEntries = 500
 
 // maxSenders limits the number of advert senders tracked for one group, because any host on the LAN
@@ -277,7 +277,8 @@ func (l *Ledger) evaluate(now time.Time, g *groupRecord, def Group) (verdict, ac
 		}
 		if slices.ContainsFunc(active, s.competesWith) {
 			overlap.Hosts = append(overlap.Hosts, text)
-			overlap.At, overlap.Until = later(overlap.At, s.first), later(overlap.Until, s.last)
+			overlap.At = later(overlap.At, s.first)
+			overlap.Until = later(overlap.Until, s.last)
 		}
 		// Merge consecutive senders with the same priority: they are probably one router with an
 		// address in each family.
@@ -340,8 +341,9 @@ func (l *Ledger) Report(now time.Time) Report {
 		slices.SortFunc(g.Routers, func(a, b Router) int {
 			return cmp.Or(int(b.Priority)-int(a.Priority), cmp.Compare(a.Address, b.Address))
 		})
-		g.AgreedMS, g.DifferedMS, g.NobodyMS = election.Millis(g.timeByVerdict[VerdictAgreed]),
-			election.Millis(g.timeByVerdict[VerdictDiffers]), election.Millis(g.timeByVerdict[VerdictNobody])
+		g.AgreedMS = election.Millis(g.timeByVerdict[VerdictAgreed])
+		g.DifferedMS = election.Millis(g.timeByVerdict[VerdictDiffers])
+		g.NobodyMS = election.Millis(g.timeByVerdict[VerdictNobody])
 		r.Groups = append(r.Groups, g.GroupReport)
 	}
 	return r

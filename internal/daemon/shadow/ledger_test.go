@@ -97,7 +97,8 @@ func TestOwnerDies(t *testing.T) {
 	}
 	if len(r.Changes) != 3 || !r.Changes[2].At.Equal(at(14.2)) || r.Changes[2].From != "" ||
 		r.Changes[2].PredictedOwner != "n1" {
-		t.Errorf("report: Changes = %+v, want 3, the last at 14.2 s, from no owner and with predicted owner n1", r.Changes)
+		t.Errorf("report: Changes = %+v, want 3, the last at 14.2 s, from no owner and with predicted owner n1",
+			r.Changes)
 	}
 	if len(r.Differences) != 2 || r.Differences[0].ActualOwner != "" || !r.Differences[0].Until.Equal(at(15)) ||
 		!r.Differences[1].Until.Equal(at(19)) {
@@ -244,7 +245,8 @@ func TestSilence(t *testing.T) {
 	sc.compare(5)
 	sc.wantChanges("5 nobody |n1")
 	if r := sc.report(5); r.NobodyMS != 0 || r.Changes == nil || r.Overlaps == nil || r.Routers == nil {
-		t.Errorf("report right at the first verdict = %+v, want NobodyMS 0 and non-nil Changes, Overlaps and Routers", r)
+		t.Errorf("report right at the first verdict = %+v, want NobodyMS 0 and non-nil Changes, Overlaps and Routers",
+			r)
 	}
 }
 

@@ -80,7 +80,8 @@ func (f *fakeHost) Transition(t core.Transition) {
 	f.transitions = append(f.transitions, t.Group+" "+string(t.To))
 }
 
-// TestShadowOnlyLogsDecisions makes a standalone router take over a group, follow its network to another interface, and stop. The router must only report these decisions.
+// TestShadowOnlyLogsDecisions makes a standalone router take over a group, follow its network to
+// another interface, and stop. The router must only report these decisions.
 func TestShadowOnlyLogsDecisions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		vip := netip.MustParsePrefix("10.0.0.200/24")
@@ -119,7 +120,8 @@ func TestShadowOnlyLogsDecisions(t *testing.T) {
 		}
 		wantInstalled := []vipctl.Address{{Link: "eth0", Prefix: vip}, {Link: "br0", Prefix: vip}}
 		if !slices.Equal(f.installed, wantInstalled) {
-			t.Errorf("the addresses that the shadow node would have installed = %+v, want %+v", f.installed, wantInstalled)
+			t.Errorf("the addresses that the shadow node would have installed = %+v, want %+v",
+				f.installed, wantInstalled)
 		}
 	})
 }
