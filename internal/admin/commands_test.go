@@ -114,7 +114,8 @@ func TestEffects(t *testing.T) {
 	order.Groups[0].Addresses = []netip.Prefix{order.Groups[0].Addresses[1], order.Groups[0].Addresses[0]}
 	if got := describeEffects(a, order); len(got) != 1 ||
 		!strings.Contains(got[0], "the order of its addresses changes") {
-		t.Errorf("describeEffects after swapping two addresses = %q, want one line saying that their order changes", got)
+		t.Errorf("describeEffects after swapping two addresses = %q, want one line saying that their order changes",
+			got)
 	}
 }
 
@@ -146,14 +147,15 @@ func FuzzHunk(f *testing.F) {
 // Access to the API socket must not let a user act as root, or read data that only root can read.
 func TestCheckUnprivilegedChange(t *testing.T) {
 	self := must.Get(user.Current())(t)
-	none := mustParse(t, "vips: {web: {addresses: [10.0.0.200/24]}}")
+	const web = "vips: {web: {addresses: [10.0.0.200/24]}}\n"
+	none := mustParse(t, web)
 	for name, text := range map[string]string{
-		"a command check":     "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {command: [/bin/true, a]}}",
-		"a hook":              "vips: {web: {addresses: [10.0.0.200/24]}}\nhooks: {fault: [/bin/true, a]}",
+		"a command check":     web + "checks: {x: {command: [/bin/true, a]}}",
+		"a hook":              web + "hooks: {fault: [/bin/true, a]}",
 		"a group hook":        "vips: {web: {addresses: [10.0.0.200/24], hooks: {backup: [/bin/true, a]}}}",
-		"a file check":        "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {file: {path: /bin/true a, match: ^x}}}",
-		"an HTTP check":       "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {http: {url: \"http://127.0.0.1\", match: /bin/true a}}}",
-		"a check with a user": "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {command: {argv: [/bin/true, a], user: daemon}}}",
+		"a file check":        web + "checks: {x: {file: {path: /bin/true a, match: ^x}}}",
+		"an HTTP check":       web + "checks: {x: {http: {url: \"http://127.0.0.1\", match: /bin/true a}}}",
+		"a check with a user": web + "checks: {x: {command: {argv: [/bin/true, a], user: daemon}}}",
 		"a route":             "vips: {web: {addresses: [10.0.0.200/24], routes: [{to: 0.0.0.0/0, via: 10.0.0.66, table: 100}]}}",
 		"a rule":              "vips: {web: {addresses: [10.0.0.200/24], rules: [{interface: lo, table: 100, priority: 1}]}}",
 		"a new subnet":        "vips: {web: {addresses: [10.0.0.200/24, 203.0.113.1/1]}}",
@@ -176,13 +178,13 @@ func TestCheckUnprivilegedChange(t *testing.T) {
 		}
 	}
 	// The same words, split into different arguments, make a different command.
-	joined := mustParse(t, "vips: {web: {addresses: [10.0.0.200/24]}}\nhooks: {fault: [/bin/true, \"a b\"]}")
-	split := mustParse(t, "vips: {web: {addresses: [10.0.0.200/24]}}\nhooks: {fault: [/bin/true, a, b]}")
+	joined := mustParse(t, web+"hooks: {fault: [/bin/true, \"a b\"]}")
+	split := mustParse(t, web+"hooks: {fault: [/bin/true, a, b]}")
 	if checkUnprivilegedChange(joined, split, nil, "operator") == nil {
 		t.Error(`an unprivileged user may split a hook's argument "a b" into two, want an error`)
 	}
-	named := mustParse(t, "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {command: {argv: [/bin/true], user: daemon}}}")
-	words := mustParse(t, "vips: {web: {addresses: [10.0.0.200/24]}}\nchecks: {x: {command: [/bin/true, as, daemon]}}")
+	named := mustParse(t, web+"checks: {x: {command: {argv: [/bin/true], user: daemon}}}")
+	words := mustParse(t, web+"checks: {x: {command: [/bin/true, as, daemon]}}")
 	if checkUnprivilegedChange(named, words, nil, "operator") == nil {
 		t.Error("an unprivileged user may make another user's check command run as the daemon's user, want an error")
 	}
@@ -228,7 +230,8 @@ func TestSanitizeSnapshotDocument(t *testing.T) {
 	}
 }
 
-// The description of a new VRRP priority names the external router that would lose or gain the VIPs.
+// The description of a new VRRP priority names the external router that would lose or gain the
+// VIPs.
 func TestDescribePriorityChanges(t *testing.T) {
 	doc := func(priority string) fsm.Document {
 		return mustParse(t, "vips: {web: {addresses: [10.0.0.200/24], vrrp: {id: 51, priority: "+priority+"}}}")

@@ -119,7 +119,8 @@ func FuzzFacts(f *testing.F) {
 		for _, found := range r.Findings {
 			if found.ID == "" || found.Severity == 0 ||
 				found.Severity > doctor.OK && found.Message == "" && found.ID != "problem" {
-				t.Fatalf("Examine returned the finding %+v, want an ID, a severity and, unless it is OK, a message", found)
+				t.Fatalf("Examine returned the finding %+v, want an ID, a severity and, unless it is OK, a message",
+					found)
 			}
 		}
 	})

@@ -51,20 +51,20 @@ type probeNode struct {
 }
 
 // Try runs a failover drill: it moves a group or kills its owner's daemon, and measures the outage.
-func (n *Drills) Try(ctx context.Context, req api.TryRequest, user string) (none api.TryReport, err error) {
-	if n.Shadow {
+func (d *Drills) Try(ctx context.Context, req api.TryRequest, user string) (none api.TryReport, err error) {
+	if d.Shadow {
 		return none, errShadow
 	}
-	if _, err := n.Member.State(); err != nil {
+	if _, err := d.Member.State(); err != nil {
 		return none, err
 	}
-	t := &drillRun{
-		Drills:    n,
-		requester: n.formatRequester(user),
+	run := &drillRun{
+		Drills:    d,
+		requester: d.formatRequester(user),
 		nonce:     max(rand.Uint64(), 1),
 		nodeByMAC: map[string]string{},
 	}
-	objections, err := t.plan(ctx, req)
+	objections, err := run.plan(ctx, req)
 	if err != nil {
 		return none, err
 	}
@@ -72,40 +72,40 @@ func (n *Drills) Try(ctx context.Context, req api.TryRequest, user string) (none
 		return none, fmt.Errorf("nothing was done, because the safety checks failed:\n  %s\nuse --force to run the drill anyway",
 			strings.Join(objections, "\n  "))
 	}
-	t.report.Objections = objections
-	t.report.Hosts = []drill.Host{}
+	run.report.Objections = objections
+	run.report.Hosts = []drill.Host{}
 	if req.DryRun {
-		return t.report, nil
+		return run.report, nil
 	}
-	if err := t.startProbes(ctx, req.Force); err != nil {
+	if err := run.startProbes(ctx, req.Force); err != nil {
 		return none, fmt.Errorf("nothing was done: %w", err)
 	}
-	n.Log.Warn("starting failover drill",
-		"fault", t.report.Fault, "group", req.Group, "owner", t.report.Owner, "by", t.requester)
-	err = t.injectFault(ctx)
-	t.collectResults(ctx, err != nil)
+	d.Log.Warn("starting failover drill",
+		"fault", run.report.Fault, "group", req.Group, "owner", run.report.Owner, "by", run.requester)
+	err = run.injectFault(ctx)
+	run.collectResults(ctx, err != nil)
 	if err != nil {
 		return none, err
 	}
-	t.finishReport(ctx)
-	return t.report, nil
+	run.finishReport(ctx)
+	return run.report, nil
 }
 
 // callMember sends a drill request to m, or handles it locally if m is this node.
-func (t *drillRun) callMember(ctx context.Context, m nodestatus.MemberStatus, q drillRequest) (drillReply, error) {
-	if m.Name == t.st.Node {
-		return t.handleRequest(ctx, q)
+func (r *drillRun) callMember(ctx context.Context, m nodestatus.MemberStatus, q drillRequest) (drillReply, error) {
+	if m.Name == r.st.Node {
+		return r.handleRequest(ctx, q)
 	}
-	return callPeer[drillReply](ctx, t.Node, m.Instance, (*peerlink.Client).Try, q)
+	return callPeer[drillReply](ctx, r.Node, m.Instance, (*peerlink.Client).Try, q)
 }
 
 // plan fills in the drill plan, and returns the safety checks that failed.
-func (t *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []string, err error) {
-	if t.st, err = t.Agent.Status(ctx); err != nil {
+func (r *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []string, err error) {
+	if r.st, err = r.Agent.Status(ctx); err != nil {
 		return nil, err
 	}
-	v := api.FindGroup(t.st, req.Group)
-	doc := t.Document()
+	v := api.FindGroup(r.st, req.Group)
+	doc := r.Document()
 	def, known := doc.Group(req.Group)
 	switch {
 	case v.Name == "" || !known:
@@ -115,14 +115,14 @@ func (t *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []s
 	case req.ExpectedEpoch != 0 && v.Epoch != req.ExpectedEpoch:
 		return nil, fmt.Errorf("nothing was done: %s has moved to %s in the meantime: %w",
 			req.Group, v.Owner, fsm.ErrStale)
-	case req.Kill && v.Owner == t.st.Node:
+	case req.Kill && v.Owner == r.st.Node:
 		return nil, fmt.Errorf("nothing was done: %s is on this node, whose daemon cannot report its own kill; run "+
 			"the drill on another node", req.Group)
 	}
-	t.epoch = v.Epoch
-	t.vmac = def.VMAC
-	t.report.Epoch = v.Epoch
-	t.report.TryPlan = api.TryPlan{
+	r.epoch = v.Epoch
+	r.vmac = def.VMAC
+	r.report.Epoch = v.Epoch
+	r.report.TryPlan = api.TryPlan{
 		Group:           req.Group,
 		Fault:           "move",
 		Address:         def.Addresses[0].Addr().String(),
@@ -130,33 +130,33 @@ func (t *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []s
 		Groups:          []string{req.Group},
 		Probes:          []string{},
 		DurationMS:      req.Duration().Milliseconds(),
-		WorstFailoverMS: election.Millis(config.WorstFailover(t.Config.Lease, t.Config.Grace())),
+		WorstFailoverMS: election.Millis(config.WorstFailover(r.Config.Lease, r.Config.Grace())),
 	}
-	e, err := t.Agent.Explain(ctx, req.Group)
+	e, err := r.Agent.Explain(ctx, req.Group)
 	if err != nil {
 		return nil, err
 	}
 	if req.Kill {
-		t.report.Fault = "kill"
-		t.report.Groups = nil
-		for _, other := range t.st.VIPs {
+		r.report.Fault = "kill"
+		r.report.Groups = nil
+		for _, other := range r.st.VIPs {
 			if other.Owner == v.Owner {
-				t.report.Groups = append(t.report.Groups, other.Name)
+				r.report.Groups = append(r.report.Groups, other.Name)
 			}
 		}
 	} else {
-		t.report.Groups = append(t.report.Groups, e.Together...)
+		r.report.Groups = append(r.report.Groups, e.Together...)
 	}
-	objections = append(healthObjections(t.st, v, req.Kill), checkDuration(t.report.TryPlan)...)
+	objections = append(healthObjections(r.st, v, req.Kill), checkDuration(r.report.TryPlan)...)
 	next, reason := nextOwner(e, v.Owner, req.To)
-	t.report.Next = next
+	r.report.Next = next
 	if reason != "" {
 		objections = append(objections, reason)
 	}
 	if req.Kill {
-		objections = append(objections, t.checkOtherGroups(ctx, req.Group, v.Owner)...)
+		objections = append(objections, r.checkOtherGroups(ctx, req.Group, v.Owner)...)
 	}
-	return append(objections, t.selectProbes(ctx)...), nil
+	return append(objections, r.selectProbes(ctx)...), nil
 }
 
 // checkDuration returns an objection if the observation could end before the failover does. After a
@@ -223,12 +223,12 @@ func nextOwner(e fsm.Explanation, owner, to string) (next, reason string) {
 
 // checkOtherGroups returns an objection for each other group on owner that no node could take over
 // if owner were killed.
-func (t *drillRun) checkOtherGroups(ctx context.Context, group, owner string) (out []string) {
-	for _, name := range t.report.Groups {
+func (r *drillRun) checkOtherGroups(ctx context.Context, group, owner string) (out []string) {
+	for _, name := range r.report.Groups {
 		if name == group {
 			continue
 		}
-		e, err := t.Agent.Explain(ctx, name)
+		e, err := r.Agent.Explain(ctx, name)
 		if err != nil {
 			out = append(out, err.Error())
 		} else if _, reason := nextOwner(e, owner, ""); reason != "" {
@@ -240,41 +240,41 @@ func (t *drillRun) checkOtherGroups(ctx context.Context, group, owner string) (o
 
 // selectProbes chooses the nodes that probe the VIP. They must be on the group's LAN and must not
 // be the owner. The next owner is chosen last, because it cannot probe the VIP once it holds it.
-func (t *drillRun) selectProbes(ctx context.Context) (objections []string) {
+func (r *drillRun) selectProbes(ctx context.Context) (objections []string) {
 	ctx, cancel := context.WithTimeout(ctx, peerQueryTimeout)
 	defer cancel()
 	var all []*probeNode
-	for _, m := range t.st.Members {
+	for _, m := range r.st.Members {
 		if m.Alive {
 			all = append(all, &probeNode{MemberStatus: m})
 		}
 	}
-	forEachParallel(all, func(a *probeNode) {
-		a.reply, a.err = t.callMember(ctx, a.MemberStatus, drillRequest{Locate: &locateRequest{Group: t.report.Group}})
+	forEachParallel(all, func(p *probeNode) {
+		p.reply, p.err = r.callMember(ctx, p.MemberStatus, drillRequest{Locate: &locateRequest{Group: r.report.Group}})
 	})
 	var failures []string
 	var last []*probeNode
-	for _, a := range all {
-		if a.err != nil {
-			failures = append(failures, a.Name+": "+a.err.Error())
+	for _, p := range all {
+		if p.err != nil {
+			failures = append(failures, p.Name+": "+p.err.Error())
 			continue
 		}
-		if !t.vmac {
-			t.nodeByMAC[a.reply.MAC] = a.Name
+		if !r.vmac {
+			r.nodeByMAC[p.reply.MAC] = p.Name
 		}
-		switch a.Name {
-		case t.report.Owner:
-		case t.report.Next:
-			last = append(last, a)
+		switch p.Name {
+		case r.report.Owner:
+		case r.report.Next:
+			last = append(last, p)
 		default:
-			t.probes = append(t.probes, a)
+			r.probes = append(r.probes, p)
 		}
 	}
-	noIndependentProbe := len(t.probes) == 0
-	t.probes = append(t.probes, last...)
-	t.probes = t.probes[:min(len(t.probes), maxProbes)]
-	for _, a := range t.probes {
-		t.report.Probes = append(t.report.Probes, a.Name)
+	noIndependentProbe := len(r.probes) == 0
+	r.probes = append(r.probes, last...)
+	r.probes = r.probes[:min(len(r.probes), maxProbes)]
+	for _, p := range r.probes {
+		r.report.Probes = append(r.report.Probes, p.Name)
 	}
 	if noIndependentProbe {
 		objections = append(objections,
@@ -286,124 +286,124 @@ func (t *drillRun) selectProbes(ctx context.Context) (objections []string) {
 
 // startProbes starts the probes and waits until they receive steady replies. Unless force is set,
 // at least one node other than the next owner must succeed.
-func (t *drillRun) startProbes(ctx context.Context, force bool) error {
+func (r *drillRun) startProbes(ctx context.Context, force bool) error {
 	ctx, cancel := context.WithTimeout(ctx, probeStartTimeout)
 	defer cancel()
 	q := drillRequest{
 		Start: &startProbeRequest{
-			Nonce:      t.nonce,
-			Group:      t.report.Group,
-			Epoch:      t.epoch,
-			DurationMS: t.report.DurationMS,
+			Nonce:      r.nonce,
+			Group:      r.report.Group,
+			Epoch:      r.epoch,
+			DurationMS: r.report.DurationMS,
 		},
 	}
-	forEachParallel(t.probes, func(a *probeNode) { _, a.err = t.callMember(ctx, a.MemberStatus, q) })
+	forEachParallel(r.probes, func(p *probeNode) { _, p.err = r.callMember(ctx, p.MemberStatus, q) })
 	var errs []error
-	for _, a := range t.probes {
-		if a.err != nil {
-			errs = append(errs, fmt.Errorf("%s cannot probe the VIP: %w", a.Name, a.err))
-		} else if a.Name != t.report.Next {
+	for _, p := range r.probes {
+		if p.err != nil {
+			errs = append(errs, fmt.Errorf("%s cannot probe the VIP: %w", p.Name, p.err))
+		} else if p.Name != r.report.Next {
 			return nil
 		}
 	}
 	if force {
 		return nil
 	}
-	t.collectResults(context.WithoutCancel(ctx), true)
+	r.collectResults(context.WithoutCancel(ctx), true)
 	return errors.Join(errs...)
 }
 
 // injectFault moves the group or kills the owner's daemon, according to the plan.
-func (t *drillRun) injectFault(ctx context.Context) error {
-	r := t.report
-	if r.Fault == "move" {
-		if err := t.Agent.Move(ctx, r.Group, r.Next); err != nil {
-			return fmt.Errorf("move %s to %s: %w", r.Group, r.Next, err)
+func (r *drillRun) injectFault(ctx context.Context) error {
+	report := r.report
+	if report.Fault == "move" {
+		if err := r.Agent.Move(ctx, report.Group, report.Next); err != nil {
+			return fmt.Errorf("move %s to %s: %w", report.Group, report.Next, err)
 		}
 		return nil
 	}
-	owner, known := t.originalOwner(ctx)
+	owner, known := r.originalOwner(ctx)
 	if !known {
 		return fsm.ErrUnknown
 	}
-	if _, err := t.callMember(ctx, owner,
-		drillRequest{Kill: &killRequest{Group: r.Group, Epoch: t.epoch, By: t.requester}}); err != nil {
-		return fmt.Errorf("kill the daemon on %s: %w", r.Owner, err)
+	kill := &killRequest{Group: report.Group, Epoch: r.epoch, By: r.requester}
+	if _, err := r.callMember(ctx, owner, drillRequest{Kill: kill}); err != nil {
+		return fmt.Errorf("kill the daemon on %s: %w", report.Owner, err)
 	}
 	return nil
 }
 
 // collectResults waits for the result of each probe. If stop is set, the probes end immediately.
-func (t *drillRun) collectResults(ctx context.Context, stop bool) {
+func (r *drillRun) collectResults(ctx context.Context, stop bool) {
 	if stop {
 		var cancel func()
 		ctx, cancel = context.WithTimeout(ctx, peerQueryTimeout)
 		defer cancel()
 	}
-	forEachParallel(t.probes, func(a *probeNode) {
-		if a.err == nil {
-			a.reply, a.err = t.callMember(ctx, a.MemberStatus, drillRequest{
-				Result: &probeResultRequest{Nonce: t.nonce, Stop: stop},
+	forEachParallel(r.probes, func(p *probeNode) {
+		if p.err == nil {
+			p.reply, p.err = r.callMember(ctx, p.MemberStatus, drillRequest{
+				Result: &probeResultRequest{Nonce: r.nonce, Stop: stop},
 			})
 		}
 	})
 }
 
 // finishReport merges the probe results into the report and decides whether the drill passed.
-func (t *drillRun) finishReport(ctx context.Context) {
-	r := &t.report
-	state := t.Member.Raft().State()
-	assignment := state.Assignments[r.Group]
-	r.NewOwner = state.NameOf(assignment.Owner)
-	r.Epoch = assignment.Epoch
+func (r *drillRun) finishReport(ctx context.Context) {
+	report := &r.report
+	state := r.Member.Raft().State()
+	assignment := state.Assignments[report.Group]
+	report.NewOwner = state.NameOf(assignment.Owner)
+	report.Epoch = assignment.Epoch
 	twoOwnersMS := 0.0
-	for _, a := range t.probes {
+	for _, p := range r.probes {
 		switch {
-		case a.err != nil:
-			r.Notes = append(r.Notes, fmt.Sprintf("%s could not measure: %v", a.Name, a.err))
+		case p.err != nil:
+			report.Notes = append(report.Notes, fmt.Sprintf("%s could not measure: %v", p.Name, p.err))
 			continue
-		case a.reply.Seen == nil:
-			r.Notes = append(r.Notes, a.Name+" returned no measurements")
+		case p.reply.Seen == nil:
+			report.Notes = append(report.Notes, p.Name+" returned no measurements")
 			continue
 		}
-		twoOwnersMS = max(twoOwnersMS, a.reply.Seen.TwoOwnersMS)
-		if r.Probe == "" && !a.reply.BecameOwner && a.Name != r.NewOwner {
-			r.Probe = a.Name
-			r.Analysis = *a.reply.Seen
+		twoOwnersMS = max(twoOwnersMS, p.reply.Seen.TwoOwnersMS)
+		if report.Probe == "" && !p.reply.BecameOwner && p.Name != report.NewOwner {
+			report.Probe = p.Name
+			report.Analysis = *p.reply.Seen
 		}
 	}
-	r.TwoOwnersMS = twoOwnersMS
-	for i, h := range r.Hosts {
-		r.Hosts[i].Node = t.nodeByMAC[h.MAC]
+	report.TwoOwnersMS = twoOwnersMS
+	for i, h := range report.Hosts {
+		report.Hosts[i].Node = r.nodeByMAC[h.MAC]
 	}
-	_, recovered := t.originalOwner(ctx)
-	r.OwnerRecovered = r.Fault == "kill" && assignment.Epoch == t.epoch && r.UpAtEnd && recovered
-	if t.vmac {
-		r.Notes = append(r.Notes,
+	_, recovered := r.originalOwner(ctx)
+	report.OwnerRecovered = report.Fault == "kill" && assignment.Epoch == r.epoch && report.UpAtEnd && recovered
+	if r.vmac {
+		report.Notes = append(report.Notes,
 			"the group uses a virtual MAC address, so the probe cannot detect two simultaneous owners")
 	}
-	if assignment.Epoch != t.epoch {
-		r.Event = t.waitForOwnerEvent(ctx)
+	if assignment.Epoch != r.epoch {
+		report.Event = r.waitForOwnerEvent(ctx)
 	}
-	r.Failures = evaluateDrill(*r, t.epoch)
-	r.Passed = len(r.Failures) == 0
+	report.Failures = evaluateDrill(*report, r.epoch)
+	report.Passed = len(report.Failures) == 0
 }
 
 // originalOwner returns the node that owned the group before the fault, if its daemon is reachable.
-func (t *drillRun) originalOwner(ctx context.Context) (m nodestatus.MemberStatus, reachable bool) {
-	st, _ := t.Agent.Status(ctx) // on error, st has no members
-	return slicesx.Find(st.Members, func(m nodestatus.MemberStatus) bool { return m.Name == t.report.Owner && m.Alive })
+func (r *drillRun) originalOwner(ctx context.Context) (m nodestatus.MemberStatus, reachable bool) {
+	st, _ := r.Agent.Status(ctx) // on error, st has no members
+	return slicesx.Find(st.Members, func(m nodestatus.MemberStatus) bool { return m.Name == r.report.Owner && m.Alive })
 }
 
 // waitForOwnerEvent returns the group's first owner change since the fault, or nil. It waits up to
 // phaseReportTimeout for the event to include the timings of all failover phases.
-func (t *drillRun) waitForOwnerEvent(ctx context.Context) (event *api.Event) {
+func (r *drillRun) waitForOwnerEvent(ctx context.Context) (event *api.Event) {
 	ctx, cancel := context.WithTimeout(ctx, phaseReportTimeout)
 	defer cancel()
 	for range syncx.Ticks(ctx, drillPollInterval) {
-		all := api.EventsAfter(t.Member.Raft().State(), t.epoch).Events
+		all := api.EventsAfter(r.Member.Raft().State(), r.epoch).Events
 		i := slices.IndexFunc(all, func(e api.Event) bool {
-			return e.Kind == fsm.EventOwner.String() && e.Group == t.report.Group && e.Index > t.epoch
+			return e.Kind == fsm.EventOwner.String() && e.Group == r.report.Group && e.Index > r.epoch
 		})
 		if i < 0 {
 			continue
@@ -416,8 +416,8 @@ func (t *drillRun) waitForOwnerEvent(ctx context.Context) (event *api.Event) {
 	return event
 }
 
-// evaluateDrill returns the reasons why a drill failed, if any. The before argument is the epoch
-// (log index) of the group's assignment before the fault.
+// evaluateDrill returns the reasons why a drill failed, if any. The before argument is the epoch of
+// the group's assignment before the fault.
 func evaluateDrill(r api.TryReport, before uint64) (failures []string) {
 	add := func(format string, args ...any) { failures = append(failures, fmt.Sprintf(format, args...)) }
 	switch {

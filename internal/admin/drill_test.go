@@ -67,7 +67,8 @@ func TestHealthObjections(t *testing.T) {
 	}
 }
 
-// A drill must outlast the failover, because a dead daemon's kernel serves the VIP until the lease expires.
+// A drill must outlast the failover, because a dead daemon's kernel serves the VIP until the lease
+// expires.
 func TestCheckDuration(t *testing.T) {
 	for forMS, want := range map[int64]bool{1858: false, 1857: true, 10_000: false} {
 		if got := checkDuration(api.TryPlan{WorstFailoverMS: 857.5, DurationMS: forMS}); (got != nil) != want {
@@ -161,14 +162,14 @@ func TestEvaluateDrill(t *testing.T) {
 
 // A request that is malformed, unknown, or about a probe that does not exist must be rejected.
 func TestInvalidDrillRequests(t *testing.T) {
-	n := NewDrills(&Node{})
-	n.Host = nil // an invalid request must not reach the host
+	drills := NewDrills(&Node{})
+	drills.Host = nil // an invalid request must not reach the host
 	for request, want := range map[string]string{
 		`{`:                      "decode the request",
 		`{}`:                     "does not support the request",
 		`{"result":{"nonce":7}}`: "is not probing",
 	} {
-		_, err := PeerHandler{Drills: n}.Try(t.Context(), fsm.InstanceID{}, []byte(request))
+		_, err := PeerHandler{Drills: drills}.Try(t.Context(), fsm.InstanceID{}, []byte(request))
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("PeerHandler.Try(%s) = %v, want an error containing %q", request, err, want)
 		}
@@ -177,21 +178,21 @@ func TestInvalidDrillRequests(t *testing.T) {
 
 // A request with Stop ends the probe, and its result can be fetched more than once.
 func TestProbeResult(t *testing.T) {
-	n := NewDrills(&Node{})
+	drills := NewDrills(&Node{})
 	stopped := false
-	w := &vipProbe{
+	probe := &vipProbe{
 		startProbeRequest: startProbeRequest{Nonce: 7, Group: "web", Epoch: 3, DurationMS: 2000},
 		started:           time.Now(),
 		stop:              func() { stopped = true },
 		done:              make(chan struct{}),
 	}
-	w.deadline = w.started.Add(time.Hour)
-	n.lastProbe.Store(w)
-	w.recordRequest(w.started)
-	w.recordReply(w.started.Add(1e6), []byte{2, 0, 0, 0, 0, 1})
-	close(w.done)
+	probe.deadline = probe.started.Add(time.Hour)
+	drills.lastProbe.Store(probe)
+	probe.recordRequest(probe.started)
+	probe.recordReply(probe.started.Add(1e6), []byte{2, 0, 0, 0, 0, 1})
+	close(probe.done)
 	for range 2 {
-		got, err := n.waitForProbeResult(t.Context(), probeResultRequest{Nonce: 7, Stop: true})
+		got, err := drills.waitForProbeResult(t.Context(), probeResultRequest{Nonce: 7, Stop: true})
 		if err != nil || got.BecameOwner || got.Seen == nil || got.Seen.Requests != 1 || got.Seen.Answered != 1 ||
 			got.Seen.Hosts[0].MAC != "02:00:00:00:00:01" {
 			t.Errorf("waitForProbeResult = %+v with analysis %+v, %v; want BecameOwner false, "+

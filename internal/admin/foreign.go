@@ -12,11 +12,11 @@ import (
 
 // foreignAddrs returns the addresses on this host that this daemon does not manage. It returns
 // none if they cannot be read, because the daemon checks again before it adds a VIP.
-func (n Commands) foreignAddrs() []kernel.InterfaceAddress {
-	if n.Kernel == nil {
+func (c Commands) foreignAddrs() []kernel.InterfaceAddress {
+	if c.Kernel == nil {
 		return nil
 	}
-	v, err := n.Kernel.Snapshot()
+	v, err := c.Kernel.Snapshot()
 	if err != nil {
 		return nil
 	}

@@ -50,7 +50,9 @@ func hostFacts(
 	f := &doctor.Facts{Name: cfg.Node, Version: version, Role: fsm.Member.String()}
 	var opts collect.Options
 	if cfg.Election != config.ElectVRRP {
-		f.Role, f.LeaseMS, f.RenewMS = cfg.Role.String(), election.Millis(cfg.Lease), election.Millis(cfg.Renew)
+		f.Role = cfg.Role.String()
+		f.LeaseMS = election.Millis(cfg.Lease)
+		f.RenewMS = election.Millis(cfg.Renew)
 		opts = collect.Options{DataDir: cfg.DataDir, Fence: cfg.Fence.String()}
 	}
 	if cfg.Role != fsm.Witness {

@@ -12,36 +12,34 @@ import (
 )
 
 // Snapshot returns the replicated state.
-func (n Commands) Snapshot(context.Context) (none api.Snapshot, err error) {
-	st, err := n.Member.State()
+func (c Commands) Snapshot(context.Context) (none api.Snapshot, err error) {
+	st, err := c.Member.State()
 	if err != nil {
 		return none, err
 	}
-	return api.TakeSnapshot(st, n.Config.Node, time.Now())
+	return api.TakeSnapshot(st, c.Config.Node, time.Now())
 }
 
 // sanitizeSnapshotDocument renders a snapshot's main configuration (without its named parts) as a
 // configuration file, parses that file, and returns the result. A user who is allowed to restore a
 // snapshot could also have edited it, so a snapshot must not be able to express more than a
-// configuration file can. MaxHold (the limit on a lease including its grace period) does not come
-// from the file and is left unchanged.
+// configuration file can. MaxHold does not come from the file and is left unchanged.
 func sanitizeSnapshotDocument(doc fsm.Document) (fsm.Document, error) {
 	out, err := config.ParseDocument("the snapshot's configuration", config.RenderDocument(doc.OnlyPart("")))
 	if err != nil {
-		return fsm.Document{}, fmt.Errorf("the snapshot was not restored, because its configuration is invalid:\n%w",
-			err)
+		return fsm.Document{}, fmt.Errorf("the snapshot was not restored, because its configuration is invalid:\n%w", err)
 	}
 	return out, nil
 }
 
 // Restore restores the cluster configuration and the drain flags from a snapshot. See api.Snapshot
 // for the state that is not restored.
-func (n Commands) Restore(ctx context.Context, s api.Snapshot, user string) (out api.Restored, err error) {
+func (c Commands) Restore(ctx context.Context, s api.Snapshot, user string) (out api.Restored, err error) {
 	saved, err := s.DecodeState()
 	if err != nil {
 		return out, err
 	}
-	current, err := n.Member.State()
+	current, err := c.Member.State()
 	if err != nil {
 		return out, err
 	}
@@ -54,9 +52,9 @@ func (n Commands) Restore(ctx context.Context, s api.Snapshot, user string) (out
 	if err != nil {
 		return out, err
 	}
-	by := fmt.Sprintf("%s (snapshot of revision %d)", n.formatRequester(user), s.Revision)
-	if out.Applied, err = n.applyChange(ctx,
-		configChange{doc: doc, user: user, by: by, addPosition: withoutPosition}); err != nil {
+	by := fmt.Sprintf("%s (snapshot of revision %d)", c.formatRequester(user), s.Revision)
+	change := configChange{doc: doc, user: user, by: by, addPosition: withoutPosition}
+	if out.Applied, err = c.applyChange(ctx, change); err != nil {
 		return out, err
 	}
 	for _, node := range fsm.ByName(current.Nodes) {
@@ -64,7 +62,7 @@ func (n Commands) Restore(ctx context.Context, s api.Snapshot, user string) (out
 		if _, known := saved.Nodes[node.ID]; !known || drained == current.Drained[node.ID] {
 			continue
 		}
-		if err := n.Agent.Drain(ctx, node.Name, drained, by); err != nil {
+		if err := c.Agent.Drain(ctx, node.Name, drained, by); err != nil {
 			return out, fmt.Errorf("the configuration was restored, but the drain state of %s was not; run restore again: %w",
 				node.Name, err)
 		}

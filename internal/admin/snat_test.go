@@ -51,7 +51,8 @@ func TestFindSourceNAT(t *testing.T) {
 			strings.Contains(first.Advice, "fib saddr type != local")
 		if reported != tt.want || (len(settings) > 0) != tt.want {
 			t.Errorf("with packets to %s translated to source %s: findSourceNAT = %+v, first finding = %+v; "+
-				"want a source-nat finding with that destination and advice: %v", tt.dst, tt.source, settings, first, tt.want)
+				"want a source-nat finding with that destination and advice: %v",
+				tt.dst, tt.source, settings, first, tt.want)
 		}
 	}
 }
