@@ -21,24 +21,24 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// An admin is a cluster that does as it is told. What it is told is in asked.
-type adminCommand struct {
-	f       *fakeAgent // its status changes with the orders; nil: it stays
-	asked   []string
-	err     error
-	applied api.Applied
-	explain fsm.Explanation
+// A fakeAdmin is an api.Admin that returns canned results.
+type fakeAdmin struct {
+	agent    *fakeAgent // whose status Drain updates; if nil, the status does not change
+	requests []string   // the text of each Apply request, and "rotate" for each RotateKey
+	err      error
+	applied  api.Applied
+	explain  fsm.Explanation
 }
 
-func (a *adminCommand) Drain(_ context.Context, node string, yes bool, _ string) error {
+func (a *fakeAdmin) Drain(_ context.Context, node string, yes bool, _ string) error {
 	if a.err != nil {
 		return a.err
 	}
-	if yes && a.f != nil {
-		a.f.mu.Lock()
-		defer a.f.mu.Unlock()
-		for i := range a.f.state.VIPs {
-			if v := &a.f.state.VIPs[i]; v.Owner == node {
+	if yes && a.agent != nil {
+		a.agent.mu.Lock()
+		defer a.agent.mu.Unlock()
+		for i := range a.agent.state.VIPs {
+			if v := &a.agent.state.VIPs[i]; v.Owner == node {
 				v.Owner = "n2"
 				v.State = "backup"
 				v.Open = true
@@ -52,29 +52,29 @@ func (a *adminCommand) Drain(_ context.Context, node string, yes bool, _ string)
 	return nil
 }
 
-func (a *adminCommand) Remove(context.Context, api.NodeRequest, string) error { return a.err }
+func (a *fakeAdmin) Remove(context.Context, api.NodeRequest, string) error { return a.err }
 
-func (a *adminCommand) Apply(_ context.Context, r api.ApplyRequest, _ string) (api.Applied, error) {
-	a.asked = append(a.asked, r.Text)
+func (a *fakeAdmin) Apply(_ context.Context, r api.ApplyRequest, _ string) (api.Applied, error) {
+	a.requests = append(a.requests, r.Text)
 	out := a.applied
 	out.DryRun = r.DryRun
 	return out, a.err
 }
 
-func (a *adminCommand) Rollback(_ context.Context, r api.RollbackRequest, _ string) (api.Applied, error) {
+func (a *fakeAdmin) Rollback(_ context.Context, r api.RollbackRequest, _ string) (api.Applied, error) {
 	out := a.applied
 	out.DryRun = r.DryRun
 	return out, a.err
 }
 
-func (a *adminCommand) History(context.Context) ([]api.Revision, error) {
+func (a *fakeAdmin) History(context.Context) ([]api.Revision, error) {
 	return []api.Revision{
 		{Revision: 1, Groups: 1},
 		{Revision: 2, At: time.Date(2026, 11, 22, 21, 54, 40, 0, time.Local), By: "root@n2", Groups: 2},
 	}, a.err
 }
 
-func (a *adminCommand) Revision(_ context.Context, n uint64) (api.Revision, error) {
+func (a *fakeAdmin) Revision(_ context.Context, n uint64) (api.Revision, error) {
 	return api.Revision{
 		Revision: n,
 		By:       "root@n2",
@@ -83,21 +83,21 @@ func (a *adminCommand) Revision(_ context.Context, n uint64) (api.Revision, erro
 	}, a.err
 }
 
-func (a *adminCommand) Events(after uint64) (api.Events, error) {
-	e := happened()
+func (a *fakeAdmin) Events(after uint64) (api.Events, error) {
+	e := watchEvents()
 	e.Events = slices.DeleteFunc(e.Events, func(e api.Event) bool { return e.Index <= after })
 	return e, a.err
 }
 
-func (a *adminCommand) Explain(context.Context, string) (fsm.Explanation, error) {
+func (a *fakeAdmin) Explain(context.Context, string) (fsm.Explanation, error) {
 	return a.explain, a.err
 }
 
-func (a *adminCommand) Snapshot(context.Context) (api.Snapshot, error) {
+func (a *fakeAdmin) Snapshot(context.Context) (api.Snapshot, error) {
 	return api.TakeSnapshot(savedState(), "n1", time.Unix(1e9, 0))
 }
 
-func (a *adminCommand) Keys(context.Context) ([]api.NodeKeys, error) {
+func (a *fakeAdmin) Keys(context.Context) ([]api.NodeKeys, error) {
 	return []api.NodeKeys{
 		{Node: "n1", Keys: []string{"0a1b2c3d", "4e5f6071"}},
 		{Node: "n2", Keys: []string{"0a1b2c3d"}},
@@ -105,12 +105,12 @@ func (a *adminCommand) Keys(context.Context) ([]api.NodeKeys, error) {
 	}, a.err
 }
 
-func (a *adminCommand) RotateKey(context.Context) (api.KeyRotated, error) {
-	a.asked = append(a.asked, "rotate")
+func (a *fakeAdmin) RotateKey(context.Context) (api.KeyRotated, error) {
+	a.requests = append(a.requests, "rotate")
 	return api.KeyRotated{Key: "4e5f6071", OldKey: "0a1b2c3d"}, a.err
 }
 
-func (a *adminCommand) Restore(_ context.Context, s api.Snapshot, _ string) (api.Restored, error) {
+func (a *fakeAdmin) Restore(_ context.Context, s api.Snapshot, _ string) (api.Restored, error) {
 	_, err := s.DecodeState()
 	return api.Restored{Applied: a.applied, Drained: []string{"n2"}, Missing: []string{"n7"}}, errors.Join(err, a.err)
 }
@@ -135,7 +135,7 @@ func savedState() *fsm.State {
 	}
 }
 
-var changed = api.Applied{
+var appliedChange = api.Applied{
 	PrevRevision: 3,
 	Revision:     4,
 	Diff:         "@@ vips.web @@\n vips:\n   web:\n-    addresses: [10.0.0.200/24]\n+    addresses: [10.0.0.201/24]\n",
@@ -145,7 +145,7 @@ var changed = api.Applied{
 	Warnings:     []string{"n2: vips.web.vrrp.interval: too short"},
 }
 
-// webExplained is web on n1, which n2 could not take.
+// webExplained describes the group web on n1, which n2 is not eligible to take over.
 var webExplained = fsm.Explanation{
 	Group:     "web",
 	Placement: "priority",
@@ -164,15 +164,15 @@ var webExplained = fsm.Explanation{
 func TestAdminCommands(t *testing.T) {
 	nothing := api.Applied{PrevRevision: 3, Revision: 3, ValidatedBy: []string{}, Effects: []string{}}
 	for name, tc := range map[string]struct {
-		admin adminCommand
-		still bool // orders change nothing
-		args  []string
+		admin  fakeAdmin
+		frozen bool // commands do not change the status
+		args   []string
 	}{
 		"drain":       {args: []string{"drain"}},
 		"drain-idle":  {args: []string{"drain", "n3"}},
-		"drain-stays": {still: true, admin: adminCommand{explain: webExplained}, args: []string{"drain", "n1"}},
+		"drain-stays": {frozen: true, admin: fakeAdmin{explain: webExplained}, args: []string{"drain", "n1"}},
 		"drain-unknown": {
-			admin: adminCommand{err: errors.New(`there is no node "n9"; quorate members lists them`)},
+			admin: fakeAdmin{err: errors.New(`there is no node "n9"; quorate members lists them`)},
 			args:  []string{"drain", "n9"},
 		},
 		"move-json":    {args: []string{"move", "web", "n1", "--json"}},
@@ -180,64 +180,64 @@ func TestAdminCommands(t *testing.T) {
 		"undrain-json": {args: []string{"undrain", "n2", "--json"}},
 		"remove-json":  {args: []string{"remove", "n3", "--json"}},
 		"restore-json": {
-			admin: adminCommand{applied: changed},
+			admin: fakeAdmin{applied: appliedChange},
 			args:  []string{"snapshot", "restore", "DIR/snap.json", "--json"},
 		},
 		"undrain": {args: []string{"undrain", "n2"}},
 		"remove":  {args: []string{"remove", "n3"}},
 		"remove-refused": {
-			admin: adminCommand{err: errors.New("node n2 is alive and owns database")},
+			admin: fakeAdmin{err: errors.New("node n2 is alive and owns database")},
 			args:  []string{"remove", "n2", "--force"},
 		},
-		"apply":      {admin: adminCommand{applied: changed}, args: []string{"apply", "DIR/f.yaml"}},
-		"apply-dry":  {admin: adminCommand{applied: changed}, args: []string{"apply", "--dry-run", "DIR/f.yaml"}},
-		"apply-json": {admin: adminCommand{applied: changed}, args: []string{"apply", "--json", "DIR/f.yaml"}},
-		"apply-same": {admin: adminCommand{applied: nothing}, args: []string{"apply", "DIR/f.yaml"}},
+		"apply":      {admin: fakeAdmin{applied: appliedChange}, args: []string{"apply", "DIR/f.yaml"}},
+		"apply-dry":  {admin: fakeAdmin{applied: appliedChange}, args: []string{"apply", "--dry-run", "DIR/f.yaml"}},
+		"apply-json": {admin: fakeAdmin{applied: appliedChange}, args: []string{"apply", "--json", "DIR/f.yaml"}},
+		"apply-same": {admin: fakeAdmin{applied: nothing}, args: []string{"apply", "DIR/f.yaml"}},
 		"apply-refused": {
-			admin: adminCommand{err: errors.New("the document is at revision 4, applied by bob@n2")},
+			admin: fakeAdmin{err: errors.New("the document is at revision 4, applied by bob@n2")},
 			args:  []string{"apply", "--seen", "3", "DIR/f.yaml"},
 		},
 		"apply-no-file": {args: []string{"apply", "DIR/none.yaml"}},
 		"apply-empty":   {args: []string{"apply", "DIR/empty.yaml"}},
-		"diff":          {admin: adminCommand{applied: changed}, args: []string{"diff", "DIR/f.yaml"}},
+		"diff":          {admin: fakeAdmin{applied: appliedChange}, args: []string{"diff", "DIR/f.yaml"}},
 		"diff-exit": {
-			admin: adminCommand{applied: changed},
+			admin: fakeAdmin{applied: appliedChange},
 			args:  []string{"diff", "--exit-code", "DIR/f.yaml"},
 		},
 		"diff-same": {
-			admin: adminCommand{applied: nothing},
+			admin: fakeAdmin{applied: nothing},
 			args:  []string{"diff", "--exit-code", "DIR/f.yaml"},
 		},
 		"history":      {args: []string{"history"}},
 		"history-json": {args: []string{"history", "1", "--json"}},
 		"history-one":  {args: []string{"history", "2"}},
-		"rollback":     {admin: adminCommand{applied: changed}, args: []string{"rollback", "2"}},
+		"rollback":     {admin: fakeAdmin{applied: appliedChange}, args: []string{"rollback", "2"}},
 		"keys":         {args: []string{"keys"}},
 		"keys-json":    {args: []string{"keys", "--json"}},
 		"keys-rotate":  {args: []string{"keys", "rotate"}},
 		"keys-refused": {
-			admin: adminCommand{err: errors.New("user bob may not change the cluster's key: do it as root")},
+			admin: fakeAdmin{err: errors.New("user bob may not change the cluster's key: do it as root")},
 			args:  []string{"keys", "rotate"},
 		},
-		"explain":      {admin: adminCommand{explain: webExplained}, args: []string{"explain", "web"}},
-		"explain-json": {admin: adminCommand{explain: webExplained}, args: []string{"explain", "web", "--json"}},
+		"explain":      {admin: fakeAdmin{explain: webExplained}, args: []string{"explain", "web"}},
+		"explain-json": {admin: fakeAdmin{explain: webExplained}, args: []string{"explain", "web", "--json"}},
 		"snapshot-restore": {
-			admin: adminCommand{applied: changed},
+			admin: fakeAdmin{applied: appliedChange},
 			args:  []string{"snapshot", "restore", "DIR/snap.json"},
 		},
 		"snapshot-damaged": {args: []string{"snapshot", "restore", "DIR/damaged.json"}},
 		"snapshot-other":   {args: []string{"snapshot", "restore", "DIR/f.yaml"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := &fakeAgent{state: formed(), Admin: &tc.admin, move: func(s *nodestatus.Status, _, _ string) error {
+			f := &fakeAgent{state: healthyStatus(), Admin: &tc.admin, move: func(s *nodestatus.Status, _, _ string) error {
 				s.VIPs[0].Epoch++
 				return nil
 			}}
 			ctx := t.Context()
-			if tc.still {
-				ctx = f.timeIsOver(t)
+			if tc.frozen {
+				ctx = f.timeoutContext(t)
 			} else {
-				tc.admin.f = f
+				tc.admin.agent = f
 			}
 			dir, socket := startDaemon(t, f)
 			writeFiles(t, dir)
@@ -250,7 +250,7 @@ func TestAdminCommands(t *testing.T) {
 	}
 }
 
-// snapshotExample is a snapshot as a file has it.
+// snapshotExample returns the contents of a snapshot file.
 func snapshotExample(t *testing.T) string {
 	t.Helper()
 	s := must.Get(api.TakeSnapshot(savedState(), "n1", time.Unix(1e9, 0)))(t)
@@ -272,37 +272,38 @@ func writeFiles(t *testing.T, dir string) {
 // TestApplyReadsInput checks that the configuration reaches the daemon unmodified, also when it is
 // read from a pipe.
 func TestApplyReadsInput(t *testing.T) {
-	a := &adminCommand{applied: changed}
-	_, socket := startDaemon(t, &fakeAgent{state: formed(), Admin: a})
+	a := &fakeAdmin{applied: appliedChange}
+	_, socket := startDaemon(t, &fakeAgent{state: healthyStatus(), Admin: a})
 	root := newRootCommand()
 	root.SetArgs([]string{"apply", "-", "--socket", socket})
 	root.SetIn(strings.NewReader("vips: {}\n"))
 	root.SetOut(&strings.Builder{})
-	if err := root.ExecuteContext(t.Context()); err != nil || len(a.asked) != 1 || a.asked[0] != "vips: {}\n" {
-		t.Errorf("asked for %q, %v", a.asked, err)
+	err := root.ExecuteContext(t.Context())
+	if err != nil || len(a.requests) != 1 || a.requests[0] != "vips: {}\n" {
+		t.Errorf("apply - sent %q and returned %v, want %q and no error", a.requests, err, []string{"vips: {}\n"})
 	}
 }
 
-// TestApplyPromptsBeforeRemovingVIP: on a terminal nothing is changed that takes an address from
-// clients, before somebody has said yes.
+// TestApplyPromptsBeforeRemovingVIP checks that on a terminal, apply asks for confirmation before
+// it makes a change that removes a VIP.
 func TestApplyPromptsBeforeRemovingVIP(t *testing.T) {
-	takes := changed
-	takes.RemovedVIPs = []string{"10.0.0.200"}
+	removesVIP := appliedChange
+	removesVIP.RemovedVIPs = []string{"10.0.0.200"}
 	for name, tc := range map[string]struct {
-		would  api.Applied
-		answer string
-		args   []string
-		orders int // with the trial
-		done   bool
+		result       api.Applied
+		answer       string
+		args         []string
+		wantRequests int // including the dry run
+		wantSuccess  bool
 	}{
-		"no":           {would: takes, answer: "no\n", orders: 1},
-		"yes":          {would: takes, answer: "yes\n", orders: 2, done: true},
-		"--yes":        {would: takes, args: []string{"--yes"}, orders: 1, done: true},
-		"all answered": {would: changed, orders: 2, done: true},
+		"no":             {result: removesVIP, answer: "no\n", wantRequests: 1},
+		"yes":            {result: removesVIP, answer: "yes\n", wantRequests: 2, wantSuccess: true},
+		"--yes":          {result: removesVIP, args: []string{"--yes"}, wantRequests: 1, wantSuccess: true},
+		"no VIP removed": {result: appliedChange, wantRequests: 2, wantSuccess: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := &adminCommand{applied: tc.would}
-			dir, socket := startDaemon(t, &fakeAgent{state: formed(), Admin: a})
+			a := &fakeAdmin{applied: tc.result}
+			dir, socket := startDaemon(t, &fakeAgent{state: healthyStatus(), Admin: a})
 			writeFiles(t, dir)
 			master, slave := openTerminal(t)
 			defer master.Close()
@@ -313,8 +314,10 @@ func TestApplyPromptsBeforeRemovingVIP(t *testing.T) {
 			root.SetIn(slave)
 			root.SetErr(slave)
 			root.SetOut(slave)
-			if err := root.ExecuteContext(t.Context()); (err == nil) != tc.done || len(a.asked) != tc.orders {
-				t.Errorf("%d orders, %v; want %d, done: %v", len(a.asked), err, tc.orders, tc.done)
+			err := root.ExecuteContext(t.Context())
+			if (err == nil) != tc.wantSuccess || len(a.requests) != tc.wantRequests {
+				t.Errorf("apply sent %d requests and returned %v, want %d requests and success = %t",
+					len(a.requests), err, tc.wantRequests, tc.wantSuccess)
 			}
 		})
 	}
@@ -336,9 +339,9 @@ func TestScriptsAreNotPrompted(t *testing.T) {
 	} {
 		for _, command := range []string{"apply", "rollback"} {
 			t.Run(command+" "+name, func(t *testing.T) {
-				a := &adminCommand{applied: changed}
+				a := &fakeAdmin{applied: appliedChange}
 				a.applied.RemovedVIPs = []string{"10.0.0.200"}
-				dir, socket := startDaemon(t, &fakeAgent{state: formed(), Admin: a})
+				dir, socket := startDaemon(t, &fakeAgent{state: healthyStatus(), Admin: a})
 				writeFiles(t, dir)
 				master, slave := openTerminal(t)
 				defer master.Close()
@@ -354,7 +357,7 @@ func TestScriptsAreNotPrompted(t *testing.T) {
 					tc.adjust(root)
 				}
 				if err := root.ExecuteContext(t.Context()); (err != nil) != tc.wantPrompt {
-					t.Errorf("error = %v, want a prompt: %v", err, tc.wantPrompt)
+					t.Errorf("%s returned %v, want an error from a declined prompt = %t", command, err, tc.wantPrompt)
 				}
 			})
 		}
@@ -364,24 +367,26 @@ func TestScriptsAreNotPrompted(t *testing.T) {
 // TestSnapshotFile checks that a saved snapshot is complete, is readable only by its owner, and can
 // be printed without a daemon.
 func TestSnapshotFile(t *testing.T) {
-	dir, socket := startDaemon(t, &fakeAgent{state: formed(), Admin: &adminCommand{}})
+	dir, socket := startDaemon(t, &fakeAgent{state: healthyStatus(), Admin: &fakeAdmin{}})
 	file := filepath.Join(dir, "snap.json")
 	golden(t, "snapshot-save", dir, "snapshot", "save", file, "--socket", socket)
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("mode %v, %v; want 0600", info.Mode(), err)
+		t.Errorf("mode of the snapshot file = %v (error %v), want 0600", info.Mode(), err)
 	}
 	golden(t, "snapshot-print", dir, "snapshot", "print", file)
 	b := must.Get(os.ReadFile(file))(t)
-	wide := must.Get(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().Bytes(b))(t) // as PowerShell saves a text
+	// Windows PowerShell saves text as UTF-16.
+	wide := must.Get(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().Bytes(b))(t)
 	must.Do(t, os.WriteFile(file, wide, 0o600))
 	golden(t, "snapshot-print", dir, "snapshot", "print", file)
-	if code, _, stderr := quorate(t, "snapshot", "save", filepath.Join(dir, "no", "file"), "--socket",
-		socket); code != exitFailed || !strings.Contains(stderr, "no such file") {
-		t.Errorf("exit %d, %q", code, stderr)
+	code, _, stderr := quorate(t, "snapshot", "save", filepath.Join(dir, "no", "file"), "--socket", socket)
+	if code != exitFailed || !strings.Contains(stderr, "no such file") {
+		t.Errorf("snapshot save into a missing directory: exit %d, stderr %q; want exit 1 and \"no such file\"",
+			code, stderr)
 	}
 	left, err := filepath.Glob(filepath.Join(dir, ".*"))
 	if err != nil || len(left) != 0 {
-		t.Errorf("left behind: %q, %v", left, err)
+		t.Errorf("temporary files after snapshot save = %q (error %v), want none", left, err)
 	}
 }
 
@@ -393,7 +398,7 @@ func TestDescribeFaultTolerance(t *testing.T) {
 		5: "tolerates 2 failures",
 	} {
 		if got := describeFaultTolerance(n); !strings.Contains(got, want) {
-			t.Errorf("%d: %q", n, got)
+			t.Errorf("describeFaultTolerance(%d) = %q, want it to contain %q", n, got, want)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func TestCheckWarnsAboutKeepalivedHabits(t *testing.T) {
 	for _, want := range []string{"check.sh (line 2) fails over by stopping keepalived",
 		"the weights can never move this group"} {
 		if code != exitOK || !strings.Contains(stdout, want) {
-			t.Errorf("exit %d, want %q in:\n%s%s", code, want, stdout, stderr)
+			t.Errorf("check: exit %d, want exit 0 and the warning %q; output:\n%s%s", code, want, stdout, stderr)
 		}
 	}
 }
@@ -35,7 +35,7 @@ func TestUnprivilegedContainer(t *testing.T) {
 	key := filepath.Join(dir, "key")
 	file := filepath.Join(dir, "quorate.yaml")
 	if code, _, stderr := quorate(t, "keygen", "--out", key); code != exitOK {
-		t.Fatal(stderr)
+		t.Fatalf("keygen: exit %d, want 0; stderr: %s", code, stderr)
 	}
 	inNamespaces := func(name string, args ...string) (string, error) {
 		cmd := exec.CommandContext(t.Context(), name, args...)
@@ -62,10 +62,12 @@ func TestUnprivilegedContainer(t *testing.T) {
 		out, err := inContainer("bpf", command)
 		if err == nil || !strings.Contains(out, "unprivileged container") ||
 			!strings.Contains(out, "fence: lifetime") || strings.Contains(out, "5.11") {
-			t.Errorf("%s: %v\n%s", command, err, out)
+			t.Errorf("%s with fence: bpf returned %v, want an error that mentions "+
+				"an unprivileged container and fence: lifetime, but not Linux 5.11:\n%s",
+				command, err, out)
 		}
 	}
 	if out, err := inContainer("lifetime", "check"); err != nil {
-		t.Errorf("check with fence: lifetime: %v\n%s", err, out)
+		t.Errorf("check with fence: lifetime failed in an unprivileged container: %v\n%s", err, out)
 	}
 }

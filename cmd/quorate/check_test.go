@@ -22,18 +22,28 @@ import (
 
 func TestCheck(t *testing.T) {
 	for name, tc := range map[string]string{
-		"check": "lease: 200ms\nvips:\n  web: {addresses: [10.0.0.200/24], vrrp: {id: 51}}\n  db: {addresses: [2001:db8::200/64], interface: eth0}\n",
-		// One address is in no network of the host, the other on a device that it lacks.
-		"check-host":    "vips: {web: {addresses: [192.0.2.1/24]}, db: {addresses: [10.0.0.201/24], interface: eth9}}\n",
+		"check": "lease: 200ms\nvips:\n  web: {addresses: [10.0.0.200/24], vrrp: {id: 51}}\n" +
+			"  db: {addresses: [2001:db8::200/64], interface: eth0}\n",
+		// One VIP is outside the host's networks, and the other is on a missing interface.
+		"check-host": "vips: {web: {addresses: [192.0.2.1/24]}, " +
+			"db: {addresses: [10.0.0.201/24], interface: eth9}}\n",
 		"check-witness": "role: witness\nvips: {web: {addresses: [192.0.2.200/24]}}\n",
-		"check-mixed": "vips:\n  web: {addresses: [10.0.0.200/24], vmac: true, vrrp: {id: 51, version: both, password: secret, outranked: hold}}\n" +
+		"check-mixed": "vips:\n" +
+			"  web: {addresses: [10.0.0.200/24], vmac: true, " +
+			"vrrp: {id: 51, version: both, password: secret, outranked: hold}}\n" +
 			"  db: {addresses: [10.0.0.201/24], vrrp: {id: 52, version: 2, unicast: [10.0.0.8, 10.0.0.9]}}\n",
-		"check-reach": "http: 127.0.0.1:7951\nvips:\n  web:\n    addresses: [10.0.0.200/24, {address: 10.0.0.201/24, interface: eth0, scope: link, label: \"eth0:x\", noprefixroute: true}]\n" +
-			"    routes: [{to: default, via: 10.0.0.254, source: 10.0.0.200, table: 100, metric: 5}, {to: 192.0.2.0/24, via: 10.9.0.1, interface: wire, onlink: true}]\n" +
-			"    rules: [{from: 10.0.0.200/32, table: 100, priority: 100}, {to: 192.0.2.0/24, interface: lo, mark: 0x10, table: 254}]\n" +
+		"check-reach": "http: 127.0.0.1:7951\nvips:\n  web:\n" +
+			"    addresses: [10.0.0.200/24, " +
+			"{address: 10.0.0.201/24, interface: eth0, scope: link, label: \"eth0:x\", noprefixroute: true}]\n" +
+			"    routes: [{to: default, via: 10.0.0.254, source: 10.0.0.200, table: 100, metric: 5}, " +
+			"{to: 192.0.2.0/24, via: 10.9.0.1, interface: wire, onlink: true}]\n" +
+			"    rules: [{from: 10.0.0.200/32, table: 100, priority: 100}, " +
+			"{to: 192.0.2.0/24, interface: lo, mark: 0x10, table: 254}]\n" +
 			"    announce: {repeat: 1, refresh: 0}\n    reset_connections: false\n",
-		"check-reach-host": "http: 192.0.2.1:7951\nvips:\n  web:\n    addresses: [{address: 10.0.0.200/24, label: \"eth7:x\"}, {address: 10.0.0.201/24, interface: eth9}]\n" +
-			"    routes: [{to: 192.0.2.0/24, via: 10.9.0.1}, {to: 198.51.100.0/24, interface: eth8}]\n    rules: [{interface: eth6, table: 100}]\n",
+		"check-reach-host": "http: 192.0.2.1:7951\nvips:\n  web:\n" +
+			"    addresses: [{address: 10.0.0.200/24, label: \"eth7:x\"}, {address: 10.0.0.201/24, interface: eth9}]\n" +
+			"    routes: [{to: 192.0.2.0/24, via: 10.9.0.1}, {to: 198.51.100.0/24, interface: eth8}]\n" +
+			"    rules: [{interface: eth6, table: 100}]\n",
 		"check-errors": "lease: 1ms\nleas: 2s\nvips: {web: {addresses: [10.0.0.200], placement: spread}}\n",
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -53,25 +63,26 @@ func TestCheckExample(t *testing.T) {
 	dir := t.TempDir()
 	code, text, stderr := quorate(t, "check", "--example")
 	if code != exitOK || stderr != "" {
-		t.Fatalf("exit %d, %s", code, stderr)
+		t.Fatalf("check --example: exit %d, stderr %q; want exit 0 and empty stderr", code, stderr)
 	}
 	key := filepath.Join(dir, "key")
 	file := filepath.Join(dir, "quorate.yaml")
 	if code, _, stderr := quorate(t, "keygen", "--out", key); code != exitOK {
-		t.Fatal(stderr)
+		t.Fatalf("keygen: exit %d, want 0; stderr: %s", code, stderr)
 	}
-	must.Do(t, os.WriteFile(file,
-		[]byte(strings.Replace(text, "key_file: /etc/quorate/cluster.key", "key_file: "+key, 1)), 0o600))
-	if code, stdout, stderr := quorate(t, "check", file); code != exitOK || strings.Contains(stdout, "warning") ||
-		stderr != "" {
-		t.Errorf("exit %d\n%s%s", code, stdout, stderr)
+	text = strings.Replace(text, "key_file: /etc/quorate/cluster.key", "key_file: "+key, 1)
+	must.Do(t, os.WriteFile(file, []byte(text), 0o600))
+	code, stdout, stderr := quorate(t, "check", file)
+	if code != exitOK || strings.Contains(stdout, "warning") || stderr != "" {
+		t.Errorf("check of the example: exit %d, want exit 0, no warning and empty stderr; output:\n%s%s",
+			code, stdout, stderr)
 	}
 	if code, text, _ := quorate(t, "check", "--json-schema"); code != exitOK || !json.Valid([]byte(text)) {
-		t.Errorf("--json-schema: exit %d\n%s", code, text)
+		t.Errorf("check --json-schema: exit %d, want exit 0 and valid JSON; output:\n%s", code, text)
 	}
 	for _, args := range [][]string{{"check", "--example", "--json-schema"}, {"check", "--example", file}} {
 		if code, stdout, _ := quorate(t, args...); code != exitUsage || stdout != "" {
-			t.Errorf("%q: exit %d, %s", args, code, stdout)
+			t.Errorf("quorate %q: exit %d, stdout %q; want exit 2 and empty stdout", args, code, stdout)
 		}
 	}
 }
@@ -85,10 +96,11 @@ func TestCheckColour(t *testing.T) {
 	_, _, plain := quorate(t, "check", file)
 	_, _, coloured := quorate(t, "check", "--color=always", file)
 	if strings.Contains(plain, "\x1b") || !strings.Contains(coloured, "\x1b[31m       ^^^\x1b[0m") {
-		t.Errorf("plain %q\ncoloured %q", plain, coloured)
+		t.Errorf("check printed %q by default and %q with --color=always, want a red marker only in the latter",
+			plain, coloured)
 	}
 	if got := regexp.MustCompile("\x1b\\[[0-9]*m").ReplaceAllString(coloured, ""); got != plain {
-		t.Errorf("plain %q\nwithout colours %q", plain, got)
+		t.Errorf("check --color=always without its escape sequences = %q, want the plain output %q", got, plain)
 	}
 }
 
@@ -99,7 +111,8 @@ func TestCheckVRRP(t *testing.T) {
 	file := filepath.Join(dir, "quorate.yaml")
 	text := "election: vrrp\nnode: n1\nsocket: " + dir +
 		"/s\nvips:\n  web: {addresses: [10.0.0.200/24], vrrp: {id: 51, priority: {n1: 150, n2: 100}}}\n" +
-		"  db: {addresses: [10.0.0.201/24], preempt: 30s, vrrp: {id: 52}}\n  mail: {addresses: [10.0.0.202/24], preempt: false, vrrp: {id: 53, version: 2}}\n"
+		"  db: {addresses: [10.0.0.201/24], preempt: 30s, vrrp: {id: 52}}\n" +
+		"  mail: {addresses: [10.0.0.202/24], preempt: false, vrrp: {id: 53, version: 2}}\n"
 	must.Do(t, os.WriteFile(file, []byte(text), 0o600))
 	golden(t, "check-vrrp", dir, "check", file)
 	golden(t, "check-vrrp-json", dir, "check", "--json", file)
@@ -117,8 +130,8 @@ func TestCheckKey(t *testing.T) {
 	golden(t, "check-key-none", dir, "check", file)
 }
 
-// TestCheckOnNonNode: on a machine that is no node the file alone counts, and what it leaves to the
-// host is no error.
+// TestCheckOnNonNode checks that on a host that is not a node, only the file is validated.
+// Addresses, interfaces and keys that the host lacks are not errors.
 func TestCheckOnNonNode(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()
@@ -131,8 +144,8 @@ func TestCheckOnNonNode(t *testing.T) {
 	golden(t, "check-elsewhere-json", dir, "check", "--json", file)
 }
 
-// TestCheckWithKeepalivedRunning: an address that the keepalived of this host holds is no error,
-// and that of an unknown program is one.
+// TestCheckWithKeepalivedRunning checks that a VIP that is already on the host is an error, unless
+// a local keepalived holds it.
 func TestCheckWithKeepalivedRunning(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()
@@ -148,21 +161,23 @@ func TestCheckWithKeepalivedRunning(t *testing.T) {
 	conf := filepath.Join(dir, "keepalived.conf")
 	for name, text := range map[string]string{
 		program: "#!/bin/sh\necho up\nread end\n",
-		conf:    "vrrp_instance web {\n interface eth0\n virtual_router_id 51\n virtual_ipaddress {\n 10.0.0.200/24\n }\n}\n",
+		conf: "vrrp_instance web {\n interface eth0\n virtual_router_id 51\n" +
+			" virtual_ipaddress {\n 10.0.0.200/24\n }\n}\n",
 	} {
 		must.Do(t, os.WriteFile(name, []byte(text), 0o700))
 	}
-	look := func(code int, check, doctor string) {
+	expect := func(wantCode int, wantCheck, wantDoctor string) {
 		t.Helper()
-		if got, stdout, stderr := quorate(t, "check", file); got != code || !strings.Contains(stdout+stderr, check) {
-			t.Errorf("check: exit %d, want %d and %q\n%s%s", got, code, check, stdout, stderr)
+		code, stdout, stderr := quorate(t, "check", file)
+		if code != wantCode || !strings.Contains(stdout+stderr, wantCheck) {
+			t.Errorf("check: exit %d, want exit %d and %q; output:\n%s%s", code, wantCode, wantCheck, stdout, stderr)
 		}
-		// How it ends is also a matter of this machine's disk.
-		if _, stdout, _ := quorate(t, "doctor", "--config", file); !strings.Contains(stdout, doctor) {
-			t.Errorf("doctor: want %q\n%s", doctor, stdout)
+		// The exit status of doctor also depends on this machine's disk, so it is not checked.
+		if _, stdout, _ := quorate(t, "doctor", "--config", file); !strings.Contains(stdout, wantDoctor) {
+			t.Errorf("doctor output does not contain %q:\n%s", wantDoctor, stdout)
 		}
 	}
-	look(exitFailed, "is statically configured on this host", "BROKEN  daemon")
+	expect(exitFailed, "is statically configured on this host", "BROKEN  daemon")
 
 	cmd := exec.Command(program, "-f", conf)
 	in, err := cmd.StdinPipe()
@@ -175,9 +190,10 @@ func TestCheckWithKeepalivedRunning(t *testing.T) {
 		_, err = out.Read(make([]byte, 3))
 	}
 	must.Do(t, err)
-	look(exitOK, "keepalived holds 10.0.0.200/24 on eth0, so", "NOTE  keepalived  n1: keepalived manages 10.0.0.200")
-	if in.Close(); cmd.Wait() == nil {
-		t.Error("read(1) did not see the end of its input")
+	expect(exitOK, "keepalived holds 10.0.0.200/24 on eth0, so", "NOTE  keepalived  n1: keepalived manages 10.0.0.200")
+	in.Close()
+	if cmd.Wait() == nil {
+		t.Error("the fake keepalived exited with 0 after its stdin was closed, want a failure from read(1)")
 	}
 }
 
@@ -186,7 +202,7 @@ func TestCheckWithKeepalivedRunning(t *testing.T) {
 func TestCheckWitness(t *testing.T) {
 	enterNetns(t)
 	dir := t.TempDir()
-	w, end := runWitness(t, filepath.Join(dir, "witness"), netip.MustParseAddrPort("10.0.0.1:7960"))
+	w, stop := runWitness(t, filepath.Join(dir, "witness"), netip.MustParseAddrPort("10.0.0.1:7960"))
 	file := configure(t, dir, "witness: "+w.Token().String()+"\n")
 	check := func(want string) {
 		t.Helper()
@@ -197,15 +213,17 @@ func TestCheckWitness(t *testing.T) {
 			return regexp.MustCompile(want).MatchString(stdout)
 		})
 		if code != exitOK || stderr != "" || !regexp.MustCompile(want).MatchString(stdout) {
-			t.Errorf("exit %d, want %s\n%s%s", code, want, stdout, stderr)
+			t.Errorf("check: exit %d, want exit 0, empty stderr and stdout matching %s; output:\n%s%s",
+				code, want, stdout, stderr)
 		}
 	}
 	check(`(?m)^witness 10.0.0.1:7960: one-way latency \S+ ms; minimum lease \S+ ms$`)
 	if served := w.Clusters(); len(served) != 0 {
-		t.Errorf("the witness serves %v", served)
+		t.Errorf("after check, the witness serves the clusters %v, want none", served)
 	}
-	end()
-	check(`(?s)^note: could not measure the latency to the witness: connect to the witness at 10.0.0.1:7960: .*refused.*this lease allows a one-way latency of up to 41.6 ms\n`)
+	stop()
+	check(`(?s)^note: could not measure the latency to the witness: connect to the witness at 10.0.0.1:7960: ` +
+		`.*refused.*this lease allows a one-way latency of up to 41.6 ms\n`)
 }
 
 func TestCheckNoFile(t *testing.T) {
@@ -216,31 +234,33 @@ func TestCheckNoFile(t *testing.T) {
 func TestKeygen(t *testing.T) {
 	code, stdout, _ := quorate(t, "keygen")
 	if _, err := peerlink.ParseKeys([]byte(stdout)); code != exitOK || err != nil {
-		t.Errorf("exit %d, %v", code, err)
+		t.Errorf("keygen: exit %d, ParseKeys(output) = %v; want exit 0 and a valid key", code, err)
 	}
 	dir := t.TempDir()
 	path := filepath.Join(dir, "key")
 	if code, stdout, stderr := quorate(t, "keygen", "--out", path); code != exitOK || stdout+stderr != "" {
-		t.Errorf("exit %d, %q, %q", code, stdout, stderr)
+		t.Errorf("keygen --out: exit %d, stdout %q, stderr %q; want exit 0 and no output", code, stdout, stderr)
 	}
 	info, err := os.Stat(path)
 	if err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("mode %v, %v", info.Mode(), err)
+		t.Errorf("mode of the key file = %v (error %v), want 0600", info.Mode(), err)
 	}
 	before, err := peerlink.LoadKeys(path)
 	must.Do(t, err)
-	// The nodes that run with it would be cut off.
+	// Overwriting the key would disconnect the nodes that use it.
 	if code, _, stderr := quorate(t, "keygen", "--out", path); code != exitFailed ||
 		!strings.Contains(stderr, "refusing to overwrite it") {
-		t.Errorf("over an old one: exit %d, %q", code, stderr)
+		t.Errorf("keygen --out with an existing key: exit %d, stderr %q; want exit 1 and a refusal to overwrite it",
+			code, stderr)
 	}
 	if code, _, stderr := quorate(t, "keygen", "--out", path, "--if-missing"); code != exitOK || stderr != "" {
-		t.Errorf("--if-missing over an old one: exit %d, %q", code, stderr)
+		t.Errorf("keygen --if-missing with an existing key: exit %d, stderr %q; want exit 0 and empty stderr",
+			code, stderr)
 	}
 	if code, _, _ := quorate(t, "keygen", "--if-missing"); code != exitUsage {
-		t.Errorf("--if-missing without --out: exit %d", code)
+		t.Errorf("keygen --if-missing without --out: exit %d, want %d", code, exitUsage)
 	}
 	if after, err := peerlink.LoadKeys(path); err != nil || !slices.Equal(after, before) {
-		t.Errorf("the old key was changed: %v", err)
+		t.Errorf("the existing key is different or unreadable after keygen (error %v), want it unchanged", err)
 	}
 }

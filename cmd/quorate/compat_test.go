@@ -16,31 +16,32 @@ import (
 )
 
 var recordNames = flag.String("record", "",
-	"have TestCLICompatibility write the names of this version to `file`, for a release")
+	"make TestCLICompatibility record the commands, flags and JSON fields in `file`, for a release")
 
-// TestCLICompatibility: scripts that were written against a release find its commands, their flags,
-// and the fields of their JSON.
+// TestCLICompatibility checks that the commands, flags and JSON fields of every earlier release
+// still exist, so that scripts keep working.
 func TestCLICompatibility(t *testing.T) {
-	now := names(t)
+	current := cliNames(t)
 	if *recordNames != "" {
-		must.Do(t, os.WriteFile(*recordNames, []byte(strings.Join(now, "\n")+"\n"), 0o644))
+		must.Do(t, os.WriteFile(*recordNames, []byte(strings.Join(current, "\n")+"\n"), 0o644))
 	}
 	files, err := filepath.Glob("../../tests/compat/testdata/*/written/names.txt")
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no names: %v", err)
+		t.Fatalf("found no names.txt of an earlier release (error %v), want at least one", err)
 	}
 	for _, file := range files {
 		text := must.Get(os.ReadFile(file))(t)
 		for name := range strings.Lines(string(text)) {
-			if name = strings.TrimSpace(name); !slices.Contains(now, name) {
-				t.Errorf("%s: there is no `%s` any more", file, name)
+			name = strings.TrimSpace(name)
+			if !slices.Contains(current, name) {
+				t.Errorf("%s: `%s` existed in that release but is missing now", file, name)
 			}
 		}
 	}
 }
 
-// names returns each command with each of its flags and with each field that it can print.
-func names(t *testing.T) (all []string) {
+// cliNames returns all commands, their flags and the JSON fields that they can print.
+func cliNames(t *testing.T) (all []string) {
 	t.Helper()
 	eachCommand(func(c *cobra.Command) {
 		all = append(all, c.CommandPath())
@@ -53,7 +54,7 @@ func names(t *testing.T) (all []string) {
 	})
 	files, err := filepath.Glob(filepath.Join(schemas, "*.schema.json"))
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no schemas: %v", err)
+		t.Fatalf("found no schemas in %s (error %v), want at least one", schemas, err)
 	}
 	for _, file := range files {
 		text := must.Get(os.ReadFile(file))(t)
@@ -80,7 +81,8 @@ func fieldsOf(schema any, path string) (all []string) {
 				continue
 			}
 			for name, field := range fields {
-				all = append(append(all, path+"."+name), fieldsOf(field, path+"."+name)...)
+				all = append(all, path+"."+name)
+				all = append(all, fieldsOf(field, path+"."+name)...)
 			}
 		}
 	}

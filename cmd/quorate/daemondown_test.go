@@ -11,34 +11,39 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestHeadlineWithoutDaemon: where the daemon does not run, the first line says why.
+// TestHeadlineWithoutDaemon checks that the first line of the status explains why the daemon is not
+// running.
 func TestHeadlineWithoutDaemon(t *testing.T) {
-	begins := func(t *testing.T, file, line, more, do string) {
+	checkHeadline := func(t *testing.T, file, prefix, detail, fix string) {
 		t.Helper()
-		before := defaultConfig
-		socket := defaultSocket
-		defaultConfig, defaultSocket = file, t.TempDir()+"/s"
+		savedConfig := defaultConfig
+		savedSocket := defaultSocket
+		defaultConfig = file
+		defaultSocket = t.TempDir() + "/s"
 		_, out, _ := quorate(t, "status")
-		defaultConfig = before
-		defaultSocket = socket
+		defaultConfig = savedConfig
+		defaultSocket = savedSocket
 		first, rest, _ := strings.Cut(out, "\n")
-		if !strings.HasPrefix(first, line) || !strings.Contains(first, more) ||
-			!strings.HasPrefix(rest, "  fix: "+do+"\n") {
-			t.Errorf("it says\n%s\nand should begin with\n%s … %s\n  fix: %s", out, line, more, do)
+		if !strings.HasPrefix(first, prefix) || !strings.Contains(first, detail) ||
+			!strings.HasPrefix(rest, "  fix: "+fix+"\n") {
+			t.Errorf("status printed\n%s\nwant it to begin with\n%s … %s\n  fix: %s", out, prefix, detail, fix)
 		}
 	}
 	t.Run("a host that was never set up", func(t *testing.T) {
-		begins(t, t.TempDir()+"/quorate.yaml", "OUTAGE: this host is not set up as a node: missing ", "quorate.yaml",
+		checkHeadline(t, t.TempDir()+"/quorate.yaml",
+			"OUTAGE: this host is not set up as a node: missing ", "quorate.yaml",
 			"run quorate init to create a cluster, or quorate init --join TOKEN to join one")
 	})
-	t.Run("other commands there", func(t *testing.T) {
-		before := defaultConfig
-		socket := defaultSocket
-		defaultConfig, defaultSocket = t.TempDir()+"/quorate.yaml", t.TempDir()+"/s"
+	t.Run("other commands on such a host", func(t *testing.T) {
+		savedConfig := defaultConfig
+		savedSocket := defaultSocket
+		defaultConfig = t.TempDir() + "/quorate.yaml"
+		defaultSocket = t.TempDir() + "/s"
 		defer func() {
-			defaultConfig = before
-			defaultSocket = socket
+			defaultConfig = savedConfig
+			defaultSocket = savedSocket
 		}()
+		want := notANodeMessage + defaultConfig + "; " + becomeNodeHint
 		for _, args := range [][]string{
 			{"doctor"},
 			{"members"},
@@ -47,18 +52,18 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 			{"init", "--invite"},
 			{"shadow", "--for", "1s"},
 		} {
-			if code, _, errs := quorate(t, args...); code != exitFailed ||
-				!strings.Contains(errs, notANodeMessage+defaultConfig+"; "+becomeNodeHint) {
-				t.Errorf("%v: code %d, and %s", args, code, errs)
+			if code, _, stderr := quorate(t, args...); code != exitFailed || !strings.Contains(stderr, want) {
+				t.Errorf("quorate %v: exit %d, stderr %q; want exit 1 and %q", args, code, stderr, want)
 			}
 		}
-		if _, _, errs := quorate(t, "members", "--socket", defaultSocket); !strings.Contains(errs,
-			"does not exist: is the daemon running?") {
-			t.Errorf("with a socket that the user names: %s", errs)
+		want = "does not exist: is the daemon running?"
+		if _, _, stderr := quorate(t, "members", "--socket", defaultSocket); !strings.Contains(stderr, want) {
+			t.Errorf("members with an explicit --socket: stderr = %q, want it to contain %q", stderr, want)
 		}
 	})
 	t.Run("a file with an error", func(t *testing.T) {
-		begins(t, configure(t, t.TempDir(), "leese: 1s\n"), "OUTAGE: the daemon is not running and cannot start: ",
+		checkHeadline(t, configure(t, t.TempDir(), "leese: 1s\n"),
+			"OUTAGE: the daemon is not running and cannot start: ",
 			"leese: unknown key; did you mean lease?",
 			"correct the error, then systemctl start quorate")
 	})
@@ -69,9 +74,10 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 		run := exec.Command("setpriv", "--bounding-set", "-net_admin,-sys_admin", os.Args[0], "run", "--config", file)
 		run.Env = append(os.Environ(), exampleRoot+"="+dir)
 		if out, err := run.CombinedOutput(); err == nil || strings.Contains(string(out), "lifetime") {
-			t.Errorf("it ended with %v, and says\n%s", err, out)
+			t.Errorf("run without capabilities returned %v, want an error that does not suggest fence: lifetime:\n%s",
+				err, out)
 		}
-		begins(t, file, "OUTAGE: the daemon is not running; it exited with: ", "run it as root",
+		checkHeadline(t, file, "OUTAGE: the daemon is not running; it exited with: ", "run it as root",
 			"correct the error, then systemctl start quorate")
 	})
 	t.Run("an address that keepalived holds here", func(t *testing.T) {
@@ -83,7 +89,7 @@ func TestHeadlineWithoutDaemon(t *testing.T) {
 			err = netlink.AddrAdd(eth0, vip)
 		}
 		must.Do(t, err)
-		begins(t, configure(t, t.TempDir(), ""),
+		checkHeadline(t, configure(t, t.TempDir(), ""),
 			"OUTAGE: the daemon is not running, and another program holds 10.0.0.200/24 on eth0", "",
 			"if that program is keepalived: systemctl stop keepalived, then systemctl start quorate")
 	})

@@ -50,10 +50,11 @@ as much as it can; README.txt in the archive lists the missing files. Secrets ar
 			})
 			name := cmp.Or(output, r.FileName())
 			summaryOut := cmd.OutOrStdout()
-			err := error(nil)
+			var err error
 			if output == "-" {
-				name, summaryOut, err = "the archive", cmd.ErrOrStderr(),
-					writeOutput(cmd.OutOrStdout(), string(r.Archive))
+				name = "the archive"
+				summaryOut = cmd.ErrOrStderr()
+				err = writeOutput(cmd.OutOrStdout(), string(r.Archive))
 			} else {
 				err = durable.Replace(name, r.Archive, 0o600)
 			}

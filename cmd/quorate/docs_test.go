@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// manual returns the pages that people read, by their paths.
+// manual returns the text of each page of the documentation, keyed by path.
 func manual(t *testing.T) map[string]string {
 	t.Helper()
 	pages := map[string]string{}
@@ -32,9 +32,10 @@ func manual(t *testing.T) map[string]string {
 
 var (
 	codeInText = regexp.MustCompile("(?s)```.*?\n```|`[^`\n]+`")
-	// ourCommand is a command line of quorate's within code: at the beginning, or behind a prompt,
-	// another command or a shell's sign.
-	ourCommand = regexp.MustCompile("(?m)(?:^|`|[#$&|(] |sudo |quorate\\d |/quorate -- |host +)quorate ([a-z-][^`|#;&>)\n]*)")
+	// quorateCommand matches a quorate command line in code: at the start of a line, or after a
+	// prompt, another command or a shell operator.
+	quorateCommand = regexp.MustCompile(
+		"(?m)(?:^|`|[#$&|(] |sudo |quorate\\d |/quorate -- |host +)quorate ([a-z-][^`|#;&>)\n]*)")
 )
 
 // TestManual checks that every command line in the manual uses an existing command, with valid
@@ -43,7 +44,7 @@ func TestManual(t *testing.T) {
 	count := 0
 	for page, text := range manual(t) {
 		for _, code := range codeInText.FindAllString(text, -1) {
-			for _, m := range ourCommand.FindAllStringSubmatch(code, -1) {
+			for _, m := range quorateCommand.FindAllStringSubmatch(code, -1) {
 				count++
 				root := newRootCommand()
 				root.InitDefaultCompletionCmd()
@@ -51,20 +52,20 @@ func TestManual(t *testing.T) {
 				if err == nil {
 					err = cmd.ParseFlags(rest)
 				}
-				// A text may name a command without its arguments.
+				// The text may name a command without its arguments.
 				if args := cmd.Flags().Args(); err == nil && len(args) > 0 {
 					err = cmd.ValidateArgs(args)
 				}
-				// Or a flag at the end without its value.
+				// It may also end with a flag that lacks its value.
 				var valueless *pflag.ValueRequiredError
 				if err != nil && !errors.Is(err, pflag.ErrHelp) && !errors.As(err, &valueless) {
-					t.Errorf("%s: quorate %s: %v", page, m[1], err)
+					t.Errorf("%s: `quorate %s` is not a valid command line: %v", page, m[1], err)
 				}
 			}
 		}
 	}
 	if count < 150 {
-		t.Errorf("only %d commands were found", count)
+		t.Errorf("found %d command lines in the manual, want at least 150", count)
 	}
 }
 
@@ -74,41 +75,44 @@ func TestGoInstall(t *testing.T) {
 	tier.Long(t)
 	m := regexp.MustCompile(`(?m)^go install (\S+)@latest$`).FindStringSubmatch(manual(t)["../../docs/install.md"])
 	if m == nil {
-		t.Fatal("docs/install.md does not say how to install by go install")
+		t.Fatal("docs/install.md has no line of the form `go install PACKAGE@latest`")
 	}
 	dir := t.TempDir()
 	install := exec.Command("go", "install", m[1])
-	install.Env = append(os.Environ(), "GOBIN="+dir, "CGO_ENABLED=0") // with it, as the race detector has it, all would be compiled once more
+	// Without CGO_ENABLED=0, a run under the race detector would compile everything again.
+	install.Env = append(os.Environ(), "GOBIN="+dir, "CGO_ENABLED=0")
 	if out, err := install.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("go install %s failed: %v\n%s", m[1], err, out)
 	}
-	if out, err := exec.Command(filepath.Join(dir, "quorate"), "version").CombinedOutput(); err != nil ||
-		!strings.HasPrefix(string(out), "quorate ") {
-		t.Errorf("quorate version: %v: %s", err, out)
+	out, err := exec.Command(filepath.Join(dir, "quorate"), "version").CombinedOutput()
+	if err != nil || !strings.HasPrefix(string(out), "quorate ") {
+		t.Errorf("installed quorate version: error %v, output %q; want no error and the prefix \"quorate \"", err, out)
 	}
 }
 
-// TestDocumentedJSON runs the jq examples in docs/commands.md on command output recorded by other tests.
+// TestDocumentedJSON runs the jq examples in docs/commands.md on command output recorded by other
+// tests.
 func TestDocumentedJSON(t *testing.T) {
-	examples := regexp.MustCompile(`(?m)^quorate (\w+) --json.*? \| (jq .*)$`).FindAllStringSubmatch(manual(t)["../../docs/commands.md"],
-		-1)
+	jqExample := regexp.MustCompile(`(?m)^quorate (\w+) --json.*? \| (jq .*)$`)
+	examples := jqExample.FindAllStringSubmatch(manual(t)["../../docs/commands.md"], -1)
 	if len(examples) < 5 {
-		t.Errorf("there are only %d examples", len(examples))
+		t.Errorf("found %d jq examples in docs/commands.md, want at least 5", len(examples))
 	}
 	if _, err := exec.LookPath("jq"); err != nil {
 		t.Skip("needs jq (apt-get install jq)")
 	}
 	for _, e := range examples {
 		jq := exec.Command("sh", "-c", e[2])
-		jq.Stdin = strings.NewReader(printed(t, e[1]))
+		jq.Stdin = strings.NewReader(recordedJSON(t, e[1]))
 		if out, err := jq.CombinedOutput(); err != nil {
-			t.Errorf("%s: %v: %s", e[0], err, out)
+			t.Errorf("the example `%s` failed: %v\n%s", e[0], err, out)
 		}
 	}
 }
 
-// printed returns what a command printed: for a release if that was kept, else in another test.
-func printed(t *testing.T, command string) string {
+// recordedJSON returns the JSON output of a command: that of an earlier release if it was recorded,
+// and otherwise that of a golden file.
+func recordedJSON(t *testing.T, command string) string {
 	if b, err := os.ReadFile("../../tests/compat/testdata/add7414/" + command + ".json"); err == nil {
 		return string(b)
 	}

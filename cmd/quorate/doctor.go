@@ -35,8 +35,9 @@ changed, and test packets use addresses that belong to no host. If the daemon is
 only this host is inspected.
 
 The exit code is 1 if a finding would break a failover. Notes and warnings do not affect it.`,
-		Example: "  quorate doctor\n  quorate doctor --node n2\n  quorate doctor --json | jq '.findings[] | select(.severity == \"broken\")'",
-		Args:    noArgs,
+		Example: "  quorate doctor\n  quorate doctor --node n2\n" +
+			"  quorate doctor --json | jq '.findings[] | select(.severity == \"broken\")'",
+		Args: noArgs,
 	}, daemonCommand[doctor.Report]{
 		request: func(ctx context.Context, client *api.Client, _ []string) (doctor.Report, error) {
 			if err := doctor.ValidateProbeDuration(measure); err != nil {

@@ -48,12 +48,12 @@ milliseconds:
 
 If no running node saw the outage begin, the time is a lower bound and is marked "at least". See
 docs/monitoring.md for details.`,
-		Example: "  quorate events\n  quorate events -n 5 --group web\n  quorate events --since 1h --json | jq '.events[].reason'",
-		Args:    noArgs,
+		Example: "  quorate events\n  quorate events -n 5 --group web\n" +
+			"  quorate events --since 1h --json | jq '.events[].reason'",
+		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if q.since < 0 || q.last < 0 {
-				return usageErrorf("--since and -n must not be negative, got %s and %d",
-					q.since, q.last)
+				return usageErrorf("--since and -n must not be negative, got %s and %d", q.since, q.last)
 			}
 			client, err := t.newClient()
 			if err != nil {

@@ -14,13 +14,13 @@ import (
 	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
 
-// A storied agent has a history.
-type storied struct {
+// An eventsAdmin is an api.Admin that implements only Events.
+type eventsAdmin struct {
 	api.Admin
-	tell func(after uint64) (api.Events, error)
+	events func(after uint64) (api.Events, error)
 }
 
-func (s *storied) Events(after uint64) (api.Events, error) { return s.tell(after) }
+func (a *eventsAdmin) Events(after uint64) (api.Events, error) { return a.events(after) }
 
 func number(ms float64) *float64 { return &ms }
 
@@ -34,8 +34,8 @@ func phases(detected, elected, waited, bound, announced float64) *api.Phases {
 	}
 }
 
-// story is one event of each kind.
-func story() []api.Event {
+// sampleEvents returns one event of each kind.
+func sampleEvents() []api.Event {
 	at := func(second int) time.Time { return time.Date(2025, 11, 22, 21, 54, second, 512_000_000, time.Local) }
 	return []api.Event{
 		{Index: 2, At: at(0), Kind: "formed", Revision: 1},
@@ -94,7 +94,7 @@ func story() []api.Event {
 	}
 }
 
-func behind(after uint64, index uint64, all []api.Event) api.Events {
+func eventsAfter(after uint64, index uint64, all []api.Event) api.Events {
 	out := api.Events{Index: index, Events: []api.Event{}}
 	for _, e := range all {
 		if max(e.Index, e.Updated) > after {
@@ -106,7 +106,9 @@ func behind(after uint64, index uint64, all []api.Event) api.Events {
 
 func TestEventsCommand(t *testing.T) {
 	dir, socket := startDaemon(t, &fakeAgent{
-		Admin: &storied{tell: func(after uint64) (api.Events, error) { return behind(after, 19, story()), nil }},
+		Admin: &eventsAdmin{events: func(after uint64) (api.Events, error) {
+			return eventsAfter(after, 19, sampleEvents()), nil
+		}},
 	})
 	golden(t, "events", dir, "events", "--socket", socket)
 	golden(t, "events-last", dir, "events", "--socket", socket, "-n", "3", "--group", "web")
@@ -129,47 +131,48 @@ func TestEventsCommand(t *testing.T) {
       },
       "outage_ms": 45006`
 	if code != exitOK || stderr != "" || !strings.Contains(stdout, want) || strings.Contains(stdout, `"index": 10`) {
-		t.Errorf("exit %d, %s%s", code, stdout, stderr)
+		t.Errorf("events --json -n 1: exit %d, output:\n%s%s\nwant exit 0, empty stderr and only the last event, with\n%s",
+			code, stdout, stderr, want)
 	}
-	if code, _, stderr := quorate(t, "events", "-n", "-1", "--socket", socket); code != exitUsage ||
-		!strings.Contains(stderr, "must not be negative") {
-		t.Errorf("exit %d, %s", code, stderr)
+	code, _, stderr = quorate(t, "events", "-n", "-1", "--socket", socket)
+	if code != exitUsage || !strings.Contains(stderr, "must not be negative") {
+		t.Errorf("events -n -1: exit %d, stderr %q; want exit 2 and \"must not be negative\"", code, stderr)
 	}
 }
 
-// follow runs events -f against a daemon that fails once, and returns the lines until it is told to
-// end.
-func follow(t *testing.T, flags ...string) []string {
+// followEventLines runs events -f against a daemon that fails once, interrupts it after the last
+// event, and returns the lines that it printed.
+func followEventLines(t *testing.T, flags ...string) []string {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	var mu sync.Mutex
-	asked := 0
-	failed := 0
-	agent := &storied{tell: func(after uint64) (api.Events, error) {
+	requests := 0
+	failures := 0
+	agent := &eventsAdmin{events: func(after uint64) (api.Events, error) {
 		mu.Lock()
 		defer mu.Unlock()
-		asked++
+		requests++
 		switch {
-		case asked == 1:
-			return behind(after, 5, story()[:3]), nil
-		case failed == 0:
-			failed++
+		case requests == 1:
+			return eventsAfter(after, 5, sampleEvents()[:3]), nil
+		case failures == 0:
+			failures++
 			return api.Events{}, errors.New("restarting")
 		case after != 5 && after != 19:
-			t.Errorf("asked for what is behind %d", after)
+			t.Errorf("events -f requested the events after index %d, want 5 or 19", after)
 		case after == 19:
 			cancel()
 		}
-		return behind(after, 19, story()), nil
+		return eventsAfter(after, 19, sampleEvents()), nil
 	}}
 	_, socket := startDaemon(t, &fakeAgent{Admin: agent})
-	var out, problems syncbuf.Buffer
-	if code := execute(ctx, append([]string{"events", "-f", "-n", "1", "--socket", socket, "--group", "web"}, flags...),
-		&out, &problems); code != exitOK {
-		t.Errorf("exit %d", code)
+	var out, stderr syncbuf.Buffer
+	args := append([]string{"events", "-f", "-n", "1", "--socket", socket, "--group", "web"}, flags...)
+	if code := execute(ctx, args, &out, &stderr); code != exitOK {
+		t.Errorf("events -f after an interrupt: exit %d, want 0", code)
 	}
-	if got := problems.String(); got != "quorate: events: restarting; retrying\n" {
-		t.Errorf("on stderr: %q", got)
+	if got, want := stderr.String(), "quorate: events: restarting; retrying\n"; got != want {
+		t.Errorf("events -f: stderr = %q, want %q", got, want)
 	}
 	return strings.Split(strings.TrimSpace(out.String()), "\n")
 }
@@ -177,13 +180,14 @@ func follow(t *testing.T, flags ...string) []string {
 // TestEventsFollow checks that -f resumes at the same index when a failed daemon responds again,
 // and exits when it is interrupted.
 func TestEventsFollow(t *testing.T) {
-	lines := follow(t)
+	lines := followEventLines(t)
 	if len(lines) != 4 || !strings.Contains(lines[0], "nobody → n1") || !strings.Contains(lines[1], "n1 → n2") ||
 		!strings.Contains(lines[2], "stays on n2") {
-		t.Errorf("%q", lines)
+		t.Errorf("events -f printed %q, want 4 lines, of which the first three say nobody → n1, n1 → n2 and stays on n2",
+			lines)
 	}
-	lines = follow(t, "--json")
+	lines = followEventLines(t, "--json")
 	if len(lines) != 4 || slices.ContainsFunc(lines, func(l string) bool { return !json.Valid([]byte(l)) }) {
-		t.Errorf("as JSON: %q", lines)
+		t.Errorf("events -f --json printed %q, want 4 lines of valid JSON", lines)
 	}
 }

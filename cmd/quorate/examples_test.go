@@ -26,8 +26,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
 
-// exampleRoot names the directory that stands for / when the tests run this program as
-// quorate itself.
+// exampleRoot is the environment variable that makes the test binary act as quorate. Its value is
+// the directory that replaces / in the default paths.
 const exampleRoot = "QUORATE_TEST_ROOT"
 
 func TestMain(m *testing.M) {
@@ -45,7 +45,7 @@ func TestMain(m *testing.M) {
 // An example is one line of a help text.
 type example struct{ command, line string }
 
-// examples are those of all commands; a command without one fails the test.
+// examples returns the examples of all commands. A command without one fails the test.
 func examples(t *testing.T) []example {
 	t.Helper()
 	root := newRootCommand()
@@ -68,27 +68,29 @@ func examples(t *testing.T) []example {
 	return out
 }
 
-// endless are the commands that go on until they are told to end, each with what tells it.
-var endless = map[string]func(*exampleRun){
-	"quorate run":     (*exampleRun).untilServed,
-	"quorate shadow":  (*exampleRun).untilShadowServed,
-	"quorate watch":   (*exampleRun).onTerminal,
-	"quorate witness": (*exampleRun).untilLine,
+// longRunning maps each command that runs until it is stopped to a function that runs and stops it.
+var longRunning = map[string]func(*exampleRun){
+	"quorate run":     (*exampleRun).runDaemon,
+	"quorate shadow":  (*exampleRun).runShadow,
+	"quorate watch":   (*exampleRun).runWatch,
+	"quorate witness": (*exampleRun).runWitness,
 }
 
-// refusing are the examples that are to fail, with what they say.
-var refusing = map[string]string{
+// failingExamples maps each example that is expected to fail to a part of its error message.
+var failingExamples = map[string]string{
 	"quorate recover --config /etc/quorate/quorate.yaml": "nothing was changed",
 	"quorate try --move web":                             "without a terminal",
-	// The host is a node already.
+	"quorate serve-invitation /etc/quorate/quorate.yaml": "the join token is empty",
+	"quorate witness --token":                            "no witness has run",
+	"quorate witness list":                               "no witness is running",
+	"quorate witness forget shop":                        "no witness is running",
+
+	// The host is already a node.
 	"quorate init": "already exists",
-	"quorate init --peers 10.0.0.2,10.0.0.3 --vip 10.0.0.200/24":                                                                         "already exists",
-	"quorate init --join 10.0.0.1:7952/H5xPpN5l9MTV4yCFGXzFcWlHRqKTrHpV --witness":                                                       "already exists",
-	"quorate serve-invitation /etc/quorate/quorate.yaml":                                                                                 "the join token is empty",
-	"quorate init --peers 10.0.0.2 --vip 10.0.0.200/24 --witness 198.51.100.7:7950/copdsqhgjnkjc4rardm2bv2bmiaqeayeaudaocajbifqy6jodxyq": "already exists",
-	"quorate witness --token":     "no witness has run",
-	"quorate witness list":        "no witness is running",
-	"quorate witness forget shop": "no witness is running",
+	"quorate init --peers 10.0.0.2,10.0.0.3 --vip 10.0.0.200/24":                   "already exists",
+	"quorate init --join 10.0.0.1:7952/H5xPpN5l9MTV4yCFGXzFcWlHRqKTrHpV --witness": "already exists",
+	"quorate init --peers 10.0.0.2 --vip 10.0.0.200/24 " +
+		"--witness 198.51.100.7:7950/copdsqhgjnkjc4rardm2bv2bmiaqeayeaudaocajbifqy6jodxyq": "already exists",
 }
 
 // TestExamples runs every example in the help texts unmodified in a shell, against a daemon with a
@@ -97,34 +99,34 @@ func TestExamples(t *testing.T) {
 	for _, e := range examples(t) {
 		t.Run(e.line, func(t *testing.T) {
 			r := newExampleRun(t, e)
-			for command, end := range endless {
-				if _, refuses := refusing[e.line]; !refuses &&
-					(e.line == command || strings.HasPrefix(e.line, command+" ")) {
-					end(r)
+			want, mustFail := failingExamples[e.line]
+			for command, runAndStop := range longRunning {
+				if !mustFail && (e.line == command || strings.HasPrefix(e.line, command+" ")) {
+					runAndStop(r)
 					return
 				}
 			}
 			out, err := r.cmd.CombinedOutput()
-			if want, refuses := refusing[e.line]; refuses {
-				if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != exitFailed ||
-					!strings.Contains(string(out), want) {
-					t.Errorf("%v, %s; want exit 1 and %q", err, out, want)
+			if mustFail {
+				var exit *exec.ExitError
+				if !errors.As(err, &exit) || exit.ExitCode() != exitFailed || !strings.Contains(string(out), want) {
+					t.Errorf("%s: error %v, output %q; want exit 1 and %q", e.line, err, out, want)
 				}
 				return
 			}
 			if err != nil {
-				t.Errorf("%v\n%s", err, out)
+				t.Errorf("the example `%s` failed: %v\n%s", e.line, err, out)
 			}
 		})
 	}
 }
 
-// An exampleRun is one example with the world round it.
+// An exampleRun is the command of one example, with the files and the daemon that it needs.
 type exampleRun struct {
 	t      *testing.T
 	root   string
 	socket string
-	stop   func() // the daemon
+	stop   func() // stops the daemon
 	cmd    *exec.Cmd
 }
 
@@ -136,26 +138,26 @@ func newExampleRun(t *testing.T, e example) *exampleRun {
 		}
 	}
 	r := &exampleRun{t: t, root: t.TempDir()}
-	if e.command == "quorate shadow" { // whose socket has a longer path than the kernel takes in there
+	if e.command == "quorate shadow" { // its socket path in t.TempDir would exceed the kernel's limit
 		var err error
 		if r.root, err = os.MkdirTemp("", "q"); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = os.RemoveAll(r.root) })
 	}
-	work := r.folder("work")
-	bin := r.folder("bin")
-	r.folder("etc/bash_completion.d")
-	r.folder("var/backups")
-	config := r.folder("etc/quorate") + "/quorate.yaml"
-	r.socket = filepath.Join(r.folder("run/quorate"), "quorate.sock")
+	work := r.mkdir("work")
+	bin := r.mkdir("bin")
+	r.mkdir("etc/bash_completion.d")
+	r.mkdir("var/backups")
+	config := r.mkdir("etc/quorate") + "/quorate.yaml"
+	r.socket = filepath.Join(r.mkdir("run/quorate"), "quorate.sock")
 	switch {
 	case strings.HasPrefix(e.command, "quorate recover"):
-		file, _ := lostNode(t, fsm.Node{ID: fsm.InstanceID{2}, Name: "n2", Address: nobody, Role: fsm.Member},
-			fsm.Node{ID: fsm.InstanceID{3}, Name: "n3", Address: nobody, Role: fsm.Member})
+		file, _ := lostNode(t, fsm.Node{ID: fsm.InstanceID{2}, Name: "n2", Address: unusedAddr, Role: fsm.Member},
+			fsm.Node{ID: fsm.InstanceID{3}, Name: "n3", Address: unusedAddr, Role: fsm.Member})
 		r.rename(file, config)
 	default:
-		enterNetns(t) // check and run look at devices
+		enterNetns(t) // check and run inspect the interfaces
 		file := configure(t, r.root, "")
 		text := must.Get(os.ReadFile(file))(t)
 		r.write(config, strings.ReplaceAll(string(text), r.root+"/s\n", r.socket+"\n"))
@@ -170,12 +172,11 @@ func newExampleRun(t *testing.T, e example) *exampleRun {
 	r.write(r.root+"/var/backups/quorate.json", snapshotExample(t))
 	self := must.Get(os.Executable())(t)
 	must.Do(t, os.Symlink(self, filepath.Join(bin, "quorate")))
-	line := strings.NewReplacer(" /etc/", " "+r.root+"/etc/", "=/etc/", "="+r.root+"/etc/", " /var/",
-		" "+r.root+"/var/").Replace(e.line)
-	r.cmd = exec.Command("sh", "-c", line)
+	reroot := strings.NewReplacer(" /etc/", " "+r.root+"/etc/", "=/etc/", "="+r.root+"/etc/", " /var/", " "+r.root+"/var/")
+	r.cmd = exec.Command("sh", "-c", reroot.Replace(e.line))
 	r.cmd.Dir = work
-	r.cmd.Env = append(os.Environ(), exampleRoot+"="+r.root, "PATH="+bin+":"+os.Getenv("PATH"), "TERM=xterm",
-		"COLUMNS=")
+	r.cmd.Env = append(os.Environ(),
+		exampleRoot+"="+r.root, "PATH="+bin+":"+os.Getenv("PATH"), "TERM=xterm", "COLUMNS=")
 	return r
 }
 
@@ -188,7 +189,7 @@ const keepalivedExample = `vrrp_instance web {
 }
 `
 
-func (r *exampleRun) folder(name string) string {
+func (r *exampleRun) mkdir(name string) string {
 	r.t.Helper()
 	dir := filepath.Join(r.root, name)
 	must.Do(r.t, os.MkdirAll(dir, 0o755))
@@ -206,10 +207,11 @@ func (r *exampleRun) rename(from, to string) {
 	must.Do(r.t, os.Rename(from, to))
 }
 
-// serve has a cluster of three answer on the default socket, which does as it is told.
+// serve starts a fake daemon of a three-node cluster on the default socket. It accepts all
+// commands.
 func (r *exampleRun) serve() {
-	a := &adminCommand{applied: changed, explain: webExplained}
-	f := &fakeAgent{state: formed(), Admin: a, move: func(s *nodestatus.Status, _, node string) error {
+	a := &fakeAdmin{applied: appliedChange, explain: webExplained}
+	f := &fakeAgent{state: healthyStatus(), Admin: a, move: func(s *nodestatus.Status, _, node string) error {
 		s.VIPs[0].Owner = node
 		s.VIPs[0].Epoch = 18
 		s.VIPs[0].State = "backup"
@@ -220,56 +222,60 @@ func (r *exampleRun) serve() {
 			s.VIPs[i].Held = false
 		}
 	}}
-	a.f, f.vrrp, f.try = f, mixed(), survived
+	a.agent = f
+	f.vrrp = mixedVRRP()
+	f.try = passedDrill
 	r.stop = serveOn(r.t, f, r.socket)
 }
 
-// untilServed starts a daemon, and has it end when it serves.
-func (r *exampleRun) untilServed() { r.untilServedOn(r.socket) }
+// runDaemon starts a daemon, and stops it once its socket accepts connections.
+func (r *exampleRun) runDaemon() { r.runUntilListening(r.socket) }
 
-// untilShadowServed does it with a shadow, whose socket is another.
-func (r *exampleRun) untilShadowServed() { r.untilServedOn(r.socket + ".shadow") }
+// runShadow is like runDaemon for a shadow daemon, which has its own socket.
+func (r *exampleRun) runShadow() { r.runUntilListening(r.socket + ".shadow") }
 
-func (r *exampleRun) untilServedOn(socket string) {
+func (r *exampleRun) runUntilListening(socket string) {
 	var out bytes.Buffer
-	r.cmd.Args[2] = "exec " + r.cmd.Args[2] // so that the signal is for it
+	r.cmd.Args[2] = "exec " + r.cmd.Args[2] // so that the command receives the signal, not the shell
 	r.cmd.Stdout = &out
 	r.cmd.Stderr = &out
 	must.Do(r.t, r.cmd.Start())
 	served := false
-	for deadline := time.Now().Add(eventually.Slack); !served &&
-		time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
+	deadline := time.Now().Add(eventually.Slack)
+	for !served && time.Now().Before(deadline) {
 		if conn, err := net.Dial("unix", socket); err == nil {
 			served = true
 			conn.Close()
 		}
+		time.Sleep(5 * time.Millisecond)
 	}
 	if err := errors.Join(r.cmd.Process.Signal(syscall.SIGTERM), r.cmd.Wait()); err != nil || !served {
-		r.t.Errorf("served: %t, %v\n%s", served, err, out.String())
+		r.t.Errorf("daemon accepted a connection = %t, error after SIGTERM = %v; want true and nil; output:\n%s",
+			served, err, out.String())
 	}
 }
 
-// untilLine starts a witness, and has it end when it has printed its line.
-func (r *exampleRun) untilLine() {
-	r.cmd.Args[2] = "exec " + r.cmd.Args[2] // so that the signal is for it
+// runWitness starts a witness, and stops it once it has printed its token.
+func (r *exampleRun) runWitness() {
+	r.cmd.Args[2] = "exec " + r.cmd.Args[2] // so that the command receives the signal, not the shell
 	out, err := r.cmd.StdoutPipe()
 	if err == nil {
 		err = r.cmd.Start()
 	}
 	must.Do(r.t, err)
-	said := bufio.NewReader(out)
+	stdout := bufio.NewReader(out)
 	line := ""
 	for err == nil && !strings.Contains(line, ":7950/") {
-		line, err = said.ReadString('\n')
+		line, err = stdout.ReadString('\n')
 	}
 	if err := errors.Join(err, r.cmd.Process.Signal(syscall.SIGTERM), r.cmd.Wait()); err != nil {
-		r.t.Errorf("it printed no line, or did not end well: %v", err)
+		r.t.Errorf("the witness did not print its token or did not exit cleanly on SIGTERM: %v", err)
 	}
 }
 
-// onTerminal runs a command on a terminal of its own until it shows the groups, makes
-// that smaller, and types q.
-func (r *exampleRun) onTerminal() {
+// runWatch runs the command on its own terminal until it shows the groups, then shrinks the
+// terminal and types q.
+func (r *exampleRun) runWatch() {
 	seen, master := r.startOnTerminal()
 	seen.wait(r.t, "database", 1)
 	resize(r.t, master, 40, 24)
@@ -277,23 +283,23 @@ func (r *exampleRun) onTerminal() {
 		r.t.Fatal(err)
 	}
 	if err := r.cmd.Wait(); err != nil {
-		r.t.Errorf("%v\n%q", err, seen.String())
+		r.t.Errorf("watch exited with %v after q, want exit 0; terminal output:\n%q", err, seen.String())
 	}
 }
 
-func (r *exampleRun) startOnTerminal() (*screenText, *os.File) {
+func (r *exampleRun) startOnTerminal() (*terminalOutput, *os.File) {
 	master, slave := openTerminal(r.t)
 	r.t.Cleanup(func() { master.Close() })
 	resize(r.t, master, 80, 24)
-	r.cmd.Args[2] = "exec " + r.cmd.Args[2] // so that signals are for it
+	r.cmd.Args[2] = "exec " + r.cmd.Args[2] // so that the command receives signals, not the shell
 	r.cmd.Stdin = slave
 	r.cmd.Stdout = slave
 	r.cmd.Stderr = slave
 	r.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	must.Do(r.t, r.cmd.Start())
 	slave.Close()
-	seen := &screenText{}
-	go func() { _, _ = io.Copy(seen, master) }() // ends with the terminal
+	seen := &terminalOutput{}
+	go func() { _, _ = io.Copy(seen, master) }() // returns when the terminal is closed
 	return seen, master
 }
 
@@ -304,29 +310,30 @@ func TestWatchOnTerminal(t *testing.T) {
 	seen, _ := r.startOnTerminal()
 	seen.wait(t, "OK: all VIPs are up", 1)
 	r.stop()
-	// The terminal is sent only what changes: "DISCONNECTED: the daemon at … gives no answer" may
-	// be there before, if it was just asked.
+	// Only changes are sent to the terminal. If a request was in progress when the daemon stopped,
+	// a different DISCONNECTED message may appear first.
 	seen.wait(t, "DISCONNECTED: socket", 1)
 	seen.wait(t, "is the daemon running?", 1)
 	r.serve()
 	seen.wait(t, "OK: all VIPs are up", 2)
 	if err := errors.Join(r.cmd.Process.Signal(syscall.SIGTERM), r.cmd.Wait()); err != nil {
-		t.Errorf("%v\n%q", err, seen.String())
+		t.Errorf("watch exited with %v after SIGTERM, want exit 0; terminal output:\n%q", err, seen.String())
 	}
-	seen.wait(t, "\x1b[?1049l", 1) // the end of the alternate screen
+	seen.wait(t, "\x1b[?1049l", 1) // leaves the alternate screen
 }
 
-// A screenText is what was written to a terminal.
-type screenText struct{ syncbuf.Buffer }
+// A terminalOutput collects the output on a terminal.
+type terminalOutput struct{ syncbuf.Buffer }
 
-// wait returns when a text was written so many times.
-func (s *screenText) wait(t *testing.T, want string, times int) {
+// wait blocks until want has been written the given number of times.
+func (o *terminalOutput) wait(t *testing.T, want string, times int) {
 	t.Helper()
-	for deadline := time.Now().Add(eventually.Slack); strings.Count(s.String(),
-		want) < times; time.Sleep(5 * time.Millisecond) {
+	deadline := time.Now().Add(eventually.Slack)
+	for strings.Count(o.String(), want) < times {
 		if time.Now().After(deadline) {
-			t.Fatalf("it does not show %q: %q", want, s.String())
+			t.Fatalf("timed out waiting for the terminal to show %q %d times; output: %q", want, times, o.String())
 		}
+		time.Sleep(5 * time.Millisecond)
 	}
 }
 
@@ -334,7 +341,7 @@ func openTerminal(t *testing.T) (master, slave *os.File) {
 	t.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
-		t.Skip("there are no terminals to be had here:", err)
+		t.Skip("cannot open a pseudo-terminal:", err)
 	}
 	fd := int(master.Fd())
 	n, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)

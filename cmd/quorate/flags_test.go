@@ -10,7 +10,7 @@ import (
 func TestVersionFlag(t *testing.T) {
 	_, want, _ := quorate(t, "version")
 	if code, got, stderr := quorate(t, "--version"); code != exitOK || got != want {
-		t.Errorf("--version: exit %d, %q, %s; want %q", code, got, stderr, want)
+		t.Errorf("quorate --version: exit %d, stdout %q, stderr %q; want exit 0 and %q", code, got, stderr, want)
 	}
 }
 
@@ -21,11 +21,11 @@ func TestWitnessFlagAliases(t *testing.T) {
 	must.Do(t, c.ParseFlags([]string{"--most", "7", "--line", "--renew-line"}))
 	for name, want := range map[string]string{"max-clusters": "7", "token": "true", "renew-token": "true"} {
 		if got := c.Flag(name).Value.String(); got != want {
-			t.Errorf("--%s is %s, want %s", name, got, want)
+			t.Errorf("after parsing the old flag names, --%s = %s, want %s", name, got, want)
 		}
 	}
 	if usage := c.Flags().FlagUsages(); strings.Contains(usage, "--most") || strings.Contains(usage, "--line") {
-		t.Errorf("the help lists an alias:\n%s", usage)
+		t.Errorf("the help lists --most or --line, want these aliases hidden:\n%s", usage)
 	}
 }
 
@@ -35,6 +35,7 @@ func TestCheckDefaultFile(t *testing.T) {
 	t.Cleanup(func() { defaultConfig = previous })
 	defaultConfig = configure(t, t.TempDir(), "")
 	if code, stdout, stderr := quorate(t, "check"); code != exitOK || !strings.Contains(stdout, "ok: "+defaultConfig) {
-		t.Errorf("exit %d:\n%s%s", code, stdout, stderr)
+		t.Errorf("check without a file: exit %d, want exit 0 and \"ok: %s\"; output:\n%s%s",
+			code, defaultConfig, stdout, stderr)
 	}
 }

@@ -41,11 +41,11 @@ the command exits; "quorate release" removes it.`,
 			ready := func() { _, _ = daemon.SdNotify(false, daemon.SdNotifyReady) }
 			// Report readiness to systemd even on failure, so that dependent units do not wait.
 			defer ready()
-			l, err := guard.Load(file, cfg)
+			blocklist, err := guard.Load(file, cfg)
 			if err != nil {
 				return err
 			}
-			return guard.EnforceUntilDaemonStarts(ctx, l, ready)
+			return guard.EnforceUntilDaemonStarts(ctx, blocklist, ready)
 		},
 	}
 	c.Flags().StringVar(&file, "config", file, "configuration file")

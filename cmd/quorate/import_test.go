@@ -10,14 +10,14 @@ import (
 	"github.com/quorate/quorate/tests/testutil/samples"
 )
 
-// importDir has the files of two nodes.
+// importDir returns a directory with the keepalived configurations of two nodes.
 func importDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	for node, priority := range map[string]string{"n1": "150", "n2": "100"} {
-		text := "global_defs { vrrp_version 3 }\ninclude more/*.conf\nvrrp_instance web {\n  interface eth0\n  virtual_router_id 51\n  priority " +
-			priority +
-			"\n  @n2 nopreempt\n  virtual_ipaddress {\n    10.0.0.200/24\n  }\n}\n"
+		text := "global_defs { vrrp_version 3 }\ninclude more/*.conf\n" +
+			"vrrp_instance web {\n  interface eth0\n  virtual_router_id 51\n  priority " + priority + "\n" +
+			"  @n2 nopreempt\n  virtual_ipaddress {\n    10.0.0.200/24\n  }\n}\n"
 		must.Do(t, os.MkdirAll(filepath.Join(dir, node, "more"), 0o755))
 		must.Do(t, os.WriteFile(filepath.Join(dir, node, "keepalived.conf"), []byte(text), 0o644))
 		must.Do(t, os.WriteFile(filepath.Join(dir, node, "more", "balancer.conf"),
@@ -34,8 +34,8 @@ func TestImport(t *testing.T) {
 	for name, args := range map[string][]string{
 		"import":      {n1, n2, peers, "--cluster", "edge"},
 		"import-node": {n1, n2, peers, "--node", "n2"},
-		"import-witness": {n1, n2, "--peers=n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3", "--node", "n3", "--vrrp-priority",
-			"50"},
+		"import-witness": {n1, n2, "--peers=n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3", "--node", "n3",
+			"--vrrp-priority", "50"},
 		"import-priority": {n1, n2, peers, "--election", "vrrp", "--vrrp-priority", "50"},
 		"import-vrrp":     {"--election", "vrrp", "a=" + n1, "b=" + n2, "--config-id", "n2"},
 		"import-strict":   {n1, n2, peers, "--strict"},
@@ -60,15 +60,16 @@ func TestImportStrict(t *testing.T) {
 	must.Do(t, os.CopyFS(dir, samples.Read(t, "../../internal/keepalived/testdata")))
 	pairs, err := filepath.Glob(filepath.Join(dir, "common-*.n1.conf"))
 	if err != nil || len(pairs) < 10 {
-		t.Fatalf("%d pairs of files, %v", len(pairs), err)
+		t.Fatalf("found %d pairs of sample files (error %v), want at least 10", len(pairs), err)
 	}
 	for _, n1 := range pairs {
 		n2 := strings.Replace(n1, ".n1.", ".n2.", 1)
-		code, stdout, stderr := quorate(t, "import", "--strict", "n1="+n1, "n2="+n2, "--peers",
-			"192.0.2.11,192.0.2.12,192.0.2.13")
+		code, stdout, stderr := quorate(t, "import", "--strict", "n1="+n1, "n2="+n2,
+			"--peers", "192.0.2.11,192.0.2.12,192.0.2.13")
 		if code != exitOK || !strings.HasSuffix(stderr, "# on every node, alongside keepalived\n") ||
 			strings.Contains(stdout, "next:") {
-			t.Errorf("%s: exit %d\n%s%s", n1, code, stdout, stderr)
+			t.Errorf("import --strict %s: exit %d, want exit 0 and the next steps on stderr only; output:\n%s%s",
+				n1, code, stdout, stderr)
 		}
 	}
 }
@@ -82,16 +83,16 @@ func TestImportIsChecked(t *testing.T) {
 		filepath.Join(dir, "n2", "keepalived.conf"),
 		"--peers", "10.0.0.1,10.0.0.2,10.0.0.3")
 	if code != exitOK {
-		t.Fatalf("exit %d: %s", code, stderr)
+		t.Fatalf("import: exit %d, want 0; stderr: %s", code, stderr)
 	}
 	key := filepath.Join(dir, "key")
 	if code, _, stderr := quorate(t, "keygen", "--out", key); code != exitOK {
-		t.Fatal(stderr)
+		t.Fatalf("keygen: exit %d, want 0; stderr: %s", code, stderr)
 	}
 	file := filepath.Join(dir, "quorate.yaml")
 	must.Do(t, os.WriteFile(file, []byte(strings.Replace(stdout, "/etc/quorate/cluster.key", key, 1)), 0o644))
 	if code, stdout, stderr := quorate(t, "check", file); code != exitOK {
-		t.Errorf("exit %d\n%s%s", code, stdout, stderr)
+		t.Errorf("check of the imported file: exit %d, want 0; output:\n%s%s", code, stdout, stderr)
 	}
 }
 
@@ -104,6 +105,7 @@ func TestImportChecksClusterLimits(t *testing.T) {
 	must.Do(t, os.WriteFile(file, []byte(text), 0o644))
 	code, stdout, stderr := quorate(t, "import", "n1="+file, "--peers", "10.0.0.1,10.0.0.2,10.0.0.3")
 	if code != 1 || !strings.Contains(stdout, "10.1.32.128/32") || !strings.Contains(stderr, "has 4097 addresses") {
-		t.Errorf("exit %d, %d bytes written\n%.1000s", code, len(stdout), stderr)
+		t.Errorf("import of 4097 VIPs: exit %d, %d bytes on stdout; want exit 1, all VIPs on stdout and the count on stderr:\n%.1000s",
+			code, len(stdout), stderr)
 	}
 }

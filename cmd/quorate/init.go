@@ -70,7 +70,8 @@ removes its data directory, the cluster key and the configuration file. It refus
 the node is in a cluster with other nodes.`,
 		Example: "  quorate init\n" +
 			"  quorate init --peers 10.0.0.2,10.0.0.3 --vip 10.0.0.200/24\n" +
-			"  quorate init --peers 10.0.0.2 --vip 10.0.0.200/24 --witness 198.51.100.7:7950/copdsqhgjnkjc4rardm2bv2bmiaqeayeaudaocajbifqy6jodxyq\n" +
+			"  quorate init --peers 10.0.0.2 --vip 10.0.0.200/24 " +
+			"--witness 198.51.100.7:7950/copdsqhgjnkjc4rardm2bv2bmiaqeayeaudaocajbifqy6jodxyq\n" +
 			"  quorate init --join 10.0.0.1:7952/H5xPpN5l9MTV4yCFGXzFcWlHRqKTrHpV --witness",
 		Args: func(cmd *cobra.Command, args []string) error {
 			// Allow positional arguments here, because the shell splits a token that contains
@@ -80,40 +81,48 @@ the node is in a cluster with other nodes.`,
 			}
 			return noArgs(cmd, args)
 		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := o.validateFlags(cmd, args); err != nil {
-				return err
-			}
-			// The processes that init starts have a different working directory.
-			path, err := filepath.Abs(o.file)
-			if err != nil {
-				return fmt.Errorf("resolve the path %s: %w", o.file, err)
-			}
-			o.file = path
-			if o.joinToken != "" {
-				o.joinToken += strings.Join(args, "")
-			} else if o.witness == witnessFlagNoValue {
-				o.witness = strings.Join(args, "")
-			}
-			switch {
-			case o.undo:
-				return o.undoInit(cmd)
-			case o.invite:
-				cfg, err := config.Load(o.file)
-				if err != nil {
-					return err
-				}
-				return o.issueJoinToken(cmd, cfg)
-			}
-			if err := setup.CheckUninitialized(o.file, config.DefaultDataDir); err != nil {
-				return err
-			}
-			if o.joinToken != "" {
-				return o.joinCluster(cmd)
-			}
-			return o.initFirstNode(cmd)
-		},
+		RunE: o.run,
 	}
+	o.addFlags(c)
+	return c
+}
+
+// run carries out the mode of `quorate init` that the flags select.
+func (o *initOptions) run(cmd *cobra.Command, args []string) error {
+	if err := o.validateFlags(cmd, args); err != nil {
+		return err
+	}
+	// The processes that init starts have a different working directory.
+	path, err := filepath.Abs(o.file)
+	if err != nil {
+		return fmt.Errorf("resolve the path %s: %w", o.file, err)
+	}
+	o.file = path
+	if o.joinToken != "" {
+		o.joinToken += strings.Join(args, "")
+	} else if o.witness == witnessFlagNoValue {
+		o.witness = strings.Join(args, "")
+	}
+	switch {
+	case o.undo:
+		return o.undoInit(cmd)
+	case o.invite:
+		cfg, err := config.Load(o.file)
+		if err != nil {
+			return err
+		}
+		return o.issueJoinToken(cmd, cfg)
+	}
+	if err := setup.CheckUninitialized(o.file, config.DefaultDataDir); err != nil {
+		return err
+	}
+	if o.joinToken != "" {
+		return o.joinCluster(cmd)
+	}
+	return o.initFirstNode(cmd)
+}
+
+func (o *initOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&o.Cluster, "cluster", "", "name of the cluster (default prod)")
 	f.StringVar(&o.Node, "node", "", "name of this node (default the host name)")
@@ -133,7 +142,6 @@ the node is in a cluster with other nodes.`,
 	f.Var(durationFlag(&o.tokenTTL, 15*time.Minute), "valid", "how long the join token is valid")
 	f.BoolVar(&o.noStart, "no-start", false, "write the files and do not start the daemon")
 	f.StringVar(&o.file, "config", o.file, "configuration file to write")
-	return c
 }
 
 // makeValueOptional gives a flag the value placeholder if it is used without one. The placeholder
@@ -197,8 +205,8 @@ func (o *initOptions) initFirstNode(cmd *cobra.Command) error {
 			return errors.New("nothing was written: cannot prompt without a terminal; use --peers with the " +
 				"addresses of the other nodes, or " + setup.NoneAnswer + ", and --vip with the virtual IP address")
 		}
-		if err := o.Prompt(cmd.InOrStdin(), cmd.OutOrStdout(),
-			setup.HostNetwork{Links: links, LocalAddrs: localAddrs, RouteSource: setup.RouteSource}); err != nil {
+		network := setup.HostNetwork{Links: links, LocalAddrs: localAddrs, RouteSource: setup.RouteSource}
+		if err := o.Prompt(cmd.InOrStdin(), cmd.OutOrStdout(), network); err != nil {
 			return err
 		}
 	}
@@ -281,7 +289,7 @@ func (o *initOptions) issueJoinToken(cmd *cobra.Command, cfg *config.Config) err
 	if err != nil {
 		return err
 	}
-	hosts := slicesx.Map(missing, func(o netip.AddrPort) string { return o.Addr().String() })
+	hosts := slicesx.Map(missing, func(peer netip.AddrPort) string { return peer.Addr().String() })
 	arg := token.String()
 	if strings.Contains(arg, "[") { // some shells treat the brackets of an IPv6 address as a glob
 		arg = "'" + arg + "'"
@@ -344,15 +352,13 @@ func checkCanLeave(ctx context.Context, cfg *config.Config) error {
 	client := api.NewClient(cfg.Socket, version)
 	defer client.Close()
 	st, err := client.Status(ctx)
+	isOtherNode := func(m nodestatus.MemberStatus) bool { return m.Address != cfg.Address.String() }
 	switch {
 	case errors.Is(err, api.ErrNoDaemon):
 		return nil
 	case err != nil:
 		return fmt.Errorf("cannot determine whether this node is in a cluster; stop the daemon first: %w", err)
-	case st.State != nodestatus.NodeRemoved &&
-		slices.ContainsFunc(st.Members, func(m nodestatus.MemberStatus) bool {
-			return m.Address != cfg.Address.String()
-		}):
+	case st.State != nodestatus.NodeRemoved && slices.ContainsFunc(st.Members, isOtherNode):
 		return fmt.Errorf("%s is in cluster %s with other nodes. To remove it, first run `quorate remove %[1]s` on "+
 			"another node; to delete the whole cluster, first stop quorate on all nodes", cfg.Node, cfg.Cluster)
 	}
@@ -374,8 +380,8 @@ func (o *initOptions) undoInit(cmd *cobra.Command) error {
 	}
 	_, err = stale.Remove(cfg, false, warningPrinter(cmd))
 	if errors.Is(err, raftnode.ErrLocked) {
-		return fmt.Errorf("no file was removed: a daemon that `quorate init` did not start is running with %s; stop it and retry",
-			o.file)
+		return fmt.Errorf("no file was removed: a daemon that `quorate init` did not start is running with %s; "+
+			"stop it and retry", o.file)
 	}
 	if err != nil {
 		return fmt.Errorf("no file was removed: %w", err)

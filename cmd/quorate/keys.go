@@ -47,12 +47,13 @@ command again to finish it. Requires root.`,
 func renderKeys(p *termui.Page, all []api.NodeKeys) {
 	rows := termui.NewTable("NODE", "PRIMARY", "SECONDARY", "")
 	for _, n := range all {
-		sends := "-"
-		accepts := "-"
+		primary := "-"
+		secondary := "-"
 		if len(n.Keys) > 0 {
-			sends, accepts = n.Keys[0], cmp.Or(humanize.Join(n.Keys[1:]), "-")
+			primary = n.Keys[0]
+			secondary = cmp.Or(humanize.Join(n.Keys[1:]), "-")
 		}
-		rows.Add(n.Node, sends, accepts, n.Problem)
+		rows.Add(n.Node, primary, secondary, n.Problem)
 	}
 	p.AddTable(rows)
 }

@@ -28,7 +28,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew; the diff is the review")
+var update = flag.Bool("update", false, "rewrite the golden files and schemas")
 
 // quorate runs a command line.
 func quorate(t *testing.T, args ...string) (code int, stdout, stderr string) {
@@ -38,8 +38,8 @@ func quorate(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	return code, out.String(), err.String()
 }
 
-// golden runs a command line and compares all that came of it with a file in
-// testdata. What differs from run to run is replaced: dir by DIR, and times taken.
+// golden runs a command line and compares its output and exit status with a file in testdata.
+// Values that vary between runs, such as dir and durations, are replaced by placeholders.
 func golden(t *testing.T, name, dir string, args ...string) {
 	t.Helper()
 	goldenIn(t.Context(), t, name, dir, args...)
@@ -47,23 +47,23 @@ func golden(t *testing.T, name, dir string, args ...string) {
 
 func goldenIn(ctx context.Context, t *testing.T, name, dir string, args ...string) {
 	t.Helper()
-	var out, errors strings.Builder
-	code := execute(ctx, args, &out, &errors)
-	stdout := out.String()
-	stderr := errors.String()
-	stdout = strings.ReplaceAll(stdout, "\x1b", "ESC") // so that colours can be read
+	var out, errOut strings.Builder
+	code := execute(ctx, args, &out, &errOut)
+	stdout := strings.ReplaceAll(out.String(), "\x1b", "ESC") // makes colors readable
+	stderr := errOut.String()
 	got := fmt.Sprintf("$ quorate %s\n%s", strings.Join(args, " "), stdout)
 	if stderr != "" {
 		got += "--- stderr\n" + stderr
 	}
 	got += fmt.Sprintf("--- exit %d\n", code)
-	got = strings.ReplaceAll(strings.ReplaceAll(got, dir, "DIR"), version, "dev") // whatever the next release is called
+	got = strings.ReplaceAll(got, dir, "DIR")
+	got = strings.ReplaceAll(got, version, "dev") // keeps the files independent of the release
 	got = regexp.MustCompile(`in \d+ ms`).ReplaceAllString(got, "in N ms")
 	got = regexp.MustCompile(`open for \d\S+ m?s`).ReplaceAllString(got, "open for TIME")
 	got = regexp.MustCompile(`(FENCE|TIME) +(EXPIRES|in )`).ReplaceAllString(got, "$1  $2")
 	got = regexp.MustCompile(`in (1h|59m|2m0s|1m59s)\S*`).ReplaceAllString(got, "in TIME")
 	got = regexp.MustCompile(`"took_ms": \d+`).ReplaceAllString(got, `"took_ms": N`)
-	// By the kernel.
+	// The attachment type depends on the kernel version.
 	got = regexp.MustCompile(`(fence bpf \(|"fence_attached": ")(tcx|clsact)`).ReplaceAllString(got, "${1}KIND")
 	goldenText(t, name, got)
 }
@@ -77,11 +77,11 @@ func goldenText(t *testing.T, name, got string) {
 	}
 	want := must.Get(os.ReadFile(file))(t)
 	if d := cmp.Diff(string(want), got); d != "" {
-		t.Errorf("%s (-want +got)\n%s", file, d)
+		t.Errorf("output differs from %s (-want +got):\n%s", file, d)
 	}
 }
 
-// A fakeAgent is a node behind a real socket.
+// A fakeAgent is a fake daemon that is served on a real socket.
 type fakeAgent struct {
 	api.Admin
 	mu      sync.Mutex
@@ -89,12 +89,16 @@ type fakeAgent struct {
 	move    func(s *nodestatus.Status, group, node string) error // may change the state
 	release func(s *nodestatus.Status)
 	vrrp    api.VRRP
-	report  doctor.Report // of the doctor; zero: nothing is wrong
+	report  doctor.Report // the result of Doctor; if zero, a report without findings
 	try     func(api.TryRequest) (api.TryReport, error)
-	next    []func(s *nodestatus.Status)                     // changes of the state, one before each later status
-	over    func()                                           // ends the command once it has seen what they led to; nil: it ends by itself
-	looks   int                                              // at that
-	live    func(context.Context) (nodestatus.Status, error) // of a real node, in place of the state
+
+	// next holds changes to state. Each call of Status applies one.
+	next []func(s *nodestatus.Status)
+	// expire, if set, is called when the command has polled the final state 10 times.
+	expire func()
+	polls  int // calls of Status since next became empty
+	// live, if set, returns the status of a real node instead of state.
+	live func(context.Context) (nodestatus.Status, error)
 }
 
 func (f *fakeAgent) Status(ctx context.Context) (nodestatus.Status, error) {
@@ -106,10 +110,13 @@ func (f *fakeAgent) Status(ctx context.Context) (nodestatus.Status, error) {
 	if len(f.next) > 0 {
 		f.next[0](&f.state)
 		f.next = f.next[1:]
-	} else if f.looks++; f.over != nil && f.looks == 10 {
-		f.over()
+	} else {
+		f.polls++
+		if f.expire != nil && f.polls == 10 {
+			f.expire()
+		}
 	}
-	s := f.state // the answer is written while others change the state: it shares nothing with it
+	s := f.state // deep copy: the response is encoded while other calls change the state
 	s.Members = slices.Clone(s.Members)
 	s.VIPs = append([]nodestatus.VIPStatus{}, s.VIPs...)
 	return s, nil
@@ -127,7 +134,7 @@ func (f *fakeAgent) Doctor(context.Context, api.DoctorRequest) (doctor.Report, e
 
 func (f *fakeAgent) Try(_ context.Context, req api.TryRequest, _ string) (api.TryReport, error) {
 	if f.try == nil {
-		return api.TryReport{}, errors.New("the test expects no fault")
+		return api.TryReport{}, errors.New("unexpected call of Try")
 	}
 	return f.try(req)
 }
@@ -136,7 +143,7 @@ func (f *fakeAgent) Move(_ context.Context, group, node string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.move == nil {
-		return errors.New("the test expects no move")
+		return errors.New("unexpected call of Move")
 	}
 	return f.move(&f.state, group, node)
 }
@@ -149,11 +156,11 @@ func (f *fakeAgent) Release() {
 	}
 }
 
-// timeIsOver returns a context for a command whose --timeout is over when it has looked at the
-// daemon a few times, however long that takes on this machine.
-func (f *fakeAgent) timeIsOver(t *testing.T) context.Context {
-	ctx, end := context.WithCancelCause(t.Context())
-	f.over = func() { end(errTimeout) }
+// timeoutContext returns a context that simulates the expiry of --timeout after the command has
+// polled the daemon a few times, regardless of the speed of this machine.
+func (f *fakeAgent) timeoutContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithCancelCause(t.Context())
+	f.expire = func() { cancel(errTimeout) }
 	return ctx
 }
 
@@ -166,7 +173,7 @@ func startDaemon(t *testing.T, f *fakeAgent) (dir, socket string) {
 	return dir, socket
 }
 
-// serveOn serves the agent on a socket until stop, or the test's end.
+// serveOn serves the agent on a socket until stop is called or the test ends.
 func serveOn(t *testing.T, f *fakeAgent, socket string) (stop func()) {
 	t.Helper()
 	s := must.Get(api.Listen(socket, f, api.Options{Version: version, Log: slog.New(slog.DiscardHandler)}))(t)
@@ -180,8 +187,8 @@ const (
 	instance3 = "23456789abcdef0123456789abcdef01"
 )
 
-// formed is a healthy cluster of three as n1 sees it, which owns web.
-func formed() nodestatus.Status {
+// healthyStatus returns the status of n1, which owns web in a healthy three-node cluster.
+func healthyStatus() nodestatus.Status {
 	return nodestatus.Status{
 		Cluster:       "prod",
 		ClusterID:     "fedcba9876543210fedcba9876543210",
@@ -261,20 +268,20 @@ func formed() nodestatus.Status {
 	}
 }
 
-// enterNetns puts the test's thread, which ends with the test, into a network
-// namespace of its own with a device eth0 that has 10.0.0.1/24.
+// enterNetns moves the test's thread into a new network namespace, in which the interface eth0 has
+// the address 10.0.0.1/24.
 func enterNetns(t *testing.T) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, to make a network namespace; run: sudo go test")
 	}
-	runtime.LockOSThread() // for good
+	runtime.LockOSThread() // never unlocked, so that the thread exits with the test
 	must.Do(t, unix.Unshare(unix.CLONE_NEWNET))
 	must.Do(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "eth0"}, PeerName: "wire"}))
 	for _, name := range []string{"lo", "wire", "eth0"} {
 		l, err := netlink.LinkByName(name)
 		if err == nil && name != "lo" {
-			const none = 1 // IN6_ADDR_GEN_MODE_NONE: link-local addresses would come at any moment
+			const none = 1 // IN6_ADDR_GEN_MODE_NONE: link-local addresses would appear asynchronously
 			err = netlink.LinkSetIP6AddrGenMode(l, none)
 		}
 		if err == nil {
@@ -290,19 +297,20 @@ func enterNetns(t *testing.T) {
 	}
 }
 
-// configure writes a configuration that fits enterNetns, with other lines after
-// it, and a key. All paths are in dir.
+// configure writes a key and a configuration that matches enterNetns, with more appended to it. All
+// paths are in dir.
 func configure(t *testing.T, dir, more string) (file string) {
 	t.Helper()
 	key := filepath.Join(dir, "key")
 	if code, _, stderr := quorate(t, "keygen", "--out", key); code != exitOK {
-		t.Fatal(stderr)
+		t.Fatalf("keygen: exit %d, want 0; stderr: %s", code, stderr)
 	}
 	file = filepath.Join(dir, "quorate.yaml")
 	if !strings.Contains(more, "vips:") {
 		more += "vips: {web: {addresses: [10.0.0.200/24], interface: eth0}}\n"
 	}
-	text := fmt.Sprintf("cluster: prod\nnode: n1\naddress: 10.0.0.1:7950\npeers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]\n"+
+	text := fmt.Sprintf("cluster: prod\nnode: n1\naddress: 10.0.0.1:7950\n"+
+		"peers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]\n"+
 		"key_file: %s\ndata_dir: %s\nsocket: %s\n%s", key, filepath.Join(dir, "data"), filepath.Join(dir, "s"), more)
 	must.Do(t, os.WriteFile(file, []byte(text), 0o600))
 	return file
@@ -346,7 +354,7 @@ func TestUsage(t *testing.T) {
 	} {
 		code, stdout, stderr := quorate(t, strings.Fields(tc.args)...)
 		if code != exitUsage || stdout != "" || !strings.Contains(stderr, tc.want) {
-			t.Errorf("quorate %s: exit %d, stdout %q, stderr %q; want exit %d and %q",
+			t.Errorf("quorate %s: exit %d, stdout %q, stderr %q; want exit %d, empty stdout and %q on stderr",
 				tc.args, code, stdout, stderr, exitUsage, tc.want)
 		}
 	}
@@ -355,21 +363,22 @@ func TestUsage(t *testing.T) {
 func TestHelp(t *testing.T) {
 	for _, args := range [][]string{{"--help"}, {"help", "move"}, {"release", "-h"}, {"completion", "bash"}} {
 		if code, stdout, stderr := quorate(t, args...); code != exitOK || stdout == "" || stderr != "" {
-			t.Errorf("quorate %s: exit %d, stdout %q, stderr %q", args, code, stdout, stderr)
+			t.Errorf("quorate %s: exit %d, stdout %q, stderr %q; want exit 0 and output only on stdout",
+				args, code, stdout, stderr)
 		}
 	}
 }
 
 func TestVersion(t *testing.T) {
-	if code, stdout, _ := quorate(t, "version"); code != exitOK ||
-		stdout != fmt.Sprintf("quorate %s (%s %s/%s)\n", version, runtime.Version(), runtime.GOOS, runtime.GOARCH) {
-		t.Errorf("exit %d, %q", code, stdout)
+	want := fmt.Sprintf("quorate %s (%s %s/%s)\n", version, runtime.Version(), runtime.GOOS, runtime.GOARCH)
+	if code, stdout, _ := quorate(t, "version"); code != exitOK || stdout != want {
+		t.Errorf("version: exit %d, stdout %q; want exit 0 and %q", code, stdout, want)
 	}
 	code, stdout, _ := quorate(t, "version", "--json")
-	want := fmt.Sprintf("{\n  \"version\": %q,\n  \"go\": %q,\n  \"os\": %q,\n  \"arch\": %q\n}\n",
+	want = fmt.Sprintf("{\n  \"version\": %q,\n  \"go\": %q,\n  \"os\": %q,\n  \"arch\": %q\n}\n",
 		version, runtime.Version(), runtime.GOOS, runtime.GOARCH)
 	if code != exitOK || stdout != want {
-		t.Errorf("exit %d, %s", code, stdout)
+		t.Errorf("version --json: exit %d, stdout %q; want exit 0 and %q", code, stdout, want)
 	}
 }
 
@@ -380,12 +389,13 @@ func TestFullDisk(t *testing.T) {
 		t.Skip("no /dev/full:", err)
 	}
 	defer full.Close()
-	_, socket := startDaemon(t, &fakeAgent{state: formed()})
+	_, socket := startDaemon(t, &fakeAgent{state: healthyStatus()})
 	for _, args := range [][]string{{"status"}, {"status", "--json"}, {"members"}} {
 		var stderr strings.Builder
-		if code := execute(t.Context(), append(args, "--socket", socket), full, &stderr); code != exitFailed ||
-			!strings.Contains(stderr.String(), "no space left") {
-			t.Errorf("%s: exit %d, %q", args, code, stderr.String())
+		code := execute(t.Context(), append(args, "--socket", socket), full, &stderr)
+		if code != exitFailed || !strings.Contains(stderr.String(), "no space left") {
+			t.Errorf("quorate %s > /dev/full: exit %d, stderr %q; want exit 1 and \"no space left\"",
+				args, code, stderr.String())
 		}
 	}
 }
@@ -394,6 +404,6 @@ func TestFullDisk(t *testing.T) {
 // previous run.
 func TestFenceTag(t *testing.T) {
 	if got := host.FenceTag("prod"); got != "6754af" {
-		t.Errorf("FenceTag(prod) = %s", got)
+		t.Errorf("FenceTag(prod) = %s, want 6754af", got)
 	}
 }

@@ -52,7 +52,8 @@ func renderMembers(p *termui.Page, st nodestatus.Status) {
 	// Keep the version summary on the header line, because scripts written for earlier releases
 	// treat every later line as a node. It moves below the table only on a terminal that is too
 	// narrow, never in a pipe.
-	if head, _, _ := strings.Cut(termui.Screen{}.FormatTable(rows), "\n"); p.Width > 0 && len(head) > p.Width {
+	head, _, _ := strings.Cut(termui.Screen{}.FormatTable(rows), "\n")
+	if p.Width > 0 && len(head) > p.Width {
 		rows[0][len(rows[0])-1] = termui.Cell{}
 		defer p.Line("%s", versionSummary(st))
 	}

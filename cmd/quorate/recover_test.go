@@ -22,22 +22,22 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A loopback is Raft on the port of one node.
+// A loopback is a plain TCP transport for Raft.
 type loopback struct{ net.Listener }
 
 func (loopback) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	return net.DialTimeout("tcp", string(to), timeout)
 }
 
-type deafSink struct{}
+type discardSink struct{}
 
-func (deafSink) Applied(raftnode.Applied)    {}
-func (deafSink) VoterSets(election.VoterLog) {}
-func (deafSink) Leader(raftnode.LeaderInfo)  {}
-func (deafSink) Disk(raftnode.DiskHealth)    {}
+func (discardSink) Applied(raftnode.Applied)    {}
+func (discardSink) VoterSets(election.VoterLog) {}
+func (discardSink) Leader(raftnode.LeaderInfo)  {}
+func (discardSink) Disk(raftnode.DiskHealth)    {}
 
-// lostNode makes the configuration and data directory of n1, whose cluster of three has
-// lost the others. nobody is where one of them was, and somebody where another is.
+// lostNode creates the configuration and the data directory of n1, the only survivor of a cluster
+// that also contained others.
 func lostNode(t *testing.T, others ...fsm.Node) (file, dir string) {
 	t.Helper()
 	return lostNodeWithMaxHold(t, 10*time.Millisecond, others...)
@@ -60,7 +60,7 @@ func lostNodeWithMaxHold(t *testing.T, maxHold time.Duration, others ...fsm.Node
 		Self:   self,
 		Dir:    d,
 		Stream: loopback{l},
-		Sink:   deafSink{},
+		Sink:   discardSink{},
 		Log:    slog.New(slog.DiscardHandler),
 	}))(t)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -74,39 +74,41 @@ func lostNodeWithMaxHold(t *testing.T, maxHold time.Duration, others ...fsm.Node
 	if len(others) > 0 {
 		assign.Assign.Owner = others[0].ID
 	}
-	// The only voter, so that there is one to commit.
-	eventually.True(t, "a voter", 0, func() bool { return n.Bootstrap(t.Context(), []fsm.Node{self}) == nil })
+	// Bootstrap n1 as the only voter, so that it can commit alone.
+	eventually.True(t, "Bootstrap succeeds", 0, func() bool { return n.Bootstrap(t.Context(), []fsm.Node{self}) == nil })
 	for _, c := range []fsm.Command{form, assign} {
-		eventually.True(t, "a commit", 0, func() bool { return n.Propose(t.Context(), c) == nil })
+		eventually.True(t, "Propose succeeds", 0, func() bool { return n.Propose(t.Context(), c) == nil })
 	}
 	cancel()
 	must.Do(t, <-ended)
 	file = filepath.Join(dir, "quorate.yaml")
-	text := fmt.Sprintf("cluster: prod\nnode: n1\naddress: %s\npeers: [%s, 127.0.0.1:1, 127.0.0.1:2]\nkey_file: /k\ndata_dir: %s\nvips: {web: {addresses: [10.0.0.200/24], interface: eth0}}\n",
+	text := fmt.Sprintf("cluster: prod\nnode: n1\naddress: %s\npeers: [%s, 127.0.0.1:1, 127.0.0.1:2]\n"+
+		"key_file: /k\ndata_dir: %s\nvips: {web: {addresses: [10.0.0.200/24], interface: eth0}}\n",
 		self.Address, self.Address, filepath.Join(dir, "data"))
 	must.Do(t, os.WriteFile(file, []byte(text), 0o600))
 	return file, dir
 }
 
-// nobody listens there: it is a port of nobody's.
-var nobody = netip.MustParseAddrPort("127.0.0.1:1")
+// unusedAddr is an address on which nothing listens.
+var unusedAddr = netip.MustParseAddrPort("127.0.0.1:1")
 
 func TestRecoverCommand(t *testing.T) {
 	lost := []fsm.Node{
-		{ID: fsm.InstanceID{3}, Name: "n3", Address: nobody, Role: fsm.Witness},
-		{ID: fsm.InstanceID{2}, Name: "n2", Address: nobody, Role: fsm.Member},
+		{ID: fsm.InstanceID{3}, Name: "n3", Address: unusedAddr, Role: fsm.Witness},
+		{ID: fsm.InstanceID{2}, Name: "n2", Address: unusedAddr, Role: fsm.Member},
 	}
 	file, dir := lostNode(t, lost...)
 	refuse := func(want string, args ...string) {
 		t.Helper()
 		code, stdout, stderr := quorate(t, append([]string{"recover", "--config", file}, args...)...)
 		if code != exitFailed || !strings.Contains(stderr, want) {
-			t.Errorf("recover %v: exit %d, %q; want %q", args, code, stderr, want)
+			t.Errorf("recover %v: exit %d, stderr %q; want exit 1 and %q", args, code, stderr, want)
 		}
-		for _, line := range []string{"n1 becomes the only node", "n2  127.0.0.1:1  member", "n3  127.0.0.1:1  witness",
-			"web was on n3"} {
+		for _, line := range []string{
+			"n1 becomes the only node", "n2  127.0.0.1:1  member", "n3  127.0.0.1:1  witness", "web was on n3",
+		} {
 			if !strings.Contains(stdout, line) {
-				t.Errorf("recover %v does not show %q:\n%s", args, line, stdout)
+				t.Errorf("the output of recover %v does not contain %q:\n%s", args, line, stdout)
 			}
 		}
 	}
@@ -117,12 +119,14 @@ func TestRecoverCommand(t *testing.T) {
 	must.Do(t, err)
 	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed ||
 		!strings.Contains(stderr, "Only if a majority is permanently lost, stop it") {
-		t.Errorf("with a daemon: exit %d, %q", code, stderr)
+		t.Errorf("recover while the data directory is locked: exit %d, stderr %q; want exit 1 and advice to stop the daemon",
+			code, stderr)
 	}
 	unlock()
 	code, stdout, stderr := quorate(t, "recover", "--config", file, "--yes", "n3", "--yes", "n2")
 	if code != exitOK || !strings.Contains(stdout, "done: n1 is now a single-node cluster") {
-		t.Fatalf("exit %d\n%s%s", code, stdout, stderr)
+		t.Fatalf("recover --yes n3 --yes n2: exit %d, want exit 0 and a single-node cluster; output:\n%s%s",
+			code, stdout, stderr)
 	}
 	d, err := raftnode.OpenDataDir(filepath.Join(dir, "data"))
 	must.Do(t, err)
@@ -130,11 +134,13 @@ func TestRecoverCommand(t *testing.T) {
 	d.Close()
 	if err != nil || len(left.State.Nodes) != 1 || left.State.Retired[fsm.InstanceID{2}].Name != "n2" ||
 		left.State.Cluster == (fsm.ClusterID{9}) {
-		t.Errorf("recovered %+v, %v", left.State, err)
+		t.Errorf("state after recover = %+v (error %v), want one node, n2 retired and a new cluster id",
+			left.State, err)
 	}
 	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed ||
 		!strings.Contains(stderr, "is the only member of its cluster") {
-		t.Errorf("a second time: exit %d, %q", code, stderr)
+		t.Errorf("second recover: exit %d, stderr %q; want exit 1 and \"is the only member of its cluster\"",
+			code, stderr)
 	}
 }
 
@@ -151,16 +157,18 @@ func TestRecoverWaitsForOldLeases(t *testing.T) {
 
 	output := out.written.String()
 	if code != exitFailed || !strings.Contains(output, "nothing was changed") {
-		t.Errorf("exit %d, want %d and \"nothing was changed\":\n%s", code, exitFailed, output)
+		t.Errorf("interrupted recover: exit %d, want exit %d and \"nothing was changed\"; output:\n%s",
+			code, exitFailed, output)
 	}
 	if want := "waiting 1h0m36s"; !strings.Contains(output, want) { // MaxHold plus 1% for clock drift
-		t.Errorf("output does not contain %q:\n%s", want, output)
+		t.Errorf("the output of recover does not contain %q:\n%s", want, output)
 	}
 	d := must.Get(raftnode.OpenDataDir(filepath.Join(dir, "data")))(t)
 	defer d.Close()
 	state := must.Get(raftnode.ReadRecoveryInfo(d, slog.New(slog.DiscardHandler)))(t).State
 	if state.Cluster != (fsm.ClusterID{9}) || len(state.Nodes) != 2 {
-		t.Error("recover replaced the cluster before the old leases expired")
+		t.Errorf("before the old leases expired, recover left cluster %v with %d nodes, want the old cluster with 2",
+			state.Cluster, len(state.Nodes))
 	}
 }
 
@@ -190,7 +198,8 @@ func refusingAddress(t *testing.T) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4(ip), uint16(port))
 }
 
-// TestRecoverRefusesListeningNode: a node that still listens is not lost.
+// TestRecoverRefusesListeningNode checks that recover does not treat a node that still accepts
+// connections as lost.
 func TestRecoverRefusesListeningNode(t *testing.T) {
 	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	defer l.Close()
@@ -200,20 +209,22 @@ func TestRecoverRefusesListeningNode(t *testing.T) {
 		Address: netip.MustParseAddrPort(l.Addr().String()),
 		Role:    fsm.Member,
 	})
-	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2"); code != exitFailed ||
-		!strings.Contains(stderr, "so node n2 is not lost") {
-		t.Errorf("exit %d, %q", code, stderr)
+	code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2")
+	if code != exitFailed || !strings.Contains(stderr, "so node n2 is not lost") {
+		t.Errorf("recover while n2 is listening: exit %d, stderr %q; want exit 1 and \"so node n2 is not lost\"",
+			code, stderr)
 	}
 }
 
 func TestRecoverWithoutDataDir(t *testing.T) {
 	dir := t.TempDir()
 	file := configure(t, dir, "")
-	if code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3"); code != exitFailed ||
-		!strings.Contains(stderr, "the daemon has never run here") {
-		t.Errorf("exit %d, %q", code, stderr)
+	code, _, stderr := quorate(t, "recover", "--config", file, "--yes", "n2,n3")
+	if code != exitFailed || !strings.Contains(stderr, "the daemon has never run here") {
+		t.Errorf("recover without a data directory: exit %d, stderr %q; want exit 1 and \"the daemon has never run here\"",
+			code, stderr)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "data")); err == nil {
-		t.Error("it made the data directory")
+		t.Error("recover created the missing data directory, want it to change nothing")
 	}
 }

@@ -69,7 +69,8 @@ so that two hosts cannot use it, and the command fails with instructions.`,
 		request: func(ctx context.Context, client *api.Client, _ []string) (releaseReport, error) {
 			r, err := requestRelease(ctx, client)
 			if err == nil && unguard {
-				err = errors.New("--unguard cannot be used while the daemon is running: stop it first (systemctl disable --now quorate)")
+				err = errors.New("--unguard cannot be used while the daemon is running: " +
+					"stop it first (systemctl disable --now quorate)")
 			}
 			return r, err
 		},
@@ -89,10 +90,10 @@ so that two hosts cannot use it, and the command fails with instructions.`,
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		file := cmd.Flag("config").Value.String()
 		cfg, err := config.Load(file)
-		l, _ := guard.NewStore(file, cfg).Read()
-		hasBlocklist := file != "" && !l.IsEmpty()
+		blocklist, _ := guard.NewStore(file, cfg).Read()
+		hasBlocklist := file != "" && !blocklist.IsEmpty()
 		if hasBlocklist && (err != nil || !mayExist(cfg.DataDir)) {
-			return releaseBlocklist(cmd, l, unguard)
+			return releaseBlocklist(cmd, blocklist, unguard)
 		}
 		return runRequest(cmd, args)
 	}
@@ -104,16 +105,16 @@ func mayExist(dir string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// releaseBlocklist removes the fence (the BPF packet filter that enforces leases) on a host whose
-// configuration file is invalid or whose data_dir is gone. On such a host the fence still blocks
-// the VIPs in l, a list saved on disk, and the operator needs a way to remove it.
-func releaseBlocklist(cmd *cobra.Command, l guard.Blocklist, unguard bool) error {
+// releaseBlocklist removes the fence on a host whose configuration file is invalid or whose
+// data_dir is gone. On such a host the fence still enforces the saved blocklist, and the operator
+// needs a way to remove it.
+func releaseBlocklist(cmd *cobra.Command, blocklist guard.Blocklist, unguard bool) error {
 	g := fsm.Group{Name: "guarded"}
-	for _, a := range slices.Concat(l.Addresses, l.SpeaksFor) {
+	for _, a := range slices.Concat(blocklist.Addresses, blocklist.SpeaksFor) {
 		g.Addresses = append(g.Addresses, netip.PrefixFrom(a, a.BitLen()))
 	}
 	cfg := &config.Config{
-		Cluster:  l.Cluster,
+		Cluster:  blocklist.Cluster,
 		Election: config.ElectRaft,
 		Fence:    config.BPF,
 		Document: fsm.Document{Groups: []fsm.Group{g}},

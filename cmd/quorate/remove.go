@@ -54,8 +54,8 @@ func describeFaultTolerance(n int) string {
 	case n == 1:
 		return "1 voter remains: no fault tolerance; add two nodes"
 	case tolerated == 0:
-		return fmt.Sprintf("%d voters remain: no fault tolerance, the VIPs go down if either fails; add a node or a witness",
-			n)
+		return fmt.Sprintf("%d voters remain: no fault tolerance, the VIPs go down if either fails; "+
+			"add a node or a witness", n)
 	default:
 		return fmt.Sprintf("%d voters remain: the cluster tolerates %s", n, humanize.Count(tolerated, "failure"))
 	}

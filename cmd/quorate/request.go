@@ -65,16 +65,16 @@ type requestFunc[T any] func(ctx context.Context, client *api.Client, args []str
 // JSON.
 type daemonCommand[T any] struct {
 	request requestFunc[T]
-	// offline produces a result when the daemon does not respond; why is the error from the
+	// offline produces a result when the daemon does not respond; cause is the error from the
 	// request. If offline is nil, the command fails with that error.
-	offline func(ctx context.Context, t *daemonTarget, why error) (T, error)
+	offline func(ctx context.Context, t *daemonTarget, cause error) (T, error)
 	// render writes the result as human-readable text.
-	render func(p *termui.Page, answer T)
+	render func(p *termui.Page, result T)
 	// jsonValue returns the value to print with --json. If it is nil, the result itself is printed.
-	jsonValue func(answer T) any
+	jsonValue func(result T) any
 	// exitErr is called after the result is printed, and returns an error if the command should
 	// still exit with a failure. It may be nil.
-	exitErr func(answer T) error
+	exitErr func(result T) error
 }
 
 // bindDaemonCommand makes c run dc, adds the --socket, --config and --json flags, and returns c.
@@ -100,8 +100,8 @@ func bindDaemonCommand[T any](c *cobra.Command, dc daemonCommand[T]) *cobra.Comm
 		if dc.jsonValue != nil {
 			value = dc.jsonValue(result)
 		}
-		if err := printResult(cmd, value, func(p *termui.Page) { dc.render(p, result) }); err != nil ||
-			dc.exitErr == nil {
+		err = printResult(cmd, value, func(p *termui.Page) { dc.render(p, result) })
+		if err != nil || dc.exitErr == nil {
 			return err
 		}
 		return dc.exitErr(result)
@@ -125,5 +125,6 @@ func warnVersionMismatch(cmd *cobra.Command, client *api.Client) error {
 	return nil
 }
 
-// Parses duration flags with the syntax of the configuration file.
+// durationFlag returns a flag value that parses durations with the syntax of the configuration
+// file.
 var durationFlag = values.NewDurationFlag

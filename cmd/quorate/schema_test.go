@@ -31,8 +31,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// outputs has the types of what the commands print with --json. A command that prints different
-// things is there several times, with the argument in capitals or the option by which they differ.
+// outputs maps each command to the type that it prints with --json. A command with several output
+// types has one entry for each, named after the argument or flag that selects it.
 var outputs = map[string]any{
 	"apply":            api.Applied{},
 	"check":            preflight.Report{},
@@ -66,7 +66,7 @@ var outputs = map[string]any{
 
 const schemas = "../../deploy/schemas"
 
-// schemaFile returns where the schema of a command's output is.
+// schemaFile returns the path of the schema for a command's output.
 func schemaFile(command string) string {
 	name := strings.NewReplacer(" -", "-", " ", "-").Replace(strings.ToLower(command))
 	return filepath.Join(schemas, name+".schema.json")
@@ -86,40 +86,40 @@ func TestSchemas(t *testing.T) {
 		}
 		got := must.Get(os.ReadFile(file))(t)
 		if d := cmp.Diff(want, string(got)); d != "" {
-			t.Errorf("%s is not what the types say; `go test ./cmd/quorate -run Schemas -update` writes it (-types +file)\n%s",
+			t.Errorf("%s is out of date; run `go test ./cmd/quorate -run Schemas -update` (-generated +file):\n%s",
 				file, d)
 		}
 	}
 	files, _ := filepath.Glob(schemas + "/*")
 	for _, f := range files {
 		if !slices.Contains(known, f) {
-			t.Errorf("%s belongs to no command", f)
+			t.Errorf("the schema %s belongs to no command; delete it or add the command to outputs", f)
 		}
 	}
 	eachCommand(func(c *cobra.Command) {
 		name := strings.TrimPrefix(c.CommandPath(), "quorate ")
 		if _, has := outputs[name]; !has && c.Flags().Lookup("json") != nil {
-			t.Errorf("%q has --json and no schema", name)
+			t.Errorf("the command %q has --json but no schema; add it to outputs", name)
 		}
 	})
 }
 
-// TestOutputsMatchSchemas checks by the schemas what the commands print in the other tests, and
-// that no field of an earlier release is missing.
+// TestOutputsMatchSchemas validates the JSON in the golden files against the schemas, and checks
+// that the schemas still have every field of earlier releases.
 func TestOutputsMatchSchemas(t *testing.T) {
 	checked := map[string]bool{}
-	check := func(file, command string, text []byte, allThere bool) {
+	check := func(file, command string, text []byte, enforceRequired bool) {
 		t.Helper()
 		var v any
 		if err := json.NewDecoder(bytes.NewReader(text)).Decode(&v); err != nil {
-			t.Errorf("%s: %v", file, err)
+			t.Errorf("%s does not contain valid JSON: %v", file, err)
 		}
 		if _, one := v.(map[string]any); one && command == "history" {
 			command = "history REVISION"
 		}
 		checked[command] = true
-		if err := compiled(t, command, allThere).Validate(v); err != nil {
-			t.Errorf("%s: %v", file, err)
+		if err := compileSchema(t, command, enforceRequired).Validate(v); err != nil {
+			t.Errorf("%s does not match the schema of quorate %s: %v", file, command, err)
 		}
 	}
 	eachFile(t, "testdata/*.golden", func(file string, text []byte) {
@@ -132,7 +132,7 @@ func TestOutputsMatchSchemas(t *testing.T) {
 		check(file, strings.TrimSuffix(filepath.Base(file), ".json"), text, false)
 	})
 	if len(checked) < 15 {
-		t.Errorf("only the outputs of %d commands were checked", len(checked))
+		t.Errorf("validated the output of %d commands, want at least 15", len(checked))
 	}
 }
 
@@ -140,7 +140,7 @@ func eachFile(t *testing.T, pattern string, do func(file string, text []byte)) {
 	t.Helper()
 	files, err := filepath.Glob(pattern)
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no files %s, error %v", pattern, err)
+		t.Fatalf("no files match %s (error %v), want at least one", pattern, err)
 	}
 	for _, file := range files {
 		text := must.Get(os.ReadFile(file))(t)
@@ -158,47 +158,47 @@ func commandOf(line string) (command string) {
 	return command
 }
 
-// compiled returns the schema of a command. Here it has no room for fields that it does not name.
-// Fields that are always there may be missing unless allThere is true, because earlier releases had
-// fewer.
-func compiled(t *testing.T, command string, allThere bool) *jsonschema.Schema {
+// compileSchema returns the schema of a command, changed to reject unknown fields. Unless
+// enforceRequired is true, required fields may be missing, because earlier releases had fewer.
+func compileSchema(t *testing.T, command string, enforceRequired bool) *jsonschema.Schema {
 	t.Helper()
 	b, err := os.ReadFile(schemaFile(command))
 	must.Do(t, err)
 	text := strings.ReplaceAll(string(b), `"properties": {`, `"additionalProperties": false, "properties": {`)
-	if !allThere {
-		text = strings.NewReplacer(`"required": `, `"was required": `, `"dependentRequired": `,
-			`"was dependent": `).Replace(text)
+	if !enforceRequired {
+		text = strings.ReplaceAll(text, `"required": `, `"was required": `)
+		text = strings.ReplaceAll(text, `"dependentRequired": `, `"was dependent": `)
 	}
 	v, err := jsonschema.UnmarshalJSON(strings.NewReader(text))
 	if err != nil {
-		t.Fatalf("%s: %v", command, err)
+		t.Fatalf("parsing the schema of quorate %s: %v", command, err)
 	}
 	c := jsonschema.NewCompiler()
 	must.Do(t, c.AddResource("x.json", v))
 	s, err := c.Compile("x.json")
 	if err != nil {
-		t.Fatalf("%s: %v", command, err)
+		t.Fatalf("compiling the schema of quorate %s: %v", command, err)
 	}
 	return s
 }
 
-// schema writes the schema of a command's output.
+// schema returns the schema of a command's output.
 func (w schemaWriter) schema(command string, v reflect.Type) string {
-	return fmt.Sprintf("{\n  \"$schema\": \"https://json-schema.org/draft/2020-12/schema\",\n  \"$id\": %s,\n  \"title\": %s,\n  %s\n}\n",
-		quoted("https://raw.githubusercontent.com/quorate/quorate/main/deploy/schemas/"+
-			filepath.Base(schemaFile(command))),
-		quoted("what quorate "+command+" --json prints"), w.value(v, "  "))
+	const format = "{\n  \"$schema\": \"https://json-schema.org/draft/2020-12/schema\",\n" +
+		"  \"$id\": %s,\n  \"title\": %s,\n  %s\n}\n"
+	id := "https://raw.githubusercontent.com/quorate/quorate/main/deploy/schemas/" + filepath.Base(schemaFile(command))
+	title := "what quorate " + command + " --json prints"
+	return fmt.Sprintf(format, quoted(id), quoted(title), w.value(v, "  "))
 }
 
-// A schemaWriter writes schemas of types. The comment at a field is its description.
+// A schemaWriter generates schemas from Go types. A field's comment becomes its description.
 type schemaWriter struct {
 	t        *testing.T
 	comments map[string]map[string]string // by package and type, then by field
 }
 
-// value returns the inside of the schema of a type: a line for a simple one, and a line for each
-// field of a struct.
+// value returns the body of a type's schema: one line for a simple type, and one line per field for
+// a struct.
 func (w schemaWriter) value(v reflect.Type, indent string) string {
 	switch {
 	case v.Kind() == reflect.Pointer:
@@ -228,9 +228,9 @@ func (w schemaWriter) value(v reflect.Type, indent string) string {
 func (w schemaWriter) object(v reflect.Type, indent string) string {
 	var lines, always []string
 	together := ""
-	w.fields(v, indent+"  ", func(line, name string, must bool) {
+	w.fields(v, indent+"  ", func(line, name string, required bool) {
 		lines = append(lines, line)
-		if must {
+		if required {
 			always = append(always, name)
 		}
 	}, func(names []string) {
@@ -244,10 +244,10 @@ func (w schemaWriter) object(v reflect.Type, indent string) string {
 		required, together, strings.Join(lines, ",\n"), indent)
 }
 
-// fields passes on each field with its line and whether it is always there. The fields of an
-// embedded pointer are there together or not at all.
+// fields calls field with the schema line of each field and whether the field is required. It calls
+// together with the fields of an embedded pointer, which are all present or all absent.
 func (w schemaWriter) fields(
-	v reflect.Type, indent string, field func(line, name string, must bool), together func(names []string),
+	v reflect.Type, indent string, field func(line, name string, required bool), together func(names []string),
 ) {
 	for i := range v.NumField() {
 		f := v.Field(i)
@@ -255,9 +255,9 @@ func (w schemaWriter) fields(
 		switch {
 		case f.Anonymous && name == "" && f.Type.Kind() == reflect.Pointer:
 			var all []string
-			w.fields(f.Type.Elem(), indent, func(line, name string, must bool) {
+			w.fields(f.Type.Elem(), indent, func(line, name string, required bool) {
 				field(line, name, false)
-				if must {
+				if required {
 					all = append(all, name)
 				}
 			}, together)
@@ -269,21 +269,21 @@ func (w schemaWriter) fields(
 			if about == "" {
 				w.t.Errorf("%s.%s needs a comment: it describes %q in the schema", v, f.Name, name)
 			}
-			field(fmt.Sprintf("%s%s: {\"description\": %s, %s}",
-				indent, quoted(name), quoted(about), w.value(f.Type, indent)), quoted(name),
-				!strings.Contains(options, "omit"))
+			line := fmt.Sprintf("%s%s: {\"description\": %s, %s}",
+				indent, quoted(name), quoted(about), w.value(f.Type, indent))
+			field(line, quoted(name), !strings.Contains(options, "omit"))
 		}
 	}
 }
 
-// comment returns the comment at a field in the source of its type.
+// comment returns the source comment of a struct field.
 func (w schemaWriter) comment(v reflect.Type, field string) string {
 	id := v.PkgPath() + "." + v.Name()
 	if w.comments[id] == nil {
 		w.read(strings.TrimPrefix(v.PkgPath(), "github.com/quorate/quorate/"), v.PkgPath())
 	}
 	if w.comments[id] == nil {
-		w.t.Fatalf("no source of %s", id)
+		w.t.Fatalf("cannot find the declaration of the struct %s", id)
 	}
 	return w.comments[id][field]
 }
@@ -294,8 +294,8 @@ func (w schemaWriter) read(dir, pkg string) {
 	for _, name := range files {
 		f := must.Get(parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments))(w.t)
 		ast.Inspect(f, func(n ast.Node) bool {
-			if spec, is := n.(*ast.TypeSpec); is {
-				if s, is := spec.Type.(*ast.StructType); is {
+			if spec, ok := n.(*ast.TypeSpec); ok {
+				if s, ok := spec.Type.(*ast.StructType); ok {
 					w.comments[pkg+"."+spec.Name.Name] = commentsOf(s)
 				}
 			}
@@ -319,6 +319,6 @@ func quoted(s string) string {
 	b := &bytes.Buffer{}
 	e := json.NewEncoder(b)
 	e.SetEscapeHTML(false)
-	_ = e.Encode(s) // a string can always be written
+	_ = e.Encode(s) // encoding a string cannot fail
 	return strings.TrimSpace(b.String())
 }

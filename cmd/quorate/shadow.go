@@ -42,59 +42,63 @@ all.
 The command exits on SIGINT, SIGTERM or SIGHUP, or after --for.`,
 		Example: "  quorate shadow --config /etc/quorate/quorate.yaml\n  quorate shadow --for 10m --json > shadow.json",
 		Args:    noArgs,
-	}
-	c.RunE = func(cmd *cobra.Command, _ []string) error {
-		if duration < 0 {
-			return usageErrorf("--for %s: must not be negative; 0 runs until stopped", duration)
-		}
-		cfg, err := config.Load(file)
-		if err != nil {
-			return err
-		}
-		// List the host's interfaces without the VIPs, which the failover software currently in use
-		// may have configured on them.
-		links := func(fsm.Document) ([]config.Link, error) {
-			hostLinks, err := preflight.Links(fsm.Document{})
-			vips := cfg.Document.Addrs()
-			return config.WithoutAddresses(hostLinks, func(a config.LinkAddress) bool {
-				return slices.Contains(vips, a.Prefix.Addr())
-			}), err
-		}
-		present, err := links(cfg.Document)
-		if err == nil {
-			err = preflight.ValidateForHost(cfg, present)
-		}
-		if err != nil {
-			return err
-		}
-		log := logging.NewLogger(cfg, cmd.ErrOrStderr())
-		defer log.Close()
-		fmt.Fprintf(cmd.ErrOrStderr(), "to query this node, run: quorate status --socket %s\n",
-			daemon.ShadowConfig(cfg).Socket)
-		ctx, cancel := context.WithCancel(cmd.Context())
-		defer cancel()
-		stop, cleanup := watchStopSignals(ctx, cancel, log.Logger, duration, syscall.SIGTERM, syscall.SIGINT,
-			syscall.SIGHUP)
-		defer cleanup()
-		report, err := daemon.Shadow(ctx, daemon.Options{
-			Config:  cfg,
-			Version: version,
-			Log:     log.Logger,
-			Links:   links,
-			Stop:    stop,
-		})
-		if err != nil {
-			return err
-		}
-		if err := printResult(cmd, report, func(p *termui.Page) { renderShadowReport(p, report) }); err != nil {
-			return err
-		}
-		return writeOutput(cmd.ErrOrStderr(), shadowNextSteps(cfg, file))
+		RunE:    func(cmd *cobra.Command, _ []string) error { return runShadow(cmd, file, duration) },
 	}
 	c.Flags().StringVar(&file, "config", file, "configuration file")
 	c.Flags().Var(durationFlag(&duration, 0), "for", "exit after this time; 0 runs until stopped")
 	addJSONFlag(c)
 	return c
+}
+
+// runShadow runs a shadow node with the configuration in file, and then prints its report. A
+// duration of zero means that it runs until it receives a signal.
+func runShadow(cmd *cobra.Command, file string, duration time.Duration) error {
+	if duration < 0 {
+		return usageErrorf("--for %s: must not be negative; 0 runs until stopped", duration)
+	}
+	cfg, err := config.Load(file)
+	if err != nil {
+		return err
+	}
+	// List the host's interfaces without the VIPs, which the failover software currently in use
+	// may have configured on them.
+	links := func(fsm.Document) ([]config.Link, error) {
+		hostLinks, err := preflight.Links(fsm.Document{})
+		vips := cfg.Document.Addrs()
+		return config.WithoutAddresses(hostLinks, func(a config.LinkAddress) bool {
+			return slices.Contains(vips, a.Prefix.Addr())
+		}), err
+	}
+	present, err := links(cfg.Document)
+	if err == nil {
+		err = preflight.ValidateForHost(cfg, present)
+	}
+	if err != nil {
+		return err
+	}
+	log := logging.NewLogger(cfg, cmd.ErrOrStderr())
+	defer log.Close()
+	fmt.Fprintf(cmd.ErrOrStderr(), "to query this node, run: quorate status --socket %s\n",
+		daemon.ShadowConfig(cfg).Socket)
+	ctx, cancel := context.WithCancel(cmd.Context())
+	defer cancel()
+	stop, cleanup := watchStopSignals(ctx, cancel, log.Logger, duration,
+		syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
+	defer cleanup()
+	report, err := daemon.Shadow(ctx, daemon.Options{
+		Config:  cfg,
+		Version: version,
+		Log:     log.Logger,
+		Links:   links,
+		Stop:    stop,
+	})
+	if err != nil {
+		return err
+	}
+	if err := printResult(cmd, report, func(p *termui.Page) { renderShadowReport(p, report) }); err != nil {
+		return err
+	}
+	return writeOutput(cmd.ErrOrStderr(), shadowNextSteps(cfg, file))
 }
 
 // renderShadowReport renders the summary of `quorate shadow`, which shows what quorate would have
@@ -148,8 +152,7 @@ func shadowTimeline(r shadow.Report, g shadow.GroupReport) []string {
 	}
 	for _, d := range g.Differences {
 		add(d.At, "differed for %s: actual: %s, quorate: %s",
-			formatElapsed(d.At, d.Until), cmp.Or(d.ActualOwner, "nobody"),
-			shadowOwnerName(r, d.PredictedOwner))
+			formatElapsed(d.At, d.Until), cmp.Or(d.ActualOwner, "nobody"), shadowOwnerName(r, d.PredictedOwner))
 	}
 	slices.SortStableFunc(all, func(a, b line) int { return a.at.Compare(b.at) })
 	out := slicesx.Map(all, func(l line) string { return l.text })

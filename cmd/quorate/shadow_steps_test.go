@@ -26,7 +26,7 @@ func TestShadowNextSteps(t *testing.T) {
 	}
 	steps := shadowNextSteps(cfg, "/etc/quorate/quorate.yaml")
 	if strings.Index(steps, "quorate import") > strings.Index(steps, switchToQuorate) {
-		t.Errorf("quorate starts before the second import:\n%s", steps)
+		t.Errorf("the next steps switch to quorate before the import, want the import first:\n%s", steps)
 	}
 	var priorities []uint8
 	for line := range strings.Lines(strings.ReplaceAll(steps, "/etc/keepalived/keepalived.conf", conf)) {
@@ -43,20 +43,22 @@ func TestShadowNextSteps(t *testing.T) {
 		must.Do(t, cmd.Execute())
 		got := must.Get(config.Parse("imported.yaml", []byte(out.String())))(t)
 		if got.Cluster != cfg.Cluster || got.Node != cfg.Node || len(got.Peers) != 1 || got.Address != cfg.Address {
-			t.Errorf("%s wrote:\n%s", line, &out)
+			t.Errorf("%s wrote:\n%s\nwant cluster %s, node %s, address %s and one peer",
+				strings.TrimSpace(line), &out, cfg.Cluster, cfg.Node, cfg.Address)
 		}
 		priorities = append(priorities, got.Document.Groups[0].VRRP.Priority)
 	}
 	if len(priorities) != 2 || priorities[0] != 50 || priorities[1] != config.DefaultPriority {
-		t.Errorf("got priorities %v from:\n%s", priorities, steps)
+		t.Errorf("the imports yield the VRRP priorities %v, want [50 %d]; steps:\n%s",
+			priorities, config.DefaultPriority, steps)
 	}
 
 	cfg.Witness.Addr = netip.MustParseAddrPort("198.51.100.7:7950")
 	if steps := shadowNextSteps(cfg, "x.yaml"); strings.Count(steps, "--witness WITNESS_TOKEN") != 2 {
-		t.Errorf("with a witness:\n%s", steps)
+		t.Errorf("next steps with a witness:\n%s\nwant --witness WITNESS_TOKEN in both import commands", steps)
 	}
-	if steps := shadowNextSteps(&config.Config{Election: config.ElectVRRP}, "x.yaml"); strings.Contains(steps,
-		"import") {
-		t.Errorf("with election: vrrp:\n%s", steps)
+	steps = shadowNextSteps(&config.Config{Election: config.ElectVRRP}, "x.yaml")
+	if strings.Contains(steps, "import") {
+		t.Errorf("next steps with election: vrrp:\n%s\nwant no import command", steps)
 	}
 }

@@ -63,55 +63,70 @@ root). The exit code is 1 in that case, and when this node has no quorum.`,
 		"wait up to this long until it is safe to stop any node; exit with status 1 on timeout")
 	return bindDaemonCommand(c, daemonCommand[statusReport]{
 		request: func(ctx context.Context, client *api.Client, _ []string) (statusReport, error) {
-			st, err := client.Status(ctx)
-			deadline := time.Now().Add(wait)
-			for err != nil || waitReason(st, wait > 0) != "" || isVerdictPending(st) {
-				if !time.Now().Before(deadline) || ctx.Err() != nil {
-					break
-				}
-				syncx.Sleep(ctx, time.Second)
-				st, err = client.Status(ctx)
-			}
-			all := diagnose.Findings(st)
-			return statusReport{
-				Verdict:  diagnose.WorstGrade(all),
-				Findings: append([]diagnose.Finding{}, all...),
-				Wait:     waitReason(st, wait > 0),
-				Status:   &st,
-			}, err
+			return requestStatus(ctx, client, wait)
 		},
-		offline: func(_ context.Context, t *daemonTarget, cause error) (statusReport, error) {
-			host := stale.Inspect(cmp.Or(t.configFile, defaultConfig), t.socket)
-			f := render.DaemonDownFinding(cause, !errors.Is(cause, api.ErrNoDaemon), host)
-			if isUninitializedHost(cause) && t.socket+t.configFile == "" {
-				f.Message = notANodeMessage + host.Config
-				f.Advice = becomeNodeHint
-			}
-			return statusReport{
-				Verdict:  f.Grade,
-				Findings: []diagnose.Finding{f},
-				Error:    cause.Error(),
-				Host:     &host,
-			}, nil
-		},
-		render: func(p *termui.Page, r statusReport) {
-			if r.Host != nil {
-				render.WriteDaemonDown(p, r.Findings[0], *r.Host)
-				return
-			}
-			render.WriteStatus(p, *r.Status, r.Findings)
-		},
-		exitErr: func(r statusReport) error {
-			if wait > 0 && r.Wait != "" {
-				return fmt.Errorf("do not stop another node yet: %s", r.Wait)
-			}
-			if r.Host != nil { // the daemon did not answer, so there is no status
-				return errReported
-			}
-			needsQuorum := r.Election != nodestatus.ElectionVRRP && r.State != nodestatus.NodeRemoved
-			return errReportedIf(needsQuorum && !r.Quorum)
-		},
+		offline: offlineStatus,
+		render:  renderStatus,
+		exitErr: func(r statusReport) error { return statusExitError(r, wait > 0) },
 	})
+}
+
+// requestStatus queries the daemon. It retries for up to wait, until the daemon responds and it is
+// safe to stop any node.
+func requestStatus(ctx context.Context, client *api.Client, wait time.Duration) (statusReport, error) {
+	st, err := client.Status(ctx)
+	deadline := time.Now().Add(wait)
+	for err != nil || waitReason(st, wait > 0) != "" || isVerdictPending(st) {
+		if !time.Now().Before(deadline) || ctx.Err() != nil {
+			break
+		}
+		syncx.Sleep(ctx, time.Second)
+		st, err = client.Status(ctx)
+	}
+	all := diagnose.Findings(st)
+	return statusReport{
+		Verdict:  diagnose.WorstGrade(all),
+		Findings: append([]diagnose.Finding{}, all...),
+		Wait:     waitReason(st, wait > 0),
+		Status:   &st,
+	}, err
+}
+
+// offlineStatus inspects this host after the request to the daemon has failed with cause.
+func offlineStatus(_ context.Context, t *daemonTarget, cause error) (statusReport, error) {
+	host := stale.Inspect(cmp.Or(t.configFile, defaultConfig), t.socket)
+	f := render.DaemonDownFinding(cause, !errors.Is(cause, api.ErrNoDaemon), host)
+	if isUninitializedHost(cause) && t.socket+t.configFile == "" {
+		f.Message = notANodeMessage + host.Config
+		f.Advice = becomeNodeHint
+	}
+	return statusReport{
+		Verdict:  f.Grade,
+		Findings: []diagnose.Finding{f},
+		Error:    cause.Error(),
+		Host:     &host,
+	}, nil
+}
+
+func renderStatus(p *termui.Page, r statusReport) {
+	if r.Host != nil {
+		render.WriteDaemonDown(p, r.Findings[0], *r.Host)
+		return
+	}
+	render.WriteStatus(p, *r.Status, r.Findings)
+}
+
+// statusExitError returns an error if the command must fail after it has printed r. waiting is true
+// with --wait.
+func statusExitError(r statusReport, waiting bool) error {
+	if waiting && r.Wait != "" {
+		return fmt.Errorf("do not stop another node yet: %s", r.Wait)
+	}
+	if r.Host != nil { // the daemon did not respond, so there is no status
+		return errReported
+	}
+	needsQuorum := r.Election != nodestatus.ElectionVRRP && r.State != nodestatus.NodeRemoved
+	return errReportedIf(needsQuorum && !r.Quorum)
 }
 
 // isVerdictPending reports whether the node has just started and has findings that might resolve

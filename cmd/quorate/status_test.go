@@ -132,7 +132,7 @@ func TestStatus(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := &fakeAgent{state: formed()}
+			f := &fakeAgent{state: healthyStatus()}
 			change(&f.state)
 			dir, socket := startDaemon(t, f)
 			golden(t, name, dir, "status", "--socket", socket)
@@ -144,13 +144,13 @@ func TestStatus(t *testing.T) {
 }
 
 func TestJSON(t *testing.T) {
-	dir, socket := startDaemon(t, &fakeAgent{state: formed()})
+	dir, socket := startDaemon(t, &fakeAgent{state: healthyStatus()})
 	golden(t, "status-json", dir, "status", "--json", "--socket", socket)
 	golden(t, "members-json", dir, "members", "--json", "--socket", socket)
 }
 
 func TestMembers(t *testing.T) {
-	f := &fakeAgent{state: formed()}
+	f := &fakeAgent{state: healthyStatus()}
 	dir, socket := startDaemon(t, f)
 	golden(t, "members", dir, "members", "--socket", socket)
 	f.state.Leader = "n1"
@@ -176,11 +176,11 @@ func TestMembers(t *testing.T) {
 // TestFenceAttached checks that status shows how the fence is attached to interfaces, once the
 // daemon reports it.
 func TestFenceAttached(t *testing.T) {
-	f := &fakeAgent{state: formed()}
+	f := &fakeAgent{state: healthyStatus()}
 	f.state.FenceAttached = "clsact"
 	_, socket := startDaemon(t, f)
 	if _, out, _ := quorate(t, "status", "--socket", socket); !strings.Contains(out, "fence bpf (clsact)") {
-		t.Errorf("status says nothing of clsact:\n%s", out)
+		t.Errorf("the output of status does not contain \"fence bpf (clsact)\":\n%s", out)
 	}
 }
 
@@ -195,7 +195,7 @@ func TestStatusWidths(t *testing.T) {
 			s.VIPs[1].Open = false
 		},
 	} {
-		f := &fakeAgent{state: formed()}
+		f := &fakeAgent{state: healthyStatus()}
 		change(&f.state)
 		dir, socket := startDaemon(t, f)
 		for _, width := range []string{"40", "80", "120"} {
@@ -206,7 +206,8 @@ func TestStatusWidths(t *testing.T) {
 			limit, _ := strconv.Atoi(width)
 			for line := range strings.Lines(out) {
 				if n := utf8.RuneCountInString(strings.TrimRight(line, "\n")); n > limit {
-					t.Errorf("%s at %s columns: %d in %q", name, width, n, line)
+					t.Errorf("status %s with COLUMNS=%s has a line that is too wide (%d columns): %q",
+						name, width, n, line)
 				}
 			}
 			golden(t, "members-"+name+"-"+width, dir, "members", "--socket", socket)
@@ -217,16 +218,16 @@ func TestStatusWidths(t *testing.T) {
 // TestColours checks that --color never disables colors, and that output to a pipe has none by
 // default.
 func TestColours(t *testing.T) {
-	_, socket := startDaemon(t, &fakeAgent{state: formed()})
+	_, socket := startDaemon(t, &fakeAgent{state: healthyStatus()})
 	for args, want := range map[string]bool{
 		"status":                false,
 		"status --color=never":  false,
 		"status --color=auto":   false,
 		"status --color=always": true,
 	} {
-		if _, out, _ := quorate(t, append(strings.Fields(args), "--socket", socket)...); strings.Contains(out,
-			"\x1b[") != want {
-			t.Errorf("%s: colours %t, want %t", args, !want, want)
+		_, out, _ := quorate(t, append(strings.Fields(args), "--socket", socket)...)
+		if strings.Contains(out, "\x1b[") != want {
+			t.Errorf("quorate %s: output has colors = %t, want %t", args, !want, want)
 		}
 	}
 }
@@ -241,9 +242,10 @@ func TestNoDaemon(t *testing.T) {
 
 // TestConfigNamesSocket checks that --config finds the daemon through the socket path in the file.
 func TestConfigNamesSocket(t *testing.T) {
-	dir, _ := startDaemon(t, &fakeAgent{state: formed()})
+	dir, _ := startDaemon(t, &fakeAgent{state: healthyStatus()})
 	file := configure(t, dir, "")
 	if code, stdout, stderr := quorate(t, "members", "--config", file); code != exitOK || stdout == "" {
-		t.Errorf("exit %d, %s", code, stderr)
+		t.Errorf("members --config: exit %d, stdout %q, stderr %q; want exit 0 and a list of members",
+			code, stdout, stderr)
 	}
 }

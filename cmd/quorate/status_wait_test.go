@@ -10,13 +10,14 @@ import (
 // TestStatusWaitsForVerdict checks that status --wait does not tell the user to check again if the
 // node has just started, and that a timeout in that state is not an error.
 func TestStatusWaitsForVerdict(t *testing.T) {
-	f := &fakeAgent{state: formed()}
+	f := &fakeAgent{state: healthyStatus()}
 	f.state.Starting = true
 	f.state.Problems = []string{"a problem that resolves itself"}
 	_, socket := startDaemon(t, f)
 	code, stdout, stderr := quorate(t, "status", "--wait", "1ns", "--socket", socket)
 	if code != exitOK || !strings.Contains(stdout, "has just started") {
-		t.Errorf("after the timeout: exit %d\n%s%s", code, stdout, stderr)
+		t.Errorf("status --wait timed out during startup: exit %d, want exit 0 and \"has just started\"; output:\n%s%s",
+			code, stdout, stderr)
 	}
 
 	f.mu.Lock()
@@ -30,6 +31,7 @@ func TestStatusWaitsForVerdict(t *testing.T) {
 	f.mu.Unlock()
 	code, stdout, stderr = quorate(t, "status", "--wait", "3m", "--socket", socket)
 	if code != exitOK || !strings.HasPrefix(stdout, "OK") {
-		t.Errorf("after the start: exit %d\n%s%s", code, stdout, stderr)
+		t.Errorf("status --wait until startup is complete: exit %d, want exit 0 and the headline OK; output:\n%s%s",
+			code, stdout, stderr)
 	}
 }

@@ -17,12 +17,12 @@ func TestFirstThreadBelongsToMain(t *testing.T) {
 	locked.Add(many)
 	for range many {
 		all.Go(func() {
-			runtime.LockOSThread() // each has a thread of its own, so all threads that there are get used
+			runtime.LockOSThread() // one thread per goroutine, so that all existing threads are used
 			defer runtime.UnlockOSThread()
 			locked.Done()
 			locked.Wait()
 			if unix.Gettid() == os.Getpid() {
-				t.Error("a goroutine runs on the first thread of the process")
+				t.Error("a test goroutine runs on the initial thread, want that thread reserved for the main goroutine")
 			}
 		})
 	}

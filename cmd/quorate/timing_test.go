@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-func timed() fsm.Document {
+func timingDocument() fsm.Document {
 	return fsm.Document{MaxHold: 5 * time.Second, Groups: []fsm.Group{
 		{
 			Name:     "web",
@@ -32,8 +32,8 @@ func timed() fsm.Document {
 }
 
 func TestExplainTiming(t *testing.T) {
-	st := formed()
-	r := timing.NewReport(st, timed())
+	st := healthyStatus()
+	r := timing.NewReport(st, timingDocument())
 	text := func(width int) string {
 		return renderPage(termui.Screen{Width: width}, func(p *termui.Page) { render.WriteTiming(p, r) })
 	}
@@ -45,21 +45,22 @@ func TestExplainTiming(t *testing.T) {
 	st.Fence = "lifetime"
 	st.LeaseMS = 3000
 	st.RenewMS = 1000
-	r = timing.NewReport(st, timed())
+	r = timing.NewReport(st, timingDocument())
 	goldenText(t, "timing-lifetime", text(0))
 }
 
-// TestExplainTimingQueriesDaemon: the command gets its figures from the daemon.
+// TestExplainTimingQueriesDaemon checks that the command takes its values from the daemon.
 func TestExplainTimingQueriesDaemon(t *testing.T) {
-	f := &fakeAgent{state: formed(), Admin: &adminCommand{}}
+	f := &fakeAgent{state: healthyStatus(), Admin: &fakeAdmin{}}
 	_, socket := startDaemon(t, f)
 	code, stdout, stderr := quorate(t, "explain", "timing", "--socket", socket)
 	if code != exitOK || !strings.Contains(stdout, "max-hold") || !strings.Contains(stdout, "5 s") {
-		t.Errorf("exit %d, %s%s", code, stdout, stderr)
+		t.Errorf("explain timing: exit %d, want exit 0 and a max-hold of 5 s; output:\n%s%s", code, stdout, stderr)
 	}
 	f.state.Election = nodestatus.ElectionVRRP
-	if code, _, stderr := quorate(t, "explain", "timing", "--socket", socket); code != exitFailed ||
-		!strings.Contains(stderr, "does not use leases") {
-		t.Errorf("exit %d, %s", code, stderr)
+	code, _, stderr = quorate(t, "explain", "timing", "--socket", socket)
+	if code != exitFailed || !strings.Contains(stderr, "does not use leases") {
+		t.Errorf("explain timing with election: vrrp: exit %d, stderr %q; want exit 1 and \"does not use leases\"",
+			code, stderr)
 	}
 }

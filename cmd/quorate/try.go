@@ -43,8 +43,9 @@ usually longer, because the old host keeps replying until its lease expires.
 
 The exit code is 1 if the drill was not run, the outage exceeded the worst-case failover time
 (see "quorate explain timing"), two hosts answered, or no node took over.`,
-		Example: "  quorate try --move web\n  quorate try --move web --to n2 --yes\n  quorate try --kill database --yes --json | jq .outage_ms",
-		Args:    noArgs,
+		Example: "  quorate try --move web\n  quorate try --move web --to n2 --yes\n" +
+			"  quorate try --kill database --yes --json | jq .outage_ms",
+		Args: noArgs,
 	}
 	bindDaemonCommand(c, daemonCommand[api.TryReport]{
 		request: func(ctx context.Context, client *api.Client, _ []string) (api.TryReport, error) {
@@ -108,7 +109,7 @@ func (o *drillOptions) run(ctx context.Context, cmd *cobra.Command, client *api.
 			return plan, err
 		}
 	}
-	// run exactly the plan that was confirmed
+	// Run exactly the plan that was confirmed.
 	req.DryRun = false
 	req.ExpectedEpoch = plan.Epoch
 	if !req.Kill {
@@ -135,8 +136,7 @@ func renderDrillPlan(page *termui.Page, p api.TryPlan) {
 	if p.Fault == "kill" {
 		page.StyledLine(termui.Strong,
 			"REAL FAULT: the daemon on %s will be killed (SIGKILL), and %s should take over %s.",
-			p.Owner,
-			cmp.Or(p.Next, "none"), p.Group)
+			p.Owner, cmp.Or(p.Next, "none"), p.Group)
 		page.Line("The cluster has one node fewer until the service manager or you restart the daemon.")
 	} else {
 		page.StyledLine(termui.Strong, "REAL FAULT: %s will move from %s to %s.",
@@ -161,8 +161,7 @@ func renderDrillPlan(page *termui.Page, p api.TryPlan) {
 func renderDrillReport(p *termui.Page, r api.TryReport) {
 	if r.Probe != "" {
 		p.StyledLine(termui.Strong, "outage: %s, measured by %s; the configured worst case is %s",
-			humanize.PreciseDuration(r.OutageMS),
-			r.Probe, humanize.PreciseDuration(r.WorstFailoverMS))
+			humanize.PreciseDuration(r.OutageMS), r.Probe, humanize.PreciseDuration(r.WorstFailoverMS))
 		p.Line("probes: %d sent to %s, at most %s apart; %d answered", r.Requests, r.Address,
 			humanize.PreciseDuration(r.ResolutionMS), r.Answered)
 		p.Line("two owners: %s", humanize.PreciseDuration(r.TwoOwnersMS))

@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/internal/doctor/drill"
 )
 
-// survived is a fault that went as it should.
-func survived(req api.TryRequest) (api.TryReport, error) {
+// passedDrill returns the report of a successful drill.
+func passedDrill(req api.TryRequest) (api.TryReport, error) {
 	r := api.TryReport{
 		TryPlan: api.TryPlan{
 			Group:           req.Group,
@@ -29,7 +29,8 @@ func survived(req api.TryRequest) (api.TryReport, error) {
 		r.Fault = "kill"
 		r.Groups = []string{"web", "database", "mail"}
 	}
-	if r.Epoch = 17; req.DryRun {
+	r.Epoch = 17
+	if req.DryRun {
 		r.Analysis.Hosts = []drill.Host{}
 		return r, nil
 	}
@@ -77,27 +78,30 @@ func TestTry(t *testing.T) {
 		args []string
 		try  func(api.TryRequest) (api.TryReport, error)
 	}{
-		"move": {[]string{"--move", "web", "--yes"}, survived},
-		"kill": {[]string{"--kill", "web", "--yes", "--for", "2s"}, survived},
-		"json": {[]string{"--kill", "web", "--yes", "--json"}, survived},
+		"move": {[]string{"--move", "web", "--yes"}, passedDrill},
+		"kill": {[]string{"--kill", "web", "--yes", "--for", "2s"}, passedDrill},
+		"json": {[]string{"--kill", "web", "--yes", "--json"}, passedDrill},
 		"refused": {[]string{"--kill", "web", "--yes"}, func(api.TryRequest) (api.TryReport, error) {
 			return api.TryReport{}, errors.New("nothing was done, because the safety checks failed:\n" +
-				"  without n1 1 of 3 voters are there, and 2 are needed (not heard, or not ready: n3)\nuse --force to run the drill anyway")
+				"  without n1 1 of 3 voters are there, and 2 are needed (not heard, or not ready: n3)\n" +
+				"use --force to run the drill anyway")
 		}},
 		"failed": {[]string{"--move", "web", "--force", "--yes"}, func(req api.TryRequest) (api.TryReport, error) {
-			r, err := survived(req)
+			r, err := passedDrill(req)
 			r.Objections = []string{"no other node could take web: n2 does not pass its checks"}
 			if !req.DryRun {
 				r.Passed = false
 				r.TwoOwnersMS = 105
 				r.Event = nil
-				r.Failures = []string{"two hosts answered for 10.0.0.200 at the same time for 105 ms; identify them immediately"}
+				r.Failures = []string{
+					"two hosts answered for 10.0.0.200 at the same time for 105 ms; identify them immediately",
+				}
 				r.Notes = []string{"n2 could not measure: gone"}
 			}
 			return r, err
 		}},
 		"kept": {[]string{"--kill", "web", "--yes"}, func(req api.TryRequest) (api.TryReport, error) {
-			r, err := survived(req)
+			r, err := passedDrill(req)
 			if !req.DryRun {
 				r.OwnerRecovered = true
 				r.NewOwner = "n1"
@@ -110,7 +114,7 @@ func TestTry(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir, socket := startDaemon(t, &fakeAgent{state: formed(), try: tc.try})
+			dir, socket := startDaemon(t, &fakeAgent{state: healthyStatus(), try: tc.try})
 			golden(t, "try-"+name, dir, append([]string{"try", "--socket", socket}, tc.args...)...)
 		})
 	}
@@ -126,14 +130,14 @@ func TestTryArguments(t *testing.T) {
 		"try web":                       "takes no arguments, got 1 argument",
 		"try --move web --yes --socket a --config b": "cannot be used together",
 	} {
-		if code, _, stderr := quorate(t, strings.Fields(args)...); code != exitUsage ||
-			!strings.Contains(stderr, want) {
-			t.Errorf("quorate %s: exit %d, %s; want %q", args, code, stderr, want)
+		code, _, stderr := quorate(t, strings.Fields(args)...)
+		if code != exitUsage || !strings.Contains(stderr, want) {
+			t.Errorf("quorate %s: exit %d, stderr %q; want exit 2 and %q", args, code, stderr, want)
 		}
 	}
 }
 
-// TestTryPrompts has the prompt on a terminal answered.
+// TestTryPrompts checks that on a terminal, the drill runs only if the user types yes.
 func TestTryPrompts(t *testing.T) {
 	for typed, want := range map[string]struct {
 		code int
@@ -148,21 +152,23 @@ func TestTryPrompts(t *testing.T) {
 		err := r.cmd.Wait()
 		seen.wait(t, want.text, 1)
 		if code := r.cmd.ProcessState.ExitCode(); code != want.code {
-			t.Errorf("%q: exit %d, %v\n%s", typed, code, err, seen.String())
+			t.Errorf("try after typing %q: exit %d (%v), want %d; terminal output:\n%s",
+				typed, code, err, want.code, seen.String())
 		}
 	}
 }
 
-// TestTryForwardsFlags: what is asked for on the command line arrives.
+// TestTryForwardsFlags checks that the flags reach the daemon, in the dry run and in the drill.
 func TestTryForwardsFlags(t *testing.T) {
-	var asked []api.TryRequest
-	_, socket := startDaemon(t, &fakeAgent{state: formed(), try: func(req api.TryRequest) (api.TryReport, error) {
-		asked = append(asked, req)
-		return survived(req)
+	var requests []api.TryRequest
+	_, socket := startDaemon(t, &fakeAgent{state: healthyStatus(), try: func(req api.TryRequest) (api.TryReport, error) {
+		requests = append(requests, req)
+		return passedDrill(req)
 	}})
-	if code, _, stderr := quorate(t, "try", "--socket", socket, "--move", "web", "--to", "n2", "--for", "3s", "--force",
-		"--yes"); code != exitOK {
-		t.Fatal(stderr)
+	code, _, stderr := quorate(t, "try", "--socket", socket, "--move", "web", "--to", "n2", "--for", "3s", "--force",
+		"--yes")
+	if code != exitOK {
+		t.Fatalf("try: exit %d, want 0; stderr: %s", code, stderr)
 	}
 	want := api.TryRequest{
 		Group:      "web",
@@ -171,10 +177,12 @@ func TestTryForwardsFlags(t *testing.T) {
 		Force:      true,
 		DryRun:     true,
 	}
-	if len(asked) != 2 || asked[0] != want {
-		t.Fatalf("asked for %+v, want first %+v", asked, want)
+	if len(requests) != 2 || requests[0] != want {
+		t.Fatalf("try sent %+v, want two requests, starting with %+v", requests, want)
 	}
-	if want.DryRun, want.ExpectedEpoch = false, 17; asked[1] != want {
-		t.Errorf("asked for %+v, want %+v", asked[1], want)
+	want.DryRun = false
+	want.ExpectedEpoch = 17
+	if requests[1] != want {
+		t.Errorf("second request of try = %+v, want %+v", requests[1], want)
 	}
 }

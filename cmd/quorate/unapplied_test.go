@@ -34,7 +34,7 @@ func (n *singleNode) edit(old, replacement string) {
 func (n *singleNode) start() {
 	must.Do(n.t, os.RemoveAll(filepath.Join(n.dir, "notify")))
 	n.daemon = startProcess(n.t, n.dir, n.file)
-	n.daemon.told("READY=1")
+	n.daemon.waitForNotify("READY=1")
 	n.await(`"open": true`, "status", "--json")
 }
 
@@ -68,7 +68,7 @@ func (n *singleNode) check(want string) {
 // that applying another file is not.
 func TestUnappliedEdit(t *testing.T) {
 	n := startSingleNode(t, "")
-	n.daemon.end()
+	n.daemon.stop()
 	n.edit("10.0.0.200/24", "10.0.0.201/24")
 	n.check("have changed since the file last agreed with the cluster")
 	n.start()
@@ -79,12 +79,12 @@ func TestUnappliedEdit(t *testing.T) {
 	other := filepath.Join(n.dir, "other.yaml")
 	must.Do(t, os.WriteFile(other, []byte("vips: {web: {addresses: [10.0.0.202/24]}}"), 0o600))
 	n.await("revision 2 → 3", "apply", other)
-	n.daemon.hangUp()
+	n.daemon.reload()
 	if status := daemonStatus(t, n.dir+"/s"); strings.Contains(status, "unapplied_file") {
-		t.Errorf("after applying another file:\n%s", status)
+		t.Errorf("status reports unapplied_file after another file was applied, want no such field:\n%s", status)
 	}
 	n.check("note: the cluster uses vips, checks and hooks that were applied from another file")
-	n.daemon.end()
+	n.daemon.stop()
 }
 
 // TestActiveHookFailure checks that a failing active hook shows in the status and the events until
@@ -97,7 +97,7 @@ func TestActiveHookFailure(t *testing.T) {
 	must.Do(t, os.WriteFile(fixed, nil, 0o600))
 	n.await("hook succeeded on n1", "events")
 	if status := daemonStatus(t, n.dir+"/s"); strings.Contains(status, "hook_failed") {
-		t.Errorf("after the hook succeeded:\n%s", status)
+		t.Errorf("status still reports hook_failed after the hook succeeded:\n%s", status)
 	}
-	n.daemon.end()
+	n.daemon.stop()
 }

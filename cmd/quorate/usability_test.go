@@ -31,11 +31,11 @@ func TestUnknownCommands(t *testing.T) {
 	golden(t, "unknown-below", dir, "snapshot", "svae", "f")
 }
 
-// TestHelpGroupsEveryCommand: quorate --help has each command in a group.
+// TestHelpGroupsEveryCommand checks that quorate --help lists every command under a heading.
 func TestHelpGroupsEveryCommand(t *testing.T) {
 	for _, c := range newRootCommand().Commands() {
 		if c.GroupID == "" && !c.Hidden {
-			t.Errorf("%s is in no group", c.Name())
+			t.Errorf("the command %s has no GroupID, want one so that the help lists it under a heading", c.Name())
 		}
 	}
 }
@@ -44,22 +44,23 @@ func TestHelpGroupsEveryCommand(t *testing.T) {
 // required.
 func TestNoPermission(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root, to be nobody for a moment; run: sudo go test")
+		t.Skip("needs root, to switch to the user nobody; run: sudo go test")
 	}
-	dir, socket := startDaemon(t, &fakeAgent{state: formed()})
+	dir, socket := startDaemon(t, &fakeAgent{state: healthyStatus()})
 	const nobody = 65534
 	must.Do(t, syscall.Setresuid(-1, nobody, -1))
 	code, stdout, stderr := quorate(t, "status", "--socket", socket)
 	must.Do(t, syscall.Setresuid(-1, 0, -1))
 	if code != exitFailed || stdout != "" {
-		t.Errorf("exit %d, stdout %q", code, stdout)
+		t.Errorf("status without permission for the socket: exit %d, stdout %q; want exit 1 and empty stdout",
+			code, stdout)
 	}
 	goldenText(t, "no-permission", strings.ReplaceAll(stderr, dir, "DIR"))
 }
 
-// answering serves one text to whoever asks on DIR/s; an empty one: it takes the question,
-// and says nothing.
-func answering(t *testing.T, text string) (dir, socket string) {
+// serveRawResponse serves text to every client of the socket DIR/s. If text is empty, it accepts
+// connections and never responds.
+func serveRawResponse(t *testing.T, text string) (dir, socket string) {
 	t.Helper()
 	dir = t.TempDir()
 	socket = filepath.Join(dir, "s")
@@ -67,7 +68,7 @@ func answering(t *testing.T, text string) (dir, socket string) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		var open []net.Conn // of those that get no answer
+		var open []net.Conn // connections that get no response
 		defer func() {
 			for _, c := range open {
 				c.Close()
@@ -87,7 +88,7 @@ func answering(t *testing.T, text string) (dir, socket string) {
 				_, err = conn.Write([]byte(text))
 			}
 			if err := errors.Join(err, conn.Close()); err != nil {
-				t.Error(err)
+				t.Errorf("serving the canned response: %v", err)
 			}
 		}
 	}()
@@ -95,7 +96,8 @@ func answering(t *testing.T, text string) (dir, socket string) {
 	return dir, socket
 }
 
-// TestDaemonVersionMismatch: a daemon of another version is named once, where that may matter.
+// TestDaemonVersionMismatch checks that a command mentions a daemon of a different version once,
+// where the difference may affect the result.
 func TestDaemonVersionMismatch(t *testing.T) {
 	answer := func(code, body string) string {
 		return "HTTP/1.1 " + code + "\r\nQuorate-Version: 0.1\r\nConnection: close\r\n\r\n" + body
@@ -106,7 +108,7 @@ func TestDaemonVersionMismatch(t *testing.T) {
 		"version-refuses": answer("404 Not Found", `{"error": "there is no /v1/status in this version (0.1)"}`),
 		"version-other":   answer("200 OK", `{"cluster": {"name": "prod"}}`),
 	} {
-		dir, socket := answering(t, text)
+		dir, socket := serveRawResponse(t, text)
 		golden(t, name, dir, "status", "--socket", socket)
 		golden(t, name+"-members", dir, "members", "--json", "--socket", socket)
 	}
@@ -115,7 +117,7 @@ func TestDaemonVersionMismatch(t *testing.T) {
 // TestHangingDaemon checks that a request to a hung daemon times out, and that the remaining
 // information is still shown.
 func TestHangingDaemon(t *testing.T) {
-	dir, socket := answering(t, "")
+	dir, socket := serveRawResponse(t, "")
 	golden(t, "hangs", dir, "status", "--socket", socket)
 }
 
@@ -133,7 +135,7 @@ func complete(t *testing.T, args ...string) (code int, stdout string) {
 // TestCompletion checks that shell completion offers names from the live cluster and never prints
 // anything else.
 func TestCompletion(t *testing.T) {
-	f := &fakeAgent{state: formed(), Admin: &adminCommand{}}
+	f := &fakeAgent{state: healthyStatus(), Admin: &fakeAdmin{}}
 	f.state.Members[1].Drained = true
 	_, socket := startDaemon(t, f)
 	for args, want := range map[string][]string{
@@ -152,26 +154,27 @@ func TestCompletion(t *testing.T) {
 		code, stdout := complete(t, slices.Concat([]string{words[0], "--socket", socket}, words[1:])...)
 		got := strings.Split(strings.TrimSpace(stdout), "\n")
 		if directive := got[len(got)-1]; code != exitOK || directive != ":4" {
-			t.Errorf("%q: exit %d, directive %q", args, code, directive)
+			t.Errorf("completion of %q: exit %d, directive %q; want exit 0 and \":4\"", args, code, directive)
 		}
-		if got = got[:len(got)-1]; !slices.Equal(got, want) {
-			t.Errorf("%q: %q, want %q", args, got, want)
+		got = got[:len(got)-1]
+		if !slices.Equal(got, want) {
+			t.Errorf("completion of %q = %q, want %q", args, got, want)
 		}
 	}
 	for _, socket := range []string{"/none", socket + "x"} {
-		if code, stdout, _ := quorate(t, "__complete", "move", "--socket", socket, ""); code != exitOK ||
-			stdout != ":4\n" {
-			t.Errorf("no daemon: exit %d, %q", code, stdout)
+		code, stdout, _ := quorate(t, "__complete", "move", "--socket", socket, "")
+		if code != exitOK || stdout != ":4\n" {
+			t.Errorf("completion without a daemon: exit %d, stdout %q; want exit 0 and no candidates", code, stdout)
 		}
 	}
 }
 
 // TestCompletionIsQuick checks that a hung daemon does not block the shell.
 func TestCompletionIsQuick(t *testing.T) {
-	_, socket := answering(t, "")
+	_, socket := serveRawResponse(t, "")
 	began := time.Now()
 	if code, stdout, _ := quorate(t, "__complete", "move", "--socket", socket, ""); code != exitOK || stdout != ":4\n" {
-		t.Errorf("exit %d, %q", code, stdout)
+		t.Errorf("completion with a hung daemon: exit %d, stdout %q; want exit 0 and no candidates", code, stdout)
 	}
 	if took := time.Since(began); took < completionTimeout {
 		t.Errorf("completion gave up after %s, want %s", took, completionTimeout)
@@ -198,7 +201,7 @@ func TestManPages(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "man1")
 	t.Setenv("SOURCE_DATE_EPOCH", "1796083200")
 	if code, stdout, stderr := quorate(t, "man", dir); code != exitOK || stdout+stderr != "" {
-		t.Fatalf("exit %d, %s%s", code, stdout, stderr)
+		t.Fatalf("man: exit %d, want exit 0 and no output; output:\n%s%s", code, stdout, stderr)
 	}
 	eachCommand(func(c *cobra.Command) {
 		if c.HasParent() && !c.IsAvailableCommand() {
@@ -207,32 +210,32 @@ func TestManPages(t *testing.T) {
 		name := strings.ReplaceAll(c.CommandPath(), " ", "-")
 		b, err := os.ReadFile(filepath.Join(dir, name+".1"))
 		if err != nil {
-			t.Error(err)
+			t.Errorf("reading the man page of %s: %v", c.CommandPath(), err)
 			return
 		}
 		for _, want := range []string{".TH", ".SH NAME", ".SH SYNOPSIS", ".SH EXAMPLE"} {
 			if !strings.Contains(string(b), want) {
-				t.Errorf("%s has no %s", name, want)
+				t.Errorf("the man page %s does not contain %s", name, want)
 			}
 		}
 	})
 	b, err := os.ReadFile(filepath.Join(dir, "quorate-move.1"))
 	must.Do(t, err)
-	goldenText(t, "man-move", strings.Replace(string(b), version, "dev", 1)) // whatever the next release is called
+	goldenText(t, "man-move", strings.Replace(string(b), version, "dev", 1)) // independent of the release
 	groff, err := exec.LookPath("groff")
 	if err != nil {
 		t.Skip("needs groff to format the pages (apt-get install groff)")
 	}
 	pages, err := filepath.Glob(filepath.Join(dir, "*.1"))
 	must.Do(t, err)
-	out, err := exec.Command(groff,
-		append([]string{"-man", "-Kutf8", "-Tutf8", "-ww", "-z"}, pages...)...).CombinedOutput()
+	groffArgs := append([]string{"-man", "-Kutf8", "-Tutf8", "-ww", "-z"}, pages...)
+	out, err := exec.Command(groff, groffArgs...).CombinedOutput()
 	if err != nil || len(out) > 0 {
-		t.Errorf("groff: %v\n%s", err, out)
+		t.Errorf("groff on the man pages returned %v, want no error and no warnings:\n%s", err, out)
 	}
 }
 
-// eachCommand visits the root and all below it.
+// eachCommand visits the root command and all its descendants.
 func eachCommand(visit func(*cobra.Command)) {
 	var walk func(*cobra.Command)
 	walk = func(c *cobra.Command) {
@@ -244,18 +247,19 @@ func eachCommand(visit func(*cobra.Command)) {
 	walk(newRootCommand())
 }
 
-// TestNarrowTerminal: at 40 columns nothing is wider, whatever is asked.
+// TestNarrowTerminal checks that the output of each command fits a terminal of 40 columns.
 func TestNarrowTerminal(t *testing.T) {
-	_, socket := startDaemon(t, &fakeAgent{state: formed(), vrrp: mixed(), Admin: &adminCommand{explain: webExplained}})
+	f := &fakeAgent{state: healthyStatus(), vrrp: mixedVRRP(), Admin: &fakeAdmin{explain: webExplained}}
+	_, socket := startDaemon(t, f)
 	t.Setenv("COLUMNS", "40")
 	for _, args := range []string{"status", "members", "vrrp", "history", "explain web", "explain timing"} {
 		code, out, stderr := quorate(t, append(strings.Fields(args), "--socket", socket)...)
 		if code != exitOK || out == "" {
-			t.Errorf("%s: exit %d, %s", args, code, stderr)
+			t.Errorf("quorate %s: exit %d, stdout %q, stderr %q; want exit 0 and some output", args, code, out, stderr)
 		}
 		for line := range strings.Lines(out) {
 			if n := utf8.RuneCountInString(strings.TrimSuffix(line, "\n")); n > 40 {
-				t.Errorf("%s: %d columns: %q", args, n, line)
+				t.Errorf("quorate %s printed a line of %d columns, want at most 40: %q", args, n, line)
 			}
 		}
 	}

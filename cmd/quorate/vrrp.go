@@ -80,8 +80,8 @@ func routerRows(v api.VRRP) termui.Table {
 		from := r.Source + humanize.Prefixed(" ", r.MAC)
 		for i, to := range r.To {
 			row := termui.Row(r.Group, r.Device, r.VRID, state, r.Version, r.Priority,
-				humanize.PreciseDuration(r.IntervalMS),
-				cmp.Or(from, "none"), to.Address, describeChecksum(to), strings.Join(r.Addresses, ","))
+				humanize.PreciseDuration(r.IntervalMS), cmp.Or(from, "none"), to.Address, describeChecksum(to),
+				strings.Join(r.Addresses, ","))
 			if i > 0 {
 				row = termui.Row("", "", "", "", "", "", "", "", to.Address, describeChecksum(to))
 			}
@@ -105,8 +105,7 @@ func describeChecksum(to api.VRRPDestination) string {
 
 func neighbourRows(v api.VRRP) termui.Table {
 	rows := termui.NewTable("INTERFACE", "ID", "FROM", "PROTOCOL", "STATE", "PRIORITY", "INTERVAL", "CHECKSUM",
-		"LAST SEEN",
-		"REJECTED", "MAC", "ADDRESSES")
+		"LAST SEEN", "REJECTED", "MAC", "ADDRESSES")
 	for _, n := range v.Neighbours {
 		from := n.Address
 		if n.InCluster {
@@ -125,8 +124,8 @@ func neighbourRows(v api.VRRP) termui.Table {
 			refused = fmt.Sprintf("%d (%s)", n.Refused, n.LastRefusal.Reason)
 		}
 		rows.Add(n.Device, n.VRID, from, describeProtocol(n), neighbourState(n), priority, interval,
-			cmp.Or(n.Checksum, "-"),
-			humanize.Ago(n.LastAgoMS), refused, cmp.Or(n.MAC, "-"), cmp.Or(strings.Join(n.Addresses, ","), "-"))
+			cmp.Or(n.Checksum, "-"), humanize.Ago(n.LastAgoMS), refused, cmp.Or(n.MAC, "-"),
+			cmp.Or(strings.Join(n.Addresses, ","), "-"))
 	}
 	return rows
 }

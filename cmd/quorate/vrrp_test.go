@@ -8,9 +8,9 @@ import (
 
 func priority(p uint8) *uint8 { return &p }
 
-// mixed is a node that hears another node, a keepalived in both versions, a router
-// with another checksum, a BSD host and something unreadable.
-func mixed() api.VRRP {
+// mixedVRRP returns the VRRP view of a node that receives adverts from another node, a VRRPv2
+// keepalived, a router with a different checksum variant and a CARP host, and a malformed packet.
+func mixedVRRP() api.VRRP {
 	multicast := func(form string) []api.VRRPDestination {
 		return []api.VRRPDestination{{Address: "224.0.0.18", Checksum: form, Mirrored: true, LearnedFrom: "10.0.0.9"}}
 	}
@@ -187,12 +187,13 @@ func mixed() api.VRRP {
 			},
 			{Reason: "too-short", Count: 1, Device: "eth1", Address: "10.1.0.9", Text: "1 byte", AgoMS: 100},
 		},
-		Overruns: 12, SenderOverflows: 1,
+		Overruns:        12,
+		SenderOverflows: 1,
 	}
 }
 
 func TestVRRP(t *testing.T) {
-	dir, socket := startDaemon(t, &fakeAgent{vrrp: mixed()})
+	dir, socket := startDaemon(t, &fakeAgent{vrrp: mixedVRRP()})
 	golden(t, "vrrp", dir, "vrrp", "--socket", socket)
 	golden(t, "vrrp-json", dir, "vrrp", "--json", "--socket", socket)
 	quiet := api.VRRP{

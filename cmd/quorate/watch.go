@@ -86,21 +86,21 @@ type daemonWatchSource struct {
 	client *api.Client
 }
 
-func (w daemonWatchSource) fetchStatus(delay time.Duration) tea.Cmd {
+func (s daemonWatchSource) fetchStatus(delay time.Duration) tea.Cmd {
 	return tea.Tick(delay, func(time.Time) tea.Msg {
-		ctx, cancel := context.WithTimeout(w.ctx, watchStatusTimeout)
+		ctx, cancel := context.WithTimeout(s.ctx, watchStatusTimeout)
 		defer cancel()
-		st, err := w.client.Status(ctx)
+		st, err := s.client.Status(ctx)
 		if errors.Is(err, context.DeadlineExceeded) {
 			err = errors.New("the daemon accepted the connection but does not respond: it is frozen or overloaded")
 		}
-		return statusMsg{st, w.client.VersionMismatch(), err}
+		return statusMsg{st, s.client.VersionMismatch(), err}
 	})
 }
 
-func (w daemonWatchSource) fetchEvents(index uint64, delay time.Duration) tea.Cmd {
+func (s daemonWatchSource) fetchEvents(index uint64, delay time.Duration) tea.Cmd {
 	return tea.Tick(delay, func(time.Time) tea.Msg {
-		e, err := w.client.Events(w.ctx, index, api.MaxEventsWait)
+		e, err := s.client.Events(s.ctx, index, api.MaxEventsWait)
 		return eventsMsg{e, err}
 	})
 }

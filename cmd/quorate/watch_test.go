@@ -15,58 +15,58 @@ import (
 	"github.com/quorate/quorate/internal/termui"
 )
 
-// A script is a source whose answers are given by the test; it takes down what was asked.
-type script struct{ asked *[]string }
+// A recordingSource is a data source for the view. It records requests and never responds.
+type recordingSource struct{ requests *[]string }
 
-func (s script) fetchStatus(after time.Duration) tea.Cmd {
-	*s.asked = append(*s.asked, fmt.Sprintf("look in %s", after))
+func (s recordingSource) fetchStatus(after time.Duration) tea.Cmd {
+	*s.requests = append(*s.requests, fmt.Sprintf("status in %s", after))
 	return func() tea.Msg { return nil }
 }
 
-func (s script) fetchEvents(index uint64, after time.Duration) tea.Cmd {
-	*s.asked = append(*s.asked, fmt.Sprintf("follow %d in %s", index, after))
+func (s recordingSource) fetchEvents(index uint64, after time.Duration) tea.Cmd {
+	*s.requests = append(*s.requests, fmt.Sprintf("events after %d in %s", index, after))
 	return func() tea.Msg { return nil }
 }
 
-// A stage is a view that is driven by messages.
-type stage struct {
-	t     *testing.T
-	model tea.Model
-	asked []string
+// A watchHarness drives the view with messages.
+type watchHarness struct {
+	t        *testing.T
+	model    tea.Model
+	requests []string
 }
 
-func newStage(t *testing.T, width, height int) *stage {
-	s := &stage{t: t}
-	s.model = newWatchModel(termui.Screen{}, script{&s.asked})
-	s.model.Init()
-	s.say(tea.WindowSizeMsg{Width: width, Height: height})
-	return s
+func newWatchHarness(t *testing.T, width, height int) *watchHarness {
+	h := &watchHarness{t: t}
+	h.model = newWatchModel(termui.Screen{}, recordingSource{&h.requests})
+	h.model.Init()
+	h.send(tea.WindowSizeMsg{Width: width, Height: height})
+	return h
 }
 
-// say sends a message; what was asked before is forgotten. It reports whether the view
-// wants to end.
-func (s *stage) say(msg tea.Msg) (quits bool) {
-	s.t.Helper()
-	s.asked = nil
-	var then tea.Cmd
-	s.model, then = s.model.Update(msg)
-	if then != nil {
-		_, quits = then().(tea.QuitMsg)
+// send delivers a message to the view, and reports whether the view quits. It first clears the
+// recorded requests.
+func (h *watchHarness) send(msg tea.Msg) (quits bool) {
+	h.t.Helper()
+	h.requests = nil
+	var cmd tea.Cmd
+	h.model, cmd = h.model.Update(msg)
+	if cmd != nil {
+		_, quits = cmd().(tea.QuitMsg)
 	}
 	return quits
 }
 
-// view is the screen without the spaces at the end, after its size was checked.
-func (s *stage) view() string {
-	s.t.Helper()
-	w := s.model.(watchModel)
-	lines := strings.Split(s.model.View().Content, "\n")
+// view checks the size of the screen, and returns its text without trailing spaces.
+func (h *watchHarness) view() string {
+	h.t.Helper()
+	w := h.model.(watchModel)
+	lines := strings.Split(h.model.View().Content, "\n")
 	if len(lines) != w.height {
-		s.t.Errorf("%d lines on a screen of %d", len(lines), w.height)
+		h.t.Errorf("the view has %d lines, want the screen height %d", len(lines), w.height)
 	}
 	for i, l := range lines {
 		if n := utf8.RuneCountInString(l); n > w.screen.Width {
-			s.t.Errorf("%d columns on a screen of %d: %q", n, w.screen.Width, l)
+			h.t.Errorf("the view has a line of %d columns, want at most %d: %q", n, w.screen.Width, l)
 		}
 		lines[i] = strings.TrimRight(l, " ")
 	}
@@ -75,7 +75,7 @@ func (s *stage) view() string {
 
 func at(second int) time.Time { return time.Date(2026, 11, 22, 21, 54, second, 0, time.Local) }
 
-func happened() api.Events {
+func watchEvents() api.Events {
 	outage := 213.4
 	return api.Events{Index: 31, Events: []api.Event{
 		{Index: 1, At: at(1), Kind: "formed"},
@@ -97,108 +97,115 @@ func happened() api.Events {
 
 func TestWatchViews(t *testing.T) {
 	for _, size := range []struct{ width, height int }{{40, 30}, {80, 30}, {120, 40}, {80, 8}} {
-		s := newStage(t, size.width, size.height)
-		out := "before anything is known\n" + s.view()
-		s.say(statusMsg{status: formed()})
-		s.say(eventsMsg{events: happened()})
-		out += "\nall well\n" + s.view()
-		st := formed()
+		h := newWatchHarness(t, size.width, size.height)
+		out := "before anything is known\n" + h.view()
+		h.send(statusMsg{status: healthyStatus()})
+		h.send(eventsMsg{events: watchEvents()})
+		out += "\nall well\n" + h.view()
+		st := healthyStatus()
 		st.VIPs[0].LeaseRemainingMS = 80
 		st.VIPs[1].Open = false
 		st.Members[2].Alive = false
-		s.say(statusMsg{status: st})
-		out += "\nnot well\n" + s.view()
-		s.say(statusMsg{err: errors.New("socket /run/quorate/quorate.sock does not exist: is the daemon running?")})
-		out += "\nthe daemon is gone\n" + s.view()
+		h.send(statusMsg{status: st})
+		out += "\nnot well\n" + h.view()
+		h.send(statusMsg{err: errors.New("socket /run/quorate/quorate.sock does not exist: is the daemon running?")})
+		out += "\nthe daemon is gone\n" + h.view()
 		goldenText(t, fmt.Sprintf("watch-%dx%d", size.width, size.height), out)
 	}
 }
 
 func TestWatchSurvivesDisconnect(t *testing.T) {
-	s := newStage(t, 80, 24)
+	h := newWatchHarness(t, 80, 24)
 	expect := func(msg tea.Msg, want string) {
 		t.Helper()
-		s.say(msg)
-		if got := strings.Join(s.asked, ", "); got != want {
-			t.Errorf("%T: asked %q, want %q", msg, got, want)
+		h.send(msg)
+		if got := strings.Join(h.requests, ", "); got != want {
+			t.Errorf("after a %T, the view requested %q, want %q", msg, got, want)
 		}
 	}
-	expect(statusMsg{status: formed()}, "look in 150ms")
-	expect(statusMsg{err: errors.New("gone")}, "look in 500ms")
-	if v := s.view(); !strings.Contains(v, "DISCONNECTED: gone") || !strings.Contains(v, "web") {
-		t.Errorf("disconnected:\n%s", v)
+	expect(statusMsg{status: healthyStatus()}, "status in 150ms")
+	expect(statusMsg{err: errors.New("gone")}, "status in 500ms")
+	if v := h.view(); !strings.Contains(v, "DISCONNECTED: gone") || !strings.Contains(v, "web") {
+		t.Errorf("view after a failed status request:\n%s\nwant \"DISCONNECTED: gone\" and the last known groups", v)
 	}
-	expect(statusMsg{status: formed(), versionMismatch: "the daemon is version 9"}, "look in 150ms")
-	if v := s.view(); strings.Contains(v, "DISCONNECTED") || !strings.Contains(v, "is version 9") {
-		t.Errorf("connected again:\n%s", v)
+	expect(statusMsg{status: healthyStatus(), versionMismatch: "the daemon is version 9"}, "status in 150ms")
+	if v := h.view(); strings.Contains(v, "DISCONNECTED") || !strings.Contains(v, "is version 9") {
+		t.Errorf("view after reconnecting:\n%s\nwant the version mismatch and no DISCONNECTED", v)
 	}
-	expect(eventsMsg{events: happened()}, "follow 31 in 0s")
-	expect(eventsMsg{err: errors.New("gone")}, "follow 31 in 500ms")
+	expect(eventsMsg{events: watchEvents()}, "events after 31 in 0s")
+	expect(eventsMsg{err: errors.New("gone")}, "events after 31 in 500ms")
 
-	// The report on an owner takes the place of what was there.
-	again := happened().Events[2]
+	// An updated event replaces its earlier version.
+	again := watchEvents().Events[2]
 	waited := 5.0
 	again.Updated = 32
 	again.Phases = &api.Phases{WaitedMS: &waited}
-	expect(eventsMsg{events: api.Events{Index: 32, Events: []api.Event{again}}}, "follow 32 in 0s")
-	if w := s.model.(watchModel); len(w.events) != 4 || w.events[2].Updated != 32 {
-		t.Errorf("events: %+v", w.events)
+	expect(eventsMsg{events: api.Events{Index: 32, Events: []api.Event{again}}}, "events after 32 in 0s")
+	if w := h.model.(watchModel); len(w.events) != 4 || w.events[2].Updated != 32 {
+		t.Errorf("events after an update = %+v, want 4 events, the third with Updated = 32", w.events)
 	}
-	// An older index is another cluster's: what was there before was not of it.
-	expect(eventsMsg{events: api.Events{Index: 3, Events: happened().Events[:1]}}, "follow 3 in 0s")
-	if w := s.model.(watchModel); len(w.events) != 1 {
-		t.Errorf("events: %+v", w.events)
+	// A lower index means a different cluster, so the earlier events are discarded.
+	expect(eventsMsg{events: api.Events{Index: 3, Events: watchEvents().Events[:1]}}, "events after 3 in 0s")
+	if w := h.model.(watchModel); len(w.events) != 1 {
+		t.Errorf("events after the index decreased = %+v, want only the 1 new event", w.events)
 	}
 }
 
 func TestWatchLimitsEventHistory(t *testing.T) {
-	s := newStage(t, 80, 24)
+	h := newWatchHarness(t, 80, 24)
 	var e api.Events
 	for i := range uint64(3 * maxWatchEvents) {
 		e.Events = append(e.Events, api.Event{Index: i, Kind: "leader", Node: "n1"})
 	}
-	s.say(eventsMsg{events: e})
-	if w := s.model.(watchModel); len(w.events) != maxWatchEvents ||
-		w.events[maxWatchEvents-1].Index != 3*maxWatchEvents-1 {
-		t.Errorf("%d events", len(w.events))
+	h.send(eventsMsg{events: e})
+	w := h.model.(watchModel)
+	if len(w.events) != maxWatchEvents || w.events[maxWatchEvents-1].Index != 3*maxWatchEvents-1 {
+		t.Errorf("the view kept %d events, want the newest %d", len(w.events), maxWatchEvents)
 	}
 }
 
 func TestWatchKeys(t *testing.T) {
-	s := newStage(t, 80, 8)
-	s.say(statusMsg{status: formed()})
+	h := newWatchHarness(t, 80, 8)
+	h.send(statusMsg{status: healthyStatus()})
 	press := func(code rune, mod tea.KeyMod) bool {
-		return s.say(tea.KeyPressMsg{Code: code, Mod: mod, Text: textOf(code, mod)})
+		return h.send(tea.KeyPressMsg{Code: code, Mod: mod, Text: textOf(code, mod)})
 	}
-	top := s.view()
+	top := h.view()
 	for _, down := range []rune{'j', tea.KeyDown} {
-		if press(down, 0); s.view() == top {
-			t.Errorf("%q does not scroll", down)
+		press(down, 0)
+		if h.view() == top {
+			t.Errorf("the view is unchanged after pressing %q, want it to scroll down", down)
 		}
-		if press('k', 0); s.view() != top {
-			t.Errorf("k does not scroll back")
+		press('k', 0)
+		if h.view() != top {
+			t.Error("the view is not at the top after pressing k, want it to scroll back up")
 		}
 	}
 	press(tea.KeyPgDown, 0)
 	for range 20 {
 		press('j', 0)
 	}
-	if v := s.view(); !strings.Contains(v, "n3") || !strings.Contains(v, "(0 more)") {
-		t.Errorf("the end:\n%s", v)
+	if v := h.view(); !strings.Contains(v, "n3") || !strings.Contains(v, "(0 more)") {
+		t.Errorf("view after scrolling to the end:\n%s\nwant the last member n3 and \"(0 more)\"", v)
 	}
 	press(tea.KeyUp, 0)
 	press(tea.KeyPgUp, 0)
-	if press('g', 0); s.view() != top {
-		t.Errorf("g does not go to the top")
+	press('g', 0)
+	if h.view() != top {
+		t.Error("the view is not at the top after pressing g, want it to jump there")
 	}
 	press('j', 0)
-	if s.say(tea.WindowSizeMsg{Width: 80, Height: 60}); !strings.Contains(s.view(), "OK:") {
-		t.Errorf("a larger screen stays scrolled:\n%s", s.view())
+	h.send(tea.WindowSizeMsg{Width: 80, Height: 60})
+	if !strings.Contains(h.view(), "OK:") {
+		t.Errorf("view after enlarging the screen:\n%s\nwant it scrolled back to the headline", h.view())
 	}
-	for name, quits := range map[string]bool{"q": press('q', 0), "escape": press(tea.KeyEscape, 0),
-		"ctrl-c": press('c', tea.ModCtrl)} {
+	for name, quits := range map[string]bool{
+		"q":      press('q', 0),
+		"escape": press(tea.KeyEscape, 0),
+		"ctrl-c": press('c', tea.ModCtrl),
+	} {
 		if !quits {
-			t.Errorf("%s does not end it", name)
+			t.Errorf("the view keeps running after pressing %s, want it to quit", name)
 		}
 	}
 }
@@ -222,7 +229,7 @@ func TestProgressBar(t *testing.T) {
 		7:    "████",
 	} {
 		if got := progressBar(part, 4); got != want {
-			t.Errorf("bar(%v) = %q, want %q", part, got, want)
+			t.Errorf("progressBar(%v, 4) = %q, want %q", part, got, want)
 		}
 	}
 }
@@ -230,8 +237,8 @@ func TestProgressBar(t *testing.T) {
 // TestWatchWithoutTerminal checks that watch refuses to write to a pipe.
 func TestWatchWithoutTerminal(t *testing.T) {
 	_, socket := startDaemon(t, &fakeAgent{state: nodestatus.Status{}})
-	if code, _, stderr := quorate(t, "watch", "--socket", socket); code != exitFailed ||
-		!strings.Contains(stderr, "requires a terminal") {
-		t.Errorf("exit %d, %s", code, stderr)
+	code, _, stderr := quorate(t, "watch", "--socket", socket)
+	if code != exitFailed || !strings.Contains(stderr, "requires a terminal") {
+		t.Errorf("watch into a pipe: exit %d, stderr %q; want exit 1 and \"requires a terminal\"", code, stderr)
 	}
 }

@@ -172,12 +172,12 @@ func (w watchModel) groupRows() termui.Table {
 	for _, v := range w.status.VIPs {
 		lease := termui.Cell{Text: "-"}
 		if v.State == nodestatus.GroupActive && w.status.LeaseMS > 0 && w.statusErr == nil {
-			left := v.LeaseRemainingMS
-			whole := w.status.LeaseMS
-			lease = render.LeaseStyle(left,
-				whole).Cell(fmt.Sprintf("%s %3.0f ms", progressBar(left/whole, w.barWidth()), left))
+			remaining := v.LeaseRemainingMS
+			total := w.status.LeaseMS
+			text := fmt.Sprintf("%s %3.0f ms", progressBar(remaining/total, w.barWidth()), remaining)
+			lease = render.LeaseStyle(remaining, total).Cell(text)
 		}
-		rows.Add(v.Name, cmp.Or(v.Owner, "none"), render.StateCell(w.status, v), lease)
+		rows.Add(v.Name, cmp.Or(v.Owner, "none"), render.GroupStateCell(w.status, v), lease)
 	}
 	return rows
 }

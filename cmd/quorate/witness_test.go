@@ -18,8 +18,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// runWitness runs a witness until end is called.
-func runWitness(t *testing.T, dir string, at netip.AddrPort) (w *server.Server, end func()) {
+// runWitness runs a witness until stop is called.
+func runWitness(t *testing.T, dir string, at netip.AddrPort) (w *server.Server, stop func()) {
 	t.Helper()
 	w = must.Get(server.Open(server.Options{
 		Dir:         dir,
@@ -29,13 +29,13 @@ func runWitness(t *testing.T, dir string, at netip.AddrPort) (w *server.Server, 
 		Version:     version,
 		Log:         slog.New(slog.DiscardHandler),
 	}))(t)
-	ctx, stop := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- w.Run(ctx) }()
 	return w, func() {
-		stop()
+		cancel()
 		if err := <-ended; err != nil {
-			t.Errorf("the witness ended: %v", err)
+			t.Errorf("Run() of the witness = %v, want nil", err)
 		}
 	}
 }
@@ -46,10 +46,10 @@ func TestWitnessClusters(t *testing.T) {
 	dir := t.TempDir()
 	at := netip.MustParseAddrPort("10.0.0.1:7960")
 	golden(t, "witness-none", dir, "witness", "list", "--dir", dir)
-	const damaged = "02000000000000000000000000000000" // a cluster without the file that names it
+	const damaged = "02000000000000000000000000000000" // a cluster directory without its metadata file
 	must.Do(t, os.MkdirAll(filepath.Join(dir, "clusters", damaged), 0o700))
-	w, end := runWitness(t, dir, at)
-	defer end()
+	w, stop := runWitness(t, dir, at)
+	defer stop()
 	keys := peerlink.Keys{peerlink.NewKey()}
 	request := witness.RegisterRequest{Cluster: fsm.ClusterID{1}, Name: "shop", Keys: string(keys.Text())}
 	var err error
@@ -61,7 +61,8 @@ func TestWitnessClusters(t *testing.T) {
 	// This comes first, because the witness refuses only during its first 10 s.
 	if code, _, stderr := quorate(t, "witness", "forget", "--dir", dir, "shop"); code != exitFailed ||
 		!strings.Contains(stderr, "has just started and does not know yet") {
-		t.Errorf("exit %d, %s", code, stderr)
+		t.Errorf("witness forget right after startup: exit %d, stderr %q; want exit 1 and \"has just started\"",
+			code, stderr)
 	}
 	golden(t, "witness-list", dir, "witness", "list", "--dir", dir)
 	golden(t, "witness-list-json", dir, "witness", "list", "--json", "--dir", dir)
@@ -69,6 +70,7 @@ func TestWitnessClusters(t *testing.T) {
 	golden(t, "witness-forget-unknown", dir, "witness", "forget", "--dir", dir, "web")
 	if code, stdout := complete(t, "witness", "forget", "--dir", dir, ""); code != exitOK ||
 		!strings.HasPrefix(stdout, "01000000\tshop, last seen: not since startup\n:4") {
-		t.Errorf("completion: exit %d, %q", code, stdout)
+		t.Errorf("completion of witness forget: exit %d, stdout %q; want exit 0 and only the cluster shop",
+			code, stdout)
 	}
 }

@@ -10,34 +10,33 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// WriteDoctor renders a report to p. It explains each problem first, then lists the checks that passed,
-// and ends with a summary.
+// WriteDoctor renders the doctor's report. It explains each problem first, then lists the checks
+// that passed, and ends with a summary.
 func WriteDoctor(p *termui.Page, r doctor.Report) {
-	asked := len(r.Nodes)
-	answered := 0
+	replied := 0
 	for _, n := range r.Nodes {
 		if n.Replied {
-			answered++
+			replied++
 		}
 	}
-	fmt.Fprintf(p, "cluster: %s   run from: %s   %d of %s responded in %.0f ms\n", cmp.Or(r.Cluster, "none"), r.Node,
-		answered, humanize.Count(asked, "node"), r.ElapsedMS)
+	fmt.Fprintf(p, "cluster: %s   run from: %s   %d of %s responded in %.0f ms\n",
+		cmp.Or(r.Cluster, "none"), r.Node, replied, humanize.Count(len(r.Nodes), "node"), r.ElapsedMS)
 	if !r.Daemon {
 		p.WriteString(p.Render(termui.Warn, p.Wrap("the daemon is not running: only this host was inspected, not "+
 			"the network between the nodes", "")) + "\n")
 	}
 	var passed []string
-	for _, f := range mergeFindings(r.Findings) {
+	for _, f := range mergeDoctorFindings(r.Findings) {
 		if f.AliasOf != "" {
 			continue
 		}
 		if f.Severity == doctor.OK {
-			passed = append(passed, findingLine(f))
+			passed = append(passed, doctorFindingLine(f))
 			continue
 		}
 		severity := strings.ToUpper(f.Severity.String())
-		line := p.Wrap(severity+"  "+findingLine(f), "  ")
-		p.WriteString("\n" + strings.Replace(line, severity, p.Render(severityStyle(f.Severity), severity), 1) + "\n")
+		line := p.Wrap(severity+"  "+doctorFindingLine(f), "  ")
+		p.WriteString("\n" + strings.Replace(line, severity, p.Render(doctorSeverityStyle(f.Severity), severity), 1) + "\n")
 		for _, part := range []struct{ name, text string }{{"impact", f.Impact}, {"fix", f.Advice}} {
 			if part.text != "" {
 				p.HangingLine("    ", "  %s: %s", part.name, part.text)
@@ -61,9 +60,9 @@ func WriteDoctor(p *termui.Page, r doctor.Report) {
 	}
 }
 
-// mergeFindings combines findings that differ only in their node into one finding that lists all of
-// those nodes.
-func mergeFindings(all []doctor.Finding) []doctor.Finding {
+// mergeDoctorFindings combines findings that differ only in their node into one finding that lists
+// all of those nodes.
+func mergeDoctorFindings(all []doctor.Finding) []doctor.Finding {
 	var out []doctor.Finding
 	indexByFinding := map[doctor.Finding]int{}
 	for _, f := range all {
@@ -80,13 +79,13 @@ func mergeFindings(all []doctor.Finding) []doctor.Finding {
 	return out
 }
 
-// findingLine formats a finding as one line, without its explanation and suggested fix.
-func findingLine(f doctor.Finding) string {
+// doctorFindingLine formats a finding as one line, without its explanation and suggested fix.
+func doctorFindingLine(f doctor.Finding) string {
 	where := f.Node + humanize.Prefixed(" → ", f.To) + humanize.Parenthesize(f.Interface)
 	return f.ID + humanize.Prefixed("  ", where) + ": " + f.Message
 }
 
-func severityStyle(s doctor.Severity) termui.Style {
+func doctorSeverityStyle(s doctor.Severity) termui.Style {
 	switch s {
 	case doctor.Broken:
 		return termui.Bad

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
-
 	"time"
 
 	"github.com/quorate/quorate/fsm"
@@ -12,8 +11,8 @@ import (
 	"github.com/quorate/quorate/internal/util/humanize"
 )
 
-// EventColumns returns the five display columns of an event: time, group or node, action, reason and
-// details. A column that does not apply is empty. The time includes the date unless the event
+// EventColumns returns the five display columns of an event: time, group or node, action, reason
+// and details. A column that does not apply is empty. The time includes the date unless the event
 // happened on the same day as now.
 func EventColumns(e api.Event, now time.Time) []string {
 	at := e.At.In(now.Location())
@@ -21,44 +20,48 @@ func EventColumns(e api.Event, now time.Time) []string {
 	if at.Format(time.DateOnly) != now.Format(time.DateOnly) {
 		layout = "2006-01-02 " + layout
 	}
-	row := []string{at.Format(layout), cmp.Or(e.Group, e.Node, "cluster"), "", e.Reason, ""}
+	when := at.Format(layout)
 	if e.At.IsZero() { // earlier releases did not record the time of `quorate recover`
-		row[0] = "unknown"
+		when = "unknown"
 	}
+	reason := e.Reason
 	if e.By != "" {
-		row[3] = "by " + e.By
+		reason = "by " + e.By
 	}
+	var action, details string
 	switch e.Kind {
 	case fsm.EventOwner.String():
-		row[2], row[4] = cmp.Or(e.From, "nobody")+" → "+cmp.Or(e.To, "nobody"), DescribeOutage(e)
+		action = cmp.Or(e.From, "nobody") + " → " + cmp.Or(e.To, "nobody")
+		details = DescribeOutage(e)
 		if e.Checks != "" {
-			row[3] += ": " + e.Checks
+			reason += ": " + e.Checks
 		}
 		if e.From == e.To {
-			row[2] = "stays on " + e.To
+			action = "stays on " + e.To
 		}
 	case fsm.EventReopened.String():
-		row[2], row[4] = e.To+" again", cmp.Or(describeDowntime(e), "down for an unknown time")
+		action = e.To + " again"
+		details = cmp.Or(describeDowntime(e), "down for an unknown time")
 	case fsm.EventHookFailed.String():
-		row[2] = "hook failed on " + e.Node
-		row[4] = e.Error
+		action = "hook failed on " + e.Node
+		details = e.Error
 	case fsm.EventHookSucceeded.String():
-		row[2] = "hook succeeded on " + e.Node
+		action = "hook succeeded on " + e.Node
 	case fsm.EventDocument.String():
-		row[2] = fmt.Sprint("revision ", e.Revision)
+		action = fmt.Sprint("revision ", e.Revision)
 	case fsm.EventDrain.String():
-		row[2] = "drained"
+		action = "drained"
 	case fsm.EventUndrain.String():
-		row[2] = "no longer drained"
+		action = "no longer drained"
 	case fsm.EventLeader.String():
-		row[2] = fmt.Sprint("leads, term ", e.Term)
+		action = fmt.Sprint("leads, term ", e.Term)
 	default: // print the kind as it is, which also covers kinds from a newer daemon
-		row[2] = e.Kind
+		action = e.Kind
 	}
 	if e.Cause != nil {
-		row[4] = strings.TrimPrefix(row[4]+"; "+e.Cause.Message, "; ")
+		details = strings.TrimPrefix(details+"; "+e.Cause.Message, "; ")
 	}
-	return row
+	return []string{when, cmp.Or(e.Group, e.Node, "cluster"), action, reason, details}
 }
 
 // DescribeOutage describes how long a group had no owner, broken down by failover phase. It returns
@@ -74,7 +77,7 @@ func DescribeOutage(e api.Event) string {
 		add("elected", e.Phases.ElectedMS)
 	}
 	if e.Phases.WaitedMS == nil {
-		if isComplete(e) {
+		if isFinalEvent(e) {
 			return ""
 		}
 		const text = "no report from the new owner"

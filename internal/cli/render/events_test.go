@@ -10,8 +10,8 @@ import (
 
 func number(ms float64) *float64 { return &ms }
 
-// lines are events as people read them, a line each.
-func lines(all []api.Event, now time.Time) string {
+// formatEvents returns the events as text, one per line.
+func formatEvents(all []api.Event, now time.Time) string {
 	var b strings.Builder
 	for _, e := range all {
 		b.WriteString(strings.TrimSpace(strings.Join(EventColumns(e, now), " ")) + "\n")
@@ -33,9 +33,10 @@ func TestEventFollower(t *testing.T) {
 		Reason: "owner-lost",
 		Phases: &api.Phases{DetectedMS: 250},
 	}
-	whole := early
-	whole.Updated, whole.OutageMS = 9, number(263)
-	whole.Phases = &api.Phases{
+	reported := early
+	reported.Updated = 9
+	reported.OutageMS = number(263)
+	reported.Phases = &api.Phases{
 		DetectedMS:  250,
 		ElectedMS:   10,
 		WaitedMS:    number(1),
@@ -44,48 +45,53 @@ func TestEventFollower(t *testing.T) {
 	}
 	next := api.Event{Index: 7, At: now, Kind: "leader", Node: "n2", Term: 3}
 
-	after := func(all ...api.Event) api.Events { return api.Events{Index: 9, Events: all} }
+	batch := func(all ...api.Event) api.Events { return api.Events{Index: 9, Events: all} }
 	f := EventFollower{After: 5}
-	if got := f.Process(after(early, next), now); len(got) > 0 || f.After != 5 {
-		t.Fatalf("shown at once: %v, and asks behind %d", got, f.After)
+	if got := f.Process(batch(early, next), now); len(got) > 0 || f.After != 5 {
+		t.Fatalf("before the owner's report, Process() = %v with After = %d, want no events and After = 5",
+			got, f.After)
 	}
-	got := f.Process(after(whole, next), now.Add(time.Second))
-	if text := lines(got, now); len(got) != 2 || !strings.Contains(text, "263 ms without an owner") ||
+	got := f.Process(batch(reported, next), now.Add(time.Second))
+	if text := formatEvents(got, now); len(got) != 2 || !strings.Contains(text, "263 ms without an owner") ||
 		!strings.HasSuffix(text, "leads, term 3\n") || f.After != 9 {
-		t.Fatalf("with the report: %q", text)
+		t.Fatalf("with the owner's report, Process() = %q with After = %d, want the outage of 263 ms, then the leader, and After = 9",
+			text, f.After)
 	}
 
 	f = EventFollower{After: 5}
-	f.Process(after(early, next), now)
-	got = f.Process(after(early, next), now.Add(holdBackTimeout))
-	if text := lines(got, now); len(got) != 2 ||
+	f.Process(batch(early, next), now)
+	got = f.Process(batch(early, next), now.Add(holdBackTimeout))
+	if text := formatEvents(got, now); len(got) != 2 ||
 		!strings.Contains(text, "no report from the new owner (detected 250, elected 0 ms)") {
-		t.Fatalf("without a report: %q", text)
+		t.Fatalf("after the hold-back timeout, Process() = %q, want 2 events and \"no report from the new owner\"",
+			text)
 	}
-	whole.Updated = 10
-	if got := f.Process(after(whole), now); len(got) != 1 || !strings.Contains(lines(got, now), "263 ms") {
-		t.Fatalf("the report came late: %v", got)
+	reported.Updated = 10
+	if got := f.Process(batch(reported), now); len(got) != 1 || !strings.Contains(formatEvents(got, now), "263 ms") {
+		t.Fatalf("with a late report, Process() = %v, want the event again with its outage of 263 ms", got)
 	}
 
-	// What was shown before is not shown again with what comes after the one that is held back.
+	// An event that was already returned is not repeated while a later one is held back.
 	f = EventFollower{After: 4}
-	before := api.Event{Index: 5, Updated: 8, At: now, Kind: "owner", Group: "db", To: "n1", Phases: whole.Phases}
-	if got := f.Process(after(before, early), now); len(got) != 1 {
-		t.Fatal(got)
+	before := api.Event{Index: 5, Updated: 8, At: now, Kind: "owner", Group: "db", To: "n1", Phases: reported.Phases}
+	if got := f.Process(batch(before, early), now); len(got) != 1 {
+		t.Fatalf("Process(complete event, incomplete event) = %v, want only the complete event", got)
 	}
-	if got := f.Process(after(before, early), now.Add(time.Second)); len(got) != 0 {
-		t.Errorf("shown twice: %v", got)
+	if got := f.Process(batch(before, early), now.Add(time.Second)); len(got) != 0 {
+		t.Errorf("second Process() of the same events = %v, want none", got)
 	}
 }
 
 func TestHookEvents(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
-	got := lines([]api.Event{
+	got := formatEvents([]api.Event{
 		{At: now, Kind: "hook-failed", Group: "web", Node: "n1", Error: "/bin/eip: exit status 1"},
 		{At: now, Kind: "hook-succeeded", Group: "web", Node: "n1"},
 	}, now)
-	if want := "03:04:05.000 web hook failed on n1  /bin/eip: exit status 1\n03:04:05.000 web hook succeeded on n1\n"; got != want {
-		t.Errorf("got %q, want %q", got, want)
+	want := "03:04:05.000 web hook failed on n1  /bin/eip: exit status 1\n" +
+		"03:04:05.000 web hook succeeded on n1\n"
+	if got != want {
+		t.Errorf("EventColumns() of the hook events = %q, want %q", got, want)
 	}
 }
 
@@ -105,8 +111,8 @@ func TestUnknownValues(t *testing.T) {
 		"down for an unknown time": {At: now, Kind: "reopened", To: "n1"},
 		"unknown n2 removed":       {Kind: "removed", Node: "n2"},
 	} {
-		if got := lines([]api.Event{e}, now); !strings.Contains(got, want) {
-			t.Errorf("got %q, want %q", got, want)
+		if got := formatEvents([]api.Event{e}, now); !strings.Contains(got, want) {
+			t.Errorf("EventColumns(%s event) = %q, want it to contain %q", e.Kind, got, want)
 		}
 	}
 }

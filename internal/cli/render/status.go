@@ -17,7 +17,8 @@ import (
 // findings.
 func WriteStatus(p *termui.Page, st nodestatus.Status, findings []diagnose.Finding) {
 	if st.Shadow {
-		p.Line("SHADOW: this node only observes. OWNER is the node that quorate would choose, and ACTUAL is the host that holds the VIPs")
+		p.Line("SHADOW: this node only observes. " +
+			"OWNER is the node that quorate would choose, and ACTUAL is the host that holds the VIPs")
 	}
 	WriteHeadline(p, st, findings)
 	switch {
@@ -26,11 +27,11 @@ func WriteStatus(p *termui.Page, st nodestatus.Status, findings []diagnose.Findi
 	case len(st.VIPs) == 0:
 		p.WriteString("no VIP groups\n")
 	default:
-		p.AddTable(groupRows(st))
+		p.AddTable(groupStatusRows(st))
 	}
 	if len(st.Members) > 0 {
 		p.WriteString("\n")
-		p.AddTable(nodeRows(st))
+		p.AddTable(nodeStatusRows(st))
 	}
 	if advice := diagnose.DescribeLeaseAdvice(st); advice != "" {
 		p.WriteString("\n")
@@ -41,22 +42,21 @@ func WriteStatus(p *termui.Page, st nodestatus.Status, findings []diagnose.Findi
 	}
 	p.Heading("other findings")
 	for _, f := range findings[1:] { // skip the first finding, which the headline already shows
-		WriteFinding(p, f.Grade, fmt.Sprintf("- %s: %s", f.Grade, f.Message), f.Advice)
+		writeFinding(p, f.Grade, fmt.Sprintf("- %s: %s", f.Grade, f.Message), f.Advice)
 	}
 }
 
-// WriteHeadline renders the overall health verdict and a line that says what it is based on,
-// followed by a blank line.
+// WriteHeadline renders the overall health verdict, a line with its basis, and a blank line.
 func WriteHeadline(p *termui.Page, st nodestatus.Status, findings []diagnose.Finding) {
 	v := diagnose.Summarize(st, findings)
-	WriteFinding(p, v.Grade, strings.ToUpper(v.Grade.String())+": "+v.Message, v.Advice)
+	writeFinding(p, v.Grade, strings.ToUpper(v.Grade.String())+": "+v.Message, v.Advice)
 	p.Line("%s", v.Basis)
 	p.WriteString("\n")
 }
 
-// WriteFinding renders line in the color for its grade. If hint is not empty, it follows on the
-// next line as the suggested action.
-func WriteFinding(p *termui.Page, g diagnose.Grade, line, hint string) {
+// writeFinding renders line in the color for its grade. If advice is not empty, it follows on the
+// next line as the suggested fix.
+func writeFinding(p *termui.Page, g diagnose.Grade, line, advice string) {
 	style := termui.Bad
 	switch g {
 	case diagnose.Healthy:
@@ -65,34 +65,34 @@ func WriteFinding(p *termui.Page, g diagnose.Grade, line, hint string) {
 		style = termui.Warn
 	}
 	p.StyledLine(style, "%s", line)
-	if hint != "" {
-		p.HangingLine("      ", "  fix: %s", hint)
+	if advice != "" {
+		p.HangingLine("      ", "  fix: %s", advice)
 	}
 }
 
-func groupRows(st nodestatus.Status) termui.Table {
-	rows := baseGroupRows(st)
+func groupStatusRows(st nodestatus.Status) termui.Table {
+	rows := baseGroupStatusRows(st)
 	if slices.ContainsFunc(st.VIPs, func(v nodestatus.VIPStatus) bool { return v.Part != "" }) {
-		addColumn(rows, st, "PART", func(v nodestatus.VIPStatus) string { return cmp.Or(v.Part, "-") })
+		addGroupColumn(rows, st, "PART", func(v nodestatus.VIPStatus) string { return cmp.Or(v.Part, "-") })
 	}
 	if st.Shadow {
-		addColumn(rows, st, "ACTUAL", func(v nodestatus.VIPStatus) string { return cmp.Or(v.ActualHolder, "nobody") })
+		addGroupColumn(rows, st, "ACTUAL", func(v nodestatus.VIPStatus) string { return cmp.Or(v.ActualHolder, "nobody") })
 	}
 	return rows
 }
 
-func addColumn(rows termui.Table, st nodestatus.Status, name string, text func(nodestatus.VIPStatus) string) {
+func addGroupColumn(rows termui.Table, st nodestatus.Status, name string, text func(nodestatus.VIPStatus) string) {
 	rows[0] = append(rows[0], termui.Cell{Text: name})
 	for i, v := range st.VIPs {
 		rows[i+1] = append(rows[i+1], termui.Cell{Text: text(v)})
 	}
 }
 
-func baseGroupRows(st nodestatus.Status) termui.Table {
+func baseGroupStatusRows(st nodestatus.Status) termui.Table {
 	if st.Election == nodestatus.ElectionVRRP {
 		rows := termui.NewTable("GROUP", "STATE", "ADDRESSES", "VRRP")
 		for _, v := range st.VIPs {
-			rows.Add(v.Name, StateCell(st, v), humanize.Join(v.Addresses), vrrpCell(st, v))
+			rows.Add(v.Name, GroupStateCell(st, v), humanize.Join(v.Addresses), describeGroupVRRP(st, v))
 		}
 		return rows
 	}
@@ -102,9 +102,8 @@ func baseGroupRows(st nodestatus.Status) termui.Table {
 		if v.State == nodestatus.GroupActive {
 			lease = LeaseStyle(v.LeaseRemainingMS, st.LeaseMS).Cell(humanize.FixedMillis(v.LeaseRemainingMS))
 		}
-		rows.Add(v.Name, cmp.Or(v.Owner, "none"), StateCell(st, v), lease, termui.FormatTime(v.Since),
-			cmp.Or(v.Reason, "-"),
-			humanize.Join(v.Addresses), vrrpCell(st, v))
+		rows.Add(v.Name, cmp.Or(v.Owner, "none"), GroupStateCell(st, v), lease, termui.FormatTime(v.Since),
+			cmp.Or(v.Reason, "-"), humanize.Join(v.Addresses), describeGroupVRRP(st, v))
 	}
 	return rows
 }
@@ -121,10 +120,10 @@ func LeaseStyle(remaining, lease float64) termui.Style {
 	return termui.Bad
 }
 
-// StateCell returns the table cell for a group's state on this node. The cell also shows if the
-// group is not served anywhere, is held without a quorum, or has TCP connections that remain on
+// GroupStateCell returns the table cell for a group's state on this node. The cell also shows if
+// the group is not served anywhere, is held without a quorum, or has TCP connections that remain on
 // this node after a move and that the new owner relays here.
-func StateCell(st nodestatus.Status, v nodestatus.VIPStatus) termui.Cell {
+func GroupStateCell(st nodestatus.Status, v nodestatus.VIPStatus) termui.Cell {
 	c := termui.Cell{Text: string(v.State)}
 	switch {
 	case v.Unconfirmed:
@@ -145,7 +144,7 @@ func StateCell(st nodestatus.Status, v nodestatus.VIPStatus) termui.Cell {
 	return c
 }
 
-func nodeRows(st nodestatus.Status) termui.Table {
+func nodeStatusRows(st nodestatus.Status) termui.Table {
 	rows := termui.NewTable("NODE", "ROLE", "ALIVE", "READY", "ADDRESS", "")
 	for _, m := range st.Members {
 		role := m.Role
@@ -158,7 +157,7 @@ func nodeRows(st nodestatus.Status) termui.Table {
 	return rows
 }
 
-func vrrpCell(st nodestatus.Status, v nodestatus.VIPStatus) string {
+func describeGroupVRRP(st nodestatus.Status, v nodestatus.VIPStatus) string {
 	if v.Announce != "" {
 		return v.Announce + ", no conflict check"
 	}
@@ -189,22 +188,22 @@ func vrrpState(v *nodestatus.VRRPStatus) string {
 
 // MemberLabels returns the labels that apply to a member, such as "leader" or "drained", as one
 // string.
-func MemberLabels(s nodestatus.Status, m nodestatus.MemberStatus) string {
-	var notes []string
-	if m.Name == s.Leader {
-		notes = append(notes, "leader")
+func MemberLabels(st nodestatus.Status, m nodestatus.MemberStatus) string {
+	var labels []string
+	if m.Name == st.Leader {
+		labels = append(labels, "leader")
 	}
-	if m.Instance == s.Instance {
-		notes = append(notes, "this node")
+	if m.Instance == st.Instance {
+		labels = append(labels, "this node")
 	}
 	if m.Drained {
-		notes = append(notes, "drained")
+		labels = append(labels, "drained")
 	}
 	if m.KeepsConnections {
-		notes = append(notes, "has open connections")
+		labels = append(labels, "has open connections")
 	}
 	if m.Lagging && m.Alive {
-		notes = append(notes, "catching up")
+		labels = append(labels, "catching up")
 	}
-	return humanize.Join(notes)
+	return humanize.Join(labels)
 }

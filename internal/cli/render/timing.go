@@ -9,7 +9,7 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// WriteTiming renders the report to p.
+// WriteTiming renders the report of `quorate explain timing`.
 func WriteTiming(p *termui.Page, r *timing.Report) {
 	p.StyledLine(termui.Strong, "worst-case failover time: %s (%s)",
 		humanize.PreciseDuration(r.WorstFailoverMS), r.Node)
@@ -61,9 +61,8 @@ func leaseTimingRows(r *timing.Report) termui.Table {
 	rows := termui.NewTable("LEASE", "RENEW", "WORST FAILOVER", "STALL", "DATAGRAMS/S", "MIN ADVERT INTERVAL", "")
 	for _, c := range r.Leases {
 		row := termui.Row(humanize.PreciseDuration(c.LeaseMS), humanize.PreciseDuration(c.RenewMS),
-			humanize.PreciseDuration(c.WorstFailoverMS),
-			humanize.PreciseDuration(c.StallMS), fmt.Sprintf("%.0f", c.DatagramsPerSecond),
-			humanize.PreciseDuration(c.MinAdvertMS), "")
+			humanize.PreciseDuration(c.WorstFailoverMS), humanize.PreciseDuration(c.StallMS),
+			fmt.Sprintf("%.0f", c.DatagramsPerSecond), humanize.PreciseDuration(c.MinAdvertMS), "")
 		if c.Current {
 			row[6].Text = "now"
 			for i := range row {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorate/quorate/internal/doctor/diagnose"
 	"github.com/quorate/quorate/internal/host/stale"
@@ -21,16 +22,15 @@ func DaemonDownFinding(requestErr error, mayBeRunning bool, h stale.Report) diag
 		ID:      "daemon",
 		Grade:   diagnose.Outage,
 		Message: requestErr.Error(),
-		Advice: "systemctl start quorate; to find out " +
-			"why it stopped, see journalctl -u quorate",
+		Advice:  "systemctl start quorate; to find out why it stopped, see journalctl -u quorate",
 	}
 	if mayBeRunning {
 		f.Advice = "see journalctl -u quorate; if it stays unresponsive: systemctl restart quorate. The kernel " +
 			"blocks its VIPs when the lease expires"
 		return f
 	}
-	exposed := func(l stale.Address) bool { return l.Interface != "" && l.Fence != "shut" && !l.Foreign }
-	a, foreign := slicesx.Find(h.Addresses, func(l stale.Address) bool { return l.Foreign })
+	exposed := func(a stale.Address) bool { return a.Interface != "" && a.Fence != "shut" && !a.Foreign }
+	a, foreign := slicesx.Find(h.Addresses, func(a stale.Address) bool { return a.Foreign })
 	switch {
 	case h.StartError != "":
 		f.Message = "the daemon is not running and cannot start: " + h.StartError
@@ -48,9 +48,10 @@ func DaemonDownFinding(requestErr error, mayBeRunning bool, h stale.Report) diag
 	return f
 }
 
-// WriteDaemonDown renders the finding, followed by the stale state that the daemon left on this host.
+// WriteDaemonDown renders the finding, followed by the stale state that the daemon left on this
+// host.
 func WriteDaemonDown(p *termui.Page, f diagnose.Finding, h stale.Report) {
-	WriteFinding(p, f.Grade, strings.ToUpper(f.Grade.String())+": "+f.Message, f.Advice)
+	writeFinding(p, f.Grade, strings.ToUpper(f.Grade.String())+": "+f.Message, f.Advice)
 	if h.Node != "" {
 		p.Line("node %s of %s, according to %s",
 			h.Node, cmp.Or(humanize.Prefixed("cluster ", h.Cluster), "no cluster"), h.Config)
@@ -66,7 +67,7 @@ func WriteDaemonDown(p *termui.Page, f diagnose.Finding, h stale.Report) {
 				"keepalived, or from this host's network configuration", a.Address, a.Interface)
 			continue
 		}
-		rows = append(rows, addressRow(a))
+		rows = append(rows, staleAddressRow(a))
 	}
 	switch {
 	case len(rows) > 1:
@@ -74,4 +75,32 @@ func WriteDaemonDown(p *termui.Page, f diagnose.Finding, h stale.Report) {
 	case len(h.Unknown) == 0:
 		p.WriteString("no stale addresses or fence on this host\n")
 	}
+}
+
+// staleAddressRow returns the table row for an address that the daemon left behind: its interface,
+// whether the fence blocks it, when it expires, and when this host will be able to reach the VIP's
+// new owner.
+func staleAddressRow(a stale.Address) []termui.Cell {
+	fenceCell := termui.Good.Cell(a.Fence)
+	switch {
+	case a.Fence == "open":
+		fenceCell = termui.Warn.Cell("open for " + humanize.PreciseDuration(a.FenceMS))
+	case a.Fence == "none" && a.Interface != "":
+		fenceCell.Style = termui.Bad
+	}
+	expires := "-"
+	switch {
+	case a.ExpiresMS > 0:
+		expires = "in " + humanize.FromMillis(a.ExpiresMS).Round(time.Second).String()
+	case a.Interface != "":
+		expires = "never"
+	}
+	reached := termui.Cell{Text: "yes"}
+	switch {
+	case a.ReachedMS > 0:
+		reached.Text = "in " + humanize.FromMillis(a.ReachedMS).Round(time.Second).String()
+	case a.ReachedMS < 0:
+		reached = termui.Warn.Cell("after quorate release")
+	}
+	return termui.Row(a.Address, cmp.Or(a.Interface, "-"), fenceCell, expires, reached)
 }

@@ -17,8 +17,8 @@ func IsSameEvent(a, b api.Event) bool {
 	return a.Index == b.Index && a.Kind == b.Kind && a.Group == b.Group && a.Node == b.Node
 }
 
-// isComplete reports whether an event is final, that is, no further details will be added to it.
-func isComplete(e api.Event) bool {
+// isFinalEvent reports whether no further details will be added to an event.
+func isFinalEvent(e api.Event) bool {
 	hasNewOwner := e.Kind == fsm.EventOwner.String() && e.To != "" && e.From != e.To
 	if !hasNewOwner {
 		return true
@@ -26,8 +26,8 @@ func isComplete(e api.Event) bool {
 	return e.Phases != nil && e.Phases.WaitedMS != nil
 }
 
-// An EventFollower selects the events to display while the history is being followed live. It briefly
-// holds back incomplete events, so that each event is usually printed only once.
+// An EventFollower selects the events to display while the history is being followed live. It
+// briefly holds back incomplete events, so that each event is usually printed only once.
 type EventFollower struct {
 	After uint64 // the next request should ask for the events after this index
 
@@ -46,7 +46,7 @@ func (f *EventFollower) Process(resp api.Events, now time.Time) []api.Event {
 	})
 	f.After = resp.Index
 	f.lastIndex = resp.Index
-	i := slices.IndexFunc(unseen, func(e api.Event) bool { return !isComplete(e) })
+	i := slices.IndexFunc(unseen, func(e api.Event) bool { return !isFinalEvent(e) })
 	if i < 0 {
 		return unseen
 	}
