@@ -79,7 +79,8 @@ func runCreateKey(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("create-key", flag.ExitOnError)
 	namespace := flags.String("namespace", "quorate", "namespace of the Secret")
 	size := flags.Int("first-members", 3, "number of nodes that form the cluster")
-	if _ = flags.Parse(args); flags.NArg() > 0 {
+	_ = flags.Parse(args)
+	if flags.NArg() > 0 {
 		return fmt.Errorf("create-key takes only flags, got %q", flags.Args())
 	}
 	a, err := newBootstrapAPI(*namespace)
@@ -105,8 +106,8 @@ func (a bootstrapAPI) createKey(ctx context.Context, size int) error {
 	}
 	if formed {
 		return fmt.Errorf("the Secret %s is missing, but the ConfigMap %s shows that a cluster exists. "+
-			"Restore the Secret; to start over, see \"Uninstall\" in docs/kubernetes.md", keySecretName,
-			membersConfigMap)
+			"Restore the Secret; to start over, see \"Uninstall\" in docs/kubernetes.md",
+			keySecretName, membersConfigMap)
 	}
 	secret := &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{
@@ -140,10 +141,13 @@ func runBootstrap(ctx context.Context, args []string) (err error) {
 	namespace := flags.String("namespace", "quorate", "namespace of the Secret with the cluster key")
 	flags.StringVar(&b.port, "port", "7960", "cluster port, if the template lists no peers")
 	flags.StringVar(&b.dataDir, "data-dir", config.DefaultDataDir, "the daemon's data directory")
-	if _ = flags.Parse(args); flags.NArg() != 3 {
+	_ = flags.Parse(args)
+	if flags.NArg() != 3 {
 		return fmt.Errorf("bootstrap takes the files TEMPLATE, MEMBERS and OUTPUT, got %q", flags.Args())
 	}
-	b.template, b.membersFile, b.output = flags.Arg(0), flags.Arg(1), flags.Arg(2)
+	b.template = flags.Arg(0)
+	b.membersFile = flags.Arg(1)
+	b.output = flags.Arg(2)
 	if b.hostIP, err = netip.ParseAddr(os.Getenv("HOST_IP")); err != nil {
 		return fmt.Errorf("the environment variable HOST_IP must hold the node's address: %w", err)
 	}

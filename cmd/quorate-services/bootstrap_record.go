@@ -129,8 +129,8 @@ func (r founderRecord) plan(self founder, configured, members []string) (startPl
 	}
 	peers := seedPeers(self.Address, members, configured, r.addresses())
 	if len(peers) == 1 {
-		return startPlan{}, fmt.Errorf("this node may only join, but neither the ConfigMap %s nor the annotation %s on Secret %s "+
-			"names another node; see docs/kubernetes.md", membersConfigMap, foundersAnnotation, keySecretName)
+		return startPlan{}, fmt.Errorf("this node may only join, but neither the ConfigMap %s nor the annotation %s "+
+			"on Secret %s names another node; see docs/kubernetes.md", membersConfigMap, foundersAnnotation, keySecretName)
 	}
 	return startPlan{peers: peers}, nil
 }

@@ -142,7 +142,8 @@ func (in *installation) start(nodes ...int) (peers map[int][]string, founders []
 		host := config.Host{Name: func() (string, error) { return "host", nil }}
 		cfg := must.Get(host.Parse("quorate.yaml", must.Get(os.ReadFile(in.dataDir(n)+".yaml"))(in.t)))(in.t)
 		if !cfg.AutoRejoin {
-			in.t.Errorf("node %d runs without auto_rejoin, and so may form a cluster", n)
+			in.t.Errorf("the configuration of node %d has auto_rejoin: false, want true so that it cannot form a second cluster",
+				n)
 		}
 		for _, p := range cfg.Peers {
 			peers[n] = append(peers[n], p.String())
@@ -158,7 +159,7 @@ func (in *installation) expect(started, mayForm int, nodes ...int) map[int][]str
 	in.t.Helper()
 	peers, founders := in.start(nodes...)
 	if len(peers) != started || len(founders) != mayForm {
-		in.t.Fatalf("nodes %v: started %v, founders %v; want %d started and %d founders",
+		in.t.Fatalf("starting the nodes %v: started with peers %v, founders %v; want %d started and %d founders",
 			nodes, peers, founders, started, mayForm)
 	}
 	return peers
@@ -170,7 +171,7 @@ func TestKeyIsCreatedOnce(t *testing.T) {
 		for range 5 {
 			wg.Go(func() {
 				if err := in.createKey(t.Context(), 3); err != nil {
-					t.Error(err)
+					t.Errorf("concurrent createKey() = %v, want nil", err)
 				}
 			})
 		}
@@ -179,12 +180,13 @@ func TestKeyIsCreatedOnce(t *testing.T) {
 		before := in.key.secret.String()
 		must.Do(t, in.createKey(t.Context(), 5))
 		if in.key.secret.String() != before {
-			t.Error("a second installation changed the Secret")
+			t.Error("a second createKey() changed the Secret, want it unchanged")
 		}
 		in.key.secret = nil
 		in.members.peers = "10.0.0.1:7960"
 		if err := in.createKey(t.Context(), 3); err == nil || in.key.secret != nil {
-			t.Errorf("a new key was created for an existing cluster: %v", err)
+			t.Errorf("createKey() for an existing cluster = %v, Secret created = %t; want an error and no Secret",
+				err, in.key.secret != nil)
 		}
 	})
 }
@@ -193,7 +195,7 @@ func TestInvalidFounderCount(t *testing.T) {
 	withInstallation(t, templateWithoutPeers, func(t *testing.T, in *installation) {
 		for _, size := range []int{-1, 0, 2, maxPeers + 1} {
 			if in.createKey(t.Context(), size) == nil {
-				t.Errorf("%d first members were accepted", size)
+				t.Errorf("createKey() with %d founders succeeded, want an error", size)
 			}
 		}
 		for _, text := range []string{"{", `{"size":2}`} {
@@ -211,18 +213,20 @@ func TestConcurrentStartsAgreeOnFounders(t *testing.T) {
 		nodes := []int{1, 2, 3, 4, 5, 6, 7, 8, 9}
 		peers, founders := in.start(nodes...)
 		if len(peers) != len(nodes) || len(founders) != 3 {
-			t.Fatalf("started %v, founders %v", peers, founders)
+			t.Fatalf("after 9 concurrent starts: started with peers %v, founders %v; want 9 started and 3 founders",
+				peers, founders)
 		}
 		for n, list := range peers {
 			if !slices.Contains(founders, n) {
 				list = list[1:]
 			}
 			if !slices.Equal(list, peers[founders[0]]) {
-				t.Errorf("node %d has the peers %v, the founders have %v", n, peers[n], peers[founders[0]])
+				t.Errorf("node %d has the peers %v, want those of the founders, %v, preceded by itself if it only joins",
+					n, peers[n], peers[founders[0]])
 			}
 		}
 		if _, again := in.start(nodes...); !slices.Equal(again, founders) {
-			t.Errorf("founders after a restart: %v, want %v", again, founders)
+			t.Errorf("founders after a restart = %v, want %v", again, founders)
 		}
 	})
 }
@@ -253,7 +257,7 @@ func TestConfiguredPeersAreTheFounders(t *testing.T) {
 	withInstallation(t, templateWithPeers, func(t *testing.T, in *installation) {
 		in.key.secret = &corev1.Secret{}
 		if peers := in.expect(1, 0, 4); peers[4][0] != "10.0.0.4:7970" || len(peers[4]) != 4 {
-			t.Errorf("peers of a node that joins: %v", peers[4])
+			t.Errorf("peers of the joining node = %v, want 10.0.0.4:7970 followed by the 3 configured peers", peers[4])
 		}
 		in.expect(1, 1, 2)
 	})
@@ -263,7 +267,10 @@ func TestConfiguredPeersAreTheFounders(t *testing.T) {
 func TestExistingClusterHasNoFounders(t *testing.T) {
 	for name, prepare := range map[string]func(*installation){
 		"published members": func(in *installation) { in.members.peers = "10.0.0.8:7970,10.0.0.9:7970" },
-		"a node with state": func(in *installation) { in.giveState(9); in.expect(1, 0, 9) },
+		"a node with state": func(in *installation) {
+			in.giveState(9)
+			in.expect(1, 0, 9)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withInstallation(t, templateWithPeers, func(t *testing.T, in *installation) {
@@ -295,7 +302,7 @@ func TestOnlyMembersStartWithoutAPIServer(t *testing.T) {
 		}
 		must.Do(t, os.WriteFile(in.dir+"/members", []byte(strings.Join(members, ",")), 0o600))
 		if peers := in.expect(1, 0, 1); !slices.Equal(peers[1], members[:maxPeers]) {
-			t.Errorf("peers: %v", peers[1])
+			t.Errorf("peers from a members file of 20 nodes = %v, want the first %d", peers[1], maxPeers)
 		}
 	})
 }
@@ -314,14 +321,14 @@ func TestOtherPeersFormNoSecondCluster(t *testing.T) {
 		return plan.mayForm
 	}
 	if !start("a", "a", "b", "typo") || !start("b", "a", "b", "c") || !start("c", "a", "b", "c") {
-		t.Error("the nodes of a corrected list may not form the cluster")
+		t.Error("after a typo in peers was corrected, plan() denies a, b or c forming the cluster, want all three allowed")
 	}
 	for _, address := range []string{"d", "e", "f"} {
 		if start(address, "d", "e", "f") {
-			t.Errorf("%s may form a second cluster", address)
+			t.Errorf("after peers changed to d, e and f, plan() lets %s form a second cluster, want it denied", address)
 		}
 	}
 	if start("c", "c") {
-		t.Error("c may form a second cluster alone")
+		t.Error("after peers changed to c alone, plan() lets c form a second cluster, want it denied")
 	}
 }

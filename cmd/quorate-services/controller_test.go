@@ -22,19 +22,22 @@ func TestLoadBalancerClassFilter(t *testing.T) {
 		c.serveUnclassed = want
 		s.Spec.LoadBalancerClass = nil
 		if c.managesService(s) != want {
-			t.Errorf("without a class: %v", !want)
+			t.Errorf("with serveUnclassed = %t, managesService(Service without a class) = %t, want %t",
+				want, !want, want)
 		}
-		if s.Spec.LoadBalancerClass = &other; c.managesService(s) {
-			t.Error("another controller's class")
+		s.Spec.LoadBalancerClass = &other
+		if c.managesService(s) {
+			t.Error("managesService(Service of another controller's class) = true, want false")
 		}
-		if s.Spec.LoadBalancerClass = &c.class; !c.managesService(s) {
-			t.Error("our class")
+		s.Spec.LoadBalancerClass = &c.class
+		if !c.managesService(s) {
+			t.Error("managesService(Service of class quorate/vip) = false, want true")
 		}
 	}
 }
 
-// TestWriteDaemonConfig: a node that formed the cluster begins with its list, and one that joins
-// later with the nodes that there are by now.
+// TestWriteDaemonConfig checks that a founder starts with the configured peers, and that a node
+// that joins later starts with the current members.
 func TestWriteDaemonConfig(t *testing.T) {
 	dir := t.TempDir()
 	from := "../../deploy/kubernetes/nodes/quorate.yaml"
@@ -53,33 +56,37 @@ func TestWriteDaemonConfig(t *testing.T) {
 		}
 		err := writeDaemonConfig(from, known, to)
 		if text, _ := os.ReadFile(to); (err != nil) != (tt.want == "") || !strings.Contains(string(text), tt.want) {
-			t.Errorf("%+v: %v\n%s", tt, err, text)
+			t.Errorf("writeDaemonConfig(host %s, members %q) = %v and wrote\n%s\nwant %q in it (an error if that is empty)",
+				tt.host, tt.known, err, text, tt.want)
 		}
 	}
 }
 
-// TestPeersPattern: people write the list in one line or in several.
+// TestPeersPattern checks that the list of peers is recognized on one line and on several.
 func TestPeersPattern(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("HOST_IP", "fd00::1")
-	for _, list := range []string{` ["[fd00::1]:7960", w2.example:7960]   # all`,
-		" [\n  '[fd00::1]:7960',\n  w2.example:7960,\n]", "\n- '[fd00::1]:7960'\n- w2.example:7960",
-		"   # all\n  - \"[fd00::1]:7960\"   # w1\n  - w2.example:7960"} {
+	const want = "cluster: nodes\npeers: [\"[fd00::1]:7960\", \"w2.example:7960\"]\nkey_file: /key\n"
+	for _, list := range []string{
+		` ["[fd00::1]:7960", w2.example:7960]   # all`,
+		" [\n  '[fd00::1]:7960',\n  w2.example:7960,\n]",
+		"\n- '[fd00::1]:7960'\n- w2.example:7960",
+		"   # all\n  - \"[fd00::1]:7960\"   # w1\n  - w2.example:7960",
+	} {
 		must.Do(t, os.WriteFile(dir+"/from", []byte("cluster: nodes\npeers:"+list+"\nkey_file: /key\n"), 0o600))
 		err := writeDaemonConfig(dir+"/from", dir+"/none", dir+"/to")
-		if text, _ := os.ReadFile(dir + "/to"); err != nil ||
-			string(text) != "cluster: nodes\npeers: [\"[fd00::1]:7960\", \"w2.example:7960\"]\nkey_file: /key\n" {
-			t.Errorf("%s: %v\n%s", list, err, text)
+		if text, _ := os.ReadFile(dir + "/to"); err != nil || string(text) != want {
+			t.Errorf("writeDaemonConfig(peers %q) = %v and wrote %q, want %q", list, err, text, want)
 		}
 	}
 }
 
-// TestFindDepartedMembers: a node leaves the cluster when it is not heard and Kubernetes does not
-// have it, but never because nodes have other names there.
+// TestFindDepartedMembers checks that a member counts as departed if it is unreachable and has no
+// Kubernetes Node, but never merely because Kubernetes names the nodes differently.
 func TestFindDepartedMembers(t *testing.T) {
 	here := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "here"}}
 	none := &corev1.Node{}
-	for _, tt := range []struct {
+	for caseIndex, tt := range []struct {
 		nodes [3]*corev1.Node // n1 and n2 run, and n3 does not
 		want  int
 	}{
@@ -94,12 +101,12 @@ func TestFindDepartedMembers(t *testing.T) {
 		for i, n := range tt.nodes {
 			m := nodestatus.MemberStatus{Name: fmt.Sprint("n", i+1), Alive: i < 2}
 			st.Members = append(st.Members, m)
-			if n != nil { // a witness is none of Kubernetes' nodes
+			if n != nil { // a witness is not a Kubernetes node
 				nodes[m.Name] = n
 			}
 		}
 		if _, gone := findDepartedMembers(st, nodes); len(gone) != tt.want {
-			t.Errorf("%+v: %+v", tt, gone)
+			t.Errorf("case %d: findDepartedMembers() = %+v, want %d departed members", caseIndex, gone, tt.want)
 		}
 	}
 }

@@ -47,8 +47,7 @@ func TestEditKeepsServiceRunning(t *testing.T) {
 			[]string{"IPAddressPool/lan Warning AddressOutsidePool", "Service/web Warning AddressOutsidePool"}},
 		{"restricted pool", func(f *fixture) {
 			f.putPool("lan", "addresses: [10.0.0.208/28], serviceAllocation: {namespaces: [x]}")
-		},
-			[]string{"Service/web Warning AddressOutsidePool"}},
+		}, []string{"Service/web Warning AddressOutsidePool"}},
 		{"deleted pool", deleteAll("ipaddresspools"), []string{"Service/web Warning AddressOutsidePool"}},
 		{"deleted pool and advertisement", deleteAll("ipaddresspools", "l2advertisements"),
 			[]string{"Service/web Warning AddressOutsidePool"}},
@@ -67,7 +66,8 @@ func TestEditKeepsServiceRunning(t *testing.T) {
 				f.restart()
 				f.expect(web, "[10.0.0.208] n2 True Answered")
 				if g := f.group(web); !maps.Equal(g.Priority, map[string]uint8{"n1": 0, "n3": 0}) || g.Interface != "" {
-					t.Errorf("priorities %v, interface %q", g.Priority, g.Interface)
+					t.Errorf("after the edit, the group has priorities %v and interface %q, want n1 and n3 at 0 and no interface",
+						g.Priority, g.Interface)
 				}
 			}
 			for _, e := range tt.events {
@@ -84,16 +84,16 @@ func TestRetiredPoolAssignsNothing(t *testing.T) {
 	f.putPool("lan", "addresses: [10.0.0.216/29]")
 	f.expect(f.addService("new", 80), "[10.0.0.216] n1 True Answered")
 	must.Do(t, f.services.Delete(old))
-	if f.settle(); len(f.state.Retired) > 0 {
-		t.Errorf("unused retired pools: %v", f.state.Retired)
+	f.settle()
+	if len(f.state.Retired) > 0 {
+		t.Errorf("retired pools after their last Service was deleted = %v, want none", f.state.Retired)
 	}
 }
 
 func TestPoolsSwapRanges(t *testing.T) {
 	pools := func(a, b string) []addressPool {
-		return decodeObjects[addressPool](objects(t,
-			fmt.Sprintf("{metadata: {name: a}, spec: {addresses: [%s]}}\n---\n{metadata: {name: b}, spec: {addresses: [%s]}}",
-				a, b)))
+		const format = "{metadata: {name: a}, spec: {addresses: [%s]}}\n---\n{metadata: {name: b}, spec: {addresses: [%s]}}"
+		return decodeObjects[addressPool](objects(t, fmt.Sprintf(format, a, b)))
 	}
 	for _, tt := range []struct{ a, b, want string }{
 		{"10.0.0.2", "10.0.0.1", "[[10.0.0.2] [10.0.0.1]] 0"},
@@ -101,9 +101,9 @@ func TestPoolsSwapRanges(t *testing.T) {
 		{"10.0.0.2", "typo", "[[10.0.0.1] [10.0.0.2]] 2"},
 	} {
 		accepted, warnings := acceptPools(pools("10.0.0.1", "10.0.0.2"), pools(tt.a, tt.b))
-		if got := fmt.Sprint(slicesx.Map(accepted, func(p addressPool) []string { return p.Spec.Addresses }),
-			len(warnings)); got != tt.want {
-			t.Errorf("%+v: got %s", tt, got)
+		ranges := slicesx.Map(accepted, func(p addressPool) []string { return p.Spec.Addresses })
+		if got := fmt.Sprint(ranges, len(warnings)); got != tt.want {
+			t.Errorf("acceptPools(a: %s, b: %s): ranges and number of warnings = %s, want %s", tt.a, tt.b, got, tt.want)
 		}
 	}
 }
@@ -157,8 +157,9 @@ func TestOldVIPStaysUpDuringMove(t *testing.T) {
 	f.cluster.conflicts = []string{"10.0.0.220", "10.0.1.1"}
 	web.Annotations["quorate/address"] = "10.0.0.220"
 	for range 3 {
-		if must.Do(t, f.pass()); f.group(web).Name == "" {
-			t.Fatal("the published VIP was removed from the configuration")
+		must.Do(t, f.pass())
+		if f.group(web).Name == "" {
+			t.Fatal("the published VIP was removed from the configuration, want it kept until the requested one is up")
 		}
 	}
 	f.expect(web, "[10.0.0.208] n1 False AddressRefused")
@@ -167,7 +168,7 @@ func TestOldVIPStaysUpDuringMove(t *testing.T) {
 	web.Annotations = map[string]string{"quorate/pool": "other"}
 	f.expect(web, "[10.0.1.2] n1 True Answered")
 	if n := len(f.cluster.doc.Groups); n != 1 {
-		t.Errorf("%d groups remain, want 1", n)
+		t.Errorf("after the move, the cluster configuration has %d groups, want 1", n)
 	}
 }
 
@@ -181,7 +182,7 @@ func TestControlPlaneVIPIsRefused(t *testing.T) {
 	web.Annotations["quorate/address"] = "10.0.0.220"
 	f.expect(web, "[10.0.0.208] n1 False AddressRefused")
 	if n := len(f.cluster.doc.Groups); n != 1 {
-		t.Errorf("%d groups, want 1", n)
+		t.Errorf("after the requested VIP was refused, the cluster configuration has %d groups, want 1", n)
 	}
 }
 
@@ -227,7 +228,8 @@ func TestARPInterfaces(t *testing.T) {
 			Data:       map[string]string{stateKey: f.savedText},
 		}))
 		if got := fmt.Sprint(new(interfacesCache).get(watched)[publishedAddrs(web)[0]].ARP); got != tt.want {
-			t.Errorf("%+v: got %s", tt, got)
+			t.Errorf("with advertisements on %s and %s, ARP interfaces of the VIP = %s, want %s",
+				tt.first, tt.second, got, tt.want)
 		}
 	}
 }
@@ -245,6 +247,6 @@ func TestFirewallSparesOtherOwnersAddress(t *testing.T) {
 	local := func() (map[netip.Addr]bool, error) { return slicesx.Set([]netip.Addr{addr(1), addr(2), addr(4)}), nil }
 	got := must.Get(selectProtected(groups, []netip.Addr{addr(4)}, local))(t)
 	if want := []netip.Addr{addr(2), addr(3), addr(4)}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+		t.Errorf("selectProtected() = %v, want %v", got, want)
 	}
 }

@@ -17,9 +17,10 @@ import (
 )
 
 const (
-	leaseName                        = "quorate-services"
-	leaseDuration, leaseRenewTimeout = 8 * time.Second, 5 * time.Second
-	leaseRetryInterval               = time.Second
+	leaseName          = "quorate-services"
+	leaseDuration      = 8 * time.Second
+	leaseRenewTimeout  = 5 * time.Second
+	leaseRetryInterval = time.Second
 	// If the Lease is not written for this long, no instance is eligible to hold it.
 	leaseVacancyTimeout = leaseDuration + 4*leaseRetryInterval
 	leaseWatchInterval  = 2 * time.Second
@@ -124,5 +125,6 @@ func (c *controller) reportIfNoQuorum(ctx context.Context) error {
 		return nil
 	}
 	return c.reportOutage(ctx, nodestatus.Status{}, "NoQuorum",
-		"no quorate node that can reach the API server has a quorum, and VIPs are down without one. Run `quorate status` in a quorate pod")
+		"no quorate node that can reach the API server has a quorum, and VIPs are down without one. "+
+			"Run `quorate status` in a quorate pod")
 }

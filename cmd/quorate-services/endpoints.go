@@ -38,8 +38,8 @@ func (c *controller) watchEndpointSlices(ctx context.Context) *optionalCache {
 			if !ok || !c.isLeader.Load() {
 				return
 			}
-			if s, found, _ := c.allServices.GetByKey(sliceServiceKey(slice)); found &&
-				localBackendsKey(s.(*corev1.Service)) != "" {
+			s, found, _ := c.allServices.GetByKey(sliceServiceKey(slice))
+			if found && localBackendsKey(s.(*corev1.Service)) != "" {
 				c.changed.Notify()
 			}
 		}),

@@ -79,7 +79,8 @@ func (d *fakeDaemon) Apply(_ context.Context, req api.ApplyRequest) (api.Applied
 	refused := ""
 	for _, g := range doc.Groups {
 		allowed := filter(nodes, func(n string) bool { _, excluded := g.Priority[n]; return !excluded })
-		if owners[g.Name] = d.owners[g.Name]; len(allowed) > 0 && !slices.Contains(allowed, owners[g.Name]) {
+		owners[g.Name] = d.owners[g.Name]
+		if len(allowed) > 0 && !slices.Contains(allowed, owners[g.Name]) {
 			owners[g.Name] = allowed[0]
 		}
 		if addr := g.Addresses[0].Addr().String(); addr == d.onHost {
@@ -141,8 +142,14 @@ func newStore() cache.Store { return cache.NewStore(cache.MetaNamespaceKeyFunc) 
 
 // newFixture returns a fixture with three nodes, the pool 10.0.0.208/28 and an advertisement.
 func newFixture(t *testing.T) *fixture {
-	f := &fixture{t: t, cluster: &fakeDaemon{}, services: newStore(), kubeNodes: newStore(), endpoint: newStore(),
-		objects: map[string]map[string]jsonObject{"ipaddresspools": {}, "l2advertisements": {}}}
+	f := &fixture{
+		t:         t,
+		cluster:   &fakeDaemon{},
+		services:  newStore(),
+		kubeNodes: newStore(),
+		endpoint:  newStore(),
+		objects:   map[string]map[string]jsonObject{"ipaddresspools": {}, "l2advertisements": {}},
+	}
 	server := httptest.NewServer(f)
 	t.Cleanup(server.Close)
 	f.url = server.URL
@@ -169,7 +176,9 @@ func (f *fixture) restart() {
 		Host:          f.url,
 		ContentConfig: rest.ContentConfig{ContentType: "application/json"},
 	}))
-	c.allServices, c.nodes, c.namespaces = f.services, f.kubeNodes, newStore()
+	c.allServices = f.services
+	c.nodes = f.kubeNodes
+	c.namespaces = newStore()
 	c.endpointSlices = &optionalCache{f.endpoint, func() bool { return true }}
 	c.missing.Store(&missingPermissions{})
 	c.stateIsStale.Store(true)
@@ -284,10 +293,10 @@ func (f *fixture) expectNow(s *corev1.Service, want string) {
 	if c == nil {
 		c = &metav1.Condition{}
 	}
-	got := strings.Join(strings.Fields(fmt.Sprint(publishedAddrs(s), " ", f.cluster.owners[f.group(s).Name], " ",
-		c.Status, " ", c.Reason)), " ")
+	summary := fmt.Sprint(publishedAddrs(s), " ", f.cluster.owners[f.group(s).Name], " ", c.Status, " ", c.Reason)
+	got := strings.Join(strings.Fields(summary), " ")
 	if got != want {
-		f.t.Errorf("Service %s: got %q (%s), want %q", s.Name, got, c.Message, want)
+		f.t.Errorf("Service %s: VIPs, owner and condition = %q (message %q), want %q", s.Name, got, c.Message, want)
 	}
 }
 
@@ -297,7 +306,8 @@ func (f *fixture) expectEvent(prefix string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !slices.ContainsFunc(f.events, func(e string) bool { return strings.HasPrefix(e, prefix) }) {
-		f.t.Errorf("no event starts with %q:\n%s", prefix, strings.Join(f.events, "\n"))
+		f.t.Errorf("want a Kubernetes event that starts with %q; recorded events:\n%s",
+			prefix, strings.Join(f.events, "\n"))
 	}
 }
 
@@ -306,9 +316,9 @@ func (f *fixture) expectHTTP(path string, status int, texts ...string) {
 	f.t.Helper()
 	w := httptest.NewRecorder()
 	f.httpHandler("").ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
-	if w.Code != status || slices.ContainsFunc(texts,
-		func(text string) bool { return !strings.Contains(w.Body.String(), text) }) {
-		f.t.Errorf("GET %s: got %d\n%s\nwant %d with %q", path, w.Code, w.Body, status, texts)
+	missing := func(text string) bool { return !strings.Contains(w.Body.String(), text) }
+	if w.Code != status || slices.ContainsFunc(texts, missing) {
+		f.t.Errorf("GET %s = %d\n%s\nwant %d containing %q", path, w.Code, w.Body, status, texts)
 	}
 }
 
@@ -336,7 +346,7 @@ func (f *fixture) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (f *fixture) handle(method, urlPath string, body []byte) any {
 	decode := func(into any) {
 		if err := json.Unmarshal(body, into); err != nil {
-			f.t.Errorf("%s %s: %v", method, urlPath, err)
+			f.t.Errorf("the controller sent %s %s with an invalid JSON body: %v", method, urlPath, err)
 		}
 	}
 	last := path.Base(urlPath)

@@ -200,7 +200,10 @@ func confineARP(allowed map[netip.Addr][]string) error {
 	c.AddTable(t) // add the table first, because deleting one that does not exist would fail
 	c.DelTable(t)
 	c.AddTable(t)
-	const arpInput, targetOffset = 0, 24 // NF_ARP_IN; the target IPv4 address on Ethernet (RFC 826)
+	const (
+		arpInput     = 0  // NF_ARP_IN
+		targetOffset = 24 // of the target IPv4 address on Ethernet (RFC 826)
+	)
 	chain := c.AddChain(&nftables.Chain{
 		Table:    t,
 		Name:     "input",

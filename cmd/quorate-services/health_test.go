@@ -54,8 +54,8 @@ func TestMissingPermissions(t *testing.T) {
 // TestManifestsGrantPermissions checks that the shipped RBAC rules cover every permission in use.
 func TestManifestsGrantPermissions(t *testing.T) {
 	var roles []rbacv1.Role
-	for text := range strings.SplitSeq(string(must.Get(os.ReadFile("../../deploy/kubernetes/services/access.yaml"))(t)),
-		"\n---\n") {
+	manifests := must.Get(os.ReadFile("../../deploy/kubernetes/services/access.yaml"))(t)
+	for text := range strings.SplitSeq(string(manifests), "\n---\n") {
 		var role rbacv1.Role
 		must.Do(t, yaml.Unmarshal([]byte(text), &role))
 		roles = append(roles, role)
@@ -71,7 +71,7 @@ func TestManifestsGrantPermissions(t *testing.T) {
 			if !slices.ContainsFunc(roles, func(r rbacv1.Role) bool {
 				return (r.Kind == "ClusterRole" || p.namespace != "") && slices.ContainsFunc(r.Rules, grants)
 			}) {
-				t.Errorf("no rule grants %q of: %s", verb, p)
+				t.Errorf("no rule in access.yaml grants the verb %q, which the controller needs for: %s", verb, p)
 			}
 		}
 	}
@@ -84,7 +84,7 @@ func TestFailingControllerIsNotReady(t *testing.T) {
 	f.cluster.applyErr = errors.New("disk full")
 	added := f.addService("added", 80)
 	if f.pass() == nil {
-		t.Fatal("the pass succeeded")
+		t.Fatal("the reconcile pass succeeded although Apply fails, want an error")
 	}
 	f.failure.Load().since = time.Now().Add(-time.Hour)
 	_ = f.pass()
@@ -102,7 +102,8 @@ func TestNoQuorumIsReported(t *testing.T) {
 	f.settle()
 	f.cluster.noQuorum = true
 	if err := f.pass(); err == nil || f.eligible.Load() {
-		t.Fatalf("error %v, eligible %v", err, f.eligible.Load())
+		t.Fatalf("without a quorum, the reconcile pass returned %v with eligible = %t, want an error and false",
+			err, f.eligible.Load())
 	}
 	f.expectNow(web, "[10.0.0.208] n1 True Answered") // another instance may still take over
 
@@ -124,12 +125,14 @@ func TestRenewedLeaseIsNotVacant(t *testing.T) {
 	var w leaseWatch
 	now := time.Unix(1, 0)
 	for version := range 60 {
-		if now = now.Add(leaseWatchInterval); w.observe(now, fmt.Sprint(version)) {
-			t.Fatalf("vacant at version %d", version)
+		now = now.Add(leaseWatchInterval)
+		if w.observe(now, fmt.Sprint(version)) {
+			t.Fatalf("observe(version %d) reports the Lease vacant while it is being renewed, want it held", version)
 		}
 	}
 	if w.observe(now.Add(leaseDuration), "59") || !w.observe(now.Add(leaseVacancyTimeout), "59") {
-		t.Error("the Lease must count as vacant only once a successor has had time to acquire it")
+		t.Error("for an unrenewed Lease, observe() reports it vacant at leaseDuration " +
+			"or held at leaseVacancyTimeout, want the opposite")
 	}
 }
 
@@ -142,7 +145,8 @@ func TestPoolStatus(t *testing.T) {
 		status := f.objects["ipaddresspools"]["lan"]["status"].(jsonObject)
 		if status["assignedIPv4"] != 1.0 || status["availableIPv4"] != 15.0 || status["assignedIPv6"] != 0.0 ||
 			status["availableIPv6"] != float64(math.MaxInt64) {
-			t.Errorf("status = %v", status)
+			t.Errorf("pool status = %v, want 1 assigned and 15 available IPv4 addresses, and 0 and MaxInt64 for IPv6",
+				status)
 		}
 	})
 	f.expectHTTP("/metrics", http.StatusOK,
@@ -164,7 +168,8 @@ func TestPoolSize(t *testing.T) {
 	} {
 		p := &pool{ranges: must.Get(parseRanges(strings.Split(tt.ranges, ","), false))(t), avoidBuggyIPs: tt.avoidBuggy}
 		if got := p.size(true); got != tt.want {
-			t.Errorf("%+v: got %d", tt, got)
+			t.Errorf("IPv4 size of the pool %s with avoidBuggyIPs = %t is %d, want %d",
+				tt.ranges, tt.avoidBuggy, got, tt.want)
 		}
 	}
 }
@@ -182,7 +187,7 @@ func TestDaemonMetrics(t *testing.T) {
 	r.Header.Set("X-Test", "header")
 	newController().httpHandler(socket).ServeHTTP(w, r)
 	if body, _ := io.ReadAll(w.Body); string(body) != "GET /metrics" {
-		t.Errorf("the daemon received %q", body)
+		t.Errorf("the daemon received %q, want \"GET /metrics\" without the query or headers", body)
 	}
 }
 
@@ -199,13 +204,13 @@ func TestAlertsAndManual(t *testing.T) {
 	exported := metricName.FindAllString(w.Body.String(), -1)
 	for _, name := range metricName.FindAllString(rules, -1) {
 		if !slices.Contains(exported, name) {
-			t.Errorf("an alert uses the unknown metric %s", name)
+			t.Errorf("an alert uses the metric %s, which the controller does not export", name)
 		}
 	}
 	manual := string(must.Get(os.ReadFile("../../docs/kubernetes-services.md"))(t))
 	for _, name := range append(exported, regexp.MustCompile(`Quorate\w+`).FindAllString(rules, -1)...) {
 		if !strings.Contains(manual, "`"+name+"`") {
-			t.Errorf("the manual does not mention %s", name)
+			t.Errorf("docs/kubernetes-services.md does not mention the metric or alert %s", name)
 		}
 	}
 	promtool, err := exec.LookPath("promtool")
@@ -213,6 +218,6 @@ func TestAlertsAndManual(t *testing.T) {
 		t.Skip("needs promtool (apt-get install prometheus)")
 	}
 	if out, err := exec.Command(promtool, "test", "rules", rulesFile+".test.yaml").CombinedOutput(); err != nil {
-		t.Errorf("promtool: %v\n%s", err, out)
+		t.Errorf("promtool test rules failed: %v\n%s", err, out)
 	}
 }

@@ -109,8 +109,8 @@ func (c *controller) serveMetrics(w http.ResponseWriter, _ *http.Request) {
 func (s *snapshot) write(w io.Writer) {
 	var upCount int64
 	up := newGauge(w, "quorate_services_service_up", "Whether the Service has VIPs and all of them are up.")
-	for _, name := range slices.SortedFunc(maps.Keys(s.up),
-		func(a, b types.NamespacedName) int { return cmp.Compare(a.String(), b.String()) }) {
+	byName := func(a, b types.NamespacedName) int { return cmp.Compare(a.String(), b.String()) }
+	for _, name := range slices.SortedFunc(maps.Keys(s.up), byName) {
 		// Prometheus uses the labels "namespace" and "service" for the scrape target.
 		up(boolValue(s.up[name]), "service_namespace", name.Namespace, "service_name", name.Name)
 		upCount += boolValue(s.up[name])
@@ -125,10 +125,10 @@ func (s *snapshot) write(w io.Writer) {
 			if u.assigned[i] == 0 && u.available[i] == 0 {
 				continue
 			}
-			addresses(u.assigned[i], "pool_namespace", u.namespace, "pool", u.name, "family", family, "state",
-				"assigned")
-			addresses(u.available[i], "pool_namespace", u.namespace, "pool", u.name, "family", family, "state",
-				"available")
+			addresses(u.assigned[i],
+				"pool_namespace", u.namespace, "pool", u.name, "family", family, "state", "assigned")
+			addresses(u.available[i],
+				"pool_namespace", u.namespace, "pool", u.name, "family", family, "state", "available")
 		}
 	}
 	newGauge(w, "quorate_services_invalid_objects",

@@ -66,22 +66,22 @@ func startInformer(ctx context.Context, options cache.InformerOptions) *optional
 }
 
 // watch starts an informer for a core resource that the controller needs, and returns its cache.
-func (s *kubeAPI) watch(
+func (k *kubeAPI) watch(
 	ctx context.Context, plural string, kind runtime.Object, changed cache.ResourceEventHandler,
 ) cache.Store {
 	c := startInformer(ctx, cache.InformerOptions{
 		ObjectType: kind,
 		Handler:    changed,
-		ListerWatcher: cache.NewListWatchFromClient(s.kube.CoreV1().RESTClient(), plural, metav1.NamespaceAll,
+		ListerWatcher: cache.NewListWatchFromClient(k.kube.CoreV1().RESTClient(), plural, metav1.NamespaceAll,
 			fields.Everything()),
 	})
-	s.informersSynced = append(s.informersSynced, c.hasSynced)
+	k.informersSynced = append(k.informersSynced, c.hasSynced)
 	return c.Store
 }
 
 // cachesSynced reports whether the caches of all required resources have been filled.
-func (s *kubeAPI) cachesSynced() bool {
-	return !slices.ContainsFunc(s.informersSynced, func(hasSynced cache.InformerSynced) bool { return !hasSynced() })
+func (k *kubeAPI) cachesSynced() bool {
+	return !slices.ContainsFunc(k.informersSynced, func(hasSynced cache.InformerSynced) bool { return !hasSynced() })
 }
 
 // onChange returns an event handler that calls fn with each added, updated or deleted object.
@@ -94,10 +94,10 @@ func listCached[T any](s cache.Store) []*T {
 	return slicesx.Map(s.List(), func(o any) *T { return o.(*T) })
 }
 
-func (s *kubeAPI) listServices(ctx context.Context) (all []*corev1.Service, err error) {
+func (k *kubeAPI) listServices(ctx context.Context) (all []*corev1.Service, err error) {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	list, err := s.kube.CoreV1().Services("").List(ctx, metav1.ListOptions{})
+	list, err := k.kube.CoreV1().Services("").List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +110,7 @@ func (s *kubeAPI) listServices(ctx context.Context) (all []*corev1.Service, err 
 // patchStatuses writes the status updates and records an event for each changed condition.
 // conflicted reports that a Service was modified or deleted in the meantime, and is left for the
 // next pass.
-func (s *kubeAPI) patchStatuses(ctx context.Context, all []statusUpdate) (conflicted bool, err error) {
+func (k *kubeAPI) patchStatuses(ctx context.Context, all []statusUpdate) (conflicted bool, err error) {
 	var g errgroup.Group
 	var missed atomic.Bool
 	g.SetLimit(maxConcurrentWrites)
@@ -126,7 +126,7 @@ func (s *kubeAPI) patchStatuses(ctx context.Context, all []statusUpdate) (confli
 				},
 			})
 			if err == nil {
-				_, err = s.kube.CoreV1().Services(w.current.Namespace).Patch(ctx, w.current.Name, types.MergePatchType,
+				_, err = k.kube.CoreV1().Services(w.current.Namespace).Patch(ctx, w.current.Name, types.MergePatchType,
 					patch, metav1.PatchOptions{}, "status")
 			}
 			if apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
@@ -137,7 +137,7 @@ func (s *kubeAPI) patchStatuses(ctx context.Context, all []statusUpdate) (confli
 				return fmt.Errorf("update the status of Service %s: %w", serviceKey(w.current), err)
 			}
 			if w.event.reason != "" {
-				s.recordEvent(ctx, objectRef("v1", "Service", w.current), w.event)
+				k.recordEvent(ctx, objectRef("v1", "Service", w.current), w.event)
 			}
 			return nil
 		})
@@ -160,21 +160,28 @@ func objectRef(apiVersion, kind string, obj metav1.Object) corev1.ObjectReferenc
 }
 
 // recordEvent creates a Kubernetes event for an object. A failure is logged and not retried.
-func (s *kubeAPI) recordEvent(ctx context.Context, ref corev1.ObjectReference, e event) {
-	if _, err := s.kube.EventsV1().Events(cmp.Or(ref.Namespace, metav1.NamespaceDefault)).Create(ctx,
-		&eventsv1.Event{ObjectMeta: metav1.ObjectMeta{GenerateName: ref.Name + "-"},
-			EventTime: metav1.NowMicro(), ReportingController: "quorate", ReportingInstance: "quorate-services",
-			Action: "Announce", Regarding: ref,
-			Type: e.kind, Reason: e.reason, Note: e.note[:min(len(e.note), maxEventNote)]},
-		metav1.CreateOptions{}); err != nil {
+func (k *kubeAPI) recordEvent(ctx context.Context, ref corev1.ObjectReference, e event) {
+	record := &eventsv1.Event{
+		ObjectMeta:          metav1.ObjectMeta{GenerateName: ref.Name + "-"},
+		EventTime:           metav1.NowMicro(),
+		ReportingController: "quorate",
+		ReportingInstance:   "quorate-services",
+		Action:              "Announce",
+		Regarding:           ref,
+		Type:                e.kind,
+		Reason:              e.reason,
+		Note:                e.note[:min(len(e.note), maxEventNote)],
+	}
+	events := k.kube.EventsV1().Events(cmp.Or(ref.Namespace, metav1.NamespaceDefault))
+	if _, err := events.Create(ctx, record, metav1.CreateOptions{}); err != nil {
 		slog.Warn("cannot record event", "object", ref.Namespace+"/"+ref.Name, "note", e.note, "error", err)
 	}
 }
 
 // nodesByMemberName returns the Kubernetes node of each member, keyed by quorate member name. A
 // member that is unknown to Kubernetes maps to an empty Node.
-func (s *kubeAPI) nodesByMemberName(st nodestatus.Status) map[string]*corev1.Node {
-	all := listCached[corev1.Node](s.nodes)
+func (k *kubeAPI) nodesByMemberName(st nodestatus.Status) map[string]*corev1.Node {
+	all := listCached[corev1.Node](k.nodes)
 	out := map[string]*corev1.Node{}
 	for _, m := range st.Members {
 		if m.Role == "member" {
@@ -191,14 +198,12 @@ func (s *kubeAPI) nodesByMemberName(st nodestatus.Status) map[string]*corev1.Nod
 
 func memberMatchesNode(m nodestatus.MemberStatus, n *corev1.Node) bool {
 	addr, _ := netip.ParseAddrPort(m.Address)
-	return n.Name == m.Name ||
-		slices.ContainsFunc(n.Status.Addresses, func(a corev1.NodeAddress) bool {
-			return a.Address == addr.Addr().String()
-		})
+	hasAddr := func(a corev1.NodeAddress) bool { return a.Address == addr.Addr().String() }
+	return n.Name == m.Name || slices.ContainsFunc(n.Status.Addresses, hasAddr)
 }
 
 // applyObject creates or updates an object in this program's namespace, using server-side apply.
-func (s *kubeAPI) applyObject(
+func (k *kubeAPI) applyObject(
 	ctx context.Context,
 	resource schema.GroupVersionResource,
 	kind, name string,
@@ -214,7 +219,7 @@ func (s *kubeAPI) applyObject(
 			"metadata":   jsonObject{"name": name, "labels": labels},
 		},
 	}
-	r := s.dynamic.Resource(resource).Namespace(s.namespace)
+	r := k.dynamic.Resource(resource).Namespace(k.namespace)
 	opts := metav1.ApplyOptions{FieldManager: "quorate", Force: true}
 	_, err := r.Apply(ctx, name, o, opts)
 	if err == nil && key == "status" {

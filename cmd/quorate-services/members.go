@@ -113,6 +113,6 @@ func writeDaemonConfig(templateFile, membersFile, outFile string) error {
 		return fmt.Errorf("%s is not one of the nodes that form the cluster (%s): it joins when they have",
 			self, strings.Join(peers, ", "))
 	}
-	return os.WriteFile(outFile, peersPattern.ReplaceAll(text, []byte(`peers: ["`+strings.Join(peers, `", "`)+`"]`)),
-		0o600)
+	peersLine := `peers: ["` + strings.Join(peers, `", "`) + `"]`
+	return os.WriteFile(outFile, peersPattern.ReplaceAll(text, []byte(peersLine)), 0o600)
 }

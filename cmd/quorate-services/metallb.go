@@ -55,8 +55,9 @@ type announceScope struct {
 type selectors []labels.Selector
 
 // match reports whether any selector matches set. It returns ifEmpty if there are no selectors.
-func (all selectors) match(set labels.Set, ifEmpty bool) bool {
-	return len(all) == 0 && ifEmpty || slices.ContainsFunc(all, func(s labels.Selector) bool { return s.Matches(set) })
+func (s selectors) match(set labels.Set, ifEmpty bool) bool {
+	matches := func(one labels.Selector) bool { return one.Matches(set) }
+	return len(s) == 0 && ifEmpty || slices.ContainsFunc(s, matches)
 }
 
 // parseSelectors converts each list of label selectors, and returns an error if any selector is

@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// objects reads YAML as the API server would give it.
+// objects parses YAML documents into the form in which the API server returns them.
 func objects(t *testing.T, text string) (out []unstructured.Unstructured) {
 	t.Helper()
 	for _, one := range strings.Split(text, "\n---\n") {
@@ -31,17 +31,22 @@ func TestMetalLB(t *testing.T) {
 	from := decodeObjects[addressPool](objects(t,
 		`{metadata: {name: cheap, namespace: m}, spec: {addresses: [10.0.0.0/30, "2001:db8::/126"], avoidBuggyIPs: true}}
 ---
-{metadata: {name: dear, namespace: m, labels: {kind: dear}}, spec: {addresses: ["192.0.2.0 - 192.0.2.1"], autoAssign: false}}
+{metadata: {name: dear, namespace: m, labels: {kind: dear}},
+  spec: {addresses: ["192.0.2.0 - 192.0.2.1"], autoAssign: false}}
 ---
 {metadata: {name: late, namespace: m}, spec: {addresses: [10.1.0.0/31], serviceAllocation: {namespaces: [a]}}}
 ---
-{metadata: {name: soon, namespace: m}, spec: {addresses: [10.2.0.0/32], serviceAllocation: {priority: 9, namespaceSelectors: [{matchLabels: {team: x}}], serviceSelectors: [{matchExpressions: [{key: app, operator: In, values: [web]}]}]}}}
+{metadata: {name: soon, namespace: m}, spec: {addresses: [10.2.0.0/32],
+  serviceAllocation: {priority: 9, namespaceSelectors: [{matchLabels: {team: x}}],
+    serviceSelectors: [{matchExpressions: [{key: app, operator: In, values: [web]}]}]}}}
 ---
 {metadata: {name: silent, namespace: m}, spec: {addresses: [10.3.0.0/32], autoAssign: false}}`))
 	ads := decodeObjects[l2Advertisement](objects(t,
-		`{metadata: {name: one, namespace: m}, spec: {ipAddressPools: [cheap, late, soon], nodeSelectors: [{matchLabels: {rack: "1"}}], interfaces: [eth1]}}
+		`{metadata: {name: one, namespace: m},
+  spec: {ipAddressPools: [cheap, late, soon], nodeSelectors: [{matchLabels: {rack: "1"}}], interfaces: [eth1]}}
 ---
-{metadata: {name: two, namespace: m}, spec: {ipAddressPoolSelectors: [{matchLabels: {kind: dear}}], serviceSelectors: [{matchLabels: {app: web}}]}}
+{metadata: {name: two, namespace: m},
+  spec: {ipAddressPoolSelectors: [{matchLabels: {kind: dear}}], serviceSelectors: [{matchLabels: {app: web}}]}}
 ---
 {metadata: {name: elsewhere, namespace: other}, spec: {}}`))
 	racks := map[string]*corev1.Node{
@@ -61,17 +66,17 @@ func TestMetalLB(t *testing.T) {
 		must.Do(t, a.applyToPools(from, all, racks))
 	}
 	for _, tt := range []struct{ name, namespace, app, annotation, want string }{
-		{"without a word", "default", "", "", "10.0.0.1 eth1 [n2]"},
-		{"of a namespace", "a", "", "", "10.1.0.0 eth1 [n2]"},
-		{"of a namespace with a label", "b", "web", "", "10.2.0.0 eth1 [n2]"},
-		{"without the label", "b", "", "", "10.0.0.1 eth1 [n2]"},
-		{"of a pool", "default", "web", "metallb.io/address-pool=dear", "192.0.2.0  []"},
-		{"of a pool, by the old prefix", "default", "web", "metallb.universe.tf/address-pool=dear", "192.0.2.0  []"},
-		{"of an address", "default", "web", "metallb.io/loadBalancerIPs=192.0.2.1", "192.0.2.1  []"},
-		{"announced for others", "default", "", "metallb.io/loadBalancerIPs=192.0.2.1", "NotAnnounced"},
+		{"no annotation", "default", "", "", "10.0.0.1 eth1 [n2]"},
+		{"pool for a namespace", "a", "", "", "10.1.0.0 eth1 [n2]"},
+		{"pool for a namespace label", "b", "web", "", "10.2.0.0 eth1 [n2]"},
+		{"Service without the label", "b", "", "", "10.0.0.1 eth1 [n2]"},
+		{"named pool", "default", "web", "metallb.io/address-pool=dear", "192.0.2.0  []"},
+		{"named pool, old prefix", "default", "web", "metallb.universe.tf/address-pool=dear", "192.0.2.0  []"},
+		{"requested address", "default", "web", "metallb.io/loadBalancerIPs=192.0.2.1", "192.0.2.1  []"},
+		{"announced for other Services", "default", "", "metallb.io/loadBalancerIPs=192.0.2.1", "NotAnnounced"},
 		{"not announced", "default", "", "metallb.io/address-pool=silent", "NotAnnounced"},
-		{"of an address for others", "default", "", "metallb.io/loadBalancerIPs=10.1.0.1", "AddressRefused"},
-		{"of an address to avoid", "default", "", "metallb.io/loadBalancerIPs=10.0.0.0", "AddressRefused"},
+		{"address of a restricted pool", "default", "", "metallb.io/loadBalancerIPs=10.1.0.1", "AddressRefused"},
+		{"address in avoidBuggyIPs", "default", "", "metallb.io/loadBalancerIPs=10.0.0.0", "AddressRefused"},
 	} {
 		s := service("web", 1, "", "", 80)
 		s.Namespace = tt.namespace
@@ -83,8 +88,10 @@ func TestMetalLB(t *testing.T) {
 		for _, g := range pl.desiredGroups() {
 			got = fmt.Sprint(g.addr, " ", g.Interface, " ", g.excludedNodes)
 		}
-		if got += pl.claims[0].reason; got != tt.want {
-			t.Errorf("%s: %s %s, want %s", tt.name, got, pl.claims[0].message, tt.want)
+		got += pl.claims[0].reason
+		if got != tt.want {
+			t.Errorf("%s: VIP, interface and excluded nodes, or reason = %q (message %q), want %q",
+				tt.name, got, pl.claims[0].message, tt.want)
 		}
 	}
 	for _, bad := range []string{
@@ -93,7 +100,7 @@ func TestMetalLB(t *testing.T) {
 		`{spec: {addresses: [], serviceAllocation: {namespaceSelectors: [{matchExpressions: [{key: a, operator: Like}]}]}}}`,
 	} {
 		if _, err := decodeObjects[addressPool](objects(t, bad))[0].toPool(namespaces); err == nil {
-			t.Errorf("%s is taken", bad)
+			t.Errorf("toPool(%s) succeeded, want an error", bad)
 		}
 	}
 }
@@ -101,10 +108,13 @@ func TestMetalLB(t *testing.T) {
 // TestBadAdvertisement checks that an L2Advertisement is rejected before it can make the cluster
 // configuration invalid.
 func TestBadAdvertisement(t *testing.T) {
-	for _, bad := range []string{`{spec: {interfaces: ["eth0, checks: [x]"]}}`, `{spec: {interfaces: [""]}}`,
-		`{spec: {nodeSelectors: [{matchExpressions: [{key: a, operator: Like}]}]}}`} {
+	for _, bad := range []string{
+		`{spec: {interfaces: ["eth0, checks: [x]"]}}`,
+		`{spec: {interfaces: [""]}}`,
+		`{spec: {nodeSelectors: [{matchExpressions: [{key: a, operator: Like}]}]}}`,
+	} {
 		if err := decodeObjects[l2Advertisement](objects(t, bad))[0].applyToPools(nil, nil, nil); err == nil {
-			t.Errorf("%s is taken", bad)
+			t.Errorf("applyToPools(%s) succeeded, want an error", bad)
 		}
 	}
 }
@@ -113,9 +123,9 @@ func TestBadAdvertisement(t *testing.T) {
 // sharing key, and that Services in one namespace also share it if both request the address.
 func TestSharing(t *testing.T) {
 	for _, tt := range []struct {
-		namespace, mine, its string
-		wants                bool
-		want                 bool
+		namespace, firstKey, secondKey string
+		requestsAddr                   bool // the second Service requests the address of the first
+		wantShared                     bool
 	}{
 		{"default", "", "", true, true},
 		{"default", "", "", false, false},
@@ -127,38 +137,40 @@ func TestSharing(t *testing.T) {
 	} {
 		first := service("first", 2, "", "10.0.0.9", 80)
 		second := service("second", 1, "", "", 81)
-		if tt.wants {
+		if tt.requestsAddr {
 			second = service("second", 1, "", "10.0.0.9", 81)
 		}
 		second.Namespace = tt.namespace
-		first.Annotations["quorate/share"] = tt.mine
-		second.Annotations["metallb.universe.tf/allow-shared-ip"] = tt.its
-		got := after(newPlan(planInput{
+		first.Annotations["quorate/share"] = tt.firstKey
+		second.Annotations["metallb.universe.tf/allow-shared-ip"] = tt.secondKey
+		got := publishPlan(newPlan(planInput{
 			members:  nodes,
 			maxVIPs:  4,
 			pools:    poolsOf(t, "10.0.0.9"),
 			services: []*corev1.Service{first, second},
 		}))
-		if got["first"] != "10.0.0.9" || (got["second"] != "") != tt.want {
-			t.Errorf("%+v: %v", tt, got)
+		if got["first"] != "10.0.0.9" || (got["second"] != "") != tt.wantShared {
+			t.Errorf("%+v: assigned VIPs = %v, want first on 10.0.0.9, and second with a VIP = %t",
+				tt, got, tt.wantShared)
 		}
 	}
 }
 
-// TestRecordRefusals: what nodes refuse costs no other Service its address. The answers are the
-// daemon's.
+// TestRecordRefusals checks that a VIP that the nodes refuse does not cost another Service its VIP.
+// The refusals have the format of the daemon's errors.
 func TestRecordRefusals(t *testing.T) {
 	c := &controller{planInput: planInput{refusals: map[any]refusal{}}}
 	var all []*corev1.Service
 	for i, name := range []string{"good", "lonely", "bad", "own"} {
 		all = append(all, service(name, -i, "", fmt.Sprint("10.0.0.", i+1), 80))
 	}
-	all[3].Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "10.0.0.4"}} // as from another program, which left it on a host
-	room := 4
+	// Another controller assigned this address and left it on a host.
+	all[3].Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "10.0.0.4"}}
+	maxVIPs := 4
 	plan := func() *plan {
 		s := planInput{
 			members:  nodes,
-			maxVIPs:  room,
+			maxVIPs:  maxVIPs,
 			pools:    poolsOf(t, "10.0.0.1-10.0.0.9"),
 			services: all,
 			refusals: c.refusals,
@@ -171,9 +183,9 @@ func TestRecordRefusals(t *testing.T) {
 		refused := ""
 		for _, g := range groups {
 			for _, n := range nodes {
-				never := slices.Contains(g.excludedNodes, n)
+				excluded := slices.Contains(g.excludedNodes, n)
 				if n == "n2" && g.services[0].Name == "own" ||
-					!never && (g.services[0].Name == "bad" || g.services[0].Name == "lonely" && n != "n1") {
+					!excluded && (g.services[0].Name == "bad" || g.services[0].Name == "lonely" && n != "n1") {
 					refused += fmt.Sprintf("%s: services:2:3: vips.%s.addresses[%s]: is not in any subnet of this host\n",
 						n, g.name, g.addr)
 				}
@@ -183,7 +195,7 @@ func TestRecordRefusals(t *testing.T) {
 			break
 		}
 		if !c.recordRefusals(pl, groups, "nothing was changed, because not every node can do its part:\n"+refused) {
-			t.Fatalf("nothing was learned from\n%s", refused)
+			t.Fatalf("recordRefusals() = false, want it to recognize these refusals:\n%s", refused)
 		}
 	}
 	pl := plan()
@@ -193,16 +205,19 @@ func TestRecordRefusals(t *testing.T) {
 		got = append(got, fmt.Sprint(g.services[0].Name, g.excludedNodes))
 	}
 	if want := []string{"good[]", "lonely[n2 n3]"}; !slices.Equal(got, want) {
-		t.Errorf("%v, want %v", got, want)
+		t.Errorf("groups and their excluded nodes after the refusals = %v, want %v", got, want)
 	}
 	for _, cl := range pl.claims[2:] {
 		if cl.reason != "AddressRefused" || !strings.Contains(cl.message, "is not in any subnet") {
-			t.Errorf("%s: %s", cl.svc.Name, cl.message)
+			t.Errorf("Service %s has reason %q and message %q, want AddressRefused with the node's error",
+				cl.svc.Name, cl.reason, cl.message)
 		}
 	}
 	all = append(all, service("fits", -8, "", "", 80), service("too-many", -9, "", "", 80))
-	room = 4
-	if pl = plan(); len(pl.desiredGroups()) != 3 || !strings.Contains(pl.claims[len(all)-1].message, "at most") {
-		t.Errorf("too long: %v, %s", pl.desiredGroups(), pl.claims[len(all)-1].message)
+	maxVIPs = 4
+	pl = plan()
+	if len(pl.desiredGroups()) != 3 || !strings.Contains(pl.claims[len(all)-1].message, "at most") {
+		t.Errorf("with more Services than maxVIPs: groups = %v, message of the last Service = %q; want 3 groups and the limit",
+			pl.desiredGroups(), pl.claims[len(all)-1].message)
 	}
 }

@@ -49,13 +49,13 @@ var (
 
 // listObjects lists a resource in one namespace, or in all. defined is false if the API server does
 // not have the resource.
-func (s *kubeAPI) listObjects(
+func (k *kubeAPI) listObjects(
 	ctx context.Context, resource schema.GroupVersionResource, namespace string,
 ) (items []unstructured.Unstructured, defined bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	// Resource version 0 lets the API server answer from its cache, which is cheap.
-	list, err := s.dynamic.Resource(resource).Namespace(namespace).List(ctx, metav1.ListOptions{ResourceVersion: "0"})
+	list, err := k.dynamic.Resource(resource).Namespace(namespace).List(ctx, metav1.ListOptions{ResourceVersion: "0"})
 	if apierrors.IsNotFound(err) {
 		return nil, false, nil
 	}
@@ -83,11 +83,10 @@ func (c *controller) refreshPools(ctx context.Context, vips []netip.Addr) error 
 		if o.GetNamespace() == c.namespace || slices.Contains(c.poolNamespaces, o.GetNamespace()) {
 			return true
 		}
-		misplaced = append(misplaced,
-			notApplied(o.GetKind(), &o, false,
-				fmt.Errorf("quorate reads pools and advertisements only from the namespaces %s; "+
-					"move the object, or add its namespace to --pool-namespaces",
-					strings.Join(append([]string{c.namespace}, c.poolNamespaces...), ", "))))
+		namespaces := strings.Join(append([]string{c.namespace}, c.poolNamespaces...), ", ")
+		problem := fmt.Errorf("quorate reads pools and advertisements only from the namespaces %s; "+
+			"move the object, or add its namespace to --pool-namespaces", namespaces)
+		misplaced = append(misplaced, notApplied(o.GetKind(), &o, false, problem))
 		return false
 	}
 	c.poolObjects = filter(pools, trusted)
@@ -119,15 +118,16 @@ func (l *warningLog) record(ctx context.Context, kube *kubeAPI, current []object
 // warnAboutBGP records a warning on each of MetalLB's BGP objects until ctx is canceled. It runs
 // apart from reconciliation, so that a resource that cannot be listed delays no Service.
 func (c *controller) warnAboutBGP(ctx context.Context) {
+	const note = "This object is ignored: quorate announces Services only at layer 2, through L2Advertisements, " +
+		"and not over BGP"
 	var log warningLog
 	for more := true; more; more = syncx.Sleep(ctx, bgpPollInterval) {
 		var warnings []objectWarning
 		for _, resource := range bgpResources {
 			items, _, _ := c.listObjects(ctx, resource, metav1.NamespaceAll) // an error only costs a warning
 			for _, o := range items {
-				warnings = append(warnings,
-					objectWarning{objectRef(o.GetAPIVersion(), o.GetKind(), &o), reasonNotApplied,
-						"This object is ignored: quorate announces Services only at layer 2, through L2Advertisements, and not over BGP"})
+				ref := objectRef(o.GetAPIVersion(), o.GetKind(), &o)
+				warnings = append(warnings, objectWarning{ref, reasonNotApplied, note})
 			}
 		}
 		log.record(ctx, &c.kubeAPI, warnings)
@@ -236,7 +236,8 @@ func (c *controller) syncL2Statuses(ctx context.Context, pl *plan) error {
 			delete(obsolete, name)
 			continue
 		}
-		if budget--; budget < 0 {
+		budget--
+		if budget < 0 {
 			continue
 		}
 		g.Go(func() error {

@@ -15,7 +15,10 @@ import (
 )
 
 // The intervals between permission checks while nothing is missing, and otherwise.
-const permissionInterval, permissionRetryInterval = 5 * time.Minute, 10 * time.Second
+const (
+	permissionInterval      = 5 * time.Minute
+	permissionRetryInterval = 10 * time.Second
+)
 
 // A permission is an RBAC rule that the controller uses.
 type permission struct {
@@ -153,7 +156,8 @@ func (c *controller) checkPermissions(ctx context.Context) (missing missingPermi
 				denied = append(denied, verb)
 			}
 		}
-		if p.verbs = denied; denied != nil {
+		p.verbs = denied
+		if denied != nil {
 			missing = append(missing, p)
 		}
 	}
@@ -170,7 +174,8 @@ func (c *controller) watchPermissions(ctx context.Context) {
 		}
 		c.missing.Store(&missing)
 		c.changed.Notify()
-		if wait = permissionInterval; len(missing) > 0 {
+		wait = permissionInterval
+		if len(missing) > 0 {
 			wait = permissionRetryInterval
 		}
 		text := fmt.Sprint(missing)

@@ -25,7 +25,13 @@ type nodeStates struct {
 // classifyNodes returns the names and states of the members that are not witnesses. nodes is the
 // result of nodesByMemberName.
 func classifyNodes(st nodestatus.Status, nodes map[string]*corev1.Node) (members []string, s nodeStates) {
-	s = nodeStates{map[string]bool{}, map[string]string{}, map[string]bool{}, map[string]bool{}, map[string]bool{}}
+	s = nodeStates{
+		excludedNodes: map[string]bool{},
+		cannotForward: map[string]string{},
+		cordoned:      map[string]bool{},
+		notReady:      map[string]bool{},
+		unreachable:   map[string]bool{},
+	}
 	// If no member matches a Kubernetes node, then the names and addresses differ between the two
 	// systems, and a missing node does not mean that it was deleted.
 	anyMatched := false
@@ -111,9 +117,8 @@ func (pl *plan) scopesFor(c *claim, a netip.Addr) []*announceScope {
 	if p == nil {
 		p, _ = slicesx.Find(pl.pools, func(p *pool) bool { return p.contains(a) })
 		if slices.Contains(c.addrs, a) {
-			c.setWarning("AddressOutsidePool",
-				"VIP %s is no longer in a pool that this Service may use. The Service keeps it until it requests another address or pool",
-				a)
+			c.setWarning("AddressOutsidePool", "VIP %s is no longer in a pool that this Service may use. "+
+				"The Service keeps it until it requests another address or pool", a)
 		}
 	}
 	if p == nil || p.fromFlag {
@@ -142,9 +147,8 @@ func (pl *plan) chooseInterface(g *group, scope announceScope) (capable []string
 		return capable
 	}
 	for _, c := range pl.claimsByAddr[g.addr] {
-		c.setWarning("InterfaceUnavailable",
-			"no node can use the interfaces that the L2Advertisement lists for VIP %s, so the VIP stays on its previous interface",
-			g.addr)
+		c.setWarning("InterfaceUnavailable", "no node can use the interfaces that the L2Advertisement lists for VIP %s, "+
+			"so the VIP stays on its previous interface", g.addr)
 	}
 	for _, iface := range scope.interfaces {
 		pl.unusableInterfaces[iface] = true

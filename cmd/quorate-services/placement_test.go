@@ -25,7 +25,7 @@ func TestCordonOfLocalService(t *testing.T) {
 	f.cluster.unhealthy = []string{"n2"}
 	f.expect(web, "[10.0.0.208] n3 True Answered")
 	if _, excluded := f.group(web).Priority["n1"]; !excluded {
-		t.Error("the cordoned node is still a candidate")
+		t.Errorf("priorities after the VIP left the cordoned n1 = %v, want n1 excluded", f.group(web).Priority)
 	}
 
 	// It returns to the cordoned node if that has the only pod.
@@ -53,7 +53,7 @@ func TestLocalServiceFollowsPod(t *testing.T) {
 	f.setPods(web, "n1-terminating", "n2")
 	must.Do(t, f.pass())
 	if owner := f.cluster.owners[f.group(web).Name]; owner != "n2" {
-		t.Errorf("the VIP is on %s after one pass, want n2", owner)
+		t.Errorf("one pass after the pod moved, the VIP is on %s, want n2", owner)
 	}
 	f.setPods(web)
 	f.expect(web, "[10.0.0.208] n2 False NoLocalEndpoint")

@@ -57,13 +57,13 @@ func olderFirst(a, b metav1.ObjectMeta) int {
 
 // update returns the configuration that results from the objects now in the API server, and a
 // warning for each object that is not fully applied. vips lists the VIPs in use.
-func (prev poolConfig) update(
+func (c poolConfig) update(
 	pools []addressPool, ads []l2Advertisement, vips []netip.Addr,
 ) (next poolConfig, warnings []objectWarning) {
-	next.Pools, warnings = acceptPools(prev.Pools, pools)
+	next.Pools, warnings = acceptPools(c.Pools, pools)
 	for _, a := range ads {
 		if err := a.applyToPools(nil, nil, nil); err != nil {
-			last, found := slicesx.Find(prev.Advertisements, func(o l2Advertisement) bool {
+			last, found := slicesx.Find(c.Advertisements, func(o l2Advertisement) bool {
 				return sameObject(o.ObjectMeta, a.ObjectMeta)
 			})
 			warnings = append(warnings, notApplied("L2Advertisement", &a, found, err))
@@ -77,7 +77,7 @@ func (prev poolConfig) update(
 	slices.SortFunc(next.Advertisements, func(a, b l2Advertisement) int {
 		return olderFirst(a.ObjectMeta, b.ObjectMeta)
 	})
-	return next, append(warnings, next.retirePools(prev, vips)...)
+	return next, append(warnings, next.retirePools(c, vips)...)
 }
 
 // acceptPools returns the version of each pool that is active, sorted by name. A pool that is
@@ -106,9 +106,10 @@ func acceptPools(previous, pools []addressPool) (accepted []addressPool, warning
 	}
 	for _, p := range pools {
 		c := &candidate{spec: p, edited: true}
-		if last, found := slicesx.Find(previous,
-			func(o addressPool) bool { return sameObject(o.ObjectMeta, p.ObjectMeta) }); found {
-			c.last, c.edited = &last, !reflect.DeepEqual(last.Spec.Addresses, p.Spec.Addresses)
+		isSamePool := func(o addressPool) bool { return sameObject(o.ObjectMeta, p.ObjectMeta) }
+		if last, found := slicesx.Find(previous, isSamePool); found {
+			c.last = &last
+			c.edited = !reflect.DeepEqual(last.Spec.Addresses, p.Spec.Addresses)
 		}
 		var err error
 		if c.parsed, err = p.toPool(nil); err != nil {
@@ -165,10 +166,10 @@ func (c *poolConfig) retirePools(prev poolConfig, vips []netip.Addr) (warnings [
 		})
 		if exists {
 			r.Pool.Labels = current.Labels
-			warnings = append(warnings,
-				objectWarning{objectRef(metalLBGroupVersion.String(), "IPAddressPool", &current), reasonOutsidePool,
-					fmt.Sprintf("Addresses that were removed from this pool are still in use by Services, which keep them: %v",
-						stranded)})
+			ref := objectRef(metalLBGroupVersion.String(), "IPAddressPool", &current)
+			note := fmt.Sprintf("Addresses that were removed from this pool are still in use by Services, "+
+				"which keep them: %v", stranded)
+			warnings = append(warnings, objectWarning{ref, reasonOutsidePool, note})
 		}
 		// Advertisements are often deleted along with their pool, which must not withdraw the VIPs.
 		if ads := c.advertisementsFor(r.Pool); exists || len(ads) > 0 {
@@ -188,7 +189,10 @@ func (c *poolConfig) advertisementsFor(p addressPool) []l2Advertisement {
 func (c *poolConfig) resolve(namespaces []*corev1.Namespace, nodes map[string]*corev1.Node) pools {
 	// The objects were validated when they were accepted, so the errors are ignored here.
 	convert := func(specs []addressPool, ads []l2Advertisement) []*pool {
-		out := slicesx.Map(specs, func(p addressPool) *pool { parsed, _ := p.toPool(namespaces); return parsed })
+		out := slicesx.Map(specs, func(p addressPool) *pool {
+			parsed, _ := p.toPool(namespaces)
+			return parsed
+		})
 		for _, a := range ads {
 			_ = a.applyToPools(specs, out, nodes)
 		}

@@ -16,7 +16,10 @@ import (
 )
 
 // The name of the ConfigMap that stores the savedState, and the key within it.
-const stateName, stateKey = "quorate-services-state", "state.json"
+const (
+	stateName = "quorate-services-state"
+	stateKey  = "state.json"
+)
 
 // savedState is what the elected instance needs to know about the past, so that an invalid or
 // conflicting edit disturbs no running Service, even after a restart. Losing it moves no VIP from

@@ -157,8 +157,8 @@ func (pl *plan) forwardingProblem(s *corev1.Service, node string) (reason, text 
 		return "NodeCannotForward", text + ", and no other node is eligible"
 	}
 	if endpoints, local := pl.endpoints[serviceKey(s)]; local && !endpoints.serving[node] {
-		return "NoLocalEndpoint",
-			"has no ready endpoint of this Service. With externalTrafficPolicy Local, a pod must be ready on a node that may hold the VIP"
+		return "NoLocalEndpoint", "has no ready endpoint of this Service. " +
+			"With externalTrafficPolicy Local, a pod must be ready on a node that may hold the VIP"
 	}
 	return "", ""
 }
