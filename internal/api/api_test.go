@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A fakeAgent answers with what it is given.
+// A fakeAgent is an Agent whose methods call the given functions.
 type fakeAgent struct {
 	Admin
 	status func(context.Context) (nodestatus.Status, error)
@@ -28,7 +28,7 @@ type fakeAgent struct {
 
 func (f *fakeAgent) Status(ctx context.Context) (nodestatus.Status, error) { return f.status(ctx) }
 
-// VRRP fails as the status does.
+// VRRP fails whenever Status does.
 func (f *fakeAgent) VRRP(ctx context.Context) (VRRP, error) {
 	st, err := f.status(ctx)
 	return VRRP{Node: st.Node}, err
@@ -50,7 +50,7 @@ func (f *fakeAgent) Release() {
 	f.released++
 }
 
-// healthy is a node of a formed cluster that owns web.
+// healthy returns the status of a node that owns web in a formed cluster.
 func healthy() nodestatus.Status {
 	return nodestatus.Status{
 		Cluster:   "prod",
@@ -71,12 +71,12 @@ func healthy() nodestatus.Status {
 	}
 }
 
-func answers(st nodestatus.Status) func(context.Context) (nodestatus.Status, error) {
+func fixedStatus(st nodestatus.Status) func(context.Context) (nodestatus.Status, error) {
 	return func(context.Context) (nodestatus.Status, error) { return st, nil }
 }
 
-// frozen is a loop that does not answer.
-func frozen(ctx context.Context) (nodestatus.Status, error) {
+// hungStatus simulates an agent loop that does not respond.
+func hungStatus(ctx context.Context) (nodestatus.Status, error) {
 	<-ctx.Done()
 	return nodestatus.Status{}, ctx.Err()
 }
@@ -98,8 +98,8 @@ func client(t *testing.T, path string) *Client {
 	return c
 }
 
-// code returns the HTTP status of an answer that says no; zero for other errors.
-func code(err error) int {
+// httpStatusOf returns the HTTP status of an API error, and zero for any other error.
+func httpStatusOf(err error) int {
 	if e := (*Error)(nil); errors.As(err, &e) {
 		return e.Code
 	}

@@ -237,7 +237,7 @@ func (c *Client) decodeResponse(resp *http.Response, body []byte, out any) (err 
 	detail := ""
 	switch {
 	case resp.StatusCode/100 == 2:
-		if text, is := out.(*[]byte); is {
+		if text, ok := out.(*[]byte); ok {
 			*text = body
 		} else if err = json.Unmarshal(body, out); err != nil {
 			err = fmt.Errorf("read the response from the daemon at %s: %w", c.path, err)
@@ -255,8 +255,7 @@ func (c *Client) decodeResponse(resp *http.Response, body []byte, out any) (err 
 	otherVersion := v != "" && v != c.version
 	if otherVersion && (err != nil || detail != "") {
 		mismatch = fmt.Sprintf("the daemon is version %s but this command is version %s%s: restart the daemon to "+
-			"run the installed version (systemctl restart quorate)",
-			v, c.version, detail)
+			"run the installed version (systemctl restart quorate)", v, c.version, detail)
 	}
 	c.versionMismatch.Store(&mismatch)
 	return err
@@ -301,8 +300,7 @@ func (c *Client) wrapConnError(ctx context.Context, timeout time.Duration, err e
 			"%[2]s NAME, then log in again), or group %[3]s for read-only access", c.path, socketGroup, readGroup)
 	case errors.Is(err, syscall.EAGAIN):
 		return newError(ErrNoResponse,
-			"the daemon at %s is not accepting connections: it is frozen or overloaded; check its log",
-			c.path)
+			"the daemon at %s is not accepting connections: it is frozen or overloaded; check its log", c.path)
 	case errors.Is(context.Cause(ctx), ErrNoResponse):
 		return newError(ErrNoResponse, "the daemon at %s accepted the connection but did not respond within %s: it "+
 			"is frozen or overloaded; check its log", c.path, timeout)

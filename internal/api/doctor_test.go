@@ -18,27 +18,31 @@ func TestDoctor(t *testing.T) {
 		Findings: []doctor.Finding{{ID: "udp", Severity: doctor.Broken, Node: "n1", To: "n2", Message: "lost"}},
 		Broken:   1,
 	}
-	var asked DoctorRequest
-	var problem error
+	var received DoctorRequest
+	var agentErr error
 	path := serve(t, &fakeAgent{
-		doctor: func(r DoctorRequest) (doctor.Report, error) { asked = r; return want, problem },
+		doctor: func(r DoctorRequest) (doctor.Report, error) {
+			received = r
+			return want, agentErr
+		},
 	})
 	c := client(t, path)
 	got, err := c.Doctor(t.Context(), DoctorRequest{MeasureMS: 2500})
-	if err != nil || !reflect.DeepEqual(got.Report, want) || asked.Duration() != 2500*time.Millisecond {
-		t.Errorf("%+v, %v; asked for %s", got, err, asked.Duration())
+	if err != nil || !reflect.DeepEqual(got.Report, want) || received.Duration() != 2500*time.Millisecond {
+		t.Errorf("Doctor(2500 ms) = %+v, %v and the agent got a duration of %s; want %+v, nil and 2.5s",
+			got.Report, err, received.Duration(), want)
 	}
-	if (DoctorRequest{}).Duration() != doctor.DefaultProbeDuration {
-		t.Error("no time is not the default")
+	if got := (DoctorRequest{}).Duration(); got != doctor.DefaultProbeDuration {
+		t.Errorf("Duration() of an empty request = %s, want the default %s", got, doctor.DefaultProbeDuration)
 	}
 	for _, d := range []time.Duration{time.Millisecond, time.Minute} {
 		if _, err := c.Doctor(t.Context(), DoctorRequest{MeasureMS: d.Milliseconds()}); err == nil ||
 			!strings.Contains(err.Error(), "want 2s to 8s") {
-			t.Errorf("measuring for %s: %v", d, err)
+			t.Errorf("Doctor(%s) error = %v, want it to name the valid range of 2s to 8s", d, err)
 		}
 	}
-	problem = errors.New("another one is at work")
+	agentErr = errors.New("another one is at work")
 	if _, err := c.Doctor(t.Context(), DoctorRequest{}); err == nil || !strings.Contains(err.Error(), "at work") {
-		t.Errorf("a refusal arrives as %v", err)
+		t.Errorf("Doctor() error = %v, want the agent's error %q", err, agentErr)
 	}
 }

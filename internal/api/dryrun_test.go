@@ -27,7 +27,8 @@ func TestDryRunIsNotLoggedAsChange(t *testing.T) {
 		w := httptest.NewRecorder()
 		h.mux().ServeHTTP(w, httptest.NewRequest(post, tc.path, strings.NewReader(tc.body)))
 		if w.Code != 200 || (log.Len() > 0) != tc.logged {
-			t.Errorf("%s %s: status %d, log %q", tc.path, tc.body, w.Code, &log)
+			t.Errorf("POST %s %s: status %d, log %q; want status 200 and logged = %t",
+				tc.path, tc.body, w.Code, &log, tc.logged)
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// Events returns one event at index 7 and one at 9, which had a report at 12.
+// Events returns an event at index 7, and one at index 9 that was updated at index 12.
 func (f *fakeAdmin) Events(after uint64) (Events, error) {
 	if f.err != nil {
 		return Events{}, f.err
@@ -34,14 +34,15 @@ func (f *fakeAdmin) Events(after uint64) (Events, error) {
 }
 
 func TestEvents(t *testing.T) {
-	agent := &fakeAgent{Admin: &fakeAdmin{}, status: answers(healthy())}
+	agent := &fakeAgent{Admin: &fakeAdmin{}, status: fixedStatus(healthy())}
 	for _, tc := range []struct {
 		query string
 		code  int
 		want  string
 	}{
 		{"", 200, `"index":7`},
-		{"?after=7", 200, `{"index":12,"events":[{"index":9,"updated":12,"at":"0001-01-01T00:00:00Z","kind":"owner","group":"web","to":"n1"}]}`},
+		{"?after=7", 200, `{"index":12,"events":[` +
+			`{"index":9,"updated":12,"at":"0001-01-01T00:00:00Z","kind":"owner","group":"web","to":"n1"}]}`},
 		{"?after=12", 200, `{"index":12,"events":[]}`},
 		{"?after=-1", 400, "after=-1: want a log index"},
 		{"?after=x", 400, "after=x"},
@@ -49,32 +50,34 @@ func TestEvents(t *testing.T) {
 		{"?wait=-1s", 400, "wait=-1s"},
 		{"?since=1h", 400, `accepts the parameters after and wait, not "since"`},
 	} {
-		code, body := ask(t, agent, "GET", "/v1/events"+tc.query, "")
-		if body = strings.ReplaceAll(body, `\"`, `"`); code != tc.code || !strings.Contains(body, tc.want) {
-			t.Errorf("%s: %d %s; want %d, %s", tc.query, code, body, tc.code, tc.want)
+		code, body := sendRequest(t, agent, "GET", "/v1/events"+tc.query, "")
+		body = strings.ReplaceAll(body, `\"`, `"`)
+		if code != tc.code || !strings.Contains(body, tc.want) {
+			t.Errorf("GET /v1/events%s = %d %s, want %d containing %s", tc.query, code, body, tc.code, tc.want)
 		}
 	}
-	if code, body := ask(t, &fakeAgent{Admin: &fakeAdmin{err: errors.New("not formed")}}, "GET", "/v1/events",
-		""); code != 409 || !strings.Contains(body, "events: not formed") {
-		t.Errorf("%d %s", code, body)
+	failing := &fakeAgent{Admin: &fakeAdmin{err: errors.New("not formed")}}
+	code, body := sendRequest(t, failing, "GET", "/v1/events", "")
+	if code != 409 || !strings.Contains(body, "events: not formed") {
+		t.Errorf("GET /v1/events with a failing Admin = %d %s, want 409 with \"events: not formed\"", code, body)
 	}
 }
 
-// A later is an Admin whose first event comes after a while.
-type later struct {
+// A delayedEventAdmin is an Admin whose first event occurs at a given time.
+type delayedEventAdmin struct {
 	fakeAdmin
 	at time.Time
 }
 
-func (l *later) Events(uint64) (Events, error) {
-	if time.Now().Before(l.at) {
+func (a *delayedEventAdmin) Events(uint64) (Events, error) {
+	if time.Now().Before(a.at) {
 		return Events{Index: 3, Events: []Event{}}, nil
 	}
 	return Events{Index: 4, Events: []Event{{Index: 4, Kind: "formed"}}}, nil
 }
 
 func TestEventsWait(t *testing.T) {
-	for _, tc := range []struct{ comes, wait, want time.Duration }{
+	for _, tc := range []struct{ eventAfter, wait, want time.Duration }{
 		{time.Second, 5 * time.Second, time.Second},
 		{7 * time.Second, 5 * time.Second, 5 * time.Second},
 		{time.Second, 0, 0},
@@ -82,18 +85,21 @@ func TestEventsWait(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			from := time.Now()
 			h := handler{
-				agent:        &fakeAgent{Admin: &later{at: from.Add(tc.comes)}},
+				agent:        &fakeAgent{Admin: &delayedEventAdmin{at: from.Add(tc.eventAfter)}},
 				opts:         options(),
 				clientAccess: socketAccess,
 			}
 			w := httptest.NewRecorder()
 			h.mux().ServeHTTP(w, httptest.NewRequest("GET", "/v1/events?after=3&wait="+tc.wait.String(), nil))
 			if took := time.Since(from); took < tc.want || took > tc.want+eventsPollInterval {
-				t.Errorf("comes after %v, wait %v: answered after %v", tc.comes, tc.wait, took)
+				t.Errorf("with an event after %v, GET /v1/events?wait=%v took %v, want %v plus at most %v",
+					tc.eventAfter, tc.wait, took, tc.want, eventsPollInterval)
 			}
 			var e Events
-			if err := json.Unmarshal(w.Body.Bytes(), &e); err != nil || (len(e.Events) > 0) != (tc.comes < tc.wait) {
-				t.Errorf("comes after %v, wait %v: %s (%v)", tc.comes, tc.wait, w.Body, err)
+			wantEvent := tc.eventAfter < tc.wait
+			if err := json.Unmarshal(w.Body.Bytes(), &e); err != nil || (len(e.Events) > 0) != wantEvent {
+				t.Errorf("with an event after %v, GET /v1/events?wait=%v = %s (error %v), want the event included = %t",
+					tc.eventAfter, tc.wait, w.Body, err, wantEvent)
 			}
 		})
 	}
@@ -104,8 +110,8 @@ func TestWeb(t *testing.T) {
 	metrics := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "quorate_up 1\n")
 	})
-	web := must.Get(ListenHTTP("127.0.0.1:0", &fakeAgent{Admin: &fakeAdmin{}, status: answers(healthy())}, metrics,
-		options()))(t)
+	agent := &fakeAgent{Admin: &fakeAdmin{}, status: fixedStatus(healthy())}
+	web := must.Get(ListenHTTP("127.0.0.1:0", agent, metrics, options()))(t)
 	defer background.Run(t, web.Run)()
 	for _, tc := range []struct {
 		method, path string
@@ -143,7 +149,8 @@ func TestWeb(t *testing.T) {
 		must.Do(t, err)
 		body, err := io.ReadAll(resp.Body)
 		if err != nil || resp.StatusCode != tc.code || resp.Header.Get(VersionHeader) != "1.2.3" {
-			t.Errorf("%s %s: %s %s (%v), want %d", tc.method, tc.path, resp.Status, body, err, tc.code)
+			t.Errorf("%s %s over TCP = %s %s (read error %v) with version %q, want %d with version 1.2.3",
+				tc.method, tc.path, resp.Status, body, err, resp.Header.Get(VersionHeader), tc.code)
 		}
 		_ = resp.Body.Close()
 	}
@@ -152,7 +159,7 @@ func TestWeb(t *testing.T) {
 
 // TestWebRejectsCommands checks that no command is available over TCP, including any added later.
 func TestWebRejectsCommands(t *testing.T) {
-	agent := &fakeAgent{Admin: &fakeAdmin{}, status: answers(healthy())}
+	agent := &fakeAgent{Admin: &fakeAdmin{}, status: fixedStatus(healthy())}
 	web := handler{agent: agent, opts: options(), clientAccess: fixedAccess(accessAnonymous)}
 	for rt := range web.jsonRoutes() {
 		path := rt.path
@@ -162,7 +169,7 @@ func TestWebRejectsCommands(t *testing.T) {
 		w := httptest.NewRecorder()
 		web.mux().ServeHTTP(w, httptest.NewRequest(rt.method, path, strings.NewReader("{}")))
 		if w.Code != http.StatusNotFound {
-			t.Errorf("%s %s over TCP: %d %s", rt.method, path, w.Code, w.Body)
+			t.Errorf("%s %s over TCP = %d %s, want 404", rt.method, path, w.Code, w.Body)
 		}
 	}
 }
@@ -180,7 +187,7 @@ func TestListenHTTPErrorHints(t *testing.T) {
 		}
 		if err == nil || !strings.Contains(err.Error(), want) ||
 			!strings.Contains(err.Error(), "http: listen on "+address) {
-			t.Errorf("%s: %v", address, err)
+			t.Errorf("ListenHTTP(%s) error = %v, want one that names the address and advises %q", address, err, want)
 		}
 	}
 }

@@ -46,9 +46,14 @@ func toAPIEvent(st *fsm.State, e *fsm.Event) Event {
 		out.Group = e.Group
 		out.Error = e.Why
 	case fsm.EventReopened:
-		out.Group, out.To, out.Reason = e.Group, st.NameOf(e.To), e.Why
+		out.Group = e.Group
+		out.To = st.NameOf(e.To)
+		out.Reason = e.Why
 	case fsm.EventOwner:
-		out.Group, out.From, out.To, out.Reason = e.Group, st.NameOf(e.From), st.NameOf(e.To), e.Reason.String()
+		out.Group = e.Group
+		out.From = st.NameOf(e.From)
+		out.To = st.NameOf(e.To)
+		out.Reason = e.Reason.String()
 		out.Checks = e.Why
 		p := e.Phases
 		if e.Opened || p.Detected+p.Elected+p.Committed > 0 {
@@ -58,7 +63,8 @@ func toAPIEvent(st *fsm.State, e *fsm.Event) Event {
 			}
 		}
 		if e.Opened {
-			out.Phases.WaitedMS, out.Phases.BoundMS = new(election.Millis(p.Waited)), new(election.Millis(p.Bound))
+			out.Phases.WaitedMS = new(election.Millis(p.Waited))
+			out.Phases.BoundMS = new(election.Millis(p.Bound))
 			out.Phases.AnnouncedMS = new(election.Millis(p.Announced))
 		}
 	}

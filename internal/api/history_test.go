@@ -14,59 +14,70 @@ import (
 func TestEventConversion(t *testing.T) {
 	n1 := fsm.InstanceID{1}
 	n2 := fsm.InstanceID{2}
-	away := fsm.InstanceID{0xab}
+	unknown := fsm.InstanceID{0xab}
 	st := &fsm.State{
 		Nodes:   map[fsm.InstanceID]fsm.Node{n1: {Name: "n1"}},
 		Retired: map[fsm.InstanceID]fsm.Node{n2: {Name: "n2", Address: netip.MustParseAddrPort("10.0.0.2:7950")}},
 	}
 	const ms = time.Millisecond
-	for want, e := range map[string]fsm.Event{
-		`{"index":3,"at":"0001-01-01T00:00:00Z","kind":"removed","node":"n2","by":"root@n1"}`: {Index: 3,
-			Kind: fsm.EventRemoved, Node: n2, By: "root@n1"},
-		`{"index":3,"at":"0001-01-01T00:00:00Z","kind":"leader","node":"ab000000","term":7}`: {Index: 3,
-			Kind: fsm.EventLeader, Node: away, Term: 7},
-		`{"index":3,"at":"0001-01-01T00:00:00Z","kind":"document","revision":2}`: {Index: 3,
-			Kind: fsm.EventDocument, Revision: 2},
-		`{"index":3,"at":"0001-01-01T00:00:00Z","kind":"owner","group":"web","from":"n2","reason":"all-fail"}`: {
-			Index:  3,
-			Kind:   fsm.EventOwner,
-			Group:  "web",
-			From:   n2,
-			Reason: fsm.ReasonAllFail,
+	const at = `"at":"0001-01-01T00:00:00Z"`
+	const owner = at + `,"kind":"owner","group":"web","from":"n2"`
+	for _, tc := range []struct {
+		event fsm.Event
+		want  string
+	}{
+		{
+			event: fsm.Event{Index: 3, Kind: fsm.EventRemoved, Node: n2, By: "root@n1"},
+			want:  `{"index":3,` + at + `,"kind":"removed","node":"n2","by":"root@n1"}`,
 		},
-		`{"index":3,"at":"0001-01-01T00:00:00Z","kind":"owner","group":"web","from":"n2","to":"n1","reason":"move"}`: {
-			Index:  3,
-			Kind:   fsm.EventOwner,
-			Group:  "web",
-			From:   n2,
-			To:     n1,
-			Reason: fsm.ReasonMove,
+		{
+			event: fsm.Event{Index: 3, Kind: fsm.EventLeader, Node: unknown, Term: 7},
+			want:  `{"index":3,` + at + `,"kind":"leader","node":"ab000000","term":7}`,
 		},
-		`{"index":3,"at":"0001-01-01T00:00:00Z","kind":"owner","group":"web","from":"n2","to":"n1","reason":"owner-lost","phases":{"detected_ms":250,"elected_ms":12.5}}`: {
-			Index:  3,
-			Kind:   fsm.EventOwner,
-			Group:  "web",
-			From:   n2,
-			To:     n1,
-			Reason: fsm.ReasonLost,
-			Phases: fsm.Phases{Detected: 250 * ms, Elected: 12500 * time.Microsecond},
+		{
+			event: fsm.Event{Index: 3, Kind: fsm.EventDocument, Revision: 2},
+			want:  `{"index":3,` + at + `,"kind":"document","revision":2}`,
 		},
-		`{"index":3,"updated":5,"at":"0001-01-01T00:00:00Z","kind":"owner","group":"web","from":"n2","to":"n1","reason":"owner-lost",` +
-			`"phases":{"detected_ms":250,"elected_ms":15,"waited_ms":4,"bound_ms":3,"announced_ms":0},"outage_ms":272}`: {
-			Index:   3,
-			Updated: 5,
-			Kind:    fsm.EventOwner,
-			Group:   "web",
-			From:    n2,
-			To:      n1,
-			Reason:  fsm.ReasonLost,
-			Opened:  true,
-			Phases:  fsm.Phases{Detected: 250 * ms, Elected: 12 * ms, Committed: 3 * ms, Waited: 4 * ms, Bound: 3 * ms},
+		{
+			event: fsm.Event{Index: 3, Kind: fsm.EventOwner, Group: "web", From: n2, Reason: fsm.ReasonAllFail},
+			want:  `{"index":3,` + owner + `,"reason":"all-fail"}`,
+		},
+		{
+			event: fsm.Event{Index: 3, Kind: fsm.EventOwner, Group: "web", From: n2, To: n1, Reason: fsm.ReasonMove},
+			want:  `{"index":3,` + owner + `,"to":"n1","reason":"move"}`,
+		},
+		{
+			event: fsm.Event{
+				Index:  3,
+				Kind:   fsm.EventOwner,
+				Group:  "web",
+				From:   n2,
+				To:     n1,
+				Reason: fsm.ReasonLost,
+				Phases: fsm.Phases{Detected: 250 * ms, Elected: 12500 * time.Microsecond},
+			},
+			want: `{"index":3,` + owner + `,"to":"n1","reason":"owner-lost",` +
+				`"phases":{"detected_ms":250,"elected_ms":12.5}}`,
+		},
+		{
+			event: fsm.Event{
+				Index:   3,
+				Updated: 5,
+				Kind:    fsm.EventOwner,
+				Group:   "web",
+				From:    n2,
+				To:      n1,
+				Reason:  fsm.ReasonLost,
+				Opened:  true,
+				Phases:  fsm.Phases{Detected: 250 * ms, Elected: 12 * ms, Committed: 3 * ms, Waited: 4 * ms, Bound: 3 * ms},
+			},
+			want: `{"index":3,"updated":5,` + owner + `,"to":"n1","reason":"owner-lost",` +
+				`"phases":{"detected_ms":250,"elected_ms":15,"waited_ms":4,"bound_ms":3,"announced_ms":0},"outage_ms":272}`,
 		},
 	} {
-		b, err := json.Marshal(toAPIEvent(st, &e))
-		if err != nil || string(b) != want {
-			t.Errorf("%s (%v)\nwant %s", b, err, want)
+		b, err := json.Marshal(toAPIEvent(st, &tc.event))
+		if err != nil || string(b) != tc.want {
+			t.Errorf("JSON of toAPIEvent() (error %v) =\n%s\nwant\n%s", err, b, tc.want)
 		}
 	}
 }

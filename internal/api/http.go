@@ -129,7 +129,8 @@ func (w *WebServer) Run(ctx context.Context) error {
 			w.pendingAddr = ""
 			w.lastError.Store(nil)
 		case err := <-failed:
-			w.current, w.pendingAddr = nil, w.current.Address()
+			w.pendingAddr = w.current.Address()
+			w.current = nil
 			w.recordError(err)
 		case <-retry:
 			w.tryListen()

@@ -29,17 +29,18 @@ func TestListenMode(t *testing.T) {
 		return info.Mode().Perm()
 	}
 	if got := mode(); got != 0o600 {
-		t.Errorf("before the group is set: %04o", got)
+		t.Errorf("socket mode before the group is set = %04o, want 0600", got)
 	}
 	if warning, err := grantGroupAccess(path, "no-such-group-here"); warning != nil || err != nil || mode() != 0o660 {
-		t.Errorf("without the group: warning %v, err %v, mode %04o", warning, err, mode())
+		t.Errorf("grantGroupAccess(missing group) = %v, %v with socket mode %04o; want nil, nil and 0660",
+			warning, err, mode())
 	}
 }
 
 func TestListenGroup(t *testing.T) {
 	g, err := user.LookupGroup("daemon")
 	if err != nil || os.Geteuid() != 0 {
-		t.Skipf("needs root to give a socket away, and a group daemon (%v)", err)
+		t.Skipf("needs root to change the group of a socket, and a group daemon (%v)", err)
 	}
 	path := filepath.Join(t.TempDir(), "s")
 	l, err := ListenUnix(path)
@@ -47,23 +48,25 @@ func TestListenGroup(t *testing.T) {
 	defer l.Close()
 	warning, err := grantGroupAccess(path, "daemon")
 	if warning != nil || err != nil {
-		t.Fatal(warning, err)
+		t.Fatalf("grantGroupAccess(daemon) = %v, %v; want no warning and no error", warning, err)
 	}
 	info, err := os.Stat(path)
 	must.Do(t, err)
 	if gid := info.Sys().(*syscall.Stat_t).Gid; strconv.Itoa(int(gid)) != g.Gid || info.Mode().Perm() != 0o660 {
-		t.Errorf("group %d, want %s; mode %04o", gid, g.Gid, info.Mode().Perm())
+		t.Errorf("after grantGroupAccess(daemon), the socket has gid %d and mode %04o, want %s and 0660",
+			gid, info.Mode().Perm(), g.Gid)
 	}
-	// Who may not give it away keeps it closed, and goes on.
+	// Without permission to change the group, the socket stays private and the daemon continues.
 	asNobody(t, func() {
 		warning, err = grantGroupAccess(path, "daemon")
 	})
 	if warning == nil || err != nil || !strings.Contains(warning.Error(), "CAP_CHOWN") {
-		t.Errorf("as nobody: warning %v, err %v", warning, err)
+		t.Errorf("grantGroupAccess() as the user nobody = %v, %v; want a warning about CAP_CHOWN and no error",
+			warning, err)
 	}
 }
 
-// asNobody runs f with the file permissions of nobody. Only this thread has them.
+// asNobody runs f on a thread that has the file permissions of the user nobody.
 func asNobody(t *testing.T, f func()) {
 	t.Helper()
 	const nobody = 65534
@@ -77,22 +80,22 @@ func asNobody(t *testing.T, f func()) {
 func TestListenStale(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	dead := must.Get(net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"}))(t)
-	dead.SetUnlinkOnClose(false) // as kill -9 leaves it
+	dead.SetUnlinkOnClose(false) // as after kill -9
 	dead.Close()
 	must.Get(os.Stat(path))(t)
 	s := must.Get(Listen(path, &fakeAgent{}, options()))(t)
-	// A second one is refused and leaves the first one's socket alone.
+	// A second server is refused, and does not remove the socket of the first.
 	if _, err := Listen(path, &fakeAgent{}, options()); !errors.Is(err, ErrInUse) {
-		t.Errorf("second: %v", err)
+		t.Errorf("Listen() on a socket that is in use = %v, want ErrInUse", err)
 	}
 	if conn, err := net.Dial("unix", path); err != nil {
-		t.Errorf("the first no longer listens: %v", err)
+		t.Errorf("dialing the first server after a second Listen() failed: %v", err)
 	} else {
 		conn.Close()
 	}
 	must.Do(t, s.Close())
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("Close left the socket: %v", err)
+		t.Errorf("Stat(socket) after Close = %v, want ErrNotExist", err)
 	}
 }
 
@@ -110,13 +113,13 @@ func TestListenRefuses(t *testing.T) {
 		l, err := ListenUnix(tc.path)
 		if err == nil {
 			l.Close()
-			t.Errorf("%s: no error", name)
+			t.Errorf("%s: ListenUnix() succeeded, want an error containing %q", name, tc.want)
 		} else if !strings.Contains(err.Error(), tc.want) {
-			t.Errorf("%s: %v; want %q in it", name, err, tc.want)
+			t.Errorf("%s: ListenUnix() error = %v, want it to contain %q", name, err, tc.want)
 		}
 	}
 	if b, err := os.ReadFile(file); err != nil || string(b) != "precious" {
-		t.Errorf("the file in the way: %q, %v", b, err)
+		t.Errorf("after ListenUnix() on a regular file, the file contains %q (error %v), want it unchanged", b, err)
 	}
 }
 
@@ -133,13 +136,13 @@ func TestListenMakesRunDir(t *testing.T) {
 	l := must.Get(ListenUnix(filepath.Join(dir, "s")))(t)
 	defer l.Close()
 	if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o755 {
-		t.Errorf("%v, err %v; want mode 0755", info, err)
+		t.Errorf("after ListenUnix(), Stat(socket directory) = %v, %v; want mode 0755", info, err)
 	}
 }
 
 func TestListenPermission(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root, to become nobody")
+		t.Skip("needs root, to switch to the user nobody")
 	}
 	dir := t.TempDir()
 	must.Do(t, os.Chmod(dir, 0o755))
@@ -147,10 +150,11 @@ func TestListenPermission(t *testing.T) {
 		l, err := ListenUnix(filepath.Join(dir, "s"))
 		if err == nil {
 			l.Close()
-			t.Error("no error")
+			t.Error("ListenUnix() in a read-only directory succeeded, want ErrPermission")
 		} else if !errors.Is(err, fs.ErrPermission) ||
 			!strings.Contains(err.Error(), dir+" must be a directory that the daemon's user can write to") {
-			t.Error(err)
+			t.Errorf("ListenUnix() in a read-only directory = %v, want ErrPermission with advice to make it writable",
+				err)
 		}
 	})
 }
@@ -160,7 +164,7 @@ func TestRunStops(t *testing.T) {
 	asked := make(chan bool)
 	agent := &fakeAgent{status: func(ctx context.Context) (st nodestatus.Status, err error) {
 		close(asked)
-		<-ctx.Done() // a loop that has stopped
+		<-ctx.Done() // like an agent loop that has stopped
 		return st, ctx.Err()
 	}}
 	s := must.Get(Listen(path, agent, options()))(t)
@@ -175,13 +179,13 @@ func TestRunStops(t *testing.T) {
 	<-asked
 	cancel()
 	if err := <-ended; err != nil {
-		t.Error(err)
+		t.Errorf("Run() after cancellation = %v, want nil", err)
 	}
 	if err := <-answer; err == nil {
-		t.Error("a status came from a loop that gave none")
+		t.Error("a Status() request that was pending at shutdown succeeded, want an error")
 	}
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the socket is still there: %v", err)
+		t.Errorf("Stat(socket) after Run returned = %v, want ErrNotExist", err)
 	}
 }
 
@@ -190,6 +194,6 @@ func TestRunFails(t *testing.T) {
 	s := must.Get(Listen(filepath.Join(t.TempDir(), "s"), &fakeAgent{}, options()))(t)
 	must.Do(t, s.Close())
 	if err := s.Run(t.Context()); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("err %v", err)
+		t.Errorf("Run() on a closed socket = %v, want net.ErrClosed", err)
 	}
 }

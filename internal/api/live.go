@@ -70,10 +70,8 @@ type viewer struct {
 func (h *handler) handleLive(w http.ResponseWriter, r *http.Request) {
 	defer h.viewers.Add(-1)
 	if h.viewers.Add(1) > maxViewers {
-		h.writeResponse(w, 0, nil,
-			httpErrorf(http.StatusServiceUnavailable,
-				"the maximum of %d viewers is reached: close one, or use another node",
-				maxViewers))
+		h.writeResponse(w, 0, nil, httpErrorf(http.StatusServiceUnavailable,
+			"the maximum of %d viewers is reached: close one, or use another node", maxViewers))
 		return
 	}
 	w.Header().Set("Content-Type", "text/event-stream")

@@ -32,17 +32,17 @@ func watch(t *testing.T, agent Agent) (w watcher, server *httptest.Server) {
 	}).mux())
 	t.Cleanup(server.Close)
 	req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL+routeLive.path, nil))(t)
-	answer := must.Get(server.Client().Do(req))(t)
-	t.Cleanup(func() { _ = answer.Body.Close() })
-	if got := answer.Header.Get("Content-Type"); answer.StatusCode != http.StatusOK || got != "text/event-stream" {
-		t.Fatal(answer.Status, got)
+	resp := must.Get(server.Client().Do(req))(t)
+	t.Cleanup(func() { _ = resp.Body.Close() })
+	if got := resp.Header.Get("Content-Type"); resp.StatusCode != http.StatusOK || got != "text/event-stream" {
+		t.Fatalf("GET %s = %s with Content-Type %q, want 200 with text/event-stream", routeLive.path, resp.Status, got)
 	}
-	w = watcher{t, bufio.NewScanner(answer.Body)}
+	w = watcher{t, bufio.NewScanner(resp.Body)}
 	w.lines.Buffer(nil, 1<<20)
 	return w, server
 }
 
-// next is the next message of that kind; others are passed over.
+// next decodes the next message of the given kind, skipping all others.
 func (w watcher) next(kind string, into any) {
 	w.t.Helper()
 	for w.lines.Scan() {
@@ -53,16 +53,16 @@ func (w watcher) next(kind string, into any) {
 		must.Do(w.t, json.Unmarshal([]byte(strings.TrimPrefix(w.lines.Text(), "data: ")), into))
 		return
 	}
-	w.t.Fatalf("no %s came: %v", kind, w.lines.Err())
+	w.t.Fatalf("the stream ended (error %v) before a %q message arrived", w.lines.Err(), kind)
 }
 
-// A liveAgent has a history, and its status changes while it is looked at.
+// A liveAgent has one event, and a status that the test changes.
 type liveAgent struct {
 	fakeAgent
-	owner, down atomic.Bool
+	moved, down atomic.Bool
 }
 
-func (o *liveAgent) Events(after uint64) (Events, error) {
+func (a *liveAgent) Events(after uint64) (Events, error) {
 	all := []Event{{Index: 7, At: time.Now(), Kind: "owner", Group: "web", To: "n1", Reason: "owner-lost"}}
 	return Events{Index: 7, Events: all[min(after/7, 1):]}, nil
 }
@@ -74,7 +74,7 @@ func TestLive(t *testing.T) {
 	agent.status = func(context.Context) (nodestatus.Status, error) {
 		st := healthy()
 		st.VIPs[0].LeaseRemainingMS = 231.4
-		if agent.owner.Load() {
+		if agent.moved.Load() {
 			st.VIPs[0].Owner = "n2"
 			st.VIPs[0].State = "backup"
 			st.VIPs[0].LeaseRemainingMS = 0
@@ -89,7 +89,7 @@ func TestLive(t *testing.T) {
 	var past LiveEvents
 	w.next("events", &past)
 	if past.After != 0 || past.Index != 7 || len(past.Events.Events) != 1 || past.Reasons["owner-lost"] == "" {
-		t.Errorf("%+v", past)
+		t.Errorf("first events message = %+v, want After 0, Index 7, 1 event and a description of owner-lost", past)
 	}
 	var now struct {
 		Verdict, What string
@@ -97,30 +97,33 @@ func TestLive(t *testing.T) {
 	}
 	w.next("status", &now)
 	if now.Verdict != "ok" || now.What == "" || now.Status.VIPs[0].Owner != "n1" {
-		t.Errorf("%+v", now)
+		t.Errorf("first status message = %+v, want the verdict ok, a summary and the owner n1", now)
 	}
 	var left map[string]float64
-	if w.next("leases", &left); left["web"] != 231.4 {
-		t.Error(left)
+	w.next("leases", &left)
+	if left["web"] != 231.4 {
+		t.Errorf("leases message while this node owns web = %v, want the remaining lease 231.4", left)
 	}
-	agent.owner.Store(true)
+	agent.moved.Store(true)
 	for now.Status.VIPs[0].Owner != "n2" {
 		w.next("status", &now)
 	}
-	if w.next("leases", &left); left["web"] != 199 {
-		t.Error(left)
+	w.next("leases", &left)
+	if left["web"] != 199 {
+		t.Errorf("leases message after web moved to n2 = %v, want the lease record 199", left)
 	}
 	agent.down.Store(true)
 	var silent errorResponse
-	if w.next("silent", &silent); silent.Error != "the loop hangs" {
-		t.Error(silent)
+	w.next("silent", &silent)
+	if silent.Error != "the loop hangs" {
+		t.Errorf("silent message = %+v, want the agent's error \"the loop hangs\"", silent)
 	}
 }
 
-// TestViewerLimit: half of the connections stay free of viewers, and one who leaves makes room.
+// TestViewerLimit checks that a viewer above the limit is refused, and is not counted afterwards.
 func TestViewerLimit(t *testing.T) {
 	h := &handler{
-		agent:        &liveAgent{fakeAgent: fakeAgent{status: answers(healthy())}},
+		agent:        &liveAgent{fakeAgent: fakeAgent{status: fixedStatus(healthy())}},
 		opts:         options(),
 		clientAccess: fixedAccess(accessAnonymous),
 		metrics:      http.NotFoundHandler(),
@@ -129,6 +132,7 @@ func TestViewerLimit(t *testing.T) {
 	w := httptest.NewRecorder()
 	h.mux().ServeHTTP(w, httptest.NewRequest(http.MethodGet, routeLive.path, nil))
 	if w.Code != http.StatusServiceUnavailable || h.viewers.Load() != maxViewers {
-		t.Error(w.Code, w.Body, h.viewers.Load())
+		t.Errorf("live view above the limit = %d %s with %d viewers, want 503 with %d",
+			w.Code, w.Body, h.viewers.Load(), maxViewers)
 	}
 }

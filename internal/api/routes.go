@@ -77,10 +77,9 @@ func (h *handler) authorize(rt route, serve http.HandlerFunc) http.HandlerFunc {
 			h.writeResponse(w, 0, nil, httpErrorf(http.StatusNotFound, "%s is not available over TCP; endpoints "+
 				"that make changes or expose secrets require the unix socket", r.URL.Path))
 		case level < rt.minAccess:
-			h.writeResponse(w, 0, nil,
-				httpErrorf(http.StatusForbidden,
-					"%s is restricted to %s and not available to %s (see docs/security.md)",
-					r.URL.Path, rt.minAccess, level))
+			h.writeResponse(w, 0, nil, httpErrorf(http.StatusForbidden,
+				"%s is restricted to %s and not available to %s (see docs/security.md)",
+				r.URL.Path, rt.minAccess, level))
 		case r.Method != method && (r.Method != http.MethodHead || method != http.MethodGet):
 			w.Header().Set("Allow", method)
 			h.writeResponse(w, 0, nil,
@@ -245,8 +244,8 @@ func (h *handler) handleMove(r *http.Request, req MoveRequest) (any, error) {
 		"group", req.Group, "from", before.Owner, "to", req.Node, "epoch", after.Epoch)
 	m := Moved{Epoch: after.Epoch, From: before.Owner, To: req.Node}
 	if slices.Contains(before.NoLAN, req.Node) {
-		m.Warning = fmt.Sprintf("%s has not confirmed that it can reach the LAN of %s (no-lan), which is normal just after a start; "+
-			"if this lasts for a minute, the group moves to another node", req.Node, req.Group)
+		m.Warning = fmt.Sprintf("%s has not confirmed that it can reach the LAN of %s (no-lan), which is normal "+
+			"just after a start; if this lasts for a minute, the group moves to another node", req.Node, req.Group)
 	}
 	return m, nil
 }

@@ -18,17 +18,17 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// ask puts one request to the routes and returns code and body.
-func ask(t *testing.T, agent Agent, method, path, body string) (int, string) {
+// sendRequest sends one request to the handler, and returns the status code and the body.
+func sendRequest(t *testing.T, agent Agent, method, path, body string) (int, string) {
 	t.Helper()
 	w := httptest.NewRecorder()
-	(&handler{agent: agent, opts: options(), clientAccess: socketAccess}).mux().ServeHTTP(w,
-		httptest.NewRequest(method, path, strings.NewReader(body)))
+	h := &handler{agent: agent, opts: options(), clientAccess: socketAccess}
+	h.mux().ServeHTTP(w, httptest.NewRequest(method, path, strings.NewReader(body)))
 	if got := w.Header().Get(VersionHeader); got != "1.2.3" {
-		t.Errorf("%s %s: %s = %q", method, path, VersionHeader, got)
+		t.Errorf("%s %s: header %s = %q, want 1.2.3", method, path, VersionHeader, got)
 	}
 	if got := w.Header().Get("Content-Type"); got != "application/json" || !json.Valid(w.Body.Bytes()) {
-		t.Errorf("%s %s: not JSON: %s %q", method, path, got, w.Body)
+		t.Errorf("%s %s: Content-Type %q, body %q; want application/json and valid JSON", method, path, got, w.Body)
 	}
 	return w.Code, strings.TrimSpace(w.Body.String())
 }
@@ -65,31 +65,33 @@ func TestRoutes(t *testing.T) {
 		{"POST", "/v1/move", `group=web`, 400, `one JSON object`},
 		{"POST", "/v1/move", large, 413, `longer than 65536 bytes`},
 	} {
-		agent := &fakeAgent{status: answers(healthy())}
-		got, body := ask(t, agent, tc.method, tc.path, tc.body)
+		agent := &fakeAgent{status: fixedStatus(healthy())}
+		got, body := sendRequest(t, agent, tc.method, tc.path, tc.body)
 		if got != tc.code || !strings.Contains(body, tc.want) {
-			t.Errorf("%s %s %.60s: got %d %s; want %d with %s",
+			t.Errorf("%s %s %.60s: response = %d %s, want %d containing %s",
 				tc.method, tc.path, tc.body, got, body, tc.code, tc.want)
 		}
 		if want := tc.path == "/v1/release" && tc.code == 202; want != (agent.released == 1) {
-			t.Errorf("%s %s %.60s: released %d times", tc.method, tc.path, tc.body, agent.released)
+			t.Errorf("%s %s %.60s: Release was called %d times, want a single call = %t",
+				tc.method, tc.path, tc.body, agent.released, want)
 		}
 	}
 }
 
-// TestReleaseListsOwnedGroups: what the node was named owner of counts, open or not, and not
-// what others own.
+// TestReleaseListsOwnedGroups checks that the response lists the groups assigned to this node,
+// whether or not it serves them yet, and no others.
 func TestReleaseListsOwnedGroups(t *testing.T) {
 	st := healthy()
 	st.VIPs = append(st.VIPs, nodestatus.VIPStatus{Name: "db", Owner: "n2", State: "backup"},
 		nodestatus.VIPStatus{Name: "mail", Owner: "n1", State: "waiting"})
-	if _, body := ask(t, &fakeAgent{status: answers(st)}, "POST", routeRelease.path,
-		""); body != `{"groups":["web","mail"]}` {
-		t.Error(body)
+	_, body := sendRequest(t, &fakeAgent{status: fixedStatus(st)}, "POST", routeRelease.path, "")
+	if want := `{"groups":["web","mail"]}`; body != want {
+		t.Errorf("POST /v1/release = %s, want %s", body, want)
 	}
 	st.VIPs = nil
-	if _, body := ask(t, &fakeAgent{status: answers(st)}, "POST", routeRelease.path, ""); body != `{"groups":[]}` {
-		t.Error(body)
+	_, body = sendRequest(t, &fakeAgent{status: fixedStatus(st)}, "POST", routeRelease.path, "")
+	if want := `{"groups":[]}`; body != want {
+		t.Errorf("POST /v1/release without groups = %s, want %s", body, want)
 	}
 }
 
@@ -105,17 +107,18 @@ func TestFrozenLoop(t *testing.T) {
 		{"POST", routeMove.path, `{"group":"web","node":"n2"}`},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			agent := &fakeAgent{status: frozen}
+			agent := &fakeAgent{status: hungStatus}
 			began := time.Now()
-			got, body := ask(t, agent, tc.method, tc.path, tc.body)
+			got, body := sendRequest(t, agent, tc.method, tc.path, tc.body)
 			if got != 503 || !strings.Contains(body, "did not respond within 1s") {
-				t.Errorf("%s: %d %s", tc.path, got, body)
+				t.Errorf("%s with a hung agent = %d %s, want 503 with \"did not respond within 1s\"",
+					tc.path, got, body)
 			}
 			if took := time.Since(began); took != statusTimeout {
-				t.Errorf("%s: took %s", tc.path, took)
+				t.Errorf("%s with a hung agent took %s, want %s", tc.path, took, statusTimeout)
 			}
 			if agent.released != 0 {
-				t.Error("released all the same")
+				t.Errorf("%s with a hung agent called Release %d times, want 0", tc.path, agent.released)
 			}
 		})
 	}
@@ -137,40 +140,46 @@ func TestReady(t *testing.T) {
 	} {
 		st := healthy()
 		tc.change(&st)
-		if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", routeReady.path, ""); got != 503 ||
-			!strings.Contains(body, tc.want) {
-			t.Errorf("%s: %d %s", name, got, body)
+		got, body := sendRequest(t, &fakeAgent{status: fixedStatus(st)}, "GET", routeReady.path, "")
+		if got != 503 || !strings.Contains(body, tc.want) {
+			t.Errorf("%s: GET /readyz = %d %s, want 503 containing %q", name, got, body, tc.want)
 		}
 	}
 	st := nodestatus.Status{Node: "n1", Election: "vrrp", State: "running"}
-	if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", routeReady.path, ""); got != 503 ||
-		!strings.Contains(body, "a previous run") {
-		t.Errorf("without a cluster, not swept: %d %s", got, body)
+	got, body := sendRequest(t, &fakeAgent{status: fixedStatus(st)}, "GET", routeReady.path, "")
+	if got != 503 || !strings.Contains(body, "a previous run") {
+		t.Errorf("with election: vrrp before the cleanup, GET /readyz = %d %s, want 503 that mentions a previous run",
+			got, body)
 	}
 	st.Ready = true
-	if got, body := ask(t, &fakeAgent{status: answers(st)}, "GET", routeReady.path, ""); got != 200 ||
-		body != `{"ready":true}` {
-		t.Errorf("without a cluster: %d %s", got, body)
+	got, body = sendRequest(t, &fakeAgent{status: fixedStatus(st)}, "GET", routeReady.path, "")
+	if got != 200 || body != `{"ready":true}` {
+		t.Errorf("with election: vrrp after the cleanup, GET /readyz = %d %s, want 200 with ready = true", got, body)
 	}
 	failing := func(context.Context) (nodestatus.Status, error) {
 		return nodestatus.Status{}, errors.New("the agent has stopped")
 	}
-	if got, body := ask(t, &fakeAgent{status: failing}, "GET", routeReady.path, ""); got != 503 ||
-		body != `{"error":"the agent has stopped"}` {
-		t.Errorf("stopped: %d %s", got, body)
+	got, body = sendRequest(t, &fakeAgent{status: failing}, "GET", routeReady.path, "")
+	if got != 503 || body != `{"error":"the agent has stopped"}` {
+		t.Errorf("with a stopped agent, GET /readyz = %d %s, want 503 with the agent's error", got, body)
 	}
 }
 
-// A moving agent has applied a move after some looks at it.
-func moving(looks int, after nodestatus.VIPStatus) *fakeAgent {
-	asked := false
+// movingAgent returns an agent whose status shows the result of a move after the given number of
+// polls.
+func movingAgent(polls int, after nodestatus.VIPStatus) *fakeAgent {
+	requested := false
 	seen := 0
 	return &fakeAgent{
-		move: func(string, string) error { asked = true; return nil },
+		move: func(string, string) error {
+			requested = true
+			return nil
+		},
 		status: func(context.Context) (nodestatus.Status, error) {
 			st := healthy()
-			if asked {
-				if seen++; seen > looks {
+			if requested {
+				seen++
+				if seen > polls {
 					st.VIPs[0] = after
 				}
 			}
@@ -183,26 +192,29 @@ const moveBody = `{"group":"web","node":"n2"}`
 
 func TestMove(t *testing.T) {
 	moved := nodestatus.VIPStatus{Name: "web", Owner: "n2", Epoch: 9}
-	for _, looks := range []int{0, 1, 50} { // the leader may be elsewhere
+	for _, polls := range []int{0, 1, 50} { // a follower applies the move with a delay
 		synctest.Test(t, func(t *testing.T) {
-			got, body := ask(t, moving(looks, moved), "POST", routeMove.path, moveBody)
+			got, body := sendRequest(t, movingAgent(polls, moved), "POST", routeMove.path, moveBody)
 			if got != 200 || body != `{"epoch":9,"from":"n1","to":"n2"}` {
-				t.Errorf("after %d looks: %d %s", looks, got, body)
+				t.Errorf("move applied after %d polls: response = %d %s, want 200 with epoch 9, from n1 to n2",
+					polls, got, body)
 			}
 		})
 	}
 	synctest.Test(t, func(t *testing.T) {
 		overtaken := nodestatus.VIPStatus{Name: "web", Owner: "n3", Epoch: 10, Reason: "not-open"}
-		got, body := ask(t, moving(0, overtaken), "POST", routeMove.path, moveBody)
+		got, body := sendRequest(t, movingAgent(0, overtaken), "POST", routeMove.path, moveBody)
 		if got != 409 || !strings.Contains(body, "its owner is n3 since epoch 10 (not-open)") {
-			t.Errorf("overtaken: %d %s", got, body)
+			t.Errorf("move superseded by another assignment: response = %d %s, want 409 that names n3 and epoch 10",
+				got, body)
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		got, body := ask(t, moving(1<<30, moved), "POST", routeMove.path, moveBody)
+		got, body := sendRequest(t, movingAgent(1<<30, moved), "POST", routeMove.path, moveBody)
 		if got != 504 || !strings.Contains(body, "has not applied it") || time.Since(began) != MoveTimeout {
-			t.Errorf("never applied: %d %s after %s", got, body, time.Since(began))
+			t.Errorf("move that is never applied: response = %d %s after %s, want 504 with \"has not applied it\" after %s",
+				got, body, time.Since(began), MoveTimeout)
 		}
 	})
 }
@@ -219,12 +231,12 @@ func TestMoveRefused(t *testing.T) {
 		{fmt.Errorf("%w: leadership lost", raftnode.ErrUnknownOutcome), 504},
 		{context.DeadlineExceeded, 504},
 	} {
-		agent := &fakeAgent{status: answers(healthy()), move: func(string, string) error { return tc.err }}
-		got, body := ask(t, agent, "POST", routeMove.path, moveBody)
+		agent := &fakeAgent{status: fixedStatus(healthy()), move: func(string, string) error { return tc.err }}
+		got, body := sendRequest(t, agent, "POST", routeMove.path, moveBody)
 		var p errorResponse
 		must.Do(t, json.Unmarshal([]byte(body), &p))
 		if want := "move web to n2: " + tc.err.Error(); got != tc.code || p.Error != want {
-			t.Errorf("%v: %d %s", tc.err, got, body)
+			t.Errorf("POST /v1/move = %d %s, want %d with the error %q", got, body, tc.code, want)
 		}
 	}
 }
@@ -240,13 +252,13 @@ func FuzzReadBody(f *testing.F) {
 		r := httptest.NewRequest("POST", routeMove.path, strings.NewReader(body))
 		if err := readBody(r, &req); err != nil {
 			if statusCodeFor(err) != http.StatusBadRequest {
-				t.Fatalf("code %d", statusCodeFor(err))
+				t.Fatalf("readBody(%q) = %v, which maps to status %d, want 400", body, err, statusCodeFor(err))
 			}
 			return
 		}
-		if text := strings.TrimSpace(body); text != "" && text != "null" &&
-			(text[0] != '{' || !json.Valid([]byte(text))) {
-			t.Fatalf("accepted %q", body)
+		text := strings.TrimSpace(body)
+		if text != "" && text != "null" && (text[0] != '{' || !json.Valid([]byte(text))) {
+			t.Fatalf("readBody(%q) succeeded, want an error for anything but a single JSON object", body)
 		}
 	})
 }

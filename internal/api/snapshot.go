@@ -21,10 +21,10 @@ const (
 // A Snapshot is a copy of the replicated state, in the form in which it is saved to a file.
 //
 // A restore applies only operator-managed state, namely the cluster configuration and the drain
-// flags, and uses the same commands as an operator would. Owner assignments and their epochs (the
-// log indexes that identify them) are informational and are never restored: the log has advanced
-// since the snapshot, and reusing an epoch could let two nodes have leases confirmed under the same
-// number. The node list is not restored either, because Raft determines the voters.
+// flags, and uses the same commands as an operator would. Owner assignments and their epochs are
+// informational and are never restored: the log has advanced since the snapshot, and reusing an
+// epoch could let two nodes have leases confirmed under the same number. The node list is not
+// restored either, because Raft determines the voters.
 type Snapshot struct {
 	Format    string    `json:"format"`
 	Version   int       `json:"version"`
@@ -68,8 +68,8 @@ func (s Snapshot) DecodeState() (*fsm.State, error) {
 	case s.Format != snapshotFormat:
 		return nil, fmt.Errorf("not a quorate snapshot: the format is %q, want %q", s.Format, snapshotFormat)
 	case s.Version != snapshotVersion:
-		return nil, fmt.Errorf("the snapshot has version %d, but this quorate reads version %d: use the version of quorate that wrote it",
-			s.Version, snapshotVersion)
+		return nil, fmt.Errorf("the snapshot has version %d, but this quorate reads version %d: "+
+			"use the version of quorate that wrote it", s.Version, snapshotVersion)
 	}
 	sum, err := checksum(s.State)
 	if err != nil || sum != s.SHA256 {

@@ -81,8 +81,9 @@ func (a redactingAgent) Status(ctx context.Context) (nodestatus.Status, error) {
 		if v.Problem == strings.Join(v.FailingReasons, "; ") {
 			v.Problem = strings.Join(reasons, "; ")
 		}
-		v.Problem, v.FailingReasons, v.FailingWeighted = subprocess.StripOutput(v.Problem), reasons,
-			redactOutput(v.FailingWeighted)
+		v.Problem = subprocess.StripOutput(v.Problem)
+		v.FailingReasons = reasons
+		v.FailingWeighted = redactOutput(v.FailingWeighted)
 	}
 	return st, err
 }

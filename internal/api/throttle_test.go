@@ -16,14 +16,14 @@ import (
 // regardless of the number of TCP clients.
 func TestThrottledAgentLimitsQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var asked, at atomic.Int32
+		var queries, inFlight atomic.Int32
 		agent := newThrottledAgent(&fakeAgent{status: func(context.Context) (nodestatus.Status, error) {
-			if at.Add(1) > 1 {
-				t.Error("two questions at a time")
+			if inFlight.Add(1) > 1 {
+				t.Error("the agent received concurrent status queries, want one at a time")
 			}
-			defer at.Add(-1)
+			defer inFlight.Add(-1)
 			time.Sleep(time.Millisecond)
-			asked.Add(1)
+			queries.Add(1)
 			return healthy(), nil
 		}})
 		var all sync.WaitGroup
@@ -31,15 +31,15 @@ func TestThrottledAgentLimitsQueries(t *testing.T) {
 			all.Go(func() {
 				for range 10 {
 					if st, err := agent.Status(t.Context()); err != nil || st.Cluster != healthy().Cluster {
-						t.Errorf("%+v, %v", st, err)
+						t.Errorf("throttled Status() = %+v, %v; want the agent's status", st, err)
 					}
 					time.Sleep(10 * time.Millisecond)
 				}
 			})
 		}
 		all.Wait()
-		if n := asked.Load(); n < 1 || n > 2 {
-			t.Errorf("the loop was asked %d times in 100 ms, want once or twice", n)
+		if n := queries.Load(); n < 1 || n > 2 {
+			t.Errorf("the agent received %d status queries in 100 ms, want 1 or 2", n)
 		}
 	})
 }
@@ -59,17 +59,17 @@ func TestThrottledAgentDoesNotCacheErrors(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), statusTimeout)
 		defer cancel()
 		var both sync.WaitGroup
-		for range 2 { // the second waits for its turn no longer than for its answer
+		for range 2 { // the deadline also applies while the second caller is queued
 			both.Go(func() {
 				if _, err := agent.Status(ctx); !errors.Is(err, context.DeadlineExceeded) {
-					t.Errorf("a loop that hangs: %v", err)
+					t.Errorf("Status() with a hung agent = %v, want DeadlineExceeded", err)
 				}
 			})
 		}
 		both.Wait()
 		hangs = false
 		if _, err := agent.Status(t.Context()); err != nil {
-			t.Errorf("when it goes on: %v", err)
+			t.Errorf("Status() after the agent recovered = %v, want nil", err)
 		}
 	})
 }

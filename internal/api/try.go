@@ -31,8 +31,7 @@ type TryRequest struct {
 	// node To, or to the next candidate if To is empty.
 	Kill bool   `json:"kill,omitempty"`
 	To   string `json:"to,omitempty"`
-	// The group's epoch (the log index of its owner assignment) in the plan that the user
-	// confirmed; 0 means the current one.
+	// The group's epoch in the plan that the user confirmed; 0 means the current one.
 	ExpectedEpoch uint64 `json:"seen,omitempty"`
 	// The maximum observation time; 0 means DefaultTryDuration.
 	DurationMS int64 `json:"for_ms,omitempty"`

@@ -40,16 +40,20 @@ func TestTry(t *testing.T) {
 		Event:    &Event{Index: 9, Kind: "owner", OutageMS: &outage},
 		Passed:   true,
 	}
-	var asked TryRequest
-	var problem error
-	c := client(t, serve(t, &fakeAgent{try: func(r TryRequest) (TryReport, error) { asked = r; return want, problem }}))
+	var received TryRequest
+	var agentErr error
+	c := client(t, serve(t, &fakeAgent{try: func(r TryRequest) (TryReport, error) {
+		received = r
+		return want, agentErr
+	}}))
 	req := TryRequest{Group: "web", Kill: true, DurationMS: 2000, Force: true}
 	got, err := c.Try(t.Context(), req)
-	if err != nil || !reflect.DeepEqual(got, want) || asked != req || asked.Duration() != 2*time.Second {
-		t.Errorf("%+v, %v; asked for %+v", got, err, asked)
+	if err != nil || !reflect.DeepEqual(got, want) || received != req || received.Duration() != 2*time.Second {
+		t.Errorf("Try(%+v) = %+v, %v and the agent got %+v; want %+v, nil and the same request of 2s",
+			req, got, err, received, want)
 	}
 	if d := (TryRequest{}).Duration(); d != DefaultTryDuration {
-		t.Errorf("no time is %s", d)
+		t.Errorf("Duration() of an empty request = %s, want the default %s", d, DefaultTryDuration)
 	}
 	for text, req := range map[string]TryRequest{
 		"must name the group":            {},
@@ -57,22 +61,26 @@ func TestTry(t *testing.T) {
 		"want 2s to 10s":                 {Group: "web", DurationMS: 11000},
 	} {
 		if _, err := c.Try(t.Context(), req); err == nil || !strings.Contains(err.Error(), text) {
-			t.Errorf("%+v: %v, want %q", req, err, text)
+			t.Errorf("Try(%+v) error = %v, want it to contain %q", req, err, text)
 		}
 	}
-	problem = errors.New("nothing was done")
+	agentErr = errors.New("nothing was done")
 	if _, err := c.Try(t.Context(), req); err == nil || !strings.Contains(err.Error(), "nothing was done") {
-		t.Errorf("a refusal arrives as %v", err)
+		t.Errorf("Try() error = %v, want the agent's error %q", err, agentErr)
 	}
 }
 
-// TestTryAsUnprivilegedUser: who may use the socket may move groups, and have no daemon killed.
+// TestTryAsUnprivilegedUser checks that an unprivileged user of the socket may run a move drill,
+// but not one that kills a daemon.
 func TestTryAsUnprivilegedUser(t *testing.T) {
-	asked := 0
+	calls := 0
 	h := handler{
 		clientAccess: socketAccess,
 		opts:         options(),
-		agent:        &fakeAgent{try: func(TryRequest) (TryReport, error) { asked++; return TryReport{}, nil }},
+		agent: &fakeAgent{try: func(TryRequest) (TryReport, error) {
+			calls++
+			return TryReport{}, nil
+		}},
 	}
 	for body, want := range map[string]int{
 		`{"group":"web"}`:                            http.StatusOK,
@@ -84,20 +92,25 @@ func TestTryAsUnprivilegedUser(t *testing.T) {
 		w := httptest.NewRecorder()
 		h.mux().ServeHTTP(w, r)
 		if w.Code != want {
-			t.Errorf("%s: %d, want %d: %s", body, w.Code, want, w.Body)
+			t.Errorf("POST /v1/try %s as an unprivileged user = %d, want %d; body: %s", body, w.Code, want, w.Body)
 		}
 	}
-	if asked != 1 {
-		t.Errorf("the agent was asked %d times", asked)
+	if calls != 1 {
+		t.Errorf("the agent's Try was called %d times, want once, for the move drill", calls)
 	}
 }
 
 func TestIsPrivileged(t *testing.T) {
 	self := must.Get(user.Current())(t)
-	for who, want := range map[string]bool{Root: true, self.Username: true, "mallory": false, "uid 0": false,
-		"": false} {
+	for who, want := range map[string]bool{
+		Root:          true,
+		self.Username: true,
+		"mallory":     false,
+		"uid 0":       false,
+		"":            false,
+	} {
 		if IsPrivileged(who) != want {
-			t.Errorf("%q: %t", who, !want)
+			t.Errorf("IsPrivileged(%q) = %t, want %t", who, !want, want)
 		}
 	}
 }

@@ -12,14 +12,15 @@ var files embed.FS
 
 // contentSecurityPolicy allows only same-origin resources, and no inline scripts or styles. In
 // browsers that support Trusted Types, it also prevents any string from being inserted as HTML.
-const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
-	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
+	"connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
+	"require-trusted-types-for 'script'; trusted-types 'none'"
 
 // Files returns the handlers for the page and its assets, keyed by http.ServeMux pattern.
 func Files() map[string]http.HandlerFunc {
 	out := map[string]http.HandlerFunc{"/{$}": fileHandler("index.html")}
-	for _, name := range []string{"page.css", "icon.svg", "page.js", "dom.js", "tables.js", "timeline.js",
-		"change.js"} {
+	assets := []string{"page.css", "icon.svg", "page.js", "dom.js", "tables.js", "timeline.js", "change.js"}
+	for _, name := range assets {
 		out["/page/"+name] = fileHandler(name)
 	}
 	return out

@@ -26,7 +26,8 @@ func TestFiles(t *testing.T) {
 	all := must.Get(fs.ReadDir(files, "static"))(t)
 	types := map[string]string{"html": "text/html", "css": "text/css", "js": "text/javascript", "svg": "image/svg+xml"}
 	named := regexp.MustCompile(`(?:src|href)="([^"]*)"|from '\./([^']*)'`)
-	inline := regexp.MustCompile(`(?i)<script>|<style|\sstyle=|\son[a-z]+=|javascript:|https?://|innerHTML|outerHTML|insertAdjacentHTML|document\.write|eval\(`)
+	inline := regexp.MustCompile(`(?i)<script>|<style|\sstyle=|\son[a-z]+=|javascript:|https?://|` +
+		`innerHTML|outerHTML|insertAdjacentHTML|document\.write|eval\(`)
 	for _, f := range all {
 		path := "/page/" + f.Name()
 		if f.Name() == "index.html" {
@@ -36,15 +37,16 @@ func TestFiles(t *testing.T) {
 		kind := types[f.Name()[strings.LastIndex(f.Name(), ".")+1:]]
 		if w.Code != http.StatusOK || !strings.HasPrefix(w.Header().Get("Content-Type"), kind) ||
 			!strings.Contains(w.Header().Get("Content-Security-Policy"), "default-src 'none'") {
-			t.Errorf("%s: %d %v", path, w.Code, w.Header())
+			t.Errorf("GET %s = %d with headers %v, want 200, Content-Type %s and the policy default-src 'none'",
+				path, w.Code, w.Header(), kind)
 		}
 		text := strings.ReplaceAll(w.Body.String(), "http://www.w3.org/2000/svg", "")
 		if found := inline.FindString(text); found != "" {
-			t.Errorf("%s has %q, which the policy forbids or which asks elsewhere", path, found)
+			t.Errorf("%s contains %q, want no inline code, HTML injection or external resource", path, found)
 		}
 		for _, m := range named.FindAllStringSubmatch(text, -1) {
 			if at := "/page/" + strings.TrimPrefix(m[1]+m[2], "page/"); get(at).Code != http.StatusOK {
-				t.Errorf("%s names %s, which is not there", path, at)
+				t.Errorf("%s refers to %s, which is not served", path, at)
 			}
 		}
 	}
