@@ -93,23 +93,23 @@ func (f archiveFile) contents() ([]byte, error) {
 func Gather(ctx context.Context, src Source) Report {
 	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
-	g := &collector{Source: src, ctx: ctx}
-	g.config, g.configErr = config.Load(src.ConfigFile)
-	if g.configErr == nil {
-		g.redactedConfig = redact.Copy(&g.redactor, *g.config)
+	col := &collector{Source: src, ctx: ctx}
+	col.config, col.configErr = config.Load(src.ConfigFile)
+	if col.configErr == nil {
+		col.redactedConfig = redact.Copy(&col.redactor, *col.config)
 	}
-	if configErrs, ok := errors.AsType[config.Errors](g.configErr); ok {
+	if configErrs, ok := errors.AsType[config.Errors](col.configErr); ok {
 		for _, e := range configErrs { // error messages quote values, which may be secrets
-			g.redactor.Placeholder(e.Error())
-			g.redactor.Placeholder(e.Render(termui.Screen{}))
+			col.redactor.Placeholder(e.Error())
+			col.redactor.Placeholder(e.Render(termui.Screen{}))
 		}
-		g.configErr = fmt.Errorf("%s is invalid (first error on line %d); run `quorate check %[1]s` for details",
+		col.configErr = fmt.Errorf("%s is invalid (first error on line %d); run `quorate check %[1]s` for details",
 			src.ConfigFile, configErrs[0].Line)
 	}
-	g.status, g.statusErr = src.Client.Status(ctx)
+	col.status, col.statusErr = src.Client.Status(ctx)
 	host, _ := os.Hostname()
-	r := Report{Node: cmp.Or(g.status.Node, g.redactedConfig.Node, host), CreatedAt: time.Now()}
-	parts := g.archiveFiles()
+	r := Report{Node: cmp.Or(col.status.Node, col.redactedConfig.Node, host), CreatedAt: time.Now()}
+	parts := col.archiveFiles()
 	texts := make([][]byte, len(parts))
 	errs := make([]error, len(parts))
 	var wg sync.WaitGroup
@@ -132,11 +132,11 @@ func Gather(ctx context.Context, src Source) Report {
 	}
 	for i, p := range parts {
 		if errs[i] != nil {
-			r.addMissing(p.name, string(g.redactor.Scrub([]byte(errs[i].Error()))))
+			r.addMissing(p.name, string(col.redactor.Scrub([]byte(errs[i].Error()))))
 		}
 		if len(texts[i]) > 0 {
 			fmt.Fprintf(&content, "%-14s %s\n", p.name, p.description)
-			add(p.name, g.redactor.Scrub(texts[i]))
+			add(p.name, col.redactor.Scrub(texts[i]))
 		}
 	}
 	add("README.txt", fmt.Appendf(nil, readmeFormat, r.Node, r.CreatedAt.UTC().Format(time.RFC3339), src.Version,

@@ -94,9 +94,7 @@ func (col *collector) archiveFiles() []archiveFile {
 	}
 	if col.statusErr != nil {
 		all = append(all, archiveFile{"left.json", "why the daemon exited, and the state that it left on this host",
-			func() (any, error) {
-				return stale.Inspect(col.ConfigFile, ""), nil
-			}})
+			func() (any, error) { return stale.Inspect(col.ConfigFile, ""), nil }})
 	}
 	return all
 }

@@ -22,8 +22,8 @@ const commandTimeout = 10 * time.Second
 var (
 	hostFiles = []string{
 		"/proc/version", "/proc/uptime", "/proc/loadavg", "/proc/pressure/cpu", "/proc/pressure/io",
-		"/proc/pressure/memory", "/proc/meminfo",
-		"/proc/net/dev", "/proc/net/softnet_stat", "/sys/devices/system/clocksource/clocksource0/current_clocksource",
+		"/proc/pressure/memory", "/proc/meminfo", "/proc/net/dev", "/proc/net/softnet_stat",
+		"/sys/devices/system/clocksource/clocksource0/current_clocksource",
 	}
 	hostCommands = [][]string{
 		{"ip", "-d", "-s", "address"}, {"ip", "rule"}, {"ip", "-6", "rule"}, {"ip", "route", "show", "table", "all"},

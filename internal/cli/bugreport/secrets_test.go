@@ -36,10 +36,10 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A planter puts a different secret into each field that can have one, and remembers them.
+// A planter stores a distinct secret in every field that can hold one, and records the secrets.
 type planter struct {
 	secrets []string
-	planted map[string]bool // the fields that got one, as TYPE.FIELD
+	planted map[string]bool // the fields that received a secret, as TYPE.FIELD
 }
 
 func (p *planter) next() string {
@@ -47,7 +47,7 @@ func (p *planter) next() string {
 	return p.secrets[len(p.secrets)-1]
 }
 
-// plant puts secrets into all fields of a value, and of the values inside it.
+// plant stores secrets in the secret fields of v, recursively.
 func (p *planter) plant(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Pointer:
@@ -87,14 +87,14 @@ func (p *planter) plant(v reflect.Value) {
 				_, token, _ := strings.Cut(at.String(), "/")
 				p.secrets = append(p.secrets, token)
 			default:
-				panic(fmt.Sprintf("plant a secret in %s.%s", v.Type(), f.Name))
+				panic(fmt.Sprintf("cannot plant a secret in %s.%s: unsupported type", v.Type(), f.Name))
 			}
 		}
 	}
 }
 
-// fields adds to out all fields of a type that can have a secret, and those of the types inside it.
-func fields(t reflect.Type, seen map[reflect.Type]bool, out map[string]bool) {
+// collectSecretFields adds to out all fields of t that can hold a secret, recursively.
+func collectSecretFields(t reflect.Type, seen map[reflect.Type]bool, out map[string]bool) {
 	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice || t.Kind() == reflect.Map {
 		t = t.Elem()
 	}
@@ -107,36 +107,38 @@ func fields(t reflect.Type, seen map[reflect.Type]bool, out map[string]bool) {
 		if f.Tag.Get("secret") != "" {
 			out[t.String()+"."+f.Name] = true
 		}
-		fields(f.Type, seen, out)
+		collectSecretFields(f.Type, seen, out)
 	}
 }
 
-// A told is a daemon that answers with a given state.
-type told struct {
+// A stubAgent is a daemon with a fixed state.
+type stubAgent struct {
 	api.Agent
 	state *fsm.State
 }
 
-func (d told) Status(context.Context) (nodestatus.Status, error) {
+func (a stubAgent) Status(context.Context) (nodestatus.Status, error) {
 	return nodestatus.Status{
 		Node:     "n1",
 		Cluster:  "prod",
 		State:    "running",
-		Problems: []string{"check page: " + d.state.Document.Checks[0].HTTP.URL},
+		Problems: []string{"check page: " + a.state.Document.Checks[0].HTTP.URL},
 	}, nil
 }
-func (told) VRRP(context.Context) (api.VRRP, error) { return api.VRRP{Node: "n1"}, nil }
-func (d told) Snapshot(context.Context) (api.Snapshot, error) {
-	return api.TakeSnapshot(d.state, "n1", time.Unix(1_800_000_000, 0))
+func (stubAgent) VRRP(context.Context) (api.VRRP, error) { return api.VRRP{Node: "n1"}, nil }
+func (a stubAgent) Snapshot(context.Context) (api.Snapshot, error) {
+	return api.TakeSnapshot(a.state, "n1", time.Unix(1_800_000_000, 0))
 }
-func (d told) Doctor(context.Context, api.DoctorRequest) (doctor.Report, error) {
-	st, _ := d.Status(context.Background())
+func (a stubAgent) Doctor(context.Context, api.DoctorRequest) (doctor.Report, error) {
+	st, _ := a.Status(context.Background())
 	return doctor.Report{Node: "n1", Daemon: true, Answers: []doctor.Reply{
-		{Name: "n1", Facts: &doctor.Facts{Name: "n1", Status: &st}}, {Name: "n2", Problem: "connection refused"}}}, nil
+		{Name: "n1", Facts: &doctor.Facts{Name: "n1", Status: &st}},
+		{Name: "n2", Problem: "connection refused"},
+	}}, nil
 }
 
-// open returns the files of an archive by their names.
-func open(t *testing.T, archive []byte) map[string][]byte {
+// extractArchive returns the files of an archive, keyed by name.
+func extractArchive(t *testing.T, archive []byte) map[string][]byte {
 	t.Helper()
 	z, err := gzip.NewReader(bytes.NewReader(archive))
 	must.Do(t, err)
@@ -172,7 +174,7 @@ func TestNoSecrets(t *testing.T) {
 	file := filepath.Join(dir, "quorate.yaml")
 	must.Do(t, os.WriteFile(file, append([]byte("# "+p.next()+"\n"), config.Render(*cfg)...), 0o600))
 	if _, err := config.Load(file); err != nil {
-		t.Fatalf("the file with the secrets is not accepted: %v", err)
+		t.Fatalf("loading the configuration with planted secrets: %v", err)
 	}
 
 	state := &fsm.State{
@@ -182,19 +184,19 @@ func TestNoSecrets(t *testing.T) {
 		Revisions: []fsm.Revision{{Revision: 1, Document: clone(t, cfg.Document)}},
 	}
 	p.plant(reflect.ValueOf(state).Elem()) // these secrets are different from those in the file
-	heard := core.AdvertReceived{
+	advert := core.AdvertReceived{
 		Group:  "web",
 		Link:   "eth0",
 		From:   netip.MustParseAddr("10.0.0.9"),
 		Advert: vrrpcompat.Advert{Auth: vrrpcompat.Auth{Type: vrrpcompat.AuthSimple}},
 	}
-	p.plant(reflect.ValueOf(&heard).Elem())
+	p.plant(reflect.ValueOf(&advert).Elem())
 	all := map[string]bool{}
-	fields(reflect.TypeOf(cfg), map[reflect.Type]bool{}, all)
-	fields(reflect.TypeOf(heard), map[reflect.Type]bool{}, all)
+	collectSecretFields(reflect.TypeOf(cfg), map[reflect.Type]bool{}, all)
+	collectSecretFields(reflect.TypeOf(advert), map[reflect.Type]bool{}, all)
 	for name := range all {
 		if !p.planted[name] {
-			t.Errorf("%s can hold a secret, and none was put there: testdata/all.yaml must have it", name)
+			t.Errorf("%s can hold a secret, but none was planted in it; set the field in testdata/all.yaml", name)
 		}
 	}
 
@@ -213,14 +215,14 @@ func TestNoSecrets(t *testing.T) {
 	})
 	for _, ev := range []core.Event{
 		core.Applied{State: state},
-		heard,
+		advert,
 		core.Proposed{Command: fsm.Command{Replace: &fsm.Replace{Document: state.Document}}},
 		core.CheckResult{Check: "page", Reason: "GET " + state.Document.Checks[0].HTTP.URL + ": refused"},
 	} {
 		node.Post(ev)
 		node.RunOnce(false)
 	}
-	s, err := api.Listen(cfg.Socket, told{state: state}, api.Options{
+	s, err := api.Listen(cfg.Socket, stubAgent{state: state}, api.Options{
 		Version:   "1",
 		Log:       slog.New(slog.DiscardHandler),
 		CoreTrace: node.EventLog,
@@ -230,37 +232,43 @@ func TestNoSecrets(t *testing.T) {
 	client := api.NewClient(cfg.Socket, "1")
 	defer client.Close()
 
-	r := Gather(t.Context(), Source{Client: client, Socket: cfg.Socket, ConfigFile: file, Version: "1",
-		RenderStatus: func(p *termui.Page, st nodestatus.Status) { fmt.Fprintln(p, st.Problems) }})
-	files := open(t, r.Archive)
+	r := Gather(t.Context(), Source{
+		Client:       client,
+		Socket:       cfg.Socket,
+		ConfigFile:   file,
+		Version:      "1",
+		RenderStatus: func(p *termui.Page, st nodestatus.Status) { fmt.Fprintln(p, st.Problems) },
+	})
+	files := extractArchive(t, r.Archive)
 	for _, name := range []string{"README.txt", "status.txt", "status.json", "nodes.json", "config.yaml",
 		"document.yaml", "state.json", "events.txt", "stacks.txt", "host.txt"} {
 		if len(files[name]) == 0 {
-			t.Errorf("%s is not in the archive; missing are %v", name, r.Missing)
+			t.Errorf("%s is missing from the archive or empty; the report lists as missing: %v", name, r.Missing)
 		}
 	}
 	if !strings.Contains(string(files["README.txt"]), "n2 did not respond: connection refused") {
-		t.Errorf("the node that did not answer is not named:\n%s", files["README.txt"])
+		t.Errorf("README.txt does not name the unreachable node n2:\n%s", files["README.txt"])
 	}
 	for name, text := range files {
 		for _, secret := range p.secrets {
-			if form := hidesIn(text, secret); form != "" {
-				t.Errorf("%s has the secret %s as %s", name, secret, form)
+			if form := findSecret(text, secret); form != "" {
+				t.Errorf("%s in the archive leaks the secret %s, encoded as %s", name, secret, form)
 			}
 		}
 	}
 	if text := string(files["events.txt"]); !strings.Contains(text, " AdvertReceived Group=web ") ||
 		!strings.Contains(text, " CheckResult Check=page ") {
-		t.Errorf("the last events are missing:\n%s", text)
+		t.Errorf("events.txt lacks the AdvertReceived or the CheckResult event:\n%s", text)
 	}
 }
 
-// hidesIn looks for a secret in a text, also encoded in several ways. It returns the form that it
-// found, or an empty text.
-func hidesIn(text []byte, secret string) string {
-	forms := []string{secret, hex.EncodeToString([]byte(secret)), strings.ToUpper(hex.EncodeToString([]byte(secret))),
-		url.QueryEscape(secret)}
-	for before := range 3 { // in base64 a text can look in three ways, which depends on the length of what stands before it
+// findSecret searches text for the secret in several encodings. It returns the form that it found,
+// or "".
+func findSecret(text []byte, secret string) string {
+	inHex := hex.EncodeToString([]byte(secret))
+	forms := []string{secret, inHex, strings.ToUpper(inHex), url.QueryEscape(secret)}
+	// A text has three base64 forms, depending on its offset in the encoded data.
+	for before := range 3 {
 		whole := base64.StdEncoding.EncodeToString(append(make([]byte, before), secret...))
 		forms = append(forms, whole[(before*8+5)/6:len(whole)-4])
 	}
@@ -287,18 +295,18 @@ func TestBrokenFile(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "quorate.yaml")
 	socket := filepath.Join(dir, "s")
-	must.Do(t, os.WriteFile(file, []byte("cluster: prod\nchecks:\n  page: {http: \"ftp://me:s3cr0001@127.0.0.1/\"}\n"),
-		0o600))
+	const invalid = "cluster: prod\nchecks:\n  page: {http: \"ftp://me:s3cr0001@127.0.0.1/\"}\n"
+	must.Do(t, os.WriteFile(file, []byte(invalid), 0o600))
 	client := api.NewClient(socket, "1")
 	defer client.Close()
 	r := Gather(t.Context(), Source{Client: client, Socket: socket, ConfigFile: file, Version: "1"})
-	files := open(t, r.Archive)
+	files := extractArchive(t, r.Archive)
 	for name, text := range files {
 		if bytes.Contains(text, []byte("s3cr0001")) {
-			t.Errorf("%s has the password of a URL:\n%s", name, text)
+			t.Errorf("%s in the archive leaks the password of a URL:\n%s", name, text)
 		}
 	}
 	if !strings.Contains(string(files["README.txt"]), "is invalid") {
-		t.Errorf("it is not said that the configuration is wrong:\n%s", files["README.txt"])
+		t.Errorf("README.txt does not say that the configuration is invalid:\n%s", files["README.txt"])
 	}
 }

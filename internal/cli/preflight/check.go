@@ -78,7 +78,8 @@ func Check(ctx context.Context, in io.Reader, file string) (Report, error) {
 		if err := config.CheckLimits(cfg); err != nil {
 			return r, r.addConfigErrors(err)
 		}
-		r.Valid, r.Plan = true, newPlan(cfg, nil)
+		r.Valid = true
+		r.Plan = newPlan(cfg, nil)
 		return r, nil
 	}
 	if links, err = Links(cfg.Document); err != nil {
@@ -137,10 +138,9 @@ func (r *Report) excludeKeepalivedVIPs(cfg *config.Config, links []config.Link) 
 	})
 }
 
-// checkFence records in the plan how the fence (the BPF packet filter that enforces leases) would
-// be attached on this host. It warns if attaching would fail, or if another cluster's fence on this
-// host blocks one of this cluster's VIPs. It does nothing if the current user lacks the privileges
-// to find out.
+// checkFence records in the plan how the fence would be attached on this host. It warns if
+// attaching would fail, or if another cluster's fence on this host blocks one of this cluster's
+// VIPs. It does nothing if the current user lacks the privileges to find out.
 func (r *Report) checkFence(cfg *config.Config) {
 	if cfg.Election != config.ElectRaft || cfg.Fence != config.BPF {
 		return
@@ -156,7 +156,7 @@ func (r *Report) checkFence(cfg *config.Config) {
 	if err != nil {
 		r.warnf("fence: this node could not hold any VIP: %v", err)
 	}
-	// If other clusters' packet filters cannot be read, skip the duplicate VIP warning below.
+	// If other clusters' fences cannot be read, skip the duplicate VIP warning below.
 	others, _ := fence.OtherFences(host.FenceTag(cfg.Cluster))
 	for _, a := range cfg.Document.Addrs() {
 		if slices.ContainsFunc(others, func(o fence.OtherFence) bool { return slices.Contains(o.Guarded, a) }) {

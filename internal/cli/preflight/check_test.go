@@ -39,7 +39,8 @@ func TestAddressOfAnotherCluster(t *testing.T) {
 			})
 			if len(r.Warnings) != warnings ||
 				warnings > 0 && !strings.Contains(r.Warnings[0], "a single cluster can use it on several") {
-				t.Errorf("cluster %s: %q", cluster, r.Warnings)
+				t.Errorf("checkFence() for cluster %s warned %q, want %d warnings about a VIP of another cluster",
+					cluster, r.Warnings, warnings)
 			}
 		}
 		return nil

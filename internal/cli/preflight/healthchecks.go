@@ -38,14 +38,16 @@ type healthCheckPlan struct {
 
 func newHealthCheckPlan(c fsm.Check) healthCheckPlan {
 	out := healthCheckPlan{
-		Name:       c.Name,
-		IntervalMS: election.Millis(c.Interval),
-		TimeoutMS:  election.Millis(c.Timeout),
-		Rise:       c.Rise,
-		Fall:       c.Fall,
-		Weight:     c.Weight,
+		Name:          c.Name,
+		IntervalMS:    election.Millis(c.Interval),
+		TimeoutMS:     election.Millis(c.Timeout),
+		Rise:          c.Rise,
+		Fall:          c.Fall,
+		Weight:        c.Weight,
+		SelectsRole:   c.SelectsRole,
+		OwnerOnly:     c.OwnerOnly,
+		StartPeriodMS: election.Millis(c.StartPeriod),
 	}
-	out.SelectsRole, out.OwnerOnly, out.StartPeriodMS = c.SelectsRole, c.OwnerOnly, election.Millis(c.StartPeriod)
 	// A valid health check has exactly one action.
 	for _, a := range (fsm.Document{Checks: []fsm.Check{c}}).Actions() {
 		out.Kind = a.Path[strings.LastIndexByte(a.Path, '.')+1:]
@@ -71,8 +73,7 @@ func newHealthCheckPlan(c fsm.Check) healthCheckPlan {
 
 func (c healthCheckPlan) text() string {
 	s := fmt.Sprintf("health check %s: %s %s, every %s; fails after %s in a row, passes after %d",
-		c.Name, c.Kind, c.Target, humanize.PreciseDuration(c.IntervalMS),
-		humanize.Count(c.Fall, "failure"), c.Rise)
+		c.Name, c.Kind, c.Target, humanize.PreciseDuration(c.IntervalMS), humanize.Count(c.Fall, "failure"), c.Rise)
 	if c.SelectsRole {
 		s += "; selects a role, so it may fail on standby nodes"
 	}
@@ -93,9 +94,11 @@ func (g groupPlan) placementText() string {
 	if g.Preempt != nil {
 		failback = "fails back to a preferred node" + humanize.Prefixed(" after ", g.Preempt.delayText())
 	}
-	return humanize.JoinNonEmpty("; ", humanize.Prefixed("health checks: ", humanize.Join(g.Checks)),
+	return humanize.JoinNonEmpty("; ",
+		humanize.Prefixed("health checks: ", humanize.Join(g.Checks)),
 		humanize.Prefixed("priorities: ", humanize.Join(nodes)),
-		failback, humanize.Prefixed("moves together with ", g.MovesWith))
+		failback,
+		humanize.Prefixed("moves together with ", g.MovesWith))
 }
 
 // delayText returns the formatted preemption delay, or "" if there is no delay.

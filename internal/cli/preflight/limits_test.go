@@ -12,7 +12,8 @@ import (
 // TestClusterLimitsApplyOnAnyMachine checks that a machine which is not a node does not report a
 // file as valid if the cluster would reject it.
 func TestClusterLimitsApplyOnAnyMachine(t *testing.T) {
-	const head = "cluster: prod\nnode: n1\npeers: ['[2001:db8:7::1]:7950', '[2001:db8:7::2]:7950', '[2001:db8:7::3]:7950']\n" +
+	const head = "cluster: prod\nnode: n1\n" +
+		"peers: ['[2001:db8:7::1]:7950', '[2001:db8:7::2]:7950', '[2001:db8:7::3]:7950']\n" +
 		"key_file: /k\ndata_dir: /nowhere\nvips:\n"
 	for name, tc := range map[string]struct {
 		groups, addressesEach int
@@ -36,13 +37,14 @@ func TestClusterLimitsApplyOnAnyMachine(t *testing.T) {
 			}
 			r := must.Get(Check(t.Context(), strings.NewReader(b.String()), "-"))(t)
 			if len(r.Notes) == 0 || !strings.Contains(r.Notes[0], "not a node of cluster prod") {
-				t.Errorf("notes %q do not say that this machine is not a node", r.Notes)
+				t.Errorf("Check() notes = %q, want the first to say that this machine is not a node", r.Notes)
 			}
 			if valid := tc.want == ""; r.Valid != valid || (r.Plan != nil) != valid || r.OK || r.Starts {
-				t.Errorf("valid %v, plan %v, ok %v, starts %v", r.Valid, r.Plan != nil, r.OK, r.Starts)
+				t.Errorf("Check(): Valid = %t, has a plan = %t, OK = %t, Starts = %t; want %t, %t, false, false",
+					r.Valid, r.Plan != nil, r.OK, r.Starts, valid, valid)
 			}
 			if got := fmt.Sprint(r.Errors); !strings.Contains(got, tc.want) {
-				t.Errorf("errors %.300s, want %q", got, tc.want)
+				t.Errorf("Check() errors = %.300s, want them to contain %q", got, tc.want)
 			}
 		})
 	}

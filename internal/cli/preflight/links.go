@@ -35,9 +35,9 @@ func Load(file string) (*config.Config, error) {
 // selectStartupCheck returns the validation that the host must pass for the daemon to start. The
 // choice depends on whether this host has been a member before.
 func selectStartupCheck(file string, cfg *config.Config) func(*config.Config, []config.Link) error {
-	// If a list of VIPs to block was saved on disk, this host has been a cluster member before. An
-	// error in loading the list is reported later, when the daemon sets up its BPF packet filter.
-	if l, _ := guard.Load(file, cfg); !l.IsEmpty() {
+	// If a blocklist was saved on disk, this host has been a cluster member before. An error in
+	// loading it is reported later, when the daemon sets up the fence.
+	if blocklist, _ := guard.Load(file, cfg); !blocklist.IsEmpty() {
 		return config.CheckMember
 	}
 	if entries, err := os.ReadDir(cfg.DataDir); len(entries) == 0 && (err == nil || errors.Is(err, fs.ErrNotExist)) {

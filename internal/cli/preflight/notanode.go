@@ -12,7 +12,8 @@ import (
 // example a laptop or a CI runner. It returns "" for a node. A machine with a data directory counts
 // as a node even if its address is wrong.
 func notANodeReason(cfg *config.Config, links []config.Link) string {
-	const suffix = "so only the file was validated. Run quorate check on each node to validate its interfaces, programs, keys and fence"
+	const suffix = "so only the file was validated. " +
+		"Run quorate check on each node to validate its interfaces, programs, keys and fence"
 	if cfg.Election == config.ElectVRRP {
 		if _, err := os.Stat(cfg.Socket); err == nil || hasGroupInterface(cfg, links) {
 			return ""
@@ -32,8 +33,7 @@ func notANodeReason(cfg *config.Config, links []config.Link) string {
 		}
 	}
 	return fmt.Sprintf("this machine has none of the addresses in peers and is not a node of cluster %s, %s. The "+
-		"plan below is for the node at %s",
-		cfg.Cluster, suffix, cfg.Address)
+		"plan below is for the node at %s", cfg.Cluster, suffix, cfg.Address)
 }
 
 // hasGroupInterface reports whether this host has the interface for at least one VIP.

@@ -162,11 +162,11 @@ func newPlan(cfg *config.Config, links []config.Link) *Plan {
 			Witness:         newWitnessPlan(cfg),
 		}
 	}
-	heads := cfg.Document.AffinityRoots()
+	roots := cfg.Document.AffinityRoots()
 	for i, g := range cfg.Document.Groups {
 		p.VIPs = append(p.VIPs, newGroupPlan(cfg, g, links))
-		if p.SingleOwner && heads[i] != i {
-			p.VIPs[i].MovesWith = cfg.Document.Groups[heads[i]].Name
+		if p.SingleOwner && roots[i] != i {
+			p.VIPs[i].MovesWith = cfg.Document.Groups[roots[i]].Name
 		}
 	}
 	return p

@@ -51,6 +51,6 @@ health check page: http http://me:xxxxx@127.0.0.1/x, every 1 s; fails after 3 fa
 health check proxy: command /bin/test, every 1 s; fails after 1 failure in a row, passes after 2
 `
 	if d := cmp.Diff(want, got); d != "" {
-		t.Errorf("-want +got\n%s", d)
+		t.Errorf("the text of the plan differs (-want +got):\n%s", d)
 	}
 }

@@ -96,15 +96,13 @@ func (r routePlan) text() string {
 		nextHop += " (on-link)"
 	}
 	return "route to " + r.To.String() + nextHop + humanize.Prefixed(" from ", r.Source) +
-		humanize.Prefixed(", table ", r.Table) +
-		humanize.Prefixed(", metric ", r.Metric)
+		humanize.Prefixed(", table ", r.Table) + humanize.Prefixed(", metric ", r.Metric)
 }
 
 func (r rulePlan) text() string {
 	return "rule for traffic" + humanize.Prefixed(" from ", r.From) + humanize.Prefixed(" to ", r.To) +
-		humanize.Prefixed(" arriving on ", r.Interface) +
-		humanize.Prefixed(" with mark ", r.Mark) + fmt.Sprintf(": table %d", r.Table) +
-		humanize.Prefixed(", priority ", r.Priority)
+		humanize.Prefixed(" arriving on ", r.Interface) + humanize.Prefixed(" with mark ", r.Mark) +
+		fmt.Sprintf(": table %d", r.Table) + humanize.Prefixed(", priority ", r.Priority)
 }
 
 func (a announcePlan) text() string {

@@ -76,8 +76,12 @@ func FirstNodeFiles(a Answers, path string, links []config.Link) (Files, error) 
 		groups[name].Addresses = append(groups[name].Addresses, withPrefixLength(address, links))
 	}
 	file := map[string]any{
-		"cluster": a.Cluster, "node": a.Node, "address": values.WithDefaultPort(a.Address), "peers": peers,
-		"key_file": filepath.Join(filepath.Dir(path), "cluster.key"), "vips": groups,
+		"cluster":  a.Cluster,
+		"node":     a.Node,
+		"address":  values.WithDefaultPort(a.Address),
+		"peers":    peers,
+		"key_file": filepath.Join(filepath.Dir(path), "cluster.key"),
+		"vips":     groups,
 	}
 	if a.Witness != "" {
 		file["witness"] = a.Witness

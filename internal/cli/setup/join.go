@@ -87,8 +87,8 @@ func explainDialError(t jointoken.Token, err error, now time.Time) error {
 	var timeout net.Error
 	switch {
 	case errors.Is(err, errWrongSecret):
-		return fmt.Errorf("the node at %s does not recognize this join token, which may have been replaced. No data was sent; %s",
-			t.Addr, newTokenHint)
+		return fmt.Errorf("the node at %s does not recognize this join token, which may have been replaced. "+
+			"No data was sent; %s", t.Addr, newTokenHint)
 	case now.After(t.Expires):
 		return fmt.Errorf("the join token expired at %s (this host's time is %s); %s: %w",
 			t.Expires.Format(time.TimeOnly), now.Format(time.TimeOnly), newTokenHint, err)

@@ -148,7 +148,8 @@ func (p *prompter) prompt(defaultValue, label, note string, validate func() erro
 			p.err = errors.New("nothing was written: input ended before all questions were answered")
 			return
 		}
-		if line = cmp.Or(strings.TrimSpace(line), defaultValue); line == "" {
+		line = cmp.Or(strings.TrimSpace(line), defaultValue)
+		if line == "" {
 			continue
 		}
 		set(line)

@@ -88,8 +88,8 @@ func (s *JoinServer) Serve(ctx context.Context, l net.Listener) error {
 	if err != nil {
 		return err
 	}
-	s.addrsByName, s.pendingPeers = map[string]netip.AddrPort{cfg.Node: cfg.Address},
-		s.QueryCluster(ctx, cfg).MissingPeers(cfg)
+	s.addrsByName = map[string]netip.AddrPort{cfg.Node: cfg.Address}
+	s.pendingPeers = s.QueryCluster(ctx, cfg).MissingPeers(cfg)
 	ctx, cancel := context.WithDeadlineCause(ctx, s.Token.Expires, errJoinClosed)
 	defer cancel()
 	ctx, stop := context.WithCancelCause(ctx)
@@ -107,8 +107,8 @@ func (s *JoinServer) Serve(ctx context.Context, l net.Listener) error {
 			stop(cause)
 		}
 	})
-	if cause := context.Cause(ctx); err == nil && !errors.Is(cause, errJoinClosed) &&
-		!errors.Is(cause, context.Canceled) {
+	cause := context.Cause(ctx)
+	if err == nil && !errors.Is(cause, errJoinClosed) && !errors.Is(cause, context.Canceled) {
 		return cause
 	}
 	return err
@@ -132,8 +132,8 @@ func (s *JoinServer) handleConn(ctx context.Context, conn *tls.Conn, err error) 
 		defer s.mu.Unlock()
 		s.authFailures++
 		if s.authFailures >= maxAuthFailures {
-			return fmt.Errorf("the join token was revoked after %s used a wrong secret; create a new one with `quorate init --invite`",
-				humanize.Count(s.authFailures, "caller"))
+			return fmt.Errorf("the join token was revoked after %s used a wrong secret; "+
+				"create a new one with `quorate init --invite`", humanize.Count(s.authFailures, "caller"))
 		}
 		return nil
 	}
@@ -199,8 +199,8 @@ func (s *JoinServer) admit(ctx context.Context, req JoinRequest) (addr netip.Add
 	holder, taken := s.addrsByName[req.Node]
 	s.mu.Unlock()
 	if taken && holder != addr {
-		return addr, none, fmt.Errorf("the name %s is taken by the node at %s: run the same command with --node and another name",
-			req.Node, holder)
+		return addr, none, fmt.Errorf("the name %s is taken by the node at %s: "+
+			"run the same command with --node and another name", req.Node, holder)
 	}
 	if _, err := peerlink.LoadKeys(cfg.KeyFile); err != nil {
 		return addr, none, err

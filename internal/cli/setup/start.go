@@ -31,7 +31,8 @@ const (
 	pollInterval = 20 * time.Millisecond
 	// The PID files of the daemon and the join server, in the directory of the socket. The scripts
 	// of the deb and rpm packages also read them to stop these processes.
-	daemonPIDFile, joinServerPIDFile = "quorate.pid", "invitation.pid"
+	daemonPIDFile     = "quorate.pid"
+	joinServerPIDFile = "invitation.pid"
 )
 
 // StartDaemon starts the daemon with the configuration at file. If systemd is running, it enables

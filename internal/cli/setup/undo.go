@@ -39,10 +39,10 @@ func StopDaemon(ctx context.Context, file string, cfg *config.Config) error {
 	return nil
 }
 
-// RemoveNodeFiles deletes the files that make this host a node: the saved list of VIPs that the
-// fence blocks, the data directory, the key and the configuration. The configuration goes last,
-// because it holds the paths of the others. RemoveNodeFiles returns the paths that it removed. The
-// daemon must already be stopped.
+// RemoveNodeFiles deletes the files that make this host a node: the saved blocklist, the data
+// directory, the key and the configuration. The configuration goes last, because it holds the paths
+// of the others. RemoveNodeFiles returns the paths that it removed. The daemon must already be
+// stopped.
 func RemoveNodeFiles(file string, cfg *config.Config) (removed []string, err error) {
 	for _, path := range append(guard.NewStore(file, cfg), cfg.DataDir, cfg.KeyFile, file) {
 		if path == "" { // with election: vrrp there is no data directory and no key
@@ -85,6 +85,8 @@ func terminateProcess(cfg *config.Config, file, command string) {
 	if !running() || syscall.Kill(pid, syscall.SIGTERM) != nil {
 		return
 	}
-	for deadline := time.Now().Add(stopTimeout); running() && time.Now().Before(deadline); time.Sleep(pollInterval) {
+	deadline := time.Now().Add(stopTimeout)
+	for running() && time.Now().Before(deadline) {
+		time.Sleep(pollInterval)
 	}
 }

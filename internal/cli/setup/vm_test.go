@@ -30,7 +30,8 @@ func TestLeaseNote(t *testing.T) {
 			Peers: make([]netip.AddrPort, tt.peers),
 		})
 		if strings.Contains(note, "docs/failover.md") != tt.want {
-			t.Errorf("%+v: got %q", tt, note)
+			t.Errorf("LeaseNote() with %s = %q, lease %s and %d peers = %q, want a link to docs/failover.md = %t",
+				tt.file, tt.text, tt.lease, tt.peers, note, tt.want)
 		}
 	}
 }

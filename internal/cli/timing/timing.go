@@ -118,8 +118,7 @@ func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 		"before restarting the next node")
 	add("max-hold", doc.MaxHold, "maximum lease plus grace that the cluster configuration allows any node")
 	add("voter-spacing", election.VoterChangeInterval(doc.MaxHold),
-		"minimum time between changes of the voters; a node gains "+
-			"or loses its vote after this delay")
+		"minimum time between changes of the voters; a node gains or loses its vote after this delay")
 	add("raft-heartbeat", raftnode.Timeout(lease), "Raft heartbeat timeout: fallback election if a follower has no "+
 		"contact with a leader for one to two times this")
 	add("raft-election", raftnode.Timeout(lease), "Raft election timeout: an election without a winner is retried "+
@@ -142,8 +141,8 @@ func safetyArgument(voters int, lease, grace, recordLifetime, restartWait time.D
 		fmt.Sprintf("Each confirming voter blocks all other nodes for %s from when it received the renewal. That "+
 			"starts after the renewal was sent and allows for 1 %% of clock drift, so it outlasts the deadline.",
 			exact(recordLifetime)),
-		fmt.Sprintf("The next owner also needs %d of the voters. Any two majorities share a voter, and that voter makes it wait.",
-			voters/2+1),
+		fmt.Sprintf("The next owner also needs %d of the voters. Any two majorities share a voter, "+
+			"and that voter makes it wait.", voters/2+1),
 		fmt.Sprintf("A restarted voter does not remember its confirmations, so it confirms nothing for %s.",
 			exact(restartWait)),
 	}
