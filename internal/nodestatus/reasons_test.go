@@ -25,7 +25,7 @@ func TestReasons(t *testing.T) {
 	}
 	for _, name := range named {
 		if DescribeReason(name) == "" {
-			t.Errorf("there is no %s in the list", name)
+			t.Errorf("DescribeReason(%q) is empty, want a description", name)
 		}
 	}
 }
@@ -35,7 +35,7 @@ func TestReasonsInManual(t *testing.T) {
 	manual := must.Get(os.ReadFile("../../docs/monitoring.md"))(t)
 	for name := range reasons {
 		if !strings.Contains(string(manual), "| `"+name+"` |") {
-			t.Errorf("docs/monitoring.md has no row for %s", name)
+			t.Errorf("docs/monitoring.md has no row for the reason %s", name)
 		}
 	}
 }

@@ -14,8 +14,8 @@ const (
 	GroupFault   GroupState = "fault"   // the node is the owner but cannot hold the group
 )
 
-// Reasons for not holding a group that are used in more than one place. Package
-// internal/util/humanize explains all reasons.
+// Reasons for not holding a group that are used in more than one place. DescribeReason explains all
+// reasons.
 const (
 	ReasonDeleted  = "group-deleted"
 	ReasonNoRouter = "no-virtual-router"
