@@ -15,8 +15,8 @@ type Adverts struct{ *prometheus.CounterVec }
 
 // NewAdverts returns an empty set of advert counters.
 func NewAdverts() Adverts {
-	return Adverts{counterVec("vrrp_adverts_total", "VRRP adverts, by direction, virtual router and result.", "dir",
-		"vrid", "result")}
+	return Adverts{counterVec("vrrp_adverts_total", "VRRP adverts, by direction, virtual router and result.",
+		"dir", "vrid", "result")}
 }
 
 // Received counts a received advert. The local argument reports whether vrid is one of this node's.

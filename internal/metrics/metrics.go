@@ -50,7 +50,7 @@ type Metrics struct {
 	mu           sync.Mutex              // held during a scrape; protects the fields below
 	countedIndex uint64                  // owner changes up to this log index have been counted
 	groups       map[string]*groupCounts // by group name
-	// Frames dropped by the BPF packet filter as of the last status, by address.
+	// Frames dropped by the fence as of the last status, by address.
 	lastDrops map[string]uint64
 	// Counts of other hosts' ARP and NA claims in the last status, by group and VIP.
 	lastClaims  map[[2]string]uint64
@@ -61,8 +61,7 @@ type Metrics struct {
 type groupCounts struct {
 	lastCounted uint64          // the log index of the last owner change counted
 	macs        map[string]bool // the MAC addresses that have their own label
-	// The number of frames dropped by the BPF packet filter that enforces leases.
-	drops uint64
+	drops       uint64          // the number of frames that the fence dropped
 }
 
 func (m *Metrics) countsFor(name string) *groupCounts {

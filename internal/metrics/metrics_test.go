@@ -24,16 +24,16 @@ const ms = time.Millisecond
 
 var self = fsm.InstanceID{1}
 
-// A fake is a node that can be looked at.
-type fake struct {
-	status nodestatus.Status
-	err    error
-	state  *fsm.State
-	asked  int
+// A fakeNode supplies the status and the state from which metrics are derived.
+type fakeNode struct {
+	status      nodestatus.Status
+	err         error
+	state       *fsm.State
+	statusCalls int // calls of Status
 }
 
-func newFake() *fake {
-	return &fake{
+func newFakeNode() *fakeNode {
+	return &fakeNode{
 		state: &fsm.State{Index: 40, Events: []*fsm.Event{
 			{
 				Index:   11,
@@ -112,7 +112,7 @@ func newFake() *fake {
 	}
 }
 
-func (f *fake) metrics() *Metrics {
+func (f *fakeNode) metrics() *Metrics {
 	adverts := NewAdverts()
 	adverts.Sent(51, nil)
 	adverts.Sent(51, errors.New("no device"))
@@ -122,7 +122,10 @@ func (f *fake) metrics() *Metrics {
 	}
 	return New(Source{
 		Version: "1.2.3",
-		Status:  func(context.Context) (nodestatus.Status, error) { f.asked++; return f.status, f.err },
+		Status: func(context.Context) (nodestatus.Status, error) {
+			f.statusCalls++
+			return f.status, f.err
+		},
 		Adverts: adverts,
 		Raft: func() raftnode.Stats {
 			s := raftnode.Stats{State: "leader", Term: 4, LastIndex: 41, CommitIndex: 40, Applied: 40}
@@ -131,8 +134,9 @@ func (f *fake) metrics() *Metrics {
 			s.Writes.Classes[len(s.Writes.Classes)-1] = 2
 			return s
 		},
-		State: func() *fsm.State { return f.state },
-		Self:  self, StartIndex: 20,
+		State:      func() *fsm.State { return f.state },
+		Self:       self,
+		StartIndex: 20,
 	})
 }
 
@@ -141,38 +145,39 @@ func scrape(t *testing.T, m *Metrics) string {
 	w := httptest.NewRecorder()
 	m.Handler(slog.New(slog.DiscardHandler)).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	if w.Code != http.StatusOK {
-		t.Fatalf("%d %s", w.Code, w.Body)
+		t.Fatalf("GET /metrics = %d %s, want 200", w.Code, w.Body)
 	}
 	return w.Body.String()
 }
 
-func want(t *testing.T, text string, lines ...string) {
+func wantLines(t *testing.T, text string, lines ...string) {
 	t.Helper()
 	for _, l := range lines {
 		if !strings.Contains("\n"+text, "\n"+l+"\n") {
-			t.Errorf("there is no %q", l)
+			t.Errorf("the scrape does not contain the line %q", l)
 		}
 	}
 }
 
 func TestScrape(t *testing.T) {
-	f := newFake()
+	f := newFakeNode()
 	m := f.metrics()
 	m.Transition(core.Transition{Group: "web", To: "backup"})
 	m.Transition(core.Transition{Group: "web", From: "backup", To: "active", Reason: "owner-lost"})
 	m.Transition(core.Transition{Group: "web", From: "active", To: "active", Reason: "owner-lost"})
 	m.Transition(core.Transition{Group: "web", From: "active", To: "backup", Reason: "move"})
 	m.Transition(core.Transition{Group: "gone", To: "active"})
-	want(t, scrape(t, m), // with increase() a series that began with what it has counted would hide that
+	// A new series starts at zero, because increase() would miss its first value.
+	wantLines(t, scrape(t, m),
 		`quorate_foreign_claims_total{mac="02:00:00:00:00:99",vip="web"} 0`,
 		`quorate_vip_transitions_total{reason="move",vip="web"} 0`,
 		`quorate_connections_refused_total{reason="other-cluster"} 0`,
 		`quorate_vrrp_adverts_total{dir="in",result="vrid-unknown",vrid="other"} 0`,
 		`quorate_failover_seconds_count{phase="detect"} 0`,
 		`quorate_failover_seconds_bucket{phase="detect",le="+Inf"} 0`)
-	f.asked = 0
+	f.statusCalls = 0
 	text := scrape(t, m)
-	want(t, text,
+	wantLines(t, text,
 		`quorate_build_info{version="1.2.3"} 1`, `quorate_up 1`, `quorate_quorum 1`, `quorate_voters_may_fail -1`,
 		`quorate_ready 1`, `quorate_lease_seconds 0.25`,
 		`quorate_member_packet_loss_ratio{direction="in",member="n2"} 0.6`,
@@ -208,18 +213,18 @@ func TestScrape(t *testing.T) {
 	)
 	for _, name := range []string{"go_goroutines", "process_open_fds"} {
 		if !strings.Contains(text, "\n"+name+" ") {
-			t.Errorf("there is no %s", name)
+			t.Errorf("the scrape does not contain the runtime metric %s", name)
 		}
 	}
-	if f.asked != 1 {
-		t.Errorf("one scrape asked for the status %d times", f.asked)
+	if f.statusCalls != 1 {
+		t.Errorf("one scrape queried the status %d times, want once", f.statusCalls)
 	}
 }
 
 // TestCountersOnlyGrow checks that a second scrape does not count an owner change again, and that
 // no counter decreases when its source is reset.
 func TestCountersOnlyGrow(t *testing.T) {
-	f := newFake()
+	f := newFakeNode()
 	m := f.metrics()
 	m.Transition(core.Transition{Group: "web", To: "active", Reason: "first"})
 	scrape(t, m)
@@ -241,74 +246,78 @@ func TestCountersOnlyGrow(t *testing.T) {
 		})
 	f.state = &again
 	f.status.VIPs[0].Claims = []nodestatus.ClaimStatus{{Address: "10.0.0.200", MAC: "02:00:00:00:00:98", Count: 1}}
-	scrape(t, m) // with the series of the other hardware address for the first time
+	scrape(t, m) // exports the series of the new MAC address as zero
 	text := scrape(t, m)
-	want(t, text,
+	wantLines(t, text,
 		`quorate_failover_seconds_count{phase="detect"} 1`, `quorate_failover_seconds_count{phase="wait"} 2`,
 		`quorate_failover_outage_seconds_count 2`,
 		`quorate_foreign_claims_total{mac="02:00:00:00:00:99",vip="web"} 2`,
 		`quorate_foreign_claims_total{mac="02:00:00:00:00:98",vip="web"} 1`,
 		`quorate_vip_transitions_total{reason="first",vip="web"} 1`)
-	f.status.VIPs[0].Addresses = f.status.VIPs[0].Addresses[:1] // one has gone, and the fence counts anew for the other
+	// Remove one VIP, and reset the fence's counter for the other.
+	f.status.VIPs[0].Addresses = f.status.VIPs[0].Addresses[:1]
 	f.status.FenceDrops = map[string]uint64{"10.0.0.200": 1}
-	want(t, scrape(t, m), `quorate_fence_drops_total{vip="web"} 8`)
+	wantLines(t, scrape(t, m), `quorate_fence_drops_total{vip="web"} 8`)
 	f.status.VIPs = f.status.VIPs[1:]
 	if text := scrape(t, m); strings.Contains(text, `vip="web"`) {
-		t.Error("a group that is gone is still there")
+		t.Error("the scrape still has series for the removed group web, want none")
 	}
 }
 
 // TestClaimsAreBounded checks that another host cannot create unlimited series by varying its MAC
 // address.
 func TestClaimsAreBounded(t *testing.T) {
-	m := newFake().metrics()
+	m := newFakeNode().metrics()
 	for i := range 1000 {
 		m.countClaims(nodestatus.Status{VIPs: []nodestatus.VIPStatus{{Name: "web", Claims: []nodestatus.ClaimStatus{
-			{Address: "10.0.0.200", MAC: fmt.Sprintf("02:00:00:00:%02x:%02x", i/256, i%256), Count: i + 1}}}}})
+			{Address: "10.0.0.200", MAC: fmt.Sprintf("02:00:00:00:%02x:%02x", i/256, i%256), Count: i + 1},
+		}}}})
 	}
-	if labels, others := testutil.CollectAndCount(m.claims),
-		testutil.ToFloat64(m.claims.WithLabelValues("web", otherMAC)); labels != maxMACs+1 || others != 1000-maxMACs {
-		t.Errorf("%d labels, %g of others", labels, others)
+	series := testutil.CollectAndCount(m.claims)
+	others := testutil.ToFloat64(m.claims.WithLabelValues("web", otherMAC))
+	if series != maxMACs+1 || others != 1000-maxMACs {
+		t.Errorf("after claims from 1000 MAC addresses: %d series and %g claims counted as other, want %d and %d",
+			series, others, maxMACs+1, 1000-maxMACs)
 	}
 }
 
 // TestScrapeWithHungLoop checks that a scrape reports a hung agent loop and still exports the
 // metrics that do not depend on it.
 func TestScrapeWithHungLoop(t *testing.T) {
-	f := newFake()
+	f := newFakeNode()
 	f.err = errors.New("the loop does not answer")
 	text := scrape(t, f.metrics())
-	want(t, text, `quorate_up 0`, `quorate_raft_leader 1`)
+	wantLines(t, text, `quorate_up 0`, `quorate_raft_leader 1`)
 	if strings.Contains(text, "quorate_vip_active{") {
-		t.Error("it says who is active without knowing")
+		t.Error("the scrape has quorate_vip_active although the status query failed, want it omitted")
 	}
 }
 
 // TestStandaloneVRRPMetrics checks that with election: vrrp, the lease, fence and quorum metrics
 // are omitted instead of being exported as zero.
 func TestStandaloneVRRPMetrics(t *testing.T) {
-	f := newFake()
+	f := newFakeNode()
 	f.status.Election = nodestatus.ElectionVRRP
 	m := New(Source{
 		Status:  func(context.Context) (nodestatus.Status, error) { return f.status, nil },
 		Adverts: NewAdverts(),
 	})
 	text := scrape(t, m)
-	want(t, text, `quorate_vip_active{vip="web"} 1`, `quorate_ready 1`)
+	wantLines(t, text, `quorate_vip_active{vip="web"} 1`, `quorate_ready 1`)
 	for _, name := range []string{"quorate_quorum", "quorate_raft", "quorate_lease", "quorate_fence",
 		"quorate_member_alive"} {
 		if strings.Contains(text, "\n"+name) {
-			t.Errorf("it has %s", name)
+			t.Errorf("the scrape has %s with election: vrrp, want it omitted", name)
 		}
 	}
 }
 
 func TestLint(t *testing.T) {
-	m := newFake().metrics()
+	m := newFakeNode().metrics()
 	m.Transition(core.Transition{Group: "web", To: "active", Reason: "first"})
 	found := must.Get(testutil.GatherAndLint(m))(t)
 	for _, p := range found {
-		t.Errorf("%s: %s", p.Metric, p.Text)
+		t.Errorf("the linter reports a problem with the metric %s: %s", p.Metric, p.Text)
 	}
 	promtool(t, strings.NewReader(scrape(t, m)), "check", "metrics")
 }

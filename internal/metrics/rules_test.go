@@ -24,15 +24,15 @@ import (
 const (
 	rulesFile = "../../deploy/prometheus/quorate.rules.yaml"
 	casesFile = "../../deploy/prometheus/quorate.rules.test.yaml"
-	// manual is where the documentation can be read that alerts name.
+	// manual is the base URL of the documentation that alerts link to.
 	manual = "https://github.com/quorate/quorate/blob/main/docs/"
 )
 
-// families are the names of all that a node shows.
-func families(t *testing.T) map[string]bool {
+// familyNames returns the names of all metric families that a node exports.
+func familyNames(t *testing.T) map[string]bool {
 	t.Helper()
 	names := map[string]bool{}
-	m := newFake().metrics()
+	m := newFakeNode().metrics()
 	m.Transition(core.Transition{Group: "web", To: "active"})
 	ch := make(chan *prometheus.Desc)
 	go func() {
@@ -48,8 +48,8 @@ func families(t *testing.T) map[string]bool {
 
 var quorateName = regexp.MustCompile(`quorate_[a-z_]+`)
 
-// base is a family's name of one of its series'.
-func base(name string, all map[string]bool) string {
+// familyOf returns the name of the family to which a series belongs.
+func familyOf(name string, all map[string]bool) string {
 	for _, suffix := range []string{"_bucket", "_sum", "_count"} {
 		if b, ok := strings.CutSuffix(name, suffix); ok && all[b] {
 			return b
@@ -76,48 +76,50 @@ func TestRules(t *testing.T) {
 	d := yaml.NewDecoder(strings.NewReader(string(text)))
 	d.KnownFields(true)
 	must.Do(t, d.Decode(&rules))
-	all := families(t)
+	all := familyNames(t)
 	seen := map[string]bool{}
 	for _, g := range rules.Groups {
 		for _, r := range g.Rules {
 			if seen[r.Alert] || !strings.HasPrefix(r.Alert, "Quorate") {
-				t.Errorf("alert %q is there twice, or has no name of ours", r.Alert)
+				t.Errorf("the alert name %q is a duplicate or lacks the prefix Quorate", r.Alert)
 			}
 			seen[r.Alert] = true
 			used := quorateName.FindAllString(r.Expr, -1)
 			for _, name := range used {
-				if !all[base(name, all)] {
-					t.Errorf("%s: there is no metric %s", r.Alert, name)
+				if !all[familyOf(name, all)] {
+					t.Errorf("the alert %s uses the metric %s, which no node exports", r.Alert, name)
 				}
 			}
 			for _, pair := range []string{"()", "[]", "{}"} {
 				if strings.Count(r.Expr, pair[:1]) != strings.Count(r.Expr, pair[1:]) {
-					t.Errorf("%s: the brackets %s of %s do not match", r.Alert, pair, r.Expr)
+					t.Errorf("the alert %s has unbalanced %s in its expression %s", r.Alert, pair, r.Expr)
 				}
 			}
 			if _, err := time.ParseDuration(r.For); len(used) == 0 || r.For != "" && err != nil {
-				t.Errorf("%s: expr %q, for %q", r.Alert, r.Expr, r.For)
+				t.Errorf("the alert %s has expr %q and for %q, want a quorate metric and a valid duration",
+					r.Alert, r.Expr, r.For)
 			}
 			if s := r.Labels["severity"]; s != "critical" && s != "warning" || r.Annotations["summary"] == "" ||
 				r.Annotations["description"] == "" {
-				t.Errorf("%s: severity %q, annotations %v", r.Alert, s, r.Annotations)
+				t.Errorf("the alert %s has severity %q and annotations %v, want critical or warning, a summary and a description",
+					r.Alert, s, r.Annotations)
 			}
-			if page := r.Annotations["runbook_url"]; !strings.HasPrefix(page, manual) || !helps(t, page) {
-				t.Errorf("%s: runbook_url %q is no heading of the manual", r.Alert, page)
+			if page := r.Annotations["runbook_url"]; !strings.HasPrefix(page, manual) || !headingExists(t, page) {
+				t.Errorf("the alert %s has runbook_url %q, want a link to a heading in the manual", r.Alert, page)
 			}
 		}
 	}
 	if len(seen) < 10 {
-		t.Errorf("%d alerts", len(seen))
+		t.Errorf("the rules file has %d alerts, want at least 10", len(seen))
 	}
 	cases := must.Get(os.ReadFile(casesFile))(t)
 	page := must.Get(os.ReadFile("../../docs/monitoring.md"))(t)
 	for alert := range seen {
 		if !strings.Contains(string(page), "| `"+alert+"` |") {
-			t.Errorf("docs/monitoring.md has no row for %s", alert)
+			t.Errorf("docs/monitoring.md has no row for the alert %s", alert)
 		}
 		if !strings.Contains(string(cases), `alertname="`+alert+`"`) {
-			t.Errorf("%s has no case in %s", alert, casesFile)
+			t.Errorf("the alert %s has no test case in %s", alert, casesFile)
 		}
 	}
 	promtool(t, nil, "check", "rules", rulesFile)
@@ -135,31 +137,31 @@ func promtool(t *testing.T, input io.Reader, args ...string) {
 		cmd := exec.CommandContext(t.Context(), path, args...)
 		cmd.Stdin = input
 		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
+			t.Errorf("promtool %s failed: %v\n%s", strings.Join(args, " "), err, out)
 		}
 	})
 }
 
-// helps reports whether an address is of a heading in the manual that is there.
-func helps(t *testing.T, address string) bool {
+// headingExists reports whether a URL refers to an existing heading in the manual.
+func headingExists(t *testing.T, address string) bool {
 	t.Helper()
 	page, anchor, _ := strings.Cut(strings.TrimPrefix(address, manual), "#")
 	text, err := os.ReadFile("../../docs/" + page)
 	if err != nil {
-		t.Error(err)
+		t.Errorf("reading the page that %s links to: %v", address, err)
 		return false
 	}
 	for line := range strings.Lines(string(text)) {
 		heading := strings.ToLower(strings.TrimSpace(strings.TrimLeft(line, "#")))
 		if strings.HasPrefix(line, "#") &&
-			noAnchor.ReplaceAllString(strings.ReplaceAll(heading, " ", "-"), "") == anchor {
+			nonAnchorChars.ReplaceAllString(strings.ReplaceAll(heading, " ", "-"), "") == anchor {
 			return true
 		}
 	}
 	return false
 }
 
-var noAnchor = regexp.MustCompile(`[^a-z0-9_-]`)
+var nonAnchorChars = regexp.MustCompile(`[^a-z0-9_-]`)
 
 // TestDashboard checks that the dashboard's queries are valid and use only metrics that a node
 // exports.
@@ -172,14 +174,14 @@ func TestDashboard(t *testing.T) {
 		}
 	}
 	must.Do(t, json.Unmarshal(text, &board))
-	all := families(t)
+	all := familyNames(t)
 	rules := "groups:\n- name: dashboard\n  rules:\n"
 	fill := strings.NewReplacer("$job", "quorate", "$vip", ".*", "$__rate_interval", "1m")
 	for _, p := range board.Panels {
 		for _, target := range p.Targets {
 			for _, name := range quorateName.FindAllString(target.Expr, -1) {
-				if !all[base(name, all)] {
-					t.Errorf("%s: there is no metric %s", p.Title, name)
+				if !all[familyOf(name, all)] {
+					t.Errorf("the panel %q uses the metric %s, which no node exports", p.Title, name)
 				}
 			}
 			rules += fmt.Sprintf("  - record: panel:%d\n    expr: %q\n",
@@ -187,7 +189,7 @@ func TestDashboard(t *testing.T) {
 		}
 	}
 	if len(board.Panels) < 10 {
-		t.Errorf("%d panels", len(board.Panels))
+		t.Errorf("the dashboard has %d panels, want at least 10", len(board.Panels))
 	}
 	file := filepath.Join(t.TempDir(), "rules.yaml")
 	must.Do(t, os.WriteFile(file, []byte(rules), 0o600))
@@ -197,50 +199,50 @@ func TestDashboard(t *testing.T) {
 // TestDocumented checks that the documentation lists exactly the metrics that exist.
 func TestDocumented(t *testing.T) {
 	text := must.Get(os.ReadFile("../../docs/metrics.md"))(t)
-	all := families(t)
+	all := familyNames(t)
 	documented := map[string]bool{}
 	// The metrics of a shared witness come from another process.
 	nodeMetrics, _, _ := strings.Cut(string(text), "\n## Shared witness\n")
 	for _, name := range quorateName.FindAllString(nodeMetrics, -1) {
-		documented[base(name, all)] = true
+		documented[familyOf(name, all)] = true
 	}
 	for name := range all {
 		if !documented[name] {
-			t.Errorf("docs/metrics.md does not have %s", name)
+			t.Errorf("docs/metrics.md does not document the exported metric %s", name)
 		}
 	}
 	for name := range documented {
 		if !all[name] {
-			t.Errorf("docs/metrics.md has %s, which no node shows", name)
+			t.Errorf("docs/metrics.md documents %s, which no node exports", name)
 		}
 	}
 }
 
-// sample is a line of a scrape: name, labels, value.
+// sample matches a line of a scrape, and captures the name, the labels and the value.
 var sample = regexp.MustCompile(`(?m)^(quorate_\w+)(?:\{(.*)\})? (\S+)$`)
 
-// TestReleasedRulesStillWork: rules that were written against a release still ask for metrics that
-// there are, and raise their alerts by what a node of this version shows.
+// TestReleasedRulesStillWork checks that the alerting rules of earlier releases use only metrics
+// that still exist, and still fire on what a node of this version exports.
 func TestReleasedRulesStillWork(t *testing.T) {
 	files, err := filepath.Glob("../../tests/compat/testdata/*/written/rules.yaml")
 	if err != nil || len(files) == 0 {
-		t.Fatalf("%d files, error %v", len(files), err)
+		t.Fatalf("found %d rules files of earlier releases (error %v), want at least one", len(files), err)
 	}
-	all := families(t)
-	series := inputSeries(scrape(t, newFake().metrics()))
+	all := familyNames(t)
+	series := inputSeries(scrape(t, newFakeNode().metrics()))
 	for _, file := range files {
 		text := must.Get(os.ReadFile(file))(t)
 		for line := range strings.Lines(string(text)) {
 			for _, name := range quorateName.FindAllString(line, -1) {
-				if strings.Contains(line, "expr:") && !all[base(name, all)] {
-					t.Errorf("%s: there is no %s any more: %s", file, name, line)
+				if strings.Contains(line, "expr:") && !all[familyOf(name, all)] {
+					t.Errorf("%s uses the metric %s, which is no longer exported: %s", file, name, line)
 				}
 			}
 		}
-		kept := must.Get(filepath.Abs(file))(t)
+		rules := must.Get(filepath.Abs(file))(t)
 		cases := filepath.Join(t.TempDir(), "cases.yaml")
-		expected := fmt.Appendf(nil, keptCase, kept, series)
-		if strings.Contains(string(text), "alert: QuorateOutage") { // one alert for each id of a finding
+		expected := fmt.Appendf(nil, releasedRulesCase, rules, series)
+		if strings.Contains(string(text), "alert: QuorateOutage") { // fires once per finding id
 			expected = append(expected, `          - {labels: '{alertname="QuorateOutage"}', value: 3}`+"\n"...)
 		}
 		must.Do(t, os.WriteFile(cases, expected, 0o644))
@@ -248,9 +250,9 @@ func TestReleasedRulesStillWork(t *testing.T) {
 	}
 }
 
-// keptCase has the alerts that the fake node is to raise: nobody has the group db, web is held
-// without proof, and something is wrong.
-const keptCase = `rule_files: [%s]
+// releasedRulesCase lists the alerts that the fake node must trigger: no node holds db, web is held
+// unconfirmed, and the node reports problems.
+const releasedRulesCase = `rule_files: [%s]
 tests:
   - interval: 15s
     input_series:
@@ -285,7 +287,7 @@ func TestDerivedProblemsAlert(t *testing.T) {
 		},
 	} {
 		t.Run(id, func(t *testing.T) {
-			f := newFake()
+			f := newFakeNode()
 			f.status = nodestatus.Status{
 				Node:      "n1",
 				ClusterID: "fedc",
@@ -309,9 +311,9 @@ func TestDerivedProblemsAlert(t *testing.T) {
 			change(&f.status)
 			f.status.Problems = diagnose.DerivedProblems(f.status) // as the daemon does
 			scraped := scrape(t, f.metrics())
-			want(t, scraped, "quorate_problems 1", `quorate_findings{grade="warning",id="`+id+`"} 1`)
+			wantLines(t, scraped, "quorate_problems 1", `quorate_findings{grade="warning",id="`+id+`"} 1`)
 			if n := strings.Count(scraped, "\nquorate_findings{"); n != 1 {
-				t.Errorf("%d kinds of findings, want 1", n)
+				t.Errorf("the scrape has %d quorate_findings series, want 1", n)
 			}
 			for _, file := range files {
 				cases := filepath.Join(t.TempDir(), "cases.yaml")

@@ -33,20 +33,19 @@ func TestFromBuildInfo(t *testing.T) {
 		"go install of a candidate": {"v1.2.3-rc1", nil, "1.2.3~rc1"},
 		"go build": {"v0.0.0-20261220171401-4b455dd01234+dirty", vcs(commit, "true"),
 			dev + "20261220.171401.4b455dd.dirty"},
-		"go build of an older kind": {"(devel)", vcs(commit, "false"), dev + "20261220.171401.4b455dd"},
+		"go build with an older Go": {"(devel)", vcs(commit, "false"), dev + "20261220.171401.4b455dd"},
 		"nothing known":             {"(devel)", nil, dev},
 	} {
 		b := &debug.BuildInfo{Settings: tc.settings}
 		b.Main.Version = tc.version
 		if got := FromBuildInfo(b); got != tc.want {
-			t.Errorf("%s: %q, want %q", name, got, tc.want)
+			t.Errorf("%s: FromBuildInfo() = %q, want %q", name, got, tc.want)
 		}
 	}
 }
 
-// TestVersionOrder: deploy/version.sh names the builds of a history so that dpkg and rpm take each
-// for an upgrade of the one before, and the packages from before there were releases for the
-// oldest.
+// TestVersionOrder checks that dpkg and rpm treat each version from deploy/version.sh as an upgrade
+// of the previous one, and packages that predate the first release as the oldest.
 func TestVersionOrder(t *testing.T) {
 	dir := t.TempDir()
 	script := must.Get(os.ReadFile("../../deploy/version.sh"))(t)
@@ -60,12 +59,12 @@ func TestVersionOrder(t *testing.T) {
 		t.Helper()
 		c := exec.Command(args[0], args[1:]...)
 		c.Dir = dir
-		c.Env = append(os.Environ(), "GIT_CONFIG_GLOBAL=/dev/null", "GIT_AUTHOR_NAME=a",
-			"GIT_AUTHOR_EMAIL=a@example.com", "GIT_COMMITTER_NAME=a",
-			"GIT_COMMITTER_EMAIL=a@example.com")
+		c.Env = append(os.Environ(), "GIT_CONFIG_GLOBAL=/dev/null",
+			"GIT_AUTHOR_NAME=a", "GIT_AUTHOR_EMAIL=a@example.com",
+			"GIT_COMMITTER_NAME=a", "GIT_COMMITTER_EMAIL=a@example.com")
 		out, err := c.CombinedOutput()
 		if err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
+			t.Fatalf("running %v: %v\n%s", args, err, out)
 		}
 		return strings.TrimSpace(string(out))
 	}
@@ -89,7 +88,7 @@ func TestVersionOrder(t *testing.T) {
 	commit("1.0.0~rc1", "2026-12-22T12:00:00Z")
 	commit("1.0.0", "2026-12-23T11:00:00Z", "v1.0.0")
 	if got := versions[len(versions)-1]; got != "1.0.0" {
-		t.Errorf("the tagged commit is %q", got)
+		t.Errorf("version of the commit tagged v1.0.0 = %q, want 1.0.0", got)
 	}
 	commit("1.0.0", "2026-12-24T11:00:00Z")
 	write("internal/release/VERSION", "1.0.0\n\n")
@@ -98,12 +97,12 @@ func TestVersionOrder(t *testing.T) {
 		newer := versions[i+1]
 		if _, err := exec.LookPath("dpkg"); err == nil {
 			if err := exec.Command("dpkg", "--compare-versions", older, "lt", newer).Run(); err != nil {
-				t.Errorf("dpkg does not take %s for older than %s: %v", older, newer, err)
+				t.Errorf("dpkg --compare-versions %s lt %s failed (%v), want the first to be older", older, newer, err)
 			}
 		}
 		if _, err := exec.LookPath("rpm"); err == nil {
 			if got := run("rpm", "--eval", `%{lua: print(rpm.vercmp("`+older+`", "`+newer+`"))}`); got != "-1" {
-				t.Errorf("rpm compares %s with %s as %s", older, newer, got)
+				t.Errorf("rpm.vercmp(%s, %s) = %s, want -1", older, newer, got)
 			}
 		}
 	}

@@ -17,7 +17,7 @@ type Cell struct {
 func Row(fields ...any) []Cell {
 	out := make([]Cell, len(fields))
 	for i, f := range fields {
-		if c, is := f.(Cell); is {
+		if c, ok := f.(Cell); ok {
 			out[i] = c
 		} else {
 			out[i].Text = fmt.Sprint(f)

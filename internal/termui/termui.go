@@ -89,14 +89,14 @@ const (
 func (s Style) String() string { return [...]string{"0", "1", "32", "33", "31", "2"}[s] }
 
 // Render applies a style to each line of text. It returns text unchanged if colours are disabled.
-func (s Screen) Render(p Style, text string) string {
-	if !s.Color || p == Plain || text == "" {
+func (s Screen) Render(style Style, text string) string {
+	if !s.Color || style == Plain || text == "" {
 		return text
 	}
 	lines := strings.Split(text, "\n")
 	for i, l := range lines {
 		if l != "" {
-			lines[i] = "\x1b[" + p.String() + "m" + l + "\x1b[0m"
+			lines[i] = "\x1b[" + style.String() + "m" + l + "\x1b[0m"
 		}
 	}
 	return strings.Join(lines, "\n")

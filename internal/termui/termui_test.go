@@ -24,20 +24,23 @@ func TestWrap(t *testing.T) {
 		"after a comma":   {10, "10.0.0.1,10.0.0.2", "", "10.0.0.1,\n10.0.0.2"},
 		"after a slash":   {12, "/run/quorate/quorate.sock", "", "/run/\nquorate/\nquorate.sock"},
 		"anywhere":        {4, "abcdefghij", "", "abcd\nefgh\nij"},
-		"lines stay":      {9, "one\ntwo three four", "  ", "one\n  two\n  three\n  four"},
+		"newlines kept":   {9, "one\ntwo three four", "  ", "one\n  two\n  three\n  four"},
 		"first indented":  {10, "  do: something else", "      ", "  do:\n      some\n      thin\n      g\n      else"},
-		"narrower still":  {1, "ab", "  ", "a\n  b"},
-		"more than bytes": {5, "→→→ →→→", "", "→→→\n→→→"},
+		"indent too wide": {1, "ab", "  ", "a\n  b"},
+		"multibyte runes": {5, "→→→ →→→", "", "→→→\n→→→"},
 	} {
 		if got := (Screen{Width: tc.width}).Wrap(tc.text, tc.indent); got != tc.want {
-			t.Errorf("%s: %q, want %q", name, got, tc.want)
+			t.Errorf("%s: Wrap(%q) at width %d = %q, want %q", name, tc.text, tc.width, got, tc.want)
 		}
 	}
 }
 
-var rows = [][]Cell{Row("NAME", "ADDRESSES", "NOTE"),
+var rows = [][]Cell{
+	Row("NAME", "ADDRESSES", "NOTE"),
 	{{Text: "web", Style: Good}, {Text: "10.0.0.1/24, 10.0.0.2/24"}, {Text: "-"}},
-	Row("database", "10.0.0.3/24", "a note on it"), Row("x", "", "")}
+	Row("database", "10.0.0.3/24", "a note on it"),
+	Row("x", "", ""),
+}
 
 func TestTable(t *testing.T) {
 	for width, want := range map[int]string{
@@ -79,11 +82,11 @@ x
 `,
 	} {
 		if got := (Screen{Width: width}).FormatTable(rows); got != strings.TrimPrefix(want, "\n") {
-			t.Errorf("%d columns:\n%s\nwant%s", width, got, want)
+			t.Errorf("FormatTable() at width %d =\n%s\nwant%s", width, got, want)
 		}
 	}
 	if got := (Screen{}).FormatTable(nil); got != "" {
-		t.Errorf("nothing: %q", got)
+		t.Errorf("FormatTable(nil) = %q, want an empty string", got)
 	}
 }
 
@@ -94,13 +97,13 @@ func TestTableFits(t *testing.T) {
 		text := Screen{Width: width}.FormatTable(rows)
 		for line := range strings.Lines(text) {
 			if n := utf8.RuneCountInString(strings.TrimSuffix(line, "\n")); n > width {
-				t.Errorf("%d columns at %d: %q", n, width, line)
+				t.Errorf("FormatTable() returned a line of %d columns, want at most %d: %q", n, width, line)
 			}
 		}
 		bare := strings.Join(strings.Fields(text), "")
 		for _, r := range rows[1:] {
 			if !strings.Contains(bare, r[0].Text) {
-				t.Errorf("%q is not there at %d:\n%s", r[0].Text, width, text)
+				t.Errorf("FormatTable() lost the name %q at width %d:\n%s", r[0].Text, width, text)
 			}
 		}
 	}
@@ -108,54 +111,53 @@ func TestTableFits(t *testing.T) {
 
 func TestRender(t *testing.T) {
 	s := Screen{Color: true}
-	for paint, want := range map[Style]string{
+	for style, want := range map[Style]string{
 		0:      "a\nb",
 		Strong: "\x1b[1ma\x1b[0m\n\x1b[1mb\x1b[0m",
 		Bad:    "\x1b[31ma\x1b[0m\n\x1b[31mb\x1b[0m",
 	} {
-		if got := s.Render(paint, "a\nb"); got != want {
-			t.Errorf("paint %s: %q, want %q", paint, got, want)
+		if got := s.Render(style, "a\nb"); got != want {
+			t.Errorf("Render(%s) = %q, want %q", style, got, want)
 		}
-		if got := (Screen{}).Render(paint, "a\nb"); got != "a\nb" {
-			t.Errorf("without colours: %q", got)
+		if got := (Screen{}).Render(style, "a\nb"); got != "a\nb" {
+			t.Errorf("Render(%s) without colors = %q, want the text unchanged", style, got)
 		}
 	}
 	if got := (Screen{Color: true}).FormatTable(rows); !strings.Contains(got, "\x1b[32mweb\x1b[0m       10.") ||
 		!strings.Contains(got, "\x1b[1mNAME\x1b[0m      \x1b[1mADDRESSES") {
-		t.Errorf("a table with colours: %q", got)
+		t.Errorf("FormatTable() with colors = %q, want a bold header and a green web, with the padding uncolored", got)
 	}
 }
 
 func TestColorMode(t *testing.T) {
-	w := ColorAuto
+	mode := ColorAuto
 	for _, text := range []string{"never", "always", "auto"} {
-		if err := w.Set(text); err != nil || w.String() != text {
-			t.Errorf("%s: %s, %v", text, w, err)
+		if err := mode.Set(text); err != nil || mode.String() != text {
+			t.Errorf("Set(%q) = %v with mode %s, want nil and %s", text, err, mode, text)
 		}
 	}
-	if err := w.Set("sometimes"); err == nil || w != ColorAuto {
-		t.Errorf("sometimes: %s, %v", w, err)
+	if err := mode.Set("sometimes"); err == nil || mode != ColorAuto {
+		t.Errorf("Set(sometimes) = %v with mode %s, want an error and the mode still auto", err, mode)
 	}
 }
 
-// TestNewScreen checks that a file, which is no terminal, gets colours only if the user asks for
-// them.
+// TestNewScreen checks that output to a regular file has colors only if the user asks for them.
 func TestNewScreen(t *testing.T) {
 	file := must.Get(os.CreateTemp(t.TempDir(), ""))(t)
 	defer file.Close()
 	t.Setenv("COLUMNS", "")
 	for when, want := range map[ColorMode]Screen{ColorAuto: {}, ColorNever: {}, ColorAlways: {Color: true}} {
 		if got := NewScreen(file, when); got != want {
-			t.Errorf("%s: %+v, want %+v", when, got, want)
+			t.Errorf("NewScreen(file, %s) = %+v, want %+v", when, got, want)
 		}
 	}
 	t.Setenv("COLUMNS", "72")
 	if got := NewScreen(&strings.Builder{}, ColorAuto); got != (Screen{Width: 72}) {
-		t.Errorf("COLUMNS=72: %+v", got)
+		t.Errorf("NewScreen() with COLUMNS=72 = %+v, want width 72 and no colors", got)
 	}
 	t.Setenv("COLUMNS", "-1")
 	if got := NewScreen(&strings.Builder{}, ColorAuto); got != (Screen{}) {
-		t.Errorf("COLUMNS=-1: %+v", got)
+		t.Errorf("NewScreen() with COLUMNS=-1 = %+v, want no width limit and no colors", got)
 	}
 }
 
@@ -163,7 +165,7 @@ func TestNewScreen(t *testing.T) {
 func TestRow(t *testing.T) {
 	got := Row("web", uint8(51), Cell{Text: "NO", Style: Bad})
 	if want := []Cell{{Text: "web"}, {Text: "51"}, {Text: "NO", Style: Bad}}; !slices.Equal(got, want) {
-		t.Errorf("%v, want %v", got, want)
+		t.Errorf("Row() = %v, want %v", got, want)
 	}
 }
 
@@ -173,7 +175,8 @@ func TestTableRowWiderThanHeader(t *testing.T) {
 	for width := 1; width < 30; width++ {
 		got := strings.Join(strings.Fields(Screen{Width: width}.FormatTable(table)), "")
 		if !strings.Contains(got, "web10.0.0.1/24drained") {
-			t.Errorf("width %d: got %q, want all cells", width, got)
+			t.Errorf("FormatTable() at width %d = %q (spaces removed), want all three cells of the wide row",
+				width, got)
 		}
 	}
 }

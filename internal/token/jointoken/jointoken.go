@@ -84,7 +84,8 @@ func decodePayload(addr netip.AddrPort, payload string) (t Token, ok bool) {
 		return t, false
 	}
 	copy(t.secret[:], b)
-	t.Addr, t.Expires = addr, time.Unix(int64(binary.BigEndian.Uint32(b[16:])), 0)
+	t.Addr = addr
+	t.Expires = time.Unix(int64(binary.BigEndian.Uint32(b[16:])), 0)
 	return t, true
 }
 

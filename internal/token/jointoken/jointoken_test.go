@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestParse checks that the error says what is wrong with the line: it is empty, cut off
-// or changed.
+// TestParse checks that the error says whether the token is empty, malformed, truncated or
+// modified.
 func TestParse(t *testing.T) {
 	v := New(netip.MustParseAddrPort("[fd00::1]:7952"), time.Unix(1_800_000_000, 0))
 	s := v.String()
@@ -25,26 +25,27 @@ func TestParse(t *testing.T) {
 		strings.Replace(s, "::1", "::2", 1): "has a wrong checksum",
 	} {
 		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v, want %q", text, err, want)
+			t.Errorf("Parse(%q) error = %v, want it to contain %q", text, err, want)
 		}
 	}
 }
 
-// TestTokenWithAnyExpiry makes invitations whose end cannot be written without a hyphen or an
-// underscore. They must work, and have only few of these letters.
+// TestTokenWithAnyExpiry uses expiry times that cannot be encoded without a hyphen or an
+// underscore. The tokens must still parse, and contain few of these characters.
 func TestTokenWithAnyExpiry(t *testing.T) {
 	at := netip.MustParseAddrPort("10.0.0.1:7952")
 	for _, until := range []int64{1_800_000_000, 0x6b3ffbff, 0x6b7effff, 0x6bffffff, 1<<32 - 1} {
 		v := New(at, time.Unix(until, 0))
 		odd := strings.Count(v.encodePayload(), "-") + strings.Count(v.encodePayload(), "_")
 		if got, err := Parse(v.String()); err != nil || got != v || odd > 5 {
-			t.Errorf("until %d: %s, %d hyphens and underscores: %v", until, v, odd, err)
+			t.Errorf("Parse(%s) with expiry %d = %v, %v with %d hyphens and underscores; want the same token and at most 5",
+				v, until, got, err, odd)
 		}
 	}
 }
 
-// TestPastedToken checks that a line can still be read after what chats, mails and terminals do
-// to it. This must also work for a line of an earlier version, which may have many hyphens and
+// TestPastedToken checks that a token still parses after chat programs, email clients and terminals
+// have mangled it. That includes tokens of earlier versions, which may contain many hyphens and
 // underscores.
 func TestPastedToken(t *testing.T) {
 	until := time.Unix(1_800_000_000, 0)
@@ -54,7 +55,7 @@ func TestPastedToken(t *testing.T) {
 		secret:  [16]byte{0xfb, 0xff, 0xbe, 1, 2, 3},
 	}
 	if !strings.Contains(old.String(), "-_") {
-		t.Fatalf("%s has no hyphen", old)
+		t.Fatalf("setup: the old-style token %s does not contain \"-_\"", old)
 	}
 	for _, v := range []Token{old, New(old.Addr, until), New(netip.MustParseAddrPort("[fd00::1]:7952"), until)} {
 		s := v.String()
@@ -70,7 +71,7 @@ func TestPastedToken(t *testing.T) {
 			strings.Replace(s, "/", " / ", 1), s + "xy",
 		} {
 			if got, err := Parse(text); err != nil || got != v {
-				t.Errorf("%q: error %v", text, err)
+				t.Errorf("Parse(%q) = %v, %v; want %v", text, got, err, v)
 			}
 		}
 	}
@@ -85,7 +86,7 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		if again, err := Parse(v.String()); err != nil || again != v {
-			t.Errorf("%q is read as %v, and that as %v, %v", text, v, again, err)
+			t.Errorf("Parse(%q) = %v, but parsing its String() = %v, %v; want the same token", text, v, again, err)
 		}
 	})
 }

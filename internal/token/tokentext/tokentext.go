@@ -33,7 +33,7 @@ func AppendChecksum(addr netip.AddrPort, token []byte) []byte {
 // subject. It never contains the token, which may be secret.
 func Parse[T any](
 	text string, tokenLen int, decode func(at netip.AddrPort, token string) (T, bool),
-) (line T, err error) {
+) (zero T, err error) {
 	text = strings.Map(func(r rune) rune {
 		switch {
 		case r == '\u2010' || r == '\u2011' || r == '–':
@@ -44,7 +44,7 @@ func Parse[T any](
 		return -1
 	}, text)
 	if text == "" {
-		return line, errors.New("is empty")
+		return zero, errors.New("is empty")
 	}
 	maxFound := -1 // length of the longest invalid token found after ADDRESS:PORT/
 	for i, r := range text {
@@ -62,17 +62,17 @@ func Parse[T any](
 			if err != nil {
 				continue
 			}
-			if line, ok := decode(at, token[:min(len(token), tokenLen)]); ok {
-				return line, nil
+			if parsed, ok := decode(at, token[:min(len(token), tokenLen)]); ok {
+				return parsed, nil
 			}
 			maxFound = max(maxFound, len(token))
 		}
 	}
 	switch {
 	case maxFound < 0:
-		return line, errors.New("does not have the form ADDRESS:PORT/SECRET")
+		return zero, errors.New("does not have the form ADDRESS:PORT/SECRET")
 	case maxFound < tokenLen:
-		return line, fmt.Errorf("is truncated (%d of %d characters after the slash)", maxFound, tokenLen)
+		return zero, fmt.Errorf("is truncated (%d of %d characters after the slash)", maxFound, tokenLen)
 	}
-	return line, errors.New("has a wrong checksum and was probably altered in copying")
+	return zero, errors.New("has a wrong checksum and was probably altered in copying")
 }
