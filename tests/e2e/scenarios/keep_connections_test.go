@@ -188,7 +188,7 @@ func TestHostsKeptOnVirtio(t *testing.T) {
 	must.Do(t, old.Move(t.Context(), next))
 
 	// At most 0.3 MB/s pass if the hypervisor drops large frames, so the wait then times out.
-	// BenchmarkKeptDownload in internal/host compares the speed with that of a direct transfer.
+	// BenchmarkKeptDownload in internal/host/relay compares the speed with a direct transfer.
 	goal := streams.BytesEchoed.Load() + 100<<20
 	waitUntil(t, "100 MB have been transferred since the move", time.Second, func() bool {
 		return streams.BytesEchoed.Load() > goal || streams.NumFailed() > 0

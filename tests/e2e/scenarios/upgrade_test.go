@@ -24,7 +24,7 @@ type release struct {
 	level  uint8 // the cluster format version that its nodes reach
 }
 
-var releases = []release{{"8e083f1", 0}, {"add7414", 1}, {"1c6c6ae", 4}, {"52ef589", 5}, {"004fe3d9", 6}}
+var releases = []release{{"8e083f1", 0}, {"add7414", 1}, {"1c6c6ae", 4}, {"52ef589", 5}, {"004fe3d9", 6}, {"9e9ceb67", 7}}
 
 // releaseBuilds maps each commit to a function that builds it once.
 var releaseBuilds sync.Map
