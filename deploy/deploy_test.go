@@ -26,14 +26,14 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// bare is a host that has nothing to give: an example that leaves a key to the
-// host does not parse on it.
+// bare is a host without a name or addresses, so an example that relies on those defaults fails to
+// parse.
 var bare = config.Host{
-	Name:      func() (string, error) { return "", errors.New("the example leaves node to the host") },
-	Addresses: func() ([]netip.Addr, error) { return nil, errors.New("the example leaves address to the host") },
+	Name:      func() (string, error) { return "", errors.New("the example does not set the key node") },
+	Addresses: func() ([]netip.Addr, error) { return nil, errors.New("the example does not set the key address") },
 }
 
-// hostAt is a host that gives its name and its one address to a file that leaves them out.
+// hostAt returns a host that provides the given name and address as defaults.
 func hostAt(name, address string) config.Host {
 	return config.Host{
 		Name:      func() (string, error) { return name, nil },
@@ -50,11 +50,11 @@ func parse(t *testing.T, name string) *config.Config {
 func TestExamples(t *testing.T) {
 	files, err := filepath.Glob("examples/*.yaml")
 	if err != nil || len(files) < 5 {
-		t.Fatalf("%d examples, err %v", len(files), err)
+		t.Fatalf("Glob(examples/*.yaml) = %d files, %v; want at least 5", len(files), err)
 	}
 	for _, f := range files {
 		if cfg := parse(t, filepath.Base(f)); len(cfg.Warnings) > 0 {
-			t.Errorf("%s: an example must not be warned about: %q", f, cfg.Warnings)
+			t.Errorf("%s has the warnings %q, want none", f, cfg.Warnings)
 		}
 	}
 }
@@ -62,12 +62,15 @@ func TestExamples(t *testing.T) {
 // TestKubernetes checks that the configuration in the Kubernetes manifests is valid for one of its
 // peers. tests/e2e/manifests checks the rest of the manifests.
 func TestKubernetes(t *testing.T) {
-	for name, address := range map[string]string{"control-plane-config.yaml": "10.0.0.12",
-		"nodes/quorate.yaml": "10.0.0.22"} {
+	for name, address := range map[string]string{
+		"control-plane-config.yaml": "10.0.0.12",
+		"nodes/quorate.yaml":        "10.0.0.22",
+	} {
 		b := must.Get(os.ReadFile(filepath.Join("kubernetes", name)))(t)
 		cfg := must.Get(hostAt("host2", address).Parse(name, b))(t)
 		if len(cfg.Warnings) > 0 || cfg.Address.Addr().String() != address || cfg.HTTP == "" {
-			t.Errorf("%s: %+v", name, cfg)
+			t.Errorf("%s: warnings %q, address %s, http %q; want no warnings, address %s, and http set",
+				name, cfg.Warnings, cfg.Address.Addr(), cfg.HTTP, address)
 		}
 	}
 }
@@ -83,23 +86,23 @@ func TestAPIServerCheck(t *testing.T) {
 			reason, code)
 	}
 	for name, tt := range map[string]struct {
-		code  int
-		body  string
-		lives bool
+		code     int
+		body     string
+		wantPass bool
 	}{
 		"kubeadm":                            {200, "ok", true},
 		"k3s, RKE2":                          {401, status(401, "Unauthorized"), true},
-		"anonymous, and without a right":     {403, status(403, "Forbidden"), true},
+		"anonymous user without permission":  {403, status(403, "Forbidden"), true},
 		"livez fails":                        {500, "[-]etcd failed: reason withheld\nlivez check failed", false},
 		"k3s, whose API server is not ready": {503, status(503, "ServiceUnavailable"), false},
-		"a proxy without a server behind it": {502, "Bad Gateway", false},
+		"proxy without a backend":            {502, "Bad Gateway", false},
 		"another service's page":             {200, "<html>Welcome</html>", false},
-		"one that redirects":                 {302, "", false},
+		"redirect":                           {302, "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if r.URL.Path != "/livez" {
-					t.Errorf("asked for %s", r.URL)
+					t.Errorf("the health check requested %s, want /livez", r.URL)
 				}
 				w.WriteHeader(tt.code)
 				_, _ = io.WriteString(w, tt.body)
@@ -108,22 +111,22 @@ func TestAPIServerCheck(t *testing.T) {
 			check := cfg.Document.Checks[slices.IndexFunc(cfg.Document.Checks, func(c fsm.Check) bool {
 				return c.Name == "apiserver"
 			})]
-			asked := *check.HTTP
-			asked.URL = strings.Replace(asked.URL, "https://127.0.0.1:6443", s.URL, 1)
-			check.HTTP = &asked
+			httpCheck := *check.HTTP
+			httpCheck.URL = strings.Replace(httpCheck.URL, "https://127.0.0.1:6443", s.URL, 1)
+			check.HTTP = &httpCheck
 			check.Timeout = time.Minute
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			said := make(chan bool, 16)
+			results := make(chan bool, 16)
 			c := health.New(health.Options{
 				Node:   "host2",
 				Log:    slog.New(slog.DiscardHandler),
-				Report: func(_ string, pass bool, _ string) { said <- pass },
+				Report: func(_ string, pass bool, _ string) { results <- pass },
 			})
 			c.Update(fsm.Document{Checks: []fsm.Check{check}})
 			go func() { _ = c.Run(ctx) }()
-			if got := <-said; got != tt.lives {
-				t.Errorf("the check says %v", got)
+			if got := <-results; got != tt.wantPass {
+				t.Errorf("health check on response %d %q: pass = %v, want %v", tt.code, tt.body, got, tt.wantPass)
 			}
 		})
 	}
@@ -132,35 +135,40 @@ func TestAPIServerCheck(t *testing.T) {
 // TestExamplesMatchTheirNames checks that each example is about what its name says.
 func TestExamplesMatchTheirNames(t *testing.T) {
 	if c := parse(t, "witness.yaml"); c.Role != fsm.Witness {
-		t.Errorf("witness.yaml: role %s", c.Role)
+		t.Errorf("witness.yaml: role = %s, want %s", c.Role, fsm.Witness)
 	}
 	if c := parse(t, "fence-lifetime.yaml"); c.Fence != config.Lifetime || c.Lease != 3*time.Second {
-		t.Errorf("fence-lifetime.yaml: fence %s, lease %s", c.Fence, c.Lease)
+		t.Errorf("fence-lifetime.yaml: fence %s, lease %s; want lifetime, 3s", c.Fence, c.Lease)
 	}
 	if c := parse(t, "vrrp-router.yaml"); c.Election != config.ElectVRRP || c.Document.Groups[0].VRRP.Priority != 150 {
-		t.Errorf("vrrp-router.yaml: election %s, priority %d", c.Election, c.Document.Groups[0].VRRP.Priority)
+		t.Errorf("vrrp-router.yaml: election %s, priority %d; want vrrp, 150",
+			c.Election, c.Document.Groups[0].VRRP.Priority)
 	}
 	if g := parse(t, "dual-master.yaml").Document.Groups; len(g) != 2 || g[0].Priority["n1"] <= g[0].Priority["n2"] ||
 		g[1].Priority["n1"] >= g[1].Priority["n2"] ||
 		!g[0].Preempt.Yes || g[0].Placement != fsm.PlacementPriority {
-		t.Errorf("dual-master.yaml: %+v", g)
+		t.Errorf("dual-master.yaml has the groups %+v; want one that prefers n1, with preempt and "+
+			"placement: priority, and one that prefers n2", g)
 	}
 	if c := parse(t, "spread-five.yaml"); len(c.Peers) != 5 ||
 		slices.ContainsFunc(c.Document.Groups, func(g fsm.Group) bool { return g.Placement != fsm.PlacementSpread }) {
-		t.Errorf("spread-five.yaml: %+v", c)
+		t.Errorf("spread-five.yaml has %d peers and the groups %+v; want 5 peers, and placement: spread in all groups",
+			len(c.Peers), c.Document.Groups)
 	}
 	for name, checks := range map[string]int{"haproxy.yaml": 1, "resolver.yaml": 1, "postgresql.yaml": 2} {
 		if g := parse(t, name).Document.Groups[0]; len(g.Checks) != checks ||
 			(name == "postgresql.yaml") != (g.WhenAllFail == fsm.AllFailRelease) {
-			t.Errorf("%s: checks %v, when all fail %v", name, g.Checks, g.WhenAllFail)
+			t.Errorf("%s: checks %v, WhenAllFail %v; want %d checks, and release only in postgresql.yaml",
+				name, g.Checks, g.WhenAllFail, checks)
 		}
 	}
 	if g := parse(t, "firewalls.yaml").Document.Groups[0]; !g.KeepConnections || len(g.Hooks.Active) == 0 {
-		t.Errorf("firewalls.yaml: %+v", g)
+		t.Errorf("firewalls.yaml: KeepConnections %v, active hook %q; want true and a hook",
+			g.KeepConnections, g.Hooks.Active)
 	}
 	c := parse(t, "ipv6.yaml")
 	if first := c.Document.Groups[0].Addresses[0].Addr(); !first.IsLinkLocalUnicast() || !c.Address.Addr().Is6() {
-		t.Errorf("ipv6.yaml: own address %s, first address %s", c.Address, first)
+		t.Errorf("ipv6.yaml: node address %s, first VIP %s; want an IPv6 address and a link-local VIP", c.Address, first)
 	}
 }
 
@@ -178,14 +186,15 @@ func TestKeepalivedExample(t *testing.T) {
 	g := parse(t, "with-keepalived.yaml").Document.Groups[0]
 	if g.VRRP.ID != 51 || g.VRRP.Priority <= 100 || g.Addresses[0].String() != "10.0.0.200/24" ||
 		g.Interface != "eth0" {
-		t.Errorf("with-keepalived.yaml does not fit: %+v", g)
+		t.Errorf("with-keepalived.yaml: VRRP id %d, priority %d, VIPs %v on %s; want 51, above 100, 10.0.0.200/24 on eth0",
+			g.VRRP.ID, g.VRRP.Priority, g.Addresses, g.Interface)
 	}
 	keepalived, err := exec.LookPath("keepalived")
 	if err != nil {
-		t.Skip("keepalived is not installed, so its own check of the file was left out: apt-get install keepalived")
+		t.Skip("keepalived --config-test was skipped because keepalived is not installed: apt-get install keepalived")
 	}
 	if os.Geteuid() != 0 {
-		t.Skip("not root, so keepalived's own check of the file was left out: it wants an eth0, which is made in a network namespace")
+		t.Skip("keepalived --config-test was skipped: creating its eth0 in a network namespace requires root")
 	}
 	cmd := exec.Command("sh", "-ec",
 		`ip link add eth0 type veth peer name eth1; exec "$0" --config-test --use-file="$1"`, keepalived, conf)
@@ -233,9 +242,10 @@ func readUnitFile(t *testing.T, path string) map[string][]string {
 func TestUnit(t *testing.T) {
 	u := readUnit(t)
 	want := map[string]string{
-		"Service.Type":             "notify",
-		"Service.ExecStart":        "/usr/bin/quorate run --config /etc/quorate/quorate.yaml",
-		"Service.ExecStopPost":     `/bin/sh -c 'case "$$SERVICE_RESULT" in success|timeout) exec /usr/bin/quorate release --config /etc/quorate/quorate.yaml;; esac'`,
+		"Service.Type":      "notify",
+		"Service.ExecStart": "/usr/bin/quorate run --config /etc/quorate/quorate.yaml",
+		"Service.ExecStopPost": `/bin/sh -c 'case "$$SERVICE_RESULT" in success|timeout) ` +
+			`exec /usr/bin/quorate release --config /etc/quorate/quorate.yaml;; esac'`,
 		"Service.Restart":          "always",
 		"Service.KillMode":         "mixed",
 		"Service.RuntimeDirectory": "quorate",
@@ -247,13 +257,13 @@ func TestUnit(t *testing.T) {
 			t.Errorf("%s = %q, want %q", key, got, v)
 		}
 	}
-	// A file with an error fails the reload before the daemon is told of it.
+	// An invalid file must fail the reload before the daemon is signalled.
 	reload := []string{"/usr/bin/quorate check /etc/quorate/quorate.yaml", "/bin/kill -HUP $MAINPID"}
 	if got := u["Service.ExecReload"]; !slices.Equal(got, reload) {
 		t.Errorf("ExecReload = %q, want %q", got, reload)
 	}
 	if d, err := time.ParseDuration(strings.Join(u["Service.WatchdogSec"], "")); err != nil || d < time.Second {
-		t.Errorf("WatchdogSec = %q: %v", u["Service.WatchdogSec"], err)
+		t.Errorf("WatchdogSec = %q (parse error: %v), want at least 1s", u["Service.WatchdogSec"], err)
 	}
 	caps := strings.Fields(strings.Join(u["Service.CapabilityBoundingSet"], " "))
 	for _, c := range []string{"CAP_NET_ADMIN", "CAP_NET_RAW", "CAP_BPF", "CAP_SYS_ADMIN"} {
@@ -277,7 +287,7 @@ func TestUnitBreaksNothing(t *testing.T) {
 		"ProtectKernelTunables", "DynamicUser", "User",
 		"RestartPreventExitStatus"} {
 		if v, have := u["Service."+key]; have {
-			t.Errorf("%s=%s: %s says why not", key, v, unitFile)
+			t.Errorf("%s sets %s=%s, want it unset for the reason given in the unit's comments", unitFile, key, v)
 		}
 	}
 }
@@ -286,10 +296,10 @@ func TestUnitBreaksNothing(t *testing.T) {
 func TestUnitPaths(t *testing.T) {
 	u := readUnit(t)
 	if got := "/var/lib/" + strings.Join(u["Service.StateDirectory"], ""); got != config.DefaultDataDir {
-		t.Errorf("StateDirectory is %s, data_dir by default %s", got, config.DefaultDataDir)
+		t.Errorf("StateDirectory is %s, want the default data_dir %s", got, config.DefaultDataDir)
 	}
 	if got := "/run/" + strings.Join(u["Service.RuntimeDirectory"], ""); got != filepath.Dir(config.DefaultSocket) {
-		t.Errorf("RuntimeDirectory is %s, socket by default %s", got, config.DefaultSocket)
+		t.Errorf("RuntimeDirectory is %s, want the directory of the default socket %s", got, config.DefaultSocket)
 	}
 }
 
@@ -300,11 +310,11 @@ func TestUnitVerify(t *testing.T) {
 	}
 	b, err := os.ReadFile(unitFile)
 	must.Do(t, err)
-	// The verifier wants the programs to exist, and these are not installed here.
+	// systemd-analyze requires the programs to exist, and quorate is not installed here.
 	local := filepath.Join(t.TempDir(), "quorate.service")
 	must.Do(t, os.WriteFile(local, bytes.ReplaceAll(b, []byte("/usr/bin/quorate"), []byte("/bin/true")), 0o600))
 	out, err := exec.Command(analyze, "verify", "--recursive-errors=no", "--man=no", local).CombinedOutput()
 	if err != nil || bytes.Contains(out, []byte("quorate.service")) {
-		t.Errorf("systemd-analyze verify: %v\n%s", err, out)
+		t.Errorf("systemd-analyze verify: error %v, want success without warnings about quorate.service:\n%s", err, out)
 	}
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// What the commands of the clouds would do, as far as the hook goes: $STATE has who gets the
-// packets of 10.9.0.200. Each refuses the first calls that would change something, as many as
-// $REFUSED says.
-var clouds = map[string]string{
+// fakeCloudCLIs holds a script for each cloud's CLI that implements what the hook uses. The file
+// $STATE names the destination of packets for 10.9.0.200.
+var fakeCloudCLIs = map[string]string{
 	"aws": `case $2 in
-assign-private-ip-addresses) [ "$*" = "ec2 assign-private-ip-addresses --network-interface-id here --private-ip-addresses 10.9.0.200 --allow-reassignment" ] && echo here >"$STATE" ;;
+assign-private-ip-addresses) [ "$*" = "ec2 assign-private-ip-addresses --network-interface-id here \
+--private-ip-addresses 10.9.0.200 --allow-reassignment" ] && echo here >"$STATE" ;;
 describe-network-interfaces) printf '10.0.0.11'; [ "$(cat "$STATE")" != here ] || printf '\t10.9.0.200'; echo ;;
 esac`,
 	"az": `case "$*" in
@@ -24,7 +24,8 @@ esac`,
 esac
 [ -e "$STATE.login" ] || { echo "Please run 'az login' to setup account." >&2; exit 1; }
 case $4 in
-create) [ "$*" = "network route-table route create --name quorate-10.9.0.200 --address-prefix 10.9.0.200/32 --next-hop-type VirtualAppliance --next-hop-ip-address here --resource-group g --route-table-name t" ] && echo here >"$STATE" ;;
+create) [ "$*" = "network route-table route create --name quorate-10.9.0.200 --address-prefix 10.9.0.200/32 \
+--next-hop-type VirtualAppliance --next-hop-ip-address here --resource-group g --route-table-name t" ] && echo here >"$STATE" ;;
 show) cat "$STATE" ;;
 esac`,
 	"gcloud": `case $3 in
@@ -40,7 +41,9 @@ case "$*" in
 esac`,
 }
 
-const refusing = `#!/bin/sh
+// rateLimitScript precedes each fake CLI. It rejects the first $REFUSED calls that would make a
+// change.
+const rateLimitScript = `#!/bin/sh
 case "$*" in *assign*|*create*)
 	n=$(cat "$STATE.refused" 2>/dev/null || echo 0)
 	[ "$n" -ge "$REFUSED" ] || { echo $((n + 1)) >"$STATE.refused"; echo "Rate exceeded" >&2; exit 254; } ;;
@@ -57,23 +60,28 @@ func TestCloudAddress(t *testing.T) {
 			"quorate-10-9-0-200-1207", "quorate-10-9-0-200-1206"},
 		{"hetzner", "hcloud", "SERVER=here HCLOUD_TOKEN=secret", "there", "here", "there"},
 	} {
-		for refused, gives := range map[string]bool{"0": true, "1": true, "5": true, "99": false} {
+		for refused, wantRouted := range map[string]bool{"0": true, "1": true, "5": true, "99": false} {
 			t.Run(tt.cloud+" refuses "+refused, func(t *testing.T) {
 				got, out, err := tt.run(t, refused)
-				if (err == nil) != gives || (got == tt.after) != gives {
-					t.Errorf("the address is delivered to %q, want %q; %v: %s", got, tt.after, err, out)
+				if (err == nil) != wantRouted || (got == tt.after) != wantRouted {
+					t.Errorf("hook succeeded = %v (error %v), VIP routed to %q = %v (it goes to %q); want both %v; output:\n%s",
+						err == nil, err, tt.after, got == tt.after, got, wantRouted, out)
 				}
-				if !gives && !strings.Contains(out, "failed to route 10.9.0.200 to this host") {
-					t.Errorf("it does not say what is wrong: %s", out)
+				if !wantRouted && !strings.Contains(out, "failed to route 10.9.0.200 to this host") {
+					t.Errorf("output of the failed hook = %q, want it to report that it failed to route 10.9.0.200", out)
 				}
 			})
 		}
 	}
 }
 
-type cloudCase struct{ cloud, command, env, before, after, back string }
+type cloudCase struct {
+	cloud, command, env string
+	before, after       string // the content of $STATE before the hook and after its success
+	back                string // the content of $STATE after a previous owner has taken the VIP back
+}
 
-// run returns who gets the packets when the hook has ended, and what it said.
+// run runs the hook, and returns the resulting destination of the VIP and the hook's output.
 func (c cloudCase) run(t *testing.T, refused string) (to, out string, err error) {
 	dir := t.TempDir()
 	state := filepath.Join(dir, "state")
@@ -83,18 +91,18 @@ func (c cloudCase) run(t *testing.T, refused string) (to, out string, err error)
 	}
 	write("state", c.before)
 	write("env", strings.ReplaceAll(c.env, " ", "\n"))
-	write(c.command, refusing+clouds[c.command])
+	write(c.command, rateLimitScript+fakeCloudCLIs[c.command])
 	write("ip", "#!/bin/sh\necho '2: eth0    inet 10.9.0.200/32 scope global eth0'")
-	// Meanwhile another host's hook ends late.
+	// While the hook sleeps, a previous owner's hook finishes late and takes the VIP back.
 	write("sleep", "#!/bin/sh\n[ $1 != 2 ] || echo '"+c.back+"' >\"$STATE\"")
 	cmd := exec.Command("hooks/cloud-address", c.cloud)
 	cmd.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "HOME=" + dir, "STATE=" + state, "REFUSED=" + refused,
 		"CLOUD_ADDRESS_ENV=" + filepath.Join(dir, "env"), "QUORATE_EPOCH=1207",
 		"QUORATE_ADDRESSES=10.9.0.200/32 2001:db8::200/128"}
-	said, err := cmd.CombinedOutput()
+	output, err := cmd.CombinedOutput()
 	got, rerr := os.ReadFile(state)
 	if rerr != nil {
 		t.Fatal(rerr)
 	}
-	return strings.TrimSpace(string(got)), string(said), err
+	return strings.TrimSpace(string(got)), string(output), err
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// TestPackagePrerequisites: who lacks what `make package` needs is told so, before anything is
-// built or removed.
+// TestPackagePrerequisites checks that `make package` reports a missing prerequisite before it
+// builds or removes anything.
 func TestPackagePrerequisites(t *testing.T) {
 	for name, tt := range map[string]struct{ program, want string }{
 		"an older Go": {"go", "or later, but found: go version go1.20"},
@@ -36,10 +36,11 @@ func TestPackagePrerequisites(t *testing.T) {
 			out, err := cmd.CombinedOutput()
 			if err == nil || !strings.Contains(string(out), "requires Go 1.") ||
 				!strings.Contains(string(out), tt.want) {
-				t.Errorf("%v\n%s", err, out)
+				t.Errorf("build.sh: error %v, want a failure that says \"requires Go 1.N %s\"; output:\n%s",
+					err, tt.want, out)
 			}
 			if _, err := os.Stat(kept); err != nil {
-				t.Errorf("what was there before is gone: %v", err)
+				t.Errorf("the failed build removed a file from the output directory: %v", err)
 			}
 		})
 	}
@@ -50,8 +51,9 @@ func TestPackagePrerequisites(t *testing.T) {
 func TestTemporaryFolder(t *testing.T) {
 	cmd := exec.Command("make", "--no-print-directory", "--eval", "shown: ; @echo \"[$$TMPDIR] [$$GOTMPDIR]\"", "shown")
 	long := "/tmp/" + strings.Repeat("long", 30)
-	cmd.Dir, cmd.Env = "..", []string{"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"), "TMPDIR=" + long}
+	cmd.Dir = ".."
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + os.Getenv("HOME"), "TMPDIR=" + long}
 	if out, err := cmd.CombinedOutput(); err != nil || string(out) != "[] []\n" {
-		t.Errorf("%v: %s", err, out)
+		t.Errorf("with a long TMPDIR, make passes on [$TMPDIR] [$GOTMPDIR] = %q (error %v), want both empty", out, err)
 	}
 }

@@ -2,7 +2,7 @@ package deploy
 
 import (
 	"errors"
-	"fmt"
+
 	"io/fs"
 	"os"
 	"os/exec"
@@ -17,8 +17,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// run has a host carry out a command: quorate is the real one, which asks a cluster that stands in.
-const run = `#!/bin/sh
+// fakeRemoteShell logs and simulates a command on a host. quorate commands run the real program
+// against a fake cluster.
+const fakeRemoteShell = `#!/bin/sh
 cd "$(dirname "$0")" || exit 1
 echo "$1: $2" >>log
 case $2 in
@@ -29,75 +30,79 @@ quorate*) exec "$PROGRAM" ${2#quorate} --socket "$SOCKET" ;;
 esac
 `
 
-// A fleet is a cluster and what is wrong with it.
-type fleet struct {
-	owners map[string]string
-	sick   string // this node is not ready
-	breaks string // and this one not after its restart
-	tables bool   // its hosts allow only what the script of add7414 ran
+// A clusterSetup describes a fake cluster and its faults.
+type clusterSetup struct {
+	owners       map[string]string
+	notReady     string // a node that is not ready from the start
+	failsRestart string // a node that is not ready after its restart
+	rejectJSON   bool   // the hosts reject --json, which the script of add7414 did not use
 }
 
-// looks are commands that change nothing.
-var looks = regexp.MustCompile(`: quorate (status|members)( --json)?$`)
+// readOnlyCommand matches the logged commands that change nothing.
+var readOnlyCommand = regexp.MustCompile(`: quorate (status|members)( --json)?$`)
 
-// roll runs the script on a cluster and returns what it did there.
-func roll(t *testing.T, f fleet, args ...string) (did []string, output string, err error) {
+// runRollingRestart runs rolling-restart.sh on a fake cluster. It returns the commands with which
+// the script changed something, and the script's output.
+func runRollingRestart(t *testing.T, setup clusterSetup, args ...string) (commands []string, output string, err error) {
 	t.Helper()
-	cluster := fakecluster.New(t, f.owners)
-	if f.sick != "" {
-		cluster.SetNotReady(f.sick)
+	cluster := fakecluster.New(t, setup.owners)
+	if setup.notReady != "" {
+		cluster.SetNotReady(setup.notReady)
 	}
 	dir := t.TempDir()
-	must.Do(t, os.WriteFile(filepath.Join(dir, "run"), []byte(run), 0o755))
+	must.Do(t, os.WriteFile(filepath.Join(dir, "run"), []byte(fakeRemoteShell), 0o755))
 	c := exec.Command("sh", append([]string{"rolling-restart.sh"}, args...)...)
 	c.Env = append(os.Environ(), "RUN="+filepath.Join(dir, "run"), "PROGRAM="+cluster.Program, "SOCKET="+cluster.Socket,
-		"BREAKS="+f.breaks, "BROKEN="+cluster.BreakFile,
-		"REFUSED="+map[bool]string{true: " --json", false: "?nothing"}[f.tables])
+		"BREAKS="+setup.failsRestart, "BROKEN="+cluster.BreakFile,
+		"REFUSED="+map[bool]string{true: " --json", false: "?nothing"}[setup.rejectJSON])
 	out, err := c.CombinedOutput()
 	log, logErr := os.ReadFile(filepath.Join(dir, "log"))
-	if logErr != nil && !errors.Is(logErr, fs.ErrNotExist) { // not there: nothing was asked of anybody
+	if logErr != nil && !errors.Is(logErr, fs.ErrNotExist) { // there is no log if no command ran
 		t.Fatal(logErr)
 	}
 	for line := range strings.Lines(string(log)) {
 		line = strings.TrimSuffix(line, "\n")
-		if !looks.MatchString(line) {
-			did = append(did, line)
+		if !readOnlyCommand.MatchString(line) {
+			commands = append(commands, line)
 		}
 	}
-	return did, string(out), err
+	return commands, string(out), err
 }
 
-// oneNode is what is done to a node that owns nothing any more.
-func oneNode(n string) []string {
+// restartCommands returns the commands that restart a node that owns no groups.
+func restartCommands(n string) []string {
 	return []string{n + ": quorate drain " + n, n + ": systemctl restart quorate", n + ": quorate undrain " + n}
 }
 
 func TestRollingRestart(t *testing.T) {
 	var want []string
-	want = append(want, oneNode("n3")...)
+	want = append(want, restartCommands("n3")...)
 	want = append(want, "n2: quorate move db n3")
-	want = append(want, oneNode("n2")...)
+	want = append(want, restartCommands("n2")...)
 	want = append(want, "n1: quorate move mail n3", "n1: quorate move web n2")
-	want = append(want, oneNode("n1")...)
-	owners := func() fleet { return fleet{owners: map[string]string{"web": "n1", "mail": "n1", "db": "n2"}} }
-	for _, tables := range []bool{false, true} {
-		f := owners()
-		f.tables = tables
-		did, output, err := roll(t, f, "n1", "n2", "n3")
-		if d := cmp.Diff(want, did); err != nil || d != "" {
-			t.Errorf("by tables %v: %v (-want +got)\n%s\nit said:\n%s", tables, err, d, output)
+	want = append(want, restartCommands("n1")...)
+	newSetup := func() clusterSetup {
+		return clusterSetup{owners: map[string]string{"web": "n1", "mail": "n1", "db": "n2"}}
+	}
+	for _, rejectJSON := range []bool{false, true} {
+		setup := newSetup()
+		setup.rejectJSON = rejectJSON
+		commands, output, err := runRollingRestart(t, setup, "n1", "n2", "n3")
+		if d := cmp.Diff(want, commands); err != nil || d != "" {
+			t.Errorf("rolling-restart.sh with --json rejected = %v: error %v, want nil; commands (-want +got):\n%s\noutput:\n%s",
+				rejectJSON, err, d, output)
 		}
 	}
-	did, output, err := roll(t, owners(), "-n", "n1", "n2", "n3")
-	if err != nil || did != nil {
-		t.Errorf("a dry run: %v; it did %q", err, did)
+	commands, output, err := runRollingRestart(t, newSetup(), "-n", "n1", "n2", "n3")
+	if err != nil || commands != nil {
+		t.Errorf("rolling-restart.sh -n: error %v, ran %q; want success and no changes", err, commands)
 	}
 	var shown []string
 	for line := range strings.Lines(output) {
 		shown = append(shown, strings.NewReplacer("[", "", "]", ":", "\n", "").Replace(line))
 	}
 	if d := cmp.Diff(want, shown); d != "" {
-		t.Errorf("a dry run shows (-want +got)\n%s", d)
+		t.Errorf("commands printed by rolling-restart.sh -n differ (-want +got):\n%s", d)
 	}
 }
 
@@ -106,7 +111,7 @@ func TestRollingRestart(t *testing.T) {
 func TestRollingRestartOfReleases(t *testing.T) {
 	kept, err := filepath.Glob("../tests/compat/testdata/*/members.json")
 	if err != nil || len(kept) < 3 {
-		t.Fatalf("%d releases, err %v", len(kept), err)
+		t.Fatalf("found members.json of %d releases (error %v), want at least 3", len(kept), err)
 	}
 	file := filepath.Join(t.TempDir(), "run")
 	must.Do(t, os.WriteFile(file, []byte("#!/bin/sh\nset -- $2\ncat \"$KEPT/$2.json\"\n"), 0o755))
@@ -116,7 +121,8 @@ func TestRollingRestartOfReleases(t *testing.T) {
 		out, err := c.CombinedOutput()
 		if err != nil || strings.Count(string(out), "systemctl restart quorate") != 3 ||
 			!strings.Contains(string(out), "quorate move ") {
-			t.Errorf("%s: %v\n%s", filepath.Dir(members), err, out)
+			t.Errorf("rolling-restart.sh -n on the output in %s: error %v, want success with 3 restarts and a move:\n%s",
+				filepath.Dir(members), err, out)
 		}
 	}
 }
@@ -124,27 +130,31 @@ func TestRollingRestartOfReleases(t *testing.T) {
 // TestRollingRestartStops checks that the script stops when a node does not come back, and touches
 // no further node.
 func TestRollingRestartStops(t *testing.T) {
-	did, output, err := roll(t, fleet{owners: map[string]string{"web": "n1"}, breaks: "n2"}, "-t", "0", "n1", "n2",
-		"n3")
+	setup := clusterSetup{owners: map[string]string{"web": "n1"}, failsRestart: "n2"}
+	commands, output, err := runRollingRestart(t, setup, "-t", "0", "n1", "n2", "n3")
 	if err == nil || !strings.Contains(output, "n2 is not ready after 0 s") ||
 		!strings.Contains(output, "stays drained") {
-		t.Errorf("it said %q, error %v", output, err)
+		t.Errorf("n2 does not come back: error %v, output %q; want a failure that says n2 is not ready and stays drained",
+			err, output)
 	}
-	if d := cmp.Diff(oneNode("n2")[:2], did); d != "" {
-		t.Errorf("(-want +got)\n%s", d)
+	if d := cmp.Diff(restartCommands("n2")[:2], commands); d != "" {
+		t.Errorf("n2 does not come back: commands differ (-want +got):\n%s", d)
 	}
-	did, output, err = roll(t, fleet{owners: map[string]string{"web": "n1"}, sick: "n3"}, "n1", "n2", "n3")
-	if err == nil || did != nil || !strings.Contains(output, "nothing was restarted") {
-		t.Errorf("with a sick node it did %q and said %q, error %v", did, output, err)
+	setup = clusterSetup{owners: map[string]string{"web": "n1"}, notReady: "n3"}
+	commands, output, err = runRollingRestart(t, setup, "n1", "n2", "n3")
+	if err == nil || commands != nil || !strings.Contains(output, "nothing was restarted") {
+		t.Errorf("n3 is not ready: error %v, ran %q, output %q; want a failure, no changes and \"nothing was restarted\"",
+			err, commands, output)
 	}
 }
 
 func TestRollingRestartUsage(t *testing.T) {
 	for _, args := range [][]string{{}, {"-x", "n1"}, {"-t", "soon", "n1"}, {"-n"}} {
-		did, output, err := roll(t, fleet{}, args...)
+		commands, output, err := runRollingRestart(t, clusterSetup{}, args...)
 		var exit *exec.ExitError
-		if !errors.As(err, &exit) || exit.ExitCode() != 2 || did != nil || !strings.Contains(output, "usage:") {
-			t.Errorf("%s: did %q, said %q, error %v", fmt.Sprint(args), did, output, err)
+		if !errors.As(err, &exit) || exit.ExitCode() != 2 || commands != nil || !strings.Contains(output, "usage:") {
+			t.Errorf("rolling-restart.sh %q: error %v, ran %q, output %q; want exit status 2, no changes and the usage",
+				args, err, commands, output)
 		}
 	}
 }

@@ -24,19 +24,19 @@ func TestCloudInit(t *testing.T) {
 			Run [][]string `yaml:"runcmd"`
 		}
 		if err := yaml.Unmarshal(text, &data); err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("parse %s: %v", name, err)
 		}
 		for _, f := range data.Files {
 			if cfg, err := host.Parse(f.Path, []byte(f.Content)); err != nil || len(cfg.Warnings) > 0 {
-				t.Errorf("%s, %s: %v, %+v", name, f.Path, err, cfg)
+				t.Errorf("%s: Parse(%s) = %+v, %v; want no warnings and no error", name, f.Path, cfg, err)
 			}
 		}
 		if len(data.Run) == 0 {
-			t.Errorf("%s runs nothing", name)
+			t.Errorf("%s has no runcmd entries, want at least one", name)
 		}
 		for _, words := range data.Run {
 			if out, err := exec.Command("sh", "-n", "-c", words[len(words)-1]).CombinedOutput(); err != nil {
-				t.Errorf("%s: %v\n%s", name, err, out)
+				t.Errorf("%s: a runcmd entry fails the shell syntax check: %v\n%s", name, err, out)
 			}
 		}
 	}
@@ -55,7 +55,7 @@ func TestAnsible(t *testing.T) {
 			cmd := exec.Command(c[0], c[1:]...)
 			cmd.Dir = "ansible"
 			if out, err := cmd.CombinedOutput(); err != nil {
-				t.Errorf("%v\n%s", err, out)
+				t.Errorf("%v failed: %v\n%s", c, err, out)
 			}
 		})
 	}
