@@ -114,7 +114,7 @@ func (c *checker) checkPackages(tab []packageSpec, inTree, documented map[string
 	}
 	for _, p := range tab {
 		if !inTree[p.path] {
-			c.addf("%s: in the table and not in the tree: remove its line from tests/arch/table.go", p.path)
+			c.addf("%s: in the table but not in the tree: remove its line from tests/arch/table.go", p.path)
 		}
 	}
 }
@@ -144,7 +144,7 @@ const unfinishedMarker = "TO" + "DO"
 // checkStyle checks the rules that apply to every file, including tests.
 func (c *checker) checkStyle(s sourceFile) {
 	if i := bytes.Index(s.text, []byte(unfinishedMarker)); i >= 0 {
-		c.addf("%s:%d: says %s: do it, or write an issue",
+		c.addf("%s:%d: contains %s: finish the work, or file an issue",
 			s.file, 1+bytes.Count(s.text[:i], []byte("\n")), unfinishedMarker)
 	}
 }
@@ -166,14 +166,14 @@ func (c *checker) checkImports(s sourceFile, from packageSpec) {
 		switch {
 		case !ok: // reported once, by checkPackages
 		case to.layer > from.layer:
-			c.reportAt(s, imp.Pos(), "%s (layer %s) imports %s (layer %s): imports go down only",
+			c.reportAt(s, imp.Pos(), "%s (layer %s) imports %s (layer %s): a higher layer must not be imported",
 				from.path, from.layer, rel, to.layer)
 		case to.layer == from.layer && from.layer != layerTests && !slices.Contains(from.peerImports, rel):
 			c.reportAt(s, imp.Pos(),
-				"%s and %s are both in layer %s: packages of one layer do not import each other; declare the interface that is needed",
+				"%s and %s are both in layer %s: packages of one layer must not import each other; declare an interface instead",
 				from.path, rel, to.layer)
 		case from.pure && !to.pure:
-			c.reportAt(s, imp.Pos(), "pure package %s imports %s, which acts", from.path, rel)
+			c.reportAt(s, imp.Pos(), "pure package %s imports %s, which is not pure", from.path, rel)
 		}
 	}
 }
@@ -188,7 +188,7 @@ func (c *checker) checkExternalImport(s sourceFile, from packageSpec, imp *ast.I
 		return
 	}
 	c.reportAt(s, imp.Pos(),
-		"pure package %s imports %s, which is not among those that only compute (tests/arch/table.go)",
+		"pure package %s imports %s, which tests/arch/table.go does not list as free of side effects",
 		from.path, target)
 }
 
@@ -206,7 +206,7 @@ func (c *checker) checkPurity(s sourceFile, p packageSpec) {
 			name = imp.Name.Name
 		}
 		if name == "." {
-			c.reportAt(s, imp.Pos(), "pure package %s imports %s by dot, which hides what it uses of it",
+			c.reportAt(s, imp.Pos(), "pure package %s imports %s by dot, which hides its uses from this check",
 				p.path, target)
 		}
 		names[name] = target

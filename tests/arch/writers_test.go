@@ -118,7 +118,7 @@ func TestForeignWritesAreFound(t *testing.T) {
 			wantWrites = []string{coreDir + "/leader/l.go:1: changes NodeState through " + want}
 		}
 		if !slices.Equal(got, wantWrites) {
-			t.Errorf("%s: got %q, want %q", stmt, got, wantWrites)
+			t.Errorf("foreignWrites() for the statement %q in package leader = %q, want %q", stmt, got, wantWrites)
 		}
 	}
 }
