@@ -24,7 +24,7 @@ func (stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, erro
 	return net.DialTimeout("tcp", string(to), timeout)
 }
 
-// sink has what was applied last.
+// A sink holds the most recently applied state.
 type sink chan *fsm.State
 
 func (s sink) Applied(a raftnode.Applied) {
@@ -45,7 +45,7 @@ func TestFixtureDataDir(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/*/snapshot.tar.gz")
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no data directories: %v", err)
+		t.Fatalf("found no testdata/*/snapshot.tar.gz (error %v), want one for each release", err)
 	}
 	for _, file := range files {
 		t.Run(filepath.Base(filepath.Dir(file)), func(t *testing.T) {
@@ -56,7 +56,7 @@ func TestFixtureDataDir(t *testing.T) {
 			d := must.Get(raftnode.OpenDataDir(dir))(t)
 			defer d.Close()
 			if got := d.MaxLeaseBound(); got != 1234567890 {
-				t.Errorf("the longest hold is %v", got)
+				t.Errorf("MaxLeaseBound() = %v, want 1.23456789s", got)
 			}
 			l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 			applied := make(sink, 1)
@@ -73,26 +73,28 @@ func TestFixtureDataDir(t *testing.T) {
 				},
 			}))(t)
 			ctx, cancel := context.WithCancel(t.Context())
-			ended := make(chan error, 1)
-			go func() { ended <- n.Run(ctx) }()
+			runErr := make(chan error, 1)
+			go func() { runErr <- n.Run(ctx) }()
 			for limit := time.After(time.Minute); ; {
 				select {
 				case s := <-applied:
 					if s.Index < 44 {
 						continue
 					}
-					if a := s.Assignments["web"]; a.Epoch != 44 || a.Owner != d.Instance() || s.Name != "prod" ||
-						len(s.Events) < 40 { // the document is the first, and this start may be the last
-						t.Errorf("web is %+v in cluster %q, after %d changes", a, s.Name, len(s.Events))
+					a := s.Assignments["web"]
+					// The initial configuration adds an event, and this start may add another.
+					if a.Epoch != 44 || a.Owner != d.Instance() || s.Name != "prod" || len(s.Events) < 40 {
+						t.Errorf("restored state: web has epoch %d and owner %v, cluster %q, %d events; "+
+							"want 44, %v, \"prod\", at least 40", a.Epoch, a.Owner, s.Name, len(s.Events), d.Instance())
 					}
 				case <-limit:
-					t.Error("it does not come to the end of its log")
+					t.Error("the node did not apply its log up to entry 44 within a minute")
 				}
 				break
 			}
 			cancel()
-			if err := <-ended; err != nil {
-				t.Error(err)
+			if err := <-runErr; err != nil {
+				t.Errorf("Run() = %v after cancellation, want nil", err)
 			}
 		})
 	}

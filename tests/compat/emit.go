@@ -217,6 +217,6 @@ func populate(v reflect.Value, n *int) {
 	case reflect.Int64: // a time or duration, in whole microseconds
 		v.SetInt(int64(*n) * 1000)
 	default:
-		panic(fmt.Sprintf("a %v in something that nodes exchange", v.Type()))
+		panic(fmt.Sprintf("populate does not support the type %v", v.Type()))
 	}
 }
