@@ -84,7 +84,7 @@ func (b *Browser) ConsoleMessages() []string {
 func (b *Browser) Eval(expression string) (string, error) {
 	text, err := chromedp.Run(b.ctx, chromedp.Evaluate[string]("String("+expression+")"))
 	if err != nil {
-		return "", fmt.Errorf("%s: %w", expression, err)
+		return "", fmt.Errorf("evaluate %s: %w", expression, err)
 	}
 	return text, nil
 }
@@ -101,7 +101,8 @@ func (b *Browser) WaitFor(expression string, timeout time.Duration) error {
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("not true within %s: %s\npage:\n%s\nconsole: %q", timeout, expression, text, b.ConsoleMessages())
+	return fmt.Errorf("timed out after %s waiting until this is true in the page: %s\npage:\n%s\nconsole: %q",
+		timeout, expression, text, b.ConsoleMessages())
 }
 
 // Reload reloads the page.
@@ -126,10 +127,11 @@ func (b *Browser) Screenshot(vp Viewport, viewportOnly bool) ([]byte, error) {
 			features := []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}
 			_, err := cdp.Call(ctx, t, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: features})
 			return err
-			// Wait for the timeline lanes, which are redrawn every second.
-		}), chromedp.Sleep(1500*time.Millisecond))
+		}),
+		// Wait for the timeline lanes, which are redrawn every second.
+		chromedp.Sleep(1500*time.Millisecond))
 	if err != nil {
-		return nil, fmt.Errorf("have the page look like %s: %w", vp.Name, err)
+		return nil, fmt.Errorf("emulate the viewport %s: %w", vp.Name, err)
 	}
 	capture := chromedp.FullScreenshot(100)
 	if viewportOnly {
@@ -137,7 +139,7 @@ func (b *Browser) Screenshot(vp Viewport, viewportOnly bool) ([]byte, error) {
 	}
 	png, err := chromedp.Run(b.ctx, capture)
 	if err != nil {
-		return nil, fmt.Errorf("take a picture of %s: %w", vp.Name, err)
+		return nil, fmt.Errorf("take a screenshot in the viewport %s: %w", vp.Name, err)
 	}
 	return png, nil
 }

@@ -22,10 +22,10 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-var pictures = flag.String("pictures", "", "a directory for pictures of what the tests see")
+var pictures = flag.String("pictures", "", "directory in which to save screenshots of the tested pages")
 
-// A node is what the page is shown of: it says what it is told to.
-type node struct {
+// A fakeNode provides the web UI with the status and events that a test sets.
+type fakeNode struct {
 	api.Agent
 	mu     sync.Mutex
 	status nodestatus.Status
@@ -33,16 +33,17 @@ type node struct {
 	err    error
 }
 
-func (n *node) Status(context.Context) (nodestatus.Status, error) {
+func (n *fakeNode) Status(context.Context) (nodestatus.Status, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	st := n.status // the answer is written while the test changes the node: it shares nothing with it
+	// Return a copy, because the test may change the node while the response is being encoded.
+	st := n.status
 	st.Members = slices.Clone(st.Members)
 	st.VIPs = slices.Clone(st.VIPs)
 	return st, n.err
 }
 
-func (n *node) VRRP(context.Context) (api.VRRP, error) {
+func (n *fakeNode) VRRP(context.Context) (api.VRRP, error) {
 	priority := uint8(100)
 	return api.VRRP{Node: "n1", Neighbours: []api.VRRPNeighbour{
 		{
@@ -59,19 +60,20 @@ func (n *node) VRRP(context.Context) (api.VRRP, error) {
 	}}, nil
 }
 
-func (n *node) Events(after uint64) (api.Events, error) {
+func (n *fakeNode) Events(after uint64) (api.Events, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	out := api.Events{Events: []api.Event{}}
 	for _, e := range n.events {
-		if out.Index = max(out.Index, e.Index, e.Updated); max(e.Index, e.Updated) > after {
+		out.Index = max(out.Index, e.Index, e.Updated)
+		if max(e.Index, e.Updated) > after {
 			out.Events = append(out.Events, e)
 		}
 	}
 	return out, nil
 }
 
-func (n *node) change(f func()) {
+func (n *fakeNode) change(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f()
@@ -79,13 +81,13 @@ func (n *node) change(f func()) {
 
 func ms(v float64) *float64 { return &v }
 
-// hostile is a name that would do something if it ever became HTML.
-const hostile = `<img src=x onerror=document.title='broken'>`
+// hostileName is a group name that would run a script if it were rendered as HTML.
+const hostileName = `<img src=x onerror=document.title='broken'>`
 
-// well is a node of three whose groups are served, with a history.
-func well(now time.Time) *node {
+// healthyNode returns a node of a healthy three-node cluster with some past events.
+func healthyNode(now time.Time) *fakeNode {
 	at := func(ago time.Duration) time.Time { return now.Add(-ago) }
-	return &node{
+	return &fakeNode{
 		status: nodestatus.Status{
 			Cluster:   "prod",
 			ClusterID: "fedc",
@@ -115,7 +117,7 @@ func well(now time.Time) *node {
 					Since:         at(31 * time.Minute),
 				},
 				{
-					Name:          hostile,
+					Name:          hostileName,
 					Addresses:     []string{"10.0.0.202/24"},
 					Owner:         "n3",
 					Epoch:         4,
@@ -154,7 +156,7 @@ func well(now time.Time) *node {
 				Index:  4,
 				At:     at(50 * time.Minute),
 				Kind:   "owner",
-				Group:  hostile,
+				Group:  hostileName,
 				To:     "n3",
 				Reason: "first",
 				Phases: &api.Phases{WaitedMS: ms(4), BoundMS: ms(2), AnnouncedMS: ms(1)},
@@ -201,49 +203,50 @@ func well(now time.Time) *node {
 	}
 }
 
-// shown serves a node's page and opens it.
-func shown(t *testing.T, n *node) (b *Browser, end func()) {
+// openPage serves a node's web UI and opens it in a browser. stopServer stops serving it.
+func openPage(t *testing.T, n *fakeNode) (b *Browser, stopServer func()) {
 	t.Helper()
 	path := FindChromium()
 	if path == "" {
-		t.Skip("no chromium here: apt-get install chromium")
+		t.Skip("Chromium is not installed: apt-get install chromium")
 	}
 	s, err := api.ListenHTTP("127.0.0.1:0", n, http.NotFoundHandler(), api.Options{
 		Version: "1.2.3",
 		Log:     slog.New(slog.DiscardHandler),
 	})
 	must.Do(t, err)
-	end = background.Run(t, s.Run)
+	stopServer = background.Run(t, s.Run)
 	b, closeBrowser, err := Open(t.Context(), path, "http://"+s.Address()+"/")
 	must.Do(t, err)
 	t.Cleanup(closeBrowser)
-	return b, end
+	return b, stopServer
 }
 
-// until waits until an expression is true in the page.
+// until waits until a JavaScript expression is true in the page.
 func until(t *testing.T, b *Browser, expression string) {
 	t.Helper()
 	must.Do(t, b.WaitFor(expression, eventually.Slack))
 }
 
-func photograph(t *testing.T, b *Browser, name string) {
+// saveScreenshots saves a screenshot of the page in each viewport if -pictures is set.
+func saveScreenshots(t *testing.T, b *Browser, name string) {
 	t.Helper()
 	if *pictures == "" {
 		return
 	}
-	for _, l := range Viewports {
-		png, err := b.Screenshot(l, false)
+	for _, vp := range Viewports {
+		png, err := b.Screenshot(vp, false)
 		if err == nil {
-			err = os.WriteFile(filepath.Join(*pictures, name+"-"+l.Name+".png"), png, 0o644)
+			err = os.WriteFile(filepath.Join(*pictures, name+"-"+vp.Name+".png"), png, 0o644)
 		}
 		must.Do(t, err)
 	}
 }
 
-func uncomplaining(t *testing.T, b *Browser) {
+func checkConsoleEmpty(t *testing.T, b *Browser) {
 	t.Helper()
-	if said := b.ConsoleMessages(); len(said) > 0 {
-		t.Errorf("the browser complains: %s", strings.Join(said, "\n"))
+	if messages := b.ConsoleMessages(); len(messages) > 0 {
+		t.Errorf("the browser console has messages, want none:\n%s", strings.Join(messages, "\n"))
 	}
 }
 
@@ -251,22 +254,23 @@ func uncomplaining(t *testing.T, b *Browser) {
 // rendered as plain text, and that an event can be selected with the keyboard.
 func TestPage(t *testing.T) {
 	tier.Long(t)
-	n := well(time.Now())
-	b, end := shown(t, n)
+	n := healthyNode(time.Now())
+	b, stopServer := openPage(t, n)
 	until(t, b, `document.title == "OK: all VIPs are up"`)
-	until(t, b, `[...document.querySelectorAll('#groups b')].some((e) => e.textContent == `+"`"+hostile+"`"+
+	until(t, b, `[...document.querySelectorAll('#groups b')].some((e) => e.textContent == `+"`"+hostileName+"`"+
 		`) && !document.querySelector('img')`)
-	until(t, b, `document.querySelector('#outside').children.length == 1`) // the insider is none
-	photograph(t, b, "ok")
+	until(t, b, `document.querySelector('#outside').children.length == 1`) // the cluster member is not listed
+	saveScreenshots(t, b, "ok")
 
-	until(t, b, `document.querySelector('.event')`) // before that there is none to be chosen
+	until(t, b, `document.querySelector('.event')`) // an event must exist before one can be selected
 	until(t, b, `document.querySelector('#earlier').focus() ?? true`)
 	must.Do(t, b.Type("\r"))
-	until(t, b, `/the owner was unreachable from a majority for a full lease.*297 ms without an owner.*254 ms\s+detected/s.test(document.querySelector('#change').innerText)`)
-	photograph(t, b, "change")
+	until(t, b, `/the owner was unreachable from a majority for a full lease.*297 ms without an owner.*`+
+		`254 ms\s+detected/s.test(document.querySelector('#change').innerText)`)
+	saveScreenshots(t, b, "change")
 	until(t, b, `[...document.querySelectorAll('#change button')].find((e) => e.textContent == 'Zoom to outage').click() ?? true`)
 	until(t, b, `document.querySelector('#lanes .detected')`)
-	photograph(t, b, "zoom")
+	saveScreenshots(t, b, "zoom")
 
 	n.change(func() {
 		n.status.Quorum = false
@@ -283,25 +287,25 @@ func TestPage(t *testing.T) {
 	})
 	until(t, b, `/^OUTAGE no quorum/.test(document.querySelector('h1').innerText)`)
 	until(t, b, `/^outage: no quorum/.test(document.querySelector('#said').textContent)`)
-	photograph(t, b, "no-quorum")
+	saveScreenshots(t, b, "no-quorum")
 
 	n.change(func() { n.err = errors.New("the loop hangs") })
 	until(t, b, `/^NO ANSWER the daemon on n1 is running but does not respond/.test(document.querySelector('h1').innerText)`)
-	uncomplaining(t, b)
-	end()
+	checkConsoleEmpty(t, b)
+	stopServer()
 	until(t, b, `/^NO ANSWER no data from n1 for/.test(document.querySelector('h1').innerText)`)
-	photograph(t, b, "lost")
+	saveScreenshots(t, b, "lost")
 }
 
 // TestFailingCheckNamesItsNode checks that a health check that fails on a standby is attributed to
 // that standby and not to the group's owner.
 func TestFailingCheckNamesItsNode(t *testing.T) {
 	tier.Long(t)
-	n := well(time.Now())
+	n := healthyNode(time.Now())
 	n.status.VIPs[0].Problem = "check postgres: connection refused" // n2 owns the group
 	n.status.Members[2].Ineligible = map[string][]string{"check-failed": {"database"}}
-	b, end := shown(t, n)
-	defer end()
+	b, stopServer := openPage(t, n)
+	defer stopServer()
 	until(t, b, `[...document.querySelectorAll('#groups p')].map((p) => p.textContent).join('|') == `+
 		`'On n1: check postgres: connection refused|On n3: a health check is failing'`)
 }
@@ -310,11 +314,12 @@ func TestFailingCheckNamesItsNode(t *testing.T) {
 // outage whose start is unknown.
 func TestOutageWithUnknownStart(t *testing.T) {
 	tier.Long(t)
-	n := well(time.Now())
+	n := healthyNode(time.Now())
 	last := &n.events[len(n.events)-1]
-	last.OutageMS, last.MinOutageMS = nil, last.OutageMS
-	b, end := shown(t, n)
-	defer end()
+	last.MinOutageMS = last.OutageMS
+	last.OutageMS = nil
+	b, stopServer := openPage(t, n)
+	defer stopServer()
 	until(t, b, `/at least 297 ms without an owner/.test(document.querySelector('.event')?.innerText)`)
 	until(t, b, `/^n2 from .*, then down since an unknown time$/.test(document.querySelector('#lanes .unknown')?.title)`)
 }
