@@ -84,7 +84,7 @@ func renderChart(t *testing.T, namespace string, change func(values object)) map
 	var values object
 	text, err := chartFiles{}.Get("values.yaml")
 	noError(t, err)
-	strictly(t, []byte(text), &values)
+	decodeStrict(t, []byte(text), &values)
 	if change != nil {
 		change(values)
 	}
@@ -112,7 +112,8 @@ func parseObjects(t *testing.T, text string) map[string]string {
 	objects := map[string]string{}
 	for document := range strings.SplitSeq(text, "\n---\n") {
 		var o object
-		if strictly(t, []byte(document), &o); o != nil {
+		decodeStrict(t, []byte(document), &o)
+		if o != nil {
 			canonical, err := yaml.Marshal(o)
 			noError(t, err)
 			objects[fmt.Sprint(o["kind"], "/", o["metadata"].(object)["name"])] = string(canonical)
@@ -137,7 +138,8 @@ func TestChartMatchesKustomization(t *testing.T) {
 		delete(want, "Namespace/quorate")
 		for _, line := range []string{"cluster: nodes\n", "key_file: /key/cluster.key\n", "http: 127.0.0.1:7961\n"} {
 			if !strings.Contains(got["ConfigMap/quorate"], line) || !strings.Contains(want["ConfigMap/quorate"], line) {
-				t.Errorf("one of the two configuration files lacks %q", line)
+				t.Errorf("the ConfigMaps must both contain %q. In deploy/helm:\n%s\nIn deploy/kubernetes/%s:\n%s",
+					line, got["ConfigMap/quorate"], folder, want["ConfigMap/quorate"])
 			}
 		}
 		got["ConfigMap/quorate"] = want["ConfigMap/quorate"]
@@ -173,14 +175,14 @@ func TestChartDefinitions(t *testing.T) {
 func TestChartHasNoKey(t *testing.T) {
 	objects := renderChart(t, "quorate", nil)
 	if !maps.Equal(objects, renderChart(t, "quorate", nil)) {
-		t.Error("the chart renders differently each time")
+		t.Error("rendering the chart twice gave different objects, want identical ones")
 	}
 	for name := range objects {
 		if strings.HasPrefix(name, "Secret/") || name == "ConfigMap/quorate-members" {
-			t.Errorf("the chart has a template for %s", name)
+			t.Errorf("the chart renders %s, want no template for it because it must survive helm uninstall", name)
 		}
 	}
-	strictly(t, []byte(objects["Job/quorate-create-key"]), &batch.Job{})
+	decodeStrict(t, []byte(objects["Job/quorate-create-key"]), &batch.Job{})
 }
 
 func TestChartValues(t *testing.T) {
@@ -196,20 +198,20 @@ func TestChartValues(t *testing.T) {
 		for _, leftover := range []string{"namespace: quorate", "serviceaccount:quorate:", "quorate/vip",
 			"image: quorate"} {
 			if strings.Contains(text, leftover) {
-				t.Errorf("%s still has %q:\n%s", name, leftover, text)
+				t.Errorf("with overridden values, %s still contains the default %q:\n%s", name, leftover, text)
 			}
 		}
 	}
 	if !strings.Contains(objects["PodMonitor/quorate"], "release: prometheus") {
-		t.Errorf("PodMonitor:\n%s", objects["PodMonitor/quorate"])
+		t.Errorf("the PodMonitor lacks the configured label \"release: prometheus\":\n%s", objects["PodMonitor/quorate"])
 	}
 	var set apps.DaemonSet
-	strictly(t, []byte(objects["DaemonSet/quorate"]), &set)
-	check(t, set.Spec.Template.Spec)
+	decodeStrict(t, []byte(objects["DaemonSet/quorate"]), &set)
+	checkPodSpec(t, set.Spec.Template.Spec)
 	for _, want := range []string{"--namespace=vips", "--class=example/lb", "--preempt=1m", "SYS_RESOURCE",
 		"name: registry"} {
 		if !strings.Contains(objects["DaemonSet/quorate"], want) {
-			t.Errorf("the DaemonSet lacks %q", want)
+			t.Errorf("the rendered DaemonSet lacks the configured value %q", want)
 		}
 	}
 }
@@ -218,8 +220,8 @@ func TestChartValues(t *testing.T) {
 func TestConfigChangeRestartsPods(t *testing.T) {
 	before := renderChart(t, "quorate", nil)["DaemonSet/quorate"]
 	for key, restarts := range map[string]bool{"lease": true, "vips": false} {
-		after := renderChart(t, "quorate",
-			func(v object) { v["config"].(object)[key] = "changed" })["DaemonSet/quorate"]
+		change := func(v object) { v["config"].(object)[key] = "changed" }
+		after := renderChart(t, "quorate", change)["DaemonSet/quorate"]
 		if (after != before) != restarts {
 			t.Errorf("a change of %s restarts the pods: %v, want %v", key, !restarts, restarts)
 		}
@@ -236,7 +238,7 @@ func TestArchives(t *testing.T) {
 		cmd.Env = append(os.Environ(), "CA_CERTIFICATES="+dir+"/quorate")
 		out, err := cmd.CombinedOutput()
 		if err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
+			t.Fatalf("%v failed: %v\n%s", args, err, out)
 		}
 		return string(out)
 	}
@@ -254,7 +256,7 @@ func TestArchives(t *testing.T) {
 		{"/a.tar", "config.json", `"architecture": "arm64"`},
 	} {
 		if text := run("tar", "-xOf", dir+tt.archive, tt.file); !strings.Contains(text, tt.want) {
-			t.Errorf("%s lacks %q:\n%s", tt.file, tt.want, text)
+			t.Errorf("%s in the release archive lacks %q:\n%s", tt.file, tt.want, text)
 		}
 	}
 }

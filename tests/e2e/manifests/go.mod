@@ -1,5 +1,6 @@
-// What checks the manifests under deploy/kubernetes needs Kubernetes' own types, which quorate does not.
-// With the same versions as in cmd/quorate-services they are compiled once for both.
+// This is a separate module because the tests of deploy/kubernetes need the Kubernetes API types,
+// and quorate does not. The versions match cmd/quorate-services, so that they are compiled only
+// once.
 module github.com/quorate/quorate/tests/e2e/manifests
 
 go 1.26.0

@@ -19,10 +19,10 @@ import (
 
 const manifests = "../../../deploy/kubernetes"
 
-func strictly(t *testing.T, text []byte, into any) {
+func decodeStrict(t *testing.T, text []byte, into any) {
 	t.Helper()
 	if err := yaml.UnmarshalStrict(text, into); err != nil {
-		t.Fatalf("%v in\n%s", err, text)
+		t.Fatalf("strict YAML decoding failed: %v\n%s", err, text)
 	}
 }
 
@@ -32,22 +32,23 @@ func TestControlPlane(t *testing.T) {
 		t.Fatal(err)
 	}
 	var pod core.Pod
-	strictly(t, text, &pod)
+	decodeStrict(t, text, &pod)
 	if pod.Kind != "Pod" || pod.Spec.ServiceAccountName != "" {
-		t.Errorf("a static pod cannot be a %s, or have a service account", pod.Kind)
+		t.Errorf("control-plane.yaml: kind %s, service account %q; want a static Pod without a service account",
+			pod.Kind, pod.Spec.ServiceAccountName)
 	}
 	for _, v := range pod.Spec.Volumes {
 		if v.HostPath == nil {
-			t.Errorf("volume %s needs the API server, which needs this pod", v.Name)
+			t.Errorf("volume %s is not a hostPath; other types need the API server, which depends on this pod", v.Name)
 		}
 	}
-	check(t, pod.Spec)
+	checkPodSpec(t, pod.Spec)
 }
 
 func TestNodes(t *testing.T) {
 	set := build(t, "nodes", "ConfigMap", "DaemonSet", "Namespace")
 	if n := len(set.Spec.Template.Spec.Containers); n != 1 {
-		t.Errorf("%d containers", n)
+		t.Errorf("the DaemonSet of nodes has %d containers, want 1", n)
 	}
 }
 
@@ -61,30 +62,34 @@ func TestServices(t *testing.T) {
 	spec := set.Spec.Template.Spec
 	i := slices.IndexFunc(spec.Containers, func(c core.Container) bool { return c.Name == "services" })
 	if i < 0 || len(spec.Containers) != 2 || spec.ServiceAccountName != "quorate-services" {
-		t.Fatalf("%d containers, account %s", len(spec.Containers), spec.ServiceAccountName)
+		t.Fatalf("DaemonSet: %d containers, \"services\" among them = %v, service account %q; want 2, true, quorate-services",
+			len(spec.Containers), i >= 0, spec.ServiceAccountName)
 	}
 	if c := spec.Containers[i]; c.Image != spec.Containers[1-i].Image || c.Image != spec.InitContainers[0].Image ||
 		!slices.Contains(c.Args, "--unclassed") {
-		t.Errorf("one image has all programs, and Services have no class: %+v", c)
+		t.Errorf("container services = %+v; want --unclassed, and the same image as the other containers", c)
 	}
 	if _, only := spec.NodeSelector["quorate/member"]; only {
-		t.Error("not every node joins")
+		t.Error("the DaemonSet has the node selector quorate/member, want it to run on every node")
 	}
 }
 
-// build returns the DaemonSet of a kustomization, which has to have these kinds.
-func build(t *testing.T, what string, want ...string) (set apps.DaemonSet) {
+// build builds a kustomization, checks that its objects have exactly the given kinds, and returns
+// its DaemonSet.
+func build(t *testing.T, name string, want ...string) (set apps.DaemonSet) {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(manifests)); err != nil {
 		t.Fatal(err)
 	}
 	built, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(filesys.MakeFsOnDisk(),
-		filepath.Join(dir, what))
+		filepath.Join(dir, name))
 	if err != nil {
 		t.Fatal(err)
 	}
-	kinds, named := []string{}, []string{"quorate-key", "quorate-members"} // a command makes the one, and quorate-services the other
+	kinds := []string{}
+	// A command creates quorate-key, and quorate-services creates quorate-members.
+	available := []string{"quorate-key", "quorate-members"}
 	for _, r := range built.Resources() {
 		text, err := r.AsYAML()
 		if err != nil {
@@ -93,66 +98,68 @@ func build(t *testing.T, what string, want ...string) (set apps.DaemonSet) {
 		kinds = append(kinds, r.GetKind())
 		switch r.GetKind() {
 		case "Namespace":
-			strictly(t, text, &core.Namespace{})
+			decodeStrict(t, text, &core.Namespace{})
 		case "ConfigMap":
-			strictly(t, text, &core.ConfigMap{})
-			named = append(named, r.GetName())
+			decodeStrict(t, text, &core.ConfigMap{})
+			available = append(available, r.GetName())
 		case "Role":
-			strictly(t, text, &rbac.Role{})
+			decodeStrict(t, text, &rbac.Role{})
 		case "RoleBinding":
-			strictly(t, text, &rbac.RoleBinding{})
+			decodeStrict(t, text, &rbac.RoleBinding{})
 		case "ClusterRole":
-			strictly(t, text, &rbac.ClusterRole{})
+			decodeStrict(t, text, &rbac.ClusterRole{})
 		case "ClusterRoleBinding":
-			strictly(t, text, &rbac.ClusterRoleBinding{})
+			decodeStrict(t, text, &rbac.ClusterRoleBinding{})
 		case "ValidatingAdmissionPolicy":
-			strictly(t, text, &admission.ValidatingAdmissionPolicy{})
+			decodeStrict(t, text, &admission.ValidatingAdmissionPolicy{})
 		case "ValidatingAdmissionPolicyBinding":
-			strictly(t, text, &admission.ValidatingAdmissionPolicyBinding{})
+			decodeStrict(t, text, &admission.ValidatingAdmissionPolicyBinding{})
 		case "DaemonSet":
-			strictly(t, text, &set)
+			decodeStrict(t, text, &set)
 		}
 	}
 	slices.Sort(kinds)
 	if !slices.Equal(kinds, want) {
-		t.Fatalf("built %v, want %v", kinds, want)
+		t.Fatalf("kustomization %s has the kinds %v, want %v", name, kinds, want)
 	}
 	for key, value := range set.Spec.Selector.MatchLabels {
 		if set.Spec.Template.Labels[key] != value {
-			t.Errorf("the set does not select its own pods by %s", key)
+			t.Errorf("pod label %s = %q, want %q as in the DaemonSet's selector",
+				key, set.Spec.Template.Labels[key], value)
 		}
 	}
 	for _, v := range set.Spec.Template.Spec.Volumes {
-		if v.ConfigMap != nil && !slices.Contains(named, v.ConfigMap.Name) ||
-			v.Secret != nil && !slices.Contains(named, v.Secret.SecretName) {
-			t.Errorf("volume %s is of something that is not made", v.Name)
+		if v.ConfigMap != nil && !slices.Contains(available, v.ConfigMap.Name) ||
+			v.Secret != nil && !slices.Contains(available, v.Secret.SecretName) {
+			t.Errorf("volume %s refers to a ConfigMap or Secret that is never created, want one of %q", v.Name, available)
 		}
 	}
-	check(t, set.Spec.Template.Spec)
+	checkPodSpec(t, set.Spec.Template.Spec)
 	return set
 }
 
-// check demands what the daemon cannot do without.
-func check(t *testing.T, spec core.PodSpec) {
+// checkPodSpec checks that a pod has everything that the daemon requires.
+func checkPodSpec(t *testing.T, spec core.PodSpec) {
 	t.Helper()
 	c := spec.Containers[slices.IndexFunc(spec.Containers, func(c core.Container) bool { return c.Name == "quorate" })]
 	if !spec.HostNetwork {
-		t.Error("the pod is not in the host's network")
+		t.Error("the pod has hostNetwork = false, want true")
 	}
 	if c.Resources.Limits != nil {
-		t.Error("a daemon that is throttled loses its lease")
+		t.Errorf("container quorate has the resource limits %v, want none: a throttled daemon loses its lease",
+			c.Resources.Limits)
 	}
 	for _, want := range []core.Capability{"NET_ADMIN", "NET_RAW", "SYS_ADMIN", "IPC_LOCK"} {
 		if !slices.Contains(c.SecurityContext.Capabilities.Add, want) {
-			t.Errorf("capability %s is missing", want)
+			t.Errorf("container quorate lacks the capability %s", want)
 		}
 	}
 	if o := c.SecurityContext.SELinuxOptions; o == nil || o.Type != "spc_t" {
-		t.Error("SELinux lets no ordinary container use BPF")
+		t.Errorf("container quorate has the SELinux options %+v, want type spc_t, which may use BPF", o)
 	}
 	for _, m := range c.VolumeMounts {
 		if !slices.ContainsFunc(spec.Volumes, func(v core.Volume) bool { return v.Name == m.Name }) {
-			t.Errorf("there is no volume %s", m.Name)
+			t.Errorf("container quorate mounts the volume %s, which the pod does not define", m.Name)
 		}
 	}
 }
