@@ -12,33 +12,33 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A host is one of a newcomer's.
+// A host is a fresh machine on which the tests follow the documentation.
 type host struct {
 	*lab.System
-	folder string // where commands are typed
+	dir string // the working directory of commands
 }
 
 // shrinkPackageDatabase reduces the host's private dpkg database to the package's one dependency.
 // Otherwise every run of dpkg takes seconds to read the file lists of the whole machine.
 const shrinkPackageDatabase = `cd /var/lib/dpkg && dpkg-query -s passwd >status.new && mv status.new status && : >triggers/File`
 
-func newHost(t *testing.T, l *lab.Lab, n int, folder string) *host {
+func newHost(t *testing.T, l *lab.Lab, n int, dir string) *host {
 	t.Helper()
 	h := must.Get(l.AddHost(fmt.Sprintf("n%d", n), n))(t)
 	s := must.Get(h.Boot(t.Context()))(t)
 	must.Get(s.Run(shrinkPackageDatabase))(t)
-	return &host{s, folder}
+	return &host{s, dir}
 }
 
-// run has a shell there run a line, and returns what it printed.
+// run runs a shell command line on the host, and returns its output.
 func (h *host) run(line string) (string, error) {
-	return h.enter("sh", "-c", "cd "+h.folder+" && "+line)
+	return h.enter("sh", "-c", "cd "+h.dir+" && "+line)
 }
 
-// typed runs a line on a terminal there, on which somebody types.
-func (h *host) typed(line, keys string) (string, error) {
-	return h.enter("sh", "-c", `cd "$0" && printf "$2" | script --quiet --return --command "$1" /dev/null`, h.folder,
-		line, keys)
+// runInteractive runs a shell command line on a terminal, and types keys into it.
+func (h *host) runInteractive(line, keys string) (string, error) {
+	return h.enter("sh", "-c", `cd "$0" && printf "$2" | script --quiet --return --command "$1" /dev/null`,
+		h.dir, line, keys)
 }
 
 func (h *host) enter(args ...string) (string, error) {
@@ -46,13 +46,13 @@ func (h *host) enter(args ...string) (string, error) {
 	return strings.ReplaceAll(string(out), "\r\n", "\n"), err
 }
 
-// until tries again until there is no error.
+// until calls try until it succeeds. On a timeout it fails the test and logs the last error.
 func until(t *testing.T, what string, try func() error) {
 	t.Helper()
 	var err error
 	defer func() {
 		if err != nil {
-			t.Log(err)
+			t.Logf("last error: %v", err)
 		}
 	}()
 	eventually.True(t, what, 0, func() bool { err = try(); return err == nil })

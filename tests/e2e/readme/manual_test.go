@@ -21,8 +21,11 @@ const (
 
 // Sets of owners.
 var (
-	onlyN1, onlyN2      = []string{"n1"}, []string{"n2"}
-	notN1, notN2, notN3 = []string{"n2", "n3"}, []string{"n1", "n3"}, []string{"n1", "n2"}
+	onlyN1 = []string{"n1"}
+	onlyN2 = []string{"n2"}
+	notN1  = []string{"n2", "n3"}
+	notN2  = []string{"n1", "n3"}
+	notN3  = []string{"n1", "n2"}
 )
 
 func hasGroups(n int) func(nodestatus.Status) bool {

@@ -56,7 +56,9 @@ func parsePage(file string) (page, error) {
 					c.comment = m[2]
 				}
 				if language != "" || !knownCommandPattern.MatchString(c.line) {
-					return p, fmt.Errorf("%s: %q is no command that is known here", file, c.line)
+					return p, fmt.Errorf("%s: unrecognised command %q: want one that matches knownCommandPattern, "+
+						"in a code block without a language",
+						file, c.line)
 				}
 				p.commands = append(p.commands, c)
 			}

@@ -16,9 +16,10 @@ type step struct {
 }
 
 var (
-	// fencePattern also matches code blocks that are indented inside a numbered list.
-	fencePattern  = regexp.MustCompile("(?ms)^( *)```(\\w*)\n(.*?)^ *```$")
-	promptPattern = regexp.MustCompile(`^(n\d|all)# (.+)$`)
+	// indentedBlockPattern is like codeBlockPattern, but also matches code blocks that are indented
+	// inside a numbered list.
+	indentedBlockPattern = regexp.MustCompile("(?ms)^( *)```(\\w*)\n(.*?)^ *```$")
+	promptPattern        = regexp.MustCompile(`^(n\d|all)# (.+)$`)
 	// filePattern matches the comment that names the file which a code block belongs in.
 	filePattern = regexp.MustCompile(`(?m)^# (/\S+) on all\b`)
 )
@@ -27,7 +28,7 @@ var (
 func findSection(page, title string) (string, error) {
 	_, text, found := strings.Cut(page, "\n## "+title+"\n")
 	if !found {
-		return "", fmt.Errorf("no section %q", title)
+		return "", fmt.Errorf("the page has no section %q", title)
 	}
 	text, _, _ = strings.Cut(text, "\n## ")
 	return text, nil
@@ -38,7 +39,7 @@ func findSection(page, title string) (string, error) {
 // comment in it names a file.
 func parseSteps(section string) ([]step, error) {
 	var steps []step
-	for _, block := range fencePattern.FindAllStringSubmatch(section, -1) {
+	for _, block := range indentedBlockPattern.FindAllStringSubmatch(section, -1) {
 		indent := block[1]
 		language := block[2]
 		text := regexp.MustCompile("(?m)^"+indent).ReplaceAllString(block[3], "")

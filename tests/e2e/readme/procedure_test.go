@@ -17,10 +17,10 @@ func TestParseSteps(t *testing.T) {
 		{host: "all", path: "/etc/f", content: "# /etc/f on all hosts\nk: v\n"},
 	}
 	if d := cmp.Diff(want, must.Get(parseSteps(section))(t), cmp.AllowUnexported(step{})); d != "" {
-		t.Errorf("(-want +got):\n%s", d)
+		t.Errorf("parseSteps() differs (-want +got):\n%s", d)
 	}
 	if _, err := parseSteps("```console\nquorate status\n```\n"); err == nil {
-		t.Error("a command without a host was accepted")
+		t.Error("parseSteps(console block without a host prompt) succeeded, want an error")
 	}
 }
 

@@ -62,7 +62,8 @@ func (s *site) checkBans(t *testing.T) {
 		for _, r := range s.probe.TraceBetween(b.from, lab.Now()).Replies {
 			if r.Host == node && r.Sent > b.from {
 				delete(s.bans, node) // report it only once
-				t.Fatalf("%s served the VIP %v after %s", node, r.Sent.Sub(b.from), b.reason)
+				t.Fatalf("%s served the VIP %v after %s, when it must no longer serve it",
+					node, r.Sent.Sub(b.from), b.reason)
 			}
 		}
 	}
@@ -72,7 +73,7 @@ func (s *site) checkBans(t *testing.T) {
 func (s *site) checkSafety(t *testing.T) {
 	t.Helper()
 	if both := lab.Overlaps([]lab.Trace{s.probe.Trace()}); len(both) > 0 {
-		t.Errorf("two hosts served the VIP at %v", both)
+		t.Errorf("two hosts served the VIP at once during %v, want at most one owner", both)
 	}
 	must.Do(t, s.probe.Err())
 	s.checkBans(t)
@@ -90,7 +91,7 @@ func (s *site) waitOwner(t *testing.T) (owner string) {
 		replies = replies[max(0, len(replies)-enough):]
 		hosts := lab.Owners(replies, from, now)
 		if len(replies) < enough || len(hosts) != 1 {
-			return fmt.Errorf("%d recent replies, from %v", len(replies), hosts)
+			return fmt.Errorf("got %d recent probe replies from %v, want %d from one host", len(replies), hosts, enough)
 		}
 		owner = hosts[0]
 		return nil
@@ -114,7 +115,7 @@ func (s *site) checkOwner(t *testing.T, after string, owners ...string) error {
 	st, _ := s.hosts[owner].status()
 	for _, v := range st.VIPs {
 		if v.Name == "web" && v.Owner == owner && !slices.Contains(failoverReasons, v.Reason) {
-			t.Fatalf("%v; its reason is %q, so there was no failover", err, v.Reason)
+			t.Fatalf("%v; the reason for its assignment is %q, so no failover explains this", err, v.Reason)
 		}
 	}
 	return err
@@ -127,7 +128,7 @@ func (s *site) makeOwner(t *testing.T, node string) {
 	until(t, node+" serves the VIP", func() error {
 		out, _ := s.hosts["n1"].run("quorate move web " + node) // fails if node is the owner already
 		if owner := s.waitOwner(t); owner != node {
-			return fmt.Errorf("%s serves it after the move: %s", owner, out)
+			return fmt.Errorf("%s serves the VIP after `quorate move web %s`, which printed: %s", owner, node, out)
 		}
 		return nil
 	})

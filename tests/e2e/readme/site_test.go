@@ -40,7 +40,7 @@ var allHosts = []string{"n1", "n2", "n3"}
 // hosts ever serve the VIP at once.
 func newSite(t *testing.T, n int) *site {
 	t.Helper()
-	l, dist := packed(t)
+	l, dist := startPackageTest(t)
 	s := &site{hosts: map[string]*host{}, bans: map[string]ban{}}
 	judge := must.Get(l.AddHost("judge", 102))(t)
 	s.probe = must.Get(judge.StartProbe(lab.VIP4.Addr(), lab.DefaultPeriod, 0))(t)
@@ -97,7 +97,8 @@ func readSection(t *testing.T, page, title string) string {
 // and the machine may be busy.
 func (s *site) follow(t *testing.T, page, title string, promises ...promise) {
 	t.Helper()
-	must.Do(t, s.followSection(t, page, title, patience{command: eventually.Slack, query: eventually.Slack}, promises))
+	limits := retryLimits{command: eventually.Slack, query: eventually.Slack}
+	must.Do(t, s.followSection(t, page, title, limits, promises))
 }
 
 // followRepeatable is like follow, for a section whose results depend on which node owns the VIP. A
@@ -106,9 +107,9 @@ func (s *site) follow(t *testing.T, page, title string, promises ...promise) {
 // failover explains fail the test at once.
 func (s *site) followRepeatable(t *testing.T, page, title string, reset func(), promises ...promise) {
 	t.Helper()
-	until(t, page+": "+title, func() error {
+	until(t, fmt.Sprintf("section %q of %s works as documented", title, page), func() error {
 		reset()
-		err := s.followSection(t, page, title, patience{query: 20 * time.Second}, promises)
+		err := s.followSection(t, page, title, retryLimits{query: 20 * time.Second}, promises)
 		if err != nil {
 			eventually.RecordRetry(t, "%v", err)
 		}
@@ -116,10 +117,10 @@ func (s *site) followRepeatable(t *testing.T, page, title string, reset func(), 
 	})
 }
 
-// patience is how long to retry a command that changes something, and one that only reads.
-type patience struct{ command, query time.Duration }
+// retryLimits says how long to retry a command that changes something, and one that only reads.
+type retryLimits struct{ command, query time.Duration }
 
-func (s *site) followSection(t *testing.T, page, title string, p patience, promises []promise) error {
+func (s *site) followSection(t *testing.T, page, title string, limits retryLimits, promises []promise) error {
 	t.Helper()
 	steps := must.Get(parseSteps(readSection(t, page, title)))(t)
 	if len(steps) == 0 {
@@ -131,7 +132,7 @@ func (s *site) followSection(t *testing.T, page, title string, p patience, promi
 			want = promises[0]
 			promises = promises[1:]
 		}
-		if err := s.perform(t, st, p, want); err != nil {
+		if err := s.perform(t, st, limits, want); err != nil {
 			return fmt.Errorf("%s, %s: %w", page, title, err)
 		}
 	}
@@ -144,11 +145,11 @@ func (s *site) followSection(t *testing.T, page, title string, p patience, promi
 // run runs a command that is not from the manual, and retries it until it succeeds.
 func (s *site) run(t *testing.T, host, command string) {
 	t.Helper()
-	must.Do(t, s.perform(t, step{host: host, command: command}, patience{eventually.Slack, eventually.Slack},
-		promise{}))
+	limits := retryLimits{eventually.Slack, eventually.Slack}
+	must.Do(t, s.perform(t, step{host: host, command: command}, limits, promise{}))
 }
 
-func (s *site) perform(t *testing.T, st step, p patience, want promise) error {
+func (s *site) perform(t *testing.T, st step, limits retryLimits, want promise) error {
 	t.Helper()
 	names := []string{st.host}
 	if st.host == "all" {
@@ -158,7 +159,7 @@ func (s *site) perform(t *testing.T, st step, p patience, want promise) error {
 	for _, name := range names {
 		if st.command == "" {
 			s.hosts[name].writeStepFile(t, st)
-		} else if err := s.runStep(t, s.hosts[name], st, p, want); err != nil {
+		} else if err := s.runStep(t, s.hosts[name], st, limits, want); err != nil {
 			return err
 		}
 	}
@@ -182,17 +183,17 @@ var (
 	alreadyDonePattern = regexp.MustCompile(`(?m)^no changes: the cluster already has|^quorate: .*node "n\d" was removed`)
 )
 
-func (s *site) runStep(t *testing.T, h *host, st step, p patience, want promise) error {
+func (s *site) runStep(t *testing.T, h *host, st step, limits retryLimits, want promise) error {
 	t.Helper()
 	isQuery := queryPattern.MatchString(st.command)
-	limit := p.command
+	limit := limits.command
 	if isQuery {
-		limit = p.query
+		limit = limits.query
 	}
 	for start, attempt := time.Now(), 1; ; attempt++ {
 		out, err := h.run(s.expand(st.command))
 		if overlapPattern.MatchString(out) {
-			t.Fatalf("%s# %s: two hosts held the VIP:\n%s", h.Name, st.command, out)
+			t.Fatalf("%s# %s: the output reports that two hosts held the VIP at once:\n%s", h.Name, st.command, out)
 		}
 		if st.command == "quorate recover" && exitStatus(err) == 1 {
 			err = nil // as documented for the preview
@@ -205,7 +206,7 @@ func (s *site) runStep(t *testing.T, h *host, st step, p patience, want promise)
 			return nil
 		}
 		if mayRetry := isQuery || err != nil; !mayRetry || time.Since(start) > limit {
-			return fmt.Errorf("%s# %s: exit status %d, output:\n%s\nthe page shows:\n%s",
+			return fmt.Errorf("%s# %s: exit status %d, output:\n%s\nwant exit status 0 and the manual's output, if any:\n%s",
 				h.Name, st.command, exitStatus(err), out, st.output)
 		}
 		if !isQuery && attempt == 1 {
@@ -226,7 +227,7 @@ func (s *site) expand(command string) string {
 }
 
 func (s *site) rememberTokens(command, out string) {
-	if m := invited.FindStringSubmatch(out); m != nil {
+	if m := joinTokenPattern.FindStringSubmatch(out); m != nil {
 		s.joinToken = m[1]
 	}
 	if command == "quorate witness --token" {
@@ -258,7 +259,7 @@ func (s *site) waitStatus(t *testing.T, what string, cond func(nodestatus.Status
 		st, out := s.hosts["n1"].status()
 		if st.Node == "" || !cond(st) {
 			time.Sleep(pollInterval)
-			return fmt.Errorf("status of n1: %s", out)
+			return fmt.Errorf("the status of n1 does not meet the condition: %s", out)
 		}
 		return nil
 	})
@@ -276,7 +277,7 @@ func (h *host) status() (st nodestatus.Status, text []byte) {
 // drained, and all its groups are served.
 func (s *site) waitHealthy(t *testing.T, voters int) {
 	t.Helper()
-	s.waitStatus(t, fmt.Sprintf("a healthy cluster of %d voters", voters), func(st nodestatus.Status) bool {
+	s.waitStatus(t, fmt.Sprintf("the cluster is healthy with %d voters", voters), func(st nodestatus.Status) bool {
 		unready := func(m nodestatus.MemberStatus) bool { return !m.Voter || !m.Alive || !m.Ready || m.Drained }
 		down := func(v nodestatus.VIPStatus) bool { return !v.Open }
 		return len(st.Members) == voters && !slices.ContainsFunc(st.Members, unready) &&
