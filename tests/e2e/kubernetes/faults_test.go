@@ -4,7 +4,7 @@ package kubernetes
 
 import (
 	"flag"
-	"fmt"
+
 	"net/netip"
 	"testing"
 	"time"
@@ -15,12 +15,12 @@ import (
 
 var (
 	programs = flag.String("kubernetes", "",
-		"the folder with kube-apiserver and kube-proxy; without one nothing is tested")
-	rounds = flag.Int("rounds", 3, "how often each fault is done")
+		"directory with kube-apiserver and kube-proxy; without it all tests are skipped")
+	rounds = flag.Int("rounds", 3, "how often to inject each fault")
 )
 
-// owner returns who holds an address.
-func (k *kube) owner(a netip.Addr) *lab.Node {
+// owner returns the running node that holds a VIP, or nil.
+func (k *kubeCluster) owner(a netip.Addr) *lab.Node {
 	for _, n := range k.Nodes {
 		if _, on, err := n.Host.LookupAddress(a); err == nil && on && n.Process().Running() {
 			return n
@@ -33,32 +33,32 @@ func (k *kube) owner(a netip.Addr) *lab.Node {
 // fault.
 func TestServices(t *testing.T) {
 	if *programs == "" {
-		t.Skip("it needs Kubernetes' own programs; make kubernetes-test builds them")
+		t.Skip("this test needs the Kubernetes programs; run make kubernetes-test")
 	}
-	k := start(t, *programs)
+	k := startKubeCluster(t, *programs)
 	begun := time.Now()
-	k.service("web", nil, "n1", "n2", "n3")
-	web := k.given("web")
+	k.createService("web", nil, "n1", "n2", "n3")
+	web := k.awaitVIP("web")
 	t.Logf("a new Service has %s in its status after %v", web, time.Since(begun))
 	user, err := k.Lab.AddHost("user", 111)
 	must.Do(t, err)
-	client := k.play(user, "client", web.String()+":80")
-	k.until("a pod answers", func() bool { return len(answers(t, client)) > 0 })
-	t.Logf("it answers after %v", time.Since(begun))
-	judge, err := k.Lab.AddHost("asker", 112)
+	client := k.startRole(user, "client", web.String()+":80")
+	k.until("a pod responds at the Service's VIP", func() bool { return len(clientReplies(t, client)) > 0 })
+	t.Logf("the Service responds after %v", time.Since(begun))
+	prober, err := k.Lab.AddHost("asker", 112)
 	must.Do(t, err)
-	probe, err := judge.StartProbe(web, lab.DefaultPeriod, 0)
+	probe, err := prober.StartProbe(web, lab.DefaultPeriod, 0)
 	must.Do(t, err)
-	k.faults(web, client, probe)
-	k.table(user, web)
-	if two := lab.Overlaps([]lab.Trace{probe.Trace()}); len(two) > 0 {
-		t.Errorf("two owners for %v", fmt.Sprint(two))
+	k.injectFaults(web, client, probe)
+	k.runScenarios(user, web)
+	if overlaps := lab.Overlaps([]lab.Trace{probe.Trace()}); len(overlaps) > 0 {
+		t.Errorf("two hosts served the VIP %s at once during %v, want at most one owner", web, overlaps)
 	}
 }
 
-// faults does each fault to the owner of an address, and demands that another node takes over. How
-// long that may take depends on the machine.
-func (k *kube) faults(a netip.Addr, client *lab.Process, probe *lab.Probe) {
+// injectFaults injects each fault into the owner of a VIP, and checks that another node takes over.
+// The time that this takes depends on the machine.
+func (k *kubeCluster) injectFaults(a netip.Addr, client *lab.Process, probe *lab.Probe) {
 	k.t.Helper()
 	for _, f := range []struct {
 		name     string
@@ -67,13 +67,13 @@ func (k *kube) faults(a netip.Addr, client *lab.Process, probe *lab.Probe) {
 		{"killed", func(n *lab.Node) error { return n.Process().Kill() }, (*lab.Node).Start},
 		{"frozen", func(n *lab.Node) error { return n.Process().Freeze() },
 			func(n *lab.Node) error { return n.Process().Thaw() }},
-		{"cut off", func(n *lab.Node) error { return n.Host.Isolate() },
+		{"isolated", func(n *lab.Node) error { return n.Host.Isolate() },
 			func(n *lab.Node) error { return n.Host.ClearLoss() }},
 		{"stopped", func(n *lab.Node) error { return n.Process().Stop(10 * time.Second) }, (*lab.Node).Start},
 	} {
 		for range *rounds {
 			must.Do(k.t, k.WaitHealthy(k.t.Context(), time.Minute))
-			k.until("somebody holds it", func() bool { return k.owner(a) != nil })
+			k.until("a node holds the VIP", func() bool { return k.owner(a) != nil })
 			owner := k.owner(a)
 			time.Sleep(time.Second)
 			from := lab.Now()
@@ -81,12 +81,12 @@ func (k *kube) faults(a netip.Addr, client *lab.Process, probe *lab.Probe) {
 			time.Sleep(3 * time.Second)
 			to := lab.Now()
 			must.Do(k.t, f.undo(owner))
-			time.Sleep(time.Second) // for answers of requests that are under way
-			gap := lab.Outage(answers(k.t, client), from, to).Length()
-			k.t.Logf("%s %s: %v without an answer by HTTP, %v by ARP",
+			time.Sleep(time.Second) // lets requests in flight complete
+			gap := lab.Outage(clientReplies(k.t, client), from, to).Length()
+			k.t.Logf("%s %s: outage of %v for HTTP and %v for ARP",
 				owner.Name, f.name, gap, lab.Outage(probe.TraceBetween(from, to).Replies, from, to).Length())
 			if gap > 2*time.Second {
-				k.t.Errorf("nobody took over from %s, which was %s", owner.Name, f.name)
+				k.t.Errorf("HTTP outage after the owner %s was %s = %v, want a failover within 2s", owner.Name, f.name, gap)
 			}
 		}
 	}

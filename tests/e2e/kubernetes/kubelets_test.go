@@ -70,7 +70,8 @@ func startPodLab(t *testing.T, releases ...string) *podLab {
 	}
 	l := lab.NewForTest(t)
 	p := &podLab{t: t, lab: l, dir: l.Dir(), path: "PATH=" + *programs + ":" + *runtimePath + ":" + os.Getenv("PATH")}
-	p.api, p.client = must.Get(l.AddHost("api", 110))(t), must.Get(l.AddHost("client", 111))(t)
+	p.api = must.Get(l.AddHost("api", 110))(t)
+	p.client = must.Get(l.AddHost("client", 111))(t)
 	p.buildImages(releases)
 	for i := 1; i <= 4; i++ {
 		name := fmt.Sprint("n", i)
@@ -96,7 +97,7 @@ func startPodLab(t *testing.T, releases ...string) *podLab {
 func (p *podLab) local(args ...string) {
 	p.t.Helper()
 	if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
-		p.t.Fatalf("%v: %v\n%s", args, err, out)
+		p.t.Fatalf("%v failed: %v\n%s", args, err, out)
 	}
 }
 
@@ -215,7 +216,7 @@ func (p *podLab) powerOff(nodes ...*kubeNode) {
 		// The cgroups can be removed, innermost first, once all their processes have exited.
 		for end := time.Now().Add(time.Minute); removeCgroup(n.cgroup) != nil; time.Sleep(100 * time.Millisecond) {
 			if time.Now().After(end) {
-				p.t.Fatalf("processes of %s are still running in %s", n.name, n.cgroup)
+				p.t.Fatalf("a minute after %s was powered off, its cgroup %s still has processes", n.name, n.cgroup)
 			}
 		}
 	}

@@ -15,26 +15,27 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// role, in its environment, makes this program a pod or a client in a lab's host.
-const role = "QUORATE_KUBERNETES_ROLE"
+// roleEnv is the environment variable that makes the test binary act as a pod or a client on a lab
+// host.
+const roleEnv = "QUORATE_KUBERNETES_ROLE"
 
 var buildDir string
 
 func TestMain(m *testing.M) {
-	switch what, name, _ := strings.Cut(os.Getenv(role), " "); what {
+	switch kind, name, _ := strings.Cut(os.Getenv(roleEnv), " "); kind {
 	case "pod":
 		fmt.Println(http.ListenAndServe(":8080",
 			http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, name) })))
 		os.Exit(1)
 	case "client":
-		connect(name)
+		runClient(name)
 	}
 	os.Exit(lab.RunTests(m, 1, &buildDir))
 }
 
-// connect asks an address on a new connection every 10 ms, and prints when and by whom it was
-// answered.
-func connect(address string) {
+// runClient sends an HTTP request on a new connection every 10 ms, and prints the time of each
+// response and the node that sent it.
+func runClient(address string) {
 	for range time.Tick(10 * time.Millisecond) {
 		go func() {
 			c, err := net.DialTimeout("tcp", address, 250*time.Millisecond)
@@ -51,22 +52,24 @@ func connect(address string) {
 	}
 }
 
-func (k *kube) play(h *lab.Host, what, name string) *lab.Process {
+// startRole runs the test binary on a host as a "pod" or a "client". name is the pod's node, or the
+// address to which the client connects.
+func (k *kubeCluster) startRole(h *lab.Host, kind, name string) *lab.Process {
 	k.t.Helper()
 	self, err := os.Executable()
 	must.Do(k.t, err)
 	p, err := h.Start(lab.Command{
-		Name: what,
+		Name: kind,
 		Args: []string{self},
-		Env:  []string{role + "=" + what + " " + name},
+		Env:  []string{roleEnv + "=" + kind + " " + name},
 		Nice: -5,
 	})
 	must.Do(k.t, err)
 	return p
 }
 
-// answers reads what a client has printed so far.
-func answers(t *testing.T, p *lab.Process) (out []lab.Reply) {
+// clientReplies returns the responses that a client has printed so far.
+func clientReplies(t *testing.T, p *lab.Process) (out []lab.Reply) {
 	t.Helper()
 	f, err := os.Open(p.Log)
 	must.Do(t, err)
