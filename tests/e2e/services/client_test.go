@@ -16,23 +16,22 @@ import (
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
-// A client asks a service of the address again and again, and notes what it gets.
+// A client sends requests to a service periodically, and records the results.
 type client struct {
 	mu      sync.Mutex
 	replies []reply
 }
 
-// A reply is what became of one question.
+// A reply is the result of one request.
 type reply struct {
-	asked, at lab.Instant
-	who       string // that served it
-	err       error
+	sent, at lab.Instant
+	server   string // the server that responded
+	err      error
 }
 
-// ask has a host ask a service every so often until the test ends. One question waits for the one
-// before. What ask opens is in the host's network, if it does so itself and not in another
-// goroutine.
-func ask(t *testing.T, h *lab.Host, every time.Duration, ask func() (who string, err error)) *client {
+// startClient calls request periodically until the test ends, one call at a time. Sockets that
+// request opens on its own goroutine are in the network namespace of h.
+func startClient(t *testing.T, h *lab.Host, interval time.Duration, request func() (server string, err error)) *client {
 	t.Helper()
 	c := &client{}
 	entered := make(chan error)
@@ -40,7 +39,7 @@ func ask(t *testing.T, h *lab.Host, every time.Duration, ask func() (who string,
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		runtime.LockOSThread() // and never unlocked: the thread is of no use to others
+		runtime.LockOSThread() // never unlocked, so that the thread exits with the goroutine
 		fd, err := unix.Open("/run/netns/"+h.Namespace(), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 		if err == nil {
 			err = unix.Setns(fd, unix.CLONE_NEWNET)
@@ -48,8 +47,8 @@ func ask(t *testing.T, h *lab.Host, every time.Duration, ask func() (who string,
 		}
 		entered <- err
 		for err == nil {
-			r := reply{asked: lab.Now()}
-			r.who, r.err = ask()
+			r := reply{sent: lab.Now()}
+			r.server, r.err = request()
 			r.at = lab.Now()
 			c.mu.Lock()
 			c.replies = append(c.replies, r)
@@ -57,7 +56,7 @@ func ask(t *testing.T, h *lab.Host, every time.Duration, ask func() (who string,
 			select {
 			case <-done:
 				return
-			case <-time.After(every - r.at.Sub(r.asked)):
+			case <-time.After(interval - r.at.Sub(r.sent)):
 			}
 		}
 	}()
@@ -66,52 +65,53 @@ func ask(t *testing.T, h *lab.Host, every time.Duration, ask func() (who string,
 	return c
 }
 
-// A notice is what a client noticed in a while.
-type notice struct {
-	asked, failed int
-	outage        time.Duration // longest time from one good reply to the next
-	who           []string      // who served, in order
-	errors        []string      // each kind once
+// clientStats summarizes a client's requests over a period.
+type clientStats struct {
+	requests, failed int
+	outage           time.Duration // the longest time between two successful replies
+	servers          []string      // the servers that responded, in order
+	errors           []string      // without duplicates
 }
 
-func (n notice) String() string {
-	return fmt.Sprintf("%d of %d failed, longest %v without; served by %s; %s",
-		n.failed, n.asked, n.outage.Round(time.Millisecond),
-		strings.Join(n.who, " → "), strings.Join(n.errors, "; "))
+func (s clientStats) String() string {
+	return fmt.Sprintf("%d of %d requests failed, longest outage %v; served by %s; errors: %s",
+		s.failed, s.requests, s.outage.Round(time.Millisecond),
+		strings.Join(s.servers, " → "), strings.Join(s.errors, "; "))
 }
 
-// since is what the client noticed from an instant on.
-func (c *client) since(from lab.Instant) (n notice) {
+// since summarizes the requests that were sent at or after from.
+func (c *client) since(from lab.Instant) (stats clientStats) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	good := from
+	lastSuccess := from
 	for _, r := range c.replies {
-		if r.asked < from {
+		if r.sent < from {
 			continue
 		}
-		n.asked++
+		stats.requests++
 		if r.err != nil {
-			n.failed++
-			if text := r.err.Error(); !slices.Contains(n.errors, text) {
-				n.errors = append(n.errors, text)
+			stats.failed++
+			if text := r.err.Error(); !slices.Contains(stats.errors, text) {
+				stats.errors = append(stats.errors, text)
 			}
 			continue
 		}
-		n.outage = max(n.outage, r.at.Sub(good))
-		good = r.at
-		if len(n.who) == 0 || n.who[len(n.who)-1] != r.who {
-			n.who = append(n.who, r.who)
+		stats.outage = max(stats.outage, r.at.Sub(lastSuccess))
+		lastSuccess = r.at
+		if len(stats.servers) == 0 || stats.servers[len(stats.servers)-1] != r.server {
+			stats.servers = append(stats.servers, r.server)
 		}
 	}
-	n.outage = max(n.outage, lab.Now().Sub(good))
-	return n
+	stats.outage = max(stats.outage, lab.Now().Sub(lastSuccess))
+	return stats
 }
 
-// servedBy waits until a host alone has served a client for so many questions in a row.
-func (c *client) servedBy(t *testing.T, name string) {
+// awaitServer waits until the named host, or any host if name is empty, has served several requests
+// in a row.
+func (c *client) awaitServer(t *testing.T, name string) {
 	t.Helper()
 	from := lab.Now()
-	until(t, cmp.Or(name, "anybody")+" serves", func() bool { return c.isServedBy(name, from) })
+	until(t, cmp.Or(name, "any host")+" serves the client", func() bool { return c.isServedBy(name, from) })
 }
 
 // isServedBy reports whether the last requests were all sent after from, and were answered by the
@@ -122,7 +122,7 @@ func (c *client) isServedBy(name string, from lab.Instant) bool {
 	defer c.mu.Unlock()
 	last := c.replies[max(0, len(c.replies)-enough):]
 	return len(last) == enough && !slices.ContainsFunc(last, func(r reply) bool {
-		return r.err != nil || r.asked < from || name != "" && r.who != name
+		return r.err != nil || r.sent < from || name != "" && r.server != name
 	})
 }
 
@@ -131,29 +131,29 @@ func (c *client) isServedBy(name string, from lab.Instant) bool {
 func (c *client) servedByOwner(t *testing.T, s *site) (owner *host) {
 	t.Helper()
 	from := lab.Now()
-	until(t, "the owner of the VIP serves", func() bool {
-		owner = s.answers(t)
+	until(t, "the owner of the VIP serves the client", func() bool {
+		owner = s.awaitOwner(t)
 		return c.isServedBy(owner.Name, from)
 	})
 	return owner
 }
 
-// step does something to the services, waits until the client is served again, and returns what it
-// noticed.
-func (c *client) step(t *testing.T, what string, do func()) notice {
+// step calls do, waits until the client is served again, and returns the statistics for that
+// period.
+func (c *client) step(t *testing.T, what string, do func()) clientStats {
 	t.Helper()
 	from := lab.Now()
 	do()
-	c.servedBy(t, "")
-	n := c.since(from)
-	t.Logf("%s: %v", what, n)
-	return n
+	c.awaitServer(t, "")
+	stats := c.since(from)
+	t.Logf("%s: %v", what, stats)
+	return stats
 }
 
-func (n notice) nothingFailed(t *testing.T) {
+func (s clientStats) checkNoFailures(t *testing.T) {
 	t.Helper()
-	if n.failed > 0 {
-		t.Errorf("the client noticed it")
+	if s.failed > 0 {
+		t.Errorf("%v; want no failed requests", s)
 	}
 }
 
@@ -163,17 +163,17 @@ func (n notice) nothingFailed(t *testing.T) {
 func (c *client) failOwner(t *testing.T, s *site, what string, inject func(owner *host)) *host {
 	t.Helper()
 	owner := c.servedByOwner(t, s)
-	c.movesFrom(t, s, what, owner, func() { inject(owner) })
+	c.awaitFailover(t, s, what, owner, func() { inject(owner) })
 	return owner
 }
 
-// movesFrom calls inject, and waits until a host other than owner serves the client.
-func (c *client) movesFrom(t *testing.T, s *site, what string, owner *host, inject func()) {
+// awaitFailover calls inject, and waits until a host other than owner serves the client.
+func (c *client) awaitFailover(t *testing.T, s *site, what string, owner *host, inject func()) {
 	t.Helper()
 	from := lab.Now()
 	inject()
-	until(t, what+": another host serves", func() bool {
-		next := s.answers(t)
+	until(t, what+": another host serves the client", func() bool {
+		next := s.awaitOwner(t)
 		return next != owner && c.isServedBy(next.Name, from)
 	})
 	t.Logf("%s: %v", what, c.since(from))

@@ -49,7 +49,8 @@ var exampleSetups = map[string]exampleSetup{
 	}},
 	"witness.yaml": {[]int{1, 2, 9}, func(t *testing.T, h *host) {
 		if h.Name != "n9" { // the file is that of the witness
-			h.run(t, fmt.Sprintf(`sed -i -e '/^role:/d' -e 's/^node: w1/node: %s/' -e 's/^address: 10.0.0.9/address: %s/' /etc/quorate/quorate.yaml`,
+			h.run(t, fmt.Sprintf(`sed -i -e '/^role:/d' -e 's/^node: w1/node: %s/' `+
+				`-e 's/^address: 10.0.0.9/address: %s/' /etc/quorate/quorate.yaml`,
 				h.Name, h.IPv4))
 		}
 	}},
@@ -75,13 +76,14 @@ func TestEveryExampleIsListed(t *testing.T) {
 		name := filepath.Base(path)
 		if _, ok := exampleSetups[name]; !ok && notInExampleSetups[name] == "" &&
 			isConfig.Match(must.Get(os.ReadFile(path))(t)) {
-			t.Errorf("add %s to exampleSetups", name)
+			t.Errorf("example %s is not tested: add it to exampleSetups or notInExampleSetups", name)
 		}
 	}
 }
 
-// TestExamplesAreHealthy installs each example, and requires that it says OK and fires no alert.
-// Without -examples it runs only postgresql.yaml, whose health check fails on a healthy replica.
+// TestExamplesAreHealthy installs each example, and checks that its status is OK and no alert
+// fires. Without -examples it runs only postgresql.yaml, whose health check fails on a healthy
+// replica.
 func TestExamplesAreHealthy(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -98,7 +100,7 @@ func TestExamplesAreHealthy(t *testing.T) {
 				}
 			}
 			s.startQuorate(t)
-			s.whole(t)
+			s.awaitAllNodes(t)
 			time.Sleep(slowestWarning)
 			s.wantHealthy(t, deliberateWarnings[name]...)
 		})
@@ -125,10 +127,10 @@ func TestExamplesAreHealthyWithBGP(t *testing.T) {
 		Args: []string{"bird", "-f", "-c", conf, "-s", conf + ".ctl", "-P", conf + ".pid"},
 	}))(t)
 	for _, h := range s.hosts {
-		h.put(t, "/etc/quorate/quorate.yaml", h.own(read("fabric.yaml"))+"http: "+metricsAddress+"\n")
+		h.writeFile(t, "/etc/quorate/quorate.yaml", h.localize(read("fabric.yaml"))+"http: "+metricsAddress+"\n")
 	}
 	s.startQuorate(t)
-	s.whole(t)
+	s.awaitAllNodes(t)
 	time.Sleep(slowestWarning)
 	s.wantHealthy(t)
 }

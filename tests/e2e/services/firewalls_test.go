@@ -21,8 +21,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// outside is a server beyond the firewalls.
-const outside = "192.0.2.9:7"
+// wanServer is the address of a server on the far side of the firewalls.
+const wanServer = "192.0.2.9:7"
 
 func ip(t *testing.T, line string) {
 	t.Helper()
@@ -31,27 +31,28 @@ func ip(t *testing.T, line string) {
 	}
 }
 
-// addOutside makes the network that the firewalls lead to, with a server that repeats each line.
-func (s *site) addOutside(t *testing.T) {
+// addWAN creates the network on the far side of the firewalls, with a server that replies to each
+// line with the client's address.
+func (s *site) addWAN(t *testing.T) {
 	t.Helper()
 	wan := must.Get(s.AddHost("wan", 9))(t)
 	s.wan = wan
-	there := "-n " + wan.Namespace()
-	ip(t, there+" link set eth0 down")
-	ip(t, there+" link add lan type bridge stp_state 0 forward_delay 0")
-	ip(t, there+" addr add 192.0.2.9/24 dev lan")
-	ip(t, there+" link set lan up")
+	inWAN := "-n " + wan.Namespace()
+	ip(t, inWAN+" link set eth0 down")
+	ip(t, inWAN+" link add lan type bridge stp_state 0 forward_delay 0")
+	ip(t, inWAN+" addr add 192.0.2.9/24 dev lan")
+	ip(t, inWAN+" link set lan up")
 	for _, h := range s.hosts[:2] {
-		here := "-n " + h.Namespace()
+		inHost := "-n " + h.Namespace()
 		ip(t, "link add "+h.Name+" netns "+wan.Namespace()+" type veth peer name eth1 netns "+h.Namespace())
-		ip(t, there+" link set "+h.Name+" master lan up")
-		ip(t, here+" addr add 192.0.2."+strings.TrimPrefix(h.Name, "n")+"/24 dev eth1")
-		ip(t, here+" link set eth1 up")
+		ip(t, inWAN+" link set "+h.Name+" master lan up")
+		ip(t, inHost+" addr add 192.0.2."+strings.TrimPrefix(h.Name, "n")+"/24 dev eth1")
+		ip(t, inHost+" link set eth1 up")
 	}
 	ip(t, "-n "+s.client.Namespace()+" route add default via "+vip.String())
 	var l net.Listener
 	must.Do(t, wan.Do(func() (err error) {
-		l, err = net.Listen("tcp", outside)
+		l, err = net.Listen("tcp", wanServer)
 		return err
 	}))
 	t.Cleanup(func() { _ = l.Close() })
@@ -73,34 +74,34 @@ func (s *site) addOutside(t *testing.T) {
 	}()
 }
 
-// connect has each host begin a connection from the same port, and returns clients that go on
-// speaking in it. The firewall gives one of two such connections another port.
+// connect opens a connection from the same source port on each host, and returns clients that keep
+// using it. The firewall's NAT must assign a different port to one of two such connections.
 func (s *site) connect(t *testing.T, port uint16, hosts ...*lab.Host) (clients []*client) {
 	t.Helper()
 	for _, h := range hosts {
 		d := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(h.IPv4, port)), Timeout: eventually.Slack}
 		var conn net.Conn
 		must.Do(t, h.Do(func() (err error) {
-			conn, err = d.Dial("tcp", outside)
+			conn, err = d.Dial("tcp", wanServer)
 			return err
 		}))
 		lines := bufio.NewReader(conn)
-		c := ask(t, h, 20*time.Millisecond, func() (string, error) { // as whom the server knows the connection
+		// Each reply is the source address that the server sees.
+		c := startClient(t, h, 20*time.Millisecond, func() (string, error) {
 			if _, err := fmt.Fprintln(conn, "?"); err != nil {
 				return "", err
 			}
 			line, err := lines.ReadString('\n')
 			return strings.TrimSpace(line), err
 		})
-		t.Cleanup(func() { _ = conn.Close() }) // which ends the question that waits for an answer
-		c.servedBy(t, "")
+		t.Cleanup(func() { _ = conn.Close() }) // unblocks a pending request
+		c.awaitServer(t, "")
 		clients = append(clients, c)
 	}
 	return clients
 }
 
-// A gateway is the site with firewalls on the first two hosts, and connections that go through
-// them.
+// A gateway is a site with firewalls on the first two hosts, and connections through them.
 type gateway struct {
 	*site
 	clients []*client
@@ -110,10 +111,10 @@ func newGateway(t *testing.T) *gateway {
 	t.Helper()
 	s := newSite(t, "firewalls.yaml", "conntrackd", "nft")
 	s.useLongLease(t)
-	s.addOutside(t)
+	s.addWAN(t)
 	for _, h := range s.hosts[:2] {
-		h.example(t, "firewalls-conntrackd.conf")
-		h.example(t, "firewalls.nft")
+		h.installExample(t, "firewalls-conntrackd.conf")
+		h.installExample(t, "firewalls.nft")
 		h.run(t, "sysctl -qw net.ipv4.ip_forward=1 && nft -f /etc/nftables.conf")
 		h.start(t, "conntrackd", "conntrackd")
 		h.runUntilOK(t, "conntrackd -s") // the hooks fail until it listens
@@ -121,10 +122,10 @@ func newGateway(t *testing.T) *gateway {
 	s.startQuorate(t)
 	second := must.Get(s.AddHost("second", 105))(t)
 	ip(t, "-n "+second.Namespace()+" route add default via "+vip.String())
-	s.answers(t)
+	s.awaitOwner(t)
 	g := &gateway{s, s.connect(t, 40000, s.client, second)}
 	until(t, "conntrackd has replicated the connections to the standby", func() bool {
-		cache, _ := g.other(g.answers(t)).Run("conntrackd -e")
+		cache, _ := g.other(g.awaitOwner(t)).Run("conntrackd -e")
 		return len(replicatedPattern.FindAllString(cache, -1)) == len(g.clients)
 	})
 	return g
@@ -139,14 +140,14 @@ func (g *gateway) other(h *host) *host { return g.hosts[1-slices.Index(g.hosts, 
 // move moves the group to the other firewall, and waits until the connections continue.
 func (g *gateway) move(t *testing.T, what string) {
 	t.Helper()
-	g.whole(t)
-	owner := g.answers(t)
+	g.awaitAllNodes(t)
+	owner := g.awaitOwner(t)
 	next := g.other(owner)
 	from := lab.Now()
 	owner.runWithRetries(t, fmt.Sprintf("quorate move gateway %s 2>&1 | grep -e '→ %[1]s' -e 'is on %[1]s already'",
 		next.Name))
-	if g.answers(t) != next {
-		t.Errorf("%s still answers after the move to %s", owner.Name, next.Name)
+	if g.awaitOwner(t) != next {
+		t.Errorf("%s serves the VIP after the move, want %s", owner.Name, next.Name)
 	}
 	g.waitForClients(t, what, from)
 }
@@ -156,41 +157,42 @@ func (g *gateway) move(t *testing.T, what string) {
 func (g *gateway) fail(t *testing.T, what string, inject func(owner *host)) *host {
 	t.Helper()
 	time.Sleep(time.Second) // lets conntrackd resynchronize after the previous step
-	owner := g.answers(t)
+	owner := g.awaitOwner(t)
 	from := lab.Now()
 	inject(owner)
-	until(t, what+": the other firewall answers", func() bool { return g.answers(t) != owner })
+	until(t, what+": the other firewall serves the VIP", func() bool { return g.awaitOwner(t) != owner })
 	g.waitForClients(t, what, from)
 	return owner
 }
 
-// waitForClients waits until all connections work, and logs what each has noticed since from.
+// waitForClients waits until all connections work, and logs each client's statistics since from.
 func (g *gateway) waitForClients(t *testing.T, what string, from lab.Instant) {
 	t.Helper()
 	for _, c := range g.clients {
-		c.servedBy(t, "")
+		c.awaitServer(t, "")
 		t.Logf("%s: %v", what, c.since(from))
 	}
 }
 
-// stay injects a fault that must neither move the group nor break a connection, and then undoes it.
-func (g *gateway) stay(t *testing.T, what string, do, undo func(*testing.T)) {
+// checkUnaffected injects a fault that must neither move the group nor break a connection, and then
+// undoes it.
+func (g *gateway) checkUnaffected(t *testing.T, what string, do, undo func(*testing.T)) {
 	t.Helper()
-	g.whole(t)
-	owner := g.answers(t)
+	g.awaitAllNodes(t)
+	owner := g.awaitOwner(t)
 	from := lab.Now()
 	do(t)
 	time.Sleep(lab.LongLease + 2*time.Second) // an owner that cannot renew its lease would lose it
 	for _, c := range g.clients {
 		n := c.since(from)
 		t.Logf("%s: %v", what, n)
-		n.nothingFailed(t)
+		n.checkNoFailures(t)
 	}
-	if now := g.answers(t); now != owner {
-		t.Errorf("%s: %s has taken over", what, now.Name)
+	if now := g.awaitOwner(t); now != owner {
+		t.Errorf("%s: the VIP moved to %s, want it to stay on %s", what, now.Name, owner.Name)
 	}
 	undo(t)
-	g.whole(t)
+	g.awaitAllNodes(t)
 }
 
 func TestFirewalls(t *testing.T) {
@@ -202,37 +204,38 @@ func TestFirewalls(t *testing.T) {
 	stop := func(h *host) { h.signal(t, "quorate", "TERM") }
 	stopped := g.fail(t, "quorate is stopped", stop)
 	stopped.startQuorate(t)
-	g.whole(t)
+	g.awaitAllNodes(t)
 	g.wantHealthy(t)
-	cut := g.fail(t, "the firewall is cut off", func(h *host) { must.Do(t, h.Isolate()) })
-	must.Do(t, cut.ClearLoss())
+	isolated := g.fail(t, "the firewall is isolated", func(h *host) { must.Do(t, h.Isolate()) })
+	must.Do(t, isolated.ClearLoss())
 	cable := "-n " + g.wan.Namespace() + " link set "
-	pulled := g.fail(t, "the outer cable is out", func(h *host) { ip(t, cable+h.Name+" down") })
+	pulled := g.fail(t, "the WAN link is down", func(h *host) { ip(t, cable+h.Name+" down") })
 	ip(t, cable+pulled.Name+" up")
 
 	n1 := g.hosts[0]
 	n2 := g.hosts[1]
 	n3 := g.hosts[2]
-	g.stay(t, "the firewalls do not hear each other",
+	g.checkUnaffected(t, "the firewalls cannot reach each other",
 		func(t *testing.T) { must.Do(t, errors.Join(g.Block(n1.Host, n2.Host), g.Block(n2.Host, n1.Host))) },
 		func(t *testing.T) { must.Do(t, errors.Join(g.Unblock(n1.Host, n2.Host), g.Unblock(n2.Host, n1.Host))) })
-	g.stay(t, "the third voter is dead", func(t *testing.T) { n3.signal(t, "quorate", "KILL") }, n3.startQuorate)
+	g.checkUnaffected(t, "the third voter is killed", func(t *testing.T) { n3.signal(t, "quorate", "KILL") },
+		n3.startQuorate)
 
 	// Without conntrackd, the next owner knows no connections once its own table is flushed. The old
 	// owner still knows them, so it is stopped and cannot take the group back.
-	owner := g.answers(t)
+	owner := g.awaitOwner(t)
 	from := lab.Now()
 	next := g.other(owner)
 	next.signal(t, "conntrackd", "KILL")
 	must.Do(t, next.Do(func() error { return netlink.ConntrackTableFlush(netlink.ConntrackTable) }))
 	stop(owner)
-	until(t, "the other firewall answers", func() bool { return g.answers(t) == next })
+	until(t, "the other firewall serves the VIP", func() bool { return g.awaitOwner(t) == next })
 	moved := lab.Now()
 	time.Sleep(time.Second)
 	for _, c := range g.clients {
 		t.Logf("the next owner has no conntrackd: %v", c.since(from))
-		if c.since(moved).asked > 0 {
-			t.Error("a connection continues although the firewall cannot know it, so the earlier steps prove nothing")
+		if c.since(moved).requests > 0 {
+			t.Error("a connection survived a failover without conntrackd; want it to stall, or the earlier steps prove nothing")
 		}
 	}
 	g.connect(t, 40001, g.client)

@@ -17,7 +17,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// get asks for a page on a connection of its own, and returns the header that says who served it.
+// get requests a page on a new connection, and returns the body, which names the proxy that served
+// it.
 func get(address string) (string, error) {
 	return getWithin(address, 300*time.Millisecond, 2*time.Second)
 }
@@ -39,14 +40,15 @@ func getWithin(address string, connectTimeout, responseTimeout time.Duration) (s
 	}
 	defer func() { _ = r.Body.Close() }()
 	if r.StatusCode != http.StatusOK {
-		return "", fmt.Errorf("%s", r.Status)
+		return "", fmt.Errorf("HTTP status %s", r.Status)
 	}
-	who, err := io.ReadAll(r.Body)
-	return string(who), err
+	body, err := io.ReadAll(r.Body)
+	return string(body), err
 }
 
-// serveWeb has the two web servers of haproxy.cfg say who asked them. end stops both.
-func (s *site) serveWeb(t *testing.T) (end func()) {
+// serveWeb starts the two backends of haproxy.cfg, which respond with the name of the host that
+// connected. stop stops both.
+func (s *site) serveWeb(t *testing.T) (stop func()) {
 	t.Helper()
 	var servers []*http.Server
 	for i := range 2 {
@@ -63,16 +65,16 @@ func (s *site) serveWeb(t *testing.T) (end func()) {
 				_, _ = fmt.Fprintf(w, "n%s", strings.TrimPrefix(from, "10.0.0."))
 			}),
 		}
-		go func() { _ = server.Serve(l) }() // until it is closed
+		go func() { _ = server.Serve(l) }() // returns when the server is closed
 		servers = append(servers, server)
 	}
-	end = func() {
+	stop = func() {
 		for _, s := range servers {
 			_ = s.Close()
 		}
 	}
-	t.Cleanup(end)
-	return end
+	t.Cleanup(stop)
+	return stop
 }
 
 const startHAProxy = "haproxy -Ws -f /etc/haproxy/haproxy.cfg"
@@ -81,7 +83,7 @@ const startHAProxy = "haproxy -Ws -f /etc/haproxy/haproxy.cfg"
 func (s *site) startHAProxy(t *testing.T) {
 	t.Helper()
 	for _, h := range s.hosts {
-		h.example(t, "haproxy.cfg")
+		h.installExample(t, "haproxy.cfg")
 		h.start(t, "haproxy", startHAProxy)
 	}
 }
@@ -90,44 +92,45 @@ func TestHAProxy(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	s := newSite(t, "haproxy.yaml", "haproxy")
-	endWeb := s.serveWeb(t)
+	stopWeb := s.serveWeb(t)
 	s.startHAProxy(t)
 	s.startQuorate(t)
-	c := ask(t, s.client, 20*time.Millisecond, func() (string, error) { return get("10.0.0.200:80") })
+	c := startClient(t, s.client, 20*time.Millisecond, func() (string, error) { return get("10.0.0.200:80") })
 
-	dead := c.failOwner(t, s, "HAProxy is dead", func(h *host) { h.signal(t, "haproxy", "KILL") })
+	dead := c.failOwner(t, s, "HAProxy is killed", func(h *host) { h.signal(t, "haproxy", "KILL") })
 	dead.start(t, "haproxy", startHAProxy)
 	frozen := c.failOwner(t, s, "HAProxy is frozen", func(h *host) { h.signal(t, "haproxy", "STOP") })
 	frozen.signal(t, "haproxy", "CONT")
-	isolated := c.failOwner(t, s, "the host is cut off", func(h *host) { must.Do(t, h.Isolate()) })
+	isolated := c.failOwner(t, s, "the host is isolated", func(h *host) { must.Do(t, h.Isolate()) })
 	must.Do(t, isolated.ClearLoss())
-	s.whole(t)
-	dead = c.failOwner(t, s, "quorate is dead", func(h *host) { h.signal(t, "quorate", "KILL") })
+	s.awaitAllNodes(t)
+	dead = c.failOwner(t, s, "quorate is killed", func(h *host) { h.signal(t, "quorate", "KILL") })
 	dead.startQuorate(t)
-	s.whole(t)
+	s.awaitAllNodes(t)
 	s.wantHealthy(t)
-	s.listenAtAddress(t, c)
+	s.failOverBoundToVIP(t, c)
 
 	from := lab.Now()
-	endWeb()
-	until(t, "HAProxy says that no server is left", func() bool {
+	stopWeb()
+	until(t, "HAProxy responds with 503 after its backends have stopped", func() bool {
 		return strings.Contains(fmt.Sprint(c.since(lab.Now().Add(-time.Second))), "503")
 	})
-	for _, h := range s.hosts { // the address may have moved to the last of them
-		until(t, "the check fails on "+h.Name, func() bool {
-			out, _ := h.Run("quorate status --json") // whose exit code says that something is wrong
+	for _, h := range s.hosts { // the VIP may move until the health check fails on all hosts
+		until(t, "the health check fails on "+h.Name, func() bool {
+			out, _ := h.Run("quorate status --json") // exits with an error because of the failing check
 			return strings.Contains(out, `"failing": true`)
 		})
 	}
 	s.wantAlert(t, "QuorateProblem")
 	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) {
-		last := s.answers(t)
+		last := s.awaitOwner(t)
 		time.Sleep(time.Second)
-		if now := s.answers(t); now != last {
-			retry("without servers the address moves on, from %s to %s", last.Name, now.Name)
+		if now := s.awaitOwner(t); now != last {
+			retry("the VIP moved from %s to %s although the health check fails on all hosts, want no move",
+				last.Name, now.Name)
 		}
 	})
-	t.Logf("no server is left: %v", c.since(from))
+	t.Logf("all backends are down: %v", c.since(from))
 }
 
 // TestHAProxyReload reloads the owner's HAProxy several times. No request may fail, and the VIP must
@@ -142,7 +145,7 @@ func TestHAProxyReload(t *testing.T) {
 	s.startQuorate(t)
 	s.wantHealthy(t)
 	// This client waits out a stall, so a request fails only if it is refused, reset or never served.
-	c := ask(t, s.client, 20*time.Millisecond, func() (string, error) {
+	c := startClient(t, s.client, 20*time.Millisecond, func() (string, error) {
 		return getWithin("10.0.0.200:80", time.Minute, time.Minute)
 	})
 	owner := c.servedByOwner(t, s)
@@ -152,24 +155,26 @@ func TestHAProxyReload(t *testing.T) {
 			owner.signal(t, "haproxy", "USR2")
 			owner.runUntilOK(t, "! kill -0 "+worker)
 		})
-		if n.failed > 0 || !slices.Equal(n.who, []string{owner.Name}) {
+		if n.failed > 0 || !slices.Equal(n.servers, []string{owner.Name}) {
 			t.Errorf("during a reload: %v; want every request to be served by %s", n, owner.Name)
 		}
 	}
-	if now := s.answers(t); now != owner {
+	if now := s.awaitOwner(t); now != owner {
 		t.Errorf("the VIP is on %s after the reloads, want it to stay on %s", now.Name, owner.Name)
 	}
 }
 
-// listenAtAddress makes HAProxy bind to the VIP, as the comment in haproxy.cfg suggests.
-func (s *site) listenAtAddress(t *testing.T, c *client) {
+// failOverBoundToVIP makes HAProxy bind to the VIP, as the comment in haproxy.cfg suggests, and
+// checks that failover still works.
+func (s *site) failOverBoundToVIP(t *testing.T, c *client) {
 	t.Helper()
 	for _, h := range s.hosts {
 		h.signal(t, "haproxy", "TERM")
-		h.run(t, `cd /etc/haproxy && sed -i -e 's/^    bind :80$//' -e 's/^    #   bind/    bind/' haproxy.cfg && grep -q '^    bind 10.*transparent' haproxy.cfg`)
+		h.run(t, `cd /etc/haproxy && sed -i -e 's/^    bind :80$//' -e 's/^    #   bind/    bind/' haproxy.cfg`+
+			` && grep -q '^    bind 10.*transparent' haproxy.cfg`)
 		h.start(t, "haproxy", startHAProxy)
 	}
-	dead := c.failOwner(t, s, "HAProxy is dead, and was bound to the VIP", func(h *host) {
+	dead := c.failOwner(t, s, "HAProxy is killed while bound to the VIP", func(h *host) {
 		h.signal(t, "haproxy", "KILL")
 	})
 	dead.start(t, "haproxy", startHAProxy)

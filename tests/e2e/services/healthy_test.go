@@ -38,7 +38,7 @@ func (s *site) wantHealthy(t *testing.T, warnings ...string) {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("a healthy installation reports a problem: %v", err)
+			t.Fatalf("timed out waiting for a healthy status without alerts: %v", err)
 		}
 	}
 }
@@ -61,7 +61,8 @@ func (s *site) checkVerdicts(warnings []string) error {
 		}
 		if err != nil || status.Verdict != verdict || !slices.Equal(ids, warnings) {
 			text, _ := h.Run("quorate status 2>&1")
-			return fmt.Errorf("%s has the findings %q, want %q:\n%s", h.Name, ids, warnings, text)
+			return fmt.Errorf("%s has the verdict %q and the findings %q, want %q and %q:\n%s",
+				h.Name, status.Verdict, ids, verdict, warnings, text)
 		}
 	}
 	return nil
@@ -100,7 +101,7 @@ func (s *site) checkAlerts(t *testing.T) error {
 	file := filepath.Join(t.TempDir(), "alerts.yaml")
 	must.Do(t, os.WriteFile(file, []byte(test.String()), 0o600))
 	if out, err := exec.Command("promtool", "test", "rules", file).CombinedOutput(); err != nil {
-		return fmt.Errorf("promtool: %w: %s", err, out)
+		return fmt.Errorf("promtool test rules, expecting no alerts: %w: %s", err, out)
 	}
 	return nil
 }

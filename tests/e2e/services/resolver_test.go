@@ -14,8 +14,8 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// resolve asks a resolver for its own name, as its clients ask: a socket that is connected to the
-// address hears only what comes from it.
+// resolve queries a resolver for its own name. Like a real client it uses a connected socket, which
+// accepts replies only from address.
 func resolve(address string) (string, error) {
 	conn, err := net.Dial("udp", address)
 	if err != nil {
@@ -38,9 +38,9 @@ func resolve(address string) (string, error) {
 	}
 	b = make([]byte, 512)
 	n, err := conn.Read(b)
-	var slow net.Error
-	if errors.As(err, &slow) && slow.Timeout() {
-		return "", errors.New("no answer")
+	var netErr net.Error
+	if errors.As(err, &netErr) && netErr.Timeout() {
+		return "", errors.New("DNS query timed out")
 	}
 	if err != nil {
 		return "", err
@@ -50,7 +50,7 @@ func resolve(address string) (string, error) {
 		return "", err
 	}
 	if len(answer.Answers) != 1 {
-		return "", fmt.Errorf("answered with %v", answer.RCode)
+		return "", fmt.Errorf("DNS response has %d answers (%v), want 1", len(answer.Answers), answer.RCode)
 	}
 	return answer.Answers[0].Body.(*dnsmessage.TXTResource).TXT[0], nil
 }
@@ -60,39 +60,43 @@ func TestResolver(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "three-nodes.yaml", "unbound", "dig")
 	s.startQuorate(t)
-	s.answers(t)
+	s.awaitOwner(t)
 	const start = "unbound -d -p"
 	for _, h := range s.hosts {
-		h.example(t, "resolver-unbound.conf")
-		h.run(t, "rm /etc/unbound/unbound.conf.d/root-auto-trust-anchor-file.conf") // the lab has no root to trust
+		h.installExample(t, "resolver-unbound.conf")
+		h.run(t, "rm /etc/unbound/unbound.conf.d/root-auto-trust-anchor-file.conf") // the lab cannot reach the DNS root
 		h.start(t, "unbound", start)
 	}
 	s.apply(t, "resolver.yaml")
-	c := ask(t, s.client, 20*time.Millisecond, func() (string, error) { return resolve("10.0.0.200:53") })
+	c := startClient(t, s.client, 20*time.Millisecond, func() (string, error) { return resolve("10.0.0.200:53") })
 	owner := c.servedByOwner(t, s)
 
-	c.step(t, "unbound is reloaded", func() { owner.signal(t, "unbound", "HUP"); time.Sleep(time.Second) })
-	dead := c.failOwner(t, s, "unbound is dead", func(h *host) { h.signal(t, "unbound", "KILL") })
+	c.step(t, "unbound is reloaded", func() {
+		owner.signal(t, "unbound", "HUP")
+		time.Sleep(time.Second)
+	})
+	dead := c.failOwner(t, s, "unbound is killed", func(h *host) { h.signal(t, "unbound", "KILL") })
 	dead.start(t, "unbound", start)
 	frozen := c.failOwner(t, s, "unbound is frozen", func(h *host) { h.signal(t, "unbound", "STOP") })
 	frozen.signal(t, "unbound", "CONT")
-	isolated := c.failOwner(t, s, "the host is cut off", func(h *host) { must.Do(t, h.Isolate()) })
+	isolated := c.failOwner(t, s, "the host is isolated", func(h *host) { must.Do(t, h.Isolate()) })
 	must.Do(t, isolated.ClearLoss())
 	s.wantHealthy(t)
 
 	// The comment in the file warns that clients discard the replies if unbound listens on 0.0.0.0.
 	for _, h := range s.hosts {
 		h.signal(t, "unbound", "TERM")
-		h.run(t, `sed -i -e 's/interface: 10.0.0.200/interface: 0.0.0.0/' -e '/interface: 127/d' /etc/unbound/unbound.conf.d/resolver-unbound.conf`)
+		h.run(t, `sed -i -e 's/interface: 10.0.0.200/interface: 0.0.0.0/' -e '/interface: 127/d' `+
+			`/etc/unbound/unbound.conf.d/resolver-unbound.conf`)
 		h.start(t, "unbound", start)
 	}
 	for _, h := range s.hosts {
 		h.runUntilOK(t, "dig +time=1 +tries=1 @127.0.0.1 localhost")
 	}
-	s.answers(t)
+	s.awaitOwner(t)
 	from := lab.Now()
-	until(t, "the client has sent several queries", func() bool { return c.since(from).asked >= 3 })
-	if n := c.since(from); n.failed < n.asked {
+	until(t, "the client has sent several queries", func() bool { return c.since(from).requests >= 3 })
+	if n := c.since(from); n.failed < n.requests {
 		t.Errorf("with interface: 0.0.0.0: %v; want all queries to fail", n)
 	}
 }

@@ -20,10 +20,10 @@ import (
 
 const examples = "../../../deploy/examples/"
 
-// vip is the address in all examples.
+// vip is the VIP of all examples.
 var vip = netip.MustParseAddr("10.0.0.200")
 
-// buildDir takes the program under test for the whole test run.
+// buildDir holds the program under test for the whole test run.
 var buildDir string
 
 var build = sync.OnceValues(func() (string, error) { return testbin.Build(buildDir) })
@@ -32,20 +32,20 @@ func TestMain(m *testing.M) {
 	os.Exit(lab.RunTests(m, 2, &buildDir))
 }
 
-// A site is the hosts n1, n2 and n3 of an example, and a client.
+// A site consists of the hosts that run an example, and a client.
 type site struct {
 	*lab.Lab
 	hosts  []*host
 	client *lab.Host
-	wan    *lab.Host // where the firewalls lead to
+	wan    *lab.Host // the host on the far side of the firewalls
 	probe  *lab.Probe
 }
 
-// A host is one of the site, with the services that run there.
+// A host is a machine of a site that runs quorate and other services.
 type host struct{ *lab.System }
 
-// newSite installs quorate with an example's configuration on three hosts, and starts nothing.
-// However the test ends, nobody may have seen two owners of the address.
+// newSite installs quorate with an example's configuration on three hosts, and starts nothing. The
+// test fails if two hosts ever serve the VIP at once.
 func newSite(t *testing.T, config string, programs ...string) *site {
 	t.Helper()
 	return newSiteOf(t, threeHosts, config, programs...)
@@ -70,7 +70,7 @@ func newSiteOf(t *testing.T, hosts []int, config string, programs ...string) *si
 		n := &host{system}
 		s.hosts = append(s.hosts, n)
 		n.configure(t, config)
-		n.put(t, "/etc/quorate/cluster.key", string(key))
+		n.writeFile(t, "/etc/quorate/cluster.key", string(key))
 		n.run(t, "chmod 600 /etc/quorate/cluster.key; mkdir -p /var/lib/quorate /run/quorate; cp "+binary+
 			" /usr/bin/quorate")
 	}
@@ -80,11 +80,11 @@ func newSiteOf(t *testing.T, hosts []int, config string, programs ...string) *si
 	return s
 }
 
-// configure gives the host an example as its configuration.
+// configure installs an example as the host's configuration file.
 func (h *host) configure(t *testing.T, config string) {
 	t.Helper()
 	text := must.Get(os.ReadFile(examples + config))(t)
-	h.put(t, "/etc/quorate/quorate.yaml", h.own(string(text))+"http: "+metricsAddress+"\n")
+	h.writeFile(t, "/etc/quorate/quorate.yaml", h.localize(string(text))+"http: "+metricsAddress+"\n")
 }
 
 // useLongLease configures all hosts with a lease that a stall does not outlast, so that only the
@@ -105,23 +105,25 @@ func (s *site) apply(t *testing.T, config string) {
 	s.hosts[0].runWithRetries(t, "quorate apply /etc/quorate/quorate.yaml") // can fail during an election
 }
 
-// own is a file of n1 as the comments in it say that it is to be on this host.
-func (h *host) own(text string) string {
+// localize adapts an example written for n1 to this host, as the example's comments describe.
+func (h *host) localize(text string) string {
 	for _, key := range []string{"node: ", "name: "} {
 		text = strings.NewReplacer(key+"n1\n", key+h.Name+"\n", key+"n1 ", key+h.Name+" ").Replace(text)
 	}
 	for _, key := range []string{"address: ", "IPv4_interface ", "URLS=http://"} {
 		text = strings.ReplaceAll(text, key+"10.0.0.1", key+h.IPv4.String())
 	}
-	return strings.ReplaceAll(text, "# role: witness ",
-		map[bool]string{true: "role: witness ", false: "# role: witness "}[h.Name == "n3"])
+	if h.Name == "n3" {
+		text = strings.ReplaceAll(text, "# role: witness ", "role: witness ")
+	}
+	return text
 }
 
 func (s *site) close(t *testing.T) {
 	t.Helper()
 	if s.probe != nil {
 		if both := lab.Overlaps([]lab.Trace{s.probe.Trace()}); len(both) > 0 {
-			t.Errorf("two hosts answered for %s at %v", vip, both)
+			t.Errorf("two hosts served the VIP %s at once during %v, want at most one owner", vip, both)
 		}
 		must.Do(t, s.probe.Err())
 	}
@@ -133,8 +135,8 @@ func (s *site) close(t *testing.T) {
 	}
 }
 
-// put writes a file on the host.
-func (h *host) put(t *testing.T, path, text string) {
+// writeFile writes a file on the host.
+func (h *host) writeFile(t *testing.T, path, text string) {
 	t.Helper()
 	cmd := h.Command("sh", "-c", `mkdir -p "$(dirname "$0")" && cat >"$0"`, path)
 	cmd.Stdin = strings.NewReader(text)
@@ -143,15 +145,15 @@ func (h *host) put(t *testing.T, path, text string) {
 	}
 }
 
-// example puts a file of deploy/examples where its first line says that it belongs.
-func (h *host) example(t *testing.T, name string) {
+// installExample installs a file from deploy/examples at the path that its first line names.
+func (h *host) installExample(t *testing.T, name string) {
 	t.Helper()
 	b := must.Get(os.ReadFile(examples + name))(t)
 	path, _, ok := strings.Cut(strings.TrimPrefix(string(b), "# "), " on ")
 	if !ok || !filepath.IsAbs(path) {
-		t.Fatalf("%s does not begin with where it belongs: %q", name, path)
+		t.Fatalf("example %s starts with %q, want a comment of the form \"# /PATH on HOSTS\"", name, path)
 	}
-	h.put(t, path, h.own(string(b)))
+	h.writeFile(t, path, h.localize(string(b)))
 }
 
 func (h *host) run(t *testing.T, line string) string {
@@ -165,10 +167,10 @@ func (h *host) runUntilOK(t *testing.T, line string) {
 	var err error
 	defer func() {
 		if err != nil {
-			t.Log(err)
+			t.Logf("last error: %v", err)
 		}
 	}()
-	until(t, h.Name+"# "+line, func() bool { _, err = h.Run(line); return err == nil })
+	until(t, "`"+line+"` succeeds on "+h.Name, func() bool { _, err = h.Run(line); return err == nil })
 }
 
 // runWithRetries is like runUntilOK for a command that should succeed at once, and records a retry if
@@ -198,7 +200,7 @@ func (h *host) start(t *testing.T, name, line string) {
 	if _, perr := strconv.Atoi(strings.TrimSpace(string(pid))); err != nil || perr != nil {
 		t.Fatalf("start %s on %s: %v: %s", name, h.Name, err, pid)
 	}
-	h.put(t, pidFile, string(pid))
+	h.writeFile(t, pidFile, string(pid))
 }
 
 // signal sends a signal to all processes of a service.
@@ -207,7 +209,7 @@ func (h *host) signal(t *testing.T, name, signal string) {
 	h.run(t, fmt.Sprintf("kill -%s -$(cat /run/%s.main)", signal, name))
 }
 
-// startQuorate starts it on all hosts.
+// startQuorate starts the daemon on all hosts.
 func (s *site) startQuorate(t *testing.T) {
 	t.Helper()
 	for _, h := range s.hosts {
@@ -220,10 +222,10 @@ func (h *host) startQuorate(t *testing.T) {
 	h.start(t, "quorate", fmt.Sprintf("nice -n %d quorate run", lab.PackagedNice))
 }
 
-// whole waits until every node hears every other.
-func (s *site) whole(t *testing.T) {
+// awaitAllNodes waits until `quorate status` succeeds on all hosts.
+func (s *site) awaitAllNodes(t *testing.T) {
 	t.Helper()
-	until(t, "all nodes are there", func() bool {
+	until(t, "`quorate status` succeeds on all hosts", func() bool {
 		for _, h := range s.hosts {
 			if _, err := h.Run("quorate status"); err != nil {
 				return false
@@ -233,18 +235,18 @@ func (s *site) whole(t *testing.T) {
 	})
 }
 
-// answers waits until somebody has answered alone for a second, and returns who it is.
-func (s *site) answers(t *testing.T) *host {
+// awaitOwner waits until exactly one host has served the VIP for a second, and returns that host.
+func (s *site) awaitOwner(t *testing.T) *host {
 	t.Helper()
 	var name string
-	until(t, "one host answers for the address", func() bool {
+	until(t, "exactly one host serves the VIP", func() bool {
 		now := lab.Now()
-		answers := s.probe.TraceBetween(now.Add(-time.Second), now).Replies
-		who := lab.Owners(answers, now.Add(-time.Second), now)
-		if len(who) != 1 || lab.Outage(answers, now.Add(-time.Second), now).Length() > 500*time.Millisecond {
+		replies := s.probe.TraceBetween(now.Add(-time.Second), now).Replies
+		owners := lab.Owners(replies, now.Add(-time.Second), now)
+		if len(owners) != 1 || lab.Outage(replies, now.Add(-time.Second), now).Length() > 500*time.Millisecond {
 			return false
 		}
-		name = who[0]
+		name = owners[0]
 		return true
 	})
 	for _, h := range s.hosts {
@@ -252,11 +254,11 @@ func (s *site) answers(t *testing.T) *host {
 			return h
 		}
 	}
-	t.Fatalf("%s answers for the address, and is no node", name)
+	t.Fatalf("%s serves the VIP, want one of the cluster's nodes", name)
 	return nil
 }
 
-// until polls for something that real programs do.
+// until waits until ok returns true, with a timeout that suits real services.
 func until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	eventually.True(t, what, time.Minute, ok)
