@@ -15,13 +15,13 @@ import (
 )
 
 var failoversFor = flag.Duration("failovers", 15*time.Second,
-	"how long the failovers inside a cluster beside an outside Backup go on")
+	"how long to repeat failovers within a cluster next to an outside Backup router")
 
 // TestFailoversBesideKeepalived runs keepalived as Backup next to a cluster whose group fails over
 // repeatedly. It then stops the whole cluster and brings it back.
 func TestFailoversBesideKeepalived(t *testing.T) {
 	tier.Long(t)
-	t.Parallel() // it waits most of the time
+	t.Parallel() // it mostly waits for timers
 	testFailovers(t, func(t *testing.T, h *lab.Host) peer { return startKeepalived(t, h, nil) })
 }
 
@@ -32,22 +32,22 @@ func TestFailoversBesideFRR(t *testing.T) {
 	testFailovers(t, func(t *testing.T, h *lab.Host) peer { return startFRR(t, h) })
 }
 
-// What goes on beside the outside router.
+// Settings of the failover tests.
 const (
-	besideInterval = time.Second
-	besidePriority = 100
-	besideLease    = 250 * time.Millisecond
-	faultFor       = 1500 * time.Millisecond
+	failoverInterval = time.Second
+	outsidePriority  = 100
+	failoverLease    = 250 * time.Millisecond
+	faultDuration    = 1500 * time.Millisecond
 )
 
-// A beside is a cluster with one group in both families, and a Backup outside.
-type beside struct {
+// A failoverTest has a cluster with one dual-stack group, and an outside Backup router.
+type failoverTest struct {
 	t       *testing.T
 	retry   eventually.RetryFunc
 	cluster *lab.Cluster
 	router  *lab.Host
 	watch   *lab.VRRPWatch
-	worst   time.Duration // the longest moment with two answering hosts
+	worst   time.Duration // the longest time for which two hosts served a VIP at once
 }
 
 func testFailovers(t *testing.T, start func(*testing.T, *lab.Host) peer) {
@@ -59,55 +59,56 @@ func failOver(t *testing.T, retry eventually.RetryFunc, start func(*testing.T, *
 	t.Helper()
 	l := lab.NewForTest(t)
 	binary := must.Get(build())(t)
-	b := &beside{t: t, retry: retry, router: addHost(t, l, "outside", 104)}
-	b.watch = must.Get(b.router.StartVRRPWatch(lab.VIP4.Addr(), lab.VIP6.Addr()))(t)
-	outside := start(t, b.router)
-	b.cluster = must.Get(lab.StartCluster(t.Context(), l, lab.ClusterOptions{
+	ft := &failoverTest{t: t, retry: retry, router: addHost(t, l, "outside", 104)}
+	ft.watch = must.Get(ft.router.StartVRRPWatch(lab.VIP4.Addr(), lab.VIP6.Addr()))(t)
+	outside := start(t, ft.router)
+	ft.cluster = must.Get(lab.StartCluster(t.Context(), l, lab.ClusterOptions{
 		Binary:         binary,
 		Nice:           lab.PackagedNice,
 		IPv6:           true,
-		AdvertInterval: besideInterval,
-		Lease:          besideLease,
+		AdvertInterval: failoverInterval,
+		Lease:          failoverLease,
 		StablePeriod:   500 * time.Millisecond,
 	}))(t)
-	var sayings []saying
+	var configs []peerConfig
 	for _, v := range []netip.Prefix{lab.VIP4, lab.VIP6} {
 		addrs := []netip.Prefix{v}
-		sayings = append(sayings, saying{
-			virtual:  virtual{vrid: lab.VRID, version: 3, addresses: addrs, interval: besideInterval},
-			priority: besidePriority, interval: besideInterval, list: addrs,
+		configs = append(configs, peerConfig{
+			virtual:  virtualRouter{vrid: lab.VRID, version: 3, addresses: addrs, interval: failoverInterval},
+			priority: outsidePriority, interval: failoverInterval, vips: addrs,
 		})
 	}
-	must.Do(t, outside.say(sayings))
+	must.Do(t, outside.configure(configs))
 	began := lab.Now()
-	pause(longestDown) // had it heard nobody, it would act by now
-	b.failovers(began)
-	b.wholeClusterAway("stopped", b.stopAll)
-	b.wholeClusterAway("killed", b.killAll)
-	t.Logf("the longest moment with two answering hosts: %v, the interval is %v", b.worst, besideInterval)
-	for _, n := range b.cluster.Nodes {
-		noPanic(t, n.Process())
+	pause(maxDownTimer) // a Backup that received no adverts would take over within this time
+	ft.failovers(began)
+	ft.loseCluster("stopped", ft.stopAll)
+	ft.loseCluster("killed", ft.killAll)
+	t.Logf("longest overlap %v, with an advert interval of %v", ft.worst, failoverInterval)
+	for _, n := range ft.cluster.Nodes {
+		checkNoPanic(t, n.Process())
 	}
 }
 
-// failovers lets the group fail over inside the cluster, which nobody outside may act on.
-func (b *beside) failovers(began lab.Instant) {
-	b.t.Helper()
+// failovers makes the group fail over within the cluster. The outside router must stay Backup.
+func (ft *failoverTest) failovers(began lab.Instant) {
+	ft.t.Helper()
 	count := 0
 	for end := lab.Now().Add(*failoversFor); lab.Now() < end; {
 		for _, name := range []string{"kill", "move", "freeze", "stop"} {
 			f, ok := lab.FaultByName(name)
 			if !ok {
-				b.t.Fatalf("the lab knows no fault %q", name)
+				ft.t.Fatalf("the lab has no fault named %q", name)
 			}
-			row := must.Get(b.cluster.RunFault(b.t.Context(), f.WithDuration(faultFor)))(b.t)
-			if b.watch.WasActive(began, lab.Now()) {
-				b.retry("the outside router left Backup during %s at %s: outage %v, IPv6 %v; its adverts: %+v",
-					row.Fault, row.Node, row.Verdict.Outage, row.Verdict.Outage6, b.watch.Adverts(began, lab.Now()))
+			row := must.Get(ft.cluster.RunFault(ft.t.Context(), f.WithDuration(faultDuration)))(ft.t)
+			if ft.watch.WasActive(began, lab.Now()) {
+				ft.retry("the outside router left Backup during %s at %s: outage %v, IPv6 %v; its adverts: %+v",
+					row.Fault, row.Node, row.Verdict.Outage, row.Verdict.Outage6, ft.watch.Adverts(began, lab.Now()))
 				return
 			}
 			if row.Verdict.TwoOwners != 0 {
-				b.t.Errorf("%s: %v with two owners inside the cluster, want none", row.Fault, row.Verdict.TwoOwners)
+				ft.t.Errorf("fault %s: two nodes of the cluster served the VIP at once for %v, want 0",
+					row.Fault, row.Verdict.TwoOwners)
 			}
 			count++
 			if lab.Now() > end {
@@ -115,75 +116,78 @@ func (b *beside) failovers(began lab.Instant) {
 			}
 		}
 	}
-	must.Do(b.t, b.watch.Err())
-	b.t.Logf("%d failovers inside the cluster in %v, and the outside router stayed Backup",
+	must.Do(ft.t, ft.watch.Err())
+	ft.t.Logf("%d failovers inside the cluster in %v, and the outside router stayed Backup",
 		count, lab.Now().Sub(began).Round(time.Second))
 }
 
-// wholeClusterAway takes all nodes away. The outside router takes over in its time, and
-// gives the group back when they are there again.
-func (b *beside) wholeClusterAway(how string, away func() error) {
-	b.t.Helper()
+// loseCluster stops or kills all nodes. The outside router must take over when its timer expires,
+// and give the VIPs back when the nodes return.
+func (ft *failoverTest) loseCluster(how string, stop func() error) {
+	ft.t.Helper()
 	from := lab.Now()
-	must.Do(b.t, away())
-	last := b.lastAdvert(from)
-	// A Backup that was told waits for its skew time, and one that was not for its down timer, from
-	// the last advert on.
-	limit := downTimer(virtual{version: 3, interval: besideInterval}, besidePriority)
+	must.Do(ft.t, stop())
+	last := ft.lastAdvert(from)
+	// After an advert with priority 0 a Backup waits only for its skew time. Otherwise it waits for
+	// its down timer.
+	limit := downTimer(virtualRouter{version: 3, interval: failoverInterval}, outsidePriority)
 	if last.Priority == 0 {
-		limit -= 3 * besideInterval
+		limit -= 3 * failoverInterval
 	}
-	until(b.t, "the outside router answers in both families", limit, func() bool {
-		return b.firstAnswer(b.cluster.Probes4[0], from) > 0 && b.firstAnswer(b.cluster.Probes6[0], from) > 0
+	until(ft.t, "the outside router serves the IPv4 and IPv6 VIPs", limit, func() bool {
+		return ft.firstOutsideReply(ft.cluster.Probes4[0], from) > 0 &&
+			ft.firstOutsideReply(ft.cluster.Probes6[0], from) > 0
 	})
-	b.t.Logf("the whole cluster %s: the last advert has priority %d; the outside router answered %v later (IPv6: %v), its timer is %v",
-		how, last.Priority, b.firstAnswer(b.cluster.Probes4[0], from).Sub(last.At),
-		b.firstAnswer(b.cluster.Probes6[0], from).Sub(last.At), limit)
-	pause(besideInterval)
+	ft.t.Logf("cluster %s: last advert with priority %d; the outside router served %v later (IPv6: %v), timer %v",
+		how, last.Priority, ft.firstOutsideReply(ft.cluster.Probes4[0], from).Sub(last.At),
+		ft.firstOutsideReply(ft.cluster.Probes6[0], from).Sub(last.At), limit)
+	pause(failoverInterval)
 	back := lab.Now()
-	for _, n := range b.cluster.Nodes {
-		must.Do(b.t, n.Start())
+	for _, n := range ft.cluster.Nodes {
+		must.Do(ft.t, n.Start())
 	}
-	if err := b.cluster.WaitHealthy(b.t.Context(), startLimit); err != nil {
-		b.t.Fatalf("the cluster is back, and the outside router does not give the group back: %v", err)
+	if err := ft.cluster.WaitHealthy(ft.t.Context(), startLimit); err != nil {
+		ft.t.Fatalf("the restarted cluster did not take the VIPs back from the outside router: %v", err)
 	}
-	two := longestSpan(b.overlaps(from, lab.Now()))
-	b.t.Logf("the whole cluster back: healthy after %v; two hosts answered for at most %v",
-		lab.Now().Sub(back).Round(time.Millisecond), two)
-	if two > besideInterval+seenLate {
-		b.t.Errorf("two hosts answered for %v, the interval is %v", two, besideInterval)
+	overlap := longestSpan(ft.overlaps(from, lab.Now()))
+	ft.t.Logf("cluster restarted: healthy after %v; longest overlap %v",
+		lab.Now().Sub(back).Round(time.Millisecond), overlap)
+	if overlap > failoverInterval+loadSlack {
+		ft.t.Errorf("cluster %s and restarted: two hosts served a VIP at once for %v, want at most %v",
+			how, overlap, failoverInterval+loadSlack)
 	}
-	b.worst = max(b.worst, two)
+	ft.worst = max(ft.worst, overlap)
 	settled := lab.Now()
-	pause(2 * besideInterval)
-	if last := b.watch.Adverts(settled, lab.Now()); len(last) > 0 {
+	pause(2 * failoverInterval)
+	if last := ft.watch.Adverts(settled, lab.Now()); len(last) > 0 {
 		// A stall of the owner or the router can exceed the router's down timer.
-		b.retry("the outside router still advertises: %+v", last)
+		ft.retry("the outside router sent adverts after the cluster returned, want none: %+v", last)
 	}
 }
 
-func (b *beside) stopAll() error {
-	return b.each(func(n *lab.Node) error { return n.Process().Stop(15 * time.Second) })
+func (ft *failoverTest) stopAll() error {
+	return ft.each(func(n *lab.Node) error { return n.Process().Stop(15 * time.Second) })
 }
 
-func (b *beside) killAll() error {
-	return b.each(func(n *lab.Node) error { return n.Process().Kill() })
+func (ft *failoverTest) killAll() error {
+	return ft.each(func(n *lab.Node) error { return n.Process().Kill() })
 }
 
-func (b *beside) each(f func(*lab.Node) error) error {
+func (ft *failoverTest) each(f func(*lab.Node) error) error {
 	var wg sync.WaitGroup
-	errs := make([]error, len(b.cluster.Nodes))
-	for i, n := range b.cluster.Nodes {
+	errs := make([]error, len(ft.cluster.Nodes))
+	for i, n := range ft.cluster.Nodes {
 		wg.Go(func() { errs[i] = f(n) })
 	}
 	wg.Wait()
 	return cmp.Or(errs...)
 }
 
-// lastAdvert is the cluster's last one; none since an instant: the last before it.
-func (b *beside) lastAdvert(since lab.Instant) (last lab.Advert) {
-	for _, n := range b.cluster.Nodes {
-		for _, a := range b.cluster.Watches[n.Name].Adverts(since.Add(-2*besideInterval), lab.Now()) {
+// lastAdvert returns the cluster's latest advert, which may be up to two intervals older than
+// since.
+func (ft *failoverTest) lastAdvert(since lab.Instant) (last lab.Advert) {
+	for _, n := range ft.cluster.Nodes {
+		for _, a := range ft.cluster.Watches[n.Name].Adverts(since.Add(-2*failoverInterval), lab.Now()) {
 			if a.At > last.At {
 				last = a
 			}
@@ -192,20 +196,21 @@ func (b *beside) lastAdvert(since lab.Instant) (last lab.Advert) {
 	return last
 }
 
-// firstAnswer is when a probe was first answered after an instant by somebody who is no
-// node of the cluster; 0: not at all. FRR answers from a virtual hardware address.
-func (b *beside) firstAnswer(p *lab.Probe, since lab.Instant) lab.Instant {
+// firstOutsideReply returns the time of the first reply after since from a host outside the
+// cluster, or 0 if there is none. It cannot match the router's name, because FRR replies from a
+// virtual MAC address.
+func (ft *failoverTest) firstOutsideReply(p *lab.Probe, since lab.Instant) lab.Instant {
 	for _, a := range p.TraceBetween(since, lab.Now()).Replies {
-		if b.cluster.Node(a.Host) == nil {
+		if ft.cluster.Node(a.Host) == nil {
 			return a.At
 		}
 	}
 	return 0
 }
 
-func (b *beside) overlaps(from, to lab.Instant) (all []lab.Span) {
-	for _, p := range []*lab.Probe{b.cluster.Probes4[0], b.cluster.Probes6[0]} {
-		must.Do(b.t, p.Err())
+func (ft *failoverTest) overlaps(from, to lab.Instant) (all []lab.Span) {
+	for _, p := range []*lab.Probe{ft.cluster.Probes4[0], ft.cluster.Probes6[0]} {
+		must.Do(ft.t, p.Err())
 		all = append(all, lab.Overlaps([]lab.Trace{p.TraceBetween(from, to)})...)
 	}
 	return all

@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A forger sends packets from a host that no program would send.
+// A forger sends invalid packets, which no real router would send.
 type forger struct {
 	host *lab.Host
 	conn *packet.Conn
@@ -25,7 +25,7 @@ func newForger(h *lab.Host) (*forger, error) {
 	err := h.Do(func() error {
 		ifi, err := net.InterfaceByName("eth0")
 		if err == nil {
-			f.conn, err = packet.Listen(ifi, packet.Raw, unix.ETH_P_LOOPBACK, nil) // it only sends
+			f.conn, err = packet.Listen(ifi, packet.Raw, unix.ETH_P_LOOPBACK, nil) // only for sending
 		}
 		return err
 	})
@@ -42,7 +42,7 @@ func (f *forger) send(frame []byte) error {
 	return err
 }
 
-// An envelope is what is outside a VRRP message.
+// An envelope holds the Ethernet and IP header fields of a VRRP packet.
 type envelope struct {
 	from, to netip.Addr
 	hops     byte
@@ -51,8 +51,8 @@ type envelope struct {
 	dstMAC   lab.MAC
 }
 
-// toGroup is an envelope from a host to all VRRP routers.
-func toGroup(from netip.Addr, mac lab.MAC) envelope {
+// multicastEnvelope returns the headers for a packet from a host to all VRRP routers.
+func multicastEnvelope(from netip.Addr, mac lab.MAC) envelope {
 	group := vrrpcompat.FamilyOf(from).Group()
 	e := envelope{from: from, to: group, hops: vrrpcompat.HopLimit, proto: vrrpcompat.Protocol, srcMAC: mac}
 	if b := group.AsSlice(); from.Is4() { // RFC 1112, section 6.4
@@ -63,7 +63,7 @@ func toGroup(from netip.Addr, mac lab.MAC) envelope {
 	return e
 }
 
-// frame puts a message into the envelope.
+// frame returns an Ethernet frame with the given VRRP message.
 func (e envelope) frame(message []byte) []byte {
 	out := append(e.dstMAC[:], e.srcMAC[:]...)
 	if e.from.Is4() {
@@ -91,9 +91,9 @@ func (e envelope) frame(message []byte) []byte {
 	return append(append(out, ip...), message...)
 }
 
-// badSums returns messages whose checksum is wrong in every form: one that would take
-// everything over and one that would give everything up, if it were believed.
-func badSums(v virtual, e envelope) (all [][]byte, err error) {
+// badChecksumAdverts returns two adverts whose checksum is wrong in every variant. If they were
+// accepted, the first would take the VIPs over and the second would release them.
+func badChecksumAdverts(v virtualRouter, e envelope) (all [][]byte, err error) {
 	for _, p := range []vrrpcompat.Priority{vrrpcompat.PriorityOwner, vrrpcompat.PriorityRelease} {
 		m, err := advertOf(v, p).AppendTo(nil, e.from, e.to, vrrpcompat.PseudoHeader)
 		if err != nil {
@@ -105,8 +105,8 @@ func badSums(v virtual, e envelope) (all [][]byte, err error) {
 	return all, nil
 }
 
-// advertOf is a sound advert for a virtual router.
-func advertOf(v virtual, p vrrpcompat.Priority) vrrpcompat.Advert {
+// advertOf returns a valid advert for a virtual router.
+func advertOf(v virtualRouter, p vrrpcompat.Priority) vrrpcompat.Advert {
 	a := vrrpcompat.Advert{
 		Version: vrrpcompat.Version(v.version), VRID: vrrpcompat.VRID(v.vrid), Priority: p,
 		Interval: vrrpcompat.Centis(v.interval / vrrpcompat.Centi),

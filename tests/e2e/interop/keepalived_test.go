@@ -10,21 +10,21 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// A keepalived is one that is started anew for each thing that it is to say.
+// A keepalived is a peer that runs keepalived, and restarts it for each new configuration.
 type keepalived struct {
 	host  *lab.Host
-	peers []*lab.Host // of those instances that speak unicast
+	peers []*lab.Host // the unicast peers
 	proc  *lab.Process
 }
 
 func startKeepalived(t *testing.T, h *lab.Host, peers []*lab.Host) *keepalived {
 	t.Helper()
-	needs(t, "keepalived", "keepalived")
+	requireProgram(t, "keepalived", "keepalived")
 	return &keepalived{host: h, peers: peers}
 }
 
-func (k *keepalived) say(all []saying) error {
-	if err := k.quit(); err != nil || len(all) == 0 {
+func (k *keepalived) configure(all []peerConfig) error {
+	if err := k.stop(); err != nil || len(all) == 0 {
 		return err
 	}
 	var err error
@@ -32,15 +32,15 @@ func (k *keepalived) say(all []saying) error {
 	return err
 }
 
-// quit ends it cleanly, with priority 0 where it was Active.
-func (k *keepalived) quit() error {
+// stop shuts keepalived down cleanly. Active instances send an advert with priority 0.
+func (k *keepalived) stop() error {
 	if k.proc == nil {
 		return nil
 	}
 	return k.proc.Stop(10 * time.Second)
 }
 
-func (k *keepalived) config(all []saying) string {
+func (k *keepalived) config(all []peerConfig) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "global_defs {\n\trouter_id peer\n}\n")
 	for _, s := range all {
@@ -49,7 +49,7 @@ func (k *keepalived) config(all []saying) string {
 	return b.String()
 }
 
-func (k *keepalived) instance(s saying) string {
+func (k *keepalived) instance(s peerConfig) string {
 	v := s.virtual
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, "\t"+format+"\n", args...) }
@@ -65,12 +65,12 @@ func (k *keepalived) instance(s saying) string {
 	}
 	if v.unicast {
 		if v.vmac {
-			line("vmac_xmit_base") // keepalived wants it with unicast
+			line("vmac_xmit_base") // keepalived requires this with unicast
 		}
-		line("unicast_src_ip %s", address(k.host, v))
+		line("unicast_src_ip %s", hostAddress(k.host, v))
 		line("unicast_peer {")
 		for _, h := range k.peers {
-			line("\t%s", address(h, v))
+			line("\t%s", hostAddress(h, v))
 		}
 		line("}")
 	}
@@ -78,7 +78,7 @@ func (k *keepalived) instance(s saying) string {
 		line("authentication {\n\t\tauth_type PASS\n\t\tauth_pass %s\n\t}", s.password)
 	}
 	line("virtual_ipaddress {")
-	for _, a := range s.list {
+	for _, a := range s.vips {
 		line("\t%s", a)
 	}
 	line("}")
@@ -86,8 +86,8 @@ func (k *keepalived) instance(s saying) string {
 	return b.String()
 }
 
-// address is a host's own in the family of a virtual router.
-func address(h *lab.Host, v virtual) netip.Addr {
+// hostAddress returns a host's own address in the address family of a virtual router.
+func hostAddress(h *lab.Host, v virtualRouter) netip.Addr {
 	if v.is6() {
 		return h.IPv6
 	}

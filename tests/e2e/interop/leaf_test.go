@@ -21,19 +21,19 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// A leaf is a routing daemon that the nodes announce to.
+// A leaf is a routing daemon to which the nodes announce their VIPs.
 type leaf struct {
 	t     *testing.T
-	names map[netip.Addr]string // of the hosts that are next hops
+	names map[netip.Addr]string // host names by next-hop address
 
-	socket string // of BIRD
-	frr    *lab.FRR
-	all    func(names map[netip.Addr]string) ([]string, error)
+	socket     string // BIRD's control socket
+	frr        *lab.FRR
+	listRoutes func(names map[netip.Addr]string) ([]string, error)
 }
 
-// routes returns its routes as "prefix host length of the path".
+// routes returns the sorted routes in the form "PREFIX HOST AS_PATH_LENGTH".
 func (l *leaf) routes() []string {
-	out, err := l.all(l.names)
+	out, err := l.listRoutes(l.names)
 	if err != nil {
 		return []string{err.Error()}
 	}
@@ -41,8 +41,9 @@ func (l *leaf) routes() []string {
 	return out
 }
 
-// example writes an example into a file, in which the old and new texts are replaced.
-func example(t *testing.T, name string, oldnew ...string) (path string) {
+// writeExample copies a file from deploy/examples to a temporary file, and applies the replacements
+// in oldnew.
+func writeExample(t *testing.T, name string, oldnew ...string) (path string) {
 	t.Helper()
 	text := must.Get(os.ReadFile("../../../deploy/examples/" + name))(t)
 	path = filepath.Join(t.TempDir(), "conf")
@@ -50,21 +51,21 @@ func example(t *testing.T, name string, oldnew ...string) (path string) {
 	return path
 }
 
-// startBIRD starts BIRD with an example.
+// startBIRD starts BIRD with an example configuration.
 func startBIRD(t *testing.T, h *lab.Host, name string, oldnew ...string) *leaf {
 	t.Helper()
-	daemon := needs(t, "bird", "bird2")
-	needs(t, "birdc", "bird2")
-	conf := example(t, name, oldnew...)
+	daemon := requireProgram(t, "bird", "bird2")
+	requireProgram(t, "birdc", "bird2")
+	conf := writeExample(t, name, oldnew...)
 	must.Get(h.Start(lab.Command{
 		Name: "bird",
 		Args: []string{daemon, "-f", "-c", conf, "-s", conf + ".ctl", "-P", conf + ".pid"},
 	}))(t)
 	return &leaf{
-		t:      t,
-		socket: conf + ".ctl",
-		names:  map[netip.Addr]string{},
-		all:    func(names map[netip.Addr]string) ([]string, error) { return birdRoutes(conf+".ctl", names) },
+		t:          t,
+		socket:     conf + ".ctl",
+		names:      map[netip.Addr]string{},
+		listRoutes: func(names map[netip.Addr]string) ([]string, error) { return birdRoutes(conf+".ctl", names) },
 	}
 }
 
@@ -93,25 +94,25 @@ func birdRoutes(socket string, names map[netip.Addr]string) (out []string, err e
 	return out, nil
 }
 
-// startFRRouting starts FRR with an example.
-func startFRRouting(t *testing.T, h *lab.Host, name string, oldnew ...string) *leaf {
+// startFRRBGP starts FRR's BGP daemon with an example configuration.
+func startFRRBGP(t *testing.T, h *lab.Host, name string, oldnew ...string) *leaf {
 	t.Helper()
-	needs(t, "vtysh", "frr")
+	requireProgram(t, "vtysh", "frr")
 	f, err := h.NewBGP("")
 	if errors.Is(err, fs.ErrNotExist) {
 		t.Skip(err)
 	}
 	must.Do(t, err)
 	must.Do(t, f.Start())
-	out := must.Get(f.Vtysh("-f", example(t, name, oldnew...)))(t)
+	out := must.Get(f.Vtysh("-f", writeExample(t, name, oldnew...)))(t)
 	if strings.Contains(out, "%") {
-		t.Errorf("FRR says to %s: %s", name, out)
+		t.Errorf("vtysh reports errors in the example %s: %s", name, out)
 	}
 	return &leaf{
-		t:     t,
-		frr:   f,
-		names: map[netip.Addr]string{},
-		all:   func(names map[netip.Addr]string) ([]string, error) { return frrRoutes(f, names) },
+		t:          t,
+		frr:        f,
+		names:      map[netip.Addr]string{},
+		listRoutes: func(names map[netip.Addr]string) ([]string, error) { return frrRoutes(f, names) },
 	}
 }
 
@@ -139,15 +140,16 @@ func frrRoutes(f *lab.FRR, names map[netip.Addr]string) (out []string, err error
 	return out, nil
 }
 
-func (b *leaf) await(what string, want ...string) {
-	b.t.Helper()
+// await waits until the leaf has exactly the given routes.
+func (l *leaf) await(what string, want ...string) {
+	l.t.Helper()
 	var got []string
 	defer func() {
-		if b.t.Failed() {
-			b.t.Logf("%s: it has %q, want %q", what, got, want)
+		if l.t.Failed() {
+			l.t.Logf("waiting until %s: the leaf's routes = %q, want %q", what, got, want)
 		}
 	}()
-	until(b.t, what, eventually.Slack, func() bool { got = b.routes(); return slices.Equal(got, want) })
+	until(l.t, what, eventually.Slack, func() bool { got = l.routes(); return slices.Equal(got, want) })
 }
 
 // TestLeaf runs BIRD or FRR as the leaf router of three nodes and checks its routes in both address
@@ -157,48 +159,51 @@ func TestLeaf(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	for _, tt := range []struct {
-		by, way string
-		start   func(t *testing.T, h *lab.Host, name string, oldnew ...string) *leaf
+		daemon, via string
+		start       func(t *testing.T, h *lab.Host, name string, oldnew ...string) *leaf
 	}{
 		{"bird", "leaf", startBIRD},
 		{"bird", "host", startBIRD},
-		{"frr", "leaf", startFRRouting},
-		{"frr", "host", startFRRouting},
+		{"frr", "leaf", startFRRBGP},
+		{"frr", "host", startFRRBGP},
 	} {
-		t.Run(tt.by+" "+tt.way, func(t *testing.T) {
+		t.Run(tt.daemon+" "+tt.via, func(t *testing.T) {
 			t.Parallel()
 			l := lab.NewForTest(t)
-			leaf := addHost(t, l, "leaf", 9)
-			here := []string{"10.0.1.0/24", "10.0.0.0/24", "2001:db8:1::/64", "2001:db8::/64", "10.0.1.254",
-				leaf.IPv4.String(), "2001:db8:1::254", leaf.IPv6.String()}
-			section := fmt.Sprintf("{as: 64512, neighbors: [%s, %q], password: lab}", leaf.IPv4, leaf.IPv6)
-			more := 0
-			signed := []string{"as 65001;", `as 65001; password "lab";`, "neighbor HOSTS passive\n",
+			leafHost := addHost(t, l, "leaf", 9)
+			addrReplacements := []string{"10.0.1.0/24", "10.0.0.0/24", "2001:db8:1::/64", "2001:db8::/64", "10.0.1.254",
+				leafHost.IPv4.String(), "2001:db8:1::254", leafHost.IPv6.String()}
+			bgpSection := fmt.Sprintf("{as: 64512, neighbors: [%s, %q], password: lab}", leafHost.IPv4, leafHost.IPv6)
+			extraHops := 0
+			passwordReplacements := []string{"as 65001;", `as 65001; password "lab";`, "neighbor HOSTS passive\n",
 				"neighbor HOSTS passive\n neighbor HOSTS password lab\n"}
-			if tt.way == "host" {
-				section = `{as: 64512, neighbors: [127.0.0.1, "::1"]}`
-				more = 1
-				signed = nil
+			if tt.via == "host" {
+				bgpSection = `{as: 64512, neighbors: [127.0.0.1, "::1"]}`
+				extraHops = 1
+				passwordReplacements = nil
 			}
 			var hosts []*lab.Host
 			for i := range 3 {
 				hosts = append(hosts, addHost(t, l, fmt.Sprintf("n%d", i+1), i+1))
 			}
-			b := tt.start(t, leaf, "fabric-leaf-"+tt.by+".conf", slices.Concat(signed, named(hosts), here)...)
+			replacements := slices.Concat(passwordReplacements, frrNeighbors(hosts), addrReplacements)
+			router := tt.start(t, leafHost, "fabric-leaf-"+tt.daemon+".conf", replacements...)
 			for _, h := range hosts {
-				b.names[h.IPv4] = h.Name
-				b.names[h.IPv6] = h.Name
-				if tt.way == "host" {
-					tt.start(t, h, "fabric-host-"+tt.by+".conf", append(here, "10.0.1.1", h.IPv4.String())...)
+				router.names[h.IPv4] = h.Name
+				router.names[h.IPv6] = h.Name
+				if tt.via == "host" {
+					tt.start(t, h, "fabric-host-"+tt.daemon+".conf",
+						append(addrReplacements, "10.0.1.1", h.IPv4.String())...)
 				}
 			}
-			b.follows(routedFleet(t, l, hosts, section), fsm.MaxASPathLength+more)
+			router.checkRoutesFollow(startBGPCluster(t, l, hosts, bgpSection), fsm.MaxASPathLength+extraHops)
 		})
 	}
 }
 
-// named has the example of a leaf with FRR name these hosts.
-func named(hosts []*lab.Host) []string {
+// frrNeighbors returns the replacements that make FRR's leaf example list these hosts as
+// neighbours.
+func frrNeighbors(hosts []*lab.Host) []string {
 	four := ""
 	six := ""
 	for _, h := range hosts {
@@ -212,9 +217,8 @@ func named(hosts []*lab.Host) []string {
 // graceful restart time, so that a killed owner's routes coexist with its successor's for a while.
 const routedLease = 4500 * time.Millisecond
 
-// routedFleet starts a cluster with the group of the example fabric.yaml, which can have more
-// addresses.
-func routedFleet(t *testing.T, l *lab.Lab, hosts []*lab.Host, section string, more ...string) *fleet {
+// startBGPCluster starts a cluster with the group of the example fabric.yaml, plus any extra VIPs.
+func startBGPCluster(t *testing.T, l *lab.Lab, hosts []*lab.Host, bgpSection string, extraVIPs ...string) *fleet {
 	t.Helper()
 	binary := must.Get(build())(t)
 	key := filepath.Join(l.Dir(), "cluster.key")
@@ -225,38 +229,40 @@ func routedFleet(t *testing.T, l *lab.Lab, hosts []*lab.Host, section string, mo
 	for _, h := range hosts {
 		base := filepath.Join(l.Dir(), h.Name)
 		n := &node{host: h, binary: binary, config: base + ".yaml", socket: base + ".sock"}
-		must.Do(t, os.WriteFile(n.config,
-			fmt.Appendf(nil, "cluster: fabric\nlease: %v\nnode: %s\naddress: %s:7950\npeers: [%s]\nkey_file: %s\ndata_dir: %s.data\nsocket: %s\nbgp: %s\n"+
-				"vips:\n  web: {addresses: [%s], announce: bgp}\n",
-				routedLease, h.Name, h.IPv4, strings.Join(portsOf(hosts), ", "), key, base, n.socket, section,
-				strings.Join(append(more, "10.99.0.1/32", `"2001:db8:99::1/128"`), ", ")), 0o644))
+		text := fmt.Appendf(nil, "cluster: fabric\nlease: %v\nnode: %s\naddress: %s:7950\npeers: [%s]\nkey_file: %s\n"+
+			"data_dir: %s.data\nsocket: %s\nbgp: %s\nvips:\n  web: {addresses: [%s], announce: bgp}\n",
+			routedLease, h.Name, h.IPv4, strings.Join(peerAddresses(hosts), ", "), key, base, n.socket, bgpSection,
+			strings.Join(append(extraVIPs, "10.99.0.1/32", `"2001:db8:99::1/128"`), ", "))
+		must.Do(t, os.WriteFile(n.config, text, 0o644))
 		f.nodes = append(f.nodes, n)
 	}
 	must.Do(t, f.start(t.Context()))
 	t.Cleanup(func() {
 		for _, n := range f.nodes {
-			noPanic(t, n.proc)
+			checkNoPanic(t, n.proc)
 		}
 	})
 	return f
 }
 
-// shorter is by how much the path of the next owner is.
-const shorter = 5
+// pathStep is the amount by which a new owner shortens its AS path.
+const pathStep = 5
 
-// follows moves the group, kills its owner and stops the other nodes, and checks that the routes
-// follow. long is the length of the AS path in the steady state.
-func (b *leaf) follows(f *fleet, long int) {
-	b.t.Helper()
-	at := func(host string, times int) []string {
-		return []string{fmt.Sprintf("10.99.0.1/32 %s %d", host, times),
-			fmt.Sprintf("2001:db8:99::1/128 %s %d", host, times)}
+// checkRoutesFollow moves the group, kills its owner and stops the other nodes, and checks that the
+// routes follow. fullLength is the length of the AS path in the steady state.
+func (l *leaf) checkRoutesFollow(f *fleet, fullLength int) {
+	l.t.Helper()
+	routesVia := func(host string, pathLength int) []string {
+		return []string{fmt.Sprintf("10.99.0.1/32 %s %d", host, pathLength),
+			fmt.Sprintf("2001:db8:99::1/128 %s %d", host, pathLength)}
 	}
-	first := 0 // whoever was ready first has it, and no earlier owner shortens the path
-	until(b.t, "somebody announces the group", eventually.Slack, func() bool {
-		routes := b.routes()
+	// The first node to be ready owns the group. It has no predecessor, so its path has the full
+	// length.
+	first := 0
+	until(l.t, "the leaf has routes to both VIPs from one node", eventually.Slack, func() bool {
+		routes := l.routes()
 		first = slices.IndexFunc([]string{"n1", "n2", "n3"}, func(name string) bool {
-			return slices.Equal(routes, at(name, long))
+			return slices.Equal(routes, routesVia(name, fullLength))
 		})
 		return first >= 0
 	})
@@ -264,25 +270,28 @@ func (b *leaf) follows(f *fleet, long int) {
 	third := f.nodes[(first+2)%3]
 	name := fmt.Sprintf("n%d", next+1)
 	moved := time.Now()
-	until(b.t, "the group moves to "+name, eventually.Slack, func() bool {
+	until(l.t, "the group moves to "+name, eventually.Slack, func() bool {
 		out, err := exec.Command(third.binary, "move", "web", name, "--socket", third.socket).CombinedOutput()
 		return err == nil || strings.Contains(string(out), "is on "+name+" already")
 	})
-	b.await("the next owner has a shorter path", at(name, long-shorter)...)
-	b.await("which gets long again", at(name, long)...)
-	must.Do(b.t, f.nodes[next].proc.Kill())
-	until(b.t, "a killed owner's routes are kept beside those of the next one", eventually.Slack, func() bool {
-		got := strings.Join(b.routes(), ", ")
-		shorterBy := func(steps int) bool { return strings.Count(got, fmt.Sprintf(" %d", long-steps*shorter)) == 2 }
-		// A failover within 20 s of the move must shorten the path further. On a busy machine it can
-		// come later.
-		late := time.Since(moved) > 2*fsm.StaleRouteTime
-		return strings.Count(got, " "+name+" ") == 2 && (shorterBy(2) || late && shorterBy(1))
+	l.await("the new owner announces a shorter AS path", routesVia(name, fullLength-pathStep)...)
+	l.await("the new owner's AS path returns to its full length", routesVia(name, fullLength)...)
+	must.Do(l.t, f.nodes[next].proc.Kill())
+	until(l.t, "the leaf has the killed owner's routes and its successor's shorter ones", eventually.Slack,
+		func() bool {
+			got := strings.Join(l.routes(), ", ")
+			shorterBy := func(steps int) bool {
+				return strings.Count(got, fmt.Sprintf(" %d", fullLength-steps*pathStep)) == 2
+			}
+			// A failover within 20 s of the move must shorten the path further. On a busy machine it can
+			// come later.
+			late := time.Since(moved) > 2*fsm.StaleRouteTime
+			return strings.Count(got, " "+name+" ") == 2 && (shorterBy(2) || late && shorterBy(1))
+		})
+	until(l.t, "the killed owner's routes expire after the graceful restart time", eventually.Slack, func() bool {
+		return !strings.Contains(strings.Join(l.routes(), ", "), " "+name+" ")
 	})
-	until(b.t, "they are gone after the time for a restart", eventually.Slack, func() bool {
-		return !strings.Contains(strings.Join(b.routes(), ", "), " "+name+" ")
-	})
-	must.Do(b.t, f.nodes[first].proc.Stop(20*time.Second))
-	must.Do(b.t, third.proc.Stop(20*time.Second))
-	b.await("all are stopped")
+	must.Do(l.t, f.nodes[first].proc.Stop(20*time.Second))
+	must.Do(l.t, third.proc.Stop(20*time.Second))
+	l.await("all routes are withdrawn after the nodes have stopped")
 }

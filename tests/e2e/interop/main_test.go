@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/testbin"
 )
 
-// buildDir takes the program under test for the whole test run.
+// buildDir holds the program under test for the whole test run.
 var buildDir string
 
 var build = sync.OnceValues(func() (string, error) { return testbin.Build(buildDir) })
@@ -22,8 +22,8 @@ func TestMain(m *testing.M) {
 	os.Exit(lab.RunTests(m, 8, &buildDir))
 }
 
-// needs skips a test for which a program is missing.
-func needs(t *testing.T, program, debian string) string {
+// requireProgram returns the path of a program, and skips the test if it is not installed.
+func requireProgram(t *testing.T, program, debian string) string {
 	t.Helper()
 	path, err := exec.LookPath(program)
 	if err != nil {
@@ -37,7 +37,7 @@ func addHost(t *testing.T, l *lab.Lab, name string, n int) *lab.Host {
 	return must.Get(l.AddHost(name, n))(t)
 }
 
-// pause lets time pass in which others are watched.
+// pause waits for d, while the captures keep recording.
 func pause(d time.Duration) { <-time.After(d) }
 
 var until = eventually.True

@@ -18,42 +18,44 @@ import (
 // mode against every implementation in every scenario, and prints the results.
 func TestMatrix(t *testing.T) {
 	tier.Long(t)
-	t.Parallel() // it waits most of the time
+	t.Parallel() // it mostly waits for timers
 	rows := matrix()
 	t.Run("beside", func(t *testing.T) {
-		for _, k := range []kind{keepalivedKind, frrKind} {
-			for _, m := range []mode{cluster, alone} {
+		for _, k := range []peerKind{keepalivedKind, frrKind} {
+			for _, m := range []mode{cluster, standalone} {
 				t.Run(fmt.Sprintf("%v_%v", k, m), func(t *testing.T) {
 					t.Parallel()
-					try(t, func(t *testing.T) *network {
+					runWithRetries(t, func(t *testing.T) *network {
 						n := newNetwork(t, k, m, rows)
-						n.tryAll()
+						n.runScenarios()
 						return n
 					})
 				})
 			}
 		}
 	})
-	t.Logf("the matrix:\n%s", layOut(rows))
+	t.Logf("the matrix:\n%s", formatMatrix(rows))
 	for _, r := range rows {
 		for _, s := range scenarios {
-			if _, run := r.cells[s]; !run && r.nonsense() == "" && r.pointless(s) == "" && !t.Failed() {
-				t.Errorf("%v, %v was not tried", r, s)
+			if _, run := r.cells[s]; !run && r.unsupported() == "" && r.inapplicable(s) == "" && !t.Failed() {
+				t.Errorf("%v: scenario %q did not run, want every applicable scenario to run", r, s)
 			}
 		}
 	}
 }
 
-// What the peer says in its places.
+// The peer's priorities, and time limits.
 const (
-	lowPriority, highPriority, wrongPriority = 100, 200, 254
-	startLimit                               = 40 * time.Second
-	// grace is what a busy machine may add to a timer.
-	grace = 2 * time.Second
+	lowPriority   = 100
+	highPriority  = 200
+	wrongPriority = 254 // for a misconfigured peer
+	startLimit    = 40 * time.Second
+	// timerSlack is the delay that a busy machine may add to a timer.
+	timerSlack = 2 * time.Second
 )
 
-// downTimer is how long a Backup of a priority waits.
-func downTimer(v virtual, priority int) time.Duration {
+// downTimer returns how long a Backup with the given priority waits before it takes over.
+func downTimer(v virtualRouter, priority int) time.Duration {
 	skew := time.Duration(256-priority) * v.interval / 256
 	if v.version == 2 {
 		skew = time.Duration(256-priority) * time.Second / 256
@@ -61,18 +63,18 @@ func downTimer(v virtual, priority int) time.Duration {
 	return 3*v.interval + skew
 }
 
-// longestDown is longer than every Backup waits here.
-const longestDown = 3*interval2 + time.Second
+// maxDownTimer exceeds the down timer of every Backup in these tests.
+const maxDownTimer = 3*intervalV2 + time.Second
 
-func (n *network) tryAll() {
-	must.Do(n.t, n.ours.start(n.t.Context()))
-	n.begin(weAreActive)
-	n.await(n.rows, n.us(), "our side comes up", lab.Now(), startLimit)
-	n.weAreActive()
-	n.theyTakeOver()
-	n.weComeBack()
-	n.theyAreActive()
-	n.theyAreGone()
+func (n *network) runScenarios() {
+	must.Do(n.t, n.quorate.start(n.t.Context()))
+	n.begin(quorateActive)
+	n.await(n.rows, n.quorateSide(), "quorate is Active after its start", lab.Now(), startLimit)
+	n.addBackupPeer()
+	n.stopQuorate()
+	n.restartQuorate()
+	n.raisePeerPriority()
+	n.losePeer()
 	n.equalPriority()
 	n.wrongAuth()
 	n.wrongInterval()
@@ -80,172 +82,184 @@ func (n *network) tryAll() {
 	n.badChecksum()
 }
 
-func (n *network) weAreActive() {
-	n.sayAll(n.rows, lowPriority, nil)
+func (n *network) addBackupPeer() {
+	n.configurePeer(n.rows, lowPriority, nil)
 	from := lab.Now()
-	pause(longestDown + time.Second)
-	n.onlyActive(n.rows, n.us(), from, lab.Now())
+	pause(maxDownTimer + time.Second)
+	n.checkOnlyActive(n.rows, n.quorateSide(), from, lab.Now())
 	n.pass(n.rows, "")
 }
 
-// theyTakeOver: our side ends in order.
-func (n *network) theyTakeOver() {
-	n.begin(takeoverToThem)
-	must.Do(n.t, n.ours.stop())
+// stopQuorate shuts quorate down cleanly. The peer must take over.
+func (n *network) stopQuorate() {
+	n.begin(takeoverToPeer)
+	must.Do(n.t, n.quorate.stop())
 	stopped := lab.Now()
-	took := n.await(n.rows, n.them(), "they take over", n.from, longestDown+stopped.Sub(n.from)+grace)
-	two := n.oneAtATime(n.rows, n.from, whenTheyCome)
-	n.t.Logf("our clean end: they answered after %v; two hosts answered for at most %v", span(took), two)
+	took := n.await(n.rows, n.peerSide(), "the peer takes over after quorate's shutdown", n.start,
+		maxDownTimer+stopped.Sub(n.start)+timerSlack)
+	overlap := n.checkOverlap(n.rows, n.start, peerTakeoverOverlap)
+	n.t.Logf("quorate shut down: the peer served after %v; longest overlap %v", formatRange(took), overlap)
 }
 
-// weComeBack: our side starts, with the better priority.
-func (n *network) weComeBack() {
-	n.begin(takeoverToUs)
-	must.Do(n.t, n.ours.start(n.t.Context()))
-	took := n.await(n.rows, n.us(), "we take it back", n.from, startLimit)
-	two := n.oneAtATime(n.rows, n.from, anInterval)
-	n.t.Logf("we come back: we answered after %v; two hosts answered for at most %v", span(took), two)
+// restartQuorate starts quorate again. It has the higher priority, and must take over.
+func (n *network) restartQuorate() {
+	n.begin(takeoverToQuorate)
+	must.Do(n.t, n.quorate.start(n.t.Context()))
+	took := n.await(n.rows, n.quorateSide(), "the restarted quorate takes the VIP back", n.start, startLimit)
+	overlap := n.checkOverlap(n.rows, n.start, oneInterval)
+	n.t.Logf("quorate restarted: it served after %v; longest overlap %v", formatRange(took), overlap)
 }
 
-// theyAreActive: they come with the better priority, and stay.
-func (n *network) theyAreActive() {
-	n.begin(takeoverToThem)
-	n.sayAll(n.rows, highPriority, nil)
-	said := lab.Now()
-	took := n.await(n.rows, n.them(), "they take over, having the better priority", n.from,
-		longestDown+said.Sub(n.from)+grace)
-	two := n.oneAtATime(n.rows, n.from, whenTheyCome)
-	n.t.Logf("their better priority: they answered after %v; two hosts answered for at most %v", span(took), two)
+// raisePeerPriority gives the peer the higher priority. It must take over and stay Active.
+func (n *network) raisePeerPriority() {
+	n.begin(takeoverToPeer)
+	n.configurePeer(n.rows, highPriority, nil)
+	configured := lab.Now()
+	took := n.await(n.rows, n.peerSide(), "the peer takes over with its higher priority", n.start,
+		maxDownTimer+configured.Sub(n.start)+timerSlack)
+	overlap := n.checkOverlap(n.rows, n.start, peerTakeoverOverlap)
+	n.t.Logf("the peer has the higher priority: it served after %v; longest overlap %v", formatRange(took), overlap)
 	late, others := split(n.rows, lateFirstAdvert)
-	n.pass(late, "FRR answers for IPv6 an interval before its first advert: for so long two hosts may answer")
+	n.pass(late, "FRR serves an IPv6 VIP one interval before its first advert, so both hosts may serve it for that long")
 	n.pass(others, "")
-	n.begin(theyAreActive)
-	pause(longestDown + time.Second)
-	n.onlyActive(n.rows, n.them(), n.from, lab.Now())
-	for _, r := range n.rows { // and what they were told to say is what we read
+	n.begin(peerActive)
+	pause(maxDownTimer + time.Second)
+	n.checkOnlyActive(n.rows, n.peerSide(), n.start, lab.Now())
+	// The peer's adverts must decode to what was configured.
+	for _, r := range n.rows {
 		want := advertOf(r.virtual, highPriority)
-		theirs := slices.DeleteFunc(n.wire.between(r.virtual.vrid, n.from, lab.Now()),
-			func(s sighting) bool { return s.host != peerName })
-		if i := slices.IndexFunc(theirs,
-			func(s sighting) bool { return s.err != nil || !reflect.DeepEqual(s.advert, want) }); i >= 0 {
-			n.fail(r, "they say %+v, and it is read as %+v (%v)", want, theirs[i].advert, theirs[i].err)
+		adverts := slices.DeleteFunc(n.wire.advertsBetween(r.virtual.vrid, n.start, lab.Now()),
+			func(s vrrpPacket) bool { return s.host != peerName })
+		isWrong := func(s vrrpPacket) bool { return s.err != nil || !reflect.DeepEqual(s.advert, want) }
+		if i := slices.IndexFunc(adverts, isWrong); i >= 0 {
+			n.fail(r, "the peer's advert decodes to %+v, %v; want %+v", adverts[i].advert, adverts[i].err, want)
 		}
 	}
 	n.pass(n.rows, "")
 }
 
-// theyAreGone: they fall silent, come back, and end in order.
-func (n *network) theyAreGone() {
-	n.begin(takeoverToUs)
-	cut := lab.Now()
-	must.Do(n.t, n.host.Isolate())
-	took := n.awaitBehindCut(n.us(), "we take over from a silent router", cut, longestDown+grace)
+// losePeer isolates the peer, reconnects it, and then shuts it down cleanly.
+func (n *network) losePeer() {
+	n.begin(takeoverToQuorate)
+	isolated := lab.Now()
+	must.Do(n.t, n.peerHost.Isolate())
+	took := n.awaitDuringPartition(n.quorateSide(), "quorate takes over from the isolated peer", isolated,
+		maxDownTimer+timerSlack)
 	for r, d := range took {
-		if least := downTimer(r.virtual, ourPriority) - r.virtual.interval - 2*askEvery; d < least {
-			n.fail(r, "we answered %v after their silence began, the least is %v", d, least)
+		if least := downTimer(r.virtual, quoratePriority) - r.virtual.interval - 2*probeInterval; d < least {
+			n.fail(r, "quorate served the VIP %v after the peer was isolated, want at least %v", d, least)
 		}
 	}
-	n.t.Logf("their silence: we answered after %v", span(took))
-	must.Do(n.t, n.host.ClearLoss())
-	mended := lab.Now()
-	n.await(n.rows, n.them(), "we let go of it again", mended, longestDown+grace)
-	two := n.oneAtATime(n.rows, cut, afterACut)
-	n.t.Logf("their return: two hosts answered for at most %v", two)
+	n.t.Logf("the peer was isolated: quorate served after %v", formatRange(took))
+	must.Do(n.t, n.peerHost.ClearLoss())
+	healed := lab.Now()
+	n.await(n.rows, n.peerSide(), "quorate yields to the reconnected peer", healed, maxDownTimer+timerSlack)
+	overlap := n.checkOverlap(n.rows, isolated, partitionOverlap)
+	n.t.Logf("the peer was reconnected: longest overlap %v", overlap)
 	from := lab.Now()
-	must.Do(n.t, n.peer.quit())
-	took = n.await(n.rows, n.us(), "we take over from a router that ended", from, longestDown+grace)
+	must.Do(n.t, n.peer.stop())
+	took = n.await(n.rows, n.quorateSide(), "quorate takes over after the peer's shutdown", from,
+		maxDownTimer+timerSlack)
 	for r, d := range took {
-		if d -= n.theirEnd(r, from).Sub(from); d > 3*r.virtual.interval {
-			n.fail(r, "we answered %v after they had sent priority 0, no sooner than after silence", d)
+		d -= n.peerReleaseTime(r, from).Sub(from)
+		if d > 3*r.virtual.interval {
+			n.fail(r, "quorate served the VIP %v after the peer's advert with priority 0, want at most %v",
+				d, 3*r.virtual.interval)
 		}
 	}
-	two = n.oneAtATime(n.rows, from, anInterval)
-	n.t.Logf("their clean end: we answered after %v; two hosts answered for at most %v", span(took), two)
+	overlap = n.checkOverlap(n.rows, from, oneInterval)
+	n.t.Logf("the peer shut down: quorate served after %v; longest overlap %v", formatRange(took), overlap)
 	n.pass(n.rows, "")
 }
 
-// awaitBehindCut is await while the peer's adverts, which are seen at its port, reach nobody.
-func (n *network) awaitBehindCut(by side, what string, since lab.Instant, limit time.Duration) map[*row]time.Duration {
+// awaitDuringPartition is like await for an isolated peer, whose adverts are still captured at its
+// port but reach no other host.
+func (n *network) awaitDuringPartition(
+	by side, what string, since lab.Instant, limit time.Duration,
+) map[*row]time.Duration {
 	n.t.Helper()
 	took := map[*row]time.Duration{}
-	for deadline := since.Add(limit + eventually.Slack); len(took) < len(n.rows) &&
-		lab.Now() < deadline; pause(20 * time.Millisecond) {
+	deadline := since.Add(limit + eventually.Slack)
+	for ; len(took) < len(n.rows) && lab.Now() < deadline; pause(20 * time.Millisecond) {
 		n.wire.catchUp()
 		for _, r := range n.rows {
-			// By unicast nothing need be on the wire: the kernel does not find the one neighbour.
-			if _, done := took[r]; done || !r.unicast && len(n.speakers(r.virtual, by, since, lab.Now())) == 0 {
+			// With unicast there may be no adverts, because the kernel cannot resolve the only
+			// peer.
+			if _, done := took[r]; done || !r.unicast && len(n.advertisers(r.virtual, by, since, lab.Now())) == 0 {
 				continue
 			}
-			if at := n.firstAnswer(r.virtual, by, since); lab.Now().Sub(at) > answersSlack {
+			if at := n.firstReply(r.virtual, by, since); lab.Now().Sub(at) > replySlack {
 				took[r] = at.Sub(since)
 			}
 		}
 	}
 	for _, r := range n.rows {
 		if _, done := took[r]; !done {
-			n.fail(r, "not within %v: %s", limit+eventually.Slack, what)
+			n.fail(r, "timed out after %v waiting until %s", limit+eventually.Slack, what)
 		}
 	}
 	return took
 }
 
-// equalPriority: a Backup of our priority stays so; cut off it becomes Active, and when
-// it is back the higher address decides.
+// equalPriority checks that a Backup with quorate's priority stays Backup. It becomes Active while
+// it is isolated, and the higher address must win once it is reconnected.
 func (n *network) equalPriority() {
 	n.begin(equalPriority)
-	n.sayAll(n.rows, ourPriority, nil)
+	n.configurePeer(n.rows, quoratePriority, nil)
 	from := lab.Now()
-	pause(longestDown + time.Second)
-	n.onlyActive(n.rows, n.us(), from, lab.Now())
-	must.Do(n.t, n.host.Isolate())
-	cut := lab.Now()
-	pause(longestDown + interval2) // now both are Active, and have sent something from where they will be compared
+	pause(maxDownTimer + time.Second)
+	n.checkOnlyActive(n.rows, n.quorateSide(), from, lab.Now())
+	must.Do(n.t, n.peerHost.Isolate())
+	isolated := lab.Now()
+	pause(maxDownTimer + intervalV2) // both are Active now, and adverts have revealed their addresses
 	winners := map[bool][]*row{}
 	for _, r := range n.rows {
-		theirs, err := n.theirAddressIsHigher(r, cut)
+		peerWins, err := n.peerAddressIsHigher(r, isolated)
 		if err != nil {
-			n.fail(r, "after the cut: %v", err)
+			n.fail(r, "during the partition: %v", err)
 			continue
 		}
-		winners[theirs] = append(winners[theirs], r)
+		winners[peerWins] = append(winners[peerWins], r)
 	}
-	must.Do(n.t, n.host.ClearLoss())
-	mended := lab.Now()
-	n.await(winners[false], n.us(), "our address is the higher one and we stay Active alone", mended, longestDown+grace)
-	n.await(winners[true], n.them(), "their address is the higher one and they stay Active alone", mended,
-		longestDown+grace)
-	two := n.oneAtATime(n.rows, mended, afterACut)
-	n.t.Logf("equal priority: %d ties for us, %d for them; two hosts answered for at most %v",
-		len(winners[false]), len(winners[true]), two)
+	must.Do(n.t, n.peerHost.ClearLoss())
+	healed := lab.Now()
+	n.await(winners[false], n.quorateSide(), "only quorate, with the higher address, is Active", healed,
+		maxDownTimer+timerSlack)
+	n.await(winners[true], n.peerSide(), "only the peer, with the higher address, is Active", healed,
+		maxDownTimer+timerSlack)
+	overlap := n.checkOverlap(n.rows, healed, partitionOverlap)
+	n.t.Logf("equal priority: quorate won %d ties, the peer %d; longest overlap %v",
+		len(winners[false]), len(winners[true]), overlap)
 	n.pass(n.rows, "")
 	from = lab.Now()
-	must.Do(n.t, n.peer.quit())
-	n.await(n.rows, n.us(), "we are Active in the end", from, longestDown+grace)
+	must.Do(n.t, n.peer.stop())
+	n.await(n.rows, n.quorateSide(), "quorate is Active after the peer's shutdown", from, maxDownTimer+timerSlack)
 }
 
-// theirAddressIsHigher compares what the two sides' adverts come from. By unicast it is
-// what was configured, for those of a host that is cut off from all its peers stay in it.
-func (n *network) theirAddressIsHigher(r *row, cut lab.Instant) (bool, error) {
-	var ours, theirs netip.Addr
+// peerAddressIsHigher compares the source addresses of the two sides' adverts. With unicast it uses
+// the peer's configured address, because the adverts of an isolated peer never leave its host.
+func (n *network) peerAddressIsHigher(r *row, isolated lab.Instant) (bool, error) {
+	var quorateAddr, peerAddr netip.Addr
 	if r.unicast {
-		theirs = address(n.host, r.virtual)
+		peerAddr = hostAddress(n.peerHost, r.virtual)
 	}
-	for _, s := range n.wire.between(r.virtual.vrid, n.from, lab.Now()) {
+	for _, s := range n.wire.advertsBetween(r.virtual.vrid, n.start, lab.Now()) {
 		switch {
 		case s.host != peerName:
-			ours = s.src
-		case s.at > cut:
-			theirs = s.src
+			quorateAddr = s.src
+		case s.at > isolated:
+			peerAddr = s.src
 		}
 	}
-	if !ours.IsValid() || !theirs.IsValid() {
-		return false, fmt.Errorf("no advert on the wire of ours, or of theirs: they come from %v and %v", ours, theirs)
+	if !quorateAddr.IsValid() || !peerAddr.IsValid() {
+		return false, fmt.Errorf("advert source of quorate = %v, of the peer = %v; want adverts from both sides",
+			quorateAddr, peerAddr)
 	}
-	return theirs.Compare(ours) > 0, nil
+	return peerAddr.Compare(quorateAddr) > 0, nil
 }
 
-// span is the shortest and the longest of the times.
-func span(took map[*row]time.Duration) string {
+// formatRange formats the range from the shortest to the longest duration.
+func formatRange(took map[*row]time.Duration) string {
 	if len(took) == 0 {
 		return "never"
 	}

@@ -20,11 +20,11 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// bookConf returns the keepalived.conf of n1 or n2, the pair that docs/migrate.md is about. Each is
-// the master of one of the first two instances. It has what people have besides: a password that
-// keepalived cuts, an address that is not in the adverts, adverts by unicast, and IPv6 with another
-// version of VRRP and a short interval.
-func bookConf(n int) string {
+// guideKeepalivedConf returns the keepalived.conf of n1 or n2, the pair in docs/migrate.md. Each is
+// the master of one of the first two instances. The file also has features that are common in
+// practice: a password that keepalived truncates, a VIP that is excluded from adverts, unicast
+// adverts, and an IPv6 instance with VRRPv3 and a short interval.
+func guideKeepalivedConf(n int) string {
 	web := strconv.Itoa(200 - 50*n)
 	db := strconv.Itoa(50 + 50*n)
 	conf := `vrrp_script up {
@@ -35,11 +35,11 @@ func bookConf(n int) string {
 `
 	const v2 = "advert_int 1\n\tauthentication {\n\t\tauth_type PASS\n\t\tauth_pass a-long-password\n\t}\n\t"
 	for _, in := range [][]string{
-		{"web", "51", web, v2 + "virtual_ipaddress_excluded {\n\t\t" + bookExcluded.String() + "\n\t}",
+		{"web", "51", web, v2 + "virtual_ipaddress_excluded {\n\t\t" + excludedVIP.String() + "\n\t}",
 			shadowVIP4.String()},
 		{"db", "52", db, v2 + fmt.Sprintf("unicast_src_ip 10.0.0.%d\n\tunicast_peer {\n\t\t10.0.0.%d\n\t}", n, 3-n),
-			bookVIP.String()},
-		{"six", "53", web, "version 3\n\tadvert_int 0.5", bookVIP6.String()},
+			dbVIP.String()},
+		{"six", "53", web, "version 3\n\tadvert_int 0.5", guideVIP6.String()},
 	} {
 		conf += fmt.Sprintf(`vrrp_instance %s {
 	state BACKUP
@@ -60,15 +60,14 @@ func bookConf(n int) string {
 	return conf
 }
 
-// bookVIP is the address of which n2 is the master. The two others are where that of the group web
-// is.
+// n2 is the master for dbVIP. The other two VIPs have the same master as the group web.
 var (
-	bookVIP      = netip.MustParsePrefix("10.0.0.201/24")
-	bookVIP6     = netip.MustParsePrefix("2001:db8::f:1/64")
-	bookExcluded = netip.MustParsePrefix("10.0.0.202/24")
+	dbVIP       = netip.MustParsePrefix("10.0.0.201/24")
+	guideVIP6   = netip.MustParsePrefix("2001:db8::f:1/64")
+	excludedVIP = netip.MustParsePrefix("10.0.0.202/24")
 )
 
-// systemctl does what the commands of docs/migrate.md ask of it, on a host without systemd.
+// systemctl implements the systemctl commands of docs/migrate.md on a host without systemd.
 const systemctl = `#!/bin/sh
 start() {
 	case $1 in
@@ -84,7 +83,7 @@ case "$1 $2" in
 "enable --now") start "$3";;
 "disable --now") kill "$(cat "/run/$3.main")"; while kill -0 "$(cat "/run/$3.main")" 2>/dev/null; do sleep 0.05; done;;
 "reload quorate") quorate check /etc/quorate/quorate.yaml && kill -HUP "$(cat /run/quorate.main)";;
-*) echo "systemctl $*: not known here" >&2; exit 1;;
+*) echo "systemctl $*: not implemented" >&2; exit 1;;
 esac
 `
 
@@ -99,15 +98,16 @@ const scp = `#!/bin/sh
 exec cp -p "$2" "HOSTS/${3%%:*}${3#*:}"
 `
 
-// A bookHost is a host with a file system of its own, as far as the commands look.
-type bookHost struct {
+// A guideHost is a host with private copies of the directories that the guide's commands use.
+type guideHost struct {
 	*lab.Host
-	dir, init string // of all hosts; process 1 of this one
-	token     string // the witness token, once it is known
+	dir   string // the lab's directory, shared by all hosts
+	init  string // the PID of the host's init process
+	token string // the witness token, once it is known
 }
 
-// newBookHost starts a host's first process, in which /etc, /run and /var/lib are its own.
-func newBookHost(t *testing.T, h *lab.Host, dir, conf string) *bookHost {
+// newGuideHost starts a host's init process, with a private /etc, /run and /var/lib.
+func newGuideHost(t *testing.T, h *lab.Host, dir, conf string) *guideHost {
 	t.Helper()
 	own := filepath.Join(dir, h.Name)
 	for _, d := range []string{"etc/quorate", "etc/keepalived", "run/quorate"} {
@@ -115,8 +115,8 @@ func newBookHost(t *testing.T, h *lab.Host, dir, conf string) *bookHost {
 	}
 	if conf != "" {
 		must.Do(t, os.WriteFile(filepath.Join(own, "etc/keepalived/keepalived.conf"), []byte(conf), 0o644))
-		must.Do(t, os.MkdirAll(filepath.Join(dir, "book", h.Name), 0o755))
-		must.Do(t, os.WriteFile(filepath.Join(dir, "book", h.Name, "keepalived.conf"), []byte(conf), 0o644))
+		must.Do(t, os.MkdirAll(filepath.Join(dir, "guide", h.Name), 0o755))
+		must.Do(t, os.WriteFile(filepath.Join(dir, "guide", h.Name, "keepalived.conf"), []byte(conf), 0o644))
 	}
 	setup := fmt.Sprintf(`set -e
 cd /etc; cp -a passwd group nsswitch.conf protocols services ld.so.cache alternatives %[1]s/etc/
@@ -132,25 +132,25 @@ while sleep 1d; do :; done`, own, h.Name)
 		Args: []string{"unshare", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c",
 			setup},
 	}))(t)
-	until(t, h.Name+" is up", 20*time.Second, func() bool {
+	until(t, "host "+h.Name+" has booted", 20*time.Second, func() bool {
 		_, err := os.Stat(filepath.Join(own, "run/up"))
 		return err == nil
 	})
 	b := must.Get(os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", p.Pid())))(t)
-	return &bookHost{Host: h, dir: dir, init: strings.TrimSpace(string(b))}
+	return &guideHost{Host: h, dir: dir, init: strings.TrimSpace(string(b))}
 }
 
-// command is a line of the page, as a shell on the host would run it.
-func (h *bookHost) command(line string) *exec.Cmd {
+// command returns a command that runs a line of the guide in a shell on the host.
+func (h *guideHost) command(line string) *exec.Cmd {
 	line = strings.ReplaceAll(line, "WITNESS_TOKEN", h.token)
 	cmd := exec.Command("nsenter", "--target", h.init, "--mount", "--uts", "--pid", "--net", "sh", "-c",
-		"cd "+h.dir+"/book && "+line)
+		"cd "+h.dir+"/guide && "+line)
 	cmd.Env = append(os.Environ(), "PATH="+h.dir+"/bin:"+os.Getenv("PATH"))
 	return cmd
 }
 
-// run runs a line to its end, and returns what it prints.
-func (h *bookHost) run(t *testing.T, line string) string {
+// run runs a line of the guide, and returns its output.
+func (h *guideHost) run(t *testing.T, line string) string {
 	t.Helper()
 	began := time.Now()
 	out, err := h.command(line).CombinedOutput()
@@ -164,18 +164,18 @@ func (h *bookHost) run(t *testing.T, line string) string {
 			log, _ := os.ReadFile(filepath.Join(h.dir, h.Name, "run", name+".log"))
 			t.Logf("%s of %s:\n%s", name, h.Name, log)
 		}
-		t.Fatalf("%s# %s: %v", h.Name, line, err)
+		t.Fatalf("on %s, `%s` failed: %v", h.Name, line, err)
 	}
 	return string(out)
 }
 
-// A step is a numbered section of the page with the commands in it.
+// A step is a numbered section of the guide, with its commands.
 type step struct {
 	heading string
 	lines   [][2]string // host and command
 }
 
-func bookSteps(t *testing.T) []step {
+func guideSteps(t *testing.T) []step {
 	t.Helper()
 	page := must.Get(os.ReadFile("../../../docs/migrate.md"))(t)
 	prompt := regexp.MustCompile(`^(n\d)# (.+)$`)
@@ -193,10 +193,10 @@ func bookSteps(t *testing.T) []step {
 	return out
 }
 
-// bookHosts returns hosts with these keepalived.conf, and with the commands that the page uses.
-func bookHosts(t *testing.T, l *lab.Lab, confs ...string) (hosts map[string]*bookHost, all []*lab.Host) {
+// newGuideHosts returns one host for each keepalived.conf, with the programs that the guide uses.
+func newGuideHosts(t *testing.T, l *lab.Lab, confs ...string) (hosts map[string]*guideHost, all []*lab.Host) {
 	t.Helper()
-	needs(t, "keepalived", "keepalived")
+	requireProgram(t, "keepalived", "keepalived")
 	binary := must.Get(build())(t)
 	dir := l.Dir()
 	must.Do(t, os.MkdirAll(filepath.Join(dir, "bin"), 0o755))
@@ -208,39 +208,41 @@ func bookHosts(t *testing.T, l *lab.Lab, confs ...string) (hosts map[string]*boo
 	} {
 		must.Do(t, os.WriteFile(filepath.Join(dir, "bin", name), []byte(text), 0o755))
 	}
-	hosts = map[string]*bookHost{}
+	hosts = map[string]*guideHost{}
 	for i, conf := range confs {
 		h := addHost(t, l, fmt.Sprintf("n%d", i+1), i+1)
 		all = append(all, h)
-		hosts[h.Name] = newBookHost(t, h, dir, conf)
+		hosts[h.Name] = newGuideHost(t, h, dir, conf)
 	}
 	return hosts, all
 }
 
-// TestMigrationGuide runs the commands of docs/migrate.md word for word, beside the real keepalived
-// of both hosts. After each step the addresses are where the page's table says, and in the end one
-// host may fail.
+// TestMigrationGuide runs the commands of docs/migrate.md verbatim, with a real keepalived on both
+// hosts. After each step the VIPs must be where the guide's table says, and at the end the cluster
+// must tolerate one failure.
 func TestMigrationGuide(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	l := lab.NewForTest(t)
-	hosts, all := bookHosts(t, l, bookConf(1), bookConf(2), "")
-	w := watch(t, addHost(t, l, "judge", judgeNumber), all,
-		[]netip.Addr{shadowVIP4.Addr(), bookVIP.Addr(), bookVIP6.Addr(), bookExcluded.Addr()})
+	hosts, all := newGuideHosts(t, l, guideKeepalivedConf(1), guideKeepalivedConf(2), "")
+	w := watchWire(t, addHost(t, l, "judge", proberNumber), all,
+		[]netip.Addr{shadowVIP4.Addr(), dbVIP.Addr(), guideVIP6.Addr(), excludedVIP.Addr()})
 	hosts["n1"].run(t, "systemctl enable --now keepalived")
 	hosts["n2"].run(t, "systemctl enable --now keepalived")
 	n1 := all[0]
 	n2 := all[1]
-	has := map[string][2]*lab.Host{"1": {n1, n2}, "2": {n1, n2}, "3": {n1, n1}, "4": {n2, n2}, "5": {n1, n2}}
-	onlyAnswers(t, w, n1)
-	for _, s := range bookSteps(t) {
+	// The expected owners of the groups web and db after each step.
+	owners := map[string][2]*lab.Host{"1": {n1, n2}, "2": {n1, n2}, "3": {n1, n1}, "4": {n2, n2}, "5": {n1, n2}}
+	awaitWebOwner(t, w, n1)
+	for _, s := range guideSteps(t) {
 		number, _, _ := strings.Cut(s.heading, ".")
-		if len(s.lines) == 0 || has[number][0] == nil {
-			t.Errorf("%q: %d commands", s.heading, len(s.lines))
+		if len(s.lines) == 0 || owners[number][0] == nil {
+			t.Errorf("section %q of migrate.md has %d commands, want at least one and a step number from 1 to 5",
+				s.heading, len(s.lines))
 			continue
 		}
 		if strings.Contains(s.lines[0][1], "quorate shadow") {
-			shadowByTheBook(t, hosts, s)
+			runShadowStep(t, hosts, s)
 		} else {
 			for _, line := range s.lines {
 				out := hosts[line[0]].run(t, line[1])
@@ -251,23 +253,24 @@ func TestMigrationGuide(t *testing.T) {
 				}
 			}
 		}
-		onlyAnswers(t, w, has[number][0])
-		onlyAnswersFor(t, w, bookVIP, has[number][1])
-		onlyAnswersFor(t, w, bookVIP6, has[number][0])
-		onlyAnswersFor(t, w, bookExcluded, has[number][0])
+		awaitWebOwner(t, w, owners[number][0])
+		awaitOwner(t, w, dbVIP, owners[number][1])
+		awaitOwner(t, w, guideVIP6, owners[number][0])
+		awaitOwner(t, w, excludedVIP, owners[number][0])
 	}
-	until(t, "one may fail", time.Minute, func() bool {
+	until(t, "the status on n1 says \"tolerates 1 failure\"", time.Minute, func() bool {
 		out, _ := hosts["n1"].command("quorate status").Output()
 		return bytes.Contains(out, []byte("tolerates 1 failure"))
 	})
-	for _, h := range []string{"n1", "n2"} { // else each would warn for ever that its file is another one
+	// Each file must match the cluster configuration, or its node would warn permanently.
+	for _, h := range []string{"n1", "n2"} {
 		hosts[h].run(t, "quorate diff --exit-code /etc/quorate/quorate.yaml")
 	}
 }
 
-// shadowByTheBook starts all shadow nodes, and stops them once they have something to report. The
-// page lets them run for a day.
-func shadowByTheBook(t *testing.T, hosts map[string]*bookHost, s step) {
+// runShadowStep starts all shadow nodes, and stops them once they have something to report. The
+// guide lets them run for a day.
+func runShadowStep(t *testing.T, hosts map[string]*guideHost, s step) {
 	t.Helper()
 	var out []*bytes.Buffer
 	var cmds []*exec.Cmd
@@ -281,7 +284,7 @@ func shadowByTheBook(t *testing.T, hosts map[string]*bookHost, s step) {
 		cmds = append(cmds, cmd)
 	}
 	for _, line := range s.lines {
-		until(t, "the shadow on "+line[0]+" knows the groups", time.Minute, func() bool {
+		until(t, "the shadow on "+line[0]+" lists the group web", time.Minute, func() bool {
 			b, _ := hosts[line[0]].command("quorate status --socket /run/quorate/quorate.sock.shadow").Output()
 			return bytes.Contains(b, []byte("web"))
 		})
@@ -294,26 +297,27 @@ func shadowByTheBook(t *testing.T, hosts map[string]*bookHost, s step) {
 		err := cmd.Wait()
 		if text := out[i].String(); err != nil || !strings.Contains(text, "GROUP") ||
 			!strings.Contains(text, "systemctl disable --now keepalived") {
-			t.Errorf("%v: %v\n%s", s.lines[i], err, text)
+			t.Errorf("%v: error %v, want success with a table of groups and the command to disable keepalived:\n%s",
+				s.lines[i], err, text)
 		}
 	}
 }
 
-// TestQuickMigration moves an ordinary pair of keepalived over at once: from the first command to
-// the answer that one host may fail.
+// TestQuickMigration migrates an ordinary keepalived pair in one step, and measures the time from
+// the first command until the cluster tolerates one failure.
 func TestQuickMigration(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	l := lab.NewForTest(t)
-	hosts, _ := bookHosts(t, l, bookConf(1), bookConf(2), "")
+	hosts, _ := newGuideHosts(t, l, guideKeepalivedConf(1), guideKeepalivedConf(2), "")
 	for _, n := range []string{"n1", "n2"} {
 		hosts[n].run(t, "systemctl enable --now keepalived")
 	}
 	began := time.Now()
 	hosts["n3"].run(t, "systemctl enable --now quorate-witness")
-	line := strings.TrimSpace(hosts["n3"].run(t, "quorate witness --token"))
-	hosts["n1"].token = line
-	hosts["n2"].token = line
+	witnessToken := strings.TrimSpace(hosts["n3"].run(t, "quorate witness --token"))
+	hosts["n1"].token = witnessToken
+	hosts["n2"].token = witnessToken
 	hosts["n1"].run(t, "quorate keygen --out /etc/quorate/cluster.key")
 	hosts["n1"].run(t, "scp -p /etc/quorate/cluster.key n2:/etc/quorate/")
 	for _, n := range []string{"n1", "n2"} {
@@ -324,27 +328,28 @@ func TestQuickMigration(t *testing.T) {
 	for _, n := range []string{"n1", "n2"} {
 		hosts[n].run(t, "systemctl disable --now keepalived && systemctl enable --now quorate")
 	}
-	until(t, "one may fail", time.Minute-time.Since(began), func() bool {
+	until(t, "the status on n1 says \"tolerates 1 failure\"", time.Minute-time.Since(began), func() bool {
 		out, _ := hosts["n1"].command("quorate status").Output()
 		return bytes.Contains(out, []byte("tolerates 1 failure"))
 	})
-	t.Logf("after %s one may fail", time.Since(began).Round(time.Second/10))
+	t.Logf("the cluster tolerates 1 failure after %s", time.Since(began).Round(time.Second/10))
 }
 
-// onlyAnswers waits until one host alone has answered for a while.
-func onlyAnswers(t *testing.T, w *wire, want *lab.Host) {
+// awaitWebOwner waits until only want has served the VIP of the group web for a while.
+func awaitWebOwner(t *testing.T, w *wire, want *lab.Host) {
 	t.Helper()
-	onlyAnswersFor(t, w, shadowVIP4, want)
+	awaitOwner(t, w, shadowVIP4, want)
 }
 
-func onlyAnswersFor(t *testing.T, w *wire, vip netip.Prefix, want *lab.Host) {
+// awaitOwner waits until only want has served a VIP for a while.
+func awaitOwner(t *testing.T, w *wire, vip netip.Prefix, want *lab.Host) {
 	t.Helper()
 	began := lab.Now()
-	until(t, "only "+want.Name+" answers", 15*time.Second, func() bool {
-		qs := w.answersBetween(vip.Addr(), lab.Now().Add(-awaited), lab.Now())
-		return len(qs) > 0 && !slices.ContainsFunc(qs, func(q question) bool {
-			return !slices.Equal(q.by, []string{want.Name})
+	until(t, "only "+want.Name+" serves "+vip.String(), 15*time.Second, func() bool {
+		probes := w.probesBetween(vip.Addr(), lab.Now().Add(-settleTime), lab.Now())
+		return len(probes) > 0 && !slices.ContainsFunc(probes, func(p probe) bool {
+			return !slices.Equal(p.by, []string{want.Name})
 		})
 	})
-	t.Logf("%s alone answers, %v later", want.Name, lab.Now().Sub(began).Round(time.Millisecond))
+	t.Logf("only %s serves %s after %v", want.Name, vip, lab.Now().Sub(began).Round(time.Millisecond))
 }

@@ -13,85 +13,87 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// A peer is the other side: one host with a virtual router for each of ours.
+// A peer is a third-party VRRP implementation on one host, with a virtual router for each of
+// quorate's.
 type peer interface {
-	// say has it be what is listed, and nothing else; it leaves what it was before cleanly.
-	say([]saying) error
-	// quit ends all its virtual routers cleanly.
-	quit() error
+	// configure shuts down the current virtual routers cleanly, and starts the given ones.
+	configure([]peerConfig) error
+	// stop shuts down all virtual routers cleanly.
+	stop() error
 }
 
-// peerName is its host's.
+// peerName is the name of the peer's host.
 const peerName = "peer"
 
-// A network is one LAN with our nodes, one peer and the judge. All rows of a peer and a
-// mode are tried in it at once, each with a virtual router of its own, because nearly
-// all the time goes by in waiting for timers.
+// A network is a LAN with quorate's nodes, one peer and a probing host. All rows with the same peer
+// and mode run on it concurrently, each with its own virtual router, because nearly all the time is
+// spent waiting for timers.
 type network struct {
-	t    *testing.T
-	rows []*row
-	ours *fleet
-	host *lab.Host // the peer's
-	peer peer
-	wire *wire
-	from lab.Instant // the beginning of the scenario
-	now  scenario
+	t        *testing.T
+	rows     []*row
+	quorate  *fleet
+	peerHost *lab.Host // the peer's host
+	peer     peer
+	wire     *wire
+	start    lab.Instant // when the current scenario began
+	scenario scenario
 
-	failures []string             // the failed cells, each with what was on the wire
+	failures []string             // one message for each failed cell, with the captured packets
 	retry    eventually.RetryFunc // receives the failures when the test ends; nil fails the test
 }
 
-// try calls run, and repeats it after a failure, because on a busy machine real routers miss their
-// VRRP timers. All scenarios must pass in the same attempt, and two routers that answer for too long
-// fail the test at once. TestMatrixTimeBounds in vrrpcompat checks the exact bounds in virtual time.
-func try(t *testing.T, run func(t *testing.T) *network) {
+// runWithRetries calls run, and repeats it after a failure, because on a busy machine real routers
+// miss their VRRP timers. All scenarios must pass in the same attempt, and two hosts that serve a
+// VIP for too long fail the test at once. TestMatrixTimeBounds in vrrpcompat checks the exact
+// bounds in virtual time.
+func runWithRetries(t *testing.T, run func(t *testing.T) *network) {
 	t.Helper()
 	eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { run(t).retry = retry })
 }
 
-// numbers are what the hosts' addresses end in; ours begin there. The peer's are above
-// ours or below, so that a tie goes either way: a tie is for the higher one.
-type numbers struct{ ours, peer int }
+// A numbering holds the last address byte of quorate's first host and of the peer. The higher
+// address wins a priority tie, so the networks use both orders.
+type numbering struct{ quorate, peer int }
 
-var hostNumbers = map[kind]map[mode]numbers{
-	keepalivedKind: {cluster: {1, 104}, alone: {11, 1}},
-	frrKind:        {cluster: {11, 2}, alone: {1, 104}},
-	0:              {cluster: {1, 104}}, // nobody's: see assemble
+var hostNumbers = map[peerKind]map[mode]numbering{
+	keepalivedKind: {cluster: {1, 104}, standalone: {11, 1}},
+	frrKind:        {cluster: {11, 2}, standalone: {1, 104}},
+	0:              {cluster: {1, 104}}, // no peer: see assemble
 }
 
-const judgeNumber = 102
+const proberNumber = 102
 
-// newNetwork is the network for the rows of a peer and a mode.
-func newNetwork(t *testing.T, k kind, m mode, rows []*row) *network {
+// newNetwork returns a network for the rows with the given peer and mode.
+func newNetwork(t *testing.T, k peerKind, m mode, rows []*row) *network {
 	t.Helper()
-	var mine []*row
+	var selected []*row
 	for _, r := range rows {
-		if r.peer == k && r.mode == m && r.nonsense() == "" {
-			r.virtual = makeVirtual(r, len(mine))
+		if r.peer == k && r.mode == m && r.unsupported() == "" {
+			r.virtual = newVirtualRouter(r, len(selected))
 			clear(r.cells)
-			mine = append(mine, r)
+			selected = append(selected, r)
 		}
 	}
-	return assemble(t, k, m, mine, longLease)
+	return assemble(t, k, m, selected, longLease)
 }
 
-// assemble makes a network for rows that have their virtual routers, with daemons that
-// are not started. Without a kind the peer's host runs nothing.
-func assemble(t *testing.T, k kind, m mode, rows []*row, lease time.Duration) *network {
+// assemble creates a network for rows that already have their virtual routers. It does not start
+// quorate. If k is zero, the peer's host runs nothing.
+func assemble(t *testing.T, k peerKind, m mode, rows []*row, lease time.Duration) *network {
 	t.Helper()
 	return assembleAt(t, k, m, hostNumbers[k][m], rows, lease)
 }
 
-// assembleAt is assemble with other numbers for the hosts.
-func assembleAt(t *testing.T, k kind, m mode, at numbers, rows []*row, lease time.Duration) *network {
+// assembleAt is like assemble, with the given host numbers.
+func assembleAt(t *testing.T, k peerKind, m mode, at numbering, rows []*row, lease time.Duration) *network {
 	t.Helper()
 	l := lab.NewForTest(t)
-	size := map[mode]int{cluster: 3, alone: 1}[m]
+	size := map[mode]int{cluster: 3, standalone: 1}[m]
 	var hosts []*lab.Host
 	for i := range size {
-		hosts = append(hosts, addHost(t, l, fmt.Sprintf("n%d", i+1), at.ours+i))
+		hosts = append(hosts, addHost(t, l, fmt.Sprintf("n%d", i+1), at.quorate+i))
 	}
-	n := &network{t: t, rows: rows, host: addHost(t, l, peerName, at.peer)}
+	n := &network{t: t, rows: rows, peerHost: addHost(t, l, peerName, at.peer)}
 	t.Cleanup(func() {
 		for _, f := range n.failures {
 			if n.retry != nil && !t.Failed() {
@@ -101,28 +103,28 @@ func assembleAt(t *testing.T, k kind, m mode, at numbers, rows []*row, lease tim
 			}
 		}
 	})
-	var all []virtual
+	var all []virtualRouter
 	for _, r := range n.rows {
 		all = append(all, r.virtual)
 	}
 	for _, v := range n.twins() {
 		all = append(all, v)
 	}
-	var asked []netip.Addr
+	var probed []netip.Addr
 	for _, v := range all {
-		asked = append(asked, v.addresses[0].Addr())
+		probed = append(probed, v.addresses[0].Addr())
 	}
 	switch k {
 	case keepalivedKind:
-		n.peer = startKeepalived(t, n.host, hosts)
+		n.peer = startKeepalived(t, n.peerHost, hosts)
 	case frrKind:
-		n.peer = startFRR(t, n.host)
+		n.peer = startFRR(t, n.peerHost)
 	}
-	n.wire = watch(t, addHost(t, l, "judge", judgeNumber), append(hosts[:size:size], n.host), asked)
-	n.ours = newFleet(t, l, m, hosts, n.host, lease, all)
+	n.wire = watchWire(t, addHost(t, l, "judge", proberNumber), append(hosts[:size:size], n.peerHost), probed)
+	n.quorate = newFleet(t, l, m, hosts, n.peerHost, lease, all)
 	t.Cleanup(func() {
-		for _, node := range n.ours.nodes {
-			noPanic(t, node.proc)
+		for _, node := range n.quorate.nodes {
+			checkNoPanic(t, node.proc)
 		}
 	})
 	return n
@@ -130,89 +132,101 @@ func assembleAt(t *testing.T, k kind, m mode, at numbers, rows []*row, lease tim
 
 const (
 	firstVRID = 11
-	// Version 2 has whole seconds, and in version 3 a busy machine has to keep up with it.
-	interval2, interval3 = time.Second, 500 * time.Millisecond
-	ourPassword          = "lan-only"
+	// VRRPv2 intervals are whole seconds. The VRRPv3 interval is long enough for a busy machine.
+	intervalV2   = time.Second
+	intervalV3   = 500 * time.Millisecond
+	vrrpPassword = "lan-only"
 )
 
-// makeVirtual numbers the virtual router of the n-th row of a network. With version 2
-// every second one has a password, where the other side can have one.
-func makeVirtual(r *row, n int) virtual {
-	v := virtual{vrid: uint8(firstVRID + n), version: r.version, unicast: r.unicast, vmac: r.vmac, interval: interval3}
-	v.addresses, v.elsewhere = addresses(r.ip6, n)
+// newVirtualRouter returns the virtual router for row number n of a network. Every second VRRPv2
+// router has a password, if the peer supports passwords.
+func newVirtualRouter(r *row, n int) virtualRouter {
+	v := virtualRouter{
+		vrid:     uint8(firstVRID + n),
+		version:  r.version,
+		unicast:  r.unicast,
+		vmac:     r.vmac,
+		interval: intervalV3,
+	}
+	v.addresses, v.foreignAddr = addresses(r.ip6, n)
 	if r.version == 2 {
-		v.interval = interval2
+		v.interval = intervalV2
 		if r.vmac && r.peer == keepalivedKind {
-			v.password = ourPassword
+			v.password = vrrpPassword
 		}
 	}
 	return v
 }
 
-// addresses are two for the n-th virtual router of a network, and one that it does not have.
-func addresses(ip6 bool, n int) (all []netip.Prefix, elsewhere netip.Prefix) {
-	const most = (lab.LastVIP - lab.FirstVIP + 1) / 3
-	at := func(kind int) netip.Prefix {
+// addresses returns two VIPs for virtual router number n of a network, and a third address that
+// does not belong to it.
+func addresses(ip6 bool, n int) (vips []netip.Prefix, foreign netip.Prefix) {
+	const perBlock = (lab.LastVIP - lab.FirstVIP + 1) / 3
+	at := func(block int) netip.Prefix {
 		if ip6 {
-			return netip.MustParsePrefix(fmt.Sprintf("2001:db8::f:%d/64", 100*kind+n))
+			return netip.MustParsePrefix(fmt.Sprintf("2001:db8::f:%d/64", 100*block+n))
 		}
-		return netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(lab.FirstVIP + most*kind + n)}), 24)
+		return netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(lab.FirstVIP + perBlock*block + n)}), 24)
 	}
 	return []netip.Prefix{at(0), at(1)}, at(2)
 }
 
-// twins are virtual routers of ours with a password for the rows of version 2 beside
-// FRR, which has none: only wrongAuth tries them.
-func (n *network) twins() map[*row]virtual {
-	out := map[*row]virtual{}
+// twins returns an extra virtual router with a password for each VRRPv2 row with FRR, which does
+// not support passwords. Only the wrongAuth scenario uses them.
+func (n *network) twins() map[*row]virtualRouter {
+	out := map[*row]virtualRouter{}
 	for i, r := range n.rows {
 		if r.peer == frrKind && r.version == 2 {
-			v := makeVirtual(r, len(n.rows)+i)
-			v.password = ourPassword
+			v := newVirtualRouter(r, len(n.rows)+i)
+			v.password = vrrpPassword
 			out[r] = v
 		}
 	}
 	return out
 }
 
-// begin opens a scenario.
-func (n *network) begin(s scenario) { n.now, n.from = s, lab.Now() }
+// begin starts a scenario.
+func (n *network) begin(s scenario) {
+	n.scenario = s
+	n.start = lab.Now()
+}
 
-// fail notes a failed cell, with what was on the wire.
+// fail marks the row as failed in the current scenario, and records the captured packets.
 func (n *network) fail(r *row, format string, args ...any) {
-	if !r.cells[n.now].failed {
-		text := fmt.Sprintf("%v, %v: %s\n%s",
-			r, n.now, fmt.Sprintf(format, args...), n.wire.text(r.virtual, n.from, lab.Now()))
+	if !r.cells[n.scenario].failed {
+		text := fmt.Sprintf("%v, scenario %q: %s\n%s",
+			r, n.scenario, fmt.Sprintf(format, args...), n.wire.dump(r.virtual, n.start, lab.Now()))
 		n.failures = append(n.failures, text)
 	}
-	r.cells[n.now] = result{failed: true}
+	r.cells[n.scenario] = result{failed: true}
 }
 
-// pass notes what has not failed.
-func (n *network) pass(rows []*row, why string) {
+// pass marks the rows as passed in the current scenario, unless they have failed.
+func (n *network) pass(rows []*row, note string) {
 	for _, r := range rows {
-		if !r.cells[n.now].failed {
-			r.cells[n.now] = result{why: why}
+		if !r.cells[n.scenario].failed {
+			r.cells[n.scenario] = result{note: note}
 		}
 	}
 }
 
-// sayAll has the peer's routers for the rows say the same, but for what change says.
-func (n *network) sayAll(rows []*row, priority int, change func(*row, *saying)) {
+// configurePeer gives the peer a matching virtual router with the given priority for each row.
+// change, if not nil, modifies each configuration.
+func (n *network) configurePeer(rows []*row, priority int, change func(*row, *peerConfig)) {
 	n.t.Helper()
-	var all []saying
+	var all []peerConfig
 	for _, r := range rows {
 		v := r.virtual
-		s := saying{virtual: v, priority: priority, interval: v.interval, password: v.password, list: v.addresses}
+		cfg := peerConfig{virtual: v, priority: priority, interval: v.interval, password: v.password, vips: v.addresses}
 		if change != nil {
-			change(r, &s)
+			change(r, &cfg)
 		}
-		all = append(all, s)
+		all = append(all, cfg)
 	}
-	must.Do(n.t, n.peer.say(all))
+	must.Do(n.t, n.peer.configure(all))
 }
 
-// split parts rows into those of which something is true, and the others.
+// split separates the rows that satisfy ok from the others.
 func split(rows []*row, ok func(*row) bool) (yes, no []*row) {
 	for _, r := range rows {
 		if ok(r) {
@@ -224,156 +238,157 @@ func split(rows []*row, ok func(*row) bool) (yes, no []*row) {
 	return yes, no
 }
 
-// A side says which hosts it is made of.
+// A side reports whether a host belongs to it. The two sides are quorate and the peer.
 type side func(host string) bool
 
-func (n *network) us() side   { return func(host string) bool { return host != peerName } }
-func (n *network) them() side { return func(host string) bool { return host == peerName } }
+func (n *network) quorateSide() side { return func(host string) bool { return host != peerName } }
+func (n *network) peerSide() side    { return func(host string) bool { return host == peerName } }
 
-// taken reports whether one side alone is Active since an instant: its latest packet is
-// an advert of no priority 0, the other's are none at all, and it alone answers.
-func (n *network) taken(v virtual, by side, since lab.Instant) bool {
-	seen := n.wire.between(v.vrid, since, lab.Now())
-	mine := slices.DeleteFunc(slices.Clone(seen), func(s sighting) bool { return !by(s.host) })
-	if len(mine) < len(seen) || len(mine) == 0 {
+// isOnlyActive reports whether a side has been the only Active one since the given time. Only that
+// side may have sent adverts or replied to probes, and its last advert must not have priority 0.
+func (n *network) isOnlyActive(v virtualRouter, by side, since lab.Instant) bool {
+	seen := n.wire.advertsBetween(v.vrid, since, lab.Now())
+	own := slices.DeleteFunc(slices.Clone(seen), func(s vrrpPacket) bool { return !by(s.host) })
+	if len(own) < len(seen) || len(own) == 0 {
 		return false
 	}
-	if last := mine[len(mine)-1]; last.err != nil || last.advert.Priority == vrrpcompat.PriorityRelease {
+	if last := own[len(own)-1]; last.err != nil || last.advert.Priority == vrrpcompat.PriorityRelease {
 		return false
 	}
-	qs := n.wire.answersBetween(v.addresses[0].Addr(), since, lab.Now())
-	return len(qs) > 0 && !slices.ContainsFunc(qs, func(q question) bool {
-		return len(q.by) == 0 || slices.ContainsFunc(q.by, not(by))
+	probes := n.wire.probesBetween(v.addresses[0].Addr(), since, lab.Now())
+	return len(probes) > 0 && !slices.ContainsFunc(probes, func(p probe) bool {
+		return len(p.by) == 0 || slices.ContainsFunc(p.by, not(by))
 	})
 }
 
 func not(s side) func(string) bool { return func(host string) bool { return !s(host) } }
 
-// awaited is for how long a side is looked at before it counts as the only Active one.
-const awaited = 300 * time.Millisecond
+// settleTime is how long a side must be the only Active one before await accepts it.
+const settleTime = 300 * time.Millisecond
 
-// await waits until a side alone has been Active for a while in every row, and returns when it
-// first answered after an instant. A row for which it does not come fails; the limit is for an idle
-// machine.
+// await waits until a side is the only Active one in every row, and returns the time from since to
+// its first reply in each. Rows that time out fail. limit is the time needed on an idle machine.
 func (n *network) await(
 	rows []*row, by side, what string, since lab.Instant, limit time.Duration,
 ) map[*row]time.Duration {
 	n.t.Helper()
 	took := map[*row]time.Duration{}
 	left := slices.Clone(rows)
-	for deadline := since.Add(limit + eventually.Slack); len(left) > 0 &&
-		lab.Now() < deadline; pause(20 * time.Millisecond) {
+	deadline := since.Add(limit + eventually.Slack)
+	for ; len(left) > 0 && lab.Now() < deadline; pause(20 * time.Millisecond) {
 		n.wire.catchUp()
 		left = slices.DeleteFunc(left, func(r *row) bool {
-			window := lab.Now().Add(-max(awaited, r.virtual.interval+awaited))
-			if window < since || !n.taken(r.virtual, by, window) {
+			window := lab.Now().Add(-max(settleTime, r.virtual.interval+settleTime))
+			if window < since || !n.isOnlyActive(r.virtual, by, window) {
 				return false
 			}
-			took[r] = n.firstAnswer(r.virtual, by, since).Sub(since)
+			took[r] = n.firstReply(r.virtual, by, since).Sub(since)
 			return true
 		})
 	}
 	for _, r := range left {
-		n.fail(r, "not within %v: %s", limit+eventually.Slack, what)
+		n.fail(r, "timed out after %v waiting until %s", limit+eventually.Slack, what)
 	}
 	return took
 }
 
-// firstAnswer is when a side first answered after an instant.
-func (n *network) firstAnswer(v virtual, by side, since lab.Instant) lab.Instant {
-	for _, q := range n.wire.answersBetween(v.addresses[0].Addr(), since, lab.Now()) {
-		if slices.ContainsFunc(q.by, by) {
-			return q.at
+// firstReply returns the time of the first probe after since that a side replied to, or the current
+// time if there is none.
+func (n *network) firstReply(v virtualRouter, by side, since lab.Instant) lab.Instant {
+	for _, p := range n.wire.probesBetween(v.addresses[0].Addr(), since, lab.Now()) {
+		if slices.ContainsFunc(p.by, by) {
+			return p.at
 		}
 	}
 	return lab.Now()
 }
 
-// oneAtATime fails the rows in which two hosts answered for longer than it is allowed
-// since an instant, and returns the longest time of all rows.
-func (n *network) oneAtATime(rows []*row, since lab.Instant, allowed func(*row) time.Duration) (worst time.Duration) {
+// checkOverlap fails the rows in which two hosts have served the VIP at once for longer than
+// allowed since the given time. It returns the longest overlap of all rows.
+func (n *network) checkOverlap(rows []*row, since lab.Instant, allowed func(*row) time.Duration) (worst time.Duration) {
 	n.t.Helper()
 	n.wire.catchUp()
 	for _, r := range rows {
-		two := longestOverlap(n.wire.answersBetween(r.virtual.addresses[0].Addr(), since, lab.Now()))
-		if limit := allowed(r); two > limit+seenLate {
-			n.t.Errorf("%v, %v: two hosts answered for %v, want at most %v", r, n.now, two, limit)
-			n.fail(r, "two hosts answered")
+		overlap := longestOverlap(n.wire.probesBetween(r.virtual.addresses[0].Addr(), since, lab.Now()))
+		if limit := allowed(r); overlap > limit+loadSlack {
+			n.t.Errorf("%v, scenario %q: two hosts served the VIP at once for %v, want at most %v",
+				r, n.scenario, overlap, limit)
+			n.fail(r, "two hosts served the VIP at once for too long")
 		}
-		worst = max(worst, two)
+		worst = max(worst, overlap)
 	}
 	return worst
 }
 
-// seenLate is by how much two routers on a busy machine may be late with what they do at once on an
-// idle one.
-const seenLate = 500 * time.Millisecond
+// loadSlack is the extra delay that routers are allowed on a busy machine.
+const loadSlack = 500 * time.Millisecond
 
-// anInterval is for how long two hosts may answer: until the next advert.
-func anInterval(r *row) time.Duration { return r.virtual.interval }
+// oneInterval is the normal limit for an overlap, which the next advert ends.
+func oneInterval(r *row) time.Duration { return r.virtual.interval }
 
-// lateFirstAdvert: FRR answers for IPv6 an interval before its first advert. Its device
-// has just come up, and the first one does not get out.
+// lateFirstAdvert reports whether the peer serves the VIP for an interval before its first advert.
+// FRR does so with IPv6, because its interface has just come up and the first advert is lost.
 func lateFirstAdvert(r *row) bool { return r.peer == frrKind && r.ip6 }
 
-// whenTheyCome is the same where the other side takes over.
-func whenTheyCome(r *row) time.Duration {
+// peerTakeoverOverlap is the limit for an overlap when the peer takes over.
+func peerTakeoverOverlap(r *row) time.Duration {
 	if lateFirstAdvert(r) {
 		return 2 * r.virtual.interval
 	}
 	return r.virtual.interval
 }
 
-// afterACut is the same where the hosts did not reach each other before. By unicast the
-// kernel has to find its neighbour again, for which it asks once a second.
-func afterACut(r *row) time.Duration {
+// partitionOverlap is the limit for an overlap after a partition heals. With unicast, the kernel
+// must first resolve its neighbour again, which it tries once a second.
+func partitionOverlap(r *row) time.Duration {
 	if r.unicast {
 		return r.virtual.interval + time.Second
 	}
 	return r.virtual.interval
 }
 
-// onlyActive fails the rows in which in [from, to] somebody else than one host of a side sent an
-// advert or answered, or in which adverts stayed away for so long that a Backup would take over.
-func (n *network) onlyActive(rows []*row, by side, from, to lab.Instant) {
+// checkOnlyActive fails the rows in which a host outside the side sent an advert or served the VIP
+// in [from, to], or in which adverts paused long enough for a Backup to take over.
+func (n *network) checkOnlyActive(rows []*row, by side, from, to lab.Instant) {
 	n.t.Helper()
 	n.wire.catchUp()
 	for _, r := range rows {
 		v := r.virtual
-		seen := n.wire.between(v.vrid, from, to)
-		if i := slices.IndexFunc(seen, func(s sighting) bool { return !by(s.host) }); i >= 0 {
-			n.fail(r, "%s sent an advert", seen[i].host)
+		seen := n.wire.advertsBetween(v.vrid, from, to)
+		if i := slices.IndexFunc(seen, func(s vrrpPacket) bool { return !by(s.host) }); i >= 0 {
+			n.fail(r, "%s sent an advert, want it to stay Backup", seen[i].host)
 			continue
 		}
-		qs := n.wire.answersBetween(v.addresses[0].Addr(), from, to)
-		for host := range answerers(qs) {
+		probes := n.wire.probesBetween(v.addresses[0].Addr(), from, to)
+		for host := range repliesByHost(probes) {
 			if !by(host) {
-				n.fail(r, "%s answered", host)
+				n.fail(r, "%s served the VIP, want it to stay Backup", host)
 			}
 		}
-		n.steady(r, seen, qs, from, to)
+		n.checkSteady(r, seen, probes, from, to)
 	}
 }
 
-// steady fails a row in which a side's adverts came late or its answers were missing.
-func (n *network) steady(r *row, mine []sighting, qs []question, from, to lab.Instant) {
+// checkSteady fails a row if there is a long gap in the adverts or in the replies to the probes.
+func (n *network) checkSteady(r *row, adverts []vrrpPacket, probes []probe, from, to lab.Instant) {
 	n.t.Helper()
 	last := from
-	const missed = 3 // as many in a row are a Backup's signal to take over
-	for _, s := range append(mine, sighting{at: to}) {
+	const missed = 3 // a Backup takes over after this many missed adverts
+	for _, s := range append(adverts, vrrpPacket{at: to}) {
 		if gap := s.at.Sub(last); gap > missed*r.virtual.interval {
-			n.fail(r, "no advert for %v, the interval is %v", gap, r.virtual.interval)
+			n.fail(r, "no advert for %v, want a gap of at most %d intervals of %v", gap, missed, r.virtual.interval)
 		}
 		last = s.at
 	}
-	if gap := longest(qs, noneAnswers); gap > r.virtual.interval+seenLate || len(qs) == 0 {
-		n.fail(r, "nobody answered for %v", gap)
+	if gap := longestRun(probes, hasNoReply); gap > r.virtual.interval+loadSlack || len(probes) == 0 {
+		n.fail(r, "the VIP was down for %v (%d probes sent), want at most %v and at least one probe",
+			gap, len(probes), r.virtual.interval+loadSlack)
 	}
 }
 
-// speakers are the hosts of a side that sent adverts in [from, to].
-func (n *network) speakers(v virtual, by side, from, to lab.Instant) (hosts []string) {
-	for _, s := range n.wire.between(v.vrid, from, to) {
+// advertisers returns the hosts of a side that sent adverts in [from, to].
+func (n *network) advertisers(v virtualRouter, by side, from, to lab.Instant) (hosts []string) {
+	for _, s := range n.wire.advertsBetween(v.vrid, from, to) {
 		if by(s.host) && !slices.Contains(hosts, s.host) {
 			hosts = append(hosts, s.host)
 		}

@@ -11,10 +11,11 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// plainRow is a row of version 3, IPv4, multicast, for what the matrix leaves as it is by default.
-func plainRow(m mode, number int, change func(*virtual)) *row {
+// plainRow returns a row with VRRPv3, IPv4 and multicast, for testing settings that the matrix does
+// not vary.
+func plainRow(m mode, number int, change func(*virtualRouter)) *row {
 	r := &row{peer: keepalivedKind, mode: m, version: 3, cells: map[scenario]result{}}
-	r.virtual = makeVirtual(r, number)
+	r.virtual = newVirtualRouter(r, number)
 	change(&r.virtual)
 	return r
 }
@@ -24,38 +25,39 @@ func plainRow(m mode, number int, change func(*virtual)) *row {
 // cluster reports that.
 func TestOutrankedHold(t *testing.T) {
 	tier.Long(t)
-	t.Parallel() // it waits most of the time
-	try(t, outrankedHold)
+	t.Parallel() // it mostly waits for timers
+	runWithRetries(t, outrankedHold)
 }
 
 func outrankedHold(t *testing.T) *network {
-	r := plainRow(cluster, 0, func(v *virtual) { v.outranked = "hold" })
+	r := plainRow(cluster, 0, func(v *virtualRouter) { v.outranked = "hold" })
 	n := assemble(t, keepalivedKind, cluster, []*row{r}, longLease)
-	must.Do(t, n.ours.start(t.Context()))
-	n.begin(theyAreActive)
-	n.await(n.rows, n.us(), "our side comes up", lab.Now(), startLimit)
+	must.Do(t, n.quorate.start(t.Context()))
+	n.begin(peerActive)
+	n.await(n.rows, n.quorateSide(), "quorate is Active after its start", lab.Now(), startLimit)
 	from := lab.Now()
-	n.sayAll(n.rows, highPriority, nil)
-	until(t, "keepalived advertises", longestDown+grace, func() bool {
-		return len(n.speakers(r.virtual, n.them(), from, lab.Now())) > 0
+	n.configurePeer(n.rows, highPriority, nil)
+	until(t, "keepalived sends an advert", maxDownTimer+timerSlack, func() bool {
+		return len(n.advertisers(r.virtual, n.peerSide(), from, lab.Now())) > 0
 	})
-	pause(longestDown)
-	n.undisturbed(r, r.virtual, from)
-	until(t, "a node names the router that outranks it", 0, func() bool {
-		return slices.ContainsFunc(n.ours.nodes, func(node *node) bool {
+	pause(maxDownTimer)
+	n.checkUndisturbed(r, r.virtual, from)
+	until(t, "a node's status names the router with the higher priority", 0, func() bool {
+		return slices.ContainsFunc(n.quorate.nodes, func(node *node) bool {
 			var s lab.Status
-			namesPeer := func(v lab.StatusVIP) bool { return strings.Contains(v.Problem, n.host.IPv4.String()) }
+			namesPeer := func(v lab.StatusVIP) bool { return strings.Contains(v.Problem, n.peerHost.IPv4.String()) }
 			return lab.GetJSON(t.Context(), node.socket, "/v1/status", &s) == nil &&
 				slices.ContainsFunc(s.VIPs, namesPeer)
 		})
 	})
-	if two := longest(n.wire.answersBetween(r.virtual.addresses[0].Addr(), from, lab.Now()),
-		twoAnswer); two < longestDown/2 {
-		n.fail(r, "two hosts answered for %v, and both should all the time", two)
+	probes := n.wire.probesBetween(r.virtual.addresses[0].Addr(), from, lab.Now())
+	if overlap := longestRun(probes, hasTwoReplies); overlap < maxDownTimer/2 {
+		n.fail(r, "with outranked: hold, both hosts served the VIP for %v, want at least %v", overlap, maxDownTimer/2)
 	}
-	gone := lab.Now()
-	must.Do(t, n.peer.quit())
-	n.await(n.rows, n.us(), "we alone are Active in the end", gone, longestDown+grace)
+	stopped := lab.Now()
+	must.Do(t, n.peer.stop())
+	n.await(n.rows, n.quorateSide(), "only quorate is Active after keepalived's shutdown", stopped,
+		maxDownTimer+timerSlack)
 	return n
 }
 
@@ -64,29 +66,31 @@ func outrankedHold(t *testing.T) *network {
 func TestPreempt(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	try(t, preempt)
+	runWithRetries(t, preempt)
 }
 
 func preempt(t *testing.T) *network {
 	const delay = 3 * time.Second
-	never := plainRow(alone, 0, func(v *virtual) { v.preempt = "false" })
-	later := plainRow(alone, 1, func(v *virtual) { v.preempt = delay.String() })
-	n := assemble(t, keepalivedKind, alone, []*row{never, later}, 0)
-	n.begin(theyAreActive)
-	n.sayAll(n.rows, lowPriority, nil)
-	n.await(n.rows, n.them(), "keepalived comes up", lab.Now(), longestDown+grace)
+	never := plainRow(standalone, 0, func(v *virtualRouter) { v.preempt = "false" })
+	later := plainRow(standalone, 1, func(v *virtualRouter) { v.preempt = delay.String() })
+	n := assemble(t, keepalivedKind, standalone, []*row{never, later}, 0)
+	n.begin(peerActive)
+	n.configurePeer(n.rows, lowPriority, nil)
+	n.await(n.rows, n.peerSide(), "keepalived is Active after its start", lab.Now(), maxDownTimer+timerSlack)
 	from := lab.Now()
-	must.Do(t, n.ours.start(t.Context()))
-	took := n.await([]*row{later}, n.us(), "we take over after the delay", from, delay+longestDown+grace)
-	if took[later] < delay { // also if keepalived stalls for longer than our down timer
-		n.fail(later, "we answered %v after we started, but the delay is %v", took[later], delay)
+	must.Do(t, n.quorate.start(t.Context()))
+	took := n.await([]*row{later}, n.quorateSide(), "quorate takes over after the preempt delay", from,
+		delay+maxDownTimer+timerSlack)
+	if took[later] < delay { // also happens if keepalived stalls for longer than quorate's down timer
+		n.fail(later, "quorate served the VIP %v after its start, want at least the preempt delay of %v",
+			took[later], delay)
 	}
-	two := n.oneAtATime(n.rows, from, anInterval)
-	t.Logf("with preempt: %v we answered after %v; two hosts answered for at most %v", delay, took[later], two)
-	pause(longestDown)
-	n.onlyActive([]*row{never}, n.them(), from, lab.Now())
-	gone := lab.Now()
-	must.Do(t, n.peer.quit())
-	n.await(n.rows, n.us(), "we are Active in the end", gone, longestDown+grace)
+	overlap := n.checkOverlap(n.rows, from, oneInterval)
+	t.Logf("with preempt: %v quorate served after %v; longest overlap %v", delay, took[later], overlap)
+	pause(maxDownTimer)
+	n.checkOnlyActive([]*row{never}, n.peerSide(), from, lab.Now())
+	stopped := lab.Now()
+	must.Do(t, n.peer.stop())
+	n.await(n.rows, n.quorateSide(), "quorate is Active after keepalived's shutdown", stopped, maxDownTimer+timerSlack)
 	return n
 }

@@ -18,14 +18,14 @@ import (
 )
 
 const (
-	// ourPriority is what our adverts say.
-	ourPriority = 150
-	// longLease is as long as adverts every interval3 allow, for a machine that is busy with many
-	// networks.
+	// quoratePriority is the priority in quorate's adverts.
+	quoratePriority = 150
+	// longLease is the longest lease that the VRRPv3 advert interval allows. It suits a machine
+	// that is busy with many networks.
 	longLease = 500 * time.Millisecond
 )
 
-// A node is one daemon of ours.
+// A node is one quorate daemon.
 type node struct {
 	host   *lab.Host
 	binary string
@@ -34,15 +34,15 @@ type node struct {
 	proc   *lab.Process
 }
 
-// A fleet is our side of a network: a cluster, or one router of its own.
+// A fleet is quorate's side of a network: a cluster, or one standalone router.
 type fleet struct {
 	mode  mode
 	nodes []*node
 }
 
-// newFleet writes configurations for the hosts and starts nothing. The lease is a cluster's.
+// newFleet writes the hosts' configuration files and starts nothing. Only a cluster uses lease.
 func newFleet(
-	t *testing.T, l *lab.Lab, m mode, hosts []*lab.Host, peer *lab.Host, lease time.Duration, all []virtual,
+	t *testing.T, l *lab.Lab, m mode, hosts []*lab.Host, peer *lab.Host, lease time.Duration, all []virtualRouter,
 ) *fleet {
 	t.Helper()
 	binary := must.Get(build())(t)
@@ -62,26 +62,26 @@ func newFleet(
 		case cluster:
 			must.Do(t, os.Mkdir(base, 0o700))
 			text += fmt.Sprintf("cluster: interop\naddress: %s:7950\npeers: [%s]\nkey_file: %s\ndata_dir: %s\nlease: %v\n",
-				h.IPv4, strings.Join(portsOf(hosts), ", "), key, base, lease)
-		case alone:
+				h.IPv4, strings.Join(peerAddresses(hosts), ", "), key, base, lease)
+		case standalone:
 			text += "election: vrrp\n"
 		}
-		must.Do(t, os.WriteFile(n.config,
-			[]byte(text+"vips:\n"+groups(all, append(hosts[:len(hosts):len(hosts)], peer))), 0o644))
+		text += "vips:\n" + groupsYAML(all, append(hosts[:len(hosts):len(hosts)], peer))
+		must.Do(t, os.WriteFile(n.config, []byte(text), 0o644))
 		f.nodes = append(f.nodes, n)
 	}
 	return f
 }
 
-func portsOf(hosts []*lab.Host) (out []string) {
+func peerAddresses(hosts []*lab.Host) (out []string) {
 	for _, h := range hosts {
 		out = append(out, h.IPv4.String()+":7950")
 	}
 	return out
 }
 
-// groups is the file's section of the virtual routers; routers are all who speak.
-func groups(all []virtual, routers []*lab.Host) string {
+// groupsYAML returns the entries of the vips section. routers lists all VRRP routers on the LAN.
+func groupsYAML(all []virtualRouter, routers []*lab.Host) string {
 	var b strings.Builder
 	for _, v := range all {
 		var addrs []string
@@ -96,11 +96,11 @@ func groups(all []virtual, routers []*lab.Host) string {
 			fmt.Fprintf(&b, "    preempt: %s\n", v.preempt)
 		}
 		version := strconv.Itoa(v.version)
-		if v.also2 {
+		if v.alsoV2 {
 			version = "both"
 		}
 		fmt.Fprintf(&b, "    vrrp:\n      id: %d\n      version: %s\n      priority: %d\n      interval: %v\n",
-			v.vrid, version, ourPriority, v.interval)
+			v.vrid, version, quoratePriority, v.interval)
 		if v.checksum != "" {
 			fmt.Fprintf(&b, "      checksum: %s\n", v.checksum)
 		}
@@ -113,7 +113,7 @@ func groups(all []virtual, routers []*lab.Host) string {
 		if v.unicast {
 			var peers []string
 			for _, h := range routers {
-				peers = append(peers, address(h, v).String())
+				peers = append(peers, hostAddress(h, v).String())
 			}
 			fmt.Fprintf(&b, "      unicast: [%s]\n", strings.Join(peers, ", "))
 		}
@@ -121,7 +121,7 @@ func groups(all []virtual, routers []*lab.Host) string {
 	return b.String()
 }
 
-// start starts every daemon, and waits until each can be asked.
+// start starts all daemons, and waits until their APIs respond.
 func (f *fleet) start(ctx context.Context) error {
 	for _, n := range f.nodes {
 		p, err := n.host.Start(lab.Command{
@@ -135,10 +135,10 @@ func (f *fleet) start(ctx context.Context) error {
 		n.proc = p
 	}
 	for _, n := range f.nodes {
-		for _, err := n.heard(ctx); err != nil; _, err = n.heard(ctx) {
+		for _, err := n.outsideRouters(ctx); err != nil; _, err = n.outsideRouters(ctx) {
 			if !n.proc.Running() {
 				log, _ := os.ReadFile(n.proc.Log)
-				return fmt.Errorf("%s ended: %w; its log:\n%s", n.host.Name, n.proc.Wait(0), log)
+				return fmt.Errorf("quorate on %s exited during startup: %w; its log:\n%s", n.host.Name, n.proc.Wait(0), log)
 			}
 			if serr := lab.Sleep(ctx, 10*time.Millisecond); serr != nil {
 				return errors.Join(serr, err)
@@ -148,7 +148,7 @@ func (f *fleet) start(ctx context.Context) error {
 	return nil
 }
 
-// stop ends all of them cleanly and at once, as an operator of the whole cluster would.
+// stop shuts down all daemons cleanly and concurrently.
 func (f *fleet) stop() error {
 	errs := make([]error, len(f.nodes))
 	var wg sync.WaitGroup
@@ -159,7 +159,7 @@ func (f *fleet) stop() error {
 	return errors.Join(errs...)
 }
 
-// node returns the one on a host, or nil.
+// node returns the node on the named host, or nil.
 func (f *fleet) node(host string) *node {
 	for _, n := range f.nodes {
 		if n.host.Name == host {
@@ -169,8 +169,8 @@ func (f *fleet) node(host string) *node {
 	return nil
 }
 
-// A heard is the part of `quorate vrrp --json` that says what a node hears of one router.
-type heard struct {
+// A routerStatus is the part of `quorate vrrp --json` that describes one neighbouring router.
+type routerStatus struct {
 	VRID        uint8
 	Insider     bool
 	Refused     uint64
@@ -178,23 +178,23 @@ type heard struct {
 	Differences []struct{ Field string }
 }
 
-// heard is what a node hears of routers outside, by VRID.
-func (n *node) heard(ctx context.Context) (map[uint8][]heard, error) {
-	var v struct{ Neighbours []heard }
+// outsideRouters returns the routers outside the cluster that the node has seen, by VRID.
+func (n *node) outsideRouters(ctx context.Context) (map[uint8][]routerStatus, error) {
+	var v struct{ Neighbours []routerStatus }
 	if err := lab.GetJSON(ctx, n.socket, "/v1/vrrp", &v); err != nil {
-		return nil, fmt.Errorf("ask %s what it hears: %w", n.host.Name, err)
+		return nil, fmt.Errorf("get the VRRP neighbours of %s: %w", n.host.Name, err)
 	}
-	out := map[uint8][]heard{}
-	for _, h := range v.Neighbours {
-		if !h.Insider {
-			out[h.VRID] = append(out[h.VRID], h)
+	out := map[uint8][]routerStatus{}
+	for _, r := range v.Neighbours {
+		if !r.Insider {
+			out[r.VRID] = append(out[r.VRID], r)
 		}
 	}
 	return out, nil
 }
 
-// noPanic looks for what a daemon never says when it is well.
-func noPanic(t *testing.T, p *lab.Process) {
+// checkNoPanic fails the test if the log of a process reports a crash or a data race.
+func checkNoPanic(t *testing.T, p *lab.Process) {
 	t.Helper()
 	if p == nil {
 		return
@@ -202,7 +202,7 @@ func noPanic(t *testing.T, p *lab.Process) {
 	log := must.Get(os.ReadFile(p.Log))(t)
 	for _, sign := range []string{"panic:", "fatal error:", "DATA RACE", "goroutine 1 ["} {
 		if strings.Contains(string(log), sign) {
-			t.Errorf("%s: its log has %q:\n%s", p.Name, sign, log)
+			t.Errorf("the log of %s contains %q, want no crash or data race:\n%s", p.Name, sign, log)
 		}
 	}
 }

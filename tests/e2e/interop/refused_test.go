@@ -15,67 +15,68 @@ import (
 // A mismatch is a virtual router for which quorate must reject the packets of the peer.
 type mismatch struct {
 	row    *row
-	router virtual // the row's, or its twin
-	reason string  // one of vrrpcompat's names
+	router virtualRouter // the row's virtual router, or its twin
+	reason string        // the rejection reason, as vrrpcompat names it
 }
 
-// counted is how many packets have to be refused in each row. keepalived 2.2 sends one,
-// and no more while it is sent adverts that it refuses.
-const counted = 1
+// minRejected is the number of packets that must be rejected in each row. keepalived 2.2 sends only
+// one while it receives adverts that it rejects.
+const minRejected = 1
 
-// refuses waits until our Active node has counted the peer's packets under their name,
-// and fails the rows in which they moved anything: our adverts and answers since the
-// instant.
-func (n *network) refuses(all []mismatch, before map[*row]uint64, since lab.Instant, limit time.Duration) {
+// checkRejected waits until quorate's Active node has counted the peer's packets under the expected
+// reason. It also fails the rows in which quorate's adverts or replies were disturbed after since.
+func (n *network) checkRejected(all []mismatch, before map[*row]uint64, since lab.Instant, limit time.Duration) {
 	n.t.Helper()
 	left := slices.Clone(all)
 	last := map[*row]string{}
-	least := since.Add(2*interval2 + grace/4) // in which adverts of ours are due in every row
-	for deadline := since.Add(limit + eventually.Slack); (len(left) > 0 || lab.Now() < least) &&
-		lab.Now() < deadline; pause(100 * time.Millisecond) {
-		all := n.hear()
+	earliestEnd := since.Add(2*intervalV2 + timerSlack/4) // by then quorate must have sent adverts in every row
+	deadline := since.Add(limit + eventually.Slack)
+	for ; (len(left) > 0 || lab.Now() < earliestEnd) && lab.Now() < deadline; pause(100 * time.Millisecond) {
+		routers := n.outsideRouters()
 		n.wire.catchUp()
-		left = slices.DeleteFunc(left, func(s mismatch) bool {
-			count, reasons, err := n.refusedByActive(all, s.router)
-			last[s.row] = fmt.Sprintf("%d packets, the last %q, %v", count-before[s.row], reasons, err)
-			return err == nil && slices.Contains(reasons, s.reason) && count >= before[s.row]+counted
+		left = slices.DeleteFunc(left, func(m mismatch) bool {
+			count, reasons, err := n.rejectedByActive(routers, m.router)
+			last[m.row] = fmt.Sprintf("%d rejected, last reasons %q, error %v", count-before[m.row], reasons, err)
+			return err == nil && slices.Contains(reasons, m.reason) && count >= before[m.row]+minRejected
 		})
 	}
-	for _, s := range left {
-		n.fail(s.row, "not within %v: %d packets counted as %s; %s",
-			limit+eventually.Slack, counted, s.reason, last[s.row])
+	for _, m := range left {
+		n.fail(m.row, "timed out after %v waiting until quorate rejects %d packet with reason %s; got %s",
+			limit+eventually.Slack, minRejected, m.reason, last[m.row])
 	}
 	n.wire.catchUp()
-	for _, s := range all {
-		n.undisturbed(s.row, s.router, since)
+	for _, m := range all {
+		n.checkUndisturbed(m.row, m.router, since)
 	}
 }
 
-// undisturbed fails a row in which our adverts came from more than one host since an
-// instant, or they or our answers were missing. Theirs may be there too.
-func (n *network) undisturbed(r *row, v virtual, since lab.Instant) {
+// checkUndisturbed fails a row unless exactly one quorate host has sent adverts and served the VIP
+// without a gap since the given time. It ignores the peer.
+func (n *network) checkUndisturbed(r *row, v virtualRouter, since lab.Instant) {
 	n.t.Helper()
 	now := lab.Now()
-	if hosts := n.speakers(v, n.us(), since, now); len(hosts) != 1 {
-		n.fail(r, "our adverts came from %v, want one host throughout", hosts)
+	if hosts := n.advertisers(v, n.quorateSide(), since, now); len(hosts) != 1 {
+		n.fail(r, "quorate's adverts came from %v, want one host throughout", hosts)
 	}
-	mine := slices.DeleteFunc(n.wire.between(v.vrid, since, now), func(s sighting) bool { return s.host == peerName })
-	qs := n.wire.answersBetween(v.addresses[0].Addr(), since, now)
-	for i := range qs {
-		qs[i].by = slices.DeleteFunc(qs[i].by, n.them())
+	isFromPeer := func(p vrrpPacket) bool { return p.host == peerName }
+	adverts := slices.DeleteFunc(n.wire.advertsBetween(v.vrid, since, now), isFromPeer)
+	probes := n.wire.probesBetween(v.addresses[0].Addr(), since, now)
+	for i := range probes {
+		probes[i].by = slices.DeleteFunc(probes[i].by, n.peerSide())
 	}
-	n.steady(r, mine, qs, since, now)
+	n.checkSteady(r, adverts, probes, since, now)
 }
 
-// hear asks each of our nodes which routers it hears. It retries while a stalled node times out.
-func (n *network) hear() map[string]map[uint8][]heard {
+// outsideRouters returns the outside routers that each node has seen, by host name and VRID. It
+// retries while a stalled node times out.
+func (n *network) outsideRouters() map[string]map[uint8][]routerStatus {
 	n.t.Helper()
-	out := map[string]map[uint8][]heard{}
-	for _, node := range n.ours.nodes {
-		until(n.t, node.host.Name+" responds", 0, func() bool {
-			routers, err := node.heard(n.t.Context())
+	out := map[string]map[uint8][]routerStatus{}
+	for _, node := range n.quorate.nodes {
+		until(n.t, "the API of "+node.host.Name+" responds", 0, func() bool {
+			routers, err := node.outsideRouters(n.t.Context())
 			if err != nil && !node.proc.Running() {
-				n.t.Fatalf("%s has exited: %v", node.host.Name, err)
+				n.t.Fatalf("quorate on %s has exited unexpectedly: %v", node.host.Name, err)
 			}
 			if err != nil {
 				eventually.RecordRetry(n.t, "%v", err)
@@ -87,29 +88,30 @@ func (n *network) hear() map[string]map[uint8][]heard {
 	return out
 }
 
-// refusedSoFar is what refuses counts from.
-func (n *network) refusedSoFar(all []mismatch) map[*row]uint64 {
+// rejectedCounts returns the current number of rejected packets in each row, as the baseline for
+// checkRejected.
+func (n *network) rejectedCounts(all []mismatch) map[*row]uint64 {
 	n.t.Helper()
-	now := n.hear()
+	routers := n.outsideRouters()
 	out := map[*row]uint64{}
-	for _, s := range all {
-		count, _, err := n.refusedByActive(now, s.router)
+	for _, m := range all {
+		count, _, err := n.rejectedByActive(routers, m.router)
 		if err != nil {
-			n.fail(s.row, "%v", err)
+			n.fail(m.row, "count the rejected packets: %v", err)
 		}
-		out[s.row] = count
+		out[m.row] = count
 	}
 	return out
 }
 
-// refusedByActive counts the peer's packets that were refused by the node of ours that
-// sends the adverts, with the reasons for the last.
-func (n *network) refusedByActive(
-	all map[string]map[uint8][]heard, v virtual,
+// rejectedByActive returns the number of packets that quorate's advertising node has rejected, and
+// the latest reason for each sender.
+func (n *network) rejectedByActive(
+	all map[string]map[uint8][]routerStatus, v virtualRouter,
 ) (count uint64, reasons []string, err error) {
-	hosts := n.speakers(v, n.us(), lab.Now().Add(-2*v.interval-answersSlack), lab.Now())
+	hosts := n.advertisers(v, n.quorateSide(), lab.Now().Add(-2*v.interval-replySlack), lab.Now())
 	if len(hosts) != 1 {
-		return 0, nil, fmt.Errorf("our adverts come from %v", hosts)
+		return 0, nil, fmt.Errorf("quorate's adverts come from %v, want exactly one host", hosts)
 	}
 	for _, h := range all[hosts[0]][v.vrid] {
 		count += h.Refused
@@ -122,8 +124,9 @@ func (n *network) refusedByActive(
 
 func isV2(r *row) bool { return r.version == 2 }
 
-// whyBoth explains why two hosts may answer while one refuses the other.
-const whyBoth = "each refuses the other, as the RFC has it, and so both are Active until the files agree: quorate vrrp says what differs"
+// bothActiveNote explains why two hosts may serve a VIP while they reject each other's adverts.
+const bothActiveNote = "each side rejects the other's adverts, as the RFC requires, so both are Active until " +
+	"their configurations agree; quorate vrrp shows the difference"
 
 func (n *network) wrongAuth() {
 	n.begin(wrongAuth)
@@ -140,59 +143,65 @@ func (n *network) wrongAuth() {
 		all = append(all, s)
 	}
 	from := lab.Now()
-	before := n.refusedSoFar(all)
-	n.sayAll(rows, wrongPriority, func(r *row, s *saying) {
+	before := n.rejectedCounts(all)
+	n.configurePeer(rows, wrongPriority, func(r *row, s *peerConfig) {
 		if v, ok := twins[r]; ok {
 			s.virtual = v
-			s.list = v.addresses
-			return // FRR sends none, and we want one
+			s.vips = v.addresses
+			return // FRR sends no password, and the twin requires one
 		}
 		s.password = "mistaken"
 	})
-	n.refuses(all, before, from, longestDown+4*interval2+grace)
-	n.pass(rows, whyBoth)
-	must.Do(n.t, n.peer.quit())
+	n.checkRejected(all, before, from, maxDownTimer+4*intervalV2+timerSlack)
+	n.pass(rows, bothActiveNote)
+	must.Do(n.t, n.peer.stop())
 }
 
-// With version 2 another interval is refused. With version 3 a Backup learns it: theirs
-// is longer than our own down timer, so that who has not learned it claims too soon.
+// wrongInterval gives the peer a different advert interval. VRRPv2 rejects its adverts. A VRRPv3
+// Backup must adopt the interval, which exceeds quorate's own down timer, so a Backup that fails to
+// adopt it takes over too early.
 func (n *network) wrongInterval() {
 	n.begin(wrongInterval)
-	const theirs = 2 * time.Second
+	const peerInterval = 2 * time.Second
 	v2, v3 := split(n.rows, isV2)
 	var all []mismatch
 	for _, r := range v2 {
 		all = append(all, mismatch{r, r.virtual, "interval-mismatch"})
 	}
 	from := lab.Now()
-	before := n.refusedSoFar(all)
-	n.sayAll(n.rows, wrongPriority, func(_ *row, s *saying) { s.interval = theirs })
-	var slow []*row // the rows of version 3, looked at for an interval of theirs
+	before := n.rejectedCounts(all)
+	n.configurePeer(n.rows, wrongPriority, func(_ *row, s *peerConfig) { s.interval = peerInterval })
+	var slow []*row // copies of the VRRPv3 rows, with the peer's interval
 	for _, r := range v3 {
 		s := *r
-		s.virtual.interval = theirs
+		s.virtual.interval = peerInterval
 		slow = append(slow, &s)
 	}
-	n.await(slow, n.them(), "they take over", from, longestDown+4*theirs+grace)
-	n.refuses(all, before, from, longestDown+4*theirs+grace)
-	pause(theirs + interval2)
+	n.await(slow, n.peerSide(), "the peer takes over with its longer interval", from,
+		maxDownTimer+4*peerInterval+timerSlack)
+	n.checkRejected(all, before, from, maxDownTimer+4*peerInterval+timerSlack)
+	pause(peerInterval + intervalV2)
 	now := lab.Now()
 	for _, r := range v3 {
-		if hosts := n.speakers(r.virtual, n.us(), n.theirFirst(r, from).Add(r.virtual.interval), now); len(hosts) > 0 {
-			n.fail(r, "%v claimed beside a router that advertises every %v", hosts, theirs)
+		yielded := n.firstPeerAdvert(r, from).Add(r.virtual.interval)
+		if hosts := n.advertisers(r.virtual, n.quorateSide(), yielded, now); len(hosts) > 0 {
+			n.fail(r, "%v sent adverts while the Active peer advertises every %v, want quorate to stay Backup",
+				hosts, peerInterval)
 		}
-		n.differs(r, "interval")
+		n.checkDifference(r, "interval")
 	}
-	n.pass(v2, whyBoth)
-	n.pass(v3, "nothing is wrong with it in version 3: the Backup, which is we, learns the interval of the Active router, and does not claim sooner")
+	n.pass(v2, bothActiveNote)
+	n.pass(v3, "valid in VRRPv3: as Backup, quorate adopts the Active router's interval and does not take over early")
 	from = lab.Now()
-	must.Do(n.t, n.peer.quit())
-	n.await(n.rows, n.us(), "we are Active in the end", from, longestDown+3*theirs+grace)
+	must.Do(n.t, n.peer.stop())
+	n.await(n.rows, n.quorateSide(), "quorate is Active after the peer's shutdown", from,
+		maxDownTimer+3*peerInterval+timerSlack)
 }
 
-// theirEnd is when the peer said that it ends, after an instant.
-func (n *network) theirEnd(r *row, since lab.Instant) lab.Instant {
-	for _, s := range n.wire.between(r.virtual.vrid, since, lab.Now()) {
+// peerReleaseTime returns the time of the peer's first advert with priority 0 after since, or since
+// if there is none.
+func (n *network) peerReleaseTime(r *row, since lab.Instant) lab.Instant {
+	for _, s := range n.wire.advertsBetween(r.virtual.vrid, since, lab.Now()) {
 		if s.host == peerName && s.err == nil && s.advert.Priority == vrrpcompat.PriorityRelease {
 			return s.at
 		}
@@ -200,9 +209,10 @@ func (n *network) theirEnd(r *row, since lab.Instant) lab.Instant {
 	return since
 }
 
-// theirFirst is when the peer sent its first advert after an instant.
-func (n *network) theirFirst(r *row, since lab.Instant) lab.Instant {
-	for _, s := range n.wire.between(r.virtual.vrid, since, lab.Now()) {
+// firstPeerAdvert returns the time of the peer's first advert after since, or the current time if
+// there is none.
+func (n *network) firstPeerAdvert(r *row, since lab.Instant) lab.Instant {
+	for _, s := range n.wire.advertsBetween(r.virtual.vrid, since, lab.Now()) {
 		if s.host == peerName {
 			return s.at
 		}
@@ -210,120 +220,125 @@ func (n *network) theirFirst(r *row, since lab.Instant) lab.Instant {
 	return lab.Now()
 }
 
-// With version 2 a list that is not all ours is refused, with version 3 one that has
-// nothing of ours. Another one is accepted in version 3, here from a worse router.
+// wrongList gives the peer a different list of VIPs. VRRPv2 rejects a list with any foreign
+// address. VRRPv3 rejects only a list without any of quorate's VIPs; it accepts an overlapping one,
+// which the peer sends with a lower priority here.
 func (n *network) wrongList() {
 	n.begin(wrongList)
 	v2, v3 := split(n.rows, isV2)
-	nothing, some := split(v3, func(r *row) bool { return r.vmac })
+	disjoint, overlapping := split(v3, func(r *row) bool { return r.vmac })
 	var all []mismatch
 	for _, r := range v2 {
 		all = append(all, mismatch{r, r.virtual, "address-list"})
 	}
-	for _, r := range nothing {
+	for _, r := range disjoint {
 		all = append(all, mismatch{r, r.virtual, "vrid-collision"})
 	}
 	from := lab.Now()
-	before := n.refusedSoFar(all)
-	n.sayAll(n.rows, wrongPriority, func(r *row, s *saying) {
-		s.list = []netip.Prefix{r.virtual.addresses[1], r.virtual.elsewhere}
+	before := n.rejectedCounts(all)
+	n.configurePeer(n.rows, wrongPriority, func(r *row, s *peerConfig) {
+		s.vips = []netip.Prefix{r.virtual.addresses[1], r.virtual.foreignAddr}
 		switch {
-		case slices.Contains(nothing, r):
-			s.list = s.list[1:]
-		case slices.Contains(some, r):
+		case slices.Contains(disjoint, r):
+			s.vips = s.vips[1:]
+		case slices.Contains(overlapping, r):
 			s.priority = lowPriority
 		}
 	})
-	n.refuses(all, before, from, longestDown+4*interval2+grace)
-	for _, r := range some {
-		n.undisturbed(r, r.virtual, from)
-		if len(n.speakers(r.virtual, n.them(), from, lab.Now())) > 0 {
-			n.differs(r, "addresses")
+	n.checkRejected(all, before, from, maxDownTimer+4*intervalV2+timerSlack)
+	for _, r := range overlapping {
+		n.checkUndisturbed(r, r.virtual, from)
+		if len(n.advertisers(r.virtual, n.peerSide(), from, lab.Now())) > 0 {
+			n.checkDifference(r, "addresses")
 		}
 	}
-	const frr, ours = "FRR takes our list for good and claims with its better priority, we refuse its: both are Active", "version 3 accepts another list " +
-		"(RFC 9568, section 7.1), here of a worse router: we stay Active. "
-	both := map[kind]string{keepalivedKind: whyBoth, frrKind: frr}
-	backup := map[kind]string{
-		keepalivedKind: "keepalived 2.2 refuses ours and is Active too",
-		frrKind:        "So does FRR, and is Backup",
+	const accepted = "VRRPv3 accepts a different list (RFC 9568, section 7.1), here from a router with a lower " +
+		"priority, so quorate stays Active. "
+	rejectedNote := map[peerKind]string{
+		keepalivedKind: bothActiveNote,
+		frrKind: "FRR accepts quorate's list and takes over with its higher priority, but quorate rejects " +
+			"FRR's list, so both are Active",
+	}
+	acceptedNote := map[peerKind]string{
+		keepalivedKind: "keepalived 2.2 rejects quorate's list and is Active too",
+		frrKind:        "FRR accepts it too and stays Backup",
 	}
 	for _, r := range v2 {
-		n.pass([]*row{r}, both[r.peer])
+		n.pass([]*row{r}, rejectedNote[r.peer])
 	}
-	for _, r := range nothing {
-		n.pass([]*row{r}, "none of our addresses: refused in version 3 too. "+both[r.peer])
+	for _, r := range disjoint {
+		n.pass([]*row{r}, "VRRPv3 also rejects a list without any of quorate's VIPs: "+rejectedNote[r.peer])
 	}
-	for _, r := range some {
-		n.pass([]*row{r}, ours+backup[r.peer])
+	for _, r := range overlapping {
+		n.pass([]*row{r}, accepted+acceptedNote[r.peer])
 	}
-	must.Do(n.t, n.peer.quit())
-	pause(interval2)
+	must.Do(n.t, n.peer.stop())
+	pause(intervalV2)
 }
 
-// differs fails a row in which no node of ours names the difference.
-func (n *network) differs(r *row, field string) {
-	var said []string
-	for _, node := range n.hear() {
+// checkDifference fails a row unless a node reports that the peer differs in the given field.
+func (n *network) checkDifference(r *row, field string) {
+	var reported []string
+	for _, node := range n.outsideRouters() {
 		for _, h := range node[r.virtual.vrid] {
 			for _, d := range h.Differences {
-				said = append(said, d.Field)
+				reported = append(reported, d.Field)
 			}
 		}
 	}
-	if !slices.Contains(said, field) {
-		n.fail(r, "no node of ours names the difference %q: %q", field, said)
+	if !slices.Contains(reported, field) {
+		n.fail(r, "the nodes report that the peer differs in %q, want %q among them", reported, field)
 	}
 }
 
 func (n *network) badChecksum() {
 	n.begin(badChecksum)
-	f := must.Get(newForger(n.host))(n.t)
+	f := must.Get(newForger(n.peerHost))(n.t)
 	defer f.close()
 	var all []mismatch
 	for _, r := range n.rows {
 		all = append(all, mismatch{r, r.virtual, "checksum"})
 	}
 	from := lab.Now()
-	before := n.refusedSoFar(all)
+	before := n.rejectedCounts(all)
 	const rounds = 5
 	for range rounds {
 		for _, r := range n.rows {
 			n.forge(f, r)
 		}
-		pause(askEvery)
+		pause(probeInterval)
 	}
-	n.refuses(all, before, from, 10*time.Second)
-	n.pass(n.rows, "made here, for no program sends any")
+	n.checkRejected(all, before, from, 10*time.Second)
+	n.pass(n.rows, "the test forges these packets, because no real router sends them")
 }
 
-// forge sends the packets of a wrong checksum in the peer's name.
+// forge sends adverts with a wrong checksum from the peer's address.
 func (n *network) forge(f *forger, r *row) {
-	e := toGroup(n.sourceOf(r), n.host.MAC)
+	e := multicastEnvelope(n.peerSource(r), n.peerHost.MAC)
 	if r.unicast {
-		hosts := n.speakers(r.virtual, n.us(), lab.Now().Add(-2*r.virtual.interval-answersSlack), lab.Now())
+		hosts := n.advertisers(r.virtual, n.quorateSide(), lab.Now().Add(-2*r.virtual.interval-replySlack), lab.Now())
 		if len(hosts) != 1 {
-			n.fail(r, "our adverts come from %v", hosts)
+			n.fail(r, "quorate's adverts come from %v, want exactly one host", hosts)
 			return
 		}
-		h := n.ours.node(hosts[0]).host
-		e.to = address(h, r.virtual)
+		h := n.quorate.node(hosts[0]).host
+		e.to = hostAddress(h, r.virtual)
 		e.dstMAC = h.MAC
 	}
-	all := must.Get(badSums(r.virtual, e))(n.t)
+	all := must.Get(badChecksumAdverts(r.virtual, e))(n.t)
 	for _, m := range all {
 		must.Do(n.t, f.send(e.frame(m)))
 	}
 }
 
-// sourceOf is what the peer's adverts have come from.
-func (n *network) sourceOf(r *row) netip.Addr {
+// peerSource returns the source address of the peer's adverts.
+func (n *network) peerSource(r *row) netip.Addr {
 	if r.virtual.is6() && !r.unicast {
-		for _, s := range n.wire.between(r.virtual.vrid, 0, lab.Now()) {
+		for _, s := range n.wire.advertsBetween(r.virtual.vrid, 0, lab.Now()) {
 			if s.host == peerName {
 				return s.src
 			}
 		}
 	}
-	return address(n.host, r.virtual)
+	return hostAddress(n.peerHost, r.virtual)
 }

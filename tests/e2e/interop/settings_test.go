@@ -14,31 +14,31 @@ import (
 	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
-// A setting is what a leaf has beside the example of the manual, and what follows for a host.
-type setting struct {
-	by     string
-	start  func(t *testing.T, h *lab.Host, name string, oldnew ...string) *leaf
-	oldnew []string
-	more   []string // addresses of the group
-	then   func(t *testing.T, b *leaf, n *node)
+// A leafSetting is a change to the manual's leaf example, with a check of its effect.
+type leafSetting struct {
+	daemon    string
+	start     func(t *testing.T, h *lab.Host, name string, oldnew ...string) *leaf
+	oldnew    []string
+	extraVIPs []string // additional VIPs of the group
+	check     func(t *testing.T, l *leaf, n *node)
 }
 
-// routesOf waits until the leaf has these routes of the only host.
-func (b *leaf) routesOf(what string, routes int) {
-	b.t.Helper()
-	until(b.t, what, eventually.Slack, func() bool { return len(b.routes()) == routes })
+// awaitRouteCount waits until the leaf has the given number of routes.
+func (l *leaf) awaitRouteCount(what string, routes int) {
+	l.t.Helper()
+	until(l.t, what, eventually.Slack, func() bool { return len(l.routes()) == routes })
 }
 
-// says waits until the host's status names a problem with all of these words.
-func says(t *testing.T, n *node, words ...string) {
+// awaitProblem waits until the node's status has a problem that contains all the given strings.
+func awaitProblem(t *testing.T, n *node, words ...string) {
 	t.Helper()
 	var s struct{ Problems []string }
 	defer func() {
 		if t.Failed() {
-			t.Logf("it says %q, want %q", s.Problems, words)
+			t.Logf("the status has the problems %q, want one that contains all of %q", s.Problems, words)
 		}
 	}()
-	until(t, "the status says why there is no session", eventually.Slack, func() bool {
+	until(t, "the status explains why the BGP session is down", eventually.Slack, func() bool {
 		return lab.GetJSON(t.Context(), n.socket, "/v1/status", &s) == nil &&
 			slices.ContainsFunc(s.Problems, func(p string) bool {
 				return !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(p, w) })
@@ -51,32 +51,34 @@ var (
 	inFRR  = func(line string) []string {
 		return []string{" neighbor HOSTS passive\n", " neighbor HOSTS passive\n " + line + "\n"}
 	}
-	both = func(t *testing.T, b *leaf, _ *node) { b.routesOf("it has the routes", 2) }
+	awaitBothRoutes = func(t *testing.T, l *leaf, _ *node) {
+		l.awaitRouteCount("the leaf has the IPv4 and the IPv6 route", 2)
+	}
 )
 
-var settings = map[string]setting{
+var settings = map[string]leafSetting{
 	"ttl-security": {
-		by:     "frr",
-		start:  startFRRouting,
+		daemon: "frr",
+		start:  startFRRBGP,
 		oldnew: inFRR("neighbor HOSTS ttl-security hops 1"),
-		then:   both,
+		check:  awaitBothRoutes,
 	},
-	"ttl security": {by: "bird", start: startBIRD, oldnew: inBIRD("ttl security on"), then: both},
+	"ttl security": {daemon: "bird", start: startBIRD, oldnew: inBIRD("ttl security on"), check: awaitBothRoutes},
 	"no route refresh": {
-		by:     "bird",
+		daemon: "bird",
 		start:  startBIRD,
 		oldnew: inBIRD("enable route refresh off"),
-		then:   notAsked,
+		check:  checkNoRouteRefresh,
 	},
-	"a limit of prefixes":      {by: "bird", start: startBIRD, more: many(), then: limited},
-	"a host that was silent":   {by: "bird", start: startBIRD, then: silent},
-	"a neighbour is shut down": {by: "frr", start: startFRRouting, then: shutDown},
-	"a minimum hold time": {
-		by:     "frr",
-		start:  startFRRouting,
+	"prefix limit":       {daemon: "bird", start: startBIRD, extraVIPs: tooManyVIPs(), check: checkPrefixLimit},
+	"hold timer expires": {daemon: "bird", start: startBIRD, check: checkHoldTimerRecovery},
+	"neighbour shutdown": {daemon: "frr", start: startFRRBGP, check: checkShutdownMessage},
+	"minimum hold time": {
+		daemon: "frr",
+		start:  startFRRBGP,
 		oldnew: inFRR("bgp minimum-holdtime 10"),
-		then: func(t *testing.T, _ *leaf, n *node) {
-			says(t, n, "unacceptable hold time")
+		check: func(t *testing.T, _ *leaf, n *node) {
+			awaitProblem(t, n, "unacceptable hold time")
 		},
 	},
 }
@@ -86,70 +88,75 @@ var settings = map[string]setting{
 func TestLeafSettings(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	for what, s := range settings {
-		t.Run(s.by+" "+what, func(t *testing.T) {
+	for name, s := range settings {
+		t.Run(s.daemon+" "+name, func(t *testing.T) {
 			t.Parallel()
 			l := lab.NewForTest(t)
-			at := addHost(t, l, "leaf", 9)
+			leafHost := addHost(t, l, "leaf", 9)
 			h := addHost(t, l, "n1", 1)
-			b := s.start(t, at, "fabric-leaf-"+s.by+".conf", slices.Concat(s.oldnew, named([]*lab.Host{h}),
-				[]string{"10.0.1.0/24", "10.0.0.0/24", "2001:db8:1::/64", "2001:db8::/64", "10.0.1.254",
-					at.IPv4.String()})...)
-			b.names[h.IPv4] = h.Name
-			b.names[h.IPv6] = h.Name
-			f := routedFleet(t, l, []*lab.Host{h}, fmt.Sprintf("{as: 64512, neighbors: [%s, %q]}", at.IPv4, at.IPv6),
-				s.more...)
-			s.then(t, b, f.nodes[0])
+			replacements := slices.Concat(s.oldnew, frrNeighbors([]*lab.Host{h}), []string{
+				"10.0.1.0/24", "10.0.0.0/24", "2001:db8:1::/64", "2001:db8::/64", "10.0.1.254", leafHost.IPv4.String(),
+			})
+			router := s.start(t, leafHost, "fabric-leaf-"+s.daemon+".conf", replacements...)
+			router.names[h.IPv4] = h.Name
+			router.names[h.IPv6] = h.Name
+			bgpSection := fmt.Sprintf("{as: 64512, neighbors: [%s, %q]}", leafHost.IPv4, leafHost.IPv6)
+			f := startBGPCluster(t, l, []*lab.Host{h}, bgpSection, s.extraVIPs...)
+			s.check(t, router, f.nodes[0])
 		})
 	}
 }
 
-// many returns more addresses than the example of a leaf takes.
-func many() (out []string) {
+// tooManyVIPs returns more VIPs than the leaf example's prefix limit allows.
+func tooManyVIPs() (out []string) {
 	for i := range 11 {
 		out = append(out, fmt.Sprintf("10.99.0.%d/32", 100+i))
 	}
 	return out
 }
 
-// limited expects that the leaf takes as many as it may, and goes on.
-func limited(t *testing.T, b *leaf, _ *node) {
-	b.routesOf("it has ten routes for IPv4, and one for IPv6", 11)
+// checkPrefixLimit checks that the leaf accepts routes up to its limit, and keeps the session up.
+func checkPrefixLimit(t *testing.T, l *leaf, _ *node) {
+	l.awaitRouteCount("the leaf has 10 IPv4 routes and 1 IPv6 route", 11)
 	pause(3 * time.Second)
-	if got := b.routes(); len(got) != 11 {
-		t.Errorf("it has %d routes a while later: %q", len(got), got)
+	if got := l.routes(); len(got) != 11 {
+		t.Errorf("3s after reaching its prefix limit the leaf has %d routes, want 11: %q", len(got), got)
 	}
 }
 
-// notAsked has the doctor look at everything. BIRD ends a session in which it is asked for what it
-// has not offered.
-func notAsked(t *testing.T, b *leaf, n *node) {
-	both(t, b, n)
+// checkNoRouteRefresh checks that the session survives `quorate doctor`. BIRD closes a session on
+// which it receives a route refresh request without having offered that capability.
+func checkNoRouteRefresh(t *testing.T, l *leaf, n *node) {
+	awaitBothRoutes(t, l, n)
 	out, _ := exec.Command(n.binary, "doctor", "--time", "2s", "--socket", n.socket).CombinedOutput()
 	pause(time.Second)
-	if got := b.routes(); len(got) != 2 {
-		t.Errorf("after the doctor it has the routes %q; that one said:\n%s", got, out)
+	if got := l.routes(); len(got) != 2 {
+		t.Errorf("after quorate doctor the leaf has the routes %q, want 2 routes; doctor's output:\n%s", got, out)
 	}
 }
 
-// silent has a host say nothing for longer than the hold time. The leaf must take it again soon.
-func silent(t *testing.T, b *leaf, n *node) {
-	both(t, b, n)
+// checkHoldTimerRecovery freezes a node for longer than the hold time. The leaf must accept it
+// again soon afterwards.
+func checkHoldTimerRecovery(t *testing.T, l *leaf, n *node) {
+	awaitBothRoutes(t, l, n)
 	must.Do(t, n.proc.Freeze())
-	until(t, "the leaf takes the host for dead", eventually.Slack, func() bool {
-		out, err := exec.Command("birdc", "-s", b.socket, "show", "protocols", "all").CombinedOutput()
+	until(t, "the leaf's hold timer for the frozen node expires", eventually.Slack, func() bool {
+		out, err := exec.Command("birdc", "-s", l.socket, "show", "protocols", "all").CombinedOutput()
 		return err == nil && strings.Contains(string(out), "Hold timer expired")
 	})
 	must.Do(t, n.proc.Thaw())
-	// As it comes, BIRD refuses the host for a minute. So a busy machine gets a little less than
-	// that here.
-	until(t, "it has the routes again", 45*time.Second-eventually.Slack, func() bool { return len(b.routes()) == 2 })
+	// By default BIRD would reject the node for a minute, so the total timeout here must be shorter
+	// than that.
+	until(t, "the leaf has both routes again after the node is thawed", 45*time.Second-eventually.Slack, func() bool {
+		return len(l.routes()) == 2
+	})
 }
 
-// shutDown has a person end the session. What they say must stay to be read.
-func shutDown(t *testing.T, b *leaf, n *node) {
-	both(t, b, n)
-	must.Get(b.frr.Vtysh("-c", "configure terminal", "-c", "router bgp", "-c",
+// checkShutdownMessage shuts the session down on the leaf, as an operator would. The node's status
+// must keep showing the operator's message.
+func checkShutdownMessage(t *testing.T, l *leaf, n *node) {
+	awaitBothRoutes(t, l, n)
+	must.Get(l.frr.Vtysh("-c", "configure terminal", "-c", "router bgp", "-c",
 		"neighbor "+n.host.IPv4.String()+" shutdown message new disk"))(t)
-	says(t, n, "new disk", "latest error")
+	awaitProblem(t, n, "new disk", "latest error")
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/daemon/shadow"
@@ -25,7 +26,7 @@ import (
 )
 
 var (
-	// The addresses of a pair of keepalived.
+	// The VIPs of the keepalived pair.
 	shadowVIP4 = netip.MustParsePrefix("10.0.0.200/24")
 	shadowVIP6 = netip.MustParsePrefix("2001:db8::f:1/64")
 )
@@ -38,21 +39,21 @@ func TestShadowBesideKeepalived(t *testing.T) {
 	t.Parallel()
 	t.Run("router", func(t *testing.T) {
 		t.Parallel()
-		eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { shadowed(t, retry, alone) })
+		eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { testShadow(t, retry, standalone) })
 	})
 	t.Run("cluster", func(t *testing.T) {
 		t.Parallel()
-		eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { shadowed(t, retry, cluster) })
+		eventually.Passes(t, func(t *testing.T, retry eventually.RetryFunc) { testShadow(t, retry, cluster) })
 	})
 }
 
-func shadowed(t *testing.T, retry eventually.RetryFunc, m mode) {
+func testShadow(t *testing.T, retry eventually.RetryFunc, m mode) {
 	t.Helper()
-	needs(t, "keepalived", "keepalived")
+	requireProgram(t, "keepalived", "keepalived")
 	l := lab.NewForTest(t)
 	hosts := []*lab.Host{addHost(t, l, "n1", 1), addHost(t, l, "n2", 2), addHost(t, l, "n3", 3)}
-	judge := addHost(t, l, "judge", judgeNumber)
-	w := watch(t, judge, hosts, []netip.Addr{shadowVIP4.Addr(), shadowVIP6.Addr()})
+	prober := addHost(t, l, "judge", proberNumber)
+	w := watchWire(t, prober, hosts, []netip.Addr{shadowVIP4.Addr(), shadowVIP6.Addr()})
 	nodes := shadowNodes(t, l, m, hosts)
 	sent := recordSent(t, hosts)
 
@@ -62,12 +63,12 @@ func shadowed(t *testing.T, retry eventually.RetryFunc, m mode) {
 		pair = append(pair, k)
 	}
 	awaitN1 := func() lab.Instant {
-		onlyAnswersFor(t, w, shadowVIP4, hosts[0])
-		onlyAnswersFor(t, w, shadowVIP6, hosts[0])
+		awaitOwner(t, w, shadowVIP4, hosts[0])
+		awaitOwner(t, w, shadowVIP6, hosts[0])
 		return lab.Now()
 	}
 	var times shadowTimes
-	times.begun = awaitN1() // so that the shadows find the addresses in place
+	times.begun = awaitN1() // the VIPs must be up before the shadow nodes start
 	before := hostState(t, hosts[2])
 	takeoversBefore := takeovers(t, pair[1])
 	for _, n := range nodes {
@@ -75,7 +76,7 @@ func shadowed(t *testing.T, retry eventually.RetryFunc, m mode) {
 	}
 	nodes[0].awaitStatus(t, "n1", "n1 (this host, on eth0)")
 	nodes[2].awaitStatus(t, "n1", "10.0.0.1")
-	pause(3 * time.Second) // in which all have looked twice since n1 would be the master
+	pause(3 * time.Second) // lets every shadow node sample at least twice with n1 as the predicted owner
 
 	times.stopping = lab.Now()
 	must.Do(t, pair[0].Stop(10*time.Second))
@@ -83,7 +84,7 @@ func shadowed(t *testing.T, retry eventually.RetryFunc, m mode) {
 	nodes[1].awaitStatus(t, "", "n2 (this host, on eth0)")
 	nodes[2].awaitStatus(t, "n1", "10.0.0.2")
 	if got := hostState(t, hosts[2]); got != before {
-		t.Errorf("n3 was changed:\n%s\nbefore:\n%s", got, before)
+		t.Errorf("the shadow node changed the network configuration of n3 (-before +after):\n%s", cmp.Diff(before, got))
 	}
 	pause(time.Second)
 	times.restarted = lab.Now()
@@ -100,41 +101,44 @@ func shadowed(t *testing.T, retry eventually.RetryFunc, m mode) {
 	}
 
 	reports := make([]shadow.GroupReport, len(nodes))
-	for i, n := range slices.Backward(nodes) { // n1 last: who ends hands over what it would have
-		reports[i] = n.end(t)
+	for i, n := range slices.Backward(nodes) { // n1 last, because a stopping node hands over its predicted groups
+		reports[i] = n.stop(t)
 	}
 	must.Do(t, errors.Join(k.Stop(10*time.Second), pair[1].Stop(10*time.Second)))
 	if got := hostState(t, hosts[2]); got != before {
-		t.Errorf("n3 was changed:\n%s\nbefore:\n%s", got, before)
+		t.Errorf("the shadow node changed the network configuration of n3 (-before +after):\n%s", cmp.Diff(before, got))
 	}
-	keepalivedOnly(t, w, sent, times)
-	if m == alone {
-		sent.nothingFrom(t, "n3")
+	checkOnlyKeepalivedSent(t, w, sent, times)
+	if m == standalone {
+		sent.checkSilent(t, "n3")
 	}
-	told(t, retry, m, reports)
+	checkReports(t, retry, m, reports)
 }
 
-// told: the summaries have what happened.
-func told(t *testing.T, retry eventually.RetryFunc, m mode, reports []shadow.GroupReport) {
+// checkReports checks that the shadow nodes' reports describe what happened.
+func checkReports(t *testing.T, retry eventually.RetryFunc, m mode, reports []shadow.GroupReport) {
 	t.Helper()
 	moves := []string{"n1", "n2", "n1"}
-	if m == alone { // nobody tells it which node an address is of
+	if m == standalone { // a standalone router cannot map addresses to node names
 		moves = []string{"10.0.0.1", "10.0.0.2", "10.0.0.1"}
 	}
 	for i, r := range reports {
-		t.Logf("n%d: agreed %gs, differed %gs, nobody %gs; changes %+v; decisions %+v",
+		t.Logf("n%d: agreed %gs, differed %gs, no owner %gs; changes %+v; decisions %+v",
 			i+1, r.AgreedMS/1000, r.DifferedMS/1000, r.NobodyMS/1000, r.Changes, r.Decisions)
-		tooLong := func(b shadow.Overlap) bool { return b.Until.Sub(b.At) > time.Second } // VRRP lets both answer until the next advert
+		// VRRP allows an overlap until the next advert.
+		tooLong := func(b shadow.Overlap) bool { return b.Until.Sub(b.At) > time.Second }
 		if r.AgreedMS < 1000 || slices.ContainsFunc(r.Overlaps, tooLong) || r.Verdict != "agreed" {
-			retry("n%d: agreed %g ms, two hosts %v, at the end %s", i+1, r.AgreedMS, r.Overlaps, r.Verdict)
+			retry("report of n%d: agreed for %g ms, overlaps %v, verdict %q; want at least 1000 ms, none over 1s, \"agreed\"",
+				i+1, r.AgreedMS, r.Overlaps, r.Verdict)
 		}
 		var seen []string
 		for _, c := range r.Changes {
-			if c.To != "" && !strings.Contains(c.To, " and n") && !strings.Contains(c.To, ") and ") { // both, for the instant of a hand-over
+			// Skip the moments during a handover when both hosts hold the VIPs.
+			if c.To != "" && !strings.Contains(c.To, " and n") && !strings.Contains(c.To, ") and ") {
 				seen = append(seen, c.To)
 			}
 		}
-		for i := 1; i < len(seen); { // the adverts of one family may be heard before those of the other
+		for i := 1; i < len(seen); { // one address family may change its owner before the other
 			if host, _, _ := strings.Cut(seen[i-1], " ("); strings.Contains(seen[i], host) {
 				seen = slices.Delete(seen, i-1, i)
 			} else {
@@ -142,25 +146,28 @@ func told(t *testing.T, retry eventually.RetryFunc, m mode, reports []shadow.Gro
 			}
 		}
 		want := slices.Clone(moves)
-		if i < 2 {
-			want[i], want[i*2] = fmt.Sprintf("n%d (this host", i+1), fmt.Sprintf("n%d (this host", i+1)
-			if i == 1 {
-				want = []string{moves[0], "n2 (this host", moves[2]}
-			} else {
-				want[2] = "n1 (this host"
-			}
+		switch i {
+		case 0:
+			want[0] = "n1 (this host"
+			want[2] = "n1 (this host"
+		case 1:
+			want[1] = "n2 (this host"
 		}
 		if len(seen) != 3 || !strings.Contains(seen[0], want[0]) || !strings.Contains(seen[1], want[1]) ||
 			!strings.Contains(seen[2], want[2]) {
-			retry("n%d saw the addresses at %q, want %q", i+1, seen, want)
+			retry("report of n%d: the sequence of actual owners = %q, want %q", i+1, seen, want)
 		}
-		// Only of n1 is it known to a router of its own that it would go on. One of the looks, a
-		// second apart, can fall between the steps of keepalived and of the shadow.
-		if differs := m == cluster || i == 0; differs != (r.DifferedMS > 1100) ||
-			differs != slices.ContainsFunc(r.Differences, func(d shadow.Difference) bool {
-				return d.PredictedOwner == "n1" && strings.Contains(d.ActualOwner, moves[1])
-			}) {
-			retry("n%d: differed %g ms, %+v", i+1, r.DifferedMS, r.Differences)
+		// Among standalone routers, only the one on n1 knows that it would have kept the VIPs.
+		// Samples are a second apart, and one of them can fall between keepalived's transition and
+		// the shadow node's.
+		wantDifference := m == cluster || i == 0
+		hasDifference := slices.ContainsFunc(r.Differences, func(d shadow.Difference) bool {
+			return d.PredictedOwner == "n1" && strings.Contains(d.ActualOwner, moves[1])
+		})
+		if wantDifference != (r.DifferedMS > 1100) || wantDifference != hasDifference {
+			retry("report of n%d: differed for over 1100 ms = %v (%g ms), predicted n1 while n2 served = %v; "+
+				"want both %v; differences: %+v",
+				i+1, r.DifferedMS > 1100, r.DifferedMS, hasDifference, wantDifference, r.Differences)
 		}
 	}
 }
@@ -192,37 +199,38 @@ func (s shadowTimes) mayServe(host string, at lab.Instant) bool {
 	return false
 }
 
-// keepalivedOnly checks that every advert and every claim comes from a keepalived that holds the
-// VIPs.
-func keepalivedOnly(t *testing.T, w *wire, sent *sentFrames, times shadowTimes) {
+// checkOnlyKeepalivedSent checks that every advert and every claim comes from a keepalived that
+// holds the VIPs.
+func checkOnlyKeepalivedSent(t *testing.T, w *wire, sent *sentFrames, times shadowTimes) {
 	t.Helper()
-	may := times.mayServe
+	mayServe := times.mayServe
 	priorities := map[string]uint8{"n1": 150, "n2": 100}
-	adverts := w.between(51, 0, lab.Now())
+	adverts := w.advertsBetween(51, 0, lab.Now())
 	if len(adverts) < 10 {
-		t.Errorf("%d adverts were seen", len(adverts))
+		t.Errorf("captured %d adverts, want at least 10", len(adverts))
 	}
 	for _, s := range adverts {
-		if p := uint8(s.advert.Priority); !may(s.host, s.at) || p != 0 && p != priorities[s.host] {
-			t.Errorf("not keepalived's: %v", s)
+		if p := uint8(s.advert.Priority); !mayServe(s.host, s.at) || p != 0 && p != priorities[s.host] {
+			t.Errorf("captured an advert that cannot be from keepalived, want none from shadow nodes: %v", s)
 		}
 	}
 	for _, vip := range []netip.Prefix{shadowVIP4, shadowVIP6} {
-		answers := w.answersBetween(vip.Addr(), 0, lab.Now())
-		for _, q := range answers {
-			if i := slices.IndexFunc(q.by, func(h string) bool { return !may(h, q.at) }); i >= 0 {
-				t.Errorf("%s answered for %s", q.by[i], vip)
+		probes := w.probesBetween(vip.Addr(), 0, lab.Now())
+		for _, q := range probes {
+			if i := slices.IndexFunc(q.by, func(h string) bool { return !mayServe(h, q.at) }); i >= 0 {
+				t.Errorf("%s replied to a probe for %s while its keepalived did not hold that VIP", q.by[i], vip)
 			}
 		}
 	}
 	sent.mu.Lock()
 	defer sent.mu.Unlock()
 	if len(sent.claims) == 0 {
-		t.Error("no claim was seen: keepalived makes some")
+		t.Error("captured no frame that claims a VIP, want at least those of keepalived")
 	}
 	for _, c := range sent.claims {
-		if c.probe || !may(c.host, c.at) {
-			t.Errorf("%s sent a frame for the address (probe: %t): %x", c.host, c.probe, c.frame)
+		if c.probe || !mayServe(c.host, c.at) {
+			t.Errorf("%s sent a frame for a VIP that cannot be from its keepalived (probe: %t): %x",
+				c.host, c.probe, c.frame)
 		}
 	}
 }
@@ -236,7 +244,7 @@ func shadowKeepalived(i int) lab.KeepalivedOptions {
 	}
 }
 
-// hostState is all of a host's network configuration.
+// hostState returns a host's complete network configuration as text.
 func hostState(t *testing.T, h *lab.Host) string {
 	t.Helper()
 	var all strings.Builder
@@ -248,7 +256,8 @@ func hostState(t *testing.T, h *lab.Host) string {
 		{"rule"},
 		{"-6", "rule"},
 	} {
-		out, err := exec.Command("ip", append([]string{"-n", h.Namespace()}, args...)...).Output() // its standard error tells of namespaces of other tests that go meanwhile
+		// Ignore stderr, where ip complains about namespaces that other tests delete meanwhile.
+		out, err := exec.Command("ip", append([]string{"-n", h.Namespace()}, args...)...).Output()
 		if err != nil {
 			t.Fatalf("ip %v: %v", args, err)
 		}
@@ -257,7 +266,7 @@ func hostState(t *testing.T, h *lab.Host) string {
 	return all.String()
 }
 
-// A shadowNode is a shadow of ours on a host.
+// A shadowNode is a process that runs `quorate shadow`.
 type shadowNode struct {
 	*node
 	report string
@@ -274,11 +283,11 @@ func shadowNodes(t *testing.T, l *lab.Lab, m mode, hosts []*lab.Host) []*shadowN
 		text := fmt.Sprintf("node: %s\nsocket: %s.sock\nlog: {level: debug}\n", h.Name, base)
 		group := "vips:\n  web:\n    addresses: [" + shadowVIP4.String() + ", " + shadowVIP6.String() +
 			"]\n    interface: eth0\n"
-		if m == alone {
+		if m == standalone {
 			text += "election: vrrp\n" + group + fmt.Sprintf("    vrrp: {id: 51, priority: %d}\n", 150-50*i)
 		} else {
 			text += fmt.Sprintf("cluster: prod\naddress: %s:7950\npeers: [%s]\nkey_file: %s\ndata_dir: %s\nhttp: %s:7951\n",
-				h.IPv4, strings.Join(portsOf(hosts), ", "), key, base, h.IPv4) + group +
+				h.IPv4, strings.Join(peerAddresses(hosts), ", "), key, base, h.IPv4) + group +
 				// With preempt, the choice returns to n1 if its shadow starts late or stalls.
 				"    placement: priority\n    preempt: true\n    priority: {n1: 150, n2: 100, n3: 0}\n    vrrp: {id: 51}\n"
 		}
@@ -296,11 +305,12 @@ func (n *shadowNode) start() (err error) {
 	return err
 }
 
-// awaitStatus waits until the shadow says where the group is and would be. An empty would
-// is not looked at.
-func (n *shadowNode) awaitStatus(t *testing.T, would, really string) {
+// awaitStatus waits until the shadow node reports the given predicted and actual owners. An empty
+// predicted owner is not checked.
+func (n *shadowNode) awaitStatus(t *testing.T, predicted, actual string) {
 	t.Helper()
-	until(t, fmt.Sprintf("the group is at %s, and would be at %s, as %s has it", really, would, n.host.Name),
+	until(t, fmt.Sprintf("the shadow node on %s reports the actual owner %q and the predicted owner %q",
+		n.host.Name, actual, predicted),
 		20*time.Second, func() bool {
 			var st struct {
 				Shadow  bool
@@ -310,34 +320,36 @@ func (n *shadowNode) awaitStatus(t *testing.T, would, really string) {
 			if err := lab.GetJSON(t.Context(), n.socket, "/v1/status", &st); err != nil || len(st.VIPs) == 0 {
 				if !n.proc.Running() {
 					log, _ := os.ReadFile(n.proc.Log)
-					t.Fatalf("%s ended: %s", n.host.Name, log)
+					t.Fatalf("the shadow node on %s has exited unexpectedly; its log:\n%s", n.host.Name, log)
 				}
 				return false
 			}
 			if !st.Shadow || st.Cluster != "" && st.Cluster != "prod-shadow" {
-				t.Fatalf("status of %s: %+v", n.host.Name, st)
+				t.Fatalf("status of %s = %+v, want Shadow set, and the cluster name empty or prod-shadow",
+					n.host.Name, st)
 			}
 			v := st.VIPs[0]
-			return strings.Contains(v.Really, really) &&
-				(would == "" || v.Owner == would || v.Owner == "" && st.Cluster == "" && n.host.Name != would)
+			return strings.Contains(v.Really, actual) &&
+				(predicted == "" || v.Owner == predicted ||
+					v.Owner == "" && st.Cluster == "" && n.host.Name != predicted)
 		})
 }
 
-// end has the shadow end, and returns what it says of the group.
-func (n *shadowNode) end(t *testing.T) shadow.GroupReport {
+// stop stops the shadow node, and returns its report for the group.
+func (n *shadowNode) stop(t *testing.T) shadow.GroupReport {
 	t.Helper()
 	must.Do(t, n.proc.Stop(15*time.Second))
-	noPanic(t, n.proc)
+	checkNoPanic(t, n.proc)
 	text := must.Get(os.ReadFile(n.report))(t)
 	var r shadow.Report
 	must.Do(t, json.Unmarshal(text, &r))
 	if len(r.Groups) != 1 || r.Node != n.host.Name {
-		t.Fatalf("the report of %s: %s", n.host.Name, text)
+		t.Fatalf("report of %s = %s, want that node name and exactly one group", n.host.Name, text)
 	}
 	return r.Groups[0]
 }
 
-// A claim is a frame that says who has one of the addresses, or asks as one who wants it.
+// A claim is a frame that announces, uses or probes for one of the VIPs.
 type claim struct {
 	host  string
 	at    lab.Instant
@@ -345,28 +357,28 @@ type claim struct {
 	frame []byte
 }
 
-// sentFrames is what the hosts sent.
+// sentFrames records the frames that the hosts sent.
 type sentFrames struct {
 	mu     sync.Mutex
 	claims []claim
-	others map[string][]byte // by host: the first frame that is not of joining a group
+	others map[string][]byte // by host: the first frame that is not ARP, IGMP, ICMPv6 or MLD
 }
 
 func recordSent(t *testing.T, hosts []*lab.Host) *sentFrames {
 	t.Helper()
 	s := &sentFrames{others: map[string][]byte{}}
 	for _, h := range hosts {
-		must.Get(h.Capture(nil, func(frame []byte, at lab.Instant) { s.take(h.Name, frame, at) }))(t)
+		must.Get(h.Capture(nil, func(frame []byte, at lab.Instant) { s.record(h.Name, frame, at) }))(t)
 	}
 	return s
 }
 
-func (s *sentFrames) take(host string, frame []byte, at lab.Instant) {
+func (s *sentFrames) record(host string, frame []byte, at lab.Instant) {
 	if len(frame) < etherLen+28 {
 		return
 	}
 	body := frame[etherLen:]
-	joins := false
+	routine := false
 	claims := false
 	probe := false
 	addr := func(b []byte) netip.Addr { a, _ := netip.AddrFromSlice(b); return a }
@@ -374,10 +386,10 @@ func (s *sentFrames) take(host string, frame []byte, at lab.Instant) {
 	case unix.ETH_P_ARP:
 		claims = addr(body[14:18]) == shadowVIP4.Addr()
 		probe = !claims && addr(body[24:28]) == shadowVIP4.Addr()
-		joins = true // answers and questions of the host itself: the judge asks
+		routine = true // the kernel's own requests, and its replies to the probing host
 	case unix.ETH_P_IP:
 		claims = addr(body[12:16]) == shadowVIP4.Addr()
-		joins = body[9] == unix.IPPROTO_IGMP
+		routine = body[9] == unix.IPPROTO_IGMP
 	case unix.ETH_P_IPV6:
 		if len(body) < 64 {
 			return
@@ -389,24 +401,25 @@ func (s *sentFrames) take(host string, frame []byte, at lab.Instant) {
 			claims = claims || target && body[40] == advertisement
 			probe = target && body[40] == solicitation
 		}
-		joins = body[6] == unix.IPPROTO_ICMPV6 || body[6] == 0 // MLD comes behind hop-by-hop options
+		routine = body[6] == unix.IPPROTO_ICMPV6 || body[6] == 0 // MLD follows a hop-by-hop options header
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if claims || probe {
 		s.claims = append(s.claims, claim{host, at, probe, slices.Clone(frame)})
 	}
-	if !joins && s.others[host] == nil {
+	if !routine && s.others[host] == nil {
 		s.others[host] = slices.Clone(frame)
 	}
 }
 
-// nothingFrom: the host sent nothing but that it joins the groups it listens to.
-func (s *sentFrames) nothingFrom(t *testing.T, host string) {
+// checkSilent checks that the host sent nothing except ARP, ICMPv6 and multicast membership
+// reports.
+func (s *sentFrames) checkSilent(t *testing.T, host string) {
 	t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if f := s.others[host]; f != nil {
-		t.Errorf("%s sent %x", host, f)
+		t.Errorf("%s sent the frame %x, want only ARP, ICMPv6 and multicast membership reports", host, f)
 	}
 }

@@ -8,39 +8,39 @@ import (
 	"time"
 )
 
-// A kind is whose router is on the other side.
-type kind int
+// A peerKind identifies the peer's VRRP implementation.
+type peerKind int
 
 const (
-	keepalivedKind kind = iota + 1
+	keepalivedKind peerKind = iota + 1
 	frrKind
 )
 
-// String is the name of the program.
-func (k kind) String() string {
+// String returns the name of the program.
+func (k peerKind) String() string {
 	switch k {
 	case keepalivedKind:
 		return "keepalived"
 	case frrKind:
 		return "FRR"
 	}
-	return fmt.Sprintf("kind(%d)", int(k))
+	return fmt.Sprintf("peerKind(%d)", int(k))
 }
 
-// A mode is what decides on our side.
+// A mode is the way in which quorate elects an owner.
 type mode int
 
 const (
-	cluster mode = iota + 1 // three nodes with Raft
-	alone                   // one node with election: vrrp
+	cluster    mode = iota + 1 // three nodes with Raft
+	standalone                 // one node with election: vrrp
 )
 
-// String is the value of `election:`.
+// String returns the value of the key election.
 func (m mode) String() string {
 	switch m {
 	case cluster:
 		return "raft"
-	case alone:
+	case standalone:
 		return "vrrp"
 	}
 	return fmt.Sprintf("mode(%d)", int(m))
@@ -50,10 +50,10 @@ func (m mode) String() string {
 type scenario int
 
 const (
-	weAreActive scenario = iota + 1
-	theyAreActive
-	takeoverToUs
-	takeoverToThem
+	quorateActive scenario = iota + 1
+	peerActive
+	takeoverToQuorate
+	takeoverToPeer
 	equalPriority
 	wrongAuth
 	wrongInterval
@@ -61,78 +61,78 @@ const (
 	badChecksum
 )
 
-var scenarios = []scenario{weAreActive, theyAreActive, takeoverToUs, takeoverToThem, equalPriority, wrongAuth,
+var scenarios = []scenario{quorateActive, peerActive, takeoverToQuorate, takeoverToPeer, equalPriority, wrongAuth,
 	wrongInterval, wrongList, badChecksum}
 
-// String is the head of the column.
+// String returns the heading of the scenario's column.
 func (s scenario) String() string {
 	switch s {
-	case weAreActive:
-		return "we"
-	case theyAreActive:
-		return "they"
-	case takeoverToUs:
-		return "to us"
-	case takeoverToThem:
-		return "to them"
+	case quorateActive:
+		return "quorate active"
+	case peerActive:
+		return "peer active"
+	case takeoverToQuorate:
+		return "to quorate"
+	case takeoverToPeer:
+		return "to peer"
 	case equalPriority:
-		return "equal"
+		return "tie"
 	case wrongAuth:
 		return "auth"
 	case wrongInterval:
 		return "interval"
 	case wrongList:
-		return "list"
+		return "VIP list"
 	case badChecksum:
 		return "checksum"
 	}
 	return fmt.Sprintf("scenario(%d)", int(s))
 }
 
-// A virtual is one virtual router as we have it.
-type virtual struct {
-	vrid      uint8
-	version   int
-	unicast   bool
-	vmac      bool
-	addresses []netip.Prefix
-	elsewhere netip.Prefix // an address that it does not have
-	interval  time.Duration
-	password  string
-	checksum  string // as configured; empty: not
-	also2     bool   // version 2 beside 3
-	outranked string // of a cluster; empty: not
-	preempt   string // of a router of its own; empty: not
+// A virtualRouter is quorate's configuration of one virtual router.
+type virtualRouter struct {
+	vrid        uint8
+	version     int
+	unicast     bool
+	vmac        bool
+	addresses   []netip.Prefix
+	foreignAddr netip.Prefix // an address that is not one of its VIPs
+	interval    time.Duration
+	password    string
+	checksum    string // unset if empty
+	alsoV2      bool   // use VRRPv2 as well as VRRPv3
+	outranked   string // for a cluster; unset if empty
+	preempt     string // for a standalone router; unset if empty
 }
 
-func (v virtual) is6() bool { return v.addresses[0].Addr().Is6() }
+func (v virtualRouter) is6() bool { return v.addresses[0].Addr().Is6() }
 
-// A saying is what the other side's router is to say.
-type saying struct {
-	virtual  virtual
+// A peerConfig is the peer's configuration of one virtual router.
+type peerConfig struct {
+	virtual  virtualRouter
 	priority int
 	interval time.Duration
 	password string
-	list     []netip.Prefix
+	vips     []netip.Prefix
 }
 
 // A result is a cell of the matrix.
 type result struct {
 	failed bool
-	// why is a note: what there is to know about a cell that passed, or why it makes no sense.
-	why string
+	// note is a footnote for a cell that passed.
+	note string
 }
 
 // A row is one combination of everything but the scenario.
 type row struct {
-	peer    kind
+	peer    peerKind
 	mode    mode
 	version int
 	ip6     bool
 	unicast bool
 	vmac    bool
 
-	virtual virtual
+	virtual virtualRouter
 	cells   map[scenario]result
 }
 
@@ -154,8 +154,8 @@ func (r *row) words() []string {
 
 // matrix returns all rows in the order in which they are printed.
 func matrix() (all []*row) {
-	for _, peer := range []kind{keepalivedKind, frrKind} {
-		for _, m := range []mode{cluster, alone} {
+	for _, peer := range []peerKind{keepalivedKind, frrKind} {
+		for _, m := range []mode{cluster, standalone} {
 			for _, version := range []int{2, 3} {
 				for n := range 8 {
 					all = append(all, &row{
@@ -174,27 +174,27 @@ func matrix() (all []*row) {
 	return all
 }
 
-// nonsense says why there is no such router at all; empty: there is.
-func (r *row) nonsense() string {
+// unsupported returns the reason why the row's combination cannot exist, or "" if it can.
+func (r *row) unsupported() string {
 	switch {
 	case r.version == 2 && r.ip6:
-		return "VRRPv2 knows no IPv6 (RFC 3768, section 1)"
+		return "VRRPv2 does not support IPv6 (RFC 3768, section 1)"
 	case r.peer == frrKind && r.unicast:
-		return "FRR's vrrpd speaks multicast only"
+		return "FRR's vrrpd supports only multicast"
 	}
 	return ""
 }
 
-// pointless says why one scenario has nothing to try in this row; empty: it has.
-func (r *row) pointless(s scenario) string {
+// inapplicable returns the reason why a scenario does not apply to the row, or "" if it does.
+func (r *row) inapplicable(s scenario) string {
 	if s == wrongAuth && r.version == 3 {
-		return "VRRPv3 has no authentication (RFC 9568, section 9): there is no packet that could be wrong"
+		return "VRRPv3 has no authentication (RFC 9568, section 9)"
 	}
 	return ""
 }
 
-// layOut is the matrix as text, with notes below.
-func layOut(rows []*row) string {
+// formatMatrix returns the matrix as text, with a legend and footnotes.
+func formatMatrix(rows []*row) string {
 	head := []string{"peer", "election", "", "", "", ""}
 	for _, s := range scenarios {
 		head = append(head, s.String())
@@ -204,7 +204,8 @@ func layOut(rows []*row) string {
 	note := func(why string) string {
 		i := slices.Index(notes, why)
 		if i < 0 {
-			notes, i = append(notes, why), len(notes)
+			i = len(notes)
+			notes = append(notes, why)
 		}
 		return fmt.Sprintf("(%d)", i+1)
 	}
@@ -212,9 +213,9 @@ func layOut(rows []*row) string {
 		line := r.words()
 		for _, s := range scenarios {
 			c, run := r.cells[s]
-			why := r.nonsense()
+			why := r.unsupported()
 			if why == "" {
-				why = r.pointless(s)
+				why = r.inapplicable(s)
 			}
 			switch {
 			case why != "":
@@ -223,8 +224,8 @@ func layOut(rows []*row) string {
 				line = append(line, "not run")
 			case c.failed:
 				line = append(line, "FAILED")
-			case c.why != "":
-				line = append(line, "pass "+note(c.why))
+			case c.note != "":
+				line = append(line, "pass "+note(c.note))
 			default:
 				line = append(line, "pass")
 			}
@@ -235,12 +236,13 @@ func layOut(rows []*row) string {
 }
 
 const legend = `
-we, they   who is Active for longer than the other's down timer: only they send adverts, only they answer
-to us      their clean end, their silence, and our coming back with the better priority
-to them    our clean end, and their coming with the better priority
-equal      a Backup of equal priority stays so; of two that are Active the higher address wins
-auth, interval, list, checksum   real routers that are configured so, with priority 254, and made packets: each is counted
-           by its name where it has to be refused, and moves nothing
+... active   only that side sends adverts and serves the VIP, for longer than the other side's down timer
+to quorate   the peer shuts down or is isolated, or quorate starts with the higher priority
+to peer      quorate shuts down, or the peer starts with the higher priority
+tie          a Backup with equal priority stays Backup; of two Active routers the higher address wins
+auth, interval, VIP list, checksum
+             a misconfigured peer with priority 254, or forged packets: where quorate must reject them, it
+             counts them under the right reason and the VIP does not move
 `
 
 func columns(lines [][]string) string {

@@ -21,19 +21,21 @@ import (
 )
 
 const (
-	etherLen, ip6Len    = 14, 40
-	protoICMP6, protoAH = 58, 51
-	askEvery            = 50 * time.Millisecond
-	answersSlack        = 100 * time.Millisecond // how late an answer may be on a busy machine
-	printed             = 40                     // adverts of a virtual router that a failure shows
-	// Of the questions of lab.ProbeRequests so many are taken in turn. Each sender is an entry in
-	// the neighbour table of every host that answers, and all hosts share one of 1024 entries: when
-	// it is full, frames to groups are lost too.
-	questionsBeforeAgain = 8
+	etherLen      = 14
+	ip6Len        = 40
+	protoICMP6    = 58
+	protoAH       = 51
+	probeInterval = 50 * time.Millisecond
+	replySlack    = 100 * time.Millisecond // how late a reply may be on a busy machine
+	maxDumped     = 40                     // the number of adverts that a failure message shows
+	// probeSenders is the number of frames of lab.ProbeRequests that are used in rotation. Each
+	// sender takes an entry in the neighbour table of every host that replies. All hosts share one
+	// table of 1024 entries, and when it is full, multicast frames are lost too.
+	probeSenders = 8
 )
 
-// A sighting is one VRRP packet at the switch port of the host that sent it.
-type sighting struct {
+// A vrrpPacket is a VRRP packet that was captured at the switch port of its sender.
+type vrrpPacket struct {
 	host     string
 	at       lab.Instant
 	mac      net.HardwareAddr
@@ -42,74 +44,74 @@ type sighting struct {
 	proto    byte
 	vrid     uint8
 	version  int
-	advert   vrrpcompat.Advert // zero if err
+	advert   vrrpcompat.Advert // zero if err is set
 	sum      vrrpcompat.Checksum
 	err      error
 	frame    []byte
 }
 
-// String is one line of a packet capture.
-func (s sighting) String() string {
-	head := fmt.Sprintf("%-5s %s %s > %s hops %d", s.host, s.mac, s.src, s.dst, s.hops)
-	if s.err != nil {
-		return fmt.Sprintf("%s vrid %d: %v", head, s.vrid, s.err)
+// String formats the packet as one line of a capture.
+func (p vrrpPacket) String() string {
+	head := fmt.Sprintf("%-5s %s %s > %s hops %d", p.host, p.mac, p.src, p.dst, p.hops)
+	if p.err != nil {
+		return fmt.Sprintf("%s vrid %d: %v", head, p.vrid, p.err)
 	}
-	a := s.advert
+	a := p.advert
 	return fmt.Sprintf("%s v%d vrid %d priority %d interval %v auth %v checksum %v %v",
-		head, a.Version, a.VRID, a.Priority, a.Interval.Duration(), a.Auth.Type, s.sum, a.Addresses)
+		head, a.Version, a.VRID, a.Priority, a.Interval.Duration(), a.Auth.Type, p.sum, a.Addresses)
 }
 
-// A question is who has an address, and who answered.
-type question struct {
+// A probe is one ARP request or neighbour solicitation for a VIP.
+type probe struct {
 	at lab.Instant
-	by []string
+	by []string // the hosts that replied, sorted
 }
 
-// A wire is what all hosts but the judge's send: adverts, and answers to the judge,
-// who asks for each address once in askEvery.
+// A wire records the adverts of all hosts, and their replies to the probes that one further host
+// sends for each VIP every probeInterval.
 type wire struct {
 	captures []*lab.Capture
-	asker    *packet.Conn
-	to       map[netip.Addr]*lab.ProbeRequests
-	order    []netip.Addr
+	conn     *packet.Conn
+	requests map[netip.Addr]*lab.ProbeRequests
+	vips     []netip.Addr
 	done     chan struct{}
 	wg       sync.WaitGroup
 
 	mu      sync.Mutex
-	adverts map[uint8][]sighting // by VRID, in order of arrival for each host
-	asked   map[netip.Addr][]question
+	adverts map[uint8][]vrrpPacket // by VRID, in order of arrival for each host
+	probes  map[netip.Addr][]probe
 	err     error
 }
 
-// watch starts capturing at the hosts, and asking for the addresses from the judge.
-func watch(t *testing.T, judge *lab.Host, hosts []*lab.Host, addresses []netip.Addr) *wire {
+// watchWire starts capturing on the hosts, and probing the addresses from prober.
+func watchWire(t *testing.T, prober *lab.Host, hosts []*lab.Host, addresses []netip.Addr) *wire {
 	t.Helper()
 	w := &wire{
-		to: map[netip.Addr]*lab.ProbeRequests{}, order: addresses, done: make(chan struct{}),
-		adverts: map[uint8][]sighting{}, asked: map[netip.Addr][]question{},
+		requests: map[netip.Addr]*lab.ProbeRequests{}, vips: addresses, done: make(chan struct{}),
+		adverts: map[uint8][]vrrpPacket{}, probes: map[netip.Addr][]probe{},
 	}
 	var err error
 	for _, a := range addresses {
-		w.to[a], err = judge.NewProbeRequests(a)
+		w.requests[a], err = prober.NewProbeRequests(a)
 		must.Do(t, err)
 	}
-	must.Do(t, judge.Do(func() error {
+	must.Do(t, prober.Do(func() error {
 		ifi, err := net.InterfaceByName("eth0")
 		if err == nil {
-			w.asker, err = packet.Listen(ifi, packet.Raw, unix.ETH_P_LOOPBACK, nil) // it only sends
+			w.conn, err = packet.Listen(ifi, packet.Raw, unix.ETH_P_LOOPBACK, nil) // only for sending
 		}
 		return err
 	}))
 	for _, h := range hosts {
-		filter := must.Get(ofInterest())(t)
-		c := must.Get(h.Capture(filter, func(frame []byte, at lab.Instant) { w.take(h.Name, frame, at) }))(t)
+		filter := must.Get(captureFilter())(t)
+		c := must.Get(h.Capture(filter, func(frame []byte, at lab.Instant) { w.record(h.Name, frame, at) }))(t)
 		w.captures = append(w.captures, c)
 	}
-	w.wg.Go(w.ask)
+	w.wg.Go(w.sendProbes)
 	t.Cleanup(func() {
 		close(w.done)
 		w.wg.Wait()
-		_ = w.asker.Close()
+		_ = w.conn.Close()
 		for _, c := range w.captures {
 			must.Do(t, c.Err())
 		}
@@ -118,8 +120,8 @@ func watch(t *testing.T, judge *lab.Host, hosts []*lab.Host, addresses []netip.A
 	return w
 }
 
-// ofInterest lets ARP, VRRP, AH and ICMPv6 pass.
-func ofInterest() ([]bpf.RawInstruction, error) {
+// captureFilter returns a filter that accepts ARP, VRRP, AH and ICMPv6.
+func captureFilter() ([]bpf.RawInstruction, error) {
 	return bpf.Assemble([]bpf.Instruction{
 		bpf.LoadAbsolute{Off: 12, Size: 2},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: unix.ETH_P_ARP, SkipTrue: 9},
@@ -137,19 +139,19 @@ func ofInterest() ([]bpf.RawInstruction, error) {
 	})
 }
 
-// ask sends each question in turn, for as long as the test runs.
-func (w *wire) ask() {
-	tick := time.NewTicker(askEvery)
+// sendProbes probes all addresses periodically until the test ends.
+func (w *wire) sendProbes() {
+	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
 	for n := 0; ; n++ {
-		for _, a := range w.order {
-			frame := w.to[a].Frames[n%questionsBeforeAgain]
+		for _, a := range w.vips {
+			frame := w.requests[a].Frames[n%probeSenders]
 			w.mu.Lock()
-			w.asked[a] = append(w.asked[a], question{at: lab.Now()})
+			w.probes[a] = append(w.probes[a], probe{at: lab.Now()})
 			w.mu.Unlock()
-			if _, err := w.asker.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]}); err != nil {
+			if _, err := w.conn.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]}); err != nil {
 				w.mu.Lock()
-				w.err = fmt.Errorf("ask for %s: %w", a, err)
+				w.err = fmt.Errorf("send a probe for %s: %w", a, err)
 				w.mu.Unlock()
 				return
 			}
@@ -162,9 +164,9 @@ func (w *wire) ask() {
 	}
 }
 
-// take records a frame of a host.
-func (w *wire) take(host string, frame []byte, at lab.Instant) {
-	if s, ok := sight(frame); ok {
+// record records a frame that a host has sent.
+func (w *wire) record(host string, frame []byte, at lab.Instant) {
+	if s, ok := parseVRRP(frame); ok {
 		s.host = host
 		s.at = at
 		w.mu.Lock()
@@ -172,75 +174,76 @@ func (w *wire) take(host string, frame []byte, at lab.Instant) {
 		w.mu.Unlock()
 		return
 	}
-	for _, a := range w.order {
-		if id, ok := w.to[a].MatchReply(frame); ok {
+	for _, a := range w.vips {
+		if id, ok := w.requests[a].MatchReply(frame); ok {
 			w.mu.Lock()
-			w.answered(a, id, host, at)
+			w.recordReply(a, id, host, at)
 			w.mu.Unlock()
 			return
 		}
 	}
 }
 
-// answered finds the question that a host answered; the caller holds the lock.
-func (w *wire) answered(a netip.Addr, id int, host string, at lab.Instant) {
-	qs := w.asked[a]
-	for n := len(qs) - 1; n >= 0; n-- {
-		if n%questionsBeforeAgain != id || qs[n].at > at { // it is for an earlier one: the capture is late
+// recordReply attributes a host's reply to its probe. The caller must hold w.mu.
+func (w *wire) recordReply(a netip.Addr, id int, host string, at lab.Instant) {
+	probes := w.probes[a]
+	for n := len(probes) - 1; n >= 0; n-- {
+		// If the capture lags, the reply may belong to an earlier probe.
+		if n%probeSenders != id || probes[n].at > at {
 			continue
 		}
-		if !slices.Contains(qs[n].by, host) && at.Sub(qs[n].at) <= answersSlack {
-			qs[n].by = append(qs[n].by, host)
-			slices.Sort(qs[n].by)
+		if !slices.Contains(probes[n].by, host) && at.Sub(probes[n].at) <= replySlack {
+			probes[n].by = append(probes[n].by, host)
+			slices.Sort(probes[n].by)
 		}
 		return
 	}
 }
 
-// sight reads a VRRP packet, or one that hides a VRRP packet behind an AH header.
-func sight(frame []byte) (s sighting, ok bool) {
+// parseVRRP parses a frame, and reports whether it contains a VRRP packet.
+func parseVRRP(frame []byte) (p vrrpPacket, ok bool) {
 	if len(frame) < etherLen+20 {
-		return s, false
+		return p, false
 	}
-	s.mac = slices.Clone(net.HardwareAddr(frame[6:12]))
-	s.frame = slices.Clone(frame)
-	ip := s.frame[etherLen:]
+	p.mac = slices.Clone(net.HardwareAddr(frame[6:12]))
+	p.frame = slices.Clone(frame)
+	ip := p.frame[etherLen:]
 	var body []byte
 	switch binary.BigEndian.Uint16(frame[12:]) {
 	case unix.ETH_P_IP:
 		length := int(binary.BigEndian.Uint16(ip[2:]))
 		header := int(ip[0]&15) * 4
 		if length > len(ip) || header > length {
-			return s, false
+			return p, false
 		}
-		s.src = netip.AddrFrom4([4]byte(ip[12:16]))
-		s.dst = netip.AddrFrom4([4]byte(ip[16:20]))
-		s.hops = int(ip[8])
-		s.proto = ip[9]
+		p.src = netip.AddrFrom4([4]byte(ip[12:16]))
+		p.dst = netip.AddrFrom4([4]byte(ip[16:20]))
+		p.hops = int(ip[8])
+		p.proto = ip[9]
 		body = ip[header:length]
 	case unix.ETH_P_IPV6:
 		length := int(binary.BigEndian.Uint16(ip[4:]))
 		if len(ip) < ip6Len+length {
-			return s, false
+			return p, false
 		}
-		s.src = netip.AddrFrom16([16]byte(ip[8:24]))
-		s.dst = netip.AddrFrom16([16]byte(ip[24:40]))
-		s.hops = int(ip[7])
-		s.proto = ip[6]
+		p.src = netip.AddrFrom16([16]byte(ip[8:24]))
+		p.dst = netip.AddrFrom16([16]byte(ip[24:40]))
+		p.hops = int(ip[7])
+		p.proto = ip[6]
 		body = ip[ip6Len : ip6Len+length]
 	}
-	if s.proto != vrrpcompat.Protocol || len(body) < 2 {
-		return s, false
+	if p.proto != vrrpcompat.Protocol || len(body) < 2 {
+		return p, false
 	}
-	s.vrid = body[1]
-	s.version = int(body[0] >> 4)
-	s.advert, s.sum, s.err = vrrpcompat.Decode(body, vrrpcompat.Meta{
-		Source: s.src, Destination: s.dst, HopLimit: s.hops, Unicast: vrrpcompat.Hops{Min: 1, Max: 255},
+	p.vrid = body[1]
+	p.version = int(body[0] >> 4)
+	p.advert, p.sum, p.err = vrrpcompat.Decode(body, vrrpcompat.Meta{
+		Source: p.src, Destination: p.dst, HopLimit: p.hops, Unicast: vrrpcompat.Hops{Min: 1, Max: 255},
 	}, nil)
-	return s, true
+	return p, true
 }
 
-// catchUp waits until everything has been recorded that was sent by now.
+// catchUp waits until all frames sent so far have been recorded.
 func (w *wire) catchUp() {
 	now := lab.Now()
 	for _, c := range w.captures {
@@ -248,59 +251,61 @@ func (w *wire) catchUp() {
 	}
 }
 
-// between returns the packets with a VRID that were sent in [from, to], in order of time.
-func (w *wire) between(vrid uint8, from, to lab.Instant) []sighting {
+// advertsBetween returns the packets with the given VRID that were sent in [from, to], oldest
+// first.
+func (w *wire) advertsBetween(vrid uint8, from, to lab.Instant) []vrrpPacket {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	var out []sighting
+	var out []vrrpPacket
 	for _, s := range w.adverts[vrid] {
 		if from <= s.at && s.at <= to {
 			out = append(out, s)
 		}
 	}
-	slices.SortStableFunc(out, func(a, b sighting) int { return int(a.at - b.at) })
+	slices.SortStableFunc(out, func(a, b vrrpPacket) int { return int(a.at - b.at) })
 	return out
 }
 
-// answersBetween returns the questions for an address asked in [from, to] whose time for
-// answers is over.
-func (w *wire) answersBetween(a netip.Addr, from, to lab.Instant) []question {
-	to = min(to, lab.Now().Add(-answersSlack))
+// probesBetween returns the probes for an address that were sent in [from, to], except those that
+// may still get replies.
+func (w *wire) probesBetween(a netip.Addr, from, to lab.Instant) []probe {
+	to = min(to, lab.Now().Add(-replySlack))
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	var out []question
-	for _, q := range w.asked[a] {
-		if from <= q.at && q.at <= to {
-			out = append(out, question{q.at, slices.Clone(q.by)})
+	var out []probe
+	for _, p := range w.probes[a] {
+		if from <= p.at && p.at <= to {
+			out = append(out, probe{p.at, slices.Clone(p.by)})
 		}
 	}
 	return out
 }
 
-// longest returns the longest time for which what is asked of each question was true:
-// from the first to the last of a run, and a period more.
-func longest(qs []question, ok func(question) bool) (worst time.Duration) {
+// longestRun returns the duration of the longest run of probes that satisfy ok, from its first
+// probe to one probeInterval after its last.
+func longestRun(probes []probe, ok func(probe) bool) (worst time.Duration) {
 	var since lab.Instant
-	for _, q := range qs {
-		if !ok(q) {
+	for _, p := range probes {
+		if !ok(p) {
 			since = 0
 			continue
 		}
 		if since == 0 {
-			since = q.at
+			since = p.at
 		}
-		worst = max(worst, q.at.Sub(since)+askEvery)
+		worst = max(worst, p.at.Sub(since)+probeInterval)
 	}
 	return worst
 }
 
-// longestOverlap returns the longest time for which two hosts answered every question. It counts
-// askEvery for each question, so a pause of the whole machine, in which no router can act, adds nothing.
-func longestOverlap(qs []question) (worst time.Duration) {
+// longestOverlap returns the longest time for which two hosts replied to every probe. It counts
+// probeInterval for each probe, so a pause of the whole machine, in which no router can act, adds
+// nothing.
+func longestOverlap(probes []probe) (worst time.Duration) {
 	var current time.Duration
-	for _, q := range qs {
-		current += askEvery
-		if !twoAnswer(q) {
+	for _, p := range probes {
+		current += probeInterval
+		if !hasTwoReplies(p) {
 			current = 0
 		}
 		worst = max(worst, current)
@@ -308,34 +313,34 @@ func longestOverlap(qs []question) (worst time.Duration) {
 	return worst
 }
 
-func twoAnswer(q question) bool   { return len(q.by) > 1 }
-func noneAnswers(q question) bool { return len(q.by) == 0 }
+func hasTwoReplies(p probe) bool { return len(p.by) > 1 }
+func hasNoReply(p probe) bool    { return len(p.by) == 0 }
 
-// answerers counts the answers by host.
-func answerers(qs []question) map[string]int {
+// repliesByHost counts the replies of each host.
+func repliesByHost(probes []probe) map[string]int {
 	out := map[string]int{}
-	for _, q := range qs {
-		for _, h := range q.by {
+	for _, p := range probes {
+		for _, h := range p.by {
 			out[h]++
 		}
 	}
 	return out
 }
 
-// text shows the last packets of a virtual router, and who answered for the address.
-func (w *wire) text(v virtual, from, to lab.Instant) string {
+// dump formats the last packets of a virtual router, and the hosts that served its first VIP.
+func (w *wire) dump(v virtualRouter, from, to lab.Instant) string {
 	var b strings.Builder
-	all := w.between(v.vrid, from, to)
-	fmt.Fprintf(&b, "on the wire, seconds from the beginning of the scenario (%d packets, the last %d):\n",
-		len(all), min(len(all), printed))
-	for _, s := range all[max(0, len(all)-printed):] {
+	all := w.advertsBetween(v.vrid, from, to)
+	fmt.Fprintf(&b, "captured adverts, in seconds since the scenario began (%d packets, showing the last %d):\n",
+		len(all), min(len(all), maxDumped))
+	for _, s := range all[max(0, len(all)-maxDumped):] {
 		fmt.Fprintf(&b, "%8.3f %v\n", s.at.Sub(from).Seconds(), s)
 	}
-	fmt.Fprintf(&b, "answers for %s:", v.addresses[0].Addr())
+	fmt.Fprintf(&b, "hosts that served %s:", v.addresses[0].Addr())
 	last := "?"
-	for _, q := range w.answersBetween(v.addresses[0].Addr(), from, to) {
-		if by := strings.Join(q.by, "+"); by != last {
-			fmt.Fprintf(&b, "  %.3f %s", q.at.Sub(from).Seconds(), strings.ReplaceAll("["+by+"]", "[]", "nobody"))
+	for _, p := range w.probesBetween(v.addresses[0].Addr(), from, to) {
+		if by := strings.Join(p.by, "+"); by != last {
+			fmt.Fprintf(&b, "  %.3f %s", p.at.Sub(from).Seconds(), strings.ReplaceAll("["+by+"]", "[]", "none"))
 			last = by
 		}
 	}
