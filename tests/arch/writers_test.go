@@ -45,8 +45,11 @@ var nodeStateWriters = map[string]string{
 // mutatingMethods lists, by field of core.NodeState, the methods that change the object in that
 // field. A call to one of them counts as a write to the field.
 var mutatingMethods = map[string][]string{
-	"Voter":    {"Again", "Applied", "Release", "Renewal", "SetMaxLeaseBound"},
-	"Detector": {"Begin", "Came", "Heard", "Reported", "MarkWitnessReport", "RecordNonvoterReport", "Tick"},
+	"Voter": {"Release", "Renewal", "RetryDeferred", "SetAppliedState", "SetMaxLeaseBound"},
+	"Detector": {
+		"MarkWitnessReport", "RecordDatagram", "RecordNonvoterReport", "RecordRenewal", "RecordReport",
+		"RestartListening", "Tick",
+	},
 }
 
 // TestNodeStateWriters fails if product code writes a field of core.NodeState that belongs to
