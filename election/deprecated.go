@@ -23,8 +23,10 @@ func (s Stamp) NewerThan(o Stamp) bool { return s.Boot == o.Boot && s.At > o.At 
 // CampaignAt is NextCampaign for a cluster without a witness.
 //
 // Deprecated: use NextCampaign.
-func (h *FailureDetector) CampaignAt(now Instant, leader fsm.InstanceID, voters VoterSet, last Instant) (Instant, bool) {
-	return h.NextCampaign(now, leader, voters, nil, last)
+func (fd *FailureDetector) CampaignAt(
+	now Instant, leader fsm.InstanceID, voters VoterSet, last Instant,
+) (Instant, bool) {
+	return fd.NextCampaign(now, leader, voters, nil, last)
 }
 
 // StandsBackFor checks replies for a rival cluster with the same name and key, to which the cluster
@@ -94,88 +96,96 @@ func NewHearing(self fsm.InstanceID, now Instant, lease, renew time.Duration) *F
 }
 
 // Deprecated: use [FailureDetector.SelfReachable].
-func (h *FailureDetector) Audible(now Instant, voters VoterSet) bool {
-	return h.SelfReachable(now, voters)
+func (fd *FailureDetector) Audible(now Instant, voters VoterSet) bool {
+	return fd.SelfReachable(now, voters)
 }
 
 // Deprecated: use [FailureDetector.RestartListening].
-func (h *FailureDetector) Begin(now Instant) { h.RestartListening(now) }
+func (fd *FailureDetector) Begin(now Instant) { fd.RestartListening(now) }
 
 // Deprecated: use [FailureDetector.RecordDatagram].
-func (h *FailureDetector) Came(now Instant, from fsm.InstanceID) { h.RecordDatagram(now, from) }
+func (fd *FailureDetector) Came(now Instant, from fsm.InstanceID) { fd.RecordDatagram(now, from) }
 
 // Deprecated: use [FailureDetector.RecordRenewal].
-func (h *FailureDetector) Heard(now Instant, from fsm.InstanceID) { h.RecordRenewal(now, from) }
+func (fd *FailureDetector) Heard(now Instant, from fsm.InstanceID) { fd.RecordRenewal(now, from) }
 
 // Deprecated: use [FailureDetector.ReachableByMajority].
-func (h *FailureDetector) HeardByVoters(now Instant, id fsm.InstanceID, voters VoterSet) bool {
-	return h.ReachableByMajority(now, id, voters)
+func (fd *FailureDetector) HeardByVoters(now Instant, id fsm.InstanceID, voters VoterSet) bool {
+	return fd.ReachableByMajority(now, id, voters)
 }
 
 // Deprecated: use [FailureDetector.ReceivedWithin].
-func (h *FailureDetector) HeardWithin(now Instant, id fsm.InstanceID, d time.Duration) bool {
-	return h.ReceivedWithin(now, id, d)
+func (fd *FailureDetector) HeardWithin(now Instant, id fsm.InstanceID, d time.Duration) bool {
+	return fd.ReceivedWithin(now, id, d)
 }
 
 // Deprecated: use [FailureDetector.LegacyReport].
-func (h *FailureDetector) Hears(now Instant) []PeerContact { return h.LegacyReport(now) }
+func (fd *FailureDetector) Hears(now Instant) []PeerContact { return fd.LegacyReport(now) }
 
 // Deprecated: use [FailureDetector.HasMajorityReports].
-func (h *FailureDetector) Informed(now Instant, voters VoterSet) bool {
-	return h.HasMajorityReports(now, voters)
+func (fd *FailureDetector) Informed(now Instant, voters VoterSet) bool {
+	return fd.HasMajorityReports(now, voters)
 }
 
 // Deprecated: use [FailureDetector.LastSeenByMajority].
-func (h *FailureDetector) LastHeard(now Instant, id fsm.InstanceID, voters VoterSet) Instant {
-	return h.LastSeenByMajority(now, id, voters)
+func (fd *FailureDetector) LastHeard(now Instant, id fsm.InstanceID, voters VoterSet) Instant {
+	return fd.LastSeenByMajority(now, id, voters)
 }
 
 // Deprecated: use [FailureDetector.SilenceTimeout].
-func (h *FailureDetector) LeaseOf(id fsm.InstanceID) time.Duration { return h.SilenceTimeout(id) }
+func (fd *FailureDetector) LeaseOf(id fsm.InstanceID) time.Duration { return fd.SilenceTimeout(id) }
 
 // Deprecated: use [FailureDetector.CanDeclareLost].
-func (h *FailureDetector) MayJudge(now Instant) bool { return h.CanDeclareLost(now) }
+func (fd *FailureDetector) MayJudge(now Instant) bool { return fd.CanDeclareLost(now) }
 
 // Deprecated: use [FailureDetector.NextTimeout].
-func (h *FailureDetector) NextSilence(now Instant, leader fsm.InstanceID, voters VoterSet) (next Instant, found bool) {
-	return h.NextTimeout(now, leader, voters)
+func (fd *FailureDetector) NextSilence(now Instant, leader fsm.InstanceID, voters VoterSet) (next Instant, found bool) {
+	return fd.NextTimeout(now, leader, voters)
 }
 
 // Deprecated: use [FailureDetector.WitnessPollDelay].
-func (h *FailureDetector) PollAfter() time.Duration { return h.WitnessPollDelay() }
+func (fd *FailureDetector) PollAfter() time.Duration { return fd.WitnessPollDelay() }
 
 // Deprecated: use [FailureDetector.SinceLastDatagram].
-func (h *FailureDetector) QuietFor(now Instant, id fsm.InstanceID) time.Duration {
-	return h.SinceLastDatagram(now, id)
+func (fd *FailureDetector) QuietFor(now Instant, id fsm.InstanceID) time.Duration {
+	return fd.SinceLastDatagram(now, id)
 }
 
 // Deprecated: use [FailureDetector.HasQuorum].
-func (h *FailureDetector) Quorum(now Instant, voters VoterSet) bool { return h.HasQuorum(now, voters) }
+func (fd *FailureDetector) Quorum(now Instant, voters VoterSet) bool {
+	return fd.HasQuorum(now, voters)
+}
 
 // Deprecated: use [FailureDetector.RecordReport].
-func (h *FailureDetector) Reported(now Instant, from fsm.InstanceID, lease time.Duration, hears []PeerContact) {
-	h.RecordReport(now, from, lease, hears)
+func (fd *FailureDetector) Reported(now Instant, from fsm.InstanceID, lease time.Duration, hears []PeerContact) {
+	fd.RecordReport(now, from, lease, hears)
 }
 
 // Deprecated: use [FailureDetector.MarkWitnessReport].
-func (h *FailureDetector) ReportedByWitness(from fsm.InstanceID) { h.MarkWitnessReport(from) }
+func (fd *FailureDetector) ReportedByWitness(from fsm.InstanceID) { fd.MarkWitnessReport(from) }
 
 // Deprecated: use [FailureDetector.RecordNonvoterReport].
-func (h *FailureDetector) ReportedOthers(from fsm.InstanceID, o NonvoterReport) {
-	h.RecordNonvoterReport(from, o)
+func (fd *FailureDetector) ReportedOthers(from fsm.InstanceID, o NonvoterReport) {
+	fd.RecordNonvoterReport(from, o)
 }
 
 // Deprecated: use [FailureDetector.Unreachable].
-func (h *FailureDetector) Silent(now Instant, id fsm.InstanceID) bool { return h.Unreachable(now, id) }
+func (fd *FailureDetector) Silent(now Instant, id fsm.InstanceID) bool {
+	return fd.Unreachable(now, id)
+}
 
 // Deprecated: use [FailureDetector.Report].
-func (h *FailureDetector) Tells(now Instant, voters VoterSet, nodes []fsm.Node) (hears []PeerContact, others NonvoterReport) {
-	return h.Report(now, voters, nodes)
+func (fd *FailureDetector) Tells(
+	now Instant, voters VoterSet, nodes []fsm.Node,
+) (hears []PeerContact, others NonvoterReport) {
+	return fd.Report(now, voters, nodes)
 }
 
 // Deprecated: use [FailureDetector.NextCampaign].
-func (h *FailureDetector) CampaignTurn(now Instant, leader fsm.InstanceID, voters VoterSet, witnesses func(fsm.InstanceID) bool, last Instant) (Instant, bool) {
-	return h.NextCampaign(now, leader, voters, witnesses, last)
+func (fd *FailureDetector) CampaignTurn(
+	now Instant, leader fsm.InstanceID, voters VoterSet, witnesses func(fsm.InstanceID) bool, last Instant,
+) (Instant, bool) {
+	return fd.NextCampaign(now, leader, voters, witnesses, last)
 }
 
 // Deprecated: use [PeerContact].
@@ -206,10 +216,10 @@ func (g GroupState) Asks() bool { return g.RequestsLease() }
 type List = GroupListCache
 
 // Deprecated: use [GroupListCache.HasDigest].
-func (l *GroupListCache) Is(d Digest) bool { return l.HasDigest(d) }
+func (c *GroupListCache) Is(d Digest) bool { return c.HasDigest(d) }
 
 // Deprecated: use [GroupListCache.Expand].
-func (l *GroupListCache) Spell(r Renewal) (Renewal, bool) { return l.Expand(r) }
+func (c *GroupListCache) Spell(r Renewal) (Renewal, bool) { return c.Expand(r) }
 
 // Deprecated: use [PhaseOwnerNotServing].
 const PhaseDark = PhaseOwnerNotServing

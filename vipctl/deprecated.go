@@ -62,19 +62,19 @@ func (a Address) OnLink() netip.Addr { return a.ScopedAddr() }
 type Book = NeighbourCache
 
 // Deprecated: use [NeighbourCache.Expire].
-func (b *NeighbourCache) Forget(now election.Instant) int { return b.Expire(now) }
+func (c *NeighbourCache) Forget(now election.Instant) int { return c.Expire(now) }
 
 // Deprecated: use [NeighbourCache.OnNetworks].
-func (b *NeighbourCache) Near(now election.Instant, networks []netip.Prefix) []Neighbour {
-	return b.OnNetworks(now, networks)
+func (c *NeighbourCache) Near(now election.Instant, networks []netip.Prefix) []Neighbour {
+	return c.OnNetworks(now, networks)
 }
 
 // Deprecated: use [ClaimLimiter].
 type Claims = ClaimLimiter
 
 // Deprecated: use [ClaimLimiter.Record].
-func (c *ClaimLimiter) Heard(now election.Instant, addr netip.Addr, n int) (count int, report bool) {
-	return c.Record(now, addr, n)
+func (l *ClaimLimiter) Heard(now election.Instant, addr netip.Addr, n int) (count int, report bool) {
+	return l.Record(now, addr, n)
 }
 
 // Deprecated: use [NewestNeighbours].

@@ -39,26 +39,26 @@ type Listening = NeighbourTable
 func NewListening() *NeighbourTable { return NewNeighbourTable() }
 
 // Deprecated: use [NeighbourTable.RecordAdvert].
-func (l *NeighbourTable) Heard(now election.Instant, o Origin, a Advert, sum Checksum, refused *Reject) {
-	l.RecordAdvert(now, o, a, sum, refused)
+func (t *NeighbourTable) Heard(now election.Instant, o Origin, a Advert, sum Checksum, refused *Reject) {
+	t.RecordAdvert(now, o, a, sum, refused)
 }
 
 // Deprecated: use [NeighbourTable.RecordMalformed].
-func (l *NeighbourTable) Undecoded(now election.Instant, o Origin, refused *Reject, payload []byte) {
-	l.RecordMalformed(now, o, refused, payload)
+func (t *NeighbourTable) Undecoded(now election.Instant, o Origin, refused *Reject, payload []byte) {
+	t.RecordMalformed(now, o, refused, payload)
 }
 
 // Deprecated: use [NeighbourTable.Expire].
-func (l *NeighbourTable) Forget(now election.Instant) { l.Expire(now) }
+func (t *NeighbourTable) Forget(now election.Instant) { t.Expire(now) }
 
 // Deprecated: use [ChecksumDetector].
 type Mirror = ChecksumDetector
 
 // Deprecated: use [ChecksumDetector.Variant].
-func (m *ChecksumDetector) Form() Checksum { return m.Variant() }
+func (d *ChecksumDetector) Form() Checksum { return d.Variant() }
 
 // Deprecated: use [ChecksumDetector.Source].
-func (m *ChecksumDetector) Teacher() (netip.Addr, bool) { return m.Source() }
+func (d *ChecksumDetector) Teacher() (netip.Addr, bool) { return d.Source() }
 
 // Deprecated: use [Neighbour.IsActive].
 func (n *Neighbour) Speaking(now election.Instant) bool { return n.IsActive(now) }

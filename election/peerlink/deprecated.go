@@ -83,7 +83,7 @@ func (l *Link) Ways() map[netip.AddrPort]error { return l.DialResults() }
 type Memory = RaftPosition
 
 // Deprecated: use [RaftPosition.IsBehind].
-func (m RaftPosition) Lacks(before RaftPosition) bool { return m.IsBehind(before) }
+func (p RaftPosition) Lacks(before RaftPosition) bool { return p.IsBehind(before) }
 
 // Deprecated: use [RekeyStep].
 type Rekeying = RekeyStep

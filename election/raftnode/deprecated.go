@@ -71,7 +71,7 @@ func NewFormer(cfg BootstrapperConfig) *Bootstrapper { return NewBootstrapper(cf
 type FormerConfig = BootstrapperConfig
 
 // Deprecated: use [Bootstrapper.AcceptPromise].
-func (f *Bootstrapper) TakePledge(p election.BootstrapPromise) error { return f.AcceptPromise(p) }
+func (b *Bootstrapper) TakePledge(p election.BootstrapPromise) error { return b.AcceptPromise(p) }
 
 // Deprecated: use [Node.LogAtStart].
 func (n *Node) AtStart() election.LogAtStart { return n.LogAtStart() }

@@ -72,6 +72,28 @@ func TestNodeStateWriters(t *testing.T) {
 	}
 }
 
+// TestMutatingMethodsExist fails if a rename has made an entry of mutatingMethods ineffective.
+func TestMutatingMethodsExist(t *testing.T) {
+	declared := map[string]bool{}
+	for _, s := range must.Get(loadSources(os.DirFS("../..")))(t) {
+		if s.pkg != "election" || s.isTest() || strings.HasSuffix(s.file, "/deprecated.go") {
+			continue
+		}
+		for _, decl := range s.ast.Decls {
+			if fn, ok := decl.(*ast.FuncDecl); ok && fn.Recv != nil {
+				declared[fn.Name.Name] = true
+			}
+		}
+	}
+	for field, methods := range mutatingMethods {
+		for _, name := range methods {
+			if !declared[name] {
+				t.Errorf("mutatingMethods lists %s.%s, but package election has no method of that name", field, name)
+			}
+		}
+	}
+}
+
 func TestForeignWritesAreFound(t *testing.T) {
 	const core = `package core
 		type Config struct{ Lease int }

@@ -21,8 +21,8 @@ import (
 // version. Each line has the kind of the sample, a space, and the sample. file must be a
 // configuration file that sets every key.
 //
-// Emit is also compiled in the source tree of a release (see docs/maintainers/contributing.md), so
-// it may use only what the latest release provides.
+// The fixture of a release is the output of that release's own Emit (see
+// docs/maintainers/contributing.md), so the output for a released format version must never change.
 func Emit(out io.Writer, file string, level uint8) error {
 	cfg, err := config.Load(file)
 	if err != nil {

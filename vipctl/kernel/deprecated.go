@@ -96,7 +96,9 @@ func (k *Kernel) WatchClaims(ctx context.Context, link string, addrs []netip.Add
 	if moved.WatchClaims == nil {
 		return moved.Missing("WatchClaims", "lan")
 	}
-	return moved.WatchClaims(ctx, k, link, addrs, func(a netip.Addr, mac net.HardwareAddr, dropped int) { heard(Claim{a, mac, dropped}) })
+	return moved.WatchClaims(ctx, k, link, addrs, func(a netip.Addr, mac net.HardwareAddr, dropped int) {
+		heard(Claim{a, mac, dropped})
+	})
 }
 
 // ResetConnections calls traffic.ResetConnections.
@@ -306,20 +308,20 @@ func (k *Kernel) Setting(version, device, name string) (value string, err error)
 func (k *Kernel) Virtual(isVIP func(netip.Addr) bool) { k.SetVIPFunc(isVIP) }
 
 // Deprecated: use [Snapshot.OtherLinks].
-func (v *Snapshot) Elsewhere() (map[vipctl.InterfaceVLAN]bool, error) { return v.OtherLinks() }
+func (s *Snapshot) Elsewhere() (map[vipctl.InterfaceVLAN]bool, error) { return s.OtherLinks() }
 
 // Deprecated: use [Snapshot.UnmanagedAddrs].
-func (v *Snapshot) Foreign() []netip.Addr { return v.UnmanagedAddrs() }
+func (s *Snapshot) Foreign() []netip.Addr { return s.UnmanagedAddrs() }
 
 // Deprecated: use [Snapshot.SawVIPOnOtherLink].
-func (v *Snapshot) OnOtherLinks() bool { return v.SawVIPOnOtherLink() }
+func (s *Snapshot) OnOtherLinks() bool { return s.SawVIPOnOtherLink() }
 
 // Deprecated: use [Snapshot.FindUnmanaged].
-func (v *Snapshot) Others(match func(netip.Addr) bool) ([]InterfaceAddress, error) {
-	return v.FindUnmanaged(match)
+func (s *Snapshot) Others(match func(netip.Addr) bool) ([]InterfaceAddress, error) {
+	return s.FindUnmanaged(match)
 }
 
 // Deprecated: use [Snapshot.UnwantedAddresses].
-func (v *Snapshot) Strays(candidates []netip.Addr, want []vipctl.Address) ([]InterfaceAddress, error) {
-	return v.UnwantedAddresses(candidates, want)
+func (s *Snapshot) Strays(candidates []netip.Addr, want []vipctl.Address) ([]InterfaceAddress, error) {
+	return s.UnwantedAddresses(candidates, want)
 }

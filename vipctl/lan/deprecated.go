@@ -21,12 +21,12 @@ func (lans LANs) Greeter(link string, cluster hello.Tag) (*HelloSocket, error) {
 }
 
 // Deprecated: use [HelloSocket.Poll].
-func (g *HelloSocket) Heard(handle func(ago time.Duration, h hello.Hello)) (overflow bool, err error) {
-	return g.Poll(handle)
+func (s *HelloSocket) Heard(handle func(ago time.Duration, h hello.Hello)) (overflow bool, err error) {
+	return s.Poll(handle)
 }
 
 // Deprecated: use [HelloSocket.Broadcast].
-func (g *HelloSocket) Say(h hello.Hello) error { return g.Broadcast(h) }
+func (s *HelloSocket) Say(h hello.Hello) error { return s.Broadcast(h) }
 
 // Deprecated: use [LANs.AddNeighbours].
 func (lans LANs) Acquaint(link string, neighbours []vipctl.Neighbour) error {
@@ -39,7 +39,14 @@ func (lans LANs) FirstWord(link string, addrs []netip.Addr) error {
 }
 
 // Deprecated: use [LANs.Ping].
-func (lans LANs) Inquire(ctx context.Context, link string, addr netip.Addr, interval time.Duration, onSent func(time.Time), onReply func(time.Time, net.HardwareAddr)) error {
+func (lans LANs) Inquire(
+	ctx context.Context,
+	link string,
+	addr netip.Addr,
+	interval time.Duration,
+	onSent func(time.Time),
+	onReply func(time.Time, net.HardwareAddr),
+) error {
 	return lans.Ping(ctx, link, addr, interval, onSent, onReply)
 }
 

@@ -217,7 +217,7 @@ func (s *site) runStep(t *testing.T, h *host, st step, limits retryLimits, want 
 }
 
 // expand replaces the placeholders in a command of the manual. The test has only one package, which
-// serves as both the old and the new version; tests/e2e/lab upgrades from real releases. The hosts
+// serves as both the old and the new version; tests/e2e/scenarios upgrades from real releases. The hosts
 // have no package mirror, so apt-get only verifies that the programs are installed.
 func (s *site) expand(command string) string {
 	return strings.NewReplacer(

@@ -23,7 +23,7 @@ func True(t testing.TB, desc string, timeout time.Duration, cond func() bool) {
 	t.Helper()
 	for start, lastPoll := time.Now(), time.Now(); !cond(); lastPoll = time.Now() {
 		if elapsed := time.Since(start); elapsed > timeout+Slack {
-			t.Fatalf("timed out after %v waiting for: %s", elapsed.Round(time.Second), desc)
+			t.Fatalf("timed out after %v waiting for this condition: %s", elapsed.Round(time.Second), desc)
 		}
 		time.Sleep(min(10*time.Millisecond+10*time.Since(lastPoll), 200*time.Millisecond))
 	}
