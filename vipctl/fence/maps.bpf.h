@@ -45,7 +45,7 @@ struct {
 } blocklist SEC(".maps");
 
 #define OWNER_IFINDEX_MASK 0xffffff
-#define OWNER_UNKNOWN 1           // in place of the index: the owner has not been seen yet
+#define OWNER_UNKNOWN 1           // the owner has not been seen; 1 is lo, which is never recorded
 #define REAL_SERVER_BIT 0x1000000 // this host is a backend of a load balancer that holds the VIP
 
 struct uplink_entry {
@@ -55,7 +55,7 @@ struct uplink_entry {
 };
 
 #define PROXY_FLAG 1 // proxies ARP and Neighbor Discovery for hosts behind other interfaces
-#define PVLAN_FLAG 2 // proxies for isolated hosts on this interface (private VLAN, RFC 3069)
+#define PVLAN_FLAG 2 // also proxies for isolated hosts on this interface (private VLAN, RFC 3069)
 
 // uplinks holds the interfaces that lead to other hosts, by index. The remaining interfaces are
 // internal: they lead only to this host's own containers and virtual machines.
@@ -93,8 +93,8 @@ struct {
 
 #define HELLO_TIMEOUT 10000000000ULL
 
-// drops counts the dropped frames of each address. It is an LRU map, so that addresses no longer in
-// use are evicted automatically.
+// drops counts the dropped frames of each address since the map was created. It is an LRU map, so
+// that addresses no longer in use are evicted automatically.
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
 	__uint(max_entries, 4096);
@@ -106,8 +106,8 @@ struct {
 // stored in the low 24 bits of skb->hash, which the kernel preserves, and depends on an address, so
 // that it is void if NAT changes that address.
 enum mark {
-	// The packet arrived with this source address. Such a packet passes on egress even without a
-	// lease, because this host only forwards it for the real owner.
+	// The packet arrived with this source address. The mark lets the egress program tell a packet
+	// that this host only forwards for the real owner from one that it has NATed.
 	MARK_ARRIVED = 0,
 	// The owner sends the packet on behalf of the previous owner. It must not count as arrived:
 	// otherwise a packet that waits for neighbor resolution could still leave after another host

@@ -6,11 +6,11 @@
 
 #include "maps.bpf.h"
 
-// sending_uplink returns the frame's interface if the LAN would see the frame as sent by this host:
-// the interface is an uplink, and the source MAC address is the uplink's own. It returns NULL on an
-// internal interface, for a bridged frame, and for a frame from a container with its own MAC
+// uplink_if_own_mac returns the frame's interface if the LAN would see the frame as sent by this
+// host: the interface is an uplink, and the source MAC address is the uplink's own. It returns NULL
+// on an internal interface, for a bridged frame, and for a frame from a container with its own MAC
 // address.
-INLINE struct uplink_entry *sending_uplink(const struct frame *f)
+INLINE struct uplink_entry *uplink_if_own_mac(const struct frame *f)
 {
 	u32 ifindex = f->skb->ifindex;
 	struct uplink_entry *uplink = bpf_map_lookup_elem(&uplinks, &ifindex);
@@ -41,7 +41,7 @@ INLINE void mark_arrived(const struct frame *f, const struct addr_key *source)
 // interface. For those the mark alone decides.
 INLINE bool arrived_with_source(const struct frame *f, const struct addr_key *source, bool ipv6_fragment)
 {
-	if (!was_received(f) && !ipv6_fragment)
+	if (!has_ingress_interface(f) && !ipv6_fragment)
 		return false;
 	return has_mark(f, MARK_ARRIVED, source);
 }

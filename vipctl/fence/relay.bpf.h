@@ -2,7 +2,7 @@
 // The connection relay lets open TCP connections stay with the previous owner of a VIP after a
 // move. This file has the protocol and the maps; relay_owner.bpf.h and relay_previous.bpf.h have
 // the two sides. The fence calls the functions whose names start with relay_, and the relay never
-// calls the fence. The relay works only on interfaces with an Ethernet header.
+// calls the fence. The relay forwards only frames with an Ethernet header.
 //
 // The previous owner sends only to the MAC address of the current owner, and never a frame that
 // another host could take for a packet from the VIP. It uses one of two encapsulations:
@@ -35,7 +35,7 @@
 
 // This host's role in relaying the connections of one VIP.
 struct relay_entry {
-	u64 until;             // when relaying ends, in nanoseconds of CLOCK_BOOTTIME
+	u64 until;             // when relaying ends on this host, in nanoseconds of CLOCK_BOOTTIME
 	u32 ifindex;           // the VIP's interface
 	struct mac peer_mac;   // the other host; zero until learned
 	u16 is_previous_owner; // 0 on the current owner
@@ -121,7 +121,7 @@ INLINE bool relay_has_entry(const struct addr_key *vip)
 	return bpf_map_lookup_elem(&relays, vip) != NULL;
 }
 
-INLINE bool has_ended(const struct relay_entry *relay)
+INLINE bool is_relay_expired(const struct relay_entry *relay)
 {
 	return bpf_ktime_get_boot_ns() >= relay->until;
 }

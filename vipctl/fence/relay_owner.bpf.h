@@ -52,7 +52,7 @@ INLINE bool is_only_local(u16 flags)
 INLINE bool accept_from_previous_owner(struct relay_entry *relay, const struct flow_key *flow, struct segment segment,
 				       const struct mac *sender)
 {
-	if (has_ended(relay))
+	if (is_relay_expired(relay))
 		return false;
 	if (mac_is_zero(&relay->peer_mac))
 		relay->peer_mac = *sender;
@@ -71,9 +71,11 @@ INLINE bool accept_from_previous_owner(struct relay_entry *relay, const struct f
 	// The sender does not know the connection. Its reset reaches the client only if this host does
 	// not have the connection either.
 	if (is_bare_reset(segment)) {
+		bool only_remote = flags == FLOW_REMOTE;
+
 		if (entry && local)
 			entry->flags = FLOW_LOCAL;
-		return flags == FLOW_REMOTE;
+		return only_remote;
 	}
 	if (!entry || !remote || !mac_equal(&entry->previous_mac, sender))
 		write_flow(flow, flags | FLOW_REMOTE, sender);
@@ -95,7 +97,7 @@ INLINE enum verdict send_to_client(const struct frame *f, const struct relay_ent
 // packet by its MAC addresses, which are both this host's.
 INLINE enum verdict relay_unpack_parcel(const struct frame *f)
 {
-	struct segment segment = {.kind = SEGMENT_KEEPALIVE};
+	struct segment segment = {.kind = SEGMENT_ARP_OR_ICMPV6};
 	struct flow_key flow = {};
 	struct frame inner = *f;
 	struct mac_header macs;
@@ -116,7 +118,7 @@ INLINE enum verdict relay_unpack_parcel(const struct frame *f)
 	struct relay_entry *relay = lookup_relay(f, &flow.vip);
 	if (!relay || !owner_may_relay(relay, &flow.vip))
 		return VERDICT_PASS;
-	if (segment.kind == SEGMENT_KEEPALIVE) {
+	if (segment.kind == SEGMENT_ARP_OR_ICMPV6) {
 		relay->peer_mac = macs.source;
 		relay->until = bpf_ktime_get_boot_ns() + KEEPALIVE_TIMEOUT;
 		return VERDICT_DROP;
@@ -138,7 +140,7 @@ INLINE enum verdict relay_send_unpacked(const struct frame *f, const struct addr
 		return VERDICT_PASS;
 
 	struct relay_entry *relay = lookup_relay(f, vip);
-	if (!relay || has_ended(relay) || !read_bytes(f, 0, &macs, sizeof(macs)))
+	if (!relay || is_relay_expired(relay) || !read_bytes(f, 0, &macs, sizeof(macs)))
 		return VERDICT_PASS;
 	if (!mac_equal(&macs.destination, &macs.source))
 		return VERDICT_PASS;
@@ -160,8 +162,8 @@ INLINE enum verdict acknowledge_probe(const struct frame *f, const struct relay_
 	return bpf_redirect(relay->ifindex, 0);
 }
 
-// may_be_alias reports whether source is in 240.0.0.0/4 or 100::/32, which contain all aliases. The
-// test spares all other packets a lookup.
+// may_be_alias reports whether source starts like an alias, all of which are in 240.0.0.0/4 and
+// 100::/64. The test spares all other packets a lookup.
 INLINE bool may_be_alias(const struct frame *f, const struct addr_key *source)
 {
 	if (f->ether_type == ETHER_TYPE_IPV4)
@@ -218,7 +220,7 @@ INLINE enum verdict relay_check_local_segment(const struct frame *f, const struc
 		return VERDICT_PASS;
 
 	struct relay_entry *relay = lookup_relay(f, vip);
-	if (!relay || relay->is_previous_owner || has_ended(relay) || has_mark(f, MARK_RELAYED, vip))
+	if (!relay || relay->is_previous_owner || is_relay_expired(relay) || has_mark(f, MARK_RELAYED, vip))
 		return VERDICT_PASS;
 
 	struct segment segment = read_segment_from_vip(f, &flow);
@@ -277,7 +279,7 @@ INLINE enum verdict forward_to_previous_owner(const struct frame *f, const struc
 // it. It forwards the packet to the previous owner if that host has the connection, and forwards a
 // copy if it might.
 //
-// On the previous owner, the function only records SYN packets, for relay_is_retained.
+// On the previous owner, the function only records SYN packets, for relay_may_continue_flow.
 INLINE enum verdict relay_dispatch_from_client(const struct frame *f, const struct addr_key *vip)
 {
 	struct flow_entry *entry = NULL;
@@ -288,7 +290,7 @@ INLINE enum verdict relay_dispatch_from_client(const struct frame *f, const stru
 		return VERDICT_PASS;
 
 	struct relay_entry *relay = lookup_incoming_relay(f, vip, &macs);
-	if (!relay || has_ended(relay))
+	if (!relay || is_relay_expired(relay))
 		return VERDICT_PASS;
 
 	struct segment segment = read_segment_to_vip(f, &flow);
@@ -305,6 +307,7 @@ INLINE enum verdict relay_dispatch_from_client(const struct frame *f, const stru
 		entry = lookup_flow(relay, &flow);
 
 	u16 flags = entry ? entry->flags : 0;
+	// Unlike has_mark, this compares all 32 bits: forward_to_previous_owner keeps no flow bits.
 	bool already_copied = f->skb->hash == mark_value(MARK_COPIED, vip);
 
 	if (is_only_local(flags) || already_copied)

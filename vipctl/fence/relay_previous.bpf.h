@@ -40,12 +40,12 @@ INLINE struct relay_entry *lookup_relay_to_owner(const struct frame *f, const st
 {
 	struct relay_entry *relay = lookup_relay(f, vip);
 
-	if (!relay || !relay->is_previous_owner || mac_is_zero(&relay->peer_mac) || has_ended(relay))
+	if (!relay || !relay->is_previous_owner || mac_is_zero(&relay->peer_mac) || is_relay_expired(relay))
 		return NULL;
 	return relay;
 }
 
-INLINE bool address_to_owner(const struct frame *f, const struct relay_entry *relay)
+INLINE bool write_owner_mac(const struct frame *f, const struct relay_entry *relay)
 {
 	return write_bytes(f, ETH_DESTINATION, &relay->peer_mac, MAC_LEN);
 }
@@ -58,7 +58,7 @@ INLINE bool relay_wrap_in_parcel(const struct frame *f, const struct addr_key *v
 		return false;
 
 	struct relay_entry *relay = lookup_relay_to_owner(f, vip);
-	if (!relay || !address_to_owner(f, relay))
+	if (!relay || !write_owner_mac(f, relay))
 		return false;
 	return write_ether_type(f, ETHER_TYPE_PARCEL);
 }
@@ -85,22 +85,22 @@ INLINE bool relay_encapsulate(const struct frame *f, const struct addr_key *vip,
 
 	if (!relay || f->network_off != ETH_HEADER_LEN || segment.kind == SEGMENT_UNKNOWN)
 		return false;
-	if (segment.kind == SEGMENT_KEEPALIVE)
+	if (segment.kind == SEGMENT_ARP_OR_ICMPV6)
 		return relay_wrap_in_parcel(f, vip);
 
 	struct addr_key *alias = lookup_usable_alias(relay, vip);
 	if (!alias)
 		return relay_wrap_in_parcel(f, vip);
-	if (!address_to_owner(f, relay))
+	if (!write_owner_mac(f, relay))
 		return false;
 	return write_source(f, alias);
 }
 
-// relay_is_retained reports whether this host is the previous owner of the VIP, and may continue
-// the connection. Handshakes that began before the move complete, but this host opens and accepts
-// no new connections.
-INLINE bool relay_is_retained(const struct frame *f, const struct addr_key *vip, const struct flow_key *flow,
-			      struct segment segment)
+// relay_may_continue_flow reports whether this host is the previous owner of the VIP, and may
+// continue the connection. Handshakes that began before the move complete, but this host opens and
+// accepts no new connections.
+INLINE bool relay_may_continue_flow(const struct frame *f, const struct addr_key *vip, const struct flow_key *flow,
+				    struct segment segment)
 {
 	struct relay_entry *relay = lookup_relay(f, vip);
 

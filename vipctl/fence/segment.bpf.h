@@ -17,7 +17,7 @@ enum segment_kind {
 	SEGMENT_UNKNOWN,        // another protocol, or a truncated packet
 	SEGMENT_TCP,            // a TCP segment, or the first fragment of one
 	SEGMENT_LATER_FRAGMENT, // a fragment, other than the first, of what may be a TCP segment
-	SEGMENT_KEEPALIVE,      // ARP or ICMPv6, which a previous owner uses as keepalives
+	SEGMENT_ARP_OR_ICMPV6,  // used by a previous owner as keepalives
 };
 
 // What an IP packet carries.
@@ -95,7 +95,8 @@ INLINE struct transport later_fragment(bool may_be_tcp)
 	return (struct transport){.status = may_be_tcp ? TRANSPORT_LATER_FRAGMENT : TRANSPORT_UNKNOWN};
 }
 
-INLINE struct transport parse_ipv4(const struct frame *f, u32 off, struct addr_key *source, struct addr_key *destination)
+INLINE struct transport parse_ipv4(const struct frame *f, u32 off, struct addr_key *source,
+				   struct addr_key *destination)
 {
 	struct ipv4_header header;
 
@@ -114,7 +115,8 @@ INLINE bool is_ipv6_extension(u8 protocol)
 	       protocol == PROTO_DSTOPTS;
 }
 
-INLINE struct transport parse_ipv6(const struct frame *f, u32 off, struct addr_key *source, struct addr_key *destination)
+INLINE struct transport parse_ipv6(const struct frame *f, u32 off, struct addr_key *source,
+				   struct addr_key *destination)
 {
 	const struct transport unknown = {.status = TRANSPORT_UNKNOWN};
 	struct ipv6_extension extension;
@@ -134,7 +136,8 @@ INLINE struct transport parse_ipv6(const struct frame *f, u32 off, struct addr_k
 		if (protocol != PROTO_FRAGMENT)
 			off += (extension.length + 1) * 8;
 		else if (extension.fragment & IPV6_FRAGMENT_OFFSET)
-			return later_fragment(extension.next_header == PROTO_TCP || extension.next_header == PROTO_DSTOPTS);
+			return later_fragment(extension.next_header == PROTO_TCP ||
+					      extension.next_header == PROTO_DSTOPTS);
 		else
 			off += IPV6_FRAGMENT_HEADER_LEN;
 		protocol = extension.next_header;
@@ -152,7 +155,8 @@ INLINE struct transport parse_ip(const struct frame *f, u32 off, struct addr_key
 }
 
 // read_tcp reads the ports and flags of a packet if it is a TCP segment.
-INLINE struct segment read_tcp(const struct frame *f, struct transport transport, u16 *source_port, u16 *destination_port)
+INLINE struct segment read_tcp(const struct frame *f, struct transport transport, u16 *source_port,
+			       u16 *destination_port)
 {
 	struct tcp_header header;
 
@@ -173,7 +177,7 @@ INLINE struct segment read_segment_from_vip(const struct frame *f, struct flow_k
 	struct transport transport = parse_ip(f, f->network_off, &flow->vip, &flow->client);
 
 	if (transport.status == TRANSPORT_FOUND && transport.protocol == PROTO_ICMPV6)
-		return (struct segment){.kind = SEGMENT_KEEPALIVE};
+		return (struct segment){.kind = SEGMENT_ARP_OR_ICMPV6};
 	return read_tcp(f, transport, &flow->vip_port, &flow->client_port);
 }
 

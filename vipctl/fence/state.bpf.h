@@ -7,7 +7,7 @@
 #include "maps.bpf.h"
 
 enum addr_state {
-	// Not a VIP of the cluster. All frames pass.
+	// Not a VIP of the cluster, or not on this link.
 	ADDR_UNMANAGED,
 	// The address has a deadline in the future.
 	ADDR_LEASED,
@@ -17,7 +17,7 @@ enum addr_state {
 	// The deadline is zero, or passed at most INBOUND_DROP_PERIOD ago. The address may still be
 	// configured on this host.
 	ADDR_EXPIRED,
-	// The address is on the blocklist and has no deadline, or its deadline passed longer ago.
+	// Either the deadline passed longer ago, or there is none and the address is on the blocklist.
 	// Another node may own it, and this host may be a client of that node or route for it.
 	ADDR_BLOCKLISTED,
 	// Like ADDR_BLOCKLISTED, but this host is a backend of a load balancer and replies from the

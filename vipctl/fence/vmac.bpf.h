@@ -37,9 +37,9 @@ INLINE bool is_vrrp(const struct frame *f)
 //
 // Any frame from that MAC address would make switches send the Active router's traffic to this
 // host. The kernel itself sends such frames in reply to multicast queries, and other local programs
-// send on every interface. The block is not relaxed after INBOUND_DROP_PERIOD. That is done only to
-// let this host reach a VIP at the new owner, which never requires sending from that owner's MAC
-// address.
+// send on every interface. Unlike for a VIP, the block is not relaxed after INBOUND_DROP_PERIOD. A
+// VIP's block is relaxed only to let this host reach the new owner, which never requires sending
+// from that owner's MAC address.
 INLINE enum verdict check_virtual_mac(const struct frame *f)
 {
 	struct addr_key key;
@@ -53,6 +53,6 @@ INLINE enum verdict check_virtual_mac(const struct frame *f)
 	if (!deadline || bpf_ktime_get_boot_ns() < *deadline)
 		return VERDICT_PASS;
 
-	bool bridged = was_received(f) && !sending_uplink(f);
+	bool bridged = has_ingress_interface(f) && !uplink_if_own_mac(f);
 	return bridged ? VERDICT_PASS : drop(&key);
 }
