@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-// number writes a measured value as people read it.
-func number(v float64, unit string) string {
+// formatValue formats a measurement with its unit. Values below 20 get one decimal place.
+func formatValue(v float64, unit string) string {
 	digits := 1
 	if v >= 20 {
 		digits = 0
@@ -19,29 +19,29 @@ func number(v float64, unit string) string {
 	return strings.TrimSuffix(strconv.FormatFloat(v, 'f', digits, 64), ".0") + " " + unit
 }
 
-// withTwo is a median, and for how long two hosts answered.
-func withTwo(s *Series, unit string) string {
+// formatMedian formats the median of s and, if there were two owners, for how long.
+func formatMedian(s *Series, unit string) string {
 	switch two := s.twoOwners(); {
 	case two == 0:
-		return number(s.median(), unit)
-	case two >= millis(hold)/2 && s.What == "freeze":
-		return number(s.median(), unit) + ", and two owners until the daemon resumes"
-	case two >= millis(hold)/2:
-		return number(s.median(), unit) + ", and two owners until an operator intervenes"
+		return formatValue(s.median(), unit)
+	case two >= millis(faultDuration)/2 && s.What == "freeze":
+		return formatValue(s.median(), unit) + ", and two owners until the daemon resumes"
+	case two >= millis(faultDuration)/2:
+		return formatValue(s.median(), unit) + ", and two owners until an operator intervenes"
 	default:
-		return fmt.Sprintf("%s, and up to %s with two owners", number(s.median(), unit), number(two, "ms"))
+		return fmt.Sprintf("%s, and up to %s with two owners", formatValue(s.median(), unit), formatValue(two, "ms"))
 	}
 }
 
-func counted(n int, what string) string {
+func pluralize(n int, what string) string {
 	if n == 1 {
 		return "1 " + what
 	}
 	return fmt.Sprintf("%d %ss", n, what)
 }
 
-// markdown is a table whose columns also stand below each other on a terminal.
-func markdown(rows [][]string) string {
+// markdownTable formats rows as a Markdown table, padded so that it is also readable in a terminal.
+func markdownTable(rows [][]string) string {
 	width := make([]int, len(rows[0]))
 	for _, row := range rows {
 		for i, cell := range row {
@@ -65,21 +65,20 @@ func markdown(rows [][]string) string {
 	return b.String()
 }
 
-// faultTable has every fault at every contender, at one heartbeat: the median, and the shortest and
-// the longest.
+// faultTable returns the downtime of each contender for each fault at the given heartbeat interval.
 func (r *report) faultTable(heartbeat time.Duration) string {
-	rows := [][]string{{"Downtime when", ours, theirs, tuned, frr, "Ratio of quorate to tuned"}}
+	rows := [][]string{{"Downtime when", nameQuorate, nameKeepalived, nameTuned, nameFRR, "Ratio of quorate to tuned"}}
 	for _, f := range faults {
-		o := r.find(ours, f, millis(heartbeat), 1)
-		t := r.find(tuned, f, millis(heartbeat), 1)
-		row := []string{faultNames[f], r.cell(o), r.cell(r.find(theirs, f, millis(heartbeat), 1)), r.cell(t),
-			r.cell(r.find(frr, f, millis(heartbeat), 1)), "-"}
-		if o != nil && t != nil && t.median() >= 10 {
-			row[5] = fmt.Sprintf("%.2f", o.median()/t.median())
+		q := r.find(nameQuorate, f, millis(heartbeat), 1)
+		k := r.find(nameTuned, f, millis(heartbeat), 1)
+		row := []string{faultNames[f], r.cell(q), r.cell(r.find(nameKeepalived, f, millis(heartbeat), 1)), r.cell(k),
+			r.cell(r.find(nameFRR, f, millis(heartbeat), 1)), "-"}
+		if q != nil && k != nil && k.median() >= 10 {
+			row[5] = fmt.Sprintf("%.2f", q.median()/k.median())
 		}
 		rows = append(rows, row)
 	}
-	return markdown(rows)
+	return markdownTable(rows)
 }
 
 var faultNames = map[string]string{
@@ -96,39 +95,39 @@ func (r *report) cell(s *Series) string {
 		return "-"
 	}
 	text := fmt.Sprintf("%s (%s to %s)",
-		number(s.median(), "ms"), number(slices.Min(s.Values), "ms"), number(slices.Max(s.Values), "ms"))
+		formatValue(s.median(), "ms"), formatValue(slices.Min(s.Values), "ms"), formatValue(slices.Max(s.Values), "ms"))
 	if two := s.twoOwners(); two > 0 {
-		text += fmt.Sprintf("; two owners for %s", number(two, "ms"))
+		text += fmt.Sprintf("; two owners for %s", formatValue(two, "ms"))
 	}
 	return text
 }
 
-// table is all of it, for a terminal.
+// table returns all result tables, for the terminal.
 func (r *report) table() string {
 	if len(r.Series) == 0 {
 		return r.pauseTable()
 	}
-	return "At the default lease:\n" + r.faultTable(usual) + "\nAt a heartbeat of 50 ms:\n" + r.faultTable(quick) +
+	return "At the default lease:\n" + r.faultTable(baseHeartbeat) + "\nAt a heartbeat of 50 ms:\n" + r.faultTable(fastHeartbeat) +
 		"\n" +
 		r.pauseTable() + "\n" + r.sizeTable() + "\n" + r.idleTable() + "\n" + r.fabricTable()
 }
 
-// sizeTable has groups of many addresses.
+// sizeTable returns the failover times with many VIPs.
 func (r *report) sizeTable() string {
-	rows := [][]string{{"VIPs", "Time", ours, theirs, "Ratio"}}
+	rows := [][]string{{"VIPs", "Time", nameQuorate, nameKeepalived, "Ratio"}}
 	for _, size := range sizes {
 		n := size.addresses
 		for _, what := range []string{"cut to last", "first to last", "first to announced"} {
-			o := r.find(ours, what, millis(slow), n)
-			t := r.find(theirs, what, millis(slow), n)
-			if o == nil || t == nil {
+			q := r.find(nameQuorate, what, millis(slowHeartbeat), n)
+			k := r.find(nameKeepalived, what, millis(slowHeartbeat), n)
+			if q == nil || k == nil {
 				continue
 			}
-			ratio := fmt.Sprintf("%.2f", o.median()/t.median())
-			rows = append(rows, []string{size.String(), sizeNames[what], r.cell(o), r.cell(t), ratio})
+			ratio := fmt.Sprintf("%.2f", q.median()/k.median())
+			rows = append(rows, []string{size.String(), sizeNames[what], r.cell(q), r.cell(k), ratio})
 		}
 	}
-	return markdown(rows)
+	return markdownTable(rows)
 }
 
 var sizeNames = map[string]string{
@@ -137,85 +136,86 @@ var sizeNames = map[string]string{
 	"first to announced": "from the first VIP up to the last VIP announced",
 }
 
-// idleTable has what the daemons take when nothing happens.
+// idleTable returns the resource usage of idle daemons.
 func (r *report) idleTable() string {
 	rows := [][]string{
 		{"Groups", "quorate, owner", "quorate, standby", "keepalived, owner", "keepalived, standby",
 			"keepalived at 1 s: owner; standby"},
 	}
 	for _, n := range idleGroups {
-		row := []string{counted(n, "group")}
-		for _, who := range []string{ours, theirs} {
-			row = append(row, r.idleCell(who, "idle owner", usual, n), r.idleCell(who, "idle others", usual, n))
+		row := []string{pluralize(n, "group")}
+		for _, who := range []string{nameQuorate, nameKeepalived} {
+			row = append(row, r.idleCell(who, "idle owner", baseHeartbeat, n), r.idleCell(who, "idle others", baseHeartbeat, n))
 		}
-		row = append(row, r.idleCell(theirs, "idle owner", seldom, n)+"; "+r.idleCell(theirs, "idle others", seldom, n))
+		row = append(row, r.idleCell(nameKeepalived, "idle owner", defaultAdvert, n)+"; "+r.idleCell(nameKeepalived, "idle others", defaultAdvert, n))
 		rows = append(rows, row)
 	}
-	return markdown(rows)
+	return markdownTable(rows)
 }
 
 func (r *report) idleCell(who, what string, heartbeat time.Duration, groups int) string {
 	s := r.find(who, what, millis(heartbeat), groups)
-	m := r.find(who, what+inMemory, millis(heartbeat), groups)
+	m := r.find(who, what+memorySuffix, millis(heartbeat), groups)
 	if s == nil || m == nil {
 		return "-"
 	}
 	text := fmt.Sprintf("%.2f %%, %.0f MB", s.median(), m.median())
-	// Figures of an earlier program have none.
-	if w := r.find(who, what+inWakes, millis(heartbeat), groups); w != nil {
+	// A bench.json from an earlier version has no wakeup counts.
+	if w := r.find(who, what+wakeupsSuffix, millis(heartbeat), groups); w != nil {
 		text += fmt.Sprintf(", %.0f wakeups/s", w.median())
 	}
 	return text
 }
 
-// slowerTable has what keepalived does faster or cheaper, the greatest difference first. It is
-// empty if there is nothing.
+// slowerTable lists the measurements in which keepalived beats quorate, largest ratio first. It
+// returns "" if there are none.
 func (r *report) slowerTable() string {
 	type figure struct {
 		what, series, unit string
-		// Of keepalived; beside one each second, quorate has that of its default lease.
+		// heartbeat is keepalived's advert interval. At defaultAdvert, keepalived is compared with
+		// quorate at its default lease.
 		heartbeat time.Duration
 		size      int
 	}
 	all := []figure{
-		{"CPU usage of an idle owner of 1 group", "idle owner", "%", usual, 1},
-		{"CPU usage of an idle owner of 250 groups (keepalived at 1 s adverts)", "idle owner", "%", seldom, 250},
-		{"Memory of an idle owner", "idle owner" + inMemory, "MB", usual, 1},
-		{"Downtime of the last of 1,000 addresses when the owner fails", "cut to last", "ms", slow, 1000},
-		{"Time to announce 1,000 addresses after a takeover", "first to announced", "ms", slow, 1000},
-		{"Downtime of the last of 250 groups when the owner fails", "cut to last", "ms", slow, 250},
+		{"CPU usage of an idle owner of 1 group", "idle owner", "%", baseHeartbeat, 1},
+		{"CPU usage of an idle owner of 250 groups (keepalived at 1 s adverts)", "idle owner", "%", defaultAdvert, 250},
+		{"Memory of an idle owner", "idle owner" + memorySuffix, "MB", baseHeartbeat, 1},
+		{"Downtime of the last of 1,000 addresses when the owner fails", "cut to last", "ms", slowHeartbeat, 1000},
+		{"Time to announce 1,000 addresses after a takeover", "first to announced", "ms", slowHeartbeat, 1000},
+		{"Downtime of the last of 250 groups when the owner fails", "cut to last", "ms", slowHeartbeat, 250},
 	}
 	for _, f := range faults {
-		all = append(all, figure{"Downtime when " + faultNames[f], f, "ms", usual, 1})
+		all = append(all, figure{"Downtime when " + faultNames[f], f, "ms", baseHeartbeat, 1})
 	}
-	rows := [][]string{{"Measurement", ours, theirs}}
+	rows := [][]string{{"Measurement", nameQuorate, nameKeepalived}}
 	ratio := map[string]float64{}
 	for _, f := range all {
-		our := f.heartbeat
-		if our == seldom {
-			our = usual
+		heartbeat := f.heartbeat
+		if heartbeat == defaultAdvert {
+			heartbeat = baseHeartbeat
 		}
-		o := r.find(ours, f.series, millis(our), f.size)
-		t := r.find(theirs, f.series, millis(f.heartbeat), f.size)
-		if fast := r.find(tuned, f.series, millis(f.heartbeat), f.size); t != nil && fast != nil &&
-			fast.median() < t.median() {
-			t = fast
+		q := r.find(nameQuorate, f.series, millis(heartbeat), f.size)
+		k := r.find(nameKeepalived, f.series, millis(f.heartbeat), f.size)
+		if fast := r.find(nameTuned, f.series, millis(f.heartbeat), f.size); k != nil && fast != nil &&
+			fast.median() < k.median() {
+			k = fast
 		}
-		if o != nil && t != nil && o.median() > t.median() {
-			ratio[f.what] = o.median() / t.median()
-			rows = append(rows, []string{f.what, withTwo(o, f.unit), withTwo(t, f.unit)})
+		if q != nil && k != nil && q.median() > k.median() {
+			ratio[f.what] = q.median() / k.median()
+			rows = append(rows, []string{f.what, formatMedian(q, f.unit), formatMedian(k, f.unit)})
 		}
 	}
 	if len(rows) == 1 {
 		return ""
 	}
 	slices.SortStableFunc(rows[1:], func(a, b []string) int { return cmp.Compare(ratio[b[0]], ratio[a[0]]) })
-	return markdown(rows)
+	return markdownTable(rows)
 }
 
-// runs is how often each fault was done.
+// runs returns how many times each fault was injected.
 func (r *report) runs() int {
-	if s := r.find(ours, faults[0], millis(usual), 1); s != nil {
+	if s := r.find(nameQuorate, faults[0], millis(baseHeartbeat), 1); s != nil {
 		return len(s.Values)
 	}
 	return 0

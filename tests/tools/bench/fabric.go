@@ -12,19 +12,19 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// A fabricFault is what happens to a group that its owner announces to routers.
+// A fabricFault is a fault for a group whose owner advertises it by BGP.
 type fabricFault struct {
 	name, text string
-	do         func(ctx context.Context, f *lab.Fabric, owner *lab.Node) (undo func() error, err error)
+	inject     func(ctx context.Context, f *lab.Fabric, owner *lab.Node) (undo func() error, err error)
 }
 
-// The group is on the second node at first, and each change but that of the leaf brings it to the
-// other leaf.
+// fabricFaults are injected in order. The group starts on the second node, and every fault except
+// the leaf restart moves it to the other leaf.
 var fabricFaults = []fabricFault{
 	{"cut", faultNames["cut"], func(ctx context.Context, f *lab.Fabric, owner *lab.Node) (func() error, error) {
 		return func() error {
-			// Until then TCP may wait before it speaks to the leaf again.
-			return errors.Join(f.Reconnect(owner), lab.Sleep(ctx, 2*steady))
+			// Wait for TCP's retransmission backoff, which can delay the session with the leaf.
+			return errors.Join(f.Reconnect(owner), lab.Sleep(ctx, 2*stablePeriod))
 		}, f.Isolate(owner)
 	}},
 	{"move", faultNames["move"], func(ctx context.Context, f *lab.Fabric, owner *lab.Node) (func() error, error) {
@@ -45,26 +45,26 @@ var fabricFaults = []fabricFault{
 	}},
 }
 
-// onFabric is a series of what was measured of a fault there.
-func onFabric(fault, what string) Series {
-	return Series{Who: ours, What: "fabric " + fault + ", " + what, HeartbeatMS: millis(usual), Size: 1}
+// fabricSeries returns an empty series for one metric of a fabric fault.
+func fabricSeries(fault, what string) Series {
+	return Series{Who: nameQuorate, What: "fabric " + fault + ", " + what, HeartbeatMS: millis(baseHeartbeat), Size: 1}
 }
 
-// ofFabric returns nil when that was not measured.
-func (r *report) ofFabric(fault, what string) *Series {
-	s := onFabric(fault, what)
+// findFabric returns the series for one metric of a fabric fault, or nil if it was not measured.
+func (r *report) findFabric(fault, what string) *Series {
+	s := fabricSeries(fault, what)
 	return r.find(s.Who, s.What, s.HeartbeatMS, s.Size)
 }
 
-// What is measured of each fault.
+// The metrics recorded for each fabric fault.
 const (
-	v4      = "IPv4"
-	v6      = "IPv6"
-	changes = "changes of owner"
+	metricIPv4         = "IPv4"
+	metricIPv6         = "IPv6"
+	metricOwnerChanges = "changes of owner"
 )
 
-// fabric measures a group whose owner tells routers where it is.
-func (b *run) fabric(ctx context.Context, until time.Time) (err error) {
+// fabric measures the failover of a group that is advertised by BGP.
+func (b *benchmark) fabric(ctx context.Context, until time.Time) (err error) {
 	l, err := b.newLab()
 	if err != nil {
 		return err
@@ -72,7 +72,7 @@ func (b *run) fabric(ctx context.Context, until time.Time) (err error) {
 	defer func() { err = errors.Join(err, l.Close()) }()
 	f, err := l.NewFabric(b.binary)
 	if errors.Is(err, fs.ErrNotExist) {
-		b.say("  skipped: %v", err)
+		b.logf("  skipped: %v", err)
 		return nil
 	}
 	if err != nil {
@@ -86,39 +86,40 @@ func (b *run) fabric(ctx context.Context, until time.Time) (err error) {
 	if err := f.StartClients(lab.DefaultPeriod); err != nil {
 		return err
 	}
-	for n := 1; n <= b.fewest || time.Now().Before(until); n++ {
-		at, err := routed(ctx, f)
-		if err == nil && at.Owner != f.Nodes[1] {
-			err = at.Owner.Move(ctx, f.Nodes[1])
+	for n := 1; n <= b.minRuns || time.Now().Before(until); n++ {
+		current, err := waitFabricHealthy(ctx, f)
+		if err == nil && current.Owner != f.Nodes[1] {
+			err = current.Owner.Move(ctx, f.Nodes[1])
 		}
 		if err != nil {
 			return err
 		}
-		// Then the changes of the last run do not count any more, and the next owner has the
-		// longest path but one.
-		if err := lab.Sleep(ctx, 2*fsm.StaleRouteTime+steady); err != nil {
+		// Wait until the owner changes of the previous run no longer affect the AS path, so that
+		// the next owner advertises the second-longest path.
+		if err := lab.Sleep(ctx, 2*fsm.StaleRouteTime+stablePeriod); err != nil {
 			return err
 		}
 		for _, fault := range fabricFaults {
-			if err := b.tryFabric(ctx, f, fault); err != nil {
+			if err := b.measureFabricFault(ctx, f, fault); err != nil {
 				return fmt.Errorf("%s: %w", fault.name, err)
 			}
 		}
-		b.say("  run %d of all faults done", n)
+		b.logf("  finished run %d", n)
 	}
 	return nil
 }
 
-// tryFabric does a fault to the owner, undoes it, and waits until all is well again.
-func (b *run) tryFabric(ctx context.Context, f *lab.Fabric, fault fabricFault) error {
-	before, err := routed(ctx, f)
+// measureFabricFault injects a fault on the owner, undoes it, waits for recovery and records the
+// downtime.
+func (b *benchmark) measureFabricFault(ctx context.Context, f *lab.Fabric, fault fabricFault) error {
+	before, err := waitFabricHealthy(ctx, f)
 	if err != nil {
 		return err
 	}
 	from := lab.Now().Add(-lab.DefaultPeriod)
-	undo, err := fault.do(ctx, f, before.Owner)
+	undo, err := fault.inject(ctx, f, before.Owner)
 	if err == nil {
-		err = lab.Sleep(ctx, hold)
+		err = lab.Sleep(ctx, faultDuration)
 	}
 	if undo != nil {
 		err = errors.Join(err, undo())
@@ -126,46 +127,46 @@ func (b *run) tryFabric(ctx context.Context, f *lab.Fabric, fault fabricFault) e
 	if err != nil {
 		return err
 	}
-	after, err := routed(ctx, f)
+	after, err := waitFabricHealthy(ctx, f)
 	if err != nil {
 		return err
 	}
 	v := f.Judge(from, lab.Now())
-	b.add(onFabric(fault.name, v4), millis(v.Outage), millis(v.TwoOwners))
-	b.add(onFabric(fault.name, v6), millis(v.Outage6), millis(v.TwoOwners))
+	b.add(fabricSeries(fault.name, metricIPv4), millis(v.Outage), millis(v.TwoOwners))
+	b.add(fabricSeries(fault.name, metricIPv6), millis(v.Outage6), millis(v.TwoOwners))
 	changed := 0.0
 	if after.Epoch != before.Epoch {
 		changed = 1
 	}
-	b.add(onFabric(fault.name, changes), changed)
+	b.add(fabricSeries(fault.name, metricOwnerChanges), changed)
 	return nil
 }
 
-// routed waits until all is well.
-func routed(ctx context.Context, f *lab.Fabric) (lab.Ownership, error) {
-	for deadline := lab.Now().Add(settled); ; {
-		to, err := f.CheckHealthy(ctx)
+// waitFabricHealthy waits until the fabric is healthy, and returns the group's owner and epoch.
+func waitFabricHealthy(ctx context.Context, f *lab.Fabric) (lab.Ownership, error) {
+	for deadline := lab.Now().Add(settleTimeout); ; {
+		ownership, err := f.CheckHealthy(ctx)
 		if err == nil || lab.Now() > deadline {
-			return to, err
+			return ownership, err
 		}
 		if err := lab.Sleep(ctx, 50*time.Millisecond); err != nil {
-			return to, err
+			return ownership, err
 		}
 	}
 }
 
-// fabricTable is empty if the fabric was not measured.
+// fabricTable returns the BGP failover times, or "" if they were not measured.
 func (r *report) fabricTable() string {
 	rows := [][]string{{"Downtime when", "IPv4", "IPv6", "Owner changed"}}
 	for _, f := range fabricFaults {
-		if c := r.ofFabric(f.name, changes); c != nil {
-			another := slices.DeleteFunc(slices.Clone(c.Values), func(v float64) bool { return v == 0 })
-			rows = append(rows, []string{f.text, r.cell(r.ofFabric(f.name, v4)), r.cell(r.ofFabric(f.name, v6)),
-				fmt.Sprintf("%d of %d times", len(another), len(c.Values))})
+		if c := r.findFabric(f.name, metricOwnerChanges); c != nil {
+			changed := slices.DeleteFunc(slices.Clone(c.Values), func(v float64) bool { return v == 0 })
+			rows = append(rows, []string{f.text, r.cell(r.findFabric(f.name, metricIPv4)), r.cell(r.findFabric(f.name, metricIPv6)),
+				fmt.Sprintf("%d of %d times", len(changed), len(c.Values))})
 		}
 	}
 	if len(rows) == 1 {
 		return ""
 	}
-	return markdown(rows)
+	return markdownTable(rows)
 }

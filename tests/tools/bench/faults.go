@@ -12,103 +12,105 @@ import (
 )
 
 const (
-	quick = 50 * time.Millisecond // the shortest heartbeat that is measured
-	// A third of the default lease, in the tens of milliseconds in which keepalived counts.
-	usual = 80 * time.Millisecond
-	// With a thousand addresses keepalived misses shorter ones while it announces them.
-	slow     = 200 * time.Millisecond
-	attempts = 3 // when the machine disturbed the measurement
+	fastHeartbeat = 50 * time.Millisecond // the shortest heartbeat that is measured
+	// baseHeartbeat is a third of the default lease, rounded to keepalived's resolution of 10 ms.
+	baseHeartbeat = 80 * time.Millisecond
+	// slowHeartbeat is used with many VIPs, because keepalived misses shorter heartbeats while it
+	// announces 1,000 addresses.
+	slowHeartbeat = 200 * time.Millisecond
+	maxAttempts   = 3 // per fault, if the probe stalls during the measurement
 )
 
 var faults = []string{"cut", "pull", "kill", "freeze", "stop", "move"}
 
-// An entrant is a contender by name.
-type entrant struct {
+// A namedContender is a contender with its name in the report.
+type namedContender struct {
 	name string
 	contender
-	out bool // nothing more is measured of it
+	dropped bool // excluded from further measurements after an error
 }
 
-// faultsAt has each contender go through all faults in turn, with this heartbeat, until the time is
-// over.
-func (b *run) faultsAt(heartbeat time.Duration) func(ctx context.Context, until time.Time) error {
+// faultsAt returns a benchmark part that repeatedly injects every fault into every contender at the
+// given heartbeat interval, until its deadline.
+func (b *benchmark) faultsAt(heartbeat time.Duration) func(ctx context.Context, until time.Time) error {
 	return func(ctx context.Context, until time.Time) error { return b.faults(ctx, until, heartbeat) }
 }
 
-func (b *run) faults(ctx context.Context, until time.Time, heartbeat time.Duration) (err error) {
-	var all []entrant
+func (b *benchmark) faults(ctx context.Context, until time.Time, heartbeat time.Duration) (err error) {
+	var all []namedContender
 	defer func() {
-		for _, e := range all {
-			err = errors.Join(err, e.close())
+		for _, c := range all {
+			err = errors.Join(err, c.close())
 		}
 	}()
-	q, err := b.startQuorate(ctx, ourHeartbeat(heartbeat), "")
+	q, err := b.startQuorate(ctx, quorateHeartbeat(heartbeat), "")
 	if err != nil {
 		return err
 	}
-	all = append(all, entrant{name: ours, contender: q})
-	for _, name := range []string{theirs, tuned} {
+	all = append(all, namedContender{name: nameQuorate, contender: q})
+	for _, name := range []string{nameKeepalived, nameTuned} {
 		k, err := b.startKeepalived(ctx, heartbeat, priorities[name], [][]netip.Prefix{{lab.VIP4}})
 		if err != nil {
 			return err
 		}
-		all = append(all, entrant{name: name, contender: k})
+		all = append(all, namedContender{name: name, contender: k})
 	}
-	if f, err := b.startFRR(ctx, heartbeat); err != nil { // the comparison is with keepalived
-		b.say("  %s is not measured: %v", frr, err)
+	if f, err := b.startFRR(ctx, heartbeat); err != nil { // FRR is optional
+		b.logf("  skipping %s: %v", nameFRR, err)
 	} else {
-		all = append(all, entrant{name: frr, contender: f})
+		all = append(all, namedContender{name: nameFRR, contender: f})
 	}
-	for n := 1; n <= b.fewest || time.Now().Before(until) || n <= 4*b.fewest && b.isNear(heartbeat); n++ {
+	for n := 1; n <= b.minRuns || time.Now().Before(until) || n <= 4*b.minRuns && b.tooCloseToCall(heartbeat); n++ {
 		for _, fault := range faults {
-			for i, e := range all {
-				if e.out {
+			for i, c := range all {
+				if c.dropped {
 					continue
 				}
-				err := b.try(ctx, e, fault, heartbeat)
-				if err != nil && (e.name != frr || ctx.Err() != nil) {
+				err := b.measureFault(ctx, c, fault, heartbeat)
+				if err != nil && (c.name != nameFRR || ctx.Err() != nil) {
 					return err
 				}
 				if err != nil {
-					b.say("  %v: no more of it is measured", err)
-					all[i].out = true
+					b.logf("  %v; skipping the remaining measurements of this contender", err)
+					all[i].dropped = true
 				}
 			}
 		}
-		b.say("  run %d of all faults done", n)
+		b.logf("  finished run %d", n)
 	}
 	return nil
 }
 
-// isNear reports whether more runs could still change who is faster when the owner is cut off.
-func (b *run) isNear(heartbeat time.Duration) bool {
-	o := b.find(ours, "cut", millis(heartbeat), 1)
-	t := b.find(tuned, "cut", millis(heartbeat), 1)
-	return o != nil && t != nil && math.Abs(o.median()/t.median()-1) < 0.1
+// tooCloseToCall reports whether quorate and tuned keepalived are within 10% of each other after a
+// partition, in which case more runs could change the ranking.
+func (b *benchmark) tooCloseToCall(heartbeat time.Duration) bool {
+	q := b.find(nameQuorate, "cut", millis(heartbeat), 1)
+	k := b.find(nameTuned, "cut", millis(heartbeat), 1)
+	return q != nil && k != nil && math.Abs(q.median()/k.median()-1) < 0.1
 }
 
-// try does a fault once, and again when the probe itself paused. What any attempt says of two
-// owners counts.
-func (b *run) try(ctx context.Context, e entrant, fault string, heartbeat time.Duration) error {
-	var two time.Duration
+// measureFault injects a fault and records the outcome. It retries if the probe itself stalled. Two
+// owners are recorded even if they occurred in a discarded attempt.
+func (b *benchmark) measureFault(ctx context.Context, c namedContender, fault string, heartbeat time.Duration) error {
+	var twoOwners time.Duration
 	for n := 1; ; n++ {
-		o, err := e.try(ctx, fault)
-		two = max(two, o.twoOwners)
+		o, err := c.runFault(ctx, fault)
+		twoOwners = max(twoOwners, o.twoOwners)
 		if err != nil {
-			return fmt.Errorf("%s, %s: %w", e.name, fault, err)
+			return fmt.Errorf("%s, %s: %w", c.name, fault, err)
 		}
-		if o.blind < 10*time.Millisecond || n == attempts {
-			b.add(Series{Who: e.name, What: fault, HeartbeatMS: millis(heartbeat), Size: 1}, millis(o.outage),
-				millis(two))
+		if o.probeGap < 10*time.Millisecond || n == maxAttempts {
+			b.add(Series{Who: c.name, What: fault, HeartbeatMS: millis(heartbeat), Size: 1}, millis(o.outage),
+				millis(twoOwners))
 			return nil
 		}
 	}
 }
 
-// ourHeartbeat is a third of the lease that is compared with this heartbeat of the others.
-func ourHeartbeat(theirs time.Duration) time.Duration {
-	if theirs == usual {
+// quorateHeartbeat returns a third of the lease that is compared with the given advert interval.
+func quorateHeartbeat(advert time.Duration) time.Duration {
+	if advert == baseHeartbeat {
 		return 250 * time.Millisecond / 3
 	}
-	return theirs
+	return advert
 }

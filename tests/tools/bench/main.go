@@ -1,11 +1,10 @@
 // Command bench benchmarks quorate against real keepalived and FRR in network namespaces on one
-// machine. On the terminal it also compares the results with the project's performance targets.
+// machine.
 //
 // All contenders use the same heartbeat interval, undergo the same faults, and are measured by the
 // same probe, which sends an ARP request for the VIP every millisecond. The results are written to
-// out/bench.json and out/bench.svg and, with -page, to a page of the manual. A missed target is
-// flagged but is not a failure. The exit code is 0 unless quorate had two owners or a measurement
-// could not be made.
+// out/bench.json and out/bench.svg and, with -page, to a page of the manual. The exit code is 0
+// unless quorate had two owners or a measurement could not be made.
 package main
 
 import (
@@ -24,7 +23,7 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// options are the command line.
+// options holds the command-line flags.
 type options struct {
 	binary string
 	out    string
@@ -37,14 +36,14 @@ type options struct {
 
 func main() {
 	var opt options
-	flag.StringVar(&opt.binary, "binary", "bin/quorate", "the quorate to be measured")
+	flag.StringVar(&opt.binary, "binary", "bin/quorate", "path of the quorate binary")
 	flag.StringVar(&opt.out, "out", "out", "directory for bench.json and bench.svg")
-	flag.StringVar(&opt.page, "page", "", "write this page of the manual too, and its picture beside it")
-	flag.StringVar(&opt.from, "from", "", "measure nothing, and take the figures of this bench.json")
-	flag.StringVar(&opt.only, "only", "", "measure only the parts that have this word in their title; "+
+	flag.StringVar(&opt.page, "page", "", "also write this manual page, and its chart in the same directory")
+	flag.StringVar(&opt.from, "from", "", "read the results from this bench.json instead of measuring")
+	flag.StringVar(&opt.only, "only", "", "run only the parts whose title contains this text; "+
 		"with -page it must be "+pausesTitle+", and only that section is updated")
-	flag.DurationVar(&opt.limit, "time", 29*time.Minute, "how long it may take; the more, the more runs of each fault")
-	flag.IntVar(&opt.runs, "runs", 3, "runs of each fault at least, however long they take")
+	flag.DurationVar(&opt.limit, "time", 29*time.Minute, "time budget; a larger one allows more runs of each fault")
+	flag.IntVar(&opt.runs, "runs", 3, "minimum number of runs of each fault, even if they exceed -time")
 	flag.Parse()
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -62,40 +61,39 @@ func bench(ctx context.Context, opt options) error {
 			opt.page, opt.only, pausesTitle)
 	}
 	r := &report{}
-	var failed error
+	var measureErr error
 	if opt.from != "" {
 		if err := r.read(opt.from); err != nil {
 			return err
 		}
-	} else if failed = r.measure(ctx, opt); len(r.Series) == 0 && len(r.Pauses) == 0 {
-		return failed
+	} else if measureErr = r.measure(ctx, opt); len(r.Series) == 0 && len(r.Pauses) == 0 {
+		return measureErr
 	}
 	fmt.Print("\n", r.table(), "\n", r.Machine.Busy(), "\n")
 	err := r.write(opt.out)
-	if opt.page != "" && failed == nil {
+	if opt.page != "" && measureErr == nil {
 		err = errors.Join(err, r.writePage(opt.page))
 	}
-	return errors.Join(failed, err)
+	return errors.Join(measureErr, err)
 }
 
-// measure goes through all that is measured. What failed does not keep the rest from being
-// measured.
+// measure runs the selected parts of the benchmark. It continues after a part fails.
 func (r *report) measure(ctx context.Context, opt options) error {
 	binary, err := filepath.Abs(opt.binary)
 	if err != nil {
 		return fmt.Errorf("find %s: %w", opt.binary, err)
 	}
 	if info, err := os.Stat(binary); err != nil || info.IsDir() {
-		return fmt.Errorf("there is no program %s: run `make build` first, or name it by -binary", opt.binary)
+		return fmt.Errorf("%s does not exist: run `make build` first, or use -binary", opt.binary)
 	}
 	if _, err := lab.CleanUpStale(); err != nil {
 		return err
 	}
-	b := &run{report: r, binary: binary, began: time.Now(), limit: opt.limit, fewest: opt.runs}
-	if b.logs, err = os.MkdirTemp("", "quorate-bench-"); err != nil {
+	b := &benchmark{report: r, binary: binary, started: time.Now(), limit: opt.limit, minRuns: opt.runs}
+	if b.logDir, err = os.MkdirTemp("", "quorate-bench-"); err != nil {
 		return err
 	}
-	if r.Machine, err = thisMachine(ctx, binary); err != nil {
+	if r.Machine, err = describeMachine(ctx, binary); err != nil {
 		return err
 	}
 	fmt.Printf("%s\n\n", r.Machine)
@@ -104,55 +102,55 @@ func (r *report) measure(ctx context.Context, opt options) error {
 		if !strings.Contains(part.title, opt.only) {
 			continue
 		}
-		b.say("%s", part.title)
-		if err := part.do(ctx, b.until(part.share)); err != nil {
+		b.logf("%s", part.title)
+		if err := part.run(ctx, b.deadline(part.share)); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", part.title, err))
-			b.say("  not measured: %v", err)
+			b.logf("  failed: %v", err)
 		}
 		if ctx.Err() != nil {
 			break
 		}
 	}
-	r.Took = time.Since(b.began).Round(time.Second).String()
-	errs = append(errs, r.broken())
+	r.Took = time.Since(b.started).Round(time.Second).String()
+	errs = append(errs, r.splitBrainError())
 	if errors.Join(errs...) != nil {
-		return fmt.Errorf("%w\nlogs and configurations of the daemons: %s", errors.Join(errs...), b.logs)
+		return fmt.Errorf("%w\nlogs and configurations of the daemons: %s", errors.Join(errs...), b.logDir)
 	}
-	return os.RemoveAll(b.logs)
+	return os.RemoveAll(b.logDir)
 }
 
-// A run is one call of the program.
-type run struct {
+// A benchmark holds the state of one invocation.
+type benchmark struct {
 	*report
-	binary string
-	began  time.Time
-	limit  time.Duration
-	fewest int    // runs of each fault
-	logs   string // directory
-	labs   int
+	binary  string
+	started time.Time
+	limit   time.Duration
+	minRuns int // per fault
+	logDir  string
+	labs    int // number of labs created so far
 }
 
-// newLab makes a lab whose logs stay until the end.
-func (b *run) newLab() (*lab.Lab, error) {
+// newLab creates a lab whose logs are kept until the benchmark ends.
+func (b *benchmark) newLab() (*lab.Lab, error) {
 	b.labs++
-	dir := filepath.Join(b.logs, strconv.Itoa(b.labs))
+	dir := filepath.Join(b.logDir, strconv.Itoa(b.labs))
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return nil, err
 	}
 	return lab.New(lab.Options{Dir: dir})
 }
 
-// A part is one of those that share the time.
+// A part is a section of the benchmark with its own share of the time budget.
 type part struct {
 	title string
-	share float64 // of the time, at the end of this part
-	do    func(ctx context.Context, until time.Time) error
+	share float64 // cumulative fraction of the time budget at which this part ends
+	run   func(ctx context.Context, until time.Time) error
 }
 
-func (b *run) parts() []part {
+func (b *benchmark) parts() []part {
 	return []part{
-		{"one address, at the heartbeat of the default lease", 0.28, b.faultsAt(usual)},
-		{"one address, at a heartbeat of 50 ms", 0.48, b.faultsAt(quick)},
+		{"one address, at the heartbeat of the default lease", 0.28, b.faultsAt(baseHeartbeat)},
+		{"one address, at a heartbeat of 50 ms", 0.48, b.faultsAt(fastHeartbeat)},
 		{"idle", 0.64, b.idle},
 		{"many addresses", 0.74, b.takeOvers},
 		{"a routed fabric", 0.86, b.fabric},
@@ -160,12 +158,12 @@ func (b *run) parts() []part {
 	}
 }
 
-// until is when a part is to end.
-func (b *run) until(share float64) time.Time {
-	return b.began.Add(time.Duration(share * float64(b.limit)))
+// deadline returns the time at which the given fraction of the time budget is used up.
+func (b *benchmark) deadline(share float64) time.Time {
+	return b.started.Add(time.Duration(share * float64(b.limit)))
 }
 
-// say prints a line with the time since the start.
-func (b *run) say(format string, args ...any) {
-	fmt.Printf("%7.1f s  %s\n", time.Since(b.began).Seconds(), fmt.Sprintf(format, args...))
+// logf prints a progress line, prefixed with the elapsed time.
+func (b *benchmark) logf(format string, args ...any) {
+	fmt.Printf("%7.1f s  %s\n", time.Since(b.started).Seconds(), fmt.Sprintf(format, args...))
 }

@@ -23,7 +23,7 @@ func (r *report) pausesSection() (string, error) {
 	}
 	var b strings.Builder
 	runs := len(r.pauseTrials(pauseContenders[0].name, disturbances[0].name))
-	err = t.Execute(&b, map[string]any{"Machine": r.Machine, "Table": r.pauseTable(), "Runs": counted(runs, "run")})
+	err = t.Execute(&b, map[string]any{"Machine": r.Machine, "Table": r.pauseTable(), "Runs": pluralize(runs, "run")})
 	return b.String(), err
 }
 
@@ -55,10 +55,10 @@ func (r *report) writePage(path string) error {
 		return err
 	}
 	var b strings.Builder
-	picture := strings.TrimSuffix(path, filepath.Ext(path)) + ".svg"
+	chartPath := strings.TrimSuffix(path, filepath.Ext(path)) + ".svg"
 	err = t.Execute(&b, map[string]any{
-		"Machine": r.Machine, "Took": r.Took, "Picture": filepath.Base(picture),
-		"Slower": r.slowerTable(), "Faults": r.faultTable(usual), "Sizes": r.sizeTable(), "Idle": r.idleTable(),
+		"Machine": r.Machine, "Took": r.Took, "Picture": filepath.Base(chartPath),
+		"Slower": r.slowerTable(), "Faults": r.faultTable(baseHeartbeat), "Sizes": r.sizeTable(), "Idle": r.idleTable(),
 		"Fabric": r.fabricTable(), "Runs": r.runs(), "Summary": r.summary(), "Pauses": pauses,
 	})
 	if err != nil {
@@ -67,31 +67,31 @@ func (r *report) writePage(path string) error {
 	if err := os.WriteFile(path, []byte(b.String()), 0o644); err != nil {
 		return err
 	}
-	return os.WriteFile(picture, []byte(r.picture()), 0o644)
+	return os.WriteFile(chartPath, []byte(r.chart()), 0o644)
 }
 
 // summary returns the headline results as a Markdown list. It omits those that were not measured.
 func (r *report) summary() string {
 	var b strings.Builder
-	find := func(who, what string) *Series { return r.find(who, what, millis(usual), 1) }
+	find := func(who, what string) *Series { return r.find(who, what, millis(baseHeartbeat), 1) }
 	for _, item := range []struct{ fault, title string }{
 		{"cut", "Failover after a host failure"},
 		{"move", "A planned move"},
 	} {
-		q := find(ours, item.fault)
-		k := find(theirs, item.fault)
+		q := find(nameQuorate, item.fault)
+		k := find(nameKeepalived, item.fault)
 		if q != nil && k != nil {
 			fmt.Fprintf(&b, "- **%s** takes %s at the default lease. keepalived with a comparable timeout takes %s.\n",
-				item.title, number(q.median(), "ms"), number(k.median(), "ms"))
+				item.title, formatValue(q.median(), "ms"), formatValue(k.median(), "ms"))
 		}
 	}
 	fmt.Fprintf(&b, "- **Two owners at once**, however briefly, occurred in %s with quorate, and in %s with keepalived.\n",
-		r.splitBrainCount(ours), r.splitBrainCount(theirs))
-	cpu := find(ours, "idle owner")
-	memory := find(ours, "idle owner"+inMemory)
+		r.splitBrainCount(nameQuorate), r.splitBrainCount(nameKeepalived))
+	cpu := find(nameQuorate, "idle owner")
+	memory := find(nameQuorate, "idle owner"+memorySuffix)
 	if cpu != nil && memory != nil {
 		fmt.Fprintf(&b, "- **An idle owner** of one group uses %s of a CPU core and %s of memory.\n",
-			number(cpu.median(), "%"), number(memory.median(), "MB"))
+			formatValue(cpu.median(), "%"), formatValue(memory.median(), "MB"))
 	}
 	return b.String()
 }
@@ -100,7 +100,7 @@ func (r *report) summary() string {
 func (r *report) splitBrainCount(who string) string {
 	var measured, split int
 	for _, fault := range faults {
-		s := r.find(who, fault, millis(usual), 1)
+		s := r.find(who, fault, millis(baseHeartbeat), 1)
 		if s == nil {
 			continue
 		}
@@ -109,5 +109,5 @@ func (r *report) splitBrainCount(who string) string {
 			split++
 		}
 	}
-	return fmt.Sprintf("%d of %s", split, counted(measured, "scenario"))
+	return fmt.Sprintf("%d of %s", split, pluralize(measured, "scenario"))
 }

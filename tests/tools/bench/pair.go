@@ -15,39 +15,40 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// A router is one VRRP router of a pair, as others make them.
+// A router is one third-party VRRP router of a pair.
 type router interface {
 	start() error
-	stop() error // cleanly
+	stop() error // graceful shutdown
 	processes() []*lab.Process
-	// name is who answers for it, as the probe has it.
+	// name returns the name under which the probe records this router's replies.
 	name() string
-	// active reports whether the router itself says that it has the address.
+	// active reports whether the router considers itself the VRRP master.
 	active() (bool, error)
-	// lower has the router say that it is worse than the other, or no longer so.
-	lower(yes bool) error
-	// clean takes off the host what a dead router has left there.
+	// lowerPriority lowers the router's priority below its peer's, or restores it if lower is
+	// false.
+	lowerPriority(lower bool) error
+	// clean removes the addresses and interfaces that a dead router left on its host.
 	clean() error
 }
 
-// Priorities of two routers. The backup of keepalived waits for three adverts, and then the longer
-// the lower its priority is. Who wants a quick takeover gives both a high one.
-var priorities = map[string][2]int{theirs: {150, 100}, tuned: {253, 252}, frr: {150, 100}}
+// priorities holds the VRRP priorities of each pair. A backup waits for three advert intervals plus
+// a skew time that shrinks as its priority rises, so high priorities give a faster takeover.
+var priorities = map[string][2]int{nameKeepalived: {150, 100}, nameTuned: {253, 252}, nameFRR: {150, 100}}
 
-// A pair is two routers. The first has the higher priority, and the address whenever all is well.
+// A pair is two VRRP routers. The first has the higher priority and normally holds the VIP.
 type pair struct {
-	lab     *lab.Lab
-	hosts   []*lab.Host
-	routers []router
-	probe   *lab.Probe
-	fine    *lab.Probe
+	lab       *lab.Lab
+	hosts     []*lab.Host
+	routers   []router
+	probe     *lab.Probe
+	fineProbe *lab.Probe
 }
 
-// A maker makes a router that is not started yet.
-type maker = func(l *lab.Lab, h *lab.Host, priority int) (router, error)
+// A routerFactory creates a router without starting it.
+type routerFactory = func(l *lab.Lab, h *lab.Host, priority int) (router, error)
 
-// startPair starts two routers.
-func (b *run) startPair(ctx context.Context, of [2]int, make maker) (_ *pair, err error) {
+// startPair starts two routers with the given priorities, and waits until the first holds the VIP.
+func (b *benchmark) startPair(ctx context.Context, prios [2]int, newRouter routerFactory) (_ *pair, err error) {
 	l, err := b.newLab()
 	if err != nil {
 		return nil, err
@@ -58,22 +59,22 @@ func (b *run) startPair(ctx context.Context, of [2]int, make maker) (_ *pair, er
 			err = errors.Join(err, l.Close())
 		}
 	}()
-	judge, err := l.AddHost("judge", 102)
+	probeHost, err := l.AddHost("judge", 102)
 	if err != nil {
 		return nil, err
 	}
-	if p.probe, err = judge.StartProbe(lab.VIP4.Addr(), lab.DefaultPeriod, 0); err != nil {
+	if p.probe, err = probeHost.StartProbe(lab.VIP4.Addr(), lab.DefaultPeriod, 0); err != nil {
 		return nil, err
 	}
-	if p.fine, err = fineProbe(l); err != nil {
+	if p.fineProbe, err = startFineProbe(l); err != nil {
 		return nil, err
 	}
-	for i, priority := range of {
+	for i, priority := range prios {
 		h, err := l.AddHost(fmt.Sprintf("r%d", i+1), i+1)
 		if err != nil {
 			return nil, err
 		}
-		r, err := make(l, h, priority)
+		r, err := newRouter(l, h, priority)
 		if err == nil {
 			err = r.start()
 		}
@@ -88,23 +89,23 @@ func (b *run) startPair(ctx context.Context, of [2]int, make maker) (_ *pair, er
 
 func (p *pair) close() error { return p.lab.Close() }
 
-// settle waits until the first alone has answered for a while.
+// settle waits until the first router has been the only owner for stablePeriod.
 func (p *pair) settle(ctx context.Context) error {
-	for deadline := lab.Now().Add(settled); ; {
+	for deadline := lab.Now().Add(settleTimeout); ; {
 		to := lab.Now()
-		from := to.Add(-steady)
-		answers := p.probe.TraceBetween(from, to).Replies
-		owners := lab.Owners(answers, from, to)
+		from := to.Add(-stablePeriod)
+		replies := p.probe.TraceBetween(from, to).Replies
+		owners := lab.Owners(replies, from, to)
 		active, err := p.routers[0].active()
 		switch {
 		case p.probe.Err() != nil || err != nil:
 			return errors.Join(p.probe.Err(), err)
 		case active && slices.Equal(owners, []string{p.routers[0].name()}) &&
-			lab.Outage(answers, from, to).Length() < steady/2:
+			lab.Outage(replies, from, to).Length() < stablePeriod/2:
 			return nil
 		case to > deadline:
-			return fmt.Errorf("after %v %v answered, with gaps of up to %v, and not %s alone; logs are in %s",
-				settled, owners, lab.Outage(answers, from, to).Length(), p.hosts[0].Name, p.lab.Dir())
+			return fmt.Errorf("after %v, the VIP's owners = %v with gaps of up to %v, want only %s as a stable master; logs are in %s",
+				settleTimeout, owners, lab.Outage(replies, from, to).Length(), p.hosts[0].Name, p.lab.Dir())
 		}
 		if err := lab.Sleep(ctx, 50*time.Millisecond); err != nil {
 			return err
@@ -112,15 +113,16 @@ func (p *pair) settle(ctx context.Context) error {
 	}
 }
 
-// try judges the outage until the fault is undone, and two owners until all is well again.
-func (p *pair) try(ctx context.Context, fault string) (outcome, error) {
+// runFault measures the outage until the fault is undone, and the time with two owners until the
+// pair has recovered.
+func (p *pair) runFault(ctx context.Context, fault string) (outcome, error) {
 	if err := p.settle(ctx); err != nil {
 		return outcome{}, err
 	}
 	from := lab.Now().Add(-4 * lab.DefaultPeriod)
-	undo, err := p.do(fault)
+	undo, err := p.inject(fault)
 	if err == nil {
-		err = lab.Sleep(ctx, hold)
+		err = lab.Sleep(ctx, faultDuration)
 	}
 	to := lab.Now()
 	if undo != nil {
@@ -133,12 +135,12 @@ func (p *pair) try(ctx context.Context, fault string) (outcome, error) {
 		return outcome{}, fmt.Errorf("after %s: %w", fault, err)
 	}
 	t := p.probe.TraceBetween(from, lab.Now())
-	return seen(p.fine, from, to, lab.TotalLength(lab.Overlaps([]lab.Trace{t})))
+	return newOutcome(p.fineProbe, from, to, lab.TotalLength(lab.Overlaps([]lab.Trace{t})))
 }
 
-// do does a fault to the first and returns how it is undone. The names are those of the lab's
-// table.
-func (p *pair) do(fault string) (undo func() error, err error) {
+// inject injects a fault into the first router, and returns a function that undoes it. The fault
+// names are those of lab.FaultTable.
+func (p *pair) inject(fault string) (undo func() error, err error) {
 	h := p.hosts[0]
 	r := p.routers[0]
 	each := func(f func(*lab.Process) error) func() error {
@@ -162,26 +164,26 @@ func (p *pair) do(fault string) (undo func() error, err error) {
 	case "stop":
 		return restart, r.stop()
 	case "move":
-		return func() error { return r.lower(false) }, r.lower(true)
+		return func() error { return r.lowerPriority(false) }, r.lowerPriority(true)
 	}
-	return nil, fmt.Errorf("no router knows the fault %q", fault)
+	return nil, fmt.Errorf("unknown fault %q", fault)
 }
 
-// A keepalived is the machine's.
+// A keepalived is a router that runs the installed keepalived.
 type keepalived struct {
 	host    *lab.Host
 	program string // path of a copy to run instead; optional
 	config  []lab.KeepalivedOptions
-	track   string // path of the number that is added to its priority
+	track   string // path of the track file, whose value is added to the priority
 	proc    *lab.Process
 }
 
-// startKeepalived starts a pair with these groups, each an instance of its own. The first has the
-// address that is probed.
-func (b *run) startKeepalived(
-	ctx context.Context, heartbeat time.Duration, of [2]int, groups [][]netip.Prefix,
+// startKeepalived starts a keepalived pair with one VRRP instance per group. The first group must
+// contain the probed VIP.
+func (b *benchmark) startKeepalived(
+	ctx context.Context, heartbeat time.Duration, prios [2]int, groups [][]netip.Prefix,
 ) (*pair, error) {
-	return b.startPair(ctx, of, func(l *lab.Lab, h *lab.Host, priority int) (router, error) {
+	return b.startPair(ctx, prios, func(l *lab.Lab, h *lab.Host, priority int) (router, error) {
 		k := &keepalived{host: h, track: filepath.Join(l.Dir(), h.Name+"-track")}
 		for i, addrs := range groups {
 			k.config = append(k.config, lab.KeepalivedOptions{
@@ -206,13 +208,14 @@ func (k *keepalived) stop() error { return k.proc.Stop(10 * time.Second) }
 
 func (k *keepalived) name() string { return k.host.Name }
 
-func (k *keepalived) active() (bool, error) { return true, nil } // its answers tell
+// active always returns true, because the probe's replies already identify the master.
+func (k *keepalived) active() (bool, error) { return true, nil }
 
 func (k *keepalived) processes() []*lab.Process { return []*lab.Process{k.proc} }
 
-func (k *keepalived) lower(yes bool) error {
+func (k *keepalived) lowerPriority(lower bool) error {
 	add := "0\n"
-	if yes {
+	if lower {
 		add = "-100\n"
 	}
 	return os.WriteFile(k.track, []byte(add), 0o644)
@@ -221,7 +224,7 @@ func (k *keepalived) lower(yes bool) error {
 func (k *keepalived) clean() error {
 	for _, c := range k.config {
 		for _, a := range c.VIPs {
-			// After a clean stop it is gone, which is what ip complains of.
+			// Ignore the error: after a graceful stop the address is already gone.
 			_ = exec.Command("ip", "-n", k.host.Namespace(), "addr", "del", a.String(), "dev", "eth0").Run()
 		}
 	}

@@ -119,7 +119,7 @@ type pauseTrial struct {
 // pauses subjects all sites to rounds of all disturbances. The sites are mostly idle and share
 // nothing but the CPU, so they run in parallel. They start and stop while nothing is measured,
 // because creating and deleting interfaces holds a global kernel lock.
-func (b *run) pauses(ctx context.Context, until time.Time) (err error) {
+func (b *benchmark) pauses(ctx context.Context, until time.Time) (err error) {
 	if latest := time.Now().Add(pausesBudget); until.After(latest) {
 		until = latest
 	}
@@ -141,7 +141,7 @@ func (b *run) pauses(ctx context.Context, until time.Time) (err error) {
 		if err := b.pauseRound(ctx, sites); err != nil {
 			return err
 		}
-		b.say("  run %d of all disturbances done", round)
+		b.logf("  finished run %d", round)
 		if time.Until(until) < time.Since(began) {
 			return nil
 		}
@@ -149,14 +149,14 @@ func (b *run) pauses(ctx context.Context, until time.Time) (err error) {
 }
 
 // pauseRound subjects each site to each disturbance once.
-func (b *run) pauseRound(ctx context.Context, sites []*site) error {
+func (b *benchmark) pauseRound(ctx context.Context, sites []*site) error {
 	trials := make([][]pauseTrial, len(sites))
 	errs := make([]error, len(sites))
 	var wg sync.WaitGroup
 	for i, s := range sites {
 		wg.Go(func() {
 			for _, d := range disturbances {
-				trial, err := s.try(ctx, d)
+				trial, err := s.runTrial(ctx, d)
 				if err != nil {
 					errs[i] = fmt.Errorf("%s, %s: %w", s.name, d.name, err)
 					return
@@ -170,8 +170,8 @@ func (b *run) pauseRound(ctx context.Context, sites []*site) error {
 	return errors.Join(errs...)
 }
 
-// try runs a disturbance while a client uses a connection to the VIP.
-func (s *site) try(ctx context.Context, d disturbance) (pauseTrial, error) {
+// runTrial runs a disturbance while a client uses a connection to the VIP.
+func (s *site) runTrial(ctx context.Context, d disturbance) (pauseTrial, error) {
 	trial := pauseTrial{Who: s.name, What: d.name}
 	if s.awaitDrained != nil {
 		if err := s.awaitDrained(ctx); err != nil {
@@ -201,7 +201,7 @@ func (s *site) try(ctx context.Context, d disturbance) (pauseTrial, error) {
 		return trial, err
 	}
 	// Settle first, because a failback can also break the connection.
-	if err := errors.Join(lab.Sleep(ctx, steady), s.settle(ctx)); err != nil {
+	if err := errors.Join(lab.Sleep(ctx, stablePeriod), s.settle(ctx)); err != nil {
 		return trial, err
 	}
 	trial.Survived = survives(ctx, conn)

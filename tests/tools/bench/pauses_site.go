@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// oursKeeping names quorate with keep_connections_on_failover in tables.
-const oursKeeping = "quorate, `keep_connections_on_failover: 5s`"
+// nameKeepConnections names quorate with keep_connections_on_failover in tables.
+const nameKeepConnections = "quorate, `keep_connections_on_failover: 5s`"
 
 // A pauseContender is a column of the table of pauses.
 type pauseContender struct {
@@ -22,10 +22,10 @@ type pauseContender struct {
 }
 
 var pauseContenders = []pauseContender{
-	{name: "keepalived, default", advert: seldom},
-	{name: "keepalived, 80 ms adverts", advert: usual},
-	{name: ours},
-	{name: oursKeeping, groupKeys: "keep_connections_on_failover: 5s"},
+	{name: "keepalived, default", advert: defaultAdvert},
+	{name: "keepalived, 80 ms adverts", advert: baseHeartbeat},
+	{name: nameQuorate},
+	{name: nameKeepConnections, groupKeys: "keep_connections_on_failover: 5s"},
 }
 
 // A site is a LAN on which one contender serves the VIP. Its daemons run from a slow disk.
@@ -48,7 +48,7 @@ type member struct {
 }
 
 // startSite starts a contender and waits until it serves the VIP.
-func (b *run) startSite(ctx context.Context, c pauseContender) (*site, error) {
+func (b *benchmark) startSite(ctx context.Context, c pauseContender) (*site, error) {
 	s := &site{name: c.name}
 	start := s.startQuorate
 	if c.advert > 0 {
@@ -64,7 +64,7 @@ func (b *run) startSite(ctx context.Context, c pauseContender) (*site, error) {
 	return s, err
 }
 
-func (s *site) startQuorate(ctx context.Context, b *run, c pauseContender) (err error) {
+func (s *site) startQuorate(ctx context.Context, b *benchmark, c pauseContender) (err error) {
 	if s.lab, err = b.newLab(); err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (s *site) startQuorate(ctx context.Context, b *run, c pauseContender) (err 
 	cluster, err := lab.NewCluster(ctx, s.lab, lab.ClusterOptions{
 		Binary:         b.binary,
 		Nice:           lab.PackagedNice,
-		StablePeriod:   steady,
+		StablePeriod:   stablePeriod,
 		ExtraGroupKeys: c.groupKeys,
 		ClientInterval: time.Second, // the lab's UDP client is not evaluated here
 	})
@@ -94,17 +94,17 @@ func (s *site) startQuorate(ctx context.Context, b *run, c pauseContender) (err 
 	}
 	s.probe = cluster.Probes4[0]
 	s.awaitDrained = func(ctx context.Context) error { return awaitDrained(ctx, cluster) }
-	s.settle = func(ctx context.Context) error { return cluster.WaitHealthy(ctx, settled) }
+	s.settle = func(ctx context.Context) error { return cluster.WaitHealthy(ctx, settleTimeout) }
 	// Connections are kept only once the nodes have exchanged hellos on the VIP's LAN.
 	return lab.Sleep(ctx, 3*time.Second)
 }
 
-func (s *site) startKeepalived(ctx context.Context, b *run, c pauseContender) error {
+func (s *site) startKeepalived(ctx context.Context, b *benchmark, c pauseContender) error {
 	installed, err := exec.LookPath("keepalived")
 	if err != nil {
 		return err
 	}
-	p, err := b.startPair(ctx, priorities[theirs], func(l *lab.Lab, h *lab.Host, priority int) (_ router, err error) {
+	p, err := b.startPair(ctx, priorities[nameKeepalived], func(l *lab.Lab, h *lab.Host, priority int) (_ router, err error) {
 		if s.disk == nil {
 			if s.disk, err = l.NewSlowDisk(); err != nil {
 				return nil, err
@@ -119,7 +119,7 @@ func (s *site) startKeepalived(ctx context.Context, b *run, c pauseContender) er
 	if err != nil {
 		return err
 	}
-	p.fine.Close() // not needed here, and its thousand requests per second would load the other sites
+	p.fineProbe.Close() // not needed here, and its thousand requests per second would load the other sites
 	s.lab = p.lab
 	s.probe = p.probe
 	s.settle = p.settle
@@ -132,7 +132,7 @@ func (s *site) startKeepalived(ctx context.Context, b *run, c pauseContender) er
 // owner returns the member that last answered for the VIP, and reports whether one has recently.
 func (s *site) owner() (member, bool) {
 	now := lab.Now()
-	replies := s.probe.TraceBetween(now.Add(-steady), now).Replies
+	replies := s.probe.TraceBetween(now.Add(-stablePeriod), now).Replies
 	for _, m := range s.members {
 		if len(replies) > 0 && replies[len(replies)-1].Host == m.host.Name {
 			return m, true
@@ -144,7 +144,7 @@ func (s *site) owner() (member, bool) {
 // awaitDrained waits until no node keeps connections from an earlier failover. The new owner relays
 // for only one host, so these would make the next trial depend on the previous one.
 func awaitDrained(ctx context.Context, cluster *lab.Cluster) error {
-	ctx, cancel := context.WithTimeout(ctx, settled)
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	for _, n := range cluster.Nodes {
 		for {

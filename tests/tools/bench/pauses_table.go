@@ -34,7 +34,7 @@ func (r *report) pauseTable() string {
 		}
 		rows = append(rows, row)
 	}
-	return markdown(rows)
+	return markdownTable(rows)
 }
 
 // pauseCell summarizes trials. The durations are the longest of any trial.
@@ -64,10 +64,10 @@ func pauseCell(trials []pauseTrial) string {
 		parts = append(parts, "failover")
 	}
 	if downtime >= noticeableMS {
-		parts = append(parts, "down for "+number(downtime, "ms"))
+		parts = append(parts, "down for "+formatValue(downtime, "ms"))
 	}
 	if twoOwners > 0 {
-		parts = append(parts, "two owners for "+number(twoOwners, "ms"))
+		parts = append(parts, "two owners for "+formatValue(twoOwners, "ms"))
 	}
 	return strings.Join(parts, "; ")
 }

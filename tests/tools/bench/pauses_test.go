@@ -38,22 +38,22 @@ func TestPausesUpdateOnlyTheirSection(t *testing.T) {
 	updated := string(must.Get(os.ReadFile(path))(t))
 	for _, want := range []string{"**no**; down for 987 ms", "2001-02-03 with 1 run per cell"} {
 		if !strings.Contains(updated, want) {
-			t.Errorf("the page lacks %q", want)
+			t.Errorf("after writePage with only pauses, the page does not contain %q", want)
 		}
 	}
 	before, rest, _ := strings.Cut(old, pausesHeading)
 	_, after, _ := strings.Cut(rest, "\n## ")
 	if after == "" || !strings.HasPrefix(updated, before+pausesHeading) ||
 		!strings.HasSuffix(updated, ".\n\n## "+after) {
-		t.Errorf("other sections have changed:\n%s", updated)
+		t.Errorf("writePage with only pauses changed other sections, want them unchanged; page:\n%s", updated)
 	}
 }
 
 func TestTwoOwnersInPausesFail(t *testing.T) {
 	for _, c := range pauseContenders {
 		r := &report{Pauses: []pauseTrial{{Who: c.name, TwoOwnersMS: 5}}}
-		if err, isQuorate := r.broken(), c.advert == 0; (err != nil) != isQuorate {
-			t.Errorf("two owners with %s: %v", c.name, err)
+		if err, isQuorate := r.splitBrainError(), c.advert == 0; (err != nil) != isQuorate {
+			t.Errorf("splitBrainError() with two owners under %q = %v, want an error: %t", c.name, err, isQuorate)
 		}
 	}
 }

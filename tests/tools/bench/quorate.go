@@ -13,54 +13,53 @@ import (
 )
 
 const (
-	period  = time.Millisecond // between two questions of the fine probe
-	hold    = time.Second      // how long a fault lasts
-	steady  = time.Second      // one owner for so long, and all is well again
-	settled = time.Minute      // the longest that this may take
+	fineProbeInterval = time.Millisecond // between two ARP requests of the fine probe
+	faultDuration     = time.Second
+	stablePeriod      = time.Second // a contender has recovered after this long with one owner
+	settleTimeout     = time.Minute // maximum time for recovery
 )
 
-// An outcome is what the probe saw of one fault.
+// An outcome is the probes' measurement of one fault.
 type outcome struct {
-	outage    time.Duration // the longest time without an answer
+	outage    time.Duration // longest time without a reply
 	twoOwners time.Duration
-	blind     time.Duration // the longest time in which the probe itself asked nothing
+	probeGap  time.Duration // longest time in which the probe itself sent no request
 }
 
-// fineProbe asks so often that it measures an outage to a millisecond. Who answered, and whether
-// two did, is for the lab's own probe to say: an answer that is late by 32 questions is taken for
-// one to a later question.
-func fineProbe(l *lab.Lab) (*lab.Probe, error) {
+// startFineProbe starts a probe that measures outages with a resolution of 1 ms. It cannot detect
+// two owners, because it attributes a reply that is 32 requests late to a later request. The lab's
+// standard probe is used for that.
+func startFineProbe(l *lab.Lab) (*lab.Probe, error) {
 	h, err := l.AddHost("stopwatch", 106)
 	if err != nil {
 		return nil, err
 	}
-	return h.StartProbe(lab.VIP4.Addr(), period, 1)
+	return h.StartProbe(lab.VIP4.Addr(), fineProbeInterval, 1)
 }
 
-// seen returns what the fine probe saw in a window, beside the time with two owners.
-func seen(p *lab.Probe, from, to lab.Instant, twoOwners time.Duration) (outcome, error) {
+// newOutcome combines the fine probe's measurements in [from, to] with the time with two owners.
+func newOutcome(p *lab.Probe, from, to lab.Instant, twoOwners time.Duration) (outcome, error) {
 	t := p.TraceBetween(from, to)
 	return outcome{lab.Outage(t.Replies, from, to).Length(), twoOwners, lab.LongestProbeGap(t, from, to).Length()},
 		p.Err()
 }
 
-// A contender is some hosts of which one has the address.
+// A contender is a set of hosts that run one of the compared products and share a VIP.
 type contender interface {
-	// try does a fault of the lab's table to that host, undoes it, and waits until all is well
-	// again.
-	try(ctx context.Context, fault string) (outcome, error)
+	// runFault injects a fault from lab.FaultTable on the owner, undoes it, and waits for recovery.
+	runFault(ctx context.Context, fault string) (outcome, error)
 	close() error
 }
 
-// quorate is a cluster of three.
+// quorate is a three-node quorate cluster.
 type quorate struct {
 	*lab.Cluster
-	fine *lab.Probe
+	fineProbe *lab.Probe
 }
 
-// startQuorate forms a cluster; the lease is three heartbeats of the others, which wait for so
-// many.
-func (b *run) startQuorate(ctx context.Context, heartbeat time.Duration, groups string) (*quorate, error) {
+// startQuorate forms a cluster with a lease of three heartbeats, because a VRRP backup waits for
+// three missed adverts.
+func (b *benchmark) startQuorate(ctx context.Context, heartbeat time.Duration, groups string) (*quorate, error) {
 	l, err := b.newLab()
 	if err != nil {
 		return nil, err
@@ -69,13 +68,13 @@ func (b *run) startQuorate(ctx context.Context, heartbeat time.Duration, groups 
 		Binary:       b.binary,
 		Lease:        (3 * heartbeat).Round(time.Millisecond),
 		Nice:         lab.PackagedNice,
-		StablePeriod: steady,
+		StablePeriod: stablePeriod,
 		ExtraGroups:  groups,
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start quorate: %w", err), l.Close())
 	}
-	fine, err := fineProbe(l)
+	fine, err := startFineProbe(l)
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
@@ -84,20 +83,20 @@ func (b *run) startQuorate(ctx context.Context, heartbeat time.Duration, groups 
 
 func (q *quorate) close() error { return q.Lab.Close() }
 
-func (q *quorate) try(ctx context.Context, fault string) (outcome, error) {
+func (q *quorate) runFault(ctx context.Context, fault string) (outcome, error) {
 	f, ok := lab.FaultByName(fault)
 	if !ok {
-		return outcome{}, fmt.Errorf("the lab has no fault %q", fault)
+		return outcome{}, fmt.Errorf("unknown fault %q", fault)
 	}
-	row, err := q.RunFault(ctx, f.WithDuration(hold))
-	o, perr := q.judged(row.Verdict)
+	row, err := q.RunFault(ctx, f.WithDuration(faultDuration))
+	o, perr := q.outcomeOf(row.Verdict)
 	return o, errors.Join(err, perr)
 }
 
-// judged adds the fine probe's outage to a verdict. Of two owners it keeps the evidence beside the
-// daemons' logs.
-func (q *quorate) judged(v lab.Verdict) (outcome, error) {
-	o, err := seen(q.fine, v.From, v.To, v.TwoOwners)
+// outcomeOf combines a verdict with the outage that the fine probe measured. If there were two
+// owners, it saves the probe's trace in the directory of the daemons' logs.
+func (q *quorate) outcomeOf(v lab.Verdict) (outcome, error) {
+	o, err := newOutcome(q.fineProbe, v.From, v.To, v.TwoOwners)
 	if v.TwoOwners == 0 {
 		return o, err
 	}

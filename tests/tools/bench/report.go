@@ -18,17 +18,17 @@ import (
 	"github.com/quorate/quorate/vipctl/kernel"
 )
 
-// The contenders, as tables name them.
+// The names of the contenders in tables and in bench.json.
 const (
-	ours   = "quorate"
-	theirs = "keepalived"
-	tuned  = "keepalived, tuned" // with high priorities
-	frr    = "FRR"
+	nameQuorate    = "quorate"
+	nameKeepalived = "keepalived"
+	nameTuned      = "keepalived, tuned" // with high priorities
+	nameFRR        = "FRR"
 )
 
-var contenders = []string{ours, theirs, tuned, frr}
+var contenders = []string{nameQuorate, nameKeepalived, nameTuned, nameFRR}
 
-// A report is what bench.json has.
+// A report is the content of bench.json.
 type report struct {
 	Machine machine      `json:"machine"`
 	Took    string       `json:"took"`
@@ -36,29 +36,29 @@ type report struct {
 	Pauses  []pauseTrial `json:"pauses,omitempty"`
 }
 
-// A Series is one thing that was measured of one contender, several times.
+// A Series holds repeated measurements of one metric for one contender.
 type Series struct {
 	Who         string    `json:"who"`
 	What        string    `json:"what"`
 	HeartbeatMS float64   `json:"heartbeat_ms"`
 	Size        int       `json:"size"`   // addresses or groups
-	Values      []float64 `json:"values"` // milliseconds, percent of a processor, or megabytes
-	// TwoOwnersMS has for each run how long two hosts answered; empty where nobody asked.
+	Values      []float64 `json:"values"` // milliseconds, percent of a CPU core, megabytes, or wakeups per second
+	// TwoOwnersMS is the time with two owners in each run. It is empty if that was not measured.
 	TwoOwnersMS []float64 `json:"two_owners_ms,omitempty"`
 }
 
-// add adds a value to the series of that kind.
-func (r *report) add(of Series, value float64, twoOwners ...float64) {
-	s := r.find(of.Who, of.What, of.HeartbeatMS, of.Size)
+// add appends a value to the series identified by key, and creates the series if necessary.
+func (r *report) add(key Series, value float64, twoOwners ...float64) {
+	s := r.find(key.Who, key.What, key.HeartbeatMS, key.Size)
 	if s == nil {
-		r.Series = append(r.Series, of)
+		r.Series = append(r.Series, key)
 		s = &r.Series[len(r.Series)-1]
 	}
 	s.Values = append(s.Values, value)
 	s.TwoOwnersMS = append(s.TwoOwnersMS, twoOwners...)
 }
 
-// find returns nil when that was not measured.
+// find returns the matching series, or nil if it was not measured.
 func (r *report) find(who, what string, heartbeat float64, size int) *Series {
 	i := slices.IndexFunc(r.Series, func(s Series) bool {
 		return s.Who == who && s.What == what && s.HeartbeatMS == heartbeat && s.Size == size
@@ -77,39 +77,40 @@ func percentile(values []float64, p int) float64 {
 
 func (s *Series) median() float64 { return percentile(s.Values, 50) }
 
-// twoOwners is the longest of any run.
+// twoOwners returns the longest time with two owners in any run, in milliseconds.
 func (s *Series) twoOwners() float64 { return slices.Max(append([]float64{0}, s.TwoOwnersMS...)) }
 
 func millis(d time.Duration) float64 {
 	return float64(d.Round(10*time.Microsecond)) / float64(time.Millisecond)
 }
 
-// percent keeps two digits behind the point.
-func percent(v float64) float64 { return math.Round(v*100) / 100 }
+// roundPercent rounds to two decimal places.
+func roundPercent(v float64) float64 { return math.Round(v*100) / 100 }
 
-// broken says where quorate had two owners.
-func (r *report) broken() error {
+// splitBrainError returns an error that lists each measurement in which quorate had two owners, or
+// nil if there is none.
+func (r *report) splitBrainError() error {
 	var errs []error
 	for _, s := range r.Series {
-		if two := s.twoOwners(); s.Who == ours && two > 0 {
-			errs = append(errs, fmt.Errorf("%s (%d): two hosts answered for %s", s.What, s.Size, number(two, "ms")))
+		if two := s.twoOwners(); s.Who == nameQuorate && two > 0 {
+			errs = append(errs, fmt.Errorf("%s (%d): two owners for %s", s.What, s.Size, formatValue(two, "ms")))
 		}
 	}
 	for _, t := range r.Pauses {
-		if (t.Who == ours || t.Who == oursKeeping) && t.TwoOwnersMS > 0 {
-			errs = append(errs, fmt.Errorf("%s, %s: two hosts answered for %s",
-				t.Who, t.What, number(t.TwoOwnersMS, "ms")))
+		if (t.Who == nameQuorate || t.Who == nameKeepConnections) && t.TwoOwnersMS > 0 {
+			errs = append(errs, fmt.Errorf("%s, %s: two owners for %s",
+				t.Who, t.What, formatValue(t.TwoOwnersMS, "ms")))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// A machine is what the figures were measured on.
+// A machine describes the hardware and software on which the benchmark ran.
 type machine struct {
 	Processor  string `json:"processor"`
 	Cores      int    `json:"cores"`
 	Kernel     string `json:"kernel"`
-	Load       string `json:"load"` // before the run: one, five and fifteen minutes
+	Load       string `json:"load"` // 1, 5 and 15 minute load averages before the run
 	Quorate    string `json:"quorate"`
 	Keepalived string `json:"keepalived"`
 	FRR        string `json:"frr"`
@@ -117,12 +118,12 @@ type machine struct {
 }
 
 func (m machine) String() string {
-	return fmt.Sprintf("%s, %d cores, Linux %s, load before %s\n%s, %s, %s; %s",
+	return fmt.Sprintf("%s, %d cores, Linux %s, load average before the run %s\n%s, %s, %s; %s",
 		m.Processor, m.Cores, m.Kernel, m.Load, m.Quorate, m.Keepalived, m.FRR, m.Date)
 }
 
-// Busy warns of figures that say more of the machine than of the contenders; empty when it was
-// idle. The load is an average of the last minute, in which quorate was built.
+// Busy returns a warning if the machine was too busy for reliable results, and "" otherwise. The
+// threshold is generous, because the one-minute load average includes the build of quorate.
 func (m machine) Busy() string {
 	var load float64
 	if _, err := fmt.Sscan(m.Load, &load); err != nil || load <= 2*float64(m.Cores) {
@@ -132,7 +133,7 @@ func (m machine) Busy() string {
 		"Repeat the benchmark on an idle machine.", load, m.Cores)
 }
 
-func thisMachine(ctx context.Context, binary string) (machine, error) {
+func describeMachine(ctx context.Context, binary string) (machine, error) {
 	m := machine{Processor: "unknown processor", Cores: runtime.NumCPU(), Kernel: kernel.Release()}
 	m.Date = time.Now().UTC().Format(time.DateOnly)
 	info, err := os.ReadFile("/proc/cpuinfo")
@@ -158,10 +159,10 @@ func thisMachine(ctx context.Context, binary string) (machine, error) {
 		{&m.FRR, []string{"/usr/lib/frr/vrrpd", "--version"}},
 	} {
 		out, err := exec.CommandContext(ctx, v.args[0], v.args[1:]...).CombinedOutput()
-		if errors.Is(err, fs.ErrNotExist) && v.into == &m.FRR { // the comparison is with keepalived
+		if errors.Is(err, fs.ErrNotExist) && v.into == &m.FRR { // FRR is optional
 			out = []byte("vrrpd is not installed")
 		} else if err != nil {
-			return m, fmt.Errorf("ask %s for its version: %w: %s", v.args[0], err, out)
+			return m, fmt.Errorf("get the version of %s: %w: %s", v.args[0], err, out)
 		}
 		first, _, _ := strings.Cut(string(out), "\n")
 		*v.into = first
@@ -189,5 +190,5 @@ func (r *report) write(dir string) error {
 		return err
 	}
 	return errors.Join(os.WriteFile(filepath.Join(dir, "bench.json"), append(text, '\n'), 0o644),
-		os.WriteFile(filepath.Join(dir, "bench.svg"), []byte(r.picture()), 0o644))
+		os.WriteFile(filepath.Join(dir, "bench.svg"), []byte(r.chart()), 0o644))
 }

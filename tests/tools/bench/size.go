@@ -13,17 +13,17 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// numbered returns n addresses of the LAN that no host has.
-func numbered(n int) (out []netip.Prefix) {
+// testAddresses returns n addresses that no lab host uses.
+func testAddresses(n int) (out []netip.Prefix) {
 	for i := range n {
 		out = append(out, netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, byte(i / 250), byte(1 + i%250)}), 32))
 	}
 	return out
 }
 
-// sampled is the first and the last of the addresses and nine between: each is asked for every
-// millisecond or so.
-func sampled(all []netip.Prefix) (out []netip.Addr) {
+// sampleAddresses returns 11 evenly spaced addresses, including the first and the last. The sample
+// is small enough to probe each address about once per millisecond.
+func sampleAddresses(all []netip.Prefix) (out []netip.Addr) {
 	const parts = 10
 	for i := range parts + 1 {
 		out = append(out, all[i*(len(all)-1)/parts].Addr())
@@ -31,10 +31,10 @@ func sampled(all []netip.Prefix) (out []netip.Addr) {
 	return out
 }
 
-const bulk = "bulk" // the group of many, or the first of many groups
+const bulkGroup = "bulk" // the group with many VIPs, or the first of many groups
 
-// grouped is a group as the configuration file has it.
-func grouped(name string, addrs []netip.Prefix) string {
+// groupYAML returns the configuration of a group.
+func groupYAML(name string, addrs []netip.Prefix) string {
 	var list []string
 	for _, a := range addrs {
 		list = append(list, a.String())
@@ -42,152 +42,152 @@ func grouped(name string, addrs []netip.Prefix) string {
 	return fmt.Sprintf("%s:\n  addresses: [%s]\n  interface: eth0\n", name, strings.Join(list, ", "))
 }
 
-// A size is how many addresses one owner has.
+// A size is the number of VIPs that one owner holds.
 type size struct {
-	addresses int
-	apart     bool // each in a group of its own
+	addresses      int
+	separateGroups bool // one group per VIP
 }
 
 var (
-	sizes      = []size{{addresses: 100}, {addresses: 1000}, {addresses: 250, apart: true}}
+	sizes      = []size{{addresses: 100}, {addresses: 1000}, {addresses: 250, separateGroups: true}}
 	idleGroups = []int{1, 250}
-	// seldom is keepalived's usual heartbeat. With hundreds of groups hardly anybody has a shorter
-	// one.
-	seldom = time.Second
+	// defaultAdvert is keepalived's default advert interval. Installations with hundreds of groups
+	// rarely use a shorter one.
+	defaultAdvert = time.Second
 )
 
 func (s size) String() string {
-	if s.apart {
+	if s.separateGroups {
 		return fmt.Sprintf("%d groups of one address", s.addresses)
 	}
 	return fmt.Sprintf("%d addresses in a group", s.addresses)
 }
 
-// groups are those of quorate's document, and keepalived's instances.
-func (s size) groups() (ours string, theirs [][]netip.Prefix) {
-	addrs := numbered(s.addresses)
-	if !s.apart {
-		return grouped(bulk, addrs), [][]netip.Prefix{append([]netip.Prefix{lab.VIP4}, addrs...)}
+// groups returns quorate's group configuration, and the addresses of each keepalived instance.
+func (s size) groups() (config string, instances [][]netip.Prefix) {
+	addrs := testAddresses(s.addresses)
+	if !s.separateGroups {
+		return groupYAML(bulkGroup, addrs), [][]netip.Prefix{append([]netip.Prefix{lab.VIP4}, addrs...)}
 	}
-	theirs = [][]netip.Prefix{{lab.VIP4}}
+	instances = [][]netip.Prefix{{lab.VIP4}}
 	for i, a := range addrs {
-		name := bulk
+		name := bulkGroup
 		if i > 0 {
 			name = fmt.Sprintf("g%d", i)
 		}
-		ours += grouped(name, []netip.Prefix{a})
-		theirs = append(theirs, []netip.Prefix{a})
+		config += groupYAML(name, []netip.Prefix{a})
+		instances = append(instances, []netip.Prefix{a})
 	}
-	return ours, theirs
+	return config, instances
 }
 
-// takeOvers has many addresses taken over, by quorate and by keepalived in turn.
-func (b *run) takeOvers(ctx context.Context, until time.Time) error {
+// takeOvers measures the failover of many VIPs, alternating between quorate and keepalived.
+func (b *benchmark) takeOvers(ctx context.Context, until time.Time) error {
 	for i, s := range sizes {
 		left := time.Until(until) / time.Duration(len(sizes)-i)
-		if err := b.size(ctx, s, time.Now().Add(left)); err != nil {
+		if err := b.measureSize(ctx, s, time.Now().Add(left)); err != nil {
 			return fmt.Errorf("%s: %w", s, err)
 		}
 	}
 	return nil
 }
 
-func (b *run) size(ctx context.Context, s size, until time.Time) (err error) {
-	addrs := numbered(s.addresses)
-	document, instances := s.groups()
-	q, err := b.startQuorate(ctx, slow, document)
+func (b *benchmark) measureSize(ctx context.Context, s size, until time.Time) (err error) {
+	addrs := testAddresses(s.addresses)
+	config, instances := s.groups()
+	q, err := b.startQuorate(ctx, slowHeartbeat, config)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, q.close()) }()
-	k, err := b.startKeepalived(ctx, slow, priorities[theirs], instances)
+	k, err := b.startKeepalived(ctx, slowHeartbeat, priorities[nameKeepalived], instances)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, k.close()) }()
-	ourJudge, err := q.Lab.AddHost("crier", 105)
+	quorateClient, err := q.Lab.AddHost("crier", 105)
 	if err != nil {
 		return err
 	}
-	theirJudge, err := k.lab.AddHost("crier", 105)
+	keepalivedClient, err := k.lab.AddHost("crier", 105)
 	if err != nil {
 		return err
 	}
-	for i := 1; i <= b.fewest || time.Now().Before(until); i++ {
-		owner, err := q.holder(ctx, bulk)
+	for i := 1; i <= b.minRuns || time.Now().Before(until); i++ {
+		owner, err := q.waitForOwner(ctx, bulkGroup)
 		if err == nil {
-			err = b.takeOver(ctx, ours, ourJudge, owner.Host, []*lab.Process{owner.Process()}, addrs)
+			err = b.takeOver(ctx, nameQuorate, quorateClient, owner.Host, []*lab.Process{owner.Process()}, addrs)
 		}
 		if err == nil {
-			err = q.WaitHealthy(ctx, settled)
+			err = q.WaitHealthy(ctx, settleTimeout)
 		}
 		if err != nil {
-			return fmt.Errorf("%s: %w", ours, err)
+			return fmt.Errorf("%s: %w", nameQuorate, err)
 		}
-		if err := errors.Join(b.takeOver(ctx, theirs, theirJudge, k.hosts[0], k.routers[0].processes(), addrs),
+		if err := errors.Join(b.takeOver(ctx, nameKeepalived, keepalivedClient, k.hosts[0], k.routers[0].processes(), addrs),
 			k.settle(ctx)); err != nil {
-			return fmt.Errorf("%s: %w", theirs, err)
+			return fmt.Errorf("%s: %w", nameKeepalived, err)
 		}
 	}
-	b.say("  %s done", s)
+	b.logf("  %s done", s)
 	return nil
 }
 
-// takeOver has the host die until another has answered for all of the addresses: it is cut off, and
-// its processes stand still. All hosts of the lab share one kernel, and one that only was cut off
-// would take a thousand addresses off in the same moment as the other puts them on.
-func (b *run) takeOver(
-	ctx context.Context, who string, judge, owner *lab.Host, alive []*lab.Process, addrs []netip.Prefix,
+// takeOver simulates a host failure until another host serves all VIPs. It both partitions the host
+// and freezes its daemons. All lab hosts share one kernel, so an owner that was only partitioned
+// would slow down its successor by removing 1,000 addresses at the same time.
+func (b *benchmark) takeOver(
+	ctx context.Context, who string, clientHost, owner *lab.Host, daemons []*lab.Process, addrs []netip.Prefix,
 ) error {
-	ctx, cancel := context.WithTimeout(ctx, settled)
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
-	// All of them are there, and the announcements of the last take-over are over.
-	if _, err := judge.ScanARP(ctx, sampled(addrs), lab.MAC{}); err != nil {
+	// Wait until all VIPs are up and the announcements of the previous takeover have ended.
+	if _, err := clientHost.ScanARP(ctx, sampleAddresses(addrs), lab.MAC{}); err != nil {
 		return err
 	}
 	if err := lab.Sleep(ctx, 4*time.Second); err != nil {
 		return err
 	}
-	client, err := judge.NewARPCache(addrs, owner.MAC)
+	cache, err := clientHost.NewARPCache(addrs, owner.MAC)
 	if err != nil {
 		return err
 	}
-	var learned lab.Instant
-	learning := make(chan error, 1)
+	var announced lab.Instant
+	announceErr := make(chan error, 1)
 	go func() {
-		last, err := client.WaitForAnnouncements(ctx)
-		learned = last
-		learning <- err
+		last, err := cache.WaitForAnnouncements(ctx)
+		announced = last
+		announceErr <- err
 	}()
-	at := lab.Now()
+	failedAt := lab.Now()
 	err = owner.Isolate()
-	for _, p := range alive {
+	for _, p := range daemons {
 		err = errors.Join(err, p.Freeze())
 	}
 	if err != nil {
 		return err
 	}
-	roll, err := judge.ScanARP(ctx, sampled(addrs), owner.MAC)
-	err = errors.Join(err, <-learning)
-	for _, p := range alive {
+	scan, err := clientHost.ScanARP(ctx, sampleAddresses(addrs), owner.MAC)
+	err = errors.Join(err, <-announceErr)
+	for _, p := range daemons {
 		err = errors.Join(err, p.Thaw())
 	}
 	if err := errors.Join(err, owner.ClearLoss()); err != nil {
 		return err
 	}
-	first, last := roll.Span()
-	of := Series{Who: who, HeartbeatMS: millis(slow), Size: len(addrs), What: "first to last"}
-	b.add(of, millis(last.Sub(first)))
-	of.What = "first to announced"
-	b.add(of, millis(max(learned, first).Sub(first)))
-	of.What = "cut to last"
-	b.add(of, millis(last.Sub(at)))
+	first, last := scan.Span()
+	key := Series{Who: who, HeartbeatMS: millis(slowHeartbeat), Size: len(addrs), What: "first to last"}
+	b.add(key, millis(last.Sub(first)))
+	key.What = "first to announced"
+	b.add(key, millis(max(announced, first).Sub(first)))
+	key.What = "cut to last"
+	b.add(key, millis(last.Sub(failedAt)))
 	return nil
 }
 
-// holder waits until a group is open, and returns the node that has it.
-func (q *quorate) holder(ctx context.Context, group string) (*lab.Node, error) {
-	for deadline := lab.Now().Add(settled); ; {
+// waitForOwner waits until the group is being served, and returns its owner.
+func (q *quorate) waitForOwner(ctx context.Context, group string) (*lab.Node, error) {
+	for deadline := lab.Now().Add(settleTimeout); ; {
 		s, err := q.Nodes[0].APIStatus(ctx)
 		if err != nil {
 			return nil, err
@@ -197,40 +197,40 @@ func (q *quorate) holder(ctx context.Context, group string) (*lab.Node, error) {
 			return q.Node(s.VIPs[i].Owner), nil
 		}
 		if lab.Now() > deadline {
-			return nil, fmt.Errorf("group %s is still not open after %v", group, settled)
+			return nil, fmt.Errorf("group %s is still not served after %v", group, settleTimeout)
 		}
-		if err := lab.Sleep(ctx, steady/10); err != nil {
+		if err := lab.Sleep(ctx, stablePeriod/10); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// idle measures what the daemons take when nothing happens, with one group and with 250.
-func (b *run) idle(ctx context.Context, until time.Time) error {
+// idle measures the resource usage of idle daemons, with 1 and with 250 groups.
+func (b *benchmark) idle(ctx context.Context, until time.Time) error {
 	for _, groups := range idleGroups {
 		if err := b.idleQuorate(ctx, groups); err != nil {
-			return fmt.Errorf("%s, %d groups: %w", ours, groups, err)
+			return fmt.Errorf("%s, %d groups: %w", nameQuorate, groups, err)
 		}
-		for _, heartbeat := range []time.Duration{usual, seldom} {
+		for _, heartbeat := range []time.Duration{baseHeartbeat, defaultAdvert} {
 			if err := b.idleKeepalived(ctx, groups, heartbeat); err != nil {
-				return fmt.Errorf("%s, %d groups: %w", theirs, groups, err)
+				return fmt.Errorf("%s, %d groups: %w", nameKeepalived, groups, err)
 			}
 		}
 	}
 	return nil
 }
 
-func (b *run) idleQuorate(ctx context.Context, groups int) (err error) {
+func (b *benchmark) idleQuorate(ctx context.Context, groups int) (err error) {
 	var more strings.Builder
-	for i, a := range numbered(groups - 1) {
-		more.WriteString(grouped(fmt.Sprintf("g%d", i), []netip.Prefix{a}))
+	for i, a := range testAddresses(groups - 1) {
+		more.WriteString(groupYAML(fmt.Sprintf("g%d", i), []netip.Prefix{a}))
 	}
 	q, err := b.startQuorate(ctx, 250*time.Millisecond/3, more.String())
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, q.close()) }()
-	if err := q.ArrangeOwner(ctx, true); err != nil { // the owner leads: that costs most
+	if err := q.ArrangeOwner(ctx, true); err != nil { // worst case: the owner is also the leader
 		return err
 	}
 	owner, err := q.Owner(ctx)
@@ -238,7 +238,7 @@ func (b *run) idleQuorate(ctx context.Context, groups int) (err error) {
 		return err
 	}
 	for i := range groups - 1 {
-		if _, err := q.holder(ctx, fmt.Sprintf("g%d", i)); err != nil {
+		if _, err := q.waitForOwner(ctx, fmt.Sprintf("g%d", i)); err != nil {
 			return err
 		}
 	}
@@ -248,37 +248,37 @@ func (b *run) idleQuorate(ctx context.Context, groups int) (err error) {
 			others = append(others, n.Process())
 		}
 	}
-	return b.usage(ctx, Series{Who: ours, HeartbeatMS: millis(usual), Size: groups}, owner.Process(), others)
+	return b.measureUsage(ctx, Series{Who: nameQuorate, HeartbeatMS: millis(baseHeartbeat), Size: groups}, owner.Process(), others)
 }
 
-func (b *run) idleKeepalived(ctx context.Context, groups int, heartbeat time.Duration) (err error) {
+func (b *benchmark) idleKeepalived(ctx context.Context, groups int, heartbeat time.Duration) (err error) {
 	all := [][]netip.Prefix{{lab.VIP4}}
-	for _, a := range numbered(groups - 1) {
+	for _, a := range testAddresses(groups - 1) {
 		all = append(all, []netip.Prefix{a})
 	}
-	k, err := b.startKeepalived(ctx, heartbeat, priorities[theirs], all)
+	k, err := b.startKeepalived(ctx, heartbeat, priorities[nameKeepalived], all)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, k.close()) }()
-	return b.usage(ctx, Series{Who: theirs, HeartbeatMS: millis(heartbeat), Size: groups}, k.routers[0].processes()[0],
+	return b.measureUsage(ctx, Series{Who: nameKeepalived, HeartbeatMS: millis(heartbeat), Size: groups}, k.routers[0].processes()[0],
 		k.routers[1].processes())
 }
 
-// What ends the names of the series of megabytes, and of wake-ups a second.
+// Suffixes of the names of the series for memory and for wakeups per second.
 const (
-	inMemory = ", MB"
-	inWakes  = ", wake-ups"
+	memorySuffix  = ", MB"
+	wakeupsSuffix = ", wake-ups"
 )
 
-// usage measures some stretches, once what came with the start is over.
-func (b *run) usage(ctx context.Context, of Series, owner *lab.Process, others []*lab.Process) error {
-	const stretches, stretch = 5, 3 * time.Second
-	// A node that was late stays awake for ten.
+// measureUsage waits for startup activity to end, and then samples CPU, memory and wakeups.
+func (b *benchmark) measureUsage(ctx context.Context, key Series, owner *lab.Process, others []*lab.Process) error {
+	const samples, sampleInterval = 5, 3 * time.Second
+	// A node that was scheduled late keeps waking up more often for 10 s.
 	if err := lab.Sleep(ctx, 12*time.Second); err != nil {
 		return err
 	}
-	for range stretches {
+	for range samples {
 		var before []lab.Usage
 		all := append([]*lab.Process{owner}, others...)
 		for _, p := range all {
@@ -288,7 +288,7 @@ func (b *run) usage(ctx context.Context, of Series, owner *lab.Process, others [
 			}
 			before = append(before, u)
 		}
-		if err := lab.Sleep(ctx, stretch); err != nil {
+		if err := lab.Sleep(ctx, sampleInterval); err != nil {
 			return err
 		}
 		for i, p := range all {
@@ -296,17 +296,17 @@ func (b *run) usage(ctx context.Context, of Series, owner *lab.Process, others [
 			if err != nil {
 				return err
 			}
-			if of.What = "idle owner"; i > 0 {
-				of.What = "idle others"
+			if key.What = "idle owner"; i > 0 {
+				key.What = "idle others"
 			}
-			what := of.What
-			b.add(of, percent(u.CPUPercent(before[i])))
-			of.What = what + inMemory
-			b.add(of, float64(u.Memory>>20))
-			of.What = what + inWakes
-			b.add(of, math.Round(u.WakeupsPerSecond(before[i])))
+			what := key.What
+			b.add(key, roundPercent(u.CPUPercent(before[i])))
+			key.What = what + memorySuffix
+			b.add(key, float64(u.Memory>>20))
+			key.What = what + wakeupsSuffix
+			b.add(key, math.Round(u.WakeupsPerSecond(before[i])))
 		}
 	}
-	b.say("  %s: %s done", of.Who, counted(of.Size, "group"))
+	b.logf("  %s: %s done", key.Who, pluralize(key.Size, "group"))
 	return nil
 }
