@@ -19,74 +19,74 @@ import (
 )
 
 const (
-	clientPeriod = 20 * time.Millisecond
-	// A connection that met nobody is tried again by the kernel after one second.
-	patience = 3 * time.Second
-	// The old owner resets connections for 20 ms, or longer on a busy machine: who comes again in
-	// that time can be reset once more.
-	pause = 100 * time.Millisecond
+	requestInterval = 20 * time.Millisecond
+	// requestTimeout allows for the kernel's retransmission of an unanswered SYN after one second.
+	requestTimeout = 3 * time.Second
+	// The old owner resets connections for 20 ms, or longer on a busy machine. retryDelay must
+	// exceed that, or the retry could be reset too.
+	retryDelay = 100 * time.Millisecond
 )
 
-// A client gets a page again and again, each time on a new connection, from a host that is no node.
-// As browsers do, it sends a request once more, a moment later, when the connection was reset: a
-// planned move resets them all, for clients to connect to the new owner.
+// A client repeatedly fetches a page from a host outside the cluster, each time on a new
+// connection. Like a browser, it retries a request once if the connection is reset. A planned move
+// resets all connections, so that clients reconnect to the new owner.
 type client struct {
 	url  string
 	http *http.Client
 	done chan struct{}
-	asks sync.WaitGroup
+	wg   sync.WaitGroup
 
 	mu       sync.Mutex
 	requests []*request
 }
 
-// A request is one page asked for.
+// A request records one fetch of the page.
 type request struct {
-	at    lab.Instant
-	took  time.Duration
-	again bool // its connection was reset, so it was sent once more
-	err   error
-	over  chan struct{}
+	at      lab.Instant
+	took    time.Duration
+	retried bool // the connection was reset, and the request was sent again
+	err     error
+	done    chan struct{}
 }
 
-// startClient begins to ask for the page. dns is the server that knows the name in the URL; empty:
-// it has none.
+// startClient starts fetching url. dns is the server that resolves the URL's host name, or "" if
+// the URL contains an IP address.
 func startClient(h *lab.Host, url, dns string) *client {
-	within := dialer{namespace: "/run/netns/" + h.Namespace()}
+	nsDialer := dialer{namespace: "/run/netns/" + h.Namespace()}
 	if dns != "" {
-		within.Resolver = &net.Resolver{
+		nsDialer.Resolver = &net.Resolver{
 			PreferGo: true,
 			Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
-				return dialer{namespace: within.namespace}.dial(ctx, network, dns)
+				return dialer{namespace: nsDialer.namespace}.dial(ctx, network, dns)
 			},
 		}
 	}
 	c := &client{url: url, done: make(chan struct{}), http: &http.Client{
-		Timeout:   patience,
-		Transport: &http.Transport{DialContext: within.dial, DisableKeepAlives: true},
+		Timeout:   requestTimeout,
+		Transport: &http.Transport{DialContext: nsDialer.dial, DisableKeepAlives: true},
 	}}
-	c.asks.Go(c.ask)
+	c.wg.Go(c.loop)
 	return c
 }
 
 func (c *client) close() {
 	close(c.done)
-	c.asks.Wait()
+	c.wg.Wait()
 }
 
-func (c *client) ask() {
-	tick := time.NewTicker(clientPeriod)
+func (c *client) loop() {
+	tick := time.NewTicker(requestInterval)
 	defer tick.Stop()
 	for {
-		r := &request{at: lab.Now(), over: make(chan struct{})}
+		r := &request{at: lab.Now(), done: make(chan struct{})}
 		c.mu.Lock()
 		c.requests = append(c.requests, r)
 		c.mu.Unlock()
-		c.asks.Go(func() {
-			defer close(r.over)
+		c.wg.Go(func() {
+			defer close(r.done)
 			r.err = c.get()
-			if r.again = errors.Is(r.err, syscall.ECONNRESET) || errors.Is(r.err, io.EOF); r.again {
-				time.Sleep(pause)
+			if r.retried = errors.Is(r.err, syscall.ECONNRESET) || errors.Is(r.err, io.EOF); r.retried {
+				time.Sleep(retryDelay)
 				r.err = c.get()
 			}
 			r.took = lab.Now().Sub(r.at)
@@ -100,19 +100,19 @@ func (c *client) ask() {
 }
 
 func (c *client) get() error {
-	answer, err := c.http.Get(c.url)
+	resp, err := c.http.Get(c.url)
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		return errors.New(answer.Status)
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return errors.New(resp.Status)
 	}
-	_, err = io.Copy(io.Discard, answer.Body)
+	_, err = io.Copy(io.Discard, resp.Body)
 	return err
 }
 
-// between returns the requests that began in [from, to], when all of them are over.
+// between waits for the requests that started in [from, to] to finish, and returns them.
 func (c *client) between(from, to lab.Instant) (out []*request) {
 	c.mu.Lock()
 	for _, r := range c.requests {
@@ -122,7 +122,7 @@ func (c *client) between(from, to lab.Instant) (out []*request) {
 	}
 	c.mu.Unlock()
 	for _, r := range out {
-		<-r.over
+		<-r.done
 	}
 	return out
 }
@@ -137,10 +137,10 @@ func (d dialer) dial(ctx context.Context, network, address string) (conn net.Con
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		// Never unlocked: the thread ends with the goroutine, and nobody else is in the wrong
-		// namespace.
+		// The thread is never unlocked, so it exits with this goroutine and no other goroutine runs
+		// in the client's namespace.
 		runtime.LockOSThread()
-		if err = enter(d.namespace); err == nil {
+		if err = enterNamespace(d.namespace); err == nil {
 			conn, err = d.DialContext(ctx, network, address)
 		}
 	}()
@@ -148,7 +148,7 @@ func (d dialer) dial(ctx context.Context, network, address string) (conn net.Con
 	return conn, err
 }
 
-func enter(namespace string) error {
+func enterNamespace(namespace string) error {
 	f, err := os.Open(namespace)
 	if err != nil {
 		return fmt.Errorf("enter the client's namespace: %w", err)

@@ -15,23 +15,22 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// For the engine to answer; it takes a second or two on an idle machine.
-const engineLimit = time.Minute
+// engineTimeout limits the engine's startup, which takes a second or two on an idle machine.
+const engineTimeout = time.Minute
 
-// inside starts the engine so that all it makes ends with it: its processes are those of a PID
-// namespace, and its mounts of a mount namespace. With a /run of its own it neither finds nor
-// disturbs another engine on this machine.
-const inside = `mount -t tmpfs run /run && exec "$@"`
+// privateRunScript runs the engine with a private /run, so that it cannot interfere with another
+// engine on this machine. The engine also has its own PID and mount namespaces, so its processes
+// and mounts disappear when it exits.
+const privateRunScript = `mount -t tmpfs run /run && exec "$@"`
 
-// An engine is a Docker engine of the test's own, on a host of the lab. Containers are on networks
-// of that host.
+// An engine is a private Docker engine on a lab host. The containers' networks are on that host.
 type engine struct {
 	host    *lab.Host
-	dir     string   // its data and its socket
+	dir     string   // holds the engine's data and socket
 	compose []string // the command: docker-compose, or docker compose
 }
 
-// start returns when the engine answers.
+// start starts the engine and waits until it responds.
 func (e *engine) start(ctx context.Context, l *lab.Lab) (err error) {
 	for _, c := range [][]string{{"docker-compose"}, {"docker", "compose"}} {
 		if exec.Command(c[0], append(c[1:], "version")...).Run() == nil {
@@ -40,13 +39,13 @@ func (e *engine) start(ctx context.Context, l *lab.Lab) (err error) {
 		}
 	}
 	if e.compose == nil {
-		return errors.New("neither docker-compose nor `docker compose` is here: apt-get install docker-compose")
+		return errors.New("neither docker-compose nor `docker compose` is installed: run apt-get install docker-compose")
 	}
 	if e.host, err = l.AddHost("engine", 1); err != nil {
 		return err
 	}
 	p, err := e.host.Start(lab.Command{Name: "dockerd", Nice: lab.PackagedNice, Args: []string{
-		"unshare", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child", "sh", "-c", inside, "sh",
+		"unshare", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child", "sh", "-c", privateRunScript, "sh",
 		"dockerd", "--host", "unix://" + e.socket(), "--data-root", filepath.Join(e.dir, "data"), "--exec-root",
 		filepath.Join(e.dir, "exec"),
 		"--pidfile", filepath.Join(e.dir, "pid"), "--exec-opt", "native.cgroupdriver=cgroupfs", "--cgroup-parent",
@@ -56,10 +55,10 @@ func (e *engine) start(ctx context.Context, l *lab.Lab) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := e.prefer(); err != nil {
+	if err := e.raiseCPUWeight(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, engineLimit)
+	ctx, cancel := context.WithTimeout(ctx, engineTimeout)
 	defer cancel()
 	for {
 		_, err := e.docker(ctx, nil, "version")
@@ -67,43 +66,43 @@ func (e *engine) start(ctx context.Context, l *lab.Lab) (err error) {
 			return nil
 		}
 		if !p.Running() {
-			return fmt.Errorf("the engine ended:\n%s", lastLines(p.Log))
+			return fmt.Errorf("dockerd exited:\n%s", lastLines(p.Log))
 		}
 		if lab.Sleep(ctx, 100*time.Millisecond) != nil {
-			return fmt.Errorf("the engine does not answer: %w\n%s", err, lastLines(p.Log))
+			return fmt.Errorf("dockerd is not responding: %w\n%s", err, lastLines(p.Log))
 		}
 	}
 }
 
-// prefer gives all containers together the processor before a busy machine's other work, as the
-// unit's niceness does for the daemon. Otherwise they share what one process gets.
-func (e *engine) prefer() error {
-	const weight = "16384" // 1024 is that of an ordinary process
+// raiseCPUWeight gives the containers priority over other load on the machine, as Nice in the
+// systemd unit does for the daemon. By default they would share the CPU time of a single process.
+func (e *engine) raiseCPUWeight() error {
+	const weight = "16384" // an ordinary process has 1024
 	group := filepath.Join("/sys/fs/cgroup/cpu", e.cgroup())
 	if _, err := os.Stat(filepath.Dir(group)); errors.Is(err, os.ErrNotExist) {
-		// Cgroups of version 2: the engine makes the group, with the controllers that it needs.
+		// With cgroup v2, the engine creates the cgroup and enables the controllers that it needs.
 		return nil
 	}
 	if err := os.Mkdir(group, 0o755); err != nil {
-		return fmt.Errorf("make the containers' control group: %w", err)
+		return fmt.Errorf("create the containers' cgroup: %w", err)
 	}
 	if err := os.WriteFile(filepath.Join(group, "cpu.shares"), []byte(weight), 0); err != nil {
-		return fmt.Errorf("set the containers' share of the processor: %w", err)
+		return fmt.Errorf("set the containers' CPU shares: %w", err)
 	}
 	return nil
 }
 
-// cgroup is the control group of all containers.
+// cgroup returns the name of the parent cgroup of all containers.
 func (e *engine) cgroup() string { return filepath.Base(e.dir) }
 
 func (e *engine) socket() string { return filepath.Join(e.dir, "docker.sock") }
 
-// tidy removes what an engine that has ended left.
-func (e *engine) tidy() error {
-	// Below it the groups of containers are gone with these; a group that is not empty stays, and
-	// says so.
+// cleanUp removes the cgroups and files of an engine that has exited.
+func (e *engine) cleanUp() error {
+	// The containers' own cgroups were removed with the containers. If the parent is not empty, it
+	// stays and an error is returned.
 	var errs []error
-	groups, _ := filepath.Glob("/sys/fs/cgroup/*/" + e.cgroup()) // fails only for a wrong pattern
+	groups, _ := filepath.Glob("/sys/fs/cgroup/*/" + e.cgroup()) // fails only for a malformed pattern
 	for _, g := range append(groups, "/sys/fs/cgroup/"+e.cgroup()) {
 		if err := os.Remove(g); err != nil && !errors.Is(err, os.ErrNotExist) {
 			errs = append(errs, err)
@@ -112,7 +111,7 @@ func (e *engine) tidy() error {
 	return errors.Join(append(errs, os.RemoveAll(e.dir))...)
 }
 
-// docker runs a command of the client, and returns what it printed.
+// docker runs the docker CLI and returns its output.
 func (e *engine) docker(ctx context.Context, in io.Reader, args ...string) (string, error) {
 	return e.run(ctx, "", in, append([]string{"docker"}, args...)...)
 }
@@ -122,20 +121,21 @@ func (e *engine) run(ctx context.Context, dir string, in io.Reader, args ...stri
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = dir
 	cmd.Stdin = in
-	// The old builder takes images that are only here. The user's own settings and contexts are
-	// left out. docker-compose would give up after a minute, which is too soon on a busy machine.
+	// The legacy builder accepts base images that exist only locally. DOCKER_CONFIG hides the
+	// user's settings and contexts. docker-compose's default timeout of one minute is too short on
+	// a busy machine.
 	cmd.Env = append(os.Environ(), "DOCKER_HOST=unix://"+e.socket(), "DOCKER_BUILDKIT=0", "COMPOSE_HTTP_TIMEOUT=600",
 		"DOCKER_CONFIG="+filepath.Join(e.dir, "config"))
-	var out, said bytes.Buffer
-	cmd.Stdout = &out
-	cmd.Stderr = &said
+	var stdout, stderr bytes.Buffer
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil {
-		return out.String(), fmt.Errorf("%s: %w: %s", strings.Join(args, " "), err, tail(said.String()+out.String()))
+		return stdout.String(), fmt.Errorf("%s: %w: %s", strings.Join(args, " "), err, tail(stderr.String()+stdout.String()))
 	}
-	return strings.TrimSpace(out.String()), nil
+	return strings.TrimSpace(stdout.String()), nil
 }
 
-// lastLines is the end of a log, for an error.
+// lastLines returns the end of a log file, for use in an error message.
 func lastLines(log string) string {
 	b, err := os.ReadFile(log)
 	if err != nil {

@@ -11,62 +11,63 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// A row is what came of one event.
-type row struct {
-	set, event string
-	answered   string // by whom, in order
-	requests   int
-	again      int // sent once more
-	failed     int
-	why        string // of the first that failed
-	slowest    time.Duration
-	outage     time.Duration // longest time without an answer for an address
-	twoOwners  time.Duration
-	planned    bool
+// A result holds the measurements of one event.
+type result struct {
+	example, event string
+	owners         string // the successive owners
+	requests       int
+	retried        int // requests that were retried after a reset
+	failed         int
+	firstError     string // error of the first failed request
+	slowest        time.Duration
+	outage         time.Duration // longest time without an ARP reply for a VIP
+	twoOwners      time.Duration
+	planned        bool
 }
 
-// An event is done to the owner of a set's first address.
+// An event is an action on the owner of an example's first VIP.
 type event struct {
 	name    string
 	planned bool // no request may fail
-	do      func(*show, context.Context, *node) error
+	run     func(*deployment, context.Context, *node) error
 }
 
-// usual are the events of each example, in this order.
-var usual = []event{
-	{"planned move", true, (*show).drain},
-	{"node killed", false, (*show).kill},
+// defaultEvents run in this order for every example that has no events of its own.
+var defaultEvents = []event{
+	{"planned move", true, (*deployment).drain},
+	{"node killed", false, (*deployment).kill},
 }
 
-// drain empties a node as before work on it, and has it back.
-func (w *show) drain(ctx context.Context, owner *node) error {
-	if _, err := w.quorate(ctx, owner, "drain"); err != nil {
+// drain drains the owner as for maintenance, and then undrains it.
+func (d *deployment) drain(ctx context.Context, owner *node) error {
+	if _, err := d.quorate(ctx, owner, "drain"); err != nil {
 		return err
 	}
-	if err := lab.Sleep(ctx, after); err != nil {
+	if err := lab.Sleep(ctx, observePeriod); err != nil {
 		return err
 	}
-	_, err := w.quorate(ctx, owner, "undrain")
+	_, err := d.quorate(ctx, owner, "undrain")
 	return err
 }
 
-// kill ends all of a node at once, and starts it again.
-func (w *show) kill(ctx context.Context, owner *node) error {
-	if _, err := w.engine.docker(ctx, nil, append([]string{"kill"}, owner.containers...)...); err != nil {
+// kill kills all containers of the owner at once, checks for a failover, and restarts them.
+func (d *deployment) kill(ctx context.Context, owner *node) error {
+	if _, err := d.engine.docker(ctx, nil, append([]string{"kill"}, owner.containers...)...); err != nil {
 		return err
 	}
-	if err := lab.Sleep(ctx, after); err != nil {
+	if err := lab.Sleep(ctx, observePeriod); err != nil {
 		return err
 	}
-	if now := w.owner(0); now == "" || now == owner.name {
-		return fmt.Errorf("nobody took over from %s", owner.name)
+	if now := d.owner(0); now == "" || now == owner.name {
+		return fmt.Errorf("no other node took over the VIP after %s was killed", owner.name)
 	}
-	return w.compose(ctx, "up", "-d")
+	return d.compose(ctx, "up", "-d")
 }
 
-// killAll ends quorate on all nodes, so that one without it takes over, and starts it again.
-func (w *show) killAll(ctx context.Context, _ *node) error {
-	nodes, err := w.nodes(ctx)
+// killAll kills quorate on all nodes, waits for a keepalived node to take over, and restarts
+// quorate.
+func (d *deployment) killAll(ctx context.Context, _ *node) error {
+	nodes, err := d.nodes(ctx)
 	if err != nil {
 		return err
 	}
@@ -76,121 +77,121 @@ func (w *show) killAll(ctx context.Context, _ *node) error {
 			args = append(args, n.quorate)
 		}
 	}
-	if _, err := w.engine.docker(ctx, nil, args...); err != nil {
+	if _, err := d.engine.docker(ctx, nil, args...); err != nil {
 		return err
 	}
-	for deadline := lab.Now().Add(takesOver); !w.others[w.owner(0)]; {
+	for deadline := lab.Now().Add(vrrpTakeoverTimeout); !d.nonQuorate[d.owner(0)]; {
 		if lab.Now() > deadline {
-			return fmt.Errorf("%q answers %s after quorate was killed everywhere, and no node without it",
-				w.owner(0), takesOver)
+			return fmt.Errorf("the VIP's owner is %q %s after quorate was killed on all nodes, want a keepalived node",
+				d.owner(0), vrrpTakeoverTimeout)
 		}
-		if err := lab.Sleep(ctx, fresh/10); err != nil {
+		if err := lab.Sleep(ctx, maxReplyAge/10); err != nil {
 			return err
 		}
 	}
-	if err := lab.Sleep(ctx, after); err != nil {
+	if err := lab.Sleep(ctx, observePeriod); err != nil {
 		return err
 	}
-	return w.compose(ctx, "up", "-d")
+	return d.compose(ctx, "up", "-d")
 }
 
-// run does the events, and judges the whole time from the first start.
-func (w *show) run(ctx context.Context) (rows []row, err error) {
-	events := w.events
+// run runs the events, and then checks the whole run for two owners.
+func (d *deployment) run(ctx context.Context) (results []result, err error) {
+	events := d.events
 	if events == nil {
-		events = usual
+		events = defaultEvents
 	}
 	for _, ev := range events {
-		nodes, err := w.nodes(ctx)
+		nodes, err := d.nodes(ctx)
 		if err != nil {
-			return rows, err
+			return results, err
 		}
-		owner := nodes[w.owner(0)]
+		owner := nodes[d.owner(0)]
 		if owner == nil || owner.quorate == "" {
-			return rows, fmt.Errorf("%s: %q answers for the address, and that is no node of quorate",
-				ev.name, w.owner(0))
+			return results, fmt.Errorf("before %s, the VIP's owner is %q, want a quorate node",
+				ev.name, d.owner(0))
 		}
-		say("  %s: %s", ev.name, owner.name)
+		logf("  %s: %s", ev.name, owner.name)
 		from := lab.Now()
-		err = ev.do(w, ctx, owner)
+		err = ev.run(d, ctx, owner)
 		if err == nil {
-			err = w.settle(ctx)
+			err = d.settle(ctx)
 		}
-		r := w.judge(from, lab.Now())
+		r := d.measure(from, lab.Now())
 		r.event = ev.name
 		r.planned = ev.planned
-		rows = append(rows, r)
+		results = append(results, r)
 		if err != nil {
-			return rows, fmt.Errorf("%s: %w", ev.name, err)
+			return results, fmt.Errorf("%s: %w", ev.name, err)
 		}
 	}
-	return rows, w.whole()
+	return results, d.checkWholeRun()
 }
 
-// judge says what was seen from outside.
-func (w *show) judge(from, to lab.Instant) row {
-	r := row{set: w.name}
-	for _, req := range w.client.between(from, to) {
+// measure summarizes what the client and the probes observed in [from, to].
+func (d *deployment) measure(from, to lab.Instant) result {
+	r := result{example: d.name}
+	for _, req := range d.client.between(from, to) {
 		r.requests++
 		r.slowest = max(r.slowest, req.took)
-		if req.again {
-			r.again++
+		if req.retried {
+			r.retried++
 		}
 		if req.err != nil {
 			if r.failed++; r.failed == 1 {
-				r.why = req.err.Error()
+				r.firstError = req.err.Error()
 			}
 		}
 	}
-	var answered []string
-	for _, p := range w.probes {
+	var owners []string
+	for _, p := range d.probes {
 		t := p.TraceBetween(from, to)
 		r.outage = max(r.outage, lab.Outage(t.Replies, from, to).Length())
-		w.label(t.Replies)
-		r.twoOwners += lab.TotalLength(w.overlaps(t))
-		answered = append(answered, strings.Join(lab.Owners(t.Replies, from, to), " → "))
+		d.labelReplies(t.Replies)
+		r.twoOwners += lab.TotalLength(d.overlaps(t))
+		owners = append(owners, strings.Join(lab.Owners(t.Replies, from, to), " → "))
 	}
-	r.answered = strings.Join(answered, ", ")
+	r.owners = strings.Join(owners, ", ")
 	return r
 }
 
-// label says of each answer from which node it came.
-func (w *show) label(answers []lab.Reply) {
-	for i := range answers {
-		answers[i].Host = w.name4(answers[i].MAC)
+// labelReplies sets the Host of each reply to the name of the node that sent it.
+func (d *deployment) labelReplies(replies []lab.Reply) {
+	for i := range replies {
+		replies[i].Host = d.nodeName(replies[i].MAC)
 	}
 }
 
-// overlaps returns when two nodes of the cluster answered at once. One without quorate answers
-// until it has heard that it is outranked.
-func (w *show) overlaps(t lab.Trace) []lab.Span {
-	t.Replies = slices.DeleteFunc(slices.Clone(t.Replies), func(a lab.Reply) bool { return w.others[a.Host] })
+// overlaps returns the periods in which two quorate nodes replied at once. It ignores keepalived
+// nodes, which keep replying until they receive an advert with a higher priority.
+func (d *deployment) overlaps(t lab.Trace) []lab.Span {
+	t.Replies = slices.DeleteFunc(slices.Clone(t.Replies), func(a lab.Reply) bool { return d.nonQuorate[a.Host] })
 	return lab.Overlaps([]lab.Trace{t})
 }
 
-// whole judges all the time, also between the events.
-func (w *show) whole() error {
+// checkWholeRun checks the whole run for two owners, including the time between events.
+func (d *deployment) checkWholeRun() error {
 	var errs []error
-	for _, p := range w.probes {
-		t := p.TraceBetween(w.began, lab.Now())
-		w.label(t.Replies)
-		for _, both := range w.overlaps(t) {
-			who := lab.Owners(t.Replies, both.From.Add(-time.Second), both.To.Add(time.Second))
-			errs = append(errs, fmt.Errorf("two owners of %s for %s, %s after the start; by turns %s",
-				t.Target, both.Length(), both.From.Sub(w.began), strings.Join(who, ", ")))
+	for _, p := range d.probes {
+		t := p.TraceBetween(d.started, lab.Now())
+		d.labelReplies(t.Replies)
+		for _, overlap := range d.overlaps(t) {
+			owners := lab.Owners(t.Replies, overlap.From.Add(-time.Second), overlap.To.Add(time.Second))
+			errs = append(errs, fmt.Errorf("two owners of %s for %s, %s after the start; sequence of owners: %s",
+				t.Target, overlap.Length(), overlap.From.Sub(d.started), strings.Join(owners, ", ")))
 		}
 		errs = append(errs, p.Err())
 	}
 	return errors.Join(errs...)
 }
 
-// table is the rows for people.
-func table(rows []row) string {
+// table formats the results for the terminal.
+func table(results []result) string {
 	cells := [][]string{
-		{"set", "event", "answered by", "requests", "repeated", "failed", "slowest", "no answer", "two owners"},
+		{"set", "event", "owners", "requests", "retried", "failed", "slowest", "outage", "two owners"},
 	}
-	for _, r := range rows {
-		cells = append(cells, []string{r.set, r.event, r.answered, fmt.Sprint(r.requests), fmt.Sprint(r.again),
+	for _, r := range results {
+		cells = append(cells, []string{r.example, r.event, r.owners, fmt.Sprint(r.requests), fmt.Sprint(r.retried),
 			fmt.Sprint(r.failed), ms(r.slowest), ms(r.outage), ms(r.twoOwners)})
 	}
 	width := make([]int, len(cells[0]))
@@ -215,16 +216,17 @@ func table(rows []row) string {
 	return out.String()
 }
 
-// broken is what the rows say against the promise.
-func broken(rows []row) error {
+// violations returns an error for each result with two owners, or with a failed request during a
+// planned event.
+func violations(results []result) error {
 	var errs []error
-	for _, r := range rows {
+	for _, r := range results {
 		if r.twoOwners > 0 {
-			errs = append(errs, fmt.Errorf("%s, %s: two owners for %s", r.set, r.event, ms(r.twoOwners)))
+			errs = append(errs, fmt.Errorf("%s, %s: two owners for %s", r.example, r.event, ms(r.twoOwners)))
 		}
 		if r.planned && r.failed > 0 {
-			errs = append(errs, fmt.Errorf("%s, %s: %d of %d requests failed, the first with: %s",
-				r.set, r.event, r.failed, r.requests, r.why))
+			errs = append(errs, fmt.Errorf("%s, %s: %d of %d requests failed, want none; first error: %s",
+				r.example, r.event, r.failed, r.requests, r.firstError))
 		}
 	}
 	return errors.Join(errs...)

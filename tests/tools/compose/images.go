@@ -11,127 +11,126 @@ import (
 	"strings"
 )
 
-const base = "debian:bookworm-slim"
+const baseImage = "debian:bookworm-slim"
 
-// standIns are images that the examples name and that cannot be fetched here: a Debian with the
-// same programs.
-var standIns = map[string]string{
+// substituteImages maps Dockerfiles to the official images that they replace. The engine cannot
+// pull images, so each is built from Debian with the same program.
+var substituteImages = map[string]string{
 	"nginx.Dockerfile":   "nginx:1.28-alpine",
 	"haproxy.Dockerfile": "haproxy:3.2-alpine",
 }
 
-const golang = "golang:1.26-alpine"
+const golangImage = "golang:1.26-alpine"
 
-// debian makes the image of which all others are made. cache keeps what takes long. The engine has
-// no way out to the network.
-func (e *engine) debian(ctx context.Context, cache string) error {
+// importBaseImage imports the Debian image on which all others are based, because the engine has no
+// internet access. The archive is built once and kept in the cache directory.
+func (e *engine) importBaseImage(ctx context.Context, cache string) error {
 	debian := filepath.Join(cache, "debian-systemd.tar")
 	if _, err := os.Stat(debian); errors.Is(err, os.ErrNotExist) {
-		say("making a Debian of packages, once: some minutes")
+		logf("building the Debian base image (first run only; takes a few minutes)")
 		if out, err := exec.CommandContext(ctx, "tests/tools/compose/debian.sh", debian).CombinedOutput(); err != nil {
-			return fmt.Errorf("make a Debian: %w: %s", err, tail(string(out)))
+			return fmt.Errorf("build the Debian base image: %w: %s", err, tail(string(out)))
 		}
 	}
-	_, err := e.docker(ctx, nil, "import", debian, base)
+	_, err := e.docker(ctx, nil, "import", debian, baseImage)
 	return err
 }
 
-// images makes every image that the examples name.
-func (e *engine) images(ctx context.Context, cache string) error {
-	say("making the images that the examples name")
-	for file, name := range standIns {
+// buildImages builds every image that the examples use.
+func (e *engine) buildImages(ctx context.Context, cache string) error {
+	logf("building the images for the examples")
+	for file, name := range substituteImages {
 		if err := e.build(ctx, name, "tests/tools/compose/images/"+file, "tests/tools/compose/images"); err != nil {
 			return err
 		}
 	}
-	own, err := filepath.Glob("deploy/compose/*/*.Dockerfile")
+	dockerfiles, err := filepath.Glob("deploy/compose/*/*.Dockerfile")
 	if err != nil {
 		return err
 	}
-	for _, file := range own {
+	for _, file := range dockerfiles {
 		name := "quorate-example-" + strings.TrimSuffix(filepath.Base(file), ".Dockerfile")
 		if err := e.build(ctx, name, file, filepath.Dir(file)); err != nil {
 			return err
 		}
 	}
-	return e.quorate(ctx, cache)
+	return e.buildQuorateImage(ctx, cache)
 }
 
-// build makes an image of a folder, without the network.
-func (e *engine) build(ctx context.Context, name, dockerfile, folder string) error {
-	_, err := e.docker(ctx, nil, "build", "--network", "none", "--tag", name, "--file", dockerfile, folder)
+// build builds an image from a directory, without network access.
+func (e *engine) build(ctx context.Context, name, dockerfile, dir string) error {
+	_, err := e.docker(ctx, nil, "build", "--network", "none", "--tag", name, "--file", dockerfile, dir)
 	return err
 }
 
-// quorate makes its image as users do, from the sources as they are.
-func (e *engine) quorate(ctx context.Context, cache string) error {
-	say("compiling quorate, the first time for some minutes")
-	folder, err := toolchain(ctx, cache)
+// buildQuorateImage builds the quorate image from the working tree, with the shipped Dockerfile.
+func (e *engine) buildQuorateImage(ctx context.Context, cache string) error {
+	logf("compiling quorate (the first build takes a few minutes)")
+	dir, err := prepareToolchain(ctx, cache)
 	if err != nil {
 		return err
 	}
 	tar := exec.CommandContext(ctx, "tar", "--dereference", "--anchored", "--exclude=./go/test", "--exclude=./go/doc",
-		"--exclude=./go/api", "-cf", "-", "-C", folder, ".")
-	if err := e.buildFrom(ctx, tar, golang, "golang.Dockerfile"); err != nil {
+		"--exclude=./go/api", "-cf", "-", "-C", dir, ".")
+	if err := e.buildFrom(ctx, tar, golangImage, "golang.Dockerfile"); err != nil {
 		return err
 	}
-	say("making quorate's image")
+	logf("building the quorate image")
 	sources := exec.CommandContext(ctx, "sh", "-c",
 		"git ls-files -z --cached --others --exclude-standard | tar --null -T - -cf -")
 	return e.buildFrom(ctx, sources, "quorate", "deploy/image/Dockerfile")
 }
 
-// buildFrom makes an image of the archive that a command prints.
+// buildFrom builds an image whose context is the tar archive that a command writes to stdout.
 func (e *engine) buildFrom(ctx context.Context, archive *exec.Cmd, name, dockerfile string) error {
 	out, err := archive.StdoutPipe()
 	if err != nil {
 		return err
 	}
-	var said strings.Builder
-	archive.Stderr = &said
+	var stderr strings.Builder
+	archive.Stderr = &stderr
 	if err := archive.Start(); err != nil {
-		return fmt.Errorf("pack the files for %s: %w", name, err)
+		return fmt.Errorf("archive the build context of %s: %w", name, err)
 	}
 	_, err = e.docker(ctx, out, "build", "--network", "none", "--tag", name, "--file", dockerfile, "-")
-	_, _ = io.Copy(io.Discard, out) // a build that failed may have left some of it
+	_, _ = io.Copy(io.Discard, out) // a failed build may not have read the whole archive
 	if perr := archive.Wait(); perr != nil {
-		err = errors.Join(err, fmt.Errorf("pack the files for %s: %w: %s", name, perr, said.String()))
+		err = errors.Join(err, fmt.Errorf("archive the build context of %s: %w: %s", name, perr, stderr.String()))
 	}
 	return err
 }
 
-// toolchain returns a folder with links to this machine's Go and to the modules that quorate needs,
-// and with what is compiled of them already, so that the image has not to compile all of it each
-// time.
-func toolchain(ctx context.Context, cache string) (string, error) {
-	folder := filepath.Join(cache, "golang")
-	if err := os.MkdirAll(folder, 0o755); err != nil {
+// prepareToolchain returns a directory with a link to this machine's Go, the modules that quorate
+// needs, and a warm build cache, so that the image build does not recompile everything.
+func prepareToolchain(ctx context.Context, cache string) (string, error) {
+	dir := filepath.Join(cache, "golang")
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}
 	env, err := exec.CommandContext(ctx, "go", "env", "GOROOT", "GOMODCACHE", "GOPROXY").Output()
 	if err != nil {
 		return "", fmt.Errorf("go env: %w", err)
 	}
-	at := strings.Split(string(env), "\n")
-	link := filepath.Join(folder, "go")
+	goEnv := strings.Split(string(env), "\n")
+	link := filepath.Join(dir, "go")
 	if err := os.Remove(link); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return "", err
 	}
 	dockerfile, err := os.ReadFile("tests/tools/compose/images/golang.Dockerfile")
 	if err == nil {
-		err = errors.Join(os.Symlink(at[0], link),
-			os.WriteFile(filepath.Join(folder, "golang.Dockerfile"), dockerfile, 0o644))
+		err = errors.Join(os.Symlink(goEnv[0], link),
+			os.WriteFile(filepath.Join(dir, "golang.Dockerfile"), dockerfile, 0o644))
 	}
 	if err != nil {
 		return "", err
 	}
 	compile := "go mod download && CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags '-s -w' -o /dev/null ./cmd/quorate"
 	cmd := exec.CommandContext(ctx, "sh", "-c", compile)
-	cmd.Env = append(os.Environ(), "GOFLAGS=-modcacherw", "GOMODCACHE="+filepath.Join(folder, "modules"),
-		"GOCACHE="+filepath.Join(folder, "compiled"),
-		"GOPROXY=file://"+at[1]+"/cache/download,"+at[2])
+	cmd.Env = append(os.Environ(), "GOFLAGS=-modcacherw", "GOMODCACHE="+filepath.Join(dir, "modules"),
+		"GOCACHE="+filepath.Join(dir, "compiled"),
+		"GOPROXY=file://"+goEnv[1]+"/cache/download,"+goEnv[2])
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("compile quorate: %w: %s", err, tail(string(out)))
 	}
-	return folder, nil
+	return dir, nil
 }

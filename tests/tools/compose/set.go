@@ -18,140 +18,141 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// A set is one of the examples. Its folder below deploy/compose has its name, and its network is
-// 10.51.number.0/24.
-type set struct {
+// An example is a Compose project to test, which the command line calls a set. Its network is
+// 10.51.<subnet>.0/24.
+type example struct {
 	name   string
-	number int
-	vips   int    // from 10.51.number.200 on
-	url    string // what a client asks for
-	dns    string // the server that knows its name
+	subnet int
+	vips   int    // number of VIPs, starting at 10.51.<subnet>.200
+	url    string // fetched by the client
+	dns    string // DNS server that resolves the URL's host name; optional
 
-	folder  string                             // where it is; empty: deploy/compose/name
-	single  bool                               // each container is a whole host
-	before  func(*show, context.Context) error // what is done to the copied folder
-	prepare func(*show, context.Context) error // what makes its hosts nodes, when they run
-	events  []event                            // empty: those of the examples
+	sourceDir  string                                   // default: deploy/compose/<name>
+	wholeHosts bool                                     // each container is a whole host
+	beforeUp   func(*deployment, context.Context) error // prepares the copied directory; optional
+	afterUp    func(*deployment, context.Context) error // installs quorate on the running hosts; optional
+	events     []event                                  // default: defaultEvents
 }
 
-var sets = []set{
-	{name: "hot-standby", number: 1, vips: 1, url: "http://10.51.1.200/"},
-	{name: "dual-master", number: 2, vips: 2, url: "http://10.51.2.200/"},
-	{name: "dns-round-robin", number: 3, vips: 2, url: "http://web.test/", dns: "10.51.3.53:53"},
-	{name: "haproxy", number: 4, vips: 1, url: "http://10.51.4.200/"},
+var examples = []example{
+	{name: "hot-standby", subnet: 1, vips: 1, url: "http://10.51.1.200/"},
+	{name: "dual-master", subnet: 2, vips: 2, url: "http://10.51.2.200/"},
+	{name: "dns-round-robin", subnet: 3, vips: 2, url: "http://web.test/", dns: "10.51.3.53:53"},
+	{name: "haproxy", subnet: 4, vips: 1, url: "http://10.51.4.200/"},
 	{
 		name:   "mixed-fleet",
-		number: 5,
+		subnet: 5,
 		vips:   1,
 		url:    "http://10.51.5.200/",
-		events: append(usual[:len(usual):len(usual)], event{"quorate killed everywhere", false, (*show).killAll}),
+		events: append(defaultEvents[:len(defaultEvents):len(defaultEvents)], event{"quorate killed everywhere", false, (*deployment).killAll}),
 	},
-	// What users wrote against a release goes on working with the image of this version.
+	// A compose file written for an earlier release must work with the current image.
 	{
-		name:   "add7414",
-		folder: "tests/compat/testdata/add7414/written/compose",
-		number: 1,
-		vips:   1,
-		url:    "http://10.51.1.200/",
+		name:      "add7414",
+		sourceDir: "tests/compat/testdata/add7414/written/compose",
+		subnet:    1,
+		vips:      1,
+		url:       "http://10.51.1.200/",
 	},
-	hosts,
+	ansibleExample,
 }
 
 const (
-	settleLimit = 3 * time.Minute // a start takes some ten seconds on an idle machine
-	settledFor  = 2 * time.Second
-	after       = 3 * time.Second  // how long an event is watched when all is done
-	takesOver   = 30 * time.Second // after three adverts that did not come, one a second
-	fresh       = time.Second      // an answer that is younger says who the owner is
+	settleTimeout       = 3 * time.Minute // startup takes about 10 s on an idle machine
+	stablePeriod        = 2 * time.Second
+	observePeriod       = 3 * time.Second  // how long to observe an event before undoing it
+	vrrpTakeoverTimeout = 30 * time.Second // keepalived waits for three missed adverts, 1 s apart
+	maxReplyAge         = time.Second      // an older reply does not identify the current owner
 )
 
-// A show is a set that runs, with those who look at it from outside.
-type show struct {
-	set
-	engine *engine
-	folder string
-	probes []*lab.Probe
-	client *client
-	player *lab.Host          // where the client is
-	names  map[lab.MAC]string // of all nodes, also of earlier lives
-	others map[string]bool    // the nodes without quorate
-	began  lab.Instant
+// A deployment is a running example, with the probes and the client that observe it.
+type deployment struct {
+	example
+	engine     *engine
+	dir        string
+	probes     []*lab.Probe
+	client     *client
+	clientHost *lab.Host          // runs the client and Ansible
+	names      map[lab.MAC]string // node names, including those of earlier containers
+	nonQuorate map[string]bool    // true for nodes that do not run quorate
+	started    lab.Instant
 }
 
-// start copies the folder, as a user does, and starts it. The caller stops it, also after an error.
-func (s set) start(ctx context.Context, e *engine, observers []*lab.Host) (*show, error) {
-	w := &show{set: s, engine: e, player: observers[1], names: map[lab.MAC]string{}, others: map[string]bool{}}
-	w.folder = filepath.Join(e.dir, s.name)
-	if err := os.CopyFS(w.folder, os.DirFS(cmp.Or(s.folder, "deploy/compose/"+s.name))); err != nil {
-		return w, fmt.Errorf("copy the folder: %w", err)
+// start copies the example's directory, as a user would, and starts it. The caller must stop the
+// deployment even if start returns an error.
+func (ex example) start(ctx context.Context, eng *engine, observers []*lab.Host) (*deployment, error) {
+	d := &deployment{example: ex, engine: eng, clientHost: observers[1], names: map[lab.MAC]string{}, nonQuorate: map[string]bool{}}
+	d.dir = filepath.Join(eng.dir, ex.name)
+	if err := os.CopyFS(d.dir, os.DirFS(cmp.Or(ex.sourceDir, "deploy/compose/"+ex.name))); err != nil {
+		return d, fmt.Errorf("copy the example's directory: %w", err)
 	}
-	if s.before != nil {
-		if err := s.before(w, ctx); err != nil {
-			return w, err
+	if ex.beforeUp != nil {
+		if err := ex.beforeUp(d, ctx); err != nil {
+			return d, err
 		}
 	}
-	if err := w.compose(ctx, "up", "-d"); err != nil {
-		return w, err
+	if err := d.compose(ctx, "up", "-d"); err != nil {
+		return d, err
 	}
-	if err := w.plug(ctx, observers); err != nil {
-		return w, err
+	if err := d.connectObservers(ctx, observers); err != nil {
+		return d, err
 	}
-	if s.prepare != nil {
-		if err := s.prepare(w, ctx); err != nil {
-			return w, err
+	if ex.afterUp != nil {
+		if err := ex.afterUp(d, ctx); err != nil {
+			return d, err
 		}
 	}
-	w.began = lab.Now()
-	for i := range s.vips {
-		p, err := observers[0].StartProbe(netip.AddrFrom4([4]byte{10, 51, byte(s.number), byte(200 + i)}),
+	d.started = lab.Now()
+	for i := range ex.vips {
+		p, err := observers[0].StartProbe(netip.AddrFrom4([4]byte{10, 51, byte(ex.subnet), byte(200 + i)}),
 			lab.DefaultPeriod, 0)
 		if err != nil {
-			return w, err
+			return d, err
 		}
-		w.probes = append(w.probes, p)
+		d.probes = append(d.probes, p)
 	}
-	if err := w.settle(ctx); err != nil {
-		return w, err
+	if err := d.settle(ctx); err != nil {
+		return d, err
 	}
-	w.client = startClient(observers[1], s.url, s.dns)
-	return w, nil
+	d.client = startClient(observers[1], ex.url, ex.dns)
+	return d, nil
 }
 
-// stop ends the set and removes all that it made.
-func (w *show) stop(ctx context.Context) error {
-	if w.client != nil {
-		w.client.close()
+// stop stops the deployment and removes its containers, networks and volumes.
+func (d *deployment) stop(ctx context.Context) error {
+	if d.client != nil {
+		d.client.close()
 	}
-	for _, p := range w.probes {
+	for _, p := range d.probes {
 		p.Close()
 	}
-	return w.compose(ctx, "down", "--volumes", "--timeout", "5")
+	return d.compose(ctx, "down", "--volumes", "--timeout", "5")
 }
 
-func (w *show) compose(ctx context.Context, args ...string) error {
-	sources, err := os.Getwd() // for a folder that was copied
+func (d *deployment) compose(ctx context.Context, args ...string) error {
+	sources, err := os.Getwd() // the copied example cannot find the repository by a relative path
 	if err != nil {
 		return err
 	}
-	_, err = w.engine.run(ctx, w.folder, nil,
-		slices.Concat([]string{"env", "QUORATE=" + sources}, w.engine.compose, args)...)
+	_, err = d.engine.run(ctx, d.dir, nil,
+		slices.Concat([]string{"env", "QUORATE=" + sources}, d.engine.compose, args)...)
 	return err
 }
 
-// plug joins the network of the containers with that of the lab, and gives the observers an address
+// connectObservers bridges the containers' network to the lab's, and gives each observer an address
 // in it.
-func (w *show) plug(ctx context.Context, observers []*lab.Host) error {
-	id, err := w.engine.docker(ctx, nil, "network", "ls", "--quiet", "--no-trunc", "--filter",
-		"label=com.docker.compose.project="+w.name)
+func (d *deployment) connectObservers(ctx context.Context, observers []*lab.Host) error {
+	id, err := d.engine.docker(ctx, nil, "network", "ls", "--quiet", "--no-trunc", "--filter",
+		"label=com.docker.compose.project="+d.name)
 	if err != nil {
 		return err
 	}
 	if len(id) < 12 || strings.Contains(id, "\n") {
-		return fmt.Errorf("the example has to have one network, and has %q", id)
+		return fmt.Errorf("the example's network IDs are %q, want exactly one", id)
 	}
-	steps := [][]string{{"-n", w.engine.host.Namespace(), "link", "set", "eth0", "master", "br-" + id[:12]}}
+	steps := [][]string{{"-n", d.engine.host.Namespace(), "link", "set", "eth0", "master", "br-" + id[:12]}}
 	for i, h := range observers {
-		address := fmt.Sprintf("10.51.%d.%d/24", w.number, 101+i)
+		address := fmt.Sprintf("10.51.%d.%d/24", d.subnet, 101+i)
 		steps = append(steps, []string{"-n", h.Namespace(), "addr", "replace", address, "dev", "eth0"})
 	}
 	for _, args := range steps {
@@ -162,21 +163,21 @@ func (w *show) plug(ctx context.Context, observers []*lab.Host) error {
 	return nil
 }
 
-// A node is what shares one network namespace.
+// A node is a set of containers that share a network namespace.
 type node struct {
 	name       string
 	containers []string
-	quorate    string // the container that has it; empty: none
+	quorate    string // ID of the container that runs quorate, or ""
 }
 
-// nodes asks the engine for the nodes of the set.
-func (w *show) nodes(ctx context.Context) (map[string]*node, error) {
-	ids, err := w.engine.docker(ctx, nil, "ps", "--all", "--quiet", "--no-trunc", "--filter",
-		"label=com.docker.compose.project="+w.name)
+// nodes returns the deployment's nodes by name, and updates d.names and d.nonQuorate.
+func (d *deployment) nodes(ctx context.Context) (map[string]*node, error) {
+	ids, err := d.engine.docker(ctx, nil, "ps", "--all", "--quiet", "--no-trunc", "--filter",
+		"label=com.docker.compose.project="+d.name)
 	if err != nil {
 		return nil, err
 	}
-	out, err := w.engine.docker(ctx, nil, append([]string{"inspect"}, strings.Fields(ids)...)...)
+	out, err := d.engine.docker(ctx, nil, append([]string{"inspect"}, strings.Fields(ids)...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -192,19 +193,19 @@ func (w *show) nodes(ctx context.Context) (map[string]*node, error) {
 		}
 	}
 	if err := json.Unmarshal([]byte(out), &all); err != nil {
-		return nil, fmt.Errorf("read what docker inspect says: %w", err)
+		return nil, fmt.Errorf("parse the output of docker inspect: %w", err)
 	}
 	byID := map[string]*node{}
 	nodes := map[string]*node{}
 	for _, c := range all {
 		for _, n := range c.NetworkSettings.Networks {
 			if mac, err := net.ParseMAC(n.MacAddress); err == nil {
-				w.names[lab.MAC(mac)] = c.Config.Hostname
+				d.names[lab.MAC(mac)] = c.Config.Hostname
 			}
 		}
 		if !strings.HasPrefix(c.HostConfig.NetworkMode, "container:") {
 			byID[c.ID] = &node{name: c.Config.Hostname, containers: []string{c.ID}}
-			if w.single {
+			if d.wholeHosts {
 				byID[c.ID].quorate = c.ID
 			}
 			nodes[c.Config.Hostname] = byID[c.ID]
@@ -221,81 +222,81 @@ func (w *show) nodes(ctx context.Context) (map[string]*node, error) {
 		}
 	}
 	for _, n := range nodes {
-		w.others[n.name] = n.quorate == ""
+		d.nonQuorate[n.name] = n.quorate == ""
 	}
 	return nodes, nil
 }
 
-// owner returns who answers for an address now; empty: nobody.
-func (w *show) owner(vip int) string {
+// owner returns the name of the node that holds the VIP with the given index, or "" if it is down.
+func (d *deployment) owner(vip int) string {
 	now := lab.Now()
-	answers := w.probes[vip].TraceBetween(now.Add(-fresh), now).Replies
-	if len(answers) == 0 {
+	replies := d.probes[vip].TraceBetween(now.Add(-maxReplyAge), now).Replies
+	if len(replies) == 0 {
 		return ""
 	}
-	return w.name4(answers[len(answers)-1].MAC)
+	return d.nodeName(replies[len(replies)-1].MAC)
 }
 
-func (w *show) name4(mac lab.MAC) string {
-	if name, ok := w.names[mac]; ok {
+func (d *deployment) nodeName(mac lab.MAC) string {
+	if name, ok := d.names[mac]; ok {
 		return name
 	}
 	return mac.String()
 }
 
-// settle returns when all nodes have been well for a while, and every address is on a node of its
-// own.
-func (w *show) settle(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, settleLimit)
+// settle waits until checkHealthy has succeeded continuously for stablePeriod.
+func (d *deployment) settle(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
-	nodes, err := w.nodes(ctx)
+	nodes, err := d.nodes(ctx)
 	if err != nil {
 		return err
 	}
 	var since lab.Instant
 	for {
-		err := w.well(ctx, nodes["n1"])
+		err := d.checkHealthy(ctx, nodes["n1"])
 		switch {
 		case err != nil:
 			since = 0
 		case since == 0:
 			since = lab.Now()
-		case lab.Now().Sub(since) >= settledFor:
+		case lab.Now().Sub(since) >= stablePeriod:
 			return nil
 		}
 		if lab.Sleep(ctx, 200*time.Millisecond) != nil {
-			return fmt.Errorf("the nodes are not well after %s: %w", settleLimit, err)
+			return fmt.Errorf("the cluster is not healthy after %s: %w", settleTimeout, err)
 		}
 	}
 }
 
-// well says what is wrong. One node is asked: it knows of all.
-func (w *show) well(ctx context.Context, n *node) error {
-	out, err := w.quorate(ctx, n, "status", "--json")
+// checkHealthy returns an error unless the cluster's status is OK and each VIP is on a different
+// quorate node. Querying n is enough, because its status covers all nodes.
+func (d *deployment) checkHealthy(ctx context.Context, n *node) error {
+	out, err := d.quorate(ctx, n, "status", "--json")
 	var st struct {
 		Verdict  string
 		Findings []struct{ What string }
 	}
 	if jerr := json.Unmarshal([]byte(out), &st); jerr != nil {
-		return fmt.Errorf("ask %s: %w", n.name, errors.Join(err, jerr))
+		return fmt.Errorf("get the status of %s: %w", n.name, errors.Join(err, jerr))
 	}
 	if st.Verdict != "ok" {
-		return fmt.Errorf("%s says %s: %v", n.name, st.Verdict, st.Findings)
+		return fmt.Errorf("the status of %s is %q, want \"ok\"; findings: %v", n.name, st.Verdict, st.Findings)
 	}
 	owners := map[string]bool{}
-	for vip := range w.probes {
-		owner := w.owner(vip)
-		if owners[owner] = true; w.others[owner] {
-			return fmt.Errorf("%s has not given the address back", owner)
+	for vip := range d.probes {
+		owner := d.owner(vip)
+		if owners[owner] = true; d.nonQuorate[owner] {
+			return fmt.Errorf("%s does not run quorate but still holds the VIP", owner)
 		}
 	}
-	if owners[""] || len(owners) < w.vips {
-		return fmt.Errorf("%d addresses are answered for by %v", w.vips, owners)
+	if owners[""] || len(owners) < d.vips {
+		return fmt.Errorf("the owners of the %d VIPs are %v, want a different node for each", d.vips, owners)
 	}
 	return nil
 }
 
-// quorate runs its command line on a node.
-func (w *show) quorate(ctx context.Context, n *node, args ...string) (string, error) {
-	return w.engine.docker(ctx, nil, append([]string{"exec", n.quorate, "quorate"}, args...)...)
+// quorate runs the quorate CLI on a node.
+func (d *deployment) quorate(ctx context.Context, n *node, args ...string) (string, error) {
+	return d.engine.docker(ctx, nil, append([]string{"exec", n.quorate, "quorate"}, args...)...)
 }
