@@ -23,7 +23,7 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// options are the command line.
+// options holds the command-line flags.
 type options struct {
 	binary string
 	out    string
@@ -48,10 +48,10 @@ func main() {
 	}
 }
 
-// demo runs the whole of it, and leaves nothing behind but its reports, and the logs
-// when something went wrong.
+// demo runs the demo and writes its reports. It keeps the daemons' logs only after an error or a
+// warning.
 func demo(ctx context.Context, opt options) (err error) {
-	if err := ready(opt.binary); err != nil {
+	if err := checkPrerequisites(opt.binary); err != nil {
 		return err
 	}
 	if _, err := lab.CleanUpStale(); err != nil {
@@ -74,18 +74,18 @@ func demo(ctx context.Context, opt options) (err error) {
 		}
 		err = os.RemoveAll(l.Dir())
 	}()
-	s, err := play(ctx, l, opt)
-	if err != nil && s == nil {
+	d, err := runFaults(ctx, l, opt)
+	if err != nil && d == nil {
 		return err
 	}
-	r := newReport(s)
+	r := newReport(d)
 	hasWarnings = len(r.Warnings) > 0
 	fmt.Print("\n", r.table())
 	return errors.Join(err, r.write(opt.out), r.failure())
 }
 
-// ready checks for what the demo cannot do without.
-func ready(binary string) error {
+// checkPrerequisites checks for root privileges and the quorate binary.
+func checkPrerequisites(binary string) error {
 	if os.Geteuid() != 0 {
 		return errors.New("the demo creates network namespaces and needs root: run it with sudo")
 	}
@@ -95,33 +95,33 @@ func ready(binary string) error {
 	return nil
 }
 
-// A show is what happened.
-type show struct {
+// A demoRun holds the state and the results of the demo.
+type demoRun struct {
 	opt     options
 	cluster *lab.Cluster
 	began   lab.Instant     // when the first keepalived was started
-	pair    lab.FaultResult // what two keepalived did
-	started lab.Instant     // when the first daemon of quorate was started
-	formed  lab.Instant     // when the group was first answered for
+	pair    lab.FaultResult // result of freezing the keepalived master
+	started lab.Instant     // when the first quorate daemon was started
+	formed  lab.Instant     // time of the first ARP reply from quorate
 	ended   lab.Instant
 	rows    []lab.FaultResult
-	whole   lab.Verdict // of quorate, from the start to the end
+	overall lab.Verdict // covers the whole quorate run
 	// The errors of faults from which the cluster has recovered nevertheless.
-	disturbed []error
-	aborted   bool // an error has ended the demo early
+	faultErrors []error
+	aborted     bool // an error has ended the demo early
 }
 
-// play forms the cluster and goes through the faults. It returns what it has also when
-// it fails on the way, and nil when there was nothing to see.
-func play(ctx context.Context, l *lab.Lab, opt options) (*show, error) {
+// runFaults forms the cluster and injects each fault. After an error it returns the partial
+// results, or nil if the cluster never formed.
+func runFaults(ctx context.Context, l *lab.Lab, opt options) (*demoRun, error) {
 	binary, err := filepath.Abs(opt.binary)
 	if err != nil {
 		return nil, fmt.Errorf("find %s: %w", opt.binary, err)
 	}
-	s := &show{opt: opt, began: lab.Now()}
+	d := &demoRun{opt: opt, began: lab.Now()}
 	fmt.Printf("A probe sends an ARP request for the VIP every %v, and a client sends requests to it.\n\n",
 		lab.DefaultPeriod)
-	s.cluster, err = lab.NewCluster(ctx, l, lab.ClusterOptions{
+	d.cluster, err = lab.NewCluster(ctx, l, lab.ClusterOptions{
 		Binary:         binary,
 		Lease:          opt.lease,
 		IPv6:           opt.ipv6,
@@ -132,66 +132,67 @@ func play(ctx context.Context, l *lab.Lab, opt options) (*show, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.say("keepalived on k1 and k2, with an advert every %v: freezing the VRRP process on k1", lab.PairAdvertInterval)
-	if s.pair, err = s.cluster.RunFrozenKeepalived(ctx, frozenFor); err != nil {
+	d.logf("keepalived on k1 and k2, with an advert every %v: freezing the VRRP process on k1", lab.PairAdvertInterval)
+	if d.pair, err = d.cluster.RunFrozenKeepalived(ctx, freezeDuration); err != nil {
 		return nil, err
 	}
-	s.say("  %s with two owners", ms(s.pair.Verdict.TwoOwners))
-	s.say("quorate on n1, n2 and n3, with a lease of %v, and a keepalived Backup of priority 100 on the same LAN",
+	d.logf("  %s with two owners", ms(d.pair.Verdict.TwoOwners))
+	d.logf("quorate on n1, n2 and n3, with a lease of %v, and a keepalived Backup of priority 100 on the same LAN",
 		opt.lease)
-	s.started = lab.Now()
-	if err := s.cluster.Form(ctx); err != nil {
+	d.started = lab.Now()
+	if err := d.cluster.Form(ctx); err != nil {
 		return nil, err
 	}
-	first := s.cluster.Probes4[0].TraceBetween(s.started, lab.Now()).Replies[0]
-	s.formed = first.At
-	s.say("cluster formed: %s holds %s; keepalived started and is Backup", first.Host, lab.VIP4.Addr())
+	first := d.cluster.Probes4[0].TraceBetween(d.started, lab.Now()).Replies[0]
+	d.formed = first.At
+	d.logf("cluster formed: %s holds %s; keepalived started and is Backup", first.Host, lab.VIP4.Addr())
 	for _, f := range append(lab.DemoFaults(), lab.MoveDuringTransfer()) {
-		if err = s.try(ctx, f); err != nil {
+		if err = d.runFault(ctx, f); err != nil {
 			break
 		}
 	}
-	s.aborted = err != nil
-	s.ended = lab.Now()
-	whole, jerr := s.cluster.Judge(s.started, s.ended)
-	s.whole = whole
-	return s, errors.Join(err, jerr)
+	d.aborted = err != nil
+	d.ended = lab.Now()
+	whole, jerr := d.cluster.Judge(d.started, d.ended)
+	d.overall = whole
+	return d, errors.Join(err, jerr)
 }
 
-// frozenFor is how long the keepalived is frozen: as long as quorate is after it.
-const frozenFor = 5 * time.Second
+// freezeDuration is how long keepalived is frozen. It equals the duration of quorate's freeze
+// fault.
+const freezeDuration = 5 * time.Second
 
 // settleTime is the pause before each fault, so that a row measures only its own fault. A node that
 // has just returned from the previous fault takes about 50 ms longer to take over.
 const settleTime = time.Second
 
-// attempts is how often a fault is tried when the machine disturbed the measurement.
-const attempts = 3
+// maxAttempts limits how often a fault is injected when machine load disturbs the measurement.
+const maxAttempts = 3
 
-// try does one fault and adds its row. It does it again when the probe itself paused
-// and the outage is over its bound; what such an attempt says of two owners and of
-// keepalived counts, since the whole run is judged as well.
-func (s *show) try(ctx context.Context, f lab.Fault) error {
+// runFault injects one fault and records its result. It retries if the probe itself stalled and the
+// outage exceeds its bound. Two owners or a keepalived takeover in a discarded attempt still count,
+// because the whole run is evaluated too.
+func (d *demoRun) runFault(ctx context.Context, f lab.Fault) error {
 	if err := lab.Sleep(ctx, settleTime); err != nil {
 		return err
 	}
-	s.say("%s", f.Title())
+	d.logf("%s", f.Title())
 	for n := 1; ; n++ {
-		row, err := s.cluster.RunFault(ctx, f)
-		if err == nil && n < attempts && row.IsUnreliable() && !row.IsWithinBound() {
-			s.say("    the machine was too busy to measure (the probe paused for %s); retrying",
+		row, err := d.cluster.RunFault(ctx, f)
+		if err == nil && n < maxAttempts && row.IsUnreliable() && !row.IsWithinBound() {
+			d.logf("    the machine was too busy to measure (the probe paused for %s); retrying",
 				ms(row.Verdict.ProbeGap))
 			continue
 		}
 		if err != nil {
 			if row.Injected != 0 {
 				row.Fault += " (disturbed)"
-				s.rows = append(s.rows, row)
+				d.rows = append(d.rows, row)
 			}
-			return s.awaitRecovery(ctx, err)
+			return d.awaitRecovery(ctx, err)
 		}
-		s.rows = append(s.rows, row)
-		s.say("    fault on %s, %s took over: %s outage, %s with two owners",
+		d.rows = append(d.rows, row)
+		d.logf("    fault on %s, %s took over: %s outage, %s with two owners",
 			row.Owner, row.FinalOwner, ms(row.Outage()), ms(row.Verdict.TwoOwners))
 		return nil
 	}
@@ -204,35 +205,35 @@ const recoveryTimeout = time.Minute
 // awaitRecovery handles the error of a fault. On a busy machine a command can time out, or a lease
 // can expire and reset a kept connection. Such an error ends the demo only if the cluster does not
 // serve the VIP again.
-func (s *show) awaitRecovery(ctx context.Context, faultErr error) error {
+func (d *demoRun) awaitRecovery(ctx context.Context, faultErr error) error {
 	if ctx.Err() != nil {
 		return faultErr
 	}
-	if err := s.cluster.WaitHealthy(ctx, recoveryTimeout); err != nil {
+	if err := d.cluster.WaitHealthy(ctx, recoveryTimeout); err != nil {
 		return errors.Join(faultErr, err)
 	}
-	s.say("    the fault did not go as planned, but the VIP is up: %v", faultErr)
-	s.disturbed = append(s.disturbed, faultErr)
+	d.logf("    the fault did not go as planned, but the VIP is up: %v", faultErr)
+	d.faultErrors = append(d.faultErrors, faultErr)
 	return nil
 }
 
-// say prints a line with the time since the beginning.
-func (s *show) say(format string, args ...any) {
-	fmt.Printf("%6.1f s  %s\n", lab.Now().Sub(s.began).Seconds(), fmt.Sprintf(format, args...))
+// logf prints a progress line, prefixed with the elapsed time.
+func (d *demoRun) logf(format string, args ...any) {
+	fmt.Printf("%6.1f s  %s\n", lab.Now().Sub(d.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// ms gives milliseconds as a reader wants them: whole ones.
+// ms formats d in whole milliseconds.
 func ms(d time.Duration) string {
 	return fmt.Sprintf("%d ms", d.Round(time.Millisecond).Milliseconds())
 }
 
-// keepalivedDid says what keepalived did.
-func keepalivedDid(v lab.Verdict) string {
+// keepalivedState describes whether the neighboring keepalived stayed in the Backup state.
+func keepalivedState(v lab.Verdict) string {
 	if v.KeepalivedActive {
 		return "LEFT BACKUP"
 	}
 	return "stayed Backup"
 }
 
-// owners gives the sequence of who answered.
+// owners formats the sequence of hosts that held the VIP.
 func owners(v lab.Verdict) string { return strings.Join(v.Owners, " → ") }

@@ -20,21 +20,21 @@ type pageRow struct {
 	Within, Split, Left                                                  bool
 }
 
-// A zoom is one fault close up.
+// A zoom is the detailed chart of one fault.
 type zoom struct {
 	Title, Text string
 	Picture     template.HTML
 }
 
-// How much of the time round a fault is shown close up, in milliseconds.
+// The time that a zoom shows before and after the fault, in milliseconds.
 const zoomBefore, zoomAfter = 300, 1100
 
-// page draws demo.html. Every piece of SVG in it is built from numbers and the names
-// of the lab's hosts and faults.
+// page renders demo.html. The SVG is inserted unescaped, which is safe because it contains only
+// numbers and the names of the lab's hosts and faults.
 func (r *report) page() ([]byte, error) {
 	var rows []pageRow
 	var zooms []zoom
-	for i, row := range append([]lab.FaultResult{r.show.pair}, r.show.rows...) {
+	for i, row := range append([]lab.FaultResult{r.run.pair}, r.run.rows...) {
 		v := row.Verdict
 		p := pageRow{
 			Fault:      row.Fault,
@@ -44,16 +44,16 @@ func (r *report) page() ([]byte, error) {
 			Bound:      ms(row.MaxOutage),
 			TwoOwners:  ms(v.TwoOwners),
 			Owners:     owners(v),
-			Keepalived: keepalivedDid(v),
+			Keepalived: keepalivedState(v),
 			Within:     row.IsWithinBound(),
 			Split:      v.TwoOwners > 0,
 			Left:       v.KeepalivedActive,
 		}
-		if r.show.opt.ipv6 {
+		if r.run.opt.ipv6 {
 			p.Outage6 = ms(v.Outage6)
 		}
 		at := r.Pair
-		if i == 0 { // nothing of quorate's
+		if i == 0 { // the first row is the keepalived pair
 			p.Bound = "–"
 			p.Keepalived = "–"
 		} else {
@@ -64,8 +64,8 @@ func (r *report) page() ([]byte, error) {
 	}
 	var b bytes.Buffer
 	err := pageTemplate.Execute(&b, map[string]any{
-		"OK": r.OK, "Problems": r.Problems, "Warnings": r.Warnings, "Late": r.Late, "WhyLate": whyLate,
-		"VIPs": r.VIPs, "Lease": ms(r.lease), "Formed": ms(r.show.formed.Sub(r.show.started)),
+		"OK": r.OK, "Problems": r.Problems, "Warnings": r.Warnings, "Late": r.Late, "WhyLate": lateExplanation,
+		"VIPs": r.VIPs, "Lease": ms(r.lease), "Formed": ms(r.run.formed.Sub(r.run.started)),
 		"Rows": rows, "Zooms": zooms, "Overview": template.HTML(r.overview()),
 	})
 	if err != nil {
@@ -78,7 +78,7 @@ func (r *report) overview() string {
 	p := newPicture(1120, r.hosts, 0, r.LengthMS)
 	rows := append([]reportRow{r.Pair}, r.Rows...)
 	for _, row := range rows {
-		p.veil(row.Owner, row.InjectedMS, row.RestoredMS)
+		p.shade(row.Owner, row.InjectedMS, row.RestoredMS)
 	}
 	p.axis(10_000, func(t float64) string { return fmt.Sprintf("%.0f s", t/1000) })
 	for i, lane := range r.Timeline {
@@ -87,34 +87,34 @@ func (r *report) overview() string {
 	for i, row := range rows {
 		p.mark(row.InjectedMS, row.Fault, i%2)
 	}
-	r.splits(p)
-	return p.done()
+	r.markSplitBrains(p)
+	return p.finish()
 }
 
 func (r *report) zoom(row lab.FaultResult, at reportRow) zoom {
 	from := at.InjectedMS - zoomBefore
 	p := newPicture(540, r.hosts, from, at.InjectedMS+zoomAfter)
-	p.veil(at.Owner, at.InjectedMS, at.RestoredMS)
+	p.shade(at.Owner, at.InjectedMS, at.RestoredMS)
 	p.axis(200, func(t float64) string { return fmt.Sprintf("%.0f", t-at.InjectedMS) })
 	for i, lane := range r.Timeline {
 		p.lane(i, lane)
 	}
 	p.mark(at.InjectedMS, "", 0)
-	r.splits(p)
+	r.markSplitBrains(p)
 	v := row.Verdict
-	gap := lab.Outage(r.show.cluster.Probes4[0].Trace().Replies, v.From, v.To)
-	if from := r.at(gap.From); from < p.to {
-		p.gap(from, r.at(gap.To), ms(gap.Length()))
+	gap := lab.Outage(r.run.cluster.Probes4[0].Trace().Replies, v.From, v.To)
+	if from := r.elapsedMS(gap.From); from < p.to {
+		p.gap(from, r.elapsedMS(gap.To), ms(gap.Length()))
 	}
 	text := fmt.Sprintf("Fault on %s; answered by %s. Longest outage: %s for the probe, %s for the client. The axis "+
 		"shows milliseconds since the fault.",
 		row.Owner, owners(v), ms(v.Outage), ms(v.ClientOutage))
-	return zoom{Title: row.Fault, Text: text, Picture: template.HTML(p.done())}
+	return zoom{Title: row.Fault, Text: text, Picture: template.HTML(p.finish())}
 }
 
-// splits marks every time with two owners.
-func (r *report) splits(p *picture) {
-	for _, s := range append(r.show.pair.Verdict.Overlaps, r.show.whole.Overlaps...) {
-		p.split(r.at(s.From), r.at(s.To))
+// markSplitBrains marks every period with two owners.
+func (r *report) markSplitBrains(p *picture) {
+	for _, s := range append(r.run.pair.Verdict.Overlaps, r.run.overall.Overlaps...) {
+		p.split(r.elapsedMS(s.From), r.elapsedMS(s.To))
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Measures of a picture, in its own units.
+// Dimensions of a picture, in SVG user units.
 const (
 	nameWidth  = 78 // left of the lanes
 	laneHeight = 44
@@ -15,7 +15,7 @@ const (
 	axisSpace  = 22
 )
 
-// A picture is an SVG of lanes, one for each host, over a stretch of time.
+// A picture is an SVG timeline with one lane per host.
 type picture struct {
 	b        strings.Builder
 	width    float64
@@ -36,19 +36,19 @@ func (p *picture) top(lane int) float64 { return topSpace + float64(lane)*laneHe
 
 func (p *picture) bottom() float64 { return p.top(len(p.hosts)) }
 
-// x gives the place of a time, kept inside the picture.
+// x returns the horizontal position of time t, clamped to the picture.
 func (p *picture) x(t float64) float64 {
 	t = min(max(t, p.from), p.to)
 	return nameWidth + (t-p.from)/(p.to-p.from)*(p.width-nameWidth-4)
 }
 
-// axis draws lines between the lanes and a time below each step.
+// axis draws the lane separators, and a labeled grid line every step milliseconds.
 func (p *picture) axis(step float64, label func(float64) string) {
 	for i := range len(p.hosts) + 1 {
 		fmt.Fprintf(&p.b, `<line class="axis" x1="%d" x2="%.1f" y1="%.1f" y2="%.1f"/>`,
 			nameWidth, p.width-4, p.top(i), p.top(i))
 	}
-	// Close-ups begin a little before a round time; labels count from that time.
+	// A zoom starts shortly before the fault. Align the grid so that one line falls on the fault.
 	origin := p.from
 	if p.from != 0 {
 		origin += zoomBefore - float64(int(zoomBefore/step))*step
@@ -59,7 +59,7 @@ func (p *picture) axis(step float64, label func(float64) string) {
 	}
 }
 
-// lane draws all that one host did.
+// lane draws the activity of one host.
 func (p *picture) lane(i int, l reportLane) {
 	class := fmt.Sprintf("h%d", i%4)
 	y := p.top(i)
@@ -83,8 +83,8 @@ func (p *picture) lane(i int, l reportLane) {
 	}
 }
 
-// veil shades a host's lane for as long as its fault lasts.
-func (p *picture) veil(host string, from, to float64) {
+// shade shades a host's lane for the duration of its fault.
+func (p *picture) shade(host string, from, to float64) {
 	lane := slices.Index(p.hosts, host)
 	if lane < 0 || to < p.from || from > p.to {
 		return
@@ -102,14 +102,14 @@ func (p *picture) split(from, to float64) {
 		p.x(from), p.bottom()-2.5, max(p.x(to)-p.x(from), 2), to-from)
 }
 
-// mark draws a line where a fault begins, its name above in one of two rows.
+// mark draws a line at the start of a fault, and its name in one of two rows above the lanes.
 func (p *picture) mark(t float64, name string, row int) {
 	fmt.Fprintf(&p.b, `<line class="mark" x1="%.1f" x2="%.1f" y1="%d" y2="%.1f"/>`,
 		p.x(t), p.x(t), topSpace-4, p.bottom())
 	if name != "" {
 		x := p.x(t)
 		anchor := "start"
-		if x > p.width-120 { // it would run out of the picture
+		if x > p.width-120 { // the label would overflow the picture
 			x = p.width - 2
 			anchor = "end"
 		}
@@ -118,13 +118,13 @@ func (p *picture) mark(t float64, name string, row int) {
 	}
 }
 
-// gap measures a time without an answer above the lanes.
+// gap draws a labeled bracket above the lanes to mark an outage.
 func (p *picture) gap(from, to float64, text string) {
 	a, b := p.x(from), p.x(to)
 	fmt.Fprintf(&p.b, `<path class="mark" fill="none" d="M%.1f 30V22H%.1fV30"/><text class="gap" x="%.1f" y="17">%s</text>`,
 		a, b, max((a+b)/2, nameWidth+20), html.EscapeString(text))
 }
 
-func (p *picture) done() string {
+func (p *picture) finish() string {
 	return p.b.String() + "</svg>"
 }

@@ -14,25 +14,25 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// A report is the show as demo.json has it. Times are milliseconds, instants count
-// from the beginning.
+// A report is the content of demo.json. Durations are in milliseconds, and instants are in
+// milliseconds since the start of the demo.
 type report struct {
 	OK       bool        `json:"ok"`
 	Problems []string    `json:"problems"` // reasons why the demo has failed
 	Warnings []string    `json:"warnings"` // other surprises, which a busy machine can cause
-	Late     []string    `json:"late"`     // outages over their bounds
+	Late     []string    `json:"late"`     // outages that exceed their bounds
 	LeaseMS  float64     `json:"lease_ms"`
 	VIPs     []string    `json:"vips"`
-	FormedMS float64     `json:"formed_ms"` // from the first start to the first answer
+	FormedMS float64     `json:"formed_ms"` // from the start of the first daemon to the first ARP reply
 	LengthMS float64     `json:"length_ms"`
 	Rows     []reportRow `json:"rows"`
-	// Pair is the same probe's look at two keepalived, before quorate was started.
+	// Pair is the result for the keepalived pair, measured by the same probe before quorate starts.
 	Pair reportRow `json:"keepalived_pair"`
-	// Whole run, also between the rows.
+	// The following fields cover the whole run, including the time between faults.
 	TwoOwnersMS float64      `json:"two_owners_ms"`
 	Keepalived  string       `json:"keepalived"`
 	Timeline    []reportLane `json:"timeline"`
-	show        *show        // for the picture
+	run         *demoRun     // source of the charts
 	hosts       []string     // lanes from top to bottom
 	lease       time.Duration
 }
@@ -50,11 +50,11 @@ type reportRow struct {
 	ClientOutageMS float64  `json:"client_outage_ms"`
 	TwoOwnersMS    float64  `json:"two_owners_ms"`
 	Keepalived     string   `json:"keepalived"`
-	Late           bool     `json:"late"` // the outage is over its bound
+	Late           bool     `json:"late"` // the outage exceeds its bound
 	OK             bool     `json:"ok"`
 }
 
-// A reportLane says when one host answered, and when it held the address.
+// A reportLane is the timeline of one host: when it replied, and when it had the VIP installed.
 type reportLane struct {
 	Host     string       `json:"host"`
 	Answered [][2]float64 `json:"answered_ms"`      // ARP
@@ -64,23 +64,23 @@ type reportLane struct {
 	Adverts  []float64    `json:"adverts_ms"` // VRRP adverts sent
 }
 
-func newReport(s *show) *report {
+func newReport(d *demoRun) *report {
 	r := &report{
-		show:     s,
-		lease:    s.opt.lease,
-		LeaseMS:  election.Millis(s.opt.lease),
+		run:      d,
+		lease:    d.opt.lease,
+		LeaseMS:  election.Millis(d.opt.lease),
 		Problems: []string{},
 		Warnings: []string{},
 		Late:     []string{},
 	}
 	r.VIPs = []string{lab.VIP4.String()}
-	if s.opt.ipv6 {
+	if d.opt.ipv6 {
 		r.VIPs = append(r.VIPs, lab.VIP6.String())
 	}
-	r.FormedMS, r.LengthMS = election.Millis(s.formed.Sub(s.started)), r.at(s.ended)
+	r.FormedMS, r.LengthMS = election.Millis(d.formed.Sub(d.started)), r.elapsedMS(d.ended)
 	r.evaluate()
 	r.hosts = slices.Clone(lab.PairHosts)
-	for _, n := range s.cluster.Nodes {
+	for _, n := range d.cluster.Nodes {
 		r.hosts = append(r.hosts, n.Name)
 	}
 	r.hosts = append(r.hosts, "keepalived")
@@ -92,26 +92,26 @@ func newReport(s *show) *report {
 
 // evaluate adds the rows, and decides whether the demo has passed.
 func (r *report) evaluate() {
-	s := r.show
-	r.Pair = r.row(s.pair)
-	if s.pair.Verdict.TwoOwners == 0 {
+	d := r.run
+	r.Pair = r.row(d.pair)
+	if d.pair.Verdict.TwoOwners == 0 {
 		r.warn("the probe did not detect two owners while keepalived was frozen, so its results for quorate are inconclusive")
 	}
-	for _, row := range s.rows {
+	for _, row := range d.rows {
 		r.addRow(row)
 	}
-	for _, err := range s.disturbed {
+	for _, err := range d.faultErrors {
 		r.warn("%v", err)
 	}
-	r.TwoOwnersMS = election.Millis(s.whole.TwoOwners)
-	r.Keepalived = keepalivedDid(s.whole)
-	if s.whole.TwoOwners > 0 {
-		r.problem("in the whole run: %s with two owners", ms(s.whole.TwoOwners))
+	r.TwoOwnersMS = election.Millis(d.overall.TwoOwners)
+	r.Keepalived = keepalivedState(d.overall)
+	if d.overall.TwoOwners > 0 {
+		r.problem("in the whole run: %s with two owners", ms(d.overall.TwoOwners))
 	}
-	if s.whole.KeepalivedActive {
+	if d.overall.KeepalivedActive {
 		r.warn("in the whole run: keepalived left Backup")
 	}
-	if s.aborted {
+	if d.aborted {
 		r.problem("the demo ended before all faults were injected and undone")
 	}
 	r.OK = len(r.Problems) == 0
@@ -136,11 +136,11 @@ func (r *report) addRow(row lab.FaultResult) {
 			row.Fault, ms(max(v.Outage, v.Outage6)), ms(row.MaxOutage), ms(v.ProbeGap)))
 	}
 	out := r.row(row)
-	out.Keepalived, out.Late, out.OK = keepalivedDid(v), !row.IsWithinBound(), len(r.Problems) == before
+	out.Keepalived, out.Late, out.OK = keepalivedState(v), !row.IsWithinBound(), len(r.Problems) == before
 	r.Rows = append(r.Rows, out)
 }
 
-// row has what was measured.
+// row converts the measurements of a fault to a reportRow.
 func (r *report) row(row lab.FaultResult) reportRow {
 	v := row.Verdict
 	out := reportRow{
@@ -148,7 +148,7 @@ func (r *report) row(row lab.FaultResult) reportRow {
 		Owner:          row.Owner,
 		After:          row.FinalOwner,
 		AnsweredBy:     v.Owners,
-		InjectedMS:     r.at(row.Injected),
+		InjectedMS:     r.elapsedMS(row.Injected),
 		BoundMS:        election.Millis(row.MaxOutage),
 		OutageMS:       election.Millis(v.Outage),
 		OutageIPv6MS:   election.Millis(v.Outage6),
@@ -156,26 +156,26 @@ func (r *report) row(row lab.FaultResult) reportRow {
 		TwoOwnersMS:    election.Millis(v.TwoOwners),
 	}
 	if row.Restored != 0 {
-		out.RestoredMS = r.at(row.Restored)
+		out.RestoredMS = r.elapsedMS(row.Restored)
 	}
 	return out
 }
 
-// lane collects what there is about one host.
+// lane returns the timeline of one host.
 func (r *report) lane(host string) reportLane {
-	c := r.show.cluster
+	c := r.run.cluster
 	lane := reportLane{
 		Host:     host,
-		Answered: r.runsOf(host, c.Probes4[0].Trace()),
-		Client:   r.runsOf(host, c.Client.Trace()),
+		Answered: r.replySpans(host, c.Probes4[0].Trace()),
+		Client:   r.replySpans(host, c.Client.Trace()),
 	}
 	if len(c.Probes6) > 0 {
-		lane.IPv6 = r.runsOf(host, c.Probes6[0].Trace())
+		lane.IPv6 = r.replySpans(host, c.Probes6[0].Trace())
 	}
 	w := c.Watches[host]
-	for _, a := range w.Adverts(r.show.began, r.show.ended) {
+	for _, a := range w.Adverts(r.run.began, r.run.ended) {
 		if a.Source.Is4() {
-			lane.Adverts = append(lane.Adverts, r.at(a.At))
+			lane.Adverts = append(lane.Adverts, r.elapsedMS(a.At))
 		}
 	}
 	since := lab.Instant(0)
@@ -186,30 +186,30 @@ func (r *report) lane(host string) reportLane {
 		if h.Held {
 			since = h.At
 		} else {
-			lane.Held = append(lane.Held, [2]float64{r.at(since), r.at(h.At)})
+			lane.Held = append(lane.Held, [2]float64{r.elapsedMS(since), r.elapsedMS(h.At)})
 			since = 0
 		}
 	}
 	if since != 0 {
-		lane.Held = append(lane.Held, [2]float64{r.at(since), r.at(r.show.ended)})
+		lane.Held = append(lane.Held, [2]float64{r.elapsedMS(since), r.elapsedMS(r.run.ended)})
 	}
 	return lane
 }
 
-// runsOf gives a host's answers as unbroken stretches.
-func (r *report) runsOf(host string, t lab.Trace) (out [][2]float64) {
-	for _, run := range lab.Runs(t.Between(r.show.began, r.show.ended).Replies, t.Period) {
+// replySpans returns the periods in which the host replied without interruption.
+func (r *report) replySpans(host string, t lab.Trace) (out [][2]float64) {
+	for _, run := range lab.Runs(t.Between(r.run.began, r.run.ended).Replies, t.Period) {
 		if run.Host == host {
-			out = append(out, [2]float64{r.at(run.From), r.at(run.To)})
+			out = append(out, [2]float64{r.elapsedMS(run.From), r.elapsedMS(run.To)})
 		}
 	}
 	return out
 }
 
-// at gives an instant in milliseconds since the beginning.
-func (r *report) at(i lab.Instant) float64 { return election.Millis(i.Sub(r.show.began)) }
+// elapsedMS converts an instant to milliseconds since the start of the demo.
+func (r *report) elapsedMS(i lab.Instant) float64 { return election.Millis(i.Sub(r.run.began)) }
 
-// failure says why the demo failed, if it did.
+// failure returns the reasons why the demo failed, or nil if it passed.
 func (r *report) failure() error {
 	if r.OK {
 		return nil
@@ -217,36 +217,36 @@ func (r *report) failure() error {
 	return errors.New(strings.Join(r.Problems, "\n      "))
 }
 
-// table gives the rows for a terminal.
+// table formats the results for the terminal.
 func (r *report) table() string {
 	rows := [][]string{
 		{"fault on the owner", "outage", "IPv6", "client", "bound", "two owners", "answered by", "keepalived"},
 	}
-	for i, row := range append([]lab.FaultResult{r.show.pair}, r.show.rows...) {
+	for i, row := range append([]lab.FaultResult{r.run.pair}, r.run.rows...) {
 		v := row.Verdict
 		ipv6 := "-"
 		bound := ms(row.MaxOutage)
-		did := keepalivedDid(v)
-		if r.show.opt.ipv6 {
+		state := keepalivedState(v)
+		if r.run.opt.ipv6 {
 			ipv6 = ms(v.Outage6)
 		}
-		if i == 0 { // nothing of quorate's
+		if i == 0 { // the first row is the keepalived pair
 			bound = "-"
-			did = "-"
+			state = "-"
 		} else if !row.IsWithinBound() {
 			bound = "* " + bound
 		}
 		rows = append(rows, []string{row.Fault, ms(v.Outage), ipv6, ms(v.ClientOutage), bound, ms(v.TwoOwners),
-			owners(v), did})
+			owners(v), state})
 	}
 	var b strings.Builder
 	b.WriteString(align(rows, 1, 5))
 	fmt.Fprintf(&b, "\nThe first row is keepalived; the others are quorate. The cluster formed in %s. Over the "+
 		"whole %.0f s: %s with two owners, keepalived %s.\n",
-		ms(r.show.formed.Sub(r.show.started)), r.show.ended.Sub(r.show.started).Seconds(), ms(r.show.whole.TwoOwners),
+		ms(r.run.formed.Sub(r.run.started)), r.run.ended.Sub(r.run.started).Seconds(), ms(r.run.overall.TwoOwners),
 		r.Keepalived)
 	if len(r.Late) > 0 {
-		fmt.Fprintf(&b, "\n* longer than the bound:\n  %s\n%s\n", strings.Join(r.Late, "\n  "), whyLate)
+		fmt.Fprintf(&b, "\n* longer than the bound:\n  %s\n%s\n", strings.Join(r.Late, "\n  "), lateExplanation)
 	}
 	if len(r.Warnings) > 0 {
 		fmt.Fprintf(&b, "\nWarnings, which a busy machine can cause:\n  %s\n", strings.Join(r.Warnings, "\n  "))
@@ -254,11 +254,11 @@ func (r *report) table() string {
 	return b.String()
 }
 
-// whyLate is what an outage over its bound means.
-const whyLate = `Safety was not affected. The bounds apply to an idle machine, and other load delays every process.
+// lateExplanation is shown when an outage exceeds its bound.
+const lateExplanation = `Safety was not affected. The bounds apply to an idle machine, and other load delays every process.
 Run the demo again on an idle machine. If the bound is still exceeded, please report a bug.`
 
-// align pads columns; those from rightFrom to rightTo are set to the right.
+// align pads the columns to equal width. Columns rightFrom to rightTo are right-aligned.
 func align(rows [][]string, rightFrom, rightTo int) string {
 	width := make([]int, len(rows[0]))
 	for _, row := range rows {
@@ -292,7 +292,7 @@ func align(rows [][]string, rightFrom, rightTo int) string {
 	return b.String()
 }
 
-// write puts demo.json and demo.html into dir.
+// write writes demo.json and demo.html to dir.
 func (r *report) write(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("create the report directory: %w", err)

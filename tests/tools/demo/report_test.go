@@ -8,45 +8,45 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// TestEvaluate checks that the demo fails only for two owners or a cluster that does not recover, and
-// flags everything that a busy machine can cause.
+// TestEvaluate checks that the demo fails only for two owners or a cluster that does not recover,
+// and flags everything that a busy machine can cause.
 func TestEvaluate(t *testing.T) {
 	for _, tt := range []struct {
 		name         string
-		change       func(*show)
+		change       func(*demoRun)
 		wantOK       bool
 		wantLate     int
 		wantWarnings int
 	}{
-		{name: "idle machine", change: func(*show) {}, wantOK: true},
+		{name: "idle machine", change: func(*demoRun) {}, wantOK: true},
 		{
 			name:     "long outage",
-			change:   func(s *show) { s.rows[0].Verdict.Outage = time.Second },
+			change:   func(d *demoRun) { d.rows[0].Verdict.Outage = time.Second },
 			wantOK:   true,
 			wantLate: 1,
 		},
-		{name: "keepalived took over", change: func(s *show) {
-			s.rows[0].Verdict.KeepalivedActive = true
-			s.whole.KeepalivedActive = true
+		{name: "keepalived took over", change: func(d *demoRun) {
+			d.rows[0].Verdict.KeepalivedActive = true
+			d.overall.KeepalivedActive = true
 		}, wantOK: true, wantWarnings: 1},
-		{name: "command timed out", change: func(s *show) {
-			s.disturbed = []error{errors.New("no response within 5s")}
+		{name: "command timed out", change: func(d *demoRun) {
+			d.faultErrors = []error{errors.New("no response within 5s")}
 		}, wantOK: true, wantWarnings: 1},
-		{name: "probe missed the split brain of keepalived", change: func(s *show) {
-			s.pair.Verdict.TwoOwners = 0
+		{name: "probe missed the split brain of keepalived", change: func(d *demoRun) {
+			d.pair.Verdict.TwoOwners = 0
 		}, wantOK: true, wantWarnings: 1},
-		{name: "two owners during a fault", change: func(s *show) { s.rows[0].Verdict.TwoOwners = time.Millisecond }},
-		{name: "two owners between faults", change: func(s *show) { s.whole.TwoOwners = time.Millisecond }},
-		{name: "no recovery", change: func(s *show) { s.aborted = true }},
+		{name: "two owners during a fault", change: func(d *demoRun) { d.rows[0].Verdict.TwoOwners = time.Millisecond }},
+		{name: "two owners between faults", change: func(d *demoRun) { d.overall.TwoOwners = time.Millisecond }},
+		{name: "no recovery", change: func(d *demoRun) { d.aborted = true }},
 	} {
-		s := &show{
+		d := &demoRun{
 			pair: lab.FaultResult{Verdict: lab.Verdict{TwoOwners: 5 * time.Second}},
 			rows: []lab.FaultResult{
 				{MaxOutage: 400 * time.Millisecond, Verdict: lab.Verdict{Outage: 40 * time.Millisecond}},
 			},
 		}
-		tt.change(s)
-		r := &report{show: s}
+		tt.change(d)
+		r := &report{run: d}
 		r.evaluate()
 		if err := r.failure(); (err == nil) != tt.wantOK {
 			t.Errorf("%s: failure() = %v, want the demo to pass: %t", tt.name, err, tt.wantOK)
