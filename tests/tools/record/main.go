@@ -22,7 +22,7 @@ import (
 )
 
 func main() {
-	binary := flag.String("binary", "bin/quorate", "the quorate to be shown")
+	binary := flag.String("binary", "bin/quorate", "path of the quorate binary")
 	out := flag.String("out", "docs/recordings", "directory for the recordings")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -36,22 +36,22 @@ func main() {
 
 func record(ctx context.Context, binary, out string) (err error) {
 	if os.Geteuid() != 0 {
-		return errors.New("this makes network namespaces and needs root: run it with sudo")
+		return errors.New("recording creates network namespaces and needs root: run it with sudo")
 	}
 	if _, err := exec.LookPath("tmux"); err != nil {
-		return fmt.Errorf("this needs tmux (apt-get install tmux): %w", err)
+		return fmt.Errorf("recording needs tmux (apt-get install tmux): %w", err)
 	}
 	binary, err = filepath.Abs(binary)
 	if err != nil {
 		return fmt.Errorf("find %s: %w", binary, err)
 	}
 	if err := os.MkdirAll(out, 0o755); err != nil {
-		return fmt.Errorf("make the directory of the recordings: %w", err)
+		return fmt.Errorf("create the output directory: %w", err)
 	}
-	// Paths are in what is recorded: they are to be the same each time.
+	// The recordings contain paths, so use the same directory in every run.
 	dir := filepath.Join(os.TempDir(), "quorate")
 	if err := os.Mkdir(dir, 0o755); err != nil {
-		return fmt.Errorf("make the cluster's directory (remove it, if an earlier run was killed): %w", err)
+		return fmt.Errorf("create the cluster's directory (remove it if an earlier run was killed): %w", err)
 	}
 	l, err := lab.New(lab.Options{Dir: dir})
 	if err != nil {
@@ -66,103 +66,104 @@ func record(ctx context.Context, binary, out string) (err error) {
 	if err != nil {
 		return err
 	}
-	s := &studio{cluster: c, binary: binary, out: out}
-	return s.play(ctx)
+	r := &recorder{cluster: c, binary: binary, out: out}
+	return r.recordAll(ctx)
 }
 
-// play goes through the scenes.
-func (s *studio) play(ctx context.Context) error {
-	owner, err := s.cluster.Owner(ctx)
+// recordAll records every scene, and then takes the screenshots.
+func (r *recorder) recordAll(ctx context.Context) error {
+	owner, err := r.cluster.Owner(ctx)
 	if err != nil {
 		return err
 	}
-	other := s.cluster.OtherNode(owner)
+	other := r.cluster.OtherNode(owner)
 	scenes := []scene{
-		{name: "status", on: other, typed: []string{"quorate status"}, width: 120, height: 16},
-		{name: "status-80", on: other, typed: []string{"quorate status"}, width: 80, height: 30},
-		{name: "explain", on: other, typed: []string{"quorate explain " + lab.Group}, width: 100, height: 16},
-		{name: "explain-timing", on: other, typed: []string{"quorate explain timing"}, width: 110, height: 60},
+		{name: "status", node: other, commands: []string{"quorate status"}, width: 120, height: 16},
+		{name: "status-80", node: other, commands: []string{"quorate status"}, width: 80, height: 30},
+		{name: "explain", node: other, commands: []string{"quorate explain " + lab.Group}, width: 100, height: 16},
+		{name: "explain-timing", node: other, commands: []string{"quorate explain timing"}, width: 110, height: 60},
 		{
 			name: "move",
-			on:   other,
-			typed: []string{"quorate move " + lab.Group + " " + other.Name,
+			node: other,
+			commands: []string{"quorate move " + lab.Group + " " + other.Name,
 				"quorate move " + lab.Group + " " + owner.Name},
 			width:  100,
 			height: 8,
 		},
-		{name: "watch", on: owner, typed: []string{"quorate watch"}, width: 100, height: 30, live: true},
-		{name: "watch-40", on: owner, typed: []string{"quorate watch"}, width: 40, height: 30, live: true},
+		{name: "watch", node: owner, commands: []string{"quorate watch"}, width: 100, height: 30, live: true},
+		{name: "watch-40", node: owner, commands: []string{"quorate watch"}, width: 40, height: 30, live: true},
 		{
-			name:   "status-lost",
-			on:     other,
-			typed:  []string{"quorate status"},
-			width:  120,
-			height: 24,
-			before: owner.Process().Kill,
-			after:  s.settled,
+			name:     "status-lost",
+			node:     other,
+			commands: []string{"quorate status"},
+			width:    120,
+			height:   24,
+			before:   owner.Process().Kill,
+			wait:     r.waitForFailover,
 		},
-		{name: "status-down", on: owner, typed: []string{"quorate status", "echo $?"}, width: 100, height: 12},
-		{name: "events", on: other, typed: []string{"quorate events -n 8"}, width: 140, height: 14},
+		{name: "status-down", node: owner, commands: []string{"quorate status", "echo $?"}, width: 100, height: 12},
+		{name: "events", node: other, commands: []string{"quorate events -n 8"}, width: 140, height: 14},
 	}
 	for _, sc := range scenes {
 		fmt.Println(sc.name)
-		if err := s.shoot(ctx, sc); err != nil {
+		if err := r.recordScene(ctx, sc); err != nil {
 			return fmt.Errorf("%s: %w", sc.name, err)
 		}
 	}
-	return s.photograph(ctx, other)
+	return r.screenshot(ctx, other)
 }
 
-// A scene is some commands on a node, and the terminal that they are typed into.
+// A scene is one recording: the commands to type on a node, and the size of the terminal.
 type scene struct {
 	name          string
-	on            *lab.Node
-	typed         []string
+	node          *lab.Node
+	commands      []string
 	width, height int
-	live          bool         // the last goes on until q is typed
-	before        func() error // what happens first; nil: nothing
-	after         func(context.Context) error
+	live          bool                        // the last command runs until q is typed
+	before        func() error                // changes the cluster before the recording; optional
+	wait          func(context.Context) error // waits for that change to take effect; optional
 }
 
-// A studio has the cluster and writes the recordings.
-type studio struct {
+// A recorder records commands on a cluster.
+type recorder struct {
 	cluster     *lab.Cluster
 	binary, out string
 }
 
-// settled returns when another node has what the lost one held, and has reported it.
-func (s *studio) settled(ctx context.Context) error { return lab.Sleep(ctx, 3*time.Second) }
+// waitForFailover waits long enough for another node to take over the lost node's groups and report
+// it.
+func (r *recorder) waitForFailover(ctx context.Context) error { return lab.Sleep(ctx, 3*time.Second) }
 
 const (
-	prompt    = "$ "
-	sceneTime = 20 * time.Second
-	watchTime = 3 * time.Second // so long a live view is left alone
+	prompt         = "$ "
+	commandTimeout = 20 * time.Second
+	watchDuration  = 3 * time.Second // how long a live view runs before it is captured
 )
 
-func (s *studio) shoot(ctx context.Context, sc scene) (err error) {
+func (r *recorder) recordScene(ctx context.Context, sc scene) (err error) {
 	if sc.before != nil {
 		err = sc.before()
 	}
-	if err == nil && sc.after != nil {
-		err = sc.after(ctx)
+	if err == nil && sc.wait != nil {
+		err = sc.wait(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	t, err := s.open(ctx, sc)
+	t, err := r.openTerminal(ctx, sc)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, t.close()) }()
-	for i, line := range sc.typed {
+	for i, line := range sc.commands {
 		if err := t.tmux("send-keys", "-t", "0", line, "Enter"); err != nil {
 			return err
 		}
-		if sc.live && i == len(sc.typed)-1 {
-			if err := lab.Sleep(ctx, watchTime); err != nil {
+		if sc.live && i == len(sc.commands)-1 {
+			if err := lab.Sleep(ctx, watchDuration); err != nil {
 				return err
 			}
-		} else if err := t.prompted(i + 2); err != nil {
+		} else if err := t.waitForPrompts(i + 2); err != nil {
 			return err
 		}
 	}
@@ -174,36 +175,37 @@ func (s *studio) shoot(ctx context.Context, sc scene) (err error) {
 		err = t.tmux("send-keys", "-t", "0", "q")
 	}
 	text = strings.TrimSuffix(strings.TrimRight(text, " \n"), "\n"+strings.TrimSpace(prompt)) + "\n"
-	return errors.Join(err, os.WriteFile(filepath.Join(s.out, sc.name+".txt"), []byte(text), 0o644))
+	return errors.Join(err, os.WriteFile(filepath.Join(r.out, sc.name+".txt"), []byte(text), 0o644))
 }
 
-// A terminal is a tmux of its own, on a node's host.
+// A terminal is a private tmux server on a node's host.
 type terminal struct {
 	name string // of tmux's socket
 	host *lab.Host
 }
 
-// open starts a shell in which quorate asks the node's daemon.
-func (s *studio) open(ctx context.Context, sc scene) (*terminal, error) {
-	bin := filepath.Join(s.cluster.Lab.Dir(), "bin-"+sc.on.Name)
+// openTerminal starts a shell in which the quorate command connects to the daemon of the scene's
+// node.
+func (r *recorder) openTerminal(ctx context.Context, sc scene) (*terminal, error) {
+	bin := filepath.Join(r.cluster.Lab.Dir(), "bin-"+sc.node.Name)
 	if err := os.MkdirAll(bin, 0o755); err != nil {
-		return nil, fmt.Errorf("make the shell's commands: %w", err)
+		return nil, fmt.Errorf("create the directory for the quorate wrapper script: %w", err)
 	}
-	script := fmt.Sprintf("#!/bin/sh\nexec %s \"$@\" --config %s\n", s.binary, sc.on.Config)
+	script := fmt.Sprintf("#!/bin/sh\nexec %s \"$@\" --config %s\n", r.binary, sc.node.Config)
 	if err := os.WriteFile(filepath.Join(bin, "quorate"), []byte(script), 0o755); err != nil {
-		return nil, fmt.Errorf("write the shell's commands: %w", err)
+		return nil, fmt.Errorf("write the quorate wrapper script: %w", err)
 	}
-	t := &terminal{name: fmt.Sprintf("quorate-record-%d-%s", os.Getpid(), sc.name), host: sc.on.Host}
+	t := &terminal{name: fmt.Sprintf("quorate-record-%d-%s", os.Getpid(), sc.name), host: sc.node.Host}
 	err := t.tmux("-f", "/dev/null", "new-session", "-d", "-x", fmt.Sprint(sc.width), "-y", fmt.Sprint(sc.height),
-		fmt.Sprintf("env PATH=%s:$PATH PS1='%s' LC_ALL=C.UTF-8 sh", bin, sc.on.Name+prompt))
+		fmt.Sprintf("env PATH=%s:$PATH PS1='%s' LC_ALL=C.UTF-8 sh", bin, sc.node.Name+prompt))
 	if err == nil {
-		err = t.tmux("set-option", "status", "off") // it would take the last line
+		err = t.tmux("set-option", "status", "off") // the status bar would occupy the last line
 	}
 	if err == nil {
 		err = t.tmux("resize-window", "-t", "0", "-x", fmt.Sprint(sc.width), "-y", fmt.Sprint(sc.height))
 	}
 	if err == nil {
-		err = t.prompted(1)
+		err = t.waitForPrompts(1)
 	}
 	if err != nil {
 		return nil, errors.Join(err, t.close())
@@ -211,7 +213,7 @@ func (s *studio) open(ctx context.Context, sc scene) (*terminal, error) {
 	return t, ctx.Err()
 }
 
-// tmux runs a command of tmux on the host.
+// tmux runs a tmux command on the host.
 func (t *terminal) tmux(args ...string) error {
 	_, err := t.output(args...)
 	return err
@@ -234,11 +236,10 @@ func (t *terminal) output(args ...string) (string, error) {
 
 func (t *terminal) screen() (string, error) { return t.output("capture-pane", "-p", "-t", "0") }
 
-// prompted returns when there are so many prompts on the screen, and in what has gone
-// off it.
-func (t *terminal) prompted(n int) error {
+// waitForPrompts waits until the screen and its scrollback contain n prompts.
+func (t *terminal) waitForPrompts(n int) error {
 	var text string
-	for end := time.Now().Add(sceneTime); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(commandTimeout); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		var err error
 		if text, err = t.output("capture-pane", "-p", "-S", "-", "-t", "0"); err != nil {
 			return err
@@ -254,8 +255,8 @@ func (t *terminal) prompted(n int) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("the command did not end within %s; the screen:\n%s", sceneTime, text)
+	return fmt.Errorf("the command did not finish within %s; screen:\n%s", commandTimeout, text)
 }
 
-// close ends the shell and tmux.
+// close stops the shell and the tmux server.
 func (t *terminal) close() error { return t.tmux("kill-server") }
