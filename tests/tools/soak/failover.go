@@ -6,27 +6,27 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// A change is one time that the answers began to come from another host.
-type change struct {
+// An ownerChange records that ARP replies started to come from a different host.
+type ownerChange struct {
 	At       lab.Instant `json:"at"`
 	From, To string
 }
 
-// changesIn returns the changes of owner in answers, which are in order of arrival.
-func changesIn(answers []lab.Reply) (out []change) {
+// ownerChanges returns the owner changes in replies, which must be in order of arrival.
+func ownerChanges(replies []lab.Reply) (out []ownerChange) {
 	last := ""
-	for _, a := range answers {
-		if last != "" && a.Host != last {
-			out = append(out, change{At: a.At, From: last, To: a.Host})
+	for _, r := range replies {
+		if last != "" && r.Host != last {
+			out = append(out, ownerChange{At: r.At, From: last, To: r.Host})
 		}
-		last = a.Host
+		last = r.Host
 	}
 	return out
 }
 
-// withoutCause returns the changes that no fault explains: none was there then, nor had
-// one ended within the time given.
-func withoutCause(changes []change, faults []lab.Span, within time.Duration) (out []change) {
+// unexplainedChanges returns the changes that happened neither during a fault nor within the given
+// time after one.
+func unexplainedChanges(changes []ownerChange, faults []lab.Span, within time.Duration) (out []ownerChange) {
 	for _, c := range changes {
 		explained := false
 		for _, f := range faults {

@@ -23,35 +23,36 @@ type entry struct {
 	Detail any     `json:"detail,omitempty"`
 }
 
-// A journal is written line by line, so that it is complete however the soak ends.
+// A journal is a JSON Lines log. It is unbuffered, so that it is complete even if the soak is
+// killed.
 type journal struct {
 	dir   string
 	start lab.Instant
 
 	mu   sync.Mutex
 	file *os.File
-	err  error // the first that writing met
+	err  error // first write error
 }
 
-// newJournal makes the soak's directory below out.
+// newJournal creates the run's output directory in out, and the journal in it.
 func newJournal(out string) (*journal, error) {
 	dir := filepath.Join(out, "soak-"+time.Now().Format("20060102-150405"))
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, fmt.Errorf("make the soak's directory: %w", err)
+		return nil, fmt.Errorf("create the output directory: %w", err)
 	}
 	f, err := os.Create(filepath.Join(dir, "journal.jsonl"))
 	if err != nil {
-		return nil, fmt.Errorf("make the journal: %w", err)
+		return nil, fmt.Errorf("create the journal: %w", err)
 	}
 	return &journal{dir: dir, start: lab.Now(), file: f}, nil
 }
 
-// seconds since the start.
+// seconds converts an instant to seconds since the start of the run.
 func (j *journal) seconds(at lab.Instant) float64 {
 	return at.Sub(j.start).Round(100 * time.Microsecond).Seconds()
 }
 
-// add may be called concurrently.
+// add appends an entry. It is safe for concurrent use.
 func (j *journal) add(e entry) {
 	e.Second = j.seconds(lab.Now())
 	line, err := json.Marshal(e)
@@ -65,7 +66,7 @@ func (j *journal) add(e entry) {
 	}
 }
 
-// close ends the journal and says what went wrong with it, if anything.
+// close closes the journal, and returns the first write error if there was one.
 func (j *journal) close() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -79,7 +80,7 @@ func (j *journal) close() error {
 	return nil
 }
 
-// write puts a value as JSON into the soak's directory.
+// write writes v as JSON to the named file in the output directory.
 func (j *journal) write(name string, v any) error {
 	data, err := json.MarshalIndent(v, "", " ")
 	if err == nil {

@@ -20,7 +20,7 @@ import (
 	"time"
 )
 
-// options are the command line.
+// options holds the command-line flags.
 type options struct {
 	binary   string
 	out      string
@@ -34,63 +34,63 @@ type options struct {
 	groups   int
 }
 
-const interrupted = 130 // 128 and the number of SIGINT, as a shell has it
+const exitInterrupted = 130 // 128 + SIGINT, by shell convention
 
 func main() {
 	var opt options
-	flag.StringVar(&opt.binary, "binary", "bin/quorate", "the quorate to be tried")
-	flag.StringVar(&opt.out, "out", "out", "directory below which soak-TIME is made")
-	flag.DurationVar(&opt.duration, "duration", 10*time.Minute, "how long")
-	flag.DurationVar(&opt.starved, "starved", 0, "go on until it was starved without any fault for so long")
-	flag.Uint64Var(&opt.seed, "seed", 0, "of the schedule; 0: one at random")
+	flag.StringVar(&opt.binary, "binary", "bin/quorate", "path of the quorate binary")
+	flag.StringVar(&opt.out, "out", "out", "parent of the output directory soak-TIME")
+	flag.DurationVar(&opt.duration, "duration", 10*time.Minute, "how long to run")
+	flag.DurationVar(&opt.starved, "starved", 0, "keep running until the phases with CPU starvation and no faults total this long")
+	flag.Uint64Var(&opt.seed, "seed", 0, "seed of the fault schedule; 0 picks a random one")
 	flag.IntVar(&opt.from, "from", 0, "number of the first phase")
-	flag.IntVar(&opt.nodes, "nodes", 3, "how many nodes, 3 to 9")
-	flag.DurationVar(&opt.lease, "lease", 250*time.Millisecond, "lease of the cluster")
-	flag.IntVar(&opt.nice, "nice", 0, "of the daemons, against busy loops of 0; the packages' unit says -10")
-	flag.IntVar(&opt.groups, "groups", 1, "how many groups the cluster has, 1 to 1000")
+	flag.IntVar(&opt.nodes, "nodes", 3, "number of nodes, 3 to 9")
+	flag.DurationVar(&opt.lease, "lease", 250*time.Millisecond, "lease duration")
+	flag.IntVar(&opt.nice, "nice", 0, "nice value of the daemons; the busy loops use 0, and the systemd unit uses -10")
+	flag.IntVar(&opt.groups, "groups", 1, "number of groups, 1 to 1000")
 	flag.Parse()
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	go func() {
 		<-ctx.Done()
-		stop() // a second signal ends it at once
+		stop() // a second signal terminates the process immediately
 	}()
 	err := run(ctx, opt)
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "\nsoak: %v\n", err)
 		if errors.Is(err, errInterrupted) {
-			os.Exit(interrupted)
+			os.Exit(exitInterrupted)
 		}
 		os.Exit(1)
 	}
 }
 
-// errInterrupted says that nothing was broken until somebody ended it.
+// errInterrupted means that the run was interrupted before any violation.
 var errInterrupted = errors.New("interrupted")
 
-// run checks the command line and runs the soak.
+// run validates the flags and runs the soak.
 func run(ctx context.Context, opt options) (err error) {
-	const fewest, most = 3, 9
+	const minNodes, maxNodes = 3, 9
 	if os.Geteuid() != 0 {
-		return errors.New("the soak makes network namespaces and needs root: run it with sudo")
+		return errors.New("the soak creates network namespaces and needs root: run it with sudo")
 	}
-	if opt.nodes < fewest || opt.nodes > most {
-		return fmt.Errorf("-nodes %d is outside %d to %d", opt.nodes, fewest, most)
+	if opt.nodes < minNodes || opt.nodes > maxNodes {
+		return fmt.Errorf("-nodes %d must be between %d and %d", opt.nodes, minNodes, maxNodes)
 	}
 	if opt.groups < 1 || opt.groups > 1000 {
-		return fmt.Errorf("-groups %d is outside 1 to 1000", opt.groups)
+		return fmt.Errorf("-groups %d must be between 1 and 1000", opt.groups)
 	}
 	if opt.from < 0 {
-		return fmt.Errorf("-from %d is below 0", opt.from)
+		return fmt.Errorf("-from %d must not be negative", opt.from)
 	}
 	if info, err := os.Stat(opt.binary); err != nil || info.IsDir() {
-		return fmt.Errorf("there is no program %s: run `make build` first, or name it by -binary", opt.binary)
+		return fmt.Errorf("%s does not exist: run `make build` first, or use -binary", opt.binary)
 	}
 	if opt.binary, err = filepath.Abs(opt.binary); err != nil {
-		return fmt.Errorf("find the program: %w", err)
+		return fmt.Errorf("resolve the path of the binary: %w", err)
 	}
 	for opt.seed == 0 {
-		opt.seed = rand.Uint64N(1 << 32) // short enough to be read aloud
+		opt.seed = rand.Uint64N(1 << 32) // keep the seed short
 	}
 	s, err := newSoak(opt)
 	if err != nil {

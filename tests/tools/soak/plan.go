@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// A kind says what a phase is for.
-type kind int
+// A phaseKind is the type of load that a phase applies.
+type phaseKind int
 
 const (
-	chaos   kind = iota + 1 // faults on any node, overlapping
-	starved                 // busy loops and no fault: nothing may happen
+	chaos   phaseKind = iota + 1 // faults on any node, overlapping
+	starved                      // CPU starvation without faults; no failover may occur
 )
 
-// String gives a word for the journal.
-func (k kind) String() string {
+// String returns the name used in the journal.
+func (k phaseKind) String() string {
 	switch k {
 	case chaos:
 		return "chaos"
@@ -25,35 +25,35 @@ func (k kind) String() string {
 	return fmt.Sprintf("kind(%d)", int(k))
 }
 
-// MarshalText makes the journal readable.
-func (k kind) MarshalText() ([]byte, error) { return []byte(k.String()), nil }
+// MarshalText encodes the kind by name.
+func (k phaseKind) MarshalText() ([]byte, error) { return []byte(k.String()), nil }
 
-// A phase is a stretch of the soak, after which the cluster has to be well.
+// A phase is a section of the soak, after which the cluster must be healthy.
 type phase struct {
 	Number int           `json:"number"`
-	Kind   kind          `json:"kind"`
-	Length time.Duration `json:"length_ns"` // of a starved one; chaos ends with its last step
-	Busy   bool          `json:"busy"`      // chaos on a starved machine
+	Kind   phaseKind     `json:"kind"`
+	Length time.Duration `json:"length_ns"` // starved phases only; chaos ends with its last step
+	Busy   bool          `json:"busy"`      // a chaos phase with CPU starvation
 	Steps  []step        `json:"-"`
 }
 
 // A step is one fault.
 type step struct {
-	At    time.Duration // after the phase's beginning
+	At    time.Duration // offset from the start of the phase
 	Fault string        // its name in lab.FaultTable
-	Node  int           // to which it is done; theOwner: whoever is owner then
-	Peer  int           // how many nodes further its peer is, where it has one
+	Node  int           // index of the target node, or currentOwner
+	Peer  int           // offset from the target to its peer, for faults that involve two nodes
 	Hold  time.Duration
 }
 
-// theOwner stands for a node that is only known when the time has come.
-const theOwner = -1
+// currentOwner selects the node that is the owner when the step starts.
+const currentOwner = -1
 
 // Every third phase is a starved one.
 const starvedEvery = 3
 
 const (
-	chaosLength   = 10 * time.Second // in which steps begin
+	chaosLength   = 10 * time.Second // period in which steps start
 	starvedLength = 20 * time.Second
 	shortestGap   = 50 * time.Millisecond // between two steps
 	longestGap    = 900 * time.Millisecond
@@ -61,7 +61,7 @@ const (
 	longestHold   = 2500 * time.Millisecond
 )
 
-// weights say how often a fault comes, out of their sum.
+// weights are the relative frequencies of the faults.
 var weights = []struct {
 	fault  string
 	weight int
@@ -72,9 +72,9 @@ var weights = []struct {
 	{"move", 8}, {"release", 4},
 }
 
-// planned returns the phase of that number: a function of its arguments alone, so that a
-// seed and a number are all that it takes to do it again.
-func planned(seed uint64, number, nodes int) phase {
+// planPhase returns the phase with the given number. It depends only on its arguments, so a seed
+// and a phase number are enough to replay it.
+func planPhase(seed uint64, number, nodes int) phase {
 	if number%starvedEvery == starvedEvery-1 {
 		return phase{Number: number, Kind: starved, Length: starvedLength}
 	}
@@ -82,16 +82,16 @@ func planned(seed uint64, number, nodes int) phase {
 	p := phase{Number: number, Kind: chaos, Busy: rng.IntN(4) == 0}
 	at := time.Duration(0)
 	for {
-		at += between(rng, shortestGap, longestGap)
+		at += randomDuration(rng, shortestGap, longestGap)
 		if at > chaosLength {
 			return p
 		}
 		s := step{
 			At:    at,
-			Fault: pick(rng),
-			Node:  theOwner,
+			Fault: randomFault(rng),
+			Node:  currentOwner,
 			Peer:  1 + rng.IntN(nodes-1),
-			Hold:  between(rng, shortestHold, longestHold),
+			Hold:  randomDuration(rng, shortestHold, longestHold),
 		}
 		if rng.IntN(5) < 3 {
 			s.Node = rng.IntN(nodes)
@@ -100,11 +100,11 @@ func planned(seed uint64, number, nodes int) phase {
 	}
 }
 
-func between(rng *rand.Rand, from, to time.Duration) time.Duration {
+func randomDuration(rng *rand.Rand, from, to time.Duration) time.Duration {
 	return (from + time.Duration(rng.Int64N(int64(to-from)))).Round(time.Millisecond)
 }
 
-func pick(rng *rand.Rand) string {
+func randomFault(rng *rand.Rand) string {
 	sum := 0
 	for _, w := range weights {
 		sum += w.weight

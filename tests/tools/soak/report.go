@@ -16,66 +16,66 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// A tally is what a soak adds up to. done and refuse may be called concurrently.
-type tally struct {
-	mu      sync.Mutex
-	kinds   map[string]int
-	refused int
-	last    int // faults of the present phase
+// stats accumulates the results of a soak. addFault and addRefused are safe for concurrent use.
+type stats struct {
+	mu          sync.Mutex
+	faults      map[string]int
+	refused     int
+	phaseFaults int // faults injected in the current phase
 
-	phases      int
-	failovers   int
-	outage      time.Duration
-	outageIn    int // the phase of the longest outage
-	twoOwners   time.Duration
-	left        bool
-	starved     time.Duration // in all
-	starvedOnly time.Duration
-	quiet       time.Duration // the longest outage while only starved
-	blind       time.Duration // the longest time then in which the probe asked nothing
-	wrong       int           // false failovers while only starved
-	leaders     int           // changes of leader while only starved
+	phases           int
+	failovers        int
+	outage           time.Duration
+	outagePhase      int // the phase of the longest outage
+	twoOwners        time.Duration
+	keepalivedActive bool
+	starved          time.Duration // total time with CPU starvation
+	starvedOnly      time.Duration // total time in starved phases, which have no faults
+	starvedOutage    time.Duration // longest outage in a starved phase
+	starvedProbeGap  time.Duration // longest stall of the probe in a starved phase
+	falseFailovers   int           // failovers in starved phases
+	leaderChanges    int           // leader changes in starved phases
 }
 
-func newTally() *tally { return &tally{kinds: map[string]int{}} }
+func newStats() *stats { return &stats{faults: map[string]int{}} }
 
-func (t *tally) done(fault string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.kinds[fault]++
-	t.last++
+func (st *stats) addFault(fault string) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.faults[fault]++
+	st.phaseFaults++
 }
 
-func (t *tally) refuse() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.refused++
+func (st *stats) addRefused() {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.refused++
 }
 
-func (t *tally) starve(d time.Duration, only bool) {
-	t.starved += d
-	if only {
-		t.starvedOnly += d
+func (st *stats) addStarved(d time.Duration, withoutFaults bool) {
+	st.starved += d
+	if withoutFaults {
+		st.starvedOnly += d
 	}
 }
 
-func (t *tally) phase(p phase, v lab.Verdict, failovers int) {
-	t.phases++
-	t.failovers += failovers
-	t.twoOwners += v.TwoOwners
-	t.left = t.left || v.KeepalivedActive
+func (st *stats) addPhase(p phase, v lab.Verdict, failovers int) {
+	st.phases++
+	st.failovers += failovers
+	st.twoOwners += v.TwoOwners
+	st.keepalivedActive = st.keepalivedActive || v.KeepalivedActive
 	outage := max(v.Outage, v.Outage6)
-	if outage > t.outage {
-		t.outage = outage
-		t.outageIn = p.Number
+	if outage > st.outage {
+		st.outage = outage
+		st.outagePhase = p.Number
 	}
 	if p.Kind == starved {
-		t.quiet = max(t.quiet, outage)
-		t.blind = max(t.blind, v.ProbeGap)
+		st.starvedOutage = max(st.starvedOutage, outage)
+		st.starvedProbeGap = max(st.starvedProbeGap, v.ProbeGap)
 	}
 }
 
-// A summary is the tally as summary.json has it.
+// A summary is the content of summary.json.
 type summary struct {
 	OK              bool           `json:"ok"`
 	Broken          string         `json:"broken,omitempty"`
@@ -100,65 +100,66 @@ type summary struct {
 	LeaderChanges   int            `json:"starved_only_leader_changes"`
 }
 
-// report prints and writes what it all came to.
-func (s *soak) report(broken error) error {
-	t, length := s.tally, lab.Now().Sub(s.journal.start).Round(time.Second)
+// report prints the summary and writes summary.json. runErr is the error that ended the run, if
+// any.
+func (s *soak) report(runErr error) error {
+	st, length := s.stats, lab.Now().Sub(s.journal.start).Round(time.Second)
 	sum := summary{
-		OK:              broken == nil || errors.Is(broken, errInterrupted),
+		OK:              runErr == nil || errors.Is(runErr, errInterrupted),
 		Seed:            s.opt.seed,
 		Nodes:           s.opt.nodes,
 		Lease:           s.opt.lease.String(),
 		Nice:            s.opt.nice,
 		Groups:          s.opt.groups,
 		Length:          length.String(),
-		Phases:          t.phases,
-		Faults:          t.kinds,
-		Refused:         t.refused,
-		Failovers:       t.failovers,
-		LongestOutageMS: t.outage.Milliseconds(),
-		TwoOwnersMS:     t.twoOwners.Milliseconds(),
-		KeepalivedLeft:  t.left,
-		Starved:         t.starved.Round(time.Second).String(),
-		StarvedOnly:     t.starvedOnly.Round(time.Second).String(),
-		StarvedOutageMS: t.quiet.Milliseconds(),
-		StarvedBlindMS:  t.blind.Milliseconds(),
-		FalseFailovers:  t.wrong,
-		LeaderChanges:   t.leaders,
+		Phases:          st.phases,
+		Faults:          st.faults,
+		Refused:         st.refused,
+		Failovers:       st.failovers,
+		LongestOutageMS: st.outage.Milliseconds(),
+		TwoOwnersMS:     st.twoOwners.Milliseconds(),
+		KeepalivedLeft:  st.keepalivedActive,
+		Starved:         st.starved.Round(time.Second).String(),
+		StarvedOnly:     st.starvedOnly.Round(time.Second).String(),
+		StarvedOutageMS: st.starvedOutage.Milliseconds(),
+		StarvedBlindMS:  st.starvedProbeGap.Milliseconds(),
+		FalseFailovers:  st.falseFailovers,
+		LeaderChanges:   st.leaderChanges,
 	}
-	if broken != nil {
-		sum.Broken = broken.Error()
+	if runErr != nil {
+		sum.Broken = runErr.Error()
 	}
 	s.journal.add(entry{What: "end", Detail: sum})
-	all := 0
-	var kinds []string
-	for _, k := range slices.Sorted(maps.Keys(t.kinds)) {
-		all += t.kinds[k]
-		kinds = append(kinds, fmt.Sprintf("%s %d", k, t.kinds[k]))
+	total := 0
+	var counts []string
+	for _, k := range slices.Sorted(maps.Keys(st.faults)) {
+		total += st.faults[k]
+		counts = append(counts, fmt.Sprintf("%s %d", k, st.faults[k]))
 	}
-	kept := "stayed Backup"
-	if t.left {
-		kept = "LEFT BACKUP"
+	keepalivedState := "stayed Backup"
+	if st.keepalivedActive {
+		keepalivedState = "LEFT BACKUP"
 	}
 	fmt.Printf(`
 seed %d, %d phases in %v
 faults injected   %d: %s
-                  %d commands were refused, or asked of a node that could not answer
-failovers         %d changes of owner, seen from outside
-longest outage    %d ms, in phase %d; faults may leave nobody a majority
+                  %d commands were refused or sent to an unreachable node
+failovers         %d owner changes observed by the probe
+longest outage    %d ms, in phase %d; overlapping faults can cause a loss of quorum
 two owners        %d ms
 keepalived        %s
-starved           %v, of which %v without any fault:
-                  %d false failovers, %d changes of leader, longest time without an answer %d ms,
-                  of which the probe may not have asked for %d ms
-`, s.opt.seed, t.phases, length, all, strings.Join(kinds, ", "), t.refused, t.failovers, sum.LongestOutageMS,
-		t.outageIn,
-		sum.TwoOwnersMS, kept, sum.Starved, sum.StarvedOnly, t.wrong, t.leaders, sum.StarvedOutageMS,
+CPU starvation    %v, of which %v without any fault:
+                  %d false failovers, %d leader changes, longest outage %d ms,
+                  of which up to %d ms may be a stall of the probe itself
+`, s.opt.seed, st.phases, length, total, strings.Join(counts, ", "), st.refused, st.failovers, sum.LongestOutageMS,
+		st.outagePhase,
+		sum.TwoOwnersMS, keepalivedState, sum.Starved, sum.StarvedOnly, st.falseFailovers, st.leaderChanges, sum.StarvedOutageMS,
 		sum.StarvedBlindMS)
-	fmt.Printf("Written: %s\n", s.journal.dir)
+	fmt.Printf("Results are in %s\n", s.journal.dir)
 	return errors.Join(s.journal.write("summary.json", sum), s.journal.close())
 }
 
-// evidence is what the observers recorded round a violation, and what the nodes say.
+// evidence holds the observers' traces and the nodes' status at the time of a violation.
 type evidence struct {
 	Started  lab.Instant           `json:"started"`
 	Probes   []lab.Trace           `json:"probes"`
@@ -166,15 +167,15 @@ type evidence struct {
 	Adverts  []lab.Advert          `json:"adverts"`
 	Holdings []lab.AddressChange   `json:"holdings"`
 	Status   map[string]lab.Status `json:"status"`
-	Silent   map[string]string     `json:"silent"` // nodes that do not answer, and why
+	Silent   map[string]string     `json:"silent"` // unreachable nodes, with the error
 }
 
-// keep saves what there is about a violation in the phase of that number, while the
-// cluster still stands.
-func (s *soak) keep(number int) error {
+// saveEvidence saves the replay command, traces and logs for a violation in the given phase. It
+// must be called while the cluster is still running.
+func (s *soak) saveEvidence(number int) error {
 	replay := fmt.Sprintf("make soak SEED=%d FROM=%d NODES=%d LEASE=%v NICE=%d GROUPS=%d",
 		s.opt.seed, number, s.opt.nodes, s.opt.lease, s.opt.nice, s.opt.groups)
-	fmt.Printf("\nsomething is broken in phase %d; the same faults again: %s\n", number, replay)
+	fmt.Printf("\nphase %d failed; to replay the same faults, run: %s\n", number, replay)
 	errs := []error{os.WriteFile(filepath.Join(s.journal.dir, "replay"), []byte(replay+"\n"), 0o644)}
 	if s.cluster != nil {
 		errs = append(errs, s.journal.write("traces.json", s.evidence()))
@@ -182,12 +183,12 @@ func (s *soak) keep(number int) error {
 	return errors.Join(append(errs, copyLogs(s.lab.Dir(), filepath.Join(s.journal.dir, "logs")))...)
 }
 
-// before is how much of the time before its end a violation's traces show.
-const before = 2 * time.Minute
+// evidenceWindow is how far back the saved traces reach.
+const evidenceWindow = 2 * time.Minute
 
 func (s *soak) evidence() evidence {
 	c, to := s.cluster, lab.Now()
-	from := to.Add(-before)
+	from := to.Add(-evidenceWindow)
 	e := evidence{
 		Started: s.journal.start,
 		Client:  c.Client.TraceBetween(from, to),
@@ -195,12 +196,12 @@ func (s *soak) evidence() evidence {
 		Silent:  map[string]string{},
 	}
 	for _, n := range c.Nodes {
-		st, err := n.APIStatus(context.Background())
+		status, err := n.APIStatus(context.Background())
 		if err != nil {
 			e.Silent[n.Name] = err.Error()
 			continue
 		}
-		e.Status[n.Name] = st
+		e.Status[n.Name] = status
 	}
 	for _, p := range append(slices.Clone(c.Probes4), c.Probes6...) {
 		e.Probes = append(e.Probes, p.TraceBetween(from, to))
@@ -212,10 +213,10 @@ func (s *soak) evidence() evidence {
 	return e
 }
 
-// copyLogs copies what is small and explains something; keys and data stay.
+// copyLogs copies the logs and configuration files, but not keys or Raft data.
 func copyLogs(from, to string) error {
 	if err := os.MkdirAll(to, 0o755); err != nil {
-		return fmt.Errorf("keep the logs: %w", err)
+		return fmt.Errorf("save the logs: %w", err)
 	}
 	return filepath.WalkDir(from, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
@@ -228,7 +229,7 @@ func copyLogs(from, to string) error {
 		}
 		b, err := os.ReadFile(path)
 		if err != nil {
-			return fmt.Errorf("keep the logs: %w", err)
+			return fmt.Errorf("save the logs: %w", err)
 		}
 		return os.WriteFile(filepath.Join(to, filepath.Base(path)), b, 0o644)
 	})

@@ -15,43 +15,43 @@ import (
 )
 
 const (
-	// roundLength is how long one cluster is used; then a new one is formed. What the
-	// observers record stays within bounds that way.
+	// roundLength is how long a cluster is used before a new one is formed. This bounds the memory
+	// that the observers' traces use.
 	roundLength = 10 * time.Minute
-	// healsWithin is how long a cluster may take to be well once all faults are undone.
-	healsWithin = 60 * time.Second
-	// explains is for how long after its end a fault may be why a group moves.
-	explains = 2 * time.Second
-	// advertInterval is long, so that a time in which faults leave nobody a majority does
-	// not end with the keepalived beside taking over, as it should then.
+	// recoveryTimeout is how long a cluster may take to become healthy after all faults are undone.
+	recoveryTimeout = 60 * time.Second
+	// faultAftermath is how long after its end a fault can still explain a failover.
+	faultAftermath = 2 * time.Second
+	// advertInterval is long enough that the neighboring keepalived does not take over, as it
+	// legitimately would, while faults leave the cluster without a quorum.
 	advertInterval = 10 * time.Second
-	// judgeEvery is how soon a violation is noticed.
-	judgeEvery = 2 * time.Second
+	// checkInterval is the time between checks for violations during a phase.
+	checkInterval = 2 * time.Second
 )
 
-// A soak is the whole run.
+// A soak holds the state of a run.
 type soak struct {
 	opt     options
 	journal *journal
-	tally   *tally
+	stats   *stats
 
 	lab     *lab.Lab
 	cluster *lab.Cluster
 
-	mu    sync.Mutex
-	held  map[claim]bool
-	spans []lab.Span // of the faults of the last chaos phase
-	hands sync.Mutex // one hand-over by an operator at a time, see step
+	mu         sync.Mutex
+	claims     map[claim]bool
+	faultSpans []lab.Span // when the faults of the last chaos phase were active
+	handoverMu sync.Mutex // serializes handovers; see inject
 }
 
-// A claim is a layer of a node, or of the lab, that a fault has hold of.
+// A claim reserves a layer of one node, or of the whole lab, for one fault.
 type claim struct {
 	layer lab.Layer
-	node  string // empty for a layer of the lab
+	node  string // empty for a lab-wide layer
 }
 
 func newSoak(opt options) (*soak, error) {
-	debug.SetMemoryLimit(garbageLimit)
+	debug.SetMemoryLimit(memoryLimit)
 	if _, err := lab.CleanUpStale(); err != nil {
 		return nil, err
 	}
@@ -59,10 +59,10 @@ func newSoak(opt options) (*soak, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &soak{opt: opt, journal: j, tally: newTally(), held: map[claim]bool{}}, nil
+	return &soak{opt: opt, journal: j, stats: newStats(), claims: map[claim]bool{}}, nil
 }
 
-// run goes through rounds until the time is over or something is broken.
+// run runs rounds until the time is up or an error occurs.
 func (s *soak) run(ctx context.Context) error {
 	s.journal.add(entry{What: "start", Detail: map[string]any{
 		"seed":   s.opt.seed,
@@ -73,37 +73,37 @@ func (s *soak) run(ctx context.Context) error {
 		"groups": s.opt.groups,
 		"binary": s.opt.binary,
 	}})
-	fmt.Printf("soak: seed %d, %d nodes of nice %d, %d groups, lease %v, for %v; journal in %s\n",
+	fmt.Printf("soak: seed %d, %d nodes with nice %d, %d groups, lease %v, for %v; journal in %s\n",
 		s.opt.seed, s.opt.nodes, s.opt.nice, s.opt.groups, s.opt.lease, s.opt.duration, s.journal.dir)
 	number := s.opt.from
 	for {
-		next, err := s.round(ctx, number)
+		next, err := s.runRound(ctx, number)
 		if err == nil && ctx.Err() != nil {
 			err = errInterrupted
 		}
-		if err != nil || s.over() {
+		if err != nil || s.finished() {
 			return err
 		}
 		number = next
 	}
 }
 
-// over says whether all that was asked for is done.
-func (s *soak) over() bool {
-	return lab.Now().Sub(s.journal.start) >= s.opt.duration && s.tally.starvedOnly >= s.opt.starved
+// finished reports whether both -duration and -starved have been reached.
+func (s *soak) finished() bool {
+	return lab.Now().Sub(s.journal.start) >= s.opt.duration && s.stats.starvedOnly >= s.opt.starved
 }
 
-// garbageLimit is how much memory garbage may take before it is collected in a phase.
-const garbageLimit = 1 << 30 // bytes
+// memoryLimit is the heap size at which the garbage collector runs even during a phase.
+const memoryLimit = 1 << 30 // bytes
 
-// round forms a cluster and takes it through phases. It returns the number of the next.
-func (s *soak) round(ctx context.Context, number int) (next int, err error) {
+// runRound forms a cluster and runs phases on it. It returns the number of the next phase.
+func (s *soak) runRound(ctx context.Context, number int) (next int, err error) {
 	if s.lab, err = lab.New(lab.Options{}); err != nil {
 		return number, err
 	}
 	defer func() {
 		if err != nil && !errors.Is(err, errInterrupted) {
-			err = errors.Join(err, s.keep(number))
+			err = errors.Join(err, s.saveEvidence(number))
 		}
 		err = errors.Join(err, s.lab.Close(), os.RemoveAll(s.lab.Dir()))
 	}()
@@ -116,16 +116,16 @@ func (s *soak) round(ctx context.Context, number int) (next int, err error) {
 		InsideProbe:    true,
 		AdvertInterval: advertInterval,
 		Nice:           s.opt.nice,
-		ExtraGroups:    moreGroups(s.opt.groups - 1),
+		ExtraGroups:    extraGroups(s.opt.groups - 1),
 	})
 	if err != nil {
 		return number, s.orInterrupted(ctx, err)
 	}
 	s.journal.add(entry{Phase: number, What: "formed"})
-	debug.SetGCPercent(-1) // see phase; the lab sets it as it was
+	debug.SetGCPercent(-1) // see runPhase; the lab restores the setting
 	began := lab.Now()
-	for ctx.Err() == nil && !s.over() && lab.Now().Sub(began) < roundLength {
-		if err := s.orInterrupted(ctx, s.phase(ctx, s.next(number))); err != nil {
+	for ctx.Err() == nil && !s.finished() && lab.Now().Sub(began) < roundLength {
+		if err := s.orInterrupted(ctx, s.runPhase(ctx, s.nextPhase(number))); err != nil {
 			return number, err
 		}
 		number++
@@ -133,8 +133,8 @@ func (s *soak) round(ctx context.Context, number int) (next int, err error) {
 	return number, nil
 }
 
-// moreGroups are groups of one address each, as the configuration file has them.
-func moreGroups(n int) string {
+// extraGroups returns the configuration of n groups with one VIP each.
+func extraGroups(n int) string {
 	var b strings.Builder
 	for i := range n {
 		fmt.Fprintf(&b, "g%d:\n  addresses: [10.1.%d.%d/32]\n  interface: eth0\n", i, i/250, 1+i%250)
@@ -142,32 +142,33 @@ func moreGroups(n int) string {
 	return b.String()
 }
 
-// orInterrupted is what came of something, unless somebody ended it.
+// orInterrupted returns errInterrupted if ctx is canceled and err is an error other than a
+// violation. Otherwise it returns err.
 func (s *soak) orInterrupted(ctx context.Context, err error) error {
-	if err != nil && ctx.Err() != nil && !errors.Is(err, errBroken) {
+	if err != nil && ctx.Err() != nil && !errors.Is(err, errViolation) {
 		return errInterrupted
 	}
 	return err
 }
 
-// next is the phase of that number; when the time is over and it was not starved for
-// long enough, a starved one.
-func (s *soak) next(number int) phase {
+// nextPhase returns the phase with the given number. Once -duration has elapsed, it returns only
+// starved phases, to reach -starved.
+func (s *soak) nextPhase(number int) phase {
 	if lab.Now().Sub(s.journal.start) >= s.opt.duration {
 		const longest = time.Minute
-		return phase{Number: number, Kind: starved, Length: min(longest, s.opt.starved-s.tally.starvedOnly)}
+		return phase{Number: number, Kind: starved, Length: min(longest, s.opt.starved-s.stats.starvedOnly)}
 	}
-	return planned(s.opt.seed, number, s.opt.nodes)
+	return planPhase(s.opt.seed, number, s.opt.nodes)
 }
 
-// errBroken is in every error that says that a promise was broken.
-var errBroken = errors.New("broken")
+// errViolation is wrapped by every error that reports a violated guarantee.
+var errViolation = errors.New("guarantee violated")
 
-// phase does one phase, waits until the cluster is well, and judges it.
-func (s *soak) phase(ctx context.Context, p phase) error {
+// runPhase runs one phase, waits until the cluster is healthy, and evaluates the phase.
+func (s *soak) runPhase(ctx context.Context, p phase) error {
 	s.journal.add(entry{Phase: p.Number, What: "phase", Detail: p})
-	// Collecting garbage halts the probes' threads until every other one has had a
-	// processor, which on a starved machine takes long: it is done between phases.
+	// Collect garbage between phases. A collection stops the probes until every other thread has
+	// been scheduled, which takes a long time under CPU starvation.
 	runtime.GC()
 	from := lab.Now()
 	inner, cancel := context.WithCancelCause(ctx)
@@ -176,35 +177,35 @@ func (s *soak) phase(ctx context.Context, p phase) error {
 	var err error
 	switch p.Kind {
 	case chaos:
-		err = s.chaos(inner, p)
+		err = s.runChaos(inner, p)
 	case starved:
-		err = s.starvedOnly(inner, p, from)
+		err = s.runStarved(inner, p, from)
 	}
 	if err == nil {
-		if herr := s.cluster.WaitHealthy(inner, healsWithin); herr != nil && inner.Err() == nil {
-			err = fmt.Errorf("%w: faults were undone, and: %w", errBroken, herr)
+		if herr := s.cluster.WaitHealthy(inner, recoveryTimeout); herr != nil && inner.Err() == nil {
+			err = fmt.Errorf("%w: the cluster did not recover after all faults were undone: %w", errViolation, herr)
 		}
 	}
 	if err == nil {
-		err = s.allServed(inner)
+		err = s.waitAllServed(inner)
 	}
 	if cause := context.Cause(inner); cause != nil && ctx.Err() == nil {
-		err = errors.Join(cause, err) // the watch saw it first
+		err = errors.Join(cause, err) // watch detected the violation first
 	}
 	cancel(nil)
 	watching.Wait()
-	if jerr := s.judge(p, from); !errors.Is(err, errBroken) {
+	if jerr := s.evaluatePhase(p, from); !errors.Is(err, errViolation) {
 		err = errors.Join(err, jerr)
 	}
 	return err
 }
 
-// allServed waits until all groups are served, and not only the one that the cluster's health is
-// judged by. Those that a fault left without an owner are given new ones in portions, and the next
-// phase must not take that for changes of its own.
-func (s *soak) allServed(ctx context.Context) error {
-	for deadline := lab.Now().Add(healsWithin); ; {
-		dark := 0
+// waitAllServed waits until all groups are served, because WaitHealthy checks only one. Groups that
+// lost their owner are reassigned in batches, and the next phase must not count those changes as
+// its own.
+func (s *soak) waitAllServed(ctx context.Context) error {
+	for deadline := lab.Now().Add(recoveryTimeout); ; {
+		unserved := 0
 		for _, n := range s.cluster.Nodes {
 			st, err := n.APIStatus(ctx)
 			if err != nil {
@@ -212,55 +213,55 @@ func (s *soak) allServed(ctx context.Context) error {
 			}
 			for _, v := range st.VIPs {
 				if !v.Open {
-					dark++
+					unserved++
 				}
 			}
 		}
 		switch {
-		case dark == 0:
+		case unserved == 0:
 			return nil
 		case lab.Now() > deadline:
-			return fmt.Errorf("%w: %v after all faults were undone the nodes call %d groups not served",
-				errBroken, healsWithin, dark)
+			return fmt.Errorf("%w: %v after all faults were undone, the nodes report %d unserved groups in total, want 0",
+				errViolation, recoveryTimeout, unserved)
 		}
-		if lab.Sleep(ctx, judgeEvery/10) != nil {
-			return nil // interrupted, or the watch has seen why
+		if lab.Sleep(ctx, checkInterval/10) != nil {
+			return nil // interrupted, or watch has detected a violation
 		}
 	}
 }
 
-// watch looks now and then for what may not wait until the phase is over.
+// watch periodically checks for violations, and cancels the phase when it finds one.
 func (s *soak) watch(ctx context.Context, cancel context.CancelCauseFunc, from lab.Instant) {
-	for lab.Sleep(ctx, judgeEvery) == nil {
+	for lab.Sleep(ctx, checkInterval) == nil {
 		v, err := s.cluster.Judge(from, lab.Now())
-		if err = errors.Join(broken(v), err); err != nil {
+		if err = errors.Join(violations(v), err); err != nil {
 			cancel(err)
 			return
 		}
 	}
 }
 
-// broken says what a verdict has against the cluster.
-func broken(v lab.Verdict) error {
+// violations returns an error if the verdict shows two owners or a takeover by keepalived.
+func violations(v lab.Verdict) error {
 	var errs []error
 	if v.TwoOwners > 0 {
-		errs = append(errs, fmt.Errorf("%w: %v with two owners, at %v", errBroken, v.TwoOwners, v.Overlaps))
+		errs = append(errs, fmt.Errorf("%w: %v with two owners, at %v", errViolation, v.TwoOwners, v.Overlaps))
 	}
 	if v.KeepalivedActive {
-		errs = append(errs, fmt.Errorf("%w: the keepalived beside left Backup", errBroken))
+		errs = append(errs, fmt.Errorf("%w: the neighboring keepalived left the Backup state", errViolation))
 	}
 	return errors.Join(errs...)
 }
 
-// judge judges a whole phase and adds it up.
-func (s *soak) judge(p phase, from lab.Instant) error {
+// evaluatePhase checks a completed phase for violations, and adds it to the statistics.
+func (s *soak) evaluatePhase(p phase, from lab.Instant) error {
 	to := lab.Now()
 	v, err := s.cluster.Judge(from, to)
-	answers := s.cluster.Probes4[0].TraceBetween(from, to).Replies
-	s.tally.phase(p, v, len(changesIn(answers)))
+	replies := s.cluster.Probes4[0].TraceBetween(from, to).Replies
+	s.stats.addPhase(p, v, len(ownerChanges(replies)))
 	s.journal.add(entry{Phase: p.Number, What: "judged", Detail: v})
-	fmt.Printf("%8.1f s  phase %d, %s: %d faults, %d changes of owner, longest without an answer %v, two owners %v\n",
-		s.journal.seconds(to), p.Number, p, s.tally.last, len(changesIn(answers)),
+	fmt.Printf("%8.1f s  phase %d, %s: %d faults, %d owner changes, longest outage %v, two owners %v\n",
+		s.journal.seconds(to), p.Number, p, s.stats.phaseFaults, len(ownerChanges(replies)),
 		max(v.Outage, v.Outage6).Round(time.Millisecond), v.TwoOwners)
-	return errors.Join(broken(v), err, s.panics())
+	return errors.Join(violations(v), err, s.checkForPanics())
 }
