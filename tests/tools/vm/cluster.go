@@ -17,22 +17,22 @@ import (
 )
 
 const (
-	nodes       = 3
-	settleLimit = 20 * time.Minute // an emulated node needs a minute on a busy processor
-	askStatus   = time.Second      // between two looks at every node
+	nodes          = 3
+	settleTimeout  = 20 * time.Minute // an emulated node takes a minute on a busy CPU
+	statusInterval = time.Second      // between status queries
 )
 
-// install makes a machine a node, with the package and the files in the shared folder.
-const install = `set -e
+// installScript installs the package and the configuration from the shared directory.
+const installScript = `set -e
 dpkg -i /share/old.deb
 install -m 600 /share/cluster.key /etc/quorate/
 install -m 644 /share/$(hostname)/quorate.yaml /etc/quorate/
 quorate check /etc/quorate/quorate.yaml
 systemctl enable --no-block --now quorate`
 
-// pack makes two versions of the package for the machines, which differ in nothing else.
-func pack(ctx context.Context, share string) error {
-	for name, version := range map[string]string{"old.deb": "1.0.0", "new.deb": upgraded} {
+// buildPackages builds old.deb and new.deb, which differ only in their version.
+func buildPackages(ctx context.Context, share string) error {
+	for name, version := range map[string]string{"old.deb": "1.0.0", "new.deb": upgradedVersion} {
 		dist := filepath.Join(share, version)
 		if out, err := exec.CommandContext(ctx, "make", "package", "VERSION="+version, "ARCHES=amd64",
 			"DIST="+dist).CombinedOutput(); err != nil {
@@ -40,35 +40,35 @@ func pack(ctx context.Context, share string) error {
 		}
 		if err := os.Rename(filepath.Join(dist, "quorate_"+version+"_amd64.deb"),
 			filepath.Join(share, name)); err != nil {
-			return fmt.Errorf("take the package: %w", err)
+			return fmt.Errorf("move the package to the shared directory: %w", err)
 		}
 	}
 	return nil
 }
 
-// A cluster is quorate on every machine, as its packages would have it, and a probe outside.
+// A cluster is the quorate package running on every machine, with an external probe.
 type cluster struct {
-	machines []*machine
-	outside  *lab.Host
-	probe    *probe
-	kind     string // how the fence is attached
+	machines  []*machine
+	outside   *lab.Host
+	probe     *probe
+	fenceKind string // how the fence is attached
 	// claimsExpected makes settle accept warnings that another host has claimed the VIP. A resumed
 	// machine causes one, and it stays for minutes.
 	claimsExpected bool
 }
 
-// startCluster installs quorate on the machines, and returns when it serves.
+// startCluster installs quorate on the machines, and waits until the VIP is up.
 func startCluster(
 	ctx context.Context, machines []*machine, outside *lab.Host, p *probe, share string, opt options,
 ) (*cluster, error) {
 	c := &cluster{machines: machines, outside: outside, probe: p}
-	if err := c.files(share, opt); err != nil {
+	if err := c.writeConfigs(share, opt); err != nil {
 		return nil, err
 	}
 	var g errgroup.Group
 	for _, m := range machines {
 		g.Go(func() error {
-			_, err := m.do(ctx, install)
+			_, err := m.run(ctx, installScript)
 			return err
 		})
 	}
@@ -78,11 +78,11 @@ func startCluster(
 	return c, c.settle(ctx)
 }
 
-// files puts what the machines install into the folder that they share.
-func (c *cluster) files(share string, opt options) error {
+// writeConfigs writes the cluster key and each machine's configuration to the shared directory.
+func (c *cluster) writeConfigs(share string, opt options) error {
 	key := filepath.Join(share, "cluster.key")
 	if out, err := exec.Command(opt.binary, "keygen", "--out", key).CombinedOutput(); err != nil {
-		return fmt.Errorf("make the cluster's key: %w: %s", err, out)
+		return fmt.Errorf("generate the cluster key: %w: %s", err, out)
 	}
 	var peers []string
 	for _, m := range c.machines {
@@ -98,26 +98,26 @@ func (c *cluster) files(share string, opt options) error {
 	return nil
 }
 
-// settle returns when every node says that all is well, and somebody answers.
+// settle waits until every node is healthy and the VIP is up.
 func (c *cluster) settle(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, settleLimit)
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	for {
-		err := c.well(ctx)
+		err := c.checkHealthy(ctx)
 		if err == nil && c.probe.owner() != "" {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("wait until the cluster is well: %w: %w", ctx.Err(), err)
-		case <-time.After(askStatus):
+			return fmt.Errorf("wait until the cluster is healthy: %w: %w", ctx.Err(), err)
+		case <-time.After(statusInterval):
 		}
 	}
 }
 
-// well asks every node, and says what is wrong.
-func (c *cluster) well(ctx context.Context) error {
-	said := make([]error, len(c.machines))
+// checkHealthy queries the status of every node, and returns an error for each unhealthy one.
+func (c *cluster) checkHealthy(ctx context.Context) error {
+	errs := make([]error, len(c.machines))
 	kinds := make([]string, len(c.machines))
 	var g errgroup.Group
 	for i, m := range c.machines {
@@ -130,7 +130,7 @@ func (c *cluster) well(ctx context.Context) error {
 					What string `json:"what"`
 				} `json:"findings"`
 			}
-			out, err := m.do(ctx, "quorate status --json 2>/dev/null || [ $? = 1 ]")
+			out, err := m.run(ctx, "quorate status --json 2>/dev/null || [ $? = 1 ]")
 			if err == nil {
 				err = json.Unmarshal([]byte(out), &st)
 			}
@@ -139,19 +139,19 @@ func (c *cluster) well(ctx context.Context) error {
 				onlyClaims = onlyClaims && strings.Contains(f.What, "claimed")
 			}
 			if err == nil && st.Verdict != "ok" && !(c.claimsExpected && onlyClaims) {
-				err = fmt.Errorf("%s says %s: %s %v", m.name, st.Verdict, st.Error, st.Findings)
+				err = fmt.Errorf("the status of %s is %q, want \"ok\": %s %v", m.name, st.Verdict, st.Error, st.Findings)
 			}
-			said[i] = err
+			errs[i] = err
 			kinds[i] = st.FenceAttached
 			return nil
 		})
 	}
-	_ = g.Wait() // their errors are in said
-	c.kind = kinds[0]
-	return errors.Join(said...)
+	_ = g.Wait() // the errors are in errs
+	c.fenceKind = kinds[0]
+	return errors.Join(errs...)
 }
 
-// owner returns the machine that answers for the address.
+// owner returns the machine that holds the VIP.
 func (c *cluster) owner() (*machine, error) {
 	name := c.probe.owner()
 	for _, m := range c.machines {
@@ -159,12 +159,12 @@ func (c *cluster) owner() (*machine, error) {
 			return m, nil
 		}
 	}
-	return nil, fmt.Errorf("the owner is %q, and that is no machine here", name)
+	return nil, fmt.Errorf("the VIP's owner is %q, want one of the virtual machines", name)
 }
 
-// awaitOther returns when another machine than m answers.
-func (c *cluster) awaitOther(ctx context.Context, m *machine) error {
-	ctx, cancel := context.WithTimeout(ctx, settleLimit)
+// awaitFailover waits until a machine other than m holds the VIP.
+func (c *cluster) awaitFailover(ctx context.Context, m *machine) error {
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	for {
 		if o := c.probe.owner(); o != "" && o != m.name {
@@ -172,8 +172,8 @@ func (c *cluster) awaitOther(ctx context.Context, m *machine) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("nobody took over from %s: %w", m.name, ctx.Err())
-		case <-time.After(lookEvery):
+			return fmt.Errorf("no other node took over the VIP from %s: %w", m.name, ctx.Err())
+		case <-time.After(pollInterval):
 		}
 	}
 }

@@ -20,16 +20,16 @@ type suite struct {
 	Skipped int           `json:"skipped"`
 	Took    time.Duration `json:"took_ns"`
 
-	binary string // in the shared folder
+	binary string // file name in the shared directory
 }
 
-// suites are what a kernel matters to. The first is also in the quick run.
+// suites lists the packages whose behavior depends on the kernel. -quick runs only the first.
 var suites = []string{"vipctl/fence", "vipctl/kernel", "vipctl/lan", "vipctl/traffic", "vipctl/vmac",
 	"vipctl/rtnetlink", "vipctl", "vrrpcompat/wire"}
 
-const suiteLimit = 40 * time.Minute // of one package; the slowest takes six on an idle processor
+const suiteTimeout = 40 * time.Minute // per package; the slowest takes 6 minutes on an idle CPU
 
-// compile builds the tests of the packages here, where it is quick.
+// compile builds the test binaries on the host, which is much faster than an emulated machine.
 func compile(ctx context.Context, packages []string, share string) ([]*suite, error) {
 	var out []*suite
 	for _, p := range packages {
@@ -45,39 +45,39 @@ func compile(ctx context.Context, packages []string, share string) ([]*suite, er
 	return out, nil
 }
 
-// run runs the tests on a machine, in the package's own folder, and writes what they say to a log.
+// run runs the tests on a machine, in the package's directory, and writes their output to log.
 func (s *suite) run(ctx context.Context, m *machine, log string) error {
-	ctx, cancel := context.WithTimeout(ctx, suiteLimit)
+	ctx, cancel := context.WithTimeout(ctx, suiteTimeout)
 	defer cancel()
 	started := time.Now()
-	text, err := m.doLong(ctx,
+	text, err := m.runContext(ctx,
 		fmt.Sprintf("set -e\nmkdir -p /tree\nmountpoint -q /tree || mount -t 9p -o ro,trans=virtio,version=9p2000.L tree /tree\n"+
 			"cp /share/%s /var/tmp/\ncd /tree/%s\nexec /var/tmp/%[1]s -test.v -test.parallel 1 -test.timeout %[3]s",
-			s.binary, s.Package, suiteLimit))
+			s.binary, s.Package, suiteTimeout))
 	s.Took = time.Since(started)
-	s.count(text)
+	s.countResults(text)
 	if werr := os.WriteFile(log, []byte(text), 0o644); werr != nil {
 		return errors.Join(err, fmt.Errorf("write the log of the tests: %w", werr))
 	}
-	if err != nil && len(s.Failed) == 0 { // it did not come to an end
-		return fmt.Errorf("the tests of %s: %w", s.Package, err)
+	if err != nil && len(s.Failed) == 0 { // the test binary crashed or timed out
+		return fmt.Errorf("run the tests of %s: %w", s.Package, err)
 	}
 	return nil
 }
 
-var result = regexp.MustCompile(`(?m)^( *)--- (PASS|FAIL|SKIP): (\S+)`)
+var testResultLine = regexp.MustCompile(`(?m)^( *)--- (PASS|FAIL|SKIP): (\S+)`)
 
-// count reads the log of `-test.v`. Each test counts once, however many parts it has; of what
-// failed, and of what was skipped, parts are named too.
-func (s *suite) count(log string) {
-	for _, r := range result.FindAllStringSubmatch(log, -1) {
-		whole := r[1] == ""
+// countResults parses the output of -test.v. Passed counts only top-level tests. Failed and Skipped
+// include subtests.
+func (s *suite) countResults(log string) {
+	for _, r := range testResultLine.FindAllStringSubmatch(log, -1) {
+		topLevel := r[1] == ""
 		switch {
 		case r[2] == "FAIL":
 			s.Failed = append(s.Failed, r[3])
 		case r[2] == "SKIP":
 			s.Skipped++
-		case whole:
+		case topLevel:
 			s.Passed++
 		}
 	}

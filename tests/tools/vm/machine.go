@@ -15,37 +15,37 @@ import (
 )
 
 const (
-	bootLimit = 15 * time.Minute       // three at once take two minutes on an idle processor
-	jobLimit  = 20 * time.Minute       // of a command that takes seconds on an idle processor
-	lookEvery = 100 * time.Millisecond // for a file in the shared folder
+	bootTimeout  = 15 * time.Minute       // three parallel boots take 2 minutes on an idle CPU
+	jobTimeout   = 20 * time.Minute       // for a command that takes seconds on an idle CPU
+	pollInterval = 100 * time.Millisecond // for files in the shared directory
 )
 
-// A machine is a virtual one, emulated: it needs no KVM. Its disk holds what was written to it over
-// a cut of its power.
+// A machine is an emulated virtual machine, which does not need KVM. Its disk persists across a
+// power cut.
 type machine struct {
 	name   string
 	number int // its address is 10.0.0.number
 
 	lab   *lab.Lab
-	image string // folder of the image that it boots
-	disk  string // its own changes to the image
-	share string // its folder in the one that all machines have as /share
-	tree  string // the sources, which it has as /tree
+	image string // directory of the base image
+	disk  string // copy-on-write overlay of the base image
+	share string // its subdirectory of the directory that all machines mount at /share
+	tree  string // the repository, mounted at /tree
 	qemu  *lab.Process
 }
 
-// newMachine makes a machine with a fresh disk. Its folders are below dir.
+// newMachine creates a machine with a fresh disk. Its files are in dir.
 func newMachine(l *lab.Lab, n int, image, dir, tree string) (*machine, error) {
 	m := &machine{name: fmt.Sprintf("n%d", n), number: n, lab: l, image: image, tree: tree}
 	m.disk = filepath.Join(dir, m.name+".qcow2")
 	m.share = filepath.Join(dir, "share", m.name)
 	if err := os.MkdirAll(m.share, 0o755); err != nil {
-		return nil, fmt.Errorf("make the folder of %s: %w", m.name, err)
+		return nil, fmt.Errorf("create the shared directory of %s: %w", m.name, err)
 	}
 	out, err := exec.Command("qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b",
 		filepath.Join(image, "root.img"), m.disk).CombinedOutput()
 	if err != nil {
-		return nil, fmt.Errorf("make the disk of %s: %w: %s", m.name, err, out)
+		return nil, fmt.Errorf("create the disk of %s: %w: %s", m.name, err, out)
 	}
 	return m, nil
 }
@@ -54,7 +54,7 @@ func (m *machine) address() string { return fmt.Sprintf("10.0.0.%d", m.number) }
 
 func (m *machine) mac() lab.MAC { return lab.MAC{0x52, 0x54, 0, 0, 0, byte(m.number)} }
 
-// boot gives it power, and returns when it takes commands.
+// boot starts the machine and waits until it accepts commands.
 func (m *machine) boot(ctx context.Context) error {
 	up := filepath.Join(m.share, "up")
 	if err := os.Remove(up); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -78,61 +78,61 @@ func (m *machine) boot(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, bootLimit)
+	ctx, cancel := context.WithTimeout(ctx, bootTimeout)
 	defer cancel()
-	if err := m.await(ctx, up); err != nil {
-		return fmt.Errorf("boot %s: %w; its console is %s", m.name, err, m.qemu.Log)
+	if err := m.awaitFile(ctx, up); err != nil {
+		return fmt.Errorf("boot %s: %w; console log: %s", m.name, err, m.qemu.Log)
 	}
 	return nil
 }
 
-// cutPower ends it as a pulled plug would.
+// cutPower simulates a power failure by killing QEMU.
 func (m *machine) cutPower() error { return m.qemu.Kill() }
 
-// do runs a script there as root, and returns what it printed.
-func (m *machine) do(ctx context.Context, script string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, jobLimit)
+// run runs a script on the machine as root, with jobTimeout, and returns its output.
+func (m *machine) run(ctx context.Context, script string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, jobTimeout)
 	defer cancel()
-	return m.doLong(ctx, script)
+	return m.runContext(ctx, script)
 }
 
-// doLong is do for what may take as long as ctx lets it.
-func (m *machine) doLong(ctx context.Context, script string) (string, error) {
+// runContext is like run, but is limited only by ctx.
+func (m *machine) runContext(ctx context.Context, script string) (string, error) {
 	job := filepath.Join(m.share, strconv.FormatInt(time.Now().UnixNano(), 10))
 	if err := os.WriteFile(job+".new", []byte(script+"\n"), 0o644); err != nil {
-		return "", fmt.Errorf("tell %s what to do: %w", m.name, err)
+		return "", fmt.Errorf("submit a job to %s: %w", m.name, err)
 	}
 	if err := os.Rename(job+".new", job+".job"); err != nil {
-		return "", fmt.Errorf("tell %s what to do: %w", m.name, err)
+		return "", fmt.Errorf("submit a job to %s: %w", m.name, err)
 	}
-	waited := m.await(ctx, job+".rc")
+	waitErr := m.awaitFile(ctx, job+".rc")
 	out, err := os.ReadFile(job + ".out")
-	if err = errors.Join(waited, err); err != nil {
-		return string(out), fmt.Errorf("%s: %w, at: %s", m.name, err, script)
+	if err = errors.Join(waitErr, err); err != nil {
+		return string(out), fmt.Errorf("%s: %w, while running: %s", m.name, err, script)
 	}
 	code, err := os.ReadFile(job + ".rc")
 	if err != nil {
-		return string(out), fmt.Errorf("%s: how it ended: %w", m.name, err)
+		return string(out), fmt.Errorf("%s: read the job's exit status: %w", m.name, err)
 	}
 	if rc := strings.TrimSpace(string(code)); rc != "0" {
-		return string(out), fmt.Errorf("%s: exit status %s of: %s\n%s", m.name, rc, script, out)
+		return string(out), fmt.Errorf("%s: exit status %s from: %s\n%s", m.name, rc, script, out)
 	}
 	return string(out), nil
 }
 
-// await returns when the file is there.
-func (m *machine) await(ctx context.Context, file string) error {
+// awaitFile waits until the file exists. It fails if QEMU exits first.
+func (m *machine) awaitFile(ctx context.Context, file string) error {
 	for {
 		if _, err := os.Stat(file); err == nil {
 			return nil
 		}
 		if !m.qemu.Running() {
-			return fmt.Errorf("the machine ended: %w", m.qemu.Wait(0))
+			return fmt.Errorf("QEMU exited: %w", m.qemu.Wait(0))
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(lookEvery):
+		case <-time.After(pollInterval):
 		}
 	}
 }

@@ -32,7 +32,7 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// options are the command line.
+// options holds the command-line flags.
 type options struct {
 	binary string
 	images string
@@ -43,8 +43,8 @@ type options struct {
 	fault  string
 }
 
-// picks reports whether the fault is to be done.
-func (o options) picks(f fault) bool {
+// selects reports whether the flags select the fault.
+func (o options) selects(f fault) bool {
 	if o.fault != "" {
 		return strings.Contains(f.name, o.fault)
 	}
@@ -53,15 +53,15 @@ func (o options) picks(f fault) bool {
 
 func main() {
 	var opt options
-	flag.StringVar(&opt.binary, "binary", "bin/quorate", "a quorate for this machine: it makes the cluster's key")
-	flag.StringVar(&opt.images, "images", ".cache/vm", "directory that keeps the images")
+	flag.StringVar(&opt.binary, "binary", "bin/quorate", "path of a quorate binary for the host, used to generate the cluster key")
+	flag.StringVar(&opt.images, "images", ".cache/vm", "cache directory for the disk images")
 	flag.StringVar(&opt.out, "out", "out/vm", "directory for logs and vm.json; emptied first")
 	flag.StringVar(&opt.debian, "debian", "bookworm",
-		"release of Debian: bullseye has Linux 5.10, bookworm 6.1, trixie 6.12")
-	flag.DurationVar(&opt.lease, "lease", 10*time.Second, "lease of the cluster; emulated machines need a long one")
+		"Debian release: bullseye has Linux 5.10, bookworm 6.1, trixie 6.12")
+	flag.DurationVar(&opt.lease, "lease", 10*time.Second, "lease duration; emulated machines need a long one")
 	flag.BoolVar(&opt.quick, "quick", false,
-		"only the time services, one kill, the package, a card in a bridge, and the fence's tests")
-	flag.StringVar(&opt.fault, "fault", "", "only the faults that have this in their name, and nothing else")
+		"run only the time services, a subset of the faults, and the fence's tests")
+	flag.StringVar(&opt.fault, "fault", "", "run only the faults whose name contains this text, and no other tests")
 	flag.Parse()
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -73,13 +73,14 @@ func main() {
 	}
 }
 
-// run gets an image, and leaves nothing behind but that and the logs.
+// run builds the image if necessary and runs the tests. On success it keeps only the image, the
+// logs and the report.
 func run(ctx context.Context, opt options) (err error) {
 	if os.Geteuid() != 0 {
-		return errors.New("the machines are plugged into a network namespace, which needs root: run it with sudo")
+		return errors.New("connecting the machines to a network namespace needs root: run it with sudo")
 	}
-	if !slices.ContainsFunc(faults, opt.picks) && !slices.ContainsFunc(pauses, opt.picksPause) {
-		return fmt.Errorf("no fault has %q in its name; faults.go and pause.go in tests/tools/vm list them all",
+	if !slices.ContainsFunc(faults, opt.selects) && !slices.ContainsFunc(pauses, opt.selectsPause) {
+		return fmt.Errorf("no fault name contains %q; see faults.go and pause.go in tests/tools/vm for the list",
 			opt.fault)
 	}
 	for _, path := range []*string{&opt.binary, &opt.images, &opt.out} {
@@ -88,7 +89,7 @@ func run(ctx context.Context, opt options) (err error) {
 		}
 	}
 	r := &report{started: time.Now(), Debian: opt.debian}
-	image, err := r.image(ctx, opt)
+	image, err := r.ensureImage(ctx, opt)
 	if err != nil {
 		return err
 	}
@@ -100,43 +101,43 @@ func run(ctx context.Context, opt options) (err error) {
 	}
 	share := filepath.Join(opt.out, "share")
 	if err := os.MkdirAll(share, 0o755); err != nil {
-		return fmt.Errorf("make the machines' folder: %w", err)
+		return fmt.Errorf("create the shared directory: %w", err)
 	}
 	l, err := lab.New(lab.Options{Dir: opt.out})
 	if err != nil {
 		return err
 	}
-	err = r.play(ctx, l, opt, image, share)
+	err = r.runAll(ctx, l, opt, image, share)
 	err = errors.Join(err, l.Close(), r.write(filepath.Join(opt.out, "vm.json")), r.failure())
 	if err != nil {
-		return fmt.Errorf("%w\nlogs, and the machines' disks: %s", err, opt.out)
+		return fmt.Errorf("%w\nthe logs and the machines' disks are in %s", err, opt.out)
 	}
-	disks, _ := filepath.Glob(filepath.Join(opt.out, "*.qcow2*")) // fails only for a wrong pattern
+	disks, _ := filepath.Glob(filepath.Join(opt.out, "*.qcow2*")) // fails only for a malformed pattern
 	for _, d := range append(disks, share) {
 		err = errors.Join(err, os.RemoveAll(d))
 	}
 	return err
 }
 
-// A report is what came of it all.
+// A report is the content of vm.json.
 type report struct {
 	started time.Time
 	Debian  string        `json:"debian"`
 	Linux   string        `json:"linux"`
-	Fence   string        `json:"fence"` // how it is attached
-	Faults  []row         `json:"faults"`
-	Whole   verdict       `json:"whole"` // from the first answer to the end of the last fault
+	Fence   string        `json:"fence"` // how the fence is attached
+	Faults  []faultResult `json:"faults"`
+	Whole   verdict       `json:"whole"` // from the installation to the end of the last fault
 	Pauses  []pauseResult `json:"pauses"`
 	Tests   []*suite      `json:"tests"`
 }
 
-// image returns the folder of the release's image, which it builds when there is none that is
-// whole.
-func (r *report) image(ctx context.Context, opt options) (string, error) {
+// ensureImage returns the directory of the image for the Debian release. It builds the image unless
+// a complete one exists.
+func (r *report) ensureImage(ctx context.Context, opt options) (string, error) {
 	dir := filepath.Join(opt.images, opt.debian)
 	release := filepath.Join(dir, "release")
 	if _, err := os.Stat(release); errors.Is(err, os.ErrNotExist) {
-		r.say("building the image of %s, once: some 5 minutes, most of them the mirror's and dpkg's", opt.debian)
+		r.logf("building the image for %s (first run only; takes about 5 minutes)", opt.debian)
 		cmd := exec.CommandContext(ctx, "tests/tools/vm/image.sh", opt.debian, dir)
 		cmd.Stdout = os.Stdout
 		cmd.Stderr = os.Stderr
@@ -152,13 +153,13 @@ func (r *report) image(ctx context.Context, opt options) (string, error) {
 	return dir, nil
 }
 
-// play boots the machines, and goes through the faults and the tests.
-func (r *report) play(ctx context.Context, l *lab.Lab, opt options, image, share string) error {
+// runAll boots the machines, injects the faults, and runs the test suites.
+func (r *report) runAll(ctx context.Context, l *lab.Lab, opt options, image, share string) error {
 	tree, err := os.Getwd()
 	if err != nil {
 		return fmt.Errorf("find the sources: %w", err)
 	}
-	r.say("booting %d machines with Linux %s", nodes, r.Linux)
+	r.logf("booting %d machines with Linux %s", nodes, r.Linux)
 	var machines []*machine
 	names := map[lab.MAC]string{}
 	var g errgroup.Group
@@ -182,19 +183,19 @@ func (r *report) play(ctx context.Context, l *lab.Lab, opt options, image, share
 		if r.Tests, err = compile(ctx, packages, share); err != nil {
 			return err
 		}
-		return pack(ctx, share)
+		return buildPackages(ctx, share)
 	})
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	if err := r.cluster(ctx, l, opt, machines, names, share); err != nil || opt.fault != "" {
+	if err := r.testCluster(ctx, l, opt, machines, names, share); err != nil || opt.fault != "" {
 		return err
 	}
-	return r.tests(ctx, machines, opt.out)
+	return r.runSuites(ctx, machines, opt.out)
 }
 
-// cluster forms one and does the faults.
-func (r *report) cluster(
+// testCluster forms a cluster, and runs the time services, the faults and the pauses.
+func (r *report) testCluster(
 	ctx context.Context, l *lab.Lab, opt options, machines []*machine, names map[lab.MAC]string, share string,
 ) error {
 	outside, err := l.AddHost("outside", lab.MaxHost)
@@ -211,50 +212,50 @@ func (r *report) cluster(
 		return err
 	}
 	defer func() { _ = server.conn.Close() }() // the run is over
-	r.say("forming a cluster with a lease of %s", opt.lease)
+	r.logf("forming a cluster with a lease of %s", opt.lease)
 	from := lab.Now()
 	c, err := startCluster(ctx, machines, outside, p, share, opt)
 	if err != nil {
 		return err
 	}
-	r.Fence = c.kind
-	r.say("formed; the fence is attached with %s", c.kind)
+	r.Fence = c.fenceKind
+	r.logf("formed; the fence is attached with %s", c.fenceKind)
 	services := timeServices
 	if opt.fault != "" {
 		services = nil
 	}
 	for _, s := range services {
-		r.say("%s corrects all clocks by %s", s.name, ahead)
-		result, err := c.correct(ctx, s, server)
+		r.logf("%s corrects all clocks by %s", s.name, clockOffset)
+		result, err := c.correctClocks(ctx, s, server)
 		if err != nil {
 			return err
 		}
 		r.Faults = append(r.Faults, result)
-		r.say("  %s", result.verdict)
+		r.logf("  %s", result.verdict)
 	}
 	for _, f := range faults {
-		if !opt.picks(f) {
+		if !opt.selects(f) {
 			continue
 		}
-		r.say("%s", f.name)
-		result, err := c.try(ctx, f)
+		r.logf("%s", f.name)
+		result, err := c.runFault(ctx, f)
 		if err != nil {
 			return err
 		}
 		r.Faults = append(r.Faults, result)
-		r.say("  %s", result.verdict)
+		r.logf("  %s", result.verdict)
 	}
-	if r.Whole, err = p.judge(from, lab.Now()); err != nil {
+	if r.Whole, err = p.evaluate(from, lab.Now()); err != nil {
 		return err
 	}
 	return r.runPauses(ctx, c, opt)
 }
 
-// tests runs the packages' tests, on two machines at once. The cluster is ended first: they would
-// disturb each other.
-func (r *report) tests(ctx context.Context, machines []*machine, out string) error {
-	const atOnce = 2
-	for _, m := range machines[atOnce:] {
+// runSuites runs the test suites on two machines in parallel. It removes the cluster first, because
+// the two would interfere.
+func (r *report) runSuites(ctx context.Context, machines []*machine, out string) error {
+	const parallel = 2
+	for _, m := range machines[parallel:] {
 		if err := m.cutPower(); err != nil {
 			return err
 		}
@@ -264,11 +265,11 @@ func (r *report) tests(ctx context.Context, machines []*machine, out string) err
 		queue <- s
 	}
 	close(queue)
-	r.say("running the tests of %d packages", len(r.Tests))
+	r.logf("running the tests of %d packages", len(r.Tests))
 	var g errgroup.Group
-	for _, m := range machines[:atOnce] {
+	for _, m := range machines[:parallel] {
 		g.Go(func() error {
-			if _, err := m.do(ctx, purge); err != nil {
+			if _, err := m.run(ctx, purgeScript); err != nil {
 				return err
 			}
 			for s := range queue {
@@ -276,7 +277,7 @@ func (r *report) tests(ctx context.Context, machines []*machine, out string) err
 					strings.ReplaceAll(s.Package, "/", "-")+".log")); err != nil {
 					return err
 				}
-				r.say("  %s", s)
+				r.logf("  %s", s)
 			}
 			return nil
 		})
@@ -284,21 +285,21 @@ func (r *report) tests(ctx context.Context, machines []*machine, out string) err
 	return g.Wait()
 }
 
-// say prints a line with the time since the start.
-func (r *report) say(format string, args ...any) {
+// logf prints a progress line, prefixed with the elapsed time.
+func (r *report) logf(format string, args ...any) {
 	fmt.Printf("%5.0f s  %s\n", time.Since(r.started).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// String is the verdict for people.
+// String formats the verdict for progress output.
 func (v verdict) String() string {
 	two := "never two owners"
 	if v.TwoOwners > 0 {
 		two = fmt.Sprintf("TWO OWNERS for %s", v.TwoOwners.Round(time.Millisecond))
 	}
-	return fmt.Sprintf("%s: %.1f s without an answer, %s", strings.Join(v.Owners, " → "), v.Outage.Seconds(), two)
+	return fmt.Sprintf("%s: VIP down for %.1f s, %s", strings.Join(v.Owners, " → "), v.Outage.Seconds(), two)
 }
 
-// String is what came of the tests, for people.
+// String formats the test results for progress output.
 func (s *suite) String() string {
 	out := fmt.Sprintf("%s: %d passed, %d failed, %d skipped, in %.0f s",
 		s.Package, s.Passed, len(s.Failed), s.Skipped, s.Took.Seconds())
@@ -319,7 +320,7 @@ func (r *report) write(file string) error {
 	return nil
 }
 
-// failure is what broke the promise, or a test.
+// failure returns an error if there were two owners or a test failed.
 func (r *report) failure() error {
 	var errs []error
 	if r.Whole.TwoOwners > 0 {

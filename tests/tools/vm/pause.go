@@ -14,7 +14,8 @@ import (
 )
 
 // A pause stops the owner's machine, and with it its clock, until another node has taken over. This
-// violates an assumption of docs/safety.md: the resumed machine believes that it still has its lease.
+// violates an assumption of docs/safety.md: the resumed machine believes that it still has its
+// lease.
 type pause struct {
 	name   string
 	keep   bool // the group has keep_connections_on_failover
@@ -28,8 +29,8 @@ var pauses = []pause{
 	{name: "paused with its clock, with keep_connections_on_failover", keep: true},
 }
 
-// picksPause reports whether the pause is to be run.
-func (o options) picksPause(p pause) bool { return o.picks(fault{name: p.name}) }
+// selectsPause reports whether the flags select the pause.
+func (o options) selectsPause(p pause) bool { return o.selects(fault{name: p.name}) }
 
 const (
 	pausedStreams = 10
@@ -73,16 +74,16 @@ func (r pauseResult) String() string {
 func (r *report) runPauses(ctx context.Context, c *cluster, opt options) error {
 	c.claimsExpected = true
 	for _, p := range pauses {
-		if !opt.picksPause(p) {
+		if !opt.selectsPause(p) {
 			continue
 		}
-		r.say("%s", p.name)
+		r.logf("%s", p.name)
 		result, err := c.tryPause(ctx, p, opt.lease)
 		if err != nil {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
 		r.Pauses = append(r.Pauses, result)
-		r.say("  %s", result)
+		r.logf("  %s", result)
 		if result.StaleFor > opt.lease+resumeSlack {
 			return fmt.Errorf("%s: the old owner answered for %s, which exceeds the lease of %s",
 				p.name, result.StaleFor, opt.lease)
@@ -104,11 +105,11 @@ func (c *cluster) tryPause(ctx context.Context, p pause, lease time.Duration) (p
 		return result, err
 	}
 	defer func() { _ = streams.Close() }() // failures are counted below
-	if err := goesOn(ctx, streams); err != nil {
+	if err := checkProgress(ctx, streams); err != nil {
 		return result, err
 	}
 	if p.cutOff {
-		if _, err := owner.do(ctx, blockPeers); err != nil {
+		if _, err := owner.run(ctx, blockPeers); err != nil {
 			return result, err
 		}
 	}
@@ -122,7 +123,7 @@ func (c *cluster) tryPause(ctx context.Context, p pause, lease time.Duration) (p
 	}
 	result.StaleReplies, result.StaleFor = c.probe.repliesSince(owner.name, resumed)
 	if p.cutOff {
-		if _, err := owner.do(ctx, unblockPeers); err != nil {
+		if _, err := owner.run(ctx, unblockPeers); err != nil {
 			return result, err
 		}
 	}
@@ -130,7 +131,7 @@ func (c *cluster) tryPause(ctx context.Context, p pause, lease time.Duration) (p
 	if err := errors.Join(c.settle(ctx), awaitStreams(ctx, streams, stopped.Add(time.Minute+resumeSlack))); err != nil {
 		return result, err
 	}
-	seen, err := c.probe.judge(stopped, lab.Now())
+	seen, err := c.probe.evaluate(stopped, lab.Now())
 	result.Length, result.Outage, result.Survived = resumed.Sub(stopped), seen.Outage, pausedStreams-streams.NumFailed()
 	return result, err
 }
@@ -141,10 +142,10 @@ func (c *cluster) preparePause(ctx context.Context, p pause) (*machine, error) {
 		return nil, err
 	}
 	if p.keep {
-		if _, err := c.everywhere(ctx, keepOnFailover); err != nil {
+		if _, err := c.runOnAll(ctx, keepOnFailover); err != nil {
 			return nil, err
 		}
-		if _, err := c.machines[0].do(ctx, "quorate apply /etc/quorate/quorate.yaml"); err != nil {
+		if _, err := c.machines[0].run(ctx, "quorate apply /etc/quorate/quorate.yaml"); err != nil {
 			return nil, err
 		}
 	}
@@ -160,7 +161,7 @@ func (c *cluster) pauseUntilFailover(ctx context.Context, m *machine) (lab.Insta
 		return 0, err
 	}
 	// The extra time lets the clients' retransmissions reach the new owner.
-	err := errors.Join(c.awaitOther(ctx, m), lab.Sleep(ctx, 5*time.Second))
+	err := errors.Join(c.awaitFailover(ctx, m), lab.Sleep(ctx, 5*time.Second))
 	resumed := lab.Now()
 	return resumed, errors.Join(err, m.monitor("cont"))
 }
@@ -168,7 +169,7 @@ func (c *cluster) pauseUntilFailover(ctx context.Context, m *machine) (lab.Insta
 // awaitStreams waits until the given time, or until all streams have failed.
 func awaitStreams(ctx context.Context, streams *lab.TCPStreams, until lab.Instant) error {
 	for lab.Now() < until && streams.NumFailed() < pausedStreams {
-		if err := lab.Sleep(ctx, lookEvery); err != nil {
+		if err := lab.Sleep(ctx, pollInterval); err != nil {
 			return err
 		}
 	}

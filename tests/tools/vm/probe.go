@@ -18,14 +18,14 @@ import (
 )
 
 const (
-	askEvery = 50 * time.Millisecond
-	fresh    = 2 * time.Second // an answer that is younger says who the owner is
+	probeInterval = 50 * time.Millisecond
+	maxReplyAge   = 2 * time.Second // an older reply does not identify the current owner
 )
 
-// A probe asks by ARP who has an address, from a host of the lab, at the speed of the real machine.
-// The lab's own probe takes an answer for one to a later question when it is more than 32 questions
-// late, and an emulated machine that gets no processor may be. So each question here comes from a
-// hardware address of its own, which the answer repeats; the judge is the lab's.
+// A probe sends ARP requests for a VIP from a lab host, which is not emulated. It replaces
+// lab.Probe, which misattributes replies that are more than 32 requests late, as those of a starved
+// emulated machine can be. Each request has a unique source MAC address, which the reply echoes.
+// The trace is evaluated with the lab's functions.
 type probe struct {
 	names map[lab.MAC]string
 	conn  *packet.Conn
@@ -34,15 +34,15 @@ type probe struct {
 
 	mu    sync.Mutex
 	trace lab.Trace
-	err   error // its silence proves nothing then
+	err   error // first I/O error; if set, missing replies prove nothing
 }
 
-// startProbe begins to ask from the host. names are those of the machines.
+// startProbe starts probing from h. names maps MAC addresses to machine names.
 func startProbe(h *lab.Host, target netip.Addr, names map[lab.MAC]string) (*probe, error) {
 	p := &probe{
 		names: names,
 		done:  make(chan struct{}),
-		trace: lab.Trace{Observer: h.Name, Target: target, Period: askEvery},
+		trace: lab.Trace{Observer: h.Name, Target: target, Period: probeInterval},
 	}
 	err := h.Do(func() error {
 		eth0, err := net.InterfaceByName("eth0")
@@ -55,18 +55,18 @@ func startProbe(h *lab.Host, target netip.Addr, names map[lab.MAC]string) (*prob
 	if err != nil {
 		return nil, fmt.Errorf("open the probe's socket: %w", err)
 	}
-	p.tasks.Go(p.ask)
-	p.tasks.Go(p.listen)
+	p.tasks.Go(p.sendLoop)
+	p.tasks.Go(p.receiveLoop)
 	return p, nil
 }
 
 func (p *probe) close() {
 	close(p.done)
-	_ = p.conn.Close() // ends the reader
+	_ = p.conn.Close() // stops receiveLoop
 	p.tasks.Wait()
 }
 
-// fail keeps the first error, unless the probe was closed.
+// fail records the first error, unless the probe was closed.
 func (p *probe) fail(err error) {
 	select {
 	case <-p.done:
@@ -80,11 +80,11 @@ func (p *probe) fail(err error) {
 	}
 }
 
-func (p *probe) ask() {
-	tick := time.NewTicker(askEvery)
+func (p *probe) sendLoop() {
+	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
 	for n := 0; ; n++ {
-		frame, err := question(n, p.trace.Target)
+		frame, err := buildRequest(n, p.trace.Target)
 		if err != nil {
 			p.fail(err)
 			return
@@ -93,7 +93,7 @@ func (p *probe) ask() {
 		p.trace.Requests = append(p.trace.Requests, lab.Now())
 		p.mu.Unlock()
 		if _, err := p.conn.WriteTo(frame, &packet.Addr{HardwareAddr: ethernet.Broadcast}); err != nil {
-			p.fail(fmt.Errorf("ask: %w", err))
+			p.fail(fmt.Errorf("send an ARP request: %w", err))
 			return
 		}
 		select {
@@ -104,16 +104,16 @@ func (p *probe) ask() {
 	}
 }
 
-func (p *probe) listen() {
+func (p *probe) receiveLoop() {
 	buf := make([]byte, 256)
 	for {
 		n, _, err := p.conn.ReadFrom(buf)
 		if err != nil {
-			p.fail(fmt.Errorf("listen: %w", err))
+			p.fail(fmt.Errorf("receive ARP replies: %w", err))
 			return
 		}
 		at := lab.Now()
-		mac, seq, ok := answer(buf[:n], p.trace.Target)
+		mac, seq, ok := parseReply(buf[:n], p.trace.Target)
 		if !ok {
 			continue
 		}
@@ -138,23 +138,22 @@ func (p *probe) name(mac lab.MAC) string {
 	return mac.String()
 }
 
-// asker is the hardware address from which question n comes. Its first byte says that it is
-// nobody's by birth.
-func asker(n int) net.HardwareAddr {
+// requestMAC returns the source MAC address of request n. It is a locally administered address.
+func requestMAC(n int) net.HardwareAddr {
 	return binary.BigEndian.AppendUint32([]byte{0x02, 0xf0}, uint32(n))
 }
 
-// question asks as somebody who has no address yet (RFC 5227, section 2.1.1), which changes
-// nobody's neighbour cache.
-func question(n int, target netip.Addr) ([]byte, error) {
-	from := asker(n)
-	ask, err := arp.NewPacket(arp.OperationRequest, from, netip.IPv4Unspecified(), make(net.HardwareAddr, 6), target)
+// buildRequest builds request n as an ARP probe (RFC 5227, section 2.1.1), which does not update
+// any host's ARP cache.
+func buildRequest(n int, target netip.Addr) ([]byte, error) {
+	from := requestMAC(n)
+	request, err := arp.NewPacket(arp.OperationRequest, from, netip.IPv4Unspecified(), make(net.HardwareAddr, 6), target)
 	if err != nil {
-		return nil, fmt.Errorf("build a question: %w", err)
+		return nil, fmt.Errorf("build an ARP request: %w", err)
 	}
-	body, err := ask.MarshalBinary()
+	body, err := request.MarshalBinary()
 	if err != nil {
-		return nil, fmt.Errorf("encode a question: %w", err)
+		return nil, fmt.Errorf("encode an ARP request: %w", err)
 	}
 	return (&ethernet.Frame{
 		Destination: ethernet.Broadcast,
@@ -164,8 +163,9 @@ func question(n int, target netip.Addr) ([]byte, error) {
 	}).MarshalBinary()
 }
 
-// answer returns who says to have the target, and to which question.
-func answer(frame []byte, target netip.Addr) (mac lab.MAC, seq int, ok bool) {
+// parseReply returns the sender of an ARP reply for target, and the number of the request that it
+// answers. ok is false for any other frame.
+func parseReply(frame []byte, target netip.Addr) (mac lab.MAC, seq int, ok bool) {
 	var f ethernet.Frame
 	var a arp.Packet
 	if f.UnmarshalBinary(frame) != nil || a.UnmarshalBinary(f.Payload) != nil || a.Operation != arp.OperationReply ||
@@ -180,25 +180,25 @@ func answer(frame []byte, target netip.Addr) (mac lab.MAC, seq int, ok bool) {
 	return mac, int(binary.BigEndian.Uint32(to[2:])), true
 }
 
-// owner is who answered last, "" when nobody has for a while.
+// owner returns the name of the host that replied last, or "" if there is no recent reply.
 func (p *probe) owner() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if n := len(p.trace.Replies); n > 0 && lab.Now().Sub(p.trace.Replies[n-1].At) < fresh {
+	if n := len(p.trace.Replies); n > 0 && lab.Now().Sub(p.trace.Replies[n-1].At) < maxReplyAge {
 		return p.trace.Replies[n-1].Host
 	}
 	return ""
 }
 
-// A verdict is what was seen of the address for a while.
+// A verdict summarizes the probe's observations over a period.
 type verdict struct {
 	Owners    []string      `json:"owners"` // in the order in which they answered
 	Outage    time.Duration `json:"outage_ns"`
 	TwoOwners time.Duration `json:"two_owners_ns"`
 }
 
-// judge looks at all that was seen from one instant to another.
-func (p *probe) judge(from, to lab.Instant) (verdict, error) {
+// evaluate summarizes the observations in [from, to].
+func (p *probe) evaluate(from, to lab.Instant) (verdict, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.trace.Between(from, to)
@@ -208,7 +208,7 @@ func (p *probe) judge(from, to lab.Instant) (verdict, error) {
 		TwoOwners: lab.TotalLength(lab.Overlaps([]lab.Trace{t})),
 	}
 	if len(t.Requests) == 0 {
-		return v, errors.Join(p.err, errors.New("the probe asked nothing"))
+		return v, errors.Join(p.err, errors.New("the probe sent no requests in the evaluated period"))
 	}
 	return v, p.err
 }

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	talkers = 50 // connections, each of which is a process on the machine
-	// Of a block: its frames are cut up by the card, or by what stands for one.
-	talkSize = 1 << 14
-	talkFor  = 20 * time.Second // after each step, longer than the unit's TimeoutStopSec
+	streamCount = 50 // each connection is served by its own process on the machine
+	// streamBlockSize is large enough to exercise the NIC's segmentation offload.
+	streamBlockSize = 1 << 14
+	observePeriod   = 20 * time.Second // after each step, longer than the unit's TimeoutStopSec
 )
 
 // serveEcho starts a TCP echo service on every machine.
@@ -24,15 +24,15 @@ func (c *cluster) serveEcho(ctx context.Context) error {
 	serve := fmt.Sprintf(`
 		printf '[Socket]\nListenStream=%d\nAccept=yes\nMaxConnections=%d\n' >/run/systemd/system/echo.socket
 		printf '[Service]\nExecStart=/bin/cat\nStandardInput=socket\n' >/run/systemd/system/echo@.service
-		systemctl daemon-reload && systemctl start echo.socket`, lab.EchoPort, 2*talkers)
-	_, err := c.everywhere(ctx, serve)
+		systemctl daemon-reload && systemctl start echo.socket`, lab.EchoPort, 2*streamCount)
+	_, err := c.runOnAll(ctx, serve)
 	return err
 }
 
-// moveTalking moves the group away from its owner while clients talk to a service there, and goes
-// on with then.
-func (c *cluster) moveTalking(
-	ctx context.Context, owner *machine, then func(context.Context, *machine, *lab.TCPStreams) error,
+// moveWithStreams moves the group away from its owner while clients use TCP connections to it, and
+// then calls afterMove. It fails if any connection breaks.
+func (c *cluster) moveWithStreams(
+	ctx context.Context, owner *machine, afterMove func(context.Context, *machine, *lab.TCPStreams) error,
 ) error {
 	if err := c.serveEcho(ctx); err != nil {
 		return err
@@ -40,30 +40,31 @@ func (c *cluster) moveTalking(
 	if err := c.settle(ctx); err != nil {
 		return err
 	}
-	// The nodes say hello by a new device, and know then who can pass frames on.
-	if err := lab.Sleep(ctx, talkFor); err != nil {
+	// Wait for the nodes to exchange hellos on a new interface, from which they learn which peers
+	// can relay.
+	if err := lab.Sleep(ctx, observePeriod); err != nil {
 		return err
 	}
-	// The group may have left while the machine's devices changed.
+	// The group may have moved while the machine's interfaces were reconfigured.
 	if now, err := c.owner(); err != nil || now != owner {
-		if _, err := owner.do(ctx, "quorate move web "+owner.name); err != nil {
+		if _, err := owner.run(ctx, "quorate move web "+owner.name); err != nil {
 			return err
 		}
 	}
-	talks, err := c.outside.StartStreams([]netip.Addr{lab.VIP4.Addr()}, talkers, talkSize, time.Second)
+	streams, err := c.outside.StartStreams([]netip.Addr{lab.VIP4.Addr()}, streamCount, streamBlockSize, time.Second)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = talks.Close() }() // the reasons are in talks.Broken
+	defer func() { _ = streams.Close() }() // failures are reported below
 	err = c.moveUnderLoad(ctx, owner)
 	if err == nil {
-		err = goesOn(ctx, talks)
+		err = checkProgress(ctx, streams)
 	}
 	if err == nil {
-		err = then(ctx, owner, talks)
+		err = afterMove(ctx, owner, streams)
 	}
-	if n := talks.NumFailed(); n > 0 {
-		err = errors.Join(err, fmt.Errorf("%d of %d connections broke, one by %w", n, talkers, talks.Errors[0]))
+	if n := streams.NumFailed(); n > 0 {
+		err = errors.Join(err, fmt.Errorf("%d of %d connections broke, want none; first error: %w", n, streamCount, streams.Errors[0]))
 	}
 	return err
 }
@@ -87,7 +88,7 @@ func (c *cluster) moveUnderLoad(ctx context.Context, owner *machine) error {
 	if err != nil {
 		return err
 	}
-	if _, err := owner.do(ctx, "quorate move web "+c.machines[owner.number%len(c.machines)].name); err != nil {
+	if _, err := owner.run(ctx, "quorate move web "+c.machines[owner.number%len(c.machines)].name); err != nil {
 		return err
 	}
 	kept, err := throughput(ctx, load)
@@ -96,7 +97,7 @@ func (c *cluster) moveUnderLoad(ctx context.Context, owner *machine) error {
 	}
 	fmt.Printf("         throughput: %.2f MB/s direct, %.2f MB/s kept\n", direct/1e6, kept/1e6)
 	if kept <= minKeptShare*direct {
-		return fmt.Errorf("a kept transfer runs at %.2f MB/s, against %.2f MB/s before the move", kept/1e6, direct/1e6)
+		return fmt.Errorf("throughput of kept connections is too low: %.2f MB/s, down from %.2f MB/s before the move", kept/1e6, direct/1e6)
 	}
 	return nil
 }
@@ -112,36 +113,36 @@ func throughput(ctx context.Context, streams *lab.TCPStreams) (float64, error) {
 	return float64(streams.BytesEchoed.Load()-before) / period.Seconds(), err
 }
 
-// goesOn waits, and fails if nothing passes any more.
-func goesOn(ctx context.Context, talks *lab.TCPStreams) error {
-	before := talks.BytesEchoed.Load()
-	if err := lab.Sleep(ctx, talkFor); err != nil {
+// checkProgress waits for observePeriod, and fails if the streams echoed no data in that time.
+func checkProgress(ctx context.Context, streams *lab.TCPStreams) error {
+	before := streams.BytesEchoed.Load()
+	if err := lab.Sleep(ctx, observePeriod); err != nil {
 		return err
 	}
-	if talks.BytesEchoed.Load() == before {
-		return errors.New("nothing passes since the last step")
+	if streams.BytesEchoed.Load() == before {
+		return errors.New("the open connections echoed no data after the last step")
 	}
 	return nil
 }
 
-func moveBack(ctx context.Context, to *machine, talks *lab.TCPStreams) error {
-	if _, err := to.do(ctx, "quorate move web "+to.name); err != nil {
+func moveBack(ctx context.Context, to *machine, streams *lab.TCPStreams) error {
+	if _, err := to.run(ctx, "quorate move web "+to.name); err != nil {
 		return err
 	}
-	return goesOn(ctx, talks)
+	return checkProgress(ctx, streams)
 }
 
-// stopTalking stops the daemon of the host where the connections go on. systemd must wait until
-// they have ended, and then find that all went well.
-func stopTalking(ctx context.Context, old *machine, talks *lab.TCPStreams) error {
+// stopWithStreams stops the daemon on the previous owner, which still serves the connections.
+// systemd must wait until they are closed, and then report success.
+func stopWithStreams(ctx context.Context, old *machine, streams *lab.TCPStreams) error {
 	var stop errgroup.Group
 	stop.Go(func() error {
-		_, err := old.do(ctx, "systemctl stop quorate\nsystemctl show -p Result quorate | grep -x Result=success")
+		_, err := old.run(ctx, "systemctl stop quorate\nsystemctl show -p Result quorate | grep -x Result=success")
 		return err
 	})
-	err := goesOn(ctx, talks)
-	if n := talks.NumFailed(); n == 0 {
-		_ = talks.Close() // closes them
+	err := checkProgress(ctx, streams)
+	if n := streams.NumFailed(); n == 0 {
+		_ = streams.Close() // lets the daemon exit
 	}
 	return errors.Join(err, stop.Wait())
 }

@@ -17,12 +17,12 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 )
 
-// ahead is how far the clocks are off when a time service starts: so little that both services
-// change the clock's rate, and do not step it.
-const ahead = 300 * time.Millisecond
+// clockOffset is the clock error that a time service has to correct. It is small enough that both
+// services slew the clock instead of stepping it.
+const clockOffset = 300 * time.Millisecond
 
-// A timeServer tells the machines the time by SNTP (RFC 4330): the right one at first, and after
-// Shift another, to each second machine one that is behind and to the others one that is ahead.
+// A timeServer is an SNTP server (RFC 4330). It adds shift to the time for odd-numbered machines
+// and subtracts it for even-numbered ones, so that their clocks are slewed in opposite directions.
 type timeServer struct {
 	conn  *net.UDPConn
 	shift atomic.Int64
@@ -43,9 +43,9 @@ func startTimeServer(h *lab.Host) (s *timeServer, err error) {
 }
 
 func (s *timeServer) serve() {
-	question := make([]byte, 512)
+	request := make([]byte, 512)
 	for {
-		n, from, err := s.conn.ReadFromUDPAddrPort(question)
+		n, from, err := s.conn.ReadFromUDPAddrPort(request)
 		if err != nil {
 			return // closed
 		}
@@ -56,30 +56,31 @@ func (s *timeServer) serve() {
 		if from.Addr().As4()[3]%2 == 0 {
 			shift = -shift
 		}
-		_, _ = s.conn.WriteToUDPAddrPort(reply(question, time.Now().Add(shift)), from) // the machine asks again
+		_, _ = s.conn.WriteToUDPAddrPort(sntpReply(request, time.Now().Add(shift)), from) // the client retries
 	}
 }
 
-// reply is the answer of a server with a clock of its own.
-func reply(question []byte, now time.Time) []byte {
+// sntpReply builds the reply of a stratum 1 server.
+func sntpReply(request []byte, now time.Time) []byte {
 	const since1900 = 2_208_988_800
 	stamp := uint64(now.Unix()+since1900)<<32 | uint64(now.Nanosecond())<<32/1e9
 	b := make([]byte, 48)
-	// The asker's version, server, stratum 1, precision of a microsecond.
-	b[0] = question[0]&0x38 | 4
+	// The client's version and server mode, stratum 1, the client's poll interval, and a precision
+	// of one microsecond.
+	b[0] = request[0]&0x38 | 4
 	b[1] = 1
-	b[2] = question[2]
+	b[2] = request[2]
 	b[3] = 0xec
 	copy(b[12:], "LAB")
-	copy(b[24:], question[40:48])
-	// When its clock was set, and when the question came and the answer leaves.
+	copy(b[24:], request[40:48])
+	// The reference, receive and transmit timestamps.
 	for _, at := range []int{16, 32, 40} {
 		binary.BigEndian.PutUint64(b[at:], stamp)
 	}
 	return b
 }
 
-// A timeService is one of Debian's, with its defaults but for the server.
+// A timeService is one of Debian's NTP clients, with default settings except for the server.
 type timeService struct{ name, start, stop string }
 
 var timeServices = []timeService{
@@ -91,43 +92,43 @@ sed 's/^\(pool\|server\) .*/server SERVER iburst/' /etc/chrony/chrony.conf >/run
 chronyd -u root -f /run/chrony.conf`, "kill $(cat /run/chrony/chronyd.pid)"},
 }
 
-// setClock steps the time of day to the server's. corrected returns when the clock's rate was
-// changed for so long that it has gained or lost most of what it was off, which only
-// CLOCK_MONOTONIC_RAW shows. Both fail if that does not come.
+// setClock steps the clock to the server's time. awaitCorrection waits until slewing has corrected
+// most of the offset, which it detects by comparing CLOCK_MONOTONIC with CLOCK_MONOTONIC_RAW. Both
+// scripts fail on a timeout.
 const (
-	setClock  = `mkdir -p /run/chrony; chronyd -u root -q -t 60 'server SERVER iburst' 'makestep 0.001 -1'`
-	corrected = `perl -e '
+	setClock        = `mkdir -p /run/chrony; chronyd -u root -q -t 60 'server SERVER iburst' 'makestep 0.001 -1'`
+	awaitCorrection = `perl -e '
 sub at { my $t = "\0" x 16; syscall(228, $_[0], $t); my ($s, $ns) = unpack("qq", $t); $s + $ns / 1e9 }
-sub off { my $most = -1e9; for (1 .. 50) { my $d = at(1) - at(4); $most = $d if $d > $most } $most } # who has to wait in between reads less
+sub off { my $most = -1e9; for (1 .. 50) { my $d = at(1) - at(4); $most = $d if $d > $most } $most } # preemption between the two reads lowers a sample
 my ($was, $end) = (off(), at(4) + 600);
 while (abs(off() - $was) < 0.2) { die "the clock was not corrected\n" if at(4) > $end; select(undef, undef, undef, 0.2) }'`
-	released = `journalctl -u quorate | grep -c 'vip released' || :`
+	countReleases = `journalctl -u quorate | grep -c 'vip released' || :`
 )
 
-// correct has a time service correct the clocks of all machines at once, and fails if the owner
-// lets go.
-func (c *cluster) correct(ctx context.Context, s timeService, server *timeServer) (row, error) {
-	r := row{Fault: fmt.Sprintf("%s corrects all clocks by %s", s.name, ahead)}
+// correctClocks makes a time service correct the clocks of all machines at once. It fails if the
+// owner releases the VIP.
+func (c *cluster) correctClocks(ctx context.Context, s timeService, server *timeServer) (faultResult, error) {
+	r := faultResult{Fault: fmt.Sprintf("%s corrects all clocks by %s", s.name, clockOffset)}
 	script := func(text string) string { return "set -e\n" + strings.ReplaceAll(text, "SERVER", server.addr.String()) }
 	server.shift.Store(0)
-	if _, err := c.everywhere(ctx, script(setClock)); err != nil {
+	if _, err := c.runOnAll(ctx, script(setClock)); err != nil {
 		return r, fmt.Errorf("set the clocks: %w", err)
 	}
-	before, err := c.everywhere(ctx, released)
+	before, err := c.runOnAll(ctx, countReleases)
 	if err != nil {
 		return r, err
 	}
-	server.shift.Store(int64(ahead))
+	server.shift.Store(int64(clockOffset))
 	from := lab.Now()
-	if _, err := c.everywhere(ctx, script(s.start+" &\n"+corrected+"\nwait")); err != nil {
+	if _, err := c.runOnAll(ctx, script(s.start+" &\n"+awaitCorrection+"\nwait")); err != nil {
 		return r, fmt.Errorf("%s: %w", r.Fault, err)
 	}
-	if r.verdict, err = c.probe.judge(from, lab.Now()); err != nil {
+	if r.verdict, err = c.probe.evaluate(from, lab.Now()); err != nil {
 		return r, err
 	}
-	after, err := c.everywhere(ctx, released+"\n"+s.stop)
+	after, err := c.runOnAll(ctx, countReleases+"\n"+s.stop)
 	if err == nil && (len(r.Owners) != 1 || !slices.Equal(before, after)) {
-		err = errors.New("the owner let go")
+		err = errors.New("the owner changed or released the VIP, want one owner throughout")
 	}
 	if err != nil {
 		err = fmt.Errorf("%s: %w", r.Fault, err)
@@ -135,15 +136,15 @@ func (c *cluster) correct(ctx context.Context, s timeService, server *timeServer
 	return r, err
 }
 
-// everywhere runs a script on all machines at once, and returns what each printed.
-func (c *cluster) everywhere(ctx context.Context, script string) ([]string, error) {
-	said := make([]string, len(c.machines))
+// runOnAll runs a script on all machines in parallel, and returns the output of each.
+func (c *cluster) runOnAll(ctx context.Context, script string) ([]string, error) {
+	outputs := make([]string, len(c.machines))
 	var g errgroup.Group
 	for i, m := range c.machines {
 		g.Go(func() (err error) {
-			said[i], err = m.do(ctx, script)
+			outputs[i], err = m.run(ctx, script)
 			return err
 		})
 	}
-	return said, g.Wait()
+	return outputs, g.Wait()
 }
