@@ -161,8 +161,12 @@ func (r *report) fabricTable() string {
 	for _, f := range fabricFaults {
 		if c := r.findFabric(f.name, metricOwnerChanges); c != nil {
 			changed := slices.DeleteFunc(slices.Clone(c.Values), func(v float64) bool { return v == 0 })
-			rows = append(rows, []string{f.text, r.cell(r.findFabric(f.name, metricIPv4)), r.cell(r.findFabric(f.name, metricIPv6)),
-				fmt.Sprintf("%d of %d times", len(changed), len(c.Values))})
+			rows = append(rows, []string{
+				f.text,
+				r.cell(r.findFabric(f.name, metricIPv4)),
+				r.cell(r.findFabric(f.name, metricIPv6)),
+				fmt.Sprintf("%d of %d times", len(changed), len(c.Values)),
+			})
 		}
 	}
 	if len(rows) == 1 {

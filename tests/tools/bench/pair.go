@@ -104,7 +104,7 @@ func (p *pair) settle(ctx context.Context) error {
 			lab.Outage(replies, from, to).Length() < stablePeriod/2:
 			return nil
 		case to > deadline:
-			return fmt.Errorf("after %v, the VIP's owners = %v with gaps of up to %v, want only %s as a stable master; logs are in %s",
+			return fmt.Errorf("after %v, VIP owners = %v with gaps of up to %v, want only %s and no gaps; logs are in %s",
 				settleTimeout, owners, lab.Outage(replies, from, to).Length(), p.hosts[0].Name, p.lab.Dir())
 		}
 		if err := lab.Sleep(ctx, 50*time.Millisecond); err != nil {

@@ -104,7 +104,7 @@ func (s *site) startKeepalived(ctx context.Context, b *benchmark, c pauseContend
 	if err != nil {
 		return err
 	}
-	p, err := b.startPair(ctx, priorities[nameKeepalived], func(l *lab.Lab, h *lab.Host, priority int) (_ router, err error) {
+	newRouter := func(l *lab.Lab, h *lab.Host, priority int) (_ router, err error) {
 		if s.disk == nil {
 			if s.disk, err = l.NewSlowDisk(); err != nil {
 				return nil, err
@@ -115,7 +115,8 @@ func (s *site) startKeepalived(ctx context.Context, b *benchmark, c pauseContend
 		}}
 		k.program, err = s.disk.Install(installed, h)
 		return k, errors.Join(err, h.ServeTCP())
-	})
+	}
+	p, err := b.startPair(ctx, priorities[nameKeepalived], newRouter)
 	if err != nil {
 		return err
 	}

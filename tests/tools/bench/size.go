@@ -124,8 +124,8 @@ func (b *benchmark) measureSize(ctx context.Context, s size, until time.Time) (e
 		if err != nil {
 			return fmt.Errorf("%s: %w", nameQuorate, err)
 		}
-		if err := errors.Join(b.takeOver(ctx, nameKeepalived, keepalivedClient, k.hosts[0], k.routers[0].processes(), addrs),
-			k.settle(ctx)); err != nil {
+		err = b.takeOver(ctx, nameKeepalived, keepalivedClient, k.hosts[0], k.routers[0].processes(), addrs)
+		if err := errors.Join(err, k.settle(ctx)); err != nil {
 			return fmt.Errorf("%s: %w", nameKeepalived, err)
 		}
 	}
@@ -248,7 +248,8 @@ func (b *benchmark) idleQuorate(ctx context.Context, groups int) (err error) {
 			others = append(others, n.Process())
 		}
 	}
-	return b.measureUsage(ctx, Series{Who: nameQuorate, HeartbeatMS: millis(baseHeartbeat), Size: groups}, owner.Process(), others)
+	key := Series{Who: nameQuorate, HeartbeatMS: millis(baseHeartbeat), Size: groups}
+	return b.measureUsage(ctx, key, owner.Process(), others)
 }
 
 func (b *benchmark) idleKeepalived(ctx context.Context, groups int, heartbeat time.Duration) (err error) {
@@ -261,8 +262,8 @@ func (b *benchmark) idleKeepalived(ctx context.Context, groups int, heartbeat ti
 		return err
 	}
 	defer func() { err = errors.Join(err, k.close()) }()
-	return b.measureUsage(ctx, Series{Who: nameKeepalived, HeartbeatMS: millis(heartbeat), Size: groups}, k.routers[0].processes()[0],
-		k.routers[1].processes())
+	key := Series{Who: nameKeepalived, HeartbeatMS: millis(heartbeat), Size: groups}
+	return b.measureUsage(ctx, key, k.routers[0].processes()[0], k.routers[1].processes())
 }
 
 // Suffixes of the names of the series for memory and for wakeups per second.
@@ -296,7 +297,8 @@ func (b *benchmark) measureUsage(ctx context.Context, key Series, owner *lab.Pro
 			if err != nil {
 				return err
 			}
-			if key.What = "idle owner"; i > 0 {
+			key.What = "idle owner"
+			if i > 0 {
 				key.What = "idle others"
 			}
 			what := key.What

@@ -24,7 +24,10 @@ var ansibleExample = example{
 	wholeHosts: true,
 	beforeUp:   (*deployment).generateSSHKey,
 	afterUp:    (*deployment).install,
-	events:     []event{{"site.yml again", true, (*deployment).checkIdempotent}, {"rolling.yml: upgrade", true, (*deployment).rollingUpgrade}},
+	events: []event{
+		{"site.yml again", true, (*deployment).checkIdempotent},
+		{"rolling.yml: upgrade", true, (*deployment).rollingUpgrade},
+	},
 }
 
 const (
@@ -120,7 +123,8 @@ func (d *deployment) rollingUpgrade(ctx context.Context, _ *node) error {
 			return err
 		}
 		if !strings.Contains(version, newVersion) || !strings.Contains(status, "lease 400 ms") {
-			return fmt.Errorf("after rolling.yml, %s lacks the new version or the lease of 400 ms: %s\n%s", n.name, version, status)
+			return fmt.Errorf("after rolling.yml, %s lacks the new version or the lease of 400 ms: %s\n%s",
+				n.name, version, status)
 		}
 	}
 	return nil

@@ -85,7 +85,8 @@ func (c *client) loop() {
 		c.wg.Go(func() {
 			defer close(r.done)
 			r.err = c.get()
-			if r.retried = errors.Is(r.err, syscall.ECONNRESET) || errors.Is(r.err, io.EOF); r.retried {
+			r.retried = errors.Is(r.err, syscall.ECONNRESET) || errors.Is(r.err, io.EOF)
+			if r.retried {
 				time.Sleep(retryDelay)
 				r.err = c.get()
 			}

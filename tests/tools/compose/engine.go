@@ -39,17 +39,16 @@ func (e *engine) start(ctx context.Context, l *lab.Lab) (err error) {
 		}
 	}
 	if e.compose == nil {
-		return errors.New("neither docker-compose nor `docker compose` is installed: run apt-get install docker-compose")
+		return errors.New("neither docker-compose nor `docker compose` is installed: apt-get install docker-compose")
 	}
 	if e.host, err = l.AddHost("engine", 1); err != nil {
 		return err
 	}
 	p, err := e.host.Start(lab.Command{Name: "dockerd", Nice: lab.PackagedNice, Args: []string{
 		"unshare", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child", "sh", "-c", privateRunScript, "sh",
-		"dockerd", "--host", "unix://" + e.socket(), "--data-root", filepath.Join(e.dir, "data"), "--exec-root",
-		filepath.Join(e.dir, "exec"),
-		"--pidfile", filepath.Join(e.dir, "pid"), "--exec-opt", "native.cgroupdriver=cgroupfs", "--cgroup-parent",
-		"/" + e.cgroup(),
+		"dockerd", "--host", "unix://" + e.socket(), "--data-root", filepath.Join(e.dir, "data"),
+		"--exec-root", filepath.Join(e.dir, "exec"), "--pidfile", filepath.Join(e.dir, "pid"),
+		"--exec-opt", "native.cgroupdriver=cgroupfs", "--cgroup-parent", "/" + e.cgroup(),
 		"--bridge", "none", "--userland-proxy=false", "--default-cgroupns-mode", "private", // for systemd
 	}})
 	if err != nil {
@@ -130,7 +129,8 @@ func (e *engine) run(ctx context.Context, dir string, in io.Reader, args ...stri
 	cmd.Stdout = &stdout
 	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil {
-		return stdout.String(), fmt.Errorf("%s: %w: %s", strings.Join(args, " "), err, tail(stderr.String()+stdout.String()))
+		return stdout.String(), fmt.Errorf("%s: %w: %s",
+			strings.Join(args, " "), err, tail(stderr.String()+stdout.String()))
 	}
 	return strings.TrimSpace(stdout.String()), nil
 }

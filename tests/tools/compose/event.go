@@ -82,7 +82,7 @@ func (d *deployment) killAll(ctx context.Context, _ *node) error {
 	}
 	for deadline := lab.Now().Add(vrrpTakeoverTimeout); !d.nonQuorate[d.owner(0)]; {
 		if lab.Now() > deadline {
-			return fmt.Errorf("the VIP's owner is %q %s after quorate was killed on all nodes, want a keepalived node",
+			return fmt.Errorf("VIP owner = %q at %s after quorate was killed on all nodes, want a keepalived node",
 				d.owner(0), vrrpTakeoverTimeout)
 		}
 		if err := lab.Sleep(ctx, maxReplyAge/10); err != nil {
@@ -138,7 +138,8 @@ func (d *deployment) measure(from, to lab.Instant) result {
 			r.retried++
 		}
 		if req.err != nil {
-			if r.failed++; r.failed == 1 {
+			r.failed++
+			if r.failed == 1 {
 				r.firstError = req.err.Error()
 			}
 		}

@@ -77,7 +77,8 @@ func newReport(d *demoRun) *report {
 	if d.opt.ipv6 {
 		r.VIPs = append(r.VIPs, lab.VIP6.String())
 	}
-	r.FormedMS, r.LengthMS = election.Millis(d.formed.Sub(d.started)), r.elapsedMS(d.ended)
+	r.FormedMS = election.Millis(d.formed.Sub(d.started))
+	r.LengthMS = r.elapsedMS(d.ended)
 	r.evaluate()
 	r.hosts = slices.Clone(lab.PairHosts)
 	for _, n := range d.cluster.Nodes {
@@ -136,7 +137,9 @@ func (r *report) addRow(row lab.FaultResult) {
 			row.Fault, ms(max(v.Outage, v.Outage6)), ms(row.MaxOutage), ms(v.ProbeGap)))
 	}
 	out := r.row(row)
-	out.Keepalived, out.Late, out.OK = keepalivedState(v), !row.IsWithinBound(), len(r.Problems) == before
+	out.Keepalived = keepalivedState(v)
+	out.Late = !row.IsWithinBound()
+	out.OK = len(r.Problems) == before
 	r.Rows = append(r.Rows, out)
 }
 

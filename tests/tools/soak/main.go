@@ -41,7 +41,8 @@ func main() {
 	flag.StringVar(&opt.binary, "binary", "bin/quorate", "path of the quorate binary")
 	flag.StringVar(&opt.out, "out", "out", "parent of the output directory soak-TIME")
 	flag.DurationVar(&opt.duration, "duration", 10*time.Minute, "how long to run")
-	flag.DurationVar(&opt.starved, "starved", 0, "keep running until the phases with CPU starvation and no faults total this long")
+	flag.DurationVar(&opt.starved, "starved", 0,
+		"keep running until the phases with CPU starvation and no faults total this long")
 	flag.Uint64Var(&opt.seed, "seed", 0, "seed of the fault schedule; 0 picks a random one")
 	flag.IntVar(&opt.from, "from", 0, "number of the first phase")
 	flag.IntVar(&opt.nodes, "nodes", 3, "number of nodes, 3 to 9")

@@ -103,7 +103,8 @@ type summary struct {
 // report prints the summary and writes summary.json. runErr is the error that ended the run, if
 // any.
 func (s *soak) report(runErr error) error {
-	st, length := s.stats, lab.Now().Sub(s.journal.start).Round(time.Second)
+	st := s.stats
+	length := lab.Now().Sub(s.journal.start).Round(time.Second)
 	sum := summary{
 		OK:              runErr == nil || errors.Is(runErr, errInterrupted),
 		Seed:            s.opt.seed,
@@ -151,10 +152,10 @@ keepalived        %s
 CPU starvation    %v, of which %v without any fault:
                   %d false failovers, %d leader changes, longest outage %d ms,
                   of which up to %d ms may be a stall of the probe itself
-`, s.opt.seed, st.phases, length, total, strings.Join(counts, ", "), st.refused, st.failovers, sum.LongestOutageMS,
-		st.outagePhase,
-		sum.TwoOwnersMS, keepalivedState, sum.Starved, sum.StarvedOnly, st.falseFailovers, st.leaderChanges, sum.StarvedOutageMS,
-		sum.StarvedBlindMS)
+`, s.opt.seed, st.phases, length,
+		total, strings.Join(counts, ", "), st.refused,
+		st.failovers, sum.LongestOutageMS, st.outagePhase, sum.TwoOwnersMS, keepalivedState,
+		sum.Starved, sum.StarvedOnly, st.falseFailovers, st.leaderChanges, sum.StarvedOutageMS, sum.StarvedBlindMS)
 	fmt.Printf("Results are in %s\n", s.journal.dir)
 	return errors.Join(s.journal.write("summary.json", sum), s.journal.close())
 }
@@ -187,7 +188,8 @@ func (s *soak) saveEvidence(number int) error {
 const evidenceWindow = 2 * time.Minute
 
 func (s *soak) evidence() evidence {
-	c, to := s.cluster, lab.Now()
+	c := s.cluster
+	to := lab.Now()
 	from := to.Add(-evidenceWindow)
 	e := evidence{
 		Started: s.journal.start,

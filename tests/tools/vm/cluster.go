@@ -89,7 +89,8 @@ func (c *cluster) writeConfigs(share string, opt options) error {
 		peers = append(peers, m.address()+":7950")
 	}
 	for _, m := range c.machines {
-		text := fmt.Sprintf("cluster: vm\nnode: %s\naddress: %s:7950\npeers: [%s]\nkey_file: /etc/quorate/cluster.key\nlease: %s\nvips:\n  web: {addresses: [%s], keep_connections: 10m}\n",
+		text := fmt.Sprintf("cluster: vm\nnode: %s\naddress: %s:7950\npeers: [%s]\nkey_file: /etc/quorate/cluster.key\n"+
+			"lease: %s\nvips:\n  web: {addresses: [%s], keep_connections: 10m}\n",
 			m.name, m.address(), strings.Join(peers, ", "), opt.lease, lab.VIP4)
 		if err := os.WriteFile(filepath.Join(m.share, "quorate.yaml"), []byte(text), 0o644); err != nil {
 			return fmt.Errorf("write the configuration of %s: %w", m.name, err)

@@ -71,7 +71,8 @@ var faults = []fault{
 		inject: script("mkdir -p /run/systemd/system/quorate.service.d\n" +
 			"printf '[Service]\\nRestart=no\\n' >/run/systemd/system/quorate.service.d/dead.conf\n" +
 			"systemctl daemon-reload\nkill -9 " + mainPID),
-		undo: script("rm -r /run/systemd/system/quorate.service.d\nsystemctl daemon-reload\nsystemctl start --no-block quorate"),
+		undo: script("rm -r /run/systemd/system/quorate.service.d\n" +
+			"systemctl daemon-reload\nsystemctl start --no-block quorate"),
 	},
 	{name: "kill -9, started again by systemd", inject: script("kill -9 " + mainPID)},
 	{name: "frozen, until systemd's watchdog ends it", inject: script("kill -STOP " + mainPID)},
@@ -121,7 +122,12 @@ bridge vlan add dev br0 vid 5 self`, "link set eth0 master br0\nlink set br0 up\
 			"link set eth0 down\nlink set eth0 master bond0\nlink set bond0 up"),
 		undo: moveNodeAddress("bond0", "eth0", "", "link del bond0\nlink set eth0 up"),
 	},
-	{name: "power cut", moves: true, inject: func(_ context.Context, m *machine) error { return m.cutPower() }, undo: boot},
+	{
+		name:   "power cut",
+		moves:  true,
+		inject: func(_ context.Context, m *machine) error { return m.cutPower() },
+		undo:   boot,
+	},
 }
 
 // A faultResult holds the probe's measurements of one fault.
@@ -143,7 +149,9 @@ func (c *cluster) runFault(ctx context.Context, f fault) (faultResult, error) {
 		steps = append(steps, c.awaitFailover)
 	}
 	if f.afterMove != nil {
-		steps = append(steps, func(ctx context.Context, m *machine) error { return c.moveWithStreams(ctx, m, f.afterMove) })
+		steps = append(steps, func(ctx context.Context, m *machine) error {
+			return c.moveWithStreams(ctx, m, f.afterMove)
+		})
 	}
 	if f.undo != nil {
 		steps = append(steps, f.undo)

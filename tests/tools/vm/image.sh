@@ -1,10 +1,14 @@
 #!/bin/bash
-# image.sh SUITE FOLDER: a Debian of that suite for qemu, made without KVM, loop devices or a boot of its own.
+# Usage: image.sh SUITE DIR
 #
-# FOLDER has afterwards: root.img (ext4, no partitions), vmlinuz, initrd, release (the kernel's). It needs root and the packages that
-# the Makefile names. MIRROR is where packages come from; unset: where this machine's apt gets Debian's.
+# Builds a QEMU image of the given Debian suite, without KVM, loop devices or booting it. It writes
+# root.img (ext4, unpartitioned), vmlinuz, initrd and release (the kernel version) to DIR.
 #
-# The machines know each other's names by the kernel's command line, and do what they are told by files in a shared folder: guest/.
+# It requires root and the packages listed in the Makefile. MIRROR is the package mirror, and
+# defaults to the Debian mirror that this machine's apt uses.
+#
+# A machine reads its name and address from the kernel command line, and receives commands as files
+# in a shared directory. See the scripts in guest/.
 set -euo pipefail
 suite=$1 out=$2
 here=$(cd "$(dirname "$0")" && pwd)
@@ -12,23 +16,25 @@ mirror=${MIRROR:-$(apt-get indextargets --format '$(ORIGIN) $(CODENAME) $(REPO_U
 	awk '$1 == "Debian" && $2 !~ /-/ { print $3; exit }')}
 mirror=${mirror:-http://deb.debian.org/debian}
 packages=systemd-sysv,dbus,udev,kmod,ifupdown,iproute2,nftables,procps,busybox-static,keepalived,systemd-timesyncd
-modules="virtio_pci virtio_blk ext4 9pnet_virtio"   # what it takes to find the disk, and the shared folder before Linux 5.17
+modules="virtio_pci virtio_blk ext4 9pnet_virtio" # for the disk, and for the shared directory before Linux 5.17
 work=$(mktemp -d)
 root=$work/root
-# debootstrap has this machine's /proc and /sys mounted in there: when it is interrupted they are still, and are not to be emptied.
-tidy() {
+# debootstrap mounts this machine's /proc and /sys under $root, and leaves them mounted if it is
+# interrupted. Unmount them first, so that rm does not descend into them.
+cleanup() {
 	for m in proc sys dev/pts dev; do mountpoint -q "$root/$m" && umount -l "$root/$m"; done
 	rm -rf --one-file-system "$work"
 }
-trap tidy EXIT
+trap cleanup EXIT
 
 step() { printf '%5d s  %s\n' $SECONDS "$*"; }
 
-step "packages of $suite"
+step "installing the packages of $suite"
 debootstrap --variant=minbase --include=$packages "$suite" "$root" "$mirror" >"$work/log" 2>&1 || { tail -5 "$work/log"; exit 1; }
 
-# Its package is only unpacked: to install it takes minutes, and makes an initrd for every machine there is.
-step "kernel"
+# Only unpack the kernel package. Installing it takes minutes, and builds an initrd for all
+# hardware.
+step "unpacking the kernel"
 mkdir -p "$work"/{lists/partial,cache/archives/partial}
 touch "$work/status"
 echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $suite main" >"$work/sources.list"
@@ -44,7 +50,7 @@ mkdir -p "$root/usr/lib/modules"
 mv "$tree/$release" "$root/usr/lib/modules/"
 depmod -b "$root" "$release"
 
-step "initrd"
+step "building the initrd"
 mkdir -p "$work"/initrd/{bin,dev,proc,root}
 cp "$root/bin/busybox" "$work/initrd/bin/"
 # shellcheck disable=SC2086
@@ -57,25 +63,25 @@ for m in $modules; do modprobe -d "$root" -S "$release" --show-depends "$m"; don
 install -m 755 "$here/guest/init" "$work/initrd/init"
 (cd "$work/initrd" && find . | cpio -o -H newc --quiet | gzip -1) >"$work/initrd.gz"
 
-step "settings"
+step "configuring the system"
 cp -r "$here/guest/etc/." "$root/etc/"
 install -m 755 "$here"/guest/vm-* "$root/usr/local/sbin/"
 mkdir -p "$root/share" "$root/var/log/journal"
-# Debian installs one time service only, so of the second there is what it needs to run.
+# Debian's time services conflict with each other, so copy only the files that chrony needs to run.
 install -D "$work/chrony/usr/sbin/chronyd" "$root/usr/sbin/chronyd"
 install -D -m 644 "$work/chrony/usr/share/chrony/chrony.conf" "$root/etc/chrony/chrony.conf"
-: >"$root/etc/machine-id"                           # each machine makes its own when it first boots
+: >"$root/etc/machine-id" # each machine generates its own on first boot
 chroot "$root" systemctl enable vm-name vm-jobs >/dev/null 2>&1
-chroot "$root" systemctl mask systemd-logind getty@tty1 serial-getty@ttyS0 >/dev/null 2>&1 # nobody logs in
+chroot "$root" systemctl mask systemd-logind getty@tty1 serial-getty@ttyS0 >/dev/null 2>&1 # no interactive logins
 chroot "$root" systemctl disable systemd-timesyncd keepalived nftables apt-daily.timer apt-daily-upgrade.timer dpkg-db-backup.timer e2scrub_all.timer \
 	e2scrub_reap fstrim.timer systemd-pstore >/dev/null 2>&1 || true
 rm -rf "$root"/var/{lib/apt/lists,cache/apt,log/bootstrap.log} "$root"/etc/apt/sources.list "$root"/usr/share/{doc,man,locale}
 
-step "disk"
+step "creating the disk image"
 mkdir -p "$out"
 truncate -s 2G "$out/root.img"
 mkfs.ext4 -q -F -O ^metadata_csum -d "$root" "$out/root.img"
 cp "$work"/kernel/boot/vmlinuz-"$release" "$out/vmlinuz"
 mv "$work/initrd.gz" "$out/initrd"
-echo "$release" >"$out/release"                     # the last: with it the image is whole
+echo "$release" >"$out/release" # written last, to mark the image as complete
 step "done: Linux $release"

@@ -62,16 +62,16 @@ func (m *machine) boot(ctx context.Context) error {
 	}
 	var err error
 	m.qemu, err = m.lab.StartVM(m.name, lab.Command{Name: "qemu", Args: []string{
-		"qemu-system-x86_64", "-name", m.name, "-machine", "q35,accel=tcg", "-cpu", "Westmere", "-smp", "1", "-m",
-		"700",
+		"qemu-system-x86_64", "-name", m.name, "-machine", "q35,accel=tcg", "-cpu", "Westmere",
+		"-smp", "1", "-m", "700",
 		"-nodefaults", "-no-user-config", "-display", "none", "-no-reboot", "-serial", "stdio",
 		"-qmp", "unix:" + m.monitorSocket() + ",server=on,wait=off",
 		"-kernel", filepath.Join(m.image, "vmlinuz"), "-initrd", filepath.Join(m.image, "initrd"),
 		"-append", "console=ttyS0 quiet net.ifnames=0 mitigations=off systemd.getty_auto=no" +
 			" vm.name=" + m.name + " vm.address=" + m.address() + "/24",
 		"-drive", "if=virtio,format=qcow2,file=" + m.disk,
-		"-netdev", "tap,id=lan,script=no,downscript=no,ifname=" + m.name, "-device",
-		"virtio-net-pci,netdev=lan,mac=" + m.mac().String(),
+		"-netdev", "tap,id=lan,script=no,downscript=no,ifname=" + m.name,
+		"-device", "virtio-net-pci,netdev=lan,mac=" + m.mac().String(),
 		"-virtfs", "local,security_model=none,mount_tag=share,path=" + filepath.Dir(m.share),
 		"-virtfs", "local,security_model=none,readonly=on,mount_tag=tree,path=" + m.tree,
 	}})

@@ -4,9 +4,9 @@
 // Three machines install the package and form a cluster, and time services correct their clocks.
 // The owner is then killed, frozen, restarted, rebooted, upgraded and powered off, while an
 // external probe records which host answers. Next the owner is paused together with its clock.
-// Finally the kernel-dependent tests run on the machines. The exit code is 0 only if two owners were
-// never observed except for one lease after such a pause, every failover succeeded and all tests
-// passed.
+// Finally the kernel-dependent tests run on the machines. The exit code is 0 only if two owners
+// were never observed except for one lease after such a pause, every failover succeeded and all
+// tests passed.
 //
 // It requires root and the packages listed in the Makefile. The image is built once per release;
 // see image.sh.
@@ -53,7 +53,8 @@ func (o options) selects(f fault) bool {
 
 func main() {
 	var opt options
-	flag.StringVar(&opt.binary, "binary", "bin/quorate", "path of a quorate binary for the host, used to generate the cluster key")
+	flag.StringVar(&opt.binary, "binary", "bin/quorate",
+		"path of a quorate binary for the host, used to generate the cluster key")
 	flag.StringVar(&opt.images, "images", ".cache/vm", "cache directory for the disk images")
 	flag.StringVar(&opt.out, "out", "out/vm", "directory for logs and vm.json; emptied first")
 	flag.StringVar(&opt.debian, "debian", "bookworm",

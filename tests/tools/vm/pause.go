@@ -66,7 +66,8 @@ type pauseResult struct {
 }
 
 func (r pauseResult) String() string {
-	return fmt.Sprintf("paused for %.1f s, VIP down for %.1f s; the old owner sent %d ARP replies in the %.2f s after it resumed; %d of %d connections survived",
+	return fmt.Sprintf("paused for %.1f s, VIP down for %.1f s; "+
+		"the old owner sent %d ARP replies in the %.2f s after it resumed; %d of %d connections survived",
 		r.Length.Seconds(), r.Outage.Seconds(), r.StaleReplies, r.StaleFor.Seconds(), r.Survived, pausedStreams)
 }
 
@@ -132,7 +133,9 @@ func (c *cluster) tryPause(ctx context.Context, p pause, lease time.Duration) (p
 		return result, err
 	}
 	seen, err := c.probe.evaluate(stopped, lab.Now())
-	result.Length, result.Outage, result.Survived = resumed.Sub(stopped), seen.Outage, pausedStreams-streams.NumFailed()
+	result.Length = resumed.Sub(stopped)
+	result.Outage = seen.Outage
+	result.Survived = pausedStreams - streams.NumFailed()
 	return result, err
 }
 
@@ -183,14 +186,15 @@ func (p *probe) repliesSince(name string, since lab.Instant) (count int, last ti
 	defer p.mu.Unlock()
 	for _, r := range p.trace.Replies {
 		if r.Host == name && r.At >= since {
-			count, last = count+1, r.At.Sub(since)
+			count++
+			last = r.At.Sub(since)
 		}
 	}
 	return count, last
 }
 
-// monitorSocket returns the path of QEMU's QMP socket. The path is relative to the working directory
-// if possible, because that of a socket has at most 107 bytes.
+// monitorSocket returns the path of QEMU's QMP socket. The path is relative to the working
+// directory if possible, because a socket path is limited to 107 bytes.
 func (m *machine) monitorSocket() string {
 	return strings.TrimPrefix(m.disk, m.tree+"/") + ".qmp"
 }

@@ -1,7 +1,7 @@
-# Three hosts as they are before anybody makes them nodes: systemd, ssh, python and nginx. deploy/ansible does the rest.
+# Three fresh hosts with systemd, ssh, Python and nginx, on which deploy/ansible installs quorate.
 x-host: &host
   image: debian:bookworm-slim
-  # systemd wants to write its control groups, and nothing else of the machine below: the mounts of /sys and /proc/sys stay read-only.
+  # systemd needs writable cgroups. The rest of /sys, and /proc/sys, stay read-only.
   command:
     - sh
     - -ec

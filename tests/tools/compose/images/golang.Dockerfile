@@ -1,4 +1,5 @@
-# In the place of the official golang: this machine's Go, with the modules that quorate needs and what was compiled of them before.
+# Substitute for the official golang image: this machine's Go, the modules that quorate needs, and a
+# warm build cache.
 FROM debian:bookworm-slim
 COPY go /usr/local/go
 COPY modules /go/pkg/mod

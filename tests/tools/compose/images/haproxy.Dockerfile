@@ -1,4 +1,4 @@
-# In the place of the official haproxy: it is not root, and stays in the foreground.
+# Substitute for the official haproxy image: runs in the foreground as an unprivileged user.
 FROM debian:bookworm-slim
 USER haproxy
 STOPSIGNAL SIGUSR1

@@ -107,9 +107,9 @@ func (r *report) table() string {
 	if len(r.Series) == 0 {
 		return r.pauseTable()
 	}
-	return "At the default lease:\n" + r.faultTable(baseHeartbeat) + "\nAt a heartbeat of 50 ms:\n" + r.faultTable(fastHeartbeat) +
-		"\n" +
-		r.pauseTable() + "\n" + r.sizeTable() + "\n" + r.idleTable() + "\n" + r.fabricTable()
+	return "At the default lease:\n" + r.faultTable(baseHeartbeat) +
+		"\nAt a heartbeat of 50 ms:\n" + r.faultTable(fastHeartbeat) +
+		"\n" + r.pauseTable() + "\n" + r.sizeTable() + "\n" + r.idleTable() + "\n" + r.fabricTable()
 }
 
 // sizeTable returns the failover times with many VIPs.
@@ -145,9 +145,13 @@ func (r *report) idleTable() string {
 	for _, n := range idleGroups {
 		row := []string{pluralize(n, "group")}
 		for _, who := range []string{nameQuorate, nameKeepalived} {
-			row = append(row, r.idleCell(who, "idle owner", baseHeartbeat, n), r.idleCell(who, "idle others", baseHeartbeat, n))
+			row = append(row,
+				r.idleCell(who, "idle owner", baseHeartbeat, n),
+				r.idleCell(who, "idle others", baseHeartbeat, n))
 		}
-		row = append(row, r.idleCell(nameKeepalived, "idle owner", defaultAdvert, n)+"; "+r.idleCell(nameKeepalived, "idle others", defaultAdvert, n))
+		owner := r.idleCell(nameKeepalived, "idle owner", defaultAdvert, n)
+		standby := r.idleCell(nameKeepalived, "idle others", defaultAdvert, n)
+		row = append(row, owner+"; "+standby)
 		rows = append(rows, row)
 	}
 	return markdownTable(rows)

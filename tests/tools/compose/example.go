@@ -44,7 +44,8 @@ var examples = []example{
 		subnet: 5,
 		vips:   1,
 		url:    "http://10.51.5.200/",
-		events: append(defaultEvents[:len(defaultEvents):len(defaultEvents)], event{"quorate killed everywhere", false, (*deployment).killAll}),
+		events: append(defaultEvents[:len(defaultEvents):len(defaultEvents)],
+			event{"quorate killed everywhere", false, (*deployment).killAll}),
 	},
 	// A compose file written for an earlier release must work with the current image.
 	{
@@ -81,7 +82,13 @@ type deployment struct {
 // start copies the example's directory, as a user would, and starts it. The caller must stop the
 // deployment even if start returns an error.
 func (ex example) start(ctx context.Context, eng *engine, observers []*lab.Host) (*deployment, error) {
-	d := &deployment{example: ex, engine: eng, clientHost: observers[1], names: map[lab.MAC]string{}, nonQuorate: map[string]bool{}}
+	d := &deployment{
+		example:    ex,
+		engine:     eng,
+		clientHost: observers[1],
+		names:      map[lab.MAC]string{},
+		nonQuorate: map[string]bool{},
+	}
 	d.dir = filepath.Join(eng.dir, ex.name)
 	if err := os.CopyFS(d.dir, os.DirFS(cmp.Or(ex.sourceDir, "deploy/compose/"+ex.name))); err != nil {
 		return d, fmt.Errorf("copy the example's directory: %w", err)
@@ -286,7 +293,8 @@ func (d *deployment) checkHealthy(ctx context.Context, n *node) error {
 	owners := map[string]bool{}
 	for vip := range d.probes {
 		owner := d.owner(vip)
-		if owners[owner] = true; d.nonQuorate[owner] {
+		owners[owner] = true
+		if d.nonQuorate[owner] {
 			return fmt.Errorf("%s does not run quorate but still holds the VIP", owner)
 		}
 	}

@@ -64,7 +64,8 @@ func (c *cluster) moveWithStreams(
 		err = afterMove(ctx, owner, streams)
 	}
 	if n := streams.NumFailed(); n > 0 {
-		err = errors.Join(err, fmt.Errorf("%d of %d connections broke, want none; first error: %w", n, streamCount, streams.Errors[0]))
+		err = errors.Join(err, fmt.Errorf("%d of %d connections broke, want none; first error: %w",
+			n, streamCount, streams.Errors[0]))
 	}
 	return err
 }
@@ -76,8 +77,8 @@ const (
 	minKeptShare = 0.15
 )
 
-// moveUnderLoad moves the group away from its owner, and compares the throughput of a transfer before
-// and after the move.
+// moveUnderLoad moves the group away from its owner, and compares the throughput of a transfer
+// before and after the move.
 func (c *cluster) moveUnderLoad(ctx context.Context, owner *machine) error {
 	load, err := c.outside.StartStreams([]netip.Addr{lab.VIP4.Addr()}, loadStreams, loadBlockSize, 0)
 	if err != nil {
@@ -97,7 +98,8 @@ func (c *cluster) moveUnderLoad(ctx context.Context, owner *machine) error {
 	}
 	fmt.Printf("         throughput: %.2f MB/s direct, %.2f MB/s kept\n", direct/1e6, kept/1e6)
 	if kept <= minKeptShare*direct {
-		return fmt.Errorf("throughput of kept connections is too low: %.2f MB/s, down from %.2f MB/s before the move", kept/1e6, direct/1e6)
+		return fmt.Errorf("throughput of kept connections is too low: %.2f MB/s, down from %.2f MB/s before the move",
+			kept/1e6, direct/1e6)
 	}
 	return nil
 }
