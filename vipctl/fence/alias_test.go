@@ -19,12 +19,14 @@ func TestAlias(t *testing.T) {
 		_, _ = random.Read(raw) // never fails
 		vip, _ := netip.AddrFromSlice(raw)
 		alias := vipalias.Of(vip)
-		if !reserved4.Contains(alias) && !reserved6.Contains(alias) || alias.Is4() != vip.Is4() ||
-			addrKey(alias.As16()).isMAC() {
-			t.Fatalf("the alias of %s is %s, which is not in the reserved range", vip, alias)
+		reserved := reserved4.Contains(alias) || reserved6.Contains(alias)
+		if !reserved || alias.Is4() != vip.Is4() || addrKey(alias.As16()).isMAC() {
+			t.Fatalf("vipalias.Of(%s) = %s, want an address of the same family in %s or %s that is not a MAC key",
+				vip, alias, reserved4, reserved6)
 		}
-		if checksum.Sum(0).Add(raw).Checksum() != checksum.Sum(0).Add(alias.AsSlice()).Checksum() {
-			t.Fatalf("%s and its alias %s have different checksums", vip, alias)
+		want := checksum.Sum(0).Add(raw).Checksum()
+		if got := checksum.Sum(0).Add(alias.AsSlice()).Checksum(); got != want {
+			t.Fatalf("checksum of the alias %s = %#x, want %#x as for its VIP %s", alias, got, want, vip)
 		}
 	}
 }

@@ -12,10 +12,10 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// SetBlocklist sets the list of VIPs that nothing on this host is allowed to send from, unless SetUntil
-// has given them a future deadline. This applies to sockets, NAT connections and manually
-// configured addresses, but only to frames that leave through one of the egress interfaces (see
-// Outlets). The list replaces the previous one, even if a previous run wrote that.
+// SetBlocklist sets the list of VIPs that nothing on this host is allowed to send from, unless
+// SetUntil has given them a future deadline. This applies to sockets, NAT connections and manually
+// configured addresses, but only to frames that leave through an uplink (see SetUplinks). The list
+// replaces the previous one, even if a previous run wrote that.
 //
 // If an address cannot be added, the error names it. Earlier addresses were added, and none was
 // removed. SetBlocklist must be called from the goroutine that owns the deadlines; see Fence.
@@ -42,7 +42,7 @@ func (f *Fence) SetBlocklist(addrs []netip.Addr) error {
 		return err
 	}
 	listed := slices.SortedFunc(maps.Keys(wanted), netip.Addr.Compare)
-	f.arpGuard.blocklist.Store(&listed)
+	f.arpFilter.blocklist.Store(&listed)
 	var errs []error
 	for _, a := range have {
 		if wanted[a] {
@@ -55,20 +55,18 @@ func (f *Fence) SetBlocklist(addrs []netip.Addr) error {
 	return errors.Join(errs...)
 }
 
-// Values in the blocklist (see SetBlocklist), as in maps.bpf.h. ownerUnknown means
-// that the VIP's owner has not been seen on any interface yet. realServerBit marks a VIP for which
-// this host is a real server, that is, a load balancer backend that replies from the VIP.
+// Values in the blocklist, as in maps.bpf.h. ownerUnknown means that the VIP's owner has not been
+// seen on any interface yet. realServerBit is set by SetRealServerVIPs.
 const (
 	ownerUnknown  uint32 = 1
 	realServerBit uint32 = 1 << 24
 )
 
-// SetRealServerVIPs marks this host as a real server (a load balancer backend that replies from the VIP) for
-// those of addrs that it is otherwise blocked from sending from (see SetBlocklist). It clears the mark on
-// all other addresses. A real server is allowed to send IP packets from the VIP, but no frames that
-// could make a neighbor mistake it for the owner. Addresses that SetBlocklist or Delete block later start
-// without the mark. SetRealServerVIPs must be called from the one goroutine that writes the lease deadlines;
-// see Fence.
+// SetRealServerVIPs marks this host as a real server (a load balancer backend that replies from the
+// VIP) for those of addrs that are on the blocklist. It clears the mark on all other addresses. A
+// real server is allowed to send IP packets from the VIP, but no frames that could make a neighbor
+// mistake it for the owner. Addresses that SetBlocklist or Delete add later start without the mark.
+// SetRealServerVIPs must be called from the goroutine that owns the deadlines; see Fence.
 func (f *Fence) SetRealServerVIPs(addrs []netip.Addr) error {
 	have, err := readMap[uint32](f.maps[blocklistMap])
 	if err != nil {
@@ -101,11 +99,11 @@ func (f *Fence) addToBlocklist(keys []addrKey) error {
 }
 
 // Blocklist returns the sorted list of VIPs that this host must not send from without a lease (see
-// Guard). A previous run of the daemon may have written the list.
+// SetBlocklist). A previous run of the daemon may have written the list.
 func (f *Fence) Blocklist() ([]netip.Addr, error) {
-	guarded, err := readMap[uint32](f.maps[blocklistMap])
+	entries, err := readMap[uint32](f.maps[blocklistMap])
 	if err != nil {
 		return nil, fmt.Errorf("read the blocklist: %w", err)
 	}
-	return slices.SortedFunc(maps.Keys(guarded), netip.Addr.Compare), nil
+	return slices.SortedFunc(maps.Keys(entries), netip.Addr.Compare), nil
 }

@@ -1,34 +1,28 @@
 package fence
 
 import (
-	"bytes"
-	"encoding/binary"
 	"fmt"
 	"net"
 	"net/netip"
 	"os/exec"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
-
-	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
 	"github.com/quorate/quorate/vipctl"
 )
 
-// A town is a member that does not have the addresses, with what is round it:
+// A network is a cluster member that does not hold the VIPs, and the hosts around it:
 //
-//	client ─eth0─ member ─c0─ container     published ports, and traffic of its own
-//	                 └────o0─ owner         has the addresses, and the member as its gateway
-type town struct {
+//	client ─eth0─ member ─c0─ container     has published ports, and sends traffic of its own
+//	                 └────o0─ owner         holds the VIPs, and uses the member as its gateway
+type network struct {
 	client, member, container, owner *nstest.Host
-	port                             string // the member's device towards the client
-	echoes                           map[string]bool
+	uplink                           string          // the member's interface toward the client
+	echoServers                      map[string]bool // by listening address
 }
 
 var (
@@ -36,67 +30,55 @@ var (
 	client6 = netip.MustParseAddr("2001:db8::9")
 )
 
-func newTown(t *testing.T) *town {
-	w := &town{
-		client:    nstest.New(t),
-		member:    nstest.New(t),
-		container: nstest.New(t),
-		owner:     nstest.New(t),
-		port:      "eth0",
-		echoes:    map[string]bool{},
+func newNetwork(t *testing.T) *network {
+	n := &network{
+		client:      nstest.New(t),
+		member:      nstest.New(t),
+		container:   nstest.New(t),
+		owner:       nstest.New(t),
+		uplink:      "eth0",
+		echoServers: map[string]bool{},
 	}
-	nstest.Connect(t, w.member, "eth0", w.client, "eth0")
-	nstest.Connect(t, w.member, "c0", w.container, "eth0")
-	nstest.Connect(t, w.member, "o0", w.owner, "eth0")
+	nstest.Connect(t, n.member, "eth0", n.client, "eth0")
+	nstest.Connect(t, n.member, "c0", n.container, "eth0")
+	nstest.Connect(t, n.member, "o0", n.owner, "eth0")
 	for _, a := range []struct {
 		h            *nstest.Host
 		link, prefix string
 	}{
-		{w.client, "eth0", "192.0.2.9/24"}, {w.client, "eth0", "2001:db8::9/64"},
-		{w.member, "eth0", "192.0.2.1/24"}, {w.member, "eth0", "2001:db8::1/64"},
-		{w.member, "c0", "10.9.0.1/24"}, {w.member, "c0", "fd09::1/64"},
-		{w.container, "eth0", "10.9.0.2/24"}, {w.container, "eth0", "fd09::2/64"},
-		{w.member, "o0", "10.8.0.1/24"}, {w.member, "o0", "fd08::1/64"},
-		{w.owner, "eth0", "10.8.0.2/24"}, {w.owner, "eth0", "fd08::2/64"},
-		{w.member, "eth0", "fe80::1/64"}, {w.member, "c0", "fe80::2/64"}, {w.member, "o0", "fe80::3/64"}, // to ask neighbours from
-		{w.container, "eth0", "fe80::4/64"}, {w.owner, "eth0", "fe80::5/64"},
-		{w.owner, "lo", vip4.String() + "/32"}, {w.owner, "lo", vip6.String() + "/128"},
+		{n.client, "eth0", "192.0.2.9/24"}, {n.client, "eth0", "2001:db8::9/64"},
+		{n.member, "eth0", "192.0.2.1/24"}, {n.member, "eth0", "2001:db8::1/64"},
+		{n.member, "c0", "10.9.0.1/24"}, {n.member, "c0", "fd09::1/64"},
+		{n.container, "eth0", "10.9.0.2/24"}, {n.container, "eth0", "fd09::2/64"},
+		{n.member, "o0", "10.8.0.1/24"}, {n.member, "o0", "fd08::1/64"},
+		{n.owner, "eth0", "10.8.0.2/24"}, {n.owner, "eth0", "fd08::2/64"},
+		// Link-local addresses, as the source of Neighbor Solicitations.
+		{n.member, "eth0", "fe80::1/64"}, {n.member, "c0", "fe80::2/64"}, {n.member, "o0", "fe80::3/64"},
+		{n.container, "eth0", "fe80::4/64"}, {n.owner, "eth0", "fe80::5/64"},
+		// The VIPs.
+		{n.owner, "lo", vip4.String() + "/32"}, {n.owner, "lo", vip6.String() + "/128"},
 	} {
 		a.h.AddAddr(t, a.link, a.prefix)
 	}
-	w.member.SetSysctls(t, "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1",
+	n.member.SetSysctls(t, "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1",
 		"net.ipv4.ip_nonlocal_bind=1", "net.ipv6.ip_nonlocal_bind=1")
-	w.run(t, w.container, "ip route add default via 10.9.0.1", "ip -6 route add default via fd09::1")
-	w.run(t, w.owner, "ip route add default via 10.8.0.1", "ip -6 route add default via fd08::1")
-	// The client still believes that the member has the addresses.
-	mac := w.member.MAC(t, "eth0").String()
-	w.run(t, w.client, "ip neigh replace "+vip4.String()+" lladdr "+mac+" dev eth0",
+	runCommands(t, n.container, "ip route add default via 10.9.0.1", "ip -6 route add default via fd09::1")
+	runCommands(t, n.owner, "ip route add default via 10.8.0.1", "ip -6 route add default via fd08::1")
+	// The client's neighbor cache still maps the VIPs to the member.
+	mac := n.member.MAC(t, "eth0").String()
+	runCommands(t, n.client, "ip neigh replace "+vip4.String()+" lladdr "+mac+" dev eth0",
 		"ip neigh replace "+vip6.String()+" lladdr "+mac+" dev eth0")
-	return w
+	return n
 }
 
-// run carries commands out on a host.
-func (w *town) run(t *testing.T, h *nstest.Host, commands ...string) {
+// addNATRule adds an nftables rule to the member's NAT chain "in" or "out".
+func (n *network) addNATRule(t *testing.T, chain, rule string) {
 	t.Helper()
-	for _, c := range commands {
-		h.Run(t, func() error {
-			words := strings.Fields(c)
-			if out, err := exec.Command(words[0], words[1:]...).CombinedOutput(); err != nil {
-				return fmt.Errorf("%s: %w: %s", c, err, out)
-			}
-			return nil
-		})
-	}
-}
-
-// nat loads rules into the member.
-func (w *town) nat(t *testing.T, chain, rule string) {
-	t.Helper()
-	w.member.Run(t, func() error {
+	n.member.Run(t, func() error {
 		cmd := exec.Command("nft", "-f", "-")
 		hook := map[string]string{"in": "prerouting priority dstnat", "out": "postrouting priority srcnat"}[chain]
-		cmd.Stdin = strings.NewReader(fmt.Sprintf("table inet t { chain nat_%s {\ntype nat hook %s; policy accept;\n%s\n}\n}",
-			chain, hook, rule))
+		const format = "table inet t { chain nat_%s {\ntype nat hook %s; policy accept;\n%s\n}\n}"
+		cmd.Stdin = strings.NewReader(fmt.Sprintf(format, chain, hook, rule))
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("nft: %w: %s", err, out)
 		}
@@ -104,16 +86,17 @@ func (w *town) nat(t *testing.T, chain, rule string) {
 	})
 }
 
-// echo answers datagrams on a host until the test ends.
-func (w *town) echo(t *testing.T, h *nstest.Host, at string) {
+// startEchoServer runs a UDP echo server on a host until the test ends, unless one is already
+// listening at that address.
+func (n *network) startEchoServer(t *testing.T, h *nstest.Host, addr string) {
 	t.Helper()
-	if w.echoes[at] {
+	if n.echoServers[addr] {
 		return
 	}
-	w.echoes[at] = true
+	n.echoServers[addr] = true
 	var conn net.PacketConn
 	h.Run(t, func() (err error) {
-		conn, err = net.ListenPacket("udp", at)
+		conn, err = net.ListenPacket("udp", addr)
 		return err
 	})
 	t.Cleanup(func() { conn.Close() })
@@ -129,199 +112,114 @@ func (w *town) echo(t *testing.T, h *nstest.Host, at string) {
 	}()
 }
 
-// say sends a datagram from an address that the host need not have.
-func (w *town) say(t *testing.T, h *nstest.Host, from, to netip.AddrPort, size int) {
-	t.Helper()
-	h.Run(t, func() error {
-		free := func(_, _ string, c syscall.RawConn) (err error) {
-			ctl := c.Control(func(fd uintptr) {
-				// A program that is being started beside has the last socket for a moment longer.
-				if err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
-					return
-				}
-				if from.Addr().Is4() {
-					err = unix.SetsockoptInt(int(fd), unix.SOL_IP, unix.IP_TRANSPARENT, 1)
-				} else {
-					err = unix.SetsockoptInt(int(fd), unix.SOL_IPV6, unix.IPV6_TRANSPARENT, 1)
-				}
-			})
-			return cmpErr(ctl, err)
-		}
-		d := net.Dialer{LocalAddr: net.UDPAddrFromAddrPort(from), Control: free}
-		conn, err := d.Dial("udp", to.String())
-		if err != nil {
-			return err
-		}
-		defer conn.Close()
-		_, err = conn.Write(make([]byte, size))
-		return err
-	})
-}
-
-func cmpErr(a, b error) error {
-	if a != nil {
-		return a
-	}
-	return b
-}
-
-// speaksAs reports whether a frame says that its sender is the address.
-func speaksAs(frame []byte, a netip.Addr) bool {
-	if len(frame) < 34 {
-		return false
-	}
-	raw := a.AsSlice()
-	switch binary.BigEndian.Uint16(frame[12:]) {
-	case unix.ETH_P_ARP:
-		return bytes.Equal(frame[28:32], raw)
-	case unix.ETH_P_IP:
-		return bytes.Equal(frame[26:30], raw)
-	case unix.ETH_P_IPV6:
-		return len(frame) >= 54 && bytes.Equal(frame[22:38], raw)
-	}
-	return false
-}
-
-// packetFrom sends a frame by a device of a host.
-func packetFrom(t *testing.T, h *nstest.Host, link string, frame []byte, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-	conn := h.ListenPacket(t, link)
-	defer conn.Close()
-	nstest.Send(t, conn, frame)
-}
-
-// A voice is one way in which an address is spoken for.
-type voice struct {
+// A sendMethod is one way to put a frame from a VIP on the member's uplink.
+type sendMethod struct {
 	name  string
-	as    netip.Addr
-	here  bool // it begins or is translated at the member, which does not have the address
-	claim bool // a neighbour takes the member for the owner by it
-	speak func(*testing.T, *town)
+	vip   netip.Addr
+	local bool // the member generates the frame or NATs it to the VIP, instead of forwarding it
+	claim bool // the frame would make a neighbor take the member for the owner
+	send  func(*testing.T, *network)
 }
 
-func at(a string, port uint16) netip.AddrPort {
-	return netip.AddrPortFrom(netip.MustParseAddr(a), port)
-}
-
-var voices = []voice{
-	{"a socket of IPv6", vip6, true, false, func(t *testing.T, w *town) {
-		w.say(t, w.member, netip.AddrPortFrom(vip6, 53), netip.AddrPortFrom(client6, 9), 10)
+var sendMethods = []sendMethod{
+	{"IPv6 socket", vip6, true, false, func(t *testing.T, n *network) {
+		sendUDP(t, n.member, netip.AddrPortFrom(vip6, 53), netip.AddrPortFrom(client6, 9), 10)
 	}},
-	{"a socket of IPv6, in fragments", vip6, true, false, func(t *testing.T, w *town) {
-		w.say(t, w.member, netip.AddrPortFrom(vip6, 53), netip.AddrPortFrom(client6, 9), 4000)
+	{"IPv6 socket, fragmented", vip6, true, false, func(t *testing.T, n *network) {
+		sendUDP(t, n.member, netip.AddrPortFrom(vip6, 53), netip.AddrPortFrom(client6, 9), 4000)
 	}},
-	{"a transparent socket", vip4, true, false, func(t *testing.T, w *town) {
-		w.say(t, w.member, netip.AddrPortFrom(vip4, 53), netip.AddrPortFrom(client4, 9), 10)
+	{"IPv4 transparent socket", vip4, true, false, func(t *testing.T, n *network) {
+		sendUDP(t, n.member, netip.AddrPortFrom(vip4, 53), netip.AddrPortFrom(client4, 9), 10)
 	}},
-	{"a published port of a container", vip4, true, false, func(t *testing.T, w *town) {
-		w.nat(t, "in", "ip daddr "+vip4.String()+" udp dport 5300 dnat ip to 10.9.0.2")
-		w.echo(t, w.container, "10.9.0.2:5300")
-		w.say(t, w.client, netip.AddrPortFrom(client4, 4000), netip.AddrPortFrom(vip4, 5300), 10)
+	{"published container port, IPv4", vip4, true, false, func(t *testing.T, n *network) {
+		n.addNATRule(t, "in", "ip daddr "+vip4.String()+" udp dport 5300 dnat ip to 10.9.0.2")
+		n.startEchoServer(t, n.container, "10.9.0.2:5300")
+		sendUDP(t, n.client, netip.AddrPortFrom(client4, 4000), netip.AddrPortFrom(vip4, 5300), 10)
 	}},
-	{"a published port of a container, IPv6", vip6, true, false, func(t *testing.T, w *town) {
-		w.nat(t, "in", "ip6 daddr "+vip6.String()+" udp dport 5300 dnat ip6 to fd09::2")
-		w.echo(t, w.container, "[fd09::2]:5300")
-		w.say(t, w.client, netip.AddrPortFrom(client6, 4000), netip.AddrPortFrom(vip6, 5300), 10)
+	{"published container port, IPv6", vip6, true, false, func(t *testing.T, n *network) {
+		n.addNATRule(t, "in", "ip6 daddr "+vip6.String()+" udp dport 5300 dnat ip6 to fd09::2")
+		n.startEchoServer(t, n.container, "[fd09::2]:5300")
+		sendUDP(t, n.client, netip.AddrPortFrom(client6, 4000), netip.AddrPortFrom(vip6, 5300), 10)
 	}},
-	{"what a container begins, translated to the address", vip4, true, false, func(t *testing.T, w *town) {
-		w.nat(t, "out", "ip saddr 10.9.0.2 snat ip to "+vip4.String())
-		w.say(t, w.container, at("10.9.0.2", 53), netip.AddrPortFrom(client4, 9), 10)
+	{"container traffic with SNAT to the VIP", vip4, true, false, func(t *testing.T, n *network) {
+		n.addNATRule(t, "out", "ip saddr 10.9.0.2 snat ip to "+vip4.String())
+		sendUDP(t, n.container, addrPort("10.9.0.2", 53), netip.AddrPortFrom(client4, 9), 10)
 	}},
-	{"ARP by hand", vip4, true, true, func(t *testing.T, w *town) {
-		frame, err := vipctl.GratuitousARP(vip4, w.member.MAC(t, w.port), vipctl.Request)
-		packetFrom(t, w.member, w.port, frame, err)
+	{"raw gratuitous ARP", vip4, true, true, func(t *testing.T, n *network) {
+		frame := must.Get(vipctl.GratuitousARP(vip4, n.member.MAC(t, n.uplink), vipctl.Request))(t)
+		sendFrame(t, n.member, n.uplink, frame)
 	}},
-	{"an advertisement by hand", vip6, true, true, func(t *testing.T, w *town) {
-		frame, err := vipctl.UnsolicitedNA(vip6, w.member.MAC(t, w.port), false, vipctl.AllNodes)
-		packetFrom(t, w.member, w.port, frame, err)
+	{"raw Neighbor Advertisement", vip6, true, true, func(t *testing.T, n *network) {
+		frame := must.Get(vipctl.UnsolicitedNA(vip6, n.member.MAC(t, n.uplink), false, vipctl.AllNodes))(t)
+		sendFrame(t, n.member, n.uplink, frame)
 	}},
-	{"a question by hand", vip6, true, true, func(t *testing.T, w *town) {
-		frame, err := vipctl.UnicastNS(vip6, w.member.MAC(t, w.port), vipctl.Neighbour{
+	{"raw Neighbor Solicitation", vip6, true, true, func(t *testing.T, n *network) {
+		frame := must.Get(vipctl.UnicastNS(vip6, n.member.MAC(t, n.uplink), vipctl.Neighbour{
 			Addr: client6,
-			MAC:  vipctl.MAC(w.client.MAC(t, "eth0")),
-		})
-		packetFrom(t, w.member, w.port, frame, err)
+			MAC:  vipctl.MAC(n.client.MAC(t, "eth0")),
+		}))(t)
+		sendFrame(t, n.member, n.uplink, frame)
 	}},
-	{"the owner behind this host as its gateway", vip4, false, false, func(t *testing.T, w *town) {
-		w.say(t, w.owner, netip.AddrPortFrom(vip4, 53), netip.AddrPortFrom(client4, 9), 10)
+	{"forwarded for the owner, IPv4", vip4, false, false, func(t *testing.T, n *network) {
+		sendUDP(t, n.owner, netip.AddrPortFrom(vip4, 53), netip.AddrPortFrom(client4, 9), 10)
 	}},
-	{"the owner behind this host, IPv6", vip6, false, false, func(t *testing.T, w *town) {
-		w.say(t, w.owner, netip.AddrPortFrom(vip6, 53), netip.AddrPortFrom(client6, 9), 10)
+	{"forwarded for the owner, IPv6", vip6, false, false, func(t *testing.T, n *network) {
+		sendUDP(t, n.owner, netip.AddrPortFrom(vip6, 53), netip.AddrPortFrom(client6, 9), 10)
 	}},
-	{"the owner behind this host, in fragments", vip4, false, false, func(t *testing.T, w *town) {
-		w.nat(t, "in", "ip daddr 10.99.0.1 accept") // connection tracking puts them together and cuts them again
-		w.say(t, w.owner, netip.AddrPortFrom(vip4, 53), netip.AddrPortFrom(client4, 9), 4000)
+	{"forwarded for the owner, IPv4 fragments", vip4, false, false, func(t *testing.T, n *network) {
+		n.addNATRule(t, "in", "ip daddr 10.99.0.1 accept") // connection tracking reassembles and refragments
+		sendUDP(t, n.owner, netip.AddrPortFrom(vip4, 53), netip.AddrPortFrom(client4, 9), 4000)
 	}},
-	{"the owner behind this host, in fragments of IPv6", vip6, false, false, func(t *testing.T, w *town) {
-		w.nat(t, "in", "ip6 daddr fd99::1 accept")
-		w.say(t, w.owner, netip.AddrPortFrom(vip6, 53), netip.AddrPortFrom(client6, 9), 4000)
+	{"forwarded for the owner, IPv6 fragments", vip6, false, false, func(t *testing.T, n *network) {
+		n.addNATRule(t, "in", "ip6 daddr fd99::1 accept")
+		sendUDP(t, n.owner, netip.AddrPortFrom(vip6, 53), netip.AddrPortFrom(client6, 9), 4000)
 	}},
-	{"a guest with a hardware address of its own", vip4, false, false, func(t *testing.T, w *town) {
-		frame, err := vipctl.GratuitousARP(vip4, net.HardwareAddr{2, 0, 0, 0, 0, 7}, vipctl.Request)
-		packetFrom(t, w.member, w.port, frame, err)
+	{"guest with its own MAC address", vip4, false, false, func(t *testing.T, n *network) {
+		frame := must.Get(vipctl.GratuitousARP(vip4, net.HardwareAddr{2, 0, 0, 0, 0, 7}, vipctl.Request))(t)
+		sendFrame(t, n.member, n.uplink, frame)
 	}},
 }
 
-// outlet is the member's device towards the client.
-func (w *town) outlet(t *testing.T) []Uplink {
+// uplinks returns the member's interface toward the client, as an argument for SetUplinks.
+func (n *network) uplinks(t *testing.T) []Uplink {
 	t.Helper()
-	var index int
-	w.member.Run(t, func() error {
-		l, err := netlink.LinkByName(w.port)
-		if err == nil {
-			index = l.Attrs().Index
-		}
-		return err
-	})
-	return []Uplink{{Index: index, MAC: w.member.MAC(t, w.port)}}
-}
-
-func guard(t *testing.T, f *Fence, addrs ...netip.Addr) {
-	t.Helper()
-	must.Do(t, f.SetBlocklist(addrs))
+	return []Uplink{uplinkOf(t, n.member, n.uplink)}
 }
 
 // TestGuard makes a host without a lease send from a VIP in every possible way. Locally originated
 // frames must be dropped, and forwarded ones must pass. As a control, every frame must pass without
 // the blocklist entry and with a future deadline.
 func TestGuard(t *testing.T) {
-	eachKind(t, func(t *testing.T, kind Kind) {
-		for _, v := range voices {
-			t.Run(v.name, func(t *testing.T) {
+	forEachKind(t, func(t *testing.T, kind Kind) {
+		for _, m := range sendMethods {
+			t.Run(m.name, func(t *testing.T) {
 				t.Parallel()
-				w := newTown(t)
-				f := open(t, w.member, kind)
-				cover(t, f)
-				must.Do(t, f.SetUplinks(w.outlet(t)))
+				n := newNetwork(t)
+				f := openFence(t, n.member, kind)
+				attachAll(t, f)
+				must.Do(t, f.SetUplinks(n.uplinks(t)))
 				check := func(when string, want bool) {
 					t.Helper()
-					ear := w.client.ListenPacket(t, "eth0")
-					defer ear.Close()
-					within := long
-					if !want {
-						within = short
-					}
-					v.speak(t, w)
-					if heard := nstest.WaitForFrame(t, ear, within,
-						func(frame []byte) bool { return speaksAs(frame, v.as) }); heard != want {
-						t.Errorf("%s: heard: %v", when, heard)
+					capture := n.client.ListenPacket(t, "eth0")
+					defer capture.Close()
+					timeout := timeoutFor(want)
+					m.send(t, n)
+					if got := nstest.WaitForFrame(t, capture, timeout, sentFrom(m.vip)); got != want {
+						t.Errorf("%s: a frame from %s reaches the LAN = %t, want %t", when, m.vip, got, want)
 					}
 				}
-				check("not guarded", true)
-				guard(t, f, vip4, vip6)
-				check("guarded", !v.here)
+				check("before SetBlocklist", true)
+				setBlocklist(t, f, vip4, vip6)
+				check("on the blocklist", !m.local)
 				must.Do(t, f.SetRealServerVIPs([]netip.Addr{vip4, vip6}))
-				check("served", !v.claim)
+				check("as a real server", !m.claim)
 				must.Do(t, f.SetRealServerVIPs(nil))
-				check("served no more", !v.here)
-				if v.here {
-					set(t, f, v.as, now(t).Add(time.Hour))
-					check("leased", true)
-					set(t, f, v.as, 0)
-					check("past its deadline", false)
+				check("no longer a real server", !m.local)
+				if m.local {
+					setDeadline(t, f, m.vip, now(t).Add(time.Hour))
+					check("with a lease", true)
+					setDeadline(t, f, m.vip, 0)
+					check("with the fence closed", false)
 				}
 			})
 		}
@@ -329,90 +227,89 @@ func TestGuard(t *testing.T) {
 }
 
 // TestGuardedTraffic checks that packets to a blocklisted VIP pass, and that replies do too on an
-// interface that is not an outlet, so that containers can reach the VIP on their own host.
+// interface that is not an uplink, so that containers can reach the VIP on their own host.
 func TestGuardedTraffic(t *testing.T) {
-	eachKind(t, func(t *testing.T, kind Kind) {
-		w := newTown(t)
-		f := open(t, w.member, kind)
-		cover(t, f)
-		must.Do(t, f.SetUplinks(w.outlet(t)))
-		guard(t, f, vip4)
-		w.nat(t, "in", "ip daddr "+vip4.String()+" udp dport 5300 dnat ip to 10.8.0.2")
-		w.echo(t, w.owner, "10.8.0.2:5300")
-		ear := w.container.ListenPacket(t, "eth0")
-		w.say(t, w.container, at("10.9.0.2", 4000), netip.AddrPortFrom(vip4, 5300), 10)
-		if !nstest.WaitForFrame(t, ear, long, func(frame []byte) bool { return speaksAs(frame, vip4) }) {
-			t.Error("a container gets no answer from a service that its own host translates")
+	forEachKind(t, func(t *testing.T, kind Kind) {
+		n := newNetwork(t)
+		f := openFence(t, n.member, kind)
+		attachAll(t, f)
+		must.Do(t, f.SetUplinks(n.uplinks(t)))
+		setBlocklist(t, f, vip4)
+		n.addNATRule(t, "in", "ip daddr "+vip4.String()+" udp dport 5300 dnat ip to 10.8.0.2")
+		n.startEchoServer(t, n.owner, "10.8.0.2:5300")
+		capture := n.container.ListenPacket(t, "eth0")
+		sendUDP(t, n.container, addrPort("10.9.0.2", 4000), netip.AddrPortFrom(vip4, 5300), 10)
+		if !nstest.WaitForFrame(t, capture, long, sentFrom(vip4)) {
+			t.Error("a container got no reply from a blocklisted VIP that its own host NATs, want one")
 		}
 	})
 }
 
-// TestBlocklistSurvivesRestart: the next life of the daemon finds the list in force, and
-// replaces it as a whole.
+// TestBlocklistSurvivesRestart checks that the blocklist stays in effect across a restart of the
+// daemon, and that the restarted daemon can replace it.
 func TestBlocklistSurvivesRestart(t *testing.T) {
-	eachKind(t, func(t *testing.T, kind Kind) {
-		w := newTown(t)
-		f := open(t, w.member, kind)
-		cover(t, f)
-		must.Do(t, f.SetUplinks(w.outlet(t)))
-		guard(t, f, vip4, vip6, vip4)
+	forEachKind(t, func(t *testing.T, kind Kind) {
+		n := newNetwork(t)
+		f := openFence(t, n.member, kind)
+		attachAll(t, f)
+		must.Do(t, f.SetUplinks(n.uplinks(t)))
+		setBlocklist(t, f, vip4, vip6, vip4)
 		must.Do(t, f.Close())
-		ear := w.client.ListenPacket(t, "eth0")
-		silent := func(when string) {
+		capture := n.client.ListenPacket(t, "eth0")
+		checkBlocked := func(when string) {
 			t.Helper()
-			voices[0].speak(t, w)
-			if nstest.WaitForFrame(t, ear, short, func(frame []byte) bool { return speaksAs(frame, vip6) }) {
-				t.Errorf("%s the address is spoken for", when)
+			sendMethods[0].send(t, n) // from an IPv6 socket
+			if nstest.WaitForFrame(t, capture, short, sentFrom(vip6)) {
+				t.Errorf("%s: a packet from a blocklisted VIP reached the LAN, want it dropped", when)
 			}
 		}
-		silent("between two lives")
-		g := open(t, w.member, kind)
-		silent("in the second life")
-		if got, err := g.Blocklist(); err != nil || !slices.Equal(got, []netip.Addr{vip4, vip6}) {
-			t.Errorf("Guarded() = %v, %v", got, err)
+		checkBlocked("after Close")
+		reopened := openFence(t, n.member, kind)
+		checkBlocked("after reopening")
+		if got, err := reopened.Blocklist(); err != nil || !slices.Equal(got, []netip.Addr{vip4, vip6}) {
+			t.Errorf("after reopening, Blocklist() = %v, %v; want [%s %s]", got, err, vip4, vip6)
 		}
-		guard(t, g, vip6)
-		if got, err := g.Blocklist(); err != nil || !slices.Equal(got, []netip.Addr{vip6}) {
-			t.Errorf("with another list Guarded() = %v, %v", got, err)
+		setBlocklist(t, reopened, vip6)
+		if got, err := reopened.Blocklist(); err != nil || !slices.Equal(got, []netip.Addr{vip6}) {
+			t.Errorf("after replacing the list, Blocklist() = %v, %v; want [%s]", got, err, vip6)
 		}
-		must.Do(t, g.SetUplinks(nil))
-		if left, err := g.readUplinks(); err != nil || len(left) != 0 {
-			t.Errorf("outlets that are none any more: %v, %v", left, err)
+		must.Do(t, reopened.SetUplinks(nil))
+		if left, err := reopened.readUplinks(); err != nil || len(left) != 0 {
+			t.Errorf("after SetUplinks(nil), readUplinks() = %v, %v; want none", left, err)
 		}
 	})
 }
 
-// TestExpiredEntryStopsBlockingForwarding: what a dead daemon left keeps packets from being
-// forwarded to the address's new owner only as long as the address can be on the host, and the host
-// from speaking as it for good.
+// TestExpiredEntryStopsBlockingForwarding checks the effect of a deadline that a dead daemon left.
+// It stops packets from being forwarded to the VIP's new owner only for InboundDropPeriod, but
+// stops the host from sending from the VIP permanently.
 func TestExpiredEntryStopsBlockingForwarding(t *testing.T) {
-	eachKind(t, func(t *testing.T, kind Kind) {
-		w := newTown(t)
-		f := open(t, w.member, kind)
-		cover(t, f)
-		must.Do(t, f.SetUplinks(w.outlet(t)))
-		w.run(t, w.member, "ip route add "+vip4.String()+" via 10.8.0.2")
+	forEachKind(t, func(t *testing.T, kind Kind) {
+		n := newNetwork(t)
+		f := openFence(t, n.member, kind)
+		attachAll(t, f)
+		must.Do(t, f.SetUplinks(n.uplinks(t)))
+		runCommands(t, n.member, "ip route add "+vip4.String()+" via 10.8.0.2")
 		for _, c := range []struct {
-			over    time.Duration
-			reaches bool
+			elapsed   time.Duration // since the deadline
+			reachable bool
 		}{{time.Second, false}, {10 * time.Second, false}, {16 * time.Second, true}, {time.Hour, true}} {
-			at := now(t).Add(-c.over)
-			if at <= 0 {
-				t.Skipf("this machine runs for less than %s", c.over)
+			deadline := now(t).Add(-c.elapsed)
+			if deadline <= 0 {
+				t.Skipf("this machine has been up for less than %s", c.elapsed)
 			}
-			set(t, f, vip4, at)
-			if got := w.container.CanReach(t, vip4,
-				map[bool]time.Duration{true: long, false: short}[c.reaches]); got != c.reaches {
-				t.Errorf("%s after the deadline a container reaches the new owner: %v", c.over, got)
+			setDeadline(t, f, vip4, deadline)
+			if got := n.container.CanReach(t, vip4, timeoutFor(c.reachable)); got != c.reachable {
+				t.Errorf("%s after the deadline, a container can reach the VIP's new owner = %t, want %t",
+					c.elapsed, got, c.reachable)
 			}
-			if !w.member.CanReach(t, vip4, long) {
-				t.Errorf("%s after the deadline the host, which does not have the address, does not reach the new owner",
-					c.over)
+			if !n.member.CanReach(t, vip4, long) {
+				t.Errorf("%s after the deadline, the host cannot reach the VIP's new owner, want it reachable", c.elapsed)
 			}
-			ear := w.client.ListenPacket(t, "eth0")
-			voices[2].speak(t, w)
-			if nstest.WaitForFrame(t, ear, short, func(frame []byte) bool { return speaksAs(frame, vip4) }) {
-				t.Errorf("%s after the deadline the host speaks as the address", c.over)
+			capture := n.client.ListenPacket(t, "eth0")
+			sendMethods[2].send(t, n) // from an IPv4 socket
+			if nstest.WaitForFrame(t, capture, short, sentFrom(vip4)) {
+				t.Errorf("%s after the deadline, the host sent a packet from the VIP, want it dropped", c.elapsed)
 			}
 		}
 	})
@@ -422,51 +319,57 @@ func TestExpiredEntryStopsBlockingForwarding(t *testing.T) {
 // LAN. Frames that the host sends from the VIP must be dropped on every port, and the VM must reach
 // the new owner immediately, also through a virtual router MAC address.
 func TestBridge(t *testing.T) {
-	eachKind(t, func(t *testing.T, kind Kind) {
-		w := newTown(t)
-		machine := w.container
-		lan := w.client
-		w.run(t, w.member, "ip addr flush dev eth0", "ip addr flush dev c0",
-			"ip link add br0 type bridge forward_delay 0", "ip link set eth0 master br0", "ip link set c0 master br0",
+	forEachKind(t, func(t *testing.T, kind Kind) {
+		n := newNetwork(t)
+		vm := n.container
+		lan := n.client
+		runCommands(t, n.member,
+			"ip addr flush dev eth0",
+			"ip addr flush dev c0",
+			"ip link add br0 type bridge forward_delay 0",
+			"ip link set eth0 master br0",
+			"ip link set c0 master br0",
 			"ip link set br0 up",
-			"ip addr add 192.0.2.1/24 dev br0", "ip addr add "+vip4.String()+"/24 dev br0",
+			"ip addr add 192.0.2.1/24 dev br0",
+			"ip addr add "+vip4.String()+"/24 dev br0",
 			"ip addr add "+vip6.String()+"/64 dev br0 nodad")
-		machine.AddAddr(t, "eth0", "192.0.2.7/24")
-		machine.AddAddr(t, "eth0", "2001:db8::7/64")
-		f := open(t, w.member, kind)
-		cover(t, f)
-		guard(t, f, vip4, vip6)
-		w.port = "br0"
-		must.Do(t, f.SetUplinks(w.outlet(t)))
-		asks := func(h *nstest.Host, vip netip.Addr, within time.Duration) string {
-			by, _ := nstest.ProbeAddr(t, h.ListenPacket(t, "eth0"), h.MAC(t, "eth0"), vip, within)
-			return by.String()
+		vm.AddAddr(t, "eth0", "192.0.2.7/24")
+		vm.AddAddr(t, "eth0", "2001:db8::7/64")
+		f := openFence(t, n.member, kind)
+		attachAll(t, f)
+		setBlocklist(t, f, vip4, vip6)
+		n.uplink = "br0"
+		must.Do(t, f.SetUplinks(n.uplinks(t)))
+		resolve := func(h *nstest.Host, vip netip.Addr, timeout time.Duration) string {
+			replier, _ := nstest.ProbeAddr(t, h.ListenPacket(t, "eth0"), h.MAC(t, "eth0"), vip, timeout)
+			return replier.String()
 		}
 		virtual := net.HardwareAddr{0, 0, 0x5e, 0, 1, 51}
 		for _, vip := range []netip.Addr{vip4, vip6} {
-			set(t, f, vip, now(t).Add(time.Hour))
-			for _, h := range []*nstest.Host{machine, lan} {
-				if by, bridge := asks(h, vip, long), w.member.MAC(t, "br0").String(); by != bridge {
-					t.Fatalf("%s is answered by %q, and not by the bridge %s: this test proves nothing",
-						vip, by, bridge)
+			setDeadline(t, f, vip, now(t).Add(time.Hour))
+			for _, h := range []*nstest.Host{vm, lan} {
+				if replier, bridge := resolve(h, vip, long), n.member.MAC(t, "br0").String(); replier != bridge {
+					t.Fatalf("control: ARP or ND reply for leased VIP %s came from %q, want the bridge %s",
+						vip, replier, bridge)
 				}
 			}
-			set(t, f, vip, 0)
-			set(t, f, KeyForMAC(virtual), 0)
-			for _, h := range []*nstest.Host{machine, lan} {
-				if by := asks(h, vip, short); by != "" || h.CanReach(t, vip, short) {
-					t.Errorf("%s: the host speaks through the bridge past the deadline, by ARP or ND as %q", vip, by)
+			setDeadline(t, f, vip, 0)
+			setDeadline(t, f, KeyForMAC(virtual), 0)
+			for _, h := range []*nstest.Host{vm, lan} {
+				if replier := resolve(h, vip, short); replier != "" || h.CanReach(t, vip, short) {
+					t.Errorf("blocked VIP %s is reachable through the bridge over TCP or ARP/ND (reply from %q), "+
+						"want no replies", vip, replier)
 				}
 			}
 		}
-		w.run(t, lan, "ip link set eth0 down", "ip link set eth0 address "+virtual.String(), "ip link set eth0 up",
+		runCommands(t, lan, "ip link set eth0 down", "ip link set eth0 address "+virtual.String(), "ip link set eth0 up",
 			"ip addr add "+vip4.String()+"/24 dev eth0", "ip addr replace "+vip6.String()+"/64 dev eth0 nodad")
 		for _, vip := range []netip.Addr{vip4, vip6} {
-			if by := asks(machine, vip, long); by != virtual.String() {
-				t.Errorf("%s: the virtual machine is answered by %q, want the new owner", vip, by)
+			if replier := resolve(vm, vip, long); replier != virtual.String() {
+				t.Errorf("the VM's ARP or ND reply for %s came from %q, want the new owner %s", vip, replier, virtual)
 			}
-			if !machine.CanReach(t, vip, long) {
-				t.Errorf("%s: the virtual machine does not reach the new owner", vip)
+			if !vm.CanReach(t, vip, long) {
+				t.Errorf("the VM cannot reach %s at its new owner through the bridge, want it reachable", vip)
 			}
 		}
 	})

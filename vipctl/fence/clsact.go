@@ -123,8 +123,14 @@ func ingressQdiscError(d device) error {
 }
 
 func clsactQdisc(d device) *netlink.GenericQdisc {
-	return &netlink.GenericQdisc{QdiscType: "clsact", QdiscAttrs: netlink.QdiscAttrs{
-		LinkIndex: d.index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT}}
+	return &netlink.GenericQdisc{
+		QdiscType: "clsact",
+		QdiscAttrs: netlink.QdiscAttrs{
+			LinkIndex: d.index,
+			Handle:    netlink.MakeHandle(0xffff, 0),
+			Parent:    netlink.HANDLE_CLSACT,
+		},
+	}
 }
 
 func (c clsact) detach(d device, dir direction, a attachedProgram) error {

@@ -62,9 +62,9 @@ func hasAddress(index int) bool {
 	found := false
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
 		// struct ifaddrmsg: family, prefix length, flags, scope, index
-		list := rtnetlink.DumpRequest(unix.RTM_GETADDR,
-			binary.NativeEndian.AppendUint32([]byte{family, 0, 0, 0}, uint32(index)))
-		err := c.Dump(list, time.Time{}, func(entry []byte) {
+		header := binary.NativeEndian.AppendUint32([]byte{family, 0, 0, 0}, uint32(index))
+		request := rtnetlink.DumpRequest(unix.RTM_GETADDR, header)
+		err := c.Dump(request, time.Time{}, func(entry []byte) {
 			for kind, value := range rtnetlink.Attributes(entry[unix.SizeofIfAddrmsg:]) {
 				a, ok := netip.AddrFromSlice(value)
 				linkLocal := a.Is6() && a.IsLinkLocalUnicast()

@@ -9,9 +9,9 @@ import (
 	"github.com/cilium/ebpf"
 )
 
-// InboundDropPeriod is how long after a VIP's deadline this host still drops packets to the VIP instead of
-// forwarding them to the new owner. Forwarding then resumes, even if the
-// stale state of a dead daemon has not been cleaned up.
+// InboundDropPeriod is how long after a VIP's deadline this host still drops packets to the VIP
+// instead of forwarding them to the new owner. Forwarding then resumes, even if the stale state of
+// a dead daemon has not been cleaned up.
 const InboundDropPeriod = 15 * time.Second
 
 // An existingFence describes the BPF programs and maps found in the kernel for one cluster tag,
@@ -38,11 +38,11 @@ func (f *Fence) findExisting(devices []device) (*existingFence, error) {
 }
 
 func (f *Fence) findExistingOn(d device, dir direction, existing *existingFence) error {
-	ours, err := f.listOwnPrograms(d, dir)
-	if len(ours) > 0 && !slices.Contains(existing.devices, d) {
+	own, err := f.listOwnPrograms(d, dir)
+	if len(own) > 0 && !slices.Contains(existing.devices, d) {
 		existing.devices = append(existing.devices, d)
 	}
-	for _, a := range ours {
+	for _, a := range own {
 		info, err := programInfo(a.id)
 		if err != nil {
 			return err

@@ -12,11 +12,11 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// TestLook checks that Look reports the state left by a dead daemon without changing it.
+// TestLook checks that ReadDeadlines reports the state left by a dead daemon without changing it.
 func TestLook(t *testing.T) {
 	h := nstest.New(t)
 	nstest.Connect(t, h, "eth0", nstest.New(t), "eth0")
-	look := func(tag string) (got map[netip.Addr]election.Instant) {
+	read := func(tag string) (got map[netip.Addr]election.Instant) {
 		t.Helper()
 		h.Run(t, func() (err error) {
 			got, err = ReadDeadlines(tag)
@@ -24,29 +24,29 @@ func TestLook(t *testing.T) {
 		})
 		return got
 	}
-	if got := look("abc123"); len(got) != 0 {
-		t.Fatalf("without a fence: %v", got)
+	if got := read("abc123"); len(got) != 0 {
+		t.Fatalf("ReadDeadlines without a fence = %v, want none", got)
 	}
-	f := open(t, h, 0)
-	cover(t, f)
+	f := openFence(t, h, 0)
+	attachAll(t, f)
 	want := map[netip.Addr]election.Instant{vip4: now(t).Add(time.Hour), vip6: 0}
 	for a, until := range want {
-		set(t, f, a, until)
+		setDeadline(t, f, a, until)
 	}
 	before := attachedPrograms(t, h, f)
 	must.Do(t, f.Close())
-	if got := look("abc123"); !maps.Equal(got, want) {
-		t.Errorf("entries %v, want %v", got, want)
+	if got := read("abc123"); !maps.Equal(got, want) {
+		t.Errorf("ReadDeadlines after Close = %v, want %v", got, want)
 	}
-	if got := look("abc124"); len(got) != 0 {
-		t.Errorf("another cluster's: %v", got)
+	if got := read("abc124"); len(got) != 0 {
+		t.Errorf("ReadDeadlines with another cluster's tag = %v, want none", got)
 	}
 	if after := attachedPrograms(t, h, f); !slices.Equal(after, before) || len(before) == 0 {
-		t.Errorf("programs %v, before %v", after, before)
+		t.Errorf("attached program IDs after ReadDeadlines = %v, want them unchanged and not empty: %v", after, before)
 	}
 }
 
-// attachedPrograms are the ids of the fence's programs on all devices.
+// attachedPrograms returns the IDs of the programs on all interfaces of a host.
 func attachedPrograms(t *testing.T, h *nstest.Host, f *Fence) (ids []uint32) {
 	t.Helper()
 	h.Run(t, func() error {

@@ -16,12 +16,12 @@ import (
 	"github.com/quorate/quorate/vipctl/rtnetlink"
 )
 
-// AttachEvent describes a change in the set of interfaces to which the fence's BPF programs are attached.
-// The Monitor method reports such changes.
+// An AttachEvent describes a change in the set of interfaces that have the fence. Monitor reports
+// such changes.
 type AttachEvent struct {
-	// Attached lists the interfaces to which the fence's BPF programs were just attached. Again
-	// lists those among them that needed reattaching, because the programs had been detached or
-	// another program had been inserted ahead of them.
+	// Attached lists the interfaces to which the fence was just attached. Again lists those among
+	// them that needed reattaching, because the programs had been detached or another program had
+	// been inserted ahead of them.
 	Attached, Again []string
 	// Err names each existing interface that could carry traffic but to which the fence could not
 	// be attached. It is nil if there is none.
@@ -36,7 +36,7 @@ type AttachEvent struct {
 // tcx programs. Changes to those are found by a full scan, which runs every interval and whenever
 // the kernel has dropped notifications.
 //
-// Monitor also adds new interfaces that lead to other hosts to the outlets (see SetUplinks), and
+// Monitor also adds new interfaces that lead to other hosts to the uplinks (see SetUplinks), and
 // follows changes of their MAC addresses.
 //
 // Monitor returns nil when ctx is done, and an error only after five seconds of continuous failure.
@@ -46,8 +46,14 @@ func (f *Fence) Monitor(ctx context.Context, interval time.Duration, notify func
 	if f.Kind() == Clsact {
 		groups = append(groups, unix.RTNLGRP_TC, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR)
 	}
-	if err := (rtnetlink.Subscriber{In: f.ns.Do, Groups: groups, Look: mon.resync, Every: interval,
-		Hear: mon.handleMessage}).Run(ctx); err != nil {
+	subscriber := rtnetlink.Subscriber{
+		In:     f.ns.Do,
+		Groups: groups,
+		Look:   mon.resync,
+		Every:  interval,
+		Hear:   mon.handleMessage,
+	}
+	if err := subscriber.Run(ctx); err != nil {
 		return fmt.Errorf("keep the fence attached to every interface: %w", err)
 	}
 	return nil
@@ -64,7 +70,7 @@ type monitor struct {
 type deviceStatus struct {
 	device
 	state attachState
-	err   error // why the BPF programs are not attached to the interface, or nil
+	err   error // why the fence is not attached to the interface, or nil
 }
 
 func (mon *monitor) resync() error {
@@ -72,12 +78,12 @@ func (mon *monitor) resync() error {
 	if err != nil {
 		return err
 	}
-	var n AttachEvent
+	var event AttachEvent
 	changed := len(mon.devices) == 0
 	present := map[int]bool{}
 	for _, d := range devices {
 		present[d.index] = true
-		changed = mon.reconcile(d, &n) || changed
+		changed = mon.reconcile(d, &event) || changed
 	}
 	for index := range mon.devices {
 		if !present[index] {
@@ -85,9 +91,9 @@ func (mon *monitor) resync() error {
 		}
 	}
 	mon.f.mu.Lock()
-	_ = mon.f.arpGuard.verify() // UpdateARPFilter reports the error
+	_ = mon.f.arpFilter.verify() // UpdateARPFilter reports the error
 	mon.f.mu.Unlock()
-	mon.notifyIfChanged(n, changed)
+	mon.notifyIfChanged(event, changed)
 	return nil
 }
 
@@ -111,15 +117,16 @@ func (mon *monitor) handleMessage(m syscall.NetlinkMessage) error {
 		if len(m.Data) < nl.SizeofTcMsg {
 			return nil
 		}
-		if s, known := mon.devices[int(nl.DeserializeTcMsg(m.Data).Ifindex)]; known && s.state != stateExempt {
+		index := int(nl.DeserializeTcMsg(m.Data).Ifindex)
+		if s, known := mon.devices[index]; known && s.state != stateExempt {
 			mon.reconcileAndNotify(s.device)
 		}
 	case unix.RTM_NEWADDR:
 		if len(m.Data) < unix.SizeofIfAddrmsg {
 			return nil
 		}
-		if s, known := mon.devices[int(nl.DeserializeIfAddrmsg(m.Data).Index)]; known &&
-			(s.state == stateExempt || s.state == stateIngressOnly) {
+		index := int(nl.DeserializeIfAddrmsg(m.Data).Index)
+		if s, known := mon.devices[index]; known && (s.state == stateExempt || s.state == stateIngressOnly) {
 			mon.reconcileAndNotify(s.device)
 		}
 	}
@@ -135,9 +142,8 @@ func (mon *monitor) handleLinkChange(d device) {
 		mon.devices[d.index] = s
 		return
 	}
-	// If the BPF programs are attached through the clsact qdisc, skip a new container or VM
-	// interface that is still down. It is about to come up and might become a bridge port, which
-	// does not need the programs; see isExempt.
+	// With clsact, skip a new container or VM interface that is still down. It is about to come up
+	// and might become a bridge port, which does not need the fence; see isExempt.
 	if !known && d.guest && !d.up && mon.f.Kind() == Clsact {
 		return
 	}
@@ -145,15 +151,15 @@ func (mon *monitor) handleLinkChange(d device) {
 }
 
 func (mon *monitor) reconcileAndNotify(d device) {
-	var n AttachEvent
-	changed := mon.reconcile(d, &n)
+	var event AttachEvent
+	changed := mon.reconcile(d, &event)
 	_ = mon.f.UpdateARPFilter()
-	mon.notifyIfChanged(n, changed)
+	mon.notifyIfChanged(event, changed)
 }
 
-// reconcile attaches the fence's BPF programs to one interface if needed, adds the result to n, and
-// reports whether anything changed. It also updates the outlets if the interface is new or changed.
-func (mon *monitor) reconcile(d device, n *AttachEvent) (changed bool) {
+// reconcile attaches the fence to one interface if needed, adds the result to event, and reports
+// whether anything changed. It also updates the uplinks if the interface is new or changed.
+func (mon *monitor) reconcile(d device, event *AttachEvent) (changed bool) {
 	prev, known := mon.devices[d.index]
 	if !known || prev.mac != d.mac || prev.master != d.master {
 		mon.f.updateUplink(d.index)
@@ -165,9 +171,9 @@ func (mon *monitor) reconcile(d device, n *AttachEvent) (changed bool) {
 	}
 	mon.devices[d.index] = deviceStatus{d, s, err}
 	if attached {
-		n.Attached = append(n.Attached, d.name)
+		event.Attached = append(event.Attached, d.name)
 		if known && prev.state == stateAttached {
-			n.Again = append(n.Again, d.name)
+			event.Again = append(event.Again, d.name)
 		}
 	}
 	return attached || fmt.Sprint(err) != fmt.Sprint(prev.err)
@@ -178,12 +184,12 @@ func (mon *monitor) reconcile(d device, n *AttachEvent) (changed bool) {
 func (mon *monitor) forget(index int) bool {
 	prev := mon.devices[index]
 	delete(mon.devices, index)
-	mon.f.markUncovered(index)
+	mon.f.markDetached(index)
 	mon.f.removeUplinkIfGone(index)
 	return prev.err != nil
 }
 
-func (mon *monitor) notifyIfChanged(n AttachEvent, changed bool) {
+func (mon *monitor) notifyIfChanged(event AttachEvent, changed bool) {
 	if !changed {
 		return
 	}
@@ -191,6 +197,6 @@ func (mon *monitor) notifyIfChanged(n AttachEvent, changed bool) {
 	for _, index := range slices.Sorted(maps.Keys(mon.devices)) {
 		errs = append(errs, mon.devices[index].err)
 	}
-	n.Err = errors.Join(errs...)
-	mon.notify(n)
+	event.Err = errors.Join(errs...)
+	mon.notify(event)
 }

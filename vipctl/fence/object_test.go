@@ -165,7 +165,7 @@ func TestGoMatchesC(t *testing.T) {
 		name := mapNames[kind].source
 		m := spec.Maps[name]
 		if m == nil {
-			t.Fatalf("the object has no map named %s", name)
+			t.Fatalf("fence.bpf.o has no map named %s, which mapNames lists", name)
 		}
 		if diff := cmp.Diff(cLayout(t, m.Key), goLayout(goTypes.key)); diff != "" {
 			t.Errorf("the key of map %s differs between C and %T (-C +Go):\n%s", name, goTypes.key, diff)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/mdlayher/ethernet"
 	"github.com/mdlayher/packet"
-	"github.com/vishvananda/netlink"
 
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/nstest"
@@ -15,87 +14,67 @@ import (
 	"github.com/quorate/quorate/vipctl/hello"
 )
 
-// TestLinkLocalOnOtherLink: the fence is shut for a link-local address, which somebody else has on
-// another link. There it goes on answering, until a node says hello: then that device leads to the
-// cluster's LAN too.
+// TestLinkLocalOnOtherLink closes the fence for a link-local VIP that the host also uses as an
+// ordinary address on another link. The host must keep replying on that link until a hello arrives
+// there, which shows that the link leads to the cluster's LAN too.
 func TestLinkLocalOnOtherLink(t *testing.T) {
-	eachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind Kind) {
 		holder := nstest.New(t)
 		lan := nstest.New(t)
-		inside := nstest.New(t)
+		container := nstest.New(t)
 		nstest.Connect(t, holder, "eth0", lan, "eth0")
-		nstest.Connect(t, holder, "docker0", inside, "eth0")
+		nstest.Connect(t, holder, "docker0", container, "eth0")
 		holder.AddAddr(t, "eth0", "fe80::1/64")
 		holder.AddAddr(t, "docker0", "fe80::1/64")
 		vip := netip.MustParseAddr("fe80::1")
-		f := open(t, holder, kind)
-		cover(t, f)
-		conns := map[*nstest.Host]*ask{
-			lan:    {lan.ListenPacket(t, "eth0"), lan.MAC(t, "eth0")},
-			inside: {inside.ListenPacket(t, "eth0"), inside.MAC(t, "eth0")},
+		f := openFence(t, holder, kind)
+		attachAll(t, f)
+		conns := map[*nstest.Host]*prober{
+			lan:       {lan.ListenPacket(t, "eth0"), lan.MAC(t, "eth0")},
+			container: {container.ListenPacket(t, "eth0"), container.MAC(t, "eth0")},
 		}
-		check := func(when string, onLAN, within bool) {
+		check := func(when string, wantOnLAN, wantOnDocker bool) {
 			t.Helper()
-			for h, want := range map[*nstest.Host]bool{lan: onLAN, inside: within} {
-				wait := short
-				if want {
-					wait = long
-				}
-				if _, got := nstest.ProbeAddr(t, conns[h].conn, conns[h].mac, vip, wait); got != want {
-					t.Errorf("%s: it answers on the LAN %v: %v, want %v", when, h == lan, got, want)
+			names := map[*nstest.Host]string{lan: "eth0", container: "docker0"}
+			for h, want := range map[*nstest.Host]bool{lan: wantOnLAN, container: wantOnDocker} {
+				if _, got := nstest.ProbeAddr(t, conns[h].conn, conns[h].mac, vip, timeoutFor(want)); got != want {
+					t.Errorf("%s: host replies to ND for %s on %s = %t, want %t", when, vip, names[h], got, want)
 				}
 			}
 		}
-		elsewhere := map[vipctl.InterfaceVLAN]bool{{Index: indexOf(t, holder, "docker0")}: true}
-		set(t, f, vip, 0)
-		check("shut on every device", false, false)
-		must.Do(t, f.SetOtherLinks(elsewhere))
-		check("shut", false, true)
-		if err := f.Delete([]netip.Addr{vip}); err != nil { // from here on it is guarded
-			t.Fatal(err)
-		}
-		if err := f.SetUplinks([]Uplink{{Index: indexOf(t, holder, "eth0"), MAC: holder.MAC(t, "eth0")},
-			{Index: indexOf(t, holder, "docker0"), MAC: holder.MAC(t, "docker0")}}); err != nil {
-			t.Fatal(err)
-		}
-		check("guarded", false, true)
+		otherLinks := map[vipctl.InterfaceVLAN]bool{{Index: indexOf(t, holder, "docker0")}: true}
+		setDeadline(t, f, vip, 0)
+		check("fence closed, before SetOtherLinks", false, false)
+		must.Do(t, f.SetOtherLinks(otherLinks))
+		check("fence closed, docker0 is another link", false, true)
+		must.Do(t, f.Delete([]netip.Addr{vip})) // moves the VIP to the blocklist
+		must.Do(t, f.SetUplinks([]Uplink{uplinkOf(t, holder, "eth0"), uplinkOf(t, holder, "docker0")}))
+		check("VIP blocklisted, docker0 is another link", false, true)
 
-		said, err := (&ethernet.Frame{
+		helloFrame, err := (&ethernet.Frame{
 			Destination: ethernet.Broadcast,
-			Source:      conns[inside].mac,
+			Source:      conns[container].mac,
 			EtherType:   hello.EtherType,
 			Payload:     hello.Hello{Cluster: 1, From: 2}.Append(nil),
 		}).MarshalBinary()
 		if err != nil {
 			t.Fatal(err)
 		}
-		nstest.Send(t, conns[inside].conn, said)
-		nstest.Eventually(t, "a node is heard", func() bool { return f.HelloSeen(indexOf(t, holder, "docker0")) })
-		if err := f.SetOtherLinks(elsewhere); err != nil { // the next look at the devices does not forget that
-			t.Fatal(err)
-		}
-		check("where a node was heard", false, false)
+		nstest.Send(t, conns[container].conn, helloFrame)
+		nstest.Eventually(t, "HelloSeen reports the hello on docker0", func() bool {
+			return f.HelloSeen(indexOf(t, holder, "docker0"))
+		})
+		must.Do(t, f.SetOtherLinks(otherLinks)) // must not erase the time of the hello
+		check("after a hello on docker0", false, false)
 		must.Do(t, f.SetOtherLinks(nil))
-		elsewhere[vipctl.InterfaceVLAN{Index: indexOf(t, holder, "docker0")}] = false
-		must.Do(t, f.SetOtherLinks(elsewhere))
-		check("while nobody knows yet where the device leads", false, false)
+		otherLinks[vipctl.InterfaceVLAN{Index: indexOf(t, holder, "docker0")}] = false
+		must.Do(t, f.SetOtherLinks(otherLinks))
+		check("while waiting for hellos on docker0", false, false)
 	})
 }
 
-// An ask is from where a host asks.
-type ask struct {
+// A prober is the socket and MAC address from which a host sends probes.
+type prober struct {
 	conn *packet.Conn
 	mac  net.HardwareAddr
-}
-
-func indexOf(t *testing.T, h *nstest.Host, name string) (index int) {
-	t.Helper()
-	h.Run(t, func() error {
-		l, err := netlink.LinkByName(name)
-		if err == nil {
-			index = l.Attrs().Index
-		}
-		return err
-	})
-	return index
 }

@@ -22,8 +22,9 @@ var (
 
 const ethernetHeaderLen = 14
 
-// Encapsulate returns a frame with the source address mac that asks the owner of vip to send an IP packet
-// from vip on behalf of this host, the previous owner. It returns nil if OwnerMAC does.
+// Encapsulate returns a frame with the source address mac that asks the owner of vip to send an IP
+// packet from vip on behalf of this host, the previous owner. It returns nil if OwnerMAC returns
+// nil.
 func (f *Fence) Encapsulate(vip netip.Addr, mac net.HardwareAddr, packet []byte) []byte {
 	owner := f.OwnerMAC(vip)
 	if owner == nil {
@@ -33,11 +34,12 @@ func (f *Fence) Encapsulate(vip netip.Addr, mac net.HardwareAddr, packet []byte)
 }
 
 // Keepalives returns the frames, with the source address mac, that the previous owner of vip must
-// send more often than every Greeted for the owner to keep relaying. It returns none if OwnerMAC
-// returns nil.
+// send more often than every KeepaliveTimeout for the owner to keep relaying. It returns none if
+// OwnerMAC returns nil.
 //
-// The first frame is an announcement of vip in a parcel. The second probes whether the owner
-// receives and restores aliased packets. It is a TCP reset, which older releases ignore silently.
+// The first frame is an announcement of vip, encapsulated as by Encapsulate. The second probes
+// whether the owner receives and restores aliased packets (see relay.bpf.h). It is a TCP reset,
+// which older releases ignore silently.
 func (f *Fence) Keepalives(vip netip.Addr, mac net.HardwareAddr) ([][]byte, error) {
 	owner := f.OwnerMAC(vip)
 	if owner == nil {

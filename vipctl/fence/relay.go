@@ -20,8 +20,8 @@ import (
 // takes for a packet from the VIP. The owner relays these connections in both directions, but only
 // before its own deadline. See relay.bpf.h.
 
-// KeepaliveTimeout is the keepalive timeout of the connection relay: the owner keeps relaying for this long
-// after the previous owner last announced the VIP.
+// KeepaliveTimeout is how long the owner of a VIP keeps relaying connections after the previous
+// owner's last keepalive; see Fence.Keepalives.
 const KeepaliveTimeout = 4 * time.Second
 
 // A relayEntry mirrors struct relay_entry in relay.bpf.h.
@@ -36,8 +36,8 @@ type relayEntry struct {
 // coarseTime converts t to units of about a quarter of a second, like coarse_time in relay.bpf.h.
 func coarseTime(t vipctl.Boottime) uint32 { return uint32(t >> 28 & 0x3fffffff) }
 
-// CanRelay reports whether the kernel can relay connections to a previous owner (bpf_redirect_neigh,
-// Linux 5.10).
+// CanRelay reports whether the kernel can relay connections to a previous owner
+// (bpf_redirect_neigh, Linux 5.10).
 func (f *Fence) CanRelay() bool { return haveRedirectNeigh() }
 
 // KernelCanRelay is like Fence.CanRelay, but needs no open fence.
@@ -47,20 +47,21 @@ var haveRedirectNeigh = sync.OnceValue(func() bool {
 	return features.HaveProgramHelper(ebpf.SchedCLS, asm.FnRedirectNeigh) == nil
 })
 
-// RelayConns makes this host, the new owner of addrs on the interface named link, relay the packets of
-// connections that are still open on the previous owner. Relaying starts once the previous owner
-// sends keepalives, and happens only before the lease deadline of addrs. RelayConns takes effect with
-// the next SetUntil and lasts until Delete. Attach must have been called for link. RelayConns must
-// be called from the same goroutine as SetUntil; see Fence.
+// RelayConns makes this host, the new owner of addrs on the interface named link, relay the packets
+// of connections that are still open on the previous owner. Relaying starts once the previous owner
+// sends keepalives, and happens only before the lease deadline of addrs. RelayConns takes effect
+// with the next SetUntil and lasts until Delete. Attach must have been called for link. RelayConns
+// must be called from the same goroutine as SetUntil; see Fence.
 func (f *Fence) RelayConns(link string, addrs []netip.Addr) error {
 	return f.RelayConnsWithTimeout(link, addrs, KeepaliveTimeout)
 }
 
-// RelayConnsWithTimeout is like RelayConns, but sets how long this host waits for the previous owner's first
-// keepalive. Until then it does not reset connections that it does not know. Share waits for
-// Greeted.
+// RelayConnsWithTimeout is like RelayConns, but sets how long this host waits for the previous
+// owner's first keepalive. Until then it does not reset connections that it does not know.
+// RelayConns waits for KeepaliveTimeout.
 func (f *Fence) RelayConnsWithTimeout(link string, addrs []netip.Addr, wait time.Duration) error {
-	if err := f.putRelayEntries(link, addrs, relayEntry{Until: uint64(Now()) + uint64(max(wait, 0))}); err != nil {
+	until := uint64(Now()) + uint64(max(wait, 0))
+	if err := f.putRelayEntries(link, addrs, relayEntry{Until: until}); err != nil {
 		return err
 	}
 	for _, a := range addrs {
@@ -69,15 +70,15 @@ func (f *Fence) RelayConnsWithTimeout(link string, addrs []netip.Addr, wait time
 	return nil
 }
 
-// stopRelay undoes RelayConns, so that this host stops relaying the previous owner's connections. If a
-// VIP has since moved on and this host is now its previous owner, the entry that RetainConns wrote
-// for it is kept.
+// stopRelay undoes RelayConns, so that this host stops relaying the previous owner's connections.
+// If a VIP has since moved on and this host is now its previous owner, the entry that RetainConns
+// wrote for it is kept.
 func (f *Fence) stopRelay(keys []addrKey) error {
 	for _, k := range keys {
 		if !f.relayed[k] {
 			continue
 		}
-		if err := f.deleteRelayEntry(k, 0); err != nil {
+		if err := f.deleteRelayEntry(k, false); err != nil {
 			return err
 		}
 		delete(f.relayed, k)
@@ -86,27 +87,28 @@ func (f *Fence) stopRelay(keys []addrKey) error {
 }
 
 // RetainConns makes this host, the previous owner of addrs on the interface link, continue its open
-// connections through the next owner until the given time. This host learns that owner's MAC address
-// from its next announcement of the VIP, or from its reply to a probe; see OwnerMAC.
-// Attach must have been called for link.
+// connections through the next owner until the given time. This host learns that owner's MAC
+// address from its next announcement of the VIP, or from its reply to a probe; see OwnerMAC. Attach
+// must have been called for link.
 func (f *Fence) RetainConns(link string, addrs []netip.Addr, until vipctl.Boottime) error {
 	return f.putRelayEntries(link, addrs, relayEntry{Until: uint64(until), IsPreviousOwner: 1})
 }
 
-func (f *Fence) putRelayEntries(link string, addrs []netip.Addr, p relayEntry) error {
+func (f *Fence) putRelayEntries(link string, addrs []netip.Addr, relay relayEntry) error {
 	keys, err := addrKeys(addrs)
 	if err != nil {
 		return err
 	}
-	device, known := f.indexByName.Load(link)
+	ifindex, known := f.indexByName.Load(link)
 	if !known {
 		return fmt.Errorf("keep the open connections of %v: Attach was not called for %s", addrs, link)
 	}
-	p.Ifindex, p.Since = uint32(device.(int)), coarseTime(Now())
+	relay.Ifindex = uint32(ifindex.(int))
+	relay.Since = coarseTime(Now())
 	for _, k := range keys {
-		f.putAlias(k, p.IsPreviousOwner != 0)
+		f.putAlias(k, relay.IsPreviousOwner != 0)
 	}
-	if done, err := batchUpdate(f.maps[relaysMap], keys, p); err != nil {
+	if done, err := batchUpdate(f.maps[relaysMap], keys, relay); err != nil {
 		return fmt.Errorf("keep the open connections of %s: %w", addrs[done], err)
 	}
 	return nil
@@ -115,30 +117,30 @@ func (f *Fence) putRelayEntries(link string, addrs []netip.Addr, p relayEntry) e
 // OwnerMAC returns the MAC address of the owner through which this host, the previous owner of
 // addr, sends its packets. It returns nil until that owner has announced addr; see RetainConns.
 func (f *Fence) OwnerMAC(addr netip.Addr) net.HardwareAddr {
-	var p relayEntry
-	if f.maps[relaysMap].Lookup(addrKey(addr.As16()), &p) != nil || p.IsPreviousOwner == 0 || p.PeerMAC == [6]byte{} {
+	var relay relayEntry
+	err := f.maps[relaysMap].Lookup(addrKey(addr.As16()), &relay)
+	if err != nil || relay.IsPreviousOwner == 0 || relay.PeerMAC == [6]byte{} {
 		return nil
 	}
-	return p.PeerMAC[:]
+	return relay.PeerMAC[:]
 }
 
 // ReleaseConns undoes RetainConns for addr: this host, the VIP's previous owner, stops sending the
 // packets of its old connections through the new owner. If this host has since become the owner
 // again and called RelayConns, the map entry is left unchanged.
-func (f *Fence) ReleaseConns(addr netip.Addr) error { return f.deleteRelayEntry(addr.As16(), 1) }
+func (f *Fence) ReleaseConns(addr netip.Addr) error { return f.deleteRelayEntry(addr.As16(), true) }
 
-// deleteRelayEntry deletes the BPF map entry for forwarding the established connections of the VIP
-// k from its new owner to its previous one. It does so only if the entry gives this host the role
-// in behind: 1 for the previous owner, 0 for the new owner.
-func (f *Fence) deleteRelayEntry(k addrKey, behind uint16) error {
-	f.deleteAlias(k, behind != 0)
-	var p relayEntry
-	err := f.maps[relaysMap].Lookup(k, &p)
-	if err == nil && p.IsPreviousOwner == behind {
-		err = f.maps[relaysMap].Delete(k)
+// deleteRelayEntry deletes the relay entry of vip, but only if it gives this host the role that
+// isPreviousOwner names.
+func (f *Fence) deleteRelayEntry(vip addrKey, isPreviousOwner bool) error {
+	f.deleteAlias(vip, isPreviousOwner)
+	var relay relayEntry
+	err := f.maps[relaysMap].Lookup(vip, &relay)
+	if err == nil && (relay.IsPreviousOwner != 0) == isPreviousOwner {
+		err = f.maps[relaysMap].Delete(vip)
 	}
 	if err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
-		return fmt.Errorf("forget the open connections of %s: %w", netip.AddrFrom16(k).Unmap(), err)
+		return fmt.Errorf("forget the open connections of %s: %w", netip.AddrFrom16(vip).Unmap(), err)
 	}
 	return nil
 }
@@ -151,8 +153,8 @@ func (f *Fence) restoreRelays() error {
 		return nil // tests load an older release's program, which lacks this map
 	}
 	entries, err := readMap[relayEntry](f.maps[relaysMap])
-	for a, p := range entries {
-		if p.IsPreviousOwner == 0 {
+	for a, relay := range entries {
+		if relay.IsPreviousOwner == 0 {
 			f.relayed[a.As16()] = true
 			f.putAlias(a.As16(), false) // the previous run may be a release without aliases
 		} else {

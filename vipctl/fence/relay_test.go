@@ -22,7 +22,7 @@ import (
 // continues, with either encapsulation. Only the new owner sends from the addresses, and only
 // before its deadline.
 func TestRelayedConnections(t *testing.T) {
-	eachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind Kind) {
 		t.Run("parcels", func(t *testing.T) { testRelayedConnections(t, kind, relayCase{}) })
 		t.Run("aliases", func(t *testing.T) { testRelayedConnections(t, kind, relayCase{probe: true}) })
 	})
@@ -55,204 +55,264 @@ func extendRelay(t *testing.T, owner *Fence, until vipctl.Boottime) {
 	}
 }
 
-func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
-	w := &town{}
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+// A relayTest is a bridged LAN with a client, and two hosts between which the VIPs move.
+type relayTest struct {
+	relayCase
+	lan, previous, owner, client *nstest.Host
+	previousFence, ownerFence    *Fence
+	vips                         []netip.Addr
+	until                        vipctl.Boottime // a deadline that outlasts the test
+}
+
+// The replies of the TCP servers on the two hosts.
+const (
+	previousReply = "a"
+	ownerReply    = "b"
+)
+
+func newRelayTest(t *testing.T, kind Kind, tt relayCase) *relayTest {
+	r := &relayTest{
+		relayCase: tt,
+		lan:       nstest.New(t),
+		previous:  nstest.New(t),
+		owner:     nstest.New(t),
+		client:    nstest.New(t),
+		vips:      []netip.Addr{vip4, vip6},
+		until:     Now() + vipctl.Boottime(time.Hour),
 	}
-	lan := nstest.New(t)
-	last := nstest.New(t)
-	next := nstest.New(t)
-	client := nstest.New(t)
-	w.run(t, lan, "ip link add br0 type bridge", "ip link set br0 up")
-	for i, h := range []*nstest.Host{last, next, client} {
+	runCommands(t, r.lan, "ip link add br0 type bridge", "ip link set br0 up")
+	for i, h := range []*nstest.Host{r.previous, r.owner, r.client} {
 		port := fmt.Sprint("p", i)
-		nstest.Connect(t, h, "eth0", lan, port)
-		w.run(t, lan, "ip link set "+port+" master br0")
+		nstest.Connect(t, h, "eth0", r.lan, port)
+		runCommands(t, r.lan, "ip link set "+port+" master br0")
 		h.AddAddr(t, "eth0", fmt.Sprintf("192.0.2.%d/24", i+1))
 		h.AddAddr(t, "eth0", fmt.Sprintf("2001:db8::%d/64", i+1))
 	}
-	var fences []*Fence
-	for i, h := range []*nstest.Host{last, next} {
-		var f *Fence
-		if tt.objects[i] == nil {
-			f = open(t, h, kind)
+	newFence := func(h *nstest.Host, object []byte) (f *Fence) {
+		if object == nil {
+			f = openFence(t, h, kind)
 		} else {
-			withObject(t, tt.objects[i], func() { f = open(t, h, kind) })
+			withObject(t, object, func() { f = openFence(t, h, kind) })
 		}
-		cover(t, f)
-		must(f.Attach("eth0"))
-		if err := f.SetUplinks([]Uplink{{Index: indexOf(t, h, "eth0"), MAC: h.MAC(t, "eth0")}}); err != nil {
-			t.Fatal(err)
-		}
-		guard(t, f, vip4, vip6)
-		fences = append(fences, f)
+		attachAll(t, f)
+		must.Do(t, f.Attach("eth0"))
+		must.Do(t, f.SetUplinks([]Uplink{uplinkOf(t, h, "eth0")}))
+		setBlocklist(t, f, vip4, vip6)
+		return f
 	}
-	old := fences[0]
-	owner := fences[1]
-	clientOf := map[netip.Addr]netip.Addr{
-		vip4: netip.MustParseAddr("192.0.2.3"),
-		vip6: netip.MustParseAddr("2001:db8::3"),
-	}
-	both := []netip.Addr{vip4, vip6}
-	serve := func(h *nstest.Host, name string) {
-		var l net.Listener
-		h.Run(t, func() (err error) { l, err = net.Listen("tcp", ":80"); return err })
-		t.Cleanup(func() { l.Close() })
-		go func() {
-			for {
-				c, err := l.Accept()
-				if err != nil {
-					return
-				}
-				go func() {
-					defer c.Close()
-					b := make([]byte, 1)
-					for {
-						if _, err := io.ReadFull(c, b); err != nil {
-							return
-						}
-						_, _ = c.Write([]byte(name))
-					}
-				}()
-			}
-		}()
-	}
-	serve(last, "a")
-	serve(next, "b")
-	dial := func(a netip.Addr) (c net.Conn) {
-		t.Helper()
-		client.Run(t, func() (err error) {
-			c, err = net.DialTimeout("tcp", netip.AddrPortFrom(a, 80).String(), long)
-			return err
-		})
-		t.Cleanup(func() { c.Close() })
-		return c
-	}
-	says := func(c net.Conn, want string) {
-		t.Helper()
-		_ = c.SetDeadline(time.Now().Add(long))
+	r.previousFence = newFence(r.previous, tt.objects[0])
+	r.ownerFence = newFence(r.owner, tt.objects[1])
+	startTCPServer(t, r.previous, previousReply)
+	startTCPServer(t, r.owner, ownerReply)
+	return r
+}
+
+// startTCPServer runs a server on port 80 that responds to every byte with reply.
+func startTCPServer(t *testing.T, h *nstest.Host, reply string) {
+	var l net.Listener
+	h.Run(t, func() (err error) {
+		l, err = net.Listen("tcp", ":80")
+		return err
+	})
+	t.Cleanup(func() { l.Close() })
+	serve := func(c net.Conn) {
+		defer c.Close()
 		b := make([]byte, 1)
-		if _, err := c.Write([]byte("?")); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := io.ReadFull(c, b); err != nil || string(b) != want {
-			t.Fatalf("%s: %q, %v; want %q", c.RemoteAddr(), b, err, want)
+		for {
+			if _, err := io.ReadFull(c, b); err != nil {
+				return
+			}
+			_, _ = c.Write([]byte(reply))
 		}
 	}
-	hour := Now() + vipctl.Boottime(time.Hour)
-	must(old.SetUntil(both, hour))
-	w.run(t, last, "ip addr add "+vip4.String()+"/24 dev eth0", "ip addr add "+vip6.String()+"/64 dev eth0 nodad")
-	last.WaitForIPv6(t)
-	conns := []net.Conn{dial(vip4), dial(vip6)}
-	for _, c := range conns {
-		says(c, "a")
+	go func() {
+		for {
+			c, err := l.Accept()
+			if err != nil {
+				return
+			}
+			go serve(c)
+		}
+	}()
+}
+
+// dial connects the client to port 80 of a VIP.
+func (r *relayTest) dial(t *testing.T, vip netip.Addr) (c net.Conn) {
+	t.Helper()
+	r.client.Run(t, func() (err error) {
+		c, err = net.DialTimeout("tcp", netip.AddrPortFrom(vip, 80).String(), long)
+		return err
+	})
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+// checkReply sends a request on c, and fails the test unless the reply is want.
+func checkReply(t *testing.T, c net.Conn, want string) {
+	t.Helper()
+	_ = c.SetDeadline(time.Now().Add(long))
+	if _, err := c.Write([]byte("?")); err != nil {
+		t.Fatalf("writing a request to %s failed: %v", c.RemoteAddr(), err)
 	}
-	must(old.SetUntil(both, 0))
-	ear := lan.ListenPacket(t, "p0") // all that the last owner says
-	must(old.RetainConns("eth0", both, hour))
-	w.run(t, last, "ip link add k0 type veth peer name k1", "ip link set k0 up",
+	b := make([]byte, 1)
+	if _, err := io.ReadFull(c, b); err != nil || string(b) != want {
+		t.Fatalf("reply from %s = %q, %v; want %q (the previous owner sends %q, the new owner %q)",
+			c.RemoteAddr(), b, err, want, previousReply, ownerReply)
+	}
+}
+
+func addVIPs(t *testing.T, h *nstest.Host) {
+	t.Helper()
+	runCommands(t, h, "ip addr add "+vip4.String()+"/24 dev eth0", "ip addr add "+vip6.String()+"/64 dev eth0 nodad")
+	h.WaitForIPv6(t)
+}
+
+// retainConns makes the previous owner remove the VIPs, but keep its open connections.
+func (r *relayTest) retainConns(t *testing.T) {
+	must.Do(t, r.previousFence.RetainConns("eth0", r.vips, r.until))
+	runCommands(t, r.previous,
+		"ip link add k0 type veth peer name k1",
+		"ip link set k0 up",
 		"ip addr add "+vip4.String()+"/32 dev k0 scope host",
-		"ip route del table local local "+vip4.String()+" dev k0", "ip addr del "+vip4.String()+"/24 dev eth0",
+		"ip route del table local local "+vip4.String()+" dev k0",
+		"ip addr del "+vip4.String()+"/24 dev eth0",
 		"ip addr del "+vip6.String()+"/64 dev eth0",
 		"ip route add local "+vip4.String()+" dev k0 table 7950",
 		"ip -6 route add local "+vip6.String()+" dev k0 table 7950",
-		"ip rule add not iif lo lookup 7950 pref 1", "ip -6 rule add not iif lo lookup 7950 pref 1")
-	must(old.Delete(both))
-	earlier := func(c net.Conn) { // the owner knows only of an earlier one of its own with the same ports
-		from := c.LocalAddr().(*net.TCPAddr).AddrPort()
-		to := c.RemoteAddr().(*net.TCPAddr).AddrPort()
-		peer := from.Addr().As16()
-		vip := to.Addr().As16()
-		flow := binary.BigEndian.AppendUint16(append(peer[:], vip[:]...), from.Port())
-		if notes := owner.maps[flowsMap]; notes != nil { // older programs have another map
-			must(notes.Put(binary.BigEndian.AppendUint16(flow, to.Port()), [12]byte{10: 1})) // OPENED, long ago
+		"ip rule add not iif lo lookup 7950 pref 1",
+		"ip -6 rule add not iif lo lookup 7950 pref 1")
+	must.Do(t, r.previousFence.Delete(r.vips))
+}
+
+// addStaleFlow gives the owner a flow entry for an old connection of its own with the ports of c.
+func (r *relayTest) addStaleFlow(t *testing.T, c net.Conn) {
+	flows := r.ownerFence.maps[flowsMap]
+	if flows == nil {
+		return // older programs have another map
+	}
+	from := c.LocalAddr().(*net.TCPAddr).AddrPort()
+	to := c.RemoteAddr().(*net.TCPAddr).AddrPort()
+	key := flowKey{Client: from.Addr().As16(), VIP: to.Addr().As16()}
+	binary.BigEndian.PutUint16(key.ClientPort[:], from.Port())
+	binary.BigEndian.PutUint16(key.VIPPort[:], to.Port())
+	const flowNew = 1 // FLOW_NEW in relay.bpf.h
+	must.Do(t, flows.Put(key, flowEntry{WrittenAt: 0, Flags: flowNew}))
+}
+
+// takeOver makes the owner hold the VIPs, and relay the previous owner's connections.
+func (r *relayTest) takeOver(t *testing.T) {
+	must.Do(t, r.ownerFence.RelayConns("eth0", r.vips))
+	extendRelay(t, r.ownerFence, r.until)
+	must.Do(t, r.ownerFence.SetUntil(r.vips, r.until))
+	addVIPs(t, r.owner)
+	for _, vip := range r.vips {
+		announce(t, r.owner, "eth0", vip)
+	}
+	for _, vip := range r.vips {
+		announce(t, r.previous, "eth0", vip) // the fence turns this into a keepalive
+		extendRelay(t, r.ownerFence, r.until)
+	}
+}
+
+// probeAliases sends the previous owner's probes if r.probe is set. If wantAck is set, it waits for
+// the acknowledgements.
+func (r *relayTest) probeAliases(t *testing.T, wantAck bool) {
+	aliases := r.previousFence.maps[aliasesMap]
+	for _, vip := range r.vips {
+		frames := must.Get(r.previousFence.Keepalives(vip, r.previous.MAC(t, "eth0")))(t)
+		if r.probe {
+			sendFrame(t, r.previous, "eth0", frames[1])
 		}
-	}
-	earlier(conns[0])
-	earlier(conns[1])
-	must(owner.RelayConns("eth0", both))
-	extendRelay(t, owner, hour)
-	must(owner.SetUntil(both, hour))
-	w.run(t, next, "ip addr add "+vip4.String()+"/24 dev eth0", "ip addr add "+vip6.String()+"/64 dev eth0 nodad")
-	next.WaitForIPv6(t)
-	for _, a := range both {
-		w.announce(t, next, "eth0", a)
-	}
-	for _, a := range both {
-		w.announce(t, last, "eth0", a) // a keepalive
-		extendRelay(t, owner, hour)
-	}
-	wantAliases := tt.probe && tt.objects[1] == nil
-	for _, a := range both {
-		frames, err := old.Keepalives(a, last.MAC(t, "eth0"))
-		if must(err); tt.probe {
-			packetFrom(t, last, "eth0", frames[1], nil)
+		if !wantAck {
+			continue
 		}
-		var entry [32]byte // struct alias
-		nstest.Eventually(t, "the probe is acknowledged", func() bool {
-			return !wantAliases || old.maps[aliasesMap].Lookup(a.As16(), &entry) == nil &&
-				[8]byte(entry[16:]) != [8]byte{}
+		var entry aliasEntry
+		nstest.Eventually(t, "the owner acknowledges the alias probe for "+vip.String(), func() bool {
+			return aliases.Lookup(vip.As16(), &entry) == nil && entry.AckedUntil != 0
 		})
-		if wantAliases { // the acknowledgement expires like a keepalive
-			binary.NativeEndian.PutUint64(entry[16:], uint64(hour))
-			must(old.maps[aliasesMap].Put(a.As16(), entry))
-		}
+		entry.AckedUntil = uint64(r.until) // otherwise it expires like a keepalive
+		must.Do(t, aliases.Put(vip.As16(), entry))
 	}
-	aliasEar := lan.ListenPacket(t, "p0")
-	for _, c := range conns {
-		says(c, "a")
-	}
-	wait := short
-	if wantAliases {
-		wait = long
-	}
-	if got := nstest.WaitForFrame(t, aliasEar, wait,
-		func(frame []byte) bool { return speaksAs(frame, vipalias.Of(vip4)) }); got != wantAliases {
-		t.Errorf("the previous owner sends aliased packets: %v, want %v", got, wantAliases)
-	}
-	own := dial(vip4) // as if the group had come back to it, and a late packet went to the host that had it meanwhile
-	earlier(own)
-	w.run(t, client, fmt.Sprint("ip neigh replace ", vip4, " dev eth0 lladdr ", last.MAC(t, "eth0")))
-	_, _ = own.Write([]byte("?"))
-	w.run(t, client, fmt.Sprint("ip neigh del ", vip4, " dev eth0"))
-	says(own, "b")
-	says(dial(vip6), "b")
-	speaks := func(from *nstest.Host) func([]byte) bool {
-		mac := from.MAC(t, "eth0")
-		return func(frame []byte) bool {
-			return bytes.Equal(frame[6:12], mac) && (speaksAs(frame, vip4) || speaksAs(frame, vip6))
-		}
-	}
-	if nstest.WaitForFrame(t, ear, short, speaks(last)) {
-		t.Error("the last owner is heard as the address")
-	}
-	must(owner.SetUntil(both, 0))
-	ear = client.ListenPacket(t, "eth0")
+}
+
+func isFromVIP(frame []byte) bool { return hasSender(frame, vip4) || hasSender(frame, vip6) }
+
+// checkRelayStops closes the owner's fence, and checks that nothing more is relayed to the client.
+func (r *relayTest) checkRelayStops(t *testing.T, conns []net.Conn) {
+	must.Do(t, r.ownerFence.SetUntil(r.vips, 0))
+	capture := r.client.ListenPacket(t, "eth0")
 	for _, c := range conns {
 		_, _ = c.Write([]byte("?"))
 	}
-	for _, a := range both { // a segment of the previous owner, which its fence encapsulates
-		segment := tcpsegment.Header{
-			From:  netip.AddrPortFrom(a, 80),
-			To:    netip.AddrPortFrom(clientOf[a], 1),
-			Flags: tcpsegment.ACK,
+	for _, vip := range r.vips { // send a segment, which the previous owner's fence encapsulates
+		to := addrPort("192.0.2.3", 1)
+		etherType := etherTypeIPv4
+		if vip.Is6() {
+			to = addrPort("2001:db8::3", 1)
+			etherType = etherTypeIPv6
 		}
-		etherType := map[bool][]byte{true: etherTypeIPv4, false: etherTypeIPv6}[a.Is4()]
-		packetFrom(t, last, "eth0",
-			slices.Concat([]byte(client.MAC(t, "eth0")), last.MAC(t, "eth0"), etherType, segment.Packet()), nil)
+		segment := tcpsegment.Header{From: netip.AddrPortFrom(vip, 80), To: to, Flags: tcpsegment.ACK}
+		macs := slices.Concat([]byte(r.client.MAC(t, "eth0")), r.previous.MAC(t, "eth0"))
+		sendFrame(t, r.previous, "eth0", slices.Concat(macs, etherType, segment.Packet()))
 	}
-	if nstest.WaitForFrame(t, ear, short,
-		func(frame []byte) bool { return speaksAs(frame, vip4) || speaksAs(frame, vip6) }) {
-		t.Error("the owner passes on what the last owner says, and its deadline is over")
+	if nstest.WaitForFrame(t, capture, short, isFromVIP) {
+		t.Error("the client got a frame from a VIP after the owner's fence closed, want nothing relayed")
 	}
-	must(owner.Delete(both))
-	for i, f := range fences { // else the map would be full one day
-		if left, err := readMap[relayEntry](f.maps[relaysMap]); err != nil || len(left) != 2*(1-i) {
-			t.Errorf("host %d still has a part in %v, %v", i, left, err)
-		}
+}
+
+func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
+	r := newRelayTest(t, kind, tt)
+	must.Do(t, r.previousFence.SetUntil(r.vips, r.until))
+	addVIPs(t, r.previous)
+	conns := []net.Conn{r.dial(t, vip4), r.dial(t, vip6)}
+	for _, c := range conns {
+		checkReply(t, c, previousReply)
+	}
+
+	// Move the VIPs.
+	must.Do(t, r.previousFence.SetUntil(r.vips, 0))
+	sinceMove := r.lan.ListenPacket(t, "p0") // captures everything that the previous owner sends
+	r.retainConns(t)
+	for _, c := range conns {
+		r.addStaleFlow(t, c)
+	}
+	r.takeOver(t)
+	wantAliases := tt.probe && tt.objects[1] == nil
+	r.probeAliases(t, wantAliases)
+
+	// Open connections stay with the previous owner.
+	sinceProbe := r.lan.ListenPacket(t, "p0")
+	for _, c := range conns {
+		checkReply(t, c, previousReply)
+	}
+	aliased := nstest.WaitForFrame(t, sinceProbe, timeoutFor(wantAliases), sentFrom(vipalias.Of(vip4)))
+	if aliased != wantAliases {
+		t.Errorf("the previous owner sends aliased packets = %t, want %t", aliased, wantAliases)
+	}
+
+	// New connections go to the owner. They survive a packet that goes to the previous owner, as a
+	// late packet does after a group has moved away and back.
+	newConn := r.dial(t, vip4)
+	r.addStaleFlow(t, newConn)
+	previousMAC := r.previous.MAC(t, "eth0")
+	runCommands(t, r.client, fmt.Sprint("ip neigh replace ", vip4, " dev eth0 lladdr ", previousMAC))
+	_, _ = newConn.Write([]byte("?"))
+	runCommands(t, r.client, fmt.Sprint("ip neigh del ", vip4, " dev eth0"))
+	checkReply(t, newConn, ownerReply)
+	checkReply(t, r.dial(t, vip6), ownerReply)
+
+	leaked := func(frame []byte) bool { return bytes.Equal(frame[6:12], previousMAC) && isFromVIP(frame) }
+	if nstest.WaitForFrame(t, sinceMove, short, leaked) {
+		t.Error("the previous owner sent a frame from a VIP after the move, want only encapsulated frames")
+	}
+	r.checkRelayStops(t, conns)
+
+	// Delete must remove the owner's relay entries, or the map would eventually fill up.
+	must.Do(t, r.ownerFence.Delete(r.vips))
+	if got, err := readMap[relayEntry](r.previousFence.maps[relaysMap]); err != nil || len(got) != 2 {
+		t.Errorf("after Delete on the owner, the previous owner's relay entries = %v, %v; want 2 entries", got, err)
+	}
+	if got, err := readMap[relayEntry](r.ownerFence.maps[relaysMap]); err != nil || len(got) != 0 {
+		t.Errorf("after Delete, the owner's relay entries = %v, %v; want none", got, err)
 	}
 }

@@ -178,7 +178,13 @@ func instrument(original asm.Instructions) asm.Instructions {
 	var used []asm.BuiltinFunc
 	for i, ins := range original {
 		// Drop the BTF line information, which the added instructions lack.
-		plain := asm.Instruction{OpCode: ins.OpCode, Dst: ins.Dst, Src: ins.Src, Offset: ins.Offset, Constant: ins.Constant}
+		plain := asm.Instruction{
+			OpCode:   ins.OpCode,
+			Dst:      ins.Dst,
+			Src:      ins.Src,
+			Offset:   ins.Offset,
+			Constant: ins.Constant,
+		}
 		helper := asm.BuiltinFunc(ins.Constant)
 		switch {
 		case ins.IsBuiltinCall() && stubs[helper] != nil:
@@ -303,7 +309,8 @@ func (s *sandbox) dump() (all [numMapKinds]map[string]string, err error) {
 		values := byteArrays(m.ValueSize())
 		n, err := m.BatchLookup(&ebpf.MapBatchCursor{}, keys.Interface(), values.Interface(), nil)
 		if !errors.Is(err, ebpf.ErrKeyNotExist) { // that error marks the end of the map
-			return all, fmt.Errorf("read map %s in one batch: got %d entries and the error %v", mapNames[kind].source, n, err)
+			return all, fmt.Errorf("read map %s in one batch: got %d entries and the error %v, want ErrKeyNotExist",
+				mapNames[kind].source, n, err)
 		}
 		all[kind] = make(map[string]string, n)
 		for i := range n {

@@ -204,7 +204,8 @@ func (c tableCase) verdict(s *sandbox) (int32, error) {
 		in.Ifindex = wideIfindex
 		if c.origin == "NATed" {
 			container := c.vip.Prev()
-			in.Frame = ipPayload(container, container.Prev(), protoTCP, tcpHeader(80, 80, tcpACK)).frame(ownMAC, clientMAC)
+			beforeNAT := ipPayload(container, container.Prev(), protoTCP, tcpHeader(80, 80, tcpACK))
+			in.Frame = beforeNAT.frame(ownMAC, clientMAC)
 		}
 		arrived, _, err := s.run(in)
 		if err != nil {

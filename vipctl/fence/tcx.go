@@ -67,7 +67,11 @@ func (t tcx) listPrograms(d device, dir direction) ([]attachedProgram, error) {
 
 func (t tcx) attach(d device, dir direction, prog *ebpf.Program, _ string) error {
 	return link.RawAttachProgram(link.RawAttachProgramOptions{
-		Target: d.index, Program: prog, Attach: t.attachType(dir), Anchor: link.Head()})
+		Target:  d.index,
+		Program: prog,
+		Attach:  t.attachType(dir),
+		Anchor:  link.Head(),
+	})
 }
 
 func (t tcx) detach(d device, dir direction, a attachedProgram) error {
@@ -77,7 +81,10 @@ func (t tcx) detach(d device, dir direction, a attachedProgram) error {
 	}
 	defer prog.Close()
 	return link.RawDetachProgram(link.RawDetachProgramOptions{
-		Target: d.index, Program: prog, Attach: t.attachType(dir)})
+		Target:  d.index,
+		Program: prog,
+		Attach:  t.attachType(dir),
+	})
 }
 
 func (tcx) cleanup(device) error { return nil }

@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/internal/vip/linktopo"
 )
 
-// An Uplink is an egress interface through which frames leave this host toward the LAN of a group.
+// An Uplink is an interface through which frames leave this host toward the LAN of a group.
 type Uplink struct {
 	Index int
 	MAC   net.HardwareAddr // empty if the interface has no MAC address
@@ -24,8 +24,7 @@ type Uplink struct {
 	Private bool
 }
 
-// A uplinkEntry holds the settings of one egress interface. It mirrors struct uplink_entry in
-// maps.bpf.h.
+// An uplinkEntry mirrors struct uplink_entry in maps.bpf.h.
 type uplinkEntry struct {
 	MAC   [6]byte
 	Flags uint8 // proxyFlag and pvlanFlag
@@ -37,10 +36,10 @@ const (
 	pvlanFlag
 )
 
-// addVirtualMACUplink tells the BPF packet filter that an interface leads to the LAN, if the
-// interface has a virtual router MAC address. This must happen before the interface can send
-// anything, or the filter would mistake packets routed through it for bridged frames. Unlike
-// updateOutlet, it does not depend on the type of the interface.
+// addVirtualMACUplink adds an interface to the uplinks if it has a virtual router MAC address. This
+// must happen before the interface can send anything, or the fence would mistake packets routed
+// through it for bridged frames. Unlike updateUplink, it does not depend on the type of the
+// interface.
 func (f *Fence) addVirtualMACUplink(index int, mac net.HardwareAddr) error {
 	if !KeyForMAC(mac).IsValid() {
 		return nil
@@ -51,30 +50,30 @@ func (f *Fence) addVirtualMACUplink(index int, mac net.HardwareAddr) error {
 	return nil
 }
 
-// SetUplinks sets the interfaces that lead to the LAN. The VIPs passed to SetBlocklist, which this host
-// must not send from without a lease, are blocked only on these interfaces.
+// SetUplinks sets the interfaces that lead to the LAN. The VIPs passed to SetBlocklist, which this
+// host must not send from without a lease, are blocked only on these interfaces.
 //
-// Cover, Attach and Monitor add outlets too, and update their MAC addresses. Their changes since
-// the previous SetUplinks call take precedence, because list may have been made before them.
+// AttachAll, Attach and Monitor add uplinks too, and update their MAC addresses. Their changes
+// since the previous SetUplinks call take precedence, because list may have been made before them.
 func (f *Fence) SetUplinks(list []Uplink) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	wanted := make(map[uint32]uplinkEntry, len(list))
-	for _, o := range list {
-		v := uplinkEntry{}
-		copy(v.MAC[:], o.MAC)
-		if o.Proxies {
-			v.Flags = proxyFlag
+	for _, uplink := range list {
+		entry := uplinkEntry{}
+		copy(entry.MAC[:], uplink.MAC)
+		if uplink.Proxies {
+			entry.Flags = proxyFlag
 		}
-		if o.Private {
-			v.Flags |= pvlanFlag
+		if uplink.Private {
+			entry.Flags |= pvlanFlag
 		}
-		wanted[uint32(o.Index)] = v
+		wanted[uint32(uplink.Index)] = entry
 	}
 	for index, mac := range f.recentUplinks {
-		v := wanted[index]
-		v.MAC = mac
-		wanted[index] = v
+		entry := wanted[index]
+		entry.MAC = mac
+		wanted[index] = entry
 	}
 	clear(f.recentUplinks)
 	have, err := f.readUplinks()
@@ -87,7 +86,7 @@ func (f *Fence) SetUplinks(list []Uplink) error {
 // maxMasterDepth is the kernel's limit on nested interfaces (MAX_NEST_DEV).
 const maxMasterDepth = 8
 
-// updateUplink brings the outlets up to date after an interface was created, or changed its MAC
+// updateUplink brings the uplinks up to date after an interface was created, or changed its MAC
 // address or its master. Until then the fence mistakes the host's own frames on that interface for
 // local or bridged traffic, and lets them pass. Call it before attaching the programs to the
 // interface, because that ends its protection by the ARP filter.
@@ -113,18 +112,18 @@ func (f *Fence) updateUplink(index int) {
 		a := l.Attrs()
 		key := uint32(a.Index)
 		mac := macOf(a)
-		var v uplinkEntry
-		isOutlet := f.maps[uplinksMap].Lookup(key, &v) == nil
+		var entry uplinkEntry
+		isUplink := f.maps[uplinksMap].Lookup(key, &entry) == nil
 		leadsOut := a.Index != loopbackIndex && !internal[a.Index]
-		if leadsOut || isOutlet && v.MAC != mac {
-			v.MAC = mac
-			_ = f.maps[uplinksMap].Put(key, v)
+		if leadsOut || isUplink && entry.MAC != mac {
+			entry.MAC = mac
+			_ = f.maps[uplinksMap].Put(key, entry)
 			f.recentUplinks[key] = mac
 		}
 	}
 }
 
-// removeUplinkIfGone removes a deleted interface from the outlets. It queries the kernel, because
+// removeUplinkIfGone removes a deleted interface from the uplinks. It queries the kernel, because
 // an interface that returns from another namespace can get its old index back.
 func (f *Fence) removeUplinkIfGone(index int) {
 	f.mu.Lock()

@@ -13,67 +13,67 @@ import (
 type standby struct {
 	host, client *nstest.Host
 	fence        *Fence
-	outlets      []Uplink // the argument of SetUplinks
+	uplinks      []Uplink // the argument of SetUplinks
 }
 
 func newStandby(t *testing.T, kind Kind) standby {
 	t.Helper()
 	var s standby
-	s.host, s.client = pair(t)
-	s.fence = open(t, s.host, kind)
-	guard(t, s.fence, vip4, vip6)
-	cover(t, s.fence)
-	s.outlets = []Uplink{{Index: indexOf(t, s.host, "eth0"), MAC: s.host.MAC(t, "eth0")}}
-	must.Do(t, s.fence.SetUplinks(s.outlets))
+	s.host, s.client = newHostPair(t)
+	s.fence = openFence(t, s.host, kind)
+	setBlocklist(t, s.fence, vip4, vip6)
+	attachAll(t, s.fence)
+	s.uplinks = []Uplink{uplinkOf(t, s.host, "eth0")}
+	must.Do(t, s.fence.SetUplinks(s.uplinks))
 	return s
 }
 
 func (s standby) run(t *testing.T, commands ...string) {
 	t.Helper()
-	new(town).run(t, s.host, commands...)
+	runCommands(t, s.host, commands...)
 }
 
-// isOutlet reports whether the fence has the named interface as an outlet, with its current MAC
+// isUplink reports whether the fence has the named interface as an uplink, with its current MAC
 // address.
-func (s standby) isOutlet(t *testing.T, name string) bool {
+func (s standby) isUplink(t *testing.T, name string) bool {
 	t.Helper()
-	o, ok := must.Get(s.fence.readUplinks())(t)[uint32(indexOf(t, s.host, name))]
-	return ok && bytes.Equal(o.MAC[:], s.host.MAC(t, name))
+	entry, ok := must.Get(s.fence.readUplinks())(t)[uint32(indexOf(t, s.host, name))]
+	return ok && bytes.Equal(entry.MAC[:], s.host.MAC(t, name))
 }
 
-// checkSilent fails the test if the host answers ARP for the VIP. As a control, the host must
-// answer from the given MAC address while it has a lease.
-func (s standby) checkSilent(t *testing.T, from net.HardwareAddr) {
+// checkBlocked fails the test if the host replies to ARP for the VIP. As a control, the host must
+// reply from the given MAC address while it has a lease.
+func (s standby) checkBlocked(t *testing.T, from net.HardwareAddr) {
 	t.Helper()
 	conn := s.client.ListenPacket(t, "eth0")
 	mac := s.client.MAC(t, "eth0")
-	if by, ok := nstest.ProbeAddr(t, conn, mac, vip4, short); ok {
-		t.Errorf("%s answers for %s without a lease", by, vip4)
+	if replier, ok := nstest.ProbeAddr(t, conn, mac, vip4, short); ok {
+		t.Errorf("got an ARP reply for %s from %s without a lease, want none", vip4, replier)
 	}
-	set(t, s.fence, vip4, now(t).Add(10*long))
+	setDeadline(t, s.fence, vip4, now(t).Add(10*long))
 	nstest.ProbeAddr(t, s.client.ListenPacket(t, "eth0"), mac, vip4, long)
 	if !nstest.WaitForFrame(t, conn, long, func(frame []byte) bool {
-		return speaksAs(frame, vip4) && bytes.Equal(frame[6:12], from)
+		return hasSender(frame, vip4) && bytes.Equal(frame[6:12], from)
 	}) {
-		t.Errorf("%s does not answer for %s with a lease, so the test proves nothing", from, vip4)
+		t.Errorf("control: no ARP reply for %s from %s with a lease, want one", vip4, from)
 	}
 }
 
-// TestNewInterfaceIsOutlet checks that a new interface on the LAN is an outlet by the time that it
-// has the fence, because the ARP filter stops protecting it then. A SetUplinks call with a list that
-// was made before the interface existed must not change that.
+// TestNewInterfaceIsOutlet checks that a new interface on the LAN is an uplink by the time that it
+// has the fence, because the ARP filter stops protecting it then. A SetUplinks call with a list
+// that was made before the interface existed must not change that.
 func TestNewInterfaceIsOutlet(t *testing.T) {
-	eachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind Kind) {
 		s := newStandby(t, kind)
-		keep(t, s.fence, seldom)
+		startMonitor(t, s.fence, noRescan)
 		s.run(t, "ip link add late0 link eth0 type macvlan mode bridge", "ip link set late0 up")
-		nstest.Eventually(t, "late0 has the fence", func() bool { return covers(t, s.fence, "late0") })
-		must.Do(t, s.fence.SetUplinks(s.outlets))
-		s.checkSilent(t, s.host.MAC(t, "late0"))
+		nstest.Eventually(t, "late0 has the fence", func() bool { return hasFence(t, s.fence, "late0") })
+		must.Do(t, s.fence.SetUplinks(s.uplinks))
+		s.checkBlocked(t, s.host.MAC(t, "late0"))
 
-		must.Do(t, s.fence.SetUplinks(s.outlets))
-		if s.isOutlet(t, "late0") {
-			t.Error("late0 is still an outlet after an up-to-date list has omitted it")
+		must.Do(t, s.fence.SetUplinks(s.uplinks))
+		if s.isUplink(t, "late0") {
+			t.Error("late0 is still an uplink after a second SetUplinks call omitted it, want it removed")
 		}
 	})
 }
@@ -82,14 +82,14 @@ func TestNewInterfaceIsOutlet(t *testing.T) {
 // daemon was running. The next daemon may stall or die right after attaching its programs.
 func TestCoverAddsOutlets(t *testing.T) {
 	for name, attach := range map[string]func(*testing.T, *Fence){
-		"Cover":  func(t *testing.T, f *Fence) { cover(t, f) },
-		"Attach": func(t *testing.T, f *Fence) { must.Do(t, f.Attach("late0")) },
+		"AttachAll": func(t *testing.T, f *Fence) { attachAll(t, f) },
+		"Attach":    func(t *testing.T, f *Fence) { must.Do(t, f.Attach("late0")) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newStandby(t, 0)
 			s.run(t, "ip link add late0 link eth0 type macvlan mode bridge", "ip link set late0 up")
 			attach(t, s.fence)
-			s.checkSilent(t, s.host.MAC(t, "late0"))
+			s.checkBlocked(t, s.host.MAC(t, "late0"))
 		})
 	}
 }
@@ -98,46 +98,48 @@ func TestCoverAddsOutlets(t *testing.T) {
 // SetUplinks is not called.
 func TestDeletedOutletIsForgotten(t *testing.T) {
 	s := newStandby(t, 0)
-	keep(t, s.fence, seldom)
+	startMonitor(t, s.fence, noRescan)
 	s.run(t, "ip link add late0 link eth0 type macvlan mode bridge")
-	nstest.Eventually(t, "late0 is an outlet", func() bool { return s.isOutlet(t, "late0") })
+	nstest.Eventually(t, "late0 is an uplink", func() bool { return s.isUplink(t, "late0") })
 	s.run(t, "ip link del late0")
-	nstest.Eventually(t, "only eth0 is an outlet", func() bool { return len(must.Get(s.fence.readUplinks())(t)) == 1 })
-	must.Do(t, s.fence.SetUplinks(s.outlets))
+	nstest.Eventually(t, "only eth0 is an uplink after late0 is deleted", func() bool {
+		return len(must.Get(s.fence.readUplinks())(t)) == 1
+	})
+	must.Do(t, s.fence.SetUplinks(s.uplinks))
 	if left := must.Get(s.fence.readUplinks())(t); len(left) != 1 {
-		t.Errorf("after SetUplinks the outlets are %v, want only eth0", left)
+		t.Errorf("after SetUplinks the uplinks are %v, want only eth0", left)
 	}
 }
 
 // TestOutletChangesMAC checks that the fence still recognizes the host's own frames after the MAC
-// address of an outlet has changed, even if SetUplinks is then called with the old address.
+// address of an uplink has changed, even if SetUplinks is then called with the old address.
 func TestOutletChangesMAC(t *testing.T) {
-	eachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind Kind) {
 		s := newStandby(t, kind)
-		keep(t, s.fence, seldom)
+		startMonitor(t, s.fence, noRescan)
 		s.run(t, "ip link set eth0 address 02:00:00:00:00:77")
-		nstest.Eventually(t, "the fence has the new MAC address", func() bool { return s.isOutlet(t, "eth0") })
-		must.Do(t, s.fence.SetUplinks(s.outlets))
-		s.checkSilent(t, s.host.MAC(t, "eth0"))
+		nstest.Eventually(t, "the uplink eth0 has its new MAC address", func() bool { return s.isUplink(t, "eth0") })
+		must.Do(t, s.fence.SetUplinks(s.uplinks))
+		s.checkBlocked(t, s.host.MAC(t, "eth0"))
 	})
 }
 
-// TestBridgeBecomesOutlet checks that a bridge is an outlet as soon as it has an uplink, but not
+// TestBridgeBecomesOutlet checks that a bridge is an uplink as soon as one of its ports is, but not
 // while it only connects containers.
 func TestBridgeBecomesOutlet(t *testing.T) {
-	eachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind Kind) {
 		s := newStandby(t, kind)
-		keep(t, s.fence, seldom)
+		startMonitor(t, s.fence, noRescan)
 		s.run(t, "ip link add br0 address 02:00:00:00:00:77 type bridge", "ip link set br0 up",
 			"ip link add guest0 type veth peer name guest1", "ip link set guest0 master br0 up",
 			"ip link add uplink0 link eth0 type macvlan mode bridge")
-		nstest.Eventually(t, "uplink0 is an outlet", func() bool { return s.isOutlet(t, "uplink0") })
+		nstest.Eventually(t, "uplink0 is an uplink", func() bool { return s.isUplink(t, "uplink0") })
 		for _, name := range []string{"lo", "br0", "guest0", "guest1"} {
-			if s.isOutlet(t, name) {
-				t.Errorf("%s is an outlet, but does not lead to other hosts", name)
+			if s.isUplink(t, name) {
+				t.Errorf("%s is an uplink, want it internal because it does not lead to other hosts", name)
 			}
 		}
 		s.run(t, "ip link set uplink0 master br0")
-		nstest.Eventually(t, "br0 is an outlet", func() bool { return s.isOutlet(t, "br0") })
+		nstest.Eventually(t, "br0 is an uplink", func() bool { return s.isUplink(t, "br0") })
 	})
 }

@@ -69,10 +69,7 @@ func renameKeys[V any](m map[string]V, names map[string]string) map[string]V {
 	return renamed
 }
 
-// released is the program of add7414.
-func released(t testing.TB) []byte { return releasedObject(t, "add7414") }
-
-// releasedObject returns the program of a release.
+// releasedObject returns the object file of a release.
 func releasedObject(t testing.TB, commit string) []byte {
 	t.Helper()
 	packed := must.Get(os.ReadFile("testdata/" + commit + ".bpf.o.gz"))(t)
@@ -81,48 +78,49 @@ func releasedObject(t testing.TB, commit string) []byte {
 }
 
 // TestOtherVersions kills the daemon and starts a newer or older version. Each version must adopt
-// the other's deadlines, blocklist and outlets.
+// the other's deadlines, blocklist and uplinks.
 func TestOtherVersions(t *testing.T) {
 	nstest.RequireRoot(t)
 	for name, versions := range map[string][2][]byte{
-		"upgrade":               {released(t), bpfObject},
-		"downgrade":             {bpfObject, released(t)},
+		"upgrade from add7414":  {releasedObject(t, "add7414"), bpfObject},
+		"downgrade to add7414":  {bpfObject, releasedObject(t, "add7414")},
 		"upgrade from 004fe3d9": {releasedObject(t, "004fe3d9"), bpfObject},
 		"downgrade to 004fe3d9": {bpfObject, releasedObject(t, "004fe3d9")},
 		"upgrade from 9e9ceb67": {releasedObject(t, "9e9ceb67"), bpfObject},
 		"downgrade to 9e9ceb67": {bpfObject, releasedObject(t, "9e9ceb67")},
 	} {
-		t.Run(name, func(t *testing.T) { // not parallel: the program is the package's
-			holder, asker := pair(t)
+		t.Run(name, func(t *testing.T) { // not parallel: withObject replaces a package variable
+			holder, client := newHostPair(t)
 			until := now(t).Add(time.Hour)
-			var f, g *Fence
-			withObject(t, versions[0], func() { f = open(t, holder, 0) })
-			cover(t, f)
-			set(t, f, vip4, 0)
-			set(t, f, vip6, until)
-			guard(t, f, vip4, vip6)
+			var f, reopened *Fence
+			withObject(t, versions[0], func() { f = openFence(t, holder, 0) })
+			attachAll(t, f)
+			setDeadline(t, f, vip4, 0)
+			setDeadline(t, f, vip6, until)
+			setBlocklist(t, f, vip4, vip6)
 			must.Do(t, f.SetUplinks([]Uplink{{Index: 2, MAC: holder.MAC(t, "eth0")}}))
 			must.Do(t, f.Close())
-			withObject(t, versions[1], func() { g = open(t, holder, 0) })
-			if entries, err := g.Entries(); err != nil || len(entries) != 2 || entries[vip4] != 0 ||
-				entries[vip6] != until {
-				t.Errorf("entries = %v, %v", entries, err)
+			withObject(t, versions[1], func() { reopened = openFence(t, holder, 0) })
+			entries, err := reopened.Entries()
+			if err != nil || len(entries) != 2 || entries[vip4] != 0 || entries[vip6] != until {
+				t.Errorf("after the version change, Entries() = %v, %v; want only %s: 0 and %s: %v",
+					entries, err, vip4, vip6, until)
 			}
-			if guarded, err := g.Blocklist(); err != nil || !slices.Equal(guarded, []netip.Addr{vip4, vip6}) {
-				t.Errorf("guarded = %v, %v", guarded, err)
+			if got, err := reopened.Blocklist(); err != nil || !slices.Equal(got, []netip.Addr{vip4, vip6}) {
+				t.Errorf("after the version change, Blocklist() = %v, %v; want [%s %s]", got, err, vip4, vip6)
 			}
-			if outlets, err := g.readUplinks(); err != nil || len(outlets) != 1 {
-				t.Errorf("outlets = %v, %v", outlets, err)
+			if got, err := reopened.readUplinks(); err != nil || len(got) != 1 {
+				t.Errorf("after the version change, readUplinks() = %v, %v; want 1 uplink", got, err)
 			}
-			conn := asker.ListenPacket(t, "eth0")
-			mac := asker.MAC(t, "eth0")
+			conn := client.ListenPacket(t, "eth0")
+			mac := client.MAC(t, "eth0")
 			if _, ok := nstest.ProbeAddr(t, conn, mac, vip4, short); ok {
-				t.Error("the host answers for an address that the other version has shut")
+				t.Error("got an ARP reply for a VIP that the other version blocked, want none")
 			}
 			if _, ok := nstest.ProbeAddr(t, conn, mac, vip6, long); !ok {
-				t.Error("the host does not answer for an address that the other version has open")
+				t.Error("no ND reply for a VIP that the other version gave a future deadline, want one")
 			}
-			must.Do(t, g.Detach())
+			must.Do(t, reopened.Detach())
 		})
 	}
 }

@@ -2,8 +2,6 @@ package fence
 
 import (
 	"bytes"
-	"encoding/binary"
-	"errors"
 	"net"
 	"net/netip"
 	"slices"
@@ -22,34 +20,35 @@ import (
 	"github.com/quorate/quorate/vrrpcompat"
 )
 
-// raised is a virtual MAC of one family that is up with its address.
-type raised struct {
+// A vmacLink is a virtual MAC interface that is up and holds a VIP.
+type vmacLink struct {
 	vmac.Device
 	vip  netip.Addr
 	link string
 }
 
-// withVirtualMACs makes a host that holds both addresses on virtual MACs, and a neighbour.
-func withVirtualMACs(
-	t *testing.T, between func(*nstest.Host),
-) (holder, asker *nstest.Host, k *kernel.Kernel, vmacs []raised) {
+// newVMACHosts returns a host that holds both VIPs on virtual MAC interfaces, and a client on its
+// LAN. It calls prepare with the holder before creating those interfaces.
+func newVMACHosts(
+	t *testing.T, prepare func(*nstest.Host),
+) (holder, client *nstest.Host, k *kernel.Kernel, vmacs []vmacLink) {
 	t.Helper()
 	holder = nstest.New(t)
-	asker = nstest.New(t)
-	nstest.Connect(t, holder, "eth0", asker, "eth0")
-	for i, h := range []*nstest.Host{holder, asker} {
+	client = nstest.New(t)
+	nstest.Connect(t, holder, "eth0", client, "eth0")
+	for i, h := range []*nstest.Host{holder, client} {
 		h.AddAddr(t, "eth0", []string{"192.0.2.1/24", "192.0.2.9/24"}[i])
 		h.AddAddr(t, "eth0", []string{"2001:db8::1/64", "2001:db8::9/64"}[i])
 		h.AddAddr(t, "eth0", []string{"fe80::1/64", "fe80::9/64"}[i])
 	}
-	between(holder)
+	prepare(holder)
 	holder.Run(t, func() (err error) {
 		k, err = kernel.Open()
 		return err
 	})
 	t.Cleanup(func() { k.Close() })
 	devices := vmac.Of(k)
-	for _, v := range []raised{
+	for _, v := range []vmacLink{
 		{Device: vmac.Device{Tag: "abc123", Parent: "eth0", Family: vrrpcompat.IPv4, VRID: 51}, vip: vip4},
 		{Device: vmac.Device{Tag: "abc123", Parent: "eth0", Family: vrrpcompat.IPv6, VRID: 51}, vip: vip6},
 	} {
@@ -59,87 +58,77 @@ func withVirtualMACs(
 		if v.vip.Is6() {
 			bits = 64
 		}
-		must.Do(t, errors.Join(devices.Raise(v.Device), k.AddAddresses([]vipctl.Address{
-			{Link: l.Name, Prefix: netip.PrefixFrom(v.vip, bits)},
-		}, time.Hour)))
+		addr := vipctl.Address{Link: l.Name, Prefix: netip.PrefixFrom(v.vip, bits)}
+		must.Do(t, devices.Raise(v.Device))
+		must.Do(t, k.AddAddresses([]vipctl.Address{addr}, time.Hour))
 		vmacs = append(vmacs, v)
 	}
 	holder.WaitForIPv6(t)
-	return holder, asker, k, vmacs
+	return holder, client, k, vmacs
 }
 
 // TestVirtualMAC checks that the fence on either the virtual MAC interface or its parent is enough
 // to block ARP and Neighbor Discovery, connections, announcements and VRRP advertisements.
 func TestVirtualMAC(t *testing.T) {
-	for _, where := range []string{"on both", "on the device below", "on its own device"} {
+	for _, where := range []string{"on both", "on the parent", "on the virtual MAC interface"} {
 		t.Run(where, func(t *testing.T) {
-			eachKind(t, func(t *testing.T, kind Kind) {
+			forEachKind(t, func(t *testing.T, kind Kind) {
 				var f *Fence
-				holder, asker, k, vmacs := withVirtualMACs(t, func(h *nstest.Host) {
-					f = open(t, h, kind)
-					if where == "on the device below" {
-						cover(t, f)
+				holder, client, k, vmacs := newVMACHosts(t, func(h *nstest.Host) {
+					f = openFence(t, h, kind)
+					if where == "on the parent" {
+						attachAll(t, f)
 					}
 				})
-				if where != "on the device below" {
-					cover(t, f)
+				if where != "on the parent" {
+					attachAll(t, f)
 				}
-				if where == "on its own device" {
+				if where == "on the virtual MAC interface" {
 					eth0 := deviceNamed(t, holder, "eth0")
 					holder.Run(t, func() error { return f.detachDevice(eth0) })
 				}
 				want := map[string][]string{
-					"on both":             {"eth0", "lo", vmacs[0].link, vmacs[1].link},
-					"on the device below": {"eth0", "lo"},
-					"on its own device":   {"lo", vmacs[0].link, vmacs[1].link},
+					"on both":                      {"eth0", "lo", vmacs[0].link, vmacs[1].link},
+					"on the parent":                {"eth0", "lo"},
+					"on the virtual MAC interface": {"lo", vmacs[0].link, vmacs[1].link},
 				}[where]
 				if got, err := f.Attached(); err != nil || !equalSorted(got, want) {
 					t.Fatalf("Attached() = %v, %v, want %v", got, err, want)
 				}
-				conn := asker.ListenPacket(t, "eth0")
-				mac := asker.MAC(t, "eth0")
+				conn := client.ListenPacket(t, "eth0")
+				mac := client.MAC(t, "eth0")
 				for _, v := range vmacs {
 					out := holder.ListenPacket(t, v.link)
 					check := func(when string, want bool) {
 						t.Helper()
-						within := long
-						if !want {
-							within = short
+						timeout := timeoutFor(want)
+						from, got := nstest.ProbeAddr(t, conn, mac, v.vip, timeout)
+						if got != want || got && !slices.Equal(from, v.MAC()) {
+							t.Errorf("%s: host replies to ARP or ND for %s = %t (from %q), want %t (only from %s)",
+								when, v.vip, got, from, want, v.MAC())
 						}
-						if from, got := nstest.ProbeAddr(t, conn, mac, v.vip, within); got != want ||
-							got && !slices.Equal(from, v.MAC()) {
-							t.Errorf("%s %s: answers by ARP or ND: %v from %v", v.vip, when, got, from)
-						}
-						if got := asker.CanReach(t, v.vip, within); got != want {
-							t.Errorf("%s %s: answers by TCP: %v", v.vip, when, got)
+						if got := client.CanReach(t, v.vip, timeout); got != want {
+							t.Errorf("%s: %s is reachable over TCP = %t, want %t", when, v.vip, got, want)
 						}
 						if err := lan.Of(k).Announce(v.link, []netip.Addr{v.vip}); want && err != nil {
-							t.Error(err)
+							t.Errorf("%s: Announce(%s) = %v, want nil", when, v.vip, err)
 						}
 						nstest.Send(t, out, advertFrame(t, v, 254))
-						if got := nstest.WaitForFrame(t, conn, within,
-							func(b []byte) bool { return isAdvert(b) }); got != want {
-							t.Errorf("%s %s: adverts leave: %v", v.vip, when, got)
+						if got := nstest.WaitForFrame(t, conn, timeout, isAdvert); got != want {
+							t.Errorf("%s: a VRRP advertisement for %s leaves = %t, want %t", when, v.vip, got, want)
 						}
 						if !want {
-							var left []byte
-							if nstest.WaitForFrame(t, conn, short, func(b []byte) bool {
-								const type6, options = 0x86dd, 0 // Multicast Listener Reports: the kernel repeats them when it likes
-								report := binary.BigEndian.Uint16(b[12:]) == type6 && b[14+6] == options
-								left = b
-								return bytes.Equal(b[6:12], v.MAC()) && !report
-							}) {
-								t.Errorf("%s %s: something left from its hardware address: %x", v.vip, when, left)
-							}
+							checkNoFramesFrom(t, conn, v)
 						}
 					}
-					check("without an entry", true)
-					set(t, f, v.vip, now(t).Add(time.Hour))
-					check("before its deadline", true)
-					set(t, f, v.vip, 0)
-					check("shut", false)
+					check("without a deadline", true)
+					setDeadline(t, f, v.vip, now(t).Add(time.Hour))
+					check("before the deadline", true)
+					setDeadline(t, f, v.vip, 0)
+					check("with the fence closed", false)
 					if drops, err := f.Drops(); err != nil || drops[v.vip] == 0 {
-						t.Errorf("drops of %s = %d, %v", v.vip, drops[v.vip], err)
+						t.Errorf("after probing a closed fence, Drops()[%s] = %d, %v; want at least 1",
+							v.vip, drops[v.vip], err)
 					}
 					must.Do(t, f.Delete([]netip.Addr{v.vip}))
 				}
@@ -148,19 +137,22 @@ func TestVirtualMAC(t *testing.T) {
 	}
 }
 
-func deviceNamed(t *testing.T, h *nstest.Host, name string) device {
+// checkNoFramesFrom fails the test if conn receives a frame from v's MAC address. It ignores
+// Multicast Listener Reports, which the kernel may repeat at any time.
+func checkNoFramesFrom(t *testing.T, conn *packet.Conn, v vmacLink) {
 	t.Helper()
-	for _, d := range devicesOf(t, h) {
-		if d.name == name {
-			return d
-		}
+	var frame []byte
+	if nstest.WaitForFrame(t, conn, short, func(b []byte) bool {
+		isReport := bytes.Equal(b[12:14], etherTypeIPv6) && b[ethernetHeaderLen+6] == protoHopByHop
+		frame = b
+		return bytes.Equal(b[6:12], v.MAC()) && !isReport
+	}) {
+		t.Errorf("with the fence closed for %s, got a frame from its virtual MAC address, want none: %x", v.vip, frame)
 	}
-	t.Fatalf("no device %s", name)
-	return device{}
 }
 
-// advertFrame is an advert that lists the address, by the virtual MAC.
-func advertFrame(t *testing.T, v raised, priority vrrpcompat.Priority) []byte {
+// advertFrame returns a VRRP advertisement for v's VIP, from its virtual MAC address.
+func advertFrame(t *testing.T, v vmacLink, priority vrrpcompat.Priority) []byte {
 	t.Helper()
 	from := netip.MustParseAddr("192.0.2.1")
 	if v.Family == vrrpcompat.IPv6 {
@@ -176,14 +168,14 @@ func advertFrame(t *testing.T, v raised, priority vrrpcompat.Priority) []byte {
 	message := must.Get(a.AppendTo(nil, from, v.Family.Group(), vrrpcompat.PseudoHeader))(t)
 	if v.Family == vrrpcompat.IPv4 {
 		h := []byte{0x45, 0xc0, 0, byte(20 + len(message)), 0, 0, 0, 0, 255, vrrpcompat.Protocol, 0, 0}
-		h = append(append(h, from.AsSlice()...), v.Family.Group().AsSlice()...)
-		s := sum(h)
+		h = slices.Concat(h, from.AsSlice(), v.Family.Group().AsSlice())
+		s := onesComplementSum(h)
 		h[10] = byte(^s >> 8)
 		h[11] = byte(^s)
 		return slices.Concat([]byte{1, 0, 0x5e, 0, 0, 0x12}, v.MAC(), []byte{8, 0}, h, message)
 	}
 	h := []byte{0x6c, 0, 0, 0, 0, byte(len(message)), vrrpcompat.Protocol, 255}
-	h = append(append(h, from.AsSlice()...), v.Family.Group().AsSlice()...)
+	h = slices.Concat(h, from.AsSlice(), v.Family.Group().AsSlice())
 	return slices.Concat([]byte{0x33, 0x33, 0, 0, 0, 0x12}, v.MAC(), []byte{0x86, 0xdd}, h, message)
 }
 
@@ -195,25 +187,25 @@ func isAdvert(b []byte) bool {
 // TestGuardedMAC checks that after the deadline of a virtual MAC address, no frame other than a
 // VRRP advertisement leaves from it, and that other MAC addresses are unaffected.
 func TestGuardedMAC(t *testing.T) {
-	eachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind Kind) {
 		var f *Fence
-		holder, asker, _, vmacs := withVirtualMACs(t, func(h *nstest.Host) { f = open(t, h, kind) })
-		cover(t, f)
-		conn := asker.ListenPacket(t, "eth0")
+		holder, client, _, vmacs := newVMACHosts(t, func(h *nstest.Host) { f = openFence(t, h, kind) })
+		attachAll(t, f)
+		conn := client.ListenPacket(t, "eth0")
 		for i, v := range vmacs {
 			key := KeyForMAC(v.MAC())
 			out := holder.ListenPacket(t, v.link)
-			below := holder.ListenPacket(t, "eth0")
-			leaves := func(by *packet.Conn, frame []byte, within time.Duration) bool {
+			parent := holder.ListenPacket(t, "eth0")
+			leaves := func(sender *packet.Conn, frame []byte, timeout time.Duration) bool {
 				t.Helper()
-				nstest.WaitForFrame(t, conn, time.Millisecond, func([]byte) bool { return false })
-				nstest.Send(t, by, frame)
-				return nstest.WaitForFrame(t, conn, within, func(b []byte) bool {
+				discardFrames(t, conn)
+				nstest.Send(t, sender, frame)
+				return nstest.WaitForFrame(t, conn, timeout, func(b []byte) bool {
 					return bytes.Equal(b[:len(frame)], frame)
 				})
 			}
-			// An LLDP-like frame, and an IPv6 one from no address as the kernel's multicast reports
-			// are.
+			// An LLDP-like frame, and an IPv6 packet from the unspecified address, like the
+			// kernel's multicast reports.
 			var frames [][]byte
 			for _, rest := range [][]byte{
 				slices.Concat([]byte{0x88, 0xcc}, make([]byte, 60)),
@@ -227,41 +219,43 @@ func TestGuardedMAC(t *testing.T) {
 				do   func()
 				want bool
 			}{
-				{"without an entry", func() {}, true},
-				{"before its deadline", func() { set(t, f, key, now(t).Add(time.Hour)) }, true},
-				{"long past its deadline", func() { set(t, f, key, max(now(t).Add(-2*InboundDropPeriod), 1)) }, false},
-				{"shut", func() { set(t, f, key, 0) }, false},
-				{"deleted", func() {
+				{"without a deadline", func() {}, true},
+				{"before the deadline", func() { setDeadline(t, f, key, now(t).Add(time.Hour)) }, true},
+				{"long after the deadline", func() {
+					setDeadline(t, f, key, max(now(t).Add(-2*InboundDropPeriod), 1))
+				}, false},
+				{"with the fence closed", func() { setDeadline(t, f, key, 0) }, false},
+				{"after Delete", func() {
 					if drops, err := f.Drops(); err != nil || drops[key] == 0 {
-						t.Errorf("drops of %s = %d, %v", key, drops[key], err)
+						t.Errorf("after sending from a blocked MAC, Drops()[%s] = %d, %v; want at least 1",
+							key, drops[key], err)
 					}
 					if entries, err := f.Entries(); err != nil || len(entries) != 1 || entries[key] != 0 {
-						t.Errorf("entries %v, %v", entries, err)
+						t.Errorf("with the fence closed, Entries() = %v, %v; want only %s: 0", entries, err, key)
 					}
 					if err := f.Delete([]netip.Addr{key}); err != nil {
-						t.Error(err)
+						t.Errorf("Delete(%s) = %v, want nil", key, err)
 					}
 				}, true},
 			} {
 				c.do()
-				within := long
-				if !c.want {
-					within = short
-				}
+				timeout := timeoutFor(c.want)
 				for n, frame := range frames {
-					for _, by := range []*packet.Conn{out, below} {
-						if got := leaves(by, frame, within); got != c.want {
-							t.Errorf("%v %s: frame %d leaves: %v", v.MAC(), c.when, n, got)
+					for _, sender := range []*packet.Conn{out, parent} {
+						if got := leaves(sender, frame, timeout); got != c.want {
+							t.Errorf("%s: test frame %d from virtual MAC %v leaves = %t, want %t",
+								c.when, n, v.MAC(), got, c.want)
 						}
 					}
 				}
 				if !leaves(out, advertFrame(t, v, 0), long) {
-					t.Errorf("%v %s: a priority 0 advert does not leave", v.MAC(), c.when)
+					t.Errorf("%s: a priority 0 VRRP advertisement from %v was dropped, want it sent", c.when, v.MAC())
 				}
 				other := slices.Clone(frames[0])
 				copy(other[6:], vmacs[1-i].MAC())
 				if !leaves(out, other, long) {
-					t.Errorf("%v %s: frames of %v do not leave", v.MAC(), c.when, vmacs[1-i].MAC())
+					t.Errorf("%s for %v: a frame from the unrelated virtual MAC %v was dropped, want it sent",
+						c.when, v.MAC(), vmacs[1-i].MAC())
 				}
 			}
 		}
@@ -287,40 +281,39 @@ func TestOfMAC(t *testing.T) {
 	}
 }
 
-// TestMulticastQueriesAfterDeadline: the kernel itself answers multicast queries from the hardware
-// address of a device that a dead daemon left up. With the hardware address shut it cannot.
+// TestMulticastQueriesAfterDeadline checks that the fence drops the kernel's own replies to
+// multicast queries from the MAC address of an interface that a dead daemon left up.
 func TestMulticastQueriesAfterDeadline(t *testing.T) {
 	var f *Fence
-	_, asker, _, vmacs := withVirtualMACs(t, func(h *nstest.Host) { f = open(t, h, 0) })
-	cover(t, f)
+	_, client, _, vmacs := newVMACHosts(t, func(h *nstest.Host) { f = openFence(t, h, 0) })
+	attachAll(t, f)
 	v := vmacs[1]
-	conn := asker.ListenPacket(t, "eth0")
-	query := mldQuery(asker.MAC(t, "eth0"))
-	reports := func(within time.Duration) bool {
-		nstest.WaitForFrame(t, conn, time.Millisecond, func([]byte) bool { return false })
+	conn := client.ListenPacket(t, "eth0")
+	query := mldQuery(client.MAC(t, "eth0"))
+	getsReport := func(timeout time.Duration) bool {
+		discardFrames(t, conn)
 		nstest.Send(t, conn, query)
-		return nstest.WaitForFrame(t, conn, within, func(b []byte) bool { return bytes.Equal(b[6:12], v.MAC()) })
+		return nstest.WaitForFrame(t, conn, timeout, func(b []byte) bool { return bytes.Equal(b[6:12], v.MAC()) })
 	}
-	if !reports(long) {
-		t.Fatal("the kernel does not answer a query by the virtual MAC: this test shows nothing")
+	if !getsReport(long) {
+		t.Fatal("control: no reply to an MLD query from the virtual MAC address without a deadline, want one")
 	}
-	set(t, f, v.vip, 0)
-	set(t, f, KeyForMAC(v.MAC()), 0)
-	if reports(time.Second) {
-		t.Error("it answers a query past the deadline")
+	setDeadline(t, f, v.vip, 0)
+	setDeadline(t, f, KeyForMAC(v.MAC()), 0)
+	if getsReport(time.Second) {
+		t.Error("got a reply to an MLD query from a blocked virtual MAC address, want none")
 	}
 }
 
-// mldQuery is a general query of MLDv2 that wants answers at once (RFC 3810, section 5.1).
+// mldQuery returns an MLDv2 general query that asks for an immediate reply (RFC 3810, section 5.1).
 func mldQuery(mac net.HardwareAddr) []byte {
 	from := netip.MustParseAddr("fe80::9")
 	to := netip.MustParseAddr("ff02::1")
 	body := make([]byte, 28)
-	// type, maximum response 1 ms
-	body[0] = 130
-	body[5] = 1
+	body[0] = 130 // type: Multicast Listener Query
+	body[5] = 1   // maximum response delay: 1 ms
 	pseudo := slices.Concat(from.AsSlice(), to.AsSlice(), []byte{0, 0, 0, byte(len(body)), 0, 0, 0, 58}, body)
-	s := ^sum(pseudo)
+	s := ^onesComplementSum(pseudo)
 	body[2] = byte(s >> 8)
 	body[3] = byte(s)
 	ip := slices.Concat([]byte{0x60, 0, 0, 0, 0, byte(len(body) + 8), 0, 1}, from.AsSlice(), to.AsSlice(),
@@ -333,31 +326,29 @@ func mldQuery(mac net.HardwareAddr) []byte {
 // must hold even if the daemon died before calling SetUplinks for the interface.
 func TestRouterWithVirtualMAC(t *testing.T) {
 	var f *Fence
-	holder, asker, _, vmacs := withVirtualMACs(t, func(h *nstest.Host) { f = open(t, h, 0) })
-	cover(t, f)
-	w, v, guest := &town{}, vmacs[0], nstest.New(t)
+	holder, client, _, vmacs := newVMACHosts(t, func(h *nstest.Host) { f = openFence(t, h, 0) })
+	attachAll(t, f)
+	v := vmacs[0]
+	guest := nstest.New(t)
 	must.Do(t, f.Attach(v.link))
 	nstest.Connect(t, holder, "g0", guest, "eth0")
 	holder.AddAddr(t, "g0", "10.9.0.1/24")
 	guest.AddAddr(t, "eth0", "10.9.0.2/24")
 	holder.SetSysctls(t, "net.ipv4.ip_forward=1")
-	w.run(t, holder, "ip route add 10.7.0.0/24 via 192.0.2.9 dev "+v.link+" onlink")
-	w.run(t, guest, "ip route add default via 10.9.0.1")
-	ear := asker.ListenPacket(t, "eth0")
+	runCommands(t, holder, "ip route add 10.7.0.0/24 via 192.0.2.9 dev "+v.link+" onlink")
+	runCommands(t, guest, "ip route add default via 10.9.0.1")
+	capture := client.ListenPacket(t, "eth0")
 	for _, c := range []struct {
 		until election.Instant
 		want  bool
 	}{{now(t).Add(time.Hour), true}, {0, false}} {
-		set(t, f, KeyForMAC(v.MAC()), c.until)
-		within := long
-		if !c.want {
-			within = short
-		}
-		w.say(t, guest, at("10.9.0.2", 53), at("10.7.0.1", 9), 10)
-		if heard := nstest.WaitForFrame(t, ear, within, func(b []byte) bool {
-			return bytes.Equal(b[6:12], v.MAC()) && b[12] == 8 && b[13] == 0
-		}); heard != c.want {
-			t.Errorf("until %v it leaves: %v", c.until, heard)
+		setDeadline(t, f, KeyForMAC(v.MAC()), c.until)
+		timeout := timeoutFor(c.want)
+		sendUDP(t, guest, addrPort("10.9.0.2", 53), addrPort("10.7.0.1", 9), 10)
+		isRouted := func(b []byte) bool { return bytes.Equal(b[6:12], v.MAC()) && bytes.Equal(b[12:14], etherTypeIPv4) }
+		if got := nstest.WaitForFrame(t, capture, timeout, isRouted); got != c.want {
+			t.Errorf("with the deadline %v, a routed packet leaves from the virtual MAC address = %t, want %t",
+				c.until, got, c.want)
 		}
 	}
 }

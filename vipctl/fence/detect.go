@@ -7,24 +7,24 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// DetectKind returns how the fence's BPF programs would be attached in the calling thread's network
-// namespace, without changing anything. The error names each interface to which they could not be
-// attached. The Kind is zero if this process is not permitted to query the kernel.
-func DetectKind() (Kind, error) { return examine(0) }
+// DetectKind returns how the fence would be attached in the calling thread's network namespace,
+// without changing anything. The error names each interface to which it could not be attached. The
+// Kind is zero if this process is not permitted to query the kernel.
+func DetectKind() (Kind, error) { return detectKind(0) }
 
-func examine(want Kind) (Kind, error) {
+func detectKind(want Kind) (Kind, error) {
 	if err := checkCapabilities(); err != nil {
 		return 0, err
 	}
-	h, err := newAttacher(want)
+	att, err := newAttacher(want)
 	if err != nil {
 		return 0, err
 	}
-	return h.kind(), (&Fence{attacher: h}).checkIngressQdiscs()
+	return att.kind(), (&Fence{attacher: att}).checkIngressQdiscs()
 }
 
 // checkIngressQdiscs returns an error naming each interface whose ingress qdisc prevents attaching
-// the fence's BPF programs.
+// the fence.
 func (f *Fence) checkIngressQdiscs() error {
 	if f.Kind() != Clsact {
 		return nil
