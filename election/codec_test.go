@@ -250,7 +250,7 @@ func FuzzDecode(f *testing.F) {
 }
 
 // Once a voter has cached the list of groups, renewals and replies are shorter but equivalent.
-func TestBriefRenewal(t *testing.T) {
+func TestCompactRenewal(t *testing.T) {
 	r := sampleRenewal(300)
 	r.Parts = 1
 	r.List = r.Digest()

@@ -26,9 +26,9 @@ func unconfirmedHolderNames(s *State, name string) (by []string) {
 	return by
 }
 
-// TestHeldOnList checks that a node is listed from when it loses a VIP that it may hold unconfirmed
+// TestUnconfirmedHoldList checks that a node is listed from when it loses a VIP that it may hold unconfirmed
 // until it acknowledges the loss or is removed.
-func TestHeldOnList(t *testing.T) {
+func TestUnconfirmedHoldList(t *testing.T) {
 	t.Parallel()
 	start := func() *State {
 		s := mustApply(t, formed(t, withHold(web)), raise(4))
@@ -113,9 +113,9 @@ func TestHeldOnList(t *testing.T) {
 	}
 }
 
-// TestNoHeldOnBelowItsLevel checks that HeldOn stays empty at lower levels, because release add7414
+// TestNoUnconfirmedHoldBelowItsLevel checks that HeldOn stays empty at lower levels, because release add7414
 // would stop at the unknown field.
-func TestNoHeldOnBelowItsLevel(t *testing.T) {
+func TestNoUnconfirmedHoldBelowItsLevel(t *testing.T) {
 	t.Parallel()
 	s := mustApply(t, formed(t, withHold(web)), raise(1), assign("web", a, 0))
 	s = mustApply(t, s, assign("web", b, s.Assignments["web"].Epoch))
@@ -124,9 +124,9 @@ func TestNoHeldOnBelowItsLevel(t *testing.T) {
 	}
 }
 
-// TestHeldOnIsBounded checks that configuration changes that keep taking VIPs from an unreachable
+// TestUnconfirmedHoldsAreBounded checks that configuration changes that keep taking VIPs from an unreachable
 // node cannot grow the list without limit.
-func TestHeldOnIsBounded(t *testing.T) {
+func TestUnconfirmedHoldsAreBounded(t *testing.T) {
 	t.Parallel()
 	s := mustApply(t, formed(t, withHold(web)), raise(4), assign("web", a, 0))
 	s.HeldOn = nil

@@ -370,8 +370,8 @@ func TestSnapshotFile(t *testing.T) {
 	dir, socket := startDaemon(t, &fakeAgent{state: healthyStatus(), Admin: &fakeAdmin{}})
 	file := filepath.Join(dir, "snap.json")
 	golden(t, "snapshot-save", dir, "snapshot", "save", file, "--socket", socket)
-	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("mode of the snapshot file = %v (error %v), want 0600", info.Mode(), err)
+	if mode := must.Get(os.Stat(file))(t).Mode(); mode.Perm() != 0o600 {
+		t.Errorf("mode of the snapshot file = %v, want 0600", mode)
 	}
 	golden(t, "snapshot-print", dir, "snapshot", "print", file)
 	b := must.Get(os.ReadFile(file))(t)

@@ -241,9 +241,8 @@ func TestKeygen(t *testing.T) {
 	if code, stdout, stderr := quorate(t, "keygen", "--out", path); code != exitOK || stdout+stderr != "" {
 		t.Errorf("keygen --out: exit %d, stdout %q, stderr %q; want exit 0 and no output", code, stdout, stderr)
 	}
-	info, err := os.Stat(path)
-	if err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("mode of the key file = %v (error %v), want 0600", info.Mode(), err)
+	if mode := must.Get(os.Stat(path))(t).Mode(); mode.Perm() != 0o600 {
+		t.Errorf("mode of the key file = %v, want 0600", mode)
 	}
 	before, err := peerlink.LoadKeys(path)
 	must.Do(t, err)

@@ -26,8 +26,8 @@ func TestReplace(t *testing.T) {
 	if err != nil || info.Mode()&os.ModeSymlink == 0 {
 		t.Errorf("Lstat(link) after Replace = %v, %v; want it to remain a symbolic link", info, err)
 	}
-	if info, err = os.Stat(file); err != nil || info.Mode().Perm() != 0o640 {
-		t.Errorf("file mode after Replace = %v, %v; want 0640", info.Mode(), err)
+	if mode := must.Get(os.Stat(file))(t).Mode(); mode.Perm() != 0o640 {
+		t.Errorf("file mode after Replace = %v, want 0640", mode)
 	}
 	if err := Replace(filepath.Join(dir, "missing", "key"), nil, 0o600); err == nil {
 		t.Error("Replace() in a missing directory = nil, want an error")

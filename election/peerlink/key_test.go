@@ -20,9 +20,8 @@ import (
 func TestWriteAndLoadKeys(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "cluster.key")
 	must.Do(t, WriteKey(path))
-	info, err := os.Stat(path)
-	if err != nil || info.Mode().Perm() != 0o600 {
-		t.Fatalf("mode of the new key file = %v, %v; want 0600", info.Mode(), err)
+	if mode := must.Get(os.Stat(path))(t).Mode(); mode.Perm() != 0o600 {
+		t.Fatalf("mode of the new key file = %v, want 0600", mode)
 	}
 	k, err := LoadKeys(path)
 	must.Do(t, err)

@@ -350,7 +350,7 @@ func TestLateNodeJoinsAndWipedOneIsRefused(t *testing.T) {
 	})
 }
 
-func TestPledgeIsGivenOnce(t *testing.T) {
+func TestPromiseIsGivenOnce(t *testing.T) {
 	withFormationCluster(t, 2, func(t *testing.T, c *formationCluster, dirs []*DataDir) {
 		c.addNode(1, dirs[1], c.addresses()...)
 		bs := must.Get(c.at(c.hosts[1].self.Address))(t)
@@ -438,7 +438,7 @@ func TestWipedFirstHostFormsNoSecondCluster(t *testing.T) {
 }
 
 // A node that knows of an existing cluster refuses every request for a bootstrap promise.
-func TestNoPledgeWhileClusterExists(t *testing.T) {
+func TestNoPromiseWhileClusterExists(t *testing.T) {
 	withFormationCluster(t, 2, func(t *testing.T, c *formationCluster, dirs []*DataDir) {
 		c.knownSince = map[netip.AddrPort]time.Time{netip.MustParseAddrPort("10.0.0.9:7950"): time.Now()}
 		c.addNode(1, dirs[1], c.addresses()...)

@@ -28,8 +28,8 @@ func openDir(t *testing.T, path string) *DataDir {
 func TestDataDirPersistsAcrossReopen(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a", "b")
 	d := openDir(t, path)
-	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o700 {
-		t.Fatalf("mode of the new data directory = %v, %v; want 0700", info.Mode(), err)
+	if mode := must.Get(os.Stat(path))(t).Mode(); mode.Perm() != 0o700 {
+		t.Fatalf("mode of the new data directory = %v, want 0700", mode)
 	}
 	id := d.Instance()
 	promise := election.BootstrapPromise{
@@ -174,7 +174,7 @@ func TestDataDirDiskFullAndReadOnly(t *testing.T) {
 
 // If the record of the witness's position is corrupt, the node can no longer detect a rollback of
 // the witness. The error tells the operator what to do.
-func TestCorruptWitnessedFile(t *testing.T) {
+func TestCorruptWitnessPositionFile(t *testing.T) {
 	d := must.Get(OpenDataDir(t.TempDir()))(t)
 	defer d.Close()
 	must.Do(t, os.WriteFile(filepath.Join(d.Path(), fileWitnessPosition), []byte("{\n"), 0o600))

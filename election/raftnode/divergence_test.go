@@ -86,7 +86,7 @@ func TestDivergedLogIsDetected(t *testing.T) {
 }
 
 // hashicorp/raft would adopt any term, and no leader can be elected after the highest one.
-func TestCredible(t *testing.T) {
+func TestCheckReplyTerm(t *testing.T) {
 	for replyTerm, ok := range map[uint64]bool{
 		0:              true,
 		7:              true,

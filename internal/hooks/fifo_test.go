@@ -46,9 +46,8 @@ func TestFIFO(t *testing.T) {
 			t.Fatalf("next line from the FIFO = %q, want %q", in.Text(), want)
 		}
 	}
-	info, err := os.Stat(path)
-	if err != nil || info.Mode() != os.ModeNamedPipe|0o600 {
-		t.Errorf("mode of the FIFO = %v, %v; want a named pipe with mode 0600", info.Mode(), err)
+	if mode := must.Get(os.Stat(path))(t).Mode(); mode != os.ModeNamedPipe|0o600 {
+		t.Errorf("mode of the FIFO = %v, want a named pipe with mode 0600", mode)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 // A keptDownload is a TCP connection on which a host sends from a VIP without pause, before and
 // after the VIP moves. Only stories start one, and it uses no randomness.
 //
-// It models the data path of vipctl/fence/kept.bpf.h, with the aliases that the product computes,
+// It models the data path of vipctl/fence/relay.bpf.h, with the aliases that the product computes,
 // and with a switch that floods every frame to all hosts and clients.
 type keptDownload struct {
 	server *process

@@ -186,10 +186,10 @@ func (n *network) uplinks(t *testing.T) []Uplink {
 	return []Uplink{uplinkOf(t, n.member, n.uplink)}
 }
 
-// TestGuard makes a host without a lease send from a VIP in every possible way. Locally originated
+// TestBlocklistBlocksSending makes a host without a lease send from a VIP in every possible way. Locally originated
 // frames must be dropped, and forwarded ones must pass. As a control, every frame must pass without
 // the blocklist entry and with a future deadline.
-func TestGuard(t *testing.T) {
+func TestBlocklistBlocksSending(t *testing.T) {
 	forEachKind(t, func(t *testing.T, kind Kind) {
 		for _, m := range sendMethods {
 			t.Run(m.name, func(t *testing.T) {
@@ -226,9 +226,9 @@ func TestGuard(t *testing.T) {
 	})
 }
 
-// TestGuardedTraffic checks that packets to a blocklisted VIP pass, and that replies do too on an
+// TestBlocklistedTraffic checks that packets to a blocklisted VIP pass, and that replies do too on an
 // interface that is not an uplink, so that containers can reach the VIP on their own host.
-func TestGuardedTraffic(t *testing.T) {
+func TestBlocklistedTraffic(t *testing.T) {
 	forEachKind(t, func(t *testing.T, kind Kind) {
 		n := newNetwork(t)
 		f := openFence(t, n.member, kind)

@@ -338,9 +338,9 @@ func TestGuestOnABridge(t *testing.T) {
 	})
 }
 
-// TestCoverDeviceOverridesExemption checks that Attach attaches the fence even to a guest's bridge
+// TestAttachOverridesExemption checks that Attach attaches the fence even to a guest's bridge
 // port, because a VIP is about to be added to it.
-func TestCoverDeviceOverridesExemption(t *testing.T) {
+func TestAttachOverridesExemption(t *testing.T) {
 	holder := nstest.New(t)
 	guest := nstest.New(t)
 	nstest.Connect(t, holder, "port0", guest, "eth0")

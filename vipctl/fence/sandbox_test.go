@@ -11,6 +11,7 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
+	"github.com/cilium/ebpf/rlimit"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
@@ -77,6 +78,7 @@ func newSandboxHost(t *testing.T) *nstest.Host {
 
 func newSandbox(t *testing.T, object []byte, kind Kind, canRelay bool) *sandbox {
 	t.Helper()
+	must.Do(t, rlimit.RemoveMemlock())
 	spec := parseObject(t, object)
 	must.Do(t, spec.Variables["uses_tcx"].Set(kind == TCX))
 	must.Do(t, spec.Variables["can_relay"].Set(canRelay))
@@ -100,7 +102,19 @@ func newSandbox(t *testing.T, object []byte, kind Kind, canRelay bool) *sandbox 
 	for kind, name := range mapNames {
 		s.maps[kind] = coll.Maps[name.source]
 	}
+	s.skipOnOldKernel(t)
 	return s
+}
+
+// skipOnOldKernel skips the test if the kernel cannot run a program with an ingress interface.
+func (s *sandbox) skipOnOldKernel(t *testing.T) {
+	t.Helper()
+	frame := arpPayload(arpRequest, 6, vip4, vip4).frame(ownMAC, clientMAC)
+	_, ok, err := s.run(input{Direction: egress, Framing: ethernetFraming, Frame: frame, IngressIfindex: loopbackIndex})
+	must.Do(t, err)
+	if !ok {
+		t.Skip("this kernel's BPF_PROG_TEST_RUN does not accept an ingress interface")
+	}
 }
 
 // An input is a frame, and the state of its socket buffer.

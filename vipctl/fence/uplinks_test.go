@@ -59,10 +59,10 @@ func (s standby) checkBlocked(t *testing.T, from net.HardwareAddr) {
 	}
 }
 
-// TestNewInterfaceIsOutlet checks that a new interface on the LAN is an uplink by the time that it
+// TestNewInterfaceIsUplink checks that a new interface on the LAN is an uplink by the time that it
 // has the fence, because the ARP filter stops protecting it then. A SetUplinks call with a list
 // that was made before the interface existed must not change that.
-func TestNewInterfaceIsOutlet(t *testing.T) {
+func TestNewInterfaceIsUplink(t *testing.T) {
 	forEachKind(t, func(t *testing.T, kind Kind) {
 		s := newStandby(t, kind)
 		startMonitor(t, s.fence, noRescan)
@@ -78,9 +78,9 @@ func TestNewInterfaceIsOutlet(t *testing.T) {
 	})
 }
 
-// TestCoverAddsOutlets is like TestNewInterfaceIsOutlet, for an interface that was created while no
+// TestAttachAddsUplinks is like TestNewInterfaceIsUplink, for an interface that was created while no
 // daemon was running. The next daemon may stall or die right after attaching its programs.
-func TestCoverAddsOutlets(t *testing.T) {
+func TestAttachAddsUplinks(t *testing.T) {
 	for name, attach := range map[string]func(*testing.T, *Fence){
 		"AttachAll": func(t *testing.T, f *Fence) { attachAll(t, f) },
 		"Attach":    func(t *testing.T, f *Fence) { must.Do(t, f.Attach("late0")) },
@@ -94,9 +94,9 @@ func TestCoverAddsOutlets(t *testing.T) {
 	}
 }
 
-// TestDeletedOutletIsForgotten checks that interfaces that come and go cannot fill the map, even if
+// TestDeletedUplinkIsForgotten checks that interfaces that come and go cannot fill the map, even if
 // SetUplinks is not called.
-func TestDeletedOutletIsForgotten(t *testing.T) {
+func TestDeletedUplinkIsForgotten(t *testing.T) {
 	s := newStandby(t, 0)
 	startMonitor(t, s.fence, noRescan)
 	s.run(t, "ip link add late0 link eth0 type macvlan mode bridge")
@@ -111,9 +111,9 @@ func TestDeletedOutletIsForgotten(t *testing.T) {
 	}
 }
 
-// TestOutletChangesMAC checks that the fence still recognizes the host's own frames after the MAC
+// TestUplinkChangesMAC checks that the fence still recognizes the host's own frames after the MAC
 // address of an uplink has changed, even if SetUplinks is then called with the old address.
-func TestOutletChangesMAC(t *testing.T) {
+func TestUplinkChangesMAC(t *testing.T) {
 	forEachKind(t, func(t *testing.T, kind Kind) {
 		s := newStandby(t, kind)
 		startMonitor(t, s.fence, noRescan)
@@ -124,9 +124,9 @@ func TestOutletChangesMAC(t *testing.T) {
 	})
 }
 
-// TestBridgeBecomesOutlet checks that a bridge is an uplink as soon as one of its ports is, but not
+// TestBridgeBecomesUplink checks that a bridge is an uplink as soon as one of its ports is, but not
 // while it only connects containers.
-func TestBridgeBecomesOutlet(t *testing.T) {
+func TestBridgeBecomesUplink(t *testing.T) {
 	forEachKind(t, func(t *testing.T, kind Kind) {
 		s := newStandby(t, kind)
 		startMonitor(t, s.fence, noRescan)

@@ -184,9 +184,9 @@ func isAdvert(b []byte) bool {
 		b[12] == 0x86 && b[14+6] == vrrpcompat.Protocol)
 }
 
-// TestGuardedMAC checks that after the deadline of a virtual MAC address, no frame other than a
+// TestFencedVirtualMAC checks that after the deadline of a virtual MAC address, no frame other than a
 // VRRP advertisement leaves from it, and that other MAC addresses are unaffected.
-func TestGuardedMAC(t *testing.T) {
+func TestFencedVirtualMAC(t *testing.T) {
 	forEachKind(t, func(t *testing.T, kind Kind) {
 		var f *Fence
 		holder, client, _, vmacs := newVMACHosts(t, func(h *nstest.Host) { f = openFence(t, h, kind) })

@@ -13,10 +13,10 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// TestOutlets checks that interfaces that lead to other hosts are uplinks: the VIP's LAN, a bridge
+// TestUplinks checks that interfaces that lead to other hosts are uplinks: the VIP's LAN, a bridge
 // with a NIC, and a VPN. Container interfaces and their bridges are not, unless the cluster
 // configuration names them.
-func TestOutlets(t *testing.T) {
+func TestUplinks(t *testing.T) {
 	nstest.RequireRoot(t)
 	a := nstest.New(t)
 	b := nstest.New(t)

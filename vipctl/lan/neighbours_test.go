@@ -73,9 +73,9 @@ func TestNeighbours(t *testing.T) {
 	}
 }
 
-// TestAcquaint checks that neighbors reported by another host are added, that existing entries are
+// TestAddNeighbours checks that neighbors reported by another host are added, that existing entries are
 // kept, and that neither counts as just seen.
-func TestAcquaint(t *testing.T) {
+func TestAddNeighbours(t *testing.T) {
 	lans, host, neighbour := newLAN(t)
 	addHostAddrs(t, host, "1")
 	addHostAddrs(t, neighbour, "9")
@@ -111,9 +111,9 @@ func TestAcquaint(t *testing.T) {
 	}
 }
 
-// TestTell checks that a unicast announcement updates a host that ignores gratuitous ones, both by
+// TestAnnounceUnicast checks that a unicast announcement updates a host that ignores gratuitous ones, both by
 // configuration and because it has just updated its entry.
-func TestTell(t *testing.T) {
+func TestAnnounceUnicast(t *testing.T) {
 	lans, host, neighbour := newLAN(t)
 	addHostAddrs(t, neighbour, "9")
 	// An IPv6 address becomes usable shortly after it is added.

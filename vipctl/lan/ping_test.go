@@ -13,9 +13,9 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// TestInquire probes an address that appears, moves to another MAC address and disappears, and
+// TestPing probes an address that appears, moves to another MAC address and disappears, and
 // checks that the probes change no neighbor's cache.
-func TestInquire(t *testing.T) {
+func TestPing(t *testing.T) {
 	lans, host, neighbour := newLAN(t)
 	addHostAddrs(t, host, "1")
 	for _, p := range vips {
@@ -78,7 +78,7 @@ func TestInquire(t *testing.T) {
 	}
 }
 
-func TestInquireOnUnusableInterface(t *testing.T) {
+func TestPingOnUnusableInterface(t *testing.T) {
 	lans, _, _ := newLAN(t)
 	onSent := func(time.Time) {}
 	onReply := func(time.Time, net.HardwareAddr) {}

@@ -136,9 +136,9 @@ var mutants = []mutant{
 	{rule: "unconfirmed-only-if-configured", body: `return true`},
 	{rule: "detect-witness-rollback", body: `return nil`, test: "./internal/cluster TestWitnessRemembers"},
 	{rule: "detect-diverged-log", body: `return nil`, test: "./election/raftnode TestDivergedLogIsDetected"},
-	{rule: "list-unconfirmed-holders", body: ``, test: "./tests/sim TestHeldOn"},
-	{rule: "await-unconfirmed-holder", body: `return nil`, test: "./tests/sim TestHeldOn"},
-	{rule: "unlist-after-holder-applied", body: `return true`, test: "./tests/sim TestHeldOn"},
+	{rule: "list-unconfirmed-holders", body: ``, test: "./tests/sim TestUnconfirmedHold"},
+	{rule: "await-unconfirmed-holder", body: `return nil`, test: "./tests/sim TestUnconfirmedHold"},
+	{rule: "unlist-after-holder-applied", body: `return true`, test: "./tests/sim TestUnconfirmedHold"},
 	{
 		rule: "remove-holder-only-if-off",
 		body: `return a, false`,

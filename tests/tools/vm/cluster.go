@@ -128,6 +128,7 @@ func (c *cluster) checkHealthy(ctx context.Context) error {
 				Error         string `json:"error"`
 				FenceAttached string `json:"fence_attached"`
 				Findings      []struct {
+					ID   string `json:"id"`
 					What string `json:"what"`
 				} `json:"findings"`
 			}
@@ -137,7 +138,7 @@ func (c *cluster) checkHealthy(ctx context.Context) error {
 			}
 			onlyClaims := len(st.Findings) > 0
 			for _, f := range st.Findings {
-				onlyClaims = onlyClaims && strings.Contains(f.What, "claimed")
+				onlyClaims = onlyClaims && (f.ID == "duplicate-address" || strings.Contains(f.What, "claimed"))
 			}
 			if err == nil && st.Verdict != "ok" && !(c.claimsExpected && onlyClaims) {
 				err = fmt.Errorf("the status of %s is %q, want \"ok\": %s %v", m.name, st.Verdict, st.Error, st.Findings)
