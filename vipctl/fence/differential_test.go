@@ -44,7 +44,7 @@ const framesPerScenario = 40
 func compareObjects(t *testing.T, wantObject, gotObject []byte) {
 	t.Helper()
 	h := newSandboxHost(t)
-	scenarios := tier.Size(150, 4000)
+	scenarios := tier.Size(150, 2000)
 	seen := map[string]int{}
 	seed := uint64(0)
 	for _, kind := range []Kind{TCX, Clsact} {

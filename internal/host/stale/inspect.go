@@ -26,7 +26,7 @@ type Report struct {
 	Cluster string `json:"cluster,omitempty"` // the cluster name in the configuration file
 	// The API socket on which the daemon does not respond.
 	Socket string `json:"socket,omitempty"`
-	// The VIPs that are on this host's interfaces or listed in its BPF packet filter.
+	// The VIPs that are on this host's interfaces or listed in its fence.
 	Addresses []Address `json:"addresses"`
 	Unknown   []string  `json:"unknown"` // what could not be inspected, and why
 	// The error with which the daemon last exited, if known.
@@ -36,16 +36,15 @@ type Report struct {
 }
 
 // An Address is a VIP that, while the daemon is not running, is still installed on this host or
-// listed in the BPF packet filter that enforces leases.
+// listed in the fence.
 type Address struct {
 	// The VIP, with its prefix length if it is installed.
 	Address string `json:"address"`
 	// The interface that has the VIP; absent if it is not installed.
 	Interface string `json:"device,omitempty"`
-	// State of the VIP's entry in the fence (the BPF packet filter that enforces leases): open
-	// (traffic is allowed), shut (blocked) or none.
+	// State of the VIP's entry in the fence: open (traffic is allowed), shut (blocked) or none.
 	Fence string `json:"fence"`
-	// Time until the BPF packet filter starts blocking the VIP.
+	// Time until the fence starts blocking the VIP.
 	FenceMS float64 `json:"fence_ms,omitempty"`
 	// time until the kernel removes the address; absent if it never expires
 	ExpiresMS float64 `json:"expires_ms,omitempty"`
