@@ -30,7 +30,7 @@ func sampleRenewal(groups int) Renewal {
 			Epoch:            uint64(i),
 			Phase:            Phase(1 + i%5),
 			Since:            time.Second,
-			Unfit:            UnfitCheck,
+			Unfit:            UnfitCheckFailed,
 			Adjust:           int16(i - 200),
 			KeepsConnections: i%2 == 1,
 		})
@@ -163,7 +163,7 @@ func TestLargestRenewalFits(t *testing.T) {
 	r.Sources = nil
 	r.Reaches = make([]uint32, MaxReportedLANs)
 	r.Others.Nodes = make([]uint32, maxOthers)
-	for range MaxSources {
+	for range MaxAdvertSources {
 		r.Sources = append(r.Sources, netip.MustParseAddr("fe80::1"))
 	}
 	for range 10 {
@@ -185,7 +185,7 @@ func TestRenewalOfManyParts(t *testing.T) {
 	r.Hears = make([]PeerContact, MaxVoters)
 	r.Reaches = make([]uint32, MaxReportedLANs)
 	r.Others.Nodes = make([]uint32, maxOthers)
-	r.Sources = slices.Repeat([]netip.Addr{netip.MustParseAddr("fe80::1")}, MaxSources)
+	r.Sources = slices.Repeat([]netip.Addr{netip.MustParseAddr("fe80::1")}, MaxAdvertSources)
 	for i := range 2000 {
 		r.Groups = append(r.Groups, GroupState{
 			Group: fmt.Sprintf("%s%04d", strings.Repeat("g", fsm.MaxGroupName-4), i),

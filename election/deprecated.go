@@ -55,8 +55,8 @@ var ErrPledged = ErrAlreadyPromised
 // Deprecated: use [ErrBadPromise].
 var ErrBadPledge = ErrBadPromise
 
-// Deprecated: use [AnnounceMargin].
-const AnnounceGuard = AnnounceMargin
+// Deprecated: use [AnnounceDeadlineMargin].
+const AnnounceGuard = AnnounceDeadlineMargin
 
 // Deprecated: use [CampaignHeadStart].
 const CampaignEarly = CampaignHeadStart
@@ -285,7 +285,9 @@ const ClockOff = VerdictClockUnreliable
 const Renewed = VerdictOldEpoch
 
 // Deprecated: use [Voter.RetryDeferred].
-func (v *Voter) Again(p VoterInput) (replies []Reply, need time.Duration) { return v.RetryDeferred(p) }
+func (v *Voter) Again(p VoterInput) (replies []AddressedAnswer, need time.Duration) {
+	return v.RetryDeferred(p)
+}
 
 // Deprecated: use [Voter.SetAppliedState].
 func (v *Voter) Applied(st *fsm.State) { v.SetAppliedState(st) }
@@ -320,3 +322,53 @@ func (t *VoterSetTracker) Deleted(first, last uint64) bool { return t.RecordDele
 func (t *VoterSetTracker) Stored(first uint64, sets ...VoterSet) bool {
 	return t.RecordAppend(first, sets...)
 }
+
+// Deprecated: use [StartupLogPosition].
+type LogAtStart = StartupLogPosition
+
+// Deprecated: use [UnfitNoAdvertSource].
+const UnfitNoSource = UnfitNoAdvertSource
+
+// Deprecated: use [UnfitReleasedByOperator].
+const UnfitReleased = UnfitReleasedByOperator
+
+// Deprecated: use [UnfitKernelRefused].
+const UnfitKernel = UnfitKernelRefused
+
+// Deprecated: use [UnfitClockSlewed].
+const UnfitClock = UnfitClockSlewed
+
+// Deprecated: use [UnfitCheckFailed].
+const UnfitCheck = UnfitCheckFailed
+
+// Deprecated: use [UnfitOtherRole].
+const UnfitRole = UnfitOtherRole
+
+// Deprecated: use [AddressedAnswer].
+type Reply = AddressedAnswer
+
+// Deprecated: use [PeerQueryResult].
+type Peer = PeerQueryResult
+
+// Deprecated: use [FormationDecision].
+type Formation = FormationDecision
+
+// Deprecated: use [MaxAdvertSources].
+const MaxSources = MaxAdvertSources
+
+// Deprecated: use [CampaignStagger].
+const CampaignStep = CampaignStagger
+
+// Deprecated: use [GroupState.HoldsAllVIPs].
+func (g GroupState) HoldsAll() bool { return g.HoldsAllVIPs() }
+
+// Deprecated: use [Holder.RecordRelease].
+func (h *Holder) Released(at Instant) { h.RecordRelease(at) }
+
+// Deprecated: use [Voter.HandleRenewal].
+func (v *Voter) Renewal(in VoterInput, r Renewal) (a Answer, need time.Duration) {
+	return v.HandleRenewal(in, r)
+}
+
+// Deprecated: use [Voter.HandleRelease].
+func (v *Voter) Release(now Instant, r Release) { v.HandleRelease(now, r) }

@@ -31,7 +31,7 @@ func Example() {
 	var start election.Instant
 	voters := map[fsm.InstanceID]*election.Voter{}
 	for _, id := range ids {
-		voters[id] = election.NewVoter(id, start, 0, election.LogAtStart{})
+		voters[id] = election.NewVoter(id, start, 0, election.StartupLogPosition{})
 		// A real node writes this value to disk first, and passes it to NewVoter after a restart.
 		voters[id].SetMaxLeaseBound(lease + grace)
 	}
@@ -73,7 +73,7 @@ func Example() {
 		epoch := state.Assignments["web"].Epoch
 		holders[owner].SetEpoch(epoch)
 		input := election.VoterInput{Now: now, State: state, Log: voterLog, ClockOK: true}
-		answer, _ := voters[voter].Renewal(input, election.Renewal{
+		answer, _ := voters[voter].HandleRenewal(input, election.Renewal{
 			Sender: election.Sender{Cluster: state.Cluster, From: owner},
 			Stamp:  election.Stamp{Boot: boots[owner], At: now},
 			Lease:  lease,
@@ -98,7 +98,7 @@ func Example() {
 	}
 
 	// n1 becomes the owner. Its own vote is not enough, but two votes of three are.
-	commit(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: n1, Reason: fsm.ReasonFirst}})
+	commit(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: n1, Reason: fsm.ReasonFirstOwner}})
 	now := start.Add(time.Second)
 	renew(now, n1, n1)
 	report(now, n1)

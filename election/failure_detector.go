@@ -308,8 +308,8 @@ func (fd *FailureDetector) NextTimeout(now Instant, leader fsm.InstanceID, voter
 }
 
 // NextCampaign returns when this node should campaign to replace an unreachable leader, or false if
-// it should not campaign. The reachable voters campaign one after another, CampaignStep apart, in
-// the order of their instance IDs. last is the time of this node's previous campaign. The node
+// it should not campaign. The reachable voters campaign one after another, CampaignStagger apart,
+// in the order of their instance IDs. last is the time of this node's previous campaign. The node
 // retries after every voter has had its slot and another lease has passed.
 //
 // witnesses reports which voters are witnesses; nil means that there are none. A witness may be far
@@ -329,7 +329,7 @@ func (fd *FailureDetector) NextCampaign(
 		return 0, false
 	}
 	if last >= since {
-		round := time.Duration(len(voters.Voters))*CampaignStep + fd.lease
+		round := time.Duration(len(voters.Voters))*CampaignStagger + fd.lease
 		return last.Add(round), true
 	}
 	slot := 0
@@ -350,9 +350,9 @@ func (fd *FailureDetector) NextCampaign(
 	if slot == 0 && witnessDelay == 0 {
 		return since, true
 	}
-	// Voters campaign in turn, CampaignStep apart. Only the first starts shortly before the
+	// Voters campaign in turn, CampaignStagger apart. Only the first starts shortly before the
 	// leader's lease ends; the turns of the others count from its end. Otherwise two elections
 	// could overlap and both fail, because on a busy machine an election takes longer than
-	// CampaignStep.
-	return since.Add(fd.campaignLeadTime(leader) + witnessDelay + time.Duration(slot)*CampaignStep), true
+	// CampaignStagger.
+	return since.Add(fd.campaignLeadTime(leader) + witnessDelay + time.Duration(slot)*CampaignStagger), true
 }

@@ -174,8 +174,8 @@ func TestCampaignTurns(t *testing.T) {
 		ok     bool
 	}{
 		{n0, nil, now, true},
-		{n1, nil, now.Add(lease/5 + CampaignStep), true},
-		{n3, nil, now.Add(lease/5 + 2*CampaignStep), true},
+		{n1, nil, now.Add(lease/5 + CampaignStagger), true},
+		{n3, nil, now.Add(lease/5 + 2*CampaignStagger), true},
 		{n1, []fsm.InstanceID{n0}, now, true},
 		{n1, []fsm.InstanceID{n0, n3, n4}, 0, false}, // no majority
 		{n2, nil, 0, false},                          // the leader itself
@@ -191,7 +191,7 @@ func TestCampaignTurns(t *testing.T) {
 		fd.RecordRenewal(at, n2)
 		fd.RecordReport(at, n2, lease, []PeerContact{{n1, lease}})
 	}
-	want := now.Add(3*CampaignStep + lease)
+	want := now.Add(3*CampaignStagger + lease)
 	if got, ok := fd.NextCampaign(now, n1, trio, nil, now); !ok || got != want {
 		t.Errorf("NextCampaign() after a first campaign = %v, %v; want %v, true", got, ok, want)
 	}
@@ -202,8 +202,8 @@ func TestWitnessCampaignsLast(t *testing.T) {
 	missed := Instant(lease - lease/5)
 	witness := func(id fsm.InstanceID) bool { return id == n0 }
 	for self, want := range map[fsm.InstanceID]Instant{
-		n0: missed.Add(lease/5 + 2*lease + CampaignStep), // after n2
-		n2: missed,                                       // first, though n0 has the lower id
+		n0: missed.Add(lease/5 + 2*lease + CampaignStagger), // after n2
+		n2: missed,                                          // first, though n0 has the lower id
 	} {
 		fd := NewFailureDetector(self, -1e12, lease, renew)
 		other := n0

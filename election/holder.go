@@ -57,11 +57,12 @@ func (h *Holder) SetEpoch(epoch uint64) {
 	}
 }
 
-// Released records that the node released the group at the given time. It discards all replies,
-// including those still in flight: a renewal sent before a release is void after it (lease.md, V2).
+// RecordRelease records that the node released the group at the given time. It discards all
+// replies, including those still in flight: a renewal sent before a release is void after it
+// (lease.md, V2).
 //
 //quorate:rule release-discards-replies
-func (h *Holder) Released(at Instant) {
+func (h *Holder) RecordRelease(at Instant) {
 	h.voidBefore(at)
 	clear(h.answers)
 }

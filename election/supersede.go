@@ -103,8 +103,8 @@ func mustYield(own, other fsm.ClusterID, replies []Hello) bool {
 	a := representativeHello(own, replies)
 	b := representativeHello(other, replies)
 	// Older releases neither report nor compare whether a cluster is able to serve a group
-	// (ConflictState.Serves). If either cluster has a node of such a release, skip that comparison so that
-	// both clusters pick the same winner.
+	// (ConflictState.Serves). If either cluster has a node of such a release, skip that comparison
+	// so that both clusters pick the same winner.
 	legacy := slices.ContainsFunc(replies, func(h Hello) bool {
 		return h.Stance == nil && (h.ClusterID == own || h.ClusterID == other)
 	})

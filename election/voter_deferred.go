@@ -28,7 +28,7 @@ func (v *Voter) deferRequest(now Instant, r Renewal, g GroupState) {
 // SetMaxLeaseBound. A request that has waited longer than the lease it asks for is dropped. As with
 // Renewal, a positive need is a duration that the caller must write to disk and pass to
 // SetMaxLeaseBound.
-func (v *Voter) RetryDeferred(in VoterInput) (replies []Reply, need time.Duration) {
+func (v *Voter) RetryDeferred(in VoterInput) (replies []AddressedAnswer, need time.Duration) {
 	keys := slices.SortedFunc(maps.Keys(v.deferred), func(a, b groupKey) int {
 		return cmp.Or(cmp.Compare(a.group, b.group), a.node.Compare(b.node))
 	})
@@ -42,7 +42,7 @@ func (v *Voter) RetryDeferred(in VoterInput) (replies []Reply, need time.Duratio
 		if expired {
 			continue
 		}
-		a, n := v.Renewal(in, q.renewal)
+		a, n := v.HandleRenewal(in, q.renewal)
 		need = max(need, n)
 		if len(a.Groups) == 1 && a.Groups[0].Verdict == VerdictConfirmed {
 			replies = mergeReply(replies, q.renewal.From, a)
@@ -55,17 +55,17 @@ func (v *Voter) RetryDeferred(in VoterInput) (replies []Reply, need time.Duratio
 
 // mergeReply adds a, the reply for one group, to replies. Replies to the same renewal are combined
 // into one.
-func mergeReply(replies []Reply, to fsm.InstanceID, a Answer) []Reply {
-	i := slices.IndexFunc(replies, func(r Reply) bool { return r.To == to && r.Answer.Echo == a.Echo })
+func mergeReply(replies []AddressedAnswer, to fsm.InstanceID, a Answer) []AddressedAnswer {
+	i := slices.IndexFunc(replies, func(r AddressedAnswer) bool { return r.To == to && r.Answer.Echo == a.Echo })
 	if i < 0 {
-		return append(replies, Reply{To: to, Answer: a})
+		return append(replies, AddressedAnswer{To: to, Answer: a})
 	}
 	replies[i].Answer.Groups = append(replies[i].Answer.Groups, a.Groups...)
 	return replies
 }
 
-// A Reply is an Answer together with its recipient.
-type Reply struct {
+// An AddressedAnswer is an Answer together with its recipient.
+type AddressedAnswer struct {
 	To     fsm.InstanceID
 	Answer Answer
 }

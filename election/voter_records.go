@@ -116,10 +116,10 @@ func (t recordTimes) extended(other recordTimes) recordTimes {
 	return recordTimes{expiry: max(t.expiry, other.expiry), stamp: max(t.stamp, other.stamp)}
 }
 
-// Release forgets the leases that the sender renewed before this release, and from now on rejects
-// renewals that were sent before it. Leases that were renewed later, or in another boot of the
-// sender's host, are kept (lease.md, V1 and V2).
-func (v *Voter) Release(now Instant, r Release) {
+// HandleRelease forgets the leases that the sender renewed before this release, and from now on
+// rejects renewals that were sent before it. Leases that were renewed later, or in another boot of
+// the sender's host, are kept (lease.md, V1 and V2).
+func (v *Voter) HandleRelease(now Instant, r Release) {
 	if v.bootHistoryFor(r.From).detectClone(now, r.Boot) {
 		return
 	}

@@ -4,15 +4,15 @@ package fsm
 // node. It runs with the daemon's privileges unless it names a user.
 type Action struct {
 	Path string // configuration key, such as checks.page.http or vips.web.hooks.active
-	// Does describes the action. It is a CommandCheck (run a program), an HTTPCheck or Target
+	// Does describes the action. It is a CommandCheck (run a program), an HTTPCheck or ProbeTarget
 	// (contact a service), a FileCheck (read a file), a ProcessOrUnit (look up a process or unit),
 	// or a Route or Rule (install it on the host). Callers must reject types that they do not
 	// recognise.
 	Does any
 }
 
-// A Target is the host, with or without a port, that a TCP or ICMP health check probes.
-type Target string
+// A ProbeTarget is the host, with or without a port, that a TCP or ICMP health check probes.
+type ProbeTarget string
 
 // A ProcessOrUnit is the name of a process or systemd unit that a health check looks up on the
 // host.
@@ -61,8 +61,8 @@ func (c Check) kinds() (out []checkKind) {
 	if c.HTTP != nil {
 		add("http", true, *c.HTTP, c.HTTP.validate)
 	}
-	add("tcp", c.TCP != "", Target(c.TCP), func(s section) { s.checkHostPort(c.TCP) })
-	add("icmp", c.ICMP != "", Target(c.ICMP), func(s section) { s.checkWord("", c.ICMP) })
+	add("tcp", c.TCP != "", ProbeTarget(c.TCP), func(s section) { s.checkHostPort(c.TCP) })
+	add("icmp", c.ICMP != "", ProbeTarget(c.ICMP), func(s section) { s.checkWord("", c.ICMP) })
 	if c.Command != nil {
 		add("command", true, *c.Command, c.Command.validate)
 	}

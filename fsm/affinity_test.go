@@ -65,11 +65,11 @@ func TestTogetherSplit(t *testing.T) {
 	one := web
 	two := db
 	one.Together = []string{"db"}
-	sc := newScene(t, 3, doc(one, two)).on("web=n1 db=n1", ReasonFirst)
+	sc := newScene(t, 3, doc(one, two)).on("web=n1 db=n1", ReasonFirstOwner)
 	sc.failing("web", "n1")
 	sc.failing("db", "n2")
 	sc.want("web=n3:check-failed db=n3:together")
-	sc = newScene(t, 3, doc(one, two)).on("web=n1 db=n1", ReasonFirst)
+	sc = newScene(t, 3, doc(one, two)).on("web=n1 db=n1", ReasonFirstOwner)
 	sc.failing("web", "n1", "n3")
 	sc.failing("db", "n2", "n3")
 	sc.want("web=n2:check-failed")
@@ -86,7 +86,7 @@ func TestTogetherAvoidsNodeThatFailedToOpen(t *testing.T) {
 	one := web
 	two := db
 	one.Together = []string{"db"}
-	sc := newScene(t, 3, doc(one, two)).on("web=n3 db=n2", ReasonFirst)
+	sc := newScene(t, 3, doc(one, two)).on("web=n3 db=n2", ReasonFirstOwner)
 	sc.failing("web", "n1", "n2")
 	sc.failing("db", "n1")
 	sc.node("n3", func(n *NodeView) { n.Failed = map[string]int{"db": 1} })
@@ -95,7 +95,7 @@ func TestTogetherAvoidsNodeThatFailedToOpen(t *testing.T) {
 	sc.want("db=n3:together")
 
 	// Nor does one group leave the other while both are being served.
-	sc = newScene(t, 2, doc(one, two)).on("web=n1 db=n1", ReasonFirst)
+	sc = newScene(t, 2, doc(one, two)).on("web=n1 db=n1", ReasonFirstOwner)
 	sc.failing("web", "n1")
 	sc.failing("db", "n1")
 	sc.node("n2", func(n *NodeView) { n.Failed = map[string]int{"db": 1} })
@@ -129,7 +129,7 @@ func TestApartIsSymmetric(t *testing.T) {
 	three := group("mail", "10.0.0.3/24")
 	one.Apart = []string{"db", "mail"}
 	two.Apart = []string{"web"}
-	sc := newScene(t, 2, doc(two, three, one)).on("db=n1 mail=n2", ReasonFirst)
+	sc := newScene(t, 2, doc(two, three, one)).on("db=n1 mail=n2", ReasonFirstOwner)
 	sc.node("n1", func(n *NodeView) { n.Unfit = map[string]bool{"mail": true} })
 	sc.node("n2", func(n *NodeView) { n.Unfit = map[string]bool{"db": true} })
 	sc.want("web=n1:first")

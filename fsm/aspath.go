@@ -42,7 +42,7 @@ func (s *State) PathLength(group string, retention time.Duration) int {
 	shortest := MaxASPathLength
 	last := time.Time{}
 	for _, e := range slices.Backward(s.Events) {
-		if e.Kind != EventOwner || e.Group != group {
+		if e.Kind != EventOwnerChanged || e.Group != group {
 			continue
 		}
 		if shortest < MaxASPathLength && last.Sub(e.At) >= 2*retention {

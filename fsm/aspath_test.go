@@ -12,7 +12,7 @@ import (
 // routed returns a group that is announced by BGP.
 func routed() Group {
 	g := group("web", "10.99.0.1/32")
-	g.Announce.By = ByBGP
+	g.Announce.By = AnnounceByBGP
 	return g
 }
 

@@ -26,8 +26,8 @@ func (k CauseKind) String() string {
 	return enum.Name(k, "cause", "paused", "clock-stopped", "packet-loss", "unreachable")
 }
 
-// A Cause is an owner's own account of why its lease expired. It is informational only.
-type Cause struct {
+// A LapseCause is an owner's own account of why its lease expired. It is informational only.
+type LapseCause struct {
 	Kind        CauseKind
 	For         time.Duration `json:",omitzero"` // how long the node was paused or unreachable
 	LossPercent uint8         `json:",omitzero"` // set for CausePacketLoss
@@ -37,10 +37,10 @@ type Cause struct {
 type LeaseLapse struct {
 	Group string
 	Epoch uint64 // the epoch of the new owner
-	Cause Cause
+	Cause LapseCause
 }
 
-// recommendedLeases are the lease durations that Cause.SufficientLease chooses from.
+// recommendedLeases are the lease durations that LapseCause.SufficientLease chooses from.
 var recommendedLeases = []time.Duration{
 	500 * time.Millisecond, time.Second, 2 * time.Second, 3 * time.Second, 4 * time.Second,
 }
@@ -48,7 +48,7 @@ var recommendedLeases = []time.Duration{
 // SufficientLease returns a round lease duration that would have outlasted the interruption. It
 // returns zero for packet loss, and if the interruption was so long that a failover was the right
 // response.
-func (c Cause) SufficientLease() time.Duration {
+func (c LapseCause) SufficientLease() time.Duration {
 	if c.For <= 0 || c.Kind == CausePacketLoss {
 		return 0
 	}
@@ -63,7 +63,7 @@ func (c Cause) SufficientLease() time.Duration {
 }
 
 // Describe returns a phrase such as "n1 did not run for 1.4 s", for the named node.
-func (c Cause) Describe(node string) string {
+func (c LapseCause) Describe(node string) string {
 	duration := fmt.Sprintf("%.1f s", c.For.Seconds())
 	switch c.Kind {
 	case CausePaused:

@@ -8,7 +8,7 @@ import (
 // TestCauseInHistory checks that the first reported cause is attached to the change of owner, and
 // the sentence that explains it.
 func TestCauseInHistory(t *testing.T) {
-	for want, cause := range map[string]Cause{
+	for want, cause := range map[string]LapseCause{
 		"n1 did not run for 1.4 s; a lease of 2s would have avoided this failover": {
 			Kind: CausePaused,
 			For:  1400 * time.Millisecond,
@@ -24,7 +24,7 @@ func TestCauseInHistory(t *testing.T) {
 		"n1 had 93% packet loss": {Kind: CausePacketLoss, LossPercent: 93},
 	} {
 		first := []LeaseLapse{{Group: "web", Epoch: 3, Cause: cause}, {Group: "db", Epoch: 3, Cause: cause}}
-		second := []LeaseLapse{{Group: "web", Epoch: 3, Cause: Cause{Kind: CausePaused, For: time.Hour}}}
+		second := []LeaseLapse{{Group: "web", Epoch: 3, Cause: LapseCause{Kind: CausePaused, For: time.Hour}}}
 		s := mustApply(t, formed(t, web), assign("web", a, 0), assign("web", b, 2),
 			Command{Report: &Report{Lapsed: first}},
 			Command{Report: &Report{Lapsed: second}})

@@ -43,7 +43,7 @@ type Assign struct {
 	Owner  InstanceID
 	Seen   uint64 // the Assignment.Epoch that the proposer saw; 0 if the group had none
 	Reason Reason
-	// Detected and Elected record how long the decision took, for the history. See Phases.
+	// Detected and Elected record how long the decision took, for the history. See FailoverPhases.
 	Detected time.Duration `json:",omitempty"`
 	Elected  time.Duration `json:",omitempty"`
 	// StartUnknown means that the proposer does not know when the group went down. It requires
@@ -121,8 +121,8 @@ func DecodeCommand(b []byte) (Command, error) {
 
 // Errors returned by Apply. In each case the command had no effect.
 var (
-	// ErrFormed means that an earlier log entry has already formed the cluster.
-	ErrFormed = errors.New("the cluster is already formed")
+	// ErrAlreadyFormed means that an earlier log entry has already formed the cluster.
+	ErrAlreadyFormed = errors.New("the cluster is already formed")
 	// ErrNotFormed means that the command precedes the Form command.
 	ErrNotFormed = errors.New("the cluster is not formed yet")
 	// ErrStale means that the state changed after the proposer read it. The proposer must decide

@@ -63,8 +63,8 @@ func (g Group) OnLinks() []netip.Addr { return g.ScopedAddrs() }
 // Deprecated: use [Group.UsesBGP].
 func (g Group) Routed() bool { return g.UsesBGP() }
 
-// Deprecated: use [Group.InstalledSpec].
-func (g Group) Standing(a netip.Addr) AddressSpec { return g.InstalledSpec(a) }
+// Deprecated: use [Group.AddressSettings].
+func (g Group) Standing(a netip.Addr) AddressSpec { return g.AddressSettings(a) }
 
 // Deprecated: use [HTTPCheck.UsesNodeAddress].
 func (h HTTPCheck) OwnHost() bool { return h.UsesNodeAddress() }
@@ -109,3 +109,63 @@ func (s *State) Former(group string) (node InstanceID, epoch uint64) {
 
 // Deprecated: use [State.LastOwnerChanges].
 func (s *State) Given() map[string]*Event { return s.LastOwnerChanges() }
+
+// Deprecated: use [Group.VRRPAddrs].
+func (g Group) Advertised() []netip.Addr { return g.VRRPAddrs() }
+
+// Deprecated: use [OutrankedPolicy].
+type Outranked = OutrankedPolicy
+
+// Deprecated: use [AllFailPolicy].
+type AllFail = AllFailPolicy
+
+// Deprecated: use [QuorumLossPolicy].
+type QuorumLoss = QuorumLossPolicy
+
+// Deprecated: use [TrackedInterface].
+type Track = TrackedInterface
+
+// Deprecated: use [ProbeTarget].
+type Target = ProbeTarget
+
+// Deprecated: use [FailoverPhases].
+type Phases = FailoverPhases
+
+// Deprecated: use [LapseCause].
+type Cause = LapseCause
+
+// Deprecated: use [UnicastPeer].
+type Peer = UnicastPeer
+
+// Deprecated: use [AnnounceByLAN].
+const ByLAN = AnnounceByLAN
+
+// Deprecated: use [AnnounceByBGP].
+const ByBGP = AnnounceByBGP
+
+// Deprecated: use [SortedByName].
+func ByName(nodes map[InstanceID]Node) []Node { return SortedByName(nodes) }
+
+// Deprecated: use [ErrAlreadyFormed].
+var ErrFormed = ErrAlreadyFormed
+
+// Deprecated: use [ErrNewerVersion].
+var ErrNewer = ErrNewerVersion
+
+// Deprecated: use [ReasonFirstOwner].
+const ReasonFirst = ReasonFirstOwner
+
+// Deprecated: use [ReasonOwnerRemoved].
+const ReasonGone = ReasonOwnerRemoved
+
+// Deprecated: use [ReasonConfigChanged].
+const ReasonDocument = ReasonConfigChanged
+
+// Deprecated: use [ReasonCheckRecovered].
+const ReasonRestore = ReasonCheckRecovered
+
+// Deprecated: use [EventOwnerChanged].
+const EventOwner = EventOwnerChanged
+
+// Deprecated: use [EventNodeChanged].
+const EventChanged = EventNodeChanged

@@ -134,7 +134,7 @@ func (g Group) validate(s section, seen seenPaths) {
 	if g.UsesBGP() {
 		g.validateRouted(s)
 	}
-	g.VRRP.validate(s.child("vrrp"), g.Advertised())
+	g.VRRP.validate(s.child("vrrp"), g.VRRPAddrs())
 	g.validateKeepFor(s)
 	g.validateKeepOnFailover(s)
 	checkEnum(s, "placement", g.Placement, 0, PlacementSpread)

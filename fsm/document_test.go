@@ -27,7 +27,7 @@ func fullDocument() Document {
 	one.Together = []string{"db"}
 	three.Apart = []string{"web", "db"}
 	one.Checks = []string{"http", "tcp"}
-	one.TrackInterfaces = []Track{{"eth1", -254}, {"a-device-of-15b", 254}}
+	one.TrackInterfaces = []TrackedInterface{{"eth1", -254}, {"a-device-of-15b", 254}}
 	one.WhenAllFail = AllFailRelease
 	one.OnQuorumLoss = QuorumLossHold
 	one.Hooks = Hooks{Active: []string{"/usr/local/bin/up", "now"}, Timeout: time.Hour}
@@ -106,15 +106,19 @@ func TestValidateGroups(t *testing.T) {
 			"vips.web.checks[0]: no health check with this name is defined"},
 		"check twice": {func(g, _, _ *Group) { g.Checks = []string{"tcp", "tcp"} },
 			"vips.web.checks[1]: health check is listed twice, first at vips.web.checks[0]"},
-		"interface without name": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{}} },
+		"interface without name": {func(g, _, _ *Group) { g.TrackInterfaces = []TrackedInterface{{}} },
 			"vips.web.track_interfaces[0].name: must be an interface name of 1 to 15 bytes without spaces or /"},
-		"interface name too long": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{Interface: "sixteen-bytes-16"}} },
+		"interface name too long": {func(g, _, _ *Group) {
+			g.TrackInterfaces = []TrackedInterface{{Interface: "sixteen-bytes-16"}}
+		},
 			"vips.web.track_interfaces[0].name: must be an interface name of 1 to 15 bytes without spaces or /"},
-		"interface with slash": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{Interface: "a/b"}} },
+		"interface with slash": {func(g, _, _ *Group) { g.TrackInterfaces = []TrackedInterface{{Interface: "a/b"}} },
 			"vips.web.track_interfaces[0].name: must be an interface name of 1 to 15 bytes without spaces or /"},
-		"duplicate interface": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{"eth1", 0}, {"eth1", 1}} },
+		"duplicate interface": {func(g, _, _ *Group) {
+			g.TrackInterfaces = []TrackedInterface{{"eth1", 0}, {"eth1", 1}}
+		},
 			"vips.web.track_interfaces[1].name: duplicate interface, first at"},
-		"interface weight too high": {func(g, _, _ *Group) { g.TrackInterfaces = []Track{{"eth1", 255}} },
+		"interface weight too high": {func(g, _, _ *Group) { g.TrackInterfaces = []TrackedInterface{{"eth1", 255}} },
 			"vips.web.track_interfaces[0].weight: must be -254 to 254"},
 		"hook without program": {func(g, _, _ *Group) { g.Hooks.Backup = []string{""} },
 			"vips.web.hooks.backup: must be a program and its arguments, at most"},

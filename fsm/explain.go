@@ -223,7 +223,7 @@ func (p *plan) describePolicy(u *unit, g *Group) []string {
 			"the move reduces the difference in load by more than the group's weight", g.Preempt.Delay)
 	}
 	if slices.ContainsFunc(g.Checks, func(c string) bool { return p.checkWeights[c] != 0 }) ||
-		slices.ContainsFunc(g.TrackInterfaces, func(t Track) bool { return t.Weight != 0 }) {
+		slices.ContainsFunc(g.TrackInterfaces, func(t TrackedInterface) bool { return t.Weight != 0 }) {
 		return []string{text, "if a weighted health check or interface lowers the owner's score below another node's, " +
 			"the group moves regardless of preempt"}
 	}
@@ -258,19 +258,19 @@ func (p *plan) unitName(u *unit) string { return strings.Join(p.groupNames(u.mem
 
 // reasonDescriptions maps each Reason to a human-readable explanation.
 var reasonDescriptions = map[Reason]string{
-	ReasonFirst:           "it has no owner",
+	ReasonFirstOwner:      "it has no owner",
 	ReasonLost:            "its owner is unreachable from a majority of voters",
 	ReasonTakeoverTimeout: "its owner did not bring it up in time",
 	ReasonUnfit:           "its owner is ineligible",
 	ReasonShutdown:        "its owner is stopping",
-	ReasonDocument:        "its owner has priority 0 in the cluster configuration",
-	ReasonGone:            "its owner is no longer a member of the cluster",
+	ReasonConfigChanged:   "its owner has priority 0 in the cluster configuration",
+	ReasonOwnerRemoved:    "its owner is no longer a member of the cluster",
 	ReasonCheck:           "its owner fails a health check, or a weighted one has lowered its score",
 	ReasonDrain:           "its owner is drained",
 	ReasonPreempt:         "that node is preferred, and preempt is on",
 	ReasonApart:           "it must be apart from another group",
 	ReasonTogether:        "it must be together with groups on that node",
-	ReasonRestore:         "that node passes the health checks",
+	ReasonCheckRecovered:  "that node passes the health checks",
 	ReasonNoLAN:           "its owner cannot reach the LAN of the VIPs",
 }
 

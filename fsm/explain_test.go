@@ -93,7 +93,7 @@ web leader owner="" reason="" together=[db]
   w 0 false: is a witness and never holds a VIP
   > the group is moving to n1: it has no owner
 `)
-	sc.on("web=n1 db=n1", ReasonFirst)
+	sc.on("web=n1 db=n1", ReasonFirstOwner)
 	sc.failing("db", "n2")
 	sc.node("n3", func(n *NodeView) { n.Stopping = true })
 	sc.explain("web", `

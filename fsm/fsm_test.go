@@ -103,8 +103,8 @@ func TestCommandsRejectedBeforeForm(t *testing.T) {
 		t.Fatalf("state after a Lead before Form = %+v, want index 1 and not formed", s)
 	}
 	form := Command{Form: &Form{Cluster: ClusterID{8}, Document: doc(web)}}
-	if _, err := formed(t, web).Apply(2, 1, form); !errors.Is(err, ErrFormed) {
-		t.Fatalf("Apply(second Form) = %v, want ErrFormed", err)
+	if _, err := formed(t, web).Apply(2, 1, form); !errors.Is(err, ErrAlreadyFormed) {
+		t.Fatalf("Apply(second Form) = %v, want ErrAlreadyFormed", err)
 	}
 }
 
@@ -117,8 +117,9 @@ func TestReplaceDocument(t *testing.T) {
 	s = mustApply(t, s, Command{
 		Replace: &Replace{Seen: 1, Document: doc(group("web", "10.0.0.200/24", "10.0.0.210/24"), reannounced)},
 	})
-	if got := s.Assignments["web"]; got.Epoch != 4 || got.Owner != a || got.Reason != ReasonDocument {
-		t.Errorf("assignment after a VIP was added = %+v, want epoch 4 with the same owner and ReasonDocument", got)
+	if got := s.Assignments["web"]; got.Epoch != 4 || got.Owner != a || got.Reason != ReasonConfigChanged {
+		t.Errorf("assignment after a VIP was added = %+v, want epoch 4 with the same owner and ReasonConfigChanged",
+			got)
 	}
 	if got := s.Assignments["db"]; got.Epoch != 3 {
 		t.Errorf("assignment after only announce.repeat changed = %+v, want still epoch 3", got)
@@ -270,20 +271,21 @@ func TestPlace(t *testing.T) {
 		reason Reason
 	}{
 		{"first owner is the leader", func(t *testing.T) *State { return formed(t, web) }, alive(b, a, w), b,
-			ReasonFirst},
-		{"a witness never owns", func(t *testing.T) *State { return formed(t, web) }, alive(w, b), b, ReasonFirst},
+			ReasonFirstOwner},
+		{"a witness never owns", func(t *testing.T) *State { return formed(t, web) }, alive(w, b), b, ReasonFirstOwner},
 		{"the owner keeps the group", owned, alive(b, a), InstanceID{}, 0},
 		{"lost", owned, alive(b), b, ReasonLost},
 		{"no other member", owned, alive(w), InstanceID{}, 0},
 		{"stopping", owned, with(alive(b), a, NodeView{Alive: true, Stopping: true}), b, ReasonShutdown},
 		{"ineligible", owned, with(alive(b), a, NodeView{Alive: true, Unfit: mark}), b, ReasonUnfit},
 		{"overdue", owned, with(alive(b), a, NodeView{Alive: true, Overdue: mark}), b, ReasonTakeoverTimeout},
-		{"the only other member is ineligible", owned, with(alive(), b, NodeView{Alive: true, Unfit: mark}), InstanceID{}, 0},
+		{"the only other member is ineligible", owned, with(alive(), b, NodeView{Alive: true, Unfit: mark}),
+			InstanceID{}, 0},
 		{"the owner became a witness", func(t *testing.T) *State {
 			return mustApply(t, owned(t), Command{Enrol: &Enrol{node(a, "n1", Witness)}})
-		}, alive(a, b), b, ReasonGone},
+		}, alive(a, b), b, ReasonOwnerRemoved},
 		{"fewest failed takeovers first", func(t *testing.T) *State { return formed(t, web) },
-			with(alive(b, a), b, NodeView{Alive: true, Failed: map[string]int{"web": 1}}), a, ReasonFirst},
+			with(alive(b, a), b, NodeView{Alive: true, Failed: map[string]int{"web": 1}}), a, ReasonFirstOwner},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

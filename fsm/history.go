@@ -19,12 +19,12 @@ type EventKind uint8
 const (
 	_                  EventKind = iota
 	EventFormed                  // the cluster was formed
-	EventOwner                   // a group got a new owner, or was assigned to the same owner again
+	EventOwnerChanged            // a group got a new owner, or was assigned to the same owner again
 	EventDocument                // the cluster configuration changed
 	EventDrain                   // a node was drained
 	EventUndrain                 // a node was undrained
 	EventJoined                  // a node joined the cluster
-	EventChanged                 // a node's name, address or role changed
+	EventNodeChanged             // a node's name, address or role changed
 	EventRemoved                 // a node was removed
 	EventLeader                  // a node became the leader of a new term
 	EventReopened                // an owner resumed serving its group after an interruption
@@ -55,12 +55,12 @@ type Event struct {
 	Revision uint64 `json:",omitzero"`
 	Term     uint64 `json:",omitzero"`
 
-	// The remaining fields are set for a change of owner (EventOwner), whose Index also identifies
-	// the new assignment (Assignment.Epoch). EventReopened uses some of them.
-	Group    string     `json:",omitzero"`
-	From, To InstanceID `json:",omitzero"` // zero for no owner
-	Reason   Reason     `json:",omitzero"`
-	Phases   Phases     `json:",omitzero"`
+	// The remaining fields are set for a change of owner (EventOwnerChanged), whose Index also
+	// identifies the new assignment (Assignment.Epoch). EventReopened uses some of them.
+	Group    string         `json:",omitzero"`
+	From, To InstanceID     `json:",omitzero"` // zero for no owner
+	Reason   Reason         `json:",omitzero"`
+	Phases   FailoverPhases `json:",omitzero"`
 	// The new owner has reported that it holds and has announced the group.
 	Opened bool `json:",omitzero"`
 	// Before is how long the group had already been down before the time that Phases covers,
@@ -70,18 +70,19 @@ type Event struct {
 	// StartUnknown means that the group may have gone down earlier than Before and Phases indicate,
 	// for example while no node was running. It requires format version 7 (see Level).
 	StartUnknown bool `json:",omitzero"`
-	// For EventReopened (an owner resumed serving its group), why it had stopped. For EventOwner
-	// (the owner changed), which health checks failed on the previous owner. For EventHookFailed,
-	// the hook's error.
+	// For EventReopened (an owner resumed serving its group), why it had stopped. For
+	// EventOwnerChanged (the owner changed), which health checks failed on the previous owner. For
+	// EventHookFailed, the hook's error.
 	Why string `json:",omitzero"`
 	// Cause says why the lease of the previous owner expired, or for EventReopened that of the
 	// owner. It requires format version 7 (see Level).
-	Cause Cause `json:",omitzero"`
+	Cause LapseCause `json:",omitzero"`
 }
 
-// Phases breaks down the duration of a change of owner. Each phase is measured on a single node's
-// clock. The leader reports Detected, Elected and Committed, and the new owner reports the rest.
-type Phases struct {
+// FailoverPhases breaks down the duration of a change of owner. Each phase is measured on a single
+// node's clock. The leader reports Detected, Elected and Committed, and the new owner reports the
+// rest.
+type FailoverPhases struct {
 	// From the last time the old owner was known to hold the group until it was declared lost.
 	Detected time.Duration `json:",omitzero"`
 	// From when the old owner was declared lost until a new owner was proposed, including any
@@ -121,7 +122,7 @@ func (e *Event) measuredOutage() (time.Duration, bool) {
 	if e.Kind == EventReopened {
 		return e.Before, e.Before > 0
 	}
-	if e.Kind != EventOwner || !e.Opened || e.Reason == ReasonFirst || e.From == e.To {
+	if e.Kind != EventOwnerChanged || !e.Opened || e.Reason == ReasonFirstOwner || e.From == e.To {
 		return 0, false
 	}
 	out := e.Before + e.Phases.Waited + e.Phases.Bound + e.Phases.Announced
@@ -135,7 +136,7 @@ func (e *Event) measuredOutage() (time.Duration, bool) {
 // group until it applies the change.
 func (r Reason) ServesUntilApplied() bool {
 	switch r {
-	case ReasonLost, ReasonTakeoverTimeout, ReasonUnfit, ReasonGone, ReasonNoLAN:
+	case ReasonLost, ReasonTakeoverTimeout, ReasonUnfit, ReasonOwnerRemoved, ReasonNoLAN:
 		return false
 	}
 	return true
@@ -167,7 +168,7 @@ type CheckFailure struct {
 type TakeoverTiming struct {
 	Group                    string
 	Epoch                    uint64
-	Waited, Bound, Announced time.Duration // see Phases
+	Waited, Bound, Announced time.Duration // see FailoverPhases
 }
 
 // Interruption records that an owner released its group and later resumed serving it under the same
@@ -177,7 +178,7 @@ type Interruption struct {
 	Epoch uint64
 	Dark  time.Duration // how long the group was down; zero if unknown
 	Why   string        // why the group was released
-	Cause Cause         `json:",omitzero"` // why the lease expired; requires format version 7
+	Cause LapseCause    `json:",omitzero"` // why the lease expired; requires format version 7
 }
 
 // CommitTiming records how long a change of owner took to commit.
@@ -214,7 +215,7 @@ func (s *State) NextOwnerChange(group string, epoch uint64) (*Event, bool) {
 		return cmp.Compare(e.Index, index)
 	})
 	for _, e := range s.Events[i:] {
-		if e.Kind == EventOwner && e.Group == group && e.From != e.To {
+		if e.Kind == EventOwnerChanged && e.Group == group && e.From != e.To {
 			return e, true
 		}
 	}
@@ -228,7 +229,7 @@ func (s *State) findOwnerEvent(group string, epoch uint64) int {
 		return cmp.Compare(e.Index, index)
 	})
 	for ; i < len(s.Events) && s.Events[i].Index == epoch; i++ {
-		if e := s.Events[i]; e.Kind == EventOwner && e.Group == group {
+		if e := s.Events[i]; e.Kind == EventOwnerChanged && e.Group == group {
 			return i
 		}
 	}
@@ -253,7 +254,7 @@ func (s *State) priorOutage(e Event, prevEpoch uint64) time.Duration {
 	switch {
 	case !ok:
 		return 0
-	case e.Reason == ReasonRestore:
+	case e.Reason == ReasonCheckRecovered:
 		return max(0, e.At.Sub(last.At))
 	case e.Reason == ReasonTakeoverTimeout && !last.Opened && !last.Reason.ServesUntilApplied():
 		return last.Before + last.Phases.Detected + last.Phases.Elected + last.Phases.Committed
@@ -265,7 +266,7 @@ func (s *State) priorOutage(e Event, prevEpoch uint64) time.Duration {
 // start and has not ended.
 func (s *State) continuesUnknownOutage(e Event, prevEpoch uint64) bool {
 	last, ok := s.OwnerChange(e.Group, prevEpoch)
-	stillDown := e.Reason == ReasonTakeoverTimeout || e.Reason == ReasonRestore
+	stillDown := e.Reason == ReasonTakeoverTimeout || e.Reason == ReasonCheckRecovered
 	return ok && stillDown && last.StartUnknown && !last.Opened
 }
 
@@ -342,7 +343,7 @@ func (s *State) recordCommand(prev *State, index uint64, c Command) {
 		e.Kind = EventJoined
 		e.Node = c.Enrol.Node.ID
 		if known {
-			e.Kind = EventChanged
+			e.Kind = EventNodeChanged
 		}
 	case c.Drain != nil:
 		if prev.Drained[c.Drain.Node] == c.Drain.Drained {
@@ -372,7 +373,7 @@ func (s *State) recordCommand(prev *State, index uint64, c Command) {
 func (s *State) LastOwnerChanges() map[string]*Event {
 	out := map[string]*Event{}
 	for _, e := range slices.Backward(s.Events) {
-		if _, later := out[e.Group]; !later && e.Kind == EventOwner && e.From != e.To {
+		if _, later := out[e.Group]; !later && e.Kind == EventOwnerChanged && e.From != e.To {
 			out[e.Group] = e
 		}
 	}

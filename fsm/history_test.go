@@ -49,8 +49,8 @@ func TestHistoryRecordsEveryChange(t *testing.T) {
 	if e := s.Events[9]; e.Node != b || e.Term != s.Term || e.Index != s.Index {
 		t.Errorf("leader event = %+v, want node n2, term %d and index %d", e, s.Term, s.Index)
 	}
-	if e := s.Events[8]; e.From != a || e.To != a || e.Reason != ReasonDocument || e.Index != s.Events[7].Index {
-		t.Errorf("event after a change of VIPs = %+v, want n1 to n1 with ReasonDocument at the index of %+v",
+	if e := s.Events[8]; e.From != a || e.To != a || e.Reason != ReasonConfigChanged || e.Index != s.Events[7].Index {
+		t.Errorf("event after a change of VIPs = %+v, want n1 to n1 with ReasonConfigChanged at the index of %+v",
 			e, s.Events[7])
 	}
 }
@@ -74,7 +74,7 @@ func TestReport(t *testing.T) {
 		Command{Report: &Report{Committed: []CommitTiming{{"web", 3, ms}}}},
 	)
 	e, ok := s.OwnerChange("web", 3)
-	want := Phases{250 * ms, 30 * ms, 8 * ms, 20 * ms, 6 * ms, 4 * ms}
+	want := FailoverPhases{250 * ms, 30 * ms, 8 * ms, 20 * ms, 6 * ms, 4 * ms}
 	if !ok || e.Phases != want || !e.Opened || e.Updated != 6 {
 		t.Fatalf("event after the reports = %+v, want phases %+v, opened, and updated at index 6", e, want)
 	}
@@ -122,7 +122,7 @@ func TestOutage(t *testing.T) {
 			[]Command{change(b, 2, ReasonMove, 0, at), change(w, 4, ReasonTakeoverTimeout, 700*ms, at), opened(5)}, 5,
 			716 * ms, true},
 		{"restored after having no owner", []Command{change(InstanceID{}, 2, ReasonAllFail, 0, at),
-			change(b, 4, ReasonRestore, 0, at.Add(time.Minute)), opened(5)}, 5, time.Minute + 6*ms, true},
+			change(b, 4, ReasonCheckRecovered, 0, at.Add(time.Minute)), opened(5)}, 5, time.Minute + 6*ms, true},
 		{"no owner", []Command{change(InstanceID{}, 2, ReasonAllFail, 0, at)}, 4, 0, false},
 		{"start unknown", []Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)), opened(4)}, 4, 0, false},
 		{"start unknown, then takeover timeout",
@@ -131,10 +131,11 @@ func TestOutage(t *testing.T) {
 		{"start unknown, then lost again",
 			[]Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)), opened(4),
 				change(a, 4, ReasonLost, 250*ms, at), opened(6)}, 6, 266 * ms, true},
-		{"reassigned to the same owner", []Command{change(a, 2, ReasonDocument, 0, at), opened(4)}, 4, 0, false},
+		{"reassigned to the same owner", []Command{change(a, 2, ReasonConfigChanged, 0, at), opened(4)}, 4, 0, false},
 	}
 	for _, tt := range tests {
-		s := mustApply(t, formed(t, web), append([]Command{change(a, 0, ReasonFirst, 0, at), opened(2)}, tt.then...)...)
+		s := mustApply(t, formed(t, web),
+			append([]Command{change(a, 0, ReasonFirstOwner, 0, at), opened(2)}, tt.then...)...)
 		e, ok := s.OwnerChange("web", tt.epoch)
 		if !ok {
 			t.Errorf("%s: OwnerChange(web, %d) found no event, want one", tt.name, tt.epoch)
@@ -189,12 +190,12 @@ func startUnknown(c Command) Command {
 
 func TestMinOutage(t *testing.T) {
 	e := Event{
-		Kind:   EventOwner,
+		Kind:   EventOwnerChanged,
 		From:   a,
 		To:     b,
-		Reason: ReasonGone,
+		Reason: ReasonOwnerRemoved,
 		Opened: true,
-		Phases: Phases{Detected: time.Second, Waited: time.Second},
+		Phases: FailoverPhases{Detected: time.Second, Waited: time.Second},
 	}
 	if d, ok := e.MinOutage(); ok {
 		t.Errorf("MinOutage() with a known start = %v, true; want false", d)

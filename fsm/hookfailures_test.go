@@ -7,7 +7,7 @@ import (
 )
 
 func TestHookFailures(t *testing.T) {
-	s := mustApply(t, formed(t, web), Command{Assign: &Assign{Group: "web", Owner: a, Reason: ReasonFirst}})
+	s := mustApply(t, formed(t, web), Command{Assign: &Assign{Group: "web", Owner: a, Reason: ReasonFirstOwner}})
 	failed := map[string]string{"web": "exit status 1"}
 	succeeded := map[string]string{"web": ""}
 	if r := s.ReportHooks(a, failed); r != nil {

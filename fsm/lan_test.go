@@ -43,16 +43,24 @@ func TestPlaceByLAN(t *testing.T) {
 			more:  func(sc *scene) { sc.alive("n1", false) },
 			want:  "web=n2:owner-lost",
 		},
-		"a stopping owner is replaced by a node without LAN": {on: "web=n1", noLAN: []string{"n2", "n3"}, want: "web=n2:shutdown",
-			more: func(sc *scene) { sc.node("n1", func(n *NodeView) { n.Stopping = true }) }},
-		"no LAN is preferred to a failing health check": {on: "web=n1", noLAN: []string{"n3"}, want: "web=n3:owner-lost",
-			more: func(sc *scene) { sc.alive("n1", false); sc.failing("web", "n2") }},
+		"a stopping owner is replaced by a node without LAN": {
+			on:    "web=n1",
+			noLAN: []string{"n2", "n3"},
+			want:  "web=n2:shutdown",
+			more:  func(sc *scene) { sc.node("n1", func(n *NodeView) { n.Stopping = true }) },
+		},
+		"no LAN is preferred to a failing health check": {
+			on:    "web=n1",
+			noLAN: []string{"n3"},
+			want:  "web=n3:owner-lost",
+			more:  func(sc *scene) { sc.alive("n1", false); sc.failing("web", "n2") },
+		},
 		"a new group, and no node in the LAN": {noLAN: []string{"n1", "n2", "n3"}, want: "web=n1:first"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sc := preferred()
 			sc.t = t
-			sc.on(tt.on, ReasonFirst)
+			sc.on(tt.on, ReasonFirstOwner)
 			sc.noLAN("web", tt.noLAN...)
 			if tt.more != nil {
 				tt.more(sc)
@@ -67,7 +75,7 @@ func TestPlaceByLAN(t *testing.T) {
 func TestAllFailReleaseIgnoresLAN(t *testing.T) {
 	g := group("web", "10.0.0.10/24")
 	g.WhenAllFail = AllFailRelease
-	sc := newScene(t, 2, doc(g)).on("web=n1", ReasonFirst)
+	sc := newScene(t, 2, doc(g)).on("web=n1", ReasonFirstOwner)
 	sc.noLAN("web", "n1", "n2")
 	sc.want("")
 	sc.failing("web", "n1")

@@ -107,8 +107,8 @@ func TestSnapshotFormats(t *testing.T) {
 		`{} {}`:                false,
 		``:                     false,
 	} {
-		if _, err := DecodeState([]byte(text)); err == nil || errors.Is(err, ErrNewer) != newer {
-			t.Errorf("DecodeState(%s) = %v, want an error (ErrNewer: %v)", text, err, newer)
+		if _, err := DecodeState([]byte(text)); err == nil || errors.Is(err, ErrNewerVersion) != newer {
+			t.Errorf("DecodeState(%s) = %v, want an error (ErrNewerVersion: %v)", text, err, newer)
 		}
 	}
 }

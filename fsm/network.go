@@ -24,16 +24,16 @@ type AddressSpec struct {
 	Unadvertised  bool // omit the VIP from VRRP adverts, hiding it from external routers
 }
 
-// InstalledSpec returns the settings with which the VIP a is configured on a host's interface. It
+// AddressSettings returns the settings with which the VIP a is configured on a host's interface. It
 // clears Unadvertised, which affects only VRRP adverts.
-func (g Group) InstalledSpec(a netip.Addr) AddressSpec {
+func (g Group) AddressSettings(a netip.Addr) AddressSpec {
 	s := g.Specs[a]
 	s.Unadvertised = false
 	return s
 }
 
-// Advertised returns the VIPs that the group's VRRP adverts list.
-func (g Group) Advertised() []netip.Addr {
+// VRRPAddrs returns the VIPs that the group's VRRP adverts list.
+func (g Group) VRRPAddrs() []netip.Addr {
 	return slices.DeleteFunc(g.Addrs(), func(a netip.Addr) bool { return g.Specs[a].Unadvertised })
 }
 
@@ -123,7 +123,7 @@ func (g Group) validateNetwork(s section, seen seenPaths) {
 		g.Specs[a].validate(s.item("addresses", i), a)
 	}
 	advertised := map[bool]bool{} // keyed by whether the family is IPv4
-	for _, a := range g.Advertised() {
+	for _, a := range g.VRRPAddrs() {
 		advertised[a.Is4()] = true
 	}
 	if i := slices.IndexFunc(addrs, func(a netip.Addr) bool { return !advertised[a.Is4()] }); g.VRRP.ID != 0 && i >= 0 {

@@ -147,7 +147,7 @@ func TestSameReachOfSpecs(t *testing.T) {
 		"another scope": {func(g *Group) {
 			g.Specs = map[netip.Addr]AddressSpec{vip4: {Scope: ScopeLink}}
 		}, false},
-		"announced by BGP": {func(g *Group) { g.Announce.By = ByBGP }, false},
+		"announced by BGP": {func(g *Group) { g.Announce.By = AnnounceByBGP }, false},
 		"not advertised": {func(g *Group) {
 			g.Specs = map[netip.Addr]AddressSpec{vip4: {Unadvertised: true}}
 		}, true},

@@ -206,7 +206,11 @@ func TestPriority(t *testing.T) {
 			},
 			want: "",
 		},
-		"improved standby needs preempt": {on: "web=n1", view: func(sc *scene) { sc.adjust("n2", "web", 90) }, want: ""},
+		"improved standby needs preempt": {
+			on:   "web=n1",
+			view: func(sc *scene) { sc.adjust("n2", "web", 90) },
+			want: "",
+		},
 		"improved standby preempts": {
 			on:      "web=n1",
 			preempt: Preempt{Yes: true},
@@ -231,7 +235,7 @@ func TestPriority(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			sc := newScene(t, 4, doc(preferring("web", "10.0.0.1/24", p, tt.preempt)))
-			sc.on(tt.on, max(tt.why, ReasonFirst))
+			sc.on(tt.on, max(tt.why, ReasonFirstOwner))
 			if tt.view != nil {
 				tt.view(sc)
 			}
@@ -245,13 +249,13 @@ func TestPriority(t *testing.T) {
 func TestPositiveWeight(t *testing.T) {
 	byDevice := preferring("web", "10.0.0.1/24", map[string]uint8{"n1": 110}, Preempt{})
 	byCheck := byDevice
-	byDevice.TrackInterfaces = []Track{{"eth1", 20}}
+	byDevice.TrackInterfaces = []TrackedInterface{{"eth1", 20}}
 	byCheck.Checks = []string{"c"}
 	for _, g := range []Group{byDevice, byCheck} {
 		d := doc(g)
 		d.Checks = []Check{check("c")}
 		d.Checks[0].Weight = 20
-		sc := newScene(t, 2, d).on("web=n1", ReasonFirst)
+		sc := newScene(t, 2, d).on("web=n1", ReasonFirstOwner)
 		sc.adjust("n1", "web", 20)
 		sc.want("")
 		sc.adjust("n2", "web", 20)
@@ -270,7 +274,7 @@ func TestWeightsWithoutPriorities(t *testing.T) {
 		g := group("web", "10.0.0.1/24")
 		g.Placement = placement
 		g.Priority = map[string]uint8{"n2": 10}
-		sc := newScene(t, 2, doc(g)).on("web=n1", ReasonFirst)
+		sc := newScene(t, 2, doc(g)).on("web=n1", ReasonFirstOwner)
 		sc.adjust("n1", "web", -1)
 		sc.want("web=n2:check-failed")
 		sc.adjust("n2", "web", -1)
@@ -285,7 +289,7 @@ func TestChecks(t *testing.T) {
 	release := group("web", "10.0.0.1/24")
 	release.WhenAllFail = AllFailRelease
 	for _, g := range []Group{keep, release} {
-		sc := newScene(t, 2, doc(g)).on("web=n1", ReasonFirst)
+		sc := newScene(t, 2, doc(g)).on("web=n1", ReasonFirstOwner)
 		sc.failing("web", "n1")
 		sc.want("web=n2:check-failed")
 		sc.failing("web")
@@ -316,7 +320,7 @@ func TestChecks(t *testing.T) {
 // TestServedGroupAvoidsNodeThatFailedToOpen checks that a group that is served despite a failing
 // health check does not move to a node that recently failed to bring it up.
 func TestServedGroupAvoidsNodeThatFailedToOpen(t *testing.T) {
-	sc := newScene(t, 3, doc(group("web", "10.0.0.1/24"))).on("web=n1", ReasonFirst)
+	sc := newScene(t, 3, doc(group("web", "10.0.0.1/24"))).on("web=n1", ReasonFirstOwner)
 	sc.failing("web", "n1", "n3")
 	sc.node("n2", func(n *NodeView) { put(&n.Failed, "web", 1) })
 	sc.want("")
@@ -334,7 +338,7 @@ func TestServedGroupAvoidsNodeThatFailedToOpen(t *testing.T) {
 // owner with AllFailKeep, but not with AllFailRelease.
 func TestFirstOwnerWhenAllFail(t *testing.T) {
 	g := group("web", "10.0.0.1/24")
-	for policy, want := range map[AllFail]string{AllFailKeep: "web=n1:first", AllFailRelease: ""} {
+	for policy, want := range map[AllFailPolicy]string{AllFailKeep: "web=n1:first", AllFailRelease: ""} {
 		g.WhenAllFail = policy
 		sc := newScene(t, 2, doc(g))
 		sc.failing("web", "n1", "n2")
@@ -347,7 +351,7 @@ func TestFirstOwnerWhenAllFail(t *testing.T) {
 func TestReleaseBecomesKeep(t *testing.T) {
 	g := group("web", "10.0.0.1/24")
 	g.WhenAllFail = AllFailRelease
-	sc := newScene(t, 2, doc(g)).on("web=n2", ReasonFirst)
+	sc := newScene(t, 2, doc(g)).on("web=n2", ReasonFirstOwner)
 	sc.failing("web", "n1", "n2")
 	sc.want("web=-:all-fail")
 	g.WhenAllFail = AllFailKeep
@@ -356,7 +360,7 @@ func TestReleaseBecomesKeep(t *testing.T) {
 }
 
 func TestDrain(t *testing.T) {
-	sc := newScene(t, 2, doc(web, db)).on("web=n1 db=n2", ReasonFirst)
+	sc := newScene(t, 2, doc(web, db)).on("web=n1 db=n2", ReasonFirstOwner)
 	drain := func(name string, yes bool) {
 		sc.do(Command{Drain: &Drain{Node: sc.id(name), Drained: yes, By: "root@n1"}})
 	}
@@ -375,7 +379,7 @@ func TestDrain(t *testing.T) {
 }
 
 func TestRetiredOwner(t *testing.T) {
-	sc := newScene(t, 2, doc(web, db)).on("web=n1 db=n2", ReasonFirst)
+	sc := newScene(t, 2, doc(web, db)).on("web=n1 db=n2", ReasonFirstOwner)
 	sc.do(Command{Retire: &Retire{Node: sc.id("n1"), By: "root@n2"}})
 	sc.want("web=n2:owner-gone")
 }

@@ -29,35 +29,35 @@ func (p Preempt) configValue() string {
 	return strconv.FormatBool(p.Yes)
 }
 
-// A QuorumLoss is the policy for an owner whose lease is no longer confirmed by a majority.
-type QuorumLoss uint8
+// A QuorumLossPolicy is the policy for an owner whose lease is no longer confirmed by a majority.
+type QuorumLossPolicy uint8
 
 const (
-	_                 QuorumLoss = iota
-	QuorumLossRelease            // release the VIPs when the lease expires; at most one node serves
+	_                 QuorumLossPolicy = iota
+	QuorumLossRelease                  // release the VIPs when the lease expires; at most one node serves
 	// Keep the VIPs without a confirmed lease; the other side of a partition may elect a second
 	// owner.
 	QuorumLossHold
 )
 
 // String returns the policy as written in a configuration file.
-func (q QuorumLoss) String() string { return enum.Name(q, "quorum-loss", "release", "hold") }
+func (q QuorumLossPolicy) String() string { return enum.Name(q, "quorum-loss", "release", "hold") }
 
-// An AllFail is the policy for a group whose health checks fail on every node.
-type AllFail uint8
+// An AllFailPolicy is the policy for a group whose health checks fail on every node.
+type AllFailPolicy uint8
 
 const (
-	_              AllFail = iota
-	AllFailKeep            // keep the owner, since a check may be wrong on all nodes at once
-	AllFailRelease         // leave the group without an owner until a node passes
+	_              AllFailPolicy = iota
+	AllFailKeep                  // keep the owner, since a check may be wrong on all nodes at once
+	AllFailRelease               // leave the group without an owner until a node passes
 )
 
 // String returns the policy as written in a configuration file.
-func (a AllFail) String() string { return enum.Name(a, "all-fail", "keep", "release") }
+func (a AllFailPolicy) String() string { return enum.Name(a, "all-fail", "keep", "release") }
 
-// A Track makes a group's placement depend on an interface in addition to those that carry its
-// VIPs.
-type Track struct {
+// A TrackedInterface makes a group's placement depend on an interface in addition to those that
+// carry its VIPs.
+type TrackedInterface struct {
 	Interface string
 	// Weight ranges from -254 to 254. A positive weight is added to the node's priority while the
 	// interface can carry traffic, and a negative one while it cannot. With zero, a node on which
@@ -104,8 +104,8 @@ type Check struct {
 	Timeout  time.Duration // a run that takes longer fails; 10 ms to 10 min
 	Rise     int           // consecutive successes needed to become healthy, 1 to 100
 	Fall     int           // consecutive failures needed to become unhealthy, 1 to 100
-	// Weight works like Track.Weight. With zero, a node that fails the check is ineligible for the
-	// group.
+	// Weight works like TrackedInterface.Weight. With zero, a node that fails the check is
+	// ineligible for the group.
 	Weight int
 
 	// SelectsRole marks a health check that is expected to fail on standby nodes, such as a test

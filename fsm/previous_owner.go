@@ -19,7 +19,7 @@ type PreviousOwner struct {
 func (s *State) PreviousOwners(group string) (owners []PreviousOwner) {
 	later := map[InstanceID]bool{{}: true, s.Assignments[group].Owner: true}
 	for _, e := range slices.Backward(s.Events) {
-		if e.Kind != EventOwner || e.Group != group || e.From == e.To {
+		if e.Kind != EventOwnerChanged || e.Group != group || e.From == e.To {
 			continue
 		}
 		planned := slices.Contains(plannedMoveReasons, e.Reason)
@@ -46,5 +46,5 @@ func (s *State) PlannedPredecessor(group string) (node InstanceID, epoch uint64)
 }
 
 var plannedMoveReasons = []Reason{
-	ReasonMove, ReasonDrain, ReasonShutdown, ReasonDocument, ReasonPreempt, ReasonApart, ReasonTogether,
+	ReasonMove, ReasonDrain, ReasonShutdown, ReasonConfigChanged, ReasonPreempt, ReasonApart, ReasonTogether,
 }

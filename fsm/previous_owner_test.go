@@ -17,7 +17,7 @@ func TestPlannedPredecessor(t *testing.T) {
 		reason Reason
 		want   InstanceID
 	}{
-		{a, ReasonFirst, InstanceID{}},
+		{a, ReasonFirstOwner, InstanceID{}},
 		{b, ReasonMove, a},
 		{a, ReasonDrain, b},
 		{b, ReasonLost, InstanceID{}}, // a was lost, and b is the owner again
@@ -25,7 +25,7 @@ func TestPlannedPredecessor(t *testing.T) {
 		{c, ReasonLost, b},
 		{b, ReasonPreempt, c},
 		{a, ReasonCheck, c},
-		{b, ReasonDocument, a}, // the priority of a is now 0
+		{b, ReasonConfigChanged, a}, // the priority of a is now 0
 		{a, ReasonLost, InstanceID{}},
 		{c, ReasonCheck, InstanceID{}}, // a's planned move stopped counting when a owned the group again
 	} {
@@ -49,7 +49,7 @@ func TestPreviousOwners(t *testing.T) {
 		reason Reason
 		want   string
 	}{
-		{a, ReasonFirst, ""},
+		{a, ReasonFirstOwner, ""},
 		{b, ReasonLost, "n1 lost"},
 		{c, ReasonLost, "n2 lost, n1 lost"},
 		{a, ReasonCheck, "n2 lost"},

@@ -23,7 +23,7 @@ func (gen generator) group(i int, nodes []Node) Group {
 		Name:        fmt.Sprintf("g%02d", i),
 		Addresses:   []netip.Prefix{netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), 24)},
 		Placement:   Placement(1 + gen.IntN(3)),
-		WhenAllFail: AllFail(gen.IntN(3)),
+		WhenAllFail: AllFailPolicy(gen.IntN(3)),
 		Weight:      gen.IntN(5),
 		Priority:    map[string]uint8{},
 	}
@@ -39,7 +39,7 @@ func (gen generator) group(i int, nodes []Node) Group {
 		g.Checks = []string{"up"}
 	}
 	if gen.chance(30) {
-		g.TrackInterfaces = []Track{{"eth1", -20}}
+		g.TrackInterfaces = []TrackedInterface{{"eth1", -20}}
 	}
 	return g
 }
@@ -96,7 +96,7 @@ func (gen generator) state() *State {
 	}
 	gen.addAffinities(&s.Document)
 	for i, g := range s.Document.Groups {
-		a := Assignment{Epoch: uint64(i + 1), Reason: Reason(1 + gen.IntN(int(ReasonRestore)))}
+		a := Assignment{Epoch: uint64(i + 1), Reason: Reason(1 + gen.IntN(int(ReasonCheckRecovered)))}
 		switch gen.IntN(10) {
 		case 0:
 			continue

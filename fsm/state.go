@@ -60,8 +60,8 @@ func (s *State) Revision(n uint64) (Revision, bool) {
 // Formed reports whether a Form command has been applied.
 func (s *State) Formed() bool { return !s.Cluster.IsZero() }
 
-// ByName returns the nodes sorted by name.
-func ByName(nodes map[InstanceID]Node) []Node {
+// SortedByName returns the nodes sorted by name.
+func SortedByName(nodes map[InstanceID]Node) []Node {
 	return slices.SortedFunc(maps.Values(nodes), func(a, b Node) int { return cmp.Compare(a.Name, b.Name) })
 }
 
@@ -113,7 +113,9 @@ func (s *State) Apply(index, term uint64, c Command) (*State, error) {
 	case c.Raise != nil:
 		err = next.applyRaise(index, *c.Raise)
 	case c.LetGo != nil:
-		next.removeUnconfirmedHolds(func(h UnconfirmedHold) bool { return h.Node == c.LetGo.Node && h.Before <= c.LetGo.Index })
+		next.removeUnconfirmedHolds(func(h UnconfirmedHold) bool {
+			return h.Node == c.LetGo.Node && h.Before <= c.LetGo.Index
+		})
 	}
 	if err != nil {
 		unchanged := *s
@@ -128,7 +130,7 @@ func (s *State) Apply(index, term uint64, c Command) (*State, error) {
 func (s *State) applyForm(c Command) error {
 	f := c.Form
 	if s.Formed() {
-		return ErrFormed
+		return ErrAlreadyFormed
 	}
 	if err := s.Check(f.Document); err != nil {
 		return err
@@ -210,12 +212,12 @@ func (s *State) setOwner(index uint64, a Assign, c Command) {
 	e := Event{
 		Index:  index,
 		At:     c.At,
-		Kind:   EventOwner,
+		Kind:   EventOwnerChanged,
 		Group:  a.Group,
 		From:   prev.Owner,
 		To:     a.Owner,
 		Reason: a.Reason,
-		Phases: Phases{Detected: max(0, a.Detected), Elected: max(0, a.Elected)},
+		Phases: FailoverPhases{Detected: max(0, a.Detected), Elected: max(0, a.Elected)},
 	}
 	e.Before = s.priorOutage(e, prev.Epoch)
 	e.StartUnknown = a.StartUnknown || s.continuesUnknownOutage(e, prev.Epoch)
@@ -257,7 +259,7 @@ func (s *State) applyReplace(index uint64, c Command) error {
 	for _, g := range doc.Groups {
 		prev, existed := old.Group(g.Name)
 		if a := s.Assignments[g.Name]; !a.Owner.IsZero() && existed && !SameVIPConfig(prev, g) {
-			s.setOwner(index, Assign{Group: g.Name, Owner: a.Owner, Reason: ReasonDocument}, c)
+			s.setOwner(index, Assign{Group: g.Name, Owner: a.Owner, Reason: ReasonConfigChanged}, c)
 		}
 	}
 	return nil
@@ -289,7 +291,7 @@ func SameVIPConfig(a, b Group) bool {
 		(!a.VMAC || a.VRRP.ID == b.VRRP.ID)
 	return sameDevice && slices.Equal(a.Addresses, b.Addresses) &&
 		!slices.ContainsFunc(b.Addresses, func(p netip.Prefix) bool {
-			return a.InstalledSpec(p.Addr()) != b.InstalledSpec(p.Addr())
+			return a.AddressSettings(p.Addr()) != b.AddressSettings(p.Addr())
 		})
 }
 

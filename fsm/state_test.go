@@ -55,7 +55,7 @@ func TestRetire(t *testing.T) {
 // TestUnownedRequiresAllFail checks that a zero owner is accepted only with ReasonAllFail.
 func TestUnownedRequiresAllFail(t *testing.T) {
 	s := mustApply(t, formed(t, web, db), assign("web", a, 0))
-	for r := ReasonFirst; r <= ReasonRestore; r++ {
+	for r := ReasonFirstOwner; r <= ReasonCheckRecovered; r++ {
 		next, err := s.Apply(3, 1, Command{Assign: &Assign{Group: "web", Seen: 2, Reason: r}})
 		if r != ReasonAllFail {
 			if !errors.Is(err, ErrUnknown) {

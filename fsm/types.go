@@ -209,10 +209,10 @@ type Group struct {
 	// returns, its connections continue as after a planned move, so KeepFor must be set too.
 	KeepOnFailover time.Duration `json:",omitempty"` // requires format version 7
 
-	Checks          []string   `json:",omitempty"` // names of entries in Document.Checks
-	TrackInterfaces []Track    `json:",omitempty"`
-	WhenAllFail     AllFail    // zero means AllFailKeep
-	OnQuorumLoss    QuorumLoss // zero means QuorumLossRelease
+	Checks          []string           `json:",omitempty"` // names of entries in Document.Checks
+	TrackInterfaces []TrackedInterface `json:",omitempty"`
+	WhenAllFail     AllFailPolicy      // zero means AllFailKeep
+	OnQuorumLoss    QuorumLossPolicy   // zero means QuorumLossRelease
 	Hooks           Hooks
 }
 
@@ -273,8 +273,8 @@ type Announce struct {
 type AnnounceBy uint8
 
 const (
-	ByLAN AnnounceBy = iota // to hosts on the LAN, by ARP and Neighbor Discovery
-	ByBGP                   // to the routers of a fabric, by BGP
+	AnnounceByLAN AnnounceBy = iota // to hosts on the LAN, by ARP and Neighbor Discovery
+	AnnounceByBGP                   // to the routers of a fabric, by BGP
 )
 
 // String returns the method as written in a configuration file.
@@ -282,7 +282,7 @@ func (b AnnounceBy) String() string { return enum.Name(b+1, "announce", "lan", "
 
 // UsesBGP reports whether the group is announced by BGP, in which case its possible owners need not
 // share a LAN.
-func (g Group) UsesBGP() bool { return g.Announce.By == ByBGP }
+func (g Group) UsesBGP() bool { return g.Announce.By == AnnounceByBGP }
 
 // An Assignment records the owner of a group.
 type Assignment struct {
@@ -302,23 +302,23 @@ type Reason uint8
 
 const (
 	_                     Reason = iota
-	ReasonFirst                  // the group had no owner
+	ReasonFirstOwner             // the group had no owner
 	ReasonLost                   // the owner was unreachable from a majority of voters for one lease
 	ReasonTakeoverTimeout        // the owner did not bring the group up in time
 	ReasonUnfit                  // the owner reported itself ineligible (no carrier, address conflict)
 	ReasonMove                   // an operator requested the move
 	ReasonShutdown               // the owner is shutting down
 	// The group's VIPs or interfaces changed, or the owner's priority became 0.
-	ReasonDocument
-	ReasonGone     // the owner is no longer a cluster member
-	ReasonCheck    // the owner fails one of the group's health checks
-	ReasonDrain    // the owner is drained
-	ReasonPreempt  // a better node preempted the owner
-	ReasonApart    // the group shared a node with one that it should be apart from
-	ReasonTogether // the group follows another group that must be on the same node
-	ReasonAllFail  // no node passes the health checks, so the group has no owner
-	ReasonRestore  // a node passes the group's health checks again
-	ReasonNoLAN    // the owner cannot reach the group's LAN
+	ReasonConfigChanged
+	ReasonOwnerRemoved   // the owner is no longer a cluster member
+	ReasonCheck          // the owner fails one of the group's health checks
+	ReasonDrain          // the owner is drained
+	ReasonPreempt        // a better node preempted the owner
+	ReasonApart          // the group shared a node with one that it should be apart from
+	ReasonTogether       // the group follows another group that must be on the same node
+	ReasonAllFail        // no node passes the health checks, so the group has no owner
+	ReasonCheckRecovered // a node passes the group's health checks again
+	ReasonNoLAN          // the owner cannot reach the group's LAN
 )
 
 // String returns the reason as it appears in logs and JSON output.

@@ -26,8 +26,8 @@ func unconfirmedHolderNames(s *State, name string) (by []string) {
 	return by
 }
 
-// TestUnconfirmedHoldList checks that a node is listed from when it loses a VIP that it may hold unconfirmed
-// until it acknowledges the loss or is removed.
+// TestUnconfirmedHoldList checks that a node is listed from when it loses a VIP that it may hold
+// unconfirmed until it acknowledges the loss or is removed.
 func TestUnconfirmedHoldList(t *testing.T) {
 	t.Parallel()
 	start := func() *State {
@@ -113,8 +113,8 @@ func TestUnconfirmedHoldList(t *testing.T) {
 	}
 }
 
-// TestNoUnconfirmedHoldBelowItsLevel checks that HeldOn stays empty at lower levels, because release add7414
-// would stop at the unknown field.
+// TestNoUnconfirmedHoldBelowItsLevel checks that HeldOn stays empty at lower levels, because
+// release add7414 would stop at the unknown field.
 func TestNoUnconfirmedHoldBelowItsLevel(t *testing.T) {
 	t.Parallel()
 	s := mustApply(t, formed(t, withHold(web)), raise(1), assign("web", a, 0))
@@ -124,8 +124,8 @@ func TestNoUnconfirmedHoldBelowItsLevel(t *testing.T) {
 	}
 }
 
-// TestUnconfirmedHoldsAreBounded checks that configuration changes that keep taking VIPs from an unreachable
-// node cannot grow the list without limit.
+// TestUnconfirmedHoldsAreBounded checks that configuration changes that keep taking VIPs from an
+// unreachable node cannot grow the list without limit.
 func TestUnconfirmedHoldsAreBounded(t *testing.T) {
 	t.Parallel()
 	s := mustApply(t, formed(t, withHold(web)), raise(4), assign("web", a, 0))

@@ -29,8 +29,8 @@ type VRRP struct {
 	// Unicast lists the routers to which adverts are sent instead of to the multicast group. It is
 	// empty for multicast, and otherwise needs at least one peer for each address family of the
 	// group.
-	Unicast   []Peer
-	Outranked Outranked
+	Unicast   []UnicastPeer
+	Outranked OutrankedPolicy
 }
 
 // MaxVRRPPassword is the maximum length of a version 2 password in bytes.
@@ -43,8 +43,8 @@ const (
 	maxVRRPIntervalV2 = 255 * time.Second
 )
 
-// A Peer is a router to which adverts are sent by unicast.
-type Peer struct {
+// A UnicastPeer is a router to which adverts are sent by unicast.
+type UnicastPeer struct {
 	Addr netip.Addr
 	// MinTTL and MaxTTL bound the TTL or hop limit accepted in the peer's adverts, from 1 to 255.
 	// If both are 255, only adverts from the same link are accepted.
@@ -65,12 +65,12 @@ const (
 // String returns the variant as written in a configuration file.
 func (c Checksum) String() string { return enum.Name(c, "checksum", "auto", "pseudo-header", "plain") }
 
-// An Outranked is the policy for an owner that loses the VRRP election to a router outside the
-// cluster.
-type Outranked uint8
+// An OutrankedPolicy is the policy for an owner that loses the VRRP election to a router outside
+// the cluster.
+type OutrankedPolicy uint8
 
 const (
-	_ Outranked = iota
+	_ OutrankedPolicy = iota
 	// Give up the VIPs until the external VRRP router that won the election is gone.
 	OutrankedYield
 	// Keep the VIPs and raise an alarm, although the outranking external router serves them too.
@@ -78,7 +78,7 @@ const (
 )
 
 // String returns the policy as written in a configuration file.
-func (o Outranked) String() string { return enum.Name(o, "outranked", "yield", "hold") }
+func (o OutrankedPolicy) String() string { return enum.Name(o, "outranked", "yield", "hold") }
 
 // validate reports problems in the VRRP settings of a group that advertises addrs.
 func (v VRRP) validate(s section, addrs []netip.Addr) {

@@ -28,7 +28,7 @@ func withVRRP(change func(*Group)) Document {
 
 func TestCheckVRRP(t *testing.T) {
 	v6 := netip.MustParsePrefix("2001:db8::200/64")
-	peer := func(a string, lo, hi uint8) Peer { return Peer{netip.MustParseAddr(a), lo, hi} }
+	peer := func(a string, lo, hi uint8) UnicastPeer { return UnicastPeer{netip.MustParseAddr(a), lo, hi} }
 	for name, tt := range map[string]struct {
 		change func(*Group)
 		want   string // substring of the error; empty if the configuration is valid
@@ -43,7 +43,7 @@ func TestCheckVRRP(t *testing.T) {
 		"version 2":        {func(g *Group) { g.VRRP.Version = 2; g.VRRP.Interval = 255 * time.Second }, ""},
 		"longest interval": {func(g *Group) { g.VRRP.Interval = 40950 * time.Millisecond }, ""},
 		"unicast": {func(g *Group) {
-			g.VRRP.Unicast = []Peer{peer("10.0.0.2", 255, 255), peer("fe80::2", 1, 255)}
+			g.VRRP.Unicast = []UnicastPeer{peer("10.0.0.2", 255, 255), peer("fe80::2", 1, 255)}
 		}, ""},
 		"virtual MAC": {func(g *Group) { g.VMAC = true }, ""},
 		"version 4":   {func(g *Group) { g.VRRP.Version = 4 }, "vips.web.vrrp.version: is not a valid value"},
@@ -74,18 +74,18 @@ func TestCheckVRRP(t *testing.T) {
 			g.VRRP.Version = 2
 			g.VRRP.Interval = 1500 * time.Millisecond
 		}, "vips.web.vrrp.interval: must be 1s to 4m15s in whole seconds with"},
-		"peer without address": {func(g *Group) { g.VRRP.Unicast = []Peer{{MinTTL: 1, MaxTTL: 255}} },
+		"peer without address": {func(g *Group) { g.VRRP.Unicast = []UnicastPeer{{MinTTL: 1, MaxTTL: 255}} },
 			"vips.web.vrrp.unicast[0].address: must be a unicast address"},
-		"multicast peer": {func(g *Group) { g.VRRP.Unicast = []Peer{peer("224.0.0.18", 1, 255)} },
+		"multicast peer": {func(g *Group) { g.VRRP.Unicast = []UnicastPeer{peer("224.0.0.18", 1, 255)} },
 			"vips.web.vrrp.unicast[0].address: must be a unicast address"},
 		"peer twice": {func(g *Group) {
-			g.VRRP.Unicast = []Peer{peer("10.0.0.2", 1, 2), peer("10.0.0.2", 1, 2)}
+			g.VRRP.Unicast = []UnicastPeer{peer("10.0.0.2", 1, 2), peer("10.0.0.2", 1, 2)}
 		}, "vips.web.vrrp.unicast[1].address: duplicate peer, first at"},
-		"no TTL": {func(g *Group) { g.VRRP.Unicast = []Peer{peer("10.0.0.2", 0, 255)} },
+		"no TTL": {func(g *Group) { g.VRRP.Unicast = []UnicastPeer{peer("10.0.0.2", 0, 255)} },
 			"vips.web.vrrp.unicast[0].min_ttl: must be at least 1"},
-		"TTL range reversed": {func(g *Group) { g.VRRP.Unicast = []Peer{peer("10.0.0.2", 255, 254)} },
+		"TTL range reversed": {func(g *Group) { g.VRRP.Unicast = []UnicastPeer{peer("10.0.0.2", 255, 254)} },
 			"vips.web.vrrp.unicast[0].min_ttl: must not exceed max_ttl"},
-		"peer of other family": {func(g *Group) { g.VRRP.Unicast = []Peer{peer("fe80::2", 255, 255)} },
+		"peer of other family": {func(g *Group) { g.VRRP.Unicast = []UnicastPeer{peer("fe80::2", 255, 255)} },
 			"vips.web.vrrp.unicast: has no peer in the address family of 10.0.0.200, so no router would receive its adverts"},
 		"virtual MAC without ID": {func(g *Group) {
 			g.VMAC = true
@@ -138,7 +138,7 @@ func TestVRRPEnumStrings(t *testing.T) {
 		Checksum(9).String():          "checksum(9)",
 		OutrankedYield.String():       "yield",
 		OutrankedHold.String():        "hold",
-		Outranked(0).String():         "outranked(0)",
+		OutrankedPolicy(0).String():   "outranked(0)",
 	} {
 		if got != want {
 			t.Errorf("String() = %q, want %q", got, want)

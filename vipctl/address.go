@@ -26,9 +26,9 @@ func (a Address) ScopedAddr() netip.Addr {
 	return a.Prefix.Addr()
 }
 
-// Is reports whether a and b are the same address on a host. IPv6 link-local addresses must also be
-// on the same interface, because only they can exist twice on one host.
-func (a Address) Is(b Address) bool {
+// SameAs reports whether a and b are the same address on a host. IPv6 link-local addresses must
+// also be on the same interface, because only they can exist twice on one host.
+func (a Address) SameAs(b Address) bool {
 	return a.Prefix.Addr() == b.Prefix.Addr() && (a.Link == b.Link || !fsm.IsIPv6LinkLocal(a.Prefix.Addr()))
 }
 

@@ -45,13 +45,13 @@ func Tellings(addrs []netip.Addr, to []Neighbour, limit int) []UnicastAnnounceme
 }
 
 // Deprecated: use [QueueDelays].
-func Waits(devices map[int]QueuedDevice) map[string]QueueDelay { return QueueDelays(devices) }
+func Waits(devices map[int]QueuedDevice) map[string]EgressQueueDelay { return QueueDelays(devices) }
 
-// Deprecated: use [QueueDelay].
-type Wait = QueueDelay
+// Deprecated: use [EgressQueueDelay].
+type Wait = EgressQueueDelay
 
 // Deprecated: use [MaxQueueDelay].
-func LongestWait(queues []Queue, maxFrameLen uint64) QueueDelay {
+func LongestWait(queues []Queue, maxFrameLen uint64) EgressQueueDelay {
 	return MaxQueueDelay(queues, maxFrameLen)
 }
 
@@ -85,3 +85,24 @@ type Place = InterfaceVLAN
 
 // Deprecated: use [QueueState.DrainedSince].
 func (s QueueState) Passed(earlier QueueState) bool { return s.DrainedSince(earlier) }
+
+// Deprecated: use [ARPForm].
+type Form = ARPForm
+
+// Deprecated: use [ARPRequest].
+const Request = ARPRequest
+
+// Deprecated: use [ARPReply].
+const Reply = ARPReply
+
+// Deprecated: use [MulticastGroup].
+type Audience = MulticastGroup
+
+// Deprecated: use [LANSegment].
+type Segment = LANSegment
+
+// Deprecated: use [AnnouncementSchedule].
+type Announcements = AnnouncementSchedule
+
+// Deprecated: use [Address.SameAs].
+func (a Address) Is(b Address) bool { return a.SameAs(b) }

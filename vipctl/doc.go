@@ -12,7 +12,7 @@
 // caches. [GratuitousARP] and [UnsolicitedNA] build the broadcast and multicast frames that update
 // those caches. Frames can be lost or ignored, so they are repeated according to a [Schedule]:
 //
-//	frame, err := vipctl.GratuitousARP(vip, mac, vipctl.Request)
+//	frame, err := vipctl.GratuitousARP(vip, mac, vipctl.ARPRequest)
 //	if err != nil {
 //		return err
 //	}
@@ -30,7 +30,7 @@
 // Some neighbors ignore gratuitous announcements. [UnicastARP] and [UnicastNS] build unicast
 // requests that update the cache of one such neighbor, and [PlanUnicastAnnouncements] plans which
 // of these to send. To let a new owner know the neighbors of the previous one, nodes exchange their
-// neighbor tables as a [Segment] (see [AppendSegment] and [DecodeSegment]) and store them in a
+// neighbor tables as a [LANSegment] (see [AppendSegment] and [DecodeSegment]) and store them in a
 // [NeighbourCache].
 //
 // # Detecting address conflicts

@@ -16,7 +16,7 @@ import (
 func Example() {
 	mac := net.HardwareAddr{0x02, 0x00, 0x00, 0x00, 0x00, 0x01}
 
-	garp, err := vipctl.GratuitousARP(netip.MustParseAddr("192.0.2.100"), mac, vipctl.Request)
+	garp, err := vipctl.GratuitousARP(netip.MustParseAddr("192.0.2.100"), mac, vipctl.ARPRequest)
 	if err != nil {
 		log.Fatal(err)
 	}

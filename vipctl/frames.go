@@ -13,29 +13,29 @@ import (
 	"github.com/quorate/quorate/internal/util/enum"
 )
 
-// A Form is one of the two forms of gratuitous ARP. Some receivers accept only one form, so an
+// An ARPForm is one of the two forms of gratuitous ARP. Some receivers accept only one form, so an
 // owner should send both.
-type Form uint8
+type ARPForm uint8
 
 const (
-	_ Form = iota
-	// Request is an ARP request for the sender's own address, the ARP Announcement of RFC 5227,
+	_ ARPForm = iota
+	// ARPRequest is an ARP request for the sender's own address, the ARP Announcement of RFC 5227,
 	// section 2.3.
-	Request
-	// Reply is an unsolicited ARP reply (RFC 5944, section 4.6).
-	Reply
+	ARPRequest
+	// ARPReply is an unsolicited ARP reply (RFC 5944, section 4.6).
+	ARPReply
 )
 
 // String returns the form's name.
-func (f Form) String() string { return enum.Name(f, "form", "request", "reply") }
+func (f ARPForm) String() string { return enum.Name(f, "form", "request", "reply") }
 
 const macLen = 6
 
-// An Audience is the multicast group to which an unsolicited Neighbor Advertisement is sent.
-type Audience uint8
+// A MulticastGroup is the multicast group to which an unsolicited Neighbor Advertisement is sent.
+type MulticastGroup uint8
 
 const (
-	_ Audience = iota
+	_ MulticastGroup = iota
 	// AllNodes is ff02::1. Every node that has a cache entry for the address updates it (RFC 4861,
 	// section 7.2.6).
 	AllNodes
@@ -45,7 +45,7 @@ const (
 )
 
 // String returns the audience's name.
-func (a Audience) String() string { return enum.Name(a, "audience", "all nodes", "all routers") }
+func (a MulticastGroup) String() string { return enum.Name(a, "audience", "all nodes", "all routers") }
 
 var (
 	zeroMAC    = make(net.HardwareAddr, macLen)
@@ -65,11 +65,11 @@ func multicastMAC(group netip.Addr) net.HardwareAddr {
 // GratuitousARP returns a broadcast Ethernet frame announcing that the IPv4 address addr is now at
 // mac, which must be 6 bytes long. The sender and target protocol addresses are both addr. The
 // target MAC address is zero in a request (RFC 5227) and mac in a reply (RFC 5944).
-func GratuitousARP(addr netip.Addr, mac net.HardwareAddr, form Form) ([]byte, error) {
+func GratuitousARP(addr netip.Addr, mac net.HardwareAddr, form ARPForm) ([]byte, error) {
 	switch form {
-	case Request:
+	case ARPRequest:
 		return arpFrame(ethernet.Broadcast, arp.OperationRequest, mac, addr, zeroMAC, addr)
-	case Reply:
+	case ARPReply:
 		return arpFrame(ethernet.Broadcast, arp.OperationReply, mac, addr, mac, addr)
 	default:
 		return nil, fmt.Errorf("gratuitous ARP for %s: unknown form: %v", addr, form)
@@ -135,7 +135,7 @@ func arpFrame(
 //
 // router sets the Router flag. It must be true if and only if this host forwards IPv6 on the link,
 // because hosts stop using a default router that advertises itself with the flag clear.
-func UnsolicitedNA(addr netip.Addr, mac net.HardwareAddr, router bool, to Audience) ([]byte, error) {
+func UnsolicitedNA(addr netip.Addr, mac net.HardwareAddr, router bool, to MulticastGroup) ([]byte, error) {
 	switch to {
 	case AllNodes:
 		return naFrame(allNodes, addr, mac, router)

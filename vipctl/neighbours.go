@@ -113,9 +113,9 @@ func PlanUnicastAnnouncements(addrs []netip.Addr, to []Neighbour, limit int) []U
 	return out
 }
 
-// A Segment is one host's view of a LAN: the networks in which it has addresses there, and its
+// A LANSegment is one host's view of a LAN: the networks in which it has addresses there, and its
 // neighbors. Interface names can differ between nodes, so the networks identify the LAN.
-type Segment struct {
+type LANSegment struct {
 	Networks   []netip.Prefix // masked, and not link-local
 	Neighbours []Neighbour
 }
@@ -168,14 +168,14 @@ type cacheKey struct {
 }
 
 type cacheEntry struct {
-	networks  []netip.Prefix   // shared by all entries from the same Segment
+	networks  []netip.Prefix   // shared by all entries from the same LANSegment
 	lastSeen  election.Instant // when the neighbor was last seen
 	learnedAt election.Instant // when the entry was last reported
 }
 
 // Learn adds or refreshes the neighbors of s, which may come from another node or from this host.
 // It ignores invalid neighbors, and new ones while the NeighbourCache is full.
-func (c *NeighbourCache) Learn(now election.Instant, s Segment) {
+func (c *NeighbourCache) Learn(now election.Instant, s LANSegment) {
 	if c.entries == nil {
 		c.entries = map[cacheKey]cacheEntry{}
 	}
@@ -242,7 +242,7 @@ const (
 
 // AppendSegment encodes s as messages of at most size bytes each and appends them to out. size must
 // be at least 400. Nothing is appended if s has no neighbors, no networks or more than 16 networks.
-func AppendSegment(out [][]byte, s Segment, size int) [][]byte {
+func AppendSegment(out [][]byte, s LANSegment, size int) [][]byte {
 	if len(s.Networks) == 0 || len(s.Networks) > maxNetworks {
 		return out
 	}
@@ -272,9 +272,9 @@ func appendAddr(b []byte, a netip.Addr) []byte {
 
 // DecodeSegment decodes one message produced by AppendSegment. An error describes what is
 // malformed, and means that the message did not come from a node of this version.
-func DecodeSegment(b []byte) (s Segment, err error) {
+func DecodeSegment(b []byte) (s LANSegment, err error) {
 	if len(b) == 0 || b[0] == 0 || b[0] > maxNetworks {
-		return Segment{}, fmt.Errorf("invalid neighbour list of %d bytes: it must start with 1 to %d subnets",
+		return LANSegment{}, fmt.Errorf("invalid neighbour list of %d bytes: it must start with 1 to %d subnets",
 			len(b), maxNetworks)
 	}
 	r := segmentReader{b: b[1:]}
@@ -282,7 +282,7 @@ func DecodeSegment(b []byte) (s Segment, err error) {
 		a := r.addr()
 		p := netip.PrefixFrom(a, int(r.next(1)[0]))
 		if r.malformed || !p.IsValid() || p != p.Masked() || a.IsLinkLocalUnicast() {
-			return Segment{}, fmt.Errorf("invalid neighbour list: subnet %d of %d is malformed",
+			return LANSegment{}, fmt.Errorf("invalid neighbour list: subnet %d of %d is malformed",
 				len(s.Networks)+1, b[0])
 		}
 		s.Networks = append(s.Networks, p)
@@ -292,7 +292,7 @@ func DecodeSegment(b []byte) (s Segment, err error) {
 		n.MAC = MAC(r.next(macLen))
 		n.Age = time.Duration(binary.BigEndian.Uint16(r.next(2))) * time.Second
 		if r.malformed || !n.isValid() {
-			return Segment{}, fmt.Errorf("invalid neighbour list: entry %d is malformed", len(s.Neighbours)+1)
+			return LANSegment{}, fmt.Errorf("invalid neighbour list: entry %d is malformed", len(s.Neighbours)+1)
 		}
 		s.Neighbours = append(s.Neighbours, n)
 	}

@@ -140,10 +140,10 @@ func TestNeighbourCache(t *testing.T) {
 	elsewhere := prefixes("198.51.100.0/24")
 	gateway := Neighbour{netip.MustParseAddr("fe80::1"), MAC{2, 0, 0, 0, 1, 1}, 0}
 	now := election.Instant(time.Hour)
-	cache.Learn(now, Segment{lan, []Neighbour{host4(9), gateway}})
-	cache.Learn(now, Segment{elsewhere, []Neighbour{{gateway.Addr, MAC{2, 0, 0, 0, 7, 7}, 0}}})
+	cache.Learn(now, LANSegment{lan, []Neighbour{host4(9), gateway}})
+	cache.Learn(now, LANSegment{elsewhere, []Neighbour{{gateway.Addr, MAC{2, 0, 0, 0, 7, 7}, 0}}})
 	now += election.Instant(time.Minute)
-	cache.Learn(now, Segment{lan, []Neighbour{host4(1)}})
+	cache.Learn(now, LANSegment{lan, []Neighbour{host4(1)}})
 	onNetworks := func(at ...string) []Neighbour { return NewestNeighbours(cache.OnNetworks(now, prefixes(at...)), 10) }
 	gateway.Age = time.Minute
 	old := host4(9)
@@ -169,7 +169,7 @@ func TestNeighbourCache(t *testing.T) {
 		for j := range 256 {
 			list = append(list, Neighbour{vip4, MAC{2, 0, 1, 0, byte(i), byte(j)}, 0})
 		}
-		cache.Learn(now, Segment{lan, list})
+		cache.Learn(now, LANSegment{lan, list})
 	}
 	if n := cache.Expire(now); n != maxCacheEntries {
 		t.Errorf("the overfilled cache has %d entries, want %d", n, maxCacheEntries)
@@ -190,7 +190,7 @@ func TestSame(t *testing.T) {
 }
 
 func TestSegmentEncoding(t *testing.T) {
-	s := Segment{Networks: prefixes("192.0.2.0/24", "2001:db8::/64")}
+	s := LANSegment{Networks: prefixes("192.0.2.0/24", "2001:db8::/64")}
 	for i := 1; i <= MaxNeighbours; i++ {
 		s.Neighbours = append(s.Neighbours, host4(i), host6(i))
 	}
@@ -209,7 +209,7 @@ func TestSegmentEncoding(t *testing.T) {
 		t.Errorf("AppendSegment() produced %d messages with neighbours %v, want 4 with %v",
 			len(parts), got, s.Neighbours)
 	}
-	for name, empty := range map[string]Segment{
+	for name, empty := range map[string]LANSegment{
 		"no networks":       {Neighbours: s.Neighbours},
 		"no neighbours":     {Networks: s.Networks},
 		"too many networks": {Networks: slices.Repeat(s.Networks, 9), Neighbours: s.Neighbours},
@@ -220,7 +220,7 @@ func TestSegmentEncoding(t *testing.T) {
 	}
 	old := host4(1)
 	old.Age = 1000 * time.Hour
-	if p := AppendSegment(nil, Segment{s.Networks, []Neighbour{old}}, size); len(p) != 1 {
+	if p := AppendSegment(nil, LANSegment{s.Networks, []Neighbour{old}}, size); len(p) != 1 {
 		t.Errorf("AppendSegment(neighbour aged 1000h) produced %d messages, want 1", len(p))
 	} else if d, err := DecodeSegment(p[0]); err != nil || d.Neighbours[0].Age != maxEncodedAge {
 		t.Errorf("DecodeSegment(neighbour aged 1000h) = %v, %v; want the age capped at %v", d, err, maxEncodedAge)
@@ -229,13 +229,14 @@ func TestSegmentEncoding(t *testing.T) {
 	whole := parts[3]
 	for n := range len(whole) {
 		if d, err := DecodeSegment(whole[:n]); err == nil &&
-			!slices.Equal(d.Neighbours, got[len(got)-len(mustDecodeSegment(t, whole).Neighbours):][:len(d.Neighbours)]) {
+			!slices.Equal(d.Neighbours,
+				got[len(got)-len(mustDecodeSegment(t, whole).Neighbours):][:len(d.Neighbours)]) {
 			t.Errorf("DecodeSegment(first %d bytes) = %v, want an error or a prefix of the original neighbours", n, d)
 		}
 	}
 }
 
-func mustDecodeSegment(t testing.TB, b []byte) Segment {
+func mustDecodeSegment(t testing.TB, b []byte) LANSegment {
 	t.Helper()
 	s, err := DecodeSegment(b)
 	if err != nil {
@@ -246,7 +247,7 @@ func mustDecodeSegment(t testing.TB, b []byte) Segment {
 
 // FuzzDecodeSegment checks that every accepted segment is valid and survives a round trip.
 func FuzzDecodeSegment(f *testing.F) {
-	s := Segment{prefixes("192.0.2.0/24", "2001:db8::/64"), []Neighbour{host4(1), host6(2)}}
+	s := LANSegment{prefixes("192.0.2.0/24", "2001:db8::/64"), []Neighbour{host4(1), host6(2)}}
 	f.Add(AppendSegment(nil, s, 1280)[0])
 	f.Add([]byte{1, 4, 10, 0, 0, 0, 8})
 	f.Add([]byte{17})

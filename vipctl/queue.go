@@ -55,9 +55,9 @@ func KeepsOrder(queues []Queue) bool {
 // fifoKinds lists the qdisc kinds that have a single queue and preserve its order.
 var fifoKinds = []string{"tbf", "bfifo", "pfifo", "codel", "pie", "red"}
 
-// A QueueDelay is the maximum time that a frame can spend in egress queues, with the interface and
-// the kind of queue that contribute most to it.
-type QueueDelay struct {
+// An EgressQueueDelay is the maximum time that a frame can spend in egress queues, with the
+// interface and the kind of queue that contribute most to it.
+type EgressQueueDelay struct {
 	For    time.Duration
 	Device string
 	Kind   string // kind of the qdisc that contributes most to the wait
@@ -68,9 +68,9 @@ type QueueDelay struct {
 // at its rate, plus all configured delays. Queues without a rate of their own add no send time,
 // because they drain as fast as the interface accepts frames. maxFrameLen is the length of the
 // longest frame on the interface.
-func MaxQueueDelay(queues []Queue, maxFrameLen uint64) QueueDelay {
+func MaxQueueDelay(queues []Queue, maxFrameLen uint64) EgressQueueDelay {
 	capacity := capacities(queues, maxFrameLen)
-	var worst, delay QueueDelay
+	var worst, delay EgressQueueDelay
 	for i, q := range queues {
 		delay.For = addSaturating(delay.For, q.Delay)
 		if q.Delay > 0 {
@@ -80,7 +80,7 @@ func MaxQueueDelay(queues []Queue, maxFrameLen uint64) QueueDelay {
 			continue
 		}
 		if w := transmitTime(max(capacity[i], q.Waiting), q.Rate); w > worst.For {
-			worst = QueueDelay{For: w, Kind: q.Kind}
+			worst = EgressQueueDelay{For: w, Kind: q.Kind}
 		}
 	}
 	if delay.For > worst.For {
@@ -185,8 +185,8 @@ type QueuedDevice struct {
 // QueueDelays returns the maximum egress queueing delay of each interface, by name: the wait in its
 // own queues plus the wait on the slowest path through its lower interfaces. Interfaces without a
 // delay are omitted. devices is keyed by interface index.
-func QueueDelays(devices map[int]QueuedDevice) map[string]QueueDelay {
-	out := map[string]QueueDelay{}
+func QueueDelays(devices map[int]QueuedDevice) map[string]EgressQueueDelay {
+	out := map[string]EgressQueueDelay{}
 	for _, d := range devices {
 		if w := egressDelay(devices, d, 0); w.For > 0 {
 			out[d.Name] = w
@@ -195,11 +195,11 @@ func QueueDelays(devices map[int]QueuedDevice) map[string]QueueDelay {
 	return out
 }
 
-func egressDelay(devices map[int]QueuedDevice, d QueuedDevice, depth int) QueueDelay {
+func egressDelay(devices map[int]QueuedDevice, d QueuedDevice, depth int) EgressQueueDelay {
 	const linkHeaderLen = 18 // Ethernet header with a VLAN tag, in bytes
 	own := MaxQueueDelay(d.Queues, uint64(max(d.MTU, 0))+linkHeaderLen)
 	own.Device = d.Name
-	var below QueueDelay
+	var below EgressQueueDelay
 	for _, i := range d.Below {
 		if o, ok := devices[i]; ok && depth < maxDepth {
 			if w := egressDelay(devices, o, depth+1); w.For > below.For {

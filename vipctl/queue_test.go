@@ -94,7 +94,7 @@ func TestWaitsOfStackedDevices(t *testing.T) {
 		6: {Name: "ring", Below: []int{6}},
 	}
 	got := QueueDelays(devices)
-	want := map[string]QueueDelay{
+	want := map[string]EgressQueueDelay{
 		"eth0": {20 * time.Millisecond, "eth0", "tbf"}, "eth1": {30 * time.Millisecond, "eth1", "tbf"},
 		"bond0": {30 * time.Millisecond, "eth1", "tbf"}, "bond0.7": {130 * time.Millisecond, "bond0.7", "tbf"},
 	}

@@ -9,8 +9,8 @@ import (
 // into the queue of any interface or switch port.
 const AnnounceChunk = 64
 
-// Announcements is the schedule on which a new owner announces its VIPs. See Schedule.
-type Announcements struct {
+// AnnouncementSchedule is the schedule on which a new owner announces its VIPs. See Schedule.
+type AnnouncementSchedule struct {
 	repeat  int
 	refresh time.Duration
 }
@@ -35,13 +35,13 @@ const (
 //
 // A repeat below 1 is treated as 1, because neighbors would not find an owner that never announces.
 // A refresh of 0 or less disables the periodic announcements.
-func Schedule(repeat int, refresh time.Duration) Announcements {
-	return Announcements{max(repeat, 1), refresh}
+func Schedule(repeat int, refresh time.Duration) AnnouncementSchedule {
+	return AnnouncementSchedule{max(repeat, 1), refresh}
 }
 
 // At returns the offset of announcement n, counting from 0, or false if the schedule has no such
 // announcement. Offsets increase with n.
-func (a Announcements) At(n int) (time.Duration, bool) {
+func (a AnnouncementSchedule) At(n int) (time.Duration, bool) {
 	if n < 0 {
 		return 0, false
 	}

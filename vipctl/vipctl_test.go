@@ -25,10 +25,10 @@ func TestFrames(t *testing.T) {
 		want  string
 	}{
 		"gratuitous request": {
-			func() ([]byte, error) { return GratuitousARP(vip4, mac, Request) },
+			func() ([]byte, error) { return GratuitousARP(vip4, mac, ARPRequest) },
 			"ffffffffffff 020000000001 0806 0001 0800 06 04 0001 020000000001 c00002c8 000000000000 c00002c8" + pad18},
 		"gratuitous reply": {
-			func() ([]byte, error) { return GratuitousARP(vip4, mac, Reply) },
+			func() ([]byte, error) { return GratuitousARP(vip4, mac, ARPReply) },
 			"ffffffffffff 020000000001 0806 0001 0800 06 04 0002 020000000001 c00002c8 020000000001 c00002c8" + pad18},
 		"probe": {
 			func() ([]byte, error) { return ProbeARP(vip4, mac) },
@@ -87,10 +87,10 @@ func sumOfHex(text string) string {
 func TestFramesRejectInvalidInput(t *testing.T) {
 	long := net.HardwareAddr(make([]byte, 20))
 	for name, build := range map[string]func() ([]byte, error){
-		"ARP for IPv6":          func() ([]byte, error) { return GratuitousARP(vip6, mac, Reply) },
-		"ARP for the zero IP":   func() ([]byte, error) { return GratuitousARP(netip.Addr{}, mac, Reply) },
+		"ARP for IPv6":          func() ([]byte, error) { return GratuitousARP(vip6, mac, ARPReply) },
+		"ARP for the zero IP":   func() ([]byte, error) { return GratuitousARP(netip.Addr{}, mac, ARPReply) },
 		"ARP without a form":    func() ([]byte, error) { return GratuitousARP(vip4, mac, 0) },
-		"ARP without a MAC":     func() ([]byte, error) { return GratuitousARP(vip4, nil, Request) },
+		"ARP without a MAC":     func() ([]byte, error) { return GratuitousARP(vip4, nil, ARPRequest) },
 		"probe with a long MAC": func() ([]byte, error) { return ProbeARP(vip4, long) },
 		"NA for IPv4":           func() ([]byte, error) { return UnsolicitedNA(vip4, mac, false, AllNodes) },
 		"NA for IPv4 in IPv6": func() ([]byte, error) {
@@ -125,8 +125,8 @@ func set(frame []byte, at int, to byte) []byte {
 }
 
 func TestParseConflict(t *testing.T) {
-	request := must(t)(GratuitousARP(vip4, mac, Request))
-	reply := must(t)(GratuitousARP(vip4, mac, Reply))
+	request := must(t)(GratuitousARP(vip4, mac, ARPRequest))
+	reply := must(t)(GratuitousARP(vip4, mac, ARPReply))
 	na := must(t)(UnsolicitedNA(vip6, mac, true, AllNodes))
 	tagged := slices.Concat(reply[:12], []byte{0x81, 0, 0, 7}, reply[12:])
 	for name, test := range map[string]struct {
@@ -177,7 +177,7 @@ func solicited(na []byte) []byte {
 // FuzzParseConflict checks that every reported claim is for a valid unicast address, and that the
 // input is not modified.
 func FuzzParseConflict(f *testing.F) {
-	f.Add(must(f)(GratuitousARP(vip4, mac, Request)))
+	f.Add(must(f)(GratuitousARP(vip4, mac, ARPRequest)))
 	f.Add(must(f)(ProbeARP(vip4, mac)))
 	f.Add(must(f)(UnsolicitedNA(vip6, mac, true, AllNodes)))
 	f.Add(must(f)(NeighborSolicitation(vip6, mac)))
@@ -206,7 +206,7 @@ func FuzzParseConflict(f *testing.F) {
 func TestSchedule(t *testing.T) {
 	const ms = time.Millisecond
 	for name, test := range map[string]struct {
-		a    Announcements
+		a    AnnouncementSchedule
 		want []time.Duration
 	}{
 		"burst and refresh": {Schedule(5, time.Minute),

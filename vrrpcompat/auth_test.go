@@ -30,7 +30,7 @@ func TestSimplePassword(t *testing.T) {
 func TestPasswordIsNotPrinted(t *testing.T) {
 	secret := must.Get(SimplePassword("tell-no1"))(t)
 	a := Advert{Version: V2, VRID: 7, Auth: secret}
-	v := Virtual{VRID: 7, Version: V2}
+	v := VirtualRouter{VRID: 7, Version: V2}
 	reject := v.CheckAdvert(a, referencePackets[0].meta.Source, referencePackets[0].meta.Destination)
 	for _, text := range []string{fmt.Sprintf("%v", a), fmt.Sprintf("%+v", a), fmt.Sprintf("%#v", a),
 		fmt.Sprint(secret), reject.Error(), fmt.Sprintf("%#v", *reject)} {

@@ -15,17 +15,17 @@ type Checksum uint8
 
 const (
 	_ Checksum = iota
-	// PseudoHeader covers the message and a pseudo-header of source, destination, protocol and
-	// length. This is how keepalived and FRR interpret RFC 5798 for IPv4. It is their default, and
-	// they reject Plain.
-	PseudoHeader
-	// Plain covers only the message, as RFC 9568, section 5.2.8, specifies for IPv4. Switch vendors
-	// used this variant before that RFC.
-	Plain
-	// GroupPseudoHeader covers a pseudo-header whose destination is the multicast group, even for a
-	// unicast advert. keepalived used it before 1.3.7, and later versions use it after adapting to
-	// such a peer. For multicast it equals PseudoHeader.
-	GroupPseudoHeader
+	// ChecksumPseudoHeader covers the message and a pseudo-header of source, destination, protocol
+	// and length. This is how keepalived and FRR interpret RFC 5798 for IPv4. It is their default,
+	// and they reject ChecksumPlain.
+	ChecksumPseudoHeader
+	// ChecksumPlain covers only the message, as RFC 9568, section 5.2.8, specifies for IPv4. Switch
+	// vendors used this variant before that RFC.
+	ChecksumPlain
+	// ChecksumGroupPseudoHeader covers a pseudo-header whose destination is the multicast group,
+	// even for a unicast advert. keepalived used it before 1.3.7, and later versions use it after
+	// adapting to such a peer. For multicast it equals ChecksumPseudoHeader.
+	ChecksumGroupPseudoHeader
 )
 
 // String returns "pseudo-header", "plain" or "group-pseudo-header".
@@ -37,10 +37,10 @@ func (c Checksum) String() string {
 // checksum field of b is included, so it must be zero when encoding.
 func computeChecksum(b []byte, v Version, from, to netip.Addr, variant Checksum) checksum.Sum {
 	plain := checksum.Sum(0).Add(b)
-	if v == V2 || from.Is4() && variant == Plain {
+	if v == V2 || from.Is4() && variant == ChecksumPlain {
 		return plain
 	}
-	if from.Is4() && variant == GroupPseudoHeader {
+	if from.Is4() && variant == ChecksumGroupPseudoHeader {
 		to = GroupIPv4
 	}
 	return withPseudoHeader(plain, from, to, len(b))
@@ -48,24 +48,24 @@ func computeChecksum(b []byte, v Version, from, to netip.Addr, variant Checksum)
 
 // verifyChecksum returns the checksum variant that b uses, or an error if none matches. It accepts
 // both encodings of a zero checksum. If several variants match, it returns the first of
-// PseudoHeader, Plain and GroupPseudoHeader.
+// ChecksumPseudoHeader, ChecksumPlain and ChecksumGroupPseudoHeader.
 func verifyChecksum(b []byte, v Version, m *Meta) (Checksum, error) {
 	plain := checksum.Sum(0).Add(b)
 	if v == V2 {
 		if plain.Checksum() == 0 {
-			return Plain, nil
+			return ChecksumPlain, nil
 		}
 		return 0, checksumError(b, plain)
 	}
 	pseudo := withPseudoHeader(plain, m.Source, m.Destination, len(b))
 	switch {
 	case pseudo.Checksum() == 0:
-		return PseudoHeader, nil
+		return ChecksumPseudoHeader, nil
 	case m.Source.Is6():
 	case plain.Checksum() == 0:
-		return Plain, nil
+		return ChecksumPlain, nil
 	case withPseudoHeader(plain, m.Source, GroupIPv4, len(b)).Checksum() == 0:
-		return GroupPseudoHeader, nil
+		return ChecksumGroupPseudoHeader, nil
 	}
 	return 0, checksumError(b, pseudo)
 }

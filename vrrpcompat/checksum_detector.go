@@ -20,8 +20,8 @@ const checksumHoldTime = 10 * time.Second
 // The ChecksumDetector keeps the variant after that router stops advertising, because the router
 // stops as soon as it accepts the local adverts.
 //
-// The zero value is ready to use and selects PseudoHeader, the default of keepalived and FRR. With
-// unicast, use one ChecksumDetector per peer.
+// The zero value is ready to use and selects ChecksumPseudoHeader, the default of keepalived and
+// FRR. With unicast, use one ChecksumDetector per peer.
 type ChecksumDetector struct {
 	variant  Checksum
 	from     netip.Addr
@@ -48,15 +48,15 @@ const (
 func (r DetectResult) String() string { return enum.Name(r, "lesson", "known", "learned", "conflict") }
 
 // Variant returns the checksum variant to send.
-func (d *ChecksumDetector) Variant() Checksum { return cmp.Or(d.variant, PseudoHeader) }
+func (d *ChecksumDetector) Variant() Checksum { return cmp.Or(d.variant, ChecksumPseudoHeader) }
 
 // Source returns the router from whose adverts the VRRP checksum variant was learned, or false if
 // none has been learned yet.
 func (d *ChecksumDetector) Source() (netip.Addr, bool) { return d.from, d.variant != 0 }
 
 // Learn records the checksum variant that Decode found in an advert. Call it only for adverts that
-// Virtual.CheckAdvert accepts, and not for those from the cluster's other nodes, which learn their
-// variant in the same way.
+// VirtualRouter.CheckAdvert accepts, and not for those from the cluster's other nodes, which learn
+// their variant in the same way.
 func (d *ChecksumDetector) Learn(now election.Instant, from netip.Addr, variant Checksum) DetectResult {
 	switch {
 	case d.variant == variant:

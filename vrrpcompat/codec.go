@@ -14,16 +14,16 @@ type Meta struct {
 	HopLimit int
 	// Unicast is the range of hop limits accepted for adverts sent to one of this host's addresses.
 	// The zero value rejects all unicast adverts.
-	Unicast Hops
+	Unicast HopLimitRange
 }
 
-// Hops is an inclusive range of TTLs or hop limits. The zero value accepts no packets, {255, 255}
-// accepts only packets from the same link, and {1, 255} accepts all.
-type Hops struct{ Min, Max uint8 }
+// HopLimitRange is an inclusive range of TTLs or hop limits. The zero value accepts no packets,
+// {255, 255} accepts only packets from the same link, and {1, 255} accepts all.
+type HopLimitRange struct{ Min, Max uint8 }
 
 // contains reports whether the hop limit is within the range.
-func (h Hops) contains(limit int) bool {
-	return h != Hops{} && int(h.Min) <= limit && limit <= int(h.Max) && limit > 0
+func (h HopLimitRange) contains(limit int) bool {
+	return h != HopLimitRange{} && int(h.Min) <= limit && limit <= int(h.Max) && limit > 0
 }
 
 // Decode parses one advert from b, which must be the complete payload of one IP packet, trimmed to
@@ -34,11 +34,11 @@ func (h Hops) contains(limit int) bool {
 // A non-nil error is always a *Reject (RFC 9568, section 7.1; RFC 3768, section 7.1), and the
 // advert is then zero. Reserved bits are ignored, as is the authentication data if the type is
 // AuthNone. For version 3 over IPv4, Decode accepts every checksum variant and returns the one that
-// matched. If both PseudoHeader and Plain match, which happens for about one address pair in
-// 65,535, it returns PseudoHeader. It always returns PseudoHeader for IPv6, and Plain for version
-// 2.
+// matched. If both ChecksumPseudoHeader and ChecksumPlain match, which happens for about one
+// address pair in 65,535, it returns ChecksumPseudoHeader. It always returns ChecksumPseudoHeader
+// for IPv6, and ChecksumPlain for version 2.
 //
-// Decode does not depend on the local configuration. Use Virtual.CheckAdvert to check that an
+// Decode does not depend on the local configuration. Use VirtualRouter.CheckAdvert to check that an
 // advert belongs to a local virtual router and agrees with its settings.
 func Decode(b []byte, m Meta, into []netip.Addr) (Advert, Checksum, error) {
 	m.Source = m.Source.WithZone("")
@@ -99,7 +99,7 @@ func checkEnvelope(b []byte, m *Meta) error {
 			return newReject(b, ReasonHopLimit, m.HopLimit, HopLimit)
 		}
 	} else {
-		if m.Unicast == (Hops{}) || m.Destination.IsMulticast() || m.Destination == broadcast {
+		if m.Unicast == (HopLimitRange{}) || m.Destination.IsMulticast() || m.Destination == broadcast {
 			return newReject(b, ReasonNotMulticast, 0, 0)
 		}
 		if !m.Unicast.contains(m.HopLimit) {

@@ -59,7 +59,7 @@ func TestRoundTrip(t *testing.T) {
 		f := Family(1 + r.IntN(2))
 		sum := Checksum(1 + r.IntN(3))
 		a := randomAdvert(r, f)
-		m := Meta{Source: randomAddr(r, f), Destination: f.Group(), HopLimit: 255, Unicast: Hops{255, 255}}
+		m := Meta{Source: randomAddr(r, f), Destination: f.Group(), HopLimit: 255, Unicast: HopLimitRange{255, 255}}
 		if r.IntN(3) == 0 {
 			m.Destination = randomUnicast(r, f)
 		}
@@ -94,17 +94,17 @@ func randomUnicast(r *rand.Rand, f Family) netip.Addr {
 // sum: the first variant that yields the same checksum. It is independent of verifyChecksum.
 func expectedVariant(a Advert, m Meta, sum Checksum, length int) Checksum {
 	if a.Version == V2 {
-		return Plain
+		return ChecksumPlain
 	}
 	if m.Source.Is6() {
-		return PseudoHeader
+		return ChecksumPseudoHeader
 	}
 	covered := map[Checksum]uint16{
-		PseudoHeader:      withPseudoHeader(0, m.Source, m.Destination, length).Checksum(),
-		Plain:             0, // adding either zero to a sum that is not zero changes nothing
-		GroupPseudoHeader: withPseudoHeader(0, m.Source, GroupIPv4, length).Checksum(),
+		ChecksumPseudoHeader:      withPseudoHeader(0, m.Source, m.Destination, length).Checksum(),
+		ChecksumPlain:             0, // adding either zero to a sum that is not zero changes nothing
+		ChecksumGroupPseudoHeader: withPseudoHeader(0, m.Source, GroupIPv4, length).Checksum(),
 	}
-	for _, variant := range []Checksum{PseudoHeader, Plain, GroupPseudoHeader} {
+	for _, variant := range []Checksum{ChecksumPseudoHeader, ChecksumPlain, ChecksumGroupPseudoHeader} {
 		if covered[variant] == covered[sum] {
 			return variant
 		}
@@ -117,15 +117,17 @@ func expectedVariant(a Advert, m Meta, sum Checksum, length int) Checksum {
 func TestChecksumVariantsCoincide(t *testing.T) {
 	a := Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.10")}
 	from := netip.MustParseAddr("31.0.0.113") // 1f00+0071+e000+0012+0070+000c = ffff
-	plain, err := a.AppendTo(nil, from, GroupIPv4, Plain)
+	plain, err := a.AppendTo(nil, from, GroupIPv4, ChecksumPlain)
 	must.Do(t, err)
-	pseudo, err := a.AppendTo(nil, from, GroupIPv4, PseudoHeader)
+	pseudo, err := a.AppendTo(nil, from, GroupIPv4, ChecksumPseudoHeader)
 	if err != nil || !bytes.Equal(plain, pseudo) {
-		t.Fatalf("AppendTo(PseudoHeader) = %x, %v; want the same bytes as with Plain, %x", pseudo, err, plain)
+		t.Fatalf("AppendTo(ChecksumPseudoHeader) = %x, %v; want the same bytes as with ChecksumPlain, %x",
+			pseudo, err, plain)
 	}
 	if _, sum, err := Decode(plain, Meta{Source: from, Destination: GroupIPv4, HopLimit: 255}, nil); err != nil ||
-		sum != PseudoHeader {
-		t.Errorf("Decode() with coinciding variants = variant %v, error %v; want %v, nil", sum, err, PseudoHeader)
+		sum != ChecksumPseudoHeader {
+		t.Errorf("Decode() with coinciding variants = variant %v, error %v; want %v, nil",
+			sum, err, ChecksumPseudoHeader)
 	}
 }
 
@@ -134,16 +136,16 @@ func TestChecksumVariantsCoincide(t *testing.T) {
 func TestBothZeroChecksums(t *testing.T) {
 	a := Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.170.146")} // 5777 + (aa92 - 020a) = ffff
 	from := referencePackets[0].meta.Source
-	b, err := a.AppendTo(nil, from, GroupIPv4, Plain)
+	b, err := a.AppendTo(nil, from, GroupIPv4, ChecksumPlain)
 	if err != nil || b[6] != 0 || b[7] != 0 {
 		t.Fatalf("AppendTo() = %x, %v; want a zero checksum in bytes 6 and 7", b, err)
 	}
 	for _, zero := range []byte{0x00, 0xff} {
 		b[6] = zero
 		b[7] = zero
-		if _, sum, err := Decode(b, referencePackets[0].meta, nil); err != nil || sum != Plain {
+		if _, sum, err := Decode(b, referencePackets[0].meta, nil); err != nil || sum != ChecksumPlain {
 			t.Errorf("Decode() with both checksum bytes %#x = variant %v, error %v; want %v, nil",
-				zero, sum, err, Plain)
+				zero, sum, err, ChecksumPlain)
 		}
 	}
 }
@@ -160,52 +162,56 @@ func TestAppendToRefuses(t *testing.T) {
 		sum      Checksum
 		want     string
 	}{
-		{"vrid 0", with(func(a *Advert) { a.VRID = 0 }), from4, GroupIPv4, Plain, "vrid is 0"},
-		{"interval 0", with(func(a *Advert) { a.Interval = 0 }), from4, GroupIPv4, Plain,
+		{"vrid 0", with(func(a *Advert) { a.VRID = 0 }), from4, GroupIPv4, ChecksumPlain, "vrid is 0"},
+		{"interval 0", with(func(a *Advert) { a.Interval = 0 }), from4, GroupIPv4, ChecksumPlain,
 			"interval is 0 cs, must be 1 to 4095"},
-		{"interval of 13 bits", with(func(a *Advert) { a.Interval = 4096 }), from4, GroupIPv4, Plain,
+		{"interval of 13 bits", with(func(a *Advert) { a.Interval = 4096 }), from4, GroupIPv4, ChecksumPlain,
 			"interval is 4096 cs"},
-		{"no address", with(func(a *Advert) { a.Addresses = nil }), from4, GroupIPv4, Plain, "0 virtual addresses"},
+		{"no address", with(func(a *Advert) { a.Addresses = nil }), from4, GroupIPv4, ChecksumPlain,
+			"0 virtual addresses"},
 		{"256 addresses", with(func(a *Advert) { a.Addresses = slices.Repeat(a.Addresses, 256) }), from4, GroupIPv4,
-			Plain, "256 virtual addresses, must be 1 to 255"},
+			ChecksumPlain, "256 virtual addresses, must be 1 to 255"},
 		{"other family's address", with(func(a *Advert) { a.Addresses = addrs("192.0.2.10", "fe80::7") }), from4,
-			GroupIPv4, Plain, "fe80::7 is not of family ipv4"},
-		{"no version", with(func(a *Advert) { a.Version = 0 }), from4, GroupIPv4, Plain,
+			GroupIPv4, ChecksumPlain, "fe80::7 is not of family ipv4"},
+		{"no version", with(func(a *Advert) { a.Version = 0 }), from4, GroupIPv4, ChecksumPlain,
 			"VRRP version(0) does not support"},
-		{"version 4", with(func(a *Advert) { a.Version = 4 }), from4, GroupIPv4, Plain,
+		{"version 4", with(func(a *Advert) { a.Version = 4 }), from4, GroupIPv4, ChecksumPlain,
 			"VRRP version(4) does not support"},
-		{"version 2 for ipv6", Advert{V2, 7, PriorityDefault, 100, Auth{}, addrs("fe80::7")}, from6, GroupIPv6, Plain,
+		{"version 2 for ipv6", Advert{V2, 7, PriorityDefault, 100, Auth{}, addrs("fe80::7")}, from6, GroupIPv6,
+			ChecksumPlain,
 			"VRRP 2 does not support ipv6"},
 		{"version 2 with half a second", with(func(a *Advert) {
 			a.Version = V2
 			a.Interval = 50
-		}), from4, GroupIPv4, Plain, "interval is 50 cs, must be whole seconds"},
+		}), from4, GroupIPv4, ChecksumPlain, "interval is 50 cs, must be whole seconds"},
 		{"version 2 with 256 seconds", with(func(a *Advert) {
 			a.Version = V2
 			a.Interval = 25600
-		}), from4, GroupIPv4, Plain, "1 to 255"},
+		}), from4, GroupIPv4, ChecksumPlain, "1 to 255"},
 		{"version 2 with interval 0", with(func(a *Advert) {
 			a.Version = V2
 			a.Interval = 0
-		}), from4, GroupIPv4, Plain, "interval is 0 cs"},
-		{"version 3 with a password", with(func(a *Advert) { a.Auth.Type = AuthSimple }), from4, GroupIPv4, Plain,
+		}), from4, GroupIPv4, ChecksumPlain, "interval is 0 cs"},
+		{"version 3 with a password", with(func(a *Advert) { a.Auth.Type = AuthSimple }), from4, GroupIPv4,
+			ChecksumPlain,
 			"version 3 has no authentication"},
 		{"version 2 with an ah type", with(func(a *Advert) {
 			a.Version = V2
 			a.Auth.Type = AuthAH
-		}), from4, GroupIPv4, Plain, "authentication type ah cannot be sent"},
+		}), from4, GroupIPv4, ChecksumPlain, "authentication type ah cannot be sent"},
 		{"version 2 with authentication data but no type", with(func(a *Advert) {
 			a.Version = V2
 			a.Auth.Data[0] = 1
-		}), from4, GroupIPv4, Plain, "authentication data without a type"},
-		{"zero address", with(func(a *Advert) { a.Addresses = []netip.Addr{{}} }), from4, GroupIPv4, Plain,
+		}), from4, GroupIPv4, ChecksumPlain, "authentication data without a type"},
+		{"zero address", with(func(a *Advert) { a.Addresses = []netip.Addr{{}} }), from4, GroupIPv4, ChecksumPlain,
 			"is not of family ipv4"},
-		{"zone", with(func(a *Advert) { a.Addresses = addrs("fe80::7%eth0") }), from6, GroupIPv6, Plain, "has a zone"},
+		{"zone", with(func(a *Advert) { a.Addresses = addrs("fe80::7%eth0") }), from6, GroupIPv6, ChecksumPlain,
+			"has a zone"},
 		{"no checksum variant", good, from4, GroupIPv4, 0, "checksum form checksum(0)"},
 		{"unknown checksum variant", good, from4, GroupIPv4, 4, "checksum form checksum(4)"},
-		{"source and destination of different families", good, from4, GroupIPv6, Plain, "one family"},
-		{"unspecified source", good, netip.IPv4Unspecified(), GroupIPv4, Plain, "one family"},
-		{"no source", good, netip.Addr{}, netip.Addr{}, Plain, "one family"},
+		{"source and destination of different families", good, from4, GroupIPv6, ChecksumPlain, "one family"},
+		{"unspecified source", good, netip.IPv4Unspecified(), GroupIPv4, ChecksumPlain, "one family"},
+		{"no source", good, netip.Addr{}, netip.Addr{}, ChecksumPlain, "one family"},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {

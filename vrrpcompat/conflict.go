@@ -39,7 +39,7 @@ func (c *conflictState) allowReply(now election.Instant, own Centis) bool {
 // the conflict is over once its next advert is half an interval late.
 func (c *conflictState) onLosingAdvert(now election.Instant, p Priority, own, theirs Centis) (out []Effect) {
 	if c.allowReply(now, own) {
-		out = append(out, Send{p})
+		out = append(out, SendAdvert{p})
 	}
 	if !c.active {
 		out = append(out, Announce{})

@@ -66,8 +66,8 @@ func (n *Neighbour) Speaking(now election.Instant) bool { return n.IsActive(now)
 // Deprecated: use [SetServing].
 type Speaking = SetServing
 
-// Deprecated: use [Virtual.CheckAdvert].
-func (v *Virtual) Refuse(a Advert, from, self netip.Addr) *Reject {
+// Deprecated: use [VirtualRouter.CheckAdvert].
+func (v *VirtualRouter) Refuse(a Advert, from, self netip.Addr) *Reject {
 	return v.CheckAdvert(a, from, self)
 }
 
@@ -89,3 +89,60 @@ func (v Version) Outruns(p Priority, active Centis, worst time.Duration) bool {
 func (v Version) EarliestClaim(p Priority, active Centis) time.Duration {
 	return v.EarliestTakeover(p, active)
 }
+
+// Deprecated: use [VirtualRouter].
+type Virtual = VirtualRouter
+
+// Deprecated: use [ProtocolUndecodable].
+const Unreadable = ProtocolUndecodable
+
+// Deprecated: use [ProtocolVRRP].
+const SpeaksVRRP = ProtocolVRRP
+
+// Deprecated: use [ProtocolCARP].
+const SpeaksCARP = ProtocolCARP
+
+// Deprecated: use [ChecksumPlain].
+const Plain = ChecksumPlain
+
+// Deprecated: use [ChecksumPseudoHeader].
+const PseudoHeader = ChecksumPseudoHeader
+
+// Deprecated: use [ChecksumGroupPseudoHeader].
+const GroupPseudoHeader = ChecksumGroupPseudoHeader
+
+// Deprecated: use [StateChanged].
+type Changed = StateChanged
+
+// Deprecated: use [OutrankedAlarm].
+type Alarm = OutrankedAlarm
+
+// Deprecated: use [OutrankedAlarmCleared].
+type AlarmOver = OutrankedAlarmCleared
+
+// Deprecated: use [AdvertRejected].
+type Refused = AdvertRejected
+
+// Deprecated: use [AdvertReceived].
+type Received = AdvertReceived
+
+// Deprecated: use [SendAdvert].
+type Send = SendAdvert
+
+// Deprecated: use [ConfigField].
+type Field = ConfigField
+
+// Deprecated: use [ConfigMismatch].
+type Difference = ConfigMismatch
+
+// Deprecated: use [HopLimitRange].
+type Hops = HopLimitRange
+
+// Deprecated: use [OutrankedPolicy].
+type Policy = OutrankedPolicy
+
+// Deprecated: use [Gate.NextTick].
+func (g *Gate) Wake() (at election.Instant, ok bool) { return g.NextTick() }
+
+// Deprecated: use [Router.NextTick].
+func (r *Router) Wake() (election.Instant, bool) { return r.NextTick() }

@@ -11,12 +11,12 @@ import (
 	"github.com/quorate/quorate/internal/util/slicesx"
 )
 
-// A Field identifies a setting in which a neighbour conflicts with this node. Its String method
-// returns a stable kebab-case name. Zero is invalid.
-type Field uint8
+// A ConfigField identifies a setting in which a neighbour conflicts with this node. Its String
+// method returns a stable kebab-case name. Zero is invalid.
+type ConfigField uint8
 
 const (
-	_ Field = iota
+	_ ConfigField = iota
 	// FieldProtocol means that the neighbour uses CARP with the local VRID, and therefore the same
 	// virtual MAC address.
 	FieldProtocol
@@ -50,15 +50,15 @@ const (
 )
 
 // String returns the name, such as "vrid-collision".
-func (f Field) String() string {
+func (f ConfigField) String() string {
 	return enum.Name(f, "field",
 		"protocol", "packet", "vrid", "vrid-collision", "version", "auth", "interval", "checksum",
 		"addresses", "first-address", "priority")
 }
 
-// A Difference describes one mismatch between a neighbour and this node.
-type Difference struct {
-	Field Field
+// A ConfigMismatch describes one mismatch between a neighbour and this node.
+type ConfigMismatch struct {
+	Field ConfigField
 	// Here and There are the values on this node and on the neighbour. They never contain a
 	// password.
 	Here, There string
@@ -70,7 +70,7 @@ type Difference struct {
 }
 
 // String formats the difference as a single line.
-func (d Difference) String() string {
+func (d ConfigMismatch) String() string {
 	return fmt.Sprintf("%v: local %s, remote %s: %s", d.Field, d.Here, d.There, d.Advice)
 }
 
@@ -78,10 +78,10 @@ func (d Difference) String() string {
 // interface. p and sum are the priority and checksum variant of the local adverts. The result is
 // nil if everything matches or the address families differ. A neighbour with a different VRID is
 // reported only if it advertises one of the local VIPs.
-func (v *Virtual) Differences(n *Neighbour, p Priority, sum Checksum) (out []Difference) {
-	addIf := func(cond bool, f Field, here, there any, breaks bool, advice string) {
+func (v *VirtualRouter) Differences(n *Neighbour, p Priority, sum Checksum) (out []ConfigMismatch) {
+	addIf := func(cond bool, f ConfigField, here, there any, breaks bool, advice string) {
 		if cond {
-			out = append(out, Difference{f, fmt.Sprint(here), fmt.Sprint(there), breaks, advice})
+			out = append(out, ConfigMismatch{f, fmt.Sprint(here), fmt.Sprint(there), breaks, advice})
 		}
 	}
 	same, all := compareSets(n.Addresses, v.Addresses)
@@ -89,15 +89,15 @@ func (v *Virtual) Differences(n *Neighbour, p Priority, sum Checksum) (out []Dif
 	case n.Family != v.Family:
 		return nil
 	case n.VRID != v.VRID:
-		addIf(n.Dialect == SpeaksVRRP && same > 0, FieldVRID, v.VRID, n.VRID, true,
+		addIf(n.Dialect == ProtocolVRRP && same > 0, FieldVRID, v.VRID, n.VRID, true,
 			"it advertises some of this group's VIPs under a different id: use the same id on both routers, or "+
 				"remove the addresses from one")
 		return out
-	case n.Dialect == SpeaksCARP:
+	case n.Dialect == ProtocolCARP:
 		addIf(true, FieldProtocol, "VRRP", "CARP", false,
 			"both protocols use the same virtual MAC address for this id: change the id of one of them")
 		return out
-	case n.Dialect == Unreadable:
+	case n.Dialect == ProtocolUndecodable:
 		addIf(true, FieldPacket, "a VRRP advert", n.Reject.Reason, true, n.Reject.Error())
 		return out
 	case same == 0:

@@ -7,13 +7,13 @@ import (
 )
 
 // matchingNeighbour returns a neighbour with priority 100 whose other settings match v.
-func matchingNeighbour(v Virtual, sum Checksum) Neighbour {
+func matchingNeighbour(v VirtualRouter, sum Checksum) Neighbour {
 	return Neighbour{
 		Interface: "eth0",
 		Family:    v.Family,
 		VRID:      v.VRID,
 		From:      highAddr,
-		Dialect:   SpeaksVRRP,
+		Dialect:   ProtocolVRRP,
 		Version:   v.Version,
 		Priority:  100,
 		Interval:  v.Interval,
@@ -31,17 +31,17 @@ func TestDifferences(t *testing.T) {
 	both := virtual3()
 	both.AlsoV2 = true
 	both.Interval = 50
-	v6 := Virtual{VRID: 7, Family: IPv6, Version: V3, Interval: 100, Addresses: addrs("fe80::7", "2001:db8::7")}
+	v6 := VirtualRouter{VRID: 7, Family: IPv6, Version: V3, Interval: 100, Addresses: addrs("fe80::7", "2001:db8::7")}
 	v6Reversed := v6
 	v6Reversed.Addresses = addrs("2001:db8::7", "fe80::7")
 	type diff struct {
-		field       Field
+		field       ConfigField
 		here, there string
 		breaks      bool
 	}
 	for _, c := range []struct {
 		name string
-		v    Virtual
+		v    VirtualRouter
 		edit func(n *Neighbour)
 		want []diff
 	}{
@@ -57,20 +57,20 @@ func TestDifferences(t *testing.T) {
 		}, nil},
 		{"carp with another id is no difference", virtual3(), func(n *Neighbour) {
 			n.VRID = 8
-			n.Dialect = SpeaksCARP
+			n.Dialect = ProtocolCARP
 		}, nil},
 		{"unreadable with another id is no difference", virtual3(), func(n *Neighbour) {
 			n.VRID = 8
-			n.Dialect = Unreadable
+			n.Dialect = ProtocolUndecodable
 		}, nil},
 		{"v2 copy where both are sent is no difference", both, func(n *Neighbour) {
 			n.Version = V2
 			n.Interval = 100
 		}, nil},
-		{"carp", virtual3(), func(n *Neighbour) { n.Dialect = SpeaksCARP },
+		{"carp", virtual3(), func(n *Neighbour) { n.Dialect = ProtocolCARP },
 			[]diff{{FieldProtocol, "VRRP", "CARP", false}}},
 		{"unreadable", virtual3(), func(n *Neighbour) {
-			n.Dialect = Unreadable
+			n.Dialect = ProtocolUndecodable
 			n.Reject = Reject{ReasonHMACTrailer, 7, 40, 12}
 		},
 			[]diff{{FieldPacket, "a VRRP advert", "hmac-trailer", true}}},
@@ -99,7 +99,7 @@ func TestDifferences(t *testing.T) {
 			n.Version = V2
 			n.Interval = 300
 		}, []diff{{FieldInterval, "1s", "3s", false}}},
-		{"checksum", virtual3(), func(n *Neighbour) { n.Checksum = PseudoHeader }, []diff{
+		{"checksum", virtual3(), func(n *Neighbour) { n.Checksum = ChecksumPseudoHeader }, []diff{
 			{FieldChecksum, "plain", "pseudo-header", true},
 		}},
 		{"addresses", virtual3(), func(n *Neighbour) { n.Addresses = addrs("192.0.2.11", "192.0.2.12") },
@@ -110,22 +110,23 @@ func TestDifferences(t *testing.T) {
 		{"first address", v6, func(n *Neighbour) { slices.Reverse(n.Addresses) }, []diff{
 			{FieldFirstAddress, "fe80::7", "2001:db8::7", false},
 		}},
-		{"local first address is not link-local", v6Reversed, func(n *Neighbour) { slices.Reverse(n.Addresses) }, []diff{
-			{FieldFirstAddress, "2001:db8::7", "fe80::7", false},
-		}},
+		{"local first address is not link-local", v6Reversed, func(n *Neighbour) { slices.Reverse(n.Addresses) },
+			[]diff{
+				{FieldFirstAddress, "2001:db8::7", "fe80::7", false},
+			}},
 		{"priority", virtual3(), func(n *Neighbour) { n.Priority = 254 }, []diff{{FieldPriority, "254", "254", false}}},
 		{"several", virtual2(), func(n *Neighbour) {
 			n.Version = V3
 			n.Priority = 254
-			n.Checksum = Plain
+			n.Checksum = ChecksumPlain
 		},
 			[]diff{{FieldVersion, "2", "3", true}, {FieldPriority, "254", "254", false}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			n := matchingNeighbour(c.v, Plain)
+			n := matchingNeighbour(c.v, ChecksumPlain)
 			c.edit(&n)
 			var got []diff
-			for _, d := range c.v.Differences(&n, 254, Plain) {
+			for _, d := range c.v.Differences(&n, 254, ChecksumPlain) {
 				got = append(got, diff{d.Field, d.Here, d.There, d.Breaks})
 				if d.Advice == "" || !strings.HasPrefix(d.String(),
 					d.Field.String()+": local "+d.Here+", remote "+d.There+": ") {
@@ -142,13 +143,13 @@ func TestDifferences(t *testing.T) {
 
 func TestFieldNames(t *testing.T) {
 	seen := map[string]bool{}
-	for f := Field(1); f < fieldEnd; f++ {
+	for f := ConfigField(1); f < fieldEnd; f++ {
 		if name := f.String(); name == "" || strings.Contains(name, "(") || seen[name] {
 			t.Errorf("Field(%d).String() = %q, want a unique, defined name", f, name)
 		}
 		seen[f.String()] = true
 	}
-	if fieldEnd.String() != "field(12)" || Field(0).String() != "field(0)" {
-		t.Errorf("invalid fields print as %q and %q, want field(12) and field(0)", fieldEnd, Field(0))
+	if fieldEnd.String() != "field(12)" || ConfigField(0).String() != "field(0)" {
+		t.Errorf("invalid fields print as %q and %q, want field(12) and field(0)", fieldEnd, ConfigField(0))
 	}
 }

@@ -5,8 +5,8 @@
 //
 // The package reads no clock, opens no socket and starts no goroutine. Time is passed in as an
 // election.Instant. Functions are safe for
-// concurrent use. Values with pointer-receiver methods are not, except that a validated [Virtual]
-// may be shared.
+// concurrent use. Values with pointer-receiver methods are not, except that a validated
+// [VirtualRouter] may be shared.
 //
 // # Subpackages
 //
@@ -15,15 +15,15 @@
 //
 // # Packets
 //
-// A [Virtual] holds the configuration of one virtual router. To send, build adverts with
-// [Virtual.Adverts] and encode them with [Advert.AppendTo]. A received packet passes through these
-// steps:
+// A [VirtualRouter] holds the configuration of one virtual router. To send, build adverts with
+// [VirtualRouter.Adverts] and encode them with [Advert.AppendTo]. A received packet passes through
+// these steps:
 //
 //   - [Decode] parses an IP payload into an [Advert], or returns a [Reject] if the packet is
 //     malformed.
-//   - [Virtual.CheckAdvert] checks the advert against the configuration of the local virtual
+//   - [VirtualRouter.CheckAdvert] checks the advert against the configuration of the local virtual
 //     router.
-//   - [NeighbourTable] keeps a table of the routers seen on the network, and [Virtual.Differences]
+//   - [NeighbourTable] keeps a table of the routers seen on the network, and [VirtualRouter.Differences]
 //     reports where their settings conflict with the local ones. Both are for diagnostics only.
 //   - [ChecksumDetector] detects which checksum variant the other routers expect.
 //   - A [Router] or a [Gate] decides how to react.
@@ -35,7 +35,7 @@
 // whether that owner must yield to a router outside the cluster.
 //
 // Both are driven in the same way. Pass each [Event] to Step and carry out the returned [Effect]
-// values in order. After every Step, call Wake to learn when to deliver the next [Tick].
+// values in order. After every Step, call NextTick to learn when to deliver the next [Tick].
 //
 // # Protocol support
 //

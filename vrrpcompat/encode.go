@@ -7,19 +7,19 @@ import (
 )
 
 // AppendTo appends the encoded advert to dst and returns the extended slice. from and to are the
-// addresses of the enclosing IP packet, which the checksum covers unless sum is Plain. The choice
-// of sum has no effect for IPv6 and version 2. AppendTo does not allocate if dst has capacity for
-// a.Len() more bytes. If the advert is invalid, it returns dst unchanged and an error that names
-// the field and its limits.
+// addresses of the enclosing IP packet, which the checksum covers unless sum is ChecksumPlain. The
+// choice of sum has no effect for IPv6 and version 2. AppendTo does not allocate if dst has
+// capacity for a.Len() more bytes. If the advert is invalid, it returns dst unchanged and an error
+// that names the field and its limits.
 func (a Advert) AppendTo(dst []byte, from, to netip.Addr, sum Checksum) ([]byte, error) {
 	family := FamilyOf(from)
 	if family == 0 || from.IsUnspecified() || family != FamilyOf(to) {
 		return dst, fmt.Errorf("encode advert of vrid %d: source %v and destination %v must be two addresses of one family",
 			a.VRID, from, to)
 	}
-	if sum < PseudoHeader || sum > GroupPseudoHeader {
+	if sum < ChecksumPseudoHeader || sum > ChecksumGroupPseudoHeader {
 		return dst, fmt.Errorf("encode advert of vrid %d: checksum form %v is not one of %v, %v and %v",
-			a.VRID, sum, PseudoHeader, Plain, GroupPseudoHeader)
+			a.VRID, sum, ChecksumPseudoHeader, ChecksumPlain, ChecksumGroupPseudoHeader)
 	}
 	if err := a.validate(family); err != nil {
 		return dst, fmt.Errorf("encode advert of vrid %d: %w", a.VRID, err)

@@ -74,8 +74,8 @@ type (
 	// LinkDown reports that adverts cannot be sent, because the interface is down, was deleted or
 	// has no usable source address.
 	LinkDown struct{}
-	// Received delivers an advert that Decode accepted and that arrived on the virtual router's
-	// interface and family. Its address slice is not retained.
+	// AdvertReceived delivers an advert that Decode accepted and that arrived on the virtual
+	// router's interface and family. Its address slice is not retained.
 	//
 	// From is the sender. Self is the source address of the adverts that this host sends to it, and
 	// breaks a tie between equal priorities. If Self is the zero netip.Addr, the source from LinkUp
@@ -84,7 +84,7 @@ type (
 	//
 	// Unheard applies only to a Gate. If it is set, this host's adverts do not reach the sender,
 	// which therefore stays Active regardless of priority.
-	Received struct {
+	AdvertReceived struct {
 		From    netip.Addr
 		Advert  Advert
 		Self    netip.Addr
@@ -94,12 +94,12 @@ type (
 	// interface. The address owner keeps priority 255. For other routers the value is clamped to
 	// the range 1 to 254.
 	SetPriority struct{ Priority Priority }
-	// Tick reports that the deadline returned by Wake has been reached. An early Tick has no
+	// Tick reports that the deadline returned by NextTick has been reached. An early Tick has no
 	// effect.
 	Tick struct{}
 )
 
-// Events accepted only by a Gate, which also accepts LinkUp, LinkDown, Received and Tick.
+// Events accepted only by a Gate, which also accepts LinkUp, LinkDown, AdvertReceived and Tick.
 type (
 	// SetServing reports whether this node is serving the VIPs and sending adverts.
 	SetServing struct{ Yes bool }
@@ -114,19 +114,19 @@ func (Startup) event()           {}
 func (Shutdown) event()          {}
 func (LinkUp) event()            {}
 func (LinkDown) event()          {}
-func (Received) event()          {}
+func (AdvertReceived) event()    {}
 func (SetPriority) event()       {}
 func (Tick) event()              {}
 
 // An Effect is an action that the caller of Step must perform. Effects must be performed in order.
 type Effect interface{ effect() }
 
-// The actions that a Router asks its caller to perform. Of these, a Gate uses Send, Announce and
-// Refused too.
+// The actions that a Router asks its caller to perform. Of these, a Gate uses SendAdvert, Announce
+// and Refused too.
 type (
-	// Send asks the caller to send an advert with this priority in each configured version (see
-	// Virtual.Adverts).
-	Send struct{ Priority Priority }
+	// SendAdvert asks the caller to send an advert with this priority in each configured version
+	// (see VirtualRouter.Adverts).
+	SendAdvert struct{ Priority Priority }
 	// Bind asks the caller to start serving the VIPs: to reply to ARP or neighbour discovery, and
 	// to handle traffic for the virtual MAC address. Accept controls whether packets addressed to
 	// the VIPs themselves are accepted (Accept_Mode, RFC 9568, section 6.1). Neighbour
@@ -137,13 +137,13 @@ type (
 	// Announce asks the caller to send gratuitous ARP or unsolicited neighbour advertisements for
 	// the VIPs, so that hosts and switches update their caches.
 	Announce struct{}
-	// Changed reports a state transition.
-	Changed struct {
+	// StateChanged reports a state transition.
+	StateChanged struct {
 		From, To State
 		Cause    Cause
 	}
-	// Refused reports that an advert was rejected and ignored.
-	Refused struct {
+	// AdvertRejected reports that an advert was rejected and ignored.
+	AdvertRejected struct {
 		From netip.Addr
 		Err  *Reject
 	}
@@ -160,29 +160,29 @@ type (
 	// Resume reports that no router outside the cluster prevents this node from serving the VIPs. A
 	// Gate returns it whenever it starts to allow serving, including the first time.
 	Resume struct{}
-	// Alarm reports that an external router outranks this node, which keeps the VIPs because of
-	// PolicyHold. Both routers are then serving them. Alarm is returned once each time this
-	// condition begins.
-	Alarm struct{ Of Rival }
-	// AlarmOver reports that no router outranks this node any more.
-	AlarmOver struct{}
+	// OutrankedAlarm reports that an external router outranks this node, which keeps the VIPs
+	// because of PolicyHold. Both routers are then serving them. OutrankedAlarm is returned once
+	// each time this condition begins.
+	OutrankedAlarm struct{ Of Rival }
+	// OutrankedAlarmCleared reports that no router outranks this node any more.
+	OutrankedAlarmCleared struct{}
 )
 
-func (Yield) effect()         {}
-func (Resume) effect()        {}
-func (Alarm) effect()         {}
-func (AlarmOver) effect()     {}
-func (Send) effect()          {}
-func (Bind) effect()          {}
-func (Unbind) effect()        {}
-func (Announce) effect()      {}
-func (Changed) effect()       {}
-func (Refused) effect()       {}
-func (OwnerConflict) effect() {}
+func (Yield) effect()                 {}
+func (Resume) effect()                {}
+func (OutrankedAlarm) effect()        {}
+func (OutrankedAlarmCleared) effect() {}
+func (SendAdvert) effect()            {}
+func (Bind) effect()                  {}
+func (Unbind) effect()                {}
+func (Announce) effect()              {}
+func (StateChanged) effect()          {}
+func (AdvertRejected) effect()        {}
+func (OwnerConflict) effect()         {}
 
 // localAddr returns the local address that breaks a priority tie with the sender: ev.Self if it is
 // set, and otherwise linkUp, the source address from the last LinkUp event.
-func (ev *Received) localAddr(linkUp netip.Addr) netip.Addr {
+func (ev *AdvertReceived) localAddr(linkUp netip.Addr) netip.Addr {
 	if ev.Self.IsValid() {
 		return ev.Self.WithZone("")
 	}

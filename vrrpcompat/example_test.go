@@ -25,7 +25,7 @@ func Example() {
 
 	// The result is the payload of an IP packet. keepalived and FRR expect the checksum to include
 	// the pseudo-header.
-	payload, err := advert.AppendTo(nil, source, group, vrrpcompat.PseudoHeader)
+	payload, err := advert.AppendTo(nil, source, group, vrrpcompat.ChecksumPseudoHeader)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -57,7 +57,7 @@ func Example() {
 // returned effects in order, and delivers a Tick at the time that Wake returns. Here a backup takes
 // over because it receives no advertisements, and later yields to a router with a higher priority.
 func ExampleRouter() {
-	virtual := vrrpcompat.Virtual{
+	virtual := vrrpcompat.VirtualRouter{
 		VRID:      51,
 		Family:    vrrpcompat.IPv4,
 		Version:   vrrpcompat.V3,
@@ -73,7 +73,7 @@ func ExampleRouter() {
 	step := func(event vrrpcompat.Event) {
 		for _, effect := range router.Step(now, event) {
 			switch e := effect.(type) {
-			case vrrpcompat.Send:
+			case vrrpcompat.SendAdvert:
 				fmt.Printf("%v: send an advertisement with priority %d\n", now, e.Priority)
 			case vrrpcompat.Bind:
 				fmt.Printf("%v: add the addresses\n", now)
@@ -81,7 +81,7 @@ func ExampleRouter() {
 				fmt.Printf("%v: send gratuitous ARP\n", now)
 			case vrrpcompat.Unbind:
 				fmt.Printf("%v: remove the addresses\n", now)
-			case vrrpcompat.Changed:
+			case vrrpcompat.StateChanged:
 				fmt.Printf("%v: %v -> %v (%v)\n", now, e.From, e.To, e.Cause)
 			}
 		}
@@ -92,14 +92,14 @@ func ExampleRouter() {
 
 	// The first timer is the Active_Down_Interval, and the second is the advertisement interval.
 	for range 2 {
-		if due, ok := router.Wake(); ok {
+		if due, ok := router.NextTick(); ok {
 			now = due
 			step(vrrpcompat.Tick{})
 		}
 	}
 
 	now = now.Add(500 * time.Millisecond)
-	step(vrrpcompat.Received{
+	step(vrrpcompat.AdvertReceived{
 		From:   netip.MustParseAddr("192.0.2.2"),
 		Advert: virtual.Advert(vrrpcompat.V3, 200),
 	})

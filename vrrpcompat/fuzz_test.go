@@ -32,11 +32,12 @@ func FuzzDecode(f *testing.F) {
 	// 255 addresses.
 	add(fixChecksum(append([]byte{0x31, 7, 1, 255, 0, 1}, make([]byte, 2+4*255)...), referencePackets[1].meta))
 	// 255 addresses of the other family.
-	f.Add(fixChecksum(append([]byte{0x31, 7, 1, 255, 0, 1}, make([]byte, 2+16*255)...), referencePackets[2].meta), v4, group, 1024)
+	f.Add(fixChecksum(append([]byte{0x31, 7, 1, 255, 0, 1}, make([]byte, 2+16*255)...), referencePackets[2].meta), v4,
+		group, 1024)
 	f.Fuzz(func(t *testing.T, b, source, destination []byte, hops int) {
 		from, _ := netip.AddrFromSlice(source)
 		to, _ := netip.AddrFromSlice(destination)
-		m := Meta{from, to, hops, Hops{2, 255}}
+		m := Meta{from, to, hops, HopLimitRange{2, 255}}
 		// Mutated input rarely has a valid checksum. To reach the checks that follow it, also
 		// decode the same bytes with the checksum corrected.
 		checkDecodeRoundTrip(t, b, m)

@@ -10,12 +10,12 @@ import (
 	"github.com/quorate/quorate/internal/util/enum"
 )
 
-// A Policy determines how a lease holder reacts when a router outside the cluster outranks it. Zero
-// is invalid.
-type Policy uint8
+// An OutrankedPolicy determines how a lease holder reacts when a router outside the cluster
+// outranks it. Zero is invalid.
+type OutrankedPolicy uint8
 
 const (
-	_ Policy = iota
+	_ OutrankedPolicy = iota
 	// PolicyYield makes the node stay Backup until the external router that outranks it is gone.
 	PolicyYield
 	// PolicyHold makes the node keep the VIPs and raise an alarm when an external router outranks
@@ -24,15 +24,15 @@ const (
 )
 
 // String returns "yield" or "hold", as written in a configuration file.
-func (p Policy) String() string { return enum.Name(p, "policy", "yield", "hold") }
+func (p OutrankedPolicy) String() string { return enum.Name(p, "policy", "yield", "hold") }
 
 // GateConfig configures a Gate.
 type GateConfig struct {
-	Virtual Virtual
+	Virtual VirtualRouter
 	// Priority is the priority in the cluster's adverts, 1 to 255.
 	Priority Priority
 	// Outranked is the reaction to an external router that outranks this node.
-	Outranked Policy
+	Outranked OutrankedPolicy
 	// Listen is how long a new Gate only listens for adverts before it allows this node to serve
 	// the VIPs, so that it can detect a router that is already Active. One advert interval is
 	// enough unless an advert is lost. With zero, both this node and that router might serve the
@@ -50,13 +50,13 @@ type GateConfig struct {
 // holds the lease, so that a new owner already knows the external routers. Only Step modifies a
 // Gate.
 //
-// An external router outranks this node if Virtual.CheckAdvert accepts its adverts and they carry a
-// higher priority, or the same priority and a higher source address. So does a router that local
-// adverts cannot reach (Received.Unheard), because it stays Active regardless. The router's claim
-// expires after the Active_Down_Interval of a backup with the local priority. An advert that does
-// not outrank this node neither ends nor extends the claim: the router is still Active, and waiting
-// is harmless, as it is for a preempting Backup. Priority 0 ends the claim after the local
-// Skew_Time.
+// An external router outranks this node if VirtualRouter.CheckAdvert accepts its adverts and they
+// carry a higher priority, or the same priority and a higher source address. So does a router that
+// local adverts cannot reach (AdvertReceived.Unheard), because it stays Active regardless. The
+// router's claim expires after the Active_Down_Interval of a backup with the local priority. An
+// advert that does not outrank this node neither ends nor extends the claim: the router is still
+// Active, and waiting is harmless, as it is for a preempting Backup. Priority 0 ends the claim
+// after the local Skew_Time.
 //
 // A claim lasts at least one of the claimant's intervals, regardless of its later adverts. The
 // verdict therefore changes at most twice per interval, even if claims and releases alternate.
@@ -140,9 +140,9 @@ func (g *Gate) Outranked() (Rival, bool) {
 	return best.Rival, true
 }
 
-// Wake returns the time at which the next Tick is due, or false if no timer is running. The result
-// may change with every Step.
-func (g *Gate) Wake() (at election.Instant, ok bool) {
+// NextTick returns the time at which the next Tick is due, or false if no timer is running. The
+// result may change with every Step.
+func (g *Gate) NextTick() (at election.Instant, ok bool) {
 	at, ok = earliest(g.conflict.endsAt, g.conflict.active, g.listenUntil, g.listening)
 	for _, r := range g.rivals {
 		at, ok = earliest(at, ok, r.expiresAt, true)
@@ -166,7 +166,7 @@ func (g *Gate) Step(now election.Instant, ev Event) []Effect {
 			g.advertising = ev.Yes
 			g.conflict = conflictState{}
 		}
-	case Received:
+	case AdvertReceived:
 		return g.onAdvert(now, ev)
 	case Tick:
 		return g.onTick(now)
@@ -189,7 +189,7 @@ func (g *Gate) setClusterSources(from []netip.Addr) []Effect {
 	})
 }
 
-func (g *Gate) onAdvert(now election.Instant, ev Received) []Effect {
+func (g *Gate) onAdvert(now election.Instant, ev AdvertReceived) []Effect {
 	from := ev.From.WithZone("")
 	self := ev.localAddr(g.source)
 	a := ev.Advert
@@ -197,7 +197,7 @@ func (g *Gate) onAdvert(now election.Instant, ev Received) []Effect {
 		return nil
 	}
 	if reject := g.cfg.Virtual.CheckAdvert(a, from, self); reject != nil {
-		return []Effect{Refused{from, reject}}
+		return []Effect{AdvertRejected{from, reject}}
 	}
 	switch {
 	case a.Priority == PriorityRelease:
@@ -257,7 +257,7 @@ func (g *Gate) onRelease(now election.Instant, from netip.Addr) []Effect {
 		}
 	}
 	if g.advertising && g.conflict.allowReply(now, g.cfg.Virtual.Interval) {
-		return []Effect{Send{g.cfg.Priority}}
+		return []Effect{SendAdvert{g.cfg.Priority}}
 	}
 	return nil
 }
@@ -289,8 +289,8 @@ func expiredDuringPause(r rivalState, now election.Instant) bool {
 }
 
 // applyChange calls change and returns the actions that the caller must take as a result: Yield or
-// Resume if this node has lost or gained permission to serve the VIPs (see Allows), and Alarm or
-// AlarmOver if the alarm state changed.
+// Resume if this node has lost or gained permission to serve the VIPs (see Allows), and
+// OutrankedAlarm or OutrankedAlarmCleared if the alarm state changed.
 func (g *Gate) applyChange(change func()) []Effect {
 	allowed := g.Allows()
 	outranked := len(g.rivals) > 0
@@ -298,9 +298,9 @@ func (g *Gate) applyChange(change func()) []Effect {
 	var out []Effect
 	if by, now := g.Outranked(); g.cfg.Outranked == PolicyHold && now != outranked {
 		if now {
-			out = append(out, Alarm{by})
+			out = append(out, OutrankedAlarm{by})
 		} else {
-			out = append(out, AlarmOver{})
+			out = append(out, OutrankedAlarmCleared{})
 			if g.advertising {
 				// Announce the VIPs, because hosts and switches may still send their traffic to the
 				// external router.

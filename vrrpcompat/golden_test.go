@@ -45,7 +45,7 @@ var referencePackets = []golden{
 		"ipv4 plain",
 		[]byte{0x31, 7, 100, 1, 0x00, 0x64, 0xa8, 0x88, 192, 0, 2, 10},
 		meta("192.0.2.1"),
-		Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.10")}, Plain,
+		Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.10")}, ChecksumPlain,
 	},
 	{
 		// The same 5777, and the pseudo-header c000+0201+e000+0012+0070+000c = 1a28f → a290: fa07;
@@ -53,7 +53,7 @@ var referencePackets = []golden{
 		"ipv4 pseudo-header",
 		[]byte{0x31, 7, 100, 1, 0x00, 0x64, 0x05, 0xf8, 192, 0, 2, 10},
 		meta("192.0.2.1"),
-		Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.10")}, PseudoHeader,
+		Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.10")}, ChecksumPseudoHeader,
 	},
 	{
 		// 3107+ff01+0fff+fe80+0007 = 23e8e; pseudo-header fe80+0001+ff02+0012+0070+0018 = 1fe1d;
@@ -61,14 +61,14 @@ var referencePackets = []golden{
 		"ipv6, owner, longest interval",
 		[]byte{0x31, 7, 255, 1, 0x0f, 0xff, 0xc3, 0x50, 0xfe, 0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 7},
 		meta("fe80::1"),
-		Advert{V3, 7, PriorityOwner, 4095, Auth{}, addrs("fe80::7")}, PseudoHeader,
+		Advert{V3, 7, PriorityOwner, 4095, Auth{}, addrs("fe80::7")}, ChecksumPseudoHeader,
 	},
 	{
 		// 2107+6401+0001+c000+020a = 14713 → 4714; complement b8eb. No pseudo-header in version 2.
 		"version 2",
 		[]byte{0x21, 7, 100, 1, 0, 1, 0xb8, 0xeb, 192, 0, 2, 10, 0, 0, 0, 0, 0, 0, 0, 0},
 		meta("192.0.2.1"),
-		Advert{V2, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.10")}, Plain,
+		Advert{V2, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.10")}, ChecksumPlain,
 	},
 	{
 		// 2107+6401+01ff+c000+020a = 14911 → 4912; the password 6162+6300 = c462: 10d74 → 0d75;
@@ -76,23 +76,24 @@ var referencePackets = []golden{
 		"version 2 with a password, longest interval",
 		[]byte{0x21, 7, 100, 1, 1, 255, 0xf2, 0x8a, 192, 0, 2, 10, 'a', 'b', 'c', 0, 0, 0, 0, 0},
 		meta("192.0.2.1"),
-		Advert{V2, 7, PriorityDefault, 25500, Auth{AuthSimple, [8]byte{'a', 'b', 'c'}}, addrs("192.0.2.10")}, Plain,
+		Advert{V2, 7, PriorityDefault, 25500, Auth{AuthSimple, [8]byte{'a', 'b', 'c'}}, addrs("192.0.2.10")},
+		ChecksumPlain,
 	},
 	{
 		// 5777 as in the first packet, and the pseudo-header c000+0201+c000+0202+0070+000c = 1847f
 		// → 8480: dbf7; complement 2408.
 		"ipv4 unicast",
 		[]byte{0x31, 7, 100, 1, 0x00, 0x64, 0x24, 0x08, 192, 0, 2, 10},
-		Meta{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2"), 64, Hops{64, 255}},
-		Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.10")}, PseudoHeader,
+		Meta{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2"), 64, HopLimitRange{64, 255}},
+		Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.10")}, ChecksumPseudoHeader,
 	},
 	{
 		// Same checksum as the second packet: the pseudo-header contains the group, although the
 		// destination is a peer.
 		"ipv4 unicast as keepalived 1.3.6",
 		[]byte{0x31, 7, 100, 1, 0x00, 0x64, 0x05, 0xf8, 192, 0, 2, 10},
-		Meta{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2"), 255, Hops{255, 255}},
-		Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.10")}, GroupPseudoHeader,
+		Meta{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2"), 255, HopLimitRange{255, 255}},
+		Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.10")}, ChecksumGroupPseudoHeader,
 	},
 }
 
@@ -102,18 +103,22 @@ func captured(t *testing.T) []golden {
 	v4 := addrs("192.0.2.100", "192.0.2.101")
 	v6 := addrs("fe80::34", "2001:db8::100")
 	out := []golden{
-		{name: "keepalived-v2-ipv4", advert: Advert{V2, 53, 100, 100, Auth{}, addrs("192.0.2.102")}, sum: Plain},
-		{name: "keepalived-v3-ipv4", advert: Advert{V3, 51, 100, 100, Auth{}, v4}, sum: PseudoHeader},
+		{
+			name:   "keepalived-v2-ipv4",
+			advert: Advert{V2, 53, 100, 100, Auth{}, addrs("192.0.2.102")},
+			sum:    ChecksumPlain,
+		},
+		{name: "keepalived-v3-ipv4", advert: Advert{V3, 51, 100, 100, Auth{}, v4}, sum: ChecksumPseudoHeader},
 		{
 			name:   "keepalived-v3-ipv4-release",
 			advert: Advert{V3, 51, PriorityRelease, 100, Auth{}, v4},
-			sum:    PseudoHeader,
+			sum:    ChecksumPseudoHeader,
 		},
-		{name: "keepalived-v3-ipv6", advert: Advert{V3, 52, 150, 50, Auth{}, v6}, sum: PseudoHeader},
+		{name: "keepalived-v3-ipv6", advert: Advert{V3, 52, 150, 50, Auth{}, v6}, sum: ChecksumPseudoHeader},
 		{
 			name:   "keepalived-v3-ipv6-release",
 			advert: Advert{V3, 52, PriorityRelease, 50, Auth{}, v6},
-			sum:    PseudoHeader,
+			sum:    ChecksumPseudoHeader,
 		},
 	}
 	for i := range out {

@@ -18,7 +18,7 @@ const (
 // TestMatrixTimeBounds runs the takeover scenarios of TestMatrix in tests/e2e/interop in one
 // sequence and in virtual time, where their time bounds hold exactly. The other router is a Router.
 func TestMatrixTimeBounds(t *testing.T) {
-	for _, v := range []Virtual{virtual2(), virtual3()} {
+	for _, v := range []VirtualRouter{virtual2(), virtual3()} {
 		for _, clustered := range []bool{false, true} {
 			t.Run(fmt.Sprintf("version=%d,cluster=%t", v.Version, clustered), func(t *testing.T) {
 				for seed := range uint64(50) {
@@ -33,7 +33,7 @@ func TestMatrixTimeBounds(t *testing.T) {
 // A matrixLAN has quorate and one other router.
 type matrixLAN struct {
 	*lan
-	virtual       Virtual
+	virtual       VirtualRouter
 	clustered     bool // quorate is the owner in a cluster, instead of a standalone router
 	seed          uint64
 	quorate, peer *lanHost

@@ -39,14 +39,14 @@ type NeighbourProtocol uint8
 
 const (
 	_ NeighbourProtocol = iota
-	// SpeaksVRRP means that the neighbour's adverts were decoded as VRRP.
-	SpeaksVRRP
-	// SpeaksCARP means that the neighbour uses CARP, which shares only its protocol number,
+	// ProtocolVRRP means that the neighbour's adverts were decoded as VRRP.
+	ProtocolVRRP
+	// ProtocolCARP means that the neighbour uses CARP, which shares only its protocol number,
 	// multicast group and virtual MAC addresses with VRRP.
-	SpeaksCARP
-	// Unreadable means that the neighbour's packets could not be decoded. Neighbour.Reject holds
-	// the reason.
-	Unreadable
+	ProtocolCARP
+	// ProtocolUndecodable means that the neighbour's packets could not be decoded. Neighbour.Reject
+	// holds the reason.
+	ProtocolUndecodable
 )
 
 // String returns "vrrp", "carp" or "unreadable".
@@ -67,7 +67,7 @@ type Neighbour struct {
 	MAC     net.HardwareAddr
 	Dialect NeighbourProtocol
 
-	// Fields of the latest advert. They are zero unless Dialect is SpeaksVRRP.
+	// Fields of the latest advert. They are zero unless Dialect is ProtocolVRRP.
 	Version   Version
 	Priority  Priority
 	Interval  Centis
@@ -76,7 +76,7 @@ type Neighbour struct {
 	Addresses []netip.Addr
 	auth      Auth
 
-	// CARP is the latest CARP advert. It is zero unless Dialect is SpeaksCARP.
+	// CARP is the latest CARP advert. It is zero unless Dialect is ProtocolCARP.
 	CARP CARP
 
 	// First and Last are the arrival times of the first and latest packets. Adverts counts the
@@ -95,9 +95,9 @@ type Neighbour struct {
 func (n *Neighbour) IsActive(now election.Instant) bool {
 	idle := now.Sub(n.Last)
 	switch n.Dialect {
-	case SpeaksVRRP:
+	case ProtocolVRRP:
 		return n.Priority != PriorityRelease && idle < n.Version.DownInterval(1, n.Interval)
-	case SpeaksCARP:
+	case ProtocolCARP:
 		interval := time.Duration(n.CARP.AdvBase)*time.Second + time.Duration(n.CARP.AdvSkew)*time.Second/256
 		return idle < downAdverts*interval
 	}
@@ -160,7 +160,7 @@ func (t *NeighbourTable) SetOwn(addrs []netip.Addr) {
 }
 
 // RecordAdvert records an advert that Decode accepted, and its checksum variant. refused is the
-// result of Virtual.CheckAdvert, which may be nil. RecordAdvert copies a.Addresses.
+// result of VirtualRouter.CheckAdvert, which may be nil. RecordAdvert copies a.Addresses.
 func (t *NeighbourTable) RecordAdvert(now election.Instant, o Origin, a Advert, sum Checksum, refused *Reject) {
 	if t.ownAddrs[o.From.WithZone("")] {
 		t.refused[ReasonOwnSource]++
@@ -176,7 +176,7 @@ func (t *NeighbourTable) RecordAdvert(now election.Instant, o Origin, a Advert, 
 		return
 	}
 	n.Adverts++
-	n.Dialect = SpeaksVRRP
+	n.Dialect = ProtocolVRRP
 	n.Version = a.Version
 	n.Priority = a.Priority
 	n.Interval = a.Interval
@@ -198,10 +198,10 @@ func (t *NeighbourTable) RecordMalformed(now election.Instant, o Origin, refused
 	if n == nil {
 		return
 	}
-	n.Dialect = Unreadable
+	n.Dialect = ProtocolUndecodable
 	n.CARP = CARP{}
 	if carp, ok := ParseCARP(payload); ok {
-		n.Dialect = SpeaksCARP
+		n.Dialect = ProtocolCARP
 		n.CARP = carp
 	}
 }

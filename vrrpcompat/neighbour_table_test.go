@@ -24,17 +24,31 @@ func TestNeighbourTableRecordsNeighbours(t *testing.T) {
 	list := addrs("192.0.2.10", "192.0.2.11")
 	a := advert3(150)
 	a.Addresses = list
-	table.RecordAdvert(10, Origin{"eth0", highAddr, mac}, a, Plain, nil)
+	table.RecordAdvert(10, Origin{"eth0", highAddr, mac}, a, ChecksumPlain, nil)
 	reject := &Reject{ReasonCollision, 7, 0, 2}
 	a.Priority = 160
 	a.Interval = 200
-	table.RecordAdvert(20, Origin{"eth0", highAddr, mac}, a, PseudoHeader, reject)
+	table.RecordAdvert(20, Origin{"eth0", highAddr, mac}, a, ChecksumPseudoHeader, reject)
 	clear(mac) // the table must have copied both slices
 	clear(list)
 	want := []Neighbour{{
-		Interface: "eth0", Family: IPv4, VRID: 7, From: highAddr, MAC: eth0.MAC, Dialect: SpeaksVRRP,
-		Version: V3, Priority: 160, Interval: 200, Checksum: PseudoHeader, Addresses: addrs("192.0.2.10", "192.0.2.11"),
-		First: 10, Last: 20, Adverts: 2, Refused: 1, Reject: *reject, RejectedAt: 20,
+		Interface:  "eth0",
+		Family:     IPv4,
+		VRID:       7,
+		From:       highAddr,
+		MAC:        eth0.MAC,
+		Dialect:    ProtocolVRRP,
+		Version:    V3,
+		Priority:   160,
+		Interval:   200,
+		Checksum:   ChecksumPseudoHeader,
+		Addresses:  addrs("192.0.2.10", "192.0.2.11"),
+		First:      10,
+		Last:       20,
+		Adverts:    2,
+		Refused:    1,
+		Reject:     *reject,
+		RejectedAt: 20,
 	}}
 	got := table.Neighbours(30)
 	if !reflect.DeepEqual(got, want) {
@@ -56,7 +70,7 @@ func TestNeighbourTableRecordsNeighbours(t *testing.T) {
 // sort order of the list.
 func TestNeighbourTableDistinguishesNeighbours(t *testing.T) {
 	table := NewNeighbourTable()
-	record := func(o Origin, a Advert) { table.RecordAdvert(1, o, a, Plain, nil) }
+	record := func(o Origin, a Advert) { table.RecordAdvert(1, o, a, ChecksumPlain, nil) }
 	other := advert3(1)
 	other.VRID = 8
 	v2 := advert3(1)
@@ -87,7 +101,7 @@ func TestNeighbourTableIgnoresOwnAddresses(t *testing.T) {
 	table := NewNeighbourTable()
 	table.SetOwn([]netip.Addr{lowAddr})
 	table.SetOwn([]netip.Addr{localAddr, localAddr6.WithZone("eth0")})
-	table.RecordAdvert(1, Origin{Interface: "eth0", From: localAddr}, advert3(100), Plain, nil)
+	table.RecordAdvert(1, Origin{Interface: "eth0", From: localAddr}, advert3(100), ChecksumPlain, nil)
 	table.RecordMalformed(1, Origin{Interface: "eth0", From: localAddr6.WithZone("eth1")},
 		&Reject{Reason: ReasonType, VRID: 7}, nil)
 	if n := table.Neighbours(1); len(n) != 0 {
@@ -96,7 +110,7 @@ func TestNeighbourTableIgnoresOwnAddresses(t *testing.T) {
 	if c := table.Counts(); c.Refused[ReasonOwnSource] != 2 || c.Accepted != 0 || c.Refused[ReasonType] != 0 {
 		t.Errorf("Counts() = %+v, want only 2 packets rejected as own-source", c)
 	}
-	table.RecordAdvert(1, Origin{Interface: "eth0", From: lowAddr}, advert3(100), Plain, nil)
+	table.RecordAdvert(1, Origin{Interface: "eth0", From: lowAddr}, advert3(100), ChecksumPlain, nil)
 	if n := table.Neighbours(1); len(n) != 1 {
 		t.Errorf("Neighbours() after an advert from a former own address = %+v, want one", n)
 	}
@@ -113,13 +127,13 @@ func TestNeighbourTableUndecoded(t *testing.T) {
 	if len(got) != 2 {
 		t.Fatalf("Neighbours() after a corrupt packet and a CARP packet = %+v, want two", got)
 	}
-	if n := got[0]; n.Dialect != Unreadable || n.Reject != *reject || n.Refused != 1 || n.Adverts != 0 ||
+	if n := got[0]; n.Dialect != ProtocolUndecodable || n.Reject != *reject || n.Refused != 1 || n.Adverts != 0 ||
 		n.IsActive(6) {
 		t.Errorf("sender of the corrupt packet = %+v, want unreadable and inactive, with one checksum rejection and no adverts",
 			n)
 	}
 	n := got[1]
-	if n.Dialect != SpeaksCARP || n.VRID != 9 || n.CARP != (CARP{VHID: 9, AdvBase: 1, AdvSkew: 240, Demote: 3}) ||
+	if n.Dialect != ProtocolCARP || n.VRID != 9 || n.CARP != (CARP{VHID: 9, AdvBase: 1, AdvSkew: 240, Demote: 3}) ||
 		n.Reject.Reason != ReasonCARP {
 		t.Errorf("sender of the CARP packet = %+v, want CARP with VHID 9, base 1, skew 240 and demotion 3", n)
 	}
@@ -136,7 +150,7 @@ func TestNeighbourTableUndecoded(t *testing.T) {
 func TestParseCARPRejectsOtherPackets(t *testing.T) {
 	five := Advert{V2, 7, PriorityDefault, 100, Auth{},
 		addrs("192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4", "192.0.2.5")}
-	b, err := five.AppendTo(nil, highAddr, GroupIPv4, Plain)
+	b, err := five.AppendTo(nil, highAddr, GroupIPv4, ChecksumPlain)
 	if err != nil || len(b) != carpLen {
 		t.Fatalf("AppendTo() = %d bytes, %v; want %d bytes, the length of a CARP packet", len(b), err, carpLen)
 	}
@@ -153,13 +167,13 @@ func TestParseCARPRejectsOtherPackets(t *testing.T) {
 
 func TestNeighbourSpeaking(t *testing.T) {
 	table := NewNeighbourTable()
-	table.RecordAdvert(0, eth0, advert3(200), Plain, nil)
+	table.RecordAdvert(0, eth0, advert3(200), ChecksumPlain, nil)
 	n := table.Neighbours(0)[0]
 	const wait = 3*sec + 996093750
 	if !n.IsActive(election.Instant(wait-1)) || n.IsActive(election.Instant(wait)) {
 		t.Errorf("IsActive() does not change after %v, want true for exactly the down interval of priority 1", wait)
 	}
-	table.RecordAdvert(1, eth0, advert3(PriorityRelease), Plain, nil)
+	table.RecordAdvert(1, eth0, advert3(PriorityRelease), ChecksumPlain, nil)
 	if n := table.Neighbours(1)[0]; n.IsActive(1) {
 		t.Error("IsActive() after an advert with priority 0 = true, want false")
 	}
@@ -167,9 +181,9 @@ func TestNeighbourSpeaking(t *testing.T) {
 
 func TestNeighbourTableExpiresNeighbours(t *testing.T) {
 	table := NewNeighbourTable()
-	table.RecordAdvert(0, eth0, advert3(200), Plain, nil)
-	table.RecordAdvert(0, eth0, advert3(200), Plain, nil)
-	table.RecordAdvert(0, Origin{Interface: "eth0", From: lowAddr}, advert3(200), Plain, nil) // only one packet
+	table.RecordAdvert(0, eth0, advert3(200), ChecksumPlain, nil)
+	table.RecordAdvert(0, eth0, advert3(200), ChecksumPlain, nil)
+	table.RecordAdvert(0, Origin{Interface: "eth0", From: lowAddr}, advert3(200), ChecksumPlain, nil) // only one packet
 	for _, c := range []struct {
 		at   time.Duration
 		want int
@@ -182,10 +196,11 @@ func TestNeighbourTableExpiresNeighbours(t *testing.T) {
 
 func TestNeighbourTableReaddsExpiredNeighbour(t *testing.T) {
 	table := NewNeighbourTable()
-	table.RecordAdvert(0, eth0, advert3(200), Plain, nil)
+	table.RecordAdvert(0, eth0, advert3(200), ChecksumPlain, nil)
 	table.Expire(election.Instant(time.Hour))
-	table.RecordAdvert(election.Instant(time.Hour), eth0, advert3(200), Plain, nil)
-	if got := table.Neighbours(election.Instant(time.Hour)); len(got) != 1 || got[0].First != election.Instant(time.Hour) ||
+	table.RecordAdvert(election.Instant(time.Hour), eth0, advert3(200), ChecksumPlain, nil)
+	if got := table.Neighbours(election.Instant(time.Hour)); len(got) != 1 ||
+		got[0].First != election.Instant(time.Hour) ||
 		got[0].Adverts != 1 {
 		t.Errorf("Neighbours() after an expired router returned = %+v, want one new entry with one advert", got)
 	}
@@ -195,8 +210,8 @@ func TestNeighbourTableReaddsExpiredNeighbour(t *testing.T) {
 // one.
 func TestNeighbourTableKeepsTheMAC(t *testing.T) {
 	table := NewNeighbourTable()
-	table.RecordAdvert(0, eth0, advert3(200), Plain, nil)
-	table.RecordAdvert(1, Origin{Interface: "eth0", From: highAddr}, advert3(200), Plain, nil)
+	table.RecordAdvert(0, eth0, advert3(200), ChecksumPlain, nil)
+	table.RecordAdvert(1, Origin{Interface: "eth0", From: highAddr}, advert3(200), ChecksumPlain, nil)
 	if got := table.Neighbours(1); len(got) != 1 || !slices.Equal(got[0].MAC, eth0.MAC) {
 		t.Errorf("Neighbours() after an advert without a MAC address = %+v, want one entry with MAC %v", got, eth0.MAC)
 	}
@@ -217,8 +232,8 @@ func TestNeighbourTableUnknownReason(t *testing.T) {
 func TestNeighbourTableResetsReusedEntries(t *testing.T) {
 	table := NewNeighbourTable()
 	flood(table, 0, MaxNeighbours, 0)
-	table.RecordAdvert(1, Origin{Interface: "eth0", From: highAddr}, advert3(1), Plain, nil)
-	table.RecordAdvert(1, Origin{Interface: "eth0", From: lowAddr}, advert3(1), Plain, nil)
+	table.RecordAdvert(1, Origin{Interface: "eth0", From: highAddr}, advert3(1), ChecksumPlain, nil)
+	table.RecordAdvert(1, Origin{Interface: "eth0", From: lowAddr}, advert3(1), ChecksumPlain, nil)
 	found := 0
 	for _, n := range table.Neighbours(1) {
 		if n.From == highAddr || n.From == lowAddr {
@@ -243,7 +258,7 @@ func flood(table *NeighbourTable, now election.Instant, n int, every time.Durati
 		var from [4]byte
 		binary.BigEndian.PutUint32(from[:], 10<<24|uint32(i))
 		mac[5] = byte(i)
-		table.RecordAdvert(now, Origin{"eth0", netip.AddrFrom4(from), mac}, a, Plain, nil)
+		table.RecordAdvert(now, Origin{"eth0", netip.AddrFrom4(from), mac}, a, ChecksumPlain, nil)
 		now = now.Add(every)
 	}
 	return now
@@ -255,10 +270,10 @@ func TestNeighbourTableFlood(t *testing.T) {
 	table := NewNeighbourTable()
 	var now election.Instant
 	second := func() {
-		table.RecordAdvert(now, eth0, advert3(200), Plain, nil)
+		table.RecordAdvert(now, eth0, advert3(200), ChecksumPlain, nil)
 		now = flood(table, now, 10_000, 100*time.Microsecond)
 	}
-	table.RecordAdvert(now, eth0, advert3(200), Plain, nil)
+	table.RecordAdvert(now, eth0, advert3(200), ChecksumPlain, nil)
 	second()
 	var before, after runtime.MemStats
 	runtime.GC()
@@ -282,7 +297,7 @@ func TestNeighbourTableFlood(t *testing.T) {
 	}
 	// After the flood, a new router is tracked again.
 	now = now.Add(time.Minute)
-	table.RecordAdvert(now, Origin{Interface: "eth0", From: lowAddr}, advert3(100), Plain, nil)
+	table.RecordAdvert(now, Origin{Interface: "eth0", From: lowAddr}, advert3(100), ChecksumPlain, nil)
 	if got := table.Neighbours(now); len(got) != 2 && len(got) != 3 {
 		t.Errorf("Neighbours() a minute after the flood has %d entries, want 2 or 3", len(got))
 	}
@@ -294,7 +309,7 @@ func TestNeighbourTableFull(t *testing.T) {
 	table := NewNeighbourTable()
 	flood(table, 0, MaxNeighbours, 0)
 	flood(table, 1, MaxNeighbours, 0) // every source has now sent two adverts
-	table.RecordAdvert(2, eth0, advert3(100), Plain, nil)
+	table.RecordAdvert(2, eth0, advert3(100), ChecksumPlain, nil)
 	table.RecordMalformed(2, eth0, &Reject{Reason: ReasonType, VRID: 7}, nil)
 	if c := table.Counts(); c.Crowded != 2 || c.Accepted != 2*MaxNeighbours+1 || c.Refused[ReasonType] != 1 {
 		t.Errorf("full table: %d accepted, %d crowded, %d rejected by type; want %d, 2, 1",
@@ -302,7 +317,7 @@ func TestNeighbourTableFull(t *testing.T) {
 	}
 	const afterDownInterval = 4 * sec
 	// The other routers have stopped advertising, so one of them can be evicted.
-	table.RecordAdvert(election.Instant(afterDownInterval), eth0, advert3(100), Plain, nil)
+	table.RecordAdvert(election.Instant(afterDownInterval), eth0, advert3(100), ChecksumPlain, nil)
 	if got := table.Neighbours(election.Instant(afterDownInterval)); len(got) != MaxNeighbours ||
 		!slices.ContainsFunc(got, func(n Neighbour) bool { return n.From == highAddr }) {
 		t.Errorf("after the other routers became idle: %d entries, want %d including the new router",
@@ -313,15 +328,19 @@ func TestNeighbourTableFull(t *testing.T) {
 func TestNeighbourTableDoesNotAllocateForKnownNeighbour(t *testing.T) {
 	table := NewNeighbourTable()
 	a := advert3(200)
-	table.RecordAdvert(0, eth0, a, Plain, nil)
-	if n := testing.AllocsPerRun(100, func() { table.RecordAdvert(1, eth0, a, Plain, nil) }); n != 0 {
+	table.RecordAdvert(0, eth0, a, ChecksumPlain, nil)
+	if n := testing.AllocsPerRun(100, func() { table.RecordAdvert(1, eth0, a, ChecksumPlain, nil) }); n != 0 {
 		t.Errorf("RecordAdvert(known neighbour) made %v allocations, want 0", n)
 	}
 }
 
 func TestDialectNames(t *testing.T) {
-	for d, want := range map[NeighbourProtocol]string{SpeaksVRRP: "vrrp", SpeaksCARP: "carp", Unreadable: "unreadable",
-		0: "dialect(0)"} {
+	for d, want := range map[NeighbourProtocol]string{
+		ProtocolVRRP:        "vrrp",
+		ProtocolCARP:        "carp",
+		ProtocolUndecodable: "unreadable",
+		0:                   "dialect(0)",
+	} {
 		if got := d.String(); got != want {
 			t.Errorf("NeighbourProtocol(%d).String() = %q, want %q", uint8(d), got, want)
 		}

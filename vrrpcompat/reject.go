@@ -97,8 +97,8 @@ func (r Reason) String() string {
 		"version-mismatch", "auth-type", "auth-data", "interval-mismatch", "address-list", "vrid-collision")
 }
 
-// A Reject is the error for a packet that Decode or Virtual.CheckAdvert rejects. It stores only
-// numbers and formats its message on demand, so that a flood of bad packets is cheap. It never
+// A Reject is the error for a packet that Decode or VirtualRouter.CheckAdvert rejects. It stores
+// only numbers and formats its message on demand, so that a flood of bad packets is cheap. It never
 // contains a password.
 type Reject struct {
 	Reason Reason

@@ -19,7 +19,7 @@ func fixChecksum(b []byte, m Meta) []byte {
 	b[6] = 0
 	b[7] = 0
 	binary.BigEndian.PutUint16(b[6:],
-		computeChecksum(b, Version(b[0]>>4), m.Source, m.Destination, PseudoHeader).Checksum())
+		computeChecksum(b, Version(b[0]>>4), m.Source, m.Destination, ChecksumPseudoHeader).Checksum())
 	return b
 }
 
@@ -46,7 +46,7 @@ func decodeRejects() []decodeReject {
 	longer := func(good, more []byte) []byte { return fixChecksum(append(slices.Clone(good), more...), v4) }
 	to := func(m Meta, dst string) Meta { m.Destination = netip.MustParseAddr(dst); return m }
 	hops := func(m Meta, n int) Meta { m.HopLimit = n; return m }
-	near := func(m Meta, least, most uint8) Meta { m.Unicast = Hops{least, most}; return m }
+	near := func(m Meta, least, most uint8) Meta { m.Unicast = HopLimitRange{least, most}; return m }
 	peer := near(to(v4, "192.0.2.2"), 64, 200)
 	hmac := make([]byte, 28)
 	hmac[0] = 1
@@ -93,7 +93,8 @@ func decodeRejects() []decodeReject {
 		{"ipv4 advert in ipv6", fixChecksum(slices.Clone(good), v6), v6, Reject{ReasonLength, 7, 12, 24}},
 		{"version 2 without authentication data", fixChecksum(slices.Clone(good2[:12]), v4), v4,
 			Reject{ReasonLength, 7, 12, 20}},
-		{"version 2 with truncated authentication", fixChecksum(slices.Clone(good2[:19]), v4), v4, Reject{ReasonLength, 7, 19, 20}},
+		{"version 2 with truncated authentication", fixChecksum(slices.Clone(good2[:19]), v4), v4,
+			Reject{ReasonLength, 7, 19, 20}},
 		{"version 2 with a trailing byte", longer(good2, []byte{0}), v4, Reject{ReasonLength, 7, 21, 20}},
 		{"28 trailing bytes, not an hmac", longer(good, make([]byte, 28)), v4, Reject{ReasonLength, 7, 40, 12}},
 		{"hmac trailer", longer(good, hmac), v4, Reject{ReasonHMACTrailer, 7, 40, 12}},

@@ -10,7 +10,7 @@ import (
 
 // RouterConfig configures a Router (RFC 9568, section 6.1).
 type RouterConfig struct {
-	Virtual Virtual
+	Virtual VirtualRouter
 	// Priority is 1 to 255, where 255 means that this host is the address owner.
 	Priority Priority
 	// Preempt makes the Router take over from an Active router with a lower priority. The address
@@ -114,9 +114,9 @@ func (r *Router) State() State { return r.state }
 // Priority returns the router's current priority.
 func (r *Router) Priority() Priority { return r.priority }
 
-// Wake returns the time at which the next Tick is due, or false if no timer is running. The result
-// may change with every Step.
-func (r *Router) Wake() (election.Instant, bool) {
+// NextTick returns the time at which the next Tick is due, or false if no timer is running. The
+// result may change with every Step.
+func (r *Router) NextTick() (election.Instant, bool) {
 	switch r.state {
 	case Backup:
 		return r.downDeadline(), true
@@ -140,7 +140,7 @@ func (r *Router) Step(now election.Instant, ev Event) []Effect {
 	case LinkDown:
 		r.source = netip.Addr{}
 		return r.stop(CauseLinkDown)
-	case Received:
+	case AdvertReceived:
 		return r.onAdvert(now, ev)
 	case SetPriority:
 		r.setPriority(ev.Priority)
@@ -194,7 +194,7 @@ func (r *Router) stop(cause Cause) []Effect {
 	case Active:
 		out = append(out, Unbind{})
 		if r.source.IsValid() {
-			out = append(out, Send{PriorityRelease})
+			out = append(out, SendAdvert{PriorityRelease})
 		}
 	}
 	return append(out, r.transition(Initialize, cause)...)
@@ -206,14 +206,14 @@ func (r *Router) transition(s State, cause Cause) []Effect {
 	r.state = s
 	r.preemptPending = false
 	r.conflict = conflictState{}
-	return []Effect{Changed{from, s, cause}}
+	return []Effect{StateChanged{from, s, cause}}
 }
 
 // becomeActive enters the Active state. The advert is sent before the VIPs are bound, so that
 // another Active router steps down before this host starts serving.
 func (r *Router) becomeActive(now election.Instant, cause Cause) []Effect {
 	r.nextAdvertAt = now.Add(r.cfg.Virtual.Interval.Duration())
-	out := []Effect{Send{r.priority}, Bind{r.cfg.Accept || r.priority == PriorityOwner}, Announce{}}
+	out := []Effect{SendAdvert{r.priority}, Bind{r.cfg.Accept || r.priority == PriorityOwner}, Announce{}}
 	return append(out, r.transition(Active, cause)...)
 }
 
@@ -260,7 +260,7 @@ func (r *Router) onTickInActive(now election.Instant) []Effect {
 	var out []Effect
 	if now >= r.nextAdvertAt {
 		r.nextAdvertAt = nextTick(r.nextAdvertAt, now, r.cfg.Virtual.Interval.Duration())
-		out = append(out, Send{r.priority})
+		out = append(out, SendAdvert{r.priority})
 	}
 	if r.conflict.expire(now) {
 		out = append(out, Announce{})
@@ -268,7 +268,7 @@ func (r *Router) onTickInActive(now election.Instant) []Effect {
 	return out
 }
 
-func (r *Router) onAdvert(now election.Instant, ev Received) []Effect {
+func (r *Router) onAdvert(now election.Instant, ev AdvertReceived) []Effect {
 	if r.state == Initialize {
 		return nil
 	}
@@ -276,7 +276,7 @@ func (r *Router) onAdvert(now election.Instant, ev Received) []Effect {
 	self := ev.localAddr(r.source)
 	a := ev.Advert
 	if reject := r.cfg.Virtual.CheckAdvert(a, from, self); reject != nil {
-		return []Effect{Refused{from, reject}}
+		return []Effect{AdvertRejected{from, reject}}
 	}
 	if a.Version == V2 && from == r.active.v3From && now < r.active.v3Until {
 		return nil // ignore the version 2 copy of a version 3 advert (RFC 9568, section 8.4.2)
@@ -344,7 +344,7 @@ func (r *Router) onAdvertInActive(now election.Instant, from, self netip.Addr, a
 			return nil
 		}
 		r.nextAdvertAt = now.Add(v.Interval.Duration())
-		return []Effect{Send{r.priority}}
+		return []Effect{SendAdvert{r.priority}}
 	case claim{a.Priority, from}.outranks(claim{r.priority, self}):
 		r.followActive(now, from, a)
 		return append([]Effect{Unbind{}}, r.transition(Backup, CauseOutranked)...)

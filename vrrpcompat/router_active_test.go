@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-func toBackup() []Effect { return []Effect{Unbind{}, Changed{Active, Backup, CauseOutranked}} }
+func toBackup() []Effect { return []Effect{Unbind{}, StateChanged{Active, Backup, CauseOutranked}} }
 
 func TestActive_6_4_3_L655_Shutdown(t *testing.T) {
 	r := active(t)
 	// 665, 670: stop serving the VIPs before asking the other routers to take over
-	r.step(Shutdown{}, Unbind{}, Send{PriorityRelease}, Changed{Active, Initialize, CauseShutdown})
+	r.step(Shutdown{}, Unbind{}, SendAdvert{PriorityRelease}, StateChanged{Active, Initialize, CauseShutdown})
 	r.wantNoTimer() // 660
 	r.step(r.advert(highAddr, 200))
 }
@@ -21,7 +21,7 @@ func TestActive_6_4_3_L680_AdverTimer(t *testing.T) {
 	r := active(t)
 	for range 5 {
 		r.wantWakeIn(sec)
-		r.tickAtWake(Send{100}) // 685, 690
+		r.tickAtWake(SendAdvert{100}) // 685, 690
 	}
 }
 
@@ -29,11 +29,11 @@ func TestActive_6_4_3_L680_AdverTimer(t *testing.T) {
 // adverts are not made up.
 func TestActive_6_4_3_L690_KeepsTheBeat(t *testing.T) {
 	r := active(t)
-	r.after(sec+300*ms).step(Tick{}, Send{100})
+	r.after(sec+300*ms).step(Tick{}, SendAdvert{100})
 	r.wantWakeIn(700 * ms)
-	r.after(10*sec).step(Tick{}, Send{100})
+	r.after(10*sec).step(Tick{}, SendAdvert{100})
 	r.wantWakeIn(sec)
-	r.after(2*sec).step(Tick{}, Send{100}) // the next is due this instant: it was missed
+	r.after(2*sec).step(Tick{}, SendAdvert{100}) // the next is due this instant: it was missed
 	r.wantWakeIn(sec)
 }
 
@@ -48,8 +48,8 @@ func TestActive_6_4_3_L685_OwnInterval(t *testing.T) {
 
 func TestActive_6_4_3_L705_PriorityZeroIsAnswered(t *testing.T) {
 	r := active(t)
-	r.after(400*ms).step(r.advert(highAddr, PriorityRelease), Send{100}) // 710
-	r.wantWakeIn(sec)                                                    // 715
+	r.after(400*ms).step(r.advert(highAddr, PriorityRelease), SendAdvert{100}) // 710
+	r.wantWakeIn(sec)                                                          // 715
 	r.wantState(Active)
 }
 
@@ -66,7 +66,7 @@ func TestActive_6_4_3_L735_EqualPriorityHigherAddressWins(t *testing.T) {
 
 func TestActive_6_4_3_L735_EqualPriorityLowerAddressLoses(t *testing.T) {
 	r := active(t)
-	r.step(r.advert(lowAddr, 100), Send{100}, Announce{})
+	r.step(r.advert(lowAddr, 100), SendAdvert{100}, Announce{})
 	r.wantState(Active)
 }
 
@@ -103,7 +103,7 @@ func TestActive_6_4_3_L735_IPv6(t *testing.T) {
 	r.step(LinkUp{localAddr6.WithZone("eth0")})
 	r.router.Step(r.now, Startup{})
 	r.tickAtWake()
-	r.step(r.advert(localAddr6.WithZone("eth1"), 100), Refused{localAddr6, &Reject{ReasonOwnSource, 7, 0, 0}})
+	r.step(r.advert(localAddr6.WithZone("eth1"), 100), AdvertRejected{localAddr6, &Reject{ReasonOwnSource, 7, 0, 0}})
 	r.step(r.advert(highAddr6.WithZone("eth0"), 100), toBackup()...)
 }
 
@@ -114,9 +114,9 @@ func TestActive_6_4_3_L775_LosingAdvertIsAnswered(t *testing.T) {
 		"v2, as keepalived does": asV2} {
 		t.Run(name, func(t *testing.T) {
 			r := active(t, edit)
-			r.after(300*ms).step(r.advert(highAddr, 99), Send{100}, Announce{})
+			r.after(300*ms).step(r.advert(highAddr, 99), SendAdvert{100}, Announce{})
 			r.wantWakeIn(700 * ms)
-			r.tickAtWake(Send{100})
+			r.tickAtWake(SendAdvert{100})
 		})
 	}
 }
@@ -125,15 +125,15 @@ func TestActive_6_4_3_L775_LosingAdvertIsAnswered(t *testing.T) {
 // announced them too.
 func TestActive_AnnouncesAgainAfterLosingAdvertsStop(t *testing.T) {
 	r := active(t)
-	r.after(300*ms).step(r.advert(lowAddr, 99), Send{100}, Announce{})
-	r.after(500*ms).step(r.advert(lowAddr, 99), Send{100}) // a reply, but no second announcement
-	r.after(200*ms).step(Tick{}, Send{100})
-	r.after(sec).step(Tick{}, Send{100})
+	r.after(300*ms).step(r.advert(lowAddr, 99), SendAdvert{100}, Announce{})
+	r.after(500*ms).step(r.advert(lowAddr, 99), SendAdvert{100}) // a reply, but no second announcement
+	r.after(200*ms).step(Tick{}, SendAdvert{100})
+	r.after(sec).step(Tick{}, SendAdvert{100})
 	r.wantWakeIn(300 * ms) // 1.5 s after the last losing advert
 	r.tickAtWake(Announce{})
 	r.wantWakeIn(700 * ms)
-	r.tickAtWake(Send{100})
-	r.step(r.advert(lowAddr, 99), Send{100}, Announce{}) // a new conflict starts
+	r.tickAtWake(SendAdvert{100})
+	r.step(r.advert(lowAddr, 99), SendAdvert{100}, Announce{}) // a new conflict starts
 }
 
 // A flood of losing adverts neither causes a flood of replies nor suppresses the regular adverts.
@@ -147,12 +147,12 @@ func TestActive_FloodOfLosingAdverts(t *testing.T) {
 			const every = 100 * time.Microsecond // 10,000 a second
 			for at := time.Duration(0); at < 10*sec; at += every {
 				effects := r.router.Step(r.now, r.advert(lowAddr, p))
-				if due, _ := r.router.Wake(); due <= r.now {
+				if due, _ := r.router.NextTick(); due <= r.now {
 					effects = append(effects, r.router.Step(r.now, Tick{})...)
 				}
 				for _, e := range effects {
 					switch e.(type) {
-					case Send:
+					case SendAdvert:
 						gap = max(gap, at-last)
 						last = at
 						sent++
@@ -175,8 +175,8 @@ func TestActive_RefusedAdvertsAreNotAnswered(t *testing.T) {
 	r := active(t)
 	ev := r.advert(highAddr, 200)
 	ev.Advert.Version = V2
-	r.after(300*ms).step(ev, Refused{highAddr, &Reject{ReasonVersionMismatch, 7, 2, 3}})
-	r.step(r.advert(localAddr, 255), Refused{localAddr, &Reject{ReasonOwnSource, 7, 0, 0}})
+	r.after(300*ms).step(ev, AdvertRejected{highAddr, &Reject{ReasonVersionMismatch, 7, 2, 3}})
+	r.step(r.advert(localAddr, 255), AdvertRejected{localAddr, &Reject{ReasonOwnSource, 7, 0, 0}})
 	r.wantWakeIn(700 * ms)
 	r.wantState(Active)
 }
@@ -188,8 +188,8 @@ func TestActive_TwoOwners(t *testing.T) {
 		from netip.Addr
 		want []Effect
 	}{
-		{lowAddr, []Effect{OwnerConflict{lowAddr}, Send{255}, Announce{}}},
-		{highAddr, []Effect{OwnerConflict{highAddr}, Unbind{}, Changed{Active, Backup, CauseOutranked}}},
+		{lowAddr, []Effect{OwnerConflict{lowAddr}, SendAdvert{255}, Announce{}}},
+		{highAddr, []Effect{OwnerConflict{highAddr}, Unbind{}, StateChanged{Active, Backup, CauseOutranked}}},
 	} {
 		r := newRig(t, asOwner)
 		r.step(LinkUp{localAddr})
@@ -200,15 +200,15 @@ func TestActive_TwoOwners(t *testing.T) {
 
 func TestActive_LinkDown(t *testing.T) {
 	r := active(t)
-	r.step(LinkDown{}, Unbind{}, Changed{Active, Initialize, CauseLinkDown}) // no advert, since the link is down
+	r.step(LinkDown{}, Unbind{}, StateChanged{Active, Initialize, CauseLinkDown}) // no advert, since the link is down
 	r.wantNoTimer()
-	r.after(sec).step(LinkUp{localAddr}, Changed{Initialize, Backup, CauseLinkUp})
+	r.after(sec).step(LinkUp{localAddr}, StateChanged{Initialize, Backup, CauseLinkUp})
 	r.wantWakeIn(down100)
 }
 
 func TestActive_LinkDownAndShutdown(t *testing.T) {
 	r := active(t)
-	r.step(LinkUp{localAddr6}, Unbind{}, Changed{Active, Initialize, CauseLinkDown}) // wrong family, so there is no source
+	r.step(LinkUp{localAddr6}, Unbind{}, StateChanged{Active, Initialize, CauseLinkDown}) // wrong family, so there is no source
 	r.step(Shutdown{})
 	r.step(LinkUp{localAddr})
 	r.wantState(Initialize)
@@ -218,12 +218,12 @@ func TestActive_LinkDownAndShutdown(t *testing.T) {
 func TestActive_SourceChanges(t *testing.T) {
 	r := active(t)
 	r.step(LinkUp{netip.MustParseAddr("192.0.2.200")})
-	r.step(r.advert(highAddr, 100), Send{100}, Announce{})
+	r.step(r.advert(highAddr, 100), SendAdvert{100}, Announce{})
 	r.step(LinkUp{lowAddr})
 	r.after(sec).step(r.advert(highAddr, 100), toBackup()...)
 }
 
-// Received.Self breaks a tie instead of the source from LinkUp.
+// AdvertReceived.Self breaks a tie instead of the source from LinkUp.
 func TestActive_TieByUnicastSource(t *testing.T) {
 	v6 := func(c *RouterConfig) {
 		c.Virtual.Family = IPv6
@@ -247,13 +247,13 @@ func TestActive_TieByUnicastSource(t *testing.T) {
 	r := active(t)
 	ev := r.advert(highAddr, 255)
 	ev.Self = highAddr
-	r.step(ev, Refused{highAddr, &Reject{ReasonOwnSource, 7, 0, 0}})
+	r.step(ev, AdvertRejected{highAddr, &Reject{ReasonOwnSource, 7, 0, 0}})
 }
 
 func TestActive_SetPriority(t *testing.T) {
 	r := active(t)
 	r.after(sec / 2).step(SetPriority{90})
-	r.after(sec/2).step(Tick{}, Send{90})
+	r.after(sec/2).step(Tick{}, SendAdvert{90})
 	r.step(r.advert(lowAddr, 91), toBackup()...)
 	r.step(SetPriority{100})
 	r.after(sec).step(r.advert(lowAddr, 91)) // below the local priority again, so discarded
@@ -267,8 +267,8 @@ func TestBothVersions(t *testing.T) {
 		c.Virtual.AlsoV2 = true
 		c.Virtual.Interval = 50
 	}
-	v2 := func(r *rig, from netip.Addr, p Priority) Received {
-		return Received{From: from, Advert: r.router.cfg.Virtual.Advert(V2, p)}
+	v2 := func(r *rig, from netip.Addr, p Priority) AdvertReceived {
+		return AdvertReceived{From: from, Advert: r.router.cfg.Virtual.Advert(V2, p)}
 	}
 	r := backup(t, both)
 	r.step(v2(r, highAddr, 200)) // version 2 only: three 1 s intervals plus the skew
@@ -307,19 +307,19 @@ func TestNames(t *testing.T) {
 		seen[c.String()] = true
 	}
 	for got, want := range map[string]string{
-		Cause(0).String():          "cause(0)",
-		causeEnd.String():          "cause(8)",
-		Initialize.String():        "Initialize",
-		Backup.String():            "Backup",
-		Active.String():            "Active",
-		State(0).String():          "state(0)",
-		V2.String():                "2",
-		V3.String():                "3",
-		Version(7).String():        "version(7)",
-		Plain.String():             "plain",
-		PseudoHeader.String():      "pseudo-header",
-		GroupPseudoHeader.String(): "group-pseudo-header",
-		Checksum(0).String():       "checksum(0)",
+		Cause(0).String():                  "cause(0)",
+		causeEnd.String():                  "cause(8)",
+		Initialize.String():                "Initialize",
+		Backup.String():                    "Backup",
+		Active.String():                    "Active",
+		State(0).String():                  "state(0)",
+		V2.String():                        "2",
+		V3.String():                        "3",
+		Version(7).String():                "version(7)",
+		ChecksumPlain.String():             "plain",
+		ChecksumPseudoHeader.String():      "pseudo-header",
+		ChecksumGroupPseudoHeader.String(): "group-pseudo-header",
+		Checksum(0).String():               "checksum(0)",
 	} {
 		if got != want {
 			t.Errorf("String() = %q, want %q", got, want)

@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// A Virtual is the configuration of one virtual router on one local interface. Outgoing adverts are
-// built from it, and incoming ones are checked against it. It must not be modified after Validate,
-// and may then be shared between goroutines.
-type Virtual struct {
+// A VirtualRouter is the configuration of one virtual router on one local interface. Outgoing
+// adverts are built from it, and incoming ones are checked against it. It must not be modified
+// after Validate, and may then be shared between goroutines.
+type VirtualRouter struct {
 	VRID   VRID
 	Family Family
 	// Version is the version to send. Adverts of the other version are rejected unless AlsoV2 is
@@ -29,7 +29,7 @@ type Virtual struct {
 
 // Validate returns an error if the configuration is invalid. The error names the field, its value
 // and its limits.
-func (v *Virtual) Validate() error {
+func (v *VirtualRouter) Validate() error {
 	if !v.Version.supports(v.Family) {
 		return fmt.Errorf("virtual router %d: VRRP %v does not support %v: version 3 supports both families, version 2 only %v",
 			v.VRID, v.Version, v.Family, IPv4)
@@ -51,7 +51,7 @@ func (v *Virtual) Validate() error {
 }
 
 // versions returns the versions that are sent.
-func (v *Virtual) versions() []Version {
+func (v *VirtualRouter) versions() []Version {
 	if v.AlsoV2 {
 		return []Version{V3, V2}
 	}
@@ -60,7 +60,7 @@ func (v *Virtual) versions() []Version {
 
 // Adverts returns the adverts to send with priority p: one, or one per version if AlsoV2 is set.
 // Their Addresses alias v.Addresses.
-func (v *Virtual) Adverts(p Priority) []Advert {
+func (v *VirtualRouter) Adverts(p Priority) []Advert {
 	var out []Advert
 	for _, version := range v.versions() {
 		out = append(out, v.Advert(version, p))
@@ -71,7 +71,7 @@ func (v *Virtual) Adverts(p Priority) []Advert {
 // Advert returns the advert to send in the given version with priority p. With AlsoV2, the version
 // 2 interval is rounded up to whole seconds, so a version 2 router may receive more adverts than it
 // expects, but never fewer.
-func (v *Virtual) Advert(version Version, p Priority) Advert {
+func (v *VirtualRouter) Advert(version Version, p Priority) Advert {
 	a := Advert{Version: version, VRID: v.VRID, Priority: p, Interval: v.Interval, Addresses: v.Addresses}
 	if version == V2 {
 		a.Auth = v.Auth
@@ -95,7 +95,7 @@ func (v *Virtual) Advert(version Version, p Priority) Advert {
 // As in RFC 9568, a version 3 advert with a partly different address list or a different interval
 // is accepted; Differences reports such mismatches. CheckAdvert allocates only when it rejects an
 // advert.
-func (v *Virtual) CheckAdvert(a Advert, from, self netip.Addr) *Reject {
+func (v *VirtualRouter) CheckAdvert(a Advert, from, self netip.Addr) *Reject {
 	refuse := func(r Reason, got, want int) *Reject { return &Reject{r, a.VRID, got, want} }
 	switch {
 	case a.VRID != v.VRID:

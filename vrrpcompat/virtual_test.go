@@ -18,11 +18,17 @@ var (
 )
 
 // virtual3 and virtual2 return virtual router 7 with a 1 s interval, in version 3 and 2.
-func virtual3() Virtual {
-	return Virtual{VRID: 7, Family: IPv4, Version: V3, Interval: 100, Addresses: addrs("192.0.2.10", "192.0.2.11")}
+func virtual3() VirtualRouter {
+	return VirtualRouter{
+		VRID:      7,
+		Family:    IPv4,
+		Version:   V3,
+		Interval:  100,
+		Addresses: addrs("192.0.2.10", "192.0.2.11"),
+	}
 }
 
-func virtual2() Virtual {
+func virtual2() VirtualRouter {
 	v := virtual3()
 	v.Version = V2
 	return v
@@ -30,7 +36,7 @@ func virtual2() Virtual {
 
 type virtualReject struct {
 	name string
-	v    Virtual
+	v    VirtualRouter
 	edit func(a *Advert) // changes to the advert that v would send
 	from netip.Addr
 	want Reject // zero: accepted
@@ -141,35 +147,35 @@ func TestCompareSetsOfManyAddresses(t *testing.T) {
 }
 
 func TestVirtualValidate(t *testing.T) {
-	v6 := Virtual{VRID: 7, Family: IPv6, Version: V3, Interval: 100, Addresses: addrs("fe80::7")}
+	v6 := VirtualRouter{VRID: 7, Family: IPv6, Version: V3, Interval: 100, Addresses: addrs("fe80::7")}
 	for _, c := range []struct {
 		name string
-		v    Virtual
-		edit func(v *Virtual)
+		v    VirtualRouter
+		edit func(v *VirtualRouter)
 		want string // "": valid
 	}{
-		{"v3", virtual3(), func(*Virtual) {}, ""},
-		{"v2", virtual2(), func(*Virtual) {}, ""},
-		{"v6", v6, func(*Virtual) {}, ""},
-		{"v3 and v2 at half a second", virtual3(), func(v *Virtual) {
+		{"v3", virtual3(), func(*VirtualRouter) {}, ""},
+		{"v2", virtual2(), func(*VirtualRouter) {}, ""},
+		{"v6", v6, func(*VirtualRouter) {}, ""},
+		{"v3 and v2 at half a second", virtual3(), func(v *VirtualRouter) {
 			v.AlsoV2 = true
 			v.Interval = 50
 		}, ""},
-		{"v3 and v2 with a password", virtual3(), func(v *Virtual) {
+		{"v3 and v2 with a password", virtual3(), func(v *VirtualRouter) {
 			v.AlsoV2 = true
 			v.Auth.Type = AuthSimple
 		}, ""},
-		{"zero", Virtual{}, func(*Virtual) {}, "VRRP version(0) does not support"},
-		{"v2 for ipv6", v6, func(v *Virtual) { v.Version = V2 }, "VRRP 2 does not support ipv6"},
-		{"no family", virtual3(), func(v *Virtual) { v.Family = 0 }, "VRRP 3 does not support family(0)"},
-		{"AlsoV2 with version 2", virtual2(), func(v *Virtual) { v.AlsoV2 = true }, "requires version 3"},
-		{"AlsoV2 with ipv6", v6, func(v *Virtual) { v.AlsoV2 = true }, "requires version 3"},
-		{"vrid 0", virtual3(), func(v *Virtual) { v.VRID = 0 }, "must be 1 to 255"},
-		{"v2 at half a second", virtual2(), func(v *Virtual) { v.Interval = 50 }, "whole seconds"},
-		{"no address", virtual3(), func(v *Virtual) { v.Addresses = nil }, "must be 1 to 255"},
-		{"other family", virtual3(), func(v *Virtual) { v.Addresses = addrs("fe80::1") }, "not of family ipv4"},
-		{"v3 with a password", virtual3(), func(v *Virtual) { v.Auth.Type = AuthSimple }, "no authentication"},
-		{"ah", virtual2(), func(v *Virtual) { v.Auth.Type = AuthAH }, "cannot be sent"},
+		{"zero", VirtualRouter{}, func(*VirtualRouter) {}, "VRRP version(0) does not support"},
+		{"v2 for ipv6", v6, func(v *VirtualRouter) { v.Version = V2 }, "VRRP 2 does not support ipv6"},
+		{"no family", virtual3(), func(v *VirtualRouter) { v.Family = 0 }, "VRRP 3 does not support family(0)"},
+		{"AlsoV2 with version 2", virtual2(), func(v *VirtualRouter) { v.AlsoV2 = true }, "requires version 3"},
+		{"AlsoV2 with ipv6", v6, func(v *VirtualRouter) { v.AlsoV2 = true }, "requires version 3"},
+		{"vrid 0", virtual3(), func(v *VirtualRouter) { v.VRID = 0 }, "must be 1 to 255"},
+		{"v2 at half a second", virtual2(), func(v *VirtualRouter) { v.Interval = 50 }, "whole seconds"},
+		{"no address", virtual3(), func(v *VirtualRouter) { v.Addresses = nil }, "must be 1 to 255"},
+		{"other family", virtual3(), func(v *VirtualRouter) { v.Addresses = addrs("fe80::1") }, "not of family ipv4"},
+		{"v3 with a password", virtual3(), func(v *VirtualRouter) { v.Auth.Type = AuthSimple }, "no authentication"},
+		{"ah", virtual2(), func(v *VirtualRouter) { v.Auth.Type = AuthAH }, "cannot be sent"},
 	} {
 		c.edit(&c.v)
 		err := c.v.Validate()

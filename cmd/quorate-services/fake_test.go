@@ -248,7 +248,8 @@ func (f *fixture) addLocalService(name string, pods ...string) *corev1.Service {
 	return s
 }
 
-// setPods sets the nodes of a Service's pods. The suffix "-terminating" marks one that still serves.
+// setPods sets the nodes of a Service's pods. The suffix "-terminating" marks one that still
+// serves.
 func (f *fixture) setPods(s *corev1.Service, pods ...string) {
 	slice := &discoveryv1.EndpointSlice{
 		ObjectMeta: metav1.ObjectMeta{

@@ -80,7 +80,8 @@ func parseSelectors(lists ...[]metav1.LabelSelector) (out []selectors, err error
 func decodeObjects[T any](all []unstructured.Unstructured) []T {
 	out := make([]T, len(all))
 	for i, o := range all {
-		// Keep only the metadata that matters here, because the objects are stored (see savedState).
+		// Keep only the metadata that matters here, because the objects are stored (see
+		// savedState).
 		meta := metav1.ObjectMeta{
 			Namespace:         o.GetNamespace(),
 			Name:              o.GetName(),

@@ -210,7 +210,7 @@ func (p *statusPass) explainDown(ctx context.Context, v nodestatus.VIPStatus) (r
 	for _, n := range e.Candidates {
 		reason += humanize.Prefixed("; "+n.Name+" ", humanize.Join(n.Why))
 	}
-	for _, u := range []election.Unfit{election.UnfitConflict, election.UnfitKernel} {
+	for _, u := range []election.Unfit{election.UnfitConflict, election.UnfitKernelRefused} {
 		refused = refused || strings.Contains(reason, core.DescribeIneligible(u, fsm.Group{}))
 	}
 	return "is down" + reason, refused

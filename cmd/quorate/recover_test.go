@@ -31,10 +31,10 @@ func (loopback) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, er
 
 type discardSink struct{}
 
-func (discardSink) Applied(raftnode.Applied)    {}
-func (discardSink) VoterSets(election.VoterLog) {}
-func (discardSink) Leader(raftnode.LeaderInfo)  {}
-func (discardSink) Disk(raftnode.DiskHealth)    {}
+func (discardSink) Applied(raftnode.AppliedEvent) {}
+func (discardSink) VoterSets(election.VoterLog)   {}
+func (discardSink) Leader(raftnode.LeaderInfo)    {}
+func (discardSink) Disk(raftnode.DiskHealth)      {}
 
 // lostNode creates the configuration and the data directory of n1, the only survivor of a cluster
 // that also contained others.
@@ -70,12 +70,14 @@ func lostNodeWithMaxHold(t *testing.T, maxHold time.Duration, others ...fsm.Node
 		Form: &fsm.Form{Cluster: fsm.ClusterID{9}, Name: "prod", Nodes: append([]fsm.Node{self}, others...),
 			Document: fsm.Document{MaxHold: maxHold, Groups: savedState().Document.Groups}},
 	}
-	assign := fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: self.ID, Reason: fsm.ReasonFirst}}
+	assign := fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: self.ID, Reason: fsm.ReasonFirstOwner}}
 	if len(others) > 0 {
 		assign.Assign.Owner = others[0].ID
 	}
 	// Bootstrap n1 as the only voter, so that it can commit alone.
-	eventually.True(t, "Bootstrap succeeds", 0, func() bool { return n.Bootstrap(t.Context(), []fsm.Node{self}) == nil })
+	eventually.True(t, "Bootstrap succeeds", 0, func() bool {
+		return n.Bootstrap(t.Context(), []fsm.Node{self}) == nil
+	})
 	for _, c := range []fsm.Command{form, assign} {
 		eventually.True(t, "Propose succeeds", 0, func() bool { return n.Propose(t.Context(), c) == nil })
 	}

@@ -132,9 +132,9 @@ func neighbourRows(v api.VRRP) termui.Table {
 
 func describeProtocol(n api.VRRPNeighbour) string {
 	switch {
-	case n.Dialect == vrrpcompat.SpeaksCARP.String():
+	case n.Dialect == vrrpcompat.ProtocolCARP.String():
 		return "CARP"
-	case n.Dialect != vrrpcompat.SpeaksVRRP.String():
+	case n.Dialect != vrrpcompat.ProtocolVRRP.String():
 		return n.Dialect
 	case n.Auth != "" && n.Auth != "none":
 		return fmt.Sprintf("VRRPv%d, %s", n.Version, n.Auth)
@@ -148,7 +148,7 @@ func neighbourState(n api.VRRPNeighbour) string {
 		return "Active"
 	case n.Priority != nil && *n.Priority == 0:
 		return "let go"
-	case n.Dialect == vrrpcompat.Unreadable.String():
+	case n.Dialect == vrrpcompat.ProtocolUndecodable.String():
 		return "-"
 	}
 	return "silent"

@@ -16,3 +16,11 @@ func (g *Gossip) Foreign() map[ForeignReason]uint64 { return g.RejectedCounts() 
 func (g *Gossip) SendTogether(to netip.AddrPort, payloads [][]byte) error {
 	return g.SendBatch(to, payloads)
 }
+
+// Deprecated: use [Gossip.SendDoctorProbe].
+func (g *Gossip) SendSurvey(to netip.AddrPort, payload []byte) error {
+	return g.SendDoctorProbe(to, payload)
+}
+
+// Deprecated: use [ForeignMessageType].
+const ForeignKind = ForeignMessageType

@@ -22,7 +22,7 @@ const (
 	ForeignKey                   // the same cluster name, but a different key
 	ForeignFormat                // not gossip, or gossip of an unknown version
 	// Sent by a quorate node, but with a message type that only later versions know.
-	ForeignKind
+	ForeignMessageType
 )
 
 var foreignNames = [...]string{"", "other-cluster", "other-key", "format", "kind"}

@@ -348,7 +348,9 @@ func TestForeignNodeDoesNotJoin(t *testing.T) {
 	cfg, nd := prepare(t, "127.0.0.1", 2, a.addr)
 	cfg.Cluster = "staging"
 	b := run(t, cfg, nd)
-	a.waitFor(t, "the other cluster's node to be rejected", func() bool { return a.RejectedCounts()[ForeignCluster] > 0 })
+	a.waitFor(t, "the other cluster's node to be rejected", func() bool {
+		return a.RejectedCounts()[ForeignCluster] > 0
+	})
 	if len(a.Members()) != 0 || len(b.Members()) != 0 {
 		t.Errorf("Members() of nodes in different clusters = %v and %v, want none", a.Members(), b.Members())
 	}
@@ -431,7 +433,7 @@ func TestPayloadKinds(t *testing.T) {
 		t.Errorf("Neighbours handler received %q, want %q", got, want)
 	}
 	must.Do(t, n.send(appendEnvelope(nil, 77, n.addr), n.addr, []byte("future kind")))
-	n.waitFor(t, "the unknown kind to be counted", func() bool { return n.RejectedCounts()[ForeignKind] == 1 })
+	n.waitFor(t, "the unknown kind to be counted", func() bool { return n.RejectedCounts()[ForeignMessageType] == 1 })
 	if n.received(1)() || len(delivered) != 0 {
 		t.Errorf("the sink received %v and the Neighbours handler %d more payloads, want nothing in either",
 			n.all(), len(delivered))

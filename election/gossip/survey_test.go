@@ -13,12 +13,12 @@ func TestSurvey(t *testing.T) {
 	cfg, n := prepare(t, "127.0.0.1", 1)
 	cfg.Survey = func(from netip.AddrPort, payload []byte) { delivered <- from.String() + " " + string(payload) }
 	run(t, cfg, n)
-	must.Do(t, n.SendSurvey(n.addr, []byte("a test")))
+	must.Do(t, n.SendDoctorProbe(n.addr, []byte("a test")))
 	n.waitFor(t, "the probe", func() bool { return len(delivered) > 0 })
 	if got, want := <-delivered, n.addr.String()+" a test"; got != want {
 		t.Errorf("Survey handler received %q, want %q", got, want)
 	}
-	if len(n.RejectedCounts()) > 0 && n.RejectedCounts()[ForeignKind] > 0 {
+	if len(n.RejectedCounts()) > 0 && n.RejectedCounts()[ForeignMessageType] > 0 {
 		t.Errorf("RejectedCounts() after a probe = %v, want no unknown kinds", n.RejectedCounts())
 	}
 }

@@ -81,7 +81,7 @@ func (g *Gossip) handleWitnessPacket(packet []byte) bool {
 	message, ok := bytes.CutPrefix(plain, []byte{msgTypeUser})
 	k, _, payload, valid := parseEnvelope(message)
 	if !ok || !valid || k != kindLease {
-		g.foreign.record(ForeignKind, w.Address)
+		g.foreign.record(ForeignMessageType, w.Address)
 		return true
 	}
 	g.sinkMu.RLock()

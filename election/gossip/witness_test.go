@@ -94,7 +94,7 @@ func TestWitnessHasItsOwnKey(t *testing.T) {
 	exchange("from the witness", func() error { return w.Send(n.cfg.Address, []byte("answer")) }, fromWitness, "answer")
 	for what, send := range map[string]func() error{
 		"a list of neighbours": func() error { return n.SendNeighbours(w.cfg.Address, []byte("list")) },
-		"a survey":             func() error { return n.SendSurvey(w.cfg.Address, []byte("test")) },
+		"a survey":             func() error { return n.SendDoctorProbe(w.cfg.Address, []byte("test")) },
 	} {
 		if err := send(); err != nil {
 			t.Errorf("sending %s to the witness = %v, want it dropped without an error", what, err)

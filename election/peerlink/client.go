@@ -81,7 +81,7 @@ func NewClient(cfg Config) *Client { return newLink(cfg).client }
 
 // ReportFailure tells the peer why a node's daemon is not running. Peers of older versions reply
 // with a *RemoteError.
-func (c *Client) ReportFailure(ctx context.Context, to Peer, f Failure) error {
+func (c *Client) ReportFailure(ctx context.Context, to Peer, f DaemonFailure) error {
 	return c.call(ctx, to, pathFailed, helloTimeout, f, &struct{}{})
 }
 
@@ -107,8 +107,8 @@ func (c *Client) Pledge(ctx context.Context, to Peer, p election.BootstrapPromis
 // Propose sends an encoded fsm.Command to the leader. A *RemoteError means that the command had no
 // effect, unless its code is "timeout" or "failed". After those two codes, and after a network
 // error, the command may still be applied.
-func (c *Client) Propose(ctx context.Context, to Peer, command []byte) (Proposed, error) {
-	return callTyped[Proposed](ctx, c, to, pathPropose, proposeTimeout, json.RawMessage(command))
+func (c *Client) Propose(ctx context.Context, to Peer, command []byte) (ProposeResult, error) {
+	return callTyped[ProposeResult](ctx, c, to, pathPropose, proposeTimeout, json.RawMessage(command))
 }
 
 // Campaign asks a node to start a leader election immediately.
@@ -224,7 +224,7 @@ func (c *Client) remoteError(respBody []byte, peer netip.AddrPort, path, status 
 		return &RemoteError{Peer: peer, Code: codeFailed, Text: fmt.Sprintf("%s: unexpected response %q", path, status)}
 	}
 	if reason, ok := parseReason(body.Code); ok {
-		refused := &Refused{
+		refused := &RefusedError{
 			Reason:  reason,
 			Peer:    peer,
 			ByPeer:  true,

@@ -27,7 +27,7 @@ func TestRotation(t *testing.T) {
 	connect := func() net.Conn {
 		t.Helper()
 		accepted := make(chan net.Conn, 1)
-		go func() { c, _ := b.Raft().Accept(); accepted <- c }()
+		go func() { c, _ := b.RaftListener().Accept(); accepted <- c }()
 		conn := must.Get(a.DialRaft(t.Context(), b.addr, fsm.InstanceID{15: 2}))(t)
 		<-accepted
 		must.Get(b.Client().Hello(t.Context(), a.peer()))(t)

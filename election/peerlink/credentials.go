@@ -92,14 +92,14 @@ func (c Credentials) CheckValidity(now time.Time) error {
 	case now.After(until):
 		return fmt.Errorf("tls.cert %s expired at %s, and this host's time is %s: connections to other nodes fail; "+
 			"replace the certificate, which is reloaded within %s", c.certFile, until.Format(day), now.Format(day),
-			ReloadInterval)
+			CredentialsReloadInterval)
 	}
 	return nil
 }
 
-// ReloadInterval is the interval at which a running node checks its key and certificate files for
-// changes.
-const ReloadInterval = 10 * time.Second
+// CredentialsReloadInterval is the interval at which a running node checks its key and certificate
+// files for changes.
+const CredentialsReloadInterval = 10 * time.Second
 
 // Credentials generates a TLS identity for an instance. The certificate is signed by the cluster's
 // own authority, which every node derives from the first key. The authorities of all the keys are
@@ -256,7 +256,7 @@ func (c Credentials) tlsConfig(server bool, protocols ...string) *tls.Config {
 // server says whether this node is the server side of the connection.
 func (c Credentials) verifyConnection(cs tls.ConnectionState, server bool) error {
 	if len(cs.PeerCertificates) == 0 { // ClientAuth already prevents this
-		return &Refused{Reason: BadCertificate, Detail: "the peer sent no certificate"}
+		return &RefusedError{Reason: BadCertificate, Detail: "the peer sent no certificate"}
 	}
 	use := x509.ExtKeyUsageServerAuth // the key usage that the peer's certificate must allow
 	if server {
@@ -288,13 +288,13 @@ func (c Credentials) verifyChain(leaf *x509.Certificate, chain [][]byte, use x50
 	case err == nil:
 		return nil
 	case errors.As(err, &x509.UnknownAuthorityError{}):
-		return &Refused{
+		return &RefusedError{
 			Reason: OtherKey,
 			Detail: "its certificate was not issued from this node's " + c.authoritySetting +
 				": the peer uses a different one",
 		}
 	}
-	return &Refused{Reason: BadCertificate, Detail: err.Error()}
+	return &RefusedError{Reason: BadCertificate, Detail: err.Error()}
 }
 
 // certInstance returns the instance ID in the peer's certificate, if there is one. Certificates

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/tls"
+	"net"
 	"net/netip"
 	"time"
 
@@ -43,13 +44,13 @@ func (k Key) Credentials(id fsm.InstanceID) (Credentials, error) { return Keys{k
 
 // Gossip returns the 32-byte secret that encrypts datagrams.
 //
-// Deprecated: use Keys.Gossip.
-func (k Key) Gossip() []byte { return Keys{k}.Gossip()[0] }
+// Deprecated: use Keys.GossipSecrets.
+func (k Key) Gossip() []byte { return Keys{k}.GossipSecrets()[0] }
 
 // The declarations below forward the names of release 9e9ceb67 to their replacements.
 
-// Deprecated: use [ReloadInterval].
-const FilesEvery = ReloadInterval
+// Deprecated: use [CredentialsReloadInterval].
+const FilesEvery = CredentialsReloadInterval
 
 // Deprecated: use [PublicKeyTLS].
 func BareTLS(ownKey ed25519.PrivateKey, verifyPeer func(ed25519.PublicKey) error) (*tls.Config, error) {
@@ -60,7 +61,7 @@ func BareTLS(ownKey ed25519.PrivateKey, verifyPeer func(ed25519.PublicKey) error
 func NewCaller(cfg Config) *Client { return NewClient(cfg) }
 
 // Deprecated: use [Client.ReportFailure].
-func (c *Client) Failed(ctx context.Context, to Peer, f Failure) error {
+func (c *Client) Failed(ctx context.Context, to Peer, f DaemonFailure) error {
 	return c.ReportFailure(ctx, to, f)
 }
 
@@ -96,3 +97,21 @@ const TooSlow = HandshakeTimedOut
 
 // Deprecated: use [TooManyHandshakes].
 const TooMany = TooManyHandshakes
+
+// Deprecated: use [RefusedError].
+type Refused = RefusedError
+
+// Deprecated: use [ProposeResult].
+type Proposed = ProposeResult
+
+// Deprecated: use [DaemonFailure].
+type Failure = DaemonFailure
+
+// Deprecated: use [Link.GossipListener].
+func (l *Link) Gossip() net.Listener { return l.GossipListener() }
+
+// Deprecated: use [Link.RaftListener].
+func (l *Link) Raft() net.Listener { return l.RaftListener() }
+
+// Deprecated: use [Keys.GossipSecrets].
+func (ks Keys) Gossip() (all [][]byte) { return ks.GossipSecrets() }

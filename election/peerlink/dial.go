@@ -52,7 +52,7 @@ func (l *Link) dial(
 	err = tracked.handshake(ctx, secure, func(state tls.ConnectionState) error {
 		switch {
 		case state.NegotiatedProtocol != protocol:
-			return &Refused{Reason: BadHello, Detail: "the peer does not support " + protocol}
+			return &RefusedError{Reason: BadHello, Detail: "the peer does not support " + protocol}
 		case hello == nil:
 			return nil
 		}

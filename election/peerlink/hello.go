@@ -94,7 +94,7 @@ func readFrame(r io.Reader) (f helloFrame, err error) {
 	name := bytes.TrimRight(f.Name[:], "\x00")
 	hasIdentity := len(name) > 0 && len(name) == int(f.Length) && !f.Instance.IsZero()
 	if f.Magic != frameMagic || (f.Version == frameVersion && !hasIdentity) {
-		return f, &Refused{Reason: BadHello, Detail: "the peer did not send a quorate handshake"}
+		return f, &RefusedError{Reason: BadHello, Detail: "the peer did not send a quorate handshake"}
 	}
 	return f, nil
 }
@@ -102,19 +102,24 @@ func readFrame(r io.Reader) (f helloFrame, err error) {
 // checkIdentity compares the identities of the local and the remote node, and returns nil if they
 // may communicate. wanted is the instance that the calling side expects, or zero for any, and found
 // is the instance that it has reached.
-func checkIdentity(local, remote Identity, wanted, found fsm.InstanceID) *Refused {
+func checkIdentity(local, remote Identity, wanted, found fsm.InstanceID) *RefusedError {
 	switch {
 	case remote.Cluster != local.Cluster:
-		return &Refused{Reason: OtherCluster, Cluster: remote.Cluster, localCluster: local.Cluster, Detail: fmt.Sprintf(
-			"it belongs to cluster %q and this node to %q: check `cluster:` and `peers:` on both nodes",
-			remote.Cluster, local.Cluster)}
+		return &RefusedError{
+			Reason:       OtherCluster,
+			Cluster:      remote.Cluster,
+			localCluster: local.Cluster,
+			Detail: fmt.Sprintf(
+				"it belongs to cluster %q and this node to %q: check `cluster:` and `peers:` on both nodes",
+				remote.Cluster, local.Cluster),
+		}
 	case !remote.ClusterID.IsZero() && !local.ClusterID.IsZero() && remote.ClusterID != local.ClusterID:
-		return &Refused{Reason: OtherClusterID, Detail: fmt.Sprintf(
+		return &RefusedError{Reason: OtherClusterID, Detail: fmt.Sprintf(
 			"both clusters are named %q, but the peer's has id %s and this node's %s: they were formed separately; "+
 				"choose one to keep, and empty data_dir on the nodes of the other", local.Cluster,
 			remote.ClusterID.Short(), local.ClusterID.Short())}
 	case !wanted.IsZero() && wanted != found:
-		return &Refused{Reason: OtherInstance, Detail: fmt.Sprintf(
+		return &RefusedError{Reason: OtherInstance, Detail: fmt.Sprintf(
 			"expected instance %s but found %s: another node uses the address, or its data_dir was lost",
 			wanted.Short(), found.Short())}
 	}
@@ -123,9 +128,9 @@ func checkIdentity(local, remote Identity, wanted, found fsm.InstanceID) *Refuse
 
 // checkFrame applies checkIdentity to the frame in which a peer identifies itself at the start of a
 // Raft stream. It refuses a frame of another protocol version.
-func checkFrame(local Identity, f helloFrame, wanted, found fsm.InstanceID) *Refused {
+func checkFrame(local Identity, f helloFrame, wanted, found fsm.InstanceID) *RefusedError {
 	if f.Version != frameVersion {
-		return &Refused{Reason: OtherVersion, Detail: fmt.Sprintf(
+		return &RefusedError{Reason: OtherVersion, Detail: fmt.Sprintf(
 			"the peer uses node protocol version %d and this node %d: install the same release on both",
 			f.Version, frameVersion)}
 	}
@@ -151,7 +156,7 @@ func acceptHello(
 		refusal = certMismatch(certified, f.Instance)
 	}
 	if refusal == nil && admit != nil && !admit(f.Instance) {
-		refusal = &Refused{Reason: NotAdmitted, Detail: fmt.Sprintf(
+		refusal = &RefusedError{Reason: NotAdmitted, Detail: fmt.Sprintf(
 			"this node agreed to bootstrap a cluster that does not include instance %s", f.Instance.Short())}
 	}
 	if refusal != nil {
@@ -183,13 +188,13 @@ func dialHello(
 		return RaftPosition{}, certMismatch(certified, f.Instance)
 	}
 	if f.Verdict != 0 {
-		return RaftPosition{}, &Refused{Reason: f.Verdict, ByPeer: true, Detail: "see the peer's log"}
+		return RaftPosition{}, &RefusedError{Reason: f.Verdict, ByPeer: true, Detail: "see the peer's log"}
 	}
 	return decodeRaftPosition(f.Expects), nil
 }
 
-func certMismatch(certified, claimed fsm.InstanceID) *Refused {
-	return &Refused{
+func certMismatch(certified, claimed fsm.InstanceID) *RefusedError {
+	return &RefusedError{
 		Reason: BadHello,
 		Detail: fmt.Sprintf("the peer claims to be instance %s, but its certificate is for %s",
 			claimed.Short(), certified.Short()),

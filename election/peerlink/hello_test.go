@@ -87,7 +87,7 @@ func TestHelloRefusedByPeer(t *testing.T) {
 			}
 		}()
 		_, err := dialHello(a, identity("prod", 9, 1), fsm.InstanceID{}, fsm.InstanceID{}, false)
-		var r *Refused
+		var r *RefusedError
 		if ReasonOf(err) != verdict || !errors.As(err, &r) || !r.ByPeer {
 			t.Errorf("dialHello() when the peer refuses with %v = %v, want a refusal by the peer with that reason",
 				verdict, err)
@@ -121,7 +121,8 @@ func TestHelloAgainstCertificate(t *testing.T) {
 	if ReasonOf(err) != BadHello {
 		t.Errorf("acceptHello(frame that contradicts the certificate) = %v, want a refusal with BadHello", err)
 	}
-	_, err = dialHello(readWriter{bytes.NewReader(encodeFrame(identity("prod", 9, 2), 0)), io.Discard}, identity("prod", 9, 1),
+	_, err = dialHello(readWriter{bytes.NewReader(encodeFrame(identity("prod", 9, 2), 0)), io.Discard},
+		identity("prod", 9, 1),
 		fsm.InstanceID{}, fsm.InstanceID{15: 7}, true)
 	if ReasonOf(err) != BadHello {
 		t.Errorf("dialHello() with a reply that contradicts the certificate = %v, want a refusal with BadHello", err)

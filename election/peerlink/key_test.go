@@ -38,7 +38,7 @@ func TestWriteAndLoadKeys(t *testing.T) {
 	}
 	other, err := ParseKeys(GenerateKey())
 	must.Do(t, err)
-	if mine := k.Gossip()[0]; bytes.Equal(other.Gossip()[0], mine) || len(mine) != 32 ||
+	if mine := k.GossipSecrets()[0]; bytes.Equal(other.GossipSecrets()[0], mine) || len(mine) != 32 ||
 		bytes.Equal(mine, k[0].secret[:]) {
 		t.Errorf("Gossip() key has %d bytes, want 32 that differ from the secret and from another key's", len(mine))
 	}
@@ -152,7 +152,8 @@ func TestTLSFiles(t *testing.T) {
 	other := writePEM(t, parse(t, GenerateKey()))
 	mixed := TLSFiles{CA: other.CA, Cert: good.Cert, Key: good.Key}
 	if _, err := mixed.Credentials(); ReasonOf(err) != OtherKey || !strings.Contains(err.Error(), other.CA) {
-		t.Errorf("Credentials() with a certificate of another authority = %v, want OtherKey and the path of tls.ca", err)
+		t.Errorf("Credentials() with a certificate of another authority = %v, want OtherKey and the path of tls.ca",
+			err)
 	}
 	mixed = TLSFiles{CA: good.CA, Cert: good.Cert, Key: other.Key}
 	if _, err := mixed.Credentials(); err == nil {

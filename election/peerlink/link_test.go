@@ -111,17 +111,17 @@ func TestStreams(t *testing.T) {
 			a := serve(t, ip, credentials(t, key, 1), identity("prod", 9, 1), &fakeNode{})
 			b := serve(t, ip, credentials(t, key, 2), identity("prod", 9, 2), &fakeNode{})
 			raft := must.Get(a.DialRaft(t.Context(), b.addr, fsm.InstanceID{15: 2}))(t)
-			checkStream(t, raft, b.Raft())
+			checkStream(t, raft, b.RaftListener())
 			gossip := must.Get(a.DialGossip(t.Context(), b.addr))(t)
-			checkStream(t, gossip, b.Gossip())
+			checkStream(t, gossip, b.GossipListener())
 			if from := AddrOf(raft); from != b.addr {
 				t.Errorf("AddrOf(Raft stream) = %s, want %s", from, b.addr)
 			}
 			if v := raft.(*tls.Conn).ConnectionState().Version; v != tls.VersionTLS13 {
 				t.Errorf("TLS version = %#x, want TLS 1.3", v)
 			}
-			b.Raft().Close()
-			if _, err := b.Raft().Accept(); !errors.Is(err, net.ErrClosed) {
+			b.RaftListener().Close()
+			if _, err := b.RaftListener().Accept(); !errors.Is(err, net.ErrClosed) {
 				t.Errorf("Accept() after Close = %v, want net.ErrClosed", err)
 			}
 		})
@@ -146,7 +146,7 @@ func TestSocketOptions(t *testing.T) {
 	a := serve(t, "127.0.0.1", credentials(t, key, 1), identity("prod", 9, 1), &fakeNode{})
 	out := must.Get(a.DialRaft(t.Context(), a.addr, fsm.InstanceID{}))(t)
 	defer out.Close()
-	in := must.Get(a.Raft().Accept())(t)
+	in := must.Get(a.RaftListener().Accept())(t)
 	defer in.Close()
 	for name, conn := range map[string]net.Conn{"dialled": out, "accepted": in} {
 		if ms := userTimeout(t, conn); ms != int(deadPeerTimeout.Milliseconds()) {
@@ -215,9 +215,10 @@ func TestRefusedAfterOwnHandshake(t *testing.T) {
 	b := serve(t, "127.0.0.1", theirs, identity("prod", 9, 2), &fakeNode{})
 	a := serve(t, "127.0.0.1", mine, identity("prod", 9, 1), &fakeNode{})
 	_, err := a.DialRaft(t.Context(), b.addr, fsm.InstanceID{})
-	var r *Refused
+	var r *RefusedError
 	if !errors.As(err, &r) || r.Reason != OtherKey || !r.ByPeer {
-		t.Errorf("DialRaft() to a peer that does not trust this node = %v, want a refusal by the peer with OtherKey", err)
+		t.Errorf("DialRaft() to a peer that does not trust this node = %v, want a refusal by the peer with OtherKey",
+			err)
 	}
 	_, err = a.Client().Hello(t.Context(), b.peer())
 	if !errors.As(err, &r) || r.Reason != OtherKey || !r.ByPeer {
@@ -256,7 +257,7 @@ func TestUnauthenticatedPeersAreRejected(t *testing.T) {
 		}
 	}
 	b.stop()
-	for _, l := range []net.Listener{b.Raft(), b.Gossip()} {
+	for _, l := range []net.Listener{b.RaftListener(), b.GossipListener()} {
 		if conn, err := l.Accept(); err == nil {
 			t.Errorf("Accept() returned the unauthenticated connection from %s, want an error", conn.RemoteAddr())
 		}
@@ -276,7 +277,8 @@ func TestListenRefuses(t *testing.T) {
 	cfg.Address = netip.MustParseAddrPort("192.0.2.1:7950")
 	if _, err := Listen(cfg); !errors.Is(err, syscall.EADDRNOTAVAIL) ||
 		!strings.Contains(err.Error(), "no interface of this host has the address 192.0.2.1") {
-		t.Errorf("Listen() on a non-local address = %v, want EADDRNOTAVAIL and an explanation that names the address", err)
+		t.Errorf("Listen() on a non-local address = %v, want EADDRNOTAVAIL and an explanation that names the address",
+			err)
 	}
 	cfg.Identity = func() Identity { return identity(strings.Repeat("x", 65), 0, 1) }
 	if _, err := Listen(cfg); err == nil || !strings.Contains(err.Error(), "1 to 64") {

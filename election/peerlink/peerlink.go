@@ -125,7 +125,7 @@ func Listen(cfg Config) (*Link, error) {
 		MaxTotal:   maxHandshakes,
 		MaxPerAddr: maxHandshakesPerAddr,
 		OnDrop: func(conn net.Conn) {
-			l.refusals.record(&Refused{
+			l.refusals.record(&RefusedError{
 				Reason: TooManyHandshakes,
 				Peer:   AddrOf(conn),
 				Detail: "too many concurrent handshakes",
@@ -143,13 +143,13 @@ func (l *Link) Address() netip.AddrPort {
 	return l.tcp.Addr().(*net.TCPAddr).AddrPort()
 }
 
-// Raft returns a listener for incoming Raft streams whose peer's identity has been checked. Once it
-// is closed, further streams are refused.
-func (l *Link) Raft() net.Listener { return l.raft }
+// RaftListener returns a listener for incoming Raft streams whose peer's identity has been checked.
+// Once it is closed, further streams are refused.
+func (l *Link) RaftListener() net.Listener { return l.raft }
 
-// Gossip returns a listener for incoming gossip streams. Once it is closed, further streams are
-// refused.
-func (l *Link) Gossip() net.Listener { return l.gossip }
+// GossipListener returns a listener for incoming gossip streams. Once it is closed, further streams
+// are refused.
+func (l *Link) GossipListener() net.Listener { return l.gossip }
 
 // Client returns the client for RPCs to other nodes.
 func (l *Link) Client() *Client { return l.client }
@@ -197,13 +197,13 @@ func (l *Link) handleConn(ctx context.Context, conn net.Conn) {
 			l.cfg.Log.Debug("rejected connection: the requested service is not running", "peer", peer)
 			return
 		}
-		err = &Refused{Reason: BadHello, Detail: "the peer requested an unknown protocol"}
+		err = &RefusedError{Reason: BadHello, Detail: "the peer requested an unknown protocol"}
 	}
 	if ctx.Err() != nil {
 		return
 	}
 	if ReasonOf(err) == 0 && errors.Is(err, context.DeadlineExceeded) {
-		err = &Refused{
+		err = &RefusedError{
 			Reason: HandshakeTimedOut,
 			Detail: fmt.Sprintf("the handshake timed out after %s", handshakeTimeout),
 		}

@@ -46,9 +46,9 @@ func parseReason(name string) (Reason, bool) {
 	return Reason(i), i > 0
 }
 
-// Refused is the error for a connection or call that one side refused because of the other side's
-// identity. Retrying gives the same result until the configuration changes.
-type Refused struct {
+// RefusedError is the error for a connection or call that one side refused because of the other
+// side's identity. Retrying gives the same result until the configuration changes.
+type RefusedError struct {
 	Reason Reason
 	Detail string         // a human-readable explanation
 	Peer   netip.AddrPort // the peer's address; the port is ephemeral if the peer dialled
@@ -59,7 +59,7 @@ type Refused struct {
 }
 
 // Error describes which side refused, and why.
-func (r *Refused) Error() string {
+func (r *RefusedError) Error() string {
 	if r.ByPeer {
 		return fmt.Sprintf("the node at %s rejects this node: %s: %s", r.Peer, r.Reason, r.Detail)
 	}
@@ -68,7 +68,7 @@ func (r *Refused) Error() string {
 
 // ReasonOf returns the reason of the *Refused in err's chain, or zero.
 func ReasonOf(err error) Reason {
-	var r *Refused
+	var r *RefusedError
 	if errors.As(err, &r) {
 		return r.Reason
 	}
@@ -79,7 +79,7 @@ func ReasonOf(err error) Reason {
 // otherwise returns it unchanged. A refusal by this node is in the error chain, and a refusal by
 // the peer arrives as a TLS alert.
 func handshakeError(err error, peer netip.AddrPort, authority string) error {
-	var r *Refused
+	var r *RefusedError
 	if errors.As(err, &r) {
 		named := *r
 		named.Peer = peer
@@ -87,7 +87,7 @@ func handshakeError(err error, peer netip.AddrPort, authority string) error {
 	}
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "remote error" && isCertificateAlert(op.Err) {
-		return &Refused{
+		return &RefusedError{
 			Reason: OtherKey,
 			Peer:   peer,
 			ByPeer: true,
@@ -116,7 +116,7 @@ type refusalCounter struct {
 func newRefusalCounter(log *slog.Logger) *refusalCounter { return &refusalCounter{log: log} }
 
 // record counts a refusal. It is safe for concurrent use.
-func (c *refusalCounter) record(r *Refused) {
+func (c *refusalCounter) record(r *RefusedError) {
 	if int(r.Reason) < len(c.counts) {
 		c.counts[r.Reason].Add(1)
 	}
@@ -128,7 +128,7 @@ func (c *refusalCounter) record(r *Refused) {
 
 // recordError counts err if it is a refusal, and returns err.
 func (c *refusalCounter) recordError(err error) error {
-	var r *Refused
+	var r *RefusedError
 	if errors.As(err, &r) {
 		c.record(r)
 	}

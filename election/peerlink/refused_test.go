@@ -16,7 +16,7 @@ func TestRefusalLogIsRateLimited(t *testing.T) {
 		counter := newRefusalCounter(slog.New(slog.NewTextHandler(&out, nil)))
 		for i := range 120 {
 			for _, ip := range []byte{1, 2} { // ports differ from attempt to attempt
-				counter.record(&Refused{
+				counter.record(&RefusedError{
 					Reason: OtherKey,
 					Peer:   netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, ip}), uint16(40000+i)),
 				})

@@ -12,8 +12,8 @@ import (
 	"github.com/quorate/quorate/internal/protocol/rpclimit"
 )
 
-// Proposed is the result of a command that the leader has committed and applied.
-type Proposed struct {
+// ProposeResult is the result of a command that the leader has committed and applied.
+type ProposeResult struct {
 	Index uint64 `json:"index"` // index of the command in the Raft log
 }
 
@@ -35,7 +35,7 @@ type Handlers interface {
 	Pledge(ctx context.Context, from fsm.InstanceID, p election.BootstrapPromise) error
 	// Propose appends an encoded fsm.Command to the log. The command's syntax has already been
 	// checked.
-	Propose(ctx context.Context, from fsm.InstanceID, command []byte) (Proposed, error)
+	Propose(ctx context.Context, from fsm.InstanceID, command []byte) (ProposeResult, error)
 	// Campaign asks this node to start a leader election immediately.
 	Campaign(ctx context.Context, from fsm.InstanceID) error
 	// Join asks the leader to add a node.
@@ -63,8 +63,8 @@ type Rekeyer interface {
 	Rekey(ctx context.Context, from fsm.InstanceID, step RekeyStep) ([]string, error)
 }
 
-// A Failure says why a node's daemon is not running.
-type Failure struct {
+// A DaemonFailure says why a node's daemon is not running.
+type DaemonFailure struct {
 	Node  string `json:"node"` // name of the node
 	Error string `json:"error"`
 }
@@ -72,7 +72,7 @@ type Failure struct {
 // FailureHandlers is an optional interface for Handlers that want to be notified of daemons that
 // failed to start.
 type FailureHandlers interface {
-	Failed(ctx context.Context, f Failure) error
+	Failed(ctx context.Context, f DaemonFailure) error
 }
 
 // A Validation lists the problems that one node found in a cluster configuration, one line each.
@@ -156,7 +156,7 @@ var errorCodes = []struct {
 	{fsm.ErrUnknown, "unknown", http.StatusNotFound},
 	{fsm.ErrNameTaken, "name-taken", http.StatusConflict},
 	{fsm.ErrRetired, "retired", http.StatusConflict},
-	{fsm.ErrFormed, "formed", http.StatusConflict},
+	{fsm.ErrAlreadyFormed, "formed", http.StatusConflict},
 	{fsm.ErrNotFormed, "not-formed", http.StatusConflict},
 	{fsm.ErrBadDocument, "bad-document", http.StatusUnprocessableEntity},
 	{election.ErrHasState, "has-state", http.StatusConflict},

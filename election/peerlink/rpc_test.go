@@ -27,7 +27,7 @@ import (
 // A fakeNode implements Handlers. It records the requests and returns preset replies.
 type fakeNode struct {
 	step     RekeyStep
-	failure  Failure
+	failure  DaemonFailure
 	hello    election.Hello
 	err      error
 	block    chan struct{} // Campaign blocks until this is closed or its context is done
@@ -42,7 +42,7 @@ type fakeNode struct {
 	ended    int // calls of Campaign that returned
 }
 
-func (f *fakeNode) Failed(_ context.Context, why Failure) error { f.failure = why; return f.err }
+func (f *fakeNode) Failed(_ context.Context, why DaemonFailure) error { f.failure = why; return f.err }
 
 func (f *fakeNode) Hello(context.Context) (election.Hello, error) { return f.hello, f.err }
 
@@ -52,10 +52,10 @@ func (f *fakeNode) Pledge(_ context.Context, from fsm.InstanceID, p election.Boo
 	return f.err
 }
 
-func (f *fakeNode) Propose(_ context.Context, from fsm.InstanceID, command []byte) (Proposed, error) {
+func (f *fakeNode) Propose(_ context.Context, from fsm.InstanceID, command []byte) (ProposeResult, error) {
 	f.from = from
 	f.command = command
-	return Proposed{Index: 42}, f.err
+	return ProposeResult{Index: 42}, f.err
 }
 
 func (f *fakeNode) Campaign(ctx context.Context, from fsm.InstanceID) error {
@@ -216,7 +216,7 @@ func TestCallerWithoutListener(t *testing.T) {
 	c := NewClient(Config{Address: netip.MustParseAddrPort("127.0.0.1:0"), Credentials: credentials(t, key, 7),
 		Identity: func() Identity { return identity("prod", 0, 7) }, Log: slog.New(slog.DiscardHandler)})
 	makePatient(t, c)
-	want := Failure{Node: "n7", Error: "the port is taken"}
+	want := DaemonFailure{Node: "n7", Error: "the port is taken"}
 	if err := c.ReportFailure(t.Context(), Peer{Address: b.addr}, want); err != nil || f.failure != want {
 		t.Errorf("ReportFailure() = %v, and the handler received %+v; want nil and %+v", err, f.failure, want)
 	}

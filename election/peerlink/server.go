@@ -84,7 +84,10 @@ func (l *Link) rpcHandler(h Handlers) http.Handler {
 	registerCall(mux, pathTry, h.Try)
 	if f, ok := h.(FailureHandlers); ok {
 		registerCall(mux, pathFailed,
-			withEmptyReply(func(ctx context.Context, _ fsm.InstanceID, in Failure) error { return f.Failed(ctx, in) }))
+			withEmptyReply(func(ctx context.Context, _ fsm.InstanceID, in DaemonFailure) error {
+				return f.Failed(ctx,
+					in)
+			}))
 	}
 	registerCall(mux, pathRekey, func(ctx context.Context, from fsm.InstanceID, in rekeyRequest) (rekeyReply, error) {
 		step := RekeyStep{Change: in.Change, Over: in.Over}
@@ -103,9 +106,9 @@ func (l *Link) rpcHandler(h Handlers) http.Handler {
 		return rekeyReply{all}, err
 	})
 	registerCall(mux, pathPropose,
-		func(ctx context.Context, from fsm.InstanceID, in json.RawMessage) (Proposed, error) {
+		func(ctx context.Context, from fsm.InstanceID, in json.RawMessage) (ProposeResult, error) {
 			if _, err := fsm.DecodeCommand(in); err != nil {
-				return Proposed{}, badRequest(err)
+				return ProposeResult{}, badRequest(err)
 			}
 			return h.Propose(ctx, from, in)
 		})
@@ -128,10 +131,10 @@ func (l *Link) rpcHandler(h Handlers) http.Handler {
 }
 
 // checkRequest checks the caller's identity, by the same rules as for an incoming Raft stream.
-func (l *Link) checkRequest(r *http.Request) *Refused {
+func (l *Link) checkRequest(r *http.Request) *RefusedError {
 	remote, expect, err := parseIdentityHeaders(r.Header)
 	if err != nil {
-		return &Refused{Reason: BadHello, Detail: err.Error()}
+		return &RefusedError{Reason: BadHello, Detail: err.Error()}
 	}
 	if id, ok := certInstance(*r.TLS); ok && id != remote.Instance {
 		return certMismatch(id, remote.Instance)
@@ -210,7 +213,7 @@ func readStrict(r io.Reader, v any) error {
 func writeError(w http.ResponseWriter, err error) {
 	status := http.StatusInternalServerError
 	code := codeFailed
-	var refused *Refused
+	var refused *RefusedError
 	var large *http.MaxBytesError
 	text := err.Error()
 	cluster := ""

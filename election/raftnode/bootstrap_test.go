@@ -28,7 +28,7 @@ type formationCluster struct {
 	bootstrappers map[netip.AddrPort]*Bootstrapper // the reachable hosts
 	lost          map[netip.AddrPort]bool          // requests for a promise to these addresses are lost
 	latency       time.Duration                    // the latency of each request
-	status        map[string]election.Formation
+	status        map[string]election.FormationDecision
 	stops         map[int]func()
 	listen        time.Duration
 	knownSince    map[netip.AddrPort]time.Time // members of an existing cluster, and when each becomes known
@@ -39,7 +39,7 @@ func newFormationCluster(t *testing.T, n int) *formationCluster {
 		lan:           newLAN(t, n),
 		bootstrappers: map[netip.AddrPort]*Bootstrapper{},
 		lost:          map[netip.AddrPort]bool{},
-		status:        map[string]election.Formation{},
+		status:        map[string]election.FormationDecision{},
 		stops:         map[int]func(){},
 	}
 }
@@ -123,7 +123,7 @@ func (c *formationCluster) addNode(i int, d *DataDir, peers ...netip.AddrPort) {
 		Log:      discardLogger(),
 		Known:    c.knownMembers,
 		Listen:   c.listen,
-		Progress: func(p election.Formation) {
+		Progress: func(p election.FormationDecision) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			c.status[h.self.Name] = p
@@ -154,7 +154,7 @@ func (c *formationCluster) addresses() (a []netip.AddrPort) {
 	return a
 }
 
-func (c *formationCluster) progress(name string) election.Formation {
+func (c *formationCluster) progress(name string) election.FormationDecision {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.status[name]
@@ -209,7 +209,9 @@ func TestThreeFormOneCluster(t *testing.T) {
 		if took := time.Since(before); took > 3*formInterval {
 			t.Errorf("forming the cluster took %v, want at most %v", took, 3*formInterval)
 		}
-		waitUntil(t, "n2 reports that formation is done", func() bool { return c.progress("n2").Step == election.StepDone })
+		waitUntil(t, "n2 reports that formation is done", func() bool {
+			return c.progress("n2").Step == election.StepDone
+		})
 		if h := c.hosts[1].Node; !h.AcceptsFrom(instance('q')) {
 			t.Error("AcceptsFrom(unknown instance) on a member = false, want true: its log may be behind")
 		}
@@ -369,7 +371,8 @@ func TestPromiseIsGivenOnce(t *testing.T) {
 		}
 		if err := ask(2, 12); !errors.Is(err, election.ErrAlreadyPromised) ||
 			!strings.Contains(fmt.Sprint(err), instance(1).String()) {
-			t.Errorf("AcceptPromise() from another bootstrapper = %v, want ErrAlreadyPromised that names the first", err)
+			t.Errorf("AcceptPromise() from another bootstrapper = %v, want ErrAlreadyPromised that names the first",
+				err)
 		}
 		if got := dirs[1].BootstrapPromise().Cluster; got != instance(11) {
 			t.Errorf("promised cluster ID = %s, want %s from the first bootstrapper's second request",
@@ -393,9 +396,17 @@ func TestWipedFirstHostFormsNoSecondCluster(t *testing.T) {
 			step:         election.StepRefused,
 			wantText:     "run `quorate remove n1` on n2",
 		},
-		"the cluster is known but unreachable": {down: true, step: election.StepWait, wantText: "10.0.0.2:7950 (not in `peers`"},
+		"the cluster is known but unreachable": {
+			down:     true,
+			step:     election.StepWait,
+			wantText: "10.0.0.2:7950 (not in `peers`",
+		},
 		"begin-alone, and the cluster is down": {down: true, beginAlone: true, step: election.StepDone},
-		"begin-alone, but the cluster is up":   {beginAlone: true, step: election.StepRefused, wantText: "`quorate remove n1`"},
+		"begin-alone, but the cluster is up": {
+			beginAlone: true,
+			step:       election.StepRefused,
+			wantText:   "`quorate remove n1`",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFormationCluster(t, 2, func(t *testing.T, c *formationCluster, dirs []*DataDir) {

@@ -72,7 +72,7 @@ func TestCrashChild(t *testing.T) {
 	for i := 1; ; i++ {
 		seen := n.State().Assignments["web"].Epoch
 		commitReal(t, n, fsm.Command{
-			Assign: &fsm.Assign{Group: "web", Owner: self.ID, Seen: seen, Reason: fsm.ReasonFirst},
+			Assign: &fsm.Assign{Group: "web", Owner: self.ID, Seen: seen, Reason: fsm.ReasonFirstOwner},
 		})
 		fmt.Printf("\nentry %d\n", n.State().Index)
 		if i%5 == 0 {

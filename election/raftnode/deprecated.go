@@ -73,8 +73,8 @@ type FormerConfig = BootstrapperConfig
 // Deprecated: use [Bootstrapper.AcceptPromise].
 func (b *Bootstrapper) TakePledge(p election.BootstrapPromise) error { return b.AcceptPromise(p) }
 
-// Deprecated: use [Node.LogAtStart].
-func (n *Node) AtStart() election.LogAtStart { return n.LogAtStart() }
+// Deprecated: use [Node.StartupLogPosition].
+func (n *Node) AtStart() election.StartupLogPosition { return n.StartupLogPosition() }
 
 // Deprecated: use [Node.RecordRenewal].
 func (n *Node) Contact(from fsm.InstanceID, view election.RaftView, renewalAge time.Duration) {
@@ -94,3 +94,12 @@ type Survivor = RecoveryInfo
 func ReadSurvivor(d *DataDir, log *slog.Logger) (RecoveryInfo, error) {
 	return ReadRecoveryInfo(d, log)
 }
+
+// Deprecated: use [StreamLayer].
+type Stream = StreamLayer
+
+// Deprecated: use [AppliedEvent].
+type Applied = AppliedEvent
+
+// Deprecated: use [BootstrapClient].
+type Peers = BootstrapClient

@@ -23,13 +23,13 @@ func discardLogger() *slog.Logger { return slog.New(slog.DiscardHandler) }
 // A recorder is a Sink that records all events.
 type recorder struct {
 	mu      sync.Mutex
-	applied []Applied
+	applied []AppliedEvent
 	voters  []election.VoterLog
 	leaders []LeaderInfo
 	disk    []DiskHealth
 }
 
-func (r *recorder) Applied(a Applied) {
+func (r *recorder) Applied(a AppliedEvent) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.applied = append(r.applied, a)
@@ -53,7 +53,7 @@ func (r *recorder) Disk(h DiskHealth) {
 	r.disk = append(r.disk, h)
 }
 
-func (r *recorder) all() (a []Applied, d []DiskHealth, l []LeaderInfo) {
+func (r *recorder) all() (a []AppliedEvent, d []DiskHealth, l []LeaderInfo) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return append(a, r.applied...), append(d, r.disk...), append(l, r.leaders...)

@@ -34,7 +34,7 @@ func assign(h *host, owner fsm.InstanceID) fsm.Command {
 			Group:  "web",
 			Owner:  owner,
 			Seen:   h.State().Assignments["web"].Epoch,
-			Reason: fsm.ReasonFirst,
+			Reason: fsm.ReasonFirstOwner,
 		},
 	}
 }
@@ -69,7 +69,8 @@ func TestCommandsReachEveryNode(t *testing.T) {
 			t.Error("InstanceAt(unknown address) found an instance, want none")
 		}
 		if s := h.Stats(); s.State != "leader" || len(s.Members) != 3 || !s.Members[2].Voter || s.CommitIndex == 0 {
-			t.Errorf("Stats() on the leader = %+v, want state leader, 3 members with n3 as a voter, and a commit index", s)
+			t.Errorf("Stats() on the leader = %+v, want state leader, 3 members with n3 as a voter, and a commit index",
+				s)
 		}
 	})
 }
@@ -211,11 +212,11 @@ func TestRestartReportsLogAtStart(t *testing.T) {
 		l.waitOnAll("web is assigned", func(h *host) bool {
 			return h.State().Assignments["web"].Owner == l.hosts[2].self.ID
 		})
-		want := election.LogAtStart{LastCommand: h.State().Index, LastTerm: h.State().Term}
+		want := election.StartupLogPosition{LastCommand: h.State().Index, LastTerm: h.State().Term}
 		must.Do(t, h.stop())
 		l.start(2)
-		if got := h.LogAtStart(); got != want {
-			t.Errorf("LogAtStart() after a restart = %+v, want %+v", got, want)
+		if got := h.StartupLogPosition(); got != want {
+			t.Errorf("StartupLogPosition() after a restart = %+v, want %+v", got, want)
 		}
 		if !h.HasState() || h.VoterLog().Last.IsZero() {
 			t.Errorf("after a restart, HasState() = %v and VoterLog() = %+v; want true and a voter set",
@@ -240,10 +241,11 @@ func TestRestartedLeaderResumes(t *testing.T) {
 			return term
 		}
 		before := restart()
-		if now := h.Leader(); !now.Self || now.Term != before+1 || h.AppliedIndex() < h.LogAtStart().LastCommand {
+		if now := h.Leader(); !now.Self || now.Term != before+1 ||
+			h.AppliedIndex() < h.StartupLogPosition().LastCommand {
 			t.Fatalf("%v after the leader's restart, Leader() = %+v with %d of %d entries applied; "+
 				"want itself in term %d with all applied",
-				rafttiming.MinTimeout/5, now, h.AppliedIndex(), h.LogAtStart().LastCommand, before+1)
+				rafttiming.MinTimeout/5, now, h.AppliedIndex(), h.StartupLogPosition().LastCommand, before+1)
 		}
 		must.Do(t, l.hosts[1].Campaign(t.Context()))
 		l.waitOnAll("n2 leads", func(h *host) bool { return h.Leader().ID == l.hosts[1].self.ID })
@@ -259,7 +261,7 @@ func TestRestartedLeaderResumes(t *testing.T) {
 // candidates in one term may both lose.
 func TestTimeoutIsTheFallback(t *testing.T) {
 	for lease := 50 * time.Millisecond; lease <= rafttiming.MaxTimeout*7/8; lease += 50 * time.Millisecond {
-		turns := lease + (election.MaxVoters-2)*election.CampaignStep
+		turns := lease + (election.MaxVoters-2)*election.CampaignStagger
 		if got := Timeout(lease); got < turns {
 			t.Errorf("Timeout(%v) = %v, want at least %v, the last voter's campaign slot", lease, got, turns)
 		}
@@ -279,7 +281,9 @@ func TestRestartedFollowerLearnsCommitIndex(t *testing.T) {
 			time.Sleep(rafttiming.MinTimeout / 4)
 			began := time.Now()
 			l.start(2)
-			waitUntil(t, "the log is replayed", func() bool { return h.AppliedIndex() >= h.LogAtStart().LastCommand })
+			waitUntil(t, "the log is replayed", func() bool {
+				return h.AppliedIndex() >= h.StartupLogPosition().LastCommand
+			})
 			if took := time.Since(began); took > 2*notifyFastInterval {
 				t.Errorf("the restarted follower replayed its log after %v, want at most %v",
 					took, 2*notifyFastInterval)
@@ -328,7 +332,7 @@ func TestSnapshotRestoresNodeThatFellBehind(t *testing.T) {
 		waitUntil(t, "n3 has caught up", func() bool { return h.AppliedIndex() == leader.AppliedIndex() })
 		applied, _, _ := h.sink.all()
 		// Entries that were in flight when the node stopped may precede the snapshot.
-		if i := slices.IndexFunc(applied, func(a Applied) bool { return a.Restored }); i < 0 ||
+		if i := slices.IndexFunc(applied, func(a AppliedEvent) bool { return a.Restored }); i < 0 ||
 			applied[i].State.Assignments["web"].Epoch == 0 {
 			t.Errorf("the sink of n3 has %d states, with a restored one at position %d; want one in which web is assigned",
 				len(applied), i)
@@ -340,8 +344,8 @@ func TestSnapshotRestoresNodeThatFellBehind(t *testing.T) {
 		atEnd := h.State()
 		must.Do(t, h.stop())
 		l.start(2)
-		if got := h.LogAtStart(); got.LastCommand != atEnd.Index || got.LastTerm != atEnd.Term {
-			t.Errorf("LogAtStart() after a restart from a snapshot = %+v, want command %d and term %d",
+		if got := h.StartupLogPosition(); got.LastCommand != atEnd.Index || got.LastTerm != atEnd.Term {
+			t.Errorf("StartupLogPosition() after a restart from a snapshot = %+v, want command %d and term %d",
 				got, atEnd.Index, atEnd.Term)
 		}
 		if v := h.VoterLog(); !v.LastCommitted || len(v.Last.Voters) != 3 {
@@ -371,8 +375,8 @@ func TestAtStartCountsCommandsNotTheSnapshotsEnd(t *testing.T) {
 		h.term = h.log.(*raft.InmemStore)
 		h.log = raft.NewInmemStore() // the whole log is in the snapshot
 		l.start(0)
-		if got := h.LogAtStart().LastCommand; got != last {
-			t.Errorf("LogAtStart().LastCommand = %d, want %d, the index of the last command", got, last)
+		if got := h.StartupLogPosition().LastCommand; got != last {
+			t.Errorf("StartupLogPosition().LastCommand = %d, want %d, the index of the last command", got, last)
 		}
 	})
 }

@@ -20,7 +20,7 @@ func lostCluster(t *testing.T) (selves []fsm.Node, dirs []*DataDir, epoch uint64
 	for _, c := range []fsm.Command{
 		{Form: &fsm.Form{Cluster: instance(9), Name: "prod", Nodes: selves, Document: document()}},
 		{Drain: &fsm.Drain{Node: selves[1].ID, Drained: true}},
-		{Assign: &fsm.Assign{Group: "web", Owner: selves[2].ID, Reason: fsm.ReasonFirst}},
+		{Assign: &fsm.Assign{Group: "web", Owner: selves[2].ID, Reason: fsm.ReasonFirstOwner}},
 	} {
 		commitReal(t, nodes[0], c)
 	}
@@ -65,15 +65,15 @@ func checkRecovered(t *testing.T, self fsm.Node, d *DataDir, lost []fsm.Node, ep
 		!got.Previous.IsZero() {
 		t.Errorf("VoterLog() after recovery = %+v, want only this node, committed, and no previous set", got)
 	}
-	voter := election.NewVoter(self.ID, 0, 0, n.LogAtStart())
+	voter := election.NewVoter(self.ID, 0, 0, n.StartupLogPosition())
 	voter.SetAppliedState(st)
 	if !voter.Ready(1) {
-		t.Errorf("Ready() = false after recovery with LogAtStart %+v and state index %d, want true",
-			n.LogAtStart(), st.Index)
+		t.Errorf("Ready() = false after recovery with StartupLogPosition %+v and state index %d, want true",
+			n.StartupLogPosition(), st.Index)
 	}
 	// The log continues the old numbering, so no epoch is reused.
 	must.Do(t, n.Propose(t.Context(), fsm.Command{
-		Assign: &fsm.Assign{Group: "web", Owner: self.ID, Seen: epoch, Reason: fsm.ReasonGone},
+		Assign: &fsm.Assign{Group: "web", Owner: self.ID, Seen: epoch, Reason: fsm.ReasonOwnerRemoved},
 	}))
 	if got := n.State().Assignments["web"]; got.Owner != self.ID || got.Epoch <= epoch {
 		t.Errorf("assignment after recovery = %+v, want this node as the owner and an epoch above %d", got, epoch)
@@ -105,7 +105,8 @@ func TestRecover(t *testing.T) {
 func TestInterruptedRecover(t *testing.T) {
 	tier.Long(t)
 	selves, dirs, epoch := lostCluster(t)
-	s := must.Get(openStores(dirs[0], nil, newRaftLogger(discardLogger()), newDiskMonitor(time.Hour, func(DiskHealth) {})))(t)
+	s := must.Get(openStores(dirs[0], nil, newRaftLogger(discardLogger()),
+		newDiskMonitor(time.Hour, func(DiskHealth) {})))(t)
 	info := must.Get(s.readRecoveryInfo())(t)
 	state := must.Get(singleNodeState(info.State, selves[0], instance(77)))(t)
 	must.Do(t, errors.Join(s.writeRecoverySnapshot(state, selves[0], info), s.close()))
@@ -138,7 +139,9 @@ func TestSurvivorIgnoresStaleLogTail(t *testing.T) {
 	sink, err := snaps.Create(1, 3, 5, raft.Configuration{}, 1, trans)
 	must.Do(t, err)
 	must.Do(t, (stateSnapshot{st}).Persist(sink))
-	tail, err := fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: instance('a'), Reason: fsm.ReasonFirst}}.Encode()
+	tail, err := fsm.Command{
+		Assign: &fsm.Assign{Group: "web", Owner: instance('a'), Reason: fsm.ReasonFirstOwner},
+	}.Encode()
 	must.Do(t, err)
 	must.Do(t, log.StoreLog(&raft.Log{Index: 4, Term: 4, Type: raft.LogCommand, Data: tail}))
 	s, err := newStores(log, log, snaps, newDiskMonitor(time.Hour, func(DiskHealth) {}))

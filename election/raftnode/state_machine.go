@@ -11,10 +11,10 @@ import (
 	"github.com/quorate/quorate/fsm"
 )
 
-// An Applied reports a new state, which results from applying log entries or from restoring a
+// An AppliedEvent reports a new state, which results from applying log entries or from restoring a
 // snapshot. The node skips old snapshots, so a restored state should never be older than the
 // previous one. If it is, it is reported anyway, and State.Index shows the rollback.
-type Applied struct {
+type AppliedEvent struct {
 	State    *fsm.State
 	Command  fsm.Command // the last command applied; zero if Restored is true
 	Err      error       // the error from package fsm if the command was rejected
@@ -50,7 +50,7 @@ func (m *stateMachine) ApplyBatch(logs []*raft.Log) []any {
 		}
 		next, errs := m.state.Load().ApplyAll(batch)
 		m.state.Store(next)
-		m.sink.Applied(Applied{State: next, Command: batch[len(batch)-1].Command, Err: errs[len(errs)-1]})
+		m.sink.Applied(AppliedEvent{State: next, Command: batch[len(batch)-1].Command, Err: errs[len(errs)-1]})
 		for j, err := range errs {
 			results[i-len(batch)+j] = err
 		}
@@ -107,7 +107,7 @@ func (m *stateMachine) Restore(r io.ReadCloser) error {
 		return err
 	}
 	m.state.Store(state)
-	m.sink.Applied(Applied{State: state, Restored: true})
+	m.sink.Applied(AppliedEvent{State: state, Restored: true})
 	return nil
 }
 

@@ -21,7 +21,8 @@ import (
 // that fails.
 func reopen(t *testing.T, d *DataDir) *stores {
 	t.Helper()
-	return must.Get(openStores(d, nil, newRaftLogger(discardLogger()), newDiskMonitor(time.Second, func(DiskHealth) {})))(t)
+	return must.Get(openStores(d, nil, newRaftLogger(discardLogger()),
+		newDiskMonitor(time.Second, func(DiskHealth) {})))(t)
 }
 
 func command(term, index uint64) *raft.Log {
@@ -38,7 +39,7 @@ func takeSnapshot(t *testing.T, s *stores, term, index, at uint64, voters string
 func TestStoresLoadExistingState(t *testing.T) {
 	type want struct {
 		voters  election.VoterLog
-		atStart election.LogAtStart
+		atStart election.StartupLogPosition
 		has     bool
 		live    election.VoterLog // before the restart, if not zero
 	}
@@ -54,20 +55,24 @@ func TestStoresLoadExistingState(t *testing.T) {
 			return s.log.StoreLogs([]*raft.Log{members(1, 1, "abc"), command(2, 2), members(2, 3, "abcd"), noop(3, 4)})
 		}, want{
 			election.VoterLog{Last: set(2, 3, "abcd"), Previous: set(1, 1, "abc")},
-			election.LogAtStart{LastCommand: 2, LastTerm: 3}, true, election.VoterLog{}}},
+			election.StartupLogPosition{LastCommand: 2, LastTerm: 3}, true, election.VoterLog{}}},
 		{"truncated", func(_ *testing.T, s *stores) error {
 			return errors.Join(s.log.StoreLogs([]*raft.Log{members(1, 1, "abcd"), command(1, 2), members(2, 3, "abc"),
 				command(2, 4)}),
 				s.log.DeleteRange(3, 4))
-		}, want{election.VoterLog{Last: set(1, 1, "abcd")}, election.LogAtStart{LastCommand: 2, LastTerm: 1}, true,
-			election.VoterLog{Last: set(1, 1, "abcd")}}},
+		}, want{
+			election.VoterLog{Last: set(1, 1, "abcd")},
+			election.StartupLogPosition{LastCommand: 2, LastTerm: 1},
+			true,
+			election.VoterLog{Last: set(1, 1, "abcd")},
+		}},
 		{"compacted", func(t *testing.T, s *stores) error {
 			err := s.log.StoreLogs([]*raft.Log{members(1, 1, "abc"), command(2, 2), noop(3, 3), noop(3, 4)})
 			takeSnapshot(t, s, 3, 3, 1, "abc", &fsm.State{Index: 2, Term: 2})
 			return errors.Join(err, s.log.DeleteRange(1, 3))
 		}, want{
 			election.VoterLog{Last: set(3, 1, "abc"), LastCommitted: true},
-			election.LogAtStart{LastCommand: 2, LastTerm: 3},
+			election.StartupLogPosition{LastCommand: 2, LastTerm: 3},
 			true,
 			election.VoterLog{Last: set(1, 1, "abc"), LastCommitted: true},
 		}},
@@ -78,7 +83,7 @@ func TestStoresLoadExistingState(t *testing.T) {
 				s.log.StoreLogs([]*raft.Log{members(3, 4, "abcd"), command(4, 5)}))
 		}, want{
 			election.VoterLog{Last: set(3, 4, "abcd"), Previous: set(3, 1, "abc")},
-			election.LogAtStart{LastCommand: 5, LastTerm: 4},
+			election.StartupLogPosition{LastCommand: 5, LastTerm: 4},
 			true,
 			election.VoterLog{Last: set(3, 4, "abcd"), Previous: set(1, 1, "abc")},
 		}},
@@ -89,7 +94,7 @@ func TestStoresLoadExistingState(t *testing.T) {
 			return err
 		}, want{
 			election.VoterLog{Last: set(1, 1, "abcd"), LastCommitted: true},
-			election.LogAtStart{LastCommand: 3, LastTerm: 3},
+			election.StartupLogPosition{LastCommand: 3, LastTerm: 3},
 			true,
 			election.VoterLog{Last: set(1, 1, "abcd"), LastCommitted: true},
 		}},
@@ -124,7 +129,8 @@ func TestLostLogIsRefused(t *testing.T) {
 		os.Remove(filepath.Join(d.Path(), fileLog))))
 	_, err := openStores(d, nil, newRaftLogger(discardLogger()), newDiskMonitor(time.Second, func(DiskHealth) {}))
 	if err == nil || !strings.Contains(err.Error(), "delete the whole directory") {
-		t.Errorf("openStores() after the log was deleted = %v, want an error that advises deleting the whole directory", err)
+		t.Errorf("openStores() after the log was deleted = %v, want an error that advises deleting the whole directory",
+			err)
 	}
 }
 
@@ -173,7 +179,7 @@ func TestTruncatedLogFile(t *testing.T) {
 func TestDamagedSnapshot(t *testing.T) {
 	for name, tt := range map[string]struct {
 		first, last uint64 // the bounds of the log; zero if it is empty
-		want        uint64 // LogAtStart.LastCommand; zero if the directory must be rejected
+		want        uint64 // StartupLogPosition.LastCommand; zero if the directory must be rejected
 	}{
 		"the log has all entries":         {11, 22, 22},
 		"the log has earlier entries too": {5, 22, 22},
@@ -195,16 +201,18 @@ func TestDamagedSnapshot(t *testing.T) {
 			}
 			must.Do(t, errors.Join(s.close(),
 				os.WriteFile(filepath.Join(d.Path(), "snapshots", list[0].ID, "state.bin"), []byte("x"), 0o600)))
-			s, err = openStores(d, nil, newRaftLogger(discardLogger()), newDiskMonitor(time.Second, func(DiskHealth) {}))
+			s, err = openStores(d, nil, newRaftLogger(discardLogger()),
+				newDiskMonitor(time.Second, func(DiskHealth) {}))
 			switch {
 			case tt.want == 0 && err == nil:
-				t.Errorf("openStores() succeeded with LogAtStart %+v, want an error because entries are missing", s.atStart)
+				t.Errorf("openStores() succeeded with StartupLogPosition %+v, want an error because entries are missing",
+					s.atStart)
 			case tt.want == 0 && !strings.Contains(err.Error(), "delete the whole directory"):
 				t.Errorf("openStores() = %v, want advice to delete the whole directory", err)
 			case tt.want != 0 && err != nil:
 				t.Errorf("openStores() = %v, want it to skip the corrupt snapshot", err)
 			case tt.want != 0 && s.atStart.LastCommand != tt.want:
-				t.Errorf("LogAtStart = %+v, want LastCommand %d", s.atStart, tt.want)
+				t.Errorf("StartupLogPosition = %+v, want LastCommand %d", s.atStart, tt.want)
 			}
 			if err == nil {
 				if err := s.close(); err != nil {

@@ -43,7 +43,7 @@ func listen(t testing.TB, addr string) plainTCP {
 
 // runReal starts a node on TCP and on a real disk, and stops it when the test ends. The node has
 // the longest Raft timeout, but a stall can still end its leadership.
-func runReal(t testing.TB, self fsm.Node, d *DataDir, s Stream, commit time.Duration) (*Node, func()) {
+func runReal(t testing.TB, self fsm.Node, d *DataDir, s StreamLayer, commit time.Duration) (*Node, func()) {
 	t.Helper()
 	n := must.Get(Open(Config{
 		Self:          self,
@@ -125,7 +125,7 @@ func waitUntilTermApplied(t *testing.T, n *Node) {
 	eventually.True(t, n.cfg.Self.Name+" leads and has applied its log", 0, func() bool {
 		leader := n.Leader()
 		state := n.State()
-		return leader.Self && state.Index >= n.LogAtStart().LastCommand && state.Term == leader.Term
+		return leader.Self && state.Index >= n.StartupLogPosition().LastCommand && state.Term == leader.Term
 	})
 }
 
@@ -156,7 +156,7 @@ func TestClusterOnTCPAndDisk(t *testing.T) {
 		Form: &fsm.Form{Cluster: instance(9), Name: "prod", Nodes: selves, Document: document()},
 	})
 	commitReal(t, nodes[0], fsm.Command{
-		Assign: &fsm.Assign{Group: "web", Owner: selves[2].ID, Reason: fsm.ReasonFirst},
+		Assign: &fsm.Assign{Group: "web", Owner: selves[2].ID, Reason: fsm.ReasonFirstOwner},
 	})
 	for _, n := range nodes {
 		eventually.True(t, "web is assigned", 0, func() bool {
@@ -168,10 +168,10 @@ func TestClusterOnTCPAndDisk(t *testing.T) {
 	applied := nodes[2].AppliedIndex()
 	term := nodes[2].State().Term
 	n, _ := runReal(t, selves[2], dirs[2], listen(t, selves[2].Address.String()), 0)
-	at := n.LogAtStart()
+	at := n.StartupLogPosition()
 	reelected := at.LastTerm > term // each new leader adds a command
 	if !n.HasState() || at.LastCommand < applied || at.LastCommand > applied && !reelected {
-		t.Errorf("after a restart, HasState() = %v and LogAtStart() = %+v; want true and last command %d, or later only in a new term",
+		t.Errorf("after a restart, HasState() = %v and StartupLogPosition() = %+v; want true and last command %d, or later only in a new term",
 			n.HasState(), at, applied)
 	}
 	eventually.True(t, "n3 has caught up", 0, func() bool { return n.AppliedIndex() >= applied })

@@ -149,7 +149,7 @@ func describeBindingChange(a, b fsm.Group) string {
 	case a.VMAC != b.VMAC || b.VMAC && a.VRRP.ID != b.VRRP.ID:
 		parts = append(parts, "the MAC address changes")
 	case len(parts) == 0 && slices.ContainsFunc(b.Addresses, func(p netip.Prefix) bool {
-		return a.InstalledSpec(p.Addr()) != b.InstalledSpec(p.Addr())
+		return a.AddressSettings(p.Addr()) != b.AddressSettings(p.Addr())
 	}):
 		parts = append(parts, "the options of an address change")
 	case len(parts) == 0:

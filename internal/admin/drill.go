@@ -26,7 +26,7 @@ const (
 	maxProbes         = 3               // maximum number of nodes that probe the VIP
 	peerQueryTimeout  = time.Second     // time limit for a simple request to another node
 	probeStartTimeout = 3 * time.Second // time limit for the probes to receive steady replies
-	// Time limit for the new owner to report its failover timings (fsm.Phases).
+	// Time limit for the new owner to report its failover timings (fsm.FailoverPhases).
 	phaseReportTimeout = 2 * time.Second
 )
 
@@ -403,7 +403,7 @@ func (r *drillRun) waitForOwnerEvent(ctx context.Context) (event *api.Event) {
 	for range syncx.Ticks(ctx, drillPollInterval) {
 		all := api.EventsAfter(r.Member.Raft().State(), r.epoch).Events
 		i := slices.IndexFunc(all, func(e api.Event) bool {
-			return e.Kind == fsm.EventOwner.String() && e.Group == r.report.Group && e.Index > r.epoch
+			return e.Kind == fsm.EventOwnerChanged.String() && e.Group == r.report.Group && e.Index > r.epoch
 		})
 		if i < 0 {
 			continue

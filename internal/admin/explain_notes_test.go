@@ -11,7 +11,7 @@ import (
 
 // The generic description of a failing health check must stay unless the node has named the cause.
 func TestWithHealthProblems(t *testing.T) {
-	generic := ": " + core.DescribeIneligible(election.UnfitCheck, fsm.Group{}) + core.PeerDetailsHint
+	generic := ": " + core.DescribeIneligible(election.UnfitCheckFailed, fsm.Group{}) + core.PeerDetailsHint
 	const own, cause = "fails a health check for this group", "check haproxy: connection refused"
 	other := "fails a health check for db (which moves with this group)" + generic
 	notes := []string{own + generic, other}

@@ -27,7 +27,8 @@ func (c Commands) Snapshot(context.Context) (none api.Snapshot, err error) {
 func sanitizeSnapshotDocument(doc fsm.Document) (fsm.Document, error) {
 	out, err := config.ParseDocument("the snapshot's configuration", config.RenderDocument(doc.OnlyPart("")))
 	if err != nil {
-		return fsm.Document{}, fmt.Errorf("the snapshot was not restored, because its configuration is invalid:\n%w", err)
+		return fsm.Document{}, fmt.Errorf("the snapshot was not restored, because its configuration is invalid:\n%w",
+			err)
 	}
 	return out, nil
 }
@@ -57,7 +58,7 @@ func (c Commands) Restore(ctx context.Context, s api.Snapshot, user string) (out
 	if out.Applied, err = c.applyChange(ctx, change); err != nil {
 		return out, err
 	}
-	for _, node := range fsm.ByName(current.Nodes) {
+	for _, node := range fsm.SortedByName(current.Nodes) {
 		drained := saved.Drained[node.ID]
 		if _, known := saved.Nodes[node.ID]; !known || drained == current.Drained[node.ID] {
 			continue

@@ -22,7 +22,7 @@ func TestEventLogFormat(t *testing.T) {
 	log.add(100, core.Applied{State: state}, nil)
 	next := *state
 	next.Index = 8
-	next.Events = []*fsm.Event{{Index: 8, Kind: fsm.EventOwner, Group: "web", To: n2}}
+	next.Events = []*fsm.Event{{Index: 8, Kind: fsm.EventOwnerChanged, Group: "web", To: n2}}
 	log.add(100, core.Applied{State: &next}, []core.Effect{
 		core.SetFence{Group: "web", Until: 100 + election.Instant(time.Second)},
 		core.Advertise{Group: "web", VRRP: fsm.VRRP{ID: 51, Password: "mellon"}},

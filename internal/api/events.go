@@ -61,8 +61,8 @@ type Event struct {
 	// an upper bound on how long the group's VIPs were down; absent if not known (yet), or if there
 	// was no previous owner
 	OutageMS *float64 `json:"outage_ms,omitempty"`
-	// A lower bound on how long the VIPs were down. It replaces outage_ms if the start of the outage
-	// is unknown, as after a restart of all nodes or quorate recover.
+	// A lower bound on how long the VIPs were down. It replaces outage_ms if the start of the
+	// outage is unknown, as after a restart of all nodes or quorate recover.
 	MinOutageMS *float64 `json:"outage_at_least_ms,omitempty"`
 }
 

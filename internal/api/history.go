@@ -49,7 +49,7 @@ func toAPIEvent(st *fsm.State, e *fsm.Event) Event {
 		out.Group = e.Group
 		out.To = st.NameOf(e.To)
 		out.Reason = e.Why
-	case fsm.EventOwner:
+	case fsm.EventOwnerChanged:
 		out.Group = e.Group
 		out.From = st.NameOf(e.From)
 		out.To = st.NameOf(e.To)

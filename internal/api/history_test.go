@@ -39,22 +39,29 @@ func TestEventConversion(t *testing.T) {
 			want:  `{"index":3,` + at + `,"kind":"document","revision":2}`,
 		},
 		{
-			event: fsm.Event{Index: 3, Kind: fsm.EventOwner, Group: "web", From: n2, Reason: fsm.ReasonAllFail},
+			event: fsm.Event{Index: 3, Kind: fsm.EventOwnerChanged, Group: "web", From: n2, Reason: fsm.ReasonAllFail},
 			want:  `{"index":3,` + owner + `,"reason":"all-fail"}`,
-		},
-		{
-			event: fsm.Event{Index: 3, Kind: fsm.EventOwner, Group: "web", From: n2, To: n1, Reason: fsm.ReasonMove},
-			want:  `{"index":3,` + owner + `,"to":"n1","reason":"move"}`,
 		},
 		{
 			event: fsm.Event{
 				Index:  3,
-				Kind:   fsm.EventOwner,
+				Kind:   fsm.EventOwnerChanged,
+				Group:  "web",
+				From:   n2,
+				To:     n1,
+				Reason: fsm.ReasonMove,
+			},
+			want: `{"index":3,` + owner + `,"to":"n1","reason":"move"}`,
+		},
+		{
+			event: fsm.Event{
+				Index:  3,
+				Kind:   fsm.EventOwnerChanged,
 				Group:  "web",
 				From:   n2,
 				To:     n1,
 				Reason: fsm.ReasonLost,
-				Phases: fsm.Phases{Detected: 250 * ms, Elected: 12500 * time.Microsecond},
+				Phases: fsm.FailoverPhases{Detected: 250 * ms, Elected: 12500 * time.Microsecond},
 			},
 			want: `{"index":3,` + owner + `,"to":"n1","reason":"owner-lost",` +
 				`"phases":{"detected_ms":250,"elected_ms":12.5}}`,
@@ -63,13 +70,19 @@ func TestEventConversion(t *testing.T) {
 			event: fsm.Event{
 				Index:   3,
 				Updated: 5,
-				Kind:    fsm.EventOwner,
+				Kind:    fsm.EventOwnerChanged,
 				Group:   "web",
 				From:    n2,
 				To:      n1,
 				Reason:  fsm.ReasonLost,
 				Opened:  true,
-				Phases:  fsm.Phases{Detected: 250 * ms, Elected: 12 * ms, Committed: 3 * ms, Waited: 4 * ms, Bound: 3 * ms},
+				Phases: fsm.FailoverPhases{
+					Detected:  250 * ms,
+					Elected:   12 * ms,
+					Committed: 3 * ms,
+					Waited:    4 * ms,
+					Bound:     3 * ms,
+				},
 			},
 			want: `{"index":3,"updated":5,` + owner + `,"to":"n1","reason":"owner-lost",` +
 				`"phases":{"detected_ms":250,"elected_ms":15,"waited_ms":4,"bound_ms":3,"announced_ms":0},"outage_ms":272}`,

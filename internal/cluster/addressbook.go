@@ -86,7 +86,7 @@ func (b addressBook) save(nodes []netip.AddrPort, cluster, key string) error {
 func (m *Member) updateAddressBook() {
 	st := m.raft.State()
 	_, isMember := st.Nodes[m.self.ID]
-	addrs := sortedAddresses(fsm.ByName(st.Nodes))
+	addrs := sortedAddresses(fsm.SortedByName(st.Nodes))
 	if s := m.supersededBy.Load(); s != nil {
 		addrs = sortedAddresses(s.Nodes)
 		isMember = len(s.Nodes) > 0

@@ -5,8 +5,8 @@ import "github.com/quorate/quorate/election/raftnode"
 // logOwnerChange logs each move of a group to this node. It waits until the move's entry in the
 // replicated event history is complete, which takes a report from both the leader and the new
 // owner.
-func (m *Member) logOwnerChange(a raftnode.Applied) {
-	if a.Command.Report == nil || a.State.Index <= m.raft.LogAtStart().LastCommand {
+func (m *Member) logOwnerChange(a raftnode.AppliedEvent) {
+	if a.Command.Report == nil || a.State.Index <= m.raft.StartupLogPosition().LastCommand {
 		return
 	}
 	for _, e := range a.State.Events {

@@ -20,7 +20,7 @@ const (
 func adviseLease(st *fsm.State, leaseMS float64, now time.Time) *nodestatus.LeaseAdvice {
 	var advice nodestatus.LeaseAdvice
 	// One interruption of a node is recorded for each of its groups, with the same duration.
-	seen := map[fsm.Cause]bool{}
+	seen := map[fsm.LapseCause]bool{}
 	for _, e := range st.Events {
 		sufficient := election.Millis(e.Cause.SufficientLease())
 		if sufficient <= leaseMS || now.Sub(e.At) > leaseAdviceWindow || seen[e.Cause] {

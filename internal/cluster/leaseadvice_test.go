@@ -12,7 +12,7 @@ import (
 func TestAdviseLease(t *testing.T) {
 	now := time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 	pause := func(ago, length time.Duration) *fsm.Event {
-		return &fsm.Event{At: now.Add(-ago), Cause: fsm.Cause{Kind: fsm.CausePaused, For: length}}
+		return &fsm.Event{At: now.Add(-ago), Cause: fsm.LapseCause{Kind: fsm.CausePaused, For: length}}
 	}
 	short := pause(time.Hour, 400*time.Millisecond)
 	long := pause(time.Minute, 1400*time.Millisecond)

@@ -41,7 +41,7 @@ func (m *Member) replacementInstance(address string, id fsm.InstanceID) string {
 
 func newLinkStatus(addr netip.AddrPort, err error) nodestatus.LinkStatus {
 	l := nodestatus.LinkStatus{Address: addr.String(), State: nodestatus.LinkOK}
-	var refused *peerlink.Refused
+	var refused *peerlink.RefusedError
 	var network *net.OpError
 	switch {
 	case err == nil:

@@ -116,7 +116,7 @@ func conflictingMembers(st *fsm.State, h election.Hello) (conflicts []fsm.Node) 
 	if h.HasState || isMember || wasMember {
 		return nil
 	}
-	for _, m := range fsm.ByName(st.Nodes) {
+	for _, m := range fsm.SortedByName(st.Nodes) {
 		if m.Role == h.Node.Role && (m.Name == h.Node.Name || m.Address == h.Node.Address) {
 			conflicts = append(conflicts, m)
 		}

@@ -77,7 +77,7 @@ func (s *Secrets) credentials(keys peerlink.Keys) (peerlink.Credentials, error) 
 // ReloadTask returns a task function that periodically reloads the key and certificate files.
 func (s *Secrets) ReloadTask(log *slog.Logger) func(context.Context) error {
 	var limiter loglimit.Limiter
-	return Periodic(peerlink.ReloadInterval, func(context.Context) {
+	return Periodic(peerlink.CredentialsReloadInterval, func(context.Context) {
 		changed, err := s.reload()
 		if err != nil && limiter.Allow(err.Error()) {
 			log.Warn("failed to reload the cluster key or certificates", "error", err)

@@ -41,12 +41,13 @@ func ReportStartFailure(ctx context.Context, cfg *config.Config, cause error) {
 	ctx, cancel := context.WithTimeout(ctx, failureReportTimeout)
 	defer cancel()
 	forEachPeer(slices.Concat(cfg.Peers, known), cfg.Address, func(a netip.AddrPort) {
-		_ = c.ReportFailure(ctx, peerlink.Peer{Address: a}, peerlink.Failure{Node: cfg.Node, Error: cause.Error()})
+		_ = c.ReportFailure(ctx, peerlink.Peer{Address: a},
+			peerlink.DaemonFailure{Node: cfg.Node, Error: cause.Error()})
 	})
 }
 
 // Failed records a node's startup failure, reported by a process that has the cluster key.
-func (h peerHandlers) Failed(_ context.Context, f peerlink.Failure) error {
+func (h peerHandlers) Failed(_ context.Context, f peerlink.DaemonFailure) error {
 	if _, known := h.raft.State().NodeByName(f.Node); !known {
 		return fsm.ErrUnknown
 	}

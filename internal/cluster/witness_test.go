@@ -130,7 +130,7 @@ func TestWitnessGroupReportsAreIgnored(t *testing.T) {
 		Lease:   time.Second,
 		Applied: 7,
 		Raft:    election.RaftView{Role: election.RaftLeader, Term: 3},
-		Groups:  []election.GroupState{{Group: "web", Unfit: election.UnfitCheck}},
+		Groups:  []election.GroupState{{Group: "web", Unfit: election.UnfitCheckFailed}},
 		Sources: []netip.Addr{netip.MustParseAddr("10.0.0.3")},
 		Reaches: []uint32{1},
 	}

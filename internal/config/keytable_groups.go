@@ -297,7 +297,7 @@ var announceKeys = &section{path: "vips.NAME.announce", flow: true, keys: []key{
 	{
 		name:        "by",
 		kind:        kindEnum,
-		choices:     choiceList(fsm.ByLAN, fsm.ByBGP),
+		choices:     choiceList(fsm.AnnounceByLAN, fsm.AnnounceByBGP),
 		clusterOnly: "BGP needs the lease to make stale routes harmless",
 		constraints: "bgp requires /32 or /128 addresses and cannot be combined with vrrp",
 		example:     "lan",

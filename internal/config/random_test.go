@@ -115,8 +115,8 @@ func randomGroup(r *rand.Rand, name string, i int, checks []fsm.Check) fsm.Group
 			g.Checks = append(g.Checks, k.Name)
 		}
 	}
-	g.TrackInterfaces = randomSlice(r, 3, func(i int) fsm.Track {
-		return fsm.Track{Interface: fmt.Sprint(pick(r, "eth", "1", "~"), i)}
+	g.TrackInterfaces = randomSlice(r, 3, func(i int) fsm.TrackedInterface {
+		return fsm.TrackedInterface{Interface: fmt.Sprint(pick(r, "eth", "1", "~"), i)}
 	})
 	randomResources(r, &g)
 	if r.IntN(2) == 0 {
@@ -194,12 +194,16 @@ func randomVRRP(r *rand.Rand, i int, v6 bool) fsm.VRRP {
 		v.Password = pick(r, "", "secret", "1234", "null", "a: b #", `'"\`, " x ")
 	}
 	if r.IntN(2) == 0 {
-		v.Unicast = []fsm.Peer{
+		v.Unicast = []fsm.UnicastPeer{
 			{Addr: netip.MustParseAddr("10.0.0.2"), MinTTL: 1, MaxTTL: 255},
 			{Addr: netip.MustParseAddr("10.0.0.3"), MinTTL: 255, MaxTTL: 255},
 		}
 		if v6 {
-			v.Unicast = append(v.Unicast, fsm.Peer{Addr: netip.MustParseAddr("fe80::2"), MinTTL: 254, MaxTTL: 254})
+			v.Unicast = append(v.Unicast, fsm.UnicastPeer{
+				Addr:   netip.MustParseAddr("fe80::2"),
+				MinTTL: 254,
+				MaxTTL: 254,
+			})
 		}
 	}
 	return v
@@ -251,7 +255,8 @@ func randomizeSection(r *rand.Rand, s *section, v reflect.Value) {
 			panic("cannot generate a random " + k.kind.name + " for the key " + k.name + ": add a case for its kind")
 		}
 		if _, problem, _ := k.validate(value); problem != "" {
-			panic("the random value for the key " + k.name + " " + problem + ": add the key to ruled, and generate its values")
+			panic("the random value for the key " + k.name + " " + problem +
+				": add the key to ruled, and generate its values")
 		}
 		k.set(v, reflect.ValueOf(value))
 	}

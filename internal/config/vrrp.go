@@ -55,7 +55,8 @@ func (c *checker) checkVRRPPriority(v *value, r *fsm.VRRP) {
 		r.Priority = c.localPriority(p)
 	case c.election == ElectVRRP:
 		c.checkRouterPriority(p,
-			fmt.Sprintf("use a priority in this range, or omit the key for the default of %d", vrrpcompat.PriorityDefault))
+			fmt.Sprintf("use a priority in this range, or omit the key for the default of %d",
+				vrrpcompat.PriorityDefault))
 	case p.parsed == nil:
 		c.reject(p, "must be a single number, because the whole cluster appears to external routers as one router",
 			hint+"; to prefer a node, set placement: priority and priority: {n1: 150, n2: 100} in the group")
@@ -153,7 +154,7 @@ func MaxAdvertAddresses(f vrrpcompat.Family) int {
 func (c *checker) checkAdvertAddresses(group *value, g *fsm.Group) {
 	count := map[vrrpcompat.Family]int{}
 	list := group.child("addresses")
-	for _, a := range g.Advertised() {
+	for _, a := range g.VRRPAddrs() {
 		family := vrrpcompat.FamilyOf(a)
 		count[family]++
 		if count[family] == 1 && family == vrrpcompat.IPv6 && !a.IsLinkLocalUnicast() {

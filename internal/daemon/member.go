@@ -60,6 +60,7 @@ func (n *memberNode) open() error {
 	if err != nil {
 		return err
 	}
+	// The fence is opened after lockHost, and never with fence: lifetime.
 	helloSeen := func(index int) bool { return n.fence != nil && n.fence.HelloSeen(index) }
 	if err := n.lockHost(helloSeen); err != nil {
 		return err
@@ -122,7 +123,7 @@ func (n *memberNode) clusterMetricsSource() metrics.Source {
 	s.Raft = raft.Stats
 	s.State = raft.State
 	s.Self = n.member.Self().ID
-	s.StartIndex = raft.LogAtStart().LastCommand
+	s.StartIndex = raft.StartupLogPosition().LastCommand
 	return s
 }
 

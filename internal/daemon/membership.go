@@ -54,6 +54,8 @@ func (m *membership) open() (err error) {
 func (m *membership) join(a agent.Config, onNeighbours func(from netip.AddrPort, payload []byte)) (err error) {
 	n := m.node
 	a.Core.Boot = m.boot
+	// The peer handler needs the kernel and the agent in n.admin, which listenAPI sets later. That
+	// is early enough, because the peer link serves no request before Member.Run.
 	n.member, err = cluster.Join(cluster.Config{
 		Config:       n.cfg,
 		Version:      n.opt.Version,

@@ -83,16 +83,16 @@ func newShadowNode(opt Options) *shadowNode {
 }
 
 // openObserver initialises the components that can run without changing the host, and returns an
-// agent configuration that uses them. See openSpeaker for speaker.
-func (n *shadowNode) openObserver(speaker vrrpspeaker.Config) (agent.Config, error) {
+// agent configuration that uses them. speakerConfig has the mode's settings for openSpeaker.
+func (n *shadowNode) openObserver(speakerConfig vrrpspeaker.Config) (agent.Config, error) {
 	a, err := n.openKernel()
 	if err != nil {
 		return a, err
 	}
 	n.kernel.SetVIPFunc(n.isVIP)
 	n.macs = host.NewVMACManager(nil, n.tag, n.document, attachNoFence, n.log)
-	speaker.OnAdvert = n.observer.OnAdvert
-	if err := n.openSpeaker(speaker); err != nil {
+	speakerConfig.OnAdvert = n.observer.OnAdvert
+	if err := n.openSpeaker(speakerConfig); err != nil {
 		return a, err
 	}
 	a.Fence = agent.Nop{}

@@ -40,7 +40,8 @@ func (n *standaloneNode) open() error {
 	if err != nil {
 		return err
 	}
-	if err := n.lockHost(func(int) bool { return false }); err != nil {
+	helloSeen := func(int) bool { return false } // only the fence records hellos
+	if err := n.lockHost(helloSeen); err != nil {
 		return err
 	}
 	if err := n.cleanUpWithoutFence(); err != nil {

@@ -23,7 +23,7 @@ import (
 // unexpired entry in the fence. Addresses on VMAC interfaces are excluded, because those interfaces
 // are recreated.
 func FindInheritable(f *fence.Fence, k *kernel.Kernel, now clock.Reading) ([]core.InheritedAddr, error) {
-	entries, err := f.Entries()
+	entries, err := f.Deadlines()
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func FindInheritable(f *fence.Fence, k *kernel.Kernel, now clock.Reading) ([]cor
 func RemoveStaleState(
 	f *fence.Fence, k *kernel.Kernel, tag string, kept []core.InheritedAddr, extra ...netip.Addr,
 ) ([]kernel.InterfaceAddress, error) {
-	entries, err := f.Entries()
+	entries, err := f.Deadlines()
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func Teardown(
 	if err != nil {
 		return res, err
 	}
-	entries, err := f.Entries()
+	entries, err := f.Deadlines()
 	if err != nil {
 		return res, err
 	}

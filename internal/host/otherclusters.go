@@ -195,7 +195,7 @@ func (o *OtherClusters) resolveOverlaps(vips []netip.Addr, own *fence.Fence) err
 		}
 	}
 	if own != nil && len(busy) > 0 {
-		have, err := own.Entries()
+		have, err := own.Deadlines()
 		if err != nil {
 			return err
 		}
@@ -273,7 +273,7 @@ func removeFromFence(tag string, match func(netip.Addr) bool) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	entries, err := f.Entries()
+	entries, err := f.Deadlines()
 	if err != nil {
 		return err
 	}

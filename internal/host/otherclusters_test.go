@@ -145,7 +145,7 @@ func TestOtherClusterAddressIsNotFenced(t *testing.T) {
 		if err := second.others.WrapFence(fenceAdapter{second.fence}).Set(vips, until); err == nil {
 			t.Error("writing a fence entry for a VIP that another daemon holds succeeded, want an error")
 		}
-		if entries, err := second.fence.Entries(); err != nil || len(entries) != 0 {
+		if entries, err := second.fence.Deadlines(); err != nil || len(entries) != 0 {
 			t.Errorf("after a rejected write, the fence's Entries() = %v, %v; want no entries and no error",
 				entries, err)
 		}

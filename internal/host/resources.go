@@ -132,7 +132,7 @@ func findManualVIPs(v *kernel.Snapshot, held []vipctl.Address, vips []netip.Addr
 	}
 	found, err := v.FindUnmanaged(func(a netip.Addr) bool { return candidates[a] })
 	return slices.DeleteFunc(toAddresses(found), func(a vipctl.Address) bool {
-		return slices.ContainsFunc(held, a.Is)
+		return slices.ContainsFunc(held, a.SameAs)
 	}), err
 }
 
@@ -146,7 +146,8 @@ func toAddresses(found []kernel.InterfaceAddress) (out []vipctl.Address) {
 // findMissing returns the resources that are absent from the host or differ from the desired state.
 // actual lists the addresses of res, in the same order, with the interfaces that really carry them.
 func findMissing(v *kernel.Snapshot, res core.Resources, actual []vipctl.Address) (core.Resources, error) {
-	d, err := v.Audit(actual, filterByType[fsm.Route](res.RoutesAndRules), filterByType[fsm.Rule](res.RoutesAndRules))
+	d, err := v.FindMissing(actual, filterByType[fsm.Route](res.RoutesAndRules),
+		filterByType[fsm.Rule](res.RoutesAndRules))
 	missing := core.Resources{RoutesAndRules: core.RoutesAndRules(&fsm.Group{Routes: d.Routes, Rules: d.Rules})}
 	if err != nil || len(d.Addresses) == 0 {
 		return missing, err

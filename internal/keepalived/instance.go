@@ -163,7 +163,7 @@ func (in *instance) readStatement(s *statement) {
 
 func (in *instance) readPeers(s *statement) {
 	for _, e := range s.block {
-		p := fsm.Peer{Addr: in.readAddress(e, e.keyword())}
+		p := fsm.UnicastPeer{Addr: in.readAddress(e, e.keyword())}
 		for line := e.words[1:]; len(line) > 0; {
 			switch w := line.next(); {
 			case w == "min_ttl":

@@ -101,7 +101,7 @@ func (t *translation) peersFromGroup(g *group) (out []Peer) {
 			return nil
 		}
 		var own []netip.Addr
-		listed := slicesx.Set(slicesx.Map(in.Unicast, func(p fsm.Peer) netip.Addr { return p.Addr }))
+		listed := slicesx.Set(slicesx.Map(in.Unicast, func(p fsm.UnicastPeer) netip.Addr { return p.Addr }))
 		for _, p := range g.VRRP.Unicast {
 			// If the instance sets no source address, infer it: the node's own address is the one
 			// that it does not list as a peer.

@@ -45,7 +45,7 @@ func (t *translation) reviewWeights(doc fsm.Document) {
 	}
 	for _, g := range t.groups {
 		hasWeights := slices.ContainsFunc(g.Checks, func(name string) bool { return weighted[name] }) ||
-			slices.ContainsFunc(g.TrackInterfaces, func(track fsm.Track) bool { return track.Weight != 0 })
+			slices.ContainsFunc(g.TrackInterfaces, func(track fsm.TrackedInterface) bool { return track.Weight != 0 })
 		if p, ok := problems["vips."+g.Name]; ok {
 			t.report(g.origin.first().stmt, Trap, joinHint(p.Text, p.Hint))
 		} else if hasWeights && !g.Preempt.Yes {

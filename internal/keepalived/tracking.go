@@ -91,7 +91,7 @@ func (t *translation) addTracking(m *mergedInstance, g *group) {
 	// In keepalived, a failing tracker without a weight removes the VIPs from a node even if it
 	// fails on all nodes, so that no node holds them. Preserve that behavior.
 	hasUnweighted = hasUnweighted ||
-		slices.ContainsFunc(g.TrackInterfaces, func(o fsm.Track) bool { return o.Weight == 0 })
+		slices.ContainsFunc(g.TrackInterfaces, func(o fsm.TrackedInterface) bool { return o.Weight == 0 })
 	if hasUnweighted && !t.isStandalone() {
 		g.WhenAllFail = fsm.AllFailRelease
 	}
@@ -140,7 +140,7 @@ func (t *translation) trackInterface(g *group, u trackRef, weights map[string]in
 	w, had := weights[u.name]
 	if !had {
 		weights[u.name] = u.weight
-		g.TrackInterfaces = append(g.TrackInterfaces, fsm.Track{Interface: u.name, Weight: u.weight})
+		g.TrackInterfaces = append(g.TrackInterfaces, fsm.TrackedInterface{Interface: u.name, Weight: u.weight})
 	} else if w != u.weight {
 		t.report(u.stmt, Decision, "weight is %d here, but %d for the same interface and group elsewhere; %d is "+
 			"imported; change it if you want the other", u.weight, w, w)

@@ -210,7 +210,7 @@ func (m *Metrics) observeOwnerChanges() {
 		if e.Kind == fsm.EventReopened && e.Before > 0 && e.Index > m.countedIndex {
 			m.outage.Observe(e.Before.Seconds())
 		}
-		if e.Kind != fsm.EventOwner || !e.Opened {
+		if e.Kind != fsm.EventOwnerChanged || !e.Opened {
 			continue
 		}
 		counts := m.countsFor(e.Group)

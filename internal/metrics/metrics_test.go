@@ -37,7 +37,7 @@ func newFakeNode() *fakeNode {
 		state: &fsm.State{Index: 40, Events: []*fsm.Event{
 			{
 				Index:   11,
-				Kind:    fsm.EventOwner,
+				Kind:    fsm.EventOwnerChanged,
 				Group:   "web",
 				From:    fsm.InstanceID{2},
 				To:      self,
@@ -47,14 +47,14 @@ func newFakeNode() *fakeNode {
 			},
 			{
 				Index:   31,
-				Kind:    fsm.EventOwner,
+				Kind:    fsm.EventOwnerChanged,
 				Group:   "web",
 				From:    fsm.InstanceID{2},
 				To:      self,
 				Reason:  fsm.ReasonLost,
 				Opened:  true,
 				Updated: 35,
-				Phases: fsm.Phases{
+				Phases: fsm.FailoverPhases{
 					Detected:  250 * ms,
 					Elected:   30 * ms,
 					Committed: 8 * ms,
@@ -65,7 +65,7 @@ func newFakeNode() *fakeNode {
 			},
 			{
 				Index:   32,
-				Kind:    fsm.EventOwner,
+				Kind:    fsm.EventOwnerChanged,
 				Group:   "db",
 				From:    self,
 				To:      fsm.InstanceID{2},
@@ -236,13 +236,13 @@ func TestCountersOnlyGrow(t *testing.T) {
 		&fsm.Event{
 			Index:   43,
 			Updated: 44,
-			Kind:    fsm.EventOwner,
+			Kind:    fsm.EventOwnerChanged,
 			Group:   "web",
 			From:    fsm.InstanceID{2},
 			To:      self,
 			Reason:  fsm.ReasonMove,
 			Opened:  true,
-			Phases:  fsm.Phases{Waited: 5 * ms},
+			Phases:  fsm.FailoverPhases{Waited: 5 * ms},
 		})
 	f.state = &again
 	f.status.VIPs[0].Claims = []nodestatus.ClaimStatus{{Address: "10.0.0.200", MAC: "02:00:00:00:00:98", Count: 1}}

@@ -17,9 +17,9 @@ import (
 var loggedErrors = map[string]string{
 	"internal/api/http.go: " +
 		"cannot start the HTTP server for metrics and status, retrying": "WebServer.Problems",
-	"internal/daemon/host.go: " +
+	"internal/daemon/fence.go: " +
 		"leaving the fence attached: not all VIPs could be removed": "the process exits; quorate leftovers",
-	"internal/daemon/host.go: " +
+	"internal/daemon/fence.go: " +
 		"host.ManualVIPMessage(s)": "the process exits; quorate leftovers",
 	"internal/daemon/reload.go: " +
 		"reload failed: the configuration file is invalid; keeping the active configuration": "a problem until the file is read again",

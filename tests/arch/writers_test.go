@@ -45,7 +45,7 @@ var nodeStateWriters = map[string]string{
 // mutatingMethods lists, by field of core.NodeState, the methods that change the object in that
 // field. A call to one of them counts as a write to the field.
 var mutatingMethods = map[string][]string{
-	"Voter": {"Release", "Renewal", "RetryDeferred", "SetAppliedState", "SetMaxLeaseBound"},
+	"Voter": {"HandleRelease", "HandleRenewal", "RetryDeferred", "SetAppliedState", "SetMaxLeaseBound"},
 	"Detector": {
 		"MarkWitnessReport", "RecordDatagram", "RecordNonvoterReport", "RecordRenewal", "RecordReport",
 		"RestartListening", "Tick",
@@ -99,7 +99,7 @@ func TestForeignWritesAreFound(t *testing.T) {
 		type Config struct{ Lease int }
 		type Peer struct{ Lagging bool }
 		type voter struct{}
-		func (voter) Release() {}
+		func (voter) HandleRelease() {}
 		func (voter) Ready() {}
 		type NodeState struct {
 			Config
@@ -129,7 +129,7 @@ func TestForeignWritesAreFound(t *testing.T) {
 		"p := s.Peers[1]; p.Lagging = true":    "Peers",
 		"delete(s.Peers, 1)":                   "Peers",
 		"clear(s.Peers)":                       "Peers",
-		"s.Voter.Release()":                    "Voter",
+		"s.Voter.HandleRelease()":              "Voter",
 		"s.BeginStep()":                        "BeginStep",
 		"struct{ *core.NodeState }{s}.Lease++": "Config",
 	} {

@@ -27,7 +27,7 @@ func (stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, erro
 // A sink holds the most recently applied state.
 type sink chan *fsm.State
 
-func (s sink) Applied(a raftnode.Applied) {
+func (s sink) Applied(a raftnode.AppliedEvent) {
 	select {
 	case <-s:
 	default:

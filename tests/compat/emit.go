@@ -94,7 +94,7 @@ func commands(doc fsm.Document, level uint8) []fsm.Command {
 		},
 		{Lead: &fsm.Lead{Node: testNode(1).ID}},
 		{Enrol: &fsm.Enrol{Node: testNode(3)}},
-		{Assign: &fsm.Assign{Group: group.Name, Owner: testNode(1).ID, Reason: fsm.ReasonFirst}},
+		{Assign: &fsm.Assign{Group: group.Name, Owner: testNode(1).ID, Reason: fsm.ReasonFirstOwner}},
 		{
 			Assign: &fsm.Assign{
 				Group:    group.Name,
@@ -108,7 +108,7 @@ func commands(doc fsm.Document, level uint8) []fsm.Command {
 		{Drain: &fsm.Drain{Node: testNode(1).ID, Drained: true, By: "root@n1"}},
 		{Drain: &fsm.Drain{Node: testNode(1).ID, By: "root@n1"}},
 		{Replace: &fsm.Replace{Seen: 1, Document: next, By: "root@n2"}},
-		{Assign: &fsm.Assign{Group: "later", Owner: testNode(1).ID, Reason: fsm.ReasonFirst}},
+		{Assign: &fsm.Assign{Group: "later", Owner: testNode(1).ID, Reason: fsm.ReasonFirstOwner}},
 		{Retire: &fsm.Retire{Node: testNode(3).ID, By: "root@n2"}},
 	}
 	if level > 0 {
@@ -119,13 +119,13 @@ func commands(doc fsm.Document, level uint8) []fsm.Command {
 		routed.Groups = append(next.Groups[:len(next.Groups):len(next.Groups)], fsm.Group{
 			Name:      "routed",
 			Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.0.1/32")},
-			Announce:  fsm.Announce{By: fsm.ByBGP, Repeat: 1},
+			Announce:  fsm.Announce{By: fsm.AnnounceByBGP, Repeat: 1},
 		})
 		all = append(all,
 			// Allows node 2 to keep its VIPs without a quorum.
 			fsm.Command{LetGo: &fsm.LetGo{Node: testNode(1).ID, Index: 11}},
 			fsm.Command{Replace: &fsm.Replace{Seen: 2, Document: routed, By: "root@n1"}},
-			fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: testNode(1).ID, Reason: fsm.ReasonFirst}},
+			fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: testNode(1).ID, Reason: fsm.ReasonFirstOwner}},
 			fsm.Command{Assign: &fsm.Assign{Group: "routed", Owner: testNode(2).ID, Seen: 14, Reason: fsm.ReasonLost}})
 	}
 	for i := range all {

@@ -47,7 +47,7 @@ const muteYieldDelay = 300 * time.Millisecond
 //
 // With some seeds, only the last host or no host can send adverts after healing. Every group must
 // then stay on that host or, if there is none, on any one host.
-func RunExternalRouter(seed uint64, outranked fsm.Outranked, trace bool) *Chaos {
+func RunExternalRouter(seed uint64, outranked fsm.OutrankedPolicy, trace bool) *Chaos {
 	env := chaosEnv(seed)
 	env.ExternalRouter = true
 	env.Weights.Document = 0

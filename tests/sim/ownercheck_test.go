@@ -122,7 +122,7 @@ func TestOwnerCheckFailureMovesGroup(t *testing.T) {
 // however often the leader changes.
 func TestOwnerCheckBacksOff(t *testing.T) {
 	t.Parallel()
-	for _, policy := range []fsm.AllFail{fsm.AllFailKeep, fsm.AllFailRelease} {
+	for _, policy := range []fsm.AllFailPolicy{fsm.AllFailKeep, fsm.AllFailRelease} {
 		t.Run(policy.String(), func(t *testing.T) {
 			t.Parallel()
 			c := newServiceCluster(t, func(g *fsm.Group) { g.WhenAllFail = policy })

@@ -213,9 +213,9 @@ func (pr *placementRun) randomGroupSpec(name string, i int) fsm.Group {
 		}
 	}
 	if r.IntN(4) == 0 {
-		g.TrackInterfaces = []fsm.Track{{Interface: trackedDevice, Weight: pr.pick(0, -20, 20)}}
+		g.TrackInterfaces = []fsm.TrackedInterface{{Interface: trackedDevice, Weight: pr.pick(0, -20, 20)}}
 	}
-	g.WhenAllFail = fsm.AllFail(pr.pick(1, 2))
+	g.WhenAllFail = fsm.AllFailPolicy(pr.pick(1, 2))
 	if pr.holdOnQuorumLoss && r.IntN(2) == 0 {
 		g.OnQuorumLoss = fsm.QuorumLossHold
 	}
@@ -445,7 +445,11 @@ func (pr *placementRun) syncChecks(h *host, doc fsm.Document) {
 		h.afterIfAlive(pr.jitter(time.Millisecond, 300*time.Millisecond), func() {
 			if h.process == p && p.alive {
 				runs[c.Name] = c
-				h.post(core.CheckResult{Check: c.Name, Pass: !pr.failing[failureKey{h.i, c.Name}], Reason: "it is down"})
+				h.post(core.CheckResult{
+					Check:  c.Name,
+					Pass:   !pr.failing[failureKey{h.i, c.Name}],
+					Reason: "it is down",
+				})
 			}
 		})
 	}

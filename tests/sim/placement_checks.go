@@ -58,7 +58,7 @@ func (pr *placementRun) checkApplied(h *host, a raftmodel.Applied) {
 					g.Name)
 			}
 		}
-		if _, known := st.Nodes[now.Owner]; !known && !now.Owner.IsZero() && now.Reason != fsm.ReasonDocument {
+		if _, known := st.Nodes[now.Owner]; !known && !now.Owner.IsZero() && now.Reason != fsm.ReasonConfigChanged {
 			pr.violatef("group %s is assigned to a node that is not a cluster member", g.Name)
 		}
 	}

@@ -49,10 +49,10 @@ func (p *process) notifyQueueDelay() {
 	if p.txQueue == (egressQueue{}) {
 		return
 	}
-	waits := map[string]vipctl.QueueDelay{}
+	waits := map[string]vipctl.EgressQueueDelay{}
 	// Includes frames that are already queued.
 	if w := max(p.txQueue.limit, p.txQueue.drainedAt-p.w.now); w > election.GraceBPF {
-		waits[device] = vipctl.QueueDelay{For: w, Device: device, Kind: "tbf"}
+		waits[device] = vipctl.EgressQueueDelay{For: w, Device: device, Kind: "tbf"}
 	}
 	p.post(core.QueueDelaysChanged{Delays: waits})
 }

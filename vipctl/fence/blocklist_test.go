@@ -146,7 +146,7 @@ var sendMethods = []sendMethod{
 		sendUDP(t, n.container, addrPort("10.9.0.2", 53), netip.AddrPortFrom(client4, 9), 10)
 	}},
 	{"raw gratuitous ARP", vip4, true, true, func(t *testing.T, n *network) {
-		frame := must.Get(vipctl.GratuitousARP(vip4, n.member.MAC(t, n.uplink), vipctl.Request))(t)
+		frame := must.Get(vipctl.GratuitousARP(vip4, n.member.MAC(t, n.uplink), vipctl.ARPRequest))(t)
 		sendFrame(t, n.member, n.uplink, frame)
 	}},
 	{"raw Neighbor Advertisement", vip6, true, true, func(t *testing.T, n *network) {
@@ -175,7 +175,7 @@ var sendMethods = []sendMethod{
 		sendUDP(t, n.owner, netip.AddrPortFrom(vip6, 53), netip.AddrPortFrom(client6, 9), 4000)
 	}},
 	{"guest with its own MAC address", vip4, false, false, func(t *testing.T, n *network) {
-		frame := must.Get(vipctl.GratuitousARP(vip4, net.HardwareAddr{2, 0, 0, 0, 0, 7}, vipctl.Request))(t)
+		frame := must.Get(vipctl.GratuitousARP(vip4, net.HardwareAddr{2, 0, 0, 0, 0, 7}, vipctl.ARPRequest))(t)
 		sendFrame(t, n.member, n.uplink, frame)
 	}},
 }
@@ -186,9 +186,9 @@ func (n *network) uplinks(t *testing.T) []Uplink {
 	return []Uplink{uplinkOf(t, n.member, n.uplink)}
 }
 
-// TestBlocklistBlocksSending makes a host without a lease send from a VIP in every possible way. Locally originated
-// frames must be dropped, and forwarded ones must pass. As a control, every frame must pass without
-// the blocklist entry and with a future deadline.
+// TestBlocklistBlocksSending makes a host without a lease send from a VIP in every possible way.
+// Locally originated frames must be dropped, and forwarded ones must pass. As a control, every
+// frame must pass without the blocklist entry and with a future deadline.
 func TestBlocklistBlocksSending(t *testing.T) {
 	forEachKind(t, func(t *testing.T, kind Kind) {
 		for _, m := range sendMethods {
@@ -226,8 +226,8 @@ func TestBlocklistBlocksSending(t *testing.T) {
 	})
 }
 
-// TestBlocklistedTraffic checks that packets to a blocklisted VIP pass, and that replies do too on an
-// interface that is not an uplink, so that containers can reach the VIP on their own host.
+// TestBlocklistedTraffic checks that packets to a blocklisted VIP pass, and that replies do too on
+// an interface that is not an uplink, so that containers can reach the VIP on their own host.
 func TestBlocklistedTraffic(t *testing.T) {
 	forEachKind(t, func(t *testing.T, kind Kind) {
 		n := newNetwork(t)
@@ -304,7 +304,8 @@ func TestExpiredEntryStopsBlockingForwarding(t *testing.T) {
 					c.elapsed, got, c.reachable)
 			}
 			if !n.member.CanReach(t, vip4, long) {
-				t.Errorf("%s after the deadline, the host cannot reach the VIP's new owner, want it reachable", c.elapsed)
+				t.Errorf("%s after the deadline, the host cannot reach the VIP's new owner, want it reachable",
+					c.elapsed)
 			}
 			capture := n.client.ListenPacket(t, "eth0")
 			sendMethods[2].send(t, n) // from an IPv4 socket
@@ -362,7 +363,8 @@ func TestBridge(t *testing.T) {
 				}
 			}
 		}
-		runCommands(t, lan, "ip link set eth0 down", "ip link set eth0 address "+virtual.String(), "ip link set eth0 up",
+		runCommands(t, lan, "ip link set eth0 down", "ip link set eth0 address "+virtual.String(),
+			"ip link set eth0 up",
 			"ip addr add "+vip4.String()+"/24 dev eth0", "ip addr replace "+vip6.String()+"/64 dev eth0 nodad")
 		for _, vip := range []netip.Addr{vip4, vip6} {
 			if replier := resolve(vm, vip, long); replier != virtual.String() {

@@ -91,9 +91,9 @@ func (f *Fence) Outlets() (func(device int) bool, error) { return f.UplinkFunc()
 // Deprecated: use [Fence.SetUplinks].
 func (f *Fence) SetOutlets(list []Uplink) error { return f.SetUplinks(list) }
 
-// Deprecated: use [Fence.Encapsulate].
+// Deprecated: use [Fence.FrameViaOwner].
 func (f *Fence) Parcel(vip netip.Addr, mac net.HardwareAddr, packet []byte) []byte {
-	return f.Encapsulate(vip, mac, packet)
+	return f.FrameViaOwner(vip, mac, packet)
 }
 
 // Deprecated: use [Fence.CanRelay].
@@ -114,3 +114,6 @@ func (f *Fence) Share(link string, addrs []netip.Addr) error { return f.RelayCon
 func (f *Fence) ShareWaiting(link string, addrs []netip.Addr, wait time.Duration) error {
 	return f.RelayConnsWithTimeout(link, addrs, wait)
 }
+
+// Deprecated: use [Fence.Deadlines].
+func (f *Fence) Entries() (map[netip.Addr]election.Instant, error) { return f.Deadlines() }

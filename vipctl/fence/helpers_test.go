@@ -244,7 +244,7 @@ func announce(t *testing.T, h *nstest.Host, link string, addr netip.Addr) {
 	t.Helper()
 	mac := h.MAC(t, link)
 	if addr.Is4() {
-		sendFrame(t, h, link, must.Get(vipctl.GratuitousARP(addr, mac, vipctl.Request))(t))
+		sendFrame(t, h, link, must.Get(vipctl.GratuitousARP(addr, mac, vipctl.ARPRequest))(t))
 		return
 	}
 	sendFrame(t, h, link, must.Get(vipctl.UnsolicitedNA(addr, mac, false, vipctl.AllNodes))(t))

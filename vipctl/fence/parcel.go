@@ -22,10 +22,10 @@ var (
 
 const ethernetHeaderLen = 14
 
-// Encapsulate returns a frame with the source address mac that asks the owner of vip to send an IP
-// packet from vip on behalf of this host, the previous owner. It returns nil if OwnerMAC returns
+// FrameViaOwner returns a frame with the source address mac that asks the owner of vip to send an
+// IP packet from vip on behalf of this host, the previous owner. It returns nil if OwnerMAC returns
 // nil.
-func (f *Fence) Encapsulate(vip netip.Addr, mac net.HardwareAddr, packet []byte) []byte {
+func (f *Fence) FrameViaOwner(vip netip.Addr, mac net.HardwareAddr, packet []byte) []byte {
 	owner := f.OwnerMAC(vip)
 	if owner == nil {
 		return nil
@@ -37,7 +37,7 @@ func (f *Fence) Encapsulate(vip netip.Addr, mac net.HardwareAddr, packet []byte)
 // send more often than every KeepaliveTimeout for the owner to keep relaying. It returns none if
 // OwnerMAC returns nil.
 //
-// The first frame is an announcement of vip, encapsulated as by Encapsulate. The second probes
+// The first frame is an announcement of vip, encapsulated as by FrameViaOwner. The second probes
 // whether the owner receives and restores aliased packets (see relay.bpf.h). It is a TCP reset,
 // which older releases ignore silently.
 func (f *Fence) Keepalives(vip netip.Addr, mac net.HardwareAddr) ([][]byte, error) {
@@ -45,7 +45,7 @@ func (f *Fence) Keepalives(vip netip.Addr, mac net.HardwareAddr) ([][]byte, erro
 	if owner == nil {
 		return nil, nil
 	}
-	announcement, err := vipctl.GratuitousARP(vip, mac, vipctl.Request)
+	announcement, err := vipctl.GratuitousARP(vip, mac, vipctl.ARPRequest)
 	etherType := etherTypeIPv4
 	if vip.Is6() {
 		announcement, err = vipctl.UnsolicitedNA(vip, mac, false, vipctl.AllNodes)

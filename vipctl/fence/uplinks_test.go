@@ -78,8 +78,8 @@ func TestNewInterfaceIsUplink(t *testing.T) {
 	})
 }
 
-// TestAttachAddsUplinks is like TestNewInterfaceIsUplink, for an interface that was created while no
-// daemon was running. The next daemon may stall or die right after attaching its programs.
+// TestAttachAddsUplinks is like TestNewInterfaceIsUplink, for an interface that was created while
+// no daemon was running. The next daemon may stall or die right after attaching its programs.
 func TestAttachAddsUplinks(t *testing.T) {
 	for name, attach := range map[string]func(*testing.T, *Fence){
 		"AttachAll": func(t *testing.T, f *Fence) { attachAll(t, f) },

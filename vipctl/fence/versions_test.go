@@ -101,7 +101,7 @@ func TestOtherVersions(t *testing.T) {
 			must.Do(t, f.SetUplinks([]Uplink{{Index: 2, MAC: holder.MAC(t, "eth0")}}))
 			must.Do(t, f.Close())
 			withObject(t, versions[1], func() { reopened = openFence(t, holder, 0) })
-			entries, err := reopened.Entries()
+			entries, err := reopened.Deadlines()
 			if err != nil || len(entries) != 2 || entries[vip4] != 0 || entries[vip6] != until {
 				t.Errorf("after the version change, Entries() = %v, %v; want only %s: 0 and %s: %v",
 					entries, err, vip4, vip6, until)

@@ -165,7 +165,7 @@ func advertFrame(t *testing.T, v vmacLink, priority vrrpcompat.Priority) []byte 
 		Interval:  100,
 		Addresses: []netip.Addr{v.vip},
 	}
-	message := must.Get(a.AppendTo(nil, from, v.Family.Group(), vrrpcompat.PseudoHeader))(t)
+	message := must.Get(a.AppendTo(nil, from, v.Family.Group(), vrrpcompat.ChecksumPseudoHeader))(t)
 	if v.Family == vrrpcompat.IPv4 {
 		h := []byte{0x45, 0xc0, 0, byte(20 + len(message)), 0, 0, 0, 0, 255, vrrpcompat.Protocol, 0, 0}
 		h = slices.Concat(h, from.AsSlice(), v.Family.Group().AsSlice())
@@ -184,8 +184,8 @@ func isAdvert(b []byte) bool {
 		b[12] == 0x86 && b[14+6] == vrrpcompat.Protocol)
 }
 
-// TestFencedVirtualMAC checks that after the deadline of a virtual MAC address, no frame other than a
-// VRRP advertisement leaves from it, and that other MAC addresses are unaffected.
+// TestFencedVirtualMAC checks that after the deadline of a virtual MAC address, no frame other than
+// a VRRP advertisement leaves from it, and that other MAC addresses are unaffected.
 func TestFencedVirtualMAC(t *testing.T) {
 	forEachKind(t, func(t *testing.T, kind Kind) {
 		var f *Fence
@@ -230,7 +230,7 @@ func TestFencedVirtualMAC(t *testing.T) {
 						t.Errorf("after sending from a blocked MAC, Drops()[%s] = %d, %v; want at least 1",
 							key, drops[key], err)
 					}
-					if entries, err := f.Entries(); err != nil || len(entries) != 1 || entries[key] != 0 {
+					if entries, err := f.Deadlines(); err != nil || len(entries) != 1 || entries[key] != 0 {
 						t.Errorf("with the fence closed, Entries() = %v, %v; want only %s: 0", entries, err, key)
 					}
 					if err := f.Delete([]netip.Addr{key}); err != nil {

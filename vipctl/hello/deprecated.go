@@ -55,3 +55,6 @@ const Reached = Reachable
 
 // Deprecated: use [HoldDown].
 const Rests = HoldDown
+
+// Deprecated: use [ReplyTimeout].
+const AnswerWithin = ReplyTimeout

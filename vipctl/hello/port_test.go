@@ -65,7 +65,7 @@ func (l *lan) advance(d time.Duration) {
 				l.changes = append(l.changes, fmt.Sprintf("%d %v", i, actions.News.State))
 			}
 			if actions.Ask && l.hasResponder && !l.blocked(i, -1) {
-				l.replyAt[i] = l.now + election.Instant(AnswerWithin)
+				l.replyAt[i] = l.now + election.Instant(ReplyTimeout)
 			}
 			for o, to := range l.ports {
 				if actions.Say != nil && o != i && !l.blocked(i, o) {

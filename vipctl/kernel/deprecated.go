@@ -51,9 +51,9 @@ func (k *Kernel) Tell(link string, tell []vipctl.UnicastAnnouncement) error {
 // Neighbours calls lan.LANs.Neighbours.
 //
 // Deprecated: use lan.Of(k).Neighbours.
-func (k *Kernel) Neighbours(link string) (vipctl.Segment, error) {
+func (k *Kernel) Neighbours(link string) (vipctl.LANSegment, error) {
 	if moved.LANOf == nil {
-		return vipctl.Segment{}, moved.Missing("Neighbours", "lan")
+		return vipctl.LANSegment{}, moved.Missing("Neighbours", "lan")
 	}
 	return moved.LANOf(k).Neighbours(link)
 }
@@ -325,3 +325,17 @@ func (s *Snapshot) Others(match func(netip.Addr) bool) ([]InterfaceAddress, erro
 func (s *Snapshot) Strays(candidates []netip.Addr, want []vipctl.Address) ([]InterfaceAddress, error) {
 	return s.UnwantedAddresses(candidates, want)
 }
+
+// Deprecated: use [InterfaceSubnet].
+type Network = InterfaceSubnet
+
+// Deprecated: use [MissingResources].
+type Difference = MissingResources
+
+// Deprecated: use [Snapshot.FindMissing].
+func (s *Snapshot) Audit(addrs []vipctl.Address, routes []fsm.Route, rules []fsm.Rule) (MissingResources, error) {
+	return s.FindMissing(addrs, routes, rules)
+}
+
+// Deprecated: use [SupportsAddressProtocol].
+func MarksAddresses() bool { return SupportsAddressProtocol() }

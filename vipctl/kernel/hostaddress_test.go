@@ -49,7 +49,7 @@ func TestHostAddressBecomesPrimaryAgain(t *testing.T) {
 				repair := func() (n int) {
 					t.Helper()
 					v := snapshot(t, k)
-					d, err := v.Audit(at, nil, nil)
+					d, err := v.FindMissing(at, nil, nil)
 					if err == nil {
 						err = k.RenewAddresses(v, d.Addresses, time.Minute)
 					}
@@ -89,8 +89,8 @@ func TestOrderKeptBehindForeignPrimary(t *testing.T) {
 	at := []vipctl.Address{{Link: "eth0", Prefix: vip4}}
 	addAddrs(t, k, at...)
 	host.AddAddr(t, "eth0", "192.0.2.1/24")
-	if d, err := snapshot(t, k).Audit(at, nil, nil); err != nil || !d.Empty() {
-		t.Errorf("Audit() with a foreign primary address = %v, %v; want no difference", d, err)
+	if d, err := snapshot(t, k).FindMissing(at, nil, nil); err != nil || !d.Empty() {
+		t.Errorf("FindMissing() with a foreign primary address = %v, %v; want no difference", d, err)
 	}
 }
 
@@ -160,12 +160,12 @@ func TestSingleVIPMovesBehindHostAddress(t *testing.T) {
 	}
 	at := []vipctl.Address{{Link: "eth0", Prefix: netip.MustParsePrefix("192.0.2.202/32")}}
 	addAddrs(t, k, at...)
-	if d, err := snapshot(t, k).Audit(at, nil, nil); err != nil || !d.Empty() {
-		t.Errorf("Audit() without a host address = %v, %v; want no difference", d, err)
+	if d, err := snapshot(t, k).FindMissing(at, nil, nil); err != nil || !d.Empty() {
+		t.Errorf("FindMissing() without a host address = %v, %v; want no difference", d, err)
 	}
 	host.AddAddr(t, "eth0", "192.0.2.1/24")
 	v := snapshot(t, k)
-	d := must.Get(v.Audit(at, nil, nil))(t)
+	d := must.Get(v.FindMissing(at, nil, nil))(t)
 	must.Do(t, k.RenewAddresses(v, d.Addresses, time.Minute))
 	onEth0(t, host, func(l netlink.Link) error {
 		all, err := netlink.AddrList(l, unix.AF_INET)
@@ -174,8 +174,8 @@ func TestSingleVIPMovesBehindHostAddress(t *testing.T) {
 		}
 		return err
 	})
-	if d, err := snapshot(t, k).Audit(at, nil, nil); err != nil || !d.Empty() {
-		t.Errorf("Audit() after the repair = %v, %v; want no difference", d, err)
+	if d, err := snapshot(t, k).FindMissing(at, nil, nil); err != nil || !d.Empty() {
+		t.Errorf("FindMissing() after the repair = %v, %v; want no difference", d, err)
 	}
 	if got := must.Get(k.Sysctl("ipv4", "eth0", "promote_secondaries"))(t); got != "0" {
 		t.Errorf("promote_secondaries after the repair = %s, want 0 (unchanged), because a container cannot set it",

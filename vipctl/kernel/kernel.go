@@ -64,7 +64,7 @@ func Open() (*Kernel, error) {
 	}
 	k := &Kernel{
 		ns:              ns,
-		versionHasMarks: MarksAddresses(),
+		versionHasMarks: SupportsAddressProtocol(),
 		added:           map[addrKey]addedAddr{},
 		senders:         map[string]sender{},
 	}

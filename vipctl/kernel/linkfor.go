@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/internal/vip/subnets"
 )
 
-// A Network is an IP network on the interface with the given index.
-type Network struct {
+// An InterfaceSubnet is an IP network on the interface with the given index.
+type InterfaceSubnet struct {
 	Index  int
 	Prefix netip.Prefix
 	// Label is the label of an IPv4 address in the network. It starts with the interface name, even
@@ -111,15 +111,15 @@ func (s *Snapshot) hostAddrs() []address {
 // Networks returns the host's own networks, on which LinkFor bases its choice, sorted by interface
 // index and prefix. It omits single-host prefixes, and link-local networks because every interface
 // has one, including those of short-lived containers.
-func (s *Snapshot) Networks() (all []Network) {
+func (s *Snapshot) Networks() (all []InterfaceSubnet) {
 	s.k.configMu.Lock()
 	defer s.k.configMu.Unlock()
 	for _, a := range s.hostAddrs() {
 		if !a.prefix.IsSingleIP() && !a.addr().IsLinkLocalUnicast() {
-			all = append(all, Network{a.index, a.prefix.Masked(), a.label})
+			all = append(all, InterfaceSubnet{a.index, a.prefix.Masked(), a.label})
 		}
 	}
-	slices.SortFunc(all, func(a, b Network) int {
+	slices.SortFunc(all, func(a, b InterfaceSubnet) int {
 		return cmp.Or(cmp.Compare(a.Index, b.Index), a.Prefix.Compare(b.Prefix), cmp.Compare(a.Label, b.Label))
 	})
 	return slices.Compact(all)

@@ -17,7 +17,7 @@ import (
 // The value is the IP protocol number of VRRP. It is unassigned in include/uapi/linux/rtnetlink.h
 // and in iproute2's rt_protos and rt_addrprotos (keepalived uses 18). Daemons of different clusters
 // in one network namespace share the mark; see Kernel.SetOtherDaemonsFunc.
-const Protocol = rtnetlink.Mark
+const Protocol = rtnetlink.ProtocolMark
 
 // supportsMarks reports whether the kernel records which program added an address (IFA_PROTO). That
 // is the case if the kernel version is recent enough, or if any of the given addresses has that
@@ -35,9 +35,9 @@ func Release() string {
 	return unix.ByteSliceToString(u.Release[:])
 }
 
-// MarksAddresses reports whether the kernel is Linux 5.18 or later, which records the program that
-// added each address (IFA_PROTO).
-func MarksAddresses() bool {
+// SupportsAddressProtocol reports whether the kernel is Linux 5.18 or later, which records the
+// program that added each address (IFA_PROTO).
+func SupportsAddressProtocol() bool {
 	var major, minor int
 	if _, err := fmt.Sscanf(Release(), "%d.%d", &major, &minor); err != nil {
 		return false

@@ -76,8 +76,8 @@ func TestRoutes(t *testing.T) {
 		if got, _ := managedEntries(t, k); len(got) != len(routes) {
 			t.Fatalf("after AddRoutes: %d managed routes %v, want %d", len(got), got, len(routes))
 		}
-		if d, err := snapshot(t, k).Audit(at, routes, nil); err != nil || !d.Empty() {
-			t.Errorf("Audit() after AddRoutes = %v, %v; want no difference", d, err)
+		if d, err := snapshot(t, k).FindMissing(at, routes, nil); err != nil || !d.Empty() {
+			t.Errorf("FindMissing() after AddRoutes = %v, %v; want no difference", d, err)
 		}
 	}
 	host.Run(t, func() error {
@@ -96,13 +96,14 @@ func TestRoutes(t *testing.T) {
 		})
 	})
 	routes[3].Via = ip("198.51.100.2")
-	d, err := snapshot(t, k).Audit(at, routes, nil)
+	d, err := snapshot(t, k).FindMissing(at, routes, nil)
 	if err != nil || !slices.Equal(d.Routes, []fsm.Route{routes[2], routes[3]}) {
-		t.Errorf("Audit() routes = %v, %v; want the deleted and the changed route, %v", d.Routes, err, routes[2:4])
+		t.Errorf("FindMissing() routes = %v, %v; want the deleted and the changed route, %v",
+			d.Routes, err, routes[2:4])
 	}
 	must.Do(t, k.AddRoutes(d.Routes, at))
-	if d, err := snapshot(t, k).Audit(at, routes, nil); err != nil || !d.Empty() {
-		t.Errorf("Audit() after the repair = %v, %v; want no difference", d, err)
+	if d, err := snapshot(t, k).FindMissing(at, routes, nil); err != nil || !d.Empty() {
+		t.Errorf("FindMissing() after the repair = %v, %v; want no difference", d, err)
 	}
 	for range 2 {
 		must.Do(t, k.RemoveRoutes(routes))
@@ -200,8 +201,8 @@ func TestRules(t *testing.T) {
 		if _, got := managedEntries(t, k); len(got) != 5 {
 			t.Fatalf("managed rules after AddRules = %v, want 5", got)
 		}
-		if d, err := snapshot(t, k).Audit(nil, nil, rules); err != nil || !d.Empty() {
-			t.Errorf("Audit() after AddRules = %v, %v; want no difference", d, err)
+		if d, err := snapshot(t, k).FindMissing(nil, nil, rules); err != nil || !d.Empty() {
+			t.Errorf("FindMissing() after AddRules = %v, %v; want no difference", d, err)
 		}
 	}
 	if _, got := managedEntries(t, k); !slices.Contains(got, rules[0]) {
@@ -214,9 +215,9 @@ func TestRules(t *testing.T) {
 		r.Priority = 100
 		return netlink.RuleDel(r)
 	})
-	d, err := snapshot(t, k).Audit(nil, nil, rules)
+	d, err := snapshot(t, k).FindMissing(nil, nil, rules)
 	if err != nil || !slices.Equal(d.Rules, rules[:1]) {
-		t.Errorf("Audit() rules = %v, %v; want only the deleted rule, %v", d.Rules, err, rules[0])
+		t.Errorf("FindMissing() rules = %v, %v; want only the deleted rule, %v", d.Rules, err, rules[0])
 	}
 	// Rules added before a rejected one are rolled back.
 	if err := k.AddRules([]fsm.Rule{{From: pfx("10.9.0.0/16"), Table: 7}, {From: pfx("10.8.0.0/16")}}); err == nil {

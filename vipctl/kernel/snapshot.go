@@ -164,29 +164,30 @@ func (s *Snapshot) matchesSpec(have address, a vipctl.Address, d *linkState) boo
 	return s.needsNoPrefixRoute(a, d)
 }
 
-// A Difference lists the addresses, routes and rules that are missing or have the wrong settings.
-type Difference struct {
+// A MissingResources lists the addresses, routes and rules that are missing or have the wrong
+// settings.
+type MissingResources struct {
 	Addresses []vipctl.Address
 	Routes    []fsm.Route
 	Rules     []fsm.Rule
 }
 
 // Empty reports whether there is no difference.
-func (d Difference) Empty() bool {
+func (d MissingResources) Empty() bool {
 	return len(d.Addresses) == 0 && len(d.Routes) == 0 && len(d.Rules) == 0
 }
 
-// Audit compares the host with the desired addresses, routes and rules. The result can be passed
-// directly to AddAddresses, AddRoutes and AddRules. Everything on a nonexistent interface is
+// FindMissing compares the host with the desired addresses, routes and rules. The result can be
+// passed directly to AddAddresses, AddRoutes and AddRules. Everything on a nonexistent interface is
 // reported as missing. Lifetimes are ignored, because the caller renews them.
-func (s *Snapshot) Audit(addrs []vipctl.Address, routes []fsm.Route, rules []fsm.Rule) (Difference, error) {
+func (s *Snapshot) FindMissing(addrs []vipctl.Address, routes []fsm.Route, rules []fsm.Rule) (MissingResources, error) {
 	s.k.configMu.Lock()
 	defer s.k.configMu.Unlock()
-	var d Difference
+	var d MissingResources
 	for _, a := range addrs {
 		ok, err := s.isInstalled(a)
 		if err != nil && !errors.Is(err, ErrNoLink) {
-			return Difference{}, err
+			return MissingResources{}, err
 		}
 		if !ok {
 			d.Addresses = append(d.Addresses, a)
@@ -196,7 +197,7 @@ func (s *Snapshot) Audit(addrs []vipctl.Address, routes []fsm.Route, rules []fsm
 		return d, nil
 	}
 	if err := s.loadRoutesAndRules(); err != nil {
-		return Difference{}, err
+		return MissingResources{}, err
 	}
 	for _, r := range routes {
 		if !s.hasRoute(r, addrs) {

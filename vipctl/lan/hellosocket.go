@@ -60,7 +60,7 @@ func (s *HelloSocket) open(l kernel.LinkInfo, cluster hello.Tag) (err error) {
 		return os.NewSyscallError("socket", err)
 	}
 	err = errors.Join(
-		rtnetlink.Attach(s.socket, helloFilter(cluster)),
+		rtnetlink.AttachSocketFilter(s.socket, helloFilter(cluster)),
 		unix.SetsockoptInt(s.socket, unix.SOL_SOCKET, unix.SO_RCVBUF, helloBufferSize),
 		unix.SetsockoptInt(s.socket, unix.SOL_SOCKET, unix.SO_TIMESTAMPNS, 1),
 		unix.Bind(s.socket, &unix.SockaddrLinklayer{

@@ -86,8 +86,8 @@ func TestAnnounce(t *testing.T) {
 		conn := neighbour.ListenPacket(t, "eth0")
 		mac := host.MAC(t, "eth0")
 		for name, want := range map[string][]byte{
-			"request":  frame(t)(vipctl.GratuitousARP(vip4.Addr(), mac, vipctl.Request)),
-			"reply":    frame(t)(vipctl.GratuitousARP(vip4.Addr(), mac, vipctl.Reply)),
+			"request":  frame(t)(vipctl.GratuitousARP(vip4.Addr(), mac, vipctl.ARPRequest)),
+			"reply":    frame(t)(vipctl.GratuitousARP(vip4.Addr(), mac, vipctl.ARPReply)),
 			"neighbor": frame(t)(vipctl.UnsolicitedNA(vip6.Addr(), mac, false, vipctl.AllNodes)),
 		} {
 			announce(t, lans, vip4.Addr())

@@ -23,7 +23,7 @@ const clockTick = 10 * time.Millisecond
 // Neighbours returns the kernel's view of the LAN on an interface: the networks in which this host
 // has addresses, and the resolved entries of the neighbor table, most recent first and at most
 // vipctl.MaxNeighbours per address family.
-func (lans LANs) Neighbours(link string) (none vipctl.Segment, err error) {
+func (lans LANs) Neighbours(link string) (none vipctl.LANSegment, err error) {
 	l, err := lans.kernel.Link(link)
 	if err != nil {
 		return none, fmt.Errorf("list neighbours: %w", err)
@@ -54,7 +54,7 @@ func (lans LANs) Neighbours(link string) (none vipctl.Segment, err error) {
 			known = append(known, vipctl.Neighbour{Addr: addr.Unmap(), MAC: mac, Age: age})
 		}
 	}
-	return vipctl.Segment{
+	return vipctl.LANSegment{
 		Networks:   vipctl.Networks(own),
 		Neighbours: vipctl.NewestNeighbours(known, vipctl.MaxNeighbours),
 	}, nil

@@ -73,8 +73,8 @@ func TestNeighbours(t *testing.T) {
 	}
 }
 
-// TestAddNeighbours checks that neighbors reported by another host are added, that existing entries are
-// kept, and that neither counts as just seen.
+// TestAddNeighbours checks that neighbors reported by another host are added, that existing entries
+// are kept, and that neither counts as just seen.
 func TestAddNeighbours(t *testing.T) {
 	lans, host, neighbour := newLAN(t)
 	addHostAddrs(t, host, "1")
@@ -92,7 +92,8 @@ func TestAddNeighbours(t *testing.T) {
 	reported := vipctl.MAC{2, 0, 0, 0, 0, 0x77}
 	for range 2 {
 		must.Do(t, lans.AddNeighbours("eth0", []vipctl.Neighbour{
-			{Addr: netip.MustParseAddr("192.0.2.9"), MAC: reported}, {Addr: netip.MustParseAddr("fe80::7"), MAC: reported},
+			{Addr: netip.MustParseAddr("192.0.2.9"), MAC: reported},
+			{Addr: netip.MustParseAddr("fe80::7"), MAC: reported},
 		}))
 	}
 	want := map[string]string{"192.0.2.9": neighbour.MAC(t, "eth0").String(), "fe80::7": reported.String()}
@@ -101,7 +102,8 @@ func TestAddNeighbours(t *testing.T) {
 	}
 	host.Run(t, func() error { return os.WriteFile("/proc/sys/net/ipv6/conf/eth0/disable_ipv6", []byte("1"), 0) })
 	if err := lans.AddNeighbours("eth0", []vipctl.Neighbour{
-		{Addr: netip.MustParseAddr("2001:db8::7"), MAC: reported}, {Addr: netip.MustParseAddr("192.0.2.7"), MAC: reported},
+		{Addr: netip.MustParseAddr("2001:db8::7"), MAC: reported},
+		{Addr: netip.MustParseAddr("192.0.2.7"), MAC: reported},
 	}); err == nil || known()["192.0.2.7"] != reported.String() {
 		t.Errorf("AddNeighbours() with IPv6 disabled = %v, leaving %v; want an error, and 192.0.2.7 added anyway",
 			err, known())
@@ -111,8 +113,8 @@ func TestAddNeighbours(t *testing.T) {
 	}
 }
 
-// TestAnnounceUnicast checks that a unicast announcement updates a host that ignores gratuitous ones, both by
-// configuration and because it has just updated its entry.
+// TestAnnounceUnicast checks that a unicast announcement updates a host that ignores gratuitous
+// ones, both by configuration and because it has just updated its entry.
 func TestAnnounceUnicast(t *testing.T) {
 	lans, host, neighbour := newLAN(t)
 	addHostAddrs(t, neighbour, "9")
@@ -307,12 +309,12 @@ func TestWatchClaims(t *testing.T) {
 	other6 := netip.MustParseAddr("2001:db9::200")
 	send := func() {
 		for _, f := range [][]byte{
-			frame(t)(vipctl.GratuitousARP(other4, mac, vipctl.Reply)),
+			frame(t)(vipctl.GratuitousARP(other4, mac, vipctl.ARPReply)),
 			frame(t)(vipctl.UnsolicitedNA(other6, mac, false, vipctl.AllNodes)),
 			frame(t)(vipctl.ProbeARP(vip4.Addr(), mac)),
 			frame(t)(vipctl.NeighborSolicitation(vip6.Addr(), mac)),
-			frame(t)(vipctl.GratuitousARP(vip4.Addr(), own, vipctl.Reply)), // reflected by a switch
-			frame(t)(vipctl.GratuitousARP(vip4.Addr(), mac, vipctl.Request)),
+			frame(t)(vipctl.GratuitousARP(vip4.Addr(), own, vipctl.ARPReply)), // reflected by a switch
+			frame(t)(vipctl.GratuitousARP(vip4.Addr(), mac, vipctl.ARPRequest)),
 			frame(t)(vipctl.UnsolicitedNA(vip6.Addr(), mac, false, vipctl.AllNodes)),
 		} {
 			nstest.Send(t, conn, f)
@@ -341,7 +343,7 @@ func TestClaimFlood(t *testing.T) {
 	r := watchClaims(t, lans, "eth0", vip4.Addr())
 	conn := neighbour.ListenPacket(t, "eth0")
 	mac := neighbour.MAC(t, "eth0")
-	claim := frame(t)(vipctl.GratuitousARP(vip4.Addr(), mac, vipctl.Request))
+	claim := frame(t)(vipctl.GratuitousARP(vip4.Addr(), mac, vipctl.ARPRequest))
 	nstest.Eventually(t, "WatchClaims reports a claim", func() bool {
 		nstest.Send(t, conn, claim)
 		n, _, _ := r.of(vip4.Addr())
@@ -371,7 +373,9 @@ func TestWatchClaimsEnds(t *testing.T) {
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- lans.WatchClaims(t.Context(), "eth0", []netip.Addr{vip4.Addr(), vip6.Addr()}, nil) }()
-	nstest.Eventually(t, "both claim sockets are open", func() bool { return strings.Count(packetSockets(t, host), "\n") > 2 })
+	nstest.Eventually(t, "both claim sockets are open", func() bool {
+		return strings.Count(packetSockets(t, host), "\n") > 2
+	})
 	host.Run(t, func() error { return setDown("eth0") })
 	select {
 	case err := <-ended:
@@ -408,7 +412,7 @@ func TestClaimFilter(t *testing.T) {
 			vm, err := bpf.NewVM(slices.Clone(prog)[6:]) // skip the extensions, which the VM lacks
 			must.Do(t, err)
 			passes := func(a netip.Addr) bool {
-				f, err := vipctl.GratuitousARP(a, mac, vipctl.Reply)
+				f, err := vipctl.GratuitousARP(a, mac, vipctl.ARPReply)
 				if a.Is6() {
 					f, err = vipctl.UnsolicitedNA(a, mac, false, vipctl.AllNodes)
 				}
@@ -461,8 +465,8 @@ func TestWatchClaimsWithLowOptmem(t *testing.T) {
 	mac := neighbour.MAC(t, "eth0")
 	last := addrs[len(addrs)-1]
 	nstest.Eventually(t, "WatchClaims reports a claim", func() bool {
-		nstest.Send(t, conn, frame(t)(vipctl.GratuitousARP(last.Next(), mac, vipctl.Request)))
-		nstest.Send(t, conn, frame(t)(vipctl.GratuitousARP(last, mac, vipctl.Request)))
+		nstest.Send(t, conn, frame(t)(vipctl.GratuitousARP(last.Next(), mac, vipctl.ARPRequest)))
+		nstest.Send(t, conn, frame(t)(vipctl.GratuitousARP(last, mac, vipctl.ARPRequest)))
 		n, _, _ := r.of(last)
 		return n > 0
 	})

@@ -27,3 +27,9 @@ func (c *Conn) Ask(list *Batch, deadline time.Time, fn func(entry []byte)) error
 
 // Deprecated: use [Subscriber].
 type Follower = Subscriber
+
+// Deprecated: use [AttachSocketFilter].
+func Attach(fd int, program []bpf.Instruction) error { return AttachSocketFilter(fd, program) }
+
+// Deprecated: use [ProtocolMark].
+const Mark = ProtocolMark

@@ -148,7 +148,7 @@ func subscribe(groups []uint, filter []bpf.Instruction) (*subscription, error) {
 	s := &subscription{file: os.NewFile(uintptr(fd), "netlink"), buf: make([]byte, receiveBufferSize)}
 	err = GrowReceiveBuffer(fd)
 	if err == nil && filter != nil {
-		err = Attach(fd, filter)
+		err = AttachSocketFilter(fd, filter)
 	}
 	if err == nil {
 		to := &unix.SockaddrNetlink{Family: unix.AF_NETLINK}
@@ -190,13 +190,13 @@ func (s *subscription) receive(deadline time.Time) ([]syscall.NetlinkMessage, er
 	return syscall.ParseNetlinkMessage(slices.Clone(s.buf[:min(align(n), len(s.buf))]))
 }
 
-// Mark is the protocol number that identifies quorate's addresses, routes and rules in the kernel.
-// See kernel.Protocol.
-const Mark = 112
+// ProtocolMark is the protocol number that identifies quorate's addresses, routes and rules in the
+// kernel. See kernel.Protocol.
+const ProtocolMark = 112
 
 // IgnoreManagedAddresses returns a socket filter that drops notifications about added or renewed
-// addresses that have the protocol Mark. The process already knows about those, and a thousand
-// renewals every few seconds would otherwise wake it a thousand times.
+// addresses that have the protocol ProtocolMark. The process already knows about those, and a
+// thousand renewals every few seconds would otherwise wake it a thousand times.
 func IgnoreManagedAddresses() []bpf.Instruction {
 	// Classic BPF loads values in network byte order.
 	var kind [2]byte
@@ -214,7 +214,7 @@ func IgnoreManagedAddresses() []bpf.Instruction {
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: 0, SkipTrue: 3},
 		bpf.TAX{},
 		bpf.LoadIndirect{Off: unix.SizeofRtAttr, Size: 1},
-		bpf.JumpIf{Cond: bpf.JumpEqual, Val: Mark, SkipTrue: 1},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: ProtocolMark, SkipTrue: 1},
 		bpf.RetConstant{Val: 1 << 20}, // accept the whole message
 		bpf.RetConstant{Val: 0},
 	}
@@ -231,8 +231,8 @@ func GrowReceiveBuffer(fd int) error {
 	return os.NewSyscallError("set receive buffer", unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, size))
 }
 
-// Attach assembles a classic BPF program and attaches it to a socket as a filter.
-func Attach(fd int, program []bpf.Instruction) error {
+// AttachSocketFilter assembles a classic BPF program and attaches it to a socket as a filter.
+func AttachSocketFilter(fd int, program []bpf.Instruction) error {
 	raw, err := bpf.Assemble(program)
 	if err != nil {
 		return fmt.Errorf("assemble socket filter: %w", err)

@@ -30,18 +30,19 @@ const (
 	ethernetHeaderLen = 14
 )
 
-// Abort resets TCP connections of which this host has no state, or whose sequence numbers it cannot
-// read, as with NAT. It needs neither a route to the peers nor their addresses on this host.
+// AbortConnections resets TCP connections of which this host has no state, or whose sequence
+// numbers it cannot read, as with NAT. It needs neither a route to the peers nor their addresses on
+// this host.
 //
 // A peer accepts only a RST with the exact sequence number that it expects (RFC 5961, section 3.2).
-// Abort therefore sends an empty segment outside the window, and answers the resulting ACK, and any
-// other, with a RST. This also reaches a peer that only receives. A stateful firewall in front of
-// the peer may drop the probe.
+// AbortConnections therefore sends an empty segment outside the window, and answers the resulting
+// ACK, and any other, with a RST. This also reaches a peer that only receives. A stateful firewall
+// in front of the peer may drop the probe.
 //
 // The peers' packets must reach this host. encapsulate turns an IP packet from a VIP into the frame
-// to send on link, or returns nil to skip the packet. Abort returns when every peer has confirmed
-// that its connection is gone, or after 900 ms.
-func Abort(
+// to send on link, or returns nil to skip the packet. AbortConnections returns when every peer has
+// confirmed that its connection is gone, or after 900 ms.
+func AbortConnections(
 	k *kernel.Kernel, link kernel.LinkInfo, conns []Conn, encapsulate func(vip netip.Addr, packet []byte) []byte,
 ) error {
 	if len(conns) == 0 {
@@ -67,7 +68,7 @@ func Abort(
 
 var errAllAborted = errors.New("all connections are reset")
 
-// An aborter holds the state of one call to Abort.
+// An aborter holds the state of one call to AbortConnections.
 type aborter struct {
 	kernel      *kernel.Kernel
 	link        kernel.LinkInfo

@@ -26,4 +26,11 @@ func FollowQueues(ctx context.Context, k *kernel.Kernel, changed func()) error {
 }
 
 // Deprecated: use [QueueDelays].
-func Waits(k *kernel.Kernel) (map[string]vipctl.QueueDelay, error) { return QueueDelays(k) }
+func Waits(k *kernel.Kernel) (map[string]vipctl.EgressQueueDelay, error) { return QueueDelays(k) }
+
+// Deprecated: use [AbortConnections].
+func Abort(
+	k *kernel.Kernel, link kernel.LinkInfo, conns []Conn, encapsulate func(vip netip.Addr, packet []byte) []byte,
+) error {
+	return AbortConnections(k, link, conns, encapsulate)
+}

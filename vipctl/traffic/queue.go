@@ -25,7 +25,7 @@ import (
 // QueueDelays returns, by interface name, the maximum time that a frame can wait in the egress
 // queues of each interface and its lower interfaces, computed from the queue settings. It omits
 // interfaces whose queues drain as fast as the interface accepts frames.
-func QueueDelays(k *kernel.Kernel) (map[string]vipctl.QueueDelay, error) {
+func QueueDelays(k *kernel.Kernel) (map[string]vipctl.EgressQueueDelay, error) {
 	queues, err := listQueues(k, unix.RTM_GETQDISC, 0, true)
 	addsDelay := func(q linkQueue) bool { return q.Rate > 0 || q.Delay > 0 || hasClasses(q.Queue) }
 	if err != nil || !slices.ContainsFunc(queues, addsDelay) {

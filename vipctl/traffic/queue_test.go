@@ -46,7 +46,7 @@ func tbf(rate uint64, limit uint32) func(netlink.QdiscAttrs) netlink.Qdisc {
 	}
 }
 
-func queueDelays(t testing.TB, k *kernel.Kernel) map[string]vipctl.QueueDelay {
+func queueDelays(t testing.TB, k *kernel.Kernel) map[string]vipctl.EgressQueueDelay {
 	t.Helper()
 	return must.Get(QueueDelays(k))(t)
 }
@@ -64,7 +64,7 @@ func TestWaits(t *testing.T) {
 		})
 	})
 	k := open(t, local)
-	want := vipctl.QueueDelay{For: 150 * time.Millisecond, Device: "eth0", Kind: "tbf"}
+	want := vipctl.EgressQueueDelay{For: 150 * time.Millisecond, Device: "eth0", Kind: "tbf"}
 	if got := queueDelays(t, k); len(got) != 2 || got["eth0"] != want || got["above"] != want {
 		t.Errorf("QueueDelays() = %v, want %v for only eth0 and the macvlan on it", got, want)
 	}

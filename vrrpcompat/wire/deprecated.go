@@ -12,3 +12,6 @@ import (
 func (t *Transport) Follow(device string, family vrrpcompat.Family, peers []netip.Addr) {
 	t.SetPeers(device, family, peers)
 }
+
+// Deprecated: use [EncodeFunc].
+type Encode = EncodeFunc

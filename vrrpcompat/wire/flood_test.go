@@ -150,7 +150,7 @@ func cpuTime(t *testing.T) time.Duration {
 func badFrame(t *testing.T, from host, f vrrpcompat.Family) []byte {
 	t.Helper()
 	source := from.source(t, f)
-	message := must.Get(advert(f).AppendTo(nil, source, f.Group(), vrrpcompat.PseudoHeader))(t)
+	message := must.Get(advert(f).AppendTo(nil, source, f.Group(), vrrpcompat.ChecksumPseudoHeader))(t)
 	message[0] = 0x51
 	return forged{from: source, to: f.Group(), hops: 255, payload: message}.frame(from.mac(t), nil)
 }

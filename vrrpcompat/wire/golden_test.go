@@ -70,7 +70,7 @@ func TestCapturedPackets(t *testing.T) {
 			if p.Reason != 0 {
 				got["reason"] = p.Reason.String()
 			}
-			a, sum, err := vrrpcompat.Decode(p.Payload, p.Meta(vrrpcompat.Hops{Min: 1, Max: 255}), nil)
+			a, sum, err := vrrpcompat.Decode(p.Payload, p.Meta(vrrpcompat.HopLimitRange{Min: 1, Max: 255}), nil)
 			must.Do(t, err)
 			var addrs []string
 			for _, addr := range a.Addresses {

@@ -203,14 +203,14 @@ func (s *station) start(t *testing.T, opts Options) {
 // path is the multicast path of the host's interface.
 func (h host) path(f vrrpcompat.Family) Path { return Path{Device: h.ifname, Family: f} }
 
-// encoding returns an Encode function for the advert.
-func encoding(a vrrpcompat.Advert, sum vrrpcompat.Checksum) Encode {
+// encoding returns an EncodeFunc function for the advert.
+func encoding(a vrrpcompat.Advert, sum vrrpcompat.Checksum) EncodeFunc {
 	return func(dst []byte, from, to netip.Addr) ([]byte, error) { return a.AppendTo(dst, from, to, sum) }
 }
 
 // sendAdvert sends an advert by multicast.
 func (s *station) sendAdvert(a vrrpcompat.Advert) error {
-	return s.Send(s.path(vrrpcompat.FamilyOf(a.Addresses[0])), encoding(a, vrrpcompat.PseudoHeader))
+	return s.Send(s.path(vrrpcompat.FamilyOf(a.Addresses[0])), encoding(a, vrrpcompat.ChecksumPseudoHeader))
 }
 
 // next waits for the next packet.

@@ -92,7 +92,7 @@ func (r Reason) String() string {
 
 // Meta returns the packet's metadata for vrrpcompat.Decode. unicast is the range of hop limits to
 // accept if the advert was unicast.
-func (p *Packet) Meta(unicast vrrpcompat.Hops) vrrpcompat.Meta {
+func (p *Packet) Meta(unicast vrrpcompat.HopLimitRange) vrrpcompat.Meta {
 	return vrrpcompat.Meta{Source: p.Source, Destination: p.Destination, HopLimit: p.HopLimit, Unicast: unicast}
 }
 
@@ -102,7 +102,7 @@ type Peer struct {
 	// Hops is the range of TTLs or hop limits accepted from the peer. The zero value means {1,
 	// 255}, because unicast may cross routers, and keepalived sends IPv6 with a hop limit of 64.
 	// {255, 255} accepts only packets from the same link (RFC 5082).
-	Hops vrrpcompat.Hops
+	Hops vrrpcompat.HopLimitRange
 }
 
 // Admit returns the metadata with which a virtual router that has the given peers should decode the
@@ -117,13 +117,13 @@ func (p *Packet) Admit(peers []Peer) (none vrrpcompat.Meta, reason Reason) {
 	case multicast && len(peers) > 0:
 		return none, ReasonMulticast
 	case multicast:
-		return p.Meta(vrrpcompat.Hops{}), 0
+		return p.Meta(vrrpcompat.HopLimitRange{}), 0
 	case len(peers) == 0:
 		return none, ReasonUnicast
 	}
 	for _, peer := range peers {
 		if peer.Addr.WithZone("") == p.Source {
-			return p.Meta(cmp.Or(peer.Hops, vrrpcompat.Hops{Min: 1, Max: vrrpcompat.HopLimit})), 0
+			return p.Meta(cmp.Or(peer.Hops, vrrpcompat.HopLimitRange{Min: 1, Max: vrrpcompat.HopLimit})), 0
 		}
 	}
 	return none, ReasonNotPeer

@@ -225,25 +225,27 @@ func TestAdmit(t *testing.T) {
 	peer := netip.MustParseAddr("192.0.2.2")
 	other := netip.MustParseAddr("192.0.2.3")
 	local := netip.MustParseAddr("192.0.2.1")
-	anyHops := vrrpcompat.Hops{Min: 1, Max: 255}
-	near := vrrpcompat.Hops{Min: 255, Max: 255}
+	anyHops := vrrpcompat.HopLimitRange{Min: 1, Max: 255}
+	near := vrrpcompat.HopLimitRange{Min: 255, Max: 255}
 	for _, c := range []struct {
 		name  string
 		p     Packet
 		peers []Peer
 		want  Reason
-		hops  vrrpcompat.Hops
+		hops  vrrpcompat.HopLimitRange
 	}{
-		{"multicast", Packet{Source: peer, Destination: vrrpcompat.GroupIPv4}, nil, 0, vrrpcompat.Hops{}},
+		{"multicast", Packet{Source: peer, Destination: vrrpcompat.GroupIPv4}, nil, 0, vrrpcompat.HopLimitRange{}},
 		{"multicast from a peer", Packet{Source: peer, Destination: vrrpcompat.GroupIPv4}, []Peer{{Addr: peer}},
-			ReasonMulticast, vrrpcompat.Hops{}},
-		{"unicast", Packet{Source: peer, Destination: local}, nil, ReasonUnicast, vrrpcompat.Hops{}},
-		{"unicast from a peer", Packet{Source: peer, Destination: local}, []Peer{{Addr: other}, {Addr: peer}}, 0, anyHops},
+			ReasonMulticast, vrrpcompat.HopLimitRange{}},
+		{"unicast", Packet{Source: peer, Destination: local}, nil, ReasonUnicast, vrrpcompat.HopLimitRange{}},
+		{"unicast from a peer", Packet{Source: peer, Destination: local}, []Peer{{Addr: other}, {Addr: peer}}, 0,
+			anyHops},
 		{"peer with a hop range", Packet{Source: peer, Destination: local}, []Peer{{Addr: peer, Hops: near}}, 0, near},
 		{"unknown sender", Packet{Source: other, Destination: local}, []Peer{{Addr: peer}}, ReasonNotPeer,
-			vrrpcompat.Hops{}},
-		{"already rejected", Packet{Source: peer, Destination: local, Reason: ReasonOwn}, []Peer{{Addr: peer}}, ReasonOwn,
-			vrrpcompat.Hops{}},
+			vrrpcompat.HopLimitRange{}},
+		{"already rejected", Packet{Source: peer, Destination: local, Reason: ReasonOwn}, []Peer{{Addr: peer}},
+			ReasonOwn,
+			vrrpcompat.HopLimitRange{}},
 	} {
 		c.p.Family = vrrpcompat.IPv4
 		c.p.HopLimit = 77
@@ -290,7 +292,7 @@ func TestRejectedPacketsAreDeliveredWithReason(t *testing.T) {
 				other = netip.MustParseAddr("ff02::99")
 				elsewhere = netip.MustParseAddr("fe80::9")
 			}
-			good := must.Get(advert(f).AppendTo(nil, fromA, f.Group(), vrrpcompat.PseudoHeader))(t)
+			good := must.Get(advert(f).AppendTo(nil, fromA, f.Group(), vrrpcompat.ChecksumPseudoHeader))(t)
 			b.joinGroup(t, other)
 			for _, c := range []struct {
 				name string
@@ -364,7 +366,7 @@ func TestLoopedBackMulticastIsIgnored(t *testing.T) {
 	sb := b.station(t, nil)
 	for _, f := range families {
 		t.Run(f.String(), func(t *testing.T) {
-			m := must.Get(advert(f).AppendTo(nil, a.source(t, f), f.Group(), vrrpcompat.PseudoHeader))(t)
+			m := must.Get(advert(f).AppendTo(nil, a.source(t, f), f.Group(), vrrpcompat.ChecksumPseudoHeader))(t)
 			must.Do(t, a.in(t)(func() error {
 				domain := unix.AF_INET
 				to := unix.Sockaddr(&unix.SockaddrInet4{Addr: [4]byte{224, 0, 0, 18}})

@@ -254,7 +254,9 @@ func TestSourceTowardsPeersIsFollowed(t *testing.T) {
 		f := vrrpcompat.FamilyOf(peer)
 		p := a.path(f)
 		p.Peers = []Peer{{Addr: peer}}
-		waitFor(t, "Send to the peer to succeed", func() error { return sa.Send(p, encoding(advert(f), vrrpcompat.PseudoHeader)) })
+		waitFor(t, "Send to the peer to succeed", func() error {
+			return sa.Send(p, encoding(advert(f), vrrpcompat.ChecksumPseudoHeader))
+		})
 		if got := sb.next(t); got.Source.String() != want {
 			t.Errorf("advert to %v has source %v, want %s", peer, got.Source, want)
 		}

@@ -40,10 +40,10 @@ type Path struct {
 	HopLimit uint8
 }
 
-// An Encode appends a message to dst and returns the extended slice, typically by calling
+// An EncodeFunc appends a message to dst and returns the extended slice, typically by calling
 // vrrpcompat.Advert.AppendTo. from and to are the packet's IP addresses, which some checksum
 // variants cover.
-type Encode func(dst []byte, from, to netip.Addr) ([]byte, error)
+type EncodeFunc func(dst []byte, from, to netip.Addr) ([]byte, error)
 
 // Send sends each message once to the multicast group, or once to each peer. Pass several messages
 // to send versions 2 and 3 together (RFC 9568, section 8.4.2). An error for one destination does
@@ -54,7 +54,7 @@ type Encode func(dst []byte, from, to netip.Addr) ([]byte, error)
 // the message is dropped and the error wraps ENOBUFS or EAGAIN. A message that exceeds the
 // interface's MTU fails with an error that wraps EMSGSIZE. If the interface was recreated or its
 // source address changed, the next message already uses the new one.
-func (t *Transport) Send(p Path, messages ...Encode) error {
+func (t *Transport) Send(p Path, messages ...EncodeFunc) error {
 	if p.Family != vrrpcompat.IPv4 && p.Family != vrrpcompat.IPv6 {
 		return fmt.Errorf("send vrrp on %s: %v is neither %v nor %v",
 			p.Device, p.Family, vrrpcompat.IPv4, vrrpcompat.IPv6)
@@ -82,7 +82,7 @@ func (t *Transport) Send(p Path, messages ...Encode) error {
 
 // sendTo sends all messages to one destination. If an error suggests stale host state, it refreshes
 // the state and retries the message once.
-func (t *Transport) sendTo(p Path, key senderKey, to netip.Addr, messages []Encode) error {
+func (t *Transport) sendTo(p Path, key senderKey, to netip.Addr, messages []EncodeFunc) error {
 	var errs []error
 	for _, encode := range messages {
 		err := t.sendOne(p, key, to, encode)
@@ -106,7 +106,7 @@ func suggestsStaleState(err error) bool {
 	return false
 }
 
-func (t *Transport) sendOne(p Path, key senderKey, to netip.Addr, encode Encode) error {
+func (t *Transport) sendOne(p Path, key senderKey, to netip.Addr, encode EncodeFunc) error {
 	source := p.Source.WithZone("")
 	if !p.Source.IsValid() {
 		var nonLocal bool
@@ -228,7 +228,7 @@ func openSender(key senderKey) (*sender, error) {
 // and DSCP. With the PMTUDISC_INTERFACE mode, the kernel rejects packets above the interface's MTU
 // instead of fragmenting them, lets routers fragment, and ignores path MTUs, which could be forged.
 func configureSocket(fd int, key senderKey) error {
-	if err := rtnetlink.Attach(fd, []bpf.Instruction{bpf.RetConstant{Val: 0}}); err != nil {
+	if err := rtnetlink.AttachSocketFilter(fd, []bpf.Instruction{bpf.RetConstant{Val: 0}}); err != nil {
 		return err
 	}
 	if err := unix.BindToDevice(fd, key.via); err != nil {

@@ -32,7 +32,7 @@ func TestUnicast(t *testing.T) {
 			p.Peers = []Peer{{Addr: local}, {Addr: netip.MustParseAddr(c.unreachable)}, {Addr: remote.WithZone("any")}}
 			for _, hops := range []uint8{0, 64} {
 				p.HopLimit = hops
-				must.Do(t, sa.Send(p, encoding(advert(f), vrrpcompat.PseudoHeader)))
+				must.Do(t, sa.Send(p, encoding(advert(f), vrrpcompat.ChecksumPseudoHeader)))
 				got := sb.next(t)
 				if hops == 0 {
 					hops = 255
@@ -44,7 +44,7 @@ func TestUnicast(t *testing.T) {
 				if m, _ := mustDecode(t, got, Peer{Addr: local}); !sameAdvert(m, advert(f)) {
 					t.Errorf("received advert = %+v, want %+v", m, advert(f))
 				}
-				meta, why := got.Admit([]Peer{{Addr: local, Hops: vrrpcompat.Hops{Min: 100, Max: 255}}})
+				meta, why := got.Admit([]Peer{{Addr: local, Hops: vrrpcompat.HopLimitRange{Min: 100, Max: 255}}})
 				_, _, err := vrrpcompat.Decode(got.Payload, meta, nil)
 				reject, refused := errors.AsType[*vrrpcompat.Reject](err)
 				if why != 0 || refused != (hops < 100) || refused && reject.Reason != vrrpcompat.ReasonHopLimit {
@@ -71,7 +71,7 @@ func TestUnicastContinuesAfterError(t *testing.T) {
 	sb := b.station(t, nil)
 	p := a.path(vrrpcompat.IPv6)
 	p.Peers = []Peer{{Addr: netip.MustParseAddr("2001:db8::9")}, {Addr: b.source(t, vrrpcompat.IPv6)}}
-	if err := sa.Send(p, encoding(advert(vrrpcompat.IPv6), vrrpcompat.PseudoHeader)); err == nil {
+	if err := sa.Send(p, encoding(advert(vrrpcompat.IPv6), vrrpcompat.ChecksumPseudoHeader)); err == nil {
 		t.Error("Send() with an unroutable peer = nil, want an error")
 	}
 	mustDecode(t, sb.next(t), Peer{Addr: a.source(t, vrrpcompat.IPv6)})
@@ -85,7 +85,7 @@ func TestUnicastPastDeadPeers(t *testing.T) {
 	sa := a.station(t, nil)
 	sb := b.station(t, nil)
 	p := a.path(vrrpcompat.IPv4)
-	message := encoding(advert(vrrpcompat.IPv4), vrrpcompat.PseudoHeader)
+	message := encoding(advert(vrrpcompat.IPv4), vrrpcompat.ChecksumPseudoHeader)
 	for _, dead := range []string{"192.0.2.7", "192.0.2.8", "192.0.2.9"} {
 		p.Peers = append(p.Peers, Peer{Addr: netip.MustParseAddr(dead)})
 	}
@@ -105,7 +105,7 @@ func TestRemovedPeerSocketIsClosed(t *testing.T) {
 	p := a.path(vrrpcompat.IPv4)
 	kept := netip.MustParseAddr("192.0.2.2")
 	p.Peers = []Peer{{Addr: kept}, {Addr: netip.MustParseAddr("192.0.2.9")}}
-	must.Do(t, sa.Send(p, encoding(advert(vrrpcompat.IPv4), vrrpcompat.PseudoHeader)))
+	must.Do(t, sa.Send(p, encoding(advert(vrrpcompat.IPv4), vrrpcompat.ChecksumPseudoHeader)))
 	wantSockets := func(want int) {
 		t.Helper()
 		sa.mu.Lock()
@@ -136,7 +136,7 @@ func TestVia(t *testing.T) {
 		t.Run(f.String(), func(t *testing.T) {
 			p := a.path(f)
 			p.Via = "vm"
-			must.Do(t, sa.Send(p, encoding(advert(f), vrrpcompat.PseudoHeader)))
+			must.Do(t, sa.Send(p, encoding(advert(f), vrrpcompat.ChecksumPseudoHeader)))
 			got := sb.next(t)
 			if m, _ := mustDecode(t, got); !sameAdvert(m, advert(f)) || got.MAC.String() != vmac ||
 				got.Source != a.source(t, f) {
@@ -161,7 +161,7 @@ func TestVia(t *testing.T) {
 		p := a.path(f)
 		p.Via = "vm"
 		waitFor(t, "Send through the recreated interface to succeed", func() error {
-			return sa.Send(p, encoding(advert(f), vrrpcompat.PseudoHeader))
+			return sa.Send(p, encoding(advert(f), vrrpcompat.ChecksumPseudoHeader))
 		})
 		if got := sb.next(t); got.MAC.String() != vmac {
 			t.Errorf("source MAC after the interface was recreated = %v, want %s", got.MAC, vmac)

@@ -38,7 +38,7 @@ func RoutesAndRules(def *fsm.Group) (all []RouteOrRule) {
 
 // AddressOnLink returns the group's VIP p on the given interface, with its configured settings.
 func AddressOnLink(def fsm.Group, link string, p netip.Prefix) vipctl.Address {
-	spec := def.InstalledSpec(p.Addr())
+	spec := def.AddressSettings(p.Addr())
 	if fsm.IsIPv6LinkLocal(p.Addr()) {
 		spec.Interface = def.InterfaceOf(p.Addr())
 	}
@@ -120,5 +120,5 @@ func OtherNodeOwnsAny(st *fsm.State, self fsm.InstanceID, addrs []vipctl.Address
 //
 //quorate:rule no-announcement-near-deadline
 func SendCutoff(deadline election.Instant) election.Instant {
-	return deadline.Add(-election.AnnounceMargin)
+	return deadline.Add(-election.AnnounceDeadlineMargin)
 }

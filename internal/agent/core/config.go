@@ -35,7 +35,7 @@ type Config struct {
 	// MaxLeaseBound is the longest lease bound (a lease plus its grace period) that this node
 	// confirmed as a voter before the daemon restarted.
 	MaxLeaseBound time.Duration
-	LogAtStart    election.LogAtStart
+	LogAtStart    election.StartupLogPosition
 	// InheritedAddrs are the VIPs that the host still serves under the lease of a previous run of
 	// the daemon. There are none if address lifetimes enforce the leases instead of BPF
 	// (LifetimeFence).

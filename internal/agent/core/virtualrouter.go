@@ -16,7 +16,7 @@ type VirtualRouter struct {
 	// Link is the interface on which adverts are sent and received. With a virtual MAC interface,
 	// Link is the parent interface.
 	Link string
-	vrrpcompat.Virtual
+	vrrpcompat.VirtualRouter
 }
 
 // VirtualRouters returns the virtual routers of a group with the given addresses, in the order of
@@ -39,7 +39,7 @@ next:
 		if err != nil {
 			return nil, fmt.Errorf("virtual router %d: %w", v.ID, err)
 		}
-		out = append(out, VirtualRouter{Link: p.Link, Virtual: r})
+		out = append(out, VirtualRouter{Link: p.Link, VirtualRouter: r})
 	}
 	for i := range out {
 		if err := out[i].Validate(); err != nil {
@@ -51,8 +51,8 @@ next:
 
 // newVirtualRouter returns a virtual router with addr as its first address. VRRP version 2 and its
 // password apply only to IPv4.
-func newVirtualRouter(v fsm.VRRP, addr netip.Addr) (r vrrpcompat.Virtual, err error) {
-	r = vrrpcompat.Virtual{
+func newVirtualRouter(v fsm.VRRP, addr netip.Addr) (r vrrpcompat.VirtualRouter, err error) {
+	r = vrrpcompat.VirtualRouter{
 		VRID:      vrrpcompat.VRID(v.ID),
 		Family:    vrrpcompat.FamilyOf(addr),
 		Version:   vrrpcompat.Version(v.Version),

@@ -119,7 +119,7 @@ func TestFloodDelaysNoAdvert(t *testing.T) {
 					a.Priority = lower
 					tc.edit(i, a)
 				})
-				p := f.packet(tc.from(i), vrrpcompat.GroupIPv4, a, vrrpcompat.PseudoHeader)
+				p := f.packet(tc.from(i), vrrpcompat.GroupIPv4, a, vrrpcompat.ChecksumPseudoHeader)
 				p.Arrival = f.at
 				if tc.bad {
 					p.Payload[6] ^= 1

@@ -20,7 +20,7 @@ func TestAdvertFloodIsRateLimited(t *testing.T) {
 
 	began := time.Now()
 	for i := range packets {
-		p := st.packet(source(i), vrrpcompat.GroupIPv4, advert, vrrpcompat.PseudoHeader)
+		p := st.packet(source(i), vrrpcompat.GroupIPv4, advert, vrrpcompat.ChecksumPseudoHeader)
 		p.Arrival = election.Instant(start).Add(time.Duration(i) * time.Second / packets)
 		if i%2 == 1 {
 			p.Payload[6] ^= 1 // corrupt the checksum

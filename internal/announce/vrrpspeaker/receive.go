@@ -141,7 +141,8 @@ func (s *Speaker) recordRefusedSender(p *wire.Packet, reason wire.Reason) {
 	default:
 		return
 	}
-	a, sum, err := vrrpcompat.Decode(p.Payload, p.Meta(vrrpcompat.Hops{Min: 1, Max: vrrpcompat.HopLimit}), s.scratch)
+	a, sum, err := vrrpcompat.Decode(p.Payload, p.Meta(vrrpcompat.HopLimitRange{Min: 1, Max: vrrpcompat.HopLimit}),
+		s.scratch)
 	if err == nil {
 		s.neighbours.RecordAdvert(p.Arrival, packetOrigin(p), a, sum, reject)
 	}

@@ -91,7 +91,7 @@ type routerKey struct {
 // A virtualRouter holds the configuration and state of one of a group's virtual routers.
 type virtualRouter struct {
 	group   string
-	virtual vrrpcompat.Virtual
+	virtual vrrpcompat.VirtualRouter
 	vrrp    fsm.VRRP
 	vmac    bool
 	// Unicast peers in the router's family; empty for multicast.
@@ -190,7 +190,7 @@ func (s *Speaker) replaceRouters(g fsm.Group, routers []core.VirtualRouter) (lis
 	}
 	for _, v := range routers {
 		key := routerKey{port{v.Link, v.Family}, v.VRID}
-		r := newVirtualRouter(g, v.Virtual)
+		r := newVirtualRouter(g, v.VirtualRouter)
 		if prev := old[key]; prev != nil && slices.Equal(prev.peers, r.peers) {
 			r.detectors = prev.detectors
 			r.limiter = prev.limiter
@@ -224,7 +224,7 @@ func (s *Speaker) updateTrackedPeers() {
 	}
 }
 
-func newVirtualRouter(g fsm.Group, v vrrpcompat.Virtual) *virtualRouter {
+func newVirtualRouter(g fsm.Group, v vrrpcompat.VirtualRouter) *virtualRouter {
 	r := &virtualRouter{
 		group:     g.Name,
 		virtual:   v,
@@ -247,7 +247,7 @@ func unicastPeers(v fsm.VRRP, family vrrpcompat.Family) []wire.Peer {
 	var out []wire.Peer
 	for _, p := range v.Unicast {
 		if vrrpcompat.FamilyOf(p.Addr) == family {
-			out = append(out, wire.Peer{Addr: p.Addr, Hops: vrrpcompat.Hops{Min: p.MinTTL, Max: p.MaxTTL}})
+			out = append(out, wire.Peer{Addr: p.Addr, Hops: vrrpcompat.HopLimitRange{Min: p.MinTTL, Max: p.MaxTTL}})
 		}
 	}
 	return out
@@ -323,7 +323,7 @@ func (s *Speaker) Advertise(link string, v fsm.VRRP, addrs []netip.Addr) error {
 		if s.hasVirtualMAC(key) {
 			path.Via, _ = s.cfg.Via(key.link, key.family, key.vrid)
 		}
-		var messages []wire.Encode
+		var messages []wire.EncodeFunc
 		for _, a := range r.Adverts(vrrpcompat.Priority(v.Priority)) {
 			messages = append(messages, func(dst []byte, from, to netip.Addr) ([]byte, error) {
 				return a.AppendTo(dst, from, to, s.checksumFor(key, v, to))
@@ -360,12 +360,12 @@ func (s *Speaker) checksumFor(key routerKey, v fsm.VRRP, to netip.Addr) vrrpcomp
 // with checksum auto, the learned one. Until a variant is learned, keepalived's default is used.
 func (r *virtualRouter) checksumFor(to netip.Addr) vrrpcompat.Checksum {
 	if r.vrrp.Checksum == fsm.ChecksumPlain {
-		return vrrpcompat.Plain
+		return vrrpcompat.ChecksumPlain
 	}
 	if d := r.detector(to); d != nil && r.vrrp.Checksum == fsm.ChecksumAuto {
 		return d.Variant()
 	}
-	return vrrpcompat.PseudoHeader
+	return vrrpcompat.ChecksumPseudoHeader
 }
 
 // detector returns the checksum detector for an external router. With unicast, it returns nil if

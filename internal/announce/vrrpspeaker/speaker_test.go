@@ -139,7 +139,7 @@ func (st *speakerTest) multicast(from netip.Addr, a vrrpcompat.Advert, sum vrrpc
 // valid adverts reach the agent.
 func TestSpeakerResults(t *testing.T) {
 	plain := func(st *speakerTest, change func(*vrrpcompat.Advert)) *wire.Packet {
-		return st.packet(external, vrrpcompat.GroupIPv4, externalAdvert(change), vrrpcompat.PseudoHeader)
+		return st.packet(external, vrrpcompat.GroupIPv4, externalAdvert(change), vrrpcompat.ChecksumPseudoHeader)
 	}
 	for _, tt := range []struct {
 		result string
@@ -158,7 +158,8 @@ func TestSpeakerResults(t *testing.T) {
 			})
 		}},
 		{"own-source", func(st *speakerTest) *wire.Packet {
-			return st.packet(self, vrrpcompat.GroupIPv4, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader)
+			return st.packet(self, vrrpcompat.GroupIPv4, externalAdvert(func(*vrrpcompat.Advert) {}),
+				vrrpcompat.ChecksumPseudoHeader)
 		}},
 		{"hop-limit", func(st *speakerTest) *wire.Packet {
 			p := plain(st, func(*vrrpcompat.Advert) {})
@@ -181,7 +182,8 @@ func TestSpeakerResults(t *testing.T) {
 			return p
 		}},
 		{"unicast", func(st *speakerTest) *wire.Packet {
-			return st.packet(external, self, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader)
+			return st.packet(external, self, externalAdvert(func(*vrrpcompat.Advert) {}),
+				vrrpcompat.ChecksumPseudoHeader)
 		}},
 	} {
 		t.Run(tt.result, func(t *testing.T) {
@@ -214,9 +216,10 @@ func TestSpeakerResults(t *testing.T) {
 func TestSpeakerRecordsRefusedSenders(t *testing.T) {
 	st := newSpeakerTest(t)
 	st.serveGroup(group(func(*fsm.Group) {}))
-	st.handlePacket(st.packet(external, self, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader))
+	st.handlePacket(st.packet(external, self, externalAdvert(func(*vrrpcompat.Advert) {}),
+		vrrpcompat.ChecksumPseudoHeader))
 	ah := st.packet(netip.MustParseAddr("10.0.0.8"), vrrpcompat.GroupIPv4,
-		externalAdvert(func(a *vrrpcompat.Advert) { a.Version = vrrpcompat.V2 }), vrrpcompat.Plain)
+		externalAdvert(func(a *vrrpcompat.Advert) { a.Version = vrrpcompat.V2 }), vrrpcompat.ChecksumPlain)
 	ah.Reason = wire.ReasonAH
 	st.handlePacket(ah)
 	var got []string
@@ -245,9 +248,10 @@ func TestSpeakerPostsCopies(t *testing.T) {
 		g.Addresses = append(g.Addresses, netip.MustParsePrefix("10.0.0.201/24"))
 	}))
 	two := []netip.Addr{vip.Addr(), netip.MustParseAddr("10.0.0.201")}
-	st.multicast(external, externalAdvert(func(a *vrrpcompat.Advert) { a.Addresses = two }), vrrpcompat.PseudoHeader)
+	st.multicast(external, externalAdvert(func(a *vrrpcompat.Advert) { a.Addresses = two }),
+		vrrpcompat.ChecksumPseudoHeader)
 	st.multicast(external, externalAdvert(func(a *vrrpcompat.Advert) { a.Addresses = []netip.Addr{two[1], two[0]} }),
-		vrrpcompat.PseudoHeader)
+		vrrpcompat.ChecksumPseudoHeader)
 	if len(st.posted) != 2 || !slices.Equal(st.posted[0].Advert.Addresses, two) {
 		t.Fatalf("posted adverts = %v, want two, the first still with the addresses %v", st.posted, two)
 	}
@@ -268,17 +272,18 @@ func TestSpeakerLearnsChecksum(t *testing.T) {
 
 	node := netip.MustParseAddr("10.0.0.2")
 	st.SetClusterSources([]netip.Addr{node})
-	st.multicast(node, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.Plain)
-	if variant() != vrrpcompat.PseudoHeader {
+	st.multicast(node, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.ChecksumPlain)
+	if variant() != vrrpcompat.ChecksumPseudoHeader {
 		t.Errorf("checksum variant after a plain advert from a cluster node = %v, want pseudo-header", variant())
 	}
-	st.multicast(external, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.Plain)
-	if variant() != vrrpcompat.Plain || !strings.Contains(st.log.String(), "checksum=plain of=10.0.0.9") {
+	st.multicast(external, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.ChecksumPlain)
+	if variant() != vrrpcompat.ChecksumPlain || !strings.Contains(st.log.String(), "checksum=plain of=10.0.0.9") {
 		t.Errorf("after a plain advert from 10.0.0.9: variant = %v, log = %q; want plain, and the switch logged",
 			variant(), st.log.String())
 	}
-	st.multicast(netip.MustParseAddr("10.0.0.8"), externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader)
-	if variant() != vrrpcompat.Plain || !strings.Contains(st.log.String(), "incompatible checksum variants") {
+	st.multicast(netip.MustParseAddr("10.0.0.8"), externalAdvert(func(*vrrpcompat.Advert) {}),
+		vrrpcompat.ChecksumPseudoHeader)
+	if variant() != vrrpcompat.ChecksumPlain || !strings.Contains(st.log.String(), "incompatible checksum variants") {
 		t.Errorf("after a second router's pseudo-header advert: variant = %v, log = %q; want plain, and the conflict logged",
 			variant(), st.log.String())
 	}
@@ -290,13 +295,13 @@ func TestSpeakerLearnsChecksum(t *testing.T) {
 
 	// The learned variant survives a change of the group, but a configured variant overrides it.
 	st.serveGroup(group(func(g *fsm.Group) { g.VRRP.Priority = 200 }))
-	if variant() != vrrpcompat.Plain {
+	if variant() != vrrpcompat.ChecksumPlain {
 		t.Errorf("checksum variant after the group changed = %v, want the learned one, plain", variant())
 	}
 	g.VRRP.Checksum = fsm.ChecksumPseudoHeader
 	st.serveGroup(g)
-	st.multicast(external, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.Plain)
-	if variant() != vrrpcompat.PseudoHeader {
+	st.multicast(external, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.ChecksumPlain)
+	if variant() != vrrpcompat.ChecksumPseudoHeader {
 		t.Errorf("checksum variant after a plain advert = %v, want the configured one, pseudo-header", variant())
 	}
 }
@@ -307,7 +312,7 @@ func TestSpeakerUnicast(t *testing.T) {
 	st := newSpeakerTest(t)
 	other := netip.MustParseAddr("10.0.0.8")
 	g := group(func(g *fsm.Group) {
-		g.VRRP.Unicast = []fsm.Peer{
+		g.VRRP.Unicast = []fsm.UnicastPeer{
 			{Addr: external, MinTTL: 1, MaxTTL: 255},
 			{Addr: other, MinTTL: 255, MaxTTL: 255},
 			{Addr: netip.MustParseAddr("fe80::9"), MinTTL: 255, MaxTTL: 255},
@@ -315,21 +320,21 @@ func TestSpeakerUnicast(t *testing.T) {
 	})
 	st.serveGroup(g)
 	a := externalAdvert(func(*vrrpcompat.Advert) {})
-	st.handlePacket(st.packet(external, self, a, vrrpcompat.Plain))
-	far := st.packet(other, self, a, vrrpcompat.PseudoHeader)
+	st.handlePacket(st.packet(external, self, a, vrrpcompat.ChecksumPlain))
+	far := st.packet(other, self, a, vrrpcompat.ChecksumPseudoHeader)
 	far.HopLimit = 254
 	st.handlePacket(far)
-	st.multicast(external, a, vrrpcompat.Plain)
-	st.handlePacket(st.packet(netip.MustParseAddr("10.0.0.7"), self, a, vrrpcompat.PseudoHeader))
+	st.multicast(external, a, vrrpcompat.ChecksumPlain)
+	st.handlePacket(st.packet(netip.MustParseAddr("10.0.0.7"), self, a, vrrpcompat.ChecksumPseudoHeader))
 	if got := st.Counts(); got["accepted"] != 1 || got["hop-limit"] != 1 || got["multicast"] != 1 ||
 		got["not-a-peer"] != 1 {
 		t.Errorf("Counts() = %v, want one each of accepted, hop-limit, multicast and not-a-peer", got)
 	}
 	key := routerKey{port{missingLink, vrrpcompat.IPv4}, 51}
-	if got := st.checksumFor(key, g.VRRP, external); got != vrrpcompat.Plain {
+	if got := st.checksumFor(key, g.VRRP, external); got != vrrpcompat.ChecksumPlain {
 		t.Errorf("checksumFor(peer that sent a plain checksum) = %v, want plain", got)
 	}
-	if got := st.checksumFor(key, g.VRRP, other); got != vrrpcompat.PseudoHeader {
+	if got := st.checksumFor(key, g.VRRP, other); got != vrrpcompat.ChecksumPseudoHeader {
 		t.Errorf("checksumFor(peer without an accepted advert) = %v, want pseudo-header", got)
 	}
 	if r := st.View(st.now).Routers; len(r) != 1 || len(r[0].To) != 2 || r[0].To[0].Checksum != "plain" ||
@@ -360,12 +365,13 @@ func TestSpeakerServes(t *testing.T) {
 	}
 	listen, unlisten := st.replaceRouters(group(func(*fsm.Group) {}), nil)
 	if listen != nil || !slices.Equal(unlisten, []port{{missingLink, vrrpcompat.IPv6}}) {
-		t.Errorf("replaceRouters(web, none) = listen %v, unlisten %v; want none, and only the IPv6 port", listen, unlisten)
+		t.Errorf("replaceRouters(web, none) = listen %v, unlisten %v; want none, and only the IPv6 port",
+			listen, unlisten)
 	}
 	if got := names(); !slices.Equal(got, []string{"db ipv4 52"}) {
 		t.Errorf("virtual routers after removing web = %q, want only db", got)
 	}
-	st.multicast(external, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader)
+	st.multicast(external, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.ChecksumPseudoHeader)
 	if len(st.posted) != 0 {
 		t.Errorf("adverts posted for a removed group = %v, want none", st.posted)
 	}
@@ -388,7 +394,7 @@ func TestSpeakerView(t *testing.T) {
 		a.Version = vrrpcompat.V2
 		a.Auth = other
 		a.Interval = 200
-	}), vrrpcompat.Plain)
+	}), vrrpcompat.ChecksumPlain)
 	v := st.View(st.now.Add(time.Second))
 	r := v.Routers[0]
 	if r.Version != "both" || !r.Password || r.MAC != "00:00:5e:00:01:33" || r.Source != "10.0.0.1" || r.Listening ||

@@ -24,7 +24,7 @@ func TestSpeakerUnicastSource(t *testing.T) {
 	far := netip.MustParseAddr("203.0.113.9")
 	g := group(func(g *fsm.Group) {
 		for _, a := range []netip.Addr{external, far, ownSource} {
-			g.VRRP.Unicast = append(g.VRRP.Unicast, fsm.Peer{Addr: a, MinTTL: 1, MaxTTL: 255})
+			g.VRRP.Unicast = append(g.VRRP.Unicast, fsm.UnicastPeer{Addr: a, MinTTL: 1, MaxTTL: 255})
 		}
 	})
 	st.serveGroup(g) // also sets the multicast source to self
@@ -35,7 +35,8 @@ func TestSpeakerUnicastSource(t *testing.T) {
 	if r := st.View(st.now).Routers[0]; r.Source != ownSource.String() {
 		t.Errorf("source in View() = %s, want the source for the peer, %v", r.Source, ownSource)
 	}
-	st.handlePacket(st.packet(ownSource, self, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader))
+	st.handlePacket(st.packet(ownSource, self, externalAdvert(func(*vrrpcompat.Advert) {}),
+		vrrpcompat.ChecksumPseudoHeader))
 	if got := st.Counts(); got["own-source"] != 1 || len(st.posted) > 0 {
 		t.Errorf("after a reflected own advert: Counts() = %v, posted = %v; want one own-source and nothing posted",
 			got, st.posted)
@@ -44,7 +45,8 @@ func TestSpeakerUnicastSource(t *testing.T) {
 		t.Errorf("View().Neighbours after a reflected own advert = %+v, want none", n)
 	}
 	st.sourceChanged(missingLink, vrrpcompat.IPv4, far, netip.Addr{})
-	st.handlePacket(st.packet(ownSource, self, externalAdvert(func(*vrrpcompat.Advert) {}), vrrpcompat.PseudoHeader))
+	st.handlePacket(st.packet(ownSource, self, externalAdvert(func(*vrrpcompat.Advert) {}),
+		vrrpcompat.ChecksumPseudoHeader))
 	if len(st.posted) != 1 {
 		t.Errorf("posted adverts after one from a former own address = %v, want one", st.posted)
 	}
@@ -94,7 +96,7 @@ func TestSpeakerFollowsPeers(t *testing.T) {
 		})
 		at := []vipctl.Address{{Link: "lo", Prefix: vip}}
 		for _, p := range peers {
-			g.VRRP.Unicast = append(g.VRRP.Unicast, fsm.Peer{Addr: p, MinTTL: 1, MaxTTL: 255})
+			g.VRRP.Unicast = append(g.VRRP.Unicast, fsm.UnicastPeer{Addr: p, MinTTL: 1, MaxTTL: 255})
 		}
 		if len(peers) == 0 {
 			at = nil

@@ -119,9 +119,9 @@ func (r *virtualRouter) destination(to netip.Addr) api.VRRPDestination {
 	d := api.VRRPDestination{Address: to.String(), Checksum: r.checksumFor(to).String()}
 	switch {
 	case r.virtual.Family == vrrpcompat.IPv6:
-		d.Checksum = vrrpcompat.PseudoHeader.String()
+		d.Checksum = vrrpcompat.ChecksumPseudoHeader.String()
 	case r.virtual.Version == vrrpcompat.V2:
-		d.Checksum = vrrpcompat.Plain.String()
+		d.Checksum = vrrpcompat.ChecksumPlain.String()
 	default:
 		d.Mirrored = r.vrrp.Checksum == fsm.ChecksumAuto
 	}
@@ -148,7 +148,7 @@ func viewNeighbour(now election.Instant, n vrrpcompat.Neighbour) api.VRRPNeighbo
 		Refused:    n.Refused,
 	}
 	switch n.Dialect {
-	case vrrpcompat.SpeaksVRRP:
+	case vrrpcompat.ProtocolVRRP:
 		out.Version = uint8(n.Version)
 		out.Priority = new(uint8(n.Priority))
 		out.IntervalMS = election.Millis(n.Interval.Duration())
@@ -157,7 +157,7 @@ func viewNeighbour(now election.Instant, n vrrpcompat.Neighbour) api.VRRPNeighbo
 		if n.Version == vrrpcompat.V2 {
 			out.Auth = n.AuthType.String()
 		}
-	case vrrpcompat.SpeaksCARP:
+	case vrrpcompat.ProtocolCARP:
 		out.VRID = uint8(n.CARP.VHID)
 		out.IntervalMS = election.Millis(time.Duration(n.CARP.AdvBase)*time.Second +
 			time.Duration(n.CARP.AdvSkew)*time.Second/256)

@@ -62,7 +62,7 @@ func newHealthCheckPlan(c fsm.Check) healthCheckPlan {
 			out.Target = action.Argv[0]
 		case fsm.FileCheck:
 			out.Target = action.Path
-		case fsm.Target:
+		case fsm.ProbeTarget:
 			out.Target = string(action)
 		case fsm.ProcessOrUnit:
 			out.Target = string(action)

@@ -225,7 +225,7 @@ func newVRRPPlan(cfg *config.Config, g fsm.Group) *vrrpPlan {
 		Checksum:   g.VRRP.Checksum.String(),
 		Password:   g.VRRP.Password != "",
 		VMAC:       g.VMAC,
-		Unicast:    slicesx.Map(g.VRRP.Unicast, func(p fsm.Peer) string { return p.Addr.String() }),
+		Unicast:    slicesx.Map(g.VRRP.Unicast, func(p fsm.UnicastPeer) string { return p.Addr.String() }),
 	}
 	if g.VRRP.AlsoV2 {
 		v.Version = "both"

@@ -30,7 +30,7 @@ func EventColumns(e api.Event, now time.Time) []string {
 	}
 	var action, details string
 	switch e.Kind {
-	case fsm.EventOwner.String():
+	case fsm.EventOwnerChanged.String():
 		action = cmp.Or(e.From, "nobody") + " → " + cmp.Or(e.To, "nobody")
 		details = DescribeOutage(e)
 		if e.Checks != "" {

@@ -19,8 +19,8 @@ func formatEvents(all []api.Event, now time.Time) string {
 	return b.String()
 }
 
-// TestEventFollower checks that an event without the new owner's report is held back, along with all
-// later events. After the timeout it is displayed as it is, and again when the report arrives.
+// TestEventFollower checks that an event without the new owner's report is held back, along with
+// all later events. After the timeout it is displayed as it is, and again when the report arrives.
 func TestEventFollower(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
 	early := api.Event{

@@ -19,7 +19,7 @@ func IsSameEvent(a, b api.Event) bool {
 
 // isFinalEvent reports whether no further details will be added to an event.
 func isFinalEvent(e api.Event) bool {
-	hasNewOwner := e.Kind == fsm.EventOwner.String() && e.To != "" && e.From != e.To
+	hasNewOwner := e.Kind == fsm.EventOwnerChanged.String() && e.To != "" && e.From != e.To
 	if !hasNewOwner {
 		return true
 	}

@@ -107,9 +107,10 @@ func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 	add("grace", grace, "how long after the lease expires a frame may still leave the host")
 	add("note", recordLifetime, "how long a voter blocks other nodes after confirming a lease: lease plus grace, "+
 		"plus 1 % for clock drift")
-	add("announce-guard", election.AnnounceMargin, "no announcements are sent this close to the lease's expiry")
-	add("campaign-step", election.CampaignStep, "delay between the voters' election campaigns, in a fixed order, if "+
-		"the leader is lost too")
+	add("announce-guard", election.AnnounceDeadlineMargin, "no announcements are sent this close to the lease's expiry")
+	add("campaign-step", election.CampaignStagger,
+		"delay between the voters' election campaigns, in a fixed order, if "+
+			"the leader is lost too")
 	add("not-open", election.TakeoverTimeoutLeases*lease, "an owner that is not serving its group after this time is "+
 		"replaced; doubles with each consecutive failure")
 	add("probe", host.ProbeDuration,

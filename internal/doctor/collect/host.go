@@ -49,7 +49,7 @@ func Gather(ctx context.Context, opt Options) doctor.Host {
 	if v, err := readSysctl("core/optmem_max"); err == nil {
 		h.OptmemMax = v
 	}
-	h.AddressProto = kernel.MarksAddresses()
+	h.AddressProto = kernel.SupportsAddressProtocol()
 	h.SockDestroy = sockDestroySupport()
 	h.Memory = memoryLocks()
 	h.Fence = doctor.Fence{Mode: opt.Fence}

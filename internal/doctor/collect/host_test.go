@@ -76,7 +76,7 @@ func TestInterfaceUses(t *testing.T) {
 			VMAC:      true,
 			Specs:     map[netip.Addr]fsm.AddressSpec{netip.MustParseAddr("10.0.0.2"): {Interface: "eth1"}},
 		},
-		{Addresses: []netip.Prefix{p("10.0.1.1/24")}, VRRP: fsm.VRRP{ID: 2, Unicast: []fsm.Peer{{}}}},
+		{Addresses: []netip.Prefix{p("10.0.1.1/24")}, VRRP: fsm.VRRP{ID: 2, Unicast: []fsm.UnicastPeer{{}}}},
 		{Addresses: []netip.Prefix{p("10.0.2.1/24")}},
 	}}
 	got := InterfaceUses(doc, func(g fsm.Group, a netip.Addr) string {

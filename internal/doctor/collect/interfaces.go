@@ -42,7 +42,7 @@ func AddInterfaces(f *doctor.Facts, doc fsm.Document, k *kernel.Kernel) {
 
 // DescribeInterfaces reads the link state and sysctls of the given interfaces. delays holds the
 // maximum queueing delay by interface name and need not cover all of them.
-func DescribeInterfaces(uses []InterfaceUse, delays map[string]vipctl.QueueDelay) []doctor.Interface {
+func DescribeInterfaces(uses []InterfaceUse, delays map[string]vipctl.EgressQueueDelay) []doctor.Interface {
 	var out []doctor.Interface
 	for _, u := range uses {
 		d := doctor.Interface{

@@ -193,8 +193,8 @@ func (p *interfaceProbe) buildFrames() (out [][]byte) {
 		out = append(out, f)
 	}
 	if p.hasVIP(netip.Addr.Is4) {
-		add(vipctl.GratuitousARP(v4, p.mac, vipctl.Request))
-		add(vipctl.GratuitousARP(v4, p.mac, vipctl.Reply))
+		add(vipctl.GratuitousARP(v4, p.mac, vipctl.ARPRequest))
+		add(vipctl.GratuitousARP(v4, p.mac, vipctl.ARPReply))
 	}
 	if p.hasVIP(netip.Addr.Is6) {
 		add(vipctl.UnsolicitedNA(v6, p.mac, false, vipctl.AllNodes))

@@ -100,7 +100,7 @@ func (e *evaluator) isMigrationPeerClaim(c doctor.Claim) bool {
 
 func (e hostEvaluator) checkForeignRouter(r doctor.ForeignRouter) {
 	switch {
-	case r.Dialect == vrrpcompat.SpeaksCARP.String():
+	case r.Dialect == vrrpcompat.ProtocolCARP.String():
 		severity := Note
 		if r.VMAC {
 			severity = Broken

@@ -27,7 +27,7 @@ func (w *Watcher) probeClaimedVIPs(ctx context.Context, st nodestatus.Status) {
 			if probed > maxVIPProbesPerRound {
 				return
 			}
-			_, _, _, err = w.kernel.Probe(ctx, c.Interface, []netip.Addr{addr}, 1, 0, hello.AnswerWithin)
+			_, _, _, err = w.kernel.Probe(ctx, c.Interface, []netip.Addr{addr}, 1, 0, hello.ReplyTimeout)
 			if err != nil && ctx.Err() == nil {
 				w.log.Debug("failed to probe a VIP that another host claimed", "address", addr, "error", err)
 			}

@@ -221,6 +221,6 @@ func (w *Watcher) anyNeighbourReplies(ctx context.Context, link core.HelloLink) 
 	if len(addrs) == 0 {
 		return false, nil
 	}
-	_, _, found, err := w.kernel.Probe(ctx, link.Link, addrs, 1, 0, hello.AnswerWithin)
+	_, _, found, err := w.kernel.Probe(ctx, link.Link, addrs, 1, 0, hello.ReplyTimeout)
 	return found, err
 }

@@ -16,7 +16,7 @@ import (
 
 // lanKernel is the set of kernel operations that a Watcher needs. See lan.LANs.
 type lanKernel interface {
-	Neighbours(link string) (vipctl.Segment, error)
+	Neighbours(link string) (vipctl.LANSegment, error)
 	AnnounceUnicast(link string, announcements []vipctl.UnicastAnnouncement) error
 	AddNeighbours(link string, neighbours []vipctl.Neighbour) error
 	WatchClaims(ctx context.Context, link string, addrs []netip.Addr, onClaim func(lan.Claim)) error

@@ -58,7 +58,7 @@ func (w *Watcher) scanNeighbours(now election.Instant) {
 
 // neighbourTable returns the kernel's neighbour table for the interface, without the VIPs. The
 // result may be up to neighbourTableTTL old.
-func (w *Watcher) neighbourTable(link string, now election.Instant) (vipctl.Segment, error) {
+func (w *Watcher) neighbourTable(link string, now election.Instant) (vipctl.LANSegment, error) {
 	w.mu.Lock()
 	state := w.linkLocked(link)
 	known := state.table

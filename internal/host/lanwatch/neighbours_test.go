@@ -27,7 +27,7 @@ import (
 // A fakeLAN is a lanKernel that records the frames that it is asked to send.
 type fakeLAN struct {
 	mu        sync.Mutex
-	table     vipctl.Segment
+	table     vipctl.LANSegment
 	failing   error
 	sent      []string       // unicast announcements and probes
 	preloaded []string       // the entries added to the neighbour table
@@ -37,7 +37,7 @@ type fakeLAN struct {
 	replies   bool
 }
 
-func (f *fakeLAN) Neighbours(string) (vipctl.Segment, error) {
+func (f *fakeLAN) Neighbours(string) (vipctl.LANSegment, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.table
@@ -188,12 +188,12 @@ func TestNeighboursAreShared(t *testing.T) {
 		from := netip.MustParseAddrPort("192.0.2.1:7950")
 		var sent atomic.Int64
 		owner.SetPeerSender(func(payload []byte) { sent.Add(1); next.HandlePeerNeighbours(from, payload) })
-		ownerKernel.table = vipctl.Segment{Networks: lanNets, Neighbours: []vipctl.Neighbour{
+		ownerKernel.table = vipctl.LANSegment{Networks: lanNets, Neighbours: []vipctl.Neighbour{
 			newNeighbour("192.0.2.9", 9, time.Minute),
 			newNeighbour("fe80::9", 9, time.Second),
 			newNeighbour("192.0.2.201", 1, 0),
 		}}
-		nextKernel.table = vipctl.Segment{Networks: lanNets, Neighbours: []vipctl.Neighbour{
+		nextKernel.table = vipctl.LANSegment{Networks: lanNets, Neighbours: []vipctl.Neighbour{
 			newNeighbour("192.0.2.77", 77, 0),
 		}}
 

@@ -142,7 +142,7 @@ func (h *helloRunner) isUnanswered(ctx context.Context, target probeTarget, canA
 
 // probeAny probes the addresses once, and reports whether another host replied for any of them.
 func (w *Watcher) probeAny(ctx context.Context, link string, addrs []netip.Addr) (replied bool, err error) {
-	_, _, replied, err = w.kernel.Probe(ctx, link, addrs, 1, 0, hello.AnswerWithin)
+	_, _, replied, err = w.kernel.Probe(ctx, link, addrs, 1, 0, hello.ReplyTimeout)
 	return replied, err
 }
 

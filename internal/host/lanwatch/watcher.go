@@ -62,7 +62,7 @@ type Watcher struct {
 // event first occurs.
 type linkState struct {
 	held        map[netip.Addr]bool
-	table       vipctl.Segment // cached copy of the kernel's neighbour table
+	table       vipctl.LANSegment // cached copy of the kernel's neighbour table
 	tableAt     election.Instant
 	shared      []vipctl.Neighbour // the list last sent to the peers
 	sharedAt    election.Instant

@@ -240,7 +240,7 @@ func (r *Relay) joinResetBatch(vips []vipctl.Address) *resetBatch {
 }
 
 // maxAborted is the maximum number of connections that resetAll probes. More could not be sent
-// within the time limit of traffic.Abort.
+// within the time limit of traffic.AbortConnections.
 const maxAborted = 1 << 16
 
 // resetAll ends the connections of the batch's parked VIPs on this host, and starts to reset their
@@ -282,7 +282,7 @@ func (r *Relay) resetAll(batch *resetBatch) {
 	})
 }
 
-// An abortFunc has the signature of traffic.Abort.
+// An abortFunc has the signature of traffic.AbortConnections.
 type abortFunc func(*kernel.Kernel, kernel.LinkInfo, []traffic.Conn, func(netip.Addr, []byte) []byte) error
 
 // abort resets the connections of the addresses on one interface through their owner.
@@ -305,6 +305,6 @@ func (r *Relay) abort(name string, addrs []netip.Addr, connsByVIP map[netip.Addr
 		return err
 	}
 	return r.abortConns(r.k, link, conns, func(vip netip.Addr, packet []byte) []byte {
-		return r.fence.Encapsulate(vip, link.MAC, packet)
+		return r.fence.FrameViaOwner(vip, link.MAC, packet)
 	})
 }

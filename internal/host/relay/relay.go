@@ -48,7 +48,7 @@ type Relay struct {
 	name  string // name of the veth interface
 	table int    // routing table ID, derived from the tag because a host can run several clusters
 
-	abortConns abortFunc      // traffic.Abort, except in tests
+	abortConns abortFunc      // traffic.AbortConnections, except in tests
 	aborts     sync.WaitGroup // the goroutines that call abortConns
 
 	mu            sync.Mutex // guards the fields below
@@ -83,7 +83,7 @@ func New(f *fence.Fence, k *kernel.Kernel, tag string) *Relay {
 		k:          k,
 		name:       linkName(tag),
 		table:      0x71<<24 | int(id),
-		abortConns: traffic.Abort,
+		abortConns: traffic.AbortConnections,
 		parked:     map[netip.Addr]string{},
 		stopped:    map[netip.Addr]bool{},
 		rules:      map[ruleKey]bool{},
@@ -241,7 +241,11 @@ func (r *Relay) startDelivery(a netip.Addr) error {
 	if err := rt.RouteReplace(r.localRoute(a, r.table)); err != nil || a.Is6() {
 		return err
 	}
-	addr := &netlink.Addr{IPNet: singleHostNet(a), Scope: unix.RT_SCOPE_HOST, Label: r.name + kernel.RetainedLabelSuffix}
+	addr := &netlink.Addr{
+		IPNet: singleHostNet(a),
+		Scope: unix.RT_SCOPE_HOST,
+		Label: r.name + kernel.RetainedLabelSuffix,
+	}
 	if err := rt.AddrReplace(r.link, addr); err != nil {
 		return err
 	}

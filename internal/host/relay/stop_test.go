@@ -37,7 +37,7 @@ func TestInterruptedStopRelay(t *testing.T) {
 		encapsulate func(netip.Addr, []byte) []byte) error {
 		started <- struct{}{}
 		<-resume
-		return traffic.Abort(k, link, conns, encapsulate)
+		return traffic.AbortConnections(k, link, conns, encapsulate)
 	}
 	var stops sync.WaitGroup
 	defer stops.Wait()

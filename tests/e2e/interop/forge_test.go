@@ -95,7 +95,7 @@ func (e envelope) frame(message []byte) []byte {
 // accepted, the first would take the VIPs over and the second would release them.
 func badChecksumAdverts(v virtualRouter, e envelope) (all [][]byte, err error) {
 	for _, p := range []vrrpcompat.Priority{vrrpcompat.PriorityOwner, vrrpcompat.PriorityRelease} {
-		m, err := advertOf(v, p).AppendTo(nil, e.from, e.to, vrrpcompat.PseudoHeader)
+		m, err := advertOf(v, p).AppendTo(nil, e.from, e.to, vrrpcompat.ChecksumPseudoHeader)
 		if err != nil {
 			return nil, err
 		}

@@ -283,8 +283,8 @@ func (l *leaf) checkRoutesFollow(f *fleet, fullLength int) {
 			shorterBy := func(steps int) bool {
 				return strings.Count(got, fmt.Sprintf(" %d", fullLength-steps*pathStep)) == 2
 			}
-			// A failover within 20 s of the move must shorten the path further. On a busy machine it can
-			// come later.
+			// A failover within 20 s of the move must shorten the path further. On a busy machine
+			// it can come later.
 			late := time.Since(moved) > 2*fsm.StaleRouteTime
 			return strings.Count(got, " "+name+" ") == 2 && (shorterBy(2) || late && shorterBy(1))
 		})

@@ -8,8 +8,8 @@ import (
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
-// addSecondGroup changes the cluster configuration on n1, so that a test can tell whether a snapshot
-// took effect.
+// addSecondGroup changes the cluster configuration on n1, so that a test can tell whether a
+// snapshot took effect.
 const addSecondGroup = "echo 'vips: {web: {addresses: [10.0.0.200/24]}, db: {addresses: [10.0.0.201/24]}}' | quorate apply -"
 
 // Steps that occur in several procedures.

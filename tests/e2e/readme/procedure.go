@@ -71,7 +71,8 @@ var variableOutput = []struct {
 	pattern     *regexp.Regexp
 	replacement string
 }{
-	// After repeated stalls on a busy machine, `quorate status` recommends a longer lease for a day.
+	// After repeated stalls on a busy machine, `quorate status` recommends a longer lease for a
+	// day.
 	{regexp.MustCompile(`(?m)^note: owners were paused or unreachable .*(?:\n +.*)*`), ""},
 	{regexp.MustCompile(`\S+:79\d\d/\S+`), "TOKEN"},
 	{regexp.MustCompile(`\b[0-9a-f]{8}\b`), "ID"},

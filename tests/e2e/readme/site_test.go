@@ -178,8 +178,9 @@ var (
 	queryPattern = regexp.MustCompile(`^(curl|tail|quorate (status|members|events|witness --token))\b`)
 	// overlapPattern matches a report of `quorate try` that saw two owners.
 	overlapPattern = regexp.MustCompile(`(?m)^two owners: (?:[^0]|0\.)`)
-	// alreadyDonePattern matches the output of apply, restore and remove if they have nothing to do.
-	// A command that fails during an election may still take effect, and its retry then prints this.
+	// alreadyDonePattern matches the output of apply, restore and remove if they have nothing to
+	// do. A command that fails during an election may still take effect, and its retry then prints
+	// this.
 	alreadyDonePattern = regexp.MustCompile(`(?m)^no changes: the cluster already has|^quorate: .*node "n\d" was removed`)
 )
 
@@ -217,8 +218,8 @@ func (s *site) runStep(t *testing.T, h *host, st step, limits retryLimits, want 
 }
 
 // expand replaces the placeholders in a command of the manual. The test has only one package, which
-// serves as both the old and the new version; tests/e2e/scenarios upgrades from real releases. The hosts
-// have no package mirror, so apt-get only verifies that the programs are installed.
+// serves as both the old and the new version; tests/e2e/scenarios upgrades from real releases. The
+// hosts have no package mirror, so apt-get only verifies that the programs are installed.
 func (s *site) expand(command string) string {
 	return strings.NewReplacer(
 		"JOIN_TOKEN", s.joinToken, "WITNESS_TOKEN", s.witnessToken,

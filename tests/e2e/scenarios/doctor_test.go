@@ -230,7 +230,7 @@ var doctorCases = []doctorCase{
 // forgeAdverts sends an advert ten times a second until undo is called.
 func forgeAdverts(h *lab.Host, a vrrpcompat.Advert) (undo func() error, err error) {
 	group := vrrpcompat.IPv4.Group()
-	b, err := a.AppendTo(nil, h.IPv4, group, vrrpcompat.PseudoHeader)
+	b, err := a.AppendTo(nil, h.IPv4, group, vrrpcompat.ChecksumPseudoHeader)
 	if err != nil {
 		return nil, err
 	}

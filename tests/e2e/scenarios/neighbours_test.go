@@ -90,7 +90,7 @@ func TestEdgeNeighbours(t *testing.T) {
 	// The claims are repeated, because each owner counts only those that it has seen itself.
 	send := newFrameSender(t, printer)
 	claim := func() {
-		must.Do(t, send(must.Get(vipctl.GratuitousARP(lab.VIP4.Addr(), printer.MAC[:], vipctl.Request))(t)))
+		must.Do(t, send(must.Get(vipctl.GratuitousARP(lab.VIP4.Addr(), printer.MAC[:], vipctl.ARPRequest))(t)))
 		must.Do(t, send(must.Get(vipctl.UnsolicitedNA(lab.VIP6.Addr(), printer.MAC[:], false, vipctl.AllNodes))(t)))
 	}
 	waitUntil(t, "the owner identifies the host that claims its VIPs", 15*time.Second, func() bool {

@@ -143,8 +143,8 @@ func (fx *trafficFixture) routeToFarHost(t *testing.T, n, through *lab.Node) {
 	}
 }
 
-// An endFunc checks all frames since the call of begin, once newOwner has taken over. With forwards,
-// it also runs checkForwarding. The services in allowed may continue to send.
+// An endFunc checks all frames since the call of begin, once newOwner has taken over. With
+// forwards, it also runs checkForwarding. The services in allowed may continue to send.
 type endFunc func(newOwner *lab.Node, forwards bool, allowed ...string)
 
 // begin connects two clients to every service on the owner. One of them has a permanent neighbour

@@ -97,7 +97,7 @@ func raiseCounters(t *testing.T, standby *lab.Node) {
 	t.Helper()
 	mac := standby.Host.MAC[:]
 	claims := [][]byte{
-		must.Get(vipctl.GratuitousARP(lab.VIP4.Addr(), mac, vipctl.Request))(t),
+		must.Get(vipctl.GratuitousARP(lab.VIP4.Addr(), mac, vipctl.ARPRequest))(t),
 		must.Get(vipctl.UnsolicitedNA(lab.VIP6.Addr(), mac, false, vipctl.AllNodes))(t),
 	}
 	send := newFrameSender(t, standby.Host)

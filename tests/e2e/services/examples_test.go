@@ -56,8 +56,8 @@ var exampleSetups = map[string]exampleSetup{
 	}},
 }
 
-// deliberateWarnings lists the findings that an example has even when it is healthy. fence: lifetime
-// weakens the single-owner guarantee, and the status keeps saying so.
+// deliberateWarnings lists the findings that an example has even when it is healthy. fence:
+// lifetime weakens the single-owner guarantee, and the status keeps saying so.
 var deliberateWarnings = map[string][]string{"fence-lifetime.yaml": {"fence"}}
 
 // notInExampleSetups lists the remaining examples, with the reason.

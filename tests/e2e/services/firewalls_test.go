@@ -221,8 +221,8 @@ func TestFirewalls(t *testing.T) {
 	g.checkUnaffected(t, "the third voter is killed", func(t *testing.T) { n3.signal(t, "quorate", "KILL") },
 		n3.startQuorate)
 
-	// Without conntrackd, the next owner knows no connections once its own table is flushed. The old
-	// owner still knows them, so it is stopped and cannot take the group back.
+	// Without conntrackd, the next owner knows no connections once its own table is flushed. The
+	// old owner still knows them, so it is stopped and cannot take the group back.
 	owner := g.awaitOwner(t)
 	from := lab.Now()
 	next := g.other(owner)

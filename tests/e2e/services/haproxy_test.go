@@ -133,8 +133,8 @@ func TestHAProxy(t *testing.T) {
 	t.Logf("all backends are down: %v", c.since(from))
 }
 
-// TestHAProxyReload reloads the owner's HAProxy several times. No request may fail, and the VIP must
-// not move.
+// TestHAProxyReload reloads the owner's HAProxy several times. No request may fail, and the VIP
+// must not move.
 func TestHAProxyReload(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
@@ -144,7 +144,8 @@ func TestHAProxyReload(t *testing.T) {
 	s.startHAProxy(t)
 	s.startQuorate(t)
 	s.wantHealthy(t)
-	// This client waits out a stall, so a request fails only if it is refused, reset or never served.
+	// This client waits out a stall, so a request fails only if it is refused, reset or never
+	// served.
 	c := startClient(t, s.client, 20*time.Millisecond, func() (string, error) {
 		return getWithin("10.0.0.200:80", time.Minute, time.Minute)
 	})

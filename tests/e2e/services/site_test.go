@@ -173,8 +173,8 @@ func (h *host) runUntilOK(t *testing.T, line string) {
 	until(t, "`"+line+"` succeeds on "+h.Name, func() bool { _, err = h.Run(line); return err == nil })
 }
 
-// runWithRetries is like runUntilOK for a command that should succeed at once, and records a retry if
-// it does not.
+// runWithRetries is like runUntilOK for a command that should succeed at once, and records a retry
+// if it does not.
 func (h *host) runWithRetries(t *testing.T, line string) {
 	t.Helper()
 	if _, err := h.Run(line); err != nil {

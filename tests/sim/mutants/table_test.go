@@ -84,7 +84,11 @@ var mutants = []mutant{
 		return c`},
 	// This mutant is a plausible misreading of the protocol: lease records block the owner only
 	// until it has first opened the group in this epoch.
-	{rule: "recompute-start-each-renewal", maskedBy: "refuse-superseded-epoch", decl: `var startedOnce sync.Map`, body: `
+	{
+		rule:     "recompute-start-each-renewal",
+		maskedBy: "refuse-superseded-epoch",
+		decl:     `var startedOnce sync.Map`,
+		body: `
 		at := now
 		if e, ok := startedOnce.Load(h); ok && e == h.epoch {
 			at = now.Add(1 << 60)
@@ -93,7 +97,8 @@ var mutants = []mutant{
 		if ok = ok && d.After(now); ok {
 			startedOnce.Store(h, h.epoch)
 		}
-		return d, ok`},
+		return d, ok`,
+	},
 	{rule: "whole-majority-allows-deadline", body: `return ascending[len(ascending)-1]`},
 	{rule: "ignore-expired-reply", body: `return false`, test: "./election TestRolledBackVoterSetIsForgotten"},
 	{rule: "reply-matches-epoch", body: `return true`, test: "./election TestHolderRejectsInvalidAnswers"},
@@ -117,7 +122,7 @@ var mutants = []mutant{
 	},
 	{rule: "new-epoch-discards-replies", body: `h.epoch = epoch`, test: "./election TestNewEpochForgetsAnswers"},
 	{rule: "own-vote-can-be-blocked", body: `
-		a, need := m.shared.Voter.Renewal(m.voterInput(), r)
+		a, need := m.shared.Voter.HandleRenewal(m.voterInput(), r)
 		m.persistLeaseBound(need)
 		for i := range a.Groups {
 			a.Groups[i].Blocked = 0

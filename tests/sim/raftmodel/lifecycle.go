@@ -9,7 +9,7 @@ import (
 
 // Started is the state that a server loads from its disk at startup.
 type Started struct {
-	AtStart election.LogAtStart
+	AtStart election.StartupLogPosition
 	// Applied holds the restored snapshot, if any. It is valid until the next operation on the
 	// Cluster.
 	Applied []Applied
@@ -66,10 +66,10 @@ func (c *Cluster) voterSetsIn(log []Entry, from, before uint64) []election.Voter
 	return sets
 }
 
-// atStart corresponds to Node.LogAtStart in raftnode. Only commands count as entries that must be
-// replayed, not no-ops or configurations.
-func (s *server) atStart() election.LogAtStart {
-	at := election.LogAtStart{LastTerm: s.snapshotPosition().Term, LastCommand: s.state.Index}
+// atStart corresponds to Node.StartupLogPosition in raftnode. Only commands count as entries that
+// must be replayed, not no-ops or configurations.
+func (s *server) atStart() election.StartupLogPosition {
+	at := election.StartupLogPosition{LastTerm: s.snapshotPosition().Term, LastCommand: s.state.Index}
 	for i := range s.log {
 		e := &s.log[i]
 		if e.Index > s.snapshotPosition().Index && e.Kind == KindCommand {

@@ -119,7 +119,7 @@ func (r *run) start(s int) {
 	if r.IsUp(s) {
 		return
 	}
-	want := election.LogAtStart{LastTerm: r.Last(s).Term}
+	want := election.StartupLogPosition{LastTerm: r.Last(s).Term}
 	if snap := r.Snapshot(s); snap != nil {
 		want.LastCommand = snap.State.Index
 	}
@@ -196,7 +196,10 @@ func (r *run) command(l int) fsm.Command {
 	st := r.State(l)
 	if !st.Formed() {
 		web := fsm.Group{Name: "web", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")}}
-		f := &fsm.Form{Cluster: fsm.ClusterID{9}, Document: fsm.Document{MaxHold: time.Second, Groups: []fsm.Group{web}}}
+		f := &fsm.Form{
+			Cluster:  fsm.ClusterID{9},
+			Document: fsm.Document{MaxHold: time.Second, Groups: []fsm.Group{web}},
+		}
 		for i := range r.Len() {
 			f.Nodes = append(f.Nodes, fsm.Node{
 				ID:      r.ID(i),

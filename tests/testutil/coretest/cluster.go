@@ -69,7 +69,7 @@ func NewCluster(t *testing.T, voters, nonvoters int) *Cluster {
 }
 
 // NewPair returns the leader of a two-voter cluster. The leader holds its group with both votes.
-func NewPair(t *testing.T, loss fsm.QuorumLoss) *Cluster {
+func NewPair(t *testing.T, loss fsm.QuorumLossPolicy) *Cluster {
 	t.Helper()
 	c := NewCluster(t, 2, 0)
 	if loss != 0 {
@@ -78,7 +78,7 @@ func NewPair(t *testing.T, loss fsm.QuorumLoss) *Cluster {
 		doc.Groups[0].OnQuorumLoss = loss
 		c.ReplaceConfig(doc)
 	}
-	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Self.ID, Reason: fsm.ReasonFirst}})
+	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Self.ID, Reason: fsm.ReasonFirstOwner}})
 	c.Run(2 * time.Second)
 	c.MustHold(true, false)
 	return c

@@ -39,7 +39,9 @@ func NewRestartedNode(t *testing.T, doc fsm.Document, inherited ...netip.Prefix)
 		{Form: &fsm.Form{Cluster: fsm.ClusterID{9}, Name: "x", Nodes: []fsm.Node{r.Self, r.Other}, Document: doc}},
 	}
 	for _, g := range doc.Groups {
-		cmds = append(cmds, fsm.Command{Assign: &fsm.Assign{Group: g.Name, Owner: r.Self.ID, Reason: fsm.ReasonFirst}})
+		cmds = append(cmds, fsm.Command{
+			Assign: &fsm.Assign{Group: g.Name, Owner: r.Self.ID, Reason: fsm.ReasonFirstOwner},
+		})
 	}
 	for i, cmd := range cmds {
 		var err error
@@ -47,12 +49,12 @@ func NewRestartedNode(t *testing.T, doc fsm.Document, inherited ...netip.Prefix)
 			t.Fatal(err)
 		}
 	}
-	r.Start(election.LogAtStart{LastCommand: r.State.Index, LastTerm: 1})
+	r.Start(election.StartupLogPosition{LastCommand: r.State.Index, LastTerm: 1})
 	return r
 }
 
 // Start creates a new core with the given Raft log position and discards earlier effects.
-func (r *RestartedNode) Start(logAtStart election.LogAtStart) {
+func (r *RestartedNode) Start(logAtStart election.StartupLogPosition) {
 	r.Core = node.New(core.Config{
 		Self:           r.Self,
 		Boot:           election.BootID{1},

@@ -20,7 +20,7 @@ type LAN interface {
 	Announce(link string, addrs []netip.Addr) error
 	Ping(ctx context.Context, link string, addr netip.Addr, every time.Duration, asked func(time.Time),
 		answered func(time.Time, net.HardwareAddr)) error
-	Neighbours(link string) (vipctl.Segment, error)
+	Neighbours(link string) (vipctl.LANSegment, error)
 	Probe(ctx context.Context, link string, addrs []netip.Addr, count int,
 		gap, wait time.Duration) (netip.Addr, net.HardwareAddr, bool, error)
 	AnnounceUnicast(link string, announcements []vipctl.UnicastAnnouncement) error

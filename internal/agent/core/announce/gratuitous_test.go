@@ -47,7 +47,7 @@ func TestThousandAddressesAreAnnounced(t *testing.T) {
 	doc.Groups[0].VRRP.ID = 0
 	s.Form(doc)
 	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
-	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
+	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirstOwner}})
 	var announced []netip.Addr
 	lastChunkAt := election.Instant(0)
 	onceCount := 0
@@ -64,9 +64,11 @@ func TestThousandAddressesAreAnnounced(t *testing.T) {
 					announced != nil && late > 10*time.Millisecond {
 					t.Fatalf("a chunk of %d addresses was announced %v after the previous one, "+
 						"want at most %d addresses about every %v",
-						len(e.Addrs), s.Now.Sub(lastChunkAt), vipctl.AnnounceChunk, vipctl.AnnounceChunk*addressInterval)
+						len(e.Addrs), s.Now.Sub(lastChunkAt), vipctl.AnnounceChunk,
+						vipctl.AnnounceChunk*addressInterval)
 				}
-				if cutoff := s.Deadline.Add(-election.AnnounceMargin); e.Until > cutoff || e.First != (announced == nil) {
+				if cutoff := s.Deadline.Add(-election.AnnounceDeadlineMargin); e.Until > cutoff ||
+					e.First != (announced == nil) {
 					t.Fatalf("Announce has Until = %v, want at most the cutoff %v; and First = %t, "+
 						"want it set only on the first chunk", e.Until, cutoff, e.First)
 				}
@@ -96,7 +98,8 @@ func TestThousandAddressesAreAnnounced(t *testing.T) {
 	s.Advance(2 * unicastInterval)
 	unicasts := coretest.Effects[AnnounceUnicast](s.Emitted)
 	if len(unicasts) != 1 || len(unicasts[0].Addrs) != len(addrs) {
-		t.Fatalf("got %d AnnounceUnicast effects after the broadcasts, want one that covers all addresses", len(unicasts))
+		t.Fatalf("got %d AnnounceUnicast effects after the broadcasts, want one that covers all addresses",
+			len(unicasts))
 	}
 	s.Step(UnicastAnnounced{Group: "web", Gen: unicasts[0].Gen, More: true})
 	before := len(s.Emitted)
@@ -144,7 +147,7 @@ func TestFirstAnnouncementIsImmediate(t *testing.T) {
 	s.Form(doc)
 	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 	for _, g := range doc.Groups {
-		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: g.Name, Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
+		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: g.Name, Owner: s.Self.ID, Reason: fsm.ReasonFirstOwner}})
 	}
 	s.Advance(2 * time.Second)
 	first := map[string]int{}
@@ -162,7 +165,8 @@ func TestFirstAnnouncementIsImmediate(t *testing.T) {
 	// afterwards, so one chunk of bulk counts twice.
 	if first["bulk"] != len(bulk.Addresses)+vipctl.AnnounceChunk || first["web"] != 1 || announcements < 6 {
 		t.Errorf("first announcements covered %v addresses per group, with %d Announce effects in total; "+
-			"want bulk:%d, web:1 and at least 6 effects", first, announcements, len(bulk.Addresses)+vipctl.AnnounceChunk)
+			"want bulk:%d, web:1 and at least 6 effects", first, announcements,
+			len(bulk.Addresses)+vipctl.AnnounceChunk)
 	}
 }
 
@@ -209,7 +213,7 @@ func TestAnnouncementsPassASwitchThatDropsMost(t *testing.T) {
 		s.Form(doc)
 		s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 		for _, g := range doc.Groups {
-			s.Apply(fsm.Command{Assign: &fsm.Assign{Group: g.Name, Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
+			s.Apply(fsm.Command{Assign: &fsm.Assign{Group: g.Name, Owner: s.Self.ID, Reason: fsm.ReasonFirstOwner}})
 		}
 		passed := map[netip.Addr]bool{}
 		tokens := float64(burst)

@@ -56,7 +56,7 @@ func (g *group) changeAddresses(def fsm.Group) {
 		g.resolved.addrs = stay
 		g.removeAddresses(removed)
 	} else {
-		g.closeGroup(fsm.ReasonDocument.String())
+		g.closeGroup(fsm.ReasonConfigChanged.String())
 		g.resolved.conflictFree = false
 		g.vrrp.Routers = nil
 		g.vrrp.ListenUntil = 0
@@ -251,7 +251,7 @@ func (g *group) openDuration() time.Duration {
 // updates the routes and rules, and the virtual routers if their settings differ.
 func (g *group) updateDefinition(def fsm.Group) {
 	same := core.SameVRRP(g.def.VRRP, def.VRRP) && g.def.Preempt == def.Preempt &&
-		slices.Equal(g.def.Advertised(), def.Advertised())
+		slices.Equal(g.def.VRRPAddrs(), def.VRRPAddrs())
 	*g.def = def
 	if g.lifecycle.isOpen() {
 		joined := slicesx.Difference(g.installed.bound, g.installed.joining.addrs)

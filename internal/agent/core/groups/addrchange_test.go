@@ -28,7 +28,8 @@ func TestAddressLeavesAnOpenGroup(t *testing.T) {
 	effects := s.Emitted[before:]
 	fenceWrites := coretest.Effects[SetFence](effects)
 	removals := coretest.Removals(effects)
-	if len(fenceWrites) == 0 || fenceWrites[0].Until != 0 || !slices.Equal(fenceWrites[0].Addrs, gone) || len(removals) != 1 ||
+	if len(fenceWrites) == 0 || fenceWrites[0].Until != 0 || !slices.Equal(fenceWrites[0].Addrs, gone) ||
+		len(removals) != 1 ||
 		!slices.Equal(PlainAddrs(removals[0].Remove.Addrs), gone) {
 		t.Fatalf("after an address left the group: fence writes %+v, removals %+v; "+
 			"want the fence closed first and one removal, both for only %v", fenceWrites, removals, gone)
@@ -144,7 +145,8 @@ func TestConsecutiveAddressChanges(t *testing.T) {
 				for _, a := range e.Addrs {
 					open[a] = e.Until != 0
 					if a == want[0] && e.Until == 0 {
-						t.Fatalf("seed %d: the fence was closed for %v, which is in every configuration; want it open", seed, a)
+						t.Fatalf("seed %d: the fence was closed for %v, which is in every configuration; want it open",
+							seed, a)
 					}
 				}
 			case ClearFence:
@@ -268,7 +270,7 @@ func TestAddressForAnotherNode(t *testing.T) {
 	db.VRRP.ID = 52
 	doc.Groups = append(slices.Clone(doc.Groups), db)
 	s.ReplaceConfig(doc)
-	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "db", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
+	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "db", Owner: s.Other.ID, Reason: fsm.ReasonFirstOwner}})
 	s.Advance(time.Second)
 	before := len(s.Emitted)
 	doc = s.State.Document
@@ -321,7 +323,7 @@ func TestOutdatedProbeResultIsIgnored(t *testing.T) {
 	s.Form(coretest.Document())
 	s.FinishCleanup()
 	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
-	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
+	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirstOwner}})
 	s.Step(coretest.ResolvedOn("eth0", coretest.Effects[ResolveLinks](s.Emitted)[0]))
 	end := s.Now.Add(time.Second)
 	for s.Now.Before(end) && len(coretest.Effects[Probe](s.Emitted)) == 0 {

@@ -168,7 +168,7 @@ func TestAdoptedGroupIsReleased(t *testing.T) {
 // The previous run may have held a group unconfirmed. Such a group must close immediately, without
 // waiting for its connections to be reset. A group that a majority had confirmed may wait.
 func TestAdoptedGroupMayBeUnconfirmed(t *testing.T) {
-	for loss, resets := range map[fsm.QuorumLoss]int{fsm.QuorumLossHold: 0, fsm.QuorumLossRelease: 1} {
+	for loss, resets := range map[fsm.QuorumLossPolicy]int{fsm.QuorumLossHold: 0, fsm.QuorumLossRelease: 1} {
 		doc := coretest.TwoGroupDocument()
 		doc.Groups[0].OnQuorumLoss = loss
 		r := coretest.NewRestartedNode(t, doc, coretest.Addr, coretest.OtherAddr)
@@ -221,6 +221,7 @@ func TestRestartDoesNotTriggerFailover(t *testing.T) {
 	}
 	renewal = r.NextRenewal(coretest.Lease)
 	if len(renewal.Hears) != 1 || renewal.Hears[0].Node != r.Self.ID {
-		t.Errorf("after a lease without contact, the renewal lists the reachable nodes %v, want only itself", renewal.Hears)
+		t.Errorf("after a lease without contact, the renewal lists the reachable nodes %v, want only itself",
+			renewal.Hears)
 	}
 }

@@ -59,19 +59,19 @@ func TestRoleCheck(t *testing.T) {
 		t.Fatalf("status of a healthy replica = %+v, "+
 			"want OtherRole [primary], not Failing, no problem and no \"check\" finding", v)
 	}
-	if got := reportedReason(s); got != election.UnfitRole ||
+	if got := reportedReason(s); got != election.UnfitOtherRole ||
 		!s.Core.Controller.View().Nodes[s.Self.ID].Failing["web"] {
 		t.Fatalf("a replica reports the reason %q, want %q and that placement treats it as failing",
-			got, election.UnfitRole)
+			got, election.UnfitOtherRole)
 	}
 
 	s.WantTransitions("after an ordinary health check fails", func() { s.SetCheckResult("alive", false) },
 		"backup→fault check-failed")
 	if v := s.VIP(); v.Problem != "check alive: test reason" || !hasFinding(s, "check") ||
-		reportedReason(s) != election.UnfitCheck {
+		reportedReason(s) != election.UnfitCheckFailed {
 		t.Fatalf("a replica with a failing health check has status %+v and reports %q; "+
 			"want only the check \"alive\" as its problem, a \"check\" finding and %q",
-			v, reportedReason(s), election.UnfitCheck)
+			v, reportedReason(s), election.UnfitCheckFailed)
 	}
 }
 
@@ -79,10 +79,10 @@ func TestRoleCheck(t *testing.T) {
 // role or has finished its backoff.
 func TestPeerIneligibilityWarnings(t *testing.T) {
 	for reason, want := range map[election.Unfit]bool{
-		election.UnfitCheck:    true,
-		election.UnfitBackoff:  true,
-		election.UnfitRole:     false,
-		election.UnfitUnproven: false,
+		election.UnfitCheckFailed: true,
+		election.UnfitBackoff:     true,
+		election.UnfitOtherRole:   false,
+		election.UnfitUnproven:    false,
 	} {
 		s := coretest.NewOwner(t)
 		s.Advance(6 * time.Second)
@@ -116,7 +116,7 @@ func TestOwnerCheckStatus(t *testing.T) {
 	s.SetCheckResult("app", false)
 	want(0, "the service is starting")
 	s.Advance(2 * time.Second)
-	want(election.UnfitCheck, "check app: test reason")
+	want(election.UnfitCheckFailed, "check app: test reason")
 
 	// The service recovers just before the move is applied. The node must back off all the same.
 	s.SetCheckResult("app", true)

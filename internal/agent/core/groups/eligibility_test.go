@@ -98,10 +98,10 @@ func TestUninstallableGroup(t *testing.T) {
 	s.AssignToOther()
 	s.Advance(time.Second)
 	predict(s, noIPv6)
-	if got := s.NextGroupState().Unfit; got != election.UnfitKernel ||
+	if got := s.NextGroupState().Unfit; got != election.UnfitKernelRefused ||
 		!strings.Contains(s.VIP().Problem, "IPv6 is disabled") {
 		t.Fatalf("with a predicted install error the standby reports %q with problem %q, want %q with that error",
-			got, s.VIP().Problem, election.UnfitKernel)
+			got, s.VIP().Problem, election.UnfitKernelRefused)
 	}
 	predict(s, nil)
 	if got := s.NextGroupState().Unfit; got != 0 {

@@ -104,9 +104,9 @@ func (s *healthSummary) ineligibleReason() election.Unfit {
 	}
 	switch {
 	case faults > 0:
-		return election.UnfitCheck
+		return election.UnfitCheckFailed
 	case len(s.otherRole) > 0:
-		return election.UnfitRole
+		return election.UnfitOtherRole
 	case s.backingOff:
 		return election.UnfitBackoff
 	}

@@ -60,12 +60,12 @@ func (g *group) hookState() (state nodestatus.GroupState, reason string) {
 		return nodestatus.GroupBackup, nodestatus.ReasonDeleted
 	case g.conflict.ongoing:
 		return nodestatus.GroupFault, election.UnfitConflict.String()
-	case u != 0 && u != election.UnfitReleased:
+	case u != 0 && u != election.UnfitReleasedByOperator:
 		return nodestatus.GroupFault, u.String()
 	case g.vrrp.Err != "":
 		return nodestatus.GroupFault, nodestatus.ReasonNoRouter
 	case len(health.failing) > len(health.otherRole): // a node in another role is an ordinary backup
-		return nodestatus.GroupFault, election.UnfitCheck.String()
+		return nodestatus.GroupFault, election.UnfitCheckFailed.String()
 	case g.notified.closeReason != "":
 		return nodestatus.GroupBackup, g.notified.closeReason
 	}
@@ -95,7 +95,10 @@ func (gs *Groups) WatchQuorum() {
 	if reachable && gs.quorum.lost {
 		gs.rerunHooks(func(*group) bool { return true })
 	}
-	gs.quorum = quorumTracker{everReached: gs.quorum.everReached || reachable, lost: gs.quorum.everReached && !reachable}
+	gs.quorum = quorumTracker{
+		everReached: gs.quorum.everReached || reachable,
+		lost:        gs.quorum.everReached && !reachable,
+	}
 }
 
 // OnPeerReturned is called on a message from a peer. If the peer was unreachable for a lease and

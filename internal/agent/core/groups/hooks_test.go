@@ -19,7 +19,7 @@ func TestTransitions(t *testing.T) {
 	doc.Groups[0].VRRP = fsm.VRRP{}
 	s.WantTransitions("before the startup cleanup has finished", func() { s.Form(doc) })
 	s.WantTransitions("while the group has no owner", func() { s.Advance(100 * time.Millisecond) }, "→backup ")
-	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
+	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirstOwner}})
 	s.WantTransitions("after the first assignment", func() { s.Advance(time.Second) }, "backup→active first")
 	last := coretest.Effects[Transition](s.Emitted)
 	if e := last[len(last)-1]; e.Group != "web" || e.Epoch != s.State.Assignments["web"].Epoch ||
@@ -57,7 +57,7 @@ func TestTransitions(t *testing.T) {
 			Group:  "web",
 			Owner:  s.Self.ID,
 			Seen:   s.State.Assignments["web"].Epoch,
-			Reason: fsm.ReasonRestore,
+			Reason: fsm.ReasonCheckRecovered,
 		},
 	})
 	s.WantTransitions("after the group was restored", func() { s.Advance(time.Second) }, "backup→active restore")

@@ -62,7 +62,7 @@ func (gs *Groups) isLinkInUse(link string) bool {
 func (g *group) usesLink(link string) bool {
 	return slices.ContainsFunc(g.resolved.addrs, func(p vipctl.Address) bool { return p.Link == link }) ||
 		g.configuresLink(link) ||
-		slices.ContainsFunc(g.def.TrackInterfaces, func(t fsm.Track) bool { return t.Interface == link })
+		slices.ContainsFunc(g.def.TrackInterfaces, func(t fsm.TrackedInterface) bool { return t.Interface == link })
 }
 
 // configuresLink reports whether the cluster configuration names the interface for one of the

@@ -122,7 +122,7 @@ func TestOutdatedResolveResultIsIgnored(t *testing.T) {
 	s.Form(coretest.Document())
 	s.FinishCleanup()
 	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
-	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
+	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirstOwner}})
 	doc := coretest.Document()
 	doc.Groups[0].Addresses = []netip.Prefix{coretest.OtherAddr}
 	s.ReplaceConfig(doc)

@@ -22,7 +22,7 @@ type groupLease struct {
 	heldElsewhere []netip.Addr
 	// queueDelay is how long the group's frames can wait in transmit queues after passing the
 	// fence, if that is longer than usual. The voters make the next owner wait for this time too.
-	queueDelay vipctl.QueueDelay
+	queueDelay vipctl.EgressQueueDelay
 
 	// unconfirmedSince is when this node began to hold the group without a majority confirming its
 	// lease, or zero if the lease is confirmed. This happens only with on_quorum_loss: hold, which
@@ -251,7 +251,7 @@ func (l *groupLease) release() {
 // yet to arrive.
 func (l *groupLease) invalidateReplies() {
 	l.groups.voters.InvalidateRequests()
-	l.replies.Released(l.shared.Now)
+	l.replies.RecordRelease(l.shared.Now)
 }
 
 // releaseStamp returns the instant at which the group was released. Every retransmission of the
@@ -282,7 +282,7 @@ func (l *groupLease) anyHeldElsewhere(addrs []vipctl.Address) bool {
 // setQueueDelay records how long the group's frames can currently wait in transmit queues. It
 // reports whether a longer delay has shortened the lease deadline of a group that this node is
 // serving.
-func (l *groupLease) setQueueDelay(wait vipctl.QueueDelay) (moved bool) {
+func (l *groupLease) setQueueDelay(wait vipctl.EgressQueueDelay) (moved bool) {
 	prev := max(l.queueDelay.For, election.GraceBPF)
 	l.queueDelay = wait
 	if wait.For <= prev {

@@ -14,7 +14,7 @@ import (
 // A node that is partitioned from the majority must release its group when the lease expires. Only
 // the exact setting on_quorum_loss: hold may change that.
 func TestQuorumLossReleasesByDefault(t *testing.T) {
-	for _, loss := range []fsm.QuorumLoss{0, fsm.QuorumLossRelease} {
+	for _, loss := range []fsm.QuorumLossPolicy{0, fsm.QuorumLossRelease} {
 		p := coretest.NewPair(t, loss)
 		p.Partitioned = true
 		p.Run(coretest.Lease + 5*time.Millisecond)
@@ -43,7 +43,8 @@ func TestHoldUnconfirmed(t *testing.T) {
 		}
 	}
 	if len(errorLogs) != 3 || !strings.Contains(errorLogs[2], "WITHOUT QUORUM") {
-		t.Fatalf("errors logged in 25s without a quorum = %q, want 3, the last containing \"WITHOUT QUORUM\"", errorLogs)
+		t.Fatalf("errors logged in 25s without a quorum = %q, want 3, the last containing \"WITHOUT QUORUM\"",
+			errorLogs)
 	}
 	p.Partitioned = false
 	p.Run(3 * coretest.Lease)
@@ -136,7 +137,7 @@ func TestFreshStartDoesNotHold(t *testing.T) {
 	doc := coretest.Document()
 	doc.Groups[0].OnQuorumLoss = fsm.QuorumLossHold
 	p.Form(doc)
-	p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Self.ID, Reason: fsm.ReasonFirst}})
+	p.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: p.Self.ID, Reason: fsm.ReasonFirstOwner}})
 	p.Run(5 * time.Second)
 	p.MustHold(false, false)
 }
@@ -149,7 +150,8 @@ func TestUnconfirmedGroupClosesImmediately(t *testing.T) {
 	p.MustHold(true, true)
 	p.SlowReset = true
 	effects := p.EffectsDuring(p.AssignToOther)
-	if closed, _ := coretest.CountFenceUpdates(effects); closed != 1 || len(coretest.Effects[ResetConnections](effects)) != 0 {
+	if closed, _ := coretest.CountFenceUpdates(effects); closed != 1 ||
+		len(coretest.Effects[ResetConnections](effects)) != 0 {
 		t.Errorf("moving an unconfirmed group caused %d fence closes and the resets %+v, "+
 			"want 1 immediate close and no reset to wait for", closed, coretest.Effects[ResetConnections](effects))
 	}

@@ -28,7 +28,7 @@ func newGateway(t *testing.T) *coretest.SingleNode {
 	s.Form(doc)
 	s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
 	for _, g := range doc.Groups {
-		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: g.Name, Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
+		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: g.Name, Owner: s.Self.ID, Reason: fsm.ReasonFirstOwner}})
 	}
 	s.FinishCleanup()
 	lookups := coretest.Effects[ResolveLinks](s.Emitted)

@@ -42,7 +42,8 @@ func (gs *Groups) UpdateQueueDelays() {
 		}
 	}
 	if after := gs.GracePeriod(); after != before {
-		gs.shared.Log(core.Info, "transmit queue delay changed; adjusting the grace period that the next owner waits for",
+		gs.shared.Log(core.Info,
+			"transmit queue delay changed; adjusting the grace period that the next owner waits for",
 			"grace", after, "was", before)
 	}
 }
@@ -53,7 +54,7 @@ func (gs *Groups) UpdateQueueDelays() {
 // is removed, even if the configuration no longer announces it by BGP.
 //
 //quorate:rule routed-vip-counts-all-queues
-func (g *group) maxQueueDelay(addrLists ...[]vipctl.Address) vipctl.QueueDelay {
+func (g *group) maxQueueDelay(addrLists ...[]vipctl.Address) vipctl.EgressQueueDelay {
 	if g.def.UsesBGP() || g.lifecycle.phase == closing && g.installed.removal.routed {
 		return g.groups.queues.MaxDelay(g.shared.Now)
 	}
@@ -61,7 +62,7 @@ func (g *group) maxQueueDelay(addrLists ...[]vipctl.Address) vipctl.QueueDelay {
 }
 
 // maxLinkQueueDelay returns the longest queue delay among the interfaces of the given addresses.
-func (g *group) maxLinkQueueDelay(addrLists [][]vipctl.Address) (longest vipctl.QueueDelay) {
+func (g *group) maxLinkQueueDelay(addrLists [][]vipctl.Address) (longest vipctl.EgressQueueDelay) {
 	for _, addrs := range addrLists {
 		for _, p := range addrs {
 			if w := g.groups.queues.Delay(g.shared.Now, p.Link); w.For > longest.For {

@@ -22,7 +22,7 @@ func TestQueueDelayExceedsLeaseBound(t *testing.T) {
 	setQueueDelay := func(d time.Duration) []Effect {
 		return s.EffectsDuring(func() {
 			s.Step(QueueDelaysChanged{
-				Delays: map[string]vipctl.QueueDelay{link: {For: d, Device: link, Kind: "tbf"}},
+				Delays: map[string]vipctl.EgressQueueDelay{link: {For: d, Device: link, Kind: "tbf"}},
 			})
 		})
 	}
@@ -62,7 +62,7 @@ func TestRoutedGroupCountsAllQueues(t *testing.T) {
 	setQueueDelay := func(d time.Duration) []Effect {
 		return s.EffectsDuring(func() {
 			s.Step(QueueDelaysChanged{
-				Delays: map[string]vipctl.QueueDelay{"eth7": {For: d, Device: "eth7", Kind: "tbf"}},
+				Delays: map[string]vipctl.EgressQueueDelay{"eth7": {For: d, Device: "eth7", Kind: "tbf"}},
 			})
 		})
 	}
@@ -92,14 +92,16 @@ func TestRoutedQueueDelayOutlastsConfigChange(t *testing.T) {
 		s.Step(LeaderChanged{ID: s.Other.ID, Term: 1})
 		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonMove}})
 		s.Step(QueueDelaysChanged{
-			Delays: map[string]vipctl.QueueDelay{"eth7": {For: 100 * time.Millisecond, Device: "eth7", Kind: "tbf"}},
+			Delays: map[string]vipctl.EgressQueueDelay{
+				"eth7": {For: 100 * time.Millisecond, Device: "eth7", Kind: "tbf"},
+			},
 		})
 		s.Advance(time.Second)
 		if v := s.VIP(); v.State != "active" {
 			t.Fatalf("setup: the group's state = %q (problem %q), want active", v.State, v.Problem)
 		}
 		doc.Groups = slices.Clone(doc.Groups)
-		doc.Groups[0].Announce.By = fsm.ByLAN
+		doc.Groups[0].Announce.By = fsm.AnnounceByLAN
 		doc.Groups[0].Interface = link
 		changed := s.Now
 		before := len(s.Emitted)

@@ -111,7 +111,7 @@ func (gs *Groups) onReconcileResult(ev core.ReconcileResult) {
 	// another name for the interface.
 	for i, p := range ev.ManualVIPs {
 		for _, g := range gs.table.all() {
-			if idx := slices.IndexFunc(g.resolved.addrs, p.Is); idx >= 0 {
+			if idx := slices.IndexFunc(g.resolved.addrs, p.SameAs); idx >= 0 {
 				ev.ManualVIPs[i].Spec = g.resolved.addrs[idx].Spec
 			}
 		}
@@ -167,8 +167,8 @@ func (g *group) onRefreshResult(ev core.EnsureResult) {
 	switch {
 	case !canServe:
 		g.LogForGroup(core.Error, "failed to restore the VIP in the kernel", "error", ev.Err)
-		g.markIneligible(election.UnfitKernel, ev.Err, kernelErrorBackoff)
-		g.closeGroup(election.UnfitKernel.String())
+		g.markIneligible(election.UnfitKernelRefused, ev.Err, kernelErrorBackoff)
+		g.closeGroup(election.UnfitKernelRefused.String())
 		g.MarkDirty()
 	case ev.Err == nil && !ev.Missing.IsEmpty():
 		g.LogForGroup(core.Warn, "restored missing or modified addresses, routes or rules",
@@ -225,7 +225,7 @@ func (gs *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 // isAddressManaged reports whether any group has installed the address on this host or is removing
 // it.
 func (gs *Groups) isAddressManaged(addr vipctl.Address) bool {
-	matches := func(p vipctl.Address) bool { return p.Is(addr) }
+	matches := func(p vipctl.Address) bool { return p.SameAs(addr) }
 	for _, o := range gs.table.byName {
 		if slices.ContainsFunc(o.installed.bound, matches) || slices.ContainsFunc(o.installed.leaving.Addrs, matches) {
 			return true

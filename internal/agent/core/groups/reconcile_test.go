@@ -27,7 +27,9 @@ func reportMissing(resources Resources, err error) func(e Reconcile) ReconcileRe
 func TestMissingAddressIsRepaired(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(20 * time.Second) // past the announcements of the takeover
-	effects := s.ReplyToReconcile(reportMissing(Resources{Addrs: []vipctl.Address{{Link: "eth0", Prefix: coretest.Addr}}}, nil))
+	effects := s.ReplyToReconcile(reportMissing(Resources{
+		Addrs: []vipctl.Address{{Link: "eth0", Prefix: coretest.Addr}},
+	}, nil))
 	if s.VIP().Repairs != 1 || len(coretest.Effects[Announce](effects)) != 1 {
 		t.Fatalf("after a missing address was reinstalled: Repairs = %d, announcements %+v; want 1 repair and 1 announcement",
 			s.VIP().Repairs, coretest.Effects[Announce](effects))
@@ -38,7 +40,9 @@ func TestMissingAddressIsRepaired(t *testing.T) {
 func TestFailedRepairReleasesGroup(t *testing.T) {
 	s := coretest.NewOwner(t)
 	s.Advance(time.Second)
-	effects := s.ReplyToReconcile(reportMissing(Resources{Addrs: []vipctl.Address{{Link: "eth0", Prefix: coretest.Addr}}},
+	effects := s.ReplyToReconcile(reportMissing(Resources{
+		Addrs: []vipctl.Address{{Link: "eth0", Prefix: coretest.Addr}},
+	},
 		coretest.ErrKernel))
 	if closed, _ := coretest.CountFenceUpdates(effects); closed != 1 || s.VIP().State == "active" {
 		t.Fatalf("after a missing address could not be reinstalled: %d fence closes, state %q; "+
@@ -57,7 +61,8 @@ func TestRouteInstallFailure(t *testing.T) {
 	for ; s.VIP().State == "active"; passes++ {
 		s.ReplyToReconcile(routeFails)
 		if passes > 10 {
-			t.Fatalf("the group is still active after %d failed attempts to install its route, want it released", passes)
+			t.Fatalf("the group is still active after %d failed attempts to install its route, want it released",
+				passes)
 		}
 	}
 	if passes < 3 {
@@ -71,14 +76,15 @@ func TestRouteInstallFailure(t *testing.T) {
 func TestOrphanIsRemoved(t *testing.T) {
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.Document())
-	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
+	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirstOwner}})
 	s.Advance(2 * coretest.Lease)
 	orphan := vipctl.Address{Link: "eth0", Prefix: coretest.Addr}
 	reportOrphan := func(Reconcile) ReconcileResult { return ReconcileResult{Orphans: []vipctl.Address{orphan}} }
 	effects := s.ReplyToReconcile(reportOrphan)
 	removals := coretest.Removals(effects)
 	if closed, _ := coretest.CountFenceUpdates(effects); closed != 1 || len(removals) != 1 ||
-		!slices.Equal(removals[0].Remove.Addrs, []vipctl.Address{orphan}) || len(coretest.Effects[ClearFence](effects)) != 0 {
+		!slices.Equal(removals[0].Remove.Addrs, []vipctl.Address{orphan}) ||
+		len(coretest.Effects[ClearFence](effects)) != 0 {
 		t.Fatalf("effects for an orphaned VIP = %+v, want one fence close, one removal of that VIP and no ClearFence yet",
 			effects)
 	}
@@ -173,7 +179,7 @@ func TestOutdatedOrphanReportIsIgnored(t *testing.T) {
 			t.Fatalf("setup: Reconcile requests before the assignment = %+v, want one without groups", requests)
 		}
 		s.Step(LeaderChanged{ID: s.Self.ID, Self: true, Term: 1})
-		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirst}})
+		s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Self.ID, Reason: fsm.ReasonFirstOwner}})
 		s.Advance(100 * time.Millisecond)
 		effects := s.EffectsDuring(func() { s.Step(ReconcileResult{Orphans: []vipctl.Address{p}}) })
 		if s.VIP().State != "active" || len(coretest.Removals(effects)) != 0 {
@@ -293,7 +299,8 @@ func TestAddressSettingsChangeInPlace(t *testing.T) {
 	}
 	s.AdvanceWithoutInstall(coretest.Lease * 2)
 	if closed, _ := coretest.CountFenceUpdates(s.Emitted[before:]); closed != 0 || s.VIP().State != "active" {
-		t.Fatalf("after the address's scope changed: %d fence closes, state %q; want 0 and active", closed, s.VIP().State)
+		t.Fatalf("after the address's scope changed: %d fence closes, state %q; want 0 and active",
+			closed, s.VIP().State)
 	}
 	doc.Groups = slices.Clone(doc.Groups)
 	doc.Groups[0].Specs = map[netip.Addr]fsm.AddressSpec{coretest.Addr.Addr(): {Interface: "eth1"}}
@@ -352,9 +359,10 @@ func TestRepeatedRefreshFailureReleasesGroup(t *testing.T) {
 			tt.do(s)
 			v := s.VIP()
 			if held := v.State == "active"; held != tt.held ||
-				!tt.held && !strings.HasPrefix(v.Problem, election.UnfitKernel.String()) {
+				!tt.held && !strings.HasPrefix(v.Problem, election.UnfitKernelRefused.String()) {
 				t.Fatalf("after the lifetime refreshes, group active = %t with problem %q; "+
-					"want active = %t, and the problem %q if released", held, v.Problem, tt.held, election.UnfitKernel)
+					"want active = %t, and the problem %q if released", held, v.Problem, tt.held,
+					election.UnfitKernelRefused)
 			}
 		})
 	}

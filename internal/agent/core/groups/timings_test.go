@@ -62,7 +62,7 @@ func TestOwnerReportsTimings(t *testing.T) {
 // interruption of unknown length.
 func TestReportAfterARestart(t *testing.T) {
 	s := coretest.NewFollowerOwner(t, func(s *coretest.SingleNode) {
-		s.Core.Shared.LogAtStart = election.LogAtStart{LastCommand: 2}
+		s.Core.Shared.LogAtStart = election.StartupLogPosition{LastCommand: 2}
 	})
 	got := coretest.Reports(s.EffectsDuring(func() {
 		s.Step(Announced{Group: "web"})

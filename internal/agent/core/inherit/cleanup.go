@@ -270,7 +270,7 @@ func (c *Cleanup) MayRelease() bool { return !c.shared.Now.Before(c.InheritedUnt
 // list of VIPs that this process took over from the daemon's previous run.
 func (c *Cleanup) ForgetRemoved(addrs []vipctl.Address) {
 	c.adopted = slices.DeleteFunc(c.adopted, func(l core.InheritedAddr) bool {
-		return slices.ContainsFunc(addrs, l.Addr.Is)
+		return slices.ContainsFunc(addrs, l.Addr.SameAs)
 	})
 }
 

@@ -39,7 +39,8 @@ func TestIneligibleHostDropsInherited(t *testing.T) {
 				t.Fatalf("addresses with a closed fence = %v, want %v", got, want)
 			}
 			cleanups := coretest.StartupCleanups(r.Emitted)
-			if removed := cleanups[len(cleanups)-1].Remove.Addrs; len(slicesx.Difference(want, PlainAddrs(removed))) > 0 {
+			if removed := cleanups[len(cleanups)-1].Remove.Addrs; len(slicesx.Difference(want,
+				PlainAddrs(removed))) > 0 {
 				t.Fatalf("the last startup cleanup removes %+v, want it to include %v", removed, want)
 			}
 			if len(cleanups) > 1 { // the first cleanup spared the inherited VIPs
@@ -72,7 +73,8 @@ func TestInheritedExpiresBeforeCleanup(t *testing.T) {
 	cleanupsWithin := func(within time.Duration) []Ensure {
 		return coretest.StartupCleanups(r.EffectsDuring(func() { r.AdvanceWithoutInstall(within) }))
 	}
-	if got := cleanupsWithin(coretest.InheritedLease - coretest.RenewInterval); len(got) != 0 || len(r.ClosedAddrs()) != 0 {
+	if got := cleanupsWithin(coretest.InheritedLease - coretest.RenewInterval); len(got) != 0 ||
+		len(r.ClosedAddrs()) != 0 {
 		t.Fatalf("before the inherited deadline: cleanups %v, closed addresses %v; want none", got, r.ClosedAddrs())
 	}
 	first := cleanupsWithin(2 * coretest.RenewInterval)
@@ -165,7 +167,7 @@ func TestReleaseWaitsForInheritedLease(t *testing.T) {
 func TestEmptyLogInheritsNothing(t *testing.T) {
 	r := coretest.NewRestartedNode(t, coretest.TwoGroupDocument(), coretest.Addr, coretest.OtherAddr,
 		coretest.ThirdAddr)
-	r.Start(election.LogAtStart{})
+	r.Start(election.StartupLogPosition{})
 	if got := r.ClosedAddrs(); len(got) != 3 {
 		t.Fatalf("with an empty log, the first step closed the fence for %v, want all three inherited VIPs", got)
 	}
@@ -228,7 +230,7 @@ func TestCleanupFollowsConfig(t *testing.T) {
 // applied. The cleanup must also cover the VIPs of earlier configuration revisions.
 func TestCleanupWaitsForLogReplay(t *testing.T) {
 	s := coretest.NewSingleNode(t, 0)
-	s.Core.Shared.Voter = election.NewVoter(s.Self.ID, 0, 0, election.LogAtStart{LastCommand: 2, LastTerm: 1})
+	s.Core.Shared.Voter = election.NewVoter(s.Self.ID, 0, 0, election.StartupLogPosition{LastCommand: 2, LastTerm: 1})
 	s.Form(coretest.Document())
 	if got := coretest.StartupCleanups(s.Emitted); len(got) != 0 {
 		t.Fatalf("startup cleanups before the log is replayed = %v, want none", got)

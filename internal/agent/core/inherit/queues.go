@@ -11,8 +11,8 @@ import (
 
 // QueueDelays tracks how long the transmit queues of each interface can delay a frame.
 type QueueDelays struct {
-	current       map[string]vipctl.QueueDelay // by interface
-	previous      map[string]vipctl.QueueDelay // earlier delays, which apply until previousUntil
+	current       map[string]vipctl.EgressQueueDelay // by interface
+	previous      map[string]vipctl.EgressQueueDelay // earlier delays, which apply until previousUntil
 	previousUntil election.Instant
 }
 
@@ -20,7 +20,7 @@ type QueueDelays struct {
 // previous delay applies until its backlog has been sent.
 //
 //quorate:rule old-queue-delay-until-drained
-func (q *QueueDelays) Delay(now election.Instant, link string) vipctl.QueueDelay {
+func (q *QueueDelays) Delay(now election.Instant, link string) vipctl.EgressQueueDelay {
 	if was := q.previous[link]; was.For > q.current[link].For && now.Before(q.previousUntil) {
 		return was
 	}
@@ -28,7 +28,7 @@ func (q *QueueDelays) Delay(now election.Instant, link string) vipctl.QueueDelay
 }
 
 // MaxDelay returns the longest delay of any interface.
-func (q *QueueDelays) MaxDelay(now election.Instant) (longest vipctl.QueueDelay) {
+func (q *QueueDelays) MaxDelay(now election.Instant) (longest vipctl.EgressQueueDelay) {
 	for _, link := range q.Links() {
 		if w := q.Delay(now, link); w.For > longest.For {
 			longest = w
@@ -46,8 +46,8 @@ func (q *QueueDelays) Links() []string {
 }
 
 // Set records the current delays of the interfaces.
-func (q *QueueDelays) Set(now election.Instant, delays map[string]vipctl.QueueDelay) {
-	previous := map[string]vipctl.QueueDelay{}
+func (q *QueueDelays) Set(now election.Instant, delays map[string]vipctl.EgressQueueDelay) {
+	previous := map[string]vipctl.EgressQueueDelay{}
 	for _, link := range q.Links() {
 		previous[link] = q.Delay(now, link)
 	}

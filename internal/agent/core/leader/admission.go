@@ -152,7 +152,7 @@ func (c *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
 	admittedNew := false
 	for _, a := range moves {
 		limit := c.Admission.window
-		if a.Reason != fsm.ReasonFirst {
+		if a.Reason != fsm.ReasonFirstOwner {
 			limit *= failoverWindowFactor
 		} else if backingOff {
 			limit = 0
@@ -164,7 +164,7 @@ func (c *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
 		default:
 			admitted = append(admitted, a)
 			inFlight++
-			admittedNew = admittedNew || a.Reason == fsm.ReasonFirst
+			admittedNew = admittedNew || a.Reason == fsm.ReasonFirstOwner
 		}
 	}
 	if admittedNew {
@@ -179,7 +179,7 @@ func (c *Controller) admit(moves []fsm.Assign) (admitted []fsm.Assign) {
 func (c *Controller) isOpening(group string) bool {
 	o := c.openings[group]
 	timeout := openingTimeout
-	if c.shared.State.Assignments[group].Reason != fsm.ReasonFirst {
+	if c.shared.State.Assignments[group].Reason != fsm.ReasonFirstOwner {
 		timeout = c.shared.Lease
 	}
 	if c.isAssignInFlight(group) {

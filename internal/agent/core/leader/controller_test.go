@@ -22,8 +22,8 @@ func TestPeerConditionIsReported(t *testing.T) {
 		unfit, failing bool
 	}{
 		{election.GroupState{}, false, false},
-		{election.GroupState{Unfit: election.UnfitCheck, Adjust: -7}, false, true},
-		{election.GroupState{Unfit: election.UnfitKernel, Adjust: 9}, true, false},
+		{election.GroupState{Unfit: election.UnfitCheckFailed, Adjust: -7}, false, true},
+		{election.GroupState{Unfit: election.UnfitKernelRefused, Adjust: 9}, true, false},
 	} {
 		tt.report.Group = "web"
 		tt.report.Phase = election.PhaseIdle
@@ -63,7 +63,7 @@ func TestUnassignedGroupIsReleased(t *testing.T) {
 			Group:  "web",
 			Owner:  s.Self.ID,
 			Seen:   s.State.Assignments["web"].Epoch,
-			Reason: fsm.ReasonRestore,
+			Reason: fsm.ReasonCheckRecovered,
 		},
 	})
 	s.Advance(time.Second)
@@ -84,8 +84,10 @@ func TestRefusedMoves(t *testing.T) {
 		},
 		"is on n2 already":             func(c *coretest.Cluster) { c.Assign(1) },
 		"has priority 0 for group web": func(c *coretest.Cluster) { c.SetPriorities(map[string]uint8{"n2": 0}) },
-		"web: check-failed":            func(c *coretest.Cluster) { c.ReportIneligible(1, election.UnfitCheck) },
-		"web: kernel-refused":          func(c *coretest.Cluster) { c.ReportIneligible(1, election.UnfitKernel) },
+		"web: check-failed":            func(c *coretest.Cluster) { c.ReportIneligible(1, election.UnfitCheckFailed) },
+		"web: kernel-refused": func(c *coretest.Cluster) {
+			c.ReportIneligible(1, election.UnfitKernelRefused)
+		},
 	} {
 		c := coretest.NewCluster(t, 3, 0)
 		c.Run(time.Second)
@@ -142,7 +144,7 @@ func TestFailuresAreRemembered(t *testing.T) {
 				}
 				after = c.Now.Sub(from)
 				if reason == fsm.ReasonUnfit {
-					c.ReportIneligible(1, election.UnfitKernel)
+					c.ReportIneligible(1, election.UnfitKernelRefused)
 				}
 				for len(c.RunAndCommit(20*time.Millisecond)) == 0 && c.Now.Sub(from) < time.Minute {
 				}

@@ -31,7 +31,7 @@ func TestEligibleDuration(t *testing.T) {
 	renewFor(time.Second, election.Renewal{})
 	before := eligibleFor()
 	s.ReceiveRenewal(election.Renewal{
-		Groups: []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Unfit: election.UnfitCheck}},
+		Groups: []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Unfit: election.UnfitCheckFailed}},
 	})
 	s.ReceiveRenewal(election.Renewal{}) // between two ticks
 	if d := eligibleFor(); before < time.Second || d > 10*time.Millisecond {

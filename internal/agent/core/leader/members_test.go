@@ -57,7 +57,7 @@ func TestRemovalOfLiveVoterWaits(t *testing.T) {
 	c := coretest.NewCluster(t, 3, 1)
 	c.Lagging[c.Nodes[3].ID] = true
 	c.WantRaftCalls("after n4 joined", c.Run(time.Second), "log n4")
-	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Nodes[2].ID, Reason: fsm.ReasonFirst}})
+	c.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: c.Nodes[2].ID, Reason: fsm.ReasonFirstOwner}})
 	c.RemoveNode(c.Nodes[2])
 	c.WantRaftCalls("while the removed voter owns a group", c.Run(2*changeInterval))
 	c.Apply(fsm.Command{
@@ -65,7 +65,7 @@ func TestRemovalOfLiveVoterWaits(t *testing.T) {
 			Group:  "web",
 			Owner:  c.Self.ID,
 			Seen:   c.State.Assignments["web"].Epoch,
-			Reason: fsm.ReasonGone,
+			Reason: fsm.ReasonOwnerRemoved,
 		},
 	})
 	c.Lagging = map[fsm.InstanceID]bool{}
@@ -163,7 +163,8 @@ func TestFreshNodeAtTheSameAddress(t *testing.T) {
 			c.Nodes = append(c.Nodes, fresh)
 			c.Apply(fsm.Command{Enrol: &fsm.Enrol{Node: fresh}})
 			c.WantRaftCalls("before the voter change interval has passed", c.Run(changeInterval/2))
-			c.WantRaftCalls("after the voter change interval", c.Run(3*changeInterval), "remove n3", "log n3", "vote n3")
+			c.WantRaftCalls("after the voter change interval", c.Run(3*changeInterval), "remove n3", "log n3",
+				"vote n3")
 		})
 	}
 }
@@ -249,14 +250,14 @@ func TestRemovedOwnerKeepsServing(t *testing.T) {
 			Group:  "web",
 			Owner:  p.Other.ID,
 			Seen:   p.State.Assignments["web"].Epoch,
-			Reason: fsm.ReasonGone,
+			Reason: fsm.ReasonOwnerRemoved,
 		},
 	})
 	p.MustHold(false, false)
 
 	s := coretest.NewSingleNode(t, time.Hour)
 	s.Form(coretest.Document())
-	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
+	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirstOwner}})
 	s.Advance(time.Second)
 	renew := func() {
 		s.ReceiveRenewal(election.Renewal{
@@ -285,7 +286,7 @@ func TestRemovedOwnerKeepsServing(t *testing.T) {
 			Group:  "web",
 			Owner:  s.Self.ID,
 			Seen:   s.State.Assignments["web"].Epoch,
-			Reason: fsm.ReasonGone,
+			Reason: fsm.ReasonOwnerRemoved,
 		},
 	})
 	s.Step(Datagram{

@@ -47,7 +47,7 @@ func (c *Controller) AddTimings(r fsm.Report) {
 		r.Lapsed = nil
 		r.Reopened = slices.Clone(r.Reopened)
 		for i := range r.Reopened {
-			r.Reopened[i].Cause = fsm.Cause{}
+			r.Reopened[i].Cause = fsm.LapseCause{}
 		}
 	}
 	if len(r.Opened)+len(r.Reopened)+len(r.Failed)+len(r.Lapsed) > 0 {
@@ -87,7 +87,7 @@ func (c *Controller) recordDecisionTimes(a *fsm.Assign) {
 	case fsm.ReasonNoLAN:
 		// The owner lost the LAN, so clients have had no service for at least hello.LostAfter.
 		from = max(o.openedAt, c.shared.Now.Add(-hello.LostAfter))
-	case fsm.ReasonUnfit, fsm.ReasonTakeoverTimeout, fsm.ReasonGone:
+	case fsm.ReasonUnfit, fsm.ReasonTakeoverTimeout, fsm.ReasonOwnerRemoved:
 		from = max(from, c.releasedAt(a.Group, prev.Owner, o))
 	default:
 		return

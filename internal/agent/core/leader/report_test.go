@@ -49,9 +49,9 @@ func TestOutageStartUnknown(t *testing.T) {
 		for _, p := range coretest.Effects[Propose](c.EffectsDuring(func() { c.RemoveNode(c.Nodes[1]) })) {
 			got = cmp.Or(p.Command.Assign, got)
 		}
-		if got == nil || got.Reason != fsm.ReasonGone || got.StartUnknown == served {
+		if got == nil || got.Reason != fsm.ReasonOwnerRemoved || got.StartUnknown == served {
 			t.Errorf("with the removed owner seen serving = %t, the proposed assignment = %+v, "+
-				"want ReasonGone and StartUnknown = %t", served, got, !served)
+				"want ReasonOwnerRemoved and StartUnknown = %t", served, got, !served)
 		}
 	}
 }

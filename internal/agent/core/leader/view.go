@@ -107,7 +107,7 @@ func isOverridable(u election.Unfit) bool {
 func addGroupReport(n *fsm.NodeView, s election.GroupState) {
 	switch s.Unfit {
 	case 0:
-	case election.UnfitCheck, election.UnfitNoSource, election.UnfitRole, election.UnfitBackoff:
+	case election.UnfitCheckFailed, election.UnfitNoAdvertSource, election.UnfitOtherRole, election.UnfitBackoff:
 		setLazy(&n.Failing, s.Group, true)
 	case election.UnfitUnproven:
 		setLazy(&n.Unproven, s.Group, true)

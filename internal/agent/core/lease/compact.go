@@ -120,7 +120,7 @@ func (m *Manager) peerHasList(id fsm.InstanceID, digest election.Digest) bool {
 // has not cached. It sends an empty reply, which makes the sender resend the full list.
 func (m *Manager) RequestFullList(r election.Renewal) {
 	if m.shared.State.Level > 1 {
-		m.SendReply(election.Reply{
+		m.SendReply(election.AddressedAnswer{
 			To:     r.From,
 			Answer: election.Answer{Sender: m.sender(), Echo: r.Stamp, Lease: r.Lease, Log: m.shared.VoterLog},
 		})

@@ -25,7 +25,7 @@ const (
 // An interruption is a period in which this node could not renew its leases.
 type interruption struct {
 	start, end election.Instant
-	cause      fsm.Cause
+	cause      fsm.LapseCause
 }
 
 // An interruptionLog holds this node's recent interruptions.
@@ -71,11 +71,11 @@ func (m *Manager) observeInterruptions(due election.Instant) {
 		if late > threshold/2 {
 			// The pause began at some point in the renewal interval before the tick was due.
 			length := late + m.shared.RenewInterval/2
-			log.add(now.Add(-length), now, fsm.Cause{Kind: fsm.CausePaused, For: length})
+			log.add(now.Add(-length), now, fsm.LapseCause{Kind: fsm.CausePaused, For: length})
 		}
 	}
 	if clockJump := m.measureClockJump(); clockJump > threshold {
-		log.add(now, now, fsm.Cause{Kind: fsm.CauseClockStopped, For: clockJump})
+		log.add(now, now, fsm.LapseCause{Kind: fsm.CauseClockStopped, For: clockJump})
 		log.addPause(pause{now, clockJump})
 	}
 	contact := m.majorityTime(func(p *peerPath) election.Instant { return p.lastDelivered })
@@ -106,7 +106,7 @@ func (m *Manager) measureClockJump() time.Duration {
 	return jump
 }
 
-func (l *interruptionLog) add(start, end election.Instant, cause fsm.Cause) {
+func (l *interruptionLog) add(start, end election.Instant, cause fsm.LapseCause) {
 	if len(l.recent) == maxInterruptions {
 		l.recent = slices.Delete(l.recent, 0, 1)
 	}
@@ -121,11 +121,11 @@ func (l *interruptionLog) addPause(p pause) {
 }
 
 // networkCause classifies a period without contact in which this node was running.
-func (m *Manager) networkCause(start election.Instant, length time.Duration) fsm.Cause {
+func (m *Manager) networkCause(start election.Instant, length time.Duration) fsm.LapseCause {
 	if loss := m.majorityLoss(start); loss >= lossCauseThreshold {
-		return fsm.Cause{Kind: fsm.CausePacketLoss, LossPercent: uint8(math.Round(100 * loss))}
+		return fsm.LapseCause{Kind: fsm.CausePacketLoss, LossPercent: uint8(math.Round(100 * loss))}
 	}
-	return fsm.Cause{Kind: fsm.CauseUnreachable, For: length}
+	return fsm.LapseCause{Kind: fsm.CauseUnreachable, For: length}
 }
 
 // majorityLoss returns the packet loss to the best majority of the voters. It ignores voters that
@@ -147,7 +147,7 @@ func (m *Manager) majorityLoss(at election.Instant) float64 {
 
 // CauseOfExpiry returns why this node did not renew a lease with the given deadline, or the zero
 // Cause if it has observed nothing that explains it.
-func (m *Manager) CauseOfExpiry(deadline election.Instant) fsm.Cause {
+func (m *Manager) CauseOfExpiry(deadline election.Instant) fsm.LapseCause {
 	from := deadline.Add(-m.shared.Lease)
 	to := deadline.Add(m.shared.Lease)
 	var best interruption

@@ -38,7 +38,7 @@ func TestUptimeOfYears(t *testing.T) {
 func TestCopiedDataDirIsBlocked(t *testing.T) {
 	s := coretest.NewSingleNode(t, 0)
 	s.Form(coretest.Document())
-	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
+	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirstOwner}})
 	epoch := s.State.Index
 	renew := func(boot byte, at election.Instant) election.GroupAnswer {
 		s.Emitted = nil

@@ -15,7 +15,7 @@ import (
 func TestReplayedDatagramsAreIgnored(t *testing.T) {
 	s := coretest.NewSingleNode(t, 0)
 	s.Form(coretest.Document())
-	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
+	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirstOwner}})
 	epoch := s.Core.Shared.State.Assignments["web"].Epoch
 	renewal := func(boot byte, at time.Duration) election.Renewal {
 		return election.Renewal{
@@ -74,7 +74,7 @@ func TestLeaseBoundIsWrittenBeforePromotion(t *testing.T) {
 		},
 	})
 	s.Form(coretest.Document())
-	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirst}})
+	s.Apply(fsm.Command{Assign: &fsm.Assign{Group: "web", Owner: s.Other.ID, Reason: fsm.ReasonFirstOwner}})
 	effects := s.EffectsDuring(func() {
 		s.ReceiveRenewal(election.Renewal{
 			Groups: []election.GroupState{

@@ -22,7 +22,9 @@ func TestPartialRenewalIsIgnored(t *testing.T) {
 			Stamp:  election.Stamp{Boot: election.BootID{2}, At: at},
 			Part:   part,
 			Parts:  2,
-			Groups: []election.GroupState{{Group: group, Phase: election.PhaseIdle, Unfit: election.UnfitKernel}},
+			Groups: []election.GroupState{
+				{Group: group, Phase: election.PhaseIdle, Unfit: election.UnfitKernelRefused},
+			},
 		}})
 	}
 	ineligible := func() map[string]bool { return s.Core.Controller.View().Nodes[s.Other.ID].Unfit }

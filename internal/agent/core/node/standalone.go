@@ -55,7 +55,7 @@ type nopCluster struct{}
 func (nopCluster) Release([]election.GroupRelease) {}
 func (nopCluster) InvalidateRequests()             {}
 
-func (nopCluster) CauseOfExpiry(election.Instant) fsm.Cause { return fsm.Cause{} }
+func (nopCluster) CauseOfExpiry(election.Instant) fsm.LapseCause { return fsm.LapseCause{} }
 
 func (nopCluster) Decide()                      {}
 func (nopCluster) OnGroupOpened(string, uint64) {}

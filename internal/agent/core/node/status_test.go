@@ -27,7 +27,9 @@ func TestReleasedPeerIsIneligible(t *testing.T) {
 	c.Run(6 * time.Second)
 	c.EditRenewal = func(n fsm.Node, r *election.Renewal) {
 		if n.ID == c.Nodes[2].ID {
-			r.Groups = []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Unfit: election.UnfitReleased}}
+			r.Groups = []election.GroupState{
+				{Group: "web", Phase: election.PhaseIdle, Unfit: election.UnfitReleasedByOperator},
+			}
 		}
 	}
 	c.Run(2 * coretest.RenewInterval)

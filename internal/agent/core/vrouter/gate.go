@@ -16,7 +16,7 @@ import (
 // prev, the new gate listens for adverts before it allows that.
 func (v View) newGate(vr, prev *VRouter) (*vrrpcompat.Gate, error) {
 	cfg := vrrpcompat.GateConfig{
-		Virtual:   vr.VirtualRouter.Virtual,
+		Virtual:   vr.VirtualRouter.VirtualRouter,
 		Priority:  vrrpcompat.Priority(v.Def.VRRP.Priority),
 		Outranked: vrrpcompat.PolicyYield,
 	}
@@ -42,11 +42,11 @@ func (v View) logGateEffect(vr *VRouter, e vrrpcompat.Effect) {
 		}
 	case vrrpcompat.Resume:
 		v.Log(core.Info, "no VRRP router outside the cluster takes precedence any more", "link", vr.Link)
-	case vrrpcompat.Alarm:
+	case vrrpcompat.OutrankedAlarm:
 		v.Log(core.Error, "a VRRP router outside the cluster takes precedence, but the group is still held "+
 			"(outranked: hold): two hosts hold the VIP",
 			"link", vr.Link, "router", e.Of.From, "priority", uint8(e.Of.Priority))
-	case vrrpcompat.AlarmOver:
+	case vrrpcompat.OutrankedAlarmCleared:
 		v.Log(core.Info, "the VRRP router outside the cluster that took precedence is gone", "link", vr.Link)
 	default:
 		return
@@ -121,8 +121,8 @@ func (v View) LogNoSourceChange() {
 }
 
 // ShouldHandOff reports whether the group should be on another node because this node cannot send
-// adverts. The condition (election.UnfitNoSource) is treated like a failing health check, and the
-// owner keeps serving until the group is reassigned.
+// adverts. The condition (election.UnfitNoAdvertSource) is treated like a failing health check, and
+// the owner keeps serving until the group is reassigned.
 //
 // An owner reports the condition only while another node could take the group. If every node
 // reported it, a group configured with "when_all_fail: release" would go down, although there may

@@ -17,7 +17,7 @@ import (
 
 func (v View) newRouter(vr *VRouter) (*vrrpcompat.Router, error) {
 	return vrrpcompat.NewRouter(vrrpcompat.RouterConfig{
-		Virtual:      vr.VirtualRouter.Virtual,
+		Virtual:      vr.VirtualRouter.VirtualRouter,
 		Priority:     vrrpcompat.Priority(v.Def.VRRP.Priority),
 		Preempt:      v.Def.Preempt.Yes,
 		PreemptDelay: v.Def.Preempt.Delay,
@@ -66,7 +66,7 @@ func (v View) deliverToRouter(i int, ev core.AdvertReceived) {
 		// advertising.
 		v.restart(vr)
 	}
-	v.deliver(vr, vrrpcompat.Received{From: ev.From, Advert: ev.Advert, Self: vr.LocalAddrFor(ev.From)})
+	v.deliver(vr, vrrpcompat.AdvertReceived{From: ev.From, Advert: ev.Advert, Self: vr.LocalAddrFor(ev.From)})
 	steppedDown := was == vrrpcompat.Active && vr.Router.State() == vrrpcompat.Backup
 	if v.Open && steppedDown && ev.Advert.Priority == vr.Router.Priority() {
 		v.BackoffUntil = vr.tieBackoffEnd(v.Shared.Now, i)

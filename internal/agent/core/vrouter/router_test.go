@@ -168,8 +168,10 @@ func TestWaitingRouterDoesNotPreempt(t *testing.T) {
 func TestTie(t *testing.T) {
 	for _, lastBytes := range [][4]byte{{2, 2, 1, 1}, {2, 1, 1, 2}, {1, 2, 2, 1}} {
 		l := coretest.NewLAN(t)
-		a := l.Add("a", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, lastBytes[0], lastBytes[1], coretest.Addr, vip6)
-		b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, lastBytes[2], lastBytes[3], coretest.Addr, vip6)
+		a := l.Add("a", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, lastBytes[0], lastBytes[1], coretest.Addr,
+			vip6)
+		b := l.Add("b", fsm.VRRP{Priority: 100}, coretest.PreemptEnabled, lastBytes[2], lastBytes[3], coretest.Addr,
+			vip6)
 		l.Run(30 * time.Second)
 		countInstalls := func() int {
 			return strings.Count(strings.Join(append(a.Actions, b.Actions...), "\n"), " bind")
@@ -314,7 +316,10 @@ func TestUnicastTieStandalone(t *testing.T) {
 		l := coretest.NewLAN(t)
 		settings := fsm.VRRP{
 			Priority: 100,
-			Unicast:  []fsm.Peer{{Addr: remotePeer, MinTTL: 1, MaxTTL: 255}, {Addr: rival, MinTTL: 1, MaxTTL: 255}},
+			Unicast: []fsm.UnicastPeer{
+				{Addr: remotePeer, MinTTL: 1, MaxTTL: 255},
+				{Addr: rival, MinTTL: 1, MaxTTL: 255},
+			},
 		}
 		a := l.Add("a", settings, coretest.PreemptEnabled, 1, 1, vip6)
 		l.Run(10 * time.Second)

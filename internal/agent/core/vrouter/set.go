@@ -77,7 +77,9 @@ func (v View) Configure(addrs []vipctl.Address) {
 	virtuals, err := core.VirtualRouters(v.Def.VRRP, addrs)
 	sameSettings := core.SameVRRP(prevDef.VRRP, v.Def.VRRP) && prevDef.Preempt == v.Def.Preempt
 	for _, virtual := range virtuals {
-		prev, _ := slicesx.Find(old, func(vr *VRouter) bool { return vr.Link == virtual.Link && vr.Family == virtual.Family })
+		prev, _ := slicesx.Find(old, func(vr *VRouter) bool {
+			return vr.Link == virtual.Link && vr.Family == virtual.Family
+		})
 		if prev != nil && slices.Equal(prev.Addresses, virtual.Addresses) && sameSettings {
 			prev.Addrs = core.RouterAddrs(addrs, virtual)
 			v.Routers = append(v.Routers, prev)
@@ -185,7 +187,7 @@ func (v View) HandleAdvert(ev core.AdvertReceived) {
 		if vr.Router != nil {
 			v.deliverToRouter(i, ev)
 		} else {
-			v.deliver(vr, vrrpcompat.Received{
+			v.deliver(vr, vrrpcompat.AdvertReceived{
 				From:    ev.From,
 				Advert:  ev.Advert,
 				Self:    vr.LocalAddrFor(ev.From),
@@ -234,8 +236,8 @@ func (v View) deliver(vr *VRouter, ev vrrpcompat.Event) {
 // routers.
 func (v View) applyEffect(vr *VRouter, cause vrrpcompat.Event, e vrrpcompat.Effect) {
 	switch e := e.(type) {
-	case vrrpcompat.Send:
-		_, isReply := cause.(vrrpcompat.Received)
+	case vrrpcompat.SendAdvert:
+		_, isReply := cause.(vrrpcompat.AdvertReceived)
 		switch {
 		case e.Priority == vrrpcompat.PriorityRelease:
 			if v.Open { // send the priority 0 advert only if this host has claimed the VIPs
@@ -248,7 +250,7 @@ func (v View) applyEffect(vr *VRouter, cause vrrpcompat.Event, e vrrpcompat.Effe
 		}
 	case vrrpcompat.Announce:
 		v.Reannounce(vr.Addrs)
-	case vrrpcompat.Changed:
+	case vrrpcompat.StateChanged:
 		v.Cause = e.Cause
 		v.MarkDirty()
 		v.Log(core.Debug, "virtual router", "link", vr.Link, "family", vr.Family.String(),
@@ -319,7 +321,7 @@ func (s *Set) Outranked() (strongest vrrpcompat.Rival, found bool) {
 
 // OutrankedProblem describes the external VRRP router that outranks the cluster, or returns "" if
 // there is none.
-func (s *Set) OutrankedProblem(policy fsm.Outranked) string {
+func (s *Set) OutrankedProblem(policy fsm.OutrankedPolicy) string {
 	rival, ok := s.Outranked()
 	switch {
 	case !ok:

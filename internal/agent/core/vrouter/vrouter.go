@@ -46,9 +46,9 @@ func (vr *VRouter) Step(now election.Instant, ev vrrpcompat.Event) []vrrpcompat.
 func (vr *VRouter) NextWakeup() (at election.Instant) {
 	var ok bool
 	if vr.Router != nil {
-		at, ok = vr.Router.Wake()
+		at, ok = vr.Router.NextTick()
 	} else {
-		at, ok = vr.Gate.Wake()
+		at, ok = vr.Gate.NextTick()
 	}
 	if !ok {
 		return 0
@@ -80,7 +80,7 @@ func (vr *VRouter) PrimarySource() netip.Addr {
 // LocalAddrFor returns this router's address as seen by the sender of an advert. The address is
 // used to break priority ties, and to recognize this router's own adverts when they loop back. If
 // this router cannot send adverts to that sender, LocalAddrFor returns the lowest possible address,
-// so that the sender wins a tie (see vrrpcompat.Received).
+// so that the sender wins a tie (see vrrpcompat.AdvertReceived).
 func (vr *VRouter) LocalAddrFor(from netip.Addr) netip.Addr {
 	from = from.WithZone("")
 	for _, a := range vr.Source {
