@@ -16,7 +16,11 @@ import (
 
 func sampleRenewal(groups int) Renewal {
 	r := Renewal{
-		Sender: Sender{fsm.ClusterID{9}, n1}, Stamp: Stamp{boot, 123456789}, Lease: lease, Grace: grace, Applied: 77,
+		Sender:  Sender{fsm.ClusterID{9}, n1},
+		Stamp:   Timestamp{boot, 123456789},
+		Lease:   lease,
+		Grace:   grace,
+		Applied: 77,
 		Health:  Health{VoterReady: true, Stopping: true},
 		Hears:   []PeerContact{{n0, time.Millisecond}, {n2, time.Hour}},
 		Sources: []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fe80::1")},
@@ -40,7 +44,7 @@ func sampleRenewal(groups int) Renewal {
 
 func sampleAnswer(groups int) Answer {
 	a := Answer{
-		Sender: Sender{fsm.ClusterID{9}, n0}, Echo: Stamp{boot, 5}, Lease: lease,
+		Sender: Sender{fsm.ClusterID{9}, n0}, Echo: Timestamp{boot, 5}, Lease: lease,
 		Log: VoterLog{Last: set(2, 7, n0, n1, n2, n3), Previous: trio, LastCommitted: true},
 	}
 	for i := range groups {
@@ -167,7 +171,7 @@ func TestLargestRenewalFits(t *testing.T) {
 		r.Sources = append(r.Sources, netip.MustParseAddr("fe80::1"))
 	}
 	for range 10 {
-		r.Groups = append(r.Groups, GroupState{Group: strings.Repeat("g", fsm.MaxGroupName), Phase: PhaseOpen})
+		r.Groups = append(r.Groups, GroupState{Group: strings.Repeat("g", fsm.MaxGroupName), Phase: PhaseServing})
 	}
 	groups := 0
 	for _, d := range AppendRenewal(nil, r) {
@@ -189,7 +193,7 @@ func TestRenewalOfManyParts(t *testing.T) {
 	for i := range 2000 {
 		r.Groups = append(r.Groups, GroupState{
 			Group: fmt.Sprintf("%s%04d", strings.Repeat("g", fsm.MaxGroupName-4), i),
-			Phase: PhaseOpen,
+			Phase: PhaseServing,
 		})
 	}
 	var groups []GroupState
@@ -283,20 +287,21 @@ func TestCompactRenewal(t *testing.T) {
 		Log:    committed(trio),
 		Groups: later.ConfirmAll(),
 	}
-	short := AppendAnswer(nil, a.WithCacheStatus(got, true))
-	if want := (CacheStatus{List: r.List, All: true}); len(short) != 1 || decode(t, short[0]).(Answer).Known != want {
+	short := AppendAnswer(nil, a.WithGroupListStatus(got, true))
+	if want := (GroupListStatus{List: r.List, All: true}); len(short) != 1 ||
+		decode(t, short[0]).(Answer).Known != want {
 		t.Errorf("answer that confirms all groups takes %d datagrams, the first %+v; want 1 with Known = %+v",
 			len(short), decode(t, short[0]), want)
 	}
 	for what, change := range map[string]func(*Answer){
-		"a refused group":   func(a *Answer) { a.Groups[7].Verdict = VerdictStale },
+		"a refused group":   func(a *Answer) { a.Groups[7].Verdict = VerdictNotOwner },
 		"a blocked group":   func(a *Answer) { a.Groups[7].Blocked = 1 },
 		"a missing group":   func(a *Answer) { a.Groups = a.Groups[1:] },
 		"a different epoch": func(a *Answer) { a.Groups[7].Epoch++ },
 	} {
 		a.Groups = later.ConfirmAll()
 		change(&a)
-		if a.WithCacheStatus(got, true).Known.All {
+		if a.WithGroupListStatus(got, true).Known.All {
 			t.Errorf("answer with %s: Known.All = true, want false", what)
 		}
 	}

@@ -14,11 +14,11 @@ import (
 // Deprecated: remember the value that was passed to SetEpoch.
 func (h *Holder) Epoch() uint64 { return h.epoch }
 
-// NewerThan reports whether s was taken after o. Stamps of different boots are not ordered, so the
+// NewerThan reports whether ts was taken after o. Stamps of different boots are not ordered, so the
 // result for them is false in both directions.
 //
 // Deprecated: compare Boot and At.
-func (s Stamp) NewerThan(o Stamp) bool { return s.Boot == o.Boot && s.At > o.At }
+func (ts Timestamp) NewerThan(o Timestamp) bool { return ts.Boot == o.Boot && ts.At > o.At }
 
 // CampaignAt is NextCampaign for a cluster without a witness.
 //
@@ -81,11 +81,11 @@ func Judge(self Hello, replies []Hello) (turns uint, winner *Hello) {
 	return ResolveClusterConflict(self, replies)
 }
 
-// Deprecated: use [Answer.WithCacheStatus].
-func (a Answer) About(r Renewal, cached bool) Answer { return a.WithCacheStatus(r, cached) }
+// Deprecated: use [Answer.WithGroupListStatus].
+func (a Answer) About(r Renewal, cached bool) Answer { return a.WithGroupListStatus(r, cached) }
 
-// Deprecated: use [CacheStatus].
-type Known = CacheStatus
+// Deprecated: use [GroupListStatus].
+type Known = GroupListStatus
 
 // Deprecated: use [FailureDetector].
 type Hearing = FailureDetector
@@ -100,8 +100,8 @@ func (fd *FailureDetector) Audible(now Instant, voters VoterSet) bool {
 	return fd.SelfReachable(now, voters)
 }
 
-// Deprecated: use [FailureDetector.RestartListening].
-func (fd *FailureDetector) Begin(now Instant) { fd.RestartListening(now) }
+// Deprecated: use [FailureDetector.RestartObservation].
+func (fd *FailureDetector) Begin(now Instant) { fd.RestartObservation(now) }
 
 // Deprecated: use [FailureDetector.RecordDatagram].
 func (fd *FailureDetector) Came(now Instant, from fsm.InstanceID) { fd.RecordDatagram(now, from) }
@@ -119,8 +119,8 @@ func (fd *FailureDetector) HeardWithin(now Instant, id fsm.InstanceID, d time.Du
 	return fd.ReceivedWithin(now, id, d)
 }
 
-// Deprecated: use [FailureDetector.LegacyReport].
-func (fd *FailureDetector) Hears(now Instant) []PeerContact { return fd.LegacyReport(now) }
+// Deprecated: use [FailureDetector.AllNodesReport].
+func (fd *FailureDetector) Hears(now Instant) []PeerContact { return fd.AllNodesReport(now) }
 
 // Deprecated: use [FailureDetector.HasMajorityReports].
 func (fd *FailureDetector) Informed(now Instant, voters VoterSet) bool {
@@ -251,8 +251,8 @@ func (r Renewal) LinkWith(voter fsm.InstanceID) (LinkCounters, bool) { return r.
 // Deprecated: use [Renewal.ConfirmAll].
 func (r Renewal) Yes() (all []GroupAnswer) { return r.ConfirmAll() }
 
-// Deprecated: use [ConflictState].
-type Stance = ConflictState
+// Deprecated: use [ClusterConflictState].
+type Stance = ClusterConflictState
 
 // Deprecated: use [UnfitManualAddress].
 const UnfitByHand = UnfitManualAddress
@@ -260,11 +260,11 @@ const UnfitByHand = UnfitManualAddress
 // Deprecated: use [VerdictConfirmed].
 const Confirmed = VerdictConfirmed
 
-// Deprecated: use [VerdictStale].
-const Stale = VerdictStale
+// Deprecated: use [VerdictNotOwner].
+const Stale = VerdictNotOwner
 
-// Deprecated: use [VerdictBehind].
-const Behind = VerdictBehind
+// Deprecated: use [VerdictEpochNotApplied].
+const Behind = VerdictEpochNotApplied
 
 // Deprecated: use [VerdictNotReady].
 const NotReady = VerdictNotReady
@@ -272,8 +272,8 @@ const NotReady = VerdictNotReady
 // Deprecated: use [VerdictLeaseTooLong].
 const TooLong = VerdictLeaseTooLong
 
-// Deprecated: use [VerdictDuplicate].
-const Repeated = VerdictDuplicate
+// Deprecated: use [VerdictDuplicateRenewal].
+const Repeated = VerdictDuplicateRenewal
 
 // Deprecated: use [VerdictClonedInstance].
 const Cloned = VerdictClonedInstance
@@ -306,8 +306,8 @@ func (v *Voter) Noted(now Instant, st *fsm.State, group string, owner fsm.Instan
 	return v.RemainingLease(now, st, group, owner)
 }
 
-// Deprecated: use [Voter.Len].
-func (v *Voter) Words() int { return v.Len() }
+// Deprecated: use [Voter.StoredEntryCount].
+func (v *Voter) Words() int { return v.StoredEntryCount() }
 
 // Deprecated: use [VoterSet.MajorityMatches].
 func (s VoterSet) Most(match func(fsm.InstanceID) bool) bool { return s.MajorityMatches(match) }
@@ -341,8 +341,8 @@ const UnfitClock = UnfitClockSlewed
 // Deprecated: use [UnfitCheckFailed].
 const UnfitCheck = UnfitCheckFailed
 
-// Deprecated: use [UnfitOtherRole].
-const UnfitRole = UnfitOtherRole
+// Deprecated: use [UnfitRoleCheckFailed].
+const UnfitRole = UnfitRoleCheckFailed
 
 // Deprecated: use [AddressedAnswer].
 type Reply = AddressedAnswer
@@ -372,3 +372,37 @@ func (v *Voter) Renewal(in VoterInput, r Renewal) (a Answer, need time.Duration)
 
 // Deprecated: use [Voter.HandleRelease].
 func (v *Voter) Release(now Instant, r Release) { v.HandleRelease(now, r) }
+
+// Deprecated: use [Timestamp].
+type Stamp = Timestamp
+
+// Deprecated: use [UnfitCheckNotPassedYet].
+const UnfitUnproven = UnfitCheckNotPassedYet
+
+// Deprecated: use [PhaseServing].
+const PhaseOpen = PhaseServing
+
+// Deprecated: use [GraceWithLifetimeFence].
+const GraceLifetime = GraceWithLifetimeFence
+
+// Deprecated: use [GraceWithBPFFence].
+const GraceBPF = GraceWithBPFFence
+
+// Deprecated: use [AddDriftMargin].
+func WithDrift(d time.Duration) time.Duration { return AddDriftMargin(d) }
+
+// Deprecated: use [WaitAfterRestart].
+func RestartWait(maxBound time.Duration) time.Duration { return WaitAfterRestart(maxBound) }
+
+// Deprecated: use [Holder.NextLeaseStart].
+func (h *Holder) NextStart(now Instant, own VoterLog) (Instant, bool) {
+	return h.NextLeaseStart(now, own)
+}
+
+// Deprecated: use [VoterSetTracker.RecordSnapshot].
+func (t *VoterSetTracker) Snapshot(term, index uint64, set VoterSet) bool {
+	return t.RecordSnapshot(term, index, set)
+}
+
+// Deprecated: use [LeaseVerdict].
+type Verdict = LeaseVerdict

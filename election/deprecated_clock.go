@@ -214,5 +214,5 @@ func (c *Corrections) Lately(now Instant, correction int64) int64 {
 //
 // Deprecated: see MaxClockDeviation.
 func (v *Voter) ClockMended(now Instant) {
-	v.readyAt = max(v.readyAt, now.Add(RestartWait(v.maxBound)))
+	v.readyAt = max(v.readyAt, now.Add(WaitAfterRestart(v.maxBound)))
 }

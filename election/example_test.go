@@ -16,7 +16,7 @@ import (
 // All three nodes share one simulated clock here, and messages arrive instantly. In a real cluster
 // each node reads its own clock, and package peerlink carries the messages.
 func Example() {
-	const lease, grace = 250 * time.Millisecond, election.GraceBPF
+	const lease, grace = 250 * time.Millisecond, election.GraceWithBPFFence
 	n1 := fsm.InstanceID{1}
 	n2 := fsm.InstanceID{2}
 	n3 := fsm.InstanceID{3}
@@ -57,7 +57,7 @@ func Example() {
 		Document: fsm.Document{MaxHold: time.Second, Groups: []fsm.Group{{
 			Name:      "web",
 			Addresses: []netip.Prefix{netip.MustParsePrefix("192.0.2.100/24")},
-			Announce:  fsm.Announce{Repeat: 3},
+			Announce:  fsm.AnnounceConfig{Repeat: 3},
 		}}},
 	}})
 
@@ -75,7 +75,7 @@ func Example() {
 		input := election.VoterInput{Now: now, State: state, Log: voterLog, ClockOK: true}
 		answer, _ := voters[voter].HandleRenewal(input, election.Renewal{
 			Sender: election.Sender{Cluster: state.Cluster, From: owner},
-			Stamp:  election.Stamp{Boot: boots[owner], At: now},
+			Stamp:  election.Timestamp{Boot: boots[owner], At: now},
 			Lease:  lease,
 			Grace:  grace,
 			Groups: []election.GroupState{
@@ -90,7 +90,7 @@ func Example() {
 		fmt.Printf("%v: %s ", now, state.NameOf(owner))
 		if deadline, ok := holders[owner].Deadline(now, voterLog); ok {
 			fmt.Println("holds the lease until", deadline)
-		} else if next, ok := holders[owner].NextStart(now, voterLog); ok {
+		} else if next, ok := holders[owner].NextLeaseStart(now, voterLog); ok {
 			fmt.Println("is blocked until", next)
 		} else {
 			fmt.Println("has no lease")
@@ -116,7 +116,7 @@ func Example() {
 	report(now, n2)
 
 	// By the time that n2 may start, the lease of n1 has expired.
-	now, _ = holders[n2].NextStart(now, voterLog)
+	now, _ = holders[n2].NextLeaseStart(now, voterLog)
 	report(now, n1)
 	report(now, n2)
 

@@ -113,9 +113,9 @@ func (fd *FailureDetector) RecordReport(now Instant, from fsm.InstanceID, lease 
 	fd.reports[from] = r
 }
 
-// LegacyReport returns this node's reachability report: the age of the last renewal from each node,
-// sorted by instance ID and limited to 32 nodes. See Report for larger clusters.
-func (fd *FailureDetector) LegacyReport(now Instant) []PeerContact {
+// AllNodesReport returns this node's reachability report: the age of the last renewal from each
+// node, sorted by instance ID and limited to 32 nodes. See Report for larger clusters.
+func (fd *FailureDetector) AllNodesReport(now Instant) []PeerContact {
 	out := make([]PeerContact, 0, len(fd.lastRenewal))
 	for id, at := range fd.lastRenewal {
 		out = append(out, PeerContact{Node: id, Ago: now.Sub(at)})
@@ -130,7 +130,7 @@ func (fd *FailureDetector) LegacyReport(now Instant) []PeerContact {
 // true.
 func (fd *FailureDetector) Tick(now Instant) {
 	if late := now.Sub(fd.lastTick) - fd.renew; late > 2*fd.renew {
-		fd.RestartListening(now)
+		fd.RestartObservation(now)
 	}
 	fd.lastTick = now
 	for id, at := range fd.lastRenewal {
@@ -145,9 +145,9 @@ func (fd *FailureDetector) Tick(now Instant) {
 // peerRetention is how long an unreachable node stays in this node's reports.
 const peerRetention = time.Hour
 
-// RestartListening restarts the listening period. The node could not receive anything before now,
+// RestartObservation restarts the listening period. The node could not receive anything before now,
 // so earlier silence is not held against other nodes.
-func (fd *FailureDetector) RestartListening(now Instant) {
+func (fd *FailureDetector) RestartObservation(now Instant) {
 	fd.listeningSince = now
 	fd.lastTick = now
 	clear(fd.lostSince)

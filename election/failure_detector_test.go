@@ -83,17 +83,18 @@ func TestRarelyPolledWitnessIsNotLost(t *testing.T) {
 	}
 }
 
-// After RestartListening, a node must listen for a whole lease again before CanDeclareLost is true.
+// After RestartObservation, a node must listen for a whole lease again before CanDeclareLost is
+// true.
 func TestBeginResetsListeningPeriod(t *testing.T) {
 	fd := newReadyDetector(0)
-	fd.RestartListening(msec)
+	fd.RestartObservation(msec)
 	if fd.CanDeclareLost(msec) || fd.CanDeclareLost(Instant(lease)) {
-		t.Fatal("CanDeclareLost() = true within a lease of RestartListening, want false")
+		t.Fatal("CanDeclareLost() = true within a lease of RestartObservation, want false")
 	}
 	fd.Tick(Instant(lease) / 2)
 	fd.Tick(Instant(lease))
 	if !fd.CanDeclareLost(Instant(lease) + msec) {
-		t.Fatal("CanDeclareLost() = false a lease after RestartListening, want true")
+		t.Fatal("CanDeclareLost() = false a lease after RestartObservation, want true")
 	}
 }
 

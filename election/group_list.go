@@ -86,17 +86,17 @@ func (c *GroupListCache) Expand(r Renewal) (Renewal, bool) {
 //quorate:rule digest-matches-cached-list
 func (c *GroupListCache) matches(r Renewal) bool { return c.HasDigest(r.List) }
 
-// CacheStatus is the part of an Answer that refers to the renewal's list of groups.
-type CacheStatus struct {
+// GroupListStatus is the part of an Answer that refers to the renewal's list of groups.
+type GroupListStatus struct {
 	List Digest // the digest of the list that the voter has cached; zero if none
 	All  bool   // all requested groups are confirmed, and none must wait for another node's lease
 }
 
-// WithCacheStatus returns a copy of the answer to renewal r with its Known field filled in. cached
-// says whether the voter has cached the renewal's list of groups. If so, and if the answer confirms
-// every group without making the sender wait for another node's lease, the single flag Known.All
-// replaces the per-group replies.
-func (a Answer) WithCacheStatus(r Renewal, cached bool) Answer {
+// WithGroupListStatus returns a copy of the answer to renewal r with its Known field filled in.
+// cached says whether the voter has cached the renewal's list of groups. If so, and if the answer
+// confirms every group without making the sender wait for another node's lease, the single flag
+// Known.All replaces the per-group replies.
+func (a Answer) WithGroupListStatus(r Renewal, cached bool) Answer {
 	if !cached {
 		return a
 	}

@@ -123,7 +123,7 @@ func (h *Holder) newConfirmation(receipt Instant, a Answer, g GroupAnswer) confi
 	}
 }
 
-func (h *Holder) isValidAnswer(receipt Instant, sent Stamp, g GroupAnswer) bool {
+func (h *Holder) isValidAnswer(receipt Instant, sent Timestamp, g GroupAnswer) bool {
 	if g.Verdict != VerdictConfirmed || h.epoch == 0 || !h.isCurrentEpoch(g.Epoch) {
 		return false
 	}
@@ -140,19 +140,19 @@ func (h *Holder) isCurrentEpoch(epoch uint64) bool { return epoch == h.epoch }
 // belong to a different clock.
 //
 //quorate:rule reply-matches-boot
-func (h *Holder) isCurrentBoot(sent Stamp) bool { return sent.Boot == h.boot }
+func (h *Holder) isCurrentBoot(sent Timestamp) bool { return sent.Boot == h.boot }
 
 // isSentBeforeReceipt reports whether the renewal was sent no later than its reply arrived. A
 // genuine reply cannot precede its request.
 //
 //quorate:rule ignore-future-reply
-func isSentBeforeReceipt(sent Stamp, receipt Instant) bool { return sent.At <= receipt }
+func isSentBeforeReceipt(sent Timestamp, receipt Instant) bool { return sent.At <= receipt }
 
 // isSentAfterCutoff reports whether this process sent the renewal, and sent it after its last
 // release.
 //
 //quorate:rule ignore-reply-to-void-request
-func (h *Holder) isSentAfterCutoff(sent Stamp) bool { return sent.At > h.notBefore }
+func (h *Holder) isSentAfterCutoff(sent Timestamp) bool { return sent.At > h.notBefore }
 
 // deadlineBase returns the time from which the holder measures its lease: the earlier of sending
 // the renewal and receiving the reply. That is safe because every voter measures from a later time,
@@ -196,9 +196,9 @@ func (h *Holder) Deadline(now Instant, own VoterLog) (Instant, bool) {
 // returns a later time.
 func (h *Holder) MaxDeadline() Instant { return h.latest }
 
-// NextStart returns the earliest time after now at which the stored replies will allow the node to
-// hold the group, or false if there is none.
-func (h *Holder) NextStart(now Instant, own VoterLog) (Instant, bool) {
+// NextLeaseStart returns the earliest time after now at which the stored replies will allow the
+// node to hold the group, or false if there is none.
+func (h *Holder) NextLeaseStart(now Instant, own VoterLog) (Instant, bool) {
 	var starts []Instant
 	for _, confirmations := range h.answers {
 		for _, c := range confirmations {

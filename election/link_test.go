@@ -39,7 +39,7 @@ func TestLinkMeter(t *testing.T) {
 	a, b := fsm.InstanceID{1}, fsm.InstanceID{2}
 	var atA, atB LinkMeter
 	send := func(now Instant, from, to *LinkMeter, receiver fsm.InstanceID, lost bool) {
-		r := Renewal{Stamp: Stamp{At: now}, Links: []LinkCounters{from.Counters(now, receiver)}}
+		r := Renewal{Stamp: Timestamp{At: now}, Links: []LinkCounters{from.Counters(now, receiver)}}
 		from.OnSent()
 		if !lost {
 			to.OnReceived(now.Add(oneWay), r, receiver, lease)

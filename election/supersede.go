@@ -13,9 +13,9 @@ import (
 // of both clusters, obtained over authenticated connections, so replayed or cached data has no
 // effect. Both sides see the same replies and reach the same result without using a clock.
 
-// A ConflictState is the information that a node reports to resolve a conflict with another cluster
-// that has the same name and key.
-type ConflictState struct {
+// A ClusterConflictState is the information that a node reports to resolve a conflict with another
+// cluster that has the same name and key.
+type ClusterConflictState struct {
 	Serves bool // the node's cluster is able to serve a group
 	// Turns is a generation counter: how many times the node's cluster has been superseded (has
 	// stepped down in favour of another cluster) or has resumed, as far as the node knows. The
@@ -32,8 +32,8 @@ func (h Hello) isLeader() bool { return h.Leader == h.Node.Address }
 
 // ResolveClusterConflict decides between clusters that have the same name and key, all but one of
 // which must step down. replies holds the current replies from the nodes of all these clusters.
-// self.Stance must be set. The result is the new ConflictState.Turns for the cluster of self and,
-// if that cluster must step down, the leader of the winning cluster.
+// self.Stance must be set. The result is the new ClusterConflictState.Turns for the cluster of self
+// and, if that cluster must step down, the leader of the winning cluster.
 //
 // Two clusters can each step down in favour of the other if they decided on different replies. The
 // one that wins according to mustYield then resumes. A cluster does not resume merely because it
@@ -75,8 +75,8 @@ func (h Hello) supersedes(cluster fsm.ClusterID, replies []Hello) bool {
 	})
 }
 
-// maxTurns returns the highest ConflictState.Turns in the replies of a cluster's nodes, which its
-// other nodes adopt.
+// maxTurns returns the highest ClusterConflictState.Turns in the replies of a cluster's nodes,
+// which its other nodes adopt.
 func maxTurns(cluster fsm.ClusterID, replies []Hello) (turns uint) {
 	for _, h := range replies {
 		if h.ClusterID == cluster && h.Stance != nil {
@@ -103,8 +103,8 @@ func mustYield(own, other fsm.ClusterID, replies []Hello) bool {
 	a := representativeHello(own, replies)
 	b := representativeHello(other, replies)
 	// Older releases neither report nor compare whether a cluster is able to serve a group
-	// (ConflictState.Serves). If either cluster has a node of such a release, skip that comparison
-	// so that both clusters pick the same winner.
+	// (ClusterConflictState.Serves). If either cluster has a node of such a release, skip that
+	// comparison so that both clusters pick the same winner.
 	legacy := slices.ContainsFunc(replies, func(h Hello) bool {
 		return h.Stance == nil && (h.ClusterID == own || h.ClusterID == other)
 	})

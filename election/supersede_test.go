@@ -42,7 +42,7 @@ func (f clusterFixture) with(change func(*Hello)) clusterFixture {
 // given cluster.
 func (f clusterFixture) allServeExcept(cannot byte) clusterFixture {
 	for i := range f {
-		f[i].Stance = &ConflictState{Serves: f[i].ClusterID != fsm.ClusterID{cannot}}
+		f[i].Stance = &ClusterConflictState{Serves: f[i].ClusterID != fsm.ClusterID{cannot}}
 	}
 	return f
 }

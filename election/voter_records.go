@@ -87,7 +87,7 @@ func (v *Voter) RemainingLease(
 //
 //quorate:rule record-each-lease
 func (v *Voter) recordLease(now Instant, st *fsm.State, r Renewal, g GroupState) {
-	expiry := now.Add(WithDrift(leaseBound(r)))
+	expiry := now.Add(AddDriftMargin(leaseBound(r)))
 	k := recordKey{g.Group, r.From, r.Stamp.Boot}
 	for _, p := range v.groups.find(st, g.Group).Addresses {
 		v.upsertRecord(p.Addr(), leaseRecord{k, recordTimes{expiry: expiry, stamp: r.Stamp.At}})
@@ -123,10 +123,10 @@ func (v *Voter) HandleRelease(now Instant, r Release) {
 	if v.bootHistoryFor(r.From).detectClone(now, r.Boot) {
 		return
 	}
-	newReleases := make(map[string]Stamp, len(r.Groups))
+	newReleases := make(map[string]Timestamp, len(r.Groups))
 	for _, g := range r.Groups {
 		k := groupKey{g.Group, r.From}
-		s := Stamp{r.Boot, g.At}
+		s := Timestamp{r.Boot, g.At}
 		if isNewerStamp(s, v.lastRelease[k]) {
 			v.lastRelease[k] = s
 			newReleases[g.Group] = s
@@ -146,7 +146,7 @@ func (v *Voter) HandleRelease(now Instant, r Release) {
 // period of ownership (lease.md, V1).
 //
 //quorate:rule release-keeps-newer-records
-func (t recordTimes) isReleasedBy(boot BootID, released Stamp) bool {
+func (t recordTimes) isReleasedBy(boot BootID, released Timestamp) bool {
 	return boot == released.Boot && t.stamp < released.At
 }
 

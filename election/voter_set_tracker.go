@@ -58,9 +58,9 @@ func (t *VoterSetTracker) Commit(index uint64) bool {
 	return t.updateView()
 }
 
-// Snapshot records a durable snapshot whose last entry has the given term and index. set is the
-// snapshot's configuration, from the entry at set.Index. set.Term is ignored, because snapshots do
-// not store it.
+// RecordSnapshot records a durable snapshot whose last entry has the given term and index. set is
+// the snapshot's configuration, from the entry at set.Index. set.Term is ignored, because snapshots
+// do not store it.
 //
 // Everything in a snapshot is committed. A snapshot from the leader can contain a set that this
 // node's log never had, or had in a different form. Such a set is recorded with the snapshot's
@@ -69,7 +69,7 @@ func (t *VoterSetTracker) Commit(index uint64) bool {
 //
 // A snapshot that is older than the known commit index, for example from a delayed message, is
 // ignored.
-func (t *VoterSetTracker) Snapshot(term, index uint64, set VoterSet) bool {
+func (t *VoterSetTracker) RecordSnapshot(term, index uint64, set VoterSet) bool {
 	if index < t.committed {
 		return false
 	}

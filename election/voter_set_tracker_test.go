@@ -95,7 +95,7 @@ func (log *referenceLog) step(tracker *VoterSetTracker) (string, bool) {
 		if log.committed == 0 {
 			break
 		}
-		changed := tracker.Snapshot(log.terms[log.committed-1], log.committed, log.committedSet())
+		changed := tracker.RecordSnapshot(log.terms[log.committed-1], log.committed, log.committedSet())
 		return "a compaction", tracker.RecordDeletion(1, log.committed) || changed
 	case 4:
 		if log.committed == 0 {
@@ -104,7 +104,7 @@ func (log *referenceLog) step(tracker *VoterSetTracker) (string, bool) {
 		old := log.committed - 1
 		changed := tracker.Commit(old)
 		return "an outdated commit and snapshot",
-			tracker.Snapshot(log.term, old, VoterSet{Index: old, Voters: log.someVoters()}) || changed
+			tracker.RecordSnapshot(log.term, old, VoterSet{Index: old, Voters: log.someVoters()}) || changed
 	}
 	first := log.end() + 1
 	return "an append", tracker.RecordAppend(first, log.store()...)

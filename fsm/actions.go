@@ -1,8 +1,8 @@
 package fsm
 
-// An Action is a side effect, other than serving VIPs, that a cluster configuration causes on every
-// node. It runs with the daemon's privileges unless it names a user.
-type Action struct {
+// A SideEffect is a side effect, other than serving VIPs, that a cluster configuration causes on
+// every node. It runs with the daemon's privileges unless it names a user.
+type SideEffect struct {
 	Path string // configuration key, such as checks.page.http or vips.web.hooks.active
 	// Does describes the action. It is a CommandCheck (run a program), an HTTPCheck or ProbeTarget
 	// (contact a service), a FileCheck (read a file), a ProcessOrUnit (look up a process or unit),
@@ -20,25 +20,25 @@ type ProcessOrUnit string
 
 // Actions returns every side effect of the configuration: the programs that nodes run, the files
 // that they read, the services that they contact, and the routes and rules that they install.
-func (d Document) Actions() (out []Action) {
+func (d Document) Actions() (out []SideEffect) {
 	for _, c := range d.Checks {
 		for _, k := range c.kinds() {
-			out = append(out, Action{"checks." + c.Name + "." + k.key, k.action})
+			out = append(out, SideEffect{"checks." + c.Name + "." + k.key, k.action})
 		}
 	}
 	hooks := func(path string, h Hooks) {
 		h.forEach(func(key string, argv []string) {
-			out = append(out, Action{path + "hooks." + key, CommandCheck{Argv: argv}})
+			out = append(out, SideEffect{path + "hooks." + key, CommandCheck{Argv: argv}})
 		})
 	}
 	hooks("", d.Hooks)
 	for _, g := range d.Groups {
 		hooks("vips."+g.Name+".", g.Hooks)
 		for _, r := range g.Routes {
-			out = append(out, Action{"vips." + g.Name + ".routes", r})
+			out = append(out, SideEffect{"vips." + g.Name + ".routes", r})
 		}
 		for _, r := range g.Rules {
-			out = append(out, Action{"vips." + g.Name + ".rules", r})
+			out = append(out, SideEffect{"vips." + g.Name + ".rules", r})
 		}
 	}
 	return out

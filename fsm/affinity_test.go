@@ -179,7 +179,7 @@ func BenchmarkPlace(b *testing.B) {
 				Assignments: map[string]Assignment{},
 				Document:    doc(spread(1000, Preempt{Yes: true})...),
 			}
-			v := View{Leader: InstanceID{1}, Nodes: map[InstanceID]NodeView{}}
+			v := PlacementView{Leader: InstanceID{1}, Nodes: map[InstanceID]NodeView{}}
 			for i := range 7 {
 				n := node(InstanceID{byte(i + 1)}, fmt.Sprintf("n%d", i+1), Member)
 				s.Nodes[n.ID] = n

@@ -17,25 +17,25 @@ const (
 	pathStep = 5
 	// StaleRouteTime is how long a route can outlive its owner: the BGP hold time or graceful
 	// restart time, plus one second. Routes may last longer if a leaf router restarts; see
-	// State.PathLength.
+	// State.ASPathLength.
 	StaleRouteTime = 10 * time.Second
 )
 
-// PathLength returns the number of times the owner's AS appears in the AS path while routes of
+// ASPathLength returns the number of times the owner's AS appears in the AS path while routes of
 // earlier owners may still exist.
-func (a Assignment) PathLength() int {
+func (a Assignment) ASPathLength() int {
 	if a.Rank == 0 {
 		return MaxASPathLength
 	}
 	return int(a.Rank)
 }
 
-// PathLength returns the number of times the group's owner puts its AS into the AS path, given that
-// routers may keep an earlier owner's route for the duration retention. Each node learns that
+// ASPathLength returns the number of times the group's owner puts its AS into the AS path, given
+// that routers may keep an earlier owner's route for the duration retention. Each node learns that
 // duration from its leaf routers; it is not replicated. If it exceeds StaleRouteTime, the length is
 // recomputed from the changes of owner in the history.
-func (s *State) PathLength(group string, retention time.Duration) int {
-	length := s.Assignments[group].PathLength()
+func (s *State) ASPathLength(group string, retention time.Duration) int {
+	length := s.Assignments[group].ASPathLength()
 	if retention <= StaleRouteTime {
 		return length
 	}
@@ -69,7 +69,7 @@ func (s *State) nextRank(group string, now time.Time) uint8 {
 	// and then reverts to MaxASPathLength. The previous owner's shorter path therefore matters only
 	// if it got the group recently.
 	if e, known := s.OwnerChange(group, prev.Epoch); known && now.Sub(e.At) < 2*StaleRouteTime {
-		last = prev.PathLength()
+		last = prev.ASPathLength()
 	}
 	return uint8(max(1, last-pathStep))
 }

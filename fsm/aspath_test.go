@@ -33,8 +33,8 @@ func TestRank(t *testing.T) {
 		c := assign("web", []InstanceID{a, b}[i%2], s.Assignments["web"].Epoch)
 		c.At = at
 		next := mustApply(t, s, c)
-		if got := next.Assignments["web"].PathLength(); got != step.want {
-			t.Errorf("owner %d, assigned %v after the previous one: PathLength() = %d, want %d",
+		if got := next.Assignments["web"].ASPathLength(); got != step.want {
+			t.Errorf("owner %d, assigned %v after the previous one: ASPathLength() = %d, want %d",
 				i, step.after, got, step.want)
 		}
 		// A node that restores a snapshot and applies a batch reaches the same result.
@@ -71,10 +71,10 @@ func TestPathLength(t *testing.T) {
 		c := assign("web", []InstanceID{a, b}[i%2], s.Assignments["web"].Epoch)
 		c.At = at
 		s = mustApply(t, s, c)
-		short := s.PathLength("web", StaleRouteTime)
-		long := s.PathLength("web", kept)
+		short := s.ASPathLength("web", StaleRouteTime)
+		long := s.ASPathLength("web", kept)
 		if short != step.short || long != step.long {
-			t.Errorf("owner %d, assigned %v after the previous one: PathLength() = %d, and %d with long retention; want %d and %d",
+			t.Errorf("owner %d, assigned %v after the previous one: ASPathLength() = %d, and %d with long retention; want %d and %d",
 				i, step.after, short, long, step.short, step.long)
 		}
 	}

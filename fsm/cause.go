@@ -7,12 +7,12 @@ import (
 	"github.com/quorate/quorate/internal/util/enum"
 )
 
-// A CauseKind classifies why an owner could not renew its lease.
-type CauseKind uint8
+// A LapseCauseKind classifies why an owner could not renew its lease.
+type LapseCauseKind uint8
 
 // Kinds of cause.
 const (
-	_ CauseKind = iota
+	_ LapseCauseKind = iota
 	// The daemon did not run: its machine was paused, or it was starved of CPU time or memory.
 	CausePaused
 	// The machine was paused together with its clock, which the node learned from its peers.
@@ -22,13 +22,13 @@ const (
 )
 
 // String returns the name of the kind as used in JSON output.
-func (k CauseKind) String() string {
+func (k LapseCauseKind) String() string {
 	return enum.Name(k, "cause", "paused", "clock-stopped", "packet-loss", "unreachable")
 }
 
 // A LapseCause is an owner's own account of why its lease expired. It is informational only.
 type LapseCause struct {
-	Kind        CauseKind
+	Kind        LapseCauseKind
 	For         time.Duration `json:",omitzero"` // how long the node was paused or unreachable
 	LossPercent uint8         `json:",omitzero"` // set for CausePacketLoss
 }
@@ -86,7 +86,7 @@ func (s *State) ExplainCause(e *Event) string {
 	}
 	node := e.From
 	outcome := "failover"
-	if e.Kind == EventReopened {
+	if e.Kind == EventOwnerResumed {
 		node = e.To
 		outcome = "interruption"
 	}

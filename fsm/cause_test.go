@@ -32,7 +32,7 @@ func TestCauseInHistory(t *testing.T) {
 		if got := s.ExplainCause(e); got != want {
 			t.Errorf("ExplainCause() = %q, want %q", got, want)
 		}
-		if explained, err := Explain(s, View{Nodes: map[InstanceID]NodeView{}}, "web"); err != nil ||
+		if explained, err := Explain(s, PlacementView{Nodes: map[InstanceID]NodeView{}}, "web"); err != nil ||
 			explained.Cause != want {
 			t.Errorf("Explain() returns the cause %q, %v; want %q", explained.Cause, err, want)
 		}

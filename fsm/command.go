@@ -39,7 +39,8 @@ type Form struct {
 // leader can act immediately.
 type Assign struct {
 	Group string
-	// The new owner; zero leaves the group without one, which is valid only with ReasonAllFail.
+	// The new owner; zero leaves the group without one, which is valid only with
+	// ReasonNoHealthyNode.
 	Owner  InstanceID
 	Seen   uint64 // the Assignment.Epoch that the proposer saw; 0 if the group had none
 	Reason Reason

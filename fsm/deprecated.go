@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"net/netip"
+	"time"
 )
 
 // The declarations below forward the names of release 9e9ceb67 to their replacements.
@@ -13,10 +14,10 @@ const LongestPath = MaxASPathLength
 const RouteTime = StaleRouteTime
 
 // Deprecated: use [Eligible].
-func Fit(s *State, v View, g *Group, id InstanceID) bool { return Eligible(s, v, g, id) }
+func Fit(s *State, v PlacementView, g *Group, id InstanceID) bool { return Eligible(s, v, g, id) }
 
 // Deprecated: use [Healthy].
-func Well(s *State, v View, g *Group, id InstanceID) bool { return Healthy(s, v, g, id) }
+func Well(s *State, v PlacementView, g *Group, id InstanceID) bool { return Healthy(s, v, g, id) }
 
 // Deprecated: use [IsIPv6LinkLocal].
 func OneLink(a netip.Addr) bool { return IsIPv6LinkLocal(a) }
@@ -36,8 +37,8 @@ type Failed = CheckFailure
 // Deprecated: use [LeaseLapse].
 type Lapsed = LeaseLapse
 
-// Deprecated: use [Interruption].
-type Reopened = Interruption
+// Deprecated: use [OwnerInterruption].
+type Reopened = OwnerInterruption
 
 // Deprecated: use [UnconfirmedHold].
 type HeldOn = UnconfirmedHold
@@ -102,9 +103,9 @@ func (s *State) ChangeAfter(group string, epoch uint64) (*Event, bool) {
 // Deprecated: use [State.PartRevision].
 func (s *State) Changed(part string) uint64 { return s.PartRevision(part) }
 
-// Deprecated: use [State.PlannedPredecessor].
+// Deprecated: use [State.LastPlannedMoveSource].
 func (s *State) Former(group string) (node InstanceID, epoch uint64) {
-	return s.PlannedPredecessor(group)
+	return s.LastPlannedMoveSource(group)
 }
 
 // Deprecated: use [State.LastOwnerChanges].
@@ -169,3 +170,46 @@ const EventOwner = EventOwnerChanged
 
 // Deprecated: use [EventNodeChanged].
 const EventChanged = EventNodeChanged
+
+// Deprecated: use [PlacementView].
+type View = PlacementView
+
+// Deprecated: use [SideEffect].
+type Action = SideEffect
+
+// Deprecated: use [AnnounceConfig].
+type Announce = AnnounceConfig
+
+// Deprecated: use [EventOwnerResumed].
+const EventReopened = EventOwnerResumed
+
+// Deprecated: use [EventConfigChanged].
+const EventDocument = EventConfigChanged
+
+// Deprecated: use [ReasonAffinity].
+const ReasonTogether = ReasonAffinity
+
+// Deprecated: use [ReasonAntiAffinity].
+const ReasonApart = ReasonAntiAffinity
+
+// Deprecated: use [ReasonNoHealthyNode].
+const ReasonAllFail = ReasonNoHealthyNode
+
+// Deprecated: use [State.ASPathLength].
+func (s *State) PathLength(group string, retention time.Duration) int {
+	return s.ASPathLength(group, retention)
+}
+
+// Deprecated: use [Assignment.ASPathLength].
+func (a Assignment) PathLength() int { return a.ASPathLength() }
+
+// Deprecated: use [State.NewHookReport].
+func (s *State) ReportHooks(node InstanceID, errors map[string]string) *Report {
+	return s.NewHookReport(node, errors)
+}
+
+// Deprecated: use [AddressScope].
+type Scope = AddressScope
+
+// Deprecated: use [LapseCauseKind].
+type CauseKind = LapseCauseKind

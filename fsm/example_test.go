@@ -39,7 +39,7 @@ func Example() {
 		Document: fsm.Document{MaxHold: time.Second, Groups: []fsm.Group{{
 			Name:      "web",
 			Addresses: []netip.Prefix{netip.MustParsePrefix("192.0.2.100/24")},
-			Announce:  fsm.Announce{Repeat: 3},
+			Announce:  fsm.AnnounceConfig{Repeat: 3},
 			Placement: fsm.PlacementPriority,
 			Priority:  map[string]uint8{"n1": 100, "n2": 150},
 		}}},
@@ -49,7 +49,7 @@ func Example() {
 	}
 
 	// The leader calls Place with its view of the nodes, and proposes the assignments it returns.
-	view := fsm.View{Leader: n1, Nodes: map[fsm.InstanceID]fsm.NodeView{
+	view := fsm.PlacementView{Leader: n1, Nodes: map[fsm.InstanceID]fsm.NodeView{
 		n1: {Alive: true},
 		n2: {Alive: true},
 		n3: {Alive: true},

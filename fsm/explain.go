@@ -42,7 +42,7 @@ type Candidate struct {
 
 // Explain describes why the group is on its current node, given the view v, and which events would
 // move it. If the group does not exist, the error matches ErrUnknown.
-func Explain(s *State, v View, group string) (Explanation, error) {
+func Explain(s *State, v PlacementView, group string) (Explanation, error) {
 	i := slices.IndexFunc(s.Document.Groups, func(g Group) bool { return g.Name == group })
 	if i < 0 {
 		return Explanation{}, UnknownGroup(s.Document, group)
@@ -188,7 +188,7 @@ func (p *plan) describeNext(u *unit, group int) []string {
 // describeFailover describes where the group would move if its owner were lost now.
 func (p *plan) describeFailover(g *Group) string {
 	owner := p.state.Assignments[g.Name].Owner
-	lost := View{Leader: p.view.Leader, Nodes: maps.Clone(p.view.Nodes)}
+	lost := PlacementView{Leader: p.view.Leader, Nodes: maps.Clone(p.view.Nodes)}
 	lost.Nodes[owner] = NodeView{}
 	if lost.Leader == owner {
 		lost.Leader = InstanceID{}
@@ -268,8 +268,8 @@ var reasonDescriptions = map[Reason]string{
 	ReasonCheck:           "its owner fails a health check, or a weighted one has lowered its score",
 	ReasonDrain:           "its owner is drained",
 	ReasonPreempt:         "that node is preferred, and preempt is on",
-	ReasonApart:           "it must be apart from another group",
-	ReasonTogether:        "it must be together with groups on that node",
+	ReasonAntiAffinity:    "it must be apart from another group",
+	ReasonAffinity:        "it must be together with groups on that node",
 	ReasonCheckRecovered:  "that node passes the health checks",
 	ReasonNoLAN:           "its owner cannot reach the LAN of the VIPs",
 }

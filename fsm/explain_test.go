@@ -139,7 +139,7 @@ db leader owner="n2" reason="not-open" together=[web]
 }
 
 func TestExplainUnknownGroup(t *testing.T) {
-	_, err := Explain(formed(t, web, db), View{}, "nosuch")
+	_, err := Explain(formed(t, web, db), PlacementView{}, "nosuch")
 	if !errors.Is(err, ErrUnknown) ||
 		!strings.Contains(err.Error(), `unknown group "nosuch"; configured groups: web, db`) {
 		t.Fatalf("Explain(unknown group) = %v, want ErrUnknown that lists the configured groups", err)
@@ -147,7 +147,7 @@ func TestExplainUnknownGroup(t *testing.T) {
 }
 
 func TestExplanationInJSON(t *testing.T) {
-	e := must.Get(Explain(newScene(t, 1, doc(web)).s, View{}, "web"))(t)
+	e := must.Get(Explain(newScene(t, 1, doc(web)).s, PlacementView{}, "web"))(t)
 	data := must.Get(json.Marshal(e))(t)
 	want := `{"group":"web","placement":"leader","owner":"","epoch":0,"reason":"","candidates":[` +
 		`{"name":"n1","score":100,"fit":false,"why":["is unreachable from a majority of voters"]},` +

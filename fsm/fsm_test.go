@@ -248,8 +248,8 @@ func FuzzDecodeCommand(f *testing.F) {
 
 // Tests of Place.
 
-func alive(ids ...InstanceID) View {
-	v := View{Nodes: map[InstanceID]NodeView{}}
+func alive(ids ...InstanceID) PlacementView {
+	v := PlacementView{Nodes: map[InstanceID]NodeView{}}
 	for _, id := range ids {
 		v.Nodes[id] = NodeView{Alive: true}
 	}
@@ -261,12 +261,12 @@ func alive(ids ...InstanceID) View {
 
 func TestPlace(t *testing.T) {
 	owned := func(t *testing.T) *State { return mustApply(t, formed(t, web), assign("web", a, 0)) }
-	with := func(v View, id InstanceID, n NodeView) View { v.Nodes[id] = n; return v }
+	with := func(v PlacementView, id InstanceID, n NodeView) PlacementView { v.Nodes[id] = n; return v }
 	mark := map[string]bool{"web": true}
 	tests := []struct {
 		name   string
 		state  func(*testing.T) *State
-		view   View
+		view   PlacementView
 		to     InstanceID // zero if the group must not move
 		reason Reason
 	}{

@@ -20,14 +20,14 @@ const (
 	_                  EventKind = iota
 	EventFormed                  // the cluster was formed
 	EventOwnerChanged            // a group got a new owner, or was assigned to the same owner again
-	EventDocument                // the cluster configuration changed
+	EventConfigChanged           // the cluster configuration changed
 	EventDrain                   // a node was drained
 	EventUndrain                 // a node was undrained
 	EventJoined                  // a node joined the cluster
 	EventNodeChanged             // a node's name, address or role changed
 	EventRemoved                 // a node was removed
 	EventLeader                  // a node became the leader of a new term
-	EventReopened                // an owner resumed serving its group after an interruption
+	EventOwnerResumed            // an owner resumed serving its group after an interruption
 	EventHookFailed              // a group's active hook failed on its owner; requires format version 7
 	EventHookSucceeded           // that hook has succeeded since; requires format version 7
 )
@@ -56,7 +56,7 @@ type Event struct {
 	Term     uint64 `json:",omitzero"`
 
 	// The remaining fields are set for a change of owner (EventOwnerChanged), whose Index also
-	// identifies the new assignment (Assignment.Epoch). EventReopened uses some of them.
+	// identifies the new assignment (Assignment.Epoch). EventOwnerResumed uses some of them.
 	Group    string         `json:",omitzero"`
 	From, To InstanceID     `json:",omitzero"` // zero for no owner
 	Reason   Reason         `json:",omitzero"`
@@ -65,16 +65,16 @@ type Event struct {
 	Opened bool `json:",omitzero"`
 	// Before is how long the group had already been down before the time that Phases covers,
 	// because earlier assignees did not bring it up or because all nodes failed its health checks.
-	// For EventReopened it is the whole outage. It is zero if unknown.
+	// For EventOwnerResumed it is the whole outage. It is zero if unknown.
 	Before time.Duration `json:",omitzero"`
 	// StartUnknown means that the group may have gone down earlier than Before and Phases indicate,
 	// for example while no node was running. It requires format version 7 (see Level).
 	StartUnknown bool `json:",omitzero"`
-	// For EventReopened (an owner resumed serving its group), why it had stopped. For
+	// For EventOwnerResumed (an owner resumed serving its group), why it had stopped. For
 	// EventOwnerChanged (the owner changed), which health checks failed on the previous owner. For
 	// EventHookFailed, the hook's error.
 	Why string `json:",omitzero"`
-	// Cause says why the lease of the previous owner expired, or for EventReopened that of the
+	// Cause says why the lease of the previous owner expired, or for EventOwnerResumed that of the
 	// owner. It requires format version 7 (see Level).
 	Cause LapseCause `json:",omitzero"`
 }
@@ -119,7 +119,7 @@ func (e *Event) MinOutage() (time.Duration, bool) {
 }
 
 func (e *Event) measuredOutage() (time.Duration, bool) {
-	if e.Kind == EventReopened {
+	if e.Kind == EventOwnerResumed {
 		return e.Before, e.Before > 0
 	}
 	if e.Kind != EventOwnerChanged || !e.Opened || e.Reason == ReasonFirstOwner || e.From == e.To {
@@ -145,8 +145,8 @@ func (r Reason) ServesUntilApplied() bool {
 // Report adds measurements to the history that only the nodes involved can make. It changes nothing
 // else except State.HookFailures, and ignores events that are no longer in the history.
 type Report struct {
-	Opened   []TakeoverTiming `json:",omitempty"` // reported by the owner
-	Reopened []Interruption   `json:",omitempty"` // reported by the owner
+	Opened   []TakeoverTiming    `json:",omitempty"` // reported by the owner
+	Reopened []OwnerInterruption `json:",omitempty"` // reported by the owner
 	// Reported by the leader that proposed the change of owner.
 	Committed []CommitTiming `json:",omitempty"`
 	// Reported by the previous owner; requires format version 6 (see Level).
@@ -171,9 +171,9 @@ type TakeoverTiming struct {
 	Waited, Bound, Announced time.Duration // see FailoverPhases
 }
 
-// Interruption records that an owner released its group and later resumed serving it under the same
-// assignment. It creates an EventReopened if that assignment is still current.
-type Interruption struct {
+// OwnerInterruption records that an owner released its group and later resumed serving it under the
+// same assignment. It creates an EventOwnerResumed if that assignment is still current.
+type OwnerInterruption struct {
 	Group string
 	Epoch uint64
 	Dark  time.Duration // how long the group was down; zero if unknown
@@ -293,7 +293,7 @@ func (s *State) applyReport(index uint64, c Command) {
 			s.appendEvent(Event{
 				Index:  index,
 				At:     c.At,
-				Kind:   EventReopened,
+				Kind:   EventOwnerResumed,
 				Group:  o.Group,
 				To:     a.Owner,
 				Before: max(0, o.Dark),

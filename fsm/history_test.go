@@ -121,9 +121,9 @@ func TestOutage(t *testing.T) {
 		{"moved, then takeover timeout",
 			[]Command{change(b, 2, ReasonMove, 0, at), change(w, 4, ReasonTakeoverTimeout, 700*ms, at), opened(5)}, 5,
 			716 * ms, true},
-		{"restored after having no owner", []Command{change(InstanceID{}, 2, ReasonAllFail, 0, at),
+		{"restored after having no owner", []Command{change(InstanceID{}, 2, ReasonNoHealthyNode, 0, at),
 			change(b, 4, ReasonCheckRecovered, 0, at.Add(time.Minute)), opened(5)}, 5, time.Minute + 6*ms, true},
-		{"no owner", []Command{change(InstanceID{}, 2, ReasonAllFail, 0, at)}, 4, 0, false},
+		{"no owner", []Command{change(InstanceID{}, 2, ReasonNoHealthyNode, 0, at)}, 4, 0, false},
 		{"start unknown", []Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)), opened(4)}, 4, 0, false},
 		{"start unknown, then takeover timeout",
 			[]Command{startUnknown(change(b, 2, ReasonLost, 250*ms, at)),
@@ -150,7 +150,7 @@ func TestOutage(t *testing.T) {
 // TestReopened checks that a Reopened report creates an event only for the group's current epoch.
 func TestReopened(t *testing.T) {
 	s := mustApply(t, formed(t, web), assign("web", a, 0), assign("web", b, 2), Command{
-		Report: &Report{Reopened: []Interruption{
+		Report: &Report{Reopened: []OwnerInterruption{
 			{Group: "web", Epoch: 2, Dark: time.Second, Why: "lease-expired"},
 			{Group: "web", Epoch: 3, Dark: 5 * time.Second, Why: strings.Repeat("x", 99)},
 			{Group: "db", Epoch: 3, Dark: time.Second},

@@ -32,10 +32,10 @@ func (s *State) HookFailure(group string) string {
 	return ""
 }
 
-// ReportHooks returns the Report that brings the recorded hook failures of a node's groups up to
+// NewHookReport returns the Report that brings the recorded hook failures of a node's groups up to
 // date. The errors argument has the latest outcome on that node by group, with "" for success. The
 // result is nil if the record is current, or if the cluster's format version cannot store it.
-func (s *State) ReportHooks(node InstanceID, errors map[string]string) *Report {
+func (s *State) NewHookReport(node InstanceID, errors map[string]string) *Report {
 	if s.Level < 7 {
 		return nil
 	}

@@ -16,8 +16,8 @@ import (
 // An AddressSpec holds the per-address settings of a VIP, other than its prefix. The zero value
 // selects the defaults.
 type AddressSpec struct {
-	Interface string // defaults to the group's interface
-	Scope     Scope  // defaults to global
+	Interface string       // defaults to the group's interface
+	Scope     AddressScope // defaults to global
 	// IPv4 only: DEVICE or DEVICE:TEXT, at most 15 bytes; defaults to the interface name.
 	Label         string
 	NoPrefixRoute bool // do not add a route for the VIP's subnet
@@ -37,11 +37,11 @@ func (g Group) VRRPAddrs() []netip.Addr {
 	return slices.DeleteFunc(g.Addrs(), func(a netip.Addr) bool { return g.Specs[a].Unadvertised })
 }
 
-// A Scope is the kernel scope of an address or route; see rtnetlink(7).
-type Scope uint8
+// An AddressScope is the kernel scope of an address or route; see rtnetlink(7).
+type AddressScope uint8
 
 const (
-	_ Scope = iota
+	_ AddressScope = iota
 	ScopeGlobal
 	ScopeSite
 	ScopeLink
@@ -49,7 +49,7 @@ const (
 )
 
 // String returns the scope as written in a configuration file.
-func (s Scope) String() string { return enum.Name(s, "scope", "global", "site", "link", "host") }
+func (s AddressScope) String() string { return enum.Name(s, "scope", "global", "site", "link", "host") }
 
 // A Route is a route that is installed on the owner of a group. At least one of Via and Interface
 // is set.

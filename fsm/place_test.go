@@ -12,12 +12,12 @@ import (
 type scene struct {
 	t *testing.T
 	s *State
-	v View
+	v PlacementView
 }
 
 func newScene(t *testing.T, members int, d Document) *scene {
 	t.Helper()
-	sc := &scene{t: t, v: View{Leader: InstanceID{1}, Nodes: map[InstanceID]NodeView{}}}
+	sc := &scene{t: t, v: PlacementView{Leader: InstanceID{1}, Nodes: map[InstanceID]NodeView{}}}
 	f := &Form{Cluster: ClusterID{9}, Name: "prod", Document: d}
 	for i := range members {
 		f.Nodes = append(f.Nodes, node(InstanceID{byte(i + 1)}, fmt.Sprintf("n%d", i+1), Member))
@@ -503,7 +503,7 @@ func TestScoreAndExclusionReason(t *testing.T) {
 	}
 }
 
-func isEligible(s *State, v View, group string, id InstanceID) bool {
+func isEligible(s *State, v PlacementView, group string, id InstanceID) bool {
 	g, ok := s.Document.Group(group)
 	node, known := s.Nodes[id]
 	return ok && known && exclusionReason(s, node, v.Nodes[id], &g) == 0
@@ -512,8 +512,8 @@ func isEligible(s *State, v View, group string, id InstanceID) bool {
 // TestViewEqual checks that Equal detects a difference in every field of a NodeView.
 func TestViewEqual(t *testing.T) {
 	id := InstanceID{1}
-	same := View{Nodes: map[InstanceID]NodeView{id: {}}}
-	if !same.Equal(View{Nodes: map[InstanceID]NodeView{id: {}}}) || same.Equal(View{}) {
+	same := PlacementView{Nodes: map[InstanceID]NodeView{id: {}}}
+	if !same.Equal(PlacementView{Nodes: map[InstanceID]NodeView{id: {}}}) || same.Equal(PlacementView{}) {
 		t.Error("Equal() is false for identical views or true for views with different nodes, want the opposite")
 	}
 	of := reflect.TypeFor[NodeView]()
@@ -526,7 +526,7 @@ func TestViewEqual(t *testing.T) {
 			f.Set(reflect.MakeMap(f.Type()))
 			f.SetMapIndex(reflect.ValueOf("web"), reflect.Zero(f.Type().Elem()))
 		}
-		if same.Equal(View{Nodes: map[InstanceID]NodeView{id: n}}) {
+		if same.Equal(PlacementView{Nodes: map[InstanceID]NodeView{id: n}}) {
 			t.Errorf("Equal() = true for views that differ in NodeView.%s, want false", of.Field(i).Name)
 		}
 	}

@@ -34,9 +34,9 @@ func (s *State) PreviousOwners(group string) (owners []PreviousOwner) {
 	return owners
 }
 
-// PlannedPredecessor returns the node among PreviousOwners that gave the group away in a planned
+// LastPlannedMoveSource returns the node among PreviousOwners that gave the group away in a planned
 // move, and the epoch of that move. The results are zero if there is no such node.
-func (s *State) PlannedPredecessor(group string) (node InstanceID, epoch uint64) {
+func (s *State) LastPlannedMoveSource(group string) (node InstanceID, epoch uint64) {
 	for _, o := range s.PreviousOwners(group) {
 		if !o.Lost {
 			return o.Node, o.Epoch
@@ -46,5 +46,5 @@ func (s *State) PlannedPredecessor(group string) (node InstanceID, epoch uint64)
 }
 
 var plannedMoveReasons = []Reason{
-	ReasonMove, ReasonDrain, ReasonShutdown, ReasonConfigChanged, ReasonPreempt, ReasonApart, ReasonTogether,
+	ReasonMove, ReasonDrain, ReasonShutdown, ReasonConfigChanged, ReasonPreempt, ReasonAntiAffinity, ReasonAffinity,
 }

@@ -33,8 +33,8 @@ func TestPlannedPredecessor(t *testing.T) {
 		s = mustApply(t, s, Command{
 			Assign: &Assign{Group: "web", Owner: step.to, Seen: s.Assignments["web"].Epoch, Reason: step.reason},
 		})
-		if who, _ := s.PlannedPredecessor("web"); who != step.want {
-			t.Errorf("PlannedPredecessor() after a move to %v with reason %v = %v, want %v",
+		if who, _ := s.LastPlannedMoveSource("web"); who != step.want {
+			t.Errorf("LastPlannedMoveSource() after a move to %v with reason %v = %v, want %v",
 				step.to, step.reason, who, step.want)
 		}
 	}

@@ -101,7 +101,7 @@ func (gen generator) state() *State {
 		case 0:
 			continue
 		case 1:
-			a.Reason = ReasonAllFail
+			a.Reason = ReasonNoHealthyNode
 		case 2:
 			a.Owner = InstanceID{99}
 		default:
@@ -112,8 +112,8 @@ func (gen generator) state() *State {
 	return s
 }
 
-func (gen generator) view(s *State) View {
-	v := View{Nodes: map[InstanceID]NodeView{}}
+func (gen generator) view(s *State) PlacementView {
+	v := PlacementView{Nodes: map[InstanceID]NodeView{}}
 	trouble := gen.IntN(40) // percent
 	for i := range len(s.Nodes) {
 		id := InstanceID{byte(i + 1)}
@@ -160,7 +160,7 @@ const randomRuns = 2000
 
 // commit applies one assignment, after checking that the view does not list the new owner as
 // overdue.
-func commit(t *testing.T, s *State, v View, a Assign) *State {
+func commit(t *testing.T, s *State, v PlacementView, a Assign) *State {
 	t.Helper()
 	if n := v.Nodes[a.Owner]; n.Overdue[a.Group] {
 		t.Fatalf("Place() proposes %+v, whose owner is overdue for the group; want another node", a)
@@ -192,7 +192,7 @@ func TestPlaceInvariants(t *testing.T) {
 
 // checkAssign checks that a group is assigned only to a suitable node, and that it leaves a healthy
 // owner only if the configuration requires that.
-func checkAssign(t *testing.T, seed uint64, s *State, v View, a Assign) {
+func checkAssign(t *testing.T, seed uint64, s *State, v PlacementView, a Assign) {
 	t.Helper()
 	g, _ := s.Document.Group(a.Group)
 	was, had := s.Assignments[a.Group]
@@ -206,7 +206,7 @@ func checkAssign(t *testing.T, seed uint64, s *State, v View, a Assign) {
 	}
 	switch {
 	case a.Owner.IsZero():
-		if a.Reason != ReasonAllFail || anyEligible || g.WhenAllFail != AllFailRelease ||
+		if a.Reason != ReasonNoHealthyNode || anyEligible || g.WhenAllFail != AllFailRelease ||
 			!v.Nodes[was.Owner].Failing[a.Group] {
 			t.Fatalf("seed %d: Place() releases the group with %+v, want that only if all nodes fail and the policy is AllFailRelease",
 				seed, a)
@@ -221,7 +221,7 @@ func checkAssign(t *testing.T, seed uint64, s *State, v View, a Assign) {
 	ownerHealthy := had && isEligible(s, v, a.Group, was.Owner) && !v.Nodes[was.Owner].Overdue[a.Group]
 	hasAffinity := len(g.Apart)+len(g.Together) > 0 || linked(s, a.Group)
 	switch a.Reason {
-	case ReasonApart, ReasonTogether:
+	case ReasonAntiAffinity, ReasonAffinity:
 		if !ownerHealthy || !hasAffinity {
 			t.Fatalf("seed %d: Place() proposes %+v, want this reason only for a group with a healthy owner and an affinity",
 				seed, a)
@@ -247,7 +247,7 @@ func linked(s *State, group string) bool {
 
 // checkFinalPlacement checks that no group remains on an ineligible node while an eligible one
 // exists, and that groups that must be together share a node if one is eligible for them all.
-func checkFinalPlacement(t *testing.T, seed uint64, s *State, v View) {
+func checkFinalPlacement(t *testing.T, seed uint64, s *State, v PlacementView) {
 	t.Helper()
 	p := newPlan(s, v)
 	for i := range p.units {

@@ -193,7 +193,7 @@ func (s *State) validateAssign(a Assign) error {
 	if _, ok := s.Document.Group(a.Group); !ok {
 		return fmt.Errorf("assign %q: %w", a.Group, ErrUnknown)
 	}
-	if _, ok := s.Nodes[a.Owner]; !ok && (!a.Owner.IsZero() || a.Reason != ReasonAllFail) {
+	if _, ok := s.Nodes[a.Owner]; !ok && (!a.Owner.IsZero() || a.Reason != ReasonNoHealthyNode) {
 		return fmt.Errorf("assign %q to %s: %w", a.Group, a.Owner.Short(), ErrUnknown)
 	}
 	if s.Assignments[a.Group].Epoch != a.Seen {
@@ -246,7 +246,7 @@ func (s *State) applyReplace(index uint64, c Command) error {
 	doc.MaxHold = max(old.MaxHold, doc.MaxHold)
 	s.Document = doc
 	s.recordRevision(c, c.Replace.By)
-	s.appendEvent(Event{Index: index, At: c.At, Kind: EventDocument, Revision: doc.Revision, By: c.Replace.By})
+	s.appendEvent(Event{Index: index, At: c.At, Kind: EventConfigChanged, Revision: doc.Revision, By: c.Replace.By})
 	if err := s.trackDocumentChange(index, old, s.Assignments); err != nil {
 		return err
 	}

@@ -52,20 +52,20 @@ func TestRetire(t *testing.T) {
 	}
 }
 
-// TestUnownedRequiresAllFail checks that a zero owner is accepted only with ReasonAllFail.
+// TestUnownedRequiresAllFail checks that a zero owner is accepted only with ReasonNoHealthyNode.
 func TestUnownedRequiresAllFail(t *testing.T) {
 	s := mustApply(t, formed(t, web, db), assign("web", a, 0))
 	for r := ReasonFirstOwner; r <= ReasonCheckRecovered; r++ {
 		next, err := s.Apply(3, 1, Command{Assign: &Assign{Group: "web", Seen: 2, Reason: r}})
-		if r != ReasonAllFail {
+		if r != ReasonNoHealthyNode {
 			if !errors.Is(err, ErrUnknown) {
 				t.Errorf("Apply(Assign without an owner, reason %v) = %v, want ErrUnknown", r, err)
 			}
 			continue
 		}
 		if got := next.Assignments["web"]; err != nil || !got.Owner.IsZero() || got.Epoch != 3 ||
-			got.Reason != ReasonAllFail {
-			t.Errorf("Apply(Assign without an owner, ReasonAllFail) gives %+v, %v; want no owner at epoch 3 with that reason",
+			got.Reason != ReasonNoHealthyNode {
+			t.Errorf("Apply(Assign without an owner, ReasonNoHealthyNode) gives %+v, %v; want no owner at epoch 3 with that reason",
 				got, err)
 		}
 		s = next
@@ -73,7 +73,7 @@ func TestUnownedRequiresAllFail(t *testing.T) {
 	// Changing the VIPs of a group without an owner needs no new epoch, because no lease covers
 	// them.
 	s = mustApply(t, s, Command{Replace: &Replace{Seen: 1, Document: doc(group("web", "10.0.0.222/24"), db)}})
-	if got := s.Assignments["web"]; got.Epoch != 3 || got.Reason != ReasonAllFail || len(s.Events) != 4 {
+	if got := s.Assignments["web"]; got.Epoch != 3 || got.Reason != ReasonNoHealthyNode || len(s.Events) != 4 {
 		t.Errorf("after the VIPs of an unowned group changed, assignment = %+v and history = %+v; want still epoch 3, and 4 events",
 			got, s.Events)
 	}
@@ -119,7 +119,7 @@ func TestRevisions(t *testing.T) {
 func TestSnapshotOfFullState(t *testing.T) {
 	s := mustApply(t, formed(t, web), assign("web", a, 0), drain(b, true), Command{Retire: &Retire{Node: w}})
 	s = mustApply(t, s, Command{Replace: &Replace{Seen: 1, Document: fullDocument(), By: "root@n1"}}, Command{
-		Assign: &Assign{Group: "web", Seen: 2, Reason: ReasonAllFail},
+		Assign: &Assign{Group: "web", Seen: 2, Reason: ReasonNoHealthyNode},
 	})
 	data, err := s.Encode()
 	if err != nil {

@@ -20,8 +20,8 @@
 //
 // # Placement
 //
-// [Place] compares a State with a [View], the leader's unreplicated knowledge of each node's
-// health, and returns the assignments to propose. [Explain] describes the same decision in
+// [Place] compares a State with a [PlacementView], the leader's unreplicated knowledge of each
+// node's health, and returns the assignments to propose. [Explain] describes the same decision in
 // human-readable form.
 //
 // # Validation
@@ -173,7 +173,7 @@ type Group struct {
 	Addresses []netip.Prefix
 	Interface string    // if empty, each node uses the interface whose subnet contains the VIP
 	Placement Placement // zero means PlacementLeader
-	Announce  Announce
+	Announce  AnnounceConfig
 	VRRP      VRRP
 	// VMAC puts the VIPs on an interface that has the virtual router's MAC address (RFC 9568,
 	// section 7.3). It requires a VRRP ID.
@@ -261,8 +261,8 @@ const (
 // String returns the policy as written in a configuration file.
 func (p Placement) String() string { return enum.Name(p, "placement", "leader", "priority", "spread") }
 
-// Announce configures how, and how often, an owner announces the VIPs.
-type Announce struct {
+// AnnounceConfig configures how, and how often, an owner announces the VIPs.
+type AnnounceConfig struct {
 	By     AnnounceBy `json:",omitempty"`
 	Repeat int        // number of announcements after a takeover, 1 to 100
 	// Interval between periodic announcements after the initial ones; zero disables them.
@@ -293,7 +293,7 @@ type Assignment struct {
 	Reason Reason
 	// Rank is how many times the owner of a BGP group repeats its AS number in the AS path. It
 	// applies until the routes of earlier owners have expired. Zero means MaxASPathLength. See
-	// Assignment.PathLength.
+	// Assignment.ASPathLength.
 	Rank uint8 `json:",omitempty"`
 }
 
@@ -314,9 +314,9 @@ const (
 	ReasonCheck          // the owner fails one of the group's health checks
 	ReasonDrain          // the owner is drained
 	ReasonPreempt        // a better node preempted the owner
-	ReasonApart          // the group shared a node with one that it should be apart from
-	ReasonTogether       // the group follows another group that must be on the same node
-	ReasonAllFail        // no node passes the health checks, so the group has no owner
+	ReasonAntiAffinity   // the group shared a node with one that it should be apart from
+	ReasonAffinity       // the group follows another group that must be on the same node
+	ReasonNoHealthyNode  // no node passes the health checks, so the group has no owner
 	ReasonCheckRecovered // a node passes the group's health checks again
 	ReasonNoLAN          // the owner cannot reach the group's LAN
 )

@@ -15,10 +15,10 @@ const (
 	maxClaimsPerWindow = 10
 )
 
-// A ClaimLimiter counts claims by other hosts to this host's VIPs (see ParseConflict) and
+// A ConflictReportLimiter counts claims by other hosts to this host's VIPs (see ParseConflict) and
 // rate-limits how often they are reported. The zero value is ready to use. It is not safe for
 // concurrent use.
-type ClaimLimiter struct {
+type ConflictReportLimiter struct {
 	counters map[netip.Addr]*claimCounter
 }
 
@@ -31,7 +31,7 @@ type claimCounter struct {
 // Record records n frames in which another host claimed addr, and returns whether the caller should
 // report them now. If so, count is the number of such claims since the last report, including these
 // n.
-func (l *ClaimLimiter) Record(now election.Instant, addr netip.Addr, n int) (count int, report bool) {
+func (l *ConflictReportLimiter) Record(now election.Instant, addr netip.Addr, n int) (count int, report bool) {
 	if l.counters == nil {
 		l.counters = map[netip.Addr]*claimCounter{}
 	}
@@ -55,7 +55,7 @@ func (l *ClaimLimiter) Record(now election.Instant, addr netip.Addr, n int) (cou
 }
 
 // Keep discards the counters of all addresses for which keep returns false.
-func (l *ClaimLimiter) Keep(keep func(netip.Addr) bool) {
+func (l *ConflictReportLimiter) Keep(keep func(netip.Addr) bool) {
 	for a := range l.counters {
 		if !keep(a) {
 			delete(l.counters, a)

@@ -24,7 +24,7 @@ const MaxToldEach = MaxAnnouncementsPerNeighbour
 func Same(a, b []Neighbour) bool { return SameNeighbours(a, b) }
 
 // Deprecated: use [LowerInterfaces].
-func Stack(devices map[int]QueuedDevice, top int) [][]int { return LowerInterfaces(devices, top) }
+func Stack(devices map[int]DeviceQueues, top int) [][]int { return LowerInterfaces(devices, top) }
 
 // Deprecated: use [UnicastARP].
 func TellARP(addr netip.Addr, mac net.HardwareAddr, to Neighbour) ([]byte, error) {
@@ -45,7 +45,7 @@ func Tellings(addrs []netip.Addr, to []Neighbour, limit int) []UnicastAnnounceme
 }
 
 // Deprecated: use [QueueDelays].
-func Waits(devices map[int]QueuedDevice) map[string]EgressQueueDelay { return QueueDelays(devices) }
+func Waits(devices map[int]DeviceQueues) map[string]EgressQueueDelay { return QueueDelays(devices) }
 
 // Deprecated: use [EgressQueueDelay].
 type Wait = EgressQueueDelay
@@ -64,16 +64,16 @@ type Book = NeighbourCache
 // Deprecated: use [NeighbourCache.Expire].
 func (c *NeighbourCache) Forget(now election.Instant) int { return c.Expire(now) }
 
-// Deprecated: use [NeighbourCache.OnNetworks].
+// Deprecated: use [NeighbourCache.InNetworks].
 func (c *NeighbourCache) Near(now election.Instant, networks []netip.Prefix) []Neighbour {
-	return c.OnNetworks(now, networks)
+	return c.InNetworks(now, networks)
 }
 
-// Deprecated: use [ClaimLimiter].
-type Claims = ClaimLimiter
+// Deprecated: use [ConflictReportLimiter].
+type Claims = ConflictReportLimiter
 
-// Deprecated: use [ClaimLimiter.Record].
-func (l *ClaimLimiter) Heard(now election.Instant, addr netip.Addr, n int) (count int, report bool) {
+// Deprecated: use [ConflictReportLimiter.Record].
+func (l *ConflictReportLimiter) Heard(now election.Instant, addr netip.Addr, n int) (count int, report bool) {
 	return l.Record(now, addr, n)
 }
 
@@ -106,3 +106,12 @@ type Announcements = AnnouncementSchedule
 
 // Deprecated: use [Address.SameAs].
 func (a Address) Is(b Address) bool { return a.SameAs(b) }
+
+// Deprecated: use [IsFIFO].
+func KeepsOrder(queues []Queue) bool { return IsFIFO(queues) }
+
+// Deprecated: use [DeviceQueues].
+type QueuedDevice = DeviceQueues
+
+// Deprecated: use [AnnounceBurstSize].
+const AnnounceChunk = AnnounceBurstSize

@@ -37,7 +37,7 @@
 //
 // [ProbeARP] and [NeighborSolicitation] build frames that ask whether another host uses an address,
 // without changing any cache. [ParseConflict] extracts the claimed address from a reply or
-// announcement, and [ClaimLimiter] limits how often such claims are reported.
+// announcement, and [ConflictReportLimiter] limits how often such claims are reported.
 //
 // # Egress queueing delay
 //

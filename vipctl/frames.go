@@ -45,7 +45,7 @@ const (
 )
 
 // String returns the audience's name.
-func (a MulticastGroup) String() string { return enum.Name(a, "audience", "all nodes", "all routers") }
+func (g MulticastGroup) String() string { return enum.Name(g, "audience", "all nodes", "all routers") }
 
 var (
 	zeroMAC    = make(net.HardwareAddr, macLen)

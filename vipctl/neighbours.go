@@ -203,9 +203,9 @@ func (c *NeighbourCache) Expire(now election.Instant) int {
 	return len(c.entries)
 }
 
-// OnNetworks returns the neighbors on any LAN that overlaps one of the given networks, in
+// InNetworks returns the neighbors on any LAN that overlaps one of the given networks, in
 // unspecified order.
-func (c *NeighbourCache) OnNetworks(now election.Instant, networks []netip.Prefix) []Neighbour {
+func (c *NeighbourCache) InNetworks(now election.Instant, networks []netip.Prefix) []Neighbour {
 	var out []Neighbour
 	for k, e := range c.entries {
 		if now.Sub(e.learnedAt) <= cacheEntryTTL && overlaps(e.networks, networks) {

@@ -144,22 +144,22 @@ func TestNeighbourCache(t *testing.T) {
 	cache.Learn(now, LANSegment{elsewhere, []Neighbour{{gateway.Addr, MAC{2, 0, 0, 0, 7, 7}, 0}}})
 	now += election.Instant(time.Minute)
 	cache.Learn(now, LANSegment{lan, []Neighbour{host4(1)}})
-	onNetworks := func(at ...string) []Neighbour { return NewestNeighbours(cache.OnNetworks(now, prefixes(at...)), 10) }
+	onNetworks := func(at ...string) []Neighbour { return NewestNeighbours(cache.InNetworks(now, prefixes(at...)), 10) }
 	gateway.Age = time.Minute
 	old := host4(9)
 	old.Age += time.Minute
 	if got, want := onNetworks("2001:db8::/64"), []Neighbour{host4(1), gateway, old}; !slices.Equal(got, want) {
-		t.Errorf("OnNetworks(2001:db8::/64) = %v, want %v", got, want)
+		t.Errorf("InNetworks(2001:db8::/64) = %v, want %v", got, want)
 	}
 	if got := onNetworks("192.0.2.200/32"); len(got) != 3 {
-		t.Errorf("OnNetworks(192.0.2.200/32) = %v, want the 3 neighbours of the enclosing LAN", got)
+		t.Errorf("InNetworks(192.0.2.200/32) = %v, want the 3 neighbours of the enclosing LAN", got)
 	}
 	if got := onNetworks("203.0.113.0/24"); got != nil {
-		t.Errorf("OnNetworks(unknown LAN) = %v, want none", got)
+		t.Errorf("InNetworks(unknown LAN) = %v, want none", got)
 	}
 	now += election.Instant(cacheEntryTTL)
 	if got := onNetworks("192.0.2.0/24"); len(got) != 1 || got[0].Addr != host4(1).Addr {
-		t.Errorf("OnNetworks() 20 minutes after the last report = %v, want only %v", got, host4(1).Addr)
+		t.Errorf("InNetworks() 20 minutes after the last report = %v, want only %v", got, host4(1).Addr)
 	}
 	if n := cache.Expire(now); n != 1 {
 		t.Errorf("Expire() = %d remaining entries, want 1", n)
@@ -271,13 +271,13 @@ func FuzzDecodeSegment(f *testing.F) {
 		}
 		var cache NeighbourCache
 		cache.Learn(0, s)
-		cache.OnNetworks(0, s.Networks)
+		cache.InNetworks(0, s.Networks)
 	})
 }
 
 // TestClaims checks that a flood causes ten reports per second and that every claim is counted.
 func TestClaims(t *testing.T) {
-	var c ClaimLimiter
+	var c ConflictReportLimiter
 	events := 0
 	counted := 0
 	for i := range 30000 { // 10,000 calls per second, each for three claims

@@ -46,9 +46,9 @@ func (s QueueState) DrainedSince(earlier QueueState) bool {
 	return s.Sent >= earlier.Sent && s.Sent-earlier.Sent >= earlier.Waiting
 }
 
-// KeepsOrder reports whether the given queues of one interface send frames in the order of arrival.
+// IsFIFO reports whether the given queues of one interface send frames in the order of arrival.
 // That is the case if there are no classes and every qdisc is first-in, first-out.
-func KeepsOrder(queues []Queue) bool {
+func IsFIFO(queues []Queue) bool {
 	return !slices.ContainsFunc(queues, func(q Queue) bool { return q.Class || !slices.Contains(fifoKinds, q.Kind) })
 }
 
@@ -173,9 +173,9 @@ func parentIndexes(queues []Queue) []int {
 	return out
 }
 
-// A QueuedDevice is an interface with its queues and the lower interfaces to which it passes
+// A DeviceQueues is an interface with its queues and the lower interfaces to which it passes
 // frames.
-type QueuedDevice struct {
+type DeviceQueues struct {
 	Name   string
 	MTU    int
 	Queues []Queue
@@ -185,7 +185,7 @@ type QueuedDevice struct {
 // QueueDelays returns the maximum egress queueing delay of each interface, by name: the wait in its
 // own queues plus the wait on the slowest path through its lower interfaces. Interfaces without a
 // delay are omitted. devices is keyed by interface index.
-func QueueDelays(devices map[int]QueuedDevice) map[string]EgressQueueDelay {
+func QueueDelays(devices map[int]DeviceQueues) map[string]EgressQueueDelay {
 	out := map[string]EgressQueueDelay{}
 	for _, d := range devices {
 		if w := egressDelay(devices, d, 0); w.For > 0 {
@@ -195,7 +195,7 @@ func QueueDelays(devices map[int]QueuedDevice) map[string]EgressQueueDelay {
 	return out
 }
 
-func egressDelay(devices map[int]QueuedDevice, d QueuedDevice, depth int) EgressQueueDelay {
+func egressDelay(devices map[int]DeviceQueues, d DeviceQueues, depth int) EgressQueueDelay {
 	const linkHeaderLen = 18 // Ethernet header with a VLAN tag, in bytes
 	own := MaxQueueDelay(d.Queues, uint64(max(d.MTU, 0))+linkHeaderLen)
 	own.Device = d.Name
@@ -217,7 +217,7 @@ func egressDelay(devices map[int]QueuedDevice, d QueuedDevice, depth int) Egress
 // LowerInterfaces returns the indexes of the interfaces that a frame can traverse when it leaves
 // through the interface top. They are grouped by level: the first level holds only top, and each
 // further level holds the interfaces directly below the previous one.
-func LowerInterfaces(devices map[int]QueuedDevice, top int) [][]int {
+func LowerInterfaces(devices map[int]DeviceQueues, top int) [][]int {
 	var out [][]int
 	for level := []int{top}; len(level) > 0 && len(out) <= maxDepth; {
 		out = append(out, level)

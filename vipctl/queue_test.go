@@ -85,7 +85,7 @@ func TestWaitsOfStackedDevices(t *testing.T) {
 	shaped := func(bytes uint64) []Queue {
 		return []Queue{{Kind: "tbf", Handle: 0x10000, Parent: RootQueue, Bytes: bytes, Rate: 1_000_000}}
 	}
-	devices := map[int]QueuedDevice{
+	devices := map[int]DeviceQueues{
 		1: {Name: "lo"},
 		2: {Name: "eth0", Queues: shaped(20_000)},
 		3: {Name: "eth1", Queues: shaped(30_000)},
@@ -122,8 +122,8 @@ func TestQueueStatePassed(t *testing.T) {
 			t.Errorf("%s: DrainedSince = %v, want %v", name, got, tt.want)
 		}
 	}
-	if !KeepsOrder([]Queue{{Kind: "tbf"}, {Kind: "bfifo"}}) || KeepsOrder([]Queue{{Kind: "tbf"}, {Kind: "fq_codel"}}) ||
-		KeepsOrder([]Queue{{Kind: "htb"}}) {
-		t.Error("KeepsOrder() is wrong for one of tbf+bfifo, tbf+fq_codel and htb; want true, false, false")
+	if !IsFIFO([]Queue{{Kind: "tbf"}, {Kind: "bfifo"}}) || IsFIFO([]Queue{{Kind: "tbf"}, {Kind: "fq_codel"}}) ||
+		IsFIFO([]Queue{{Kind: "htb"}}) {
+		t.Error("IsFIFO() is wrong for one of tbf+bfifo, tbf+fq_codel and htb; want true, false, false")
 	}
 }

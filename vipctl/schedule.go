@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// AnnounceChunk is the number of VIPs to announce in one burst. That makes 192 frames, which fit
-// into the queue of any interface or switch port.
-const AnnounceChunk = 64
+// AnnounceBurstSize is the number of VIPs to announce in one burst. That makes 192 frames, which
+// fit into the queue of any interface or switch port.
+const AnnounceBurstSize = 64
 
 // AnnouncementSchedule is the schedule on which a new owner announces its VIPs. See Schedule.
 type AnnouncementSchedule struct {

@@ -49,7 +49,7 @@ func computeChecksum(b []byte, v Version, from, to netip.Addr, variant Checksum)
 // verifyChecksum returns the checksum variant that b uses, or an error if none matches. It accepts
 // both encodings of a zero checksum. If several variants match, it returns the first of
 // ChecksumPseudoHeader, ChecksumPlain and ChecksumGroupPseudoHeader.
-func verifyChecksum(b []byte, v Version, m *Meta) (Checksum, error) {
+func verifyChecksum(b []byte, v Version, m *PacketMeta) (Checksum, error) {
 	plain := checksum.Sum(0).Add(b)
 	if v == V2 {
 		if plain.Checksum() == 0 {

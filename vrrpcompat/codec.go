@@ -5,8 +5,9 @@ import (
 	"net/netip"
 )
 
-// Meta holds the information from outside the VRRP message that Decode needs to validate a packet.
-type Meta struct {
+// PacketMeta holds the information from outside the VRRP message that Decode needs to validate a
+// packet.
+type PacketMeta struct {
 	// Source and Destination are the addresses in the IP header. Zones are ignored.
 	Source, Destination netip.Addr
 	// HopLimit is the TTL or hop limit on arrival, 0 to 255. If it is unknown and left at 0, every
@@ -40,7 +41,7 @@ func (h HopLimitRange) contains(limit int) bool {
 //
 // Decode does not depend on the local configuration. Use VirtualRouter.CheckAdvert to check that an
 // advert belongs to a local virtual router and agrees with its settings.
-func Decode(b []byte, m Meta, into []netip.Addr) (Advert, Checksum, error) {
+func Decode(b []byte, m PacketMeta, into []netip.Addr) (Advert, Checksum, error) {
 	m.Source = m.Source.WithZone("")
 	m.Destination = m.Destination.WithZone("")
 	if err := checkEnvelope(b, &m); err != nil {
@@ -89,7 +90,7 @@ func newReject(message []byte, reason Reason, got, want int) error {
 // checkEnvelope validates the IP addresses, hop limit, minimum length, version and type, without
 // which the other fields are meaningless. If it returns nil, b contains a full header whose version
 // supports the address family.
-func checkEnvelope(b []byte, m *Meta) error {
+func checkEnvelope(b []byte, m *PacketMeta) error {
 	family := FamilyOf(m.Source)
 	if family == 0 || family != FamilyOf(m.Destination) {
 		return newReject(b, ReasonFamilyMismatch, int(FamilyOf(m.Destination)), int(family))

@@ -59,7 +59,12 @@ func TestRoundTrip(t *testing.T) {
 		f := Family(1 + r.IntN(2))
 		sum := Checksum(1 + r.IntN(3))
 		a := randomAdvert(r, f)
-		m := Meta{Source: randomAddr(r, f), Destination: f.Group(), HopLimit: 255, Unicast: HopLimitRange{255, 255}}
+		m := PacketMeta{
+			Source:      randomAddr(r, f),
+			Destination: f.Group(),
+			HopLimit:    255,
+			Unicast:     HopLimitRange{255, 255},
+		}
 		if r.IntN(3) == 0 {
 			m.Destination = randomUnicast(r, f)
 		}
@@ -92,7 +97,7 @@ func randomUnicast(r *rand.Rand, f Family) netip.Addr {
 
 // expectedVariant returns the checksum variant that Decode should report for an advert encoded with
 // sum: the first variant that yields the same checksum. It is independent of verifyChecksum.
-func expectedVariant(a Advert, m Meta, sum Checksum, length int) Checksum {
+func expectedVariant(a Advert, m PacketMeta, sum Checksum, length int) Checksum {
 	if a.Version == V2 {
 		return ChecksumPlain
 	}
@@ -124,7 +129,7 @@ func TestChecksumVariantsCoincide(t *testing.T) {
 		t.Fatalf("AppendTo(ChecksumPseudoHeader) = %x, %v; want the same bytes as with ChecksumPlain, %x",
 			pseudo, err, plain)
 	}
-	if _, sum, err := Decode(plain, Meta{Source: from, Destination: GroupIPv4, HopLimit: 255}, nil); err != nil ||
+	if _, sum, err := Decode(plain, PacketMeta{Source: from, Destination: GroupIPv4, HopLimit: 255}, nil); err != nil ||
 		sum != ChecksumPseudoHeader {
 		t.Errorf("Decode() with coinciding variants = variant %v, error %v; want %v, nil",
 			sum, err, ChecksumPseudoHeader)

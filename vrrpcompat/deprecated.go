@@ -80,9 +80,9 @@ const Default = PriorityDefault
 // Deprecated: use [PriorityOwner].
 const Owner = PriorityOwner
 
-// Deprecated: use [Version.BackupBeatsFailover].
+// Deprecated: use [Version.BackupTakesOverWithin].
 func (v Version) Outruns(p Priority, active Centis, worst time.Duration) bool {
-	return v.BackupBeatsFailover(p, active, worst)
+	return v.BackupTakesOverWithin(p, active, worst)
 }
 
 // Deprecated: use [Version.EarliestTakeover].
@@ -141,8 +141,28 @@ type Hops = HopLimitRange
 // Deprecated: use [OutrankedPolicy].
 type Policy = OutrankedPolicy
 
-// Deprecated: use [Gate.NextTick].
-func (g *Gate) Wake() (at election.Instant, ok bool) { return g.NextTick() }
+// Deprecated: use [YieldGate.NextTick].
+func (g *YieldGate) Wake() (at election.Instant, ok bool) { return g.NextTick() }
 
 // Deprecated: use [Router.NextTick].
 func (r *Router) Wake() (election.Instant, bool) { return r.NextTick() }
+
+// Deprecated: use [YieldGate].
+type Gate = YieldGate
+
+// Deprecated: use [NewYieldGate].
+func NewGate(now election.Instant, cfg YieldGateConfig) (*YieldGate, error) {
+	return NewYieldGate(now, cfg)
+}
+
+// Deprecated: use [YieldGateConfig].
+type GateConfig = YieldGateConfig
+
+// Deprecated: use [PacketCounts].
+type Counts = PacketCounts
+
+// Deprecated: use [PacketMeta].
+type Meta = PacketMeta
+
+// Deprecated: use [FieldVRIDCollision].
+const FieldCollision = FieldVRIDCollision

@@ -24,9 +24,9 @@ const (
 	FieldPacket
 	// FieldVRID means that the neighbour advertises some of the local VIPs under a different VRID.
 	FieldVRID
-	// FieldCollision means that the neighbour uses the local VRID with none of the local VIPs, so
-	// it belongs to a different virtual router.
-	FieldCollision
+	// FieldVRIDCollision means that the neighbour uses the local VRID with none of the local VIPs,
+	// so it belongs to a different virtual router.
+	FieldVRIDCollision
 	// FieldVersion means that the neighbour uses the other VRRP version.
 	FieldVersion
 	// FieldAuth means that the neighbour's version 2 authentication differs.
@@ -70,8 +70,8 @@ type ConfigMismatch struct {
 }
 
 // String formats the difference as a single line.
-func (d ConfigMismatch) String() string {
-	return fmt.Sprintf("%v: local %s, remote %s: %s", d.Field, d.Here, d.There, d.Advice)
+func (m ConfigMismatch) String() string {
+	return fmt.Sprintf("%v: local %s, remote %s: %s", m.Field, m.Here, m.There, m.Advice)
 }
 
 // Differences returns the mismatches between the virtual router and a neighbour on the same
@@ -101,7 +101,7 @@ func (v *VirtualRouter) Differences(n *Neighbour, p Priority, sum Checksum) (out
 		addIf(true, FieldPacket, "a VRRP advert", n.Reject.Reason, true, n.Reject.Error())
 		return out
 	case same == 0:
-		addIf(true, FieldCollision, formatAddrs(v.Addresses), formatAddrs(n.Addresses), true,
+		addIf(true, FieldVRIDCollision, formatAddrs(v.Addresses), formatAddrs(n.Addresses), true,
 			"another virtual router uses the VRID: change the VRID of one of them")
 		return out
 	}

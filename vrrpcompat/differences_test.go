@@ -83,7 +83,7 @@ func TestDifferences(t *testing.T) {
 			n.Addresses = addrs("192.0.2.98", "192.0.2.99")
 			n.Interval = 300
 		},
-			[]diff{{FieldCollision, "192.0.2.10, 192.0.2.11", "192.0.2.98, 192.0.2.99", true}}},
+			[]diff{{FieldVRIDCollision, "192.0.2.10, 192.0.2.11", "192.0.2.98, 192.0.2.99", true}}},
 		{"version", virtual3(), func(n *Neighbour) { n.Version = V2 }, []diff{{FieldVersion, "3", "2", true}}},
 		{"auth type", secret, func(n *Neighbour) {
 			n.AuthType = AuthNone

@@ -26,13 +26,13 @@
 //   - [NeighbourTable] keeps a table of the routers seen on the network, and [VirtualRouter.Differences]
 //     reports where their settings conflict with the local ones. Both are for diagnostics only.
 //   - [ChecksumDetector] detects which checksum variant the other routers expect.
-//   - A [Router] or a [Gate] decides how to react.
+//   - A [Router] or a [YieldGate] decides how to react.
 //
 // # State machines
 //
 // [Router] is the state machine of RFC 9568, section 6.4, for a node that takes part in VRRP
-// elections itself. [Gate] replaces it when a cluster has already elected an owner; it only decides
-// whether that owner must yield to a router outside the cluster.
+// elections itself. [YieldGate] replaces it when a cluster has already elected an owner; it only
+// decides whether that owner must yield to a router outside the cluster.
 //
 // Both are driven in the same way. Pass each [Event] to Step and carry out the returned [Effect]
 // values in order. After every Step, call NextTick to learn when to deliver the next [Tick].

@@ -55,7 +55,7 @@ func (c Cause) String() string {
 		"startup", "shutdown", "link-up", "link-down", "silence", "released", "outranked")
 }
 
-// An Event is an input to Router.Step or Gate.Step.
+// An Event is an input to Router.Step or YieldGate.Step.
 type Event interface{ event() }
 
 // Events accepted by a Router. Deliver each event once, in the order in which they occurred.
@@ -82,8 +82,8 @@ type (
 	// is used. If Self is 0.0.0.0 or ::, this host cannot send adverts to the sender, which then
 	// wins the tie.
 	//
-	// Unheard applies only to a Gate. If it is set, this host's adverts do not reach the sender,
-	// which therefore stays Active regardless of priority.
+	// Unheard applies only to a YieldGate. If it is set, this host's adverts do not reach the
+	// sender, which therefore stays Active regardless of priority.
 	AdvertReceived struct {
 		From    netip.Addr
 		Advert  Advert
@@ -99,7 +99,8 @@ type (
 	Tick struct{}
 )
 
-// Events accepted only by a Gate, which also accepts LinkUp, LinkDown, AdvertReceived and Tick.
+// Events accepted only by a YieldGate, which also accepts LinkUp, LinkDown, AdvertReceived and
+// Tick.
 type (
 	// SetServing reports whether this node is serving the VIPs and sending adverts.
 	SetServing struct{ Yes bool }
@@ -121,8 +122,8 @@ func (Tick) event()              {}
 // An Effect is an action that the caller of Step must perform. Effects must be performed in order.
 type Effect interface{ effect() }
 
-// The actions that a Router asks its caller to perform. Of these, a Gate uses SendAdvert, Announce
-// and Refused too.
+// The actions that a Router asks its caller to perform. Of these, a YieldGate uses SendAdvert,
+// Announce and Refused too.
 type (
 	// SendAdvert asks the caller to send an advert with this priority in each configured version
 	// (see VirtualRouter.Adverts).
@@ -152,7 +153,7 @@ type (
 	OwnerConflict struct{ From netip.Addr }
 )
 
-// Effects returned only by a Gate.
+// Effects returned only by a YieldGate.
 type (
 	// Yield asks the caller to stop serving the VIPs immediately, because an external router
 	// outranks this node.

@@ -32,7 +32,7 @@ func Example() {
 	fmt.Printf("% x\n", payload)
 
 	// The receiver takes these values from the IP header.
-	meta := vrrpcompat.Meta{Source: source, Destination: group, HopLimit: vrrpcompat.HopLimit}
+	meta := vrrpcompat.PacketMeta{Source: source, Destination: group, HopLimit: vrrpcompat.HopLimit}
 	got, checksum, err := vrrpcompat.Decode(payload, meta, nil)
 	if err != nil {
 		log.Fatal(err)

@@ -37,7 +37,7 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b, source, destination []byte, hops int) {
 		from, _ := netip.AddrFromSlice(source)
 		to, _ := netip.AddrFromSlice(destination)
-		m := Meta{from, to, hops, HopLimitRange{2, 255}}
+		m := PacketMeta{from, to, hops, HopLimitRange{2, 255}}
 		// Mutated input rarely has a valid checksum. To reach the checks that follow it, also
 		// decode the same bytes with the checksum corrected.
 		checkDecodeRoundTrip(t, b, m)
@@ -47,7 +47,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-func checkDecodeRoundTrip(t *testing.T, b []byte, m Meta) {
+func checkDecodeRoundTrip(t *testing.T, b []byte, m PacketMeta) {
 	a, sum, err := Decode(b, m, nil)
 	if err != nil {
 		if !sameAdvert(a, Advert{}) || sum != 0 || err.Error() == "" {

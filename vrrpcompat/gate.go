@@ -26,29 +26,29 @@ const (
 // String returns "yield" or "hold", as written in a configuration file.
 func (p OutrankedPolicy) String() string { return enum.Name(p, "policy", "yield", "hold") }
 
-// GateConfig configures a Gate.
-type GateConfig struct {
+// YieldGateConfig configures a YieldGate.
+type YieldGateConfig struct {
 	Virtual VirtualRouter
 	// Priority is the priority in the cluster's adverts, 1 to 255.
 	Priority Priority
 	// Outranked is the reaction to an external router that outranks this node.
 	Outranked OutrankedPolicy
-	// Listen is how long a new Gate only listens for adverts before it allows this node to serve
-	// the VIPs, so that it can detect a router that is already Active. One advert interval is
+	// Listen is how long a new YieldGate only listens for adverts before it allows this node to
+	// serve the VIPs, so that it can detect a router that is already Active. One advert interval is
 	// enough unless an advert is lost. With zero, both this node and that router might serve the
 	// VIPs until that router's next advert.
 	Listen time.Duration
 }
 
-// A Gate decides whether a cluster node must yield its VIPs to a VRRP router outside the cluster.
-// It is the last of three decisions: Raft assigns the owner, the lease determines whether the owner
-// may serve now, and the Gate checks for an external router with a better claim (design.md, section
-// 3.5). The Gate is independent of the other two and can only veto them: the caller serves a group
-// only while the lease and all of the group's Gates allow it.
+// A YieldGate decides whether a cluster node must yield its VIPs to a VRRP router outside the
+// cluster. It is the last of three decisions: Raft assigns the owner, the lease determines whether
+// the owner may serve now, and the YieldGate checks for an external router with a better claim
+// (design.md, section 3.5). The YieldGate is independent of the other two and can only veto them:
+// the caller serves a group only while the lease and all of the group's Gates allow it.
 //
-// Every node runs a Gate for each virtual router (interface, family and VRID), whether or not it
-// holds the lease, so that a new owner already knows the external routers. Only Step modifies a
-// Gate.
+// Every node runs a YieldGate for each virtual router (interface, family and VRID), whether or not
+// it holds the lease, so that a new owner already knows the external routers. Only Step modifies a
+// YieldGate.
 //
 // An external router outranks this node if VirtualRouter.CheckAdvert accepts its adverts and they
 // carry a higher priority, or the same priority and a higher source address. So does a router that
@@ -60,12 +60,12 @@ type GateConfig struct {
 //
 // A claim lasts at least one of the claimant's intervals, regardless of its later adverts. The
 // verdict therefore changes at most twice per interval, even if claims and releases alternate.
-// There is no further damping, because the VIPs may be down while the Gate waits.
+// There is no further damping, because the VIPs may be down while the YieldGate waits.
 //
-// Adverts from the cluster's own nodes are not claims. The Gate recognises them only after a
+// Adverts from the cluster's own nodes are not claims. The YieldGate recognises them only after a
 // SetClusterSources event, so deliver that event before the first advert.
-type Gate struct {
-	cfg            GateConfig
+type YieldGate struct {
+	cfg            YieldGateConfig
 	source         netip.Addr
 	clusterSources []netip.Addr
 	advertising    bool
@@ -95,13 +95,13 @@ type rivalState struct {
 	extended bool
 }
 
-// maxRivals limits how many external routers that outrank this node a Gate tracks. A larger number
-// indicates forged adverts; the Gate then keeps the entries that expire last.
+// maxRivals limits how many external routers that outrank this node a YieldGate tracks. A larger
+// number indicates forged adverts; the YieldGate then keeps the entries that expire last.
 const maxRivals = 8
 
-// NewGate returns a Gate that knows of no external routers yet. If cfg is invalid, the error names
-// the field, its value and its limits.
-func NewGate(now election.Instant, cfg GateConfig) (*Gate, error) {
+// NewYieldGate returns a YieldGate that knows of no external routers yet. If cfg is invalid, the
+// error names the field, its value and its limits.
+func NewYieldGate(now election.Instant, cfg YieldGateConfig) (*YieldGate, error) {
 	if err := cfg.Virtual.Validate(); err != nil {
 		return nil, err
 	}
@@ -116,18 +116,18 @@ func NewGate(now election.Instant, cfg GateConfig) (*Gate, error) {
 		return nil, fmt.Errorf("virtual router %d: listen time is %s, must not be negative",
 			cfg.Virtual.VRID, cfg.Listen)
 	}
-	return &Gate{cfg: cfg, listening: cfg.Listen > 0, listenUntil: now.Add(cfg.Listen)}, nil
+	return &YieldGate{cfg: cfg, listening: cfg.Listen > 0, listenUntil: now.Add(cfg.Listen)}, nil
 }
 
 // Allows reports whether this node is allowed to serve the VIPs, as far as VRRP routers outside the
 // cluster are concerned.
-func (g *Gate) Allows() bool {
+func (g *YieldGate) Allows() bool {
 	return !g.listening && (g.cfg.Outranked == PolicyHold || len(g.rivals) == 0)
 }
 
 // Outranked returns the highest-ranked external router that outranks this node, or false if there
 // is none.
-func (g *Gate) Outranked() (Rival, bool) {
+func (g *YieldGate) Outranked() (Rival, bool) {
 	if len(g.rivals) == 0 {
 		return Rival{}, false
 	}
@@ -142,7 +142,7 @@ func (g *Gate) Outranked() (Rival, bool) {
 
 // NextTick returns the time at which the next Tick is due, or false if no timer is running. The
 // result may change with every Step.
-func (g *Gate) NextTick() (at election.Instant, ok bool) {
+func (g *YieldGate) NextTick() (at election.Instant, ok bool) {
 	at, ok = earliest(g.conflict.endsAt, g.conflict.active, g.listenUntil, g.listening)
 	for _, r := range g.rivals {
 		at, ok = earliest(at, ok, r.expiresAt, true)
@@ -153,7 +153,7 @@ func (g *Gate) NextTick() (at election.Instant, ok bool) {
 // Step handles an event and returns the effects to perform, in order. now must never decrease. As
 // with a Router, deliver queued adverts before a Tick. Events that apply only to a Router are
 // ignored.
-func (g *Gate) Step(now election.Instant, ev Event) []Effect {
+func (g *YieldGate) Step(now election.Instant, ev Event) []Effect {
 	switch ev := ev.(type) {
 	case LinkUp:
 		g.source = ev.Source.WithZone("")
@@ -177,7 +177,7 @@ func (g *Gate) Step(now election.Instant, ev Event) []Effect {
 // setClusterSources stores the source addresses of the cluster's other nodes, and removes those
 // addresses from the list of external routers. A node that has just joined can be on that list,
 // because its adverts may arrive before its address is known.
-func (g *Gate) setClusterSources(from []netip.Addr) []Effect {
+func (g *YieldGate) setClusterSources(from []netip.Addr) []Effect {
 	g.clusterSources = g.clusterSources[:0]
 	for _, a := range from {
 		g.clusterSources = append(g.clusterSources, a.WithZone(""))
@@ -189,7 +189,7 @@ func (g *Gate) setClusterSources(from []netip.Addr) []Effect {
 	})
 }
 
-func (g *Gate) onAdvert(now election.Instant, ev AdvertReceived) []Effect {
+func (g *YieldGate) onAdvert(now election.Instant, ev AdvertReceived) []Effect {
 	from := ev.From.WithZone("")
 	self := ev.localAddr(g.source)
 	a := ev.Advert
@@ -212,7 +212,7 @@ func (g *Gate) onAdvert(now election.Instant, ev AdvertReceived) []Effect {
 
 // recordClaim records that the external router with the address from outranks this node, and starts
 // or restarts the timer after which that record expires.
-func (g *Gate) recordClaim(now election.Instant, from netip.Addr, a Advert) {
+func (g *YieldGate) recordClaim(now election.Instant, from netip.Addr, a Advert) {
 	i := slices.IndexFunc(g.rivals, func(r rivalState) bool { return r.From == from })
 	if i < 0 {
 		i = g.allocRival()
@@ -233,7 +233,7 @@ func (g *Gate) recordClaim(now election.Instant, from netip.Addr, a Advert) {
 
 // allocRival returns the index in g.rivals at which to record another router that outranks this
 // node. If the table is full, it reuses the entry that expires first.
-func (g *Gate) allocRival() int {
+func (g *YieldGate) allocRival() int {
 	if len(g.rivals) < maxRivals {
 		g.rivals = append(g.rivals, rivalState{})
 		return len(g.rivals) - 1
@@ -249,7 +249,7 @@ func (g *Gate) allocRival() int {
 
 // onRelease handles an advert with priority 0. An Active node replies with its own advert, because
 // other backups would otherwise take over after their Skew_Time.
-func (g *Gate) onRelease(now election.Instant, from netip.Addr) []Effect {
+func (g *YieldGate) onRelease(now election.Instant, from netip.Addr) []Effect {
 	for i := range g.rivals {
 		if r := &g.rivals[i]; r.From == from {
 			skew := now.Add(r.version.Skew(g.cfg.Priority, r.Interval))
@@ -262,7 +262,7 @@ func (g *Gate) onRelease(now election.Instant, from netip.Addr) []Effect {
 	return nil
 }
 
-func (g *Gate) onTick(now election.Instant) []Effect {
+func (g *YieldGate) onTick(now election.Instant) []Effect {
 	out := g.applyChange(func() {
 		g.listening = g.listening && now < g.listenUntil
 		g.rivals = slices.DeleteFunc(g.rivals, func(r rivalState) bool {
@@ -291,7 +291,7 @@ func expiredDuringPause(r rivalState, now election.Instant) bool {
 // applyChange calls change and returns the actions that the caller must take as a result: Yield or
 // Resume if this node has lost or gained permission to serve the VIPs (see Allows), and
 // OutrankedAlarm or OutrankedAlarmCleared if the alarm state changed.
-func (g *Gate) applyChange(change func()) []Effect {
+func (g *YieldGate) applyChange(change func()) []Effect {
 	allowed := g.Allows()
 	outranked := len(g.rivals) > 0
 	change()

@@ -18,7 +18,7 @@ import (
 type golden struct {
 	name    string
 	message []byte
-	meta    Meta
+	meta    PacketMeta
 	advert  Advert
 	sum     Checksum
 }
@@ -31,10 +31,10 @@ func addrs(ss ...string) []netip.Addr {
 	return out
 }
 
-// meta returns the Meta of a valid multicast packet from source.
-func meta(source string) Meta {
+// meta returns the PacketMeta of a valid multicast packet from source.
+func meta(source string) PacketMeta {
 	from := netip.MustParseAddr(source)
-	return Meta{Source: from, Destination: FamilyOf(from).Group(), HopLimit: 255}
+	return PacketMeta{Source: from, Destination: FamilyOf(from).Group(), HopLimit: 255}
 }
 
 // referencePackets holds packets derived from the layouts in section 5.1 of RFC 9568 and RFC 3768.
@@ -84,7 +84,7 @@ var referencePackets = []golden{
 		// → 8480: dbf7; complement 2408.
 		"ipv4 unicast",
 		[]byte{0x31, 7, 100, 1, 0x00, 0x64, 0x24, 0x08, 192, 0, 2, 10},
-		Meta{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2"), 64, HopLimitRange{64, 255}},
+		PacketMeta{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2"), 64, HopLimitRange{64, 255}},
 		Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.10")}, ChecksumPseudoHeader,
 	},
 	{
@@ -92,7 +92,7 @@ var referencePackets = []golden{
 		// destination is a peer.
 		"ipv4 unicast as keepalived 1.3.6",
 		[]byte{0x31, 7, 100, 1, 0x00, 0x64, 0x05, 0xf8, 192, 0, 2, 10},
-		Meta{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2"), 255, HopLimitRange{255, 255}},
+		PacketMeta{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2"), 255, HopLimitRange{255, 255}},
 		Advert{V3, 7, PriorityDefault, 100, Auth{}, addrs("192.0.2.10")}, ChecksumGroupPseudoHeader,
 	},
 }
@@ -128,7 +128,7 @@ func captured(t *testing.T) []golden {
 }
 
 // packet reads testdata/name.hex and splits the IP header off.
-func packet(t *testing.T, name string) ([]byte, Meta) {
+func packet(t *testing.T, name string) ([]byte, PacketMeta) {
 	t.Helper()
 	text := must.Get(os.ReadFile(filepath.Join("testdata", name+".hex")))(t)
 	var digits strings.Builder
@@ -143,7 +143,7 @@ func packet(t *testing.T, name string) ([]byte, Meta) {
 			t.Fatalf("testdata/%s.hex is malformed, want one complete IPv4 packet of protocol 112 without options",
 				name)
 		}
-		return b[20:], Meta{
+		return b[20:], PacketMeta{
 			Source:      netip.AddrFrom4([4]byte(b[12:])),
 			Destination: netip.AddrFrom4([4]byte(b[16:])),
 			HopLimit:    int(b[8]),
@@ -152,7 +152,7 @@ func packet(t *testing.T, name string) ([]byte, Meta) {
 	if total := 40 + int(binary.BigEndian.Uint16(b[4:])); total != len(b) || b[6] != Protocol {
 		t.Fatalf("testdata/%s.hex is malformed, want one complete IPv6 packet of protocol 112", name)
 	}
-	return b[40:], Meta{
+	return b[40:], PacketMeta{
 		Source:      netip.AddrFrom16([16]byte(b[8:])),
 		Destination: netip.AddrFrom16([16]byte(b[24:])),
 		HopLimit:    int(b[7]),

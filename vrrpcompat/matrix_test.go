@@ -74,8 +74,8 @@ func (m *matrixLAN) startQuorate() {
 		m.step(m.quorate, Startup{})
 		return
 	}
-	config := GateConfig{Virtual: m.virtual, Priority: matrixPriority, Outranked: PolicyYield, Listen: sec}
-	m.quorate.machine = &advertisingGate{Gate: must.Get(NewGate(m.now, config))(m.t)}
+	config := YieldGateConfig{Virtual: m.virtual, Priority: matrixPriority, Outranked: PolicyYield, Listen: sec}
+	m.quorate.machine = &advertisingGate{YieldGate: must.Get(NewYieldGate(m.now, config))(m.t)}
 	m.step(m.quorate, LinkUp{m.quorate.addr})
 }
 

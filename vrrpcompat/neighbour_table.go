@@ -298,8 +298,8 @@ func (t *NeighbourTable) Neighbours(now election.Instant) []Neighbour {
 	return out
 }
 
-// Counts holds the cumulative packet counters of a NeighbourTable.
-type Counts struct {
+// PacketCounts holds the cumulative packet counters of a NeighbourTable.
+type PacketCounts struct {
 	// Accepted is the number of valid adverts.
 	Accepted uint64
 	// Refused is the number of rejected packets by reason. It has an entry for every Reason.
@@ -309,8 +309,8 @@ type Counts struct {
 }
 
 // Counts returns a snapshot of the counters.
-func (t *NeighbourTable) Counts() Counts {
-	c := Counts{Accepted: t.accepted, Refused: make(map[Reason]uint64, reasonEnd), Crowded: t.untracked}
+func (t *NeighbourTable) Counts() PacketCounts {
+	c := PacketCounts{Accepted: t.accepted, Refused: make(map[Reason]uint64, reasonEnd), Crowded: t.untracked}
 	for _, r := range Reasons() {
 		c.Refused[r] = t.refused[r]
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // resum corrects the checksum of b, so that Decode reaches the check under test.
-func fixChecksum(b []byte, m Meta) []byte {
+func fixChecksum(b []byte, m PacketMeta) []byte {
 	b[6] = 0
 	b[7] = 0
 	binary.BigEndian.PutUint16(b[6:],
@@ -26,7 +26,7 @@ func fixChecksum(b []byte, m Meta) []byte {
 type decodeReject struct {
 	name string
 	b    []byte
-	m    Meta
+	m    PacketMeta
 	want Reject
 }
 
@@ -44,17 +44,18 @@ func decodeRejects() []decodeReject {
 		return fixChecksum(b, v4)
 	}
 	longer := func(good, more []byte) []byte { return fixChecksum(append(slices.Clone(good), more...), v4) }
-	to := func(m Meta, dst string) Meta { m.Destination = netip.MustParseAddr(dst); return m }
-	hops := func(m Meta, n int) Meta { m.HopLimit = n; return m }
-	near := func(m Meta, least, most uint8) Meta { m.Unicast = HopLimitRange{least, most}; return m }
+	to := func(m PacketMeta, dst string) PacketMeta { m.Destination = netip.MustParseAddr(dst); return m }
+	hops := func(m PacketMeta, n int) PacketMeta { m.HopLimit = n; return m }
+	near := func(m PacketMeta, least, most uint8) PacketMeta { m.Unicast = HopLimitRange{least, most}; return m }
 	peer := near(to(v4, "192.0.2.2"), 64, 200)
 	hmac := make([]byte, 28)
 	hmac[0] = 1
 	carp := append([]byte{0x21, 7, 240, 7, 0, 1}, make([]byte, 30)...)
 	return []decodeReject{
 		{"families differ", good, to(v4, "ff02::12"), Reject{ReasonFamilyMismatch, 7, int(IPv6), int(IPv4)}},
-		{"no source", good, Meta{Destination: GroupIPv4, HopLimit: 255}, Reject{ReasonFamilyMismatch, 7, int(IPv4), 0}},
-		{"empty Meta", good, Meta{}, Reject{Reason: ReasonFamilyMismatch, VRID: 7}},
+		{"no source", good, PacketMeta{Destination: GroupIPv4, HopLimit: 255},
+			Reject{ReasonFamilyMismatch, 7, int(IPv4), 0}},
+		{"empty PacketMeta", good, PacketMeta{}, Reject{Reason: ReasonFamilyMismatch, VRID: 7}},
 		{"unicast not configured", good, to(v4, "192.0.2.2"), Reject{Reason: ReasonNotMulticast, VRID: 7}},
 		{"other group", good, to(v4, "224.0.0.1"), Reject{Reason: ReasonNotMulticast, VRID: 7}},
 		{"other group with unicast configured", good, near(to(v4, "224.0.0.1"), 1, 255),
@@ -102,7 +103,7 @@ func decodeRejects() []decodeReject {
 		{"checksum", append(append(slices.Clone(good[:6]), 0x05, 0xf7), good[8:]...), v4,
 			Reject{ReasonChecksum, 7, 0x05f7, 0x05f8}},
 		{"source rewritten", good,
-			Meta{Source: netip.MustParseAddr("192.0.2.9"), Destination: GroupIPv4, HopLimit: 255},
+			PacketMeta{Source: netip.MustParseAddr("192.0.2.9"), Destination: GroupIPv4, HopLimit: 255},
 			Reject{ReasonChecksum, 7, 0x05f8, 0x05f0}},
 		{"version 2 with a pseudo-header", append(append(slices.Clone(good2[:6]), 0x16, 0x53), good2[8:]...), v4,
 			Reject{ReasonChecksum, 7, 0x1653, 0xb8eb}},

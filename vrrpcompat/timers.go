@@ -40,10 +40,10 @@ func (v Version) EarliestTakeover(p Priority, active Centis) time.Duration {
 	return v.DownInterval(p, active) - active.Duration()
 }
 
-// BackupBeatsFailover reports whether an external backup with priority p could take over the VIPs
+// BackupTakesOverWithin reports whether an external backup with priority p could take over the VIPs
 // before a failover within the cluster has finished. worst is the maximum duration of that
 // failover. A takeover at the very instant that it finishes also counts.
-func (v Version) BackupBeatsFailover(p Priority, active Centis, worst time.Duration) bool {
+func (v Version) BackupTakesOverWithin(p Priority, active Centis, worst time.Duration) bool {
 	return v.EarliestTakeover(p, active) <= worst
 }
 
@@ -58,7 +58,7 @@ func (v Version) ShortestInterval(p Priority, worst time.Duration) (Centis, bool
 		longest = MaxCentisV2
 	}
 	for c := step; c <= longest; c += step {
-		if !v.BackupBeatsFailover(p, c, worst) {
+		if !v.BackupTakesOverWithin(p, c, worst) {
 			return c, true
 		}
 	}

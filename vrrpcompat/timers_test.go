@@ -121,8 +121,9 @@ func TestTimersOfBothVersions(t *testing.T) {
 		if got := c.v.EarliestTakeover(c.p, c.active); got != c.takeover {
 			t.Errorf("V%v.EarliestTakeover(%d, %d) = %d ns, want %d", c.v, c.p, c.active, got, c.takeover)
 		}
-		if !c.v.BackupBeatsFailover(c.p, c.active, c.takeover) || c.v.BackupBeatsFailover(c.p, c.active, c.takeover-1) {
-			t.Errorf("V%v.BackupBeatsFailover(%d, %d, worst) does not change at worst = %v, want true from exactly then",
+		if !c.v.BackupTakesOverWithin(c.p, c.active, c.takeover) ||
+			c.v.BackupTakesOverWithin(c.p, c.active, c.takeover-1) {
+			t.Errorf("V%v.BackupTakesOverWithin(%d, %d, worst) does not change at worst = %v, want true from exactly then",
 				c.v, c.p, c.active, c.takeover)
 		}
 	}

@@ -173,7 +173,7 @@ func (b nodeBootstrap) run(ctx context.Context) error {
 	}
 	self := net.JoinHostPort(b.hostIP.String(), port)
 	prepare := b.prepareEmptyNode
-	if raftnode.HadState(b.dataDir) {
+	if raftnode.WasClusterMember(b.dataDir) {
 		prepare = b.prepareMember
 	}
 	peers, err := prepare(ctx, self, configured)

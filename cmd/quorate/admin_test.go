@@ -128,7 +128,7 @@ func savedState() *fsm.State {
 					Name:      "web",
 					Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.200/24")},
 					Placement: fsm.PlacementLeader,
-					Announce:  fsm.Announce{Repeat: 5, Refresh: time.Minute},
+					Announce:  fsm.AnnounceConfig{Repeat: 5, Refresh: time.Minute},
 				},
 			},
 		},
@@ -229,10 +229,14 @@ func TestAdminCommands(t *testing.T) {
 		"snapshot-other":   {args: []string{"snapshot", "restore", "DIR/f.yaml"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := &fakeAgent{state: healthyStatus(), Admin: &tc.admin, move: func(s *nodestatus.Status, _, _ string) error {
-				s.VIPs[0].Epoch++
-				return nil
-			}}
+			f := &fakeAgent{
+				state: healthyStatus(),
+				Admin: &tc.admin,
+				move: func(s *nodestatus.Status, _, _ string) error {
+					s.VIPs[0].Epoch++
+					return nil
+				},
+			}
 			ctx := t.Context()
 			if tc.frozen {
 				ctx = f.timeoutContext(t)

@@ -19,15 +19,15 @@ func timingDocument() fsm.Document {
 	return fsm.Document{MaxHold: 5 * time.Second, Groups: []fsm.Group{
 		{
 			Name:     "web",
-			Announce: fsm.Announce{Repeat: 5, Refresh: time.Minute},
+			Announce: fsm.AnnounceConfig{Repeat: 5, Refresh: time.Minute},
 			VRRP:     fsm.VRRP{ID: 51, Version: 3, Priority: 254, Interval: time.Second},
 		},
 		{
 			Name:     "fast",
-			Announce: fsm.Announce{Repeat: 1},
+			Announce: fsm.AnnounceConfig{Repeat: 1},
 			VRRP:     fsm.VRRP{ID: 52, Version: 3, Priority: 254, Interval: 100 * time.Millisecond},
 		},
-		{Name: "mail", Announce: fsm.Announce{Repeat: 2, Refresh: time.Minute}},
+		{Name: "mail", Announce: fsm.AnnounceConfig{Repeat: 2, Refresh: time.Minute}},
 	}}
 }
 

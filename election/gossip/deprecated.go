@@ -10,7 +10,7 @@ import (
 type Learner = ReturnPathLearner
 
 // Deprecated: use [Gossip.RejectedCounts].
-func (g *Gossip) Foreign() map[ForeignReason]uint64 { return g.RejectedCounts() }
+func (g *Gossip) Foreign() map[RejectReason]uint64 { return g.RejectedCounts() }
 
 // Deprecated: use [Gossip.SendBatch].
 func (g *Gossip) SendTogether(to netip.AddrPort, payloads [][]byte) error {
@@ -22,5 +22,20 @@ func (g *Gossip) SendSurvey(to netip.AddrPort, payload []byte) error {
 	return g.SendDoctorProbe(to, payload)
 }
 
-// Deprecated: use [ForeignMessageType].
-const ForeignKind = ForeignMessageType
+// Deprecated: use [RejectMessageType].
+const ForeignKind = RejectMessageType
+
+// Deprecated: use [EventSink].
+type Sink = EventSink
+
+// Deprecated: use [RejectReason].
+type ForeignReason = RejectReason
+
+// Deprecated: use [RejectClusterName].
+const ForeignCluster = RejectClusterName
+
+// Deprecated: use [RejectClusterKey].
+const ForeignKey = RejectClusterKey
+
+// Deprecated: use [RejectWireFormat].
+const ForeignFormat = RejectWireFormat

@@ -13,22 +13,22 @@ import (
 	"github.com/quorate/quorate/internal/util/loglimit"
 )
 
-// A ForeignReason says why this node rejected a packet or stream.
-type ForeignReason uint8
+// A RejectReason says why this node rejected a packet or stream.
+type RejectReason uint8
 
 const (
-	_              ForeignReason = iota
-	ForeignCluster               // a different cluster name
-	ForeignKey                   // the same cluster name, but a different key
-	ForeignFormat                // not gossip, or gossip of an unknown version
+	_                 RejectReason = iota
+	RejectClusterName              // a different cluster name
+	RejectClusterKey               // the same cluster name, but a different key
+	RejectWireFormat               // not gossip, or gossip of an unknown version
 	// Sent by a quorate node, but with a message type that only later versions know.
-	ForeignMessageType
+	RejectMessageType
 )
 
 var foreignNames = [...]string{"", "other-cluster", "other-key", "format", "kind"}
 
 // String returns the reason as it appears in logs and metrics.
-func (r ForeignReason) String() string { return enum.Name(r, "foreign", foreignNames[1:]...) }
+func (r RejectReason) String() string { return enum.Name(r, "foreign", foreignNames[1:]...) }
 
 var foreignDetails = [...]string{"",
 	"a node with a different cluster name is sending to this port: check `cluster:` and `peers:` on both nodes",
@@ -45,7 +45,7 @@ type foreignCounter struct {
 
 func newForeignCounter(log *slog.Logger) *foreignCounter { return &foreignCounter{log: log} }
 
-func (f *foreignCounter) record(reason ForeignReason, from netip.AddrPort) {
+func (f *foreignCounter) record(reason RejectReason, from netip.AddrPort) {
 	n := f.counts[reason].Add(1)
 	if f.limiter.Allow(reason.String()) {
 		f.log.Warn("rejected foreign gossip",
@@ -53,8 +53,8 @@ func (f *foreignCounter) record(reason ForeignReason, from netip.AddrPort) {
 	}
 }
 
-func (f *foreignCounter) snapshot() map[ForeignReason]uint64 {
-	return loglimit.SnapshotCounts[ForeignReason](f.counts[:])
+func (f *foreignCounter) snapshot() map[RejectReason]uint64 {
+	return loglimit.SnapshotCounts[RejectReason](f.counts[:])
 }
 
 // A logBridge forwards memberlist's log output to slog.
@@ -103,9 +103,9 @@ func (b *logBridge) Write(line []byte) (int, error) {
 	hasPrefix := func(prefix string) bool { return strings.HasPrefix(text, prefix) }
 	switch {
 	case hasPrefix("Decrypt packet failed"):
-		b.foreign.record(ForeignKey, parseSender(text))
+		b.foreign.record(RejectClusterKey, parseSender(text))
 	case hasPrefix("discarding stream with unacceptable label") && !hasPrefix(emptyStreamMessage):
-		b.foreign.record(ForeignCluster, parseSender(text))
+		b.foreign.record(RejectClusterName, parseSender(text))
 	case slices.ContainsFunc(noisyPrefixes, hasPrefix):
 		level = slog.LevelDebug
 		fallthrough

@@ -44,13 +44,13 @@ func TestForeignIsLoggedOnceAMinute(t *testing.T) {
 		f := newForeignCounter(slog.New(slog.NewTextHandler(&out, nil)))
 		from := netip.MustParseAddrPort("10.0.0.9:7950")
 		for range 180 {
-			f.record(ForeignKey, from)
+			f.record(RejectClusterKey, from)
 			time.Sleep(time.Second) // virtual
 		}
 		if lines := strings.Count(out.String(), "\n"); lines != 3 {
 			t.Errorf("rejected packets logged %d lines in three minutes, want 3", lines)
 		}
-		if n := f.snapshot()[ForeignKey]; n != 180 {
+		if n := f.snapshot()[RejectClusterKey]; n != 180 {
 			t.Errorf("count of rejected packets = %d, want 180", n)
 		}
 	})

@@ -325,7 +325,7 @@ func TestForeignPacketsAreClassified(t *testing.T) {
 	for _, packet := range []string{"GET / HTTP/1.0", "", "\xf4", "\xf4\x04tes", "\xf4\x04test"} {
 		must.Get(udp.Write([]byte(packet)))(t)
 	}
-	want := map[ForeignReason]uint64{ForeignCluster: n + 1, ForeignKey: n + 1, ForeignFormat: 3}
+	want := map[RejectReason]uint64{RejectClusterName: n + 1, RejectClusterKey: n + 1, RejectWireFormat: 3}
 	for reason, count := range want {
 		a.waitFor(t, fmt.Sprintf("%d rejections with reason %s", count, reason), func() bool {
 			return a.RejectedCounts()[reason] == count
@@ -349,7 +349,7 @@ func TestForeignNodeDoesNotJoin(t *testing.T) {
 	cfg.Cluster = "staging"
 	b := run(t, cfg, nd)
 	a.waitFor(t, "the other cluster's node to be rejected", func() bool {
-		return a.RejectedCounts()[ForeignCluster] > 0
+		return a.RejectedCounts()[RejectClusterName] > 0
 	})
 	if len(a.Members()) != 0 || len(b.Members()) != 0 {
 		t.Errorf("Members() of nodes in different clusters = %v and %v, want none", a.Members(), b.Members())
@@ -433,7 +433,7 @@ func TestPayloadKinds(t *testing.T) {
 		t.Errorf("Neighbours handler received %q, want %q", got, want)
 	}
 	must.Do(t, n.send(appendEnvelope(nil, 77, n.addr), n.addr, []byte("future kind")))
-	n.waitFor(t, "the unknown kind to be counted", func() bool { return n.RejectedCounts()[ForeignMessageType] == 1 })
+	n.waitFor(t, "the unknown kind to be counted", func() bool { return n.RejectedCounts()[RejectMessageType] == 1 })
 	if n.received(1)() || len(delivered) != 0 {
 		t.Errorf("the sink received %v and the Neighbours handler %d more payloads, want nothing in either",
 			n.all(), len(delivered))

@@ -18,7 +18,7 @@ func TestSurvey(t *testing.T) {
 	if got, want := <-delivered, n.addr.String()+" a test"; got != want {
 		t.Errorf("Survey handler received %q, want %q", got, want)
 	}
-	if len(n.RejectedCounts()) > 0 && n.RejectedCounts()[ForeignMessageType] > 0 {
+	if len(n.RejectedCounts()) > 0 && n.RejectedCounts()[RejectMessageType] > 0 {
 		t.Errorf("RejectedCounts() after a probe = %v, want no unknown kinds", n.RejectedCounts())
 	}
 }

@@ -18,7 +18,7 @@ type Witness struct {
 	// witness which cluster a packet belongs to.
 	Label string
 	Keys  [][]byte // see Config.Keys
-	// Take receives the witness's lease datagrams, under the same rules as Sink.Datagram.
+	// Take receives the witness's lease datagrams, under the same rules as EventSink.Datagram.
 	Take func(payload []byte)
 }
 
@@ -75,13 +75,13 @@ func (g *Gossip) handleWitnessPacket(packet []byte) bool {
 	}
 	plain := unseal(nil, packet, w.Label, w.ciphers)
 	if plain == nil {
-		g.foreign.record(ForeignKey, w.Address)
+		g.foreign.record(RejectClusterKey, w.Address)
 		return true
 	}
 	message, ok := bytes.CutPrefix(plain, []byte{msgTypeUser})
 	k, _, payload, valid := parseEnvelope(message)
 	if !ok || !valid || k != kindLease {
-		g.foreign.record(ForeignMessageType, w.Address)
+		g.foreign.record(RejectMessageType, w.Address)
 		return true
 	}
 	g.sinkMu.RLock()

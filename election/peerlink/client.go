@@ -98,9 +98,9 @@ func (c *Client) Hello(ctx context.Context, to Peer) (election.Hello, error) {
 	return callTyped[election.Hello](ctx, c, to, pathHello, helloTimeout, struct{}{})
 }
 
-// Pledge asks a node to promise that it will join the new cluster described by p and no other. A
-// nil result means that the node has agreed and has written the promise to disk.
-func (c *Client) Pledge(ctx context.Context, to Peer, p election.BootstrapPromise) error {
+// RequestBootstrapPromise asks a node to promise that it will join the new cluster described by p
+// and no other. A nil result means that the node has agreed and has written the promise to disk.
+func (c *Client) RequestBootstrapPromise(ctx context.Context, to Peer, p election.BootstrapPromise) error {
 	return c.call(ctx, to, pathPledge, pledgeTimeout, p, &struct{}{})
 }
 
@@ -133,9 +133,9 @@ func (c *Client) Doctor(ctx context.Context, to Peer, request json.RawMessage) (
 	return callTyped[json.RawMessage](ctx, c, to, pathDoctor, doctorTimeout, request)
 }
 
-// Try asks a node to perform its part of a fault drill, and returns the node's reply. Nodes of
+// RunDrill asks a node to perform its part of a fault drill, and returns the node's reply. Nodes of
 // older versions that lack this call reply with a *RemoteError.
-func (c *Client) Try(ctx context.Context, to Peer, request json.RawMessage) (json.RawMessage, error) {
+func (c *Client) RunDrill(ctx context.Context, to Peer, request json.RawMessage) (json.RawMessage, error) {
 	return callTyped[json.RawMessage](ctx, c, to, pathTry, tryTimeout, request)
 }
 

@@ -53,8 +53,8 @@ func TestRotation(t *testing.T) {
 		t.Errorf("Read on a connection that uses the retired key = %v, want the connection closed", err)
 	}
 	outdated := serve(t, "127.0.0.1", credentials(t, Keys{old}, 3), identity("prod", 9, 3), &fakeNode{})
-	if _, err := outdated.Client().Hello(t.Context(), a.peer()); ReasonOf(err) != OtherKey {
-		t.Errorf("Hello() from a node that has only the retired key = %v, want a refusal with OtherKey", err)
+	if _, err := outdated.Client().Hello(t.Context(), a.peer()); ReasonOf(err) != KeyMismatch {
+		t.Errorf("Hello() from a node that has only the retired key = %v, want a refusal with KeyMismatch", err)
 	}
 }
 

@@ -289,7 +289,7 @@ func (c Credentials) verifyChain(leaf *x509.Certificate, chain [][]byte, use x50
 		return nil
 	case errors.As(err, &x509.UnknownAuthorityError{}):
 		return &RefusedError{
-			Reason: OtherKey,
+			Reason: KeyMismatch,
 			Detail: "its certificate was not issued from this node's " + c.authoritySetting +
 				": the peer uses a different one",
 		}

@@ -4,10 +4,12 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/tls"
+	"encoding/json"
 	"net"
 	"net/netip"
 	"time"
 
+	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 )
 
@@ -89,8 +91,8 @@ func (p RaftPosition) Lacks(before RaftPosition) bool { return p.IsBehind(before
 // Deprecated: use [RekeyStep].
 type Rekeying = RekeyStep
 
-// Deprecated: use [OtherClusterID].
-const OtherFormation = OtherClusterID
+// Deprecated: use [ClusterIDMismatch].
+const OtherFormation = ClusterIDMismatch
 
 // Deprecated: use [HandshakeTimedOut].
 const TooSlow = HandshakeTimedOut
@@ -115,3 +117,31 @@ func (l *Link) Raft() net.Listener { return l.RaftListener() }
 
 // Deprecated: use [Keys.GossipSecrets].
 func (ks Keys) Gossip() (all [][]byte) { return ks.GossipSecrets() }
+
+// Deprecated: use [OperatorHandlers].
+type Operator = OperatorHandlers
+
+// Deprecated: use [Client.RunDrill].
+func (c *Client) Try(ctx context.Context, to Peer, request json.RawMessage) (json.RawMessage, error) {
+	return c.RunDrill(ctx, to, request)
+}
+
+// Deprecated: use [Client.RequestBootstrapPromise].
+func (c *Client) Pledge(ctx context.Context, to Peer, p election.BootstrapPromise) error {
+	return c.RequestBootstrapPromise(ctx, to, p)
+}
+
+// Deprecated: use [KeyMismatch].
+const OtherKey = KeyMismatch
+
+// Deprecated: use [VersionMismatch].
+const OtherVersion = VersionMismatch
+
+// Deprecated: use [ClusterNameMismatch].
+const OtherCluster = ClusterNameMismatch
+
+// Deprecated: use [InstanceMismatch].
+const OtherInstance = InstanceMismatch
+
+// Deprecated: use [PeerDiskRolledBack].
+const RolledBack = PeerDiskRolledBack

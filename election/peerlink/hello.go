@@ -106,7 +106,7 @@ func checkIdentity(local, remote Identity, wanted, found fsm.InstanceID) *Refuse
 	switch {
 	case remote.Cluster != local.Cluster:
 		return &RefusedError{
-			Reason:       OtherCluster,
+			Reason:       ClusterNameMismatch,
 			Cluster:      remote.Cluster,
 			localCluster: local.Cluster,
 			Detail: fmt.Sprintf(
@@ -114,12 +114,12 @@ func checkIdentity(local, remote Identity, wanted, found fsm.InstanceID) *Refuse
 				remote.Cluster, local.Cluster),
 		}
 	case !remote.ClusterID.IsZero() && !local.ClusterID.IsZero() && remote.ClusterID != local.ClusterID:
-		return &RefusedError{Reason: OtherClusterID, Detail: fmt.Sprintf(
+		return &RefusedError{Reason: ClusterIDMismatch, Detail: fmt.Sprintf(
 			"both clusters are named %q, but the peer's has id %s and this node's %s: they were formed separately; "+
 				"choose one to keep, and empty data_dir on the nodes of the other", local.Cluster,
 			remote.ClusterID.Short(), local.ClusterID.Short())}
 	case !wanted.IsZero() && wanted != found:
-		return &RefusedError{Reason: OtherInstance, Detail: fmt.Sprintf(
+		return &RefusedError{Reason: InstanceMismatch, Detail: fmt.Sprintf(
 			"expected instance %s but found %s: another node uses the address, or its data_dir was lost",
 			wanted.Short(), found.Short())}
 	}
@@ -130,7 +130,7 @@ func checkIdentity(local, remote Identity, wanted, found fsm.InstanceID) *Refuse
 // Raft stream. It refuses a frame of another protocol version.
 func checkFrame(local Identity, f helloFrame, wanted, found fsm.InstanceID) *RefusedError {
 	if f.Version != frameVersion {
-		return &RefusedError{Reason: OtherVersion, Detail: fmt.Sprintf(
+		return &RefusedError{Reason: VersionMismatch, Detail: fmt.Sprintf(
 			"the peer uses node protocol version %d and this node %d: install the same release on both",
 			f.Version, frameVersion)}
 	}

@@ -45,10 +45,10 @@ func TestHello(t *testing.T) {
 		{"acceptor not formed", identity("prod", 9, 1), identity("prod", 0, 2), 2, 0},
 		{"itself", identity("prod", 9, 1), identity("prod", 9, 1), 1, 0},
 		{"longest name", identity(strings.Repeat("x", 64), 9, 1), identity(strings.Repeat("x", 64), 9, 2), 0, 0},
-		{"other name", identity("prod", 9, 1), identity("staging", 9, 2), 2, OtherCluster},
-		{"name is a prefix", identity("prod", 9, 1), identity("prod2", 9, 2), 2, OtherCluster},
-		{"formed separately", identity("prod", 9, 1), identity("prod", 8, 2), 2, OtherClusterID},
-		{"other instance", identity("prod", 9, 1), identity("prod", 9, 2), 3, OtherInstance},
+		{"other name", identity("prod", 9, 1), identity("staging", 9, 2), 2, ClusterNameMismatch},
+		{"name is a prefix", identity("prod", 9, 1), identity("prod2", 9, 2), 2, ClusterNameMismatch},
+		{"formed separately", identity("prod", 9, 1), identity("prod", 8, 2), 2, ClusterIDMismatch},
+		{"other instance", identity("prod", 9, 1), identity("prod", 9, 2), 3, InstanceMismatch},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			a, b := net.Pipe()
@@ -78,7 +78,7 @@ func TestHello(t *testing.T) {
 // A refusal by the accepting side applies even if the dialling side finds no problem, for example
 // when the acceptor knows a newer reason.
 func TestHelloRefusedByPeer(t *testing.T) {
-	for _, verdict := range []Reason{OtherClusterID, Reason(99)} {
+	for _, verdict := range []Reason{ClusterIDMismatch, Reason(99)} {
 		a, b := net.Pipe()
 		go func() {
 			defer b.Close()
@@ -104,12 +104,12 @@ func TestHelloOfAnotherVersion(t *testing.T) {
 	var answer bytes.Buffer
 	err := acceptHello(readWriter{bytes.NewReader(future), &answer}, identity("prod", 9, 2), fsm.InstanceID{}, false,
 		nil, RaftPosition{})
-	if ReasonOf(err) != OtherVersion {
-		t.Fatalf("acceptHello(frame of version 2) = %v, want a refusal with OtherVersion", err)
+	if ReasonOf(err) != VersionMismatch {
+		t.Fatalf("acceptHello(frame of version 2) = %v, want a refusal with VersionMismatch", err)
 	}
 	f, err := readFrame(&answer)
-	if err != nil || f.Verdict != OtherVersion {
-		t.Errorf("reply to a frame of version 2 = %+v, %v; want the verdict OtherVersion", f, err)
+	if err != nil || f.Verdict != VersionMismatch {
+		t.Errorf("reply to a frame of version 2 = %+v, %v; want the verdict VersionMismatch", f, err)
 	}
 }
 
@@ -131,7 +131,7 @@ func TestHelloAgainstCertificate(t *testing.T) {
 
 func FuzzReadFrame(f *testing.F) {
 	f.Add(encodeFrame(identity("prod", 9, 1), 0))
-	f.Add(encodeFrame(identity(strings.Repeat("n", 64), 0, 1), OtherKey))
+	f.Add(encodeFrame(identity(strings.Repeat("n", 64), 0, 1), KeyMismatch))
 	f.Add([]byte("GET / HTTP/1.1\r\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		got, err := readFrame(bytes.NewReader(b))

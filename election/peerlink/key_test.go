@@ -151,8 +151,8 @@ func TestTLSFiles(t *testing.T) {
 	must.Get(good.Credentials())(t)
 	other := writePEM(t, parse(t, GenerateKey()))
 	mixed := TLSFiles{CA: other.CA, Cert: good.Cert, Key: good.Key}
-	if _, err := mixed.Credentials(); ReasonOf(err) != OtherKey || !strings.Contains(err.Error(), other.CA) {
-		t.Errorf("Credentials() with a certificate of another authority = %v, want OtherKey and the path of tls.ca",
+	if _, err := mixed.Credentials(); ReasonOf(err) != KeyMismatch || !strings.Contains(err.Error(), other.CA) {
+		t.Errorf("Credentials() with a certificate of another authority = %v, want KeyMismatch and the path of tls.ca",
 			err)
 	}
 	mixed = TLSFiles{CA: good.CA, Cert: good.Cert, Key: other.Key}

@@ -169,10 +169,10 @@ func TestRefusalsOnBothSides(t *testing.T) {
 		want   Reason
 		text   string
 	}{
-		{"other key", other, identity("prod", 9, 1), fsm.InstanceID{}, OtherKey, "key_file"},
-		{"other cluster", key, identity("staging", 9, 1), fsm.InstanceID{}, OtherCluster, "staging"},
-		{"other formation", key, identity("prod", 8, 1), fsm.InstanceID{}, OtherClusterID, "data_dir"},
-		{"other instance", key, identity("prod", 9, 1), fsm.InstanceID{15: 3}, OtherInstance, "00000000"},
+		{"other key", other, identity("prod", 9, 1), fsm.InstanceID{}, KeyMismatch, "key_file"},
+		{"other cluster", key, identity("staging", 9, 1), fsm.InstanceID{}, ClusterNameMismatch, "staging"},
+		{"other formation", key, identity("prod", 8, 1), fsm.InstanceID{}, ClusterIDMismatch, "data_dir"},
+		{"other instance", key, identity("prod", 9, 1), fsm.InstanceID{15: 3}, InstanceMismatch, "00000000"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			b := serve(t, "127.0.0.1", credentials(t, key, 2), identity("prod", 9, 2), &fakeNode{})
@@ -216,13 +216,14 @@ func TestRefusedAfterOwnHandshake(t *testing.T) {
 	a := serve(t, "127.0.0.1", mine, identity("prod", 9, 1), &fakeNode{})
 	_, err := a.DialRaft(t.Context(), b.addr, fsm.InstanceID{})
 	var r *RefusedError
-	if !errors.As(err, &r) || r.Reason != OtherKey || !r.ByPeer {
-		t.Errorf("DialRaft() to a peer that does not trust this node = %v, want a refusal by the peer with OtherKey",
+	if !errors.As(err, &r) || r.Reason != KeyMismatch || !r.ByPeer {
+		t.Errorf("DialRaft() to a peer that does not trust this node = %v, want a refusal by the peer with KeyMismatch",
 			err)
 	}
 	_, err = a.Client().Hello(t.Context(), b.peer())
-	if !errors.As(err, &r) || r.Reason != OtherKey || !r.ByPeer {
-		t.Errorf("Hello() to a peer that does not trust this node = %v, want a refusal by the peer with OtherKey", err)
+	if !errors.As(err, &r) || r.Reason != KeyMismatch || !r.ByPeer {
+		t.Errorf("Hello() to a peer that does not trust this node = %v, want a refusal by the peer with KeyMismatch",
+			err)
 	}
 }
 

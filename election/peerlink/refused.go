@@ -20,19 +20,19 @@ type Reason uint8
 // These values are sent between nodes of different versions, so new reasons must be added at the
 // end.
 const (
-	_        Reason = iota
-	OtherKey        // a different key_file, or certificates from a different authority
+	_           Reason = iota
+	KeyMismatch        // a different key_file, or certificates from a different authority
 	// The authority is right, but the certificate is expired or not valid for this use.
 	BadCertificate
-	OtherVersion      // an unsupported protocol version
-	OtherCluster      // a different cluster name
-	OtherClusterID    // the same cluster name, but a separately formed cluster
-	OtherInstance     // the address belongs to a different instance than expected
-	BadHello          // not a quorate node, or an identity that contradicts the certificate
-	HandshakeTimedOut // the handshake timed out
-	TooManyHandshakes // too many handshakes are in progress
-	NotAdmitted       // the node does not currently accept Raft streams from the instance
-	RolledBack        // the peer's disk was restored from an earlier copy
+	VersionMismatch     // an unsupported protocol version
+	ClusterNameMismatch // a different cluster name
+	ClusterIDMismatch   // the same cluster name, but a separately formed cluster
+	InstanceMismatch    // the address belongs to a different instance than expected
+	BadHello            // not a quorate node, or an identity that contradicts the certificate
+	HandshakeTimedOut   // the handshake timed out
+	TooManyHandshakes   // too many handshakes are in progress
+	NotAdmitted         // the node does not currently accept Raft streams from the instance
+	PeerDiskRolledBack  // the peer's disk was restored from an earlier copy
 )
 
 var reasonNames = [...]string{"", "other-key", "bad-certificate", "other-version", "other-cluster", "other-formation",
@@ -53,9 +53,10 @@ type RefusedError struct {
 	Detail string         // a human-readable explanation
 	Peer   netip.AddrPort // the peer's address; the port is ephemeral if the peer dialled
 	ByPeer bool           // true if the peer refused this node, false if this node refused the peer
-	// Cluster is the peer's cluster name, if the reason is OtherCluster and the name is known.
+	// Cluster is the peer's cluster name, if the reason is ClusterNameMismatch and the name is
+	// known.
 	Cluster      string
-	localCluster string // this node's cluster name, if the reason is OtherCluster
+	localCluster string // this node's cluster name, if the reason is ClusterNameMismatch
 }
 
 // Error describes which side refused, and why.
@@ -88,7 +89,7 @@ func handshakeError(err error, peer netip.AddrPort, authority string) error {
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "remote error" && isCertificateAlert(op.Err) {
 		return &RefusedError{
-			Reason: OtherKey,
+			Reason: KeyMismatch,
 			Peer:   peer,
 			ByPeer: true,
 			Detail: "it does not accept this node's certificate: it has a different " + authority,

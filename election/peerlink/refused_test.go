@@ -17,7 +17,7 @@ func TestRefusalLogIsRateLimited(t *testing.T) {
 		for i := range 120 {
 			for _, ip := range []byte{1, 2} { // ports differ from attempt to attempt
 				counter.record(&RefusedError{
-					Reason: OtherKey,
+					Reason: KeyMismatch,
 					Peer:   netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, ip}), uint16(40000+i)),
 				})
 			}
@@ -26,7 +26,7 @@ func TestRefusalLogIsRateLimited(t *testing.T) {
 		if lines := strings.Count(out.String(), "\n"); lines != 4 {
 			t.Errorf("refusals of two peers logged %d lines in two minutes, want 4", lines)
 		}
-		if n := counter.snapshot()[OtherKey]; n != 240 {
+		if n := counter.snapshot()[KeyMismatch]; n != 240 {
 			t.Errorf("count of refusals = %d, want 240", n)
 		}
 	})
@@ -39,7 +39,7 @@ func TestReasonNames(t *testing.T) {
 	for _, c := range errorCodes {
 		seen[c.code] = true
 	}
-	for r := OtherKey; r <= TooManyHandshakes; r++ {
+	for r := KeyMismatch; r <= TooManyHandshakes; r++ {
 		if back, ok := parseReason(r.String()); !ok || back != r || seen[r.String()] {
 			t.Errorf("reason %d has the name %q, which parses as %d; want a unique name that parses as the same reason",
 				r, r, back)

@@ -40,11 +40,11 @@ type Handlers interface {
 	Campaign(ctx context.Context, from fsm.InstanceID) error
 	// Join asks the leader to add a node.
 	Join(ctx context.Context, from fsm.InstanceID, node fsm.Node) error
-	Operator
+	OperatorHandlers
 }
 
-// An Operator serves the RPCs that result from an operator's command on another node.
-type Operator interface {
+// An OperatorHandlers serves the RPCs that result from an operator's command on another node.
+type OperatorHandlers interface {
 	// Validate checks a proposed cluster configuration against this node's interfaces and files.
 	Validate(ctx context.Context, from fsm.InstanceID, d fsm.Document) (Validation, error)
 	// Doctor makes this node take part in a `quorate doctor` test, and returns its findings. The

@@ -139,7 +139,7 @@ func TestRPCRoundTrip(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(got, f.hello) {
 		t.Errorf("Hello() = %+v, %v; want %+v", got, err, f.hello)
 	}
-	if err := c.Pledge(t.Context(), b.peer(), p); err != nil || !reflect.DeepEqual(f.promise, p) {
+	if err := c.RequestBootstrapPromise(t.Context(), b.peer(), p); err != nil || !reflect.DeepEqual(f.promise, p) {
 		t.Errorf("Pledge() = %v, and the handler received %+v; want nil and %+v", err, f.promise, p)
 	}
 	command, err := fsm.Command{Enrol: &fsm.Enrol{Node: node}, At: time.Unix(1, 0).UTC()}.Encode()
@@ -165,7 +165,7 @@ func TestRPCRoundTrip(t *testing.T) {
 		string(bytes.TrimSpace(got)) != `{"nonce":7}` || string(f.command) != `{"nonce":7}` {
 		t.Errorf("Doctor() = %s, %v, and the handler received %s; want nonce 7 in both", got, err, f.command)
 	}
-	if got, err := c.Try(t.Context(), b.peer(), json.RawMessage(`{"nonce":8}`)); err != nil ||
+	if got, err := c.RunDrill(t.Context(), b.peer(), json.RawMessage(`{"nonce":8}`)); err != nil ||
 		string(bytes.TrimSpace(got)) != `{"nonce":8}` || string(f.command) != `{"nonce":8}` {
 		t.Errorf("Try() = %s, %v, and the handler received %s; want nonce 8 in both", got, err, f.command)
 	}
@@ -233,10 +233,11 @@ func TestCallsWithWrongIdentityAreRefused(t *testing.T) {
 		to    fsm.InstanceID
 		want  Reason
 	}{
-		{"other key", credentials(t, parse(t, GenerateKey()), 1), identity("prod", 9, 1), fsm.InstanceID{}, OtherKey},
-		{"other cluster", credentials(t, key, 1), identity("ünï cödé/\n", 9, 1), fsm.InstanceID{}, OtherCluster},
-		{"other formation", credentials(t, key, 1), identity("prod", 8, 1), fsm.InstanceID{}, OtherClusterID},
-		{"other instance", credentials(t, key, 1), identity("prod", 9, 1), fsm.InstanceID{15: 7}, OtherInstance},
+		{"other key", credentials(t, parse(t, GenerateKey()), 1), identity("prod", 9, 1), fsm.InstanceID{},
+			KeyMismatch},
+		{"other cluster", credentials(t, key, 1), identity("ünï cödé/\n", 9, 1), fsm.InstanceID{}, ClusterNameMismatch},
+		{"other formation", credentials(t, key, 1), identity("prod", 8, 1), fsm.InstanceID{}, ClusterIDMismatch},
+		{"other instance", credentials(t, key, 1), identity("prod", 9, 1), fsm.InstanceID{15: 7}, InstanceMismatch},
 		{"certificate of another instance", credentials(t, key, 5), identity("prod", 9, 1), fsm.InstanceID{}, BadHello},
 	} {
 		a := serve(t, "127.0.0.1", tt.creds, tt.id, &fakeNode{})

@@ -49,7 +49,7 @@ func TestLeaderSendsEveryHeartbeat(t *testing.T) {
 			time.Sleep(time.Minute)
 			const followers = 2
 			interval := followers * time.Minute / time.Duration(max(1, sent.Load()-before))
-			if want := min(Timeout(lease)/5, rafttiming.MaxHeartbeatInterval); interval > want {
+			if want := min(TimeoutForLease(lease)/5, rafttiming.MaxHeartbeatInterval); interval > want {
 				t.Errorf("with a lease of %v, the leader sends a heartbeat every %v, want at most %v",
 					lease, interval, want)
 			}
@@ -103,8 +103,8 @@ func TestRenewalsAloneDoNotKeepLeader(t *testing.T) {
 		l.partition(0)
 		began := time.Now()
 		waitUntil(t, "n1 has stepped down", func() bool { return !l.hosts[0].Leader().Self })
-		if took := time.Since(began); took > 2*Timeout(l.lease) {
-			t.Errorf("the partitioned leader stepped down after %v, want at most %v", took, 2*Timeout(l.lease))
+		if took := time.Since(began); took > 2*TimeoutForLease(l.lease) {
+			t.Errorf("the partitioned leader stepped down after %v, want at most %v", took, 2*TimeoutForLease(l.lease))
 		}
 		l.leaderExcept(l.hosts[0])
 		if took := time.Since(began); took > 4*time.Second {

@@ -12,11 +12,11 @@ import (
 const (
 	// HeartbeatTimeout is the fixed heartbeat timeout that release 8e083f1 gave to hashicorp/raft.
 	//
-	// Deprecated: the timeout depends on the lease; use Timeout.
+	// Deprecated: the timeout depends on the lease; use TimeoutForLease.
 	HeartbeatTimeout = 500 * time.Millisecond
 	// ElectionTimeout is the fixed election timeout that release 8e083f1 gave to hashicorp/raft.
 	//
-	// Deprecated: the timeout depends on the lease; use Timeout.
+	// Deprecated: the timeout depends on the lease; use TimeoutForLease.
 	ElectionTimeout = 500 * time.Millisecond
 )
 
@@ -103,3 +103,12 @@ type Applied = AppliedEvent
 
 // Deprecated: use [BootstrapClient].
 type Peers = BootstrapClient
+
+// Deprecated: use [EventSink].
+type Sink = EventSink
+
+// Deprecated: use [TimeoutForLease].
+func Timeout(lease time.Duration) time.Duration { return TimeoutForLease(lease) }
+
+// Deprecated: use [WasClusterMember].
+func HadState(path string) bool { return WasClusterMember(path) }

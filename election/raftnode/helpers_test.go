@@ -172,7 +172,7 @@ func (l *lan) connect(addr string) voteTransport {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	self := raft.ServerAddress(addr)
-	_, tr := raft.NewInmemTransportWithTimeout(self, Timeout(l.lease))
+	_, tr := raft.NewInmemTransportWithTimeout(self, TimeoutForLease(l.lease))
 	if self == l.unreachable {
 		for _, other := range l.trans {
 			other.Disconnect(self)

@@ -262,7 +262,7 @@ func TestRestartedLeaderResumes(t *testing.T) {
 func TestTimeoutIsTheFallback(t *testing.T) {
 	for lease := 50 * time.Millisecond; lease <= rafttiming.MaxTimeout*7/8; lease += 50 * time.Millisecond {
 		turns := lease + (election.MaxVoters-2)*election.CampaignStagger
-		if got := Timeout(lease); got < turns {
+		if got := TimeoutForLease(lease); got < turns {
 			t.Errorf("Timeout(%v) = %v, want at least %v, the last voter's campaign slot", lease, got, turns)
 		}
 	}

@@ -24,7 +24,7 @@ type AppliedEvent struct {
 // A stateMachine applies committed entries to an fsm.State. hashicorp/raft calls its methods from
 // one goroutine at a time.
 type stateMachine struct {
-	sink    Sink
+	sink    EventSink
 	voters  *voterTracker
 	state   atomic.Pointer[fsm.State]
 	err     error       // the first fatal error; once it is set, no more commands are applied

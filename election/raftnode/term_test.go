@@ -52,7 +52,7 @@ func TestClusterAdoptsHigherTerm(t *testing.T) {
 			l.propose(l.hosts[0], fsm.Command{Drain: &fsm.Drain{Node: late.self.ID, Drained: true}})
 			l.start(size - 1)
 
-			time.Sleep(20 * Timeout(l.lease))
+			time.Sleep(20 * TimeoutForLease(l.lease))
 			leader := l.leader()
 			elected := leader.Leader()
 			if elected.Term <= ahead || !late.State().Drained[late.self.ID] {
@@ -94,8 +94,8 @@ func TestCampaignAfterFailedPreVote(t *testing.T) {
 		start := time.Now()
 		must.Do(t, next.Campaign(t.Context()))
 		waitUntil(t, "n3 leads", func() bool { return next.Leader().Self })
-		if took := time.Since(start); took > Timeout(l.lease)/4 {
-			t.Errorf("the election after a failed pre-vote took %v, want at most %v", took, Timeout(l.lease)/4)
+		if took := time.Since(start); took > TimeoutForLease(l.lease)/4 {
+			t.Errorf("the election after a failed pre-vote took %v, want at most %v", took, TimeoutForLease(l.lease)/4)
 		}
 	})
 }

@@ -72,7 +72,7 @@ func (v *voterTracker) onSnapshot(meta raft.SnapshotMeta) {
 		v.snapshotIndex = max(v.snapshotIndex, meta.Index)
 		later := slices.DeleteFunc(v.configs, func(i uint64) bool { return i <= meta.Index })
 		v.configs = slices.Insert(later, 0, meta.ConfigurationIndex)
-		return t.Snapshot(meta.Term, meta.Index, election.VoterSet{
+		return t.RecordSnapshot(meta.Term, meta.Index, election.VoterSet{
 			Index:  meta.ConfigurationIndex,
 			Voters: sortedVoters(meta.Configuration),
 		})

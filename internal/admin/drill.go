@@ -96,7 +96,7 @@ func (r *drillRun) callMember(ctx context.Context, m nodestatus.MemberStatus, q 
 	if m.Name == r.st.Node {
 		return r.handleRequest(ctx, q)
 	}
-	return callPeer[drillReply](ctx, r.Node, m.Instance, (*peerlink.Client).Try, q)
+	return callPeer[drillReply](ctx, r.Node, m.Instance, (*peerlink.Client).RunDrill, q)
 }
 
 // plan fills in the drill plan, and returns the safety checks that failed.

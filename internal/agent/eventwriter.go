@@ -206,7 +206,7 @@ func (w *eventWriter) writeValue(v reflect.Value) {
 		} else {
 			w.add(fmt.Sprintf("%+.6fs", x.Sub(w.now).Seconds()))
 		}
-	case election.Stamp:
+	case election.Timestamp:
 		w.add(x.At.String()) // the timestamp is relative to the sender's clock
 	case core.LogLevel:
 		w.add(slogLevels[x].String())

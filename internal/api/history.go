@@ -45,7 +45,7 @@ func toAPIEvent(st *fsm.State, e *fsm.Event) Event {
 	case fsm.EventHookFailed, fsm.EventHookSucceeded:
 		out.Group = e.Group
 		out.Error = e.Why
-	case fsm.EventReopened:
+	case fsm.EventOwnerResumed:
 		out.Group = e.Group
 		out.To = st.NameOf(e.To)
 		out.Reason = e.Why

@@ -35,12 +35,18 @@ func TestEventConversion(t *testing.T) {
 			want:  `{"index":3,` + at + `,"kind":"leader","node":"ab000000","term":7}`,
 		},
 		{
-			event: fsm.Event{Index: 3, Kind: fsm.EventDocument, Revision: 2},
+			event: fsm.Event{Index: 3, Kind: fsm.EventConfigChanged, Revision: 2},
 			want:  `{"index":3,` + at + `,"kind":"document","revision":2}`,
 		},
 		{
-			event: fsm.Event{Index: 3, Kind: fsm.EventOwnerChanged, Group: "web", From: n2, Reason: fsm.ReasonAllFail},
-			want:  `{"index":3,` + owner + `,"reason":"all-fail"}`,
+			event: fsm.Event{
+				Index:  3,
+				Kind:   fsm.EventOwnerChanged,
+				Group:  "web",
+				From:   n2,
+				Reason: fsm.ReasonNoHealthyNode,
+			},
+			want: `{"index":3,` + owner + `,"reason":"all-fail"}`,
 		},
 		{
 			event: fsm.Event{

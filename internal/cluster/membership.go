@@ -61,7 +61,7 @@ func (m *Member) announceAddress(ctx context.Context) {
 	forEachPeer(m.peerAddresses(), m.self.Address, func(addr netip.AddrPort) {
 		err := bootstrapClient{m}.Join(ctx, addr, m.self)
 		if errors.Is(err, fsm.ErrRetired) ||
-			peerlink.ReasonOf(err) == peerlink.OtherClusterID && m.wasDroppedByRecovery(ctx, addr) {
+			peerlink.ReasonOf(err) == peerlink.ClusterIDMismatch && m.wasDroppedByRecovery(ctx, addr) {
 			m.markRemoved()
 		} else if err != nil {
 			m.log.Debug("peer did not acknowledge this node's address", "peer", addr, "error", err)

@@ -150,7 +150,7 @@ func (m *Member) localHello(ctx context.Context) (election.Hello, error) {
 		return h, nil
 	}
 	can, err := m.agent.CanServe(ctx)
-	h.Stance = &election.ConflictState{Serves: can, Turns: uint(m.supersedeCount.Load())}
+	h.Stance = &election.ClusterConflictState{Serves: can, Turns: uint(m.supersedeCount.Load())}
 	return h, err
 }
 

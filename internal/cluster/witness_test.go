@@ -49,9 +49,9 @@ func TestWitnessRemembers(t *testing.T) {
 			err = nil
 		}
 		if (err != nil) != tt.rolledBack ||
-			tt.rolledBack && (peerlink.ReasonOf(err) != peerlink.RolledBack ||
+			tt.rolledBack && (peerlink.ReasonOf(err) != peerlink.PeerDiskRolledBack ||
 				!strings.Contains(err.Error(), "older copy")) {
-			t.Errorf("%s: rollback check = %v, want a RolledBack refusal: %v", what, err, tt.rolledBack)
+			t.Errorf("%s: rollback check = %v, want a PeerDiskRolledBack refusal: %v", what, err, tt.rolledBack)
 		}
 		if (w.rejectedID == id) != tt.rolledBack || w.highWater.Term != tt.term || w.highWater.Index != tt.latest {
 			t.Errorf("%s: rejected instance = %s and high-water mark = %+v, want rejected: %v, term %d and index %d",

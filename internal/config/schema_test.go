@@ -120,7 +120,7 @@ func TestDocumentedDefaults(t *testing.T) {
 		t.Errorf("tested %d keys with defaults in Example(), want at least 25", tried)
 	}
 	doc, err := ParseDocument("x.yaml", []byte("hooks: {fault: [/x]}\n"+oneGroup))
-	if want := (fsm.Announce{Repeat: DefaultRepeat, Refresh: DefaultRefresh}); err != nil ||
+	if want := (fsm.AnnounceConfig{Repeat: DefaultRepeat, Refresh: DefaultRefresh}); err != nil ||
 		doc.Groups[0].Announce != want || doc.Hooks.Timeout != DefaultHookTimeout {
 		t.Errorf("ParseDocument(minimal file) = %+v, %v; want DefaultRepeat, DefaultRefresh and DefaultHookTimeout",
 			doc, err)

@@ -14,13 +14,13 @@ import (
 // until the next round), an election, two commits on a busy disk, and the new owner's announcement.
 //
 // If all those attempts fail, Raft's own timers start an election after a second or more
-// (raftnode.Timeout). The advert interval is not required to cover that case.
+// (raftnode.TimeoutForLease). The advert interval is not required to cover that case.
 const failoverMargin = 600 * time.Millisecond
 
 // WorstFailover returns the maximum time from the loss of an owner to the first VRRP advert of its
 // successor: the time until the voters consider the old owner's lease expired, plus failoverMargin.
 func WorstFailover(lease, grace time.Duration) time.Duration {
-	return election.WithDrift(lease+grace) + failoverMargin
+	return election.AddDriftMargin(lease+grace) + failoverMargin
 }
 
 // Grace returns the node's grace period: how long traffic for a VIP might still pass after the
@@ -28,9 +28,9 @@ func WorstFailover(lease, grace time.Duration) time.Duration {
 // lease duration.
 func (c *Config) Grace() time.Duration {
 	if c.Fence == Lifetime {
-		return election.GraceLifetime
+		return election.GraceWithLifetimeFence
 	}
-	return election.GraceBPF
+	return election.GraceWithBPFFence
 }
 
 // CheckAdvertInterval checks whether the advert interval of v lets a VRRP backup outside the
@@ -43,7 +43,7 @@ func CheckAdvertInterval(v fsm.VRRP, worstFailover time.Duration) (text, hint st
 	version := vrrpcompat.Version(v.Version)
 	priority := vrrpcompat.Priority(v.Priority)
 	interval, err := vrrpcompat.IntervalOf(version, v.Interval)
-	if v.ID == 0 || err != nil || !version.BackupBeatsFailover(priority, interval, worstFailover) {
+	if v.ID == 0 || err != nil || !version.BackupTakesOverWithin(priority, interval, worstFailover) {
 		return "", ""
 	}
 	hint = "use a shorter lease"

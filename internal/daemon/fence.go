@@ -84,7 +84,7 @@ func (f *bpfFence) keepAttached(ctx context.Context) error {
 // only logged at debug level.
 func (f *bpfFence) onAttachResult(result fence.AttachEvent) {
 	n := f.node
-	kind := f.Kind().String()
+	kind := f.AttachMode().String()
 	if len(result.Attached) > 0 {
 		n.log.Debug("fence attached", "devices", result.Attached, "kind", kind)
 	}
@@ -100,7 +100,7 @@ func (f *bpfFence) onAttachResult(result fence.AttachEvent) {
 
 // describe adds the fence's attachment kind and drop counters to a status.
 func (f *bpfFence) describe(s *nodestatus.Status) {
-	s.FenceAttached = f.Kind().String()
+	s.FenceAttached = f.AttachMode().String()
 	drops, err := f.Drops()
 	if err != nil {
 		s.Problems = append(s.Problems, err.Error())

@@ -36,7 +36,7 @@ func (n *memberNode) reportHookResults(ctx context.Context) error {
 // this node or a higher format version then requires another report.
 func (n *memberNode) syncHookResults(ctx context.Context) (again bool) {
 	results := n.services.hooks.ActiveResults()
-	report := n.member.Raft().State().ReportHooks(n.member.Self().ID, results)
+	report := n.member.Raft().State().NewHookReport(n.member.Self().ID, results)
 	if report == nil {
 		return slices.ContainsFunc(slices.Collect(maps.Values(results)),
 			func(failure string) bool { return failure != "" })

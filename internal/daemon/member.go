@@ -168,7 +168,7 @@ func (n *memberNode) logStartup() {
 	self := n.member.Self()
 	attached := ""
 	if n.fence != nil {
-		attached = n.fence.Kind().String()
+		attached = n.fence.AttachMode().String()
 	}
 	n.log.Info("quorate started", "version", n.opt.Version, "cluster", n.cfg.Cluster, "node", self.Name,
 		"instance", self.ID.Short(), "address", self.Address,

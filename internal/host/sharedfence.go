@@ -99,7 +99,7 @@ func (f *sharedFence) sharedEntries(addr netip.Addr, groups map[netip.Addr]*fsm.
 		entries = append(entries, addr.WithZone(""))
 	}
 	if g := groups[addr]; g != nil && g.VMAC {
-		entries = append(entries, fence.KeyForMAC(VirtualMAC(g, addr).MAC()))
+		entries = append(entries, fence.PseudoAddrForMAC(VirtualMAC(g, addr).MAC()))
 	}
 	if len(entries) == 0 {
 		// Not cached: a later configuration might make addr share a fence entry with other VIPs.

@@ -28,7 +28,7 @@ type instance struct {
 	vips, excluded []vip
 	routes         []sourced[fsm.Route]
 	rules          []sourced[fsm.Rule]
-	announce       fsm.Announce
+	announce       fsm.AnnounceConfig
 	tracks         []trackRef
 	hooks          []notifyCommand
 

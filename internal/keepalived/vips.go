@@ -30,9 +30,18 @@ func (v vip) zonedAddr() netip.Addr {
 }
 
 // scopes maps the names of address scopes, and their numbers in the kernel and rt_scopes(5), to
-// fsm.Scope. The zero value is the global scope.
-var scopes = map[string]fsm.Scope{"global": 0, "0": 0, "universe": 0, "site": fsm.ScopeSite, "200": fsm.ScopeSite,
-	"link": fsm.ScopeLink, "253": fsm.ScopeLink, "host": fsm.ScopeHost, "254": fsm.ScopeHost}
+// fsm.AddressScope. The zero value is the global scope.
+var scopes = map[string]fsm.AddressScope{
+	"global":   0,
+	"0":        0,
+	"universe": 0,
+	"site":     fsm.ScopeSite,
+	"200":      fsm.ScopeSite,
+	"link":     fsm.ScopeLink,
+	"253":      fsm.ScopeLink,
+	"host":     fsm.ScopeHost,
+	"254":      fsm.ScopeHost,
+}
 
 func (in *instance) readVIPs(s *statement) []vip {
 	var out []vip

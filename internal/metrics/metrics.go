@@ -207,7 +207,7 @@ func (m *Metrics) observeOwnerChanges() {
 		if e.To != m.source.Self {
 			continue
 		}
-		if e.Kind == fsm.EventReopened && e.Before > 0 && e.Index > m.countedIndex {
+		if e.Kind == fsm.EventOwnerResumed && e.Before > 0 && e.Index > m.countedIndex {
 			m.outage.Observe(e.Before.Seconds())
 		}
 		if e.Kind != fsm.EventOwnerChanged || !e.Opened {

@@ -48,7 +48,7 @@ var mutatingMethods = map[string][]string{
 	"Voter": {"HandleRelease", "HandleRenewal", "RetryDeferred", "SetAppliedState", "SetMaxLeaseBound"},
 	"Detector": {
 		"MarkWitnessReport", "RecordDatagram", "RecordNonvoterReport", "RecordRenewal", "RecordReport",
-		"RestartListening", "Tick",
+		"RestartObservation", "Tick",
 	},
 }
 

@@ -119,7 +119,7 @@ func commands(doc fsm.Document, level uint8) []fsm.Command {
 		routed.Groups = append(next.Groups[:len(next.Groups):len(next.Groups)], fsm.Group{
 			Name:      "routed",
 			Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.0.1/32")},
-			Announce:  fsm.Announce{By: fsm.AnnounceByBGP, Repeat: 1},
+			Announce:  fsm.AnnounceConfig{By: fsm.AnnounceByBGP, Repeat: 1},
 		})
 		all = append(all,
 			// Allows node 2 to keep its VIPs without a quorum.
@@ -153,7 +153,7 @@ func datagrams(level uint8) (out [][]byte) {
 	if level > 0 {
 		renewal.Raft = election.RaftView{Role: election.RaftLeader, Term: 2}
 		renewal.List = election.Digest{1, 2}
-		answer.Known = election.CacheStatus{List: election.Digest{1, 2}, All: true}
+		answer.Known = election.GroupListStatus{List: election.Digest{1, 2}, All: true}
 	}
 	if level > 1 {
 		renewal.Health.Proven = true
@@ -181,7 +181,7 @@ var laterFields = map[string]bool{
 func populate(v reflect.Value, n *int) {
 	switch v.Type() {
 	case reflect.TypeFor[election.RaftView](), reflect.TypeFor[election.Digest](),
-		reflect.TypeFor[election.CacheStatus]():
+		reflect.TypeFor[election.GroupListStatus]():
 		// Added in format version 1.
 		return
 	}

@@ -35,7 +35,7 @@ func (l *clientLAN) setIsolated(i int, isolated bool) {
 // A helloEndpoint is the interface on which a process sends and receives hellos.
 type helloEndpoint struct {
 	core.HelloLink // Gen is 0 while hellos are disabled
-	hello.Port
+	hello.LANMonitor
 	startedGen uint64      // the Gen with which the port was last started
 	state      hello.State // the state last reported to the agent
 }
@@ -49,7 +49,7 @@ func (p hostPort) SetHelloLinks(g core.SetHelloLinks) {
 			continue
 		}
 		on.HelloLink = to
-		on.Port.Asks = to.HasPeers
+		on.LANMonitor.Asks = to.HasPeers
 		on.Cluster = g.Cluster
 		on.Self = g.Self
 		on.Nodes = g.Nodes

@@ -281,7 +281,7 @@ func (c *Chaos) injectOperation(h *host) {
 	case n < 20: // leave a group unowned
 		g := c.randomGroup()
 		c.submitCommand(fsm.Command{
-			Assign: &fsm.Assign{Group: g, Seen: st.Assignments[g].Epoch, Reason: fsm.ReasonAllFail},
+			Assign: &fsm.Assign{Group: g, Seen: st.Assignments[g].Epoch, Reason: fsm.ReasonNoHealthyNode},
 		})
 	case n < 22:
 		pr.removeOnce(l, h)

@@ -83,8 +83,8 @@ func (pr *placementRun) checkProposal(h *host, cmd fsm.Command) {
 }
 
 // healthyView returns the view that the leader l has when nothing is failing.
-func (pr *placementRun) healthyView(st *fsm.State, l *host) fsm.View {
-	v := fsm.View{Leader: l.node.ID, Nodes: map[fsm.InstanceID]fsm.NodeView{}}
+func (pr *placementRun) healthyView(st *fsm.State, l *host) fsm.PlacementView {
+	v := fsm.PlacementView{Leader: l.node.ID, Nodes: map[fsm.InstanceID]fsm.NodeView{}}
 	weight := map[string]int{}
 	for _, c := range st.Document.Checks {
 		weight[c.Name] = max(c.Weight, 0)

@@ -10,7 +10,7 @@ import (
 )
 
 // An egressQueue delays a host's frames after they have passed the fence. With the zero value,
-// frames leave within election.GraceBPF.
+// frames leave within election.GraceWithBPFFence.
 type egressQueue struct {
 	limit      time.Duration // maximum delay that the queue's settings allow
 	delay      time.Duration // actual delay of frames
@@ -21,7 +21,7 @@ type egressQueue struct {
 	prevDelay time.Duration    // delay of frames that were queued earlier
 }
 
-func (q *egressQueue) currentDelay() time.Duration { return max(q.delay, election.GraceBPF) }
+func (q *egressQueue) currentDelay() time.Duration { return max(q.delay, election.GraceWithBPFFence) }
 
 // fill raises the actual delay to the new limit. It is called as soon as the agent has processed
 // the increase. A queue that fills earlier, while the process is frozen, is outside the safety
@@ -51,7 +51,7 @@ func (p *process) notifyQueueDelay() {
 	}
 	waits := map[string]vipctl.EgressQueueDelay{}
 	// Includes frames that are already queued.
-	if w := max(p.txQueue.limit, p.txQueue.drainedAt-p.w.now); w > election.GraceBPF {
+	if w := max(p.txQueue.limit, p.txQueue.drainedAt-p.w.now); w > election.GraceWithBPFFence {
 		waits[device] = vipctl.EgressQueueDelay{For: w, Device: device, Kind: "tbf"}
 	}
 	p.post(core.QueueDelaysChanged{Delays: waits})
@@ -103,7 +103,7 @@ func (h *host) setQueueLimit(limit time.Duration) {
 		h.recordLastFrame(a)
 	}
 	h.txQueue.delay = min(was.delay, limit)
-	h.txQueue.drainedAt = max(was.drainedAt, h.w.now+election.WithDrift(was.delay))
+	h.txQueue.drainedAt = max(was.drainedAt, h.w.now+election.AddDriftMargin(was.delay))
 	h.notifyQueueDelay()
 	h.afterIfAlive(h.txQueue.drainedAt-h.w.now, h.notifyQueueDelay) // the daemon also checks again
 }

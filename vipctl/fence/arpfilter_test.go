@@ -27,7 +27,7 @@ func nftRuleset(t *testing.T, h *nstest.Host) string {
 // to ARP for the host's own address but not for a blocklisted VIP. Once a restarted daemon attaches
 // the fence to it, only the deadline applies.
 func TestNewDevice(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		holder, client := newHostPair(t)
 		f := openFence(t, holder, kind)
 		setBlocklist(t, f, vip4, vip6)
@@ -110,7 +110,7 @@ func TestNewDeviceARPRequests(t *testing.T) {
 // TestContainersBehindABridge checks that a container bridge created after the daemon has died
 // works: the containers can resolve the host's address on it, which is not a VIP.
 func TestContainersBehindABridge(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		holder, _ := newHostPair(t)
 		container := nstest.New(t)
 		f := openFence(t, holder, kind)
@@ -176,7 +176,8 @@ func TestManyAddresses(t *testing.T) {
 	setBlocklist(t, f, all[1:]...)
 	must.Do(t, f.UpdateARPFilter())
 	if list := nftRuleset(t, holder); strings.Contains(list, " 10.0.0.1,") || !strings.Contains(list, "10.0.16.0") {
-		t.Errorf("nftables ruleset begins with:\n%.500s\nwant it to contain 10.0.16.0 but not the removed 10.0.0.1", list)
+		t.Errorf("nftables ruleset begins with:\n%.500s\nwant it to contain 10.0.16.0 but not the removed 10.0.0.1",
+			list)
 	}
 }
 

@@ -190,7 +190,7 @@ func (n *network) uplinks(t *testing.T) []Uplink {
 // Locally originated frames must be dropped, and forwarded ones must pass. As a control, every
 // frame must pass without the blocklist entry and with a future deadline.
 func TestBlocklistBlocksSending(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		for _, m := range sendMethods {
 			t.Run(m.name, func(t *testing.T) {
 				t.Parallel()
@@ -229,7 +229,7 @@ func TestBlocklistBlocksSending(t *testing.T) {
 // TestBlocklistedTraffic checks that packets to a blocklisted VIP pass, and that replies do too on
 // an interface that is not an uplink, so that containers can reach the VIP on their own host.
 func TestBlocklistedTraffic(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		n := newNetwork(t)
 		f := openFence(t, n.member, kind)
 		attachAll(t, f)
@@ -248,7 +248,7 @@ func TestBlocklistedTraffic(t *testing.T) {
 // TestBlocklistSurvivesRestart checks that the blocklist stays in effect across a restart of the
 // daemon, and that the restarted daemon can replace it.
 func TestBlocklistSurvivesRestart(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		n := newNetwork(t)
 		f := openFence(t, n.member, kind)
 		attachAll(t, f)
@@ -284,7 +284,7 @@ func TestBlocklistSurvivesRestart(t *testing.T) {
 // It stops packets from being forwarded to the VIP's new owner only for InboundDropPeriod, but
 // stops the host from sending from the VIP permanently.
 func TestExpiredEntryStopsBlockingForwarding(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		n := newNetwork(t)
 		f := openFence(t, n.member, kind)
 		attachAll(t, f)
@@ -320,7 +320,7 @@ func TestExpiredEntryStopsBlockingForwarding(t *testing.T) {
 // LAN. Frames that the host sends from the VIP must be dropped on every port, and the VM must reach
 // the new owner immediately, also through a virtual router MAC address.
 func TestBridge(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		n := newNetwork(t)
 		vm := n.container
 		lan := n.client
@@ -355,7 +355,7 @@ func TestBridge(t *testing.T) {
 				}
 			}
 			setDeadline(t, f, vip, 0)
-			setDeadline(t, f, KeyForMAC(virtual), 0)
+			setDeadline(t, f, PseudoAddrForMAC(virtual), 0)
 			for _, h := range []*nstest.Host{vm, lan} {
 				if replier := resolve(h, vip, short); replier != "" || h.CanReach(t, vip, short) {
 					t.Errorf("blocked VIP %s is reachable through the bridge over TCP or ARP/ND (reply from %q), "+

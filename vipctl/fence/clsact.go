@@ -18,7 +18,7 @@ import (
 // clsact qdisc, which outlive the process.
 type clsact struct{}
 
-func (clsact) kind() Kind { return Clsact }
+func (clsact) kind() AttachMode { return Clsact }
 
 // filterPref is the preference of the fence's filters. It is the lowest value that can be
 // requested, so that they run before other filters. Among BPF filters with the same preference, the

@@ -30,14 +30,14 @@ const Leftover = InboundDropPeriod
 // Deprecated: use [ReadDeadlines].
 func Look(tag string) (map[netip.Addr]election.Instant, error) { return ReadDeadlines(tag) }
 
-// Deprecated: use [KeyForMAC].
-func OfMAC(mac net.HardwareAddr) netip.Addr { return KeyForMAC(mac) }
+// Deprecated: use [PseudoAddrForMAC].
+func OfMAC(mac net.HardwareAddr) netip.Addr { return PseudoAddrForMAC(mac) }
 
 // Deprecated: use [KernelCanRelay].
 func KernelRelays() bool { return KernelCanRelay() }
 
-// Deprecated: use [DetectKind].
-func Examine() (Kind, error) { return DetectKind() }
+// Deprecated: use [DetectAttachMode].
+func Examine() (AttachMode, error) { return DetectAttachMode() }
 
 // Deprecated: use [AttachEvent].
 type News = AttachEvent
@@ -91,9 +91,9 @@ func (f *Fence) Outlets() (func(device int) bool, error) { return f.UplinkFunc()
 // Deprecated: use [Fence.SetUplinks].
 func (f *Fence) SetOutlets(list []Uplink) error { return f.SetUplinks(list) }
 
-// Deprecated: use [Fence.FrameViaOwner].
+// Deprecated: use [Fence.RelayFrame].
 func (f *Fence) Parcel(vip netip.Addr, mac net.HardwareAddr, packet []byte) []byte {
-	return f.FrameViaOwner(vip, mac, packet)
+	return f.RelayFrame(vip, mac, packet)
 }
 
 // Deprecated: use [Fence.CanRelay].
@@ -102,9 +102,9 @@ func (f *Fence) Relays() bool { return f.CanRelay() }
 // Deprecated: use [Fence.SetRealServerVIPs].
 func (f *Fence) Serve(addrs []netip.Addr) error { return f.SetRealServerVIPs(addrs) }
 
-// Deprecated: use [Fence.SetOtherLinks].
+// Deprecated: use [Fence.SetNonClusterLinks].
 func (f *Fence) SetElsewhere(places map[vipctl.InterfaceVLAN]bool) error {
-	return f.SetOtherLinks(places)
+	return f.SetNonClusterLinks(places)
 }
 
 // Deprecated: use [Fence.RelayConns].
@@ -117,3 +117,14 @@ func (f *Fence) ShareWaiting(link string, addrs []netip.Addr, wait time.Duration
 
 // Deprecated: use [Fence.Deadlines].
 func (f *Fence) Entries() (map[netip.Addr]election.Instant, error) { return f.Deadlines() }
+
+// Deprecated: use [AttachMode].
+type Kind = AttachMode
+
+// Deprecated: use [Fence.AttachMode].
+func (f *Fence) Kind() AttachMode { return f.AttachMode() }
+
+// Deprecated: use [Fence.RelayKeepaliveFrames].
+func (f *Fence) Keepalives(vip netip.Addr, mac net.HardwareAddr) ([][]byte, error) {
+	return f.RelayKeepaliveFrames(vip, mac)
+}

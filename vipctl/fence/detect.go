@@ -7,12 +7,12 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// DetectKind returns how the fence would be attached in the calling thread's network namespace,
-// without changing anything. The error names each interface to which it could not be attached. The
-// Kind is zero if this process is not permitted to query the kernel.
-func DetectKind() (Kind, error) { return detectKind(0) }
+// DetectAttachMode returns how the fence would be attached in the calling thread's network
+// namespace, without changing anything. The error names each interface to which it could not be
+// attached. The Kind is zero if this process is not permitted to query the kernel.
+func DetectAttachMode() (AttachMode, error) { return detectKind(0) }
 
-func detectKind(want Kind) (Kind, error) {
+func detectKind(want AttachMode) (AttachMode, error) {
 	if err := checkCapabilities(); err != nil {
 		return 0, err
 	}
@@ -26,7 +26,7 @@ func detectKind(want Kind) (Kind, error) {
 // checkIngressQdiscs returns an error naming each interface whose ingress qdisc prevents attaching
 // the fence.
 func (f *Fence) checkIngressQdiscs() error {
-	if f.Kind() != Clsact {
+	if f.AttachMode() != Clsact {
 		return nil
 	}
 	devices, err := listDevices()

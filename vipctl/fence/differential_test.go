@@ -47,7 +47,7 @@ func compareObjects(t *testing.T, wantObject, gotObject []byte) {
 	scenarios := tier.Size(150, 2000)
 	seen := map[string]int{}
 	seed := uint64(0)
-	for _, kind := range []Kind{TCX, Clsact} {
+	for _, kind := range []AttachMode{TCX, Clsact} {
 		canRelay := kind == TCX
 		want := newSandbox(t, wantObject, kind, canRelay)
 		got := newSandbox(t, gotObject, kind, canRelay)

@@ -25,7 +25,7 @@ import (
 // Other bridge ports, such as NICs, are not exempt. If one were removed from its bridge while this
 // process is frozen, it would lead directly to a LAN.
 func (f *Fence) isExempt(d device) bool {
-	return f.Kind() == Clsact && f.isGuestOnly(d) && isBridgePort(d.index)
+	return f.AttachMode() == Clsact && f.isGuestOnly(d) && isBridgePort(d.index)
 }
 
 // isGuestOnly reports whether an interface leads to a local container or VM, has no address, and is

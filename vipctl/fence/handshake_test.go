@@ -20,7 +20,7 @@ import (
 // owner is known. No segment from a VIP may leave, and the sender must get an error for each one,
 // except for the SYN-ACK of a handshake that can still complete.
 func TestBlockedSYNACKIsDroppedSilently(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		holder, peer := newHostPair(t)
 		f := openFence(t, holder, kind)
 		vips := []netip.Addr{vip4, vip6}

@@ -51,9 +51,9 @@ func timeoutFor(expected bool) time.Duration {
 func now(t testing.TB) election.Instant { return election.Instant(nstest.Boottime(t)) &^ relayBit }
 
 // forEachKind runs test in a parallel subtest for each attachment mechanism.
-func forEachKind(t *testing.T, test func(*testing.T, Kind)) {
+func forEachKind(t *testing.T, test func(*testing.T, AttachMode)) {
 	nstest.RequireRoot(t)
-	for _, kind := range []Kind{TCX, Clsact} {
+	for _, kind := range []AttachMode{TCX, Clsact} {
 		t.Run(kind.String(), func(t *testing.T) {
 			if kind == TCX && !hasTCX() {
 				t.Skip("tcx needs Linux 6.6 or later")
@@ -65,7 +65,7 @@ func forEachKind(t *testing.T, test func(*testing.T, Kind)) {
 }
 
 func hasTCX() bool {
-	kind, _ := DetectKind()
+	kind, _ := DetectAttachMode()
 	return kind != Clsact // if neither kind works, let the test run and report the error
 }
 
@@ -103,7 +103,7 @@ func newHostPair(t *testing.T) (holder, client *nstest.Host) {
 }
 
 // openFence opens the fence with the tag abc123 on a host, and closes it when the test ends.
-func openFence(t *testing.T, h *nstest.Host, kind Kind) *Fence {
+func openFence(t *testing.T, h *nstest.Host, kind AttachMode) *Fence {
 	t.Helper()
 	var f *Fence
 	h.Run(t, func() (err error) {

@@ -43,7 +43,7 @@ type AttachEvent struct {
 func (f *Fence) Monitor(ctx context.Context, interval time.Duration, notify func(AttachEvent)) error {
 	mon := &monitor{f: f, notify: notify, devices: map[int]deviceStatus{}}
 	groups := []uint{unix.RTNLGRP_LINK}
-	if f.Kind() == Clsact {
+	if f.AttachMode() == Clsact {
 		groups = append(groups, unix.RTNLGRP_TC, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR)
 	}
 	subscriber := rtnetlink.Subscriber{
@@ -144,7 +144,7 @@ func (mon *monitor) handleLinkChange(d device) {
 	}
 	// With clsact, skip a new container or VM interface that is still down. It is about to come up
 	// and might become a bridge port, which does not need the fence; see isExempt.
-	if !known && d.guest && !d.up && mon.f.Kind() == Clsact {
+	if !known && d.guest && !d.up && mon.f.AttachMode() == Clsact {
 		return
 	}
 	mon.reconcileAndNotify(d)

@@ -116,7 +116,7 @@ func attachForeignProgram(t *testing.T, h *nstest.Host, f *Fence, name string) {
 		defer prog.Close()
 		d := deviceNamed(t, h, name)
 		for _, dir := range directions {
-			if f.Kind() == TCX {
+			if f.AttachMode() == TCX {
 				err = f.attacher.attach(d, dir, prog, "other")
 			} else {
 				err = netlink.FilterReplace(&netlink.BpfFilter{
@@ -143,7 +143,7 @@ func attachForeignProgram(t *testing.T, h *nstest.Host, f *Fence, name string) {
 // TestKeep checks that the fence is attached to a new interface on the kernel's notification, and
 // reattached to an interface that lost it.
 func TestKeep(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		holder, client := newHostPair(t)
 		f := openFence(t, holder, kind)
 		interval := noRescan
@@ -197,7 +197,7 @@ func TestSurvivesReplacementOfHandleOne(t *testing.T) {
 
 // TestFencesSideBySide checks that the fences of two daemons do not displace each other.
 func TestFencesSideBySide(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		holder, _ := newHostPair(t)
 		f := openFence(t, holder, kind)
 		attachAll(t, f)
@@ -216,7 +216,7 @@ func TestFencesSideBySide(t *testing.T) {
 
 // TestChurn creates and deletes interfaces faster than they can be listed, and expects no error.
 func TestChurn(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		holder, guest := newHostPair(t)
 		f := openFence(t, holder, kind)
 		events := startMonitor(t, f, 5*time.Millisecond)

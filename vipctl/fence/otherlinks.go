@@ -20,15 +20,15 @@ type (
 // not connected to the cluster's LANs.
 const helloTimeout = uint64(10 * time.Second)
 
-// SetOtherLinks sets the interfaces and VLANs that, as far as this host knows, are not connected to
-// any LAN of the cluster. On those, an IPv6 link-local address equal to one of the cluster's VIPs
-// is a different address (RFC 4291, section 2.5.6), and the fence ignores it.
+// SetNonClusterLinks sets the interfaces and VLANs that, as far as this host knows, are not
+// connected to any LAN of the cluster. On those, an IPv6 link-local address equal to one of the
+// cluster's VIPs is a different address (RFC 4291, section 2.5.6), and the fence ignores it.
 //
 // Two interfaces can be connected to the same LAN without the host knowing. An entry therefore
 // takes effect only after its interface or VLAN has gone ten seconds without a hello, the frame
 // that the nodes of every cluster broadcast periodically. An entry with the value true leads to no
 // other host, and takes effect immediately.
-func (f *Fence) SetOtherLinks(links map[vipctl.InterfaceVLAN]bool) error {
+func (f *Fence) SetNonClusterLinks(links map[vipctl.InterfaceVLAN]bool) error {
 	have, err := readSmallMap[linkKey, linkEntry](f.maps[otherLinksMap])
 	if err != nil {
 		return fmt.Errorf("read the fence's link-local exemptions: %w", err)
@@ -52,7 +52,7 @@ func (f *Fence) SetOtherLinks(links map[vipctl.InterfaceVLAN]bool) error {
 }
 
 // HelloSeen reports whether an interface that was believed not to be on any of the cluster's LANs
-// (see SetOtherLinks) has received a hello in the last ten seconds. If so, it is on such a LAN
+// (see SetNonClusterLinks) has received a hello in the last ten seconds. If so, it is on such a LAN
 // after all. device is the interface index. HelloSeen returns true if the BPF map cannot be read.
 func (f *Fence) HelloSeen(device int) bool {
 	var entry linkEntry

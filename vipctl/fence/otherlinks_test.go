@@ -18,7 +18,7 @@ import (
 // ordinary address on another link. The host must keep replying on that link until a hello arrives
 // there, which shows that the link leads to the cluster's LAN too.
 func TestLinkLocalOnOtherLink(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		holder := nstest.New(t)
 		lan := nstest.New(t)
 		container := nstest.New(t)
@@ -44,8 +44,8 @@ func TestLinkLocalOnOtherLink(t *testing.T) {
 		}
 		otherLinks := map[vipctl.InterfaceVLAN]bool{{Index: indexOf(t, holder, "docker0")}: true}
 		setDeadline(t, f, vip, 0)
-		check("fence closed, before SetOtherLinks", false, false)
-		must.Do(t, f.SetOtherLinks(otherLinks))
+		check("fence closed, before SetNonClusterLinks", false, false)
+		must.Do(t, f.SetNonClusterLinks(otherLinks))
 		check("fence closed, docker0 is another link", false, true)
 		must.Do(t, f.Delete([]netip.Addr{vip})) // moves the VIP to the blocklist
 		must.Do(t, f.SetUplinks([]Uplink{uplinkOf(t, holder, "eth0"), uplinkOf(t, holder, "docker0")}))
@@ -64,11 +64,11 @@ func TestLinkLocalOnOtherLink(t *testing.T) {
 		nstest.Eventually(t, "HelloSeen reports the hello on docker0", func() bool {
 			return f.HelloSeen(indexOf(t, holder, "docker0"))
 		})
-		must.Do(t, f.SetOtherLinks(otherLinks)) // must not erase the time of the hello
+		must.Do(t, f.SetNonClusterLinks(otherLinks)) // must not erase the time of the hello
 		check("after a hello on docker0", false, false)
-		must.Do(t, f.SetOtherLinks(nil))
+		must.Do(t, f.SetNonClusterLinks(nil))
 		otherLinks[vipctl.InterfaceVLAN{Index: indexOf(t, holder, "docker0")}] = false
-		must.Do(t, f.SetOtherLinks(otherLinks))
+		must.Do(t, f.SetNonClusterLinks(otherLinks))
 		check("while waiting for hellos on docker0", false, false)
 	})
 }

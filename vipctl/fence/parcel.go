@@ -22,10 +22,10 @@ var (
 
 const ethernetHeaderLen = 14
 
-// FrameViaOwner returns a frame with the source address mac that asks the owner of vip to send an
+// RelayFrame returns a frame with the source address mac that asks the owner of vip to send an
 // IP packet from vip on behalf of this host, the previous owner. It returns nil if OwnerMAC returns
 // nil.
-func (f *Fence) FrameViaOwner(vip netip.Addr, mac net.HardwareAddr, packet []byte) []byte {
+func (f *Fence) RelayFrame(vip netip.Addr, mac net.HardwareAddr, packet []byte) []byte {
 	owner := f.OwnerMAC(vip)
 	if owner == nil {
 		return nil
@@ -33,14 +33,14 @@ func (f *Fence) FrameViaOwner(vip netip.Addr, mac net.HardwareAddr, packet []byt
 	return slices.Concat([]byte(owner), mac, etherTypeParcel, packet)
 }
 
-// Keepalives returns the frames, with the source address mac, that the previous owner of vip must
-// send more often than every KeepaliveTimeout for the owner to keep relaying. It returns none if
-// OwnerMAC returns nil.
+// RelayKeepaliveFrames returns the frames, with the source address mac, that the previous owner of
+// vip must send more often than every KeepaliveTimeout for the owner to keep relaying. It returns
+// none if OwnerMAC returns nil.
 //
-// The first frame is an announcement of vip, encapsulated as by FrameViaOwner. The second probes
+// The first frame is an announcement of vip, encapsulated as by RelayFrame. The second probes
 // whether the owner receives and restores aliased packets (see relay.bpf.h). It is a TCP reset,
 // which older releases ignore silently.
-func (f *Fence) Keepalives(vip netip.Addr, mac net.HardwareAddr) ([][]byte, error) {
+func (f *Fence) RelayKeepaliveFrames(vip netip.Addr, mac net.HardwareAddr) ([][]byte, error) {
 	owner := f.OwnerMAC(vip)
 	if owner == nil {
 		return nil, nil

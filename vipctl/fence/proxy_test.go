@@ -37,7 +37,7 @@ func (n *network) clientGetsReply(t *testing.T, a netip.Addr, timeout time.Durat
 // while the owner is a container behind that node. After the VIP moves to a host on the LAN, the
 // node's route still leads to the container, and the kernel alone would keep replying.
 func TestProxies(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		n := newNetwork(t)
 		f := openFence(t, n.member, kind)
 		attachAll(t, f)
@@ -73,7 +73,7 @@ func TestProxies(t *testing.T) {
 // TestPrivateLAN checks that on a LAN with isolated hosts, a node with proxy_arp_pvlan may proxy
 // for the owner on the interface where it sees the owner, and may not without that setting.
 func TestPrivateLAN(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		n := newNetwork(t)
 		f := openFence(t, n.member, kind)
 		attachAll(t, f)

@@ -80,7 +80,7 @@ func onesComplementSum(b []byte) uint16 {
 // TestInterfacesWithoutEthernetHeader checks that the fence works on an interface whose packets
 // start at the network header.
 func TestInterfacesWithoutEthernetHeader(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		h := nstest.New(t)
 		tun := openTun(t, h, "tun0")
 		h.AddAddr(t, "tun0", vip4.String()+"/24")

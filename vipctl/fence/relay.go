@@ -21,7 +21,7 @@ import (
 // before its own deadline. See relay.bpf.h.
 
 // KeepaliveTimeout is how long the owner of a VIP keeps relaying connections after the previous
-// owner's last keepalive; see Fence.Keepalives.
+// owner's last keepalive; see Fence.RelayKeepaliveFrames.
 const KeepaliveTimeout = 4 * time.Second
 
 // A relayEntry mirrors struct relay_entry in relay.bpf.h.

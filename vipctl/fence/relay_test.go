@@ -22,7 +22,7 @@ import (
 // continues, with either encapsulation. Only the new owner sends from the addresses, and only
 // before its deadline.
 func TestRelayedConnections(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		t.Run("parcels", func(t *testing.T) { testRelayedConnections(t, kind, relayCase{}) })
 		t.Run("aliases", func(t *testing.T) { testRelayedConnections(t, kind, relayCase{probe: true}) })
 	})
@@ -70,7 +70,7 @@ const (
 	ownerReply    = "b"
 )
 
-func newRelayTest(t *testing.T, kind Kind, tt relayCase) *relayTest {
+func newRelayTest(t *testing.T, kind AttachMode, tt relayCase) *relayTest {
 	r := &relayTest{
 		relayCase: tt,
 		lan:       nstest.New(t),
@@ -219,7 +219,7 @@ func (r *relayTest) takeOver(t *testing.T) {
 func (r *relayTest) probeAliases(t *testing.T, wantAck bool) {
 	aliases := r.previousFence.maps[aliasesMap]
 	for _, vip := range r.vips {
-		frames := must.Get(r.previousFence.Keepalives(vip, r.previous.MAC(t, "eth0")))(t)
+		frames := must.Get(r.previousFence.RelayKeepaliveFrames(vip, r.previous.MAC(t, "eth0")))(t)
 		if r.probe {
 			sendFrame(t, r.previous, "eth0", frames[1])
 		}
@@ -260,7 +260,7 @@ func (r *relayTest) checkRelayStops(t *testing.T, conns []net.Conn) {
 	}
 }
 
-func testRelayedConnections(t *testing.T, kind Kind, tt relayCase) {
+func testRelayedConnections(t *testing.T, kind AttachMode, tt relayCase) {
 	r := newRelayTest(t, kind, tt)
 	must.Do(t, r.previousFence.SetUntil(r.vips, r.until))
 	addVIPs(t, r.previous)

@@ -76,7 +76,7 @@ func newSandboxHost(t *testing.T) *nstest.Host {
 	return h
 }
 
-func newSandbox(t *testing.T, object []byte, kind Kind, canRelay bool) *sandbox {
+func newSandbox(t *testing.T, object []byte, kind AttachMode, canRelay bool) *sandbox {
 	t.Helper()
 	must.Do(t, rlimit.RemoveMemlock())
 	spec := parseObject(t, object)

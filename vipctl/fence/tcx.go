@@ -12,7 +12,7 @@ const loopbackIndex = 1 // the same in every network namespace
 
 // newAttacher returns the attacher of the requested kind or, if want is zero, the best one that the
 // kernel supports.
-func newAttacher(want Kind) (attacher, error) {
+func newAttacher(want AttachMode) (attacher, error) {
 	if want == Clsact {
 		return clsact{}, nil
 	}
@@ -32,7 +32,7 @@ func newAttacher(want Kind) (attacher, error) {
 // its mount namespace.
 type tcx struct{}
 
-func (tcx) kind() Kind { return TCX }
+func (tcx) kind() AttachMode { return TCX }
 
 func (tcx) attachType(dir direction) ebpf.AttachType {
 	if dir == ingress {

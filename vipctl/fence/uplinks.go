@@ -41,7 +41,7 @@ const (
 // through it for bridged frames. Unlike updateUplink, it does not depend on the type of the
 // interface.
 func (f *Fence) addVirtualMACUplink(index int, mac net.HardwareAddr) error {
-	if !KeyForMAC(mac).IsValid() {
+	if !PseudoAddrForMAC(mac).IsValid() {
 		return nil
 	}
 	if err := f.maps[uplinksMap].Put(uint32(index), uplinkEntry{MAC: [6]byte(mac)}); err != nil {

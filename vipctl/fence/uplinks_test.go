@@ -16,7 +16,7 @@ type standby struct {
 	uplinks      []Uplink // the argument of SetUplinks
 }
 
-func newStandby(t *testing.T, kind Kind) standby {
+func newStandby(t *testing.T, kind AttachMode) standby {
 	t.Helper()
 	var s standby
 	s.host, s.client = newHostPair(t)
@@ -63,7 +63,7 @@ func (s standby) checkBlocked(t *testing.T, from net.HardwareAddr) {
 // has the fence, because the ARP filter stops protecting it then. A SetUplinks call with a list
 // that was made before the interface existed must not change that.
 func TestNewInterfaceIsUplink(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		s := newStandby(t, kind)
 		startMonitor(t, s.fence, noRescan)
 		s.run(t, "ip link add late0 link eth0 type macvlan mode bridge", "ip link set late0 up")
@@ -114,7 +114,7 @@ func TestDeletedUplinkIsForgotten(t *testing.T) {
 // TestUplinkChangesMAC checks that the fence still recognizes the host's own frames after the MAC
 // address of an uplink has changed, even if SetUplinks is then called with the old address.
 func TestUplinkChangesMAC(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		s := newStandby(t, kind)
 		startMonitor(t, s.fence, noRescan)
 		s.run(t, "ip link set eth0 address 02:00:00:00:00:77")
@@ -127,7 +127,7 @@ func TestUplinkChangesMAC(t *testing.T) {
 // TestBridgeBecomesUplink checks that a bridge is an uplink as soon as one of its ports is, but not
 // while it only connects containers.
 func TestBridgeBecomesUplink(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		s := newStandby(t, kind)
 		startMonitor(t, s.fence, noRescan)
 		s.run(t, "ip link add br0 address 02:00:00:00:00:77 type bridge", "ip link set br0 up",

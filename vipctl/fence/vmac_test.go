@@ -59,7 +59,7 @@ func newVMACHosts(
 			bits = 64
 		}
 		addr := vipctl.Address{Link: l.Name, Prefix: netip.PrefixFrom(v.vip, bits)}
-		must.Do(t, devices.Raise(v.Device))
+		must.Do(t, devices.SetUp(v.Device))
 		must.Do(t, k.AddAddresses([]vipctl.Address{addr}, time.Hour))
 		vmacs = append(vmacs, v)
 	}
@@ -72,7 +72,7 @@ func newVMACHosts(
 func TestVirtualMAC(t *testing.T) {
 	for _, where := range []string{"on both", "on the parent", "on the virtual MAC interface"} {
 		t.Run(where, func(t *testing.T) {
-			forEachKind(t, func(t *testing.T, kind Kind) {
+			forEachKind(t, func(t *testing.T, kind AttachMode) {
 				var f *Fence
 				holder, client, k, vmacs := newVMACHosts(t, func(h *nstest.Host) {
 					f = openFence(t, h, kind)
@@ -187,13 +187,13 @@ func isAdvert(b []byte) bool {
 // TestFencedVirtualMAC checks that after the deadline of a virtual MAC address, no frame other than
 // a VRRP advertisement leaves from it, and that other MAC addresses are unaffected.
 func TestFencedVirtualMAC(t *testing.T) {
-	forEachKind(t, func(t *testing.T, kind Kind) {
+	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		var f *Fence
 		holder, client, _, vmacs := newVMACHosts(t, func(h *nstest.Host) { f = openFence(t, h, kind) })
 		attachAll(t, f)
 		conn := client.ListenPacket(t, "eth0")
 		for i, v := range vmacs {
-			key := KeyForMAC(v.MAC())
+			key := PseudoAddrForMAC(v.MAC())
 			out := holder.ListenPacket(t, v.link)
 			parent := holder.ListenPacket(t, "eth0")
 			leaves := func(sender *packet.Conn, frame []byte, timeout time.Duration) bool {
@@ -275,8 +275,8 @@ func TestOfMAC(t *testing.T) {
 		if err != nil && mac != "" {
 			t.Fatal(err)
 		}
-		if got := KeyForMAC(hw).String(); got != want {
-			t.Errorf("KeyForMAC(%s) = %s, want %s", mac, got, want)
+		if got := PseudoAddrForMAC(hw).String(); got != want {
+			t.Errorf("PseudoAddrForMAC(%s) = %s, want %s", mac, got, want)
 		}
 	}
 }
@@ -299,7 +299,7 @@ func TestMulticastQueriesAfterDeadline(t *testing.T) {
 		t.Fatal("control: no reply to an MLD query from the virtual MAC address without a deadline, want one")
 	}
 	setDeadline(t, f, v.vip, 0)
-	setDeadline(t, f, KeyForMAC(v.MAC()), 0)
+	setDeadline(t, f, PseudoAddrForMAC(v.MAC()), 0)
 	if getsReport(time.Second) {
 		t.Error("got a reply to an MLD query from a blocked virtual MAC address, want none")
 	}
@@ -342,7 +342,7 @@ func TestRouterWithVirtualMAC(t *testing.T) {
 		until election.Instant
 		want  bool
 	}{{now(t).Add(time.Hour), true}, {0, false}} {
-		setDeadline(t, f, KeyForMAC(v.MAC()), c.until)
+		setDeadline(t, f, PseudoAddrForMAC(v.MAC()), c.until)
 		timeout := timeoutFor(c.want)
 		sendUDP(t, guest, addrPort("10.9.0.2", 53), addrPort("10.7.0.1", 9), 10)
 		isRouted := func(b []byte) bool { return bytes.Equal(b[6:12], v.MAC()) && bytes.Equal(b[12:14], etherTypeIPv4) }

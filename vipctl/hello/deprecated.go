@@ -20,8 +20,8 @@ const MaxHears = MaxPeers
 // Deprecated: use [MaxUnreachableVIPs].
 const MaxSilent = MaxUnreachableVIPs
 
-// Deprecated: use [FilterWords].
-func Head(cluster Tag) (first, mask, second uint32) { return FilterWords(cluster) }
+// Deprecated: use [SocketFilterPattern].
+func Head(cluster ShortID) (first, mask, second uint32) { return SocketFilterPattern(cluster) }
 
 // Deprecated: use [Actions].
 type Deed = Actions
@@ -29,23 +29,25 @@ type Deed = Actions
 // Deprecated: use [Status].
 type News = Status
 
-// Deprecated: use [Port.RecordReply].
-func (p *Port) Answered(at election.Instant) { p.RecordReply(at) }
+// Deprecated: use [LANMonitor.RecordReply].
+func (lm *LANMonitor) Answered(at election.Instant) { lm.RecordReply(at) }
 
-// Deprecated: use [Port.RecordOverflow].
-func (p *Port) Flooded(now election.Instant) { p.RecordOverflow(now) }
+// Deprecated: use [LANMonitor.RecordOverflow].
+func (lm *LANMonitor) Flooded(now election.Instant) { lm.RecordOverflow(now) }
 
-// Deprecated: use [Port.Receive].
-func (p *Port) Hear(at election.Instant, h Hello) { p.Receive(at, h) }
+// Deprecated: use [LANMonitor.Receive].
+func (lm *LANMonitor) Hear(at election.Instant, h Hello) { lm.Receive(at, h) }
 
-// Deprecated: use [Port.UnreachableReports].
-func (p *Port) Misses(now election.Instant) map[netip.Addr][]Tag { return p.UnreachableReports(now) }
+// Deprecated: use [LANMonitor.UnreachableReports].
+func (lm *LANMonitor) Misses(now election.Instant) map[netip.Addr][]ShortID {
+	return lm.UnreachableReports(now)
+}
 
-// Deprecated: use [Port.IsPaired].
-func (p *Port) Pairs(peer Tag, now election.Instant) bool { return p.IsPaired(peer, now) }
+// Deprecated: use [LANMonitor.IsPaired].
+func (lm *LANMonitor) Pairs(peer ShortID, now election.Instant) bool { return lm.IsPaired(peer, now) }
 
-// Deprecated: use [Port.Step].
-func (p *Port) Turn(now election.Instant) (d Actions) { return p.Step(now) }
+// Deprecated: use [LANMonitor.Step].
+func (lm *LANMonitor) Turn(now election.Instant) (d Actions) { return lm.Step(now) }
 
 // Deprecated: use [Unconfirmed].
 const Doubted = Unconfirmed
@@ -58,3 +60,9 @@ const Rests = HoldDown
 
 // Deprecated: use [ReplyTimeout].
 const AnswerWithin = ReplyTimeout
+
+// Deprecated: use [LANMonitor].
+type Port = LANMonitor
+
+// Deprecated: use [ShortID].
+type Tag = ShortID

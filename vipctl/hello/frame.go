@@ -39,18 +39,18 @@ const MaxPeers = 64
 // (Hello.Silent).
 const MaxUnreachableVIPs = 8
 
-// A Tag identifies a cluster or node by the first four bytes of its random ID.
-type Tag uint32
+// A ShortID identifies a cluster or node by the first four bytes of its random ID.
+type ShortID uint32
 
 // TagOf returns the short form of a cluster or node ID: its first four bytes.
-func TagOf(id [16]byte) Tag { return Tag(binary.BigEndian.Uint32(id[:])) }
+func TagOf(id [16]byte) ShortID { return ShortID(binary.BigEndian.Uint32(id[:])) }
 
 // A Hello is the presence message that a node broadcasts on a LAN. Hears lists the nodes from which
 // the sender has recently received hellos. Silent lists the VIPs that are unreachable from the
 // sender even though it receives hellos from their owners.
 type Hello struct {
-	Cluster, From Tag
-	Hears         []Tag
+	Cluster, From ShortID
+	Hears         []ShortID
 	Silent        []netip.Addr
 }
 
@@ -62,7 +62,7 @@ var ErrMalformed = errors.New("malformed hello")
 func (h Hello) Append(b []byte) []byte {
 	peers := h.Hears[:min(len(h.Hears), MaxPeers)]
 	b = append(append(b, magic...), version, byte(len(peers)))
-	for _, t := range append([]Tag{h.Cluster, h.From}, peers...) {
+	for _, t := range append([]ShortID{h.Cluster, h.From}, peers...) {
 		b = binary.BigEndian.AppendUint32(b, uint32(t))
 	}
 	if unreachable := h.Silent[:min(len(h.Silent), MaxUnreachableVIPs)]; len(unreachable) > 0 {
@@ -75,10 +75,10 @@ func (h Hello) Append(b []byte) []byte {
 	return b
 }
 
-// FilterWords returns the bytes that start the payload of every hello frame of a cluster, for use
+// SocketFilterPattern returns the bytes that start the payload of every hello frame of a cluster, for use
 // in a socket filter. The results first and second are the big-endian 32-bit words at offsets 0 and
 // 4. In first, only the bits set in mask are significant.
-func FilterWords(cluster Tag) (first, mask, second uint32) {
+func SocketFilterPattern(cluster ShortID) (first, mask, second uint32) {
 	return uint32(magic[0])<<24 | uint32(magic[1])<<16 | version<<8, 0xffffff00, uint32(cluster)
 }
 
@@ -92,10 +92,10 @@ func Parse(b []byte) (h Hello, err error) {
 	case b[3] > MaxPeers || len(b) < headerLen+int(b[3])*tagLen:
 		return h, fmt.Errorf("%w: %d nodes in %d bytes, the maximum is %d nodes", ErrMalformed, b[3], len(b), MaxPeers)
 	}
-	h.Cluster = Tag(binary.BigEndian.Uint32(b[4:]))
-	h.From = Tag(binary.BigEndian.Uint32(b[8:]))
+	h.Cluster = ShortID(binary.BigEndian.Uint32(b[4:]))
+	h.From = ShortID(binary.BigEndian.Uint32(b[8:]))
 	for i := range int(b[3]) {
-		h.Hears = append(h.Hears, Tag(binary.BigEndian.Uint32(b[headerLen+i*tagLen:])))
+		h.Hears = append(h.Hears, ShortID(binary.BigEndian.Uint32(b[headerLen+i*tagLen:])))
 	}
 	if rest := b[headerLen+int(b[3])*tagLen:]; len(rest) > 0 {
 		for i := range min(int(rest[0]), MaxUnreachableVIPs, (len(rest)-1)/16) {

@@ -9,7 +9,7 @@ import (
 )
 
 func TestFrame(t *testing.T) {
-	h := Hello{Cluster: 0x01020304, From: 5, Hears: []Tag{6, 1 << 31}}
+	h := Hello{Cluster: 0x01020304, From: 5, Hears: []ShortID{6, 1 << 31}}
 	b := h.Append(nil)
 	want := []byte{'q', 'H', 1, 2, 1, 2, 3, 4, 0, 0, 0, 5, 0, 0, 0, 6, 0x80, 0, 0, 0}
 	if !slices.Equal(b, want) {
@@ -28,7 +28,7 @@ func TestFrame(t *testing.T) {
 			t.Errorf("Parse(first %d of %d bytes) = %+v, %v; want ErrMalformed", n, len(b), got, err)
 		}
 	}
-	h.Hears = make([]Tag, 300)
+	h.Hears = make([]ShortID, 300)
 	if len(h.Append(nil)) != headerLen+MaxPeers*tagLen {
 		t.Errorf("Append() with 300 peers = %d bytes, want %d, for MaxPeers",
 			len(h.Append(nil)), headerLen+MaxPeers*tagLen)
@@ -38,7 +38,7 @@ func TestFrame(t *testing.T) {
 // FuzzParse checks that every accepted hello survives a round trip.
 func FuzzParse(f *testing.F) {
 	f.Add(Hello{Cluster: 1, From: 2}.Append(nil))
-	f.Add(Hello{Cluster: 1, From: 2, Hears: []Tag{3, 4}}.Append(nil))
+	f.Add(Hello{Cluster: 1, From: 2, Hears: []ShortID{3, 4}}.Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		h, err := Parse(b)
 		if err != nil {

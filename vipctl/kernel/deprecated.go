@@ -168,9 +168,9 @@ func (k *Kernel) LeftoverVirtualMACs(tag string) (all []VirtualMAC, err error) {
 	return all, err
 }
 
-// RaiseVirtualMAC calls vmac.Devices.Raise.
+// RaiseVirtualMAC calls vmac.Devices.SetUp.
 //
-// Deprecated: use vmac.Of(k).Raise.
+// Deprecated: use vmac.Of(k).SetUp.
 func (k *Kernel) RaiseVirtualMAC(v VirtualMAC) error {
 	if moved.DevicesOf == nil {
 		return moved.Missing("RaiseVirtualMAC", "vmac")
@@ -178,9 +178,9 @@ func (k *Kernel) RaiseVirtualMAC(v VirtualMAC) error {
 	return moved.DevicesOf(k).Raise(moved.Device(v))
 }
 
-// LowerVirtualMAC calls vmac.Devices.Lower.
+// LowerVirtualMAC calls vmac.Devices.SetDown.
 //
-// Deprecated: use vmac.Of(k).Lower.
+// Deprecated: use vmac.Of(k).SetDown.
 func (k *Kernel) LowerVirtualMAC(v VirtualMAC) error {
 	if moved.DevicesOf == nil {
 		return moved.Missing("LowerVirtualMAC", "vmac")
@@ -224,12 +224,12 @@ type Found = InterfaceAddress
 type Frames = PacketSocket
 
 // Deprecated: use [PacketSocket.Receive].
-func (f PacketSocket) Hear(ctx context.Context, handle func(at time.Time, frame []byte) error) error {
-	return f.Receive(ctx, handle)
+func (ps PacketSocket) Hear(ctx context.Context, handle func(at time.Time, frame []byte) error) error {
+	return ps.Receive(ctx, handle)
 }
 
 // Deprecated: use [PacketSocket.EnableTimestamps].
-func (f PacketSocket) Stamp() error { return f.EnableTimestamps() }
+func (ps PacketSocket) Stamp() error { return ps.EnableTimestamps() }
 
 // Deprecated: use [Uplink].
 type Outlet = Uplink
@@ -307,14 +307,14 @@ func (k *Kernel) Setting(version, device, name string) (value string, err error)
 // Deprecated: use [Kernel.SetVIPFunc].
 func (k *Kernel) Virtual(isVIP func(netip.Addr) bool) { k.SetVIPFunc(isVIP) }
 
-// Deprecated: use [Snapshot.OtherLinks].
-func (s *Snapshot) Elsewhere() (map[vipctl.InterfaceVLAN]bool, error) { return s.OtherLinks() }
+// Deprecated: use [Snapshot.NonClusterLinks].
+func (s *Snapshot) Elsewhere() (map[vipctl.InterfaceVLAN]bool, error) { return s.NonClusterLinks() }
 
 // Deprecated: use [Snapshot.UnmanagedAddrs].
 func (s *Snapshot) Foreign() []netip.Addr { return s.UnmanagedAddrs() }
 
-// Deprecated: use [Snapshot.SawVIPOnOtherLink].
-func (s *Snapshot) OnOtherLinks() bool { return s.SawVIPOnOtherLink() }
+// Deprecated: use [Snapshot.SawVIPOnNonClusterLink].
+func (s *Snapshot) OnOtherLinks() bool { return s.SawVIPOnNonClusterLink() }
 
 // Deprecated: use [Snapshot.FindUnmanaged].
 func (s *Snapshot) Others(match func(netip.Addr) bool) ([]InterfaceAddress, error) {

@@ -47,11 +47,11 @@ const sendTimeout = 20 * time.Millisecond
 
 // Send transmits frames on the interface. If some are dropped on egress, the rest are still sent
 // and the error wraps ENOBUFS.
-func (f PacketSocket) Send(frames [][]byte) error {
-	if err := f.SetWriteDeadline(time.Now().Add(sendTimeout)); err != nil {
+func (ps PacketSocket) Send(frames [][]byte) error {
+	if err := ps.SetWriteDeadline(time.Now().Add(sendTimeout)); err != nil {
 		return fmt.Errorf("set write deadline: %w", err)
 	}
-	raw, err := f.SyscallConn()
+	raw, err := ps.SyscallConn()
 	if err != nil {
 		return fmt.Errorf("send: %w", err)
 	}
@@ -86,7 +86,7 @@ func (f PacketSocket) Send(frames [][]byte) error {
 	case errors.Is(waitErr, os.ErrDeadlineExceeded) && !started:
 		// The deadline passed before the first write was attempted, because the process was not
 		// scheduled in time. Retry with a new deadline.
-		return f.Send(frames)
+		return ps.Send(frames)
 	case errors.Is(waitErr, os.ErrDeadlineExceeded):
 		return fmt.Errorf("send: the interface has accepted no frame for %s: %w", sendTimeout, waitErr)
 	case waitErr != nil:
@@ -101,8 +101,8 @@ func (f PacketSocket) Send(frames [][]byte) error {
 
 // EnableTimestamps enables kernel receive timestamps, which Receive uses. They take effect after a
 // short delay.
-func (f PacketSocket) EnableTimestamps() error {
-	raw, err := f.SyscallConn()
+func (ps PacketSocket) EnableTimestamps() error {
+	raw, err := ps.SyscallConn()
 	if err != nil {
 		return err
 	}
@@ -123,13 +123,13 @@ const maxOverdueFrames = 256
 //
 // Frames that are already queued at the deadline are still handled. Otherwise a process that is
 // scheduled late would miss a reply that arrived in time.
-func (f PacketSocket) Receive(ctx context.Context, handle func(at time.Time, frame []byte) error) error {
-	raw, err := f.SyscallConn()
+func (ps PacketSocket) Receive(ctx context.Context, handle func(at time.Time, frame []byte) error) error {
+	raw, err := ps.SyscallConn()
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
 	// A deadline in the past interrupts a blocked read.
-	defer context.AfterFunc(ctx, func() { _ = f.SetReadDeadline(time.Unix(1, 0)) })()
+	defer context.AfterFunc(ctx, func() { _ = ps.SetReadDeadline(time.Unix(1, 0)) })()
 	frame := make([]byte, 2048)
 	control := make([]byte, 128)
 	var n, controlLen int

@@ -37,7 +37,7 @@ func (s *Snapshot) isOnOtherLink(a address) bool {
 		return false
 	}
 	// On error, assume that the address is on the same link as the link-local VIP.
-	places, _ := s.OtherLinks()
+	places, _ := s.NonClusterLinks()
 	if _, ok := places[vipctl.InterfaceVLAN{Index: a.index}]; !ok {
 		return false
 	}
@@ -46,14 +46,15 @@ func (s *Snapshot) isOnOtherLink(a address) bool {
 	return !helloSeen || s.isHeldByOtherDaemon(a.addr())
 }
 
-// SawVIPOnOtherLink reports whether Snapshot.UnmanagedAddrs has come across an address that equals
-// one of the cluster's link-local VIPs but is on a different link than that VIP.
-func (s *Snapshot) SawVIPOnOtherLink() bool { return s.foundOnOtherLink }
+// SawVIPOnNonClusterLink reports whether Snapshot.UnmanagedAddrs has come across an address that
+// equals one of the cluster's link-local VIPs but is on a different link than that VIP.
+func (s *Snapshot) SawVIPOnNonClusterLink() bool { return s.foundOnOtherLink }
 
-// OtherLinks returns the interfaces and VLANs that, as far as this host knows, share no link with
-// any interface that has a link-local VIP (see SetLinkLocalScope). The map value is true for an
-// interface that leads to no other host. The result is empty if the cluster has no link-local VIP.
-func (s *Snapshot) OtherLinks() (map[vipctl.InterfaceVLAN]bool, error) {
+// NonClusterLinks returns the interfaces and VLANs that, as far as this host knows, share no link
+// with any interface that has a link-local VIP (see SetLinkLocalScope). The map value is true for
+// an interface that leads to no other host. The result is empty if the cluster has no link-local
+// VIP.
+func (s *Snapshot) NonClusterLinks() (map[vipctl.InterfaceVLAN]bool, error) {
 	if s.otherLinks != nil || s.k.linkLocal == nil {
 		return s.otherLinks, nil
 	}

@@ -22,9 +22,9 @@ type Snapshot struct {
 	hasMarks         bool                          // the kernel reports IFA_PROTO
 	byAddr           map[netip.Addr][]int          // positions in addresses
 	otherDaemonAddrs map[netip.Addr]bool           // loaded lazily by isHeldByOtherDaemon
-	otherLinks       map[vipctl.InterfaceVLAN]bool // loaded lazily by OtherLinks
+	otherLinks       map[vipctl.InterfaceVLAN]bool // loaded lazily by NonClusterLinks
 	linkLocal        map[netip.Addr][]string       // loaded lazily by isOnOtherLink
-	foundOnOtherLink bool                          // see SawVIPOnOtherLink
+	foundOnOtherLink bool                          // see SawVIPOnNonClusterLink
 	linkStates       map[string]*linkState         // cache of lookupLink, by name
 	routes           []route
 	rules            []rule
@@ -173,8 +173,8 @@ type MissingResources struct {
 }
 
 // Empty reports whether there is no difference.
-func (d MissingResources) Empty() bool {
-	return len(d.Addresses) == 0 && len(d.Routes) == 0 && len(d.Rules) == 0
+func (m MissingResources) Empty() bool {
+	return len(m.Addresses) == 0 && len(m.Routes) == 0 && len(m.Rules) == 0
 }
 
 // FindMissing compares the host with the desired addresses, routes and rules. The result can be

@@ -16,7 +16,7 @@ import (
 type Greeter = HelloSocket
 
 // Deprecated: use [LANs.OpenHelloSocket].
-func (lans LANs) Greeter(link string, cluster hello.Tag) (*HelloSocket, error) {
+func (lans LANs) Greeter(link string, cluster hello.ShortID) (*HelloSocket, error) {
 	return lans.OpenHelloSocket(link, cluster)
 }
 

@@ -24,7 +24,7 @@ type HelloSocket struct {
 	socket  int
 	mac     net.HardwareAddr
 	frame   []byte
-	senders map[hello.Tag][6]byte // the source MAC address of each node's last hello
+	senders map[hello.ShortID][6]byte // the source MAC address of each node's last hello
 }
 
 // Limits for receiving hello frames. HelloSocket.Poll reads at most maxHellosPerRead frames per
@@ -40,7 +40,7 @@ const ethernetHeaderLen = 14
 
 // OpenHelloSocket opens a HelloSocket for one cluster's hellos on an interface. The error wraps
 // errors.ErrUnsupported if the interface has no Ethernet address, as with loopback.
-func (lans LANs) OpenHelloSocket(link string, cluster hello.Tag) (*HelloSocket, error) {
+func (lans LANs) OpenHelloSocket(link string, cluster hello.ShortID) (*HelloSocket, error) {
 	l, err := lans.kernel.Link(link)
 	if err != nil {
 		return nil, fmt.Errorf("open hello socket: %w", err)
@@ -48,14 +48,14 @@ func (lans LANs) OpenHelloSocket(link string, cluster hello.Tag) (*HelloSocket, 
 	if !l.HasNeighbours() {
 		return nil, fmt.Errorf("open hello socket on %s, which is not Ethernet: %w", link, errors.ErrUnsupported)
 	}
-	s := &HelloSocket{mac: l.MAC, frame: make([]byte, 1024), senders: map[hello.Tag][6]byte{}}
+	s := &HelloSocket{mac: l.MAC, frame: make([]byte, 1024), senders: map[hello.ShortID][6]byte{}}
 	if err := lans.kernel.InNamespace(func() error { return s.open(l, cluster) }); err != nil {
 		return nil, fmt.Errorf("open hello socket on %s: %w", link, err)
 	}
 	return s, nil
 }
 
-func (s *HelloSocket) open(l kernel.LinkInfo, cluster hello.Tag) (err error) {
+func (s *HelloSocket) open(l kernel.LinkInfo, cluster hello.ShortID) (err error) {
 	if s.socket, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0); err != nil {
 		return os.NewSyscallError("socket", err)
 	}
@@ -77,9 +77,9 @@ func (s *HelloSocket) open(l kernel.LinkInfo, cluster hello.Tag) (err error) {
 // helloFilter returns a socket filter that accepts only the hellos of one cluster. It rejects
 // unicast frames, so that a flood addressed to this host alone cannot crowd out its hellos while
 // the other nodes still receive theirs.
-func helloFilter(cluster hello.Tag) []bpf.Instruction {
+func helloFilter(cluster hello.ShortID) []bpf.Instruction {
 	const broadcast = 1 // PACKET_BROADCAST
-	first, mask, second := hello.FilterWords(cluster)
+	first, mask, second := hello.SocketFilterPattern(cluster)
 	return slices.Concat(
 		dropUnless(broadcast, bpf.LoadExtension{Num: bpf.ExtType}),
 		// Tagged frames belong to another VLAN on the same link.
@@ -144,7 +144,7 @@ func (s *HelloSocket) Poll(handle func(ago time.Duration, h hello.Hello)) (overf
 // maxSenders is the maximum number of nodes whose MAC addresses a HelloSocket stores.
 const maxSenders = 1024
 
-func (s *HelloSocket) recordSender(node hello.Tag, mac [6]byte) {
+func (s *HelloSocket) recordSender(node hello.ShortID, mac [6]byte) {
 	if len(s.senders) >= maxSenders {
 		clear(s.senders) // current nodes are learned again within a second
 	}
@@ -152,7 +152,7 @@ func (s *HelloSocket) recordSender(node hello.Tag, mac [6]byte) {
 }
 
 // MACOf returns the source address of the last hello that Poll read from a node, or nil.
-func (s *HelloSocket) MACOf(node hello.Tag) net.HardwareAddr {
+func (s *HelloSocket) MACOf(node hello.ShortID) net.HardwareAddr {
 	mac, known := s.senders[node]
 	if !known {
 		return nil

@@ -24,7 +24,7 @@ func TestHelloSocket(t *testing.T) {
 		return err
 	})
 	t.Cleanup(func() { k.Close() })
-	openSocket := func(lans LANs, cluster hello.Tag) *HelloSocket {
+	openSocket := func(lans LANs, cluster hello.ShortID) *HelloSocket {
 		s := must.Get(lans.OpenHelloSocket("eth0", cluster))(t)
 		t.Cleanup(func() { s.Close() })
 		return s
@@ -32,7 +32,7 @@ func TestHelloSocket(t *testing.T) {
 	here := openSocket(lans, 7)
 	there := openSocket(Of(k), 7)
 	foreign := openSocket(Of(k), 8)
-	sent := hello.Hello{Cluster: 7, From: 1, Hears: []hello.Tag{2, 3}}
+	sent := hello.Hello{Cluster: 7, From: 1, Hears: []hello.ShortID{2, 3}}
 	raw := neighbour.ListenPacket(t, "eth0")
 	for _, f := range []ethernet.Frame{
 		{ // unicast

@@ -218,7 +218,7 @@ func TestAnnounceMany(t *testing.T) {
 	mac := host.MAC(t, "eth0").String()
 	forms := map[netip.Addr]int{}
 	seen := map[string]bool{}
-	for chunk := range slices.Chunk(addrs, vipctl.AnnounceChunk) {
+	for chunk := range slices.Chunk(addrs, vipctl.AnnounceBurstSize) {
 		announce(t, lans, chunk...)
 		last := chunk[len(chunk)-1] // the socket has room for one chunk
 		nstest.WaitForFrame(t, conn, long, func(b []byte) bool {

@@ -83,14 +83,14 @@ func listQueues(k *kernel.Kernel, kind uint16, device int, includeInvisible bool
 
 // linkStack returns all interfaces by index, each with the lower interfaces to which it passes
 // frames.
-func linkStack(k *kernel.Kernel) (map[int]vipctl.QueuedDevice, error) {
+func linkStack(k *kernel.Kernel) (map[int]vipctl.DeviceQueues, error) {
 	list, err := rtnetlink.Dump("devices", k.Netlink().LinkList)
 	if err != nil {
 		return nil, err
 	}
-	out := make(map[int]vipctl.QueuedDevice, len(list))
+	out := make(map[int]vipctl.DeviceQueues, len(list))
 	for _, l := range list {
-		out[l.Attrs().Index] = vipctl.QueuedDevice{Name: l.Attrs().Name, MTU: l.Attrs().MTU}
+		out[l.Attrs().Index] = vipctl.DeviceQueues{Name: l.Attrs().Name, MTU: l.Attrs().MTU}
 	}
 	addLower := func(above, below int) {
 		if d, ok := out[above]; ok {
@@ -202,7 +202,7 @@ func rootQueues(k *kernel.Kernel) (map[int]rootQueue, error) {
 	for device, all := range byLink {
 		for _, q := range all {
 			if q.Parent == vipctl.RootQueue {
-				out[device] = rootQueue{q.QueueState, vipctl.KeepsOrder(all)}
+				out[device] = rootQueue{q.QueueState, vipctl.IsFIFO(all)}
 			}
 		}
 	}

@@ -4,3 +4,9 @@ package vmac
 
 // Deprecated: use [Devices.List].
 func (ds *Devices) Leftovers(tag string) ([]Device, error) { return ds.List(tag) }
+
+// Deprecated: use [Devices.SetUp].
+func (ds *Devices) Raise(d Device) (err error) { return ds.SetUp(d) }
+
+// Deprecated: use [Devices.SetDown].
+func (ds *Devices) Lower(d Device) error { return ds.SetDown(d) }

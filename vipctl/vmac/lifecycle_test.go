@@ -20,7 +20,7 @@ func TestVirtualMACSurvivesRestart(t *testing.T) {
 		if first.Up || first.MAC.String() != v.MAC().String() || first.VirtualOn == 0 {
 			t.Errorf("Ensure() created %+v, want it down, with a parent and MAC %v", first, v.MAC())
 		}
-		must.Do(t, l.devicesA.Raise(v.Device))
+		must.Do(t, l.devicesA.SetUp(v.Device))
 		if again := ensure(t, open(t, l.a), v.Device); again.Index != first.Index || !again.Up {
 			t.Errorf("Ensure() after a restart = %+v, want the existing interface %d, still up", again, first.Index)
 		}
@@ -32,7 +32,8 @@ func TestVirtualMACSurvivesRestart(t *testing.T) {
 			}
 			return netlink.LinkSetHardwareAddr(dev, net.HardwareAddr{2, 0, 0, 0, 0, 1})
 		})
-		if again := ensure(t, l.devicesA, v.Device); again.Index == first.Index || again.MAC.String() != v.MAC().String() {
+		if again := ensure(t, l.devicesA, v.Device); again.Index == first.Index ||
+			again.MAC.String() != v.MAC().String() {
 			t.Errorf("Ensure() after the MAC address was changed = %+v, want a new interface with MAC %v",
 				again, v.MAC())
 		}
@@ -46,10 +47,10 @@ func TestVirtualMACSurvivesRestart(t *testing.T) {
 		return netlink.LinkDel(dev)
 	})
 	for _, v := range vmacs {
-		if err := errors.Join(l.devicesA.Lower(v.Device), l.devicesA.Remove(v.Device)); err != nil {
+		if err := errors.Join(l.devicesA.SetDown(v.Device), l.devicesA.Remove(v.Device)); err != nil {
 			t.Errorf("Lower() and Remove() after the parent was deleted = %v, want nil", err)
 		}
-		if err := l.devicesA.Raise(v.Device); !errors.Is(err, kernel.ErrNoLink) {
+		if err := l.devicesA.SetUp(v.Device); !errors.Is(err, kernel.ErrNoLink) {
 			t.Errorf("Raise() after the parent was deleted = %v, want %v", err, kernel.ErrNoLink)
 		}
 	}
@@ -129,10 +130,10 @@ func TestVirtualMACErrorsAreActionable(t *testing.T) {
 		}
 		writeSysctl(t, l.a, sysctlPath("ipv4", "all", file), "0")
 	}
-	if err := l.devicesA.Raise(good); !errors.Is(err, kernel.ErrNoLink) {
+	if err := l.devicesA.SetUp(good); !errors.Is(err, kernel.ErrNoLink) {
 		t.Errorf("Raise(missing interface) = %v, want ErrNoLink", err)
 	}
-	if err := errors.Join(l.devicesA.Lower(good), l.devicesA.Remove(good)); err != nil {
+	if err := errors.Join(l.devicesA.SetDown(good), l.devicesA.Remove(good)); err != nil {
 		t.Errorf("Lower() and Remove() of a missing interface = %v, want nil", err)
 	}
 	if got := readSysctl(t, l.a, sysctlPath("ipv4", "eth0", "arp_ignore")); got != "0" {
@@ -147,7 +148,7 @@ func TestParentIsRenamed(t *testing.T) {
 	at := map[Device]int{}
 	for _, v := range vmacs {
 		at[v.Device] = ensure(t, l.devicesA, v.Device).Index
-		must.Do(t, l.devicesA.Raise(v.Device))
+		must.Do(t, l.devicesA.SetUp(v.Device))
 	}
 	l.a.Run(t, func() error {
 		dev, err := netlink.LinkByName("eth0")
@@ -157,7 +158,7 @@ func TestParentIsRenamed(t *testing.T) {
 		return netlink.LinkSetName(dev, "lan0")
 	})
 	for _, v := range vmacs {
-		must.Do(t, l.devicesA.Lower(v.Device))
+		must.Do(t, l.devicesA.SetDown(v.Device))
 		// A new configuration adopts the interface under the new name before the old entry is
 		// removed.
 		if v.Family == vrrpcompat.IPv6 {

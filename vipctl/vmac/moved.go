@@ -20,8 +20,8 @@ func init() {
 type movedDevices struct{ *Devices }
 
 func (m movedDevices) Ensure(d moved.Device) (any, error) { return m.Devices.Ensure(Device(d)) }
-func (m movedDevices) Raise(d moved.Device) error         { return m.Devices.Raise(Device(d)) }
-func (m movedDevices) Lower(d moved.Device) error         { return m.Devices.Lower(Device(d)) }
+func (m movedDevices) Raise(d moved.Device) error         { return m.Devices.SetUp(Device(d)) }
+func (m movedDevices) Lower(d moved.Device) error         { return m.Devices.SetDown(Device(d)) }
 func (m movedDevices) Remove(d moved.Device) error        { return m.Devices.Remove(Device(d)) }
 
 func (m movedDevices) List(tag string) (out []moved.Device, err error) {

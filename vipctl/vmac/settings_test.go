@@ -134,7 +134,7 @@ func TestSettingsChangedMeanwhile(t *testing.T) {
 	link := ensure(t, l.devicesA, v.Device)
 	writeSysctl(t, l.a, sysctlPath("ipv4", link.Name, "rp_filter"), "1") // as udev would, from sysctl.d
 	writeSysctl(t, l.a, sysctlPath("ipv4", "eth0", "arp_announce"), "0")
-	must.Do(t, errors.Join(l.devicesA.Raise(v.Device),
+	must.Do(t, errors.Join(l.devicesA.SetUp(v.Device),
 		l.devicesA.kernel.AddAddresses([]vipctl.Address{{Link: link.Name, Prefix: v.vip}}, time.Minute)))
 	if !l.client.CanReach(t, v.vip.Addr(), long) {
 		t.Error("the VIP is unreachable after another program changed the sysctls, want Raise to repair them")

@@ -121,7 +121,7 @@ func ensure(t *testing.T, k *Devices, v Device) kernel.LinkInfo {
 func takeOver(t *testing.T, k *Devices, v vmac) {
 	t.Helper()
 	l := ensure(t, k, v.Device)
-	must.Do(t, errors.Join(k.Raise(v.Device),
+	must.Do(t, errors.Join(k.SetUp(v.Device),
 		k.kernel.AddAddresses([]vipctl.Address{{Link: l.Name, Prefix: v.vip}}, time.Minute),
 		lan.Of(k.kernel).Announce(l.Name, []netip.Addr{v.vip.Addr()})))
 }
@@ -129,7 +129,7 @@ func takeOver(t *testing.T, k *Devices, v vmac) {
 func release(t *testing.T, k *Devices, v vmac) {
 	t.Helper()
 	addr := vipctl.Address{Link: ensure(t, k, v.Device).Name, Prefix: v.vip}
-	must.Do(t, errors.Join(k.kernel.RemoveAddresses([]vipctl.Address{addr}), k.Lower(v.Device)))
+	must.Do(t, errors.Join(k.kernel.RemoveAddresses([]vipctl.Address{addr}), k.SetDown(v.Device)))
 }
 
 func TestVirtualMACAddress(t *testing.T) {
@@ -279,8 +279,8 @@ func TestDownVirtualMACSendsNothing(t *testing.T) {
 		if nstest.WaitForFrame(t, conn, time.Millisecond, func([]byte) bool { return false }) {
 			t.Fatal("WaitForFrame(match nothing) = true, want false")
 		}
-		must.Do(t, l.devicesB.Raise(v.Device))
-		must.Do(t, l.devicesB.Lower(v.Device))
+		must.Do(t, l.devicesB.SetUp(v.Device))
+		must.Do(t, l.devicesB.SetDown(v.Device))
 		// Discard the frames sent while the interface was up.
 		nstest.WaitForFrame(t, conn, 10*time.Millisecond, func([]byte) bool { return false })
 		mac := v.MAC()
@@ -314,7 +314,7 @@ func TestFramesFromSameMACReachParent(t *testing.T) {
 				mac, found, err, v.MAC())
 		}
 		// Repeat while the local interface is up too, as after a network partition.
-		must.Do(t, l.devicesA.Raise(v.Device))
+		must.Do(t, l.devicesA.SetUp(v.Device))
 		conn := l.a.ListenPacket(t, "eth0")
 		must.Do(t, lan.Of(l.devicesB.kernel).Announce(ensure(t, l.devicesB, v.Device).Name, []netip.Addr{v.vip.Addr()}))
 		if !nstest.WaitForFrame(t, conn, long, func(b []byte) bool {

@@ -15,3 +15,6 @@ func (t *Transport) Follow(device string, family vrrpcompat.Family, peers []neti
 
 // Deprecated: use [EncodeFunc].
 type Encode = EncodeFunc
+
+// Deprecated: use [ReasonOwnPacket].
+const ReasonOwn = ReasonOwnPacket

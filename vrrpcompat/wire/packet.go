@@ -64,8 +64,8 @@ const (
 	// address of this host. It may be for another program's multicast group, or unicast that this
 	// host forwards between other hosts.
 	ReasonDestination
-	// ReasonOwn means that the network reflected one of this host's own packets.
-	ReasonOwn
+	// ReasonOwnPacket means that the network reflected one of this host's own packets.
+	ReasonOwnPacket
 	// ReasonSpoofed means that the packet has one of this host's addresses as its source, but
 	// another host's MAC address. That host has a duplicate address or is forging it.
 	ReasonSpoofed
@@ -92,8 +92,8 @@ func (r Reason) String() string {
 
 // Meta returns the packet's metadata for vrrpcompat.Decode. unicast is the range of hop limits to
 // accept if the advert was unicast.
-func (p *Packet) Meta(unicast vrrpcompat.HopLimitRange) vrrpcompat.Meta {
-	return vrrpcompat.Meta{Source: p.Source, Destination: p.Destination, HopLimit: p.HopLimit, Unicast: unicast}
+func (p *Packet) Meta(unicast vrrpcompat.HopLimitRange) vrrpcompat.PacketMeta {
+	return vrrpcompat.PacketMeta{Source: p.Source, Destination: p.Destination, HopLimit: p.HopLimit, Unicast: unicast}
 }
 
 // A Peer is a router to which adverts are sent by unicast.
@@ -109,7 +109,7 @@ type Peer struct {
 // packet, or the reason to ignore the packet. A virtual router without peers accepts only
 // multicast, and one with peers accepts only unicast from them. If p.Reason is already set, Admit
 // returns it. The hop limit is checked later, by vrrpcompat.Decode.
-func (p *Packet) Admit(peers []Peer) (none vrrpcompat.Meta, reason Reason) {
+func (p *Packet) Admit(peers []Peer) (none vrrpcompat.PacketMeta, reason Reason) {
 	multicast := p.Destination == p.Family.Group()
 	switch {
 	case p.Reason != 0:

@@ -243,8 +243,8 @@ func TestAdmit(t *testing.T) {
 		{"peer with a hop range", Packet{Source: peer, Destination: local}, []Peer{{Addr: peer, Hops: near}}, 0, near},
 		{"unknown sender", Packet{Source: other, Destination: local}, []Peer{{Addr: peer}}, ReasonNotPeer,
 			vrrpcompat.HopLimitRange{}},
-		{"already rejected", Packet{Source: peer, Destination: local, Reason: ReasonOwn}, []Peer{{Addr: peer}},
-			ReasonOwn,
+		{"already rejected", Packet{Source: peer, Destination: local, Reason: ReasonOwnPacket}, []Peer{{Addr: peer}},
+			ReasonOwnPacket,
 			vrrpcompat.HopLimitRange{}},
 	} {
 		c.p.Family = vrrpcompat.IPv4
@@ -300,7 +300,7 @@ func TestRejectedPacketsAreDeliveredWithReason(t *testing.T) {
 				mac  net.HardwareAddr
 				want Reason
 			}{
-				{"own packet reflected by the network", forged{from: fromB, to: f.Group()}, macB, ReasonOwn},
+				{"own packet reflected by the network", forged{from: fromB, to: f.Group()}, macB, ReasonOwnPacket},
 				{"own address with another host's MAC", forged{from: fromB, to: f.Group()}, macA, ReasonSpoofed},
 				{"another group", forged{from: fromA, to: other}, macA, ReasonDestination},
 				{"to be forwarded", forged{from: fromA, to: elsewhere}, macA, ReasonDestination},

@@ -29,5 +29,5 @@ func (s *NodeState) CanTakeOver(g fsm.Group, n fsm.Node) bool {
 		return false
 	}
 	u := p.Groups[g.Name].Unfit
-	return !p.Health.Stopping && s.ReceivesFrom(n.ID) && (u == 0 || u == election.UnfitUnproven)
+	return !p.Health.Stopping && s.ReceivesFrom(n.ID) && (u == 0 || u == election.UnfitCheckNotPassedYet)
 }

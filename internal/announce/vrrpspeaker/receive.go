@@ -99,7 +99,7 @@ func (s *Speaker) validatePacket(p *wire.Packet, router *virtualRouter, res *pac
 	if reason != 0 {
 		res.result = reason.String()
 		res.err = errors.New(wireReasonText[reason])
-		res.quiet = reason == wire.ReasonOwn
+		res.quiet = reason == wire.ReasonOwnPacket
 		s.recordRefusedSender(p, reason)
 		return
 	}
@@ -158,7 +158,7 @@ var wireReasonText = map[wire.Reason]string{
 	wire.ReasonFragment:    "it is an IP fragment, and adverts are never fragmented",
 	wire.ReasonOversize:    "it is longer than any advert",
 	wire.ReasonDestination: "it is addressed neither to the VRRP multicast group nor to this host",
-	wire.ReasonOwn:         "the network looped this node's own packet back",
+	wire.ReasonOwnPacket:   "the network looped this node's own packet back",
 	wire.ReasonSpoofed:     "it has this host's source address but another host's MAC address: the address is duplicated or spoofed",
 	wire.ReasonAH: "it uses an IPsec authentication header, which is not supported; remove auth_type AH " +
 		"from the sender's configuration",

@@ -145,7 +145,7 @@ func (r *Report) checkFence(cfg *config.Config) {
 	if cfg.Election != config.ElectRaft || cfg.Fence != config.BPF {
 		return
 	}
-	kind, err := fence.DetectKind()
+	kind, err := fence.DetectAttachMode()
 	if kind == 0 {
 		return
 	}

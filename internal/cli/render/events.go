@@ -39,7 +39,7 @@ func EventColumns(e api.Event, now time.Time) []string {
 		if e.From == e.To {
 			action = "stays on " + e.To
 		}
-	case fsm.EventReopened.String():
+	case fsm.EventOwnerResumed.String():
 		action = e.To + " again"
 		details = cmp.Or(describeDowntime(e), "down for an unknown time")
 	case fsm.EventHookFailed.String():
@@ -47,7 +47,7 @@ func EventColumns(e api.Event, now time.Time) []string {
 		details = e.Error
 	case fsm.EventHookSucceeded.String():
 		action = "hook succeeded on " + e.Node
-	case fsm.EventDocument.String():
+	case fsm.EventConfigChanged.String():
 		action = fmt.Sprint("revision ", e.Revision)
 	case fsm.EventDrain.String():
 		action = "drained"

@@ -85,19 +85,19 @@ type Lease struct {
 func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 	lease := humanize.FromMillis(st.LeaseMS)
 	renew := humanize.FromMillis(st.RenewMS)
-	grace := election.GraceBPF
+	grace := election.GraceWithBPFFence
 	switch {
 	case st.GraceMS > 0:
 		grace = humanize.FromMillis(st.GraceMS)
 	case st.Fence == nodestatus.FenceLifetime:
 		// Older daemons do not report the lease's grace period, so use the default for this mode.
-		grace = election.GraceLifetime
+		grace = election.GraceWithLifetimeFence
 	}
 	worst := config.WorstFailover(lease, grace)
 	r := &Report{Node: st.Node, Fence: st.Fence, WorstFailoverMS: election.Millis(worst)}
 	r.Voters, _ = st.VoterCounts()
-	recordLifetime := election.WithDrift(lease + grace)
-	restartWait := election.RestartWait(lease + grace)
+	recordLifetime := election.AddDriftMargin(lease + grace)
+	restartWait := election.WaitAfterRestart(lease + grace)
 	add := func(name string, d time.Duration, text string) {
 		r.Timeouts = append(r.Timeouts, Timeout{name, election.Millis(d), text})
 	}
@@ -120,10 +120,12 @@ func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 	add("max-hold", doc.MaxHold, "maximum lease plus grace that the cluster configuration allows any node")
 	add("voter-spacing", election.VoterChangeInterval(doc.MaxHold),
 		"minimum time between changes of the voters; a node gains or loses its vote after this delay")
-	add("raft-heartbeat", raftnode.Timeout(lease), "Raft heartbeat timeout: fallback election if a follower has no "+
-		"contact with a leader for one to two times this")
-	add("raft-election", raftnode.Timeout(lease), "Raft election timeout: an election without a winner is retried "+
-		"after one to two times this")
+	add("raft-heartbeat", raftnode.TimeoutForLease(lease),
+		"Raft heartbeat timeout: fallback election if a follower has no "+
+			"contact with a leader for one to two times this")
+	add("raft-election", raftnode.TimeoutForLease(lease),
+		"Raft election timeout: an election without a winner is retried "+
+			"after one to two times this")
 	r.SafetyArgument = safetyArgument(r.Voters, lease, grace, recordLifetime, restartWait)
 	r.Groups = slicesx.Map(doc.Groups, func(g fsm.Group) Group { return groupTiming(g, worst) })
 	r.Leases = compareLeases(lease, renew, grace, len(st.Members))
@@ -162,7 +164,7 @@ func groupTiming(g fsm.Group, worst time.Duration) Group {
 		t.AdvertMS = election.Millis(g.VRRP.Interval)
 		t.DownMS = election.Millis(version.DownInterval(priority, interval))
 		t.ClaimMS = election.Millis(version.EarliestTakeover(priority, interval))
-		t.BackupMayClaimFirst = version.BackupBeatsFailover(priority, interval, worst)
+		t.BackupMayClaimFirst = version.BackupTakesOverWithin(priority, interval, worst)
 	}
 	return t
 }
@@ -178,7 +180,7 @@ var candidateLeases = map[bool][]time.Duration{
 // compareLeases evaluates the configured lease and the candidate leases, keeping the configured
 // ratio of renewal interval to lease.
 func compareLeases(lease, renew, grace time.Duration, nodes int) []Lease {
-	all := append([]time.Duration{lease}, candidateLeases[grace == election.GraceLifetime]...)
+	all := append([]time.Duration{lease}, candidateLeases[grace == election.GraceWithLifetimeFence]...)
 	slices.Sort(all)
 	var out []Lease
 	for _, l := range slices.Compact(all) {

@@ -15,7 +15,7 @@ var unusedAddr = netip.AddrFrom4([4]byte{255, 255, 255, 255})
 // checkFenceSupport tests whether this host can run the fence and the ARP filter for new
 // interfaces, and stores the result in out.
 func checkFenceSupport(out *doctor.Fence) {
-	kind, err := fence.DetectKind()
+	kind, err := fence.DetectAttachMode()
 	if kind != 0 {
 		out.Kind = kind.String()
 	}

@@ -23,7 +23,7 @@ const (
 const filterBytesPerAddr = 32
 
 // allowedQueueDelayMS is how long a frame can safely wait in a transmit queue after its sender's
-// lease has ended. The voters always allow for this much delay (election.GraceBPF).
+// lease has ended. The voters always allow for this much delay (election.GraceWithBPFFence).
 const allowedQueueDelayMS = 5
 
 // holdTimeMS is the BGP hold time that a node proposes (internal/announce/bgp). The negotiated

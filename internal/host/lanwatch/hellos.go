@@ -28,7 +28,7 @@ const (
 type helloSocket interface {
 	Broadcast(hello.Hello) error
 	Poll(receive func(ago time.Duration, h hello.Hello)) (flooded bool, err error)
-	MACOf(node hello.Tag) net.HardwareAddr
+	MACOf(node hello.ShortID) net.HardwareAddr
 	Close() error
 }
 
@@ -70,7 +70,7 @@ type helloRunner struct {
 // A helloPort holds one interface's socket and state for exchanging hellos.
 type helloPort struct {
 	core.HelloLink
-	hello.Port
+	hello.LANMonitor
 	socket helloSocket      // nil while the socket is not open
 	dueAt  election.Instant // when to poll the port next
 }
@@ -121,7 +121,7 @@ func (h *helloRunner) configure(cfg core.SetHelloLinks) {
 		}
 		p.dueAt = now
 		p.HelloLink = want
-		p.Port.Asks = want.HasPeers
+		p.LANMonitor.Asks = want.HasPeers
 		p.Cluster = cfg.Cluster
 		p.Self = cfg.Self
 		p.Nodes = cfg.Nodes
@@ -212,7 +212,7 @@ func (w *Watcher) anyNeighbourReplies(ctx context.Context, link core.HelloLink) 
 		return false, err
 	}
 	w.mu.Lock()
-	known := w.neighbourCache.OnNetworks(now, slices.Concat(own.Networks, link.Networks))
+	known := w.neighbourCache.InNetworks(now, slices.Concat(own.Networks, link.Networks))
 	w.mu.Unlock()
 	var addrs []netip.Addr
 	for _, n := range vipctl.NewestNeighbours(slices.Concat(own.Neighbours, known), maxNeighbourProbes) {

@@ -48,12 +48,12 @@ func (s *fakeHelloSocket) Poll(receive func(time.Duration, hello.Hello)) (bool, 
 	hasPeer := s.hasPeer
 	s.mu.Unlock()
 	if hasPeer {
-		receive(0, hello.Hello{Cluster: 9, From: 2, Hears: []hello.Tag{1}})
+		receive(0, hello.Hello{Cluster: 9, From: 2, Hears: []hello.ShortID{1}})
 	}
 	return false, nil
 }
 
-func (s *fakeHelloSocket) MACOf(hello.Tag) net.HardwareAddr { return nil }
+func (s *fakeHelloSocket) MACOf(hello.ShortID) net.HardwareAddr { return nil }
 
 func (s *fakeHelloSocket) Close() error {
 	s.mu.Lock()
@@ -90,7 +90,7 @@ func withHellos(t *testing.T, f *fakeLAN, test func(w *Watcher, reported func() 
 		w.SetHelloLinks(core.SetHelloLinks{
 			Cluster: 9,
 			Self:    1,
-			Nodes:   []hello.Tag{1, 2},
+			Nodes:   []hello.ShortID{1, 2},
 			Links: []core.HelloLink{
 				{
 					Link:     "eth1",

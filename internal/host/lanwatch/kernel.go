@@ -20,7 +20,7 @@ type lanKernel interface {
 	AnnounceUnicast(link string, announcements []vipctl.UnicastAnnouncement) error
 	AddNeighbours(link string, neighbours []vipctl.Neighbour) error
 	WatchClaims(ctx context.Context, link string, addrs []netip.Addr, onClaim func(lan.Claim)) error
-	OpenHelloSocket(link string, cluster hello.Tag) (helloSocket, error)
+	OpenHelloSocket(link string, cluster hello.ShortID) (helloSocket, error)
 	UsableAddrs(link string) ([]netip.Prefix, error)
 	Probe(ctx context.Context, link string, addrs []netip.Addr, count int,
 		gap, wait time.Duration) (netip.Addr, net.HardwareAddr, bool, error)
@@ -30,7 +30,7 @@ type lanKernel interface {
 type lanKernelAdapter struct{ lan.LANs }
 
 // OpenHelloSocket opens a socket for hellos on an interface.
-func (k lanKernelAdapter) OpenHelloSocket(link string, cluster hello.Tag) (helloSocket, error) {
+func (k lanKernelAdapter) OpenHelloSocket(link string, cluster hello.ShortID) (helloSocket, error) {
 	return k.LANs.OpenHelloSocket(link, cluster)
 }
 

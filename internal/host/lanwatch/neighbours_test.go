@@ -63,7 +63,7 @@ func (f *fakeLAN) AddNeighbours(link string, neighbours []vipctl.Neighbour) erro
 	return f.failing
 }
 
-func (f *fakeLAN) OpenHelloSocket(string, hello.Tag) (helloSocket, error) {
+func (f *fakeLAN) OpenHelloSocket(string, hello.ShortID) (helloSocket, error) {
 	return f.socket, f.failing
 }
 

@@ -80,7 +80,7 @@ func (w *Watcher) planUnicast(job *unicastJob, now election.Instant) error {
 		return err
 	}
 	w.mu.Lock()
-	targets := w.neighbourCache.OnNetworks(now, own.Networks)
+	targets := w.neighbourCache.InNetworks(now, own.Networks)
 	state := w.linkLocked(job.link)
 	preload := state.preloadedAt == 0 || now.Sub(state.preloadedAt) > takeoverGap
 	state.preloadedAt = now

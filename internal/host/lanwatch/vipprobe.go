@@ -43,7 +43,7 @@ const (
 type probeTarget struct {
 	vip   netip.Prefix
 	epoch uint64
-	owner hello.Tag
+	owner hello.ShortID
 }
 
 // ProbeRemoteVIPs returns a task that periodically probes the VIPs served by other nodes, and
@@ -197,8 +197,8 @@ func (h *helloRunner) findLink(target probeTarget) (link string, paired bool) {
 	return link, false
 }
 
-func helloTagsByNode(st nodestatus.Status) map[string]hello.Tag {
-	out := map[string]hello.Tag{}
+func helloTagsByNode(st nodestatus.Status) map[string]hello.ShortID {
+	out := map[string]hello.ShortID{}
 	for _, m := range st.Members {
 		if id, err := fsm.ParseInstanceID(m.Instance); err == nil {
 			out[m.Name] = hello.TagOf(id)
@@ -236,10 +236,10 @@ func (w *Watcher) AnnotateStatus(st *nodestatus.Status) {
 
 // unansweredBy returns, for each VIP, the nodes that list it as unanswered in their hellos. self is
 // the tag of this node.
-func (h *helloRunner) unansweredBy(self hello.Tag) map[netip.Addr][]hello.Tag {
+func (h *helloRunner) unansweredBy(self hello.ShortID) map[netip.Addr][]hello.ShortID {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	out := map[netip.Addr][]hello.Tag{}
+	out := map[netip.Addr][]hello.ShortID{}
 	for _, p := range h.ports {
 		for addr, by := range p.UnreachableReports(h.watcher.now()) {
 			out[addr] = append(out[addr], by...)

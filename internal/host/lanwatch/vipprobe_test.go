@@ -125,7 +125,7 @@ func startProbePair(t *testing.T, k lanKernel, vip netip.Prefix, level uint8) *p
 		p.watchers[i] = w
 	}
 	p.watchers[1].SetHeld([]vipctl.Address{{Link: "eth1", Prefix: vip}}, true)
-	p.watchers[0].SetHelloLinks(core.SetHelloLinks{Cluster: 9, Self: 1, Nodes: []hello.Tag{1, 2},
+	p.watchers[0].SetHelloLinks(core.SetHelloLinks{Cluster: 9, Self: 1, Nodes: []hello.ShortID{1, 2},
 		Links: []core.HelloLink{{Link: "eth1", Gen: 1, Networks: []netip.Prefix{vip}}}})
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)

@@ -46,7 +46,7 @@ type Watcher struct {
 
 	mu             sync.Mutex            // guards the fields below; never held during a kernel call
 	links          map[string]*linkState // by the interface name that the agent uses
-	claims         vipctl.ClaimLimiter
+	claims         vipctl.ConflictReportLimiter
 	neighbourCache vipctl.NeighbourCache
 	// The remaining fields rate-limit unicast announcements. unicastJobs is the set of unfinished
 	// jobs, framesLeft is the remaining budget of the current takeover, and tokens is how many

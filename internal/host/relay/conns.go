@@ -94,7 +94,7 @@ func (r *Relay) findOwners(name string, addrs []netip.Addr) error {
 }
 
 func (r *Relay) sendKeepalives(name string, addrs []netip.Addr) error {
-	return r.sendForEach(name, addrs, r.fence.Keepalives)
+	return r.sendForEach(name, addrs, r.fence.RelayKeepaliveFrames)
 }
 
 // sendForEach sends on an interface the frames that build returns for each address.
@@ -305,6 +305,6 @@ func (r *Relay) abort(name string, addrs []netip.Addr, connsByVIP map[netip.Addr
 		return err
 	}
 	return r.abortConns(r.k, link, conns, func(vip netip.Addr, packet []byte) []byte {
-		return r.fence.FrameViaOwner(vip, link.MAC, packet)
+		return r.fence.RelayFrame(vip, link.MAC, packet)
 	})
 }

@@ -56,7 +56,7 @@ type Address struct {
 }
 
 // vmacEntryPrefix is the prefix of the pseudo-addresses that stand for virtual MAC addresses in the
-// fence. See fence.KeyForMAC.
+// fence. See fence.PseudoAddrForMAC.
 var vmacEntryPrefix = netip.MustParsePrefix("100::/64")
 
 // Inspect reports the stale state on this host without changing it. If socket is not empty and

@@ -26,7 +26,7 @@ func Of(vip netip.Addr) netip.Addr {
 		alias[0] = 240 + hash[0]%15
 		alias[1] = hash[1]
 	} else {
-		// Byte 8 distinguishes aliases from the results of fence.KeyForMAC.
+		// Byte 8 distinguishes aliases from the results of fence.PseudoAddrForMAC.
 		alias[0] = 1
 		alias[8] = 0x71
 		copy(alias[9:14], hash[:])

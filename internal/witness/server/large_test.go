@@ -29,7 +29,7 @@ func TestLargeDocuments(t *testing.T) {
 		doc.Groups[i] = fsm.Group{
 			Name:      fmt.Sprintf("%s%04d", strings.Repeat("x", 59), i),
 			Interface: "eth0",
-			Announce:  fsm.Announce{Repeat: 1},
+			Announce:  fsm.AnnounceConfig{Repeat: 1},
 			Addresses: []netip.Prefix{netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), 8)},
 		}
 	}

@@ -237,7 +237,7 @@ func parseVRRP(frame []byte) (p vrrpPacket, ok bool) {
 	}
 	p.vrid = body[1]
 	p.version = int(body[0] >> 4)
-	p.advert, p.sum, p.err = vrrpcompat.Decode(body, vrrpcompat.Meta{
+	p.advert, p.sum, p.err = vrrpcompat.Decode(body, vrrpcompat.PacketMeta{
 		Source: p.src, Destination: p.dst, HopLimit: p.hops, Unicast: vrrpcompat.HopLimitRange{Min: 1, Max: 255},
 	}, nil)
 	return p, true

@@ -134,14 +134,14 @@ func (k *kernel) canAnswer(a netip.Addr) bool {
 		return true
 	}
 	until := k.fence[a]
-	return until != 0 && (k.ignoresDeadlines || k.clock().Before(until.Add(election.GraceBPF)))
+	return until != 0 && (k.ignoresDeadlines || k.clock().Before(until.Add(election.GraceWithBPFFence)))
 }
 
 // recordLastFrame records until when frames that passed under the current deadline can leave. Call
 // it before changing or deleting the deadline.
 func (k *kernel) recordLastFrame(a netip.Addr) {
 	if until := k.fence[a]; until != 0 {
-		k.lastFrameAt[a] = max(k.lastFrameAt[a], min(k.clock(), until).Add(election.GraceBPF))
+		k.lastFrameAt[a] = max(k.lastFrameAt[a], min(k.clock(), until).Add(election.GraceWithBPFFence))
 	}
 }
 

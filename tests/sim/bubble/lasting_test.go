@@ -99,7 +99,7 @@ func (c *testCluster) replaceNonReceivingOwner(ownerLeads bool) time.Duration {
 	}
 	c.checker.tracef("the owner %s stops receiving; it is the leader: %t", old.name(), ownerLeads)
 	c.dropInbound(old)
-	worst := config.WorstFailover(c.lease, election.GraceBPF)
+	worst := config.WorstFailover(c.lease, election.GraceWithBPFFence)
 	took := c.await("another host to take over from an owner that stopped receiving", worst, func() bool {
 		k := c.checker.holder(vips[0])
 		return k != nil && k != old.kernel
@@ -139,7 +139,7 @@ func TestHostsStayPartitioned(t *testing.T) {
 		c.blockPair(owner, leader)
 		c.staysStable(owner, leader, 2*time.Minute)
 		owner.proc.kill(true)
-		c.await("the other host to take over", config.WorstFailover(lease, election.GraceBPF), func() bool {
+		c.await("the other host to take over", config.WorstFailover(lease, election.GraceWithBPFFence), func() bool {
 			return c.checker.holder(vips[0]) == leader.kernel
 		})
 	})

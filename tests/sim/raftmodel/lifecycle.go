@@ -46,7 +46,7 @@ func (c *Cluster) loadVoterSets(sv *server, snap *Snapshot) {
 	if snap != nil {
 		from = snap.Index + 1
 		sv.voterSets.RecordAppend(0, c.voterSetsIn(sv.log, 0, from)...)
-		sv.voterSets.Snapshot(snap.Term, snap.Index, c.snapshotVoterSet(snap))
+		sv.voterSets.RecordSnapshot(snap.Term, snap.Index, c.snapshotVoterSet(snap))
 	}
 	sv.voterSets.RecordAppend(from, c.voterSetsIn(sv.log, from, ^uint64(0))...)
 }
@@ -153,7 +153,7 @@ func (c *Cluster) storeSnapshot(s int, snap *Snapshot) {
 	}
 	all := append(append(sv.snapshots[:i:i], snap), sv.snapshots[i:]...)
 	sv.snapshots = all[:min(len(all), maxSnapshots)]
-	c.notifyVoters(s, sv.voterSets.Snapshot(snap.Term, snap.Index, c.snapshotVoterSet(snap)))
+	c.notifyVoters(s, sv.voterSets.RecordSnapshot(snap.Term, snap.Index, c.snapshotVoterSet(snap)))
 }
 
 // isNewer reports whether a is more up to date than b, comparing terms and then indexes as Raft

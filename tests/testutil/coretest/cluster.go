@@ -32,7 +32,7 @@ type Cluster struct {
 
 	Partitioned  bool // no messages pass between this node and its peers
 	NoReplies    bool // peers send renewals but do not reply to this node's
-	Verdict      election.Verdict
+	Verdict      election.LeaseVerdict
 	BlockedUntil election.Instant // when the peers' lease records for another owner expire
 }
 
@@ -184,7 +184,7 @@ func (c *Cluster) deliverRenewals() {
 			Sender:  election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID},
 			Lease:   Lease,
 			Applied: c.State.Index,
-			Stamp:   election.Stamp{Boot: election.BootID{n.ID[0]}, At: c.Now},
+			Stamp:   election.Timestamp{Boot: election.BootID{n.ID[0]}, At: c.Now},
 			Health:  election.Health{VoterReady: true, Proven: true},
 			Hears:   reachable,
 		}
@@ -198,7 +198,7 @@ func (c *Cluster) deliverRenewals() {
 			r.Groups = append(r.Groups, election.GroupState{
 				Group: "web",
 				Epoch: c.State.Assignments["web"].Epoch,
-				Phase: election.PhaseOpen,
+				Phase: election.PhaseServing,
 			})
 		}
 		if a := c.PriorityAdjust[n.ID]; a != 0 {
@@ -253,7 +253,7 @@ func (c *Cluster) ReportIneligible(i int, u election.Unfit) {
 	c.Step(core.Datagram{Message: election.Renewal{
 		Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID},
 		Lease:  Lease,
-		Stamp:  election.Stamp{Boot: election.BootID{n.ID[0]}, At: c.Now},
+		Stamp:  election.Timestamp{Boot: election.BootID{n.ID[0]}, At: c.Now},
 		Hears:  []election.PeerContact{{Node: c.Self.ID}, {Node: c.Nodes[2].ID}},
 		Groups: []election.GroupState{{Group: "web", Phase: election.PhaseIdle, Unfit: u}},
 	}})

@@ -64,7 +64,7 @@ func (l *LAN) Add(name string, v fsm.VRRP, preempt fsm.Preempt, end4, end6 byte,
 		Addresses: addrs,
 		Interface: "eth0",
 		Placement: fsm.PlacementLeader,
-		Announce:  fsm.Announce{Repeat: 2},
+		Announce:  fsm.AnnounceConfig{Repeat: 2},
 		VRRP:      v,
 		Preempt:   preempt,
 	}}}

@@ -61,7 +61,7 @@ func (r *RestartedNode) Start(logAtStart election.StartupLogPosition) {
 		StartedAt:      r.Now,
 		Lease:          Lease,
 		RenewInterval:  RenewInterval,
-		Grace:          election.GraceBPF,
+		Grace:          election.GraceWithBPFFence,
 		MaxLeaseBound:  2 * Lease,
 		LogAtStart:     logAtStart,
 		InheritedAddrs: r.Inherited,

@@ -94,7 +94,7 @@ func (g *Gratuitous) announce(v View, trigger Trigger) {
 	case OnFenceOpened:
 		// Installing a thousand addresses takes about 10 ms, and so does announcing them. Do both
 		// in parallel, since clients get no reply until the addresses are installed anyway.
-		if !g.opened && len(v.Bound) > vipctl.AnnounceChunk && !v.Def.VMAC {
+		if !g.opened && len(v.Bound) > vipctl.AnnounceBurstSize && !v.Def.VMAC {
 			v.Shared.Emit(core.AnnounceOnce{Group: v.Def.Name, Addrs: v.Bound, Until: v.Cutoff})
 			g.announcedEarly = true
 		}
@@ -210,10 +210,10 @@ func (g *Gratuitous) sendChunk(v View, r *roundState) {
 		return
 	}
 	if r.slot == 0 { // reserve a time to send under the rate limit, after all earlier announcements
-		r.slot = v.Pacer.reserveBroadcast(v.Shared.Now, min(len(r.remaining), vipctl.AnnounceChunk))
+		r.slot = v.Pacer.reserveBroadcast(v.Shared.Now, min(len(r.remaining), vipctl.AnnounceBurstSize))
 	}
 	unannounced := r == &g.scheduled && !r.sentAny && !g.announcedEarly
-	delayed := r.slot > v.Shared.Now || len(r.remaining) > vipctl.AnnounceChunk
+	delayed := r.slot > v.Shared.Now || len(r.remaining) > vipctl.AnnounceBurstSize
 	if unannounced && delayed {
 		v.Shared.Emit(core.AnnounceOnce{Group: v.Def.Name, Addrs: r.remaining, Until: v.Cutoff})
 		r.sentAny = true
@@ -225,7 +225,7 @@ func (g *Gratuitous) sendChunk(v View, r *roundState) {
 	r.slot = 0
 	var chunk, rest []vipctl.Address
 	for _, p := range r.remaining {
-		if len(chunk) < vipctl.AnnounceChunk && p.Link == r.remaining[0].Link &&
+		if len(chunk) < vipctl.AnnounceBurstSize && p.Link == r.remaining[0].Link &&
 			!r.sendTime(p, r.duration).After(v.Shared.Now) {
 			chunk = append(chunk, p)
 		} else {

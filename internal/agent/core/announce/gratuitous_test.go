@@ -59,13 +59,13 @@ func TestThousandAddressesAreAnnounced(t *testing.T) {
 		for ; i < len(s.Emitted); i++ {
 			switch e := s.Emitted[i].(type) {
 			case Announce:
-				late := s.Now.Sub(lastChunkAt) - vipctl.AnnounceChunk*addressInterval
-				if len(e.Addrs) > vipctl.AnnounceChunk || late < -2*time.Millisecond ||
+				late := s.Now.Sub(lastChunkAt) - vipctl.AnnounceBurstSize*addressInterval
+				if len(e.Addrs) > vipctl.AnnounceBurstSize || late < -2*time.Millisecond ||
 					announced != nil && late > 10*time.Millisecond {
 					t.Fatalf("a chunk of %d addresses was announced %v after the previous one, "+
 						"want at most %d addresses about every %v",
-						len(e.Addrs), s.Now.Sub(lastChunkAt), vipctl.AnnounceChunk,
-						vipctl.AnnounceChunk*addressInterval)
+						len(e.Addrs), s.Now.Sub(lastChunkAt), vipctl.AnnounceBurstSize,
+						vipctl.AnnounceBurstSize*addressInterval)
 				}
 				if cutoff := s.Deadline.Add(-election.AnnounceDeadlineMargin); e.Until > cutoff ||
 					e.First != (announced == nil) {
@@ -139,7 +139,7 @@ func TestFirstAnnouncementIsImmediate(t *testing.T) {
 	bulk := doc.Groups[0]
 	bulk.Name = "bulk"
 	bulk.Addresses = nil
-	for i := range 5 * vipctl.AnnounceChunk {
+	for i := range 5 * vipctl.AnnounceBurstSize {
 		bulk.Addresses = append(bulk.Addresses,
 			netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, byte(i / 250), byte(i % 250)}), 32))
 	}
@@ -163,10 +163,10 @@ func TestFirstAnnouncementIsImmediate(t *testing.T) {
 	}
 	// Addresses that were announced before their installation get a first announcement again
 	// afterwards, so one chunk of bulk counts twice.
-	if first["bulk"] != len(bulk.Addresses)+vipctl.AnnounceChunk || first["web"] != 1 || announcements < 6 {
+	if first["bulk"] != len(bulk.Addresses)+vipctl.AnnounceBurstSize || first["web"] != 1 || announcements < 6 {
 		t.Errorf("first announcements covered %v addresses per group, with %d Announce effects in total; "+
 			"want bulk:%d, web:1 and at least 6 effects", first, announcements,
-			len(bulk.Addresses)+vipctl.AnnounceChunk)
+			len(bulk.Addresses)+vipctl.AnnounceBurstSize)
 	}
 }
 
@@ -174,7 +174,7 @@ func TestFirstAnnouncementIsImmediate(t *testing.T) {
 // reopens.
 func TestFirstAnnouncementAfterFenceFailure(t *testing.T) {
 	var addrs []netip.Prefix
-	for i := range 2 * vipctl.AnnounceChunk {
+	for i := range 2 * vipctl.AnnounceBurstSize {
 		addrs = append(addrs, netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, 0, byte(1 + i)}), 16))
 	}
 	s := coretest.NewOwnerWithAddrs(t, addrs...)

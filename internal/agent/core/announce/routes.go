@@ -61,7 +61,7 @@ func (r *Routes) update(v View, addrs []vipctl.Address, first bool) {
 	retention := max(fsm.StaleRouteTime, v.Shared.RouteRetention+time.Second)
 	if key := (pathKey{v.Shared.State.Assignments[v.Def.Name].Epoch, retention}); key != r.shortKey {
 		r.shortKey = key
-		r.shortPathLength = v.Shared.State.PathLength(v.Def.Name, retention)
+		r.shortPathLength = v.Shared.State.ASPathLength(v.Def.Name, retention)
 	}
 	pathLength := r.shortPathLength
 	if steadyAt := r.since.Add(retention); pathLength < fsm.MaxASPathLength && len(addrs) > 0 {

@@ -94,8 +94,8 @@ func (g *group) canChangeInPlace(def fsm.Group, removed []vipctl.Address) bool {
 		return false
 	}
 	// A VRRP router outside the cluster has a higher priority. The address change resets what this
-	// node knows about such routers (vrrpcompat.Gate), so it must stop serving the group and listen
-	// for adverts first.
+	// node knows about such routers (vrrpcompat.YieldGate), so it must stop serving the group and
+	// listen for adverts first.
 	if _, outranked := g.vrrp.Outranked(); outranked {
 		return false
 	}

@@ -185,7 +185,7 @@ func TestAddressJoinsAnOpenGroup(t *testing.T) {
 	s := coretest.NewOwnerWithAddrs(t, coretest.Addr)
 	s.SetAddresses(coretest.Addr, coretest.OtherAddr)
 	all := coretest.Effects[ResolveLinks](s.Emitted)
-	if r := s.NextGroupState(); r.Phase != election.PhaseOpen || r.Since != 0 {
+	if r := s.NextGroupState(); r.Phase != election.PhaseServing || r.Since != 0 {
 		t.Fatalf("while an address is still joining, the renewal reports %+v, want phase open and Since = 0", r)
 	}
 	// The core repeats the interface lookup if it gets no result.
@@ -222,7 +222,7 @@ func TestAddressJoinsAnOpenGroup(t *testing.T) {
 	if n := len(coretest.Effects[Announce](s.Emitted)); n != 2 {
 		t.Fatalf("the new address was announced %d times in the first second, want 2", n)
 	}
-	if r := s.NextGroupState(); r.Phase != election.PhaseOpen || r.Since == 0 || s.VIP().Problem != "" {
+	if r := s.NextGroupState(); r.Phase != election.PhaseServing || r.Since == 0 || s.VIP().Problem != "" {
 		t.Fatalf("after the address has joined: renewal %+v, status %+v; want phase open, a nonzero Since and no problem",
 			r, s.VIP())
 	}
@@ -293,8 +293,8 @@ func TestReleaseWaitsForQueuesToFlush(t *testing.T) {
 		want     time.Duration
 	}{
 		"fence closed":             {want: 0},
-		"fence: lifetime":          {lifetime: true, want: election.GraceBPF},
-		"closing the fence failed": {fails: true, want: election.GraceBPF},
+		"fence: lifetime":          {lifetime: true, want: election.GraceWithBPFFence},
+		"closing the fence failed": {fails: true, want: election.GraceWithBPFFence},
 	} {
 		s := coretest.NewOwnerWithAddrs(t, coretest.Addr)
 		s.Core.Shared.LifetimeFence = tt.lifetime

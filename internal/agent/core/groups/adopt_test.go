@@ -28,8 +28,8 @@ func TestAdoptsInheritedAddresses(t *testing.T) {
 	if got := coretest.StartupCleanups(r.Emitted); len(got) != 1 || len(got[0].Remove.Addrs) != 0 {
 		t.Errorf("startup cleanups = %v, want one that removes no address", got)
 	}
-	if got := r.NextRenewal(coretest.RenewInterval).Groups; len(got) != 2 || got[0].Phase != election.PhaseOpen ||
-		got[1].Phase != election.PhaseOpen {
+	if got := r.NextRenewal(coretest.RenewInterval).Groups; len(got) != 2 || got[0].Phase != election.PhaseServing ||
+		got[1].Phase != election.PhaseServing {
 		t.Errorf("groups in the first renewal = %+v, want two with phase open", got)
 	}
 	if w := coretest.Effects[SetFence](r.Emitted); len(w) != 0 || len(r.Releases()) != 0 {
@@ -39,7 +39,7 @@ func TestAdoptsInheritedAddresses(t *testing.T) {
 	r.Step(Datagram{Message: election.Answer{ // from a voter that is new to this process
 		Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: r.Other.ID},
 		Lease:  coretest.Lease,
-		Echo:   election.Stamp{Boot: election.BootID{1}, At: r.Core.Shared.StartedAt.Add(-time.Millisecond)},
+		Echo:   election.Timestamp{Boot: election.BootID{1}, At: r.Core.Shared.StartedAt.Add(-time.Millisecond)},
 		Groups: []election.GroupAnswer{{Group: "web", Epoch: r.Group("web").Epoch, Verdict: election.VerdictConfirmed}},
 		Log: election.VoterLog{
 			Last:          election.VoterSet{Term: 2, Index: 2, Voters: []fsm.InstanceID{r.Other.ID}},
@@ -157,7 +157,7 @@ func TestAdoptedGroupIsReleased(t *testing.T) {
 				t.Fatalf("releases for %v were sent before the address removal was confirmed, want none", got)
 			}
 			r.Step(EnsureResult{Group: "web", Gen: removals[0].Gen, FenceClosedAt: r.Now})
-			r.AdvanceWithoutInstall(3 * election.GraceBPF)
+			r.AdvanceWithoutInstall(3 * election.GraceWithBPFFence)
 			if got := r.Releases(); !slices.Contains(got, "web") {
 				t.Fatalf("after the address removal was confirmed, released groups = %v, want web among them", got)
 			}

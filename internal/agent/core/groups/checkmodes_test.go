@@ -59,10 +59,10 @@ func TestRoleCheck(t *testing.T) {
 		t.Fatalf("status of a healthy replica = %+v, "+
 			"want OtherRole [primary], not Failing, no problem and no \"check\" finding", v)
 	}
-	if got := reportedReason(s); got != election.UnfitOtherRole ||
+	if got := reportedReason(s); got != election.UnfitRoleCheckFailed ||
 		!s.Core.Controller.View().Nodes[s.Self.ID].Failing["web"] {
 		t.Fatalf("a replica reports the reason %q, want %q and that placement treats it as failing",
-			got, election.UnfitOtherRole)
+			got, election.UnfitRoleCheckFailed)
 	}
 
 	s.WantTransitions("after an ordinary health check fails", func() { s.SetCheckResult("alive", false) },
@@ -79,10 +79,10 @@ func TestRoleCheck(t *testing.T) {
 // role or has finished its backoff.
 func TestPeerIneligibilityWarnings(t *testing.T) {
 	for reason, want := range map[election.Unfit]bool{
-		election.UnfitCheckFailed: true,
-		election.UnfitBackoff:     true,
-		election.UnfitOtherRole:   false,
-		election.UnfitUnproven:    false,
+		election.UnfitCheckFailed:       true,
+		election.UnfitBackoff:           true,
+		election.UnfitRoleCheckFailed:   false,
+		election.UnfitCheckNotPassedYet: false,
 	} {
 		s := coretest.NewOwner(t)
 		s.Advance(6 * time.Second)
@@ -95,7 +95,8 @@ func TestPeerIneligibilityWarnings(t *testing.T) {
 				reason, got, want, s.VIP().NoStandby)
 		}
 		_, err := s.Core.Controller.Move("web", "n2")
-		if wantMove := reason == election.UnfitBackoff || reason == election.UnfitUnproven; (err == nil) != wantMove {
+		if wantMove := reason == election.UnfitBackoff ||
+			reason == election.UnfitCheckNotPassedYet; (err == nil) != wantMove {
 			t.Errorf("a peer reports %s: Move to that peer = %v, want success = %t", reason, err, wantMove)
 		}
 	}
@@ -125,5 +126,5 @@ func TestOwnerCheckStatus(t *testing.T) {
 	s.Advance(time.Second)
 	want(election.UnfitBackoff, "after a failure of check app: test reason")
 	s.WantTransitions("after the backoff has ended", func() { s.Advance(70 * time.Second) }, "fault→backup move")
-	want(election.UnfitUnproven, "")
+	want(election.UnfitCheckNotPassedYet, "")
 }

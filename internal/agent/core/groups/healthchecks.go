@@ -106,7 +106,7 @@ func (s *healthSummary) ineligibleReason() election.Unfit {
 	case faults > 0:
 		return election.UnfitCheckFailed
 	case len(s.otherRole) > 0:
-		return election.UnfitOtherRole
+		return election.UnfitRoleCheckFailed
 	case s.backingOff:
 		return election.UnfitBackoff
 	}

@@ -49,7 +49,7 @@ func TestTransitions(t *testing.T) {
 	s.WantTransitions("after the move back", func() { s.Advance(time.Second) }, "backup→active move")
 	s.WantTransitions("after the group was unassigned", func() {
 		s.Apply(fsm.Command{
-			Assign: &fsm.Assign{Group: "web", Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonAllFail},
+			Assign: &fsm.Assign{Group: "web", Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonNoHealthyNode},
 		})
 	}, "active→backup all-fail")
 	s.Apply(fsm.Command{

@@ -54,7 +54,7 @@ func (l *groupLease) allowedDeadline() (until election.Instant, ok bool) {
 }
 
 func (l *groupLease) earliestStart() (from election.Instant, ok bool) {
-	return l.replies.NextStart(l.shared.Now, l.shared.VoterLog)
+	return l.replies.NextLeaseStart(l.shared.Now, l.shared.VoterLog)
 }
 
 // updateEpoch records the group's epoch and reports whether it has changed. The current lease
@@ -173,7 +173,7 @@ func (l *groupLease) onReply(a election.Answer, ga election.GroupAnswer) {
 	switch ga.Verdict {
 	case election.VerdictConfirmed:
 		l.replies.Confirm(l.shared.Now, a, ga)
-	case election.VerdictStale:
+	case election.VerdictNotOwner:
 		l.onStaleReply(a, ga)
 	case election.VerdictOldEpoch:
 		// The voter has applied a newer assignment of the group, again to this node. If the lease
@@ -283,7 +283,7 @@ func (l *groupLease) anyHeldElsewhere(addrs []vipctl.Address) bool {
 // reports whether a longer delay has shortened the lease deadline of a group that this node is
 // serving.
 func (l *groupLease) setQueueDelay(wait vipctl.EgressQueueDelay) (moved bool) {
-	prev := max(l.queueDelay.For, election.GraceBPF)
+	prev := max(l.queueDelay.For, election.GraceWithBPFFence)
 	l.queueDelay = wait
 	if wait.For <= prev {
 		return false
@@ -312,6 +312,6 @@ func (l *groupLease) onQueueDelayIncreased(by time.Duration) (moved bool) {
 // wait. Voters refuse a lease that, with this delay added, exceeds the configured maximum, so this
 // node cannot hold a group on such an interface.
 func (l *groupLease) isQueueDelayTooLong() bool {
-	return l.queueDelay.For > election.GraceBPF &&
+	return l.queueDelay.For > election.GraceWithBPFFence &&
 		l.shared.Lease+l.groups.graceFor(l.queueDelay.For) > l.shared.State.Document.MaxHold
 }

@@ -173,10 +173,10 @@ func TestStaleReplyReleasesGroup(t *testing.T) {
 func receiveStaleReply(s *coretest.SingleNode) {
 	s.Step(Datagram{Message: election.Answer{
 		Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID},
-		Echo:   election.Stamp{Boot: election.BootID{1}, At: s.Now},
+		Echo:   election.Timestamp{Boot: election.BootID{1}, At: s.Now},
 		Lease:  coretest.Lease,
 		Groups: []election.GroupAnswer{
-			{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Verdict: election.VerdictStale},
+			{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Verdict: election.VerdictNotOwner},
 		},
 	}})
 }

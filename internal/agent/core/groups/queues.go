@@ -77,7 +77,7 @@ func (g *group) maxLinkQueueDelay(addrLists [][]vipctl.Address) (longest vipctl.
 // before the addresses were blocked. It does nothing if the queues empty as fast as the interface
 // accepts frames.
 func (g *group) watchQueuesFlush(r *removal) {
-	if wait := g.lease.queueDelay.For; wait > election.GraceBPF {
+	if wait := g.lease.queueDelay.For; wait > election.GraceWithBPFFence {
 		var links []string
 		for _, p := range r.Addrs {
 			links = append(links, p.Link)

@@ -60,7 +60,7 @@ func (g *group) failedChecks() string {
 	health := g.healthStatus()
 	names := health.failing
 	switch g.assignment().Reason {
-	case fsm.ReasonCheck, fsm.ReasonAllFail:
+	case fsm.ReasonCheck, fsm.ReasonNoHealthyNode:
 	case fsm.ReasonPreempt:
 		names = health.weightedFailing
 	default:
@@ -136,14 +136,14 @@ func (gs *Groups) OnFirstAnnouncement(ev core.Announced) (r fsm.Report) {
 			Announced: gs.shared.Since(t.installedAt),
 		}}
 	} else {
-		reopened := fsm.Interruption{Group: ev.Group, Epoch: t.epoch, Why: t.closeReason}
+		reopened := fsm.OwnerInterruption{Group: ev.Group, Epoch: t.epoch, Why: t.closeReason}
 		if t.closedAt != 0 {
 			reopened.Dark = gs.shared.Since(t.closedAt)
 		}
 		if t.closeReason == reasonLeaseExpired {
 			reopened.Cause = gs.voters.CauseOfExpiry(t.closedAt)
 		}
-		r.Reopened = []fsm.Interruption{reopened}
+		r.Reopened = []fsm.OwnerInterruption{reopened}
 	}
 	t.firstOpenPending = false
 	t.leaseGrantedAt = 0

@@ -63,9 +63,9 @@ func (c *Cleanup) hasQueueDelay() bool {
 		// A /32 or /128 may be a VIP announced by BGP, whose traffic can leave through any
 		// interface.
 		if l.Addr.Prefix.IsSingleIP() {
-			return c.queues.MaxDelay(c.shared.Now).For > election.GraceBPF
+			return c.queues.MaxDelay(c.shared.Now).For > election.GraceWithBPFFence
 		}
-		return c.queues.Delay(c.shared.Now, l.Addr.Link).For > election.GraceBPF
+		return c.queues.Delay(c.shared.Now, l.Addr.Link).For > election.GraceWithBPFFence
 	})
 }
 
@@ -252,7 +252,7 @@ func (c *Cleanup) adoptableAddrs(def fsm.Group) (out []core.InheritedAddr) {
 func (c *Cleanup) InheritedUntil() election.Instant {
 	until := c.drainedAt
 	for _, l := range c.adopted {
-		until = max(until, l.ClosedBy.Add(election.GraceBPF))
+		until = max(until, l.ClosedBy.Add(election.GraceWithBPFFence))
 	}
 	return until
 }

@@ -152,13 +152,13 @@ func TestReleaseWaitsForInheritedLease(t *testing.T) {
 	}
 	r.Emitted = nil
 	r.EffectCursor = 0
-	r.AdvanceWithoutInstall(coretest.RenewInterval + 2*election.GraceBPF)
+	r.AdvanceWithoutInstall(coretest.RenewInterval + 2*election.GraceWithBPFFence)
 	if got := r.Releases(); !slices.Contains(got, "web") {
 		t.Fatalf("released groups after the inherited lease ended = %v, want web among them", got)
 	}
-	if at := r.ReleaseStamps["web"]; at.Sub(releasedAt) > 2*election.GraceBPF {
+	if at := r.ReleaseStamps["web"]; at.Sub(releasedAt) > 2*election.GraceWithBPFFence {
 		t.Errorf("the delayed release of web is stamped %v after the group was released, want at most %v",
-			at.Sub(releasedAt), 2*election.GraceBPF)
+			at.Sub(releasedAt), 2*election.GraceWithBPFFence)
 	}
 }
 

@@ -18,7 +18,7 @@ func TestInheritedUntil(t *testing.T) {
 			{Until: 1, ClosedBy: 2},
 		},
 	}
-	if got := c.InheritedUntil(); got != closedBy.Add(election.GraceBPF) {
+	if got := c.InheritedUntil(); got != closedBy.Add(election.GraceWithBPFFence) {
 		t.Errorf("InheritedUntil() = %v, want the latest ClosedBy, %v, plus the grace period", got, closedBy)
 	}
 }

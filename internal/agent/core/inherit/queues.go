@@ -65,7 +65,7 @@ func (q *QueueDelays) IsEmpty() bool { return len(q.current) == 0 }
 //
 // The result is the earlier of two times:
 //
-//   - drained, when the queues were found drained, plus election.GraceBPF;
+//   - drained, when the queues were found drained, plus election.GraceWithBPFFence;
 //   - closed, when the fence was closed, plus maxDelay, the worst-case queue delay.
 //
 // It is never before removed, when the addresses were removed. If closed is unknown, frames are
@@ -77,9 +77,9 @@ func DrainedAt(removed, closed, drained election.Instant, maxDelay time.Duration
 		closed = removed
 		drained = 0
 	}
-	at := closed.Add(max(maxDelay, election.GraceBPF))
+	at := closed.Add(max(maxDelay, election.GraceWithBPFFence))
 	if drained != 0 {
-		at = min(at, max(drained, closed).Add(election.GraceBPF))
+		at = min(at, max(drained, closed).Add(election.GraceWithBPFFence))
 	}
 	return max(removed, at)
 }

@@ -47,7 +47,7 @@ func (c *Controller) areChecksPending() bool { return c.newChecks && c.isDocumen
 
 // clearCheckResults removes the nodes' health check results, which depend on the configuration,
 // from the placement input v. What remains is enough to decide urgent moves of groups.
-func clearCheckResults(v *fsm.View) {
+func clearCheckResults(v *fsm.PlacementView) {
 	v.Pending = true
 	for id, n := range v.Nodes {
 		n.Failing = nil

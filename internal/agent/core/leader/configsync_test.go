@@ -59,7 +59,7 @@ func TestPlacementWaitsForConfigSync(t *testing.T) {
 			Addresses: []netip.Prefix{coretest.OtherAddr},
 			Interface: "eth0",
 			Placement: fsm.PlacementLeader,
-			Announce:  fsm.Announce{Repeat: 5},
+			Announce:  fsm.AnnounceConfig{Repeat: 5},
 		})
 		c.ReplaceConfig(doc)
 	}

@@ -42,7 +42,7 @@ func TestUnassignedGroupIsReleased(t *testing.T) {
 	s := coretest.NewOwner(t)
 	got := coretest.Effects[SetFence](s.EffectsDuring(func() {
 		s.Apply(fsm.Command{
-			Assign: &fsm.Assign{Group: "web", Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonAllFail},
+			Assign: &fsm.Assign{Group: "web", Seen: s.State.Assignments["web"].Epoch, Reason: fsm.ReasonNoHealthyNode},
 		})
 	}))
 	if len(got) != 1 || got[0].Until != 0 {

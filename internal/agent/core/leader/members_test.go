@@ -262,14 +262,14 @@ func TestRemovedOwnerKeepsServing(t *testing.T) {
 	renew := func() {
 		s.ReceiveRenewal(election.Renewal{
 			Groups: []election.GroupState{
-				{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Phase: election.PhaseOpen},
+				{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Phase: election.PhaseServing},
 			},
 		})
 		s.AdvanceWithoutInstall(5 * time.Millisecond)
 	}
 	renew()
 	s.Apply(fsm.Command{Retire: &fsm.Retire{Node: s.Other.ID}})
-	verdictsDuring := func(f func()) (got []election.Verdict) {
+	verdictsDuring := func(f func()) (got []election.LeaseVerdict) {
 		for _, e := range coretest.Effects[Send](s.EffectsDuring(f)) {
 			if a, is := coretest.DecodeFirst(t, e).(election.Answer); is && slices.Contains(e.To, s.Other.Address) {
 				got = append(got, a.Groups[0].Verdict)
@@ -277,7 +277,7 @@ func TestRemovedOwnerKeepsServing(t *testing.T) {
 		}
 		return got
 	}
-	if got := verdictsDuring(renew); !slices.Equal(got, []election.Verdict{election.VerdictConfirmed}) {
+	if got := verdictsDuring(renew); !slices.Equal(got, []election.LeaseVerdict{election.VerdictConfirmed}) {
 		t.Fatalf("verdicts for the renewal of a removed node that still owns the group = %v, want one confirmation",
 			got)
 	}

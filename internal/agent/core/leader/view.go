@@ -7,7 +7,7 @@ import (
 )
 
 // View returns this node's knowledge of all nodes, as input for fsm.Place.
-func (c *Controller) View() fsm.View {
+func (c *Controller) View() fsm.PlacementView {
 	v := c.reportedView()
 	for id, n := range v.Nodes {
 		if id != c.shared.Self.ID && n.Alive && c.shared.Peer(id).Applied < c.documentIndex {
@@ -27,8 +27,8 @@ func (c *Controller) View() fsm.View {
 
 // reportedView returns the state of each node as that node reports it, based on the configuration
 // revision that it has applied.
-func (c *Controller) reportedView() fsm.View {
-	v := fsm.View{Leader: c.shared.Leader.ID, Nodes: map[fsm.InstanceID]fsm.NodeView{}}
+func (c *Controller) reportedView() fsm.PlacementView {
+	v := fsm.PlacementView{Leader: c.shared.Leader.ID, Nodes: map[fsm.InstanceID]fsm.NodeView{}}
 	for id := range c.shared.State.Nodes {
 		v.Nodes[id] = c.nodeView(id)
 	}
@@ -37,7 +37,7 @@ func (c *Controller) reportedView() fsm.View {
 
 // addOpeningStatus marks in v, the input to placement, the nodes that recently failed to start
 // serving a group, and the owners that are taking too long to start.
-func (c *Controller) addOpeningStatus(v fsm.View) {
+func (c *Controller) addOpeningStatus(v fsm.PlacementView) {
 	toOpen := estimateOpenTimes(c)
 	for name, o := range c.openings {
 		for id, f := range o.failed {
@@ -60,7 +60,7 @@ func (c *Controller) addOpeningStatus(v fsm.View) {
 func (c *Controller) CanServe() bool {
 	informed := c.readySince != 0 && c.shared.Since(c.readySince) > core.StartupGrace
 	for id := range c.shared.State.Nodes {
-		v := fsm.View{Nodes: map[fsm.InstanceID]fsm.NodeView{id: {Alive: !informed || c.shared.IsAlive(id)}}}
+		v := fsm.PlacementView{Nodes: map[fsm.InstanceID]fsm.NodeView{id: {Alive: !informed || c.shared.IsAlive(id)}}}
 		for i := range c.shared.State.Document.Groups {
 			g := &c.shared.State.Document.Groups[i]
 			// A drained node keeps its groups until another node can take them.
@@ -107,9 +107,9 @@ func isOverridable(u election.Unfit) bool {
 func addGroupReport(n *fsm.NodeView, s election.GroupState) {
 	switch s.Unfit {
 	case 0:
-	case election.UnfitCheckFailed, election.UnfitNoAdvertSource, election.UnfitOtherRole, election.UnfitBackoff:
+	case election.UnfitCheckFailed, election.UnfitNoAdvertSource, election.UnfitRoleCheckFailed, election.UnfitBackoff:
 		setLazy(&n.Failing, s.Group, true)
-	case election.UnfitUnproven:
+	case election.UnfitCheckNotPassedYet:
 		setLazy(&n.Unproven, s.Group, true)
 	case election.UnfitNoLAN:
 		setLazy(&n.NoLAN, s.Group, true)
@@ -133,12 +133,12 @@ func setLazy[V any](m *map[string]V, key string, v V) {
 // proposed no moves.
 type noopPlacement struct {
 	state *fsm.State // states are immutable, so the pointer identifies one
-	view  fsm.View
+	view  fsm.PlacementView
 }
 
 // place returns the moves that fsm.Place proposes. It skips the call if the state and the view
 // equal those of the last call that proposed no moves.
-func (c *Controller) place(v fsm.View) []fsm.Assign {
+func (c *Controller) place(v fsm.PlacementView) []fsm.Assign {
 	if c.lastNoop.state == c.shared.State && c.lastNoop.view.Equal(v) {
 		return nil
 	}

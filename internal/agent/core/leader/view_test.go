@@ -25,14 +25,14 @@ func TestNoopPlacementIsCached(t *testing.T) {
 			Drained:     map[fsm.InstanceID]bool{a: drained},
 		}
 	}
-	view := func(alive bool) fsm.View {
-		return fsm.View{Leader: b, Nodes: map[fsm.InstanceID]fsm.NodeView{a: {Alive: alive}, b: {Alive: true}}}
+	view := func(alive bool) fsm.PlacementView {
+		return fsm.PlacementView{Leader: b, Nodes: map[fsm.InstanceID]fsm.NodeView{a: {Alive: alive}, b: {Alive: true}}}
 	}
 	c := New(core.NewNodeState(core.Config{}))
 	for _, step := range []struct {
 		name  string
 		state *fsm.State
-		view  fsm.View
+		view  fsm.PlacementView
 		moves int
 	}{
 		{"all nodes are healthy", state(false), view(true), 0},

@@ -132,7 +132,7 @@ func (m *Manager) RequestFullList(r election.Renewal) {
 func (m *Manager) ExpandReply(a election.Answer) election.Answer {
 	current := m.isCurrentList(a.Known) && a.Echo.Boot == m.shared.Boot
 	m.recordConfirmation(a.From, a.Echo.At, a.Known.All && current)
-	if lacksList := len(a.Groups) == 0 && a.Known == (election.CacheStatus{}); lacksList {
+	if lacksList := len(a.Groups) == 0 && a.Known == (election.GroupListStatus{}); lacksList {
 		delete(m.list.cachedBy, a.From)
 	}
 	if current {
@@ -149,6 +149,6 @@ func (m *Manager) ExpandReply(a election.Answer) election.Answer {
 // now requests leases. A confirmation of an earlier list must not count for the current one.
 //
 //quorate:rule reply-matches-list
-func (m *Manager) isCurrentList(known election.CacheStatus) bool {
+func (m *Manager) isCurrentList(known election.GroupListStatus) bool {
 	return known.List == m.list.digest && known.List != election.Digest{}
 }

@@ -36,7 +36,7 @@ func TestConfirmationOfOldListIsIgnored(t *testing.T) {
 				Echo:   current.Stamp,
 				Lease:  current.Lease,
 				Log:    p.Core.Shared.VoterLog,
-				Known:  election.CacheStatus{List: list, All: true},
+				Known:  election.GroupListStatus{List: list, All: true},
 			},
 		})
 		p.Advance(20 * time.Millisecond)

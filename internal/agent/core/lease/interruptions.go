@@ -52,7 +52,7 @@ type peerClock struct {
 	updated        bool // a renewal has arrived since the last tick
 }
 
-func (c *peerClock) update(now election.Instant, stamp election.Stamp) {
+func (c *peerClock) update(now election.Instant, stamp election.Timestamp) {
 	c.offset = stamp.At.Sub(now)
 	c.updated = true
 	if c.boot != stamp.Boot {

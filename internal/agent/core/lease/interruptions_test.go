@@ -16,7 +16,7 @@ func TestPausesAreAttributed(t *testing.T) {
 		lease, renew = 240 * time.Millisecond, 60 * time.Millisecond
 		length       = 1400 * time.Millisecond
 	)
-	for _, kind := range []fsm.CauseKind{fsm.CausePaused, fsm.CauseClockStopped} {
+	for _, kind := range []fsm.LapseCauseKind{fsm.CausePaused, fsm.CauseClockStopped} {
 		self := fsm.InstanceID{1}
 		peer := fsm.InstanceID{2}
 		s := core.NewNodeState(core.Config{Self: fsm.Node{ID: self}, StartedAt: 1, Lease: lease, RenewInterval: renew})
@@ -33,7 +33,7 @@ func TestPausesAreAttributed(t *testing.T) {
 			peerClock = peerClock.Add(renew + peerExtra)
 			m.OnPeerRenewal(election.Renewal{
 				Sender: election.Sender{From: peer},
-				Stamp:  election.Stamp{Boot: election.BootID{1}, At: peerClock},
+				Stamp:  election.Timestamp{Boot: election.BootID{1}, At: peerClock},
 				Hears:  []election.PeerContact{{Node: self}},
 			})
 			m.Tick(due)

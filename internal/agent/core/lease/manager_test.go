@@ -22,7 +22,7 @@ func TestUptimeOfYears(t *testing.T) {
 			since)
 	}
 	s.Step(Datagram{Message: election.Renewal{Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID},
-		Stamp: election.Stamp{Boot: election.BootID{2}, At: 1}}})
+		Stamp: election.Timestamp{Boot: election.BootID{2}, At: 1}}})
 	if reachable := s.NextRenewal(coretest.RenewInterval).Hears; len(reachable) != 1 {
 		t.Fatalf("reachable nodes in the renewal = %v, want only the peer that has just sent a datagram", reachable)
 	}
@@ -44,9 +44,9 @@ func TestCopiedDataDirIsBlocked(t *testing.T) {
 		s.Emitted = nil
 		s.Step(Datagram{Message: election.Renewal{
 			Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID},
-			Stamp:  election.Stamp{Boot: election.BootID{boot}, At: at},
+			Stamp:  election.Timestamp{Boot: election.BootID{boot}, At: at},
 			Lease:  coretest.Lease,
-			Grace:  election.GraceBPF,
+			Grace:  election.GraceWithBPFFence,
 			Groups: []election.GroupState{{Group: "web", Epoch: epoch, Phase: election.PhaseWaiting}},
 		}})
 		for _, e := range coretest.Effects[Send](s.Emitted) {

@@ -29,7 +29,7 @@ func (m *Manager) AcceptRenewal(r election.Renewal) bool {
 // PeerStateLen returns the number of items, such as timestamps and group reports, that this node
 // stores about other nodes.
 func (m *Manager) PeerStateLen() int {
-	n := m.shared.Voter.Len() + len(m.peerStamps)
+	n := m.shared.Voter.StoredEntryCount() + len(m.peerStamps)
 	for _, p := range m.shared.Peers {
 		n += 10 + p.Len() // count the fixed fields of each peer as 10 items
 	}

@@ -23,7 +23,7 @@ func TestReplayedDatagramsAreIgnored(t *testing.T) {
 			Parts:   1,
 			Lease:   coretest.Lease,
 			Applied: s.Core.Shared.State.Index,
-			Stamp:   election.Stamp{Boot: election.BootID{boot}, At: election.Instant(at)},
+			Stamp:   election.Timestamp{Boot: election.BootID{boot}, At: election.Instant(at)},
 			Groups:  []election.GroupState{{Group: "web", Epoch: epoch, Phase: election.PhaseWaiting}},
 		}
 	}
@@ -78,7 +78,7 @@ func TestLeaseBoundIsWrittenBeforePromotion(t *testing.T) {
 	effects := s.EffectsDuring(func() {
 		s.ReceiveRenewal(election.Renewal{
 			Groups: []election.GroupState{
-				{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Phase: election.PhaseOpen},
+				{Group: "web", Epoch: s.State.Assignments["web"].Epoch, Phase: election.PhaseServing},
 			},
 		})
 	})

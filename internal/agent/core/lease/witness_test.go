@@ -25,7 +25,7 @@ func TestWitnessReportsBothMembers(t *testing.T) {
 		StartedAt:     s.Now,
 		Lease:         3 * lease.WitnessIdleInterval,
 		RenewInterval: lease.WitnessIdleInterval,
-		Grace:         election.GraceBPF,
+		Grace:         election.GraceWithBPFFence,
 	})
 	s.Apply(fsm.Command{
 		Form: &fsm.Form{
@@ -46,7 +46,7 @@ func TestWitnessReportsBothMembers(t *testing.T) {
 						Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: n.ID},
 						Parts:  1,
 						Lease:  coretest.Lease,
-						Stamp:  election.Stamp{Boot: election.BootID(n.ID), At: s.Now},
+						Stamp:  election.Timestamp{Boot: election.BootID(n.ID), At: s.Now},
 					},
 				})
 			}

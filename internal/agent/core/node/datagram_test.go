@@ -19,7 +19,7 @@ func TestPartialRenewalIsIgnored(t *testing.T) {
 	part := func(at election.Instant, part uint8, group string) {
 		s.Step(Datagram{Message: election.Renewal{
 			Sender: election.Sender{Cluster: fsm.ClusterID{9}, From: s.Other.ID},
-			Stamp:  election.Stamp{Boot: election.BootID{2}, At: at},
+			Stamp:  election.Timestamp{Boot: election.BootID{2}, At: at},
 			Part:   part,
 			Parts:  2,
 			Groups: []election.GroupState{
@@ -56,11 +56,11 @@ func TestPartialRenewalIsIgnored(t *testing.T) {
 // list would cover groups that this voter does not know.
 func TestWronglyNumberedParts(t *testing.T) {
 	r := election.Renewal{
-		Stamp: election.Stamp{Boot: election.BootID{2}, At: 5},
+		Stamp: election.Timestamp{Boot: election.BootID{2}, At: 5},
 		Parts: 1,
 		Groups: []election.GroupState{
-			{Group: "api", Phase: election.PhaseOpen},
-			{Group: "web", Phase: election.PhaseOpen},
+			{Group: "api", Phase: election.PhaseServing},
+			{Group: "web", Phase: election.PhaseServing},
 		},
 	}
 	r.List = r.Digest()

@@ -14,8 +14,8 @@ import (
 // newGate returns the gate for the virtual router vr, which replaces prev. A gate decides whether
 // VRRP routers outside the cluster allow this node to serve the group. If such a router outranked
 // prev, the new gate listens for adverts before it allows that.
-func (v View) newGate(vr, prev *VRouter) (*vrrpcompat.Gate, error) {
-	cfg := vrrpcompat.GateConfig{
+func (v View) newGate(vr, prev *VRouter) (*vrrpcompat.YieldGate, error) {
+	cfg := vrrpcompat.YieldGateConfig{
 		Virtual:   vr.VirtualRouter.VirtualRouter,
 		Priority:  vrrpcompat.Priority(v.Def.VRRP.Priority),
 		Outranked: vrrpcompat.PolicyYield,
@@ -28,7 +28,7 @@ func (v View) newGate(vr, prev *VRouter) (*vrrpcompat.Gate, error) {
 			cfg.Listen = ListenDuration(v.Def.VRRP.Interval)
 		}
 	}
-	return vrrpcompat.NewGate(v.Shared.Now, cfg)
+	return vrrpcompat.NewYieldGate(v.Shared.Now, cfg)
 }
 
 // logGateEffect logs that an external VRRP router has begun or ceased to outrank this node. The
@@ -56,7 +56,7 @@ func (v View) logGateEffect(vr *VRouter, e vrrpcompat.Effect) {
 }
 
 // NotifyGates passes an event, such as that this node has started sending the group's adverts, to
-// the vrrpcompat.Gate of each virtual router.
+// the vrrpcompat.YieldGate of each virtual router.
 func (v View) NotifyGates(ev vrrpcompat.Event) {
 	for _, vr := range v.Routers {
 		if vr.Gate != nil {

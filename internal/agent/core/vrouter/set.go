@@ -197,8 +197,8 @@ func (v View) HandleAdvert(ev core.AdvertReceived) {
 	}
 }
 
-// Tick runs the timers that are due in the group's VRRP state machines (each a vrrpcompat.Gate or
-// Router).
+// Tick runs the timers that are due in the group's VRRP state machines (each a vrrpcompat.YieldGate
+// or Router).
 func (v View) Tick() {
 	for _, vr := range v.Routers {
 		if v.Shared.IsDue(vr.NextWakeup()) {

@@ -15,15 +15,15 @@ import (
 )
 
 // A VRouter is one VRRP virtual router of a group on this host. It includes the state machine that
-// reacts to other routers' adverts: a vrrpcompat.Gate in a cluster, or a vrrpcompat.Router with
-// "election: vrrp". The host serves a group only if all of the group's virtual routers allow it,
-// and sends adverts and installs addresses for all of them together.
+// reacts to other routers' adverts: a vrrpcompat.YieldGate in a cluster, or a vrrpcompat.Router
+// with "election: vrrp". The host serves a group only if all of the group's virtual routers allow
+// it, and sends adverts and installs addresses for all of them together.
 type VRouter struct {
 	core.VirtualRouter
 	CreatedAt election.Instant
-	Addrs     []vipctl.Address   // VIPs of this virtual router
-	Gate      *vrrpcompat.Gate   // set in a cluster
-	Router    *vrrpcompat.Router // set with election: vrrp
+	Addrs     []vipctl.Address      // VIPs of this virtual router
+	Gate      *vrrpcompat.YieldGate // set in a cluster
+	Router    *vrrpcompat.Router    // set with election: vrrp
 	// Advert destinations; the zero address is the multicast group.
 	Peers  []netip.Addr
 	Source map[netip.Addr]netip.Addr // advert source address by peer; empty if none can be sent

@@ -13,7 +13,7 @@ import (
 // A lan simulates ports that receive each other's hellos, except where blocked returns true.
 type lan struct {
 	now          election.Instant
-	ports        []*Port
+	ports        []*LANMonitor
 	due          []election.Instant
 	replyAt      []election.Instant // when the reply to each port's probe arrives, or zero
 	blocked      func(from, to int) bool
@@ -32,12 +32,12 @@ func newLAN(n int, r *rand.Rand) *lan {
 		state:     make([]State, n),
 		changedAt: make([]election.Instant, n),
 	}
-	var all []Tag
+	var all []ShortID
 	for i := range n {
-		all = append(all, Tag(i+1))
+		all = append(all, ShortID(i+1))
 	}
 	for i := range n {
-		p := &Port{Cluster: 9, Self: all[i], Nodes: all, Asks: true}
+		p := &LANMonitor{Cluster: 9, Self: all[i], Nodes: all, Asks: true}
 		l.due[i] = l.now + election.Instant(r.Int64N(int64(Interval)))
 		l.ports = append(l.ports, p)
 		p.Begin(l.due[i])
@@ -187,12 +187,12 @@ func TestPortProbes(t *testing.T) {
 // mistaken for a lost LAN.
 func TestPortIgnoresForeignHellos(t *testing.T) {
 	now := election.Instant(time.Hour)
-	p := &Port{Cluster: 9, Self: 1, Nodes: []Tag{1, 2}}
+	p := &LANMonitor{Cluster: 9, Self: 1, Nodes: []ShortID{1, 2}}
 	p.Begin(now)
 	for _, h := range []Hello{
-		{Cluster: 8, From: 2, Hears: []Tag{1}},
-		{Cluster: 9, From: 1, Hears: []Tag{1}},
-		{Cluster: 9, From: 3, Hears: []Tag{1}},
+		{Cluster: 8, From: 2, Hears: []ShortID{1}},
+		{Cluster: 9, From: 1, Hears: []ShortID{1}},
+		{Cluster: 9, From: 3, Hears: []ShortID{1}},
 	} {
 		p.Receive(now, h)
 	}

@@ -6,9 +6,9 @@
 // knows that frames pass in both directions. A node that gets no such hello probes known hosts on
 // the LAN, as any client would, and a reply proves the same.
 //
-// [Port] is the state machine for one interface. It performs no I/O; lan.HelloSocket sends and
-// receives the frames. The package does not act on the result: a lack of replies at one node proves
-// nothing, so the cluster decides by comparing the results of all nodes.
+// [LANMonitor] is the state machine for one interface. It performs no I/O; lan.HelloSocket sends
+// and receives the frames. The package does not act on the result: a lack of replies at one node
+// proves nothing, so the cluster decides by comparing the results of all nodes.
 //
 // This package exists for quorate's own use, and is exported only for compatibility. It is not
 // meant for other programs.
@@ -71,13 +71,13 @@ func (s State) String() string {
 	return [...]string{"state(0)", "doubted", "reached", "rests", "lost"}[min(s, Lost)]
 }
 
-// A Port tracks whether the LAN is reachable on one interface that has carrier. Set the exported
-// fields and call Begin. Then pass received hellos to Receive, and call Step at the times that it
-// requests.
-type Port struct {
-	Cluster, Self Tag
+// A LANMonitor tracks whether the LAN is reachable on one interface that has carrier. Set the
+// exported fields and call Begin. Then pass received hellos to Receive, and call Step at the times
+// that it requests.
+type LANMonitor struct {
+	Cluster, Self ShortID
 	// Nodes lists the cluster's nodes. Hellos from any other node are ignored.
-	Nodes []Tag
+	Nodes []ShortID
 	// If Asks is set, the port probes other hosts when hellos do not prove that the LAN is
 	// reachable. Set it if another node is on the LAN. Without one, no node could take over the
 	// VIPs, so the result would change nothing.
@@ -87,8 +87,8 @@ type Port struct {
 	Silent []netip.Addr
 
 	carrierSince election.Instant // when the interface got carrier
-	lastSeen     map[Tag]election.Instant
-	reports      map[Tag]peerReport // each peer's last hello that listed this node
+	lastSeen     map[ShortID]election.Instant
+	reports      map[ShortID]peerReport // each peer's last hello that listed this node
 	// Since when other nodes' hellos have arrived without a gap.
 	peersSince election.Instant
 	// When frames last passed both to and from the LAN; zero if not since the call to Begin.
@@ -129,47 +129,47 @@ type Actions struct {
 
 // Begin starts or restarts tracking whether the interface reaches its LAN. Call it whenever the
 // interface gets carrier. The flap damping state is kept.
-func (p *Port) Begin(now election.Instant) {
-	p.carrierSince = now
-	p.nextHello = now
-	p.nextProbe = now.Add(probeAfter)
-	p.reports = map[Tag]peerReport{}
-	p.lastSeen = map[Tag]election.Instant{}
-	p.peersSince = 0
-	p.confirmedAt = 0
-	p.paired = false
-	p.lastStatus = Status{}
+func (lm *LANMonitor) Begin(now election.Instant) {
+	lm.carrierSince = now
+	lm.nextHello = now
+	lm.nextProbe = now.Add(probeAfter)
+	lm.reports = map[ShortID]peerReport{}
+	lm.lastSeen = map[ShortID]election.Instant{}
+	lm.peersSince = 0
+	lm.confirmedAt = 0
+	lm.paired = false
+	lm.lastStatus = Status{}
 }
 
 // Receive processes a hello that arrived at the given time. It ignores this node's own hellos and
 // those of other clusters or unknown nodes.
-func (p *Port) Receive(at election.Instant, h Hello) {
-	if h.From == p.Self || h.Cluster != p.Cluster || !slices.Contains(p.Nodes, h.From) {
+func (lm *LANMonitor) Receive(at election.Instant, h Hello) {
+	if h.From == lm.Self || h.Cluster != lm.Cluster || !slices.Contains(lm.Nodes, h.From) {
 		return
 	}
-	if !p.hasReceivedSince(at.Add(-unconfirmedAfter)) {
-		p.peersSince = at
+	if !lm.hasReceivedSince(at.Add(-unconfirmedAfter)) {
+		lm.peersSince = at
 	}
-	p.lastSeen[h.From] = max(at, p.lastSeen[h.From])
-	if slices.Contains(h.Hears, p.Self) {
-		p.paired = true
-		p.reports[h.From] = peerReport{at, h.Silent}
-		p.RecordReply(at)
+	lm.lastSeen[h.From] = max(at, lm.lastSeen[h.From])
+	if slices.Contains(h.Hears, lm.Self) {
+		lm.paired = true
+		lm.reports[h.From] = peerReport{at, h.Silent}
+		lm.RecordReply(at)
 	}
 }
 
 // IsPaired reports whether this host and peer have recently received each other's hellos.
-func (p *Port) IsPaired(peer Tag, now election.Instant) bool {
-	r, ok := p.reports[peer]
+func (lm *LANMonitor) IsPaired(peer ShortID, now election.Instant) bool {
+	r, ok := lm.reports[peer]
 	return ok && now.Sub(r.receivedAt) < unconfirmedAfter
 }
 
 // UnreachableReports returns, for each VIP, the nodes that have recently reported it as
 // unreachable.
-func (p *Port) UnreachableReports(now election.Instant) map[netip.Addr][]Tag {
-	out := map[netip.Addr][]Tag{}
-	for tag, r := range p.reports {
-		if p.IsPaired(tag, now) {
+func (lm *LANMonitor) UnreachableReports(now election.Instant) map[netip.Addr][]ShortID {
+	out := map[netip.Addr][]ShortID{}
+	for tag, r := range lm.reports {
+		if lm.IsPaired(tag, now) {
 			for _, a := range r.unreachable {
 				out[a] = append(out[a], tag)
 			}
@@ -180,14 +180,14 @@ func (p *Port) UnreachableReports(now election.Instant) map[netip.Addr][]Tag {
 
 // RecordReply records that frames passed in both directions at the given time, for example because
 // a probe got a reply.
-func (p *Port) RecordReply(at election.Instant) { p.confirmedAt = max(p.confirmedAt, at) }
+func (lm *LANMonitor) RecordReply(at election.Instant) { lm.confirmedAt = max(lm.confirmedAt, at) }
 
 // RecordOverflow records that hellos may have been dropped because too many frames arrived. It
 // restarts the LostAfter timeout, so that the gap is not mistaken for a loss of the LAN.
-func (p *Port) RecordOverflow(now election.Instant) { p.peersSince = now }
+func (lm *LANMonitor) RecordOverflow(now election.Instant) { lm.peersSince = now }
 
-func (p *Port) hasReceivedSince(at election.Instant) bool {
-	for _, last := range p.lastSeen {
+func (lm *LANMonitor) hasReceivedSince(at election.Instant) bool {
+	for _, last := range lm.lastSeen {
 		if last > at {
 			return true
 		}
@@ -197,20 +197,20 @@ func (p *Port) hasReceivedSince(at election.Instant) bool {
 
 // Step advances the state machine to now and returns the actions to perform. Every hello received
 // so far must have been passed to Receive first.
-func (p *Port) Step(now election.Instant) (actions Actions) {
-	if now >= p.nextHello.Add(-MaxEarlySend) {
-		actions.Say = p.buildHello(now)
-		p.nextHello = now.Add(Interval)
+func (lm *LANMonitor) Step(now election.Instant) (actions Actions) {
+	if now >= lm.nextHello.Add(-MaxEarlySend) {
+		actions.Say = lm.buildHello(now)
+		lm.nextHello = now.Add(Interval)
 	}
-	actions.Next = p.nextHello
-	last := max(p.confirmedAt, p.carrierSince)
+	actions.Next = lm.nextHello
+	last := max(lm.confirmedAt, lm.carrierSince)
 	elapsed := now.Sub(last)
-	if p.Asks && elapsed >= probeAfter && now >= p.nextProbe {
+	if lm.Asks && elapsed >= probeAfter && now >= lm.nextProbe {
 		actions.Ask = true
-		p.nextProbe = now.Add(Interval)
+		lm.nextProbe = now.Add(Interval)
 	}
-	if status := (Status{p.updateState(now), p.paired}); status != p.lastStatus {
-		p.lastStatus = status
+	if status := (Status{lm.updateState(now), lm.paired}); status != lm.lastStatus {
+		lm.lastStatus = status
 		actions.News = &status
 	}
 	// Schedule a wakeup for the timeouts only once the peers' hellos are overdue. Until then, the
@@ -219,7 +219,7 @@ func (p *Port) Step(now election.Instant) (actions Actions) {
 		timeouts := []election.Instant{
 			last.Add(probeAfter),
 			last.Add(unconfirmedAfter),
-			max(last, p.peersSince).Add(LostAfter),
+			max(last, lm.peersSince).Add(LostAfter),
 		}
 		for _, due := range timeouts {
 			if due > now {
@@ -231,40 +231,40 @@ func (p *Port) Step(now election.Instant) (actions Actions) {
 }
 
 // updateState returns the state of the port at now and updates the flap damping state.
-func (p *Port) updateState(now election.Instant) State {
+func (lm *LANMonitor) updateState(now election.Instant) State {
 	switch {
-	case p.confirmedAt != 0 && now.Sub(p.confirmedAt) < unconfirmedAfter:
-		if p.recovering {
-			p.recovering = false
-			p.recoveredAt = now
-			p.holdDownUntil = now.Add(holdDown << (p.lossCount - 1))
+	case lm.confirmedAt != 0 && now.Sub(lm.confirmedAt) < unconfirmedAfter:
+		if lm.recovering {
+			lm.recovering = false
+			lm.recoveredAt = now
+			lm.holdDownUntil = now.Add(holdDown << (lm.lossCount - 1))
 		}
-		if now < p.holdDownUntil {
+		if now < lm.holdDownUntil {
 			return HoldDown
 		}
 		return Reachable
-	case now.Sub(max(p.carrierSince, p.confirmedAt, p.peersSince)) < LostAfter:
+	case now.Sub(max(lm.carrierSince, lm.confirmedAt, lm.peersSince)) < LostAfter:
 		return Unconfirmed
-	case p.confirmedAt != 0 && !p.recovering:
-		p.recovering = true
-		if now.Sub(p.recoveredAt) > flapResetAfter {
-			p.lossCount = 0
+	case lm.confirmedAt != 0 && !lm.recovering:
+		lm.recovering = true
+		if now.Sub(lm.recoveredAt) > flapResetAfter {
+			lm.lossCount = 0
 		}
-		p.lossCount = min(p.lossCount+1, maxHoldDownDoublings+1)
+		lm.lossCount = min(lm.lossCount+1, maxHoldDownDoublings+1)
 	}
 	return Lost
 }
 
 // buildHello returns this node's hello, which lists the nodes that it has recently received from.
 // It also forgets nodes not seen for LostAfter.
-func (p *Port) buildHello(now election.Instant) *Hello {
-	h := &Hello{Cluster: p.Cluster, From: p.Self, Silent: p.Silent}
-	for tag, at := range p.lastSeen {
+func (lm *LANMonitor) buildHello(now election.Instant) *Hello {
+	h := &Hello{Cluster: lm.Cluster, From: lm.Self, Silent: lm.Silent}
+	for tag, at := range lm.lastSeen {
 		switch {
 		case now.Sub(at) < peerListTTL && len(h.Hears) < MaxPeers:
 			h.Hears = append(h.Hears, tag)
 		case now.Sub(at) > LostAfter:
-			delete(p.lastSeen, tag)
+			delete(lm.lastSeen, tag)
 		}
 	}
 	slices.Sort(h.Hears)
