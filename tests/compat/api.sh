@@ -25,12 +25,17 @@ if [ "${1:-}" = -update ]; then
 fi
 tar -C "$tmp" -xzf "$archive"
 
+# aliases prints the old and the new name of each renamed type in a deprecated.go, if it exists.
+aliases() {
+	[ ! -e "$1" ] || sed -nE 's/^type ([A-Za-z]+) = ([A-Za-z]+)$/\1 \2/p' "$1"
+}
+
 # apidiff examines one package at a time, and so cannot see that a type of another package was
 # renamed and left an alias behind. This sed script replaces each such alias with the new name, and
 # then deletes the reports of signatures that are equal.
 for file in $(find election fsm vipctl vrrpcompat -name deprecated.go); do
 	package=$module/$(dirname "$file")
-	sed -nE "s|^type ([A-Za-z]+) = ([A-Za-z]+)\$|s#$package\\\\.\\1\\\\>#$package.\\2#g|p" "$file"
+	aliases "$file" | while read -r old new; do printf '%s\n' "s#$package\\.$old\\>#$package.$new#g"; done
 done >"$tmp/filter.sed"
 cat >>"$tmp/filter.sed" <<EOF
 # Boottime was declared in an internal package, so no other module could name it.
@@ -44,7 +49,11 @@ failed=0
 for file in "$tmp"/api/*; do
 	package=$module/$(basename "$file" | tr _ /)
 	changes=$("$tmp/apidiff" -incompatible "$file" "$package" 2>&1) || failed=1
-	changes=$(printf '%s\n' "$changes" | sed -E -f "$tmp/filter.sed")
+	# In those reports, the package's own types have no qualifier.
+	aliases "${package#"$module/"}/deprecated.go" | while read -r old new; do
+		printf '%s\n' "/changed from/s#([ (*]|\\])$old\\>([,)])#\\1$new\\2#g"
+	done >"$tmp/own.sed"
+	changes=$(printf '%s\n' "$changes" | sed -E -f "$tmp/own.sed" -f "$tmp/filter.sed")
 	[ -n "$changes" ] || continue
 	failed=1
 	printf '%s\n%s\n' "$package has incompatible changes since the last release:" "$changes" >&2
