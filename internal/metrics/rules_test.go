@@ -245,6 +245,9 @@ func TestReleasedRulesStillWork(t *testing.T) {
 		if strings.Contains(string(text), "alert: QuorateOutage") { // fires once per finding id
 			expected = append(expected, `          - {labels: '{alertname="QuorateOutage"}', value: 3}`+"\n"...)
 		}
+		if strings.Contains(string(text), "alert: QuorateHookFailed") { // the fake node has a failed hook
+			expected = append(expected, `          - {labels: '{alertname="QuorateHookFailed"}', value: 1}`+"\n"...)
+		}
 		must.Do(t, os.WriteFile(cases, expected, 0o644))
 		promtool(t, nil, "test", "rules", cases)
 	}
