@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/tier"
+	"github.com/quorate/quorate/vipctl/hello"
 )
 
 // maxChangeOutage is the longest outage that a network change may cause.
@@ -48,6 +49,11 @@ func TestHostsRebuilt(t *testing.T) {
 
 	n := waitForEdgeOwner(t, c)
 	for _, ch := range bridgeChanges(t) {
+		if ch.device == "" {
+			// If n is still the owner, only missing hellos reveal this change. The bound on the
+			// outage applies once n has monitored its new interface for hello.LostAfter.
+			time.Sleep(hello.LostAfter)
+		}
 		applyNetworkChange(t, c, probe, n, ch)
 	}
 	for _, ch := range interfaceChanges(t) {
