@@ -223,9 +223,6 @@ func (s *Secrets) claimRotation(step peerlink.RekeyStep) bool {
 
 // Describe adds the certificate's expiry time and any key or certificate problems to st.
 func (s *Secrets) Describe(st *nodestatus.Status, now time.Time) {
-	if s == nil { // there are no secrets with election: vrrp
-		return
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	addProblem := func(text string) { st.Problems = append(st.Problems, text) }

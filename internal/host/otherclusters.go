@@ -71,7 +71,7 @@ func NewOtherClusters(k *kernel.Kernel, cluster string, log *slog.Logger) *Other
 // Problems returns a message for each VIP that is also configured in another cluster on this host.
 // It is safe for concurrent use.
 func (o *OtherClusters) Problems() []string {
-	if o == nil || o.problems.Load() == nil {
+	if o.problems.Load() == nil {
 		return nil
 	}
 	return *o.problems.Load()

@@ -2,7 +2,6 @@ package compat
 
 import (
 	"fmt"
-	"go/version"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -25,8 +24,9 @@ func TestExamplesCompileOutside(t *testing.T) {
 		must.Do(t, os.WriteFile(path, []byte(content), 0o644))
 	}
 	release, _, _ := strings.Cut(runtime.Version(), " ") // experiments follow after a space
-	write("go.mod", fmt.Sprintf("module example.com/outside\n\ngo %s\n", strings.TrimPrefix(version.Lang(release), "go")))
-	write("go.work", fmt.Sprintf("go %s\n\nuse .\nuse %q\n", strings.TrimPrefix(release, "go"), root))
+	goLine := "go " + strings.TrimPrefix(release, "go") + "\n"
+	write("go.mod", "module example.com/outside\n"+goLine)
+	write("go.work", goLine+fmt.Sprintf("use .\nuse %q\n", root))
 	for _, pkg := range []string{"election", "fsm", "vipctl", "vipctl/fence", "vrrpcompat"} {
 		example := filepath.Join(pkg, "example_test.go")
 		write(example, string(must.Get(os.ReadFile(filepath.Join(root, example)))(t)))
