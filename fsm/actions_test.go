@@ -27,7 +27,7 @@ func TestActionsCoverEveryField(t *testing.T) {
 			"Name Part Interval Timeout Rise Fall Weight SelectsRole OwnerOnly StartPeriod",
 			func(v any) Document { return Document{Checks: []Check{v.(Check)}} },
 		},
-		{Hooks{}, "Timeout Retries", func(v any) Document { return Document{Hooks: v.(Hooks)} }},
+		{Hooks{}, "Timeout Retries Rerun", func(v any) Document { return Document{Hooks: v.(Hooks)} }},
 	} {
 		for i := range reflect.TypeOf(tt.of).NumField() {
 			f := reflect.TypeOf(tt.of).Field(i)

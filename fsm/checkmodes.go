@@ -1,15 +1,11 @@
 package fsm
 
 import (
-	"fmt"
 	"slices"
 	"time"
 )
 
 // This file has the rules for health checks with selects_role or owner_only.
-
-// checkModesLevel is the cluster format version that introduced both keys.
-const checkModesLevel = 7
 
 // validateMode rejects the combinations of selects_role, owner_only and other keys that cannot
 // work.
@@ -58,18 +54,4 @@ func (d Document) validateOwnerOnlyUse(root section) {
 				users[0], users[1])
 		}
 	}
-}
-
-// checkHealthCheckLevels is like checkGroupLevels, but covers health checks.
-func (s *State) checkHealthCheckLevels(d Document) error {
-	hasMode := func(c Check) bool { return c.SelectsRole || c.OwnerOnly }
-	if s.Level >= checkModesLevel || !s.Formed() || slices.ContainsFunc(s.Document.Checks, hasMode) {
-		return nil
-	}
-	if i := slices.IndexFunc(d.Checks, hasMode); i >= 0 {
-		return fmt.Errorf("%w: health check %q uses selects_role or owner_only, which requires cluster format version %d, "+
-			"but the cluster is at version %d: upgrade every node first", ErrBadDocument, d.Checks[i].Name,
-			checkModesLevel, s.Level)
-	}
-	return nil
 }

@@ -71,6 +71,7 @@ func (d Document) CodedProblems() []CodedProblem {
 	for _, g := range d.Groups {
 		s := root.child("vips." + g.Name)
 		g.validate(s, seen)
+		d.validateBeforeActive(s, &g)
 		s.checkRefs("checks", g.Checks, checks, "health check")
 	}
 	d.validateAffinity(root, groups)
@@ -210,15 +211,6 @@ func (g Group) validateRouted(s section) {
 				"must have the prefix length /%d, because it is announced as a host route", p.Addr().BitLen())
 		}
 	}
-}
-
-// validate reports problems with the hooks' commands and timeout.
-func (h Hooks) validate(s section) {
-	h.forEach(s.checkArgv)
-	if h.Any() {
-		checkRange(s, "timeout", h.Timeout, minTimeout, maxDelay)
-	}
-	checkRange(s, "retries", h.Retries, 0, maxHookRetries)
 }
 
 // validateAffinity validates the apart and together lists. Groups that are together, directly or

@@ -221,7 +221,7 @@ func TestValidateHealthChecks(t *testing.T) {
 		}, "checks.c.command.argv: must be a program and its arguments, at most"},
 		"command user with space": {func(c *Check) {
 			c.TCP = ""
-			c.Command = &CommandCheck{[]string{"x"}, "a b"}
+			c.Command = &CommandCheck{Argv: []string{"x"}, User: "a b"}
 		}, `checks.c.command.user: must not contain any of " \t\r\n\x00"`},
 		"file not absolute": {func(c *Check) {
 			c.TCP = ""

@@ -17,26 +17,28 @@ type EventKind uint8
 
 // Event kinds.
 const (
-	_                  EventKind = iota
-	EventFormed                  // the cluster was formed
-	EventOwnerChanged            // a group got a new owner, or was assigned to the same owner again
-	EventConfigChanged           // the cluster configuration changed
-	EventDrain                   // a node was drained
-	EventUndrain                 // a node was undrained
-	EventJoined                  // a node joined the cluster
-	EventNodeChanged             // a node's name, address or role changed
-	EventRemoved                 // a node was removed
-	EventLeader                  // a node became the leader of a new term
-	EventOwnerResumed            // an owner resumed serving its group after an interruption
-	EventHookFailed              // a group's active hook failed on its owner; requires format version 7
-	EventHookSucceeded           // that hook has succeeded since; requires format version 7
+	_                   EventKind = iota
+	EventFormed                   // the cluster was formed
+	EventOwnerChanged             // a group got a new owner, or was assigned to the same owner again
+	EventConfigChanged            // the cluster configuration changed
+	EventDrain                    // a node was drained
+	EventUndrain                  // a node was undrained
+	EventJoined                   // a node joined the cluster
+	EventNodeChanged              // a node's name, address or role changed
+	EventRemoved                  // a node was removed
+	EventLeader                   // a node became the leader of a new term
+	EventOwnerResumed             // an owner resumed serving its group after an interruption
+	EventHookFailed               // a group's active hook failed on its owner; requires format version 7
+	EventHookSucceeded            // that hook has succeeded since; requires format version 7
+	EventCheckFailed              // a health check began to fail on a node; requires format version 8
+	EventCheckRecovered           // that health check passes again; requires format version 8
 )
 
 // String returns the name of the kind as used in JSON output and on the command line.
 func (k EventKind) String() string {
 	return enum.Name(k, "event",
 		"formed", "owner", "document", "drain", "undrain", "joined", "changed", "removed",
-		"leader", "reopened", "hook-failed", "hook-succeeded")
+		"leader", "reopened", "hook-failed", "hook-succeeded", "check-failed", "check-recovered")
 }
 
 // An Event is one entry of the cluster's history. Kind determines which fields are set. An Event is

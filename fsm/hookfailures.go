@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -12,8 +11,6 @@ const (
 	maxHookErrorLen = 256
 	// maxHookResults limits the number of hook results in one Report.
 	maxHookResults = 128
-	// maxHookRetries limits Hooks.Retries. At one retry per minute, it lasts about a week.
-	maxHookRetries = 10000
 )
 
 // A HookResult is the outcome of a group's active hooks on its owner.
@@ -91,20 +88,6 @@ func (s *State) applyHookResults(index uint64, c Command) {
 	if len(s.HookFailures) == 0 {
 		s.HookFailures = nil // as after decoding a snapshot
 	}
-}
-
-// checkHookLevels rejects hook retries below the format version that introduced them, unless the
-// cluster was formed with them.
-func (s *State) checkHookLevels(d Document) error {
-	if s.Level >= 7 || !s.Formed() || !d.hasHookRetries() || s.Document.hasHookRetries() {
-		return nil
-	}
-	return fmt.Errorf("%w: retries for hooks require cluster format version 7, but the cluster is at version %d: "+
-		"upgrade every node first", ErrBadDocument, s.Level)
-}
-
-func (d Document) hasHookRetries() bool {
-	return d.Hooks.Retries > 0 || slices.ContainsFunc(d.Groups, func(g Group) bool { return g.Hooks.Retries > 0 })
 }
 
 func truncateHookError(text string) string {

@@ -65,28 +65,6 @@ type TrackedInterface struct {
 	Weight int
 }
 
-// Hooks are commands, each given as an argv, that run when a group changes state on a node. An
-// empty command is skipped.
-type Hooks struct {
-	Active, Backup, Fault []string `secret:"arguments"`
-	// Time after which the command and its children are killed; 10 ms to 1 h if any hook is set.
-	Timeout time.Duration
-	// How often a failed Active command is retried; 0 to 10000. It requires format version 7.
-	Retries int `json:",omitempty"`
-}
-
-// Any reports whether at least one hook is set.
-func (h Hooks) Any() bool { return len(h.Active)+len(h.Backup)+len(h.Fault) > 0 }
-
-// forEach calls fn with the configuration key and argv of each hook that is set.
-func (h Hooks) forEach(fn func(key string, argv []string)) {
-	for i, argv := range [][]string{h.Active, h.Backup, h.Fault} {
-		if len(argv) > 0 {
-			fn([]string{"active", "backup", "fault"}[i], argv)
-		}
-	}
-}
-
 // A Check is a health check that members run locally. Exactly one of the fields from HTTP to
 // Systemd is set.
 type Check struct {
@@ -135,6 +113,9 @@ type HTTPCheck struct {
 type CommandCheck struct {
 	Argv []string `secret:"arguments"`
 	User string   // user to run as; defaults to the daemon's user
+	// KeepChildren lets the program's background processes continue after it has exited. They are
+	// still killed at the timeout. It requires cluster format version 8.
+	KeepChildren bool `json:",omitempty"`
 }
 
 // A FileCheck passes if the file is readable and, when Match is set, its first 64 KiB match.

@@ -122,6 +122,8 @@ vips:
     #   label: The address label, which ifconfig shows as an interface alias. (IPv4 only; INTERFACE
     #   or INTERFACE:TEXT, at most 15 bytes; default: the interface name)
     #   noprefixroute: Do not add a route for the VIP's subnet. (default: false)
+    #   permanent: Add the VIP without a lifetime and, for IPv6, as a preferred instead of a
+    #   deprecated address. (requires fence: bpf; default: false)
     #   advertise: Whether VRRP adverts list this VIP. false is equivalent to keepalived's
     #   virtual_ipaddress_excluded. (requires vrrp; at least one VIP per address family must be
     #   advertised; default: true)
@@ -165,6 +167,10 @@ vips:
     on_quorum_loss: release
     # Programs to run when the group changes state on a node.
     # hooks:
+    #   # The program that must succeed on a new owner before the VIPs come up. It starts after the
+    #   # previous owner's backup or fault hook has finished. (same as active; not with
+    #   # keep_connections)
+    #   before_active: [/usr/local/bin/promote-database]
     #   # The program to run after this node has brought up the group's VIPs. (absolute path; at
     #   # most 256 elements; not run in a shell)
     #   active: [/usr/local/bin/cloud-ip, attach]
@@ -178,6 +184,10 @@ vips:
     #   # How often a failed active hook is retried while this node holds the group. The delay
     #   # starts at 1s and doubles up to 1m. (0 to 10000; default: 0)
     #   retries: 0
+    #   # When the hooks run again without a change of state: never, after the node regains quorum,
+    #   # or also after an unreachable peer returns. auto means quorum, or peer for the shipped hook
+    #   # cloud-address. (auto, never, quorum or peer; default: auto)
+    #   rerun: auto
     # Routes to install on the owner. They are added after the VIPs and removed before them.
     # Keys of each entry:
     #   to: The destination network. For a default route, use 0.0.0.0/0, ::/0, or default, which
@@ -300,6 +310,8 @@ checks:
     #   in a shell)
     #   user: The user that runs the program. (a user name or UID on the host; default: the daemon's
     #   user)
+    #   keep_children: Let the program's background processes continue after it has exited, instead
+    #   of killing them. (default: false)
     # command: [/usr/local/bin/check-database, --fast]
     # Passes if a process with this name is running. (a program name without a directory)
     # process: nginx
@@ -339,6 +351,10 @@ checks:
 
 # Hooks that run for every group, after the group's own hooks.
 # hooks:
+#   # The program that must succeed on a new owner before the VIPs come up. It starts after the
+#   # previous owner's backup or fault hook has finished. (same as active; not with
+#   # keep_connections)
+#   before_active: [/usr/local/bin/promote-database]
 #   # The program to run after this node has brought up the group's VIPs. (absolute path; at most
 #   # 256 elements; not run in a shell)
 #   active: [/usr/local/bin/cloud-ip, attach]
@@ -352,3 +368,7 @@ checks:
 #   # How often a failed active hook is retried while this node holds the group. The delay starts at
 #   # 1s and doubles up to 1m. (0 to 10000; default: 0)
 #   retries: 0
+#   # When the hooks run again without a change of state: never, after the node regains quorum, or
+#   # also after an unreachable peer returns. auto means quorum, or peer for the shipped hook
+#   # cloud-address. (auto, never, quorum or peer; default: auto)
+#   rerun: auto

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config/values"
@@ -120,7 +121,8 @@ func (c *checker) checkPlacement(group *value, g *fsm.Group) {
 
 // checkHooks rejects a hooks section that names no program.
 func (c *checker) checkHooks(v *value, h *fsm.Hooks) {
-	if v.isValid() && v.child("active").isAbsent() && v.child("backup").isAbsent() && v.child("fault").isAbsent() {
+	isSet := func(key string) bool { return !v.child(key).isAbsent() }
+	if v.isValid() && !slices.ContainsFunc([]string{"before_active", "active", "backup", "fault"}, isSet) {
 		c.reject(v, "defines no hook",
 			"set active, backup or fault to a list of the program and its arguments, or omit the key")
 		*h = fsm.Hooks{}

@@ -237,6 +237,13 @@ var commandKeys = &section{path: "checks.NAME.command", keys: []key{
 		example:     "nobody",
 		doc:         "the user that runs the program",
 	},
+	{
+		name:    "keep_children",
+		kind:    kindBool,
+		def:     "false",
+		example: "true",
+		doc:     "let the program's background processes continue after it has exited, instead of killing them",
+	},
 }}
 
 // fileKeys defines the settings of a file health check.

@@ -281,6 +281,14 @@ var addressKeys = &section{
 			doc:     "do not add a route for the VIP's subnet",
 		},
 		{
+			name:        "permanent",
+			kind:        kindBool,
+			def:         "false",
+			constraints: "requires fence: bpf",
+			example:     "true",
+			doc:         "add the VIP without a lifetime and, for IPv6, as a preferred instead of a deprecated address",
+		},
+		{
 			name:        "advertise",
 			accessor:    advertiseAccessor,
 			kind:        kindBool,
@@ -357,6 +365,16 @@ var trackKeys = &section{
 // hookKeys defines the hooks, both of a group and at the top level.
 var hookKeys = &section{path: "hooks", keys: []key{
 	{
+		name:        "before_active",
+		kind:        kindText,
+		form:        formCommand,
+		constraints: "same as active; not with keep_connections",
+		example:     "[/usr/local/bin/promote-database]",
+		clusterOnly: "a VRRP router cannot know when the service has stopped on the other routers; use active instead",
+		doc: "the program that must succeed on a new owner before the VIPs come up. It starts after the previous " +
+			"owner's backup or fault hook has finished",
+	},
+	{
 		name:        "active",
 		kind:        kindText,
 		form:        formCommand,
@@ -399,5 +417,13 @@ var hookKeys = &section{path: "hooks", keys: []key{
 		def:      "0",
 		doc: "how often a failed active hook is retried while this node holds the group. The delay starts at 1s " +
 			"and doubles up to 1m",
+	},
+	{
+		name:    "rerun",
+		kind:    kindEnum,
+		choices: choiceList(fsm.RerunAuto, fsm.RerunNever, fsm.RerunQuorum, fsm.RerunPeer),
+		example: "auto",
+		doc: "when the hooks run again without a change of state: never, after the node regains quorum, or also " +
+			"after an unreachable peer returns. auto means quorum, or peer for the shipped hook cloud-address",
 	},
 }}

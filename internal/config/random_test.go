@@ -218,7 +218,7 @@ var ruled = []string{
 	"id", "version", "checksum", "password", "min_ttl", "max_ttl",
 	"http", "tcp", "icmp", "command", "process", "file", "systemd",
 	"url", "host", "match", "ca", "insecure", "argv", "user", "path",
-	"active", "backup", "fault",
+	"before_active", "active", "backup", "fault",
 	"priority", "status", "selects_role", "owner_only", "start_period",
 }
 

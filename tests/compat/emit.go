@@ -166,6 +166,10 @@ func datagrams(level uint8) (out [][]byte) {
 		renewal.Groups[0].KeepsConnections = true
 		renewal.Links = []election.LinkCounters{{Voter: 6, Sent: 7, Received: 8, Echo: 9}}
 	}
+	if level > 7 {
+		renewal.Groups[0].Service = election.ServiceStopping
+		renewal.Groups[0].Checks = election.CheckReport{Trend: 1, Round: 2, OtherRole: true}
+	}
 	out = election.AppendRenewal(out, renewal)
 	out = election.AppendAnswer(out, answer)
 	return election.AppendRelease(out, release)
@@ -175,6 +179,7 @@ func datagrams(level uint8) (out [][]byte) {
 var laterFields = map[string]bool{
 	"Proven": true, "Reaches": true, "Others": true, "Relays": true, "Failed": true,
 	"Links": true, "KeepsConnections": true, "Lapsed": true, "Cause": true, "Hooks": true, "StartUnknown": true,
+	"Service": true, "Checks": true,
 }
 
 // populate recursively sets all fields of v. Numbers get distinct values where their type allows.

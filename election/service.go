@@ -1,0 +1,35 @@
+package election
+
+import "github.com/quorate/quorate/internal/util/enum"
+
+// A ServicePhase is the state of the service that a group's hooks start and stop on one node.
+type ServicePhase uint8
+
+const (
+	ServiceStopped ServicePhase = iota
+	// The node has the lease, and waits for the service to stop on another node.
+	ServiceAwaitingStop
+	ServiceStarting // the before_active hook is running
+	ServiceRunning  // the before_active hook has succeeded
+	ServiceStopping // the backup or fault hook has yet to finish
+	// The backup or fault hook has failed or timed out, so the service may still be running.
+	ServiceStopFailed
+	ServiceStopTimedOut
+	// The before_active hook has failed, the service was stopped, and the node is backing off.
+	ServiceStartFailed
+)
+
+// String returns the phase as it appears in logs and JSON.
+func (p ServicePhase) String() string {
+	return enum.Name(p+1, "service", "stopped", "awaiting-stop", "starting", "running", "stopping", "stop-failed",
+		"stop-timed-out", "start-failed")
+}
+
+// HasYetToStop reports whether the node has started the service and its stop hook has not finished.
+// The next owner waits for that hook.
+func (p ServicePhase) HasYetToStop() bool {
+	return p == ServiceStarting || p == ServiceRunning || p == ServiceStopping
+}
+
+// IsPreparing reports whether the node has the lease, and its hooks delay the VIPs.
+func (p ServicePhase) IsPreparing() bool { return p == ServiceAwaitingStop || p == ServiceStarting }

@@ -1,0 +1,92 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+)
+
+// A feature is a setting of the cluster configuration that requires a minimum format version.
+type feature struct {
+	level uint8
+	usage string // completes a sentence whose subject is the result of firstUser
+	// firstUser names the first group, health check or set of hooks that has the feature. It returns
+	// "" if there is none.
+	firstUser func(Document) string
+}
+
+var features = []feature{
+	{4, "uses announce: bgp", firstGroup(Group.UsesBGP)},
+	{5, "shares a link-local address with a group on another link", firstSharedLinkLocal},
+	{6, "uses keep_connections", firstGroup(func(g Group) bool { return g.KeepFor > 0 })},
+	{7, "uses keep_connections_on_failover", firstGroup(func(g Group) bool { return g.KeepOnFailover > 0 })},
+	{7, "uses retries for hooks", firstHooks(func(h Hooks) bool { return h.Retries > 0 })},
+	{7, "uses selects_role or owner_only", firstCheck(func(c Check) bool { return c.SelectsRole || c.OwnerOnly })},
+	{8, "uses a before_active hook", firstHooks(func(h Hooks) bool { return len(h.BeforeActive) > 0 })},
+	{8, "uses rerun for hooks", firstHooks(func(h Hooks) bool { return h.Rerun != RerunAuto })},
+	{8, "uses keep_children", firstCheck(func(c Check) bool { return c.Command != nil && c.Command.KeepChildren })},
+	{8, "has a permanent address", firstGroup(Group.hasPermanentAddress)},
+}
+
+// checkFeatureLevels rejects a configuration that uses a feature newer than the cluster's format
+// version, because some nodes might not support it. A feature that the current configuration already
+// uses is allowed: the cluster was formed with it, so all nodes support it.
+func (s *State) checkFeatureLevels(d Document) error {
+	for _, f := range features {
+		// Format versions 2 and 3 support the same features as version 4; see Level.
+		supported := s.Level >= f.level || s.Level > 1 && f.level == 4
+		if supported || !s.Formed() {
+			continue
+		}
+		if user := f.firstUser(d); user != "" && f.firstUser(s.Document) == "" {
+			return fmt.Errorf("%w: %s %s, which requires cluster format version %d, but the cluster is at "+
+				"version %d: upgrade every node first", ErrBadDocument, user, f.usage, f.level, s.Level)
+		}
+	}
+	return nil
+}
+
+func firstGroup(match func(Group) bool) func(Document) string {
+	return func(d Document) string {
+		if i := slices.IndexFunc(d.Groups, match); i >= 0 {
+			return fmt.Sprintf("group %q", d.Groups[i].Name)
+		}
+		return ""
+	}
+}
+
+func firstCheck(match func(Check) bool) func(Document) string {
+	return func(d Document) string {
+		if i := slices.IndexFunc(d.Checks, match); i >= 0 {
+			return fmt.Sprintf("health check %q", d.Checks[i].Name)
+		}
+		return ""
+	}
+}
+
+func firstHooks(match func(Hooks) bool) func(Document) string {
+	return func(d Document) string {
+		if match(d.Hooks) {
+			return "the top-level key hooks"
+		}
+		return firstGroup(func(g Group) bool { return match(g.Hooks) })(d)
+	}
+}
+
+// firstSharedLinkLocal names the first group that shares a link-local address with an earlier one.
+func firstSharedLinkLocal(d Document) string {
+	for i, first := range d.linkLocalRoots() {
+		if i != first {
+			return fmt.Sprintf("group %q", d.Groups[i].Name)
+		}
+	}
+	return ""
+}
+
+func (g Group) hasPermanentAddress() bool {
+	for _, spec := range g.Specs {
+		if spec.Permanent {
+			return true
+		}
+	}
+	return false
+}
