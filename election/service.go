@@ -15,14 +15,12 @@ const (
 	// The backup or fault hook has failed or timed out, so the service may still be running.
 	ServiceStopFailed
 	ServiceStopTimedOut
-	// The before_active hook has failed, the service was stopped, and the node is backing off.
-	ServiceStartFailed
 )
 
 // String returns the phase as it appears in logs and JSON.
 func (p ServicePhase) String() string {
 	return enum.Name(p+1, "service", "stopped", "awaiting-stop", "starting", "running", "stopping", "stop-failed",
-		"stop-timed-out", "start-failed")
+		"stop-timed-out")
 }
 
 // HasYetToStop reports whether the node has started the service and its stop hook has not finished.
@@ -31,5 +29,14 @@ func (p ServicePhase) HasYetToStop() bool {
 	return p == ServiceStarting || p == ServiceRunning || p == ServiceStopping
 }
 
-// IsPreparing reports whether the node has the lease, and its hooks delay the VIPs.
-func (p ServicePhase) IsPreparing() bool { return p == ServiceAwaitingStop || p == ServiceStarting }
+// IsDelayedByHooks reports whether the sender, if it owns the group, has not brought up the VIPs
+// because it waits for a hook, or for the end of its backoff after one has failed.
+func (g GroupState) IsDelayedByHooks() bool {
+	switch g.Phase {
+	case PhaseWaiting:
+		return g.Service == ServiceAwaitingStop || g.Service == ServiceStarting || g.Service == ServiceStopping
+	case PhaseIdle:
+		return g.Unfit == UnfitBackoff
+	}
+	return false
+}

@@ -272,6 +272,7 @@ var reasonDescriptions = map[Reason]string{
 	ReasonAffinity:        "it must be together with groups on that node",
 	ReasonCheckRecovered:  "that node passes the health checks",
 	ReasonNoLAN:           "its owner cannot reach the LAN of the VIPs",
+	ReasonStartFailed:     "the before_active hook failed on its owner",
 }
 
 func findAssign(all []Assign, group string) (Assign, bool) {

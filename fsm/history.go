@@ -28,7 +28,7 @@ const (
 	EventRemoved                  // a node was removed
 	EventLeader                   // a node became the leader of a new term
 	EventOwnerResumed             // an owner resumed serving its group after an interruption
-	EventHookFailed               // a group's active hook failed on its owner; requires format version 7
+	EventHookFailed               // a hook of a group failed on a node; requires format version 7
 	EventHookSucceeded            // that hook has succeeded since; requires format version 7
 	EventCheckFailed              // a health check began to fail on a node; requires format version 8
 	EventCheckRecovered           // that health check passes again; requires format version 8
@@ -79,6 +79,12 @@ type Event struct {
 	// Cause says why the lease of the previous owner expired, or for EventOwnerResumed that of the
 	// owner. It requires format version 7 (see Level).
 	Cause LapseCause `json:",omitzero"`
+	// Hook names the hook of a hook event; empty stands for the active hook. It requires format
+	// version 8.
+	Hook string `json:",omitzero"`
+	// StopOutcome says how the new owner's wait for the previous owner's service ended, if the group
+	// has a before_active hook. It requires format version 8.
+	StopOutcome StopOutcome `json:",omitzero"`
 }
 
 // FailoverPhases breaks down the duration of a change of owner. Each phase is measured on a single
@@ -93,6 +99,10 @@ type FailoverPhases struct {
 	Committed time.Duration `json:",omitzero"` // until the assignment was committed
 	// From the commit of the assignment until the new owner was allowed to hold the group.
 	Waited time.Duration `json:",omitzero"`
+	// With a before_active hook: how long the new owner then waited for the service to stop on other
+	// nodes, and after that for the hook to succeed. Both require format version 8.
+	Stopped time.Duration `json:",omitzero"`
+	Started time.Duration `json:",omitzero"`
 	// Time spent adding the VIPs to the new owner's interfaces.
 	Bound time.Duration `json:",omitzero"`
 	// Duration of the failover phase that ends when the new owner passes its first announcement to
@@ -127,7 +137,7 @@ func (e *Event) measuredOutage() (time.Duration, bool) {
 	if e.Kind != EventOwnerChanged || !e.Opened || e.Reason == ReasonFirstOwner || e.From == e.To {
 		return 0, false
 	}
-	out := e.Before + e.Phases.Waited + e.Phases.Bound + e.Phases.Announced
+	out := e.Before + e.Phases.Waited + e.Phases.Stopped + e.Phases.Started + e.Phases.Bound + e.Phases.Announced
 	if !e.From.IsZero() && !e.Reason.ServesUntilApplied() {
 		out += e.Phases.Detected + e.Phases.Elected + e.Phases.Committed
 	}
@@ -138,14 +148,14 @@ func (e *Event) measuredOutage() (time.Duration, bool) {
 // group until it applies the change.
 func (r Reason) ServesUntilApplied() bool {
 	switch r {
-	case ReasonLost, ReasonTakeoverTimeout, ReasonUnfit, ReasonOwnerRemoved, ReasonNoLAN:
+	case ReasonLost, ReasonTakeoverTimeout, ReasonUnfit, ReasonOwnerRemoved, ReasonNoLAN, ReasonStartFailed:
 		return false
 	}
 	return true
 }
 
 // Report adds measurements to the history that only the nodes involved can make. It changes nothing
-// else except State.HookFailures, and ignores events that are no longer in the history.
+// else except the hook failures, and ignores events that are no longer in the history.
 type Report struct {
 	Opened   []TakeoverTiming    `json:",omitempty"` // reported by the owner
 	Reopened []OwnerInterruption `json:",omitempty"` // reported by the owner
@@ -157,6 +167,8 @@ type Report struct {
 	Lapsed []LeaseLapse `json:",omitempty"`
 	// Reported by the owner; requires format version 7.
 	Hooks []HookResult `json:",omitempty"`
+	// Reported by the node that ran the hooks; requires format version 8.
+	NodeHooks []NodeHookResult `json:",omitempty"`
 }
 
 // CheckFailure records which health checks failed on the previous owner and caused a group to move.
@@ -171,6 +183,10 @@ type TakeoverTiming struct {
 	Group                    string
 	Epoch                    uint64
 	Waited, Bound, Announced time.Duration // see FailoverPhases
+	// The remaining fields are set for a group with a before_active hook, and require format version
+	// 8. See FailoverPhases and Event.
+	Stopped, Started time.Duration `json:",omitempty"`
+	StopOutcome      StopOutcome   `json:",omitempty"`
 }
 
 // OwnerInterruption records that an owner released its group and later resumed serving it under the
@@ -260,6 +276,8 @@ func (s *State) priorOutage(e Event, prevEpoch uint64) time.Duration {
 		return max(0, e.At.Sub(last.At))
 	case e.Reason == ReasonTakeoverTimeout && !last.Opened && !last.Reason.ServesUntilApplied():
 		return last.Before + last.Phases.Detected + last.Phases.Elected + last.Phases.Committed
+	case e.Reason == ReasonStartFailed && !last.Opened:
+		return last.Before + last.Phases.Detected + last.Phases.Elected + max(0, e.At.Sub(last.At))
 	}
 	return 0
 }
@@ -268,7 +286,7 @@ func (s *State) priorOutage(e Event, prevEpoch uint64) time.Duration {
 // start and has not ended.
 func (s *State) continuesUnknownOutage(e Event, prevEpoch uint64) bool {
 	last, ok := s.OwnerChange(e.Group, prevEpoch)
-	stillDown := e.Reason == ReasonTakeoverTimeout || e.Reason == ReasonCheckRecovered
+	stillDown := e.Reason == ReasonTakeoverTimeout || e.Reason == ReasonCheckRecovered || e.Reason == ReasonStartFailed
 	return ok && stillDown && last.StartUnknown && !last.Opened
 }
 
@@ -286,6 +304,9 @@ func (s *State) applyReport(index uint64, c Command) {
 			e := update(i)
 			e.Opened = true
 			e.Phases.Waited = max(0, o.Waited)
+			e.Phases.Stopped = max(0, o.Stopped)
+			e.Phases.Started = max(0, o.Started)
+			e.StopOutcome = o.StopOutcome
 			e.Phases.Bound = max(0, o.Bound)
 			e.Phases.Announced = max(0, o.Announced)
 		}
@@ -315,6 +336,7 @@ func (s *State) applyReport(index uint64, c Command) {
 		}
 	}
 	s.applyHookResults(index, c)
+	s.applyNodeHookResults(index, c)
 	for _, c := range r.Committed {
 		if i := s.findOwnerEvent(c.Group, c.Epoch); i >= 0 && s.Events[i].Phases.Committed == 0 {
 			update(i).Phases.Committed = max(0, c.Took)

@@ -67,14 +67,22 @@ func TestReport(t *testing.T) {
 	}
 	before := s
 	s = mustApply(t, s,
-		report(TakeoverTiming{"web", 3, 20 * ms, 6 * ms, 4 * ms}, TakeoverTiming{"db", 3, ms, ms, ms},
-			TakeoverTiming{"web", 99, ms, ms, ms}),
-		report(TakeoverTiming{"web", 3, ms, ms, ms}),
+		report(TakeoverTiming{Group: "web", Epoch: 3, Waited: 20 * ms, Bound: 6 * ms, Announced: 4 * ms},
+			TakeoverTiming{Group: "db", Epoch: 3, Waited: ms, Bound: ms, Announced: ms},
+			TakeoverTiming{Group: "web", Epoch: 99, Waited: ms, Bound: ms, Announced: ms}),
+		report(TakeoverTiming{Group: "web", Epoch: 3, Waited: ms, Bound: ms, Announced: ms}),
 		Command{Report: &Report{Committed: []CommitTiming{{"web", 3, 8 * ms}, {"web", 1, ms}}}},
 		Command{Report: &Report{Committed: []CommitTiming{{"web", 3, ms}}}},
 	)
 	e, ok := s.OwnerChange("web", 3)
-	want := FailoverPhases{250 * ms, 30 * ms, 8 * ms, 20 * ms, 6 * ms, 4 * ms}
+	want := FailoverPhases{
+		Detected:  250 * ms,
+		Elected:   30 * ms,
+		Committed: 8 * ms,
+		Waited:    20 * ms,
+		Bound:     6 * ms,
+		Announced: 4 * ms,
+	}
 	if !ok || e.Phases != want || !e.Opened || e.Updated != 6 {
 		t.Fatalf("event after the reports = %+v, want phases %+v, opened, and updated at index 6", e, want)
 	}
@@ -104,7 +112,9 @@ func TestOutage(t *testing.T) {
 		c.Assign.Elected = 10 * ms
 		return c
 	}
-	opened := func(epoch uint64) Command { return report(TakeoverTiming{"web", epoch, 3 * ms, 2 * ms, ms}) }
+	opened := func(epoch uint64) Command {
+		return report(TakeoverTiming{Group: "web", Epoch: epoch, Waited: 3 * ms, Bound: 2 * ms, Announced: ms})
+	}
 	tests := []struct {
 		name  string
 		then  []Command // applied after the first assignment (index 2) and its report (index 3)
@@ -169,7 +179,13 @@ func TestReopened(t *testing.T) {
 
 // TestHistoryInSnapshot checks that the history survives a snapshot unchanged.
 func TestHistoryInSnapshot(t *testing.T) {
-	s := mustApply(t, formed(t, web), assign("web", a, 0), report(TakeoverTiming{"web", 2, ms, ms, ms}),
+	s := mustApply(t, formed(t, web), assign("web", a, 0), report(TakeoverTiming{
+		Group:     "web",
+		Epoch:     2,
+		Waited:    ms,
+		Bound:     ms,
+		Announced: ms,
+	}),
 		Command{Drain: &Drain{Node: b, Drained: true}})
 	b := must.Get(s.Encode())(t)
 	back := must.Get(DecodeState(b))(t)

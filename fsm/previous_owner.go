@@ -1,6 +1,10 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/quorate/quorate/internal/util/enum"
+)
 
 // A PreviousOwner is a node that might still have established connections to a group's VIPs, whose
 // packets the current owner relays to it.
@@ -47,4 +51,55 @@ func (s *State) LastPlannedMoveSource(group string) (node InstanceID, epoch uint
 
 var plannedMoveReasons = []Reason{
 	ReasonMove, ReasonDrain, ReasonShutdown, ReasonConfigChanged, ReasonPreempt, ReasonAntiAffinity, ReasonAffinity,
+}
+
+// RecentOwners returns the other nodes on which the group's service may have run since it last
+// stopped everywhere: the former owners, newest first, back to the latest one that is known to have
+// brought the group up. If the history names none of them, it returns all other nodes.
+func (s *State) RecentOwners(group string) (owners []InstanceID) {
+	current := s.Assignments[group]
+	add := func(id InstanceID) {
+		if !id.IsZero() && id != current.Owner && !slices.Contains(owners, id) {
+			owners = append(owners, id)
+		}
+	}
+	for _, e := range slices.Backward(s.Events) {
+		if e.Kind != EventOwnerChanged || e.Group != group {
+			continue
+		}
+		if e.Opened {
+			return owners
+		}
+		add(e.From)
+		if e.Reason == ReasonFirstOwner {
+			return owners
+		}
+	}
+	if len(owners) > 0 {
+		return owners
+	}
+	for _, n := range SortedByName(s.Nodes) {
+		add(n.ID)
+	}
+	return owners
+}
+
+// A StopOutcome says how a new owner's wait for the service to stop on the previous owner ended.
+// With any outcome but StopSucceeded, the service may have been running on two nodes. The values are
+// ordered by how little is known about the previous owner.
+type StopOutcome uint8
+
+const (
+	_                StopOutcome = iota
+	StopSucceeded                // the backup or fault hook succeeded
+	StopHookFailed               // the hook failed
+	StopHookTimedOut             // the hook was killed at its timeout
+	// The new owner did not receive from the previous one for as long as the hooks can take.
+	StopUnconfirmed
+	StopNodeLost // the previous owner was lost or removed
+)
+
+// String returns the outcome as it appears in logs and JSON output.
+func (o StopOutcome) String() string {
+	return enum.Name(o, "outcome", "stopped", "hook-failed", "hook-timed-out", "unconfirmed", "node-lost")
 }

@@ -42,6 +42,9 @@ type State struct {
 	// The failures of active hooks, by group; read them with HookFailure. Requires format version
 	// 7.
 	HookFailures map[string]HookResult `json:",omitempty"`
+	// The failures of backup and fault hooks; read them with StopHookFailures. Requires format
+	// version 8.
+	StopFailures []NodeHookResult `json:",omitempty"`
 }
 
 // A Revision is a current or past version of the cluster configuration.
@@ -246,6 +249,7 @@ func (s *State) applyReplace(index uint64, c Command) error {
 	doc.MaxHold = max(old.MaxHold, doc.MaxHold)
 	s.Document = doc
 	s.recordRevision(c, c.Replace.By)
+	s.deleteStopFailures(s.isObsolete)
 	s.appendEvent(Event{Index: index, At: c.At, Kind: EventConfigChanged, Revision: doc.Revision, By: c.Replace.By})
 	if err := s.trackDocumentChange(index, old, s.Assignments); err != nil {
 		return err
@@ -360,6 +364,7 @@ func (s *State) applyRetire(r Retire) error {
 	s.Retired = cloneMap(s.Retired)
 	s.Retired[id] = n
 	s.removeUnconfirmedHolds(func(h UnconfirmedHold) bool { return h.Node == id })
+	s.deleteStopFailures(s.isObsolete)
 	return nil
 }
 

@@ -319,11 +319,12 @@ const (
 	ReasonNoHealthyNode  // no node passes the health checks, so the group has no owner
 	ReasonCheckRecovered // a node passes the group's health checks again
 	ReasonNoLAN          // the owner cannot reach the group's LAN
+	ReasonStartFailed    // the owner's before_active hook failed; requires format version 8
 )
 
 // String returns the reason as it appears in logs and JSON output.
 func (r Reason) String() string {
 	return enum.Name(r, "reason",
 		"first", "owner-lost", "not-open", "owner-unfit", "move", "shutdown", "document", "owner-gone",
-		"check-failed", "drain", "preempt", "apart", "together", "all-fail", "restore", "no-lan")
+		"check-failed", "drain", "preempt", "apart", "together", "all-fail", "restore", "no-lan", "start-failed")
 }

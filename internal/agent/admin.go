@@ -38,6 +38,17 @@ func (a *Agent) Remove(ctx context.Context, r core.Removal) error {
 	return a.runCommand(ctx, func() (fsm.Command, error) { return a.cluster.Controller.Remove(r) })
 }
 
+// RerunHooks runs the hook of a group's current state again on this node, and restarts the group's
+// owner-only health checks. It returns once the hook is queued; use Status to follow the progress.
+func (a *Agent) RerunHooks(ctx context.Context, group string) error {
+	refusal, err := query(ctx, a, func() error {
+		err := a.core.RerunHooks(group)
+		a.step(a.eventTime(), core.TimerFired{})
+		return err
+	})
+	return cmp.Or(err, refusal)
+}
+
 // PlanApply validates a cluster configuration against this node's view of the cluster. It returns
 // the command to pass to Commit once all nodes accept the change. See leader.Controller.Apply.
 func (a *Agent) PlanApply(ctx context.Context, doc fsm.Document, baseRevision uint64, by string) (fsm.Command, error) {

@@ -19,10 +19,11 @@ import (
 type checksAndHooks struct {
 	checks   *health.Checker
 	hooks    *hooks.Runner
+	fifo     *hooks.Notifier
 	revision uint64 // the configuration revision last applied; used only by the caller of onConfig
 }
 
-// newChecksAndHooks returns a checksAndHooks that reports health check results through post.
+// newChecksAndHooks returns a checksAndHooks that reports its results through post.
 func newChecksAndHooks(c *config.Config, post func(core.Event), log *slog.Logger) *checksAndHooks {
 	return &checksAndHooks{
 		checks: health.New(health.Options{
@@ -34,17 +35,17 @@ func newChecksAndHooks(c *config.Config, post func(core.Event), log *slog.Logger
 			},
 		}),
 		hooks: hooks.New(hooks.Options{
-			Cluster:  c.Cluster,
-			Node:     c.Node,
-			FIFO:     c.FIFO,
-			Priority: hookPriorityFunc(c),
-			Log:      log,
+			Cluster: c.Cluster,
+			Node:    c.Node,
+			Report:  func(result core.HookFinished) { post(result) },
+			Log:     log,
 		}),
+		fifo: hooks.NewNotifier(c.FIFO, hookPriorityFunc(c), log),
 	}
 }
 
-// hookPriorityFunc returns a function that yields the priority passed to hooks in keepalived's
-// format. That is the advert priority in standalone mode, and the node's placement priority for the
+// hookPriorityFunc returns a function that yields the priority for the lines of the FIFO.
+// That is the advert priority in standalone mode, and the node's placement priority for the
 // group in a cluster.
 func hookPriorityFunc(c *config.Config) func(fsm.Group) uint8 {
 	return func(g fsm.Group) uint8 {
@@ -68,20 +69,28 @@ func (c *checksAndHooks) onConfig(doc fsm.Document) {
 
 func (c *checksAndHooks) update(doc fsm.Document) {
 	c.revision = doc.Revision
-	c.hooks.Update(doc)
+	c.fifo.Update(doc)
 	c.checks.Update(doc)
 }
 
-// startHooks starts the hook runner. It is not one of the agent's tasks because it must outlive the
-// agent. The returned function waits until the agent's last transitions have been delivered.
+// RunHook implements agent.Services.
+func (c *checksAndHooks) RunHook(h core.RunHook) { c.hooks.Start(h) }
+
+// SetOwnerChecks implements agent.Services.
+func (c *checksAndHooks) SetOwnerChecks(group string, run bool) { c.checks.SetActive(group, run) }
+
+// startHooks starts the writer of the FIFO. It is not one of the agent's tasks because it must outlive
+// the agent. The returned function waits for the agent's last transitions, and for the hooks that an
+// abrupt shutdown has left.
 func (c *checksAndHooks) startHooks(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
-	wg.Go(func() { _ = c.hooks.Run(ctx) }) // Run never fails
+	wg.Go(func() { c.fifo.Run(ctx) })
 	return func() {
 		notify(finalStopMessage)
 		cancel()
 		wg.Wait()
+		c.hooks.Close()
 		serviceManager.flush(time.Second)
 	}
 }

@@ -2,15 +2,18 @@ package daemon
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/tests/testutil/must"
 )
 
 func TestHookPriority(t *testing.T) {
@@ -30,8 +33,8 @@ func TestHookPriority(t *testing.T) {
 	}
 }
 
-// Each cluster configuration is applied once. Health check results become events, and transitions
-// reach the hooks, including the last ones after shutdown was requested.
+// The results of health checks and hooks become events,
+// and the shutdown waits for the last hooks.
 func TestChecksAndHooks(t *testing.T) {
 	dir := t.TempDir()
 	out := filepath.Join(dir, "out")
@@ -56,11 +59,6 @@ func TestChecksAndHooks(t *testing.T) {
 				Fall:     1,
 			},
 		},
-		Hooks: fsm.Hooks{
-			Backup: []string{"/bin/sh", "-c",
-				"sleep 0.1; echo $QUORATE_NODE $QUORATE_GROUP $QUORATE_STATE $QUORATE_EPOCH >" + out},
-			Timeout: time.Minute,
-		},
 	}
 	services.onConfig(doc)
 	ev, ok := (<-events).(core.CheckResult)
@@ -68,10 +66,18 @@ func TestChecksAndHooks(t *testing.T) {
 		t.Errorf("result of the check of a missing file = %+v, want a failed CheckResult for \"flag\" with a reason",
 			ev)
 	}
-	doc.Hooks = fsm.Hooks{}
-	services.onConfig(doc) // ignored, because the revision is unchanged
-	services.hooks.Transition(core.Transition{Group: "web", From: "active", To: "backup", Epoch: 7, Reason: "move"})
+	services.RunHook(core.RunHook{
+		Group: "web",
+		Gen:   3,
+		Argv: []string{"/bin/sh", "-c",
+			"sleep 0.1; echo $QUORATE_NODE $QUORATE_GROUP $QUORATE_STATE $QUORATE_EPOCH >" + out},
+		Timeout:   time.Minute,
+		HookInput: core.HookInput{Hook: core.HookBackup, Epoch: 7},
+	})
 	stopHooks()
+	if got, want := <-events, core.Event(core.HookFinished{Group: "web", Gen: 3}); got != want {
+		t.Errorf("event after the backup hook = %+v, want %+v", got, want)
+	}
 	if b, err := os.ReadFile(out); err != nil || string(b) != "n1 web backup 7\n" {
 		t.Errorf("output of the backup hook = %q, %v; want %q", b, err, "n1 web backup 7\n")
 	}
@@ -79,4 +85,28 @@ func TestChecksAndHooks(t *testing.T) {
 	if err := <-checked; err != nil {
 		t.Errorf("the health checker's Run after cancellation = %v, want nil", err)
 	}
+}
+
+// TestStopTimeoutIsExtended checks that systemd never stops waiting for a hook, and that it gets no
+// more extensions once the hooks have finished.
+func TestStopTimeoutIsExtended(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const hookTime = 10 * time.Minute
+		start := time.Now()
+		killAt := start.Add(15 * time.Second) // TimeoutStopSec
+		ctx, cancel := context.WithTimeout(t.Context(), 2*hookTime)
+		defer cancel()
+		isBusy := func() bool { return time.Since(start) < hookTime }
+		extendStopTimeoutWhile(ctx, isBusy, func(state string) {
+			var micros int64
+			must.Get(fmt.Sscanf(state, "EXTEND_TIMEOUT_USEC=%d", &micros))(t)
+			if time.Now().Before(killAt) {
+				killAt = time.Now().Add(time.Duration(micros) * time.Microsecond)
+			}
+		})
+		if got := killAt.Sub(start); got < hookTime+5*time.Second || got > hookTime+stopExtension {
+			t.Errorf("systemd kills the daemon after %v, want 5s to %v after the hook ends at %v",
+				got, stopExtension, hookTime)
+		}
+	})
 }

@@ -98,7 +98,8 @@ func (n *liveNode) openHost(a *agent.Config, f *fence.Fence, maxFailover time.Du
 	a.Host = n.host
 	a.Fence = n.otherClusters.WrapFence(host.NewAgentFence(f, n.document))
 	a.VRRP = vmacSpeaker{n.speaker, n.macs}
-	a.Hooks = transitionListeners{n}
+	a.Transitions = transitionListeners{n}
+	a.Services = n.services
 	return nil
 }
 
@@ -154,15 +155,13 @@ func (s vmacSpeaker) WatchAdverts(g fsm.Group, addrs []vipctl.Address) error {
 	return errors.Join(s.macs.SyncGroup(g, addrs), s.Speaker.WatchAdverts(g, addrs))
 }
 
-// transitionListeners passes the state changes of this node's groups to the metrics and the
-// operator's hooks.
+// transitionListeners passes the state changes of this node's groups to the metrics and the FIFO.
 type transitionListeners struct{ n *liveNode }
 
-// Transition delivers one state change to the metrics, the hooks and the health checks.
+// Transition delivers one state change to the metrics and the FIFO.
 func (l transitionListeners) Transition(t core.Transition) {
 	if l.n.metrics != nil {
 		l.n.metrics.Transition(t)
 	}
-	l.n.services.hooks.Transition(t)
-	l.n.services.checks.SetActive(t.Group, t.To == nodestatus.GroupActive)
+	l.n.services.fifo.Transition(t)
 }

@@ -159,7 +159,6 @@ func (n *memberNode) tasks() []cluster.Task {
 	}
 	return append(tasks,
 		cluster.Task{Name: "findings", Run: n.member.ReportFindings(n.status)},
-		cluster.Task{Name: "hook results", Run: n.reportHookResults},
 		cluster.Task{Name: "drift", Run: n.membership.watchDrift},
 		n.membership.reloadSecretsTask())
 }
@@ -188,7 +187,6 @@ func (n *memberNode) close() {
 func (n *memberNode) describeStatus(s *nodestatus.Status) {
 	n.membership.describeCluster(s)
 	s.Problems = append(s.Problems, n.reloader.lastProblems()...)
-	n.describeHooks(s, n.member.Raft().State())
 	// This usually avoids a kernel query, because the last reconciliation has seen the address.
 	if !n.host.RecentlyHadAddress(n.cfg.Address.Addr().WithZone("")) {
 		s.NodeAddressMissing = n.membership.nodeAddressProblem()

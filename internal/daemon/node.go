@@ -146,7 +146,7 @@ func (n *node) commonTasks(onLinkChange func(), onAddressGone func(kernel.Addres
 	}
 }
 
-// start starts the hook runner and notifies systemd that the daemon is ready. The caller must call
+// start starts the writer of the FIFO and notifies systemd that the daemon is ready. The caller must call
 // stopHooks after the agent has stopped.
 func (n *node) start(ctx context.Context) (stopHooks func()) {
 	stopHooks = n.services.startHooks(ctx)
@@ -160,6 +160,7 @@ func (n *node) awaitStop(ctx context.Context) error {
 	case <-n.opt.Stop:
 		notify(stoppingMessage(n.document()))
 		n.post(core.Stop{})
+		extendStopTimeoutWhile(ctx, n.services.hooks.IsBusy, notify)
 	case <-ctx.Done():
 	}
 	return nil

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -11,6 +12,7 @@ import (
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/clock"
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // serviceManager sends notifications to systemd, if the daemon runs under it.
@@ -38,7 +40,7 @@ func newNotifier(send func(string)) *notifier {
 const (
 	watchdogMessage = "WATCHDOG=1"
 	// finalStopMessage is sent when the agent's loop has exited. It extends the systemd watchdog
-	// timeout, because the hooks that run during shutdown may take longer than the unit's
+	// timeout, because the hooks of an abrupt shutdown may take longer than the unit's
 	// WatchdogSec. The watchdog is still active at that point, because the loop's last keepalive
 	// re-armed it after the shutdown began. TimeoutStopSec still bounds the shutdown.
 	finalStopMessage = "STOPPING=1\nWATCHDOG_USEC=60000000"
@@ -57,6 +59,23 @@ func stoppingMessage(doc fsm.Document) string {
 		return "STOPPING=1"
 	}
 	return fmt.Sprintf("STOPPING=1\nEXTEND_TIMEOUT_USEC=%d", (maxKeep + time.Minute).Microseconds())
+}
+
+// While a hook runs during the shutdown, the daemon asks systemd every stopExtensionInterval for
+// stopExtension more time. The hook's own timeout limits the wait, instead of TimeoutStopSec.
+const (
+	stopExtensionInterval = 2 * time.Second
+	stopExtension         = 15 * time.Second
+)
+
+// extendStopTimeoutWhile extends the stop timeout through send whenever isBusy reports true. It
+// returns when ctx is done.
+func extendStopTimeoutWhile(ctx context.Context, isBusy func() bool, send func(state string)) {
+	for syncx.Sleep(ctx, stopExtensionInterval) {
+		if isBusy() {
+			send(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", stopExtension.Microseconds()))
+		}
+	}
 }
 
 // enqueue queues a message and returns immediately. It drops a watchdog keepalive while earlier

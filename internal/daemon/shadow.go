@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"path/filepath"
 
-	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/announce/vrrpspeaker"
@@ -98,7 +97,7 @@ func (n *shadowNode) openObserver(speakerConfig vrrpspeaker.Config) (agent.Confi
 	a.Fence = agent.Nop{}
 	a.Host = n.observer.Host(host.New(host.Config{Kernel: n.kernel, VMACs: n.macs}))
 	a.VRRP = observer.ListenOnly(n.speaker)
-	a.Hooks = n.observer
+	a.Transitions = n.observer
 	return a, nil
 }
 
@@ -141,7 +140,6 @@ func (n *shadowStandalone) run(ctx context.Context) error {
 }
 
 func (n *shadowStandalone) describeStatus(s *nodestatus.Status) {
-	n.describeHooks(s, &fsm.State{})
 	s.VRRPReceived = n.speaker.Counts()
 	n.observer.AnnotateStatus(s)
 }
@@ -205,7 +203,6 @@ func (n *shadowMember) close() {
 
 func (n *shadowMember) describeStatus(s *nodestatus.Status) {
 	n.membership.describeCluster(s)
-	n.describeHooks(s, n.member.Raft().State())
 	s.NodeAddressMissing = n.membership.nodeAddressProblem()
 	s.Settings = n.membership.blockingSettings()
 	n.membership.describeSecrets(s)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/cluster"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/host"
@@ -76,7 +75,6 @@ func (n *standaloneNode) close() {
 
 func (n *standaloneNode) describeStatus(s *nodestatus.Status) {
 	s.Problems = append(s.Problems, n.reloader.lastProblems()...)
-	n.describeHooks(s, &fsm.State{})
 	s.Problems = append(s.Problems, n.web.Problems()...)
 	s.Problems = append(s.Problems, n.otherClusters.Problems()...)
 	n.describeLAN(s)

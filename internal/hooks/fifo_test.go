@@ -2,7 +2,9 @@ package hooks
 
 import (
 	"bufio"
+	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,8 +15,10 @@ import (
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/nodestatus"
+	"github.com/quorate/quorate/tests/testutil/background"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/syncbuf"
 )
 
 func TestFormatFIFOLine(t *testing.T) {
@@ -33,11 +37,11 @@ func TestFormatFIFOLine(t *testing.T) {
 // transitions.
 func TestFIFO(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "fifo")
-	r, _, _ := startRunner(t, func(r *Runner) { r.SetFIFO(path) })
-	r.Update(fsm.Document{Groups: []fsm.Group{{Name: "web"}}})
-	r.Transition(transition("web", "", backup))
-	r.Transition(transition("web", backup, active))
-	r.Transition(transition("db", backup, fault)) // no longer in the configuration
+	n, _, _ := startNotifier(t, path)
+	n.Update(fsm.Document{Groups: []fsm.Group{{Name: "web"}}})
+	n.Transition(transition("web", "", backup))
+	n.Transition(transition("web", backup, active))
+	n.Transition(transition("db", backup, fault)) // no longer in the configuration
 	f := openFIFO(t, path)
 	defer f.Close()
 	in := bufio.NewScanner(f)
@@ -51,33 +55,33 @@ func TestFIFO(t *testing.T) {
 	}
 }
 
-// TestSetFIFO checks that SetFIFO redirects later lines to another pipe, or disables them.
-func TestSetFIFO(t *testing.T) {
+// TestSetPath checks that SetPath redirects later lines to another pipe, or disables them.
+func TestSetPath(t *testing.T) {
 	first := filepath.Join(t.TempDir(), "first")
 	second := filepath.Join(t.TempDir(), "second")
-	r, _, stop := startRunner(t, func(r *Runner) { r.SetFIFO(first) })
-	r.Update(fsm.Document{Groups: []fsm.Group{{Name: "web"}}})
+	n, _, stop := startNotifier(t, first)
+	n.Update(fsm.Document{Groups: []fsm.Group{{Name: "web"}}})
 	firstPipe := openFIFO(t, first)
 	defer firstPipe.Close()
-	r.SetFIFO(second)
+	n.SetPath(second)
 	f := openFIFO(t, second)
 	defer f.Close()
-	r.Transition(transition("web", "", backup))
+	n.Transition(transition("web", "", backup))
 	if in := bufio.NewScanner(f); !in.Scan() || in.Text() != `INSTANCE "web" BACKUP 150` {
-		t.Fatalf("line from the second FIFO after SetFIFO = %q, want the transition of web to BACKUP", in.Text())
+		t.Fatalf("line from the second FIFO after SetPath = %q, want the transition of web to BACKUP", in.Text())
 	}
-	r.SetFIFO("")
-	r.Transition(transition("web", backup, active))
+	n.SetPath("")
+	n.Transition(transition("web", backup, active))
 	stop()
-	if r.fifo.inode != 0 {
-		t.Errorf("after SetFIFO(\"\"), the pipe is still open (%+v), want it closed", &r.fifo)
+	if n.fifo.inode != 0 {
+		t.Errorf("after SetPath(\"\"), the pipe is still open (%+v), want it closed", &n.fifo)
 	}
 }
 
-// openFIFO waits for the Runner to create the pipe, and opens it.
+// openFIFO waits for the Notifier to create the pipe, and opens it.
 func openFIFO(t *testing.T, path string) *os.File {
 	t.Helper()
-	eventually.True(t, "the Runner creates the FIFO "+path, 0, func() bool {
+	eventually.True(t, "the Notifier creates the FIFO "+path, 0, func() bool {
 		_, err := os.Stat(path)
 		return err == nil
 	})
@@ -144,15 +148,48 @@ func TestFIFORemovedOrReplaced(t *testing.T) {
 	}
 }
 
-// TestHooksRunWithoutUsableFIFO checks that hooks run even if the pipe cannot be opened.
-func TestHooksRunWithoutUsableFIFO(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "none", "fifo")
-	r, rec, stop := startRunner(t, func(r *Runner) { r.SetFIFO(path) })
-	r.Update(fsm.Document{Groups: []fsm.Group{group("web", fsm.Hooks{Active: rec.echo("up")})}})
-	r.Transition(transition("web", backup, active))
-	rec.await(t, 1)
+func TestUnusableFIFOIsLogged(t *testing.T) {
+	n, log, stop := startNotifier(t, filepath.Join(t.TempDir(), "none", "fifo"))
+	n.Transition(transition("web", backup, active))
 	stop()
-	if !strings.Contains(rec.String(), "failed to write to the notification FIFO") {
-		t.Errorf("log lacks the warning \"failed to write to the notification FIFO\":\n%s", rec.String())
+	if !strings.Contains(log.String(), "failed to write to the notification FIFO") {
+		t.Errorf("log lacks the warning \"failed to write to the notification FIFO\":\n%s", log.String())
 	}
+}
+
+// TestDeletedGroupKeepsPriority checks that the last line of a deleted group has the priority that
+// the group had.
+func TestDeletedGroupKeepsPriority(t *testing.T) {
+	n := NewNotifier("fifo", func(g fsm.Group) uint8 { return g.VRRP.Priority }, slog.New(slog.DiscardHandler))
+	n.Update(fsm.Document{Groups: []fsm.Group{{Name: "web", VRRP: fsm.VRRP{Priority: 120}}}})
+	n.Transition(transition("web", backup, active))
+	n.Update(fsm.Document{})
+	n.Transition(transition("web", active, backup))
+	var last string
+	for len(n.lines) > 0 {
+		last = <-n.lines
+	}
+	if want := "INSTANCE \"web\" BACKUP 120\n"; last != want {
+		t.Errorf("last line for a deleted group = %q, want %q", last, want)
+	}
+	if len(n.nonBackup) > 0 {
+		t.Errorf("after the deleted group became backup, nonBackup = %v, want it empty", n.nonBackup)
+	}
+}
+
+const active, backup, fault = nodestatus.GroupActive, nodestatus.GroupBackup, nodestatus.GroupFault
+
+func transition(group string, from, to nodestatus.GroupState) core.Transition {
+	return core.Transition{Group: group, From: from, To: to}
+}
+
+// startNotifier starts a Notifier for the pipe at path. stop stops the Notifier and waits for it.
+func startNotifier(t *testing.T, path string) (n *Notifier, log *syncbuf.Buffer, stop func()) {
+	log = &syncbuf.Buffer{}
+	n = NewNotifier(path, func(fsm.Group) uint8 { return 150 }, slog.New(slog.NewTextHandler(log, nil)))
+	stop = background.Run(t, func(ctx context.Context) error {
+		n.Run(ctx)
+		return nil
+	})
+	return n, log, stop
 }

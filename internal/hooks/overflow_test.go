@@ -17,21 +17,18 @@ func TestFullFIFOQueueDoesNotBlock(t *testing.T) {
 	const excess = 5
 	var log strings.Builder
 	// Run is not started, so nothing drains the queue.
-	r := New(Options{
-		FIFO:     filepath.Join(t.TempDir(), "fifo"),
-		Priority: func(fsm.Group) uint8 { return 150 },
-		Log:      slog.New(slog.NewTextHandler(&log, nil)),
-	})
+	n := NewNotifier(filepath.Join(t.TempDir(), "fifo"), func(fsm.Group) uint8 { return 150 },
+		slog.New(slog.NewTextHandler(&log, nil)))
 	var done atomic.Bool
 	go func() {
-		for range maxQueuedLines - len(r.lines) + excess {
-			r.Transition(transition("web", backup, active))
+		for range maxQueuedLines - len(n.lines) + excess {
+			n.Transition(transition("web", backup, active))
 		}
 		done.Store(true)
 	}()
 	eventually.True(t, "Transition returns although the queue for the FIFO is full", 0, done.Load)
 
-	if got := len(r.lines); got != maxQueuedLines {
+	if got := len(n.lines); got != maxQueuedLines {
 		t.Errorf("after an overflow, %d lines are queued for the FIFO, want %d", got, maxQueuedLines)
 	}
 	if got := strings.Count(log.String(), "level=WARN"); got != excess {

@@ -164,7 +164,7 @@ func TestScrape(t *testing.T) {
 	m := f.metrics()
 	m.Transition(core.Transition{Group: "web", To: "backup"})
 	m.Transition(core.Transition{Group: "web", From: "backup", To: "active", Reason: "owner-lost"})
-	m.Transition(core.Transition{Group: "web", From: "active", To: "active", Reason: "owner-lost"})
+	m.Transition(core.Transition{Group: "web", From: "backup", To: "fault", Reason: "no-carrier"})
 	m.Transition(core.Transition{Group: "web", From: "active", To: "backup", Reason: "move"})
 	m.Transition(core.Transition{Group: "gone", To: "active"})
 	// A new series starts at zero, because increase() would miss its first value.

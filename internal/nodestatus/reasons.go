@@ -20,6 +20,7 @@ var reasons = map[string]string{
 	"apart":        "the group must be kept apart from another group",
 	"together":     "the group must stay together with another group",
 	"no-lan":       "the owner could not reach the LAN of the VIPs, and another node could",
+	"start-failed": "the before_active hook failed on the owner",
 
 	// Reasons why a node released a group or cannot hold it.
 	"lease-expired":     "no majority confirmed the lease in time",

@@ -14,7 +14,7 @@ import (
 // TestReasons checks that every reason that the program can produce has a description.
 func TestReasons(t *testing.T) {
 	var named []string
-	for r := fsm.ReasonFirstOwner; r <= fsm.ReasonNoLAN; r++ {
+	for r := fsm.ReasonFirstOwner; r <= fsm.ReasonStartFailed; r++ {
 		named = append(named, r.String())
 	}
 	for u := election.UnfitNoDevice; u <= election.UnfitNoLAN; u++ {

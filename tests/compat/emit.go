@@ -179,7 +179,7 @@ func datagrams(level uint8) (out [][]byte) {
 var laterFields = map[string]bool{
 	"Proven": true, "Reaches": true, "Others": true, "Relays": true, "Failed": true,
 	"Links": true, "KeepsConnections": true, "Lapsed": true, "Cause": true, "Hooks": true, "StartUnknown": true,
-	"Service": true, "Checks": true,
+	"Service": true, "Checks": true, "Stopped": true, "Started": true, "StopOutcome": true, "NodeHooks": true,
 }
 
 // populate recursively sets all fields of v. Numbers get distinct values where their type allows.

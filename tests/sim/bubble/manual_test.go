@@ -122,7 +122,7 @@ func (e manualExample) runCluster(t *testing.T) {
 		join.Config = e.parse(t, p.host.i+1)
 		join.Config.KeyFile = p.host.keyFile // the node writes its address book next to this file
 		services := healthyServices{p, cfg.Document}
-		join.Agent.Hooks = services
+		join.Agent.Services = services
 		join.Agent.BGP = services
 		join.Agent.Relay = idleRelay{}
 		join.Agent.Core.CanRelay = true
@@ -205,10 +205,15 @@ func (s healthyServices) start() {
 	}
 }
 
-// Transition implements agent.Hooks. Owner-only checks pass once the node has become active.
-func (s healthyServices) Transition(t core.Transition) {
+// RunHook implements agent.Services. Every hook succeeds.
+func (s healthyServices) RunHook(h core.RunHook) {
+	s.proc.member.Agent().Post(core.HookFinished{Group: h.Group, Gen: h.Gen})
+}
+
+// SetOwnerChecks implements agent.Services. Owner-only checks pass as soon as they run.
+func (s healthyServices) SetOwnerChecks(_ string, run bool) {
 	for _, check := range s.doc.Checks {
-		if check.OwnerOnly && t.To == nodestatus.GroupActive {
+		if check.OwnerOnly && run {
 			s.proc.member.Agent().Post(core.CheckResult{Check: check.Name, Pass: true})
 		}
 	}

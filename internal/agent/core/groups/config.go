@@ -31,6 +31,9 @@ func (gs *Groups) OnConfigChanged() {
 			g.updateDefinition(def)
 		}
 	}
+	for _, g := range gs.table.all() { // a deleted group keeps its own hooks until they have run
+		g.service.Configure(g.def.Hooks, gs.shared.State.Document.Hooks)
+	}
 	gs.table.byAddr = nil
 	gs.healthChecks.setDefinitions(gs.shared.State.Document.Checks)
 	gs.updateRouters()

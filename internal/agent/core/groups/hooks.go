@@ -1,16 +1,33 @@
 package groups
 
 import (
+	"fmt"
+
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/agent/core/service"
 	"github.com/quorate/quorate/internal/nodestatus"
 )
 
-// EmitTransitions emits a core.Transition for each group whose state differs from the one last
-// reported to the hooks, or whose hooks must run again. It is called last in a step, so that no
-// other effect waits for a hook.
-func (gs *Groups) EmitTransitions() {
+// This file connects each group to the state machine of its service, which runs the hooks.
+
+// A notifiedState records what was last reported about a group, to avoid duplicate notifications.
+type notifiedState struct {
+	state nodestatus.GroupState // the state in the last core.Transition; empty if there was none
+	phase election.ServicePhase // the phase for which a renewal was last requested
+	// The value of service.Machine.Finished for which a report to the leader was last scheduled.
+	finished uint64
+	// Why the hooks must run again for the same state; zero if they need not.
+	rerun service.Trigger
+	// Why this host stopped serving the group; empty if it has resumed since.
+	closeReason string
+}
+
+// AdvanceServices passes the state of each group that has advanced to its service, and runs the
+// hooks that are due. It is called last in a step, so that no other effect waits for a hook, and so
+// that no hook begins for a state that the same step has ended.
+func (gs *Groups) AdvanceServices() {
 	if !gs.AnyGroupAdvanced {
 		return
 	}
@@ -21,27 +38,81 @@ func (gs *Groups) EmitTransitions() {
 	gs.table.forEachMatching(wasAdvanced, func(g *group) {
 		g.lifecycle.advanced = false
 		g.lifecycle.invalidateChunk()
-		stillActive := g.lifecycle.phase == active && g.notified.state == nodestatus.GroupActive
-		if stillActive && !g.notified.rerun { // the common case
-			return
-		}
-		to, reason := g.hookState()
-		if to == "" || to == g.notified.state && !g.notified.rerun {
-			return
-		}
-		epoch := g.assignment().Epoch
-		gs.shared.Emit(core.Transition{
-			Group:     g.name,
-			To:        to,
-			From:      g.notified.state,
-			Epoch:     epoch,
-			Reason:    reason,
-			Addresses: g.def.Addresses,
-		})
-		g.notified.state = to
-		g.notified.rerun = false
-		g.setOwnerChecksRunning(to == nodestatus.GroupActive)
+		g.notifyState()
+		g.WakeAt(g.service.Advance(g.mayStartService()))
+		g.onServiceAdvanced()
 	})
+	for _, name := range gs.hookSlots.TakeWaiting() {
+		if g := gs.table.byName[name]; g != nil {
+			g.MarkDirty()
+		}
+	}
+}
+
+// notifyState reports a change of the group's state, and queues the hook for a change or a rerun.
+func (g *group) notifyState() {
+	rerun := g.notified.rerun
+	g.notified.rerun = 0
+	if g.lifecycle.phase == active && g.service.Target() == core.HookActive && rerun == 0 { // the common case
+		return
+	}
+	state, reason := g.hookState()
+	in := core.HookInput{Hook: core.Hook(state), Epoch: g.assignment().Epoch, Reason: reason, Addresses: g.def.Addresses}
+	if state != g.notified.state && state != "" {
+		g.shared.Emit(core.Transition{
+			Group:     g.name,
+			To:        state,
+			From:      g.notified.state,
+			Epoch:     in.Epoch,
+			Reason:    reason,
+			Addresses: in.Addresses,
+		})
+		g.notified.state = state
+	}
+	if g.lifecycle.isOpen() && g.lifecycle.phase != active && g.preparation.mayBegin {
+		in.Hook = core.HookBeforeActive
+		in.Reason = g.assignmentReason()
+	}
+	switch target := g.service.Target(); {
+	case in.Hook == "":
+	case g.shared.Stopping && in.Hook.IsStop() && target.IsStop(): // the daemon exits when its hooks are done
+	case in.Hook != target:
+		g.service.Enter(in)
+	case rerun != 0 && !g.shared.Stopping:
+		g.service.Rerun(in, rerun)
+		if rerun == service.Requested {
+			g.stopOwnerChecks()
+		}
+	}
+}
+
+// mayStartService reports whether a start hook may begin at this instant.
+func (g *group) mayStartService() bool {
+	return g.lifecycle.isOpen() && g.shared.Now < g.lifecycle.deadline && g.isOwner()
+}
+
+// onServiceAdvanced passes the state of the service on to everything that depends on it.
+func (g *group) onServiceAdvanced() {
+	g.syncOwnerChecks()
+	if phase := g.servicePhase(); phase != g.notified.phase {
+		g.notified.phase = phase
+		g.shared.RenewSoon()
+	}
+	if finished := g.service.Finished(); finished != g.notified.finished {
+		g.notified.finished = finished
+		g.groups.hookReports.due = true
+		if g.lifecycle.phase == preparing { // the before_active hook may have been removed
+			g.MarkDirty()
+		}
+	}
+}
+
+// onHookFinished handles the result of a hook program.
+func (gs *Groups) onHookFinished(ev core.HookFinished) {
+	if g := gs.table.byName[ev.Group]; g != nil {
+		g.service.OnFinished(ev)
+		g.MarkDirty()
+	}
 }
 
 // hookState returns the group's state as reported to hooks, and the reason for it. The state is
@@ -50,11 +121,12 @@ func (g *group) hookState() (state nodestatus.GroupState, reason string) {
 	u := g.ineligibleReason()
 	health := g.healthStatus()
 	resolving := !g.resolved.known && g.resolved.err == ""
-	starting := !g.groups.PreviousRun.Done || resolving || len(health.pending) > 0
+	adopting := g.installed.inherited && g.lifecycle.isOpen()
+	starting := !g.groups.PreviousRun.Done || resolving || adopting || len(health.pending) > 0
 	switch {
 	case g.lifecycle.phase == active:
 		return nodestatus.GroupActive, g.assignmentReason()
-	case g.notified.state == "" && starting:
+	case g.notified.state == "" && starting && (g.service.Target() == "" || g.lifecycle.isOpen()):
 		return "", "" // the process has only just started
 	case g.lifecycle.deleted:
 		return nodestatus.GroupBackup, nodestatus.ReasonDeleted
@@ -64,6 +136,8 @@ func (g *group) hookState() (state nodestatus.GroupState, reason string) {
 		return nodestatus.GroupFault, u.String()
 	case g.vrrp.Err != "":
 		return nodestatus.GroupFault, nodestatus.ReasonNoRouter
+	case g.isBackingOffFromStart():
+		return nodestatus.GroupFault, fsm.ReasonStartFailed.String()
 	case len(health.failing) > len(health.otherRole): // a node in another role is an ordinary backup
 		return nodestatus.GroupFault, election.UnfitCheckFailed.String()
 	case g.notified.closeReason != "":
@@ -84,16 +158,67 @@ func (g *group) assignmentReason() string {
 	return a.Reason.String()
 }
 
+// AllHooksFinished reports whether no hook is running or queued on this node.
+func (gs *Groups) AllHooksFinished() bool {
+	for _, g := range gs.table.all() {
+		if !g.service.IsIdle() {
+			return false
+		}
+	}
+	return true
+}
+
+// RerunHooks runs the hook of the group's current state again at an operator's request, and
+// restarts the group's owner-only health checks. On an owner that is backing off after its
+// before_active hook failed, it ends the backoff instead. It takes effect in the next step.
+func (gs *Groups) RerunHooks(name string) error {
+	g := gs.table.byName[name]
+	node := gs.shared.Self.Name
+	switch {
+	case g == nil || g.lifecycle.deleted:
+		return fsm.UnknownGroup(gs.shared.State.Document, name)
+	case gs.shared.Self.Role == fsm.Witness:
+		return fmt.Errorf("node %s is a witness and runs no hooks", node)
+	case gs.shared.Stopping:
+		return fmt.Errorf("node %s is stopping", node)
+	case g.service.Target() == "":
+		return fmt.Errorf("node %s has just started, and is about to run the hooks of group %s", node, name)
+	case !g.service.IsIdle():
+		return fmt.Errorf("the %s hook of group %s has not finished on %s; retry when it has",
+			g.service.Pending(), name, node)
+	case g.isOwner() && g.isBackingOffFromStart():
+		g.startBackoff.until = 0
+		gs.onEligibilityChanged()
+		return nil
+	case g.lifecycle.isOpen() && g.lifecycle.phase != active:
+		return fmt.Errorf("group %s is still starting on %s; run `quorate status` to see what it waits for", name, node)
+	case !g.service.Has(g.service.Target()) && !g.ownerChecks.running && g.service.Failure().Hook == "":
+		return fmt.Errorf("group %s has no %s hook, so there is nothing to run on %s", name, g.service.Target(), node)
+	}
+	g.requestRerun(service.Requested)
+	return nil
+}
+
+// requestRerun makes the hook of the group's current state run again, if its settings allow that.
+// Of several triggers in one step the greatest counts, because it is allowed if any of them is.
+func (g *group) requestRerun(trigger service.Trigger) {
+	g.notified.rerun = max(g.notified.rerun, trigger)
+	g.MarkDirty()
+}
+
 // A quorumTracker records whether this node has ever reached a majority of the voters, and whether
 // it has currently lost that majority.
 type quorumTracker struct{ everReached, lost bool }
 
-// WatchQuorum reruns the hooks of all groups when this node regains a quorum. Actions that the
-// hooks took during the partition may have had no effect, or taken effect too late.
+// WatchQuorum reruns the hooks of all groups and repeats the announcements when this node regains
+// a quorum.
 func (gs *Groups) WatchQuorum() {
 	reachable := gs.shared.HasQuorum()
 	if reachable && gs.quorum.lost {
-		gs.rerunHooks(func(*group) bool { return true })
+		for _, g := range gs.table.all() {
+			g.requestRerun(service.QuorumRegained)
+		}
+		gs.reannounce("")
 	}
 	gs.quorum = quorumTracker{
 		everReached: gs.quorum.everReached || reachable,
@@ -102,22 +227,19 @@ func (gs *Groups) WatchQuorum() {
 }
 
 // OnPeerReturned is called on a message from a peer. If the peer was unreachable for a lease and
-// had not announced a shutdown, the hooks of the active groups run again, because the peer may
-// meanwhile have changed external state such as cloud routes.
+// had not announced a shutdown, it may have held this node's groups in the meantime. The
+// announcements are then repeated, and so are the active hooks that ask for it.
 func (gs *Groups) OnPeerReturned(from fsm.InstanceID) {
-	if p := gs.shared.Peers[from]; p != nil && !p.Health.Stopping && gs.shared.IsUnreachable(gs.shared.Now, from) {
-		gs.rerunHooks(func(g *group) bool { return g.lifecycle.phase == active })
-	}
-}
-
-// rerunHooks schedules the hooks of the matching groups to run again, and reannounces all VIPs held
-// on this host.
-func (gs *Groups) rerunHooks(match func(*group) bool) {
-	for _, g := range gs.table.byName {
-		if match(g) {
-			g.notified.requestRerun()
-			g.MarkDirty()
-		}
+	if p := gs.shared.Peers[from]; p == nil || p.Health.Stopping || !gs.shared.IsUnreachable(gs.shared.Now, from) {
+		return
 	}
 	gs.reannounce("")
+	if gs.shared.IsWitness(from) {
+		return
+	}
+	for _, g := range gs.table.all() {
+		if g.lifecycle.phase == active {
+			g.requestRerun(service.PeerReturned)
+		}
+	}
 }

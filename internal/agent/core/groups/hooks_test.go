@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	. "github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/tests/testutil/coretest"
@@ -84,8 +83,10 @@ func TestTransitionsComeLast(t *testing.T) {
 		}
 		first := slices.IndexFunc(effects, func(e Effect) bool { _, is := e.(Transition); return is })
 		for _, e := range effects[first:] {
-			if _, is := e.(Transition); !is {
-				t.Fatalf("%s: the effect %T follows a Transition, want transitions last", name, e)
+			switch e.(type) {
+			case Transition, RunHook, SetOwnerChecks:
+			default:
+				t.Fatalf("%s: the effect %T follows a Transition, want only effects on the service", name, e)
 			}
 		}
 	}
@@ -97,26 +98,4 @@ func TestWitnessHasNoTransitions(t *testing.T) {
 	s.Core.Shared.Self.Role = fsm.Witness
 	s.Form(coretest.Document())
 	s.WantTransitions("on a witness", func() { s.Advance(time.Second); s.Step(LinkChanged{Name: "eth0"}) })
-}
-
-// Hooks must run again when a partition heals. A node that regains a quorum reruns them for all
-// groups. A node that only regains contact with a peer, which had not announced a shutdown, reruns
-// them for its active groups.
-func TestTransitionsAfterPartitionHeals(t *testing.T) {
-	p := coretest.NewPair(t, fsm.QuorumLossRelease)
-	p.Partitioned = true
-	p.WantTransitions("during a partition", func() { p.Run(2 * coretest.Lease) }, "active→backup lease-expired")
-	p.Partitioned = false
-	p.WantTransitions("after the partition healed", func() { p.Run(2 * coretest.Lease) },
-		"backup→backup lease-expired", "backup→active first")
-	p.WantTransitions("in the steady state after the partition", func() { p.Run(time.Second) })
-
-	s := coretest.NewOwner(t)
-	peerReturns := func(stopping bool) func() {
-		s.ReceiveRenewal(election.Renewal{Health: election.Health{Stopping: stopping}})
-		s.AdvanceWithoutInstall(2 * coretest.Lease)
-		return func() { s.ReceiveRenewal(election.Renewal{}); s.AdvanceWithoutInstall(coretest.Lease) }
-	}
-	s.WantTransitions("after an unreachable peer returned", peerReturns(false), "active→active first")
-	s.WantTransitions("after a peer returned from an announced shutdown", peerReturns(true))
 }

@@ -7,19 +7,20 @@ import (
 
 // A phase is the state of a group's state machine on this host.
 //
-//	idle → waiting → (probing →) binding → active
-//	  ↑       ↓                     ↓        ↓
-//	  └─── closing ←────────────────┴────────┘
+//	idle → waiting → (probing →) (preparing →) binding → active
+//	  ↑       ↓                       ↓           ↓        ↓
+//	  └─── closing ←──────────────────┴───────────┴────────┘
 type phase uint8
 
 const (
-	_       phase = iota
-	idle          // this node does not own the group, or cannot hold it
-	waiting       // this node owns the group and awaits the lease; VIPs can be installed in advance
-	probing       // this node has the lease and probes the LAN for conflicts
-	binding       // the VIPs' traffic is allowed, and the addresses are being installed
-	active        // the group is served
-	closing       // the VIPs are blocked, and the addresses are being, or were just, removed
+	_         phase = iota
+	idle            // this node does not own the group, or cannot hold it
+	waiting         // this node owns the group and awaits the lease; VIPs can be installed in advance
+	probing         // this node has the lease and probes the LAN for conflicts
+	preparing       // this node has the lease and waits for the before_active hook; nothing is installed
+	binding         // the VIPs' traffic is allowed, and the addresses are being installed
+	active          // the group is served
+	closing         // the VIPs are blocked, and the addresses are being, or were just, removed
 )
 
 // A lifecycle holds a group's phase, lease deadline, epochs and scheduling state. It is a separate
@@ -28,8 +29,8 @@ type lifecycle struct {
 	phase phase
 	// since is when the group entered the idle, waiting, active or closing phase.
 	since election.Instant
-	// deadline is the lease deadline last written to the fence. It is zero unless the phase is
-	// binding or active.
+	// deadline is the lease deadline last written to the fence. It is zero unless the group is
+	// open.
 	deadline election.Instant
 	// deadlineWrittenAt is when the deadline was last written, or zero if the previous run wrote
 	// it.
@@ -72,7 +73,9 @@ func (l *lifecycle) invalidateChunk() {
 func (l *lifecycle) isPresent() bool { return l.phase != idle || len(l.relay.addrs) > 0 }
 
 // isOpen reports whether the fence might be passing the group's traffic.
-func (l *lifecycle) isOpen() bool { return l.phase == binding || l.phase == active }
+func (l *lifecycle) isOpen() bool {
+	return l.phase == preparing || l.phase == binding || l.phase == active
+}
 
 // enterPhase switches to phase p and records the time. setPhase, by contrast, keeps the time, for
 // phases that continue an operation begun earlier.

@@ -10,7 +10,7 @@ import (
 )
 
 // This file evaluates health checks with owner_only, which test a service that the active hook
-// starts. They run from the transition to active until the next transition.
+// starts. They run from the end of that hook until the group leaves this node.
 //
 // A standby cannot test such a service, so it would always look eligible, and a service that fails
 // everywhere would move the group from node to node forever. A node that gives up a group after a
@@ -30,7 +30,7 @@ const (
 
 // An ownerCheckState tracks the owner-only health checks of one group on this node.
 type ownerCheckState struct {
-	running bool // the last state reported to the hooks is active
+	running bool // see syncOwnerChecks
 	// When each health check's start period ends, or when it first passed. Nil unless running.
 	startPeriodEnd map[string]election.Instant
 	healthySince   election.Instant // since when all health checks have passed; zero if they do not
@@ -54,33 +54,57 @@ func (g *group) ownerOnlyChecks() (defs []*fsm.Check) {
 	return defs
 }
 
-// setOwnerChecksRunning starts or stops evaluating the owner-only health checks. It is called for
-// each transition that is reported to the hooks, which also starts or stops the health checks.
-func (g *group) setOwnerChecksRunning(running bool) {
+// syncOwnerChecks runs the owner-only health checks from the end of the active hook until the group
+// leaves. Before that, a result would describe a service that is still stopping or starting.
+func (g *group) syncOwnerChecks() {
 	s := &g.ownerChecks
-	if s.running == running {
-		return
+	isActive := g.service.Target() == core.HookActive
+	if isActive {
+		s.backoffUntil = 0
 	}
-	defs := g.ownerOnlyChecks()
-	for _, def := range defs {
+	switch {
+	case s.running && !isActive:
+		g.backOffIfBlamed()
+		g.stopOwnerChecks()
+	case !s.running && g.service.HasFinished(core.HookActive) && g.service.IsIdle():
+		g.setOwnerChecksRunning(true)
+		g.updateOwnerChecks()
+	}
+}
+
+// stopOwnerChecks stops the owner-only health checks, if they are running.
+func (g *group) stopOwnerChecks() {
+	if g.ownerChecks.running {
+		g.setOwnerChecksRunning(false)
+	}
+}
+
+// setOwnerChecksRunning starts or stops the owner-only health checks, and discards their results.
+func (g *group) setOwnerChecksRunning(running bool) {
+	for _, def := range g.ownerOnlyChecks() {
 		delete(g.groups.healthChecks.results, def.Name)
 	}
-	if running {
-		s.backoffUntil = 0
-	} else if s.failedAt != 0 && g.shared.Since(s.failedAt) < ownerCheckBlameWindow {
-		s.failures++
-		backoff := g.ownerCheckBackoff(defs)
-		s.backoffUntil = g.shared.Now.Add(backoff)
-		s.unproven = true
-		g.LogForGroup(core.Warn, "backing off after an owner-only health check failed",
-			"for", backoff, "failures", s.failures)
-		g.shared.RenewSoon()
-	}
+	s := &g.ownerChecks
 	s.running = running
 	s.startPeriodEnd = nil
 	s.healthySince = 0
 	s.failedAt = 0
-	g.updateOwnerChecks()
+	g.shared.Emit(core.SetOwnerChecks{Group: g.name, Run: running})
+}
+
+// backOffIfBlamed starts the backoff if the group has left because of an owner-only health check.
+func (g *group) backOffIfBlamed() {
+	s := &g.ownerChecks
+	if s.failedAt == 0 || g.shared.Since(s.failedAt) >= ownerCheckBlameWindow {
+		return
+	}
+	s.failures++
+	backoff := g.ownerCheckBackoff(g.ownerOnlyChecks())
+	s.backoffUntil = g.shared.Now.Add(backoff)
+	s.unproven = true
+	g.LogForGroup(core.Warn, "backing off after an owner-only health check failed",
+		"for", backoff, "failures", s.failures)
+	g.shared.RenewSoon()
 }
 
 // ownerCheckBackoff returns how long this node stays ineligible after its latest failure. Even the
@@ -90,6 +114,7 @@ func (g *group) ownerCheckBackoff(defs []*fsm.Check) time.Duration {
 	for _, def := range defs {
 		attempt = max(attempt, def.StartPeriod+time.Duration(def.Fall)*def.Interval+def.Timeout)
 	}
+	attempt += g.service.Timeout(core.HookBeforeActive, core.HookActive)
 	first := minOwnerCheckBackoff
 	for _, n := range g.shared.State.Nodes {
 		if n.Role == fsm.Member {
@@ -149,6 +174,9 @@ func (g *group) addOwnerCheckStatus(out *healthSummary, def *fsm.Check) {
 	r, known := g.groups.healthChecks.results[def.Name]
 	end, started := g.ownerChecks.startPeriodEnd[def.Name]
 	switch {
+	case !started && g.lifecycle.phase == active:
+		out.starting = append(out.starting,
+			fmt.Sprintf("the service is starting: check %s runs when the active hook has finished", def.Name))
 	case !started || r.Pass:
 	case g.shared.Now < end:
 		out.starting = append(out.starting,
@@ -161,17 +189,23 @@ func (g *group) addOwnerCheckStatus(out *healthSummary, def *fsm.Check) {
 
 // addBackoffStatus adds to out that this node is backing off, if it is.
 func (g *group) addBackoffStatus(out *healthSummary) {
-	if s := &g.ownerChecks; g.shared.Now < s.backoffUntil && !g.isRetryingService() {
-		left := s.backoffUntil.Sub(g.shared.Now).Round(time.Second)
-		out.failing = append(out.failing,
-			fmt.Sprintf("backing off for another %s after a failure of %s", left, s.failure))
-		out.backingOff = true
+	until := g.ownerChecks.backoffUntil
+	failure := g.ownerChecks.failure
+	if g.isBackingOffFromStart() {
+		until = g.startBackoff.until
+		failure = "the before_active hook: " + g.startBackoff.failure
+	} else if g.shared.Now >= until || g.isRetryingService() {
+		return
 	}
+	left := until.Sub(g.shared.Now).Round(time.Second)
+	out.failing = append(out.failing, fmt.Sprintf("backing off for another %s after a failure of %s", left, failure))
+	out.backingOff = true
 }
 
 // isUnproven reports whether the service failed when this node last ran it.
 func (g *group) isUnproven() bool {
-	return g.ownerChecks.unproven && !g.ownerChecks.running && !g.isRetryingService()
+	checkFailed := g.ownerChecks.unproven && !g.isRetryingService()
+	return (checkFailed || g.hasStartFailed()) && !g.lifecycle.isOpen()
 }
 
 // isRetryingService reports whether the group was assigned to this node again since the last

@@ -65,12 +65,13 @@ func (g *group) maybePrestage() {
 
 // canPrestage reports whether the group's addresses can be installed in advance of a takeover. The
 // previous owner's lease must be the only obstacle to serving the group, and the fence must be
-// enough to keep the host from serving it early. Two kinds of group are excluded. With
+// enough to keep the host from serving it early. Three kinds of group are excluded. With
 // on_quorum_loss: hold, the previous owner might keep serving after its lease. With a virtual MAC
-// address, the VMAC interface must be up only on the host that serves the group.
+// address, the VMAC interface must be up only on the host that serves the group. With a before_active
+// hook, the lease is not the last step.
 func (g *group) canPrestage() bool {
 	return g.shared.IsFenced() && !g.def.VMAC && !holdsOnQuorumLoss(g.def) && g.vrrpBlockReason() == "" &&
-		!g.needsProbe()
+		!g.needsProbe() && !g.hasBeforeActive()
 }
 
 // shouldStayPrestaged reports whether this node still expects to serve the group soon, with exactly

@@ -205,8 +205,8 @@ func (gs *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 			req.Remove.Addrs = []vipctl.Address{p}
 			gs.shared.Emit(req)
 			return
-		case !slices.Contains(g.def.Addrs(), addr), g.lifecycle.phase == binding, g.lifecycle.phase == closing,
-			gs.isAddressManaged(p):
+		case !slices.Contains(g.def.Addrs(), addr), g.lifecycle.phase == preparing, g.lifecycle.phase == binding,
+			g.lifecycle.phase == closing, gs.isAddressManaged(p):
 			continue
 		}
 		g.LogForGroup(core.Warn, "removing a VIP that this node does not hold", "address", p.Prefix, "link", p.Link)
@@ -250,6 +250,9 @@ func (g *group) purge(addrs []vipctl.Address) {
 // refresh reinstalls the group's current resources with new address lifetimes, and removes its
 // obsolete routes and rules.
 func (g *group) refresh() {
+	if g.lifecycle.phase == preparing { // nothing is installed yet
+		return
+	}
 	req := g.ensureRequest(g.installed.bound, g.installed.gen)
 	req.Remove.RoutesAndRules = g.installed.obsoleteRoutesAndRules
 	g.shared.Emit(req)

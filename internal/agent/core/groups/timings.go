@@ -21,7 +21,9 @@ type failoverTimings struct {
 	// When the lease first allowed this node to serve the group; zero if it has not yet, or if
 	// there is no takeover to report.
 	leaseGrantedAt election.Instant
-	installedAt    election.Instant // when the addresses were installed; zero until then
+	// With a before_active hook: when the wait for the other nodes ended, and when the hook succeeded.
+	stoppedElsewhereAt, preparedAt election.Instant
+	installedAt                    election.Instant // when the addresses were installed; zero until then
 
 	held     bool             // this node was serving the group's VIPs at the last update
 	deadline election.Instant // the group's lease deadline at the last update
@@ -86,7 +88,7 @@ func (t *failoverTimings) update(g *group) {
 			epoch:      g.lifecycle.epoch,
 			ownedHere:  g.isOwner(),
 			assignedAt: g.shared.Now,
-			held:       g.lifecycle.isOpen(),
+			held:       g.lifecycle.isOpen() && g.lifecycle.phase != preparing,
 		}
 		// If the group is already held, it was reassigned to this node without interruption, and
 		// there is no takeover to report.
@@ -105,10 +107,12 @@ func (t *failoverTimings) update(g *group) {
 		}
 		// The group must be opened again.
 		t.leaseGrantedAt = 0
+		t.stoppedElsewhereAt = 0
+		t.preparedAt = 0
 		t.installedAt = 0
 	case t.held:
 		t.deadline = g.lifecycle.deadline
-	case g.lifecycle.phase == binding && t.leaseGrantedAt == 0 && !g.installed.inherited:
+	case g.lifecycle.phase != active && t.leaseGrantedAt == 0 && !g.installed.inherited:
 		t.leaseGrantedAt = g.shared.Now
 	case g.lifecycle.phase == active:
 		t.held = true
@@ -128,13 +132,7 @@ func (gs *Groups) OnFirstAnnouncement(ev core.Announced) (r fsm.Report) {
 	}
 	t := &g.timings
 	if t.firstOpenPending {
-		r.Opened = []fsm.TakeoverTiming{{
-			Group:     ev.Group,
-			Epoch:     t.epoch,
-			Waited:    t.leaseGrantedAt.Sub(t.assignedAt),
-			Bound:     t.installedAt.Sub(t.leaseGrantedAt),
-			Announced: gs.shared.Since(t.installedAt),
-		}}
+		r.Opened = []fsm.TakeoverTiming{g.takeoverTiming()}
 	} else {
 		reopened := fsm.OwnerInterruption{Group: ev.Group, Epoch: t.epoch, Why: t.closeReason}
 		if t.closedAt != 0 {
@@ -149,4 +147,21 @@ func (gs *Groups) OnFirstAnnouncement(ev core.Announced) (r fsm.Report) {
 	t.leaseGrantedAt = 0
 	t.installedAt = 0
 	return r
+}
+
+// takeoverTiming returns the phases of a takeover that has just ended with the first announcement.
+func (g *group) takeoverTiming() fsm.TakeoverTiming {
+	t := &g.timings
+	stoppedElsewhereAt := max(t.leaseGrantedAt, t.stoppedElsewhereAt)
+	preparedAt := max(stoppedElsewhereAt, t.preparedAt)
+	return fsm.TakeoverTiming{
+		Group:       g.name,
+		Epoch:       t.epoch,
+		Waited:      t.leaseGrantedAt.Sub(t.assignedAt),
+		Stopped:     stoppedElsewhereAt.Sub(t.leaseGrantedAt),
+		Started:     preparedAt.Sub(stoppedElsewhereAt),
+		Bound:       t.installedAt.Sub(preparedAt),
+		Announced:   g.shared.Since(t.installedAt),
+		StopOutcome: g.preparation.outcome,
+	}
 }

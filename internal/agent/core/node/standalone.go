@@ -82,10 +82,10 @@ func (s *Standalone) Step(now election.Instant, ev core.Event) []core.Effect {
 	}
 	s.groups.AdvanceDue()
 	s.groups.AdvanceDirty()
-	if s.Shared.Stopping && s.groups.AllGroupsIdle() {
+	s.groups.AdvanceServices()
+	if s.Shared.Stopping && s.groups.AllGroupsIdle() && s.groups.AllHooksFinished() {
 		s.Shared.Emit(core.Done{})
 	}
-	s.groups.EmitTransitions()
 	s.groups.NextGroupWakeup() // caches the next wakeup, as in Clustered.Step
 	return s.Shared.Effects
 }
@@ -94,6 +94,9 @@ func (s *Standalone) Step(now election.Instant, ev core.Event) []core.Effect {
 func (s *Standalone) NextWakeup() election.Instant {
 	return core.Earliest(s.nextTick, s.groups.NextGroupWakeup())
 }
+
+// RerunHooks runs a group's hook again at an operator's request. See groups.Groups.RerunHooks.
+func (s *Standalone) RerunHooks(group string) error { return s.groups.RerunHooks(group) }
 
 // Abandon immediately releases every group. See [Clustered.Abandon].
 func (s *Standalone) Abandon(now election.Instant) []core.Effect {

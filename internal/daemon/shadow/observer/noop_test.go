@@ -96,11 +96,11 @@ func TestShadowOnlyLogsDecisions(t *testing.T) {
 					VRRP: fsm.VRRP{ID: 51, Version: 3, Priority: 100, Interval: time.Second},
 				}}},
 			},
-			Now:   now,
-			Host:  noopHost{linkResolver: f, observer: f},
-			VRRP:  agent.Nop{},
-			Hooks: f,
-			Log:   slog.New(slog.NewTextHandler(io.Discard, nil)),
+			Now:         now,
+			Host:        noopHost{linkResolver: f, observer: f},
+			VRRP:        agent.Nop{},
+			Transitions: f,
+			Log:         slog.New(slog.NewTextHandler(io.Discard, nil)),
 		})
 		done := make(chan error)
 		go func() { done <- a.Run(t.Context()) }()

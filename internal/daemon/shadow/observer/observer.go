@@ -182,7 +182,6 @@ func (o *Observer) Transition(t core.Transition) {
 	}
 	o.mu.Unlock()
 	switch {
-	case t.To == t.From:
 	case t.To == nodestatus.GroupActive:
 		o.log.Info("would take over the group", "group", t.Group, "addresses", addrs, "reason", t.Reason)
 	case t.From == nodestatus.GroupActive:

@@ -1,0 +1,67 @@
+package core
+
+import (
+	"net/netip"
+	"time"
+)
+
+// MaxRunningHooks is the maximum number of hook programs that run concurrently on a node.
+const MaxRunningHooks = 32
+
+// A Hook names a hook by its configuration key. The name is also the state that the hook's programs
+// are told that the group has entered.
+type Hook string
+
+const (
+	HookBeforeActive Hook = "before_active"
+	HookActive       Hook = "active"
+	HookBackup       Hook = "backup"
+	HookFault        Hook = "fault"
+)
+
+// IsStart reports whether the hook starts the group's service.
+func (h Hook) IsStart() bool { return h == HookBeforeActive || h == HookActive }
+
+// IsStop reports whether the hook stops the group's service.
+func (h Hook) IsStop() bool { return h == HookBackup || h == HookFault }
+
+// A HookInput describes to a hook program why it runs.
+type HookInput struct {
+	Hook Hook
+	// Previous is the hook that ran before, or empty if this process has run none. It equals Hook
+	// if the hook is repeated.
+	Previous  Hook
+	Epoch     uint64
+	Reason    string
+	Addresses []netip.Prefix
+	Skipped   int // number of state changes since Previous whose hooks did not run
+}
+
+type (
+	// RunHook is the effect that runs one hook program, and kills it after Timeout. The result is a
+	// HookFinished event. The core waits for that result before it runs the group's next program,
+	// except in an abrupt shutdown. The programs of a group must then run in order.
+	RunHook struct {
+		isEffect
+		Group   string
+		Gen     uint64
+		Argv    []string `secret:"arguments"`
+		Timeout time.Duration
+		HookInput
+	}
+	// HookFinished is the event that reports the result of RunHook. Err contains neither the
+	// program's arguments nor its output, which may be secret.
+	HookFinished struct {
+		isEvent
+		Group    string
+		Gen      uint64
+		Err      error
+		TimedOut bool
+	}
+	// SetOwnerChecks is the effect that starts or stops the owner-only health checks of a group.
+	SetOwnerChecks struct {
+		isEffect
+		Group string
+		Run   bool
+	}
+)

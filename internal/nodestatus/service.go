@@ -1,0 +1,19 @@
+package nodestatus
+
+// A ServiceState is the state of the service that a group's hooks start and stop on one node.
+type ServiceState string
+
+const (
+	ServiceStopped  ServiceState = "stopped"
+	ServiceStarting ServiceState = "starting" // the before_active or active hook has yet to finish
+	ServiceRunning  ServiceState = "running"
+	ServiceStopping ServiceState = "stopping" // the backup or fault hook has yet to finish
+	ServiceFailed   ServiceState = "failed"   // a hook has failed
+)
+
+// StopHookFailure describes a backup or fault hook that has failed on a node.
+type StopHookFailure struct {
+	Node  string `json:"node"`  // Name of the node.
+	Hook  string `json:"hook"`  // The hook that failed: backup or fault.
+	Error string `json:"error"` // Why the hook failed.
+}
