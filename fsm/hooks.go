@@ -91,8 +91,13 @@ func (h Hooks) validate(s section) {
 // validateBeforeActive rejects the settings of group g, whose section is s, that cannot work with a
 // before_active hook.
 func (d *Document) validateBeforeActive(s section, g *Group) {
-	if d.HasBeforeActive(g) && g.KeepFor > 0 {
-		s.addProblem("keep_connections", g.KeepFor, "cannot be combined with a before_active hook, which waits "+
-			"until the service has stopped on the previous owner; remove one of the two")
+	const problem = "cannot be combined with a before_active hook, which waits until the service has stopped on " +
+		"the previous owner"
+	switch {
+	case !d.HasBeforeActive(g):
+	case g.KeepOnFailover > 0: // implies keep_connections
+		s.addProblem("keep_connections_on_failover", g.KeepOnFailover, problem)
+	case g.KeepFor > 0:
+		s.addProblem("keep_connections", g.KeepFor, problem)
 	}
 }

@@ -209,6 +209,7 @@ func Warnings(doc fsm.Document) []Problem {
 			}
 		}
 		out = append(out, groupWarnings(g)...)
+		out = append(out, stopHookWarnings(&doc, &g)...)
 	}
 	return append(out, priorityWarnings(doc)...)
 }

@@ -108,6 +108,9 @@ func renderHooks(what string, h fsm.Hooks) string {
 	if !h.Any() && h.Timeout == 0 {
 		return ""
 	}
+	if len(h.BeforeActive) > 0 {
+		what += fmt.Sprintf(" (before_active %q)", h.BeforeActive)
+	}
 	return fmt.Sprintf("%s: active %q backup %q fault %q timeout %s\n", what, h.Active, h.Backup, h.Fault, h.Timeout)
 }
 

@@ -237,7 +237,7 @@ func (r *reader) readCommand(n *yaml.Node, v *value, to reflect.Value) {
 	for i, w := range n.Content {
 		item := r.addItem(w, v, fmt.Sprintf("%s[%d]", v.path, i))
 		r.readScalar(w, item, reflect.ValueOf(&words[i]).Elem())
-		if text, hint := values.CheckArgument(words[i], i == 0); text != "" && item.isValid() {
+		if text, hint := values.CheckArgument(words[i], i == 0); text != "" && item.isValid() && !r.typeCheckOnly {
 			if problem, fix := v.key.explainPasteError(w); problem != "" {
 				text = problem
 				hint = fix

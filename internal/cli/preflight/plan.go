@@ -70,6 +70,8 @@ type groupPlan struct {
 	// how long open TCP connections are relayed to the previous owner after a planned move; absent
 	// if they are not relayed
 	KeepConnectionsMS float64 `json:"keep_connections_ms,omitempty"`
+	// Whether the VIPs come up only after a before_active hook has succeeded.
+	BeforeActive bool `json:"before_active,omitempty"`
 	// The VRRP settings; absent if the group sends no VRRP advertisements.
 	VRRP *vrrpPlan `json:"vrrp,omitempty"`
 }
@@ -179,6 +181,7 @@ func newGroupPlan(cfg *config.Config, g fsm.Group, links []config.Link) groupPla
 		ResetConnections:  !g.KeepConnections && g.KeepFor == 0,
 		KeepConnectionsMS: election.Millis(g.KeepFor),
 		Checks:            g.Checks,
+		BeforeActive:      cfg.Document.HasBeforeActive(&g),
 	}
 	if cfg.Election == config.ElectRaft {
 		pg.Placement = g.Placement.String()

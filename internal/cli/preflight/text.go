@@ -61,6 +61,10 @@ func (p *Plan) writeGroup(b *strings.Builder, g groupPlan) {
 	if c := g.placementText(); c != "" {
 		b.WriteString("  " + c + "\n")
 	}
+	if g.BeforeActive {
+		b.WriteString("  the VIPs are down until the service has stopped on the previous owner and before_active has " +
+			"succeeded; this adds to every failover and move\n")
+	}
 	for _, r := range g.Routes {
 		b.WriteString("  " + r.text() + "\n")
 	}

@@ -192,11 +192,18 @@ func (gs *Groups) RerunHooks(name string) error {
 		return nil
 	case g.lifecycle.isOpen() && g.lifecycle.phase != active:
 		return fmt.Errorf("group %s is still starting on %s; run `quorate status` to see what it waits for", name, node)
-	case !g.service.Has(g.service.Target()) && !g.ownerChecks.running && g.service.Failure().Hook == "":
+	case !g.hasAnythingToRerun():
 		return fmt.Errorf("group %s has no %s hook, so there is nothing to run on %s", name, g.service.Target(), node)
 	}
 	g.requestRerun(service.Requested)
 	return nil
+}
+
+// hasAnythingToRerun reports whether a rerun would run a program, restart a health check or clear a
+// failure.
+func (g *group) hasAnythingToRerun() bool {
+	hasOwnerChecks := g.ownerChecks.running && len(g.ownerOnlyChecks()) > 0
+	return hasOwnerChecks || g.service.Has(g.service.Target()) || g.service.Failure().Hook != ""
 }
 
 // requestRerun makes the hook of the group's current state run again, if its settings allow that.
