@@ -1,7 +1,7 @@
 package fsm
 
 import (
-	"path"
+	"strings"
 	"time"
 
 	"github.com/quorate/quorate/internal/util/enum"
@@ -52,7 +52,7 @@ func (h Hooks) EffectiveRerun() RerunPolicy {
 		return h.Rerun
 	}
 	for _, arg := range h.Active { // the program may follow a wrapper, such as env
-		if path.Base(arg) == cloudAddressHook {
+		if strings.HasSuffix("/"+arg, "/"+cloudAddressHook) {
 			return RerunPeer
 		}
 	}
