@@ -28,9 +28,10 @@ import (
 //
 // The host keeps its own source address and routes where possible. If the host has an address whose
 // network contains a new address, the new one is added without a prefix route, so that removing it
-// removes no route. A new IPv6 address is never preferred as a source. IPv6 Duplicate Address
-// Detection is skipped, because the lease already excludes other owners and a tentative address
-// would be unreachable for a second.
+// removes no route. Otherwise an IPv6 address gets a separate route, which leaves the host's routes
+// to the same prefix unchanged. A new IPv6 address is never preferred as a source. IPv6 Duplicate
+// Address Detection is skipped, because the lease already excludes other owners and a tentative
+// address would be unreachable for a second.
 //
 // If an IPv4 address is the first of its network on the interface, the sysctl promote_secondaries
 // is enabled permanently for that interface. Otherwise the kernel would delete the later addresses
@@ -104,6 +105,9 @@ func (k *Kernel) addAddresses(s *Snapshot, addrs []vipctl.Address, lifetime time
 	}
 	results := k.conn.Run(&p.addBatch, true)
 	if err := p.firstError(p.missing, results); err != nil {
+		return errors.Join(err, k.rollBack(p, results))
+	}
+	if err := k.renewPrefixRoutes(s, addrs, lifetime); err != nil {
 		return errors.Join(err, k.rollBack(p, results))
 	}
 	for _, a := range addrs {
@@ -216,7 +220,7 @@ func (p *addPlan) planAddress(a vipctl.Address, lifetime time.Duration) error {
 		want.scope = kernelScope(a.Spec.Scope)
 		want.label = a.Spec.Label
 	} else {
-		want.flags = unix.IFA_F_NODAD
+		want.flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE // see prefixroute.go
 	}
 	var old *address
 	for _, have := range p.snapshot.entriesOn(d.Index, a.Prefix.Addr()) {
@@ -401,5 +405,6 @@ func (k *Kernel) deleteAddresses(s *Snapshot, addrs []address) error {
 			errs = append(errs, fmt.Errorf("delete %s: %w", addrs[len(addrs)-1-i].prefix, err))
 		}
 	}
+	k.deletePrefixRoutes(s, addrs)
 	return joinErrors(errs)
 }

@@ -112,6 +112,13 @@ func parseRoute(entry []byte) (r route, ok bool) {
 
 // request sends a request to add or delete the route and returns the result.
 func (r route) request(k *Kernel, kind, flags uint16) error {
+	var b rtnetlink.Batch
+	r.appendRequest(&b, kind, flags)
+	return k.conn.Run(&b, true)[0]
+}
+
+// appendRequest appends a request to add or delete the route.
+func (r route) appendRequest(b *rtnetlink.Batch, kind, flags uint16) {
 	body := make([]byte, unix.SizeofRtMsg)
 	body[0] = addrFamily(r.key.to.Addr())
 	body[1] = byte(r.key.to.Bits())
@@ -127,7 +134,6 @@ func (r route) request(k *Kernel, kind, flags uint16) error {
 	if r.onLink {
 		body[8] = unix.RTNH_F_ONLINK
 	}
-	var b rtnetlink.Batch
 	b.Add(kind, flags, body)
 	b.Attr(unix.RTA_DST, r.key.to.Addr().AsSlice())
 	b.Attr32(unix.RTA_TABLE, r.key.table)
@@ -139,7 +145,6 @@ func (r route) request(k *Kernel, kind, flags uint16) error {
 	if r.source.IsValid() {
 		b.Attr(unix.RTA_PREFSRC, r.source.AsSlice())
 	}
-	return k.conn.Run(&b, true)[0]
 }
 
 func (r route) delete(k *Kernel) error { return r.request(k, unix.RTM_DELROUTE, 0) }

@@ -140,23 +140,24 @@ func anyNetworkContains(networks []address, a vipctl.Address) bool {
 	return slices.ContainsFunc(networks, func(n address) bool { return subnets.Covers(n.prefix, a.Prefix.Addr()) })
 }
 
-// matchesSpec reports whether have, an existing address, has the settings that a requires. The
-// scope is not compared for IPv6, where the address determines it.
+// matchesSpec reports whether have, an existing address, has the settings that a requires, apart
+// from those that a renewal corrects. For IPv6 that is only the prefix.
 //
-// An address that was added with a prefix route still matches after the host gains its own address
-// and route in that network. There are two exceptions: the address precedes the host's own address
-// on the interface, or the host's address is on the bridge that the interface is a port of. An
-// address without a prefix route stops matching when the host loses its own address in that
+// An IPv4 address that was added with a prefix route still matches after the host gains its own
+// address and route in that network. There are two exceptions: the address precedes the host's own
+// address on the interface, or the host's address is on the bridge that the interface is a port of.
+// An address without a prefix route stops matching when the host loses its own address in that
 // network, and the route with it.
 func (s *Snapshot) matchesSpec(have address, a vipctl.Address, d *linkState) bool {
 	if have.prefix != a.Prefix || d.misordered[a.Prefix.Addr()] {
 		return false
 	}
-	if a.Prefix.Addr().Is4() {
-		wrongLabel := a.Spec.Label != "" && have.label != a.Spec.Label
-		if have.scope != kernelScope(a.Spec.Scope) || wrongLabel {
-			return false
-		}
+	if a.Prefix.Addr().Is6() {
+		return true
+	}
+	wrongLabel := a.Spec.Label != "" && have.label != a.Spec.Label
+	if have.scope != kernelScope(a.Spec.Scope) || wrongLabel {
+		return false
 	}
 	if have.flags&unix.IFA_F_NOPREFIXROUTE == 0 {
 		return !a.Spec.NoPrefixRoute && (a.Prefix.IsSingleIP() || !anyNetworkContains(d.masterNetworks, a))
@@ -213,14 +214,18 @@ func (s *Snapshot) FindMissing(addrs []vipctl.Address, routes []fsm.Route, rules
 }
 
 // isInstalled reports whether a exists exactly once on its interface, is managed by this daemon,
-// and has the right settings.
+// and has the right settings and the route to its prefix.
 func (s *Snapshot) isInstalled(a vipctl.Address) (bool, error) {
 	d, err := s.lookupLink(a.Link)
 	if err != nil {
 		return false, err
 	}
 	entries := s.entriesOn(d.Index, a.Prefix.Addr())
-	return len(entries) == 1 && s.isManaged(entries[0]) && s.matchesSpec(entries[0], a, d), nil
+	if len(entries) != 1 || !s.isManaged(entries[0]) || !s.matchesSpec(entries[0], a, d) {
+		return false, nil
+	}
+	lacksRoute, err := s.lacksPrefixRoute(a, d)
+	return !lacksRoute, err
 }
 
 // linkIndex returns the index of the named interface. The error wraps ErrNoLink if the interface

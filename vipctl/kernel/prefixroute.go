@@ -1,0 +1,103 @@
+package kernel
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/vipctl"
+	"github.com/quorate/quorate/vipctl/rtnetlink"
+)
+
+// Linux does not tie an IPv6 prefix route to the address that caused it. Adding or renewing an
+// address sets the expiry of an existing route to its prefix, and deleting the address can delete
+// that route, even if the route came from a router advertisement or an operator. IPv6 VIPs are
+// therefore always added with IFA_F_NOPREFIXROUTE, and this file maintains a separate route to
+// their prefix. The route has the lifetime that was requested for the VIP, even if the VIP is
+// permanent, so it disappears by itself when no VIP renews it.
+//
+// IPv4 needs none of this, because each prefix route names its address as the source.
+
+// prefixRouteMetric is the metric of the route to an IPv6 VIP's prefix. The kernel's own prefix
+// routes have 256, so they stay separate from this route and take precedence over it.
+const prefixRouteMetric = 257
+
+// prefixRoute returns the route to the prefix p on the interface with the given index.
+func prefixRoute(index int, p netip.Prefix) route {
+	return route{key: routeKey{to: p.Masked(), table: unix.RT_TABLE_MAIN, metric: prefixRouteMetric}, device: index}
+}
+
+// needsIPv6PrefixRoute reports whether a is an IPv6 VIP that must provide the route to its prefix.
+// An interface that is down cannot have routes.
+func (s *Snapshot) needsIPv6PrefixRoute(a vipctl.Address, d *linkState) bool {
+	return a.Prefix.Addr().Is6() && d.Up && !s.needsNoPrefixRoute(a, d)
+}
+
+// lacksPrefixRoute reports whether a needs a route to its IPv6 prefix that does not exist.
+func (s *Snapshot) lacksPrefixRoute(a vipctl.Address, d *linkState) (bool, error) {
+	if !s.needsIPv6PrefixRoute(a, d) {
+		return false, nil
+	}
+	if err := s.loadRoutesAndRules(); err != nil {
+		return false, err
+	}
+	return !slices.Contains(s.routes, prefixRoute(d.Index, a.Prefix)), nil
+}
+
+// renewPrefixRoutes adds the routes that the IPv6 VIPs among addrs need, or renews their lifetime.
+// The interfaces of addrs must have been looked up in s. The caller must hold k.configMu.
+func (k *Kernel) renewPrefixRoutes(s *Snapshot, addrs []vipctl.Address, lifetime time.Duration) error {
+	var b rtnetlink.Batch
+	var requested []vipctl.Address
+	seen := map[route]bool{}
+	for _, a := range addrs {
+		d := s.linkStates[a.Link]
+		r := prefixRoute(d.Index, a.Prefix)
+		if seen[r] || !s.needsIPv6PrefixRoute(a, d) {
+			continue
+		}
+		seen[r] = true
+		requested = append(requested, a)
+		// NLM_F_REPLACE would replace the route to the same prefix on another interface. Without
+		// it, the kernel updates the expiry of an identical route and returns EEXIST.
+		r.appendRequest(&b, unix.RTM_NEWROUTE, unix.NLM_F_CREATE)
+		b.Attr32(unix.RTA_EXPIRES, uint32(lifetimeSeconds(lifetime)))
+	}
+	for i, err := range k.conn.Run(&b, false) {
+		if err != nil && !errors.Is(err, unix.EEXIST) && !errors.Is(err, unix.ENETDOWN) {
+			return fmt.Errorf("add the route to the subnet of %s: %w", requested[i], err)
+		}
+	}
+	return nil
+}
+
+// deletePrefixRoutes deletes the routes to the IPv6 prefixes in which no VIP remains once the given
+// addresses are removed from s. It ignores errors: most prefixes have no such route, and a route
+// that stays expires soon. The caller must hold k.configMu.
+func (k *Kernel) deletePrefixRoutes(s *Snapshot, removed []address) {
+	isRemoved := map[addrKey]bool{}
+	unused := map[route]bool{}
+	for _, a := range removed {
+		if a.addr().Is6() && !a.prefix.IsSingleIP() {
+			isRemoved[a.key()] = true
+			unused[prefixRoute(a.index, a.prefix)] = true
+		}
+	}
+	if len(unused) == 0 {
+		return
+	}
+	for _, a := range s.addresses {
+		if !isRemoved[a.key()] && s.isMarked(a) {
+			delete(unused, prefixRoute(a.index, a.prefix))
+		}
+	}
+	var b rtnetlink.Batch
+	for r := range unused {
+		r.appendRequest(&b, unix.RTM_DELROUTE, 0)
+	}
+	k.conn.Run(&b, false)
+}
