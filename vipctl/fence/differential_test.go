@@ -25,6 +25,9 @@ func TestSameMapsAsRelease(t *testing.T) {
 		spec := parseObject(t, object)
 		maps := map[string]string{}
 		for _, name := range mapNames {
+			if name == mapNames[permanentMap] {
+				continue // added since; a release ignores the maps that it does not know
+			}
 			m := spec.Maps[name.source]
 			maps[name.source] = fmt.Sprintf("%v, key %d, value %d, entries %d, flags %d",
 				m.Type, m.KeySize, m.ValueSize, m.MaxEntries, m.Flags)

@@ -11,7 +11,7 @@ import (
 
 // InboundDropPeriod is how long after a VIP's deadline this host still drops packets to the VIP
 // instead of forwarding them to the new owner. Forwarding then resumes, even if the stale state of
-// a dead daemon has not been cleaned up.
+// a dead daemon has not been cleaned up, except for a permanent VIP (see MarkPermanent).
 const InboundDropPeriod = 15 * time.Second
 
 // An existingFence describes the BPF programs and maps found in the kernel for one cluster tag,

@@ -33,6 +33,17 @@ struct {
 // host forwards such packets to the new owner, but still may not send from the VIP.
 #define INBOUND_DROP_PERIOD 15000000000ULL
 
+// permanent holds the VIPs that were added without a lifetime. A killed daemon leaves them on the
+// host indefinitely, so INBOUND_DROP_PERIOD never ends for them. The values are unused. Only user
+// space writes this map.
+struct {
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(max_entries, 4096);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__type(key, struct addr_key);
+	__type(value, u8);
+} permanent SEC(".maps");
+
 // blocklist holds the cluster's VIPs, from which this host must not send without a lease. The low
 // 24 bits of a value are the index of the interface on which the VIP's owner was last seen, and the
 // program updates them. Only user space writes the top byte.

@@ -160,6 +160,7 @@ func TestGoMatchesC(t *testing.T) {
 		relaysMap:     {addrKey{}, relayEntry{}},
 		flowsMap:      {flowKey{}, flowEntry{}},
 		aliasesMap:    {addrKey{}, aliasEntry{}},
+		permanentMap:  {addrKey{}, uint8(0)},
 	}
 	for kind, goTypes := range types {
 		name := mapNames[kind].source
@@ -216,7 +217,7 @@ func TestKernelNames(t *testing.T) {
 		got = append(got, programName("abc123", dir, ethernetFraming), programName("abc123", dir, rawIPFraming))
 	}
 	want := strings.Fields(`qf1d_abc123 qf1n_abc123 qf1o_abc123 qf1l_abc123 qf1e_abc123 qf1p_abc123 qf1c_abc123
-		qf1a_abc123 qf1_abc123_ie qf1_abc123_in qf1_abc123_oe qf1_abc123_on`)
+		qf1a_abc123 qf1m_abc123 qf1_abc123_ie qf1_abc123_in qf1_abc123_oe qf1_abc123_on`)
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("the kernel names of maps and programs differ from the released ones (-want +got):\n%s", diff)
 	}

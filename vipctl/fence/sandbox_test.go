@@ -83,6 +83,9 @@ func newSandbox(t *testing.T, object []byte, kind AttachMode, canRelay bool) *sa
 	must.Do(t, spec.Variables["uses_tcx"].Set(kind == TCX))
 	must.Do(t, spec.Variables["can_relay"].Set(canRelay))
 	for _, name := range mapNames {
+		if spec.Maps[name.source] == nil {
+			continue // an older release has fewer maps
+		}
 		// Small maps are quick to read, and plain hash maps evict nothing.
 		spec.Maps[name.source].MaxEntries = sandboxMapSize
 		spec.Maps[name.source].Type = ebpf.Hash
@@ -295,7 +298,7 @@ type mapEntry struct {
 // reset replaces the contents of all maps.
 func (s *sandbox) reset(entries []mapEntry) error {
 	for _, m := range s.maps {
-		for {
+		for m != nil {
 			key, err := m.NextKeyBytes(nil)
 			if err != nil {
 				return err
@@ -319,6 +322,10 @@ func (s *sandbox) reset(entries []mapEntry) error {
 // dump returns the contents of the maps, as raw values by raw keys.
 func (s *sandbox) dump() (all [numMapKinds]map[string]string, err error) {
 	for kind, m := range s.maps {
+		all[kind] = map[string]string{}
+		if m == nil {
+			continue
+		}
 		keys := byteArrays(m.KeySize())
 		values := byteArrays(m.ValueSize())
 		n, err := m.BatchLookup(&ebpf.MapBatchCursor{}, keys.Interface(), values.Interface(), nil)
@@ -326,7 +333,6 @@ func (s *sandbox) dump() (all [numMapKinds]map[string]string, err error) {
 			return all, fmt.Errorf("read map %s in one batch: got %d entries and the error %v, want ErrKeyNotExist",
 				mapNames[kind].source, n, err)
 		}
-		all[kind] = make(map[string]string, n)
 		for i := range n {
 			all[kind][string(keys.Index(i).Bytes())] = string(values.Index(i).Bytes())
 		}

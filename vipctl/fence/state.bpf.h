@@ -14,8 +14,8 @@ enum addr_state {
 	// Like ADDR_LEASED, but the previous owner may still have open connections, which the relay
 	// forwards.
 	ADDR_LEASED_RELAYING,
-	// The deadline is zero, or passed at most INBOUND_DROP_PERIOD ago. The address may still be
-	// configured on this host.
+	// The deadline is zero, or passed at most INBOUND_DROP_PERIOD ago, or passed for a permanent
+	// VIP. The address may still be configured on this host.
 	ADDR_EXPIRED,
 	// Either the deadline passed longer ago, or there is none and the address is on the blocklist.
 	// Another node may own it, and this host may be a client of that node or route for it.
@@ -65,8 +65,8 @@ INLINE void record_hello(const struct frame *f)
 		link->hello_at = bpf_ktime_get_boot_ns();
 }
 
-// state_of_deadline returns the state of an address that has the given entry in the map deadlines.
-INLINE enum addr_state state_of_deadline(const u64 *entry)
+// state_of_deadline returns the state of addr, which has the given entry in the map deadlines.
+INLINE enum addr_state state_of_deadline(const struct addr_key *addr, const u64 *entry)
 {
 	u64 now = bpf_ktime_get_boot_ns();
 	u64 deadline = *entry;
@@ -75,7 +75,7 @@ INLINE enum addr_state state_of_deadline(const u64 *entry)
 		return deadline & RELAY_BIT ? ADDR_LEASED_RELAYING : ADDR_LEASED;
 	if (deadline == 0 || now - deadline <= INBOUND_DROP_PERIOD)
 		return ADDR_EXPIRED;
-	return ADDR_BLOCKLISTED;
+	return bpf_map_lookup_elem(&permanent, addr) ? ADDR_EXPIRED : ADDR_BLOCKLISTED;
 }
 
 INLINE enum addr_state state_of_addr(const struct frame *f, const struct addr_key *addr)
@@ -85,7 +85,7 @@ INLINE enum addr_state state_of_addr(const struct frame *f, const struct addr_ke
 	if (is_scoped_to_other_link(f, addr))
 		return ADDR_UNMANAGED;
 	if (deadline)
-		return state_of_deadline(deadline);
+		return state_of_deadline(addr, deadline);
 
 	// User space adds an address to the blocklist before it deletes the deadline, so this order of
 	// lookups cannot miss both entries.

@@ -69,7 +69,8 @@ func entriesForState(state string, vip netip.Addr) [][]mapEntry {
 	case "LEASED":
 		return [][]mapEntry{deadline(sandboxNow + 2), deadline((sandboxNow + uint64(time.Second)) | relayBit)}
 	case "EXPIRED":
-		return [][]mapEntry{deadline(0), deadline(sandboxNow), deadline(endOfDrops)}
+		permanent := append(deadline(endOfDrops-2), mapEntry{permanentMap, key, uint8(1)})
+		return [][]mapEntry{deadline(0), deadline(sandboxNow), deadline(endOfDrops), permanent}
 	case "BLOCKLISTED":
 		return [][]mapEntry{{listed}, deadline(endOfDrops - 2)}
 	case "REAL_SERVER":
