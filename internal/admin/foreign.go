@@ -28,10 +28,10 @@ func (c Commands) foreignAddrs() []kernel.InterfaceAddress {
 // host, such as another cluster's daemon or a DHCP client. Such a VIP must be rejected before it is
 // committed, because the fence would then block it and cut off its real user.
 //
-// Only addresses with a lifetime are reported; config.CheckDocument finds the permanent ones.
+// Statically configured addresses are omitted, because config.CheckDocument finds them.
 func foreignVIPProblems(doc fsm.Document, foreign []kernel.InterfaceAddress) (out []config.Problem) {
 	for _, f := range foreign {
-		if f.Valid == 0 {
+		if f.Valid == 0 && !f.PermanentVIP {
 			continue
 		}
 		addr := f.Prefix.Addr()

@@ -291,6 +291,7 @@ func CheckDocument(cfg *Config, doc fsm.Document, links []Link, worstFailover ti
 			continue
 		}
 		h.checkGroup(g, used)
+		h.checkPermanent(g)
 		if g.KeepOnFailover > 0 && cfg.Fence == Lifetime {
 			h.add("vips."+g.Name+".keep_connections_on_failover",
 				"cannot be used on a node with fence: lifetime, which cannot relay connections",

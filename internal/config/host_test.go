@@ -62,6 +62,14 @@ func TestCheckHost(t *testing.T) {
 		want            string // a substring of the errors, one per line; empty for success
 	}{
 		{name: "valid", vips: "web: {addresses: [10.0.0.200/24, 2001:db8::200/64], vrrp: {id: 51}}", links: base},
+		{name: "permanent VIP", vips: "web: {addresses: [{address: 10.0.0.200/24, permanent: true}]}", links: base},
+		{
+			name:  "permanent VIP without the BPF fence",
+			top:   "fence: lifetime\n",
+			vips:  "web: {addresses: [{address: 10.0.0.200/24, permanent: true}]}",
+			links: base,
+			want:  "cannot be permanent on a node with fence: lifetime",
+		},
 		{name: "explicit interface", vips: "web: {addresses: [172.16.0.200/24], interface: eth1}", links: base},
 		{
 			name:  "VIP left by a previous run",

@@ -285,6 +285,7 @@ var addressKeys = &section{
 			kind:        kindBool,
 			def:         "false",
 			constraints: "requires fence: bpf",
+			clusterOnly: "without a fence, only the lifetime stops a host whose daemon has died from serving the VIP",
 			example:     "true",
 			doc:         "add the VIP without a lifetime and, for IPv6, as a preferred instead of a deprecated address",
 		},

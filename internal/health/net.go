@@ -14,10 +14,14 @@ import (
 	"regexp"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/vipctl/kernel"
 )
 
 // maxReadBytes is how much of a response body or file is matched against the pattern.
 const maxReadBytes = 64 << 10
+
+// dialer never connects from a permanent VIP, so that a result does not depend on the lease.
+var dialer = net.Dialer{Control: kernel.BindHostSource}
 
 // compilePattern compiles a regular expression. It returns nil if the pattern is empty.
 func compilePattern(match string) (*regexp.Regexp, error) {
@@ -48,6 +52,7 @@ func httpProbe(c fsm.HTTPCheck) (probe, error) {
 			return err
 		}
 		transport := &http.Transport{
+			DialContext:            dialer.DialContext,
 			TLSClientConfig:        config,
 			DisableKeepAlives:      true,
 			DisableCompression:     true,
@@ -126,7 +131,7 @@ func tlsConfig(c fsm.HTTPCheck) (*tls.Config, error) {
 // tcpProbe returns a probe that passes if it can open a TCP connection to address.
 func tcpProbe(address string) probe {
 	return func(ctx context.Context) error {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+		conn, err := dialer.DialContext(ctx, "tcp", address)
 		if err != nil {
 			return netError(ctx, err)
 		}

@@ -55,18 +55,31 @@ func FindInheritable(f *fence.Fence, k *kernel.Kernel, now clock.Reading) ([]cor
 
 // RemoveStaleState removes the stale state of the previous run, except for the addresses in kept,
 // and returns the removed addresses. It first expires the entries of the fence. It then removes
-// their addresses and those in extra, removes the VMAC and connection relay interfaces with the
-// given tag, and finally deletes the entries.
+// their addresses, those in extra and any permanent VIPs on the blocklist, removes the VMAC and
+// connection relay interfaces with the given tag, and finally deletes the entries.
 //
-// The caller must have exclusive use of the fence. An address that quorate did not install, such as
-// one without a lifetime, stays on the host. The fence then blocks it like any VIP that is not
-// leased here, so the caller must have called SetEgressInterfaces beforehand.
+// The caller must have exclusive use of the fence. An address that quorate did not install stays on
+// the host. The fence then blocks it like any VIP that is not leased here, so the caller must have
+// called SetEgressInterfaces beforehand.
 func RemoveStaleState(
 	f *fence.Fence, k *kernel.Kernel, tag string, kept []core.InheritedAddr, extra ...netip.Addr,
 ) ([]kernel.InterfaceAddress, error) {
 	entries, err := f.Deadlines()
 	if err != nil {
 		return nil, err
+	}
+	// A permanent VIP has no entry if the fence that it was added under has been lost.
+	blocklist, err := f.Blocklist()
+	if err != nil {
+		return nil, err
+	}
+	isBlocked := slicesx.Set(blocklist)
+	permanent, err := findPermanentVIPs(k, func(a netip.Addr) bool { return isBlocked[a] })
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range permanent {
+		entries[a] = 0
 	}
 	for _, l := range kept {
 		delete(entries, l.Addr.Prefix.Addr())

@@ -19,6 +19,7 @@ import (
 type installChecker struct {
 	kernel *kernel.Kernel
 	view   *kernel.Snapshot
+	fenced bool                   // the host has a BPF fence
 	links  map[string]linkSupport // by configured name
 }
 
@@ -32,7 +33,7 @@ func (h Host) findUninstallable(v *kernel.Snapshot) map[string]error {
 		return nil
 	}
 	var out map[string]error
-	c := installChecker{kernel: h.Kernel, view: v, links: map[string]linkSupport{}}
+	c := installChecker{kernel: h.Kernel, view: v, fenced: h.egress.fenceOrNil() != nil, links: map[string]linkSupport{}}
 	groups := h.doc().Groups
 	for i := range groups {
 		if err := c.checkGroup(&groups[i]); err != nil {
@@ -48,6 +49,9 @@ func (h Host) findUninstallable(v *kernel.Snapshot) map[string]error {
 // checkGroup ignores VIP interfaces that are missing or down, which the agent tracks by itself.
 func (c installChecker) checkGroup(g *fsm.Group) error {
 	for _, p := range g.Addresses {
+		if g.Specs[p.Addr()].Permanent && !c.fenced {
+			return errPermanentNeedsFence(p.Addr())
+		}
 		// A virtual MAC interface has its own IPv6 setting.
 		name := g.InterfaceOf(p.Addr())
 		if !p.Addr().Is6() || name == "" || g.VMAC {

@@ -234,17 +234,32 @@ func DuplicateVIPMessage(a netip.Addr) string {
 // reclaimFromDeadDaemon removes this cluster's VIPs from the fence that another cluster's dead
 // daemon has left on this host. A VIP is removed only once that daemon's lease has expired and this
 // cluster's own fence blocks it. If that leaves the other fence empty, it is detached.
+//
+// A permanent VIP that the dead daemon has left stays in its fence until a reconciliation has
+// removed the address.
 func (o *OtherClusters) reclaimFromDeadDaemon(other fence.OtherFence, vips []netip.Addr, own *fence.Fence) error {
 	blocklist := vips // without a BPF fence, address lifetimes enforce the leases of all VIPs
+	var ownEntries map[netip.Addr]election.Instant
 	if own != nil {
 		var err error
 		if blocklist, err = own.Blocklist(); err != nil {
 			return err
 		}
+		if ownEntries, err = own.Deadlines(); err != nil {
+			return err
+		}
+	}
+	now := clock.Read().Boot // before the search, which omits the addresses of unexpired leases
+	leftovers, err := findPermanentVIPs(o.kernel, func(a netip.Addr) bool {
+		_, isOwn := ownEntries[a]
+		return !isOwn
+	})
+	if err != nil {
+		return err
 	}
 	canReclaim := func(a netip.Addr) bool {
-		return slices.Contains(vips, a) && slices.Contains(blocklist, a) &&
-			!belongsToOtherDaemon(false, vipctl.Boottime(other.Entries[a]), clock.Read().Boot)
+		return slices.Contains(vips, a) && slices.Contains(blocklist, a) && !slices.Contains(leftovers, a) &&
+			!belongsToOtherDaemon(false, vipctl.Boottime(other.Entries[a]), now)
 	}
 	inOtherFence := slices.AppendSeq(slices.Clone(other.Guarded), maps.Keys(other.Entries))
 	if !slices.ContainsFunc(inOtherFence, canReclaim) {

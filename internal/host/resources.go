@@ -22,6 +22,9 @@ import (
 // Install installs the resources: first the addresses, then the routes and rules. If one new
 // address cannot be added, none is.
 func (h Host) Install(res core.Resources, lifetime time.Duration) error {
+	if err := h.fencePermanent(res.Addrs); err != nil {
+		return err
+	}
 	err := h.macs.addAddresses(res.Addrs, func(at []vipctl.Address) error { return h.AddAddresses(at, lifetime) })
 	if err != nil {
 		return err
@@ -171,6 +174,9 @@ func (h Host) repair(v *kernel.Snapshot, g core.Desired, missing core.Resources,
 	}
 	if lifetime <= 0 {
 		return errors.New("restore missing resources: the lease has expired")
+	}
+	if err := h.fencePermanent(addrs); err != nil {
+		return err
 	}
 	if len(addrs) > 0 {
 		err := h.macs.addAddresses(addrs, func(at []vipctl.Address) error { return h.RenewAddresses(v, at, lifetime) })

@@ -14,11 +14,13 @@ type InterfaceAddress struct {
 	Link   string
 	Prefix netip.Prefix
 	Valid  time.Duration // remaining lifetime, or 0 if the address is permanent
+	// PermanentVIP is true if a quorate daemon added the address without a lifetime.
+	PermanentVIP bool
 }
 
 // ManagedAddresses returns the matching managed addresses on all interfaces, such as stale
-// addresses from a previous run. A managed address has a lifetime of at most two minutes and, if
-// the kernel supports marks, is marked with Protocol.
+// addresses from a previous run. A managed address has a lifetime of at most two minutes or is a
+// permanent VIP. If the kernel supports marks, it is also marked with Protocol.
 func (k *Kernel) ManagedAddresses(match func(netip.Addr) bool) ([]InterfaceAddress, error) {
 	return k.find(func(s *Snapshot, a address) bool { return match(a.addr()) && s.isManaged(a) })
 }
@@ -126,7 +128,7 @@ func (s *Snapshot) find(match func(address) bool) (found []InterfaceAddress, err
 			}
 		}
 		if l, ok := links[a.index]; ok {
-			f := InterfaceAddress{l.Name, a.prefix, a.lifetime}
+			f := InterfaceAddress{l.Name, a.prefix, a.lifetime, s.isPermanentVIP(a)}
 			if a.permanent {
 				f.Valid = 0
 			}

@@ -22,6 +22,9 @@ import (
 // and limited to between one second and two minutes. A thousand addresses take one dump and a few
 // system calls.
 //
+// An address with Spec.Permanent gets no lifetime and, for IPv6, is preferred. It outlives the
+// process, so the caller must fence it. A renewal changes that setting in place.
+//
 // The call is all or nothing: on error, the addresses that it added are removed again in reverse
 // order, and the error says so if that fails too. Addresses that existed before may or may not have
 // been renewed.
@@ -29,9 +32,9 @@ import (
 // The host keeps its own source address and routes where possible. If the host has an address whose
 // network contains a new address, the new one is added without a prefix route, so that removing it
 // removes no route. Otherwise an IPv6 address gets a separate route, which leaves the host's routes
-// to the same prefix unchanged. A new IPv6 address is never preferred as a source. IPv6 Duplicate
-// Address Detection is skipped, because the lease already excludes other owners and a tentative
-// address would be unreachable for a second.
+// to the same prefix unchanged. An IPv6 address with a lifetime is never preferred as a source.
+// IPv6 Duplicate Address Detection is skipped, because the lease already excludes other owners and
+// a tentative address would be unreachable for a second.
 //
 // If an IPv4 address is the first of its network on the interface, the sysctl promote_secondaries
 // is enabled permanently for that interface. Otherwise the kernel would delete the later addresses
@@ -216,6 +219,7 @@ func (p *addPlan) planAddress(a vipctl.Address, lifetime time.Duration) error {
 		return err
 	}
 	want := address{index: d.Index, prefix: a.Prefix, protocol: Protocol, lifetime: lifetime}
+	want.permanent = a.Spec.Permanent
 	if a.Prefix.Addr().Is4() {
 		want.scope = kernelScope(a.Spec.Scope)
 		want.label = a.Spec.Label

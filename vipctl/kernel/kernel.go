@@ -8,7 +8,8 @@
 // Addresses are added with a short lifetime, so that the kernel removes them if the process stops
 // renewing them. Addresses, routes and rules are marked with [Protocol]. The lifetime and the mark
 // distinguish the managed addresses, which this package may replace or remove, from the host's own
-// addresses and those of other programs, which it leaves alone.
+// addresses and those of other programs, which it leaves alone. A permanent VIP has a distinctive
+// metric in place of the lifetime.
 package kernel
 
 import (

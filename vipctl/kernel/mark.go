@@ -46,21 +46,27 @@ func SupportsAddressProtocol() bool {
 }
 
 // isManaged reports whether a is managed by this daemon. A managed address has a short lifetime
-// and, if the kernel supports marks, the mark Protocol. The mark alone is not enough, because
-// before Linux 6.3 it survives when another program replaces the address. An address that this
-// Kernel added stays managed as long as it is not permanent, even if another program's change
-// removed the mark. The caller must hold k.configMu.
+// or, if it is permanent, permanentMetric. If the kernel supports marks, it also has the mark
+// Protocol. The mark alone is not enough, because before Linux 6.3 it survives when another program
+// replaces the address. An address that this Kernel added stays managed as long as it has a lifetime
+// or that metric, even if another program's change removed the mark. The caller must hold
+// k.configMu.
 func (s *Snapshot) isManaged(a address) bool {
 	if _, ok := s.k.added[identityKey(a.index, a.addr())]; ok {
-		return !a.permanent
+		return !a.permanent || a.metric == permanentMetric
 	}
 	return s.isMarked(a) && !s.isHeldByOtherDaemon(a.addr())
 }
 
 // isMarked reports whether a appears to have been added by a quorate daemon, this one or another.
 func (s *Snapshot) isMarked(a address) bool {
-	shortLived := !a.permanent && a.lifetime <= maxLifetime
-	return shortLived && (a.protocol == Protocol || !s.hasMarks)
+	if s.hasMarks && a.protocol != Protocol {
+		return false
+	}
+	if a.permanent {
+		return a.metric == permanentMetric
+	}
+	return a.lifetime <= maxLifetime
 }
 
 // isHeldByOtherDaemon reports whether another cluster's daemon on this host holds addr. Each daemon

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/util/syncx"
+	"github.com/quorate/quorate/vipctl/kernel"
 )
 
 const (
@@ -73,7 +74,8 @@ func (sess *session) dial(ctx context.Context) (*conn, error) {
 // sourceAddr returns the local address for the session, or the zero address to let the kernel
 // choose. The kernel normally picks an address of the outgoing interface. If that interface has
 // none, or only a link-local IPv6 address, the kernel picks any address of the host, which may be a
-// VIP. In that case sourceAddr selects another address explicitly.
+// VIP. It may also pick a permanent IPv6 VIP on the outgoing interface. In these cases sourceAddr
+// selects another address explicitly.
 func (sess *session) sourceAddr(to string) (from netip.Addr, err error) {
 	for _, a := range sess.speaker.cfg.Source {
 		switch {
@@ -91,6 +93,9 @@ func (sess *session) sourceAddr(to string) (from netip.Addr, err error) {
 	defer c.Close()
 	if !sess.speaker.cfg.IsVirtual(c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()) {
 		return from, nil
+	}
+	if host := kernel.HostSourceFor(sess.neighbor); host.IsValid() {
+		return host, nil
 	}
 	own := []netip.Addr{sess.speaker.cfg.Address}
 	all, err := net.InterfaceAddrs()

@@ -5,7 +5,9 @@ import (
 	"io/fs"
 	"math"
 	"net"
+	"net/netip"
 	"os"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -73,6 +75,10 @@ func Links(doc fsm.Document) ([]config.Link, error) {
 	if err != nil {
 		return nil, err
 	}
+	permanentVIPs, err := kernel.PermanentVIPs()
+	if err != nil {
+		return nil, err
+	}
 	var out []config.Link
 	names := map[int]string{}
 	for _, l := range links {
@@ -95,13 +101,18 @@ func Links(doc fsm.Document) ([]config.Link, error) {
 		link.AnswersARP = link.Loopback && kernel.RepliesToLoopbackARP()
 		for _, addr := range addrs {
 			if addr.LinkIndex == a.Index {
-				link.Addresses = append(link.Addresses, config.LinkAddress{
-					Prefix:    rtnetlink.PrefixOf(addr.IPNet),
-					Permanent: addr.Flags&unix.IFA_F_PERMANENT != 0 || uint32(addr.ValidLft) == math.MaxUint32,
-				})
+				link.Addresses = append(link.Addresses, toLinkAddress(addr, permanentVIPs[a.Index]))
 			}
 		}
 		out = append(out, link)
 	}
 	return out, addHostRoutes(out, names, doc)
+}
+
+// toLinkAddress converts addr. permanentVIPs are the addresses that quorate has added to the same
+// interface without a lifetime.
+func toLinkAddress(addr netlink.Addr, permanentVIPs []netip.Addr) config.LinkAddress {
+	prefix := rtnetlink.PrefixOf(addr.IPNet)
+	noLifetime := addr.Flags&unix.IFA_F_PERMANENT != 0 || uint32(addr.ValidLft) == math.MaxUint32
+	return config.LinkAddress{Prefix: prefix, Permanent: noLifetime && !slices.Contains(permanentVIPs, prefix.Addr())}
 }

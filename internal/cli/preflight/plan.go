@@ -86,6 +86,8 @@ type addressPlan struct {
 	Label string `json:"label,omitempty"`
 	// Whether the address is added without a route to its subnet.
 	NoPrefixRoute bool `json:"noprefixroute,omitempty"`
+	// Whether the address is added without a lifetime and, for IPv6, as a preferred address.
+	Permanent bool `json:"permanent,omitempty"`
 }
 
 // A routePlan is an fsm.Route with JSON tags.
@@ -193,7 +195,7 @@ func newGroupPlan(cfg *config.Config, g fsm.Group, links []config.Link) groupPla
 	canHoldVIPs := cfg.Role != fsm.Witness
 	for _, a := range g.Addresses {
 		s := g.Specs[a.Addr()]
-		pa := addressPlan{Address: a, Label: s.Label, NoPrefixRoute: s.NoPrefixRoute}
+		pa := addressPlan{Address: a, Label: s.Label, NoPrefixRoute: s.NoPrefixRoute, Permanent: s.Permanent}
 		if s.Scope != 0 {
 			pa.Scope = s.Scope.String()
 		}

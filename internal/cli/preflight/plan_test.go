@@ -26,7 +26,7 @@ peers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]
 key_file: /k
 vips:
   web:
-    addresses: [10.0.0.200/24, {address: 10.0.0.201/24, label: "eth0:x", noprefixroute: true}]
+    addresses: [10.0.0.200/24, {address: 10.0.0.201/24, label: "eth0:x", noprefixroute: true, permanent: true}]
     routes: [{to: default, via: 10.0.0.254, table: 100}, {to: 192.0.2.0/24, interface: eth0}]
     rules: [{from: 10.0.0.200/32, table: 100, priority: 7}]
     placement: priority
@@ -41,7 +41,7 @@ checks:
 		t.Fatal(err)
 	}
 	_, got, _ := strings.Cut(newPlan(cfg, links).Text(), "group ")
-	want := `web: 10.0.0.200/24 on eth0, 10.0.0.201/24 on eth0 (label eth0:x, no prefix route); placement priority; no VRRP adverts
+	want := `web: 10.0.0.200/24 on eth0, 10.0.0.201/24 on eth0 (label eth0:x, no prefix route, permanent); placement priority; no VRRP adverts
   health checks: page, proxy; priorities: n1 150, n2 100; fails back to a preferred node after 5 s
   route to 0.0.0.0/0 via 10.0.0.254 on eth0, table 100
   route to 192.0.2.0/24 on eth0

@@ -91,6 +91,9 @@ func (a addressPlan) text() string {
 	if a.NoPrefixRoute {
 		options = humanize.JoinNonEmpty(", ", options, "no prefix route")
 	}
+	if a.Permanent {
+		options = humanize.JoinNonEmpty(", ", options, "permanent")
+	}
 	return a.Address.String() + humanize.Prefixed(" on ", a.Device) + humanize.Parenthesize(options)
 }
 

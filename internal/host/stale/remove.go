@@ -42,8 +42,7 @@ func Remove(cfg *config.Config, unguard bool, warn func(error)) ([]string, error
 // ensure that no daemon is running, it relies only on the fence lock (host.LockFence).
 //
 // It first blocks the addresses in the fence and then removes them. A fence entry is deleted only
-// once its address is confirmed gone. Addresses without a lifetime belong to the host and are not
-// removed.
+// once its address is confirmed gone. Addresses that quorate did not install are not removed.
 func RemoveWithoutDataDir(cfg *config.Config, unguard bool, warn func(error)) (removed []string, err error) {
 	k, err := kernel.Open()
 	if err != nil {
