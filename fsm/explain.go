@@ -131,6 +131,9 @@ func (p *plan) describeNode(u *unit, g *Group, c nodeRank) []string {
 		addIf(p.groups[m].priority(node.Name) == 0, "has priority 0 for %s and is excluded", subject)
 		addIf(nodeView.Unfit[name], "is ineligible for %s%s", subject, cause)
 		addIf(nodeView.Failing[name] && !nodeView.NoAdverts[name], "fails a health check for %s%s", subject, cause)
+		addIf(p.isExcludedByRole(m, c.node), "is excluded until its role check for %s is known to pass", subject)
+		addIf(p.attempts[groupOnNode{m, c.node}], "gets one attempt despite its backoff, because %s lost its owner",
+			subject)
 		addIf(nodeView.NoAdverts[name], "cannot advertise %s%s", subject, cause)
 		addIf(nodeView.NoLAN[name], "cannot reach the LAN of %s, although other nodes can", subject)
 		addIf(nodeView.Unproven[name], "failed an owner-only health check when it last held %s, so it does not preempt",
@@ -168,6 +171,9 @@ func (p *plan) describeNext(u *unit, group int) []string {
 		return []string{fmt.Sprintf("the group is moving to %s: %s",
 			displayName(p.state, a.Owner), reasonDescriptions[a.Reason])}
 	}
+	if p.isWaitingForRole(group) {
+		return []string{p.describeWaitForRole(group)}
+	}
 	if p.assignment(group).Owner.IsZero() {
 		return []string{"no node is eligible; the group will go to the first node that becomes eligible"}
 	}
@@ -183,6 +189,36 @@ func (p *plan) describeNext(u *unit, group int) []string {
 	}
 	out = append(out, p.describePolicy(u, g)...)
 	return append(out, p.describeConflicts(u, plan)...)
+}
+
+// isWaitingForRole reports whether the group is down, and every node that could otherwise take it
+// over is in another role.
+func (p *plan) isWaitingForRole(group int) bool {
+	if p.canServe(group, p.owner(group)) {
+		return false
+	}
+	found := false
+	for n := range p.nodes {
+		if n == p.owner(group) || !p.canServe(group, n) {
+			continue
+		}
+		if !p.isExcludedByRole(group, n) {
+			return false
+		}
+		found = true
+	}
+	return found
+}
+
+// describeWaitForRole describes what would end the outage of a group for which isWaitingForRole is
+// true.
+func (p *plan) describeWaitForRole(group int) string {
+	const next = "the group will go to the first node on which its role check passes"
+	if p.assignment(group).Owner.IsZero() {
+		return "the group is down, because no available node has the role; " + next
+	}
+	return fmt.Sprintf("the group is down, because %s and no other node has the role; %s",
+		reasonDescriptions[p.exclusionReason(group, p.owner(group))], next)
 }
 
 // describeFailover describes where the group would move if its owner were lost now.

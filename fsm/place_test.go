@@ -505,8 +505,7 @@ func TestScoreAndExclusionReason(t *testing.T) {
 
 func isEligible(s *State, v PlacementView, group string, id InstanceID) bool {
 	g, ok := s.Document.Group(group)
-	node, known := s.Nodes[id]
-	return ok && known && exclusionReason(s, node, v.Nodes[id], &g) == 0
+	return ok && Eligible(s, v, &g, id)
 }
 
 // TestViewEqual checks that Equal detects a difference in every field of a NodeView.

@@ -108,6 +108,14 @@ func (gen generator) state() *State {
 			a.Owner = nodes[gen.IntN(len(nodes))].ID
 		}
 		s.Assignments[g.Name] = a
+		s.Events = append(s.Events, &Event{
+			Index:  a.Epoch,
+			Kind:   EventOwnerChanged,
+			Group:  g.Name,
+			To:     a.Owner,
+			Reason: a.Reason,
+			Opened: gen.chance(80),
+		})
 	}
 	return s
 }
@@ -124,6 +132,17 @@ func (gen generator) view(s *State) PlacementView {
 			}
 			if gen.chance(trouble) {
 				put(&n.Failing, g.Name, true)
+			}
+			if gen.chance(trouble) {
+				put(&n.Failing, g.Name, true)
+				if s.Assignments[g.Name].Owner == id {
+					put(&n.StartFailed, g.Name, true)
+				} else {
+					put(&n.BackingOff, g.Name, true)
+				}
+			}
+			if gen.chance(trouble / 2) {
+				put(&n.OtherRole, g.Name, true)
 			}
 			if gen.chance(trouble / 2) {
 				put(&n.NoLAN, g.Name, true)
@@ -204,7 +223,9 @@ func checkAssign(t *testing.T, seed uint64, s *State, v PlacementView, a Assign)
 		t.Fatalf("seed %d: Place() proposes %+v for the assignment %+v, want its epoch in Seen and a different owner",
 			seed, a, was)
 	}
-	switch {
+	switch to := v.Nodes[a.Owner]; {
+	case to.OtherRole[a.Group]:
+		t.Fatalf("seed %d: Place() proposes %+v, whose owner is in another role; want another node or none", seed, a)
 	case a.Owner.IsZero():
 		if a.Reason != ReasonNoHealthyNode || anyEligible || g.WhenAllFail != AllFailRelease ||
 			!v.Nodes[was.Owner].Failing[a.Group] {
@@ -213,6 +234,8 @@ func checkAssign(t *testing.T, seed uint64, s *State, v PlacementView, a Assign)
 		}
 	case isEligible(s, v, a.Group, a.Owner):
 	case !anyEligible && exclusionReason(s, s.Nodes[a.Owner], v.Nodes[a.Owner], &g) == ReasonNoLAN:
+	case !anyEligible && to.BackingOff[a.Group] &&
+		exclusionReason(s, s.Nodes[a.Owner], to, &g) == ReasonCheck:
 	case anyEligible, g.WhenAllFail == AllFailRelease,
 		exclusionReason(s, s.Nodes[a.Owner], v.Nodes[a.Owner], &g) != ReasonCheck:
 		t.Fatalf("seed %d: Place() proposes %+v, whose owner is ineligible; want an eligible node or a permitted fallback",

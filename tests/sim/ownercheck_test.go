@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/tests/sim/raftmodel"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 const (
@@ -34,7 +36,14 @@ type serviceStart struct {
 	at   time.Duration
 }
 
-func newServiceCluster(t *testing.T, configure func(*fsm.Group)) *serviceCluster {
+// forEachServiceCluster runs a test with several seeds. configure may be nil.
+func forEachServiceCluster(t *testing.T, configure func(*fsm.Group), test func(*serviceCluster)) {
+	for seed := range uint64(tier.Size(2, 10)) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { test(newServiceCluster(t, seed, configure)) })
+	}
+}
+
+func newServiceCluster(t *testing.T, seed uint64, configure func(*fsm.Group)) *serviceCluster {
 	env := FaultFreeEnv(3)
 	env.Level = fsm.Level
 	env.Leases = []time.Duration{time.Second}
@@ -48,7 +57,7 @@ func newServiceCluster(t *testing.T, configure func(*fsm.Group)) *serviceCluster
 	if configure != nil {
 		configure(g)
 	}
-	c := &serviceCluster{cluster: newCluster(t, env, 1), startedAt: map[*process]time.Duration{}}
+	c := &serviceCluster{cluster: newCluster(t, env, seed), startedAt: map[*process]time.Duration{}}
 	c.works = func(*host, time.Duration) bool { return true }
 	t.Cleanup(func() {
 		defer c.Close()
@@ -88,34 +97,43 @@ func (c *serviceCluster) wantOwner(h *host) {
 	}
 }
 
+// preferN1 makes n1 the preferred owner, and n2 its only standby.
+func preferN1(g *fsm.Group) {
+	g.Placement = fsm.PlacementPriority
+	g.Preempt = fsm.Preempt{Yes: true}
+	g.Priority = map[string]uint8{"n1": 200, "n2": 100, "n3": 0}
+}
+
 func neverWorks(*host, time.Duration) bool { return false }
 
 // Failures during the start period must not move the group, also after a restart of the daemon.
 func TestOwnerCheckStartPeriod(t *testing.T) {
 	t.Parallel()
-	c := newServiceCluster(t, nil)
-	c.works = func(_ *host, uptime time.Duration) bool { return uptime >= serviceStartPeriod-time.Second }
-	c.run(20 * time.Second)
-	c.wantStarts(1)
-	owner := c.owner()
-	owner.restart(10 * time.Millisecond)
-	c.run(20 * time.Second)
-	c.wantStarts(2)
+	forEachServiceCluster(t, nil, func(c *serviceCluster) {
+		c.works = func(_ *host, uptime time.Duration) bool { return uptime >= serviceStartPeriod-time.Second }
+		c.run(20 * time.Second)
+		c.wantStarts(1)
+		owner := c.owner()
+		owner.restart(10 * time.Millisecond)
+		c.run(20 * time.Second)
+		c.wantStarts(2)
+	})
 }
 
 // The first success ends the start period, so a failure after it must move the group at once.
 func TestOwnerCheckFailureMovesGroup(t *testing.T) {
 	t.Parallel()
-	c := newServiceCluster(t, nil)
-	c.works = func(h *host, uptime time.Duration) bool { return h != c.starts[0].host || uptime < time.Second }
-	c.run(30 * time.Second)
-	c.wantStarts(2)
-	if took := c.starts[1].at - c.starts[0].at; took > 2*time.Second {
-		c.fail("the group moved after %v, want at most 2s for a service that failed after 1s", took)
-	}
-	if got := c.state(c.owner()).Assignments["web"].Reason; got != fsm.ReasonCheck {
-		c.fail("reason for the move = %s, want %s", got, fsm.ReasonCheck)
-	}
+	forEachServiceCluster(t, nil, func(c *serviceCluster) {
+		c.works = func(h *host, uptime time.Duration) bool { return h != c.starts[0].host || uptime < time.Second }
+		c.run(30 * time.Second)
+		c.wantStarts(2)
+		if took := c.starts[1].at - c.starts[0].at; took > 2*time.Second {
+			c.fail("the group moved after %v, want at most 2s for a service that failed after 1s", took)
+		}
+		if got := c.state(c.owner()).Assignments["web"].Reason; got != fsm.ReasonCheck {
+			c.fail("reason for the move = %s, want %s", got, fsm.ReasonCheck)
+		}
+	})
 }
 
 // A service that fails everywhere must be tried once on each node, and then at doubling intervals,
@@ -125,32 +143,34 @@ func TestOwnerCheckBacksOff(t *testing.T) {
 	for _, policy := range []fsm.AllFailPolicy{fsm.AllFailKeep, fsm.AllFailRelease} {
 		t.Run(policy.String(), func(t *testing.T) {
 			t.Parallel()
-			c := newServiceCluster(t, func(g *fsm.Group) { g.WhenAllFail = policy })
-			c.works = neverWorks
-			c.run(30 * time.Second)
-			c.wantStarts(3)
-			if held := c.Holder(0) != nil; held != (policy == fsm.AllFailKeep) {
-				c.fail("VIP held after the service failed on all nodes = %v, want %v with policy %v",
-					held, !held, policy)
-			}
-			for range 60 {
-				if !c.campaign(c.next(c.leader()).i, raftmodel.Forced) {
-					c.fail("a forced election did not change the leader, want it to succeed")
+			configure := func(g *fsm.Group) { g.WhenAllFail = policy }
+			forEachServiceCluster(t, configure, func(c *serviceCluster) {
+				c.works = neverWorks
+				c.run(30 * time.Second)
+				c.wantStarts(3)
+				if held := c.Holder(0) != nil; held != (policy == fsm.AllFailKeep) {
+					c.fail("VIP held after the service failed on all nodes = %v, want %v with policy %v",
+						held, !held, policy)
 				}
-				c.run(10 * time.Second)
-			}
-			for _, h := range c.hosts {
-				starts := slices.DeleteFunc(slices.Clone(c.starts), func(s serviceStart) bool { return s.host != h })
-				if len(starts) < 3 {
-					c.fail("n%d tried the service %d times in ten minutes, want at least 3", h.i+1, len(starts))
+				for range 60 {
+					if !c.campaign(c.next(c.leader()).i, raftmodel.Forced) {
+						c.fail("a forced election did not change the leader, want it to succeed")
+					}
+					c.run(10 * time.Second)
 				}
-				for i := 1; i < len(starts); i++ {
-					if gap, want := starts[i].at-starts[i-1].at, firstServiceBackoff<<(i-1); gap < want {
-						c.fail("n%d restarted the service %v after failure %d, want a backoff of at least %v",
-							h.i+1, gap, i, want)
+				for _, h := range c.hosts {
+					starts := slices.DeleteFunc(slices.Clone(c.starts), func(s serviceStart) bool { return s.host != h })
+					if len(starts) < 3 {
+						c.fail("n%d tried the service %d times in ten minutes, want at least 3", h.i+1, len(starts))
+					}
+					for i := 1; i < len(starts); i++ {
+						if gap, want := starts[i].at-starts[i-1].at, firstServiceBackoff<<(i-1); gap < want {
+							c.fail("n%d restarted the service %v after failure %d, want a backoff of at least %v",
+								h.i+1, gap, i, want)
+						}
 					}
 				}
-			}
+			})
 		})
 	}
 }
@@ -158,35 +178,33 @@ func TestOwnerCheckBacksOff(t *testing.T) {
 // A service that passes briefly and then crashes must not escape the backoff.
 func TestOwnerCheckCrashLoop(t *testing.T) {
 	t.Parallel()
-	c := newServiceCluster(t, nil)
-	c.works = func(_ *host, uptime time.Duration) bool { return uptime < 2*time.Second }
-	c.run(firstServiceBackoff)
-	c.wantStarts(3)
-	c.run(2 * firstServiceBackoff)
-	c.wantStarts(6)
+	forEachServiceCluster(t, nil, func(c *serviceCluster) {
+		c.works = func(_ *host, uptime time.Duration) bool { return uptime < 2*time.Second }
+		c.run(firstServiceBackoff)
+		c.wantStarts(3)
+		c.run(2 * firstServiceBackoff)
+		c.wantStarts(6)
+	})
 }
 
 // A preferred node on which the service failed must not interrupt a working service to try again.
 // It must still take over when it is needed.
 func TestOwnerCheckDoesNotPreempt(t *testing.T) {
 	t.Parallel()
-	c := newServiceCluster(t, func(g *fsm.Group) {
-		g.Placement = fsm.PlacementPriority
-		g.Preempt = fsm.Preempt{Yes: true}
-		g.Priority = map[string]uint8{"n1": 200, "n2": 100, "n3": 0}
+	forEachServiceCluster(t, preferN1, func(c *serviceCluster) {
+		n1 := c.hosts[0]
+		n2 := c.hosts[1]
+		c.works = func(h *host, _ time.Duration) bool { return h != n1 }
+		c.run(20 * time.Second)
+		c.wantOwner(n2)
+		starts := len(c.starts)
+		c.run(2 * firstServiceBackoff)
+		c.wantStarts(starts)
+		c.works = func(h *host, _ time.Duration) bool { return h != n2 }
+		c.run(20 * time.Second)
+		c.wantOwner(n1)
+		c.wantStarts(starts + 1)
 	})
-	n1 := c.hosts[0]
-	n2 := c.hosts[1]
-	c.works = func(h *host, _ time.Duration) bool { return h != n1 }
-	c.run(20 * time.Second)
-	c.wantOwner(n2)
-	starts := len(c.starts)
-	c.run(2 * firstServiceBackoff)
-	c.wantStarts(starts)
-	c.works = func(h *host, _ time.Duration) bool { return h != n2 }
-	c.run(20 * time.Second)
-	c.wantOwner(n1)
-	c.wantStarts(starts + 1)
 }
 
 // A node that is backing off must get a full start period if an operator moves the group there, or
@@ -198,22 +216,61 @@ func TestOwnerCheckOverridesBackoff(t *testing.T) {
 		"owner lost": func(_ *serviceCluster, _, n2 *host) { n2.kill() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newServiceCluster(t, func(g *fsm.Group) {
-				g.Placement = fsm.PlacementPriority
-				g.Preempt = fsm.Preempt{Yes: true}
-				g.Priority = map[string]uint8{"n1": 200, "n2": 100, "n3": 0}
+			forEachServiceCluster(t, preferN1, func(c *serviceCluster) {
+				n1 := c.hosts[0]
+				n2 := c.hosts[1]
+				c.works = func(h *host, _ time.Duration) bool { return h != n1 }
+				c.run(20 * time.Second)
+				c.wantOwner(n2)
+				starts := len(c.starts)
+				c.works = func(h *host, uptime time.Duration) bool { return h != n1 || uptime > 3*time.Second }
+				override(c, n1, n2)
+				c.run(20 * time.Second)
+				c.wantOwner(n1)
+				c.wantStarts(starts + 1)
 			})
-			n1 := c.hosts[0]
-			n2 := c.hosts[1]
-			c.works = func(h *host, _ time.Duration) bool { return h != n1 }
-			c.run(20 * time.Second)
-			c.wantOwner(n2)
-			starts := len(c.starts)
-			c.works = func(h *host, uptime time.Duration) bool { return h != n1 || uptime > 3*time.Second }
-			override(c, n1, n2)
-			c.run(20 * time.Second)
-			c.wantOwner(n1)
-			c.wantStarts(starts + 1)
 		})
 	}
+}
+
+// When a working owner is lost, each node that is backing off must try the service once, also if
+// that owner was the leader and the leader changes between the attempts.
+func TestOwnerCheckAttemptsAfterLoss(t *testing.T) {
+	t.Parallel()
+	for _, policy := range []fsm.AllFailPolicy{fsm.AllFailKeep, fsm.AllFailRelease} {
+		t.Run(policy.String(), func(t *testing.T) {
+			configure := func(g *fsm.Group) { g.WhenAllFail = policy }
+			forEachServiceCluster(t, configure, func(c *serviceCluster) {
+				c.works = func(*host, time.Duration) bool { return len(c.starts) == 3 }
+				c.run(20 * time.Second)
+				c.wantStarts(3)
+				owner := c.owner()
+				c.forceLeader(owner)
+				owner.kill()
+				c.run(4 * time.Second)
+				c.wantStarts(4)
+				c.forceLeader(c.starts[3].host)
+				c.run(2 * time.Second)
+				for _, h := range c.hosts {
+					if h != owner && h != c.starts[3].host {
+						c.forceLeader(h)
+					}
+				}
+				c.run(firstServiceBackoff)
+				c.wantStarts(5)
+				if c.starts[3].host == c.starts[4].host {
+					c.fail("n%d made both attempts, want one on each node", c.starts[3].host.i+1)
+				}
+			})
+		})
+	}
+}
+
+// forceLeader makes h the Raft leader.
+func (c *serviceCluster) forceLeader(h *host) {
+	c.t.Helper()
+	if c.leader() != h && !c.campaign(h.i, raftmodel.Forced) {
+		c.fail("a forced election did not make n%d the leader, want it to succeed", h.i+1)
+	}
+	c.run(250 * time.Millisecond)
 }

@@ -80,7 +80,7 @@ func (c *Controller) nodeView(id fsm.InstanceID) fsm.NodeView {
 	if id == c.shared.Self.ID {
 		n.Stopping = c.shared.Stopping
 		for _, g := range c.shared.State.Document.Groups {
-			addGroupReport(&n, c.Local.GroupReport(g.Name))
+			c.addGroupReport(&n, id, c.Local.GroupReport(g.Name), c.shared.State.Index)
 		}
 	} else {
 		p := c.shared.Peer(id)
@@ -88,10 +88,10 @@ func (c *Controller) nodeView(id fsm.InstanceID) fsm.NodeView {
 		for name, g := range p.Groups {
 			if a := c.shared.State.Assignments[name]; isOverridable(g.Unfit) && a.Owner == id && p.Applied < a.Epoch {
 				// Ignore such a report from before the node became the group's owner: an operator
-				// might have moved the group there despite the report.
+				// or placement might have moved the group there despite the report.
 				g.Unfit = 0
 			}
-			addGroupReport(&n, g.GroupState)
+			c.addGroupReport(&n, id, g.GroupState, p.Applied)
 		}
 	}
 	c.addEligibleDurations(id, &n)
@@ -103,12 +103,23 @@ func isOverridable(u election.Unfit) bool {
 	return u == election.UnfitNoLAN || u == election.UnfitBackoff
 }
 
-// addGroupReport adds a node's report about one group to the node's view.
-func addGroupReport(n *fsm.NodeView, s election.GroupState) {
+// addGroupReport adds a report about one group to the view n of the node id, which made the report
+// at the log index applied.
+func (c *Controller) addGroupReport(n *fsm.NodeView, id fsm.InstanceID, s election.GroupState, applied uint64) {
+	if c.hasOtherRole(s, applied) {
+		setLazy(&n.OtherRole, s.Group, true)
+	}
 	switch s.Unfit {
 	case 0:
-	case election.UnfitCheckFailed, election.UnfitNoAdvertSource, election.UnfitRoleCheckFailed, election.UnfitBackoff:
+	case election.UnfitCheckFailed, election.UnfitNoAdvertSource, election.UnfitRoleCheckFailed:
 		setLazy(&n.Failing, s.Group, true)
+	case election.UnfitBackoff:
+		setLazy(&n.Failing, s.Group, true)
+		if c.shared.GroupOwner(s.Group) == id {
+			setLazy(&n.StartFailed, s.Group, true)
+		} else {
+			setLazy(&n.BackingOff, s.Group, true)
+		}
 	case election.UnfitCheckNotPassedYet:
 		setLazy(&n.Unproven, s.Group, true)
 	case election.UnfitNoLAN:
