@@ -17,28 +17,28 @@ type EventKind uint8
 
 // Event kinds.
 const (
-	_                   EventKind = iota
-	EventFormed                   // the cluster was formed
-	EventOwnerChanged             // a group got a new owner, or was assigned to the same owner again
-	EventConfigChanged            // the cluster configuration changed
-	EventDrain                    // a node was drained
-	EventUndrain                  // a node was undrained
-	EventJoined                   // a node joined the cluster
-	EventNodeChanged              // a node's name, address or role changed
-	EventRemoved                  // a node was removed
-	EventLeader                   // a node became the leader of a new term
-	EventOwnerResumed             // an owner resumed serving its group after an interruption
-	EventHookFailed               // a hook of a group failed on a node; requires format version 7
-	EventHookSucceeded            // that hook has succeeded since; requires format version 7
-	EventCheckFailed              // a health check began to fail on a node; requires format version 8
-	EventCheckRecovered           // that health check passes again; requires format version 8
+	_                  EventKind = iota
+	EventFormed                  // the cluster was formed
+	EventOwnerChanged            // a group got a new owner, or was assigned to the same owner again
+	EventConfigChanged           // the cluster configuration changed
+	EventDrain                   // a node was drained
+	EventUndrain                 // a node was undrained
+	EventJoined                  // a node joined the cluster
+	EventNodeChanged             // a node's name, address or role changed
+	EventRemoved                 // a node was removed
+	EventLeader                  // a node became the leader of a new term
+	EventOwnerResumed            // an owner resumed serving its group after an interruption
+	EventHookFailed              // a hook of a group failed on a node; requires format version 7
+	EventHookSucceeded           // that hook has succeeded since; requires format version 7
+	EventUnhealthy               // health checks began to fail on a node; see HealthEvent
+	EventHealthy                 // health checks pass again on a node; see HealthEvent
 )
 
 // String returns the name of the kind as used in JSON output and on the command line.
 func (k EventKind) String() string {
 	return enum.Name(k, "event",
 		"formed", "owner", "document", "drain", "undrain", "joined", "changed", "removed",
-		"leader", "reopened", "hook-failed", "hook-succeeded", "check-failed", "check-recovered")
+		"leader", "reopened", "hook-failed", "hook-succeeded", "unhealthy", "healthy")
 }
 
 // An Event is one entry of the cluster's history. Kind determines which fields are set. An Event is
@@ -169,6 +169,8 @@ type Report struct {
 	Hooks []HookResult `json:",omitempty"`
 	// Reported by the node that ran the hooks; requires format version 8.
 	NodeHooks []NodeHookResult `json:",omitempty"`
+	// Reported by the node that ran the health checks; requires format version 8.
+	HealthChanges []HealthChange `json:",omitempty"`
 }
 
 // CheckFailure records which health checks failed on the previous owner and caused a group to move.
@@ -337,6 +339,7 @@ func (s *State) applyReport(index uint64, c Command) {
 	}
 	s.applyHookResults(index, c)
 	s.applyNodeHookResults(index, c)
+	s.applyHealthChanges(index, c)
 	for _, c := range r.Committed {
 		if i := s.findOwnerEvent(c.Group, c.Epoch); i >= 0 && s.Events[i].Phases.Committed == 0 {
 			update(i).Phases.Committed = max(0, c.Took)

@@ -27,7 +27,7 @@ func TestGroupFollowsRole(t *testing.T) {
 	sc.want("")
 	e, err := Explain(sc.s, sc.v, "db")
 	if err != nil || !strings.Contains(e.Next[0], "no other node has the role") {
-		t.Errorf("Explain() without a primary = %q, %v; want it to say that no node has the role", e.Next, err)
+		t.Errorf("Explain() without a primary = %q, %v; want it to report that no node has the role", e.Next, err)
 	}
 	const excluded = "is excluded until its role check for this group is known to pass"
 	if why := e.Candidates[1].Why; !slices.Contains(why, excluded) {

@@ -36,6 +36,9 @@ type State struct {
 	Revisions   []Revision
 	Assignments map[string]Assignment // keyed by group name; absent if the group never had an owner
 	Events      []*Event              // the history, oldest first; at most HistoryLength
+	// The failures and recoveries of health checks, oldest first; at most HealthHistoryLength.
+	// Requires format version 8.
+	HealthEvents []HealthEvent `json:",omitempty"`
 	// HeldOn lists the VIPs that former owners might still serve without a confirmed lease. It
 	// requires format version 4.
 	HeldOn []UnconfirmedHold `json:",omitempty"`

@@ -35,7 +35,7 @@ func newEventsCommand() *cobra.Command {
 		Use:   "events",
 		Short: "Show the history of failovers and other cluster changes",
 		Long: `Show the cluster's events, oldest first. Every node has the same history of the last 1024
-events.
+events, and of the last 256 failures and recoveries of health checks.
 
 An owner change shows an upper bound on the time without an owner, and its phases in
 milliseconds:

@@ -38,6 +38,7 @@ type Event struct {
 	Updated uint64    `json:"updated,omitempty"`
 	At      time.Time `json:"at"` // the wall-clock time on the node that proposed the change
 	// the kind of event: owner, document, drain, undrain, joined, changed, removed, leader, formed,
+	// unhealthy (health checks began to fail on a node), healthy (they pass again),
 	// reopened (the owner resumed serving a group that it had released), hook-failed or
 	// hook-succeeded (a group's active hook succeeded after a failure)
 	Kind     string `json:"kind"`
@@ -53,6 +54,8 @@ type Event struct {
 	Reason string `json:"reason,omitempty"`
 	// The health checks that failed on the previous owner, if they caused the change.
 	Checks string `json:"checks,omitempty"`
+	// For the kinds unhealthy and healthy, the health checks that changed.
+	Health *HealthChange `json:"health,omitempty"`
 	// Why the lease expired, as reported by the node that held it; absent until that node is back.
 	Cause *Cause `json:"cause,omitempty"`
 	// For the kind hook-failed, the error of the hook.

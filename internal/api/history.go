@@ -1,6 +1,9 @@
 package api
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/quorate/quorate/election"
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/util/slicesx"
@@ -8,10 +11,10 @@ import (
 
 // EventsAfter returns the events in st that were added or updated after a log index.
 func EventsAfter(st *fsm.State, after uint64) Events {
-	return Events{
-		Index:  st.Index,
-		Events: slicesx.Map(st.EventsAfter(after), func(e *fsm.Event) Event { return toAPIEvent(st, e) }),
-	}
+	events := slicesx.Map(st.EventsAfter(after), func(e *fsm.Event) Event { return toAPIEvent(st, e) })
+	events = append(events, healthEventsAfter(st, after)...)
+	slices.SortStableFunc(events, func(a, b Event) int { return cmp.Compare(a.Index, b.Index) })
+	return Events{Index: st.Index, Events: events}
 }
 
 // toAPIEvent converts an event to its API form, replacing instance IDs with current node names.

@@ -36,7 +36,7 @@ func newRoleCluster(t *testing.T, level uint8, seed uint64) *roleCluster {
 	return c
 }
 
-// run plays the part of the health checker for some seconds, and then checks that the VIP is on
+// run plays the part of the health checker for six seconds, and then checks that the VIP is on
 // the host want, or down if want is nil.
 func (c *roleCluster) run(when string, want *host) {
 	c.t.Helper()

@@ -47,6 +47,10 @@ func EventColumns(e api.Event, now time.Time) []string {
 		details = e.Error
 	case fsm.EventHookSucceeded.String():
 		action = "hook succeeded on " + e.Node
+	case fsm.EventUnhealthy.String():
+		action = "check failed"
+	case fsm.EventHealthy.String():
+		action = "check passed"
 	case fsm.EventConfigChanged.String():
 		action = fmt.Sprint("revision ", e.Revision)
 	case fsm.EventDrain.String():
@@ -57,6 +61,9 @@ func EventColumns(e api.Event, now time.Time) []string {
 		action = fmt.Sprint("leads, term ", e.Term)
 	default: // print the kind as it is, which also covers kinds from a newer daemon
 		action = e.Kind
+	}
+	if e.Health != nil {
+		details = e.Health.Message
 	}
 	if e.Cause != nil {
 		details = strings.TrimPrefix(details+"; "+e.Cause.Message, "; ")

@@ -95,6 +95,20 @@ func TestHookEvents(t *testing.T) {
 	}
 }
 
+// Health events must not contain check-failed, which scripts count as moves.
+func TestHealthEvents(t *testing.T) {
+	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
+	got := formatEvents([]api.Event{
+		{At: now, Kind: "unhealthy", Node: "n1", Health: &api.HealthChange{Message: "disk, nginx"}},
+		{At: now, Kind: "healthy", Node: "n1", Health: &api.HealthChange{Message: "disk"}},
+	}, now)
+	want := "03:04:05.000 n1 check failed  disk, nginx\n" +
+		"03:04:05.000 n1 check passed  disk\n"
+	if got != want {
+		t.Errorf("EventColumns() of the health events = %q, want %q", got, want)
+	}
+}
+
 // TestUnknownValues checks that times and durations that were not recorded are not shown as exact.
 func TestUnknownValues(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)

@@ -13,7 +13,10 @@ func TestHasOtherRole(t *testing.T) {
 	c := New(core.NewNodeState(core.Config{}))
 	c.shared.State = &fsm.State{Index: index, Document: fsm.Document{
 		Checks: []fsm.Check{{Name: "primary", SelectsRole: true}, {Name: "alive"}},
-		Groups: []fsm.Group{{Name: "db", Checks: []string{"alive", "primary"}}, {Name: "web", Checks: []string{"alive"}}},
+		Groups: []fsm.Group{
+			{Name: "db", Checks: []string{"alive", "primary"}},
+			{Name: "web", Checks: []string{"alive"}},
+		},
 	}}
 	c.OnDocumentChanged(fsm.Document{})
 	failing := election.GroupState{Group: "db", Unfit: election.UnfitCheckFailed}

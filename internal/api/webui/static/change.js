@@ -36,6 +36,8 @@ export function what(e) {
     case 'reopened': return `${e.to} again`;
     case 'hook-failed': return `hook failed on ${e.node}`;
     case 'hook-succeeded': return `hook succeeded on ${e.node}`;
+    case 'unhealthy': return `check failed: ${e.health.message}`;
+    case 'healthy': return `check passed: ${e.health.message}`;
     case 'document': return `revision ${e.revision}`;
     case 'drain': return 'drained';
     case 'undrain': return 'no longer drained';
