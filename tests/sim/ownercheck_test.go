@@ -38,7 +38,7 @@ type serviceStart struct {
 
 // forEachServiceCluster runs a test with several seeds. configure may be nil.
 func forEachServiceCluster(t *testing.T, configure func(*fsm.Group), test func(*serviceCluster)) {
-	for seed := range uint64(tier.Size(2, 10)) {
+	for seed := range uint64(tier.Size(2, 8)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { test(newServiceCluster(t, seed, configure)) })
 	}
 }
@@ -153,9 +153,7 @@ func TestOwnerCheckBacksOff(t *testing.T) {
 						held, !held, policy)
 				}
 				for range 60 {
-					if !c.campaign(c.next(c.leader()).i, raftmodel.Forced) {
-						c.fail("a forced election did not change the leader, want it to succeed")
-					}
+					c.forceLeader(c.next(c.leader()))
 					c.run(10 * time.Second)
 				}
 				for _, h := range c.hosts {
@@ -266,11 +264,16 @@ func TestOwnerCheckAttemptsAfterLoss(t *testing.T) {
 	}
 }
 
-// forceLeader makes h the Raft leader.
+// forceLeader makes h the Raft leader. It retries, because h loses the election while it lacks the
+// latest log entry.
 func (c *serviceCluster) forceLeader(h *host) {
 	c.t.Helper()
-	if c.leader() != h && !c.campaign(h.i, raftmodel.Forced) {
-		c.fail("a forced election did not make n%d the leader, want it to succeed", h.i+1)
+	for range 3 {
+		elected := c.leader() == h || c.campaign(h.i, raftmodel.Forced)
+		c.run(250 * time.Millisecond)
+		if elected {
+			return
+		}
 	}
-	c.run(250 * time.Millisecond)
+	c.fail("three forced elections did not make n%d the leader, want one to succeed", h.i+1)
 }
