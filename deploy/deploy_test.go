@@ -21,6 +21,7 @@ import (
 
 	"github.com/coreos/go-systemd/v22/unit"
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/config"
 	"github.com/quorate/quorate/internal/health"
 	"github.com/quorate/quorate/tests/testutil/must"
@@ -121,7 +122,7 @@ func TestAPIServerCheck(t *testing.T) {
 			c := health.New(health.Options{
 				Node:   "host2",
 				Log:    slog.New(slog.DiscardHandler),
-				Report: func(_ string, pass bool, _ string) { results <- pass },
+				Report: func(r core.CheckResult) { results <- r.Pass },
 			})
 			c.Update(fsm.Document{Checks: []fsm.Check{check}})
 			go func() { _ = c.Run(ctx) }()

@@ -30,9 +30,7 @@ func newChecksAndHooks(c *config.Config, post func(core.Event), log *slog.Logger
 			Node:    c.Node,
 			Address: c.Address.Addr(),
 			Log:     log,
-			Report: func(check string, pass bool, reason string) {
-				post(core.CheckResult{Check: check, Pass: pass, Reason: reason})
-			},
+			Report:  func(r core.CheckResult) { post(r) },
 		}),
 		hooks: hooks.New(hooks.Options{
 			Cluster: c.Cluster,

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/tests/testutil/eventually"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
@@ -181,9 +182,13 @@ func TestFileCheckEndToEnd(t *testing.T) {
 	}
 	reports := make(chan report, 16)
 	c := New(Options{
-		Node:   "n1",
-		Log:    slog.New(slog.DiscardHandler),
-		Report: func(_ string, pass bool, why string) { reports <- report{pass, why} },
+		Node: "n1",
+		Log:  slog.New(slog.DiscardHandler),
+		Report: func(r core.CheckResult) {
+			if r.Pass == (r.LastRun == core.RunPassed) { // omit a run that has not changed the result yet
+				reports <- report{r.Pass, r.Reason}
+			}
+		},
 	})
 	path := filepath.Join(t.TempDir(), "flag")
 	c.Update(fsm.Document{
@@ -205,7 +210,11 @@ func TestFileCheckEndToEnd(t *testing.T) {
 		t.Errorf("report before the file exists = %+v, want a failure with \"no such file\"", r)
 	}
 	must.Do(t, os.WriteFile(path, nil, 0o600))
-	if r := <-reports; !r.pass || r.why != "" {
+	r := <-reports
+	for !r.pass { // a second run may have failed before the file was created
+		r = <-reports
+	}
+	if r.why != "" {
 		t.Errorf("report after creating the file = %+v, want a pass without a reason", r)
 	}
 	must.Do(t, os.Remove(path))

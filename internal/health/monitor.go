@@ -7,7 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/internal/util/subprocess"
+	"github.com/quorate/quorate/internal/util/syncx"
 )
 
 // Lower bounds for a check's interval and timeout, in case the configuration came from a node that
@@ -26,13 +28,17 @@ const maxReasonLen = 300
 // A monitor runs one check periodically. The fields declared below the running field may be used
 // only by the monitor's goroutine until that goroutine has exited.
 type monitor struct {
-	c       *Checker
-	spec    spec
-	cancel  context.CancelFunc
-	running sync.WaitGroup
+	c         *Checker
+	spec      spec
+	cancel    context.CancelFunc
+	requested syncx.Signal // asks for an extra run
+	running   sync.WaitGroup
 
 	state   checkState
 	attempt attempt // zero between runs, so that its nil channels block
+	// ranExtra is true if an extra run has started since the last scheduled start.
+	ranExtra bool
+	reported core.CheckResult // the last result passed to Options.Report
 }
 
 // An attempt is a run of a check that is in progress.
@@ -42,6 +48,9 @@ type attempt struct {
 	// Fires if the run has not returned after its timeout and hangGracePeriod.
 	hangTimer <-chan time.Time
 	hung      bool // the run has already been counted as a failure
+	// scheduled is false for an extra run, unless that run has displaced a scheduled one.
+	scheduled bool
+	request   uint64 // the result of Checker.latestRequest before the run started
 }
 
 // startMonitor starts a monitor for s. The initial state is carried over from the previous
@@ -50,7 +59,7 @@ func (c *Checker) startMonitor(ctx context.Context, s spec, state checkState) *m
 	ctx, cancel := context.WithCancel(ctx)
 	state.rise = max(s.check.Rise, 1)
 	state.fall = max(s.check.Fall, 1)
-	m := &monitor{c: c, spec: s, cancel: cancel, state: state}
+	m := &monitor{c: c, spec: s, cancel: cancel, requested: syncx.NewSignal(), state: state}
 	m.running.Go(func() {
 		defer cancel()
 		m.run(ctx)
@@ -81,10 +90,13 @@ func (m *monitor) run(ctx context.Context) {
 			jitter := scheduleJitter(m.spec.check.Name, m.interval())
 			next := started.Add(nextRunOffset(time.Since(started), m.interval(), jitter))
 			wait = time.After(time.Until(next))
-			m.startAttempt(ctx, probe)
+			m.onScheduledStart(ctx, probe)
+		case <-m.extraRunRequests():
+			m.ranExtra = true
+			m.startAttempt(ctx, probe, false)
 		case <-m.attempt.hangTimer:
 			m.attempt.hung = true
-			m.recordResult(fmt.Errorf("%w (timeout %s), and cannot be cancelled", errTimeout, m.timeout()))
+			m.recordResult(m.attempt, fmt.Errorf("%w (timeout %s), and cannot be cancelled", errTimeout, m.timeout()))
 		case err := <-m.attempt.result:
 			if ctx.Err() == nil { // the result of a cancelled run says nothing about the service
 				m.finishAttempt(err)
@@ -93,17 +105,43 @@ func (m *monitor) run(ctx context.Context) {
 	}
 }
 
-// startAttempt starts a run unless the previous one is still in progress. A hung run counts as
+// extraRunRequests returns the channel of requests for an extra run, or nil while no such run may
+// start.
+func (m *monitor) extraRunRequests() syncx.Signal {
+	if m.attempt.result != nil || m.ranExtra || !m.state.known {
+		return nil
+	}
+	return m.requested
+}
+
+// onScheduledStart starts a run unless the previous one is still in progress. A hung run counts as
 // another failure at each scheduled start.
-func (m *monitor) startAttempt(ctx context.Context, probe probe) {
-	if a := m.attempt; a.result != nil {
-		if a.hung {
-			m.recordResult(fmt.Errorf("the run that started %s ago cannot be cancelled: it is stuck in the kernel, "+
-				"for example on an unresponsive network file system", time.Since(a.started).Round(time.Second)))
-		}
+func (m *monitor) onScheduledStart(ctx context.Context, probe probe) {
+	m.ranExtra = false
+	if m.attempt.result == nil {
+		m.startAttempt(ctx, probe, true)
 		return
 	}
-	a := attempt{started: time.Now(), result: make(chan error, 1), hangTimer: time.After(m.timeout() + hangGracePeriod)}
+	m.attempt.scheduled = true
+	if a := m.attempt; a.hung {
+		m.recordResult(a, fmt.Errorf("the run that started %s ago cannot be cancelled: it is stuck in the kernel, "+
+			"for example on an unresponsive network file system", time.Since(a.started).Round(time.Second)))
+	}
+}
+
+// startAttempt starts a run, which also satisfies a pending request for an extra run.
+func (m *monitor) startAttempt(ctx context.Context, probe probe, scheduled bool) {
+	select {
+	case <-m.requested:
+	default:
+	}
+	a := attempt{
+		started:   time.Now(),
+		result:    make(chan error, 1),
+		hangTimer: time.After(m.timeout() + hangGracePeriod),
+		scheduled: scheduled,
+		request:   m.c.latestRequest(),
+	}
 	m.attempt = a
 	m.c.runs.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, m.timeout())
@@ -114,27 +152,49 @@ func (m *monitor) startAttempt(ctx context.Context, probe probe) {
 
 // finishAttempt records the result of a run, unless the run was already counted as hung.
 func (m *monitor) finishAttempt(err error) {
-	counted := m.attempt.hung
+	a := m.attempt
 	m.attempt = attempt{}
 	if errors.Is(err, errTimeout) || errors.Is(err, subprocess.ErrKilled) {
 		err = fmt.Errorf("%w (timeout %s)", err, m.timeout())
 	}
-	if !counted {
-		m.recordResult(err)
+	if !a.hung {
+		m.recordResult(a, err)
 	}
 }
 
-// recordResult updates the state with one result, and logs and reports the state if necessary.
-func (m *monitor) recordResult(err error) {
+// recordResult updates the state with a result of a, and logs and reports the state if necessary.
+func (m *monitor) recordResult(a attempt, err error) {
 	name := m.spec.check.Name
 	if err != nil {
 		m.state.lastFailure = subprocess.OneLine(err.Error(), maxReasonLen)
 		m.c.opt.Log.Debug("health check attempt failed", "check", name, "error", m.state.lastFailure)
 	}
 	before := m.state
-	if !m.state.observe(err == nil) {
-		return
+	changed := false
+	if a.scheduled {
+		changed = m.state.observe(err == nil)
 	}
+	m.state.observeRun(err == nil, a.scheduled)
+	if changed {
+		m.logChange(before)
+	}
+	r := core.CheckResult{Check: name, Pass: m.state.pass}
+	if !r.Pass {
+		r.Reason = m.state.lastFailure
+	}
+	if !m.spec.check.OwnerOnly && !m.spec.check.SelectsRole {
+		r.LastRun = m.state.lastRun
+		r.Request = a.request
+	}
+	if changed || r.LastRun != m.reported.LastRun || r.Request != m.reported.Request {
+		m.reported = r
+		m.c.report(m.spec, r)
+	}
+}
+
+// logChange logs the check's state if it differs from the state before.
+func (m *monitor) logChange(before checkState) {
+	name := m.spec.check.Name
 	switch after := m.state; {
 	case before.known && before.pass == after.pass:
 		// The check was reconfigured, but its result is the same.
@@ -147,11 +207,6 @@ func (m *monitor) recordResult(err error) {
 	default:
 		m.c.opt.Log.Warn("health check failed", "check", name, "error", m.state.lastFailure)
 	}
-	reason := m.state.lastFailure
-	if m.state.pass {
-		reason = ""
-	}
-	m.c.report(m.spec, m.state.pass, reason)
 }
 
 // A probe performs one run of a check. It returns nil if the check passes, and otherwise an error

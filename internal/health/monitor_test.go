@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/tests/testutil/background"
 )
 
@@ -21,7 +22,8 @@ type harness struct {
 	*Checker
 	started  time.Time
 	mu       sync.Mutex
-	reported []string
+	reported []string // omits the reports in which only the last run has changed
+	latest   map[string]core.CheckResult
 	runs     map[string][]time.Duration // the start times of each check's runs
 	probes   map[string]func(context.Context) error
 }
@@ -30,14 +32,11 @@ type harness struct {
 func start(t *testing.T, doc fsm.Document, probes map[string]func(context.Context) error) *harness {
 	t.Helper()
 	h := &harness{started: time.Now(), runs: map[string][]time.Duration{}, probes: probes}
+	h.latest = map[string]core.CheckResult{}
 	h.Checker = New(Options{
-		Node: "n1",
-		Log:  slog.New(slog.DiscardHandler),
-		Report: func(check string, pass bool, why string) {
-			h.mu.Lock()
-			defer h.mu.Unlock()
-			h.reported = append(h.reported, strings.TrimSpace(fmt.Sprintf("%s %t %s", check, pass, why)))
-		},
+		Node:   "n1",
+		Log:    slog.New(slog.DiscardHandler),
+		Report: h.record,
 	})
 	h.makeProbe = func(s spec, _ string) probe {
 		return func(ctx context.Context) error {
@@ -52,6 +51,24 @@ func start(t *testing.T, doc fsm.Document, probes map[string]func(context.Contex
 	h.Update(doc)
 	synctest.Wait()
 	return h
+}
+
+func (h *harness) record(r core.CheckResult) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	prev, known := h.latest[r.Check]
+	h.latest[r.Check] = r
+	if known && prev.Pass == r.Pass && (prev.LastRun != r.LastRun || prev.Request != r.Request) {
+		return
+	}
+	h.reported = append(h.reported, strings.TrimSpace(fmt.Sprintf("%s %t %s", r.Check, r.Pass, r.Reason)))
+}
+
+// recordNextReport makes expectReports include the check's next report, whatever it changes.
+func (h *harness) recordNextReport(check string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.latest, check)
 }
 
 func (h *harness) setProbe(check string, do func(context.Context) error) {
@@ -236,6 +253,7 @@ func TestUpdateRestartsOnlyChangedChecks(t *testing.T) {
 		changed := check("b")
 		changed.TCP = "192.0.2.1:81"
 		h.setProbe("b", fail)
+		h.recordNextReport("b")
 		h.Update(document(check("d"), changed, check("a")))
 		// The changed check keeps its result until the new definition has failed often enough.
 		h.expectReports(t, inAnyOrder(h, "b true", "d false status 500, want 200")...)
@@ -325,8 +343,8 @@ func TestStopReportsNothing(t *testing.T) {
 		c := New(Options{
 			Node: "n1",
 			Log:  slog.New(slog.DiscardHandler),
-			Report: func(check string, pass bool, why string) {
-				t.Errorf("a run cancelled by shutdown reported (%s, %t, %q), want no report", check, pass, why)
+			Report: func(r core.CheckResult) {
+				t.Errorf("a run cancelled by shutdown reported %+v, want no report", r)
 			},
 		})
 		c.makeProbe = func(spec, string) probe { return waitForTimeout }
@@ -346,7 +364,7 @@ func TestStopReportsNothing(t *testing.T) {
 func TestUpdateDuringShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		c := New(Options{Log: slog.New(slog.DiscardHandler), Report: func(string, bool, string) {}})
+		c := New(Options{Log: slog.New(slog.DiscardHandler), Report: func(core.CheckResult) {}})
 		c.makeProbe = func(spec, string) probe { return pass }
 		monitors := map[string]*monitor{}
 		c.Update(document(check("web")))

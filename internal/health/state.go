@@ -3,6 +3,8 @@ package health
 import (
 	"hash/fnv"
 	"time"
+
+	"github.com/quorate/quorate/internal/agent/core"
 )
 
 // A checkState tracks whether one check is passing. The first result takes effect immediately.
@@ -16,6 +18,10 @@ type checkState struct {
 	starting    bool   // an owner-only check has not passed yet, so its first success counts at once
 	streak      int    // number of consecutive results that differ from pass
 	lastFailure string // error text of the most recent failure
+
+	lastRun core.RunOutcome
+	// The number of failed scheduled runs since the check last recovered, up to 2.
+	failures int
 }
 
 // observe records the result of a run and reports whether the state must be passed to
@@ -44,6 +50,28 @@ func (s *checkState) observe(ok bool) (report bool) {
 	report = report || !s.reported
 	s.reported = true
 	return report
+}
+
+// observeRun updates lastRun. For a scheduled run it must be called after observe.
+//
+// A single pass of a check that still counts as failing does not cancel its first failure, so that
+// every other run failing leads to core.RunFailedAgain. A pass after that outcome starts the count
+// again, because the next failure may belong to a new outage.
+func (s *checkState) observeRun(ok, scheduled bool) {
+	if ok {
+		if s.pass || s.failures == 2 {
+			s.failures = 0
+		}
+		s.lastRun = core.RunPassed
+		return
+	}
+	if scheduled {
+		s.failures = min(s.failures+1, 2)
+	}
+	s.lastRun = core.RunFailed
+	if s.failures == 2 {
+		s.lastRun = core.RunFailedAgain
+	}
 }
 
 // nextRunOffset returns the start time of a check's next run, relative to its first run. The

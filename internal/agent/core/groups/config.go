@@ -36,6 +36,7 @@ func (gs *Groups) OnConfigChanged() {
 	}
 	gs.table.byAddr = nil
 	gs.healthChecks.setDefinitions(gs.shared.State.Document.Checks)
+	gs.forgetRemovedChecks()
 	gs.updateRouters()
 }
 
@@ -46,4 +47,5 @@ func (gs *Groups) OnAssignmentsApplied() {
 	for _, g := range gs.table.all() {
 		g.applyAssignment()
 	}
+	gs.updateVerifications()
 }

@@ -137,6 +137,7 @@ func (s *healthSummary) add(weight int, pass bool, subject, reason string) {
 func (gs *Groups) onHealthCheckResult(ev core.CheckResult) {
 	prev, known := gs.healthChecks.results[ev.Check]
 	gs.healthChecks.results[ev.Check] = ev
+	gs.onCheckRun(prev, ev)
 	if !known || prev.Pass != ev.Pass { // otherwise only the message has changed
 		gs.updateRouters()
 		gs.onEligibilityChanged()

@@ -1,0 +1,236 @@
+package groups
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/agent/core"
+)
+
+// This file is the standby's side of the comparison that checktrend.go describes.
+
+// A checkComparison holds the state for comparing health checks with other nodes.
+type checkComparison struct {
+	// anyFailure is true if a comparable health check counts as failing here, or failed last time.
+	anyFailure bool
+	// For each health check, when a run last passed after a failed one.
+	recoveredAt map[string]election.Instant
+	// One entry for each health check that fails on an owner. Groups share the entries.
+	verifications map[ownerFailure]*verification
+}
+
+// An ownerFailure identifies a health check that fails on another node, which owns a group.
+type ownerFailure struct {
+	owner fsm.InstanceID
+	check string
+}
+
+// A verification tracks whether a health check that fails on an owner passes on this node.
+//
+// At the end of a shared outage this node may recover first. A pass after a failure therefore
+// counts only once the owner has had time to run the health check too.
+type verification struct {
+	gen       uint64           // of the core.RunCheck
+	trustedAt election.Instant // when a pass begins to count
+	// delayed is true if trustedAt was already postponed. Postponing it after every failure would
+	// keep the group on a broken owner if this node fails now and then.
+	delayed bool
+}
+
+// standbyTrend returns this node's result for the health checks that fail on the group's owner, and
+// the set of those health checks.
+func (g *group) standbyTrend() (election.CheckTrend, election.CheckSet) {
+	if len(g.groups.comparison.verifications) == 0 {
+		return 0, 0
+	}
+	subject := g.checksToVerify()
+	owner := g.assignment().Owner
+	complete := subject != 0
+	for check, def := range g.comparableChecks() {
+		r := g.groups.healthChecks.results[def.Name]
+		v := g.groups.comparison.verifications[ownerFailure{owner, def.Name}]
+		switch {
+		case !subject.Contains(check):
+		case !r.Pass: // already reported, as ineligibility or as a lower priority
+		case v == nil:
+			complete = false
+		case r.LastRun.IsFailure(), g.shared.Now < v.trustedAt:
+			return election.TrendDoubtful, subject
+		case r.Request < v.gen:
+			complete = false
+		}
+	}
+	if !complete {
+		return 0, 0
+	}
+	return election.TrendVerified, subject
+}
+
+// checksToVerify returns the health checks that the group's owner, another node, reports as
+// failing. If the owner's reports do not reach this node, any of the health checks may be failing.
+func (g *group) checksToVerify() election.CheckSet {
+	owner := g.assignment().Owner
+	p := g.shared.Peers[owner]
+	switch {
+	case g.groups.isHiddenOwner(owner):
+		return election.AllChecks
+	case p == nil || !g.shared.ReceivesFrom(owner):
+		return 0
+	}
+	switch r := p.Groups[g.name].Checks; r.Trend {
+	case election.TrendSuspect, election.TrendUnsettled, election.TrendFailing:
+		return r.Subject
+	}
+	return 0
+}
+
+// isHiddenOwner reports whether a node owns a group and reaches a majority, but not this node. The
+// second lease duration excludes a failed owner whose loss the voters have yet to report.
+func (gs *Groups) isHiddenOwner(id fsm.InstanceID) bool {
+	s := gs.shared
+	if id == s.Self.ID || id.IsZero() || !s.OwnsAnyGroup(id) {
+		return false
+	}
+	silent := !s.Detector.ReceivedWithin(s.Now, id, 2*s.Detector.SilenceTimeout(id))
+	return silent && s.IsReachedIndirectly(s.Now, id)
+}
+
+// OnPeerReportChanged handles a complete renewal that differs from the peer's previous one.
+func (gs *Groups) OnPeerReportChanged(from fsm.InstanceID) {
+	if gs.shared.OwnsAnyGroup(from) {
+		gs.updateVerifications()
+	}
+}
+
+// watchSilentOwners updates the verifications when an owner's reports stop arriving, which no event
+// indicates. It runs on every tick.
+func (gs *Groups) watchSilentOwners() {
+	if !gs.verifiesChecks() {
+		return
+	}
+	isHidden := func(n fsm.Node) bool { return gs.isHiddenOwner(n.ID) }
+	if len(gs.comparison.verifications) > 0 || slices.ContainsFunc(gs.shared.Nodes(), isHidden) {
+		gs.updateVerifications()
+	}
+}
+
+func (gs *Groups) verifiesChecks() bool {
+	s := gs.shared
+	return s.State.Level >= checkTrendLevel && s.Self.Role != fsm.Witness && len(gs.healthChecks.defs) > 0
+}
+
+// updateVerifications starts a verification for each health check that has begun to fail on an
+// owner, and discards those of the health checks that no longer fail there.
+func (gs *Groups) updateVerifications() {
+	previous := gs.comparison.verifications
+	gs.comparison.verifications = nil
+	if !gs.verifiesChecks() {
+		return
+	}
+	current := map[ownerFailure]*verification{}
+	for _, g := range gs.table.all() {
+		if len(g.def.Checks) == 0 {
+			continue
+		}
+		subject := g.checksToVerify()
+		if subject == 0 {
+			continue
+		}
+		for check, def := range g.comparableChecks() {
+			key := ownerFailure{g.assignment().Owner, def.Name}
+			if !subject.Contains(check) || current[key] != nil {
+				continue
+			}
+			current[key] = previous[key]
+			if current[key] == nil {
+				current[key] = gs.startVerification(def)
+			}
+		}
+	}
+	gs.comparison.verifications = current
+	if !maps.Equal(previous, current) {
+		gs.shared.RenewSoon()
+	}
+}
+
+func (gs *Groups) startVerification(def *fsm.Check) *verification {
+	v := &verification{gen: gs.shared.NextGen()}
+	if at, ok := gs.comparison.recoveredAt[def.Name]; ok {
+		v.trustedAt = at.Add(gs.recoveryLag(def))
+	}
+	gs.shared.Emit(core.RunCheck{Check: def.Name, Gen: v.gen})
+	return v
+}
+
+// recoveryLag returns how much later than this node another one may report the end of a shared
+// outage. A run that times out skips the starts that it overlaps, the next run takes up to the
+// timeout, and a report arrives within a lease duration.
+func (gs *Groups) recoveryLag(def *fsm.Check) time.Duration {
+	period := def.Interval + def.Timeout.Truncate(def.Interval)
+	return period + def.Timeout + gs.shared.Lease
+}
+
+// onCheckRun updates the comparison after the result of a health check has changed from prev to
+// cur.
+func (gs *Groups) onCheckRun(prev, cur core.CheckResult) {
+	def := gs.healthChecks.defs[cur.Check]
+	gs.updateAnyFailure()
+	if def == nil || cur.LastRun == 0 {
+		return
+	}
+	c := &gs.comparison
+	if prev.LastRun.IsFailure() && cur.LastRun == core.RunPassed {
+		c.recoveredAt[cur.Check] = gs.shared.Now
+	}
+	for key, v := range c.verifications {
+		if key.check == cur.Check {
+			gs.updateDelay(v, def, prev, cur)
+		}
+	}
+	hasNews := prev.LastRun != cur.LastRun || len(c.verifications) > 0
+	if gs.verifiesChecks() && hasNews {
+		gs.shared.RenewSoon()
+		gs.leader.Decide()
+	}
+}
+
+// updateDelay postpones the time from which v trusts a pass, if the health check has just
+// recovered. That happens once per outage of this node.
+func (gs *Groups) updateDelay(v *verification, def *fsm.Check, prev, cur core.CheckResult) {
+	verifiedFor := gs.shared.Since(max(v.trustedAt, gs.comparison.recoveredAt[def.Name]))
+	switch {
+	case cur.LastRun == core.RunPassed:
+		if prev.LastRun.IsFailure() && !v.delayed {
+			v.trustedAt = gs.shared.Now.Add(gs.recoveryLag(def))
+			v.delayed = true
+		}
+	case cur.LastRun == core.RunFailedAgain && !cur.Pass: // an outage, not an occasional failure
+		v.delayed = false
+	case prev.LastRun == core.RunPassed && verifiedFor >= gs.shared.Lease:
+		v.delayed = false // the leader has had its chance to move the group here
+	}
+}
+
+// updateAnyFailure recomputes checkComparison.anyFailure, which spares a healthy node all other
+// work.
+func (gs *Groups) updateAnyFailure() {
+	gs.comparison.anyFailure = false
+	for _, r := range gs.healthChecks.results {
+		if r.LastRun.IsFailure() || r.LastRun == core.RunPassed && !r.Pass {
+			gs.comparison.anyFailure = true
+			return
+		}
+	}
+}
+
+// forgetRemovedChecks discards the state of the comparison for health checks that are no longer
+// configured.
+func (gs *Groups) forgetRemovedChecks() {
+	maps.DeleteFunc(gs.comparison.recoveredAt, func(name string, _ election.Instant) bool {
+		return gs.healthChecks.defs[name] == nil
+	})
+	gs.updateAnyFailure()
+}
