@@ -103,6 +103,22 @@ func TestSharedOutageMovesNothing(t *testing.T) {
 	}
 }
 
+// A single failure on the owner cannot be told from an outage that ended before any other node ran
+// the health check, so it must move nothing even with fall: 1.
+func TestSharedOutageOfOneRun(t *testing.T) {
+	t.Parallel()
+	env := checkedEnv(3)
+	env.Document.Checks[0].Fall = 1
+	runChecked(t, env, 1, func(c *checkedCluster) {
+		c.wantNoMove("after one failed run on the owner", func() {
+			c.set("gateway", failsFast, c.hosts[0])
+			c.run(time.Second)
+			c.set("gateway", nil, c.hosts[0])
+			c.run(4 * time.Second)
+		})
+	})
+}
+
 // With when_all_fail: release, a shared outage must take the group down without moving it first.
 func TestSharedOutageReleases(t *testing.T) {
 	t.Parallel()
@@ -183,9 +199,12 @@ var brokenOwnerCases = []struct {
 	want      int // index of the new owner
 }{
 	{
-		name:    "best standby fails too",
-		prepare: func(c *checkedCluster) { c.set("gateway", timesOut, c.hosts[1]) },
-		within:  3100 * time.Millisecond, want: 2,
+		name: "best standby begins to fail too",
+		prepare: func(c *checkedCluster) {
+			c.run(time.Second)
+			c.set("gateway", failsFast, c.hosts[1])
+		},
+		within: 2050 * time.Millisecond, want: 2,
 	},
 	{
 		name:      "best standby answers last",
