@@ -97,7 +97,6 @@ func (n *liveNode) openHost(a *agent.Config, f *fence.Fence, maxFailover time.Du
 	})
 	a.Host = n.host
 	a.Fence = n.otherClusters.WrapFence(host.NewAgentFence(f, n.document))
-	a.RunCheck = n.services.checks.RunNow
 	a.VRRP = vmacSpeaker{n.speaker, n.macs}
 	a.Transitions = transitionListeners{n}
 	a.Services = n.services

@@ -91,6 +91,7 @@ func (n *node) openKernel() (a agent.Config, err error) {
 		EventLogSize: agent.DefaultEventLogSize,
 		Log:          n.log,
 		FeedWatchdog: newWatchdogFunc(n.log),
+		RunCheck:     n.services.checks.RunNow,
 	}
 	a.Core.LifetimeFence = n.cfg.Fence != config.BPF
 	if a.Alarm, err = host.NewAlarm(); err != nil {
