@@ -23,7 +23,7 @@ func commandProbe(s spec, node string) probe {
 	job := subprocess.Job{
 		Argv:        s.check.Command.Argv,
 		User:        s.check.Command.User,
-		KillOrphans: true,
+		KillOrphans: !s.check.Command.KeepChildren,
 		Env:         []string{"QUORATE_CHECK=" + s.check.Name, "QUORATE_NODE=" + node, "QUORATE_GROUP=" + s.groups},
 	}
 	return func(ctx context.Context) error { return programError(subprocess.Run(ctx, job)) }

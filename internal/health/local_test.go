@@ -43,6 +43,24 @@ func TestCommand(t *testing.T) {
 	expectRun(t, fsm.Check{Command: &fsm.CommandCheck{Argv: []string{plain}}}, longTimeout, "chmod +x")
 }
 
+// TestKeepChildren checks that a background process outlives the command, and can still write to
+// the output that it inherited.
+func TestKeepChildren(t *testing.T) {
+	dir := t.TempDir()
+	resume := filepath.Join(dir, "resume")
+	done := filepath.Join(dir, "done")
+	// The child also stops waiting when the test removes the directory.
+	wait := fmt.Sprintf("while [ -d %s ] && [ ! -e %s ]; do sleep 0.01; done", dir, resume)
+	check := command(fmt.Sprintf("(%s; head -c 1M /dev/zero && touch %s) &", wait, done))
+	check.Command.KeepChildren = true
+	expectRun(t, check, longTimeout, "")
+	must.Do(t, os.WriteFile(resume, nil, 0o600))
+	eventually.True(t, "the background process of a command with keep_children writes its output", 0, func() bool {
+		_, err := os.Stat(done)
+		return err == nil
+	})
+}
+
 // TestProcess covers a running process with the exact name, a zombie, and a process that is gone.
 func TestProcess(t *testing.T) {
 	name := fmt.Sprintf("q%d-test-with-a-long-name", os.Getpid()) // unique on this machine
