@@ -17,11 +17,11 @@ import (
 )
 
 // ReviewOnHost is like Review for this host's scripts and systemd unit. It also follows symbolic
-// links, and checks that each program's user is permitted to execute it.
+// links, and checks that each program can be executed, and that its user is permitted to.
 func ReviewOnHost(doc fsm.Document) []config.Problem {
 	root := os.DirFS("/")
 	sandbox := LoadSandbox(root)
-	return append(Review(root, doc, sandbox), reviewAccess(doc, sandbox)...)
+	return slices.Concat(Review(root, doc, sandbox), reviewAccess(doc, sandbox), reviewExecutables(root, doc))
 }
 
 func reviewAccess(doc fsm.Document, sandbox Sandbox) []config.Problem {
