@@ -18,7 +18,18 @@ import (
 // reviewScripts reports health checks and hooks that quorate's systemd sandbox breaks, that depend
 // on keepalived, or that cannot fail. Scripts that exist in fsys are read too.
 func (t *translation) reviewScripts(fsys fs.FS, doc fsm.Document) {
-	origins := map[string]*statement{} // by the first two elements of the key path
+	origins := t.scriptOrigins()
+	for _, p := range installed.Review(fsys, doc, installed.PackagedSandbox()) {
+		t.report(origins.find(p.Path), Decision, joinHint(p.Text, p.Hint))
+	}
+}
+
+// An originIndex holds the statement from which each health check and each group's hooks were
+// imported, by the first two elements of their key path.
+type originIndex map[string]*statement
+
+func (t *translation) scriptOrigins() originIndex {
+	origins := originIndex{}
 	for _, c := range t.checkByRef {
 		origins["checks."+c.Name] = c.stmt
 	}
@@ -26,10 +37,13 @@ func (t *translation) reviewScripts(fsys fs.FS, doc fsm.Document) {
 		in := g.origin.firstWith((*instance).hasHooks)
 		origins["vips."+g.Name] = cmp.Or(in.byKeyword["notify"], in.stmt)
 	}
-	for _, p := range installed.Review(fsys, doc, installed.PackagedSandbox()) {
-		path := strings.SplitN(p.Path, ".", 3)
-		t.report(origins[path[0]+"."+path[1]], Decision, joinHint(p.Text, p.Hint))
-	}
+	return origins
+}
+
+// find returns the origin of a key such as vips.web.hooks.active.
+func (o originIndex) find(keyPath string) *statement {
+	path := strings.SplitN(keyPath, ".", 3)
+	return o[path[0]+"."+path[1]]
 }
 
 // reviewWeights reports weights that cannot move a group, and those that could not under keepalived
@@ -39,20 +53,31 @@ func (t *translation) reviewWeights(doc fsm.Document) {
 	for _, p := range config.IneffectiveWeights(doc, t.Election, len(t.nodes)) {
 		problems[p.Path] = p
 	}
-	weighted := map[string]bool{}
-	for _, c := range doc.Checks {
-		weighted[c.Name] = c.Weight != 0
-	}
+	weighted := weightedChecks(doc)
 	for _, g := range t.groups {
-		hasWeights := slices.ContainsFunc(g.Checks, func(name string) bool { return weighted[name] }) ||
-			slices.ContainsFunc(g.TrackInterfaces, func(track fsm.TrackedInterface) bool { return track.Weight != 0 })
 		if p, ok := problems["vips."+g.Name]; ok {
 			t.report(g.origin.first().stmt, Trap, joinHint(p.Text, p.Hint))
-		} else if hasWeights && !g.Preempt.Yes {
+		} else if g.hasWeights(weighted) && !g.Preempt.Yes {
 			t.report(g.origin.first().stmt, Changed, "keepalived's weights do not move a VIP under nopreempt, but in "+
 				"quorate a failing weighted health check or interface does")
 		}
 	}
+}
+
+// weightedChecks returns the set of the names of the health checks that have a weight.
+func weightedChecks(doc fsm.Document) map[string]bool {
+	weighted := map[string]bool{}
+	for _, c := range doc.Checks {
+		weighted[c.Name] = c.Weight != 0
+	}
+	return weighted
+}
+
+// hasWeights reports whether g tracks one of the weighted health checks, or an interface with a
+// weight.
+func (g *group) hasWeights(weighted map[string]bool) bool {
+	return slices.ContainsFunc(g.Checks, func(name string) bool { return weighted[name] }) ||
+		slices.ContainsFunc(g.TrackInterfaces, func(track fsm.TrackedInterface) bool { return track.Weight != 0 })
 }
 
 // missedAdverts is the number of advert intervals after which a VRRP backup takes over, apart from

@@ -18,6 +18,17 @@ type vip struct {
 	// autoInterface is true if the interface name differs between nodes, so that each node must
 	// select the interface itself.
 	autoInterface bool
+	// preferredLifetime is the argument of the preferred_lft option, if any.
+	preferredLifetime string
+}
+
+// isPreferredIPv6 reports whether keepalived adds the VIP as a preferred IPv6 address.
+// By default it deprecates only a /128.
+func (v vip) isPreferredIPv6() bool {
+	if v.preferredLifetime == "" {
+		return v.Addr().Is6() && !v.IsSingleIP()
+	}
+	return v.Addr().Is6() && v.preferredLifetime != "0"
 }
 
 // zonedAddr returns the address that identifies the VIP on a host. An IPv6 link-local address gets
@@ -115,6 +126,8 @@ func (in *instance) readVIPOptions(v *vip) (reason string) {
 		case name == "noprefixroute":
 			v.spec.NoPrefixRoute = true
 		case arg == "":
+		case name == "preferred_lft":
+			v.preferredLifetime = arg
 		case name == "dev":
 			if reason := joinHint(values.CheckInterface(arg)); reason != "" {
 				return reason
@@ -159,6 +172,21 @@ func (t *translation) addVIP(g *group, v vip) {
 	if s != (fsm.AddressSpec{}) {
 		g.Specs[v.Addr()] = s
 	}
+	if v.isPreferredIPv6() {
+		t.reportDeprecatedIPv6(v)
+	}
+}
+
+// reportDeprecatedIPv6 reports that a VIP is no longer a preferred address. The import does not set
+// permanent itself: few setups need it, and a dead daemon then leaves the address on the host.
+func (t *translation) reportDeprecatedIPv6(v vip) {
+	remedy := "if you rely on that, set permanent: true on the address (see docs/addresses.md)"
+	if t.isStandalone() {
+		remedy = "if you rely on that, use --election raft and set permanent: true on the address"
+	}
+	t.addFinding(v.stmt.pos, Changed, "IPv6 VIP", "keepalived adds a permanent, preferred address, but quorate a "+
+		"deprecated one with a short lifetime, so the host does not choose it as a source address, and dnsmasq does "+
+		"not advertise its prefix for use; "+remedy)
 }
 
 // dedupe returns the values without duplicates, in order of first occurrence.

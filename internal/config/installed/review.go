@@ -73,6 +73,7 @@ func (r *reviewer) reviewCommand(c fsm.CommandCheck, sources []source) {
 	}
 	if r.isCheck && !usesKeepalived {
 		r.checkCanFail(c.Argv, sources)
+		r.checkFindsOwnShell(c.Argv)
 	}
 }
 
@@ -211,4 +212,17 @@ func (r *reviewer) checkCanFail(argv []string, sources []source) {
 	}
 	r.warn(s.location(last)+" "+reason+", so the health check can never move a group",
 		"make it exit with a nonzero status when the service is down, or use an http, tcp or process health check")
+}
+
+// searchesCommandLines matches pgrep -f with a plain name, followed by another command. The shell
+// cannot replace itself with such a pgrep, so it is still there to be found.
+var searchesCommandLines = regexp.MustCompile(`\bpgrep\s+-[acil]*f[acil]*\s+["']?[\w/][\w./ -]*["']?` +
+	`(?:\s*\d?>\S*\s*\S*)*\s*(?:\||&&|;\s*\S)`)
+
+// checkFindsOwnShell warns about sh -c with a pgrep that matches the arguments of that shell.
+func (r *reviewer) checkFindsOwnShell(argv []string) {
+	if isShellCommand(argv) && argv[1] == "-c" && searchesCommandLines.MatchString(argv[2]) {
+		r.warn("pgrep -f finds the shell that runs the command, even if the service is down",
+			"run pgrep without a shell, or use a process health check")
+	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/keepalived/script"
 	"github.com/quorate/quorate/tests/testutil/must"
 )
 
@@ -79,9 +80,10 @@ func TestReviewConfiguration(t *testing.T) {
 		"usr/sbin/service": {Data: []byte("#!/bin/sh\ncd /root\nexec $1\n")},
 	}
 	check := func(c fsm.Check) fsm.Document { return fsm.Document{Checks: []fsm.Check{c}} }
-	hook := func(script string) fsm.Document {
-		return fsm.Document{Hooks: fsm.Hooks{Active: []string{"/bin/sh", "-c", script}}}
+	hook := func(text string) fsm.Document {
+		return fsm.Document{Hooks: fsm.Hooks{Active: []string{"/bin/sh", "-c", text}}}
 	}
+	imported := func(text string) fsm.Document { return commandCheck("", script.Command{Text: text}.ExecArgs()...) }
 	for name, tt := range map[string]struct {
 		doc  fsm.Document
 		want string
@@ -97,6 +99,10 @@ func TestReviewConfiguration(t *testing.T) {
 		"via an interpreter":   {commandCheck("", "/bin/bash", "/opt/stop.sh"), "/opt/stop.sh (line 1) fails over"},
 		"true":                 {commandCheck("", "/bin/true"), "always exits with status 0"},
 		"inline exit 0":        {commandCheck("", "/bin/sh", "-c", "exit 0"), "always exits with status 0"},
+		"imported exit 0":      {imported("exit 0"), "always exits with status 0"},
+		"pgrep in a shell":     {commandCheck("", "/bin/sh", "-c", "pgrep -f app >&- || exit 1"), "finds the shell"},
+		"pgrep with brackets":  {commandCheck("", "/bin/sh", "-c", "pgrep -f 'a[p]p' || exit 1"), ""},
+		"imported pgrep":       {imported("pgrep -f app || exit 1"), ""},
 		"errexit in shebang":   {commandCheck("", "/opt/strict.sh"), ""},
 		"binary":               {commandCheck("", "/opt/binary"), ""},
 		"script of a package":  {commandCheck("", "/usr/sbin/service", "nginx", "status"), ""},

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/quorate/quorate/internal/keepalived/script"
 )
 
 // This file finds the text of the command and scripts that a health check or hook runs. It matches
@@ -65,17 +67,27 @@ func newSource(file, text string) source {
 	return s
 }
 
-// isShellCommand reports whether argv has the form sh -c SCRIPT.
+// shellText returns the script of a command of the form sh -c SCRIPT, or of the form that the
+// keepalived importer writes.
+func shellText(argv []string) (text string, ok bool) {
+	if len(argv) >= 3 && argv[1] == "-c" && shellName.MatchString(path.Base(argv[0])) {
+		return argv[2], true
+	}
+	return script.ShellText(argv)
+}
+
+// isShellCommand reports whether argv passes a script to a shell.
 func isShellCommand(argv []string) bool {
-	return len(argv) >= 3 && argv[1] == "-c" && shellName.MatchString(path.Base(argv[0]))
+	_, ok := shellText(argv)
+	return ok
 }
 
 // loadSources returns the command line, followed by the scripts in root that it names. It skips the
 // files in seen, and adds the others to it.
 func loadSources(root fs.FS, argv []string, seen map[string]bool) []source {
-	text := strings.Join(argv, " ")
-	if isShellCommand(argv) {
-		text = argv[2]
+	text, isShell := shellText(argv)
+	if !isShell {
+		text = strings.Join(argv, " ")
 	}
 	out := []source{newSource("", text)}
 	for _, name := range findPaths(text) {
@@ -86,8 +98,8 @@ func loadSources(root fs.FS, argv []string, seen map[string]bool) []source {
 			continue
 		}
 		seen[name] = true
-		if script := readText(root, name); strings.HasPrefix(script, "#!") || script != "" && path.Ext(name) == ".sh" {
-			out = append(out, newSource(name, script))
+		if body := readText(root, name); strings.HasPrefix(body, "#!") || body != "" && path.Ext(name) == ".sh" {
+			out = append(out, newSource(name, body))
 		}
 	}
 	return out

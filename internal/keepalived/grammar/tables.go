@@ -62,7 +62,8 @@ var rootAndGlobalRows = []row{
 
 var Global = build(rootAndGlobalRows, []row{
 	{`vrrp_version vrrp_garp_master_repeat vrrp_garp_master_refresh vrrp_min_garp vrrp_strict
-		notify_fifo vrrp_notify_fifo router_id default_interface v3_checksum_as_v2 script_user`, translatedValue},
+		notify_fifo vrrp_notify_fifo router_id default_interface v3_checksum_as_v2
+		script_user enable_script_security`, translatedValue},
 	{"vrrp_mcast_group4 vrrp_mcast_group6", multicast},
 	{"vrrp_down_timer_adverts", downTimer},
 	{"disable_local_igmp", reportedValue(Changed, "set the sysctl on the host if you need it")},
@@ -84,7 +85,8 @@ var Global = build(rootAndGlobalRows, []row{
 		reportedValue(Lost, "quorate has no SNMP agent; use the Prometheus metrics")},
 	{"enable_dbus dbus_service_name dbus_no_interface_name",
 		reportedValue(Lost, "quorate has no D-Bus interface; use the API on the Unix socket")},
-	{`set_supplementary_groups umask vrrp_priority vrrp_no_swap vrrp_rt_priority
+	{"umask", reportedValue(Changed, "set UMask= in quorate's systemd unit instead")},
+	{`set_supplementary_groups vrrp_priority vrrp_no_swap vrrp_rt_priority
 		vrrp_cpu_affinity vrrp_rlimit_rttime vrrp_rlimit_rtime`,
 		reportedValue(Changed, serviceText)},
 	{`lvs_sync_daemon lvs_flush lvs_flush_on_stop lvs_flush_onstop lvs_timeouts
@@ -97,7 +99,7 @@ var Global = build(rootAndGlobalRows, []row{
 		vrrp_garp_lower_prio_delay vrrp_garp_lower_prio_repeat vrrp_lower_prio_no_advert vrrp_higher_prio_send_advert
 		vrrp_skip_check_adv_addr vrrp_owner_ignore_adverts vrrp_check_unicast_src log_unknown_vrids vmac_prefix vmac_addr_prefix
 		nftables nftables_priority nftables_counters nftables_ifindex vrrp_iptables vrrp_ipsets
-		fifo_write_vrrp_states_on_reload enable_script_security dynamic_interfaces no_email_faults
+		fifo_write_vrrp_states_on_reload dynamic_interfaces no_email_faults
 		smtp_server smtp_helo_name smtp_connect_timeout notification_email_from
 		vrrp_rx_bufs_policy vrrp_rx_bufs_multiplier process_monitor_rcv_bufs process_monitor_rcv_bufs_force
 		vrrp_netlink_cmd_rcv_bufs vrrp_netlink_cmd_rcv_bufs_force
@@ -187,11 +189,11 @@ var trackFileKeywords = build([]row{
 
 // VIPOptions holds the options that may follow an address in virtual_ipaddress.
 var VIPOptions = build([]row{
-	{"dev scope label", Keyword{Translated: true, TakesArg: true}},
+	{"dev scope label preferred_lft", Keyword{Translated: true, TakesArg: true}},
 	{"noprefixroute", translatedValue},
 	{"use_vmac", reportedValue(Lost, "vmac applies to a whole group; set vmac: true on the group")},
 	{"peer", Keyword{Class: Lost, Text: "point-to-point addresses are not supported", TakesArg: true}},
 	{"autojoin", reportedValue(Lost, "this flag is not supported")},
-	{"brd broadcast preferred_lft", Keyword{TakesArg: true}},
+	{"brd broadcast", Keyword{TakesArg: true}},
 	{"home nodad -nodad mngtmpaddr no_track", unneeded},
 })

@@ -31,11 +31,32 @@ func (c Command) NeedsShell() bool {
 func (c Command) ExecArgs() []string {
 	switch {
 	case c.NeedsShell():
-		return []string{"/bin/sh", "-c", c.Text}
+		return shellArgs(c.Text)
 	case !strings.HasPrefix(c.Argv[0], "/"):
 		return append([]string{"/usr/bin/env"}, c.Argv...)
 	}
 	return c.Argv
+}
+
+// shellVariable is the environment variable in which shellArgs passes a command line to the shell.
+const shellVariable = "QUORATE_SCRIPT"
+
+// shellArgs returns an argument vector that runs text in /bin/sh. The text is not an argument of
+// the shell, where pgrep -f, pkill -f and ps would mistake the shell for the process in text.
+func shellArgs(text string) []string {
+	return []string{"/usr/bin/env", shellVariable + "=" + text, "/bin/sh", "-c", `eval "$` + shellVariable + `"`}
+}
+
+// ShellText returns the command line that argv runs, if ExecArgs or Chain wrapped it in a shell.
+func ShellText(argv []string) (text string, ok bool) {
+	if len(argv) < 2 {
+		return "", false
+	}
+	text = strings.TrimPrefix(argv[1], shellVariable+"=")
+	if !slices.Equal(argv, shellArgs(text)) {
+		return "", false
+	}
+	return text, true
 }
 
 var (
@@ -61,11 +82,11 @@ func (c Command) ProbeTarget() (tcp, process string) {
 	return "", ""
 }
 
-// AppendArgs returns argv with additional arguments. For a /bin/sh -c command, it appends them in
-// quoted form to the script.
+// AppendArgs returns argv with additional arguments. For a command that is wrapped in a shell, it
+// appends them in quoted form to the command line.
 func AppendArgs(argv []string, more ...string) []string {
-	if len(argv) == 3 && argv[0] == "/bin/sh" && argv[1] == "-c" {
-		return []string{argv[0], argv[1], argv[2] + " " + Quote(more)}
+	if text, ok := ShellText(argv); ok {
+		return shellArgs(text + " " + Quote(more))
 	}
 	return slices.Concat(argv, more)
 }
@@ -78,7 +99,7 @@ func Chain(argvs [][]string) []string {
 	case 1:
 		return argvs[0]
 	}
-	return []string{"/bin/sh", "-c", strings.Join(slicesx.Map(argvs, Quote), "; ")}
+	return shellArgs(strings.Join(slicesx.Map(argvs, Quote), "; "))
 }
 
 // shellWord matches a word that needs no quoting in a shell.

@@ -1,6 +1,7 @@
 package script
 
 import (
+	"os/exec"
 	"strings"
 	"testing"
 )
@@ -11,25 +12,30 @@ func TestExecArgs(t *testing.T) {
 		`script "/usr/bin/check a b"`:                       "/usr/bin/check|a|b",
 		`script "check 'a b'"`:                              "/usr/bin/env|check|a b",
 		`script /usr/bin/check a b`:                         "/usr/bin/check|a|b",
-		`script "ping -c 1 10.0.0.254 > /dev/null"`:         "/bin/sh|-c|ping -c 1 10.0.0.254 > /dev/null",
-		`script ping -c 1 10.0.0.254 > /dev/null 2>&1`:      "/bin/sh|-c|ping -c 1 10.0.0.254 > /dev/null 2>&1",
-		`script "/usr/bin/test -f x" && exit 1`:             "/bin/sh|-c|/usr/bin/test -f x && exit 1",
-		`script "[ -f /run/down ] && exit 1 || exit 0"`:     "/bin/sh|-c|[ -f /run/down ] && exit 1 || exit 0",
+		`script "ping -c 1 10.0.0.254 > /dev/null"`:         "shell: ping -c 1 10.0.0.254 > /dev/null",
+		`script ping -c 1 10.0.0.254 > /dev/null 2>&1`:      "shell: ping -c 1 10.0.0.254 > /dev/null 2>&1",
+		`script "/usr/bin/test -f x" && exit 1`:             "shell: /usr/bin/test -f x && exit 1",
+		`script "[ -f /run/down ] && exit 1 || exit 0"`:     "shell: [ -f /run/down ] && exit 1 || exit 0",
 		`script "[ -f /run/up ]"`:                           "/usr/bin/env|[|-f|/run/up|]",
-		`script "! pidof backup"`:                           "/bin/sh|-c|! pidof backup",
+		`script "! pidof backup"`:                           "shell: ! pidof backup",
 		`script "/bin/bash -c 'a | b'"`:                     "/bin/bash|-c|a | b",
 		`script "/usr/bin/awk '{ exit !($1 > 5) }' /run/n"`: "/usr/bin/awk|{ exit !($1 > 5) }|/run/n",
 		`script "/usr/bin/curl -f http://[::1]/?a=1&b=2"`:   "/usr/bin/curl|-f|http://[::1]/?a=1&b=2",
 		`script “/usr/bin/check it”`:                        "/usr/bin/check|it",
-		`script "/usr/bin/test \"$(cat /run/state)\" = up"`: `/bin/sh|-c|/usr/bin/test "$(cat /run/state)" = up`,
-		`script /usr/bin/check 'two words' > /dev/null`:     "/bin/sh|-c|/usr/bin/check 'two words' > /dev/null",
+		`script "/usr/bin/test \"$(cat /run/state)\" = up"`: `shell: /usr/bin/test "$(cat /run/state)" = up`,
+		`script /usr/bin/check 'two words' > /dev/null`:     "shell: /usr/bin/check 'two words' > /dev/null",
 	} {
 		c, ok := Parse(line)
 		if !ok {
 			t.Errorf("Parse(%s) found no command, want one", line)
 			continue
 		}
-		if got := strings.Join(c.WithTrailingArgs().ExecArgs(), "|"); got != want {
+		argv := c.WithTrailingArgs().ExecArgs()
+		got := strings.Join(argv, "|")
+		if text, ok := ShellText(argv); ok {
+			got = "shell: " + text
+		}
+		if got != want {
 			t.Errorf("ExecArgs() for %s\ngot  %s\nwant %s", line, got, want)
 		}
 	}
@@ -55,6 +61,27 @@ func TestProbeTarget(t *testing.T) {
 		if tcp, process := c.WithTrailingArgs().ProbeTarget(); tcp+" "+process != want {
 			t.Errorf("ProbeTarget(%s) = tcp %q, process %q; want %q (both, separated by a space)",
 				line, tcp, process, want)
+		}
+	}
+}
+
+// TestShellHidesCommand runs wrapped commands that print the arguments of their own shell, which is
+// what pgrep -f searches.
+func TestShellHidesCommand(t *testing.T) {
+	list := Command{Text: `tr '\0' ' ' </proc/$$/cmdline; : needle; echo`}.ExecArgs()
+	listParent := []string{"/bin/sh", "-c", `tr '\0' ' ' </proc/$PPID/cmdline`}
+	const shell = `/bin/sh -c eval "$QUORATE_SCRIPT" `
+	for _, tt := range []struct {
+		argv []string
+		want string
+	}{
+		{list, shell + "\n"},
+		{AppendArgs(list, "it's", "$HOME"), shell + "it's $HOME\n"},
+		{Chain([][]string{listParent, list, {"/bin/echo", "a  b"}}), shell + shell + "\na  b\n"},
+	} {
+		got, err := exec.Command(tt.argv[0], tt.argv[1:]...).Output()
+		if err != nil || string(got) != tt.want {
+			t.Errorf("output of %q = %q, %v; want %q", tt.argv, got, err, tt.want)
 		}
 	}
 }

@@ -1,0 +1,227 @@
+package keepalived
+
+import (
+	"io/fs"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/quorate/quorate/fsm"
+	"github.com/quorate/quorate/internal/config"
+	"github.com/quorate/quorate/internal/config/installed"
+	"github.com/quorate/quorate/internal/util/humanize"
+	"github.com/quorate/quorate/internal/util/slicesx"
+)
+
+// This file reports the conditions under which keepalived ran a script and that the import cannot
+// preserve. docs/migrate.md lists all of them. Files on this host affect only the report, because
+// the output must be the same on every node.
+
+// A program is the first word of a script or notify command.
+type program struct {
+	stmt *statement
+	name string
+}
+
+// reportScriptConditions reports the differences that concern the imported commands.
+func (t *translation) reportScriptConditions(fsys fs.FS, doc fsm.Document) {
+	t.reportHookConditions()
+	t.reportPriorityArgument(doc)
+	t.reportScriptIdioms(fsys, doc)
+	for _, n := range t.nodes {
+		if len(n.programs) == 0 {
+			n.markUnneeded(n.global.scriptUser, n.global.scriptSecurity)
+			continue
+		}
+		n.reportPrograms(fsys)
+		n.reportScriptUser(fsys)
+		n.reportEnvironment(fsys)
+		n.report(n.global.scriptSecurity, Changed, "quorate does not check who can modify a script; make sure that "+
+			"only root can write to the scripts and their directories")
+	}
+}
+
+// markUnneeded lists the statements as not needed by quorate. It skips those that are nil.
+func (r *Report) markUnneeded(all ...*statement) {
+	for _, s := range all {
+		if s != nil {
+			r.unneeded = append(r.unneeded, s.keyword())
+		}
+	}
+}
+
+// reportHookConditions reports, once for the whole import, when and how hooks run.
+func (t *translation) reportHookConditions() {
+	var all []notifyCommand
+	for _, g := range t.groups {
+		for _, f := range g.notifiers {
+			all = append(all, f.commands...)
+		}
+	}
+	if len(all) == 0 {
+		return
+	}
+	t.report(all[0].stmt, Changed, "keepalived does not wait for notify scripts, but quorate runs a group's hooks one "+
+		"at a time, passes JSON on standard input, and reports a nonzero exit status. Every hook must exit: it is "+
+		"killed after hooks.timeout, imported as the maximum of %s", config.FormatDuration(maxHookTimeout))
+	if c, ok := findCommand(all, "", "backup"); ok {
+		t.report(c.stmt, Changed, "when the owner's daemon stops, quorate runs the backup hook, with "+
+			"QUORATE_REASON=shutdown; keepalived runs only notify_stop, and notify with STOP")
+	}
+}
+
+// reportPriorityArgument reports the generic notify commands of instances whose priority depends on
+// the node or on a weight, because a hook's arguments are constant.
+func (t *translation) reportPriorityArgument(doc fsm.Document) {
+	weighted := weightedChecks(doc)
+	for _, g := range t.groups {
+		// A standalone router has its own file, with its own priority.
+		dependsOnNode := !t.isStandalone() && g.origin.hasDifferentPriorities()
+		if !dependsOnNode && !g.hasWeights(weighted) {
+			continue
+		}
+		for _, f := range g.notifiers {
+			if c, ok := findCommand(f.commands, ""); ok && f.kind == "INSTANCE" {
+				t.addFinding(c.stmt.pos, Changed, "notify", "the last argument is a constant, not the node's current "+
+					"priority; use QUORATE_NODE to identify the node")
+			}
+		}
+	}
+}
+
+// findCommand returns the first command for one of the states.
+func findCommand(all []notifyCommand, states ...string) (notifyCommand, bool) {
+	return slicesx.Find(all, func(c notifyCommand) bool { return slices.Contains(states, c.state) })
+}
+
+func (m *mergedInstance) hasDifferentPriorities() bool {
+	return slices.ContainsFunc(m.instances, func(in *instance) bool { return in.Priority != m.first().Priority })
+}
+
+var (
+	// startsInBackground matches a line that leaves a process running.
+	startsInBackground = regexp.MustCompile(`\b(?:nohup|setsid|start-stop-daemon)\s|[^&|>]&\s*\)?$`)
+	// trapsTermination matches a line that installs a handler which SIGTERM would run.
+	trapsTermination = regexp.MustCompile(`\btrap\s.*\s(?:(?:SIG)?TERM|15|EXIT|0)\b`)
+)
+
+// reportScriptIdioms reports the differences that matter only to scripts with certain commands.
+func (t *translation) reportScriptIdioms(fsys fs.FS, doc fsm.Document) {
+	origins := t.scriptOrigins()
+	for _, m := range installed.Search(fsys, doc, startsInBackground) {
+		t.report(origins.find(m.Path), Changed, "%s starts a background process, which keeps running, but shares "+
+			"the daemon's systemd sandbox and is killed when the daemon stops; start a service with systemctl instead",
+			m.Location)
+	}
+	for _, m := range installed.Search(fsys, fsm.Document{Checks: doc.Checks}, trapsTermination) {
+		t.report(origins.find(m.Path), Changed, "%s sets a trap, which does not run at the timeout: keepalived sends "+
+			"SIGTERM, but quorate SIGKILL; to get SIGTERM, run the script under timeout(1) with a shorter limit",
+			m.Location)
+	}
+}
+
+// reportPrograms reports scripts that the kernel cannot execute, and those with a relative path.
+func (n *node) reportPrograms(fsys fs.FS) {
+	defects := map[string]string{} // by path, because thousands of commands can share a script
+	for _, p := range n.programs {
+		if !path.IsAbs(p.name) {
+			if strings.Contains(p.name, "/") {
+				n.report(p.stmt, Changed, "the path is relative to keepalived's working directory, but quorate runs "+
+					"programs in /; use an absolute path")
+			}
+			continue
+		}
+		defect, known := defects[p.name]
+		if !known {
+			defect = describeDefect(fsys, p.name)
+			defects[p.name] = defect
+		}
+		if defect != "" {
+			n.report(p.stmt, Decision, defect)
+		}
+	}
+}
+
+// describeDefect returns the finding for a script that cannot be executed, and otherwise "".
+func describeDefect(fsys fs.FS, name string) string {
+	text, hint := installed.ScriptDefect(fsys, name)
+	if text == "" {
+		return ""
+	}
+	return text + ", so keepalived never ran it and counted that as success, but under quorate it can fail on every " +
+		"node; either " + hint + " and test it, or remove it from the configuration"
+}
+
+// defaultScriptUser matches the entry in /etc/passwd of the user that runs keepalived's scripts by
+// default, if it exists.
+var defaultScriptUser = regexp.MustCompile(`(?m)^keepalived_script:`)
+
+// reportScriptUser reports the commands that ran as a default user and will now run as root.
+func (n *node) reportScriptUser(fsys fs.FS) {
+	const hookRemedy = "use runuser -u in a hook's command"
+	hook := n.firstHookWithoutUser()
+	if s := n.global.scriptUser; s != nil {
+		if hook != nil && s.arg(0) != "root" {
+			n.report(s, Changed, "command health checks run as that user, but hooks run as the daemon's user; "+
+				hookRemedy+" to switch users")
+		}
+		return
+	}
+	passwd, _ := fs.ReadFile(fsys, "etc/passwd") // without the file, there is no such user
+	if !defaultScriptUser.Match(passwd) {
+		return
+	}
+	const text = "keepalived runs scripts as keepalived_script, because that user exists on this host, but quorate " +
+		"runs them as root; keep this, or "
+	n.report(hook, Decision, text+hookRemedy)
+	for _, tr := range n.trackers {
+		if c := tr.check.Command; c != nil && c.User == "" {
+			n.report(tr.stmt, Decision, text+"set command.user")
+		}
+	}
+}
+
+// firstHookWithoutUser returns the node's first notify statement that names no user, or nil.
+func (n *node) firstHookWithoutUser() *statement {
+	var all []notifyCommand
+	for _, in := range n.instances {
+		all = append(all, in.hooks...)
+	}
+	for _, g := range n.syncGroups {
+		all = append(all, g.hooks...)
+	}
+	c, _ := slicesx.Find(all, func(c notifyCommand) bool { return !c.hasUser })
+	return c.stmt
+}
+
+// reportGroup reports the group in the words USER [GROUP], unless it is named after the user and
+// therefore is most likely the user's primary group.
+func (n *node) reportGroup(s *statement, account []string) {
+	if len(account) > 1 && account[1] != account[0] {
+		n.report(s, Changed, "quorate runs a program with the groups of its user; make sure that %s is in the group %s",
+			account[0], account[1])
+	}
+}
+
+// environmentFiles are the files from which keepalived's packaged systemd units read variables.
+var environmentFiles = []string{"etc/default/keepalived", "etc/sysconfig/keepalived"}
+
+var assignment = regexp.MustCompile(`(?m)^[ \t]*(\w+)=`)
+
+// reportEnvironment reports the variables that scripts inherited from keepalived's systemd unit.
+func (n *node) reportEnvironment(fsys fs.FS) {
+	for _, file := range environmentFiles {
+		text, _ := fs.ReadFile(fsys, file) // a host has at most one of the files
+		var names []string
+		for _, m := range assignment.FindAllSubmatch(text, -1) {
+			if name := string(m[1]); name != "DAEMON_ARGS" && name != "KEEPALIVED_OPTIONS" {
+				names = append(names, name)
+			}
+		}
+		if len(names) > 0 {
+			n.addFinding(filePos{File: "/" + file}, Changed, "environment", "scripts no longer inherit %s; add "+
+				"EnvironmentFile=/%s with `systemctl edit quorate`", humanize.JoinTruncated(names), file)
+		}
+	}
+}
