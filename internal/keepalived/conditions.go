@@ -35,6 +35,7 @@ func (t *translation) reportScriptConditions(fsys fs.FS, doc fsm.Document) {
 			continue
 		}
 		n.reportPrograms(fsys)
+		n.reportRepeatedScripts()
 		n.reportScriptUser(fsys)
 		n.reportEnvironment(fsys)
 		n.report(n.global.scriptSecurity, Changed, "quorate does not check who can modify a script; make sure that "+
@@ -150,7 +151,17 @@ func describeDefect(fsys fs.FS, name string) string {
 		return ""
 	}
 	return text + ", so keepalived never ran it and counted that as success, but under quorate it can fail on every " +
-		"node; either " + hint + " and test it, or remove it from the configuration"
+		"node. Remove the script from the configuration, or fix and test it: " + hint
+}
+
+// reportRepeatedScripts reports the scripts that became several health checks.
+func (n *node) reportRepeatedScripts() {
+	for _, tr := range n.trackers {
+		if weights := len(tr.compared); weights > 1 && tr.check.Command != nil {
+			n.report(tr.stmt, Changed, "tracked with %d different weights, so quorate runs it as that many health "+
+				"checks, which can overlap; use one weight if the script must run only once per interval", weights)
+		}
+	}
 }
 
 // defaultScriptUser matches the entry in /etc/passwd of the user that runs keepalived's scripts by

@@ -58,6 +58,9 @@ func TestReportedConditions(t *testing.T) {
 	check := withScript("script /opt/s")
 	noScripts := instanceOn("eth0", oneVIP)
 	hook := func(lines ...string) string { return instanceOn("eth0", append(lines, oneVIP)...) }
+	secondInstance := func(line string) string {
+		return "vrrp_instance W {\ninterface eth1\nvirtual_ipaddress { 10.1.0.200/24 }\n" + line + "\n}\n"
+	}
 	globals := func(line string) string { return "global_defs {\n" + line + "\n}\n" }
 	shell := func(body string) files { return files{"opt/s": "#!/bin/sh\n" + body + "\n"} }
 	ipv6 := func(entry string) string { return instanceOn("eth0", "virtual_ipaddress { "+entry+" }") }
@@ -83,6 +86,11 @@ func TestReportedConditions(t *testing.T) {
 			"#! line",
 			host{hook("notify_master /opt/s", "notify /opt/other"), files{"opt/s": "echo\n"}},
 			host{noScripts, files{"opt/s": "echo\n"}},
+		},
+		{
+			"2 different weights",
+			host{conf: check + secondInstance("track_script { app weight -5 }")},
+			host{conf: check + secondInstance("track_script { app }")},
 		},
 		{"working directory", host{conf: withScript("script ./s")}, host{conf: withScript("script s")}},
 		{"background process", host{check, shell("app >/dev/null &")}, host{check, shell("a 2>&1 &&\nb")}},
