@@ -153,7 +153,7 @@ var checkKeys = &section{
 			example:      "30s",
 			commentedOut: true,
 			clusterOnly:  ownerOnlyNeedsCluster,
-			doc:          "how long the service may take to pass the health check for the first time after a takeover",
+			doc:          "how long the service may take to pass the health check for the first time after the active hook",
 		},
 	},
 }
