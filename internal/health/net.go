@@ -47,34 +47,57 @@ func httpProbe(c fsm.HTTPCheck) (probe, error) {
 		return nil, fmt.Errorf("url %q: want http://host/path or https://host/path", c.URL)
 	}
 	return func(ctx context.Context) error {
-		config, err := tlsConfig(c)
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		response, conn, err := sendRequest(ctx, c, target)
 		if err != nil {
 			return err
 		}
-		transport := &http.Transport{
-			DialContext:            dialer.DialContext,
-			TLSClientConfig:        config,
-			DisableKeepAlives:      true,
-			DisableCompression:     true,
-			MaxResponseHeaderBytes: maxReadBytes,
-		}
-		defer transport.CloseIdleConnections()
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
-		if err != nil {
-			return err
-		}
-		request.Host = c.Host // if empty, the URL's host is used
-		request.Header.Set("User-Agent", "quorate")
-		if password, ok := target.User.Password(); ok {
-			request.SetBasicAuth(target.User.Username(), password)
-		}
-		response, err := transport.RoundTrip(request)
-		if err != nil {
-			return netError(ctx, err)
-		}
-		defer response.Body.Close()
-		return checkResponse(ctx, c, match, response)
+		result := checkResponse(ctx, c, match, response)
+		defer limitDrain(ctx, cancel).Stop()
+		drain(response.Body)
+		_ = response.Body.Close()
+		drain(conn) // TLS sends a close_notify alert after the body
+		return result
 	}, nil
+}
+
+// sendRequest sends the request of an HTTP check on a new connection, and returns the response and
+// that connection. The connection is closed when ctx is done.
+func sendRequest(ctx context.Context, c fsm.HTTPCheck, target *url.URL) (*http.Response, net.Conn, error) {
+	config, err := tlsConfig(c)
+	if err != nil {
+		return nil, nil, err
+	}
+	dialed := make(chan net.Conn, 1) // a Transport retries only on connections that it has reused
+	transport := &http.Transport{
+		DialContext: func(_ context.Context, _, address string) (net.Conn, error) {
+			conn, err := dial(ctx, address)
+			if err == nil {
+				dialed <- conn
+			}
+			return conn, err
+		},
+		TLSClientConfig:        config,
+		DisableKeepAlives:      true,
+		DisableCompression:     true,
+		MaxResponseHeaderBytes: maxReadBytes,
+	}
+	defer transport.CloseIdleConnections()
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	request.Host = c.Host // if empty, the URL's host is used
+	request.Header.Set("User-Agent", "quorate")
+	if password, ok := target.User.Password(); ok {
+		request.SetBasicAuth(target.User.Username(), password)
+	}
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return nil, nil, netError(ctx, err)
+	}
+	return response, <-dialed, nil
 }
 
 // isHTTPURL reports whether u is an http or https URL with a host.
@@ -131,11 +154,16 @@ func tlsConfig(c fsm.HTTPCheck) (*tls.Config, error) {
 // tcpProbe returns a probe that passes if it can open a TCP connection to address.
 func tcpProbe(address string) probe {
 	return func(ctx context.Context) error {
-		conn, err := dialer.DialContext(ctx, "tcp", address)
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		conn, err := dial(ctx, address)
 		if err != nil {
 			return netError(ctx, err)
 		}
-		return conn.Close()
+		defer limitDrain(ctx, cancel).Stop()
+		_ = conn.Close() // the server has accepted the connection, whatever it does next
+		drain(conn)      // the server may send a banner
+		return nil
 	}
 }
 
