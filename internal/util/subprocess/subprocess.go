@@ -87,7 +87,7 @@ func run(ctx context.Context, j Job) (string, error) {
 	}
 	cmd.Stdout = writeEnd
 	cmd.Stderr = writeEnd
-	err = cmd.Start()
+	err = children.start(cmd)
 	writeEnd.Close() // the program has its own copy
 	if err != nil {
 		pipe.Close()
@@ -96,7 +96,7 @@ func run(ctx context.Context, j Job) (string, error) {
 	output := readOutput(pipe)
 	resetOOMScore(cmd.Process.Pid)
 	killed := waitForExit(ctx, cmd.Process.Pid, j.KillOrphans)
-	err = cmd.Wait()
+	err = children.wait(cmd)
 	if errors.Is(err, exec.ErrWaitDelay) {
 		err = nil // the program succeeded, but another process still has its input open
 	}
