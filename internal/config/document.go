@@ -190,9 +190,9 @@ func Warnings(doc fsm.Document) []Problem {
 			out = append(out, Problem{
 				Path:  path + ".timeout",
 				Value: FormatDuration(k.Timeout),
-				Text: fmt.Sprintf("is longer than the interval (%s), so a slow run delays the next one",
-					FormatDuration(k.Interval)),
-				Hint: "use " + FormatDuration(k.Interval) + " or less, or increase the interval",
+				Text: fmt.Sprintf("raises the detection time to %s, because runs do not overlap and the timeout "+
+					"is longer than the interval (%s)", FormatDuration(k.DetectionTime()), FormatDuration(k.Interval)),
+				Hint: "use less than " + FormatDuration(k.Interval) + ", or increase the interval",
 			})
 		}
 	}

@@ -25,6 +25,8 @@ type healthCheckPlan struct {
 	Rise int `json:"rise"`
 	// The number of consecutive failures after which the check fails.
 	Fall int `json:"fall"`
+	// The longest time until the check fails if the service hangs, so that each run times out.
+	DetectionMS float64 `json:"detection_ms"`
 	// The adjustment to the node's priority; absent if a failure makes the node ineligible for the
 	// group.
 	Weight int `json:"weight,omitempty"`
@@ -43,6 +45,7 @@ func newHealthCheckPlan(c fsm.Check) healthCheckPlan {
 		TimeoutMS:     election.Millis(c.Timeout),
 		Rise:          c.Rise,
 		Fall:          c.Fall,
+		DetectionMS:   election.Millis(c.DetectionTime()),
 		Weight:        c.Weight,
 		SelectsRole:   c.SelectsRole,
 		OwnerOnly:     c.OwnerOnly,
@@ -74,6 +77,7 @@ func newHealthCheckPlan(c fsm.Check) healthCheckPlan {
 func (c healthCheckPlan) text() string {
 	s := fmt.Sprintf("health check %s: %s %s, every %s; fails after %s in a row, passes after %d",
 		c.Name, c.Kind, c.Target, humanize.PreciseDuration(c.IntervalMS), humanize.Count(c.Fall, "failure"), c.Rise)
+	s += "; detects a failure within " + humanize.PreciseDuration(c.DetectionMS)
 	if c.SelectsRole {
 		s += "; selects a role, so it may fail on standby nodes"
 	}

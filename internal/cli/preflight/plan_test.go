@@ -47,8 +47,8 @@ checks:
   route to 192.0.2.0/24 on eth0
   rule for traffic from 10.0.0.200/32: table 100, priority 7
   announced 5 times after a takeover, then every 1 min; TCP connections are reset on a planned move
-health check page: http http://me:xxxxx@127.0.0.1/x, every 1 s; fails after 3 failures in a row, passes after 2; changes the node's priority by -20
-health check proxy: command /bin/test, every 1 s; fails after 1 failure in a row, passes after 2
+health check page: http http://me:xxxxx@127.0.0.1/x, every 1 s; fails after 3 failures in a row, passes after 2; detects a failure within 3.5 s; changes the node's priority by -20
+health check proxy: command /bin/test, every 1 s; fails after 1 failure in a row, passes after 2; detects a failure within 1.5 s
 `
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("the text of the plan differs (-want +got):\n%s", d)
