@@ -22,6 +22,7 @@ func Review(root fs.FS, doc fsm.Document, sandbox Sandbox) []config.Problem {
 	seen := map[bool]map[string]bool{true: {}, false: {}}
 	for _, a := range doc.Actions() {
 		r := reviewer{problems: &p, key: a.Path, sandbox: sandbox, isCheck: strings.HasPrefix(a.Path, "checks.")}
+		r.root = root
 		switch action := a.Does.(type) {
 		case fsm.CommandCheck:
 			r.reviewCommand(action, loadSources(root, action.Argv, seen[r.isCheck]))
@@ -51,6 +52,7 @@ type reviewer struct {
 	key      string // configuration key of the health check or hook
 	isCheck  bool
 	sandbox  Sandbox
+	root     fs.FS    // the host's file system
 	hints    []string // hints given so far
 }
 
@@ -69,6 +71,7 @@ func (r *reviewer) reviewCommand(c fsm.CommandCheck, sources []source) {
 		if !s.isSystemScript() {
 			r.checkPaths(s)
 			r.checkPrivileges(s, c.User)
+			r.checkSetID(s, c)
 		}
 	}
 	if r.isCheck && !usesKeepalived {
@@ -122,7 +125,6 @@ var (
 
 // checkPrivileges warns about commands in s that fail, or have no effect, in the sandbox.
 func (r *reviewer) checkPrivileges(s source, user string) {
-	isRoot := user == "" || user == "root" || user == "0"
 	for _, l := range s.lines {
 		// A health check that runs mount usually only lists the mounts.
 		if m := mountCommand.FindStringSubmatch(l.text); m != nil && !r.isCheck && r.sandbox.hasMountNamespace() {
@@ -134,7 +136,7 @@ func (r *reviewer) checkPrivileges(s source, user string) {
 			r.warn(fmt.Sprintf("%s runs %s, but the daemon's systemd sandbox lacks CAP_SYS_MODULE",
 				s.location(l), m[1]), hintOwnService)
 		}
-		if !isRoot && r.sandbox.NoNewPrivileges && sudoCommand.MatchString(l.text) {
+		if !isRoot(user) && r.sandbox.NoNewPrivileges && sudoCommand.MatchString(l.text) {
 			r.warn(fmt.Sprintf("%s runs sudo as user %s, which fails because of NoNewPrivileges in the daemon's systemd sandbox",
 				s.location(l), user),
 				"remove user, so that the health check runs as root")
