@@ -1,6 +1,8 @@
 package deploy
 
 import (
+	"cmp"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -8,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/tests/testutil/tier"
 )
 
 // fakeCloudCLIs holds a script for each cloud's CLI that implements what the hook uses. The file
@@ -28,81 +31,158 @@ create) [ "$*" = "network route-table route create --name quorate-10.9.0.200 --a
 --next-hop-type VirtualAppliance --next-hop-ip-address here --resource-group g --route-table-name t" ] && echo here >"$STATE" ;;
 show) cat "$STATE" ;;
 esac`,
+	// Each line of $STATE holds the name, instance and priority of a route.
 	"gcloud": `case $3 in
-create) [ "$4 ${13} ${14}" = "quorate-10-9-0-200-1207 --priority 64328" ] && echo "$4" >>"$STATE" ;;
-list) cat "$STATE" ;;
-delete) grep -vxF "$4" "$STATE" >"$STATE.new"; mv "$STATE.new" "$STATE" ;;
+create) ! grep -q "^$4 " "$STATE" && echo "$4 ${10} ${14}" >>"$STATE" ;;
+list) awk 'NF { print $1 "\thttps://compute.example/projects/p/zones/z/instances/" $2 "\t" $3 }' "$STATE" ;;
+delete) sed -i "/^$4 /d" "$STATE" ;;
 esac`,
 	"hcloud": `[ "$HCLOUD_TOKEN" = secret ] || exit 1
 case "$*" in
-"floating-ip assign 4711 here") echo here >"$STATE" ;;
+"floating-ip assign 4711 here" | "floating-ip assign 4711 42") echo here >"$STATE" ;;
+"server describe -o format={{.Name}} 42") echo here ;;
 "floating-ip list -o noheader -o columns=id,ip,server") printf '4710   10.9.0.20    here\n4711   10.9.0.200   %s\n' "$(cat "$STATE")" ;;
 *) exit 1 ;;
 esac`,
 }
 
-// rateLimitScript precedes each fake CLI. It rejects the first $REFUSED calls that would make a
-// change.
-const rateLimitScript = `#!/bin/sh
-case "$*" in *assign*|*create*)
-	n=$(cat "$STATE.refused" 2>/dev/null || echo 0)
-	[ "$n" -ge "$REFUSED" ] || { echo $((n + 1)) >"$STATE.refused"; echo "Rate exceeded" >&2; exit 254; } ;;
-esac
-`
+// A cloudCase is one run of the hook. onCall and onSleep hold shell commands.
+type cloudCase struct {
+	cloud, env string
+	epoch      string // default 1207
+	state      string // the initial content of $STATE
+	onCall     string // before each call of the CLI, with its arguments
+	onSleep    string // in place of each sleep, with the seconds in $1
+	want       string // the final content of $STATE
+	wantError  string // part of the output if the hook must fail
+}
 
-// TestCloudAddress checks that a cloud hook routes the VIP to its owner, does so again if a
-// previous owner takes it back, and retries failed calls.
+const (
+	gcpEnv   = "NETWORK=default INSTANCE=here ZONE=z"
+	gcpRoute = "quorate-10-9-0-200-"
+	loseVIP  = `touch "$STATE.lost"`
+	notHere  = "this host does not have 10.9.0.200"
+	failed   = "failed to route 10.9.0.200 to this host"
+)
+
+// onChange returns a value for onCall that runs command if the call would assign the VIP.
+func onChange(command string) string { return `case "$*" in *assign*|*create*) ` + command + ";; esac" }
+
+// TestCloudAddress checks that the hook routes the VIP to its owner, and succeeds only if the cloud
+// confirms that.
 func TestCloudAddress(t *testing.T) {
-	for _, tt := range []cloudCase{
-		{"aws", "aws", "NIC=here", "there", "here", "there"},
-		{"azure", "az", "GROUP=g ROUTES=t HOP=here", "there", "here", "there"},
-		{"gcp", "gcloud", "NETWORK=default INSTANCE=here ZONE=z", "quorate-10-9-0-200-1206\nquorate-10-9-0-200-1100",
-			"quorate-10-9-0-200-1207", "quorate-10-9-0-200-1206"},
-		{"hetzner", "hcloud", "SERVER=here HCLOUD_TOKEN=secret", "there", "here", "there"},
+	for _, base := range []cloudCase{
+		{cloud: "aws", env: "NIC=here", state: "there", want: "here"},
+		{cloud: "azure", env: "GROUP=g ROUTES=t HOP=here", state: "there", want: "here"},
+		{cloud: "gcp", env: gcpEnv, state: gcpRoute + "1206 there 64329", want: gcpRoute + "1207 here 64328"},
+		{cloud: "hetzner", env: "SERVER=here HCLOUD_TOKEN=secret", state: "there", want: "here"},
 	} {
-		for refused, wantRouted := range map[string]bool{"0": true, "1": true, "5": true, "99": false} {
-			t.Run(tt.cloud+" refuses "+refused, func(t *testing.T) {
-				got, out, err := tt.run(t, refused)
-				if (err == nil) != wantRouted || (got == tt.after) != wantRouted {
-					t.Errorf("hook succeeded = %v (error %v), VIP routed to %q = %v (it goes to %q); want both %v; output:\n%s",
-						err == nil, err, tt.after, got == tt.after, got, wantRouted, out)
+		takeBack := `echo '` + base.state + `' >"$STATE"`
+		const ignoreChanges = `case "$*" in *assign*|*create*|*delete*) exit 0;; esac`
+		for name, c := range map[string]cloudCase{
+			"taken back":       {onSleep: "[ $1 != 2 ] || " + takeBack},
+			"taken back later": {onSleep: "[ $1 != 30 ] || " + takeBack},
+			"five calls refused": {
+				onCall: onChange(`echo >>"$STATE.calls"; [ "$(wc -l <"$STATE.calls")" -gt 5 ] || exit 254`),
+			},
+			"all calls refused":        {onCall: onChange("exit 254"), wantError: failed},
+			"calls without an effect":  {onCall: ignoreChanges, wantError: failed},
+			"VIP lost during a lookup": {onCall: loseVIP, wantError: notHere},
+		} {
+			t.Run(base.cloud+" "+name, func(t *testing.T) {
+				if base.cloud != "aws" && name != "taken back" {
+					tier.Long(t) // all clouds share the retry loop
 				}
-				if !wantRouted && !strings.Contains(out, "failed to route 10.9.0.200 to this host") {
-					t.Errorf("output of the failed hook = %q, want it to report that it failed to route 10.9.0.200", out)
+				c.cloud = base.cloud
+				c.env = base.env
+				c.state = base.state
+				c.want = base.want
+				if c.wantError != "" {
+					c.want = base.state
 				}
+				c.run(t)
 			})
 		}
 	}
 }
 
-type cloudCase struct {
-	cloud, command, env string
-	before, after       string // the content of $STATE before the hook and after its success
-	back                string // the content of $STATE after a previous owner has taken the VIP back
+func TestCloudAddressSettings(t *testing.T) {
+	for name, c := range map[string]cloudCase{
+		"empty next hop": {cloud: "azure", env: "GROUP=g ROUTES=t HOP=", wantError: "HOP: set it"},
+		"server ID":      {cloud: "hetzner", env: "SERVER=42 HCLOUD_TOKEN=secret", state: "there", want: "here"},
+	} {
+		t.Run(name, c.run)
+	}
 }
 
-// run runs the hook, and returns the resulting destination of the VIP and the hook's output.
-func (c cloudCase) run(t *testing.T, refused string) (to, out string, err error) {
+func TestCloudAddressGCPRoutes(t *testing.T) {
+	const first, second = gcpRoute + "0 there 65535", gcpRoute + "1 here 65534"
+	for name, c := range map[string]cloudCase{
+		"no route":           {epoch: "0", want: gcpRoute + "0 here 65535"},
+		"epoch 0":            {epoch: "0", state: first, want: second},
+		"rerun":              {epoch: "0", state: second, want: second},
+		"rebuilt cluster":    {epoch: "3", state: gcpRoute + "1207 there 64328", want: gcpRoute + "1208 here 64327"},
+		"priority overflows": {state: gcpRoute + "65535 there 0", want: gcpRoute + "65536 here 65535"},
+		"similar name":       {epoch: "0", state: gcpRoute + "0 here2 65535", want: second},
+		"previous owner takes the name first": {
+			epoch: "0", onCall: onChange(`[ "${4##*-}" != 0 ] || echo '` + first + `' >"$STATE"`), want: second,
+		},
+		"VIP lost while the route is created": {
+			epoch: "0", state: first, onCall: onChange(loseVIP), want: first, wantError: notHere,
+		},
+		"another route takes precedence": {
+			state: "manual there 1000", want: "manual there 1000\n" + gcpRoute + "1207 here 64328",
+			wantError: "route manual takes precedence",
+		},
+	} {
+		c.cloud = "gcp"
+		c.env = gcpEnv
+		t.Run(name, func(t *testing.T) {
+			if name != "epoch 0" && name != "rebuilt cluster" {
+				tier.Long(t)
+			}
+			c.run(t)
+		})
+	}
+}
+
+func (c cloudCase) run(t *testing.T) {
 	dir := t.TempDir()
-	state := filepath.Join(dir, "state")
 	write := func(name, text string) {
 		t.Helper()
 		must.Do(t, os.WriteFile(filepath.Join(dir, name), []byte(text+"\n"), 0o700))
 	}
-	write("state", c.before)
+	write("state", c.state)
 	write("env", strings.ReplaceAll(c.env, " ", "\n"))
-	write(c.command, rateLimitScript+fakeCloudCLIs[c.command])
-	write("ip", "#!/bin/sh\necho '2: eth0    inet 10.9.0.200/32 scope global eth0'")
-	// While the hook sleeps, a previous owner's hook finishes late and takes the VIP back.
-	write("sleep", "#!/bin/sh\n[ $1 != 2 ] || echo '"+c.back+"' >\"$STATE\"")
-	cmd := exec.Command("hooks/cloud-address", c.cloud)
-	cmd.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "HOME=" + dir, "STATE=" + state, "REFUSED=" + refused,
-		"CLOUD_ADDRESS_ENV=" + filepath.Join(dir, "env"), "QUORATE_EPOCH=1207",
-		"QUORATE_ADDRESSES=10.9.0.200/32 2001:db8::200/128"}
-	output, err := cmd.CombinedOutput()
-	got, rerr := os.ReadFile(state)
-	if rerr != nil {
-		t.Fatal(rerr)
+	for name, script := range fakeCloudCLIs {
+		write(name, "#!/bin/sh\n"+c.onCall+"\n"+script)
 	}
-	return strings.TrimSpace(string(got)), string(output), err
+	write("ip", "#!/bin/sh\n[ -e \"$STATE.lost\" ] || echo '2: eth0    inet 10.9.0.200/32 scope global eth0'")
+	write("sleep", "#!/bin/sh\n"+c.onSleep)
+	write("logger", "#!/bin/sh")
+	state := filepath.Join(dir, "state")
+	cmd := exec.Command("hooks/cloud-address", c.cloud)
+	cmd.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "HOME=" + dir, "STATE=" + state,
+		"CLOUD_ADDRESS_ENV=" + filepath.Join(dir, "env"), "QUORATE_EPOCH=" + cmp.Or(c.epoch, "1207"),
+		"QUORATE_ADDRESSES=10.9.0.200/32 2001:db8::200/128"}
+	out, err := runWithChildren(t, cmd)
+	if (err == nil) != (c.wantError == "") || !strings.Contains(out, c.wantError) {
+		t.Errorf("hook error = %v, want a failure containing %q (empty means success); output:\n%s",
+			err, c.wantError, out)
+	}
+	if got := strings.TrimSpace(string(must.Get(os.ReadFile(state))(t))); got != c.want {
+		t.Errorf("the cloud's state after the hook = %q, want %q; output:\n%s", got, c.want, out)
+	}
+}
+
+// runWithChildren is like cmd.CombinedOutput, but also waits for background processes.
+func runWithChildren(t *testing.T, cmd *exec.Cmd) (string, error) {
+	r, inherited, err := os.Pipe()
+	must.Do(t, err)
+	defer r.Close()
+	cmd.ExtraFiles = []*os.File{inherited}
+	out, err := cmd.CombinedOutput()
+	must.Do(t, inherited.Close())
+	must.Get(io.ReadAll(r))(t)
+	return string(out), err
 }
