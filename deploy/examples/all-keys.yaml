@@ -345,8 +345,8 @@ checks:
     # starts. After a failure the group moves, and the node backs off. (used by one group; not with
     # weight or selects_role; default: false)
     # owner_only: true
-    # How long the service may take to pass the health check for the first time after a takeover.
-    # (1s to 1h; only with owner_only; longer than interval; default: 30s with owner_only)
+    # How long the service may take to pass the health check for the first time after the active
+    # hook. (1s to 1h; only with owner_only; longer than interval; default: 30s with owner_only)
     # start_period: 30s
 
 # Hooks that run for every group, after the group's own hooks.

@@ -112,7 +112,7 @@ func (g *group) backOffIfBlamed() {
 func (g *group) ownerCheckBackoff(defs []*fsm.Check) time.Duration {
 	var attempt time.Duration
 	for _, def := range defs {
-		attempt = max(attempt, def.StartPeriod+time.Duration(def.Fall)*def.Interval+def.Timeout)
+		attempt = max(attempt, def.StartPeriod+def.DetectionTime())
 	}
 	attempt += g.service.Timeout(core.HookBeforeActive, core.HookActive)
 	first := minOwnerCheckBackoff
