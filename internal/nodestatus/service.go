@@ -17,3 +17,13 @@ type StopHookFailure struct {
 	Hook  string `json:"hook"`  // The hook that failed: backup or fault.
 	Error string `json:"error"` // Why the hook failed.
 }
+
+// StopHookFailureOn returns the failure of the group's backup or fault hook on a node, if any.
+func (v *VIPStatus) StopHookFailureOn(node string) (StopHookFailure, bool) {
+	for _, f := range v.StopHookFailures {
+		if f.Node == node {
+			return f, true
+		}
+	}
+	return StopHookFailure{}, false
+}

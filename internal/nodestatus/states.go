@@ -8,7 +8,7 @@ type GroupState string
 const (
 	GroupActive  GroupState = "active"  // the node serves the group
 	GroupBackup  GroupState = "backup"  // the group is not assigned to, or needed on, this node
-	GroupWaiting GroupState = "waiting" // the node is the owner but has no lease yet
+	GroupWaiting GroupState = "waiting" // the node is the owner but waits for a lease or a hook
 	GroupYielded GroupState = "yielded" // the node is the owner but an external router outranks it
 	GroupUnowned GroupState = "unowned" // the group has no owner
 	GroupFault   GroupState = "fault"   // the node is the owner but cannot hold the group

@@ -75,10 +75,22 @@ func groupStatusRows(st nodestatus.Status) termui.Table {
 	if slices.ContainsFunc(st.VIPs, func(v nodestatus.VIPStatus) bool { return v.Part != "" }) {
 		addGroupColumn(rows, st, "PART", func(v nodestatus.VIPStatus) string { return cmp.Or(v.Part, "-") })
 	}
+	if slices.ContainsFunc(st.VIPs, func(v nodestatus.VIPStatus) bool { return v.BeforeActive }) {
+		addGroupColumn(rows, st, "SERVICE", describeService)
+	}
 	if st.Shadow {
 		addGroupColumn(rows, st, "ACTUAL", func(v nodestatus.VIPStatus) string { return cmp.Or(v.ActualHolder, "nobody") })
 	}
 	return rows
+}
+
+// describeService returns the state of a group's service on this node, and the hook that is running.
+func describeService(v nodestatus.VIPStatus) string {
+	state := cmp.Or(string(v.Service), "-")
+	if v.PendingHook == "" {
+		return state
+	}
+	return fmt.Sprintf("%s (%s hook)", state, v.PendingHook)
 }
 
 func addGroupColumn(rows termui.Table, st nodestatus.Status, name string, text func(nodestatus.VIPStatus) string) {

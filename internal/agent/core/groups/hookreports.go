@@ -133,7 +133,7 @@ func (g *group) setHookStatus(v *nodestatus.VIPStatus, now election.Instant) {
 		v.Service = g.service.State()
 		v.PendingHook = string(g.service.Pending())
 	}
-	v.WaitingFor = g.describeStartWait(now)
+	g.setStartStatus(v, now)
 	v.HookFailure = g.shared.State.HookFailure(g.name)
 	if failure, known := g.activeHookResult(); known {
 		v.HookFailure = failure
@@ -149,5 +149,21 @@ func (g *group) setHookStatus(v *nodestatus.VIPStatus, now election.Instant) {
 	if isFailure(local) {
 		v.StopHookFailures = append(v.StopHookFailures,
 			nodestatus.StopHookFailure{Node: g.shared.Self.Name, Hook: local.Hook, Error: local.Error})
+	}
+}
+
+// setStartStatus describes the progress of the group's before_active hook in v.
+func (g *group) setStartStatus(v *nodestatus.VIPStatus, now election.Instant) {
+	v.BeforeActive = g.hasBeforeActive()
+	v.WaitingFor = g.describeStartWait(now)
+	if g.hasStartFailed() {
+		v.StartError = g.startBackoff.failure
+	}
+	a := g.assignment()
+	if g.isOwner() {
+		v.StartFailed = g.isBackingOffFromStart()
+	} else if v.BeforeActive && !g.shared.Detector.Unreachable(now, a.Owner) {
+		r := g.shared.Peer(a.Owner).Groups[g.name]
+		v.StartFailed = r.Epoch == a.Epoch && r.Phase == election.PhaseIdle && r.Unfit == election.UnfitBackoff
 	}
 }
