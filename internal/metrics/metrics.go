@@ -224,6 +224,10 @@ func (m *Metrics) observeOwnerChanges() {
 			phase("elect", p.Elected+p.Committed)
 		}
 		phase("wait", p.Waited)
+		if p.Stopped+p.Started > 0 { // the group has a before_active hook
+			phase("stop", p.Stopped)
+			phase("start", p.Started)
+		}
 		phase("bind", p.Bound)
 		phase("announce", p.Announced)
 		if out, known := e.Outage(); known {
