@@ -28,6 +28,8 @@ type fakeAdmin struct {
 	err      error
 	applied  api.Applied
 	explain  fsm.Explanation
+	// The results of GroupStatus, in order. The last one repeats.
+	groupStatus []nodestatus.VIPStatus
 }
 
 func (a *fakeAdmin) Drain(_ context.Context, node string, yes bool, _ string) error {

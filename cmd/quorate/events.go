@@ -43,6 +43,8 @@ milliseconds:
   detected   until the previous owner was declared lost
   elected    until a new owner was assigned
   waited     until the previous lease had expired and the new one was confirmed
+  stopped    with a before_active hook: until the service had stopped on the previous owner
+  started    with a before_active hook: until that hook had succeeded
   bound      until the VIPs were added to the interface
   announced  until the first gratuitous ARP or neighbour advertisement was sent
 

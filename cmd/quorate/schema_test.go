@@ -51,6 +51,7 @@ var outputs = map[string]any{
 	"move":             moveReport{},
 	"release":          releaseReport{},
 	"remove":           api.Removed{},
+	"rerun":            rerunReport{},
 	"rollback":         api.Applied{},
 	"shadow":           shadow.Report{},
 	"snapshot restore": api.Restored{},

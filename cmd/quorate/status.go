@@ -49,8 +49,9 @@ nodes and any further findings. The first word is one of:
   OUTAGE   a VIP is down
   UNSAFE   two hosts may hold the same VIP
 
-The columns LOCAL-STATE, LEASE and VRRP describe the node on which you run the command, not the
-owner. A standby therefore shows backup.
+The columns LOCAL-STATE, LEASE, VRRP and SERVICE describe the node on which you run the command,
+not the owner. A standby therefore shows backup. SERVICE appears if a group has a before_active
+hook.
 
 If the daemon does not respond, the command shows the state that it left on this host (requires
 root). The exit code is 1 in that case, and when this node has no quorum.`,

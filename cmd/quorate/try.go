@@ -42,7 +42,8 @@ the cluster's own upper bound, counted from the old owner's last lease renewal. 
 usually longer, because the old host keeps replying until its lease expires.
 
 The exit code is 1 if the drill was not run, the outage exceeded the worst-case failover time
-(see "quorate explain timing"), two hosts answered, or no node took over.`,
+(see "quorate explain timing"), two hosts answered, or no node took over. The time spent waiting
+for a before_active hook does not count, but the hook must succeed before probing ends.`,
 		Example: "  quorate try --move web\n  quorate try --move web --to n2 --yes\n" +
 			"  quorate try --kill database --yes --json | jq .outage_ms",
 		Args: noArgs,
@@ -148,6 +149,9 @@ func renderDrillPlan(page *termui.Page, p api.TryPlan) {
 	}
 	page.Line("The VIPs will be down for up to %s (the configured worst case), and open connections may break.",
 		humanize.PreciseDuration(p.WorstFailoverMS))
+	if p.BeforeActive {
+		page.Line("%s has a before_active hook, so it will also be down while its service stops and starts.", p.Group)
+	}
 	if p.Probes != nil {
 		page.Line("%s will be probed every 5 ms for up to %s by %s.", p.Address,
 			time.Duration(p.DurationMS)*time.Millisecond, cmp.Or(humanize.Join(p.Probes), "none"))

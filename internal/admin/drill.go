@@ -131,6 +131,7 @@ func (r *drillRun) plan(ctx context.Context, req api.TryRequest) (objections []s
 		Probes:          []string{},
 		DurationMS:      req.Duration().Milliseconds(),
 		WorstFailoverMS: election.Millis(config.WorstFailover(r.Config.Lease, r.Config.Grace())),
+		BeforeActive:    v.BeforeActive,
 	}
 	e, err := r.Agent.Explain(ctx, req.Group)
 	if err != nil {
@@ -356,6 +357,7 @@ func (r *drillRun) finishReport(ctx context.Context) {
 	assignment := state.Assignments[report.Group]
 	report.NewOwner = state.NameOf(assignment.Owner)
 	report.Epoch = assignment.Epoch
+	group, _ := r.localGroupStatus(ctx, report.Group) // on error, no hook is blamed
 	twoOwnersMS := 0.0
 	for _, p := range r.probes {
 		switch {
@@ -385,7 +387,11 @@ func (r *drillRun) finishReport(ctx context.Context) {
 	if assignment.Epoch != r.epoch {
 		report.Event = r.waitForOwnerEvent(ctx)
 	}
-	report.Failures = evaluateDrill(*report, r.epoch)
+	if hooksMS := hookDurationMS(report.Event); hooksMS > 0 {
+		report.Notes = append(report.Notes, fmt.Sprintf("stopping and starting the service took %s, which does not "+
+			"count against the worst case", humanize.PreciseDuration(hooksMS)))
+	}
+	report.Failures = evaluateDrill(*report, r.epoch, describeHookDelay(*report, group))
 	report.Passed = len(report.Failures) == 0
 }
 
@@ -417,8 +423,8 @@ func (r *drillRun) waitForOwnerEvent(ctx context.Context) (event *api.Event) {
 }
 
 // evaluateDrill returns the reasons why a drill failed, if any. The before argument is the epoch of
-// the group's assignment before the fault.
-func evaluateDrill(r api.TryReport, before uint64) (failures []string) {
+// the group's assignment before the fault, and hookDelay is the result of describeHookDelay.
+func evaluateDrill(r api.TryReport, before uint64, hookDelay string) (failures []string) {
 	add := func(format string, args ...any) { failures = append(failures, fmt.Sprintf(format, args...)) }
 	switch {
 	case r.Probe == "":
@@ -426,6 +432,9 @@ func evaluateDrill(r api.TryReport, before uint64) (failures []string) {
 	case r.TwoOwnersMS > 0:
 		add("two hosts answered for %s at the same time for %s; identify them immediately",
 			r.Address, humanize.PreciseDuration(r.TwoOwnersMS))
+	}
+	if hookDelay != "" { // the hooks explain the outage, so it says nothing about the failover
+		return append(failures, hookDelay)
 	}
 	switch {
 	case r.OwnerRecovered:
@@ -436,7 +445,7 @@ func evaluateDrill(r api.TryReport, before uint64) (failures []string) {
 	}
 	switch {
 	case r.Probe == "":
-	case r.OutageMS > r.WorstFailoverMS:
+	case r.OutageMS-hookDurationMS(r.Event) > r.WorstFailoverMS:
 		add("%s was down for %s (at least %s); the configured worst case is %s",
 			r.Address, humanize.PreciseDuration(r.OutageMS), humanize.PreciseDuration(r.MinOutageMS),
 			humanize.PreciseDuration(r.WorstFailoverMS))

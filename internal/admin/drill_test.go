@@ -154,7 +154,7 @@ func TestEvaluateDrill(t *testing.T) {
 	} {
 		r := good
 		tc.change(&r)
-		if got := evaluateDrill(r, before); !slices.EqualFunc(got, tc.want, strings.Contains) {
+		if got := evaluateDrill(r, before, ""); !slices.EqualFunc(got, tc.want, strings.Contains) {
 			t.Errorf("%s: evaluateDrill = %q, want failures containing %q", name, got, tc.want)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/fsm"
 	"github.com/quorate/quorate/internal/agent/core"
+	"github.com/quorate/quorate/internal/nodestatus"
 	"github.com/quorate/quorate/internal/util/syncx"
 )
 
@@ -39,14 +40,19 @@ func (a *Agent) Remove(ctx context.Context, r core.Removal) error {
 }
 
 // RerunHooks runs the hook of a group's current state again on this node, and restarts the group's
-// owner-only health checks. It returns once the hook is queued; use Status to follow the progress.
-func (a *Agent) RerunHooks(ctx context.Context, group string) error {
-	refusal, err := query(ctx, a, func() error {
-		err := a.core.RerunHooks(group)
+// owner-only health checks. It returns the status at the moment when the hook is queued, which names
+// the hook even if that finishes at once. Use Status to follow the progress.
+func (a *Agent) RerunHooks(ctx context.Context, group string) (nodestatus.Status, error) {
+	type outcome struct {
+		status  nodestatus.Status
+		refusal error
+	}
+	got, err := query(ctx, a, func() outcome {
+		refusal := a.core.RerunHooks(group)
 		a.step(a.eventTime(), core.TimerFired{})
-		return err
+		return outcome{a.core.Status(a.cfg.Now()), refusal}
 	})
-	return cmp.Or(err, refusal)
+	return got.status, cmp.Or(err, got.refusal)
 }
 
 // PlanApply validates a cluster configuration against this node's view of the cluster. It returns

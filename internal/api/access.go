@@ -73,6 +73,9 @@ var (
 	routeApply    = route{post, "/v1/apply", accessOperator, AdminTimeout, maxDocumentSize, 0}
 	routeRollback = route{post, "/v1/rollback", accessOperator, AdminTimeout, 0, 0}
 	routeRestore  = route{post, "/v1/restore", accessOperator, AdminTimeout, maxSnapshotSize, 0}
+	routeRerun    = route{post, "/v1/rerun", accessOperator, AdminTimeout, 0, http.StatusAccepted}
+	// Each request can cause one to another node, without the limits of a throttledAgent.
+	routeGroup = route{path: "/v1/groups/{name}", minAccess: accessOperator, timeout: AdminTimeout}
 
 	routeRotateKey = route{post, "/v1/keys-rotate", accessRoot, AdminTimeout, 0, 0}
 	routeCoreTrace = route{path: "/debug/core", minAccess: accessRoot, timeout: debugTimeout}
@@ -108,6 +111,8 @@ func (h *handler) jsonRoutes() map[route]func(*http.Request) (any, error) {
 		routeRevision:  h.handleRevision,
 		routeSnapshot:  h.handleSnapshot,
 		routeMove:      withJSONBody(h.handleMove),
+		routeRerun:     withJSONBody(h.handleRerun),
+		routeGroup:     h.handleGroup,
 		routeRelease:   withJSONBody(h.handleRelease),
 		routeDoctor:    withJSONBody(h.handleDoctor),
 		routeTry:       withJSONBody(h.handleTry),

@@ -4,6 +4,8 @@
 //	GET  /v1/status        nodestatus.Status
 //	GET  /v1/vrrp          VRRP: the adverts that this node sends and receives
 //	POST /v1/move          MoveRequest → Moved, once the move is committed
+//	POST /v1/rerun         RerunRequest → RerunStarted, once the hook is queued
+//	GET  /v1/groups/GROUP  nodestatus.VIPStatus, as one node sees it (?node=NODE)
 //	POST /v1/release       → Released: the groups that this node will release
 //	POST /v1/doctor        DoctorRequest → DoctorResponse, once all nodes have been probed
 //	POST /v1/try           TryRequest → TryReport: runs a failover drill

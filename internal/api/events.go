@@ -40,7 +40,7 @@ type Event struct {
 	// the kind of event: owner, document, drain, undrain, joined, changed, removed, leader, formed,
 	// unhealthy (health checks began to fail on a node), healthy (they pass again),
 	// reopened (the owner resumed serving a group that it had released), hook-failed or
-	// hook-succeeded (a group's active hook succeeded after a failure)
+	// hook-succeeded (a group's hook succeeded on that node after a failure)
 	Kind     string `json:"kind"`
 	Node     string `json:"node,omitempty"`     // the node that the event is about
 	By       string `json:"by,omitempty"`       // who requested the change, such as root@n1
@@ -58,6 +58,14 @@ type Event struct {
 	Health *HealthChange `json:"health,omitempty"`
 	// Why the lease expired, as reported by the node that held it; absent until that node is back.
 	Cause *Cause `json:"cause,omitempty"`
+	// For the kinds hook-failed and hook-succeeded, the hook: before_active, active, backup or fault.
+	Hook string `json:"hook,omitempty"`
+	// The group has a before_active hook, and the new owner has not reported that it succeeded.
+	StartUnconfirmed bool `json:"start_unconfirmed,omitempty"`
+	// With a before_active hook, how the wait for the service to stop on the previous owner ended:
+	// stopped, hook-failed, hook-timed-out, unconfirmed or node-lost. With any value but stopped, the
+	// service may have been running on two nodes.
+	StopOutcome string `json:"stop_outcome,omitempty"`
 	// For the kind hook-failed, the error of the hook.
 	Error  string  `json:"error,omitempty"`
 	Phases *Phases `json:"phases,omitempty"` // the duration of each phase of the change
@@ -81,8 +89,8 @@ type Cause struct {
 	Message           string  `json:"message"` // The same information as a sentence.
 }
 
-// Phases holds the durations of the phases of an owner change, in milliseconds. The last three are
-// absent until the new owner has reported them.
+// Phases holds the durations of the phases of an owner change, in milliseconds. All but the first
+// two are absent until the new owner has reported them.
 type Phases struct {
 	// The time from the last contact with the previous owner until it was declared lost.
 	DetectedMS float64 `json:"detected_ms"`
@@ -90,8 +98,12 @@ type Phases struct {
 	// leader election
 	ElectedMS float64 `json:"elected_ms"`
 	// the time from the assignment until a majority confirmed that all other leases had expired;
-	// like the next two fields, absent until the new owner has reported
+	// like the following fields, absent until the new owner has reported
 	WaitedMS *float64 `json:"waited_ms,omitempty"`
+	// The time spent waiting for the service to stop on other nodes; only with a before_active hook.
+	StoppedMS *float64 `json:"stopped_ms,omitempty"`
+	// The time until the before_active hook had succeeded; only with that hook.
+	StartedMS *float64 `json:"started_ms,omitempty"`
 	// The time taken to add the VIPs to the host.
 	BoundMS *float64 `json:"bound_ms,omitempty"`
 	// The time taken to send the first announcement.

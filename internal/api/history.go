@@ -47,6 +47,7 @@ func toAPIEvent(st *fsm.State, e *fsm.Event) Event {
 	switch e.Kind {
 	case fsm.EventHookFailed, fsm.EventHookSucceeded:
 		out.Group = e.Group
+		out.Hook = cmp.Or(e.Hook, "active")
 		out.Error = e.Why
 	case fsm.EventOwnerResumed:
 		out.Group = e.Group
@@ -70,6 +71,23 @@ func toAPIEvent(st *fsm.State, e *fsm.Event) Event {
 			out.Phases.BoundMS = new(election.Millis(p.Bound))
 			out.Phases.AnnouncedMS = new(election.Millis(p.Announced))
 		}
+		addHookPhases(&out, st, e)
 	}
 	return out
+}
+
+// addHookPhases adds to out what the change of owner e says about a before_active hook.
+func addHookPhases(out *Event, st *fsm.State, e *fsm.Event) {
+	if !e.Opened {
+		g, exists := st.Document.Group(e.Group)
+		out.StartUnconfirmed = exists && st.Document.HasBeforeActive(&g) && !e.To.IsZero() && e.From != e.To
+		return
+	}
+	if p := e.Phases; p.Stopped+p.Started > 0 {
+		out.Phases.StoppedMS = new(election.Millis(p.Stopped))
+		out.Phases.StartedMS = new(election.Millis(p.Started))
+	}
+	if e.StopOutcome != 0 {
+		out.StopOutcome = e.StopOutcome.String()
+	}
 }

@@ -19,6 +19,7 @@ func TestEventConversion(t *testing.T) {
 		Nodes:   map[fsm.InstanceID]fsm.Node{n1: {Name: "n1"}},
 		Retired: map[fsm.InstanceID]fsm.Node{n2: {Name: "n2", Address: netip.MustParseAddrPort("10.0.0.2:7950")}},
 	}
+	st.Document.Groups = []fsm.Group{{Name: "db", Hooks: fsm.Hooks{BeforeActive: []string{"/bin/start"}}}}
 	const ms = time.Millisecond
 	const at = `"at":"0001-01-01T00:00:00Z"`
 	const owner = at + `,"kind":"owner","group":"web","from":"n2"`
@@ -92,6 +93,36 @@ func TestEventConversion(t *testing.T) {
 			},
 			want: `{"index":3,"updated":5,` + owner + `,"to":"n1","reason":"owner-lost",` +
 				`"phases":{"detected_ms":250,"elected_ms":15,"waited_ms":4,"bound_ms":3,"announced_ms":0},"outage_ms":272}`,
+		},
+		{
+			event: fsm.Event{
+				Index:       3,
+				Kind:        fsm.EventOwnerChanged,
+				Group:       "web",
+				From:        n2,
+				To:          n1,
+				Reason:      fsm.ReasonMove,
+				Opened:      true,
+				Phases:      fsm.FailoverPhases{Waited: 4 * ms, Stopped: 2000 * ms, Started: 3000 * ms},
+				StopOutcome: fsm.StopHookTimedOut,
+			},
+			want: `{"index":3,` + owner + `,"to":"n1","reason":"move","stop_outcome":"hook-timed-out",` +
+				`"phases":{"detected_ms":0,"elected_ms":0,"waited_ms":4,"stopped_ms":2000,"started_ms":3000,` +
+				`"bound_ms":0,"announced_ms":0},"outage_ms":5004}`,
+		},
+		{
+			event: fsm.Event{Index: 3, Kind: fsm.EventOwnerChanged, Group: "db", To: n1, Reason: fsm.ReasonFirstOwner},
+			want: `{"index":3,` + at + `,"kind":"owner","group":"db","to":"n1",` +
+				`"reason":"first","start_unconfirmed":true}`,
+		},
+		{
+			event: fsm.Event{Index: 3, Kind: fsm.EventHookFailed, Group: "web", Node: n1, Hook: "fault", Why: "killed"},
+			want: `{"index":3,` + at + `,"kind":"hook-failed","node":"n1","group":"web",` +
+				`"hook":"fault","error":"killed"}`,
+		},
+		{
+			event: fsm.Event{Index: 3, Kind: fsm.EventHookSucceeded, Group: "web", Node: n1},
+			want:  `{"index":3,` + at + `,"kind":"hook-succeeded","node":"n1","group":"web","hook":"active"}`,
 		},
 	} {
 		b, err := json.Marshal(toAPIEvent(st, &tc.event))

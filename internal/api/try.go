@@ -78,6 +78,8 @@ type TryPlan struct {
 	DurationMS int64 `json:"for_ms"`
 	// The longest outage that the configuration allows.
 	WorstFailoverMS float64 `json:"worst_failover_ms"`
+	// The group has a before_active hook. The time that its hooks take adds to the worst case.
+	BeforeActive bool `json:"before_active,omitempty"`
 	// Failed safety checks that were overridden by --force.
 	Objections []string `json:"against,omitempty"`
 }

@@ -43,10 +43,10 @@ func EventColumns(e api.Event, now time.Time) []string {
 		action = e.To + " again"
 		details = cmp.Or(describeDowntime(e), "down for an unknown time")
 	case fsm.EventHookFailed.String():
-		action = "hook failed on " + e.Node
+		action = humanize.JoinNonEmpty(" ", e.Hook, "hook failed on "+e.Node)
 		details = e.Error
 	case fsm.EventHookSucceeded.String():
-		action = "hook succeeded on " + e.Node
+		action = humanize.JoinNonEmpty(" ", e.Hook, "hook succeeded on "+e.Node)
 	case fsm.EventUnhealthy.String():
 		action = "check failed"
 	case fsm.EventHealthy.String():
@@ -74,7 +74,11 @@ func EventColumns(e api.Event, now time.Time) []string {
 // DescribeOutage describes how long a group had no owner, broken down by failover phase. It returns
 // "" if the event has no such timings.
 func DescribeOutage(e api.Event) string {
+	const noStartReport = "no report that the before_active hook succeeded"
 	if e.Phases == nil {
+		if e.StartUnconfirmed {
+			return noStartReport
+		}
 		return ""
 	}
 	var parts []string
@@ -87,18 +91,45 @@ func DescribeOutage(e api.Event) string {
 		if isFinalEvent(e) {
 			return ""
 		}
-		const text = "no report from the new owner"
+		text := "no report from the new owner"
+		if e.StartUnconfirmed {
+			text = noStartReport
+		}
 		if len(parts) == 0 {
 			return text
 		}
 		return fmt.Sprintf("%s (%s ms)", text, humanize.Join(parts))
 	}
 	add("waited", *e.Phases.WaitedMS)
+	if e.Phases.StoppedMS != nil && e.Phases.StartedMS != nil {
+		add("stopped", *e.Phases.StoppedMS)
+		add("started", *e.Phases.StartedMS)
+	}
 	if e.Phases.BoundMS != nil && e.Phases.AnnouncedMS != nil {
 		add("bound", *e.Phases.BoundMS)
 		add("announced", *e.Phases.AnnouncedMS)
 	}
-	return humanize.JoinNonEmpty(" ", describeDowntime(e), "("+humanize.Join(parts)+" ms)")
+	outage := humanize.JoinNonEmpty(" ", describeDowntime(e), "("+humanize.Join(parts)+" ms)")
+	return outage + humanize.Prefixed("; ", describeStopOutcome(e.StopOutcome))
+}
+
+// describeStopOutcome says why a new owner started the service although it may not have stopped
+// elsewhere. It returns "" if the service had stopped.
+func describeStopOutcome(outcome string) string {
+	const prefix = "the service may not have stopped: "
+	switch outcome {
+	case "", fsm.StopSucceeded.String():
+		return ""
+	case fsm.StopHookFailed.String():
+		return prefix + "the previous owner's hook failed"
+	case fsm.StopHookTimedOut.String():
+		return prefix + "the previous owner's hook timed out"
+	case fsm.StopUnconfirmed.String():
+		return prefix + "the previous owner did not confirm it"
+	case fsm.StopNodeLost.String():
+		return prefix + "the previous owner was lost"
+	}
+	return prefix + outcome // from a newer daemon
 }
 
 // describeDowntime describes how long a group had no owner, or returns "" if that is unknown.

@@ -9,12 +9,12 @@ import (
 )
 
 // holdBackTimeout limits how long an owner change is held back while waiting for its phase timings,
-// which the new owner reports about a second later.
+// which the new owner reports about a second later, or after its before_active hook.
 const holdBackTimeout = 3 * time.Second
 
 // IsSameEvent reports whether a and b are versions of the same event.
 func IsSameEvent(a, b api.Event) bool {
-	return a.Index == b.Index && a.Kind == b.Kind && a.Group == b.Group && a.Node == b.Node
+	return a.Index == b.Index && a.Kind == b.Kind && a.Group == b.Group && a.Node == b.Node && a.Hook == b.Hook
 }
 
 // isFinalEvent reports whether no further details will be added to an event.

@@ -14,6 +14,10 @@ func WriteTiming(p *termui.Page, r *timing.Report) {
 	p.StyledLine(termui.Strong, "worst-case failover time: %s (%s)",
 		humanize.PreciseDuration(r.WorstFailoverMS), r.Node)
 	p.Line("This assumes a failed election round and a slow disk. A typical failover takes about one lease.")
+	if len(r.BeforeActive) > 0 {
+		p.Line("Groups with a before_active hook (%s) are also down while their service stops and starts.",
+			humanize.JoinTruncated(r.BeforeActive))
+	}
 	p.WriteString("\n")
 	rows := termui.NewTable("TIMEOUT", "", "PURPOSE")
 	for _, t := range r.Timeouts {

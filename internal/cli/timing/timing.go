@@ -29,6 +29,8 @@ type Report struct {
 	// the maximum time from the loss of an owner to the next owner's first advertisement
 	WorstFailoverMS float64   `json:"worst_failover_ms"`
 	Timeouts        []Timeout `json:"timeouts"` // every timeout of the node
+	// The groups with a before_active hook. The worst case excludes the time that their hooks take.
+	BeforeActive []string `json:"before_active,omitempty"`
 	// The argument for why two nodes cannot serve a VIP at the same time, one step per sentence.
 	SafetyArgument []string `json:"why"`
 	// The announcement schedule and VRRP timers of each group.
@@ -128,6 +130,11 @@ func NewReport(st nodestatus.Status, doc fsm.Document) *Report {
 			"after one to two times this")
 	r.SafetyArgument = safetyArgument(r.Voters, lease, grace, recordLifetime, restartWait)
 	r.Groups = slicesx.Map(doc.Groups, func(g fsm.Group) Group { return groupTiming(g, worst) })
+	for _, g := range doc.Groups {
+		if doc.HasBeforeActive(&g) {
+			r.BeforeActive = append(r.BeforeActive, g.Name)
+		}
+	}
 	r.Leases = compareLeases(lease, renew, grace, len(st.Members))
 	return r
 }

@@ -6,13 +6,23 @@ export const phases = [
   ['detected_ms', 'detected', 'the previous owner was declared lost'],
   ['elected_ms', 'elected', 'a new owner was assigned'],
   ['waited_ms', 'waited', 'the previous lease had expired'],
+  ['stopped_ms', 'stopped', 'the wait for the service to stop on the previous owner ended'],
+  ['started_ms', 'started', 'the before_active hook had succeeded'],
   ['bound_ms', 'bound', 'the VIPs were added to the interface'],
   ['announced_ms', 'announced', 'the first announcement was sent'],
 ];
 
 // With these reasons, the previous owner had stopped serving before the new one was assigned. With
 // any other, it served until the assignment, so the first two phases are not part of the outage.
-const lost = new Set(['owner-lost', 'not-open', 'owner-unfit', 'owner-gone']);
+const lost = new Set(['owner-lost', 'not-open', 'owner-unfit', 'owner-gone', 'start-failed']);
+
+// Why a new owner started the service although it may not have stopped elsewhere, by stop_outcome.
+const unstopped = {
+  'hook-failed': "the previous owner's hook failed",
+  'hook-timed-out': "the previous owner's hook timed out",
+  'unconfirmed': 'the previous owner did not confirm it',
+  'node-lost': 'the previous owner was lost',
+};
 
 // parts returns the phases that make up an outage.
 export function parts(e) {
@@ -24,7 +34,7 @@ export function parts(e) {
 }
 
 // key identifies an event across updates.
-export const key = (e) => [e.index, e.kind, e.group ?? '', e.node ?? ''].join(' ');
+export const key = (e) => [e.index, e.kind, e.group ?? '', e.node ?? '', e.hook ?? ''].join(' ');
 
 export const isOwner = (e) => e.kind === 'owner' || e.kind === 'reopened';
 
@@ -34,8 +44,8 @@ export function what(e) {
     case 'owner':
       return e.from === e.to ? `stays on ${e.to}` : `${e.from ?? 'nobody'} → ${e.to ?? 'nobody'}`;
     case 'reopened': return `${e.to} again`;
-    case 'hook-failed': return `hook failed on ${e.node}`;
-    case 'hook-succeeded': return `hook succeeded on ${e.node}`;
+    case 'hook-failed': return `${e.hook} hook failed on ${e.node}`;
+    case 'hook-succeeded': return `${e.hook} hook succeeded on ${e.node}`;
     case 'unhealthy': return `check failed: ${e.health.message}`;
     case 'healthy': return `check passed: ${e.health.message}`;
     case 'document': return `revision ${e.revision}`;
@@ -79,6 +89,7 @@ export function shown(e, reasons, close, zoom) {
       ...row('Explanation', e.cause?.message),
       ...row('Requested by', e.by),
       ...row('Error', e.error),
+      ...row('Service', unstopped[e.stop_outcome] && `may not have stopped: ${unstopped[e.stop_outcome]}`),
       ...row('Outage', isOwner(e) && (dark(e) || outageUnknown(e)))));
   if (total > 0) {
     box.append(h('div', { class: 'phases', 'aria-hidden': 'true' }, ...of.map((p) => {
@@ -98,5 +109,6 @@ function outageUnknown(e) {
   if (!e.from && e.kind === 'owner') return 'the group had no previous owner';
   if (!e.to) return 'the group was left without an owner';
   if (e.from === e.to) return 'none: the owner stayed';
+  if (e.start_unconfirmed) return 'unknown: no report that the before_active hook succeeded';
   return 'unknown: the new owner has not reported its timings';
 }

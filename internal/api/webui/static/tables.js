@@ -35,7 +35,19 @@ export const answered = (v) => v.open || v.presumed_open || v.state === 'active'
 function problems(status, v) {
   const failsCheck = (m) => m.name !== status.node && m.unfit?.['check-failed']?.includes(v.name);
   const remote = status.members.filter(failsCheck).map((m) => `On ${m.name}: a health check is failing`);
-  return v.problem ? [`On ${status.node}: ${v.problem}`, ...remote] : remote;
+  const local = v.problem ? [`On ${status.node}: ${v.problem}`] : [];
+  return [...hookProblems(status, v), ...local, ...remote];
+}
+
+// hookProblems describes the hooks of a group that have failed, or that its owner waits for.
+function hookProblems(status, v) {
+  const owner = v.owner || status.node;
+  return [
+    v.waiting_for && `On ${owner}: waiting for ${v.waiting_for}`,
+    v.start_failed && `On ${owner}: the before_active hook failed`,
+    v.hook_failed && `On ${owner}: the active hook failed: ${v.hook_failed}`,
+    ...(v.stop_hooks_failed ?? []).map((f) => `On ${f.node}: the ${f.hook} hook failed, so the service may still be running: ${f.error}`),
+  ].filter(Boolean);
 }
 
 export function groups(status, leases, find) {

@@ -218,7 +218,7 @@ function gap(e) {
   const at = Date.parse(e.at), outage = e.outage_ms ?? e.outage_at_least_ms;
   if (!outage) return [at, at];
   if (e.kind === 'reopened') return [at - outage, at];
-  const after = e.phases ? (e.phases.waited_ms ?? 0) + (e.phases.bound_ms ?? 0) + (e.phases.announced_ms ?? 0) : 0;
+  const after = ['waited_ms', 'stopped_ms', 'started_ms', 'bound_ms', 'announced_ms'].reduce((sum, k) => sum + (e.phases?.[k] ?? 0), 0);
   return [at + after - outage, at + after];
 }
 
