@@ -84,6 +84,20 @@ func (s *State) RecentOwners(group string) (owners []InstanceID) {
 	return owners
 }
 
+// IsDownSince reports whether the history shows that no owner has brought the group up under the
+// assignment with the given epoch or a later one. It is false if the history is too short to tell.
+func (s *State) IsDownSince(group string, epoch uint64) bool {
+	for _, e := range slices.Backward(s.Events) {
+		if e.Kind != EventOwnerChanged || e.Group != group {
+			continue
+		}
+		if e.Opened || e.Index <= epoch {
+			return !e.Opened
+		}
+	}
+	return false
+}
+
 // A StopOutcome says how a new owner's wait for the service to stop on the previous owner ended.
 // With any outcome but StopSucceeded, the service may have been running on two nodes. The values are
 // ordered by how little is known about the previous owner.

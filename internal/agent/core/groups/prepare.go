@@ -25,6 +25,8 @@ type preparation struct {
 	// mayBegin is true once the wait for the other nodes is over, and outcome says how it ended.
 	mayBegin bool
 	outcome  fsm.StopOutcome
+	// isRetry is true if the hook has failed here before, and no node has served the group since.
+	isRetry bool
 }
 
 // A startBackoff keeps the group off this node for a while after its before_active hook has failed.
@@ -48,15 +50,16 @@ func (g *group) hasBeforeActive() bool { return g.shared.State.Document.HasBefor
 func (g *group) beginPreparing() {
 	g.lifecycle.setPhase(preparing)
 	g.preparation = preparation{since: g.shared.Now}
+	g.preparation.isRetry = g.startBackoff.failure != "" && g.shared.State.IsDownSince(g.name, g.startBackoff.epoch)
 	g.markInstalling(g.resolved.addrs)
 	g.writeDeadline(g.installed.bound)
-	g.announce(announce.OnPreparing)
+	g.holdOffExternalRouters()
 	g.MarkDirty()
 }
 
 // advancePreparing installs the group once its before_active hook has succeeded.
 func (g *group) advancePreparing() {
-	g.announce(announce.OnPreparing)
+	g.holdOffExternalRouters()
 	if !g.preparation.mayBegin && !g.shared.Stopping {
 		g.awaitStopElsewhere()
 	}
@@ -71,6 +74,18 @@ func (g *group) advancePreparing() {
 	g.timings.preparedAt = g.shared.Now
 	g.lifecycle.setPhase(binding)
 	g.install()
+}
+
+// holdOffExternalRouters sends the adverts that keep an external VRRP backup from taking the VIPs
+// while this node prepares. It sends none if that would only prolong an outage: if an external router
+// already serves the VIPs, or in a retry, because slow hooks that fail on one node after another
+// would otherwise hold the router off forever.
+func (g *group) holdOffExternalRouters() {
+	externalUntil := g.vrrp.ExternalActiveUntil()
+	g.wakeIfFuture(externalUntil)
+	if g.shared.Now >= externalUntil && !g.preparation.isRetry {
+		g.announce(announce.OnPreparing)
+	}
 }
 
 // isPrepared reports whether the before_active hook has finished under the current lease.

@@ -93,6 +93,7 @@ func (v View) Configure(addrs []vipctl.Address) {
 		}
 		if prev != nil {
 			vr.ExternalSeen = prev.ExternalSeen
+			vr.externalActiveUntil = prev.externalActiveUntil
 		}
 		if err = v.initRouter(vr, prev); err != nil {
 			break
@@ -179,8 +180,11 @@ func (v View) HandleAdvert(ev core.AdvertReceived) {
 			vr.CheckAdvert(ev.Advert, ev.From, vr.LocalAddrFor(ev.From)) != nil {
 			continue
 		}
-		if !vr.ExternalSeen && ev.Advert.Priority != vrrpcompat.PriorityRelease &&
-			!slices.Contains(v.Ports.clusterSources, ev.From.WithZone("")) {
+		isExternal := !slices.Contains(v.Ports.clusterSources, ev.From.WithZone(""))
+		if isExternal {
+			vr.recordExternalAdvert(v.Shared.Now, ev.Advert)
+		}
+		if isExternal && !vr.ExternalSeen && ev.Advert.Priority != vrrpcompat.PriorityRelease {
 			vr.ExternalSeen = true
 			v.OnExternalAdvert(vr.Addrs)
 		}
@@ -303,6 +307,15 @@ func (s *Set) AddrsToProbe(def *fsm.Group, addrs []vipctl.Address) []vipctl.Addr
 	return slices.DeleteFunc(slicesx.Difference(addrs, advertised), func(p vipctl.Address) bool {
 		return def.Specs[p.Prefix.Addr()].Unadvertised
 	})
+}
+
+// ExternalActiveUntil returns until when an external router counts as Active for any of the group's
+// virtual routers, unless it advertises again.
+func (s *Set) ExternalActiveUntil() (until election.Instant) {
+	for _, vr := range s.Routers {
+		until = max(until, vr.externalActiveUntil)
+	}
+	return until
 }
 
 // Outranked returns the highest-priority external router that outranks the cluster.

@@ -31,6 +31,8 @@ type VRouter struct {
 	// router to a probe is then not an address conflict.
 	ExternalSeen     bool
 	ConflictingOwner netip.Addr // another router that also claims priority 255
+	// Until when an external router of any priority counts as Active; see recordExternalAdvert.
+	externalActiveUntil election.Instant
 }
 
 // Step passes an event to the virtual router's state machine (a Gate or a Router), and returns the
@@ -40,6 +42,16 @@ func (vr *VRouter) Step(now election.Instant, ev vrrpcompat.Event) []vrrpcompat.
 		return vr.Router.Step(now, ev)
 	}
 	return vr.Gate.Step(now, ev)
+}
+
+// recordExternalAdvert records that an external router is Active, or has resigned. The record outlasts
+// one lost advert. It expires before a router that has stepped down since would take over again.
+func (vr *VRouter) recordExternalAdvert(now election.Instant, a vrrpcompat.Advert) {
+	if a.Priority == vrrpcompat.PriorityRelease {
+		vr.externalActiveUntil = 0
+		return
+	}
+	vr.externalActiveUntil = now.Add(a.Interval.Duration() * 5 / 2)
 }
 
 // NextWakeup returns when the next Tick is due, or zero if none is.
