@@ -17,12 +17,13 @@ import (
 type Node struct {
 	Name   string
 	Host   *Host
-	Config string // path of the configuration file
-	Socket string // path of the API socket
-	Data   string // path of the data_dir
-	Binary string // path of the program that the next Start runs
-	Nice   int    // niceness of the daemon
-	Disk   *Disk  // nil unless ClusterOptions.Disks is set
+	Config string   // path of the configuration file
+	Socket string   // path of the API socket
+	Data   string   // path of the data_dir
+	Binary string   // path of the program that the next Start runs
+	Nice   int      // niceness of the daemon
+	Env    []string // added to the environment of the daemon
+	Disk   *Disk    // nil unless ClusterOptions.Disks is set
 
 	privateMounts bool
 	memory        *MemoryCgroup // nil unless ClusterOptions.MemoryCgroups is set
@@ -37,6 +38,7 @@ func (n *Node) Start() error {
 	p, err := n.Host.Start(Command{
 		Name:          "quorate",
 		Args:          []string{n.Binary, "run", "--config", n.Config},
+		Env:           n.Env,
 		PrivateMounts: n.privateMounts,
 		Memory:        n.memory,
 		Nice:          n.Nice,

@@ -195,9 +195,12 @@ func (c *pairCluster) clusterConfig() string {
 		fmt.Fprintf(&b, "checks:\n  app: {command: [/bin/sh, -c, '%s'], interval: 1s%s}\n",
 			check, map[string]string{"weight": ", weight: -80"}[c.row["checks"]])
 	}
-	if c.row["hooks"] == "all" {
+	if c.row["hooks"] != "none" {
 		hook := fmt.Sprintf("[/bin/sh, -c, 'echo $QUORATE_GROUP $QUORATE_NODE $QUORATE_STATE >>%s/hooks']", c.dir)
-		fmt.Fprintf(&b, "hooks: {active: %s, backup: %s, fault: %s}\n", hook, hook, hook)
+		fmt.Fprintf(&b, "hooks:\n  active: %s\n  backup: %s\n  fault: %s\n", hook, hook, hook)
+		if c.row["hooks"] == "before_active" {
+			fmt.Fprintf(&b, "  before_active: %s\n", hook)
+		}
 	}
 	return b.String()
 }
@@ -392,9 +395,9 @@ func (c *pairCluster) checkRoutes(i int, owner string) error {
 }
 
 // checkHooks returns an error unless the group's latest hook was "active" on its owner and on no
-// other node.
+// other node. If there is a before_active hook, the owner must have run that too.
 func (c *pairCluster) checkHooks(group, owner string) error {
-	if c.row["hooks"] != "all" {
+	if c.row["hooks"] == "none" {
 		return nil
 	}
 	log, err := os.ReadFile(c.dir + "/hooks")
@@ -402,10 +405,17 @@ func (c *pairCluster) checkHooks(group, owner string) error {
 		return err
 	}
 	last := map[string]string{}
+	prepared := map[string]bool{} // by node: whether before_active has run since the last stop hook
 	for line := range strings.Lines(string(log)) {
 		if f := strings.Fields(line); len(f) == 3 && f[0] == group {
 			last[f[1]] = f[2]
+			if f[2] != "active" {
+				prepared[f[1]] = f[2] == "before_active"
+			}
 		}
+	}
+	if c.row["hooks"] == "before_active" && !prepared[owner] {
+		return fmt.Errorf("%s holds %s, but has not run before_active since its last stop hook", owner, group)
 	}
 	for _, n := range c.nodes {
 		if (last[n.Name] == "active") != (n.Name == owner) {

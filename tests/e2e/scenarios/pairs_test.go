@@ -28,7 +28,7 @@ var settings = []setting{
 	{"placement", []string{"leader", "spread", "priority"}},
 	{"vrrp", []string{"none", "version 3", "version 2", "unicast", "vmac"}},
 	{"on_quorum_loss", []string{"release", "hold"}},
-	{"hooks", []string{"none", "all"}},
+	{"hooks", []string{"none", "notify", "before_active"}},
 	{"routes and rules", []string{"none", "both"}},
 	{"fence", []string{"bpf", "lifetime"}},
 	{"groups", []string{"from the start", "applied"}},
