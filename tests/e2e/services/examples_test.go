@@ -65,6 +65,7 @@ var notInExampleSetups = map[string]string{
 	"haproxy.yaml":   "TestHAProxy checks it",
 	"resolver.yaml":  "TestResolver checks it",
 	"firewalls.yaml": "TestFirewalls checks it",
+	"redis.yaml":     "TestRedis checks it",
 	"fabric.yaml":    "TestExamplesAreHealthyWithBGP checks it",
 	"all-keys.yaml":  "it is a reference, not an installation",
 }
