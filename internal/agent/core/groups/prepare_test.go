@@ -127,6 +127,25 @@ func TestOutdatedReportDoesNotEndTheWait(t *testing.T) {
 	n.wantRunning("once n2 has reported during this node's lease", "backup→before_active")
 }
 
+// The new owner must not have to wait for the next regular renewal of a former one.
+func TestMoveIsAcknowledgedAtOnce(t *testing.T) {
+	n := newSuccessor(t)
+	n.moveTo(1)
+	n.NextRenewal(coretest.RenewInterval)
+	n.Run(coretest.RenewInterval / 4)
+	effects := n.EffectsDuring(func() {
+		n.Assign(2)
+		n.Advance(coretest.RenewInterval / 4)
+	})
+	acknowledged := slices.ContainsFunc(coretest.Effects[Send](effects), func(e Send) bool {
+		r, isRenewal := coretest.DecodeFirst(t, e).(election.Renewal)
+		return isRenewal && r.Applied == n.State.Index
+	})
+	if !acknowledged {
+		t.Error("a standby sent no renewal right after it applied a move, want one")
+	}
+}
+
 func TestInterruptedBeforeActiveIsFollowedByStop(t *testing.T) {
 	for name, interrupt := range map[string]func(*hookedNode){
 		"a second move": func(n *hookedNode) { n.moveTo(2) },
@@ -168,6 +187,9 @@ func TestFailedBeforeActiveMovesTheGroup(t *testing.T) {
 			t.Errorf("assignments after the failure = %q, want %q", got, want)
 		}
 	})
+	if e, _ := n.State.OwnerChange("web", n.State.Assignments["web"].Epoch); e.StartUnknown {
+		t.Errorf("event for the move = %+v, want a known start of the outage", e)
+	}
 	n.finish("before_active→fault", nil)
 	n.OpenOn = n.Nodes[1].ID
 	n.commitHookReports(2 * time.Second)

@@ -99,13 +99,14 @@ func (c *Controller) recordDecisionTimes(a *fsm.Assign) {
 // isOutageStartUnknown reports whether a group that is about to move may have been down for longer
 // than this node can measure. That is the case if it has never seen the current owner serve the
 // group, and either the assignment predates this process or the owner failed. The history itself
-// accounts for an owner that merely did not bring the group up in time.
+// accounts for an owner that merely did not bring the group up.
 func (c *Controller) isOutageStartUnknown(o *openProgress, reason fsm.Reason) bool {
 	if o.openedAt != 0 {
 		return false
 	}
 	predatesProcess := o.epoch <= c.shared.LogAtStart.LastCommand
-	return predatesProcess || !reason.ServesUntilApplied() && reason != fsm.ReasonTakeoverTimeout
+	neverCameUp := reason == fsm.ReasonTakeoverTimeout || reason == fsm.ReasonStartFailed
+	return predatesProcess || !reason.ServesUntilApplied() && !neverCameUp
 }
 
 // lossTimes returns when a lost owner was last known to hold its group, and when its loss became
