@@ -72,6 +72,39 @@ func TestFenceCloseTimeIsReadAfterWrite(t *testing.T) {
 	}
 }
 
+// recordingServices records the hooks that it is asked to run.
+type recordingServices struct {
+	Services
+	hooks []core.Hook
+}
+
+func (s *recordingServices) RunHook(h core.RunHook) { s.hooks = append(s.hooks, h.Hook) }
+
+// The core waits for a result even of a hook that is skipped.
+func TestStartHookIsSkippedAfterFailedFenceWrite(t *testing.T) {
+	f := &slowFence{err: errors.New("injected kernel error")}
+	services := &recordingServices{}
+	a := New(Config{
+		Now:      func() election.Instant { return f.now },
+		Fence:    f,
+		Services: services,
+		Executor: inlineExecutor{},
+		Log:      slog.New(slog.DiscardHandler),
+	})
+	a.performInOrder([]core.Effect{
+		core.SetFence{Group: "web", Addrs: []netip.Addr{vip.Addr()}, Until: 1000},
+		core.RunHook{Group: "web", Gen: 1, HookInput: core.HookInput{Hook: core.HookActive}},
+		core.RunHook{Group: "web", Gen: 2, HookInput: core.HookInput{Hook: core.HookFault}},
+	})
+	if want := []core.Hook{core.HookFault}; !slices.Equal(services.hooks, want) {
+		t.Errorf("hooks that ran after a failed fence write = %q, want %q", services.hooks, want)
+	}
+	results := a.replies.drain()
+	if len(results) != 1 || !errors.Is(results[0].(core.HookFinished).Err, f.err) {
+		t.Errorf("posted results = %+v, want one with the error of the fence", results)
+	}
+}
+
 // A recordingFence records each call of Set. A call that includes the address rejects fails.
 type recordingFence struct {
 	calls   []string

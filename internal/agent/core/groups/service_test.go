@@ -160,6 +160,12 @@ func TestQueuedActiveHookIsSkippedOnStandby(t *testing.T) {
 	n.wantRunning("after the group left again", "")
 }
 
+func TestStopHookBeginsWhenFenceFails(t *testing.T) {
+	n := newHookedOwner(t, withHooks(serviceHooks()))
+	n.Step(FenceFailed{Group: "web", Err: errors.New("no space in the map")})
+	n.wantRunning("before the addresses are removed", "active→fault")
+}
+
 func TestDeletedGroupRunsItsStopHook(t *testing.T) {
 	n := newHookedOwner(t, withHooks(serviceHooks()))
 	n.configure(func(d *fsm.Document) { d.Groups = nil })
