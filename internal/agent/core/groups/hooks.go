@@ -122,7 +122,10 @@ func (g *group) hookState() (state nodestatus.GroupState, reason string) {
 	health := g.healthStatus()
 	resolving := !g.resolved.known && g.resolved.err == ""
 	adopting := g.installed.inherited && g.lifecycle.isOpen()
-	starting := !g.groups.PreviousRun.Done || resolving || adopting || len(health.pending) > 0
+	// The first results of the health checks decide between backup and fault. With a before_active
+	// hook the stop hook cannot wait for them, because the next start on any node waits for it.
+	awaitsChecks := len(health.pending) > 0 && !g.hasBeforeActive()
+	starting := !g.groups.PreviousRun.Done || resolving || adopting || awaitsChecks
 	switch {
 	case g.lifecycle.phase == active:
 		return nodestatus.GroupActive, g.assignmentReason()
