@@ -15,12 +15,15 @@ const (
 	// The backup or fault hook has failed or timed out, so the service may still be running.
 	ServiceStopFailed
 	ServiceStopTimedOut
+	// The daemon has restarted and is long overdue with its first hook, so the service may be
+	// running.
+	ServiceUnknown
 )
 
 // String returns the phase as it appears in logs and JSON.
 func (p ServicePhase) String() string {
 	return enum.Name(p+1, "service", "stopped", "awaiting-stop", "starting", "running", "stopping", "stop-failed",
-		"stop-timed-out")
+		"stop-timed-out", "unknown")
 }
 
 // HasYetToStop reports whether the node has started the service and its stop hook has not finished.

@@ -108,7 +108,7 @@ const (
 	StopSucceeded                // the backup or fault hook succeeded
 	StopHookFailed               // the hook failed
 	StopHookTimedOut             // the hook was killed at its timeout
-	// The new owner did not receive from the previous one for as long as the hooks can take.
+	// The previous owner is alive, but reported no result for as long as the hooks can take.
 	StopUnconfirmed
 	StopNodeLost // the previous owner was lost or removed
 )

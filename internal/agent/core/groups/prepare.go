@@ -149,6 +149,8 @@ func (g *group) stopOutcomeOn(id fsm.InstanceID, ownedRecently bool) (_ fsm.Stop
 		return fsm.StopHookFailed, true
 	case stopped && report.Service == election.ServiceStopTimedOut:
 		return fsm.StopHookTimedOut, true
+	case stopped && report.Service == election.ServiceUnknown:
+		return fsm.StopUnconfirmed, true
 	case stopped:
 		return fsm.StopSucceeded, true
 	case lost:
@@ -231,7 +233,7 @@ func (g *group) servicePhase() election.ServicePhase {
 	switch {
 	case g.service.Target() == "" && !g.lifecycle.isOpen() && g.shared.Since(g.createdAt) > g.maxStopTime():
 		// The daemon has not run its first hook, and there is no limit on when it will.
-		return election.ServiceStopTimedOut
+		return election.ServiceUnknown
 	case g.lifecycle.phase == preparing && !phase.HasYetToStop():
 		return election.ServiceAwaitingStop
 	}

@@ -101,6 +101,7 @@ func TestWaitForPreviousOwnerEnds(t *testing.T) {
 		fsm.StopSucceeded:    func(n *hookedNode) { n.setPreviousOwnerPhase(election.ServiceStopped) },
 		fsm.StopHookFailed:   func(n *hookedNode) { n.setPreviousOwnerPhase(election.ServiceStopFailed) },
 		fsm.StopHookTimedOut: func(n *hookedNode) { n.setPreviousOwnerPhase(election.ServiceStopTimedOut) },
+		fsm.StopUnconfirmed:  func(n *hookedNode) { n.setPreviousOwnerPhase(election.ServiceUnknown) },
 		fsm.StopNodeLost:     func(n *hookedNode) { n.Dead[n.Nodes[1].ID] = true },
 	} {
 		n := newSuccessor(t)
