@@ -191,7 +191,8 @@ func (gs *Groups) RerunHooks(name string) error {
 			g.service.Pending(), name, node)
 	case g.isOwner() && g.isBackingOffFromStart():
 		g.startBackoff.until = 0
-		gs.onEligibilityChanged()
+		g.MarkDirty()
+		gs.shared.RenewSoon()
 		return nil
 	case g.lifecycle.isOpen() && g.lifecycle.phase != active:
 		return fmt.Errorf("group %s is still starting on %s; run `quorate status` to see what it waits for", name, node)
