@@ -136,7 +136,7 @@ func (g *group) stopOutcomeOn(id fsm.InstanceID, ownedRecently bool) (_ fsm.Stop
 	silence := g.shared.Detector.SilenceTimeout(id)
 	// A report that the service has stopped is final if the peer can no longer start it. That is so
 	// if the peer knew of this assignment, or sent the report while this node had the lease.
-	isFinal := peer.Applied >= g.lifecycle.epoch || waited >= 2*silence && g.shared.ReceivesFrom(id)
+	isFinal := peer.Applied >= g.lifecycle.epoch || peer.ReportedAt >= g.preparation.since.Add(2*silence)
 	stopped := isFinal && !report.Service.HasYetToStop()
 	_, lost := g.shared.Detector.Lost(g.shared.Now, id, g.shared.VoterLog.Last)
 	lost = lost && g.shared.CanDetectFailures(g.shared.Now)

@@ -147,6 +147,27 @@ func TestMoveIsAcknowledgedAtOnce(t *testing.T) {
 	}
 }
 
+// A renewal that names an unknown list of groups shows that its sender is alive, but says nothing
+// about its service.
+func TestIncompleteReportDoesNotEndTheWait(t *testing.T) {
+	n := newPreparingOwner(t)
+	n.moveTo(1)
+	n.finish("backup→before_active", nil)
+	n.finish("before_active→backup", nil)
+	n.EditRenewal = func(from fsm.Node, r *election.Renewal) {
+		if from.ID == n.Nodes[1].ID {
+			r.Groups = nil
+			r.List = election.Digest{1}
+		}
+	}
+	n.moveTo(0)
+	n.Run(4 * coretest.Lease)
+	n.wantRunning("while the renewals of n2 lack its groups", "")
+	n.EditRenewal = nil
+	n.Run(settleTime)
+	n.wantRunning("once n2 has reported its groups", "backup→before_active")
+}
+
 func TestInterruptedBeforeActiveIsFollowedByStop(t *testing.T) {
 	for name, interrupt := range map[string]func(*hookedNode){
 		"a second move": func(n *hookedNode) { n.moveTo(2) },
