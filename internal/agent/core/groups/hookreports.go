@@ -63,6 +63,14 @@ func (gs *Groups) ReportHookResults() {
 	}
 }
 
+// recheckRecordedFailures is called for each new replicated state. This node may apply the report
+// of a failure only after the hook has succeeded, and must then report that too.
+func (gs *Groups) recheckRecordedFailures() {
+	if st := gs.shared.State; len(st.StopFailures)+len(st.HookFailures) > 0 {
+		gs.hookReports.due = true
+	}
+}
+
 func isFailure(r fsm.NodeHookResult) bool { return r.Error != "" }
 
 // OnHookReportProposed handles the result of a proposal by ReportHookResults.

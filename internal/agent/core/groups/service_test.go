@@ -237,6 +237,29 @@ func TestHookFailuresAreReported(t *testing.T) {
 	}
 }
 
+// A report may be committed after its proposal has timed out, and after the hook has succeeded.
+func TestLateFailureReportIsWithdrawn(t *testing.T) {
+	n := newHookedOwner(t, withHooks(serviceHooks()))
+	n.moveTo(1)
+	n.finish("active→backup", errHook)
+	n.Run(time.Second)
+	if err := n.Core.RerunHooks("web"); err != nil {
+		t.Fatalf("RerunHooks(web) = %v, want nil", err)
+	}
+	n.Run(time.Millisecond)
+	n.finish("backup→backup", nil)
+	failure := fsm.NodeHookResult{Group: "web", Node: n.Self.ID, Hook: "backup", Error: errHook.Error()}
+	late := fsm.Command{Report: &fsm.Report{NodeHooks: []fsm.NodeHookResult{failure}}}
+	n.Step(Proposed{Command: late, Err: errors.New("timed out")})
+	n.reported++
+	n.Run(2 * time.Second)
+	n.Apply(late)
+	n.commitHookReports(2 * time.Second)
+	if got := n.State.StopFailures; got != nil {
+		t.Errorf("recorded failures after the hook has succeeded = %+v, want none", got)
+	}
+}
+
 func withOwnerOnlyCheck(d *fsm.Document) {
 	d.Groups[0].Hooks = serviceHooks()
 	d.Groups[0].Checks = []string{"app"}
