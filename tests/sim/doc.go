@@ -6,7 +6,8 @@
 // and its environment. Each host has its own drifting clocks, and "true time" means the World's
 // reference clock. A monitor inspects every kernel in true time and records each safety violation.
 // A Chaos is a run with random faults of every kind, and a Story is a scripted scenario. Either can
-// record a trace of what happened.
+// record a trace of what happened. With Env.Hooks, hook programs take time, fail and hang, and the
+// monitor also knows the true state of the services that they control.
 //
 //	go test ./tests/sim -run 'TestChaos$' -seeds 20000     # more runs on all cores, about 5 ms each
 //	go test ./tests/sim -run 'TestChaos$' -first 5000000   # a different range of seeds

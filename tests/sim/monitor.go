@@ -165,7 +165,7 @@ func (w *World) unsettledReason() string {
 				p.Addr(), holders, wanted)
 		}
 	}
-	return ""
+	return w.services.unsettledReason(w.state(l))
 }
 
 // A logHandler is a slog.Handler that writes the agent's log to the trace.

@@ -358,6 +358,7 @@ func (w *World) applySoon(h *host) {
 func (w *World) handleApplied(h *host, all []raftmodel.Applied) {
 	for _, a := range all {
 		w.checkEpochs(h, a)
+		w.services.onApplied(a.State)
 		if w.placement != nil {
 			w.placement.checkApplied(h, a)
 		}
