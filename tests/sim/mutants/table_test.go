@@ -300,6 +300,23 @@ var mutants = []mutant{
 		return out`, test: "./tests/sim TestStories/gateway-of-a-frozen-owner"},
 	{rule: "newest-blocklist-wins", body: `return false`, test: "./internal/host/guard TestNewestCopyWins"},
 
+	// The service behind the VIPs.
+	{
+		rule: "start-only-while-holding",
+		body: `return true`,
+		test: "./tests/sim TestQueuedStartHookDoesNotBeginInHandover",
+	},
+	{
+		rule: "report-service-until-stopped",
+		body: `if m.starting {
+				return election.ServiceStarting
+			}
+			return election.ServiceStopped`,
+		test: "./tests/sim TestPlannedMoveOrdersHooks",
+	},
+	{rule: "await-stop-elsewhere", body: `return 0, true`, test: "./tests/sim TestChainOfMovesAwaitsFirstOwner"},
+	{rule: "await-before-active", body: `return g.preparation.mayBegin`, test: "./tests/sim TestPlannedMoveOrdersHooks"},
+
 	// At most one cluster with the same name.
 	{rule: "bootstrap-needs-all-known-nodes", body: `return nil`, test: "./election TestDecideFormation"},
 	{
