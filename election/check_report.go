@@ -21,7 +21,8 @@ const (
 	// Reported by the owner.
 
 	TrendSuspect // a run has failed, but all health checks still count as passing
-	// A health check counts as failing, but it has failed only once, or its last run passed.
+	// A health check counts as failing, but it has failed only once, its last run passed, or the
+	// before_active hook has only just started the service.
 	TrendUnsettled
 	TrendFailing // a health check counts as failing, and has failed repeatedly
 

@@ -39,7 +39,7 @@ func (g GroupState) IsDelayedByHooks() bool {
 	case PhaseWaiting:
 		return g.Service == ServiceAwaitingStop || g.Service == ServiceStarting || g.Service == ServiceStopping
 	case PhaseIdle:
-		return g.Unfit == UnfitBackoff
+		return g.StartFailed
 	}
 	return false
 }

@@ -177,7 +177,8 @@ vips:
     #   # The program to run when this node has released the VIPs or becomes ready to take over.
     #   # (same as active)
     #   backup: [/usr/local/bin/cloud-ip, detach]
-    #   # The program to run when this node becomes ineligible for the group. (same as active)
+    #   # The program to run when this node becomes ineligible for the group. With before_active, it
+    #   # defaults to backup. (same as active)
     #   fault: [/usr/local/bin/alarm]
     #   # The time after which a hook and its child processes are killed. (10ms to 1h; default: 30s)
     #   timeout: 30s
@@ -361,7 +362,8 @@ checks:
 #   # The program to run when this node has released the VIPs or becomes ready to take over. (same
 #   # as active)
 #   backup: [/usr/local/bin/cloud-ip, detach]
-#   # The program to run when this node becomes ineligible for the group. (same as active)
+#   # The program to run when this node becomes ineligible for the group. With before_active, it
+#   # defaults to backup. (same as active)
 #   fault: [/usr/local/bin/alarm]
 #   # The time after which a hook and its child processes are killed. (10ms to 1h; default: 30s)
 #   timeout: 30s

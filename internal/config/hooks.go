@@ -1,31 +1,17 @@
 package config
 
-import (
-	"github.com/quorate/quorate/fsm"
-	"strings"
-)
+import "github.com/quorate/quorate/fsm"
 
-// stopHookWarnings warns if a before_active hook starts a service that one of the stop hooks does not
-// stop. The next owner would take the missing hook for a success.
+// stopHookWarnings warns if a before_active hook starts a service that no backup hook stops. The next
+// owner would take the missing hook for a success.
 func stopHookWarnings(doc *fsm.Document, g *fsm.Group) []Problem {
-	var missing []string
-	if len(g.Hooks.Backup)+len(doc.Hooks.Backup) == 0 {
-		missing = append(missing, "backup")
-	}
-	if len(g.Hooks.Fault)+len(doc.Hooks.Fault) == 0 {
-		missing = append(missing, "fault")
-	}
-	if len(missing) == 0 || !doc.HasBeforeActive(g) {
+	if !doc.HasBeforeActive(g) || len(g.Hooks.Backup)+len(doc.Hooks.Backup) > 0 {
 		return nil
 	}
-	path := "vips." + g.Name
-	if len(g.Hooks.BeforeActive) > 0 {
-		path += ".hooks.before_active"
-	}
 	return []Problem{{
-		Path: path,
-		Text: "the group has a before_active hook but no " + strings.Join(missing, " or ") +
-			" hook, so the service may keep running on a node that has lost the group",
-		Hint: "set both backup and fault to a program that stops the service",
+		Path: "vips." + g.Name,
+		Text: "has a before_active hook but no backup hook, so the service keeps running on a node that has lost " +
+			"the group",
+		Hint: "set hooks.backup to a program that stops the service",
 	}}
 }

@@ -400,7 +400,8 @@ var hookKeys = &section{path: "hooks", keys: []key{
 		aliases:     []string{"notify_fault"},
 		constraints: "same as active",
 		example:     "[/usr/local/bin/alarm]",
-		doc:         "the program to run when this node becomes ineligible for the group",
+		doc: "the program to run when this node becomes ineligible for the group. With before_active, it defaults " +
+			"to backup",
 	},
 	{
 		name:        "timeout",

@@ -167,6 +167,7 @@ func datagrams(level uint8) (out [][]byte) {
 		renewal.Links = []election.LinkCounters{{Voter: 6, Sent: 7, Received: 8, Echo: 9}}
 	}
 	if level > 7 {
+		renewal.Groups[0].StartFailed = true
 		renewal.Groups[0].Service = election.ServiceStopping
 		renewal.Groups[0].Checks = election.CheckReport{Trend: 1, Round: 2, OtherRole: true}
 	}
@@ -180,7 +181,7 @@ var laterFields = map[string]bool{
 	"Proven": true, "Reaches": true, "Others": true, "Relays": true, "Failed": true,
 	"Links": true, "KeepsConnections": true, "Lapsed": true, "Cause": true, "Hooks": true, "StartUnknown": true,
 	"Service": true, "Checks": true, "Stopped": true, "Started": true, "StopOutcome": true, "NodeHooks": true,
-	"HealthChanges": true,
+	"HealthChanges": true, "StartFailed": true,
 }
 
 // populate recursively sets all fields of v. Numbers get distinct values where their type allows.

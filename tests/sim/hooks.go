@@ -109,7 +109,8 @@ type daemonState struct {
 	leftAt     time.Duration  // when the lease ended for a service that needs a stop; otherwise zero
 	// A program has ended after the daemon began to shut down.
 	delayedExit bool
-	checkGen    int // changes whenever the owner-only health checks start or stop
+	startFailed bool // a before_active hook has failed, and no VIP has come up since
+	checkGen    int  // changes whenever the owner-only health checks start or stop
 }
 
 func (d *daemonState) hasRun() bool { return d.firstRunAt != 0 }
@@ -276,6 +277,7 @@ func (m *hookModel) endProgram(s *service, part int, result hookResult) {
 		m.setPart(s, part, servicePart{running: s.parts[part].running && result != hookSucceeds, stopResult: result})
 	}
 	s.parts[part].activeFailed = run.Hook == core.HookActive && result != hookSucceeds
+	s.daemon.startFailed = s.daemon.startFailed || run.Hook == core.HookBeforeActive && result != hookSucceeds
 	s.daemon.programs = s.daemon.programs[1:]
 	s.daemon.idleAt = m.w.now
 	s.daemon.delayedExit = s.host.agent == nil || s.host.agent.Core().Shared.Stopping

@@ -144,6 +144,7 @@ func (m *hookModel) checkVIP(h *host, a int) {
 		return
 	}
 	s.tenure.isUp = true
+	s.daemon.startFailed = false
 	m.record(s, "VIP up")
 	s.updateMayServe()
 	if !s.tenure.mayServe {
@@ -290,11 +291,15 @@ func (m *hookModel) onAdvert(v fsm.VRRP) {
 
 // checkBackupIsHeldOff checks that a healthy host that waits for a hook keeps an external VRRP
 // backup from becoming active. A slow worker may delay an advert for longer than the backup waits.
+// A host that retries a failed hook leaves the VIPs to the backup.
 func (m *hookModel) checkBackupIsHeldOff(s *service) {
-	if s.tenure.mayServe || m.hasSlowWorkers || !m.hasLease(s) {
+	if s.tenure.mayServe || s.daemon.startFailed || m.hasSlowWorkers || !m.hasLease(s) {
 		return
 	}
 	def, _ := s.definition()
+	if def.VRRP.ID == 0 {
+		return
+	}
 	healthyFor := m.w.now - max(s.tenure.since, s.host.thawedAt)
 	if b := m.backups[def.VRRP.ID]; healthyFor > 2*def.VRRP.Interval && (b == nil || b.activeAt < m.w.now) {
 		m.w.violatef("%v: an external VRRP backup becomes active while the owner waits for a hook, want adverts", s)

@@ -70,7 +70,7 @@ func (g *group) ownerTrend() (election.CheckTrend, election.CheckSet) {
 		if def.Weight == 0 {
 			unweightedFailing++
 		}
-		if r.LastRun != core.RunFailedAgain {
+		if r.LastRun != core.RunFailedAgain || g.mayFailFromStart(def) {
 			anyUnsettled = true
 		} else if def.Weight == 0 {
 			decisive |= check

@@ -131,7 +131,8 @@ func (g *group) stopHookResult() (_ fsm.NodeHookResult, known bool) {
 		r.Error = failure.Err
 		return r, true
 	}
-	return r, g.service.HasFinished(g.service.Target()) && !g.lifecycle.deleted
+	succeeded := g.service.HasFinished(g.service.Target()) && g.service.Failure().Hook == ""
+	return r, succeeded && !g.lifecycle.deleted
 }
 
 // setHookStatus describes the group's service and the failures of its hooks in v. This node's own
@@ -172,6 +173,6 @@ func (g *group) setStartStatus(v *nodestatus.VIPStatus, now election.Instant) {
 		v.StartFailed = g.isBackingOffFromStart()
 	} else if v.BeforeActive && !g.shared.Detector.Unreachable(now, a.Owner) {
 		r := g.shared.Peer(a.Owner).Groups[g.name]
-		v.StartFailed = r.Epoch == a.Epoch && r.Phase == election.PhaseIdle && r.Unfit == election.UnfitBackoff
+		v.StartFailed = r.Epoch == a.Epoch && r.StartFailed
 	}
 }

@@ -192,7 +192,7 @@ func (g *group) addBackoffStatus(out *healthSummary) {
 	until := g.ownerChecks.backoffUntil
 	failure := g.ownerChecks.failure
 	if g.isBackingOffFromStart() {
-		until = g.startBackoff.until
+		until = g.startBackoffEnd()
 		failure = "the before_active hook: " + g.startBackoff.failure
 	} else if g.shared.Now >= until || g.isRetryingService() {
 		return
@@ -205,7 +205,7 @@ func (g *group) addBackoffStatus(out *healthSummary) {
 // isUnproven reports whether the service failed when this node last ran it.
 func (g *group) isUnproven() bool {
 	checkFailed := g.ownerChecks.unproven && !g.isRetryingService()
-	return (checkFailed || g.hasStartFailed()) && !g.lifecycle.isOpen()
+	return checkFailed && !g.lifecycle.isOpen() || g.isStartUnproven()
 }
 
 // isRetryingService reports whether the group was assigned to this node again since the last

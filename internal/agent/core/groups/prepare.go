@@ -20,8 +20,10 @@ import (
 
 // A preparation tracks a group from the start of the preparing phase until the group is closed.
 type preparation struct {
-	since   election.Instant
-	awaited fsm.InstanceID // the node on which the service has yet to stop; zero if there is none
+	since        election.Instant
+	succeededAt  election.Instant // when the hook succeeded; zero until then
+	recentOwners []fsm.InstanceID // see fsm.State.RecentOwners, which is too slow to call repeatedly
+	awaited      fsm.InstanceID   // the node on which the service has yet to stop; zero if there is none
 	// mayBegin is true once the wait for the other nodes is over, and outcome says how it ended.
 	mayBegin bool
 	outcome  fsm.StopOutcome
@@ -29,27 +31,12 @@ type preparation struct {
 	isRetry bool
 }
 
-// A startBackoff keeps the group off this node for a while after its before_active hook has failed.
-type startBackoff struct {
-	failure  string // the hook's error; empty if the hook has succeeded since
-	failures int    // consecutive failures
-	epoch    uint64 // the assignment under which the hook failed
-	until    election.Instant
-}
-
-// The backoff doubles from minStartBackoff to maxStartBackoff. It is short, because a retry
-// interrupts no service: placement does not take a served group to a node on which the hook failed.
-const (
-	minStartBackoff = 5 * time.Second
-	maxStartBackoff = time.Minute
-)
-
 func (g *group) hasBeforeActive() bool { return g.shared.State.Document.HasBeforeActive(g.def) }
 
 // beginPreparing enters the preparing phase. The group's lease deadline must be set.
 func (g *group) beginPreparing() {
 	g.lifecycle.setPhase(preparing)
-	g.preparation = preparation{since: g.shared.Now}
+	g.preparation = preparation{since: g.shared.Now, recentOwners: g.shared.State.RecentOwners(g.name)}
 	g.preparation.isRetry = g.startBackoff.failure != "" && g.shared.State.IsDownSince(g.name, g.startBackoff.epoch)
 	g.markInstalling(g.resolved.addrs)
 	g.writeDeadline(g.installed.bound)
@@ -71,6 +58,7 @@ func (g *group) advancePreparing() {
 		return
 	}
 	g.startBackoff = startBackoff{}
+	g.preparation.succeededAt = g.shared.Now
 	g.timings.preparedAt = g.shared.Now
 	g.lifecycle.setPhase(binding)
 	g.install()
@@ -99,19 +87,18 @@ func (g *group) isPrepared() bool {
 func (g *group) awaitStopElsewhere() {
 	p := &g.preparation
 	outcome := fsm.StopOutcome(0)
-	recent := g.shared.State.RecentOwners(g.name)
 	for _, n := range g.shared.Nodes() {
 		if n.ID == g.shared.Self.ID || n.Role != fsm.Member {
 			continue
 		}
-		ended, ok := g.stopOutcomeOn(n.ID, slices.Contains(recent, n.ID))
+		ended, ok := g.stopOutcomeOn(n.ID, slices.Contains(p.recentOwners, n.ID))
 		if !ok {
 			g.setAwaited(n.ID)
 			return
 		}
 		outcome = max(outcome, ended)
 	}
-	if slices.ContainsFunc(recent, g.shared.IsRemoved) {
+	if slices.ContainsFunc(p.recentOwners, g.shared.IsRemoved) {
 		outcome = max(outcome, fsm.StopNodeLost)
 	}
 	if outcome > fsm.StopSucceeded {
@@ -177,7 +164,7 @@ func (g *group) setAwaited(id fsm.InstanceID) {
 }
 
 // RecheckAwaitedStops makes the groups that wait for a service to stop on another node look at that
-// node again. It is called when a peer has reported, or has timed out.
+// node again. It is called when a report has changed, or a peer may have timed out.
 func (gs *Groups) RecheckAwaitedStops() {
 	for _, g := range gs.awaitingStop {
 		g.MarkDirty()
@@ -188,39 +175,6 @@ func (gs *Groups) RecheckAwaitedStops() {
 func (g *group) endPreparation() {
 	g.setAwaited(fsm.InstanceID{})
 	g.preparation = preparation{}
-}
-
-// onStartFailed releases a group whose before_active hook has failed, and starts the backoff.
-func (g *group) onStartFailed(failure string) {
-	const maxDoublings = 4 // enough to get from the minimum to the maximum
-	b := &g.startBackoff
-	backoff := min(minStartBackoff<<min(b.failures, maxDoublings), maxStartBackoff)
-	*b = startBackoff{
-		failure:  failure,
-		failures: b.failures + 1,
-		epoch:    g.lifecycle.epoch,
-		until:    g.shared.Now.Add(backoff),
-	}
-	g.LogForGroup(core.Warn, "backing off after the before_active hook failed",
-		"error", failure, "for", backoff, "failures", b.failures)
-	if b.failures == 1 { // further failures would only fill the history
-		g.groups.hookReports.addStartFailure(g, failure)
-	}
-	g.closeGroup(fsm.ReasonStartFailed.String())
-	g.shared.RenewSoon()
-	g.groups.leader.Decide()
-}
-
-// hasStartFailed reports whether the before_active hook failed when it last ran here, and the group
-// has not been assigned to this node again since.
-func (g *group) hasStartFailed() bool {
-	reassigned := g.isOwner() && g.assignment().Epoch > g.startBackoff.epoch
-	return g.startBackoff.failure != "" && !reassigned && g.hasBeforeActive()
-}
-
-// isBackingOffFromStart reports whether this node must not run the before_active hook again yet.
-func (g *group) isBackingOffFromStart() bool {
-	return g.shared.Now < g.startBackoff.until && g.hasStartFailed()
 }
 
 // servicePhase returns the state of the service for lease renewals. It is zero unless the group has
@@ -234,10 +188,19 @@ func (g *group) servicePhase() election.ServicePhase {
 	case g.service.Target() == "" && !g.lifecycle.isOpen() && g.shared.Since(g.createdAt) > g.maxStopTime():
 		// The daemon has not run its first hook, and there is no limit on when it will.
 		return election.ServiceUnknown
-	case g.lifecycle.phase == preparing && !phase.HasYetToStop():
-		return election.ServiceAwaitingStop
+	case g.lifecycle.phase != preparing || phase.HasYetToStop():
+		return phase
+	case g.preparation.mayBegin: // the hook waits for a free slot
+		return election.ServiceStarting
 	}
-	return phase
+	return election.ServiceAwaitingStop
+}
+
+// mayFailFromStart reports whether a health check may be failing only because the before_active hook
+// has restarted the service, and the health check has not had the time to notice the recovery.
+func (g *group) mayFailFromStart(def *fsm.Check) bool {
+	succeededAt := g.preparation.succeededAt
+	return g.lifecycle.phase == preparing || succeededAt != 0 && g.shared.Since(succeededAt) < def.DetectionTime()
 }
 
 // describeStartWait returns what the owner waits for before it brings up the VIPs of a group with a

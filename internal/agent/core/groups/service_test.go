@@ -219,8 +219,8 @@ func TestHookFailuresAreReported(t *testing.T) {
 	n.moveTo(0)
 	n.finish("backup→active", errHook)
 	n.commitHookReports(2 * time.Second)
-	if n.State.HookFailure("web") != errHook.Error() || n.State.StopFailures != nil {
-		t.Errorf("after the active hook failed, the recorded failures are %q and %+v; want %q and none",
+	if n.State.HookFailure("web") != errHook.Error() || len(n.State.StopFailures) != 1 {
+		t.Errorf("after the active hook failed, the recorded failures are %q and %+v; want %q and the backup hook's",
 			n.State.HookFailure("web"), n.State.StopFailures, errHook)
 	}
 	if err := n.Core.RerunHooks("web"); err != nil {
@@ -232,8 +232,8 @@ func TestHookFailuresAreReported(t *testing.T) {
 		t.Errorf("status after a successful rerun has the hook failure %q, want none", got)
 	}
 	n.commitHookReports(2 * time.Second)
-	if got := n.State.HookFailure("web"); got != "" {
-		t.Errorf("recorded failure after a successful rerun = %q, want none", got)
+	if got := n.State.HookFailure("web"); got != "" || n.State.StopFailures != nil {
+		t.Errorf("recorded failures after a successful rerun = %q and %+v, want none", got, n.State.StopFailures)
 	}
 }
 

@@ -186,7 +186,7 @@ func (c *Controller) explainEvidence(e *fsm.Explanation, v fsm.PlacementView) {
 func (o objection) describe(target string) string {
 	switch o {
 	case ownerUnsettled:
-		return "but it has failed only once or passed last time; waiting for its next run"
+		return "but the failure is too recent or may be ending; waiting for its next runs"
 	case targetPending:
 		return "and " + target + " has yet to confirm that it passes there"
 	case targetDoubtful:

@@ -19,26 +19,23 @@ func (c *Controller) recordHookDelay(from fsm.InstanceID, s election.GroupState)
 	}
 }
 
-// interruptsStart reports whether a move would take a group from an owner whose before_active hook
-// is running, although the move can wait. A health check may well fail while the service starts.
-func (c *Controller) interruptsStart(a fsm.Assign) bool {
-	switch a.Reason {
-	case fsm.ReasonCheck, fsm.ReasonNoHealthyNode, fsm.ReasonPreempt, fsm.ReasonAntiAffinity, fsm.ReasonAffinity:
-		r := c.LastReport(c.shared.GroupOwner(a.Group), a.Group)
-		return r.Phase == election.PhaseWaiting && r.Service == election.ServiceStarting
+// isStartingUndisturbed reports whether a group's before_active hook is running on an owner that need
+// not give the group up. No health check or preference may move the group meanwhile, because a
+// health check may well fail while the service starts.
+func (c *Controller) isStartingUndisturbed(group string, o *openProgress) bool {
+	if o.delayedAt == 0 { // the common case: the group has never waited for a hook
+		return false
 	}
-	return false
+	owner := c.shared.GroupOwner(group)
+	r := c.LastReport(owner, group)
+	isStarting := r.Phase == election.PhaseWaiting && r.Service == election.ServiceStarting
+	return isStarting && c.shared.ReceivesFrom(owner) && !c.shared.State.Drained[owner]
 }
 
 // refineReason returns the reason to record for a move. To placement, a failed before_active hook
 // looks like a failed health check.
 func (c *Controller) refineReason(a fsm.Assign) fsm.Reason {
-	if a.Reason != fsm.ReasonCheck {
-		return a.Reason
-	}
-	r := c.LastReport(c.shared.GroupOwner(a.Group), a.Group)
-	def, _ := c.shared.State.Document.Group(a.Group)
-	if r.Unfit == election.UnfitBackoff && r.Phase == election.PhaseIdle && c.shared.State.Document.HasBeforeActive(&def) {
+	if a.Reason == fsm.ReasonCheck && c.LastReport(c.shared.GroupOwner(a.Group), a.Group).StartFailed {
 		return fsm.ReasonStartFailed
 	}
 	return a.Reason

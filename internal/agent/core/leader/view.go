@@ -36,7 +36,8 @@ func (c *Controller) reportedView() fsm.PlacementView {
 }
 
 // addOpeningStatus marks in v, the input to placement, the nodes that recently failed to start
-// serving a group, and the owners that are taking too long to start.
+// serving a group, and the owners that are taking too long to start. It pins the groups whose
+// before_active hook is running.
 func (c *Controller) addOpeningStatus(v fsm.PlacementView) {
 	toOpen := estimateOpenTimes(c)
 	for name, o := range c.openings {
@@ -51,6 +52,9 @@ func (c *Controller) addOpeningStatus(v fsm.PlacementView) {
 			c.isOverdue(name, a.Owner, o, toOpen[a.Owner]) {
 			setLazy(&n.Overdue, name, true)
 			v.Nodes[a.Owner] = n
+		}
+		if c.isStartingUndisturbed(name, o) {
+			c.pinToOwner(v, name)
 		}
 	}
 }
@@ -86,10 +90,13 @@ func (c *Controller) nodeView(id fsm.InstanceID) fsm.NodeView {
 		p := c.shared.Peer(id)
 		n.Stopping = p.Health.Stopping
 		for name, g := range p.Groups {
-			if a := c.shared.State.Assignments[name]; isOverridable(g.Unfit) && a.Owner == id && p.Applied < a.Epoch {
-				// Ignore such a report from before the node became the group's owner: an operator
-				// or placement might have moved the group there despite the report.
-				g.Unfit = 0
+			if a := c.shared.State.Assignments[name]; a.Owner == id && p.Applied < a.Epoch {
+				// The report predates the node's assignment. An operator or placement might have moved
+				// the group there despite a backoff or a lack of LAN.
+				g.StartFailed = false
+				if isOverridable(g.Unfit) {
+					g.Unfit = 0
+				}
 			}
 			c.addGroupReport(&n, id, g.GroupState, p.Applied)
 		}
@@ -109,17 +116,15 @@ func (c *Controller) addGroupReport(n *fsm.NodeView, id fsm.InstanceID, s electi
 	if c.hasOtherRole(s, applied) {
 		setLazy(&n.OtherRole, s.Group, true)
 	}
+	if s.Unfit == election.UnfitBackoff && c.shared.GroupOwner(s.Group) != id {
+		setLazy(&n.BackingOff, s.Group, true)
+	} else if s.StartFailed {
+		setLazy(&n.StartFailed, s.Group, true)
+	}
 	switch s.Unfit {
 	case 0:
-	case election.UnfitCheckFailed, election.UnfitNoAdvertSource, election.UnfitRoleCheckFailed:
+	case election.UnfitCheckFailed, election.UnfitNoAdvertSource, election.UnfitRoleCheckFailed, election.UnfitBackoff:
 		setLazy(&n.Failing, s.Group, true)
-	case election.UnfitBackoff:
-		setLazy(&n.Failing, s.Group, true)
-		if c.shared.GroupOwner(s.Group) == id {
-			setLazy(&n.StartFailed, s.Group, true)
-		} else {
-			setLazy(&n.BackingOff, s.Group, true)
-		}
 	case election.UnfitCheckNotPassedYet:
 		setLazy(&n.Unproven, s.Group, true)
 	case election.UnfitNoLAN:

@@ -73,6 +73,12 @@ func (m *Machine) rerun(in core.HookInput, trigger Trigger, due sourceSet) {
 func (m *Machine) Configure(own, clusterWide fsm.Hooks) {
 	before := m.hooks
 	m.hooks = [numSources]fsm.Hooks{own, clusterWide}
+	for source, h := range m.hooks {
+		// The next owner's before_active hook relies on a stop, whichever state the group leaves for.
+		if len(h.Fault) == 0 && m.Has(core.HookBeforeActive) {
+			m.hooks[source].Fault = h.Backup
+		}
+	}
 	var changed sourceSet
 	for source, f := range m.failures {
 		old := before[source]

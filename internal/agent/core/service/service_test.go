@@ -178,6 +178,17 @@ func TestFailedBeforeActiveSkipsClusterWideProgram(t *testing.T) {
 	}
 }
 
+func TestFaultDefaultsToBackupWithBeforeActive(t *testing.T) {
+	own := fsm.Hooks{Backup: []string{"stop"}}
+	d := newDriver(t, own, fsm.Hooks{})
+	d.enter(fault)
+	d.wantBegun("without before_active")
+	own.BeforeActive = []string{"start"}
+	d = newDriver(t, own, fsm.Hooks{})
+	d.enter(fault)
+	d.wantBegun("with before_active", "stop →fault")
+}
+
 func TestStartIsSkippedOnceTheGroupHasLeft(t *testing.T) {
 	d := newDriver(t, allHooks("own"), fsm.Hooks{})
 	d.settleIn(active)
