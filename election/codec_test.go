@@ -38,6 +38,11 @@ func sampleRenewal(groups int) Renewal {
 			Adjust:           int16(i - 200),
 			KeepsConnections: i%2 == 1,
 		})
+		if g := &r.Groups[i]; i%3 == 2 { // the other groups lack the optional fields
+			g.Service = ServicePhase(i % 8)
+			g.StartFailed = i%2 == 0
+			g.Checks = CheckReport{Trend: TrendFailing, Subject: CheckAt(i), OtherRole: i%5 == 0}
+		}
 	}
 	return r
 }
@@ -322,6 +327,10 @@ func TestDigestMismatch(t *testing.T) {
 		"unfit":            func(r *Renewal) { r.Groups[1].Unfit = 0 },
 		"adjust":           func(r *Renewal) { r.Groups[1].Adjust++ },
 		"kept connections": func(r *Renewal) { r.Groups[1].KeepsConnections = false },
+		"service":          func(r *Renewal) { r.Groups[1].Service = ServiceStopping },
+		"start failed":     func(r *Renewal) { r.Groups[1].StartFailed = true },
+		"other role":       func(r *Renewal) { r.Groups[1].Checks.OtherRole = true },
+		"check subject":    func(r *Renewal) { r.Groups[2].Checks.Subject++ },
 		"since":            func(r *Renewal) { r.Groups[1].Since++ },
 		"zero since":       func(r *Renewal) { r.Groups[1].Since = 0 },
 		"name":             func(r *Renewal) { r.Groups[1].Group = "other" },

@@ -169,7 +169,7 @@ func datagrams(level uint8) (out [][]byte) {
 	if level > 7 {
 		renewal.Groups[0].StartFailed = true
 		renewal.Groups[0].Service = election.ServiceStopping
-		renewal.Groups[0].Checks = election.CheckReport{Trend: 1, Round: 2, OtherRole: true}
+		renewal.Groups[0].Checks = election.CheckReport{Trend: 1, Subject: 2, OtherRole: true}
 	}
 	out = election.AppendRenewal(out, renewal)
 	out = election.AppendAnswer(out, answer)

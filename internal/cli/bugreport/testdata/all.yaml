@@ -12,6 +12,7 @@ vips:
     interface: eth0
     checks: [page, database]
     hooks:
+      before_active: [/usr/local/bin/promote, --wait]
       active: [/usr/local/bin/cloud-ip, attach]
       backup: [/usr/local/bin/cloud-ip, detach]
       fault: [/usr/local/bin/alarm]
