@@ -28,6 +28,7 @@ type program struct {
 func (t *translation) reportScriptConditions(fsys fs.FS, doc fsm.Document) {
 	t.reportHookConditions()
 	t.reportPriorityArgument(doc)
+	t.reportExtraRuns(doc)
 	t.reportScriptIdioms(fsys, doc)
 	for _, n := range t.nodes {
 		if len(n.programs) == 0 {
@@ -68,7 +69,19 @@ func (t *translation) reportHookConditions() {
 		"killed after hooks.timeout, imported as the maximum of %s", config.FormatDuration(maxHookTimeout))
 	if c, ok := findCommand(all, "", "backup"); ok {
 		t.report(c.stmt, Changed, "when the owner's daemon stops, quorate runs the backup hook, with "+
-			"QUORATE_REASON=shutdown; keepalived runs only notify_stop, and notify with STOP")
+			"QUORATE_REASON=shutdown; keepalived runs only notify_stop, and notify with STOP. The hook also runs when "+
+			"the group is deleted, but not before the active hook of a node that starts as the owner")
+	}
+}
+
+// reportExtraRuns reports, once for the whole import, that a cluster compares the results of a
+// script on its nodes before it moves a group.
+func (t *translation) reportExtraRuns(doc fsm.Document) {
+	hasScript := slices.ContainsFunc(doc.Checks, func(c fsm.Check) bool { return c.Command != nil })
+	if hasScript && !t.isStandalone() {
+		t.addFinding(filePos{}, Changed, "checks", "when a script fails on the owner, the other nodes run it out of "+
+			"schedule, and the group moves only after two failures, even with fall 1, so that a failure on all nodes "+
+			"moves nothing. A script with side effects must tolerate the extra run")
 	}
 }
 

@@ -91,7 +91,8 @@ func AppendArgs(argv []string, more ...string) []string {
 	return slices.Concat(argv, more)
 }
 
-// Chain returns one command that runs the given commands in order, or nil if there are none.
+// Chain returns one command that runs all of the given commands in order, and fails if any of them
+// does. It returns nil if there are none.
 func Chain(argvs [][]string) []string {
 	switch len(argvs) {
 	case 0:
@@ -99,7 +100,8 @@ func Chain(argvs [][]string) []string {
 	case 1:
 		return argvs[0]
 	}
-	return shellArgs(strings.Join(slicesx.Map(argvs, Quote), "; "))
+	lines := slicesx.Map(argvs, func(argv []string) string { return Quote(argv) + " || s=$?" })
+	return shellArgs("s=0; " + strings.Join(lines, "; ") + "; exit $s")
 }
 
 // shellWord matches a word that needs no quoting in a shell.

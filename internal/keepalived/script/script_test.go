@@ -85,3 +85,25 @@ func TestShellHidesCommand(t *testing.T) {
 		}
 	}
 }
+
+func TestChainRunsAllAndReportsFailure(t *testing.T) {
+	succeed := []string{"/bin/echo", "-n", "a"}
+	fail := []string{"/bin/sh", "-c", "printf b; exit 3"}
+	for _, tt := range []struct {
+		argvs      [][]string
+		wantOutput string
+		wantStatus int
+	}{
+		{[][]string{succeed, succeed}, "aa", 0},
+		{[][]string{fail, succeed}, "ba", 3},
+		{[][]string{succeed, fail}, "ab", 3},
+	} {
+		argv := Chain(tt.argvs)
+		cmd := exec.Command(argv[0], argv[1:]...)
+		output, _ := cmd.Output() // the exit status is checked below
+		if status := cmd.ProcessState.ExitCode(); string(output) != tt.wantOutput || status != tt.wantStatus {
+			t.Errorf("Chain(%q) prints %q and exits with %d, want %q and %d",
+				tt.argvs, output, status, tt.wantOutput, tt.wantStatus)
+		}
+	}
+}
