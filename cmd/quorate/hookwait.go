@@ -94,6 +94,14 @@ func (w *hookWait) printProgress(group, reason string) {
 	}
 }
 
+// warnIfStopFailed prints a warning if a group's backup or fault hook has failed on node.
+func (w *hookWait) warnIfStopFailed(v nodestatus.VIPStatus, node string) {
+	if failure, failed := v.StopHookFailureOn(node); failed {
+		fmt.Fprintf(w.progress, "warning: the %s hook of %s failed on %s, so the service may still be running there: "+
+			"%s; fix the cause, and run `quorate rerun %[2]s --node %[3]s`\n", failure.Hook, v.Name, node, failure.Error)
+	}
+}
+
 // hasStartFailed reports whether the before_active hook of a group has failed on its owner, or on
 // the node from which the owner took the group.
 func hasStartFailed(v nodestatus.VIPStatus) bool {

@@ -41,24 +41,30 @@ func TestHookWait(t *testing.T) {
 	}
 }
 
-// TestMoveAndDrainReportHooks checks the errors of move and drain for a group with a before_active
-// hook.
+// TestMoveAndDrainReportHooks checks the errors and warnings of move and drain for a group with a
+// before_active hook.
 func TestMoveAndDrainReportHooks(t *testing.T) {
 	for name, tc := range map[string]struct {
 		change   func(*nodestatus.VIPStatus)
 		timesOut bool
+		wantCode int
 		want     string
 	}{
 		"still waiting": {func(v *nodestatus.VIPStatus) { v.WaitingFor = "the service to stop on n1" }, true,
-			"it is waiting for the service to stop on n1"},
-		"backing off": {func(v *nodestatus.VIPStatus) { v.StartFailed = true }, false,
+			exitFailed, "it is waiting for the service to stop on n1"},
+		"backing off": {func(v *nodestatus.VIPStatus) { v.StartFailed = true }, false, exitFailed,
 			"the before_active hook of web failed on n2: killed\nThe group is down"},
 		"moved on": {func(v *nodestatus.VIPStatus) {
 			v.Owner = "n3"
 			v.Epoch++
 			v.Reason = "start-failed"
 			v.Open = true
-		}, false, ": killed\nThe group has moved on to n3"},
+		}, false, exitFailed, ": killed\nThe group has moved on to n3"},
+		"not stopped": {func(v *nodestatus.VIPStatus) {
+			v.Open = true
+			v.State = nodestatus.GroupBackup
+			v.StopHookFailures = []nodestatus.StopHookFailure{{Node: "n1", Hook: "backup", Error: "killed"}}
+		}, false, exitOK, "warning: the backup hook of web failed on n1, so the service may still be running"},
 	} {
 		for _, command := range []string{"move web n2", "drain n1"} {
 			admin := &fakeAdmin{groupStatus: []nodestatus.VIPStatus{{StartError: "killed"}}}
@@ -78,8 +84,9 @@ func TestMoveAndDrainReportHooks(t *testing.T) {
 			_, socket := startDaemon(t, f)
 			var out strings.Builder
 			code := execute(ctx, append(strings.Fields(command), "--socket", socket), &out, &out)
-			if code != exitFailed || !strings.Contains(out.String(), tc.want) {
-				t.Errorf("%s, %s: exit %d, output %q; want exit 1 and %q", command, name, code, out.String(), tc.want)
+			if code != tc.wantCode || !strings.Contains(out.String(), tc.want) {
+				t.Errorf("%s, %s: exit %d, output %q; want exit %d and %q",
+					command, name, code, out.String(), tc.wantCode, tc.want)
 			}
 		}
 	}
