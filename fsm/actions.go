@@ -6,8 +6,8 @@ type SideEffect struct {
 	Path string // configuration key, such as checks.page.http or vips.web.hooks.active
 	// Does describes the action. It is a CommandCheck (run a program), an HTTPCheck or ProbeTarget
 	// (contact a service), a FileCheck (read a file), a ProcessOrUnit (look up a process or unit),
-	// or a Route or Rule (install it on the host). Callers must reject types that they do not
-	// recognise.
+	// or a Route, Rule or PermanentAddress (install it on the host). Callers must reject types that
+	// they do not recognise.
 	Does any
 }
 
@@ -18,8 +18,13 @@ type ProbeTarget string
 // host.
 type ProcessOrUnit string
 
+// A PermanentAddress is a VIP with AddressSpec.Permanent. Unlike other VIPs, it can become the
+// source address of the host's own traffic, and it outlives the daemon.
+type PermanentAddress string
+
 // Actions returns every side effect of the configuration: the programs that nodes run, the files
-// that they read, the services that they contact, and the routes and rules that they install.
+// that they read, the services that they contact, and the routes, rules and permanent addresses
+// that they install.
 func (d Document) Actions() (out []SideEffect) {
 	for _, c := range d.Checks {
 		for _, k := range c.kinds() {
@@ -39,6 +44,11 @@ func (d Document) Actions() (out []SideEffect) {
 		}
 		for _, r := range g.Rules {
 			out = append(out, SideEffect{"vips." + g.Name + ".rules", r})
+		}
+		for _, p := range g.Addresses {
+			if g.Specs[p.Addr()].Permanent {
+				out = append(out, SideEffect{"vips." + g.Name + ".addresses", PermanentAddress(p.String())})
+			}
 		}
 	}
 	return out

@@ -8,7 +8,8 @@ import (
 )
 
 // Only root may add side effects to a configuration, and Actions is how they are detected. Every
-// field must therefore either appear in Actions or be listed here as having no side effects.
+// field must therefore either appear in Actions or be listed here as having no side effects on its
+// own. (Specs has one in combination with Addresses, which the tests of internal/admin cover.)
 func TestActionsCoverEveryField(t *testing.T) {
 	for _, tt := range []struct {
 		of      any

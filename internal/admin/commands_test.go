@@ -158,6 +158,7 @@ func TestCheckUnprivilegedChange(t *testing.T) {
 		"a check with a user": web + "checks: {x: {command: {argv: [/bin/true, a], user: daemon}}}",
 		"a route":             "vips: {web: {addresses: [10.0.0.200/24], routes: [{to: 0.0.0.0/0, via: 10.0.0.66, table: 100}]}}",
 		"a rule":              "vips: {web: {addresses: [10.0.0.200/24], rules: [{interface: lo, table: 100, priority: 1}]}}",
+		"a permanent VIP":     "vips: {web: {addresses: [10.0.0.200/24, {address: \"2001:db8::1/128\", permanent: true}]}}",
 		"a new subnet":        "vips: {web: {addresses: [10.0.0.200/24, 203.0.113.1/1]}}",
 	} {
 		doc := mustParse(t, text)
