@@ -38,6 +38,8 @@ type Job struct {
 	// If KillOrphans is set, Run kills any processes that remain in the program's process group
 	// after the program has exited.
 	KillOrphans bool
+	// If DieWithParent is set, the kernel kills the program if the calling process dies.
+	DieWithParent bool
 }
 
 // ErrKilled indicates that the program was killed because its context was done.
@@ -116,6 +118,9 @@ func buildCommand(j Job) (*exec.Cmd, error) {
 	cmd.Env = FilterEnv(os.Environ())
 	cmd.WaitDelay = outputTimeout
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if j.DieWithParent {
+		cmd.SysProcAttr.Pdeathsig = unix.SIGKILL // tied to the thread, which Run keeps locked
+	}
 	if j.Stdin != nil {
 		cmd.Stdin = bytes.NewReader(j.Stdin)
 	}

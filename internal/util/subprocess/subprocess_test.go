@@ -279,3 +279,26 @@ func awaitGone(t *testing.T, pid int) {
 	_ = unix.Kill(pid, unix.SIGKILL)
 	t.Errorf("child process %d is still running, want it killed", pid)
 }
+
+// TestDieWithParent runs itself again as a parent that is killed by its own program.
+func TestDieWithParent(t *testing.T) {
+	const pidFileVariable = "QUORATE_TEST_PID_FILE"
+	if os.Getenv(pidFileVariable) != "" {
+		job := Job{Argv: sh("echo $$ >$" + pidFileVariable + "; kill -KILL $PPID; exec sleep 60"), DieWithParent: true}
+		_, err := Run(t.Context(), job)
+		t.Fatalf("Run() = %v, want the program to kill this process", err)
+	}
+	pidFile := filepath.Join(t.TempDir(), "pid")
+	parent := Job{
+		Argv: []string{must.Get(os.Executable())(t), "-test.run=^TestDieWithParent$"},
+		Env:  []string{pidFileVariable + "=" + pidFile},
+	}
+	if out, err := Run(t.Context(), parent); err == nil || err.Error() != "signal: killed" {
+		t.Fatalf("the parent ended with %v, want signal: killed; output:\n%s", err, out)
+	}
+	pid := strings.TrimSpace(string(must.Get(os.ReadFile(pidFile))(t)))
+	eventually.True(t, "the program has ended", 10*time.Second, func() bool {
+		cmdline, _ := os.ReadFile("/proc/" + pid + "/cmdline") // empty for a zombie
+		return len(cmdline) == 0
+	})
+}
