@@ -124,7 +124,7 @@ func (c *checker) checkHooks(v *value, h *fsm.Hooks) {
 	isSet := func(key string) bool { return !v.child(key).isAbsent() }
 	if v.isValid() && !slices.ContainsFunc([]string{"before_active", "active", "backup", "fault"}, isSet) {
 		c.reject(v, "defines no hook",
-			"set active, backup or fault to a list of the program and its arguments, or omit the key")
+			"set before_active, active, backup or fault to a list of the program and its arguments, or omit the key")
 		*h = fsm.Hooks{}
 	}
 }

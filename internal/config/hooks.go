@@ -3,9 +3,11 @@ package config
 import "github.com/quorate/quorate/fsm"
 
 // stopHookWarnings warns if a before_active hook starts a service that no backup hook stops. The next
-// owner would take the missing hook for a success.
+// owner would take the missing hook for a success. A cluster-wide backup hook does not count for a
+// group's own before_active hook, because it is usually only a notification.
 func stopHookWarnings(doc *fsm.Document, g *fsm.Group) []Problem {
-	if !doc.HasBeforeActive(g) || len(g.Hooks.Backup)+len(doc.Hooks.Backup) > 0 {
+	stoppedClusterWide := len(g.Hooks.BeforeActive) == 0 && len(doc.Hooks.Backup) > 0
+	if !doc.HasBeforeActive(g) || len(g.Hooks.Backup) > 0 || stoppedClusterWide {
 		return nil
 	}
 	return []Problem{{
