@@ -1,12 +1,14 @@
 package kernel
 
 import (
+	"encoding/binary"
 	"fmt"
 	"net"
 	"net/netip"
 	"slices"
 	"strconv"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -68,11 +70,14 @@ func HostSourceFor(dst netip.Addr) netip.Addr {
 	if chosen.WithZone("") == dst.WithZone("") {
 		return netip.Addr{} // dst is on this host
 	}
+	zone := zoneIndex(chosen)
+	if !mayBePermanentVIP(chosen, zone) {
+		return netip.Addr{}
+	}
 	s, err := readOnlySnapshot()
 	if err != nil {
 		return netip.Addr{}
 	}
-	zone := zoneIndex(chosen)
 	i := slices.IndexFunc(s.addresses, func(a address) bool {
 		return a.addr() == chosen.WithZone("") && (zone == 0 || a.index == zone) && s.isPermanentVIP(a)
 	})
@@ -80,6 +85,27 @@ func HostSourceFor(dst netip.Addr) netip.Addr {
 		return netip.Addr{}
 	}
 	return s.substituteSource(s.addresses[i], dst.WithZone("")).WithZone(chosen.Zone())
+}
+
+// mayBePermanentVIP looks up one IPv6 address, on the given interface or, for index 0, on any. It
+// spares most callers a dump of all addresses, of which there can be thousands.
+func mayBePermanentVIP(addr netip.Addr, index int) bool {
+	conn, err := rtnetlink.Open(unix.NETLINK_ROUTE)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	// struct ifaddrmsg: family, prefix length, flags, scope, index
+	header := binary.NativeEndian.AppendUint32([]byte{unix.AF_INET6, 0, 0, 0}, uint32(index))
+	var request rtnetlink.Batch
+	request.Add(unix.RTM_GETADDR, unix.NLM_F_ACK, header) // the acknowledgement ends the reply
+	request.Attr(unix.IFA_ADDRESS, addr.AsSlice())
+	found := false
+	err = conn.Dump(&request, time.Time{}, func(entry []byte) {
+		a, ok := parseAddress(entry)
+		found = ok && a.permanent && a.metric == permanentMetric
+	})
+	return found || err != nil
 }
 
 // substituteSource returns the host's best address to use instead of the IPv6 address vip, or the
