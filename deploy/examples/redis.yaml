@@ -9,9 +9,9 @@ key_file: /etc/quorate/cluster.key
 
 checks:
   # Fails while Redis is down, and after a restart until it has synchronized with the primary.
-  synced: {command: [/usr/local/bin/redis-role, is-synced], timeout: 1s, rise: 1}
+  synced: {command: [/usr/local/bin/redis-role, is-synced], timeout: 900ms, rise: 1}
   # Moves the group if Redis restarts on the owner, because Redis always starts as a replica.
-  primary: {command: [/usr/local/bin/redis-role, is-primary], timeout: 1s, owner_only: true, start_period: 3s}
+  primary: {command: [/usr/local/bin/redis-role, is-primary], timeout: 900ms, owner_only: true, start_period: 3s}
 
 vips:
   redis:
