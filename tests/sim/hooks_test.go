@@ -384,6 +384,22 @@ func TestDaemonExitsAfterItsHooks(t *testing.T) {
 	c.wantTakeover(fsm.ReasonShutdown, fsm.StopSucceeded)
 }
 
+// The step in which a daemon would exit can itself begin a hook. Here a standby that has restarted
+// processes two events in one step: the health result that makes its first hook due, and the stop.
+func TestDaemonAwaitsHookOfLastStep(t *testing.T) {
+	t.Parallel()
+	c := newHookCluster(t, withoutBeforeActive)
+	c.env.Hooks.FirstCheckDelay = 1000 * time.Hour // the test delivers the result
+	c.n3.restart(0)
+	c.Run(2 * testLease)
+	health := core.CheckResult{Check: serviceCheck, Pass: true}
+	c.n3.post(core.EventBatch{Events: []core.Event{health, core.Stop{}}})
+	c.wantHistory("n3 backup begins, n3 backup succeeds")
+	if c.n3.alive {
+		c.fail("n3 is running after its hook has finished, want it to have exited")
+	}
+}
+
 // In a planned move the previous owner keeps its VIPs for a moment, to reset their connections. An
 // active hook whose turn comes at that moment must not begin.
 func TestQueuedStartHookDoesNotBeginInHandover(t *testing.T) {
