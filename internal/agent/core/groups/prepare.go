@@ -163,6 +163,9 @@ func (g *group) setAwaited(id fsm.InstanceID) {
 	}
 }
 
+// IsAwaitingStop reports whether any group waits for its service to stop on another node.
+func (gs *Groups) IsAwaitingStop() bool { return len(gs.awaitingStop) > 0 }
+
 // RecheckAwaitedStops makes the groups that wait for a service to stop on another node look at that
 // node again. It is called when a report has changed, or a peer may have timed out.
 func (gs *Groups) RecheckAwaitedStops() {
