@@ -68,6 +68,7 @@ func (g *group) changeAddresses(def fsm.Group) {
 	}
 	g.resolved.pending = g.resolved.pending || g.resolved.known
 	g.resolved.known = false
+	g.resolved.minGen = 0
 	*g.def = def
 	if g.lifecycle.isOpen() {
 		routesChanged := g.syncRoutesAndRules(g.installed.bound)

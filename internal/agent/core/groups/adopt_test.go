@@ -51,6 +51,29 @@ func TestAdoptsInheritedAddresses(t *testing.T) {
 	}
 }
 
+// Link notifications that arrive during startup repeat the interface lookup. The cleanup can finish
+// before the repeated lookup does, and the first result must then be enough to adopt the group.
+func TestAdoptsWhileLookupIsRepeated(t *testing.T) {
+	doc := coretest.Document()
+	doc.Groups[0].Interface = "eth0"
+	r := coretest.NewRestartedNode(t, doc, coretest.Addr)
+	r.Step(Applied{State: r.State})
+	r.Step(LinkChanged{Name: "eth0", OK: true})
+	lookups := coretest.Effects[ResolveLinks](r.Emitted)
+	if len(lookups) != 2 {
+		t.Fatalf("got %d ResolveLinks requests after a link notification, want 2", len(lookups))
+	}
+	r.Step(coretest.ResolvedOn("eth0", lookups[0]))
+	r.FinishCleanup()
+	r.Step(coretest.ResolvedOn("eth0", lookups[1]))
+	for _, e := range coretest.Installs(r.Emitted) {
+		r.Step(EnsureResult{Group: e.Group, Gen: e.Gen})
+	}
+	if closed, state := r.ClosedAddrs(), r.Group("web").State; len(closed) > 0 || state != "active" {
+		t.Errorf("closed addresses = %v and state = %q, want none and active", closed, state)
+	}
+}
+
 // An adopted group's deadline is the earliest deadline of its fence entries. Without replies, the
 // group must be closed at that time and all of its addresses removed.
 func TestInheritedDeadline(t *testing.T) {

@@ -101,6 +101,9 @@ func (gs *Groups) retryResolveIfDue() {
 // resolveLinks requests a lookup of the interfaces on which the group's addresses belong.
 func (g *group) resolveLinks() {
 	g.resolved.gen = g.shared.NextGen()
+	if g.resolved.minGen == 0 {
+		g.resolved.minGen = g.resolved.gen
+	}
 	req := core.ResolveLinks{Group: *g.def, Gen: g.resolved.gen}
 	// Tell the lookup which interfaces the addresses are on now. Do so also if the configuration
 	// has changed and its lookup is pending, as long as this node still serves the remaining
@@ -115,9 +118,10 @@ func (g *group) resolveLinks() {
 // the group and its addresses now belong on another interface, it stops serving the group.
 func (gs *Groups) onResolved(ev core.LinksResolved) {
 	g := gs.table.byName[ev.Group]
-	if g == nil || ev.Gen != g.resolved.gen {
-		return // the result is for an older version of the group
+	if g == nil || !g.resolved.accepts(ev) {
+		return
 	}
+	g.resolved.minGen = ev.Gen
 	g.MarkDirty()
 	if ev.Err != nil {
 		// A witness needs no interface.
