@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/quorate/quorate/internal/agent/core"
 	"github.com/quorate/quorate/tests/e2e/lab"
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/tier"
@@ -91,8 +92,8 @@ func startStored(t *testing.T, r release) {
 	}
 }
 
-// raiseCounters makes a standby count a dropped frame for each VIP and an accepted advert, because
-// the status omits a counter while it is zero.
+// raiseCounters makes a standby count a dropped frame for each VIP and an accepted advert, and waits
+// until it has measured its scheduling delay. The status omits each of these while it is zero.
 func raiseCounters(t *testing.T, standby *lab.Node) {
 	t.Helper()
 	mac := standby.Host.MAC[:]
@@ -109,6 +110,10 @@ func raiseCounters(t *testing.T, standby *lab.Node) {
 	}
 	waitUntil(t, "the standby has received an advert", lab.LongAdvertInterval, func() bool {
 		return len(fullStatus(t, standby).VRRPReceived) > 0
+	})
+	// The measurement begins with the first tick after the startup grace period.
+	waitUntil(t, "the standby has measured a pause", core.StartupGrace+lab.LongLease, func() bool {
+		return fullStatus(t, standby).LongestPauseMS > 0
 	})
 }
 
