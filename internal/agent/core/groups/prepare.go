@@ -24,7 +24,7 @@ type preparation struct {
 	succeededAt  election.Instant // when the hook succeeded; zero until then
 	recentOwners []fsm.InstanceID // see fsm.State.RecentOwners, which is too slow to call repeatedly
 	awaited      fsm.InstanceID   // the node on which the service has yet to stop; zero if there is none
-	// mayBegin is true once the wait for the other nodes is over, and outcome says how it ended.
+	// mayBegin is true once the wait for the other nodes is over, and outcome records why it ended.
 	mayBegin bool
 	outcome  fsm.StopOutcome
 	// isRetry is true if the hook has failed here before, and no node has served the group since.
@@ -112,8 +112,8 @@ func (g *group) awaitStopElsewhere() {
 }
 
 // stopOutcomeOn reports whether the wait for another member is over. If the member owned the group
-// recently, the outcome says how the wait ended. Otherwise the outcome is zero, and this node waits
-// only while the member says that its service has yet to stop, as it does after a restart.
+// recently, the outcome is the reason the wait ended. Otherwise the outcome is zero, and this node
+// waits only while the member reports that its service has yet to stop, as it does after a restart.
 //
 //quorate:rule await-stop-elsewhere
 func (g *group) stopOutcomeOn(id fsm.InstanceID, ownedRecently bool) (_ fsm.StopOutcome, ok bool) {
@@ -153,7 +153,7 @@ func (g *group) maxStopTime() time.Duration {
 	return start + max(g.service.Timeout(core.HookBackup), g.service.Timeout(core.HookFault))
 }
 
-// setAwaited records the node that the group waits for, or that there is none.
+// setAwaited records the node that the group waits for. The zero ID clears the record.
 func (g *group) setAwaited(id fsm.InstanceID) {
 	g.preparation.awaited = id
 	if id.IsZero() {
@@ -166,8 +166,8 @@ func (g *group) setAwaited(id fsm.InstanceID) {
 // IsAwaitingStop reports whether any group waits for its service to stop on another node.
 func (gs *Groups) IsAwaitingStop() bool { return len(gs.awaitingStop) > 0 }
 
-// RecheckAwaitedStops makes the groups that wait for a service to stop on another node look at that
-// node again. It is called when a report has changed, or a peer may have timed out.
+// RecheckAwaitedStops reevaluates the groups that wait for their service to stop on another node.
+// It is called when a report has changed, or a peer may have timed out.
 func (gs *Groups) RecheckAwaitedStops() {
 	for _, g := range gs.awaitingStop {
 		g.MarkDirty()
