@@ -73,7 +73,7 @@ start() {
 	case $1 in
 	quorate) set -- "$1" quorate run --config /etc/quorate/quorate.yaml;;
 	quorate-witness) set -- "$1" quorate witness;;
-	keepalived) set -- "$1" keepalived --vrrp --dont-fork --log-console --log-detail;;
+	keepalived) set -- "$1" keepalived --vrrp --dont-fork --log-console --no-syslog --log-detail;;
 	esac
 	unit=$1; shift
 	prioritized "$@" >>"/run/$unit.log" 2>&1 </dev/null &

@@ -41,8 +41,7 @@ func KeepalivedConfig(router string, instances ...KeepalivedOptions) string {
 	return b.String()
 }
 
-// LogDetail is the flag that makes keepalived log details such as each announcement. It slows
-// keepalived down.
+// LogDetail is the flag that makes keepalived log details such as each announcement.
 const LogDetail = "--log-detail"
 
 // RunKeepalived starts keepalived with the given configuration text and additional flags.
@@ -67,8 +66,10 @@ func (h *Host) RunKeepalivedFrom(program, config string, flags ...string) (*Proc
 			return nil, err
 		}
 	}
+	// Without --no-syslog, a machine that runs no syslog daemon gets each message on /dev/console.
+	// A serial console can block keepalived for so long that other routers take over.
 	return h.Start(Command{Name: "keepalived", Nice: PackagedNice, Args: append([]string{
-		path, "--vrrp", "--dont-fork", "--log-console",
+		path, "--vrrp", "--dont-fork", "--log-console", "--no-syslog",
 		"--use-file", base + ".conf", "--pid", base + ".pid", "--vrrp_pid", base + "-vrrp.pid",
 	}, flags...)})
 }
