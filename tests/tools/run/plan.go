@@ -94,9 +94,9 @@ func classify(all []pkg) (c packageClasses) {
 
 // longPlan returns the phases of make test-all. runs is how often the scenarios inject each fault.
 //
-// The first phase uses all CPUs. The later ones run daemons with real leases, and must leave
-// CPU time unused: a hypervisor may pause a virtual machine that exhausts its CPU quota, and
-// no priority inside the machine prevents that.
+// The first phase uses all CPUs. The second runs daemons with real leases, and must leave CPU
+// time unused: a hypervisor may pause a virtual machine that exhausts its CPU quota, and no
+// priority inside the machine prevents that.
 func longPlan(all []pkg, runs int) []phase {
 	classes := classify(all)
 	lab := step{name: "lab", daemons: true, packages: []string{"./tests/e2e/lab"}}
@@ -121,9 +121,8 @@ func longPlan(all []pkg, runs int) []phase {
 			slices.Concat(inSuite(suiteUnit, controllerStep), inSuite(suiteLint, lintStep)),
 			inSuite(suiteE2E, prebuildStep),
 		},
-		// Some scenarios saturate the machine, so nothing runs alongside them.
-		{inSuite(suiteE2E, lab, scenarios)},
-		{inSuite(suiteE2E, interop), inSuite(suiteE2E, services, readme)},
+		// Each of these steps runs its own tests in parallel. Two steps at once saturate two CPUs.
+		{inSuite(suiteE2E, lab, scenarios, interop, services, readme)},
 	}
 }
 
