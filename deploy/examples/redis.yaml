@@ -7,11 +7,21 @@ address: 10.0.0.1:7950
 peers: [10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950]
 key_file: /etc/quorate/cluster.key
 
+# The timeouts are long, so that a slow command or a busy host does not replace the primary.
 checks:
   # Fails while Redis is down, and after a restart until it has synchronized with the primary.
-  synced: {command: [/usr/local/bin/redis-role, is-synced], timeout: 900ms, rise: 1}
+  synced:
+    command: [/usr/local/bin/redis-role, is-synced]
+    interval: 3s
+    timeout: 2500ms
+    rise: 1
   # Moves the group if Redis restarts on the owner, because Redis always starts as a replica.
-  primary: {command: [/usr/local/bin/redis-role, is-primary], timeout: 900ms, owner_only: true, start_period: 3s}
+  primary:
+    command: [/usr/local/bin/redis-role, is-primary]
+    interval: 3s
+    timeout: 2500ms
+    owner_only: true
+    start_period: 4s
 
 vips:
   redis:

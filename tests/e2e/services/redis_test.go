@@ -250,6 +250,37 @@ func TestRedisRestartsEmpty(t *testing.T) {
 	}
 }
 
+// TestRedisHangs suspends the primary, first as briefly as a slow command would, and then for good.
+func TestRedisHangs(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	s := newRedisSite(t)
+	primary := s.startCluster(t)
+	s.wantHealthy(t)
+
+	s.writer.step(t, "the primary pauses", func() {
+		primary.signal(t, "redis", "STOP")
+		time.Sleep(6 * time.Second) // longer than one timeout of a health check, and shorter than three
+		primary.signal(t, "redis", "CONT")
+	})
+	if line, err := primary.Run(`grep '"health check failed" check=primary' /run/log/quorate`); err == nil {
+		t.Fatalf("the primary logged %q during a short pause, want its health check to keep passing", line)
+	}
+
+	replicated := s.awaitReplicas(t, s.hosts...)
+	next := s.replacePrimary(t, "the primary hangs", primary, func() { primary.signal(t, "redis", "STOP") })
+	next.checkHasWrites(t, "after the primary hung", replicated)
+
+	primary.signal(t, "redis", "CONT")
+	next.runUntilOK(t, "quorate rerun redis --node "+primary.Name)
+	s.awaitReplicas(t, s.hosts...)
+	for _, h := range s.hosts {
+		if line, err := h.Run("grep 'Timeout connecting to the MASTER' /run/log/redis"); err == nil {
+			t.Errorf("Redis on %s logged %q, want it to connect to the new primary at once", h.Name, line)
+		}
+	}
+}
+
 // TestRedisPromotesNewestData runs the before_active hook by hand. There is no VIP, so no server
 // replicates from another unless the hook arranges it.
 func TestRedisPromotesNewestData(t *testing.T) {
