@@ -4,10 +4,12 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -70,15 +72,9 @@ func startStored(t *testing.T, r release) {
 	}
 	raiseCounters(t, standby)
 	for name, args := range recordedCommands {
-		var want, got any
-		must.Do(t, json.Unmarshal(must.Get(os.ReadFile(r.fixturePath(name+".json")))(t), &want))
-		argv := append(args, "--json", "--socket", standby.Socket)
-		out := must.Get(lab.RunCLI(t.Context(), c.Options().Binary, argv...))(t)
-		must.Do(t, json.Unmarshal(out, &got))
-		if missing := missingFields(want, got, name); len(missing) > 0 {
-			t.Errorf("quorate %v --json lacks the fields %v, want every field that release %s printed",
-				args, missing, r.commit)
-		}
+		var recorded any
+		must.Do(t, json.Unmarshal(must.Get(os.ReadFile(r.fixturePath(name+".json")))(t), &recorded))
+		waitForFields(t, standby, args, recorded)
 	}
 	var before, after struct {
 		ClusterID string `json:"cluster_id"`
@@ -92,8 +88,28 @@ func startStored(t *testing.T, r release) {
 	}
 }
 
-// raiseCounters makes a standby count a dropped frame for each VIP and an accepted advert, and waits
-// until it has measured its scheduling delay. The status omits each of these while it is zero.
+// waitForFields runs a command on n until one JSON output has every field of recorded. A field is
+// omitted while its value is zero, so a node that has just started lacks some: it has not yet
+// confirmed a lease, received an advert or measured its scheduling delay.
+func waitForFields(t *testing.T, n *lab.Node, args []string, recorded any) {
+	t.Helper()
+	argv := slices.Concat(args, []string{"--json", "--socket", n.Socket})
+	desc := fmt.Sprintf("quorate %s --json has every field that the release printed", strings.Join(args, " "))
+	var logged []string
+	waitUntil(t, desc, core.StartupGrace+lab.LongLease+lab.LongAdvertInterval, func() bool {
+		var got any
+		must.Do(t, json.Unmarshal(must.Get(lab.RunCLI(t.Context(), n.Binary, argv...))(t), &got))
+		missing := missingFields(recorded, got, args[0])
+		if len(missing) > 0 && !slices.Equal(missing, logged) {
+			t.Logf("missing fields: %v", missing)
+			logged = missing
+		}
+		return len(missing) == 0
+	})
+}
+
+// raiseCounters makes a standby count a dropped frame for each VIP. The status omits a counter
+// while it is zero.
 func raiseCounters(t *testing.T, standby *lab.Node) {
 	t.Helper()
 	mac := standby.Host.MAC[:]
@@ -108,13 +124,6 @@ func raiseCounters(t *testing.T, standby *lab.Node) {
 			t.Fatalf("sending a claim for a VIP from the standby returned %v, want ENOBUFS", err)
 		}
 	}
-	waitUntil(t, "the standby has received an advert", lab.LongAdvertInterval, func() bool {
-		return len(fullStatus(t, standby).VRRPReceived) > 0
-	})
-	// The measurement begins with the first tick after the startup grace period.
-	waitUntil(t, "the standby has measured a pause", core.StartupGrace+lab.LongLease, func() bool {
-		return fullStatus(t, standby).LongestPauseMS > 0
-	})
 }
 
 // missingFields returns the paths of the JSON fields that was has and is lacks. Each element of a
