@@ -24,13 +24,16 @@ func TestHostsStayOff(t *testing.T) {
 	t.Parallel()
 	const groups, lease = 100, time.Second
 	longNames := strings.ReplaceAll(idleGroups(groups), ":\n  addresses", strings.Repeat("-x", 29)+":\n  addresses")
-	c := formedCluster(t, lab.ClusterOptions{
+	c := newCluster(t, lab.ClusterOptions{
 		ProbeInterval:  slowProbes,
 		Nodes:          5,
 		ExtraGroups:    longNames,
 		Lease:          lease,
 		AdvertInterval: 2 * lease,
 	})
+	// Without the client, the echo services send nothing, and sendBufferErrors covers only the daemon.
+	c.Client.Close()
+	must.Do(t, c.Form(t.Context()))
 	owner := ownerOf(t, c)
 	served := func() bool {
 		s, err := owner.APIStatus(t.Context())
@@ -78,7 +81,9 @@ func isResolving(t *testing.T, h, peer *lab.Host) bool {
 	})
 }
 
-// sendBufferErrors returns the host's counter of UDP sends that found the send buffer full.
+// sendBufferErrors returns the host's counter of UDP sends that found the send buffer full. The
+// counter covers all sockets of the host. It also includes datagrams that the fence dropped, such as
+// a reply from a VIP whose lease has just expired.
 func sendBufferErrors(t *testing.T, h *lab.Host) string {
 	t.Helper()
 	var snmp []byte
