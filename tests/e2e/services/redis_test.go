@@ -309,6 +309,8 @@ func TestRedisPromotesNewestData(t *testing.T) {
 	n1.run(t, fmt.Sprintf(redisPromote, 3))
 	n1.checkHasWrites(t, "after the promotion of an outdated primary", []string{"first", "second"})
 
+	// Redis refuses SAVE until it has reaped the child process that sent the data to n1.
+	n2.runUntilOK(t, redisCLI+"INFO persistence | grep rdb_bgsave_in_progress:0")
 	n2.run(t, redisCLI+"SAVE")
 	n2.signal(t, "redis", "KILL")
 	n1.signal(t, "redis", "KILL")
