@@ -51,6 +51,11 @@ const DefaultPeriod = 5 * time.Millisecond
 // maxRunGap is the maximum number of periods between consecutive replies of one run or chain.
 const maxRunGap = 3
 
+// MinTenure returns how long a test must leave the VIP with a new owner before the next handover,
+// given the period of the probes. If the previous owner returns sooner, Overlaps can report two
+// owners.
+func MinTenure(period time.Duration) time.Duration { return (maxRunGap + 1) * period }
+
 // maxPromptDelay is the longest delay at which two replies to the same request prove that there
 // were two owners at once.
 const maxPromptDelay = time.Millisecond

@@ -102,6 +102,7 @@ func TestAdminDrain(t *testing.T) {
 			t.Fatalf("the drained node %s owns %s, want another owner", owner.Name, lab.Group)
 		}
 		expectCLI(t, c, other, 0, nil, "undrain", n.Name)
+		waitBetweenHandovers(c)
 	}
 	expectCLI(t, c, other, 0, nil, "undrain", owner.Name)
 	expectCLI(t, c, other, 0, []string{lab.Group + ":"}, "move", lab.Group, owner.Name)

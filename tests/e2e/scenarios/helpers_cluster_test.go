@@ -27,7 +27,6 @@ const maxStall = 5 * time.Second
 
 // slowProbes is the ProbeInterval for tests whose subject is not a handover of the default group.
 // Probes are the largest CPU cost of the test process, because every host processes each request.
-// A move and its reversal must be more than three intervals apart; see tests/e2e/lab/judge.go.
 const slowProbes = 4 * lab.DefaultPeriod
 
 // newCluster creates a cluster without starting its nodes. The test fails if the probes ever saw
@@ -79,6 +78,12 @@ func hasDisks(t *testing.T) bool {
 func waitHealthy(t *testing.T, c *lab.Cluster) {
 	t.Helper()
 	must.Do(t, c.WaitHealthy(t.Context(), eventually.Slack))
+}
+
+// waitBetweenHandovers keeps two handovers far enough apart that the probes can tell a move and its
+// reversal from two owners. A test that calls waitHealthy between handovers needs no other wait.
+func waitBetweenHandovers(c *lab.Cluster) {
+	time.Sleep(lab.MinTenure(c.Options().ProbeInterval))
 }
 
 // waitUntilFaultTolerant waits until the cluster is healthy and every node reports that it

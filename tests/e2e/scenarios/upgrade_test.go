@@ -109,6 +109,7 @@ func upgrade(t *testing.T, r release) {
 		for _, n := range c.Nodes {
 			mustCLI(t, c, n, "drain")
 			mustCLI(t, c, n, "undrain")
+			waitBetweenHandovers(c)
 		}
 		owner := ownerOf(t, c)
 		must.Do(t, owner.Process().Kill())
@@ -178,6 +179,7 @@ func TestUpgradeKeepsHooks(t *testing.T) {
 		t.Helper()
 		from := ownerOf(t, c)
 		must.Do(t, c.Move(t.Context(), from, c.OtherNode(from)))
+		waitBetweenHandovers(c)
 		waitUntil(t, "the latest hooks are"+latest+" on the owner, and a stop hook elsewhere", time.Second, func() bool {
 			owner := ownerOf(t, c)
 			return !slices.ContainsFunc(c.Nodes, func(n *lab.Node) bool {
