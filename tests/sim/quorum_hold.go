@@ -16,6 +16,9 @@ type deadlineBasis struct {
 
 // allowsDualOwners reports whether h and o are allowed to serve VIP a at the same time.
 func (w *World) allowsDualOwners(a int, h, o *host) bool {
+	if w.now < max(h.overdueUntil, o.overdueUntil) {
+		return true
+	}
 	may := w.canHoldAlongside(a, h, o) || w.canHoldAlongside(a, o, h)
 	if may && w.placement != nil {
 		w.placement.coverage["both"]++

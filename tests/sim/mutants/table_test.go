@@ -138,6 +138,22 @@ var mutants = []mutant{
 		body: `return false`,
 		test: "./internal/agent/core/groups TestStaleReplyReleasesGroup",
 	},
+	{rule: "subtract-clock-jump", body: ``, test: "./tests/sim TestStories/stopped-clock-hears-only"},
+	{
+		rule: "clock-jump-needs-majority",
+		body: `
+		var longest time.Duration
+		for _, p := range m.retransmit.paths {
+			longest = max(longest, p.jumps.jump(m.shared.Now, m.shared.Lease))
+		}
+		return longest`,
+		test: "./tests/sim TestJumpOfOnePeerCostsNothing",
+	},
+	{
+		rule: "stale-after-clock-jump-closes",
+		body: `return false`,
+		test: "./tests/sim TestStories/stopped-clock-one-voter",
+	},
 	{rule: "unconfirmed-only-if-configured", body: `return true`},
 	{rule: "detect-witness-rollback", body: `return nil`, test: "./internal/cluster TestWitnessRemembers"},
 	{rule: "detect-diverged-log", body: `return nil`, test: "./election/raftnode TestDivergedLogIsDetected"},

@@ -14,7 +14,8 @@ import (
 // sends extra renewals to individual peers in three cases:
 //
 //   - Unconfirmed: it requests leases, and no majority has confirmed its last renewal in time.
-//   - Missed by the peer: the peer's renewal shows that the peer has missed one of this node's.
+//   - Missed by the peer: the peer's renewal shows that the peer has missed one of this node's,
+//     or that its clock has stood still.
 //   - Missed by this node: a voter's renewal is overdue. The extra renewal shows that to the voter,
 //     which responds under the previous rule.
 //
@@ -33,6 +34,9 @@ const maxRetransmits = 12
 type peerPath struct {
 	meter election.LinkMeter
 	clock peerClock
+	jumps jumpMeter
+	// The peer seems to have been paused with its clock stopped, and was sent no renewal since.
+	needsStamp bool
 	// replyTime is the smoothed time that the peer takes to reply to a renewal, or zero if unknown.
 	replyTime time.Duration
 	lastSent  election.Instant
@@ -86,6 +90,7 @@ func (r *retransmitter) recordRequest(now election.Instant, wantsLease, newList 
 func (m *Manager) recordSent(id fsm.InstanceID) {
 	p := m.pathTo(id)
 	p.lastSent = m.shared.Now
+	p.needsStamp = false
 	p.meter.OnSent()
 	delete(m.retransmit.missedBy, id)
 }
@@ -104,6 +109,7 @@ func (m *Manager) recordReply(a election.Answer) {
 	if confirms && a.Echo.At > p.lastConfirmed {
 		p.lastConfirmed = a.Echo.At
 		p.replyTime = election.SmoothRTT(p.replyTime, m.shared.Since(a.Echo.At))
+		p.jumps.recordRoundTrip(m.shared.Since(a.Echo.At))
 	}
 }
 
@@ -117,7 +123,7 @@ func (m *Manager) OnPeerRenewal(r election.Renewal) {
 		return
 	}
 	p.lastDelivered = max(p.lastDelivered, m.shared.Now.Add(-age))
-	if age > m.shared.RenewInterval*5/4 {
+	if age > m.shared.RenewInterval*5/4 || p.needsStamp {
 		m.retransmit.missedBy[r.From] = true
 	} else {
 		delete(m.retransmit.missedBy, r.From)
