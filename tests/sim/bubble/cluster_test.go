@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -57,7 +58,8 @@ type scheduledAction struct {
 	do func()
 }
 
-// newCluster creates n hosts without starting them. It must be called in a bubble.
+// newCluster creates n hosts without starting them. It must be called in a bubble. When the test
+// ends, every safety violation fails it, except those that it has passed to excuseViolations.
 func newCluster(t *testing.T, n int, seed uint64) *testCluster {
 	c := &testCluster{
 		t:        t,
@@ -68,6 +70,7 @@ func newCluster(t *testing.T, n int, seed uint64) *testCluster {
 		founders: n,
 		stats:    stats{takeovers: map[string][]time.Duration{}},
 	}
+	t.Cleanup(c.reportViolations)
 	var err error
 	if c.keys, err = peerlink.ParseKeys(peerlink.GenerateKey()); err != nil {
 		t.Fatal(err)
@@ -87,6 +90,27 @@ func newCluster(t *testing.T, n int, seed uint64) *testCluster {
 		must.Do(t, c.keys.Write(c.hosts[i].keyFile))
 	}
 	return c
+}
+
+// reportViolations fails the test if a safety violation is on record.
+func (c *testCluster) reportViolations() {
+	violations := c.checker.recordedViolations()
+	if len(violations) == 0 {
+		return
+	}
+	if !c.t.Failed() {
+		c.t.Logf("trace of seed %d:\n%s", c.seed, c.checker.traceText())
+	}
+	c.t.Errorf("seed %d: safety violations, want none:\n%s", c.seed, strings.Join(violations, "\n"))
+}
+
+// excuseViolations deletes the violations so far that contain what, because the test expects them.
+func (c *testCluster) excuseViolations(what string) {
+	c.checker.mu.Lock()
+	defer c.checker.mu.Unlock()
+	c.checker.violations = slices.DeleteFunc(c.checker.violations, func(v string) bool {
+		return strings.Contains(v, what)
+	})
 }
 
 // memoryDir returns a temporary directory, on an in-memory file system if there is one, because

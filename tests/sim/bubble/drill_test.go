@@ -43,7 +43,7 @@ func TestDrill(t *testing.T) {
 						c.prepare(asker)
 					}
 					c.checkDrill(drills[asker], tt.kill, tt.maxOutage)
-					c.finish()
+					c.killAll()
 				})
 			}
 		})

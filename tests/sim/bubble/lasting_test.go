@@ -80,7 +80,7 @@ func TestOwnerStopsReceiving(t *testing.T) {
 						c.lease = lease
 						c.form()
 						took = append(took, c.replaceNonReceivingOwner(true), c.replaceNonReceivingOwner(false))
-						c.finish()
+						c.killAll()
 					})
 				}
 				t.Logf("another host served after %s", summarize(took))
@@ -158,14 +158,6 @@ func (c *testCluster) staysStable(owner, leader *host, d time.Duration) {
 	}
 }
 
-// finish ends every process and reports the safety violations of the run.
-func (c *testCluster) finish() {
-	c.killAll()
-	for _, violation := range c.checker.recordedViolations() {
-		c.t.Errorf("seed %d: safety violation at %s", c.seed, violation)
-	}
-}
-
 // TestBlockedConnectionsAreReported simulates a firewall that blocks a standby's TCP connections
 // but passes its datagrams. The status must stop claiming fault tolerance within 20 s, and claim it
 // again once the firewall is fixed.
@@ -228,7 +220,7 @@ func TestWitnessNodeWithLongLease(t *testing.T) {
 				c.fail("witness lease %v: the VIP was down for %v, and %s holds it; want %s throughout",
 					long, gap, c.owner().name(), owner.name())
 			}
-			c.finish()
+			c.killAll()
 		})
 	}
 }
@@ -252,6 +244,6 @@ func TestSoleHostKeepsPollingWitness(t *testing.T) {
 		if sent := c.net.datagramsTo(witness.addr) - before; sent < 55 {
 			c.fail("datagrams sent to the witness in 60 renewal intervals = %d, want at least 55", sent)
 		}
-		c.finish()
+		c.killAll()
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -282,10 +281,6 @@ func (m *meeting) awaitSurvivor() (two, none time.Duration) {
 			})
 		}
 	}
-	for _, violation := range m.checker.recordedViolations() {
-		if !strings.Contains(violation, canStillSend) { // two clusters may briefly serve the same VIP
-			m.fail("safety violation at %s", violation)
-		}
-	}
+	m.excuseViolations(canStillSend) // two clusters may briefly serve the same VIP
 	return two, none
 }

@@ -34,9 +34,6 @@ func withAutoRejoin(t *testing.T, members int, f func(c *testCluster, spare *hos
 		}
 		c.awaitVoters(c.hosts[:members]...)
 		f(c, c.hosts[members])
-		if violations := c.checker.recordedViolations(); len(violations) > 0 {
-			c.fail("safety violations = %q, want none", violations)
-		}
 		c.killAll()
 	})
 }
@@ -146,9 +143,7 @@ func TestPartitionedHolderIsNotReplaced(t *testing.T) {
 
 		// Both sides have served the VIPs, as this setting permits.
 		old.proc.kill(true)
-		c.checker.mu.Lock()
-		c.checker.violations = nil
-		c.checker.mu.Unlock()
+		c.excuseViolations(canStillSend)
 		removal := core.Removal{Node: old.name(), Stopped: true}
 		if err := survivor.proc.member.Agent().Remove(c.t.Context(), removal); err != nil {
 			c.fail("Remove(%s, Stopped) = %v, want success", old.name(), err)

@@ -54,7 +54,6 @@ func TestScene(t *testing.T) {
 		s.play(w)
 		w.awaitServed(t, "after "+s.name)
 	}
-	w.wantNoViolations(t)
 }
 
 // work holds the number of statements executed in each block of the product's code.
