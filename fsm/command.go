@@ -85,6 +85,9 @@ type Retire struct {
 	// The field requires format version 5 (see Level); below that, only the proposer makes this
 	// check.
 	Running bool `json:",omitempty"`
+	// If KeepDrain is set and the node is drained, the next node that replaces it (Node.Replaces)
+	// joins drained. The field requires format version 8.
+	KeepDrain bool `json:",omitempty"`
 }
 
 // Lead is the first command of every leader's term. Unlike Raft's own no-op entry, it reaches the

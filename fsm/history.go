@@ -371,6 +371,10 @@ func (s *State) recordCommand(prev *State, index uint64, c Command) {
 		e.Node = c.Enrol.Node.ID
 		if known {
 			e.Kind = EventNodeChanged
+		} else if s.Drained[e.Node] {
+			s.appendEvent(e)
+			e.Kind = EventDrain
+			e.By = InheritedDrain(c.Enrol.Node).By
 		}
 	case c.Drain != nil:
 		if prev.Drained[c.Drain.Node] == c.Drain.Drained {

@@ -28,6 +28,9 @@ type State struct {
 	Nodes       map[InstanceID]Node
 	// Drained holds the nodes that are excluded from owning groups.
 	Drained map[InstanceID]bool `json:",omitempty"`
+	// PendingDrains holds the removed nodes whose drain passes to the next node that replaces them.
+	// Requires format version 8.
+	PendingDrains map[InstanceID]bool `json:",omitempty"`
 	// Retired holds the last record of each removed node. These instances can never rejoin. Their
 	// addresses are kept so that they can be notified of their removal.
 	Retired  map[InstanceID]Node `json:",omitempty"`
@@ -328,6 +331,9 @@ func (s *State) enrolNode(n Node) error {
 			"as a new node: %w",
 			n.ID.Short(), n.Name, retired.Name, ErrRetired)
 	}
+	if _, known := s.Nodes[n.ID]; !known {
+		s.inheritDrain(n)
+	}
 	s.Nodes = cloneMap(s.Nodes)
 	s.Nodes[n.ID] = n
 	return nil
@@ -361,6 +367,9 @@ func (s *State) applyRetire(r Retire) error {
 		return fmt.Errorf("remove node %q: it may now hold a VIP without a lease (on_quorum_loss: hold): drain it "+
 			"first, or power off its host and use --stopped: %w",
 			n.Name, ErrStale)
+	}
+	if r.KeepDrain {
+		s.keepDrain(id)
 	}
 	s.Nodes = withoutKey(s.Nodes, id)
 	s.Drained = withoutKey(s.Drained, id)

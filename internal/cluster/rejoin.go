@@ -117,7 +117,7 @@ func conflictingMembers(st *fsm.State, h election.Hello) (conflicts []fsm.Node) 
 		return nil
 	}
 	for _, m := range fsm.SortedByName(st.Nodes) {
-		if m.Role == h.Node.Role && (m.Name == h.Node.Name || m.Address == h.Node.Address) {
+		if h.Node.Replaces(m) {
 			conflicts = append(conflicts, m)
 		}
 	}
@@ -128,7 +128,7 @@ func (r *rejoiner) removeReplaced(ctx context.Context, old fsm.Node) {
 	// The command may wait for up to a lease to learn whether the other voters are reachable.
 	ctx, cancel := context.WithTimeout(ctx, maintenanceTimeout+2*r.cfg.Lease)
 	defer cancel()
-	err := r.agent.Remove(ctx, automaticRemoval(old, "auto_rejoin@"+r.self.Name))
+	err := r.agent.Remove(ctx, automaticRemoval(old, core.AutoRejoinRequester+r.self.Name))
 	if err == nil {
 		r.log.Info("removed an unreachable node that a new instance replaces",
 			"node", old.Name, "instance", old.ID.Short())
@@ -143,7 +143,7 @@ func (r *rejoiner) removeReplaced(ctx context.Context, old fsm.Node) {
 //
 //quorate:rule rejoin-never-forces-removal
 func automaticRemoval(old fsm.Node, by string) core.Removal {
-	return core.Removal{Node: old.Name, IfUnreachable: old.ID, By: by}
+	return core.Removal{Node: old.Name, IfUnreachable: old.ID, KeepDrain: true, By: by}
 }
 
 // isFullyRemoved reports whether a leader confirms that this instance was removed and has lost its

@@ -93,6 +93,50 @@ func TestReimagedHostsRejoin(t *testing.T) {
 	})
 }
 
+// TestRejoinKeepsDrain reinstalls a drained host. Between its removal and its join, the other hosts
+// restart, and so elect a leader that knows of the drain only from its disk.
+func TestRejoinKeepsDrain(t *testing.T) {
+	withAutoRejoin(t, 3, func(c *testCluster, _ *host) {
+		h := c.owner()
+		others := c.without(h)
+		setDrained := func(drained bool) {
+			if err := others[0].proc.member.Agent().Drain(c.t.Context(), h.name(), drained, "test"); err != nil {
+				c.fail("Drain(%s, %v) = %v, want success", h.name(), drained, err)
+			}
+		}
+		isDrained := func() bool { return h.proc.member.Raft().State().Drained[h.instance()] }
+		setDrained(true)
+		c.servedBy(takeoverBound, others...)
+		old := h.instance()
+		h.reimage()
+		for end := c.checker.now() + rejoinBound; others[0].hasMember(old); c.run(time.Millisecond) {
+			if c.checker.now() > end {
+				c.fail("the old instance of %s is still a member after %v, want it removed", h.name(), rejoinBound)
+			}
+		}
+		c.isolate(h)
+		if others[0].hasMember(h.instance()) {
+			c.fail("%s has joined before the test could restart the other hosts", h.name())
+		}
+		for _, o := range others {
+			o.proc.kill(true)
+			o.start()
+		}
+		c.net.healAll()
+		c.awaitVoters(c.hosts[:3]...)
+		if !isDrained() {
+			c.fail("%s is not drained after it was reinstalled, want it drained until an undrain", h.name())
+		}
+
+		setDrained(false)
+		h.reimage()
+		c.awaitVoters(c.hosts[:3]...)
+		if isDrained() {
+			c.fail("%s is drained after an undrain and another reinstallation, want it undrained", h.name())
+		}
+	})
+}
+
 // TestPartitionedHostIsReplaced starts a new host under the name of an owner that is still running
 // behind a partition. When the partition heals, the old host must not displace the new one.
 func TestPartitionedHostIsReplaced(t *testing.T) {
@@ -225,16 +269,24 @@ func TestWipedFoundersFormNoSecondCluster(t *testing.T) {
 }
 
 // TestSurvivorRejoinsAfterRecovery checks that a survivor on which `quorate recover` was not run
-// discards its state and joins the recovered cluster.
+// discards its state and joins the recovered cluster, and that it stays drained.
 func TestSurvivorRejoinsAfterRecovery(t *testing.T) {
 	withAutoRejoin(t, 4, func(c *testCluster, _ *host) {
+		survivor := c.hosts[1]
+		if err := c.hosts[0].proc.member.Agent().Drain(c.t.Context(), survivor.name(), true, "test"); err != nil {
+			c.fail("Drain(%s) = %v, want success", survivor.name(), err)
+		}
+		c.run(time.Second)
 		for _, h := range c.hosts[:4] {
 			h.proc.kill(true)
 		}
 		c.recover(c.hosts[0])
 		c.hosts[0].start()
-		c.hosts[1].start()
-		c.hosts[1].restartAfterDiscard()
+		survivor.start()
+		survivor.restartAfterDiscard()
 		c.awaitVoters(c.hosts[:2]...)
+		if !survivor.proc.member.Raft().State().Drained[survivor.instance()] {
+			c.fail("%s is not drained after it has joined the recovered cluster, want it drained", survivor.name())
+		}
 	})
 }
