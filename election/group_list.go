@@ -21,8 +21,14 @@ func (r Renewal) Digest() (d Digest) {
 	if len(r.Groups) == 0 {
 		return d
 	}
-	w := wireCodec{buf: append(make([]byte, 0, 64*len(r.Groups)), r.Stamp.Boot[:]...)}
+	const flushAt = 2048 // a small buffer spares the garbage collector when there are many groups
+	hash := sha256.New()
+	w := wireCodec{buf: append(make([]byte, 0, min(64*len(r.Groups), 2*flushAt)), r.Stamp.Boot[:]...)}
 	for _, g := range r.Groups {
+		if len(w.buf) >= flushAt {
+			hash.Write(w.buf)
+			w.buf = w.buf[:0]
+		}
 		w.groupWithoutSince(&g)
 		began := ^uint64(0)
 		if g.Since != 0 {
@@ -30,8 +36,8 @@ func (r Renewal) Digest() (d Digest) {
 		}
 		codeInt(&w, 8, &began)
 	}
-	sum := sha256.Sum256(w.buf)
-	return Digest(sum[:])
+	hash.Write(w.buf)
+	return Digest(hash.Sum(nil))
 }
 
 // Compact returns a copy of r that carries only the digest of its groups, for a voter that has
@@ -113,6 +119,9 @@ func (a Answer) WithGroupListStatus(r Renewal, cached bool) Answer {
 func (r Renewal) ConfirmAll() (all []GroupAnswer) {
 	for _, g := range r.Groups {
 		if g.RequestsLease() {
+			if all == nil {
+				all = make([]GroupAnswer, 0, len(r.Groups))
+			}
 			all = append(all, GroupAnswer{Group: g.Group, Epoch: g.Epoch, Verdict: VerdictConfirmed})
 		}
 	}

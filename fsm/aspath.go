@@ -58,9 +58,8 @@ func (s *State) ASPathLength(group string, retention time.Duration) int {
 // group announced by BGP. The new path is pathStep shorter than the one that routers may still have
 // from the previous owner, so that they prefer it. There is room for four lost owners in quick
 // succession. nextRank returns 0 for other groups and for the first owner.
-func (s *State) nextRank(group string, now time.Time) uint8 {
-	g, _ := s.Document.Group(group)
-	prev, ok := s.Assignments[group]
+func (s *State) nextRank(g *Group, now time.Time) uint8 {
+	prev, ok := s.Assignments[g.Name]
 	if !g.UsesBGP() || !ok {
 		return 0
 	}
@@ -68,7 +67,7 @@ func (s *State) nextRank(group string, now time.Time) uint8 {
 	// An owner announces a shortened AS path only for StaleRouteTime, measured on its own clock,
 	// and then reverts to MaxASPathLength. The previous owner's shorter path therefore matters only
 	// if it got the group recently.
-	if e, known := s.OwnerChange(group, prev.Epoch); known && now.Sub(e.At) < 2*StaleRouteTime {
+	if e, known := s.OwnerChange(g.Name, prev.Epoch); known && now.Sub(e.At) < 2*StaleRouteTime {
 		last = prev.ASPathLength()
 	}
 	return uint8(max(1, last-pathStep))

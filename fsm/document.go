@@ -283,10 +283,16 @@ func (d Document) linkLocalRoots() []int { return d.findRoots(false) }
 
 func (d Document) findRoots(includeTogether bool) []int {
 	parent := make([]int, len(d.Groups))
-	indexes := make(map[string]int, len(d.Groups))
-	for i, g := range d.Groups {
+	anyTogether := false
+	for i := range d.Groups {
 		parent[i] = i
-		indexes[g.Name] = i
+		anyTogether = anyTogether || len(d.Groups[i].Together) > 0
+	}
+	indexes := map[string]int{}
+	if includeTogether && anyTogether {
+		for i := range d.Groups {
+			indexes[d.Groups[i].Name] = i
+		}
 	}
 	find := func(i int) int {
 		for parent[i] != i {
@@ -300,7 +306,8 @@ func (d Document) findRoots(includeTogether bool) []int {
 		parent[max(a, b)] = min(a, b)
 	}
 	first := map[netip.Addr]int{}
-	for i, g := range d.Groups {
+	for i := range d.Groups {
+		g := &d.Groups[i]
 		for _, p := range g.Addresses {
 			if a := p.Addr(); IsIPv6LinkLocal(a) {
 				if _, shared := first[a]; !shared {
@@ -310,7 +317,7 @@ func (d Document) findRoots(includeTogether bool) []int {
 			}
 		}
 		for _, name := range g.Together {
-			if j, ok := indexes[name]; ok && includeTogether {
+			if j, ok := indexes[name]; ok {
 				union(i, j)
 			}
 		}

@@ -215,9 +215,10 @@ func (s *State) validateAssign(a Assign) error {
 // setOwner records an assignment and its event in place. s must have a private copy of the
 // assignments and events.
 func (s *State) setOwner(index uint64, a Assign, c Command) {
-	s.trackOwnerChange(index, a.Group, a.Owner)
+	g, _ := s.Document.Group(a.Group)
+	s.trackOwnerChange(index, &g, a.Owner)
 	prev := s.Assignments[a.Group]
-	s.Assignments[a.Group] = Assignment{Owner: a.Owner, Epoch: index, Reason: a.Reason, Rank: s.nextRank(a.Group, c.At)}
+	s.Assignments[a.Group] = Assignment{Owner: a.Owner, Epoch: index, Reason: a.Reason, Rank: s.nextRank(&g, c.At)}
 	e := Event{
 		Index:  index,
 		At:     c.At,

@@ -46,12 +46,12 @@ func (s *State) addUnconfirmedHold(index uint64, node InstanceID, lost []netip.A
 
 // trackOwnerChange records the VIPs that the current owner of a group may still hold after the
 // group is assigned to another node.
-func (s *State) trackOwnerChange(index uint64, group string, to InstanceID) {
+func (s *State) trackOwnerChange(index uint64, g *Group, to InstanceID) {
 	if s.Level <= 1 {
 		return
 	}
-	owner := s.Assignments[group].Owner
-	if g, ok := s.Document.Group(group); ok && owner != to && g.OnQuorumLoss == QuorumLossHold {
+	owner := s.Assignments[g.Name].Owner
+	if owner != to && g.OnQuorumLoss == QuorumLossHold {
 		s.addUnconfirmedHold(index, owner, g.Addrs())
 	}
 }
