@@ -38,6 +38,7 @@ func (b *batch[E]) start() []E {
 // new batch.
 func (a *Agent) submitHost(job func()) {
 	a.hostBatch = nil
+	a.resolveBatch = nil
 	a.cfg.Executor.SubmitHost(job)
 }
 

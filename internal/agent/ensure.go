@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -87,12 +88,19 @@ func (a *Agent) runHostOps(ops []hostOp) {
 		separately = a.cfg.Standalone != nil
 	}
 	mergedOK := len(ops) > 1 && !separately && a.ensure(hostOp{Ensure: merged}).Err == nil
+	if mergedOK {
+		a.resetRemovedConns(slices.DeleteFunc(slices.Clone(ops), func(op hostOp) bool { return !canMerge(op) }))
+	}
 	for _, op := range ops {
 		if mergedOK && canMerge(op) {
 			a.postEnsureResult(op, core.EnsureResult{Removed: op.Remove})
-		} else {
-			a.postEnsureResult(op, a.ensure(op))
+			continue
 		}
+		res := a.ensure(op)
+		if res.Err == nil {
+			a.resetRemovedConns([]hostOp{op})
+		}
+		a.postEnsureResult(op, res)
 	}
 	// Setting up the connection relay (keep_connections) can be slow, so it runs last. Otherwise it
 	// would delay the results above, which the core needs before it announces the VIPs.
@@ -105,7 +113,7 @@ func (a *Agent) runHostOps(ops []hostOp) {
 // ensure removes the unwanted resources of an operation and then installs the wanted ones.
 func (a *Agent) ensure(op hostOp) (res core.EnsureResult) {
 	// A standalone node resets TCP connections before it removes the addresses. A cluster node
-	// resets them in postEnsureResult instead, while its fence blocks the VIPs.
+	// resets them in resetRemovedConns instead, while its fence blocks the VIPs.
 	if a.cfg.Standalone != nil && op.ResetConns && len(op.Remove.Addrs) > 0 {
 		a.resetConns(op.Group, core.ZonedAddrs(op.Remove.Addrs))
 	}
@@ -151,10 +159,48 @@ func (a *Agent) postEnsureResult(op hostOp, res core.EnsureResult) {
 		a.Post(res)
 		return
 	}
-	if a.cfg.Standalone == nil && res.Err == nil && op.ResetConns {
-		a.resetConns(op.Group, core.ZonedAddrs(op.Remove.Addrs))
-	}
 	a.postAfterLANFlush(res)
+}
+
+// resetRemovedConns resets the connections of the groups that ops have removed from a cluster node.
+// It does so in one call, because each call reads the host's whole socket table.
+func (a *Agent) resetRemovedConns(ops []hostOp) {
+	if a.cfg.Standalone != nil {
+		return
+	}
+	var firstGroup string
+	var addrs []netip.Addr
+	for _, op := range ops {
+		if op.ResetConns && op.isRemoveOnly() && op.Group != "" {
+			firstGroup = cmp.Or(firstGroup, op.Group)
+			addrs = append(addrs, core.ZonedAddrs(op.Remove.Addrs)...)
+		}
+	}
+	if firstGroup != "" {
+		a.resetConns(firstGroup, addrs)
+	}
+}
+
+// resetAll starts the core.ResetConnections effects as one task, for the same reason as
+// resetRemovedConns.
+func (a *Agent) resetAll(effects []core.Effect) {
+	var resets []core.ResetConnections
+	var addrs []netip.Addr
+	for _, e := range effects {
+		if e, ok := e.(core.ResetConnections); ok {
+			resets = append(resets, e)
+			addrs = append(addrs, e.Addrs...)
+		}
+	}
+	if len(resets) == 0 {
+		return
+	}
+	a.cfg.Executor.SubmitTask(0, func(context.Context) {
+		a.resetConns(resets[0].Group, addrs)
+		for _, e := range resets {
+			a.Post(core.ConnectionsReset{Group: e.Group, Gen: e.Gen})
+		}
+	})
 }
 
 // rerouteLocalClients asynchronously directs this host's programs and containers to VIPs that have

@@ -27,7 +27,7 @@ func (hostWithoutIPv6) LinkByName(name string, addr netip.Addr) (string, error) 
 // A VIP stays on its interface when the host loses its own address there, but only if the interface
 // can still carry the VIP.
 func TestLinkForAfterIPv6IsDisabled(t *testing.T) {
-	a := &Agent{cfg: Config{Host: hostWithoutIPv6{}}}
+	links := newLinkLookups(hostWithoutIPv6{})
 	for _, tt := range []struct {
 		vip     string
 		vmac    bool
@@ -38,9 +38,9 @@ func TestLinkForAfterIPv6IsDisabled(t *testing.T) {
 		{"2001:db8::200/64", true, nil},
 	} {
 		vip := netip.MustParsePrefix(tt.vip)
-		link, _, err := a.linkFor(vip.Addr(), []vipctl.Address{{Link: "eth0", Prefix: vip}}, tt.vmac)
+		link, _, err := links.forAddr(vip.Addr(), []vipctl.Address{{Link: "eth0", Prefix: vip}}, tt.vmac)
 		if !errors.Is(err, tt.wantErr) || (link == "eth0") != (tt.wantErr == nil) {
-			t.Errorf("linkFor(%s, vmac %t) = %q, %v; want the error %v, and eth0 only if that is nil",
+			t.Errorf("forAddr(%s, vmac %t) = %q, %v; want the error %v, and eth0 only if that is nil",
 				vip, tt.vmac, link, err, tt.wantErr)
 		}
 	}
