@@ -19,6 +19,9 @@ const (
 	// 15,000 frames a second. Switches handle broadcasts in software, and at higher rates they drop
 	// some, from any sender.
 	addressInterval = 200 * time.Microsecond
+	// sharedSlot is the period whose announcements are sent together when many are waiting. It is
+	// the time for one burst. Otherwise the event loop would wake up for each group.
+	sharedSlot = vipctl.AnnounceBurstSize * addressInterval
 	// unicastInterval is the time between two chunks of unicast announcements, across all groups.
 	unicastInterval = 3200 * time.Microsecond
 	// slowRoundDuration is the time over which a slow round of announcements is spread. Slow rounds
@@ -39,7 +42,15 @@ type Pacer struct {
 func (p *Pacer) reserveBroadcast(now election.Instant, addresses int) (from election.Instant) {
 	from = max(p.nextBroadcast, now)
 	p.nextBroadcast = from.Add(time.Duration(addresses) * addressInterval)
-	return from
+	return shareSlot(now, from)
+}
+
+// shareSlot rounds a time that is far ahead of now down to a multiple of sharedSlot.
+func shareSlot(now, at election.Instant) election.Instant {
+	if at.Sub(now) <= sharedSlot {
+		return at
+	}
+	return at - at%election.Instant(sharedSlot)
 }
 
 // reserveUnicast reserves a time slot for one batch of unicast announcements. It returns the start
@@ -47,7 +58,7 @@ func (p *Pacer) reserveBroadcast(now election.Instant, addresses int) (from elec
 func (p *Pacer) reserveUnicast(after election.Instant) (from election.Instant) {
 	from = max(p.nextUnicast, after)
 	p.nextUnicast = from.Add(unicastInterval)
-	return from
+	return shareSlot(after, from)
 }
 
 // Gratuitous announces the location of a group's VIPs by gratuitous ARP and unsolicited NA. It

@@ -131,8 +131,9 @@ func (g *group) advanceLeaving() {
 		return
 	}
 	if done := g.advanceRemoval(&g.installed.leaving); done {
+		g.groups.onAddrsRemoved(g.installed.leaving.Addrs)
 		g.installed.leaving = removal{}
-		g.groups.MarkAllGroupsDirty()
+		g.MarkDirty()
 	}
 }
 
@@ -245,8 +246,11 @@ func (g *group) openDuration() time.Duration {
 	if !g.resolved.known || len(g.installed.joining.addrs) > 0 {
 		return 0
 	}
-	return max(g.shared.Since(g.lifecycle.since), time.Microsecond)
+	return max(g.shared.Since(g.lifecycle.since), minOpenDuration)
 }
+
+// minOpenDuration is the lowest result of openDuration for a group that has all its addresses.
+const minOpenDuration = time.Microsecond
 
 // updateDefinition applies a definition that leaves the addresses and interfaces unchanged. It
 // updates the routes and rules, and the virtual routers if their settings differ.

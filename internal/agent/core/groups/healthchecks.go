@@ -137,8 +137,12 @@ func (s *healthSummary) add(weight int, pass bool, subject, reason string) {
 func (gs *Groups) onHealthCheckResult(ev core.CheckResult) {
 	prev, known := gs.healthChecks.results[ev.Check]
 	gs.healthChecks.results[ev.Check] = ev
+	changed := !known || prev.Pass != ev.Pass // otherwise only the message has changed
+	if changed {
+		gs.MarkAllGroupsDirty() // now, because onCheckRun can make the leader read the reports
+	}
 	gs.onCheckRun(prev, ev)
-	if !known || prev.Pass != ev.Pass { // otherwise only the message has changed
+	if changed {
 		gs.updateRouters()
 		gs.onEligibilityChanged()
 	}

@@ -41,6 +41,7 @@ func (gs *Groups) AdvanceServices() {
 		g.notifyState()
 		g.WakeAt(g.service.Advance(g.mayStartService()))
 		g.onServiceAdvanced()
+		g.lifecycle.routine = g.isRoutine()
 	})
 	for _, name := range gs.hookSlots.TakeWaiting() {
 		if g := gs.table.byName[name]; g != nil {

@@ -26,7 +26,8 @@ const (
 // A lifecycle holds a group's phase, lease deadline, epochs and scheduling state. It is a separate
 // type because every step of the node's state machine scans these fields of every group.
 type lifecycle struct {
-	phase phase
+	phase   phase
+	routine bool // see group.isRoutine
 	// since is when the group entered the idle, waiting, active or closing phase.
 	since election.Instant
 	// deadline is the lease deadline last written to the fence. It is zero unless the group is
@@ -45,13 +46,15 @@ type lifecycle struct {
 	staleEpoch uint64
 
 	// Connections that continue here after a move, forwarded by the new owner.
-	relay   relayState
-	deleted bool // the group is no longer in the configuration
-	dirty   bool // the group's state machine must run before the current step ends
+	relay      relayState
+	deleted    bool // the group is no longer in the configuration
+	dirty      bool // the group's state machine must run before the current step ends
+	extendable bool // a reply may allow a later deadline; see group.extendRoutine
 	// Its state machine ran for this event; hooks and timings may need an update.
 	advanced bool
 	// When to run the group's state machine next; zero if only on an event.
 	dueAt       election.Instant
+	leaseDueAt  election.Instant // the same for reasons that an extension of the lease makes obsolete
 	routerDueAt election.Instant // when one of its virtual routers is due; zero if none is
 
 	chunk *groupChunk // the groupTable chunk that contains this group; nil until assigned
@@ -86,6 +89,7 @@ func (l *lifecycle) enterPhase(p phase, now election.Instant) {
 
 func (l *lifecycle) setPhase(p phase) {
 	l.phase = p
+	l.routine = false
 	l.invalidateChunk()
 }
 
@@ -115,6 +119,7 @@ func (l *lifecycle) isStale() bool { return l.staleEpoch != 0 && l.staleEpoch ==
 
 func (l *lifecycle) markDirty() {
 	l.dirty = true
+	l.routine = false
 	l.invalidateChunk()
 }
 
@@ -122,6 +127,19 @@ func (l *lifecycle) wakeAt(at election.Instant) {
 	l.dueAt = core.Earliest(l.dueAt, at)
 	l.invalidateChunk()
 }
+
+func (l *lifecycle) markExtendable() {
+	l.extendable = true
+	l.invalidateChunk()
+}
+
+func (l *lifecycle) wakeForLeaseAt(at election.Instant) {
+	l.leaseDueAt = core.Earliest(l.leaseDueAt, at)
+	l.invalidateChunk()
+}
+
+// nextDueAt returns when the group's state machine must run next, or zero if only on an event.
+func (l *lifecycle) nextDueAt() election.Instant { return core.Earliest(l.dueAt, l.leaseDueAt) }
 
 func (l *lifecycle) scheduleRouterTick(at election.Instant) {
 	l.routerDueAt = at
@@ -132,7 +150,10 @@ func (l *lifecycle) scheduleRouterTick(at election.Instant) {
 // wake-up time, which that run computes again.
 func (l *lifecycle) beginAdvance() {
 	l.dirty = false
+	l.extendable = false
 	l.dueAt = 0
+	l.leaseDueAt = 0
 	l.advanced = true
+	l.routine = false
 	l.invalidateChunk()
 }

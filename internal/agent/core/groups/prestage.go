@@ -54,6 +54,9 @@ func (g *group) maybePrestage() {
 			return
 		}
 	}
+	if admitted := g.groups.admitStart(g); !admitted {
+		return
+	}
 	// The group has no lease deadline yet, so install blocks the addresses before adding them.
 	g.install()
 	// Keep the addresses for one extra RenewInterval, so that a lost lease renewal can be repeated.

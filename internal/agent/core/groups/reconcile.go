@@ -191,7 +191,7 @@ func (gs *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 		// elsewhere.
 		return
 	}
-	for _, g := range gs.table.all() {
+	for _, g := range gs.table.groupsWithVIP(addr) {
 		switch {
 		case g.lifecycle.phase == active && activeGens[g.name] == g.installed.gen &&
 			slices.ContainsFunc(g.installed.bound, func(b vipctl.Address) bool {
@@ -226,7 +226,7 @@ func (gs *Groups) removeOrphan(p vipctl.Address, activeGens map[string]uint64) {
 // it.
 func (gs *Groups) isAddressManaged(addr vipctl.Address) bool {
 	matches := func(p vipctl.Address) bool { return p.SameAs(addr) }
-	for _, o := range gs.table.byName {
+	for _, o := range gs.table.groupsWithVIP(addr.Prefix.Addr()) {
 		if slices.ContainsFunc(o.installed.bound, matches) || slices.ContainsFunc(o.installed.leaving.Addrs, matches) {
 			return true
 		}
@@ -261,11 +261,7 @@ func (g *group) refresh() {
 // onAddressGone starts a reconciliation immediately if an address of an active group was removed
 // from the host.
 func (gs *Groups) onAddressGone(ev core.AddressRemoved) {
-	groups := gs.table.all()
-	if !fsm.IsIPv6LinkLocal(ev.Addr) {
-		groups = gs.table.groupsWithAddr(ev.Addr)
-	}
-	for _, g := range groups {
+	for _, g := range gs.table.groupsWithVIP(ev.Addr) {
 		if g.lifecycle.phase == active &&
 			slices.Contains(core.PlainAddrs(g.FilterPresent(g.installed.bound)), ev.Addr) {
 			gs.reconciliation.dueAt = 0

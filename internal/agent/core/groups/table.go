@@ -68,9 +68,9 @@ func (c *groupChunk) summary() *lifecycle {
 		c.cached = lifecycle{phase: idle}
 		c.cacheValid = true
 		for _, g := range c.groups {
-			c.cached.dirty = c.cached.dirty || g.lifecycle.dirty
+			c.cached.dirty = c.cached.dirty || isDirty(g.lifecycle)
 			c.cached.advanced = c.cached.advanced || g.lifecycle.advanced
-			c.cached.dueAt = core.Earliest(c.cached.dueAt, g.lifecycle.dueAt)
+			c.cached.dueAt = core.Earliest(c.cached.dueAt, g.lifecycle.nextDueAt())
 			c.cached.routerDueAt = core.Earliest(c.cached.routerDueAt, g.lifecycle.routerDueAt)
 			if g.lifecycle.isPresent() {
 				c.cached.phase = active
@@ -96,7 +96,7 @@ func (t *groupTable) forEachMatching(match func(*lifecycle) bool, fn func(*group
 	}
 }
 
-func isDirty(l *lifecycle) bool     { return l.dirty }
+func isDirty(l *lifecycle) bool     { return l.dirty || l.extendable }
 func wasAdvanced(l *lifecycle) bool { return l.advanced }
 
 // nextWakeup returns the earliest instant at which a group is due, or zero if none is.

@@ -98,7 +98,7 @@ func (a *admission) Tick() {
 // overdue. A live node from which nothing arrives at all does not count: that indicates a network
 // partition, which may last.
 func (a *admission) isOverloaded() bool {
-	return a.shared.Since(a.lastTick) > a.shared.RenewInterval*5/4 || a.shared.AnyOtherNode(func(n fsm.Node) bool {
+	return a.shared.Since(a.lastTick) > a.shared.RenewInterval*3/2 || a.shared.AnyOtherNode(func(n fsm.Node) bool {
 		gap := a.shared.Detector.SinceLastDatagram(a.shared.Now, n.ID)
 		lease := a.shared.Detector.SilenceTimeout(n.ID)
 		return gap >= lease*2/3 && gap < 2*lease && a.shared.IsAlive(n.ID)
@@ -123,7 +123,7 @@ func (a *admission) recordAdmitted() {
 // have come up in the meantime.
 func (c *Controller) AdmitWaiting() {
 	if c.shared.Leader.Self && c.Admission.hasWaiting && c.Admission.progressed {
-		c.Decide()
+		c.DecideSoon()
 	}
 }
 
@@ -187,17 +187,4 @@ func (c *Controller) isOpening(group string) bool {
 	}
 	firstAttempt := o != nil && o.openedAt == 0 && len(o.failed) == 0
 	return firstAttempt && c.shared.Since(o.since) < timeout && !c.isBlockedByHolder(group)
-}
-
-// estimateOpenTimes returns, for each node, the time needed to probe and install the addresses of
-// the groups that it owns but does not serve yet. The time is significant only with about a
-// thousand addresses.
-func estimateOpenTimes(c *Controller) map[fsm.InstanceID]time.Duration {
-	out := map[fsm.InstanceID]time.Duration{}
-	for _, def := range c.shared.State.Document.Groups {
-		if o := c.openings[def.Name]; o != nil && o.openedAt == 0 {
-			out[c.shared.GroupOwner(def.Name)] += time.Duration(len(def.Addresses)) * time.Millisecond
-		}
-	}
-	return out
 }

@@ -39,7 +39,7 @@ func (c *Controller) reportedView() fsm.PlacementView {
 // serving a group, and the owners that are taking too long to start. It pins the groups whose
 // before_active hook is running.
 func (c *Controller) addOpeningStatus(v fsm.PlacementView) {
-	toOpen := estimateOpenTimes(c)
+	extra := &openAllowance{controller: c}
 	for name, o := range c.openings {
 		for id, f := range o.failed {
 			if n, known := v.Nodes[id]; known && f.isBackingOff(c.shared.Now) {
@@ -49,7 +49,7 @@ func (c *Controller) addOpeningStatus(v fsm.PlacementView) {
 		}
 		a := c.shared.State.Assignments[name]
 		if n, known := v.Nodes[a.Owner]; known && a.Epoch == o.epoch &&
-			c.isOverdue(name, a.Owner, o, toOpen[a.Owner]) {
+			c.isOverdue(name, a.Owner, o, extra) {
 			setLazy(&n.Overdue, name, true)
 			v.Nodes[a.Owner] = n
 		}
@@ -83,8 +83,8 @@ func (c *Controller) nodeView(id fsm.InstanceID) fsm.NodeView {
 	n := fsm.NodeView{Alive: c.shared.IsAlive(id)}
 	if id == c.shared.Self.ID {
 		n.Stopping = c.shared.Stopping
-		for _, g := range c.shared.State.Document.Groups {
-			c.addGroupReport(&n, id, c.Local.GroupReport(g.Name), c.shared.State.Index)
+		for s := range c.Local.NotableReports() {
+			c.addGroupReport(&n, id, s, c.shared.State.Index)
 		}
 	} else {
 		p := c.shared.Peer(id)
@@ -138,9 +138,9 @@ func (c *Controller) addGroupReport(n *fsm.NodeView, id fsm.InstanceID, s electi
 }
 
 // setLazy sets a map entry, allocating the map on first use. Most of these maps stay empty.
-func setLazy[V any](m *map[string]V, key string, v V) {
+func setLazy[K comparable, V any](m *map[K]V, key K, v V) {
 	if *m == nil {
-		*m = map[string]V{}
+		*m = map[K]V{}
 	}
 	(*m)[key] = v
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/internal/agent/core"
 )
 
 // A renewalLimiter rate-limits the extra lease renewals between the periodic ones. Each renewal
@@ -12,6 +13,9 @@ import (
 type renewalLimiter struct {
 	repaidAt election.Instant // when the full burst of renewals is available again
 	gap      time.Duration    // interval between renewals once the burst is used up
+	// isCostly is true if the nodes have no time for two renewals per interval. A late reply then
+	// probably means overload, which regular retransmissions would make worse.
+	isCostly bool
 }
 
 const (
@@ -23,9 +27,24 @@ const (
 )
 
 // recordSend charges the limiter for a renewal with the given number of groups.
-func (l *renewalLimiter) recordSend(now election.Instant, groups int, renew time.Duration) {
-	l.gap = min(time.Duration(groups)*costPerGroup, renew/2)
-	l.repaidAt = max(l.repaidAt, now).Add(l.gap)
+// Retransmissions are charged only if they are costly.
+func (l *renewalLimiter) recordSend(s *core.NodeState, groups int, isRetransmit bool) {
+	if isRetransmit && !l.isCostly {
+		return
+	}
+	usual := min(time.Duration(groups)*costPerGroup, s.RenewInterval/2)
+	l.gap = max(usual, s.PassCost(groups))
+	l.isCostly = l.gap > usual
+	l.repaidAt = max(l.repaidAt, s.Now).Add(l.gap)
+}
+
+// nextRetransmit returns the earliest time for a retransmission, given that of the last renewal.
+func (l *renewalLimiter) nextRetransmit(last election.Instant) election.Instant {
+	at := last.Add(max(l.gap, 1))
+	if l.isCostly {
+		return max(at, l.nextAllowed())
+	}
+	return at
 }
 
 // nextAllowed returns the earliest time at which the rate limit allows a renewal in addition to the

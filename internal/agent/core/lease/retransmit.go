@@ -174,7 +174,7 @@ func (m *Manager) planRetransmits() (due []fsm.InstanceID) {
 	}
 	unconfirmed := m.firstUnconfirmed()
 	// Building a renewal takes time for each group, so the limit applies to all peers together.
-	earliest := m.lastStamp.Add(max(m.limiter.gap, 1))
+	earliest := m.limiter.nextRetransmit(m.lastStamp)
 	plan := func(id fsm.InstanceID) {
 		at := m.retransmitTime(id, unconfirmed)
 		switch {

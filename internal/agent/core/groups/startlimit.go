@@ -1,0 +1,79 @@
+package groups
+
+import (
+	"slices"
+
+	"github.com/quorate/quorate/election"
+)
+
+// Starting a group takes far more processor time than renewing its lease. After a failover or a
+// cold start, thousands of groups can be allowed to start at the same instant, and that work would
+// delay the renewals until the first of them expired again. The owner therefore starts groups only
+// as fast as its host completes them, and slows down further while its renewals are late.
+
+const (
+	// maxStarting is the number of groups whose addresses may be in the process of being installed.
+	maxStarting = 256
+	// maxStartsWhileLate is the number of groups that may start per tick while renewals are late.
+	// It is not zero, because the cause may be a slow network, and the leader replaces an owner
+	// that makes no progress.
+	maxStartsWhileLate = 16
+)
+
+// A startLimiter decides how many groups may begin to install their addresses.
+type startLimiter struct {
+	starting       []*group // the groups that were allowed to start; some may have finished since
+	deferred       []*group // the groups that were not, in order
+	startsThisTick int
+	latestDeadline election.Instant // the latest lease deadline of any group on this host
+}
+
+// admitStart reports whether the group may begin to install its addresses now. If not, its state
+// machine runs again when other groups have made room.
+func (gs *Groups) admitStart(g *group) bool {
+	l := &gs.starts
+	if gs.startCapacity() == 0 {
+		if !g.startDeferred {
+			g.startDeferred = true
+			l.deferred = append(l.deferred, g)
+		}
+		return false
+	}
+	l.starting = append(l.starting, g)
+	l.startsThisTick++
+	return true
+}
+
+// startCapacity returns how many more groups may start now.
+func (gs *Groups) startCapacity() int {
+	capacity := maxStarting - len(gs.starts.starting)
+	if gs.areRenewalsLate() {
+		capacity = min(capacity, maxStartsWhileLate-gs.starts.startsThisTick)
+	}
+	return max(0, capacity)
+}
+
+// areRenewalsLate reports whether this host serves groups and has used up more than half of the
+// time that the lease leaves for a renewal to be confirmed.
+func (gs *Groups) areRenewalsLate() bool {
+	remaining := gs.starts.latestDeadline.Sub(gs.shared.Now)
+	return remaining > 0 && remaining < (gs.shared.Lease-gs.shared.RenewInterval)/2
+}
+
+// resumeDeferredStarts schedules as many deferred groups as there is room for.
+func (gs *Groups) resumeDeferredStarts() {
+	l := &gs.starts
+	l.starting = slices.DeleteFunc(l.starting, func(g *group) bool { return !g.isInstalling() })
+	n := min(len(l.deferred), gs.startCapacity())
+	for _, g := range l.deferred[:n] {
+		g.startDeferred = false
+		g.MarkDirty()
+	}
+	l.deferred = slices.Delete(l.deferred, 0, n)
+}
+
+// isInstalling reports whether the group is waiting for the host to install its addresses.
+func (g *group) isInstalling() bool {
+	prestaged := g.installed.prestaged
+	return !prestaged.installed && (g.lifecycle.phase == binding || prestaged.gen != 0)
+}

@@ -1,0 +1,73 @@
+package leader
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/election"
+	"github.com/quorate/quorate/fsm"
+)
+
+// Decide visits every group. While hundreds of groups come up or move, nearly every event is a
+// reason to call it, and the event loop would have no time left to renew leases. Such events call
+// DecideSoon, which limits the share of the loop's time that decisions take. The reaction to a lost
+// node is never delayed.
+
+// decisionBurst is the number of decisions that may follow each other at once after an idle period.
+// A change of owner takes three.
+const decisionBurst = 4
+
+// A decisionPacer is the rate limiter of DecideSoon.
+type decisionPacer struct {
+	repaidAt election.Instant // when the full burst of decisions is available again
+	dueAt    election.Instant // when the postponed decision is due; zero if there is none
+	// The nodes that the last decision could treat as lost, if decisions are being charged.
+	lost []fsm.InstanceID
+}
+
+// decisionCost returns the time that one decision is charged.
+func (c *Controller) decisionCost() time.Duration {
+	return c.shared.PassCost(len(c.shared.State.Document.Groups))
+}
+
+// chargeDecision records that a decision is being made, which also replaces a postponed one.
+func (c *Controller) chargeDecision() {
+	c.pacer.dueAt = 0
+	cost := c.decisionCost()
+	if cost == 0 {
+		c.pacer.repaidAt = 0
+		return
+	}
+	now := c.shared.Now
+	maxDebt := 2 * decisionBurst * cost // decisions that bypass the limit must not block others for long
+	c.pacer.repaidAt = min(max(c.pacer.repaidAt, now).Add(cost), now.Add(maxDebt))
+	c.pacer.lost = c.lostNodes()
+}
+
+// lostNodes returns the nodes whose groups this node would reassign now if it were the leader.
+func (c *Controller) lostNodes() (lost []fsm.InstanceID) {
+	if !c.shared.CanDetectFailures(c.shared.Now) {
+		return nil
+	}
+	for _, n := range c.shared.Nodes() {
+		if !c.shared.IsAlive(n.ID) {
+			lost = append(lost, n.ID)
+		}
+	}
+	return lost
+}
+
+// DecideSoon calls Decide as soon as the rate limit allows, which is usually at once, and no later
+// than the next tick. If a node has been lost since the last decision, the limit does not apply.
+func (c *Controller) DecideSoon() {
+	allowedAt := c.pacer.repaidAt.Add(-(decisionBurst - 1) * c.decisionCost())
+	if c.shared.Now < allowedAt && slices.Equal(c.pacer.lost, c.lostNodes()) {
+		c.pacer.dueAt = allowedAt
+		return
+	}
+	c.Decide()
+}
+
+// NextDecisionAt returns when the caller must call Decide because DecideSoon has postponed a
+// decision, or zero if it has not.
+func (c *Controller) NextDecisionAt() election.Instant { return c.pacer.dueAt }

@@ -1,0 +1,22 @@
+package core
+
+import "time"
+
+const (
+	// ManyGroups is the number of groups from which a pass over all of them takes a noticeable part
+	// of a renewal interval. Optional work is rationed only in such clusters.
+	ManyGroups = 100
+	// passCostPerGroup is about the processor time that a slow cluster spends on one group in one
+	// renewal, on the sender and the voters together.
+	passCostPerGroup = 30 * time.Microsecond
+)
+
+// PassCost returns the time that the rate limits charge for an operation that visits the given
+// number of groups, such as a renewal or a decision of the leader. It is zero below ManyGroups. It
+// is less than the renewal interval, so that the work of the ticks leaves room for some more.
+func (s *NodeState) PassCost(groups int) time.Duration {
+	if groups < ManyGroups {
+		return 0
+	}
+	return min(time.Duration(groups)*passCostPerGroup, s.RenewInterval*7/8)
+}
