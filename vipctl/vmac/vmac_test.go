@@ -275,16 +275,17 @@ func TestDownVirtualMACSendsNothing(t *testing.T) {
 	conn := l.client.ListenPacket(t, "eth0")
 	for _, v := range vmacs {
 		takeOver(t, l.devicesB, v)
-		release(t, l.devicesB, v)
-		if nstest.WaitForFrame(t, conn, time.Millisecond, func([]byte) bool { return false }) {
-			t.Fatal("WaitForFrame(match nothing) = true, want false")
+		mac := v.MAC()
+		fromVirtualMAC := func(b []byte) bool { return bytes.Equal(b[6:12], mac) }
+		if !nstest.WaitForFrame(t, conn, long, fromVirtualMAC) {
+			t.Fatalf("control: the %v sent no frame while it was up, want its announcement", v.Device)
 		}
+		release(t, l.devicesB, v)
 		must.Do(t, l.devicesB.SetUp(v.Device))
 		must.Do(t, l.devicesB.SetDown(v.Device))
 		// Discard the frames sent while the interface was up.
 		nstest.WaitForFrame(t, conn, 10*time.Millisecond, func([]byte) bool { return false })
-		mac := v.MAC()
-		if nstest.WaitForFrame(t, conn, short, func(b []byte) bool { return bytes.Equal(b[6:12], mac) }) {
+		if nstest.WaitForFrame(t, conn, short, fromVirtualMAC) {
 			t.Errorf("the %v sent a frame after Lower, want none", v.Device)
 		}
 		if got := repliesToProbe(t, conn, l.client.MAC(t, "eth0"), v.vip.Addr()); got {
