@@ -42,7 +42,7 @@ func newBPFFence(n *node, f *fence.Fence) *bpfFence {
 // removed from the host, and only then deleted from the fence.
 func (f *bpfFence) resume(c *core.Config) (err error) {
 	n := f.node
-	// Attach the fence now. On an interface without it, nftables drops ARP for all VIPs, including
+	// Attach the fence now. On an interface without it, nftables blocks all VIPs, including
 	// those that the previous run left and that are still being served. Ignore errors: the attempt
 	// is repeated below, after the previous run's interfaces are gone.
 	_, _ = f.AttachAll()

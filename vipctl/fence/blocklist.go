@@ -14,8 +14,8 @@ import (
 
 // SetBlocklist sets the list of VIPs that nothing on this host is allowed to send from, unless
 // SetUntil has given them a future deadline. This applies to sockets, NAT connections and manually
-// configured addresses, but only to frames that leave through an uplink (see SetUplinks). The list
-// replaces the previous one, even if a previous run wrote that.
+// configured addresses, but not to IP packets for local containers and VMs (see SetUplinks). The
+// list replaces the previous one, even if a previous run wrote that.
 //
 // If an address cannot be added, the error names it. Earlier addresses were added, and none was
 // removed. SetBlocklist must be called from the goroutine that owns the deadlines; see Fence.
@@ -41,8 +41,7 @@ func (f *Fence) SetBlocklist(addrs []netip.Addr) error {
 	if err := f.addToBlocklist(keys); err != nil {
 		return err
 	}
-	listed := slices.SortedFunc(maps.Keys(wanted), netip.Addr.Compare)
-	f.arpFilter.blocklist.Store(&listed)
+	f.tables.setBlocklist(slices.SortedFunc(maps.Keys(wanted), netip.Addr.Compare))
 	var errs []error
 	for _, a := range have {
 		if wanted[a] {
@@ -73,14 +72,19 @@ func (f *Fence) SetRealServerVIPs(addrs []netip.Addr) error {
 		return fmt.Errorf("read the blocklist: %w", err)
 	}
 	changed := map[uint32][]addrKey{}
+	var marked []netip.Addr
 	for a, value := range have {
 		want := uint32(0)
 		if slices.Contains(addrs, a) {
 			want = realServerBit
+			marked = append(marked, a)
 		}
 		if value&realServerBit != want {
 			changed[ownerUnknown|want] = append(changed[ownerUnknown|want], a.As16())
 		}
+	}
+	if len(changed) > 0 {
+		f.tables.setRealServer(marked)
 	}
 	for value, keys := range changed {
 		if done, err := batchUpdate(f.maps[blocklistMap], keys, value); err != nil {
@@ -101,9 +105,21 @@ func (f *Fence) addToBlocklist(keys []addrKey) error {
 // Blocklist returns the sorted list of VIPs that this host must not send from without a lease (see
 // SetBlocklist). A previous run of the daemon may have written the list.
 func (f *Fence) Blocklist() ([]netip.Addr, error) {
+	vips, err := f.readVIPLists()
+	return vips.blocklist, err
+}
+
+// readVIPLists returns the contents of the blocklist map.
+func (f *Fence) readVIPLists() (vipLists, error) {
 	entries, err := readMap[uint32](f.maps[blocklistMap])
 	if err != nil {
-		return nil, fmt.Errorf("read the blocklist: %w", err)
+		return vipLists{}, fmt.Errorf("read the blocklist: %w", err)
 	}
-	return slices.SortedFunc(maps.Keys(entries), netip.Addr.Compare), nil
+	vips := vipLists{slices.SortedFunc(maps.Keys(entries), netip.Addr.Compare), map[netip.Addr]bool{}}
+	for a, value := range entries {
+		if value&realServerBit != 0 {
+			vips.realServer[a] = true
+		}
+	}
+	return vips, nil
 }

@@ -2,6 +2,7 @@ package fence
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"reflect"
@@ -10,13 +11,67 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/quorate/quorate/tests/testutil/tier"
+	"github.com/quorate/quorate/vipctl/internal/netfilter"
 )
 
 // TestSameBehaviorAsRelease runs the current programs and those of release 9e9ceb67 on the same
 // generated frames and map contents. They must return the same verdicts, and change frames and maps
-// in the same way.
+// in the same way, as long as no frame has netfilter.OwnMark and every interface is in one of the
+// two lists. TestOnlyStricterThanRelease covers the other cases.
 func TestSameBehaviorAsRelease(t *testing.T) {
-	compareObjects(t, releasedObject(t, "9e9ceb67"), bpfObject)
+	compareObjects(t, releasedObject(t, "9e9ceb67"), bpfObject, true)
+}
+
+// TestOnlyStricterThanRelease checks what netfilter.OwnMark and an interface in neither list may
+// change. The fence may block an outgoing frame that release 9e9ceb67 passes, by dropping it or by
+// encapsulating it for the owner, and may clear the mark. Nothing else may differ.
+func TestOnlyStricterThanRelease(t *testing.T) {
+	h := newSandboxHost(t)
+	release := newSandbox(t, releasedObject(t, "9e9ceb67"), TCX, true)
+	current := newSandbox(t, bpfObject, TCX, true)
+	stricter := 0
+	h.Run(t, func() error {
+		for seed := range uint64(tier.Size(150, 2000)) {
+			n, err := countStricter(release, current, newGenerator(rand.New(rand.NewPCG(seed, 1))))
+			if err != nil {
+				return fmt.Errorf("seed %d: %w", seed, err)
+			}
+			stricter += n
+		}
+		return nil
+	})
+	if stricter == 0 {
+		t.Error("the fence blocked no generated frame that the release passes, want at least one")
+	}
+}
+
+// countStricter runs one scenario, and returns how many frames only the current programs block.
+func countStricter(release, current *sandbox, g *generator) (stricter int, err error) {
+	entries := g.mapEntries()
+	if err := errors.Join(release.reset(entries), current.reset(entries)); err != nil {
+		return 0, err
+	}
+	for range framesPerScenario {
+		in := g.input()
+		want, ran, releaseErr := release.run(in)
+		got, _, err := current.run(in)
+		if err := errors.Join(releaseErr, err); err != nil {
+			return 0, err
+		}
+		if in.Direction == egress && got.Priority == want.Priority&^netfilter.OwnMark {
+			got.Priority = want.Priority
+		}
+		if !ran || reflect.DeepEqual(want, got) {
+			continue
+		}
+		passes := func(out output) bool { return out.Verdict == verdictPass && bytes.Equal(out.Frame, in.Frame) }
+		if in.Direction != egress || got.Priority != want.Priority || passes(got) {
+			return 0, fmt.Errorf("the results differ, and not by blocking an outgoing frame (-release +current):\n%s\n"+
+				"input: %+v", cmp.Diff(want, got), in)
+		}
+		stricter++
+	}
+	return stricter, nil
 }
 
 // TestSameMapsAsRelease checks that the kernel would let each version adopt the other's maps.
@@ -25,7 +80,7 @@ func TestSameMapsAsRelease(t *testing.T) {
 		spec := parseObject(t, object)
 		maps := map[string]string{}
 		for _, name := range mapNames {
-			if name == mapNames[permanentMap] {
+			if name == mapNames[permanentMap] || name == mapNames[internalMap] {
 				continue // added since; a release ignores the maps that it does not know
 			}
 			m := spec.Maps[name.source]
@@ -43,8 +98,9 @@ func TestSameMapsAsRelease(t *testing.T) {
 // the earlier ones made.
 const framesPerScenario = 40
 
-// compareObjects fails the test if the programs of two object files behave differently.
-func compareObjects(t *testing.T, wantObject, gotObject []byte) {
+// compareObjects fails the test if the programs of two object files behave differently. For
+// likeRelease, see generator.
+func compareObjects(t *testing.T, wantObject, gotObject []byte, likeRelease bool) {
 	t.Helper()
 	h := newSandboxHost(t)
 	scenarios := tier.Size(150, 2000)
@@ -57,7 +113,9 @@ func compareObjects(t *testing.T, wantObject, gotObject []byte) {
 		h.Run(t, func() error {
 			for range scenarios {
 				seed++
-				if err := compareScenario(want, got, seed, seen); err != nil {
+				g := newGenerator(rand.New(rand.NewPCG(seed, 0)))
+				g.likeRelease = likeRelease
+				if err := compareScenario(want, got, g, seen); err != nil {
 					return fmt.Errorf("%v, seed %d: %w", kind, seed, err)
 				}
 			}
@@ -74,8 +132,7 @@ func compareObjects(t *testing.T, wantObject, gotObject []byte) {
 }
 
 // compareScenario runs one scenario in both sandboxes, and counts the effects in seen.
-func compareScenario(want, got *sandbox, seed uint64, seen map[string]int) error {
-	g := newGenerator(rand.New(rand.NewPCG(seed, 0)))
+func compareScenario(want, got *sandbox, g *generator, seen map[string]int) error {
 	entries := g.mapEntries()
 	for _, s := range []*sandbox{want, got} {
 		if err := s.reset(entries); err != nil {
@@ -115,6 +172,7 @@ func observe(s *sandbox, in input) (r result, err error) {
 		return r, err
 	}
 	r.Maps, err = s.dump()
+	r.Maps[internalMap] = nil // no program writes it, and a release lacks it
 	return r, err
 }
 

@@ -1,16 +1,6 @@
 package fence
 
-import (
-	"encoding/binary"
-	"errors"
-	"net/netip"
-	"time"
-
-	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
-
-	"github.com/quorate/quorate/vipctl/rtnetlink"
-)
+import "github.com/vishvananda/netlink"
 
 // isExempt reports whether an interface should be left without the fence. With tcx no interface is
 // exempt, because the fence does not interfere with other programs. With clsact the fence occupies
@@ -51,32 +41,8 @@ func isBridgePort(index int) bool {
 }
 
 // hasAddress reports whether an interface has an address other than IPv6 link-local ones, which
-// every interface gets. It returns true if the query fails. The kernel filters out the addresses of
-// other interfaces, of which there may be many.
+// every interface gets. It returns true if the query fails.
 func hasAddress(index int) bool {
-	c, err := rtnetlink.Open(unix.NETLINK_ROUTE)
-	if err != nil {
-		return true
-	}
-	defer c.Close()
-	found := false
-	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
-		// struct ifaddrmsg: family, prefix length, flags, scope, index
-		header := binary.NativeEndian.AppendUint32([]byte{family, 0, 0, 0}, uint32(index))
-		request := rtnetlink.DumpRequest(unix.RTM_GETADDR, header)
-		err := c.Dump(request, time.Time{}, func(entry []byte) {
-			for kind, value := range rtnetlink.Attributes(entry[unix.SizeofIfAddrmsg:]) {
-				a, ok := netip.AddrFromSlice(value)
-				linkLocal := a.Is6() && a.IsLinkLocalUnicast()
-				if ok && kind == unix.IFA_ADDRESS && !linkLocal {
-					found = true
-				}
-			}
-		})
-		// An interrupted dump means that other interfaces changed; it is complete for this one.
-		if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
-			return true
-		}
-	}
-	return found
+	addrs, err := listAddresses(index)
+	return err != nil || len(addrs) > 0
 }

@@ -26,6 +26,8 @@
 #define PROTO_DSTOPTS 60
 #define PROTO_VRRP 112
 
+#define ARP_REPLY NET16(2)
+
 #define ICMPV6_NEIGHBOR_SOLICITATION 135
 #define ICMPV6_NEIGHBOR_ADVERTISEMENT 136
 
@@ -37,6 +39,7 @@
 #define VLAN_INNER_TYPE 2
 #define VLAN_HEADER_LEN 4
 #define ARP_ADDRESS_LENGTHS 4
+#define ARP_OPERATION 6
 #define ARP_SENDER_MAC 8 // followed by the sender's IP address, and the target's MAC and IP addresses
 #define IPV4_PROTOCOL 9
 #define IPV4_SOURCE 12
@@ -78,6 +81,7 @@ struct frame {
 	// Whether the frame has an Ethernet header. If not (tunnels, WireGuard, InfiniBand), all
 	// offsets count from the network header.
 	bool ethernet;
+	bool marked;     // an outgoing frame had OWN_MARK when the program began
 	u16 ether_type;  // the protocol after any VLAN tags
 	u32 network_off; // the offset of that protocol's header
 };

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -111,6 +112,7 @@ func openFence(t *testing.T, h *nstest.Host, kind AttachMode) *Fence {
 		return err
 	})
 	t.Cleanup(func() { f.Close() })
+	f.EnableIPFilter()
 	return f
 }
 
@@ -226,8 +228,10 @@ func sendUDP(t *testing.T, h *nstest.Host, from, to netip.AddrPort, size int) {
 			return err
 		}
 		defer conn.Close()
-		_, err = conn.Write(make([]byte, size))
-		return err
+		if _, err := conn.Write(make([]byte, size)); !errors.Is(err, unix.EPERM) { // nftables has dropped it
+			return err
+		}
+		return nil
 	})
 }
 

@@ -68,8 +68,8 @@ struct uplink_entry {
 #define PROXY_FLAG 1 // proxies ARP and Neighbor Discovery for hosts behind other interfaces
 #define PVLAN_FLAG 2 // also proxies for isolated hosts on this interface (private VLAN, RFC 3069)
 
-// uplinks holds the interfaces that lead to other hosts, by index. The remaining interfaces are
-// internal: they lead only to this host's own containers and virtual machines.
+// uplinks holds the interfaces that are known to lead to other hosts, by index. An interface that is
+// missing here is an uplink too, unless internal_links has it.
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, 4096);
@@ -77,6 +77,16 @@ struct {
 	__type(key, u32);
 	__type(value, struct uplink_entry);
 } uplinks SEC(".maps");
+
+// internal_links holds the interfaces that are known to lead only to this host's own containers and
+// virtual machines, by index. A value is PROXY_FLAG or 0. An entry in uplinks takes precedence.
+struct {
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(max_entries, 16384);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__type(key, u32);
+	__type(value, u8);
+} internal_links SEC(".maps");
 
 struct link_key {
 	u32 ifindex;

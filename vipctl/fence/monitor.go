@@ -2,6 +2,7 @@ package fence
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -37,14 +38,14 @@ type AttachEvent struct {
 // the kernel has dropped notifications.
 //
 // Monitor also adds new interfaces that lead to other hosts to the uplinks (see SetUplinks), and
-// follows changes of their MAC addresses.
+// follows changes of their MAC addresses. It also keeps the list of internal interfaces up to date.
 //
 // Monitor returns nil when ctx is done, and an error only after five seconds of continuous failure.
 func (f *Fence) Monitor(ctx context.Context, interval time.Duration, notify func(AttachEvent)) error {
 	mon := &monitor{f: f, notify: notify, devices: map[int]deviceStatus{}}
-	groups := []uint{unix.RTNLGRP_LINK}
+	groups := []uint{unix.RTNLGRP_LINK, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR, unix.RTNLGRP_IPV4_NETCONF}
 	if f.AttachMode() == Clsact {
-		groups = append(groups, unix.RTNLGRP_TC, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR)
+		groups = append(groups, unix.RTNLGRP_TC)
 	}
 	subscriber := rtnetlink.Subscriber{
 		In:     f.ns.Do,
@@ -90,8 +91,9 @@ func (mon *monitor) resync() error {
 			changed = mon.forget(index) || changed
 		}
 	}
+	_ = mon.f.updateInternalLinks() // the next scan tries again
 	mon.f.mu.Lock()
-	_ = mon.f.arpFilter.verify() // UpdateARPFilter reports the error
+	_ = mon.f.tables.verify() // UpdateARPFilter reports the error
 	mon.f.mu.Unlock()
 	mon.notifyIfChanged(event, changed)
 	return nil
@@ -126,11 +128,40 @@ func (mon *monitor) handleMessage(m syscall.NetlinkMessage) error {
 			return nil
 		}
 		index := int(nl.DeserializeIfAddrmsg(m.Data).Index)
+		mon.f.recheckInternalLink(index)
 		if s, known := mon.devices[index]; known && (s.state == stateExempt || s.state == stateIngressOnly) {
 			mon.reconcileAndNotify(s.device)
 		}
+	case unix.RTM_NEWNETCONF:
+		if index, ok := parseProxyChange(m.Data); ok {
+			mon.handleProxyChange(index)
+		}
 	}
 	return nil
+}
+
+// parseProxyChange returns the index of the interface whose proxy_arp setting an RTM_NEWNETCONF
+// message reports.
+func parseProxyChange(data []byte) (index int, ok bool) {
+	// The size of struct netconfmsg, NETCONFA_IFINDEX and NETCONFA_PROXY_NEIGH.
+	const headerLen, ifindexAttr, proxyAttr = 4, 1, 5
+	for kind, value := range rtnetlink.Attributes(data[min(headerLen, len(data)):]) {
+		if kind == ifindexAttr && len(value) == 4 {
+			index = int(int32(binary.NativeEndian.Uint32(value)))
+		}
+		ok = ok || kind == proxyAttr
+	}
+	return index, ok
+}
+
+// handleProxyChange lets the containers behind an interface or its ports get proxy replies without
+// waiting for the next scan.
+func (mon *monitor) handleProxyChange(index int) {
+	for _, s := range mon.devices {
+		if s.index == index || s.master == index {
+			mon.f.recheckInternalLink(s.index)
+		}
+	}
 }
 
 // handleLinkChange handles a new or changed interface.
@@ -147,6 +178,7 @@ func (mon *monitor) handleLinkChange(d device) {
 	if !known && d.guest && !d.up && mon.f.AttachMode() == Clsact {
 		return
 	}
+	_ = mon.f.updateInternalLink(d.index) // the next scan tries again
 	mon.reconcileAndNotify(d)
 }
 
@@ -186,6 +218,7 @@ func (mon *monitor) forget(index int) bool {
 	delete(mon.devices, index)
 	mon.f.markDetached(index)
 	mon.f.removeUplinkIfGone(index)
+	mon.f.recheckInternalLink(index)
 	return prev.err != nil
 }
 

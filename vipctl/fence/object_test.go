@@ -20,6 +20,7 @@ import (
 
 	"github.com/quorate/quorate/tests/testutil/must"
 	"github.com/quorate/quorate/tests/testutil/tier"
+	"github.com/quorate/quorate/vipctl/internal/netfilter"
 )
 
 // sourceFiles returns the names of the C files, in the order in which generate.sh hashes them.
@@ -75,7 +76,7 @@ func TestObjectIsReproducible(t *testing.T) {
 	}
 	t.Logf("fence.bpf.o was built by another compiler, so comparing behavior instead of bytes; here:\n%s", stamp)
 	checkInstructionSet(t, rebuilt)
-	compareObjects(t, bpfObject, rebuilt)
+	compareObjects(t, bpfObject, rebuilt, false)
 }
 
 // TestInstructionSet checks that the programs use only instructions that Linux 5.8 has.
@@ -161,6 +162,7 @@ func TestGoMatchesC(t *testing.T) {
 		flowsMap:      {flowKey{}, flowEntry{}},
 		aliasesMap:    {addrKey{}, aliasEntry{}},
 		permanentMap:  {addrKey{}, uint8(0)},
+		internalMap:   {uint32(0), uint8(0)},
 	}
 	for kind, goTypes := range types {
 		name := mapNames[kind].source
@@ -193,6 +195,7 @@ func TestGoMatchesC(t *testing.T) {
 		"OWNER_UNKNOWN":       uint64(ownerUnknown),
 		"REAL_SERVER_BIT":     uint64(realServerBit),
 		"PROXY_FLAG":          proxyFlag,
+		"OWN_MARK":            netfilter.OwnMark,
 		"PVLAN_FLAG":          pvlanFlag,
 		"ETHER_TYPE_PARCEL":   uint64(binary.BigEndian.Uint16(etherTypeParcel)),
 	} {
@@ -217,7 +220,7 @@ func TestKernelNames(t *testing.T) {
 		got = append(got, programName("abc123", dir, ethernetFraming), programName("abc123", dir, rawIPFraming))
 	}
 	want := strings.Fields(`qf1d_abc123 qf1n_abc123 qf1o_abc123 qf1l_abc123 qf1e_abc123 qf1p_abc123 qf1c_abc123
-		qf1a_abc123 qf1m_abc123 qf1_abc123_ie qf1_abc123_in qf1_abc123_oe qf1_abc123_on`)
+		qf1a_abc123 qf1m_abc123 qf1i_abc123 qf1_abc123_ie qf1_abc123_in qf1_abc123_oe qf1_abc123_on`)
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("the kernel names of maps and programs differ from the released ones (-want +got):\n%s", diff)
 	}

@@ -129,14 +129,16 @@ type input struct {
 	IngressIfindex uint32
 	Hash           uint32
 	PacketType     uint32
+	Priority       uint32
 	VLAN           uint32 // the tag that the hardware has stripped, or 0
 }
 
 // An output is everything that a program did, apart from changing maps.
 type output struct {
-	Verdict int32
-	Frame   []byte
-	Hash    uint32
+	Verdict  int32
+	Frame    []byte
+	Hash     uint32
+	Priority uint32
 	// The interface and the MAC addresses of a copy that the program sent, or zeros.
 	CloneIfindex uint32
 	CloneMACs    [3]uint32
@@ -145,7 +147,8 @@ type output struct {
 // An skbContext is the start of struct __sk_buff. The kernel lets a test set only some of its
 // fields, so the instrumented programs exchange the rest in CB.
 type skbContext struct {
-	_              [9]uint32
+	_              [8]uint32
+	Priority       uint32
 	IngressIfindex uint32
 	Ifindex        uint32
 	_              uint32
@@ -167,6 +170,7 @@ func (s *sandbox) run(in input) (out output, ok bool, err error) {
 		Data:    in.Frame,
 		DataOut: make([]byte, len(in.Frame)),
 		Context: skbContext{
+			Priority:       in.Priority,
 			IngressIfindex: in.IngressIfindex,
 			Ifindex:        in.Ifindex,
 			CB:             [5]uint32{in.Hash, in.PacketType, in.VLAN},
@@ -181,6 +185,7 @@ func (s *sandbox) run(in input) (out output, ok bool, err error) {
 		Verdict:      int32(verdict),
 		Frame:        opts.DataOut,
 		Hash:         after.CB[0],
+		Priority:     after.Priority,
 		CloneIfindex: after.CB[1],
 		CloneMACs:    [3]uint32(after.CB[2:]),
 	}, true, err
@@ -312,6 +317,9 @@ func (s *sandbox) reset(entries []mapEntry) error {
 		}
 	}
 	for _, e := range entries {
+		if s.maps[e.kind] == nil {
+			continue // an older release has fewer maps
+		}
 		if err := s.maps[e.kind].Put(e.key, e.value); err != nil {
 			return err
 		}

@@ -34,13 +34,17 @@ INLINE struct link_entry *lookup_other_link(const struct frame *f)
 	return bpf_map_lookup_elem(&other_links, &key);
 }
 
+INLINE bool is_link_local(const struct addr_key *addr)
+{
+	return (addr->word[0] & NET16(0xffc0)) == NET16(0xfe80);
+}
+
 // is_scoped_to_other_link reports whether addr is an IPv6 link-local address and the frame is on a
 // link other than the cluster's. The same value is then a different address (RFC 4291, section
 // 2.5.6).
 INLINE bool is_scoped_to_other_link(const struct frame *f, const struct addr_key *addr)
 {
-	bool link_local = (addr->word[0] & NET16(0xffc0)) == NET16(0xfe80);
-	if (!link_local)
+	if (!is_link_local(addr))
 		return false;
 
 	struct link_entry *link = lookup_other_link(f);

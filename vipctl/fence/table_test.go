@@ -3,6 +3,7 @@ package fence
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"os"
 	"strings"
@@ -12,10 +13,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/tests/testutil/must"
+	"github.com/quorate/quorate/vipctl/internal/netfilter"
 )
 
 // TestDecisionTable checks the programs against the table at the top of fence.bpf.c: every cell,
-// for each kind of frame that the row covers, and for each way to reach the column's state.
+// for each kind of frame that the row covers, for each way to reach the column's state, and with
+// current and outdated lists of interfaces.
 func TestDecisionTable(t *testing.T) {
 	h := newSandboxHost(t)
 	s := newSandbox(t, bpfObject, TCX, true)
@@ -29,8 +32,10 @@ func TestDecisionTable(t *testing.T) {
 			want := map[string]int32{"pass": verdictPass, "drop": verdictDrop}[strings.Fields(row[i])[0]]
 			h.Run(t, func() error {
 				for _, c := range cases {
-					if err := c.check(s, columns[i], want); err != nil {
-						t.Errorf("row %q, state %s, %s: %v", row[:4], columns[i], c.name, err)
+					for _, c.lists = range listStates(row) {
+						if err := c.check(s, columns[i], want); err != nil {
+							t.Errorf("row %q, state %s, %s, with %s: %v", row[:4], columns[i], c.name, c.lists, err)
+						}
 					}
 				}
 				return nil
@@ -87,6 +92,40 @@ type tableCase struct {
 	egress  bool
 	origin  string
 	ifindex uint32
+	lists   listState
+}
+
+// A listState is how well the fence's maps describe the uplink firstIfindex.
+type listState string
+
+const (
+	currentLists listState = "current lists, without nftables"
+	markedFrames listState = "current lists"
+	outdatedMAC  listState = "an outdated MAC address"
+	unlisted     listState = "an uplink in neither list"
+)
+
+// entries returns the contents of the maps of interfaces.
+func (l listState) entries() []mapEntry {
+	entries := []mapEntry{{internalMap, uint32(secondIfindex), uint8(0)}}
+	switch l {
+	case unlisted:
+		return entries
+	case outdatedMAC:
+		return append(entries, mapEntry{uplinksMap, uint32(firstIfindex), uplinkEntry{MAC: [6]byte{2, 5: 0x99}}})
+	}
+	return append(entries, mapEntry{uplinksMap, uint32(firstIfindex), uplinkEntry{MAC: ownMAC}})
+}
+
+// listStates returns the states in which a row must hold.
+func listStates(row []string) []listState {
+	switch {
+	case row[1] == "reply": // note 6
+		return []listState{markedFrames, outdatedMAC, unlisted}
+	case row[2] == "forwarded" && row[3] == "uplink": // note 7
+		return []listState{currentLists}
+	}
+	return []listState{currentLists, markedFrames, outdatedMAC, unlisted}
 }
 
 // tableCases returns the frames that a row covers.
@@ -137,17 +176,23 @@ func payloadsOfKind(kind string, vip netip.Addr) map[string]payload {
 		return map[string]payload{"TCP segment": ipPayload(vip, other, protoTCP, segment)}
 	case kind == "IP to addr":
 		return map[string]payload{"TCP segment": ipPayload(other, vip, protoTCP, segment)}
-	case kind == "claim" && vip.Is4():
+	case kind == "claim":
+		all := payloadsOfKind("other claim", vip)
+		maps.Copy(all, payloadsOfKind("reply", vip))
+		return all
+	case kind == "reply" && vip.Is4():
+		return map[string]payload{"ARP reply": arpPayload(arpReply, 6, vip, other)}
+	case kind == "reply":
+		return map[string]payload{"Neighbor Advertisement": discovery(neighborAdvertisement, own, vip)}
+	case kind == "other claim" && vip.Is4():
 		return map[string]payload{
-			"ARP reply":   arpPayload(arpReply, 6, vip, other),
 			"ARP request": arpPayload(arpRequest, 6, vip, other),
 			"VRRP advert": advert,
 		}
-	case kind == "claim":
+	case kind == "other claim":
 		return map[string]payload{
-			"Neighbor Advertisement": discovery(neighborAdvertisement, own, vip),
-			"Neighbor Solicitation":  discovery(neighborSolicitation, vip, other),
-			"VRRP advert":            advert,
+			"Neighbor Solicitation": discovery(neighborSolicitation, vip, other),
+			"VRRP advert":           advert,
 		}
 	case kind == "query" && vip.Is4():
 		return map[string]payload{"ARP request": arpPayload(arpRequest, 6, other, vip)}
@@ -164,8 +209,7 @@ func (c tableCase) check(s *sandbox, state string, want int32) error {
 		return errors.New("this test does not know the state")
 	}
 	for _, entries := range sets {
-		uplink := mapEntry{uplinksMap, uint32(firstIfindex), uplinkEntry{MAC: ownMAC}}
-		if err := s.reset(append(entries, uplink)); err != nil {
+		if err := s.reset(append(entries, c.lists.entries()...)); err != nil {
 			return err
 		}
 		got, err := c.verdict(s)
@@ -200,6 +244,9 @@ func (c tableCase) verdict(s *sandbox) (int32, error) {
 	leaving.Direction = egress
 	if c.origin != "bridged" {
 		leaving.Frame = c.payload.frame(peerMAC, ownMAC)
+	}
+	if c.lists != currentLists && (c.origin == "local" || c.origin == "NATed") {
+		leaving.Priority = netfilter.OwnMark
 	}
 	if c.origin != "local" {
 		in.Ifindex = wideIfindex

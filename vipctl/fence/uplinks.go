@@ -3,6 +3,7 @@ package fence
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 
 	"github.com/vishvananda/netlink"
@@ -50,12 +51,24 @@ func (f *Fence) addVirtualMACUplink(index int, mac net.HardwareAddr) error {
 	return nil
 }
 
-// SetUplinks sets the interfaces that lead to the LAN. The VIPs passed to SetBlocklist, which this
-// host must not send from without a lease, are blocked only on these interfaces.
+// SetUplinks sets the interfaces that are known to lead to the LAN. The VIPs passed to SetBlocklist,
+// which this host must not send from without a lease, are blocked on all other interfaces too,
+// except on those that the fence has found to lead only to local containers and VMs. The list
+// overrides that finding, enables proxy replies, and gives the MAC addresses by which the fence
+// recognizes this host's frames if nftables has not marked them.
 //
 // AttachAll, Attach and Monitor add uplinks too, and update their MAC addresses. Their changes
 // since the previous SetUplinks call take precedence, because list may have been made before them.
 func (f *Fence) SetUplinks(list []Uplink) error {
+	changed, err := f.writeUplinks(list)
+	if err != nil || !changed {
+		return err
+	}
+	return f.ns.Do(f.updateInternalLinks)
+}
+
+// writeUplinks replaces the contents of the uplinks map, and reports whether they have changed.
+func (f *Fence) writeUplinks(list []Uplink) (changed bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	wanted := make(map[uint32]uplinkEntry, len(list))
@@ -70,30 +83,38 @@ func (f *Fence) SetUplinks(list []Uplink) error {
 		}
 		wanted[uint32(uplink.Index)] = entry
 	}
+	f.keepRecentUplinks(wanted)
+	clear(f.recentUplinks)
+	have, err := f.readUplinks()
+	if err != nil {
+		return false, err
+	}
+	return !maps.Equal(have, wanted), syncMap(f.maps[uplinksMap], have, wanted)
+}
+
+// keepRecentUplinks adds what updateUplink has written since the last SetUplinks call to wanted.
+//
+//quorate:rule keep-newer-uplinks
+func (f *Fence) keepRecentUplinks(wanted map[uint32]uplinkEntry) {
 	for index, mac := range f.recentUplinks {
 		entry := wanted[index]
 		entry.MAC = mac
 		wanted[index] = entry
 	}
-	clear(f.recentUplinks)
-	have, err := f.readUplinks()
-	if err != nil {
-		return err
-	}
-	return syncMap(f.maps[uplinksMap], have, wanted)
 }
 
 // maxMasterDepth is the kernel's limit on nested interfaces (MAX_NEST_DEV).
 const maxMasterDepth = 8
 
 // updateUplink brings the uplinks up to date after an interface was created, or changed its MAC
-// address or its master. Until then the fence mistakes the host's own frames on that interface for
-// local or bridged traffic, and lets them pass. Call it before attaching the programs to the
-// interface, because that ends its protection by the ARP filter.
+// address or its master. Until then the fence recognizes the host's own frames on that interface
+// only if nftables has marked them. Call it before attaching the programs to the interface.
 //
 // updateUplink adds only interfaces whose type shows that they lead to other hosts, and leaves the
 // rest to SetUplinks. It reports no errors: either the interface is gone, or the next SetUplinks
 // call fails in the same way.
+//
+//quorate:rule track-uplink-changes
 func (f *Fence) updateUplink(index int) {
 	// Include the masters, because a bridge leads to other hosts as soon as one of its ports does.
 	var links []netlink.Link

@@ -41,10 +41,12 @@ func (s standby) isUplink(t *testing.T, name string) bool {
 	return ok && bytes.Equal(entry.MAC[:], s.host.MAC(t, name))
 }
 
-// checkBlocked fails the test if the host replies to ARP for the VIP. As a control, the host must
-// reply from the given MAC address while it has a lease.
+// checkBlocked fails the test if the host replies to ARP for the VIP without the help of nftables.
+// As a control, the host must reply from the given MAC address while it has a lease.
 func (s standby) checkBlocked(t *testing.T, from net.HardwareAddr) {
 	t.Helper()
+	must.Do(t, s.fence.UpdateARPFilter()) // leaves Monitor nothing to write after the flush
+	s.run(t, "nft flush ruleset")
 	conn := s.client.ListenPacket(t, "eth0")
 	mac := s.client.MAC(t, "eth0")
 	if replier, ok := nstest.ProbeAddr(t, conn, mac, vip4, short); ok {
@@ -60,8 +62,8 @@ func (s standby) checkBlocked(t *testing.T, from net.HardwareAddr) {
 }
 
 // TestNewInterfaceIsUplink checks that a new interface on the LAN is an uplink by the time that it
-// has the fence, because the ARP filter stops protecting it then. A SetUplinks call with a list
-// that was made before the interface existed must not change that.
+// has the fence. A SetUplinks call with a list that was made before the interface existed must not
+// change that.
 func TestNewInterfaceIsUplink(t *testing.T) {
 	forEachKind(t, func(t *testing.T, kind AttachMode) {
 		s := newStandby(t, kind)

@@ -112,6 +112,7 @@ func TestOtherVersions(t *testing.T) {
 			if got, err := reopened.readUplinks(); err != nil || len(got) != 1 {
 				t.Errorf("after the version change, readUplinks() = %v, %v; want 1 uplink", got, err)
 			}
+			must.Do(t, reopened.UpdateARPFilter())
 			conn := client.ListenPacket(t, "eth0")
 			mac := client.MAC(t, "eth0")
 			if _, ok := nstest.ProbeAddr(t, conn, mac, vip4, short); ok {
@@ -122,5 +123,29 @@ func TestOtherVersions(t *testing.T) {
 			}
 			must.Do(t, reopened.Detach())
 		})
+	}
+}
+
+// TestUpgradeKeepsContainersWorking checks that Open replaces the programs and the nftables table of
+// release 9e9ceb67, which has no list of internal interfaces, without blocking a container.
+func TestUpgradeKeepsContainersWorking(t *testing.T) { // not parallel: withObject replaces a package variable
+	n := newNetwork(t)
+	var old *Fence
+	withObject(t, releasedObject(t, "9e9ceb67"), func() { old = openFence(t, n.member, 0) })
+	setBlocklist(t, old, vip4)
+	attachAll(t, old)
+	must.Do(t, old.SetUplinks(n.uplinks(t)))
+	must.Do(t, old.Close())
+	runCommands(t, n.member, "nft flush ruleset", "nft -f testdata/9e9ceb67.nft")
+
+	must.Do(t, openFence(t, n.member, 0).UpdateARPFilter())
+	capture := n.container.ListenPacket(t, "eth0")
+	sendUDP(t, n.member, netip.AddrPortFrom(vip4, 53), addrPort("10.9.0.2", 9), 10)
+	if !nstest.WaitForFrame(t, capture, long, sentFrom(vip4)) {
+		t.Error("after the upgrade, a container got no packet from a blocklisted VIP on its own host, want one")
+	}
+	runCommands(t, n.member, "ip addr add "+vip4.String()+"/32 dev eth0", "ip link set eth0 address 02:00:00:00:00:77")
+	if n.clientGetsReply(t, vip4, short) {
+		t.Error("after the upgrade and a change of the MAC address, got an ARP reply without a lease, want none")
 	}
 }

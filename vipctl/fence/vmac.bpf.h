@@ -53,6 +53,5 @@ INLINE enum verdict check_virtual_mac(const struct frame *f)
 	if (!deadline || bpf_ktime_get_boot_ns() < *deadline)
 		return VERDICT_PASS;
 
-	bool bridged = has_ingress_interface(f) && !uplink_if_own_mac(f);
-	return bridged ? VERDICT_PASS : drop(&key);
+	return is_bridged(f) ? VERDICT_PASS : drop(&key);
 }

@@ -30,12 +30,9 @@ func HostInternal(list []netlink.Link) map[int]bool {
 	for _, l := range list {
 		a := l.Attrs()
 		bridged := kind[a.MasterIndex] == "bridge" || kind[a.MasterIndex] == "openvswitch"
-		switch l.Type() {
-		case "veth", "dummy", "ifb", "nlmon", "tuntap", "tun", "netkit":
-			// These virtual interfaces stay inside the host, except for a point-to-point tunnel
-			// such as a VPN, which leads to other hosts.
-			inside[a.Index] = a.RawFlags&unix.IFF_POINTOPOINT == 0
-		default:
+		if isVirtualType(l) {
+			inside[a.Index] = a.RawFlags&unix.IFF_POINTOPOINT == 0 // a VPN leads to other hosts
+		} else {
 			inside[a.Index] = bridged
 			uplink[a.MasterIndex] = uplink[a.MasterIndex] || bridged
 		}

@@ -115,7 +115,7 @@ func TestYoungerClusterIsSuperseded(t *testing.T) {
 		c.net.healAll()
 		c.servedBy(rivalBound, old...)
 		c.excuseViolations(canStillSend) // both clusters served until they met
-		for _, h := range young { // the new host may stop serving before it learns why
+		for _, h := range young {        // the new host may stop serving before it learns why
 			took := c.await(h.name()+" to report that it is superseded", gossipBound, func() bool {
 				return h.status().State == "superseded"
 			})

@@ -204,6 +204,8 @@ func (r *mutantRunner) run(t *testing.T, disabled []string, d detector, args ...
 	switch {
 	case err == nil && strings.Contains(output, "--- PASS: "+test):
 		return output, true
+	case err == nil && strings.Contains(output, "--- SKIP: "+test) && os.Geteuid() != 0:
+		t.Skipf("%s in %s needs root", d.test, d.pkg)
 	case errors.As(err, &exit) && exit.ExitCode() == 1 && strings.Contains(output, "--- FAIL: "+test) &&
 		!strings.Contains(output, "\npanic: "):
 		return output, false

@@ -316,6 +316,24 @@ var mutants = []mutant{
 		return out`, test: "./tests/sim TestStories/gateway-of-a-frozen-owner"},
 	{rule: "newest-blocklist-wins", body: `return false`, test: "./internal/host/guard TestNewestCopyWins"},
 
+	// The interfaces of the fence.
+	{rule: "internal-only-if-known", body: `return true`, test: "./tests/sim TestStories/nic-joins-a-container-bridge"},
+	{rule: "vip-subnet-is-never-internal", body: `return nil`, test: "./tests/sim TestStories/veth-joins-the-lan"},
+	{rule: "mark-own-frames", body: `return nil`, test: "./vipctl/fence TestRelayAfterMACChange"},
+	{
+		rule: "block-vips-on-unfenced-interfaces",
+		body: `return nil`,
+		test: "./vipctl/fence TestPermanentVIPOnNewInterface",
+	},
+	{rule: "track-uplink-changes", body: ``, test: "./vipctl/fence TestAttachAddsUplinks"},
+	{rule: "keep-newer-uplinks", body: ``, test: "./vipctl/fence TestUplinkChangesMAC"},
+	{rule: "keep-uplinks-until-configured", body: `return true`, test: "./internal/host TestEgressThroughVeth"},
+	{
+		rule: "blocklist-keeps-interfaces",
+		body: `return host.ConfiguredInterfaces(doc)`,
+		test: "./internal/host/guard TestInterfacesSurviveClusterRename",
+	},
+
 	// The service behind the VIPs.
 	{
 		rule: "start-only-while-holding",

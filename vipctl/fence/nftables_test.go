@@ -1,8 +1,12 @@
 package fence
 
 import (
+	"errors"
 	"net/netip"
+	"os"
 	"os/exec"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,7 +16,7 @@ import (
 	"github.com/quorate/quorate/tests/testutil/nstest"
 )
 
-// nftRuleset returns the output of `nft list ruleset` on a host.
+// nftRuleset returns the output of `nft list ruleset` on a host, with the tables sorted.
 func nftRuleset(t *testing.T, h *nstest.Host) string {
 	t.Helper()
 	var out []byte
@@ -20,7 +24,9 @@ func nftRuleset(t *testing.T, h *nstest.Host) string {
 		out, err = exec.Command("nft", "list", "ruleset").CombinedOutput()
 		return err
 	})
-	return string(out)
+	tables := strings.SplitAfter(string(out), "\n}\n")
+	slices.Sort(tables)
+	return strings.Join(tables, "")
 }
 
 // TestNewDevice checks that an interface created on the same LAN after the daemon has died replies
@@ -143,6 +149,8 @@ func TestARPFilterIsRestored(t *testing.T) {
 		"nft flush ruleset",
 		"nft flush set arp quorate-abc123 covered",
 		"nft flush chain arp quorate-abc123 input",
+		"nft flush set inet quorate-abc123 covered",
+		"nft flush chain inet quorate-abc123 postrouting",
 	} {
 		runCommands(t, holder, change)
 		if nftRuleset(t, holder) == before {
@@ -158,8 +166,63 @@ func TestARPFilterIsRestored(t *testing.T) {
 	if err := f.UpdateARPFilter(); err != nil {
 		t.Errorf("UpdateARPFilter() with an IPv6-only blocklist = %v, want nil", err)
 	}
-	if left := nftRuleset(t, holder); left != "" {
-		t.Errorf("nftables ruleset with an IPv6-only blocklist:\n%s\nwant it empty", left)
+	if left := nftRuleset(t, holder); strings.Contains(left, "table arp") {
+		t.Errorf("nftables ruleset with an IPv6-only blocklist:\n%s\nwant no table for ARP", left)
+	}
+}
+
+// TestSavedRulesetLoads checks that the tables do not break a firewall that is saved with `nft list
+// ruleset`.
+func TestSavedRulesetLoads(t *testing.T) {
+	s := newStandby(t, 0)
+	saved := nftRuleset(t, s.host)
+	file := filepath.Join(t.TempDir(), "nftables.conf")
+	must.Do(t, os.WriteFile(file, []byte(saved), 0o600))
+	s.run(t, "nft flush ruleset", "nft -f "+file)
+	if loaded := nftRuleset(t, s.host); loaded != saved {
+		t.Errorf("nftables ruleset after saving and loading it:\n%s\nwant:\n%s", loaded, saved)
+	}
+}
+
+// TestIPFilterIsOptIn checks that the fence writes no table that an earlier release would leave
+// behind until EnableIPFilter is called, and that the next run keeps that table.
+func TestIPFilterIsOptIn(t *testing.T) {
+	holder, _ := newHostPair(t)
+	hasIPTable := func(enable bool) bool {
+		holder.Run(t, func() error {
+			f, err := Open(Options{Tag: "abc123"})
+			if err != nil {
+				return err
+			}
+			if enable {
+				f.EnableIPFilter()
+			}
+			listErr := f.SetBlocklist([]netip.Addr{vip4})
+			_, attachErr := f.AttachAll()
+			return errors.Join(listErr, attachErr, f.UpdateARPFilter(), f.Close())
+		})
+		return strings.Contains(nftRuleset(t, holder), "table inet")
+	}
+	if hasIPTable(false) {
+		t.Error("the table for IP packets exists without EnableIPFilter, want none")
+	}
+	if !hasIPTable(true) {
+		t.Error("no table for IP packets after EnableIPFilter, want one")
+	}
+	if !hasIPTable(false) {
+		t.Error("the next run removed the table for IP packets, want it kept")
+	}
+}
+
+// TestReopenKeepsInterfacesCovered checks that a process that attaches nothing, such as `quorate
+// release`, does not make the tables block the VIPs on interfaces that have the fence.
+func TestReopenKeepsInterfacesCovered(t *testing.T) {
+	s := newStandby(t, 0)
+	before := nftRuleset(t, s.host)
+	must.Do(t, s.fence.Close())
+	must.Do(t, openFence(t, s.host, 0).UpdateARPFilter())
+	if after := nftRuleset(t, s.host); after != before {
+		t.Errorf("nftables ruleset after Open and UpdateARPFilter:\n%s\nwant it unchanged:\n%s", after, before)
 	}
 }
 
